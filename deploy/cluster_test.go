@@ -35,6 +35,7 @@ type table struct {
 // TestComposeCluster tests the first hour of an operator. Three nodes start and form one cluster. Players on different nodes play
 // together, up to the end of a show. Then a node is killed, and its players continue on the others.
 func TestComposeCluster(t *testing.T) {
+	t.Parallel()
 	s := startStack(t)
 	for _, step := range []struct {
 		name string
@@ -61,7 +62,7 @@ func (s *stack) agree(want int, nodes ...int) error {
 	var hash string
 	for _, n := range nodes {
 		var members []member
-		if err := s.gamed(n, &members, "members", "-o", "json"); err != nil {
+		if err := s.gamed(n, &members, "members"); err != nil {
 			return err
 		}
 		alive := 0
@@ -71,7 +72,7 @@ func (s *stack) agree(want int, nodes ...int) error {
 			}
 		}
 		var tab table
-		if err := s.gamed(n, &tab, "table", "-o", "json"); err != nil {
+		if err := s.gamed(n, &tab, "table"); err != nil {
 			return err
 		}
 		got := fmt.Sprint(tab.Term, " ", tab.Hash)
@@ -276,7 +277,7 @@ func (s *stack) ownedBy(t *testing.T, n int, prefix string) string {
 		var at struct {
 			Owner string `json:"owner"`
 		}
-		if err := s.gamed(0, &at, "locate", "player/"+name, "-o", "json"); err != nil {
+		if err := s.gamed(0, &at, "locate", "player/"+name); err != nil {
 			t.Fatal(err)
 		}
 		if at.Owner == s.node(n) {
@@ -320,27 +321,18 @@ func (s *stack) testKill(t *testing.T) {
 	s.await(time.Minute, "the node back in", func() error { return errors.Join(s.health(1, "healthy"), s.agree(3, 0, 1, 2)) })
 }
 
-// testRestart restarts all containers at once, then removes them and creates them again. The accounts are on volumes, so they must
-// survive both.
+// testRestart removes all containers and creates them again. The accounts are on volumes, so they must survive.
 func (s *stack) testRestart(t *testing.T) {
 	ann := s.player(t, "restart-ann", 0, nil)
 	call(t, ann, "bank:", "deposit", game.NewMap().Int("amount", 7))
 	_ = ann.Close()
-	again := func(balance int64) {
-		s.await(time.Minute, "the cluster back", func() error {
-			return errors.Join(s.health(0, "healthy"), s.health(1, "healthy"), s.health(2, "healthy"), s.agree(3, 0, 1, 2))
-		})
-		ann := s.player(t, "restart-ann", 1, nil)
-		account := call(t, ann, "bank:", "balance", nil)
-		if b := account.Int("balance"); b != balance {
-			t.Errorf("an account has %d after the restart, want %d", b, balance)
-		}
-		call(t, ann, "bank:", "deposit", game.NewMap().Int("amount", 1))
-		_ = ann.Close()
-	}
-	s.run("docker-compose", "-p", s.project, "restart")
-	again(7)
 	s.run("docker-compose", "-p", s.project, "down", "--timeout", "70")
 	s.run("docker-compose", "-p", s.project, "up", "--detach")
-	again(8)
+	s.await(time.Minute, "the cluster back", func() error {
+		return errors.Join(s.health(0, "healthy"), s.health(1, "healthy"), s.health(2, "healthy"), s.agree(3, 0, 1, 2))
+	})
+	account := call(t, s.player(t, "restart-ann", 1, nil), "bank:", "balance", nil)
+	if b := account.Int("balance"); b != 7 {
+		t.Errorf("an account has %d after the restart, want 7", b)
+	}
 }

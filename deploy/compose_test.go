@@ -6,11 +6,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
 	"strconv"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -36,6 +39,12 @@ func needDocker(t *testing.T) {
 	}
 }
 
+// testImage is the image of all tests in this run. Its name is new in each run, so that runs on one machine do not disturb each other.
+var testImage = "gamed:test-" + strconv.FormatInt(time.Now().UnixNano(), 36)
+
+// building lets one test at a time build the image. The second build finds everything in the caches.
+var building sync.Mutex
+
 // stack is a running docker-compose project.
 type stack struct {
 	t       *testing.T // the test or subtest that is running
@@ -50,10 +59,8 @@ type stack struct {
 func startStack(t *testing.T, env ...string) *stack {
 	t.Helper()
 	needDocker(t)
-	id := strconv.FormatInt(time.Now().UnixNano(), 36)
-	s := &stack{t: t, project: "gamedtest" + id}
-	image := "gamed:test-" + id
-	s.env = append(append(os.Environ(), "GAMED_IMAGE="+image, "COMPOSE_PROJECT_NAME="+s.project), env...)
+	s := &stack{t: t, project: "gamedtest" + strconv.FormatInt(time.Now().UnixNano(), 36)}
+	s.env = append(append(os.Environ(), "GAMED_IMAGE="+testImage, "COMPOSE_PROJECT_NAME="+s.project), env...)
 	for i, addr := range freeAddrs(t, 6) {
 		_, port, _ := net.SplitHostPort(addr)
 		if i < 3 {
@@ -64,27 +71,59 @@ func startStack(t *testing.T, env ...string) *stack {
 			s.env = append(s.env, fmt.Sprintf("GAMED_ADMIN_PORT_%d=%s", i-2, port))
 		}
 	}
+	s.removeAtEnd()
+	s.makeUp()
+	if size, err := strconv.Atoi(s.run("docker", "image", "inspect", "--format", "{{.Size}}", testImage)); err != nil || size > maxImage {
+		t.Errorf("the image has %d bytes, the limit is %d (%v)", size, maxImage, err)
+	}
+	for n := range 3 {
+		s.await(time.Minute, s.node(n)+" healthy", func() error { return s.health(n, "healthy") })
+	}
+	return s
+}
+
+func (s *stack) makeUp() {
+	s.t.Helper()
+	building.Lock()
+	defer building.Unlock()
+	s.run("make", "--no-print-directory", "-C", "..", "up", "IMAGE="+testImage)
+}
+
+// removeAtEnd removes the containers, networks, volumes and the image when the test ends. A shell of its own does this as soon as its
+// standard input is closed. So it also happens when the test process is killed or runs into the time limit of go test, which runs no
+// cleanup functions.
+func (s *stack) removeAtEnd() {
+	s.t.Helper()
+	const script = `cat >/dev/null
+docker-compose -p "$0" down --volumes --timeout 0 && { docker image rm "$GAMED_IMAGE" || :; } # the other test may use it still`
+	t, cmd := s.t, exec.Command("sh", "-c", script, s.project)
+	cmd.Env = s.env
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // a signal to the test's process group must not reach the shell
+	said, err := os.CreateTemp("", "gamed-remove-")      // a file, because a pipe would break with the test process
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = os.Remove(said.Name()) // it can be read as long as it is open
+	cmd.Stdout, cmd.Stderr = said, said
+	in, err := cmd.StdinPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 	t.Cleanup(func() {
 		if t.Failed() {
 			out, _ := s.try("docker-compose", "-p", s.project, "logs", "--no-color", "--tail=60")
 			t.Logf("logs of the nodes:\n%s", out)
 		}
-		if out, err := s.try("docker-compose", "-p", s.project, "down", "--volumes", "--timeout", "5"); err != nil {
+		_ = in.Close() // fails only if the shell has ended, which Wait reports
+		if err := cmd.Wait(); err != nil {
+			out, _ := io.ReadAll(io.NewSectionReader(said, 0, 1<<20))
 			t.Errorf("remove the containers: %v\n%s", err, out)
 		}
-		if out, err := s.try("docker", "image", "rm", "--force", image); err != nil {
-			t.Errorf("remove the image: %v\n%s", err, out)
-		}
+		_ = said.Close()
 	})
-	s.run("make", "--no-print-directory", "-C", "..", "image", "IMAGE="+image)
-	if size, err := strconv.Atoi(s.run("docker", "image", "inspect", "--format", "{{.Size}}", image)); err != nil || size > maxImage {
-		t.Errorf("the image has %d bytes, the limit is %d (%v)", size, maxImage, err)
-	}
-	s.run("make", "--no-print-directory", "-C", "..", "up", "IMAGE="+image)
-	for n := range 3 {
-		s.await(time.Minute, s.node(n)+" healthy", func() error { return s.health(n, "healthy") })
-	}
-	return s
 }
 
 // freeAddrs returns addresses with free loopback ports. The ports are released just before they are used.
@@ -105,9 +144,11 @@ func freeAddrs(t *testing.T, n int) []string {
 // node returns the name of a container. The test counts nodes from 0, the names count from 1.
 func (s *stack) node(n int) string { return fmt.Sprintf("gamed-%d", n+1) }
 
+// container returns the id of a node's container, also when the container has ended. docker-compose ps would take a second.
 func (s *stack) container(n int) string {
 	s.t.Helper()
-	return s.run("docker-compose", "-p", s.project, "ps", "--quiet", s.node(n))
+	return s.run("docker", "ps", "--all", "--quiet", "--filter", "label=com.docker.compose.project="+s.project,
+		"--filter", "label=com.docker.compose.service="+s.node(n))
 }
 
 func (s *stack) try(name string, args ...string) (string, error) {
@@ -133,9 +174,9 @@ func (s *stack) run(name string, args ...string) string {
 	return out
 }
 
-// gamed runs a gamed command inside a node's container and decodes its JSON output.
+// gamed runs this tree's gamed on this machine with a node's admin port, and decodes its JSON output.
 func (s *stack) gamed(n int, into any, args ...string) error {
-	out, err := s.try("docker", append([]string{"exec", s.container(n), "/gamed"}, args...)...)
+	out, err := s.try("../bin/gamed", append(args, "-o", "json", "--admin", s.admin[n])...)
 	if err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}
@@ -153,12 +194,12 @@ func (s *stack) health(n int, want string) error {
 	return err
 }
 
-// await calls f twice per second until it returns no error, at most for limit.
+// await calls f five times per second until it returns no error, at most for limit.
 func (s *stack) await(limit time.Duration, what string, f func() error) {
 	s.t.Helper()
 	deadline := time.NewTimer(limit)
 	defer deadline.Stop()
-	tick := time.NewTicker(500 * time.Millisecond)
+	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
 	begin := time.Now()
 	for {

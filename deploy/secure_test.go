@@ -28,6 +28,7 @@ type secureStack struct {
 
 // TestComposeSecure checks that make up SECURE=1 starts a cluster with all security features, on a machine that has only this tree.
 func TestComposeSecure(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	env := []string{"SECURE=1", "GAMED_SECRETS=" + dir, "COMPOSE_FILE=docker-compose.secure.yml"}
 	s := &secureStack{startStack(t, env...), dir}
