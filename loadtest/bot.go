@@ -2,6 +2,7 @@ package loadtest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -130,7 +131,7 @@ func (b *bot) answer(ctx context.Context, q int, asked time.Time, open time.Dura
 	attempts := b.plan.attempts(q, int64(question.Answer), len(question.Choices), open, out)
 	for i, a := range attempts {
 		due := asked.Add(a.after)
-		if !waitUntil(ctx, due) {
+		if !b.turns.Wait(ctx, nil, due) {
 			return
 		}
 		if i+1 < len(attempts) && attempts[i+1].together {
@@ -157,6 +158,9 @@ func waitUntil(ctx context.Context, at time.Time) bool {
 func (b *bot) try(ctx context.Context, q int, choice int64, due time.Time) {
 	a := Answer{Q: q, Choice: choice, Sent: time.Now()}
 	p, err := b.client.Call(ctx, b.topic, "answer", game.NewMap().Int("q", int64(q)).Int("choice", choice))
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return // the test was interrupted, which is no error of the cluster
+	}
 	a.Done = time.Now()
 	b.turns.Done(due, outcome(err), b.client.Node())
 	f := p.Fields()

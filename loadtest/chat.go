@@ -59,7 +59,7 @@ func newParty(o ChatOptions) (*party, error) {
 	case o.Rooms < 1 || o.Members < 1 || o.Pause < 0:
 		return nil, errors.New("rooms, members and pause: want no negative ones")
 	}
-	return &party{stage: s, o: o}, nil
+	return &party{stage: s, o: o, members: map[string][]*talker{}}, nil
 }
 
 // Chat lets players say numbered words in rooms while something happens to the nodes. It returns an error when the scenario could not be
@@ -94,6 +94,7 @@ type party struct {
 	stage
 	o       ChatOptions
 	talkers []*talker
+	members map[string][]*talker // by room
 
 	slowClosed atomic.Int64
 }
@@ -103,6 +104,7 @@ func (c *party) newTalker(i int) *talker {
 	t.who = c.load.identify(i, "talker-"+c.run+"-"+strconv.Itoa(i), "")
 	t.rec = TalkerRecord{Name: t.who.name, Room: "chat:party-" + c.run + "-" + strconv.Itoa(i%c.o.Rooms)}
 	c.talkers = append(c.talkers, t)
+	c.members[t.rec.Room] = append(c.members[t.rec.Room], t)
 	return t
 }
 

@@ -5,112 +5,43 @@ import (
 	"slices"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
-
-	"gamed/games/trivia"
 )
 
-// Crew is a part of a show's players. A process can open 20,000 files, so a large show needs crews in several processes.
-type Crew interface {
-	// Enter lets the players log in and join. heard is called for each question and result that a player gets.
-	Enter(ctx context.Context, c Casting, heard func(event string, q int)) error
-	// Struck says that a node was killed. All players then measure how soon a call succeeds.
-	Struck(ctx context.Context, k Killed) error
-	// Finish waits until the players have heard the winners. It returns what they saw, and whether the show ended for all of them.
-	Finish(ctx context.Context) (bots []*BotRecord, ended bool, err error)
-}
-
-// Casting says which players of a show a crew has.
-type Casting struct {
-	Topic, Run     string
-	Show           trivia.Show
-	Seed           uint64
-	First, Players int // number of the first player, and how many there are
-}
-
-// loginsAtOnce is how many players of a crew log in at the same time.
-const loginsAtOnce = 64
-
-// NewCrew returns players in this process. They play on these nodes, or on a running cluster with these addresses.
-func NewCrew(nodes *Nodes, addrs []string, load Load) Crew {
-	return &crew{stage: stage{nodes: nodes, addrs: addrs, load: load}}
-}
-
-// crew is a group of bots in this process.
-type crew struct {
-	stage
-	cast Casting
-	bots []*bot
-}
-
-// Enter implements Crew.
-func (c *crew) Enter(ctx context.Context, cast Casting, heard func(string, int)) error {
-	var err error
-	c.seed, c.cast = cast.Seed, cast
-	if c.stage, err = newStage(c.stage); err != nil {
-		return err
-	}
-	for i := cast.First; i < cast.First+cast.Players; i++ {
-		b := &bot{line: c.newLine(), who: c.load.identify(i, "bot-"+cast.Run+"-"+strconv.Itoa(i), ""), turns: c.meter.Player(nil),
-			show: cast.Show, topic: cast.Topic, plan: plan{cast.Seed, uint64(i)}, heard: heard, over: make(chan struct{})}
+// enter lets this process's players log in and join the show.
+func (p *play) enter(ctx context.Context) {
+	heard := func(event string, q int) { p.hear(moment{event, q}) }
+	for i := range p.o.Players {
+		number := p.load.generator.first() + i
+		b := &bot{line: p.newLine(), who: p.load.identify(i, "bot-"+p.run+"-"+strconv.Itoa(number), ""), turns: p.meter.Player(nil),
+			show: p.show, topic: p.topic, plan: plan{p.seed, uint64(number)}, heard: heard, over: make(chan struct{})}
 		b.rec.Name = b.who.name
-		c.bots = append(c.bots, b)
+		p.bots = append(p.bots, b)
 	}
-	var next atomic.Int64
-	var all sync.WaitGroup
-	for range loginsAtOnce {
-		all.Go(func() {
-			for i := int(next.Add(1)) - 1; i < len(c.bots); i = int(next.Add(1)) - 1 {
-				from := i % len(c.addrs)
-				c.bots[i].join(ctx, slices.Concat(c.addrs[from:], c.addrs[:from]), c.options(c.bots[i].who, c.bots[i].line))
-			}
-		})
-	}
-	all.Wait()
-	return ctx.Err()
+	each(p.bots, func(b *bot) {
+		// The other nodes follow in random order. Otherwise all players of a killed node would go to the same neighbour.
+		first := int(b.plan.bot) % len(p.addrs)
+		others := mixed(p.random(b.plan.bot), slices.Concat(p.addrs[:first], p.addrs[first+1:]))
+		b.join(ctx, append([]string{p.addrs[first]}, others...), p.options(b.who, b.line))
+	})
+	p.joined = slices.DeleteFunc(slices.Clone(p.bots), func(b *bot) bool { return b.rec.Problem != "" })
 }
 
-// each runs do for all players that take part, in parallel.
-func (c *crew) each(do func(*bot)) {
+// probe lets every player measure how soon it is served after a kill.
+func (p *play) probe(ctx context.Context, killed time.Time) {
 	var all sync.WaitGroup
-	for _, b := range c.bots {
-		if b.client != nil && b.rec.Problem == "" {
-			all.Go(func() { do(b) })
-		}
+	for _, b := range p.joined {
+		all.Go(func() { b.probe(ctx, killed) })
 	}
 	all.Wait()
 }
 
-// Struck implements Crew.
-func (c *crew) Struck(ctx context.Context, k Killed) error {
-	c.each(func(b *bot) { b.probe(ctx, k.At) })
-	return nil
-}
-
-// Finish implements Crew.
-func (c *crew) Finish(ctx context.Context) (recs []*BotRecord, ended bool, err error) {
-	ended = c.over(ctx)
-	c.each(func(b *bot) { b.calls.Wait() })
-	c.settle(ctx)
-	c.each(func(b *bot) { b.balance(ctx) })
-	c.each(func(b *bot) { b.leave() })
-	for _, b := range c.bots {
-		b.mu.Lock()
-		rec := b.rec
-		b.mu.Unlock()
-		recs = append(recs, &rec)
-	}
-	return recs, ended, nil
-}
-
-// over waits until all players have got the winners. It returns false when some did not.
-func (c *crew) over(ctx context.Context) bool {
-	limit, stop := c.load.untilStopped(ctx)
+// awaitWinners waits until all players have got the winners. It returns false when some did not.
+func (p *play) awaitWinners(ctx context.Context) bool {
+	limit, stop := context.WithTimeout(ctx, 30*time.Second+p.slack()+length(p.show)) // a fail-over takes some of the 30 s
 	defer stop()
-	defer time.AfterFunc(30*time.Second+length(c.cast.Show), stop).Stop() // a fail-over takes some of the 30 s
 	ended := true
-	for _, b := range c.bots {
+	for _, b := range p.bots {
 		select {
 		case <-b.over:
 		case <-limit.Done():
@@ -119,24 +50,18 @@ func (c *crew) over(ctx context.Context) bool {
 		b.mu.Lock()
 		b.finish() // no more attempts
 		b.mu.Unlock()
+		b.calls.Wait()
 	}
 	return ended
 }
 
-// settle waits until every player is out or has a verdict on each question, but not for ever.
-func (c *crew) settle(ctx context.Context) {
-	ctx, stop := c.load.untilStopped(ctx)
-	defer stop()
-	defer time.AfterFunc(5*time.Second, stop).Stop()
-	for tick := time.Now(); ; tick = tick.Add(20 * time.Millisecond) {
-		var waiting atomic.Bool
-		c.each(func(b *bot) {
-			if !b.told() {
-				waiting.Store(true)
-			}
-		})
-		if !waiting.Load() || !waitUntil(ctx, tick) {
-			return
+// readBalances waits a while for the last verdicts, and reads all accounts.
+func (p *play) readBalances(ctx context.Context) {
+	end := time.Now().Add(5 * time.Second)
+	each(p.joined, func(b *bot) {
+		for !b.told() && time.Now().Before(end) && ctx.Err() == nil {
+			waitUntil(ctx, time.Now().Add(20*time.Millisecond))
 		}
-	}
+		b.balance(ctx)
+	})
 }

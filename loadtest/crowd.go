@@ -21,6 +21,8 @@ type Moves struct {
 	Enter func(context.Context, *Visitor) error
 	// Turn is called each time when a call of the player is due. Its error is counted by code.
 	Turn func(context.Context, *Visitor) error
+	// Script replaces Turn for players with a schedule of their own. It is called once, and makes its calls with [Visitor.At].
+	Script func(context.Context, *Visitor)
 	// Push is called for each push that the player gets.
 	Push func(*Visitor, client.Push)
 	// Arrive makes the stages say when players log in. Otherwise all log in first.
@@ -54,6 +56,17 @@ func (v *Visitor) Wrong(k Kind, format string, args ...any) {
 
 // Break closes the player's connection. The client does not know that the test did it, and resumes the session.
 func (v *Visitor) Break() { v.line.end(endClosed) }
+
+// At makes and measures a call that is due so long after the players began. It returns false, without the call, when the test has ended.
+// Only a Script may use it.
+func (v *Visitor) At(ctx context.Context, after time.Duration, call func() error) bool {
+	due := v.crowd.playing.Add(after)
+	if !v.turns.Wait(ctx, v.crowd.load.Stop, due) {
+		return false
+	}
+	v.turns.Done(due, outcome(call()), v.Node())
+	return true
+}
 
 // Payload returns a payload of about the size that the user asked for, or of the least size.
 func (v *Visitor) Payload(least int) game.Payload {
@@ -127,6 +140,11 @@ func (v *Visitor) enter(ctx context.Context) string {
 
 // play makes the player's moves until the stages are over.
 func (v *Visitor) play(ctx context.Context, stop <-chan struct{}) {
+	if script := v.crowd.moves.Script; script != nil && v.Client != nil {
+		v.turns = v.crowd.meter.Player(nil)
+		script(ctx, v)
+		return
+	}
 	turn := v.crowd.moves.Turn
 	if turn == nil || v.Client == nil {
 		return

@@ -6,4 +6,8 @@ import (
 )
 
 // dieWithUs makes the kernel kill the process when this process dies.
-func dieWithUs(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }
+//
+// The node gets a process group of its own. Otherwise Ctrl-C in a terminal would end it too, and look like lost accounts.
+func dieWithUs(cmd *exec.Cmd) {
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
+}

@@ -11,14 +11,34 @@ import (
 	"gamed/loadtest/netlab"
 )
 
+// Target is a cluster that faults can be done to: [Nodes], [Compose] or [Demo].
+type Target interface {
+	Names() []string
+	// Whole waits until the running nodes are one cluster again.
+	Whole(ctx context.Context, limit time.Duration) error
+	Close() error
+	apply(ctx context.Context, s step) error
+}
+
+const (
+	maxFaults  = 1000
+	drainLimit = 2 * time.Minute
+)
+
+// errDrain is a finding about the cluster, so it does not end the test.
+var errDrain = errors.New("a drain failed")
+
 // Faults are things that are done to the nodes at given times, while players play.
 type Faults struct {
-	Nodes *Nodes            // nodes that the test has started
+	Nodes Target
 	Note  func(text string) // called for each fault when it happens
 
 	steps  []step
 	splits []Span
 	stuck  string
+
+	started   func()     // called after a node was started
+	generator *Generator // not nil: the leader does the faults
 }
 
 // step is one fault.
@@ -31,12 +51,12 @@ type step struct {
 }
 
 // faultHelp says how faults are written.
-const faultHelp = "want a list such as '10s:kill b; 20s:start b; 30s:split a|b,c; 40s:heal; 50s:stop c 8s; 60s:drain a'"
+const faultHelp = "want a list such as '10s:kill n2; 20s:start n2; 30s:split n1|n2,n3; 40s:heal; 50s:stop n3 8s; 60s:drain n1'"
 
 // ParseFaults reads a list of TIME:ACTION, separated by semicolons. The actions are: kill NODE, start NODE, drain NODE (SIGTERM), stop NODE
 // TIME (the process stands still for so long), split NODE,…|NODE,… and heal.
 func ParseFaults(text string) (*Faults, error) {
-	f := &Faults{Note: func(string) {}}
+	f := &Faults{Note: func(string) {}, started: func() {}}
 	for part := range strings.SplitSeq(text, ";") {
 		if strings.TrimSpace(part) == "" {
 			continue
@@ -49,6 +69,9 @@ func ParseFaults(text string) (*Faults, error) {
 		if s.action == "stop" {
 			f.steps = append(f.steps, step{at: s.at + s.length, action: "continue", node: s.node})
 		}
+	}
+	if len(f.steps) > maxFaults {
+		return nil, fmt.Errorf("%d faults: want at most %d", len(f.steps), maxFaults)
 	}
 	slices.SortStableFunc(f.steps, func(a, b step) int { return int(a.at - b.at) })
 	return f, nil
@@ -73,7 +96,7 @@ func parseStep(text string) (s step, err error) {
 		if s.length, err = time.ParseDuration(words[2]); err != nil || s.length <= 0 {
 			return s, errors.New("no time to stand still")
 		}
-	case s.action == "split" && n == 2:
+	case s.action == "split" && n == 2 && strings.Contains(words[1], "|"):
 		for group := range strings.SplitSeq(words[1], "|") {
 			s.groups = append(s.groups, strings.Split(group, ","))
 		}
@@ -99,21 +122,37 @@ func (s step) text() string {
 }
 
 // Splits reports whether a fault splits the network. Then the nodes need a [netlab.Lab].
-func (f *Faults) Splits() bool {
-	return slices.ContainsFunc(f.steps, func(s step) bool { return s.action == "split" })
+func (f *Faults) Splits() bool { return f.Has("split") }
+
+// Has reports whether one of the faults is this action.
+func (f *Faults) Has(action string) bool {
+	return slices.ContainsFunc(f.steps, func(s step) bool { return s.action == action })
 }
 
-// Check returns an error when a fault names a node that does not exist.
+// Check returns an error when a fault names a node that does not exist. A fault may also name a node by its place in the list: n2 or b is
+// the second one. Check replaces that by the name, so one time line fits every cluster.
 func (f *Faults) Check(nodes []string) error {
-	for _, s := range f.steps {
-		named := slices.Concat(s.groups...)
-		if s.node != "" {
-			named = append(named, s.node)
+	names := map[string]string{"": ""}
+	for i, letter := range HostNames(len(nodes)) {
+		names[letter], names[fmt.Sprint("n", i+1)] = nodes[i], nodes[i]
+	}
+	for _, name := range nodes {
+		names[name] = name
+	}
+	for i := range f.steps {
+		s := &f.steps[i]
+		named := []*string{&s.node}
+		for _, g := range s.groups {
+			for n := range g {
+				named = append(named, &g[n])
+			}
 		}
 		for _, n := range named {
-			if !slices.Contains(nodes, n) {
+			name, known := names[*n]
+			if !known {
 				return fmt.Errorf("fault %q: the nodes are %s", s.text(), strings.Join(nodes, ", "))
 			}
+			*n = name
 		}
 	}
 	return nil
@@ -121,7 +160,14 @@ func (f *Faults) Check(nodes []string) error {
 
 // Run does everything at its time. Then it waits until the running nodes are one whole cluster again. killed is called for each killed node;
 // it may be nil.
-func (f *Faults) Run(ctx context.Context, killed func(node string, at time.Time)) error {
+func (f *Faults) Run(ctx context.Context, killed func(node string, at time.Time)) (err error) {
+	if killed == nil {
+		killed = func(string, time.Time) {}
+	}
+	if f.generator != nil {
+		f.splits, err = f.generator.awaitFaults(ctx, killed)
+		return err
+	}
 	began := time.Now()
 	for _, s := range f.steps {
 		if !waitUntil(ctx, began.Add(s.at)) {
@@ -129,11 +175,17 @@ func (f *Faults) Run(ctx context.Context, killed func(node string, at time.Time)
 		}
 		f.Note(s.text())
 		at := time.Now()
-		if err := f.do(ctx, s); err != nil {
+		switch err := f.Nodes.apply(ctx, s); {
+		case errors.Is(err, errDrain):
+			f.stuck = err.Error()
+		case err != nil:
 			return err
-		}
-		if s.action == "kill" && killed != nil {
+		case s.action == "kill":
 			killed(s.node, at)
+		case s.action == "start":
+			f.started()
+		case s.action == "split" && len(f.splits) == 0:
+			f.splits = []Span{{From: at}}
 		}
 	}
 	if err := f.Nodes.Whole(ctx, wholeLimit); err != nil && ctx.Err() == nil {
@@ -145,30 +197,28 @@ func (f *Faults) Run(ctx context.Context, killed func(node string, at time.Time)
 	return nil
 }
 
-func (f *Faults) do(ctx context.Context, s step) error {
+func (n *Nodes) apply(ctx context.Context, s step) error {
 	switch s.action {
 	case "kill":
-		_, err := f.Nodes.Kill(s.node)
+		_, err := n.Kill(s.node)
 		return err
 	case "start":
-		return f.Nodes.Start(ctx, s.node, Extra{})
+		return n.Start(ctx, s.node, Extra{})
 	case "drain":
-		code, took, err := f.Nodes.Terminate(s.node, 2*time.Minute)
+		code, took, err := n.Terminate(s.node, drainLimit)
 		if err == nil && code != 0 {
-			f.stuck = fmt.Sprintf("node %s was drained for %v and ended with exit code %d", s.node, took, code)
+			return fmt.Errorf("%w: node %s ended after %v with exit code %d", errDrain, s.node, took, code)
 		}
 		return err
 	case "stop":
-		return f.Nodes.Freeze(s.node)
+		return n.Freeze(s.node)
 	case "continue":
-		return f.Nodes.Thaw(s.node)
-	case "split":
-		if len(f.splits) == 0 {
-			f.splits = []Span{{From: time.Now()}}
-		}
-		return f.Nodes.opt.Lab.Cut(netlab.Split(s.groups...)...)
+		return n.Thaw(s.node)
 	}
-	return f.Nodes.opt.Lab.Heal()
+	if n.opt.Lab == nil {
+		return errors.New(s.action + ": the nodes have no network of their own; heal needs a split before it")
+	}
+	return n.opt.Lab.Cut(netlab.Split(s.groups...)...)
 }
 
 // Spans returns when both sides of a split may have served players: from the first split until the nodes were one whole cluster again.

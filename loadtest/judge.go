@@ -136,7 +136,7 @@ func (j *showJudge) question(q int) {
 		if choice != none {
 			counts[choice]++
 			if !p.in {
-				j.add(WrongAccept, "%s, question %d: accepted though he is out", p.Name, q)
+				j.add(WrongAccept, "%s, question %d: accepted though the player is out", p.Name, q)
 			}
 		}
 		for c := range p.inDoubt[q] {
@@ -177,7 +177,7 @@ func (j *showJudge) verdict(p *player, q int, correct, doubt bool) {
 	got := p.verdicts[q]
 	switch {
 	case !p.in && len(got) > 0:
-		j.add(VerdictStray, "%s, question %d: he was out before", p.Name, q)
+		j.add(VerdictStray, "%s, question %d: the player was out before", p.Name, q)
 	case !p.in:
 	case len(got) == 0:
 		j.add(VerdictLost, "%s, question %d", p.Name, q)
@@ -220,8 +220,11 @@ func (j *showJudge) closes(q int) time.Time {
 	var first time.Time
 	for _, b := range j.players {
 		for _, p := range b.Pushes {
+			if p.Topic != j.Topic || p.Event != "question" {
+				continue
+			}
 			f := p.Payload.Fields()
-			if p.Topic != j.Topic || p.Event != "question" || f.Int("q") != int64(q) {
+			if f.Int("q") != int64(q) {
 				continue
 			}
 			at := p.At.Add(time.Duration(f.Int("closes_in_ms")) * time.Millisecond)
@@ -273,7 +276,7 @@ func (j *showJudge) winners() {
 		}
 		switch {
 		case !p.HasBalance:
-			j.add(CallUnanswered, "%s: his balance is not to be had", p.Name)
+			j.add(CallUnanswered, "%s: the balance could not be read", p.Name)
 		case p.Balance < due:
 			j.add(MoneyLost, "%s has %d, due are %d", p.Name, p.Balance, due)
 		case p.Balance > due:

@@ -63,6 +63,7 @@ func (j *showJudge) streams() {
 	type first struct {
 		*told
 		key, by string
+		payload game.Payload
 	}
 	room := map[uint64]first{}
 	for _, p := range j.players {
@@ -82,10 +83,13 @@ func (j *showJudge) streams() {
 			if v.Topic != j.Topic {
 				continue
 			}
+			if seen, ok := room[v.Offset]; ok && seen.event == v.Event && slices.Equal(seen.payload, v.Payload) {
+				continue // decoding a million equal pushes would take seconds
+			}
 			t := decode(v.Event, v.Payload)
 			key := fmt.Sprint(*t)
 			if seen, ok := room[v.Offset]; !ok {
-				room[v.Offset] = first{t, key, p.Name}
+				room[v.Offset] = first{t, key, p.Name, v.Payload}
 			} else if seen.key != key {
 				j.add(StreamDiffers, "offset %d: %s got %s, %s got %s", v.Offset, seen.by, seen.key, p.Name, key)
 			}

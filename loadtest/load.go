@@ -25,6 +25,8 @@ type Load struct {
 	WebSocket bool        // connect by WebSocket, in binary messages
 	// Identify returns the name and token of a player, from its number and the name that the scenario suggests. nil: no tokens.
 	Identify func(number int, name, role string) (player, token string)
+
+	generator *Generator // nil: this process has all players
 }
 
 // ErrConnect says that no node could be reached, so nothing was played.
@@ -59,6 +61,8 @@ func (s *stage) open(ctx context.Context, addr string) (net.Conn, error) {
 	dial := dialTCP
 	if s.nodes != nil {
 		dial = s.nodes.Dial
+	} else if g := s.load.generator; g != nil {
+		dial = g.dial
 	}
 	conn, err := dial(ctx, addr)
 	if err != nil {

@@ -23,6 +23,7 @@ import (
 type NodesOptions struct {
 	Binary string       // path of gamed, see Build; required
 	Count  int          // number of nodes, named a, b, c, …; default 3, at most 26; below 0: start none yet
+	Names  []string     // names of the nodes, instead of Count
 	Args   []string     // more flags for every node
 	LogDir string       // folder for the nodes' logs, NODE.log; "": only the end of each log is kept, in memory
 	Logger *slog.Logger // logs what happens to the nodes; nil: silent
@@ -94,7 +95,11 @@ func StartNodes(ctx context.Context, o NodesOptions) (*Nodes, error) {
 	n := &Nodes{opt: o, log: o.Logger, ended: map[string]bool{}, frozen: map[string]bool{}}
 	n.http = &http.Client{Transport: &http.Transport{DialContext: n.dialAdmin}, Timeout: 5 * time.Second}
 	var err error
-	if names := HostNames(o.Count); o.AtOnce {
+	names := o.Names
+	if names == nil {
+		names = HostNames(o.Count)
+	}
+	if o.AtOnce {
 		err = n.StartAll(ctx, names...)
 	} else {
 		for _, name := range names {
@@ -205,6 +210,17 @@ func (n *Nodes) Names() []string {
 		names = append(names, p.name)
 	}
 	return names
+}
+
+// ports returns the players' addresses by node. n may be nil.
+func (n *Nodes) ports() map[string]string {
+	ports := map[string]string{}
+	if n != nil {
+		for _, p := range n.list() {
+			ports[p.name] = p.addr.Players
+		}
+	}
+	return ports
 }
 
 // Alive returns the names of the nodes that are running and not paused.

@@ -22,7 +22,8 @@ type Report struct {
 	Seed        uint64  `json:"seed"`
 	Nodes       int     `json:"nodes"`
 	Players     int     `json:"players"`
-	Seconds     float64 `json:"seconds"` // duration of the whole run
+	Generators  int     `json:"generators,omitempty"` // processes that shared the players; 0: the tool played alone
+	Seconds     float64 `json:"seconds"`              // duration of the whole run
 
 	Calls     int64            `json:"calls"`
 	PerSecond float64          `json:"calls_per_second"`
@@ -46,6 +47,7 @@ type Report struct {
 	Roamed   *Roamed   `json:"roamed,omitempty"`
 
 	Savers []*SaverRecord `json:"-"` // what each player of the bank did, for further checks
+	Show   *ShowRecord    `json:"-"` // what each player of a show saw
 
 	Killed    []Killed         `json:"killed,omitempty"`
 	Reconnect *measure.Latency `json:"reconnect,omitempty"` // players who were connected to the killed node: time until the session was resumed

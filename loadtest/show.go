@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"sync"
 	"time"
@@ -42,11 +41,6 @@ type ShowOptions struct {
 	Load   Load         // its stages do not matter: the questions decide when players answer
 	Seed   uint64       // seed of the players' random choices; 0: random
 	Logger *slog.Logger // nil: silent
-
-	History io.Writer // gets ShowRecord.WriteHistory; nil: not written
-
-	// Crews are the players, in this process or in others. Their numbers of players must add up to Players. nil: all in this process.
-	Crews []Crew
 }
 
 func (o ShowOptions) withDefaults() (ShowOptions, trivia.Show, error) {
@@ -108,19 +102,19 @@ func Show(ctx context.Context, o ShowOptions) (*Report, error) {
 	if err != nil {
 		return nil, fmt.Errorf("show: %w", err)
 	}
-	p := &play{stage: s, o: o, show: show, topic: "trivia:load-" + s.run, heard: map[moment]chan struct{}{}}
-	if len(o.Crews) == 0 {
-		p.o.Crews = []Crew{NewCrew(o.Nodes, o.Addrs, p.withMeter())}
+	if g := o.Load.generator; g != nil {
+		s.run = g.Run
 	}
+	p := &play{stage: s, o: o, show: show, topic: "trivia:load-" + s.run, heard: map[moment]chan struct{}{}}
 	for q := range show.Questions {
 		p.heard[moment{"question", q + 1}], p.heard[moment{"result", q + 1}] = make(chan struct{}), make(chan struct{})
 	}
-	ctx, stop := context.WithTimeout(ctx, 90*time.Second+time.Duration(o.Players)*time.Millisecond*5+2*length(show)) // for logins, a fail-over and leaving
+	ctx, stop := context.WithTimeout(ctx, 90*time.Second+5*p.slack()+2*length(show)) // for logins, a fail-over and leaving
 	defer stop()
-	if err := p.play(ctx); err != nil {
+	if err := p.play(ctx); err != nil && !closed(o.Load.Stop) {
 		return nil, fmt.Errorf("show: %w", err)
 	}
-	return p.report()
+	return p.report(), nil
 }
 
 // length is how long a show takes when nothing goes wrong.
@@ -137,7 +131,7 @@ type moment struct {
 	q     int
 }
 
-// play is a running show: the host, and what is done to the nodes. The players are in crews.
+// play is a running show: the host, the players of this process, and what is done to the nodes.
 type play struct {
 	stage
 	o     ShowOptions
@@ -149,80 +143,67 @@ type play struct {
 	loggedIn time.Duration
 	kill     *Killed
 	stopped  []string
-	bots     []*BotRecord
+	bots     []*bot
+	joined   []*bot // those that got into the room
 	ended    bool
 }
 
-// withMeter returns the load with the meter of this show, for players in this process.
-func (p *play) withMeter() Load {
-	l := p.load
-	l.Meter = p.meter
-	return l
+// slack is the time that a large show gets on top of the limits for a small one: a millisecond for each player.
+func (p *play) slack() time.Duration {
+	if g := p.load.generator; g != nil {
+		return time.Duration(g.Total) * time.Millisecond
+	}
+	return time.Duration(p.o.Players) * time.Millisecond
 }
 
 func (p *play) play(ctx context.Context) error {
+	ctx, stop := p.load.untilStopped(ctx)
+	defer stop()
 	if err := p.reach(ctx); err != nil {
 		return err
 	}
-	host, err := client.Dial(ctx, p.addrs, p.options(p.load.identify(p.o.Players, "host-"+p.run, "host"), p.newLine()))
-	if err != nil {
-		return fmt.Errorf("host: %w", err)
+	if err := p.host(ctx, "open", p.show.Payload()); err != nil {
+		return err
 	}
-	defer host.Close()
-	if _, err := host.Call(ctx, p.topic, "open", p.show.Payload()); err != nil {
-		return fmt.Errorf("host: %w", err)
-	}
+	p.load.generator.barrier(ctx)
+	defer func() { each(p.bots, (*bot).leave) }()
 	defer p.meter.Start()()
 	began := time.Now()
-	if err := p.crews(func(i int, c Crew) error {
-		return c.Enter(ctx, p.casting(i), func(event string, q int) { p.hear(moment{event, q}) })
-	}); err != nil {
-		return err
-	}
+	p.enter(ctx)
+	p.load.generator.barrier(ctx)
 	p.loggedIn = time.Since(began)
 	p.o.Logger.Info("players are in", "players", p.o.Players, "per_second", int(rate(p.o.Players, p.loggedIn)), "topic", p.topic)
-	if _, err := host.Call(ctx, p.topic, "start", nil); err != nil {
-		return fmt.Errorf("host: %w", err)
-	}
-	var trouble sync.WaitGroup
-	var troubleErr error
-	trouble.Go(func() { troubleErr = p.disturb(ctx) })
-	err = p.finish(ctx)
-	trouble.Wait()
-	return errors.Join(err, troubleErr)
-}
-
-// casting describes the part of a crew: which players of the show it has.
-func (p *play) casting(crew int) Casting {
-	n := len(p.o.Crews)
-	first, next := p.o.Players*crew/n, p.o.Players*(crew+1)/n
-	return Casting{Topic: p.topic, Run: p.run, Show: p.show, Seed: p.seed, First: first, Players: next - first}
-}
-
-// crews does something with all crews at the same time.
-func (p *play) crews(do func(int, Crew) error) error {
-	errs := make([]error, len(p.o.Crews))
-	var all sync.WaitGroup
-	for i, c := range p.o.Crews {
-		all.Go(func() { errs[i] = do(i, c) })
-	}
-	all.Wait()
-	return errors.Join(errs...)
-}
-
-// finish waits until the show is over, and collects what the players saw.
-func (p *play) finish(ctx context.Context) error {
-	p.ended = true
-	return p.crews(func(_ int, c Crew) error {
-		bots, ended, err := c.Finish(ctx)
-		p.once.Lock()
-		defer p.once.Unlock()
-		p.bots, p.ended = append(p.bots, bots...), p.ended && ended
+	if err := p.host(ctx, "start", nil); err != nil {
 		return err
-	})
+	}
+	trouble := make(chan error, 1)
+	go func() { trouble <- p.disturb(ctx) }()
+	p.ended = p.awaitWinners(ctx)
+	if err := <-trouble; err != nil {
+		return err
+	}
+	p.readBalances(ctx)
+	p.load.generator.barrier(ctx) // players who leave are load, which must not fall into the show of another generator
+	return nil
 }
 
-// hear is called by every crew for every question and result.
+// host makes a call as the show's host. Of several generators only the first does.
+func (p *play) host(ctx context.Context, event string, payload any) error {
+	if p.load.generator.first() > 0 {
+		return nil
+	}
+	c, err := client.Dial(ctx, p.addrs, p.options(p.load.identify(p.o.Players, "host-"+p.run, "host"), p.newLine()))
+	if err == nil {
+		defer c.Close()
+		_, err = c.Call(ctx, p.topic, event, payload)
+	}
+	if err != nil {
+		return fmt.Errorf("host: %s: %w", event, err)
+	}
+	return nil
+}
+
+// hear is called by every player for every question and result.
 func (p *play) hear(m moment) {
 	p.once.Lock()
 	defer p.once.Unlock()
@@ -236,29 +217,40 @@ func (p *play) hear(m moment) {
 
 // record collects everything that the judge may see.
 func (p *play) record() *ShowRecord {
-	r := &ShowRecord{Topic: p.topic, Show: p.show, Bots: p.bots, Ended: p.ended, Kill: p.kill, Stopped: p.stopped, Died: p.died()}
-	if p.kill != nil {
-		for _, b := range p.bots {
-			b.struck(p.kill)
+	r := &ShowRecord{Topic: p.topic, Show: p.show, Ended: p.ended, Kill: p.kill, Stopped: p.stopped, Died: p.died()}
+	for _, b := range p.bots {
+		b.mu.Lock()
+		rec := b.rec
+		b.mu.Unlock()
+		if p.kill != nil {
+			rec.struck(p.kill)
 		}
+		r.Bots = append(r.Bots, &rec)
 	}
 	return r
 }
 
-// report judges the record and computes the summary.
-func (p *play) report() (*Report, error) {
-	rec := p.record()
+// report returns the report. A generator has only a part of the record, so it leaves the verdict to the leader.
+func (p *play) report() *Report {
 	r := p.stage.report("show", p.o.Players)
 	p.complete(r, nil)
 	if r.Interrupted {
-		return r, nil // half a show has no winners, so there is nothing to judge
+		return r // half a show has no winners, so there is nothing to judge
 	}
-	r.judged(JudgeShow(rec))
-	r.LoginsPerSecond = rate(p.o.Players, p.loggedIn)
-	p.sum(r)
-	if p.kill != nil {
+	r.Show, r.LoginsPerSecond = p.record(), rate(p.o.Players, p.loggedIn)
+	if p.load.generator == nil {
+		r.judgeShow()
+	}
+	return r
+}
+
+// judgeShow judges the record of a show and computes the summary.
+func (r *Report) judgeShow() {
+	r.judged(JudgeShow(r.Show))
+	r.sumShow()
+	if kill := r.Show.Kill; kill != nil {
 		reconnect, recovery := measure.NewHistogram(), measure.NewHistogram()
-		for _, b := range p.bots {
+		for _, b := range r.Show.Bots {
 			if b.Reconnected > 0 {
 				reconnect.Add(b.Reconnected)
 			}
@@ -267,21 +259,17 @@ func (p *play) report() (*Report, error) {
 			}
 		}
 		again, served := reconnect.Latency(), recovery.Latency()
-		r.Killed, r.Reconnect, r.Recovery = []Killed{*p.kill}, &again, &served
+		r.Killed, r.Reconnect, r.Recovery = []Killed{*kill}, &again, &served
 	}
-	if p.o.History != nil {
-		return r, rec.WriteHistory(p.o.History)
-	}
-	return r, nil
 }
 
-// sum adds what the players heard: the number of questions, the winners, and how far apart two players get the same push.
-func (p *play) sum(r *Report) {
+// sumShow adds what the players heard: the number of questions, the winners, and how far apart two players get the same push.
+func (r *Report) sumShow() {
 	type span struct{ first, last time.Time }
 	spans := map[uint64]*span{}
-	for _, b := range p.bots {
+	for _, b := range r.Show.Bots {
 		for _, v := range b.Pushes {
-			if v.Topic != p.topic {
+			if v.Topic != r.Show.Topic {
 				continue
 			}
 			s := spans[v.Offset]

@@ -19,8 +19,8 @@ func (p *play) disturb(ctx context.Context) error {
 		var struck sync.WaitGroup
 		defer struck.Wait()
 		return p.o.Trouble(ctx, func(node string, at time.Time) {
-			p.kill = &Killed{Node: node, At: at}             // of several kills the judge looks at the last one
-			struck.Go(func() { _ = p.struck(ctx, *p.kill) }) // an agent that fails also fails at the end
+			p.kill = &Killed{Node: node, At: at} // of several kills the judge looks at the last one
+			struck.Go(func() { p.probe(ctx, at) })
 		})
 	case p.o.KillAt > 0 && len(p.o.Stop) > 0:
 		return p.stopNodes(ctx)
@@ -74,12 +74,8 @@ func (p *play) killNow(ctx context.Context, name string, question int, home bool
 	}
 	p.meter.Fault("kill " + name)
 	p.kill = &Killed{Node: name, Question: question, At: at, Home: home}
-	return p.struck(ctx, *p.kill)
-}
-
-// struck lets every player measure how soon it is served after a kill.
-func (p *play) struck(ctx context.Context, k Killed) error {
-	return p.crews(func(_ int, c Crew) error { return c.Struck(ctx, k) })
+	p.probe(ctx, at)
+	return nil
 }
 
 // stopNodes pauses nodes in the middle of the chosen question.

@@ -15,9 +15,10 @@ type Site struct {
 
 	Faults *Faults      // what is done to the nodes while the players play; nil: nothing
 	Logger *slog.Logger // nil: silent
-
-	Crews []Crew // players in other processes, for a show
 }
+
+// First returns how many players the generators before this one have. Add it to a Visitor's number to get one that no other process has.
+func (s *Site) First() int { return s.Load.generator.first() }
 
 // Trouble runs the faults, in the form that the scenarios want. It is nil when there are none.
 func (s *Site) Trouble() func(context.Context) error {

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"gamed/loadtest/measure"
@@ -76,7 +77,9 @@ func (s *stage) player(number uint64, players int, pause time.Duration) *measure
 func (s *stage) newLine() *line { return &line{stage: s} }
 
 // random returns a separate random generator for each number.
-func (s *stage) random(number uint64) *rand.Rand { return rand.New(rand.NewPCG(s.seed, number)) }
+func (s *stage) random(number uint64) *rand.Rand {
+	return rand.New(rand.NewPCG(s.seed+uint64(s.load.generator.first()), number))
+}
 
 // mixed returns the addresses in random order.
 func mixed(r *rand.Rand, addrs []string) []string {
@@ -97,6 +100,7 @@ func (s *stage) play(ctx context.Context, players []work, after func(context.Con
 	defer giveUp()
 	working, stop := s.load.untilStopped(seen)
 	defer stop()
+	s.load.generator.barrier(ctx)
 	defer s.meter.Start()()
 	s.playing = time.Now()
 	var all sync.WaitGroup
@@ -125,15 +129,18 @@ func (s *stage) play(ctx context.Context, players []work, after func(context.Con
 	return err
 }
 
+// loginsAtOnce is how many players of a process log in at the same time.
+const loginsAtOnce = 64
+
 // each runs do for all values, a limited number in parallel.
 func each[T any](all []T, do func(T)) {
-	slots := make(chan struct{}, loginsAtOnce)
+	var next atomic.Int64
 	var doing sync.WaitGroup
-	for _, one := range all {
+	for range loginsAtOnce {
 		doing.Go(func() {
-			slots <- struct{}{} // does not block for ever: each holder ends by its context
-			defer func() { <-slots }()
-			do(one)
+			for i := next.Add(1) - 1; i < int64(len(all)); i = next.Add(1) - 1 {
+				do(all[i])
+			}
 		})
 	}
 	doing.Wait()

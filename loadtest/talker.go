@@ -198,9 +198,9 @@ func (t *talker) present(ctx context.Context) bool {
 // heardAll reports whether the player has heard the last acknowledged word of every member of the room.
 func (t *talker) heardAll() bool {
 	last := map[string]Saying{}
-	for _, other := range t.party.talkers {
+	for _, other := range t.party.members[t.rec.Room] {
 		other.mu.Lock()
-		if n := len(other.rec.Said); other.rec.Room == t.rec.Room && n > 0 && other.rec.Said[n-1].Acknowledged {
+		if n := len(other.rec.Said); n > 0 && other.rec.Said[n-1].Acknowledged {
 			last[other.rec.Name] = other.rec.Said[n-1]
 		}
 		other.mu.Unlock()

@@ -20,6 +20,9 @@ func (r *Report) WriteText(w io.Writer) error {
 		fmt.Fprintf(&b, "%-10s %s\n", name, fmt.Sprintf(format, args...))
 	}
 	line(r.Scenario, "%s players, %d nodes, %.0f s, seed %d", number(int64(r.Players)), r.Nodes, r.Seconds, r.Seed)
+	if r.Generators > 0 {
+		line("generators", "%d processes", r.Generators)
+	}
 	line("calls", "%s, %s a second; %v", number(r.Calls), number(int64(r.PerSecond)), r.Answer)
 	if len(r.Codes) > 1 || r.Errors > 0 {
 		var codes []string

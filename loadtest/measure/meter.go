@@ -14,7 +14,6 @@ const unsentAfter = time.Second
 
 // Meter collects the calls of one process. Its methods may be called from any goroutine.
 type Meter struct {
-	began time.Time
 	watch func(Second) // gets each second when it is over
 	// Histograms of the present second.
 	took, late, logins, resumes *Histogram
@@ -31,22 +30,22 @@ func NewMeter(watch func(Second)) *Meter {
 	if watch == nil {
 		watch = func(Second) {}
 	}
-	return &Meter{began: time.Now(), watch: watch, took: NewHistogram(), late: NewHistogram(), logins: NewHistogram(), resumes: NewHistogram()}
+	return &Meter{watch: watch, took: NewHistogram(), late: NewHistogram(), logins: NewHistogram(), resumes: NewHistogram()}
 }
 
 // Start begins the first second. The returned function ends the last one.
 func (m *Meter) Start() (stop func()) {
-	m.mu.Lock()
-	m.began = time.Now()
-	m.mu.Unlock()
+	began := time.Now()
 	tick := time.NewTicker(time.Second)
 	quit, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
-		for {
+		for over := time.Second; ; {
 			select {
 			case <-tick.C:
-				m.turn()
+				for ; over <= time.Since(began); over += time.Second { // a busy process misses ticks, and its seconds must stay those of the others
+					m.turn()
+				}
 			case <-quit:
 				m.turn()
 				return
@@ -141,26 +140,31 @@ func (p *Player) Next(ctx context.Context, stop <-chan struct{}) (due time.Time,
 	if !ok {
 		return due, false
 	}
-	wait := time.Until(due)
-	if wait > 0 {
+	if ok = p.Wait(ctx, stop, due); !ok && ctx.Err() == nil {
+		p.unsent(due)
+	}
+	return due, ok
+}
+
+// Wait waits until a call is due, and notes how late the generator woke up. It returns false when ctx ends or stop is closed. Any
+// goroutine may call it.
+func (p *Player) Wait(ctx context.Context, stop <-chan struct{}, due time.Time) bool {
+	if wait := time.Until(due); wait > 0 {
 		t := time.NewTimer(wait)
 		defer t.Stop()
 		select {
 		case <-t.C:
 			p.meter.late.Add(time.Since(due))
-			return due, true
+			return true
 		case <-stop:
-			return due, false
 		case <-ctx.Done():
-			return due, false
 		}
 	}
 	select {
 	case <-stop:
-		p.unsent(due)
-		return due, false
+		return false
 	default:
-		return due, ctx.Err() == nil
+		return ctx.Err() == nil
 	}
 }
 

@@ -19,11 +19,14 @@ type Scenario struct {
 	Players int    // default of --players
 	Stages  string // default of --stages; "": the scenario itself decides when players act
 
-	Flags func(*pflag.FlagSet) // adds the scenario's own flags; nil: it has none
-	Play  func(context.Context, loadtest.Site) (*loadtest.Report, error)
+	Flags func(*pflag.FlagSet)                                           // adds the scenario's own flags; nil: it has none
+	Play  func(context.Context, loadtest.Site) (*loadtest.Report, error) // with several generators, each calls it for its share of the players
+
+	Read func(file string) (players int, err error) // reads the argument FILE, and returns the default of --players; nil: no argument
+	Done func(*loadtest.Report) error               // gets the report of all generators together; may be nil
 }
 
 // All returns the scenarios in the order of the help.
 func All() []Scenario {
-	return []Scenario{Show(), Bank(), Chat(), Echo(), ConnectStorm(), Idle(), SlowClients(), Churn()}
+	return []Scenario{Show(), Bank(), Chat(), Echo(), ConnectStorm(), Idle(), SlowClients(), Churn(), Replay()}
 }

@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 
@@ -26,19 +27,21 @@ func Show() Scenario {
 		},
 		Play: func(ctx context.Context, s loadtest.Site) (*loadtest.Report, error) {
 			o.Nodes, o.Addrs, o.Players, o.Load, o.Seed = s.Nodes, s.Addrs, s.Players, s.Load, s.Seed
-			o.Crews, o.Logger = s.Crews, s.Logger
+			o.Logger = s.Logger
 			if s.Faults != nil {
 				o.Trouble = s.Faults.Run
 			}
-			if history != "" {
-				f, err := os.Create(history)
-				if err != nil {
-					return nil, fmt.Errorf("--history: %w", err)
-				}
-				defer f.Close()
-				o.History = f
-			}
 			return loadtest.Show(ctx, o)
+		},
+		Done: func(r *loadtest.Report) error {
+			if history == "" || r.Show == nil {
+				return nil
+			}
+			f, err := os.Create(history)
+			if err != nil {
+				return fmt.Errorf("--history: %w", err)
+			}
+			return errors.Join(r.Show.WriteHistory(f), f.Close())
 		},
 	}
 }

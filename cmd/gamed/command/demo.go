@@ -90,7 +90,8 @@ type demo struct {
 
 	sides [][]*demoNode // the groups of the present split; used by the prompt's goroutine alone
 
-	orders chan string // commands from the quiz page, for the prompt's goroutine
+	orders   chan string // commands from the quiz page, for the prompt's goroutine
+	commands chan string // the same from gamed-load
 
 	outMu sync.Mutex // guards env.stdout
 
@@ -111,7 +112,7 @@ type demoNode struct {
 
 // newDemoRun prepares a demo. run starts it.
 func newDemoRun(e *env, opt demoOptions) *demo {
-	d := &demo{env: e, opt: opt, log: slog.New(slog.DiscardHandler), right: map[string]int{}, orders: make(chan string)}
+	d := &demo{env: e, opt: opt, log: slog.New(slog.DiscardHandler), right: map[string]int{}, orders: make(chan string), commands: make(chan string)}
 	for _, q := range demoQuestions() {
 		d.right[q.Text] = q.Answer
 	}
@@ -195,6 +196,8 @@ func (d *demo) run(ctx context.Context) error {
 			if quit := d.prompt(ctx, line); quit {
 				return nil
 			}
+		case line := <-d.commands:
+			d.prompt(ctx, line)
 		case line := <-d.orders:
 			d.say("the quiz page: %s", line)
 			d.prompt(ctx, line)

@@ -37,6 +37,7 @@ func (d *demo) servePage(ctx context.Context) (url string, err error) {
 	})
 	mux.HandleFunc("GET /config.json", d.pageConfig)
 	mux.HandleFunc("POST /kill", d.pageKill)
+	mux.HandleFunc("POST /command", d.pageCommand)
 	// Any web page can send a POST to this address. Without this protection, pages of other sites could kill nodes.
 	server := &http.Server{Handler: http.NewCrossOriginProtection().Handler(mux), ReadHeaderTimeout: 5 * time.Second}
 	go func() { _ = server.Serve(l) }()
@@ -70,4 +71,28 @@ func (d *demo) pageKill(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	http.Error(w, "This node is gone already.", http.StatusNotFound)
+}
+
+// pageCommand gives a line to the prompt, for the faults of gamed-load. It answers when the prompt has taken the line, with the nodes that
+// run at that moment.
+func (d *demo) pageCommand(w http.ResponseWriter, r *http.Request) {
+	line := r.FormValue("line")
+	d.mu.Lock()
+	_, err := parseOrder(line, len(d.nodes))
+	d.mu.Unlock()
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	select {
+	case d.commands <- line:
+	case <-r.Context().Done():
+		return
+	}
+	var names, addrs []string
+	for _, n := range d.running() {
+		names, addrs = append(names, n.addrs.Node), append(addrs, n.addrs.Players)
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(map[string]any{"names": names, "addrs": addrs, "whole": d.whole()})
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -20,17 +21,18 @@ import (
 // options are the flags that all scenarios have.
 type options struct {
 	scenario       scenario.Scenario
-	stop           <-chan struct{}
 	stdout, stderr io.Writer
 
 	players int
 	stages  measure.Stages
+	think   time.Duration
 	payload int
 	seed    uint64
 
 	faults  string
 	nodes   nodeOptions
 	access  accessOptions
+	fleet   fleet
 	limits  loadtest.Limits
 	html    string
 	json    bool
@@ -42,12 +44,14 @@ func (o *options) flags(f *pflag.FlagSet) {
 	if o.scenario.Stages != "" {
 		_ = o.stages.Set(o.scenario.Stages) // a test plays every scenario with its default
 		f.Var(&o.stages, "stages", "calls per second of all players together, as `DURATION:RATE` or DURATION:FROM-TO, separated by commas")
+		f.DurationVar(&o.think, "think", 0, "mean `TIME` between two calls of a player; it replaces the rates of --stages, whose length stays")
 	}
 	f.IntVar(&o.payload, "payload", 0, "`BYTES` in each call, where the game allows it")
 	f.Uint64Var(&o.seed, "seed", 0, "repeat the random choices of an earlier run (default: others each time)")
-	f.StringVar(&o.faults, "fault", "", "do this to the nodes that the tool started, as `TIME:ACTION; …`: kill b, start b, drain b, stop b 8s, split a|b,c, heal")
+	f.StringVar(&o.faults, "fault", "", "do this to the nodes, as `TIME:ACTION; …`: kill n2, start n2, drain n2, stop n2 8s, split n1|n2,n3, heal")
 	o.nodes.flags(f)
 	o.access.flags(f)
+	o.fleet.flags(f)
 	o.limits.Errors = -1
 	f.DurationVar(&o.limits.P99, "max-p99", 0, "fail when more than one call in a hundred takes longer than this `TIME`")
 	f.Var(&o.limits.Errors, "max-errors", "fail when more than this `PERCENTAGE` of the calls fails")
@@ -57,36 +61,66 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.BoolVarP(&o.verbose, "verbose", "v", false, "log every connection of every player")
 }
 
-// run plays the scenario and writes the reports.
-func (o *options) run(ctx context.Context) (err error) {
+// site returns what the flags say about players, load and faults. It starts nothing.
+func (o *options) site() (site loadtest.Site, err error) {
+	if o.players < 1 || o.think < 0 || o.payload < 0 {
+		return site, errors.New("want at least 1 for --players, and no negative --think or --payload")
+	}
 	level := slog.LevelWarn
 	if o.verbose {
 		level = slog.LevelDebug
 	}
-	log := slog.New(slog.NewTextHandler(o.stderr, &slog.HandlerOptions{Level: level}))
-	site := loadtest.Site{Addrs: o.nodes.addrs, Players: o.players, Seed: o.seed, Logger: log}
-	show := &progress{out: o.stderr, on: terminal(o.stderr)}
-	site.Load = loadtest.Load{Stages: o.stages, Payload: o.payload, Stop: o.stop, Meter: measure.NewMeter(show.second)}
-	if err := o.access.apply(&site.Load, o.players); err != nil {
-		return err
+	if o.think > 0 {
+		rate := float64(o.players) / o.think.Seconds()
+		o.stages = measure.Stages{{For: o.stages.Length(), From: rate, To: rate}}
 	}
+	site = loadtest.Site{Players: o.players, Seed: o.seed, Load: loadtest.Load{Stages: o.stages, Payload: o.payload},
+		Logger: slog.New(slog.NewTextHandler(o.stderr, &slog.HandlerOptions{Level: level}))}
 	if o.faults != "" {
-		if site.Faults, err = o.plan(); err != nil {
-			return err
+		if site.Faults, err = loadtest.ParseFaults(o.faults); err != nil {
+			return site, fmt.Errorf("--fault: %w", err)
 		}
+	}
+	err = o.access.apply(&site.Load, o.players)
+	return site, err
+}
+
+// play plays the scenario, in this process or in as many as it needs.
+func (o *options) play(ctx context.Context, site loadtest.Site, args []string) (*loadtest.Report, error) {
+	show := &progress{out: o.stderr, on: terminal(o.stderr)}
+	if n := o.fleet.needed(o.players); n > 0 {
+		defer o.fleet.close()
+		if err := o.fleet.start(ctx, n, o.nodes.lab); err != nil {
+			return nil, err
+		}
+		return loadtest.Lead(ctx, site, o.fleet.conns, args, show.second)
+	}
+	site.Load.Meter = measure.NewMeter(show.second)
+	if site.Faults != nil {
 		site.Faults.Note = site.Load.Meter.Fault
 	}
-	if len(site.Addrs) == 0 {
-		defer o.nodes.clean()
-		if site.Nodes, err = o.nodes.start(ctx, log, site.Faults); err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, site.Nodes.Close()) }()
-	}
-	r, err := o.scenario.Play(ctx, site)
+	return o.scenario.Play(ctx, site)
+}
+
+// run plays the scenario and writes the reports. args is the command line, for generators.
+func (o *options) run(ctx context.Context, args []string, stop <-chan struct{}) (err error) {
+	site, err := o.site()
 	if err != nil {
 		return err
 	}
+	site.Load.Stop = stop
+	defer func() { err = errors.Join(err, o.nodes.close()) }()
+	if err := o.nodes.open(ctx, &site); err != nil {
+		return err
+	}
+	r, err := o.play(ctx, site, args)
+	if err == nil && o.scenario.Done != nil {
+		err = o.scenario.Done(r)
+	}
+	if err != nil {
+		return err
+	}
+	r.Scenario = o.scenario.Name
 	if site.Faults != nil {
 		site.Faults.Judge(r)
 	}
@@ -101,21 +135,6 @@ func (o *options) run(ctx context.Context) (err error) {
 		return errBroken
 	}
 	return nil
-}
-
-// plan reads the faults.
-func (o *options) plan() (*loadtest.Faults, error) {
-	if len(o.nodes.addrs) > 0 {
-		return nil, errors.New("--fault: the tool does it only to nodes that it has started itself; leave --addr out")
-	}
-	f, err := loadtest.ParseFaults(o.faults)
-	if err == nil {
-		err = f.Check(loadtest.HostNames(o.nodes.count))
-	}
-	if err != nil {
-		return nil, fmt.Errorf("--fault: %w", err)
-	}
-	return f, nil
 }
 
 // write writes the report: text for people, or JSON for programs and the text beside it.
@@ -135,21 +154,71 @@ func (o *options) write(r *loadtest.Report) error {
 type nodeOptions struct {
 	addrs, args    []string
 	binary, logDir string
+	compose, demo  string
 	count          int
-	built          string // temporary folder with the binary; "": there is none
-	lab            *netlab.Lab
+
+	target loadtest.Target // nil: only addresses are known
+	built  string          // temporary folder with the binary; "": there is none
+	lab    *netlab.Lab
 }
 
 func (o *nodeOptions) flags(f *pflag.FlagSet) {
 	f.StringSliceVar(&o.addrs, "addr", nil, "players' `HOST:PORT` of nodes that are running; default: start some on free ports of loopback")
+	f.StringVar(&o.compose, "compose", "", "play on the containers of this docker-compose `PROJECT`; that of make up is deploy")
+	f.StringVar(&o.demo, "demo", "", "play on the gamed demo that has its quiz page at this `URL`")
 	f.StringVar(&o.binary, "gamed", "", "start nodes from this `FILE` (default: build it from the tree)")
-	f.IntVar(&o.count, "nodes", 3, "how many nodes to start")
+	f.IntVar(&o.count, "nodes", 3, "how many nodes to start; they are named n1, n2, …")
 	f.StringArrayVar(&o.args, "node-arg", nil, "further `FLAG` of each node, such as --copies=2; repeat for more")
 	f.StringVar(&o.logDir, "log-dir", "", "keep the nodes' logs in this `FOLDER`")
 }
 
+// open finds or starts the nodes, and adds them to the site. Call close, also after an error.
+func (o *nodeOptions) open(ctx context.Context, site *loadtest.Site) error {
+	switch {
+	case len(o.addrs) > 0 && site.Faults != nil:
+		return errors.New("--fault: an address is not enough to break a node; use --compose, --demo, or nodes that the tool has started itself")
+	case len(o.addrs) > 0:
+		site.Addrs = o.addrs
+	case o.compose != "":
+		c, err := loadtest.FindCompose(ctx, o.compose)
+		if err != nil {
+			return err
+		}
+		o.target, site.Addrs = c, c.Addrs
+	case o.demo != "" && site.Faults != nil && site.Faults.Has("stop"):
+		return errors.New("--fault: the nodes of a demo share one process, so none can be stopped alone; use split")
+	case o.demo != "":
+		d, err := loadtest.FindDemo(ctx, o.demo)
+		if err != nil {
+			return err
+		}
+		o.target, site.Addrs = d, d.Addrs
+	default:
+		nodes, err := o.start(ctx, site.Logger, site.Faults)
+		if err != nil {
+			return err
+		}
+		o.target, site.Nodes = nodes, nodes
+	}
+	if site.Faults == nil {
+		return nil
+	}
+	site.Faults.Nodes = o.target
+	return site.Faults.Check(o.target.Names())
+}
+
+// maxNodes protects the machine from a typing error.
+const maxNodes = 26
+
 // start starts nodes of its own. When a fault splits the network, the nodes run in a network of their own.
 func (o *nodeOptions) start(ctx context.Context, log *slog.Logger, faults *loadtest.Faults) (nodes *loadtest.Nodes, err error) {
+	if o.count < 1 || o.count > maxNodes {
+		return nil, fmt.Errorf("--nodes %d: want 1 to %d", o.count, maxNodes)
+	}
+	var names []string
+	for i := range o.count {
+		names = append(names, fmt.Sprint("n", i+1))
+	}
 	binary := o.binary
 	if binary == "" {
 		dir, err := os.MkdirTemp("", "gamed-load")
@@ -161,28 +230,29 @@ func (o *nodeOptions) start(ctx context.Context, log *slog.Logger, faults *loadt
 			return nil, fmt.Errorf("%w\nname a binary with --gamed, or running nodes with --addr", err)
 		}
 	}
-	with := loadtest.NodesOptions{Binary: binary, Count: o.count, Args: o.args, LogDir: o.logDir, Logger: log}
+	with := loadtest.NodesOptions{Binary: binary, Names: names, Args: o.args, LogDir: o.logDir, Logger: log}
 	if faults != nil && faults.Splits() {
 		if err := netlab.Check(); err != nil {
 			return nil, fmt.Errorf("--fault: a split needs a network of its own: %w", err)
 		}
-		if o.lab, err = netlab.New(ctx, loadtest.HostNames(o.count)...); err != nil {
+		if o.lab, err = netlab.New(ctx, names...); err != nil {
 			return nil, err
 		}
 		with.Lab = o.lab
 	}
-	if nodes, err = loadtest.StartNodes(ctx, with); err == nil && faults != nil {
-		faults.Nodes = nodes
-	}
-	return nodes, err
+	return loadtest.StartNodes(ctx, with)
 }
 
-// clean removes what start has made. A node that is started again during the test still needs it.
-func (o *nodeOptions) clean() {
+// close ends the nodes that the tool started, and undoes the faults of others.
+func (o *nodeOptions) close() (err error) {
+	if o.target != nil {
+		err = o.target.Close()
+	}
 	if o.lab != nil {
 		_ = o.lab.Close() // the next lab removes what is left
 	}
 	if o.built != "" {
 		_ = os.RemoveAll(o.built) // the system removes what is left
 	}
+	return err
 }

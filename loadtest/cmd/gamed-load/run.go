@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,24 +30,8 @@ var (
 // run executes the command line and returns the exit code. args does not contain the program's name. When stop is closed, the load ends
 // early and the results so far are reported.
 func run(ctx context.Context, args []string, stop <-chan struct{}, stdout, stderr io.Writer) int {
-	root := &cobra.Command{
-		Use:   "gamed-load",
-		Short: "Load a cluster with players, and judge what they saw",
-		Example: `  gamed-load show                                             a quiz show with 1,000 players on three nodes of its own
-  gamed-load bank --stages '30s:0-5000, 2m:5000'              deposits: up to 5,000 a second, then two minutes of that
-  gamed-load bank --fault '5s:kill b; 10s:start b'            the same while a node dies and comes back
-  gamed-load chat --addr 10.0.0.1:7300 --max-p99 50ms         a cluster that is running; exit code 1 when it is slower
-  gamed-load echo --payload 1000 --html report.html           a page with charts
-  gamed-load compare before.json after.json`,
-		SilenceUsage: true, SilenceErrors: true,
-	}
-	root.SetArgs(args)
-	root.SetOut(stdout)
-	root.SetErr(stderr)
-	for _, s := range scenario.All() {
-		root.AddCommand(newScenario(s, stop, stdout, stderr))
-	}
-	root.AddCommand(newCompare(stdout))
+	root := newRoot(args, stdout, stderr, func(ctx context.Context, o *options) error { return o.run(ctx, args, stop) })
+	root.AddCommand(newCompare(stdout), newRecord(stop, stdout), newAgent(stop, stdout, stderr), newGenerator(stderr))
 	err := root.ExecuteContext(ctx)
 	switch {
 	case err == nil:
@@ -63,14 +48,49 @@ func run(ctx context.Context, args []string, stop <-chan struct{}, stdout, stder
 	return exitUsage
 }
 
+// newRoot returns the command with all scenarios. It calls play with the options of the scenario that args name.
+func newRoot(args []string, stdout, stderr io.Writer, play func(context.Context, *options) error) *cobra.Command {
+	root := &cobra.Command{
+		Use:   "gamed-load",
+		Short: "Load a cluster with players, and judge what they saw",
+		Example: `  gamed-load show                                             a quiz show with 1,000 players on three nodes of its own
+  gamed-load bank --stages '30s:0-5000, 2m:5000'              deposits: up to 5,000 a second, then two minutes of that
+  gamed-load bank --fault '5s:kill n2; 10s:start n2'          the same while a node dies and comes back
+  gamed-load chat --addr 10.0.0.1:7300 --max-p99 50ms         a cluster that is running; exit code 1 when it is slower
+  gamed-load echo --payload 1000 --html report.html           a page with charts
+  gamed-load compare before.json after.json`,
+		SilenceUsage: true, SilenceErrors: true,
+	}
+	root.SetArgs(args)
+	root.SetOut(stdout)
+	root.SetErr(stderr)
+	for _, s := range scenario.All() {
+		root.AddCommand(newScenario(&options{scenario: s, stdout: stdout, stderr: stderr}, play))
+	}
+	return root
+}
+
 // newScenario returns the command of a scenario.
-func newScenario(s scenario.Scenario, stop <-chan struct{}, stdout, stderr io.Writer) *cobra.Command {
-	o := &options{scenario: s, stop: stop, stdout: stdout, stderr: stderr}
+func newScenario(o *options, play func(context.Context, *options) error) *cobra.Command {
+	s := o.scenario
 	cmd := &cobra.Command{Use: s.Name, Short: s.Short, Args: cobra.NoArgs}
+	if s.Read != nil {
+		cmd.Use, cmd.Args = s.Name+" FILE", cobra.ExactArgs(1)
+	}
 	o.flags(cmd.Flags())
+	cmd.MarkFlagsMutuallyExclusive("addr", "compose", "demo")
 	if s.Flags != nil {
 		s.Flags(cmd.Flags())
 	}
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context()) }
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if s.Read != nil {
+			players, err := s.Read(args[0])
+			if err != nil {
+				return err
+			}
+			o.players = cmp.Or(o.players, players)
+		}
+		return play(cmd.Context(), o)
+	}
 	return cmd
 }

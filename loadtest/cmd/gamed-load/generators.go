@@ -1,0 +1,141 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"gamed/loadtest"
+	"gamed/loadtest/netlab"
+)
+
+// fleet starts the processes that play a load which is too large for one.
+type fleet struct {
+	count   int
+	agents  []string
+	keyFile string
+
+	conns    []net.Conn
+	children []*exec.Cmd
+}
+
+func (f *fleet) flags(set *pflag.FlagSet) {
+	set.IntVar(&f.count, "generators", 0, "how many processes share the players (default: as many as the limit of open files requires)")
+	set.StringSliceVar(&f.agents, "agents", nil, "run the generators on the machines where gamed-load agent listens at these `HOST:PORT`s")
+	set.StringVar(&f.keyFile, "agent-key-file", "", "`FILE` with the secret that the agents want")
+}
+
+// needed returns the number of generators. 0 means that this process plays alone.
+func (f *fleet) needed(players int) int {
+	n := f.count
+	if n <= 0 {
+		files := syscall.Rlimit{Cur: 1024}
+		_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) // if it fails, the usual limit stays
+		each := int(min(files.Cur, 20_000)) * 3 / 4          // the rest is for reconnects and for members who do not read
+		machines := max(len(f.agents), 1)
+		n = (players + each*machines - 1) / (each * machines) * machines
+	}
+	if n = min(n, players); n == 1 && len(f.agents) == 0 {
+		return 0
+	}
+	return n
+}
+
+// start starts n generators. lab is the nodes' network, or nil. Call close, also after an error.
+func (f *fleet) start(ctx context.Context, n int, lab *netlab.Lab) error {
+	key, err := readAgentKey(f.keyFile)
+	for i := 0; i < n && err == nil; i++ {
+		var conn net.Conn
+		if len(f.agents) > 0 {
+			conn, err = dialAgent(ctx, f.agents[i%len(f.agents)], key)
+		} else {
+			conn, err = f.startHere(lab)
+		}
+		if err == nil {
+			f.conns = append(f.conns, conn)
+		}
+	}
+	return err
+}
+
+func (f *fleet) startHere(lab *netlab.Lab) (net.Conn, error) {
+	syscall.ForkLock.RLock() // a process that inherited our end would hide from the generator that we are gone
+	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+	if err == nil {
+		syscall.CloseOnExec(pair[0])
+		syscall.CloseOnExec(pair[1])
+	}
+	syscall.ForkLock.RUnlock()
+	if err != nil {
+		return nil, fmt.Errorf("start a generator: %w", err)
+	}
+	ours := os.NewFile(uintptr(pair[0]), "generator")
+	defer ours.Close()
+	child, err := startGenerator(os.NewFile(uintptr(pair[1]), "leader"), lab)
+	if err != nil {
+		return nil, err
+	}
+	f.children = append(f.children, child)
+	return net.FileConn(ours)
+}
+
+// startGenerator starts this program again, with the connection to the leader as its standard input. It closes the file.
+func startGenerator(leader *os.File, lab *netlab.Lab) (*exec.Cmd, error) {
+	defer leader.Close()
+	self, err := os.Executable()
+	if err != nil {
+		return nil, fmt.Errorf("start a generator: %w", err)
+	}
+	cmd := exec.Command(self, "generator")
+	if lab != nil {
+		cmd = lab.Command(netlab.Outside, self, "generator")
+	}
+	cmd.Stdin, cmd.Stderr = leader, os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for the leader, which then collects the results
+	if err := cmd.Start(); err != nil {
+		return nil, fmt.Errorf("start a generator: %w", err)
+	}
+	return cmd, nil
+}
+
+func (f *fleet) close() {
+	for _, conn := range f.conns {
+		conn.Close()
+	}
+	for _, child := range f.children {
+		_ = child.Process.Kill() // can fail only when the process has ended
+		_ = child.Wait()         // the leader has reported what went wrong
+	}
+}
+
+// newGenerator returns the command that a generator's process runs. It parses the leader's command line, so scenarios need no code for it.
+func newGenerator(stderr io.Writer) *cobra.Command {
+	return &cobra.Command{Use: "generator", Hidden: true, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
+		conn, err := net.FileConn(os.Stdin)
+		if err != nil {
+			return fmt.Errorf("only gamed-load itself starts generators: %w", err)
+		}
+		return loadtest.Follow(cmd.Context(), conn, func(ctx context.Context, g *loadtest.Generator) (r *loadtest.Report, err error) {
+			root := newRoot(g.Args, io.Discard, stderr, func(ctx context.Context, o *options) error {
+				site, err := o.site()
+				if err == nil {
+					g.Share(&site)
+					r, err = o.scenario.Play(ctx, site)
+				}
+				return err
+			})
+			if err = root.ExecuteContext(ctx); err == nil && r == nil {
+				err = errors.New("the job names no scenario")
+			}
+			return r, err
+		})
+	}}
+}
