@@ -54,6 +54,9 @@ type Deps struct {
 
 // Local is shared by the players of one worker. Only that worker uses it.
 type Local struct {
+	notices     []*pendingNotice // oldest first
+	isNotifying bool             // the next slice of them is in the mailbox
+
 	Tallies *tally.Set
 	ctx     game.Context
 	in      protocol.Call
@@ -123,6 +126,9 @@ func (p *Entity) Name() string { return p.key[len(envelope.PlayerPrefix):] }
 
 // Handle implements shard.Entity.
 func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
+	if len(p.l.notices) > 0 {
+		p.l.hear(w, p)
+	}
 	p.start()
 	switch e.Kind {
 	case envelope.Acked:

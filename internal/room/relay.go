@@ -23,7 +23,8 @@ type relays struct {
 	absent map[absent]bool
 	group  group
 
-	askedRoll time.Time // when the homes were last asked for absent members
+	receivers []receiver // reused by writeParallel
+	askedRoll time.Time  // when the homes were last asked for absent members
 }
 
 // relay has one topic's members on this node.
@@ -332,19 +333,6 @@ func (g *group) reset() {
 	clear(g.marks)
 	clear(g.ownMark)
 	*g = group{bytes: g.bytes[:0], pieces: g.pieces[:0], marks: g.marks[:0], own: g.own[:0], ownMark: g.ownMark[:0]}
-}
-
-// write sends a group to every member. All get the same bytes, except those who must not get some piece.
-func (r *relays) write(rl *relay, g *group) {
-	if len(g.bytes) > 0 {
-		r.all.pushes.Add(uint64(len(g.pieces) * len(rl.members)))
-		for name, a := range rl.members {
-			if b, marks := g.of(rl.topic, name, a.from); len(b) > 0 {
-				a.push(b, marks)
-			}
-		}
-	}
-	g.reset()
 }
 
 // of returns what a member gets who has everything up to offset from.

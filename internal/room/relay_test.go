@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,6 +19,8 @@ import (
 // socket is a member's connection in these tests.
 type socket struct {
 	t      *testing.T
+	pause  chan struct{} // not nil: a write waits until it is closed
+	paused atomic.Bool
 	mu     sync.Mutex // guards what follows
 	got    []uint64
 	writes int
@@ -26,6 +29,10 @@ type socket struct {
 }
 
 func (s *socket) Push(frames []byte, marks []envelope.Mark) {
+	if s.pause != nil {
+		s.paused.Store(true)
+		<-s.pause
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.writes++

@@ -1,6 +1,7 @@
 package room
 
 import (
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -31,6 +32,7 @@ type Relays struct {
 	lookup func(conn uint64) Sink // returns nil if the connection has ended
 	router Router
 	lost   func()
+	cores  int // how many goroutines may write the pushes of one topic
 	pushes atomic.Uint64
 	boxes  []*actor.Mailbox[relayItem]
 	wg     sync.WaitGroup
@@ -48,7 +50,7 @@ type relayItem struct {
 
 // NewRelays starts n relay goroutines. Close ends them.
 func NewRelays(n int, lookup func(conn uint64) Sink, router Router, m *Metrics) *Relays {
-	rs := &Relays{lookup: lookup, router: router, lost: m.Lost.Inc, gaps: map[string]bool{}}
+	rs := &Relays{lookup: lookup, router: router, lost: m.Lost.Inc, cores: runtime.GOMAXPROCS(0), gaps: map[string]bool{}}
 	for range max(n, 1) {
 		box := actor.NewMailbox[relayItem]()
 		rs.boxes = append(rs.boxes, box)

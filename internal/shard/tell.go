@@ -142,6 +142,9 @@ func (w *Worker) Parts() (parts PartSet) {
 	return parts
 }
 
+// Later runs f on this worker after the messages that wait now. Use it to do long work in slices. A worker that is closed does not run f.
+func (w *Worker) Later(f func(w *Worker)) { _ = w.box.PutAlways(item{fn: f}) }
+
 // Tell runs f on the worker of a key, after everything that was posted before. e is the entity, or nil when it is not in memory. The only
 // error is actor.ErrClosed.
 func (ws *Workers) Tell(key string, f func(w *Worker, e Entity)) error {

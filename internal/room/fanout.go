@@ -1,0 +1,68 @@
+package room
+
+import (
+	"runtime"
+	"sync"
+	"sync/atomic"
+)
+
+// fanChunk is how many sockets a goroutine writes to in one go: two milliseconds or so. For fewer than two chunks it is not worth waking
+// another core.
+const fanChunk = 256
+
+// write sends a group to every member. All get the same bytes, except those who must not get some piece.
+func (r *relays) write(rl *relay, g *group) {
+	defer g.reset()
+	if len(g.bytes) == 0 {
+		return
+	}
+	r.all.pushes.Add(uint64(len(g.pieces) * len(rl.members)))
+	if lanes := min(r.all.cores, len(rl.members)/fanChunk); lanes > 1 {
+		r.writeParallel(rl, g, lanes)
+		return
+	}
+	for name, a := range rl.members {
+		g.writeTo(rl.topic, name, a)
+	}
+}
+
+func (g *group) writeTo(topic, name string, a *attached) {
+	if b, marks := g.of(topic, name, a.from); len(b) > 0 {
+		a.push(b, marks)
+	}
+}
+
+// receiver is a member in a list that several goroutines share.
+type receiver struct {
+	name string
+	*attached
+}
+
+// writeParallel spreads the writes over several cores, because nearly all the time goes to the kernel. It returns when all are done. So
+// each socket gets its pushes in order, and the members need no lock.
+func (r *relays) writeParallel(rl *relay, g *group, lanes int) {
+	r.receivers = r.receivers[:0]
+	for name, a := range rl.members {
+		r.receivers = append(r.receivers, receiver{name, a})
+	}
+	defer clear(r.receivers)
+	var taken atomic.Int64
+	var all sync.WaitGroup
+	for range lanes {
+		all.Go(func() {
+			lane := *g
+			lane.own, lane.ownMark = nil, nil // group.of writes to these
+			for {
+				from := int(taken.Add(fanChunk)) - fanChunk
+				if from >= len(r.receivers) {
+					return
+				}
+				for _, m := range r.receivers[from:min(from+fanChunk, len(r.receivers))] {
+					lane.writeTo(rl.topic, m.name, m.attached)
+				}
+				runtime.Gosched() // all cores write, and the first members answer already
+			}
+		})
+	}
+	all.Wait()
+}

@@ -1,0 +1,43 @@
+package room
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+
+	"gamed/internal/envelope"
+	"gamed/protocol"
+)
+
+// While one socket's write takes long, other cores serve the rest of a large room. No push overtakes another.
+func TestALargeRoomIsWrittenBySeveralCores(t *testing.T) {
+	relayed(t, func(t *testing.T, g *gate) {
+		g.relays.cores = 3
+		var all []*socket
+		for i := range uint64(4*fanChunk + 7) {
+			all = append(all, g.attach(fmt.Sprint("p", i), i+1, 0))
+		}
+		slow := make(chan struct{})
+		for _, s := range all {
+			s.pause = slow
+		}
+		g.push(1)
+		writing := 0
+		for _, s := range all {
+			if s.paused.Load() {
+				writing++
+			}
+		}
+		if writing != 3 {
+			t.Errorf("%d writes at a time, want 3", writing)
+		}
+		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, From: "p0", Payload: protocol.AppendPush(nil, topic, 0, "joined", nil)})
+		g.push(2)
+		close(slow)
+		synctest.Wait()
+		all[0].want(1, 2)
+		for _, s := range all[1:] {
+			s.want(1, 0, 2)
+		}
+	})
+}
