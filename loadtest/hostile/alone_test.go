@@ -152,8 +152,8 @@ const sharing = 250 * time.Microsecond
 // difference is allowed in addition, or the constant sharing if that is larger: on shared processors the test cannot see smaller effects.
 func TestOneBadClient(t *testing.T) {
 	rounds, length, list := 4, 500*time.Millisecond, nuisances
-	if testing.Short() {
-		rounds = 1
+	if !*full {
+		rounds, length = 1, 250*time.Millisecond
 	}
 	var n *node
 	if err := first(func() { n = start(t) }); err != nil {
@@ -174,7 +174,7 @@ func TestOneBadClient(t *testing.T) {
 			most, quiet, bad := 0, []time.Duration{window()}, []time.Duration{}
 			moves := func() bool {
 				usual, worse := slices.Sorted(slices.Values(quiet)), slices.Sorted(slices.Values(bad))
-				noise := max(usual[len(usual)-1]-usual[0], sharing)
+				noise := max(usual[len(usual)-1]-usual[0], tolerance(sharing))
 				return worse[len(worse)/2] > usual[len(usual)/2]*11/10+noise
 			}
 			for tries := 0; tries == 0 || tries < 3 && moves(); tries++ {
@@ -186,12 +186,12 @@ func TestOneBadClient(t *testing.T) {
 					quiet = append(quiet, window())
 				}
 			}
-			t.Logf("%d KiB; the others' p99 without him %v, with him %v", most>>10, quiet, bad)
-			if moves() && !testing.Short() {
-				t.Error("the others wait for him")
+			t.Logf("%d KiB; the others' p99 without the attack %v, with it %v", most>>10, quiet, bad)
+			if moves() {
+				t.Error("the others wait for the attacker")
 			}
 			if most > 1<<20 {
-				t.Errorf("he holds %d KiB", most>>10)
+				t.Errorf("the attacker holds %d KiB", most>>10)
 			}
 		})
 	}

@@ -17,7 +17,7 @@ import (
 func TestConnectionFlood(t *testing.T) {
 	t.Parallel()
 	length := 4 * time.Second
-	if testing.Short() {
+	if !*full {
 		length = 1500 * time.Millisecond
 	}
 	n := startAs(t, exec.Command("sh", "-c", `ulimit -n 400 && exec "$0" "$@"`, gamed))

@@ -151,7 +151,7 @@ func (w *crew) talk(limit, period time.Duration, size int, over func() bool) tim
 	for _, b := range w.bad {
 		w.t.Error(b)
 	}
-	if len(w.late) < 100 {
+	if len(w.late) == 0 || *full && len(w.late) < 100 {
 		w.t.Fatalf("only %d samples of latency", len(w.late))
 	}
 	return percentile(w.late, 99)
@@ -165,6 +165,14 @@ func percentile(d []time.Duration, p int) time.Duration {
 
 // moved is how much the p99 of a window may grow in addition to doubling. It allows for other work on the machine.
 const moved = 10 * time.Millisecond
+
+// tolerance returns by how much a p99 may grow. The quick run shares the machine with other tests, so it only finds players who are stalled.
+func tolerance(inFull time.Duration) time.Duration {
+	if *full {
+		return inFull
+	}
+	return 250 * time.Millisecond
+}
 
 // unmoved compares windows with and without an attack, up to three times. pair measures the p99 of one window of each kind.
 func unmoved(t *testing.T, rounds int, pair func() (quiet, attacked time.Duration)) {
@@ -186,7 +194,7 @@ func unmovedBy(t *testing.T, slack time.Duration, rounds int, pair func() (quiet
 			}
 		}
 		story = append(story, fmt.Sprintf("p99 without %v, with %v", a, b))
-		if percentile(b, 50) <= 2*percentile(a, 50)+slack {
+		if percentile(b, 50) <= 2*percentile(a, 50)+tolerance(slack) {
 			t.Log(strings.Join(story, "; "))
 			return
 		}

@@ -81,9 +81,6 @@ func TestFlood(t *testing.T) {
 	w := hire(t, n, 6, "chat:calm")
 	talk := func() time.Duration { return w.talk(1300*time.Millisecond, time.Second/30, 100, nil) }
 	rounds, number := 3, 0
-	if testing.Short() {
-		rounds = 1
-	}
 	unmoved(t, rounds, func() (quiet, attacked time.Duration) {
 		quiet = talk()
 		number++
@@ -93,7 +90,7 @@ func TestFlood(t *testing.T) {
 		f.stop()
 		return quiet, attacked
 	})
-	if testing.Short() || t.Failed() {
+	if t.Failed() {
 		return
 	}
 	f := flood(t, n, "flooder")

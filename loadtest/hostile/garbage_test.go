@@ -190,7 +190,7 @@ func TestGarbage(t *testing.T) {
 	t.Parallel()
 	n := start(t)
 	length := 4 * time.Second
-	if testing.Short() {
+	if !*full {
 		length = 1500 * time.Millisecond
 	}
 	throw := func(length time.Duration, stream uint64) (count int64) {

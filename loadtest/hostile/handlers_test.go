@@ -192,9 +192,7 @@ func onWorker(worker uint16, name string) string {
 //   - After ten seconds the node must say that it is not ready, until the handler returns.
 //   - The players of the other worker must notice nothing.
 func TestBlockedHandler(t *testing.T) {
-	if testing.Short() {
-		t.Skip("blocks a handler for 13 seconds")
-	}
+	t.Parallel()
 	n := startFaulty(t, "--workers", "2")
 	blocks, _ := mustLogin(t, n.Players, onWorker(0, "blocks-"), "")
 	same, _ := mustLogin(t, n.Players, onWorker(0, "same-"), "")
@@ -229,7 +227,7 @@ func TestBlockedHandler(t *testing.T) {
 	same.must(t, 2, "count", nil, protocol.CodeBusy)
 	t.Logf("busy at first after %v, then within %v", at.Sub(began), time.Since(at))
 	beside := window()
-	if beside > 2*quiet+moved {
+	if beside > 2*quiet+tolerance(moved) {
 		t.Errorf("the other worker's p99 went from %v to %v", quiet, beside)
 	}
 	s := page[admin.Supervision](t, n, "/api/v1/supervision")

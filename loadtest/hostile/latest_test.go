@@ -104,7 +104,7 @@ func TestDeafMembersGetTheLatest(t *testing.T) {
 	w := hire(t, n, 8, "pulse:busy")
 	const period, crowd = time.Second / 30, 16
 	rounds := 3
-	if testing.Short() {
+	if !*full {
 		rounds = 1
 	}
 	round, grown := 0, 0

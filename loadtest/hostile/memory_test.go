@@ -72,6 +72,9 @@ func TestMemoryBeforeWelcome(t *testing.T) {
 // server keeps; 0: all.
 func (n *node) growth(t *testing.T, first []byte, inTLS bool, kept int) int {
 	count := 5000
+	if !*full {
+		count = 2000
+	}
 	if inTLS || kept > 0 {
 		count = 1000
 	}

@@ -56,7 +56,11 @@ func TestRogueNodes(t *testing.T) {
 		await(t, rogue.what+" is counted", func() bool { return a.metric(rogue.counted)+b.metric(rogue.counted) > before })
 		out()
 	}
-	for range 50 { // watch for five seconds after they have started to serve alone: nothing may happen
+	looks := 5
+	if *full {
+		looks = 50
+	}
+	for range looks { // watch for a while after they have started to serve alone: nothing may happen
 		out()
 		time.Sleep(100 * time.Millisecond)
 	}

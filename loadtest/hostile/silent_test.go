@@ -40,7 +40,7 @@ func TestSilenceAndDrips(t *testing.T) {
 		{name: "words, but no hello", first: "help\n", drip: "\n", says: "hello_timeout"},
 		{name: "a request byte by byte", first: "G", drip: "E"},
 	}
-	if !testing.Short() {
+	if *full {
 		cases = append(cases,
 			silent{name: "half a frame after WELCOME", first: string(hello("half", "")) + "\x00\x00\x01\x00\x95", drip: "\x03", limit: frameLimit, says: "idle"},
 			silent{name: "half a line after WELCOME", first: `[1,{"v":1,"name":"half-json"}]` + "\n[3,1", drip: " ", limit: frameLimit, says: "idle"})
@@ -123,7 +123,7 @@ func dialTLS(t *testing.T, addr string) net.Conn {
 // all of them must be closed.
 func TestSilentCrowd(t *testing.T) {
 	size := 5000
-	if testing.Short() {
+	if !*full {
 		size = 2000
 		t.Parallel()
 	}

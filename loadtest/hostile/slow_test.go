@@ -30,7 +30,7 @@ func TestSlowClientCostsOnlyItself(t *testing.T) {
 	w := hire(t, n, 8, "chat:busy")
 	const period, size = time.Second / 30, 1900
 	rounds, number, session := 3, 0, ""
-	if testing.Short() {
+	if !*full {
 		rounds = 1
 	}
 	unmoved(t, rounds, func() (quiet, attacked time.Duration) {
@@ -80,9 +80,6 @@ func TestSlowClientCostsOnlyItself(t *testing.T) {
 // each dialect.
 func TestSlowClientIsClosedByTime(t *testing.T) {
 	inFull(t)
-	if testing.Short() {
-		t.Skip("takes more than five seconds")
-	}
 	t.Parallel()
 	n := start(t)
 	text := strings.Repeat("x", 30_000)
