@@ -70,7 +70,10 @@ func (g *Generator) listen() {
 		case err != nil:
 			return
 		case o.Go:
-			g.passed <- struct{}{}
+			select {
+			case g.passed <- struct{}{}:
+			default: // an interrupted show has not waited for the last one
+			}
 		case o.Ports != nil:
 			g.ports.Store(&o.Ports)
 		case o.Fault != nil && o.Fault.Text != "":

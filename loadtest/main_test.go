@@ -2,6 +2,7 @@ package loadtest
 
 import (
 	"context"
+	"flag"
 	"os"
 	"strings"
 	"sync"
@@ -25,6 +26,7 @@ var buildGamed = sync.OnceValues(func() (string, error) {
 })
 
 func TestMain(m *testing.M) {
+	_ = flag.Set("test.parallel", "6") // scenarios mostly wait, and those that share a fault must run at the same time
 	var err error
 	if binaryDir, err = os.MkdirTemp("", "loadtest"); err != nil {
 		panic(err)

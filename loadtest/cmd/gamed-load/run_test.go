@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"flag"
 	"io"
 	"log/slog"
 	"os"
@@ -13,6 +14,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"gamed/cmd/gamed/command"
 	"gamed/games"
 	"gamed/internal/config"
 	"gamed/internal/node"
@@ -21,7 +23,18 @@ import (
 	"gamed/loadtest/scenario"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+// TestMain also lets the test binary stand in for gamed and for generators, so that nothing has to be built.
+func TestMain(m *testing.M) {
+	switch {
+	case len(os.Args) < 2 || strings.HasPrefix(os.Args[1], "-"):
+		_ = flag.Set("test.parallel", "6") // the tests mostly wait
+		goleak.VerifyTestMain(m)
+	case os.Args[1] == "generator":
+		main()
+	default:
+		os.Exit(command.Main(os.Args[1:], games.All()...))
+	}
+}
 
 // start runs a node in this process and returns its address for players.
 func start(t *testing.T, change func(*config.Config)) string {
@@ -60,6 +73,8 @@ func TestScenarios(t *testing.T) {
 		switch s.Name {
 		case "show":
 			args = append(args, "--questions", "1", "--seconds", "0.5")
+		case "replay":
+			args = append(args, write(t, `{"topic":"bank:","event":"balance"}`))
 		case "churn":
 			args = append(args, "--addr", addr, "--every", "200ms") // it wants two addresses
 			fallthrough
@@ -94,19 +109,23 @@ func TestExitCodes(t *testing.T) {
 		want int
 		says string
 	}{
-		"too slow":         {nil, "echo --players 5 --stages 1s:50 --max-p99 1us --addr " + addr, exitBroken, "the limit is 1µs"},
-		"interrupted":      {stopped, "bank --players 5 --stages 1h:10 --addr " + addr, exitInterrupted, "verdict    interrupted"},
-		"nobody there":     {nil, "bank --players 5 --addr 127.0.0.1:1", exitConnect, "cannot connect to 127.0.0.1:1"},
-		"no such scenario": {nil, "dance", exitUsage, "dance"},
-		"no such flag":     {nil, "show --nonsense", exitUsage, "nonsense"},
-		"no such binary":   {nil, "show --gamed /nonexistent/gamed", exitUsage, "/nonexistent/gamed"},
-		"no such set":      {nil, "show --set none --addr " + addr, exitUsage, "none"},
-		"no such stages":   {nil, "bank --stages fast", exitUsage, "DURATION:CALLS_PER_SECOND"},
-		"no such fault":    {nil, "bank --fault 5s:tickle", exitUsage, "10s:kill b"},
-		"no such node":     {nil, "bank --fault 5s:heal;6s:split=a", exitUsage, "10s:kill b"},
-		"foreign nodes":    {nil, "bank --fault 5s:heal --addr " + addr, exitUsage, "started itself"},
-		"no such key":      {nil, "bank --auth-key-file /nonexistent", exitUsage, "/nonexistent"},
-		"another version":  {nil, "compare " + file + " " + file, exitUsage, "version 99"},
+		"too slow":               {nil, "echo --players 5 --stages 1s:50 --max-p99 1us --addr " + addr, exitBroken, "the limit is 1µs"},
+		"interrupted":            {stopped, "bank --players 5 --stages 1h:10 --addr " + addr, exitInterrupted, "verdict    interrupted"},
+		"nobody there":           {nil, "bank --players 5 --addr 127.0.0.1:1", exitConnect, "cannot connect to 127.0.0.1:1"},
+		"show interrupted":       {stopped, "show --players 6 --generators 2 --seconds 60 --addr " + addr, exitInterrupted, "verdict    interrupted"},
+		"generators find nobody": {nil, "bank --generators 2 --addr 127.0.0.1:1", exitConnect, "cannot connect to 127.0.0.1:1"},
+		"agent without a key":    {nil, "agent --listen 0.0.0.0:0", exitUsage, "--agent-key-file"},
+		"no recording":           {nil, "replay " + file, exitUsage, "line 1"},
+		"no such scenario":       {nil, "dance", exitUsage, "dance"},
+		"no such flag":           {nil, "show --nonsense", exitUsage, "nonsense"},
+		"no such binary":         {nil, "show --gamed /nonexistent/gamed", exitUsage, "/nonexistent/gamed"},
+		"no such set":            {nil, "show --set none --addr " + addr, exitUsage, "none"},
+		"no such stages":         {nil, "bank --stages fast", exitUsage, "DURATION:CALLS_PER_SECOND"},
+		"no such fault":          {nil, "bank --fault 5s:tickle", exitUsage, "10s:kill n2"},
+		"no such node":           {nil, "bank --fault 5s:heal;6s:split=a", exitUsage, "10s:kill n2"},
+		"foreign nodes":          {nil, "bank --fault 5s:heal --addr " + addr, exitUsage, "started itself"},
+		"no such key":            {nil, "bank --auth-key-file /nonexistent", exitUsage, "/nonexistent"},
+		"another version":        {nil, "compare " + file + " " + file, exitUsage, "version 99"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -1,0 +1,169 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"gamed/client"
+	"gamed/game"
+	"gamed/internal/config"
+	"gamed/loadtest"
+)
+
+// exact runs the tool and returns its report. The exit code must be 0.
+func exact(t *testing.T, line string, more ...string) (r loadtest.Report) {
+	t.Helper()
+	code, out, errs := load(t, nil, append(strings.Fields(line+" --json"), more...)...)
+	if err := json.Unmarshal([]byte(out), &r); err != nil || code != exitOK {
+		t.Fatalf("%s: exit code %d, %v\n%s", line, code, err, errs)
+	}
+	return r
+}
+
+// serve runs a command that listens, until end is called or the test ends.
+func serve(t *testing.T, args ...string) (addr string, end func()) {
+	t.Helper()
+	out, in := io.Pipe()
+	stop, done := make(chan struct{}), make(chan int, 1)
+	go func() {
+		defer in.Close()
+		done <- run(context.Background(), append(args, "--listen", "127.0.0.1:0"), stop, in, io.Discard)
+	}()
+	end = sync.OnceFunc(func() {
+		if close(stop); <-done != exitOK {
+			t.Errorf("%v failed", args)
+		}
+	})
+	t.Cleanup(end)
+	line, _ := bufio.NewReader(out).ReadString('\n')
+	return strings.TrimSpace(line[strings.LastIndex(line, " ")+1:]), end
+}
+
+func write(t *testing.T, text string) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+// One show for the players of three processes: its counts are right only if the judge has the records of all.
+func TestGeneratorsPlayOneShowThroughAKill(t *testing.T) {
+	t.Parallel()
+	r := exact(t, "show --players 91 --generators 3 --questions 1 --seconds 2 --gamed "+os.Args[0], "--fault", "500ms:kill n2")
+	if r.Generators != 3 || r.Players != 91 || r.Winners == 0 || r.Recovery.Count != 91 || len(r.Faults) != 1 || r.Faults[0].Fault != "kill n2" {
+		t.Errorf("%+v", r)
+	}
+}
+
+func TestAgentsShareTheRate(t *testing.T) {
+	t.Parallel()
+	key := write(t, "a secret of the load test")
+	one, _ := serve(t, "agent", "--agent-key-file", key)
+	two, _ := serve(t, "agent", "--agent-key-file", key)
+	line := fmt.Sprintf("bank --players 40 --stages 2s:1 --think 400ms --seed 1 --addr %s --agents %s,%s", start(t, nil), one, two)
+	if r := exact(t, line, "--agent-key-file", key); r.Generators != 2 || r.Players != 40 || r.Calls < 50 || r.Calls > 260 || r.Deposits.Acknowledged != r.Answer.Count {
+		t.Errorf("want about 200 calls: %+v", r)
+	}
+	if code, _, errs := load(t, nil, strings.Fields(line)...); code != exitConnect || !strings.Contains(errs, "--agent-key-file") {
+		t.Errorf("without the key: exit code %d: %s", code, errs)
+	}
+}
+
+func TestRecordAndReplay(t *testing.T) {
+	t.Parallel()
+	node, file := start(t, nil), write(t, "")
+	proxy, end := serve(t, "record", file, "--addr", node)
+	ann, err := client.Dial(t.Context(), []string{proxy}, client.Options{Name: "ann"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ann.Abort()
+	for _, event := range []string{"deposit", "withdraw"} {
+		if _, err := ann.Call(t.Context(), "bank:", event, game.NewMap().Int("amount", 5)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	bob, err := net.Dial("tcp", proxy)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer bob.Close()
+	_ = bob.SetDeadline(time.Now().Add(time.Minute))
+	fmt.Fprint(bob, `[1,{"v":1,"name":"bob"}]`+"\n"+`[3,1,"echo:","say",{"from":"$player"}]`+"\n")
+	for lines := bufio.NewScanner(bob); lines.Scan(); {
+		if strings.HasPrefix(lines.Text(), "[4") {
+			break
+		}
+	}
+	end()
+	if r := exact(t, "replay "+file+" --players 6 --generators 2 --addr "+node); r.Codes["ok"] != 9 || r.Calls != 9 {
+		t.Errorf("want three times three calls: %v", r.Codes)
+	}
+	file = write(t, `{"topic":"bank:","event":"withdraw","payload":{"amount":5},"expect":"ok"}`)
+	if code, out, _ := load(t, nil, "replay", file, "--addr", node, "--players", "2", "--generators", "2"); code != exitBroken || !strings.Contains(out, "reply_wrong: 2") {
+		t.Errorf("exit code %d: %s", code, out)
+	}
+}
+
+func TestSecuredCluster(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	gamed := func(line string) string {
+		out, err := exec.Command(os.Args[0], strings.Fields(strings.ReplaceAll(line, "DIR", dir))...).Output()
+		if err != nil {
+			t.Fatalf("%s: %v", line, err)
+		}
+		return string(out)
+	}
+	gamed("certs ca DIR")
+	gamed("certs server DIR players 127.0.0.1")
+	gamed("token --new-key EdDSA --kid first --auth-key-file DIR/sign.json --public DIR/check.json")
+	const token = "token --auth-key-file DIR/sign.json "
+	tokens := write(t, gamed(token+"ann")+gamed(token+"bob")+gamed(token+"eve --role host"))
+	line := "show --players 2 --questions 1 --seconds 0.5 --ca " + dir + "/ca.pem --addr " + start(t, func(c *config.Config) {
+		c.Auth, c.AuthKeyFile, c.TLSCert, c.TLSKey = "jwt", dir+"/check.json", dir+"/players.pem", dir+"/players.key"
+	})
+	exact(t, line, "--auth-key-file", dir+"/sign.json", "--websocket")
+	exact(t, line, "--token-file", tokens, "--generators", "2")
+	if code, _, errs := load(t, nil, strings.Fields(line)...); code != exitConnect {
+		t.Errorf("without tokens: exit code %d: %s", code, errs)
+	}
+}
+
+func TestFaultsInADemo(t *testing.T) {
+	t.Parallel()
+	ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
+	demo := exec.CommandContext(ctx, os.Args[0], "demo", "--bots", "0")
+	_, _ = demo.StdinPipe() // the demo ends with its input; Start reports errors
+	out, _ := demo.StdoutPipe()
+	defer func() { stop(); _ = demo.Wait() }()
+	if err := demo.Start(); err != nil {
+		t.Fatal(err)
+	}
+	lines := bufio.NewScanner(out)
+	after := func(text string) string {
+		for lines.Scan() {
+			if _, rest, found := strings.Cut(lines.Text(), text); found {
+				return rest
+			}
+		}
+		t.Fatalf("the demo never said %q", text)
+		return ""
+	}
+	exact(t, "bank --players 20 --stages 1s:100 --demo "+after("in your browser: "), "--fault", "200ms:drain n2; 400ms:start n2")
+	after("draining node 2")
+	after("started node 4")
+}
