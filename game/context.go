@@ -15,6 +15,7 @@ import (
 // of them happens.
 type Context struct {
 	Frame
+	Roster      Roster // rooms: the members
 	out         Outcome
 	broadcasted uint64
 	typed       typedContext
@@ -22,20 +23,23 @@ type Context struct {
 
 // Frame is the runtime's part of a Context: what the server knows about the message that is being handled. Only runtimes use it.
 type Frame struct {
-	At      time.Time     // now, on the entity's clock
-	Age     time.Duration // how long ago a node received the client's call
-	Me      Address
-	Message *Message      // nil when the handler is not Call
-	To      ReplyTo       // the caller that gets the answer
-	Wants   bool          // the sender waits for an answer
-	Offset  uint64        // rooms: the stream's position before the message
-	Roster  Roster        // rooms: the members
-	Tallies Tallies       // player parts
-	Left    time.Duration // until the caller stops waiting; 0: the caller has no deadline
-	Cluster Cluster
-	Watches int // monitors that the entity has already
-	Tasks   Tasks
-	Cause   string // identifies the command when it is not a client's call; see Context.Command
+	At         time.Time     // now, on the entity's clock
+	Age        time.Duration // how long ago a node received the client's call
+	Me         Address
+	Message    *Message      // nil when the handler is not Call
+	To         ReplyTo       // the caller that gets the answer
+	Wants      bool          // the sender waits for an answer
+	Offset     uint64        // rooms: the stream's position before the message
+	Roster     Roster        // rooms: the members; it also implements Groups
+	Entries    Entries       // rooms
+	Tallies    Tallies       // player parts
+	Shares     Shares        // player parts
+	HasSession bool          // player parts: the player is logged in
+	Left       time.Duration // until the caller stops waiting; 0: the caller has no deadline
+	Cluster    Cluster
+	Watches    int // monitors that the entity has already
+	Tasks      Tasks
+	Cause      string // identifies the command when it is not a client's call; see Context.Command
 }
 
 // Roster is the list of a room's members. If the handler panics, the runtime undoes its changes.
@@ -263,58 +267,6 @@ func (c *Context) DeliverFor(cause string, to Address, event string, v any) {
 	c.out.Delivers++
 }
 
-// Join (room part) makes the sender a member. Its client gets all pushes of the room's stream from now on. Join returns false when the
-// sender was a member already.
-func (c *Context) Join() bool {
-	if !c.Roster.Join() {
-		return false
-	}
-	c.add(Effect{Kind: EffectJoined, Name: c.Message.From.Player})
-	return true
-}
-
-// Leave (room part) ends a player's membership. It returns false when the player was not a member.
-func (c *Context) Leave(player string) bool {
-	if !c.Roster.Remove(player) {
-		return false
-	}
-	c.add(Effect{Kind: EffectLeft, Name: player})
-	return true
-}
-
-// StreamOffset (room part) is the offset of the last push in the room's stream. It includes the pushes of this handler.
-func (c *Context) StreamOffset() uint64 { return c.Offset + c.broadcasted }
-
-// Broadcast (room part) pushes an event to every member and returns its offset in the stream. Members who reconnect get what they missed.
-func (c *Context) Broadcast(event string, v any) uint64 {
-	c.broadcasted++
-	c.add(Effect{Kind: EffectBroadcast, Event: event, Payload: payloadOf(v)})
-	return c.StreamOffset()
-}
-
-// Announce (room part) pushes an event to every member except one, outside the stream (offset 0). A member whose connection is broken
-// misses it. For a client that reads slowly the event waits like any other push.
-func (c *Context) Announce(event string, v any, except string) {
-	c.add(Effect{Kind: EffectAnnounce, Event: event, Payload: payloadOf(v), Name: except})
-}
-
-// AnnounceLatest is Announce for values of which only the newest one matters, such as a count or a position. While a client does not
-// read, only the newest push of each key in the topic waits for it, behind all earlier pushes. A key longer than MaxLatestKey bytes is
-// ignored, and the push is kept like one of Announce.
-func (c *Context) AnnounceLatest(key, event string, v any, except string) {
-	class := ClassLatest
-	if len(key) > MaxLatestKey {
-		class, key = ClassKept, ""
-	}
-	c.add(Effect{Kind: EffectAnnounce, Event: event, Payload: payloadOf(v), Name: except, Class: class, Key: key})
-}
-
-// AnnounceDroppable is Announce for events that are worthless later, such as a countdown. When a client's queue is half full, the server
-// starts to drop these pushes.
-func (c *Context) AnnounceDroppable(event string, v any, except string) {
-	c.add(Effect{Kind: EffectAnnounce, Event: event, Payload: payloadOf(v), Name: except, Class: ClassDroppable})
-}
-
 // Notify (room part) sends an event to the player parts of all members, not to their clients. It has no order relative to the pushes of
 // Broadcast. A Collect after Notify includes everything that the player parts did when they got the event.
 func (c *Context) Notify(event string, v any) {
@@ -345,9 +297,9 @@ func (c *Context) After(name string, d time.Duration) {
 // Cancel stops a timer.
 func (c *Context) Cancel(name string) { c.add(Effect{Kind: EffectCancel, Name: name}) }
 
-// ExpireAfter makes the server delete the part after d, unless a message for it comes earlier. With 0 the part stays for ever, which is
-// also the default. The part is not told. Its state, timers and monitors are deleted on this node and on the backup, and a room loses its
-// members. The next message meets a new part.
+// ExpireAfter makes the server delete the part when it has been idle for d. Each call, cast or delivered message starts the time anew, and may add
+// a sixteenth to it; timers and ticks do not. With 0 the part stays for ever, which is the default. Its state, tables, timers and monitors are
+// deleted on all nodes, and a room loses its members. The next message meets a new part.
 func (c *Context) ExpireAfter(d time.Duration) { c.add(Effect{Kind: EffectExpire, After: d}) }
 
 // Errors of Go.
@@ -432,7 +384,7 @@ func (c *Context) add(e Effect) { c.out.Effects = append(c.out.Effects, e) }
 // Begin resets the context for one message and returns its frame, which the runtime fills in. Only runtimes call it.
 func (c *Context) Begin() *Frame {
 	c.Again()
-	c.Frame = Frame{}
+	c.Frame, c.Roster = Frame{}, (*members)(c)
 	return &c.Frame
 }
 

@@ -16,7 +16,7 @@ const (
 	EffectCall                                // Address, Event, Payload, Name (tag)
 	EffectCast                                // Address, Event, Payload
 	EffectBroadcast                           // Event, Payload: push to the room's stream
-	EffectAnnounce                            // Event, Payload, Name (except), Class, Key: push with offset 0 to all members but one
+	EffectAnnounce                            // Event, Payload, Name (except), Class, Key, Group, Address (the only receiver): push with offset 0
 	EffectNotify                              // Event, Payload: send to the player parts of all members
 	EffectTimer                               // Name, After
 	EffectCancel                              // Name
@@ -30,6 +30,9 @@ const (
 	EffectExpire                              // After; 0 or less: never
 	EffectStop                                // Name (tag)
 	EffectDeliver                             // Address, Event, Payload, Name (cause), Ref: number of messages that this handler delivered before
+	EffectGroup                               // Name: the member is in another group
+	EffectEvery                               // After; 0 or less: no ticks
+	EffectShare                               // Payload
 )
 
 // Class says what may happen to a push outside the stream while its client does not read.
@@ -42,7 +45,7 @@ const (
 	ClassLatest                 // a newer push with the same key replaces it
 )
 
-// MaxLatestKey is the longest key of AnnounceLatest, in bytes.
+// MaxLatestKey is the longest key of Latest, in bytes.
 const MaxLatestKey = 64
 
 // Effect is one action that a handler asked for. Which fields are set depends on Kind.
@@ -57,6 +60,7 @@ type Effect struct {
 	After   time.Duration
 	Class   Class
 	Key     string
+	Group   string
 	Ref     uint64
 	Worker  int
 }

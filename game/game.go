@@ -2,6 +2,7 @@ package game
 
 import (
 	"context"
+	"io/fs"
 	"time"
 
 	"gamed/protocol"
@@ -32,6 +33,8 @@ type Game struct {
 	Repeatable []string
 	// Words are the commands that the game adds to word mode, the plain text mode for nc.
 	Words []Word
+	// Page has the files of a web page that plays the game, with index.html in a directory named page. The commands dev and demo serve it.
+	Page fs.FS
 }
 
 // Task is a kind of slow work that runs outside the handlers: I/O, waiting, long computations. A node runs 64 tasks at a time and queues
@@ -106,6 +109,14 @@ type (
 	// Timed gets the timers that the part set with Context.After.
 	Timed interface {
 		Timer(c *Context, name string)
+	}
+	// Ticker (room part) gets the ticks of Context.Every. Tick need not call Context.Changed.
+	Ticker interface {
+		Tick(c *Context)
+	}
+	// Expirer (room part) can send last messages before Context.ExpireAfter deletes the room. It cannot prevent that.
+	Expirer interface {
+		Expiring(c *Context)
 	}
 	// Downed learns that something that the part monitors is down: see Context.Monitor, Context.MonitorNode and Context.MonitorWorker. It
 	// is called once per monitor. After a split, the state that does not continue may have had its call too.

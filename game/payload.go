@@ -215,14 +215,28 @@ func (f *Fields) List(key string) []Payload {
 //
 //	c.Reply(game.NewMap().Text("by", "ann").Int("times", 3))
 type Map struct {
-	n int
-	b []byte
+	isSent bool // a payload refers to b
+	n      int
+	b      []byte
 }
 
 // NewMap starts an empty map.
 func NewMap() *Map { return &Map{b: make([]byte, 3, 64)} }
 
-func (m *Map) key(k string) { m.n++; m.b = protocol.AppendStr(m.b, k) }
+// Reset empties the map and keeps its memory, so that a tick allocates nothing. It destroys the payload that the map was sent as: use one map for
+// each push of a handler. It also prepares a zero Map.
+func (m *Map) Reset() *Map {
+	*m = Map{b: append(m.b[:0], 0, 0, 0)}
+	return m
+}
+
+func (m *Map) key(k string) {
+	if m.isSent { // the number of keys stands in the first bytes, and must not change in the payload
+		m.b, m.isSent = Payload(m.b).Clone(), false
+	}
+	m.n++
+	m.b = protocol.AppendStr(m.b, k)
+}
 
 // Int adds a whole number.
 func (m *Map) Int(k string, v int64) *Map { m.key(k); m.b = protocol.AppendInt(m.b, v); return m }
@@ -271,14 +285,27 @@ func (m *Map) Raw(k string, p Payload) *Map {
 	return m
 }
 
-// Payload returns the finished map. Do not use the builder after it.
+// Payload returns the map as it is now. Keys that are added later do not change the result.
 func (m *Map) Payload() Payload {
+	m.isSent = true
 	if m.n < 16 {
 		m.b[2] = 0x80 | byte(m.n)
 		return m.b[2:]
 	}
 	m.b[0], m.b[1], m.b[2] = 0xde, byte(m.n>>8), byte(m.n)
 	return m.b
+}
+
+// WithOffset adds the key offset to a map. From the offset in the answer to join, a client knows where to resume. Only runtimes call it.
+func (p Payload) WithOffset(offset uint64) Payload {
+	cur := protocol.NewCursor(p)
+	n, isMap := cur.Map()
+	if !isMap && len(p) > 0 {
+		return p
+	}
+	b := protocol.AppendMap(make([]byte, 0, len(p)+20), n+1)
+	b = append(b, cur.Rest()...)
+	return protocol.AppendUint(protocol.AppendStr(b, "offset"), offset)
 }
 
 // EmptyMap is the payload {}.

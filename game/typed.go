@@ -20,8 +20,7 @@ type Contexts interface{ *RoomContext | *PlayerContext }
 // None is the payload of an event that needs none, and the answer of one that has nothing to say.
 type None = struct{}
 
-// Rule says who may use an event, instead of only members of the room. It has no effect in a player part, which only its own player can
-// call.
+// Rule says who may use an event, instead of only members of the room. Only its own player can call a player part, whatever the rule.
 type Rule string
 
 // Anyone lets players use an event who have not joined the room.
@@ -94,6 +93,18 @@ func OnTimer[S any, C Contexts](name string, f func(*S, C)) Handler[S, C] {
 	return Handler[S, C]{func(l *handlers[S, C]) { put(l.timers, name, f) }}
 }
 
+// OnTick makes the function that runs at each tick of the room; see Every.
+func OnTick[S any](f func(*S, *RoomContext)) Handler[S, *RoomContext] { return OnTimer(tickTimer, f) }
+
+// tickTimer is the name of OnTick among the timers.
+const tickTimer = ".tick"
+
+// OnConnection makes the function that runs when a player's connection breaks, and when the client is back. The player stays a member meanwhile.
+// Use it for what others see, not for what counts; see [Dropper].
+func OnConnection[S any](f func(s *S, c *RoomContext, isConnected bool)) Handler[S, *RoomContext] {
+	return Handler[S, *RoomContext]{func(l *handlers[S, *RoomContext]) { l.connection = f }}
+}
+
 // The events that every room has, and the name of View among the special handlers.
 const (
 	joinEvent  = "join"
@@ -160,18 +171,24 @@ func codecOf[T any](event string, use codec.Use, reads bool) *codec.Codec {
 
 // handlers are all handlers of a part, by event or name.
 type handlers[S any, C Contexts] struct {
-	state     *codec.Codec
-	events    map[string]*event[S, C]
-	special   map[string]*event[S, C] // of joinEvent, leaveEvent and viewEvent
-	received  map[string]*event[S, C]
-	delivered map[string]func(*S, C, Payload, error)
-	timers    map[string]func(*S, C)
-	blank     uint64 // the sum of a new part's state, see part.sum
+	state      *codec.Codec
+	events     map[string]*event[S, C]
+	special    map[string]*event[S, C] // of joinEvent, leaveEvent and viewEvent
+	received   map[string]*event[S, C]
+	delivered  map[string]func(*S, C, Payload, error)
+	timers     map[string]func(*S, C)
+	questions  map[string]*event[S, C]
+	answers    map[string]func(s *S, c C, question Payload, status protocol.Code, answer Payload)
+	seating    func(S) Seating
+	open       func(*S, C, Labels) error // nil: the game has no lobby
+	connection func(*S, C, bool)
+	blank      uint64 // the sum of a new part's state, see part.sum
 }
 
 func newHandlers[S any, C Contexts](list []Handler[S, C]) *handlers[S, C] {
 	l := &handlers[S, C]{state: codecOf[S]("state", codec.State, true), events: map[string]*event[S, C]{}, special: map[string]*event[S, C]{}, received: map[string]*event[S, C]{},
-		delivered: map[string]func(*S, C, Payload, error){}, timers: map[string]func(*S, C){}}
+		delivered: map[string]func(*S, C, Payload, error){}, timers: map[string]func(*S, C){},
+		questions: map[string]*event[S, C]{}, answers: map[string]func(*S, C, Payload, protocol.Code, Payload){}}
 	for _, h := range list {
 		h.add(l)
 	}

@@ -3,19 +3,11 @@ package game
 import (
 	"cmp"
 	"hash/maphash"
+	"strings"
 
 	"gamed/game/internal/codec"
 	"gamed/protocol"
 )
-
-// RoomOf makes the room part of a game from its handlers. S is the state of one room. It begins as the zero value, with its maps made. The
-// server saves it after each handler that changed it, with all fields, also the unexported ones.
-//
-// A room answers events that it has no handler for with not_found, and players who have not joined with forbidden.
-func RoomOf[S any](list ...Handler[S, *RoomContext]) func(id string) Room {
-	l := newHandlers(list)
-	return func(string) Room { return &typedRoom[S]{part: newPart(l)} }
-}
 
 // PlayerOf makes the player part of a game from its handlers. S is the state of one player. Events that it has no handler for go to the
 // game's room.
@@ -67,7 +59,7 @@ func (p *part[S, C]) Restore(b []byte) error {
 // commit saves the state if the handler has changed it.
 func (p *part[S, C]) commit(c *Context) {
 	c.typed.scratch = codec.Append(p.state, c.typed.scratch[:0], &p.s)
-	if now := sum(c.typed.scratch); now != p.sum || c.out.Durable {
+	if now := sum(c.typed.scratch); now != p.sum || c.out.Changed {
 		p.sum, p.encoded = now, c.typed.scratch
 		c.Changed()
 	}
@@ -75,6 +67,10 @@ func (p *part[S, C]) commit(c *Context) {
 
 // call runs the handler of an event and answers. It returns false if the event was refused.
 func (p *part[S, C]) call(c *Context, ctx C, m *Message, e *event[S, C]) bool {
+	if role, ok := strings.CutPrefix(string(e.rule), string(Role(""))); ok && !m.HasRole(role) {
+		c.Fail(protocol.CodeForbidden, "only a %s may do this", role)
+		return false
+	}
 	answer, invalid, refused := e.call(&p.s, ctx, m.Payload)
 	if why := cmp.Or(invalid, refused); why != nil {
 		c.out.Answer = refusal(why)
@@ -128,6 +124,8 @@ func (p *typedPlayer[S]) Call(c *Context, m *Message) {
 	switch e := p.events[m.Event]; {
 	case m.Once:
 		p.receive(c, ctx, m)
+	case !m.Client && p.questions[m.Event] != nil:
+		p.call(c, ctx, m, p.questions[m.Event])
 	case m.From.Player != c.Me.Player:
 		c.Fail(protocol.CodeForbidden, "only the player may do this")
 	case e != nil:
@@ -145,73 +143,7 @@ func (p *typedPlayer[S]) Timer(c *Context, name string) { p.timer(c, c.typed.for
 // Delivered implements Deliverer.
 func (p *typedPlayer[S]) Delivered(c *Context, d *Delivery) { p.outcome(c, c.typed.forPlayer(c, p), d) }
 
-// typedRoom is a room that RoomOf made.
-type typedRoom[S any] struct {
-	part[S, *RoomContext]
+// Answered implements the interface Answered.
+func (p *typedPlayer[S]) Answered(c *Context, tag string, status protocol.Code, answer Payload) {
+	p.answer(c, c.typed.forPlayer(c, p), tag, status, answer)
 }
-
-// Call implements Room.
-func (r *typedRoom[S]) Call(c *Context, m *Message) {
-	ctx, who := c.typed.forRoom(c, r, m.From.Player), m.From.Player
-	e := r.events[m.Event]
-	switch {
-	case m.Once:
-		r.receive(c, ctx, m)
-	case who == "" || m.From.Topic != c.Me.Topic:
-		c.Fail(protocol.CodeForbidden, "only players may do this")
-	case m.Event == joinEvent:
-		r.join(c, ctx, m)
-	case e == nil && m.Event != leaveEvent:
-		c.Fail(protocol.CodeNotFound, "%s has no event %q", c.Me.Topic, m.Event)
-	case (e == nil || e.rule == "") && !c.Roster.Has(who):
-		c.Fail(protocol.CodeForbidden, "join first")
-	case m.Event == leaveEvent:
-		c.Leave(who)
-		r.Left(c, who)
-	case e.rule != "" && e.rule != Anyone && !m.HasRole(string(e.rule[len(Role("")):])):
-		c.Fail(protocol.CodeForbidden, "only a %s may do this", e.rule[len(Role("")):])
-	default:
-		r.call(c, ctx, m, e)
-	}
-}
-
-// join adds the player to the room and answers with the room's view. A player who is a member already only gets the view: the client has
-// missed something and needs it.
-func (r *typedRoom[S]) join(c *Context, ctx *RoomContext, m *Message) {
-	if c.Join() {
-		if e := r.special[joinEvent]; e != nil && !r.call(c, ctx, m, e) {
-			return
-		}
-	} else if !c.Roster.Has(m.From.Player) { // if the room is full, the server says so
-		c.Fail(protocol.CodeForbidden, "only a player's client can join")
-		return
-	}
-	var view Payload
-	if e := r.special[viewEvent]; e != nil {
-		view, _, _ = e.call(&r.s, ctx, nil)
-	}
-	c.out.Answer = Answer{Set: true, Code: protocol.CodeOK, Payload: withOffset(view, c.StreamOffset())}
-}
-
-// withOffset adds the key offset to a map.
-func withOffset(p Payload, offset uint64) Payload {
-	cur := protocol.NewCursor(p)
-	n, _ := cur.Map()
-	b := protocol.AppendMap(make([]byte, 0, len(p)+20), n+1)
-	b = append(b, cur.Rest()...)
-	return protocol.AppendUint(protocol.AppendStr(b, "offset"), offset)
-}
-
-// Left implements Leaver.
-func (r *typedRoom[S]) Left(c *Context, player string) {
-	if e := r.special[leaveEvent]; e != nil {
-		_, _, _ = e.call(&r.s, c.typed.forRoom(c, r, player), nil) // OnLeave has no error
-		r.commit(c)
-	}
-}
-
-// Timer implements Timed.
-func (r *typedRoom[S]) Timer(c *Context, name string) { r.timer(c, c.typed.forRoom(c, r, ""), name) }
-
-// Delivered implements Deliverer.
-func (r *typedRoom[S]) Delivered(c *Context, d *Delivery) { r.outcome(c, c.typed.forRoom(c, r, ""), d) }

@@ -11,6 +11,7 @@ var (
 	ErrTrailing  = errors.New("protocol: bytes after the value")
 	ErrDepth     = errors.New("protocol: more than 16 arrays and maps inside each other")
 	ErrValues    = errors.New("protocol: more than 4096 values")
+	ErrLength    = errors.New("protocol: longer than a frame of 128 KiB")
 	ErrExt       = errors.New("protocol: ext type")
 	ErrCode      = errors.New("protocol: 0xc1 is no msgpack value")
 	ErrFrame     = errors.New("protocol: a frame is an array that begins with an integer")
@@ -26,6 +27,22 @@ var (
 // Check does not check whether text is UTF-8. It neither recurses nor allocates. Its time depends on the values that are really there,
 // never on the lengths that they claim. So a short frame that claims a billion values costs nothing.
 func Check(b []byte) error { return check(b, 0, 1, MaxDepth) }
+
+// CheckPayload checks that a client can read a REPLY or PUSH with this payload. names is the length of the push's topic and event, in bytes. The
+// error is ErrLength or one of Check.
+func CheckPayload(p []byte, names int) error {
+	const headBytes, headValues = 20, 6 // of a frame, at most
+	p, err := Normalize(p)
+	switch {
+	case err != nil:
+		return err
+	case len(p)+names+headBytes > MaxFrameOut:
+		return ErrLength
+	case len(p) == 0:
+		return nil
+	}
+	return check(p, 0, headValues, MaxDepth-1)
+}
 
 // check is Check for the value that begins at i and must fill the rest of b. It may be at most deep levels deep. values is the number of
 // values seen so far, this one included.

@@ -80,7 +80,7 @@ func (w *World) handle(p *part, f game.Frame, payload []byte, handler func(*game
 	f.Tallies.(*tallies).begin(p.me.Player)
 	if p.room != nil {
 		p.room.begin(f.Message)
-		f.Roster, f.Offset = p.room, p.room.offset
+		f.Roster, f.Offset, f.Entries = p.room, p.room.offset, noEntries{}
 	}
 	c := &w.ctx
 	*c.Begin() = f

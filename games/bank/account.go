@@ -12,6 +12,8 @@ type account struct {
 	Balance int64
 	Sent    int64       // sum of the transfers without an outcome yet: the receiver may refuse them, and the money comes back
 	Done    []operation // operations with an id, oldest first, at most kept
+	IsOpen  bool        `msgpack:"o"` // the account has had money
+	Opened  int         `msgpack:"n"` // accounts that transfers from this one have opened for players who were not logged in
 }
 
 // operation is a deposit, withdrawal or transfer of the owner, with the balance that the owner got as the answer. An account saves up to 128
@@ -70,7 +72,7 @@ func (a *account) add(amount int64) error {
 	if amount > Max-a.Balance-a.Sent {
 		return errLimit
 	}
-	a.Balance += amount
+	a.Balance, a.IsOpen = a.Balance+amount, true
 	return nil
 }
 

@@ -51,8 +51,11 @@ func Game() game.Game {
 			game.Read("balance", account.balance),
 			game.Receive("credit", (*account).credit),
 			game.Delivered("credit", (*account).credited),
+			game.Receive("opened", (*account).opened),
+			game.OnAsk("exists", account.exists),
+			game.OnAnswer("exists", (*account).checked),
 		),
-		Repeatable: []string{"deposit", "withdraw", "transfer", "credit"},
+		Repeatable: []string{"deposit", "withdraw", "transfer", "credit", "opened"},
 		Words: []game.Word{
 			{Name: "deposit", Usage: "<amount>", Help: "add to your account", Topic: Topic, Event: "deposit", Parse: parseAmount},
 			{Name: "withdraw", Usage: "<amount>", Help: "take from your account", Topic: Topic, Event: "withdraw", Parse: parseAmount},
@@ -133,7 +136,7 @@ func (a *account) operate(c *game.PlayerContext, op operation) (answer, error) {
 		if op.ID != "" { // the client may have sent it in two sessions, one on each side of a split
 			cause = "id " + op.ID
 		}
-		c.DeliverFor(cause, game.Address{Player: op.To, Topic: Topic}, "credit", amount{Amount: op.Amount})
+		a.pay(c, payment{op.To, op.Amount, cause})
 	}
 	return answer{now}, nil
 }
@@ -141,6 +144,9 @@ func (a *account) operate(c *game.PlayerContext, op operation) (answer, error) {
 // credit adds money from another player or a game.
 func (a *account) credit(c *game.PlayerContext, in amount) error {
 	c.Durable()
+	if from := c.From(); from.Topic == Topic && !a.isKnown(c) {
+		c.Deliver(from, "opened", nil)
+	}
 	return a.add(in.Amount)
 }
 

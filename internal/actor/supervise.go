@@ -230,3 +230,6 @@ func (d *DeadLetters) List() (kept []DeadLetter, total uint64) {
 	}
 	return kept, d.total
 }
+
+// HasPanicked reports whether any panic is remembered. Then the entity must stay in memory, or it would never reach its quarantine.
+func (q *Quarantine) HasPanicked() bool { return q.n > 0 || !q.until.IsZero() }

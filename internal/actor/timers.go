@@ -16,18 +16,50 @@ type Timers struct{ list []Timer }
 type Timer struct {
 	Scope, Name string // Scope: the topic of the part it belongs to
 	At          time.Time
+	Period      time.Duration // of Expiry and Tick
 }
 
-// Expiry is the name of the timer that ends a part's state. Games cannot use this name, because their names are valid text.
-const Expiry = "\xff"
+// The names of the runtime's own timers. Games cannot use them, because their names are valid text.
+const (
+	Expiry = "\xff" // ends a part's state when the part has been idle for its period
+	Tick   = "\xfe" // rings once in each period
+)
 
-// Expire sets the expiry timer of a scope. If in is 0 or less, it cancels the timer.
-func (t *Timers) Expire(scope string, now time.Time, in time.Duration) {
-	if in > 0 {
-		t.Set(scope, Expiry, now.Add(in))
-	} else {
-		t.Cancel(scope, Expiry)
+// SetPeriod sets a timer that rings after a period, and remembers the period. If that is 0 or less, it cancels the timer.
+func (t *Timers) SetPeriod(scope, name string, now time.Time, period time.Duration) {
+	if t.Cancel(scope, name); period > 0 {
+		t.list = append(t.list, Timer{scope, name, now.Add(period), period})
 	}
+}
+
+// Period returns the period of a timer; 0: it has none, or is not set.
+func (t *Timers) Period(scope, name string) time.Duration {
+	for i := range t.list {
+		if t.list[i].Scope == scope && t.list[i].Name == name {
+			return t.list[i].Period
+		}
+	}
+	return 0
+}
+
+// Repeat sets a timer that Due returned to its next time after now. The timer keeps its rhythm, however late it was handled.
+func (t *Timers) Repeat(due Timer, now time.Time) {
+	if due.Period > 0 {
+		due.At = now.Add(due.Period - now.Sub(due.At)%due.Period)
+		t.list = append(t.list, due)
+	}
+}
+
+// Touch postpones the expiry of a scope, because a message has come. It reports whether the timers have to be saved. It adds a sixteenth of the
+// period, so that most messages need no saving.
+func (t *Timers) Touch(scope string, now time.Time) bool {
+	for i := range t.list {
+		if e := &t.list[i]; e.Name == Expiry && e.Scope == scope && e.At.After(now) && e.At.Sub(now) < e.Period {
+			e.At = now.Add(e.Period).Add(e.Period / 16)
+			return true
+		}
+	}
+	return false
 }
 
 // CancelAll removes the timers of a scope.
@@ -43,7 +75,7 @@ func (t *Timers) Set(scope, name string, at time.Time) {
 			return
 		}
 	}
-	t.list = append(t.list, Timer{scope, name, at})
+	t.list = append(t.list, Timer{scope, name, at, 0})
 }
 
 // Cancel removes a timer.
@@ -106,6 +138,9 @@ func (t *Timers) Append(dst []byte, c *clock.Clock) []byte {
 		dst = protocol.AppendStr(dst, e.Scope)
 		dst = protocol.AppendStr(dst, e.Name)
 		dst = protocol.AppendInt(dst, c.Of(e.At).Add(time.Millisecond-1).UnixMilli())
+		if e.Period > 0 {
+			dst = protocol.AppendInt(dst, int64(e.Period))
+		}
 	}
 	return dst
 }
@@ -122,7 +157,8 @@ func ParseTimers(b []byte, now time.Time, by *clock.Clock) (t Timers) {
 			return t
 		}
 		in := time.UnixMilli(at).Sub(by.Of(now).Round(0)) // the difference saturates at ±292 years
-		t.list = append(t.list, Timer{string(scope), string(name), now.Add(in)})
+		period, _ := c.Int()                              // most timers have none
+		t.list = append(t.list, Timer{string(scope), string(name), now.Add(in), time.Duration(period)})
 	}
 	return t
 }

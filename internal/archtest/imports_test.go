@@ -27,6 +27,7 @@ var families = map[string]int{
 	"internal/tally":      4,
 	"internal/actor":      5,
 	"internal/inflight":   5,
+	"internal/keyed":      5,
 	"internal/repeat":     5,
 	"internal/store":      5,
 	"internal/shard":      6,

@@ -1,6 +1,10 @@
 package envelope
 
-import "gamed/game"
+import (
+	"time"
+
+	"gamed/game"
+)
 
 // Mark marks some bytes among frames as one push outside a stream. If the client does not read, its gateway may drop or replace such a
 // push, according to its class.
@@ -25,3 +29,15 @@ func (e *Envelope) Class() (class game.Class, key string) {
 	}
 	return game.ClassKept, ""
 }
+
+// SetReceivers limits a Push outside the stream to some members. names are separated by spaces.
+func (e *Envelope) SetReceivers(names string) { e.FromTopic = names }
+
+// Receivers returns the names of SetReceivers; "": the Push is for all members.
+func (e *Envelope) Receivers() string { return e.FromTopic }
+
+// FlagShared marks a Notify whose Payload is the value of game.Context.Share. Ref is the term of the room's owner.
+const FlagShared = FlagResync
+
+// ShareEvery is how often a room sends its shared value again.
+const ShareEvery = 10 * time.Second

@@ -68,6 +68,10 @@ func (l local) Node(from envelope.NodeID, e *envelope.Envelope) {
 	case envelope.Attach, envelope.Detach, envelope.Push:
 		l.n.relays.Handle(e)
 	case envelope.Notify:
+		if e.Flags&envelope.FlagShared != 0 {
+			l.n.players.Shares.Put(time.Now(), e)
+			return
+		}
 		l.notify(e)
 	case envelope.Collect:
 		l.collect(e)

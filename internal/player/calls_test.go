@@ -352,12 +352,12 @@ func TestAHandlerEndsItsGoroutine(t *testing.T) {
 	})
 }
 
-func TestAnAnswerTooLongIsNotDoneAgain(t *testing.T) {
+func TestAnAnswerTooLongUndoesTheCall(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		wantCode(t, r.call(1, 1, "solo:", "long", nil), protocol.CodeInvalid)
 		wantCode(t, r.call(1, 1, "solo:", "long", nil), protocol.CodeInvalid)
-		wantN(t, r.call(1, 2, "solo:", "get", nil), 1)
+		wantN(t, r.call(1, 2, "solo:", "get", nil), 0)
 	})
 }
 

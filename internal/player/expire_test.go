@@ -37,7 +37,7 @@ func TestAPartIsForgottenWhenItSaidSo(t *testing.T) {
 		}
 		next := r.successor(r.copy()) // the timer continues there
 		defer next.workers.Close()
-		time.Sleep(time.Second)
+		time.Sleep(1100 * time.Millisecond)
 		for name := range next.copy() {
 			if name == partSection+"probe:later" {
 				t.Error("it was not forgotten after a crash")

@@ -179,11 +179,11 @@ func TestABackupThatIsFarBehindMakesThePlayerBusy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.hush()
-		long := game.NewMap().Text("text", strings.Repeat("x", 1<<20)).Payload()
+		long := game.NewMap().Text("text", strings.Repeat("x", 1<<16)).Payload()
 		var refused []protocol.Reply
 		ref := uint64(0)
 		for len(refused) == 0 {
-			if ref++; ref > 2*replica.MaxHeldBytes>>20 {
+			if ref++; ref > 2*replica.MaxHeldBytes>>16 {
 				t.Fatal("takes more and more")
 			}
 			refused = r.send(1, frames{}.call(ref, "probe:a", "push", long)).replies

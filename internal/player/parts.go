@@ -35,8 +35,11 @@ func (p *Entity) handle(w *shard.Worker, pt *part) *game.Outcome {
 	if left := p.q.Left(w.Now()); left > 0 {
 		return p.failed(protocol.CodeUnavailable, left, "quarantined after repeated failures")
 	}
-	if !p.run(w, pt, func(c *game.Context) { pt.impl.Call(c, c.Message) }) {
-		return p.failed(protocol.CodeInternal, 100*time.Millisecond, "the handler failed; nothing was changed")
+	if p.timers.Len() > 0 && p.timers.Touch(pt.topic, w.Now()) {
+		p.dirty |= dirtyTimers
+	}
+	if failure := p.run(w, pt, func(c *game.Context) { pt.impl.Call(c, c.Message) }); failure != nil {
+		return p.failed(failure.Code, failure.Retry, failure.Text)
 	}
 	out := p.l.ctx.Outcome()
 	if why := p.undone(out); why != nil {
@@ -62,7 +65,7 @@ func (p *Entity) invoke(w *shard.Worker, pt *part, f func(c *game.Context)) bool
 		return false
 	}
 	p.begin(w, pt)
-	if !p.run(w, pt, f) {
+	if p.run(w, pt, f) != nil {
 		return false
 	}
 	out := p.l.ctx.Outcome()
@@ -77,7 +80,7 @@ func (p *Entity) begin(w *shard.Worker, pt *part) *game.Frame {
 	f.Tasks, f.Cluster = p.d.Tasks, p.d.Cluster
 	f.Me.Player, f.Me.Topic = p.Name(), pt.topic
 	p.l.tally.p, p.l.tally.now = p, w.Now()
-	f.Tallies = &p.l.tally
+	f.Tallies, f.Shares, f.HasSession = &p.l.tally, &p.l.tally, p.s != nil
 	p.l.called = nil
 	p.renew(f)
 	return f
@@ -103,20 +106,28 @@ func (p *Entity) renew(f *game.Frame) {
 	p.l.added = p.l.added[:0]
 }
 
-// run calls f. If f panics, the part returns to its committed state.
-func (p *Entity) run(w *shard.Worker, pt *part, f func(c *game.Context)) (ok bool) {
+// handlerFailed is the answer to a call whose handler panicked.
+var handlerFailed = failed(protocol.CodeInternal, 100*time.Millisecond, "the handler failed; nothing was changed")
+
+// run calls a handler. If the handler panics or passes a limit, run undoes it and returns the answer for its caller.
+func (p *Entity) run(w *shard.Worker, pt *part, f func(c *game.Context)) (failure *game.Answer) {
+	failure = &handlerFailed
 	defer func() {
 		if r := recover(); r != nil {
 			p.crashed(w, pt, r)
-		} else if !ok { // the handler called runtime.Goexit; the worker makes the player's entity anew
-			p.l.Tallies.Undo()
+		} else if failure != nil { // the handler passed a limit, or called runtime.Goexit
+			p.undo(pt)
 		}
 	}()
 	f(&p.l.ctx)
+	if err := p.l.ctx.Judge(); err != nil {
+		p.d.Dead(actor.DeadLetter{At: w.Now(), Key: p.key, What: pt.topic, Cause: err.Error()})
+		return new(failed(protocol.CodeInvalid, -1, err.Error()))
+	}
 	if p.l.ctx.Outcome().Changed {
 		p.l.snap = pt.impl.Snapshot(p.l.snap[:0])
 	}
-	return true
+	return nil
 }
 
 func (p *Entity) crashed(w *shard.Worker, pt *part, cause any) {
@@ -179,7 +190,7 @@ func (p *Entity) effects(w *shard.Worker, pt *part, effects []game.Effect) {
 			p.timers.Cancel(pt.topic, f.Name)
 			p.dirty |= dirtyTimers
 		case game.EffectExpire:
-			p.timers.Expire(pt.topic, w.Now(), f.After)
+			p.timers.SetPeriod(pt.topic, actor.Expiry, w.Now(), f.After)
 			p.dirty |= dirtyTimers
 		case game.EffectGo:
 			p.startTask(w, &pending{topic: pt.topic, tag: f.Name, task: f.Event}, f.Payload)

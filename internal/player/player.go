@@ -32,7 +32,7 @@ import (
 	"gamed/protocol"
 )
 
-// Deps is shared by all players of a node. It is immutable.
+// Deps is shared by all players of a node. Only Shares changes.
 type Deps struct {
 	Replica     *replica.Policy
 	Clock       *clock.Clock // the time that games see; nil: the machine's clock
@@ -50,6 +50,7 @@ type Deps struct {
 	Banned      func(key string, until time.Time) // reports a player that came from another node and is in quarantine
 	Log         *slog.Logger
 	Metrics     *Metrics
+	Shares      Shares
 }
 
 // Local is shared by the players of one worker. Only that worker uses it.
@@ -155,6 +156,14 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 		p.outcomes(w, e)
 	}
 	p.finish(w)
+	if e.Kind == envelope.Call && p.isBlank() { // clients choose the names that games ask about
+		w.Evict()
+	}
+}
+
+// isBlank reports whether the entity has nothing that a new one would not have.
+func (p *Entity) isBlank() bool {
+	return !p.active() && !p.hasParts() && len(p.asked)+len(p.given) == 0 && p.own.Offset() == 0 && p.post == nil && !p.q.HasPanicked()
 }
 
 // Wake implements shard.Entity: it does everything whose time has come.

@@ -16,6 +16,7 @@ import (
 type passed struct {
 	topic, event string
 	payload      []byte
+	age          time.Duration   // of the call when the player's entity began it
 	owner        envelope.NodeID // the node that the call was sent to
 	term         uint64          // the owner's term for the room; 0: no node has the call, it waits for an owner
 	link         uint64          // the number of the link that the call was sent over, see Deps.Link
@@ -50,7 +51,7 @@ func (p *Entity) forward(w *shard.Worker, ref uint64, topic, event string, paylo
 		p.fail(ref, protocol.CodeBusy, 100*time.Millisecond, "too much waits for rooms")
 		return
 	}
-	o := openCall{ref: ref, sum: actor.Fingerprint(topic, event, payload), deadline: w.Now().Add(callLimit), room: &passed{topic: topic, event: event, payload: slices.Clone(payload)}}
+	o := openCall{ref: ref, sum: actor.Fingerprint(topic, event, payload), deadline: w.Now().Add(callLimit), room: &passed{topic: topic, event: event, payload: slices.Clone(payload), age: p.l.age}}
 	if waits { // the call must not overtake those that wait
 		p.unreached(w, o.room)
 	} else {
@@ -78,6 +79,7 @@ func (p *Entity) pass(w *shard.Worker, o *openCall) bool {
 	r := o.room
 	e := p.toRoom(r.topic, r.event, r.payload)
 	e.Kind, e.Ref, e.TTL = envelope.Call, o.ref, max(o.deadline.Sub(w.Now()), 1)
+	e.Offset = uint64(max(r.age+w.Now().Sub(o.begun()), 0).Milliseconds()) // the room's game.Context.Age
 	t, part := p.d.Replica.Router.Table(), shard.PartitionOf(e.Key)
 	owner, ok := t.OwnerOf(part)
 	if r.owner, r.term, r.link = owner, t.PartTerm[part], p.d.Link(owner); !ok {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/actor"
 	"gamed/internal/envelope"
 	"gamed/internal/repeat"
 	"gamed/internal/replica"
@@ -70,13 +71,17 @@ func (h *Home) called(w *shard.Worker, e *envelope.Envelope) {
 // now, or has ceased to be one. again is set when a command of the other side of a split is executed a second time; otherwise it is nil.
 func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *game.Message, again *repeat.Command) (answer game.Answer, flags uint16, deferred bool) {
 	c := h.begin(w, m, e)
-	if !h.run(w, func() { h.impl.Call(c, m) }) {
-		return failed(protocol.CodeInternal, 100*time.Millisecond, "the handler failed; nothing was changed"), 0, false
+	if failure := h.run(w, func() { h.impl.Call(c, m) }); failure != nil {
+		return *failure, 0, false
 	}
 	out := c.Outcome()
 	if why, yes := h.undone(out); yes {
 		h.undo()
 		return why, 0, false
+	}
+	if e.Kind == envelope.Cast && m.Client && out.Changed && h.timers.Period("", actor.Tick) > 0 && !h.counts(out) {
+		h.commitLater(w.Now())
+		out.Changed = false
 	}
 	h.commit(out)
 	acted := out.Changed || len(out.Effects) > 0
@@ -96,6 +101,9 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *game.Message, a
 		answer = game.Answer{Set: true, Code: protocol.CodeOK, Payload: game.EmptyMap}
 	}
 	me := m.From.Player
+	if m.Client && m.Event == "join" && answer.Code == protocol.CodeOK && h.members.Has(me) {
+		answer.Payload = h.withOffset(answer.Payload, me, done.joined == me)
+	}
 	if me != "" && (done.joined == me || done.left == me) {
 		if flags = envelope.FlagLeft; h.members.Has(me) {
 			flags = envelope.FlagJoined
@@ -115,6 +123,21 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *game.Message, a
 		h.log.Add(h.d.Commands, h.o.Sent(), &h.l.change, e, &answer, out.Effects)
 	}
 	return answer, flags, out.Deferred
+}
+
+// withOffset completes the answer to join. Without an offset the client cannot say where to resume, and loses the pushes of that time.
+func (h *Home) withOffset(answer game.Payload, player string, isNew bool) game.Payload {
+	if f := answer.Fields(); f.Has("offset") {
+		return answer
+	}
+	offset := h.stream.Offset()
+	if isNew {
+		offset = h.members.byName[player].joined
+	}
+	if p := plain(answer).WithOffset(offset); protocol.CheckPayload(p, len(h.topic)+len("state")) == nil {
+		return p
+	}
+	return answer
 }
 
 // changed returns FlagChanged for a call, whose answer then says that it changed something. Casts have no answers.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/actor"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -20,7 +21,7 @@ func (h *Home) effects(w *shard.Worker, effects []game.Effect) (done moves) {
 		f := &effects[i]
 		switch f.Kind {
 		case game.EffectJoined:
-			h.join(f.Name)
+			h.join(w.Now(), f.Name)
 			done.joined = f.Name
 		case game.EffectLeft:
 			if m := h.members.gone(f.Name); m != nil {
@@ -30,10 +31,18 @@ func (h *Home) effects(w *shard.Worker, effects []game.Effect) (done moves) {
 		case game.EffectBroadcast:
 			h.broadcast(w, f.Event, f.Payload)
 		case game.EffectAnnounce:
-			frame := protocol.AppendPush(nil, h.topic, 0, f.Event, plain(f.Payload))
-			e := envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, From: f.Name, Payload: frame}
-			e.SetClass(f.Class, f.Key)
-			h.toNodes(&e)
+			h.announce(f)
+		case game.EffectGroup:
+			if m := h.members.byName[f.Name]; m != nil {
+				h.recordMember(m)
+			}
+		case game.EffectShare:
+			h.share(w.Now(), f.Payload)
+		case game.EffectEvery:
+			if h.timers.Period("", actor.Tick) != f.After { // otherwise the ticks keep their rhythm
+				h.timers.SetPeriod("", actor.Tick, w.Now(), f.After)
+				h.dirty |= dirtyTimers
+			}
 		case game.EffectNotify:
 			h.notify(w.Now(), f.Event, f.Payload)
 		case game.EffectCall, game.EffectCast:
@@ -49,7 +58,7 @@ func (h *Home) effects(w *shard.Worker, effects []game.Effect) (done moves) {
 		case game.EffectCollect:
 			h.collect(w, f.Name)
 		case game.EffectExpire:
-			h.timers.Expire("", w.Now(), f.After)
+			h.timers.SetPeriod("", actor.Expiry, w.Now(), f.After)
 			h.dirty |= dirtyTimers
 		case game.EffectGo:
 			h.startTask(w, &asked{tag: f.Name, task: f.Event}, f.Payload)
@@ -69,7 +78,7 @@ func (h *Home) effects(w *shard.Worker, effects []game.Effect) (done moves) {
 }
 
 // join gives a new member the stream from here on.
-func (h *Home) join(name string) {
+func (h *Home) join(now time.Time, name string) {
 	for {
 		old := h.members.gone(name) // the player was a member in an earlier session, or left and joined again in the same handler
 		if old == nil {
@@ -84,6 +93,7 @@ func (h *Home) join(name string) {
 			hold = envelope.FlagHold
 		}
 		h.attach(name, nil, hold)
+		h.shareWith(now, m.part)
 		h.recordMember(m)
 	}
 }
@@ -142,14 +152,23 @@ func (h *Home) attach(name string, replay [][]byte, hold uint16) {
 		m.joined, m.since = h.stream.Offset(), h.stream.Offset()
 	}
 	if !m.attached {
-		m.attached = true
-		h.nodes[m.node]++
+		h.countSocket(m)
 	}
 	var b []byte
 	for _, f := range replay {
 		b = append(b, f...)
 	}
 	h.o.ToNode(m.node, &envelope.Envelope{Kind: envelope.Attach, Flags: hold, Term: h.term(), Topic: h.topic, Conn: m.conn, From: m.name, Offset: h.stream.Offset(), Payload: b})
+}
+
+// countSocket notes that a member's socket gets the stream.
+func (h *Home) countSocket(m *member) {
+	if h.nodes == nil {
+		h.nodes = map[envelope.NodeID]int{}
+	}
+	m.attached = true
+	h.nodes[m.node]++
+	delete(h.members.audiences, m.group)
 }
 
 // Refused handles an envelope that could not be sent. An Attach or Detach is sent again soon. A relay that did not get a push is soon told
@@ -232,16 +251,17 @@ func (h *Home) sessionEnded(w *shard.Worker, e *envelope.Envelope) {
 		h.members.begin(nil)
 		h.members.drop(m)
 		h.leave(m, false)
-		h.tellLeft(w, m.name)
+		h.tellLeft(w, m)
 	}
 	h.reply(e, game.Answer{Set: true, Code: protocol.CodeOK, Payload: game.EmptyMap}, 0)
 }
 
 // tellLeft tells the room that a membership ended.
-func (h *Home) tellLeft(w *shard.Worker, name string) {
+func (h *Home) tellLeft(w *shard.Worker, m *member) {
 	h.invoke(w, func(c *game.Context) {
 		if r, ok := h.impl.(game.Leaver); ok {
-			r.Left(c, name)
+			h.members.left = append(h.members.left, m) // so that the game can ask for the group
+			r.Left(c, m.name)
 		}
 	})
 }
@@ -347,26 +367,31 @@ func (h *Home) resync(w *shard.Worker, e *envelope.Envelope) {
 func (h *Home) CloseRoom(w *shard.Worker) {
 	h.start()
 	defer h.finish(w)
-	for _, name := range h.putOut() {
-		h.tellLeft(w, name)
+	for _, m := range h.putOut() {
+		h.tellLeft(w, m)
 	}
 	h.ended(game.DownClosed)
 }
 
-// putOut ends every membership and returns the members' names.
-func (h *Home) putOut() (names []string) {
+// putOut ends every membership and returns the former members.
+func (h *Home) putOut() []*member {
 	h.members.begin(nil)
-	h.members.Each(func(name string) bool { names = append(names, name); return true })
-	for _, name := range names {
-		m := h.members.byName[name]
+	h.members.compact()
+	all := slices.Clone(h.members.order)
+	for _, m := range all {
 		h.members.drop(m)
 		h.leave(m, true)
 	}
-	return names
+	return all
 }
 
 // expire resets the room, as if it had never been used. Only the position of its stream stays.
-func (h *Home) expire() {
+func (h *Home) expire(w *shard.Worker) {
+	if r, ok := h.impl.(game.Expirer); ok {
+		h.invoke(w, r.Expiring)
+	}
+	h.entries.Clear(&h.l.change)
+	h.commitAt = time.Time{}
 	h.putOut()
 	_, id, _ := protocol.SplitTopic(h.topic)
 	h.impl, h.kept, h.snapshot = h.game.Room(id), false, nil

@@ -18,6 +18,7 @@ func TestARoomIsForgottenWhenItSaidSo(t *testing.T) {
 		if _, f := r.ok("bob", "who", nil); f.Int("n") != 1 {
 			t.Errorf("n = %d before", f.Int("n"))
 		}
+		time.Sleep(900 * time.Millisecond) // the call has started the time anew
 		r.drain()
 		time.Sleep(200 * time.Millisecond)
 		left, ended := 0, 0

@@ -17,11 +17,11 @@ func TestABackupThatIsFarBehindMakesTheRoomBusy(t *testing.T) {
 		r.set(func() { r.mute = true })
 		said, refused := 0, sent{}
 		for refused.Kind == 0 {
-			if said++; said > replica.MaxHeldBytes>>20+1 {
+			if said++; said > replica.MaxHeldBytes>>16+1 {
 				t.Fatal("takes more and more")
 			}
 			r.ref++
-			r.post(call("ann", r.ref, "say", text(strings.Repeat("x", 1<<20))))
+			r.post(call("ann", r.ref, "say", text(strings.Repeat("x", 1<<16))))
 			for _, s := range r.drain() {
 				if s.Kind == envelope.Reply && s.Ref == r.ref {
 					refused = s

@@ -23,6 +23,7 @@ import (
 	"gamed/internal/clock"
 	"gamed/internal/deliver"
 	"gamed/internal/envelope"
+	"gamed/internal/keyed"
 	"gamed/internal/monitor"
 	"gamed/internal/repeat"
 	"gamed/internal/replica"
@@ -54,18 +55,23 @@ type Local struct {
 	snap    []byte
 	change  state.Change
 	scratch []byte
+	frames  []byte // the pushes outside the stream that the present message sends
 }
 
 // Home is the entity of one room.
 type Home struct {
-	d        *Deps
-	l        *Local
-	key      string
-	topic    string
-	game     *game.Game // nil: there is no such game, or the game does not have this topic
-	impl     game.Room
-	snapshot []byte
-	kept     bool
+	d         *Deps
+	l         *Local
+	key       string
+	topic     string
+	game      *game.Game // nil: there is no such game, or the game does not have this topic
+	impl      game.Room
+	snapshot  []byte
+	kept      bool
+	entries   keyed.Set
+	sharing   sharing
+	commitAt  time.Time // when the copies get the snapshot; zero: they have it
+	changedAt time.Time // when the room last changed or was restored; zero: never
 
 	members    roster
 	stream     stream.Stream
@@ -92,7 +98,7 @@ type Home struct {
 
 // New makes the home of a room's key.
 func New(d *Deps, l *Local, key string) *Home {
-	h := &Home{d: d, l: l, key: key, topic: envelope.TopicOf(key), nodes: map[envelope.NodeID]int{}}
+	h := &Home{d: d, l: l, key: key, topic: envelope.TopicOf(key)}
 	name, id, _ := protocol.SplitTopic(h.topic)
 	if g := d.Games[name]; g != nil && g.Room != nil && (g.HasTopic == nil || g.HasTopic(id)) {
 		h.game, h.impl = g, g.Room(id)
@@ -135,17 +141,22 @@ func (h *Home) Handle(w *shard.Worker, e *envelope.Envelope) {
 		h.outcomes(w, e)
 	}
 	h.finish(w)
+	h.evictIfVacant(w)
 }
 
 // start prepares for one message. finish records what the message changed, sends what it produced, and asks for the next wake-up.
 func (h *Home) start() {
 	h.l.change.Reset()
+	h.l.frames = h.l.frames[:0]
 	h.dirty = 0
 }
 
 func (h *Home) finish(w *shard.Worker) {
 	if h.dirty != 0 {
 		h.record(&h.l.change, h.dirty)
+	}
+	if !h.l.change.Empty() {
+		h.changedAt = w.Now()
 	}
 	if h.mon.Lives() && !h.there() {
 		h.ended(game.DownEnded)
@@ -169,6 +180,12 @@ func (h *Home) finish(w *shard.Worker) {
 func (h *Home) Wake(w *shard.Worker) {
 	h.start()
 	h.ring(w)
+	if !h.commitAt.IsZero() && !h.commitAt.After(w.Now()) {
+		h.recordSnapshot()
+	}
+	if !h.sharing.again.IsZero() && !h.sharing.again.After(w.Now()) {
+		h.shareWithAll(w.Now())
+	}
 	for _, ref := range h.calls.Expired(w.Now()) {
 		h.replied(w, ref, failed(protocol.CodeUnavailable, -1, "no answer within its deadline"))
 	}
@@ -188,6 +205,7 @@ func (h *Home) Wake(w *shard.Worker) {
 	}
 	h.o.Due(h.d.Replica, w.Now(), h.key, h.whole)
 	h.finish(w)
+	h.evictIfVacant(w)
 }
 
 // ring calls the room's handler for the timers that are due. If the handler fails, the timer rings again later.
@@ -197,9 +215,13 @@ func (h *Home) ring(w *shard.Worker) {
 		if !due {
 			return
 		}
+		if t.Name == actor.Tick {
+			h.tick(w, t)
+			continue
+		}
 		h.dirty |= dirtyTimers
 		if t.Name == actor.Expiry {
-			h.expire()
+			h.expire(w)
 			continue
 		}
 		done := !h.post.Full() && h.invoke(w, func(c *game.Context) {
@@ -229,11 +251,10 @@ func (h *Home) arm(w *shard.Worker) {
 	for i := range h.again {
 		w.WakeAt(h.again[i].at)
 	}
-	if !h.confirm.IsZero() {
-		w.WakeAt(h.confirm)
-	}
-	if !h.unsure.at.IsZero() {
-		w.WakeAt(h.unsure.at)
+	for _, at := range [...]time.Time{h.confirm, h.unsure.at, h.commitAt, h.sharing.again} {
+		if !at.IsZero() {
+			w.WakeAt(at)
+		}
 	}
 	if len(h.late) > 0 {
 		if !h.lateAt.After(w.Now()) {
@@ -269,13 +290,19 @@ func (h *Home) Left(*shard.Worker) {
 }
 
 func (h *Home) begin(w *shard.Worker, m *game.Message, e *envelope.Envelope) *game.Context {
-	f := game.Frame{At: h.d.Clock.Of(w.Now()), Me: game.Address{Topic: h.topic}, Message: m, Offset: h.stream.Offset(), Roster: &h.members, Watches: h.mon.Len(), Tasks: h.d.Tasks, Cluster: h.d.Cluster}
+	f := game.Frame{At: h.d.Clock.Of(w.Now()), Me: game.Address{Topic: h.topic}, Message: m, Offset: h.stream.Offset(), Roster: &h.members, Entries: &h.entries, Watches: h.mon.Len(), Tasks: h.d.Tasks, Cluster: h.d.Cluster}
 	h.members.begin(e)
+	if m != nil && h.timers.Touch("", w.Now()) {
+		h.dirty |= dirtyTimers
+	}
 	if e != nil {
 		if f.Wants = e.Kind == envelope.Call; f.Wants {
 			f.Left = e.TTL
 		}
 		f.To = game.ReplyTo{Key: strings.Clone(e.From), Ref: e.Ref, Session: e.Session, Client: e.Flags&envelope.FlagClient != 0}
+		if f.To.Client {
+			f.Age = time.Duration(e.Offset) * time.Millisecond
+		}
 	}
 	*h.l.ctx.Begin() = f
 	return &h.l.ctx
@@ -288,7 +315,7 @@ func (h *Home) invoke(w *shard.Worker, f func(c *game.Context)) bool {
 		return false
 	}
 	c := h.begin(w, nil, nil)
-	if !h.run(w, func() { f(c) }) {
+	if h.run(w, func() { f(c) }) != nil {
 		return false
 	}
 	out := c.Outcome()
@@ -297,19 +324,32 @@ func (h *Home) invoke(w *shard.Worker, f func(c *game.Context)) bool {
 	return true
 }
 
-func (h *Home) run(w *shard.Worker, f func()) (ok bool) {
+// handlerFailed is the answer to a call whose handler panicked.
+var handlerFailed = failed(protocol.CodeInternal, 100*time.Millisecond, "the handler failed; nothing was changed")
+
+// run calls a handler. If the handler panics or passes a limit, run undoes it and returns the answer for its caller.
+func (h *Home) run(w *shard.Worker, f func()) (failure *game.Answer) {
+	failure = &handlerFailed
 	defer func() {
 		if r := recover(); r != nil {
 			h.crashed(w, r)
-		} else if !ok { // the handler called runtime.Goexit; the worker makes the room's entity anew
-			h.members.undo()
+		} else if failure != nil { // the handler passed a limit, or called runtime.Goexit
+			h.undo()
 		}
 	}()
 	f()
-	if h.l.ctx.Outcome().Changed {
+	c := &h.l.ctx
+	if err := c.Judge(); err != nil {
+		h.d.Dead(actor.DeadLetter{At: w.Now(), Key: h.key, What: h.topic, Cause: err.Error()})
+		return new(failed(protocol.CodeInvalid, -1, err.Error()))
+	}
+	if h.entries.Edited() {
+		c.Changed() // a room with entries has state, and a call that changed them must not be executed again
+	}
+	if c.Outcome().Changed {
 		h.l.snap = h.impl.Snapshot(h.l.snap[:0])
 	}
-	return true
+	return nil
 }
 
 func (h *Home) crashed(w *shard.Worker, cause any) {
@@ -323,15 +363,4 @@ func (h *Home) crashed(w *shard.Worker, cause any) {
 	}
 	h.d.Dead(l)
 	h.undo()
-}
-
-func (h *Home) commit(out *game.Outcome) {
-	if out.Changed {
-		h.snapshot = append(h.snapshot[:0], h.l.snap...)
-		h.kept = true
-		h.l.change.Put(gameSection, h.snapshot)
-	}
-	if out.Durable {
-		h.o.Durable()
-	}
 }

@@ -31,6 +31,7 @@ func (h *Home) undone(out *game.Outcome) (why game.Answer, yes bool) {
 // undo returns the room to its committed state. The effects of the handler have not been executed yet.
 func (h *Home) undo() {
 	h.members.undo()
+	h.entries.Undo()
 	_, id, _ := protocol.SplitTopic(h.topic)
 	h.impl = h.game.Room(id)
 	if h.kept {
@@ -72,8 +73,8 @@ func (h *Home) once(w *shard.Worker, m *deliver.Incoming) (game.Answer, []game.E
 	}
 	c := h.begin(w, &m.Message, nil)
 	c.Cause = m.Cause
-	if !h.run(w, func() { h.impl.Call(c, &m.Message) }) {
-		return failed(protocol.CodeInternal, -1, "the handler failed; nothing was changed"), nil
+	if failure := h.run(w, func() { h.impl.Call(c, &m.Message) }); failure != nil {
+		return failed(failure.Code, -1, failure.Text), nil
 	}
 	out := c.Outcome()
 	if why, yes := h.undone(out); yes {

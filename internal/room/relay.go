@@ -23,8 +23,9 @@ type relays struct {
 	absent map[absent]bool
 	group  group
 
-	receivers []receiver // reused by writeParallel
-	askedRoll time.Time  // when the homes were last asked for absent members
+	receivers []receiver       // reused by writeParallel
+	namedMark [1]envelope.Mark // for pushToNamed, so that it allocates nothing
+	askedRoll time.Time        // when the homes were last asked for absent members
 }
 
 // relay has one topic's members on this node.
@@ -272,6 +273,10 @@ func (r *relays) pushes(items []relayItem) {
 		case e.Flags&envelope.FlagResync != 0:
 			r.all.gapRead(rl.topic)
 			r.missing(rl, e.Offset)
+			continue
+		case e.Receivers() != "":
+			r.write(rl, g)
+			r.pushToNamed(rl, e)
 			continue
 		case e.Offset == 0:
 		case e.Flags&envelope.FlagResume != 0: // the home's history begins here; the pushes before are lost to this node

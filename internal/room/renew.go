@@ -15,7 +15,7 @@ func (h *Home) renewed(w *shard.Worker, frames [][]byte, from uint64) [][]byte {
 	}
 	c := h.begin(w, nil, nil)
 	out := make([][]byte, 0, len(frames))
-	if !h.run(w, func() {
+	if h.run(w, func() {
 		for i, f := range frames {
 			p, ok := protocol.ParsePush(f[protocol.LengthSize:])
 			if !ok {
@@ -24,10 +24,14 @@ func (h *Home) renewed(w *shard.Worker, frames [][]byte, from uint64) [][]byte {
 			}
 			offset := from + uint64(i) + 1
 			now := r.Replay(c, offset, string(p.Event), game.Payload(p.Payload))
+			if protocol.CheckPayload(now, len(h.topic)+len(p.Event)) != nil {
+				now = p.Payload
+			}
 			out = append(out, protocol.AppendPush(nil, h.topic, offset, string(p.Event), plain(now)))
 		}
-	}) {
+	}) != nil {
 		return frames
 	}
+	h.entries.Undo() // Replay changes nothing
 	return out
 }

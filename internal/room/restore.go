@@ -37,6 +37,10 @@ func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 		h.d.Banned(h.key, h.q.Until())
 	}
 	h.stream.Load(sections)
+	h.changedAt = w.Now()
+	if n := h.entries.Load(sections); n > 0 {
+		h.d.Log.Error("entries of tables are damaged and lost", "key", h.key, "entries", n)
+	}
 	h.restoreMembers(w.Now(), sections)
 	h.restoreNotices(w, sections)
 	h.timers = actor.ParseTimers(sections[timersSection], w.Now(), h.d.Clock)
@@ -62,6 +66,7 @@ func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 	for n := range h.nodes { // relays that are behind ask for the rest
 		h.o.ToNode(n, &envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, Flags: envelope.FlagResync, Offset: h.stream.Offset()})
 	}
+	h.shareWithAll(w.Now())
 	h.callRoll(func(envelope.NodeID) bool { return true })
 	if h.stream.Offset() > 0 {
 		h.confirmAt(w.Now().Add(confirmAfter))
@@ -108,8 +113,7 @@ func (h *Home) restoreMembers(now time.Time, sections state.Sections) {
 		h.l.scratch = m.append(h.l.scratch[:0], h.members.nodes)
 		h.members.sized(m, len(h.l.scratch))
 		if m.conn != 0 {
-			m.attached = true
-			h.nodes[m.node]++
+			h.countSocket(m)
 		}
 	}
 	slices.SortFunc(calls, func(a, b answered) int { return cmp.Compare(a.order, b.order) })
@@ -189,6 +193,7 @@ func (h *Home) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) {
 	h.abandonCalls(w, alive)
 	h.mon.Rebase(&h.l.change, h.d.Replica.Router.Table())
 	h.post.Rebase()
+	h.shareWithAll(w.Now())
 	h.askUnsure(w.Now(), alive, 0)
 	if h.askAgain(w, true); len(h.rounds) == 0 {
 		h.retell(w.Now())

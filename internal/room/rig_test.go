@@ -338,6 +338,11 @@ func (r *club) Call(c *game.Context, m *game.Message) {
 		}
 		c.Join()
 		panic("boom")
+	case "tick":
+		c.Every(50 * time.Millisecond)
+	case "step":
+		r.n++
+		c.Changed()
 	case "latest":
 		c.AnnounceLatest(f.Text("text"), "at", nil, "")
 	case "droppable":
@@ -385,7 +390,7 @@ func (r *club) Call(c *game.Context, m *game.Message) {
 
 func (r *club) state(c *game.Context) *game.Map {
 	var names []string
-	c.Roster.Each(func(p string) bool { names = append(names, p); return true })
+	c.Roster.Each(func(p string) bool { names = append(names, p); return len(names) < 1000 })
 	return game.NewMap().Int("n", r.n).Texts("members", names).Int("offset", int64(c.StreamOffset()))
 }
 

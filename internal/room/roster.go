@@ -14,6 +14,7 @@ import (
 type member struct {
 	name     string
 	session  string
+	group    string
 	node     envelope.NodeID // the gateway of its client
 	conn     uint64          // the client's connection on node; 0: no socket
 	joined   uint64          // the stream's offset at the join
@@ -38,6 +39,9 @@ type roster struct {
 	next   uint64            // the largest seq given
 	nodes  []envelope.NodeID // the nodes of members' sockets. The backup has the same list, and members name their node by its place in it
 	size   int               // bytes of the members' states
+
+	groups    map[string]int        // the number of members in each group
+	audiences map[string][]audience // by group; see audienceOf
 
 	cause *envelope.Envelope // the call being handled
 	log   []func()           // functions that undo what this message changed; the last one runs first
@@ -145,6 +149,7 @@ func (r *roster) add(m *member) {
 	r.order = append(r.order, m)
 	r.byName[m.name] = m
 	r.parts[m.part]++
+	r.count(m.group, 1)
 	r.size += m.size
 }
 
@@ -161,6 +166,7 @@ func (r *roster) readd(m *member) {
 func (r *roster) drop(m *member) {
 	delete(r.byName, m.name)
 	r.size -= m.size
+	r.count(m.group, -1)
 	r.order[m.place] = nil
 	if r.parts[m.part]--; r.parts[m.part] == 0 {
 		delete(r.parts, m.part)

@@ -103,6 +103,9 @@ func (m *member) append(b []byte, nodes []envelope.NodeID) []byte {
 	if m.away {
 		b = protocol.AppendUint(b, 1)
 	}
+	if m.group != "" {
+		b = protocol.AppendStr(b, m.group)
+	}
 	return b
 }
 
@@ -131,10 +134,14 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 		m.node = nodes[i]
 	}
 	m.conn, m.joined, m.seq = number(), number(), number()
-	if m.since = m.joined; len(c.Rest()) > 0 {
-		m.since = number()
+	m.since = m.joined
+	if since, ok := c.Uint(); ok {
+		m.since = since
 	}
-	m.away = len(c.Rest()) > 0 && number() != 0
+	away, _ := c.Uint()
+	if m.away = away != 0; len(c.Rest()) > 0 {
+		m.group = string(text())
+	}
 	return m, good
 }
 
@@ -212,6 +219,7 @@ func (h *Home) whole(c *state.Change) {
 		c.Put(noticeName(h.notices.kept[i].seq), h.l.scratch)
 	}
 	h.stream.Record(c)
+	h.entries.Record(c)
 	h.record(c, dirtyTimers|dirtyCalls|dirtyRounds|dirtyNotices|dirtyTasks)
 	h.log.Record(c)
 	h.mon.Record(c)

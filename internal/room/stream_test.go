@@ -241,18 +241,17 @@ func TestOutputThatWaitedForTheBackupMovesAlong(t *testing.T) {
 
 func TestAnEmptyRoomIsNotKept(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		r.ok("ann", "who", nil)
-		r.home(func(w *shard.Worker, h *Home) {
-			if !h.Idle(w) {
-				t.Error("an empty room is not idle")
+		for _, step := range []struct {
+			event string
+			wait  time.Duration
+			rooms int
+		}{{"who", 0, 0}, {"join", time.Hour, 1}, {"leave", 10 * time.Second, 1}, {"who", 3 * time.Second, 0}} {
+			r.ok("ann", step.event, nil)
+			time.Sleep(step.wait)
+			if n, _ := r.workers.Entities(); n != step.rooms {
+				t.Errorf("%v after %s: %d rooms in memory", step.wait, step.event, n)
 			}
-		})
-		r.ok("ann", "join", nil)
-		r.home(func(w *shard.Worker, h *Home) {
-			if h.Idle(w) {
-				t.Error("a room with members is idle")
-			}
-		})
+		}
 	})
 }
 

@@ -1,0 +1,154 @@
+package game
+
+import (
+	"fmt"
+	"iter"
+	"math"
+	"strings"
+
+	"gamed/game/internal/codec"
+)
+
+// MaxEntryBytes limits all tables and boards of one room together. An entry counts with its key, its value, the table's name and 16 bytes. A
+// handler that passes the limit is undone, and its caller gets invalid.
+const MaxEntryBytes = 32 << 20
+
+// Entry is one row of a table or board.
+type Entry struct {
+	Key   string
+	Score int64
+	Value []byte // nobody may change these bytes
+}
+
+// Entries is the keyed state of a room, on which [Table] and [Board] are built. The server saves each entry by itself, and undoes the changes
+// of a handler that fails. The name of a table must not contain NUL, nor begin with a dot.
+type Entries interface {
+	Get(table, key string) (Entry, bool)
+	Put(table string, e Entry)
+	Delete(table, key string)
+	Len(table string) int
+	// Each calls f until it returns false: with the highest score first, and with equal scores in the order of their keys.
+	Each(table string, f func(Entry) bool)
+	// Rank is the place of a key in that order, from 1. It is 0 if there is no such entry.
+	Rank(table, key string) int
+	// Bytes is the size of all tables; see MaxEntryBytes.
+	Bytes() int
+}
+
+func checkTableName(name string) string {
+	if strings.HasPrefix(name, ".") || strings.Contains(name, "\x00") {
+		panic(fmt.Sprintf("game: table %q: choose a name without NUL that does not begin with a dot", name))
+	}
+	return name
+}
+
+// Table is a map that belongs to a room. Use it instead of a map in the state when there may be more than some hundred entries. The server
+// encodes the whole state after each handler, but only the changed entries of a table. A Table is valid only while the handler runs.
+type Table[V any] struct {
+	entries Entries
+	name    string
+	codec   *codec.Codec
+}
+
+// TableOf returns the room's table with this name. It is empty at first. Always use the same V with the same name.
+func TableOf[V any](c *RoomContext, name string) Table[V] {
+	return tableOf[V](c.c, checkTableName(name))
+}
+
+func tableOf[V any](c *Context, name string) Table[V] {
+	return Table[V]{c.Entries, name, codecOf[V](name, codec.State, true)}
+}
+
+// Get returns a copy of a key's value, or the zero value and false. After changing the copy, Put it.
+func (t Table[V]) Get(key string) (V, bool) {
+	e, ok := t.entries.Get(t.name, key)
+	return t.decode(e), ok
+}
+
+func (t Table[V]) decode(e Entry) (v V) {
+	codec.Init(t.codec, &v)
+	if len(e.Value) == 0 {
+		return v
+	}
+	if err := codec.Read(t.codec, e.Value, &v); err != nil {
+		panic(fmt.Sprintf("game: table %s, key %q was saved with another type: %v", t.name, e.Key, err))
+	}
+	return v
+}
+
+// Put sets the value of a key.
+func (t Table[V]) Put(key string, v V) { t.put(key, 0, v) }
+
+func (t Table[V]) put(key string, score int64, v V) {
+	t.entries.Put(t.name, Entry{key, score, codec.Append(t.codec, nil, &v)})
+}
+
+// Delete removes a key, if the table has it.
+func (t Table[V]) Delete(key string) { t.entries.Delete(t.name, key) }
+
+// Len is the number of keys.
+func (t Table[V]) Len() int { return t.entries.Len(t.name) }
+
+// All returns the entries in the order of their keys. The loop may put and delete.
+func (t Table[V]) All() iter.Seq2[string, V] {
+	return func(yield func(string, V) bool) {
+		t.entries.Each(t.name, func(e Entry) bool { return yield(e.Key, t.decode(e)) })
+	}
+}
+
+// Board is a leaderboard that belongs to a room. The highest score comes first; equal scores are in the order of their names. Each method
+// takes microseconds, also with 100,000 names. A Board is valid only while the handler runs.
+type Board struct {
+	entries Entries
+	name    string
+}
+
+// Place is one line of a Board.
+type Place struct {
+	Rank  int // from 1; 0: the name is not on the board
+	Name  string
+	Score int64
+}
+
+// Board returns the room's leaderboard with this name. It is empty at first. Boards and tables need different names.
+func (r *RoomContext) Board(name string) Board { return Board{r.c.Entries, checkTableName(name)} }
+
+// Add adds points, which may be negative, and returns the new score. The score stops at the limits of int64.
+func (b Board) Add(name string, points int64) int64 {
+	e, _ := b.entries.Get(b.name, name)
+	score := e.Score + points
+	if points > 0 && score < e.Score {
+		score = math.MaxInt64
+	} else if points < 0 && score > e.Score {
+		score = math.MinInt64
+	}
+	b.Set(name, score)
+	return score
+}
+
+// Set replaces a score.
+func (b Board) Set(name string, score int64) { b.entries.Put(b.name, Entry{Key: name, Score: score}) }
+
+// Delete removes a name, if the board has it.
+func (b Board) Delete(name string) { b.entries.Delete(b.name, name) }
+
+// Len is the number of names.
+func (b Board) Len() int { return b.entries.Len(b.name) }
+
+// Place returns the rank and the score of a name.
+func (b Board) Place(name string) Place {
+	e, _ := b.entries.Get(b.name, name)
+	return Place{b.entries.Rank(b.name, name), name, e.Score}
+}
+
+// Top returns the first n places, or all if there are fewer.
+func (b Board) Top(n int) []Place {
+	top := make([]Place, 0, max(min(n, b.Len()), 0))
+	b.entries.Each(b.name, func(e Entry) bool {
+		if len(top) < n {
+			top = append(top, Place{len(top) + 1, e.Key, e.Score})
+		}
+		return len(top) < n
+	})
+	return top
+}

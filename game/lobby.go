@@ -1,0 +1,170 @@
+package game
+
+import (
+	"math"
+	"strconv"
+	"time"
+
+	"gamed/protocol"
+)
+
+// lobby is the room that lists the other rooms of a game; see [Lobby]. It only proposes a room. The room itself gives the seat, because players
+// may also join without the lobby.
+type lobby struct {
+	seats int   // of a new room
+	last  int64 // the id of the room that was opened last
+}
+
+// listed is a room in the lobby's table.
+type listed struct {
+	listing
+	Sent int // the ticket of the last reservation
+}
+
+// free also counts the reservations that are on their way. Otherwise a thousand players who come at once would all be sent to the same room.
+func (l *listed) free() int { return max(l.Free-(l.Sent-l.Ticket), 0) }
+
+const (
+	maxListed = 50        // rooms in an answer; with all their labels they fit into a frame
+	finders   = "finders" // the table of the players who called find in this second, and the timer that empties it
+)
+
+func listedRooms(c *Context) Table[listed] { return tableOf[listed](c, "rooms") }
+
+// putListed sorts a room into the table: few free seats first, so that matches fill up and begin. Full rooms come last.
+func putListed(c *Context, topic string, room listed) {
+	score := int64(-room.free())
+	if score == 0 {
+		score = math.MinInt64
+	}
+	listedRooms(c).put(topic, score, room)
+}
+
+// Call implements Room.
+func (l *lobby) Call(c *Context, m *Message) {
+	var in struct{ Labels Labels }
+	err := m.Payload.Decode(&in)
+	if err == nil {
+		err = in.Labels.check()
+	}
+	switch {
+	case err != nil:
+	case m.Once && m.Event == listingEvent:
+		err = l.update(c, m)
+	case m.Event == "list":
+		l.list(c, in.Labels)
+	case m.Event == "find" && m.Client:
+		err = l.find(c, m.From.Player, in.Labels)
+	default:
+		err = Refuse(protocol.CodeNotFound, "%s is a lobby: call list or find", c.Me.Topic)
+	}
+	if err != nil {
+		c.out.Answer = refusal(err)
+	}
+}
+
+func (l *lobby) update(c *Context, m *Message) error {
+	var in listing
+	if err := m.Payload.Decode(&in); err != nil {
+		return err
+	}
+	if !in.IsListed {
+		listedRooms(c).Delete(m.From.Topic)
+		return nil
+	}
+	old, _ := listedRooms(c).Get(m.From.Topic)
+	in.Ticket = max(in.Ticket, old.Ticket) // the room does not count the reservations that it refused
+	putListed(c, m.From.Topic, listed{in, max(old.Sent, in.Ticket)})
+	return nil
+}
+
+func (l *lobby) list(c *Context, wanted Labels) {
+	type row struct {
+		Topic         string
+		Labels        Labels
+		Players, Free int
+	}
+	var out struct{ Rooms []row }
+	for topic, room := range listedRooms(c).All() {
+		if room.Labels.has(wanted) {
+			out.Rooms = append(out.Rooms, row{topic, room.Labels, room.Players, room.free()})
+		}
+		if len(out.Rooms) == maxListed {
+			break
+		}
+	}
+	c.Reply(out)
+}
+
+func (l *lobby) find(c *Context, player string, wanted Labels) error {
+	if _, ok := c.Entries.Get(finders, player); ok { // each call may open a room
+		return Refuse(protocol.CodeBusy, "you can find a room once a second")
+	}
+	if c.Entries.Len(finders) == 0 {
+		c.After(finders, time.Second)
+	}
+	c.Entries.Put(finders, Entry{Key: player})
+	l.propose(c, reservation{Player: player, Labels: wanted, Caller: c.Defer()})
+	return nil
+}
+
+// propose sends a reservation to the best room, or to a new one.
+func (l *lobby) propose(c *Context, r reservation) {
+	topic, room := "", listed{listing: listing{Labels: r.Labels, Free: l.seats}}
+	for t, candidate := range listedRooms(c).All() {
+		if candidate.free() == 0 {
+			break
+		}
+		if candidate.Labels.has(r.Labels) {
+			topic, room = t, candidate
+			break
+		}
+	}
+	if r.IsNew = topic == ""; r.IsNew {
+		l.last = max(l.last+1, c.Now().UnixMicro()) // with the clock, the two sides of a split do not open the same room
+		c.Changed()
+		topic = c.Me.Topic + strconv.FormatInt(l.last, 36)
+	}
+	room.Sent++
+	r.Ticket = room.Sent
+	putListed(c, topic, room)
+	c.DeliverFor(c.Command()+" "+strconv.Itoa(r.Ticket), Address{Topic: topic}, reserveEvent, r)
+}
+
+// Delivered implements Deliverer: a room has given a seat, or has refused it.
+func (l *lobby) Delivered(c *Context, d *Delivery) {
+	var r reservation
+	if err := d.Payload.Decode(&r); err != nil {
+		return // never: the lobby has encoded it
+	}
+	if d.Code == protocol.CodeOK {
+		c.ReplyTo(r.Caller, NewMap().Text("topic", d.To.Topic))
+		return
+	}
+	if room, ok := listedRooms(c).Get(d.To.Topic); ok && d.Code == protocol.CodeForbidden && !r.IsNew {
+		room.Free, room.Ticket = 0, max(room.Ticket, r.Ticket)
+		putListed(c, d.To.Topic, room)
+	} else {
+		listedRooms(c).Delete(d.To.Topic)
+	}
+	if r.IsNew { // another new room would refuse the labels too
+		c.FailTo(r.Caller, d.Code, d.Text)
+		return
+	}
+	l.propose(c, r)
+}
+
+// Timer implements Timed.
+func (l *lobby) Timer(c *Context, _ string) {
+	c.Entries.Each(finders, func(e Entry) bool { c.Entries.Delete(finders, e.Key); return true })
+}
+
+// Snapshot implements Stater.
+func (l *lobby) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, l.last) }
+
+// Restore implements Stater.
+func (l *lobby) Restore(b []byte) error {
+	r := ReadState(b)
+	l.last = r.Int()
+	return r.Err()
+}

@@ -1,0 +1,144 @@
+package game
+
+import (
+	"cmp"
+	"time"
+)
+
+// members is Context.Roster. Its Join and Remove go through the context, because a member also needs the effect that attaches its socket.
+type members Context
+
+func (m *members) Len() int                        { return m.Frame.Roster.Len() }
+func (m *members) Has(player string) bool          { return m.Frame.Roster.Has(player) }
+func (m *members) Each(f func(player string) bool) { m.Frame.Roster.Each(f) }
+func (m *members) Join() bool                      { return (*Context)(m).Join() }
+func (m *members) Remove(player string) bool       { return (*Context)(m).Leave(player) }
+
+// Groups knows the group of each member of a room. Only runtimes implement it; games use the methods of Context.
+type Groups interface {
+	Group(player string) string
+	GroupLen(group string) int
+	// SetGroup returns false when nothing changed.
+	SetGroup(player, group string) bool
+}
+
+// Join (room part) makes the sender a member. Its client gets all pushes of the room's stream from now on. Join returns false when the
+// sender was a member already.
+func (c *Context) Join() bool {
+	if !c.Frame.Roster.Join() {
+		return false
+	}
+	c.add(Effect{Kind: EffectJoined, Name: c.Message.From.Player})
+	return true
+}
+
+// Leave (room part) ends a player's membership. It returns false when the player was not a member.
+func (c *Context) Leave(player string) bool {
+	if !c.Frame.Roster.Remove(player) {
+		return false
+	}
+	c.add(Effect{Kind: EffectLeft, Name: player})
+	return true
+}
+
+// StreamOffset (room part) is the offset of the last push in the room's stream. It includes the pushes of this handler.
+func (c *Context) StreamOffset() uint64 { return c.Offset + c.broadcasted }
+
+// Option changes who gets a push, or what happens to it when a client reads slowly. A push with an option is outside the stream and has the offset
+// 0. A member whose connection is broken misses it.
+type Option struct {
+	class              Class
+	key, group, except string
+}
+
+// Latest is for values of which only the newest matters, such as a position. While a client does not read, only the newest push of each key in
+// the topic waits for it, behind all earlier pushes. With a key longer than MaxLatestKey bytes all pushes wait.
+func Latest(key string) Option {
+	if len(key) > MaxLatestKey {
+		return Option{}
+	}
+	return Option{class: ClassLatest, key: key}
+}
+
+// Droppable is for events that are worthless later, such as a countdown. The server drops them when a client's queue is half full.
+func Droppable() Option { return Option{class: ClassDroppable} }
+
+// To sends only to the members who are in a group when the handler returns. To("") sends to nobody.
+func To(group string) Option { return Option{group: cmp.Or(group, "\xff")} }
+
+// Except leaves one member out.
+func Except(player string) Option { return Option{except: player} }
+
+// Broadcast (room part) pushes an event to every member and returns its offset in the stream. Members who reconnect get what they missed, unless
+// the push has an [Option].
+//
+// A push or an answer may have 128 KiB, 4,090 values and 15 levels. A handler that sends more is undone, and its caller gets invalid.
+func (c *Context) Broadcast(event string, v any, options ...Option) uint64 {
+	if len(options) > 0 {
+		c.announce("", event, v, options)
+		return 0
+	}
+	c.broadcasted++
+	c.add(Effect{Kind: EffectBroadcast, Event: event, Payload: payloadOf(v)})
+	return c.StreamOffset()
+}
+
+// Send (room part) pushes an event to one member, in order with the room's other pushes. It is outside the stream: a member whose connection is
+// broken misses it. For a player who is not a member it does nothing.
+func (c *Context) Send(player, event string, v any, options ...Option) {
+	if player != "" {
+		c.announce(player, event, v, options)
+	}
+}
+
+func (c *Context) announce(player, event string, v any, options []Option) {
+	e := Effect{Kind: EffectAnnounce, Event: event, Payload: payloadOf(v), Address: Address{Player: player}}
+	for _, o := range options {
+		e.Class, e.Key, e.Group, e.Name = cmp.Or(o.class, e.Class), cmp.Or(o.key, e.Key), cmp.Or(o.group, e.Group), cmp.Or(o.except, e.Name)
+	}
+	c.add(e)
+}
+
+// Announce (room part) is short for Broadcast with Except.
+func (c *Context) Announce(event string, v any, except string) { c.Broadcast(event, v, Except(except)) }
+
+// AnnounceLatest is short for Broadcast with Latest and Except.
+func (c *Context) AnnounceLatest(key, event string, v any, except string) {
+	c.Broadcast(event, v, Latest(key), Except(except))
+}
+
+// AnnounceDroppable is short for Broadcast with Droppable and Except.
+func (c *Context) AnnounceDroppable(event string, v any, except string) {
+	c.Broadcast(event, v, Droppable(), Except(except))
+}
+
+// SetGroup (room part) puts a member into a group, for example a team. A member is in one group at most; "" is none. For a player who is not a
+// member it does nothing.
+func (c *Context) SetGroup(player, group string) {
+	if c.groups().SetGroup(player, group) {
+		c.add(Effect{Kind: EffectGroup, Name: player})
+	}
+}
+
+// Group (room part) returns the group of a member, or of the player who is just leaving.
+func (c *Context) Group(player string) string { return c.groups().Group(player) }
+
+// GroupLen (room part) is the number of members in a group.
+func (c *Context) GroupLen(group string) int { return c.groups().GroupLen(group) }
+
+func (c *Context) groups() Groups { return c.Frame.Roster.(Groups) }
+
+// MinTick is the shortest time between two ticks.
+const MinTick = 5 * time.Millisecond
+
+// Every (room part) makes the room tick every d, at most every MinTick; see [Ticker]. 0 stops the ticks. They continue after a crash or a move.
+//
+// While a room ticks, the changes of ticks and of clients' casts reach the copies only once a second. So a room that gets another owner may be
+// set back by a second. The state is committed at once when a call changes it, and when a handler does anything but send pushes outside the
+// stream. An answer, a plain Broadcast or a Deliver is therefore never taken back.
+func (c *Context) Every(d time.Duration) {
+	if d > 0 {
+		d = max(d, MinTick)
+	}
+	c.add(Effect{Kind: EffectEvery, After: d})
+}

@@ -1,0 +1,48 @@
+package bank
+
+import "gamed/game"
+
+// MaxOpened is how many accounts one player's transfers may open for players who are not logged in. An account stays for ever. Without the limit,
+// a client that sends one coin to each name it can invent would occupy 6 GB a day. Further transfers to such names come back.
+const MaxOpened = 128
+
+// payment is a transfer whose amount has left the sender's balance.
+type payment struct {
+	To     string
+	Amount int64
+	Cause  string
+}
+
+func (p payment) receiver() game.Address { return game.Address{Player: p.To, Topic: Topic} }
+
+func (p payment) deliver(c *game.PlayerContext) {
+	c.DeliverFor(p.Cause, p.receiver(), "credit", amount{Amount: p.Amount})
+}
+
+// pay sends a payment. An account at the limit asks first, because a receiver would remember even a refused credit for minutes.
+func (a *account) pay(c *game.PlayerContext, p payment) {
+	if a.Opened < MaxOpened {
+		p.deliver(c)
+	} else {
+		c.Ask(p.receiver(), "exists", p)
+	}
+}
+
+func (a account) isKnown(c *game.PlayerContext) bool { return a.IsOpen || c.HasSession() }
+
+func (a account) exists(c *game.PlayerContext, _ game.None) (bool, error) { return a.isKnown(c), nil }
+
+// checked continues pay. If the receiver's node did not answer, the payment is sent: a crash must not cancel an honest transfer.
+func (a *account) checked(c *game.PlayerContext, p payment, exists bool, err error) {
+	if c.Durable(); exists || err != nil {
+		p.deliver(c)
+	} else {
+		a.settle(p.Amount, true)
+	}
+}
+
+// opened learns that a transfer has opened an account.
+func (a *account) opened(*game.PlayerContext, game.None) error {
+	a.Opened++
+	return nil
+}

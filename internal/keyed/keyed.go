@@ -1,0 +1,184 @@
+// Package keyed holds the tables and leaderboards of a room: entries that are saved one by one.
+//
+//	s.Put("wins", game.Entry{Key: "ann", Score: 7}) // by the room's handler
+//	s.Commit(change)                                // after the handler; or s.Undo() if it failed
+//
+// Each entry is a section of the room's state. So one more point in a leaderboard of 100,000 players sends one entry to the copies.
+package keyed
+
+import (
+	"slices"
+	"strings"
+
+	"gamed/game"
+	"gamed/internal/state"
+	"gamed/protocol"
+)
+
+// section begins the name of an entry's section. The table's name, a NUL and the key follow.
+const section = "k/"
+
+// Set has the tables of one room. It implements game.Entries. The zero value is empty. It belongs to one goroutine.
+type Set struct {
+	tables map[string]*table
+	edits  []edit // of the running handler, oldest first
+	bytes  int
+}
+
+// edit remembers how to undo a Put or Delete.
+type edit struct {
+	table, key string
+	old        *game.Entry // nil: there was none
+}
+
+// Get implements game.Entries.
+func (s *Set) Get(name, key string) (game.Entry, bool) {
+	if t := s.tables[name]; t != nil {
+		if e := t.byKey[key]; e != nil {
+			return *e, true
+		}
+	}
+	return game.Entry{}, false
+}
+
+// Put implements game.Entries.
+func (s *Set) Put(name string, e game.Entry) {
+	e.Key = strings.Clone(e.Key) // a player's name may be part of a message's buffer
+	s.edits = append(s.edits, edit{name, e.Key, s.replace(name, e.Key, &e)})
+}
+
+// Delete implements game.Entries.
+func (s *Set) Delete(name, key string) {
+	if old := s.replace(name, key, nil); old != nil {
+		s.edits = append(s.edits, edit{name, old.Key, old})
+	}
+}
+
+// Len implements game.Entries.
+func (s *Set) Len(name string) int {
+	if t := s.tables[name]; t != nil {
+		return len(t.byKey)
+	}
+	return 0
+}
+
+// Bytes implements game.Entries.
+func (s *Set) Bytes() int { return s.bytes }
+
+// Rank implements game.Entries.
+func (s *Set) Rank(name, key string) int {
+	t := s.tables[name]
+	if t == nil || t.byKey[key] == nil {
+		return 0
+	}
+	page, rank, _ := t.search(t.byKey[key])
+	for _, p := range t.pages[:page] {
+		rank += len(p)
+	}
+	return rank + 1
+}
+
+// Each implements game.Entries. It searches for each next entry anew, so that f may change the table.
+func (s *Set) Each(name string, f func(game.Entry) bool) {
+	e := s.tables[name].after(nil)
+	for e != nil && f(*e) {
+		e = s.tables[name].after(e)
+	}
+}
+
+// replace sets the entry of a key, or deletes it if e is nil. It returns the entry that was there.
+func (s *Set) replace(name, key string, e *game.Entry) (old *game.Entry) {
+	t := s.tables[name]
+	if t == nil {
+		if e == nil {
+			return nil
+		}
+		if s.tables == nil {
+			s.tables = map[string]*table{}
+		}
+		t = &table{byKey: map[string]*game.Entry{}}
+		s.tables[name] = t
+	}
+	if old = t.byKey[key]; old != nil {
+		t.remove(old)
+		s.bytes -= size(name, old)
+	}
+	if e != nil {
+		t.insert(e)
+		s.bytes += size(name, e)
+	}
+	if len(t.byKey) == 0 {
+		delete(s.tables, name)
+	}
+	return old
+}
+
+// size is about the length of an entry's section with its name, in bytes.
+func size(name string, e *game.Entry) int { return len(name) + len(e.Key) + len(e.Value) + 16 }
+
+// Edited reports whether there is something to commit or undo.
+func (s *Set) Edited() bool { return len(s.edits) > 0 }
+
+// Undo returns to the entries of the last Commit.
+func (s *Set) Undo() {
+	for _, e := range slices.Backward(s.edits) {
+		s.replace(e.table, e.key, e.old)
+	}
+	s.edits = nil
+}
+
+// Commit adds the entries that were put or deleted to a change.
+func (s *Set) Commit(c *state.Change) {
+	for _, edit := range s.edits {
+		if e, ok := s.Get(edit.table, edit.key); ok {
+			record(c, edit.table, &e)
+		} else {
+			c.Delete(sectionOf(edit.table, edit.key))
+		}
+	}
+	s.edits = nil
+}
+
+// Clear deletes all entries, also on the copies.
+func (s *Set) Clear(c *state.Change) {
+	for name, t := range s.tables {
+		for key := range t.byKey {
+			c.Delete(sectionOf(name, key))
+		}
+	}
+	*s = Set{}
+}
+
+// Record adds all entries to a change.
+func (s *Set) Record(c *state.Change) {
+	for name, t := range s.tables {
+		for _, e := range t.byKey {
+			record(c, name, e)
+		}
+	}
+}
+
+func sectionOf(name, key string) string { return section + name + "\x00" + key }
+
+func record(c *state.Change, name string, e *game.Entry) {
+	var buf [128]byte
+	c.Put(sectionOf(name, e.Key), append(protocol.AppendInt(buf[:0], e.Score), e.Value...))
+}
+
+// Load reads the entries in a saved state, and keeps their bytes. It returns how many were damaged.
+func (s *Set) Load(sections state.Sections) (damaged int) {
+	for id, b := range sections {
+		id, isEntry := strings.CutPrefix(id, section)
+		if !isEntry {
+			continue
+		}
+		name, key, hasKey := strings.Cut(id, "\x00")
+		c := protocol.NewCursor(b)
+		if score, ok := c.Int(); ok && hasKey {
+			s.replace(name, key, &game.Entry{Key: key, Score: score, Value: c.Rest()})
+		} else {
+			damaged++
+		}
+	}
+	return damaged
+}

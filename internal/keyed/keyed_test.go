@@ -1,0 +1,59 @@
+package keyed
+
+import (
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"testing"
+
+	"gamed/game"
+	"gamed/internal/state"
+)
+
+func TestASetAndItsCopyEqualASortedMap(t *testing.T) {
+	var s Set
+	random, model, copied := rand.New(rand.NewPCG(1, 2)), map[string]*game.Entry{}, state.Sections{}
+	for round := range 60 {
+		next := maps.Clone(model)
+		for range 500 {
+			e := game.Entry{Key: strconv.Itoa(random.IntN(3000)), Score: random.Int64N(50) + int64(round), Value: []byte{byte(round)}}
+			if random.IntN(50) < round { // the table grows, then it shrinks
+				s.Delete("t", e.Key)
+				delete(next, e.Key)
+			} else {
+				s.Put("t", e)
+				next[e.Key] = &e
+			}
+		}
+		var c state.Change
+		if round%3 == 2 {
+			s.Undo()
+		} else {
+			s.Commit(&c)
+			model = next
+		}
+		var loaded Set
+		if err := copied.Apply(c.Append(nil)); err != nil || loaded.Load(copied) != 0 || loaded.Bytes() != s.Bytes() {
+			t.Fatalf("round %d: the copy has %d bytes of %d: %v", round, loaded.Bytes(), s.Bytes(), err)
+		}
+		want := slices.SortedFunc(maps.Values(model), compare)
+		for _, set := range []*Set{&s, &loaded} {
+			n := 0
+			set.Each("t", func(e game.Entry) bool {
+				if compare(&e, want[n]) != 0 || e.Value[0] != want[n].Value[0] || set.Rank("t", e.Key) != n+1 {
+					t.Fatalf("round %d: %v has rank %d; want %v, %d", round, e, set.Rank("t", e.Key), want[n], n+1)
+				}
+				n++
+				return true
+			})
+			if n != len(want) || set.Len("t") != n {
+				t.Fatalf("round %d: %d entries, want %d", round, n, len(want))
+			}
+		}
+	}
+	s.Each("t", func(e game.Entry) bool { s.Delete("t", e.Key); return true })
+	if s.Bytes() != 0 {
+		t.Errorf("%d bytes are left after deleting each entry", s.Bytes())
+	}
+}

@@ -1,0 +1,80 @@
+package keyed
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"gamed/game"
+)
+
+// table keeps entries sorted: the highest score first, equal scores by key. The list is cut into pages, so that an insert moves 4 KB at most.
+// A rank is the sum of some hundred page lengths. That is as fast as a counted tree for the million entries that fit into a room.
+type table struct {
+	byKey map[string]*game.Entry
+	pages [][]*game.Entry // none is empty
+}
+
+// pageSize is the number of entries at which a page is split.
+const pageSize = 512
+
+func compare(a, b *game.Entry) int {
+	if a.Score != b.Score {
+		return cmp.Compare(b.Score, a.Score)
+	}
+	return strings.Compare(a.Key, b.Key)
+}
+
+// search returns where e is, or where it belongs. The table must not be empty.
+func (t *table) search(e *game.Entry) (page, i int, found bool) {
+	page, _ = slices.BinarySearchFunc(t.pages[:len(t.pages)-1], e, func(p []*game.Entry, e *game.Entry) int { return compare(p[len(p)-1], e) })
+	i, found = slices.BinarySearchFunc(t.pages[page], e, compare)
+	return page, i, found
+}
+
+func (t *table) insert(e *game.Entry) {
+	t.byKey[e.Key] = e
+	if len(t.pages) == 0 {
+		t.pages = append(t.pages, []*game.Entry{e})
+		return
+	}
+	page, i, _ := t.search(e)
+	p := slices.Insert(t.pages[page], i, e)
+	if t.pages[page] = p; len(p) == pageSize {
+		t.pages = slices.Replace(t.pages, page, page+1, slices.Clone(p[:pageSize/2]), slices.Clone(p[pageSize/2:]))
+	}
+}
+
+func (t *table) remove(e *game.Entry) {
+	delete(t.byKey, e.Key)
+	page, i, _ := t.search(e)
+	p := slices.Delete(t.pages[page], i, i+1)
+	t.pages[page] = p
+	if page > 0 && len(t.pages[page-1])+len(p) < pageSize/2 { // rising scores would leave a trail of nearly empty pages
+		t.pages[page-1], p = append(t.pages[page-1], p...), nil
+	}
+	if len(p) == 0 {
+		t.pages = slices.Delete(t.pages, page, page+1)
+	}
+}
+
+// after returns the entry that follows e, or the first one if e is nil. It returns nil at the end.
+func (t *table) after(e *game.Entry) *game.Entry {
+	if t == nil {
+		return nil
+	}
+	if e == nil {
+		return t.pages[0][0]
+	}
+	page, i, found := t.search(e)
+	if found {
+		i++
+	}
+	switch {
+	case i < len(t.pages[page]):
+		return t.pages[page][i]
+	case page+1 < len(t.pages):
+		return t.pages[page+1][0]
+	}
+	return nil
+}

@@ -1,0 +1,178 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+	"runtime"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/games"
+	"gamed/games/bank"
+	"gamed/internal/config"
+	"gamed/protocol"
+)
+
+// startWith runs one node that also has these games.
+func startWith(t *testing.T, extra ...game.Game) *running {
+	t.Helper()
+	cfg := config.Default()
+	cfg.Node, cfg.RateLimit = "n1", 0
+	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	n, err := New(Options{Config: cfg, Games: append(games.All(), extra...), Version: "test", Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &running{Node: n, name: cfg.Node, done: make(chan error, 1)}
+	go func() { r.done <- n.Run(context.Background()) }()
+	t.Cleanup(func() { n.Kill(); <-r.done })
+	eventually(t, 20*time.Second, "ready", func() bool { ok, _ := n.Ready(); return ok })
+	return r
+}
+
+// caller is a raw connection that counts its refs.
+type caller struct {
+	*raw
+	ref uint64
+}
+
+func (c *caller) want(code protocol.Code, topic, event string, payload game.Payload) *game.Fields {
+	c.t.Helper()
+	c.ref++
+	a, _ := c.call(c.ref, topic, event, payload)
+	if a.Status != code {
+		c.t.Fatalf("%s %s: %s %.200q, want %s", topic, event, a.Status, a.Payload, code)
+	}
+	return new(game.Payload(a.Payload).Fields())
+}
+
+// eventsUntil reads up to a push and returns the events of all pushes so far.
+func (c *caller) eventsUntil(last string) (events string) {
+	for len(c.pushes) == 0 || string(c.pushes[len(c.pushes)-1].Event) != last {
+		c.until(protocol.KindPush)
+	}
+	for _, p := range c.pushes {
+		events += " " + string(p.Event)
+	}
+	return events[1:]
+}
+
+// naive makes the mistakes of an author in good faith. It counts the calls that were not undone.
+type naive struct{ calls int64 }
+
+func (n *naive) Call(c *game.Context, m *game.Message) {
+	n.calls++
+	c.Changed()
+	push := c.Push
+	if c.Self().Player == "" {
+		push = func(event string, v any) { c.Broadcast(event, v) }
+	}
+	switch tiles := game.NewMap().Ints("tiles", make([]int64, 64*64)); m.Event {
+	case "join":
+		c.Roster.Join()
+	case "push tiles":
+		push("board", tiles)
+	case "push text":
+		push("text", game.NewMap().Text("text", strings.Repeat("x", 200_000)))
+	case "answer tiles":
+		c.Reply(tiles)
+	case "answer later":
+		c.ReplyTo(c.Defer(), tiles)
+	case "busy":
+		c.Fail(protocol.CodeBusy, "come again")
+	case "count":
+		v := game.NewMap().Int("calls", n.calls)
+		push("counted", v)
+		c.Reply(v.Bool("you", true))
+	}
+}
+
+func (n *naive) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, n.calls) }
+func (n *naive) Restore(b []byte) error     { n.calls = game.ReadState(b).Int(); return nil }
+
+func TestTheMistakesOfAGameDoNotReachItsClients(t *testing.T) {
+	n := startWith(t, game.Game{Name: "room", Room: func(string) game.Room { return &naive{} }},
+		game.Game{Name: "part", Player: func(string) game.Player { return &naive{calls: 1} }})
+	for _, topic := range []string{"room:", "part:"} {
+		ann := &caller{raw: rawDial(t, n, protocol.Hello{Name: topic[:4]})}
+		if topic == "room:" && !ann.want(protocol.CodeOK, topic, "join", nil).Has("offset") {
+			t.Error("the answer to join has no offset, so the client cannot resume")
+		}
+		for _, event := range []string{"push tiles", "push text", "answer tiles", "answer later"} {
+			ann.want(protocol.CodeInvalid, topic, event, nil)
+		}
+		ann.want(protocol.CodeBusy, topic, "busy", nil)
+		if calls := ann.want(protocol.CodeOK, topic, "count", nil).Int("calls"); calls != 2 {
+			t.Errorf("%s counts %d calls, want 2", topic, calls)
+		}
+		if got := ann.eventsUntil("counted"); got != "counted" || ann.pushes[0].Offset != 1 {
+			t.Errorf("%s pushed %s", topic, got)
+		}
+	}
+}
+
+func TestPushesAndSharedValuesReachOnlyTheirReceivers(t *testing.T) {
+	type team struct{ Team string }
+	n := startWith(t, game.Game{Name: "teams",
+		Player: game.PlayerOf(game.Read("shared", func(_ game.None, c *game.PlayerContext, _ game.None) (team, error) {
+			v, _ := game.Shared[team](c)
+			return v, nil
+		})),
+		Room: game.RoomOf(
+			game.OnJoin(func(_ *game.None, c *game.RoomContext, in team) error { c.SetGroup(c.Player(), in.Team); return nil }),
+			game.On("go", func(_ *game.None, c *game.RoomContext, _ game.None) (game.None, error) {
+				c.Share(team{"red"})
+				c.Broadcast("first", nil)
+				c.Broadcast("red", nil, game.To("red"), game.Latest("k"))
+				c.Broadcast("mates", nil, game.To("red"), game.Except("ann"))
+				c.Broadcast("nobody", nil, game.To(""))
+				c.Send("cat", "whisper", nil)
+				c.Broadcast("last", nil)
+				return game.None{}, nil
+			}))})
+	players := map[string]*caller{}
+	for name, colour := range map[string]string{"ann": "red", "bob": "red", "cat": "blue"} {
+		players[name] = &caller{raw: rawDial(t, n, protocol.Hello{Name: name})}
+		players[name].want(protocol.CodeOK, "teams:", "join", game.Encode(team{colour}))
+	}
+	players["ann"].want(protocol.CodeOK, "teams:", "go", nil)
+	for name, want := range map[string]string{"ann": "first red last", "bob": "first red mates last", "cat": "first whisper last"} {
+		if got := players[name].eventsUntil("last"); got != want {
+			t.Errorf("%s got %q, want %q", name, got, want)
+		}
+	}
+	players["bob"].want(protocol.CodeOK, "teams:", "leave", nil)
+	for name, want := range map[string]string{"cat": "red", "bob": ""} {
+		if got := players[name].want(protocol.CodeOK, "teams:", "shared", nil).Text("team"); got != want {
+			t.Errorf("%s reads %q, want %q", name, got, want)
+		}
+	}
+}
+
+func TestInventedNamesLeaveLittleBehind(t *testing.T) {
+	const names = 3000
+	n := startWith(t)
+	heap := func() int {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc)
+	}
+	bad := &caller{raw: rawDial(t, n, protocol.Hello{Name: "bad"})}
+	bad.want(protocol.CodeOK, "bank:", "deposit", game.NewMap().Int("amount", names).Payload())
+	before := heap()
+	for i := range names {
+		name := "nobody-" + strconv.Itoa(i)
+		bad.want(protocol.CodeForbidden, "chat:"+name, "who", nil)
+		bad.want(protocol.CodeOK, "bank:", "transfer", game.NewMap().Text("to", name).Int("amount", 1).Payload())
+	}
+	eventually(t, 10*time.Second, "the money is back and the entities are gone", func() bool {
+		entities, _ := n.workers.Entities()
+		return entities < 2*bank.MaxOpened && bad.want(protocol.CodeOK, "bank:", "balance", nil).Int("balance") > names-2*bank.MaxOpened
+	})
+	t.Logf("the heap grew by %d KiB", (heap()-before)>>10)
+}

@@ -1,0 +1,61 @@
+package player
+
+import (
+	"strings"
+	"sync"
+	"time"
+
+	"gamed/game"
+	"gamed/internal/envelope"
+)
+
+// Shares has the values that rooms share with the players of this node. The zero value is empty. Any goroutine may use it.
+type Shares struct {
+	values sync.Map // topic → *share
+
+	mu    sync.Mutex // guards swept, and orders the writes to values
+	swept time.Time
+}
+
+type share struct {
+	game.SharedValue
+	term  uint64 // of the room's owner
+	until time.Time
+}
+
+// shareFor is how long a value is kept. A room with members on this node sends it again before then.
+const shareFor = 3 * envelope.ShareEvery
+
+// Put takes a Notify with FlagShared. It copies e.
+func (s *Shares) Put(now time.Time, e *envelope.Envelope) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if old := s.get(now, e.Topic); old != nil && old.term > e.Ref { // the sender was paused and is not the owner any more
+		return
+	}
+	s.values.Store(strings.Clone(e.Topic), &share{game.SharedValue{Payload: game.Payload(e.Payload).Clone()}, e.Ref, now.Add(shareFor)})
+	if now.Sub(s.swept) < shareFor {
+		return
+	}
+	s.swept = now
+	for topic, v := range s.values.Range {
+		if now.After(v.(*share).until) {
+			s.values.Delete(topic)
+		}
+	}
+}
+
+func (s *Shares) get(now time.Time, topic string) *share {
+	if v, ok := s.values.Load(topic); ok && !now.After(v.(*share).until) {
+		return v.(*share)
+	}
+	return nil
+}
+
+// Shared implements game.Shares. Only members get the value. Otherwise it would depend on whether some member happens to live on the same node.
+func (t *tallies) Shared(topic string) *game.SharedValue {
+	if v := t.p.d.Shares.get(t.now, topic); v != nil && t.p.s.in(topic) {
+		return &v.SharedValue
+	}
+	return nil
+}

@@ -1,0 +1,136 @@
+package room
+
+import (
+	"slices"
+	"strings"
+
+	"gamed/game"
+	"gamed/internal/envelope"
+	"gamed/protocol"
+)
+
+// A push to a group or to one member names its receivers, and relays know nothing of groups. If they did, one lost message about a change of
+// teams would show a player the other team's secrets.
+
+// audience is some members of a group whose sockets are on one node.
+type audience struct {
+	node  envelope.NodeID
+	names string // separated by spaces
+}
+
+// audiencePage is the number of names in one envelope.
+const audiencePage = 1024
+
+// Group implements game.Groups.
+func (r *roster) Group(player string) string {
+	if m := r.byName[player]; m != nil {
+		return m.group
+	}
+	for _, m := range r.left {
+		if m.name == player {
+			return m.group
+		}
+	}
+	return ""
+}
+
+// GroupLen implements game.Groups.
+func (r *roster) GroupLen(group string) int { return r.groups[group] }
+
+// SetGroup implements game.Groups.
+func (r *roster) SetGroup(player, group string) bool {
+	m := r.byName[player]
+	if m == nil || m.group == group {
+		return false
+	}
+	old := m.group
+	r.regroup(m, group)
+	r.log = append(r.log, func() { r.regroup(m, old) })
+	return true
+}
+
+func (r *roster) regroup(m *member, group string) {
+	r.count(m.group, -1)
+	m.group = group
+	r.count(group, 1)
+}
+
+// count notes that a group has n more members.
+func (r *roster) count(group string, n int) {
+	if group == "" {
+		return
+	}
+	if r.groups == nil {
+		r.groups = map[string]int{}
+	}
+	if r.groups[group] += n; r.groups[group] == 0 {
+		delete(r.groups, group)
+	}
+	delete(r.audiences, group)
+}
+
+// audienceOf returns the receivers of a push to a group. The result is cached, because ticks ask for it many times a second.
+func (r *roster) audienceOf(group string) []audience {
+	list, cached := r.audiences[group]
+	if cached || r.groups[group] == 0 {
+		return list
+	}
+	byNode := map[envelope.NodeID][]string{}
+	for _, m := range r.order {
+		if m != nil && m.group == group {
+			byNode[m.node] = append(byNode[m.node], m.name)
+		}
+	}
+	for node, names := range byNode {
+		for page := range slices.Chunk(names, audiencePage) {
+			list = append(list, audience{node, strings.Join(page, " ")})
+		}
+	}
+	if r.audiences == nil {
+		r.audiences = map[string][]audience{}
+	}
+	r.audiences[group] = list
+	return list
+}
+
+// announce sends a push outside the stream.
+func (h *Home) announce(f *game.Effect) {
+	from := len(h.l.frames)
+	h.l.frames = protocol.AppendPush(h.l.frames, h.topic, 0, f.Event, plain(f.Payload))
+	e := envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, From: f.Name, Payload: h.l.frames[from:]}
+	e.SetClass(f.Class, f.Key)
+	switch {
+	case f.Address.Player != "":
+		m := h.members.byName[f.Address.Player]
+		if i := slices.IndexFunc(h.members.left, func(m *member) bool { return m.name == f.Address.Player }); i >= 0 {
+			m = h.members.left[i] // the handler removes the member after this push
+		}
+		if m != nil && m.attached && (f.Group == "" || f.Group == m.group) {
+			e.SetReceivers(m.name)
+			h.o.ToNode(m.node, &e)
+		}
+	case f.Group != "":
+		for _, a := range h.members.audienceOf(f.Group) {
+			if h.nodes[a.node] > 0 {
+				e.SetReceivers(a.names)
+				h.o.ToNode(a.node, &e)
+			}
+		}
+	default:
+		h.toNodes(&e)
+	}
+}
+
+// pushToNamed writes a push to the sockets of the members that it names.
+func (r *relays) pushToNamed(rl *relay, e *envelope.Envelope) {
+	marks := r.namedMark[:0]
+	if class, key := e.Class(); class != game.ClassKept {
+		marks = append(marks, envelope.Mark{End: len(e.Payload), Class: class, Topic: rl.topic, Key: key})
+	}
+	for name := range strings.SplitSeq(e.Receivers(), " ") {
+		if a := rl.members[name]; a != nil && name != e.From {
+			r.all.pushes.Add(1)
+			a.push(e.Payload, marks)
+		}
+	}
+}

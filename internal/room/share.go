@@ -1,0 +1,49 @@
+package room
+
+import (
+	"time"
+
+	"gamed/game"
+	"gamed/internal/envelope"
+)
+
+// sharedTable is the table whose only entry is the value of game.Context.Share.
+const sharedTable = ".shared"
+
+// sharing remembers which nodes were sent the room's shared value.
+type sharing struct {
+	nodes map[envelope.NodeID]bool
+	again time.Time // when to send it again; zero: there is no value, or there are no members
+}
+
+func (h *Home) share(now time.Time, value game.Payload) {
+	h.entries.Put(sharedTable, game.Entry{Value: plain(value).Clone()})
+	h.entries.Commit(&h.l.change)
+	h.shareWithAll(now)
+}
+
+// shareWithAll sends the shared value to the owners of all members. The room repeats that, which replaces a lost message and tells the nodes
+// that the value is still needed.
+func (h *Home) shareWithAll(now time.Time) {
+	h.sharing = sharing{}
+	if h.entries.Len(sharedTable) == 0 {
+		return
+	}
+	for part := range h.members.parts {
+		h.shareWith(now, part)
+	}
+}
+
+// shareWith sends the shared value to the owner of a partition, unless that node has it.
+func (h *Home) shareWith(now time.Time, part uint16) {
+	node, isOwned := h.d.Replica.Router.Table().OwnerOf(part)
+	value, ok := h.entries.Get(sharedTable, "")
+	if !ok || !isOwned || h.sharing.nodes[node] {
+		return
+	}
+	if h.sharing.nodes == nil {
+		h.sharing = sharing{map[envelope.NodeID]bool{}, now.Add(envelope.ShareEvery)}
+	}
+	h.sharing.nodes[node] = true
+	h.o.ToNode(node, &envelope.Envelope{Kind: envelope.Notify, Flags: envelope.FlagShared, Ref: h.term(), Topic: h.topic, Payload: value.Value})
+}

@@ -1,0 +1,34 @@
+package room
+
+import (
+	"time"
+
+	"gamed/internal/shard"
+)
+
+// vacantFor is how long a room without members and state stays in memory. It still has the answer to the last leave. The player's owner may ask
+// for that again while the call is open, which is 10 s at most.
+const vacantFor = 12 * time.Second
+
+// evictIfVacant lets a room leave memory early if it has no members and no state. A client can name 60 rooms a second. If each stayed for the
+// usual ten minutes, one client would occupy 47 MiB.
+func (h *Home) evictIfVacant(w *shard.Worker) {
+	switch {
+	case h.members.Len() > 0 || h.kept || h.q.HasPanicked():
+	case h.changedAt.IsZero() && h.empty():
+		w.Evict()
+	case w.Now().Before(h.changedAt.Add(vacantFor)):
+		h.members.shrink()
+		if len(h.nodes) == 0 {
+			h.nodes = nil
+		}
+		w.WakeAt(h.changedAt.Add(vacantFor))
+	case h.empty() && len(h.late) == 0:
+		w.Evict()
+	default:
+		w.WakeAt(w.Now().Add(vacantFor))
+	}
+}
+
+// shrink frees the memory of an empty roster.
+func (r *roster) shrink() { *r = roster{past: r.past, next: r.next, nodes: r.nodes} }
