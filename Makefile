@@ -22,7 +22,7 @@ export GAMED_IMAGE := $(IMAGE)
 export GAMED_USER ?= $(shell [ "$$(id -u)" = 0 ] && echo 65532:65532 || echo "$$(id -u):$$(id -g)")
 
 .DEFAULT_GOAL := help
-.PHONY: help build test race copies seeds sim sim-long simulate faults soak loadtest big-show lint fuzz mutations bench bench-check microbench image secrets compose-test kubernetes-test alerts drills up upgrade down check format clean
+.PHONY: help build test race copies seeds sim sim-large sim-long simulate faults soak loadtest big-show lint fuzz mutations bench bench-check microbench image secrets compose-test kubernetes-test alerts drills up upgrade down check format clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -70,6 +70,9 @@ loadtest: bin/gamed-load ## quick load tests with limits: a show with a kill, de
 	$(LOAD) bank --gamed bin/gamed --stages '1s:0-1000, 4s:1000' --fault '2s:kill b' --max-p99 1s --max-errors 0.1%
 	$(LOAD) chat --gamed bin/gamed --stages 4s:200 --max-p99 250ms --max-errors 0.1%
 	$(LOAD) connect-storm --gamed bin/gamed --players 1000 --stages 2s:500 --max-p99 500ms --max-errors 0.1%
+
+sim-large: ## 100 simulated nodes form, lose a link and a node, and heal; checks their idle CPU time
+	go test -count=1 -timeout 30m -run SimLarge ./internal/cluster -sim.nodes 100 -v
 
 sim-long: ## HOURS (24) of five nodes over a bad network in memory, with real memberlist; half an hour or more
 	GAMED_SIM_HOURS=$(HOURS) go test -count=1 -timeout 0 -run Sim ./internal/cluster -v

@@ -53,15 +53,16 @@ var (
 
 // Member is a node of the cluster.
 type Member struct {
-	Node       string  `json:"node"`
-	Boot       string  `json:"boot"`  // differs after each start of the node; hexadecimal
-	State      string  `json:"state"` // alive, suspect, draining, dead
-	Addr       string  `json:"addr"`  // where players connect to it
-	RTT        float64 `json:"rtt_ms"`
-	Partitions int     `json:"partitions"` // number of partitions that it owns
-	Players    int     `json:"players"`    // number of sessions that it owns
-	Version    string  `json:"version,omitempty"`
-	Error      string  `json:"error,omitempty"` // the node did not answer, so its numbers are not known
+	Node       string   `json:"node"`
+	Boot       string   `json:"boot"`  // differs after each start of the node; hexadecimal
+	State      string   `json:"state"` // alive, suspect, draining, dead
+	Addr       string   `json:"addr"`  // where players connect to it
+	RTT        float64  `json:"rtt_ms"`
+	Partitions int      `json:"partitions"` // number of partitions that it owns
+	Players    int      `json:"players"`    // number of sessions that it owns
+	Version    string   `json:"version,omitempty"`
+	Detours    []string `json:"detours,omitempty"` // its links that take a detour, each as "PEER via NODE"
+	Error      string   `json:"error,omitempty"`   // the node did not answer, so its numbers are not known
 }
 
 // Table says which node owns each partition.

@@ -109,6 +109,8 @@ func judgeMembers(members []Member, say func(Level, string, string, ...any)) (al
 			say(Warning, "Check the network between the nodes and the mesh port.", "node %s is suspect: other nodes know it, but this one has no link to it", m.Node)
 		case m.Error != "":
 			say(Warning, "", "node %s (%s): %s", m.Node, m.State, m.Error)
+		case len(m.Detours) > 0:
+			say(Warning, "Check the network and the firewall between these nodes.", "node %s needs a detour: it reaches %s", m.Node, strings.Join(m.Detours, ", "))
 		}
 	}
 	return alive, gone

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -130,7 +131,7 @@ func (c *Cluster) build() error {
 	c.mesh, err = mesh.New(mesh.Options{Self: c.self, Cluster: o.Cluster, ConfigHash: c.meta.Config, WireMin: WireMin, WireMax: WireMax,
 		Listen: c.listen, Dial: o.network.dial, TLS: o.TLS, Heartbeat: heartbeat, Log: o.Log, Registerer: o.Registerer,
 		Receive: c.receive, OnLink: c.inbox.link, OnHello: c.hello, Hello: func() []byte { return c.time.append(*c.report.Load()) },
-		OnAnswer: c.answer, Expected: func(id mesh.NodeID) bool { return o.TLS == nil || (*c.expected.Load())[id] },
+		OnAnswer: c.answer, Reaches: reaches, Expected: func(id mesh.NodeID) bool { return o.TLS == nil || (*c.expected.Load())[id] },
 		OnRefused: func(peer mesh.NodeID, byPeer bool, why mesh.Refusal) {
 			c.inbox.put(func(in *letters) { keep(in, &in.refusals, refusal{peer, byPeer, why.String()}, true) })
 		},
@@ -281,6 +282,13 @@ func (c *Cluster) Complain(from shard.NodeID, what string, args ...any) {
 func (c *Cluster) hello(from mesh.NodeID, b []byte) {
 	_, b = readTime(b)
 	c.word(from, b, 0)
+}
+
+// reaches reports whether a peer's state lists a direct link to a node.
+func reaches(state []byte, to mesh.NodeID) bool {
+	_, state = readTime(state)
+	r, err := parseReport(to, state)
+	return err == nil && slices.Contains(r.Links, to.Boot>>32<<32)
 }
 
 // answer handles the state that a peer sends with its answer to a heartbeat. sent is the time when this node sent the heartbeat.

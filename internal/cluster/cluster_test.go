@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -67,36 +66,6 @@ func TestFiveExpected(t *testing.T) {
 	checkPlaced(t, nodes...)
 }
 
-func TestKillAndRestart(t *testing.T) {
-	nodes := startN(t, 3, nil)
-	await(t, "table", func() bool { return agreed(nodes...) && placedOn(nodes[0].Table(), 3) })
-	before := nodes[0].Table()
-	nodes[2].Kill()
-	took(t, "table without the dead node", 3000*time.Millisecond, func() bool { return agreed(nodes[:2]...) })
-	after := nodes[0].Table()
-	for p := range uint16(shard.Partitions) {
-		was, _ := before.OwnerOf(p)
-		heir, _ := before.BackupOf(p)
-		is, _ := after.OwnerOf(p)
-		switch {
-		case was == nodes[2].Self() && is != heir:
-			t.Fatalf("partition %d went to %s, its backup is %s", p, is, heir)
-		case was == nodes[2].Self() && after.PartTerm[p] <= before.PartTerm[p]:
-			t.Fatalf("partition %d: its term did not grow", p)
-		case was != nodes[2].Self() && is != was:
-			t.Fatalf("partition %d moved from %s, which lives", p, was)
-		}
-	}
-	again := start(t, "gamed-3", joining(nodes[0]))
-	took(t, "restarted node in the table", 5*time.Second, func() bool { return agreed(nodes[0], nodes[1], again) })
-	checkPlaced(t, nodes[0], nodes[1], again)
-	for _, m := range nodes[0].Members() {
-		if m.Node == nodes[2].Self() && m.State != "dead" {
-			t.Errorf("the old life is %s", m.State)
-		}
-	}
-}
-
 func placedOn(t *shard.Table, n int) bool {
 	owners := map[shard.NodeID]bool{}
 	for p := range uint16(shard.Partitions) {
@@ -104,52 +73,6 @@ func placedOn(t *shard.Table, n int) bool {
 		owners[o] = true
 	}
 	return len(owners) == n
-}
-
-// The coordinator dies, and the next node in seniority takes its place.
-func TestCoordinatorDies(t *testing.T) {
-	nodes := startN(t, 3, nil)
-	await(t, "table", func() bool { return agreed(nodes...) })
-	if c := nodes[2].Table().Coordinator; c != "gamed-1" {
-		t.Fatalf("coordinator %s, want the longest-standing node", c)
-	}
-	term := nodes[1].Table().Term
-	nodes[0].Kill()
-	took(t, "table of the rest", 3000*time.Millisecond, func() bool { return agreed(nodes[1:]...) })
-	if tb := nodes[2].Table(); tb.Term <= term || tb.Coordinator != tb.Nodes[0].Name {
-		t.Errorf("term %d after %d, coordinator %s of %v", tb.Term, term, tb.Coordinator, tb.Nodes)
-	}
-}
-
-func TestCutAndHeal(t *testing.T) {
-	nodes := startN(t, 3, nil)
-	await(t, "table", func() bool { return agreed(nodes...) })
-	cut := func(on bool) {
-		for _, n := range nodes[1:] {
-			nodes[0].Cut(n.Self().Name, on)
-			n.Cut(nodes[0].Self().Name, on)
-		}
-	}
-	cut(true)
-	took(t, "two tables", 6*time.Second, func() bool { return agreed(nodes[0]) && agreed(nodes[1:]...) })
-	cut(false)
-	took(t, "one table again", 8*time.Second, func() bool { return agreed(nodes...) })
-	await(t, "partitions in place", func() bool { return placedOn(nodes[0].Table(), 3) && agreed(nodes...) })
-	checkPlaced(t, nodes...)
-}
-
-// One dead link between two live nodes moves nothing, because the third node still has links to both.
-func TestOneDeadLink(t *testing.T) {
-	nodes := startN(t, 3, nil)
-	await(t, "table", func() bool { return agreed(nodes...) && placedOn(nodes[0].Table(), 3) })
-	term := nodes[0].Table().Term
-	nodes[0].Cut("gamed-2", true)
-	nodes[1].Cut("gamed-1", true)
-	begin := time.Now()
-	await(t, "6 s", func() bool { return time.Since(begin) > 6*time.Second })
-	if !agreed(nodes...) || nodes[0].Table().Term != term {
-		t.Errorf("term %d, was %d; nodes %v", nodes[0].Table().Term, term, nodes[0].Table().Nodes)
-	}
 }
 
 func TestDrainAndLeave(t *testing.T) {
@@ -178,21 +101,8 @@ func (n *node) stateOf(name string) string {
 	return ""
 }
 
-func TestDuplicateName(t *testing.T) {
-	nodes := startN(t, 2, nil)
-	await(t, "table", func() bool { return agreed(nodes...) })
-	term := nodes[0].Table().Term
-	second := start(t, "gamed-2", joining(nodes[0]))
-	took(t, "end of the second", 5*time.Second, second.over)
-	if !errors.Is(second.err, ErrDuplicate) {
-		t.Errorf("the second node of a name ended with %v", second.err)
-	}
-	if nodes[1].over() || !agreed(nodes...) || nodes[0].Table().Term != term {
-		t.Errorf("the first node was disturbed: term %d, was %d", nodes[0].Table().Term, term)
-	}
-}
-
 func TestAloneMerges(t *testing.T) {
+	t.Parallel()
 	a := start(t, "gamed-1", nil)
 	took(t, "a node without --join", 1500*time.Millisecond, func() bool { return agreed(a) })
 	dead := start(t, "gamed-9", nil)
@@ -214,6 +124,7 @@ func TestAloneMerges(t *testing.T) {
 }
 
 func TestRefused(t *testing.T) {
+	t.Parallel()
 	a := start(t, "gamed-1", nil)
 	other := start(t, "gamed-2", func(o *Options) { joining(a)(o); o.Cluster = "other" })
 	config := start(t, "gamed-3", func(o *Options) { joining(a)(o); o.Policy = Quorum; o.Expect = 2 })

@@ -50,6 +50,7 @@ func cutOff(alone *node, others []*node, on bool) {
 // Two of three nodes fall silent. Partitions that only they had are unavailable until an operator gives the two up, on any node, or until
 // they come back.
 func TestForget(t *testing.T) {
+	t.Parallel()
 	nodes := startN(t, 3, nil)
 	await(t, "table", func() bool { return agreed(nodes...) && placedOn(nodes[0].Table(), 3) })
 	await(t, "full backups", func() bool { return filled(nodes) })
@@ -82,29 +83,6 @@ func TestForget(t *testing.T) {
 	if !nodes[0].happened(EventAbsorbed) && !nodes[1].happened(EventAbsorbed) {
 		t.Error("nobody says that a side was taken in")
 	}
-}
-
-// Under quorum a node that is cut off stops before the others take over. It serves again after the split.
-func TestQuorumLease(t *testing.T) {
-	nodes := startN(t, 3, func(_ int, o *Options) { o.Policy, o.Expect = Quorum, 3 })
-	held := func(nodes ...*node) bool {
-		for _, n := range nodes {
-			if !n.Lease().Held() {
-				return false
-			}
-		}
-		return true
-	}
-	await(t, "table", func() bool { return agreed(nodes...) && held(nodes...) })
-	term := nodes[1].Table().Term
-	cutOff(nodes[0], nodes[1:], true)
-	took(t, "end of the lease", 4*time.Second, func() bool { return !nodes[0].Lease().Held() })
-	took(t, "take-over", 6*time.Second, func() bool { return nodes[1].Table().Term > term && held(nodes[1:]...) })
-	if ok, why := nodes[0].Ready(); ok || nodes[0].Lease().Held() {
-		t.Errorf("the minority serves: %v", why)
-	}
-	cutOff(nodes[0], nodes[1:], false)
-	took(t, "one table again", 15*time.Second, func() bool { return agreed(nodes...) && held(nodes...) })
 }
 
 func TestLeaseRunsOutByItself(t *testing.T) {

@@ -36,9 +36,9 @@ type letters struct {
 	overflow int // number of reports that were dropped because there were too many nodes
 }
 
-// heartbeats reports whether the inbox contains only reports that came with heartbeats.
-func (in *letters) heartbeats() bool {
-	return len(in.reports) > 0 && len(in.gossip)+len(in.links)+len(in.tables)+len(in.fetches)+len(in.leaves)+len(in.forgets)+len(in.refused)+
+// quiet reports whether the inbox contains nothing but reports that came with heartbeats.
+func (in *letters) quiet() bool {
+	return len(in.gossip)+len(in.links)+len(in.tables)+len(in.fetches)+len(in.leaves)+len(in.forgets)+len(in.refused)+
 		len(in.refusals)+len(in.twins)+in.overflow == 0 && in.filled == nil && in.draining == nil && !in.given && !in.leave
 }
 
@@ -52,6 +52,7 @@ type gossiped struct {
 // linked is the mesh's latest report about a link.
 type linked struct {
 	up   bool
+	via  string // the third node, if it came up over a detour
 	down string // why it went down since the last turn; "" if it did not
 }
 
@@ -101,7 +102,9 @@ func (i *inbox) link(id shard.NodeID, up bool, why string) {
 	i.put(func(in *letters) {
 		l := in.links[id]
 		l.up = up
-		if !up {
+		if up {
+			l.via = why
+		} else {
 			l.down = why
 			delete(in.reports, id) // the report came over the link that has ended
 		}

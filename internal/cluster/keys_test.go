@@ -51,6 +51,7 @@ func TestTooManyKeys(t *testing.T) {
 // TestKeyRotation changes the gossip key step by step. No node may be lost. A node that has only the old key can no longer join afterwards,
 // and it is counted.
 func TestKeyRotation(t *testing.T) {
+	t.Parallel()
 	old, fresh := key(1), key(2)
 	reg := prometheus.NewRegistry()
 	a := start(t, "gamed-1", func(o *Options) { o.GossipKeys, o.Registerer = [][]byte{old}, reg })
@@ -66,6 +67,8 @@ func TestKeyRotation(t *testing.T) {
 	c := start(t, "gamed-3", func(o *Options) { joining(a)(o); o.GossipKeys = [][]byte{fresh} })
 	took(t, "the one with the new key is in", 5*time.Second, func() bool { return agreed(a, b, c) })
 	late := start(t, "gamed-4", func(o *Options) { joining(a)(o); o.GossipKeys = [][]byte{old} })
+	keyless := start(t, "gamed-6", joining(a))
+	await(t, "the one without a key stays outside", keyless.lost)
 	await(t, "the one with the old key stays outside", late.lost)
 	await(t, "it is counted", func() bool { return refused(t, reg, "key") > 0 })
 	other := start(t, "gamed-5", func(o *Options) { joining(a)(o); o.GossipKeys, o.Cluster = [][]byte{fresh}, "other" })

@@ -31,6 +31,10 @@ type loop struct {
 	published time.Time // when publish was last called
 	late      bool      // publish was skipped since then
 
+	surveyed time.Time // when survey was last called; zero: a member may have changed since then
+	links    []uint64  // result of survey: the boot ids of the nodes with a direct link
+	listed   []Member  // result of survey: see view
+
 	expected time.Time // when the set of expected nodes was last computed, see expect; zero: it has changed
 
 	first            time.Time // when gossip reported the first other node
@@ -50,7 +54,7 @@ func newLoop(ctx context.Context, c *Cluster) *loop {
 	return &loop{c: c, ctx: ctx, self: c.self, started: c.began, meta: c.meta,
 		members: map[shard.NodeID]*member{}, picked: map[string]shard.NodeID{},
 		machine: agreement.New(agreement.Config{Self: c.self, Expect: c.opt.Expect, Search: len(c.opt.Join) > 0,
-			Quorum: c.opt.Policy == Quorum, Copies: c.opt.Copies, MinTerm: c.opt.MinTerm, FirstTerm: first})}
+			Quorum: c.opt.Policy == Quorum, Copies: c.opt.Copies, MinTerm: c.opt.MinTerm, FirstTerm: first, Place: (&placer{c: c}).place})}
 }
 
 // epoch is the zero point for the terms of first tables.
@@ -89,8 +93,8 @@ func (l *loop) turn(in letters) {
 		l.settleHost()
 	}
 	for id, r := range in.reports {
-		if m := l.members[id]; m != nil {
-			m.draining = r.Draining
+		if m := l.members[id]; m != nil && m.draining != r.Draining {
+			m.draining, l.surveyed = r.Draining, time.Time{}
 		}
 		l.step(*r)
 	}
@@ -134,7 +138,10 @@ func (l *loop) turn(in letters) {
 	}
 	l.step(agreement.Tick{})
 	l.askTwins(now)
-	if l.late = !l.news && in.heartbeats() && now.Sub(l.published) < publishEvery; !l.late {
+	if l.news || !in.quiet() {
+		l.news, l.surveyed = true, time.Time{}
+	}
+	if l.late = !l.news && len(in.reports) > 0 && now.Sub(l.published) < publishEvery; !l.late {
 		l.news, l.published = false, now
 		l.publish(now)
 	}
@@ -256,6 +263,8 @@ func (l *loop) link(id shard.NodeID, k linked, now time.Time) {
 		switch k.down {
 		case mesh.ClosedByPeer.String(), mesh.ClosedReset.String(), mesh.ClosedError.String():
 			ev.Closed = true
+		case mesh.ClosedDetour.String():
+			ev.Detour = true
 		case mesh.ClosedSilent.String():
 			ev.Silent = 3 * heartbeat
 		}
@@ -263,7 +272,7 @@ func (l *loop) link(id shard.NodeID, k linked, now time.Time) {
 		l.event(EventLinkDown, id, k.down)
 	}
 	if k.up {
-		m.linked, m.turned = true, now
+		m.linked, m.direct, m.turned = true, k.via == "", now
 		m.proved, m.unfit = m.known, ""
 		l.step(agreement.LinkUp{ID: id})
 		if l.leaving {
@@ -300,9 +309,28 @@ func (l *loop) goodbye() {
 
 // publish passes on what has changed: to the mesh, to gossip, to the loop of the seeds, and to the readers of the views.
 func (l *loop) publish(now time.Time) {
+	if now.Sub(l.surveyed) >= heartbeat || !l.machine.Member() {
+		l.survey(now)
+	}
+	l.describe()
+	l.c.lease.alone.Store(l.machine.Minority())
+	l.c.relieved.Store(l.machine.Relieved())
+	l.c.show(l.listed, l.machine.Waiting())
+	if f := (agreement.Filled{Table: l.machine.Table().Hash, Parts: l.machine.Filled()}); f != *l.c.filled.Load() {
+		l.c.filled.Store(&f)
+	}
+}
+
+// survey computes everything that depends on the list of members. It sorts, so a heartbeat that says nothing new must not cause it. It runs
+// twice a second even then, because members change with time alone.
+func (l *loop) survey(now time.Time) {
+	l.surveyed, l.links = now, l.links[:0]
 	l.forgetDead(now)
 	var count [states]int
 	for _, m := range l.members {
+		if m.linked && m.direct {
+			l.links = append(l.links, m.id.Boot)
+		}
 		if m.unfit != "" {
 			continue
 		}
@@ -324,15 +352,10 @@ func (l *loop) publish(now time.Time) {
 		l.c.mesh.SetPeers(peers)
 	}
 	l.expect(now)
-	l.describe()
 	l.c.seeds.wanted.Store(l.search(now))
-	l.c.lease.alone.Store(l.machine.Minority())
-	l.c.relieved.Store(l.machine.Relieved())
 	l.c.others.Store(l.others(now))
-	l.c.show(l.view(), l.machine.Waiting())
-	if f := (agreement.Filled{Table: l.machine.Table().Hash, Parts: l.machine.Filled()}); f != *l.c.filled.Load() {
-		l.c.filled.Store(&f)
-	}
+	slices.Sort(l.links)
+	l.listed = l.view()
 }
 
 // describe updates what this node tells the others about itself.
@@ -340,12 +363,7 @@ func (l *loop) describe() {
 	t := l.machine.Table()
 	r := l.machine.Report()
 	r.Draining, r.Given = l.meta.Draining, l.given
-	for id, m := range l.members {
-		if m.linked {
-			r.Links = append(r.Links, id.Boot)
-		}
-	}
-	slices.Sort(r.Links)
+	r.Links = l.links
 	if b := appendReport(nil, &r); !slices.Equal(b, l.report) {
 		l.report = b
 		l.c.report.Store(&b)

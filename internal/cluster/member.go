@@ -18,6 +18,7 @@ type Member struct {
 	Gossip  string
 	Admin   string
 	Version string
+	Via     string        // name of the third node, while the link to it takes a detour
 	RTT     time.Duration // round trip over the mesh; 0: unknown
 	Since   time.Time     // when it entered its present state
 }
@@ -45,6 +46,7 @@ type member struct {
 	addr     string // address of its gossip
 	gossip   bool   // gossip says that it is alive
 	linked   bool
+	direct   bool // its last link took no detour
 	left     bool
 	draining bool
 	unfit    string    // why it can never be a member; "" if it can

@@ -69,7 +69,7 @@ func (c *Cluster) Members() []Member {
 	for _, p := range c.mesh.Peers() {
 		for i := range members {
 			if p.Up && members[i].Node == p.ID {
-				members[i].RTT = p.RTT
+				members[i].RTT, members[i].Via = p.RTT, p.Via
 			}
 		}
 	}

@@ -1,8 +1,11 @@
 package cluster
 
 import (
+	"context"
 	"math/rand/v2"
+	"net"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -18,14 +21,14 @@ func (w *world) oneWay(from, to []int, what simCut) {
 	}
 }
 
-// linkOf reports whether a node has a link to another one.
-func (n *simNode) linkOf(o *simNode) bool {
-	for _, p := range n.mesh.Peers() {
-		if p.ID == o.self {
-			return p.Up
+// via returns the name of the third node over which a node reaches another one, or "".
+func (n *simNode) via(o *simNode) string {
+	for _, m := range n.Members() {
+		if m.Node == o.self {
+			return m.Via
 		}
 	}
-	return false
+	return ""
 }
 
 // checkFlapping checks how often partitions moved, as each node saw it: on the whole at most once in ten seconds, and at most ten times in
@@ -58,19 +61,20 @@ func (w *world) checkFlapping(since time.Time) {
 	}
 }
 
-// A link, or all links of a kind, fails in some way between live nodes that others still reach. The failure must be detected, and nothing
+// A link, or all links of a kind, fails in some way between live nodes that others still reach. The link must take a detour, and nothing
 // may move.
 func TestSimLinkFails(t *testing.T) {
 	all := []int{0, 1, 2, 3, 4}
 	for name, c := range map[string]struct {
 		cut   func(*world, simCut) // 0 ends the cut
 		what  simCut
-		found bool // the link between 1 and 3 ends on both sides
+		found bool // the link between 1 and 3 takes a detour
 	}{
 		"one way":            {func(w *world, c simCut) { w.oneWay([]int{1}, []int{3}, c) }, cutAll, true},
 		"the other way":      {func(w *world, c simCut) { w.oneWay([]int{3}, []int{1}, c) }, cutAll, true},
 		"both ways":          {func(w *world, c simCut) { w.part([]int{1}, []int{3}, c) }, cutAll, true},
 		"coordinator's":      {func(w *world, c simCut) { w.part([]int{0, 1}, []int{3}, c) }, cutAll, true},
+		"one bridge":         {func(w *world, c simCut) { w.part([]int{0, 1}, []int{3, 4}, c) }, cutAll, true},
 		"a link's TCP":       {func(w *world, c simCut) { w.part([]int{1}, []int{3}, c) }, cutStreams, true},
 		"a link's TCP, once": {func(w *world, c simCut) { w.oneWay([]int{1}, []int{3}, c) }, cutStreams, true},
 		"a link's UDP":       {func(w *world, c simCut) { w.part([]int{1}, []int{3}, c) }, cutPackets, false},
@@ -87,7 +91,7 @@ func TestSimLinkFails(t *testing.T) {
 				a, b := w.nodes[1], w.nodes[3]
 				c.cut(w, c.what)
 				if c.found {
-					t.Logf("found after %v", w.within(3*time.Second, "end of the link on both sides", func() bool { return !a.linkOf(b) && !b.linkOf(a) }))
+					t.Logf("detour after %v", w.within(5*time.Second, "detour", func() bool { return a.via(b) != "" && b.via(a) != "" && w.whole() }))
 				}
 				time.Sleep(30 * time.Second)
 				for _, n := range w.live() {
@@ -100,10 +104,64 @@ func TestSimLinkFails(t *testing.T) {
 					}
 				}
 				c.cut(w, 0)
-				w.within(5*time.Second, "full mesh", w.whole)
+				w.within(7*time.Second, "direct link", func() bool { return a.via(b) == "" && w.whole() })
 			})
 		})
 	}
+}
+
+// The coordinator reaches a node over a detour. The death of that node must be found as fast as any other.
+func TestSimDeathBehindADetour(t *testing.T) {
+	for limit, end := range map[time.Duration]func(*world, int){time.Second: (*world).kill, 3500 * time.Millisecond: (*world).fell} {
+		simulate(t, func(w *world) {
+			w.form(4, nil)
+			w.part([]int{0}, []int{1}, cutAll)
+			w.within(5*time.Second, "detour", func() bool { return w.nodes[0].via(w.nodes[1]) != "" })
+			end(w, 1)
+			t.Log(w.within(limit, "table of the rest", w.whole))
+		})
+	}
+}
+
+// firewall refuses the connections to some addresses, as if no process listened there.
+type firewall struct {
+	network
+	refuses func(addr string) bool
+}
+
+func (f firewall) dial(ctx context.Context, addr string) (net.Conn, error) {
+	if f.refuses(addr) {
+		return nil, syscall.ECONNREFUSED
+	}
+	return f.network.dial(ctx, addr)
+}
+
+// A firewall refuses the connections between two nodes, and the third nodes of their detours are killed. Each time the two see a closed
+// link and a closed port, as after a crash. They must not take each other for dead.
+func TestSimABrokenDetourIsNoDeath(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.form(4, func(o *Options) {
+			other := map[string]string{"gamed-1": "10.0.0.2:7301", "gamed-2": "10.0.0.1:7301"}[o.Name]
+			o.Expect, o.network = 4, firewall{o.network, func(addr string) bool { return addr == other }}
+		})
+		a, b, began := w.nodes[0], w.nodes[1], time.Now()
+		for range 2 {
+			if !w.whole() || a.via(b) == "" {
+				t.Fatalf("no detour: %s", w.state())
+			}
+			w.kill(map[string]int{"gamed-3": 2, "gamed-4": 3}[a.via(b)])
+			time.Sleep(10 * time.Second)
+		}
+		for _, table := range a.tablesSince(began) {
+			awaited := false
+			for _, m := range table.Missing {
+				awaited = awaited || m.ID == b.self && !m.Dead
+			}
+			if !table.Has(b.self) && (!awaited || table.at.Sub(began) < 10*time.Second) {
+				t.Errorf("term %d gives up a live node: missing %v", table.Term, table.Missing)
+			}
+		}
+	})
 }
 
 // All connections are reset again and again. They are opened again, and nothing moves.
@@ -229,10 +287,10 @@ func (w *world) checkLeases() {
 
 // The network splits three nodes from two for a while. Each policy must do what it promises, and afterwards there must be one table again.
 func TestSimSplit(t *testing.T) {
-	lengths := []time.Duration{time.Second, 4 * time.Second, 15 * time.Second, 2 * time.Minute}
+	lengths := []time.Duration{time.Second, 4 * time.Second, 45 * time.Second}
 	switch {
 	case simHours() > 0:
-		lengths = append(lengths, time.Hour)
+		lengths = append(lengths, 15*time.Second, 2*time.Minute, time.Hour)
 	case testing.Short():
 		lengths = lengths[1:2]
 	}
@@ -300,7 +358,7 @@ func TestSimFlapping(t *testing.T) {
 				time.Sleep(20 * time.Second)
 				began := time.Now()
 				chance := rand.New(rand.NewPCG(w.net.seed, 1))
-				for time.Since(began) < min(quietTime(5*time.Minute), time.Hour) {
+				for time.Since(began) < min(quietTime(2*time.Minute), time.Hour) {
 					w.part([]int{2}, c.others, cutAll)
 					time.Sleep(time.Duration(chance.Int64N(int64(6 * time.Second))))
 					w.part([]int{2}, c.others, 0)

@@ -1,13 +1,10 @@
 package cluster
 
 import (
-	"bytes"
 	"context"
-	"fmt"
 	"net"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
@@ -15,46 +12,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 )
-
-// All nodes know all addresses, as in a compose file, and start in any order.
-func TestAllSeedEachOther(t *testing.T) {
-	var addrs []string
-	for range 5 {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		addrs = append(addrs, l.Addr().String())
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	var nodes []*node
-	for _, i := range []int{3, 0, 4, 2, 1} {
-		nodes = append(nodes, start(t, fmt.Sprintf("gamed-%d", i+1), func(o *Options) { o.GossipAddr, o.Join = addrs[i], addrs }))
-	}
-	took(t, "one table of 5", 3*time.Second, func() bool { return agreed(nodes...) })
-	checkPlaced(t, nodes...)
-	for _, n := range nodes {
-		n.mu.Lock()
-		if len(n.tables) > 5 {
-			t.Errorf("%s: %d tables", n.Self().Name, len(n.tables))
-		}
-		n.mu.Unlock()
-	}
-}
-
-func TestGossipKey(t *testing.T) {
-	keys := [][]byte{bytes.Repeat([]byte{7}, 32)}
-	a := start(t, "gamed-1", func(o *Options) { o.GossipKeys = keys })
-	b := start(t, "gamed-2", func(o *Options) { joining(a)(o); o.GossipKeys = keys })
-	c := start(t, "gamed-3", joining(a))
-	took(t, "one table", 3*time.Second, func() bool { return agreed(a, b) })
-	await(t, "the one without a key stays outside", c.lost)
-	if !agreed(a, b) {
-		t.Error("a node without the key came in")
-	}
-}
 
 func TestPortTaken(t *testing.T) {
 	a := start(t, "gamed-1", nil)

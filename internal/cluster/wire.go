@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"gamed/internal/cluster/agreement"
@@ -21,7 +22,7 @@ const (
 )
 
 const (
-	maxLinks     = 150 // largest number of links in a report. Each takes 4 bytes, half of a boot id, so that the report fits into the mesh's state
+	maxLinks     = maxNodes // largest number of links in a report. Each takes 4 bytes, half of a boot id, so that the report fits into the mesh's state
 	maxFence     = time.Minute
 	reportFormat = 3
 )
@@ -62,7 +63,7 @@ func appendReport(dst []byte, r *agreement.Report) []byte {
 	dst = protocol.AppendUint(dst, r.Ahead)
 	dst = protocol.AppendUint(dst, uint64((r.Fence+time.Millisecond-1)/time.Millisecond))
 	links := r.Links[:min(len(r.Links), maxLinks)]
-	halves := make([]byte, 0, 4*maxLinks)
+	halves := make([]byte, 0, 4*len(links))
 	for _, boot := range links {
 		halves = binary.BigEndian.AppendUint32(halves, uint32(boot>>32))
 	}
@@ -104,6 +105,7 @@ func parseReport(from shard.NodeID, b []byte) (*agreement.Report, error) {
 	out.Fence = time.Duration(min(fence, uint64(maxFence/time.Millisecond))) * time.Millisecond
 	halves, ok := r.Text()
 	r.bad = r.bad || !ok || len(halves)%4 != 0 || len(halves) > 4*maxLinks
+	out.Links = slices.Grow(out.Links, len(halves)/4)
 	for ; len(halves) >= 4 && !r.bad; halves = halves[4:] {
 		out.Links = append(out.Links, uint64(binary.BigEndian.Uint32(halves))<<32)
 	}

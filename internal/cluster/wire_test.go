@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/mesh"
 	"gamed/internal/cluster/placement"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -208,9 +209,9 @@ func TestReportWire(t *testing.T) {
 	for range 2 * maxLinks {
 		want.Links = append(want.Links, 1<<63)
 	}
-	if b := appendReport(nil, &want); len(b) > 1024 {
+	if b := appendReport(nil, &want); len(b)+16 > mesh.MaxState {
 		t.Errorf("a report of very many links has %d bytes: more than a heartbeat carries", len(b))
-	} else if got, err := parseReport(from, b); err != nil || len(got.Links) != maxLinks {
+	} else if got, err := parseReport(from, b); err != nil || len(got.Links) != maxNodes {
 		t.Errorf("%v", err)
 	}
 	for _, bad := range [][]byte{nil, {0xc0}, {0xdd, 0xff, 0xff, 0xff, 0xff}, {0x96, 2, 0, 0xa0, 0, 0, 0x90}, {0x98, 1, 0, 0xa0, 0, 0, 0, 0, 0x90}, {0x98, 2, 0, 0xa0, 0, 0, 0, 0, 0xc0}} {

@@ -40,7 +40,7 @@ type nodeStats struct {
 	Calls, Failed, Pushes, Memory   uint64
 	Version                         string
 	LatencyMS                       float64
-	Links                           []string
+	Links, Detours                  []string
 }
 
 // asked is a node's report, or the reason why there is none.
@@ -82,7 +82,7 @@ func (s source) Members(ctx context.Context) []admin.Member {
 	for i, st := range s.askAll(ctx, members) {
 		m := members[i]
 		out[i] = admin.Member{Node: m.Node.Name, Boot: strconv.FormatUint(m.Node.Boot, 16), State: m.State, Addr: m.Addr,
-			RTT: float64(m.RTT.Microseconds()) / 1000, Version: m.Version, Partitions: owns[m.Node], Players: st.Sessions}
+			RTT: float64(m.RTT.Microseconds()) / 1000, Version: m.Version, Partitions: owns[m.Node], Players: st.Sessions, Detours: st.Detours}
 		if st.err != nil {
 			out[i].Error = st.err.Error()
 		}
@@ -288,22 +288,25 @@ func (n *Node) query(ctx context.Context, what, arg string) (any, error) {
 	return nil, fmt.Errorf("%w: this node does not know the question %q", admin.ErrInvalid, what)
 }
 
-// linkedTo returns the names of the nodes that this node has a link to.
-func (n *Node) linkedTo() []string {
-	links := []string{}
+// linkedTo returns the names of the nodes that this node has a link to, and describes the links that take a detour.
+func (n *Node) linkedTo() (links, detours []string) {
 	for _, m := range n.cluster.Members() {
 		if m.Node != n.router.Self() && (m.State == "alive" || m.State == "draining") {
 			links = append(links, m.Node.Name)
 		}
+		if m.Via != "" {
+			detours = append(detours, m.Node.Name+" via "+m.Via)
+		}
 	}
-	return links
+	return links, detours
 }
 
 func (n *Node) stats() nodeStats {
 	entities, _ := n.workers.Entities()
+	links, detours := n.linkedTo()
 	return nodeStats{Connections: n.listener.Count(), Sessions: int(n.players.Metrics.Live()), Entities: entities,
 		Calls: n.players.Metrics.Count(), Failed: n.players.Metrics.Failures(), Pushes: n.relays.Pushes(), Memory: n.memory.used(), Version: n.opt.Version,
-		LatencyMS: float64(n.probes.slowest().Microseconds()) / 1000, Links: n.linkedTo()}
+		LatencyMS: float64(n.probes.slowest().Microseconds()) / 1000, Links: links, Detours: detours}
 }
 
 // playersPage answers the query "players". arg is the limit and, after a space, the cursor. A blocked worker does not answer, so its

@@ -114,7 +114,8 @@ func (w *world) undegraded() {
 	}
 }
 
-// TestCuts breaks only some links. Nothing may be lost, and partitions must not move to and fro between owners.
+// TestCuts breaks only some links. Nothing may be lost, and partitions must not move to and fro between owners. If a third node
+// reaches both ends of the broken link, no partition moves, all players are served, and gamed check names the detour.
 func TestCuts(t *testing.T) {
 	names := loadtest.HostNames(5)
 	alone := [][]string{{"e"}, names[:4]}
@@ -133,20 +134,27 @@ func TestCuts(t *testing.T) {
 			}
 			w := build(t, 5, 0, loadtest.NodesOptions{})
 			var changes []change
-			w.under(load{savers: 40, pause: slow, forks: true}, func(ctx context.Context) error {
+			detour := name == "one link" || name == "one way of one"
+			w.under(load{savers: 40, pause: slow, forks: !detour}, func(ctx context.Context) error {
 				stop := w.watch(ctx, "a")
-				w.mu.Lock()
-				w.open = time.Now()
-				w.mu.Unlock()
+				if !detour {
+					w.mu.Lock()
+					w.open = time.Now()
+					w.mu.Unlock()
+				}
 				err := w.lab.Cut(cuts...)
 				w.note("cut %s", name)
-				until(ctx, length(8*time.Second, 20*time.Second))
+				if detour {
+					err = errors.Join(err, w.servedOverDetour(ctx), w.lab.Heal(), w.awaitDetour(ctx, false))
+				} else {
+					until(ctx, 20*time.Second)
+				}
 				changes = stop()
 				return errors.Join(err, w.heal(ctx))
 			})
 			often := most(changes, 10*time.Second)
 			w.note("%d changes of owners; those of one partition in 10 s: %v", len(changes), often)
-			if len(often) > 2 { // one move to the backup, and one to restore the balance
+			if len(often) > 2 || detour && len(changes) > 0 { // one move to the backup, and one to restore the balance
 				t.Errorf("owners flap: %v", often)
 			}
 		})

@@ -55,6 +55,7 @@ type LinkDown struct {
 	ID     shard.NodeID
 	Closed bool          // the connection was closed or reset; false: the other side fell silent
 	Silent time.Duration // how long the other side had been silent when the link was given up
+	Detour bool          // its detour broke: the cause is the peer or the third node
 }
 
 // Refused reports that a node's mesh port refused a connection, so no process listens there. It counts only if the node's link was closed

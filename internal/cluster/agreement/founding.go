@@ -74,6 +74,7 @@ func (m *Machine) decideFounding() {
 		return id != m.self && (p == nil || !p.linked || !p.reported || p.position.Hash != m.table.Hash)
 	})
 	switch {
+	case all && m.wanted(m.table.Nodes) == nil:
 	case all:
 		m.bring(m.plan(m.table.Nodes, nil, m.nextTerm(), true), "")
 	case m.now-m.installed < foundMax && !m.bereft(), !m.lead():

@@ -55,7 +55,8 @@ type Config struct {
 	// nodes restart and remember nothing.
 	FirstTerm uint64
 
-	// Place computes where partitions should be. nil means placement.Compute. It must be a pure function.
+	// Place computes where partitions should be. nil means placement.Compute. It may return nil for "not computed yet": then the
+	// next table waits for a later step.
 	Place func(names []string) *placement.Assignment
 }
 

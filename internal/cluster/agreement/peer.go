@@ -15,6 +15,7 @@ type peer struct {
 	linked  bool
 	up      time.Duration // since when it is linked
 	closed  bool          // the other side closed the link
+	detour  bool          // see LinkDown
 	left    bool          // it said that it leaves for good
 	over    bool          // its process has surely ended: it left, its port refuses connections after the link was closed, or another life of it is linked
 	ended   time.Duration // when over was set
@@ -86,7 +87,7 @@ func (m *Machine) linkDown(ev LinkDown) {
 	m.links = nil
 	p.linked, p.reported, p.links, p.position = false, false, nil, Position{}
 	p.belongs, p.founding, p.ahead, p.inForce, p.vote = false, false, 0, false, Vote{}
-	p.closed, p.newer = ev.Closed, 0
+	p.closed, p.detour, p.newer = ev.Closed, ev.Detour, 0
 	m.changed = m.now
 	if m.restarted(ev.ID) {
 		m.end(p)
@@ -158,7 +159,7 @@ func (m *Machine) gone(id shard.NodeID) bool {
 		return true
 	}
 	silent := m.now - p.contact
-	if silent < contactMin {
+	if silent < contactMin && !p.detour { // this node cannot see the port of a node behind a detour, so the witnesses decide at once
 		return false
 	}
 	vouched, agreed := m.witnesses(id)

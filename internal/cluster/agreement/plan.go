@@ -16,7 +16,7 @@ func (m *Machine) propose() {
 	if m.cfg.Quorum && m.table.Term > 0 && (!m.majority(m.table.Nodes, m.inReach) || m.outvoted() || m.undecided()) {
 		return
 	}
-	if m.healed && m.now-m.installed < healedMax && !m.spread() {
+	if m.healed && m.now-m.installed < healedMax && !m.spread() || m.wanted(members) == nil {
 		return
 	}
 	if m.rise(members, string(m.signature(members, false))) {
@@ -104,6 +104,9 @@ func (m *Machine) unite(members []shard.NodeID, rival *shard.Table) {
 		if !slices.ContainsFunc(members, func(o shard.NodeID) bool { return o.Name == id.Name }) {
 			members = append(members, id)
 		}
+	}
+	if m.wanted(members) == nil {
+		return
 	}
 	m.bring(m.plan(members, rival, m.nextTerm(), true), string(m.signature(members, false)))
 }
@@ -236,7 +239,8 @@ func (m *Machine) signature(members []shard.NodeID, contested bool) []byte {
 	return b
 }
 
-// wanted computes where partitions should be: on the members that do not drain, or on all members if all of them drain.
+// wanted computes where partitions should be: on the members that do not drain, or on all members if all of them drain. It returns nil
+// while the placement is being computed.
 func (m *Machine) wanted(members []shard.NodeID) *placement.Assignment {
 	names := make([]string, 0, len(members))
 	for _, id := range members {
@@ -250,6 +254,7 @@ func (m *Machine) wanted(members []shard.NodeID) *placement.Assignment {
 		}
 	}
 	slices.Sort(names)
+	names = slices.Compact(names)
 	if m.target == nil || !slices.Equal(m.target.Names, names) {
 		m.target = m.cfg.Place(names)
 	}

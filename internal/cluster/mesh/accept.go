@@ -109,9 +109,13 @@ func (m *Mesh) greet(raw net.Conn, place *connlimit.Place) {
 	}
 	place.Keep(true) // it is a node, and may have to wait until its last link has ended
 	wire := min(h.WireMax, m.opt.WireMax)
-	if h.Lane == Control {
+	switch {
+	case h.Target.Name != "":
+		place.Release() // tunnels have their own limit
+		m.forward(h, c, raw, wire)
+	case h.Lane == Control:
 		m.takeControl(h, c, raw, wire)
-	} else {
+	default:
 		m.takeData(h, c, raw, wire)
 	}
 }

@@ -41,7 +41,7 @@ func (m *Mesh) claim(h *hello, wire uint16) (l *link, reason Refusal, text strin
 		p.seenOf, p.seen = h.Node, 0
 	}
 	p.seen = max(p.seen, h.Seq)
-	l = m.newLink(p, h.Node, false, h.Seq)
+	l = m.newLink(p, h.Node, false, h.Seq, h.Via)
 	l.wire, l.state = wire, h.State
 	return l, 0, ""
 }
@@ -69,7 +69,7 @@ func (m *Mesh) replaces(h *hello, p *peer, cur *link) (reason Refusal, text stri
 }
 
 // claimDial creates the link for a dial that has reached the peer's host. It returns false when another dial was faster.
-func (m *Mesh) claimDial(p *peer, id NodeID) (l *link, seen uint64, ok bool) {
+func (m *Mesh) claimDial(p *peer, id NodeID, via string) (l *link, seen uint64, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.stopped || p.current != nil || !p.wanted || p.id != id || m.cuts[p.name] {
@@ -78,7 +78,7 @@ func (m *Mesh) claimDial(p *peer, id NodeID) (l *link, seen uint64, ok bool) {
 	if p.seenOf == id {
 		seen = p.seen
 	}
-	return m.newLink(p, id, true, m.seq.Add(1)), seen, true
+	return m.newLink(p, id, true, m.seq.Add(1), via), seen, true
 }
 
 // join returns the link that the hello of a data lane belongs to.

@@ -15,6 +15,10 @@ import (
 // pause.
 const settledLife = 2 * time.Second
 
+// If there is a detour, the direct route gets only half a heartbeat to connect, because players wait. One attempt in patientEvery gets the
+// full time: the network may just be slow.
+const patientEvery = 4
+
 // startDial starts the dial loop of a wanted peer, if the mesh runs and there is none yet. Mesh.mu must be held.
 func (m *Mesh) startDial(p *peer) {
 	if !m.running || p.stopDial != nil {
@@ -30,19 +34,28 @@ func (m *Mesh) startDial(p *peer) {
 
 // dialLoop keeps a wanted peer linked until ctx ends.
 func (m *Mesh) dialLoop(ctx context.Context, p *peer) {
-	backoff := backoffMin
+	backoff, checks, attempt := backoffMin, minChecks, 0
 	for ctx.Err() == nil {
 		m.mu.Lock()
 		cur, id, addr, cut := p.current, p.id, p.addr, m.cuts[p.name]
 		m.mu.Unlock()
 		switch {
 		case cur != nil:
+			attempt = 0
+			if cur.via != "" && m.awaitDirect(ctx, cur, checks) {
+				attempt = patientEvery - 1 // the direct route works, but it may be slow
+			}
 			select {
 			case <-cur.ended:
 			case <-ctx.Done():
 				return
 			}
 			if !cur.since.IsZero() && time.Since(cur.since) > settledLife {
+				if cur.via != "" {
+					checks = min(2*checks, maxChecks)
+				} else if time.Since(cur.since) > stableLife {
+					checks = minChecks
+				}
 				backoff = backoffMin
 				continue
 			}
@@ -53,7 +66,7 @@ func (m *Mesh) dialLoop(ctx context.Context, p *peer) {
 			}
 			continue
 		default:
-			if m.dial(ctx, p, id, addr) {
+			if attempt++; m.reach(ctx, p, id, addr, attempt%patientEvery == 0) {
 				continue
 			}
 		}
@@ -69,50 +82,65 @@ func (m *Mesh) dialLoop(ctx context.Context, p *peer) {
 	}
 }
 
-// dial makes one attempt. It returns true when there is a link, made by this attempt or by the peer's.
-func (m *Mesh) dial(ctx context.Context, p *peer, id NodeID, addr string) bool {
-	control, err := m.connect(ctx, addr)
-	if err != nil {
-		m.dialFailed(ctx, p, id, fmt.Errorf("dial %s: %w", addr, err))
-		return false
+// reach tries the direct route, and then a detour. It returns true when there is a link, made by this attempt or by the peer's.
+func (m *Mesh) reach(ctx context.Context, p *peer, id NodeID, addr string, patient bool) bool {
+	direct := route{addr: addr, timeout: m.opt.Handshake}
+	detour, hasDetour := m.findDetour(id)
+	if hasDetour && !patient {
+		direct.timeout = m.opt.Heartbeat / 2
 	}
-	l, seen, ok := m.claimDial(p, id)
-	if !ok {
-		_ = control.Close()
+	err := m.dial(ctx, p, id, direct)
+	if err == nil {
 		return true
 	}
-	if err := m.pair(ctx, l, control, seen, addr); err != nil {
+	m.dialFailed(ctx, p, id, err) // before the detour, which must not delay the news of a killed peer
+	var no *RefusedError
+	if !hasDetour || errors.As(err, &no) || errors.Is(err, errNotTaken) {
+		return false
+	}
+	if err = m.dial(ctx, p, id, detour); err != nil { // not dialFailed: a closed port of the third node says nothing about the peer
+		m.log.Debug("mesh detour failed", "peer", id.String(), "via", detour.via.Name, "error", err)
+	}
+	return err == nil
+}
+
+// dial makes one attempt on one route.
+func (m *Mesh) dial(ctx context.Context, p *peer, id NodeID, r route) error {
+	control, err := m.connect(ctx, id, r)
+	if err != nil {
+		return fmt.Errorf("dial %s: %w", r.addr, err)
+	}
+	l, seen, ok := m.claimDial(p, id, r.via.Name)
+	if !ok {
+		_ = control.Close()
+		return nil
+	}
+	r.timeout = m.opt.Handshake
+	if err := m.pair(ctx, l, control, seen, r); err != nil {
 		if l.dead() { // this node closed it, usually because the peer's own dial is kept
 			err = errNotTaken
 		}
 		l.close(ClosedHello, err)
 		<-l.ended
-		m.dialFailed(ctx, p, id, err)
-		return false
+		return err
 	}
 	m.metrics.dials[dialLinked].Inc()
 	m.mu.Lock()
-	p.dialErr, p.dialRefuse = "", false
+	p.dialErr = ""
 	m.mu.Unlock()
-	return true
-}
-
-func (m *Mesh) connect(ctx context.Context, addr string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, m.opt.Handshake)
-	defer cancel()
-	return m.opt.Dial(ctx, addr)
+	return nil
 }
 
 // pair sends the hellos on both lanes of a link that this node dialed.
-func (m *Mesh) pair(ctx context.Context, l *link, control net.Conn, seen uint64, addr string) error {
+func (m *Mesh) pair(ctx context.Context, l *link, control net.Conn, seen uint64, r route) error {
 	release := context.AfterFunc(ctx, func() { l.close(ClosedStopped, nil) })
 	defer release()
 	if !l.own(control) || !l.await(m.opt.Handshake) {
 		return errNotTaken
 	}
-	conn, w, err := m.hail(control, l.id, Control, l.seq, seen)
+	conn, w, err := m.hail(control, hello{To: l.id, Lane: Control, Seq: l.seq, Seen: seen, Via: l.via})
 	if err != nil {
-		return fmt.Errorf("control lane of %s: %w", addr, err)
+		return fmt.Errorf("control lane of %s: %w", r.addr, err)
 	}
 	m.mu.Lock()
 	l.welcomed = true
@@ -121,15 +149,15 @@ func (m *Mesh) pair(ctx context.Context, l *link, control net.Conn, seen uint64,
 	if !l.attach(Control, conn) {
 		return errNotTaken
 	}
-	data, err := m.connect(ctx, addr)
+	data, err := m.connect(ctx, l.id, r)
 	if err != nil {
-		return fmt.Errorf("data lane of %s: %w", addr, err)
+		return fmt.Errorf("data lane of %s: %w", r.addr, err)
 	}
 	if !l.own(data) {
 		return errNotTaken
 	}
-	if conn, _, err = m.hail(data, l.id, Data, l.seq, seen); err != nil {
-		return fmt.Errorf("data lane of %s: %w", addr, err)
+	if conn, _, err = m.hail(data, hello{To: l.id, Lane: Data, Seq: l.seq, Seen: seen}); err != nil {
+		return fmt.Errorf("data lane of %s: %w", r.addr, err)
 	}
 	if !l.attach(Data, conn) {
 		return errNotTaken
@@ -143,37 +171,37 @@ func (m *Mesh) pair(ctx context.Context, l *link, control net.Conn, seen uint64,
 // A node that has stopped does not count. Neither does this node itself, which may answer at the address of an earlier life that was
 // killed.
 func (m *Mesh) Namesake(ctx context.Context, id NodeID, addr string) bool {
-	c, err := m.connect(ctx, addr)
+	c, err := m.connect(ctx, id, route{addr: addr, timeout: m.opt.Handshake})
 	if err != nil {
 		return false
 	}
 	defer func() { _ = c.Close() }()
 	release := context.AfterFunc(ctx, func() { _ = c.Close() })
 	defer release()
-	_, _, err = m.hail(c, id, Control, m.seq.Add(1), 0)
+	_, _, err = m.hail(c, hello{To: id, Lane: Control, Seq: m.seq.Add(1)})
 	var no *RefusedError
 	return errors.As(err, &no) && no.Reason == RefusedNameTaken
 }
 
-// hail sends a hello on a new connection and waits for the welcome. seq is the number of the dial. The caller must use the returned
+// hail sends a hello on a new connection and waits for the welcome. It adds this node to h. The caller must use the returned
 // connection from now on, because it may be wrapped in TLS.
-func (m *Mesh) hail(c net.Conn, to NodeID, which Lane, seq, seen uint64) (net.Conn, *welcome, error) {
+func (m *Mesh) hail(c net.Conn, h hello) (net.Conn, *welcome, error) {
 	if err := c.SetDeadline(time.Now().Add(m.opt.Handshake)); err != nil {
 		return nil, nil, err
 	}
 	if m.opt.TLS != nil {
-		conf := clientTLS(m.opt.TLS(), to.Name)
+		conf := clientTLS(m.opt.TLS(), h.To.Name)
 		t := tls.Client(c, conf)
 		if err := t.Handshake(); err != nil {
 			return nil, nil, fmt.Errorf("TLS: %w", err)
 		}
-		if err := certified(t, to.Name, conf.RootCAs); err != nil {
+		if err := certified(t, h.To.Name, conf.RootCAs); err != nil {
 			return nil, nil, err
 		}
 		c = t
 	}
-	h := hello{WireMin: m.opt.WireMin, WireMax: m.opt.WireMax, Cluster: m.opt.Cluster, Config: m.opt.ConfigHash,
-		Node: m.opt.Self, Lane: which, To: to, Seq: seq, Seen: seen, State: m.state()}
+	h.WireMin, h.WireMax, h.Cluster, h.Config = m.opt.WireMin, m.opt.WireMax, m.opt.Cluster, m.opt.ConfigHash
+	h.Node, h.State = m.opt.Self, m.state()
 	if _, err := c.Write(h.append(nil)); err != nil {
 		return nil, nil, fmt.Errorf("write hello: %w", err)
 	}
@@ -185,10 +213,11 @@ func (m *Mesh) hail(c net.Conn, to NodeID, which Lane, seq, seen uint64) (net.Co
 	if err != nil {
 		return nil, nil, err
 	}
-	if w.Node != to || w.Wire < m.opt.WireMin || w.Wire > m.opt.WireMax {
+	if w.Node != h.To || w.Wire < m.opt.WireMin || w.Wire > m.opt.WireMax {
 		return nil, nil, fmt.Errorf("%w: welcome of %s, wire version %d", errFrame, w.Node, w.Wire)
 	}
-	return c, w, c.SetDeadline(time.Time{})
+	_ = c.SetDeadline(time.Time{}) // fails only on a closed connection, and then the next read fails too
+	return c, w, nil
 }
 
 // dialFailed logs, counts and reports an attempt that failed.
@@ -198,7 +227,7 @@ func (m *Mesh) dialFailed(ctx context.Context, p *peer, id NodeID, err error) {
 	}
 	refused := errors.Is(err, syscall.ECONNREFUSED)
 	m.mu.Lock()
-	p.dialErr, p.dialRefuse = err.Error(), refused
+	p.dialErr = err.Error()
 	m.mu.Unlock()
 	var no *RefusedError
 	if errors.As(err, &no) {

@@ -33,6 +33,12 @@
 //
 // In both cases the two sides come to the same decision without another round trip.
 //
+// # Detours
+//
+// If a cannot connect to b, it asks a node c that has direct links to both for a tunnel. c connects to b's mesh port and copies bytes. a
+// and b then run their usual TLS, hellos and heartbeats through the tunnel. Meanwhile both check the direct route. When that has worked for
+// some seconds, they close the link and dial again. So a change of route is a new link, and all promises above hold.
+//
 // # Goroutines
 //
 // Run starts and ends all goroutines: the accept loop, one dial loop for each wanted peer and, for each link, one goroutine for its

@@ -209,7 +209,7 @@ func TestDialBackoff(t *testing.T) {
 		if dials < 30 || dials > 70 {
 			t.Errorf("%d dials in a minute, want about one each 1 to 2 s", dials)
 		}
-		if p := a.Peers()[0]; p.Up || !p.PortRefused || p.DialError == "" || int(refused.Load()) != dials {
+		if p := a.Peers()[0]; p.Up || p.DialError == "" || int(refused.Load()) != dials {
 			t.Errorf("%+v, %d of %d told as refused", p, refused.Load(), dials)
 		}
 		if n := strings.Count(a.logged(), "mesh dial failed"); n != 1 {

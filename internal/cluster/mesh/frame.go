@@ -25,8 +25,8 @@ const (
 
 const (
 	header   = 4
-	maxHello = 4096 // largest frame before the welcome, in bytes
-	maxText  = 256  // longest name or reason in such a frame, in bytes
+	maxHello = MaxState + 1024 // largest frame before the welcome, in bytes
+	maxText  = 256             // longest name or reason in such a frame, in bytes
 	magic    = "gamed-mesh"
 )
 

@@ -18,13 +18,15 @@ type hello struct {
 	Seq              uint64 // number of the dial: the same for both lanes of a link, larger for a later dial
 	Seen             uint64 // the largest Seq of the other side's dials that the dialer has accepted
 	State            []byte
+	Via              string // name of the third node, if the connection runs through a tunnel
+	Target           NodeID // if set, the dialer asks for a tunnel to this node instead of a link
 }
 
 const maxUint = 1<<64 - 1
 
 func (h *hello) append(dst []byte) []byte {
 	dst, at := begin(dst, frameHello)
-	dst = protocol.AppendArray(dst, 13)
+	dst = protocol.AppendArray(dst, 16)
 	dst = protocol.AppendStr(dst, magic)
 	dst = protocol.AppendUint(dst, uint64(h.WireMin))
 	dst = protocol.AppendUint(dst, uint64(h.WireMax))
@@ -38,6 +40,9 @@ func (h *hello) append(dst []byte) []byte {
 	dst = protocol.AppendUint(dst, h.Seq)
 	dst = protocol.AppendUint(dst, h.Seen)
 	dst = protocol.AppendBin(dst, h.State)
+	dst = protocol.AppendStr(dst, h.Via)
+	dst = protocol.AppendStr(dst, h.Target.Name)
+	dst = protocol.AppendUint(dst, h.Target.Boot)
 	return end(dst, at)
 }
 
@@ -57,7 +62,10 @@ func parseHello(body []byte) (*hello, error) {
 		To:   NodeID{Name: f.text(), Boot: f.uint(maxUint)},
 		Seq:  f.uint(maxUint), Seen: f.uint(maxUint), State: f.bytes(MaxState),
 	}
-	if f.bad || !protocol.ValidPlayer(h.Node.Name) || h.Node.Boot == 0 || h.Seq == 0 {
+	if f.left > 0 {
+		h.Via, h.Target = f.text(), NodeID{Name: f.text(), Boot: f.uint(maxUint)}
+	}
+	if f.bad || h.Via != "" && !protocol.ValidPlayer(h.Via) || !protocol.ValidPlayer(h.Node.Name) || h.Node.Boot == 0 || h.Seq == 0 {
 		return nil, fmt.Errorf("%w: hello", errFrame)
 	}
 	return h, nil

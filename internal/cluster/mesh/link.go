@@ -11,6 +11,7 @@ type link struct {
 	m        *Mesh
 	peer     *peer
 	id       NodeID
+	via      string // name of the third node, if the link takes a detour
 	dialed   bool   // this node dialed it
 	seq      uint64 // number of the dial, as its dialer counts
 	number   uint64 // number of the link, as this node counts all its links
@@ -25,6 +26,7 @@ type link struct {
 	state    []byte          // the peer's state, from its hello or welcome
 
 	mu     sync.Mutex // guards what follows
+	latest []byte     // the peer's state, from its last heartbeat
 	conns  []net.Conn
 	closed bool
 	isUp   bool
@@ -33,8 +35,8 @@ type link struct {
 }
 
 // newLink creates a link and makes it the peer's current one. Mesh.mu must be held.
-func (m *Mesh) newLink(p *peer, id NodeID, dialed bool, seq uint64) *link {
-	l := &link{m: m, peer: p, id: id, dialed: dialed, seq: seq, number: m.lives.Add(1), prev: p.tail,
+func (m *Mesh) newLink(p *peer, id NodeID, dialed bool, seq uint64, via string) *link {
+	l := &link{m: m, peer: p, id: id, dialed: dialed, seq: seq, via: via, number: m.lives.Add(1), prev: p.tail,
 		ended: make(chan struct{}), gone: make(chan struct{}), paired: make(chan struct{})}
 	p.current, p.tail = l, l.ended
 	m.tasks.Go(l.live)
@@ -75,6 +77,9 @@ func (l *link) close(why Close, cause error) {
 	if l.closed {
 		l.mu.Unlock()
 		return
+	}
+	if l.via != "" && (why == ClosedByPeer || why == ClosedReset || why == ClosedError) {
+		why = ClosedDetour
 	}
 	l.closed, l.why, l.cause = true, why, cause
 	conns := l.conns
@@ -182,8 +187,11 @@ func (m *Mesh) linkUp(l *link) {
 	m.told.forget(l.id.Name)
 	m.metrics.opened.Inc()
 	l.peer.metrics.up.Set(1)
-	m.log.Info("mesh link up", "peer", l.id.String(), "dialed", l.dialed, "wire", l.wire, "certificate", serialOf(l.lanes[Control].conn))
-	m.opt.OnLink(l.id, true, "")
+	if l.via != "" {
+		l.peer.metrics.detour.Set(1)
+	}
+	m.log.Info("mesh link up", "peer", l.id.String(), "dialed", l.dialed, "via", l.via, "wire", l.wire, "certificate", serialOf(l.lanes[Control].conn))
+	m.opt.OnLink(l.id, true, l.via)
 	m.opt.OnHello(l.id, l.state)
 }
 

@@ -28,6 +28,7 @@ type Mesh struct {
 	told    told
 	seq     atomic.Uint64 // counts the dials
 	lives   atomic.Uint64 // counts the links
+	tunnels atomic.Int32  // number of connections that this node forwards
 	tasks   sync.WaitGroup
 
 	mu      sync.Mutex // guards what follows
@@ -39,19 +40,18 @@ type Mesh struct {
 
 // peer is what the mesh knows about a node name. Mesh.mu guards it.
 type peer struct {
-	name       string
-	id         NodeID // the life to dial, if wanted
-	addr       string
-	wanted     bool
-	stopDial   context.CancelFunc // ends the dial loop; nil: there is none
-	kick       chan struct{}      // wakes the dial loop
-	current    *link              // the link that is being dialed or is up; nil: none
-	tail       <-chan struct{}    // closed when the newest link has ended completely
-	seen       uint64             // the largest Seq of the dials of seenOf that was accepted
-	seenOf     NodeID
-	dialErr    string // error of the last attempt, "" after a success
-	dialRefuse bool   // the host refused the last attempt: no process listens there
-	metrics    *peerMetrics
+	name     string
+	id       NodeID // the life to dial, if wanted
+	addr     string
+	wanted   bool
+	stopDial context.CancelFunc // ends the dial loop; nil: there is none
+	kick     chan struct{}      // wakes the dial loop
+	current  *link              // the link that is being dialed or is up; nil: none
+	tail     <-chan struct{}    // closed when the newest link has ended completely
+	seen     uint64             // the largest Seq of the dials of seenOf that was accepted
+	seenOf   NodeID
+	dialErr  string // error of the last attempt, "" after a success
+	metrics  *peerMetrics
 }
 
 // Peer is a node to which the mesh should keep a link.
@@ -71,7 +71,7 @@ type PeerState struct {
 	QueuedBytes int           // on both lanes
 	Here        net.Addr      // this node's address on the link, while it is up
 	DialError   string        // error of the last attempt, while the link is down
-	PortRefused bool          // that attempt reached the host, but no process listens there
+	Via         string        // name of the third node, while the link takes a detour
 }
 
 // New returns a mesh. It accepts no connections before Run.
@@ -233,9 +233,9 @@ func (m *Mesh) Peers() []PeerState {
 	defer m.mu.Unlock()
 	out := make([]PeerState, 0, len(m.peers))
 	for _, p := range m.peers {
-		s := PeerState{ID: p.id, Addr: p.addr, DialError: p.dialErr, PortRefused: p.dialRefuse}
+		s := PeerState{ID: p.id, Addr: p.addr, DialError: p.dialErr}
 		if l := p.current; l != nil && l.up() {
-			s.ID, s.Up, s.Since, s.Wire, s.DialError, s.PortRefused = l.id, true, l.since, l.wire, "", false
+			s.ID, s.Up, s.Since, s.Wire, s.DialError, s.Via = l.id, true, l.since, l.wire, "", l.via
 			s.RTT = time.Duration(l.lanes[Control].rtt.Load())
 			s.Here = l.here()
 			s.QueuedBytes = l.lanes[Data].queuedBytes() + l.lanes[Control].queuedBytes()
@@ -246,8 +246,8 @@ func (m *Mesh) Peers() []PeerState {
 	return out
 }
 
-// Cut simulates a network split, for tests and demonstrations. With on it closes the link to a name and allows no new one, until it is
-// called with on = false.
+// Cut simulates a network split, for tests and demonstrations. With on it closes the link to a name and allows no new one, not even over
+// a detour, until it is called with on = false.
 func (m *Mesh) Cut(name string, on bool) {
 	m.mu.Lock()
 	var l *link

@@ -28,19 +28,20 @@ var refuserNames = [refusers]string{refusedByUs: "us", refusedByPeer: "peer"}
 // metrics of a mesh. The counters are looked up once, not for each event. Those of a peer exist while it is wanted or linked.
 type metrics struct {
 	opened  prometheus.Counter
+	tunnels prometheus.Gauge
 	closed  [closes]prometheus.Counter
 	dials   [dialResults]prometheus.Counter
 	refused [refusers][refusals]prometheus.Counter
 	dropped [lanes][drops]prometheus.Counter
 
-	up, rtt, queue               *prometheus.GaugeVec
+	up, detour, rtt, queue       *prometheus.GaugeVec
 	frames, bytes, reads, writes *prometheus.CounterVec
 }
 
 // peerMetrics are the metrics of one peer.
 type peerMetrics struct {
-	up    prometheus.Gauge
-	lanes [lanes]laneMetrics
+	up, detour prometheus.Gauge
+	lanes      [lanes]laneMetrics
 }
 
 type laneMetrics struct {
@@ -62,16 +63,18 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	refused := counter("refused_total", "Hellos refused, by who refused and reason.", "by", "reason")
 	dropped := counter("dropped_total", "Envelopes not carried, by lane and reason.", "lane", "reason")
 	m := &metrics{
-		opened: opened,
-		up:     gauge("link_up", "1 while the link to the peer is up.", "peer"),
-		rtt:    gauge("rtt_seconds", "Round trip of the last heartbeat.", "peer", "lane"),
-		queue:  gauge("queue_bytes", "Bytes waiting for the peer, at the last heartbeat.", "peer", "lane"),
-		frames: counter("frames_total", "Envelopes carried.", "peer", "lane", "direction"),
-		bytes:  counter("bytes_total", "Bytes carried.", "peer", "lane", "direction"),
-		reads:  counter("reads_total", "Reads that brought bytes.", "peer", "lane"),
-		writes: counter("writes_total", "Writes to the connection.", "peer", "lane"),
+		opened:  opened,
+		up:      gauge("link_up", "1 while the link to the peer is up.", "peer"),
+		detour:  gauge("link_detour", "1 while the link to the peer takes a detour over a third node.", "peer"),
+		tunnels: prometheus.NewGauge(prometheus.GaugeOpts{Name: "gamed_mesh_tunnels", Help: "Connections forwarded for the detours of other nodes."}),
+		rtt:     gauge("rtt_seconds", "Round trip of the last heartbeat.", "peer", "lane"),
+		queue:   gauge("queue_bytes", "Bytes waiting for the peer, at the last heartbeat.", "peer", "lane"),
+		frames:  counter("frames_total", "Envelopes carried.", "peer", "lane", "direction"),
+		bytes:   counter("bytes_total", "Bytes carried.", "peer", "lane", "direction"),
+		reads:   counter("reads_total", "Reads that brought bytes.", "peer", "lane"),
+		writes:  counter("writes_total", "Writes to the connection.", "peer", "lane"),
 	}
-	for _, c := range []prometheus.Collector{opened, closed, dials, refused, dropped, m.up, m.rtt, m.queue, m.frames, m.bytes, m.reads, m.writes} {
+	for _, c := range []prometheus.Collector{opened, closed, dials, refused, dropped, m.up, m.detour, m.tunnels, m.rtt, m.queue, m.frames, m.bytes, m.reads, m.writes} {
 		if err := reg.Register(c); err != nil {
 			return nil, fmt.Errorf("mesh: register metrics: %w", err)
 		}
@@ -97,7 +100,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 
 // peer creates the metrics of a peer.
 func (m *metrics) peer(name string) *peerMetrics {
-	p := &peerMetrics{up: m.up.WithLabelValues(name)}
+	p := &peerMetrics{up: m.up.WithLabelValues(name), detour: m.detour.WithLabelValues(name)}
 	for i := range p.lanes {
 		lane := Lane(i).String()
 		p.lanes[i] = laneMetrics{
@@ -115,6 +118,7 @@ func (m *metrics) peer(name string) *peerMetrics {
 func (m *metrics) forget(name string) {
 	of := prometheus.Labels{"peer": name}
 	m.up.DeletePartialMatch(of)
+	m.detour.DeletePartialMatch(of)
 	m.rtt.DeletePartialMatch(of)
 	m.queue.DeletePartialMatch(of)
 	m.frames.DeletePartialMatch(of)
@@ -125,6 +129,7 @@ func (m *metrics) forget(name string) {
 
 func (p *peerMetrics) down() {
 	p.up.Set(0)
+	p.detour.Set(0)
 	for i := range p.lanes {
 		p.lanes[i].queue.Set(0)
 		p.lanes[i].rtt.Set(0)

@@ -51,8 +51,8 @@ type Options struct {
 	Receive func(from NodeID, lane Lane, e *envelope.Envelope)
 	// BatchEnd, if not nil, is called after the Receive calls for the envelopes of one read.
 	BatchEnd func(from NodeID, lane Lane)
-	// OnLink reports that a link came up or ended. why is the name of a Close, or "" for a link that came up. For each name, up and
-	// down alternate.
+	// OnLink reports that a link came up or ended. why is the name of a Close, if it ended. If it came up, why is the name of
+	// the third node of its detour, or "". For each name, up and down alternate.
 	OnLink func(peer NodeID, up bool, why string)
 	// Hello returns this node's state, at most MaxState bytes that the mesh does not interpret. Hellos and control heartbeats carry it
 	// to the peers. It may be called on any goroutine.
@@ -63,16 +63,19 @@ type Options struct {
 	// OnAnswer gets the peer's state with its answer to one of our control heartbeats. sent is the time when we sent that heartbeat.
 	// The bytes are valid only during the call.
 	OnAnswer func(peer NodeID, state []byte, sent time.Time)
+	// Reaches reports whether a peer with this state has a direct link to a node. Only such peers are asked for detours. It must not call
+	// the mesh. Default: no peer has.
+	Reaches func(state []byte, to NodeID) bool
 	// OnRefused reports that a hello was refused, by the peer or by this node. In the second case peer is what the other side claimed
 	// to be, or zero.
 	OnRefused func(peer NodeID, byPeer bool, reason Refusal)
-	// OnDialError reports each connection attempt that failed. refused means that the peer's host is alive, but no process listens
+	// OnDialError reports each direct attempt that failed. refused means that the peer's host is alive, but no process listens
 	// there.
 	OnDialError func(peer NodeID, refused bool, err error)
 }
 
 // MaxState is the largest state that a hello or a heartbeat carries, in bytes.
-const MaxState = 1024
+const MaxState = 5 << 10
 
 const (
 	backoffMin = 100 * time.Millisecond
@@ -139,6 +142,9 @@ func (o *Options) defaults() {
 	}
 	if o.Expected == nil {
 		o.Expected = func(NodeID) bool { return true }
+	}
+	if o.Reaches == nil {
+		o.Reaches = func([]byte, NodeID) bool { return false }
 	}
 	if o.BatchEnd == nil {
 		o.BatchEnd = func(NodeID, Lane) {}

@@ -126,6 +126,9 @@ func (a *lane) linkFrame(body []byte) error {
 		}
 		a.beat(func(b []byte) []byte { return appendPong(b, seq, own) })
 		if a.which == Control {
+			a.link.mu.Lock()
+			a.link.latest = append(a.link.latest[:0], state...)
+			a.link.mu.Unlock()
 			m.opt.OnHello(a.link.id, state)
 		}
 		return nil

@@ -49,20 +49,21 @@ const (
 	RefusedCrowded                    // too many connections are in their hello
 	RefusedStopping                   // this node is stopping
 	RefusedStranger                   // the node is not a member, or gossip has not reported it yet
+	RefusedNoRoute                    // this node cannot forward the connection to its target
 	refusals
 )
 
 var refusalNames = [refusals]string{RefusedOther: "other", RefusedBadHello: "bad_hello", RefusedWire: "wire", RefusedCluster: "cluster",
 	RefusedConfig: "config", RefusedCertificate: "certificate", RefusedWrongPeer: "wrong_peer", RefusedSelf: "self",
 	RefusedNameTaken: "name_taken", RefusedSettled: "settled", RefusedNoLink: "no_link",
-	RefusedCut: "cut", RefusedCrowded: "crowded", RefusedStopping: "stopping", RefusedStranger: "not_member"}
+	RefusedCut: "cut", RefusedCrowded: "crowded", RefusedStopping: "stopping", RefusedStranger: "not_member", RefusedNoRoute: "no_route"}
 
 func (r Refusal) String() string { return name(refusalNames[:], int(r)) }
 
 // routine reports whether a refusal is part of normal operation, so that operators need not see it.
 func (r Refusal) routine() bool {
 	switch r {
-	case RefusedSettled, RefusedNoLink, RefusedCut, RefusedStopping, RefusedStranger:
+	case RefusedSettled, RefusedNoLink, RefusedCut, RefusedStopping, RefusedStranger, RefusedNoRoute:
 		return true
 	}
 	return false
@@ -94,12 +95,13 @@ const (
 	ClosedStopped                  // this node is stopping
 	ClosedHello                    // the link never came up: the hello failed or timed out
 	ClosedCertificate              // Recheck: the CA of the peer's certificate is no longer trusted
+	ClosedDetour                   // a detour broke; the cause may be the third node, so this says nothing about the peer's process
 	closes
 )
 
 var closeNames = [closes]string{ClosedByPeer: "closed", ClosedReset: "reset", ClosedError: "error", ClosedSilent: "silent", ClosedStalled: "stalled",
 	ClosedBadFrame: "bad_frame", ClosedReplaced: "replaced", ClosedUnwanted: "unwanted", ClosedCut: "cut", ClosedStopped: "stopped",
-	ClosedHello: "hello", ClosedCertificate: "certificate"}
+	ClosedHello: "hello", ClosedCertificate: "certificate", ClosedDetour: "detour"}
 
 func (c Close) String() string { return name(closeNames[:], int(c)) }
 

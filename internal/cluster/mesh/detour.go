@@ -1,0 +1,150 @@
+package mesh
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"time"
+)
+
+const (
+	maxTunnels = 512 // connections that this node forwards for other nodes; a detour takes two
+
+	// A detour ends after minChecks successful checks of the direct route in a row. Each further detour to the same peer doubles that
+	// number, up to maxChecks, until a direct link has lived for stableLife. So a link that flaps stays on its detour.
+	checkEvery = time.Second
+	minChecks  = 3
+	maxChecks  = 48
+	stableLife = time.Minute
+)
+
+// route is a way to a peer's mesh port.
+type route struct {
+	addr    string        // the mesh port to connect to: the peer's, or that of via
+	via     NodeID        // the third node of a detour; zero: the route is direct
+	timeout time.Duration // for connecting
+}
+
+// neighbour returns the link to a node and the route to it. The link is nil unless it is direct and was heard a moment ago. Mesh.mu must be
+// held.
+func (m *Mesh) neighbour(id NodeID) (*link, route) {
+	l := (*m.links.Load())[id]
+	if l == nil || l.via != "" || l.peer.id != id || !l.heardWithin(m.opt.Heartbeat*3/2) {
+		return nil, route{}
+	}
+	return l, route{addr: l.peer.addr, timeout: m.opt.Handshake}
+}
+
+// findDetour picks one of the neighbours that report a direct link to a node. The choice is random, to spread the load.
+func (m *Mesh) findDetour(to NodeID) (detour route, ok bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	found := 0
+	for id := range *m.links.Load() {
+		if l, r := m.neighbour(id); l != nil && l.reaches(to) {
+			if found++; rand.N(found) == 0 {
+				detour, detour.via = r, id
+			}
+		}
+	}
+	return detour, found > 0
+}
+
+// reaches reports whether the peer had a direct link to a node at its last heartbeat.
+func (l *link) reaches(to NodeID) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.m.opt.Reaches(l.latest, to)
+}
+
+// connect opens a connection to a node's mesh port.
+func (m *Mesh) connect(ctx context.Context, to NodeID, r route) (net.Conn, error) {
+	limited, cancel := context.WithTimeout(ctx, r.timeout)
+	defer cancel()
+	c, err := m.opt.Dial(limited, r.addr)
+	if err != nil || r.via.Name == "" {
+		return c, err
+	}
+	release := context.AfterFunc(ctx, func() { _ = c.Close() })
+	defer release()
+	// The TLS session with the third node only proves who asks, and is dropped after the welcome. The two ends then start their own.
+	if _, _, err := m.hail(c, hello{To: r.via, Seq: m.seq.Add(1), Target: to}); err != nil {
+		_ = c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// forward connects the sender of a hello to the hello's target, and copies bytes in both directions. Both nodes must be neighbours. The
+// tunnel ends with this node's link to either of them, so it needs no heartbeats of its own.
+func (m *Mesh) forward(h *hello, c, raw net.Conn, wire uint16) {
+	defer func() { _ = raw.Close() }()
+	if h.Target == m.opt.Self { // see awaitDirect
+		_ = m.welcome(c, wire)
+		return
+	}
+	m.mu.Lock()
+	from, _ := m.neighbour(h.Node)
+	to, r := m.neighbour(h.Target)
+	m.mu.Unlock()
+	defer m.tunnels.Add(-1)
+	var far net.Conn
+	var err error
+	switch {
+	case m.tunnels.Add(1) > maxTunnels:
+		err = fmt.Errorf("this node already forwards %d connections", maxTunnels)
+	case from == nil || to == nil:
+		err = errors.New("this node has no direct link to one of the two")
+	default:
+		far, err = m.connect(m.ctx, h.Target, r)
+	}
+	if err != nil {
+		m.refuse(h, c, raw, RefusedNoRoute, err.Error())
+		return
+	}
+	defer func() { _ = far.Close() }()
+	if m.welcome(c, wire) != nil {
+		return
+	}
+	m.metrics.tunnels.Inc()
+	defer m.metrics.tunnels.Dec()
+	ended := make(chan struct{}, 2)
+	m.tasks.Go(func() { _, _ = io.Copy(far, raw); ended <- struct{}{} })
+	m.tasks.Go(func() { _, _ = io.Copy(raw, far); ended <- struct{}{} })
+	select {
+	case <-ended:
+	case <-from.gone:
+	case <-to.gone:
+	}
+}
+
+// awaitDirect checks the direct route while a link takes a detour, until the link ends. After the given number of successes in a row it
+// closes the link itself, and returns true.
+func (m *Mesh) awaitDirect(ctx context.Context, l *link, checks int) bool {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	m.tasks.Go(func() { <-l.gone; cancel() }) // a check that hangs must not delay the next dial
+	for good := 0; good < checks; {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(checkEvery):
+		}
+		m.mu.Lock()
+		addr := l.peer.addr
+		m.mu.Unlock()
+		// An open port is no proof: a proxy may accept connections and pass nothing on. So the peer must answer a hello, which asks
+		// for a tunnel to the peer itself.
+		if c, err := m.connect(ctx, l.id, route{addr, l.id, m.opt.Handshake}); err == nil {
+			_ = c.Close()
+			good++
+		} else {
+			good = 0
+		}
+	}
+	l.close(ClosedReplaced, nil)
+	return true
+}

@@ -1,0 +1,87 @@
+package mesh
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// triangle runs a test with three linked nodes that use TLS. Each node believes that the others reach every node.
+func triangle(t *testing.T, test func(t *testing.T, s *simNet, a, b, c *node)) {
+	synctest.Test(t, func(t *testing.T) {
+		s, ca := newSimNet(t), newAuthority(t)
+		set := func(o *Options) {
+			s.use(o)
+			o.TLS, o.Reaches = ca.config(o.Self.Name), func([]byte, NodeID) bool { return true }
+		}
+		a, b, c := start(t, id("a", 1), set), start(t, id("b", 2), set), start(t, id("c", 3), set)
+		know(a, b, c)
+		time.Sleep(10 * time.Second)
+		test(t, s, a, b, c)
+	})
+}
+
+// checkRoute checks that two nodes are linked over the named third node, or directly.
+func checkRoute(t *testing.T, a, b *node, via string) {
+	t.Helper()
+	for n, other := range map[*node]*node{a: b, b: a} {
+		gauge, _ := n.metric("link_detour", other.self().Name)
+		if (gauge == 1) != (via != "") || !slices.ContainsFunc(n.Peers(), func(p PeerState) bool { return p.ID == other.self() && p.Up && p.Via == via }) {
+			t.Fatalf("%s: want a link via %q: gauge %v, %+v", n.self(), via, gauge, n.Peers())
+		}
+	}
+}
+
+func TestDetourAndBack(t *testing.T) {
+	triangle(t, func(t *testing.T, s *simNet, a, b, c *node) {
+		s.lose("a", "b", true)
+		time.Sleep(3 * time.Second)
+		checkRoute(t, a, b, "c")
+		link := a.Link(b.self())
+		if err := a.Send(b.self(), text(1, "hi")); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		if tunnels, _ := c.metric("tunnels"); tunnels != 2 || len(b.messages()) != 1 || len(c.messages()) != 0 || a.Link(b.self()) != link {
+			t.Errorf("%v tunnels; b got %v, c got %v; links: %v", tunnels, b.messages(), c.messages(), a.history())
+		}
+		s.lose("a", "b", false)
+		time.Sleep(6 * time.Second)
+		checkRoute(t, a, b, "")
+		if tunnels, _ := c.metric("tunnels"); tunnels != 0 || a.Link(b.self()) == link {
+			t.Errorf("%v tunnels; links: %v", tunnels, a.history())
+		}
+	})
+}
+
+func TestALinkThatFlapsStaysOnItsDetour(t *testing.T) {
+	triangle(t, func(t *testing.T, s *simNet, a, b, _ *node) {
+		for i := range 30 {
+			s.lose("a", "b", i%2 == 0)
+			time.Sleep(10 * time.Second)
+		}
+		checkRoute(t, a, b, "c")
+		if a.counted("down b") > 5 {
+			t.Error(a.history())
+		}
+	})
+}
+
+func TestTunnelsAreBoundedAndForNeighbours(t *testing.T) {
+	triangle(t, func(t *testing.T, _ *simNet, a, b, c *node) {
+		refused := func(what string, to NodeID) {
+			_, err := a.connect(t.Context(), to, route{c.addr, c.self(), time.Second})
+			if no := new(RefusedError); !errors.As(err, &no) || no.Reason != RefusedNoRoute {
+				t.Errorf("%s: %v", what, err)
+			}
+		}
+		refused("an unknown target", id("b", 9))
+		c.tunnels.Add(maxTunnels)
+		refused("too many tunnels", b.self())
+		c.tunnels.Add(-maxTunnels)
+		c.Cut("a", true)
+		refused("a sender without a link", b.self())
+	})
+}

@@ -1,0 +1,38 @@
+package cluster
+
+import (
+	"slices"
+
+	"gamed/internal/cluster/placement"
+)
+
+// placer computes placements beside the loop. For 100 nodes that takes 0.26 s, in which the loop could not renew its lease. Only the loop
+// uses it.
+type placer struct {
+	c       *Cluster
+	known   [2]*placement.Assignment   // the latest first; a split that heals needs two: for this side, and for both
+	running chan *placement.Assignment // gets the result; nil: nothing is being computed
+}
+
+// place implements agreement.Config.Place. If the placement is not known yet, it returns nil and wakes the loop later.
+func (p *placer) place(names []string) *placement.Assignment {
+	select {
+	case a := <-p.running:
+		p.known, p.running = [2]*placement.Assignment{a, p.known[0]}, nil
+	default:
+	}
+	for _, a := range p.known {
+		if a != nil && slices.Equal(a.Names, names) {
+			return a
+		}
+	}
+	if p.running == nil {
+		result := make(chan *placement.Assignment, 1)
+		p.running = result
+		p.c.tasks.Go(func() {
+			result <- placement.Compute(names)
+			p.c.inbox.put(func(*letters) {})
+		})
+	}
+	return nil
+}

@@ -1,0 +1,61 @@
+//go:build unix
+
+package cluster
+
+import (
+	"flag"
+	"syscall"
+	"testing"
+	"time"
+)
+
+var simNodes = flag.Int("sim.nodes", 12, "number of nodes in TestSimLarge; make sim-large runs 100")
+
+func cpuTime(t *testing.T) time.Duration {
+	var u syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+		t.Fatal(err)
+	}
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+}
+
+// A large cluster forms, idles cheaply, survives a dead link, loses a node and heals.
+func TestSimLarge(t *testing.T) {
+	simulate(t, func(w *world) {
+		count := *simNodes
+		expect := func(o *Options) { o.Expect = count }
+		for i := range count {
+			w.start(i, 3, expect)
+		}
+		t.Logf("%d nodes formed after %v", count, w.within(30*time.Second, "one table of all", w.whole))
+		time.Sleep(10 * time.Second)
+
+		const seconds = 5
+		before := cpuTime(t)
+		time.Sleep(seconds * time.Second)
+		idle := (cpuTime(t) - before) / time.Duration(seconds*count) // includes the simulated network
+		if t.Logf("idle: %v of CPU per node and second", idle); idle > slowness*30*time.Millisecond {
+			t.Error("want at most 30 ms")
+		}
+
+		last := 1 // the node that is last in each report's list of links
+		for i := 1; i < count; i++ {
+			if w.nodes[i].self.Boot > w.nodes[last].self.Boot {
+				last = i
+			}
+		}
+		table := w.nodes[0].Table()
+		w.part([]int{0}, []int{last}, cutAll)
+		time.Sleep(5 * time.Second)
+		if !w.whole() || w.nodes[0].Table() != table {
+			t.Fatalf("after one dead link: %s", w.state())
+		}
+		w.part([]int{0}, []int{last}, 0)
+
+		w.fell(count / 2)
+		t.Logf("table of the rest after %v", w.within(5*time.Second, "table of the rest", w.whole))
+		w.start(count/2, 3, expect)
+		t.Logf("whole again after %v", w.within(15*time.Second, "one table of all", w.whole))
+		w.checkOrder()
+	})
+}
