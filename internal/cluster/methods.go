@@ -22,7 +22,7 @@ type view struct {
 func (l *loop) view() []Member {
 	own := Member{Node: l.self, State: l.ownState().String(), Addr: l.meta.Players, Mesh: l.meta.Mesh, Gossip: cmp.Or(l.meta.Gossip, l.c.places.gossip.String()),
 		Admin: l.meta.Admin, Version: l.meta.Version, Since: l.started}
-	out := []Member{own}
+	out := append(make([]Member, 0, len(l.members)+1), own)
 	for _, m := range l.members {
 		if m.unfit != "" || m.state == states || m.state == stateDead && m.left { // a node that said goodbye is not a failure
 			continue

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -114,7 +115,7 @@ func TestSimLinkFails(t *testing.T) {
 func TestSimDeathBehindADetour(t *testing.T) {
 	for limit, end := range map[time.Duration]func(*world, int){time.Second: (*world).kill, 3500 * time.Millisecond: (*world).fell} {
 		simulate(t, func(w *world) {
-			w.form(4, nil)
+			w.form(4, func(o *Options) { o.Expect = 4 })
 			w.part([]int{0}, []int{1}, cutAll)
 			w.within(5*time.Second, "detour", func() bool { return w.nodes[0].via(w.nodes[1]) != "" })
 			end(w, 1)
@@ -136,15 +137,21 @@ func (f firewall) dial(ctx context.Context, addr string) (net.Conn, error) {
 	return f.network.dial(ctx, addr)
 }
 
-// A firewall refuses the connections between two nodes, and the third nodes of their detours are killed. Each time the two see a closed
-// link and a closed port, as after a crash. They must not take each other for dead.
+// A firewall resets and refuses the connections between two nodes. Then the third nodes of their detours are killed. Each time the two see
+// a closed link and a closed port, as after a crash. They must not take each other for dead.
 func TestSimABrokenDetourIsNoDeath(t *testing.T) {
 	simulate(t, func(w *world) {
+		var on atomic.Bool
 		w.form(4, func(o *Options) {
 			other := map[string]string{"gamed-1": "10.0.0.2:7301", "gamed-2": "10.0.0.1:7301"}[o.Name]
-			o.Expect, o.network = 4, firewall{o.network, func(addr string) bool { return addr == other }}
+			o.Expect, o.network = 4, firewall{o.network, func(addr string) bool { return on.Load() && addr == other }}
 		})
+		time.Sleep(5 * time.Second)
 		a, b, began := w.nodes[0], w.nodes[1], time.Now()
+		on.Store(true)
+		w.net.become(weather{delay: 4 * time.Millisecond, jitter: time.Millisecond}) // a detour takes longer than the table after a crash
+		w.net.sever(hostOf(0), hostOf(1))
+		time.Sleep(time.Second)
 		for range 2 {
 			if !w.whole() || a.via(b) == "" {
 				t.Fatalf("no detour: %s", w.state())

@@ -13,6 +13,8 @@ import (
 const (
 	maxTunnels = 512 // connections that this node forwards for other nodes; a detour takes two
 
+	secondOpinion = 50 * time.Millisecond // the longest time by which a slow third node can delay the news of a killed peer
+
 	// A detour ends after minChecks successful checks of the direct route in a row. Each further detour to the same peer doubles that
 	// number, up to maxChecks, until a direct link has lived for stableLife. So a link that flaps stays on its detour.
 	checkEvery = time.Second
@@ -78,6 +80,17 @@ func (m *Mesh) connect(ctx context.Context, to NodeID, r route) (net.Conn, error
 	return c, nil
 }
 
+// isOpen reports whether connect succeeds within limit.
+func (m *Mesh) isOpen(ctx context.Context, to NodeID, r route, limit time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	c, err := m.connect(ctx, to, r)
+	if err == nil {
+		_ = c.Close()
+	}
+	return err == nil
+}
+
 // forward connects the sender of a hello to the hello's target, and copies bytes in both directions. Both nodes must be neighbours. The
 // tunnel ends with this node's link to either of them, so it needs no heartbeats of its own.
 func (m *Mesh) forward(h *hello, c, raw net.Conn, wire uint16) {
@@ -138,8 +151,7 @@ func (m *Mesh) awaitDirect(ctx context.Context, l *link, checks int) bool {
 		m.mu.Unlock()
 		// An open port is no proof: a proxy may accept connections and pass nothing on. So the peer must answer a hello, which asks
 		// for a tunnel to the peer itself.
-		if c, err := m.connect(ctx, l.id, route{addr, l.id, m.opt.Handshake}); err == nil {
-			_ = c.Close()
+		if m.isOpen(ctx, l.id, route{addr, l.id, m.opt.Handshake}, 2*m.opt.Handshake) {
 			good++
 		} else {
 			good = 0

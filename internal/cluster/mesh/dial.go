@@ -93,7 +93,11 @@ func (m *Mesh) reach(ctx context.Context, p *peer, id NodeID, addr string, patie
 	if err == nil {
 		return true
 	}
-	m.dialFailed(ctx, p, id, err) // before the detour, which must not delay the news of a killed peer
+	// A firewall can reset a link and refuse connections, just as the host of a killed peer does. So a refusal counts only if the third
+	// node does not get through either.
+	if !hasDetour || !errors.Is(err, syscall.ECONNREFUSED) || !m.isOpen(ctx, id, detour, secondOpinion) {
+		m.dialFailed(ctx, p, id, err)
+	}
 	var no *RefusedError
 	if !hasDetour || errors.As(err, &no) || errors.Is(err, errNotTaken) {
 		return false
