@@ -52,9 +52,9 @@ type Cluster struct {
 	table    atomic.Pointer[shard.Table]
 	report   atomic.Pointer[[]byte]
 	shown    atomic.Pointer[view]
-	relieved atomic.Bool // see Relieved
-	others   atomic.Bool // see Others
-	filled   atomic.Pointer[agreement.Filled]
+	relieved atomic.Bool                           // see Relieved
+	others   atomic.Bool                           // see Others
+	merged   atomic.Uint64                         // see agreement.Machine.Merged
 	expected atomic.Pointer[map[shard.NodeID]bool] // see loop.expect
 
 	began time.Time // zero point of the loop's clock
@@ -89,7 +89,6 @@ func New(o Options) (*Cluster, error) {
 	}
 	c.lease.start, c.loud.To = c.began, o.Log
 	c.table.Store(shard.Empty())
-	c.filled.Store(&agreement.Filled{})
 	c.expected.Store(&map[shard.NodeID]bool{})
 	c.show(nil, "not started")
 	var err error

@@ -29,9 +29,8 @@ type letters struct {
 	refusals map[refusal]bool
 	twins    map[shard.NodeID]bool // nodes with this node's name; true: it answered
 	filled   *agreement.Filled     // for the latest table
-	spares   *shard.PartSet
+	holdings *agreement.Holdings
 	draining *bool
-	given    bool
 	leave    bool
 	overflow int // number of reports that were dropped because there were too many nodes
 }
@@ -39,7 +38,7 @@ type letters struct {
 // quiet reports whether the inbox contains nothing but reports that came with heartbeats.
 func (in *letters) quiet() bool {
 	return len(in.gossip)+len(in.links)+len(in.tables)+len(in.fetches)+len(in.leaves)+len(in.forgets)+len(in.refused)+
-		len(in.refusals)+len(in.twins)+in.overflow == 0 && in.filled == nil && in.draining == nil && !in.given && !in.leave
+		len(in.refusals)+len(in.twins)+in.overflow == 0 && in.filled == nil && in.draining == nil && !in.leave
 }
 
 // gossiped is memberlist's latest report about a node.

@@ -43,7 +43,6 @@ type loop struct {
 	sealed           *shard.Table
 	encoded          []byte // sealed in its encoded form
 	leaving          bool
-	given            bool // see SetGiven
 }
 
 func newLoop(ctx context.Context, c *Cluster) *loop {
@@ -125,14 +124,13 @@ func (l *loop) turn(in letters) {
 	if in.filled != nil {
 		l.step(*in.filled)
 	}
-	if in.spares != nil {
-		l.step(agreement.Spares{Parts: *in.spares})
+	if in.holdings != nil {
+		l.step(*in.holdings)
 	}
 	if in.draining != nil {
-		l.meta.Draining, l.given = *in.draining, false
+		l.meta.Draining = *in.draining
 		l.step(agreement.Drain{On: *in.draining})
 	}
-	l.given = l.given || in.given && l.meta.Draining
 	if in.leave && !l.leaving {
 		l.goodbye()
 	}
@@ -316,9 +314,7 @@ func (l *loop) publish(now time.Time) {
 	l.c.lease.alone.Store(l.machine.Minority())
 	l.c.relieved.Store(l.machine.Relieved())
 	l.c.show(l.listed, l.machine.Waiting())
-	if f := (agreement.Filled{Table: l.machine.Table().Hash, Parts: l.machine.Filled()}); f != *l.c.filled.Load() {
-		l.c.filled.Store(&f)
-	}
+	l.c.merged.Store(l.machine.Merged())
 }
 
 // survey computes everything that depends on the list of members. It sorts, so a heartbeat that says nothing new must not cause it. It runs
@@ -362,7 +358,7 @@ func (l *loop) survey(now time.Time) {
 func (l *loop) describe() {
 	t := l.machine.Table()
 	r := l.machine.Report()
-	r.Draining, r.Given = l.meta.Draining, l.given
+	r.Draining = l.meta.Draining
 	r.Links = l.links
 	if b := appendReport(nil, &r); !slices.Equal(b, l.report) {
 		l.report = b

@@ -125,10 +125,7 @@ func (c *Cluster) SetDraining(on bool) {
 	c.inbox.put(func(in *letters) { in.draining = &on })
 }
 
-// SetGiven reports that this node, which is draining, has given away everything that it had.
-func (c *Cluster) SetGiven() { c.inbox.put(func(in *letters) { in.given = true }) }
-
-// SetFilled reports partitions whose backup has everything. This node owns them by the table with this hash. The other nodes learn it
+// SetFilled reports partitions whose filling node has everything. This node owns them by the table with this hash. The other nodes learn it
 // within a heartbeat.
 func (c *Cluster) SetFilled(table uint64, parts shard.PartSet) {
 	c.inbox.put(func(in *letters) {
@@ -139,36 +136,13 @@ func (c *Cluster) SetFilled(table uint64, parts shard.PartSet) {
 	})
 }
 
-// SetSpares reports the partitions of which this node has a state although no table names it.
-func (c *Cluster) SetSpares(parts shard.PartSet) {
-	c.inbox.put(func(in *letters) { in.spares = &parts })
+// SetHoldings tells the other nodes what state this node has beside what the table says.
+func (c *Cluster) SetHoldings(h agreement.Holdings) {
+	c.inbox.put(func(in *letters) { in.holdings = &h })
 }
 
-// Filled reports whether all backups in a table are known to have everything, as far as this node has heard.
-func (c *Cluster) Filled(t *shard.Table) bool {
-	short := c.Short(t)
-	return short.Empty()
-}
-
-// Short returns the partitions whose state is not known to be on enough nodes. With Options.Copies these are the partitions with too few
-// copies, otherwise those whose backup may not have everything.
-func (c *Cluster) Short(t *shard.Table) (short shard.PartSet) {
-	if c.opt.Copies > 0 {
-		for p := range uint16(shard.Partitions) {
-			if t.Owner[p] != shard.None && t.Copies[p].Len() < min(c.opt.Copies, len(t.Nodes)-1) {
-				short.Add(p)
-			}
-		}
-		return short
-	}
-	known := c.filled.Load()
-	for p := range uint16(shard.Partitions) {
-		if _, ok := t.BackupOf(p); ok && (known.Table != t.Hash || !known.Parts.Has(p)) {
-			short.Add(p)
-		}
-	}
-	return short
-}
+// Merged reports whether every member has said, by the table with this hash, that it has no commands left from a split.
+func (c *Cluster) Merged(table uint64) bool { return c.merged.Load() == table }
 
 // Leave hands over the partitions of this node, which may take up to 3 s, and says goodbye. Then the other nodes need not find out that
 // this one is gone. Afterwards this node takes no further part, and the caller should end Run. Leave returns an error if the goodbye may

@@ -54,7 +54,7 @@ func newMetrics(reg prometheus.Registerer, stray func() float64) (*metrics, erro
 		refused:     counter("refused_total", "Nodes refused for another configuration or wire version, as gossip tells."),
 		impossible:  counter("tables_refused_total", "Well-formed tables and states of other nodes with terms that are old or cannot be."),
 		lost:        counter("partitions_lost_total", "Partitions placed anew by a table of this node, as all who had them are gone."),
-		partial:     counter("partitions_partial_total", "Partitions given by a table of this node to a backup that was not known to be full, as their owner is gone."),
+		partial:     counter("partitions_partial_total", "Partitions that continue from an older state by a table of this node, because their owner and all copies are dead."),
 		overflow:    counter("overflow_total", "Words on nodes dropped because there were too many nodes."),
 	}
 	tries := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "cluster", Name: "contacts_total",
@@ -89,7 +89,7 @@ func (m *metrics) table(t *shard.Table, self shard.NodeID) {
 		if o, ok := t.OwnerOf(p); ok && o == self {
 			owned++
 		}
-		if b, ok := t.BackupOf(p); ok && b == self {
+		if t.RoleOf(self, p) == shard.Copy {
 			backed++
 		}
 	}

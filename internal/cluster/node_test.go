@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
+	"gamed/internal/cluster/agreement"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 )
@@ -85,6 +86,8 @@ func start(t *testing.T, name string, change func(*Options)) *node {
 			n.mu.Lock()
 			n.tables = append(n.tables, t)
 			n.mu.Unlock()
+			n.SetFilled(t.Hash, ownedBy(t, n.Self()))
+			n.SetHoldings(agreement.Holdings{Merged: t.Term})
 		},
 		OnEvent: func(e Event) {
 			n.mu.Lock()
@@ -177,11 +180,12 @@ func took(t *testing.T, what string, limit time.Duration, ok func() bool) {
 // checkPlaced checks that every partition has an owner and a backup among the nodes, and that no node owns much more than its share.
 func checkPlaced(t *testing.T, nodes ...*node) {
 	t.Helper()
+	await(t, "the end of all moves", func() bool { return nodes[0].Table().Settled() })
 	table := nodes[0].Table()
 	owned := map[string]int{}
 	for p := range uint16(shard.Partitions) {
 		o, ok := table.OwnerOf(p)
-		b, has := table.BackupOf(p)
+		b, has := firstCopy(table, p)
 		if !ok || !has || o == b {
 			t.Fatalf("partition %d: owner %v, backup %v", p, o, b)
 		}
@@ -208,4 +212,11 @@ func startN(t *testing.T, count int, change func(int, *Options)) []*node {
 		}))
 	}
 	return nodes
+}
+
+func firstCopy(t *shard.Table, part uint16) (id shard.NodeID, ok bool) {
+	if copies := t.CopiesOf(part); len(copies) > 0 {
+		return copies[0], true
+	}
+	return id, false
 }

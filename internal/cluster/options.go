@@ -47,7 +47,7 @@ type Options struct {
 	Join    []string // gossip addresses of other nodes: host:port, or dns+name:port for all addresses of a name
 	Expect  int      // no node serves before this many nodes are linked; 0: any number
 	Policy  string   // Available (default) or Quorum
-	Copies  int      // number of copies of each partition beside its owner; 0: backups, see agreement.Config
+	Copies  int      // number of copies of each partition beside its owner; 0: one
 	MinTerm uint64   // the largest term known from an earlier life of this node
 
 	FirstTerm uint64 // the smallest term of a new cluster's first table; 0: the minutes since 2026, so that terms never fall back
@@ -86,7 +86,7 @@ const (
 	EventLinkDown = "link_down"
 	EventTable    = "table_installed"
 
-	EventPartial   = "partial"   // partitions continue with the copies that are left, because their backups were incomplete
+	EventPartial   = "partial"   // partitions continue from an older state, because their owner and all copies are dead
 	EventLost      = "lost"      // partitions start again, empty
 	EventAbsorbed  = "absorbed"  // the other side of a split was absorbed
 	EventForgotten = "forgotten" // the table no longer waits for a missing node
@@ -100,17 +100,11 @@ var (
 
 // ConfigHash returns a hash of the settings that all nodes of a cluster must share. Nodes with different hashes refuse each other.
 func ConfigHash(cluster, policy string) uint64 {
-	return xxhash.Sum64String(fmt.Sprintf("partitions=%d hasher=%s cluster=%q policy=%s", shard.Partitions, placement.Hasher, cluster, policy))
+	return xxhash.Sum64String(fmt.Sprintf("table=%d partitions=%d hasher=%s cluster=%q policy=%s", tableFormat, shard.Partitions, placement.Hasher, cluster, policy))
 }
 
-// configHash returns the ConfigHash of the options. Nodes with copies and nodes with backups move partitions in different ways, so they get
-// different hashes.
-func (o *Options) configHash() uint64 {
-	if o.Copies > 0 {
-		return ConfigHash(o.Cluster, o.Policy+" with copies")
-	}
-	return ConfigHash(o.Cluster, o.Policy)
-}
+// configHash returns the ConfigHash of the options.
+func (o *Options) configHash() uint64 { return ConfigHash(o.Cluster, o.Policy) }
 
 func (o *Options) validate() error {
 	switch {
@@ -121,7 +115,7 @@ func (o *Options) validate() error {
 	case o.Receive == nil:
 		return errors.New("cluster: Options.Receive is nil")
 	case o.Copies < 0 || o.Copies >= shard.MaxHolders:
-		return fmt.Errorf("copies %d: want 0 to %d", o.Copies, shard.MaxHolders-1)
+		return fmt.Errorf("copies %d: want 1 to %d", o.Copies, shard.MaxHolders-1)
 	case o.Expect < 0:
 		return fmt.Errorf("expect %d nodes: must not be negative", o.Expect)
 	case o.Policy != Available && o.Policy != Quorum:

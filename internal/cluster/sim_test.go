@@ -100,7 +100,7 @@ func TestSimDeath(t *testing.T) {
 				after := w.live()[0].Table()
 				for p := range uint16(shard.Partitions) {
 					was, _ := before.OwnerOf(p)
-					heir, _ := before.BackupOf(p)
+					heir, _ := firstCopy(before, p)
 					is, _ := after.OwnerOf(p)
 					if was == gone && is != heir || was != gone && is != was {
 						t.Fatalf("partition %d: owner %v, backup %v, then owner %v", p, was, heir, is)

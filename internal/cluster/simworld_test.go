@@ -17,6 +17,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/cluster/agreement"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 )
@@ -173,6 +174,7 @@ func (n *simNode) table(t *shard.Table) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.tables = append(n.tables, simTable{time.Now(), t})
+	n.SetHoldings(agreement.Holdings{Merged: t.Term})
 	time.AfterFunc(fillTime, func() { n.SetFilled(t.Hash, ownedBy(t, n.self)) })
 }
 
@@ -319,7 +321,7 @@ func (w *world) placed() bool {
 	owned := map[shard.NodeID]int{}
 	for p := range uint16(shard.Partitions) {
 		o, ok := t.OwnerOf(p)
-		_, has := t.BackupOf(p)
+		_, has := firstCopy(t, p)
 		if !ok || !has && len(nodes) > 1 {
 			return false
 		}

@@ -17,12 +17,12 @@ func (l *loop) tellOf(a agreement.Action) {
 		l.c.log.Warn("two sides of a split are one again: "+text, "term", term)
 		l.event(EventAbsorbed, shard.NodeID{Name: a.Rival.Coordinator}, text)
 	case agreement.Emptied:
-		text := fmt.Sprintf("%d partitions begin anew, with nothing but what copies are left, as all who had them are gone: %s", a.Partitions, names(a.Nodes))
+		text := fmt.Sprintf("%d partitions begin anew, because all nodes that had them are dead: %s", a.Partitions, names(a.Nodes))
 		l.c.metrics.lost.Add(float64(a.Partitions))
 		l.c.log.Error("state is lost: "+text, "term", term)
 		l.event(EventLost, shard.NodeID{}, text)
 	case agreement.Partial:
-		text := fmt.Sprintf("%d partitions go on with what copies there are, as their backups were not full yet: %s", a.Partitions, names(a.Nodes))
+		text := fmt.Sprintf("%d partitions continue from an older state, because their owner and all copies are dead: %s", a.Partitions, names(a.Nodes))
 		l.c.metrics.partial.Add(float64(a.Partitions))
 		l.c.log.Warn("changes may be lost: "+text, "term", term)
 		l.event(EventPartial, shard.NodeID{}, text)

@@ -36,7 +36,7 @@ const (
 	reportMember
 	reportInForce
 	reportFounding
-	reportGiven
+	reportMerged
 )
 
 // appendReport encodes the report that hellos and heartbeats of the mesh carry.
@@ -54,7 +54,7 @@ func appendReport(dst []byte, r *agreement.Report) []byte {
 	dst = protocol.AppendStr(dst, r.Position.Coordinator)
 	dst = protocol.AppendUint(dst, r.Position.Hash)
 	var flags uint64
-	for i, on := range [...]bool{r.Draining, r.Contested, r.Member, r.InForce, r.Founding, r.Given} { // in the order of the flags
+	for i, on := range [...]bool{r.Draining, r.Contested, r.Member, r.InForce, r.Founding, r.Merged} { // in the order of the flags
 		if on {
 			flags |= 1 << i
 		}
@@ -99,7 +99,7 @@ func parseReport(from shard.NodeID, b []byte) (*agreement.Report, error) {
 	flags := r.uint()
 	out.Draining, out.Contested = flags&reportDraining != 0, flags&reportContested != 0
 	out.Member, out.InForce = flags&reportMember != 0, flags&reportInForce != 0
-	out.Founding, out.Given = flags&reportFounding != 0, flags&reportGiven != 0
+	out.Founding, out.Merged = flags&reportFounding != 0, flags&reportMerged != 0
 	out.Ahead = r.uint()
 	fence := r.uint()
 	out.Fence = time.Duration(min(fence, uint64(maxFence/time.Millisecond))) * time.Millisecond

@@ -20,40 +20,23 @@ import (
 func sampleTable() *shard.Table {
 	a := placement.Compute([]string{"a", "b", "c"})
 	t := shard.Empty()
-	t.Term, t.Coordinator, t.Owner, t.Backup = 300, "b", a.Owner, a.Backup
+	t.Term, t.Coordinator, t.Owner, t.WantCopies = 300, "b", a.Owner, 1
 	t.Nodes = []shard.NodeID{{Name: "a", Boot: 1 << 60}, {Name: "b", Boot: 2}, {Name: "c", Boot: 3}}
 	t.Missing = []shard.Missing{{ID: shard.NodeID{Name: "d", Boot: 4}}, {ID: shard.NodeID{Name: "e", Boot: 5}, Dead: true}}
 	t.History, t.Absorbed = []uint64{1 << 63, 5}, []uint64{9}
 	for p := range shard.Partitions {
 		t.PartTerm[p] = uint64(p%300) + 1
-		t.Rival[p] = uint16(p % 3)
-	}
-	t.Backup[7] = shard.None
-	t.Owner[9], t.Backup[9], t.LastOwner[9], t.LastBackup[9] = shard.None, shard.None, 1, 0
-	return t.Seal()
-}
-
-// withCopies returns a table of a cluster in which partitions have copies.
-func withCopies() *shard.Table {
-	t := sampleTable()
-	for p := range shard.Partitions {
-		t.Backup[p], t.Copies[p] = shard.None, shard.Holders{}
-		if t.Owner[p] == shard.None {
-			t.Last[p].Add(1)
-			t.Last[p].Add(0)
-			continue
-		}
-		t.Backup[p] = (t.Owner[p] + 1) % 3
-		t.Copies[p].Add(t.Backup[p])
+		t.Copies[p].Add((t.Owner[p] + 1) % 3)
 		if p%2 == 0 {
 			t.Filling[p], t.Since[p] = (t.Owner[p]+2)%3+1, uint64(p%200)
 		}
 	}
+	t.Owner[9], t.Copies[9], t.Last[9], t.Former[9] = shard.None, shard.Holders{}, shard.Holders{2}, shard.Holders{1}
 	return t.Seal()
 }
 
 func TestTableWithCopiesWire(t *testing.T) {
-	want := withCopies()
+	want := sampleTable()
 	if got, err := parseTable(appendTable(nil, want)); err != nil || !reflect.DeepEqual(got, want) {
 		t.Fatalf("read back: %v", err)
 	}
@@ -65,7 +48,7 @@ func TestTableWithCopiesWire(t *testing.T) {
 		"copies without an owner":  func(t *shard.Table) { t.Copies[9] = shard.Holders{1} },
 		"last holder":              func(t *shard.Table) { t.Last[9] = shard.Holders{3} },
 	} {
-		forged := *withCopies()
+		forged := *sampleTable()
 		change(&forged)
 		if _, err := parseTable(appendTable(nil, forged.Seal())); !errors.Is(err, errWire) {
 			t.Errorf("%s: %v", name, err)
@@ -110,7 +93,6 @@ func TestTableDamaged(t *testing.T) {
 func TestTableForged(t *testing.T) {
 	for name, change := range map[string]func(*shard.Table){
 		"index":     func(t *shard.Table) { t.Owner[5] = 3 },
-		"backup":    func(t *shard.Table) { t.Backup[5] = 77 },
 		"twice":     func(t *shard.Table) { t.Nodes[1].Name = "a" },
 		"name":      func(t *shard.Table) { t.Nodes[1].Name = "a b" },
 		"boot":      func(t *shard.Table) { t.Nodes[1].Boot = 0 },
@@ -122,10 +104,6 @@ func TestTableForged(t *testing.T) {
 		"impossible term":      func(t *shard.Table) { t.Term = maxTerm + 1 },
 		"token above the term": func(t *shard.Table) { t.PartTerm[3] = 301 },
 		"no token":             func(t *shard.Table) { t.PartTerm[3] = 0 },
-		"its own backup":       func(t *shard.Table) { t.Backup[3] = t.Owner[3] },
-		"rival":                func(t *shard.Table) { t.Rival[1020] = 3 },
-		"last owner":           func(t *shard.Table) { t.LastOwner[9] = 2 },
-		"last backup":          func(t *shard.Table) { t.LastBackup[9] = 2 },
 		"missing and there": func(t *shard.Table) {
 			t.Missing = []shard.Missing{{ID: shard.NodeID{Name: "a", Boot: 9}}, {ID: shard.NodeID{Name: "x", Boot: 9}}}
 		},

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"encoding/binary"
 	"fmt"
 
 	"gamed/internal/shard"
@@ -12,12 +11,13 @@ const (
 	maxNodes    = 1024    // in a table
 	maxMissing  = 512     // in a table
 	maxTerm     = 1 << 62 // larger than every term that a real cluster can reach
-	tableFormat = 2
+	tableFormat = 3
+	tableFields = 10
 )
 
-// appendTable encodes a table. The result has about 12 KB, or about 20 KB with copies. Fields that contain no node take no space.
+// appendTable encodes a table. The result has about 12 KB.
 func appendTable(dst []byte, t *shard.Table) []byte {
-	dst = protocol.AppendArray(dst, 15)
+	dst = protocol.AppendArray(dst, tableFields)
 	dst = protocol.AppendUint(dst, tableFormat)
 	dst = protocol.AppendUint(dst, t.Term)
 	dst = protocol.AppendStr(dst, t.Coordinator)
@@ -33,86 +33,56 @@ func appendTable(dst []byte, t *shard.Table) []byte {
 		dst = protocol.AppendUint(dst, m.ID.Boot)
 		dst = protocol.AppendBool(dst, m.Dead)
 	}
-	for _, of := range indexFields(t) {
-		dst = appendIndexes(dst, of)
-	}
-	terms := make([]byte, 0, 8*shard.Partitions)
-	for _, v := range t.PartTerm {
-		terms = binary.BigEndian.AppendUint64(terms, v)
-	}
-	dst = protocol.AppendBin(dst, terms)
+	dst = protocol.AppendUint(dst, uint64(t.WantCopies))
 	for _, hashes := range [][]uint64{t.History, t.Absorbed} {
 		dst = protocol.AppendArray(dst, len(hashes))
 		for _, h := range hashes {
 			dst = protocol.AppendUint(dst, h)
 		}
 	}
-	return protocol.AppendBin(dst, appendHolders(t))
+	return protocol.AppendBin(dst, appendPartitions(nil, t))
 }
 
-// holdersSize is the number of bytes for the copies, the filling node, the last holders and the Since of one partition.
-const holdersSize = 2*(2*shard.MaxHolders+1) + 8
-
-// appendHolders encodes the nodes that have copies of each partition. It returns nil when there are none.
-func appendHolders(t *shard.Table) []byte {
-	if t.Copies == ([shard.Partitions]shard.Holders{}) && t.Filling == ([shard.Partitions]uint16{}) && t.Last == ([shard.Partitions]shard.Holders{}) {
-		return nil
-	}
-	b := make([]byte, 0, holdersSize*shard.Partitions)
+// appendPartitions encodes the row of each partition: owner, term, filling, since, and the three lists of nodes.
+func appendPartitions(b []byte, t *shard.Table) []byte {
 	for p := range shard.Partitions {
-		for _, list := range []shard.Holders{t.Copies[p], t.Last[p]} {
-			for _, i := range list {
-				b = binary.BigEndian.AppendUint16(b, i)
+		for _, v := range [...]uint64{uint64(t.Owner[p] + 1), t.PartTerm[p], uint64(t.Filling[p]), t.Since[p]} {
+			b = protocol.AppendUint(b, v)
+		}
+		for _, list := range [...]*shard.Holders{&t.Copies[p], &t.Last[p], &t.Former[p]} {
+			b = protocol.AppendArray(b, list.Len())
+			for _, i := range list[:list.Len()] {
+				b = protocol.AppendUint(b, uint64(i))
 			}
 		}
-		b = binary.BigEndian.AppendUint16(b, t.Filling[p])
-		b = binary.BigEndian.AppendUint64(b, t.Since[p])
 	}
 	return b
 }
 
-// holders decodes the result of appendHolders. Every index must stand for a node, and no node may have two roles for the same partition.
-func (r *reader) holders(t *shard.Table) {
-	b, ok := r.Text()
-	if r.bad = r.bad || !ok || len(b) != 0 && len(b) != holdersSize*shard.Partitions; r.bad || len(b) == 0 {
-		return
+// parsePartitions decodes the result of appendPartitions. Every index must stand for a node, and no node may have two roles for the same
+// partition.
+func parsePartitions(b []byte, t *shard.Table) bool {
+	r := reader{Cursor: protocol.NewCursor(b)}
+	upTo := func(limit uint64) uint64 {
+		v := r.uint()
+		r.bad = r.bad || v > limit
+		return v
 	}
-	list := func(limit int) (h shard.Holders) {
-		for range shard.MaxHolders {
-			i := binary.BigEndian.Uint16(b)
-			b = b[2:]
-			r.bad = r.bad || int(i) > limit || i != 0 && h.Has(i-1)
-			h.Add(i - 1) // for i = 0 this adds None, which does nothing
+	list := func(limit uint64) (h shard.Holders) {
+		for range r.array(shard.MaxHolders) {
+			h.Add(uint16(upTo(limit)) - 1)
 		}
 		return h
 	}
-	for p := range shard.Partitions {
-		t.Copies[p], t.Last[p] = list(len(t.Nodes)), list(len(t.Missing))
-		t.Filling[p], t.Since[p] = binary.BigEndian.Uint16(b), binary.BigEndian.Uint64(b[2:])
-		b = b[10:]
+	nodes, missing := uint64(len(t.Nodes)), uint64(len(t.Missing))
+	for p := 0; p < shard.Partitions && !r.bad; p++ {
+		t.Owner[p], t.PartTerm[p], t.Filling[p], t.Since[p] = uint16(upTo(nodes))-1, upTo(t.Term), uint16(upTo(nodes)), upTo(t.Term)
+		t.Copies[p], t.Last[p], t.Former[p] = list(nodes), list(missing), list(missing)
 		f, o := t.Filling[p], t.Owner[p]
-		r.bad = r.bad || int(f) > len(t.Nodes) || t.Since[p] > t.Term || t.Copies[p].Has(o) || f != 0 && (f == o+1 || t.Copies[p].Has(f-1)) ||
-			o == shard.None && t.Copies[p].Len() > 0
+		r.bad = r.bad || t.Copies[p].Has(o) || f != 0 && (f == o+1 || t.Copies[p].Has(f-1)) ||
+			o == shard.None && t.Copies[p].Len() > 0 || o != shard.None && t.PartTerm[p] == 0
 	}
-}
-
-// indexFields returns the fields of a table that contain indexes, in the order of the encoding. The first three are indexes into Nodes, the
-// others into Missing.
-func indexFields(t *shard.Table) [5]*[shard.Partitions]uint16 {
-	return [5]*[shard.Partitions]uint16{&t.Owner, &t.Backup, &t.Rival, &t.LastOwner, &t.LastBackup}
-}
-
-func appendIndexes(dst []byte, of *[shard.Partitions]uint16) []byte {
-	named := false
-	buf := make([]byte, 0, 2*shard.Partitions)
-	for _, i := range of {
-		named = named || i != shard.None
-		buf = binary.BigEndian.AppendUint16(buf, i)
-	}
-	if !named {
-		buf = nil
-	}
-	return protocol.AppendBin(dst, buf)
+	return !r.bad
 }
 
 // parseTable decodes a table and checks it: names are valid and unique, indexes are in range, lists are not too long, terms are possible,
@@ -123,7 +93,7 @@ func parseTable(b []byte) (*shard.Table, error) {
 	}
 	r := reader{Cursor: protocol.NewCursor(b)}
 	n := r.array(1 << 16)
-	if n < 14 || r.uint() != tableFormat {
+	if n < tableFields || r.uint() != tableFormat {
 		return nil, fmt.Errorf("table: %w", errWire)
 	}
 	t := &shard.Table{Term: r.uint(), Coordinator: r.text(64)}
@@ -137,7 +107,6 @@ func parseTable(b []byte) (*shard.Table, error) {
 		known[id.Name] = true
 		return id
 	}
-	fields := n
 	n = r.array(2 * maxNodes)
 	for r.bad = r.bad || n%2 != 0; n > 0 && !r.bad; n -= 2 {
 		t.Nodes = append(t.Nodes, node())
@@ -147,42 +116,15 @@ func parseTable(b []byte) (*shard.Table, error) {
 	for r.bad = r.bad || n%3 != 0; n > 0 && !r.bad; n -= 3 {
 		t.Missing = append(t.Missing, shard.Missing{ID: node(), Dead: r.bool()})
 	}
-	for i, of := range indexFields(t) {
-		limit := len(t.Nodes)
-		if i > 2 {
-			limit = len(t.Missing)
-		}
-		r.indexes(of, limit)
-	}
-	terms := r.sized(8 * shard.Partitions)
-	for p := range shard.Partitions {
-		t.PartTerm[p] = binary.BigEndian.Uint64(terms[8*p:])
-		r.bad = r.bad || t.PartTerm[p] > t.Term || t.Owner[p] != shard.None && (t.Owner[p] == t.Backup[p] || t.PartTerm[p] == 0)
-	}
+	t.WantCopies = int(min(r.uint(), shard.MaxHolders))
 	t.History, t.Absorbed = r.hashes(shard.HistoryMax), r.hashes(shard.AbsorbedMax)
-	if fields > 14 {
-		r.holders(t)
-	}
-	if r.bad || t.Term == 0 || t.Term > maxTerm {
+	if rows, ok := r.Text(); r.bad || !ok || !parsePartitions(rows, t) || t.Term == 0 || t.Term > maxTerm {
 		return nil, fmt.Errorf("table: %w", errWire)
 	}
 	if t.Seal().Hash != hash {
 		return nil, fmt.Errorf("table: its hash is not %016x: %w", hash, errWire)
 	}
 	return t, nil
-}
-
-// indexes reads a field of indexes. Each must be below limit. A field without bytes contains no node.
-func (r *reader) indexes(of *[shard.Partitions]uint16, limit int) {
-	v, ok := r.Text()
-	r.bad = r.bad || !ok || len(v) != 0 && len(v) != 2*shard.Partitions
-	for p := range of {
-		of[p] = shard.None
-		if !r.bad && len(v) > 0 {
-			of[p] = binary.BigEndian.Uint16(v[2*p:])
-			r.bad = of[p] != shard.None && int(of[p]) >= limit
-		}
-	}
 }
 
 func (r *reader) hashes(limit int) []uint64 {

@@ -42,8 +42,7 @@ type Config struct {
 	Store            string        `key:"store" arg:"mem|bolt|postgres://…" default:"mem" secret:"url" doc:"where durable state is kept; mem keeps nothing on disk"`
 	Idle             time.Duration `key:"idle" arg:"TIME" default:"10m" doc:"how long after its last message an entity that needs nothing leaves memory; with a database also one with state"`
 	Policy           string        `key:"policy" arg:"available|quorum" default:"available" doc:"in a netsplit: both sides serve, or only the majority (of two nodes neither survives a crash)"`
-	Copies           int           `key:"copies" arg:"N" default:"0" doc:"copies of all state beside its owner, 1 to 3: it survives the loss of so many nodes (0: one backup, moved in the former way)"`
-	Ack              string        `key:"ack" arg:"replicated|local" default:"replicated" doc:"answer after the backup took a change, or before"`
+	Copies           int           `key:"copies" arg:"N" default:"1" doc:"copies of all state beside its owner, 1 to 3: it survives the loss of so many nodes at once"`
 	Dispatch         string        `key:"dispatch" arg:"sharded|single|per-player" default:"sharded" doc:"how entities get goroutines: n workers, one, or one each"`
 	Workers          int           `key:"workers" arg:"N" default:"0" doc:"workers for --dispatch sharded (0: as many as CPUs)"`
 	Restore          string        `key:"restore" arg:"lazy|eager" default:"lazy" doc:"read entities from the store at their first message, or at start"`

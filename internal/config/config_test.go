@@ -33,7 +33,7 @@ func TestDefaultsAreValidAndAsDocumented(t *testing.T) {
 	if c.RateLimit != 60 || c.Heartbeat != 15*time.Second || c.SessionTTL != time.Minute || c.DrainTimeout != time.Minute {
 		t.Errorf("limits: %+v", c)
 	}
-	if c.Store != "mem" || c.Policy != "available" || c.Ack != "replicated" || c.Dispatch != "sharded" || c.Auth != "none" || c.Insecure {
+	if c.Store != "mem" || c.Policy != "available" || c.Copies != 1 || c.Dispatch != "sharded" || c.Auth != "none" || c.Insecure {
 		t.Errorf("modes: %+v", c)
 	}
 }
@@ -64,7 +64,6 @@ func TestFlagValues(t *testing.T) {
 		{flags("join=10.0.0.1:7302,10.0.0.2:7302", "join=dns+gamed:7302"), "join", "10.0.0.1:7302,10.0.0.2:7302,dns+gamed:7302"},
 		{flags("heartbeat=250ms"), "heartbeat", "250ms"},
 		{flags("insecure=true", "listen=:7300"), "listen", ":7300"},
-		{flags("ack=local"), "ack", "local"},
 		{flags("dispatch=per-player"), "dispatch", "per-player"},
 	} {
 		l, err := Load(tc.in)

@@ -82,7 +82,7 @@ func checkRanges(c *Config) error {
 		key            string
 		v, least, most int
 	}{{"expect", c.Expect, 0, 1000}, {"rate-limit", c.RateLimit, 0, 1_000_000}, {"connections-per-address", c.AddressConns, 0, 10_000_000},
-		{"new-connections-per-address", c.AddressRate, 0, 1_000_000}, {"workers", c.Workers, 0, 4096}} {
+		{"new-connections-per-address", c.AddressRate, 0, 1_000_000}, {"workers", c.Workers, 0, 4096}, {"copies", c.Copies, 1, 3}} {
 		if n.v < n.least || n.v > n.most {
 			return bad(n.key, "%d: want %d to %d", n.v, n.least, n.most)
 		}
@@ -101,7 +101,7 @@ func checkRanges(c *Config) error {
 
 func checkWords(c *Config) error {
 	for _, w := range []struct{ key, v, words string }{
-		{"policy", c.Policy, "available quorum"}, {"ack", c.Ack, "replicated local"}, {"dispatch", c.Dispatch, "sharded single per-player"},
+		{"policy", c.Policy, "available quorum"}, {"dispatch", c.Dispatch, "sharded single per-player"},
 		{"restore", c.Restore, "lazy eager"}, {"auth", c.Auth, "none jwt"}, {"log-level", c.LogLevel, "debug info warn error"},
 		{"log-format", c.LogFormat, "text json"},
 	} {

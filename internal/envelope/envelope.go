@@ -37,14 +37,14 @@ type Kind uint8
 // Node.
 const (
 	Frames  Kind = iota + 1 // the client sent calls. Conn, Payload: CALL frames of one read, Ref: when a node received them, in milliseconds of the cluster's clock
-	Hello                   // a client said HELLO. Conn, Node, Flags (FlagText), Role, Session, Offset: the age of its socket in ms, Payload: see player.HelloPayload
+	Hello                   // a client said HELLO. Conn, Node, Flags (FlagText), Role, Session, Offset: the age of its socket in ms, Payload: see HelloPayload
 	Gone                    // the socket ended, or the client said BYE (FlagBye). Conn. To a room: a member's socket ended. From, Conn, Node, Session
 	Call                    // a call. Ref, TTL, Topic, Event, From, FromTopic, Role, Flags, Payload; for a join also the caller's client: Conn, Node, Session
 	Cast                    // a call without an answer: as Call, without Ref
 	Reply                   // the answer to a Call. Ref, Event: the status, Payload, Flags (FlagJoined|FlagLeft), Offset: the room's last notice
 	Tallied                 // the answer to Collect. Ref, Topic, Event: the round, Offset: the term of the node's table, Payload: the node's partitions and their sum
 	Seen                    // the connection has the player's own stream up to Offset, and wants the rest. Conn, Node
-	Acked                   // the backup has everything up to change Ref. Conn: the outbox's life, Flags (FlagMore)
+	Acked                   // the store has everything up to change Ref. Conn: the owner's term
 
 	// To a connection, on the node it is sent to. Conn names it. An Out has one or more of:
 	//   - Payload: binary frames for the client, Flags (FlagWelcome|FlagClose). Offset: the number of the last push of the player's own
@@ -53,7 +53,6 @@ const (
 	//   - Key: the player. The player's entity is told if the connection has ended. If nothing else is set, it asks what the connection has
 	//     of the player's own stream; the answer is Seen.
 	//   - Key with FlagConfirm: the question whether the connection will still be open, see there.
-	//   - Event and Payload: see player.OpenCallsEvent.
 	Out // frames for the client, or a question about the connection
 
 	// To the relay of Topic on the node it is sent to.
@@ -68,8 +67,8 @@ const (
 	Table   // a message of the agreement on the table, between the nodes' cluster packages. Event: what it is, Payload
 
 	// To the node that holds, or is to hold, the copy of partition Part.
-	Replicate // a change of an entity. Key, Conn: the outbox's life, Ref: the number of the change, Offset: that of the change before, Flags (FlagWhole|FlagMore|FlagDropped), Payload: a state.Change
-	Handoff   // all entities of the partition were sent, so the receiver may serve it
+	Replicate // a change of an entity. Key, Conn: the round, Ref: the number of the message in it, Offset: that of the change, Flags (FlagWhole|FlagMore|FlagDropped), Payload: a state.Change
+	Aside     // a piece of a state from the other side of a split, or its confirmation; see package core
 
 	// To an entity, by Key, as those above.
 	Watch // an entity watches this one, see package monitor. From: the watcher, Ref: the monitor, Offset: the watched life, 0 at first, Flags (FlagLeft: the watch has ended)
@@ -93,7 +92,7 @@ const (
 )
 
 var kindNames = [...]string{Frames: "frames", Hello: "hello", Gone: "gone", Call: "call", Cast: "cast", Reply: "reply", Tallied: "tallied", Seen: "seen", Acked: "acked",
-	Out: "out", Attach: "attach", Detach: "detach", Push: "push", Collect: "collect", Notify: "notify", Moved: "moved", Query: "query", Answer: "answer", Replicate: "replicate", Handoff: "handoff", Table: "table", Watch: "watch", Down: "down", Task: "task", WatchWorker: "watch-worker", Deliver: "deliver", Delivered: "delivered", Sync: "sync", Confirm: "confirm"}
+	Out: "out", Attach: "attach", Detach: "detach", Push: "push", Collect: "collect", Notify: "notify", Moved: "moved", Query: "query", Answer: "answer", Replicate: "replicate", Aside: "aside", Table: "table", Watch: "watch", Down: "down", Task: "task", WatchWorker: "watch-worker", Deliver: "deliver", Delivered: "delivered", Sync: "sync", Confirm: "confirm"}
 
 func (k Kind) String() string {
 	if k > 0 && k < sentinel {
@@ -122,27 +121,24 @@ func (k Kind) ToEntity() bool {
 //   - Collect: a new attempt begins. Notices follow before it closes the round.
 //   - Reply: nobody got the call. Offset: the partition's term by which it was sent.
 const (
-	FlagText    = 1 << iota // Hello: the client speaks JSON or plain words
-	FlagBye                 // Gone: the client said BYE
-	FlagClient              // Call, Cast: the message comes from the player's client, not from a game part
-	FlagWelcome             // Out: the payload is the WELCOME frame
-	FlagClose               // Out: close the connection after the payload, which ends in GOAWAY
-	FlagJoined              // Reply: the call made the player a member
-	FlagLeft                // Call, Cast, Reply: the membership ended. Watch, WatchWorker: the watch ended
-	FlagWhole               // Replicate: the payload is the whole state
-	FlagDropped             // Replicate: the entity has left memory and has no state
-	FlagFill                // Replicate: only for a node that has no copy of the entity
-	FlagConfirm             // a question or its answer, see above
-	FlagResync              // Push: not a push, but the position of the home's stream in Offset. Attach, Call, Cast: see room.callRoll
-	FlagResume              // something continues or begins again, see above
-	FlagMore                // Replicate: a piece of a whole state; more pieces follow. Acked: such a piece has arrived
-	FlagFork                // Replicate: a copy from the other side of a split
-	FlagPassed              // to an entity: the old owner got the envelope first, and passed it on
+	FlagText     = 1 << iota // Hello: the client speaks JSON or plain words
+	FlagBye                  // Gone: the client said BYE
+	FlagClient               // Call, Cast: the message comes from the player's client, not from a game part
+	FlagWelcome              // Out: the payload is the WELCOME frame
+	FlagClose                // Out: close the connection after the payload, which ends in GOAWAY
+	FlagJoined               // Reply: the call made the player a member
+	FlagLeft                 // Call, Cast, Reply: the membership ended. Watch, WatchWorker: the watch ended
+	FlagWhole                // Replicate: the payload is the whole state
+	FlagDropped              // Replicate: the entity has left memory and has no state
+	FlagAttached             // Reply: the call attached the client's socket to the room's stream, which the relay holds back until the answer has passed
+	FlagConfirm              // a question or its answer, see above
+	FlagResync               // Push: not a push, but the position of the home's stream in Offset. Attach, Call, Cast: see room.callRoll
+	FlagResume               // something continues or begins again, see above
+	FlagMore                 // Replicate: a piece of a whole state; more pieces follow
 
 	// These share a bit with flags of other kinds.
-	FlagChanged  = FlagWhole  // Reply: the call changed something, so its answer has to be kept
-	FlagAttached = FlagFill   // Reply: the call attached the client's socket to the room's stream, which the relay holds back until the answer has passed
-	FlagHold     = FlagJoined // Attach: hold the stream back until an Out opens the topic. With FlagResume: until the topic's state was sent
+	FlagChanged = FlagWhole  // Reply: the call changed something, so its answer has to be kept
+	FlagHold    = FlagJoined // Attach: hold the stream back until an Out opens the topic. With FlagResume: until the topic's state was sent
 )
 
 // Envelope is one message. A zero field is absent.
@@ -155,6 +151,7 @@ type Envelope struct {
 	Payload   []byte // aliases the bytes decoded
 	Flags     uint16
 	Hops      uint8
+	Link      uint32 // not encoded. If not 0, the envelope may leave only over the link of this number
 	Ref       uint64
 	TTL       time.Duration // the time left for the call. It is relative, so clocks need not agree. Encoded in whole milliseconds, rounded up
 	Offset    uint64
@@ -351,3 +348,8 @@ func (d *decoder) bytes() []byte {
 }
 
 func (d *decoder) text() string { return string(d.bytes()) }
+
+// HelloPayload encodes those fields of the client's HELLO that have no field of their own in a Hello envelope.
+func HelloPayload(h protocol.Hello) []byte {
+	return protocol.AppendHello(nil, protocol.Hello{Seen: h.Seen, Ref: h.Ref, Attempt: h.Attempt})[protocol.LengthSize:]
+}

@@ -156,3 +156,8 @@ func Join(next, mine, theirs state.Sections) {
 		next[lifeSection] = appendLives(lives)
 	}
 }
+
+// Lacks reports whether the entity was watched under another life on the other side of a split. s may be nil.
+func (s *Set) Lacks(theirs state.Sections) bool {
+	return slices.ContainsFunc(parseLives(theirs[lifeSection]), func(n uint64) bool { return s == nil || n != s.life && !slices.Contains(s.also, n) })
+}

@@ -137,7 +137,7 @@ func named(t *testing.T, key func(name string) string, owner, backup *running) s
 		name := fmt.Sprintf("p%d", i)
 		part := shard.PartitionOf(key(name))
 		o, _ := table.OwnerOf(part)
-		b, _ := table.BackupOf(part)
+		b, _ := firstCopy(table, part)
 		if o.Name == owner.name && (backup == nil || b.Name == backup.name) {
 			return name
 		}

@@ -62,10 +62,10 @@ func newDisks(s *stored) *disks {
 }
 
 // load implements shard.Options.Load. If the entity's partition has not been read yet, the entity's messages have to wait for that.
-func (d *disks) load(part uint16, key string, done func(state.Sections, error)) bool {
+func (d *disks) load(part uint16, done func(state.Sections, error)) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.phase[part] != onDisk || d.s.n.parts != nil && d.s.n.parts.Knows(key, part) {
+	if d.phase[part] != onDisk {
 		return false
 	}
 	d.waiting[part] = append(d.waiting[part], waitingLoad{time.Now(), done})
@@ -117,14 +117,10 @@ func (d *disks) safe(t *shard.Table, parts *shard.PartSet) {
 		if n, ok := t.OwnerOf(p); ok {
 			h.Nodes = append(h.Nodes, n.Name)
 		}
-		copies := t.CopiesOf(p)
-		if n, ok := t.BackupOf(p); ok && len(copies) == 0 {
-			copies = append(copies, n)
-		}
-		for _, n := range copies {
+		for _, n := range t.CopiesOf(p) {
 			h.Nodes = append(h.Nodes, n.Name)
 		}
-		d.s.queue.Put(store.Record{Part: p, Term: h.Term, Count: h.Count, State: []byte(strings.Join(h.Nodes, " "))}, nil) // if the queue is full, the next table writes it
+		d.s.Queue.Put(store.Record{Part: p, Term: h.Term, Count: h.Count, State: []byte(strings.Join(h.Nodes, " "))}, nil) // if the queue is full, the next table writes it
 	}
 }
 
@@ -203,7 +199,7 @@ var errNotRead = fmt.Errorf("%w: the nodes that have the partition on disk are n
 
 // wanted returns the partitions that have to be read.
 func (d *disks) wanted(t *shard.Table) (parts shard.PartSet) {
-	away := d.s.n.away()
+	away := d.s.n.core.Building()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for p := range uint16(shard.Partitions) {
@@ -307,12 +303,14 @@ func (d *disks) read(ctx context.Context, t *shard.Table, parts *shard.PartSet) 
 
 // take creates entities from the records, if this node still owns the partitions, and releases the messages that waited for them.
 func (d *disks) take(t *shard.Table, parts *shard.PartSet, records map[string]store.Record) error {
-	n := d.s.n
-	n.installing.RLock() // no partition may move away during this
-	defer n.installing.RUnlock()
-	if n.router.Table() != t {
+	if !d.s.n.core.WithTable(t, func() { d.restore(t, parts, records) }) {
 		return errors.New("the table has changed")
 	}
+	return nil
+}
+
+func (d *disks) restore(t *shard.Table, parts *shard.PartSet, records map[string]store.Record) {
+	n := d.s.n
 	for key, r := range records {
 		sections, err := replica.Stored(&r)
 		if err == nil {
@@ -340,7 +338,6 @@ func (d *disks) take(t *shard.Table, parts *shard.PartSet, records map[string]st
 			delete(d.waiting, p)
 		}
 	}
-	return nil
 }
 
 // missing says which nodes the partitions wait for, for operators.

@@ -5,24 +5,28 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+
+	"gamed/internal/shard"
 )
 
 // faultHook lets tests kill the process at a given step of a partition's move. It is nil unless GAMED_FAULT=POINT:N:kill is set: then the
-// process kills itself, as kill -9 would, when it reaches the point for the Nth time. The points, in the order of a move:
-//   - sealed: the old owner's workers have released the partition
-//   - give: one entity has been sent
-//   - given: the whole partition has been sent
-//   - handed: the old owner has told the new owner to take over
-//   - restored: the new owner has created the entities
-//   - active: the new owner has let in the messages that waited
+// process kills itself, as kill -9 would, when it reaches the point for the Nth time. A point is a table that changes this
+// node's role for some partition. In the order of a move: nothing-filling, filling-copy, copy-owner, owner-copy, copy-nothing.
 var faultHook = faultFrom(os.Getenv("GAMED_FAULT"), func() {
 	if self, err := os.FindProcess(os.Getpid()); err == nil {
 		_ = self.Kill()
 	}
 })
 
-func faultPoint(point string) {
-	if faultHook != nil {
+func faultPoints(old, t *shard.Table, self shard.NodeID) {
+	if faultHook == nil {
+		return
+	}
+	before, points := old.Roles(self), map[string]bool{}
+	for p, role := range t.Roles(self) {
+		points[before[p].String()+"-"+role.String()] = true
+	}
+	for point := range points {
 		faultHook(point)
 	}
 }

@@ -216,7 +216,7 @@ func TestANodeJoinsUnderLoad(t *testing.T) {
 	eventually(t, 20*time.Second, "the new node to own something", func() bool { return agreed(nodes, 3) && late.owns() > 200 })
 	l.more(20)
 	l.judge()
-	if late.players.Metrics.Live() == 0 {
+	if late.core.Players.Metrics.Live() == 0 {
 		t.Fatal("no player moved")
 	}
 }

@@ -28,7 +28,7 @@ func TestSplitRightAfterATableChange(t *testing.T) {
 	waits := 0
 	for _, side := range sides {
 		for _, n := range side {
-			eventually(t, 30*time.Second, "nothing to move any more", func() bool { return len(n.away()) == 0 })
+			eventually(t, 30*time.Second, "nothing to move any more", func() bool { return len(n.core.Building()) == 0 })
 		}
 		for i := range players {
 			owner, ok := side[0].router.Table().OwnerOf(shard.PartitionOf(playerKey(name(i))))

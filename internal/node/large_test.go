@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/config"
-	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -32,11 +30,11 @@ func crowded(members int) state.Sections {
 // membersOf returns how many members a node's copy of a room has; 0 if there is no copy.
 func membersOf(n *running, room string) (count int) {
 	key := chatKey(strings.TrimPrefix(room, "chat:"))
-	_, whole, ok := n.copies.Peek(shard.PartitionOf(key), key)
+	whole, ok := n.core.Parts.Peek(key)
 	if !ok {
 		return 0
 	}
-	for name := range whole.Sections() {
+	for name := range whole {
 		if strings.HasPrefix(name, "m/") {
 			count++
 		}
@@ -78,7 +76,7 @@ func TestARoomOfAHundredThousand(t *testing.T) {
 	}
 	began := time.Now()
 	ann.call(room, "join", nil)
-	backup, _ := nodes[1].router.Table().BackupOf(part)
+	backup, _ := firstCopy(nodes[1].router.Table(), part)
 	for _, n := range nodes {
 		if n.router.Self() == backup && membersOf(n, room) != members+1 {
 			t.Fatalf("%s was told that she is a member, and the backup has %d", ann.Player(), membersOf(n, room))
@@ -117,55 +115,4 @@ func TestARoomOfAHundredThousand(t *testing.T) {
 		t.Logf("%d MiB more at the most, on all nodes together", grown)
 	}
 	ann.wellTreated()
-}
-
-// New backups are filled at a limited rate. If the owner dies before they are complete, a node that has the whole state takes over. No
-// node starts with an empty or half a state.
-func TestAnOwnerThatDiesBeforeItsBackupsAreFilled(t *testing.T) {
-	slow := func(n *running) {
-		n.policy.Pace = replica.NewPacer(replica.PacerOptions{Rate: 1, Backlog: n.cluster.Backlog})
-	}
-	nodes := startCluster(t, 3, nil)
-	for _, n := range nodes {
-		slow(n)
-	}
-	var players []*gambler
-	var balance []int64
-	for i := 0; len(players) < 40; i++ {
-		name := fmt.Sprint("rich", i)
-		if o, _ := nodes[1].router.Table().OwnerOf(shard.PartitionOf(playerKey(name))); o == nodes[1].router.Self() {
-			p := dial(t, name, nodes[0])
-			balance = append(balance, p.deposit(int64(100+i)))
-			players = append(players, p)
-		}
-	}
-	late := start(t, "n4", func(c *config.Config) { c.Join = []string{nodes[0].Addrs().Gossip} })
-	slow(late)
-	all := append(nodes, late)
-	unfilled := func() (n int) {
-		for _, p := range players {
-			key := playerKey(p.Player())
-			part := shard.PartitionOf(key)
-			t := late.router.Table()
-			if o, _ := t.OwnerOf(part); o != nodes[1].router.Self() {
-				continue
-			}
-			for _, b := range all {
-				if id, _ := t.BackupOf(part); id == b.router.Self() {
-					if c, _, ok := b.copies.Peek(part, key); !ok || c.Term < t.PartTerm[part] {
-						n++
-					}
-				}
-			}
-		}
-		return n
-	}
-	eventually(t, 20*time.Second, "a table in which some have backups that are not filled yet", func() bool { return agreed(all, 4) && unfilled() > 0 })
-	t.Logf("%d of %d have a backup that is not filled", unfilled(), len(players))
-	nodes[1].Kill()
-	for i, p := range players {
-		if got := p.deposit(1); got != balance[i]+1 {
-			t.Fatalf("%s has %d, want %d", p.Player(), got, balance[i]+1)
-		}
-	}
 }

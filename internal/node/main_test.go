@@ -13,6 +13,7 @@ import (
 
 	"gamed/games"
 	"gamed/internal/config"
+	"gamed/internal/shard"
 )
 
 // TestMain checks that no goroutine is left. Those of memberlist may take some seconds, because a probe ends only with its own timeout.
@@ -57,7 +58,6 @@ func startTelling(t testing.TB, name string, log slog.Handler, change func(*conf
 	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	cfg.RateLimit = 0
 	cfg.DrainTimeout = 10 * time.Second
-	cfg.Copies, _ = strconv.Atoi(os.Getenv("GAMED_COPIES")) // decides which implementation of ownership is tested
 	if change != nil {
 		change(&cfg)
 	}
@@ -103,7 +103,7 @@ func agreed(nodes []*running, members int) bool {
 	hash := nodes[0].router.Table().Hash
 	for _, n := range nodes {
 		t := n.router.Table()
-		if t.Hash != hash || len(t.Nodes) != members || n.parts != nil && !n.cluster.Filled(t) {
+		if t.Hash != hash || len(t.Nodes) != members || !t.Settled() {
 			return false
 		}
 	}
@@ -120,4 +120,11 @@ func eventually(t testing.TB, limit time.Duration, what string, ok func() bool) 
 		}
 		<-time.After(5 * time.Millisecond)
 	}
+}
+
+func firstCopy(t *shard.Table, part uint16) (id shard.NodeID, ok bool) {
+	if copies := t.CopiesOf(part); len(copies) > 0 {
+		return copies[0], true
+	}
+	return id, false
 }

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"math/rand/v2"
 	"time"
 
 	"gamed/internal/cluster"
@@ -40,15 +39,6 @@ func (n *Node) lookForMajority(now time.Time) {
 	if n.minority.look(now, !n.cluster.Lease().Minority()) {
 		n.log.Warn("no majority of the table is in reach: players are sent away until it is")
 		n.events.add("minority", n.router.Self().Name, "no majority is in reach")
-		n.gateway.sendAway(protocol.CodeUnavailable, "no majority of the cluster is in reach here", 500)
-	}
-}
-
-// sendAway closes all connections with GOAWAY. The clients come back after first milliseconds, spread over another 1.5 s.
-func (g *gateway) sendAway(code protocol.Code, reason string, first int64) {
-	for i := range g.shards {
-		for _, l := range g.shards[i].list() {
-			l.conn.Goaway(code, reason, first+rand.Int64N(1500))
-		}
+		n.core.Gateway.SendAway(protocol.CodeUnavailable, "no majority of the cluster is in reach here", 500)
 	}
 }

@@ -29,18 +29,12 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/clock"
 	"gamed/internal/cluster"
-	"gamed/internal/cluster/mesh"
 	"gamed/internal/config"
+	"gamed/internal/core"
 	"gamed/internal/envelope"
 	"gamed/internal/listener"
 	"gamed/internal/player"
-	"gamed/internal/repeat"
-	"gamed/internal/replica"
-	"gamed/internal/room"
 	"gamed/internal/shard"
-	"gamed/internal/state"
-	"gamed/internal/tally"
-	"gamed/internal/tasks"
 	"gamed/protocol"
 )
 
@@ -65,47 +59,29 @@ type Addrs struct {
 
 // Node is a running gamed node. New creates it, Run serves with it.
 type Node struct {
-	opt        Options
-	log        *slog.Logger
-	clock      *clock.Clock
-	cluster    *cluster.Cluster
-	listener   *listener.Server
-	admin      *admin.Server
-	router     *shard.Router
-	workers    *shard.Workers
-	relays     *room.Relays
-	tasks      *tasks.Pool
-	gateway    *gateway
-	players    *player.Deps
-	rooms      *room.Deps
-	peers      *peers
-	events     events
-	conflicts  *conflicts
-	commands   *repeat.Policy // nil with --policy quorum: then only one side of a split serves, so no commands have to be merged
-	secrets    *secrets
-	memory     *memory
-	probes     *probes
-	registry   *prometheus.Registry
-	dead       actor.DeadLetters
-	watched    watched
-	crashes    crashes
-	copies     *replica.Store
-	stored     *stored // nil with --store mem: nothing is kept outside memory
-	gate       *tally.Gate
-	policy     *replica.Policy
-	own        *owning
-	parts      *partitioned // set with --copies; nil: the state machine in own moves the partitions
-	moves      *moves
-	minority   minority
-	installing sync.RWMutex // held for writing while a new table takes effect; see collecting
-	bulk       bulk
-	serving    chan struct{}
-	draining   atomic.Bool
-	drained    chan struct{} // closed when the drain has finished
-	degraded   atomic.Bool   // see condition
-	condition  condition
-	filling    filling
-	sent       atomic.Uint64 // number of envelopes sent to other nodes
+	opt       Options
+	log       *slog.Logger
+	clock     *clock.Clock
+	cluster   *cluster.Cluster
+	listener  *listener.Server
+	admin     *admin.Server
+	core      *core.Core
+	router    *shard.Router
+	workers   *shard.Workers
+	peers     *peers
+	events    events
+	conflicts *conflicts
+	secrets   *secrets
+	memory    *memory
+	probes    *probes
+	registry  *prometheus.Registry
+	dead      actor.DeadLetters
+	watched   watched
+	stored    *stored // nil with --store mem: nothing is kept outside memory
+	minority  minority
+	serving   chan struct{}
+	draining  atomic.Bool
+	drained   chan struct{} // closed when the drain has finished
 
 	ctx    context.Context // cancelled when Run returns
 	cancel context.CancelFunc
@@ -130,11 +106,9 @@ func New(opt Options) (*Node, error) {
 		words = append(words, g.Words...)
 	}
 	cfg := opt.Config
-	n := &Node{opt: opt, log: opt.Log, serving: make(chan struct{}, maxQueries), drained: make(chan struct{}), clock: clock.New(), copies: replica.NewStore(), gate: tally.NewGate()}
+	n := &Node{opt: opt, log: opt.Log, serving: make(chan struct{}, maxQueries), drained: make(chan struct{}), clock: clock.New()}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.peers = newPeers(n)
-	n.filling.looks = make(chan looked, 1)
-	n.gateway = newGateway()
 	reg := prometheus.NewRegistry()
 	n.registry = reg
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -158,7 +132,7 @@ func New(opt Options) (*Node, error) {
 	if n.secrets, err = loadSecrets(&n.opt.Config, n.log, reg); err != nil {
 		return fail(err)
 	}
-	n.listener, err = listener.New(n.listenerOptions(words, reg), n.gateway)
+	n.listener, err = listener.New(n.listenerOptions(words, reg), sockets{n})
 	if err != nil {
 		return fail(err)
 	}
@@ -182,35 +156,14 @@ func New(opt Options) (*Node, error) {
 	n.secrets.gossipChange.Store(&change)
 	recheck := n.cluster.RecheckCertificates
 	n.secrets.rootsChange.Store(&recheck)
-	n.router = shard.NewRouter(n.cluster.Self(), local{n}, meshOf{n})
-	n.gateway.router, n.gateway.links, n.gateway.clock = n.router, n.cluster.Link, n.clock
-	n.own, n.moves = newOwning(n.cluster.Self()), newMoves(reg)
 	n.compose(games, reg)
 	reg.MustRegister(newConditionMetrics(n))
-	undo = append(undo, n.tasks.Close, n.relays.Close, n.workers.Close)
+	undo = append(undo, n.core.Close)
 	n.admin, err = admin.New(admin.Options{Addr: cfg.Admin, Who: n.secrets.who(), Insecure: cfg.Insecure, Source: source{n}, Gatherer: reg, Registerer: reg, Log: opt.Log})
 	if err != nil {
 		return fail(err)
 	}
 	return n, nil
-}
-
-// meshOf adapts the mesh to the router: it translates the mesh's errors into those of package shard.
-type meshOf struct{ n *Node }
-
-// Send implements shard.Mesh.
-func (m meshOf) Send(to shard.NodeID, e *envelope.Envelope) error {
-	switch err := m.n.cluster.Send(to, e); {
-	case err == nil:
-		m.n.sent.Add(1)
-		return nil
-	case errors.Is(err, mesh.ErrBusy):
-		return shard.ErrBusy
-	case errors.Is(err, mesh.ErrNoLink):
-		return shard.ErrNoLink
-	default:
-		return err
-	}
 }
 
 // listenerOptions translates the node's configuration into the options of the player port.
@@ -231,47 +184,62 @@ func (n *Node) listenerOptions(words []game.Word, reg prometheus.Registerer) lis
 	return o
 }
 
-// compose creates the parts that run entities: workers, task pool, relays, and what players and rooms need.
+// compose creates the core, which runs the entities.
 func (n *Node) compose(games map[string]*game.Game, reg prometheus.Registerer) {
 	cfg := n.opt.Config
 	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "actor", Name: "dead_letters_total",
 		Help: "Messages whose handler panicked."}, func() float64 { return float64(n.dead.Total()) }))
-	dead := n.died
 	n.watched.init(reg, n)
-	pace := replica.NewPacer(replica.PacerOptions{Backlog: n.cluster.Backlog})
-	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "replica", Name: "too_large_total",
-		Help: "Attempts to back up an entity whose state is larger than 64 MiB."}, func() float64 { return float64(pace.TooLarge()) }),
-		prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "replica", Name: "refused_total",
-			Help: "Changes and copies of other nodes that were not taken: damaged, too large, of an earlier owner, or after a gap."}, func() float64 { return float64(n.copies.Refused()) }))
-	n.policy = &replica.Policy{Router: n.router, Local: cfg.Ack == "local", Pace: pace, Refused: func(e *envelope.Envelope, why error) {
-		local{n}.Refused(n.router.Self(), e, why)
-	}}
-	var saved func(key string, part uint16) state.Sections
-	if cfg.Copies > 0 {
-		n.parts = newPartitions(n)
-		n.policy.Parts, n.gateway.keeps, saved = n.parts.Partitions, true, n.parts.Take
-		n.router.KeptBySender(keptBySender)
-	}
-	n.tasks = tasks.New(tasks.Options{Games: games, Answer: n.router.Route, Dead: dead, Log: n.log, Registerer: reg})
-	if cfg.Policy != cluster.Quorum {
-		n.commands = &repeat.Policy{}
-	}
-	n.players = &player.Deps{Replica: n.policy, Clock: n.clock, Commands: n.commands, Conflict: n.conflict, Link: n.cluster.Link, Games: games, SessionTTL: cfg.SessionTTL, HeartbeatMS: cfg.Heartbeat.Milliseconds(),
-		Limits:   protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit), Outstanding: player.OpenCalls},
-		Degraded: n.degraded.Load, Tasks: n.tasks, Cluster: places{n.router}, Dead: dead, Banned: n.banned, Log: n.log, Metrics: player.NewMetrics(reg)}
 	n.conflicts = newConflicts(reg)
-	n.rooms = &room.Deps{Replica: n.policy, Clock: n.clock, Commands: n.commands, Conflict: n.conflict, Games: games, Tasks: n.tasks, Cluster: places{n.router}, Dead: dead, Banned: n.banned, Log: n.log, Metrics: room.NewMetrics(reg)}
-	workers := cfg.Workers
-	if workers == 0 {
-		workers = runtime.GOMAXPROCS(0)
+	o := core.Options{Cluster: n.cluster, Games: games, Clock: n.clock, Quorum: cfg.Policy == cluster.Quorum, SessionTTL: cfg.SessionTTL, Heartbeat: cfg.Heartbeat,
+		Limits:   protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit), Outstanding: player.OpenCalls},
+		Conflict: n.conflict, Banned: n.banned, Log: n.log, Registerer: reg,
+		Workers: shard.Options{Dispatch: shard.Dispatch(cfg.Dispatch), Workers: cmp.Or(cfg.Workers, runtime.GOMAXPROCS(0)), IdleTimeout: cfg.Idle,
+			Lease: n.cluster.Lease().HeldAt, Panicked: n.died, Delayed: n.delayed, Exhausted: n.exhausted}}
+	if n.stored != nil {
+		o.Store, o.Workers.Load = n.stored, n.stored.load
 	}
-	n.relays = room.NewRelays(min(workers, 4), n.gateway.sink, n.router, n.rooms.Metrics)
-	n.gateway.relays = n.relays
-	o := shard.Options{Dispatch: shard.Dispatch(cfg.Dispatch), Workers: workers, New: n.newEntity, Local: n.newWorker, Panicked: dead,
-		Mine: n.runs, Saved: saved, Alive: func(id envelope.NodeID) bool { return n.router.Table().Has(id) }, Stray: n.stray, Lease: n.cluster.Lease().HeldAt, Refuse: n.policy.Refused,
-		Delayed: n.delayed, Died: n.workerDied, Exhausted: n.exhausted, IdleTimeout: cfg.Idle}
-	n.stored.joins(n.policy, &o)
-	n.workers = shard.NewWorkers(o)
+	n.core = core.New(o)
+	n.router, n.workers = n.core.Router, n.core.Workers
+	if n.stored != nil && !n.stored.Shared() {
+		n.core.Parts.KeepOnDisk()
+	}
+}
+
+// sockets connects the player port with the gateway. It implements listener.Handler.
+type sockets struct{ n *Node }
+
+// Hello implements listener.Handler.
+func (s sockets) Hello(c *listener.Conn, h protocol.Hello) { s.n.core.Gateway.Hello(c, h) }
+
+// Frames implements listener.Handler.
+func (s sockets) Frames(c *listener.Conn, batch []byte) { s.n.core.Gateway.Frames(c, batch) }
+
+// Bye implements listener.Handler.
+func (s sockets) Bye(c *listener.Conn) { s.n.core.Gateway.Bye(c) }
+
+// Closed implements listener.Handler.
+func (s sockets) Closed(c *listener.Conn, _ listener.Reason) { s.n.core.Closed(c) }
+
+// receive handles a message from the mesh. e and its bytes are valid only during the call.
+func (n *Node) receive(from shard.NodeID, e *envelope.Envelope) {
+	switch e.Kind {
+	case envelope.Query:
+		n.peers.serve(from, e)
+	case envelope.Answer:
+		n.peers.answered(e)
+	default:
+		n.core.Receive(from, e)
+	}
+}
+
+// installed makes a table take effect. One goroutine calls it for all tables in order.
+func (n *Node) installed(t *shard.Table) {
+	old := n.router.Table()
+	n.stored.follow(old, t)
+	n.core.Install(t)
+	n.stored.installed(t)
+	faultPoints(old, t, n.router.Self())
 }
 
 // Run serves until ctx ends. Then it drains the node: its partitions move to other nodes, the players get GOAWAY, and the node leaves the
@@ -297,22 +265,19 @@ func (n *Node) Run(ctx context.Context) error {
 	defer stopStoring()
 	var saved sync.WaitGroup
 	saved.Go(func() { n.stored.run(storing) })
-	if n.parts != nil {
-		n.wg.Go(func() { _ = n.parts.Run(inner) }) // returns when inner ends
-	}
+	n.wg.Go(func() { n.core.Run(inner) })
 	n.wg.Go(func() { n.secrets.watch(inner) })
 	n.wg.Go(func() { n.memory.watch(inner) })
 	n.wg.Go(func() { n.probes.run(inner) })
 	n.wg.Go(func() {
-		tick := time.NewTicker(sweepEvery)
+		tick := time.NewTicker(100 * time.Millisecond)
 		defer tick.Stop()
 		for {
 			select {
 			case <-inner.Done():
 				return
 			case now := <-tick.C:
-				n.gateway.sweep(now)
-				n.tick(now)
+				n.stored.tick()
 				n.lookForMajority(now)
 			}
 		}
@@ -354,10 +319,7 @@ func (n *Node) close(within time.Duration) {
 	go func() {
 		defer close(closed)
 		n.wg.Wait()
-		n.router.Close()
-		n.tasks.Close()
-		n.workers.Close()
-		n.relays.Close()
+		n.core.Close()
 	}()
 	tick := time.NewTicker(closeLeast)
 	defer tick.Stop()
@@ -379,7 +341,7 @@ func (n *Node) close(within time.Duration) {
 func (n *Node) leave(limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(n.ctx, max(limit-closeLeast, limit/2))
 	defer cancel()
-	begun, players, partitions, others := time.Now(), n.players.Metrics.Live(), n.owned(), n.cluster.Others()
+	begun, players, partitions, others := time.Now(), n.core.Players.Metrics.Live(), n.owned(), n.cluster.Others()
 	err := errors.Join(n.drain(ctx), n.cluster.Leave(ctx))
 	n.log.Info("stopped", "players", players, "partitions", partitions, "moved", others && err == nil, "took", time.Since(begun).Round(time.Millisecond))
 	return err
@@ -406,51 +368,14 @@ func (n *Node) drain(ctx context.Context) error {
 			n.log.Warn("this is the last node and it stores nothing: the state of all players and rooms ends with it (--data-dir keeps it)", "entities", entities)
 		}
 	} else {
-		err = n.handOver(ctx)
+		err = n.awaitRelief(ctx)
 	}
 	spread := func() int64 { return rand.Int64N(1 + min(int64(n.listener.Count())/2, 5000)) }
-	err = errors.Join(err, n.listener.Shutdown(ctx, code, reason, spread))
-	return errors.Join(err, n.spared(ctx))
+	return errors.Join(err, n.listener.Shutdown(ctx, code, reason, spread))
 }
 
-// spared waits until the cluster can lose this node without losing state: every partition has an owner, and every copy is complete. If
-// this node has the only copy of something, the others still need it. Without other nodes that stay, spared returns at once.
-func (n *Node) spared(ctx context.Context) error {
-	if n.parts != nil {
-		return nil // the table names this node until others have taken its place
-	}
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for n.cluster.Others() {
-		t := n.router.Table()
-		if !t.Has(n.router.Self()) || !slices.Contains(t.Owner[:], shard.None) && n.filledButBlocked(t) && n.gaveRemains() {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("the others do not have everything twice: %w", ctx.Err())
-		case <-tick.C:
-		}
-	}
-	return nil
-}
-
-// filledButBlocked reports whether all copies are complete, apart from partitions that a blocked worker of this node still holds. Waiting
-// for a blocked worker would gain nothing.
-func (n *Node) filledButBlocked(t *shard.Table) bool {
-	short := n.cluster.Short(t)
-	n.own.mu.Lock()
-	defer n.own.mu.Unlock()
-	for p := range uint16(shard.Partitions) {
-		if short.Has(p) && !n.own.m.Blocked(p) {
-			return false
-		}
-	}
-	return true
-}
-
-// handOver waits until the other nodes own all partitions and have their state. It stops waiting when no other node stays in the cluster.
-func (n *Node) handOver(ctx context.Context) error {
+// awaitRelief waits until the other nodes own all partitions and have their state. It stops waiting when no other node stays in the cluster.
+func (n *Node) awaitRelief(ctx context.Context) error {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for !n.cluster.Relieved() {
@@ -461,21 +386,6 @@ func (n *Node) handOver(ctx context.Context) error {
 		case <-ctx.Done():
 			return fmt.Errorf("%d partitions could not be moved: %w", n.owned(), ctx.Err())
 		case <-tick.C:
-		}
-	}
-	if n.parts != nil {
-		return nil // the table names this node until the others have everything
-	}
-	t := n.router.Table()
-	if err := n.given(ctx, t.Term, t.Hash); err != nil {
-		return err
-	}
-	n.cluster.SetGiven()
-	for _, m := range n.router.Table().Nodes { // a node answers after it has received everything that was sent to it before the question
-		if m != n.router.Self() {
-			if err := n.peers.insist(ctx, m, "stats"); err != nil {
-				n.log.Warn("a node did not confirm what was moved", "err", err)
-			}
 		}
 	}
 	return nil
@@ -558,13 +468,10 @@ func (n *Node) otherPlayersAddrs() []string {
 	return alive
 }
 
-// happened handles an event of the cluster. After a link has ended or begun, lost messages are sent again.
+// happened handles an event of the cluster. Over a new link, lost messages are sent again.
 func (n *Node) happened(e cluster.Event) {
-	switch e.Kind { // happened runs on a goroutine of wg, so wg.Go is safe here
-	case cluster.EventLinkDown:
-		n.wg.Go(func() { n.unlinked(e.Node) })
-	case cluster.EventLinkUp:
-		n.wg.Go(func() { n.linked(e.Node) })
+	if e.Kind == cluster.EventLinkUp {
+		n.core.Linked(e.Node)
 	}
 	n.events.add(e.Kind, e.Node, e.Text)
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"time"
 
 	"gamed/internal/admin"
 	"gamed/internal/envelope"
@@ -68,29 +67,6 @@ func (p *peers) ask(ctx context.Context, to shard.NodeID, what string, arg strin
 	}
 }
 
-// askAgainAfter is how long an answer from memory may take. After that the question or the answer was probably lost with a link or a
-// node.
-const askAgainAfter = 500 * time.Millisecond
-
-// insist repeats a question until the node answers or has left the table. Example: two nodes stop at the same time; the other one answers
-// nothing any more, and this one must not wait for it.
-func (p *peers) insist(ctx context.Context, to shard.NodeID, what string) error {
-	for {
-		once, cancel := context.WithTimeout(ctx, askAgainAfter)
-		err := p.ask(once, to, what, "", nil)
-		if err != nil {
-			<-once.Done() // without this pause, a link that is down would make the loop spin
-		}
-		cancel()
-		if err == nil || ctx.Err() != nil {
-			return err
-		}
-		if !p.n.router.Table().Has(to) || !p.n.cluster.Alive(to) {
-			return nil
-		}
-	}
-}
-
 // result decodes an answer into out, or returns the error in it.
 func (p *peers) result(a answer, out any) error {
 	if a.Error != "" {
@@ -141,11 +117,7 @@ func (p *peers) serve(from envelope.NodeID, e *envelope.Envelope) {
 	}
 	p.n.wg.Go(func() {
 		defer func() { <-p.n.serving }()
-		limit := queryTimeout
-		if what == askingCopies {
-			limit = copiesMax
-		}
-		ctx, cancel := context.WithTimeout(p.n.ctx, limit)
+		ctx, cancel := context.WithTimeout(p.n.ctx, queryTimeout)
 		defer cancel()
 		b, err := json.Marshal(p.answer(ctx, what, arg))
 		if err != nil {

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"gamed/internal/admin"
 	"gamed/internal/cluster"
 	"gamed/internal/envelope"
@@ -96,26 +98,25 @@ func (s source) Members(ctx context.Context) []admin.Member {
 // Table implements admin.Source.
 func (s source) Table() admin.Table {
 	t := s.n.router.Table()
-	out := admin.Table{Term: t.Term, Hash: fmt.Sprintf("%016x", t.Hash), Full: s.n.cluster.Filled(t), Partitions: make([]admin.Partition, shard.Partitions)}
-	short := s.n.cluster.Short(t)
+	out := admin.Table{Term: t.Term, Hash: fmt.Sprintf("%016x", t.Hash), Full: t.Settled(), Partitions: make([]admin.Partition, shard.Partitions)}
 	for p := range out.Partitions {
 		owner, _ := t.OwnerOf(uint16(p))
-		copies, filling := copiesOf(t, &short, uint16(p))
+		copies, filling := copiesOf(t, uint16(p))
 		out.Partitions[p] = admin.Partition{Owner: owner.Name, Copies: copies, Filling: filling, Term: t.PartTerm[p]}
 	}
 	return out
 }
 
 // copiesOf returns the nodes beside the owner that have a partition's state, and those that are receiving it. Neither slice is nil.
-func copiesOf(t *shard.Table, short *shard.PartSet, p uint16) (copies, filling []string) {
+func copiesOf(t *shard.Table, p uint16) (copies, filling []string) {
 	copies, filling = []string{}, []string{}
-	if b, ok := t.BackupOf(p); !ok {
-		return copies, filling
-	} else if short.Has(p) {
-		return copies, append(filling, b.Name)
-	} else {
-		return append(copies, b.Name), filling
+	for _, id := range t.CopiesOf(p) {
+		copies = append(copies, id.Name)
 	}
+	if id, ok := t.FillingOf(p); ok {
+		filling = append(filling, id.Name)
+	}
+	return copies, filling
 }
 
 // Locate implements admin.Source.
@@ -127,8 +128,7 @@ func (s source) Locate(key string) (admin.Location, error) {
 	t := s.n.router.Table()
 	p := shard.PartitionOf(key)
 	owner, _ := t.OwnerOf(p)
-	short := s.n.cluster.Short(t)
-	copies, _ := copiesOf(t, &short, p)
+	copies, _ := copiesOf(t, p)
 	return admin.Location{Partition: int(p), Owner: owner.Name, Copies: copies, Term: t.PartTerm[p]}, nil
 }
 
@@ -214,8 +214,8 @@ func (s source) Events(after uint64) []admin.Event { return s.n.events.since(aft
 func (s source) Stats() admin.Stats {
 	n := s.n
 	st, t, members := n.stats(), n.router.Table(), n.cluster.Members()
-	out := admin.Stats{Time: time.Now(), Node: n.router.Self().Name, Term: t.Term, Degraded: n.degraded.Load(), Connections: st.Connections,
-		Sessions: st.Sessions, Entities: st.Entities, Calls: st.Calls, Failed: st.Failed, Forwarded: n.sent.Load(), Pushes: n.relays.Pushes()}
+	out := admin.Stats{Time: time.Now(), Node: n.router.Self().Name, Term: t.Term, Degraded: n.core.Degraded(), Connections: st.Connections,
+		Sessions: st.Sessions, Entities: st.Entities, Calls: st.Calls, Failed: st.Failed, Forwarded: n.core.Sent(), Pushes: n.core.Relays.Pushes()}
 	owns := partitions(t)
 	for i, o := range s.askAll(n.ctx, members) {
 		m := members[i]
@@ -248,8 +248,6 @@ func (n *Node) query(ctx context.Context, what, arg string) (any, error) {
 		return n.deadLetters(arg)
 	case "conflicts":
 		return n.conflictsPage(arg)
-	case "copies":
-		return n.sendCopies(ctx, arg)
 	case "disk", "safe", "records":
 		return n.stored.asked(ctx, what, arg)
 	case "drain":
@@ -304,8 +302,8 @@ func (n *Node) linkedTo() (links, detours []string) {
 func (n *Node) stats() nodeStats {
 	entities, _ := n.workers.Entities()
 	links, detours := n.linkedTo()
-	return nodeStats{Connections: n.listener.Count(), Sessions: int(n.players.Metrics.Live()), Entities: entities,
-		Calls: n.players.Metrics.Count(), Failed: n.players.Metrics.Failures(), Pushes: n.relays.Pushes(), Memory: n.memory.used(), Version: n.opt.Version,
+	return nodeStats{Connections: n.listener.Count(), Sessions: int(n.core.Players.Metrics.Live()), Entities: entities,
+		Calls: n.core.Players.Metrics.Count(), Failed: n.core.Players.Metrics.Failures(), Pushes: n.core.Relays.Pushes(), Memory: n.memory.used(), Version: n.opt.Version,
 		LatencyMS: float64(n.probes.slowest().Microseconds()) / 1000, Links: links, Detours: detours}
 }
 
@@ -361,8 +359,7 @@ func (n *Node) playersPage(arg string) (admin.PlayersPage, error) {
 func (n *Node) playerDetails(name string) (admin.Player, error) {
 	out := admin.Player{Player: name, Owner: n.router.Self().Name, Topics: []string{}, Refs: []uint64{}}
 	t := n.router.Table()
-	short := n.cluster.Short(t)
-	out.Copies, _ = copiesOf(t, &short, shard.PartitionOf(envelope.PlayerPrefix+name))
+	out.Copies, _ = copiesOf(t, shard.PartitionOf(envelope.PlayerPrefix+name))
 	found := false
 	err := n.workers.Do(envelope.PlayerPrefix+name, queryTimeout, func(w *shard.Worker, e shard.Entity) {
 		p, ok := e.(*player.Entity)
@@ -379,4 +376,28 @@ func (n *Node) playerDetails(name string) (admin.Player, error) {
 		err = fmt.Errorf("%w: player %s is not in memory", admin.ErrNotFound, name)
 	}
 	return out, err
+}
+
+// degradedWhy returns the reasons why the node is degraded, for operators.
+func (n *Node) degradedWhy() (why []string) {
+	t := n.router.Table()
+	for _, m := range t.Missing {
+		why = append(why, "node "+m.ID.Name+" is missing")
+	}
+	if len(why) == 0 && n.core.Degraded() {
+		if why = append(why, "the cluster has too few nodes for --copies"); !t.Degraded() {
+			why[0] = "some copies do not have everything yet"
+		}
+	}
+	return append(why, n.stored.failure()...)
+}
+
+func (n *Node) showDegraded(reg prometheus.Registerer) {
+	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "gamed", Subsystem: "node", Name: "degraded",
+		Help: "1 while this node says that it is degraded: a node is missing, or copies are."}, func() float64 {
+		if n.core.Degraded() {
+			return 1
+		}
+		return 0
+	}))
 }

@@ -25,7 +25,7 @@ func filled(t *testing.T, nodes []*running) {
 	t.Helper()
 	eventually(t, 20*time.Second, "backups that have everything", func() bool {
 		for _, n := range nodes {
-			if !n.cluster.Filled(n.router.Table()) {
+			if !n.router.Table().Settled() {
 				return false
 			}
 		}
@@ -56,7 +56,7 @@ func whole(t *testing.T, nodes []*running) {
 			return false
 		}
 		for _, n := range nodes {
-			if n.own.busy.Load() || n.degraded.Load() {
+			if n.core.Degraded() {
 				return false
 			}
 		}
@@ -138,7 +138,7 @@ func TestBothSidesOfASplitKeepWhatTheyAcknowledged(t *testing.T) {
 			_ = d.r.c.Close()
 		}
 	}
-	if !nodes[0].degraded.Load() || !nodes[2].degraded.Load() {
+	if !nodes[0].core.Degraded() || !nodes[2].core.Degraded() {
 		t.Fatal("not degraded")
 	}
 	cut(false, one, rest)
@@ -253,7 +253,7 @@ func TestANodeDiesWhileASplitHeals(t *testing.T) {
 		table := nodes[2].router.Table()
 		for _, name := range players {
 			p := shard.PartitionOf(playerKey(name))
-			if _, ok := table.BackupOf(p); !ok {
+			if _, ok := firstCopy(table, p); !ok {
 				return false
 			}
 		}

@@ -28,9 +28,12 @@ import (
 type stored struct {
 	n     *Node
 	store store.Store
-	queue *store.Queue
+	*store.Queue
 	disks *disks // nil: the store is shared
 	term  uint64 // the largest term that the store knew at the start
+
+	told *shard.Table // used by tick: the table by which the files know the partitions in safe
+	safe shard.PartSet
 
 	mu   sync.Mutex // guards the fields below
 	lost shard.PartSet
@@ -57,7 +60,7 @@ func openStore(n *Node, cfg *config.Config, reg prometheus.Registerer) (*stored,
 		n.log.Error("the store does not answer: the node starts without it, and serves only who is in memory", "err", err)
 	}
 	s.term = last.Term
-	s.queue = store.NewQueue(st, store.Options{Log: n.log, Registerer: reg, Late: func(l store.Late) {
+	s.Queue = store.NewQueue(st, store.Options{Log: n.log, Registerer: reg, Late: func(l store.Late) {
 		if l.StoredTerm > l.Term {
 			n.log.Warn("the store refused a state, because it has one of a newer owner", "key", l.Key, "term", l.Term, "stored_term", l.StoredTerm)
 		}
@@ -68,21 +71,8 @@ func openStore(n *Node, cfg *config.Config, reg prometheus.Registerer) (*stored,
 	return s, nil
 }
 
-// joins connects the store with the parts that run entities.
-func (s *stored) joins(p *replica.Policy, o *shard.Options) {
-	if s == nil {
-		return
-	}
-	p.Store, p.Evict = s.queue, s.disks == nil
-	o.Load, o.Alive = s.load, func(id shard.NodeID) bool { return s.n.router.Table().Has(id) }
-	if s.disks != nil {
-		o.Load = s.disks.load
-		s.n.copies.KeepOnDisk()
-		if s.n.parts != nil {
-			s.n.parts.KeepOnDisk()
-		}
-	}
-}
+// Shared implements core.Store.
+func (s *stored) Shared() bool { return s.disks == nil }
 
 // minTerm returns the largest term that the store knew at the start. New tables must have larger terms.
 func (s *stored) minTerm() uint64 {
@@ -92,12 +82,15 @@ func (s *stored) minTerm() uint64 {
 	return s.term
 }
 
-// load implements shard.Options.Load for a shared store.
+// load implements shard.Options.Load.
 func (s *stored) load(part uint16, key string, done func(state.Sections, error)) bool {
-	if s.n.parts != nil && s.n.parts.Knows(key, part) {
+	if s.n.core.Parts.Knows(key, part) {
 		return false
 	}
-	s.queue.Load(part, key, s.n.router.Table().PartTerm[part], func(r store.Record, err error) {
+	if s.disks != nil {
+		return s.disks.load(part, done)
+	}
+	s.Queue.Load(part, key, s.n.router.Table().PartTerm[part], func(r store.Record, err error) {
 		switch {
 		case errors.Is(err, store.ErrNotFound):
 			done(nil, nil)
@@ -113,22 +106,18 @@ func (s *stored) load(part uint16, key string, done func(state.Sections, error))
 	return true
 }
 
-// bring reads an entity into memory before a merge. Without it, the merge would begin with an empty entity.
-func (s *stored) bring(key string) error {
-	if s == nil || s.disks != nil {
-		return nil
-	}
-	there := false
-	if err := s.n.workers.Do(key, openWait, func(_ *shard.Worker, e shard.Entity) { there = e != nil }); there || err != nil {
-		return err
-	}
+// Bring reads an entity into memory before a merge. Without it, the merge would begin with an empty entity.
+func (s *stored) Bring(key string) error {
 	done := make(chan error, 1)
-	s.load(shard.PartitionOf(key), key, func(sections state.Sections, err error) {
+	begun := s.load(shard.PartitionOf(key), key, func(sections state.Sections, err error) {
 		if err == nil && sections != nil {
 			err = s.n.workers.Restore(key, sections)
 		}
 		done <- err
 	})
+	if !begun {
+		return nil
+	}
 	return <-done
 }
 
@@ -143,7 +132,7 @@ func (s *stored) run(ctx context.Context) {
 		wg.Go(func() { s.disks.run(ctx) })
 		wg.Go(func() { s.saveCopies(ctx) })
 	}
-	s.queue.Run(ctx)
+	s.Queue.Run(ctx)
 }
 
 // copiesEvery is how often changed copies are given to the queue.
@@ -158,18 +147,14 @@ func (s *stored) saveCopies(ctx context.Context) {
 		case <-tick.C:
 		case <-ctx.Done():
 		}
-		if s.n.parts != nil {
-			s.n.parts.SaveCopies(s.queue)
-		} else {
-			s.n.copies.SaveCopies(s.queue)
-		}
+		s.n.core.Parts.SaveCopies(s.Queue)
 	}
 }
 
-// follow is called with each table before it takes effect. short are the partitions whose copies were incomplete by the old table. It
+// follow is called with each table before it takes effect. It
 // looks for partitions that have lost their owner and all copies: these must be read from the store. This node may still have old copies
 // of them, from a time when it owned the partition itself. The store's states are newer.
-func (s *stored) follow(old, t *shard.Table, short *shard.PartSet) {
+func (s *stored) follow(old, t *shard.Table) {
 	if s == nil || old.Term == 0 {
 		return
 	}
@@ -177,16 +162,12 @@ func (s *stored) follow(old, t *shard.Table, short *shard.PartSet) {
 	s.mu.Lock()
 	for p := range uint16(shard.Partitions) {
 		owner, _ := old.OwnerOf(p)
-		copied, _ := old.BackupOf(p)
 		switch next, _ := t.OwnerOf(p); {
-		case !t.Has(owner) && !t.Has(copied) && !slices.ContainsFunc(old.CopiesOf(p), t.Has):
+		case !t.Has(owner) && !slices.ContainsFunc(old.CopiesOf(p), t.Has):
 			s.lost.Add(p)
 			read.Add(p)
 		case next != s.n.router.Self():
 			s.lost.Remove(p)
-		}
-		if !t.Has(owner) && short.Has(p) {
-			read.Add(p)
 		}
 	}
 	s.mu.Unlock()
@@ -195,9 +176,9 @@ func (s *stored) follow(old, t *shard.Table, short *shard.PartSet) {
 	}
 }
 
-// outdated reports whether the store has newer states of a partition than this node's copies. It is asked once, when this node becomes
+// Outdated reports whether the store has newer states of a partition than this node's copies. It is asked once, when this node becomes
 // the owner.
-func (s *stored) outdated(part uint16) bool {
+func (s *stored) Outdated(part uint16) bool {
 	if s == nil {
 		return false
 	}
@@ -213,7 +194,7 @@ func (s *stored) installed(t *shard.Table) {
 	if s == nil {
 		return
 	}
-	s.queue.Put(store.Record{Part: store.ClusterPart, Term: t.Term, State: []byte{}}, nil) // if the queue is full, the next table's term is saved
+	s.Queue.Put(store.Record{Part: store.ClusterPart, Term: t.Term, State: []byte{}}, nil) // if the queue is full, the next table's term is saved
 	if s.disks != nil {
 		s.disks.kick()
 	}
@@ -224,8 +205,8 @@ func (s *stored) failure() (why []string) {
 	if s == nil {
 		return nil
 	}
-	if err := s.queue.Failure(); err != nil {
-		why = append(why, fmt.Sprintf("the store does not work, %d changed entities wait in memory: %v", s.queue.Len(), err))
+	if err := s.Queue.Failure(); err != nil {
+		why = append(why, fmt.Sprintf("the store does not work, %d changed entities wait in memory: %v", s.Queue.Len(), err))
 	}
 	if s.disks != nil {
 		why = append(why, s.disks.missing()...)
@@ -267,10 +248,31 @@ func (s *stored) close(killed bool) (err error) {
 	if !killed {
 		ctx, cancel := context.WithTimeout(context.Background(), max(openWait, s.n.opt.Config.DrainTimeout/4))
 		defer cancel()
-		err = s.queue.Flush(ctx)
+		err = s.Queue.Flush(ctx)
 	}
 	return errors.Join(err, s.store.Close())
 }
 
 // errNoStore is the answer to questions about the store of a node that has none of its own.
 var errNoStore = fmt.Errorf("%w: this node has no store of its own", admin.ErrNotFound)
+
+// tick tells the nodes' disks which partitions are safe in memory: every copy that the table wants is complete.
+func (s *stored) tick() {
+	if s == nil || s.disks == nil {
+		return
+	}
+	t := s.n.router.Table()
+	if s.told != t {
+		s.told, s.safe = t, shard.PartSet{}
+	}
+	roles, short, building := t.Roles(s.n.router.Self()), t.Short(), s.n.core.Building()
+	var fresh shard.PartSet
+	for part := range uint16(shard.Partitions) {
+		if roles[part] == shard.Owner && !s.safe.Has(part) && !short.Has(part) && !building[part] && !s.unread(part) {
+			fresh.Add(part)
+		}
+	}
+	if s.safe.AddAll(&fresh) {
+		s.full(t, &fresh)
+	}
+}

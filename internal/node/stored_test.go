@@ -90,7 +90,7 @@ func TestTwoNodesDieAtOnce(t *testing.T) {
 			c.Join = []string{with.Addrs().Gossip}
 		})
 		eventually(t, 20*time.Second, "the node to be back", func() bool {
-			return agreed([]*running{with, nodes[i]}, len(with.router.Table().Nodes)) && with.router.Table().Has(nodes[i].router.Self()) && with.cluster.Filled(with.router.Table())
+			return agreed([]*running{with, nodes[i]}, len(with.router.Table().Nodes)) && with.router.Table().Has(nodes[i].router.Self()) && with.router.Table().Settled()
 		})
 	}
 	kill := func(n *running) {
@@ -100,7 +100,7 @@ func TestTwoNodesDieAtOnce(t *testing.T) {
 	deposits(nodes...)
 	kill(nodes[1]) // now the other two have a copy of everything for a moment
 	eventually(t, 20*time.Second, "copies of everything on two nodes", func() bool {
-		return agreed([]*running{nodes[0], nodes[2]}, 2) && nodes[0].cluster.Filled(nodes[0].router.Table())
+		return agreed([]*running{nodes[0], nodes[2]}, 2) && nodes[0].router.Table().Settled()
 	})
 	again(1, nodes[0])
 	deposits(nodes...)
@@ -111,7 +111,7 @@ func TestTwoNodesDieAtOnce(t *testing.T) {
 		name := fmt.Sprintf("p%d", i)
 		part := shard.PartitionOf(playerKey(name))
 		owner, _ := table.OwnerOf(part)
-		backup, _ := table.BackupOf(part)
+		backup, _ := firstCopy(table, part)
 		if names[owner.Name] && names[backup.Name] {
 			gone = name
 		} else {
@@ -199,7 +199,7 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 	}
 
 	db.Resume(t)
-	eventually(t, 20*time.Second, "the database to be used again", func() bool { return n.stored.queue.Ready() == nil && n.stored.queue.Failure() == nil })
+	eventually(t, 20*time.Second, "the database to be used again", func() bool { return n.stored.Queue.Ready() == nil && n.stored.Queue.Failure() == nil })
 	for ref := range map[uint64]bool{2: true, 3: true} {
 		eventually(t, 10*time.Second, "the deposit", func() bool { code, _ := deposit(ref); return code == protocol.CodeOK })
 	}

@@ -97,7 +97,7 @@ func (p *Entity) askedOf(e *envelope.Envelope) int {
 // keepAsked keeps the calls of a connection whose HELLO waits, up to maxAskedFrames. It refuses calls beyond that.
 func (p *Entity) keepAsked(a *asking, e *envelope.Envelope) {
 	if len(a.frames)+len(e.Payload) > maxAskedFrames {
-		if back, _, ok := Refuse(e, shard.ErrBusy); ok {
+		if back, _, ok := shard.Refuse(e, shard.ErrBusy); ok {
 			p.o.ToNode(a.node, &back)
 		}
 		return

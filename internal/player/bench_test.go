@@ -12,6 +12,7 @@ import (
 	"gamed/games/echo"
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
+	"gamed/internal/replica/replicatest"
 	"gamed/internal/shard"
 	"gamed/internal/tally"
 	"gamed/protocol"
@@ -50,7 +51,7 @@ func newReader(t testing.TB, n, depth int) *reader {
 func newReaderOf(t testing.TB, n, depth int, g game.Game, call protocol.Call) *reader {
 	r := &reader{t: t, call: call, out: sink{table: tableOf(here, envelope.NodeID{})}, depth: depth}
 	d := &Deps{Games: map[string]*game.Game{g.Name: &g}, SessionTTL: time.Minute, Link: func(envelope.NodeID) uint64 { return 0 }, Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()),
-		Degraded: func() bool { return false }, Replica: &replica.Policy{Router: &r.out, Refused: func(*envelope.Envelope, error) {}}}
+		Degraded: func() bool { return false }, Replica: &replica.Policy{Router: &r.out, Parts: replicatest.NewPair("", func(e *envelope.Envelope, n envelope.NodeID) { _ = r.out.ToNode(n, e) }, nil).Owner}}
 	l := NewLocal(tally.NewSet(tally.NewGate()))
 	for i := range n {
 		p := New(d, l, envelope.PlayerPrefix+fmt.Sprint("p", i))

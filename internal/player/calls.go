@@ -2,7 +2,6 @@ package player
 
 import (
 	"encoding/binary"
-	"errors"
 	"slices"
 	"time"
 
@@ -36,7 +35,7 @@ func (p *Entity) frames(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 	if !p.current(e) { // either the socket was replaced, or its HELLO has not come yet
-		if b := RefuseFrames(nil, e.Payload, errNotHere); len(b) > 0 {
+		if b := shard.RefuseFrames(nil, e.Payload, errNotHere); len(b) > 0 {
 			p.sendTo(p.gateway(e), e.Conn, 0, b)
 		}
 		p.o.ToNode(p.gateway(e), &envelope.Envelope{Kind: envelope.Out, Key: p.key, Conn: e.Conn}) // asks the gateway about the connection. If its client has got WELCOME, the gateway answers, and the method seen closes the connection
@@ -284,23 +283,6 @@ func (p *Entity) opened(ref uint64, o openCall) {
 	if o.saved {
 		p.dirty |= dirtyOpen
 	}
-}
-
-// refusal is the answer to a call that the router could not deliver because of err.
-func refusal(err error) game.Answer {
-	switch {
-	case busy(err):
-		return failed(protocol.CodeBusy, 200*time.Millisecond, "too much waits there")
-	case errors.Is(err, shard.ErrQuarantined):
-		return failed(protocol.CodeUnavailable, time.Second, shard.ErrQuarantined.Error())
-	case errors.Is(err, shard.ErrStore):
-		return failed(protocol.CodeUnavailable, 500*time.Millisecond, shard.ErrStore.Error())
-	case errors.Is(err, shard.ErrLate):
-		return failed(protocol.CodeUnavailable, -1, shard.ErrLate.Error())
-	case errors.Is(err, shard.ErrPanic):
-		return failed(protocol.CodeInternal, 100*time.Millisecond, "the handler failed; nothing was changed")
-	}
-	return failed(protocol.CodeUnavailable, 500*time.Millisecond, "its owner cannot be reached")
 }
 
 // fail answers the client's call with an error.

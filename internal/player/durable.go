@@ -1,6 +1,7 @@
 package player
 
 import (
+	"encoding/binary"
 	"slices"
 	"time"
 
@@ -36,4 +37,19 @@ func (p *Entity) tellUnstored(now time.Time) {
 			}
 		}
 	})
+}
+
+// replyRefs returns the refs that the REPLY frames among frames answer.
+func replyRefs(frames []byte) (refs []uint64) {
+	for len(frames) >= protocol.LengthSize {
+		n := int(binary.BigEndian.Uint32(frames))
+		if n < 1 || n > len(frames)-protocol.LengthSize {
+			break
+		}
+		if r, ok := protocol.ParseReply(frames[protocol.LengthSize : protocol.LengthSize+n]); ok {
+			refs = append(refs, r.Ref)
+		}
+		frames = frames[protocol.LengthSize+n:]
+	}
+	return refs
 }

@@ -12,7 +12,7 @@ import (
 // helloWith sends a HELLO that names a session and has further fields.
 func (r *rig) helloWith(conn uint64, session string, h protocol.Hello) heard {
 	r.t.Helper()
-	r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Role: game.AnyRole, Payload: HelloPayload(h)})
+	r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Role: game.AnyRole, Payload: envelope.HelloPayload(h)})
 	got := r.conn(conn)
 	if got.welcome == nil && got.goaway == nil {
 		r.t.Fatalf("no answer to HELLO %+v", h)
@@ -72,7 +72,7 @@ func TestALateHelloReplacesNothing(t *testing.T) {
 			t.Fatalf("%+v", h)
 		}
 		wantN(t, r.call(3, 1, "solo:", "add", nil), 1)
-		r.post(envelope.Envelope{Kind: envelope.Hello, Conn: 4, Node: far, Session: s, Payload: HelloPayload(protocol.Hello{Attempt: 4})})
+		r.post(envelope.Envelope{Kind: envelope.Hello, Conn: 4, Node: far, Session: s, Payload: envelope.HelloPayload(protocol.Hello{Attempt: 4})})
 		if h := r.conn(4); h.welcome == nil || !h.welcome.Resumed {
 			t.Fatalf("a later one need not wait until the end of the one before is known: %+v", h)
 		}

@@ -6,7 +6,6 @@ import (
 
 	"gamed/game"
 	"gamed/internal/envelope"
-	"gamed/protocol"
 )
 
 // A call that a part makes while it handles another part's call has no more time than that call. Other calls have the whole time.
@@ -71,31 +70,4 @@ func toldAnswers(r *rig) (n int) {
 		}
 	}
 	return n
-}
-
-// TestAReplyThatWaitsForTheCopyHasADeadline: the client is told that the outcome is not known yet. When it asks again, it gets the first
-// answer.
-func TestAReplyThatWaitsForTheCopyHasADeadline(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		r.hello(1, "")
-		r.drain()
-		r.hush()
-		add := frames{}.call(1, "probe:a", "add", nil)
-		if got := r.send(1, add).replies; len(got) > 0 {
-			t.Fatalf("it does not wait: %+v", got)
-		}
-		time.Sleep(callLimit - time.Second)
-		if got := r.conn(1).replies; len(got) > 0 {
-			t.Fatalf("answered before its deadline: %+v", got)
-		}
-		time.Sleep(3 * time.Second)
-		if got := r.conn(1).replies; len(got) != 1 || got[0].Status != protocol.CodeUnavailable {
-			t.Fatalf("answered %+v, want unavailable once", got)
-		}
-		r.speak()
-		time.Sleep(2 * time.Second)
-		if got := r.send(1, add).replies; len(got) != 1 || got[0].Status != protocol.CodeOK {
-			t.Fatalf("the same call again: %+v", got)
-		}
-	})
 }

@@ -2,8 +2,8 @@ package player
 
 import "gamed/protocol"
 
-// appendMoved encodes the open calls of the player's game parts, with their references, when the player moves to another node. The answers
-// are sent to the player's key, so they arrive there.
+// appendMoved encodes the open calls of the player's game parts, with their references, when the entity is replaced on its worker. The
+// answers are sent to the player's key, so the new entity gets them.
 func (p *Entity) appendMoved(b []byte) []byte {
 	p.calls.Each(func(call *pending) {
 		if call.resume != nil || call.left != "" || call.task != "" { // the new owner tells rooms again; tasks end with the move

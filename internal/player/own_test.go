@@ -124,7 +124,7 @@ func TestPushesFollowWelcome(t *testing.T) {
 		session := pushed(t, r, 3)
 		r.drain()
 		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: session,
-			Payload: HelloPayload(protocol.Hello{Seen: []protocol.Seen{{Topic: "", Offset: 1}}})})
+			Payload: envelope.HelloPayload(protocol.Hello{Seen: []protocol.Seen{{Topic: "", Offset: 1}}})})
 		var welcomed bool
 		for _, s := range r.drain() {
 			switch {

@@ -26,8 +26,6 @@ type part struct {
 // errNotHere is the reason for refusing calls of a connection that is not the session's.
 var errNotHere = errors.New("the session is not at this connection")
 
-func busy(err error) bool { return errors.Is(err, actor.ErrFull) || errors.Is(err, shard.ErrBusy) }
-
 // handle runs a part's Call on the message in the frame that begin returned, and commits what it changed. The caller sends the answer, and
 // then executes the effects. If the handler failed, the outcome has an answer and no effects. The outcome is valid until the next call of
 // handle.

@@ -133,7 +133,7 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	p.start()
 	switch e.Kind {
 	case envelope.Acked:
-		p.o.Acked(p.d.Replica, w.Now(), e)
+		p.o.Acked(p.d.Replica, e)
 	case envelope.Frames:
 		p.frames(w, e)
 	case envelope.Hello:
@@ -182,7 +182,6 @@ func (p *Entity) Wake(w *shard.Worker) {
 	}
 	p.tellUnstored(now)
 	p.o.Due(p.d.Replica, now, p.key, p.whole)
-	p.o.Late(callLimit, p.unanswered)
 	p.finish(w)
 }
 
@@ -306,14 +305,12 @@ func (p *Entity) hasParts() bool {
 	return slices.ContainsFunc(p.parts, func(pt *part) bool { return pt.kept })
 }
 
-// BackedUp reports whether the backup has everything that this player's entity acknowledged.
-func (p *Entity) BackedUp() bool { return !p.kept() || p.o.BackedUp(p.d.Replica, p.key) }
-
 // Save writes to the store what the store does not have yet. The node calls it when it shuts down.
 func (p *Entity) Save(*shard.Worker) { p.o.Flush(p.d.Replica, p.key, p.whole) }
 
 // Left implements shard.Entity.
 func (p *Entity) Left(*shard.Worker) {
+	delete(p.l.unsafe, p)
 	p.o.Drop(p.d.Replica, p.key, p.hasParts())
 	p.log.Release(p.d.Commands)
 	if p.s != nil {

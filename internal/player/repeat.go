@@ -14,7 +14,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/monitor"
 	"gamed/internal/repeat"
-	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -94,11 +93,7 @@ func Join(mine, theirs state.Sections) state.Sections {
 		}
 		takeSession(next, there, here, theirs, mine)
 	}
-	if whole { // what this side's clients wait for still has to be sent
-		next[tailSection] = slices.Concat(mine[tailSection], theirs[tailSection])
-	}
 	monitor.Join(next, mine, theirs)
-	replica.Continue(next, mine)
 	delete(next, actor.QuarantineSection) // the quarantine belongs to the node that the copy was on
 	return next
 }
@@ -193,8 +188,19 @@ func (p *Entity) resumeFor(topic string) {
 	}
 }
 
-// Lacks reports whether a state has commands that this player's entity did not execute.
-func (p *Entity) Lacks(theirs state.Sections) bool { return p.log.Fresh(theirs) }
+// Lacks reports whether a state has something that this entity has not: commands, watchers, or a connected client.
+func (p *Entity) Lacks(theirs state.Sections) bool {
+	return p.log.Fresh(theirs) || p.mon.Lacks(theirs) || (p.s == nil || p.s.conn == 0) && !repeat.Found(theirs) && Connected(p.key, theirs)
+}
+
+// Connected reports whether s is the state of a player whose client was connected.
+func Connected(key string, s state.Sections) bool {
+	if _, ok := envelope.PlayerOf(key); !ok {
+		return false
+	}
+	session := sessionOf(s)
+	return session != nil && session.conn != 0
+}
 
 // KeepsMany reports whether the log is so long that ForgetCommands is worth a call.
 func (p *Entity) KeepsMany() bool { return p.log.Long() }

@@ -174,7 +174,7 @@ func TestWhichSessionStays(t *testing.T) {
 // TestDamagedSidesAreJoined: nothing panics, and undamaged parts stay.
 func TestDamagedSidesAreJoined(t *testing.T) {
 	good := state.Sections{"p/sums:a": {1}}
-	bad := state.Sections{"p/sums:a": {0xc1}, sessionSection: []byte("no session"), repeat.Section: {1, 0, 0xc6, 9}, refsSection: {0xc1}, tailSection: {7}}
+	bad := state.Sections{"p/sums:a": {0xc1}, sessionSection: []byte("no session"), repeat.Section: {1, 0, 0xc6, 9}, refsSection: {0xc1}}
 	for _, pair := range [][2]state.Sections{{good, bad}, {bad, good}, {nil, bad}, {bad, nil}} {
 		if next := Join(pair[0], pair[1]); next["p/sums:a"] == nil {
 			t.Errorf("of %v: %v", pair, next)

@@ -45,11 +45,7 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	if p.post, bad = deliver.Load(now, sections); bad > 0 {
 		p.d.Log.Error("messages of Deliver from the backup are damaged and lost", "key", p.key, "sections", bad)
 	}
-	p.o.Restored(p.d.Replica, now, sections)
-	p.o.Again(p.d.Replica, now, p.key, p.whole)
-	if err := p.o.SendTail(sections[tailSection]); err != nil {
-		p.d.Log.Error("messages from the owner before are damaged and lost", "key", p.key, "err", err)
-	}
+	p.o.Restored(p.d.Replica, now, p.key, sections, p.whole)
 	if p.s != nil && p.s.conn != 0 { // if the socket has ended, its gateway says so
 		p.askGateway(now)
 	}
@@ -157,8 +153,8 @@ func (p *Entity) restoreParts(sections state.Sections) {
 	}
 }
 
-// restoreCalls loads the calls that waited for an answer. After a move the answers come to this node. After the owner's death they went to
-// the dead node, so the calls fail at once. Rooms are told again which sessions left them.
+// restoreCalls loads the calls that waited for an answer. After a replacement on this worker the answers still come. After a change of
+// owner they may be lost, so the calls fail at once. Rooms are told again which sessions left them.
 func (p *Entity) restoreCalls(now time.Time, b, moved []byte) {
 	open := parseMoved(moved)
 	for c := protocol.NewCursor(b); len(c.Rest()) > 0; {
@@ -180,8 +176,7 @@ func (p *Entity) restoreCalls(now time.Time, b, moved []byte) {
 }
 
 // Rebase implements shard.Entity: the table has changed. A socket on a node that is not alive is gone, and the session waits for its
-// client. Calls to such nodes fail now, because their answers will not come. The player may have another backup, which gets the whole
-// state.
+// client. Calls to such nodes fail now, because their answers will not come.
 func (p *Entity) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) {
 	p.start()
 	if s := p.s; s != nil && s.conn != 0 && !alive(s.node) {
@@ -190,10 +185,6 @@ func (p *Entity) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) {
 	p.abandonCalls(w, alive)
 	p.mon.Rebase(&p.l.change, p.d.Replica.Router.Table())
 	p.post.Rebase()
-	p.o.Told()
-	if p.kept() {
-		p.o.Again(p.d.Replica, w.Now(), p.key, p.whole)
-	}
 	p.finish(w)
 }
 

@@ -261,43 +261,6 @@ func TestStateGoesRound(t *testing.T) {
 	})
 }
 
-func TestOutputThatWaitedForTheBackupMovesAlong(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		w := r.hello(1, "")
-		r.hush()
-		h := r.send(1, frames{}.call(1, "solo:", "add", nil).call(2, "rooms:a", "say", nil).call(3, "solo:", "defer", nil))
-		if out := r.routed(); len(h.replies) != 0 || len(out) != 0 {
-			t.Fatalf("left before the backup had it: %+v %+v", h.replies, out)
-		}
-		s := r.handedOver()
-		if h := r.conn(1); len(h.replies) != 0 {
-			t.Fatalf("the old owner said %+v", h.replies)
-		}
-		next := r.successor(s)
-		defer next.workers.Close()
-		var said []sent
-		for _, e := range next.drain() {
-			switch e.Kind {
-			case envelope.Call:
-				said = append(said, e)
-			case envelope.Out:
-				h.parse(t, e.Payload)
-			}
-		}
-		wantN(t, h.reply(t, 1), 1)
-		if len(said) != 1 || said[0].Key != "rooms/a" || said[0].Ref != 2 {
-			t.Fatalf("said to the room: %+v", said)
-		}
-		next.post(envelope.Envelope{Kind: envelope.Reply, Ref: 2, Flags: envelope.FlagClient, Session: w.Session, FromTopic: "rooms:a", Event: "ok"})
-		wantCode(t, next.conn(1).reply(t, 2), protocol.CodeOK)
-		h = next.send(1, frames{}.call(3, "solo:", "defer", nil).call(4, "solo:", "release", nil))
-		wantN(t, h.reply(t, 3), 3) // the call was open, and the part answers it on its new node
-		if len(h.replies) != 2 {
-			t.Fatalf("replies %+v", h.replies)
-		}
-	})
-}
-
 func TestADeferredChangeIsNotMadeAgain(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"log/slog"
-	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -21,6 +20,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/repeat"
 	"gamed/internal/replica"
+	"gamed/internal/replica/replicatest"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/tally"
@@ -43,6 +43,7 @@ type rig struct {
 	t       *testing.T
 	self    envelope.NodeID
 	workers *shard.Workers
+	pair    *replicatest.Pair
 	gate    *tally.Gate
 	tallies *tally.Set
 	local   *Local
@@ -57,10 +58,6 @@ type rig struct {
 	table     *shard.Table
 	sent      []sent
 	down      map[string]bool // keys and nodes that cannot be reached
-	silent    bool            // the backup does not acknowledge
-	unacked   []envelope.Envelope
-	kept      state.Sections // the backup's copy of ann
-	seq       uint64
 	commands  *repeat.Policy
 	conflicts []repeat.Command
 	dead      []actor.DeadLetter
@@ -105,11 +102,21 @@ func newRig(t *testing.T) *rig {
 	d.Games["worker"] = &game.Game{Name: "worker", Player: func(string) game.Player { return &tasker{} }, Tasks: taskGames(r)}
 	d.Tasks = tasks.New(tasks.Options{Games: d.Games, Answer: r.Route, Dead: d.Dead, Log: log})
 	r.pool = d.Tasks
-	d.Replica = &replica.Policy{Router: r, Refused: func(e *envelope.Envelope, why error) {
-		if back, toNode, ok := Refuse(e, why); ok && !toNode {
+	refused := func(e *envelope.Envelope, why error) {
+		if back, toNode, ok := shard.Refuse(e, why); ok && !toNode {
 			_ = r.Route(&back)
 		}
-	}}
+	}
+	r.pair = replicatest.NewPair(ann, func(e *envelope.Envelope, n envelope.NodeID) {
+		send := r.Route
+		if !n.IsZero() {
+			send = func(e *envelope.Envelope) error { return r.ToNode(n, e) }
+		}
+		if err := send(e); err != nil {
+			refused(e, err)
+		}
+	}, func(key string, f func(*state.Change)) { r.workers.Committed(key, f) })
+	d.Replica = &replica.Policy{Router: r, Parts: r.pair.Owner}
 	r.workers = shard.NewWorkers(shard.Options{Dispatch: shard.Single, New: func(_ *shard.Worker, key string) shard.Entity { return New(d, r.local, key) },
 		Panicked: func(l actor.DeadLetter) {
 			if l.Cause != "a handler ended its goroutine" {
@@ -119,14 +126,11 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
-// tableOf returns a table in which owner has every partition. backup has the copies, unless it is zero.
+// tableOf returns a table in which owner has every partition.
 func tableOf(owner, backup envelope.NodeID) *shard.Table {
 	t := &shard.Table{Term: 1, Nodes: []envelope.NodeID{owner, backup}}
 	for p := range shard.Partitions {
-		t.Owner[p], t.Backup[p], t.PartTerm[p] = 0, 1, 1
-		if backup.IsZero() {
-			t.Backup[p] = shard.None
-		}
+		t.Owner[p], t.PartTerm[p] = 0, 1
 	}
 	return t.Seal()
 }
@@ -164,72 +168,22 @@ func (r *rig) ToNode(n envelope.NodeID, e *envelope.Envelope) error {
 		r.mu.Unlock()
 		return shard.ErrNoLink
 	}
-	silent := r.silent
 	r.mu.Unlock()
 	if e.Kind == envelope.Task {
 		r.pool.Handle(e)
-		return nil
-	}
-	if e.Kind == envelope.Replicate {
-		var c envelope.Envelope
-		if err := c.Decode(e.Append(nil)); err != nil {
-			r.t.Errorf("replicate: %v", err)
-		}
-		if silent {
-			r.mu.Lock()
-			r.unacked = append(r.unacked, c)
-			r.mu.Unlock()
-			return nil
-		}
-		r.take(&c)
 		return nil
 	}
 	r.note(n, e)
 	return nil
 }
 
-// take applies a change to the backup's copy, and acknowledges it.
-func (r *rig) take(e *envelope.Envelope) {
-	r.mu.Lock()
-	ok := true
-	switch {
-	case e.Flags&envelope.FlagDropped != 0:
-		r.kept = nil
-	case e.Flags&envelope.FlagWhole != 0:
-		r.kept = state.Sections{}
-		fallthrough
-	default:
-		if ok = e.Flags&envelope.FlagWhole != 0 || r.kept != nil && r.seq == e.Offset; ok {
-			if err := r.kept.Apply(e.Payload); err != nil {
-				r.t.Errorf("change: %v", err)
-			}
-			r.seq = e.Ref
-		}
-	}
-	r.mu.Unlock()
-	if ok {
-		a := envelope.Envelope{Kind: envelope.Acked, Key: e.Key, Part: e.Part, Conn: e.Conn, Ref: e.Ref, Flags: e.Flags & envelope.FlagMore}
-		_ = r.workers.Post(&a)
-	}
-}
-
 // speak makes the backup acknowledge again, beginning with the changes that it held back.
 func (r *rig) speak() {
-	r.mu.Lock()
-	list := r.unacked
-	r.silent, r.unacked = false, nil
-	r.mu.Unlock()
-	for i := range list {
-		r.take(&list[i])
-	}
+	r.pair.Mute(false)
 	synctest.Wait()
 }
 
-func (r *rig) hush() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.silent = true
-}
+func (r *rig) hush() { r.pair.Mute(true) }
 
 func (r *rig) reach(name string, ok bool) {
 	r.mu.Lock()
@@ -268,7 +222,7 @@ func (r *rig) post(e envelope.Envelope) {
 // hello says hello on a connection, and returns the WELCOME.
 func (r *rig) hello(conn uint64, session string, seen ...protocol.Seen) protocol.Welcome {
 	r.t.Helper()
-	e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Role: game.AnyRole, Payload: HelloPayload(protocol.Hello{Seen: seen})}
+	e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Role: game.AnyRole, Payload: envelope.HelloPayload(protocol.Hello{Seen: seen})}
 	r.sayHello(e)
 	w := r.conn(conn)
 	if w.welcome == nil {
@@ -432,9 +386,8 @@ func (r *rig) successor(s state.Sections) *rig {
 // copy returns the backup's copy of ann.
 func (r *rig) copy() state.Sections {
 	synctest.Wait()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return maps.Clone(r.kept)
+	s, _ := r.pair.Copy.Peek(ann)
+	return s
 }
 
 // boots counts the boot ids of successors.

@@ -62,7 +62,7 @@ func (p *Entity) forward(w *shard.Worker, ref uint64, topic, event string, paylo
 
 // has reports whether the node that a call was sent to still has it, as far as this node knows.
 func (p *Entity) has(t *shard.Table, r *passed) bool {
-	if p.d.Replica.Parts != nil && r.term != t.PartTerm[shard.PartitionOf(envelope.RoomKey(r.topic))] {
+	if r.term != t.PartTerm[shard.PartitionOf(envelope.RoomKey(r.topic))] {
 		return false // the room has a new owner, and the old one has not answered since
 	}
 	return r.term != 0 && t.Has(r.owner) && r.link == p.d.Link(r.owner)
@@ -86,6 +86,7 @@ func (p *Entity) pass(w *shard.Worker, o *openCall) bool {
 		p.unreached(w, r)
 		return false
 	}
+	e.Term, e.Link = r.term, uint32(r.link)+1 // if either changes while the call waits for the copies, it must not overtake earlier calls
 	if !r.again {
 		p.lookAgain(o.begun().Add(roomSlow))
 	}
@@ -136,7 +137,7 @@ func (p *Entity) Unlinked(w *shard.Worker, name string) {
 	p.finish(w)
 }
 
-// handBack is called when the player moves to another node. It tells the clients to send those calls again that wait here for a room or
+// handBack is called when the entity is replaced on its worker. It tells the clients to send those calls again that wait here for a room or
 // for a gateway's confirmation.
 func (p *Entity) handBack() {
 	back := func(node envelope.NodeID, conn uint64, replies []byte) {
@@ -145,7 +146,7 @@ func (p *Entity) handBack() {
 		}
 	}
 	for _, a := range p.asked {
-		back(a.node, a.conn, RefuseFrames(nil, a.frames, errNotHere))
+		back(a.node, a.conn, shard.RefuseFrames(nil, a.frames, errNotHere))
 	}
 	if p.s == nil {
 		return
@@ -189,4 +190,8 @@ func (p *Entity) passAgain(w *shard.Worker) {
 		p.fail(o.ref, protocol.CodeUnavailable, 500*time.Millisecond, "the room's owner cannot be reached")
 		i-- // fail removed it from s.open
 	}
+}
+
+func appendMovedReply(dst []byte, ref uint64) []byte {
+	return protocol.AppendReplyError(dst, ref, protocol.CodeMoved, "another node owns the player now: ask again", 100)
 }

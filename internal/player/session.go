@@ -69,11 +69,6 @@ func newSessionID() string {
 	return hex.EncodeToString(b[:])
 }
 
-// HelloPayload encodes those fields of the client's HELLO that have no field of their own in a Hello envelope.
-func HelloPayload(h protocol.Hello) []byte {
-	return protocol.AppendHello(nil, protocol.Hello{Seen: h.Seen, Ref: h.Ref, Attempt: h.Attempt})[protocol.LengthSize:]
-}
-
 // hello begins a session, or resumes the one that the client names.
 func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 	h, _ := protocol.ParseHello(e.Payload) // the gateway made it. If it is damaged, the client simply named nothing

@@ -26,7 +26,7 @@ func (r *rig) joinRoom(conn, ref uint64, session, topic string) {
 // player.
 func (r *rig) resume(conn uint64, session string, rooms map[string]bool, seen ...protocol.Seen) (protocol.Welcome, []sent) {
 	r.t.Helper()
-	e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Payload: HelloPayload(protocol.Hello{Seen: seen})}
+	e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Payload: envelope.HelloPayload(protocol.Hello{Seen: seen})}
 	r.sayHello(e)
 	asked := r.routed()
 	for _, s := range asked {
@@ -110,7 +110,7 @@ func TestResumeReplaysTheOwnStream(t *testing.T) {
 		r.post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "push"})
 		check := func(conn uint64, want []uint64, missed bool, seen ...protocol.Seen) {
 			t.Helper()
-			e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: w.Session, Payload: HelloPayload(protocol.Hello{Seen: seen})}
+			e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: w.Session, Payload: envelope.HelloPayload(protocol.Hello{Seen: seen})}
 			r.sayHello(e)
 			h := r.conn(conn)
 			if h.welcome == nil || !h.welcome.Resumed || h.welcome.Session != w.Session {
@@ -544,7 +544,7 @@ func TestNoticesComeOnce(t *testing.T) {
 func TestAHelloThatIsSaidAgain(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
-		hello := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session, Role: game.AnyRole, Payload: HelloPayload(protocol.Hello{})}
+		hello := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session, Role: game.AnyRole, Payload: envelope.HelloPayload(protocol.Hello{})}
 		r.post(hello)
 		if h := r.send(2, frames{}.call(7, "solo:", "get", nil)); !h.asked || len(h.replies) > 0 {
 			t.Fatalf("the first: %+v", h)
@@ -569,7 +569,7 @@ func TestAHelloThatIsSaidAgain(t *testing.T) {
 func TestTwoHellosAtOnce(t *testing.T) {
 	hello := func(conn uint64, flags uint16) envelope.Envelope {
 		return envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Flags: flags, Ref: uint64(time.Now().UnixMicro()), Role: game.AnyRole,
-			Payload: HelloPayload(protocol.Hello{})}
+			Payload: envelope.HelloPayload(protocol.Hello{})}
 	}
 	gone := func(r *rig, conn uint64) { r.post(envelope.Envelope{Kind: envelope.Gone, Conn: conn, Node: far}) }
 	for _, c := range []struct {
@@ -663,7 +663,7 @@ func TestAnEndMayBeBehindItsHello(t *testing.T) {
 			}
 		}
 		r.hello(1, "")
-		e := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Payload: HelloPayload(protocol.Hello{})}
+		e := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Payload: envelope.HelloPayload(protocol.Hello{})}
 		r.post(e)
 		question(2, endingFor)
 		e.Offset = 1 // its socket was opened 1 ms ago, before that of the present connection

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"gamed/internal/actor"
-	"gamed/internal/envelope"
 	"gamed/internal/state"
 	"gamed/internal/stream"
 	"gamed/internal/tasks"
@@ -27,7 +26,6 @@ const (
 
 // The sections of a player's state.
 const (
-	wholeSection   = "v"  // present if the player has state; the version of the format
 	sessionSection = "s"  // see session.append
 	refsSection    = "k"  // the highest ref and the highest dropped one, then the refs that are never stale
 	answerSection  = "a/" // + ref: order, fingerprint of the call, the REPLY frame
@@ -38,9 +36,8 @@ const (
 	pushSection    = stream.PushSection
 	timersSection  = "t"
 	callsSection   = "q"  // calls that wait for an answer: topic, tag, and the session that left, if any
-	movedSection   = "q/" // only in a move to another node: those calls that may still be answered, see appendMoved
+	movedSection   = "q/" // only for a replacement on the same worker: those calls that may still be answered, see appendMoved
 	tallySection   = "y/" // + topic + NUL + round: what was added
-	tailSection    = "h"  // only in a move to another node: messages that waited for the backup, see takeTail
 )
 
 func answerName(ref uint64) string { return answerSection + strconv.FormatUint(ref, 10) }
@@ -169,9 +166,9 @@ func (p *Entity) recordTasks(c *state.Change) {
 
 // whole adds the player's whole state to a change, for a backup that has nothing of it.
 func (p *Entity) whole(c *state.Change) {
-	c.Put(wholeSection, []byte{1})
 	p.record(c, dirtySession|dirtyTimers|dirtyCalls|dirtyOpen|dirtyTasks)
 	p.log.Record(c)
+	p.o.Record(c)
 	if p.s != nil {
 		p.recordRefs(c)
 		c.Grow(int(p.s.answers.used()))
@@ -200,21 +197,16 @@ func (p *Entity) whole(c *state.Change) {
 // kept reports whether there is state that the backup should have.
 func (p *Entity) kept() bool { return p.active() || p.hasParts() }
 
-// Whole implements shard.Entity: it returns the whole state, for the node that owns the player now. That includes what the backup does not
-// need: all open calls, and the messages that waited for the backup. It returns false if there is no state.
+// Whole implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic or a split.
+// That includes the open calls, which the copies do not need. It returns false if there is no state.
 func (p *Entity) Whole(c *state.Change) bool {
 	if !p.kept() {
 		return false
 	}
 	p.handBack()
 	p.whole(c)
-	p.o.Leave(c)
 	if p.s != nil {
 		p.recordOpen(c, true)
-	}
-	b, refs := p.takeTail()
-	if len(b) > 0 {
-		c.Put(tailSection, b)
 	}
 	if b := p.appendMoved(nil); len(b) > 0 {
 		c.Put(movedSection, b)
@@ -223,64 +215,13 @@ func (p *Entity) Whole(c *state.Change) bool {
 	if b := p.q.Append(nil, time.Now()); len(b) > 0 {
 		c.Put(actor.QuarantineSection, b)
 	}
-	p.tellOpen(refs)
 	return true
 }
 
 // Committed returns the state that the copies of the player have, see shard.Committed.
 func (p *Entity) Committed(c *state.Change) bool {
-	if !p.kept() {
-		return false
-	}
 	p.whole(c)
 	return true
-}
-
-// OpenCallsEvent is the Event of an Out that tells the gateway which calls are open when a player moves away from the gateway's own node.
-// The payload is a list of refs, each with the milliseconds that the call may still be open.
-const OpenCallsEvent = "open"
-
-// tellOpen tells the gateway which calls are open when the player leaves the node. It does so only if the gateway is on this node. A
-// gateway keeps by itself only the calls that it sends to other nodes.
-func (p *Entity) tellOpen(answered []uint64) {
-	s := p.s
-	if s == nil || s.conn == 0 || s.node != p.d.Replica.Router.Self() {
-		return
-	}
-	var b []byte
-	for _, o := range s.open {
-		if o.state != "" {
-			continue
-		}
-		b = protocol.AppendUint(protocol.AppendUint(b, o.ref), uint64(max(time.Until(o.deadline), 0).Milliseconds()))
-	}
-	for _, ref := range answered {
-		b = protocol.AppendUint(protocol.AppendUint(b, ref), uint64(callLimit.Milliseconds())) // it was executed, and its answer waits only for the backup
-	}
-	if len(b) > 0 {
-		_ = p.d.Replica.Router.ToNode(s.node, &envelope.Envelope{Kind: envelope.Out, Conn: s.conn, Event: OpenCallsEvent, Payload: b}) // it is this node
-	}
-}
-
-// takeTail takes the messages that wait for the backup out of the outbox, encoded. It also returns the refs that they answer. Clients
-// whose answers do not fit are told to ask again.
-func (p *Entity) takeTail() (tail []byte, refs []uint64) {
-	tail = p.o.Tail(func(e *envelope.Envelope, node envelope.NodeID, kept bool) {
-		reply := e.Kind == envelope.Out && e.Flags == 0
-		if reply {
-			refs = append(refs, replyRefs(e.Payload)...)
-		}
-		switch {
-		case kept:
-		case !reply:
-			p.d.Metrics.OutLost.Inc()
-		default:
-			if frames := retryReplies(e.Payload); len(frames) > 0 {
-				_ = p.d.Replica.Router.ToNode(node, &envelope.Envelope{Kind: envelope.Out, Conn: e.Conn, Payload: frames}) // an error means that the gateway is gone, and the socket with it
-			}
-		}
-	})
-	return tail, refs
 }
 
 // append encodes the session without its answers.

@@ -76,7 +76,7 @@ const allTopics = "*"
 // take them back.
 func (p *Entity) note() {
 	switch {
-	case !p.o.Waits() || p.d.Replica.Local:
+	case !p.o.Waits():
 		delete(p.l.unsafe, p)
 	case p.added != "":
 		if before, some := p.l.unsafe[p]; some && before != p.added {
@@ -89,8 +89,10 @@ func (p *Entity) note() {
 
 // Safe reports whether the backups have everything that this worker's players added to tallies of a topic.
 func (l *Local) Safe(topic string) bool {
-	for _, t := range l.unsafe {
-		if t == topic || t == allTopics {
+	for p, t := range l.unsafe {
+		if !p.o.Waits() {
+			delete(l.unsafe, p)
+		} else if t == topic || t == allTopics {
 			return false
 		}
 	}

@@ -51,11 +51,10 @@ func Join(mine, theirs state.Sections) (next state.Sections, whole bool) {
 	return next, false
 }
 
-// foundSection marks a copy that was found on a node which is neither owner nor backup. Its commands count. Its session may be an old one,
-// so it does not.
+// foundSection marks a state that comes from a copy, and not from the other side's owner. Its commands count, its session does not.
 const foundSection = "found"
 
-// Find marks a copy as found on such a node.
+// Find marks a copy as such.
 func Find(s state.Sections) { s[foundSection] = nil }
 
 // Found reports whether a copy is marked by Find.

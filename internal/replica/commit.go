@@ -1,99 +1,79 @@
 package replica
 
 import (
-	"time"
+	"sync"
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 )
 
-// bind connects an outbox to the partition and the record of an entity that starts to run here.
-func (ps *Partitions) bind(o *Outbox, key string) {
-	part := shard.PartitionOf(key)
-	p := &ps.parts[part]
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	o.at, o.part, o.record = p, part, p.records[key]
-}
-
-// resume is bind for an entity that continues from a saved state. A state from the store is new to the partition, so it is sent to the
-// copies as a whole.
-func (ps *Partitions) resume(o *Outbox, key string) {
-	ps.bind(o, key)
-	if o.record != nil {
-		return
-	}
-	p := o.at
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.owner == nil {
-		return
-	}
-	p.last++
-	o.record = &Record{term: p.term, seq: p.last, wait: p.last, running: true}
-	p.records[key] = o.record
-	for _, f := range p.owner.followers {
-		if f.progress != lost {
-			ps.sendAnew(p, o.part, f, key)
-		}
-	}
-	ps.release(p)
-}
-
-// Replaced reports that an entity which runs here continues from another state. The copies get that state as a whole. Call it on the
-// entity's worker, before the entity changes anything.
-func (ps *Partitions) Replaced(key string, part uint16) {
-	p := &ps.parts[part]
+// resume connects an outbox to the record of an entity that was built from a state. If that state is not the record's own, the copies get
+// it as a whole: it came from the store, from a split or from before a panic. Its changes are numbered above last.
+func (ps *Partitions) resume(o *Outbox, key string, last uint64, whole func(*state.Change)) {
+	o.part = shard.PartitionOf(key)
+	p := &ps.parts[o.part]
+	o.at = p
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := p.records[key]
-	if p.owner == nil || r == nil {
-		return
+	switch {
+	case r != nil && r.phase == building:
+		o.record, r.phase = r, running
+	case p.owner == nil:
+		if r != nil && r.phase == running {
+			o.record, r.term = r, 0
+		}
+	default:
+		skip := max(last, p.last) - p.last
+		p.last += skip
+		o.record = ps.change(p, key)
+		var c state.Change
+		whole(&c)
+		for _, f := range p.owner.followers {
+			if f.progress == following && skip == 0 && c.Len() <= pieceSize {
+				ps.give(p, o.part, f, key, o.record, &c)
+			} else if f.progress != lost {
+				ps.sendAnew(o.part, f, key)
+			}
+		}
+		ps.release(p)
+	}
+}
+
+// change gives the next number to a change of a running entity, and returns the entity's record.
+func (ps *Partitions) change(p *partition, key string) *Record {
+	r := p.records[key]
+	if r == nil {
+		r = &Record{}
+		p.records[key] = r
 	}
 	p.last++
-	r.term, r.seq, r.wait = p.term, p.last, p.last
-	for _, f := range p.owner.followers {
-		if f.progress != lost {
-			ps.sendAnew(p, part, f, key)
-		}
-	}
-	ps.release(p)
+	r.term, r.seq, r.changed, r.phase, r.sections = p.term, p.last, ps.now.Load(), running, nil
+	r.wait.Store(p.last)
+	return r
 }
 
-// version returns the term and the number of the entity's last change, for the store.
+// version returns the owner's term and the number of the entity's last change. Both are 0 if the entity has no state, or if this node is
+// no longer its owner.
 func (o *Outbox) version() (term, count uint64) {
+	if o.record == nil {
+		return 0, 0
+	}
 	o.at.mu.Lock()
 	defer o.at.mu.Unlock()
-	return o.record.term, o.record.seq
-}
-
-// commit is Finish for an entity of a partition with copies.
-func (o *Outbox) commit(p *Policy, now time.Time, key string, change *state.Change, whole func(*state.Change)) {
-	b := o.batch
-	if o.behind, o.durable = o.durable && p.Store != nil, false; o.behind {
-		o.batch = nil // its messages wait for the store
+	if o.at.owner == nil {
+		return 0, 0
 	}
-	p.Parts.commit(o, key, change)
-	if p.Store != nil && !change.Empty() && o.record != nil {
-		if o.life == 0 {
-			o.life = p.nextLife()
-		}
-		_, seq := o.version()
-		o.seq, o.last, o.acked = seq, seq, seq
-		o.unsaved(p, now)
-	}
-	if o.behind {
-		o.keepBack(p, now, key, b, whole)
-		b.free()
-	}
+	return o.at.term, o.record.seq
 }
 
 // commit ends the handling of a message. It adds the entity's change to the committed state. Then the messages that the entity sent leave,
 // or wait until the copies have confirmed the change.
 func (ps *Partitions) commit(o *Outbox, key string, change *state.Change) {
 	if o.at == nil {
-		ps.bind(o, key)
+		o.part = shard.PartitionOf(key)
+		o.at = &ps.parts[o.part]
 	}
 	p, b := o.at, o.batch
 	o.batch = nil
@@ -109,26 +89,20 @@ func (ps *Partitions) commit(o *Outbox, key string, change *state.Change) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.owner == nil { // the node was replaced as owner: nobody may hear of this change. The worker drops the entity next
+	if p.owner == nil || p.records[key] != o.record { // the node was replaced as owner: nobody may hear of this change. The worker drops the entity next
 		if o.record != nil && !change.Empty() {
-			o.record.term, o.record.seq = 0, 0 // the state that the entity leaves behind is no version that another node knows
+			o.record.term = 0 // the state that the entity leaves behind is no version that another node knows
 		}
 		b.free()
 		return
 	}
 	if !change.Empty() {
-		r := o.record
-		if r == nil {
-			if r = p.records[key]; r == nil {
-				r = &Record{}
-				p.records[key] = r
-			}
-			o.record, r.running = r, true
-		}
-		p.last++
-		r.term, r.seq, r.wait = p.term, p.last, p.last
+		o.record = ps.change(p, key)
 		if len(p.owner.followers) > 0 {
-			ps.spread(p, o.part, key, r.seq, 0, change.Append(nil))
+			buf := buffers.Get().(*[]byte)
+			*buf = change.Append((*buf)[:0])
+			ps.spread(p, o.part, key, p.last, 0, *buf)
+			buffers.Put(buf)
 		}
 		ps.release(p)
 	}
@@ -147,12 +121,12 @@ func (ps *Partitions) let(p *partition, o *Outbox, s *sending) {
 		ps.opt.Leave(&s.env, s.node)
 		return
 	}
-	h := held{*s, p.last, ps.opt.Now()}
+	h := held{*s, p.last}
 	h.env.Payload = append([]byte(nil), s.env.Payload...)
 	shard.Pause(&h.env)
 	p.owner.bytes += len(h.env.Payload)
 	p.owner.held = append(p.owner.held, h)
-	o.record.wait = p.last // so that the entity's next message does not overtake this one
+	o.record.wait.Store(p.last) // so that the entity's next message does not overtake this one
 }
 
 // behind sends a message after all others that the entity sent while it handled its current message.
@@ -164,13 +138,21 @@ func (ps *Partitions) behind(o *Outbox, n envelope.NodeID, e *envelope.Envelope)
 	p := o.at
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.owner != nil {
+	if p.owner != nil && (o.record == nil || o.record.wait.Load() != never) {
 		ps.let(p, o, &sending{*e, n})
 	}
 }
 
-// waits reports whether the copies still lack a change that the entity's messages could reveal.
-func (o *Outbox) waits() bool { return o.record != nil && o.record.wait > o.at.confirmed.Load() }
+// waits reports whether the entity's messages must not leave now: the copies lack a change, or this node is no longer the owner.
+func (o *Outbox) waits() bool {
+	if o.record == nil {
+		return o.at != nil && !o.at.is(shard.Owner)
+	}
+	return o.record.wait.Load() > o.at.confirmed.Load()
+}
+
+// buffers are for encoded changes, which are needed only until they are sent.
+var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // full reports whether so many messages wait for the copies that the partition should refuse further commands.
 func (p *partition) full() bool {
@@ -179,22 +161,12 @@ func (p *partition) full() bool {
 	return p.owner != nil && (len(p.owner.held) >= MaxHeld || p.owner.bytes >= MaxHeldBytes)
 }
 
-// drop deletes the record of an entity that has left memory and has no state.
-func (ps *Partitions) drop(o *Outbox, key string) {
-	if o.at == nil || o.record == nil {
-		return
-	}
-	p := o.at
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.owner == nil || p.records[key] != o.record {
-		return
-	}
+// drop deletes the record of an entity that has left memory, here and on the copies.
+func (ps *Partitions) drop(p *partition, part uint16, key string) {
 	delete(p.records, key)
 	p.last++
-	ps.spread(p, o.part, key, p.last, envelope.FlagDropped, nil)
+	ps.spread(p, part, key, p.last, envelope.FlagDropped, nil)
 	ps.release(p)
-	o.record = nil
 }
 
 // Place is the partition of a key together with its term at the time when a call was sent. See Elsewhere.
@@ -205,9 +177,6 @@ type Place struct {
 
 // PlaceOf returns the current place of a key.
 func (p *Policy) PlaceOf(key string) Place {
-	if p.Parts == nil {
-		return Place{}
-	}
 	part := shard.PartitionOf(key)
 	return Place{p.Router.Table().PartTerm[part], part}
 }
@@ -218,11 +187,15 @@ func (p *Policy) Elsewhere(at Place) bool {
 	return at.term != 0 && p.Router.Table().PartTerm[at.part] != at.term
 }
 
-// Safe says whether this node owns a partition and every copy has all that an entity did.
-func (ps *Partitions) Safe(key string, part uint16) bool {
+// Safe returns a function that reports whether every copy has all changes that this node, the owner, has made to a partition up to now.
+func (ps *Partitions) Safe(part uint16) func() bool {
 	p := &ps.parts[part]
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	r := p.records[key]
-	return p.owner != nil && (r == nil || r.wait <= p.confirmed.Load())
+	owner, last := p.owner, p.last
+	return func() bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return owner != nil && p.owner == owner && p.confirmed.Load() >= last
+	}
 }

@@ -19,8 +19,7 @@ type copyState struct {
 	growing *growingState
 	gap     bool // a message is missing, and the owner was told so
 
-	releasing bool      // the workers still have entities of this partition
-	check     *early    // a check that came while releasing; it is handled afterwards
+	releasing time.Time // since when the workers should release the entities of this partition; zero: they have
 	offered   time.Time // for a spare state: when the owner was last asked whether it may be deleted
 }
 
@@ -30,16 +29,31 @@ type growingState struct {
 	term, seq uint64
 	sections  state.Sections
 	size      int
+	changed   int64
 }
 
-// Sync handles a message of kind Sync from another node.
-func (ps *Partitions) Sync(from envelope.NodeID, e *envelope.Envelope) {
+// Receive handles a message of kind Replicate, Confirm or Sync from another node. e is needed only during the call.
+func (ps *Partitions) Receive(from envelope.NodeID, e *envelope.Envelope) {
 	if int(e.Part) >= shard.Partitions {
 		return
 	}
 	p := &ps.parts[e.Part]
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	switch e.Kind {
+	case envelope.Replicate:
+		ps.replicate(p, from, e)
+	case envelope.Sync:
+		ps.sync(p, from, e)
+	case envelope.Confirm:
+		if f := p.follower(from, e); f != nil {
+			ps.confirm(p, e.Part, f, e.Ref)
+		}
+	}
+}
+
+// sync handles a message of kind Sync from another node.
+func (ps *Partitions) sync(p *partition, from envelope.NodeID, e *envelope.Envelope) {
 	t := ps.table.Load()
 	switch e.Event {
 	case syncCheck:
@@ -49,16 +63,18 @@ func (ps *Partitions) Sync(from envelope.NodeID, e *envelope.Envelope) {
 			_ = ps.opt.Send(from, &envelope.Envelope{Kind: envelope.Sync, Event: syncDrop, Part: e.Part, Term: e.Term}) // if lost, the other node asks again
 		}
 	case syncDrop:
-		if owner, _ := t.OwnerOf(e.Part); owner == from && e.Term == t.PartTerm[e.Part] && p.is(shard.Nothing) && !p.copy.releasing {
+		if owner, _ := t.OwnerOf(e.Part); owner == from && e.Term == t.PartTerm[e.Part] && p.is(shard.Nothing) && p.copy.releasing.IsZero() {
 			p.spare, p.records, p.copy = false, nil, copyState{}
 		}
-	case syncWants, syncGap:
+	case syncWants, syncGap, syncReady:
 		f := p.follower(from, e)
 		switch {
 		case f == nil:
 		case e.Event == syncWants:
 			ps.wants(p, e.Part, f, e)
-		case f.progress > asked:
+		case e.Event == syncReady:
+			ps.ask(p, e.Part, f)
+		default:
 			f.progress, f.at = lost, ps.opt.Now()
 		}
 	}
@@ -77,43 +93,19 @@ func (p *partition) follower(from envelope.NodeID, e *envelope.Envelope) *follow
 	return nil
 }
 
-// Confirmed handles a message of kind Confirm from another node.
-func (ps *Partitions) Confirmed(from envelope.NodeID, e *envelope.Envelope) {
-	if int(e.Part) >= shard.Partitions {
-		return
-	}
-	p := &ps.parts[e.Part]
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if f := p.follower(from, e); f != nil {
-		ps.confirm(p, e.Part, f, e.Ref)
-	}
-}
-
 // mayTell reports whether this node should accept the state of a partition from another node. The table must name that node as the owner,
-// with the term of the message, and this node as a copy or as filling. ahead is true when the message belongs to a table that has not
-// arrived yet.
-func (ps *Partitions) mayTell(p *partition, t *shard.Table, from envelope.NodeID, e *envelope.Envelope) (ok, ahead bool) {
+// with the term of the message, and this node as a copy or as filling. This is rule 2.
+func (ps *Partitions) mayTell(p *partition, t *shard.Table, from envelope.NodeID, e *envelope.Envelope) bool {
 	owner, _ := t.OwnerOf(e.Part)
 	role := shard.Role(p.role.Load())
-	return owner == from && e.Term == t.PartTerm[e.Part] && (role == shard.Copy || role == shard.Filling), e.Term > t.Term
+	return owner == from && e.Term == t.PartTerm[e.Part] && (role == shard.Copy || role == shard.Filling)
 }
 
 // check compares the entities here with those of the owner. It asks the owner for the states that differ.
 func (ps *Partitions) check(p *partition, t *shard.Table, from envelope.NodeID, e *envelope.Envelope) {
-	ok, ahead := ps.mayTell(p, t, from, e)
-	if !ok && !ahead {
-		return
-	}
-	if ahead || p.copy.releasing {
-		x := &early{from: from, e: *e, at: ps.opt.Now()}
-		x.e.Payload = bytes.Clone(e.Payload)
-		if ahead {
-			ps.mu.Lock()
-			ps.early[e.Part] = x
-			ps.mu.Unlock()
-		} else {
-			p.copy.check = x
+	if !ps.mayTell(p, t, from, e) || !p.copy.releasing.IsZero() {
+		if p.early == nil || e.Term >= p.early.term {
+			p.early = &early{from, e.Term, e.Conn}
 		}
 		return
 	}
@@ -129,7 +121,7 @@ func (ps *Partitions) check(p *partition, t *shard.Table, from envelope.NodeID, 
 		}
 		key := string(name)
 		there[key] = struct{}{}
-		if r := p.records[key]; r == nil || r.term == 0 || r.term != term || r.seq != seq || r.running {
+		if r := p.records[key]; r == nil || r.term == 0 || r.term != term || r.seq != seq || r.phase != resting {
 			awaited[key] = struct{}{}
 			wants = protocol.AppendStr(wants, key)
 		}
@@ -148,19 +140,13 @@ func (ps *Partitions) check(p *partition, t *shard.Table, from envelope.NodeID, 
 	_ = ps.opt.Send(from, &envelope.Envelope{Kind: envelope.Sync, Event: syncWants, Part: e.Part, Term: e.Term, Conn: e.Conn, Payload: wants}) // if lost, the owner asks again
 }
 
-// Replicate handles a change, a whole state or a piece of a whole state from the owner.
-func (ps *Partitions) Replicate(from envelope.NodeID, e *envelope.Envelope) {
-	if int(e.Part) >= shard.Partitions || shard.PartitionOf(e.Key) != e.Part {
-		return
-	}
-	p := &ps.parts[e.Part]
-	p.mu.Lock()
-	defer p.mu.Unlock()
+// replicate handles a change, a whole state or a piece of a whole state from the owner.
+func (ps *Partitions) replicate(p *partition, from envelope.NodeID, e *envelope.Envelope) {
 	c := &p.copy
-	if ok, _ := ps.mayTell(p, ps.table.Load(), from, e); !ok || e.Conn != c.round || e.Ref <= c.taken {
+	if !ps.mayTell(p, ps.table.Load(), from, e) || e.Term != p.term || e.Conn != c.round || e.Ref <= c.taken || shard.PartitionOf(e.Key) != e.Part {
 		return
 	}
-	if e.Ref != c.taken+1 || !p.take(e) {
+	if e.Ref != c.taken+1 || !p.take(e, ps.now.Load()) {
 		if !c.gap {
 			c.gap = true
 			_ = ps.opt.Send(from, &envelope.Envelope{Kind: envelope.Sync, Event: syncGap, Part: e.Part, Term: e.Term, Conn: e.Conn}) // if lost, the owner notices the silence
@@ -178,18 +164,22 @@ func (ps *Partitions) Replicate(from envelope.NodeID, e *envelope.Envelope) {
 }
 
 // take applies a message to the records. It returns false when the message is damaged or the state would become too large.
-func (p *partition) take(e *envelope.Envelope) bool {
+func (p *partition) take(e *envelope.Envelope, now int64) bool {
 	c := &p.copy
 	switch _, awaited := c.awaited[e.Key]; {
 	case e.Flags&envelope.FlagWhole != 0:
-		g := &growingState{key: strings.Clone(e.Key), term: e.Node.Boot, seq: e.Offset, sections: state.Sections{}}
+		g := &growingState{key: strings.Clone(e.Key), term: e.Node.Boot, seq: e.Offset, changed: now - int64(e.TTL), sections: state.Sections{}}
 		return p.grow(g, e)
+	case e.Flags&envelope.FlagDropped != 0:
+		delete(p.records, e.Key)
+		delete(c.awaited, e.Key)
+		if c.growing != nil && c.growing.key == e.Key {
+			c.growing = nil
+		}
+		return true
 	case c.growing != nil && c.growing.key == e.Key:
 		return p.grow(c.growing, e)
 	case awaited: // ignored, because the whole state follows
-		return true
-	case e.Flags&envelope.FlagDropped != 0:
-		delete(p.records, e.Key)
 		return true
 	}
 	r := p.records[e.Key]
@@ -200,7 +190,7 @@ func (p *partition) take(e *envelope.Envelope) bool {
 	if _, err := r.sections.Grow(e.Payload); err != nil {
 		return false
 	}
-	r.term, r.seq = e.Term, e.Offset
+	r.term, r.seq, r.changed = e.Term, e.Offset, now
 	return true
 }
 
@@ -215,7 +205,26 @@ func (p *partition) grow(g *growingState, e *envelope.Envelope) bool {
 		return true
 	}
 	p.copy.growing = nil
-	p.records[g.key] = &Record{term: g.term, seq: g.seq, sections: g.sections}
+	p.records[g.key] = &Record{term: g.term, seq: g.seq, changed: g.changed, sections: g.sections}
 	delete(p.copy.awaited, g.key)
 	return true
+}
+
+// early is a check that came before its table, or while the workers still had the partition's entities.
+type early struct {
+	from        envelope.NodeID
+	term, round uint64
+}
+
+// askForCheck tells the owner when an early check can be answered. Otherwise players would wait for the owner's timeout in every move.
+func (ps *Partitions) askForCheck(p *partition, part uint16) {
+	x := p.early
+	if x == nil || !p.copy.releasing.IsZero() {
+		return
+	}
+	e := envelope.Envelope{Kind: envelope.Sync, Event: syncReady, Part: part, Term: x.term, Conn: x.round}
+	if ps.mayTell(p, ps.table.Load(), x.from, &e) {
+		p.early = nil
+		_ = ps.opt.Send(x.from, &e) // if lost, the owner asks again
+	}
 }

@@ -31,7 +31,8 @@ func (p *Policy) Storable() error {
 
 // keepBack makes the messages in a batch wait for the store.
 func (o *Outbox) keepBack(p *Policy, now time.Time, key string, b *batch, whole func(*state.Change)) {
-	s := storing{seq: o.last, since: now}
+	_, seq := o.version()
+	s := storing{seq: seq, since: now}
 	if b != nil {
 		for i := range b.list {
 			s.add(b.list[i])
@@ -50,34 +51,33 @@ func (s *storing) add(x sending) {
 // storeAgain is how long the outbox waits for the store's answer before it gives the state to the store again.
 const storeAgain = time.Second
 
-// saveNow gives the state to the store. When the store has it, the entity gets a message through its mailbox, just like the backup's
-// acknowledgement.
+// saveNow gives the state to the store. When the store has it, the entity gets a message through its mailbox.
 func (o *Outbox) saveNow(p *Policy, now time.Time, key string, whole func(*state.Change)) {
-	word := envelope.Envelope{Kind: envelope.Acked, Key: key, Part: shard.PartitionOf(key), Conn: o.life, Ref: o.seq, Flags: envelope.FlagConfirm}
+	term, seq := o.version()
+	word := envelope.Envelope{Kind: envelope.Acked, Key: key, Part: shard.PartitionOf(key), Conn: term, Ref: seq}
 	o.Save(p, key, whole, func() { _ = p.Router.Route(&word) }) // a full mailbox loses this message; the state is then saved again
 	o.saving.due = now.Add(storeAgain)
 }
 
-// stored releases the messages that waited for the store.
-func (o *Outbox) stored(p *Policy, ref uint64) {
-	o.kept = max(o.kept, ref)
+// Acked handles the store's confirmation, and releases the messages that waited for it.
+func (o *Outbox) Acked(p *Policy, e *envelope.Envelope) {
+	term, seq := o.version()
+	if e.Conn != term {
+		return // the state is saved again with the present term
+	}
 	n := 0
-	for ; n < len(o.storing) && o.storing[n].seq <= min(o.kept, o.acked); n++ {
+	for ; n < len(o.storing) && o.storing[n].seq <= e.Ref; n++ {
 		for i := range o.storing[n].list {
 			x := &o.storing[n].list[i]
 			shard.Resume(&x.env)
-			if p.Parts != nil {
-				p.Parts.behind(o, x.node, &x.env)
-			} else {
-				o.send(p, &x.env, x.node)
-			}
+			p.Parts.behind(o, x.node, &x.env)
 		}
 	}
 	if n == 0 {
 		return
 	}
 	if o.storing = append([]storing(nil), o.storing[n:]...); len(o.storing) == 0 {
-		if o.storing = nil; o.kept >= o.seq {
+		if o.storing = nil; e.Ref >= seq {
 			o.saving.due = time.Time{}
 		}
 	}

@@ -1,6 +1,9 @@
 package replica
 
 import (
+	"slices"
+	"time"
+
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -9,78 +12,72 @@ import (
 // needsFood makes Feed look at a partition.
 func (ps *Partitions) needsFood(part uint16) {
 	ps.mu.Lock()
-	ps.fed[part] = struct{}{}
+	ps.fed.Add(part)
 	ps.mu.Unlock()
 	ps.wakeUp()
 }
 
-func (ps *Partitions) wakeUp() {
-	select {
-	case ps.wake <- struct{}{}:
-	default:
-	}
-}
+func (ps *Partitions) wakeUp() { ps.opt.Wake() }
 
-// Feed sends whole states to the nodes that need them. It sends only as much as their links can carry without delaying players' messages.
-// It also reports the nodes that have received everything. Run calls it.
-func (ps *Partitions) Feed() {
+// FeedEvery is how often Feed must be called while it returns true.
+const FeedEvery = 20 * time.Millisecond
+
+// Feed sends whole states to the nodes that need them, and reports the nodes that have received everything. It sends only as much as the
+// links can carry without delaying players' messages, and returns true if more is left. One goroutine at a time may call it.
+func (ps *Partitions) Feed() (more bool) {
 	ps.mu.Lock()
-	parts := make([]uint16, 0, len(ps.fed))
-	for part := range ps.fed {
-		parts = append(parts, part)
-	}
-	full := ps.full
-	ps.full = shard.PartSet{}
+	fed, full, table := ps.fed, ps.full, ps.fullBy
+	ps.fed, ps.full = shard.PartSet{}, shard.PartSet{}
 	ps.mu.Unlock()
 	if !full.Empty() {
-		ps.opt.Filled(ps.table.Load().Hash, full)
+		ps.opt.Filled(table, full)
 	}
-	budget := feedAtOnce
-	for _, part := range parts {
+	if now := ps.opt.Now(); now.Sub(ps.refilled) >= FeedEvery {
+		ps.refilled, ps.budget = now, feedAtOnce
+	}
+	var hungry shard.PartSet
+	for part := range uint16(shard.Partitions) {
+		if !fed.Has(part) {
+			continue
+		}
 		p := &ps.parts[part]
 		p.mu.Lock()
-		hungry := false
-		if p.owner != nil {
-			for _, f := range p.owner.followers {
-				hungry = ps.feed(p, part, f, &budget) || hungry
+		for i := 0; p.owner != nil && i < len(p.owner.followers); i++ {
+			if ps.feed(p, part, p.owner.followers[i]) {
+				hungry.Add(part)
 			}
 		}
-		if !hungry {
-			ps.mu.Lock()
-			delete(ps.fed, part)
-			ps.mu.Unlock()
-		}
 		p.mu.Unlock()
-		if budget <= 0 {
-			return // the next tick continues here
-		}
 	}
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	ps.fed.AddAll(&hungry)
+	return !hungry.Empty()
 }
 
 // feed sends a follower the states that it needs next. It returns true when the follower needs more.
-func (ps *Partitions) feed(p *partition, part uint16, f *follower, budget *int) (hungry bool) {
+func (ps *Partitions) feed(p *partition, part uint16, f *follower) (hungry bool) {
 	for f.progress == catching && (f.transfer != nil || len(f.todo) > 0) {
-		if *budget <= 0 || !ps.opt.Room(f.node) {
+		if ps.budget <= 0 && !f.waits() || !ps.opt.Room(f.node) { // players wait for a copy, so only its link limits it
 			return true
 		}
 		if f.transfer != nil {
-			*budget -= ps.piece(p, part, f)
+			ps.budget -= ps.piece(p, part, f)
 			continue
 		}
 		key := f.todo[len(f.todo)-1]
 		r := p.records[key]
-		switch {
-		case r == nil:
-			delete(f.missing, key)
-		case !r.running:
+		switch _, missing := f.missing[key]; {
+		case !missing: // it was sent or dropped meanwhile
+		case r.phase == resting:
 			c := r.sections.Change()
-			*budget -= c.Len() + 64
+			ps.budget -= c.Len() + 64
 			ps.give(p, part, f, key, r, c)
 		case f.wanted >= maxWanted:
 			return true // continues when a worker has answered
 		default:
 			f.wanted++
-			*budget -= 1 << 10
+			ps.budget -= 512
 			round := f.round
 			ps.opt.Whole(key, func(whole *state.Change) { ps.given(part, f, round, key, whole) })
 		}
@@ -95,18 +92,19 @@ func (ps *Partitions) given(part uint16, f *follower, round uint64, key string, 
 	p := &ps.parts[part]
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.owner == nil || f.round != round || f.progress != catching {
+	if p.owner == nil || !slices.Contains(p.owner.followers, f) || f.round != round || f.progress != catching {
 		return
 	}
 	f.wanted--
 	r := p.records[key]
-	switch {
-	case r == nil: // the entity has left memory and has no state
-		delete(f.missing, key)
-	case whole != nil && r.running:
-		ps.give(p, part, f, key, r, whole)
-	default: // the entity has just stopped running, or just starts to run: try again
+	switch _, missing := f.missing[key]; {
+	case !missing:
+	case r.phase == resting || f.transfer != nil: // one large state at a time
 		f.todo = append(f.todo, key)
+	case whole == nil: // the entity ended in a panic and left no state
+		ps.drop(p, part, key)
+	default:
+		ps.give(p, part, f, key, r, whole)
 	}
 	ps.needsFood(part)
 }
@@ -114,7 +112,7 @@ func (ps *Partitions) given(part uint16, f *follower, round uint64, key string, 
 // give sends a whole state in one message, or starts to send it in pieces.
 func (ps *Partitions) give(p *partition, part uint16, f *follower, key string, r *Record, whole *state.Change) {
 	delete(f.missing, key)
-	t := &transfer{key: key, term: r.term, seq: r.seq, cut: whole.Cut(pieceSize)}
+	t := &transfer{key: key, term: r.term, seq: r.seq, idle: time.Duration(ps.now.Load() - r.changed), cut: whole.Cut(pieceSize)}
 	if whole.Len() <= pieceSize {
 		ps.pieceOf(p, part, f, t)
 		return
@@ -145,7 +143,7 @@ func (ps *Partitions) pieceOf(p *partition, part uint16, f *follower, t *transfe
 	e := envelope.Envelope{Key: t.key, Offset: t.seq, Payload: b}
 	if !t.begun {
 		t.begun = true
-		e.Flags, e.Node.Boot = envelope.FlagWhole, t.term
+		e.Flags, e.Node.Boot, e.TTL = envelope.FlagWhole, t.term, min(t.idle, time.Hour)
 	}
 	if more {
 		e.Flags |= envelope.FlagMore

@@ -16,6 +16,7 @@ const (
 	syncCheck = "check" // from the owner: all entities with their versions. Offset: number of the last change; Payload: key, term and number of each
 	syncWants = "wants" // the answer to check. Payload: the keys of the entities that differ
 	syncGap   = "gap"   // a message of the round is missing: start another round
+	syncReady = "ready" // a check came too early for the follower: start another round now
 	syncSpare = "spare" // from a node that the table does not name but that has a state: may I delete it?
 	syncDrop  = "drop"  // the answer to spare: yes, the owner has everything
 )
@@ -48,6 +49,7 @@ type follower struct {
 	progress progress
 	at       time.Time // when progress last changed, or when the last confirmation came
 	round    uint64
+	retries  uint8  // rounds that ended by timeout since the follower last had everything
 	sent     uint64 // number of the last message sent in this round
 	acked    uint64
 	mark     uint64 // when it has confirmed this message, it has everything
@@ -64,6 +66,7 @@ type transfer struct {
 	key       string
 	term, seq uint64
 	cut       state.Cutter
+	idle      time.Duration // since the last change
 	begun     bool
 	later     []later
 	bytes     int
@@ -75,13 +78,12 @@ type later struct {
 }
 
 const (
-	pieceSize   = 64 << 10               // bytes in one piece of a whole state; a state that is not longer goes in one message
-	answerIn    = 250 * time.Millisecond // a check without an answer is sent again after this time
-	confirmIn   = time.Second            // a follower that has confirmed nothing for this time is asked what it has
-	askAgainIn  = 20 * time.Millisecond  // time between two rounds
-	maxWanted   = 16                     // states requested from workers at one time, per follower
-	feedAtOnce  = 512 << 10              // bytes of whole states sent per tick, for all followers together
-	maxTransfer = 4 << 20                // bytes of changes that may wait behind a large state; with more, the state is sent again instead
+	pieceSize   = 64 << 10    // bytes in one piece of a whole state; a state that is not longer goes in one message
+	answerIn    = time.Second // a follower that is silent for so long is asked what it has
+	maxRetries  = 3           // how often that time doubles. Otherwise every answer of an overloaded node would come too late for its round
+	maxWanted   = 16          // states requested from workers at one time, per follower
+	feedAtOnce  = 512 << 10   // bytes of whole states sent per FeedEvery, to all filling nodes together
+	maxTransfer = 4 << 20     // bytes of changes that may wait behind a large state; with more, the state is sent again instead
 )
 
 // begin makes this node the owner. It has all acknowledged state, but no copy has confirmed any of it to this owner yet.
@@ -101,15 +103,15 @@ func (p *partition) begin(term uint64) {
 			p.last++
 			r.term, r.seq = term, p.last
 		}
-		r.wait = r.seq
+		r.wait.Store(r.seq)
 	}
 }
 
 // end stops the ownership. Messages that wait for the copies are dropped: their callers ask the next owner.
-func (p *partition) end() {
+func (p *partition) end(now time.Time) {
 	p.owner = nil
 	p.spare = true
-	p.copy = copyState{releasing: true}
+	p.copy = copyState{releasing: now}
 	p.confirmed.Store(0)
 }
 
@@ -163,7 +165,7 @@ func (f *follower) has(last uint64) uint64 {
 // ask starts a round: the follower compares its entities with the owner's.
 func (ps *Partitions) ask(p *partition, part uint16, f *follower) {
 	p.owner.round++
-	*f = follower{node: f.node, since: f.since, full: f.full, progress: asked, at: ps.opt.Now(), round: p.owner.round}
+	*f = follower{node: f.node, since: f.since, full: f.full, retries: f.retries, progress: asked, at: ps.opt.Now(), round: p.owner.round}
 	b := make([]byte, 0, 32*len(p.records))
 	for _, key := range slices.Sorted(maps.Keys(p.records)) { // sorted, so that a simulation can be repeated
 		r := p.records[key]
@@ -178,9 +180,10 @@ func (ps *Partitions) ask(p *partition, part uint16, f *follower) {
 // lookAtFollowers starts a new round with the followers that have not answered in time.
 func (ps *Partitions) lookAtFollowers(p *partition, part uint16, now time.Time) {
 	for _, f := range p.owner.followers {
-		quiet := now.Sub(f.at)
-		switch {
-		case f.progress == lost && quiet >= askAgainIn, f.progress == asked && quiet >= answerIn, f.progress > asked && f.acked < f.sent && quiet >= confirmIn:
+		if f.progress == lost {
+			ps.ask(p, part, f)
+		} else if (f.progress == asked || f.acked < f.sent) && now.Sub(f.at) >= answerIn<<f.retries {
+			f.retries = min(f.retries+1, maxRetries)
 			ps.ask(p, part, f)
 		}
 	}
@@ -223,8 +226,11 @@ func (ps *Partitions) caughtUp(p *partition, part uint16, f *follower) bool {
 
 // moved updates everything that depends on the progress of a follower.
 func (ps *Partitions) moved(p *partition, part uint16, f *follower) {
-	if f.since != 0 && !f.full && f.has(p.last) > 0 {
-		f.full, f.upTo = true, f.sent
+	if f.has(p.last) > 0 {
+		f.retries = 0
+		if !f.waits() {
+			f.full, f.upTo = true, f.sent
+		}
 	}
 	ps.report(part, f)
 	ps.release(p)
@@ -238,7 +244,9 @@ func (ps *Partitions) report(part uint16, f *follower) {
 	ps.mu.Lock()
 	known := ps.reported.Has(part)
 	ps.reported.Add(part)
-	ps.full.Add(part)
+	if !known {
+		ps.full.Add(part)
+	}
 	ps.mu.Unlock()
 	if !known {
 		ps.wakeUp()
@@ -300,15 +308,21 @@ func (ps *Partitions) spread(p *partition, part uint16, key string, seq uint64, 
 		if f.progress == lost {
 			continue
 		}
-		if t := f.transfer; t != nil && t.key == key {
-			t.follow(f, seq, payload)
-			continue
+		if flags&envelope.FlagDropped != 0 { // the follower must stop waiting for the state, or it would ignore the key's next entity
+			delete(f.missing, key)
+			if t := f.transfer; t != nil && t.key == key {
+				f.transfer = nil
+			}
 		}
 		if _, missing := f.missing[key]; missing {
 			continue
 		}
+		if t := f.transfer; t != nil && t.key == key && len(payload) <= maxChange {
+			t.follow(f, seq, payload)
+			continue
+		}
 		if len(payload) > maxChange { // too long for one message
-			ps.sendAnew(p, part, f, key)
+			ps.sendAnew(part, f, key)
 			continue
 		}
 		ps.tell(p, part, f, &envelope.Envelope{Key: key, Offset: seq, Flags: flags, Payload: payload})
@@ -324,7 +338,7 @@ func (t *transfer) follow(f *follower, seq uint64, payload []byte) {
 }
 
 // sendAnew marks an entity's whole state to be sent to a follower again.
-func (ps *Partitions) sendAnew(p *partition, part uint16, f *follower, key string) {
+func (ps *Partitions) sendAnew(part uint16, f *follower, key string) {
 	if f.missing == nil {
 		f.missing = map[string]struct{}{}
 	}

@@ -1,7 +1,9 @@
 package replica
 
 import (
-	"context"
+	"maps"
+	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,21 +38,18 @@ type Partitions struct {
 	table atomic.Pointer[shard.Table]
 	parts [shard.Partitions]partition
 
-	wake chan struct{} // capacity 1: the feeder has work
+	epoch time.Time
+	now   atomic.Int64 // nanoseconds from epoch to the last Tick: cheaper than the clock, and exact enough for idle times
 
-	mu       sync.Mutex          // guards what follows
-	fed      map[uint16]struct{} // partitions with followers that need whole states
-	full     shard.PartSet       // partitions whose filling node has everything and must be reported
-	reported shard.PartSet       // partitions that were reported for the current table
-	early    map[uint16]*early   // checks that belong to a table which this node does not have yet
+	budget   int       // bytes that Feed may still send to filling nodes
+	refilled time.Time // when the budget was last renewed
+
+	mu       sync.Mutex    // guards what follows
+	fed      shard.PartSet // partitions with followers that need whole states
+	full     shard.PartSet // partitions whose filling node has everything and must be reported
+	fullBy   uint64        // hash of the table that named those nodes
+	reported shard.PartSet // partitions that were reported for that table
 	unsavedCopies
-}
-
-// early is the last check that came before the table to which it belongs.
-type early struct {
-	from envelope.NodeID
-	e    envelope.Envelope
-	at   time.Time
 }
 
 // PartitionsOptions configures Partitions. The functions must not block. They must not call back into Partitions unless their comment says
@@ -67,11 +66,13 @@ type PartitionsOptions struct {
 	// Room reports whether a node's queue has room for states that no player waits for.
 	Room func(to envelope.NodeID) bool
 	// Aside gets the states of the losing side of a split before they are dropped here. The new owner needs their commands. Aside may
-	// keep the state. If it is nil, the states are just dropped.
-	Aside func(part uint16, key string, s state.Sections)
+	// keep the state. ran says that this node was the owner.
+	Aside func(key string, s state.Sections, ran bool)
 	// Outdated is called when this node becomes the owner of a partition. It reports whether the store has newer states than this node.
 	// nil means no.
 	Outdated func(part uint16) bool
+	// Wake asks for a call of Feed.
+	Wake func()
 	// Now returns the time; nil: time.Now.
 	Now func() time.Time
 	// Filled reports partitions of this node whose filling node has received everything. table is the hash of the table that named it.
@@ -89,25 +90,39 @@ type partition struct {
 	records map[string]*Record
 	spare   bool // the table does not name this node, but it still has a state that was complete once. It keeps the state until an owner says that it has everything
 
-	owner *ownerState // nil: this node is not the owner
-	copy  copyState
+	owner   *ownerState // nil: this node is not the owner
+	copy    copyState
+	early   *early
+	foreign map[string]bool // running entities of the losing side of a split: Put gives them to Aside
 }
 
 // Record is the committed state of one entity.
 type Record struct {
 	term, seq uint64         // its version: the number of its last change, and the term of the owner that made it
-	wait      uint64         // on the owner: the entity's messages leave when the copies have everything up to this change
-	foreign   bool           // it comes from the losing side of a split
-	running   bool           // an entity on a worker has the state, and sections is nil
-	sections  state.Sections // the state while running is false
+	wait      atomic.Uint64  // on the owner: the entity's messages leave when the copies have everything up to this change
+	changed   int64          // when it last changed, see Partitions.now
+	sections  state.Sections // the state, while the phase is resting
+	phase     phase
 }
 
-// NewPartitions returns the partitions of a node that has no state yet. Run must be running for other nodes to be filled.
+// never is the wait of a record that is replaced while a worker still has its entity. That entity must not say anything any more.
+const never = math.MaxUint64
+
+// phase says where the state of a record is.
+type phase uint8
+
+const (
+	resting  phase = iota // in the record
+	building              // a worker has taken it and builds the entity
+	running               // in the entity
+)
+
+// NewPartitions returns the partitions of a node that has no state yet.
 func NewPartitions(opt PartitionsOptions) *Partitions {
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
-	ps := &Partitions{opt: opt, wake: make(chan struct{}, 1), fed: map[uint16]struct{}{}, early: map[uint16]*early{}}
+	ps := &Partitions{opt: opt, epoch: opt.Now()}
 	ps.table.Store(shard.Initial())
 	return ps
 }
@@ -129,13 +144,16 @@ type Change struct {
 func (ps *Partitions) Install(t *shard.Table) (c Change) {
 	before := ps.table.Load()
 	ps.table.Store(t)
+	ps.mu.Lock()
+	ps.fullBy = 0 // until all partitions follow t, a report could belong to either table
+	ps.mu.Unlock()
 	roles := t.Roles(ps.opt.Self)
 	other := before.Term > 0 && !t.Follows(before)
 	for part := range uint16(shard.Partitions) {
 		p := &ps.parts[part]
 		p.mu.Lock()
 		if other && !continues(before, t, part) {
-			ps.putAside(p, part)
+			ps.putAside(p)
 		}
 		was, now := shard.Role(p.role.Load()), roles[part]
 		switch {
@@ -150,7 +168,7 @@ func (ps *Partitions) Install(t *shard.Table) (c Change) {
 			ps.follow(p, t, part)
 		case was == shard.Owner:
 			c.Lost = append(c.Lost, part)
-			p.end()
+			p.end(ps.opt.Now())
 		case was == shard.Copy && now < shard.Copy:
 			p.spare = len(p.records) > 0
 		}
@@ -158,26 +176,17 @@ func (ps *Partitions) Install(t *shard.Table) (c Change) {
 			p.records, p.copy = nil, copyState{releasing: p.copy.releasing}
 		}
 		p.role.Store(uint32(now))
+		ps.askForCheck(p, part)
 		p.mu.Unlock()
 	}
 	ps.mu.Lock()
-	ps.full, ps.reported = shard.PartSet{}, shard.PartSet{}
-	waiting := ps.early
-	ps.early = map[uint16]*early{}
+	ps.full, ps.reported, ps.fullBy = shard.PartSet{}, shard.PartSet{}, t.Hash
 	ps.mu.Unlock()
-	for _, x := range waiting {
-		if ps.opt.Now().Sub(x.at) < earlyFor {
-			ps.Sync(x.from, &x.e)
-		}
-	}
 	for part := range uint16(shard.Partitions) { // a node that had everything by the last table still has it
 		ps.reportAgain(part)
 	}
 	return c
 }
-
-// earlyFor is how long a check waits for the table to which it belongs.
-const earlyFor = 4 * time.Second
 
 // continues reports whether a partition continues from the state on this node's side of a split. That is so when its new owner comes from
 // this side.
@@ -187,50 +196,45 @@ func continues(before, t *shard.Table, part uint16) bool {
 }
 
 // putAside gives the states of the losing side of a split to Options.Aside, and removes them here.
-func (ps *Partitions) putAside(p *partition, part uint16) {
+func (ps *Partitions) putAside(p *partition) {
 	for key, r := range p.records {
-		if r.running { // Put does the same when the worker has released the entity
-			r.foreign = true
+		if r.phase == resting {
+			ps.opt.Aside(key, r.sections, p.owner != nil)
 			continue
 		}
-		delete(p.records, key)
-		ps.aside(part, key, r.sections)
+		if p.foreign == nil {
+			p.foreign = map[string]bool{}
+		}
+		p.foreign[key] = true
+		r.wait.Store(never)
 	}
-	p.spare = false
+	p.records, p.spare = nil, false
 }
 
-func (ps *Partitions) aside(part uint16, key string, s state.Sections) {
-	if ps.opt.Aside != nil {
-		ps.opt.Aside(part, key, s)
-	}
-}
-
-// Keys returns the keys of the entities of a partition that do not run yet.
-func (ps *Partitions) Keys(part uint16) (keys []string) {
+// Keys returns the keys of the entities of a partition, sorted.
+func (ps *Partitions) Keys(part uint16) []string {
 	p := &ps.parts[part]
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for key, r := range p.records {
-		if !r.running {
-			keys = append(keys, key)
-		}
-	}
-	return keys
+	return slices.Sorted(maps.Keys(p.records))
 }
 
-// Take returns the state of an entity that is about to run here. The caller owns the state. Take returns nil when the entity has no state
-// or already runs.
-func (ps *Partitions) Take(key string, part uint16) state.Sections {
+// Take returns the state of an entity that is about to run here, and for how long it has not changed. The caller owns the state. It is nil
+// when the entity has none.
+func (ps *Partitions) Take(key string, part uint16) (s state.Sections, idle time.Duration) {
 	p := &ps.parts[part]
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := p.records[key]
-	if r == nil || r.running || !p.is(shard.Owner) {
-		return nil
+	if r == nil || p.owner == nil {
+		return nil, 0
 	}
-	s := r.sections
-	r.running, r.sections = true, nil
-	return s
+	if r.phase != resting { // its entity ended in a panic. The next one begins empty, and so must the copies
+		ps.drop(p, part, key)
+		return nil, 0
+	}
+	s, r.phase, r.sections = r.sections, building, nil
+	return s, time.Duration(ps.now.Load() - r.changed)
 }
 
 // Knows reports whether this node has a state of an entity, or runs it.
@@ -246,14 +250,11 @@ func (ps *Partitions) Put(key string, part uint16, s state.Sections) {
 	p := &ps.parts[part]
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	r := p.records[key]
-	switch {
-	case r == nil:
-	case r.foreign:
-		delete(p.records, key)
-		ps.aside(part, key, s)
-	default:
-		r.running, r.sections = false, s
+	if p.foreign[key] {
+		delete(p.foreign, key)
+		ps.opt.Aside(key, s, true)
+	} else if r := p.records[key]; r != nil && r.phase != resting {
+		r.phase, r.sections = resting, s
 	}
 }
 
@@ -264,16 +265,13 @@ func (ps *Partitions) Released(parts []uint16) {
 		p := &ps.parts[part]
 		p.mu.Lock()
 		for key, r := range p.records {
-			if r.running && !p.is(shard.Owner) { // the entity had no state
+			if r.phase != resting && !p.is(shard.Owner) { // the entity had no state
 				delete(p.records, key)
 			}
 		}
-		check := p.copy.check
-		p.copy.releasing, p.copy.check = false, nil
+		p.copy.releasing = time.Time{}
+		ps.askForCheck(p, part)
 		p.mu.Unlock()
-		if check != nil {
-			ps.Sync(check.from, &check.e)
-		}
 	}
 }
 
@@ -283,22 +281,11 @@ func (ps *Partitions) Peek(key string) (s state.Sections, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := p.records[key]
-	if r == nil || r.running {
+	if r == nil || r.phase != resting {
 		return nil, false
 	}
 	c := r.sections.Change()
 	return c.Sections(), true
-}
-
-// Count returns the number of entities that have a state here.
-func (ps *Partitions) Count() (n int) {
-	for part := range ps.parts {
-		p := &ps.parts[part]
-		p.mu.Lock()
-		n += len(p.records)
-		p.mu.Unlock()
-	}
-	return n
 }
 
 // Spares returns the partitions of which this node has some state, whatever the table says of it. If all nodes that had everything are dead, the
@@ -315,47 +302,43 @@ func (ps *Partitions) Spares() (set shard.PartSet) {
 	return set
 }
 
-// Run fills other nodes until ctx ends.
-func (ps *Partitions) Run(ctx context.Context) error {
-	tick := time.NewTicker(tickEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case now := <-tick.C:
-			ps.Tick(now)
-		case <-ps.wake:
+// Tick repeats the questions that were not answered in time. Call it about ten times a second.
+func (ps *Partitions) Tick(now time.Time) {
+	t := ps.table.Load()
+	ps.now.Store(int64(now.Sub(ps.epoch)))
+	for part := range uint16(shard.Partitions) {
+		p := &ps.parts[part]
+		p.mu.Lock()
+		switch {
+		case p.owner != nil:
+			ps.lookAtFollowers(p, part, now)
+		case !p.copy.releasing.IsZero() && now.Sub(p.copy.releasing) >= answerIn: // a worker is blocked: get its states from the new owner
+			for _, r := range p.records {
+				r.wait.Store(never)
+			}
+			p.copy.releasing = time.Time{}
+			ps.askForCheck(p, part)
+		case p.spare && p.is(shard.Nothing) && now.Sub(p.copy.offered) >= offerEvery:
+			p.copy.offered = now
+			if owner, ok := t.OwnerOf(part); ok {
+				_ = ps.opt.Send(owner, &envelope.Envelope{Kind: envelope.Sync, Event: syncSpare, Part: part, Term: t.PartTerm[part]}) // if lost, the state is offered again
+			}
 		}
-		ps.Feed()
+		p.mu.Unlock()
 	}
 }
 
-// tickEvery is how often Run looks for answers that are late.
-const tickEvery = 20 * time.Millisecond
-
-// Tick repeats the questions that were not answered in time.
-func (ps *Partitions) Tick(now time.Time) {
-	t := ps.table.Load()
+// Linked reports a new connection to a node. Whatever the node has not answered may have been lost with the old one.
+func (ps *Partitions) Linked(name string) {
 	for part := range uint16(shard.Partitions) {
 		p := &ps.parts[part]
-		switch shard.Role(p.role.Load()) {
-		case shard.Owner:
-			p.mu.Lock()
-			if p.owner != nil { // it may have changed since the role was read
-				ps.lookAtFollowers(p, part, now)
+		p.mu.Lock()
+		for i := 0; p.owner != nil && i < len(p.owner.followers); i++ {
+			if f := p.owner.followers[i]; f.node.Name == name && (f.progress <= asked || f.acked < f.sent) {
+				ps.ask(p, part, f)
 			}
-			p.mu.Unlock()
-		case shard.Nothing:
-			p.mu.Lock()
-			if p.spare && now.Sub(p.copy.offered) >= offerEvery {
-				p.copy.offered = now
-				if owner, ok := t.OwnerOf(part); ok {
-					_ = ps.opt.Send(owner, &envelope.Envelope{Kind: envelope.Sync, Event: syncSpare, Part: part, Term: t.PartTerm[part]}) // if lost, the state is offered again
-				}
-			}
-			p.mu.Unlock()
 		}
+		p.mu.Unlock()
 	}
 }
 

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/goleak"
+
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -35,6 +37,8 @@ func TestSimPartitions(t *testing.T) {
 		}
 	}
 }
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const simPart = uint16(17)
 
@@ -88,7 +92,7 @@ func (e *partEntity) whole(c *state.Change) {
 		b = protocol.AppendUint(b, n)
 	}
 	c.Put("done", b)
-	c.Put("pad", make([]byte, 100)) // with a piece size of 64 it goes in pieces
+	c.Put("pad", make([]byte, len(e.done)%8/7*pieceSize)) // now and then the state is so large that it goes in pieces
 }
 
 func parseDone(s state.Sections) (done []uint64) {
@@ -150,6 +154,7 @@ func (w *partWorld) newNode(i int) *partNode {
 				f(&c)
 			})
 		},
+		Wake:   func() {},
 		Filled: func(table uint64, _ shard.PartSet) { n.full[table] = true },
 	})
 	n.pol = &Policy{Parts: n.ps}
@@ -183,9 +188,9 @@ func (n *partNode) command(key string, ref uint64) {
 	e := n.entities[key]
 	if e == nil {
 		e = &partEntity{}
-		if s := n.ps.Take(key, simPart); s != nil {
+		if s, _ := n.ps.Take(key, simPart); s != nil {
 			e.done = parseDone(s)
-			n.ps.bind(&e.o, key)
+			e.o.Restored(n.pol, n.w.now, key, s, e.whole)
 		}
 		n.entities[key] = e
 	}
@@ -347,14 +352,7 @@ func (n *partNode) receive(from envelope.NodeID, b []byte) {
 		panic(err)
 	}
 	n.w.logf("n%d receives %v %s %s ref %d offset %d round %d from %s, flags %x", n.i, e.Kind, e.Event, e.Key, e.Ref, e.Offset, e.Conn, from.Name, e.Flags)
-	switch e.Kind {
-	case envelope.Sync:
-		n.ps.Sync(from, &e)
-	case envelope.Replicate:
-		n.ps.Replicate(from, &e)
-	case envelope.Confirm:
-		n.ps.Confirmed(from, &e)
-	}
+	n.ps.Receive(from, &e)
 }
 
 // held are the commands that took effect as a node has it.

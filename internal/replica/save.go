@@ -45,35 +45,11 @@ func (o *Outbox) unsaved(p *Policy, now time.Time) {
 	}
 }
 
-// countSection is the section that contains the number of the last change, in a state that leaves its outbox. Within one term the store
-// accepts only larger numbers.
-const countSection = "f"
+// Deadline returns when Due must be called, if at all.
+func (o *Outbox) Deadline() (time.Time, bool) { return o.saving.due, !o.saving.due.IsZero() }
 
-// Leave adds to an entity's whole state what the next outbox needs from this one.
-func (o *Outbox) Leave(c *state.Change) { c.Put(countSection, protocol.AppendUint(nil, o.seq)) }
-
-// Continue is used when a state was merged with another one. It makes next continue the numbers of mine, the state of this node's own
-// outbox.
-func Continue(next, mine state.Sections) {
-	if b, ok := mine[countSection]; ok {
-		next[countSection] = b
-	}
-	delete(next, storedSection)
-}
-
-// Restored is called for an entity that continues from a saved state. A state from a copy may be newer than the store's: the previous owner
-// may have died before it had written it.
-func (o *Outbox) Restored(p *Policy, now time.Time, s state.Sections) {
-	c := protocol.NewCursor(s[countSection])
-	n, _ := c.Uint()
-	o.seq, o.last, o.acked = n, n, n
-	if _, stored := s[storedSection]; p.Store != nil && !stored {
-		o.saving.due = now.Add(saveAfter + rand.N(restoredWithin))
-	}
-}
-
-// save gives the state to the store when it is due.
-func (o *Outbox) save(p *Policy, now time.Time, key string, whole func(*state.Change)) {
+// Due gives the state to the store if it is time for that.
+func (o *Outbox) Due(p *Policy, now time.Time, key string, whole func(*state.Change)) {
 	switch {
 	case o.saving.due.IsZero() || now.Before(o.saving.due):
 	case len(o.storing) > 0 && !p.Store.Has(shard.PartitionOf(key), key): // the store has the state, but its message was lost
@@ -88,18 +64,14 @@ func (o *Outbox) save(p *Policy, now time.Time, key string, whole func(*state.Ch
 // Save gives the entity's whole state to the store now. If saved is not nil, it is called when the store has the state. Save returns false
 // when the state was not accepted.
 func (o *Outbox) Save(p *Policy, key string, whole func(*state.Change), saved func()) bool {
-	at := o.locate(p, key)
-	if p.Store == nil || !at.mine {
+	term, count := o.version()
+	if p.Store == nil || term == 0 {
 		return false
 	}
 	began := time.Now()
-	o.live(p, at.term)
 	var c state.Change
 	whole(&c)
-	r := store.Record{Part: at.part, Key: key, Term: at.term, Count: o.seq, State: c.Append(protocol.AppendUint(make([]byte, 0, c.Len()+16), o.life))}
-	if o.record != nil {
-		r.Term, r.Count = o.version()
-	}
+	r := store.Record{Part: o.part, Key: key, Term: term, Count: count, State: c.Append(protocol.AppendUint(make([]byte, 0, c.Len()+16), 0))}
 	if !p.Store.Put(r, saved) {
 		return false
 	}
@@ -112,20 +84,8 @@ func (o *Outbox) Stored(p *Policy, key string) bool {
 	return p.Evict && o.saving.due.IsZero() && !p.Store.Has(shard.PartitionOf(key), key)
 }
 
-// remove deletes the record of an entity that has left memory and has no state from the store. If that fails, the record stays; its content
-// is no longer needed.
-func (o *Outbox) remove(p *Policy, key string) {
-	at := o.locate(p, key)
-	count := o.seq
-	if o.record != nil {
-		_, count = o.version()
-	}
-	if p.Store != nil && at.mine && count > 0 {
-		p.Store.Put(store.Record{Part: at.part, Key: key, Term: at.term, Count: count + 1}, nil)
-	}
-}
-
 // storedSection marks a state that was read from the store. Without the mark, the state would be written back immediately.
+// Its value is the number of the last change: within one term the store accepts only larger numbers.
 const storedSection = "fs"
 
 var errStored = errors.New("replica: malformed state in the store")
@@ -138,8 +98,7 @@ func Stored(r *store.Record) (state.Sections, error) {
 	if !ok || s.Apply(c.Rest()) != nil {
 		return nil, errStored
 	}
-	s[countSection] = protocol.AppendUint(nil, r.Count)
-	s[storedSection] = nil
+	s[storedSection] = protocol.AppendUint(nil, r.Count)
 	return s, nil
 }
 
@@ -190,33 +149,6 @@ func (u *unsavedCopies) takeUnsaved() map[copyKey]uint64 {
 	return list
 }
 
-// SaveCopies writes the copies that have changed since the last call to this node's own store. If owner and copy both lose power, each disk
-// still has what was acknowledged.
-func (s *Store) SaveCopies(to Saver) {
-	list := s.takeUnsaved()
-	terms := map[uint16]uint64{}
-	s.mu.Lock()
-	for k := range list {
-		terms[k.part] = s.parts[k.part].term
-	}
-	s.mu.Unlock()
-	for k, removed := range list {
-		r := store.Record{Part: k.part, Key: k.key, Term: terms[k.part], Count: removed}
-		if c, ok := s.peek(k.part, k.key); ok {
-			if c.Life&OwnState != 0 {
-				continue // this state is on its way to this node, which saves it as the owner
-			}
-			r.Term, r.Count = c.Term, c.Seq
-			r.State = c.Sections.Change().Append(protocol.AppendUint(nil, c.Life))
-		} else if removed == 0 {
-			continue // this node has become the owner
-		}
-		if !to.Put(r, nil) {
-			s.noteUnsaved(k.part, k.key, removed)
-		}
-	}
-}
-
 // SaveCopies writes the copies that have changed since the last call to this node's own store. If the owner and all copies lose power, each
 // disk still has what was acknowledged.
 func (ps *Partitions) SaveCopies(to Saver) {
@@ -224,7 +156,7 @@ func (ps *Partitions) SaveCopies(to Saver) {
 		p := &ps.parts[k.part]
 		p.mu.Lock()
 		r := store.Record{Part: k.part, Key: k.key, Term: p.term, Count: removed}
-		if kept := p.records[k.key]; kept != nil && !kept.running {
+		if kept := p.records[k.key]; kept != nil && kept.phase == resting {
 			r.Term, r.Count = kept.term, kept.seq
 			r.State = kept.sections.Change().Append(protocol.AppendUint(nil, 0))
 		} else if removed == 0 {

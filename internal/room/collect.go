@@ -15,7 +15,7 @@ import (
 // collect is the collection of one round's sum from all nodes. It is complete when the sum contains every partition exactly once.
 type collect struct {
 	attempt uint64
-	term    uint64 // the term of the table by which all nodes were asked
+	term    uint64 // the OwnerTerm of the table by which all nodes were asked
 	have    Coverage
 	sum     game.Tally
 	answers int
@@ -81,7 +81,7 @@ const settleMost = 5 * time.Second
 func (h *Home) settling(w *shard.Worker, round string) {
 	h.attempt++
 	c, t := h.rounds[round], h.d.Replica.Router.Table()
-	*c = collect{attempt: h.attempt, term: t.Term, settle: c.settle, again: earlier(c.settle, w.Now().Add(collectEvery))}
+	*c = collect{attempt: h.attempt, term: t.OwnerTerm, settle: c.settle, again: earlier(c.settle, w.Now().Add(collectEvery))}
 	for _, n := range t.Nodes {
 		h.o.ToNode(n, &envelope.Envelope{Kind: envelope.Collect, Flags: envelope.FlagConfirm, Key: h.key, Topic: h.topic, Event: round, Ref: c.attempt, TTL: collectEvery})
 	}
@@ -93,7 +93,7 @@ func (h *Home) settled(w *shard.Worker, e *envelope.Envelope) {
 	if c == nil || c.attempt != e.Ref || c.settle.IsZero() {
 		return
 	}
-	if t := h.d.Replica.Router.Table(); t.Term != c.term {
+	if t := h.d.Replica.Router.Table(); t.OwnerTerm != c.term {
 		c.again = earlier(c.again, w.Now()) // a node has left or joined, so all are asked again
 	} else if c.answers++; c.answers == len(t.Nodes) {
 		h.ask(w, e.Event, collectEvery)
@@ -105,7 +105,7 @@ func (h *Home) settled(w *shard.Worker, e *envelope.Envelope) {
 func (h *Home) ask(w *shard.Worker, round string, wait time.Duration) {
 	h.attempt++
 	c, t := h.rounds[round], h.d.Replica.Router.Table()
-	*c = collect{attempt: h.attempt, term: t.Term, begun: w.Now(), wait: wait, again: w.Now().Add(wait)}
+	*c = collect{attempt: h.attempt, term: t.OwnerTerm, begun: w.Now(), wait: wait, again: w.Now().Add(wait)}
 	hear := h.owners(t)
 	for _, n := range t.Nodes {
 		e := envelope.Envelope{Kind: envelope.Collect, Key: h.key, Topic: h.topic, Event: round, Ref: c.attempt, TTL: wait - wait/10}
@@ -154,7 +154,7 @@ func (h *Home) askAgain(w *shard.Worker, all bool) {
 	}
 }
 
-// tallied handles a node's sum. e.Offset is the term of the table by which the node knew what it owns. Only sums by the home's own table
+// tallied handles a node's sum. e.Offset is the OwnerTerm of the table by which the node knew what it owns. Only sums by the home's own table
 // count each player exactly once, so others are not used.
 func (h *Home) tallied(w *shard.Worker, e *envelope.Envelope) {
 	if e.Flags&envelope.FlagConfirm != 0 {
@@ -167,7 +167,7 @@ func (h *Home) tallied(w *shard.Worker, e *envelope.Envelope) {
 	}
 	var have Coverage
 	var sum game.Tally
-	if e.Offset != c.term || h.d.Replica.Router.Table().Term != c.term {
+	if e.Offset != c.term || h.d.Replica.Router.Table().OwnerTerm != c.term {
 		c.again = earlier(c.again, w.Now().Add(collectSoon))
 		return
 	}

@@ -14,7 +14,7 @@ import (
 func TestABackupThatIsFarBehindMakesTheRoomBusy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
-		r.set(func() { r.mute = true })
+		r.pair.Mute(true)
 		said, refused := 0, sent{}
 		for refused.Kind == 0 {
 			if said++; said > replica.MaxHeldBytes>>16+1 {
@@ -35,7 +35,7 @@ func TestABackupThatIsFarBehindMakesTheRoomBusy(t *testing.T) {
 		for _, s := range r.drain() {
 			t.Errorf("sent %+v", s.Envelope)
 		}
-		r.set(func() { r.mute = false })
+		r.pair.Mute(false)
 		time.Sleep(5 * time.Second)
 		r.drain()
 		if _, f := r.ok("ann", "say", text("hi")); f.Int("offset") != int64(said) {

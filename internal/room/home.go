@@ -111,7 +111,7 @@ func (h *Home) Handle(w *shard.Worker, e *envelope.Envelope) {
 	h.start()
 	switch e.Kind {
 	case envelope.Acked:
-		h.o.Acked(h.d.Replica, w.Now(), e)
+		h.o.Acked(h.d.Replica, e)
 	case envelope.Call, envelope.Cast:
 		switch {
 		case e.Flags&envelope.FlagResync != 0:
@@ -276,9 +276,6 @@ func (h *Home) active() bool {
 
 // empty reports whether the room has no state that the backup should have.
 func (h *Home) empty() bool { return !h.active() && !h.kept }
-
-// BackedUp reports whether the backup has everything that this room acknowledged.
-func (h *Home) BackedUp() bool { return h.empty() || h.o.BackedUp(h.d.Replica, h.key) }
 
 // Save writes to the store what the store does not have yet. The node calls it when it shuts down.
 func (h *Home) Save(*shard.Worker) { h.o.Flush(h.d.Replica, h.key, h.whole) }

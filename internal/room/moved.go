@@ -8,8 +8,8 @@ import (
 	"gamed/protocol"
 )
 
-// appendMoved encodes the room's open calls, with their references, when the room moves to another node. The answers are sent to the
-// room's key, so they arrive there.
+// appendMoved encodes the room's open calls, with their references, when the entity is replaced on its worker. The answers are sent to the
+// room's key, so the new entity gets them.
 func (h *Home) appendMoved(b []byte) []byte {
 	h.calls.Each(func(call *asked) {
 		if call.task != "" { // tasks end with the move
@@ -38,8 +38,8 @@ func parseMoved(b []byte) (open []*asked) {
 	return open
 }
 
-// restoreCalls loads the calls that waited for an answer. After a move the answers come to this node. After the owner's death they went to
-// the dead node, so the calls fail at once.
+// restoreCalls loads the calls that waited for an answer. After a replacement on this worker the answers still come. After a change of
+// owner they may be lost, so the calls fail at once.
 func (h *Home) restoreCalls(now time.Time, b, moved []byte) {
 	open := parseMoved(moved)
 	for c := protocol.NewCursor(b); len(c.Rest()) > 0; {

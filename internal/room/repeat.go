@@ -12,7 +12,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/monitor"
 	"gamed/internal/repeat"
-	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -69,7 +68,7 @@ func messageOf(e *envelope.Envelope) *game.Message {
 // Join returns the state from which a room goes on after a split, see [repeat.Join]. Players and nodes compare the numbers of notices and
 // of attempts to collect. So these go on behind the larger number of both sides.
 func Join(mine, theirs state.Sections) state.Sections {
-	next, whole := repeat.Join(mine, theirs)
+	next, _ := repeat.Join(mine, theirs)
 	if len(mine) == 0 {
 		return next
 	}
@@ -81,11 +80,7 @@ func Join(mine, theirs state.Sections) state.Sections {
 			next[name] = append(protocol.AppendUint(nil, last), rest.Rest()...)
 		}
 	}
-	if whole { // what clients of this side wait for still has to be sent
-		next[tailSection] = slices.Concat(mine[tailSection], theirs[tailSection])
-	}
 	monitor.Join(next, mine, theirs)
-	replica.Continue(next, mine)
 	delete(next, actor.QuarantineSection) // the quarantine belongs to the node that the copy was on
 	return next
 }
@@ -129,8 +124,8 @@ func (h *Home) askMember(m *member) {
 	h.o.Route(&envelope.Envelope{Kind: envelope.Cast, Key: envelope.PlayerPrefix + m.name, Topic: h.topic, Flags: envelope.FlagConfirm, From: h.key, Session: m.session})
 }
 
-// Lacks reports whether a state has commands that this room did not execute.
-func (h *Home) Lacks(theirs state.Sections) bool { return h.log.Fresh(theirs) }
+// Lacks reports whether a state has commands that this room did not execute, or other watchers.
+func (h *Home) Lacks(theirs state.Sections) bool { return h.log.Fresh(theirs) || h.mon.Lacks(theirs) }
 
 // KeepsMany reports whether the log is so long that ForgetCommands is worth a call.
 func (h *Home) KeepsMany() bool { return h.log.Long() }

@@ -54,11 +54,7 @@ func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 		h.d.Log.Error("messages of Deliver from the backup are damaged and lost", "key", h.key, "sections", bad)
 	}
 	h.restoreRounds(sections[roundsSection]) // must come before the backup gets the whole state
-	h.o.Restored(h.d.Replica, w.Now(), sections)
-	h.o.Again(h.d.Replica, w.Now(), h.key, h.whole)
-	if err := h.o.SendTail(sections[tailSection]); err != nil {
-		h.d.Log.Error("messages from the owner before are damaged and lost", "key", h.key, "err", err)
-	}
+	h.o.Restored(h.d.Replica, w.Now(), h.key, sections, h.whole)
 	if h.askAgain(w, true); len(h.rounds) == 0 {
 		h.retell(w.Now())
 	}
@@ -175,8 +171,7 @@ func (h *Home) restoreRounds(b []byte) {
 }
 
 // Rebase implements shard.Entity: the table has changed. Sockets on nodes that are not alive are gone; their members stay, and get the
-// stream again when they resume. Messages that were on their way to the old owners of partitions are sent again. The room may have another
-// backup, which gets the whole state.
+// stream again when they resume. Messages that were on their way to the old owners of partitions are sent again.
 func (h *Home) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) {
 	h.start()
 	for n := range h.nodes {
@@ -197,10 +192,6 @@ func (h *Home) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) {
 	h.askUnsure(w.Now(), alive, 0)
 	if h.askAgain(w, true); len(h.rounds) == 0 {
 		h.retell(w.Now())
-	}
-	h.o.Told()
-	if !h.empty() {
-		h.o.Again(h.d.Replica, w.Now(), h.key, h.whole)
 	}
 	h.finish(w)
 }

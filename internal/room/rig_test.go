@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -21,6 +20,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/repeat"
 	"gamed/internal/replica"
+	"gamed/internal/replica/replicatest"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/tasks"
@@ -45,6 +45,7 @@ type rig struct {
 	t       *testing.T
 	self    envelope.NodeID
 	workers *shard.Workers
+	pair    *replicatest.Pair
 	pool    *tasks.Pool
 	ref     uint64 // the ref of the last call that the method as made
 
@@ -52,11 +53,8 @@ type rig struct {
 	table     *shard.Table
 	sent      []sent
 	down      map[envelope.NodeID]bool
-	kept      state.Sections
-	seq       uint64
 	commands  *repeat.Policy
 	conflicts []repeat.Command
-	mute      bool // the backup does not acknowledge
 	dead      []actor.DeadLetter
 	banned    []string
 }
@@ -88,14 +86,24 @@ func newRig(t *testing.T) *rig {
 	d.Tasks = tasks.New(tasks.Options{Games: d.Games, Answer: func(e *envelope.Envelope) error { return r.workers.Post(e) }, Dead: d.Dead, Log: d.Log})
 	r.pool = d.Tasks
 	local := &Local{}
-	d.Replica = &replica.Policy{Router: r, Refused: func(e *envelope.Envelope, _ error) {
+	refused := func(e *envelope.Envelope, _ error) {
 		if e.Kind != envelope.Push && e.Kind != envelope.Attach && e.Kind != envelope.Detach {
 			return
 		}
 		c := *e
 		c.Payload = slices.Clone(e.Payload)
 		_ = r.workers.Tell(key, func(w *shard.Worker, ent shard.Entity) { ent.(*Home).Refused(w, &c) })
-	}}
+	}
+	r.pair = replicatest.NewPair(key, func(e *envelope.Envelope, n envelope.NodeID) {
+		send := r.Route
+		if !n.IsZero() {
+			send = func(e *envelope.Envelope) error { return r.ToNode(n, e) }
+		}
+		if err := send(e); err != nil {
+			refused(e, err)
+		}
+	}, func(key string, f func(*state.Change)) { r.workers.Committed(key, f) })
+	d.Replica = &replica.Policy{Router: r, Parts: r.pair.Owner}
 	r.workers = shard.NewWorkers(shard.Options{Dispatch: shard.Single, New: func(_ *shard.Worker, key string) shard.Entity { return New(d, local, key) },
 		Panicked: func(l actor.DeadLetter) { t.Errorf("a panic escaped: %s: %s\n%s", l.What, l.Cause, l.Stack) }})
 	return r
@@ -105,7 +113,7 @@ func newRig(t *testing.T) *rig {
 func tableOf(term uint64, nodes ...envelope.NodeID) *shard.Table {
 	t := &shard.Table{Term: term, Nodes: nodes}
 	for p := range shard.Partitions {
-		t.Owner[p], t.Backup[p], t.PartTerm[p] = 0, 1, 1
+		t.Owner[p], t.PartTerm[p] = 0, term
 	}
 	return t.Seal()
 }
@@ -135,27 +143,7 @@ func (r *rig) ToNode(n envelope.NodeID, e *envelope.Envelope) error {
 		r.pool.Handle(e)
 		return nil
 	}
-	if e.Kind != envelope.Replicate {
-		r.note(n, e)
-		return nil
-	}
-	r.mu.Lock()
-	switch whole := e.Flags&envelope.FlagWhole != 0; {
-	case whole:
-		r.kept = state.Sections{}
-	case r.kept == nil || r.seq != e.Offset:
-		r.mu.Unlock()
-		return nil
-	}
-	if err := r.kept.Apply(e.Payload); err != nil {
-		r.t.Errorf("change: %v", err)
-	}
-	r.seq = e.Ref
-	mute := r.mute
-	r.mu.Unlock()
-	if !mute {
-		_ = r.workers.Post(&envelope.Envelope{Kind: envelope.Acked, Key: key, Part: shard.PartitionOf(key), Conn: e.Conn, Ref: e.Ref, Flags: e.Flags & envelope.FlagMore})
-	}
+	r.note(n, e)
 	return nil
 }
 
@@ -263,9 +251,8 @@ func (r *rig) successor(s state.Sections) *rig {
 // copy returns the backup's copy of the room.
 func (r *rig) copy() state.Sections {
 	synctest.Wait()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return maps.Clone(r.kept)
+	s, _ := r.pair.Copy.Peek(key)
+	return s
 }
 
 // boots counts the boot ids of successors.

@@ -27,7 +27,6 @@ const (
 
 // The sections of a room's state.
 const (
-	wholeSection  = "v"  // present if the room has state; the version of the format
 	gameSection   = "g"  // the game's snapshot
 	memberSection = "m/" // + player: see recordMember
 	nodesSection  = "n"  // the nodes of members' sockets. Members name their node by its place in this list
@@ -35,11 +34,10 @@ const (
 	pushSection   = stream.PushSection
 	timersSection = "t"
 	callsSection  = "q"  // tags of calls that wait for an answer
-	movedSection  = "q/" // only in a move to another node: those calls that may still be answered
+	movedSection  = "q/" // only for a replacement on the same worker: those calls that may still be answered
 	recentSection = "r/" // + player / session / ref: the answer to a client's call
 	noticeSection = "x/" // + number: a notice
 	lastSection   = "x"  // the number of the last notice
-	tailSection   = "h"  // only in a move to another node: messages that waited for the backup
 	roundsSection = "c"  // the last attempt's number, then the rounds that are being collected
 )
 
@@ -195,7 +193,6 @@ func (h *Home) eachCall(f func(call *asked)) {
 
 // whole adds the room's whole state to a change.
 func (h *Home) whole(c *state.Change) {
-	c.Put(wholeSection, []byte{1})
 	if h.kept {
 		c.Put(gameSection, h.snapshot)
 	}
@@ -222,6 +219,7 @@ func (h *Home) whole(c *state.Change) {
 	h.entries.Record(c)
 	h.record(c, dirtyTimers|dirtyCalls|dirtyRounds|dirtyNotices|dirtyTasks)
 	h.log.Record(c)
+	h.o.Record(c)
 	h.mon.Record(c)
 	h.post.Record(c)
 }
@@ -233,17 +231,13 @@ func (h *Home) putAnswered(c *state.Change, list []answered) {
 	}
 }
 
-// Whole implements shard.Entity: it returns the whole state, for the node that owns the room now. That includes the messages that waited
-// for the backup. It returns false if there is no state.
+// Whole implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic or a split.
+// That includes the open calls, which the copies do not need. It returns false if there is no state.
 func (h *Home) Whole(c *state.Change) bool {
 	if h.impl == nil || h.empty() && h.stream.Offset() == 0 {
 		return false
 	}
 	h.whole(c)
-	h.o.Leave(c)
-	if b := h.takeTail(); len(b) > 0 {
-		c.Put(tailSection, b)
-	}
 	if b := h.appendMoved(nil); len(b) > 0 {
 		c.Put(movedSection, b)
 	}
@@ -256,7 +250,7 @@ func (h *Home) Whole(c *state.Change) bool {
 
 // Committed returns the state that the copies of the room have, see shard.Committed.
 func (h *Home) Committed(c *state.Change) bool {
-	if h.impl == nil || h.Idle(nil) && h.stream.Offset() == 0 {
+	if h.impl == nil {
 		return false
 	}
 	h.whole(c)
@@ -269,21 +263,4 @@ func (h *Home) Moved(*shard.Worker) {
 	if h.calls.Len() > 0 {
 		h.d.Tasks.Cancel(h.key)
 	}
-}
-
-// takeTail takes the messages that wait for the backup out of the outbox, encoded. Callers whose answer does not fit are told to ask
-// again. Relays ask for lost pushes by themselves.
-func (h *Home) takeTail() []byte {
-	return h.o.Tail(func(e *envelope.Envelope, _ envelope.NodeID, kept bool) {
-		switch {
-		case kept:
-		case e.Kind == envelope.Reply:
-			a := failed(protocol.CodeMoved, 100*time.Millisecond, "another node owns the room now: ask again")
-			r := *e
-			r.Event, r.Payload = string(a.Code), envelope.AnswerPayload(a)
-			_ = h.d.Replica.Router.Route(&r) // if this is lost, the caller's deadline ends the call
-		default:
-			h.d.Metrics.Lost.Inc()
-		}
-	})
 }

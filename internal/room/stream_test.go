@@ -214,31 +214,6 @@ func TestARoomGoesOnElsewhere(t *testing.T) {
 	}
 }
 
-func TestOutputThatWaitedForTheBackupMovesAlong(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		r.ok("ann", "join", nil)
-		r.set(func() { r.mute = true })
-		r.post(call("ann", 50, "say", text("1")))
-		if all := r.drain(); len(all) != 0 {
-			t.Fatalf("left before the backup had it: %s", kinds(all))
-		}
-		next := r.successor(r.handedOver())
-		defer next.workers.Close()
-		pushes, replies := 0, 0
-		for _, s := range next.drain() {
-			switch {
-			case s.Kind == envelope.Push && s.Offset == 1 && s.Flags == 0:
-				pushes++
-			case s.Kind == envelope.Reply && s.Ref == 50 && s.Event == "ok":
-				replies++
-			}
-		}
-		if pushes != 1 || replies != 1 || len(r.drain()) != 0 {
-			t.Fatalf("%d pushes, %d replies", pushes, replies)
-		}
-	})
-}
-
 func TestAnEmptyRoomIsNotKept(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		for _, step := range []struct {

@@ -36,7 +36,7 @@ func tableOf(term uint64, nodes ...NodeID) *Table {
 			t.Owner[p] = uint16(p % len(nodes))
 		}
 		if len(nodes) > 1 {
-			t.Backup[p] = uint16((p + 1) % len(nodes))
+			t.Copies[p].Add(uint16((p + 1) % len(nodes)))
 		}
 	}
 	return t.Seal()

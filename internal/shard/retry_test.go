@@ -19,7 +19,7 @@ func TestTheWrongNodeSendsBackAndTheOriginRoutesAnew(t *testing.T) {
 		d[2].router.Install(newer)
 		key := keyIn(1, "x") // node b owns it by the old table, node c by the new one
 		for i := range 20 {
-			if err := d[0].router.Route(cast(key, i+1)); err != nil {
+			if err := d[0].router.Route(reply(key, i+1)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -46,7 +46,7 @@ func TestNothingGoesInCirclesForEver(t *testing.T) {
 		d[0].router.Install(onlyB)
 		d[1].router.Install(onlyA)
 		start := time.Now()
-		_ = d[0].router.Route(cast("player/ann", 1))
+		_ = d[0].router.Route(reply("player/ann", 1))
 		for len(d[1].refusals()) == 0 && time.Since(start) < time.Minute {
 			n.run(10 * time.Millisecond)
 		}

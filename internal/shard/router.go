@@ -33,16 +33,15 @@ type Local interface {
 // Router delivers a message to an entity of this node, or sends it over one hop to the owner. Its methods may be called from any goroutine
 // and do not block.
 //
-// Messages that one goroutine sends to one key arrive in order as long as the key's owner stays the same. While a new table spreads, the
-// order may change. Suppose that a message reaches a node that no longer owns the key. It comes back and is sent again, behind those that
-// meanwhile went to the right node. Messages that come back together keep their order among themselves.
+// Messages that one goroutine sends to one key arrive in order. A call or cast that reaches a node which no longer owns the key is dropped:
+// on a second way it could fall behind later ones. Callers send their calls again when they get the new table (rule 5). Messages whose order
+// does not matter, such as answers, come back to their sender's node and are routed again.
 type Router struct {
 	self  NodeID
 	table atomic.Pointer[Table]
 	local Local
 	mesh  Mesh
 	retry retries
-	kept  func(e *envelope.Envelope) bool
 }
 
 // NewRouter makes a router with an empty table.
@@ -53,13 +52,6 @@ func NewRouter(self NodeID, local Local, mesh Mesh) *Router {
 	r.retry.refuse = func(e *envelope.Envelope, why error) { local.Refused(self, e, why) }
 	return r
 }
-
-// KeptBySender sets the function f that decides what happens to a message that reached the wrong node. Call it before the first message
-// arrives.
-//
-// f reports whether the sender keeps the message and sends it again when the table changes. Such a message is dropped here instead of being
-// sent back: otherwise it would arrive twice. f may also remove only the part of the message that the sender keeps.
-func (r *Router) KeptBySender(f func(e *envelope.Envelope) bool) { r.kept = f }
 
 // Self returns the id of this node.
 func (r *Router) Self() NodeID { return r.self }
@@ -89,6 +81,9 @@ func (r *Router) sendAgain(e *envelope.Envelope) {
 
 func (r *Router) route(e *envelope.Envelope, part uint16) error {
 	t := r.table.Load()
+	if e.Term != 0 && e.Term != t.PartTerm[part] && keptBySender(e) {
+		return nil // the sender's earlier calls went to the old owner. It sends all of them again, in order
+	}
 	e.Part, e.Term = part, t.PartTerm[part]
 	owner, ok := t.OwnerOf(part)
 	if !ok {
@@ -112,8 +107,7 @@ func (r *Router) ToNode(n NodeID, e *envelope.Envelope) error {
 // maxHops is how often a message can be sent again before it is refused.
 const maxHops = 3
 
-// Receive handles an envelope that came over the mesh. This node decides by its own table. If it does not own the key, it sends the message
-// back to the node that it came from. That node routes it again a little later, at most maxHops times.
+// Receive handles an envelope that came over the mesh. This node decides by its own table whether it owns the key.
 func (r *Router) Receive(from NodeID, e *envelope.Envelope) {
 	switch {
 	case e.Kind == envelope.Moved:
@@ -128,17 +122,18 @@ func (r *Router) Receive(from NodeID, e *envelope.Envelope) {
 	}
 	e.Part = PartitionOf(e.Key) // computed here, because a partition from outside may be wrong
 	if r.Owns(e.Part) {
+		if e.Term != 0 && e.Term < r.Table().PartTerm[e.Part] && keptBySender(e) {
+			return // earlier calls may have been dropped while another node was the owner
+		}
 		if err := r.local.Post(e); err != nil {
 			r.local.Refused(from, e, err)
 		}
 		return
 	}
 	switch {
-	case e.Kind == envelope.Acked:
-		// The acknowledgement was for an entity that no longer runs here. It means nothing to the next owner.
+	case !reroutable(e):
 	case e.Hops >= maxHops:
 		r.local.Refused(from, e, ErrNoOwner)
-	case r.kept != nil && r.kept(e):
 	default:
 		e.Hops++
 		back := envelope.Envelope{Kind: envelope.Moved, Term: r.Table().Term, Payload: e.Append(nil)}
@@ -154,7 +149,7 @@ func (r *Router) Owns(part uint16) bool {
 
 // Stray routes a message again that a worker found in its mailbox after another node had become the owner. This counts as a hop.
 func (r *Router) Stray(e *envelope.Envelope) {
-	if e.Kind == envelope.Acked {
+	if !reroutable(e) {
 		return
 	}
 	err := ErrNoOwner
@@ -179,3 +174,19 @@ func (r *Router) Again(e *envelope.Envelope) {
 
 // Close refuses the messages that wait to be sent again. Nothing is sent again afterwards.
 func (r *Router) Close() { r.retry.close() }
+
+// keptBySender reports whether e has calls of a client. Their sender names the term, and sends them again when it changes.
+func keptBySender(e *envelope.Envelope) bool {
+	return e.Kind == envelope.Frames || e.Kind == envelope.Call && e.Flags&envelope.FlagClient != 0 && e.Ref != 0
+}
+
+// reroutable reports whether a message that missed its owner may be sent after it.
+func reroutable(e *envelope.Envelope) bool {
+	switch e.Kind {
+	case envelope.Frames, envelope.Hello, envelope.Acked:
+		return false
+	case envelope.Call, envelope.Cast:
+		return e.Flags&^envelope.FlagClient != 0 // it is about a membership, and not from a game
+	}
+	return true
+}

@@ -255,7 +255,7 @@ func TestAckedIsNotSentBack(t *testing.T) {
 func TestStraysGoOnAtMostThreeTimes(t *testing.T) {
 	n, d := newNet("a", "b")
 	d[0].router.Install(tableOf(1, d[1].id))
-	e := cast("player/ann", 1)
+	e := reply("player/ann", 1)
 	for range maxHops {
 		d[0].router.Stray(e)
 	}
@@ -268,7 +268,7 @@ func TestStraysGoOnAtMostThreeTimes(t *testing.T) {
 	}
 }
 
-// Tables change under load, at a different time on each node. No message may be lost without a refusal, and none may arrive twice.
+// Tables change under load, at a different time on each node. No answer may be lost without a refusal, and none may arrive twice.
 func TestChangingTablesLoseNothingSilently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, d := newNet("a", "b", "c")
@@ -285,7 +285,7 @@ func TestChangingTablesLoseNothingSilently(t *testing.T) {
 			}
 			for i, x := range d {
 				sent++
-				if err := x.router.Route(cast(fmt.Sprintf("player/p%d", step%10), step*10+i)); err != nil {
+				if err := x.router.Route(reply(fmt.Sprintf("player/p%d", step%10), step*10+i)); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -313,4 +313,22 @@ func TestChangingTablesLoseNothingSilently(t *testing.T) {
 			t.Fatalf("%d of %d refused", refused, sent)
 		}
 	})
+}
+
+func reply(key string, ref int) *envelope.Envelope {
+	e := cast(key, ref)
+	e.Kind = envelope.Reply
+	return e
+}
+
+// On a second way a call or cast could fall behind later ones.
+func TestCallsAndCastsTakeNoSecondWay(t *testing.T) {
+	n, d := newNet("a", "b")
+	r := d[0].router
+	r.Install(tableOf(2, d[1].id))
+	r.Stray(cast("player/ann", 1))
+	r.Receive(d[1].id, cast("player/ann", 2))
+	if err := r.Route(&envelope.Envelope{Kind: envelope.Frames, Key: "player/ann", Term: 1}); err != nil || n.sent() != 0 {
+		t.Errorf("%d sends, %v", n.sent(), err)
+	}
 }

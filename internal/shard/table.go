@@ -35,31 +35,30 @@ const (
 	AbsorbedMax = 64
 )
 
-// Table says which node owns each partition. It is immutable once published.
-//
-// Read Rival, LastOwner and LastBackup only through the methods below. A table that a test makes by hand may leave these fields zero.
+// Table says which nodes have each partition. It is immutable once published.
 type Table struct {
-	Term        uint64 // larger is newer; 0 only in the empty table
+	Term        uint64 // its version: larger is newer; 0 only in the empty table
 	Coordinator string // name of the node that made it; decides between tables of equal terms
+	WantCopies  int    // the coordinator's --copies
 	Nodes       []NodeID
-	Missing     []Missing          // nodes that were members and should come back: not in Nodes, neither drained nor forgotten; oldest first
-	Owner       [Partitions]uint16 // index into Nodes, or None
-	Backup      [Partitions]uint16 // index into Nodes, or None
-	PartTerm    [Partitions]uint64 // the fencing token: it grows whenever the owner changes
+	Missing     []Missing // nodes that were members and should come back: not in Nodes, neither drained nor forgotten; oldest first
 
-	LastOwner  [Partitions]uint16 // if Owner is None: the last owner, as an index into Missing, or None
-	LastBackup [Partitions]uint16 // the same for the last backup
-	Rival      [Partitions]uint16 // index into Nodes, or None: if this table heals a split, the node that has the other side's state
+	Owner    [Partitions]uint16  // index into Nodes, or None: the partition is unavailable
+	PartTerm [Partitions]uint64  // the fencing token: the Term of the table that named this owner
+	Copies   [Partitions]Holders // indexes into Nodes: the nodes beside the owner that have all acknowledged state
+	Filling  [Partitions]uint16  // index into Nodes plus one: the node that receives the state and does not count as a copy yet; 0: none
+	Since    [Partitions]uint64  // the Term of the table in which the filling began
 
-	// The next four fields are used with Config.Copies of package agreement. Backup then holds the first copy.
-	Copies  [Partitions]Holders // indexes into Nodes: the nodes beside the owner that have all acknowledged state
-	Filling [Partitions]uint16  // index into Nodes plus one: the node that receives the state and does not count as a copy yet; 0: none
-	Since   [Partitions]uint64  // the Term of the table in which the filling began
-	Last    [Partitions]Holders // if Owner is None: the last nodes that had all state, as indexes into Missing
+	// Indexes into Missing, of nodes that may still live. While one of them is listed, the partition is not begun anew.
+	Last   [Partitions]Holders // of an unavailable partition: its last owner and copies. The first that is back becomes the owner
+	Former [Partitions]Holders // owners and copies that were removed while the partition went on without them
 
 	History  []uint64 // hashes of the tables before this one, newest first, at most HistoryMax
 	Absorbed []uint64 // if this table heals a split: hashes of the other side's tables, newest first, at most AbsorbedMax
-	Hash     uint64   // hash of all fields above, see Seal
+
+	// Seal computes these two.
+	Hash      uint64 // of all fields above
+	OwnerTerm uint64 // the last Term in which an owner changed. A running count of a show survives all other tables
 }
 
 // Missing is a node that was in the table and is expected to come back.
@@ -72,38 +71,11 @@ type Missing struct {
 func PartitionOf(key string) uint16 { return uint16(xxhash.Sum64String(key) % Partitions) }
 
 // OwnerOf returns the owner of a partition. It returns false when the partition has no owner or does not exist.
-func (t *Table) OwnerOf(part uint16) (NodeID, bool) { return t.node(&t.Owner, part) }
-
-// BackupOf returns the node that has the first copy of a partition. It returns false when there is none.
-func (t *Table) BackupOf(part uint16) (NodeID, bool) { return t.node(&t.Backup, part) }
-
-// RivalOf is for a table that heals a split. It returns the node that has the other side's state of a partition. That is never the owner.
-func (t *Table) RivalOf(part uint16) (NodeID, bool) {
-	if len(t.History) == 0 || part >= Partitions || t.Rival[part] == t.Owner[part] {
+func (t *Table) OwnerOf(part uint16) (NodeID, bool) {
+	if part >= Partitions || int(t.Owner[part]) >= len(t.Nodes) {
 		return NodeID{}, false
 	}
-	return t.node(&t.Rival, part)
-}
-
-// LastOwnerOf returns the last owner of a partition that has none now. It returns false when the partition has an owner, or when its last
-// owner is no longer missing.
-func (t *Table) LastOwnerOf(part uint16) (Missing, bool) { return t.last(&t.LastOwner, part) }
-
-// LastBackupOf is LastOwnerOf for the last backup.
-func (t *Table) LastBackupOf(part uint16) (Missing, bool) { return t.last(&t.LastBackup, part) }
-
-func (t *Table) node(of *[Partitions]uint16, part uint16) (NodeID, bool) {
-	if part >= Partitions || int(of[part]) >= len(t.Nodes) {
-		return NodeID{}, false
-	}
-	return t.Nodes[of[part]], true
-}
-
-func (t *Table) last(of *[Partitions]uint16, part uint16) (Missing, bool) {
-	if part >= Partitions || t.Owner[part] != None || int(of[part]) >= len(t.Missing) {
-		return Missing{}, false
-	}
-	return t.Missing[of[part]], true
+	return t.Nodes[t.Owner[part]], true
 }
 
 // Has reports whether a node is in the table. Another life of the same node does not count.
@@ -117,18 +89,27 @@ func (t *Table) Follows(old *Table) bool {
 	return old.Term == 0 || t.Hash == old.Hash || slices.Contains(t.History, old.Hash)
 }
 
-// Degraded reports whether a node is missing, or whether the death of a single node could lose state. All nodes come to the same result for
-// the same table.
+// Degraded reports whether a node is missing, or the cluster has too few nodes for its copies. A single node is no cluster yet.
 func (t *Table) Degraded() bool {
-	if len(t.Missing) > 0 {
-		return true
-	}
-	for p := range Partitions {
-		if len(t.Nodes) > 1 && t.Owner[p] != None && t.Backup[p] == None {
-			return true
+	return len(t.Missing) > 0 || len(t.Nodes) > 1 && len(t.Nodes) <= t.WantCopies
+}
+
+// Short returns the partitions that have fewer copies than they should and could have.
+func (t *Table) Short() (short PartSet) {
+	for p := range uint16(Partitions) {
+		if t.Owner[p] != None && t.Copies[p].Len() < min(t.WantCopies, len(t.Nodes)-1) {
+			short.Add(p)
 		}
 	}
-	return false
+	return short
+}
+
+// Full reports whether no partition is short of copies.
+func (t *Table) Full() bool { return t.Short() == PartSet{} }
+
+// Settled reports whether all copies are there and no partition is in the middle of a move.
+func (t *Table) Settled() bool {
+	return t.Full() && t.Filling == [Partitions]uint16{} && !slices.ContainsFunc(t.Copies[:], func(h Holders) bool { return h.Len() > t.WantCopies })
 }
 
 // Newer reports whether t may replace old: its term is larger or, for equal terms, the name of its coordinator is.
@@ -141,7 +122,7 @@ func (t *Table) Newer(old *Table) bool {
 
 // Seal computes Hash and returns t. Call it once, before the table is published.
 func (t *Table) Seal() *Table {
-	b := make([]byte, 0, 26*Partitions)
+	b := make([]byte, 0, 52*Partitions)
 	put := func(v uint64) { b = binary.BigEndian.AppendUint64(b, v) }
 	node := func(n NodeID) {
 		put(uint64(len(n.Name)))
@@ -149,6 +130,7 @@ func (t *Table) Seal() *Table {
 		put(n.Boot)
 	}
 	put(t.Term)
+	put(uint64(t.WantCopies))
 	put(uint64(len(t.Coordinator)))
 	b = append(b, t.Coordinator...)
 	put(uint64(len(t.Nodes)))
@@ -166,16 +148,10 @@ func (t *Table) Seal() *Table {
 	}
 	for p := range Partitions {
 		put(t.PartTerm[p])
-		put(uint64(t.Owner[p])<<32 | uint64(t.Backup[p])<<16 | uint64(t.Rival[p]))
-		put(uint64(t.LastOwner[p])<<16 | uint64(t.LastBackup[p]))
-	}
-	for p := range Partitions {
-		if t.Copies[p] != (Holders{}) || t.Filling[p] != 0 || t.Last[p] != (Holders{}) {
-			put(uint64(p)<<48 | uint64(t.Filling[p]))
-			put(t.Since[p])
-			for n := range MaxHolders {
-				put(uint64(t.Copies[p][n])<<16 | uint64(t.Last[p][n]))
-			}
+		put(t.Since[p])
+		put(uint64(t.Owner[p])<<16 | uint64(t.Filling[p]))
+		for _, h := range [...]*Holders{&t.Copies[p], &t.Last[p], &t.Former[p]} {
+			put(uint64(h[0])<<48 | uint64(h[1])<<32 | uint64(h[2])<<16 | uint64(h[3]))
 		}
 	}
 	for _, hashes := range [][]uint64{t.History, t.Absorbed} {
@@ -184,7 +160,7 @@ func (t *Table) Seal() *Table {
 			put(h)
 		}
 	}
-	t.Hash = xxhash.Sum64(b)
+	t.Hash, t.OwnerTerm = xxhash.Sum64(b), slices.Max(t.PartTerm[:])
 	return t
 }
 
@@ -199,10 +175,8 @@ func Empty() *Table {
 
 var empty = func() Table {
 	t := Table{}
-	for _, of := range []*[Partitions]uint16{&t.Owner, &t.Backup, &t.LastOwner, &t.LastBackup, &t.Rival} {
-		for p := range of {
-			of[p] = None
-		}
+	for p := range t.Owner {
+		t.Owner[p] = None
 	}
 	return *t.Seal()
 }()

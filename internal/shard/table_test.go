@@ -33,10 +33,10 @@ func TestHashSeesEveryField(t *testing.T) {
 	for name, change := range map[string]func(*Table){
 		"term": func(t *Table) { t.Term++ }, "coordinator": func(t *Table) { t.Coordinator = "a" },
 		"name": func(t *Table) { t.Nodes[1].Name = "c" }, "boot": func(t *Table) { t.Nodes[1].Boot++ },
-		"owner": func(t *Table) { t.Owner[Partitions-1] = None }, "backup": func(t *Table) { t.Backup[0] = None },
+		"owner": func(t *Table) { t.Owner[Partitions-1] = None }, "copies": func(t *Table) { t.Copies[0] = Holders{} },
 		"part term": func(t *Table) { t.PartTerm[500]++ }, "a node more": func(t *Table) { t.Nodes = append(t.Nodes, id("c", 3)) },
 		"missing": func(t *Table) { t.Missing = []Missing{{ID: id("c", 3)}} }, "dead": func(t *Table) { t.Missing = []Missing{{ID: id("c", 3), Dead: true}} },
-		"last owner": func(t *Table) { t.LastOwner[3] = 1 }, "last backup": func(t *Table) { t.LastBackup[3] = 1 }, "rival": func(t *Table) { t.Rival[3] = 1 },
+		"last": func(t *Table) { t.Last[3].Add(1) }, "former": func(t *Table) { t.Former[3].Add(1) }, "filling": func(t *Table) { t.Filling[3] = 1 },
 		"history": func(t *Table) { t.History = []uint64{1} }, "absorbed": func(t *Table) { t.Absorbed = []uint64{1} },
 	} {
 		tt := make()
@@ -55,9 +55,6 @@ func TestNobodyOwnsWhatIsNotThere(t *testing.T) {
 	for _, part := range []uint16{Partitions, Partitions + 1, None} {
 		if _, ok := full.OwnerOf(part); ok {
 			t.Errorf("somebody owns partition %d", part)
-		}
-		if _, ok := full.BackupOf(part); ok {
-			t.Errorf("somebody backs up partition %d", part)
 		}
 	}
 	if n, ok := full.OwnerOf(Partitions - 1); !ok || n.Name != "a" {
@@ -97,35 +94,8 @@ func TestDegraded(t *testing.T) {
 	}
 	missing, bare := two(), two()
 	missing.Missing = []Missing{{ID: id("c", 3), Dead: true}}
-	bare.Backup[Partitions-1] = None
+	bare.WantCopies = 2
 	if !missing.Degraded() || !bare.Degraded() {
-		t.Error("a table with a node missing, or a partition without a copy, is not degraded")
-	}
-}
-
-func TestRivalAndLast(t *testing.T) {
-	two := tableOf(2, id("a", 1), id("b", 2))
-	two.Missing = []Missing{{ID: id("c", 3)}, {ID: id("d", 4), Dead: true}}
-	two.Owner[0], two.LastOwner[0], two.LastBackup[0] = None, 1, 0
-	if o, ok := two.LastOwnerOf(0); !ok || o.ID.Name != "d" || !o.Dead {
-		t.Error(o, ok)
-	}
-	if b, ok := two.LastBackupOf(0); !ok || b.ID.Name != "c" || b.Dead {
-		t.Error(b, ok)
-	}
-	if _, ok := two.LastOwnerOf(1); ok {
-		t.Error("a partition with an owner has a last one")
-	}
-	two.Owner[2], two.Rival[2] = 0, 1
-	if _, ok := two.RivalOf(2); ok {
-		t.Error("a table that follows none heals")
-	}
-	two.History = []uint64{7}
-	if r, ok := two.RivalOf(2); !ok || r.Name != "b" {
-		t.Error(r, ok)
-	}
-	two.Rival[2] = 0
-	if _, ok := two.RivalOf(2); ok {
-		t.Error("the owner is its own rival")
+		t.Error("a table with a node missing, or too few nodes for its copies, is not degraded")
 	}
 }

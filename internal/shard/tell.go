@@ -198,7 +198,7 @@ func (ws *Workers) Remake(key string, unless func(Entity) bool, f func(whole sta
 // Restore creates the entity of a key from a state. It does nothing when the entity is already in memory.
 func (ws *Workers) Restore(key string, s state.Sections) error {
 	return ws.Tell(key, func(w *Worker, e Entity) {
-		if e == nil {
+		if e == nil && w.awaken(key, PartitionOf(key)) == nil {
 			w.restore(key, s)
 		}
 	})
@@ -231,4 +231,16 @@ func (ws *Workers) Awaken(keys []string, done func()) {
 			finish()
 		}
 	}
+}
+
+// Committed calls f on the worker of a key, with the entity's committed state, or with nil if it is not in memory. After Close it does
+// nothing.
+func (ws *Workers) Committed(key string, f func(whole *state.Change)) {
+	_ = ws.Tell(key, func(_ *Worker, e Entity) {
+		if c := new(state.Change); e != nil && Committed(e, c) {
+			f(c)
+		} else {
+			f(nil)
+		}
+	})
 }

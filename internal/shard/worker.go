@@ -144,6 +144,10 @@ func (w *Worker) entityMessage(it *item) {
 		w.turnAway(e, ErrQuarantined)
 		return
 	}
+	if mine := w.all.opt.Mine; mine != nil && !mine(e.Part) {
+		w.task(func(*Worker) { w.all.opt.Stray(e) })
+		return
+	}
 	s := w.slots[e.Key]
 	if s == nil {
 		s = w.first(e)
@@ -156,12 +160,8 @@ func (w *Worker) entityMessage(it *item) {
 
 // first creates the entity for the first message of a key. It returns nil when no entity should be created.
 func (w *Worker) first(e *envelope.Envelope) *slot {
-	switch mine := w.all.opt.Mine; {
-	case e.Kind == envelope.Acked:
-		return nil // the entity has left memory: nothing waits for the backup's acknowledgement
-	case mine != nil && !mine(e.Part):
-		w.task(func(*Worker) { w.all.opt.Stray(e) })
-		return nil
+	if e.Kind == envelope.Acked {
+		return nil // the entity has left memory: nothing waits for the store's confirmation
 	}
 	key := strings.Clone(e.Key)
 	if s := w.awaken(key, e.Part); s != nil {
@@ -175,26 +175,26 @@ func (w *Worker) awaken(key string, part uint16) *slot {
 	if w.all.opt.Saved == nil {
 		return nil
 	}
-	sections := w.all.opt.Saved(key, part)
+	sections, idle := w.all.opt.Saved(key, part)
 	if sections == nil {
 		return nil
 	}
 	s := w.restore(key, sections)
-	if s != nil { // nodes may have left since the state was saved
+	if s != nil {
+		s.used = w.now.Add(-idle) // otherwise no entity would leave memory on a day with many restarts
+		// Nodes may have left since the state was saved.
 		w.enter(s, "rebase", func() { s.entity.Rebase(w, w.all.opt.Alive) })
 	}
 	return s
 }
 
-// Release drops the entities of partitions that this node no longer owns, and gives the committed state of each to put. If all is set, the
+// Release drops the entities of partitions that this node no longer owns, and gives the committed state of each to put. The
 // remaining entities learn with Rebase that there is a new table.
-func (w *Worker) Release(mine func(part uint16) bool, all bool, alive func(NodeID) bool, put func(key string, part uint16, committed *state.Change)) {
+func (w *Worker) Release(mine func(part uint16) bool, alive func(NodeID) bool, put func(key string, part uint16, committed *state.Change)) {
 	for key, s := range w.slots {
 		part := PartitionOf(key)
 		if mine(part) {
-			if all {
-				w.enter(s, "rebase", func() { s.entity.Rebase(w, alive) })
-			}
+			w.enter(s, "rebase", func() { s.entity.Rebase(w, alive) })
 			continue
 		}
 		w.guard(s, "release", func() {
@@ -211,7 +211,7 @@ func (w *Worker) Release(mine func(part uint16) bool, all bool, alive func(NodeI
 }
 
 // Committed writes the committed state of an entity to c. It returns false when the entity has none. Unlike Whole it leaves out what only
-// the next owner of a moving entity could use.
+// a replacement on the same worker could use.
 func Committed(e Entity, c *state.Change) bool {
 	if k, ok := e.(interface{ Committed(c *state.Change) bool }); ok {
 		return k.Committed(c)
@@ -239,28 +239,6 @@ func (w *Worker) restore(key string, sections state.Sections) *slot {
 		return nil
 	}
 	return s
-}
-
-// Rebase tells every entity that there is a new table. Entities of partitions that this node no longer owns are dropped; if they have
-// state, moved gets it first.
-func (w *Worker) Rebase(mine func(part uint16) bool, alive func(NodeID) bool, moved func(key string, part uint16, whole *state.Change)) {
-	for key, s := range w.slots {
-		part := PartitionOf(key)
-		if mine(part) {
-			w.enter(s, "rebase", func() { s.entity.Rebase(w, alive) })
-			continue
-		}
-		w.guard(s, "move", func() {
-			var c state.Change
-			if s.entity.Whole(&c) {
-				moved(key, part, &c)
-			}
-			s.entity.Moved(w)
-		})
-		w.remove(s)
-	}
-	w.strayParked(mine)
-	w.strayLoading(mine)
 }
 
 // With runs f for an entity in memory. This does not count as a message: the entity still leaves memory when it has been idle for long
@@ -400,6 +378,9 @@ func (w *Worker) leave(s *slot) (sections state.Sections, ok bool) {
 // remake replaces an entity by one that is restored from f(old state). See Workers.Remake.
 func (w *Worker) remake(key string, unless func(Entity) bool, f func(whole state.Sections) state.Sections) {
 	var old state.Sections
+	if mine := w.all.opt.Mine; mine != nil && !mine(PartitionOf(key)) {
+		return
+	}
 	if w.slots[key] == nil {
 		w.awaken(key, PartitionOf(key))
 	}
@@ -414,7 +395,10 @@ func (w *Worker) remake(key string, unless func(Entity) bool, f func(whole state
 	}
 	anew := old
 	w.task(func(*Worker) { anew = f(old) })
-	if anew != nil {
-		w.restore(key, anew)
+	if anew == nil {
+		return
+	}
+	if s := w.restore(key, anew); s != nil && w.all.opt.Alive != nil {
+		w.enter(s, "rebase", func() { s.entity.Rebase(w, w.all.opt.Alive) })
 	}
 }

@@ -40,7 +40,7 @@ type Entity interface {
 	Whole(c *state.Change) bool
 	// Restore makes a new entity continue from a saved state.
 	Restore(w *Worker, s state.Sections)
-	// Rebase reports a new table. The backup may have changed, and nodes for which alive returns false are gone.
+	// Rebase reports a new table. Owners may have changed, and nodes for which alive returns false are gone.
 	Rebase(w *Worker, alive func(NodeID) bool)
 	// Banned reports that the entity panicked too often and is in quarantine now. Afterwards the entity is replaced by a new one with
 	// the same state.
@@ -80,7 +80,7 @@ type Options struct {
 	Load func(part uint16, key string, done func(s state.Sections, err error)) bool
 	// Saved returns the committed state of an entity that is not in memory, or nil. From then on only the worker's entity has that
 	// state.
-	Saved func(key string, part uint16) state.Sections
+	Saved func(key string, part uint16) (s state.Sections, idle time.Duration)
 	// Alive reports whether a node is in the table. It is passed to Rebase of entities that Load or Saved restored.
 	Alive func(NodeID) bool
 	// Lease reports whether entities may act now: handle messages and timers, and let effects leave. While it returns false, messages

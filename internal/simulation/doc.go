@@ -1,13 +1,12 @@
-// Package simulation is the exact simulator (layer A): a cluster of two to six nodes under one goroutine, one heap of events and
-// one seed. All of it is in tests. What decides in a node is the real code: the agreement on the table, who runs what while it
-// moves, the owner's outbox and the backup's copies, the open calls of a gateway, the commands kept for the end of a split. What carries it is a
-// model: links, gossip, processes, workers, clients, and a clock that jumps from one event to the next.
+// Package simulation plays whole clusters in one process, on a simulated network and a simulated clock. All of it is in tests.
 //
-// A run builds a cluster, loads it, hurts it, heals it, and then wants every call answered within a deadline. A checker that
-// stands outside sees what clients sent and were told, and judges the whole. A run is a pure function of its seed and its
-// settings: the same seed replays to the byte, so a failing one runs a second time with its trace.
+// A simulated node runs the same code as a real one: package agreement for the table, and package core with its workers, copies, gateway,
+// players, rooms and games. Only links, processes and clients are models. A run builds a cluster, lets clients play, makes faults, and ends
+// them. Then it judges from what the clients sent and were told.
 //
-//	go test ./internal/simulation -run Sim -seed 4711          one seed, with its trace
-//	GAMED_SIM_SEEDS=10000 go test ./internal/simulation        many
-//	make simulate                                              a year, most of it quiet: see TestSimYears
+//	go test ./internal/simulation -run 'TestSim$' -seed 4711 -v   one seed, with its trace
+//	GAMED_SIM_SEEDS=2000 go test ./internal/simulation            many
+//
+// A seed fixes the faults, the delays and what clients do. It does not fix the order of goroutines within a step of 5 ms, so a rare failure
+// may need -count to come again. The simulations of the packages agreement and replica have one goroutine.
 package simulation

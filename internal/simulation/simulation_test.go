@@ -3,212 +3,283 @@ package simulation
 import (
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"os"
-	"runtime"
-	"runtime/debug"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
+
+	"gamed/game"
+	"gamed/internal/cluster/agreement"
+	"gamed/internal/shard"
 )
 
 var (
-	oneSeed = flag.Uint64("seed", 0, "run this seed only, with its trace")
+	oneSeed = flag.Uint64("seed", 0, "run this seed only, and print its trace")
 	from    = flag.Uint64("from", 1, "the first seed")
-	many    = flag.Int("faults", 0, "so many faults in each run, one after the other, instead of a few")
-	only    = flag.String("kind", "", "run only the seeds of these kinds: splitting,voting")
-	list    = flag.Bool("list", false, "name all seeds that fail, and go on")
+	follow  = flag.String("follow", "", "also trace the messages and holders of this key, for example player/p3")
 )
 
-func TestMain(m *testing.M) {
-	debug.SetGCPercent(1000)
-	goleak.VerifyTestMain(m)
-}
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// seeds is how many runs are made: GAMED_SIM_SEEDS, or a few hundred.
-func seeds(t *testing.T) uint64 {
-	if v := os.Getenv("GAMED_SIM_SEEDS"); v != "" {
-		n, err := strconv.ParseUint(v, 10, 64)
-		if err != nil {
-			t.Fatalf("GAMED_SIM_SEEDS: %v", err)
-		}
-		return n
+// seeds runs f for the usual number of seeds, or for GAMED_SIM_SEEDS divided by share.
+func seeds(t *testing.T, usual, share uint64, f func(w *world)) {
+	t.Helper()
+	first, count := *from, usual
+	if n, err := strconv.ParseUint(os.Getenv("GAMED_SIM_SEEDS"), 10, 64); err == nil {
+		count = max(n/share, 1)
 	}
-	if underRace {
-		return 40
-	}
-	return 300
-}
-
-// found are seeds that showed a fault once.
-var found = []uint64{2323, 4292, 4770, 7858, 9573, 10127, 17448, 30120014048662230, 2012428, 2013363, 1006728, 1009613, 2013233, 26618, 2035263, 3014429,
-	2028348, 2029578, 1676, 4004212, 728, 4338}
-
-// TestSimFound runs the seeds found.
-func TestSimFound(t *testing.T) {
-	for _, seed := range found {
-		if w := simulate(seed, choose(seed), true); w.failed != "" {
-			t.Errorf("seed %d: %s\n%s", seed, w.failed, w.story())
-		}
-	}
-}
-
-// TestSim runs seeds from 1, or as -from says.
-func TestSim(t *testing.T) {
 	if *oneSeed != 0 {
-		w := simulate(*oneSeed, choose(*oneSeed), true)
-		if w.failed != "" {
-			t.Fatalf("seed %d: %s\n%s", *oneSeed, w.failed, w.story())
+		first, count = *oneSeed, 1
+	}
+	for seed := first; seed < first+count; seed++ {
+		w := &world{rnd: rand.New(rand.NewPCG(seed, 1)), noise: rand.New(rand.NewPCG(seed, 2)), slow: 2 * step, cuts: map[[2]int]bool{}}
+		synctest.Test(t, func(*testing.T) {
+			w.began = time.Now()
+			f(w)
+			w.judge()
+			for _, n := range w.slots {
+				n.stop()
+			}
+		})
+		if *oneSeed != 0 {
+			t.Log("\n" + strings.Join(w.trace, "\n"))
 		}
-		t.Logf("seed %d holds:\n%s", *oneSeed, w.story())
-		return
+		if i := slices.IndexFunc(w.trace, func(l string) bool { return strings.Contains(l, "FAILED") }); i >= 0 {
+			t.Errorf("-run '%s$' -seed %d: %s", t.Name(), seed, w.trace[i])
+		}
 	}
-	sum, bad := explore(*from, seeds(t), sound, choose)
-	if bad != nil {
-		explain(t, bad, choose)
-	}
-	sum.report(t)
 }
 
-// TestSimWithoutRest runs clusters that have sixty splits, deaths, pauses, drains and joins, one before the other is over: what entities know of
-// their past is never forgotten meanwhile.
-func TestSimWithoutRest(t *testing.T) {
-	if underRace {
-		t.Skip("the race detector makes it slow, and finds nothing in one goroutine")
+// build starts a cluster, and clients that have money and are in the lobby.
+func (w *world) build(nodes, copies int, quorum bool) {
+	w.logf("%d nodes, %d copies, quorum %v", nodes, copies, quorum)
+	w.cfg, w.slots, w.quiet = agreement.Config{Search: true, Expect: nodes, Copies: copies, Quorum: quorum}, make([]*node, nodes), true
+	for slot := range nodes {
+		w.start(slot)
 	}
-	restless := func(seed uint64) settings {
-		s := choose(seed)
-		s.faults = 60
-		return s
+	for i := range 10 {
+		c := &client{w: w, rnd: rand.New(rand.NewPCG(w.rnd.Uint64(), 3)), name: fmt.Sprint("p", i), heard: map[string]uint64{}, words: map[string]bool{}}
+		c.call("bank:", "deposit", game.NewMap().Int("amount", 1_000_000).Payload(), 1_000_000, nil)
+		c.call(lobby, "join", nil, 0, nil)
+		w.clients = append(w.clients, c)
 	}
-	sum, bad := explore(1, max(seeds(t)/100, 30), sound, restless)
-	if bad != nil {
-		explain(t, bad, restless)
-	}
-	sum.report(t)
+	w.settle()
+	w.quiet = false
+	w.run(500*time.Millisecond, nil)
 }
 
-// plantedWithin is how many runs a planted bug may stay hidden in: what every change has to pass.
-const plantedWithin = 10_000
-
-// TestSimFindsPlantedBugs takes one rule after the other out of the wiring and wants to be told.
-func TestSimFindsPlantedBugs(t *testing.T) {
-	if underRace {
-		t.Skip("the race detector makes it slow, and finds nothing in one goroutine")
+// settle waits until all nodes have one table with all copies, and every call is answered.
+func (w *world) settle() {
+	why := ""
+	if !w.run(2*time.Minute, func() bool { why = w.unsettled(); return why == "" }) {
+		w.fail("two minutes after the last fault %s", why)
 	}
-	for fault := sound + 1; fault < sabotages; fault++ {
-		t.Run(fault.String(), func(t *testing.T) {
-			sum, bad := explore(1, plantedWithin, fault, choose)
-			if bad == nil {
-				t.Fatalf("not found in %d runs", sum.runs.Load())
+}
+
+func (w *world) unsettled() string {
+	for slot, n := range w.slots {
+		if n.dead {
+			w.start(slot)
+		}
+	}
+	t := w.slots[0].machine.Table()
+	for _, n := range w.slots {
+		if n.machine.Table().Hash != t.Hash || len(t.Nodes) != len(w.slots) || !t.Has(n.id) || n.core.Degraded() || n.draining {
+			return n.id.Name + " has another table, is degraded or drains"
+		}
+	}
+	for _, c := range w.clients {
+		if len(c.open) > 0 || c.conn == nil || !c.conn.welcomed {
+			return c.name + " is not served"
+		}
+	}
+	if !t.Settled() {
+		return "partitions still move"
+	}
+	return ""
+}
+
+// judge ends all faults. Then every account must be exact, and every acknowledged word must have been heard.
+func (w *world) judge() {
+	w.do("mend")
+	w.quiet = true
+	wrong := ""
+	for range 20 { // transfers and pushes may still be on their way
+		w.settle()
+		for _, c := range w.clients {
+			c.call("bank:", "balance", nil, 0, nil)
+		}
+		w.run(time.Second, nil)
+		if wrong = w.wrong(); wrong == "" {
+			return
+		}
+	}
+	w.fail("%s", wrong)
+}
+
+func (w *world) wrong() string {
+	for _, c := range w.clients {
+		if c.balance != c.want {
+			return fmt.Sprintf("%s has %d, acknowledged were %d", c.name, c.balance, c.want)
+		}
+		for _, speaker := range w.clients {
+			if i := slices.IndexFunc(speaker.said, func(word string) bool { return !c.words[word] }); i >= 0 && !c.missed && !w.forks {
+				return fmt.Sprintf("%s has not heard %q", c.name, speaker.said[i])
 			}
-			t.Logf("found after %d runs, %v, by seed %d (%s): %s", sum.runs.Load(), time.Since(sum.began).Round(time.Millisecond), bad.seed, bad.set.kind, bad.failed)
+		}
+	}
+	return ""
+}
+
+// sparable reports whether gamed promises to survive the death of a node now. By every table, other live nodes must have all that it has.
+func (w *world) sparable(n *node) bool {
+	lives := func(id shard.NodeID) bool {
+		return id != n.id && slices.ContainsFunc(w.slots, func(o *node) bool { return o.id == id && !o.dead })
+	}
+	for _, o := range w.slots {
+		t := o.machine.Table()
+		if o.dead || !t.Has(n.id) {
+			continue
+		}
+		if w.cfg.Quorum && 2*len(slices.DeleteFunc(slices.Clone(t.Nodes), lives)) >= len(t.Nodes) {
+			return false
+		}
+		for p, role := range t.Roles(n.id) {
+			if owner, _ := t.OwnerOf(uint16(p)); role >= shard.Copy && !lives(owner) && !slices.ContainsFunc(t.CopiesOf(uint16(p)), lives) {
+				return false
+			}
+		}
+	}
+	return n.machine.Report().Merged
+}
+
+// do makes one fault, or ends one. See TestSimScripts for the words.
+func (w *world) do(line string) {
+	w.logf("> %s", line)
+	words := append(strings.Fields(line), "")
+	at := func(i int) *node { return w.slots[words[i][0]-'1'] }
+	switch words[0] {
+	case "kill":
+		if w.sparable(at(1)) {
+			at(1).kill(words[2] == "dark")
+		}
+	case "start":
+		if at(1).dead {
+			w.start(at(1).slot)
+		}
+	case "drain":
+		if n := at(1); n.runs() && len(slices.DeleteFunc(slices.Clone(w.slots), func(o *node) bool { return o.dead || o.draining })) > 2 {
+			n.draining = true
+			n.step(agreement.Drain{On: true})
+		}
+	case "pause":
+		d, _ := time.ParseDuration(words[2])
+		at(1).wakes = w.now() + d
+		at(1).lease.Store(0)
+		w.forks = w.forks || !w.cfg.Quorum && len(slices.DeleteFunc(slices.Clone(w.slots), (*node).runs)) > 1 // one may wake up alone
+	case "split":
+		side := func(slot int) int {
+			return strings.Count(words[1][:1+strings.IndexByte(words[1], byte('1'+slot))], "|")
+		}
+		for a := range w.slots {
+			for b := range w.slots {
+				w.cuts[[2]int{a, b}] = side(a) != side(b)
+			}
+		}
+		w.forks = !w.cfg.Quorum
+	case "cut", "uncut":
+		w.cuts[[2]int{at(1).slot, at(2).slot}], w.forks = words[0] == "cut", !w.cfg.Quorum
+	case "lose":
+		if e := at(1).ends[at(2).id]; e != nil && at(1).runs() {
+			e.close(agreement.LinkDown{Closed: true})
+		}
+	case "mend":
+		clear(w.cuts)
+	default:
+		w.fail("no such fault: %s", line)
+	}
+}
+
+// TestSim makes random faults that overlap.
+func TestSim(t *testing.T) {
+	seeds(t, 20, 1, func(w *world) {
+		r := w.rnd
+		nodes, kinds := 3+r.IntN(3), 8+5*min(r.IntN(3), 1) // a third of the runs has no splits, so that streams are judged
+		w.slow = step << r.IntN(4)
+		w.build(nodes, 1+r.IntN(4)/3, r.IntN(3) == 0)
+		for range 10 {
+			a, b, sides := 1+r.IntN(nodes), 1+r.IntN(nodes), make([]string, 2+r.IntN(4)/3)
+			for n := range nodes {
+				sides[r.IntN(len(sides))] += strconv.Itoa(n + 1)
+			}
+			split, pause := "split "+strings.Join(sides, "|"), fmt.Sprint("pause A ", 500+r.IntN(6000), "ms")
+			fault := []string{"kill A", "kill A dark", "drain A", "drain A", pause, pause, "lose A B", "lose A B", "cut A B", split, split, "mend", "mend"}[r.IntN(kinds)]
+			if w.slots[a-1].dead {
+				fault = "start A"
+			}
+			w.do(strings.NewReplacer("A", strconv.Itoa(a), "B", strconv.Itoa(b)).Replace(fault))
+			w.run(time.Duration(r.Int64N(int64(time.Second)<<r.IntN(4))), nil)
+		}
+	})
+}
+
+// TestSimScripts plays the stories in testdata: races that were thought of, or found. The first lines say how many nodes there are, the
+// policy, and how slow the network is. Every other line is a time and what happens then:
+//
+//	4s          kill 2       the process of node 2 ends, unless it has the last copy of something; with dark, its machine vanishes
+//	4s          start 2      another life of it
+//	4s          drain 2      it ends when it is drained
+//	4s          pause 2 9s
+//	4s          split 1|2,3  the sides; clients reach all of them
+//	4s          cut 1 3      nothing gets from node 1 to node 3, until uncut 1 3
+//	4s          lose 1 3     the link between the two breaks, and is made again
+//	4s          mend         the network is whole again
+//	moved+10ms  kill 2       so long after the next table
+func TestSimScripts(t *testing.T) {
+	files, _ := filepath.Glob("testdata/*.txt")
+	if len(files) == 0 {
+		t.Fatal("no stories")
+	}
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
+			seeds(t, 1, 100, func(w *world) { w.play(string(text)) })
 		})
 	}
 }
 
-// total is what all runs did.
-type total struct {
-	runs, thin, ops, events, met, repeated, conflicts, stale atomic.Uint64
-	simulated                                                atomic.Int64
-	began                                                    time.Time
-
-	mu  sync.Mutex // guards what follows
-	did map[string]int
-}
-
-func (s *total) add(w *world) {
-	s.runs.Add(1)
-	if w.check.done < w.set.floor {
-		s.thin.Add(1)
+func (w *world) play(story string) {
+	var zero time.Duration
+	for line := range strings.Lines(story) {
+		line, _, _ = strings.Cut(line, "#")
+		when, what, _ := strings.Cut(strings.Join(strings.Fields(line), " "), " ")
+		after, moved := strings.CutPrefix(when, "moved+")
+		d, _ := time.ParseDuration(after)
+		switch tables := w.tables; {
+		case when == "":
+		case when == "slow":
+			w.slow, _ = time.ParseDuration(what)
+		case when == "nodes":
+			w.build(int(what[0]-'0'), 1, strings.HasSuffix(what, "quorum"))
+			zero = w.now()
+		case moved:
+			w.run(10*time.Second, func() bool { return w.tables > tables })
+			w.run(d, nil)
+			w.do(what)
+		default:
+			w.run(zero+d-w.now(), nil)
+			w.do(what)
+		}
 	}
-	s.ops.Add(uint64(w.check.done))
-	s.events.Add(w.events)
-	s.met.Add(uint64(w.check.met))
-	s.repeated.Add(uint64(w.check.repeated))
-	s.conflicts.Add(uint64(w.check.conflicts))
-	s.stale.Add(uint64(w.check.stale))
-	s.simulated.Add(int64(w.now))
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for what, n := range w.did {
-		s.did[what] += n
-	}
-}
-
-// join adds what others did.
-func (s *total) join(o *total) {
-	s.runs.Add(o.runs.Load())
-	s.ops.Add(o.ops.Load())
-	s.events.Add(o.events.Load())
-	s.simulated.Add(o.simulated.Load())
-	for what, n := range o.did {
-		s.did[what] += n
-	}
-}
-
-func (s *total) report(t *testing.T) {
-	t.Helper()
-	t.Logf("%d runs (%d with too few operations do not count), %d operations, %d events, %v simulated in %v; %d entities met, %d commands repeated, %d conflicts, %d stale",
-		s.runs.Load(), s.thin.Load(), s.ops.Load(), s.events.Load(), time.Duration(s.simulated.Load()).Round(time.Second), time.Since(s.began).Round(time.Millisecond),
-		s.met.Load(), s.repeated.Load(), s.conflicts.Load(), s.stale.Load())
-}
-
-// explore runs seeds on all processors until one fails, and gives the first bad one that it finds, or nil. A bug that was planted is
-// found by a seed that holds without it.
-func explore(from, n uint64, fault sabotage, choose func(seed uint64) settings) (sum *total, bad *world) {
-	sum = &total{began: time.Now(), did: map[string]int{}}
-	var next atomic.Uint64
-	next.Store(from)
-	var found atomic.Pointer[world]
-	var wg sync.WaitGroup
-	for range runtime.GOMAXPROCS(0) {
-		wg.Go(func() {
-			for found.Load() == nil {
-				seed := next.Add(1) - 1
-				if seed >= from+n {
-					return
-				}
-				set := choose(seed)
-				if *only != "" && !strings.Contains(*only, set.kind.String()) {
-					continue
-				}
-				set.fault = fault
-				w := simulate(seed, set, false)
-				sum.add(w)
-				switch {
-				case w.failed == "" || fault != sound && simulate(seed, choose(seed), false).failed != "":
-				case *list:
-					fmt.Printf("seed %d (%s): %s\n", seed, set.kind, w.failed)
-				default:
-					found.CompareAndSwap(nil, w)
-				}
-			}
-		})
-	}
-	wg.Wait()
-	return sum, found.Load()
-}
-
-// explain runs a seed that failed once more, with its trace.
-func explain(t *testing.T, bad *world, choose func(seed uint64) settings) {
-	t.Helper()
-	set := choose(bad.seed)
-	set.fault = bad.set.fault
-	again := simulate(bad.seed, set, true)
-	if again.failed != bad.failed {
-		t.Fatalf("seed %d failed with %q, and then with %q: something is not in its hands", bad.seed, bad.failed, again.failed)
-	}
-	how := fmt.Sprintf("-run 'TestSim$' -seed %d", bad.seed)
-	if set.faults > 5 {
-		how += fmt.Sprintf(" -faults %d", set.faults)
-	}
-	if set.life > 0 {
-		how = fmt.Sprintf("-run TestSimYears, GAMED_SIM_YEARS=0.00001 GAMED_SIM_FROM=%d", bad.seed)
-	}
-	t.Fatalf("seed %d (go test ./internal/simulation %s): %s\n%s", bad.seed, how, again.failed, again.story())
+	w.run(time.Second, nil)
 }

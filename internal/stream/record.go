@@ -34,6 +34,9 @@ func (s *Stream) Push(c Change, frame []byte) {
 
 // Record adds the whole stream to a change.
 func (s *Stream) Record(c Change) {
+	if s.Offset() == 0 {
+		return
+	}
 	c.Put(OffsetSection, protocol.AppendUint(nil, s.offset))
 	for i, f := range s.frames {
 		c.Put(section(s.First()+uint64(i)), f)

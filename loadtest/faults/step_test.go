@@ -14,20 +14,16 @@ import (
 // gives partitions away, or the new node. At the end live nodes must own everything, and nothing may be lost or doubled.
 func TestKillAtEachStepOfAMove(t *testing.T) {
 	for _, c := range []struct {
-		who    string // c gives partitions to the new node; d is the new node; a gives partitions, too, and is the coordinator
+		who    string // c gives partitions to the new node; d is the new node
 		point  string
 		times  int
 		always bool
 	}{
-		{"c", "sealed", 1, false},
-		{"c", "give", 5, false},
-		{"c", "given", 40, true},
-		{"c", "handed", 40, false},
-		{"d", "restored", 1, false},
-		{"d", "restored", 100, true},
-		{"d", "active", 1, false},
-		{"d", "active", 100, false},
-		{"a", "given", 720, false}, // a gives some 680 partitions to b and c before that
+		{"d", "nothing-filling", 1, false},
+		{"d", "filling-copy", 1, false},
+		{"d", "copy-owner", 1, true},
+		{"c", "owner-copy", 1, true},
+		{"c", "copy-nothing", 1, false},
 	} {
 		t.Run(fmt.Sprintf("%s at %s %d", c.who, c.point, c.times), func(t *testing.T) {
 			if !c.always {

@@ -21,7 +21,6 @@ type picture struct {
 	up        map[string]string // for each bot, the node that it is connected to
 	lost      uint64            // sessions that have been lost so far
 	conflicts int               // rows in the conflict logs of all running nodes so far
-	merged    int               // partitions that these nodes have merged after splits so far
 }
 
 // picture describes the cluster by the table of the first of these nodes.
@@ -38,9 +37,8 @@ func (d *demo) picture(ctx context.Context, by []*demoNode) picture {
 		p.lost += b.lost.Load()
 	}
 	for _, n := range by {
-		counts := counters(ctx, n.addrs.Admin, "gamed_conflicts_total", "gamed_ownership_partitions_merged_total")
+		counts := counters(ctx, n.addrs.Admin, "gamed_conflicts_total")
 		p.conflicts += counts[0]
-		p.merged += counts[1]
 	}
 	return p
 }

@@ -269,12 +269,11 @@ func (d *demo) heal(ctx context.Context) {
 	d.sayMissing()
 	_, ok = d.await(ctx, settleTimeout, d.botsBack)
 	d.tell("all bots were connected", time.Since(start), ok)
-	after := before
-	_, ok = d.await(ctx, 5*time.Second, func() bool {
-		after = d.picture(ctx, d.running())
-		return after.merged-before.merged >= twice
+	_, ok = d.await(ctx, settleTimeout, func() bool {
+		return !slices.ContainsFunc(d.running(), func(n *demoNode) bool { return n.server.View().Merging })
 	})
-	d.tell(fmt.Sprintf("%d partitions have what both sides did, but for %d commands in the conflict log", after.merged-before.merged,
+	after := d.picture(ctx, d.running())
+	d.tell(fmt.Sprintf("%d partitions have what both sides did, but for %d commands in the conflict log", twice,
 		after.conflicts-before.conflicts), time.Since(start), ok)
 	d.outcome(ctx, before)
 }

@@ -45,6 +45,7 @@ type view struct {
 	Owner    []string       // owner of each partition; "" if there is none
 	Backups  int            // number of partitions with a backup
 	Degraded bool
+	Merging  bool     // a node may still have commands from the other side of a split
 	Missing  []string // nodes that were in the table and are neither drained nor forgotten
 }
 

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+
 	"gamed/internal/node"
 )
 
@@ -33,7 +34,7 @@ func (n realNode) Forget(ctx context.Context, name string) error {
 // View implements server.
 func (n realNode) View() view {
 	t := n.Cluster().Table()
-	v := view{Term: t.Term, Hash: t.Hash, Owned: map[string]int{}, Owner: make([]string, len(t.Owner)), Degraded: t.Degraded()}
+	v := view{Term: t.Term, Hash: t.Hash, Owned: map[string]int{}, Owner: make([]string, len(t.Owner)), Degraded: t.Degraded(), Merging: !n.Cluster().Merged(t.Hash)}
 	for _, m := range t.Missing {
 		v.Missing = append(v.Missing, m.ID.Name)
 	}
@@ -42,7 +43,7 @@ func (n realNode) View() view {
 			v.Owned[owner.Name]++
 			v.Owner[part] = owner.Name
 		}
-		if _, ok := t.BackupOf(uint16(part)); ok {
+		if t.Copies[part].Len() > 0 {
 			v.Backups++
 		}
 	}

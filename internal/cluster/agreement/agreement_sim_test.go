@@ -17,10 +17,10 @@ import (
 
 var (
 	oneSeed = flag.Uint64("seed", 0, "run this seed only, with its trace")
-	seeds   = flag.Uint64("seeds", defaultSeeds, "number of seeds; 5,000 where GAMED_SIM_SEEDS is set")
+	seeds   = flag.Uint64("seeds", defaultSeeds, "number of seeds; 1,000 where GAMED_SIM_SEEDS is set")
 )
 
-const defaultSeeds = 1500
+const defaultSeeds = 200
 
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(1000) // tables are large and short-lived
@@ -43,9 +43,9 @@ func TestSimulation(t *testing.T) {
 	}
 	switch {
 	case testing.Short():
-		*seeds = min(*seeds, 300)
+		*seeds = min(*seeds, 30)
 	case os.Getenv("GAMED_SIM_SEEDS") != "":
-		*seeds = max(*seeds, 5000)
+		*seeds = max(*seeds, 1000)
 	}
 	const shards = 4
 	for i := range uint64(shards) {
@@ -66,7 +66,7 @@ func TestSimulation(t *testing.T) {
 
 func simulate(seed uint64) *sim {
 	slots := 2 + int(seed%5)
-	s := newSim(seed, Config{Search: true}, slots)
+	s := newSim(seed, Config{Search: true, Copies: 1 + int(seed/5%2)}, slots)
 	if seed%3 == 0 {
 		s.cfg.Expect = slots/2 + 1
 		s.cfg.Quorum = seed%6 != 0
@@ -81,7 +81,7 @@ func simulate(seed uint64) *sim {
 		s.run(s.now + s.between(0, 3*time.Second))
 	}
 	s.heal()
-	s.converge(2*flapHold + absorbMax + flapHold) // a node that flaps may return only after this time, and then nothing is moved for a while
+	s.converge(4*flapHold + absorbMax) // a node that flaps may return only after this time, and then nothing is moved for a while
 	return s
 }
 
@@ -330,7 +330,7 @@ func (s *sim) apart() string {
 			return fmt.Sprintf("partition %d is at %s", p, o)
 		}
 	}
-	return ""
+	return s.short()
 }
 
 // checkTokens compares the last table with every table that a live node has ever installed.

@@ -174,7 +174,7 @@ func TestNotGone(t *testing.T) {
 }
 
 // After a crash only the lost partitions move, and they go to the node that has their copy.
-func TestCrashInstallsTheBackups(t *testing.T) {
+func TestCrashPromotesTheCopies(t *testing.T) {
 	c := three(t, Config{})
 	before := c.m.Table()
 	c.tell(LinkDown{ID: node(2), Closed: true}, Refused{node(2)}).pass(crashDelay + fastWake)
@@ -182,7 +182,7 @@ func TestCrashInstallsTheBackups(t *testing.T) {
 	after := c.m.Table()
 	for p := range uint16(shard.Partitions) {
 		was, _ := before.OwnerOf(p)
-		heir, _ := before.BackupOf(p)
+		heir, _ := firstCopy(before, p)
 		is, _ := after.OwnerOf(p)
 		if was != node(2) {
 			heir = was
@@ -190,9 +190,6 @@ func TestCrashInstallsTheBackups(t *testing.T) {
 		grew := after.PartTerm[p] > before.PartTerm[p]
 		if is != heir || grew != (was == node(2)) {
 			t.Fatalf("partition %d: %s, then %s, its backup was %s; term %d, then %d", p, was, is, heir, before.PartTerm[p], after.PartTerm[p])
-		}
-		if b, ok := after.BackupOf(p); !ok || b == is {
-			t.Fatalf("partition %d has no backup", p)
 		}
 	}
 }
@@ -203,6 +200,7 @@ func TestJoinMovesAThirdAndOnce(t *testing.T) {
 	c.up(3).pass(joinDelay - 10*time.Millisecond)
 	c.want(1, 1, 2)
 	c.pass(100*time.Millisecond).want(2, 1, 2, 3)
+	c.settle(0)
 	moved := 0
 	for p := range uint16(shard.Partitions) {
 		was, _ := before.OwnerOf(p)
@@ -213,7 +211,8 @@ func TestJoinMovesAThirdAndOnce(t *testing.T) {
 	if moved < shard.Partitions/4 || moved > shard.Partitions*2/5 {
 		t.Errorf("%d partitions moved to a third node", moved)
 	}
-	c.pass(time.Minute).want(2, 1, 2, 3)
+	term := c.m.Table().Term
+	c.pass(time.Minute).want(term, 1, 2, 3)
 }
 
 func TestThreeJoinsMakeOneTable(t *testing.T) {
@@ -254,7 +253,7 @@ func TestSmallerTableYields(t *testing.T) {
 	c := three(t, Config{})
 	mine := c.m.Table()
 	other := shard.Empty()
-	other.Term, other.Coordinator, other.Nodes = 5, "gamed-7", []shard.NodeID{node(7)}
+	other.Term, other.Coordinator, other.Nodes = 5, "gamed-7", []shard.NodeID{node(7), node(8), node(9)}
 	for p := range shard.Partitions {
 		other.Owner[p], other.PartTerm[p] = 0, 5
 	}
@@ -278,16 +277,37 @@ func TestTermGrowsAboveAllHeardOf(t *testing.T) {
 	c.want(41, 1)
 }
 
+// settle lets the members follow every table and fill every node at once, for 5 s. The node with the given number drains.
+func (c *cast) settle(draining int) {
+	for range 50 {
+		c.follow(draining).pass(100 * time.Millisecond)
+	}
+}
+
+func (c *cast) follow(draining int) *cast {
+	t := c.m.Table()
+	for _, id := range t.Nodes[1:] {
+		r := Report{From: id, Position: PositionOf(t), Member: true, Merged: true, Draining: id == node(draining)}
+		for p := range uint16(shard.Partitions) {
+			r.Filled.Add(p)
+		}
+		c.tell(r)
+	}
+	return c
+}
+
+// A node that drains stays a copy of everything it had, until other nodes are filled.
 func TestDraining(t *testing.T) {
-	c := three(t, Config{}).tell(Report{From: node(2), Position: PositionOf(newCast(t, Config{}).m.Table()), Draining: true}).pass(time.Second)
-	c.want(2, 1, 2, 3)
+	c := three(t, Config{})
+	before := c.m.Table()
+	c.tell(Report{From: node(2), Position: PositionOf(before), Draining: true}).pass(time.Minute)
 	for p := range uint16(shard.Partitions) {
-		if o, _ := c.m.Table().OwnerOf(p); o == node(2) {
-			t.Fatal("a draining node owns a partition")
+		if before.RoleOf(node(2), p) >= shard.Copy && c.m.Table().RoleOf(node(2), p) < shard.Copy {
+			t.Fatalf("partition %d lost the node before another one was filled", p)
 		}
-		if b, _ := c.m.Table().BackupOf(p); b == node(2) {
-			t.Fatal("a draining node holds a copy")
-		}
+	}
+	if c.settle(2); !holdsNothing(c.m.Table(), node(2)) || !c.m.Table().Settled() {
+		t.Error("the node still has a role, or copies are missing")
 	}
 }
 
@@ -361,98 +381,7 @@ func TestLeaveEndsAll(t *testing.T) {
 	}
 }
 
-// A backup that may be incomplete never takes over from an owner that may still live. It does take over from an owner that is surely dead,
-// and that is reported (Partial). Once a backup is known to be full, that holds as long as owner and backup stay the same. It does not
-// matter which node has reported it.
-func TestBackupThatIsNotFull(t *testing.T) {
-	run := func(know func(c *cast), gone ...Event) (nobody, partial int) {
-		c := three(t, Config{})
-		if know != nil {
-			know(c)
-		}
-		c.tell(gone...).pass(3500*time.Millisecond).want(2, 1, 3)
-		for p := range uint16(shard.Partitions) {
-			if _, ok := c.m.Table().OwnerOf(p); !ok {
-				nobody++
-			}
-		}
-		for _, a := range c.did {
-			if a, ok := a.(Partial); ok {
-				partial += a.Partitions
-			}
-		}
-		return nobody, partial
-	}
-	owned := 0
-	for p := range uint16(shard.Partitions) {
-		if o, _ := three(t, Config{}).m.Table().OwnerOf(p); o == node(2) {
-			owned++
-		}
-	}
-	all := func(c *cast, from int, hash uint64) Report {
-		r := Report{From: node(from), Position: Position{Term: 1, Coordinator: "gamed-1", Hash: hash}, Member: true}
-		for p := range uint16(shard.Partitions) {
-			r.Filled.Add(p)
-		}
-		return r
-	}
-	silent := []Event{LinkDown{ID: node(2)}, Lost{node(2)}, Report{From: node(3), Position: Position{Term: 1, Coordinator: "gamed-1"}, Member: true}}
-	dead := []Event{LinkDown{ID: node(2), Closed: true}, Refused{node(2)}}
-	for _, c := range []struct {
-		name            string
-		know            func(c *cast)
-		gone            []Event
-		nobody, partial int
-	}{
-		{"silent, not full", nil, silent, owned, 0},
-		{"dead, not full", nil, dead, 0, owned},
-		{"silent, full", func(c *cast) { c.tell(all(c, 2, c.m.Table().Hash)) }, silent, 0, 0},
-		{"silent, full as another says", func(c *cast) { c.tell(all(c, 3, c.m.Table().Hash)) }, silent, 0, 0},
-		{"silent, full by another table", func(c *cast) { c.tell(all(c, 2, 77)) }, silent, owned, 0},
-		{"dead, full", func(c *cast) { c.tell(all(c, 2, c.m.Table().Hash)) }, dead, 0, 0},
-	} {
-		if nobody, partial := run(c.know, c.gone...); nobody != c.nobody || partial != c.partial {
-			t.Errorf("%s: %d partitions are nobody's, %d go to backups that are not full, want %d and %d", c.name, nobody, partial, c.nobody, c.partial)
-		}
-	}
-}
-
-// What is known about a backup is kept for the next table if that table changes neither owner nor backup, and only then.
-func TestFilledIsCarried(t *testing.T) {
-	c := three(t, Config{})
-	before := c.m.Table()
-	ev := Filled{Table: before.Hash}
-	for p := range uint16(shard.Partitions) {
-		ev.Parts.Add(p)
-	}
-	c.tell(ev, Drain{true}).pass(2 * time.Second)
-	after, known := c.m.Table(), c.m.Filled()
-	if after.Hash == before.Hash {
-		t.Fatal("no other table")
-	}
-	kept := 0
-	for p := range uint16(shard.Partitions) {
-		b1, _ := before.BackupOf(p)
-		b2, _ := after.BackupOf(p)
-		same := before.PartTerm[p] == after.PartTerm[p] && b1 == b2
-		if known.Has(p) != same {
-			t.Fatalf("partition %d: the same %v, known %v", p, same, known.Has(p))
-		}
-		if same {
-			kept++
-		}
-	}
-	if kept == 0 || kept == shard.Partitions {
-		t.Fatal("nothing to see", kept)
-	}
-	skipped := *after
-	skipped.History = append([]uint64{99}, after.History...)
-	if got := carry(before, skipped.Seal(), &ev.Parts); !got.Empty() {
-		t.Error("something is known although a table was missed")
-	}
-}
-
-// A node is alone. It hears that an owner is dead whose incomplete backup is out of reach. That backup may still have a part of the state,
+// A node is alone. It hears that an owner is dead whose copy is out of reach. That copy may still live,
 // so the partition must not start again empty.
 func TestWhoIsAloneDoesNotBeginAnew(t *testing.T) {
 	c := three(t, Config{})
@@ -468,42 +397,9 @@ func TestWhoIsAloneDoesNotBeginAnew(t *testing.T) {
 	}
 	for p := range uint16(shard.Partitions) {
 		owner, _ := first.OwnerOf(p)
-		backup, _ := first.BackupOf(p)
+		backup, _ := firstCopy(first, p)
 		if now, ok := c.m.Table().OwnerOf(p); ok && owner == node(2) && backup == node(3) {
 			t.Fatalf("partition %d went to %s", p, now)
-		}
-	}
-}
-
-// A node that drains falls silent. It may still have state that it has not handed over. Then no other node may continue with an incomplete
-// state.
-func TestADrainedNodeFallsSilent(t *testing.T) {
-	for _, given := range []string{"", "says the owner", "says he"} {
-		c := newCast(t, Config{Self: node(1), Expect: 2}).up(2).pass(time.Second)
-		says := func(all bool) {
-			c.tell(Report{From: node(2), Position: PositionOf(c.m.Table()), Member: true, Draining: true, Given: all})
-		}
-		says(false)
-		c.pass(3 * time.Second)
-		says(given == "says he")
-		c.want(2, 1, 2)
-		if given == "says the owner" {
-			ev := Filled{Table: c.m.Table().Hash}
-			for p := range uint16(shard.Partitions) {
-				ev.Parts.Add(p)
-			}
-			c.tell(ev)
-		}
-		c.tell(LinkDown{ID: node(2)}, Lost{node(2)}).pass(4 * time.Second)
-		c.want(3, 1)
-		nobodys := 0
-		for _, o := range c.m.Table().Owner {
-			if o == shard.None {
-				nobodys++
-			}
-		}
-		if (nobodys == 0) != (given != "") {
-			t.Errorf("everything given: %q, and %d partitions are nobody's", given, nobodys)
 		}
 	}
 }

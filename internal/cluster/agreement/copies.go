@@ -9,7 +9,7 @@ import (
 	"gamed/internal/shard"
 )
 
-// This file plans tables with copies (Config.Copies > 0). A partition moves in small steps. Each step is a new table. Here node c should
+// This file plans tables. A partition moves in small steps. Each step is a new table. Here node c should
 // become the owner:
 //
 //	owner a · copies b
@@ -36,9 +36,9 @@ type holding struct {
 // has reports whether a node has all state of the partition.
 func (h *holding) has(i uint16) bool { return i != shard.None && (h.owner == i || h.copies.Has(i)) }
 
-// planCopies makes the next table. It returns nil when nothing has to change. If rival is not nil, the table absorbs the other side of a
+// plan makes the next table. It returns nil when nothing has to change. If rival is not nil, the table absorbs the other side of a
 // split. If bump is set, every partition gets a new term.
-func (m *Machine) planCopies(members []shard.NodeID, rival *shard.Table, term uint64, bump bool) *draft {
+func (m *Machine) plan(members []shard.NodeID, rival *shard.Table, term uint64, bump bool) *draft {
 	d := m.newDraft(members, rival, term)
 	want := m.wanted(members)
 	at := indexes(want.Names, members)
@@ -50,6 +50,7 @@ func (m *Machine) planCopies(members []shard.NodeID, rival *shard.Table, term ui
 		h := ours.holding(p, targets)
 		if h.owner == shard.None && rival != nil {
 			if other := theirs.holding(p, targets); other.owner != shard.None {
+				other.former = slices.Concat(other.former, h.last, h.former)
 				h = other
 			} else {
 				h.last = append(h.last, other.last...)
@@ -57,6 +58,11 @@ func (m *Machine) planCopies(members []shard.NodeID, rival *shard.Table, term ui
 			}
 		}
 		switch {
+		case d.old.Term == 0: // there is no state yet, so every node has all of it
+			h.owner = targets[0]
+			for _, i := range targets[1:] {
+				h.copies.Add(i)
+			}
 		case h.owner == shard.None && d.awaits(p, &h):
 		case h.owner == shard.None:
 			d.beginAnew(p, &h, targets)
@@ -94,17 +100,18 @@ func (d *draft) targets(want *placement.Assignment, at func(uint16) uint16, p in
 
 // side maps the nodes of one side's table to those of the new table. Nodes that went over to the other side do not count.
 type side struct {
-	d    *draft
-	t    *shard.Table
-	kept []uint16
+	d      *draft
+	t      *shard.Table
+	kept   []uint16
+	others []shard.NodeID // the nodes of the other side
 }
 
 func (d *draft) sides() (ours, theirs side) {
-	ours = side{d, d.old, kept(d.old, d.Table)}
+	ours = side{d, d.old, kept(d.old, d.Table), d.theirs}
 	if d.rival == nil {
 		return ours, theirs
 	}
-	theirs = side{d, d.rival, kept(d.rival, d.Table)}
+	theirs = side{d, d.rival, kept(d.rival, d.Table), d.old.Nodes}
 	for i, id := range d.old.Nodes {
 		if slices.Contains(d.theirs, id) {
 			ours.kept[i] = shard.None
@@ -129,19 +136,16 @@ func (s *side) at(i uint16) uint16 {
 // wants there.
 func (s *side) holding(p uint16, targets []uint16) holding {
 	h := holding{owner: s.at(s.t.Owner[p])}
-	_, owned := s.t.OwnerOf(p)
-	for n := range s.t.Last[p].Len() {
-		id := s.t.Missing[s.t.Last[p].At(n)].ID
-		if owned || uint64(n) >= s.t.Since[p] { //nolint:gosec // not below 0
-			h.former = append(h.former, id)
-		}
+	for n := range s.t.Former[p].Len() {
+		h.former = append(h.former, s.t.Missing[s.t.Former[p].At(n)].ID)
 	}
-	if !owned {
-		for n := range min(s.t.Last[p].Len(), int(s.t.Since[p])) { //nolint:gosec // at most MaxHolders
+	if s.t.Owner[p] == shard.None {
+		for n := range s.t.Last[p].Len() {
 			id := s.t.Missing[s.t.Last[p].At(n)].ID
 			h.last = append(h.last, id)
-			if i := s.d.at(id); i != shard.None && h.owner == shard.None { // the node is back in the same life, with everything
-				h.owner = i
+			// A node that comes from the other side of a split may have passed the partition on there. That side's table knows.
+			if h.owner == shard.None && !slices.Contains(s.others, id) {
+				h.owner = s.d.at(id)
 			}
 		}
 		return h
@@ -201,29 +205,28 @@ func (d *draft) goesOn(t *shard.Table, i uint16) bool {
 	return true
 }
 
-// awaits reports whether a node that had everything of a partition may still come back. Until then the partition is unavailable.
-func (d *draft) awaits(p uint16, h *holding) (some bool) {
-	waits := d.silent(p, h.last)
-	h.since = uint64(waits) //nolint:gosec // not below 0
-	return waits+d.silent(p, h.former) > 0
+// awaits reports whether a node that had a partition may still come back. Until then the partition is unavailable.
+func (d *draft) awaits(p uint16, h *holding) bool {
+	d.Last[p], d.Former[p] = d.silent(h.last), d.silent(h.former)
+	return d.Last[p].Len()+d.Former[p].Len() > 0
 }
 
-// silent notes in the table which of these nodes are missing and may live, and says how many there are.
-func (d *draft) silent(p uint16, ids []shard.NodeID) (n int) {
-	before := d.Last[p].Len()
+// silent returns those of the nodes that are missing and may live.
+func (d *draft) silent(ids []shard.NodeID) (list shard.Holders) {
 	for _, id := range ids {
 		if i := d.missed(id); i != shard.None && !d.Missing[i].Dead {
-			d.Last[p].Add(i)
+			list.Add(i)
 		}
 	}
-	return d.Last[p].Len() - before
+	return list
 }
 
 // beginAnew finds an owner for a partition when all nodes that had it are known to be dead. The next best state is on a former copy that
 // was not yet told to delete it. If there is none, the partition starts empty.
 func (d *draft) beginAnew(p uint16, h *holding, targets []uint16) {
+	h.last = append(h.last, h.former...)
 	had := len(h.last) > 0
-	order := append(slices.Clone(h.former), d.Nodes...)
+	order := slices.Concat(h.last, d.Nodes)
 	*h = holding{owner: shard.None, last: h.last}
 	for n := len(order) - len(d.Nodes) - 1; n >= 0; n-- { // one that is back may not have reported yet what it has
 		if i := d.at(order[n]); i != shard.None {
@@ -231,8 +234,9 @@ func (d *draft) beginAnew(p uint16, h *holding, targets []uint16) {
 		}
 	}
 	for _, id := range order {
-		if peer := d.m.peers[id]; id == d.m.self && d.m.spares.Has(p) || peer != nil && peer.reported && peer.spares.Has(p) {
-			if h.owner = d.at(id); h.owner != shard.None {
+		if peer := d.m.peers[id]; id == d.m.self && d.m.holdings.Spares.Has(p) || peer != nil && peer.reported && peer.spares.Has(p) {
+			if i := d.at(id); i != shard.None {
+				h.owner = i
 				break
 			}
 		}
@@ -275,12 +279,7 @@ func (d *draft) advance(p uint16, h *holding, targets []uint16, calm bool) {
 	if h.filling > 0 && d.m.filled.Has(p) && d.m.sameFilling(d, p, h) {
 		h.copies.Add(h.filling - 1)
 		h.filling, h.since = 0, 0
-		return
-	}
-	if len(targets) == 0 {
-		return
-	}
-	if first := targets[0]; first != h.owner && h.copies.Has(first) {
+	} else if first := targets[0]; h.copies.Has(first) {
 		h.copies.Remove(first)
 		h.copies.Add(h.owner)
 		h.owner = first
@@ -311,7 +310,7 @@ func (m *Machine) sameFilling(d *draft, p uint16, h *holding) bool {
 // put writes a partition into the table.
 func (d *draft) put(p uint16, h *holding, bump bool) {
 	before, owned := d.old.OwnerOf(p)
-	d.Owner[p], d.Backup[p], d.Copies[p] = h.owner, h.copies.At(0), h.copies
+	d.Owner[p], d.Copies[p] = h.owner, h.copies
 	if bump || (h.owner != shard.None) != owned || owned && d.Nodes[h.owner] != before {
 		d.PartTerm[p] = d.Term
 		if h.filling > 0 { // a new owner starts the filling again
@@ -320,23 +319,23 @@ func (d *draft) put(p uint16, h *holding, bump bool) {
 	}
 	d.Filling[p], d.Since[p] = h.filling, h.since
 	if h.owner != shard.None {
-		d.silent(p, h.former)
+		d.Former[p] = d.silent(h.former)
 	}
 }
 
 // sameAs reports whether the draft says the same as a table.
 func (d *draft) sameAs(t *shard.Table) bool {
 	return slices.Equal(d.Nodes, t.Nodes) && slices.Equal(d.Missing, t.Missing) && d.Owner == t.Owner && d.Copies == t.Copies &&
-		d.Filling == t.Filling && d.Since == t.Since && d.Last == t.Last
+		d.Filling == t.Filling && d.Since == t.Since && d.Last == t.Last && d.Former == t.Former && d.WantCopies == t.WantCopies
 }
 
 // moveOn makes the next table of a move, when the previous one has been in force for stepEvery. It is used while the members stay the same.
 func (m *Machine) moveOn(members []shard.NodeID, sig string) {
 	w := &m.pending
-	if w.inPlace || m.now-m.installed < stepEvery || m.healed && m.now-m.installed < healedMax || m.inDoubt(members) {
+	if w.inPlace || m.now-m.installed < stepEvery || m.now-m.installed < healedMax && m.Merged() == 0 || m.inDoubt(members) {
 		return
 	}
-	if d := m.planCopies(members, nil, m.nextTerm(), false); d != nil {
+	if d := m.plan(members, nil, m.nextTerm(), false); d != nil {
 		m.bring(d, sig)
 		m.pending.inPlace = false
 		return
@@ -371,7 +370,7 @@ func wins(a, b *shard.Table) bool {
 // outranks reports whether a peer comes from the other side of a split and this node's side continues, although the peer's table is newer.
 func (m *Machine) outranks(p *peer) bool {
 	t := m.ahead
-	return m.cfg.Copies > 0 && !m.cfg.Quorum && t != nil && m.Member() && p.reported && p.belongs && p.position.Hash == t.Hash && t.Newer(m.table) &&
+	return !m.cfg.Quorum && t != nil && m.Member() && p.reported && p.belongs && p.position.Hash == t.Hash && t.Newer(m.table) &&
 		!t.Follows(m.table) && !slices.Contains(t.Absorbed, m.table.Hash) && wins(m.table, t)
 }
 
@@ -384,3 +383,25 @@ func (m *Machine) rise(members []shard.NodeID, sig string) bool {
 	m.bring(m.plan(members, nil, m.nextTerm(), true), sig)
 	return true
 }
+
+// fill records partitions whose filling node has everything. It reports whether any of them is new.
+func (m *Machine) fill(table uint64, parts *shard.PartSet) bool {
+	if table != m.table.Hash || !m.filled.AddAll(parts) {
+		return false
+	}
+	m.pending.inPlace = false
+	return true
+}
+
+// Merged returns the hash of the table if every member has installed it and has no commands left from a split. Otherwise it returns 0.
+func (m *Machine) Merged() uint64 {
+	for _, id := range m.table.Nodes {
+		if p := m.peers[id]; id == m.self && !m.merged() || id != m.self && (p == nil || !p.merged || p.last != m.table.Hash) {
+			return 0
+		}
+	}
+	return m.table.Hash
+}
+
+// merged reports whether the owners have all commands that this node kept when it last changed sides.
+func (m *Machine) merged() bool { return m.holdings.Merged >= m.switched }

@@ -2,62 +2,10 @@ package agreement
 
 import (
 	"fmt"
-	"os"
 	"slices"
-	"strings"
-	"testing"
-	"time"
 
 	"gamed/internal/shard"
 )
-
-// TestSimulationCopies injects the same faults as TestSimulation, with one or two copies. The next owner must always have everything, and a
-// node must be full before it becomes a copy. When the faults are over, every partition must have as many copies as it should.
-func TestSimulationCopies(t *testing.T) {
-	limit := uint64(100)
-	if os.Getenv("GAMED_SIM_SEEDS") != "" {
-		limit = 400
-	}
-	if testing.Short() {
-		limit = 30
-	}
-	first, last := uint64(1), limit
-	if *oneSeed != 0 {
-		first, last = *oneSeed, *oneSeed
-	}
-	for seed := first; seed <= last; seed++ {
-		if s := simulateCopies(seed); s.failed != "" {
-			t.Fatalf("seed %d (go test ./internal/cluster/agreement -run SimulationCopies -seed %d): %s\n%s", seed, seed, s.failed, strings.Join(s.trace, "\n"))
-		}
-	}
-}
-
-func simulateCopies(seed uint64) *sim {
-	slots := 2 + int(seed%5)
-	s := newSim(seed, Config{Search: true, Copies: 1 + int(seed/5%2)}, slots)
-	if seed%4 == 0 {
-		s.cfg.Expect, s.cfg.Quorum = slots/2+1, true
-	}
-	s.drop = 0.05
-	for i := range slots {
-		s.after(s.between(0, 2*time.Second), func() { s.start(i) })
-	}
-	s.run(3 * time.Second)
-	for range 4 + s.rnd.IntN(8) {
-		s.fault()
-		s.run(s.now + s.between(0, 3*time.Second))
-	}
-	s.heal()
-	s.converge(3*flapHold + absorbMax)
-	why := s.short()
-	for end := s.now + 20*time.Second; why != "" && s.failed == "" && s.now < end; why = s.short() {
-		s.run(s.now + 250*time.Millisecond)
-	}
-	if why != "" {
-		s.fail("%s", why)
-	}
-	return s
-}
 
 // short describes which partition has too few copies. It returns "" when there is none.
 func (s *sim) short() string {
@@ -127,4 +75,11 @@ func (s *sim) fullSince(t *shard.Table, p uint16) bool {
 		}
 	}
 	return false
+}
+
+func firstCopy(t *shard.Table, part uint16) (id shard.NodeID, ok bool) {
+	if copies := t.CopiesOf(part); len(copies) > 0 {
+		return copies[0], true
+	}
+	return id, false
 }

@@ -18,16 +18,14 @@
 //     before it makes one itself.
 //   - Lineage: a table names the tables that it follows. A node that serves accepts only a table that lists it as a member. That table must
 //     also follow the node's own one, or absorb the node's side of a split.
-//   - Healing a split: when two sides meet, the coordinator of the larger table makes one table of both. For each partition it names the
-//     node that has the other side's state. Until that table comes, the smaller side goes on with its own.
-//   - Never from nothing: when neither the owner nor the backup of a partition can serve, the partition has no owner. That lasts until one
-//     of them comes back in the same life, or until both are known to be dead.
-//   - Incomplete backups: a backup may not have everything yet (see Filled). It cannot take over while the owner may still live, because
-//     the owner has changes that the backup lacks. The same holds for a new owner that was still receiving the partition.
+//   - Healing a split: when two sides meet, the coordinator of the larger side makes one table of both. Until that table comes, the
+//     smaller side goes on with its own.
+//   - The next owner is always a copy: when neither the owner nor a copy can be reached, the partition has no owner. That lasts until one
+//     of them comes back in the same life, or until every node that had it is known to be dead.
 //   - Membership: a node enters the table only with a working mesh link to the coordinator. It leaves the table when it says so, or when it
 //     is gone (see the method gone). Suppose that our link to a node is down, but another member still has one. Then the node is not gone:
 //     one dead link between two live nodes moves nothing.
-//   - Repair first: after a crash the next table only repairs. A lost partition goes to its backup, and nothing else moves. A later table
+//   - Repair first: after a crash the next table only repairs. A lost partition goes to a copy, and nothing else moves. A later table
 //     moves partitions to where placement wants them.
 //   - Flapping nodes: a node that was lost may come back at once, but not twice within 10 s. After two returns within a minute it has to
 //     wait for 20 s, unless its link has held for 10 s.

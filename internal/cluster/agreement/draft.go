@@ -15,77 +15,12 @@ type draft struct {
 	theirs    []shard.NodeID
 	repair    bool     // the table only repairs, and moves nothing for balance
 	kept      []uint16 // maps indexes into the nodes of old to indexes into those of the new table
-	partial   int      // number of partitions given to backups that may not have everything
+	partial   int      // number of partitions that continue from an older state
 	partialOf []shard.NodeID
 	emptied   int // number of partitions that start empty although a node had their state
 	lost      []shard.NodeID
 	forgotten []shard.NodeID
 	sig       string // see Machine.signature
-}
-
-// holders are the nodes that have the state of a partition, as indexes into the nodes of the new table, or None. If no node has it,
-// lastOwner and lastBackup had it last.
-type holders struct {
-	owner, backup         uint16
-	lastOwner, lastBackup shard.NodeID
-}
-
-// plan makes the next table. It returns nil when that table would say nothing new.
-//
-//   - If an owner is gone, the table only repairs. A lost partition goes to its backup, and a missing backup is replaced. Everything else
-//     stays.
-//   - Otherwise every partition goes to where placement wants it.
-//   - If neither the owner nor the backup of a partition is there, it has no owner until one of them comes back, or both are known to be
-//     dead. The same holds if only an incomplete backup is there and the owner may still live: see the package comment.
-//   - If rival is not nil, the table absorbs the other side of a split, and moves nothing either.
-//   - If bump is set, every fencing token grows.
-func (m *Machine) plan(members []shard.NodeID, rival *shard.Table, term uint64, bump bool) *draft {
-	if m.cfg.Copies > 0 {
-		return m.planCopies(members, rival, term, bump)
-	}
-	d := m.newDraft(members, rival, term)
-	d.repair = rival != nil || m.restless(members)
-	for p := range shard.Partitions {
-		d.repair = d.repair || d.old.Owner[p] != shard.None && d.keep(d.old.Owner[p]) == shard.None
-	}
-	changed := bump || !slices.Equal(d.old.Nodes, members) || !slices.Equal(d.old.Missing, d.Missing)
-	want := m.wanted(members)
-	at := indexes(want.Names, members)
-	for p := range shard.Partitions {
-		h := d.holders(p)
-		first, second := at(want.Owner[p]), at(want.Backup[p])
-		switch {
-		case h.owner == shard.None && d.awaited(p, h):
-			if bump {
-				d.PartTerm[p] = term
-			}
-			changed = changed || d.LastOwner[p] != d.old.LastOwner[p] || d.LastBackup[p] != d.old.LastBackup[p] || d.old.Owner[p] != shard.None
-			continue
-		case h.owner == shard.None:
-			d.empty(h)
-			h.owner = first
-		case !d.repair && d.old.Owner[p] != shard.None:
-			h.owner, h.backup = first, second
-		}
-		for _, b := range []uint16{first, second} {
-			if h.backup == shard.None || h.backup == h.owner {
-				h.backup = b
-			}
-		}
-		if h.backup == h.owner {
-			h.backup = shard.None
-		}
-		d.Owner[p], d.Backup[p] = h.owner, h.backup
-		if bump || h.owner != d.keep(d.old.Owner[p]) {
-			d.PartTerm[p] = term
-		}
-		changed = changed || h.owner != d.keep(d.old.Owner[p]) || h.backup != d.keep(d.old.Backup[p])
-	}
-	if !changed {
-		return nil
-	}
-	d.Seal()
-	return d
 }
 
 // newDraft starts a table: its members, the tables that it follows, and the missing nodes.
@@ -99,9 +34,7 @@ func (m *Machine) newDraft(members []shard.NodeID, rival *shard.Table, term uint
 		d.Absorbed, d.theirs = m.absorbed(rival), m.theirs(rival)
 	}
 	d.Missing = d.missing()
-	for _, id := range d.old.Nodes {
-		d.kept = append(d.kept, d.at(id))
-	}
+	d.kept, d.WantCopies = kept(d.old, d.Table), m.cfg.Copies
 	return d
 }
 
@@ -119,125 +52,6 @@ func (d *draft) keep(i uint16) uint16 {
 		return d.kept[i]
 	}
 	return shard.None
-}
-
-// holders finds the nodes that have a partition, and records its rival.
-func (d *draft) holders(p int) holders {
-	h := holders{owner: d.keep(d.old.Owner[p]), backup: d.keep(d.old.Backup[p])}
-	h.lastOwner, h.lastBackup = last(d.old, uint16(p))
-	if from, silent := d.onItsWay(uint16(p)); silent && h.owner != shard.None {
-		h = holders{owner: shard.None, backup: shard.None, lastOwner: from}
-	}
-	if owner, _ := d.old.OwnerOf(uint16(p)); h.owner != shard.None && slices.Contains(d.theirs, owner) {
-		if giver := d.takesBack(uint16(p)); giver != shard.None {
-			h.owner, h.backup = giver, shard.None
-		}
-	}
-	if h.owner == shard.None && d.unfilled(d.old, uint16(p)) {
-		h.backup, h.lastBackup = d.takesBack(uint16(p)), shard.NodeID{}
-	}
-	if h.owner == shard.None {
-		if h.owner, h.backup = h.backup, shard.None; h.owner != shard.None {
-			d.promote(uint16(p))
-		}
-	}
-	r := holders{owner: shard.None, backup: shard.None}
-	if d.rival != nil {
-		r = d.rivals(uint16(p))
-	}
-	if h.owner == shard.None && r.owner == shard.None { // otherwise the last holders have less than the other side
-		h.owner, h.backup = d.at(h.lastOwner), d.at(h.lastBackup) // they are back in the same life, with the state that they had
-		if h.owner == shard.None {
-			h.owner, h.backup = h.backup, shard.None
-		}
-	}
-	if d.rival == nil {
-		return h
-	}
-	switch {
-	case r.owner == shard.None:
-		if h.owner == shard.None && h.lastOwner.IsZero() && h.lastBackup.IsZero() {
-			h.lastOwner, h.lastBackup = r.lastOwner, r.lastBackup
-		}
-	case h.owner == shard.None:
-		h.owner, h.backup = r.owner, r.backup
-	case h.owner != r.owner:
-		d.Rival[p] = r.owner
-	}
-	return h
-}
-
-// rivals returns the holders of a partition on the other side of a split. Only nodes that come from there count. Suppose that an earlier
-// table already absorbed the state of the partition's owner. Then its backup must not bring the same state again: changes would count
-// twice.
-func (d *draft) rivals(p uint16) holders {
-	from := func(id shard.NodeID, ok bool) uint16 {
-		if ok && slices.Contains(d.theirs, id) {
-			return d.at(id)
-		}
-		return shard.None
-	}
-	r := holders{owner: from(d.rival.OwnerOf(p)), backup: from(d.rival.BackupOf(p))}
-	r.lastOwner, r.lastBackup = last(d.rival, p)
-	if d.unfilled(d.rival, p) {
-		r.backup, r.lastBackup = shard.None, shard.NodeID{}
-	}
-	if o, ok := d.rival.OwnerOf(p); r.owner == shard.None && (!ok || d.at(o) == shard.None) {
-		r.owner, r.backup = r.backup, shard.None
-	}
-	return r
-}
-
-// last returns the owner and the backup of a partition in a table or, if it has no owner, the last ones.
-func last(t *shard.Table, p uint16) (owner, backup shard.NodeID) {
-	if id, ok := t.OwnerOf(p); ok {
-		backup, _ = t.BackupOf(p)
-		return id, backup
-	}
-	o, _ := t.LastOwnerOf(p)
-	b, _ := t.LastBackupOf(p)
-	return o.ID, b.ID
-}
-
-// awaited reports whether a partition without holders must wait, because a node that had it may still live. It records that node in the
-// table.
-func (d *draft) awaited(p int, h holders) bool {
-	o, b := d.missed(h.lastOwner), d.missed(h.lastBackup)
-	if o != shard.None && d.Missing[o].Dead && h.lastBackup.IsZero() && len(d.Nodes) == 1 {
-		b = d.somebody() // the owner's backup was incomplete. It is unknown which nodes have the rest of the state, but it is not this node alone
-	}
-	for _, i := range []uint16{o, b} {
-		if i != shard.None && !d.Missing[i].Dead {
-			d.LastOwner[p], d.LastBackup[p] = o, b
-			return true
-		}
-	}
-	return false
-}
-
-// somebody returns the index of a missing node that may still live, or None.
-func (d *draft) somebody() uint16 {
-	if i := slices.IndexFunc(d.Missing, func(m shard.Missing) bool { return !m.Dead }); i >= 0 {
-		return uint16(i) //nolint:gosec // at most maxMissing
-	}
-	return shard.None
-}
-
-// empty counts a partition that starts without its last holders.
-func (d *draft) empty(h holders) {
-	if h.lastOwner.IsZero() && h.lastBackup.IsZero() && d.old.Term == 0 {
-		return // the first table
-	}
-	if h.lastBackup.IsZero() && len(d.Nodes) > 1 { // the backup was incomplete, or has another role by now
-		d.part(h.lastOwner)
-		return
-	}
-	d.emptied++
-	for _, id := range []shard.NodeID{h.lastOwner, h.lastBackup} {
-		if !id.IsZero() && !slices.Contains(d.lost, id) {
-			d.lost = append(d.lost, id)
-		}
-	}
 }
 
 func (d *draft) missed(id shard.NodeID) uint16 {
@@ -294,7 +108,7 @@ func (d *draft) missing() []shard.Missing {
 // leavers returns the nodes of a table that are not in the new one and were not drained before.
 func (d *draft) leavers(t *shard.Table) (out []shard.Missing) {
 	for i, id := range t.Nodes {
-		if d.at(id) != shard.None || d.m.drained(t, uint16(i)) || d.spared(t, uint16(i)) {
+		if d.at(id) != shard.None || d.spared(t, uint16(i)) {
 			continue
 		}
 		out = append(out, shard.Missing{ID: id})
@@ -302,41 +116,25 @@ func (d *draft) leavers(t *shard.Table) (out []shard.Missing) {
 	return out
 }
 
-// spared reports whether a node that said goodbye had only copies, and other nodes continue with the same state.
+// spared reports whether no partition has to wait for a node that is gone. Either it said goodbye, and others have all that it had. Or it
+// was drained and knew it: before it has installed that table, it may still serve.
 func (d *draft) spared(t *shard.Table, i uint16) bool {
 	p := d.m.peers[t.Nodes[i]]
-	if d.m.cfg.Copies > 0 {
-		return p != nil && p.left && d.goesOn(t, i)
-	}
-	if p == nil || !p.left || !p.draining || p.last != t.Hash || slices.Contains(t.Owner[:], i) {
-		return false
-	}
-	for part, b := range t.Backup {
-		if b != i {
-			continue
-		}
-		if owner, ok := t.OwnerOf(uint16(part)); !ok || d.at(owner) == shard.None {
-			return false
-		}
-	}
-	return true
+	return p != nil && (p.left && d.goesOn(t, i) || p.draining && p.merged && p.last == t.Hash && holdsNothing(t, p.id))
 }
 
-// drained reports whether a node was empty when it left, so that nobody has to wait for it. All of this must be true:
-//
-//   - It said goodbye or was draining.
-//   - The table gave it no partition, and the node has reported that it has this table. Until then it may still have served.
-//   - Without copies: it said goodbye, or it or the new owners have reported that everything was handed over.
-func (m *Machine) drained(t *shard.Table, i uint16) bool {
-	id := t.Nodes[i]
-	p := m.peers[id]
-	if m.cfg.Copies > 0 {
-		return p != nil && (p.left || p.draining) && p.last == t.Hash && holdsNothing(t, id)
+// kept maps the indexes of a table's nodes to those of the next table, or to None.
+func kept(before, t *shard.Table) []uint16 {
+	to := make([]uint16, len(before.Nodes))
+	for i, id := range before.Nodes {
+		to[i] = uint16(indexOf(t.Nodes, id)) //nolint:gosec // -1 is None
 	}
-	return p != nil && (p.left || p.draining && (p.given || !m.gives(id))) && p.last == t.Hash && !slices.Contains(t.Owner[:], i) && !slices.Contains(t.Backup[:], i)
+	return to
 }
 
-// gives reports whether a node may have state that the owner of some partition does not have yet.
-func (m *Machine) gives(id shard.NodeID) bool {
-	return slices.ContainsFunc(m.from[:], func(list []shard.NodeID) bool { return slices.Contains(list, id) })
+// part counts a partition that continues with the copies that are left, without the node that had everything.
+func (d *draft) part(had shard.NodeID) {
+	if d.partial++; !slices.Contains(d.partialOf, had) {
+		d.partialOf = append(d.partialOf, had)
+	}
 }

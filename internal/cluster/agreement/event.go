@@ -76,11 +76,11 @@ type Report struct {
 	Contested bool          // it knows a larger fencing token than one in the table, or the same token for another owner
 	InForce   bool          // quorum: the leases of the nodes that the table left out have ended
 	Fence     time.Duration // quorum: how long leases that it backed may still run, of nodes that its table left out
-	Filled    shard.PartSet // partitions whose backup, by the table at Position, is known to have everything
-	Spares    shard.PartSet // of which it has some state; only with copies
+	Filled    shard.PartSet // partitions whose filling node, by the table at Position, is known to have everything
+	Spares    shard.PartSet // of which it has some state
 	Links     []uint64      // boot ids of the nodes to which it has working links; only the upper half of each must be right
 	Draining  bool
-	Given     bool          // draining: the other nodes have everything that it had
+	Merged    bool          // it has no commands left from the other side of a split
 	Vote      Vote          // quorum: its vote on the table after the one at Position
 	Sent      time.Duration // when we sent the heartbeat that this report answers, on the clock of Step; 0: it is not an answer
 }
@@ -97,15 +97,18 @@ type Asked struct{ From shard.NodeID }
 // Left reports that a node has left for good. Nothing more will come from this life of it.
 type Left struct{ ID shard.NodeID }
 
-// Filled reports partitions whose backup has everything. This node owns them by the table with this hash. The backup has a complete copy of
-// every entity, and no change is acknowledged before the backup has it, too. That holds until a table names another owner or backup.
+// Filled reports partitions whose filling node has everything. This node owns them by the table with this hash, and from now on waits
+// for that node like for a copy.
 type Filled struct {
 	Table uint64
 	Parts shard.PartSet
 }
 
-// Spares says of which partitions this node has some state. See replica.Partitions.Spares.
-type Spares struct{ Parts shard.PartSet }
+// Holdings says what state this node has beside what the table says.
+type Holdings struct {
+	Spares shard.PartSet // partitions of which it has some state, see replica.Partitions.Spares
+	Merged uint64        // the owners have all commands that it put aside up to the table of this Term
+}
 
 // Drain says whether this node should give away all its partitions.
 type Drain struct{ On bool }
@@ -132,7 +135,7 @@ func (Received) event() {}
 func (Asked) event()    {}
 func (Left) event()     {}
 func (Filled) event()   {}
-func (Spares) event()   {}
+func (Holdings) event() {}
 func (Drain) event()    {}
 func (Told) event()     {}
 func (Leave) event()    {}
@@ -176,8 +179,7 @@ type Emptied struct {
 	Nodes      []shard.NodeID // the last nodes that had the state
 }
 
-// Partial reports that this node made a table that gives partitions to backups which may not have everything. The nodes that had everything
-// are surely gone. The new owners ask all nodes for copies.
+// Partial reports that this node made a table in which partitions continue from an older state. The nodes that had everything are dead.
 type Partial struct {
 	Partitions int
 	Nodes      []shard.NodeID // the nodes that had everything

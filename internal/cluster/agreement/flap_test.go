@@ -27,7 +27,7 @@ func (c *cast) flap(rounds int) (back []time.Duration, moved int) {
 		c.tell(LinkDown{ID: node(2), Closed: true}, Refused{node(2)}).pass(time.Second)
 		look()
 		for range 10 {
-			c.up(2).keepUp(map[int][]int{3: {1, 2}}).pass(100 * time.Millisecond)
+			c.up(2).keepUp(map[int][]int{3: {1, 2}}).follow(0).pass(100 * time.Millisecond)
 			look()
 		}
 	}
@@ -55,8 +55,8 @@ func TestFlapDamping(t *testing.T) {
 		t.Errorf("%d tables moved partitions in %v, want at most %d", moved, c.now-began, most)
 	}
 	c.up(2).pass(flapFor)
-	c.keepUp(map[int][]int{2: {1, 3}, 3: {1, 2}}).pass(flapFor)
-	if !c.m.Table().Has(node(2)) || !c.m.placed(c.m.Table().Nodes) {
+	c.keepUp(map[int][]int{2: {1, 3}, 3: {1, 2}}).pass(flapFor).settle(0)
+	if !c.m.Table().Has(node(2)) || !owns(c.m.Table(), uint16(indexOf(c.m.Table().Nodes, node(2)))) {
 		t.Errorf("not in its place after peace: %v", c.m.Table().Nodes)
 	}
 }
@@ -94,7 +94,7 @@ func TestNoMovesInDoubt(t *testing.T) {
 	}
 	c.up(2).pass(back[1] + flapHold - time.Second/2 - c.now).keepUp(map[int][]int{2: {1}, 3: {1}})
 	before := c.m.Table()
-	if !before.Has(node(2)) || c.m.placed(before.Nodes) {
+	if !before.Has(node(2)) || owns(before, uint16(indexOf(before.Nodes, node(2)))) {
 		t.Fatal("nothing is to be moved")
 	}
 	c.tell(LinkDown{ID: node(2), Silent: time.Second}, LinkDown{ID: node(3), Silent: time.Second})

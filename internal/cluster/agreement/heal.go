@@ -67,7 +67,7 @@ func (m *Machine) rival() *shard.Table {
 			r = t
 		}
 	}
-	if r == nil || m.cfg.Copies > 0 && wins(r, m.table) && m.now-m.apart < absorbMax {
+	if r == nil || wins(r, m.table) && m.now-m.apart < absorbMax {
 		return nil
 	}
 	for _, id := range r.Nodes {

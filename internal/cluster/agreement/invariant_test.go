@@ -28,11 +28,7 @@ func (s *sim) installed(l *life, t *shard.Table, own bool) {
 			s.fail("%s made two tables of term %d", l.id, t.Term)
 		}
 		s.tables[key] = t.Hash
-		if s.cfg.Copies > 0 && s.data == nil {
-			s.checkCopies(old, t)
-		} else if s.data == nil {
-			s.checkHolders(old, t)
-		}
+		s.checkCopies(old, t)
 	}
 	s.checkShape(t)
 	s.checkSuccessor(t)
@@ -99,24 +95,12 @@ func (s *sim) checkShape(t *shard.Table) {
 		}
 	}
 	for p := range shard.Partitions {
-		o, owned := t.OwnerOf(uint16(p))
-		b, backed := t.BackupOf(uint16(p))
-		if owned && (o == b || t.PartTerm[p] > t.Term || t.PartTerm[p] == 0) || !owned && backed {
-			s.fail("partition %d: owner %d backup %d term %d", p, t.Owner[p], t.Backup[p], t.PartTerm[p])
+		owned := t.Owner[p] != shard.None
+		if owned && (t.Copies[p].Has(t.Owner[p]) || t.PartTerm[p] > t.Term || t.PartTerm[p] == 0) || !owned && t.Copies[p].Len() > 0 {
+			s.fail("partition %d: owner %d copies %v term %d", p, t.Owner[p], t.Copies[p], t.PartTerm[p])
 		}
-		if owned {
-			continue
-		}
-		if s.cfg.Copies > 0 {
-			if t.Last[p].Len() == 0 || t.Missing[t.Last[p].At(0)].Dead {
-				s.fail("partition %d waits for nobody", p)
-			}
-			continue
-		}
-		lo, ok := t.LastOwnerOf(uint16(p))
-		lb, also := t.LastBackupOf(uint16(p))
-		if !(ok && !lo.Dead) && !(also && !lb.Dead) {
-			s.fail("partition %d waits for nobody: %v %v", p, lo, lb)
+		if !owned && t.Last[p].Len()+t.Former[p].Len() == 0 {
+			s.fail("partition %d waits for no node", p)
 		}
 	}
 }
@@ -139,74 +123,6 @@ func (s *sim) checkLineage(l *life, old, t *shard.Table) {
 			s.fail("partition %d: %s with token %d, then %s with %d", p, was, old.PartTerm[p], is, t.PartTerm[p])
 			return
 		}
-		if r, _ := t.RivalOf(p); s.cfg.Copies == 0 && !follows && was == l.id && is != l.id && r != l.id && s.heals(old, t) {
-			s.fail("partition %d was %s's on the other side, goes to %s, and nobody asks for its state", p, l.id, is)
-			return
-		}
-	}
-}
-
-// heals reports whether t is the table that absorbed the side of old, in that side's newest table.
-func (s *sim) heals(old, t *shard.Table) bool {
-	return len(t.Absorbed) > 0 && t.Absorbed[0] == old.Hash
-}
-
-// checkHolders checks that each partition goes to a node that had its state. Otherwise all nodes that had it must really be dead or given
-// up.
-func (s *sim) checkHolders(old, t *shard.Table) {
-	if old.Term == 0 {
-		return
-	}
-	for p := uint16(0); p < shard.Partitions; p++ {
-		is, ok := t.OwnerOf(p)
-		if !ok || s.takenBack(old, t, p, is) {
-			continue
-		}
-		owner, backup := last(old, p)
-		_, owned := old.OwnerOf(p)
-		rival, healed := t.RivalOf(p)
-		if p%sampled == 0 {
-			s.checkFull(old, t, p, is)
-		}
-		switch {
-		case is == owner, is == backup && !(owned && t.Has(owner)):
-			continue
-		case owned && t.Has(owner): // a planned move; or, after a split, the owner of one side has it and that of the other side is asked
-			if healed && rival == is {
-				s.fail("partition %d: its own rival", p)
-			}
-			continue
-		}
-		for _, id := range []shard.NodeID{owner, backup} {
-			if !id.IsZero() && (t.Has(id) || !s.find(id).dead && !s.given[id] && s.find(id).left == 0) && !s.cameWith(t, old, p, is) {
-				s.fail("partition %d goes to %s, from nothing: %s and %s had it", p, is, owner, backup)
-				return
-			}
-		}
-	}
-}
-
-// takenBack reports whether the node that made both tables keeps a partition that it gave away in the first one. No other node can have the
-// partition before this node has handed it over.
-func (s *sim) takenBack(old, t *shard.Table, p uint16, is shard.NodeID) bool {
-	owner, owned := old.OwnerOf(p)
-	return owned && old.PartTerm[p] == old.Term && old.Coordinator == t.Coordinator && is.Name == t.Coordinator && !t.Has(owner)
-}
-
-// checkFull checks that a backup that takes over a partition has everything, on this side or on the one that t absorbs. Otherwise the owner
-// must surely be gone.
-func (s *sim) checkFull(old, t *shard.Table, p uint16, is shard.NodeID) {
-	for _, u := range []*shard.Table{old, s.took(t)} {
-		if u == nil {
-			continue
-		}
-		owner, owned := u.OwnerOf(p)
-		backup, _ := u.BackupOf(p)
-		rival, _ := t.RivalOf(p)
-		lives := slices.Contains(t.Missing, shard.Missing{ID: owner})
-		if owned && lives && (is == backup && u == old || rival == backup) && !s.full(u, p) {
-			s.fail("partition %d goes to %s or is merged with %s, and %s, who is silent, had not filled it", p, is, rival, owner)
-		}
 	}
 }
 
@@ -216,44 +132,6 @@ func (s *sim) took(t *shard.Table) *shard.Table {
 		return nil
 	}
 	return s.byHash[t.Absorbed[0]]
-}
-
-// full reports whether the owner of a partition had really filled the backup, by this table or by an earlier one with the same two nodes.
-func (s *sim) full(t *shard.Table, p uint16) bool {
-	for {
-		if said := s.said[t.Hash]; said != nil && said.Has(p) {
-			return true
-		}
-		if len(t.History) == 0 {
-			return false
-		}
-		old := s.byHash[t.History[0]]
-		if old == nil || old.PartTerm[p] != t.PartTerm[p] {
-			return false
-		}
-		o1, _ := old.OwnerOf(p)
-		o2, _ := t.OwnerOf(p)
-		b1, _ := old.BackupOf(p)
-		b2, _ := t.BackupOf(p)
-		if o1 != o2 || b1 != b2 {
-			return false
-		}
-		t = old
-	}
-}
-
-// cameWith reports whether the owner of a partition had it on the other side of the split that t heals.
-func (s *sim) cameWith(t, old *shard.Table, p uint16, owner shard.NodeID) bool {
-	if len(t.Absorbed) == 0 {
-		return false
-	}
-	l := s.find(owner)
-	for _, r := range l.tables {
-		if o, b := last(r, p); r.Hash == t.Absorbed[0] || slices.Contains(t.Absorbed, r.Hash) && (o == owner || b == owner) {
-			return true
-		}
-	}
-	return false
 }
 
 // related reports whether two tables come from the same first table. Nodes that have forgotten everything may found a new cluster while a

@@ -10,33 +10,32 @@ import (
 
 // Times of the agreement, and limits of its patience.
 const (
-	joinDelay      = 150 * time.Millisecond // quiet time after the last node that joins, before the table is made
-	joinDelayMax   = time.Second            // the longest wait since the first node that joins, quiet or not
-	crashDelay     = 40 * time.Millisecond  // wait after a crash, so that nodes that die together leave in one table
-	rebalanceDelay = time.Second            // time between a table and the next one, which moves partitions to their places
-	settleDelay    = 250 * time.Millisecond // quiet time before the first table of a cluster, if no number of nodes is expected
-	aloneDelay     = 3 * time.Second        // how long a node looks for an existing cluster before it founds one without all the others
-	freshMax       = 2 * time.Second        // how long after a fetch an arriving table counts as its answer
-	fetchRetry     = 300 * time.Millisecond // time between two fetches from the same node
-	yieldMax       = 3 * time.Second        // how long this node waits for a newer table that was announced but has not arrived
-	absorbMax      = 12 * time.Second       // how long a side of a split waits to be absorbed before it makes a table itself; longer than flapHold
-	gatherMax      = 3 * time.Second        // how long the absorbing side waits for links to all nodes of the other side
-	healedMax      = 3 * time.Second        // how long a table that heals a split is kept until all nodes have it
-	contactMin     = 2 * time.Second        // no node is given up earlier after the last contact, unless it is known to be gone
-	contactMax     = 3 * time.Second        // every silent node is given up then, unless another member still has a link to it
-	pauseGap       = 1200 * time.Millisecond
-	pauseHold      = time.Second             // for so long after a pause this node makes no table
-	leaseTime      = 1200 * time.Millisecond // policy available: a node may act for so long after its last step
-	quorumLease    = 3 * time.Second         // policy quorum: a node may act for so long after it sent the last heartbeat that a majority has answered
-	aloneAfter     = 3 * time.Second         // after a pause, a node that reaches no other node acts again after this time
-	leaseGrain     = 100 * time.Millisecond  // the shell is told of a longer lease only if it is longer by at least this
-	foundMax       = 3 * time.Second         // quorum: how long it may take until all nodes have agreed to found a cluster
-	flapHold       = 10 * time.Second        // least time between two returns of the same life of a node
-	flapFor        = time.Minute             // a node that comes back twice within this time flaps
-	forgetFor      = 30 * time.Second        // how long a Forget waits until it takes effect
-	forget         = 10 * time.Minute        // how long a node that is gone is remembered, for flapHold
-	fastWake       = 40 * time.Millisecond
-	slowWake       = 500 * time.Millisecond
+	joinDelay    = 150 * time.Millisecond // quiet time after the last node that joins, before the table is made
+	joinDelayMax = time.Second            // the longest wait since the first node that joins, quiet or not
+	crashDelay   = 40 * time.Millisecond  // wait after a crash, so that nodes that die together leave in one table
+	settleDelay  = 250 * time.Millisecond // quiet time before the first table of a cluster, if no number of nodes is expected
+	aloneDelay   = 3 * time.Second        // how long a node looks for an existing cluster before it founds one without all the others
+	freshMax     = 2 * time.Second        // how long after a fetch an arriving table counts as its answer
+	fetchRetry   = 300 * time.Millisecond // time between two fetches from the same node
+	yieldMax     = 3 * time.Second        // how long this node waits for a newer table that was announced but has not arrived
+	absorbMax    = 12 * time.Second       // how long a side of a split waits to be absorbed before it makes a table itself; longer than flapHold
+	gatherMax    = 3 * time.Second        // how long the absorbing side waits for links to all nodes of the other side
+	healedMax    = 3 * time.Second        // how long a table that heals a split is kept until all nodes have it
+	contactMin   = 2 * time.Second        // no node is given up earlier after the last contact, unless it is known to be gone
+	contactMax   = 3 * time.Second        // every silent node is given up then, unless another member still has a link to it
+	pauseGap     = 1200 * time.Millisecond
+	pauseHold    = time.Second             // for so long after a pause this node makes no table
+	leaseTime    = 1200 * time.Millisecond // policy available: a node may act for so long after its last step
+	quorumLease  = 3 * time.Second         // policy quorum: a node may act for so long after it sent the last heartbeat that a majority has answered
+	aloneAfter   = 3 * time.Second         // after a pause, a node that reaches no other node acts again after this time
+	leaseGrain   = 100 * time.Millisecond  // the shell is told of a longer lease only if it is longer by at least this
+	foundMax     = 3 * time.Second         // quorum: how long it may take until all nodes have agreed to found a cluster
+	flapHold     = 10 * time.Second        // least time between two returns of the same life of a node
+	flapFor      = time.Minute             // a node that comes back twice within this time flaps
+	forgetFor    = 30 * time.Second        // how long a Forget waits until it takes effect
+	forget       = 10 * time.Minute        // how long a node that is gone is remembered, for flapHold
+	fastWake     = 40 * time.Millisecond
+	slowWake     = 500 * time.Millisecond
 )
 
 // Config configures a Machine.
@@ -47,8 +46,7 @@ type Config struct {
 	Quorum  bool   // a table needs a majority of the last table's nodes
 	MinTerm uint64 // the largest term known from an earlier life; new terms are larger
 
-	// Copies is the number of copies that each partition should have beside its owner; see copies.go. With 0 each partition has one
-	// backup instead.
+	// Copies is the number of copies that each partition should have beside its owner; see copies.go. 0 means 1.
 	Copies int
 
 	// FirstTerm is the smallest term of a new cluster's first table. Derive it from the clock: then terms do not fall back when all
@@ -84,14 +82,14 @@ type Machine struct {
 	target    *placement.Assignment // result of the last Config.Place, for the names in it
 	out       []Action
 
-	ahead     *shard.Table                     // the newest table received that this node is not in, or must not install
-	forgotten map[shard.NodeID]time.Duration   // lives of nodes that an operator gave up, and since when
-	rivals    map[uint64]*shard.Table          // tables of other sides of a split, by hash
-	apart     time.Duration                    // since when a node of another side is linked; 0: there is none
-	filled    shard.PartSet                    // see Filled
-	spares    shard.PartSet                    // see Spares
-	from      [shard.Partitions][]shard.NodeID // see follow
-	healed    bool                             // the current table was made here and absorbs another side
+	ahead     *shard.Table                   // the newest table received that this node is not in, or must not install
+	forgotten map[shard.NodeID]time.Duration // lives of nodes that an operator gave up, and since when
+	rivals    map[uint64]*shard.Table        // tables of other sides of a split, by hash
+	apart     time.Duration                  // since when a node of another side is linked; 0: there is none
+	filled    shard.PartSet                  // see Filled
+	holdings  Holdings
+	switched  uint64 // Term of the last table with which this node changed sides
+	healed    bool   // the current table was made here and absorbs another side
 	force     force
 	lease     lease
 	vote      vote
@@ -108,6 +106,7 @@ type pending struct {
 
 // New returns a Machine with the empty table.
 func New(cfg Config) *Machine {
+	cfg.Copies = max(cfg.Copies, 1)
 	if cfg.Place == nil {
 		cfg.Place = placement.Compute
 	}
@@ -131,22 +130,16 @@ func (m *Machine) Member() bool { return m.table.Has(m.self) && !m.founding() }
 // Served reports whether this node was ever in a table.
 func (m *Machine) Served() bool { return m.served }
 
-// Relieved reports whether this node, which drains, may stop. It must own nothing and back up nothing, and it must not be given anything
+// Relieved reports whether this node, which drains, may stop. It must have no role and no kept commands, and it must not be given anything
 // again. So every node that could make a table must have heard that this one drains, and the tables made before that must have arrived.
 func (m *Machine) Relieved() bool {
-	if m.cfg.Copies > 0 {
-		return m.draining && holdsNothing(m.table, m.self) && !slices.ContainsFunc(m.linked(), func(p *peer) bool { return p.answered < m.empties })
-	}
-	self := indexOf(m.table.Nodes, m.self)
-	isSelf := func(i uint16) bool { return int(i) == self }
-	return m.draining && !slices.ContainsFunc(m.table.Owner[:], isSelf) && !slices.ContainsFunc(m.table.Backup[:], isSelf) &&
-		!slices.ContainsFunc(m.linked(), func(p *peer) bool { return p.answered < m.empties })
+	return m.draining && m.merged() && holdsNothing(m.table, m.self) && !slices.ContainsFunc(m.linked(), func(p *peer) bool { return p.answered < m.empties })
 }
 
 // Report returns what this node tells the others about itself. The shell adds what only it knows: the links, and whether the node drains.
 func (m *Machine) Report() Report {
 	r := Report{From: m.self, Position: PositionOf(m.table), Member: m.Member(), Contested: m.tokens.contested, InForce: m.force.whole, Vote: m.vote.Vote,
-		Filled: m.filled, Spares: m.spares, Fence: m.force.left(m.now), Founding: m.founding()}
+		Filled: m.filled, Spares: m.holdings.Spares, Merged: m.merged(), Fence: m.force.left(m.now), Founding: m.founding()}
 	switch {
 	case m.cfg.Quorum && m.table.Term == 0:
 		r.Vote.Promised.Round = m.cfg.MinTerm
@@ -178,7 +171,7 @@ func (m *Machine) Step(now time.Duration, ev Event) []Action {
 	case LinkDown:
 		m.linkDown(ev)
 	case Refused:
-		if p := m.peers[ev.ID]; p != nil && !p.linked && p.closed {
+		if p := m.peers[ev.ID]; p != nil && !p.linked && p.closed && !m.cfg.Quorum { // a firewall can refuse too
 			m.end(p)
 		}
 	case Report:
@@ -198,11 +191,13 @@ func (m *Machine) Step(now time.Duration, ev Event) []Action {
 		p.left, m.changed, m.links = true, m.now, nil
 		m.end(p)
 	case Filled:
-		if m.fill(ev.Table, &ev.Parts) && m.cfg.Copies > 0 {
+		if m.fill(ev.Table, &ev.Parts) {
 			m.probe = true // the coordinator waits for this report
 		}
-	case Spares:
-		m.spares = ev.Parts
+	case Holdings:
+		was := m.merged()
+		m.holdings = ev
+		m.probe = m.probe || m.merged() != was
 	case Drain:
 		if ev.On && !m.draining {
 			m.empties, m.probe = m.now, true
@@ -247,7 +242,7 @@ func (m *Machine) advance(now time.Duration) {
 
 // Wake returns after what time the next Tick is due at the latest. A Tick may come a little later, but at most a second after the last one.
 func (m *Machine) Wake() time.Duration {
-	if m.table.Term == 0 || m.founding() || m.cfg.Copies > 0 && !m.pending.inPlace && m.pending.settled != "" || m.pending.wanted != m.pending.settled || m.apart > 0 || m.lease.suspect || m.vote.Table != 0 {
+	if m.table.Term == 0 || m.founding() || !m.pending.inPlace && m.pending.settled != "" || m.pending.wanted != m.pending.settled || m.apart > 0 || m.lease.suspect || m.vote.Table != 0 {
 		return fastWake
 	}
 	for _, id := range m.table.Nodes {
@@ -270,13 +265,7 @@ func (m *Machine) install(t *shard.Table) {
 	}
 	m.enforce(before, t)
 	m.table, m.installed, m.healed = t, m.now, false
-	full := m.filled
-	if m.cfg.Copies > 0 {
-		m.filled = carryCopies(before, t, &full)
-	} else {
-		m.filled = carry(before, t, &full)
-		m.follow(before, t, &full)
-	}
+	m.filled = carryCopies(before, t, &m.filled)
 	m.pending = pending{}
 	m.judgeForce()
 	m.tokens.learn(t)
@@ -284,6 +273,7 @@ func (m *Machine) install(t *shard.Table) {
 		m.ahead = nil
 	}
 	if !t.Follows(before) {
+		m.switched = t.Term
 		for _, p := range m.peers {
 			p.backed = 0
 		}

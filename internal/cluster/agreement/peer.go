@@ -29,7 +29,6 @@ type peer struct {
 	ahead     uint64
 	contested bool
 	inForce   bool
-	filled    shard.PartSet // by the table at position
 	spares    shard.PartSet
 	vote      Vote
 	readyAt   time.Duration // quorum: when the leases that it backed have ended, by its last report
@@ -37,7 +36,7 @@ type peer struct {
 	backed    time.Duration // quorum: when we sent the latest heartbeat whose answer backs this node's lease
 	links     []uint64
 	draining  bool
-	given     bool // see Report
+	merged    bool // see Report
 
 	newer, asked time.Duration // when its newer table was first noticed, and when its table was last fetched; 0: never
 
@@ -126,7 +125,7 @@ func (m *Machine) report(ev Report) {
 		m.changed = m.now
 	}
 	p.reported, p.position, p.contested, p.draining = true, ev.Position, ev.Contested, ev.Draining
-	p.last, p.filled, p.given, p.spares = ev.Position.Hash, ev.Filled, ev.Given, ev.Spares
+	p.last, p.merged, p.spares = ev.Position.Hash, ev.Merged, ev.Spares
 	m.fill(ev.Position.Hash, &ev.Filled)
 	p.belongs, p.ahead, p.inForce, p.readyAt = ev.Member, ev.Ahead, ev.InForce, m.now+max(ev.Fence, 0)
 	p.vote, p.founding = ev.Vote, ev.Founding

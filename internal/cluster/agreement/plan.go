@@ -38,22 +38,11 @@ func (m *Machine) propose() {
 		}
 		w.wanted, w.last = string(sig), m.now
 	}
-	if string(sig) == w.settled && m.cfg.Copies > 0 {
+	if string(sig) == w.settled {
 		m.moveOn(members, string(sig))
 		return
 	}
-	if string(sig) == w.settled {
-		delay := rebalanceDelay
-		if m.healed {
-			delay = healedMax
-		}
-		if w.inPlace || m.now-m.installed < delay || m.inDoubt(members) {
-			return
-		}
-		if w.inPlace = m.placed(members); w.inPlace || m.restless(members) {
-			return
-		}
-	} else if m.table.Term > 0 {
+	if m.table.Term > 0 {
 		switch waited := m.now - w.first; {
 		case removed && (waited < crashDelay || m.inDoubt(members)):
 			return
@@ -72,8 +61,7 @@ func (m *Machine) propose() {
 // inDoubt reports whether a member that should stay is silent and no other member has a link to it. Within moments it is either heard again
 // or given up, so the next table waits.
 //
-// Nodes that are lost together must leave in one table. With two tables, the first could give a partition to a backup that is lost as well.
-// The second would then take it from a new backup that never received anything.
+// Nodes that are lost together must leave in one table. With two tables, the first could give a partition to a copy that is lost as well.
 func (m *Machine) inDoubt(members []shard.NodeID) bool {
 	return slices.ContainsFunc(members, func(id shard.NodeID) bool {
 		if p := m.peers[id]; id == m.self || p != nil && p.linked {
@@ -134,7 +122,7 @@ func (m *Machine) bring(d *draft, sig string) {
 // brought completes the installation of a table that was made here.
 func (m *Machine) brought(d *draft) {
 	m.pending = pending{wanted: d.sig, settled: d.sig}
-	if !d.repair {
+	if !d.repair && d.OwnerTerm == d.Term {
 		m.balanced = m.now
 	}
 	if len(d.lost) > 0 {
@@ -259,18 +247,6 @@ func (m *Machine) wanted(members []shard.NodeID) *placement.Assignment {
 		m.target = m.cfg.Place(names)
 	}
 	return m.target
-}
-
-// placed reports whether every partition of the table is where it should be.
-func (m *Machine) placed(members []shard.NodeID) bool {
-	want := m.wanted(members)
-	at := indexes(want.Names, m.table.Nodes)
-	for p := range shard.Partitions {
-		if o := m.table.Owner[p]; o != shard.None && (o != at(want.Owner[p]) || m.table.Backup[p] != at(want.Backup[p])) {
-			return false
-		}
-	}
-	return true
 }
 
 func (m *Machine) nextTerm() uint64 {

@@ -193,7 +193,7 @@ func (s *sim) show() {
 			continue
 		}
 		t := l.m.Table()
-		owned, rivals, nobody := map[string]int{}, map[string]int{}, 0
+		owned, nobody := map[string]int{}, 0
 		for p := uint16(0); p < shard.Partitions; p++ {
 			o, ok := t.OwnerOf(p)
 			if !ok {
@@ -201,11 +201,8 @@ func (s *sim) show() {
 				continue
 			}
 			owned[o.Name]++
-			if r, ok := t.RivalOf(p); ok {
-				rivals[r.Name+" for "+o.Name]++
-			}
 		}
 		why := l.m.Waiting()
-		s.logf("%s: table %d by %s, owned %v, nobody's %d, rivals %v, degraded %v %s", l.id, t.Term, t.Coordinator, owned, nobody, rivals, t.Degraded(), why)
+		s.logf("%s: table %d by %s, owned %v, nobody's %d, degraded %v %s", l.id, t.Term, t.Coordinator, owned, nobody, t.Degraded(), why)
 	}
 }

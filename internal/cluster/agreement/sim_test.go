@@ -40,7 +40,6 @@ type sim struct {
 	given    map[shard.NodeID]bool // lives that an operator gave up
 
 	healed, emptied, partial int
-	data                     *simData // nil: nobody plays
 	trace                    []string
 	failed                   string
 }
@@ -59,7 +58,6 @@ type life struct {
 	links    map[*life]int           // linked peers → epoch
 	heard    map[*life]time.Duration // when the last message came
 	tables   []*shard.Table
-	data     *lifeData
 }
 
 type event struct {
@@ -140,9 +138,6 @@ func (s *sim) start(slot int) {
 	s.lives[slot] = l
 	s.all = append(s.all, l)
 	s.logf("start %s", l.id)
-	if s.data != nil {
-		s.startData(l)
-	}
 	for _, o := range s.all {
 		if o != l && !o.dead {
 			s.connect(l, o)
@@ -255,11 +250,7 @@ func (s *sim) step(l *life, ev Event) {
 		switch a := a.(type) {
 		case Install:
 			s.installed(l, a.Table, a.Made)
-			if s.data == nil {
-				s.fills(l, a.Table)
-			} else {
-				s.installData(l, a.Table)
-			}
+			s.fills(l, a.Table)
 		case Send:
 			if o := s.find(a.To); o != nil {
 				s.send(l, o, Received{l.id, a.Table})
@@ -315,12 +306,13 @@ func (s *sim) fills(l *life, t *shard.Table) {
 			}
 			ev := Filled{Table: t.Hash}
 			for p := half; p < shard.Partitions; p += 2 {
-				if o, _ := t.OwnerOf(p); o == l.id && (s.cfg.Copies == 0 || t.Filling[p] > 0) {
+				if o, _ := t.OwnerOf(p); o == l.id && t.Filling[p] > 0 {
 					ev.Parts.Add(p)
 				}
 			}
 			said.AddAll(&ev.Parts)
 			s.step(l, ev)
+			s.step(l, Holdings{Merged: t.Term})
 		}
 		s.after(200*time.Millisecond+time.Duration(s.slow.Int64N(int64(time.Second))), func() {
 			if l.paused {

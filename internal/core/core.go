@@ -1,0 +1,225 @@
+// Package core runs the players and rooms of one node: it is the shell around the step machines for copies and calls. It has no socket, so
+// the same code runs in a real node (package node) and in the simulator (package simulation).
+//
+//	c := core.New(core.Options{Cluster: cluster, Games: games, …})
+//	go c.Run(ctx)
+//	c.Install(table)              // for each table that the cluster agrees on
+//	c.Receive(from, envelope)     // for each message from another node
+//	c.Gateway.Frames(conn, calls) // for each read of a player's socket
+//	c.Close()                     // after Run has returned
+//
+// A change of owner always works in the same way, whether the old owner crashed or was drained. The new owner builds the entities from its
+// copy, and every caller that waits for an answer sends its call again. docs/ARCHITECTURE.md has the seven rules.
+package core
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/game"
+	"gamed/internal/clock"
+	"gamed/internal/cluster/agreement"
+	"gamed/internal/envelope"
+	"gamed/internal/gateway"
+	"gamed/internal/player"
+	"gamed/internal/repeat"
+	"gamed/internal/replica"
+	"gamed/internal/room"
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/internal/tally"
+	"gamed/internal/tasks"
+	"gamed/protocol"
+)
+
+// Cluster is the way to the other nodes; cluster.Cluster describes the methods. None of them may block.
+type Cluster interface {
+	Self() shard.NodeID
+	Send(to shard.NodeID, e *envelope.Envelope) error
+	Link(to shard.NodeID) uint64
+	Backlog(to shard.NodeID) (bytes int, up bool)
+	SetFilled(table uint64, parts shard.PartSet)
+	SetHoldings(h agreement.Holdings)
+	Merged(table uint64) bool
+}
+
+// Store is what the core needs of a node's store, beside the Load of Options.Workers.
+type Store interface {
+	replica.Saver
+	// Shared reports whether all nodes read the same store. Then idle entities may leave memory.
+	Shared() bool
+	// Outdated reports whether the store has newer states of a partition than this node, which becomes its owner.
+	Outdated(part uint16) bool
+	// Bring reads an entity into memory. It may block for some seconds.
+	Bring(key string) error
+}
+
+// Options are what New needs. Only Store may be nil.
+type Options struct {
+	Cluster    Cluster
+	Store      Store
+	Games      map[string]*game.Game
+	Clock      *clock.Clock
+	Quorum     bool          // only one side of a split serves, so entities need not keep their commands
+	Workers    shard.Options // New sets the functions that create, find and refuse entities
+	SessionTTL time.Duration
+	Heartbeat  time.Duration
+	Limits     protocol.Limits
+	Conflict   func(key string, c *repeat.Command, now game.Answer) // see player.Deps
+	Banned     func(key string, until time.Time)
+	Log        *slog.Logger
+	Registerer prometheus.Registerer
+}
+
+// Core is the running shell. Any goroutine may call its methods, unless their comments say otherwise.
+type Core struct {
+	Router  *shard.Router
+	Workers *shard.Workers
+	Parts   *replica.Partitions
+	Gateway *gateway.Gateway
+	Relays  *room.Relays
+	Players *player.Deps
+
+	opt      Options
+	rooms    *room.Deps
+	tasks    *tasks.Pool
+	gate     *tally.Gate
+	commands *repeat.Policy // nil with Options.Quorum
+	crashes  crashes
+	ahead    ahead
+	aside    asideBox
+	feed     chan struct{} // capacity 1: Parts.Feed has work
+	closed   atomic.Bool
+	degraded atomic.Bool
+	merging  atomic.Bool // a split has just healed, and states are on their way to their owners
+	sent     atomic.Uint64
+	owners   atomic.Pointer[shard.Table] // the last table that changed an owner; nil while the workers are told of it
+	parting  atomic.Int64                // changes of side after which the workers have not released their entities yet
+	holdings agreement.Holdings          // what the cluster was told last; used by tick alone
+
+	taken, given, merged prometheus.Counter
+
+	installing sync.Mutex // held by Install and by tick; guards the next two fields
+	unmerged   time.Time  // when a member was last not known to have the table, with nothing left from a split
+	healed     time.Time  // when the last split healed
+
+	mu       sync.Mutex        // guards building
+	building map[uint16]uint64 // partitions of this node whose entities are not all built yet, with the term in which it got them
+}
+
+// New starts the workers of a node that has no table yet.
+func New(opt Options) *Core {
+	c := &Core{opt: opt, gate: tally.NewGate(), feed: make(chan struct{}, 1), building: map[uint16]uint64{}}
+	c.aside = asideBox{states: map[uint64]*asideState{}, coming: map[shard.NodeID]*asideState{}, arrived: make(chan *asideState, maxArrived)}
+	reg, dead := opt.Registerer, opt.Workers.Panicked
+	c.register(reg)
+	c.Router = shard.NewRouter(opt.Cluster.Self(), local{c}, local{c})
+	c.Gateway = gateway.New(c.Router, opt.Clock, opt.Cluster.Link, &c.merging)
+	c.Parts = replica.NewPartitions(c.partitionsOptions())
+	policy := &replica.Policy{Router: c.Router, Parts: c.Parts}
+	if opt.Store != nil {
+		policy.Store, policy.Evict = opt.Store, opt.Store.Shared()
+	}
+	if !opt.Quorum {
+		c.commands = &repeat.Policy{}
+	}
+	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, Dead: dead, Log: opt.Log, Registerer: reg})
+	c.Players = &player.Deps{Replica: policy, Clock: opt.Clock, Commands: c.commands, Conflict: opt.Conflict, Link: opt.Cluster.Link, Games: opt.Games,
+		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.Degraded,
+		Tasks: c.tasks, Cluster: places{c.Router}, Dead: dead, Banned: opt.Banned, Log: opt.Log, Metrics: player.NewMetrics(reg)}
+	c.rooms = &room.Deps{Replica: policy, Clock: opt.Clock, Commands: c.commands, Conflict: opt.Conflict, Games: opt.Games,
+		Tasks: c.tasks, Cluster: places{c.Router}, Dead: dead, Banned: opt.Banned, Log: opt.Log, Metrics: room.NewMetrics(reg)}
+	o := opt.Workers
+	c.Relays = room.NewRelays(min(o.Workers, 4), func(id uint64) room.Sink { return c.Gateway.Conn(id) }, c.Router, c.rooms.Metrics)
+	o.New, o.Local, o.Mine, o.Saved, o.Stray, o.Refuse, o.Died = c.newEntity, c.newWorker, c.Parts.Owns, c.Parts.Take, c.Router.Stray, c.refuse, c.workerDied
+	o.Alive = func(id shard.NodeID) bool { return c.Router.Table().Has(id) }
+	c.Workers = shard.NewWorkers(o)
+	return c
+}
+
+func (c *Core) register(reg prometheus.Registerer) {
+	counter := func(name, help string) prometheus.Counter {
+		x := prometheus.NewCounter(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "ownership", Name: name, Help: help})
+		reg.MustRegister(x)
+		return x
+	}
+	c.taken = counter("partitions_taken_total", "Partitions of which this node became the owner.")
+	c.given = counter("partitions_given_total", "Partitions of which this node stopped being the owner.")
+	c.merged = counter("entities_merged_total", "Entities that received commands or a session from the other side of a split.")
+}
+
+// fillWindow is how many bytes may wait for a node before the next states are sent to it. Players' messages queue up behind these states.
+const fillWindow = 256 << 10
+
+func (c *Core) partitionsOptions() replica.PartitionsOptions {
+	cluster := c.opt.Cluster
+	return replica.PartitionsOptions{Self: cluster.Self(), Send: cluster.Send, Filled: cluster.SetFilled, Leave: c.leave, Aside: c.aside.put,
+		Whole:    func(key string, f func(*state.Change)) { c.Workers.Committed(key, f) },
+		Outdated: func(part uint16) bool { return c.opt.Store != nil && c.opt.Store.Outdated(part) },
+		Room: func(to shard.NodeID) bool {
+			waits, up := cluster.Backlog(to)
+			return up && waits < fillWindow
+		},
+		Wake: func() {
+			select {
+			case c.feed <- struct{}{}:
+			default:
+			}
+		},
+	}
+}
+
+// tickEvery is how often the core looks for answers that are late.
+const tickEvery = 100 * time.Millisecond
+
+// Run does the regular work until ctx ends.
+func (c *Core) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { c.mergeAll(ctx) })
+	tick := time.NewTicker(tickEvery)
+	defer tick.Stop()
+	var more <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			c.tick(time.Now())
+			continue
+		case <-c.feed:
+		case <-more:
+			more = nil
+		}
+		if c.Parts.Feed() && more == nil {
+			more = time.After(replica.FeedEvery)
+		}
+	}
+}
+
+// Close stops the workers. It waits for the handlers that are running.
+func (c *Core) Close() {
+	c.closed.Store(true)
+	c.Router.Close()
+	c.tasks.Close()
+	c.Workers.Close()
+	c.Relays.Close()
+}
+
+// Closed reports the end of a player's connection.
+func (c *Core) Closed(conn gateway.Conn) {
+	c.Gateway.Closed(conn)
+	c.Relays.Gone(conn.ID())
+}
+
+// Degraded reports whether this node is degraded. It becomes so when a table is. It stays so until all copies are back, and all commands
+// from a split have reached their owners. A join or a drain alone does not make it degraded.
+func (c *Core) Degraded() bool { return c.degraded.Load() }
+
+// Sent returns the number of messages that entities and sockets have sent to other nodes.
+func (c *Core) Sent() uint64 { return c.sent.Load() }

@@ -1,0 +1,270 @@
+package gateway
+
+import (
+	"encoding/binary"
+	"slices"
+	"sync"
+	"time"
+
+	"gamed/protocol"
+)
+
+// openCalls has the open calls of one connection. The zero value has none.
+type openCalls struct {
+	open    []call  // a part of mem.list
+	mem     *memory // nil if no call is open
+	bytes   int
+	twice   []uint64  // refs that were answered after they were sent twice. The second answer is not for the client
+	twiceAt time.Time // when the last of them came
+}
+
+type call struct {
+	ref   uint64
+	since time.Duration // when the call came, as time after mem.epoch
+	at    uint32        // where the call's frame begins in mem.frames
+	size  uint32        // length of the frame
+	again bool
+}
+
+// memory has the frames of a connection's open calls. When the last one is answered, the memory goes to another connection. So quiet
+// connections hold none.
+type memory struct {
+	epoch  time.Time
+	list   []call
+	frames []byte // the frames of the calls in their order. Between them are frames that were answered meanwhile, or were no calls
+}
+
+var memories = sync.Pool{New: func() any { return new(memory) }}
+
+// maxPooled is the largest buffer of frames, in bytes, that another connection gets. It is also the most that answered frames may occupy
+// among open ones.
+const maxPooled = 16 << 10
+
+// reach makes sure that there is memory. It returns the present time in the form that calls store.
+func (c *openCalls) reach(now time.Time) (since time.Duration) {
+	if c.mem == nil {
+		c.mem = memories.Get().(*memory)
+		c.mem.epoch, c.open = now, c.mem.list[:0]
+	}
+	return now.Sub(c.mem.epoch)
+}
+
+// push appends a call. The caller sets its fields.
+func (c *openCalls) push() *call {
+	m, n := c.mem, len(c.open)
+	if n == cap(c.open) { // the list is at its end: either its first calls were answered, or there are more than ever
+		m.list = append(m.list[:0], c.open...)
+		if n >= cap(m.list)/2 {
+			m.list = slices.Grow(m.list, n+1)
+		}
+		c.open = m.list
+	}
+	c.open = c.open[:n+1]
+	return &c.open[n]
+}
+
+// store copies the frames of a read into the memory, and returns where they begin.
+func (c *openCalls) store(batch []byte) (at int) {
+	m := c.mem
+	if len(m.frames)-c.bytes > maxPooled {
+		c.compact()
+	}
+	at = len(m.frames)
+	m.frames = append(m.frames, batch...)
+	return at
+}
+
+// compact removes everything but the frames of open calls.
+func (c *openCalls) compact() {
+	b := c.mem.frames
+	n := 0
+	for i := range c.open {
+		k := &c.open[i]
+		size := copy(b[n:], b[k.at:k.at+k.size])
+		k.at = uint32(n)
+		n += size
+	}
+	c.mem.frames = b[:n]
+}
+
+func (c *openCalls) frame(k *call) []byte { return c.mem.frames[k.at : k.at+k.size] }
+
+// Bounds for one connection.
+const (
+	maxOpen    = 256
+	maxBytes   = 256 << 10
+	holdFor    = 4 * time.Second  // without an owner, a call fails after this time with unavailable
+	openFor    = 10 * time.Second // the longest time that a call stays open
+	suspicious = 3 * time.Second  // a call without an answer for so long is sent again, because it may have met a full queue
+)
+
+// keep notes the calls of a batch, and returns the part of the batch that may be sent.
+func (c *openCalls) keep(now time.Time, batch []byte, refuse func([]byte)) []byte {
+	whole, stored := batch, -1
+	if len(c.twice) > 0 && now.Sub(c.twiceAt) > 2*openFor { // by now no second answer can be on its way
+		c.twice = nil
+	}
+	since := c.reach(now)
+	at := 0
+	for frame, rest := cut(batch); frame != nil; frame, rest = cut(rest) {
+		from := at
+		at += len(frame)
+		ref, _ := protocol.CallRef(frame[protocol.LengthSize:])
+		if ref == 0 {
+			continue
+		}
+		if len(c.open) >= maxOpen || c.bytes+len(frame) > maxBytes {
+			refuse(frame)
+			if len(whole) == len(batch) { // the refused call must not be sent
+				whole = slices.Clone(batch)
+			}
+			whole = without(whole, ref)
+			continue
+		}
+		if stored < 0 {
+			stored = c.store(batch)
+		}
+		k := c.push()
+		k.ref, k.since, k.at, k.size, k.again = ref, since, uint32(stored+from), uint32(len(frame)), false
+		c.bytes += len(frame)
+		if len(c.twice) > 0 {
+			if i := slices.Index(c.twice, ref); i >= 0 {
+				c.twice = slices.Delete(c.twice, i, i+1)
+			}
+		}
+	}
+	c.rest()
+	return whole
+}
+
+// rest returns the memory to the pool if no call is open.
+func (c *openCalls) rest() {
+	if len(c.open) > 0 || c.mem == nil {
+		return
+	}
+	if m := c.mem; cap(m.frames) <= maxPooled {
+		m.frames = m.frames[:0]
+		memories.Put(m)
+	}
+	c.mem, c.open = nil, nil
+}
+
+// batch is the frames of calls that came in one read.
+type batch struct {
+	frames   []byte
+	received time.Time
+}
+
+// again returns a copy of all open calls, in order, to be sent once more.
+func (c *openCalls) again() (all []batch) {
+	for i := range c.open {
+		k := &c.open[i]
+		if i == 0 || k.since != c.open[i-1].since {
+			all = append(all, batch{received: c.mem.epoch.Add(k.since)})
+		}
+		b := &all[len(all)-1]
+		b.frames, k.again = append(b.frames, c.frame(k)...), true
+	}
+	return all
+}
+
+// waits reports whether a call for a topic is open that came before a moment.
+func (c *openCalls) waits(topic string, before time.Time) bool {
+	for i := range c.open {
+		var p protocol.Call
+		if k := &c.open[i]; c.mem.epoch.Add(k.since).Before(before) && p.Parse(c.frame(k)[protocol.LengthSize:]) && string(p.Topic) == topic {
+			return true
+		}
+	}
+	return false
+}
+
+// expire gives up the calls that are older than limit. It reports whether one of the others was sent only once, suspiciously long ago.
+func (c *openCalls) expire(now time.Time, limit time.Duration, giveUp func(ref uint64)) (late bool) {
+	for len(c.open) > 0 && c.age(now, 0) > limit {
+		c.open[0].again = true // an answer may still come, and is not for the client then
+		giveUp(c.open[0].ref)
+		c.settle(c.open[0].ref)
+	}
+	once := slices.IndexFunc(c.open, func(o call) bool { return !o.again })
+	return once >= 0 && c.age(now, once) > suspicious
+}
+
+// age returns for how long call i is open.
+func (c *openCalls) age(now time.Time, i int) time.Duration {
+	return now.Sub(c.mem.epoch) - c.open[i].since
+}
+
+// answered closes the calls that frames answer. It returns the frames that are for the client.
+func (c *openCalls) answered(frames []byte) []byte {
+	if len(c.open)+len(c.twice) == 0 {
+		return frames
+	}
+	var out []byte // nil until a frame is left out
+	at := 0
+	for frame, rest := cut(frames); frame != nil; frame, rest = cut(rest) {
+		drop := false
+		if ref, ok := protocol.ReplyRef(frame[protocol.LengthSize:]); ok {
+			drop = c.settle(ref)
+		}
+		switch {
+		case drop && out == nil:
+			out = append(make([]byte, 0, len(frames)), frames[:at]...)
+		case !drop && out != nil:
+			out = append(out, frame...)
+		}
+		at += len(frame)
+	}
+	if out == nil {
+		return frames
+	}
+	return out
+}
+
+// settle closes the call ref. It returns true if the client has an answer already.
+func (c *openCalls) settle(ref uint64) bool {
+	i := 0
+	for i < len(c.open) && c.open[i].ref != ref {
+		i++
+	}
+	if i == len(c.open) {
+		return slices.Contains(c.twice, ref)
+	}
+	if c.open[i].again {
+		if len(c.twice) == maxOpen {
+			c.twice = slices.Delete(c.twice, 0, 1)
+		}
+		c.twice, c.twiceAt = append(c.twice, ref), c.mem.epoch.Add(c.open[i].since)
+	}
+	c.bytes -= int(c.open[i].size)
+	if i == 0 { // the usual case: answers come in order
+		c.open = c.open[1:]
+	} else {
+		c.open = slices.Delete(c.open, i, i+1)
+	}
+	c.rest()
+	return false
+}
+
+// cut returns the first frame of a batch, and the rest. frame is nil if there is none, or only a part of one.
+func cut(batch []byte) (frame, rest []byte) {
+	if len(batch) < protocol.LengthSize {
+		return nil, nil
+	}
+	n := protocol.LengthSize + int(binary.BigEndian.Uint32(batch))
+	if n > len(batch) {
+		return nil, nil
+	}
+	return batch[:n], batch[n:]
+}
+
+// without removes the call with this ref from a batch.
+func without(batch []byte, ref uint64) []byte {
+	out := batch[:0]
+	for frame, rest := cut(batch); frame != nil; frame, rest = cut(rest) {
+		if r, _ := protocol.CallRef(frame[protocol.LengthSize:]); r != ref {
+			out = append(out, frame...)
+		}
+	}
+	return out
+}

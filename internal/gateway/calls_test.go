@@ -1,0 +1,131 @@
+package gateway
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"gamed/internal/envelope"
+	"gamed/protocol"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+var (
+	ownerA = envelope.NodeID{Name: "a", Boot: 1}
+	ownerB = envelope.NodeID{Name: "b", Boot: 2}
+)
+
+func calls(refs ...uint64) []byte {
+	var b []byte
+	for _, r := range refs {
+		b = protocol.AppendCall(b, r, "echo:", "e", nil)
+	}
+	return b
+}
+
+func replies(refs ...uint64) []byte {
+	var b []byte
+	for _, r := range refs {
+		b = protocol.AppendReply(b, r, nil)
+	}
+	return b
+}
+
+func openRefs(f *openCalls) []uint64 {
+	var refs []uint64
+	for _, c := range f.open {
+		refs = append(refs, c.ref)
+	}
+	return refs
+}
+
+func TestKeepsCallsUntilTheyAreAnswered(t *testing.T) {
+	var f openCalls
+	now := time.Now()
+	refuse := func([]byte) { t.Fatal("refused") }
+	batch := calls(1, 0, 2, 3)
+	if got := f.keep(now, batch, refuse); string(got) != string(batch) {
+		t.Fatal("the batch was changed")
+	}
+	if got := openRefs(&f); !slices.Equal(got, []uint64{1, 2, 3}) {
+		t.Fatalf("kept %v: casts must not be", got)
+	}
+	if got := f.answered(replies(2)); string(got) != string(replies(2)) {
+		t.Fatal("an answer did not get through")
+	}
+	if got := openRefs(&f); !slices.Equal(got, []uint64{1, 3}) {
+		t.Fatalf("open %v", got)
+	}
+	for i := range f.open {
+		f.open[i].again = true // sent to a second owner
+	}
+	push := protocol.AppendPush(nil, "chat:lobby", 7, "said", nil)
+	mixed := append(append(replies(1), push...), replies(3)...)
+	if got := f.answered(mixed); string(got) != string(mixed) {
+		t.Fatal("first answers and pushes must get through")
+	}
+	if got := f.answered(mixed); string(got) != string(push) {
+		t.Fatal("the second answers must not reach the client, the push must")
+	}
+	f.keep(now, calls(3), refuse) // the client itself sends the call again
+	if got := f.answered(replies(3)); string(got) != string(replies(3)) {
+		t.Fatal("a call that the client sent again must be answered")
+	}
+	if len(f.open) != 0 || f.bytes != 0 {
+		t.Fatalf("left: %v, %d bytes", openRefs(&f), f.bytes)
+	}
+}
+
+func TestIsBounded(t *testing.T) {
+	var f openCalls
+	var refused []uint64
+	refuse := func(frame []byte) {
+		c, _ := protocol.ParseCall(frame[4:])
+		refused = append(refused, c.Ref)
+	}
+	for ref := uint64(1); ref <= maxOpen; ref++ {
+		f.keep(time.Now(), calls(ref), refuse)
+	}
+	batch := calls(1000, 0, 1001)
+	before := slices.Clone(batch)
+	got := f.keep(time.Now(), batch, refuse)
+	if !slices.Equal(refused, []uint64{1000, 1001}) || string(got) != string(calls(0)) {
+		t.Fatalf("refused %v, %d bytes left of the batch", refused, len(got))
+	}
+	if string(batch) != string(before) {
+		t.Fatal("the caller's bytes were changed")
+	}
+}
+
+// TestMemoryIsBoundedByWhatIsOpen: one call has no answer, and thousands after it have. The open call must not keep their memory, nor lose
+// its own frame.
+func TestMemoryIsBoundedByWhatIsOpen(t *testing.T) {
+	var f openCalls
+	now := time.Now()
+	refuse := func([]byte) { t.Fatal("refused") }
+	f.keep(now, calls(1, 2), refuse)
+	f.answered(replies(1))
+	last := uint64(2)
+	for range 2000 {
+		f.keep(now, calls(last+1, last+2, last+3), refuse)
+		f.answered(replies(last+1, last+3))
+		if last > 2 {
+			f.answered(replies(last))
+		}
+		last += 2 // the call stays open until the next but one read
+		f.answered(replies(last + 1))
+	}
+	if n := cap(f.mem.frames); n > 4*maxPooled {
+		t.Errorf("%d bytes for %d open calls", n, len(f.open))
+	}
+	if n := cap(f.mem.list); n > 64 {
+		t.Errorf("a list of %d for %d open calls", n, len(f.open))
+	}
+	want := string(calls(openRefs(&f)...))
+	if got := f.again()[0].frames; string(got) != want || len(want) == 0 {
+		t.Errorf("sent again: %q, want %q", got, want)
+	}
+}

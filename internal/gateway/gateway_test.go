@@ -1,0 +1,107 @@
+package gateway
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"gamed/internal/clock"
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+	"gamed/protocol"
+)
+
+// rig is a gateway with one client. It plays the client's connection and the mesh.
+type rig struct {
+	Conn
+	shard.Local
+	t    *testing.T
+	g    *Gateway
+	link uint64   // 0: the mesh takes nothing
+	log  []string // what was sent, to nodes and to the client
+}
+
+func (*rig) ID() uint64         { return 1 }
+func (*rig) Player() string     { return "ann" }
+func (*rig) Role() string       { return "" }
+func (*rig) Text() bool         { return false }
+func (*rig) Age() time.Duration { return 0 }
+func (*rig) Welcome([]byte)     {}
+func (r *rig) Send(b []byte)    { r.note("client", b) }
+
+func (r *rig) note(to string, frames []byte) {
+	for f, rest := cut(frames); f != nil; f, rest = cut(rest) {
+		if reply, ok := protocol.ParseReply(f[4:]); ok {
+			r.log = append(r.log, fmt.Sprint(to, ":", reply.Ref, "=", reply.Status))
+		} else if ref, ok := protocol.CallRef(f[4:]); ok {
+			r.log = append(r.log, fmt.Sprint(to, ":", ref))
+		}
+	}
+}
+
+type rigMesh struct{ *rig }
+
+func (r rigMesh) Send(to shard.NodeID, e *envelope.Envelope) error {
+	switch {
+	case r.link == 0:
+		return shard.ErrNoLink
+	case e.Kind == envelope.Hello:
+		r.log = append(r.log, to.Name+":hello")
+	default:
+		r.note(to.Name, e.Payload)
+	}
+	return nil
+}
+
+func (r *rig) owner(id shard.NodeID) {
+	t := &shard.Table{Term: r.g.router.Table().Term + 1, Nodes: []shard.NodeID{id}}
+	t.PartTerm[shard.PartitionOf("player/ann")] = t.Term
+	r.g.router.Install(t)
+}
+
+func (r *rig) want(why, sent string) {
+	r.t.Helper()
+	if got := strings.Join(r.log, " "); got != sent {
+		r.t.Fatalf("%s: sent %q, want %q", why, got, sent)
+	}
+	r.log = nil
+}
+
+func TestOpenCallsFollowTheRoute(t *testing.T) {
+	r := &rig{t: t, link: 1}
+	g := New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link }, new(atomic.Bool))
+	r.g = g
+	g.Hello(r, protocol.Hello{})
+	g.Frames(r, calls(1))
+	r.want("no owner yet", "")
+	r.owner(ownerA)
+	g.TableChanged()
+	r.want("the first owner", "a:hello a:1")
+	g.Sweep(time.Now().Add(helloAgain + time.Millisecond))
+	r.want("HELLO has no answer", "a:hello a:1")
+	g.Write(&envelope.Envelope{Conn: 1, Flags: envelope.FlagWelcome})
+	g.Frames(r, calls(0, 2))
+	g.Sweep(time.Now().Add(suspicious + time.Millisecond))
+	r.want("the owner is silent", "a:0 a:2 a:1 a:2")
+	r.owner(ownerB)
+	g.Frames(r, calls(3))
+	r.want("a call comes before the gateway is told of the table", "b:1 b:2 b:3")
+	g.Write(&envelope.Envelope{Conn: 1, Payload: replies(1, 1)})
+	r.want("both owners answer", "client:1=ok")
+	r.owner(ownerB)
+	g.TableChanged()
+	r.want("the same owner with a new term", "b:2 b:3")
+	r.link++
+	g.Frames(r, calls(4))
+	r.want("a new link", "b:2 b:3 b:4")
+	r.link = 0
+	g.Frames(r, protocol.AppendReplyError(nil, 5, protocol.CodeRateLimited, "", 1))
+	g.Sweep(time.Now().Add(openFor + time.Millisecond))
+	g.Write(&envelope.Envelope{Conn: 1, Payload: replies(2)})
+	r.want("no link, then a late answer", "client:2=unavailable client:3=unavailable client:4=unavailable")
+	r.link = 3
+	g.Frames(r, calls(6))
+	r.want("the owner learns which refs may come again", "b:5=rate_limited b:2=unavailable b:3=unavailable b:4=unavailable b:6")
+}

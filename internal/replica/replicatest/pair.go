@@ -1,0 +1,82 @@
+// Package replicatest gives tests of an entity a real owner and a real copy, without a network between them.
+//
+//	pair := replicatest.NewPair(key, leave, workers.Committed)
+//	policy := &replica.Policy{Router: router, Parts: pair.Owner}
+//	pair.Mute(true) // the copy confirms nothing, so the entity's answers wait
+package replicatest
+
+import (
+	"sync"
+
+	"gamed/internal/envelope"
+	"gamed/internal/replica"
+	"gamed/internal/shard"
+	"gamed/internal/state"
+)
+
+// Pair is the owner of all partitions, and a node with the copy of one key. It works on goroutines that end when nothing is left to do.
+type Pair struct {
+	Owner, Copy *replica.Partitions
+
+	running sync.Mutex // held while steps run, so that they keep their order
+	mu      sync.Mutex // guards what follows
+	steps   []func()
+	muted   bool
+}
+
+// NewPair returns a pair. For leave and whole see replica.PartitionsOptions.
+func NewPair(key string, leave func(*envelope.Envelope, shard.NodeID), whole func(string, func(*state.Change))) *Pair {
+	p, t := &Pair{}, &shard.Table{Term: 1, Nodes: []shard.NodeID{{Name: "owner", Boot: 1}, {Name: "copy", Boot: 2}}}
+	for part := range t.PartTerm {
+		t.PartTerm[part] = 1
+	}
+	t.Copies[shard.PartitionOf(key)].Add(1)
+	node := func(self shard.NodeID, other **replica.Partitions) *replica.Partitions {
+		return replica.NewPartitions(replica.PartitionsOptions{Self: self, Leave: leave, Whole: whole,
+			Room: func(shard.NodeID) bool { return true },
+			Wake: func() { p.later(func() { p.Owner.Feed() }) },
+			Send: func(_ shard.NodeID, e *envelope.Envelope) error {
+				var sent envelope.Envelope
+				err := sent.Decode(e.Append(nil))
+				p.later(func() { (*other).Receive(self, &sent) })
+				return err
+			}})
+	}
+	p.Owner, p.Copy = node(t.Nodes[0], &p.Copy), node(t.Nodes[1], &p.Owner)
+	p.Copy.Install(t.Seal())
+	p.Owner.Install(t)
+	p.run()
+	return p
+}
+
+// Mute holds back all messages between the two, or lets them pass again.
+func (p *Pair) Mute(on bool) {
+	p.mu.Lock()
+	p.muted = on
+	p.mu.Unlock()
+	p.run()
+}
+
+func (p *Pair) later(step func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.steps = append(p.steps, step); len(p.steps) == 1 {
+		go p.run()
+	}
+}
+
+func (p *Pair) run() {
+	p.running.Lock()
+	defer p.running.Unlock()
+	for {
+		p.mu.Lock()
+		if p.muted || len(p.steps) == 0 {
+			p.mu.Unlock()
+			return
+		}
+		step := p.steps[0]
+		p.steps = p.steps[1:]
+		p.mu.Unlock()
+		step()
+	}
+}
