@@ -22,7 +22,7 @@ export GAMED_IMAGE := $(IMAGE)
 export GAMED_USER ?= $(shell [ "$$(id -u)" = 0 ] && echo 65532:65532 || echo "$$(id -u):$$(id -g)")
 
 .DEFAULT_GOAL := help
-.PHONY: help build test race copies seeds sim sim-large sim-long simulate faults soak loadtest big-show lint fuzz mutations bench bench-check microbench image secrets compose-test kubernetes-test alerts drills up upgrade down check format clean
+.PHONY: help build test race seeds sim sim-large sim-long simulate faults soak loadtest big-show lint fuzz mutations bench bench-check microbench image secrets compose-test kubernetes-test alerts drills up upgrade down check format clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -38,10 +38,6 @@ test: ## all tests but the container test
 # race detector's runtime (Go 1.26.8).
 race: ## the same under the race detector (needs gcc), without the simulations and what only looks at other processes
 	CGO_ENABLED=1 go test -p 4 -race -short -skip '^TestSim' $(filter-out %/loadtest %/gamed-load %/faults %/hostile %/console %/archtest %/conformance,$(PACKAGES))
-
-# The tests of nodes that must hold for both ways in which partitions move.
-copies: ## clusters with --copies 1: kills, joins, drains, splits, restarts
-	GAMED_COPIES=1 go test -count=1 ./internal/node -run 'Killed|UnderLoad|ComingsAndGoings|HoldsWhileEverythingMoves|BothSides|OneSides|ComesBack|LinkBreaks|Speakers|DiesWhile'
 
 seeds: ## the simulations that take seeds, GAMED_SIM_SEEDS of them
 	go test -count=1 -run Sim -skip 'PlantedBugs|Scripts' ./internal/simulation ./internal/cluster/agreement

@@ -330,9 +330,10 @@ func (d *draft) sameAs(t *shard.Table) bool {
 }
 
 // moveOn makes the next table of a move, when the previous one has been in force for stepEvery. It is used while the members stay the same.
+// Under quorum it waits for the old leases: a further table would begin that wait again.
 func (m *Machine) moveOn(members []shard.NodeID, sig string) {
 	w := &m.pending
-	if w.inPlace || m.now-m.installed < stepEvery || m.now-m.installed < healedMax && m.Merged() == 0 || m.inDoubt(members) {
+	if w.inPlace || !m.force.whole || m.now-m.installed < stepEvery || m.now-m.installed < healedMax && m.Merged() == 0 || m.inDoubt(members) {
 		return
 	}
 	if d := m.plan(members, nil, m.nextTerm(), false); d != nil {
