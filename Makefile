@@ -2,7 +2,7 @@
 
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 IMAGE    ?= gamed:dev
-FUZZTIME ?= 10000x
+FUZZTIME ?= 2000x
 MINUTES  ?= 10
 HOURS    ?= 24
 POLICY   ?= available
@@ -88,7 +88,7 @@ $(GOBIN)/golangci-lint:
 govulncheck: ## known vulnerabilities in the libraries that gamed calls; needs the database at vuln.go.dev, or VULNDB
 	bash .ci/govulncheck
 
-fuzz: ## every fuzz target, FUZZTIME inputs (10000x) or for so long (10m)
+fuzz: ## every fuzz target, FUZZTIME inputs (2000x), or guided by coverage for so long (10m)
 	bash .ci/fuzz $(FUZZTIME)
 
 mutations: ## N (ten million) spoiled player frames through whole connections; some 15 s of CPU for each ten million

@@ -15,7 +15,9 @@ type Driver struct {
 	in     io.WriteCloser
 	closed func() error
 
-	mu      sync.Mutex // guards the fields below and the writes
+	writing sync.Mutex // not mu: a driver that waits until its reports are read takes no commands
+
+	mu      sync.Mutex // guards clients
 	clients map[string]*Client
 }
 
@@ -98,8 +100,8 @@ func (d *Driver) Close() error { return d.in.Close() }
 
 // Do implements App.
 func (c *Client) Do(command []any) error {
-	c.driver.mu.Lock()
-	defer c.driver.mu.Unlock()
+	c.driver.writing.Lock()
+	defer c.driver.writing.Unlock()
 	_, err := io.WriteString(c.driver.in, encode(append([]any{c.name}, command...))+"\n")
 	return err
 }

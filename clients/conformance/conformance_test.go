@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -46,6 +47,7 @@ func libraries() []library {
 
 // TestLibraries plays every transcript with every library. They run in parallel, because they mostly wait.
 func TestLibraries(t *testing.T) {
+	t.Parallel()
 	files, err := filepath.Glob("transcripts/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no transcripts: %v", err)
@@ -58,18 +60,21 @@ func TestLibraries(t *testing.T) {
 		}
 		scripts = append(scripts, s)
 	}
+	suite := t
+	var all sync.WaitGroup
+	defer all.Wait()
 	for _, lib := range libraries() {
-		t.Run(lib.name, func(t *testing.T) {
-			t.Parallel()
+		together(t, &all, lib.name, func(t *testing.T) {
 			driver := lib.start(t)
+			var plays sync.WaitGroup
+			defer plays.Wait()
 			for _, script := range scripts {
-				t.Run(script.Name, func(t *testing.T) {
-					t.Parallel()
+				together(t, &plays, script.Name, func(t *testing.T) {
 					server, err := Listen()
 					if err != nil {
 						t.Fatal(err)
 					}
-					defer server.Close()
+					suite.Cleanup(server.Close) // not earlier: another play could get the port while this play's client still dials it
 					if err := server.Play(t.Context(), script, driver.Client(script.Name), lib.prefix); err != nil {
 						t.Error(err)
 					}
@@ -77,6 +82,11 @@ func TestLibraries(t *testing.T) {
 			}
 		})
 	}
+}
+
+// together starts a subtest and returns at once. t.Parallel would run only as many subtests as there are processors.
+func together(t *testing.T, group *sync.WaitGroup, name string, test func(*testing.T)) {
+	group.Go(func() { t.Run(name, test) })
 }
 
 // need finds a program that is installed with apt. If it is missing, the test is skipped with a message that names it. In CI, which

@@ -136,6 +136,8 @@ func (p *play) step(ctx context.Context, s Step) error {
 		return p.conn.raw.Close() // without a reset, so that the half frame arrives
 	case "drip": // several frames, byte by byte
 		return p.drip(p.names.fill(s.Arg).([]any))
+	case "garbage":
+		return p.conn.write([]byte("HTTP/1.1 400 Bad Request\r\n\r\n"))
 	case "hang":
 		p.conn.hung.Store(true)
 	case "quiet":

@@ -74,7 +74,7 @@ namespace Gamed {
         readonly Stopwatch watch = Stopwatch.StartNew();
         readonly Random random = new Random();
         readonly StringBuilder output = new StringBuilder();
-        readonly Queue<string> received = new Queue<string>();
+        readonly Queue<List<object>> received = new Queue<List<object>>();
         byte[] input = new byte[4096];
         int filled, failures;
         string address = "", token;
@@ -123,7 +123,7 @@ namespace Gamed {
         /// <summary>Does what there is to do, and returns at once. Call it in each frame, or every 10 ms.</summary>
         public void Poll() {
             // An exception in a handler leaves Poll here. The next Poll goes on with the next frame.
-            while (!Ended && Exchange()) Receive((List<object>)new Json(received.Dequeue()).Value());
+            while (!Ended && Exchange()) Receive(received.Dequeue());
             foreach (var call in calls.Where(c => c.Deadline <= Now).ToList()) {
                 calls.Remove(call);
                 call.Answer.TrySetException(call.Error ?? new GamedException("timeout", "no answer to " + call.Topic + " " + call.Event));
@@ -140,7 +140,7 @@ namespace Gamed {
                 while (received.Count == 0 && reading != null && reading.IsCompleted) Read();
                 if (output.Length > 0 && (writing == null || writing.IsCompleted)) Flush();
             }
-            catch (Exception e) when (e is AggregateException || e is IOException) { Reconnect(0, null); } // the socket failed
+            catch (Exception) { Reconnect(0, null); } // the socket failed, or something else than gamed answers there
             return received.Count > 0;
         }
 
@@ -244,7 +244,7 @@ namespace Gamed {
             if (reading.Result == 0) throw new EndOfStreamException();
             filled += reading.Result;
             for (int end; (end = Array.IndexOf(input, (byte)'\n', 0, filled)) >= 0;) {
-                received.Enqueue(Encoding.UTF8.GetString(input, 0, end));
+                received.Enqueue((List<object>)new Json(Encoding.UTF8.GetString(input, 0, end)).Value());
                 Buffer.BlockCopy(input, end + 1, input, 0, filled -= end + 1);
             }
             if (filled == MaxLine) throw new IOException("a frame of more than " + MaxLine + " bytes");
@@ -282,7 +282,7 @@ namespace Gamed {
             heartbeat = w.Int("heartbeat_ms");
             limit = w.Sub("limits").Int("outstanding");
             lastRef = Math.Max(lastRef, w.Int("ref")); Learn(w);
-            foreach (var topic in missed.Keys.Where(missed.Flag)) seen.Remove(topic);
+            foreach (var topic in seen.Keys.Where(t => missed.Flag(t) || !w.Flag("resumed")).ToList()) seen.Remove(topic);
             foreach (var call in calls) {
                 call.Sent = false;
                 // The server refuses calls of a lost session. A join can be repeated safely, so it becomes a new call.

@@ -38,18 +38,15 @@ export class Client {
     }
     if (!options.name === !options.token) throw new Error("connect: give either a name or a token");
     this.player = options.name || "";
-    this.node = "";
+    this.node = this._address = "";
     this.state = "connecting"; // then "connected", "reconnecting", and at the end "lost" or "closed"
     this.latency = NaN; // of the last PING, in ms
     this._options = options;
     this._given = addresses;
     this._learned = []; // the other nodes, as WELCOME and GOAWAY name them
     this._queue = [...addresses]; // where to connect next
-    this._address = "";
     this._session = options.session;
-    this._attempt = 0;
-    this._failures = 0;
-    this._ref = 0;
+    this._attempt = this._failures = this._ref = 0;
     this._calls = []; // open calls in their order; ref 0: never sent
     this._limit = 64; // calls that the server lets us keep open
     this._seen = new Map(); // topic → offset of the last push
@@ -83,10 +80,8 @@ export class Client {
     });
   }
 
-  /**
-   * Joins a topic. `handlers` has a function for each event of the topic. `state` is called with the topic's whole state: after
-   * the join, and again whenever pushes were missed. The client joins again by itself when the session was lost.
-   */
+  /** Joins a topic. `handlers` has a function for each event of the topic. `state` is called with the topic's whole state: after
+   * the join, and again whenever pushes were missed. The client joins again by itself when the session was lost. */
   async join(topic, handlers = {}) {
     const room = this._rooms.get(topic) || new Room(this, topic);
     room._handlers = handlers;
@@ -120,7 +115,7 @@ export class Client {
       const open = /^wss?:/.test(this._address) ? openWebSocket : openTCP;
       const socket = await open(this._address, {
         open: () => socket.send([1, this._hello(identity)]),
-        frame: (frame) => this._socket === socket && this._receive(frame),
+        frame: (text) => this._socket === socket && this._receive(text),
         close: () => this._socket === socket && this._reconnect(),
       });
       if (isOld()) socket.close();
@@ -180,7 +175,7 @@ export class Client {
     if (state === "lost") this._emit("lost", error);
   }
 
-  // Four times a second: deadlines of the connection and of calls, and retries that are due.
+  // Four times a second: deadlines of the connection and of calls.
   _tick() {
     const now = Date.now();
     for (const call of this._calls.filter((c) => c.until <= now)) {
@@ -203,10 +198,15 @@ export class Client {
 
   // ---- frames ----
 
-  _receive(frame) {
+  _receive(text) {
+    let kind, a, b, c, d;
+    try {
+      [kind, a, b, c, d] = JSON.parse(text);
+    } catch (error) {
+      return this._reconnect(); // something else than gamed answers at this address
+    }
     this._quiet = Date.now();
     this._pinged = 0;
-    const [kind, a, b, c, d] = frame;
     if (kind === 2) this._welcome(a);
     else if (kind === 4) this._reply(a, b, c);
     else if (kind === 5) this._push(a, b, c, d);
@@ -237,6 +237,7 @@ export class Client {
     this._limit = (welcome.limits && welcome.limits.outstanding) || 64;
     this._learn(welcome.addrs);
     this._ref = Math.max(this._ref, welcome.ref || 0);
+    if (!welcome.resumed) this._seen.clear(); // after a loss of state, streams begin at 1 again
     for (const [topic, missed] of Object.entries(welcome.missed)) if (missed) this._seen.delete(topic);
     for (const call of this._calls) {
       call.sent = false;
@@ -261,7 +262,7 @@ export class Client {
 
   // Sends what is to be sent, in order, as far as the server's limit allows.
   _flush() {
-    if (!this._welcomed) return;
+    if (!this._welcomed || !this._socket) return;
     let open = this._calls.filter((c) => c.sent).length;
     if (!open) this._quiet = Date.now(); // silence counts from the first open call
     for (const call of this._calls) {
@@ -276,6 +277,7 @@ export class Client {
 
   _finish(call) {
     this._calls.splice(this._calls.indexOf(call), 1);
+    Promise.resolve().then(() => this._flush()); // a call that waits for the server's limit may go now
     return call;
   }
 
@@ -304,7 +306,6 @@ export class Client {
       this._rooms.delete(call.topic);
     }
     call.resolve(payload);
-    this._flush();
   }
 
   _push(topic, offset, event, payload) {
@@ -371,7 +372,7 @@ function shuffle(list) {
 async function openWebSocket(url, on) {
   const socket = new WebSocket(url);
   socket.onopen = () => on.open();
-  socket.onmessage = (message) => on.frame(JSON.parse(message.data));
+  socket.onmessage = (message) => on.frame(message.data);
   socket.onclose = () => on.close();
   const write = (text) => socket.readyState === 1 && socket.send(text);
   return { write, send: (frame) => write(JSON.stringify(frame)), close: () => socket.close() };
@@ -390,7 +391,7 @@ async function openTCP(address, on) {
   socket.on("data", (text) => {
     const lines = (rest + text).split("\n");
     rest = lines.pop(); // a frame may come in pieces
-    for (const line of lines) if (line.trim()) on.frame(JSON.parse(line));
+    for (const line of lines) if (line.trim()) on.frame(line);
   });
   socket.on("error", () => {}); // "close" follows
   socket.on("close", () => on.close());

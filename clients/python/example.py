@@ -1,17 +1,10 @@
-"""A bot that answers in chat: python3 example.py"""
+"""Says hello in the chat, and shows for a minute what happens there: python3 example.py"""
 import asyncio
-
 import gamed
 
-
 async def main():
-    async with gamed.connect("localhost:7300", name="echo-bot") as game:
-        heard = asyncio.Queue()
-        room = await game.join("chat:lobby", lambda event, payload: heard.put_nowait((event, payload)))
-        while True:
-            event, payload = await heard.get()
-            if event == "said" and payload["from"] != game.player:
-                await room.call("say", {"text": f"{payload['from']} said: {payload['text']}"})
-
-
+    async with gamed.connect("localhost:7300", name="ann") as game:
+        room = await game.join("chat:lobby", print)
+        await room.call("say", {"text": "hello"})
+        await asyncio.sleep(60)
 asyncio.run(main())

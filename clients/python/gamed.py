@@ -44,7 +44,7 @@ def connect(*addresses, name=None, token=None, session=None, tls=None, timeout=3
     token      else a JWT, or a function (async too) that returns one; it is called for each connection
     session    "last" continues the player's last session, for apps that were restarted
     tls        True, or an ssl.SSLContext
-    timeout    seconds that a call may take, reconnects included
+    timeout    seconds that a call may take, reconnects included; also the limit of the first connect (asyncio.TimeoutError)
     on_status  called with ("connected", {"resumed": …, "node": …}), ("reconnecting", None) and ("lost", GamedError)
     on_push    called with (topic, event, payload) for every push, also those of topics that were not joined here
     """
@@ -70,17 +70,16 @@ class Client:
         self._calls = []  # open calls in their order
         self._limit = 64  # calls that the server lets us keep open
         self._seen = {}  # topic → offset of the last push
-        self._rooms = {}
+        self._rooms, self._tasks = {}, []
         self._clock = 0.0  # the server's clock minus ours
         self._writer, self._welcomed, self._pinged, self._quiet, self._heartbeat = None, 0.0, 0.0, 0.0, 15.0
         self._end = None  # why the client ended, a GamedError
-        self._tasks = []
 
     async def __aenter__(self):
         self._ready = asyncio.get_running_loop().create_future()
         self._tasks = [asyncio.ensure_future(self._run()), asyncio.ensure_future(self._watch())]
         try:
-            await self._ready
+            await asyncio.wait_for(self._ready, self._timeout)
         except BaseException:
             await self.close()
             raise
@@ -122,6 +121,7 @@ class Client:
         finally:
             if call in self._calls:
                 self._calls.remove(call)
+                self._flush()  # a call that waits for the server's limit may go now
 
     async def join(self, topic, on_event=None):
         """Joins a topic and returns its Room. `on_event(event, payload)` is called for each of its events.
@@ -162,7 +162,7 @@ class Client:
                             return self._finish("lost", GamedError(frame[1]["code"], frame[1].get("reason", "")))
                         break
                     self._receive(frame)
-            except (OSError, EOFError, asyncio.TimeoutError):
+            except (OSError, EOFError, asyncio.TimeoutError, json.JSONDecodeError):
                 pass  # like any other end of a connection
             except Exception as error:  # for example of the token function: worth a report, and another attempt
                 _report(error)
@@ -277,7 +277,7 @@ class Client:
         self._learned = welcome.get("addrs") or self._learned
         self._ref = max(self._ref, welcome.get("ref", 0))
         resumed, missed = welcome["resumed"], welcome["missed"]
-        self._seen = {topic: offset for topic, offset in self._seen.items() if missed.get(topic) is not True}
+        self._seen = {topic: offset for topic, offset in self._seen.items() if resumed and not missed.get(topic)}
         for call in self._calls:
             call.sent = False
             if not resumed and call.event == "join":

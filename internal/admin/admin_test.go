@@ -295,7 +295,7 @@ func TestTokenOnLoopbackIsForChanges(t *testing.T) {
 		{"POST", "/api/v1/nodes/a/drain", "", 401},
 		{"POST", "/api/v1/nodes/a/drain", "s3creT", 401},
 		{"POST", "/api/v1/nodes/a/drain", "s3cret", 202},
-		{"GET", "/debug/pprof/cmdline", "", 401},
+		{"GET", "/debug/pprof/symbol", "", 401},
 	} {
 		if status, body := do(t, tc.method, url+tc.path, "Authorization", "Bearer "+tc.token); status != tc.status {
 			t.Errorf("%+v: %d %s", tc, status, body)

@@ -19,8 +19,7 @@ func (s *Server) routes() http.Handler {
 	mux.HandleFunc("GET /livez", s.live)
 	mux.HandleFunc("GET /readyz", s.ready)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(s.opt.Gatherer, promhttp.HandlerOpts{EnableOpenMetrics: true, MaxRequestsInFlight: 4, Timeout: answerTimeout - time.Second}))
-	mux.HandleFunc("GET /debug/pprof/", slow(pprof.Index))
-	mux.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline)
+	mux.HandleFunc("GET /debug/pprof/", slow(pprof.Index)) // without cmdline, which may contain the password of --store
 	mux.HandleFunc("GET /debug/pprof/profile", slow(pprof.Profile))
 	mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("GET /debug/pprof/trace", slow(pprof.Trace))

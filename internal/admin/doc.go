@@ -11,12 +11,12 @@
 // # Access
 //
 // The rules are checked in this order:
-//   - If the port is bound to loopback, the Host header must name this machine. If there are no tokens, it must be an IP address or a
+//   - If the port is bound to loopback or there are no tokens, the Host header must be an IP address or a
 //     name without dots. Otherwise a web page could reach the port through a DNS name of its own (DNS rebinding).
 //   - Changes (POST) that another web page sends are refused (Origin, Sec-Fetch-Site).
 //   - /livez, /readyz and the console's static files are open to everybody.
 //   - If no tokens are configured, everything else is open too. Beyond loopback the node starts like that only with --insecure.
-//   - With tokens, every other request needs one. On loopback, only changes and profiles do.
+//   - With tokens, every other request needs one. On loopback, only changes and profiles do, but a wrong token is refused there too.
 //
 // Each token has a [Role]: a viewer reads, an operator also makes changes, an admin also takes profiles. Every change is logged with the
 // name of the token's holder. Refused changes are logged too, at a bounded rate.

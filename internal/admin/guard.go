@@ -31,8 +31,11 @@ func (s *Server) guard(next http.Handler) http.Handler {
 			return
 		}
 		if place, ok := r.Context().Value(placeKey{}).(*connlimit.Place); ok && !open(r) {
-			place.Keep(true)
-			defer place.Keep(false)
+			defer s.serving.Add(-1)
+			if s.serving.Add(1) <= maxKept {
+				place.Keep(true)
+				defer place.Keep(false)
+			}
 		}
 		r.Body = http.MaxBytesReader(rec, r.Body, maxBody)
 		next.ServeHTTP(rec, r.WithContext(context.WithValue(r.Context(), bearerKey{}, who)))
@@ -42,11 +45,8 @@ func (s *Server) guard(next http.Handler) http.Handler {
 // judge returns who sends a request and whether it is allowed. status is 0 if it is. Otherwise status is the HTTP status, and hint says
 // what to do.
 func (s *Server) judge(r *http.Request) (who Bearer, status int, hint string) {
-	if s.loopback && !localName(r.Host) {
-		return who, http.StatusMisdirectedRequest, "this port answers on this machine only: use http://127.0.0.1 or http://localhost"
-	}
-	if s.opt.Who == nil && !plainName(r.Host) {
-		return who, http.StatusMisdirectedRequest, "without admin tokens this port answers to an IP address, localhost or a name without dots: use one of them, or configure --admin-token-file"
+	if (s.opt.Who == nil || s.loopback) && !plainName(r.Host) {
+		return who, http.StatusMisdirectedRequest, "on loopback, and without admin tokens, this port answers only to an IP address, localhost or a name without dots: use one of them"
 	}
 	if err := s.cross.Check(r); err != nil {
 		return who, http.StatusForbidden, "another web page may not do this"
@@ -58,7 +58,7 @@ func (s *Server) judge(r *http.Request) (who Bearer, status int, hint string) {
 	}
 	need := needs(r)
 	switch {
-	case known && who.Role >= need, open(r), s.opt.Who == nil, s.loopback && need == Viewer:
+	case known && who.Role >= need, open(r), s.opt.Who == nil, s.loopback && need == Viewer && !sent: // a withdrawn token is refused everywhere
 		return who, 0, ""
 	case known:
 		return who, http.StatusForbidden, "the token's role is " + who.Role.String() + ", this needs " + need.String()
@@ -86,13 +86,6 @@ func open(r *http.Request) bool {
 	}
 	p := r.URL.Path
 	return p == "/livez" || p == "/readyz" || p == "/" || strings.HasPrefix(p, "/console/")
-}
-
-// localName reports whether a Host header names this machine.
-func localName(host string) bool {
-	host = withoutPort(host)
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
 // plainName reports whether a Host header is an IP address or a name without dots, such as localhost or the name of a container.

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -88,13 +89,18 @@ func TestRebinding(t *testing.T) {
 
 // TestWithdrawnToken: streams end when their token is removed.
 func TestWithdrawnToken(t *testing.T) {
+	t.Run("loopback", func(t *testing.T) { withdrawToken(t, func(l net.Listener) net.Listener { return l }) })
+	t.Run("beyond", func(t *testing.T) { withdrawToken(t, func(l net.Listener) net.Listener { return beyond{l} }) })
+}
+
+func withdrawToken(t *testing.T, wrap func(net.Listener) net.Listener) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var withdrawn atomic.Bool
 	start(t, &fake{ready: true}, func(o *Options) {
-		o.Listener, o.Who = beyond{ln}, func(token string) (Bearer, bool) {
+		o.Listener, o.Who = wrap(ln), func(token string) (Bearer, bool) {
 			b, ok := crew(token)
 			return b, ok && !withdrawn.Load()
 		}
@@ -118,5 +124,42 @@ func TestWithdrawnToken(t *testing.T) {
 		if _, err := io.Copy(io.Discard, b); err != nil { // client has a timeout, so this ends
 			t.Errorf("the stream did not end: %v", err)
 		}
+	}
+}
+
+// TestSlowRequests: requests that are allowed but never end cannot take the places of health checks.
+func TestSlowRequests(t *testing.T) {
+	f := &stalled{fake: &fake{ready: true}, entered: make(chan struct{})}
+	url := start(t, f.fake, func(o *Options) { o.Source = f })
+	for range maxConnsAddr {
+		c, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		fmt.Fprint(c, "GET /api/v1/members HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		<-f.entered
+	}
+	if status, body := do(t, "GET", url+"/readyz"); status != 200 {
+		t.Errorf("a probe: %d %s", status, body)
+	}
+}
+
+// stalled is a Source whose Members answers only when the request has ended.
+type stalled struct {
+	*fake
+	entered chan struct{}
+}
+
+func (s *stalled) Members(ctx context.Context) []Member {
+	s.entered <- struct{}{}
+	<-ctx.Done()
+	return nil
+}
+
+// The command line may contain the password of the database.
+func TestCommandLineIsNotShown(t *testing.T) {
+	if status, body := do(t, "GET", start(t, &fake{}, nil)+"/debug/pprof/cmdline"); status != 404 {
+		t.Errorf("%d %s", status, body)
 	}
 }

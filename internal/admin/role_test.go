@@ -56,7 +56,7 @@ func TestRoles(t *testing.T) {
 		for _, ask := range []struct {
 			method, path string
 			want         int
-		}{{"GET", "/api/v1/members", tc.look}, {"POST", "/api/v1/nodes/a/drain", tc.change}, {"GET", "/debug/pprof/cmdline", tc.profile}, {"GET", "/livez", tc.health}} {
+		}{{"GET", "/api/v1/members", tc.look}, {"POST", "/api/v1/nodes/a/drain", tc.change}, {"GET", "/debug/pprof/symbol", tc.profile}, {"GET", "/livez", tc.health}} {
 			if got, body := do(t, ask.method, url+ask.path, "Authorization", "Bearer "+tc.token); got != ask.want {
 				t.Errorf("%q %s %s: %d %s, want %d", tc.token, ask.method, ask.path, got, body, ask.want)
 			}

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -36,6 +37,7 @@ type Options struct {
 const (
 	maxConns      = 128              // open connections; one more closes an idle one
 	maxConnsAddr  = 96               // open connections from one address
+	maxKept       = 80               // connections that are never closed for others while their request is served; the rest is left for health checks
 	maxStreams    = 64               // open event streams
 	answerTimeout = 10 * time.Second // for the Source to answer and for writing the response
 	pprofTimeout  = 2 * time.Minute
@@ -52,6 +54,7 @@ type Server struct {
 	metrics  *metrics
 	streams  chan struct{}     // contains one element for each open stream
 	places   *connlimit.Places // limits the connections
+	serving  atomic.Int32      // requests in progress, without those that are open to everybody
 	conns    sync.Map          // *connlimit.Place by net.Conn
 	cross    *http.CrossOriginProtection
 	history  history

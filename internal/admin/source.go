@@ -63,6 +63,8 @@ type Member struct {
 	Version    string   `json:"version,omitempty"`
 	Detours    []string `json:"detours,omitempty"` // its links that take a detour, each as "PEER via NODE"
 	Error      string   `json:"error,omitempty"`   // the node did not answer, so its numbers are not known
+
+	Findings []Finding `json:"findings,omitempty"` // problems that only this node can see; see JudgeNode
 }
 
 // Table says which node owns each partition.
@@ -142,12 +144,14 @@ type Stats struct {
 }
 
 // Limit is a limit of the node. Its name contains the unit; 0 means no limit. Used is -1 if the limit counts for each client alone. If By
-// is set, Used is the number of the player who uses most. Then this player is slow, and the node is not full.
+// is set, Used is the number of the player or address that uses most, and says nothing about how full the node is.
 type Limit struct {
 	Name  string `json:"name"`
 	Limit int64  `json:"limit"`
 	Used  int64  `json:"used"`
 	By    string `json:"by,omitempty"`
+
+	Refusing string `json:"refusing,omitempty"` // what to do, if this limit has refused a connection in the last minute
 }
 
 // NodeStats are the numbers of one node in Stats. Counters start at 0 with that node's process.

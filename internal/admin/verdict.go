@@ -66,9 +66,10 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 			say(Warning, "", "degraded: %s", d)
 		}
 	}
-	for _, l := range limits {
-		if l.Limit > 0 && l.Used > 0 && l.By == "" && l.Used*100 >= l.Limit*nearlyFull {
-			say(Warning, "Raise the limit or add a node.", "%s: %d of %d are taken", l.Name, l.Used, l.Limit)
+	v.Findings = append(v.Findings, judgeLimits(limits)...)
+	for _, m := range members {
+		for _, f := range m.Findings {
+			say(f.Level, f.Todo, "node %s: %s", m.Node, f.Text)
 		}
 	}
 	rank := map[Level]int{Critical: 0, Warning: 1}
@@ -92,6 +93,31 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 	return v
 }
 
+// JudgeNode returns the problems that other nodes cannot see from outside: why the node takes no players, why its store fails, and limits
+// that are nearly reached. A node sends them to the node that an operator asks, so that every console gives the same verdict.
+func JudgeNode(notReady, storeFailures []string, limits []Limit) []Finding {
+	findings := judgeLimits(limits)
+	if len(notReady) > 0 {
+		findings = append(findings, Finding{Warning, "not ready: " + strings.Join(notReady, "; "), "Its log says what it waits for."})
+	}
+	for _, text := range storeFailures {
+		findings = append(findings, Finding{Warning, text, "Check its disk or the database."})
+	}
+	return findings
+}
+
+func judgeLimits(limits []Limit) (findings []Finding) {
+	for _, l := range limits {
+		switch {
+		case l.Refusing != "":
+			findings = append(findings, Finding{Warning, fmt.Sprintf("%s (%d) refused players in the last minute", l.Name, l.Limit), l.Refusing})
+		case l.Limit > 0 && l.By == "" && l.Used*100 >= l.Limit*nearlyFull:
+			findings = append(findings, Finding{Warning, fmt.Sprintf("%s: %d of %d are taken", l.Name, l.Used, l.Limit), "Raise the limit or add a node."})
+		}
+	}
+	return findings
+}
+
 // judgeMembers adds a finding for each node that needs attention. It returns how many nodes can be reached and how many cannot.
 func judgeMembers(members []Member, say func(Level, string, string, ...any)) (alive, gone int) {
 	for _, m := range members {
@@ -106,7 +132,7 @@ func judgeMembers(members []Member, say func(Level, string, string, ...any)) (al
 			say(Warning, "It can be stopped when it has no partitions left.", "node %s is draining", m.Node)
 		case m.State == "dead": // judgeMissing handles it
 		case m.State == "suspect":
-			say(Warning, "Check the network between the nodes and the mesh port.", "node %s is suspect: other nodes know it, but this one has no link to it", m.Node)
+			say(Warning, "Check that it runs, and that its mesh port can be reached.", "node %s is suspect: its link is down", m.Node)
 		case m.Error != "":
 			say(Warning, "", "node %s (%s): %s", m.Node, m.State, m.Error)
 		case len(m.Detours) > 0:

@@ -53,7 +53,7 @@ func TestGossipGarbage(t *testing.T) {
 			time.Sleep(time.Millisecond) // a faster sender would overflow the kernel's buffer
 		}
 	}
-	await(t, "complaint", func() bool { return strings.Contains(n.logs.String(), "gossip: ") })
+	await(t, "complaint", func() bool { return strings.Contains(n.logs.String(), "msg=gossip ") })
 	if lines := strings.Count(n.logs.String(), "\n") - before; lines > 40 {
 		t.Errorf("%d lines of log for 5,000 packets of garbage", lines)
 	}

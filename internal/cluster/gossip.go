@@ -158,6 +158,7 @@ func (g *gossip) NotifyAlive(n *memberlist.Node) error {
 		for name, at := range g.heardOf {
 			if now.Sub(at) > heardFor {
 				delete(g.heardOf, name)
+				g.wire.routes.Delete(name)
 			}
 		}
 		if len(g.heardOf) >= maxHeard {

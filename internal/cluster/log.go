@@ -40,7 +40,7 @@ func (w *logWriter) Write(line []byte) (int, error) {
 	if !w.log.To.Enabled(context.Background(), level) {
 		return len(line), nil
 	}
-	w.log.Log(level, kindOf(said), "gossip: "+said)
+	w.log.Log(level, kindOf(said), "gossip", "text", said)
 	return len(line), nil
 }
 

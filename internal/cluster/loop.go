@@ -229,7 +229,7 @@ func (l *loop) hear(g gossiped, now time.Time) {
 	if why := g.meta.unfit(&l.meta); !wasKnown || before.Config != g.meta.Config {
 		if m.unfit = why; why != "" {
 			l.c.metrics.refused.Inc()
-			l.c.log.Warn("node refused", "node", id.String(), "addr", g.addr, "reason", why)
+			l.c.loud.Warn("refused "+id.Name, "node refused", "node", id.String(), "addr", g.addr, "reason", why)
 			l.event(EventRefused, id, why)
 		}
 	}

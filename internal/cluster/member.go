@@ -139,10 +139,12 @@ func (l *loop) expect(now time.Time) {
 }
 
 // pick chooses one life of a name. The mesh never returns to a life that it has given up. So the choice stays the same while the chosen
-// life may still come up.
+// life may still come up. A life that had a link goes before one that only gossip knows: otherwise an invented twin would keep a broken link
+// down. A node that was really restarted dials this one by itself.
 func (l *loop) pick(name string, lives []*member, now time.Time) *member {
 	slices.SortFunc(lives, func(a, b *member) int {
-		return cmp.Or(order(b.linked, a.linked), order(b.gossip, a.gossip), cmp.Compare(b.meta.Started, a.meta.Started), cmp.Compare(a.id.Boot, b.id.Boot))
+		return cmp.Or(order(b.linked, a.linked), order(b.gossip, a.gossip), order(b.proved, a.proved),
+			cmp.Compare(b.meta.Started, a.meta.Started), cmp.Compare(a.id.Boot, b.id.Boot))
 	})
 	best := lives[0]
 	if best.linked {

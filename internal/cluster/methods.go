@@ -22,23 +22,26 @@ type view struct {
 func (l *loop) view() []Member {
 	own := Member{Node: l.self, State: l.ownState().String(), Addr: l.meta.Players, Mesh: l.meta.Mesh, Gossip: cmp.Or(l.meta.Gossip, l.c.places.gossip.String()),
 		Admin: l.meta.Admin, Version: l.meta.Version, Since: l.started}
-	out := append(make([]Member, 0, len(l.members)+1), own)
+	latest := make(map[string]*member, len(l.members)) // a restarted node is listed once, without its former lives
 	for _, m := range l.members {
-		if m.unfit != "" || m.state == states || m.state == stateDead && m.left { // a node that said goodbye is not a failure
+		rumour := m.state == stateDead && !m.proved && !m.left // it never had a link, so gossip may have invented it
+		if m.unfit != "" || m.state == states || m.id.Name == l.self.Name || rumour {
 			continue
 		}
-		out = append(out, Member{Node: m.id, State: m.state.String(), Addr: m.meta.Players, Mesh: m.meta.Mesh, Gossip: m.addr,
-			Admin: m.meta.Admin, Version: m.meta.Version, Since: m.since})
+		o := latest[m.id.Name]
+		if o == nil || cmp.Or(order(m.linked, o.linked), cmp.Compare(m.meta.Started, o.meta.Started), cmp.Compare(m.id.Boot, o.id.Boot)) > 0 {
+			latest[m.id.Name] = m
+		}
 	}
-	slices.SortFunc(out, func(a, b Member) int {
-		return cmp.Or(cmp.Compare(a.Node.Name, b.Node.Name), b.Since.Compare(a.Since), cmp.Compare(a.Node.Boot, b.Node.Boot))
-	})
-	all := slices.Clone(out)
-	return slices.DeleteFunc(out, func(m Member) bool { // a restarted node is listed once, without its former lives
-		return m.State == stateDead.String() && slices.ContainsFunc(all, func(o Member) bool {
-			return o.Node.Name == m.Node.Name && o.Node != m.Node && (o.State != m.State || o.Since.After(m.Since))
-		})
-	})
+	out := append(make([]Member, 0, len(latest)+1), own)
+	for _, m := range latest {
+		if m.state != stateDead || !m.left { // a node that said goodbye is not a failure
+			out = append(out, Member{Node: m.id, State: m.state.String(), Addr: m.meta.Players, Mesh: m.meta.Mesh, Gossip: m.addr,
+				Admin: m.meta.Admin, Version: m.meta.Version, Since: m.since})
+		}
+	}
+	slices.SortFunc(out, func(a, b Member) int { return cmp.Compare(a.Node.Name, b.Node.Name) })
+	return out
 }
 
 // show publishes a new view.

@@ -105,7 +105,7 @@ func TestLogWriter(t *testing.T) {
 			"[ERR] memberlist: d": "level=WARN", "[ERROR] memberlist: e": "level=WARN", "f": "level=INFO",
 		} {
 			text := line[len(line)-1:]
-			if got := say(line); !strings.Contains(got, level) || !strings.Contains(got, `msg="gossip: `+text+`"`) {
+			if got := say(line); !strings.Contains(got, level) || !strings.Contains(got, "msg=gossip text=") || !strings.Contains(got, text) {
 				t.Errorf("%q became %q", line, got)
 			}
 		}

@@ -257,3 +257,34 @@ func TestSimRevoked(t *testing.T) {
 		w.within(10*time.Second, "the node with a new certificate in the table", w.whole)
 	})
 }
+
+// TestSimTwinsOfCutNodes: an attacker with the gossip key announces a newer life of both ends of a broken link. Each node must still be
+// listed once, because two series of one name break /metrics. The link must come back when the network does.
+func TestSimTwinsOfCutNodes(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.form(2, newAuthority(t).secured)
+		twin := func(i int) meta {
+			m, err := parseMeta(*w.nodes[i].gossip.meta.Load())
+			if err != nil {
+				t.Fatal(err)
+			}
+			m.Node.Boot, m.Mesh, m.Started = 0x1111, w.mesh(9), m.Started+1000
+			return m
+		}
+		cut := func(on bool) {
+			w.nodes[0].mesh.Cut("gamed-2", on)
+			w.nodes[1].mesh.Cut("gamed-1", on)
+		}
+		w.claim(7, w.gossip(7), twin(0), func() {
+			w.claim(8, w.gossip(8), twin(1), func() {
+				cut(true)
+				time.Sleep(5 * time.Second)
+				if all := w.nodes[0].Members(); len(all) != 2 {
+					t.Errorf("members: %v", all)
+				}
+				cut(false)
+				w.within(15*time.Second, "the link", w.whole)
+			})
+		})
+	})
+}

@@ -200,8 +200,7 @@ func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	return t.WriteToAddress(b, memberlist.Address{Addr: addr})
 }
 
-// reroute records that a node is reached at another address than memberlist believes. Entries are never deleted: each life of a node has
-// its own name, but there are few dead ones.
+// reroute records that a node is reached at another address than memberlist believes. gossip.NotifyAlive bounds the entries.
 func (t *transport) reroute(name, believed, addr string) {
 	if believed == addr {
 		t.routes.Delete(name)

@@ -78,10 +78,9 @@ func (c *Config) NodeName() string {
 		return c.Node
 	}
 	host, err := os.Hostname()
-	if err != nil || host == "" {
+	if host, _, _ = strings.Cut(host, "."); err != nil || host == "" {
 		host = "node"
 	}
-	host, _, _ = strings.Cut(host, ".")
 	host = strings.Map(func(r rune) rune {
 		if r < 0x80 && nameByte(byte(r)) {
 			return r

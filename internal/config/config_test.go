@@ -128,6 +128,7 @@ func TestRefusals(t *testing.T) {
 		{flags("mesh-ca=c"), []string{"--mesh-ca", "all three"}},
 		{flags("log-level=loud"), []string{"--log-level", "debug or info"}},
 		{Input{Env: []string{"GAMED_JION=a:1"}}, []string{"GAMED_JION", "GAMED_JOIN"}},
+		{Input{Env: []string{"GAMED_NODE=.."}}, []string{"--node", "not . or .."}},
 		{Input{Env: []string{"GAMED_EXPECT=x"}}, []string{"--expect", "env GAMED_EXPECT"}},
 		{Input{Env: []string{"GAMED_STORE=mem", "GAMED_STORE_FILE=/nowhere"}}, []string{"--store", "use one"}},
 		{Input{Env: []string{"GAMED_STORE_FILE=/nowhere"}}, []string{"--store", "GAMED_STORE_FILE", "no such file"}},
@@ -151,7 +152,7 @@ func TestRefusals(t *testing.T) {
 
 // Kubernetes and Docker set variables for every service and link. A node must start next to a service with any name.
 func TestVariablesOfServicesAreNoSettings(t *testing.T) {
-	env := []string{"GAMED_NAME=/app/gamed", "GAMED_TLS_NAME=/app/tls", "GAMED_ENV_NODE=x", "GAMED_SERVER=127.0.0.1:7303"}
+	env := []string{"GAMED_NAME=/app/gamed", "GAMED_TLS_NAME=/app/tls", "GAMED_ENV_NODE=x", "GAMED_HOME=/opt", "GAMED_PATH=/opt", "GAMED_BIN=gamed", "GAMED_ID=7", "GAMED_SERVER=127.0.0.1:7303"}
 	prefixes := []string{"GAMED"}
 	for _, f := range Fields() { // the most difficult names: those of our own settings, or parts of them
 		prefixes = append(prefixes, f.Env, f.Env[:strings.LastIndexByte(f.Env, '_')])
@@ -311,6 +312,17 @@ func TestSuggest(t *testing.T) {
 	for word, want := range map[string]string{"lisetn": "listen", "lister": "listen", "zzzzzz": "", "dran-timeout": "drain-timeout"} {
 		if got := Suggest(word, keys()); got != want {
 			t.Errorf("%q: %q, want %q", word, got, want)
+		}
+	}
+}
+
+func TestPasswordsInEveryPlaceOfAURL(t *testing.T) {
+	for _, store := range []string{"postgres://u:hunter2@db/x", "postgres://db/x?password=hunter2", "postgres://u@db/x?sslmode=require&sslpassword=hunter2",
+		"postgres://db/x?%70assword=hunter2", "postgres://u:1/hunter2@db/x", "postgres://db:x/?password=hunter2"} {
+		for _, f := range Fields() {
+			if shown := f.Show(&Config{Store: store}); strings.Contains(shown, "hunter2") {
+				t.Errorf("%s is shown as %s", store, shown)
+			}
 		}
 	}
 }

@@ -67,11 +67,14 @@ func (f Field) Show(c *Config) string {
 	if !f.secret {
 		return v
 	}
+	v, _, hasQuery := strings.Cut(v, "?") // several parameters can contain passwords, so none is shown
 	if u, err := url.Parse(v); err == nil && u.User != nil {
-		return u.Redacted()
-	}
-	if strings.Contains(v, "@") { // it may be a URL with a password that cannot be parsed, so hide all of it
+		v = u.Redacted()
+	} else if strings.Contains(f.text(c), "@") { // it may be a URL with a password that cannot be parsed, so hide all of it
 		return "xxxxx"
+	}
+	if hasQuery {
+		v += "?xxxxx"
 	}
 	return v
 }

@@ -149,7 +149,8 @@ func (l *Loaded) readEnv(env []string) error {
 			continue
 		}
 		for _, name := range known {
-			if distance(k, name) <= 2 {
+			// In a short name two letters make another word: GAMED_HOME is no misspelt GAMED_NODE.
+			if d := distance(k, name); d <= 1 || d == 2 && len(name) >= len("GAMED_")+7 {
 				return &Error{Reason: fmt.Sprintf("environment variable %s is not known: did you mean %s?", k, name)}
 			}
 		}

@@ -46,8 +46,8 @@ func checkNames(c *Config) error {
 		if n.name == "" && n.key == "node" {
 			continue
 		}
-		if len(n.name) < 1 || len(n.name) > 64 || strings.ContainsFunc(n.name, func(r rune) bool { return r >= 0x80 || !nameByte(byte(r)) }) {
-			return bad(n.key, "%q: want 1 to 64 of A-Z a-z 0-9 _ . -", n.name)
+		if n.name == "" || n.name == "." || n.name == ".." || len(n.name) > 64 || strings.ContainsFunc(n.name, func(r rune) bool { return r >= 0x80 || !nameByte(byte(r)) }) {
+			return bad(n.key, "%q: want 1 to 64 of A-Z a-z 0-9 _ . -, but not . or ..", n.name)
 		}
 	}
 	return nil

@@ -144,6 +144,7 @@ func (s *Server) turnAway(a arrival, why refusal) {
 // setting.
 func (s *Server) refused(from netip.Addr, why refusal) {
 	s.m.refused[why].Inc()
+	s.refusingUntil[why].Store(s.clock.now() + refusalShown)
 	limit := map[refusal]int{refuseFull: s.o.MaxConns, refuseAddr: s.o.PerAddrConns, refuseAddrRate: s.o.PerAddrRate}[why]
 	s.rare.Warn("refused "+why.String(), "connections of players are refused: "+refusalAdvice[why], "reason", why.String(), "limit", limit, "addr", from.String())
 }

@@ -77,6 +77,19 @@ func (g *gate) leave(a netip.Addr) {
 	}
 }
 
+// busiest returns the address with the most connections, and their number; -1 if no address has any.
+func (g *gate) busiest() (addr string, conns int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	conns = -1
+	for a, v := range g.addrs {
+		if n := int64(v.conns); n > max(conns, 0) {
+			addr, conns = a.String(), n
+		}
+	}
+	return addr, conns
+}
+
 // sweep removes addresses that have no open connection and a full allowance. It does so at most once a second. g.mu is held.
 func (g *gate) sweep(now int64) {
 	if now-g.swept < ratePause {

@@ -139,6 +139,7 @@ func (c *Conn) skipMark(b []byte) []byte {
 // sniff recognises the dialect by the first bytes, or starts TLS. False: read no more.
 func (c *Conn) sniff(b []byte) bool {
 	const http = "GET "
+	c.explainMismatch(b)
 	switch {
 	case b[0] == 0x00:
 		c.talk = dialectBinary
@@ -163,6 +164,17 @@ func (c *Conn) sniff(b []byte) bool {
 		return false
 	}
 	return true
+}
+
+// explainMismatch logs first bytes that point to a missing setting. Otherwise no player could connect, and nothing would say why.
+func (c *Conn) explainMismatch(b []byte) {
+	switch {
+	case bytes.HasPrefix(b, proxyText), bytes.HasPrefix(b, proxySignature):
+		c.srv.rare.Warn("proxy header", "a connection with a PROXY protocol header is refused: if the address is your load balancer, add it to --proxy-networks",
+			"addr", c.RemoteAddr().String())
+	case c.srv.o.TLS == nil && bytes.HasPrefix(b, []byte{0x16, 3}):
+		c.srv.rare.Warn("no certificate", "a connection with TLS is refused: set --tls-cert and --tls-key, or connect without TLS", "addr", c.RemoteAddr().String())
+	}
 }
 
 // limit returns the longest frame that the client may send now, in bytes.

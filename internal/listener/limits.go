@@ -1,14 +1,20 @@
 package listener
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
 
 // Limit is a limit of the player port and how much of it is used. The name contains the unit. Used is -1 if the limit counts for each
-// client alone. By is the player who uses most, for limits where the node looks for one; Used is then this player's number.
+// client alone. By is the player or address that uses most, for limits where the node looks for one; Used is then its number.
 type Limit struct {
 	Name  string
 	Limit int64
 	Used  int64
 	By    string
+
+	Refusing string // what to do, if this limit has refused a connection in the last minute
 }
 
 // Limits returns the limits in force. A limit of 0 means none.
@@ -23,6 +29,7 @@ func (s *Server) Limits() []Limit {
 	}
 	s.mu.Unlock()
 	slow, waits := slowest(blocked)
+	busiest, conns := s.gate.busiest()
 	const each = -1
 	perAddress := func(limit int) int64 {
 		if limit == NoLimit {
@@ -31,10 +38,10 @@ func (s *Server) Limits() []Limit {
 		return int64(limit)
 	}
 	return []Limit{
-		{Name: "connections", Limit: int64(s.o.MaxConns), Used: open},
+		{Name: "connections", Limit: int64(s.o.MaxConns), Used: open, Refusing: s.refusing(refuseFull)},
 		{Name: "connections_before_hello", Limit: int64(s.o.MaxEarly), Used: early},
-		{Name: "connections_per_address", Limit: perAddress(s.o.PerAddrConns), Used: each},
-		{Name: "new_connections_per_address_per_second", Limit: perAddress(s.o.PerAddrRate), Used: each},
+		{Name: "connections_per_address", Limit: perAddress(s.o.PerAddrConns), Used: conns, By: busiest, Refusing: s.refusing(refuseAddr)},
+		{Name: "new_connections_per_address_per_second", Limit: perAddress(s.o.PerAddrRate), Used: each, Refusing: s.refusing(refuseAddrRate)},
 		{Name: "new_connections_per_second", Limit: int64(s.o.AcceptRate), Used: each},
 		{Name: "frames_per_player_per_second", Limit: int64(s.o.Rate), Used: each},
 		{Name: "frames_per_player_at_once", Limit: int64(s.o.Burst), Used: each},
@@ -46,6 +53,16 @@ func (s *Server) Limits() []Limit {
 		{Name: "tls_handshakes", Limit: maxHandshakes, Used: int64(s.shakes.count())},
 	}
 }
+
+// refusing returns the advice for a limit that has refused a connection in the last minute, or "".
+func (s *Server) refusing(why refusal) string {
+	if until := s.refusingUntil[why].Load(); until != 0 && s.clock.now() < until {
+		return refusalAdvice[why]
+	}
+	return ""
+}
+
+const refusalShown = int64(time.Minute)
 
 // slowest returns the player for whom most bytes wait, and how many; -1 if nothing waits for anybody.
 func slowest(blocked []*Conn) (player string, most int64) {

@@ -13,6 +13,7 @@ import (
 const short = 150 * time.Millisecond
 
 func TestSilenceBeforeHello(t *testing.T) {
+	t.Parallel()
 	for name, first := range map[string]string{"nothing": "", "half a header": "\x00\x00", "half a hello": "\x00\x00\x00\x09\x92",
 		"JSON": "[1,", "words": "hel", "words without hello": "ping\n", "maybe GET": "GE"} {
 		t.Run(name, func(t *testing.T) {
@@ -106,6 +107,7 @@ func TestNoWelcome(t *testing.T) {
 }
 
 func TestUnfinishedFrame(t *testing.T) {
+	t.Parallel()
 	for _, hello := range []string{"", "[1,{\"v\":1,\"name\":\"ann\"}]\n", "hello ann\n"} {
 		h := newEcho()
 		s := start(t, h, func(o *Options) { o.FrameTimeout = short })
@@ -133,6 +135,7 @@ func TestUnfinishedFrame(t *testing.T) {
 }
 
 func TestHeartbeat(t *testing.T) {
+	t.Parallel()
 	h := newEcho()
 	s := start(t, h, func(o *Options) { o.Heartbeat = short })
 	p := dial(t, s)
@@ -178,6 +181,7 @@ func TestBytesAreNoLife(t *testing.T) {
 }
 
 func TestIdleWords(t *testing.T) {
+	t.Parallel()
 	h := newEcho()
 	s := start(t, h, func(o *Options) { o.IdleWord, o.Heartbeat = 4*short, short })
 	p := dial(t, s)

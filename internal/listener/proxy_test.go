@@ -3,6 +3,7 @@ package listener
 import (
 	"bytes"
 	"encoding/binary"
+	"log/slog"
 	"math/rand/v2"
 	"net/netip"
 	"strings"
@@ -124,9 +125,7 @@ func TestProxy(t *testing.T) {
 		p.send(first)
 		p.expectClosed()
 	}
-	if n := value(t, s.m.closed[ReasonProxy]); n != 3 {
-		t.Errorf("%v closed for want of a header", n)
-	}
+	await(t, "three closed for want of a header", func() bool { return value(t, s.m.closed[ReasonProxy]) == 3 })
 	if len(h.hellos) != 3 {
 		t.Errorf("%d hellos", len(h.hellos))
 	}
@@ -162,6 +161,11 @@ func TestLimitsBehindProxy(t *testing.T) {
 	if n := value(t, s.m.refused[refuseAddr]); n != 1 {
 		t.Errorf("%v refused", n)
 	}
+	for _, l := range s.Limits() {
+		if hit := l.Name == "connections_per_address"; hit != (l.Refusing != "") || hit && (l.By != "203.0.113.7" || l.Used != 2) {
+			t.Errorf("operators see %+v", l)
+		}
+	}
 }
 
 // TestTLSOnly: clients on other machines must use TLS. The server tells those that do not.
@@ -184,6 +188,22 @@ func TestTLSOnly(t *testing.T) {
 			if turned := h.state == 0; turned != tc.turned || told != tc.turned || turned != (c.end.reason == ReasonPlain) {
 				t.Errorf("%+v: turned away %v, told %v, %v", tc, turned, told, c.end.reason)
 			}
+		}
+	}
+}
+
+// When a balancer or a client expects a setting that the node lacks, the log names the setting.
+func TestMissingSettingsAreExplained(t *testing.T) {
+	for first, setting := range map[string]string{"PROXY TCP4 203.0.113.7 10.0.0.1 4711 7300\r\n": "--proxy-networks",
+		string(proxyHeader("203.0.113.7:4711")): "--proxy-networks", "\x16\x03\x01": "--tls-cert"} {
+		var log strings.Builder
+		s, err := New(Options{Listener: noListener{}, Logger: slog.New(slog.NewTextHandler(&log, nil))}, &strict{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		(&Conn{id: 1, srv: s, t: &tape{}}).input([]byte(first))
+		if !strings.Contains(log.String(), setting) {
+			t.Errorf("after %q the log says %q", first, log.String())
 		}
 	}
 }

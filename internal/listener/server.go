@@ -38,13 +38,16 @@ type Handler interface {
 
 // Server accepts and serves the players' connections.
 type Server struct {
-	o      Options
-	h      Handler
-	port   port
-	loops  []*loop // set by Run; empty: each connection has a goroutine
-	m      *metrics
-	log    *slog.Logger
-	rare   logging.Rare // limits log lines that any client can cause
+	o     Options
+	h     Handler
+	port  port
+	loops []*loop // set by Run; empty: each connection has a goroutine
+	m     *metrics
+	log   *slog.Logger
+	rare  logging.Rare // limits log lines that any client can cause
+
+	refusingUntil [len(refusalAdvice)]atomic.Int64 // on the clock: until when Limits reports the last refusal
+
 	clock  *clock
 	rate   rateLimit
 	pace   *rate.Limiter

@@ -49,6 +49,7 @@ func TestConnectingAnewGivesNothingBack(t *testing.T) {
 
 // TestTabsAreForgotten: players who have their whole allowance again cost no memory.
 func TestTabsAreForgotten(t *testing.T) {
+	t.Parallel()
 	s := start(t, newEcho(), func(o *Options) { o.Rate, o.Burst = 100, 100 })
 	for _, name := range []string{"a", "b", "c"} {
 		p := dial(t, s)
@@ -67,6 +68,7 @@ func TestTabsAreForgotten(t *testing.T) {
 
 // TestShedding: when memory is short, the listener refuses new sessions first, then all logins. Connected players stay connected.
 func TestShedding(t *testing.T) {
+	t.Parallel()
 	var level atomic.Uint32
 	s := start(t, newEcho(), func(o *Options) { o.Pressure = func() Pressure { return Pressure(level.Load()) } })
 	in := dial(t, s)

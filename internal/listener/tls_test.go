@@ -130,6 +130,7 @@ func TestTLS(t *testing.T) {
 }
 
 func TestTLSRefusals(t *testing.T) {
+	t.Parallel()
 	plainOnly(t)
 	s, _ := startTLS(t, newEcho(), nil)
 	if _, err := tls.Dial("tcp", s.Addr().String(), &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12}); err == nil {

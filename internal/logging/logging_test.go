@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"strings"
 	"sync"
@@ -109,4 +110,15 @@ func TestRareSaysHowManyItLeftOut(t *testing.T) {
 			t.Errorf("%d lines of kinds without end, %d kept", got, len(r.kinds))
 		}
 	})
+}
+
+// A goroutine may still log while the node ends. That must not turn exit code 0 into a panic.
+func TestWriteDuringClose(*testing.T) {
+	for range 2000 {
+		w := NewWriter(io.Discard)
+		var writers sync.WaitGroup
+		writers.Go(func() { _, _ = w.Write([]byte("line\n")) })
+		writers.Go(func() { w.Close(time.Second) })
+		writers.Wait()
+	}
 }

@@ -1,4 +1,4 @@
-// Package logging keeps the log away from the game. A node writes its log to standard error, and whoever reads that (journald, a
+// Package logging keeps a slow log from blocking a node. A node writes its log to standard error, and its reader (journald, a
 // container's log driver, a terminal) may stop reading or go away. A plain write would then block the goroutine that logs, and with
 // it take-overs and players.
 //
@@ -43,10 +43,10 @@ func NewWriter(w io.Writer) *Writer {
 // Write queues a copy of p, one line or more. It always reports success: there is nobody to tell, and slog ignores the error.
 func (w *Writer) Write(p []byte) (int, error) {
 	w.mu.Lock()
+	defer w.mu.Unlock() // also covers the wake-up, which must not meet the channel that Close has closed
 	if w.closed || len(w.queue)+len(p) > queueBytes {
 		w.gap++
 		w.dropped++
-		w.mu.Unlock()
 		return len(p), nil
 	}
 	if w.gap > 0 {
@@ -54,7 +54,6 @@ func (w *Writer) Write(p []byte) (int, error) {
 		w.gap = 0
 	}
 	w.queue = append(w.queue, p...)
-	w.mu.Unlock()
 	select {
 	case w.wake <- struct{}{}:
 	default:

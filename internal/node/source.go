@@ -43,6 +43,7 @@ type nodeStats struct {
 	Version                         string
 	LatencyMS                       float64
 	Links, Detours                  []string
+	Findings                        []admin.Finding // only if the detail "health" was asked for
 }
 
 // asked is a node's report, or the reason why there is none.
@@ -52,14 +53,14 @@ type asked struct {
 }
 
 // askAll asks all nodes that are not dead for their numbers, at the same time.
-func (s source) askAll(ctx context.Context, members []cluster.Member) []asked {
+func (s source) askAll(ctx context.Context, members []cluster.Member, detail string) []asked {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	out := make([]asked, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
 		if m.State != "dead" {
-			wg.Go(func() { out[i].err = s.n.peers.ask(ctx, m.Node, "stats", "", &out[i].nodeStats) })
+			wg.Go(func() { out[i].err = s.n.peers.ask(ctx, m.Node, "stats", detail, &out[i].nodeStats) })
 		}
 	}
 	wg.Wait()
@@ -81,10 +82,13 @@ func partitions(t *shard.Table) map[shard.NodeID]int {
 func (s source) Members(ctx context.Context) []admin.Member {
 	members, owns := s.n.cluster.Members(), partitions(s.n.router.Table())
 	out := make([]admin.Member, len(members))
-	for i, st := range s.askAll(ctx, members) {
+	for i, st := range s.askAll(ctx, members, "health") {
 		m := members[i]
 		out[i] = admin.Member{Node: m.Node.Name, Boot: strconv.FormatUint(m.Node.Boot, 16), State: m.State, Addr: m.Addr,
 			RTT: float64(m.RTT.Microseconds()) / 1000, Version: m.Version, Partitions: owns[m.Node], Players: st.Sessions, Detours: st.Detours}
+		if m.Node != s.n.router.Self() { // the verdict looks at this node directly
+			out[i].Findings = st.Findings
+		}
 		if st.err != nil {
 			out[i].Error = st.err.Error()
 		}
@@ -217,7 +221,7 @@ func (s source) Stats() admin.Stats {
 	out := admin.Stats{Time: time.Now(), Node: n.router.Self().Name, Term: t.Term, Degraded: n.core.Degraded(), Connections: st.Connections,
 		Sessions: st.Sessions, Entities: st.Entities, Calls: st.Calls, Failed: st.Failed, Forwarded: n.core.Sent(), Pushes: n.core.Relays.Pushes()}
 	owns := partitions(t)
-	for i, o := range s.askAll(n.ctx, members) {
+	for i, o := range s.askAll(n.ctx, members, "") {
 		m := members[i]
 		row := admin.NodeStats{Node: m.Node.Name, State: m.State, Version: m.Version, RTT: float64(m.RTT.Microseconds()) / 1000, Partitions: owns[m.Node],
 			Connections: o.Connections, Sessions: o.Sessions, Calls: o.Calls, Pushes: o.Pushes, Failed: o.Failed, Memory: o.Memory, LatencyMS: o.LatencyMS, Links: append([]string{}, o.Links...)}
@@ -237,7 +241,11 @@ func (n *Node) query(ctx context.Context, what, arg string) (any, error) {
 	case "debug":
 		return n.debug()
 	case "stats":
-		return n.stats(), nil
+		st := n.stats()
+		if arg == "health" {
+			st.Findings = n.findings()
+		}
+		return st, nil
 	case "players":
 		return n.playersPage(arg)
 	case "player":

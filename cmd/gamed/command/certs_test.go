@@ -156,6 +156,7 @@ func TestCertsCommands(t *testing.T) {
 
 // TestPlayersCommandsSpeakTLS: the commands for players work with a node that requires a token and TLS.
 func TestPlayersCommandsSpeakTLS(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	ok(t, "certs", "ca", dir)
 	ok(t, "certs", "server", dir, "players", "127.0.0.1")

@@ -160,12 +160,11 @@ func newRoot(e *env) *cobra.Command {
 		Short: "A live-game server that is a cluster out of the box",
 		Long: `gamed is a live-game server that is a cluster out of the box: start it on one machine or on twenty, nothing else is needed.
 Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --listen 127.0.0.1:7300".`,
-		Example: `  gamed demo                                   see a cluster of three play, kill a node, split it
-  gamed                                        one node; players on 127.0.0.1:7300, console on http://127.0.0.1:7303
-  gamed --listen 127.0.0.1:7400 --mesh 127.0.0.1:7401 --gossip 127.0.0.1:7402 --admin 127.0.0.1:7403 --join 127.0.0.1:7302
-                                               a second node on the same machine
-  gamed play --addr 127.0.0.1:7300 --as ann    play in the terminal
-  gamed members                                who is in the cluster`,
+		Example: `  gamed demo                                   # see a cluster of three play, kill a node, split it
+  gamed                                        # one node; players on 127.0.0.1:7300, console on http://127.0.0.1:7303
+  gamed --listen 127.0.0.1:7400 --mesh 127.0.0.1:7401 --gossip 127.0.0.1:7402 --admin 127.0.0.1:7403 --join 127.0.0.1:7302   # a second node
+  gamed play --addr 127.0.0.1:7300 --as ann    # play in the terminal
+  gamed members                                # who is in the cluster`,
 		Args:          noSuchCommand,
 		RunE:          serve.RunE,
 		SilenceUsage:  true,

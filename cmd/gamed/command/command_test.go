@@ -36,6 +36,7 @@ func TestMain(m *testing.M) {
 type leakChecked struct{ *testing.M }
 
 func (m leakChecked) Run() int {
+	_ = flag.Set("test.parallel", "8") // the parallel tests mostly wait; a flag on the command line still wins
 	code := m.M.Run()
 	if err := goleak.Find(); err != nil && code == 0 {
 		fmt.Fprintln(os.Stderr, err)

@@ -24,8 +24,8 @@ players and rooms that it had sent. A row without an event stands for a player o
 its payload is the state on the other side.
 
 Each node keeps up to 64 MiB of its own, in memory.`,
-		Example: `  gamed conflicts                 what does not count after the last splits
-  gamed conflicts -o json         the same for a program that makes it good`,
+		Example: `  gamed conflicts                 # what does not count after the last splits
+  gamed conflicts -o json         # the same for a program that makes it good`,
 		Args: cobra.NoArgs,
 	}
 	a, o := addAPI(cmd, e), addOutput(cmd)

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net/url"
 	"os"
+	"path"
 	"slices"
 	"time"
 
@@ -83,7 +84,7 @@ func (a *api) collect() (files map[string][]byte, missing []string, err error) {
 			continue
 		}
 		for name, text := range of {
-			files[m.Node+"/"+name] = text
+			files[path.Clean("/" + m.Node + "/" + name)[1:]] = text // a name with .. must not lead out of the archive's folder
 		}
 	}
 	return files, missing, nil

@@ -127,6 +127,7 @@ func (v *visitor) hears(text string) {
 // A visitor plays a whole show in a browser and reloads the page in the middle. While the second question is open, the visitor kills the
 // node to which the page is connected, and then answers. The answer counts, and the visitor wins.
 func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
+	t.Parallel()
 	seconds := "5s"
 	if os.Getenv("GAMED_SCREENSHOTS") != "" {
 		seconds = "14s" // because a screenshot takes a second or more

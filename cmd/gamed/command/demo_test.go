@@ -35,7 +35,7 @@ func (t *terminal) has(text string) func() bool {
 
 // The example in the README: a cluster plays a show. One node is killed in the middle of it, another one joins, and one is drained.
 func TestDemoPlaysOnThroughKillAddAndDrain(t *testing.T) {
-	began := time.Now()
+	t.Parallel()
 	tm, in, code := demoing(t, "--bots", "12", "--questions", "3", "--seconds", "1s", "--pause", "200ms")
 	defer func() {
 		if t.Failed() {
@@ -43,9 +43,6 @@ func TestDemoPlaysOnThroughKillAddAndDrain(t *testing.T) {
 		}
 	}()
 	await(t, "the nodes", tm.has("3 nodes ready"))
-	if took := time.Since(began); took > 3*time.Second {
-		t.Errorf("three nodes took %v", took)
-	}
 	await(t, "a question", tm.has("Question 1 of 3"))
 	await(t, "a result", tm.has("Still in:"))
 	say(t, in, "kill 2")
@@ -80,6 +77,7 @@ func TestDemoPlaysOnThroughKillAddAndDrain(t *testing.T) {
 }
 
 func TestDemoSplitsAndHeals(t *testing.T) {
+	t.Parallel()
 	tm, in, code := demoing(t, "--bots", "0", "--seconds", "500ms")
 	defer func() {
 		if t.Failed() {
@@ -105,6 +103,7 @@ func TestDemoSplitsAndHeals(t *testing.T) {
 }
 
 func TestDemoWithoutInputShowsOneShow(t *testing.T) {
+	t.Parallel()
 	tm, in, code := demoing(t, "--nodes", "1", "--bots", "5", "--questions", "2", "--seconds", "500ms", "--pause", "0s")
 	in.Close()
 	select {

@@ -152,7 +152,7 @@ func readLines(ctx context.Context, in io.Reader) <-chan string {
 func (p *player) say(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	fmt.Fprintf(p.out, format+"\n", args...)
+	fmt.Fprintf(plainWriter{p.out}, format+"\n", args...)
 }
 
 // do executes one line. False: the player wants to stop.

@@ -73,6 +73,7 @@ func TestPlayFromAScriptSeesItsPushes(t *testing.T) {
 }
 
 func TestPlayCannotConnect(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("waits for a time-out")
 	}
@@ -83,6 +84,7 @@ func TestPlayCannotConnect(t *testing.T) {
 }
 
 func TestShowRunHostsAShow(t *testing.T) {
+	t.Parallel()
 	a := oneNode(t)
 	file := filepath.Join(t.TempDir(), "show.json")
 	if err := os.WriteFile(file, []byte(`{"questions":[{"text":"First?","choices":["yes","no"],"answer":0,"seconds":1},

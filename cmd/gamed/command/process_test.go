@@ -81,6 +81,7 @@ func gamed(t *testing.T, args ...string) (code int, out, errs string) {
 }
 
 func TestProcessesFormAClusterAndEnd(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

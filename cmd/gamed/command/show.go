@@ -152,7 +152,7 @@ results and winners as they come. The host only watches.`,
 				_ = printJSON(e.stdout, showLine{topic, event, jsonOf(p)})
 				return
 			}
-			fmt.Fprintln(e.stdout, describe(topic, event, p))
+			fmt.Fprintln(plainWriter{e.stdout}, describe(topic, event, p))
 		}
 		return h.run(ctx)
 	})

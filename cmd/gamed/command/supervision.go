@@ -28,9 +28,9 @@ blocked is shown, too:
 
 An entity that panics five times in ten seconds is in quarantine for 1 s, then 2 s, 4 s, up to 5 min: its callers are told unavailable.
 With --dispatch per-player only workers that are something to look at are shown. Exit code 1: there is something to look at.`,
-		Example: `  gamed supervision                 the tree, once
-  gamed supervision --watch 1s      again and again
-  gamed deadletters                 which messages failed, and why`,
+		Example: `  gamed supervision                 # the tree, once
+  gamed supervision --watch 1s      # again and again
+  gamed deadletters                 # which messages failed, and why`,
 		Args: cobra.NoArgs,
 	}
 	a, o, w := addAPI(cmd, e), addOutput(cmd), addWatch(cmd)
@@ -99,8 +99,8 @@ func newDeadLetters(e *env) *cobra.Command {
 		Long: `Lists messages whose handler panicked, the newest first, of one node or of all: the entity, kind, topic and event, the size of the
 payload (its bytes are not kept: they may hold secrets), and the panic. A failed message changed nothing; its entity went on from its
 last committed state. Each node keeps its last 1,000 in memory; -o json has the stacks of the newest.`,
-		Example: `  gamed deadletters                             of all nodes
-  gamed deadletters gamed-2 --limit 5 -o json   of one, with stacks`,
+		Example: `  gamed deadletters                             # of all nodes
+  gamed deadletters gamed-2 --limit 5 -o json   # of one, with stacks`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	a, o := addAPI(cmd, e), addOutput(cmd)

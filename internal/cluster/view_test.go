@@ -1,0 +1,40 @@
+package cluster
+
+import (
+	"fmt"
+	"testing"
+
+	"gamed/internal/shard"
+)
+
+// Operators see each name once, and a dead node only if it really failed.
+func TestListedMembers(t *testing.T) {
+	crashed, alive := member{state: stateDead, proved: true}, member{state: stateAlive, proved: true, linked: true}
+	left, suspect := member{state: stateDead, proved: true, left: true}, member{state: stateSuspect, gossip: true}
+	for _, tc := range []struct {
+		name  string
+		lives []member // the oldest first
+		want  string
+	}{
+		{"crashed twice", []member{crashed, crashed}, "2 dead"},
+		{"crashed and restarted", []member{crashed, alive}, "2 alive"},
+		{"crashed, restarted and left in order", []member{crashed, left}, ""},
+		{"left, restarted and crashed", []member{left, crashed}, "2 dead"},
+		{"restarts faster than gossip notices", []member{suspect, suspect}, "2 suspect"},
+		{"invented by gossip", []member{{state: stateDead}}, ""},
+		{"an invented later life", []member{alive, suspect}, "1 alive"},
+	} {
+		l := &loop{self: shard.NodeID{Name: "a"}, c: &Cluster{places: &places{}}, members: map[shard.NodeID]*member{}}
+		for i, m := range tc.lives {
+			m.id, m.meta.Started = shard.NodeID{Name: "b", Boot: uint64(i + 1)}, uint64(i)
+			l.members[m.id] = &m
+		}
+		got := ""
+		for _, m := range l.view()[1:] {
+			got += fmt.Sprint(m.Node.Boot, " ", m.State)
+		}
+		if got != tc.want {
+			t.Errorf("%s: %q, want %q", tc.name, got, tc.want)
+		}
+	}
+}
