@@ -84,7 +84,11 @@ func (s *Server) Play(ctx context.Context, script Script, app App, prefix string
 		}
 	}()
 	for _, step := range script.Steps {
-		limited, stop := context.WithTimeout(ctx, stepTimeout)
+		limit := stepTimeout
+		if p.conn == nil { // the driver may still be starting, beside compilers and a browser
+			limit = time.Minute
+		}
+		limited, stop := context.WithTimeout(ctx, limit)
 		err := p.step(limited, step)
 		stop()
 		if err != nil {

@@ -38,3 +38,14 @@ func TestSupervisionAndDeadLetters(t *testing.T) {
 		}
 	}
 }
+
+// The verdict of any node includes the problems that only another node can see.
+func TestVerdictCoversOtherNodes(t *testing.T) {
+	theirs := JudgeNode([]string{"a worker is blocked"}, []string{"the disk is full"},
+		[]Limit{{Name: "connections", Limit: 10, Used: 9}, {Name: "connections_per_address", Limit: 5, Refusing: "raise it"}, {Name: "idle", Limit: 5, Used: -1}})
+	members := []Member{{Node: "a", State: "alive"}, {Node: "b", State: "alive", Findings: theirs}}
+	v := Judge(Readiness{Ready: true}, members, Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}, nil)
+	if v.Level != Warning || len(v.Findings) != 4 || v.Findings[3].Text != "node b: the disk is full" {
+		t.Errorf("%+v", v)
+	}
+}

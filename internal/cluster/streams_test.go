@@ -216,7 +216,7 @@ func TestGossipGuards(t *testing.T) {
 // new ones are accepted again when the invented ones have been forgotten.
 func TestInventedNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := &gossip{heardOf: map[string]time.Time{}}
+		g := &gossip{wire: &transport{}, heardOf: map[string]time.Time{}}
 		alive := func(name string) bool { return g.NotifyAlive(&memberlist.Node{Name: name}) == nil }
 		alive("real-1")
 		for i := range 10 * maxHeard {

@@ -144,7 +144,7 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 	}
 	await(ctx, t, 20*time.Second, "five nodes that are well", level("well")+" && document.querySelectorAll('.node.alive').length === 5")
 	for i := range 40 {
-		play(t, nodes[i%5].Addrs().Players, fmt.Sprintf("player-%d", i), time.Duration(20+i)*time.Millisecond)
+		play(t, nodes[i%5].Addrs().Players, fmt.Sprintf("player-%d", i), time.Duration(100+5*i)*time.Millisecond)
 	}
 	await(ctx, t, 10*time.Second, "40 players in the sums", "document.getElementById('sums').textContent.includes('40players') || document.getElementById('sums').textContent.includes('players40')")
 	if *screenshots != "" {
@@ -153,6 +153,10 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 	run(ctx, t, chromedp.SendKeys("#key", "player-1\r"))
 	await(ctx, t, 5*time.Second, "one player's life", "document.getElementById('found').textContent.includes('chat:lobby')")
 	look(ctx, t, "well")
+
+	// New numbers must not take the focus from a person who uses the keyboard.
+	await(ctx, t, 5*time.Second, "a button", "(window.numbers = document.querySelector('.node dl'), document.querySelector('.node button').focus(), true)")
+	await(ctx, t, 10*time.Second, "the focus after new numbers", "!numbers.isConnected && document.activeElement.textContent === 'Drain'")
 
 	nodes[4].Kill()
 	if took := await(ctx, t, 10*time.Second, "the killed node", "!"+state("gamed-5", "alive")); took > 3*time.Second {

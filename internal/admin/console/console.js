@@ -39,7 +39,8 @@ async function api(path, options = {}) {
   }
   return res;
 }
-const get = async (path) => (await api(path)).json();
+// Without the timeout, the page of a frozen node would say "All is well" for ever.
+const get = async (path) => (await api(path, { signal: AbortSignal.timeout(4000) })).json();
 async function post(path, question) {
   if (!confirm(question)) return;
   try { await api(path, { method: "POST" }); } catch (e) { alert(e.message); }
@@ -66,7 +67,7 @@ async function stream(path, f) {
 
 // A node keeps its colour: by the number at the end of its name, otherwise by its letters, and always the same in this browser.
 const palette = ["#3d7bf0", "#f08a24", "#9a5be0", "#12a5a5", "#e0559a", "#8c9a1f", "#5a6b85", "#b8743c", "#45a9e8", "#c0a000"];
-const colours = JSON.parse(localStorage.getItem("gamed-colours") || "{}");
+const colours = Object.assign(Object.create(null), JSON.parse(localStorage.getItem("gamed-colours") || "{}"));
 function colourOf(node) {
   if (!node) return "#8885";
   if (!(node in colours)) {
@@ -85,7 +86,9 @@ const size = (b) => b ? (b >= 2 ** 30 ? (b / 2 ** 30).toFixed(1) + " GB" : Math.
 
 // The verdict: is everything well?
 const signs = { well: "✓", warning: "!", critical: "✕", asking: "…" };
+let lastVerdict = "";
 function verdict(v) {
+  if (lastVerdict === (lastVerdict = JSON.stringify(v))) return; // a screen reader would read it again, and selected text would be lost
   document.body.dataset.level = v.level;
   $("sign").textContent = signs[v.level];
   $("title").textContent = v.title;
@@ -95,7 +98,7 @@ function verdict(v) {
   $("icon").href = "data:image/svg+xml," + encodeURIComponent(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 8 8"><circle cx="4" cy="4" r="4" fill="${c}"/></svg>`);
 }
 
-// The mesh: who is linked to whom. Groups that cannot reach each other are drawn apart.
+// The mesh: which nodes have links. Groups that cannot reach each other are drawn apart.
 function mesh(nodes) {
   const linked = (a, b) => (a.links || []).includes(b.node) || (b.links || []).includes(a.node);
   const sorted = [...nodes].sort((a, b) => (a.state === "dead" || a.state === "suspect") - (b.state === "dead" || b.state === "suspect") || a.node.localeCompare(b.node, "en", { numeric: true }));
@@ -132,10 +135,23 @@ function card(n, count) {
     foot);
 }
 
+// cards shows the nodes. It replaces only what has changed, so that a button keeps the focus and does not vanish under the pointer.
+function cards(nodes) {
+  const fresh = nodes.map((n) => card(n, nodes.length)), old = [...$("nodes").children];
+  const heads = (all) => all.map((c) => c.firstChild.textContent).join();
+  if (heads(fresh) !== heads(old)) return $("nodes").replaceChildren(...fresh);
+  fresh.forEach((c, i) => {
+    old[i].lastChild.firstChild.replaceWith(c.lastChild.firstChild);
+    old[i].querySelector("dl").replaceWith(c.querySelector("dl"));
+  });
+}
+
 // History: for each node the points that the server kept, then one a second.
 const kinds = { messages: "messages", players: "sessions", latency: "latency_ms", failed: "failing" };
 const points = []; // {t, nodes: {name: {messages, sessions, latency_ms, failing}}}
 let span = +(localStorage.getItem("gamed-span") || 300), plots = {}, drawnNodes = "";
+let ahead = 0; // the node's clock minus the browser's, in seconds
+const now = () => Date.now() / 1000 + ahead;
 const marks = []; // events that are drawn into the charts: {t, bad}
 
 function drawMarks(u) {
@@ -150,7 +166,7 @@ function drawMarks(u) {
 function charts() {
   const names = [...new Set(points.flatMap((p) => Object.keys(p.nodes)))].sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
   const dark = document.documentElement.dataset.theme, key = names.join() + dark;
-  const from = Date.now() / 1000 - span, shown = points.filter((p) => p.t >= from);
+  const from = now() - span, shown = points.filter((p) => p.t >= from);
   for (const [id, field] of Object.entries(kinds)) {
     const data = [shown.map((p) => p.t), ...names.map((n) => shown.map((p) => p.nodes[n]?.[field] ?? null))];
     if (key !== drawnNodes || !plots[id]) {
@@ -159,7 +175,7 @@ function charts() {
       plots[id] = new uPlot({
         width: $(id).clientWidth, height: 150, legend: { show: false }, cursor: { y: false, sync: { key: "all" } }, hooks: { draw: [drawMarks] },
         series: [{}, ...names.map((label) => ({ label, stroke: colourOf(label), width: 2, points: { show: false }, spanGaps: false }))],
-        scales: { x: { time: true, range: () => [Date.now() / 1000 - span, Date.now() / 1000] }, y: { range: (_, lo, hi) => [0, Math.max(hi || 0, 1) * 1.12] } },
+        scales: { x: { time: true, range: () => [now() - span, now()] }, y: { range: (_, lo, hi) => [0, Math.max(hi || 0, 1) * 1.12] } },
         axes: [{ stroke: ink, size: 26, grid: { show: false }, ticks: { show: false }, values: (_, v) => v.map((t) => new Date(t * 1000).toLocaleTimeString("en-GB", { hour: "2-digit", minute: "2-digit" })) }, { stroke: ink, grid, ticks: { show: false }, size: 46, values: (_, v) => v.map(short) }],
       }, data, $(id));
     } else plots[id].setData(data);
@@ -173,7 +189,7 @@ function setSpan(s) {
   charts();
 }
 
-let before = {}, last = null;
+const before = {};
 function stats(s) {
   const t = Date.parse(s.time) / 1000;
   $("from").textContent = "as " + s.node + " sees it";
@@ -185,7 +201,7 @@ function stats(s) {
     }
     if (n.state !== "dead" && !n.error) before[n.node] = { t, calls: n.calls, pushes: n.pushes, failed: n.failed };
   }
-  last = s;
+  ahead = t - Date.now() / 1000;
   const living = s.nodes.filter((n) => n.state !== "dead" && !n.error);
   points.push({ t, nodes: Object.fromEntries(living.map((n) => [n.node, n])) });
   while (points.length && points[0].t < t - 3600) points.shift();
@@ -193,7 +209,7 @@ function stats(s) {
   $("sums").replaceChildren(...[["nodes", living.length + (living.length < s.nodes.length ? " of " + s.nodes.length : "")], ["players", short(sum("sessions"))],
     ["messages/s", short(sum("messages"))], ["ms latency", short(Math.max(0, ...living.map((n) => n.latency_ms || 0)))]].map(([k, v]) => el("div", {}, el("dt", {}, k), el("dd", {}, v))));
   mesh(s.nodes);
-  if (!$("nodes").matches(":hover")) $("nodes").replaceChildren(...s.nodes.map((n) => card(n, s.nodes.length))); // a button must not vanish under the pointer
+  cards(s.nodes);
   charts();
 }
 
@@ -233,11 +249,12 @@ async function looks() {
   const rows = [];
   const row = (text, more) => rows.push(el("li", {}, text, more ? el("small", {}, more) : null));
   for (const n of sup.nodes) {
+    if (n.error) row(`${n.node} does not answer`, n.error);
     for (const w of n.workers || []) if (w.running_ms > 100) row(`${n.node}: a handler has run for ${short(w.running_ms / 1000)} s`, [w.key, w.what].filter(Boolean).join(" · "));
     for (const q of n.quarantined || []) row(`${q.key} is in quarantine: its handlers failed again and again`, "on " + n.node);
   }
   for (const l of letters.dead_letters) row(`A handler failed: ${l.key} ${l.what}`, l.cause);
-  for (const c of conflicts.conflicts) row(`Conflict after a split: ${c.key}`, "gamed conflicts " + c.id);
+  for (const c of conflicts.conflicts) row(`Conflict after a split: ${c.key}`, `${c.event} was answered ${c.first}, but does not count. See gamed conflicts.`);
   $("looks").replaceChildren(...rows.length ? rows : [el("li", {}, "Nothing: no conflicts, no failed messages, no slow handlers.")]);
 }
 
@@ -271,7 +288,7 @@ addEventListener("keydown", (e) => {
   if (e.key === "/") { e.preventDefault(); $("key").focus(); }
   if (e.key === "t") $("theme").click();
   if (e.key === "?") $("help").click();
-  if ("123".includes(e.key)) setSpan([300, 900, 3600][e.key - 1]);
+  if (["1", "2", "3"].includes(e.key)) setSpan([300, 900, 3600][e.key - 1]);
 });
 
 // every calls f again and again, and once more after it failed.
