@@ -40,6 +40,7 @@ var families = map[string]int{
 	"internal/cluster":    8,
 	"internal/admin":      8,
 	"internal/gateway":    8,
+	"internal/persist":    9,
 	"internal/core":       9,
 	"internal/simulation": 10,
 	"internal/node":       10,

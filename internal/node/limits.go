@@ -17,5 +17,5 @@ func (n *Node) findings() []admin.Finding {
 	if !n.draining.Load() { // the others see a drain themselves
 		_, notReady = n.Ready()
 	}
-	return admin.JudgeNode(notReady, n.stored.failure(), source{n}.Limits())
+	return admin.JudgeNode(notReady, n.stored.Problems(), source{n}.Limits())
 }

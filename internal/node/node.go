@@ -33,6 +33,7 @@ import (
 	"gamed/internal/core"
 	"gamed/internal/envelope"
 	"gamed/internal/listener"
+	"gamed/internal/persist"
 	"gamed/internal/player"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -77,7 +78,7 @@ type Node struct {
 	registry  *prometheus.Registry
 	dead      actor.DeadLetters
 	watched   watched
-	stored    *stored // nil with --store mem: nothing is kept outside memory
+	stored    *persist.Keeper // nil with --store mem: nothing is kept outside memory
 	minority  minority
 	serving   chan struct{}
 	draining  atomic.Bool
@@ -137,13 +138,13 @@ func New(opt Options) (*Node, error) {
 		return fail(err)
 	}
 	undo = append(undo, n.listener.Close)
-	if n.stored, err = openStore(n, &cfg, reg); err != nil {
+	if n.stored, err = persist.Open(&cfg, n.log, reg); err != nil {
 		return fail(err)
 	}
-	undo = append(undo, func() { _ = n.stored.close(true) })
+	undo = append(undo, func() { _ = n.stored.Close(true) })
 	n.cluster, err = cluster.New(cluster.Options{
 		Name: cfg.Node, Cluster: cfg.Cluster, MeshAddr: cfg.Mesh, GossipAddr: cfg.Gossip, AdvertiseHost: cfg.Advertise,
-		PlayersAddr: n.playersAddr(), AdminAddr: cfg.Admin, Join: cfg.Join, Expect: cfg.Expect, Policy: cfg.Policy, Copies: cfg.Copies, MinTerm: n.stored.minTerm(), Version: opt.Version, Log: opt.Log,
+		PlayersAddr: n.playersAddr(), AdminAddr: cfg.Admin, Join: cfg.Join, Expect: cfg.Expect, Policy: cfg.Policy, Copies: cfg.Copies, MinTerm: n.stored.MinTerm(), Version: opt.Version, Log: opt.Log,
 		Registerer: reg, Clock: n.clock, TLS: n.secrets.mesh, GossipKeys: n.secrets.gossip,
 		Receive: n.receive,
 		OnTable: n.installed, OnEvent: n.happened,
@@ -197,12 +198,12 @@ func (n *Node) compose(games map[string]*game.Game, reg prometheus.Registerer) {
 		Workers: shard.Options{Dispatch: shard.Dispatch(cfg.Dispatch), Workers: cmp.Or(cfg.Workers, runtime.GOMAXPROCS(0)), IdleTimeout: cfg.Idle,
 			Lease: n.cluster.Lease().HeldAt, Panicked: n.died, Delayed: n.delayed, Exhausted: n.exhausted}}
 	if n.stored != nil {
-		o.Store, o.Workers.Load = n.stored, n.stored.load
+		o.Store, o.Workers.Load = n.stored, n.stored.Load
 	}
 	n.core = core.New(o)
 	n.router, n.workers = n.core.Router, n.core.Workers
-	if n.stored != nil && !n.stored.Shared() {
-		n.core.Parts.KeepOnDisk()
+	if n.stored != nil {
+		n.stored.Attach(persist.Node{Router: n.router, Workers: n.workers, Parts: n.core.Parts, Building: n.core.Building, WithTable: n.core.WithTable, Ask: n.peers.ask})
 	}
 }
 
@@ -236,9 +237,9 @@ func (n *Node) receive(from shard.NodeID, e *envelope.Envelope) {
 // installed makes a table take effect. One goroutine calls it for all tables in order.
 func (n *Node) installed(t *shard.Table) {
 	old := n.router.Table()
-	n.stored.follow(old, t)
+	n.stored.Follow(old, t)
 	n.core.Install(t)
-	n.stored.installed(t)
+	n.stored.Installed(t)
 	faultPoints(old, t, n.router.Self())
 }
 
@@ -264,7 +265,7 @@ func (n *Node) Run(ctx context.Context) error {
 	storing, stopStoring := context.WithCancel(context.WithoutCancel(ctx)) // the store stops last, so that it can write what the drain changes
 	defer stopStoring()
 	var saved sync.WaitGroup
-	saved.Go(func() { n.stored.run(storing) })
+	saved.Go(func() { n.stored.Run(storing) })
 	n.wg.Go(func() { n.core.Run(inner) })
 	n.wg.Go(func() { n.secrets.watch(inner) })
 	n.wg.Go(func() { n.memory.watch(inner) })
@@ -277,7 +278,7 @@ func (n *Node) Run(ctx context.Context) error {
 			case <-inner.Done():
 				return
 			case now := <-tick.C:
-				n.stored.tick()
+				n.stored.Tick()
 				n.lookForMajority(now)
 			}
 		}
@@ -296,14 +297,14 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	killed := n.ctx.Err() != nil
 	if !killed {
-		n.stored.collect()
+		n.stored.Collect()
 	}
 	stop()
 	n.cancel()
 	n.close(within)
 	stopStoring()
 	saved.Wait()
-	return errors.Join(err, n.stored.close(killed))
+	return errors.Join(err, n.stored.Close(killed))
 }
 
 // Go cannot stop a handler that does not return; it ends with the process. When the node stops, it waits for such a handler at least

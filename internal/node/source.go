@@ -257,7 +257,7 @@ func (n *Node) query(ctx context.Context, what, arg string) (any, error) {
 	case "conflicts":
 		return n.conflictsPage(arg)
 	case "disk", "safe", "records":
-		return n.stored.asked(ctx, what, arg)
+		return n.stored.Answer(ctx, what, arg)
 	case "drain":
 		n.wg.Go(func() {
 			ctx, cancel := context.WithTimeout(n.ctx, n.opt.Config.DrainTimeout)
@@ -397,7 +397,7 @@ func (n *Node) degradedWhy() (why []string) {
 			why[0] = "some copies do not have everything yet"
 		}
 	}
-	return append(why, n.stored.failure()...)
+	return append(why, n.stored.Problems()...)
 }
 
 func (n *Node) showDegraded(reg prometheus.Registerer) {

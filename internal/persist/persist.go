@@ -1,9 +1,11 @@
-package node
+// Package persist connects the entities of a node with its store.
+package persist
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -18,16 +20,18 @@ import (
 	"gamed/internal/store"
 )
 
-// stored connects the node's entities with the store. Changed entities go to the store through their outboxes (replica.Policy.Store). An
+// Keeper connects the node's entities with the store. Changed entities go to the store through their outboxes (replica.Policy.Store). An
 // entity that is not in memory is read from the store when its first message arrives (shard.Options.Load).
 //
 // There are two kinds of stores:
 //   - All nodes share one database. Every node can read every entity there, so idle entities can leave memory.
 //   - Each node has a file on its own disk. While the cluster runs, all entities are in the memory of their owners and copies. The files are
 //     needed after a restart of the whole cluster, see disks.
-type stored struct {
-	n     *Node
-	store store.Store
+type Keeper struct {
+	n         Node
+	log       *slog.Logger
+	flushWait time.Duration
+	store     store.Store
 	*store.Queue
 	disks *disks // nil: the store is shared
 	term  uint64 // the largest term that the store knew at the start
@@ -42,27 +46,27 @@ type stored struct {
 // openWait is how long a node waits for its store at the start. After that it starts without the store and is degraded.
 const openWait = 5 * time.Second
 
-// openStore opens the store that the configuration names. It returns nil when there is none.
-func openStore(n *Node, cfg *config.Config, reg prometheus.Registerer) (*stored, error) {
-	ctx, cancel := context.WithTimeout(n.ctx, openWait)
+// Open opens the store that the configuration names. It returns nil when there is none.
+func Open(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Keeper, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), openWait)
 	defer cancel()
 	st, err := store.Open(ctx, cfg.Store, cfg.DataDir)
 	if st == nil || err != nil {
 		return nil, err
 	}
-	s := &stored{n: n, store: st}
+	s := &Keeper{log: log, flushWait: max(openWait, cfg.DrainTimeout/4), store: st}
 	last, err := st.Load(ctx, store.ClusterPart, "")
 	switch {
 	case errors.Is(err, store.ErrNewer):
 		_ = st.Close()
 		return nil, err
 	case err != nil && !errors.Is(err, store.ErrNotFound):
-		n.log.Error("the store does not answer: the node starts without it, and serves only who is in memory", "err", err)
+		log.Error("the store does not answer: the node starts without it, and serves only who is in memory", "err", err)
 	}
 	s.term = last.Term
-	s.Queue = store.NewQueue(st, store.Options{Log: n.log, Registerer: reg, Late: func(l store.Late) {
+	s.Queue = store.NewQueue(st, store.Options{Log: log, Registerer: reg, Late: func(l store.Late) {
 		if l.StoredTerm > l.Term {
-			n.log.Warn("the store refused a state, because it has one of a newer owner", "key", l.Key, "term", l.Term, "stored_term", l.StoredTerm)
+			log.Warn("the store refused a state, because it has one of a newer owner", "key", l.Key, "term", l.Term, "stored_term", l.StoredTerm)
 		}
 	}})
 	if !store.Shared(cfg.Store) {
@@ -72,31 +76,31 @@ func openStore(n *Node, cfg *config.Config, reg prometheus.Registerer) (*stored,
 }
 
 // Shared implements core.Store.
-func (s *stored) Shared() bool { return s.disks == nil }
+func (s *Keeper) Shared() bool { return s.disks == nil }
 
-// minTerm returns the largest term that the store knew at the start. New tables must have larger terms.
-func (s *stored) minTerm() uint64 {
+// MinTerm returns the largest term that the store knew at the start. New tables must have larger terms.
+func (s *Keeper) MinTerm() uint64 {
 	if s == nil {
 		return 0
 	}
 	return s.term
 }
 
-// load implements shard.Options.Load.
-func (s *stored) load(part uint16, key string, done func(state.Sections, error)) bool {
-	if s.n.core.Parts.Knows(key, part) {
+// Load implements shard.Options.Load.
+func (s *Keeper) Load(part uint16, key string, done func(state.Sections, error)) bool {
+	if s.n.Parts.Knows(key, part) {
 		return false
 	}
 	if s.disks != nil {
 		return s.disks.load(part, done)
 	}
-	s.Queue.Load(part, key, s.n.router.Table().PartTerm[part], func(r store.Record, err error) {
+	s.Queue.Load(part, key, s.n.Router.Table().PartTerm[part], func(r store.Record, err error) {
 		switch {
 		case errors.Is(err, store.ErrNotFound):
 			done(nil, nil)
 		case err != nil:
 			if errors.As(err, new(*store.DamagedError)) {
-				s.n.log.Error("an entity cannot be read: it is refused until its record is replaced from a backup (gamed store import)", "key", key, "err", err)
+				s.log.Error("an entity cannot be read: it is refused until its record is replaced from a backup (gamed store import)", "key", key, "err", err)
 			}
 			done(nil, err)
 		default:
@@ -107,11 +111,11 @@ func (s *stored) load(part uint16, key string, done func(state.Sections, error))
 }
 
 // Bring reads an entity into memory before a merge. Without it, the merge would begin with an empty entity.
-func (s *stored) Bring(key string) error {
+func (s *Keeper) Bring(key string) error {
 	done := make(chan error, 1)
-	begun := s.load(shard.PartitionOf(key), key, func(sections state.Sections, err error) {
+	begun := s.Load(shard.PartitionOf(key), key, func(sections state.Sections, err error) {
 		if err == nil && sections != nil {
-			err = s.n.workers.Restore(key, sections)
+			err = s.n.Workers.Restore(key, sections)
 		}
 		done <- err
 	})
@@ -121,8 +125,8 @@ func (s *stored) Bring(key string) error {
 	return <-done
 }
 
-// run writes and reads until ctx ends.
-func (s *stored) run(ctx context.Context) {
+// Run writes and reads until ctx ends.
+func (s *Keeper) Run(ctx context.Context) {
 	if s == nil {
 		return
 	}
@@ -139,7 +143,7 @@ func (s *stored) run(ctx context.Context) {
 const copiesEvery = 200 * time.Millisecond
 
 // saveCopies writes the copies that this node has for other owners to this node's disk.
-func (s *stored) saveCopies(ctx context.Context) {
+func (s *Keeper) saveCopies(ctx context.Context) {
 	tick := time.NewTicker(copiesEvery)
 	defer tick.Stop()
 	for ctx.Err() == nil {
@@ -147,14 +151,14 @@ func (s *stored) saveCopies(ctx context.Context) {
 		case <-tick.C:
 		case <-ctx.Done():
 		}
-		s.n.core.Parts.SaveCopies(s.Queue)
+		s.n.Parts.SaveCopies(s.Queue)
 	}
 }
 
-// follow is called with each table before it takes effect. It
+// Follow is called with each table before it takes effect. It
 // looks for partitions that have lost their owner and all copies: these must be read from the store. This node may still have old copies
 // of them, from a time when it owned the partition itself. The store's states are newer.
-func (s *stored) follow(old, t *shard.Table) {
+func (s *Keeper) Follow(old, t *shard.Table) {
 	if s == nil || old.Term == 0 {
 		return
 	}
@@ -166,7 +170,7 @@ func (s *stored) follow(old, t *shard.Table) {
 		case !t.Has(owner) && !slices.ContainsFunc(old.CopiesOf(p), t.Has):
 			s.lost.Add(p)
 			read.Add(p)
-		case next != s.n.router.Self():
+		case next != s.n.Router.Self():
 			s.lost.Remove(p)
 		}
 	}
@@ -178,7 +182,7 @@ func (s *stored) follow(old, t *shard.Table) {
 
 // Outdated reports whether the store has newer states of a partition than this node's copies. It is asked once, when this node becomes
 // the owner.
-func (s *stored) Outdated(part uint16) bool {
+func (s *Keeper) Outdated(part uint16) bool {
 	if s == nil {
 		return false
 	}
@@ -189,8 +193,8 @@ func (s *stored) Outdated(part uint16) bool {
 	return was
 }
 
-// installed is called with each table after it has taken effect.
-func (s *stored) installed(t *shard.Table) {
+// Installed is called with each table after it has taken effect.
+func (s *Keeper) Installed(t *shard.Table) {
 	if s == nil {
 		return
 	}
@@ -200,8 +204,8 @@ func (s *stored) installed(t *shard.Table) {
 	}
 }
 
-// failure returns what is wrong with the store, for operators.
-func (s *stored) failure() (why []string) {
+// Problems returns what is wrong with the store, for operators.
+func (s *Keeper) Problems() (why []string) {
 	if s == nil {
 		return nil
 	}
@@ -217,13 +221,13 @@ func (s *stored) failure() (why []string) {
 // saver is an entity that can give its state to the store on request.
 type saver interface{ Save(w *shard.Worker) }
 
-// collect makes all entities give their unsaved changes to the queue. It is called when the node stops.
-func (s *stored) collect() {
+// Collect makes all entities give their unsaved changes to the queue. It is called when the node stops.
+func (s *Keeper) Collect() {
 	if s == nil {
 		return
 	}
 	done := make(chan struct{})
-	s.n.workers.Each(func(w *shard.Worker) {
+	s.n.Workers.Each(func(w *shard.Worker) {
 		w.EachEntity(func(key string, _ shard.Entity) bool {
 			w.With(key, func(e shard.Entity) {
 				if x, ok := e.(saver); ok {
@@ -236,17 +240,17 @@ func (s *stored) collect() {
 	select {
 	case <-done:
 	case <-time.After(openWait):
-		s.n.log.Error("a worker is stuck: what its entities changed last may be missing in the store")
+		s.log.Error("a worker is stuck: what its entities changed last may be missing in the store")
 	}
 }
 
-// close closes the store. A node that stops in order first writes everything that waits. Kill leaves the store as it is.
-func (s *stored) close(killed bool) (err error) {
+// Close closes the store. A node that stops in order first writes everything that waits. Kill leaves the store as it is.
+func (s *Keeper) Close(killed bool) (err error) {
 	if s == nil {
 		return nil
 	}
 	if !killed {
-		ctx, cancel := context.WithTimeout(context.Background(), max(openWait, s.n.opt.Config.DrainTimeout/4))
+		ctx, cancel := context.WithTimeout(context.Background(), s.flushWait)
 		defer cancel()
 		err = s.Queue.Flush(ctx)
 	}
@@ -256,16 +260,16 @@ func (s *stored) close(killed bool) (err error) {
 // errNoStore is the answer to questions about the store of a node that has none of its own.
 var errNoStore = fmt.Errorf("%w: this node has no store of its own", admin.ErrNotFound)
 
-// tick tells the nodes' disks which partitions are safe in memory: every copy that the table wants is complete.
-func (s *stored) tick() {
+// Tick tells the nodes' disks which partitions are safe in memory: every copy that the table wants is complete.
+func (s *Keeper) Tick() {
 	if s == nil || s.disks == nil {
 		return
 	}
-	t := s.n.router.Table()
+	t := s.n.Router.Table()
 	if s.told != t {
 		s.told, s.safe = t, shard.PartSet{}
 	}
-	roles, short, building := t.Roles(s.n.router.Self()), t.Short(), s.n.core.Building()
+	roles, short, building := t.Roles(s.n.Router.Self()), t.Short(), s.n.Building()
 	var fresh shard.PartSet
 	for part := range uint16(shard.Partitions) {
 		if roles[part] == shard.Owner && !s.safe.Has(part) && !short.Has(part) && !building[part] && !s.unread(part) {
@@ -274,5 +278,25 @@ func (s *stored) tick() {
 	}
 	if s.safe.AddAll(&fresh) {
 		s.full(t, &fresh)
+	}
+}
+
+// Node is what a Keeper needs of the rest of its node.
+type Node struct {
+	Router    *shard.Router
+	Workers   *shard.Workers
+	Parts     *replica.Partitions
+	Building  func() map[uint16]bool
+	WithTable func(t *shard.Table, f func()) bool
+	// Ask calls Answer on a node, which may be this one, and decodes the result into out.
+	Ask func(ctx context.Context, to shard.NodeID, what, arg string, out any) error
+}
+
+const queryTimeout = 2 * time.Second
+
+// Attach must be called once, before the first table.
+func (s *Keeper) Attach(n Node) {
+	if s.n = n; !s.Shared() {
+		n.Parts.KeepOnDisk()
 	}
 }

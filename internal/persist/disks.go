@@ -1,4 +1,4 @@
-package node
+package persist
 
 import (
 	"context"
@@ -27,7 +27,7 @@ import (
 // newest state of each entity. It starts only when at least one of the nodes that are named in the newest file answers. Other nodes may
 // have older states: players would find old accounts, or empty ones.
 type disks struct {
-	s    *stored
+	s    *Keeper
 	wake chan struct{} // holds at most one token, which means: check for work
 
 	mu      sync.Mutex // guards the fields below
@@ -57,7 +57,7 @@ const (
 	disksWait  = 3 * time.Second
 )
 
-func newDisks(s *stored) *disks {
+func newDisks(s *Keeper) *disks {
 	return &disks{s: s, wake: make(chan struct{}, 1), waiting: map[uint16][]waitingLoad{}}
 }
 
@@ -125,7 +125,7 @@ func (d *disks) safe(t *shard.Table, parts *shard.PartSet) {
 }
 
 // full is called when the copies of partitions that this node owns are complete. It tells all nodes to write that into their files.
-func (s *stored) full(t *shard.Table, parts *shard.PartSet) {
+func (s *Keeper) full(t *shard.Table, parts *shard.PartSet) {
 	if s == nil || s.disks == nil {
 		return
 	}
@@ -133,18 +133,18 @@ func (s *stored) full(t *shard.Table, parts *shard.PartSet) {
 	d.safe(t, parts)
 	arg, _ := json.Marshal(tableParts{t.Hash, parts}) // cannot fail
 	for _, id := range t.Nodes {
-		if id != s.n.router.Self() {
-			s.n.wg.Go(func() {
-				ctx, cancel := context.WithTimeout(s.n.ctx, queryTimeout)
+		if id != s.n.Router.Self() {
+			go func() {
+				ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
 				defer cancel()
-				_ = s.n.peers.ask(ctx, id, "safe", string(arg), nil) // a node that misses this asks when it becomes the owner of the partition
-			})
+				_ = s.n.Ask(ctx, id, "safe", string(arg), nil) // a node that misses this asks when it becomes the owner of the partition
+			}()
 		}
 	}
 }
 
 // unread reports whether the entities of a partition that this node owns still have to be read from the files.
-func (s *stored) unread(part uint16) bool {
+func (s *Keeper) unread(part uint16) bool {
 	if s == nil || s.disks == nil {
 		return false
 	}
@@ -172,7 +172,7 @@ func (d *disks) run(ctx context.Context) {
 		case <-tick.C:
 		}
 		if err := d.look(ctx); err != nil && ctx.Err() == nil {
-			d.s.n.log.Debug("partitions are not read from the nodes' files yet", "err", err)
+			d.s.log.Debug("partitions are not read from the nodes' files yet", "err", err)
 		}
 		d.expire(disksWait)
 	}
@@ -199,11 +199,11 @@ var errNotRead = fmt.Errorf("%w: the nodes that have the partition on disk are n
 
 // wanted returns the partitions that have to be read.
 func (d *disks) wanted(t *shard.Table) (parts shard.PartSet) {
-	away := d.s.n.core.Building()
+	away := d.s.n.Building()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for p := range uint16(shard.Partitions) {
-		if owner, ok := t.OwnerOf(p); ok && owner == d.s.n.router.Self() && d.phase[p] == onDisk && !away[p] {
+		if owner, ok := t.OwnerOf(p); ok && owner == d.s.n.Router.Self() && d.phase[p] == onDisk && !away[p] {
 			parts.Add(p)
 		}
 	}
@@ -213,7 +213,7 @@ func (d *disks) wanted(t *shard.Table) (parts shard.PartSet) {
 // look asks all nodes what they know about the wanted partitions, and reads those whose files are there.
 func (d *disks) look(ctx context.Context) error {
 	n := d.s.n
-	t := n.router.Table()
+	t := n.Router.Table()
 	parts := d.wanted(t)
 	if parts.Empty() {
 		d.mu.Lock()
@@ -226,7 +226,7 @@ func (d *disks) look(ctx context.Context) error {
 	for _, id := range t.Nodes {
 		var a diskAnswer
 		ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-		err := n.peers.ask(ctx, id, "disk", string(arg), &a)
+		err := n.Ask(ctx, id, "disk", string(arg), &a)
 		cancel()
 		if err != nil && !errors.Is(err, admin.ErrNotFound) { // ErrNotFound: that node has no file
 			return err
@@ -295,7 +295,7 @@ func (d *disks) read(ctx context.Context, t *shard.Table, parts *shard.PartSet) 
 			}
 			entities += len(newest)
 			some, n = shard.PartSet{}, 0
-			d.s.n.log.Info("entities are read from the nodes' disks", "entities", entities, "partitions_done", int(p)+1, "of", shard.Partitions)
+			d.s.log.Info("entities are read from the nodes' disks", "entities", entities, "partitions_done", int(p)+1, "of", shard.Partitions)
 		}
 	}
 	return nil
@@ -303,7 +303,7 @@ func (d *disks) read(ctx context.Context, t *shard.Table, parts *shard.PartSet) 
 
 // take creates entities from the records, if this node still owns the partitions, and releases the messages that waited for them.
 func (d *disks) take(t *shard.Table, parts *shard.PartSet, records map[string]store.Record) error {
-	if !d.s.n.core.WithTable(t, func() { d.restore(t, parts, records) }) {
+	if !d.s.n.WithTable(t, func() { d.restore(t, parts, records) }) {
 		return errors.New("the table has changed")
 	}
 	return nil
@@ -314,17 +314,17 @@ func (d *disks) restore(t *shard.Table, parts *shard.PartSet, records map[string
 	for key, r := range records {
 		sections, err := replica.Stored(&r)
 		if err == nil {
-			err = n.workers.Restore(key, sections) // if the entity is in memory already, that state is newer and stays
+			err = n.Workers.Restore(key, sections) // if the entity is in memory already, that state is newer and stays
 		}
 		if err == nil {
-			err = n.workers.Tell(key, func(w *shard.Worker, e shard.Entity) {
+			err = n.Workers.Tell(key, func(w *shard.Worker, e shard.Entity) {
 				if e != nil {
 					e.Rebase(w, t.Has) // the sockets that the state names were closed when their nodes stopped
 				}
 			})
 		}
 		if err != nil {
-			n.log.Error("an entity from the disk is not restored", "key", key, "err", err)
+			d.s.log.Error("an entity from the disk is not restored", "key", key, "err", err)
 		}
 	}
 	d.mu.Lock()

@@ -1,4 +1,4 @@
-package node
+package persist
 
 import (
 	"bytes"
@@ -23,8 +23,8 @@ type diskAnswer struct {
 // errBehind says that this node does not have the table of the node that asks. What it knows may be out of date.
 var errBehind = fmt.Errorf("%w: it has another table", admin.ErrUnavailable)
 
-// asked answers a query of another node about this node's file.
-func (s *stored) asked(ctx context.Context, what, arg string) (any, error) {
+// Answer answers a query of another node about this node's file.
+func (s *Keeper) Answer(ctx context.Context, what, arg string) (any, error) {
 	if s == nil || s.disks == nil {
 		return nil, errNoStore
 	}
@@ -39,7 +39,7 @@ func (s *stored) asked(ctx context.Context, what, arg string) (any, error) {
 	if err := json.Unmarshal([]byte(arg), &q); err != nil || q.Parts == nil {
 		return nil, fmt.Errorf("%w: partitions", admin.ErrInvalid)
 	}
-	t := s.n.router.Table()
+	t := s.n.Router.Table()
 	if t.Hash != q.Table {
 		return nil, errBehind
 	}
@@ -100,7 +100,7 @@ type recordsPage struct {
 var errPageFull = errors.New("the page is full")
 
 // page reads the next records from this node's file.
-func (s *stored) page(ctx context.Context, q *recordsQuestion) (*recordsPage, error) {
+func (s *Keeper) page(ctx context.Context, q *recordsQuestion) (*recordsPage, error) {
 	page, room := &recordsPage{}, pageSize
 	for p := range uint16(shard.Partitions) {
 		if q.Parts == nil || !q.Parts.Has(p) || q.After != nil && p < q.After.Part {
@@ -117,7 +117,7 @@ func (s *stored) page(ctx context.Context, q *recordsQuestion) (*recordsPage, er
 				}
 			}
 			if err != nil {
-				s.n.log.Error("a record on disk is damaged; another node may have it", "err", err)
+				s.log.Error("a record on disk is damaged; another node may have it", "err", err)
 				return nil
 			}
 			if r.Key == "" {
@@ -154,7 +154,7 @@ func (d *disks) fetch(ctx context.Context, id shard.NodeID, parts *shard.PartSet
 		}
 		var page recordsPage
 		asking, cancel := context.WithTimeout(ctx, queryTimeout)
-		err = d.s.n.peers.ask(asking, id, "records", string(arg), &page)
+		err = d.s.n.Ask(asking, id, "records", string(arg), &page)
 		cancel()
 		if err != nil {
 			return err
