@@ -121,6 +121,9 @@ func Full(sights []Sight) error {
 		if s.Ready != "" {
 			return fmt.Errorf("node %s is not ready: %s", s.Node, s.Ready)
 		}
+		if !s.Full {
+			return fmt.Errorf("by the table of node %s partitions still move", s.Node)
+		}
 	}
 	return owned(sights, len(sights) > 1)
 }

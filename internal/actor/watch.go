@@ -7,17 +7,19 @@ type Level uint8
 
 // The levels, each reached after a longer time.
 const (
-	Fine    Level = iota
-	Slow          // after SlowAfter, or one look earlier: the node logs the worker's stack
-	Stuck         // after StuckAfter: senders to this worker are told that it is busy
-	Blocked       // after BlockedAfter: the node reports that it is not ready
+	Fine     Level = iota
+	Slow           // after SlowAfter, or one look earlier: the node logs the worker's stack
+	Stuck          // after StuckAfter: senders to this worker are told that it is busy
+	Blocked        // after BlockedAfter: the node reports that it is not ready
+	Poisoned       // after PoisonedAfter: the node gives its partitions to the copies, and ends
 )
 
-// The times after which a message is slow, its worker stuck, and its worker blocked.
+// The times after which a message is slow, and its worker stuck, blocked and given up.
 const (
-	SlowAfter    = 100 * time.Millisecond
-	StuckAfter   = time.Second
-	BlockedAfter = 10 * time.Second
+	SlowAfter     = 100 * time.Millisecond
+	StuckAfter    = time.Second
+	BlockedAfter  = 10 * time.Second
+	PoisonedAfter = 30 * time.Second
 )
 
 // LookEvery is the time between two looks at a worker.
@@ -29,7 +31,7 @@ func (l Level) String() string {
 		return "slow"
 	case Stuck:
 		return "stuck"
-	case Blocked:
+	case Blocked, Poisoned:
 		return "blocked"
 	}
 	return "fine"
@@ -37,6 +39,8 @@ func (l Level) String() string {
 
 func levelAfter(d time.Duration) Level {
 	switch {
+	case d >= PoisonedAfter:
+		return Poisoned
 	case d >= BlockedAfter:
 		return Blocked
 	case d >= StuckAfter:

@@ -20,7 +20,7 @@ func TestThreeStartTogether(t *testing.T) {
 			t.Errorf("%d members", c)
 		}
 		n.mu.Lock()
-		if len(n.tables) > 5 {
+		if len(n.tables) > 12 { // a move takes up to six
 			t.Errorf("%s: %d tables for three joins", n.Self().Name, len(n.tables))
 		}
 		n.mu.Unlock()

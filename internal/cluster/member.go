@@ -81,6 +81,9 @@ func (l *loop) judge(m *member) state {
 	return stateDead
 }
 
+// splitMax is how long a node that drains alone waits for nodes that have fallen silent.
+const splitMax = 20 * time.Second
+
 // others reports whether there are other members that will stay.
 func (l *loop) others(now time.Time) bool {
 	for _, m := range l.members {
@@ -88,6 +91,8 @@ func (l *loop) others(now time.Time) bool {
 		case m.unfit != "" || m.draining:
 		case s == stateAlive, s == stateSuspect && now.Sub(m.turned) < suspectMax:
 			return true
+		case now.Sub(m.turned) < splitMax && (l.machine.Table().Has(m.id) || slices.Contains(l.machine.Table().Missing, shard.Missing{ID: m.id})) && !m.left:
+			return true // it may be on the other side of a split, and lack what this node has acknowledged
 		}
 	}
 	return false

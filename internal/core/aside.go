@@ -54,7 +54,7 @@ const (
 	asidePiece  = 64 << 10    // bytes
 	asideAtOnce = 1024        // states sent in one tick
 	maxArrived  = 4096
-	safeEvery   = 10 * time.Millisecond // how often WhenSafe looks
+	safeEvery   = 10 * time.Millisecond // how often whenSafe looks
 )
 
 // put keeps the state of an entity if it has commands, watchers or a connected client. ran says that this node was its owner.
@@ -182,15 +182,15 @@ func (c *Core) merge(s *asideState) {
 	})
 	_ = c.Workers.Tell(s.key, func(*shard.Worker, shard.Entity) {
 		if done {
-			c.WhenSafe(s.key, time.Now().Add(asideAgain), func() {
+			c.whenSafe(s.key, time.Now().Add(asideAgain), func() {
 				_ = c.Router.ToNode(s.from, &envelope.Envelope{Kind: envelope.Aside, Flags: envelope.FlagConfirm, Conn: s.number})
 			})
 		}
 	})
 }
 
-// WhenSafe calls f as soon as every copy has all that an entity of this node has done up to now. After until it gives up.
-func (c *Core) WhenSafe(key string, until time.Time, f func()) {
+// whenSafe calls f as soon as every copy has all that an entity of this node has done up to now. After until it gives up.
+func (c *Core) whenSafe(key string, until time.Time, f func()) {
 	safe := c.Parts.Safe(shard.PartitionOf(key))
 	var look func()
 	look = func() {

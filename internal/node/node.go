@@ -81,6 +81,7 @@ type Node struct {
 	stored    *persist.Keeper // nil with --store mem: nothing is kept outside memory
 	minority  minority
 	serving   chan struct{}
+	poisoned  chan error // capacity 1: a handler has blocked its worker for good
 	draining  atomic.Bool
 	drained   chan struct{} // closed when the drain has finished
 
@@ -107,7 +108,7 @@ func New(opt Options) (*Node, error) {
 		words = append(words, g.Words...)
 	}
 	cfg := opt.Config
-	n := &Node{opt: opt, log: opt.Log, serving: make(chan struct{}, maxQueries), drained: make(chan struct{}), clock: clock.New()}
+	n := &Node{opt: opt, log: opt.Log, serving: make(chan struct{}, maxQueries), poisoned: make(chan error, 1), drained: make(chan struct{}), clock: clock.New()}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.peers = newPeers(n)
 	reg := prometheus.NewRegistry()
@@ -291,6 +292,9 @@ func (n *Node) Run(ctx context.Context) error {
 		end := time.Now().Add(limit)
 		err = n.leave(limit)
 		within = time.Until(end)
+	case err = <-n.poisoned:
+		n.log.Error("the node gives its players to the copies and ends", "err", err)
+		err = errors.Join(err, n.leave(min(n.opt.Config.DrainTimeout, actor.BlockedAfter)))
 	case <-n.ctx.Done(): // Kill was called
 	case err = <-ended:
 		n.stopListener(protocol.CodeShutdown, "the node stops")

@@ -90,7 +90,7 @@ func (n *Node) delayed(d shard.Delay) {
 		s.slow.Inc()
 	}
 	s.mu.Lock()
-	if d.Level == actor.Blocked {
+	if d.Level >= actor.Blocked {
 		s.long[d.Worker] = long{d.Key, time.Now().Add(-d.For)}
 	} else {
 		delete(s.long, d.Worker)
@@ -108,6 +108,15 @@ func (n *Node) delayed(d shard.Delay) {
 		}
 	case actor.Stuck:
 		n.log.Warn("a worker is stuck: its callers are told that it is busy", args...)
+	case actor.Poisoned:
+		if d.Command == 0 || !n.cluster.Others() { // ending would lose all state, or only pass the trouble to the next node
+			return
+		}
+		n.core.Parts.Poison(d.Key, d.Command)
+		select {
+		case n.poisoned <- fmt.Errorf("a handler of %s has not returned for %v: its stack is in the log; fix the game and start the node again", d.Key, actor.PoisonedAfter):
+		default:
+		}
 	case actor.Blocked:
 		n.log.Error("a worker is blocked: the node is not ready", args...)
 		n.events.add("worker_blocked", n.router.Self().Name, fmt.Sprintf("worker %s is blocked by %s (%s)", d.Worker, d.Key, d.What))

@@ -109,6 +109,9 @@ var handlerFailed = failed(protocol.CodeInternal, 100*time.Millisecond, "the han
 
 // run calls a handler. If the handler panics or passes a limit, run undoes it and returns the answer for its caller.
 func (p *Entity) run(w *shard.Worker, pt *part, f func(c *game.Context)) (failure *game.Answer) {
+	if a := p.o.Poisonous(w.Handling(&p.l.ctx.Frame)); a != nil {
+		return a
+	}
 	failure = &handlerFailed
 	defer func() {
 		if r := recover(); r != nil {

@@ -3,8 +3,10 @@ package replica
 import (
 	"encoding/binary"
 
+	"gamed/game"
 	"gamed/internal/shard"
 	"gamed/internal/state"
+	"gamed/protocol"
 )
 
 // poisonSection lists the commands of an entity whose handlers never returned, 8 bytes each. Without the list, the gateway would send such
@@ -22,18 +24,19 @@ func (ps *Partitions) Poison(key string, command uint64) {
 	}
 	var c state.Change
 	c.Extend(poisonSection, binary.BigEndian.AppendUint64(nil, command))
-	ps.spread(p, part, key, ps.change(p, key).seq, 0, c.Append(nil))
+	r := ps.change(p, key)
+	ps.spread(p, part, key, r.seq, 0, c.Append(nil))
 	ps.release(p)
 }
 
-// Poisonous reports whether a command has blocked a worker before. It must not be executed then.
-func (o *Outbox) Poisonous(command uint64) bool {
+// Poisonous returns the answer to a command that has blocked a worker before, and must not be executed. For all others it returns nil.
+func (o *Outbox) Poisonous(command uint64) *game.Answer {
 	for b := o.poisons; len(b) >= 8; b = b[8:] {
 		if binary.BigEndian.Uint64(b) == command {
-			return true
+			return &game.Answer{Set: true, Code: protocol.CodeInvalid, Retry: -1, Text: "the handler of this command did not return; it is not executed again"}
 		}
 	}
-	return false
+	return nil
 }
 
 // Record adds the outbox's own sections to the entity's whole state.

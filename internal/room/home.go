@@ -326,6 +326,9 @@ var handlerFailed = failed(protocol.CodeInternal, 100*time.Millisecond, "the han
 
 // run calls a handler. If the handler panics or passes a limit, run undoes it and returns the answer for its caller.
 func (h *Home) run(w *shard.Worker, f func()) (failure *game.Answer) {
+	if a := h.o.Poisonous(w.Handling(&h.l.ctx.Frame)); a != nil {
+		return a
+	}
 	failure = &handlerFailed
 	defer func() {
 		if r := recover(); r != nil {

@@ -2,6 +2,7 @@ package shard
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"maps"
 	"runtime/pprof"
@@ -10,19 +11,23 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
+	"gamed/game"
 	"gamed/internal/actor"
 	"gamed/internal/envelope"
 )
 
 // Delay reports a message that occupies its worker for long.
 type Delay struct {
-	Worker string
-	Level  actor.Level   // the level reached; actor.Fine: the message has ended
-	Was    actor.Level   // the level before
-	Key    string        // the entity; "" when no entity is running
-	What   string        // the message's kind, topic and event
-	For    time.Duration // the time so far, or the whole time once the message has ended; the true time may be watchEvery longer
-	Stack  string        // stack of the worker when it became slow; "" if the last stack was taken less than a second before
+	Worker  string
+	Level   actor.Level   // the level reached; actor.Fine: the message has ended
+	Was     actor.Level   // the level before
+	Key     string        // the entity; "" when no entity is running
+	What    string        // the message's kind, topic and event
+	For     time.Duration // the time so far, or the whole time once the message has ended; the true time may be watchEvery longer
+	Command uint64        // at actor.Poisoned: what Worker.Handling returned for the handler; 0: the worker is in no handler
+	Stack   string        // stack of the worker when it became slow; "" if the last stack was taken less than a second before
 }
 
 // WorkerStatus describes a worker as the watchdog sees it, without asking the worker.
@@ -159,6 +164,9 @@ func (d *watchdog) rise(now time.Time, w *Worker, s *sight, at uint64, was actor
 		w.refusing.Store(true)
 	}
 	found := w.interrupt(at, s.level)
+	if h := w.handler.Load(); h != nil && s.level == actor.Poisoned {
+		found.key = h.key
+	}
 	d.mu.Lock()
 	s.key, s.what = found.key, found.what
 	d.mu.Unlock()
@@ -178,7 +186,7 @@ func (d *watchdog) rise(now time.Time, w *Worker, s *sight, at uint64, was actor
 
 func (d *watchdog) tell(w *Worker, s *sight, was actor.Level, lasted time.Duration, stack string) {
 	if f := w.all.opt.Delayed; f != nil {
-		f(Delay{Worker: w.all.nameOf(w), Level: s.level, Was: was, Key: s.key, What: s.what, For: lasted, Stack: stack})
+		f(Delay{Worker: w.all.nameOf(w), Level: s.level, Was: was, Key: s.key, What: s.what, For: lasted, Stack: stack, Command: w.command.Load()})
 	}
 }
 
@@ -258,4 +266,25 @@ func (ws *Workers) Status() (list []WorkerStatus) {
 		list = append(list, st)
 	}
 	return list
+}
+
+// Handling notes that the running entity begins a handler, in case the handler never returns. It returns a number that identifies the work
+// on any node:
+//   - a client's call by its session and ref,
+//   - any other message by its content,
+//   - timers, notices and answers by their topic alone.
+func (w *Worker) Handling(f *game.Frame) (command uint64) {
+	switch m := f.Message; {
+	case m == nil:
+		command = xxhash.Sum64String(f.Me.Topic)
+	case f.To.Client && f.To.Ref != 0 && len(f.To.Session) >= 8: // sessions are random, so the hot path needs no hash
+		command = binary.LittleEndian.Uint64([]byte(f.To.Session[:8])) ^ f.To.Ref*0x9e3779b97f4a7c15
+	default:
+		command = actor.Fingerprint(f.Me.Topic, m.Event, m.Payload) ^ xxhash.Sum64String(f.Cause)
+	}
+	if w.handler.Load() != w.cur {
+		w.handler.Store(w.cur)
+	}
+	w.command.Store(command)
+	return command
 }

@@ -38,7 +38,9 @@ type Worker struct {
 	fallen   map[string]*actor.Quarantine // entities that panicked, by key
 	claims   claims
 	waking   atomic.Pointer[slot] // the entity that is being woken
-	refusing atomic.Bool          // callers are told that the worker is busy
+	handler  atomic.Pointer[slot] // the entity whose handler was begun last, see Handling
+	command  atomic.Uint64
+	refusing atomic.Bool // callers are told that the worker is busy
 	deaths   actor.Quarantine
 	restarts atomic.Uint64
 	surveys  surveys
@@ -233,6 +235,7 @@ func (w *Worker) open(key string) *slot {
 }
 
 func (w *Worker) restore(key string, sections state.Sections) *slot {
+	w.command.Store(0)
 	s := w.open(key)
 	if s != nil && !w.guard(s, "restore", func() { s.entity.Restore(w, sections) }) {
 		w.remove(s)

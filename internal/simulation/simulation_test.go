@@ -208,26 +208,29 @@ func (w *world) do(line string) {
 }
 
 // TestSim makes random faults that overlap.
-func TestSim(t *testing.T) {
-	seeds(t, 20, 1, func(w *world) {
-		r := w.rnd
-		nodes, kinds := 3+r.IntN(3), 8+5*min(r.IntN(3), 1) // a third of the runs has no splits, so that streams are judged
-		w.slow = step << r.IntN(4)
-		w.build(nodes, 1+r.IntN(4)/3, r.IntN(3) == 0)
-		for range 10 {
-			a, b, sides := 1+r.IntN(nodes), 1+r.IntN(nodes), make([]string, 2+r.IntN(4)/3)
-			for n := range nodes {
-				sides[r.IntN(len(sides))] += strconv.Itoa(n + 1)
-			}
-			split, pause := "split "+strings.Join(sides, "|"), fmt.Sprint("pause A ", 500+r.IntN(6000), "ms")
-			fault := []string{"kill A", "kill A dark", "drain A", "drain A", pause, pause, "lose A B", "lose A B", "cut A B", split, split, "mend", "mend"}[r.IntN(kinds)]
-			if w.slots[a-1].dead {
-				fault = "start A"
-			}
-			w.do(strings.NewReplacer("A", strconv.Itoa(a), "B", strconv.Itoa(b)).Replace(fault))
-			w.run(time.Duration(r.Int64N(int64(time.Second)<<r.IntN(4))), nil)
+func TestSim(t *testing.T) { seeds(t, 20, 1, func(w *world) { w.hurt(10) }) }
+
+// TestSimWithoutRest makes so many faults that what one leaves behind meets many others.
+func TestSimWithoutRest(t *testing.T) { seeds(t, 1, 30, func(w *world) { w.hurt(60) }) }
+
+func (w *world) hurt(faults int) {
+	r := w.rnd
+	nodes, kinds := 3+r.IntN(3), 8+5*min(r.IntN(3), 1) // a third of the runs has no splits, so that streams are judged
+	w.slow = step << r.IntN(4)
+	w.build(nodes, 1+r.IntN(4)/3, r.IntN(3) == 0)
+	for range faults {
+		a, b, sides := 1+r.IntN(nodes), 1+r.IntN(nodes), make([]string, 2+r.IntN(4)/3)
+		for n := range nodes {
+			sides[r.IntN(len(sides))] += strconv.Itoa(n + 1)
 		}
-	})
+		split, pause := "split "+strings.Join(sides, "|"), fmt.Sprint("pause A ", 500+r.IntN(6000), "ms")
+		fault := []string{"kill A", "kill A dark", "drain A", "drain A", pause, pause, "lose A B", "lose A B", "cut A B", split, split, "mend", "mend"}[r.IntN(kinds)]
+		if w.slots[a-1].dead {
+			fault = "start A"
+		}
+		w.do(strings.NewReplacer("A", strconv.Itoa(a), "B", strconv.Itoa(b)).Replace(fault))
+		w.run(time.Duration(r.Int64N(int64(time.Second)<<r.IntN(4))), nil)
+	}
 }
 
 // TestSimScripts plays the stories in testdata: races that were thought of, or found. The first lines say how many nodes there are, the

@@ -44,7 +44,7 @@ func (c *Change) Put(name string, value []byte) {
 	c.b = protocol.AppendBin(protocol.AppendStr(c.b, name), value)
 }
 
-// Extend appends to a section, which must exist already.
+// Extend appends to a section. One that does not exist counts as empty.
 func (c *Change) Extend(name string, value []byte) {
 	c.n++
 	c.b = protocol.AppendBin(protocol.AppendArray(protocol.AppendStr(c.b, name), 1), value)

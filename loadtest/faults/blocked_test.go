@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/client"
 	"gamed/game"
 	"gamed/internal/admin"
 	"gamed/internal/shard"
@@ -98,5 +99,34 @@ func eventually(t *testing.T, limit time.Duration, what string, ok func() bool) 
 		if time.Now().After(end) || !until(t.Context(), 20*time.Millisecond) {
 			t.Fatalf("waited %v for %s", limit, what)
 		}
+	}
+}
+
+// TestPoisonousCommand blocks a handler for good. After 30 s the node must end with exit code 1, and the copy must serve the player
+// without executing that command.
+func TestPoisonousCommand(t *testing.T) {
+	t.Parallel()
+	w := towerOnLoopback(t, 3)
+	ann, err := client.Dial(t.Context(), []string{"a"}, client.Options{Name: w.named("ann", "b", "", playerKey), Dialer: w.nodes.Dial, CallTimeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ann.Close()
+	ended, err := w.nodes.Expect("b")
+	if _, e := ann.Call(t.Context(), "bank:", "deposit", game.NewMap().Int("amount", 5)); e != nil || err != nil {
+		t.Fatal(e, err)
+	}
+	_, err = ann.Call(t.Context(), "tower:", "block", game.NewMap().Int("ms", 90_000))
+	if w.note("answered: %v", err); !strings.Contains(fmt.Sprint(err), "invalid") {
+		t.Fatal("want invalid")
+	}
+	account, err := ann.Call(t.Context(), "bank:", "balance", nil)
+	if f := account.Fields(); err != nil || f.Int("balance") != 5 {
+		t.Errorf("the account has %d: %v", f.Int("balance"), err)
+	}
+	select {
+	case <-ended:
+	case <-time.After(15 * time.Second):
+		t.Error("b has not ended")
 	}
 }

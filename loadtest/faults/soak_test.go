@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -19,8 +20,8 @@ var (
 	policy  = flag.String("policy", "available", "of TestSoak's nodes: available or quorum")
 )
 
-// TestSoak breaks a cluster of five nodes again and again, while players deposit and talk. It chooses at random between kills, pauses,
-// drains, splits, broken links and joins. Nothing may be lost, doubled or reordered, and after each fault the cluster must be whole again
+// TestSoak breaks a cluster of five nodes again and again, while players deposit and talk. It makes two faults at a time, of
+// kill, silence, split, dead link, drain and join. Nothing may be lost, doubled or reordered, and after each pair the cluster must be whole again
 // in time. The test prints a timeline while it runs.
 func TestSoak(t *testing.T) {
 	if *minutes == 0 && *full {
@@ -29,9 +30,9 @@ func TestSoak(t *testing.T) {
 	if *minutes == 0 {
 		t.Skip("only with -minutes N or -faults.all")
 	}
-	w := build(t, 5, 1, loadtest.NodesOptions{Args: []string{"--policy", *policy, "--expect", "5"}})
+	w := build(t, 5, 2, loadtest.NodesOptions{Args: []string{"--policy", *policy, "--expect", "5"}})
 	w.note("seed: -faults.seed=%d -policy=%s", *seed, *policy)
-	s := &soak{world: w, random: random(t, 0), forks: *policy == "available"}
+	s := &soak{world: w, random: random(t, 0), done: map[string]int{}, forks: *policy == "available"}
 	lasting := time.Duration(*minutes * float64(time.Minute))
 	w.under(load{savers: 60, pause: slow, rooms: 8, forks: s.forks}, func(ctx context.Context) error {
 		for end := time.Now().Add(lasting); time.Now().Before(end); {
@@ -60,134 +61,98 @@ func (s *soak) some(from, to time.Duration) time.Duration {
 	return from + time.Duration(s.random.Int64N(int64(to-from)))
 }
 
-// pick returns a random running node.
-func (s *soak) pick() string {
-	names := s.nodes.Alive()
-	return names[s.random.IntN(len(names))]
-}
+// fault begins with the first node of names. It returns the function that ends it.
+type fault func(ctx context.Context, names []string) (end func() error, err error)
 
-// step breaks one thing and waits until the cluster is whole again.
+// step makes two faults within 5 s, ends both, and waits until the cluster is whole again.
 func (s *soak) step(ctx context.Context) error {
-	things := []struct {
-		name string
-		do   func(context.Context) error
-	}{
-		{"kill", s.kill}, {"kill", s.kill}, {"stop", s.stop}, {"drain", s.drain}, {"split", s.splits}, {"split", s.splits}, {"cut", s.cuts}, {"grow", s.grow},
+	faults := map[string]fault{"kill": s.kill, "silence": s.silence, "split": s.splits, "dead link": s.deadLink, "drain": s.drain, "join": s.join}
+	kinds, names := slices.Sorted(maps.Keys(faults)), s.nodes.Alive()
+	s.random.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+	pair := [2]string{kinds[s.random.IntN(len(kinds))], kinds[s.random.IntN(len(kinds))]}
+	gap := s.some(0, 5*time.Second)
+	switch pair { // a node that has just lost its copy has the only one for a moment, and must not be killed then
+	case [2]string{"kill", "kill"}:
+		gap = s.some(2*time.Second, 5*time.Second)
+	case [2]string{"silence", "kill"}, [2]string{"split", "kill"}:
+		gap = s.some(0, time.Second)
 	}
-	thing := things[s.random.IntN(len(things))]
-	if s.done == nil {
-		s.done = map[string]int{}
+	if s.forks { // also a node that wakes up alone may serve for a moment
+		s.open = time.Now()
 	}
-	s.done[thing.name]++
-	if err := thing.do(ctx); err != nil {
-		return fmt.Errorf("%s: %w", thing.name, err)
+	var ends []func() error
+	for i, kind := range pair {
+		if pair == [2]string{"kill", "kill"} && i == 1 {
+			if err := s.nodes.Whole(ctx, fullLimit); err != nil {
+				return err
+			}
+		}
+		s.done[kind]++
+		s.note("%s %s", kind, names[i])
+		end, err := faults[kind](ctx, slices.Concat(names[i:], names[:i]))
+		if err != nil {
+			return fmt.Errorf("%s: %w", kind, err)
+		}
+		ends = append(ends, end)
+		until(ctx, gap)
+		gap = s.some(0, 8*time.Second)
 	}
+	first := make(chan error, 1) // at the same time, because a drain may have to wait for the end of the other fault
+	go func() { first <- ends[0]() }()
+	if err := errors.Join(ends[1](), <-first, s.whole(ctx, time.Now()), s.heal(ctx)); err != nil {
+		return err
+	}
+	s.undegraded()
 	if died := s.nodes.Died(); len(died) > 0 {
-		return fmt.Errorf("%s: %v", thing.name, died)
+		return fmt.Errorf("%v: %v", pair, died)
 	}
 	return nil
 }
 
-func (s *soak) kill(ctx context.Context) error {
-	name := s.pick()
-	s.note("kill %s", name)
-	if _, err := s.nodes.Kill(name); err != nil {
-		return err
-	}
-	until(ctx, s.some(0, 6*time.Second))
-	return s.back(ctx, name)
+func (s *soak) kill(ctx context.Context, names []string) (func() error, error) {
+	_, err := s.nodes.Kill(names[0])
+	return func() error { return s.nodes.Start(ctx, names[0], loadtest.Extra{}) }, err
 }
 
-// back starts a node again after it has ended.
-func (s *soak) back(ctx context.Context, name string) error {
-	at := time.Now()
-	s.note("start %s", name)
-	return errors.Join(s.nodes.Start(ctx, name, loadtest.Extra{}), s.whole(ctx, at))
+func (s *soak) silence(_ context.Context, names []string) (func() error, error) {
+	return func() error { return s.nodes.Thaw(names[0]) }, s.nodes.Freeze(names[0])
 }
 
-func (s *soak) stop(ctx context.Context) error {
-	name, d := s.pick(), s.some(200*time.Millisecond, 12*time.Second)
-	s.note("stop %s for %v", name, d)
-	if err := s.nodes.Freeze(name); err != nil {
-		return err
-	}
-	until(ctx, d)
-	at := time.Now()
-	return errors.Join(s.nodes.Thaw(name), s.whole(ctx, at))
-}
-
-func (s *soak) drain(ctx context.Context) error {
-	name := s.pick()
-	s.note("drain %s", name)
+func (s *soak) terminate(name string) error {
 	code, took, err := s.nodes.Terminate(name, time.Minute)
 	if err != nil || code != 0 {
-		return errors.Join(err, fmt.Errorf("exit code %d after %v", code, took))
+		return errors.Join(err, fmt.Errorf("%s ended with exit code %d after %v", name, code, took))
 	}
-	until(ctx, s.some(0, 3*time.Second))
-	return s.back(ctx, name)
+	return nil
+}
+
+func (s *soak) drain(ctx context.Context, names []string) (func() error, error) {
+	ended := make(chan error, 1)
+	go func() { ended <- s.terminate(names[0]) }()
+	return func() error { return errors.Join(<-ended, s.nodes.Start(ctx, names[0], loadtest.Extra{})) }, nil
+}
+
+// join starts one more node. It is drained at the end.
+func (s *soak) join(ctx context.Context, _ []string) (func() error, error) {
+	name := "f"
+	if slices.Contains(s.nodes.Alive(), name) {
+		name = "g"
+	}
+	return func() error { return s.terminate(name) }, s.nodes.Start(ctx, name, loadtest.Extra{})
 }
 
 // splits cuts the cluster into two or three sides. Some splits are so short that the nodes do not notice them.
-func (s *soak) splits(ctx context.Context) error {
-	names := s.nodes.Alive()
+func (s *soak) splits(_ context.Context, names []string) (func() error, error) {
 	s.random.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	at := 1 + s.random.IntN(len(names)-1)
-	groups := [][]string{names[:at], names[at:]}
+	groups := [][]string{append(names[at:], "f", "g"), names[:at]}
 	if at > 1 && s.random.IntN(4) == 0 {
-		groups = [][]string{names[:1], names[1:at], names[at:]}
+		groups = append(groups[:1], names[:1], names[1:at])
 	}
-	if err := s.split(s.forks, groups...); err != nil {
-		return err
-	}
-	until(ctx, s.some(time.Second, 15*time.Second))
-	return s.heal(ctx)
+	return s.lab.Heal, s.split(false, groups...)
 }
 
-// cuts breaks some links, completely or in one direction, or only TCP or UDP.
-func (s *soak) cuts(ctx context.Context) error {
-	names := s.nodes.Alive()
-	s.random.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
-	a, b := names[0], names[1]
-	var cuts []netlab.Cut
-	switch what := s.random.IntN(5); what {
-	case 0:
-		s.note("cut the link %s-%s", a, b)
-		cuts = netlab.Link(a, b, netlab.All)
-	case 1:
-		s.note("cut the link %s-%s one way", a, b)
-		cuts = []netlab.Cut{{From: a, To: b}}
-	case 2, 3:
-		kind := []netlab.Kind{netlab.UDP, netlab.TCP}[what-2]
-		s.note("cut all %s of %s", kind, a)
-		cuts = netlab.Between(kind, []string{a}, names[1:])
-	case 4:
-		s.note("cut off what %s says", a)
-		for _, other := range names[1:] {
-			cuts = append(cuts, netlab.Cut{From: a, To: other})
-		}
-	}
-	s.mu.Lock()
-	if s.forks {
-		s.open = time.Now()
-	}
-	s.mu.Unlock()
-	if err := s.lab.Cut(cuts...); err != nil {
-		return err
-	}
-	until(ctx, s.some(time.Second, 12*time.Second))
-	return s.heal(ctx)
-}
-
-// grow lets a sixth node join or leave.
-func (s *soak) grow(ctx context.Context) error {
-	if slices.Contains(s.nodes.Alive(), "f") {
-		s.note("drain f")
-		at := time.Now()
-		code, took, err := s.nodes.Terminate("f", time.Minute)
-		if err != nil || code != 0 {
-			return errors.Join(err, fmt.Errorf("exit code %d after %v", code, took))
-		}
-		return s.whole(ctx, at)
-	}
-	return s.back(ctx, "f")
+// deadLink breaks one link, in one direction or in both.
+func (s *soak) deadLink(_ context.Context, names []string) (func() error, error) {
+	return s.lab.Heal, s.lab.Cut(netlab.Link(names[0], names[1+s.random.IntN(4)], netlab.All)[:1+s.random.IntN(2)]...)
 }

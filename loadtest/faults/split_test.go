@@ -11,9 +11,23 @@ import (
 	"gamed/loadtest/netlab"
 )
 
-// slow is the pause between a player's deposits in a split. A deposit may reach only one side and be repeated on the other. The merge
-// recognizes it by its id, and the bank remembers only 128 ids. So a player must not make more deposits than that during the split.
+// slow is the pause between a player's deposits in tests that mostly wait.
 const slow = 300 * time.Millisecond
+
+// TestLongSplit splits three nodes while 300 players make ten deposits a second each. Afterwards every account must be exact.
+func TestLongSplit(t *testing.T) {
+	inFull(t)
+	for _, lasting := range []time.Duration{10 * time.Second, 2 * time.Minute, 10 * time.Minute} {
+		t.Run(lasting.String(), func(t *testing.T) {
+			w := alone(t, 3, 0, loadtest.NodesOptions{})
+			w.under(load{savers: 300, pause: 100 * time.Millisecond, forks: true, calm: true, rooms: -1}, func(ctx context.Context) error {
+				err := w.split(true, []string{"a", "b"}, []string{"c"})
+				until(ctx, lasting)
+				return errors.Join(err, w.heal(ctx))
+			})
+		})
+	}
+}
 
 // TestSplit cuts two nodes off from three. With policy available both sides serve players and say that they are degraded. After the heal
 // the accounts contain the deposits that either side acknowledged. With policy quorum the two stop and the three continue, so no answers
@@ -26,7 +40,6 @@ func TestSplit(t *testing.T) {
 	}{
 		{"three and two", [][]string{{"a", "b", "c"}, {"d", "e"}}, 15 * time.Second},
 		{"two and three", [][]string{{"a", "b"}, {"c", "d", "e"}}, 15 * time.Second},
-		{"for two minutes", [][]string{{"a", "b", "c"}, {"d", "e"}}, 2 * time.Minute},
 	} {
 		for _, policy := range []string{"available", "quorum"} {
 			t.Run(policy+" "+c.name, func(t *testing.T) {
@@ -52,7 +65,7 @@ func TestThreeSides(t *testing.T) {
 func splitOnce(t *testing.T, policy string, lasting time.Duration, groups ...[]string) {
 	w := build(t, 5, 0, loadtest.NodesOptions{Args: []string{"--policy", policy, "--expect", "5"}})
 	forks := policy == "available"
-	w.under(load{savers: 40, pause: max(slow, lasting/60), forks: forks}, func(ctx context.Context) error {
+	w.under(load{savers: 40, pause: slow, forks: forks}, func(ctx context.Context) error {
 		if err := w.split(forks, groups...); err != nil {
 			return err
 		}

@@ -170,7 +170,7 @@ type load struct {
 // under runs trouble while players play. Then it judges their records. Every broken promise fails the test.
 func (w *world) under(l load, trouble func(context.Context) error) (bank, chat *loadtest.Report) {
 	w.t.Helper()
-	ctx, stop := context.WithTimeout(w.t.Context(), 30*time.Minute)
+	ctx, stop := context.WithTimeout(w.t.Context(), 30*time.Minute+time.Duration(*minutes)*time.Minute)
 	defer stop()
 	over := make(chan struct{})
 	var chatErr error

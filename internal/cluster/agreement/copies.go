@@ -279,7 +279,7 @@ func (d *draft) advance(p uint16, h *holding, targets []uint16, calm bool) {
 	if h.filling > 0 && d.m.filled.Has(p) && d.m.sameFilling(d, p, h) {
 		h.copies.Add(h.filling - 1)
 		h.filling, h.since = 0, 0
-	} else if first := targets[0]; h.copies.Has(first) {
+	} else if first := d.heir(h, targets); h.copies.Has(first) {
 		h.copies.Remove(first)
 		h.copies.Add(h.owner)
 		h.owner = first
@@ -299,6 +299,19 @@ func (d *draft) advance(p uint16, h *holding, targets []uint16, calm bool) {
 			h.filling, h.since = i+1, d.Term
 		}
 	}
+}
+
+// heir returns the node that should become the owner as soon as it is a copy. An owner that drains does not wait for the best one: its
+// worker may be blocked, and could then fill no node.
+func (d *draft) heir(h *holding, targets []uint16) uint16 {
+	if !h.has(targets[0]) && d.m.isDraining(d.Nodes[h.owner]) {
+		for n := range h.copies.Len() {
+			if i := h.copies.At(n); !d.m.isDraining(d.Nodes[i]) {
+				return i
+			}
+		}
+	}
+	return targets[0]
 }
 
 // sameFilling reports whether the report of a full node belongs to this filling, and not to an earlier one.
