@@ -136,7 +136,7 @@ func (r *relays) attach(e *envelope.Envelope) {
 		rl.last, rl.known = e.Offset, e.Offset
 	}
 	name := strings.Clone(e.From)
-	replay := after(e.Payload, r.has(rl, name, e))
+	replay := after(e.Payload, max(r.has(rl, name, e), r.early[e.Conn][e.Topic])) // a state that came before the Attach contains pushes too
 	if old := rl.members[name]; old != nil {
 		delete(r.conns[old.conn], rl.topic)
 	}

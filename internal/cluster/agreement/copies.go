@@ -208,6 +208,18 @@ func (d *draft) goesOn(t *shard.Table, i uint16) bool {
 // awaits reports whether a node that had a partition may still come back. Until then the partition is unavailable.
 func (d *draft) awaits(p uint16, h *holding) bool {
 	d.Last[p], d.Former[p] = d.silent(h.last), d.silent(h.former)
+	if d.Last[p].Len()+d.Former[p].Len() == 0 {
+		// All holders that this side knows are dead. But if it is not the larger side, the other one may have moved the partition before.
+		var others []shard.NodeID
+		for _, m := range d.Missing {
+			if !m.Dead {
+				others = append(others, m.ID)
+			}
+		}
+		if len(others) >= len(d.Nodes) {
+			d.Former[p] = d.silent(others)
+		}
+	}
 	return d.Last[p].Len()+d.Former[p].Len() > 0
 }
 
