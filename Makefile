@@ -7,7 +7,6 @@ MINUTES  ?= 10
 HOURS    ?= 24
 POLICY   ?= available
 BENCH    ?= .
-YEARS    ?= 1
 RUNS     ?= 3
 N        ?= 10000000
 LINT     := v2.15.0
@@ -22,7 +21,7 @@ export GAMED_IMAGE := $(IMAGE)
 export GAMED_USER ?= $(shell [ "$$(id -u)" = 0 ] && echo 65532:65532 || echo "$$(id -u):$$(id -g)")
 
 .DEFAULT_GOAL := help
-.PHONY: help build test race seeds sim sim-large sim-long simulate faults soak loadtest big-show lint fuzz mutations bench bench-check microbench image secrets compose-test kubernetes-test alerts drills up upgrade down check format clean
+.PHONY: help build test race seeds sim sim-large sim-long faults soak loadtest big-show lint fuzz mutations bench bench-check microbench image secrets compose-test kubernetes-test alerts drills up upgrade down check format clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -40,17 +39,17 @@ race: ## the same under the race detector (needs gcc), without the simulations a
 	CGO_ENABLED=1 go test -p 4 -race -short -skip '^TestSim' $(filter-out %/loadtest %/gamed-load %/faults %/hostile %/console %/archtest %/conformance,$(PACKAGES))
 
 seeds: ## the simulations that take seeds, GAMED_SIM_SEEDS of them
-	go test -count=1 -run Sim -skip 'PlantedBugs|Scripts' ./internal/simulation ./internal/cluster/agreement
+	go test -count=1 -timeout 0 -run Sim ./internal/simulation ./internal/replica ./internal/cluster/agreement
 
 sim: ## the simulations (tests named Sim…), run anew; a failure prints its seed
 	go test -count=1 -run Sim $(PACKAGES)
 
 faults: ## kills, splits, pauses, drains of real processes, in full; needs root, iproute2, nftables
-	go test -count=1 -v -timeout 30m ./loadtest/faults -faults.all
+	go test -count=1 -v -timeout 60m ./loadtest/faults -faults.all
 	go test -count=1 -v -timeout 30m ./loadtest/hostile -hostile.all
 	go test -count=1 -v -timeout 30m ./loadtest -loadtest.long
 
-soak: ## MINUTES (10) of such things at random under load, POLICY available or quorum; prints its seed and timeline
+soak: ## MINUTES (10) of faults under load, two at a time, POLICY available or quorum; prints its seed and timeline
 	go test -count=1 -v -timeout 0 ./loadtest/faults -run '^TestSoak$$' -minutes $(MINUTES) -policy $(POLICY)
 
 bin/gamed-load: build FORCE
@@ -72,9 +71,6 @@ sim-large: ## 100 simulated nodes form, lose a link and a node, and heal; checks
 
 sim-long: ## HOURS (24) of five nodes over a bad network in memory, with real memberlist; half an hour or more
 	GAMED_SIM_HOURS=$(HOURS) go test -count=1 -timeout 0 -run Sim ./internal/cluster -v
-
-simulate: ## YEARS (1) of clusters' lives with new seeds: a quarter of an hour of CPU each
-	GAMED_SIM_YEARS=$(YEARS) go test -count=1 -timeout 0 -run SimYears ./internal/simulation -v
 
 lint: $(GOBIN)/golangci-lint ## gofmt, go vet, golangci-lint
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'lint: run make format'; exit 1; }

@@ -36,7 +36,7 @@ func filled(nodes []*node) bool {
 	for _, n := range nodes {
 		n.SetFilled(t.Hash, ownedBy(t, n.Self()))
 	}
-	return t.Settled()
+	return t.Settled
 }
 
 // cutOff drops everything between one node and all others.

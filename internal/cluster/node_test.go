@@ -180,7 +180,7 @@ func took(t *testing.T, what string, limit time.Duration, ok func() bool) {
 // checkPlaced checks that every partition has an owner and a backup among the nodes, and that no node owns much more than its share.
 func checkPlaced(t *testing.T, nodes ...*node) {
 	t.Helper()
-	await(t, "the end of all moves", func() bool { return nodes[0].Table().Settled() })
+	await(t, "the end of all moves", func() bool { return nodes[0].Table().Settled })
 	table := nodes[0].Table()
 	owned := map[string]int{}
 	for p := range uint16(shard.Partitions) {

@@ -12,7 +12,7 @@ const (
 	maxMissing  = 512     // in a table
 	maxTerm     = 1 << 62 // larger than every term that a real cluster can reach
 	tableFormat = 3
-	tableFields = 10
+	tableFields = 11
 )
 
 // appendTable encodes a table. The result has about 12 KB.
@@ -34,6 +34,7 @@ func appendTable(dst []byte, t *shard.Table) []byte {
 		dst = protocol.AppendBool(dst, m.Dead)
 	}
 	dst = protocol.AppendUint(dst, uint64(t.WantCopies))
+	dst = protocol.AppendBool(dst, t.Settled)
 	for _, hashes := range [][]uint64{t.History, t.Absorbed} {
 		dst = protocol.AppendArray(dst, len(hashes))
 		for _, h := range hashes {
@@ -116,7 +117,7 @@ func parseTable(b []byte) (*shard.Table, error) {
 	for r.bad = r.bad || n%3 != 0; n > 0 && !r.bad; n -= 3 {
 		t.Missing = append(t.Missing, shard.Missing{ID: node(), Dead: r.bool()})
 	}
-	t.WantCopies = int(min(r.uint(), shard.MaxHolders))
+	t.WantCopies, t.Settled = int(min(r.uint(), shard.MaxHolders)), r.bool()
 	t.History, t.Absorbed = r.hashes(shard.HistoryMax), r.hashes(shard.AbsorbedMax)
 	if rows, ok := r.Text(); r.bad || !ok || !parsePartitions(rows, t) || t.Term == 0 || t.Term > maxTerm {
 		return nil, fmt.Errorf("table: %w", errWire)

@@ -103,7 +103,7 @@ func agreed(nodes []*running, members int) bool {
 	hash := nodes[0].router.Table().Hash
 	for _, n := range nodes {
 		t := n.router.Table()
-		if t.Hash != hash || len(t.Nodes) != members || !t.Settled() {
+		if t.Hash != hash || len(t.Nodes) != members || !t.Settled {
 			return false
 		}
 	}

@@ -102,7 +102,7 @@ func (s source) Members(ctx context.Context) []admin.Member {
 // Table implements admin.Source.
 func (s source) Table() admin.Table {
 	t := s.n.router.Table()
-	out := admin.Table{Term: t.Term, Hash: fmt.Sprintf("%016x", t.Hash), Full: t.Settled(), Partitions: make([]admin.Partition, shard.Partitions)}
+	out := admin.Table{Term: t.Term, Hash: fmt.Sprintf("%016x", t.Hash), Full: t.Settled, Partitions: make([]admin.Partition, shard.Partitions)}
 	for p := range out.Partitions {
 		owner, _ := t.OwnerOf(uint16(p))
 		copies, filling := copiesOf(t, uint16(p))

@@ -25,7 +25,7 @@ func filled(t *testing.T, nodes []*running) {
 	t.Helper()
 	eventually(t, 20*time.Second, "backups that have everything", func() bool {
 		for _, n := range nodes {
-			if !n.router.Table().Settled() {
+			if !n.router.Table().Settled {
 				return false
 			}
 		}

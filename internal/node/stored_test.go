@@ -90,7 +90,7 @@ func TestTwoNodesDieAtOnce(t *testing.T) {
 			c.Join = []string{with.Addrs().Gossip}
 		})
 		eventually(t, 20*time.Second, "the node to be back", func() bool {
-			return agreed([]*running{with, nodes[i]}, len(with.router.Table().Nodes)) && with.router.Table().Has(nodes[i].router.Self()) && with.router.Table().Settled()
+			return agreed([]*running{with, nodes[i]}, len(with.router.Table().Nodes)) && with.router.Table().Has(nodes[i].router.Self()) && with.router.Table().Settled
 		})
 	}
 	kill := func(n *running) {
@@ -100,7 +100,7 @@ func TestTwoNodesDieAtOnce(t *testing.T) {
 	deposits(nodes...)
 	kill(nodes[1]) // now the other two have a copy of everything for a moment
 	eventually(t, 20*time.Second, "copies of everything on two nodes", func() bool {
-		return agreed([]*running{nodes[0], nodes[2]}, 2) && nodes[0].router.Table().Settled()
+		return agreed([]*running{nodes[0], nodes[2]}, 2) && nodes[0].router.Table().Settled
 	})
 	again(1, nodes[0])
 	deposits(nodes...)

@@ -18,6 +18,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"gamed/internal/envelope"
+	"gamed/protocol"
 )
 
 // Partitions is the number of slices of the key space. It is the same for every cluster and must never change.
@@ -40,6 +41,7 @@ type Table struct {
 	Term        uint64 // its version: larger is newer; 0 only in the empty table
 	Coordinator string // name of the node that made it; decides between tables of equal terms
 	WantCopies  int    // the coordinator's --copies
+	Settled     bool   // every partition with an owner is on the nodes that should have it, so no move follows
 	Nodes       []NodeID
 	Missing     []Missing // nodes that were members and should come back: not in Nodes, neither drained nor forgotten; oldest first
 
@@ -107,11 +109,6 @@ func (t *Table) Short() (short PartSet) {
 // Full reports whether no partition is short of copies.
 func (t *Table) Full() bool { return t.Short() == PartSet{} }
 
-// Settled reports whether all copies are there and no partition is in the middle of a move.
-func (t *Table) Settled() bool {
-	return t.Full() && t.Filling == [Partitions]uint16{} && !slices.ContainsFunc(t.Copies[:], func(h Holders) bool { return h.Len() > t.WantCopies })
-}
-
 // Newer reports whether t may replace old: its term is larger or, for equal terms, the name of its coordinator is.
 func (t *Table) Newer(old *Table) bool {
 	if t.Term != old.Term {
@@ -124,12 +121,14 @@ func (t *Table) Newer(old *Table) bool {
 func (t *Table) Seal() *Table {
 	b := make([]byte, 0, 52*Partitions)
 	put := func(v uint64) { b = binary.BigEndian.AppendUint64(b, v) }
+	flag := func(on bool) { b = protocol.AppendBool(b, on) }
 	node := func(n NodeID) {
 		put(uint64(len(n.Name)))
 		b = append(b, n.Name...)
 		put(n.Boot)
 	}
 	put(t.Term)
+	flag(t.Settled)
 	put(uint64(t.WantCopies))
 	put(uint64(len(t.Coordinator)))
 	b = append(b, t.Coordinator...)
@@ -140,11 +139,7 @@ func (t *Table) Seal() *Table {
 	put(uint64(len(t.Missing)))
 	for _, m := range t.Missing {
 		node(m.ID)
-		if m.Dead {
-			put(1)
-		} else {
-			put(0)
-		}
+		flag(m.Dead)
 	}
 	for p := range Partitions {
 		put(t.PartTerm[p])

@@ -100,7 +100,7 @@ func (w *world) unsettled() string {
 			return c.name + " is not served"
 		}
 	}
-	if !t.Settled() {
+	if !t.Settled {
 		return "partitions still move"
 	}
 	return ""

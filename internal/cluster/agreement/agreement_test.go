@@ -306,7 +306,7 @@ func TestDraining(t *testing.T) {
 			t.Fatalf("partition %d lost the node before another one was filled", p)
 		}
 	}
-	if c.settle(2); !holdsNothing(c.m.Table(), node(2)) || !c.m.Table().Settled() {
+	if c.settle(2); !holdsNothing(c.m.Table(), node(2)) || !c.m.Table().Settled {
 		t.Error("the node still has a role, or copies are missing")
 	}
 }

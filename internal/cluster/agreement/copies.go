@@ -36,6 +36,10 @@ type holding struct {
 // has reports whether a node has all state of the partition.
 func (h *holding) has(i uint16) bool { return i != shard.None && (h.owner == i || h.copies.Has(i)) }
 
+func (h *holding) hasAll(nodes []uint16) bool {
+	return !slices.ContainsFunc(nodes, func(i uint16) bool { return !h.has(i) })
+}
+
 // plan makes the next table. It returns nil when nothing has to change. If rival is not nil, the table absorbs the other side of a
 // split. If bump is set, every partition gets a new term.
 func (m *Machine) plan(members []shard.NodeID, rival *shard.Table, term uint64, bump bool) *draft {
@@ -44,6 +48,7 @@ func (m *Machine) plan(members []shard.NodeID, rival *shard.Table, term uint64, 
 	at := indexes(want.Names, members)
 	ours, theirs := d.sides()
 	d.repair = rival != nil || m.lostHolder(d)
+	d.Settled = true
 	calm := !d.repair && !m.restless(members)
 	for p := range uint16(shard.Partitions) {
 		targets := d.targets(want, at, int(p))
@@ -70,6 +75,7 @@ func (m *Machine) plan(members []shard.NodeID, rival *shard.Table, term uint64, 
 			d.advance(p, &h, targets, calm)
 		}
 		d.put(p, &h, bump)
+		d.Settled = d.Settled && (h.owner == shard.None || h.owner == targets[0] && h.hasAll(targets) && h.copies.Len() < len(targets) && h.filling == 0)
 	}
 	if !bump && d.sameAs(m.table) {
 		return nil
@@ -300,7 +306,7 @@ func (d *draft) advance(p uint16, h *holding, targets []uint16, calm bool) {
 	if h.filling > 0 && !wanted(h.filling-1) {
 		h.filling, h.since = 0, 0
 	}
-	settled := !slices.ContainsFunc(targets, func(i uint16) bool { return !h.has(i) }) // if no node is left to replace it, a drained node goes all the same
+	settled := h.hasAll(targets) // if no node is left to replace it, a drained node goes all the same
 	for n := h.copies.Len() - 1; n >= 0; n-- {
 		if i := h.copies.At(n); (settled || h.copies.Len() > d.m.cfg.Copies) && !wanted(i) {
 			h.copies.Remove(i)
@@ -351,7 +357,7 @@ func (d *draft) put(p uint16, h *holding, bump bool) {
 // sameAs reports whether the draft says the same as a table.
 func (d *draft) sameAs(t *shard.Table) bool {
 	return slices.Equal(d.Nodes, t.Nodes) && slices.Equal(d.Missing, t.Missing) && d.Owner == t.Owner && d.Copies == t.Copies &&
-		d.Filling == t.Filling && d.Since == t.Since && d.Last == t.Last && d.Former == t.Former && d.WantCopies == t.WantCopies
+		d.Filling == t.Filling && d.Since == t.Since && d.Last == t.Last && d.Former == t.Former && d.WantCopies == t.WantCopies && d.Settled == t.Settled
 }
 
 // moveOn makes the next table of a move, when the previous one has been in force for stepEvery. It is used while the members stay the same.
