@@ -112,8 +112,8 @@ compose-test: ## a cluster in containers, tested; fails without Docker
 kubernetes-test: build ## the manifests, decoded strictly and tried with this binary; a module of its own
 	cd deploy/kubernetes && GAMED=$(CURDIR)/bin/gamed go test -count=1 ./...
 
-alerts: ## the drills' alerts in a real Prometheus; a minute and a half
-	go test -count=1 -v ./loadtest/console -run Prometheus -prometheus
+alerts: ## short drills in containers of their own, with their alerts in a real Prometheus; needs Docker and root; a minute and a half
+	GAMED_REQUIRE_DOCKER=1 go test -count=1 -v ./deploy -run Drills -drills
 
 drills: build ## a crash, a silent machine, a split, a drain, an upgrade of the cluster of `make up`, under load; five minutes
 	deploy/drills/drill.sh all
@@ -125,18 +125,10 @@ up: image $(if $(SECURE),secrets) ## three nodes in containers; players on 127.0
 	$(COMPOSE) up --detach
 
 upgrade: image ## the same nodes with the present binary and settings, one after the other: nobody loses anything
-	@for i in 1 2 3; do \
-		$(COMPOSE) up --detach --no-deps gamed-$$i || exit 1; \
-		for try in $$(seq 120); do \
-			if bin/gamed check --admin 127.0.0.1:$$(($(or $(GAMED_ADMIN_PORT_1),7401) + i - 1)) $(if $(SECURE),--admin-token-file $(or $(GAMED_SECRETS),deploy/secrets)/viewer.token) >/dev/null 2>&1; then break; fi; \
-			[ $$try != 120 ] || { echo "gamed-$$i is not well after two minutes: the others go on as they are. Look at gamed check"; exit 1; }; \
-			sleep 1; \
-		done; \
-		echo "gamed-$$i is up to date"; \
-	done
+	$(if $(SECURE),COMPOSE_FILE=docker-compose.secure.yml GAMED_ADMIN_TOKEN_FILE=$(or $(GAMED_SECRETS),secrets)/viewer.token) deploy/upgrade.sh
 
 down: ## stop and remove them; their state stays in volumes (docker-compose -f deploy/docker-compose.yml down --volumes removes it)
-	$(COMPOSE) down --timeout 70
+	$(COMPOSE) --profile more --profile metrics down --timeout 70
 
 check: build lint test race sim ## what a change must pass before it is sent
 

@@ -11,13 +11,8 @@ import (
 // TestAlerts checks that Prometheus accepts the rules, and that each alert fires in its own case and in no other. The runbook must have
 // an entry for each alert that says what players notice.
 func TestAlerts(t *testing.T) {
-	promtool, err := exec.LookPath("promtool")
-	if err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal("promtool is not installed: apt install prometheus")
-		}
-		t.Skip("NOT TESTED: promtool is not installed (apt install prometheus)")
-	}
+	t.Parallel()
+	promtool := needPrometheus(t, "promtool")
 	for _, args := range [][]string{{"check", "rules", "alerts.yml"}, {"test", "rules", "alerts_test.yml"}} {
 		cmd := exec.CommandContext(t.Context(), promtool, args...)
 		cmd.Dir = "prometheus"

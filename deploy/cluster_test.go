@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -20,7 +21,11 @@ import (
 	"gamed/game"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	_ = flag.Set("test.parallel", "4") // the tests mostly wait; a flag on the command line still wins
+	// memberlist does not wait for its last probe when it stops.
+goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
+}
 
 type member struct {
 	Node  string `json:"node"`
@@ -240,7 +245,7 @@ func (s *stack) testShow(t *testing.T) {
 		crowd, pushes = append(crowd, s.player(t, fmt.Sprintf("guest-%d", i), i%3, ch)), append(pushes, ch)
 		call(t, crowd[i], topic, "join", nil)
 	}
-	question := map[string]any{"text": "Two and two?", "choices": []string{"three", "four"}, "answer": 1, "seconds": 3}
+	question := map[string]any{"text": "Two and two?", "choices": []string{"three", "four"}, "answer": 1, "seconds": 2}
 	call(t, host, topic, "open", map[string]any{"questions": []any{question}, "prize": 100, "pause": 0})
 	call(t, host, topic, "start", nil)
 	for i, c := range crowd {

@@ -39,9 +39,6 @@ func needDocker(t *testing.T) {
 	}
 }
 
-// testImage is the image of all tests in this run. Its name is new in each run, so that runs on one machine do not disturb each other.
-var testImage = "gamed:test-" + strconv.FormatInt(time.Now().UnixNano(), 36)
-
 // building lets one test at a time build the image. The second build finds everything in the caches.
 var building sync.Mutex
 
@@ -49,6 +46,7 @@ var building sync.Mutex
 type stack struct {
 	t       *testing.T // the test or subtest that is running
 	project string
+	image   string // a tag of its own, so that the end of one test does not take the image from another
 	env     []string
 	players [3]string // 127.0.0.1:PORT of gamed-1 to gamed-3
 	admin   [3]string
@@ -60,7 +58,8 @@ func startStack(t *testing.T, env ...string) *stack {
 	t.Helper()
 	needDocker(t)
 	s := &stack{t: t, project: "gamedtest" + strconv.FormatInt(time.Now().UnixNano(), 36)}
-	s.env = append(append(os.Environ(), "GAMED_IMAGE="+testImage, "COMPOSE_PROJECT_NAME="+s.project), env...)
+	s.image = "gamed:" + s.project
+	s.env = append(append(os.Environ(), "GAMED_IMAGE="+s.image, "COMPOSE_PROJECT_NAME="+s.project), env...)
 	for i, addr := range freeAddrs(t, 6) {
 		_, port, _ := net.SplitHostPort(addr)
 		if i < 3 {
@@ -73,7 +72,7 @@ func startStack(t *testing.T, env ...string) *stack {
 	}
 	s.removeAtEnd()
 	s.makeUp()
-	if size, err := strconv.Atoi(s.run("docker", "image", "inspect", "--format", "{{.Size}}", testImage)); err != nil || size > maxImage {
+	if size, err := strconv.Atoi(s.run("docker", "image", "inspect", "--format", "{{.Size}}", s.image)); err != nil || size > maxImage {
 		t.Errorf("the image has %d bytes, the limit is %d (%v)", size, maxImage, err)
 	}
 	for n := range 3 {
@@ -86,7 +85,7 @@ func (s *stack) makeUp() {
 	s.t.Helper()
 	building.Lock()
 	defer building.Unlock()
-	s.run("make", "--no-print-directory", "-C", "..", "up", "IMAGE="+testImage)
+	s.run("make", "--no-print-directory", "-C", "..", "up", "IMAGE="+s.image)
 }
 
 // removeAtEnd removes the containers, networks, volumes and the image when the test ends. A shell of its own does this as soon as its
@@ -95,7 +94,7 @@ func (s *stack) makeUp() {
 func (s *stack) removeAtEnd() {
 	s.t.Helper()
 	const script = `cat >/dev/null
-docker-compose -p "$0" down --volumes --timeout 0 && { docker image rm "$GAMED_IMAGE" || :; } # the other test may use it still`
+docker-compose -p "$0" --profile more down --volumes --timeout 0 && { docker image rm "$GAMED_IMAGE" || :; } # it is missing if the build failed`
 	t, cmd := s.t, exec.Command("sh", "-c", script, s.project)
 	cmd.Env = s.env
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // a signal to the test's process group must not reach the shell
@@ -152,7 +151,7 @@ func (s *stack) container(n int) string {
 }
 
 func (s *stack) try(name string, args ...string) (string, error) {
-	ctx, stop := context.WithTimeout(context.Background(), 3*time.Minute)
+	ctx, stop := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer stop()
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Env = s.env

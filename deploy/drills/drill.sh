@@ -1,91 +1,95 @@
 #!/usr/bin/env bash
-# Practise failures on the cluster of `make up`, while 200 players deposit money:
+# Practise failures on the cluster of `make up`, while players deposit money:
 #
 #   deploy/drills/drill.sh crash      a node is killed and started again
-#   deploy/drills/drill.sh silent     a machine stops answering for 15 s and comes back
-#   deploy/drills/drill.sh split      a node is cut off from the others for 15 s
+#   deploy/drills/drill.sh silent     a machine stops answering and comes back
+#   deploy/drills/drill.sh split      a node is cut off from the others (needs root, nft, and no nodes of --scale)
 #   deploy/drills/drill.sh drain      a node is stopped in order and started again
 #   deploy/drills/drill.sh upgrade    every node is replaced, one after the other
 #   deploy/drills/drill.sh all
 #
-# Each drill prints "right" or "WRONG" and why: an account that is not exact, or a cluster that is not well again after 30 s. With Prometheus
-# (PROMETHEUS=http://127.0.0.1:9090) it also says which alerts fired. It needs Docker, and `make build up` before.
+# Each drill prints "right" or "WRONG" and why. Every account must be exact, and the cluster must be well again. In a drain and an upgrade no
+# call may fail.
+#
+#   PLAYERS=1000                       each deposits once a second
+#   HOLD=40                            seconds that a fault lasts; the alerts need 30 s
+#   PROMETHEUS=http://127.0.0.1:9090   also check that a failure fires its alert, and that planned work fires none
 set -euo pipefail
-cd "$(dirname "$0")/../.."
-gamed=${GAMED:-bin/gamed}
-load=${LOAD:-bin/gamed-load}
-players=${PLAYERS:-127.0.0.1:7301,127.0.0.1:7302,127.0.0.1:7303}
-export GAMED_SERVER=${GAMED_SERVER:-127.0.0.1:7401}
-[ -x "$load" ] || go build -trimpath -o "$load" ./loadtest/cmd/gamed-load
+self=$(cd "$(dirname "$0")" && pwd)/drill.sh
+cd "${self%/*}/../.."
+players=${PLAYERS:-1000} hold=${HOLD:-40}
+export GAMED_SERVER=127.0.0.1:${GAMED_ADMIN_PORT_1:-7401}
+load=(bin/gamed-load bank --compose "${COMPOSE_PROJECT_NAME:-deploy}" --players "$players")
 
-# container NODE: its id. The drills never touch the first node, which they ask.
-container() { docker ps --all --quiet --filter "label=com.docker.compose.service=$1" --filter "label=com.docker.compose.project=${COMPOSE_PROJECT_NAME:-deploy}"; }
-network() { docker inspect --format '{{range $name, $_ := .NetworkSettings.Networks}}{{$name}}{{end}}' "$(container gamed-1)"; }
-
-crash() { docker kill "$(container gamed-2)" >/dev/null; sleep 10; docker start "$(container gamed-2)" >/dev/null; }
-silent() { docker pause "$(container gamed-2)" >/dev/null; sleep 15; docker unpause "$(container gamed-2)" >/dev/null; }
-split() {
-	local net c
-	net=$(network) c=$(container gamed-3)
-	docker network disconnect "$net" "$c"
-	sleep 15
-	docker network connect --alias gamed --alias gamed-3 "$net" "$c"
-}
-drain() { docker stop --time 70 "$(container gamed-2)" >/dev/null; docker start "$(container gamed-2)" >/dev/null; }
+# fault BEGIN END [FLAG…] lets players play through a fault. gamed-load undoes the fault also when it is interrupted.
+fault() { "${load[@]}" --stages "$((hold + 3))s:$players" --fault "1s:$1; $((hold + 1))s:$2" "${@:3}"; }
+crash() { fault "kill gamed-2" "start gamed-2"; }
+silent() { "${load[@]}" --stages "$((hold + 3))s:$players" --fault "1s:stop gamed-2 ${hold}s"; }
+split() { fault "split gamed-3|gamed-1,gamed-2" heal; }
+drain() { fault "drain gamed-2" "start gamed-2" --max-errors 0%; }
 upgrade() {
-	local node
-	for node in gamed-2 gamed-3; do
-		docker stop --time 70 "$(container $node)" >/dev/null
-		docker start "$(container $node)" >/dev/null
-		well 30 || return
+	local status=0
+	"${load[@]}" --stages "20m:$players" --max-errors 0% &
+	await 60 playing && deploy/upgrade.sh || status=1
+	kill $! # gamed-load then judges what has happened so far
+	wait $! || :
+	grep -q '^verdict.*exact' "$report" && return $status
+}
+playing() { (($(bin/gamed top -o json | grep -o '"connections":[0-9]*' | tail -n +2 | awk -F: '{n += $2} END {print n + 0}') >= players)); }
+
+# await SECONDS COMMAND… repeats a command until it succeeds.
+await() {
+	local end=$((SECONDS + $1))
+	until "${@:2}" >/dev/null 2>&1; do
+		((SECONDS < end)) || return 1
+		sleep 0.2
 	done
 }
 
-# well SECONDS: waits until gamed check has no finding.
-well() {
-	local i
-	for ((i = 0; i < $1 * 2; i++)); do
-		"$gamed" check >/dev/null 2>&1 && return
-		sleep 0.5
-	done
-	return 1
-}
-
+# alerts QUERY prints the names of the alerts in its result. Only alerts about nodes count: a busy laptop may fire MessagesAreSlow.
+firing='ALERTS{alertstate="firing",alertname=~"Node.*|Cluster.*|HalfTheClusterGone|NoCopies"}'
 alerts() {
-	[ -n "${PROMETHEUS:-}" ] || return 0
-	curl -s "$PROMETHEUS/api/v1/query" --data-urlencode 'query=group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[1m]))' |
-		grep -o '"alertname":"[^"]*"' | cut -d'"' -f4 | sort | paste -sd' ' | sed 's/^/       alerts: /'
+	curl --silent --show-error --fail --max-time 10 "$PROMETHEUS/api/v1/query" --data-urlencode "query=group by (alertname) ($1)" |
+		{ grep -o '"alertname":"[^"]*"' || :; } | cut -d'"' -f4 | sort | paste -sd' ' -
 }
+well() { bin/gamed check && { [ -z "${PROMETHEUS:-}" ] || { now=$(alerts "$firing") && [ -z "$now" ]; }; }; }
+
+wrong() { echo "WRONG  $name: $1"; sed 's/^/       /'; }
 
 drill() {
-	local name=$1 report failed="" began=$SECONDS
-	well 30 || { echo "WRONG  $name: the cluster is not well before the drill: $("$gamed" check | head -3)"; return 1; }
-	report=$(mktemp)
-	"$load" bank --addr "$players" --players 200 --stages 35s:1000 --break 2s >"$report" 2>&1 &
-	local playing=$!
-	sleep 3
-	"$name" || failed="a node did not come back"
-	wait "$playing" || failed="accounts are not exact: $(tail -n 3 "$report" | tr '\n' ' ')"
-	well 30 || failed="${failed:+$failed; }not well 30 s later: $("$gamed" check | head -4 | tr '\n' ' ')"
-	rm -f "$report"
-	if [ -n "$failed" ]; then
-		echo "WRONG  $name: $failed"
-	else
-		echo "right  $name: every account of 200 players is exact, the cluster is well again ($((SECONDS - began)) s)"
+	local name=$1 began want="" fired=""
+	await 60 well || { well 2>&1 | wrong "the cluster is not well before the drill, or an alert fires"; return 1; }
+	began=$SECONDS
+	: >"$report"
+	"$name" >>"$report" 2>&1 || { wrong "the load test failed" <"$report"; return 1; }
+	await 60 well || { well 2>&1 | wrong "a minute later the cluster is not well, or an alert still fires"; return 1; }
+	if [ -n "${PROMETHEUS:-}" ]; then
+		fired=$(alerts "max_over_time($firing[$((SECONDS - began - 1))s])")
+		case $name in
+		crash | silent) want=NodeDown ;;
+		split) want=NodeCutOff ;;
+		esac
+		if [[ $fired != *"$want"* || -z $want && -n $fired ]]; then
+			wrong "alerts: ${fired:-none}; expected: ${want:-none}" <"$report"
+			return 1
+		fi
+		fired="; alerts: ${fired:-none}"
 	fi
-	alerts
-	[ -z "$failed" ]
+	echo "right  $name: every account of $players players is exact, the cluster is well again ($((SECONDS - began)) s)$fired"
+	sed -n 's/^calls */       calls: /p' "$report"
 }
 
 case ${1:-} in
-crash | silent | split | drain | upgrade) drill "$1" ;;
-all)
-	status=0
-	for d in crash silent split drain upgrade; do drill "$d" || status=1; done
-	exit $status
-	;;
+crash | silent | split | drain | upgrade) drills=$1 ;;
+all) drills="crash silent split drain upgrade" ;;
 *)
-	sed -n '2,15s/^# \{0,1\}//p' "$0"
+	sed -n '2,16s/^# \{0,1\}//p' "$self"
 	exit 2
 	;;
 esac
+CGO_ENABLED=0 go build -trimpath -o bin/gamed-load ./loadtest/cmd/gamed-load
+report=$(mktemp)
+trap 'rm -f "$report"' EXIT
+failed=0
+for d in $drills; do drill "$d" || failed=1; done
+exit $failed

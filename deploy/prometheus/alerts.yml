@@ -1,5 +1,6 @@
 # What an operator should hear of. Each alert has an entry in docs/runbook.md that begins with what players notice, and a test in
 # alerts_test.yml. `page` wakes somebody up, `ticket` waits until the morning.
+# The join with gamed_build_info adds the label node: in containers, instance is only an IP address.
 groups:
   - name: gamed
     rules:
@@ -45,7 +46,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'Half of the nodes or more are gone'
-          players: 'Those who play feel that the rest is full: slower answers, refused logins. Players whose node and copy died together cannot continue.'
+          players: 'The remaining nodes are overloaded: slower answers, refused logins. Players whose node and copy died together cannot continue.'
           runbook: docs/runbook.md#halftheclustergone
 
       - alert: NoCopies
@@ -58,167 +59,197 @@ groups:
           runbook: docs/runbook.md#nocopies
 
       - alert: NodeNotReady
-        expr: gamed_node_ready == 0 and on (instance) gamed_node_draining == 0
+        expr: (gamed_node_ready == 0 and on (instance) gamed_node_draining == 0)
+          * on (instance) group_left (node) gamed_build_info
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.instance }} takes no players'
+          summary: '{{ $labels.node }} takes no players'
           players: 'Nobody connects to this node any more. Apps use another one.'
           runbook: docs/runbook.md#nodenotready
 
-      - alert: TableUnstable
-        expr: increase(gamed_cluster_tables_installed_total[5m]) > 20
+      - alert: LinkDetour
+        expr: (gamed_mesh_link_detour == 1)
+          * on (instance) group_left (node) gamed_build_info
+        for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} gets a new table again and again'
+          summary: '{{ $labels.node }} reaches {{ $labels.peer }} only over a third node'
+          players: 'Nothing. Some messages take one more hop.'
+          runbook: docs/runbook.md#linkdetour
+
+      - alert: TableUnstable
+        expr: (increase(gamed_cluster_tables_installed_total[2m]) > 4)
+          * on (instance) group_left (node) gamed_build_info
+        for: 15m # a rolling upgrade also makes many tables, but it ends
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.node }} gets a new table again and again'
           players: 'Short delays, again and again.'
           runbook: docs/runbook.md#tableunstable
 
       - alert: MessagesAreSlow
-        expr: histogram_quantile(0.99, sum by (instance, path, le) (rate(gamed_node_probe_seconds_bucket[1m]))) > 0.25
+        expr: (histogram_quantile(0.99, sum by (instance, path, le) (rate(gamed_node_probe_seconds_bucket[1m]))) > 0.25)
+          * on (instance) group_left (node) gamed_build_info
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: 'Messages on {{ $labels.instance }} wait longer than 250 ms ({{ $labels.path }})'
+          summary: 'Messages on {{ $labels.node }} wait longer than 250 ms ({{ $labels.path }})'
           players: 'Buttons react late.'
           runbook: docs/runbook.md#messagesareslow
 
       - alert: CallsFail
-        expr: sum by (instance) (rate(gamed_player_calls_failed_total[5m])) / sum by (instance) (rate(gamed_player_calls_total[5m])) > 0.05 and sum by (instance) (rate(gamed_player_calls_total[5m])) > 10
+        expr: (sum by (instance) (rate(gamed_player_calls_failed_total[5m])) / sum by (instance) (rate(gamed_player_calls_total[5m])) > 0.05 and sum by (instance) (rate(gamed_player_calls_total[5m])) > 10)
+          * on (instance) group_left (node) gamed_build_info
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: 'More than one call in twenty fails on {{ $labels.instance }}'
+          summary: 'More than one call in twenty fails on {{ $labels.node }}'
           players: 'Error messages in the app.'
           runbook: docs/runbook.md#callsfail
 
       - alert: HandlersFail
-        expr: rate(gamed_actor_dead_letters_total[5m]) > 0.1
+        expr: (rate(gamed_actor_dead_letters_total[5m]) > 0.1)
+          * on (instance) group_left (node) gamed_build_info
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: 'Game code panics on {{ $labels.instance }}'
+          summary: 'Game code panics on {{ $labels.node }}'
           players: 'Single actions fail with `internal`. Everything else goes on.'
           runbook: docs/runbook.md#handlersfail
 
       - alert: Conflicts
-        expr: increase(gamed_conflicts_total[10m]) > 0
+        expr: (increase(gamed_conflicts_total[10m]) > 0)
+          * on (instance) group_left (node) gamed_build_info
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} found {{ $value }} conflicts after a split'
+          summary: '{{ $labels.node }} found {{ $value }} conflicts after a split'
           players: 'Some players miss something that they did during the split.'
           runbook: docs/runbook.md#conflicts
 
       - alert: StoreDown
-        expr: gamed_store_breaker > 0 or gamed_store_oldest_unsaved_seconds > 30
+        expr: (gamed_store_breaker > 0 or gamed_store_oldest_unsaved_seconds > 30)
+          * on (instance) group_left (node) gamed_build_info
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.instance }} cannot write to the store'
+          summary: '{{ $labels.node }} cannot write to the store'
           players: 'Almost nothing: the game goes on from memory. Only durable commands (purchases) fail, and players who were away for long cannot log in.'
           runbook: docs/runbook.md#storedown
 
       - alert: SlowClients
-        expr: rate(gamed_listener_closed_total{reason="slow_consumer"}[5m]) > 1
+        expr: (rate(gamed_listener_closed_total{reason="slow_consumer"}[5m]) > 1)
+          * on (instance) group_left (node) gamed_build_info
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} closes players who read too slowly'
+          summary: '{{ $labels.node }} closes players who read too slowly'
           players: 'Players with a bad network are reconnected often.'
           runbook: docs/runbook.md#slowclients
 
       - alert: PushesDropped
-        expr: sum by (instance, reason) (rate(gamed_listener_dropped_total{reason=~"conflated|droppable"}[5m])) > 100
+        expr: (sum by (instance, reason) (rate(gamed_listener_dropped_total{reason=~"conflated|droppable"}[5m])) > 100)
+          * on (instance) group_left (node) gamed_build_info
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} drops pushes that clients do not read in time ({{ $labels.reason }})'
+          summary: '{{ $labels.node }} drops pushes that clients do not read in time ({{ $labels.reason }})'
           players: 'Moving things jump instead of gliding.'
           runbook: docs/runbook.md#pushesdropped
 
       - alert: FramesDropped
-        expr: sum by (instance, reason) (rate(gamed_listener_dropped_total{reason=~"cast_over_rate|ping_over_rate"}[5m])) > 100
+        expr: (sum by (instance, reason) (rate(gamed_listener_dropped_total{reason=~"cast_over_rate|ping_over_rate"}[5m])) > 100)
+          * on (instance) group_left (node) gamed_build_info
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} drops what clients send over their rate ({{ $labels.reason }})'
+          summary: '{{ $labels.node }} drops what clients send over their rate ({{ $labels.reason }})'
           players: 'Some input has no effect.'
           runbook: docs/runbook.md#framesdropped
 
       - alert: NotInDialect
-        expr: increase(gamed_listener_dropped_total{reason="not_in_dialect"}[15m]) > 0
+        expr: (increase(gamed_listener_dropped_total{reason="not_in_dialect"}[15m]) > 0)
+          * on (instance) group_left (node) gamed_build_info
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} had frames that a JSON client cannot be shown'
+          summary: '{{ $labels.node }} had frames that a JSON client cannot be shown'
           players: 'Players with a JSON client miss a message.'
           runbook: docs/runbook.md#notindialect
 
       - alert: ConnectionsRefused
-        expr: sum by (instance, reason) (rate(gamed_listener_refused_total[1m])) > 1
+        expr: (sum by (instance, reason) (rate(gamed_listener_refused_total[1m])) > 1)
+          * on (instance) group_left (node) gamed_build_info
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.instance }} refuses connections ({{ $labels.reason }})'
+          summary: '{{ $labels.node }} refuses connections ({{ $labels.reason }})'
           players: 'New players cannot connect, and get no message.'
           runbook: docs/runbook.md#connectionsrefused
 
       - alert: ConnectionFlood
-        expr: sum by (instance) (rate(gamed_listener_closed_total{reason=~"hello_timeout|crowded|garbage|tls|proxy"}[1m])) > 200
+        expr: (sum by (instance) (rate(gamed_listener_closed_total{reason=~"hello_timeout|crowded|garbage|tls|proxy"}[1m])) > 200)
+          * on (instance) group_left (node) gamed_build_info
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: 'Hundreds of connections a second come to {{ $labels.instance }} and never log in'
+          summary: 'Hundreds of connections a second come to {{ $labels.node }} and never log in'
           players: 'Nothing, as long as the reason `crowded` is rare. Otherwise some logins need a second attempt.'
           runbook: docs/runbook.md#connectionflood
 
       - alert: LoginsRefused
-        expr: sum by (instance) (rate(gamed_listener_closed_total{reason=~"bad_token|expired_token"}[5m])) > 10
+        expr: (sum by (instance) (rate(gamed_listener_closed_total{reason=~"bad_token|expired_token"}[5m])) > 10)
+          * on (instance) group_left (node) gamed_build_info
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $labels.instance }} refuses many tokens'
+          summary: '{{ $labels.node }} refuses many tokens'
           players: 'Players cannot log in.'
           runbook: docs/runbook.md#loginsrefused
 
       - alert: NoFileDescriptors
-        expr: increase(gamed_listener_accept_errors_total[5m]) > 0 or process_open_fds{job="gamed"} / process_max_fds > 0.9
+        expr: (increase(gamed_listener_accept_errors_total[5m]) > 0 or process_open_fds{job="gamed"} / process_max_fds > 0.9)
+          * on (instance) group_left (node) gamed_build_info
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.instance }} runs out of open files'
+          summary: '{{ $labels.node }} runs out of open files'
           players: 'New players are refused. Connected players stay connected.'
           runbook: docs/runbook.md#nofiledescriptors
 
       - alert: ShortOfMemory
-        expr: gamed_node_memory_pressure > 0
+        expr: (gamed_node_memory_pressure > 0)
+          * on (instance) group_left (node) gamed_build_info
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.instance }} is short of memory and refuses players'
+          summary: '{{ $labels.node }} is short of memory and refuses players'
           players: 'New players are sent to other nodes. Connected players stay connected.'
           runbook: docs/runbook.md#shortofmemory
 
       - alert: LogLinesLost
-        expr: increase(gamed_log_dropped_lines_total[5m]) > 0
+        expr: (increase(gamed_log_dropped_lines_total[5m]) > 0)
+          * on (instance) group_left (node) gamed_build_info
         labels: {severity: ticket}
         annotations:
-          summary: 'Nobody reads the log of {{ $labels.instance }}'
+          summary: 'Nobody reads the log of {{ $labels.node }}'
           players: 'Nothing.'
           runbook: docs/runbook.md#loglineslost
 
       - alert: StrangersAtTheCluster
-        expr: sum by (instance) (increase(gamed_cluster_gossip_refused_total[5m])) + sum by (instance) (increase(gamed_mesh_refused_total{by="us",reason="certificate"}[5m])) > 5
+        expr: (sum by (instance) (increase(gamed_cluster_gossip_refused_total[5m])) + sum by (instance) (increase(gamed_mesh_refused_total{by="us",reason="certificate"}[5m])) > 5)
+          * on (instance) group_left (node) gamed_build_info
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: 'Somebody without the keys of the cluster talks to {{ $labels.instance }}'
+          summary: 'Somebody without the keys of the cluster talks to {{ $labels.node }}'
           players: 'Nothing.'
           runbook: docs/runbook.md#strangersatthecluster
 
       - alert: CertificateEnds
-        expr: gamed_node_certificate_not_after_seconds - time() < 14 * 24 * 3600
+        expr: (gamed_node_certificate_not_after_seconds - time() < 14 * 24 * 3600)
+          * on (instance) group_left (node) gamed_build_info
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: 'The {{ $labels.what }} of {{ $labels.instance }} ends in less than two weeks'
+          summary: 'The {{ $labels.what }} of {{ $labels.node }} ends in less than two weeks'
           players: 'Nothing yet. When it has ended, nobody can connect.'
           runbook: docs/runbook.md#certificateends

@@ -6,6 +6,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="c"}', values: '1x48'}
@@ -14,6 +15,7 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="a"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="a"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="c"}', values: '1x48'}
@@ -22,6 +24,7 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="b"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="b"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="c"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="c",node="gamed-c"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="c"}', values: '1x48'}
@@ -37,6 +40,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="c"}', values: '1x12 0x36'}
@@ -45,6 +49,7 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="a"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="a"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="c"}', values: '1x12 0x36'}
@@ -53,6 +58,7 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="b"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="b"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="c"}', values: '1x12 0x36'}
+      - {series: 'gamed_build_info{instance="c",node="gamed-c"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="a"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="b"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="c"}', values: '1x12 stale'}
@@ -69,6 +75,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="b"}', values: '1x12 0x36'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="c"}', values: '1x12 0x36'}
@@ -77,6 +84,7 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="a"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="a"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x12 0x36'}
+      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="a"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="b"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="c"}', values: '1x12 stale'}
@@ -85,6 +93,7 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="b"}', values: '1x12 stale'}
       - {series: 'gamed_node_draining{job="gamed",instance="b"}', values: '0x12 stale'}
       - {series: 'up{job="gamed",instance="c"}', values: '1x12 0x36'}
+      - {series: 'gamed_build_info{instance="c",node="gamed-c"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="a"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="b"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="c"}', values: '1x12 stale'}
@@ -103,6 +112,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="c"}', values: '1x12 0x36'}
@@ -111,6 +121,7 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="a"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="a"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="c"}', values: '1x12 0x36'}
@@ -119,6 +130,7 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="b"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="b"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="c"}', values: '1x12 0x36'}
+      - {series: 'gamed_build_info{instance="c",node="gamed-c"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="a"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="b"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="c"}', values: '1x12 stale'}
@@ -135,6 +147,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="c"}', values: '1x12 0x36'}
@@ -144,6 +157,7 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="a"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="a"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="c"}', values: '1x12 0x36'}
@@ -153,6 +167,7 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="b"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="b"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="c"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="c",node="gamed-c"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="a"}', values: '1x12 0x36'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="b"}', values: '1x12 0x36'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="c"}', values: '1x48'}
@@ -162,6 +177,7 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="c"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="c"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="d"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="d",node="gamed-d"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="d",member="a"}', values: '1x12 0x36'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="d",member="b"}', values: '1x12 0x36'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="d",member="c"}', values: '1x48'}
@@ -180,6 +196,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="c"}', values: '1x12 0x36'}
@@ -188,6 +205,7 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="a"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="a"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="c"}', values: '1x12 0x36'}
@@ -196,6 +214,7 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="b"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="b"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="c"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="c",node="gamed-c"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="a"}', values: '1x12 0x36'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="b"}', values: '1x12 0x36'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="c"}', values: '1x48'}
@@ -214,6 +233,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_table_id{job="gamed",instance="a"}', values: '7x48'}
@@ -221,6 +241,7 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="a"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="a"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_table_id{job="gamed",instance="b"}', values: '7x48'}
@@ -236,6 +257,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="c"}', values: '1x12 stale'}
@@ -244,6 +266,7 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="a"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="a"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="b"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="b",member="c"}', values: '1x12 stale'}
@@ -252,6 +275,7 @@ tests:
       - {series: 'gamed_node_ready{job="gamed",instance="b"}', values: '1x48'}
       - {series: 'gamed_node_draining{job="gamed",instance="b"}', values: '0x48'}
       - {series: 'up{job="gamed",instance="c"}', values: '1x12 0x36'}
+      - {series: 'gamed_build_info{instance="c",node="gamed-c"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="a"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="b"}', values: '1x12 stale'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="c",member="c"}', values: '1x12 stale'}
@@ -267,6 +291,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x48'}
       - {series: 'gamed_cluster_member_up{job="gamed",instance="a",member="a"}', values: '1x48'}
       - {series: 'gamed_cluster_table_id{job="gamed",instance="a"}', values: '7x48'}
       - {series: 'gamed_cluster_partitions_without_copy{job="gamed",instance="a"}', values: '1021x48'}
@@ -280,8 +305,11 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x12 0x36'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x12 stale'}
       - {series: 'up{job="gamed",instance="b"}', values: '1x12 0x36'}
+      - {series: 'gamed_build_info{instance="b",node="gamed-b"}', values: '1x12 stale'}
       - {series: 'up{job="gamed",instance="c"}', values: '1x12 0x36'}
+      - {series: 'gamed_build_info{instance="c",node="gamed-c"}', values: '1x12 stale'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 3m30s
@@ -291,6 +319,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_node_ready{instance="a"}', values: '0x60'}
       - {series: 'gamed_node_draining{instance="a"}', values: '0x60'}
     promql_expr_test:
@@ -298,20 +327,36 @@ tests:
         eval_time: 3m30s
         exp_samples:
           - {labels: '{alertname="NodeNotReady"}', value: 1}
-  - name: "TableUnstable"
+  - name: "LinkDetour, with the name of the node"
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_cluster_tables_installed_total{instance="a"}', values: '0+1x80'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
+      - {series: 'gamed_mesh_link_detour{instance="a",peer="gamed-b"}', values: '1x60'}
+    promql_expr_test:
+      - expr: group by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 3m30s
+        exp_samples:
+          - {labels: '{alertname="LinkDetour",node="gamed-a"}', value: 1}
+  - name: "TableUnstable, but not during a rolling upgrade"
+    interval: 5s
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x200'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x200'}
+      - {series: 'gamed_cluster_tables_installed_total{instance="a"}', values: '0+1x200'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 3m30s
+        eval_time: 10m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 16m
         exp_samples:
           - {labels: '{alertname="TableUnstable"}', value: 1}
   - name: "MessagesAreSlow"
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_node_probe_seconds_bucket{instance="a",path="worker",le="0.25"}', values: '0x60'}
       - {series: 'gamed_node_probe_seconds_bucket{instance="a",path="worker",le="0.5"}', values: '0+20x60'}
       - {series: 'gamed_node_probe_seconds_bucket{instance="a",path="worker",le="+Inf"}', values: '0+20x60'}
@@ -324,6 +369,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_player_calls_failed_total{instance="a",code="busy"}', values: '0+100x150'}
       - {series: 'gamed_player_calls_total{instance="a"}', values: '0+1000x150'}
     promql_expr_test:
@@ -335,6 +381,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_actor_dead_letters_total{instance="a"}', values: '0+5x150'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -345,6 +392,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_conflicts_total{instance="a"}', values: '0x20 3x40'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -355,6 +403,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_store_breaker{instance="a"}', values: '2x60'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -365,6 +414,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_listener_closed_total{instance="a",reason="slow_consumer"}', values: '0+10x150'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -375,6 +425,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_listener_dropped_total{instance="a",reason="conflated"}', values: '0+1000x150'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -385,6 +436,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_listener_dropped_total{instance="a",reason="cast_over_rate"}', values: '0+1000x150'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -395,6 +447,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_listener_dropped_total{instance="a",reason="not_in_dialect"}', values: '0x20 1x40'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -405,6 +458,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_listener_refused_total{instance="a",reason="per_addr_conns"}', values: '0+20x60'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -415,6 +469,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_listener_closed_total{instance="a",reason="garbage"}', values: '0+2000x60'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -425,6 +480,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_listener_closed_total{instance="a",reason="bad_token"}', values: '0+100x150'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -435,6 +491,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'process_open_fds{job="gamed",instance="a"}', values: '950x60'}
       - {series: 'process_max_fds{job="gamed",instance="a"}', values: '1000x60'}
     promql_expr_test:
@@ -446,6 +503,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_node_memory_pressure{instance="a"}', values: '1x60'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -456,6 +514,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_log_dropped_lines_total{instance="a"}', values: '0x20 5x40'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
@@ -466,6 +525,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
       - {series: 'gamed_cluster_gossip_refused_total{instance="a",reason="key"}', values: '0+1x100'}
       - {series: 'gamed_mesh_refused_total{instance="a",by="us",reason="certificate"}', values: '0x100'}
     promql_expr_test:
@@ -477,6 +537,7 @@ tests:
     interval: 5s
     input_series:
       - {series: 'up{job="gamed",instance="a"}', values: '1x1500'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x1500'}
       - {series: 'gamed_node_certificate_not_after_seconds{instance="a",what="players_certificate"}', values: '86400x1500'}
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})

@@ -222,7 +222,7 @@ function event(e) {
   if (wrong || /joined|draining/.test(e.kind)) marks.push({ t: at / 1000, bad: wrong });
   if (marks.length > 200) marks.shift();
   $("events").prepend(el("li", { className: wrong ? "bad" : "" }, el("time", {}, at.toLocaleTimeString("en-GB")), el("i", { className: "dot", style: "--mine:" + colourOf(e.node) }),
-    el("span", {}, [e.node, e.kind.replaceAll("_", " "), e.text].filter(Boolean).join(" · "))));
+    el("span", {}, [e.node, e.kind.replaceAll("_", " "), !e.kind.endsWith(e.text) && e.text].filter(Boolean).join(" · "))));
   while ($("events").children.length > 200) $("events").lastChild.remove();
 }
 

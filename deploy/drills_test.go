@@ -1,0 +1,183 @@
+package deploy
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/internal/config"
+	"gamed/internal/node"
+)
+
+var drills = flag.Bool("drills", false, "run the drills in containers: a minute and a half")
+
+// TestDrills runs the operators' own script, with fewer players and shorter faults. The upgrade includes a node of --scale.
+func TestDrills(t *testing.T) {
+	if !*drills {
+		t.Skip("takes a minute and a half: make alerts")
+	}
+	s := startStack(t, "PLAYERS=200", "HOLD=9")
+	s.env = append(s.env, "PROMETHEUS="+prometheus(t, "4s", s.admin[:]))
+	for _, drill := range []string{"crash", "silent", "split", "drain"} {
+		t.Log(s.run("drills/drill.sh", drill))
+	}
+	s.run("docker-compose", "--profile", "more", "up", "--detach", "--no-recreate", "--scale", "more=1")
+	t.Log(s.run("drills/drill.sh", "upgrade"))
+}
+
+// TestAlertsInARealPrometheus covers the failures that the drills leave out. Exactly the expected alerts must fire.
+func TestAlertsInARealPrometheus(t *testing.T) {
+	t.Parallel()
+	var nodes []*node.Node
+	var targets, join []string
+	var stopLast context.CancelFunc
+	for _, name := range []string{"a", "b", "c", "d"} {
+		n, stop := startNode(t, name, join)
+		nodes, stopLast = append(nodes, n), stop
+		targets, join = append(targets, n.Addrs().Admin), append(join, n.Addrs().Gossip)
+	}
+	page, s := prometheus(t, "500ms", targets), &stack{t: t}
+	expect := func(what string, links int, want ...string) {
+		t.Helper()
+		s.await(time.Minute, fmt.Sprint(what, " ", want), func() error {
+			up, errUp := query(page, "gamed_cluster_member_up == 1")
+			got, err := query(page, `group by (alertname) (ALERTS{alertstate="firing",severity="page",alertname!="MessagesAreSlow"})`)
+			if err = errors.Join(errUp, err); err == nil && (len(up) != links || !slices.Equal(got, want)) {
+				err = fmt.Errorf("%d links, alerts %v", len(up), got)
+			}
+			return err
+		})
+	}
+	cut := func(on bool) {
+		for _, x := range nodes[:2] {
+			for _, y := range nodes[2:] {
+				x.Cluster().Cut(y.Addrs().Node, on)
+				y.Cluster().Cut(x.Addrs().Node, on)
+			}
+		}
+	}
+	expect("all is well", 16)
+	checkDashboard(t, page)
+	cut(true)
+	expect("split 2|2", 8, "ClusterSplit", "NodeCutOff")
+	cut(false)
+	expect("healed", 16)
+	stopLast()
+	expect("one node left in order", 9)
+	nodes[2].Kill()
+	expect("one of three killed", 4, "NodeDown")
+	nodes[1].Kill()
+	expect("two of three killed", 1, "HalfTheClusterGone", "NoCopies", "NodeDown")
+}
+
+// checkDashboard checks that Prometheus accepts the query of each panel.
+func checkDashboard(t *testing.T, page string) {
+	t.Helper()
+	var board struct {
+		Panels []struct{ Targets []struct{ Expr string } }
+	}
+	text, err := os.ReadFile("grafana/dashboards/gamed.json")
+	if err = errors.Join(err, json.Unmarshal(text, &board)); err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range board.Panels {
+		for _, target := range p.Targets {
+			if _, err := query(page, target.Expr); err != nil {
+				t.Errorf("%s: %v", target.Expr, err)
+			}
+		}
+	}
+}
+
+// startNode runs a node in this process until the test ends. The returned function makes it leave in order.
+func startNode(t *testing.T, name string, join []string) (*node.Node, context.CancelFunc) {
+	t.Helper()
+	cfg := config.Default()
+	cfg.Node, cfg.Join = name, join
+	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	n, err := node.New(node.Options{Config: cfg, Version: "v1.0.0", Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	done := make(chan error, 1)
+	go func() { done <- n.Run(ctx) }()
+	t.Cleanup(func() { n.Kill(); stop(); <-done })
+	return n, stop
+}
+
+// query returns the label alertname of each series in the result, sorted.
+func query(page, expr string) (names []string, err error) {
+	client := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	res, err := client.Get(page + "/api/v1/query?query=" + url.QueryEscape(expr))
+	if err != nil {
+		return nil, err
+	}
+	defer res.Body.Close()
+	var answer struct {
+		Error string
+		Data  struct {
+			Result []struct{ Metric map[string]string }
+		}
+	}
+	if err := json.NewDecoder(res.Body).Decode(&answer); err != nil || answer.Error != "" {
+		return nil, errors.Join(err, errors.New(answer.Error))
+	}
+	for _, r := range answer.Data.Result {
+		names = append(names, r.Metric["alertname"])
+	}
+	slices.Sort(names)
+	return names, nil
+}
+
+// needPrometheus finds a program of that package. Without it the test is skipped, and fails in CI.
+func needPrometheus(t *testing.T, program string) string {
+	t.Helper()
+	path, err := exec.LookPath(program)
+	if err != nil && os.Getenv("CI") != "" {
+		t.Fatalf("%s is not installed: apt install prometheus", program)
+	} else if err != nil {
+		t.Skipf("NOT TESTED: %s is not installed (apt install prometheus)", program)
+	}
+	return path
+}
+
+// prometheus starts a Prometheus and returns its URL. It has the real rules, but each fires after delay. TestAlerts covers the real delays.
+func prometheus(t *testing.T, delay string, targets []string) string {
+	t.Helper()
+	dir, addr := t.TempDir(), freeAddrs(t, 1)[0]
+	rules, err := os.ReadFile("prometheus/alerts.yml")
+	rules = regexp.MustCompile(`for: \w+`).ReplaceAll(rules, []byte("for: "+delay))
+	settings := fmt.Sprintf(`{global: {scrape_interval: 500ms, evaluation_interval: 500ms}, rule_files: [alerts.yml],
+  scrape_configs: [{job_name: gamed, static_configs: [{targets: ["%s"]}]}]}`, strings.Join(targets, `", "`))
+	if err := errors.Join(err, os.WriteFile(dir+"/alerts.yml", rules, 0o600), os.WriteFile(dir+"/prometheus.yml", []byte(settings), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), needPrometheus(t, "prometheus"), "--config.file="+dir+"/prometheus.yml", "--storage.tsdb.path="+dir+"/data",
+		"--web.listen-address="+addr, "--log.level=error")
+	cmd.Stderr = os.Stderr
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context has killed it
+	(&stack{t: t}).await(time.Minute, "the first scrape", func() error {
+		up, err := query("http://"+addr, "up == 1")
+		if err == nil && len(up) != len(targets) {
+			err = fmt.Errorf("%d targets are up", len(up))
+		}
+		return err
+	})
+	return "http://" + addr
+}
