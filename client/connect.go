@@ -331,7 +331,7 @@ func (c *Client) goaway(f protocol.Goaway) error {
 	return &GoawayError{Code: f.Code, Reason: f.Reason, Retry: retry, Addrs: f.Addrs}
 }
 
-// closing is a connection that knows when it is really closed: Close returns only then, whoever called it first. The client opens the
+// closing is a connection that knows when it is really closed: Close returns only then, also if another goroutine called it first. The client opens the
 // next connection after that. If both were open for a moment, the server could take the old one for the newer.
 type closing struct {
 	net.Conn

@@ -12,7 +12,7 @@ import (
 	"gamed/protocol"
 )
 
-// Options say who plays and what happens with the server's messages. Name or Token is required. For every other field the zero value
+// Options name the player and say what happens with the server's messages. Name or Token is required. For every other field the zero value
 // means its default.
 type Options struct {
 	Name  string // the player's name, for a server without authentication

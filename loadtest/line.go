@@ -81,7 +81,7 @@ func (l *line) end(how ending) {
 type breakable struct {
 	net.Conn
 	line  *line
-	close func() error // returns when the connection is closed, whoever closes it
+	close func() error // returns when the connection is closed, also if another goroutine closes it
 	how   atomic.Int32 // how the connection must end; 0: nothing to do
 
 	// Position in the server's frames. Only the reader uses these fields.

@@ -13,7 +13,7 @@ import (
 	"gamed/loadtest/measure"
 )
 
-// Load says when players act, how they connect and who measures them. The zero value means: they pause after each answer, use plain TCP
+// Load says when players act, how they connect and what measures them. The zero value means: they pause after each answer, use plain TCP
 // and log in with their names, and the scenario measures alone.
 type Load struct {
 	Stages  measure.Stages  // calls per second of all players together; empty: each player pauses after an answer

@@ -108,7 +108,7 @@ func plainFrame(t *testing.T, line string) []byte {
 	return frame
 }
 
-// sessionLine is one line of a documented session: who sends it, its text, and the bytes below it.
+// sessionLine is one line of a documented session: its sender, its text, and the bytes below it.
 type sessionLine struct{ who, text, bytes string }
 
 func sessionLines(b block) (lines []sessionLine) {

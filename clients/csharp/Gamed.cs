@@ -183,7 +183,7 @@ namespace Gamed {
             failures = Math.Min(failures + 1, 10);
             nextDial = Now + Math.Max(wait, (long)pause);
             if (advised?.Count > 0 || queue.Count == 0 || welcomed > 0) {
-                // When all nodes are restarted one after the other, the first half of the advised ones has that behind it.
+                // When all nodes are restarted one after the other, the first half of the advised ones was restarted already.
                 var best = (advised ?? learned).Take((advised?.Count + 1) / 2 ?? 0).OrderBy(a => random.Next());
                 var all = best.Concat(learned.Concat(given).OrderBy(a => random.Next())).Cast<string>();
                 queue = all.Where(a => a != address).Distinct().Concat(new[] { address }).ToList();

@@ -143,7 +143,7 @@ export class Client {
     if (this._welcomed && Date.now() - this._welcomed > STABLE_MS) this._failures = 0;
     const pause = this._failures && Math.min(MAX_PAUSE_MS, 50 * 2 ** this._failures) * (0.5 + Math.random() / 2);
     this._failures++;
-    // When all nodes are restarted one after the other, the first half of the advised ones has that behind it.
+    // When all nodes are restarted one after the other, the first half of the advised ones was restarted already.
     const best = shuffle(advised.slice(0, Math.ceil(advised.length / 2)));
     if (advised.length || !this._queue.length || this._welcomed) {
       const all = [...best, ...shuffle([...this._learned, ...this._given])].filter((a) => a !== this._address);

@@ -204,7 +204,7 @@ class Client:
         """Decides where to connect next. `advised` are the addresses that a GOAWAY named."""
         if not (advised or self._welcomed or not self._queue):
             return
-        # When all nodes are restarted one after the other, the first half of the advised ones has that behind it.
+        # When all nodes are restarted one after the other, the first half of the advised ones was restarted already.
         best = advised[: (len(advised) + 1) // 2]
         self._learned = advised or self._learned
         others = self._learned + self._given

@@ -1,6 +1,6 @@
 # What fires, and nothing else, in each drill of deploy/drills and for each single alert: promtool test rules alerts_test.yml
 rule_files: [alerts.yml]
-evaluation_interval: 5s
+evaluation_interval: 30s
 tests:
   - name: "all is well"
     interval: 5s

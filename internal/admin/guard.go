@@ -42,7 +42,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 	})
 }
 
-// judge returns who sends a request and whether it is allowed. status is 0 if it is. Otherwise status is the HTTP status, and hint says
+// judge returns the holder of the token and whether the request is allowed. status is 0 if it is. Otherwise status is the HTTP status, and hint says
 // what to do.
 func (s *Server) judge(r *http.Request) (who Bearer, status int, hint string) {
 	if (s.opt.Who == nil || s.loopback) && !plainName(r.Host) {

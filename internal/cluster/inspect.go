@@ -120,7 +120,7 @@ func usual(b []byte, compound bool) bool {
 // must not see the stream. If labelled is set, the other side opened the stream, so the cluster's label comes first.
 func (i *inspector) message(r io.Reader, labelled bool) ([]byte, error) {
 	if i.ring == nil {
-		return nil, nil // such a message has no length, whoever sent it; without keys there is no protection from strangers anyway
+		return nil, nil // such a message has no length; without keys there is no protection from strangers anyway
 	}
 	head := make([]byte, 0, 512)
 	read := func(n int) ([]byte, error) {

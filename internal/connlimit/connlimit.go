@@ -1,4 +1,4 @@
-// Package connlimit bounds the connections of a port whose clients have not proved who they are.
+// Package connlimit bounds the connections of a port whose clients are not authenticated yet.
 //
 // Refusing new connections when a port is full would let silent ones keep everybody out. So a new connection always gets a place, and
 // the oldest connection of the address with the most makes room. A client that comes to work is done in milliseconds; a crowd from
@@ -23,7 +23,7 @@ import (
 	"sync/atomic"
 )
 
-// Places are those of one port. Its methods may be called from any goroutine.
+// Places counts the connections of one port. Its methods may be called from any goroutine.
 type Places struct {
 	total, perAddr int
 
@@ -34,7 +34,7 @@ type Places struct {
 	count map[netip.Addr]int
 }
 
-// Place is one connection's.
+// Place is the slot of one connection.
 type Place struct {
 	of      *Places
 	conn    net.Conn
@@ -48,7 +48,7 @@ func New(total, perAddr int) *Places {
 	return &Places{total: total, perAddr: perAddr, count: map[netip.Addr]int{}}
 }
 
-// Take gives a connection a place, and closes another one if there are too many: c itself when all others are kept.
+// Take gives a connection a place, and closes another one if there are too many. If all others are kept, it closes c.
 func (p *Places) Take(c net.Conn) *Place {
 	n := &Place{of: p, conn: c, addr: addrOf(c)}
 	p.mu.Lock()
@@ -129,7 +129,7 @@ func (n *Place) Release() {
 	n.of.drop(n)
 }
 
-// Keep protects the connection from being closed for others, until it is called once more with off: its client has proved who it is and is
+// Keep protects the connection from being closed for others, until it is called with false. Use it while an authenticated client is
 // being served.
 func (n *Place) Keep(on bool) {
 	n.of.mu.Lock()

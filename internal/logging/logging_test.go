@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// reader stands for whoever reads the log. It can stop reading, or be gone.
+// reader stands for the program that reads the log. It can stop reading, or be gone.
 type reader struct {
 	stuck sync.Mutex // held: it does not read
 	gone  error

@@ -94,7 +94,7 @@ const (
 	done                // written; if it is still in Queue.waiting, it is skipped there
 )
 
-// waiter is somebody who waits until a version is in the store.
+// waiter is a caller that waits until a version is in the store.
 type waiter struct {
 	term, count uint64
 	f           func()

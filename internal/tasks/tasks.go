@@ -229,7 +229,7 @@ func (p *Pool) run(j *job) {
 	}
 }
 
-// leave gives up a job whose try does not return, and frees its place for others.
+// leave gives up a job whose attempt does not return, and frees its place for others.
 func (p *Pool) leave(j *job, try int) {
 	p.mu.Lock()
 	if j.try != try || p.closed || p.left >= maxLeft {

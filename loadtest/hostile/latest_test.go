@@ -178,7 +178,7 @@ func (n *node) check() string {
 	return string(b)
 }
 
-// names reports whether the row that begins with limit ends with who.
+// names reports whether the row that begins with limit ends with the player's name.
 func names(text, limit, who string) bool {
 	for l := range strings.Lines(text) {
 		if f := strings.Fields(l); len(f) == 4 && f[0] == limit && strings.HasPrefix(f[3], who) {

@@ -42,7 +42,7 @@ func lab(t *testing.T, hosts ...string) *Lab {
 	return l
 }
 
-// answering starts a process on the host that greets everybody who connects to its port. It returns the address.
+// answering starts a process on the host that greets every client that connects to its port. It returns the address.
 func answering(t *testing.T, l *Lab, host string) string {
 	t.Helper()
 	if os.Getenv("NETLAB_ANSWER") != "" {

@@ -39,7 +39,11 @@ func (d *demo) servePage(ctx context.Context) (url string, err error) {
 	mux.HandleFunc("POST /kill", d.pageKill)
 	mux.HandleFunc("POST /command", d.pageCommand)
 	// Any web page can send a POST to this address. Without this protection, pages of other sites could kill nodes.
-	server := &http.Server{Handler: http.NewCrossOriginProtection().Handler(mux), ReadHeaderTimeout: 5 * time.Second}
+	// The check of the host name stops pages that point a name of their own at this machine (DNS rebinding).
+	local := http.NewServeMux()
+	local.Handle("127.0.0.1/", mux)
+	local.Handle("localhost/", mux)
+	server := &http.Server{Handler: http.NewCrossOriginProtection().Handler(local), ReadHeaderTimeout: 5 * time.Second}
 	go func() { _ = server.Serve(l) }()
 	context.AfterFunc(ctx, func() { _ = server.Close() })
 	return "http://" + l.Addr().String() + "/", nil

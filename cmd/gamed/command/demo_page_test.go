@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -170,5 +171,26 @@ func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 	v.shot("winners")
 	if won := v.text("#outcome"); !strings.HasPrefix(won, "You won ") {
 		t.Errorf("two right answers, and the page says: %s", won)
+	}
+}
+
+func TestQuizPageRefusesOtherHostNames(t *testing.T) {
+	url, err := (&demo{}).servePage(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for host, want := range map[string]int{"localhost:80": 200, "127.0.0.1:80": 200, "evil.example:80": 404} {
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, http.NoBody)
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Host, req.Close = host, true
+		res, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if res.Body.Close(); res.StatusCode != want {
+			t.Errorf("%s: %s, want %d", host, res.Status, want)
+		}
 	}
 }

@@ -26,7 +26,7 @@ func (m *Mesh) accept() error {
 				return fmt.Errorf("mesh: accept: %w", err)
 			}
 			if m.told.first("", "accept") {
-				m.log.Error("mesh accept failed, trying again until it works", "error", err)
+				m.log.Error("mesh accept failed, trying again until it works", "err", err)
 			}
 			t := time.NewTimer(pause)
 			pause = min(2*pause, time.Second)

@@ -72,7 +72,7 @@ func (m *Mesh) connect(ctx context.Context, to NodeID, r route) (net.Conn, error
 	}
 	release := context.AfterFunc(ctx, func() { _ = c.Close() })
 	defer release()
-	// The TLS session with the third node only proves who asks, and is dropped after the welcome. The two ends then start their own.
+	// The TLS session with the third node only proves which node asks, and is dropped after the welcome. The two ends then start their own.
 	if _, _, err := m.hail(c, hello{To: r.via, Seq: m.seq.Add(1), Target: to}); err != nil {
 		_ = c.Close()
 		return nil, err

@@ -103,7 +103,7 @@ func (m *Mesh) reach(ctx context.Context, p *peer, id NodeID, addr string, patie
 		return false
 	}
 	if err = m.dial(ctx, p, id, detour); err != nil { // not dialFailed: a closed port of the third node says nothing about the peer
-		m.log.Debug("mesh detour failed", "peer", id.String(), "via", detour.via.Name, "error", err)
+		m.log.Debug("mesh detour failed", "peer", id.String(), "via", detour.via.Name, "err", err)
 	}
 	return err == nil
 }
@@ -247,7 +247,7 @@ func (m *Mesh) dialFailed(ctx context.Context, p *peer, id NodeID, err error) {
 	}
 	m.metrics.dials[dialFailed].Inc()
 	if m.told.first(id.Name, "dial") {
-		m.log.Warn("mesh dial failed, trying again until it works", "peer", id.String(), "error", err)
+		m.log.Warn("mesh dial failed, trying again until it works", "peer", id.String(), "err", err)
 	}
 	m.opt.OnDialError(id, refused, err)
 }

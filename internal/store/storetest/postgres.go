@@ -64,7 +64,7 @@ func StartPostgres(t testing.TB) *Postgres {
 
 func (p *Postgres) data() string { return filepath.Join(p.dir, "data") }
 
-// unprivileged is another user when this one is root, for whom PostgreSQL refuses to run.
+// unprivileged returns another user when this one is root, because PostgreSQL refuses to run as root.
 func unprivileged(t testing.TB) *syscall.Credential {
 	if os.Geteuid() != 0 {
 		return nil
