@@ -342,7 +342,7 @@ var ErrMonitors = errors.New("too many monitors")
 // the address. A room is down when it has no members, no state and no timers any more. Both are also down when an operator ends them,
 // when they are in quarantine, and when no node has their state any more. If the entity does not exist, it is down at once.
 //
-// An entity is not down when it moves, restarts after a panic, loses its worker, or when its backup takes over from a dead node. The
+// An entity is not down when it moves, restarts after a panic, loses its worker, or when its copy takes over from a dead node. The
 // monitor itself survives moves and crashes, like a timer. The only error is ErrMonitors.
 func (c *Context) Monitor(a Address) (ref uint64, err error) {
 	return c.monitor(Effect{Kind: EffectMonitor, Address: a})

@@ -96,7 +96,7 @@ func (s *stage) won(t game.Tally) (pay bool) {
 
 // credited evaluates a paid round. It returns true when it was the last one. As long as a winner's part reports that it is waiting, for
 // example because the database is down, the room waits, too. If a part gives no sign for missingPolls rounds, the room gives that winner
-// up: the player's owner and backup have died together.
+// up: the player's owner and copy have died together.
 func (s *stage) credited(t game.Tally) (all bool) {
 	s.paid += t.Slots[paidSlot]
 	s.poll++

@@ -28,7 +28,7 @@
 //   - "paid0", "paid1", … count the winners whose account has the prize.
 //
 // Only one round is open at a time. Parts add to the newest one that they know. The room collects one paid round after the other until
-// all winners have their prize. It also stops when it has not heard of a winner for about a minute: that winner's owner and backup have
+// all winners have their prize. It also stops when it has not heard of a winner for about a minute: that winner's owner and copy have
 // died together.
 //
 // Before the room collects a round, it tells the parts what they need to know for it. It tells them again before it repeats a collection.

@@ -83,11 +83,12 @@ func judgeTests(pkgs map[string]*pkg, file, text string) (found int, findings []
 }
 
 func TestArchitectureNamesWhatExists(t *testing.T) {
-	const file = "docs/ARCHITECTURE.md"
-	found, findings := judgeSymbols(parse(t, root), file, read(t, file))
-	report(t, findings)
-	if found < 10 {
-		t.Errorf("%s names %d functions; the life of a message alone has more", file, found)
+	for _, file := range []string{"docs/ARCHITECTURE.md", "docs/internals.md"} {
+		found, findings := judgeSymbols(parse(t, root), file, read(t, file))
+		report(t, findings)
+		if found < 10 {
+			t.Errorf("%s names %d functions; the life of a message alone has more", file, found)
+		}
 	}
 }
 

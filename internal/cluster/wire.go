@@ -109,7 +109,7 @@ func parseReport(from shard.NodeID, b []byte) (*agreement.Report, error) {
 	for ; len(halves) >= 4 && !r.bad; halves = halves[4:] {
 		out.Links = append(out.Links, uint64(binary.BigEndian.Uint32(halves))<<32)
 	}
-	if fields > 8 { // without this field, no backup is known to be full
+	if fields > 8 { // without this field, no copy is known to be full
 		r.parts(&out.Filled)
 	}
 	if fields > 13 {

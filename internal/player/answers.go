@@ -33,7 +33,7 @@ type answers struct {
 	highest uint64   // the highest ref that the client has used
 	dropped uint64   // the highest ref whose answer was dropped from the ring
 	retry   []uint64 // refs that were answered with a retry code, are in doubt, or were refused. The client may use them again, however old they are
-	forget  []uint64 // refs of dropped answers that the backup still has
+	forget  []uint64 // refs of dropped answers that the copy still has
 }
 
 // answer is a kept answer. Its frame aliases the ring until the next answer is kept.
@@ -42,7 +42,7 @@ type answer struct {
 	order uint64
 	sum   uint64 // identifies the call, see actor.Fingerprint
 	frame []byte // the whole REPLY frame
-	saved bool   // the backup has it
+	saved bool   // the copy has it
 }
 
 // A record is: the frame's length combined with recordSaved (4 bytes), ref, order and sum (8 bytes each), frame.
@@ -211,7 +211,7 @@ func (a *answers) after(at uint32) uint32 {
 	return next
 }
 
-// save marks the record at at: the backup has it.
+// save marks the record at at: the copy has it.
 func (a *answers) save(at uint32) {
 	binary.LittleEndian.PutUint32(a.ring[at:], binary.LittleEndian.Uint32(a.ring[at:])|recordSaved)
 }

@@ -18,7 +18,7 @@ type openCall struct {
 	sum      uint64 // see actor.Fingerprint; 0: not known, because another owner began the call
 	deadline time.Time
 	room     *passed // set when a room has to answer; nil: the player's game part answers
-	saved    bool    // the backup knows the call, and has what the call changed so far
+	saved    bool    // the copy knows the call, and has what the call changed so far
 	state    string  // a topic: the call was not made by the client but by askState
 }
 
@@ -119,9 +119,9 @@ func (p *Entity) call(w *shard.Worker, c *protocol.Call) {
 			return
 		}
 		s.answers.begun(ref)
-		if p.o.Full() || p.post.Full() { // the backup is far behind. This answer goes out directly, because the outbox is full
+		if p.o.Full() || p.post.Full() { // the copy is far behind. This answer goes out directly, because the outbox is full
 			s.answers.keepOpen(ref)
-			f := protocol.AppendReplyError(nil, ref, protocol.CodeBusy, "the backup is behind", 200)
+			f := protocol.AppendReplyError(nil, ref, protocol.CodeBusy, "the copy is behind", 200)
 			_ = p.d.Replica.Router.ToNode(s.node, &envelope.Envelope{Kind: envelope.Out, Conn: s.conn, Payload: f}) // an error means that the gateway is gone, and the socket with it
 			p.d.Metrics.fail(protocol.CodeBusy)
 			return
@@ -345,7 +345,7 @@ func (p *Entity) settle(ref uint64, a *game.Answer, inRoom bool) {
 		p.recordAnswer(kept)
 		return
 	}
-	p.forgetAnswers() // the room's backup has this answer
+	p.forgetAnswers() // the room's copy has this answer
 	p.recordRefs(&p.l.change)
 }
 

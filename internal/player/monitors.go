@@ -72,7 +72,7 @@ func (p *Entity) Banned(w *shard.Worker) {
 func (p *Entity) restoreMonitors(now time.Time, sections state.Sections) {
 	var bad int
 	if p.mon, bad = monitor.Load(now, sections); bad > 0 {
-		p.d.Log.Error("monitors from the backup are damaged and lost", "key", p.key, "monitors", bad)
+		p.d.Log.Error("monitors from the copy are damaged and lost", "key", p.key, "monitors", bad)
 	}
 	p.mon.Rebase(&p.l.change, p.d.Replica.Router.Table())
 }

@@ -70,7 +70,7 @@ type Local struct {
 	scratch []byte
 	tally   tallies
 	added   []contribution                  // to tallies, while the present message is handled
-	unsafe  map[*Entity]string              // players that added to tallies of a topic, while the backup does not have these additions yet
+	unsafe  map[*Entity]string              // players that added to tallies of a topic, while the copy does not have these additions yet
 	keys    sync.Mutex                      // held while a topic is added to topics or removed, for Has
 	topics  map[string]map[*Entity]struct{} // members with a player part, by topic
 	names   map[string]string               // interned event names, see intern

@@ -17,7 +17,7 @@ import (
 	"gamed/protocol"
 )
 
-// Restore implements shard.Entity: the player continues on this node, from the state of the backup or of the owner before.
+// Restore implements shard.Entity: the player continues on this node, from the state of the copy or of the owner before.
 func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	p.start()
 	now := w.Now()
@@ -43,7 +43,7 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	p.restoreMonitors(now, sections)
 	var bad int
 	if p.post, bad = deliver.Load(now, sections); bad > 0 {
-		p.d.Log.Error("messages of Deliver from the backup are damaged and lost", "key", p.key, "sections", bad)
+		p.d.Log.Error("messages of Deliver from the copy are damaged and lost", "key", p.key, "sections", bad)
 	}
 	p.o.Restored(p.d.Replica, now, p.key, sections, p.whole)
 	if p.s != nil && p.s.conn != 0 { // if the socket has ended, its gateway says so
@@ -83,7 +83,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 	}
 	s, ok := parseSession(b)
 	if !ok {
-		p.d.Log.Error("a session from the backup is damaged and lost", "key", p.key)
+		p.d.Log.Error("a session from the copy is damaged and lost", "key", p.key)
 		return
 	}
 	p.s, s.since = s, now
@@ -102,7 +102,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 		order, ok := c.Uint()
 		sum, okSum := c.Uint()
 		if err != nil || !ok || !okSum || len(c.Rest()) < protocol.LengthSize {
-			p.d.Log.Error("an answer from the backup is damaged and lost", "key", p.key, "ref", ref)
+			p.d.Log.Error("an answer from the copy is damaged and lost", "key", p.key, "ref", ref)
 			continue
 		}
 		kept = append(kept, answer{ref: n, order: order, sum: sum, frame: c.Rest(), saved: true})
@@ -137,7 +137,7 @@ func (p *Entity) restoreParts(sections state.Sections) {
 			continue
 		}
 		if err := pt.impl.Restore(snap); err != nil {
-			p.d.Log.Error("state from the backup cannot be restored", "key", p.key, "topic", topic, "err", err)
+			p.d.Log.Error("state from the copy cannot be restored", "key", p.key, "topic", topic, "err", err)
 			continue
 		}
 		pt.snapshot, pt.kept = snap, true
@@ -162,7 +162,7 @@ func (p *Entity) restoreCalls(now time.Time, b, moved []byte) {
 		tag, ok2 := c.Text()
 		left, ok3 := c.Text()
 		if !ok1 || !ok2 || !ok3 {
-			p.d.Log.Error("calls from the backup are damaged and lost", "key", p.key)
+			p.d.Log.Error("calls from the copy are damaged and lost", "key", p.key)
 			return
 		}
 		call := &pending{topic: string(topic), tag: string(tag), left: string(left)}

@@ -55,7 +55,7 @@ func (p *Entity) putAnswer(c *state.Change, a answer) {
 	c.Put(answerName(a.ref), p.l.scratch)
 }
 
-// forgetAnswers deletes dropped answers from the backup.
+// forgetAnswers deletes dropped answers from the copy.
 func (p *Entity) forgetAnswers() {
 	a := &p.s.answers
 	for _, ref := range a.forget {
@@ -92,7 +92,7 @@ func (p *Entity) recordOpen(c *state.Change, all bool) {
 	c.Put(openSection, b)
 }
 
-// endAnswers deletes the answers of a session that ended from the backup.
+// endAnswers deletes the answers of a session that ended from the copy.
 func (p *Entity) endAnswers(s *session) {
 	c := &p.l.change
 	for _, a := range s.answers.all() {
@@ -164,7 +164,7 @@ func (p *Entity) recordTasks(c *state.Change) {
 	c.Put(tasks.Section, b)
 }
 
-// whole adds the player's whole state to a change, for a backup that has nothing of it.
+// whole adds the player's whole state to a change, for a copy that has nothing of it.
 func (p *Entity) whole(c *state.Change) {
 	p.record(c, dirtySession|dirtyTimers|dirtyCalls|dirtyOpen|dirtyTasks)
 	p.log.Record(c)
@@ -194,7 +194,7 @@ func (p *Entity) whole(c *state.Change) {
 	}
 }
 
-// kept reports whether there is state that the backup should have.
+// kept reports whether there is state that the copy should have.
 func (p *Entity) kept() bool { return p.active() || p.hasParts() }
 
 // Whole implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic or a split.

@@ -72,7 +72,7 @@ func (p *Entity) commitTallies() {
 // allTopics stands for several topics. No topic has this name.
 const allTopics = "*"
 
-// note remembers which players have additions that the backup does not have yet. While there are any, no sum is reported: a crash could
+// note remembers which players have additions that the copy does not have yet. While there are any, no sum is reported: a crash could
 // take them back.
 func (p *Entity) note() {
 	switch {
@@ -87,7 +87,7 @@ func (p *Entity) note() {
 	p.added = ""
 }
 
-// Safe reports whether the backups have everything that this worker's players added to tallies of a topic.
+// Safe reports whether the copies have everything that this worker's players added to tallies of a topic.
 func (l *Local) Safe(topic string) bool {
 	for p, t := range l.unsafe {
 		if !p.o.Waits() {

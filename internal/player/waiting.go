@@ -56,7 +56,7 @@ func (p *Entity) sendCall(w *shard.Worker, pt *part, f *game.Effect) {
 	p.o.Route(&e)
 }
 
-// startTask begins a task. The task starts when the backup has what the handler changed.
+// startTask begins a task. The task starts when the copy has what the handler changed.
 func (p *Entity) startTask(w *shard.Worker, call *pending, arg []byte) {
 	p.dirty |= dirtyCalls
 	if p.d.Tasks.Again(call.topic, call.task) {

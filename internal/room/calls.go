@@ -172,14 +172,14 @@ func (h *Home) mark(r *envelope.Envelope, m *member) {
 	}
 }
 
-// busy refuses a call because the backup is far behind. The answer bypasses the outbox, which waits for the backup, and says nothing of
+// busy refuses a call because the copy is far behind. The answer bypasses the outbox, which waits for the copy, and says nothing of
 // the membership.
 func (h *Home) busy(e *envelope.Envelope) {
 	if e.Kind != envelope.Call || e.From == "" {
 		h.d.Metrics.Lost.Inc()
 		return
 	}
-	a := failed(protocol.CodeBusy, 200*time.Millisecond, "the backup is behind")
+	a := failed(protocol.CodeBusy, 200*time.Millisecond, "the copy is behind")
 	_ = h.d.Replica.Router.Route(&envelope.Envelope{Kind: envelope.Reply, Key: e.From, Ref: e.Ref, Event: string(a.Code), Payload: envelope.AnswerPayload(a),
 		Flags: e.Flags & envelope.FlagClient, Session: e.Session, FromTopic: h.topic}) // if this is lost, the caller's deadline ends the call
 }
@@ -230,7 +230,7 @@ func (h *Home) send(w *shard.Worker, f *game.Effect) {
 	h.o.Route(&e)
 }
 
-// startTask begins a task. The task starts when the backup has what the handler changed.
+// startTask begins a task. The task starts when the copy has what the handler changed.
 func (h *Home) startTask(w *shard.Worker, call *asked, arg []byte) {
 	h.dirty |= dirtyCalls
 	if h.d.Tasks.Again(h.topic, call.task) {

@@ -274,7 +274,7 @@ func (h *Home) active() bool {
 	return h.members.Len() > 0 || h.timers.Len() > 0 || h.calls.Len() > 0 || len(h.again) > 0 || len(h.rounds) > 0 || h.mon.Len() > 0 || h.o.Waits() || !h.post.Empty() || h.log.Keeps(h.d.Commands)
 }
 
-// empty reports whether the room has no state that the backup should have.
+// empty reports whether the room has no state that the copy should have.
 func (h *Home) empty() bool { return !h.active() && !h.kept }
 
 // Save writes to the store what the store does not have yet. The node calls it when it shuts down.

@@ -80,7 +80,7 @@ func (h *Home) Banned(w *shard.Worker) {
 func (h *Home) restoreMonitors(now time.Time, sections state.Sections) {
 	var bad int
 	if h.mon, bad = monitor.Load(now, sections); bad > 0 {
-		h.d.Log.Error("monitors from the backup are damaged and lost", "key", h.key, "monitors", bad)
+		h.d.Log.Error("monitors from the copy are damaged and lost", "key", h.key, "monitors", bad)
 	}
 	h.mon.Rebase(&h.l.change, h.d.Replica.Router.Table())
 }

@@ -26,7 +26,7 @@ type answered struct {
 const (
 	recentCalls = 64      // of each member; no client has more calls open at a time
 	leastPast   = 64      // of all players who are not members; more if they came lately, see pastCalls
-	allCalls    = 1 << 16 // of all members together, so that a busy room does not become too large for a backup
+	allCalls    = 1 << 16 // of all members together, so that a busy room does not become too large for a copy
 )
 
 // turn is the place of a member's call in the order of all remembered calls. The member may have forgotten the call, or have left.
@@ -146,7 +146,7 @@ func (h *Home) settle(k *answered, a game.Answer) bool {
 	return true
 }
 
-// forget deletes a member and the member's calls from the backup.
+// forget deletes a member and the member's calls from the copy.
 func (h *Home) forget(m *member) {
 	h.l.change.Delete(memberSection + m.name)
 	for i := range m.recent {

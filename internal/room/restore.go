@@ -17,7 +17,7 @@ import (
 	"gamed/protocol"
 )
 
-// Restore implements shard.Entity: the room continues on this node, from the state of the backup or of the owner before.
+// Restore implements shard.Entity: the room continues on this node, from the state of the copy or of the owner before.
 func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 	h.start()
 	if h.impl == nil {
@@ -26,7 +26,7 @@ func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 	}
 	if snap := sections[gameSection]; snap != nil {
 		if err := h.impl.Restore(snap); err != nil {
-			h.d.Log.Error("state from the backup cannot be restored", "key", h.key, "err", err)
+			h.d.Log.Error("state from the copy cannot be restored", "key", h.key, "err", err)
 		} else {
 			h.snapshot, h.kept = snap, true
 		}
@@ -51,9 +51,9 @@ func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 	h.restoreMonitors(w.Now(), sections)
 	var bad int
 	if h.post, bad = deliver.Load(w.Now(), sections); bad > 0 {
-		h.d.Log.Error("messages of Deliver from the backup are damaged and lost", "key", h.key, "sections", bad)
+		h.d.Log.Error("messages of Deliver from the copy are damaged and lost", "key", h.key, "sections", bad)
 	}
-	h.restoreRounds(sections[roundsSection]) // must come before the backup gets the whole state
+	h.restoreRounds(sections[roundsSection]) // must come before the copy gets the whole state
 	h.o.Restored(h.d.Replica, w.Now(), h.key, sections, h.whole)
 	if h.askAgain(w, true); len(h.rounds) == 0 {
 		h.retell(w.Now())
@@ -85,14 +85,14 @@ func (h *Home) restoreMembers(now time.Time, sections state.Sections) {
 		if player, ok := strings.CutPrefix(name, memberSection); ok {
 			m, good := parseMember(player, b, nodes)
 			if !good {
-				h.d.Log.Error("a member from the backup is damaged and lost", "key", h.key, "player", player)
+				h.d.Log.Error("a member from the copy is damaged and lost", "key", h.key, "player", player)
 				continue
 			}
 			list = append(list, m)
 		} else if call, ok := strings.CutPrefix(name, recentSection); ok {
 			k, good := parseAnswered(call, b)
 			if !good {
-				h.d.Log.Error("an answer from the backup is damaged and lost", "key", h.key, "call", call)
+				h.d.Log.Error("an answer from the copy is damaged and lost", "key", h.key, "call", call)
 				continue
 			}
 			calls = append(calls, k)
@@ -140,7 +140,7 @@ func (h *Home) restoreNotices(w *shard.Worker, sections state.Sections) {
 		event, ok1 := c.Text()
 		body, ok2 := c.Text()
 		if err != nil || !ok1 || !ok2 {
-			h.d.Log.Error("a notice from the backup is damaged and lost", "key", h.key, "number", number)
+			h.d.Log.Error("a notice from the copy is damaged and lost", "key", h.key, "number", number)
 			continue
 		}
 		list = append(list, notice{seq, w.Now(), string(event), body})

@@ -12,7 +12,7 @@ import (
 )
 
 // The roll call makes a home and its relays agree on who is a member. They can disagree in two cases:
-//   - The old home died. Its backup had a join of which the gateway had not heard yet.
+//   - The old home died. Its copy had a join of which the gateway had not heard yet.
 //   - The link to a gateway's node broke with an Attach or Detach on its way.
 //
 // So the home tells each node with members' sockets who they are. The relay asks for members that it lacks, and removes those that are not

@@ -37,7 +37,7 @@ type roster struct {
 	order  []*member         // members by place; nil where a member has left
 	parts  map[uint16]int    // the number of members in each partition
 	next   uint64            // the largest seq given
-	nodes  []envelope.NodeID // the nodes of members' sockets. The backup has the same list, and members name their node by its place in it
+	nodes  []envelope.NodeID // the nodes of members' sockets. The copy has the same list, and members name their node by its place in it
 	size   int               // bytes of the members' states
 
 	groups    map[string]int        // the number of members in each group
@@ -117,7 +117,7 @@ func (r *roster) Join() bool {
 	return true
 }
 
-// maxRoster is the limit for the bytes of all members' states: the room with its members must fit into what a backup accepts. It is enough
+// maxRoster is the limit for the bytes of all members' states: the room with its members must fit into what a copy accepts. It is enough
 // for a million players.
 const maxRoster = replica.MaxState / 8 * 7
 

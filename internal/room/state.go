@@ -79,7 +79,7 @@ func parseNodes(b []byte) (nodes []envelope.NodeID) {
 	return nodes
 }
 
-// append encodes a member in about 35 bytes, so that a room with a million members fits into what a backup accepts. If the node is not in
+// append encodes a member in about 35 bytes, so that a room with a million members fits into what a copy accepts. If the node is not in
 // the list, it is written out.
 func (m *member) append(b []byte, nodes []envelope.NodeID) []byte {
 	if raw, err := hex.DecodeString(m.session); err == nil && len(raw) == 16 {

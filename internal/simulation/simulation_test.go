@@ -286,3 +286,13 @@ func (w *world) play(story string) {
 	}
 	w.run(time.Second, nil)
 }
+
+// A node of the smaller side dies in the moment of the heal, before it has sent any of its commands. Its copy must bring them.
+func TestWhatRemainsComesToItsOwner(t *testing.T) {
+	seeds(t, 2, 100, func(w *world) {
+		w.play("nodes 5\n0s split 1,2,3|4,5\n8s cut 1 4")
+		w.do("mend")
+		w.run(time.Minute, func() bool { return len(w.slots[4].machine.Table().Absorbed) > 0 })
+		w.slots[4].kill(false)
+	})
+}

@@ -20,6 +20,7 @@ import (
 	"gamed/internal/clock"
 	"gamed/internal/cluster/agreement"
 	"gamed/internal/cluster/mesh"
+	"gamed/internal/cluster/placement"
 	"gamed/internal/core"
 	"gamed/internal/envelope"
 	"gamed/internal/repeat"
@@ -115,6 +116,16 @@ func (w *world) start(slot int) {
 	w.logf("start %s", n.id.Name)
 	cfg := w.cfg
 	cfg.Self = n.id
+	placed := map[string]*placement.Assignment{}
+	cfg.Place = func(names []string) *placement.Assignment { // as on a real node, a placement is not there when it is first asked for
+		key := strings.Join(names, " ")
+		a := placed[key]
+		if a == nil {
+			placed[key] = placement.Compute(names)
+			n.post(agreement.Tick{})
+		}
+		return a
+	}
 	all := map[string]*game.Game{}
 	for _, g := range games.All() {
 		all[g.Name] = &g

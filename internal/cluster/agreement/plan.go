@@ -27,7 +27,9 @@ func (m *Machine) propose() {
 		return
 	}
 	if m.cfg.Quorum && removed {
-		members = m.staying(members)
+		if members = m.staying(members); m.wanted(members) == nil {
+			return
+		}
 	}
 	contested := m.contested()
 	sig := m.signature(members, contested)

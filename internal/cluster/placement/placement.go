@@ -3,10 +3,10 @@
 //
 //	a := placement.Compute([]string{"gamed-1", "gamed-2", "gamed-3"})
 //	owner := a.Names[a.Owner[17]]      // the node that should own partition 17
-//	backup := a.Names[a.Holder(17, 1)] // the node that should have its first copy
+//	copy := a.Names[a.Holder(17, 1)] // the node that should have its first copy
 //
 // Owners are chosen by consistent hashing with bounded loads. A node owns at most 1.25 times its share, and a join moves about 1/n of the
-// partitions. The backup of a partition is the node that would own it if the owner were not there. So after a crash the copy is already
+// partitions. The copy of a partition is the node that would own it if the owner were not there. So after a crash the copy is already
 // where the partition has to go. A restarted node keeps its name, so a restart moves nothing.
 package placement
 
@@ -28,11 +28,11 @@ const (
 	load     = 1.25       // the most that a node may own, as a multiple of its equal share
 )
 
-// Assignment names the wanted owner and backup of each partition. It is immutable.
+// Assignment names the wanted owner and copy of each partition. It is immutable.
 type Assignment struct {
-	Names  []string                 // sorted, without duplicates
-	Owner  [shard.Partitions]uint16 // index into Names; shard.None when there are no names
-	Backup [shard.Partitions]uint16 // index into Names; shard.None when there are fewer than two
+	Names []string                 // sorted, without duplicates
+	Owner [shard.Partitions]uint16 // index into Names; shard.None when there are no names
+	Copy  [shard.Partitions]uint16 // index into Names; shard.None when there are fewer than two
 }
 
 // Compute places the partitions on the named nodes. The order of names does not matter; a name given twice counts once.
@@ -40,7 +40,7 @@ type Assignment struct {
 func Compute(names []string) *Assignment {
 	a := &Assignment{Names: slices.Compact(slices.Sorted(slices.Values(names)))}
 	for p := range shard.Partitions {
-		a.Owner[p], a.Backup[p] = shard.None, shard.None
+		a.Owner[p], a.Copy[p] = shard.None, shard.None
 	}
 	if len(a.Names) == 0 {
 		return a
@@ -63,7 +63,7 @@ func Compute(names []string) *Assignment {
 		ring.Remove(m.String())
 		for p := range shard.Partitions {
 			if a.Owner[p] == uint16(i) {
-				a.Backup[p] = index[ring.GetPartitionOwner(p).String()]
+				a.Copy[p] = index[ring.GetPartitionOwner(p).String()]
 			}
 		}
 		ring.Add(m)
@@ -74,13 +74,13 @@ func Compute(names []string) *Assignment {
 // Holder returns the node that should have the partition p, as an index into Names: the owner for n = 0, the nth copy for n > 0. It returns
 // shard.None when there are too few nodes.
 //
-// The first copy is Backup. Further copies are chosen among the remaining nodes by rendezvous hashing (Thaler and Ravishankar, 1998).
+// The first copy is Copy. Further copies are chosen among the remaining nodes by rendezvous hashing (Thaler and Ravishankar, 1998).
 func (a *Assignment) Holder(p, n int) uint16 {
 	switch {
 	case n == 0:
 		return a.Owner[p]
 	case n == 1:
-		return a.Backup[p]
+		return a.Copy[p]
 	case n >= len(a.Names):
 		return shard.None
 	}
@@ -90,7 +90,7 @@ func (a *Assignment) Holder(p, n int) uint16 {
 	}
 	var rest []choice
 	for i, name := range a.Names {
-		if i := uint16(i); i != a.Owner[p] && i != a.Backup[p] {
+		if i := uint16(i); i != a.Owner[p] && i != a.Copy[p] {
 			rest = append(rest, choice{xxhash.Sum64String(name + "/" + strconv.Itoa(p)), i})
 		}
 	}

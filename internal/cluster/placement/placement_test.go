@@ -31,7 +31,7 @@ func TestSameForEveryOrder(t *testing.T) {
 		shuffled := names(12)
 		r.Shuffle(len(shuffled), func(i, j int) { shuffled[i], shuffled[j] = shuffled[j], shuffled[i] })
 		got := Compute(shuffled)
-		if got.Owner != want.Owner || got.Backup != want.Backup || !slices.Equal(got.Names, want.Names) {
+		if got.Owner != want.Owner || got.Copy != want.Copy || !slices.Equal(got.Names, want.Names) {
 			t.Fatalf("another assignment for the order %v", shuffled)
 		}
 	}
@@ -89,7 +89,7 @@ func TestBackupIsTheOwnerWithoutTheOwner(t *testing.T) {
 				if ownerName(a, p) != gone {
 					continue
 				}
-				if got, want := a.Names[a.Backup[p]], ownerName(without, p); got != want {
+				if got, want := a.Names[a.Copy[p]], ownerName(without, p); got != want {
 					t.Fatalf("%d nodes, partition %d of %s: backup %s, heir %s", n, p, gone, got, want)
 				}
 			}
@@ -103,7 +103,7 @@ func TestNobodyOwnsTooMuch(t *testing.T) {
 		count := make([]int, n)
 		for p := range shard.Partitions {
 			count[a.Owner[p]]++
-			if n > 1 && a.Owner[p] == a.Backup[p] {
+			if n > 1 && a.Owner[p] == a.Copy[p] {
 				t.Fatalf("partition %d: owner and backup are the same node", p)
 			}
 		}
@@ -119,10 +119,10 @@ func TestNobodyOwnsTooMuch(t *testing.T) {
 func TestFew(t *testing.T) {
 	none, one := Compute(nil), Compute([]string{"a"})
 	for p := range shard.Partitions {
-		if none.Owner[p] != shard.None || none.Backup[p] != shard.None {
+		if none.Owner[p] != shard.None || none.Copy[p] != shard.None {
 			t.Fatal("somebody owns a partition of no nodes")
 		}
-		if one.Owner[p] != 0 || one.Backup[p] != shard.None {
+		if one.Owner[p] != 0 || one.Copy[p] != shard.None {
 			t.Fatal("a lone node owns all and has no backup")
 		}
 	}
@@ -135,8 +135,8 @@ func TestPinned(t *testing.T) {
 	for p := range shard.Partitions {
 		sum[a.Owner[p]]++
 	}
-	t.Logf("owned: %v; partitions 0-9 owned by %v, backed by %v", sum, a.Owner[:10], a.Backup[:10])
-	if got := fmt.Sprint(sum, a.Owner[:10], a.Backup[:10]); got != pinned {
+	t.Logf("owned: %v; partitions 0-9 owned by %v, backed by %v", sum, a.Owner[:10], a.Copy[:10])
+	if got := fmt.Sprint(sum, a.Owner[:10], a.Copy[:10]); got != pinned {
 		t.Errorf("the assignment of gamed-1..3 changed: %s, was %s", got, pinned)
 	}
 }
