@@ -70,6 +70,17 @@ func TestAlertsInARealPrometheus(t *testing.T) {
 	}
 	expect("all is well", 16)
 	checkDashboard(t, page)
+	for i := range s.players {
+		s.players[i] = nodes[i].Addrs().Players
+	}
+	s.await(time.Minute, "a commit in the histogram", func() error {
+		_ = s.player(t, "ann", 0, nil).Close() // a login changes the player's state
+		found, err := query(page, "gamed_replica_commit_seconds_sum > 0")
+		if err == nil && len(found) == 0 {
+			err = errors.New("no commit was measured")
+		}
+		return err
+	})
 	cut(true)
 	expect("split 2|2", 8, "ClusterSplit", "NodeCutOff")
 	cut(false)

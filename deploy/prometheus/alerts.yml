@@ -32,7 +32,10 @@ groups:
           runbook: docs/runbook.md#nodecutoff
 
       - alert: ClusterSplit
+        # During an upgrade tables change faster than they are scraped. So different tables count only if nodes also disagree about a member,
+        # or if the tables stand still, as in two clusters that never met.
         expr: count(count_values("table", gamed_cluster_table_id)) > 1
+          and on () (stddev by (member) (gamed_cluster_member_up) > 0 or sum(changes(gamed_cluster_table_id[1m])) == 0)
         for: 15s
         labels: {severity: page}
         annotations:

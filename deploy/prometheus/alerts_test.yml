@@ -544,3 +544,23 @@ tests:
         eval_time: 90m
         exp_samples:
           - {labels: '{alertname="CertificateEnds"}', value: 1}
+  - name: "a rolling upgrade: each scrape meets another table"
+    interval: 5s
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
+      - {series: 'gamed_cluster_table_id{instance="a"}', values: '1+2x48'}
+      - {series: 'gamed_cluster_table_id{instance="b"}', values: '2+2x48'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m30s
+        exp_samples: []
+  - name: "two clusters that never met"
+    interval: 5s
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x48'}
+      - {series: 'gamed_cluster_table_id{instance="a"}', values: '1x48'}
+      - {series: 'gamed_cluster_table_id{instance="b"}', values: '2x48'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m30s
+        exp_samples: [{labels: '{alertname="ClusterSplit"}', value: 1}]

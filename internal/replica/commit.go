@@ -99,6 +99,7 @@ func (ps *Partitions) commit(o *Outbox, key string, change *state.Change) {
 	if !change.Empty() {
 		o.record = ps.change(p, key)
 		if len(p.owner.followers) > 0 {
+			p.owner.watch.start(ps, p.last)
 			buf := buffers.Get().(*[]byte)
 			*buf = change.Append((*buf)[:0])
 			ps.spread(p, o.part, key, p.last, 0, *buf)

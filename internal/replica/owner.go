@@ -23,6 +23,7 @@ const (
 
 // ownerState is what the owner of a partition knows, in addition to the records.
 type ownerState struct {
+	watch     stopwatch
 	followers []*follower
 	held      []held // messages that wait for the copies, ordered by after
 	bytes     int    // total length of the payloads in held
@@ -286,6 +287,7 @@ func (ps *Partitions) release(p *partition) {
 	if sure <= p.confirmed.Load() {
 		return
 	}
+	o.watch.stop(ps, sure)
 	n := 0
 	for n < len(o.held) && o.held[n].after <= sure {
 		h := &o.held[n]

@@ -71,6 +71,8 @@ type PartitionsOptions struct {
 	// Outdated is called when this node becomes the owner of a partition. It reports whether the store has newer states than this node.
 	// nil means no.
 	Outdated func(part uint16) bool
+	// Committed gets the time until all copies had a change, for a sample of the changes. It may be nil.
+	Committed func(seconds float64)
 	// Wake asks for a call of Feed.
 	Wake func()
 	// Now returns the time; nil: time.Now.

@@ -173,4 +173,8 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 	}
 	await(ctx, t, 15*time.Second, "the split", level("critical")+" && document.querySelectorAll('.node.alive').length === 2")
 	look(ctx, t, "split")
+
+	// A frozen node leaves requests open. The page must not go on showing its last verdict.
+	await(ctx, t, 5*time.Second, "requests without answers", "window.fetch = (_, o) => new Promise((_, fail) => o.signal?.addEventListener('abort', fail))")
+	await(ctx, t, 15*time.Second, "the frozen node", "document.title.includes('does not answer')")
 }

@@ -88,10 +88,10 @@ func TestDemoSplitsAndHeals(t *testing.T) {
 	say(t, in, "split 1|23")
 	await(t, "a table of each side", tm.has("2 3 had a table of its own after"))
 	await(t, "what the sides serve", func() bool {
-		return strings.Count(tm.out.String(), "taken over from backups") == 2 && strings.Count(tm.out.String(), "it says that it is degraded") == 2
+		return strings.Count(tm.out.String(), "taken over from copies") == 2 && strings.Count(tm.out.String(), "it says that it is degraded") == 2
 	})
 	say(t, in, "heal")
-	await(t, "who is away", tm.has("every partition had a backup, no running node was missing after"))
+	await(t, "who is away", tm.has("every partition had a copy, no running node was missing after"))
 	await(t, "one table", tm.has("one table was in force on all, one owner for each partition after"))
 	await(t, "what both sides did", tm.has(" commands in the conflict log after"))
 	await(t, "the outcome", tm.has("in all: "))

@@ -90,11 +90,11 @@ func (d *demo) without(ctx context.Context, n *demoNode, before picture, start t
 	}
 	if len(d.running()) > 1 {
 		_, ok = d.await(ctx, settleTimeout, d.backedUp)
-		d.tell("every partition had a backup again", time.Since(start), ok)
+		d.tell("every partition had a copy again", time.Since(start), ok)
 	}
 }
 
-// backedUp reports whether every partition has an owner and a backup.
+// backedUp reports whether every partition has an owner and a copy.
 func (d *demo) backedUp() bool {
 	for _, n := range d.running() {
 		if v := n.server.View(); v.Backups < len(v.Owner) || slices.Contains(v.Owner, "") {
@@ -156,7 +156,7 @@ func (d *demo) grow(ctx context.Context) {
 	_, ok := d.await(ctx, settleTimeout, d.whole)
 	d.tell(fmt.Sprintf("node %d owned %d partitions, known to all,", n.n, n.server.View().Owned[n.addrs.Node]), time.Since(start), ok)
 	_, ok = d.await(ctx, settleTimeout, d.backedUp)
-	d.tell("every partition had a backup", time.Since(start), ok)
+	d.tell("every partition had a copy", time.Since(start), ok)
 	d.outcome(ctx, before)
 }
 
@@ -223,7 +223,7 @@ func (d *demo) describe(ctx context.Context, side []*demoNode, before picture) {
 	if side[0].server.View().Degraded {
 		state = "; it says that it is degraded"
 	}
-	d.say("    serves %d of %d partitions: %d as before, %d taken over from backups; %d cannot be served here%s", p.served(), len(p.owner), own,
+	d.say("    serves %d of %d partitions: %d as before, %d taken over from copies; %d cannot be served here%s", p.served(), len(p.owner), own,
 		p.served()-own, len(p.owner)-p.served(), state)
 	d.say("    %d of %d bots' sessions can be served here, %d bots are connected here", bots, len(d.bots), here)
 	home := p.owner[shard.PartitionOf("trivia/demo")]
@@ -265,7 +265,7 @@ func (d *demo) heal(ctx context.Context) {
 	_, ok := d.await(ctx, settleTimeout, d.whole)
 	d.tell("one table was in force on all, one owner for each partition", time.Since(start), ok)
 	_, ok = d.await(ctx, settleTimeout, func() bool { return d.backedUp() && d.nobodyAway() })
-	d.tell("every partition had a backup, no running node was missing", time.Since(start), ok)
+	d.tell("every partition had a copy, no running node was missing", time.Since(start), ok)
 	d.sayMissing()
 	_, ok = d.await(ctx, settleTimeout, d.botsBack)
 	d.tell("all bots were connected", time.Since(start), ok)
