@@ -13,6 +13,9 @@
 //		w.Advance(time.Minute) // timers fire in their order
 //	}
 //
+// The World runs the server's own players and rooms. So sessions, limits, quarantine and undoing are the real ones. Only sockets, the store and the
+// clock are replaced.
+//
 // # Mistakes that it finds
 //
 // A real server moves parts between nodes and restores them after crashes. So after every message the World drops the part and creates it
@@ -23,13 +26,13 @@
 //   - data that is kept outside the part.
 //
 // The test fails at once when a handler changes the state without calling Changed. It also fails when a handler uses a timer, a call or a
-// collect, and the part lacks the method that gets the result.
+// collect, and the part lacks the method that gets the result, and when a push or answer is too large for clients.
 //
 // The World overwrites payloads and snapshots when the handler returns, so a test also finds bytes that were kept without Clone. When a
 // handler panics, the caller gets "internal", and all its changes are undone.
 //
 // # Promises
 //
-// Messages are handled one at a time, in the order of sending. Every run of a test does the same. A World belongs to one test goroutine.
+// Messages are handled one at a time, in the order of sending. A World belongs to one test goroutine.
 // Faults happen only when the test asks for them: [World.Faults], [World.StoreDown], [World.LoseNotices], [World.Crash].
 package gametest

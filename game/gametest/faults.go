@@ -1,12 +1,15 @@
 package gametest
 
 import (
+	"maps"
 	"time"
 
 	"gamed/game"
+	"gamed/internal/deliver"
+	"gamed/internal/envelope"
 )
 
-// Delivery is a call or cast from one part to another.
+// Delivery is a call, a cast or a message of Deliver from one part to another.
 type Delivery struct {
 	From, To game.Address
 	Event    string
@@ -42,37 +45,68 @@ func (w *World) InVain(fails func(round string) (moved func(player string) bool,
 // StoreDown sets whether the database is down. While it is, durable changes fail with unavailable, and nothing is changed.
 func (w *World) StoreDown(down bool) { w.storeDown = down }
 
-// Crash does to a part what the death of its node does. The part continues from its committed state. It never gets the answers to its
-// open calls. Its timers and memberships survive.
+// Crash does to a part's player or room what the death of its node does. The entity is built anew from its state, with its timers and
+// memberships. Its open calls and tasks fail. Unlike on a real node, the last ticks are not lost.
 func (w *World) Crash(who game.Address) {
 	w.settle()
-	for ref, c := range w.calls {
-		if c.owner == who {
-			delete(w.calls, ref)
-			delete(w.events, c.deadline)
-		}
-	}
+	key := envelope.KeyOf(who)
+	maps.DeleteFunc(w.jobs, func(id answerID, _ *job) bool { return id.key == key })
+	w.worker.Restart(key)
+	w.settle()
 }
 
-// pass sends a message from one part to another, with the fate that Faults decides.
-func (w *World) pass(m message) {
-	fate := Deliver
-	if w.fate != nil {
-		fate = w.fate(Delivery{From: m.from, To: m.to, Event: m.event})
+// answerID identifies the answer that an entity waits for: to a call by its ref, to messages of Deliver by their receiver.
+type answerID struct {
+	key, receiver string
+	ref           uint64
+}
+
+func answerTo(e *envelope.Envelope) answerID {
+	if e.Kind == envelope.Deliver {
+		return answerID{key: e.From, receiver: e.Key}
 	}
-	deliver := func() { w.deliver(m) }
-	switch fate {
-	case Lose:
-	case LoseAnswer:
-		if c := w.calls[m.ref]; c != nil {
-			c.loseIt = true
+	return answerID{key: e.From, ref: e.Ref}
+}
+
+// pass brings a message to its entity, with the fate that Faults decides.
+func (w *World) pass(e envelope.Envelope) {
+	if e.Kind == envelope.Delivered || e.Kind == envelope.Reply && e.Flags&envelope.FlagClient == 0 {
+		id := answerID{e.Key, e.From, e.Ref}
+		if catch := w.catch[id]; catch != nil {
+			delete(w.catch, id)
+			catch(&e)
+			return
 		}
-		w.queue = append(w.queue, deliver)
-	case Twice:
-		w.queue = append(w.queue, deliver, deliver)
-	case Late:
-		w.after(game.CallTimeout+time.Millisecond, func() { w.queue = append(w.queue, deliver) })
-	default:
-		w.queue = append(w.queue, deliver)
 	}
+	switch w.fateOf(&e) {
+	case Lose:
+		return
+	case LoseAnswer:
+		w.catch[answerTo(&e)] = func(*envelope.Envelope) {}
+	case Twice:
+		w.handle(e)
+	case Late:
+		w.after(game.CallTimeout+time.Millisecond, func() { w.handle(e) })
+		return
+	}
+	w.handle(e)
+}
+
+func (w *World) fateOf(e *envelope.Envelope) Fate {
+	address := func(key, topic string) game.Address {
+		if name, ok := envelope.PlayerOf(key); ok {
+			return game.Address{Player: name, Topic: topic}
+		}
+		return game.Address{Topic: topic}
+	}
+	switch {
+	case w.fate == nil:
+	case (e.Kind == envelope.Call || e.Kind == envelope.Cast) && e.Flags == 0:
+		return w.fate(Delivery{address(e.From, e.FromTopic), address(e.Key, e.Topic), e.Event})
+	case e.Kind == envelope.Deliver:
+		if m := deliver.First(e); m != nil {
+			return w.fate(Delivery{m.From, address(e.Key, m.Topic), m.Event})
+		}
+	}
+	return Deliver
 }

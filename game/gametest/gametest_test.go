@@ -139,7 +139,7 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 	if got := len(ann.Pushes()); got != 2 {
 		t.Errorf("%d pushes, want 2", got)
 	}
-	if got := w.tallies.close("probe:x", "r").Slots[0]; got != 2 {
+	if got := w.local.Tallies.Sum(w.Now(), "probe:x", "r").Slots[0]; got != 2 {
 		t.Errorf("tally %d, want 2", got)
 	}
 }
@@ -210,7 +210,7 @@ func TestCallsEndByTheirDeadline(t *testing.T) {
 	}
 	w.Advance(1)
 	ann.OK("probe:x", "call twice", nil)
-	want := []string{`answered tag unavailable {"message":"no answer in time"}`, `answered tag ok {"a":1}`}
+	want := []string{`answered tag unavailable {"message":"no answer within its deadline"}`, `answered tag ok {"a":1}`}
 	if !slices.Equal(heard, want) {
 		t.Errorf("heard %q, want %q", heard, want)
 	}

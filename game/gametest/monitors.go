@@ -4,68 +4,59 @@ import (
 	"slices"
 
 	"gamed/game"
+	"gamed/internal/envelope"
+	"gamed/internal/monitor"
+	"gamed/internal/shard"
 )
 
-// monitor is one monitor of a part.
-type monitor struct {
-	who      game.Address
-	ref      uint64
-	of       game.Address
-	node     string
-	onWorker bool // it monitors a worker of the node, not the node itself
-	worker   int
+type workerID struct {
+	node   string
+	number uint64
 }
 
-func (w *World) monitorsOf(who game.Address) (n int) {
-	for _, m := range w.monitors {
-		if m.who.Player == who.Player && (who.Player != "" || m.who.Topic == who.Topic) {
-			n++
-		}
-	}
-	return n
+type watchedWorker struct {
+	watchers monitor.Set
+	crashes  uint64
 }
 
-// down removes the monitors of everything that is down, and tells their parts.
-func (w *World) down(why game.DownReason, is func(m monitor) bool) {
-	for _, m := range w.monitors {
-		if is(m) {
-			w.queue = append(w.queue, func() {
-				w.handle(w.find(m.who), game.Frame{}, nil, func(c *game.Context, impl any) {
-					impl.(game.Downed).Down(c, game.Down{Ref: m.ref, Of: m.of, Node: m.node, Worker: m.worker, Reason: why})
-				}, nil)
-			})
-		}
-	}
-	w.monitors = slices.DeleteFunc(w.monitors, is)
-}
-
-// look finds monitored entities that do not exist any more, and tells their parts.
-func (w *World) look(why game.DownReason) {
-	if len(w.monitors) > 0 {
-		w.down(why, func(m monitor) bool { return m.node == "" && !w.there(m.of) })
+// addNode puts a node without partitions into the table. In a World every node exists that a game monitors.
+func (w *World) addNode(name string) {
+	id := envelope.NodeID{Name: name, Boot: 1}
+	if !w.table.Has(id) && !slices.ContainsFunc(w.table.Missing, func(m shard.Missing) bool { return m.ID == id }) {
+		w.table.Nodes = append(w.table.Nodes, id)
 	}
 }
 
-// there reports whether an entity exists: a player with a session, or a room with members, state or timers.
-func (w *World) there(a game.Address) bool {
-	if a.Player != "" {
-		p := w.players[a.Player]
-		return p != nil && !p.away
+func (w *World) watchWorker(node envelope.NodeID, e *envelope.Envelope) {
+	id := workerID{node.Name, e.Conn}
+	if w.watched[id] == nil {
+		w.watched[id] = &watchedWorker{}
 	}
-	p := w.parts[a]
-	return p != nil && (p.kept || len(p.room.order) > 0 || len(w.Timers(a)) > 0)
+	if a, ok := w.watched[id].watchers.Watched(w.Now(), e, w.watched[id].crashes+1, ""); ok {
+		w.route(&a)
+	}
 }
 
-// NodeDown says that a node is down. Parts that monitor the node or one of its workers are told.
+// NodeDown tells the parts that monitor this node, or one of its workers, that it has died. The World's own node, "here", cannot die.
 func (w *World) NodeDown(name string) {
-	w.t.Helper()
-	w.down(game.DownNoConnection, func(m monitor) bool { return m.node == name })
+	id := envelope.NodeID{Name: name, Boot: 1}
+	if id == here {
+		w.t.Fatal("gametest: the node here runs the test: use Crash for its parts")
+	}
+	w.table.Nodes = slices.DeleteFunc(w.table.Nodes, func(n envelope.NodeID) bool { return n == id })
+	w.table.Missing = append(w.table.Missing, shard.Missing{ID: id})
+	w.worker.EachEntity(func(key string, _ shard.Entity) bool {
+		w.worker.With(key, func(e shard.Entity) { e.Rebase(w.worker.Worker, w.table.Has) })
+		return true
+	})
 	w.settle()
 }
 
-// WorkerDown says that a worker of a node has crashed and was restarted. Parts that monitor the worker are told.
+// WorkerDown tells the parts that monitor this worker that it has crashed.
 func (w *World) WorkerDown(node string, worker int) {
-	w.t.Helper()
-	w.down(game.DownCrashed, func(m monitor) bool { return m.onWorker && m.node == node && m.worker == worker })
+	if x := w.watched[workerID{node, uint64(worker)}]; x != nil {
+		x.crashes++
+		x.watchers.Ended(nil, x.crashes, game.DownCrashed, w.route)
+	}
 	w.settle()
 }

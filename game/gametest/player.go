@@ -1,9 +1,13 @@
 package gametest
 
 import (
+	"encoding/binary"
+	"fmt"
 	"time"
 
 	"gamed/game"
+	"gamed/internal/envelope"
+	"gamed/internal/player"
 	"gamed/protocol"
 )
 
@@ -12,19 +16,22 @@ type Player struct {
 	w       *World
 	name    string
 	role    string
-	own     uint64 // offset of the player's own stream
+	session string              // "": there is none
+	conn    uint64              // 0: the client has no connection
+	calls   map[uint64]*Pending // by ref
+	seen    map[string]uint64   // by topic: the offset of the last push
 	unseen  []Push
 	last    map[string]game.Payload // the last push, by topic and event
 	replies map[string]game.Payload // the last ok answer, by topic and event
 	joined  string                  // the topic joined last
-	away    bool                    // the session has ended
-	cut     bool                    // the client has no connection
+	lag     time.Duration
+	ref     uint64 // of the last call
 }
 
 // clientTimeout is how long a client waits for an answer.
 const clientTimeout = 10 * time.Second
 
-// Player returns the player with that name and creates it at the first call. A new player may do everything, as on a server without
+// Player returns the player with that name and logs it in at the first call. A new player may do everything, as on a server without
 // authentication. [Player.SetRole] changes that.
 func (w *World) Player(name string) *Player {
 	if p := w.players[name]; p != nil {
@@ -33,8 +40,10 @@ func (w *World) Player(name string) *Player {
 	if !protocol.ValidPlayer(name) {
 		w.t.Fatalf("gametest: %q is no player's name", name)
 	}
-	p := &Player{w: w, name: name, role: game.AnyRole, last: map[string]game.Payload{}, replies: map[string]game.Payload{}}
+	p := &Player{w: w, name: name, role: game.AnyRole, last: map[string]game.Payload{}, replies: map[string]game.Payload{},
+		calls: map[uint64]*Pending{}, seen: map[string]uint64{}}
 	w.players[name] = p
+	p.Resume()
 	return p
 }
 
@@ -42,7 +51,11 @@ func (w *World) Player(name string) *Player {
 func (p *Player) Name() string { return p.name }
 
 // SetRole sets the role in the player's token; "" for none.
-func (p *Player) SetRole(role string) { p.role = role }
+func (p *Player) SetRole(role string) {
+	if p.role = role; p.conn != 0 {
+		p.hello()
+	}
+}
 
 // Call sends a call of the player's client and waits for its answer; see [Pending.Wait]. payload is nil (no payload), a game.Payload, a
 // *game.Map, or anything that msgpack can encode. Use [JSON] for the payload of a JSON client.
@@ -58,16 +71,58 @@ func (p *Player) Call(topic, event string, payload any) (protocol.Code, game.Pay
 	return code, answer
 }
 
-// Start sends a call and does not wait for the answer.
+// Start sends a call and does not wait for the answer. A client without a connection connects first.
 func (p *Player) Start(topic, event string, payload any) *Pending {
 	p.w.t.Helper()
-	p.away, p.cut = false, false
-	m := message{from: game.Address{Player: p.name, Topic: topic}, event: event, payload: p.w.encode(payload), client: true, role: p.role}
-	m.to = game.Address{Topic: topic}
-	if name, _, ok := protocol.SplitTopic(topic); ok && p.w.games[name] != nil && p.w.games[name].Player != nil {
-		m.to.Player = p.name
+	p.Resume()
+	p.ref++
+	call := &Pending{w: p.w, deadline: p.w.Now().Add(clientTimeout)}
+	if err := p.send(p.ref, topic, event, payload); err != nil {
+		call.code, call.payload = protocol.CodeInvalid, protocol.AppendFailure(nil, err.Error(), -1)
+	} else {
+		p.calls[p.ref] = call
 	}
-	return p.w.begin(m, clientTimeout)
+	p.w.settle()
+	return call
+}
+
+// Cast sends an event that gets no answer.
+func (p *Player) Cast(topic, event string, payload any) {
+	p.w.t.Helper()
+	p.Resume()
+	if err := p.send(0, topic, event, payload); err != nil {
+		p.w.t.Errorf("%s: %s %s: %v", p.name, topic, event, err)
+	}
+	p.w.settle()
+}
+
+// SetLag makes the player's next calls look as if a node had received them d ago; see [game.Context.Age].
+func (p *Player) SetLag(d time.Duration) { p.lag = d }
+
+// send queues a call, unless the listener would refuse it.
+func (p *Player) send(ref uint64, topic, event string, payload any) error {
+	body := p.w.encode(payload)
+	frame := protocol.AppendCall(nil, ref, topic, event, body)
+	if n := len(frame) - protocol.LengthSize; n > protocol.MaxFrameIn {
+		return fmt.Errorf("the call has %d bytes, the limit is %d", n, protocol.MaxFrameIn)
+	}
+	if err := protocol.CheckPayload(body, 0); err != nil {
+		return err
+	}
+	e := envelope.Envelope{Kind: envelope.Frames, Payload: frame}
+	if p.lag > 0 {
+		e.Ref = uint64(p.w.Now().Add(-p.lag).UnixMilli())
+	}
+	p.post(e)
+	return nil
+}
+
+func (p *Player) key() string { return envelope.PlayerPrefix + p.name }
+
+// post sends what the gateway of the connection would send to the player's entity.
+func (p *Player) post(e envelope.Envelope) {
+	e.Key, e.Conn, e.Node = p.key(), p.conn, here
+	p.w.route(&e)
 }
 
 // OK is Call, and stops the test when the answer is not ok.
@@ -89,55 +144,79 @@ func (p *Player) Refused(code protocol.Code, topic, event string, payload any) {
 	}
 }
 
-// Drop breaks the connection of the player's client, and Resume reconnects it. The session continues. Parts that are a [game.Dropper] or
-// [game.Resumer] are told. The client gets the pushes that it missed.
+// Drop breaks the connection of the player's client. The session waits a minute for Resume.
 func (p *Player) Drop() {
-	p.cut = true
-	p.socket(func(c *game.Context, impl any) {
-		if d, ok := impl.(game.Dropper); ok {
-			d.Dropped(c, p.name)
-		}
-	})
+	p.w.settle()
+	p.disconnect(0)
+	p.w.settle()
 }
 
-// Resume reconnects the client; see Drop.
+func (p *Player) disconnect(flags uint16) {
+	if p.conn != 0 {
+		p.post(envelope.Envelope{Kind: envelope.Gone, Flags: flags})
+		delete(p.w.sockets, p.conn)
+		p.conn = 0
+	}
+}
+
+// Resume reconnects the client. It gets the pushes that it missed, or the push "state" if they were too many. If the session has ended, a new one
+// begins.
 func (p *Player) Resume() {
-	p.cut = false
-	p.socket(func(c *game.Context, impl any) {
-		if r, ok := impl.(game.Resumer); ok {
-			r.Resumed(c, p.name)
-		}
-	})
-}
-
-// socket tells the player's rooms and parts that the connection has changed.
-func (p *Player) socket(tell func(c *game.Context, impl any)) {
-	p.w.settle()
-	for _, topic := range p.w.topicsOf(p.name) {
-		for _, who := range []game.Address{{Topic: topic}, {Player: p.name, Topic: topic}} {
-			if p.w.find(who) != nil {
-				p.w.queue = append(p.w.queue, func() { p.w.handle(p.w.find(who), game.Frame{}, nil, tell, nil) })
-			}
-		}
+	if p.conn == 0 {
+		p.w.last++
+		p.conn, p.w.sockets[p.w.last] = p.w.last, p
+		p.hello()
 	}
+}
+
+func (p *Player) hello() {
+	var h protocol.Hello
+	for topic, offset := range p.seen {
+		h.Seen = append(h.Seen, protocol.Seen{Topic: topic, Offset: offset})
+	}
+	p.post(envelope.Envelope{Kind: envelope.Hello, Flags: envelope.FlagText, Session: p.session, Role: p.role, Payload: player.HelloPayload(h)})
 	p.w.settle()
 }
 
-// End ends the player's session, as when the client says BYE or does not reconnect within a minute. The player's memberships end.
+// End ends the player's session and memberships, as when the client says BYE. A client without a connection connects first.
 func (p *Player) End() {
+	p.Resume()
 	p.w.settle()
-	p.away = true
-	p.w.look(game.DownEnded)
-	for _, topic := range p.w.topicsOf(p.name) {
-		r := p.w.rooms[topic]
-		r.begin(nil)
-		r.Remove(p.name)
-		p.w.queue = append(p.w.queue, func() { p.w.left(game.Address{Topic: topic}, p.name) })
-		if own := (game.Address{Player: p.name, Topic: topic}); p.w.find(own) != nil {
-			p.w.queue = append(p.w.queue, func() { p.w.left(own, p.name) })
+	p.disconnect(envelope.FlagBye)
+	p.w.settle()
+}
+
+// out handles a message of the player's entity to the connection.
+func (p *Player) out(e *envelope.Envelope) {
+	switch {
+	case e.Event != "": // about open calls, which only a real gateway sends again
+	case e.Flags&envelope.FlagClose != 0:
+		p.disconnect(0)
+	case len(e.Payload) == 0 && e.Key != "":
+		p.post(envelope.Envelope{Kind: envelope.Seen, Offset: p.seen[""]})
+	default:
+		if e.Flags&envelope.FlagWelcome != 0 {
+			p.seen[""] = e.Offset
+		}
+		p.read(e.Payload)
+	}
+}
+
+// read takes frames from the server.
+func (p *Player) read(frames []byte) {
+	for len(frames) > 0 {
+		end := protocol.LengthSize + int(binary.BigEndian.Uint32(frames))
+		body := frames[protocol.LengthSize:end]
+		frames = frames[end:]
+		if push, ok := protocol.ParsePush(body); ok {
+			p.receive(string(push.Topic), push.Offset, string(push.Event), push.Payload)
+		} else if r, ok := protocol.ParseReply(body); ok && p.calls[r.Ref] != nil {
+			p.calls[r.Ref].code, p.calls[r.Ref].payload = r.Status, r.Payload
+			delete(p.calls, r.Ref)
+		} else if welcome, ok := protocol.ParseWelcome(body); ok {
+			p.session = welcome.Session
 		}
 	}
-	p.w.settle()
 }
 
 // Push is an event that the server sent to a player's client without being asked. Offset 0 means that it is not part of the topic's
@@ -160,6 +239,7 @@ func (p Push) String() string {
 
 func (p *Player) receive(topic string, offset uint64, event string, payload game.Payload) {
 	payload = payload.Clone()
+	p.seen[topic] = max(p.seen[topic], offset)
 	p.last[topic+" "+event] = payload
 	p.unseen = append(p.unseen, Push{topic, offset, event, Value{p.w.t, payload}})
 }

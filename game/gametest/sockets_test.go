@@ -3,6 +3,7 @@ package gametest
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"gamed/game"
 )
@@ -23,8 +24,7 @@ func TestSockets(t *testing.T) {
 	bob.Drop()
 	bob.Resume()
 	bob.Drop()
-	bob.End()
-	bob.Drop()
+	w.Advance(time.Minute)
 	var heard []string
 	for _, p := range ann.Pushes() {
 		heard = append(heard, p.Event)

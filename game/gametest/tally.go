@@ -4,69 +4,62 @@ import (
 	"slices"
 
 	"gamed/game"
+	"gamed/internal/envelope"
+	"gamed/internal/player"
+	"gamed/internal/room"
+	"gamed/internal/shard"
 )
 
-// tallies are the counters of all topics' rounds. A round that was collected stays closed and keeps its sum.
-type tallies struct {
-	rounds map[string]*round
-	undo   []func()
-	who    string // the player whose part is running
-}
-
-type round struct {
-	sum    game.Tally
-	closed bool
-	again  func(player string) bool // a closed round still accepts these players
-}
-
-func (t *tallies) begin(who string) { t.who, t.undo = who, t.undo[:0] }
-
-func (t *tallies) rollback() {
-	for i := len(t.undo) - 1; i >= 0; i-- {
-		t.undo[i]()
+// notify gives a room's notice to the player parts of its members, in the order in which they joined.
+func (w *World) notify(e *envelope.Envelope) {
+	if e.Flags&envelope.FlagShared != 0 {
+		w.deps.Shares.Put(w.Now(), e)
+		return
 	}
-	t.undo = t.undo[:0]
-}
-
-func (t *tallies) get(topic, name string) *round {
-	key := topic + "\x00" + name
-	r := t.rounds[key]
-	if r == nil {
-		r = &round{}
-		t.rounds[key] = r
-	}
-	return r
-}
-
-// Add implements game.Tallies.
-func (t *tallies) Add(topic, name string, slot int, n int64, player string) bool {
-	r := t.get(topic, name)
-	if r.closed && (r.again == nil || !r.again(t.who)) || slot < 0 || slot >= game.TallySlots {
-		return false
-	}
-	named := player != "" && len(r.sum.Names) < game.TallyNames
-	r.sum.Slots[slot] += n
-	if named {
-		r.sum.Names = append(r.sum.Names, player)
-	}
-	t.undo = append(t.undo, func() {
-		r.sum.Slots[slot] -= n
-		if named {
-			r.sum.Names = r.sum.Names[:len(r.sum.Names)-1]
+	for _, name := range w.Members(e.Topic) {
+		if w.loseNotice != nil && w.loseNotice(name, e.Event) {
+			continue
 		}
-	})
-	return true
-}
-
-// reopen lets some players add to a closed round again.
-func (t *tallies) reopen(topic, name string, these func(player string) bool) {
-	if r := t.get(topic, name); r.closed {
-		r.again = these
+		payload := slices.Clone(e.Payload)
+		w.worker.With(envelope.PlayerPrefix+name, func(p shard.Entity) {
+			p.(*player.Entity).Notice(w.worker.Worker, e.Topic, e.Event, e.Offset, payload)
+		})
+		spoil(payload)
 	}
 }
 
-func (t *tallies) close(topic, name string) game.Tally {
-	r := t.get(topic, name)
-	r.closed, r.again = true, nil
-	return game.Tally{Slots: r.sum.Slots, Names: slices.Clone(r.sum.Names)}
+// collect answers a room that collects a round.
+func (w *World) collect(to envelope.NodeID, e *envelope.Envelope) {
+	if e.Flags&envelope.FlagResume != 0 {
+		w.gate.Begin(w.Now(), e.Topic, e.Event, e.Ref)
+		return
+	}
+	answer := envelope.Envelope{Kind: envelope.Tallied, Flags: e.Flags, Key: e.Key, Topic: e.Topic, Event: e.Event, Ref: e.Ref, Offset: w.table.Term}
+	var have room.Coverage
+	var sum game.Tally
+	if e.Flags&envelope.FlagConfirm == 0 && to == here {
+		away, isInVain := w.movingPartitions(e.Event)
+		w.gate.Close(w.Now(), e.Topic, e.Event, e.Ref, w.table.Term, away)
+		sum = w.local.Tallies.Sum(w.Now(), e.Topic, e.Event)
+		for part := uint16(0); part < shard.Partitions && !isInVain; part++ {
+			have.Add(part)
+		}
+	}
+	answer.Payload = room.AppendTallied(nil, &have, &sum)
+	w.route(&answer)
+}
+
+// movingPartitions asks the function of InVain.
+func (w *World) movingPartitions(round string) (away map[uint16]bool, isInVain bool) {
+	if w.inVain == nil {
+		return nil, false
+	}
+	moved, isInVain := w.inVain(round)
+	away = map[uint16]bool{}
+	for name, p := range w.players {
+		if isInVain && moved != nil && moved(name) {
+			away[shard.PartitionOf(p.key())] = true
+		}
+	}
+	return away, isInVain
 }

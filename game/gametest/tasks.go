@@ -3,64 +3,53 @@ package gametest
 import (
 	"context"
 	"runtime/debug"
-	"slices"
-	"strings"
-	"time"
 
 	"gamed/game"
+	"gamed/internal/envelope"
+	"gamed/internal/tasks"
 	"gamed/protocol"
 )
 
-// Room implements game.Tasks. The queue is never full.
-func (w *World) Room(topic, task string) error {
-	if w.task(topic, task) == nil {
-		return game.ErrNoTask
-	}
-	return nil
-}
-
-func (w *World) task(topic, name string) *game.Task {
-	g, _, _ := strings.Cut(topic, ":")
-	if w.games[g] == nil {
-		return nil
-	}
-	return w.games[g].Tasks[name]
-}
-
 // job is a running task. Its part has not stopped it.
 type job struct {
-	who   game.Address
 	task  *game.Task
 	arg   game.Payload
-	tag   string
 	tries int
+}
+
+// task starts a task, or stops it.
+func (w *World) task(e *envelope.Envelope) {
+	id := answerID{key: e.Key, ref: e.Ref}
+	if e.Event == "" {
+		delete(w.jobs, id)
+		return
+	}
+	name, _, _ := protocol.SplitTopic(e.Topic)
+	w.jobs[id] = &job{task: w.games[name].Tasks[e.Event], arg: e.Payload}
+	w.run(id)
 }
 
 // run runs the next try of a task and passes the result to the part. A try takes no time on the World's clock, but the pauses between
 // tries do.
-func (w *World) run(j *job) {
-	i := slices.Index(w.jobs, j)
-	if i < 0 {
+func (w *World) run(id answerID) {
+	j := w.jobs[id]
+	if j == nil {
 		return
 	}
 	out, panicked, err := w.try(j.task, j.arg.Clone())
 	j.tries++
-	a := game.Answer{Set: true, Code: protocol.CodeOK, Payload: out}
-	switch {
+	code := protocol.CodeOK
+	switch pause, again := tasks.Retry(j.task, j.tries); {
 	case panicked:
-		a = failure(protocol.CodeInternal, "the task failed")
-	case err != nil && j.tries >= j.task.Tries:
-		a = failure(protocol.CodeInternal, err.Error())
-	case err != nil:
-		pause := j.task.Pause
-		if pause == 0 {
-			pause = 200 * time.Millisecond
-		}
-		w.after(min(pause<<(j.tries-1), 10*time.Second), func() { w.run(j) })
+		code, out = protocol.CodeInternal, protocol.AppendFailure(nil, "the task failed", -1)
+	case err != nil && again:
+		w.after(pause, func() { w.run(id) })
 		return
+	case err != nil:
+		code, out = protocol.CodeInternal, protocol.AppendFailure(nil, err.Error(), -1)
 	}
-	w.jobs = slices.Delete(w.jobs, i, i+1)
-	w.answered(j.who, j.tag, a)
+	delete(w.jobs, id)
+	w.route(&envelope.Envelope{Kind: envelope.Reply, Key: id.key, Ref: id.ref, Event: string(code), Payload: out})
 }
 
 func (w *World) try(t *game.Task, arg game.Payload) (out game.Payload, panicked bool, err error) {

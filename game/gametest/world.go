@@ -1,35 +1,45 @@
 package gametest
 
 import (
-	"sort"
+	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"gamed/game"
+	"gamed/internal/actor"
+	"gamed/internal/envelope"
+	"gamed/internal/player"
+	"gamed/internal/room"
+	"gamed/internal/shard"
+	"gamed/internal/tally"
+	"gamed/internal/tasks"
 	"gamed/protocol"
 )
 
-// World is a small cluster without a network. It has games, players, rooms and a clock that only [World.Advance] moves. It belongs to the
-// goroutine of its test.
+// World is a node without a network. It has games, players, rooms and a clock that only [World.Advance] moves. It belongs to the goroutine of
+// its test.
 type World struct {
 	t       testing.TB
 	games   map[string]*game.Game
-	now     time.Time
-	seq     uint64
-	queue   []func()
-	events  map[uint64]event
-	timers  map[timerID]uint64
-	calls   map[uint64]*call
-	parts   map[game.Address]*part
-	rooms   map[string]*room
+	worker  shard.Stepper
+	table   *shard.Table
+	deps    *player.Deps
+	local   *player.Local
+	gate    *tally.Gate
+	leave   func(*envelope.Envelope, envelope.NodeID) // gets what leaves the entities
+	queue   []func()                                  // messages on their way
+	events  []event                                   // in the order of their times
 	players map[string]*Player
-	tallies tallies
-	posts   map[route][]*posted // messages of Deliver that have no outcome yet, oldest first
+	sockets map[uint64]*Player            // open connections
+	streams map[string]map[uint64]*Player // by topic: the connections that get its pushes
+	catch   map[answerID]func(*envelope.Envelope)
+	jobs    map[answerID]*job
+	watched map[workerID]*watchedWorker
+	last    uint64 // the last number of a connection or of a call of the test
 	panics  int
-
-	monitors []monitor
-	jobs     []*job
-	ctx      game.Context
 
 	fate       func(Delivery) Fate
 	loseNotice func(player, event string) bool
@@ -43,53 +53,87 @@ type event struct {
 	do func()
 }
 
-type timerID struct {
-	part game.Address
-	name string
-}
-
 // maxSteps stops a test in which messages cause each other for ever.
-const maxSteps = 20_000_000
+const maxSteps = 5_000_000
 
-// New creates a world with these games. The test fails when two games have the same name, or one has none.
+// New creates a world with these games. The test fails when two games have the same name, or one has a name that the server refuses.
 func New(t testing.TB, games ...game.Game) *World {
 	t.Helper()
-	w := &World{t: t, games: map[string]*game.Game{}, now: time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC),
-		events: map[uint64]event{}, timers: map[timerID]uint64{}, calls: map[uint64]*call{},
-		posts: map[route][]*posted{}, parts: map[game.Address]*part{}, rooms: map[string]*room{}, players: map[string]*Player{},
-		tallies: tallies{rounds: map[string]*round{}}}
+	w := &World{t: t, games: map[string]*game.Game{}, gate: tally.NewGate(), players: map[string]*Player{}, sockets: map[uint64]*Player{},
+		streams: map[string]map[uint64]*Player{}, catch: map[answerID]func(*envelope.Envelope){}, jobs: map[answerID]*job{}, watched: map[workerID]*watchedWorker{}}
 	for _, g := range games {
-		if g.Name == "" || w.games[g.Name] != nil {
-			t.Fatalf("gametest: a game needs a name of its own, got %q", g.Name)
+		if !protocol.ValidGame(g.Name) || g.Name == "player" || w.games[g.Name] != nil {
+			t.Fatalf("gametest: game %q needs a name of its own: 1–32 of a-z, 0-9 and -, and not player", g.Name)
 		}
-		w.games[g.Name] = &g
+		w.games[g.Name] = w.strictGame(g)
 	}
+	policy, log, metrics := w.newPolicy(), slog.New(slog.DiscardHandler), prometheus.NewRegistry()
+	pool := tasks.New(tasks.Options{Games: w.games}) // it only knows the tasks' limits: the World runs them, on its own clock
+	banned := func(string, time.Time) {}
+	w.deps = &player.Deps{Replica: policy, Games: w.games, SessionTTL: time.Minute, Degraded: func() bool { return false }, Link: func(envelope.NodeID) uint64 { return 0 },
+		Tasks: pool, Cluster: node{w}, Dead: w.died, Banned: banned, Log: log, Metrics: player.NewMetrics(metrics)}
+	rooms := &room.Deps{Replica: policy, Games: w.games, Tasks: pool, Cluster: node{w}, Dead: w.died, Banned: banned, Log: log, Metrics: room.NewMetrics(metrics)}
+	w.local = player.NewLocal(tally.NewSet(w.gate))
+	roomsLocal := &room.Local{}
+	w.worker = shard.NewStepper(shard.Options{
+		New: func(_ *shard.Worker, key string) shard.Entity {
+			if _, ok := envelope.PlayerOf(key); ok {
+				return player.New(w.deps, w.local, key)
+			}
+			return room.New(rooms, roomsLocal, key)
+		},
+		Panicked: func(l actor.DeadLetter) {
+			t.Errorf("gametest: %s failed outside a handler: %s\n%s", l.Key, l.Cause, l.Stack)
+		},
+	}, time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC))
 	return w
 }
 
+// died gets the handlers that the server has undone. One that passed a limit fails the test, because in a timer or tick nobody else would notice.
+func (w *World) died(l actor.DeadLetter) {
+	if l.Stack == "" {
+		w.t.Errorf("gametest: %s: %s", l.What, l.Cause)
+		return
+	}
+	w.panics++
+	w.t.Logf("gametest: %s panicked: %s\n%s", l.What, l.Cause, l.Stack)
+}
+
 // Now is the time on the world's clock.
-func (w *World) Now() time.Time { return w.now }
+func (w *World) Now() time.Time { return w.worker.Now() }
 
 // Panics is the number of handlers that have panicked.
 func (w *World) Panics() int { return w.panics }
 
-// Advance moves the clock forward by d. Timers fire and calls time out at their times, in order.
+// Advance moves the clock forward by d. Timers fire, rooms tick and calls time out at their times, in order.
 func (w *World) Advance(d time.Duration) {
 	w.t.Helper()
-	end := w.now.Add(d)
-	w.settle()
-	for w.fire(end) {
-		w.settle()
+	end := w.Now().Add(d)
+	w.runUntil(end, func() bool { return false })
+	w.worker.SetNow(end)
+}
+
+// runUntil lets everything happen that is due until end. It stops earlier when isDone returns true.
+func (w *World) runUntil(end time.Time, isDone func() bool) {
+	w.t.Helper()
+	for w.settle(); !isDone(); w.settle() {
+		if len(w.events) == 0 || w.events[0].at.After(end) {
+			if !w.worker.WakeNext(end) {
+				return
+			}
+		} else if e := w.events[0]; !w.worker.WakeNext(e.at) {
+			w.events = w.events[1:]
+			w.worker.SetNow(e.at)
+			e.do()
+		}
 	}
-	w.now = end
 }
 
 // settle handles all queued messages, the messages that these cause, and the timers that are due now.
 func (w *World) settle() {
-	w.t.Helper()
-	for steps := 0; len(w.queue) > 0 || w.fire(w.now); steps++ {
+	for steps := 0; len(w.queue) > 0 || w.worker.WakeNext(w.Now()); steps++ {
 		if steps > maxSteps {
-			w.t.Fatal("gametest: messages beget each other without end")
+			w.t.Fatal("gametest: messages cause each other without end")
 		}
 		if len(w.queue) == 0 {
 			continue
@@ -101,98 +145,34 @@ func (w *World) settle() {
 	}
 }
 
-// fire moves the clock to the earliest event and runs it. It returns false when there is no event until end.
-func (w *World) fire(end time.Time) bool {
-	var first uint64
-	var best time.Time
-	for seq, e := range w.events {
-		if !e.at.After(end) && (first == 0 || e.at.Before(best) || e.at.Equal(best) && seq < first) {
-			first, best = seq, e.at
-		}
-	}
-	if first == 0 {
-		return false
-	}
-	e := w.events[first]
-	delete(w.events, first)
-	if e.at.After(w.now) {
-		w.now = e.at
-	}
-	e.do()
-	return true
-}
-
 // after runs do after d. Events with the same time run in the order in which they were added.
-func (w *World) after(d time.Duration, do func()) uint64 {
-	w.seq++
-	w.events[w.seq] = event{w.now.Add(max(d, 0)), do}
-	return w.seq
-}
-
-func (w *World) setTimer(id timerID, d time.Duration) {
-	w.cancelTimer(id)
-	w.timers[id] = w.after(d, func() {
-		delete(w.timers, id)
-		w.timer(id)
-	})
-}
-
-func (w *World) cancelTimer(id timerID) {
-	delete(w.events, w.timers[id])
-	delete(w.timers, id)
+func (w *World) after(d time.Duration, do func()) {
+	w.events = append(w.events, event{w.Now().Add(d), do})
+	slices.SortStableFunc(w.events, func(a, b event) int { return a.at.Compare(b.at) })
 }
 
 // Members returns the players in a room, in the order in which they joined.
-func (w *World) Members(topic string) []string {
-	if r := w.rooms[topic]; r != nil {
-		return append([]string(nil), r.order...)
-	}
-	return nil
+func (w *World) Members(topic string) (names []string) {
+	w.worker.With(envelope.RoomKey(topic), func(e shard.Entity) { names = e.(*room.Home).Members() })
+	return names
 }
 
 // Timers returns the names of the timers that a part has set, sorted.
 func (w *World) Timers(part game.Address) []string {
-	var names []string
-	for id := range w.timers {
-		if id.part == part {
-			names = append(names, id.name)
-		}
-	}
-	sort.Strings(names)
-	return names
+	_, timers := w.inspect(part)
+	return timers
 }
 
-// State returns a part's committed state, from which the part is created again. It is nil when the part has never called Changed.
+// State returns a part's committed state. It is nil when the part has never changed.
 func (w *World) State(part game.Address) []byte {
-	if p := w.parts[part]; p != nil && p.kept {
-		return append([]byte{}, p.committed...)
+	state, _ := w.inspect(part)
+	return state
+}
+
+func (w *World) inspect(part game.Address) (state []byte, timers []string) {
+	type entity interface {
+		Part(topic string) ([]byte, []string)
 	}
-	return nil
+	w.worker.With(envelope.KeyOf(part), func(e shard.Entity) { state, timers = e.(entity).Part(part.Topic) })
+	return state, timers
 }
-
-// Call calls an event of a part as another part would, not as a client, and waits for the answer as [Player.Call] does.
-func (w *World) Call(from, to game.Address, event string, payload any) (protocol.Code, game.Payload) {
-	w.t.Helper()
-	return w.Start(from, to, event, payload).Wait()
-}
-
-// Start is Call without waiting for the answer.
-func (w *World) Start(from, to game.Address, event string, payload any) *Pending {
-	w.t.Helper()
-	return w.begin(message{to: to, from: from, event: event, payload: w.encode(payload)}, game.CallTimeout)
-}
-
-// topicsOf returns the topics that the player is a member of, sorted.
-func (w *World) topicsOf(player string) []string {
-	var topics []string
-	for topic, r := range w.rooms {
-		if r.Has(player) {
-			topics = append(topics, topic)
-		}
-	}
-	sort.Strings(topics)
-	return topics
-}
-
-// Where implements game.Cluster. There is only one node, "here".
-func (w *World) Where(game.Address) (node string, here bool) { return "here", true }

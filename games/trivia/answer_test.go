@@ -202,7 +202,8 @@ func TestALostAnswerToJoin(t *testing.T) {
 	h.Player("ann").Refused(protocol.CodeUnavailable, friday, "join", nil)
 	h.Faults(nil)
 	h.start()
-	h.answer("ann", 1, 1) // the room had accepted the join, and its notice says so
+	h.join("ann")         // clients try again after unavailable
+	h.answer("ann", 1, 1) // the room had accepted the first join, so she is not late
 	h.joinSees("ann", `{"phase":"question","players":1,"alive":true,"offset":1,"question":`+
 		`{"q":1,"of":3,"text":"one?","choices":["a","b","c"],"closes_in_ms":10000},"answer":1}`)
 	h.Faults(func(gametest.Delivery) gametest.Fate { return gametest.LoseAnswer })

@@ -91,6 +91,7 @@ func TestALostJoinIsNotForgotten(t *testing.T) {
 	h.Faults(nil)
 	h.Advance(time.Hour)
 	h.start()
+	h.join("bob")
 	h.answer("bob", 1, 1)
 }
 

@@ -169,3 +169,14 @@ func (t *Timers) Each(f func(Timer)) {
 		f(e)
 	}
 }
+
+// Names returns the names of the game's timers in a scope, sorted.
+func (t *Timers) Names(scope string) (names []string) {
+	for _, e := range t.list {
+		if e.Scope == scope && e.Name != Expiry && e.Name != Tick {
+			names = append(names, e.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}

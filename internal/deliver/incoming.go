@@ -265,3 +265,12 @@ func (p *Post) lookAt(c *state.Change, h *history, now time.Time, key string, ke
 
 // causeOf returns the name of a message as a cause. Messages that its handler sends derive their ids from it.
 func causeOf(id uint64) string { return "deliver/" + strconv.FormatUint(id, 36) }
+
+// First returns the first message in a Deliver envelope, or nil.
+func First(e *envelope.Envelope) *Incoming {
+	cur := protocol.NewCursor(e.Payload)
+	if m, ok := parseMessage(&cur); ok {
+		return incoming(e.From, &m)
+	}
+	return nil
+}

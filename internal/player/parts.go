@@ -306,3 +306,11 @@ func (p *Entity) Notice(w *shard.Worker, topic, event string, seq uint64, payloa
 	}
 	p.finish(w)
 }
+
+// Part returns a copy of the state of a topic's part, nil if it has none, and the names of its timers.
+func (p *Entity) Part(topic string) (snapshot []byte, timers []string) {
+	if pt := p.find(topic); pt != nil && pt.kept {
+		snapshot = append([]byte{}, pt.snapshot...)
+	}
+	return snapshot, p.timers.Names(topic)
+}

@@ -72,7 +72,7 @@ func (w *Worker) WakeAt(at time.Time) {
 	if s.gone {
 		return
 	}
-	if soonest := w.now.Add(minWake); at.Before(soonest) {
+	if soonest := w.now.Add(minWake); at.Before(soonest) && w.box != nil { // a Stepper has no mailbox, and its time stands still
 		at = soonest
 	}
 	w.wakes.set(s, at)

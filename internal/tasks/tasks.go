@@ -358,3 +358,8 @@ func (p *Pool) Close() {
 		p.opt.Log.Warn("tasks do not end, and are left behind")
 	}
 }
+
+// Retry reports whether a task is tried again after so many failed tries, and after which pause.
+func Retry(t *game.Task, failed int) (after time.Duration, again bool) {
+	return pause(t, failed-1), failed < tries(t)
+}

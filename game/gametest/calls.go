@@ -1,0 +1,78 @@
+package gametest
+
+import (
+	"time"
+
+	"gamed/game"
+	"gamed/internal/deliver"
+	"gamed/internal/envelope"
+	"gamed/internal/state"
+	"gamed/protocol"
+)
+
+// Pending is a call that was begun with Start.
+type Pending struct {
+	w        *World
+	deadline time.Time
+	code     protocol.Code // "": there is no answer yet
+	payload  game.Payload
+}
+
+// Done reports whether the answer is there.
+func (p *Pending) Done() bool { return p.code != "" }
+
+// Wait returns the answer: CodeOK and the payload, or another code and its failure (protocol.ParseFailure). If needed, it moves the clock
+// forward. It waits no longer than a client (10 s) or a part (game.CallTimeout) would.
+func (p *Pending) Wait() (protocol.Code, game.Payload) {
+	p.w.t.Helper()
+	if p.w.runUntil(p.deadline, p.Done); !p.Done() {
+		return protocol.CodeUnavailable, protocol.AppendFailure(nil, "no answer within its deadline", -1)
+	}
+	return p.code, p.payload
+}
+
+// Call calls an event of a part as another part would, not as a client, and waits for the answer as [Player.Call] does.
+func (w *World) Call(from, to game.Address, event string, payload any) (protocol.Code, game.Payload) {
+	w.t.Helper()
+	return w.Start(from, to, event, payload).Wait()
+}
+
+// Start is Call without waiting for the answer.
+func (w *World) Start(from, to game.Address, event string, payload any) *Pending {
+	w.last++
+	p := &Pending{w: w, deadline: w.Now().Add(game.CallTimeout)}
+	e := envelope.Envelope{Kind: envelope.Call, Key: envelope.KeyOf(to), Topic: to.Topic, Event: event, Payload: w.encode(payload),
+		From: envelope.KeyOf(from), FromTopic: from.Topic, Ref: 1<<63 + w.last, TTL: game.CallTimeout}
+	w.catch[answerTo(&e)] = func(a *envelope.Envelope) { p.code, p.payload = protocol.Code(a.Event), a.Payload }
+	w.handle(e)
+	w.settle()
+	return p
+}
+
+// Deliver sends a message as another part would with [game.Context.Deliver]. It returns CodeOK if the message was executed, or the code of the
+// refusal. If the receiver asks for another try, the code is CodeUnavailable, and the message is not sent again.
+func (w *World) Deliver(from, to game.Address, event string, payload any) protocol.Code {
+	w.settle()
+	var post deliver.Post
+	var change state.Change
+	var out sender
+	key, code := envelope.KeyOf(from), protocol.CodeUnavailable
+	out = func(e *envelope.Envelope) {
+		if len(e.Payload) > 0 {
+			w.catch[answerTo(e)] = func(a *envelope.Envelope) {
+				post.Answered(&change, w.Now(), key, a, out, func(_, _ string, d *game.Delivery) bool { code = d.Code; return true })
+				post.Flush(&change, w.Now(), key, false, out)
+			}
+		}
+		w.handle(*e)
+	}
+	post.Add(&change, w.Now(), key, from.Topic, &game.Effect{Address: to, Event: event, Payload: w.encode(payload)})
+	post.Flush(&change, w.Now(), key, false, out)
+	w.settle()
+	return code
+}
+
+// sender implements deliver.Outbox.
+type sender func(*envelope.Envelope)
+
+func (s sender) Route(e *envelope.Envelope) { s(e) }

@@ -1,0 +1,85 @@
+package gametest
+
+import (
+	"strconv"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/internal/envelope"
+)
+
+// lenient returns a world that runs a game exactly as a server does, without strictPart.
+func lenient(t testing.TB, g game.Game) *World {
+	w := New(t, g)
+	w.games[g.Name] = &g
+	return w
+}
+
+// arena ticks in the raw API.
+type arena struct {
+	probe
+	pushes [3]game.Map
+}
+
+func (a *arena) Call(c *game.Context, m *game.Message) {
+	c.Join()
+	c.SetGroup(m.From.Player, m.Event)
+	c.Every(50 * time.Millisecond)
+}
+
+func (a *arena) Tick(c *game.Context) {
+	a.n++
+	c.Broadcast("at", a.pushes[0].Reset().Int("x", a.n), game.To("red"), game.Latest("at"))
+	c.Broadcast("clock", a.pushes[1].Reset().Int("n", a.n), game.Droppable())
+	c.Send("p1", "you", a.pushes[2].Reset().Int("n", a.n))
+}
+
+// The measure ends where the pushes leave the room's outbox.
+func TestATickAllocatesNothing(t *testing.T) {
+	w := lenient(t, game.Game{Name: "arena", Room: func(string) game.Room { return &arena{} }})
+	for i := range 10 {
+		w.Player("p"+strconv.Itoa(i)).OK("arena:", []string{"red", "blue"}[i%2], nil)
+	}
+	w.Advance(time.Minute)
+	pushes := 0
+	w.leave = func(*envelope.Envelope, envelope.NodeID) { pushes++ }
+	w.deps.Replica.Store = nil
+	allocs := testing.AllocsPerRun(199, func() {
+		for before := pushes; pushes == before; {
+			w.worker.WakeNext(w.Now().Add(time.Second))
+		}
+	})
+	if pushes != 600 || allocs > 0 && !testing.Short() { // -short is for the race detector, under which sync.Pool drops values
+		t.Errorf("200 ticks made %d pushes, and %v allocations each", pushes, allocs)
+	}
+}
+
+// BenchmarkBoard measures whole calls, through the player and the room, to a board of 100,000 names.
+func BenchmarkBoard(b *testing.B) {
+	const names = 100_000
+	n := 0
+	ann := lenient(b, game.Game{Name: "rank", Room: game.RoomOf(
+		game.OnJoin(func(_ *game.None, c *game.RoomContext, _ game.None) error {
+			for i := range names {
+				c.Board("all").Set("player-"+strconv.Itoa(i), int64(i%1000))
+			}
+			return nil
+		}),
+		game.On("point", func(_ *game.None, c *game.RoomContext, _ game.None) (int64, error) {
+			n += 7919
+			return c.Board("all").Add("player-"+strconv.Itoa(n%names), 1), nil
+		}),
+		game.Read("top", func(_ game.None, c *game.RoomContext, _ game.None) ([]game.Place, error) {
+			return c.Board("all").Top(10), nil
+		}),
+	)}).Player("ann")
+	ann.OK("rank:", "join", nil)
+	for _, event := range []string{"point", "top"} {
+		b.Run(event, func(b *testing.B) {
+			for b.Loop() {
+				ann.OK("rank:", event, nil)
+			}
+		})
+	}
+}

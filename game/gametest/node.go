@@ -1,0 +1,122 @@
+package gametest
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"gamed/game"
+	"gamed/internal/envelope"
+	"gamed/internal/replica"
+	"gamed/internal/shard"
+	"gamed/internal/store"
+)
+
+// here is the World's only node.
+var here = envelope.NodeID{Name: "here", Boot: 1}
+
+// node is what the entities see of the World: their router, their cluster and their store.
+type node struct{ w *World }
+
+// newPolicy makes the World the owner of all partitions, without copies.
+func (w *World) newPolicy() *replica.Policy {
+	w.table = shard.Empty()
+	w.table.Term, w.table.Nodes = 1, []envelope.NodeID{here}
+	for p := range shard.Partitions {
+		w.table.Owner[p], w.table.PartTerm[p] = 0, 1
+	}
+	w.leave = w.send
+	parts := replica.NewPartitions(replica.PartitionsOptions{Self: here, Leave: func(e *envelope.Envelope, to envelope.NodeID) { w.leave(e, to) }})
+	parts.Install(w.table)
+	return &replica.Policy{Router: node{w}, Parts: parts, Store: node{w}}
+}
+
+func (n node) Self() envelope.NodeID             { return here }
+func (n node) Table() *shard.Table               { return n.w.table }
+func (n node) Where(game.Address) (string, bool) { return here.Name, true }
+func (n node) Route(e *envelope.Envelope) error  { return n.ToNode(envelope.NodeID{}, e) }
+
+func (n node) ToNode(to envelope.NodeID, e *envelope.Envelope) error {
+	n.w.send(e, to)
+	return nil
+}
+
+func (n node) Has(uint16, string) bool { return false }
+
+func (n node) Put(_ store.Record, saved func()) bool {
+	if saved != nil && !n.w.storeDown {
+		saved()
+	}
+	return !n.w.storeDown
+}
+
+func (n node) Ready() error {
+	if n.w.storeDown {
+		return errors.New("the store is down")
+	}
+	return nil
+}
+
+// send queues a copy of a message. It goes to a node, or to the entity of its key if to is zero.
+func (w *World) send(sent *envelope.Envelope, to envelope.NodeID) {
+	e := *sent
+	e.Payload = slices.Clone(e.Payload)
+	w.queue = append(w.queue, func() {
+		if to.IsZero() {
+			w.pass(e)
+		} else {
+			w.toNode(to, &e)
+		}
+	})
+}
+
+func (w *World) route(e *envelope.Envelope) { w.send(e, envelope.NodeID{}) }
+
+// handle gives a message to its entity. Afterwards it overwrites the payload, as a server that reuses its buffers does.
+func (w *World) handle(e envelope.Envelope) {
+	e.Part, e.Payload = shard.PartitionOf(e.Key), slices.Clone(e.Payload)
+	w.worker.Handle(&e)
+	spoil(e.Payload)
+}
+
+// spoil fills b with a byte that is no msgpack value.
+func spoil(b []byte) {
+	for i := range b {
+		b[i] = 0xc1
+	}
+}
+
+func (w *World) toNode(to envelope.NodeID, e *envelope.Envelope) {
+	switch e.Kind {
+	case envelope.Out:
+		if p := w.sockets[e.Conn]; p != nil {
+			p.out(e)
+		}
+	case envelope.Attach:
+		if p := w.sockets[e.Conn]; p != nil {
+			if w.streams[e.Topic] == nil {
+				w.streams[e.Topic] = map[uint64]*Player{}
+			}
+			w.streams[e.Topic][e.Conn] = p
+			p.read(e.Payload)
+			p.seen[e.Topic] = e.Offset
+		}
+	case envelope.Detach:
+		delete(w.streams[e.Topic], e.Conn)
+	case envelope.Push:
+		only := strings.Fields(e.Receivers())
+		for conn, p := range w.streams[e.Topic] {
+			if p.conn == conn && p.name != e.From && (len(only) == 0 || slices.Contains(only, p.name)) {
+				p.read(e.Payload)
+			}
+		}
+	case envelope.Notify:
+		w.notify(e)
+	case envelope.Collect:
+		w.collect(to, e)
+	case envelope.Task:
+		w.task(e)
+	case envelope.WatchWorker:
+		w.watchWorker(to, e)
+	}
+}

@@ -1,0 +1,190 @@
+package gametest
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/protocol"
+)
+
+// den is a room with two seats that does what it is told.
+type den struct {
+	IsPrivate bool
+	Log       []string
+}
+
+type order struct{ What, Who string }
+
+type object = map[string]any
+
+func (d *den) do(c *game.RoomContext, in order) (object, error) {
+	switch in.What {
+	case "lock":
+		d.IsPrivate = true
+	case "invite":
+		return nil, c.Invite(in.Who, time.Minute)
+	case "list":
+		c.List(game.Labels{"host": c.Player()})
+	case "unlist":
+		c.Unlist()
+	case "close":
+		c.Close()
+	case "flood":
+		c.Broadcast("tiles", make([]int, 4096))
+	case "hoard":
+		game.TableOf[[]byte](c, "hoard").Put("", make([]byte, game.MaxEntryBytes))
+	case "score", "cheat":
+		c.Board("points").Add(in.Who, 1)
+		c.SetGroup(c.Player(), in.What)
+	}
+	if in.What == "cheat" {
+		return nil, errors.New("no")
+	}
+	return object{"seen": fmt.Sprint(c.Board("points").Top(2), c.Board("points").Place("cat").Rank, c.Group(c.Player()), d.Log), "age": c.Age().Milliseconds()}, nil
+}
+
+var dens = game.Game{Name: "den", Room: game.RoomOf(
+	game.On("do", (*den).do),
+	game.Seats(func(d den) game.Seating { return game.Seating{Players: 2, Spectators: 1, InviteOnly: d.IsPrivate} }),
+	game.OnLeave(func(d *den, c *game.RoomContext) { d.Log = append(d.Log, c.Player()+" left "+c.Group(c.Player())) }),
+	game.OnConnection(func(d *den, c *game.RoomContext, is bool) { d.Log = append(d.Log, fmt.Sprint(c.Player(), " ", is)) }),
+	game.Lobby(func(_ *den, _ *game.RoomContext, labels game.Labels) error {
+		if labels["map"] == "moon" {
+			return errors.New("no such map")
+		}
+		return nil
+	}),
+)}
+
+func TestSeatsSpectatorsAndInvitations(t *testing.T) {
+	w := New(t, dens)
+	ann, bob, cat := w.Player("ann"), w.Player("bob"), w.Player("cat")
+	ann.OK("den:a", "join", nil)
+	ann.OK("den:a", "do", order{"invite", "bob"})
+	if got := bob.Push("invited").String(); got != `- invited {"topic":"den:a","by":"ann"}` {
+		t.Error(got)
+	}
+	w.Crash(game.Address{Topic: "den:a"})
+	ann.Refused(protocol.CodeForbidden, "den:a", "do", order{"invite", "cat"})
+	cat.Refused(protocol.CodeForbidden, "den:a", "join", nil)
+	cat.OK("den:a", "join", object{"spectator": true})
+	cat.Refused(protocol.CodeForbidden, "den:a", "do", nil)
+	w.Player("dan").Refused(protocol.CodeForbidden, "den:a", "join", object{"spectator": true})
+	cat.End()
+	ann.OK("den:a", "do", order{What: "lock"})
+	w.Advance(time.Minute)
+	bob.Refused(protocol.CodeForbidden, "den:a", "join", nil)
+	ann.OK("den:a", "do", order{"invite", "cat"})
+	cat.OK("den:a", "join", nil)
+	cat.OK("den:a", "do", order{"score", "cat"})
+	cat.Drop()
+	cat.End()
+	if got := ann.OK("den:a", "do", nil).Text("seen"); got != "[{1 cat 1}] 1[cat false cat true cat left score]" {
+		t.Error(got)
+	}
+}
+
+func TestBoardsAndGroupsAreUndoneSavedAndDeleted(t *testing.T) {
+	w := New(t, dens)
+	ann := w.Player("ann")
+	ann.OK("den:a", "join", nil)
+	for _, who := range []string{"cat", "bob", "ann", "bob"} {
+		ann.OK("den:a", "do", order{"score", who})
+	}
+	ann.Refused(protocol.CodeInvalid, "den:a", "do", order{"cheat", "cat"})
+	w.Crash(game.Address{Topic: "den:a"})
+	if got := ann.OK("den:a", "do", order{What: "close"}).Text("seen"); got != "[{1 bob 2} {2 ann 1}] 3score[]" {
+		t.Error(got)
+	}
+	w.Advance(time.Millisecond)
+	ann.OK("den:a", "join", nil)
+	ann.SetLag(time.Second)
+	if got := ann.OK("den:a", "do", nil); got.Text("seen") != "[] 0[]" || got.Int("age") != 1000 {
+		t.Error(got)
+	}
+}
+
+func TestWhatPassesALimitFailsTheTest(t *testing.T) {
+	for what, want := range map[string]string{"flood": "more than 4096 values", "hoard": "delete entries"} {
+		f := &tb{TB: t}
+		ann := New(f, dens).Player("ann")
+		ann.OK("den:a", "join", nil)
+		ann.Refused(protocol.CodeInvalid, "den:a", "do", order{What: what})
+		ann.OK("den:a", "do", nil)
+		f.has(t, want)
+	}
+}
+
+func TestACrowdFillsRoomsExactlyAndLeavesNothing(t *testing.T) {
+	w := New(t, dens)
+	w.Faults(func(Delivery) Fate { return Lose }) // so all players ask before any room has answered
+	var calls []*Pending
+	for i := range 12 {
+		calls = append(calls, w.Player(fmt.Sprint("p", i)).Start("den:", "find", object{"labels": object{"map": fmt.Sprint(i % 2)}}))
+	}
+	w.Faults(nil)
+	w.Crash(game.Address{Topic: "den:"})
+	rooms := map[string]string{}
+	for i, call := range calls {
+		_, answer := call.Wait()
+		topic := Value{t, answer}.Text("topic")
+		if rooms[topic] += fmt.Sprint(i % 2); i < 6 { // the others never come
+			w.Player(fmt.Sprint("p", i)).OK(topic, "join", nil)
+		}
+	}
+	if got := fmt.Sprint(slices.Sorted(maps.Values(rooms))); got != "[00 00 00 11 11 11]" {
+		t.Errorf("the rooms have players of the maps %s", got)
+	}
+	for _, p := range w.players {
+		p.End()
+	}
+	w.Advance(11 * time.Second)
+	for topic := range rooms {
+		if list := w.Player("p0").OK("den:", "list", nil); w.State(game.Address{Topic: topic}) != nil || list.String() != `{"rooms":[]}` {
+			t.Errorf("%s is still there: %s", topic, list)
+		}
+	}
+}
+
+func TestTheLobbyFollowsItsRooms(t *testing.T) {
+	w := New(t, dens)
+	ann, bob := w.Player("ann"), w.Player("bob")
+	ann.Refused(protocol.CodeInvalid, "den:", "find", object{"labels": object{"map": "moon"}})
+	ann.Refused(protocol.CodeBusy, "den:", "find", nil)
+	const listed = `[{"topic":"den:a","labels":{"host":"ann"},"players":1,"free":1}]`
+	for _, step := range [][2]string{{"list", listed}, {"unlist", "[]"}, {"list", listed}, {"close", "[]"}, {"list", listed}} {
+		ann.OK("den:a", "join", nil)
+		ann.OK("den:a", "do", order{What: step[0]})
+		w.Advance(time.Second)
+		if got := bob.OK("den:", "list", nil).Value("rooms").String(); got != step[1] {
+			t.Errorf("after %s: %s", step[0], got)
+		}
+	}
+	w.Faults(func(Delivery) Fate { return Lose })
+	bob.OK("den:a", "join", nil) // the lobby does not hear that the room is full
+	w.Faults(nil)
+	if got := w.Player("cat").OK("den:", "find", nil).Text("topic"); got == "den:a" {
+		t.Error("cat was sent to a full room")
+	}
+}
+
+// handTicked commits only now and then, without Every.
+type handTicked struct{ probe }
+
+func (h *handTicked) Timer(c *game.Context, name string) {
+	h.n++
+	c.After(name, 50*time.Millisecond)
+}
+
+func TestATickMadeByHandNeedNotCommit(t *testing.T) {
+	w := New(t, game.Game{Name: "sim", Room: func(string) game.Room {
+		return &handTicked{probe{call: func(_ *probe, c *game.Context, _ *game.Message) { c.After("tick", time.Millisecond) }}}
+	}})
+	w.Player("ann").OK("sim:", "start", nil)
+	w.Advance(time.Second)
+}
