@@ -1,0 +1,79 @@
+package duel
+
+import (
+	"cmp"
+	"fmt"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/game/gametest"
+	"gamed/protocol"
+)
+
+func enter(p *gametest.Player) (topic, team string) {
+	topic = p.OK(Lobby, "find", nil).Text("topic")
+	return topic, p.OK(topic, "join", nil).Text("team")
+}
+
+func ticks(t *testing.T, p *gametest.Player) (all []Tick) {
+	for _, push := range p.Pushes() {
+		var tick Tick
+		if err := push.Payload.Decode(&tick); err != nil {
+			t.Fatal(err)
+		}
+		if push.Event == "tick" {
+			all = append(all, tick)
+		}
+	}
+	return all
+}
+
+func TestTenPlayAndEachSeesOnlyTheOwnTeam(t *testing.T) {
+	w := gametest.New(t, Game())
+	teamOf, topic := map[string]string{}, ""
+	for i := range seats {
+		name := fmt.Sprint("p", i)
+		topic, teamOf[name] = enter(w.Player(name))
+	}
+	late := w.Player("late")
+	late.Refused(protocol.CodeForbidden, topic, "join", nil)
+	late.Refused(protocol.CodeNotFound, "duel:invented", "join", nil)
+	late.OK(topic, "join", gametest.JSON(`{"spectator":true}`))
+	w.Crash(game.Address{Topic: topic})
+	w.Advance(time.Second)
+	for name, team := range teamOf {
+		got := ticks(t, w.Player(name))
+		if len(got) != 20 || len(got[19].Mates) != 5 {
+			t.Fatalf("%s got %v", name, got)
+		}
+		for _, mate := range got[19].Mates {
+			if teamOf[mate.Name] != team {
+				t.Errorf("%s sees the enemy %s", name, mate.Name)
+			}
+		}
+	}
+	if got := late.Pushes(); len(got) > 0 {
+		t.Errorf("the spectator sees %v", got)
+	}
+}
+
+func TestTheWinnerEntersTheRanks(t *testing.T) {
+	w := gametest.New(t, Game())
+	ann, bob := w.Player("ann"), w.Player("bob")
+	topic, _ := enter(ann)
+	enter(bob)
+	for hits, steps := 0, 0; hits < toWin && steps < 2000; steps++ {
+		w.Advance(tickEvery)
+		a, b := ticks(t, ann)[0].Mates[0], ticks(t, bob)[0].Mates[0]
+		ann.Cast(topic, "move", direction{cmp.Compare(b.X, a.X), cmp.Compare(b.Y, a.Y)})
+		if a.Near == 1 && ann.OK(topic, "strike", nil).Bool("hit") {
+			hits++
+			ann.Refused(protocol.CodeInvalid, topic, "strike", nil)
+		}
+	}
+	bob.Push("won")
+	if got := bob.OK(Ranks, "top", nil).Value("top").String(); got != `[{"rank":1,"name":"ann","score":1}]` {
+		t.Error(got)
+	}
+}

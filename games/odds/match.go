@@ -1,0 +1,126 @@
+package odds
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+
+	"gamed/game"
+	"gamed/protocol"
+)
+
+// Event is one message of the feed.
+type Event struct {
+	Seq    int    `limit:"1.."` // grows within a match. An event with an old number is ignored, so the feed may repeat itself
+	Kind   string // "clock", "goal" or "end"
+	Team   int    `limit:"0..1"` // of a goal: 0 home, 1 away
+	Minute int    `limit:"0..130"`
+}
+
+// Quote is the state of a match with its odds.
+type Quote struct {
+	Version int
+	SinceMS int64 // when it came into force
+	Minute  int
+	Goals   [2]int
+	Odds    [3]int64 // what 100 chips return on home, draw and away
+	IsOver  bool
+}
+
+type match struct {
+	Quote
+	Seq       int
+	Published int // the version that subscribers were sent last
+	Ticks     int
+}
+
+const (
+	publishEvery = 100 * time.Millisecond
+	keptQuotes   = 1000 // a bet on an older one is refused
+	payAtOnce    = 500  // players, so that other rooms of the worker need not wait for a million payments
+)
+
+func quotes(c *game.RoomContext) game.Table[Quote] { return game.TableOf[Quote](c, "quotes") }
+
+// returns has what each player gets for each outcome.
+func returns(c *game.RoomContext) game.Table[[3]int64] { return game.TableOf[[3]int64](c, "returns") }
+
+func (m *match) event(c *game.RoomContext, e Event) (game.None, error) {
+	switch {
+	case e.Seq <= m.Seq:
+		return game.None{}, nil
+	case m.IsOver:
+		return game.None{}, game.Refuse(protocol.CodeTooLate, "the match is over")
+	case e.Kind == "goal":
+		m.Goals[e.Team]++
+	case e.Kind == "end":
+		m.IsOver = true
+		c.After("pay", 0)
+	case e.Kind != "clock":
+		return game.None{}, fmt.Errorf("kind: want clock, goal or end, got %.20q", e.Kind)
+	}
+	m.Seq, m.Minute = e.Seq, max(m.Minute, e.Minute)
+	if odds := price(m.Goals, m.Minute); odds != m.Odds || e.Kind != "clock" {
+		m.Version, m.SinceMS, m.Odds = m.Version+1, c.Now().UnixMilli(), odds
+		quotes(c).Put(strconv.Itoa(m.Version), m.Quote)
+		quotes(c).Delete(strconv.Itoa(m.Version - keptQuotes))
+		c.Share(m.Quote)
+		c.ExpireAfter(keepFor)
+	}
+	return game.None{}, nil
+}
+
+func (m *match) join(c *game.RoomContext, _ game.None) error {
+	if m.Version == 0 {
+		return game.Refuse(protocol.CodeNotFound, "the feed has not begun this match")
+	}
+	c.Every(publishEvery)
+	return nil
+}
+
+func (m match) view(*game.RoomContext) Quote { return m.Quote }
+
+// publish sends new odds. Once a second it also sends unchanged ones, for clients that have just reconnected.
+func (m *match) publish(c *game.RoomContext) {
+	if m.Ticks++; m.Published != m.Version || m.Ticks%10 == 0 {
+		m.Published = m.Version
+		c.Broadcast("odds", m.Quote, game.Latest("odds"))
+	}
+	if c.Len() == 0 {
+		c.Every(0)
+	}
+}
+
+func (m *match) bet(c *game.RoomContext, in placedBet) error {
+	q, isKnown := quotes(c).Get(strconv.Itoa(in.Version))
+	next, isReplaced := quotes(c).Get(strconv.Itoa(in.Version + 1))
+	if !isKnown || q.IsOver || isReplaced && next.SinceMS <= in.AtMS {
+		return errChanged
+	}
+	r, _ := returns(c).Get(c.Player())
+	r[in.Outcome] += in.Stake * q.Odds[in.Outcome] / 100
+	if m.IsOver { // the bet was placed in time and came late
+		m.payOne(c, c.Command(), c.Player(), r)
+	} else {
+		returns(c).Put(c.Player(), r)
+	}
+	return nil
+}
+
+func (m *match) pay(c *game.RoomContext) {
+	paid := 0
+	for player, r := range returns(c).All() {
+		if paid++; paid > payAtOnce {
+			c.After("pay", 10*time.Millisecond)
+			return
+		}
+		m.payOne(c, "result", player, r)
+	}
+}
+
+func (m *match) payOne(c *game.RoomContext, cause, player string, r [3]int64) {
+	returns(c).Delete(player)
+	if won := r[outcome(m.Goals[0], m.Goals[1])]; won > 0 {
+		c.DeliverFor(cause, game.Address{Player: player, Topic: c.Topic()}, "pay", won)
+	}
+}

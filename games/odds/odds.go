@@ -1,0 +1,134 @@
+// Package odds is live betting on football, with play money. It shows a pipeline in which each stage goes at its own speed:
+//
+//	feed → [Ingest] → the match's room → the model → subscribers, ten times a second at most
+//
+// A client joins "odds:MATCH" and gets the push "odds". A client that reads slowly gets only the newest one. It can use
+//
+//	bet  {outcome, stake, version}  → {bet, chips}  outcome: 0 home, 1 draw, 2 away; version: of the odds that the player saw
+//	slip                            → {chips, bets}
+//
+// The push "verdict" on the topic "" says whether a bet stands. It stands if its version was in force when a node received it, however long the
+// bet then took to reach the match. After the match, winners get the push "paid".
+//
+// Only paying waits for the store. While the store is slow or down, odds and bets go on, and the payments follow when it is back.
+package odds
+
+import (
+	"embed"
+	"fmt"
+	"time"
+
+	"gamed/game"
+	"gamed/protocol"
+)
+
+// Chips is what each player has for each match.
+const Chips = 1000
+
+// keepFor is how long matches and slips are kept after their last message.
+const keepFor = 24 * time.Hour
+
+//go:embed page
+var page embed.FS
+
+// Game returns the game odds for the server.
+func Game() game.Game {
+	return game.Game{
+		Name: "odds",
+		Page: page,
+		Player: game.PlayerOf(
+			game.On("bet", (*slip).bet),
+			game.Read("slip", slip.show),
+			game.Delivered("bet", (*slip).judged),
+			game.Receive("pay", (*slip).paid),
+		),
+		Room: game.RoomOf(
+			game.On("event", (*match).event, game.Role("feed")),
+			game.OnJoin((*match).join),
+			game.View(match.view),
+			game.OnTick((*match).publish),
+			game.Receive("bet", (*match).bet),
+			game.OnTimer("pay", (*match).pay),
+		),
+	}
+}
+
+// slip is one player's side of one match.
+type slip struct {
+	Gain int64 // winnings minus stakes
+	Bets int
+}
+
+// Bet is what a client sends.
+type Bet struct {
+	Outcome int   `limit:"0..2"`
+	Stake   int64 `limit:"1..1000"`
+	Version int   `limit:"1.."`
+}
+
+// placedBet is a bet on its way to the match.
+type placedBet struct {
+	Bet
+	Number int
+	AtMS   int64 // when a node received it
+}
+
+// Verdict is the push that says whether a bet stands.
+type Verdict struct {
+	Topic   string
+	Bet     int
+	Refused string // why it does not stand; the stake is back
+	Chips   int64
+}
+
+type receipt struct {
+	Bet   int
+	Chips int64
+}
+
+var errChanged = game.Refuse(protocol.CodeTooLate, "the odds have changed")
+
+func (s *slip) bet(c *game.PlayerContext, in Bet) (receipt, error) {
+	at := c.Now().Add(-c.Age()).UnixMilli()
+	// After a goal, thousands bet on the old odds. Their own nodes refuse them, so they do not queue up at the match.
+	switch q, ok := game.Shared[Quote](c); {
+	case !ok:
+		return receipt{}, game.Refuse(protocol.CodeUnavailable, "this node has no odds for you yet: have you joined %s?", c.Topic())
+	case q.Version > in.Version && q.SinceMS <= at:
+		return receipt{}, errChanged
+	case in.Stake > Chips+s.Gain:
+		return receipt{}, fmt.Errorf("stake: you have %d chips", Chips+s.Gain)
+	}
+	s.Gain -= in.Stake
+	s.Bets++
+	c.Deliver(game.Address{Topic: c.Topic()}, "bet", placedBet{in, s.Bets, at})
+	c.ExpireAfter(keepFor)
+	return receipt{s.Bets, Chips + s.Gain}, nil
+}
+
+func (s *slip) judged(c *game.PlayerContext, bet placedBet, refused error) {
+	why := ""
+	if refused != nil {
+		s.Gain, why = s.Gain+bet.Stake, refused.Error()
+	}
+	c.Push("verdict", Verdict{c.Topic(), bet.Number, why, Chips + s.Gain})
+}
+
+type payment struct {
+	Topic      string
+	Won, Chips int64
+}
+
+func (s *slip) paid(c *game.PlayerContext, won int64) error {
+	s.Gain += won
+	c.Durable()
+	c.Push("paid", payment{c.Topic(), won, Chips + s.Gain})
+	return nil
+}
+
+type summary struct {
+	Chips int64
+	Bets  int
+}
+
+func (s slip) show(*game.PlayerContext, game.None) (summary, error) { return summary{Chips + s.Gain, s.Bets}, nil }

@@ -1,0 +1,87 @@
+package odds
+
+import (
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/game/gametest"
+	"gamed/protocol"
+)
+
+const final = "odds:final"
+
+// kickOff begins a match that ann follows. feed sends the next event, a second later.
+func kickOff(t *testing.T) (w *gametest.World, ann *gametest.Player, feed func(kind string)) {
+	w = gametest.New(t, Game())
+	seq := 0
+	feed = func(kind string) {
+		seq++
+		w.Advance(time.Second)
+		for range 2 { // a feed may repeat itself
+			w.Player("feed").OK(final, "event", Event{Seq: seq, Kind: kind})
+		}
+	}
+	ann = w.Player("ann")
+	ann.SetRole("")
+	ann.Refused(protocol.CodeNotFound, final, "join", nil)
+	ann.Refused(protocol.CodeForbidden, final, "event", Event{Seq: 1, Kind: "goal"})
+	feed("clock")
+	ann.OK(final, "join", nil)
+	return w, ann, feed
+}
+
+func wantChips(t *testing.T, p *gametest.Player, want int64) {
+	t.Helper()
+	if got := p.OK(final, "slip", nil).Int("chips"); got != want {
+		t.Errorf("%d chips, want %d", got, want)
+	}
+}
+
+func TestABetCountsAtTheOddsOfItsMoment(t *testing.T) {
+	w, ann, feed := kickOff(t)
+	bet := Bet{Stake: 100, Version: 1}
+	feed("goal")
+	ann.Refused(protocol.CodeTooLate, final, "bet", bet)
+	feed("goal")
+	ann.SetLag(500 * time.Millisecond) // between the goals: only the match knows that this is too late
+	ann.OK(final, "bet", bet)
+	if ann.Push("verdict").Text("refused") == "" {
+		t.Error("a bet after the goal stands")
+	}
+	ann.SetLag(1500 * time.Millisecond) // before both
+	ann.OK(final, "bet", bet)
+	w.Faults(func(gametest.Delivery) gametest.Fate { return gametest.Lose })
+	ann.OK(final, "bet", bet) // arrives after the match
+	feed("end")
+	w.Crash(game.Address{Topic: final})
+	w.Faults(nil)
+	w.Advance(time.Minute)
+	ann.OK(final, "bet", Bet{Stake: 100, Version: 4}) // on the result
+	wantChips(t, ann, Chips-200+2*price([2]int{}, 0)[0])
+}
+
+func TestOnlyPaymentsWaitForTheStore(t *testing.T) {
+	w, ann, feed := kickOff(t)
+	w.StoreDown(true)
+	ann.OK(final, "bet", Bet{Outcome: 1, Stake: 100, Version: 1})
+	ann.Push("verdict")
+	feed("end")
+	w.Advance(time.Minute)
+	ann.Push("odds")
+	wantChips(t, ann, Chips-100)
+	w.StoreDown(false)
+	w.Advance(time.Minute)
+	wantChips(t, ann, Chips-100+price([2]int{}, 0)[1])
+}
+
+func TestABurstOfEventsIsOnePush(t *testing.T) {
+	w, ann, _ := kickOff(t)
+	for minute := range 81 {
+		w.Player("feed").OK(final, "event", Event{Seq: 2 + minute, Kind: "clock", Minute: minute})
+	}
+	w.Advance(5 * publishEvery)
+	if got := ann.Pushes(); len(got) != 1 || got[0].Int("minute") != 80 || got[0].Ints("odds")[1] > 150 {
+		t.Errorf("pushes: %v", got)
+	}
+}
