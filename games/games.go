@@ -2,14 +2,14 @@
 package games
 
 import (
-"slices"
+	"slices"
 
 	"gamed/game"
 	"gamed/games/bank"
 	"gamed/games/chat"
 	"gamed/games/duel"
-"gamed/games/echo"
-"gamed/games/odds"
+	"gamed/games/echo"
+	"gamed/games/odds"
 	"gamed/games/trivia"
 )
 
@@ -20,7 +20,7 @@ func All() []game.Game {
 
 // With returns your games together with the built-in ones. A game of yours replaces a built-in one of the same name.
 func With(yours ...game.Game) []game.Game {
-return append(slices.DeleteFunc(All(), func(builtIn game.Game) bool {
-return slices.ContainsFunc(yours, func(g game.Game) bool { return g.Name == builtIn.Name })
-}), yours...)
+	return append(slices.DeleteFunc(All(), func(builtIn game.Game) bool {
+		return slices.ContainsFunc(yours, func(g game.Game) bool { return g.Name == builtIn.Name })
+	}), yours...)
 }

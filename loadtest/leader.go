@@ -230,6 +230,9 @@ func (r *Report) add(o *Report) {
 	if a, b := cmp.Or(r.Deposits, &Deposits{}), o.Deposits; b != nil {
 		r.Deposits = &Deposits{a.Acknowledged + b.Acknowledged, a.Repeated + b.Repeated, a.Broken + b.Broken, a.Left + b.Left, a.Connects + b.Connects, a.Sessions + b.Sessions}
 	}
+	if r.Ticks == nil || o.Ticks != nil && o.Ticks.P99 > r.Ticks.P99 {
+		r.Ticks = o.Ticks
+	}
 	if a, b := cmp.Or(r.Words, &Words{}), o.Words; b != nil {
 		r.Words = &Words{a.Slow + b.Slow, a.Said + b.Said, a.Heard + b.Heard}
 	}

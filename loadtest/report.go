@@ -42,6 +42,8 @@ type Report struct {
 	Share     int64            `json:"share,omitempty"`
 	Spread    *measure.Latency `json:"push_spread,omitempty"` // from the first player who gets a push to the last
 
+	Ticks *measure.Latency `json:"tick_delay,omitempty"` // from a room's tick to a player; with several generators, of the worst one
+
 	Deposits *Deposits `json:"deposits,omitempty"`
 	Words    *Words    `json:"words,omitempty"`
 	Roamed   *Roamed   `json:"roamed,omitempty"`

@@ -91,6 +91,9 @@ func (r *Report) details(line func(name, format string, args ...any)) {
 	if r.Questions > 0 {
 		line("show", "%d questions, %s winners, %s each; the last player got each push within %s of the first (p99)", r.Questions, number(r.Winners), number(r.Share), measure.Text(r.Spread.P99))
 	}
+	if r.Ticks != nil {
+		line("ticks", "%s reached players, %v", number(r.Ticks.Count), *r.Ticks)
+	}
 	if d := r.Deposits; d != nil {
 		line("deposits", "%s acknowledged, %s sent again; %s connections broken, %s sessions left", number(d.Acknowledged), number(d.Repeated), number(d.Broken), number(d.Left))
 	}

@@ -131,4 +131,6 @@ type summary struct {
 	Bets  int
 }
 
-func (s slip) show(*game.PlayerContext, game.None) (summary, error) { return summary{Chips + s.Gain, s.Bets}, nil }
+func (s slip) show(*game.PlayerContext, game.None) (summary, error) {
+	return summary{Chips + s.Gain, s.Bets}, nil
+}

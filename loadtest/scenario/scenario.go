@@ -28,5 +28,5 @@ type Scenario struct {
 
 // All returns the scenarios in the order of the help.
 func All() []Scenario {
-	return []Scenario{Show(), Bank(), Chat(), Echo(), ConnectStorm(), Idle(), SlowClients(), Churn(), Replay()}
+	return []Scenario{Show(), Bank(), Chat(), Duel(), Odds(), Echo(), ConnectStorm(), Idle(), SlowClients(), Churn(), Replay()}
 }

@@ -1,7 +1,7 @@
 // Package command is the command line of gamed: it parses the arguments and runs the command. To build a server with your own games,
 // write a main with one line:
 //
-//	func main() { os.Exit(command.Main(os.Args[1:], append(games.All(), mine.Game())...)) }
+//	func main() { os.Exit(command.Main(os.Args[1:], games.With(mine.Game())...)) }
 //
 // Answers go to standard output, everything else to standard error. The exit codes are:
 //   - 0: success.
@@ -178,10 +178,11 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
 	root.SetErr(e.stderr)
 	root.SetFlagErrorFunc(flagError)
 	root.SetUsageTemplate(usageTemplate)
-	root.AddGroup(&cobra.Group{ID: "serve", Title: "Serve:"}, &cobra.Group{ID: "play", Title: "Play:"},
+	root.AddGroup(&cobra.Group{ID: "serve", Title: "Serve:"}, &cobra.Group{ID: "play", Title: "Play:"}, &cobra.Group{ID: "write", Title: "Write a game:"},
 		&cobra.Group{ID: "look", Title: "Look at a cluster:"}, &cobra.Group{ID: "act", Title: "Change a cluster:"})
 	group(root, "serve", serve, newConfig(e), newToken(e), newCerts(e), newStore(e), newVersion(e))
-	group(root, "play", newDemo(e), newPlay(e), newShow(e))
+	group(root, "play", newDemo(e), newPlay(e), newShow(e), newIngest(e))
+	group(root, "write", newNew(e), newDev(e))
 	group(root, "look", newMembers(e), newTable(e), newLocate(e), newPlayers(e), newPlayer(e), newEvents(e), newConflicts(e), newSupervision(e), newDeadLetters(e), newTop(e), newCheck(e), newHealth(e), newDebug(e))
 	group(root, "act", newDrain(e), newForget(e), newKick(e), newClose(e))
 	return root

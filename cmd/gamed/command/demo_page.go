@@ -9,8 +9,6 @@ import (
 	"net"
 	"net/http"
 	"time"
-
-	"gamed/clients/js"
 )
 
 // quizPage is the web page on which a visitor plays along. It consists of plain files and uses the JavaScript client.
@@ -31,10 +29,9 @@ func (d *demo) servePage(ctx context.Context) (url string, err error) {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /", http.FileServerFS(files))
-	mux.HandleFunc("GET /gamed.js", func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "text/javascript")
-		_, _ = w.Write(js.Client)
-	})
+	for _, path := range mountGamePages(mux, d.all) {
+		d.say("another game to try: http://%s/%s", l.Addr(), path)
+	}
 	mux.HandleFunc("GET /config.json", d.pageConfig)
 	mux.HandleFunc("POST /kill", d.pageKill)
 	mux.HandleFunc("POST /command", d.pageCommand)

@@ -167,3 +167,12 @@ func TestFaultsInADemo(t *testing.T) {
 	after("draining node 2")
 	after("started node 4")
 }
+
+func TestDuelAndOddsSurviveAKill(t *testing.T) {
+	for _, name := range []string{"duel", "odds"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			exact(t, name+" --players 100 --stages 2s:200 --gamed "+os.Args[0], "--fault", "700ms:kill n2")
+		})
+	}
+}
