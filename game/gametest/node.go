@@ -102,7 +102,9 @@ func (w *World) toNode(to envelope.NodeID, e *envelope.Envelope) {
 			p.seen[e.Topic] = e.Offset
 		}
 	case envelope.Detach:
-		delete(w.streams[e.Topic], e.Conn)
+		if delete(w.streams[e.Topic], e.Conn); len(w.streams[e.Topic]) == 0 {
+			delete(w.streams, e.Topic)
+		}
 	case envelope.Push:
 		only := strings.Fields(e.Receivers())
 		for conn, p := range w.streams[e.Topic] {

@@ -120,6 +120,9 @@ func (h *Home) ask(w *shard.Worker, round string, wait time.Duration) {
 // player's owner may have died or moved with a notice on its way, or with additions that had no copy. The player part can then make up for
 // it before the round closes.
 func (h *Home) askAgain(w *shard.Worker, all bool) {
+	if len(h.rounds) == 0 { // sorting allocates, and each tick comes here
+		return
+	}
 	told := false
 	for _, round := range slices.Sorted(maps.Keys(h.rounds)) {
 		c := h.rounds[round]

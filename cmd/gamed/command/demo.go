@@ -163,6 +163,11 @@ func (d *demo) run(ctx context.Context) error {
 	}
 	d.say("\nplay along in your browser: %s", url)
 	d.say("or here: gamed play --addr %s --as you --join %s", d.nodes[0].addrs.Players, demoTopic)
+	for _, g := range d.all {
+		if g.Page != nil {
+			d.say("another game to try: %s%s/", url, g.Name)
+		}
+	}
 	d.say("commands: kill 2 · split 1|23 · heal · add · drain 2 · status · quit · help\n")
 
 	var playing sync.WaitGroup

@@ -29,9 +29,7 @@ func (d *demo) servePage(ctx context.Context) (url string, err error) {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /", http.FileServerFS(files))
-	for _, path := range mountGamePages(mux, d.all) {
-		d.say("another game to try: http://%s/%s", l.Addr(), path)
-	}
+	mountGamePages(mux, d.all)
 	mux.HandleFunc("GET /config.json", d.pageConfig)
 	mux.HandleFunc("POST /kill", d.pageKill)
 	mux.HandleFunc("POST /command", d.pageCommand)

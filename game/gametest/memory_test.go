@@ -1,0 +1,65 @@
+package gametest
+
+import (
+	"runtime"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/games"
+)
+
+func heap() int {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.GC() // empties the pools
+	runtime.ReadMemStats(&m)
+	return int(m.HeapAlloc)
+}
+
+// One client sends the 60 calls a second that it may, for ten minutes.
+func TestOneClientOccupiesLessThanAMebibyte(t *testing.T) {
+	type caller func(topic, event string, payload any) (foundTopic string)
+	text := object{"text": strings.Repeat("x", 2000)}
+	for name, abuse := range map[string]func(call caller, invented string){
+		"names rooms":      func(call caller, id string) { call("chat:"+id, "who", nil) },
+		"joins and leaves": func(call caller, id string) { call("chat:"+id, "join", nil); call("chat:"+id, "leave", nil) },
+		"joins rooms":      func(call caller, id string) { call("chat:"+id, "join", nil) },
+		"joins shows":      func(call caller, id string) { call("trivia:"+id, "join", nil) },
+		"pays strangers":   func(call caller, id string) { call("bank:", "transfer", object{"to": id, "amount": 1}) },
+		"finds matches":    func(call caller, id string) { call("duel:", "find", object{"labels": object{"x": id}}) },
+		"joins matches": func(call caller, id string) {
+			call(call("duel:", "find", object{"labels": object{"x": id}}), "join", nil)
+		},
+		"talks alone": func(call caller, id string) {
+			call("chat:"+id, "join", nil)
+			for range 64 {
+				call("chat:"+id, "say", text)
+			}
+		},
+	} {
+		w := New(t, games.All()...)
+		for _, g := range games.All() {
+			w.games[g.Name] = &g
+		}
+		bad := w.Player("bad")
+		bad.OK("bank:", "deposit", object{"amount": 1_000_000})
+		before, end := heap(), w.Now().Add(10*time.Minute)
+		for i := 0; w.Now().Before(end); i++ {
+			abuse(func(topic, event string, payload any) string {
+				f := bad.Start(topic, event, payload).payload.Fields()
+				w.Advance(time.Second / 60)
+				bad.unseen = nil // what the client keeps does not count
+				clear(bad.last)
+				clear(bad.seen)
+				return f.TextOr("topic", "")
+			}, "n"+strconv.Itoa(i))
+		}
+		grown := heap() - before
+		if t.Logf("%s: %d KiB", name, grown>>10); grown > 1<<20 {
+			t.Fail()
+		}
+		runtime.KeepAlive(w)
+	}
+}
