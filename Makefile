@@ -99,6 +99,10 @@ bench-check: build ## RUNS (3) times five rounds of each figure, compared with w
 	$(MAKE) -s -C loadtest/bench
 	loadtest/bench/performance.py --gamed bin/gamed --check $(RUNS)
 
+.PHONY: memory-test
+memory-test: ## the memory that one client can occupy through the games in ten minutes of fake time
+	go test -count=1 -v -run LittleMemory ./game/gametest -abuse 10m
+
 microbench: ## the Go benchmarks; BENCH=regexp picks some
 	go test -run '^$$' -bench '$(BENCH)' -benchmem $(PACKAGES)
 

@@ -18,6 +18,8 @@
 // The server decodes the payload for the function, and refuses one that does not fit. It saves the struct whenever a function has changed it.
 // If the function returns an error or panics, everything that it did is undone.
 //
+// docs/games.md teaches the rest step by step: ticks, teams, leaderboards, money and matchmaking.
+//
 // # Player part and room part
 //
 // A game has a player part, a room part, or both. The choice decides how many players the game can have:
@@ -61,7 +63,8 @@
 // To clients:
 //
 //	Broadcast        to all members of the room, in order; members who reconnect get what they missed
-//	Announce         to all members, once; AnnounceLatest and AnnounceDroppable spare slow clients
+//	  with options   to a group, to all but one, or only the newest to slow clients; not repeated after a reconnect
+//	Send             to one member
 //	Push             from a player part to its own player, in order
 //
 // Between parts, of the same game or of different games:
@@ -70,6 +73,7 @@
 //	Call             at most once; Answered gets the answer, or an error when there is none
 //	Cast             at most once, without an answer
 //	Notify           from a room to the player parts of all its members
+//	Share            from a room to each node, where the player parts of its members read it
 //	Tally, Collect   from player parts to the room: exact sums, for any number of players
 //
 // Use [Context.Deliver] for everything that must not be lost or doubled. Example: a shop sells a sword for 10 coins. One handler takes

@@ -36,7 +36,7 @@ func (l Labels) has(wanted Labels) bool {
 //	find {labels?}  → {topic}                                    a room with these labels, in which a seat is reserved for 10 s
 //
 // If no such room has a free seat, find opens one. open then runs in the new room. It may refuse the labels with an error, which the client gets.
-// A room that the lobby opened is deleted when its last player has left. A player can find once a second; further calls are answered busy.
+// A room that the lobby opened is deleted when its last player has left. A player can find once in 2 s; further calls are answered busy.
 func Lobby[S any](open func(*S, *RoomContext, Labels) error) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{func(l *handlers[S, *RoomContext]) { l.open = open }}
 }

@@ -26,7 +26,7 @@ func (l *listed) free() int { return max(l.Free-(l.Sent-l.Ticket), 0) }
 
 const (
 	maxListed = 50        // rooms in an answer; with all their labels they fit into a frame
-	finders   = "finders" // the table of the players who called find in this second, and the timer that empties it
+	finders   = "finders" // the table of the players who called find lately, and the timer that empties it
 )
 
 func listedRooms(c *Context) Table[listed] { return tableOf[listed](c, "rooms") }
@@ -98,10 +98,10 @@ func (l *lobby) list(c *Context, wanted Labels) {
 
 func (l *lobby) find(c *Context, player string, wanted Labels) error {
 	if _, ok := c.Entries.Get(finders, player); ok { // each call may open a room
-		return Refuse(protocol.CodeBusy, "you can find a room once a second")
+		return Refuse(protocol.CodeBusy, "you can find a room once in 2 s")
 	}
 	if c.Entries.Len(finders) == 0 {
-		c.After(finders, time.Second)
+		c.After(finders, 2*time.Second)
 	}
 	c.Entries.Put(finders, Entry{Key: player})
 	l.propose(c, reservation{Player: player, Labels: wanted, Caller: c.Defer()})

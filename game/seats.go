@@ -26,7 +26,7 @@ func Seats[S any](f func(S) Seating) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{func(l *handlers[S, *RoomContext]) { l.seating = f }}
 }
 
-// InviteEvent is the event of the message that Invite delivers. The player's entity pushes it to the client. Only runtimes use it.
+// InviteEvent is the event of the message that Invite sends. The player's entity pushes it to the client. Only runtimes use it.
 const InviteEvent = ".invited"
 
 // invitations names the table of the reserved seats, and the timer that frees them. An entry's score is the negative time of its end in
@@ -36,8 +36,10 @@ const invitations = ".invitations"
 // maxInvitations limits the open invitations of one room.
 const maxInvitations = 256
 
-// Invite reserves a seat for a player for some time. If the player has a session, the client gets the push "invited" {topic, by} on the topic "".
-// It accepts by joining. The error is a refusal for the caller: the name is malformed, all seats are taken, or 256 invitations are open.
+// Invite reserves a seat for a player for some time. If the player has a session, the client gets the push "invited" {topic, by} on the topic "",
+// unless a node dies just then. The client accepts by joining.
+//
+// The error is a refusal for the caller: the name is malformed, all seats are taken, or 256 invitations are open.
 func (r *RoomContext) Invite(player string, within time.Duration) error {
 	if !protocol.ValidPlayer(player) {
 		return Refuse(protocol.CodeInvalid, "%.80q is not a player's name", player)
@@ -48,7 +50,7 @@ func (r *RoomContext) Invite(player string, within time.Duration) error {
 	if err := r.reserve(player, within); err != nil {
 		return err
 	}
-	r.DeliverFor(r.cause(), Address{player, r.Topic()}, InviteEvent, NewMap().Text("topic", r.Topic()).Text("by", r.Player()))
+	r.c.Cast(Address{player, r.Topic()}, InviteEvent, NewMap().Text("topic", r.Topic()).Text("by", r.Player()))
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package gametest
 
 import (
+	"flag"
 	"runtime"
 	"strconv"
 	"strings"
@@ -10,6 +11,8 @@ import (
 	"gamed/games"
 )
 
+var abuseFor = flag.Duration("abuse", 15*time.Second, "how long the client of the memory test goes on, in fake time")
+
 func heap() int {
 	var m runtime.MemStats
 	runtime.GC()
@@ -18,8 +21,8 @@ func heap() int {
 	return int(m.HeapAlloc)
 }
 
-// One client sends the 60 calls a second that it may, for ten minutes.
-func TestOneClientOccupiesLessThanAMebibyte(t *testing.T) {
+// One client sends the 60 calls a second that it may. `make memory-test` lets it do so for ten minutes.
+func TestOneClientOccupiesLittleMemory(t *testing.T) {
 	type caller func(topic, event string, payload any) (foundTopic string)
 	text := object{"text": strings.Repeat("x", 2000)}
 	for name, abuse := range map[string]func(call caller, invented string){
@@ -30,7 +33,9 @@ func TestOneClientOccupiesLessThanAMebibyte(t *testing.T) {
 		"pays strangers":   func(call caller, id string) { call("bank:", "transfer", object{"to": id, "amount": 1}) },
 		"finds matches":    func(call caller, id string) { call("duel:", "find", object{"labels": object{"x": id}}) },
 		"joins matches": func(call caller, id string) {
-			call(call("duel:", "find", object{"labels": object{"x": id}}), "join", nil)
+			topic := call("duel:", "find", object{"labels": object{"x": id}})
+			call(topic, "join", nil)
+			call(topic, "invite", object{"player": id})
 		},
 		"talks alone": func(call caller, id string) {
 			call("chat:"+id, "join", nil)
@@ -45,7 +50,7 @@ func TestOneClientOccupiesLessThanAMebibyte(t *testing.T) {
 		}
 		bad := w.Player("bad")
 		bad.OK("bank:", "deposit", object{"amount": 1_000_000})
-		before, end := heap(), w.Now().Add(10*time.Minute)
+		before, end := heap(), w.Now().Add(*abuseFor)
 		for i := 0; w.Now().Before(end); i++ {
 			abuse(func(topic, event string, payload any) string {
 				f := bad.Start(topic, event, payload).payload.Fields()
@@ -56,8 +61,11 @@ func TestOneClientOccupiesLessThanAMebibyte(t *testing.T) {
 				return f.TextOr("topic", "")
 			}, "n"+strconv.Itoa(i))
 		}
-		grown := heap() - before
-		if t.Logf("%s: %d KiB", name, grown>>10); grown > 1<<20 {
+		grown, limit := heap()-before, 1<<20
+		if name == "talks alone" { // each of its 128 rooms remembers 64 answers, see SECURITY.md
+			limit = 1<<20 + int(2<<20*min(abuseFor.Minutes()/2, 1))
+		}
+		if t.Logf("%s: %d KiB", name, grown>>10); grown > limit {
 			t.Fail()
 		}
 		runtime.KeepAlive(w)

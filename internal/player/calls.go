@@ -143,6 +143,10 @@ func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
 		return
 	}
 	event := p.intern(c.Event)
+	if len(s.topics) >= maxTopics && event == joinEvent && !s.in(string(c.Topic)) {
+		p.fail(ref, protocol.CodeForbidden, -1, "you are in 128 topics: leave one first")
+		return
+	}
 	if pt == nil {
 		if g.Room == nil {
 			p.fail(ref, protocol.CodeNotFound, -1, "no such event")

@@ -248,6 +248,12 @@ func (p *Entity) called(w *shard.Worker, e *envelope.Envelope) {
 	if e.Kind == envelope.Cast {
 		to.Ref = 0
 	}
+	if e.Event == game.InviteEvent {
+		if p.s != nil {
+			p.push("invited", e.Payload)
+		}
+		return
+	}
 	if e.Topic == "" {
 		p.answer(to, p.found())
 		return

@@ -92,7 +92,8 @@ func NewLocal(tallies *tally.Set) *Local {
 // Bounds of one player.
 const (
 	maxParts  = 256              // game parts in memory, each for one topic
-	maxTopics = 256              // topics whose room has the session as a member
+	fewTopics = 4                // beyond so many, rooms keep little of what the player says alone; see envelope.FlagManyTopics
+	maxTopics = 128              // topics whose room has the session as a member
 	callLimit = 10 * time.Second // the longest time that a client's call may be open
 	helloWait = 5 * time.Second  // the longest wait for the rooms' answers to a resume
 )
@@ -156,7 +157,7 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 		p.outcomes(w, e)
 	}
 	p.finish(w)
-	if e.Kind == envelope.Call && p.isBlank() { // clients choose the names that games ask about
+	if (e.Kind == envelope.Call || e.Kind == envelope.Cast) && p.isBlank() { // clients choose the names that games ask about
 		w.Evict()
 	}
 }

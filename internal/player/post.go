@@ -70,10 +70,6 @@ func (p *Entity) once(w *shard.Worker, m *deliver.Incoming) (game.Answer, []game
 	if left := p.q.Left(w.Now()); left > 0 {
 		return failed(protocol.CodeUnavailable, left, "quarantined after repeated failures"), nil
 	}
-	if m.Event == game.InviteEvent {
-		p.push("invited", m.Payload)
-		return game.Answer{Set: true, Code: protocol.CodeOK}, nil
-	}
 	pt, _, fail := p.target([]byte(m.Topic))
 	switch {
 	case fail != nil:

@@ -69,9 +69,12 @@ func (p *Entity) has(t *shard.Table, r *passed) bool {
 }
 
 func (p *Entity) toRoom(topic, event string, payload []byte) envelope.Envelope {
-	s := p.s
+	s, flags := p.s, uint16(envelope.FlagClient)
+	if len(s.topics) > fewTopics {
+		flags |= envelope.FlagManyTopics
+	}
 	return envelope.Envelope{Key: envelope.RoomKey(topic), Topic: topic, Event: event, From: p.key, FromTopic: topic,
-		Flags: envelope.FlagClient, Role: s.role, Payload: payload, Conn: s.conn, Node: s.node, Session: s.id}
+		Flags: flags, Role: s.role, Payload: payload, Conn: s.conn, Node: s.node, Session: s.id}
 }
 
 // pass sends a call to its room's owner. It returns false if the room has no owner.

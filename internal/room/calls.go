@@ -29,6 +29,9 @@ type later struct {
 	call *asked
 }
 
+// loneHistory is the history of a room whose only member talks and is in many other rooms, in bytes. If that client misses more, it gets the state.
+const loneHistory = 1 << 10
+
 // retryEvery is the shortest pause before a timer whose handler failed rings again.
 const retryEvery = time.Second
 
@@ -101,6 +104,9 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *game.Message, a
 		answer = game.Answer{Set: true, Code: protocol.CodeOK, Payload: game.EmptyMap}
 	}
 	me := m.From.Player
+	if e.Flags&envelope.FlagManyTopics != 0 && h.members.Len() == 1 && h.members.Has(me) && acted {
+		h.stream.Trim(&h.l.change, loneHistory)
+	}
 	if m.Client && m.Event == "join" && answer.Code == protocol.CodeOK && h.members.Has(me) {
 		answer.Payload = h.withOffset(answer.Payload, me, done.joined == me)
 	}

@@ -220,7 +220,7 @@ func TestAnEmptyRoomIsNotKept(t *testing.T) {
 			event string
 			wait  time.Duration
 			rooms int
-		}{{"who", 0, 0}, {"join", time.Hour, 1}, {"leave", 10 * time.Second, 1}, {"who", 3 * time.Second, 0}} {
+		}{{"who", 0, 0}, {"join", time.Hour, 1}, {"leave", 9 * time.Second, 1}, {"who", 3 * time.Second, 0}} {
 			r.ok("ann", step.event, nil)
 			time.Sleep(step.wait)
 			if n, _ := r.workers.Entities(); n != step.rooms {

@@ -8,7 +8,7 @@ import (
 
 // vacantFor is how long a room without members and state stays in memory. It still has the answer to the last leave. The player's owner may ask
 // for that again while the call is open, which is 10 s at most.
-const vacantFor = 12 * time.Second
+const vacantFor = 10 * time.Second
 
 // evictIfVacant lets a room leave memory early if it has no members and no state. A client can name 60 rooms a second. If each stayed for the
 // usual ten minutes, one client would occupy 47 MiB.

@@ -51,6 +51,14 @@ func (s *Stream) Forget(c Change) {
 	s.frames, s.bytes = nil, 0
 }
 
+// Trim drops the oldest pushes until the history has at most so many bytes.
+func (s *Stream) Trim(c Change, bytes int) {
+	for s.bytes > bytes {
+		c.Delete(section(s.First()))
+		s.dropOldest()
+	}
+}
+
 // Load restores the stream from an entity's state. If a push is missing, the history begins behind it.
 func (s *Stream) Load(sections map[string][]byte) {
 	c := protocol.NewCursor(sections[OffsetSection])

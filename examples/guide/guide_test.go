@@ -1,0 +1,273 @@
+package guide
+
+import (
+	"errors"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/game/gametest"
+	"gamed/protocol"
+)
+
+type auction struct {
+	Price  int
+	Leader string
+}
+
+type bid struct {
+	Price int `limit:"1..1000000"`
+}
+
+func (a *auction) bid(c *game.RoomContext, in bid) (auction, error) {
+	if in.Price <= a.Price {
+		return auction{}, game.Refuse(protocol.CodeTooLate, "bid more than %d", a.Price)
+	}
+	a.Price, a.Leader = in.Price, c.Player()
+	c.Broadcast("bid", *a)
+	c.After("hammer", 10*time.Second)
+	return *a, nil
+}
+
+func (a *auction) hammer(c *game.RoomContext) {
+	c.Broadcast("sold", *a)
+	c.Close()
+}
+
+var auctions = game.Game{Name: "auction", Room: game.RoomOf(
+	game.On("bid", (*auction).bid),
+	game.OnTimer("hammer", (*auction).hammer),
+	game.View(func(a auction, _ *game.RoomContext) auction { return a }),
+)}
+
+func TestAuction(t *testing.T) {
+	w := gametest.New(t, auctions)
+	ann := w.Player("ann")
+	ann.OK("auction:vase", "join", nil)
+	ann.OK("auction:vase", "bid", bid{50})
+	ann.Refused(protocol.CodeTooLate, "auction:vase", "bid", bid{40})
+	w.Crash(game.Address{Topic: "auction:vase"})
+	w.Advance(10 * time.Second)
+	if sold := ann.Push("sold"); sold.Int("price") != 50 {
+		t.Errorf("ann saw %s", sold)
+	}
+}
+
+type tug struct {
+	Rope     int
+	Strength map[string]int // by team
+}
+
+func (g *tug) join(c *game.RoomContext, _ game.None) error {
+	team := "left"
+	if c.GroupLen("left") > c.GroupLen("right") {
+		team = "right"
+	}
+	c.SetGroup(c.Player(), team)
+	c.Send(c.Player(), "team", team)
+	c.Every(50 * time.Millisecond)
+	c.ExpireAfter(time.Minute)
+	return nil
+}
+
+func (g *tug) pull(c *game.RoomContext, _ game.None) (game.None, error) {
+	g.Strength[c.Group(c.Player())]++
+	return game.None{}, nil
+}
+
+func (g *tug) tick(c *game.RoomContext) {
+	g.Rope += g.Strength["right"] - g.Strength["left"]
+	for _, team := range []string{"left", "right"} {
+		c.Broadcast("rope", struct{ Rope, Strength int }{g.Rope, g.Strength[team]}, game.To(team), game.Latest("rope"))
+	}
+}
+
+var tugs = game.Game{Name: "tug", Room: game.RoomOf(game.OnJoin((*tug).join), game.On("pull", (*tug).pull), game.OnTick((*tug).tick))}
+
+type lap struct {
+	Points int64  `limit:"0..100"`
+	Car    string `limit:"..20"`
+}
+
+func finish(_ *game.None, c *game.RoomContext, in lap) (game.Place, error) {
+	game.TableOf[lap](c, "last laps").Put(c.Player(), in)
+	c.Board("season").Add(c.Player(), in.Points)
+	return c.Board("season").Place(c.Player()), nil
+}
+
+func top(_ game.None, c *game.RoomContext, _ game.None) ([]game.Place, error) {
+	return c.Board("season").Top(10), nil
+}
+
+var races = game.Game{
+	Name:     "race",
+	HasTopic: func(id string) bool { return id == "" },
+	Room:     game.RoomOf(game.On("finish", finish, game.Anyone), game.Read("top", top, game.Anyone)),
+}
+
+type word struct {
+	Text string `limit:"1..30"`
+}
+
+func hide(_ *game.None, c *game.RoomContext, in word) (game.None, error) {
+	c.Share(in) // clients do not get it
+	return game.None{}, nil
+}
+
+type guesser struct{ Tries int }
+
+func (g *guesser) guess(c *game.PlayerContext, in word) (bool, error) {
+	secret, ok := game.Shared[word](c)
+	if !ok {
+		return false, game.Refuse(protocol.CodeUnavailable, "there is no word yet")
+	}
+	g.Tries++
+	return in == secret, nil
+}
+
+var riddles = game.Game{
+	Name:   "riddle",
+	Room:   game.RoomOf(game.On("hide", hide, game.Role("host"))),
+	Player: game.PlayerOf(game.On("guess", (*guesser).guess)),
+}
+
+type account struct{ Balance int }
+
+type money struct {
+	To     string
+	Amount int `limit:"1..1000"`
+}
+
+func (a *account) transfer(c *game.PlayerContext, in money) (account, error) {
+	if !protocol.ValidPlayer(in.To) || in.Amount > a.Balance {
+		return account{}, errors.New("want a player's name and an amount that you have")
+	}
+	a.Balance -= in.Amount
+	c.Deliver(game.Address{Player: in.To, Topic: "bank:"}, "credit", in)
+	c.Durable() // the answer also waits for the database
+	return *a, nil
+}
+
+func (a *account) credit(c *game.PlayerContext, in money) error {
+	if a.Balance += in.Amount; a.Balance > 1000 {
+		return errors.New("the account is full")
+	}
+	c.Durable()
+	return nil
+}
+
+func (a *account) credited(_ *game.PlayerContext, sent money, refused error) {
+	if refused != nil {
+		a.Balance += sent.Amount
+	}
+}
+
+var bank = game.Game{
+	Name: "bank",
+	Player: game.PlayerOf(
+		game.On("transfer", (*account).transfer),
+		game.Receive("credit", (*account).credit),
+		game.Delivered("credit", (*account).credited),
+	),
+	Repeatable: []string{"transfer", "credit"},
+}
+
+type table struct{ Speed string }
+
+func (t *table) open(_ *game.RoomContext, labels game.Labels) error {
+	if t.Speed = labels["speed"]; t.Speed != "blitz" && t.Speed != "slow" {
+		return errors.New("speed: want blitz or slow")
+	}
+	return nil
+}
+
+func (t *table) invite(c *game.RoomContext, in struct{ Friend string }) (game.None, error) {
+	return game.None{}, c.Invite(in.Friend, time.Minute)
+}
+
+var chess = game.Game{Name: "chess", Room: game.RoomOf(
+	game.Seats(func(table) game.Seating { return game.Seating{Players: 2, Spectators: 50} }),
+	game.Lobby((*table).open),
+	game.On("invite", (*table).invite),
+)}
+
+func TestMatchmaking(t *testing.T) {
+	w := gametest.New(t, chess)
+	play := func(name string) string {
+		topic := w.Player(name).OK("chess:", "find", gametest.JSON(`{"labels":{"speed":"blitz"}}`)).Text("topic")
+		w.Player(name).OK(topic, "join", nil)
+		return topic
+	}
+	ann, bob, cat := play("ann"), play("bob"), play("cat")
+	if ann != bob || cat == ann {
+		t.Errorf("they play at %s, %s and %s", ann, bob, cat)
+	}
+	w.Player("eve").OK(ann, "join", gametest.JSON(`{"spectator":true}`))
+	w.Player("cat").OK(cat, "invite", gametest.JSON(`{"friend":"eve"}`))
+	w.Player("eve").OK(w.Player("eve").Push("invited").Text("topic"), "join", nil)
+}
+
+func want(t *testing.T, got gametest.Value, json string) {
+	t.Helper()
+	if got.String() != json {
+		t.Errorf("got %s, want %s", got, json)
+	}
+}
+
+func TestTug(t *testing.T) {
+	w := gametest.New(t, tugs)
+	ann, bob := w.Player("ann"), w.Player("bob")
+	ann.OK("tug:a", "join", nil)
+	bob.OK("tug:a", "join", nil)
+	bob.Cast("tug:a", "pull", nil)
+	w.Advance(2 * time.Minute)
+	want(t, bob.Push("team").Value, `"right"`)
+	want(t, ann.Push("rope").Value, `{"rope":1,"strength":0}`)
+	want(t, bob.Push("rope").Value, `{"rope":1,"strength":1}`)
+	bob.Refused(protocol.CodeForbidden, "tug:a", "pull", nil) // the room has expired
+}
+
+func TestRace(t *testing.T) {
+	ann := gametest.New(t, races).Player("ann")
+	ann.OK("race:", "finish", lap{Points: 25})
+	want(t, ann.OK("race:", "top", nil), `[{"rank":1,"name":"ann","score":25}]`)
+}
+
+func TestRiddle(t *testing.T) {
+	w := gametest.New(t, riddles)
+	ann := w.Player("ann")
+	w.Player("host").OK("riddle:", "hide", word{"owl"})
+	ann.OK("riddle:", "join", nil)
+	want(t, ann.OK("riddle:", "guess", word{"cat"}), "false")
+	w.Crash(game.Address{Topic: "riddle:"})
+	w.Advance(time.Hour)
+	want(t, ann.OK("riddle:", "guess", word{"owl"}), "true")
+}
+
+func TestBank(t *testing.T) {
+	w := gametest.New(t, bank)
+	for _, name := range []string{"ann", "bob"} {
+		w.Deliver(game.Address{Topic: "mint:"}, game.Address{Player: name, Topic: "bank:"}, "credit", money{Amount: 900})
+	}
+	w.Faults(func(gametest.Delivery) gametest.Fate { return gametest.Twice })
+	w.Player("ann").OK("bank:", "transfer", money{"bob", 500}) // comes back
+	want(t, w.Player("ann").OK("bank:", "transfer", money{"bob", 10}), `{"balance":890}`)
+	want(t, w.Player("bob").OK("bank:", "transfer", money{"ann", 1}), `{"balance":909}`)
+}
+
+func TestThePageShowsTheseExamples(t *testing.T) {
+	page, err := os.ReadFile("../../docs/games.md")
+	source, _ := os.ReadFile("guide_test.go")
+	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(page), -1)
+	if len(blocks) == 0 {
+		t.Fatal("no examples:", err)
+	}
+	for _, block := range blocks {
+		if !strings.Contains(string(source), block[1]) {
+			t.Errorf("this example is not in guide_test.go:\n%s", block[1])
+		}
+	}
+}
