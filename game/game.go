@@ -76,7 +76,7 @@ type Room interface {
 	Stater
 }
 
-// Stater is a part whose state the server can save and restore. The server copies the state to the copy, to another node and to the
+// Stater is a part whose state the server can save and restore. The server sends the state to other nodes and to the
 // database, and restores it after a panic.
 type Stater interface {
 	// Snapshot appends the state to dst and returns the result. It must not keep dst.

@@ -21,7 +21,7 @@ type node struct{ w *World }
 // newPolicy makes the World the owner of all partitions, without copies.
 func (w *World) newPolicy() *replica.Policy {
 	w.table = shard.Empty()
-	w.table.Term, w.table.Nodes = 1, []envelope.NodeID{here}
+	w.table.Term, w.table.OwnerTerm, w.table.Nodes = 1, 1, []envelope.NodeID{here}
 	for p := range shard.Partitions {
 		w.table.Owner[p], w.table.PartTerm[p] = 0, 1
 	}

@@ -7,7 +7,6 @@ import (
 
 	"gamed/game"
 	"gamed/internal/envelope"
-	"gamed/internal/player"
 	"gamed/protocol"
 )
 
@@ -174,7 +173,7 @@ func (p *Player) hello() {
 	for topic, offset := range p.seen {
 		h.Seen = append(h.Seen, protocol.Seen{Topic: topic, Offset: offset})
 	}
-	p.post(envelope.Envelope{Kind: envelope.Hello, Flags: envelope.FlagText, Session: p.session, Role: p.role, Payload: player.HelloPayload(h)})
+	p.post(envelope.Envelope{Kind: envelope.Hello, Flags: envelope.FlagText, Session: p.session, Role: p.role, Payload: envelope.HelloPayload(h)})
 	p.w.settle()
 }
 

@@ -34,12 +34,12 @@ func (w *World) collect(to envelope.NodeID, e *envelope.Envelope) {
 		w.gate.Begin(w.Now(), e.Topic, e.Event, e.Ref)
 		return
 	}
-	answer := envelope.Envelope{Kind: envelope.Tallied, Flags: e.Flags, Key: e.Key, Topic: e.Topic, Event: e.Event, Ref: e.Ref, Offset: w.table.Term}
+	answer := envelope.Envelope{Kind: envelope.Tallied, Flags: e.Flags, Key: e.Key, Topic: e.Topic, Event: e.Event, Ref: e.Ref, Offset: w.table.OwnerTerm}
 	var have room.Coverage
 	var sum game.Tally
 	if e.Flags&envelope.FlagConfirm == 0 && to == here {
 		away, isInVain := w.movingPartitions(e.Event)
-		w.gate.Close(w.Now(), e.Topic, e.Event, e.Ref, w.table.Term, away)
+		w.gate.Close(w.Now(), e.Topic, e.Event, e.Ref, w.table.OwnerTerm, away)
 		sum = w.local.Tallies.Sum(w.Now(), e.Topic, e.Event)
 		for part := uint16(0); part < shard.Partitions && !isInVain; part++ {
 			have.Add(part)

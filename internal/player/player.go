@@ -100,24 +100,25 @@ const (
 
 // Entity is one player.
 type Entity struct {
-	d      *Deps
-	l      *Local
-	key    string
-	s      *session // nil: the player has no session
-	parts  []*part
-	own    stream.Stream
-	timers actor.Timers
-	calls  actor.Calls[*pending]
-	again  []later
-	q      actor.Quarantine
-	o      replica.Outbox
-	asked  []asking // connections whose HELLO waits for their gateway's confirmation, in the order of arrival
-	log    repeat.Log
-	dirty  dirt
-	added  string  // the topic whose tallies this player added to since the last note
-	given  []*gave // what this player added to tallies, ordered by last use
-	mon    *monitor.Set
-	post   *deliver.Post // nil: the player has not used Deliver lately, neither as sender nor as receiver
+	d          *Deps
+	l          *Local
+	key        string
+	s          *session // nil: the player has no session
+	parts      []*part
+	own        stream.Stream
+	timers     actor.Timers
+	calls      actor.Calls[*pending]
+	again      []later
+	q          actor.Quarantine
+	o          replica.Outbox
+	asked      []asking // connections whose HELLO waits for their gateway's confirmation, in the order of arrival
+	log        repeat.Log
+	dirty      dirt
+	isRestored bool
+	added      string  // the topic whose tallies this player added to since the last note
+	given      []*gave // what this player added to tallies, ordered by last use
+	mon        *monitor.Set
+	post       *deliver.Post // nil: the player has not used Deliver lately, neither as sender nor as receiver
 }
 
 // New makes the entity of a player's key.
@@ -164,7 +165,7 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 
 // isBlank reports whether the entity has nothing that a new one would not have.
 func (p *Entity) isBlank() bool {
-	return !p.active() && !p.hasParts() && len(p.asked)+len(p.given) == 0 && p.own.Offset() == 0 && p.post == nil && !p.q.HasPanicked()
+	return !p.isRestored && !p.active() && !p.hasParts() && len(p.asked)+len(p.given) == 0 && p.own.Offset() == 0 && p.post == nil && !p.q.HasPanicked()
 }
 
 // Wake implements shard.Entity: it does everything whose time has come.

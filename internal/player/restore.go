@@ -19,6 +19,7 @@ import (
 
 // Restore implements shard.Entity: the player continues on this node, from the state of the copy or of the owner before.
 func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
+	p.isRestored = true
 	p.start()
 	now := w.Now()
 	p.log.Load(p.d.Commands, sections)

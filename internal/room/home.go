@@ -73,6 +73,8 @@ type Home struct {
 	commitAt  time.Time // when the copies get the snapshot; zero: they have it
 	changedAt time.Time // when the room last changed or was restored; zero: never
 
+	isUnreadable bool // this version cannot read the saved state. Leaving memory would delete it, and an operator may still roll back
+
 	members    roster
 	stream     stream.Stream
 	nodes      map[envelope.NodeID]int // the number of members' sockets on each gateway

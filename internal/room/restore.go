@@ -21,11 +21,13 @@ import (
 func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 	h.start()
 	if h.impl == nil {
+		h.isUnreadable = true
 		h.d.Log.Error("state of a room that no game has", "key", h.key)
 		return
 	}
 	if snap := sections[gameSection]; snap != nil {
 		if err := h.impl.Restore(snap); err != nil {
+			h.isUnreadable = true
 			h.d.Log.Error("state from the copy cannot be restored", "key", h.key, "err", err)
 		} else {
 			h.snapshot, h.kept = snap, true

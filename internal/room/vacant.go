@@ -14,7 +14,7 @@ const vacantFor = 10 * time.Second
 // usual ten minutes, one client would occupy 47 MiB.
 func (h *Home) evictIfVacant(w *shard.Worker) {
 	switch {
-	case h.members.Len() > 0 || h.kept || h.q.HasPanicked():
+	case h.members.Len() > 0 || h.kept || h.isUnreadable || h.q.HasPanicked():
 	case h.changedAt.IsZero() && h.empty():
 		w.Evict()
 	case w.Now().Before(h.changedAt.Add(vacantFor)):
