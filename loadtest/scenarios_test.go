@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"fmt"
+	"math/rand/v2"
 	"strings"
 	"sync"
 	"testing"
@@ -66,6 +68,23 @@ func TestShowGoesOnWhileNodesStandStill(t *testing.T) {
 			exact(t, r, err)
 		})
 	}
+	t.Run("all the time", func(t *testing.T) {
+		nodes := startNodes(t, 4)
+		plan := ""
+		for at := 1000; at < 45_000; {
+			stop := 1000 + rand.IntN(4000)
+			plan += fmt.Sprintf("%dms:stop %c %dms; ", at, 'a'+rand.IntN(4), stop)
+			at += stop + 200 + rand.IntN(1000)
+		}
+		t.Log(plan)
+		f, err := ParseFaults(strings.TrimSuffix(plan, "; "))
+		if err != nil {
+			t.Fatal(err)
+		}
+		f.Nodes = nodes
+		r, err := Show(t.Context(), ShowOptions{Nodes: nodes, Players: 4000, Questions: 4, Seconds: 10, Trouble: f.Run})
+		exact(t, r, err)
+	})
 }
 
 // TestAccountsAreExactThroughKills kills a node and starts it again, while players deposit, talk and change their nodes. Connections break,

@@ -6,21 +6,33 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"gamed/protocol"
 )
 
 // openCalls has the open calls of one connection. The zero value has none.
 type openCalls struct {
-	open    []call  // a part of mem.list
-	mem     *memory // nil if no call is open
-	bytes   int
-	twice   []uint64  // refs that were answered after they were sent twice. The second answer is not for the client
-	twiceAt time.Time // when the last of them came
+	open  []call  // a part of mem.list
+	aged  bool    // keep has taken a call that is older than its read
+	mem   *memory // nil if no call is open
+	bytes int
+	twice []closedCall // calls that were sent twice or given up, oldest first. A further answer is not for the client
+}
+
+// closedCall is a call that took long, and whose client has an answer. If that was unavailable, the client sends the call again, and it
+// keeps its age. Example: Ann answers a question in time, and her owner stands still until it has closed.
+type closedCall struct {
+	ref, hash uint64 // hash of the frame, so that another answer cannot have the earlier time
+	received  time.Time
+	topic     string    // of a call that was given up
+	awaited   time.Time // until then it still counts as open for that topic
 }
 
 type call struct {
 	ref   uint64
 	since time.Duration // when the call came, as time after mem.epoch
+	early time.Duration // how long before that the client sent it for the first time
 	at    uint32        // where the call's frame begins in mem.frames
 	size  uint32        // length of the frame
 	again bool
@@ -95,13 +107,14 @@ const (
 	maxBytes   = 256 << 10
 	holdFor    = 4 * time.Second  // without an owner, a call fails after this time with unavailable
 	openFor    = 10 * time.Second // the longest time that a call stays open
+	retryFor   = 2 * time.Second  // how long a call that was given up is expected again
 	suspicious = 3 * time.Second  // a call without an answer for so long is sent again, because it may have met a full queue
 )
 
 // keep notes the calls of a batch, and returns the part of the batch that may be sent.
 func (c *openCalls) keep(now time.Time, batch []byte, refuse func([]byte)) []byte {
 	whole, stored := batch, -1
-	if len(c.twice) > 0 && now.Sub(c.twiceAt) > 2*openFor { // by now no second answer can be on its way
+	if len(c.twice) > 0 && now.Sub(c.twice[len(c.twice)-1].received) > 2*openFor { // by now no second answer can be on its way
 		c.twice = nil
 	}
 	since := c.reach(now)
@@ -125,10 +138,13 @@ func (c *openCalls) keep(now time.Time, batch []byte, refuse func([]byte)) []byt
 			stored = c.store(batch)
 		}
 		k := c.push()
-		k.ref, k.since, k.at, k.size, k.again = ref, since, uint32(stored+from), uint32(len(frame)), false
+		*k = call{ref: ref, since: since, at: uint32(stored + from), size: uint32(len(frame))}
 		c.bytes += len(frame)
 		if len(c.twice) > 0 {
-			if i := slices.Index(c.twice, ref); i >= 0 {
+			if i := c.closed(ref); i >= 0 {
+				if c.twice[i].hash == xxhash.Sum64(frame) {
+					k.early, c.aged = now.Sub(c.twice[i].received), true
+				}
 				c.twice = slices.Delete(c.twice, i, i+1)
 			}
 		}
@@ -159,8 +175,8 @@ type batch struct {
 func (c *openCalls) again() (all []batch) {
 	for i := range c.open {
 		k := &c.open[i]
-		if i == 0 || k.since != c.open[i-1].since {
-			all = append(all, batch{received: c.mem.epoch.Add(k.since)})
+		if i == 0 || !c.received(k).Equal(c.received(&c.open[i-1])) {
+			all = append(all, batch{received: c.received(k)})
 		}
 		b := &all[len(all)-1]
 		b.frames, k.again = append(b.frames, c.frame(k)...), true
@@ -169,14 +185,14 @@ func (c *openCalls) again() (all []batch) {
 }
 
 // waits reports whether a call for a topic is open that came before a moment.
-func (c *openCalls) waits(topic string, before time.Time) bool {
+func (c *openCalls) waits(topic string, before, now time.Time) bool {
 	for i := range c.open {
 		var p protocol.Call
-		if k := &c.open[i]; c.mem.epoch.Add(k.since).Before(before) && p.Parse(c.frame(k)[protocol.LengthSize:]) && string(p.Topic) == topic {
+		if k := &c.open[i]; c.received(k).Before(before) && p.Parse(c.frame(k)[protocol.LengthSize:]) && string(p.Topic) == topic {
 			return true
 		}
 	}
-	return false
+	return slices.ContainsFunc(c.twice, func(k closedCall) bool { return k.topic == topic && k.received.Before(before) && now.Before(k.awaited) })
 }
 
 // expire gives up the calls that are older than limit. It reports whether one of the others was sent only once, suspiciously long ago.
@@ -184,7 +200,11 @@ func (c *openCalls) expire(now time.Time, limit time.Duration, giveUp func(ref u
 	for len(c.open) > 0 && c.age(now, 0) > limit {
 		c.open[0].again = true // an answer may still come, and is not for the client then
 		giveUp(c.open[0].ref)
+		p, _ := protocol.ParseCall(c.frame(&c.open[0])[protocol.LengthSize:])
+		topic := string(p.Topic[:min(len(p.Topic), 256)])
 		c.settle(c.open[0].ref)
+		last := &c.twice[len(c.twice)-1]
+		last.topic, last.awaited = topic, now.Add(retryFor)
 	}
 	once := slices.IndexFunc(c.open, func(o call) bool { return !o.again })
 	return once >= 0 && c.age(now, once) > suspicious
@@ -228,13 +248,13 @@ func (c *openCalls) settle(ref uint64) bool {
 		i++
 	}
 	if i == len(c.open) {
-		return slices.Contains(c.twice, ref)
+		return c.closed(ref) >= 0
 	}
 	if c.open[i].again {
 		if len(c.twice) == maxOpen {
 			c.twice = slices.Delete(c.twice, 0, 1)
 		}
-		c.twice, c.twiceAt = append(c.twice, ref), c.mem.epoch.Add(c.open[i].since)
+		c.twice = append(c.twice, closedCall{ref: ref, hash: xxhash.Sum64(c.frame(&c.open[i])), received: c.received(&c.open[i])})
 	}
 	c.bytes -= int(c.open[i].size)
 	if i == 0 { // the usual case: answers come in order
@@ -267,4 +287,17 @@ func without(batch []byte, ref uint64) []byte {
 		}
 	}
 	return out
+}
+
+// received returns when this node first received a call.
+func (c *openCalls) received(k *call) time.Time { return c.mem.epoch.Add(k.since - k.early) }
+
+// closed returns the index of a ref in twice, or -1.
+func (c *openCalls) closed(ref uint64) int {
+	return slices.IndexFunc(c.twice, func(k closedCall) bool { return k.ref == ref })
+}
+
+// idle reports whether no call is open or expected again.
+func (c *openCalls) idle(now time.Time) bool {
+	return len(c.open) == 0 && !slices.ContainsFunc(c.twice, func(k closedCall) bool { return now.Before(k.awaited) })
 }

@@ -129,3 +129,17 @@ func TestMemoryIsBoundedByWhatIsOpen(t *testing.T) {
 		t.Errorf("sent again: %q, want %q", got, want)
 	}
 }
+
+func TestACallThatComesAgainKeepsItsAge(t *testing.T) {
+	var c openCalls
+	first := time.Now()
+	now := first.Add(holdFor + time.Second)
+	c.keep(first, calls(1, 2), nil)
+	if c.expire(now, holdFor, func(uint64) {}); !c.waits("echo:", now, now) || c.waits("echo:", now, now.Add(retryFor)) {
+		t.Error("a count must wait a moment for calls that were given up")
+	}
+	c.keep(now, protocol.AppendCall(calls(1), 2, "echo:", "another", nil), nil)
+	if all := c.again(); len(all) != 2 || !all[0].received.Equal(first) || !all[1].received.Equal(now) {
+		t.Errorf("the same call must keep its time, and another one must not: %v", all)
+	}
+}

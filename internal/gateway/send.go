@@ -59,6 +59,12 @@ func (g *Gateway) Frames(c Conn, frames []byte) {
 	g.follow(l)
 	frames = l.calls.keep(now, frames, func(frame []byte) { l.refuse(frame, shard.ErrBusy) })
 	g.busy.add(l)
+	if l.calls.aged { // follow sends each call with its own time
+		l.calls.aged, l.sent = false, route{}
+		l.remember(shard.Refusals(frames))
+		g.follow(l)
+		return
+	}
 	g.send(l, frames, now)
 }
 
@@ -100,7 +106,7 @@ func (g *Gateway) Sweep(now time.Time) {
 func (g *Gateway) sweep(l *socket, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.ended || l.hello == nil && len(l.calls.open) == 0 {
+	if l.ended || l.hello == nil && l.calls.idle(now) {
 		g.busy.remove(l)
 		return
 	}
@@ -110,7 +116,7 @@ func (g *Gateway) sweep(l *socket, now time.Time) {
 		limit = holdFor
 	}
 	late := l.calls.expire(now, limit, func(ref uint64) {
-		l.tell(protocol.AppendReplyError(nil, ref, protocol.CodeUnavailable, "the player's owner does not answer", 1000))
+		l.tell(protocol.AppendReplyError(nil, ref, protocol.CodeUnavailable, "the player's owner does not answer", 500))
 	})
 	switch h := l.hello; {
 	case h == nil:
@@ -131,7 +137,7 @@ func (g *Gateway) Waits(topic string, before time.Time) bool {
 	return slices.ContainsFunc(g.busy.list(), func(l *socket) bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return !l.ended && l.calls.waits(topic, before)
+		return !l.ended && l.calls.waits(topic, before, time.Now())
 	})
 }
 

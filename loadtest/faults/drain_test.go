@@ -162,13 +162,8 @@ func stalls(t *testing.T) (late string) {
 	}
 	var quiet time.Duration
 	for _, win := range windows {
-		var stalls []time.Duration
-		for _, s := range r.Savers {
-			stalls = append(stalls, s.Stall(win.from, win.to))
-		}
-		slices.Sort(stalls)
-		p99 := stalls[len(stalls)*99/100]
-		t.Logf("%s: the longest call of each player: p50 %v, p99 %v", win.what, stalls[len(stalls)/2], p99)
+		p99, longest := longestCalls(r, win.from, win.to)
+		t.Logf("%s: the longest call of each player: p99 %v, max %v", win.what, p99, longest)
 		if win.what == "nothing" {
 			quiet = p99
 			continue

@@ -1,0 +1,79 @@
+package faults
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"gamed/client"
+	"gamed/game"
+	"gamed/loadtest"
+)
+
+// TestManyEntities fills the memory of three nodes with 150,000 accounts. Then one node is killed and another one is drained, while 300
+// players are at work. The limits are those for a machine that does nothing else.
+func TestManyEntities(t *testing.T) {
+	inFull(t)
+	w := run(t, 3, loadtest.NodesOptions{})
+	var logins errgroup.Group
+	logins.SetLimit(64)
+	for i := range 150_000 {
+		logins.Go(func() error {
+			c, err := client.Dial(t.Context(), loadtest.HostNames(3)[i%3:][:1], client.Options{Name: fmt.Sprint("idle", i), Dialer: w.nodes.Dial})
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			_, err = c.Call(t.Context(), "bank:", "deposit", game.NewMap().Int("amount", 1))
+			return err
+		})
+	}
+	if err := logins.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	var at []time.Time
+	var drained time.Duration
+	r, err := loadtest.Bank(t.Context(), loadtest.BankOptions{Nodes: w.nodes, At: []string{"a"}, Players: 300, Pause: 100 * time.Millisecond, Break: -1, Seed: *seed,
+		Trouble: func(ctx context.Context) error {
+			until(ctx, 2*time.Second)
+			for _, do := range []func() error{
+				func() error { _, err := w.nodes.Kill("b"); return err },
+				func() error { return w.nodes.Start(ctx, "b", loadtest.Extra{}) },
+				func() (err error) { _, drained, err = w.nodes.Terminate("c", time.Minute); return err },
+			} {
+				at = append(at, time.Now())
+				if err := errors.Join(do(), w.whole(ctx, at[len(at)-1])); err != nil {
+					return err
+				}
+			}
+			at = append(at, time.Now())
+			return nil
+		}})
+	if err != nil || !r.OK {
+		t.Fatalf("%v: %+v", err, r)
+	}
+	for i, what := range []string{"kill", "join", "drain"} {
+		p99, longest := longestCalls(r, at[i], at[i+1])
+		if t.Logf("%s: the longest call of each player: p99 %v, max %v", what, p99, longest); p99 > time.Second || longest > 5*time.Second {
+			t.Error("want at most 1 s and 5 s")
+		}
+	}
+	if t.Logf("the drain took %v", drained); drained > 5*time.Second {
+		t.Error("want at most 5 s")
+	}
+}
+
+// longestCalls takes each player's longest call within a time, and returns the 99th percentile and the maximum.
+func longestCalls(r *loadtest.Report, from, to time.Time) (p99, longest time.Duration) {
+	var stalls []time.Duration
+	for _, s := range r.Savers {
+		stalls = append(stalls, s.Stall(from, to))
+	}
+	slices.Sort(stalls)
+	return stalls[len(stalls)*99/100], slices.Max(stalls)
+}
