@@ -61,13 +61,16 @@ FORCE:
 # The limits are for two cores that the nodes, the players and other work share. They find a cluster that stalls, not one that got 10 % slower.
 LOAD := bin/gamed-load
 loadtest: bin/gamed-load ## quick load tests with limits: a show with a kill, deposits with a kill, chat, logins; half a minute
-	$(LOAD) show --gamed bin/gamed --players 500 --questions 4 --fault '2s:kill b' --max-p99 1s --max-errors 0.1%
-	$(LOAD) bank --gamed bin/gamed --stages '1s:0-1000, 4s:1000' --fault '2s:kill b' --max-p99 1s --max-errors 0.1%
+	$(LOAD) show --gamed bin/gamed --players 500 --generators 2 --questions 4 --fault '2s:kill n2' --max-p99 1s --max-errors 0.1%
+	$(LOAD) bank --gamed bin/gamed --stages '1s:0-1000, 4s:1000' --fault '2s:kill n2' --max-p99 1s --max-errors 0.1%
 	$(LOAD) chat --gamed bin/gamed --stages 4s:200 --max-p99 250ms --max-errors 0.1%
 	$(LOAD) connect-storm --gamed bin/gamed --players 1000 --stages 2s:500 --max-p99 500ms --max-errors 0.1%
 
 sim-large: ## 100 simulated nodes form, lose a link and a node, and heal; checks their idle CPU time
 	go test -count=1 -timeout 30m -run SimLarge ./internal/cluster -sim.nodes 100 -v
+
+big-show: bin/gamed-load ## 100,000 players on 8 nodes, one killed during a question; writes bin/big-show.html; 6 GB, three minutes
+	$(LOAD) show --gamed bin/gamed --players 100000 --nodes 8 --questions 2 --seconds 20 --pause 5 --fault '10s:kill n2' --max-errors 0% --html bin/big-show.html
 
 sim-long: ## HOURS (24) of five nodes over a bad network in memory, with real memberlist; half an hour or more
 	GAMED_SIM_HOURS=$(HOURS) go test -count=1 -timeout 0 -run Sim ./internal/cluster -v

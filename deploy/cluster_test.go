@@ -53,6 +53,7 @@ func TestComposeCluster(t *testing.T) {
 		{"a show", s.testShow},
 		{"a killed node", s.testKill},
 		{"a restart of everything", s.testRestart},
+		{"a load test with faults", s.testLoadWithFaults},
 	} {
 		t.Run(step.name, func(t *testing.T) {
 			s.t = t

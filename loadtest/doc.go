@@ -27,10 +27,10 @@
 // in Close at the latest. On Linux the nodes also die when the test process dies. [Nodes.Look] asks each node how it sees the cluster.
 // [Meshed], [Single] and [Full] check the answers.
 //
-// Scenarios can also play against nodes that are running already. They never kill those.
+// Scenarios can also play against nodes that are running already. [Faults] reach those of [Compose] and of a [Demo].
 //
 // # Limits
 //
-// One process plays all bots, and each bot needs a socket. So the limit of open files limits the number of players. Every wait has a
+// Each bot needs a socket, and a process may open only so many. [Lead] and [Follow] spread a scenario over processes. Every wait has a
 // deadline. A scenario that gets stuck ends at that deadline and reports it as a violation.
 package loadtest

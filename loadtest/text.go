@@ -67,6 +67,8 @@ func (r *Report) WriteText(w io.Writer) error {
 func (r *Report) Verdict() string {
 	counts := fmt.Sprintf("lost %d, doubled %d, wrong %d", r.Lost, r.Doubled, r.Wrong)
 	switch {
+	case len(r.Violations) > 0 && r.Lost+r.Doubled+r.Wrong == 0:
+		return fmt.Sprintf("BROKEN: %v; %s", r.Violations[0].Kind, counts)
 	case len(r.Violations) > 0 && !r.OK:
 		return "BROKEN: " + counts
 	case len(r.Exceeded) > 0:

@@ -87,7 +87,7 @@ func (o *options) site() (site loadtest.Site, err error) {
 
 // play plays the scenario, in this process or in as many as it needs.
 func (o *options) play(ctx context.Context, site loadtest.Site, args []string) (*loadtest.Report, error) {
-	show := &progress{out: o.stderr, on: terminal(o.stderr)}
+	show := &progress{out: o.stderr, on: terminal(o.stderr), seconds: int(o.stages.Length().Seconds())}
 	if n := o.fleet.needed(o.players); n > 0 {
 		defer o.fleet.close()
 		if err := o.fleet.start(ctx, n, o.nodes.lab); err != nil {

@@ -17,9 +17,10 @@ const headEvery = 20
 
 // progress writes one line for each second, so that people see what happens, and can scroll back to a fault.
 type progress struct {
-	out   io.Writer
-	on    bool
-	lines int
+	out     io.Writer
+	on      bool
+	seconds int // length of the stages; 0: unknown
+	lines   int
 }
 
 // terminal reports whether people read the output at once.
@@ -38,7 +39,7 @@ func (p *progress) second(s measure.Second) {
 		return
 	}
 	if p.lines%headEvery == 0 {
-		fmt.Fprintf(p.out, "%6s %9s %9s %9s %9s   %-24s %s\n", "time", "players", "calls/s", "p50", "p99", "nodes", "errors")
+		fmt.Fprintf(p.out, "%6s %4s %9s %9s %9s %9s   %-24s %s\n", "time", "done", "players", "calls/s", "p50", "p99", "nodes", "errors")
 	}
 	p.lines++
 	for _, f := range s.Faults {
@@ -49,7 +50,11 @@ func (p *progress) second(s measure.Second) {
 	if len(s.Took) > 0 {
 		p50, p99 = measure.Text(r.P50), measure.Text(r.P99)
 	}
-	fmt.Fprintf(p.out, "%6s %9d %9d %9s %9s   %-24s %s\n", clock(s.At), r.Players, r.Calls, p50, p99, shares(r.Nodes), failures(s.Codes))
+	done := "-"
+	if p.seconds > 0 {
+		done = fmt.Sprint(min(100*(s.At+1)/p.seconds, 100), "%")
+	}
+	fmt.Fprintf(p.out, "%6s %4s %9d %9d %9s %9s   %-24s %s\n", clock(s.At), done, r.Players, r.Calls, p50, p99, shares(r.Nodes), failures(s.Codes))
 }
 
 func clock(seconds int) string { return fmt.Sprintf("%d:%02d", seconds/60, seconds%60) }

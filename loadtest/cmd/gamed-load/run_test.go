@@ -152,10 +152,10 @@ func TestCompare(t *testing.T) {
 
 func TestProgress(t *testing.T) {
 	var b strings.Builder
-	p := &progress{out: &b, on: true}
+	p := &progress{out: &b, on: true, seconds: 124}
 	p.second(measure.Second{At: 61, Players: 300, Codes: map[string]int64{"ok": 90, "busy": 8, "too_late": 2}, Nodes: map[string]int64{"a": 75, "b": 25},
 		Faults: []string{"kill c"}, Took: measure.Bins{{2000, 90}}})
-	for _, want := range []string{"calls/s", "1:01 ----- kill c", "300       100    2.0 ms    2.0 ms   a 75% b 25%              busy 8\n"} {
+	for _, want := range []string{"calls/s", "1:01  50%", "1:01 ----- kill c", "300       100    2.0 ms    2.0 ms   a 75% b 25%              busy 8\n"} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("%q is missing in\n%s", want, b.String())
 		}
