@@ -204,13 +204,9 @@ func (b *bot) balance(ctx context.Context) {
 	}
 }
 
-// leave ends the session and completes the record.
-func (b *bot) leave() {
-	if b.client == nil {
-		return
-	}
+// count completes the record with the client's own statistics.
+func (b *bot) count() {
 	s, err := b.client.Stats(), b.client.Err()
-	_ = b.client.Close() // always nil
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.rec.Sessions, b.rec.Duplicates = s.Sessions, s.Duplicates

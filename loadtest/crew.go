@@ -65,3 +65,20 @@ func (p *play) readBalances(ctx context.Context) {
 		b.balance(ctx)
 	})
 }
+
+// leave ends all sessions. After some seconds the rest just hang up: an overloaded cluster takes a second for each goodbye, and the report
+// must not wait for that.
+func (p *play) leave(ctx context.Context) {
+	ctx, stop := context.WithTimeout(ctx, 3*time.Second)
+	defer stop()
+	each(p.joined, (*bot).count)
+	each(p.bots, func(b *bot) {
+		switch {
+		case b.client == nil:
+		case ctx.Err() == nil:
+			_ = b.client.Close() // always nil
+		default:
+			b.client.Abort()
+		}
+	})
+}

@@ -25,7 +25,8 @@ type Generator struct {
 }
 
 // Follow takes one job from the leader at the other end of conn, and sends it what play returns. play calls [Generator.Share] and plays
-// the scenario. Its context ends when the leader is gone. Follow closes conn. It returns an error only when no job came.
+// the scenario. Follow returns as soon as the leader is gone, without waiting for play: end the process then, so that no load goes on
+// unattended. Follow closes conn. It returns an error only when no job came.
 func Follow(ctx context.Context, conn net.Conn, play func(context.Context, *Generator) (*Report, error)) error {
 	w := newWire(conn)
 	defer w.close()
@@ -40,10 +41,14 @@ func Follow(ctx context.Context, conn net.Conn, play func(context.Context, *Gene
 	g.ports.Store(&g.Ports)
 	g.meter = measure.NewMeter(func(s measure.Second) { w.send(status{Second: &s}) })
 	ctx, cancel := context.WithCancel(ctx)
-	go func() {
-		defer cancel()
-		g.listen()
-	}()
+	defer cancel()
+	go g.answer(ctx, play)
+	g.listen() // the leader hangs up first; otherwise an unread heartbeat could reset the connection and destroy the result
+	return nil
+}
+
+// answer plays the job and sends the result.
+func (g *Generator) answer(ctx context.Context, play func(context.Context, *Generator) (*Report, error)) {
 	var res result
 	var err error
 	if g.Version == ReportVersion {
@@ -56,9 +61,7 @@ func Follow(ctx context.Context, conn net.Conn, play func(context.Context, *Gene
 	} else if res.Waits = g.meter.Waits(); res.Report.Show != nil {
 		res.Show = pack(res.Report.Show)
 	}
-	w.send(status{Result: &res})
-	<-ctx.Done() // the leader hangs up first; otherwise an unread heartbeat could reset the connection and destroy the result
-	return nil
+	g.wire.send(status{Result: &res})
 }
 
 // listen executes the leader's orders until the connection ends.

@@ -166,7 +166,7 @@ func (p *play) play(ctx context.Context) error {
 		return err
 	}
 	p.load.generator.barrier(ctx)
-	defer func() { each(p.bots, (*bot).leave) }()
+	defer p.leave(ctx)
 	defer p.meter.Start()()
 	began := time.Now()
 	p.enter(ctx)

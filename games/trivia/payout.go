@@ -81,8 +81,12 @@ func (p *part) settle(c *game.Context) {
 
 // Timer implements game.Timed.
 func (p *part) Timer(c *game.Context, _ string) {
-	if p.prize.run != 0 {
-		c.Call(game.Address{Topic: c.Self().Topic}, "payout", nil, "payout")
-		c.After("settle", settleWait)
+	if p.prize.run == 0 {
+		return
 	}
+	// A member of a running show does not ask. Otherwise all winners of a large show would call the room just when it is slow.
+	if !p.member || p.over || p.run != p.prize.run {
+		c.Call(game.Address{Topic: c.Self().Topic}, "payout", nil, "payout")
+	}
+	c.After("settle", settleWait)
 }
