@@ -27,11 +27,19 @@ func (p *play) enter(ctx context.Context) {
 	p.joined = slices.DeleteFunc(slices.Clone(p.bots), func(b *bot) bool { return b.rec.Problem != "" })
 }
 
-// probe lets every player measure how soon it is served after a kill.
+// maxProbes is about how many players make an extra call after a kill. If 100,000 did so at once, they would mostly measure each other.
+const maxProbes = 2000
+
+// probes reports whether a player is one of them.
+func (p *play) probes(b *bot) bool { return p.random(1<<42|b.plan.bot).IntN(p.total()) < maxProbes }
+
+// probe lets players measure how soon they are served after a kill.
 func (p *play) probe(ctx context.Context, killed time.Time) {
 	var all sync.WaitGroup
 	for _, b := range p.joined {
-		all.Go(func() { b.probe(ctx, killed) })
+		if p.probes(b) {
+			all.Go(func() { b.probe(ctx, killed) })
+		}
 	}
 	all.Wait()
 }

@@ -13,6 +13,7 @@ const (
 	earlySlack    = 500 * time.Millisecond // a bot may get a question a little later than the player's owner
 	recoveryP99   = 5 * time.Second
 	recoveryWorst = 10 * time.Second
+	overloaded    = 100 // ms; a generator that is so late (p99) cannot tell a slow cluster from its own delay
 )
 
 // JudgeShow lists every promise that was broken in a show. It uses nothing but the record.
@@ -89,7 +90,7 @@ func (j *showJudge) book(p *player) {
 	}
 	for _, a := range p.Answers {
 		switch {
-		case a.Code == unknown:
+		case a.isInDoubt():
 			j.add(CallUnanswered, "%s, question %d: %s", p.Name, a.Q, a.Err)
 			if p.inDoubt[a.Q] == nil {
 				p.inDoubt[a.Q] = map[int64]int{}
@@ -190,9 +191,9 @@ func (j *showJudge) verdict(p *player, q int, correct, doubt bool) {
 
 // refusals checks the codes of a player's refused answers to a question. stays says that the player is still in after the question.
 func (j *showJudge) refusals(p *player, q int, stays bool) {
-	asked, end := j.Show.Questions[q-1], j.closes(q)
+	asked, end := j.Show.Questions[q-1], j.closes(q).Add(-time.Duration(j.Late.Max*float64(time.Millisecond)))
 	for _, a := range p.Answers {
-		if a.Q != q || a.Code == unknown || a.Code == string(protocol.CodeOK) {
+		if a.Q != q || a.isInDoubt() || a.Code == string(protocol.CodeOK) {
 			continue
 		}
 		late, out := a.Code == string(protocol.CodeTooLate), a.Code == string(protocol.CodeOut)
@@ -292,13 +293,15 @@ func (j *showJudge) recovery() {
 	}
 	var took []*player
 	for _, p := range j.players {
-		if p.Recovered == 0 || p.OnKilled && p.Reconnected == 0 {
+		if p.Recovered == 0 && !p.Unprobed || p.OnKilled && p.Reconnected == 0 {
 			j.add(SlowRecovery, "%s never recovered", p.Name)
 			continue
 		}
-		took = append(took, p)
+		if !p.Unprobed {
+			took = append(took, p)
+		}
 	}
-	if len(took) == 0 {
+	if len(took) == 0 || j.Late.P99 > overloaded {
 		return
 	}
 	slices.SortFunc(took, func(a, b *player) int { return cmp.Compare(a.Recovered, b.Recovered) })

@@ -181,6 +181,13 @@ func TestJudgeShow(t *testing.T) {
 			eve.Answers = append(eve.Answers, Answer{Q: 1, Choice: 0, Code: unknown})
 			everywhere(r, "result", 0, counts(1, 1, 3, 2, 3))
 		}, []Kind{CallUnanswered}},
+		{"unavailable, counted", func(_, _, eve *BotRecord, r *ShowRecord) {
+			eve.Answers = append(eve.Answers, refused(1, "unavailable", time.Minute))
+			everywhere(r, "result", 0, counts(1, 1, 3, 2, 3))
+		}, []Kind{CallUnanswered}},
+		{"the generator read the question late", func(_, _, eve *BotRecord, r *ShowRecord) {
+			eve.Answers, r.Late.Max = append(eve.Answers, refused(1, "too_late", time.Second)), 600
+		}, nil},
 		{"too late", func(_, _, eve *BotRecord, _ *ShowRecord) {
 			eve.Answers = append(eve.Answers, refused(1, "too_late", 2*time.Second))
 		}, nil},

@@ -5,6 +5,8 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
+	"gamed/loadtest/measure"
+	"gamed/protocol"
 )
 
 // ShowRecord is everything that the players saw in a show.
@@ -16,7 +18,9 @@ type ShowRecord struct {
 	Kill  *Killed // nil: no node was killed
 	// Stopped contains the nodes that were paused for a while.
 	Stopped []string
-	Died    []string // nodes that ended without being killed, with the end of their logs
+	// Late is how late the generators woke up. When they are late, the times in the record are late too.
+	Late measure.Latency
+	Died []string // nodes that ended without being killed, with the end of their logs
 }
 
 // Killed describes the killed node.
@@ -45,6 +49,7 @@ type BotRecord struct {
 	HasBalance bool
 
 	OnKilled    bool // the player was connected to the killed node
+	Unprobed    bool // the player did not measure Recovered, see maxProbes
 	Reconnected time.Duration
 	Recovered   time.Duration // from the kill until a call succeeded that was begun after it; 0: never, or there was no kill
 }
@@ -88,4 +93,9 @@ type Answer struct {
 	Got    int64  // with ok: the choice that counts
 	GotQ   int
 	Err    string
+}
+
+// isInDoubt reports whether the answer may or may not count. A gateway says unavailable after 10 s, also when a slow owner has the answer.
+func (a *Answer) isInDoubt() bool {
+	return a.Code == unknown || a.Code == string(protocol.CodeUnavailable)
 }

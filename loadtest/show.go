@@ -149,11 +149,14 @@ type play struct {
 }
 
 // slack is the time that a large show gets on top of the limits for a small one: a millisecond for each player.
-func (p *play) slack() time.Duration {
+func (p *play) slack() time.Duration { return time.Duration(p.total()) * time.Millisecond }
+
+// total returns the number of players of all generators.
+func (p *play) total() int {
 	if g := p.load.generator; g != nil {
-		return time.Duration(g.Total) * time.Millisecond
+		return g.Total
 	}
-	return time.Duration(p.o.Players) * time.Millisecond
+	return p.o.Players
 }
 
 func (p *play) play(ctx context.Context) error {
@@ -224,6 +227,7 @@ func (p *play) record() *ShowRecord {
 		b.mu.Unlock()
 		if p.kill != nil {
 			rec.struck(p.kill)
+			rec.Unprobed = !p.probes(b)
 		}
 		r.Bots = append(r.Bots, &rec)
 	}
@@ -246,6 +250,7 @@ func (p *play) report() *Report {
 
 // judgeShow judges the record of a show and computes the summary.
 func (r *Report) judgeShow() {
+	r.Show.Late = r.Late
 	r.judged(JudgeShow(r.Show))
 	r.sumShow()
 	if kill := r.Show.Kill; kill != nil {

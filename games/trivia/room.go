@@ -111,7 +111,14 @@ func (r *room) asked(c *game.Context) {
 	c.Changed()
 	r.tell(c)
 	c.Broadcast("question", r.pushed(c.Now()))
-	c.After("close", r.question().open()+grace)
+	if c.Roster.Len() < largeShow {
+		c.After("close", r.question().open()+grace)
+		return
+	}
+	// On busy nodes a question takes longer than grace to reach everybody, and answers within the announced time would be refused. So the
+	// time counts from when all parts have the question. An empty round measures that, because a sum waits for the notices before it.
+	c.Collect(heardRound(r.run, r.q))
+	c.After("close", r.question().open()+grace+maxDelay)
 }
 
 // collect collects the round that is due. A timer repeats that if there is no result.
@@ -136,6 +143,9 @@ func (r *room) Timer(c *game.Context, name string) {
 
 // Collected implements game.Collected. It ignores the sum of a round that was counted before.
 func (r *room) Collected(c *game.Context, name string, t game.Tally) {
+	if r.phase == asking && name == heardRound(r.run, r.q) {
+		c.After("close", min(r.question().open(), r.closes.Sub(c.Now())+maxDelay)+grace)
+	}
 	if name != r.collecting() {
 		return
 	}

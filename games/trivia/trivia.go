@@ -24,6 +24,7 @@
 //
 //   - "1", "2", … for the questions. The slot is the choice. When a player answers and then leaves, the part also counts the choice in
 //     slot+8.
+//   - "heard1", "heard2", … stay empty. They tell the room of a large show when all parts have a question.
 //   - "win" counts the players who are still in at the end.
 //   - "paid0", "paid1", … count the winners whose account has the prize.
 //
@@ -49,6 +50,11 @@ const (
 	grace   = 200 * time.Millisecond // from a question's end until its answers are counted: players get the question a little later than the room sends it
 	recount = 5 * time.Second        // a collection without a result is repeated after this time
 	payPoll = 200 * time.Millisecond // pause before the room checks whether the winners have their prize; it doubles up to payPollMax
+)
+
+const (
+	largeShow = 2000            // from so many members on, the room measures how long a question takes to reach them
+	maxDelay  = 5 * time.Second // the longest time by which that delays the count
 )
 
 const payPollMax = 2 * time.Second
@@ -130,5 +136,7 @@ func readStanding(f *game.Fields) standing {
 func round(run int64, what string) string { return strconv.FormatInt(run, 36) + "/" + what }
 
 func questionRound(run int64, q int) string { return round(run, strconv.Itoa(q)) }
+
+func heardRound(run int64, q int) string { return round(run, "heard"+strconv.Itoa(q)) }
 
 func paidRound(run, poll int64) string { return round(run, "paid"+strconv.FormatInt(poll, 10)) }

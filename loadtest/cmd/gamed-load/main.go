@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 )
 
 func main() {
@@ -17,7 +18,9 @@ func main() {
 	go func() {
 		<-signals
 		close(stop)
-		<-signals
+		for first := time.Now(); time.Since(first) < time.Second; { // timeout(1) and make send one signal twice
+			<-signals
+		}
 		os.Exit(exitInterrupted)
 	}()
 	os.Exit(run(context.Background(), os.Args[1:], stop, os.Stdout, os.Stderr))
