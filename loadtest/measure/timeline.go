@@ -101,8 +101,14 @@ func (t *Timeline) Codes() map[string]int64 {
 	return out
 }
 
-// Took, Late, Logins and Resumes name the histograms of a second for [Timeline.All].
-func Took(s *Second) Bins    { return s.Took }
-func Late(s *Second) Bins    { return s.Late }
-func Logins(s *Second) Bins  { return s.Logins }
+// Took selects the latencies of calls for [Timeline.All].
+func Took(s *Second) Bins { return s.Took }
+
+// Late selects the generator's delays for [Timeline.All].
+func Late(s *Second) Bins { return s.Late }
+
+// Logins selects the times of logins for [Timeline.All].
+func Logins(s *Second) Bins { return s.Logins }
+
+// Resumes selects the times of resumes for [Timeline.All].
 func Resumes(s *Second) Bins { return s.Resumes }

@@ -71,10 +71,10 @@ func compare(w io.Writer, a, b *loadtest.Report) error {
 
 // change returns the difference in percent.
 func change(x, y float64) string {
-	switch {
-	case x == y:
+	switch x {
+	case y:
 		return ""
-	case x == 0:
+	case 0:
 		return "new"
 	}
 	return fmt.Sprintf("%+.0f%%", 100*(y-x)/x)
