@@ -163,11 +163,22 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	for handed.Err() == nil && !c.Relieved() {
 		pause(handed, pollEvery)
 	}
+	links := map[shard.NodeID]uint64{}
+	for _, p := range c.mesh.Peers() {
+		links[p.ID] = c.Link(p.ID)
+	}
 	c.inbox.put(func(in *letters) { in.leave = true })
 	said, cancel := context.WithTimeout(ctx, 2*leaveWait)
 	defer cancel()
 	select {
 	case <-c.left:
+		// Gossip is done at once if it knows no live node, as just after a split. The goodbye may then still be in the mesh's queue, and
+		// the others would report a crash. A node that has read the goodbye closes the link.
+		for id, link := range links {
+			for link != 0 && c.Link(id) == link && said.Err() == nil {
+				pause(said, pollEvery)
+			}
+		}
 		return nil
 	case <-said.Done():
 		return errors.Join(errors.New("leave: the others may not have heard it"), ctx.Err())

@@ -1,8 +1,10 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	"gamed/internal/shard"
 )
@@ -37,4 +39,19 @@ func TestListedMembers(t *testing.T) {
 			t.Errorf("%s: %q, want %q", tc.name, got, tc.want)
 		}
 	}
+}
+
+// A node leaves in order while gossip takes the others for dead. It must not stop before they have its goodbye.
+func TestSimGoodbyeWithoutGossip(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.form(2, nil)
+		for i, other := range []string{"gamed-2", "gamed-1"} {
+			w.nodes[i].gossip.wire.cut.Store(&cutSet{names: map[string]bool{other: true}})
+		}
+		w.within(time.Minute, "gossip to give up", func() bool { return w.nodes[1].gossip.list.NumMembers() == 1 })
+		began := time.Now()
+		if err := w.nodes[1].Leave(context.Background()); err != nil || len(w.nodes[0].eventsOf(began, EventLeft)) == 0 {
+			t.Errorf("Leave returned before the other node had heard of it: %v", err)
+		}
+	})
 }
