@@ -223,9 +223,11 @@ func (c *openCalls) answered(frames []byte) []byte {
 	var out []byte // nil until a frame is left out
 	at := 0
 	for frame, rest := cut(frames); frame != nil; frame, rest = cut(rest) {
-		drop := false
-		if ref, ok := protocol.ReplyRef(frame[protocol.LengthSize:]); ok {
-			drop = c.settle(ref)
+		drop, inDoubt := false, false
+		ref, ok := protocol.ReplyRef(frame[protocol.LengthSize:])
+		if ok {
+			inDoubt = c.refusesRepeat(ref, frame)
+			drop = c.settle(ref) || inDoubt
 		}
 		switch {
 		case drop && out == nil:
@@ -233,12 +235,25 @@ func (c *openCalls) answered(frames []byte) []byte {
 		case !drop && out != nil:
 			out = append(out, frame...)
 		}
+		if inDoubt {
+			out = protocol.AppendReplyError(out, ref, protocol.CodeUnavailable, "the player's owner is slow", 200)
+		}
 		at += len(frame)
 	}
 	if out == nil {
 		return frames
 	}
 	return out
+}
+
+// refusesRepeat reports whether a reply says busy to a call that was sent twice. The first one may be running in a slow handler, so the
+// client must not conclude that the call was turned away.
+func (c *openCalls) refusesRepeat(ref uint64, frame []byte) bool {
+	if i := slices.IndexFunc(c.open, func(k call) bool { return k.ref == ref }); i < 0 || !c.open[i].again {
+		return false
+	}
+	r, ok := protocol.ParseReply(frame[protocol.LengthSize:])
+	return ok && r.Status == protocol.CodeBusy
 }
 
 // settle closes the call ref. It returns true if the client has an answer already.
