@@ -127,11 +127,11 @@ func (a account) balance(*game.PlayerContext, game.None) (answer, error) {
 // operate executes a command of the account's owner, once per id.
 func (a *account) operate(c *game.PlayerContext, op operation) (answer, error) {
 	now, repeated, err := a.apply(op)
-	if err != nil || repeated {
+	if err != nil {
 		return answer{now}, err
 	}
-	c.Durable()
-	if op.Kind == "transfer" {
+	c.Durable() // also when it is repeated: the store may not have the first attempt yet
+	if op.Kind == "transfer" && !repeated {
 		cause := c.Command()
 		if op.ID != "" { // the client may have sent it in two sessions, one on each side of a split
 			cause = "id " + op.ID

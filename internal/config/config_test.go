@@ -114,7 +114,6 @@ func TestRefusals(t *testing.T) {
 		{flags("store=postgres://h/d", "data-dir=/tmp/x"), []string{"--data-dir", "keeps nothing on disk"}},
 		{flags("idle=1ms"), []string{"--idle", "1s"}},
 		{flags("store=secret"), []string{"--store", "mem, bolt or postgres://"}},
-		{flags("restore=eager"), []string{"--restore", "not supported"}},
 		{flags("auth=jwt"), []string{"--auth", "--auth-key-file"}},
 		{flags("auth=jwt", "auth-key-file=k", "listen=0.0.0.0"), []string{"--listen", "--tls-cert", "--proxy-networks", "--insecure"}},
 		{flags("tls-cert=c", "tls-key=k", "listen=0.0.0.0"), []string{"--listen", "prove who they are", "--insecure"}},

@@ -33,7 +33,7 @@ func bad(key, format string, args ...any) error {
 
 // Validate returns what is wrong with the configuration, or nil if a node can start with it. It uses neither network nor disk.
 func (c *Config) Validate() error {
-	for _, check := range []func(*Config) error{checkNames, checkAddresses, checkRanges, checkWords, checkStore, checkSecurity, checkForming, checkBuilt} {
+	for _, check := range []func(*Config) error{checkNames, checkAddresses, checkRanges, checkWords, checkStore, checkSecurity, checkForming} {
 		if err := check(c); err != nil {
 			return err
 		}
@@ -134,22 +134,6 @@ func checkStore(c *Config) error {
 func checkForming(c *Config) error {
 	if c.Policy == "quorum" && c.Expect == 0 && len(c.Join) == 0 {
 		return bad("policy", "quorum needs to know the cluster: add --expect N to form a new one, or --join HOST:PORT to join one")
-	}
-	return nil
-}
-
-// checkBuilt refuses settings that this build does not support, so that nobody relies on them.
-func checkBuilt(c *Config) error {
-	for _, f := range []struct {
-		key   string
-		wants bool
-		what  string
-	}{
-		{"restore", c.Restore == "eager", "restore eager"},
-	} {
-		if f.wants {
-			return bad(f.key, "%s is not supported by this build yet: leave it out", f.what)
-		}
 	}
 	return nil
 }

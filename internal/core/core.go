@@ -51,8 +51,10 @@ type Cluster interface {
 // Store is what the core needs of a node's store, beside the Load of Options.Workers.
 type Store interface {
 	replica.Saver
-	// Shared reports whether all nodes read the same store. Then idle entities may leave memory.
-	Shared() bool
+	// Filled calls report, now or later, for the partitions whose filling node also has the entities that are not in memory.
+	Filled(table uint64, parts shard.PartSet, report func(table uint64, parts shard.PartSet))
+	// Floor returns a term that all partitions must exceed before the store accepts their owners, or 0.
+	Floor() uint64
 	// Outdated reports whether the store has newer states of a partition than this node, which becomes its owner.
 	Outdated(part uint16) bool
 	// Bring reads an entity into memory. It may block for some seconds.
@@ -123,7 +125,7 @@ func New(opt Options) *Core {
 	c.Parts = replica.NewPartitions(c.partitionsOptions())
 	policy := &replica.Policy{Router: c.Router, Parts: c.Parts}
 	if opt.Store != nil {
-		policy.Store, policy.Evict = opt.Store, opt.Store.Shared()
+		policy.Store = opt.Store
 	}
 	if !opt.Quorum {
 		c.commands = &repeat.Policy{}
@@ -158,10 +160,14 @@ const fillWindow = 256 << 10
 
 func (c *Core) partitionsOptions() replica.PartitionsOptions {
 	cluster := c.opt.Cluster
+	filled := cluster.SetFilled
+	if c.opt.Store != nil {
+		filled = func(table uint64, parts shard.PartSet) { c.opt.Store.Filled(table, parts, cluster.SetFilled) }
+	}
 	commits := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "gamed_replica_commit_seconds", NativeHistogramBucketFactor: 1.1,
 		Help: "Time until all copies had confirmed a change. Each partition measures one change a second.", Buckets: prometheus.ExponentialBuckets(.0001, 2, 17)})
 	c.opt.Registerer.MustRegister(commits)
-	return replica.PartitionsOptions{Self: cluster.Self(), Send: cluster.Send, Filled: cluster.SetFilled, Leave: c.leave, Aside: c.aside.put,
+	return replica.PartitionsOptions{Self: cluster.Self(), Send: cluster.Send, Filled: filled, Leave: c.leave, Aside: c.aside.put,
 		Whole:     func(key string, f func(*state.Change)) { c.Workers.Committed(key, f) },
 		Outdated:  func(part uint16) bool { return c.opt.Store != nil && c.opt.Store.Outdated(part) },
 		Committed: commits.Observe,

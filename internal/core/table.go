@@ -134,6 +134,9 @@ func (c *Core) tick(now time.Time) {
 	if c.parting.Load() == 0 && c.aside.empty() {
 		h.Merged = t.Term
 	}
+	if c.opt.Store != nil {
+		h.Floor = c.opt.Store.Floor()
+	}
 	if h != c.holdings {
 		c.holdings = h
 		c.opt.Cluster.SetHoldings(h)

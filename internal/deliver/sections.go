@@ -184,3 +184,13 @@ func (p *Post) loadChunk(now time.Time, name string, cur *protocol.Cursor) bool 
 	h.chunks = append(h.chunks, k)
 	return true
 }
+
+// Pending reports whether a state has messages without an outcome.
+func Pending(s state.Sections) bool {
+	for name := range s {
+		if strings.HasPrefix(name, messageSection) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,4 +1,16 @@
-// Package persist connects the entities of a node with its store.
+// Package persist connects the entities of a node with its store: it saves them, loads them, and brings them back after a restart.
+//
+//	k, err := persist.Open(cfg, log, reg) // nil with --store mem
+//	k.Attach(node)
+//	go k.Run(ctx)
+//	k.Follow(old, table)                  // before each table takes effect
+//	k.Put(record, saved)                  // an entity has changed
+//	k.Load(17, "player/ann", done)        // a message has come for an entity that is not in memory
+//	k.Collect()                           // the node stops
+//	err = k.Close(false)
+//
+// The store is a database that all nodes share, or a file on each node. The type files makes the files behave like one database, so the
+// rest of gamed does not know the difference. docs/adr/0039-files-as-one-store.md has the reasons.
 package persist
 
 import (
@@ -8,11 +20,11 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/admin"
 	"gamed/internal/config"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
@@ -20,30 +32,44 @@ import (
 	"gamed/internal/store"
 )
 
-// Keeper connects the node's entities with the store. Changed entities go to the store through their outboxes (replica.Policy.Store). An
-// entity that is not in memory is read from the store when its first message arrives (shard.Options.Load).
-//
-// There are two kinds of stores:
-//   - All nodes share one database. Every node can read every entity there, so idle entities can leave memory.
-//   - Each node has a file on its own disk. While the cluster runs, all entities are in the memory of their owners and copies. The files are
-//     needed after a restart of the whole cluster, see disks.
+// Keeper is a node's way to the store. It implements core.Store. Any goroutine may call its methods. Those that package node calls do
+// nothing on a nil Keeper.
 type Keeper struct {
 	n         Node
 	log       *slog.Logger
-	flushWait time.Duration
 	store     store.Store
-	*store.Queue
-	disks *disks // nil: the store is shared
-	term  uint64 // the largest term that the store knew at the start
+	queue     *store.Queue
+	files     *files // nil: the store is shared
+	eager     bool
+	flushWait time.Duration
+	started   uint64 // the largest term that the store knew at the start
 
-	told *shard.Table // used by tick: the table by which the files know the partitions in safe
-	safe shard.PartSet
+	floor   atomic.Uint64                   // see Floor
+	fenced  [shard.Partitions]atomic.Uint64 // the store refuses owners up to this term
+	damaged atomic.Pointer[string]          // key of the last entity that could not be read
 
-	mu   sync.Mutex // guards the fields below
-	lost shard.PartSet
+	mu        sync.Mutex    // guards the fields below
+	lost      shard.PartSet // partitions whose owner and copies are all gone
+	restoring shard.PartSet // partitions of this node that restore has not finished
+	filled    filledReport
+	handed    [shard.Partitions]uint64 // this node's last term whose states went on to the next term in order
+	late      map[string]*lateWrite    // by key
 }
 
-// openWait is how long a node waits for its store at the start. After that it starts without the store and is degraded.
+// Node is what a Keeper needs of the rest of its node.
+type Node struct {
+	Router  *shard.Router
+	Workers *shard.Workers
+	Parts   *replica.Partitions
+	// WithTable calls f if t is the present table, and lets no other table take effect meanwhile.
+	WithTable func(t *shard.Table, f func()) bool
+	// Ask calls Answer on a node, which may be this one, and decodes the result into out. what is always Query; arg may be binary.
+	Ask func(ctx context.Context, to shard.NodeID, what, arg string, out any) error
+	// Conflict adds a state that the store has refused to the conflict log.
+	Conflict func(key string, s state.Sections, why string)
+}
+
+// openWait is how long a node waits for its store at the start. After that it starts without a database and is degraded.
 const openWait = 5 * time.Second
 
 // Open opens the store that the configuration names. It returns nil when there is none.
@@ -54,249 +80,315 @@ func Open(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Kee
 	if st == nil || err != nil {
 		return nil, err
 	}
-	s := &Keeper{log: log, flushWait: max(openWait, cfg.DrainTimeout/4), store: st}
 	last, err := st.Load(ctx, store.ClusterPart, "")
 	switch {
 	case errors.Is(err, store.ErrNewer):
-		_ = st.Close()
-		return nil, err
+		return nil, errors.Join(err, st.Close())
 	case err != nil && !errors.Is(err, store.ErrNotFound):
-		log.Error("the store does not answer: the node starts without it, and serves only who is in memory", "err", err)
+		log.Error("the store does not answer: the node starts without it, and serves only entities that are in memory", "err", err)
 	}
-	s.term = last.Term
-	s.Queue = store.NewQueue(st, store.Options{Log: log, Registerer: reg, Late: func(l store.Late) {
-		if l.StoredTerm > l.Term {
-			log.Warn("the store refused a state, because it has one of a newer owner", "key", l.Key, "term", l.Term, "stored_term", l.StoredTerm)
+	k := &Keeper{log: log, store: st, started: last.Term, eager: cfg.Restore == "eager", flushWait: max(openWait, cfg.DrainTimeout/4), late: map[string]*lateWrite{}}
+	if !store.Shared(cfg.Store) {
+		if k.files, err = openFiles(k, cfg.Node); err != nil {
+			return nil, errors.Join(err, st.Close())
+		}
+	}
+	k.queue = store.NewQueue(st, store.Options{Log: log, Registerer: reg, Late: func(l store.Late) {
+		if k.files == nil { // a file gets old records all the time, when files are merged. There the other nodes refuse an old owner
+			k.refused(l)
 		}
 	}})
-	if !store.Shared(cfg.Store) {
-		s.disks = newDisks(s)
-	}
-	return s, nil
+	return k, nil
 }
 
-// Shared implements core.Store.
-func (s *Keeper) Shared() bool { return s.disks == nil }
+// Attach must be called once, before Run and the first table.
+func (k *Keeper) Attach(n Node) { k.n = n }
 
-// MinTerm returns the largest term that the store knew at the start. New tables must have larger terms.
-func (s *Keeper) MinTerm() uint64 {
-	if s == nil {
-		return 0
+// Put implements replica.Saver.
+func (k *Keeper) Put(r store.Record, saved func()) bool {
+	if k.files != nil {
+		return k.files.put(r, saved)
 	}
-	return s.term
+	return k.queue.Put(r, saved)
+}
+
+// Has implements replica.Saver.
+func (k *Keeper) Has(part uint16, key string) bool {
+	k.mu.Lock()
+	restoring := k.restoring.Has(part) // restore may hold an older record of the entity, and would build it from that
+	k.mu.Unlock()
+	return restoring || k.queue.Has(part, key) || k.files != nil && k.files.has(part, key) || k.isFenced(part)
+}
+
+// Ready implements replica.Saver.
+func (k *Keeper) Ready(part uint16) error {
+	if k.isFenced(part) {
+		return errFenced
+	}
+	if err := k.queue.Ready(); err != nil || k.files == nil {
+		return err
+	}
+	return k.files.ready(part)
 }
 
 // Load implements shard.Options.Load.
-func (s *Keeper) Load(part uint16, key string, done func(state.Sections, error)) bool {
-	if s.n.Parts.Knows(key, part) {
+func (k *Keeper) Load(part uint16, key string, done func(state.Sections, error)) bool {
+	if k.n.Parts.Knows(key, part) {
 		return false
 	}
-	if s.disks != nil {
-		return s.disks.load(part, done)
+	loaded := func(r store.Record, err error) { done(k.decode(key, &r, err)) }
+	if k.files != nil {
+		k.files.load(part, key, loaded)
+	} else {
+		k.queue.Load(part, key, k.n.Router.Table().PartTerm[part], loaded)
 	}
-	s.Queue.Load(part, key, s.n.Router.Table().PartTerm[part], func(r store.Record, err error) {
-		switch {
-		case errors.Is(err, store.ErrNotFound):
-			done(nil, nil)
-		case err != nil:
-			if errors.As(err, new(*store.DamagedError)) {
-				s.log.Error("an entity cannot be read: it is refused until its record is replaced from a backup (gamed store import)", "key", key, "err", err)
-			}
-			done(nil, err)
-		default:
-			done(replica.Stored(&r))
-		}
-	})
 	return true
 }
 
-// Bring reads an entity into memory before a merge. Without it, the merge would begin with an empty entity.
-func (s *Keeper) Bring(key string) error {
-	done := make(chan error, 1)
-	begun := s.Load(shard.PartitionOf(key), key, func(sections state.Sections, err error) {
-		if err == nil && sections != nil {
-			err = s.n.Workers.Restore(key, sections)
+// decode returns the state in the result of a load, or nil if the entity has none.
+func (k *Keeper) decode(key string, r *store.Record, err error) (s state.Sections, _ error) {
+	switch {
+	case errors.Is(err, store.ErrNotFound), err == nil && len(r.State) == 0:
+		return s, nil
+	case err == nil:
+		s, err = replica.Stored(r)
+	case !errors.As(err, new(*store.DamagedError)):
+		return nil, err
+	}
+	last := k.damaged.Load()
+	switch known := last != nil && *last == key; {
+	case err == nil && known:
+		k.damaged.Store(nil)
+	case err != nil && !known:
+		k.damaged.Store(&key)
+		k.log.Error("an entity cannot be read: it is refused until its record is replaced", "key", key, "err", err)
+		if k.files != nil {
+			k.files.repair(shard.PartitionOf(key))
+		}
+	}
+	return s, err
+}
+
+// Bring implements core.Store.
+func (k *Keeper) Bring(key string) error {
+	part := shard.PartitionOf(key)
+	if err := k.Ready(part); err != nil { // a repeated durable command would be refused, and so become a conflict
+		return err
+	}
+	term, done := k.n.Router.Table().PartTerm[part], make(chan error, 1)
+	begun := k.Load(part, key, func(s state.Sections, err error) {
+		if err == nil && s != nil {
+			err = k.build(key, s, term)
 		}
 		done <- err
 	})
 	if !begun {
 		return nil
 	}
-	return <-done
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(openWait):
+		return store.ErrUnavailable
+	}
 }
 
 // Run writes and reads until ctx ends.
-func (s *Keeper) Run(ctx context.Context) {
-	if s == nil {
+func (k *Keeper) Run(ctx context.Context) {
+	if k == nil {
 		return
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	if s.disks != nil {
-		wg.Go(func() { s.disks.run(ctx) })
-		wg.Go(func() { s.saveCopies(ctx) })
+	if k.files != nil {
+		wg.Go(func() { k.files.run(ctx) })
 	}
-	s.Queue.Run(ctx)
+	wg.Go(func() { repeat(ctx, nil, k.restore) })
+	wg.Go(func() { repeat(ctx, nil, k.raiseTerms()) })
+	k.queue.Run(ctx)
 }
 
-// copiesEvery is how often changed copies are given to the queue.
-const copiesEvery = 200 * time.Millisecond
+// lookEvery is how often unfinished work is tried again.
+const lookEvery = 100 * time.Millisecond
 
-// saveCopies writes the copies that this node has for other owners to this node's disk.
-func (s *Keeper) saveCopies(ctx context.Context) {
-	tick := time.NewTicker(copiesEvery)
+// signal wakes a loop. It has room for one token.
+type signal chan struct{}
+
+func (s signal) send() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
+}
+
+// repeat calls f every lookEvery and after each signal, until ctx ends.
+func repeat(ctx context.Context, wake signal, f func(context.Context)) {
+	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
-	for ctx.Err() == nil {
+	for {
 		select {
-		case <-tick.C:
 		case <-ctx.Done():
+			return
+		case <-wake:
+		case <-tick.C:
 		}
-		s.n.Parts.SaveCopies(s.Queue)
+		f(ctx)
 	}
 }
 
-// Follow is called with each table before it takes effect. It
-// looks for partitions that have lost their owner and all copies: these must be read from the store. This node may still have old copies
-// of them, from a time when it owned the partition itself. The store's states are newer.
-func (s *Keeper) Follow(old, t *shard.Table) {
-	if s == nil || old.Term == 0 {
+// Follow must be called with each table, in order, before the table takes effect.
+func (k *Keeper) Follow(old, t *shard.Table) {
+	if k == nil {
 		return
 	}
-	var read shard.PartSet
-	s.mu.Lock()
+	k.queue.Put(store.Record{Part: store.ClusterPart, Term: t.Term, State: []byte{}}, nil) // if the queue is full, the next table's term is saved
+	was, is, follows := old.Roles(k.n.Router.Self()), t.Roles(k.n.Router.Self()), t.Follows(old)
+	k.mu.Lock()
 	for p := range uint16(shard.Partitions) {
 		owner, _ := old.OwnerOf(p)
-		switch next, _ := t.OwnerOf(p); {
-		case !t.Has(owner) && !slices.ContainsFunc(old.CopiesOf(p), t.Has):
-			s.lost.Add(p)
-			read.Add(p)
-		case next != s.n.Router.Self():
-			s.lost.Remove(p)
+		k.lost.Remove(p)
+		if is[p] != shard.Owner {
+			k.restoring.Remove(p)
+		} else if !t.Has(owner) && !slices.ContainsFunc(old.CopiesOf(p), t.Has) {
+			k.lost.Add(p)
+			k.restoring.Add(p)
+		}
+		if follows && was[p] == shard.Owner && is[p] >= shard.Copy && t.PartTerm[p] != old.PartTerm[p] {
+			k.handed[p] = old.PartTerm[p]
 		}
 	}
-	s.mu.Unlock()
-	if s.disks != nil {
-		s.disks.forget(&read)
+	k.mu.Unlock()
+	if k.files != nil {
+		k.files.follow(old, t)
 	}
 }
 
-// Outdated reports whether the store has newer states of a partition than this node's copies. It is asked once, when this node becomes
-// the owner.
-func (s *Keeper) Outdated(part uint16) bool {
-	if s == nil {
-		return false
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	was := s.lost.Has(part)
-	s.lost.Remove(part)
-	return was
+// Outdated implements core.Store. If the owner and all copies are gone, this node may still have states from a time when it had the
+// partition itself. The store's states are newer.
+func (k *Keeper) Outdated(part uint16) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.lost.Has(part)
 }
 
-// Installed is called with each table after it has taken effect.
-func (s *Keeper) Installed(t *shard.Table) {
-	if s == nil {
+// filledReport names partitions whose filling node has all entities that are in memory.
+type filledReport struct {
+	table  uint64
+	parts  shard.PartSet
+	report func(table uint64, parts shard.PartSet)
+}
+
+// Filled implements core.Store.
+func (k *Keeper) Filled(table uint64, parts shard.PartSet, report func(table uint64, parts shard.PartSet)) {
+	k.mu.Lock()
+	if k.filled.table != table || k.filled.report == nil {
+		k.filled = filledReport{table: table, report: report}
+	}
+	k.filled.parts.AddAll(&parts)
+	k.mu.Unlock()
+	k.reportFilled()
+}
+
+// reportFilled passes on the reports that need not wait any longer. A partition does not move while it is restored, because the next owner
+// would not continue that. But a database that is down must not keep the cluster from making copies.
+func (k *Keeper) reportFilled() {
+	works := k.queue.Failure() == nil
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	var ready shard.PartSet
+	for p := range each(k.filled.parts) {
+		waits := works && k.restoring.Has(p)
+		if k.files != nil && k.files.mayMove(p, waits) || k.files == nil && !waits {
+			ready.Add(p)
+			k.filled.parts.Remove(p)
+		}
+	}
+	if !ready.Empty() {
+		k.filled.report(k.filled.table, ready)
+	}
+}
+
+// Tick must be called about ten times a second. It does not block.
+func (k *Keeper) Tick() {
+	if k == nil {
 		return
 	}
-	s.Queue.Put(store.Record{Part: store.ClusterPart, Term: t.Term, State: []byte{}}, nil) // if the queue is full, the next table's term is saved
-	if s.disks != nil {
-		s.disks.kick()
+	k.reportFilled()
+	k.judgeLate(time.Now())
+	if k.files != nil {
+		k.files.expire(time.Now())
 	}
 }
 
 // Problems returns what is wrong with the store, for operators.
-func (s *Keeper) Problems() (why []string) {
-	if s == nil {
+func (k *Keeper) Problems() (why []string) {
+	if k == nil {
 		return nil
 	}
-	if err := s.Queue.Failure(); err != nil {
-		why = append(why, fmt.Sprintf("the store does not work, %d changed entities wait in memory: %v", s.Queue.Len(), err))
+	if err := k.queue.Ready(); err != nil {
+		why = append(why, fmt.Sprintf("the store does not work, %d changed entities wait in memory: %v", k.queue.Len(), err))
 	}
-	if s.disks != nil {
-		why = append(why, s.disks.missing()...)
+	if key := k.damaged.Load(); key != nil {
+		why = append(why, "the stored record of "+*key+" is damaged: see gamed store check")
+	}
+	if parts, _ := k.fencedParts(k.n.Router.Table()); parts > 0 {
+		why = append(why, fmt.Sprintf("the store knows a newer owner of %d partitions: their changes wait in memory", parts))
+	}
+	if k.files != nil {
+		why = append(why, k.files.problems()...)
 	}
 	return why
 }
 
-// saver is an entity that can give its state to the store on request.
-type saver interface{ Save(w *shard.Worker) }
-
-// Collect makes all entities give their unsaved changes to the queue. It is called when the node stops.
-func (s *Keeper) Collect() {
-	if s == nil {
+// Collect gives all unsaved changes to the queue, and makes every later change go there at once. Call it when the node stops, before its
+// workers do. It waits for them for 5 s at most.
+func (k *Keeper) Collect() {
+	if k == nil {
 		return
 	}
+	k.n.Parts.SaveAll(k)
 	done := make(chan struct{})
-	s.n.Workers.Each(func(w *shard.Worker) {
+	k.n.Workers.Each(func(w *shard.Worker) {
 		w.EachEntity(func(key string, _ shard.Entity) bool {
-			w.With(key, func(e shard.Entity) {
-				if x, ok := e.(saver); ok {
-					x.Save(w)
-				}
-			})
+			w.With(key, func(e shard.Entity) { e.(interface{ Save(*shard.Worker) }).Save(w) })
 			return true
 		})
 	}, func() { close(done) })
 	select {
 	case <-done:
 	case <-time.After(openWait):
-		s.log.Error("a worker is stuck: what its entities changed last may be missing in the store")
+		k.log.Error("a worker is stuck: what its entities changed last may be missing in the store")
 	}
+	k.n.Parts.SaveAll(k) // the entities that workers have released meanwhile
 }
 
-// Close closes the store. A node that stops in order first writes everything that waits. Kill leaves the store as it is.
-func (s *Keeper) Close(killed bool) (err error) {
-	if s == nil {
+// Close closes the store, after Run has returned. Unless killed is set, it first writes everything that waits.
+func (k *Keeper) Close(killed bool) (err error) {
+	if k == nil {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(context.Background(), k.flushWait)
+	defer cancel()
 	if !killed {
-		ctx, cancel := context.WithTimeout(context.Background(), s.flushWait)
-		defer cancel()
-		err = s.Queue.Flush(ctx)
+		err = k.queue.Flush(ctx)
 	}
-	return errors.Join(err, s.store.Close())
+	closed := make(chan error, 1)
+	go func() { closed <- k.store.Close() }()
+	select {
+	case last := <-closed:
+		return errors.Join(err, last)
+	case <-ctx.Done():
+		return errors.Join(err, errors.New("the store was not closed in time"))
+	}
 }
 
-// errNoStore is the answer to questions about the store of a node that has none of its own.
-var errNoStore = fmt.Errorf("%w: this node has no store of its own", admin.ErrNotFound)
-
-// Tick tells the nodes' disks which partitions are safe in memory: every copy that the table wants is complete.
-func (s *Keeper) Tick() {
-	if s == nil || s.disks == nil {
-		return
-	}
-	t := s.n.Router.Table()
-	if s.told != t {
-		s.told, s.safe = t, shard.PartSet{}
-	}
-	roles, short, building := t.Roles(s.n.Router.Self()), t.Short(), s.n.Building()
-	var fresh shard.PartSet
-	for part := range uint16(shard.Partitions) {
-		if roles[part] == shard.Owner && !s.safe.Has(part) && !short.Has(part) && !building[part] && !s.unread(part) {
-			fresh.Add(part)
+// each iterates over the partitions of a set.
+func each(parts shard.PartSet) func(yield func(uint16) bool) {
+	return func(yield func(uint16) bool) {
+		for p := range uint16(shard.Partitions) {
+			if parts.Has(p) && !yield(p) {
+				return
+			}
 		}
-	}
-	if s.safe.AddAll(&fresh) {
-		s.full(t, &fresh)
-	}
-}
-
-// Node is what a Keeper needs of the rest of its node.
-type Node struct {
-	Router    *shard.Router
-	Workers   *shard.Workers
-	Parts     *replica.Partitions
-	Building  func() map[uint16]bool
-	WithTable func(t *shard.Table, f func()) bool
-	// Ask calls Answer on a node, which may be this one, and decodes the result into out.
-	Ask func(ctx context.Context, to shard.NodeID, what, arg string, out any) error
-}
-
-const queryTimeout = 2 * time.Second
-
-// Attach must be called once, before the first table.
-func (s *Keeper) Attach(n Node) {
-	if s.n = n; !s.Shared() {
-		n.Parts.KeepOnDisk()
 	}
 }

@@ -111,6 +111,7 @@ func (p *Entity) call(w *shard.Worker, c *protocol.Call) {
 		case v == refKept && p.waitsForStore(w, ref):
 			return
 		case v == refKept:
+			p.o.Repeats(true)
 			p.l.out = append(p.l.out, k.frame...)
 			p.d.Metrics.Again.Inc()
 			return

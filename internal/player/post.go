@@ -19,7 +19,7 @@ func (p *Entity) undone(out *game.Outcome) *game.Outcome {
 	m := p.l.ctx.Message
 	once := m != nil && m.Once
 	switch {
-	case out.Durable && p.d.Replica.Storable() != nil:
+	case out.Durable && p.d.Replica.Storable(p.key) != nil:
 		return p.failed(protocol.CodeUnavailable, time.Second, "the store is not available, and this change must be in it; nothing was changed")
 	case out.Delivers > 0 && p.post.FullFor(out.Effects, once):
 		return p.failed(protocol.CodeBusy, time.Second, "too many messages wait for a player or room that cannot be reached")

@@ -34,7 +34,7 @@ const (
 	noticeSection  = "n/" // + topic: the number of the room's last notice
 	offsetSection  = stream.OffsetSection
 	pushSection    = stream.PushSection
-	timersSection  = "t"
+	timersSection  = actor.TimersSection
 	callsSection   = "q"  // calls that wait for an answer: topic, tag, and the session that left, if any
 	movedSection   = "q/" // only for a replacement on the same worker: those calls that may still be answered, see appendMoved
 	tallySection   = "y/" // + topic + NUL + round: what was added

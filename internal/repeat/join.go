@@ -39,7 +39,7 @@ func Join(mine, theirs state.Sections) (next state.Sections, whole bool) {
 	if a.lost || b.lost {
 		e := Command{}
 		e.Kind = 1
-		e.Payload = parts(theirs)
+		e.Payload = Parts(theirs)
 		todo = appendRecord(nil, &e.Envelope, &e.First, nil)
 	} else {
 		for i := range fresh {
@@ -84,8 +84,8 @@ func missing(a *Log, have []Command, b *Log, list []Command) (fresh []Command) {
 	return fresh
 }
 
-// parts returns the states of an entity's games, each behind the name of its section. They are for people to read.
-func parts(s state.Sections) (b []byte) {
+// Parts returns the states of an entity's games, each behind the name of its section. They are for people to read.
+func Parts(s state.Sections) (b []byte) {
 	for _, name := range slices.Sorted(maps.Keys(s)) {
 		if name == "g" || strings.HasPrefix(name, "p/") {
 			b = append(protocol.AppendStr(b, name), s[name]...)

@@ -155,11 +155,6 @@ func (ps *Partitions) replicate(p *partition, from envelope.NodeID, e *envelope.
 	}
 	c.taken = e.Ref
 	p.last = max(p.last, e.Offset)
-	removed := uint64(0)
-	if e.Flags&envelope.FlagDropped != 0 {
-		removed = e.Offset
-	}
-	ps.noteUnsaved(e.Part, e.Key, removed)
 	_ = ps.opt.Send(from, &envelope.Envelope{Kind: envelope.Confirm, Part: e.Part, Term: e.Term, Conn: e.Conn, Ref: e.Ref}) // if lost, the owner asks again
 }
 

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"time"
 
 	"gamed/internal/envelope"
@@ -11,22 +12,59 @@ import (
 // storing contains the messages that an entity sent together with a durable change. They leave when both the copies and the store have the
 // change. Later messages do not wait for them, so the game goes on while a database hangs.
 type storing struct {
-	seq   uint64 // of the change
-	since time.Time
-	told  bool // the callers have been told that it takes long
-	list  []sending
+	seq       uint64 // of the change
+	since     time.Time
+	told      bool // the callers have been told that it takes long
+	inherited bool // the change was made before the entity was built, so its messages are not known
+	list      []sending
 }
 
 // Durable marks the change of the message being handled as durable. The store must have it before any message reveals it.
 func (o *Outbox) Durable() { o.durable = true }
 
+// unstoredSection is in a state while the store lacks a durable change of it. The next owner then waits for the store, too.
+const unstoredSection = "fu"
+
+// mark adds or removes unstoredSection.
+func (o *Outbox) mark(c *state.Change) {
+	waits := o.behind || len(o.storing) > 0
+	if waits && !o.marked {
+		c.Put(unstoredSection, []byte{1})
+	} else if !waits && o.marked {
+		c.Delete(unstoredSection)
+	}
+	o.marked = waits
+}
+
+// Repeats says that the message being handled gets a kept answer. If that may be the answer to a durable change that the store lacks, it
+// waits for the store. checked means that the caller has looked for the first answer with Unstored.
+func (o *Outbox) Repeats(checked bool) {
+	o.durable = o.durable || len(o.storing) > 0 && (!checked || o.storing[0].inherited)
+}
+
+// maxKeptDelivers bounds what keepDelivers keeps. It drops further messages, and their senders try again.
+const maxKeptDelivers = 64
+
+// keepDelivers makes the retries of Deliver and their answers wait for the store. Otherwise a power cut could leave the credit of a
+// transfer in the store without its debit, or the other way round.
+func (o *Outbox) keepDelivers(b *batch) {
+	last := &o.storing[len(o.storing)-1]
+	b.list = slices.DeleteFunc(b.list, func(x sending) bool {
+		waits := x.env.Kind == envelope.Deliver || x.env.Kind == envelope.Delivered
+		if waits && len(last.list) < maxKeptDelivers {
+			last.add(x)
+		}
+		return waits
+	})
+}
+
 // Storable returns nil when durable changes are possible now. Otherwise a durable change must not be started, because it could not be
 // acknowledged.
-func (p *Policy) Storable() error {
+func (p *Policy) Storable(key string) error {
 	if p.Store == nil {
 		return nil
 	}
-	return p.Store.Ready()
+	return p.Store.Ready(shard.PartitionOf(key))
 }
 
 // keepBack makes the messages in a batch wait for the store.
@@ -37,6 +75,9 @@ func (o *Outbox) keepBack(p *Policy, now time.Time, key string, b *batch, whole 
 		for i := range b.list {
 			s.add(b.list[i])
 		}
+	}
+	if n := len(o.storing); n >= maxKeptDelivers && o.storing[n-2].seq == seq {
+		o.storing = o.storing[:n-1] // only repeated answers have the same number, and their callers ask again
 	}
 	o.storing = append(o.storing, s)
 	o.saveNow(p, now, key, whole)
@@ -79,6 +120,8 @@ func (o *Outbox) Acked(p *Policy, e *envelope.Envelope) {
 	if o.storing = append([]storing(nil), o.storing[n:]...); len(o.storing) == 0 {
 		if o.storing = nil; e.Ref >= seq {
 			o.saving.due = time.Time{}
+		} else {
+			o.saving.due = time.Now().Add(saveAfter)
 		}
 	}
 }

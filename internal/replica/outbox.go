@@ -10,7 +10,6 @@
 package replica
 
 import (
-	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -35,7 +34,6 @@ type Policy struct {
 	Router Router
 	Parts  *Partitions
 	Store  Saver // gets the states of changed entities; nil: there is no store
-	Evict  bool  // entities may leave memory when the store has them, because any later owner can read them there
 }
 
 // Outbox holds back what an entity sends until every copy has the state behind it. It belongs to one entity, and so to one goroutine. The
@@ -49,6 +47,7 @@ type Outbox struct {
 	poisons []byte    // see poisonSection
 	part    uint16
 	durable bool // the message being handled has changed something durable
+	marked  bool // the state has unstoredSection
 	behind  bool // what Last sends belongs to the last entry of storing
 }
 
@@ -115,17 +114,24 @@ func (o *Outbox) Waits() bool { return len(o.storing) > 0 || o.waits() }
 // Finish ends the handling of a message. The change goes to the copies. The messages that the entity sent leave, or wait for the copies.
 // whole writes the entity's whole state, with the change.
 func (o *Outbox) Finish(p *Policy, now time.Time, key string, change *state.Change, whole func(*state.Change)) {
-	b := o.batch
-	if o.behind, o.durable = o.durable && p.Store != nil, false; o.behind {
+	if p.Store == nil {
+		p.Parts.commit(o, key, change)
+		return
+	}
+	b, changed := o.batch, !change.Empty()
+	if o.behind, o.durable = o.durable, false; o.behind {
 		o.batch = nil // its messages wait for the store
+	} else if len(o.storing) > 0 && b != nil {
+		o.keepDelivers(b)
 	}
+	o.mark(change)
 	p.Parts.commit(o, key, change)
-	if !change.Empty() {
-		o.unsaved(p, now)
-	}
+	o.schedule(p, now, changed)
 	if o.behind {
 		o.keepBack(p, now, key, b, whole)
 		b.free()
+	} else if p.Parts.stopping.Load() {
+		o.Flush(p, key, whole)
 	}
 }
 
@@ -144,9 +150,14 @@ func (o *Outbox) Restored(p *Policy, now time.Time, key string, s state.Sections
 	count, stored := s[storedSection]
 	c := protocol.NewCursor(count)
 	last, _ := c.Uint()
+	_, marked := s[unstoredSection]
+	o.marked = marked && !stored && p.Store != nil
 	p.Parts.resume(o, key, last, whole)
-	if p.Store != nil && !stored { // the old owner may have died before it wrote this state
-		o.saving.due = now.Add(saveAfter + rand.N(restoredWithin))
+	if stored {
+		o.saving.term, _ = o.version()
+	} else if o.marked {
+		o.keepBack(p, now, key, nil, whole)
+		o.storing[0].inherited = true
 	}
 }
 

@@ -38,6 +38,8 @@ type Partitions struct {
 	table atomic.Pointer[shard.Table]
 	parts [shard.Partitions]partition
 
+	stopping atomic.Bool // see SaveAll
+
 	epoch time.Time
 	now   atomic.Int64 // nanoseconds from epoch to the last Tick: cheaper than the clock, and exact enough for idle times
 
@@ -49,7 +51,6 @@ type Partitions struct {
 	full     shard.PartSet // partitions whose filling node has everything and must be reported
 	fullBy   uint64        // hash of the table that named those nodes
 	reported shard.PartSet // partitions that were reported for that table
-	unsavedCopies
 }
 
 // PartitionsOptions configures Partitions. The functions must not block. They must not call back into Partitions unless their comment says

@@ -41,6 +41,9 @@ func (o *Outbox) Poisonous(command uint64) *game.Answer {
 
 // Record adds the outbox's own sections to the entity's whole state.
 func (o *Outbox) Record(c *state.Change) {
+	if o.marked {
+		c.Put(unstoredSection, []byte{1})
+	}
 	if len(o.poisons) > 0 {
 		c.Put(poisonSection, o.poisons)
 	}

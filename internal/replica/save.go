@@ -3,8 +3,6 @@ package replica
 import (
 	"errors"
 	"math/rand/v2"
-	"strings"
-	"sync"
 	"time"
 
 	"gamed/internal/shard"
@@ -13,16 +11,20 @@ import (
 	"gamed/protocol"
 )
 
-// Saver takes the states of changed entities for the store. It is a store.Queue. No call waits for the store.
+// Saver takes the states of changed entities for the store. No call waits for the store.
 type Saver interface {
+	// Put is store.Queue.Put.
 	Put(r store.Record, saved func()) bool
+	// Has reports whether an entity must stay in memory, because the store could not give its last state back.
 	Has(part uint16, key string) bool
-	Ready() error
+	// Ready returns nil if a durable write will probably succeed.
+	Ready(part uint16) error
 }
 
 // saving is what an outbox knows about the store.
 type saving struct {
 	due   time.Time     // when to give the state to the store; zero: the store's queue has it
+	term  uint64        // the owner's term that the store has the state with, or will have at due
 	pause time.Duration // time between a change and due; longer for a large state
 }
 
@@ -32,17 +34,24 @@ type saving struct {
 const (
 	saveAfter      = 100 * time.Millisecond
 	saveShare      = 50
-	restoredWithin = time.Second
+	restoredWithin = 500 * time.Millisecond
 )
 
-// unsaved records that the store does not have the entity's last change.
-func (o *Outbox) unsaved(p *Policy, now time.Time) {
-	if p.Store == nil {
-		return
+// schedule decides at the end of each message when the entity is saved. It is saved again in each new term, even without a change: the
+// store may have refused it in the old one, or may have a state from the other side of a split.
+func (o *Outbox) schedule(p *Policy, now time.Time, changed bool) {
+	wait := max(saveAfter, o.saving.pause)
+	term := p.Router.Table().PartTerm[o.part]
+	if !changed {
+		if o.record == nil || term == o.saving.term {
+			return
+		}
+		wait += rand.N(restoredWithin)
 	}
-	if due := now.Add(max(saveAfter, o.saving.pause)); o.saving.due.IsZero() || due.Before(o.saving.due) {
+	if due := now.Add(wait); o.saving.due.IsZero() || due.Before(o.saving.due) {
 		o.saving.due = due
 	}
+	o.saving.term = term
 }
 
 // Deadline returns when Due must be called, if at all.
@@ -52,12 +61,10 @@ func (o *Outbox) Deadline() (time.Time, bool) { return o.saving.due, !o.saving.d
 func (o *Outbox) Due(p *Policy, now time.Time, key string, whole func(*state.Change)) {
 	switch {
 	case o.saving.due.IsZero() || now.Before(o.saving.due):
-	case len(o.storing) > 0 && !p.Store.Has(shard.PartitionOf(key), key): // the store has the state, but its message was lost
+	case len(o.storing) > 0: // the store's confirmation may be lost
 		o.saveNow(p, now, key, whole)
 	case !o.Save(p, key, whole, nil): // this node was replaced as owner, or the queue is full
 		o.saving.due = now.Add(saveAfter + rand.N(restoredWithin))
-	case len(o.storing) > 0:
-		o.saving.due = now.Add(storeAgain)
 	}
 }
 
@@ -71,17 +78,17 @@ func (o *Outbox) Save(p *Policy, key string, whole func(*state.Change), saved fu
 	began := time.Now()
 	var c state.Change
 	whole(&c)
-	r := store.Record{Part: o.part, Key: key, Term: term, Count: count, State: c.Append(protocol.AppendUint(make([]byte, 0, c.Len()+16), 0))}
+	r := store.Record{Part: o.part, Key: key, Term: term, Count: count, State: encode(&c)}
 	if !p.Store.Put(r, saved) {
 		return false
 	}
-	o.saving = saving{pause: saveShare * time.Since(began)}
+	o.saving = saving{term: term, pause: saveShare * time.Since(began)}
 	return true
 }
 
 // Stored reports whether the store has the whole state and can return it. Then the entity may leave memory with its state.
 func (o *Outbox) Stored(p *Policy, key string) bool {
-	return p.Evict && o.saving.due.IsZero() && !p.Store.Has(shard.PartitionOf(key), key)
+	return p.Store != nil && o.saving.due.IsZero() && !p.Store.Has(shard.PartitionOf(key), key)
 }
 
 // storedSection marks a state that was read from the store. Without the mark, the state would be written back immediately.
@@ -90,7 +97,7 @@ const storedSection = "fs"
 
 var errStored = errors.New("replica: malformed state in the store")
 
-// Stored decodes the state in a record that an outbox or SaveCopies has written.
+// Stored decodes the state in a record that an outbox or SaveAll has written.
 func Stored(r *store.Record) (state.Sections, error) {
 	c := protocol.NewCursor(r.State)
 	_, ok := c.Uint()
@@ -109,63 +116,33 @@ func (o *Outbox) Flush(p *Policy, key string, whole func(*state.Change)) {
 	}
 }
 
-// copyKey identifies a copy that changed since it was last written to this node's disk.
-type copyKey struct {
-	part uint16
-	key  string
-}
-
-// unsavedCopies remembers which copies have changed since they were last written to this node's disk. It may be used concurrently.
-type unsavedCopies struct {
-	onDisk bool // set before the first change
-	lock   sync.Mutex
-	copies map[copyKey]uint64 // 0, or the number of the last change of an entity that has left memory
-}
-
-// KeepOnDisk has changed copies remembered for SaveCopies. Call it before the first change.
-func (u *unsavedCopies) KeepOnDisk() { u.onDisk, u.copies = true, map[copyKey]uint64{} }
-
-// noteUnsaved records that a copy has changed. If the entity has left memory, removed is the number of its last change, otherwise 0.
-func (u *unsavedCopies) noteUnsaved(part uint16, key string, removed uint64) {
-	if !u.onDisk {
-		return
-	}
-	u.lock.Lock()
-	defer u.lock.Unlock()
-	if old, there := u.copies[copyKey{part, key}]; !there || old != removed {
-		u.copies[copyKey{part, strings.Clone(key)}] = removed
-	}
-}
-
-// takeUnsaved returns the copies that have changed since the last call. The caller owns the map.
-func (u *unsavedCopies) takeUnsaved() map[copyKey]uint64 {
-	u.lock.Lock()
-	defer u.lock.Unlock()
-	list := u.copies
-	if len(list) == 0 {
-		return nil
-	}
-	u.copies = make(map[copyKey]uint64, len(list))
-	return list
-}
-
-// SaveCopies writes the copies that have changed since the last call to this node's own store. If the owner and all copies lose power, each
-// disk still has what was acknowledged.
-func (ps *Partitions) SaveCopies(to Saver) {
-	for k, removed := range ps.takeUnsaved() {
-		p := &ps.parts[k.part]
+// SaveAll is called when the node stops. From now on entities save each change at once. Otherwise the sender of a message could be saved
+// after the delivery, and its receiver before. SaveAll itself saves the states that no worker has: when all nodes stop together, a partition
+// may be between two owners.
+func (ps *Partitions) SaveAll(to Saver) {
+	ps.stopping.Store(true)
+	for part := range uint16(shard.Partitions) {
+		p := &ps.parts[part]
+		var list []store.Record
 		p.mu.Lock()
-		r := store.Record{Part: k.part, Key: k.key, Term: p.term, Count: removed}
-		if kept := p.records[k.key]; kept != nil && kept.phase == resting {
-			r.Term, r.Count = kept.term, kept.seq
-			r.State = kept.sections.Change().Append(protocol.AppendUint(nil, 0))
-		} else if removed == 0 {
-			p.mu.Unlock()
-			continue // this node has become the owner
+		for key, r := range p.records {
+			if r.phase != resting || r.term == 0 || !p.is(shard.Owner) && !p.is(shard.Copy) {
+				continue
+			}
+			x := store.Record{Part: part, Key: key, Term: r.term, Count: r.seq, State: encode(r.sections.Change())}
+			if p.owner != nil {
+				x.Term = p.term
+			}
+			list = append(list, x)
 		}
 		p.mu.Unlock()
-		if !to.Put(r, nil) {
-			ps.noteUnsaved(k.part, k.key, removed)
+		for _, r := range list {
+			to.Put(r, nil) // if the queue is full, the store is down, and the node reports that when it ends
 		}
 	}
+}
+
+// encode returns a whole state as the store keeps it: the number of the format, then the sections.
+func encode(c *state.Change) []byte {
+	return c.Append(protocol.AppendUint(make([]byte, 0, c.Len()+16), 0))
 }

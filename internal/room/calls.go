@@ -57,6 +57,7 @@ func (h *Home) called(w *shard.Worker, e *envelope.Envelope) {
 		case protocol.CodeConflict: // the ref was used for another call, which may still be sent again: its answer stays
 			h.reply(e, a, 0)
 		default:
+			h.o.Repeats(false)
 			h.reply(e, a, changed(e))
 		}
 		return

@@ -32,7 +32,7 @@ const (
 	nodesSection  = "n"  // the nodes of members' sockets. Members name their node by its place in this list
 	offsetSection = stream.OffsetSection
 	pushSection   = stream.PushSection
-	timersSection = "t"
+	timersSection = actor.TimersSection
 	callsSection  = "q"  // tags of calls that wait for an answer
 	movedSection  = "q/" // only for a replacement on the same worker: those calls that may still be answered
 	recentSection = "r/" // + player / session / ref: the answer to a client's call

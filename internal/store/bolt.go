@@ -205,6 +205,9 @@ func save(tx *bolt.Tx, records *bolt.Bucket, r *Record) (*Late, error) {
 		if isFence := len(against) == 2 && r.Key != ""; isFence && r.Term < old.Term || !isFence && r.Before(&old) {
 			return &Late{*r, old.Term, old.Count}, nil
 		}
+		if old.Key == r.Key && r.State != nil && !old.Before(r) && bytes.Equal(old.State, r.State) {
+			return nil, nil // after a restart a file gets most of its records again
+		}
 	}
 	if r.State == nil {
 		return nil, records.Delete(k)

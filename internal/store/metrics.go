@@ -42,7 +42,7 @@ func newMetrics(q *Queue, reg prometheus.Registerer) *metrics {
 			gauge("unsaved_bytes", "Bytes of their states.", func() float64 { return float64(q.size()) }),
 			gauge("oldest_unsaved_seconds", "Age of the oldest change that is not in the store yet.", func() float64 { return q.Oldest().Seconds() }),
 			gauge("breaker", "0: the store is used; 1: it is tried again; 2: it is down, loads and durable commands are refused.", func() float64 {
-				switch q.breaker.State() {
+				switch max(q.breakers[writing].State(), q.breakers[loading].State()) {
 				case gobreaker.StateClosed:
 					return 0
 				case gobreaker.StateHalfOpen:
@@ -80,8 +80,10 @@ func (q *Queue) size() int {
 func (q *Queue) Oldest() (age time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for _, e := range q.entries {
-		age = max(age, time.Since(e.since))
+	for _, part := range &q.entries {
+		for _, e := range part {
+			age = max(age, time.Since(e.since))
+		}
 	}
 	return age
 }

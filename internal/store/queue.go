@@ -17,7 +17,7 @@ import (
 )
 
 // Queue is between a node and its store, so that a slow store never slows a game down. It keeps the newest version of each changed entity
-// and writes them in batches. Only Run and Flush block.
+// and writes them in batches. Only Run, Save, Scan and Flush block.
 //
 //	q.Put(record, nil)                  // written within 200 ms
 //	q.Put(record, func() { … })         // durable: written at once, together with all others that came meanwhile
@@ -26,22 +26,25 @@ import (
 // When the store fails, a circuit breaker refuses loads and durable writes immediately. Everything else waits in the queue. The queue
 // retries with growing pauses. When the store works again, it writes the backlog at a limited rate.
 type Queue struct {
-	opt     Options
-	store   Store
-	breaker *gobreaker.CircuitBreaker[struct{}]
-	metrics *metrics
-	rate    *rate.Limiter
-	kick    chan struct{} // holds at most one token, which means: something urgent waits
-	loads   chan load
-	loaders sync.WaitGroup
-	fences  [ClusterPart + 1]atomic.Uint64 // for each partition, the term that this node has told the store
-	hung    chan result                    // result of a Save that has not returned in time; used by Run alone
+	opt      Options
+	writer   Writer
+	store    Store                                  // nil: the writer cannot be read
+	breakers [2]*gobreaker.CircuitBreaker[struct{}] // for writing and for loading: a full disk can still be read
+	metrics  *metrics
+	rate     *rate.Limiter
+	kick     chan struct{} // holds at most one token, which means: something urgent waits
+	loads    chan load
+	loaders  sync.WaitGroup
+	fences   [ClusterPart + 1]atomic.Uint64 // for each partition, the term that this node has told the store
+	hung     chan result                    // result of a Save that has not returned in time; used by Run alone
 
 	mu      sync.Mutex // guards the fields below
-	entries map[place]*entry
+	entries [ClusterPart + 1]map[string]*entry
+	count   int
 	urgent  []*entry // both lists are in the order of arrival; an entry that is being written is in neither
 	waiting []*entry
 	bytes   int
+	backlog bool
 	writing time.Time // when the present write began; zero: there is none
 	failure [2]error  // errors of the last write and the last load; nil: it worked
 }
@@ -98,6 +101,7 @@ const (
 type waiter struct {
 	term, count uint64
 	f           func()
+	always      bool // f is also called if the store keeps a newer record
 }
 
 // load is a request to read a record.
@@ -114,8 +118,8 @@ type result struct {
 	err  error
 }
 
-// NewQueue creates a queue for a store. Call Run to make it work.
-func NewQueue(s Store, opt Options) *Queue {
+// NewQueue creates a queue for a store. Call Run to make it work. Load and Scan need a w that is a Store.
+func NewQueue(w Writer, opt Options) *Queue {
 	opt.Every = cmp.Or(opt.Every, 200*time.Millisecond)
 	opt.Timeout = cmp.Or(opt.Timeout, 5*time.Second)
 	opt.MaxEntries = cmp.Or(opt.MaxEntries, 500_000)
@@ -124,11 +128,16 @@ func NewQueue(s Store, opt Options) *Queue {
 	if opt.Log == nil {
 		opt.Log = slog.New(slog.DiscardHandler)
 	}
-	q := &Queue{opt: opt, store: s, rate: rate.NewLimiter(rate.Limit(opt.Rate), maxBatch), kick: make(chan struct{}, 1), loads: make(chan load, maxLoads), entries: map[place]*entry{}}
-	q.breaker = gobreaker.NewCircuitBreaker[struct{}](gobreaker.Settings{
-		Timeout:     time.Second,
-		ReadyToTrip: func(c gobreaker.Counts) bool { return c.ConsecutiveFailures >= 2 }, // 2, because one lost connection is no outage
-	})
+	q := &Queue{opt: opt, writer: w, rate: rate.NewLimiter(rate.Limit(opt.Rate), maxBatch), kick: make(chan struct{}, 1)}
+	if s, ok := w.(Store); ok {
+		q.store, q.loads = s, make(chan load, maxLoads)
+	}
+	for i := range q.breakers {
+		q.breakers[i] = gobreaker.NewCircuitBreaker[struct{}](gobreaker.Settings{
+			Timeout:     time.Second,
+			ReadyToTrip: func(c gobreaker.Counts) bool { return c.ConsecutiveFailures >= 2 }, // 2, because one lost connection is no outage
+		})
+	}
 	q.metrics = newMetrics(q, opt.Registerer)
 	return q
 }
@@ -140,19 +149,62 @@ func NewQueue(s Store, opt Options) *Queue {
 func (q *Queue) Put(r Record, saved func()) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	at := place{r.Part, r.Key}
-	e := q.entries[at]
+	return q.put(r, saved, false)
+}
+
+// maxWaiters bounds the callbacks of one entity. During an outage it asks again every second, and only needs the last answer.
+const maxWaiters = 256
+
+// Save writes a batch together with the other urgent records, and waits for that. Records of which the store has a newer version count as
+// written. After an error the records may still be written later.
+func (q *Queue) Save(ctx context.Context, batch []Record) error {
+	if len(batch) == 0 {
+		return nil
+	}
+	var left atomic.Int64
+	left.Store(int64(len(batch)))
+	done := make(chan struct{})
+	saved := func() {
+		if left.Add(-1) == 0 {
+			close(done)
+		}
+	}
+	q.mu.Lock()
+	err := q.failure[writing]
+	for i := 0; i < len(batch) && err == nil; i++ {
+		if err = batch[i].validate(); err == nil && !q.put(batch[i], saved, true) {
+			err = fmt.Errorf("%w: its queue is full", ErrUnavailable)
+		}
+	}
+	q.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return cmp.Or(q.Failure(), errHung)
+	}
+}
+
+func (q *Queue) put(r Record, saved func(), always bool) bool {
+	e := q.entries[r.Part][r.Key]
 	size := len(r.State)
 	if e != nil {
 		size -= len(e.State)
 	}
-	if size > 0 && q.bytes+size > q.opt.MaxBytes || e == nil && len(q.entries) >= q.opt.MaxEntries {
+	if size > 0 && q.bytes+size > q.opt.MaxBytes || e == nil && q.count >= q.opt.MaxEntries {
 		q.metrics.full.Inc()
 		return false
 	}
 	if e == nil {
 		e = &entry{since: time.Now()}
-		q.entries[at] = e
+		if q.entries[r.Part] == nil {
+			q.entries[r.Part] = map[string]*entry{}
+		}
+		q.entries[r.Part][r.Key] = e
+		q.count++
 		if saved == nil {
 			q.waiting = append(q.waiting, e)
 		}
@@ -162,7 +214,7 @@ func (q *Queue) Put(r Record, saved func()) bool {
 		e.Record = r
 	}
 	if saved != nil {
-		e.saved = append(e.saved, waiter{r.Term, r.Count, saved})
+		e.saved = append(e.saved[:min(len(e.saved), maxWaiters)], waiter{r.Term, r.Count, saved, always})
 		q.hurry(e)
 	}
 	return true
@@ -188,30 +240,27 @@ func (q *Queue) wake() {
 func (q *Queue) Has(part uint16, key string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.entries[place{part, key}] != nil
+	return q.entries[part][key] != nil
 }
 
 // Len returns how many entities wait.
 func (q *Queue) Len() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return len(q.entries)
+	return q.count
 }
 
 // Ready returns nil if a durable write will probably succeed. Otherwise it returns an ErrUnavailable that says why not.
 func (q *Queue) Ready() error {
-	down := q.breaker.State() != gobreaker.StateClosed
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
-	case down:
-		return ErrUnavailable
-	case q.failure[writing] != nil:
-		return fmt.Errorf("%w: %w", ErrUnavailable, q.failure[writing])
+	case q.failure[writing] != nil || q.failure[loading] != nil:
+		return fmt.Errorf("%w: %w", ErrUnavailable, cmp.Or(q.failure[writing], q.failure[loading]))
 	case !q.writing.IsZero() && time.Since(q.writing) > slow:
 		return fmt.Errorf("%w: a write takes longer than %v", ErrUnavailable, slow)
-	case len(q.entries) >= q.opt.MaxEntries || q.bytes >= q.opt.MaxBytes:
-		return fmt.Errorf("%w: %d entities wait to be written", ErrUnavailable, len(q.entries))
+	case q.count >= q.opt.MaxEntries || q.bytes >= q.opt.MaxBytes:
+		return fmt.Errorf("%w: %d entities wait to be written", ErrUnavailable, q.count)
 	}
 	return nil
 }
@@ -237,13 +286,13 @@ func (q *Queue) turned(what int, err error) {
 	case before == nil && after != nil:
 		q.opt.Log.Error("the store does not work: games go on, changes wait in memory, durable commands are refused", "err", after)
 	case before != nil && after == nil:
-		q.opt.Log.Info("the store works again", "unsaved", len(q.entries))
+		q.opt.Log.Info("the store works again", "unsaved", q.count)
 	}
 }
 
 // Run loads and writes until ctx ends. Call Flush after that to write what still waits.
 func (q *Queue) Run(ctx context.Context) {
-	for range loaders {
+	for i := 0; i < loaders && q.store != nil; i++ {
 		q.loaders.Go(func() { q.serve(ctx) })
 	}
 	defer q.loaders.Wait()
@@ -254,12 +303,20 @@ func (q *Queue) Run(ctx context.Context) {
 	for all := false; ; {
 		for q.write(ctx, all) {
 			pause.Reset()
+			select {
+			case <-tick.C: // durable changes may come without a pause, and the others must still get their turn
+				all = true
+			default:
+				all = all && q.hasBacklog()
+			}
 		}
 		next := tick.C
 		var retry <-chan time.Time
 		if q.Failure() != nil {
 			next, retry = nil, time.After(pause.NextBackOff())
-			q.Load(ClusterPart, "", 0, func(Record, error) {}) // a test: perhaps only loads fail, and nobody else is loading
+			if q.store != nil {
+				q.Load(ClusterPart, "probe", 0, func(Record, error) {}) // perhaps only loads fail, and nobody else is loading
+			}
 		}
 		select {
 		case <-ctx.Done():
@@ -278,6 +335,13 @@ func (q *Queue) Run(ctx context.Context) {
 			all = true
 		}
 	}
+}
+
+// hasBacklog reports whether the last write has left records behind because its batch was full.
+func (q *Queue) hasBacklog() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.backlog
 }
 
 // Flush writes everything that waits. Call it after Run has returned. The error says how much could not be written before ctx ended.
@@ -304,7 +368,7 @@ func (q *Queue) write(ctx context.Context, all bool) bool {
 	var late []Late
 	err := q.rate.WaitN(ctx, paced)
 	if err == nil {
-		_, err = q.breaker.Execute(func() (struct{}, error) {
+		_, err = q.breakers[writing].Execute(func() (struct{}, error) {
 			began := time.Now()
 			var err error
 			late, err = q.save(ctx, batch)
@@ -338,7 +402,7 @@ func (q *Queue) take(all bool) (list []*entry, batch []Record, paced int) {
 	from(&q.urgent, urgent)
 	if now := len(batch); all {
 		from(&q.waiting, waits)
-		paced = len(batch) - now
+		paced, q.backlog = len(batch)-now, len(q.waiting) > 0
 	}
 	if len(batch) > 0 {
 		q.writing = time.Now()
@@ -361,7 +425,7 @@ func (q *Queue) save(ctx context.Context, batch []Record) ([]Late, error) {
 	}
 	done := make(chan result, 1)
 	go func() {
-		late, err := q.store.Save(ctx, batch)
+		late, err := q.writer.Save(ctx, batch)
 		done <- result{late, err}
 	}()
 	select {
@@ -382,6 +446,7 @@ var errHung = errors.New("a write does not return: the disk or the database hang
 
 // written handles the result of a write.
 func (q *Queue) written(list []*entry, batch []Record, late []Late, err error) {
+	q.refused(late) // first: as soon as an entry is gone, its entity may leave memory
 	var tell []func()
 	q.mu.Lock()
 	q.writing = time.Time{}
@@ -401,7 +466,7 @@ func (q *Queue) written(list []*entry, batch []Record, late []Late, err error) {
 				switch {
 				case r.Before(&Record{Term: w.term, Count: w.count}):
 					rest = append(rest, w)
-				case !refused[at]:
+				case w.always || !refused[at]:
 					tell = append(tell, w.f)
 				}
 			}
@@ -410,7 +475,8 @@ func (q *Queue) written(list []*entry, batch []Record, late []Late, err error) {
 			if !r.Before(&e.Record) {
 				q.bytes -= len(e.State)
 				e.stage = done
-				delete(q.entries, at)
+				delete(q.entries[r.Part], r.Key)
+				q.count--
 				continue
 			}
 			e.since = time.Now()
@@ -430,123 +496,13 @@ func (q *Queue) written(list []*entry, batch []Record, late []Late, err error) {
 	for _, f := range tell {
 		f()
 	}
+}
+
+func (q *Queue) refused(late []Late) {
 	for i := range late {
 		q.metrics.late.Inc()
 		if q.opt.Late != nil {
 			q.opt.Late(late[i])
 		}
-	}
-}
-
-// Load reads a record for the node that owns the partition with this term. It calls done on another goroutine.
-//
-// Before it reads, it makes the store refuse writes of earlier owners. Otherwise an earlier owner could change the record after it has
-// been read. The error is ErrNotFound, a *DamagedError or an ErrUnavailable.
-func (q *Queue) Load(part uint16, key string, term uint64, done func(r Record, err error)) {
-	select {
-	case q.loads <- load{place{part, key}, term, time.Now(), done}:
-	default:
-		go done(Record{}, fmt.Errorf("%w: %d loads wait", ErrUnavailable, maxLoads))
-	}
-}
-
-// serve works on loads until ctx ends. Several goroutines do this.
-func (q *Queue) serve(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case l := <-q.loads:
-			r, err := q.load(ctx, l)
-			l.done(r, err)
-		}
-	}
-}
-
-// load reads one record. If a change of the entity still waits in the queue, that is the newest state, and the store is not asked.
-func (q *Queue) load(ctx context.Context, l load) (r Record, err error) {
-	q.mu.Lock()
-	e := q.entries[l.place]
-	if e != nil {
-		r = e.Record
-	}
-	q.mu.Unlock()
-	if r.State != nil { // the queue has a newer version than the store
-		return r, nil
-	}
-	ctx, cancel := context.WithDeadline(ctx, l.at.Add(loadTimeout))
-	defer cancel()
-	if e != nil && !q.removed(ctx, l.place, r) {
-		return Record{}, fmt.Errorf("%w: an earlier life of the entity is still to be removed", ErrUnavailable)
-	}
-	var answer error // an error that concerns the record and not the store
-	_, err = q.breaker.Execute(func() (struct{}, error) {
-		began := time.Now()
-		r, err = q.read(ctx, l)
-		if errors.Is(err, ErrNotFound) || errors.As(err, new(*DamagedError)) || errors.Is(err, errReplaced) {
-			answer, err = err, nil
-		}
-		q.metrics.loaded(began, err)
-		return struct{}{}, err
-	})
-	q.mu.Lock()
-	q.turned(loading, err)
-	q.mu.Unlock()
-	if err != nil {
-		return Record{}, fmt.Errorf("%w: %w", ErrUnavailable, err)
-	}
-	return r, answer
-}
-
-// removed waits until the store has removed a record. If the entity is created again, it counts its changes from the beginning. In the
-// queue that would look older than the removal, and the new state would be lost.
-func (q *Queue) removed(ctx context.Context, at place, r Record) bool {
-	done := make(chan struct{})
-	q.mu.Lock()
-	if e := q.entries[at]; e == nil {
-		close(done)
-	} else {
-		e.saved = append(e.saved, waiter{r.Term, r.Count, func() { close(done) }})
-		q.hurry(e)
-	}
-	q.mu.Unlock()
-	select {
-	case <-done:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
-// errReplaced says that another node owns the partition now.
-var errReplaced = fmt.Errorf("%w: the store knows a newer owner of the partition", ErrUnavailable)
-
-// read reads a record after it has set the fence for this owner. If the disk hangs, read returns and the call continues alone.
-func (q *Queue) read(ctx context.Context, l load) (Record, error) {
-	type answer struct {
-		r   Record
-		err error
-	}
-	done := make(chan answer, 1)
-	go func() {
-		if l.term > 0 && q.fences[l.part].Load() < l.term {
-			late, err := q.store.Save(ctx, []Record{{Part: l.part, Term: l.term, State: []byte{}}})
-			if err == nil && len(late) > 0 {
-				err = errReplaced
-			}
-			if err != nil {
-				done <- answer{err: err}
-				return
-			}
-			q.fences[l.part].Store(l.term)
-		}
-		r, err := q.store.Load(ctx, l.part, l.key)
-		done <- answer{r, err}
-	}()
-	select {
-	case a := <-done:
-		return a.r, a.err
-	case <-ctx.Done():
-		return Record{}, ctx.Err()
 	}
 }

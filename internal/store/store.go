@@ -34,7 +34,7 @@ type Record struct {
 	Key   string // "player/ann", "chat/lobby"; at most 255 bytes of ASCII
 	Term  uint64 // term of the owner that wrote the record, below 2⁶³
 	Count uint64 // grows with each change of the entity, below 2⁶³
-	State []byte // nil: remove the record
+	State []byte // nil: remove the record; empty: the entity has ended
 }
 
 // ClusterPart is not a partition. Records about the whole cluster are stored under this number.
@@ -43,6 +43,9 @@ const ClusterPart = 1<<12 - 1
 // AnyNode stands in a partition's own record instead of the names of nodes. It means: every node that has this file has the whole
 // partition. An import writes it.
 const AnyNode = "*"
+
+// Unreadable is the state of a record that stands for a damaged one in another file. No entity can be built from it.
+const Unreadable = "\xc1"
 
 // Before reports whether o is newer than r.
 func (r *Record) Before(o *Record) bool {
@@ -66,6 +69,11 @@ func (r *Record) sum() uint64 {
 type Late struct {
 	Record
 	StoredTerm, StoredCount uint64 // of the record in the store that is newer
+}
+
+// Writer is the part of a Store that a Queue needs for writing.
+type Writer interface {
+	Save(ctx context.Context, batch []Record) ([]Late, error)
 }
 
 // Store stores records. Its methods are safe for concurrent use.

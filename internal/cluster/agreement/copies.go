@@ -364,10 +364,11 @@ func (d *draft) sameAs(t *shard.Table) bool {
 // Under quorum it waits for the old leases: a further table would begin that wait again.
 func (m *Machine) moveOn(members []shard.NodeID, sig string) {
 	w := &m.pending
-	if w.inPlace || !m.force.whole || m.now-m.installed < stepEvery || m.now-m.installed < healedMax && m.Merged() == 0 || m.inDoubt(members) {
+	fenced := m.holdings.Floor > 0 && slices.Min(m.table.PartTerm[:]) <= m.holdings.Floor
+	if w.inPlace && !fenced || !m.force.whole || m.now-m.installed < stepEvery || m.now-m.installed < healedMax && m.Merged() == 0 || m.inDoubt(members) {
 		return
 	}
-	if d := m.plan(members, nil, m.nextTerm(), false); d != nil {
+	if d := m.plan(members, nil, m.nextTerm(), fenced); d != nil {
 		m.bring(d, sig)
 		m.pending.inPlace = false
 		return

@@ -252,7 +252,7 @@ func (m *Machine) wanted(members []shard.NodeID) *placement.Assignment {
 }
 
 func (m *Machine) nextTerm() uint64 {
-	term := max(m.table.Term, m.cfg.MinTerm)
+	term := max(m.table.Term, m.cfg.MinTerm, m.holdings.Floor)
 	for _, p := range m.peers {
 		term = max(term, p.position.Term)
 		if m.table.Term == 0 {

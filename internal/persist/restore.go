@@ -1,0 +1,103 @@
+package persist
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"gamed/internal/actor"
+	"gamed/internal/deliver"
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/internal/store"
+	"gamed/internal/tasks"
+)
+
+const (
+	restoreRate = 20_000           // entities that one node builds per second, so that players who are back already are served meanwhile
+	scanWait    = 30 * time.Second // for the records of one partition
+)
+
+// restore reads the partitions that no node had in memory. With --restore eager it builds all their entities. Otherwise it builds those
+// with unfinished work: a transfer that a power cut has interrupted must not wait until its sender logs in again.
+func (k *Keeper) restore(ctx context.Context) {
+	k.mu.Lock()
+	parts := k.restoring
+	k.mu.Unlock()
+	limit := rate.NewLimiter(restoreRate, 256)
+	began, told, entities := time.Now(), time.Now(), 0
+	for p := range each(parts) {
+		t := k.n.Router.Table()
+		if t.RoleOf(k.n.Router.Self(), p) != shard.Owner || k.isFenced(p) || k.files != nil && !k.files.isOpen(p) {
+			continue
+		}
+		n, err := k.restorePart(ctx, p, t.PartTerm[p], limit)
+		if entities += n; err != nil {
+			k.log.Debug("a partition is not restored yet", "partition", p, "err", err)
+			break
+		}
+		k.mu.Lock()
+		k.restoring.Remove(p)
+		k.mu.Unlock()
+		if entities > 0 && time.Since(told) >= time.Second {
+			told = time.Now()
+			k.log.Info("restoring entities from the store", "entities", entities, "percent", 100*int(p)/shard.Partitions)
+		}
+	}
+	if entities > 0 {
+		k.log.Info("entities are restored from the store", "entities", entities, "took", time.Since(began).Round(time.Millisecond))
+	}
+}
+
+func (k *Keeper) restorePart(ctx context.Context, part uint16, term uint64, limit *rate.Limiter) (built int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, scanWait)
+	defer cancel()
+	if k.files == nil { // a load shuts earlier owners out, and notices a database that is down
+		done := make(chan error, 1)
+		k.queue.Load(part, "", term, func(_ store.Record, err error) { done <- err })
+		select {
+		case err = <-done:
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+		if errors.Is(err, store.ErrUnavailable) || ctx.Err() != nil {
+			return 0, errors.Join(err, ctx.Err())
+		}
+	}
+	err = k.queue.Scan(ctx, part, func(r store.Record, err error) error {
+		if r.Key == "" || k.n.Parts.Knows(r.Key, part) {
+			return nil
+		}
+		s, _ := k.decode(r.Key, &r, err) // it reports a damaged record
+		if s == nil || !k.eager && !hasWork(s) {
+			return nil
+		}
+		built++
+		return errors.Join(limit.Wait(ctx), k.build(r.Key, s, term))
+	})
+	return built, err
+}
+
+// hasWork reports whether an entity has something to do without a message.
+func hasWork(s state.Sections) bool {
+	return len(s[actor.TimersSection]) > 0 || len(s[tasks.Section]) > 0 || deliver.Pending(s)
+}
+
+// build creates an entity from a state that was read in a term. An entity that is in memory is newer and stays.
+func (k *Keeper) build(key string, s state.Sections, term uint64) error {
+	part, t := shard.PartitionOf(key), k.n.Router.Table()
+	err := errors.New("the table has changed")
+	k.n.WithTable(t, func() {
+		if t.PartTerm[part] != term || !k.n.Parts.Owns(part) {
+			return
+		}
+		err = errors.Join(k.n.Workers.Restore(key, s), k.n.Workers.Tell(key, func(w *shard.Worker, e shard.Entity) {
+			if e != nil {
+				e.Rebase(w, t.Has) // the sockets that the state names were closed when their nodes stopped
+			}
+		}))
+	})
+	return err
+}
