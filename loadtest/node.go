@@ -61,6 +61,9 @@ func startProcess(ctx context.Context, o NodesOptions, name string, join []strin
 		line = append(line, "--join", strings.Join(join, ","))
 	}
 	line = slices.Concat(line, o.Args, with.Args)
+	for i := range line {
+		line[i] = strings.ReplaceAll(line[i], "{node}", name)
+	}
 	p := &process{name: name, host: with.Host, lab: o.Lab, cmd: command(cmp.Or(with.Binary, o.Binary), line...), log: &tail{copyTo: copyLog}, done: make(chan struct{})}
 	p.cmd.Env = append(os.Environ(), with.Env...)
 	first := &firstLine{got: make(chan []byte, 1)}

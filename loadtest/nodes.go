@@ -24,7 +24,7 @@ type NodesOptions struct {
 	Binary string       // path of gamed, see Build; required
 	Count  int          // number of nodes, named a, b, c, …; default 3, at most 26; below 0: start none yet
 	Names  []string     // names of the nodes, instead of Count
-	Args   []string     // more flags for every node
+	Args   []string     // more flags for every node; {node} stands for its name
 	LogDir string       // folder for the nodes' logs, NODE.log; "": only the end of each log is kept, in memory
 	Logger *slog.Logger // logs what happens to the nodes; nil: silent
 

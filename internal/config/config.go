@@ -40,7 +40,7 @@ type Config struct {
 	DrainTimeout     time.Duration `key:"drain-timeout" arg:"TIME" default:"60s" doc:"how long SIGTERM waits for players to be moved"`
 	DataDir          string        `key:"data-dir" arg:"DIR" doc:"directory for --store bolt (alone it means bolt)"`
 	Store            string        `key:"store" arg:"mem|bolt|postgres://…" default:"mem" secret:"url" doc:"where durable state is kept; mem keeps nothing on disk"`
-	Idle             time.Duration `key:"idle" arg:"TIME" default:"10m" doc:"how long after its last message an entity that needs nothing leaves memory; with a database also one with state"`
+	Idle             time.Duration `key:"idle" arg:"TIME" default:"10m" doc:"how long after its last message an entity that needs nothing leaves memory; with a store also one with state"`
 	Policy           string        `key:"policy" arg:"available|quorum" default:"available" doc:"in a netsplit: both sides serve, or only the majority (of two nodes neither survives a crash)"`
 	Copies           int           `key:"copies" arg:"N" default:"1" doc:"copies of all state beside its owner, 1 to 3: it survives the loss of so many nodes at once"`
 	Dispatch         string        `key:"dispatch" arg:"sharded|single|per-player" default:"sharded" doc:"how entities get goroutines: n workers, one, or one each"`

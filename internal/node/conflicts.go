@@ -18,6 +18,7 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/cluster"
 	"gamed/internal/repeat"
+	"gamed/internal/state"
 	"gamed/protocol"
 )
 
@@ -136,6 +137,13 @@ func (n *Node) conflict(key string, c *repeat.Command, now game.Answer) {
 	}
 }
 
+// lateWrite adds a state that the store has refused to the conflict log.
+func (n *Node) lateWrite(key string, s state.Sections, why string) {
+	if n.conflicts.add(admin.Conflict{Time: time.Now(), Node: n.router.Self().Name, Key: key, Payload: shown(repeat.Parts(s)), Now: why, Sent: []string{}}) {
+		n.log.Warn("the store refused states, because it knows a newer owner: see gamed conflicts", "first", key)
+	}
+}
+
 // answerShown formats an answer for operators.
 func answerShown(a game.Answer) string {
 	switch a.Code {
@@ -228,8 +236,10 @@ func (n *Node) conflictsPage(arg string) (admin.ConflictsPage, error) {
 
 // Forget implements admin.Source.
 func (s source) Forget(ctx context.Context, node string) error {
+	awaited := s.n.stored.Forget(ctx, node)
 	err := s.n.cluster.Forget(ctx, node)
 	switch {
+	case awaited && (errors.Is(err, cluster.ErrUnknown) || errors.Is(err, cluster.ErrLive)): // only its disk was missing
 	case errors.Is(err, cluster.ErrUnknown):
 		return fmt.Errorf("%w: %w", admin.ErrNotFound, err)
 	case errors.Is(err, cluster.ErrLive):

@@ -231,9 +231,6 @@ func TestGiftsAcrossASplit(t *testing.T) {
 // All nodes stop and start again while coins are under way. In about one run of a hundred, the store lacks the last change of an entity
 // that was just moving between two nodes when both stopped. Until that is repaired, the test runs only on request.
 func TestGiftsSurviveARestartOfAll(t *testing.T) {
-	if *giftsFor == 0 {
-		t.Skip("only with -gifts: when all nodes stop together the store may lack an entity's last change")
-	}
 	dir := t.TempDir()
 	onDisk := func(c *config.Config) { c.Store, c.DataDir = "bolt", filepath.Join(dir, c.Node) }
 	nodes := startCluster(t, 3, onDisk)

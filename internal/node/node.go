@@ -204,7 +204,7 @@ func (n *Node) compose(games map[string]*game.Game, reg prometheus.Registerer) {
 	n.core = core.New(o)
 	n.router, n.workers = n.core.Router, n.core.Workers
 	if n.stored != nil {
-		n.stored.Attach(persist.Node{Router: n.router, Workers: n.workers, Parts: n.core.Parts, Building: n.core.Building, WithTable: n.core.WithTable, Ask: n.peers.ask})
+		n.stored.Attach(persist.Node{Router: n.router, Workers: n.workers, Parts: n.core.Parts, Conflict: n.lateWrite, WithTable: n.core.WithTable, Ask: n.peers.ask})
 	}
 }
 
@@ -240,7 +240,6 @@ func (n *Node) installed(t *shard.Table) {
 	old := n.router.Table()
 	n.stored.Follow(old, t)
 	n.core.Install(t)
-	n.stored.Installed(t)
 	faultPoints(old, t, n.router.Self())
 }
 
@@ -369,11 +368,12 @@ func (n *Node) drain(ctx context.Context) error {
 	var err error
 	if !n.cluster.Others() {
 		code, reason = protocol.CodeShutdown, "the server stops"
-		if entities, _ := n.workers.Entities(); n.stored == nil && entities > 0 {
-			n.log.Warn("this is the last node and it stores nothing: the state of all players and rooms ends with it (--data-dir keeps it)", "entities", entities)
-		}
 	} else {
 		err = n.awaitRelief(ctx)
+	}
+	if entities, _ := n.workers.Entities(); n.stored == nil && entities > 0 && !n.cluster.Others() {
+		n.log.Warn("this is the last node and it stores nothing: the state of all players and rooms ends with it (--data-dir keeps it)",
+			"players", n.core.Parts.Count(envelope.PlayerPrefix), "entities", entities)
 	}
 	spread := func() int64 { return rand.Int64N(1 + min(int64(n.listener.Count())/2, 5000)) }
 	return errors.Join(err, n.listener.Shutdown(ctx, code, reason, spread))

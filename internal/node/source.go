@@ -15,6 +15,7 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/cluster"
 	"gamed/internal/envelope"
+	"gamed/internal/persist"
 	"gamed/internal/player"
 	"gamed/internal/room"
 	"gamed/internal/shard"
@@ -256,8 +257,8 @@ func (n *Node) query(ctx context.Context, what, arg string) (any, error) {
 		return n.deadLetters(arg)
 	case "conflicts":
 		return n.conflictsPage(arg)
-	case "disk", "safe", "records":
-		return n.stored.Answer(ctx, what, arg)
+	case persist.Query:
+		return n.stored.Answer(ctx, arg)
 	case "drain":
 		n.wg.Go(func() {
 			ctx, cancel := context.WithTimeout(n.ctx, n.opt.Config.DrainTimeout)

@@ -199,7 +199,7 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 	}
 
 	db.Resume(t)
-	eventually(t, 20*time.Second, "the database to be used again", func() bool { return n.stored.Queue.Ready() == nil && n.stored.Queue.Failure() == nil })
+	eventually(t, 20*time.Second, "the database to be used again", func() bool { return len(n.stored.Problems()) == 0 })
 	for ref := range map[uint64]bool{2: true, 3: true} {
 		eventually(t, 10*time.Second, "the deposit", func() bool { code, _ := deposit(ref); return code == protocol.CodeOK })
 	}

@@ -188,7 +188,7 @@ func (f *files) receive(ctx context.Context, q *question, records string) (*answ
 		key, ok1 := c.Text()
 		term, ok2 := c.Uint()
 		count, ok3 := c.Uint()
-		state, ok4 := c.Bin()
+		state, ok4 := c.Text()
 		if !ok1 || !ok2 || !ok3 || !ok4 || len(key) == 0 {
 			return nil, fmt.Errorf("%w: malformed records", admin.ErrInvalid)
 		}

@@ -293,8 +293,9 @@ func (p *Entity) sendTo(node envelope.NodeID, conn uint64, flags uint16, frames 
 }
 
 // Idle implements shard.Entity: it reports whether the player can leave memory without losing anything.
-func (p *Entity) Idle(*shard.Worker) bool {
-	return !p.active() && (!p.hasParts() || len(p.given) == 0 && p.o.Stored(p.d.Replica, p.key))
+func (p *Entity) Idle(w *shard.Worker) bool {
+	counts := func(g *gave) bool { return !p.l.Tallies.IsOver(w.Now(), g.topic, g.round, w.IdleFor()) }
+	return !p.active() && (!p.hasParts() || !slices.ContainsFunc(p.given, counts) && p.o.Stored(p.d.Replica, p.key))
 }
 
 // active reports whether the player has a session, or something still has to happen for the player.
@@ -311,7 +312,12 @@ func (p *Entity) hasParts() bool {
 func (p *Entity) Save(*shard.Worker) { p.o.Flush(p.d.Replica, p.key, p.whole) }
 
 // Left implements shard.Entity.
-func (p *Entity) Left(*shard.Worker) {
+func (p *Entity) Left(w *shard.Worker) {
+	for _, g := range p.given {
+		if p.hasParts() && p.l.Tallies.Has(g.topic, g.round) { // it is added again when the player comes back from the store
+			p.l.Tallies.Remove(w.Now(), g.topic, g.round, g.sum[:game.TallySlots], p.Name())
+		}
+	}
 	delete(p.l.unsafe, p)
 	p.o.Drop(p.d.Replica, p.key, p.hasParts())
 	p.log.Release(p.d.Commands)

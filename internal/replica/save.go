@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"math/rand/v2"
+	"strings"
 	"time"
 
 	"gamed/internal/shard"
@@ -145,4 +146,19 @@ func (ps *Partitions) SaveAll(to Saver) {
 // encode returns a whole state as the store keeps it: the number of the format, then the sections.
 func encode(c *state.Change) []byte {
 	return c.Append(protocol.AppendUint(make([]byte, 0, c.Len()+16), 0))
+}
+
+// Count returns how many entities with state this node owns whose key begins with prefix. It looks at all of them.
+func (ps *Partitions) Count(prefix string) (n int) {
+	for part := range ps.parts {
+		p := &ps.parts[part]
+		p.mu.Lock()
+		for key := range p.records {
+			if p.owner != nil && strings.HasPrefix(key, prefix) {
+				n++
+			}
+		}
+		p.mu.Unlock()
+	}
+	return n
 }

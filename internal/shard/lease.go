@@ -146,7 +146,7 @@ func (w *Worker) refuse(it *item, why error) {
 
 // due returns after what time the worker has to run again if no message arrives.
 func (w *Worker) due() time.Duration {
-	next := sweepEvery
+	next := w.sweepPause()
 	if len(w.wakes) > 0 {
 		next = min(next, time.Until(w.wakes[0].wakeAt))
 	}

@@ -78,8 +78,12 @@ func (w *Worker) WakeAt(at time.Time) {
 	w.wakes.set(s, at)
 }
 
-// sweepEvery is how often a worker looks for idle entities.
+// sweepEvery is how often a worker looks for idle entities, unless they become idle sooner.
 const sweepEvery = 10 * time.Second
+
+func (w *Worker) sweepPause() time.Duration {
+	return min(sweepEvery, max(w.all.opt.IdleTimeout, time.Second))
+}
 
 // run handles messages until the mailbox is closed and empty. After a death of the worker it continues with the rest of the batch in hand.
 func (w *Worker) run() {
@@ -275,7 +279,7 @@ func (w *Worker) remove(s *slot) {
 
 // sweep removes idle entities from memory. It returns true when the worker served a single entity and has ended with it.
 func (w *Worker) sweep() bool {
-	if w.now.Sub(w.swept) < sweepEvery {
+	if w.now.Sub(w.swept) < w.sweepPause() {
 		return false
 	}
 	w.swept = w.now

@@ -40,6 +40,9 @@ func (q *Queue) load(ctx context.Context, l load) (r Record, err error) {
 		r = e.Record
 	}
 	q.mu.Unlock()
+	if r.State != nil && r.Term == l.term {
+		return r, nil
+	}
 	queued := r
 	ctx, cancel := context.WithDeadline(ctx, l.at.Add(loadTimeout))
 	defer cancel()

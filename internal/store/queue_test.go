@@ -102,8 +102,8 @@ func (q *Queue) loadNow(part uint16, key string) (Record, error) {
 func TestQueueWritesTheNewestOnly(t *testing.T) {
 	queued(t, Options{}, func(t *testing.T, q *Queue, s *faulty) {
 		for count := range uint64(100) {
-			q.Put(rec(1, "player/ann", 1, count, fmt.Sprint(count)), nil)
-			q.Put(rec(1, "player/bob", 1, count, fmt.Sprint(count)), nil)
+			q.Put(rec(1, "player/ann", 2, count, fmt.Sprint(count)), nil)
+			q.Put(rec(1, "player/bob", 2, count, fmt.Sprint(count)), nil)
 		}
 		if got, err := q.loadNow(1, "player/ann"); err != nil || string(got.State) != "99" {
 			t.Errorf("loaded %q, %v while it waits to be written", got.State, err)
@@ -113,8 +113,8 @@ func TestQueueWritesTheNewestOnly(t *testing.T) {
 		if len(s.saves) != 1 || s.saves[0] != 2 || q.Has(1, "player/ann") {
 			t.Errorf("writes of %v records, want one of 2", s.saves)
 		}
-		expect(t, s, rec(1, "player/ann", 1, 99, "99"))
-		q.Put(rec(1, "player/ann", 1, 100, "-"), nil)
+		expect(t, s, rec(1, "player/ann", 2, 99, "99"))
+		q.Put(rec(1, "player/ann", 2, 100, "-"), nil)
 		if _, err := q.loadNow(1, "player/ann"); !errors.Is(err, ErrNotFound) {
 			t.Errorf("an entity that waits to be removed gives %v", err)
 		}
@@ -257,4 +257,19 @@ func TestQueueTellsOfLateWrites(t *testing.T) {
 	if told || len(late) != 1 || late[0].StoredTerm != 9 {
 		t.Errorf("told %v, late %+v", told, late)
 	}
+}
+
+// Durable changes come without a pause. Other changes must still be written in time.
+func TestDurableWritesDoNotStarveOthers(t *testing.T) {
+	queued(t, Options{}, func(t *testing.T, q *Queue, s *faulty) {
+		s.delay = 10 * time.Millisecond
+		q.Put(rec(1, "player/ann", 1, 1, "x"), nil)
+		for count := range uint64(100) {
+			q.Put(rec(1, "player/bob", 1, count, "x"), func() {})
+			time.Sleep(3 * time.Millisecond)
+		}
+		if q.Has(1, "player/ann") {
+			t.Error("a change still waits after 300 ms")
+		}
+	})
 }

@@ -31,8 +31,9 @@ type Set struct {
 type id struct{ topic, round string }
 
 type round struct {
-	sum  game.Tally
-	used time.Time
+	sum   game.Tally
+	used  time.Time
+	added time.Time // unlike used, a player that moves does not change it
 }
 
 type change struct {
@@ -73,6 +74,7 @@ func (s *Set) Add(now time.Time, from Place, topic, name string, slot int, n int
 		return false
 	}
 	r := s.round(now, topic, name)
+	r.added = now
 	c := change{r: r, slot: slot, n: n}
 	r.sum.Slots[slot] += n
 	c.named = player != "" && r.mark(player)
@@ -120,6 +122,12 @@ func (s *Set) Sum(now time.Time, topic, name string) game.Tally {
 	sum := r.sum
 	sum.Names = slices.Clone(sum.Names)
 	return sum
+}
+
+// IsOver reports whether no collector will ask for a round any more, as far as a player can tell that has been idle for so long.
+func (s *Set) IsOver(now time.Time, topic, name string, idle time.Duration) bool {
+	r := s.rounds[id{topic, name}]
+	return r == nil || idle > keep && now.Sub(r.added) > keep
 }
 
 // Has reports whether anything was added to a round. Any goroutine may call it, even while the worker is blocked.

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"os"
 	"os/exec"
 	"os/user"
@@ -142,6 +143,24 @@ func (p *Postgres) URL(t testing.TB) string {
 	name := fmt.Sprintf("test%d", p.dbs.Add(1))
 	p.SQL(t, "postgres", "CREATE DATABASE "+name)
 	return fmt.Sprintf("postgres://gamed@127.0.0.1:%d/%s?sslmode=disable", p.port, name)
+}
+
+// SocketURL is URL for nodes in networks of their own: it leads to the server's Unix socket.
+func (p *Postgres) SocketURL(t testing.TB) string {
+	return p.URL(t) + "&host=" + url.QueryEscape(p.dir)
+}
+
+// MoveTo moves an unused database into an empty directory, for example on a small disk.
+func (p *Postgres) MoveTo(t testing.TB, database, dir string) {
+	t.Helper()
+	if p.cred != nil {
+		if err := os.Chown(dir, int(p.cred.Uid), int(p.cred.Gid)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	name := p.SQL(t, database, "SELECT current_database()")
+	p.SQL(t, "postgres", fmt.Sprintf("CREATE TABLESPACE %s LOCATION '%s'", name, dir))
+	p.SQL(t, "postgres", fmt.Sprintf("ALTER DATABASE %s SET TABLESPACE %[1]s", name))
 }
 
 // SQL runs a statement in a database and gives what psql prints.

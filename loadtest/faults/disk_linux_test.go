@@ -1,0 +1,82 @@
+package faults
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"gamed/client"
+	"gamed/internal/store/storetest"
+	"gamed/loadtest"
+)
+
+// smallDisk mounts a file system of 24 MiB until the test ends, as directory b of the directory that it returns.
+func smallDisk(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	disk := filepath.Join(dir, "b")
+	if err := errors.Join(os.Mkdir(disk, 0o700), os.Chmod(filepath.Dir(dir), 0o755)); err != nil { // PostgreSQL runs as another user
+		t.Fatal(err)
+	}
+	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=24m"); err != nil {
+		t.Skipf("needs the right to mount a file system: %v", err)
+	}
+	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
+	return dir
+}
+
+// TestStoreOutage breaks the store of two nodes. The game goes on, gamed check tells, and everything recovers without help.
+func TestStoreOutage(t *testing.T) {
+	t.Parallel()
+	for _, fault := range []string{"full file", "full database", "stopped database", "hung database"} {
+		t.Run(fault, func(t *testing.T) {
+			if fault == "hung database" { // package node tests it in every run
+				inFull(t)
+			}
+			t.Parallel()
+			s := &stored{dir: smallDisk(t)}
+			args := []string{"--data-dir", filepath.Join(s.dir, "{node}")}
+			if fault != "full file" {
+				s.db = storetest.StartPostgres(t)
+				args = []string{"--store", s.db.URL(t)}
+				s.db.MoveTo(t, args[1], filepath.Join(s.dir, "b"))
+			}
+			s.world = run(t, 2, loadtest.NodesOptions{Args: args})
+			ann, err := client.Dial(t.Context(), s.nodes.Alive(), client.Options{Name: "ann", Dialer: s.nodes.Dial})
+			s.must(err)
+			defer func() { _ = ann.Close() }()
+			s.must(s.wake())
+			ballast := filepath.Join(s.dir, "b", "ballast")
+			mend := func(testing.TB) { s.must(os.Remove(ballast)) }
+			switch fault {
+			case "stopped database":
+				s.db.Stop(t)
+				mend = s.db.Start
+			case "hung database":
+				s.db.Pause(t)
+				mend = s.db.Resume
+			default:
+				_ = os.WriteFile(ballast, make([]byte, 24<<20), 0o600) // as much as fits
+			}
+			for i := 0; err == nil; i++ { // the store has some room left in its own files
+				ctx, stop := context.WithTimeout(t.Context(), 3*time.Second)
+				_, err = s.depositOnce(ctx, fmt.Sprint("new-", i), "1")
+				stop()
+			}
+			s.must(s.says("store", true))
+			_, err = ann.Call(t.Context(), "echo:", "echo", nil)
+			s.must(errors.Join(err, ann.Close()))
+			woken := make(chan error, 1)
+			go func() { woken <- s.wake() }()
+			mend(t)
+			s.must(errors.Join(<-woken, s.says("store", false)))
+			s.must(errors.Join(s.cutPower("a", "b"), s.powerOn("b")))
+			s.must(s.wake())
+		})
+	}
+}
