@@ -374,3 +374,11 @@ func (n *Nodes) Close() error {
 	n.http.CloseIdleConnections()
 	return errors.Join(errs...)
 }
+
+// Pid returns the process id of a running node, or 0.
+func (n *Nodes) Pid(name string) int {
+	if _, p := n.find(name); p != nil && p.alive() {
+		return p.cmd.Process.Pid
+	}
+	return 0
+}

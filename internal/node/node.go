@@ -393,6 +393,7 @@ func (n *Node) awaitRelief(ctx context.Context) error {
 		case <-tick.C:
 		}
 	}
+	n.stored.Leave(ctx)
 	return nil
 }
 

@@ -27,47 +27,6 @@ func (r *running) end(t *testing.T) {
 	}
 }
 
-// A cluster of three nodes loses power and starts again. All accounts are there, and rooms have their members. A call that was answered
-// before is not executed again.
-func TestAClusterComesBack(t *testing.T) {
-	dir := t.TempDir()
-	url := storetest.StartPostgres(t).URL(t)
-	for name, change := range map[string]func(*config.Config){
-		"bolt":     func(c *config.Config) { c.Store, c.DataDir = "bolt", filepath.Join(dir, c.Node) },
-		"postgres": func(c *config.Config) { c.Store = url },
-	} {
-		t.Run(name, func(t *testing.T) {
-			const players = 60
-			balance := int64(0)
-			for round, killed := range []bool{true, false, true} {
-				nodes := startCluster(t, 3, change)
-				for i := range players {
-					p := dial(t, fmt.Sprintf("p%d", i), nodes[i%3])
-					f := p.call("bank:", "balance", nil)
-					if got := f.Int("balance"); got != balance {
-						t.Fatalf("round %d: %s has %d, want %d", round, p.Player(), got, balance)
-					}
-					p.deposit(int64(round + 1))
-					_ = p.Close()
-				}
-				balance += int64(round + 1)
-				if killed {
-					time.Sleep(time.Second) // the promise is that only the last second may be missing
-				}
-				for _, n := range nodes {
-					if killed {
-						n.Kill()
-					}
-					n.stop()
-				}
-				for _, n := range nodes {
-					n.end(t)
-				}
-			}
-		})
-	}
-}
-
 // The owner and the copy of a third of all accounts die at the same time. The third node has old copies of them, from a time when another
 // node was away. It must not use these, and must not create empty accounts. It answers "unavailable" until one of the two nodes is back
 // with its disk.
@@ -82,7 +41,6 @@ func TestTwoNodesDieAtOnce(t *testing.T) {
 			p.deposit(1)
 			_ = p.Close()
 		}
-		time.Sleep(time.Second) // the promise is that only the last second may be missing
 	}
 	again := func(i int, with *running) {
 		nodes[i] = start(t, nodes[i].name, func(c *config.Config) {
@@ -124,7 +82,7 @@ func TestTwoNodesDieAtOnce(t *testing.T) {
 	if f := dial(t, there, nodes[2]).call("bank:", "balance", nil); f.Int("balance") != 2 {
 		t.Errorf("%s, whose copy is alive, has %d", there, f.Int("balance"))
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	if c, err := client.Dial(ctx, []string{nodes[2].Addrs().Players}, client.Options{Name: gone}); err == nil {
 		f, err := c.Call(ctx, "bank:", "balance", nil)
@@ -220,4 +178,29 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 	if f := dial(t, "dan", n).call("bank:", "balance", nil); f.Int("balance") != 7 {
 		t.Errorf("one who was out of memory has %d", f.Int("balance"))
 	}
+}
+
+// The owner dies while the database hangs. The next owner has the deposit and its answer, and must not give that answer yet.
+func TestTheNextOwnerWaitsForTheStore(t *testing.T) {
+	db := storetest.StartPostgres(t)
+	url := db.URL(t)
+	nodes := startCluster(t, 2, func(c *config.Config) { c.Store = url })
+	if nodes[0].core.Parts.Owns(shard.PartitionOf(playerKey("ann"))) {
+		slices.Reverse(nodes)
+	}
+	ann := rawDial(t, nodes[0], protocol.Hello{Name: "ann"})
+	deposit := func(ref uint64) (protocol.Code, int64) {
+		r, _ := ann.call(ref, "bank:", "deposit", game.NewMap().Int("amount", 5).Payload())
+		f := game.Payload(r.Payload).Fields()
+		return r.Status, f.IntOr("balance", -1)
+	}
+	eventually(t, 20*time.Second, "the first deposit", func() bool { _, balance := deposit(1); return balance == 5 })
+	db.Pause(t)
+	deposit(2)
+	nodes[1].Kill()
+	if code, _ := deposit(2); code != protocol.CodeUnavailable {
+		t.Errorf("a deposit that the database does not have is answered %s", code)
+	}
+	db.Resume(t)
+	eventually(t, 20*time.Second, "the deposit to count once", func() bool { _, balance := deposit(2); return balance == 10 })
 }

@@ -45,6 +45,7 @@ const (
 	closed phase = iota // the owner's file may lack records: loads wait
 	merged              // the file is complete, and the list of holders has to say so
 	open
+	doubted // a node has come whose file knows a newer owner: loads wait until that file is merged
 )
 
 // owned is what the owner knows of a partition.
@@ -237,6 +238,15 @@ func (f *files) load(part uint16, key string, done func(store.Record, error)) {
 	default:
 		o.waiting = append(o.waiting, waitingLoad{time.Now(), key, done})
 	}
+}
+
+// open lets the loads of a partition begin. mu is held.
+func (f *files) open(part uint16, o *owned) {
+	o.phase = open
+	for _, l := range o.waiting {
+		f.k.queue.Load(part, l.key, 0, l.done)
+	}
+	o.waiting = nil
 }
 
 // refuse ends the first n loads that wait.

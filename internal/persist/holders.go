@@ -28,11 +28,14 @@ func (l *list) before(o *list) bool {
 	return cmp.Or(cmp.Compare(l.Term, o.Term), cmp.Compare(l.Count, o.Count)) < 0
 }
 
+// listsPart is where the lists are stored. In store.ClusterPart the term of the last table would shut out the lists of older owners.
+const listsPart = store.ClusterPart - 1
+
 func listKey(part uint16) string { return "holders/" + strconv.Itoa(int(part)) }
 
 func (l *list) record(part uint16) store.Record {
 	b, _ := json.Marshal(l) // cannot fail
-	return store.Record{Part: store.ClusterPart, Key: listKey(part), Term: l.Term, Count: l.Count, State: b}
+	return store.Record{Part: listsPart, Key: listKey(part), Term: l.Term, Count: l.Count, State: b}
 }
 
 // openFiles reads the lists in the file of the node with this name.
@@ -42,7 +45,7 @@ func openFiles(k *Keeper, name string) (*files, error) {
 	var converted []store.Record
 	for p := range uint16(shard.Partitions) {
 		l := &f.lists[p]
-		r, err := k.store.Load(ctx, store.ClusterPart, listKey(p))
+		r, err := k.store.Load(ctx, listsPart, listKey(p))
 		if err == nil {
 			err = json.Unmarshal(r.State, l)
 		}
@@ -93,6 +96,9 @@ func (f *files) publish(ctx context.Context) {
 		for id, a := range answers {
 			if newer, ok := a.Lists[p]; ok {
 				raise(&f.k.fenced[p], max(newer.Term-1, lists[p].Term))
+				if a.Unmerged.Has(p) {
+					o.phase, o.sources = doubted, with(o.sources, id)
+				}
 				continue
 			}
 			if o.told = with(o.told, id); a.Unmerged.Has(p) && id != f.self() {
@@ -102,11 +108,9 @@ func (f *files) publish(ctx context.Context) {
 		if slices.Contains(o.told, f.self()) {
 			o.listed = slices.Clone(o.list.Nodes)
 		}
-		o.phase = open // also if the disk is full: it can still be read
-		for _, l := range o.waiting {
-			f.k.queue.Load(p, l.key, 0, l.done)
+		if o.phase == merged { // also if the disk is full: it can still be read
+			f.open(p, o)
 		}
-		o.waiting = nil
 	}
 	f.toMerge.send()
 }
@@ -118,6 +122,9 @@ func (f *files) unpublished() (lists map[uint16]list, parts map[uint16]*owned, o
 	defer f.mu.Unlock()
 	for p := range uint16(shard.Partitions) {
 		o := f.owned[p]
+		if o != nil && o.phase == doubted && len(o.sources) == 0 && f.k.fenced[p].Load() < o.term {
+			f.open(p, o)
+		}
 		if o == nil || o.phase == closed || f.k.fenced[p].Load() >= o.term {
 			continue
 		}
@@ -164,13 +171,35 @@ func (f *files) published(ctx context.Context, lists map[uint16]list) (*answer, 
 	return a, f.k.queue.Save(ctx, batch)
 }
 
+// Leave waits until no list in this node's file names it, for 5 s at most. Call it when the node is drained. Otherwise the node would
+// take its file for complete if it started alone one day.
+func (k *Keeper) Leave(ctx context.Context) {
+	if k == nil || k.files == nil {
+		return
+	}
+	ctx, done := context.WithTimeout(ctx, openWait)
+	defer done()
+	repeat(ctx, nil, func(context.Context) {
+		k.files.mu.RLock()
+		defer k.files.mu.RUnlock()
+		if !slices.ContainsFunc(k.files.lists[:], func(l list) bool { return slices.Contains(l.Nodes, k.files.self()) }) {
+			done()
+		}
+	})
+}
+
 // Forget gives up the file of a node, on all nodes. When all holders of a partition are given up, it goes on with what the other files
-// have. Forget reports whether any partition waited for this file. It blocks for 2 s at most.
+// have. Forget reports whether any partition waited for this file. It blocks for 4 s at most.
 func (k *Keeper) Forget(ctx context.Context, name string) (awaited bool) {
 	if k == nil || k.files == nil {
 		return false
 	}
-	for _, a := range k.askAll(ctx, k.n.Router.Table().Nodes, &question{Verb: askForget, Name: name}) {
+	t := k.n.Router.Table()
+	if slices.ContainsFunc(t.Missing, func(m shard.Missing) bool { return m.ID.Name == name && !m.Dead }) {
+		// The node may have gone on alone for some tables. Should its file ever come back, its records must be the older ones.
+		k.askAll(ctx, t.Nodes, &question{Verb: askRaise, Term: t.Term + shard.HistoryMax})
+	}
+	for _, a := range k.askAll(ctx, t.Nodes, &question{Verb: askForget, Name: name}) {
 		awaited = awaited || a.Awaited
 	}
 	return awaited

@@ -26,17 +26,23 @@ func (k *Keeper) restore(ctx context.Context) {
 	k.mu.Lock()
 	parts := k.restoring
 	k.mu.Unlock()
+	t := k.n.Router.Table()
+	if parts.Empty() || k.files == nil && k.fence(ctx, t, parts) != nil {
+		return
+	}
 	limit := rate.NewLimiter(restoreRate, 256)
 	began, told, entities := time.Now(), time.Now(), 0
 	for p := range each(parts) {
-		t := k.n.Router.Table()
 		if t.RoleOf(k.n.Router.Self(), p) != shard.Owner || k.isFenced(p) || k.files != nil && !k.files.isOpen(p) {
 			continue
 		}
 		n, err := k.restorePart(ctx, p, t.PartTerm[p], limit)
 		if entities += n; err != nil {
 			k.log.Debug("a partition is not restored yet", "partition", p, "err", err)
-			break
+			if k.files == nil {
+				break
+			}
+			continue // one bad page of a file must not hold up the other partitions
 		}
 		k.mu.Lock()
 		k.restoring.Remove(p)
@@ -51,21 +57,25 @@ func (k *Keeper) restore(ctx context.Context) {
 	}
 }
 
+// fence makes the database refuse the earlier owners of this node's partitions.
+func (k *Keeper) fence(ctx context.Context, t *shard.Table, parts shard.PartSet) error {
+	if err := k.queue.Failure(); err != nil {
+		return err
+	}
+	terms := map[uint16]uint64{}
+	for p := range each(parts) {
+		if t.RoleOf(k.n.Router.Self(), p) == shard.Owner && !k.isFenced(p) {
+			terms[p] = t.PartTerm[p]
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, openWait)
+	defer cancel()
+	return k.queue.Fence(ctx, terms)
+}
+
 func (k *Keeper) restorePart(ctx context.Context, part uint16, term uint64, limit *rate.Limiter) (built int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, scanWait)
 	defer cancel()
-	if k.files == nil { // a load shuts earlier owners out, and notices a database that is down
-		done := make(chan error, 1)
-		k.queue.Load(part, "", term, func(_ store.Record, err error) { done <- err })
-		select {
-		case err = <-done:
-		case <-ctx.Done():
-			err = ctx.Err()
-		}
-		if errors.Is(err, store.ErrUnavailable) || ctx.Err() != nil {
-			return 0, errors.Join(err, ctx.Err())
-		}
-	}
 	err = k.queue.Scan(ctx, part, func(r store.Record, err error) error {
 		if r.Key == "" || k.n.Parts.Knows(r.Key, part) {
 			return nil

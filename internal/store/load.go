@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,6 +95,27 @@ func (q *Queue) removed(ctx context.Context, at place, r Record) bool {
 // errReplaced says that another node owns the partition now.
 var errReplaced = fmt.Errorf("%w: the store knows a newer owner of the partition", ErrUnavailable)
 
+// Fence makes the store refuse records with terms below these, by partition. It waits for the store, unless that knows the terms already.
+func (q *Queue) Fence(ctx context.Context, terms map[uint16]uint64) error {
+	var batch []Record
+	for part, term := range terms {
+		if q.fences[part].Load() < term {
+			batch = append(batch, Record{Part: part, Term: term, State: []byte{}})
+		}
+	}
+	if len(batch) == 0 {
+		return nil
+	}
+	late, err := q.store.Save(ctx, batch)
+	if q.refused(late); err != nil || len(late) > 0 {
+		return cmp.Or(err, errReplaced)
+	}
+	for _, r := range batch {
+		q.fences[r.Part].Store(r.Term)
+	}
+	return nil
+}
+
 // read reads a record after it has set the fence for this owner. If the disk hangs, read returns and the call continues alone.
 func (q *Queue) read(ctx context.Context, l load) (Record, error) {
 	type answer struct {
@@ -102,17 +124,9 @@ func (q *Queue) read(ctx context.Context, l load) (Record, error) {
 	}
 	done := make(chan answer, 1)
 	go func() {
-		if l.term > 0 && q.fences[l.part].Load() < l.term {
-			late, err := q.store.Save(ctx, []Record{{Part: l.part, Term: l.term, State: []byte{}}})
-			if err == nil && len(late) > 0 {
-				err = errReplaced
-				q.refused(late)
-			}
-			if err != nil {
-				done <- answer{err: err}
-				return
-			}
-			q.fences[l.part].Store(l.term)
+		if err := q.Fence(ctx, map[uint16]uint64{l.part: l.term}); err != nil {
+			done <- answer{err: err}
+			return
 		}
 		r, err := q.store.Load(ctx, l.part, l.key)
 		done <- answer{r, err}

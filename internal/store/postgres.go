@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -185,7 +186,7 @@ func (s *Postgres) Save(ctx context.Context, batch []Record) (late []Late, err e
 		return nil, err
 	}
 	batch = slices.Clone(batch)
-	slices.SortFunc(batch, func(a, b Record) int { return strings.Compare(a.Key, b.Key) }) // all nodes lock rows in the same order, so that they cannot deadlock
+	slices.SortFunc(batch, func(a, b Record) int { return cmp.Or(cmp.Compare(a.Part, b.Part), strings.Compare(a.Key, b.Key)) }) // all nodes lock rows in the same order, so that they cannot deadlock
 	err = pgx.BeginFunc(ctx, s.pool, func(tx pgx.Tx) error {
 		var err error
 		late, err = saveAll(ctx, tx, batch)
@@ -259,11 +260,11 @@ func saveAll(ctx context.Context, tx pgx.Tx, batch []Record) (late []Late, err e
 func fence(ctx context.Context, tx pgx.Tx, batch []Record) (rest []Record, late []Late, err error) {
 	var parts []int32
 	for i := range batch {
-		if !slices.Contains(parts, int32(batch[i].Part)) {
+		if batch[i].Key != "" { // two writers of a partition's own record would deadlock if both held its shared lock
 			parts = append(parts, int32(batch[i].Part))
 		}
 	}
-	fences, err := versions(ctx, tx, `SELECT part, key, term, count FROM gamed_records WHERE key = '' AND part = ANY($1) ORDER BY part FOR SHARE`, parts)
+	fences, err := versions(ctx, tx, `SELECT part, key, term, count FROM gamed_records WHERE key = '' AND part = ANY($1) ORDER BY part FOR SHARE`, slices.Compact(parts))
 	if err != nil {
 		return nil, nil, err
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // Queue is between a node and its store, so that a slow store never slows a game down. It keeps the newest version of each changed entity
-// and writes them in batches. Only Run, Save, Scan and Flush block.
+// and writes them in batches. Only Run, Save, Scan, Fence and Flush block.
 //
 //	q.Put(record, nil)                  // written within 200 ms
 //	q.Put(record, func() { … })         // durable: written at once, together with all others that came meanwhile
@@ -277,8 +277,8 @@ func (q *Queue) Failure() error {
 
 // turned stores the result of a write or a load. It logs when the store stops working and when it works again. mu is held.
 func (q *Queue) turned(what int, err error) {
-	if errors.Is(err, gobreaker.ErrOpenState) || errors.Is(err, gobreaker.ErrTooManyRequests) {
-		return // the breaker did not ask the store, so the earlier error is still the reason
+	if errors.Is(err, gobreaker.ErrOpenState) || errors.Is(err, gobreaker.ErrTooManyRequests) || errors.Is(err, context.Canceled) {
+		return // the breaker did not ask the store, or the node stops: nothing new is known about the store
 	}
 	before := cmp.Or(q.failure[writing], q.failure[loading])
 	q.failure[what] = err

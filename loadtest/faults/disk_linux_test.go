@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -33,15 +35,15 @@ func smallDisk(t *testing.T) string {
 // TestStoreOutage breaks the store of two nodes. The game goes on, gamed check tells, and everything recovers without help.
 func TestStoreOutage(t *testing.T) {
 	t.Parallel()
-	for _, fault := range []string{"full file", "full database", "stopped database", "hung database"} {
+	for _, fault := range []string{"full file", "read-only file", "full database", "stopped database", "hung database"} {
 		t.Run(fault, func(t *testing.T) {
-			if fault == "hung database" { // package node tests it in every run
+			if !strings.HasPrefix(fault, "full") { // a short run has one fault for each kind of store
 				inFull(t)
 			}
 			t.Parallel()
 			s := &stored{dir: smallDisk(t)}
 			args := []string{"--data-dir", filepath.Join(s.dir, "{node}")}
-			if fault != "full file" {
+			if strings.HasSuffix(fault, "database") {
 				s.db = storetest.StartPostgres(t)
 				args = []string{"--store", s.db.URL(t)}
 				s.db.MoveTo(t, args[1], filepath.Join(s.dir, "b"))
@@ -54,6 +56,12 @@ func TestStoreOutage(t *testing.T) {
 			ballast := filepath.Join(s.dir, "b", "ballast")
 			mend := func(testing.TB) { s.must(os.Remove(ballast)) }
 			switch fault {
+			case "read-only file": // a mounted disk with an open file cannot be made read-only, but this limit fails all writes too
+				limit := func(bytes string) {
+					s.must(exec.Command("prlimit", "--pid", fmt.Sprint(s.nodes.Pid("b")), "--fsize="+bytes+":").Run())
+				}
+				limit("0")
+				mend = func(testing.TB) { limit("unlimited") }
 			case "stopped database":
 				s.db.Stop(t)
 				mend = s.db.Start

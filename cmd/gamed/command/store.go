@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -47,7 +49,7 @@ entity, in whatever order the files come.`,
 	f.StringVar(&o.dataDir, "data-dir", "", "`DIR` of a stopped node (environment GAMED_DATA_DIR)")
 	sub := func(use, short, long string, run func(ctx context.Context, s store.Store) error) *cobra.Command {
 		c := &cobra.Command{Use: use, Short: short, Long: long, Args: cobra.NoArgs}
-		c.RunE = action(func(*cobra.Command, []string) error { return o.with(run) })
+		c.RunE = action(func(*cobra.Command, []string) error { return o.with(run, use == "import") })
 		cmd.AddCommand(c)
 		return c
 	}
@@ -63,7 +65,7 @@ are written over again: import while the nodes are stopped.`, func(ctx context.C
 }
 
 // with opens the store, calls run and closes the store.
-func (o *storeOptions) with(run func(ctx context.Context, s store.Store) error) error {
+func (o *storeOptions) with(run func(ctx context.Context, s store.Store) error, creates bool) error {
 	if o.name == "" && o.dataDir == "" {
 		o.name, o.dataDir = o.e.getenv("GAMED_STORE"), o.e.getenv("GAMED_DATA_DIR")
 	}
@@ -72,6 +74,9 @@ func (o *storeOptions) with(run func(ctx context.Context, s store.Store) error) 
 	}
 	if o.name != "bolt" && !store.Shared(o.name) || o.name == "bolt" && o.dataDir == "" {
 		return usage(errors.New("which store? give --data-dir DIR of a stopped node, or --store postgres://…"))
+	}
+	if _, err := os.Stat(filepath.Join(o.dataDir, store.BoltFile)); o.name == "bolt" && !creates && err != nil { // a typing error must not give an empty backup
+		return unreachable(fmt.Errorf("no store in --data-dir: %w", err))
 	}
 	ctx, cancel := o.e.untilSignal()
 	defer cancel()
@@ -108,7 +113,10 @@ func (o *storeOptions) check(ctx context.Context, s store.Store) error {
 				_, err = fmt.Fprintf(o.e.stdout, "✗ %s is damaged: its %d bytes are kept aside\n", d.Key, len(d.Raw))
 				return err
 			}
-			if r.Key != "" {
+			if string(r.State) == store.Unreadable {
+				damaged++
+				_, err = fmt.Fprintf(o.e.stdout, "✗ %s was damaged in the file that it came from\n", r.Key)
+			} else if r.Key != "" && len(r.State) > 0 {
 				seen.add()
 				bytes += len(r.State)
 			}
@@ -207,7 +215,17 @@ func (o *storeOptions) restore(ctx context.Context, s store.Store, force bool) e
 	in := bufio.NewReaderSize(o.e.stdin, 1<<16)
 	done, newer, lines, term := counter{w: o.e.stderr, what: "records imported"}, 0, 0, uint64(0)
 	batch, size := map[string]store.Record{}, 0
+	_, err := s.Load(ctx, store.ClusterPart, "")
+	used := err == nil                  // in a new store, a newer record can only be from another export in the same input
+	forced := map[string]store.Record{} // versions only: an older export must not be forced over a newer one
 	flush := func() error {
+		for key, r := range batch {
+			if old := forced[key]; r.Before(&old) {
+				delete(batch, key)
+			} else if force {
+				forced[key] = store.Record{Term: r.Term, Count: r.Count}
+			}
+		}
 		n, err := save(ctx, s, batch, force)
 		newer += n
 		batch, size = map[string]store.Record{}, 0
@@ -243,8 +261,8 @@ func (o *storeOptions) restore(ctx context.Context, s store.Store, force bool) e
 	if err := admit(ctx, s, term); err != nil {
 		return unreachable(err)
 	}
-	_, err := fmt.Fprintf(o.e.stdout, "✓ %d records read, %d imported\n", done.n, done.n-newer)
-	if newer > 0 {
+	_, err = fmt.Fprintf(o.e.stdout, "✓ %d records read, %d imported\n", done.n, done.n-newer)
+	if newer > 0 && used {
 		return finding(errors.Join(err, fmt.Errorf("%d records are newer in the store and stay; --force replaces them", newer)))
 	}
 	return err
@@ -260,15 +278,14 @@ func cmpErr(err error) error {
 // save writes records. It returns how many were refused because the store has newer ones. With force it replaces those too.
 func save(ctx context.Context, s store.Store, records map[string]store.Record, force bool) (newer int, err error) {
 	late, err := s.Save(ctx, slices.Collect(maps.Values(records)))
-	if err != nil || !force || len(late) == 0 {
-		return len(late), err
+	for try := 0; try < 2 && force && err == nil && len(late) > 0; try++ { // first the partition's term refuses a record, then its own version
+		var batch []store.Record
+		for _, l := range late {
+			l.Term, l.Count = l.StoredTerm, l.StoredCount+1
+			batch = append(batch, l.Record)
+		}
+		late, err = s.Save(ctx, batch)
 	}
-	var batch []store.Record
-	for _, l := range late {
-		l.Term, l.Count = l.StoredTerm, l.StoredCount+1
-		batch = append(batch, l.Record)
-	}
-	late, err = s.Save(ctx, batch)
 	return len(late), err
 }
 

@@ -1,0 +1,146 @@
+package faults
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"gamed/client"
+	"gamed/game"
+	"gamed/internal/shard"
+	"gamed/internal/store/storetest"
+	"gamed/loadtest"
+)
+
+// TestEagerRestore imports copies of one exported account into a new store. All must come into memory without a message.
+func TestEagerRestore(t *testing.T) {
+	bothStores(t, func(t *testing.T, kind string) {
+		players, dir := 500, t.TempDir()
+		if *full {
+			players = 100_000
+		}
+		into, args := "--data-dir="+filepath.Join(dir, "a"), "--data-dir="+filepath.Join(dir, "{node}")
+		if kind == "postgres" {
+			inFull(t)
+			into = "--store=" + storetest.StartPostgres(t).SocketURL(t)
+			args = into
+		}
+		from := "--data-dir=" + t.TempDir()
+		w := run(t, 1, loadtest.NodesOptions{Args: []string{from}})
+		ctx, stop := context.WithTimeout(t.Context(), 5*time.Minute)
+		defer stop()
+		_, err := w.depositOnce(ctx, "ann", "1")
+		_, _, stopped := w.nodes.Terminate("a", time.Minute)
+		binary, _ := gamed() // run has checked it
+		out, exported := exec.CommandContext(ctx, binary, "store", "export", from).Output()
+		var line map[string]any
+		w.must(errors.Join(err, stopped, exported, json.Unmarshal(out, &line)))
+		var lines bytes.Buffer
+		for i := range players {
+			key := fmt.Sprint("player/sleeper-", i)
+			line["key"], line["partition"] = key, shard.PartitionOf(key)
+			w.must(json.NewEncoder(&lines).Encode(line))
+		}
+		imports := exec.CommandContext(ctx, binary, "store", "import", into)
+		imports.Stdin = &lines
+		w.must(imports.Run())
+
+		s := &stored{balance: 1, world: alone(t, 3, 0, loadtest.NodesOptions{AtOnce: true, Args: []string{args, "--restore", "eager", "--expect", "3"}})}
+		s.must(s.inMemory(players))
+		s.note("%d players are in memory", players)
+		s.must(s.wake())
+	})
+}
+
+// crowd lets players call as fast as they can, or with a pause. It returns the sorted times of the calls that succeeded.
+func crowd(ctx context.Context, players []*client.Client, d, pause time.Duration, topic, event string) (times []time.Duration) {
+	ctx, stop := context.WithTimeout(ctx, d)
+	defer stop()
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	payload := game.NewMap().Int("amount", 1).Payload()
+	for _, c := range players {
+		all.Go(func() {
+			for until(ctx, pause) {
+				began := time.Now()
+				if _, err := c.Call(ctx, topic, event, payload); err == nil {
+					mu.Lock()
+					times = append(times, time.Since(began))
+					mu.Unlock()
+				}
+			}
+		})
+	}
+	all.Wait()
+	slices.Sort(times)
+	return times
+}
+
+func (w *world) logIn(count int) (players []*client.Client) {
+	for i := range count {
+		c, err := client.Dial(w.t.Context(), w.nodes.Alive(), client.Options{Name: fmt.Sprint("p", i), Dialer: w.nodes.Dial})
+		w.must(err)
+		w.t.Cleanup(func() { _ = c.Close() })
+		players = append(players, c)
+	}
+	return players
+}
+
+// TestStoreNumbers measures what docs/operating/state.md says. It only prints, because the figures depend on the machine.
+func TestStoreNumbers(t *testing.T) {
+	inFull(t)
+	db := storetest.StartPostgres(t)
+	for kind, arg := range map[string]string{"bolt": "--data-dir=" + filepath.Join(t.TempDir(), "{node}"), "postgres": "--store=" + db.URL(t)} {
+		t.Run("deposits "+kind, func(t *testing.T) {
+			w := run(t, 3, loadtest.NodesOptions{Args: []string{arg}})
+			times := crowd(t.Context(), w.logIn(500), 10*time.Second, 20*time.Millisecond, "bank:", "deposit")
+			t.Logf("%d durable deposits a second, p99 %v", len(times)/10, times[len(times)*99/100])
+		})
+	}
+	var slowed atomic.Bool
+	var brake sync.WaitGroup
+	slowDown := func(t testing.TB) {
+		slowed.Store(true)
+		brake.Go(func() {
+			for slowed.Load() {
+				db.Pause(t)
+				until(t.Context(), 500*time.Millisecond)
+				db.Resume(t)
+				until(t.Context(), 5*time.Millisecond)
+			}
+		})
+	}
+	for fault, do := range map[string][2]func(testing.TB){"dead": {db.Stop, db.Start}, "hung": {db.Pause, db.Resume},
+		"slow": {slowDown, func(testing.TB) { slowed.Store(false); brake.Wait() }}} {
+		t.Run("echo "+fault, func(t *testing.T) {
+			w := run(t, 1, loadtest.NodesOptions{Args: []string{"--store", db.URL(t)}})
+			players := w.logIn(110)
+			p99 := func() float64 {
+				var saving sync.WaitGroup
+				defer saving.Wait()
+				saving.Go(func() { crowd(t.Context(), players[100:], 2*time.Second, 200*time.Millisecond, "bank:", "deposit") })
+				times := crowd(t.Context(), players[:100], 2*time.Second, 20*time.Millisecond, "echo:", "echo")
+				return times[len(times)*99/100].Seconds()
+			}
+			var ratios []float64
+			for range 5 {
+				well := p99()
+				do[0](t)
+				ratios = append(ratios, p99()/well)
+				do[1](t)
+				w.must(w.says("store", false))
+			}
+			slices.Sort(ratios)
+			t.Logf("p99 of echo with a %s database, as a ratio to a working one: median %.2f of %.2f", fault, ratios[2], ratios)
+		})
+	}
+}
