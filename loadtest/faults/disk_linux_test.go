@@ -8,9 +8,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"gamed/client"
 	"gamed/internal/store/storetest"
@@ -55,6 +55,7 @@ func TestStoreOutage(t *testing.T) {
 			s.must(s.wake())
 			ballast := filepath.Join(s.dir, "b", "ballast")
 			mend := func(testing.TB) { s.must(os.Remove(ballast)) }
+			told := "the store does not work"
 			switch fault {
 			case "read-only file": // a mounted disk with an open file cannot be made read-only, but this limit fails all writes too
 				limit := func(bytes string) {
@@ -69,14 +70,22 @@ func TestStoreOutage(t *testing.T) {
 				s.db.Pause(t)
 				mend = s.db.Resume
 			default:
+				told = "space left on device"
 				_ = os.WriteFile(ballast, make([]byte, 24<<20), 0o600) // as much as fits
 			}
-			for i := 0; err == nil; i++ { // the store has some room left in its own files
-				ctx, stop := context.WithTimeout(t.Context(), 3*time.Second)
-				_, err = s.depositOnce(ctx, fmt.Sprint("new-", i), "1")
-				stop()
+			ctx, stop := context.WithCancel(t.Context())
+			var newcomers sync.WaitGroup
+			for n := range 32 { // the store has some room left in its own files
+				newcomers.Go(func() {
+					for i := 0; ctx.Err() == nil; i++ {
+						_, _ = s.depositOnce(ctx, fmt.Sprint("new-", n, "-", i), "1")
+					}
+				})
 			}
-			s.must(s.says("store", true))
+			err = s.says(told, true)
+			stop()
+			newcomers.Wait()
+			s.must(err)
 			_, err = ann.Call(t.Context(), "echo:", "echo", nil)
 			s.must(errors.Join(err, ann.Close()))
 			woken := make(chan error, 1)

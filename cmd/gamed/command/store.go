@@ -116,7 +116,7 @@ func (o *storeOptions) check(ctx context.Context, s store.Store) error {
 			if string(r.State) == store.Unreadable {
 				damaged++
 				_, err = fmt.Fprintf(o.e.stdout, "✗ %s was damaged in the file that it came from\n", r.Key)
-			} else if r.Key != "" && len(r.State) > 0 {
+			} else if r.Key != "" {
 				seen.add()
 				bytes += len(r.State)
 			}
