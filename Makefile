@@ -129,7 +129,7 @@ secrets: build ## keys and certificates for SECURE=1 in deploy/secrets; what is 
 	sh deploy/secrets.sh $(GAMED_SECRETS)
 
 up: image $(if $(SECURE),secrets) ## three nodes in containers; players on 127.0.0.1:7301..7303, consoles on 7401..7403; SECURE=1: all security on
-	$(COMPOSE) up --detach
+	@if [ "$$($(COMPOSE) ps --services --filter status=running | grep -c ^gamed-)" = 3 ]; then $(MAKE) -o image upgrade; else $(COMPOSE) up --detach; fi
 
 upgrade: image ## the same nodes with the present binary and settings, one after the other: nobody loses anything
 	$(if $(SECURE),COMPOSE_FILE=docker-compose.secure.yml GAMED_ADMIN_TOKEN_FILE=$(or $(GAMED_SECRETS),secrets)/viewer.token) deploy/upgrade.sh

@@ -6,6 +6,8 @@
 #   deploy/drills/drill.sh split      a node is cut off from the others (needs root, nft, and no nodes of --scale)
 #   deploy/drills/drill.sh drain      a node is stopped in order and started again
 #   deploy/drills/drill.sh upgrade    every node is replaced, one after the other
+#   deploy/drills/drill.sh outage     a node cannot write to its disk (needs root)
+#   deploy/drills/drill.sh powercut   all nodes are killed at once and started again
 #   deploy/drills/drill.sh all
 #
 # Each drill prints "right" or "WRONG" and why. Every account must be exact, and the cluster must be well again. In a drain and an upgrade no
@@ -27,10 +29,30 @@ crash() { fault "kill gamed-2" "start gamed-2"; }
 silent() { "${load[@]}" --stages "$((hold + 3))s:$players" --fault "1s:stop gamed-2 ${hold}s"; }
 split() { fault "split gamed-3|gamed-1,gamed-2" heal; }
 drain() { fault "drain gamed-2" "start gamed-2" --max-errors 0%; }
-upgrade() {
+upgrade() { during deploy/upgrade.sh --max-errors 0%; }
+outage() { during break_disk; }
+powercut() { during cut_power; }
+
+containers() { docker ps --quiet --filter "label=com.docker.compose.project=${COMPOSE_PROJECT_NAME:-deploy}" --filter expose=7300 "$@"; }
+cut_power() {
+	local ids
+	mapfile -t ids < <(containers)
+	sleep 3 && docker kill "${ids[@]}" && docker start "${ids[@]}" && await 60 bin/gamed check
+}
+# With a file size limit of 0 every write fails. Players give a deposit up after some time, so the outage is short.
+break_disk() (
+	pid=$(docker inspect --format '{{.State.Pid}}' "$(containers --filter label=com.docker.compose.service=gamed-2)")
+	limit() { setpriv --reuid "$(stat -c %u "/proc/$pid")" --regid "$(stat -c %g "/proc/$pid")" --clear-groups prlimit --pid "$pid" --fsize="$1:"; }
+	reported() { [[ $(bin/gamed check 2>&1) == *store* ]]; }
+	trap 'limit unlimited' EXIT
+	limit 0 && await 20 reported && sleep 5
+)
+
+# during COMMAND [FLAG…] lets players play while a command runs.
+during() {
 	local status=0
-	"${load[@]}" --stages "20m:$players" --max-errors 0% &
-	await 60 playing && deploy/upgrade.sh || status=1
+	"${load[@]}" --stages "20m:$players" "${@:2}" &
+	await 60 playing && "$1" && await 60 bin/gamed check || status=1
 	kill $! # gamed-load then judges what has happened so far
 	wait $! || :
 	grep -q '^verdict.*exact' "$report" && return $status
@@ -68,6 +90,7 @@ drill() {
 		case $name in
 		crash | silent) want=NodeDown ;;
 		split) want=NodeCutOff ;;
+		outage | powercut) want=$fired ;; # which alerts about nodes fire depends on the timing
 		esac
 		if [[ $fired != *"$want"* || -z $want && -n $fired ]]; then
 			wrong "alerts: ${fired:-none}; expected: ${want:-none}" <"$report"
@@ -80,10 +103,10 @@ drill() {
 }
 
 case ${1:-} in
-crash | silent | split | drain | upgrade) drills=$1 ;;
-all) drills="crash silent split drain upgrade" ;;
+crash | silent | split | drain | upgrade | outage | powercut) drills=$1 ;;
+all) drills="crash silent split drain upgrade outage powercut" ;;
 *)
-	sed -n '2,16s/^# \{0,1\}//p' "$self"
+	sed -n '2,18s/^# \{0,1\}//p' "$self"
 	exit 2
 	;;
 esac

@@ -41,7 +41,7 @@ func (n node) ToNode(to envelope.NodeID, e *envelope.Envelope) error {
 	return nil
 }
 
-func (n node) Has(uint16, string) bool { return false }
+func (n node) Has(uint16, string) bool { return true }
 
 func (n node) Put(_ store.Record, saved func()) bool {
 	if saved != nil && !n.w.storeDown {
@@ -50,7 +50,7 @@ func (n node) Put(_ store.Record, saved func()) bool {
 	return !n.w.storeDown
 }
 
-func (n node) Ready() error {
+func (n node) Ready(uint16) error {
 	if n.w.storeDown {
 		return errors.New("the store is down")
 	}

@@ -46,6 +46,7 @@ type Keeper struct {
 
 	floor   atomic.Uint64                   // see Floor
 	fenced  [shard.Partitions]atomic.Uint64 // the store refuses owners up to this term
+	shutOut atomic.Bool                     // the store has refused this node for longer than tableWait
 	damaged atomic.Pointer[string]          // key of the last entity that could not be read
 
 	mu        sync.Mutex    // guards the fields below
@@ -122,7 +123,7 @@ func (k *Keeper) Has(part uint16, key string) bool {
 
 // Ready implements replica.Saver.
 func (k *Keeper) Ready(part uint16) error {
-	if k.isFenced(part) {
+	if k.shutOut.Load() && k.isFenced(part) { // in a planned move the table follows in a moment, and the call goes to the next owner
 		return errFenced
 	}
 	if err := k.queue.Ready(); err != nil || k.files == nil {

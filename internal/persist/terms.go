@@ -62,9 +62,13 @@ func (k *Keeper) raiseTerms() func(context.Context) {
 				silent++
 			}
 		}
-		if parts, floor := k.fencedParts(t); parts == 0 || len(t.Nodes) <= silent {
+		if parts, floor := k.fencedParts(t); parts == 0 {
+			k.shutOut.Store(false)
 			since = time.Now()
 		} else if time.Since(since) >= tableWait {
+			if k.shutOut.Store(true); len(t.Nodes) <= silent {
+				return
+			}
 			k.log.Info("the store knows larger terms than the table: all partitions get new terms", "above", floor)
 			k.askAll(ctx, t.Nodes, &question{Verb: askRaise, Term: floor})
 			since = time.Now()

@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"gamed/client"
 	"gamed/game"
 	"gamed/internal/admin"
+	"gamed/internal/store"
 	"gamed/internal/store/storetest"
 	"gamed/loadtest"
 )
@@ -156,13 +158,20 @@ func (s *stored) wake() error {
 func TestPowerCut(t *testing.T) {
 	bothStores(t, func(t *testing.T, kind string) {
 		s := withStore(t, kind, 3, 0, "--expect", "3")
-		s.under(load{savers: 40, rooms: -1, calm: true}, func(context.Context) error {
+		s.under(load{savers: 40, rooms: -1, calm: true}, func(ctx context.Context) error {
+			guest := s.logIn(1)[0] // its session is a change that is not durable
+			session := guest.Session()
+			until(ctx, time.Second)
 			err := errors.Join(s.wake(), s.cutPower("a", "b", "c"), os.RemoveAll(filepath.Join(s.dir, "a")))
 			if s.db != nil {
 				s.db.Kill(t)
 				s.db.Start(t)
 			}
-			return errors.Join(err, s.powerOn("a", "b", "c"), s.wake())
+			err = errors.Join(err, s.powerOn("a", "b", "c"), s.wake())
+			if _, failed := guest.Call(ctx, "echo:", "echo", nil); failed != nil || guest.Session() != session {
+				t.Errorf("a session that was older than a second is lost: %v", failed)
+			}
+			return err
 		})
 	})
 }
@@ -283,4 +292,28 @@ func TestStoreUnderRandomFaults(t *testing.T) {
 			return errors.Join(err, s.whole(ctx, time.Now()))
 		})
 	})
+}
+
+// TestDamagedRecords: the other file repairs them. If both are damaged, the players are refused and get no empty accounts.
+func TestDamagedRecords(t *testing.T) {
+	s := withStore(t, "bolt", 2, 0, "--expect", "2")
+	damage := func(names ...string) {
+		s.must(s.cutPower("a", "b"))
+		for _, name := range names {
+			file := filepath.Join(s.dir, name, store.BoltFile)
+			b, err := os.ReadFile(file)
+			s.must(errors.Join(err, os.WriteFile(file, bytes.ReplaceAll(b, []byte("p/bank"), []byte("p/bonk")), 0o600)))
+		}
+		s.must(s.powerOn("a", "b"))
+	}
+	s.must(s.wake())
+	damage("a")
+	s.must(s.wake())
+	damage("a", "b")
+	s.must(s.says("is damaged", true))
+	ctx, stop := context.WithTimeout(t.Context(), time.Second)
+	defer stop()
+	if has, err := s.depositOnce(ctx, "sleeper-0", "last"); err == nil {
+		t.Errorf("a damaged account is served with %d", has)
+	}
 }

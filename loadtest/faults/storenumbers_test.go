@@ -6,8 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -143,4 +145,34 @@ func TestStoreNumbers(t *testing.T) {
 			t.Logf("p99 of echo with a %s database, as a ratio to a working one: median %.2f of %.2f", fault, ratios[2], ratios)
 		})
 	}
+}
+
+// TestADayOfPlayers lets waves of new players deposit, and kills a node after each wave. No player may stay in memory.
+func TestADayOfPlayers(t *testing.T) {
+	inFull(t)
+	s := withStore(t, "bolt", 3, 0, "--expect", "3")
+	ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute)
+	defer stop()
+	for wave := range 5 {
+		var all sync.WaitGroup
+		for n := range 100 {
+			all.Go(func() {
+				for i := range 100 {
+					if _, err := s.depositOnce(ctx, fmt.Sprint("p", wave, "-", n, "-", i), "1"); err != nil {
+						t.Error(err)
+						return
+					}
+				}
+			})
+		}
+		all.Wait()
+		s.must(errors.Join(s.cutPower("c"), s.powerOn("c"), s.inMemory(0)))
+		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.nodes.Pid("a"))) // only for the log
+		s.note("node a after %d players: %s", (wave+1)*10_000, regexp.MustCompile("RssAnon.*").Find(status))
+	}
+	r, err := loadtest.Bank(ctx, loadtest.BankOptions{Nodes: s.nodes, Players: 100, Pause: slow, Duration: 5 * time.Second, Kills: 3, Seed: *seed})
+	if err != nil || !r.OK {
+		t.Fatalf("%+v, %v", r, err)
+	}
+	s.note("deposits are acknowledged again after a kill: %v", r.Recovery)
 }
