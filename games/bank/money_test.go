@@ -28,6 +28,7 @@ func TestMoneyIsConserved(t *testing.T) {
 		if rapid.Bool().Draw(rt, "big ones too") {
 			n = rapid.OneOf(n, rapid.Int64Range(Max-20, Max))
 		}
+		down := false
 		for range rapid.IntRange(1, 40).Draw(rt, "steps") {
 			who, amount := name.Draw(rt, "who"), n.Draw(rt, "amount")
 			p := w.Player(who)
@@ -37,6 +38,7 @@ func TestMoneyIsConserved(t *testing.T) {
 				code, _ := p.Call(Topic, "deposit", amountOf(amount).Text("id", id))
 				content := fmt.Sprint(amount)
 				switch first := ids[who+id]; {
+				case down && code == protocol.CodeUnavailable: // the store may lack the first attempt
 				case first == "" && code == protocol.CodeOK:
 					ids[who+id], model[who] = content, model[who]+amount
 					full = full || amount > 20
@@ -56,7 +58,8 @@ func TestMoneyIsConserved(t *testing.T) {
 				}
 			case 5:
 				w.Crash(account0(who))
-				w.StoreDown(rapid.Bool().Draw(rt, "down"))
+				down = rapid.Bool().Draw(rt, "down")
+				w.StoreDown(down)
 			case 6:
 				w.Advance(time.Duration(rapid.Int64Range(0, 20_000).Draw(rt, "ms")) * time.Millisecond)
 			}

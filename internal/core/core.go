@@ -53,6 +53,8 @@ type Store interface {
 	replica.Saver
 	// Filled calls report, now or later, for the partitions whose filling node also has the entities that are not in memory.
 	Filled(table uint64, parts shard.PartSet, report func(table uint64, parts shard.PartSet))
+	// IsDown reports whether writes or loads fail.
+	IsDown() bool
 	// Floor returns a term that all partitions must exceed before the store accepts their owners, or 0.
 	Floor() uint64
 	// Outdated reports whether the store has newer states of a partition than this node, which becomes its owner.
@@ -227,7 +229,7 @@ func (c *Core) Closed(conn gateway.Conn) {
 	c.Relays.Gone(conn.ID())
 }
 
-// Degraded reports whether this node is degraded. It becomes so when a table is. It stays so until all copies are back, and all commands
+// Degraded reports whether this node is degraded. It becomes so when a table is, or the store fails. It stays so until all copies are back, and all commands
 // from a split have reached their owners. A join or a drain alone does not make it degraded.
 func (c *Core) Degraded() bool { return c.degraded.Load() }
 

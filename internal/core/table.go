@@ -145,9 +145,13 @@ func (c *Core) tick(now time.Time) {
 	if merged || now.Sub(c.healed) > mergeWait {
 		c.merging.Store(false)
 	}
+	down := c.opt.Store != nil && c.opt.Store.IsDown()
+	if down {
+		c.setDegraded(true)
+	}
 	if !merged {
 		c.unmerged = now
-	} else if c.Degraded() && !t.Degraded() && t.Full() {
+	} else if c.Degraded() && !down && !t.Degraded() && t.Full() {
 		c.setDegraded(false)
 	}
 	// Rule 6: a node that is missing and may live can go on from an older copy.

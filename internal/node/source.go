@@ -393,12 +393,13 @@ func (n *Node) degradedWhy() (why []string) {
 	for _, m := range t.Missing {
 		why = append(why, "node "+m.ID.Name+" is missing")
 	}
+	why = append(why, n.stored.Problems()...)
 	if len(why) == 0 && n.core.Degraded() {
 		if why = append(why, "the cluster has too few nodes for --copies"); !t.Degraded() {
 			why[0] = "some copies do not have everything yet"
 		}
 	}
-	return append(why, n.stored.Problems()...)
+	return why
 }
 
 func (n *Node) showDegraded(reg prometheus.Registerer) {

@@ -152,6 +152,7 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 		_ = c.Close()
 		t.Error("a player whose account cannot be read was given a new one")
 	}
+	eventually(t, 10*time.Second, "the node to be degraded", n.core.Degraded)
 	if len(n.degradedWhy()) == 0 {
 		t.Error("operators are not told")
 	}

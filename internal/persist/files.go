@@ -331,3 +331,15 @@ func (f *files) problems() (why []string) {
 	slices.Sort(why)
 	return why
 }
+
+// isDown reports whether a file that this node needs is missing or cannot be written.
+func (f *files) isDown() bool {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	for _, p := range f.peers {
+		if p.queue.Failure() != nil {
+			return true
+		}
+	}
+	return slices.ContainsFunc(f.owned[:], func(o *owned) bool { return o != nil && o.awaited != nil })
+}

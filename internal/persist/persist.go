@@ -321,6 +321,9 @@ func (k *Keeper) Tick() {
 	}
 }
 
+// IsDown implements core.Store.
+func (k *Keeper) IsDown() bool { return k.queue.Failure() != nil || k.files != nil && k.files.isDown() }
+
 // Problems returns what is wrong with the store, for operators.
 func (k *Keeper) Problems() (why []string) {
 	if k == nil {
