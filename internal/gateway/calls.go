@@ -13,11 +13,12 @@ import (
 
 // openCalls has the open calls of one connection. The zero value has none.
 type openCalls struct {
-	open  []call  // a part of mem.list
-	aged  bool    // keep has taken a call that is older than its read
-	mem   *memory // nil if no call is open
-	bytes int
-	twice []closedCall // calls that were sent twice or given up, oldest first. A further answer is not for the client
+	open   []call  // a part of mem.list
+	resent bool    // an open call may have been sent twice
+	aged   bool    // keep has taken a call that is older than its read
+	mem    *memory // nil if no call is open
+	bytes  int
+	twice  []closedCall // calls that were sent twice or given up, oldest first. A further answer is not for the client
 }
 
 // closedCall is a call that took long, and whose client has an answer. If that was unavailable, the client sends the call again, and it
@@ -162,7 +163,7 @@ func (c *openCalls) rest() {
 		m.frames = m.frames[:0]
 		memories.Put(m)
 	}
-	c.mem, c.open = nil, nil
+	c.mem, c.open, c.resent = nil, nil, false
 }
 
 // batch is the frames of calls that came in one read.
@@ -173,6 +174,7 @@ type batch struct {
 
 // again returns a copy of all open calls, in order, to be sent once more.
 func (c *openCalls) again() (all []batch) {
+	c.resent = len(c.open) > 0
 	for i := range c.open {
 		k := &c.open[i]
 		if i == 0 || !c.received(k).Equal(c.received(&c.open[i-1])) {
@@ -226,7 +228,7 @@ func (c *openCalls) answered(frames []byte) []byte {
 		drop, inDoubt := false, false
 		ref, ok := protocol.ReplyRef(frame[protocol.LengthSize:])
 		if ok {
-			inDoubt = c.refusesRepeat(ref, frame)
+			inDoubt = c.resent && c.refusesRepeat(ref, frame)
 			drop = c.settle(ref) || inDoubt
 		}
 		switch {

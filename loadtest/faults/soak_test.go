@@ -102,6 +102,11 @@ func (s *soak) step(ctx context.Context) error {
 	if err := errors.Join(ends[1](), <-first, s.whole(ctx, time.Now()), s.heal(ctx)); err != nil {
 		return err
 	}
+	for _, joined := range slices.DeleteFunc(s.nodes.Alive(), func(name string) bool { return name < "f" }) {
+		if err := errors.Join(s.terminate(joined), s.whole(ctx, time.Now())); err != nil {
+			return err
+		}
+	}
 	s.undegraded()
 	if died := s.nodes.Died(); len(died) > 0 {
 		return fmt.Errorf("%v: %v", pair, died)
@@ -132,13 +137,13 @@ func (s *soak) drain(ctx context.Context, names []string) (func() error, error) 
 	return func() error { return errors.Join(<-ended, s.nodes.Start(ctx, names[0], loadtest.Extra{})) }, nil
 }
 
-// join starts one more node. It is drained at the end.
+// join starts one more node. step drains it when the cluster is whole again.
 func (s *soak) join(ctx context.Context, _ []string) (func() error, error) {
 	name := "f"
 	if slices.Contains(s.nodes.Alive(), name) {
 		name = "g"
 	}
-	return func() error { return s.terminate(name) }, s.nodes.Start(ctx, name, loadtest.Extra{})
+	return func() error { return nil }, s.nodes.Start(ctx, name, loadtest.Extra{})
 }
 
 // splits cuts the cluster into two or three sides. Some splits are so short that the nodes do not notice them.

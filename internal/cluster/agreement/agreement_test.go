@@ -349,30 +349,6 @@ func TestNodesLostTogetherLeaveInOneTable(t *testing.T) {
 	c.want(2, 1)
 }
 
-// A node whose link comes and goes is accepted again at most once in ten seconds.
-func TestFlapping(t *testing.T) {
-	c := newCast(t, Config{Self: node(1), Expect: 2}).up(2).pass(time.Minute)
-	var times []time.Duration
-	for range 30 {
-		c.tell(LinkDown{ID: node(2), Closed: true}, Refused{node(2)}).pass(time.Second)
-		c.up(2)
-		for range 10 {
-			in := len(c.m.Table().Nodes) == 2
-			if c.pass(100 * time.Millisecond); !in && len(c.m.Table().Nodes) == 2 {
-				times = append(times, c.now)
-			}
-		}
-	}
-	if len(times) < 2 {
-		t.Fatalf("taken in %d times", len(times))
-	}
-	for i := 1; i < len(times); i++ {
-		if d := times[i] - times[i-1]; d < flapHold {
-			t.Errorf("taken in again after %v", d)
-		}
-	}
-}
-
 func TestLeaveEndsAll(t *testing.T) {
 	c := three(t, Config{}).tell(Leave{}, LinkDown{ID: node(2), Closed: true}, Refused{node(2)}).pass(time.Minute)
 	c.want(1, 1, 2, 3)

@@ -27,8 +27,7 @@
 //     one dead link between two live nodes moves nothing.
 //   - Repair first: after a crash the next table only repairs. A lost partition goes to a copy, and nothing else moves. A later table
 //     moves partitions to where placement wants them.
-//   - Flapping nodes: a node that was lost may come back at once, but not twice within 10 s. After two returns within a minute it has to
-//     wait for 20 s, unless its link has held for 10 s.
+//   - Flapping nodes: a node that was lost may come back at once, because it may have the only state of a partition, and players.
 //   - No balancing in doubt: while a node comes and goes, partitions are moved for balance at most once a minute. They are not moved either
 //     while a member is silent and no other member has a link to it: then this node itself may be cut off.
 //   - Fencing: each partition has its own term, the fencing token. It becomes the table's term whenever the owner changes. It grows for all

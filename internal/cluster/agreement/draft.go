@@ -120,7 +120,7 @@ func (d *draft) leavers(t *shard.Table) (out []shard.Missing) {
 // was drained and knew it: before it has installed that table, it may still serve.
 func (d *draft) spared(t *shard.Table, i uint16) bool {
 	p := d.m.peers[t.Nodes[i]]
-	return p != nil && (p.left && d.goesOn(t, i) || p.draining && p.merged && p.last == t.Hash && holdsNothing(t, p.id))
+	return p != nil && (p.left && d.goesOn(t, i) || p.drained && holdsNothing(t, p.id))
 }
 
 // kept maps the indexes of a table's nodes to those of the next table, or to None.

@@ -8,16 +8,6 @@ func (m *Machine) returned(p *peer) {
 	p.readmitted, p.again = m.now, true
 }
 
-// early reports whether a node that came back into our table a moment ago has to wait before it may come back again. Each return costs its
-// partitions two moves. So a node that flaps has to wait for twice as long, unless its link has held for some time.
-func (m *Machine) early(p *peer) bool {
-	hold := flapHold
-	if p.flaps && m.now-p.up < flapHold {
-		hold *= 2
-	}
-	return p.again && m.now-p.readmitted < hold
-}
-
 // restless reports whether a member comes and goes. Then tables only repair, and move nothing for balance, until all members have stayed
 // for a while. There are two exceptions: once in flapFor the partitions are balanced nevertheless, so that one bad link does not keep a new
 // node idle for ever; and a node that drains does not have to wait.

@@ -18,7 +18,7 @@ const (
 	freshMax     = 2 * time.Second        // how long after a fetch an arriving table counts as its answer
 	fetchRetry   = 300 * time.Millisecond // time between two fetches from the same node
 	yieldMax     = 3 * time.Second        // how long this node waits for a newer table that was announced but has not arrived
-	absorbMax    = 12 * time.Second       // how long a side of a split waits to be absorbed before it makes a table itself; longer than flapHold
+	absorbMax    = 12 * time.Second       // how long a side of a split waits to be absorbed before it makes a table itself
 	gatherMax    = 3 * time.Second        // how long the absorbing side waits for links to all nodes of the other side
 	healedMax    = 3 * time.Second        // how long a table that heals a split is kept until all nodes have it
 	contactMin   = 2 * time.Second        // no node is given up earlier after the last contact, unless it is known to be gone
@@ -30,7 +30,7 @@ const (
 	aloneAfter   = 3 * time.Second         // after a pause, a node that reaches no other node acts again after this time
 	leaseGrain   = 100 * time.Millisecond  // the shell is told of a longer lease only if it is longer by at least this
 	foundMax     = 3 * time.Second         // quorum: how long it may take until all nodes have agreed to found a cluster
-	flapHold     = 10 * time.Second        // least time between two returns of the same life of a node
+	flapHold     = 10 * time.Second        // how long a node that flaps must have stayed before it gets partitions again
 	flapFor      = time.Minute             // a node that comes back twice within this time flaps
 	forgetFor    = 30 * time.Second        // how long a Forget waits until it takes effect
 	forget       = 10 * time.Minute        // how long a node that is gone is remembered, for flapHold

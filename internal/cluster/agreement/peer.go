@@ -36,6 +36,7 @@ type peer struct {
 	backed    time.Duration // quorum: when we sent the latest heartbeat whose answer backs this node's lease
 	links     []uint64
 	draining  bool
+	drained   bool // it has reported a table that gives it no role
 	merged    bool // see Report
 
 	newer, asked time.Duration // when its newer table was first noticed, and when its table was last fetched; 0: never
@@ -126,6 +127,7 @@ func (m *Machine) report(ev Report) {
 	}
 	p.reported, p.position, p.contested, p.draining = true, ev.Position, ev.Contested, ev.Draining
 	p.last, p.merged, p.spares = ev.Position.Hash, ev.Merged, ev.Spares
+	p.drained = p.draining && p.merged && (p.drained || p.last == m.table.Hash && holdsNothing(m.table, p.id))
 	m.fill(ev.Position.Hash, &ev.Filled)
 	p.belongs, p.ahead, p.inForce, p.readyAt = ev.Member, ev.Ahead, ev.InForce, m.now+max(ev.Fence, 0)
 	p.vote, p.founding = ev.Vote, ev.Founding
@@ -217,7 +219,7 @@ func (m *Machine) admissible(p *peer) bool {
 		return false
 	case m.foreign(p): // it comes with its whole side of a split: see heal.go
 		return false
-	case m.early(p), m.table.Term == 0 && p.founding: // it belongs to another cluster that is being founded
+	case m.table.Term == 0 && p.founding: // it belongs to another cluster that is being founded
 		return false
 	}
 	for _, id := range m.table.Nodes {
