@@ -215,7 +215,9 @@ func (r *relays) detach(e *envelope.Envelope) {
 			}
 			delete(had, topic)
 		}
-		had[rl.topic] = max(a.from, rl.last)
+		if had[rl.topic] = a.from; a.held == nil {
+			had[rl.topic] = max(a.from, rl.last)
+		}
 		delete(r.conns[e.Conn], e.Topic)
 		r.forget(rl, e.From, e.Conn)
 	}

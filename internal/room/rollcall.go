@@ -100,8 +100,7 @@ func (r *relays) roll(e *envelope.Envelope) {
 			if name <= e.From || e.Event != "" && name > e.Event || named[name] == a.conn {
 				continue
 			}
-			delete(r.conns[a.conn], rl.topic)
-			r.forget(rl, name, a.conn)
+			r.detach(&envelope.Envelope{Topic: rl.topic, From: name, Conn: a.conn}) // the next home may attach it again, and must replay nothing twice
 		}
 	}
 	for name, conn := range named {
