@@ -130,7 +130,8 @@ func (c *Core) tick(now time.Time) {
 	c.Parts.Tick(now)
 	c.ahead.follow(c, now)
 	c.sendAsides(now)
-	t, h := c.Router.Table(), agreement.Holdings{Spares: c.Parts.Spares(), Merged: c.holdings.Merged}
+	t, h := c.Router.Table(), agreement.Holdings{Merged: c.holdings.Merged}
+	h.Spares, h.Entities = c.Parts.Spares()
 	if c.parting.Load() == 0 && c.aside.empty() {
 		h.Merged = t.Term
 	}

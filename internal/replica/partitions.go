@@ -292,17 +292,19 @@ func (ps *Partitions) Peek(key string) (s state.Sections, ok bool) {
 }
 
 // Spares returns the partitions of which this node has some state, whatever the table says of it. If all nodes that had everything are dead, the
-// coordinator gives a partition to one of those that have something.
-func (ps *Partitions) Spares() (set shard.PartSet) {
+// coordinator gives a partition to one of those that have something. entities is their average number in these partitions.
+func (ps *Partitions) Spares() (set shard.PartSet, entities int) {
+	parts := 0
 	for part := range uint16(shard.Partitions) {
 		p := &ps.parts[part]
 		p.mu.Lock()
 		if len(p.records) > 0 {
 			set.Add(part)
+			parts, entities = parts+1, entities+len(p.records)
 		}
 		p.mu.Unlock()
 	}
-	return set
+	return set, entities / max(parts, 1)
 }
 
 // Tick repeats the questions that were not answered in time. Call it about ten times a second.

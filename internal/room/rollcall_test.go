@@ -241,3 +241,14 @@ func TestMembersOfARoomThatBeganAnew(t *testing.T) {
 		})
 	}
 }
+
+// One home believes that the gateway is gone. The next one has the member's socket still in its state.
+func TestAMemberThatARollCallRemovedGetsNothingTwice(t *testing.T) {
+	relayed(t, func(_ *testing.T, g *gate) {
+		ann := g.attach("ann", 1, 0)
+		g.push(1, 2)
+		g.roll(0, "", "", map[string]uint64{"bob": 2})
+		ann.want(1, 2)
+		g.attach("ann", 1, 3, 1, 2, 3).want(3)
+	})
+}

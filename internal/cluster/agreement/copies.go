@@ -23,6 +23,13 @@ import (
 // stepEvery is the least time between two tables that move partitions. The table after a crash does not wait for it.
 const stepEvery = 250 * time.Millisecond
 
+// Owners change in batches, because players wait while the old owner's workers release the entities. One table moves about entitiesAtOnce,
+// and at least minMoves partitions.
+const (
+	entitiesAtOnce = 6000
+	minMoves       = 16
+)
+
 // holding says which nodes have a partition, as indexes into the nodes of the table that is being made.
 type holding struct {
 	owner   uint16 // shard.None: the partition is unavailable
@@ -48,7 +55,7 @@ func (m *Machine) plan(members []shard.NodeID, rival *shard.Table, term uint64, 
 	at := indexes(want.Names, members)
 	ours, theirs := d.sides()
 	d.repair = rival != nil || m.lostHolder(d)
-	d.Settled = true
+	d.Settled, d.moves = true, max(minMoves, entitiesAtOnce/max(m.holdings.Entities, 1))
 	calm := !d.repair && !m.restless(members)
 	for p := range uint16(shard.Partitions) {
 		targets := d.targets(want, at, int(p))
@@ -298,6 +305,9 @@ func (d *draft) advance(p uint16, h *holding, targets []uint16, calm bool) {
 		h.copies.Add(h.filling - 1)
 		h.filling, h.since = 0, 0
 	} else if first := d.heir(h, targets); h.copies.Has(first) {
+		if d.moves--; d.moves < 0 {
+			return
+		}
 		h.copies.Remove(first)
 		h.copies.Add(h.owner)
 		h.owner = first

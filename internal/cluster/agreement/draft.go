@@ -13,6 +13,7 @@ type draft struct {
 	old       *shard.Table
 	rival     *shard.Table // the table of the other side of a split, if this one absorbs it; or nil
 	theirs    []shard.NodeID
+	moves     int      // how many more owners this table may change for balance
 	repair    bool     // the table only repairs, and moves nothing for balance
 	kept      []uint16 // maps indexes into the nodes of old to indexes into those of the new table
 	partial   int      // number of partitions that continue from an older state
