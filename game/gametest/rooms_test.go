@@ -127,6 +127,9 @@ func TestACrowdFillsRoomsExactlyAndLeavesNothing(t *testing.T) {
 	for i := range 12 {
 		calls = append(calls, w.Player(fmt.Sprint("p", i)).Start("den:", "find", object{"labels": object{"map": fmt.Sprint(i % 2)}}))
 	}
+	if list := w.Player("p0").OK("den:", "list", nil).Payload.Fields(); len(list.List("rooms")) != 6 {
+		t.Error("the lobby does not count the seats that it has promised")
+	}
 	w.Faults(nil)
 	w.Crash(game.Address{Topic: "den:"})
 	rooms := map[string]string{}
