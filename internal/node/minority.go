@@ -38,7 +38,7 @@ func (n *Node) lookForMajority(now time.Time) {
 	}
 	if n.minority.look(now, !n.cluster.Lease().Minority()) {
 		n.log.Warn("no majority of the table is in reach: players are sent away until it is")
-		n.events.add("minority", n.router.Self().Name, "no majority is in reach")
+		n.ops.Record("minority", n.router.Self().Name, "no majority is in reach")
 		n.core.Gateway.SendAway(protocol.CodeUnavailable, "no majority of the cluster is in reach here", 500)
 	}
 }

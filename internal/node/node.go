@@ -33,8 +33,11 @@ import (
 	"gamed/internal/core"
 	"gamed/internal/envelope"
 	"gamed/internal/listener"
+	"gamed/internal/memlimit"
+	"gamed/internal/ops"
 	"gamed/internal/persist"
 	"gamed/internal/player"
+	"gamed/internal/secrets"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -60,30 +63,22 @@ type Addrs struct {
 
 // Node is a running gamed node. New creates it, Run serves with it.
 type Node struct {
-	opt       Options
-	log       *slog.Logger
-	clock     *clock.Clock
-	cluster   *cluster.Cluster
-	listener  *listener.Server
-	admin     *admin.Server
-	core      *core.Core
-	router    *shard.Router
-	workers   *shard.Workers
-	peers     *peers
-	events    events
-	conflicts *conflicts
-	secrets   *secrets
-	memory    *memory
-	probes    *probes
-	registry  *prometheus.Registry
-	dead      actor.DeadLetters
-	watched   watched
-	stored    *persist.Keeper // nil with --store mem: nothing is kept outside memory
-	minority  minority
-	serving   chan struct{}
-	poisoned  chan error // capacity 1: a handler has blocked its worker for good
-	draining  atomic.Bool
-	drained   chan struct{} // closed when the drain has finished
+	opt      Options
+	log      *slog.Logger
+	clock    *clock.Clock
+	cluster  *cluster.Cluster
+	listener *listener.Server
+	admin    *admin.Server
+	core     *core.Core
+	router   *shard.Router
+	workers  *shard.Workers
+	ops      *ops.Service
+	secrets  *secrets.Set
+	memory   *memlimit.Watcher
+	stored   *persist.Keeper // nil with --store mem: nothing is kept outside memory
+	minority minority
+	draining atomic.Bool
+	drained  chan struct{} // closed when the drain has finished
 
 	ctx    context.Context // cancelled when Run returns
 	cancel context.CancelFunc
@@ -108,11 +103,9 @@ func New(opt Options) (*Node, error) {
 		words = append(words, g.Words...)
 	}
 	cfg := opt.Config
-	n := &Node{opt: opt, log: opt.Log, serving: make(chan struct{}, maxQueries), poisoned: make(chan error, 1), drained: make(chan struct{}), clock: clock.New()}
+	n := &Node{opt: opt, log: opt.Log, drained: make(chan struct{}), clock: clock.New()}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.peers = newPeers(n)
 	reg := prometheus.NewRegistry()
-	n.registry = reg
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 
 	var undo []func()
@@ -127,11 +120,11 @@ func New(opt Options) (*Node, error) {
 		reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "log", Name: "dropped_lines_total",
 			Help: "Lines of the log that were lost because nobody read it, or because they could not be written."}, func() float64 { return float64(opt.LogDropped()) }))
 	}
-	n.memory = newMemory(reg)
-	n.probes = newProbes(n, reg)
-	n.showDegraded(reg)
+	n.memory = memlimit.New(reg)
+	n.ops = ops.New(n.ctx, ops.Options{Config: &n.opt.Config, Version: opt.Version, Log: opt.Log, Registry: reg, Memory: n.memory,
+		Ready: n.Ready, Draining: n.draining.Load, Drain: n.drain, Go: n.wg.Go})
 	var err error
-	if n.secrets, err = loadSecrets(&n.opt.Config, n.log, reg); err != nil {
+	if n.secrets, err = secrets.Load(&n.opt.Config, n.log, reg); err != nil {
 		return fail(err)
 	}
 	n.listener, err = listener.New(n.listenerOptions(words, reg), sockets{n})
@@ -146,7 +139,7 @@ func New(opt Options) (*Node, error) {
 	n.cluster, err = cluster.New(cluster.Options{
 		Name: cfg.Node, Cluster: cfg.Cluster, MeshAddr: cfg.Mesh, GossipAddr: cfg.Gossip, AdvertiseHost: cfg.Advertise,
 		PlayersAddr: n.playersAddr(), AdminAddr: cfg.Admin, Join: cfg.Join, Expect: cfg.Expect, Policy: cfg.Policy, Copies: cfg.Copies, MinTerm: n.stored.MinTerm(), Version: opt.Version, Log: opt.Log,
-		Registerer: reg, Clock: n.clock, TLS: n.secrets.mesh, GossipKeys: n.secrets.gossip,
+		Registerer: reg, Clock: n.clock, TLS: n.secrets.Mesh(), GossipKeys: n.secrets.GossipKeys(),
 		Receive: n.receive,
 		OnTable: n.installed, OnEvent: n.happened,
 	})
@@ -154,14 +147,11 @@ func New(opt Options) (*Node, error) {
 		return fail(err)
 	}
 	undo = append(undo, n.cluster.Kill)
-	change := n.cluster.SetGossipKeys
-	n.secrets.gossipChange.Store(&change)
-	recheck := n.cluster.RecheckCertificates
-	n.secrets.rootsChange.Store(&recheck)
+	n.secrets.OnChange(n.cluster.SetGossipKeys, n.cluster.RecheckCertificates)
 	n.compose(games, reg)
-	reg.MustRegister(newConditionMetrics(n))
+	n.ops.Attach(n.cluster, n.core, n.listener, n.stored)
 	undo = append(undo, n.core.Close)
-	n.admin, err = admin.New(admin.Options{Addr: cfg.Admin, Who: n.secrets.who(), Insecure: cfg.Insecure, Source: source{n}, Gatherer: reg, Registerer: reg, Log: opt.Log})
+	n.admin, err = admin.New(admin.Options{Addr: cfg.Admin, Who: n.secrets.Who(), Insecure: cfg.Insecure, Source: n.ops, Gatherer: reg, Registerer: reg, Log: opt.Log})
 	if err != nil {
 		return fail(err)
 	}
@@ -175,9 +165,9 @@ func (n *Node) listenerOptions(words []game.Word, reg prometheus.Registerer) lis
 	o.Addr, o.Rate, o.Burst, o.Heartbeat = cfg.Listen, cfg.RateLimit, 2*cfg.RateLimit, cfg.Heartbeat
 	o.PerAddrConns, o.PerAddrRate = cmp.Or(cfg.AddressConns, listener.NoLimit), cmp.Or(cfg.AddressRate, listener.NoLimit)
 	o.Words, o.Logger, o.Registerer, o.Addrs = words, n.log, reg, n.otherPlayersAddrs
-	o.TLS, o.Authenticate = n.secrets.playersTLS(), n.secrets.authenticate()
+	o.TLS, o.Authenticate = n.secrets.PlayersTLS(), n.secrets.Authenticate()
 	o.WebOrigins = cfg.WebOrigins
-	o.TLSOnly, o.Pressure = o.TLS != nil && !cfg.Insecure, n.memory.pressure
+	o.TLSOnly, o.Pressure = o.TLS != nil && !cfg.Insecure, n.memory.Pressure
 	for _, network := range cfg.ProxyNetworks {
 		if p, err := netip.ParsePrefix(network); err == nil { // package config has checked it
 			o.ProxyNetworks = append(o.ProxyNetworks, p.Masked())
@@ -189,22 +179,18 @@ func (n *Node) listenerOptions(words []game.Word, reg prometheus.Registerer) lis
 // compose creates the core, which runs the entities.
 func (n *Node) compose(games map[string]*game.Game, reg prometheus.Registerer) {
 	cfg := n.opt.Config
-	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "actor", Name: "dead_letters_total",
-		Help: "Messages whose handler panicked."}, func() float64 { return float64(n.dead.Total()) }))
-	n.watched.init(reg, n)
-	n.conflicts = newConflicts(reg)
 	o := core.Options{Cluster: n.cluster, Games: games, Clock: n.clock, Quorum: cfg.Policy == cluster.Quorum, SessionTTL: cfg.SessionTTL, Heartbeat: cfg.Heartbeat,
 		Limits:   protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit), Outstanding: player.OpenCalls},
-		Conflict: n.conflict, Banned: n.banned, Log: n.log, Registerer: reg,
+		Conflict: n.ops.Conflict, Banned: n.ops.Banned, Log: n.log, Registerer: reg,
 		Workers: shard.Options{Dispatch: shard.Dispatch(cfg.Dispatch), Workers: cmp.Or(cfg.Workers, runtime.GOMAXPROCS(0)), IdleTimeout: cfg.Idle,
-			Lease: n.cluster.Lease().HeldAt, Panicked: n.died, Delayed: n.delayed, Exhausted: n.exhausted}}
+			Lease: n.cluster.Lease().HeldAt, Panicked: n.ops.Died, Delayed: n.ops.Delayed, Exhausted: n.ops.Exhausted}}
 	if n.stored != nil {
 		o.Store, o.Workers.Load = n.stored, n.stored.Load
 	}
 	n.core = core.New(o)
 	n.router, n.workers = n.core.Router, n.core.Workers
 	if n.stored != nil {
-		n.stored.Attach(persist.Node{Router: n.router, Workers: n.workers, Parts: n.core.Parts, Conflict: n.lateWrite, WithTable: n.core.WithTable, Ask: n.peers.ask})
+		n.stored.Attach(persist.Node{Router: n.router, Workers: n.workers, Parts: n.core.Parts, Conflict: n.ops.LateWrite, WithTable: n.core.WithTable, Ask: n.ops.Ask})
 	}
 }
 
@@ -226,10 +212,8 @@ func (s sockets) Closed(c *listener.Conn, _ listener.Reason) { s.n.core.Closed(c
 // receive handles a message from the mesh. e and its bytes are valid only during the call.
 func (n *Node) receive(from shard.NodeID, e *envelope.Envelope) {
 	switch e.Kind {
-	case envelope.Query:
-		n.peers.serve(from, e)
-	case envelope.Answer:
-		n.peers.answered(e)
+	case envelope.Query, envelope.Answer:
+		n.ops.Receive(from, e)
 	default:
 		n.core.Receive(from, e)
 	}
@@ -267,9 +251,9 @@ func (n *Node) Run(ctx context.Context) error {
 	var saved sync.WaitGroup
 	saved.Go(func() { n.stored.Run(storing) })
 	n.wg.Go(func() { n.core.Run(inner) })
-	n.wg.Go(func() { n.secrets.watch(inner) })
-	n.wg.Go(func() { n.memory.watch(inner) })
-	n.wg.Go(func() { n.probes.run(inner) })
+	n.wg.Go(func() { n.secrets.Watch(inner) })
+	n.wg.Go(func() { n.memory.Watch(inner) })
+	n.wg.Go(func() { n.ops.Run(inner) })
 	n.wg.Go(func() {
 		tick := time.NewTicker(100 * time.Millisecond)
 		defer tick.Stop()
@@ -291,7 +275,7 @@ func (n *Node) Run(ctx context.Context) error {
 		end := time.Now().Add(limit)
 		err = n.leave(limit)
 		within = time.Until(end)
-	case err = <-n.poisoned:
+	case err = <-n.ops.Poisoned():
 		n.log.Error("the node gives its players to the copies and ends", "err", err)
 		err = errors.Join(err, n.leave(min(n.opt.Config.DrainTimeout, actor.BlockedAfter)))
 	case <-n.ctx.Done(): // Kill was called
@@ -333,7 +317,7 @@ func (n *Node) close(within time.Duration) {
 			return
 		case <-tick.C:
 		}
-		if blocked := n.watched.blocked(); len(blocked) > 0 || waited >= min(within, closeMost) {
+		if blocked := n.ops.Blocked(); len(blocked) > 0 || waited >= min(within, closeMost) {
 			n.log.Error("a handler does not return: it ends with the process", "blocked", blocked)
 			return
 		}
@@ -362,7 +346,7 @@ func (n *Node) drain(ctx context.Context) error {
 		}
 	}
 	defer close(n.drained)
-	n.events.add("draining", n.router.Self().Name, "drain begun")
+	n.ops.Record("draining", n.router.Self().Name, "drain begun")
 	n.cluster.SetDraining(true)
 	code, reason := protocol.CodeDraining, "the node is drained: go on at another one"
 	var err error
@@ -432,7 +416,7 @@ func (n *Node) Ready() (bool, []string) {
 		return false, []string{"the node is drained"}
 	}
 	ok, why := n.cluster.Ready()
-	if blocked := n.watched.blocked(); len(blocked) > 0 {
+	if blocked := n.ops.Blocked(); len(blocked) > 0 {
 		return false, append(why, blocked...)
 	}
 	return ok, why
@@ -479,5 +463,8 @@ func (n *Node) happened(e cluster.Event) {
 	if e.Kind == cluster.EventLinkUp {
 		n.core.Linked(e.Node)
 	}
-	n.events.add(e.Kind, e.Node, e.Text)
+	n.ops.Record(e.Kind, e.Node, e.Text)
 }
+
+// Reload reads keys, certificates and tokens again. If a file is broken, the old secret stays in use, and the error names it.
+func (n *Node) Reload() error { return n.secrets.Reload() }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"log/slog"
 	"slices"
@@ -23,7 +24,7 @@ func panics(t testing.TB, n *running, times int) (kept []time.Duration) {
 	next := make(chan time.Time, 1)
 	bob := playerKey("bob")
 	for len(kept) < times {
-		before := n.dead.Total()
+		before := n.deadLetters()
 		key := playerKey("p" + strconv.FormatUint(before, 10)) // a new player each time, because one that panics repeatedly is quarantined
 		boom := envelope.Envelope{Kind: envelope.Call, Key: key, Part: shard.PartitionOf(key), From: bob, Ref: 1, TTL: time.Minute, Topic: "tower:", Event: "boom"}
 		began := time.Now()
@@ -33,10 +34,10 @@ func panics(t testing.TB, n *running, times int) (kept []time.Duration) {
 		if err := n.workers.Tell(bob, func(*shard.Worker, shard.Entity) { next <- time.Now() }); err != nil {
 			t.Fatal(err)
 		}
-		if took := (<-next).Sub(began); n.dead.Total() > before {
+		if took := (<-next).Sub(began); n.deadLetters() > before {
 			kept = append(kept, took)
 		} else { // the node cannot serve at this moment
-			eventually(t, 10*time.Second, "the panic", func() bool { return n.dead.Total() > before })
+			eventually(t, 10*time.Second, "the panic", func() bool { return n.deadLetters() > before })
 		}
 	}
 	slices.Sort(kept)
@@ -82,14 +83,20 @@ func TestAStormOfPanicsIsToldInShort(t *testing.T) {
 	for range 4 {
 		wg.Go(func() {
 			for range 250 {
-				n.died(actor.DeadLetter{At: time.Now(), Key: "player/ann", Cause: strings.Repeat("long ", 1000), Stack: "stack"})
+				n.ops.Died(actor.DeadLetter{At: time.Now(), Key: "player/ann", Cause: strings.Repeat("long ", 1000), Stack: "stack"})
 			}
 		})
 	}
 	wg.Wait()
 	n.Kill()
 	<-n.done
-	if lines := strings.Count(log.String(), "a handler panicked"); lines == 0 || lines > 30 || log.Len() > lines*5000 || n.dead.Total() != 1000 {
-		t.Errorf("%d lines of %d bytes for %d dead letters", lines, log.Len(), n.dead.Total())
+	if lines := strings.Count(log.String(), "a handler panicked"); lines == 0 || lines > 30 || log.Len() > lines*5000 || n.deadLetters() != 1000 {
+		t.Errorf("%d lines of %d bytes for %d dead letters", lines, log.Len(), n.deadLetters())
 	}
+}
+
+// deadLetters returns how many handlers have panicked on the node.
+func (n *running) deadLetters() uint64 {
+	page, _ := n.ops.DeadLetters(context.Background(), n.name, 1)
+	return page.Total
 }

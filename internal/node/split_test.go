@@ -194,7 +194,7 @@ func TestOneSidesCommandsAreExecutedAgain(t *testing.T) {
 	for name, want := range map[string]int64{ann: 7, bob: 2, cat: 10 + 60 + 1 + 3 + 4, dan: 3} {
 		eventually(t, 10*time.Second, fmt.Sprintf("%s to have %d", name, want), func() bool { return balance(t, name, nodes[2]) == want })
 	}
-	page, err := source{nodes[0].Node}.Conflicts(t.Context(), "", 10)
+	page, err := nodes[0].ops.Conflicts(t.Context(), "", 10)
 	if err != nil || len(page.Conflicts) != 1 || len(page.Errors) > 0 {
 		t.Fatalf("%+v, %v", page, err)
 	}

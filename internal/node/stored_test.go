@@ -205,3 +205,9 @@ func TestTheNextOwnerWaitsForTheStore(t *testing.T) {
 	db.Resume(t)
 	eventually(t, 20*time.Second, "the deposit to count once", func() bool { _, balance := deposit(2); return balance == 10 })
 }
+
+// degradedWhy returns the reasons why the node calls itself degraded.
+func (n *running) degradedWhy() []string {
+	_, _, why := n.ops.Ready()
+	return why
+}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"log/slog"
 	"runtime"
 	"strings"
 	"testing"
@@ -18,7 +19,7 @@ func TestAWorkerThatDiesTooOftenDrainsTheNode(t *testing.T) {
 	name := named(t, playerKey, nodes[0], nodes[1])
 	d := depositor(t, name, nodes[1])
 	d.more(3)
-	s := source{nodes[0].Node}
+	s := nodes[0].ops
 	for range actor.MaxPanics {
 		if !s.Live() {
 			t.Fatal("not live before it was drained")
@@ -32,7 +33,7 @@ func TestAWorkerThatDiesTooOftenDrainsTheNode(t *testing.T) {
 	if got := balance(t, name, nodes[1]); got != 3 {
 		t.Errorf("balance %d at the other node", got)
 	}
-	all := source{nodes[1].Node}.Supervision(t.Context())
+	all := nodes[1].ops.Supervision(t.Context())
 	if len(all.Nodes) != 2 || all.Nodes[0].Node != nodes[0].name || all.Nodes[0].DeadLetters != actor.MaxPanics {
 		t.Errorf("seen from the other node: %+v", all)
 	}
@@ -43,7 +44,7 @@ func TestAWorkerThatDiesTooOftenDrainsTheNode(t *testing.T) {
 	if restarts != actor.MaxPanics {
 		t.Errorf("%d restarts", restarts)
 	}
-	letters, err := source{nodes[1].Node}.DeadLetters(t.Context(), nodes[0].name, 3)
+	letters, err := nodes[1].ops.DeadLetters(t.Context(), nodes[0].name, 3)
 	if err != nil || letters.Total != actor.MaxPanics || len(letters.DeadLetters) != 3 || !strings.Contains(letters.DeadLetters[0].Stack, "Goexit") {
 		t.Errorf("dead letters, asked of the other node: %v %+v", err, letters)
 	}
@@ -54,12 +55,12 @@ func TestBlockedWorkersTakeTheNodeOutOfReadiness(t *testing.T) {
 	n := start(t, "a", nil)
 	eventually(t, 20*time.Second, "ready", func() bool { ok, _ := n.Ready(); return ok })
 	d := shard.Delay{Worker: "1", Level: actor.Blocked, Was: actor.Stuck, Key: "player/ann", For: 10 * time.Second}
-	n.delayed(d)
+	n.ops.Delayed(d)
 	if ok, why := n.Ready(); ok || len(why) != 1 || why[0] != "worker 1 has been blocked by player/ann for 10s" {
 		t.Errorf("%v %q", ok, why)
 	}
 	d.Level, d.Was = actor.Fine, actor.Blocked
-	n.delayed(d)
+	n.ops.Delayed(d)
 	if ok, why := n.Ready(); !ok {
 		t.Errorf("not ready again: %q", why)
 	}
@@ -71,18 +72,18 @@ func TestASilentNodeIsInTheTreeOfSupervision(t *testing.T) {
 	cut(true, nodes[:1], nodes[1:])
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	all := source{nodes[0].Node}.Supervision(ctx)
+	all := nodes[0].ops.Supervision(ctx)
 	if len(all.Nodes) != 2 || all.Nodes[0].Error != "" || all.Nodes[1].Error == "" {
 		t.Errorf("%+v", all)
 	}
 }
 
 func TestDeadLettersAnswerIsBounded(t *testing.T) {
-	n := start(t, "a", nil)
+	n := startTelling(t, "a", slog.DiscardHandler, nil)
 	for range 2000 {
-		n.dead.Add(actor.DeadLetter{At: time.Now(), Key: "player/ann", Cause: strings.Repeat("c", 2<<10), Stack: strings.Repeat("s", 20<<10)})
+		n.ops.Died(actor.DeadLetter{At: time.Now(), Key: "player/ann", Cause: strings.Repeat("c", 2<<10), Stack: strings.Repeat("s", 20<<10)})
 	}
-	page, err := n.deadLetters("1000")
+	page, err := n.ops.DeadLetters(t.Context(), "a", 1000)
 	if err != nil || page.Total != 2000 || len(page.DeadLetters) < 50 || page.DeadLetters[0].Stack == "" {
 		t.Fatalf("%v: %d of %d", err, len(page.DeadLetters), page.Total)
 	}
@@ -90,21 +91,7 @@ func TestDeadLettersAnswerIsBounded(t *testing.T) {
 	for _, l := range page.DeadLetters {
 		bytes += len(l.Cause) + len(l.Stack)
 	}
-	if bytes > maxLetterBytes {
+	if bytes > 256<<10 {
 		t.Errorf("%d bytes", bytes)
-	}
-}
-
-func TestTenLinesASecond(t *testing.T) {
-	var l logLimit
-	now := time.Unix(1000, 0)
-	written := 0
-	for range 100 {
-		if _, ok := l.take(now); ok {
-			written++
-		}
-	}
-	if untold, ok := l.take(now.Add(time.Second)); written != 10 || !ok || untold != 90 {
-		t.Errorf("%d written, then %v with %d untold", written, ok, untold)
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package ops
 
 import (
 	"bytes"
@@ -14,11 +14,11 @@ import (
 )
 
 // Debug implements admin.Source.
-func (s source) Debug(ctx context.Context, node string) (map[string][]byte, error) {
-	for _, m := range s.n.cluster.Members() {
+func (s *Service) Debug(ctx context.Context, node string) (map[string][]byte, error) {
+	for _, m := range s.cluster.Members() {
 		if m.Node.Name == node && m.State != "dead" {
 			var out map[string][]byte
-			return out, s.n.peers.ask(ctx, m.Node, "debug", "", &out)
+			return out, s.peers.ask(ctx, m.Node, "debug", "", &out)
 		}
 	}
 	return nil, fmt.Errorf("%w: no live node is called %q", admin.ErrNotFound, node)
@@ -26,15 +26,15 @@ func (s source) Debug(ctx context.Context, node string) (map[string][]byte, erro
 
 // debug collects what a bug report needs to know of this node, by file name. Only the settings hide their secrets; the other files
 // contain none.
-func (n *Node) debug() (map[string][]byte, error) {
+func (s *Service) debug() (map[string][]byte, error) {
 	var settings, stacks, metrics bytes.Buffer
 	for _, f := range config.Fields() {
-		fmt.Fprintf(&settings, "%s: %s\n", f.Key, f.Show(&n.opt.Config))
+		fmt.Fprintf(&settings, "%s: %s\n", f.Key, f.Show(s.opt.Config))
 	}
 	if err := pprof.Lookup("goroutine").WriteTo(&stacks, 1); err != nil {
 		return nil, fmt.Errorf("goroutines: %w", err)
 	}
-	families, err := n.registry.Gather()
+	families, err := s.opt.Registry.Gather()
 	if err != nil {
 		return nil, fmt.Errorf("metrics: %w", err)
 	}
@@ -43,7 +43,7 @@ func (n *Node) debug() (map[string][]byte, error) {
 			return nil, fmt.Errorf("metrics: %w", err)
 		}
 	}
-	events, err := json.MarshalIndent(n.events.since(0), "", " ")
+	events, err := json.MarshalIndent(s.events.since(0), "", " ")
 	if err != nil {
 		return nil, fmt.Errorf("events: %w", err)
 	}

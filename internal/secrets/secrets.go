@@ -1,4 +1,5 @@
-package node
+// Package secrets reads the keys, certificates and tokens of a node from their files, and follows changes of these files.
+package secrets
 
 import (
 	"context"
@@ -21,9 +22,9 @@ import (
 	"gamed/protocol"
 )
 
-// secrets holds the keys, certificates and tokens of a node. They are read from files, and read again when a file changes or the operator
+// Set holds the keys, certificates and tokens of a node. They are read from files, and read again when a file changes or the operator
 // asks for it. They never leave this process: no setting, log line, metric or answer contains them.
-type secrets struct {
+type Set struct {
 	log     *slog.Logger
 	tokens  *auth.Keyring      // nil with --auth none
 	players *auth.Certificate  // nil: no TLS for players
@@ -52,9 +53,9 @@ type secretFile struct {
 // secretsEvery is how often the node checks whether a file has changed.
 const secretsEvery = 5 * time.Second
 
-// loadSecrets reads the files that the configuration names. It refuses a mesh certificate that is not for this node's name.
-func loadSecrets(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*secrets, error) {
-	s := &secrets{log: log}
+// Load reads the files that the configuration names. It refuses a mesh certificate that is not for this node's name.
+func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set, error) {
+	s := &Set{log: log}
 	s.reads = prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "node", Name: "secret_reads_total",
 		Help: "Times that keys, certificates and tokens were read again while the node ran, by what they are and whether they were good."}, []string{"what", "result"})
 	s.until = prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "gamed", Subsystem: "node", Name: "certificate_not_after_seconds",
@@ -82,7 +83,7 @@ func loadSecrets(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer
 }
 
 // keep remembers a secret, so that read is called again when one of the files changes.
-func (s *secrets) keep(what string, read func() error, paths ...string) {
+func (s *Set) keep(what string, read func() error, paths ...string) {
 	for _, result := range []string{"good", "bad"} {
 		s.reads.WithLabelValues(what, result)
 	}
@@ -96,7 +97,7 @@ type lasting interface {
 }
 
 // keepCertificate is keep for a certificate. It also updates the metric that shows when the certificate expires.
-func (s *secrets) keepCertificate(what string, c lasting, paths ...string) {
+func (s *Set) keepCertificate(what string, c lasting, paths ...string) {
 	until := s.until.WithLabelValues(what)
 	until.Set(float64(c.NotAfter().Unix()))
 	s.keep(what, func() error {
@@ -106,7 +107,7 @@ func (s *secrets) keepCertificate(what string, c lasting, paths ...string) {
 	}, paths...)
 }
 
-func (s *secrets) loadTokens(cfg *config.Config) (err error) {
+func (s *Set) loadTokens(cfg *config.Config) (err error) {
 	ignored := func(why error) {
 		s.log.Info("a key of another kind in the key file is not used", "file", cfg.AuthKeyFile, "err", why)
 	}
@@ -116,14 +117,14 @@ func (s *secrets) loadTokens(cfg *config.Config) (err error) {
 	return err
 }
 
-func (s *secrets) loadPlayers(cfg *config.Config) (err error) {
+func (s *Set) loadPlayers(cfg *config.Config) (err error) {
 	if s.players, err = auth.LoadCertificate(cfg.TLSCert, cfg.TLSKey, ""); err == nil {
 		s.keepCertificate("players_certificate", s.players, cfg.TLSCert, cfg.TLSKey)
 	}
 	return err
 }
 
-func (s *secrets) loadMesh(cfg *config.Config) error {
+func (s *Set) loadMesh(cfg *config.Config) error {
 	c, err := auth.LoadCertificate(cfg.MeshCert, cfg.MeshKey, cfg.Node)
 	if err != nil {
 		return err
@@ -141,7 +142,7 @@ func (s *secrets) loadMesh(cfg *config.Config) error {
 // meshRoots are the CAs of the mesh. After a change, existing links are checked again.
 type meshRoots struct {
 	*auth.Roots
-	s *secrets
+	s *Set
 }
 
 // Reload reads the CAs again and ends the links whose certificates they do not accept.
@@ -154,7 +155,7 @@ func (m meshRoots) Reload() error {
 }
 
 // loadGossip reads the gossip keys. When the file changes, the cluster gets the new keys while it runs.
-func (s *secrets) loadGossip(cfg *config.Config) error {
+func (s *Set) loadGossip(cfg *config.Config) error {
 	read := func() (auth.GossipKeys, error) {
 		text, err := auth.ReadText(cfg.GossipKeyFile)
 		if err != nil {
@@ -174,7 +175,7 @@ func (s *secrets) loadGossip(cfg *config.Config) error {
 	return err
 }
 
-func (s *secrets) loadOperators(cfg *config.Config) error {
+func (s *Set) loadOperators(cfg *config.Config) error {
 	read := func() error {
 		text, err := auth.ReadText(cfg.AdminTokenFile)
 		if err != nil {
@@ -191,7 +192,7 @@ func (s *secrets) loadOperators(cfg *config.Config) error {
 }
 
 // reload reads secrets again: all of them, or only those whose files have changed. A broken file changes nothing; the error names it.
-func (s *secrets) reload(all bool) error {
+func (s *Set) reload(all bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var errs []error
@@ -213,8 +214,8 @@ func (s *secrets) reload(all bool) error {
 	return errors.Join(errs...)
 }
 
-// watch reads changed files until ctx ends.
-func (s *secrets) watch(ctx context.Context) {
+// Watch reads changed files until ctx ends.
+func (s *Set) Watch(ctx context.Context) {
 	if len(s.files) == 0 {
 		return
 	}
@@ -244,8 +245,8 @@ func stampOf(paths []string) string {
 	return b.String()
 }
 
-// authenticate returns the function with which the listener checks tokens; nil without authentication.
-func (s *secrets) authenticate() func(token string) (listener.Identity, protocol.Code, error) {
+// Authenticate returns the function with which the listener checks tokens; nil without authentication.
+func (s *Set) Authenticate() func(token string) (listener.Identity, protocol.Code, error) {
 	if s.tokens == nil {
 		return nil
 	}
@@ -255,16 +256,16 @@ func (s *secrets) authenticate() func(token string) (listener.Identity, protocol
 	}
 }
 
-// playersTLS returns the TLS configuration of the player port; nil without a certificate.
-func (s *secrets) playersTLS() *tls.Config {
+// PlayersTLS returns the TLS configuration of the player port; nil without a certificate.
+func (s *Set) PlayersTLS() *tls.Config {
 	if s.players == nil {
 		return nil
 	}
 	return s.players.Server()
 }
 
-// who returns the function with which the admin port finds the holder of a token; nil without tokens.
-func (s *secrets) who() func(token string) (admin.Bearer, bool) {
+// Who returns the function with which the admin port finds the holder of a token; nil without tokens.
+func (s *Set) Who() func(token string) (admin.Bearer, bool) {
 	if s.operators.Load() == nil {
 		return nil
 	}
@@ -279,4 +280,16 @@ func (s *secrets) who() func(token string) (admin.Bearer, bool) {
 }
 
 // Reload reads keys, certificates and tokens again. If a file is broken, the old secret stays in use, and the error names it.
-func (n *Node) Reload() error { return n.secrets.reload(true) }
+func (s *Set) Reload() error { return s.reload(true) }
+
+// Mesh returns a function that gives the present TLS settings of the mesh. It is nil when the mesh has no TLS.
+func (s *Set) Mesh() func() *tls.Config { return s.mesh }
+
+// GossipKeys returns the keys that were read at the start.
+func (s *Set) GossipKeys() auth.GossipKeys { return s.gossip }
+
+// OnChange sets the functions that are called when the gossip keys or the CAs of the mesh were read again.
+func (s *Set) OnChange(gossip func(keys [][]byte) error, roots func()) {
+	s.gossipChange.Store(&gossip)
+	s.rootsChange.Store(&roots)
+}

@@ -1,4 +1,4 @@
-package node
+package ops
 
 import (
 	"cmp"
@@ -18,12 +18,12 @@ import (
 
 // supervision answers the question "supervision". It does not ask the workers: it has to show those that are blocked and would not
 // answer.
-func (n *Node) supervision() admin.SupervisedNode {
+func (s *Service) supervision() admin.SupervisedNode {
 	now := time.Now()
-	out := admin.SupervisedNode{Node: n.router.Self().Name, Dispatch: n.opt.Config.Dispatch, DeadLetters: n.dead.Total(),
+	out := admin.SupervisedNode{Node: s.router.Self().Name, Dispatch: s.opt.Config.Dispatch, DeadLetters: s.dead.Total(),
 		Workers: []admin.SupervisedWorker{}, Quarantined: []admin.QuarantinedEntity{}}
-	out.Entities, _ = n.workers.Entities()
-	for _, w := range n.workers.Status() {
+	out.Entities, _ = s.workers.Entities()
+	for _, w := range s.workers.Status() {
 		state := w.Level.String()
 		if w.Refusing && w.For == 0 {
 			state = "resting"
@@ -31,7 +31,7 @@ func (n *Node) supervision() admin.SupervisedNode {
 		out.Workers = append(out.Workers, admin.SupervisedWorker{Worker: w.Name, State: state, Entities: w.Entities, Mailbox: w.Waiting, Restarts: w.Restarts,
 			Key: w.Key, What: w.What, RunningMS: w.For.Milliseconds()})
 	}
-	banned, total := n.quarantined(now)
+	banned, total := s.quarantined(now)
 	out.Quarantines = total
 	for _, q := range banned {
 		out.Quarantined = append(out.Quarantined, admin.QuarantinedEntity{Key: q.Key, LeftMS: q.Left.Milliseconds()})
@@ -41,33 +41,33 @@ func (n *Node) supervision() admin.SupervisedNode {
 
 // quarantined returns the entities in quarantine on this node, and how often an entity was quarantined here. Entities that have moved to
 // another node are left out of the list.
-func (n *Node) quarantined(now time.Time) (list []actor.Quarantined, total uint64) {
-	list, total = n.dead.Quarantined(now)
-	table, self := n.router.Table(), n.router.Self()
+func (s *Service) quarantined(now time.Time) (list []actor.Quarantined, total uint64) {
+	list, total = s.dead.Quarantined(now)
+	table, self := s.router.Table(), s.router.Self()
 	return slices.DeleteFunc(list, func(q actor.Quarantined) bool {
 		owner, ok := table.OwnerOf(shard.PartitionOf(q.Key))
 		return ok && owner != self
 	}), total
 }
 
-// banned notes an entity that was in quarantine when it moved here from another node.
-func (n *Node) banned(key string, until time.Time) { n.dead.Ban(key, time.Now(), until) }
+// Banned notes an entity that was in quarantine when it moved here from another node.
+func (s *Service) Banned(key string, until time.Time) { s.dead.Ban(key, time.Now(), until) }
 
 // maxLetterBytes bounds one node's answer, in bytes. If the dead letters need more, first the stacks of older letters are left out, then
 // these letters.
 const maxLetterBytes = 256 << 10
 
 // deadLetters answers the question "deadletters". arg is the largest number of letters. The newest come first.
-func (n *Node) deadLetters(arg string) (admin.DeadLettersPage, error) {
+func (s *Service) deadLetters(arg string) (admin.DeadLettersPage, error) {
 	limit, err := strconv.Atoi(arg)
 	if err != nil || limit < 1 {
 		return admin.DeadLettersPage{}, fmt.Errorf("%w: limit", admin.ErrInvalid)
 	}
-	kept, total := n.dead.List()
+	kept, total := s.dead.List()
 	page := admin.DeadLettersPage{DeadLetters: []admin.DeadLetter{}, Total: total}
 	bytes := 0
 	for _, l := range slices.Backward(kept) {
-		row := admin.DeadLetter{Time: l.At, Node: n.router.Self().Name, Key: l.Key, What: l.What, Bytes: l.Size, Cause: l.Cause}
+		row := admin.DeadLetter{Time: l.At, Node: s.router.Self().Name, Key: l.Key, What: l.What, Bytes: l.Size, Cause: l.Cause}
 		if !l.Banned.IsZero() {
 			row.Quarantined = &l.Banned
 		}
@@ -84,12 +84,12 @@ func (n *Node) deadLetters(arg string) (admin.DeadLettersPage, error) {
 }
 
 // living returns the members that can be asked.
-func (s source) living() []cluster.Member {
-	return slices.DeleteFunc(slices.Clone(s.n.cluster.Members()), func(m cluster.Member) bool { return m.State == "dead" })
+func (s *Service) living() []cluster.Member {
+	return slices.DeleteFunc(slices.Clone(s.cluster.Members()), func(m cluster.Member) bool { return m.State == "dead" })
 }
 
 // Supervision implements admin.Source.
-func (s source) Supervision(ctx context.Context) admin.Supervision {
+func (s *Service) Supervision(ctx context.Context) admin.Supervision {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	members := s.living()
@@ -97,7 +97,7 @@ func (s source) Supervision(ctx context.Context) admin.Supervision {
 	var wg sync.WaitGroup
 	for i, m := range members {
 		wg.Go(func() {
-			if err := s.n.peers.ask(ctx, m.Node, "supervision", "", &out.Nodes[i]); err != nil {
+			if err := s.peers.ask(ctx, m.Node, "supervision", "", &out.Nodes[i]); err != nil {
 				out.Nodes[i] = admin.SupervisedNode{Node: m.Node.Name, Workers: []admin.SupervisedWorker{}, Quarantined: []admin.QuarantinedEntity{}, Error: err.Error()}
 			}
 		})
@@ -108,7 +108,7 @@ func (s source) Supervision(ctx context.Context) admin.Supervision {
 }
 
 // DeadLetters implements admin.Source.
-func (s source) DeadLetters(ctx context.Context, node string, limit int) (admin.DeadLettersPage, error) {
+func (s *Service) DeadLetters(ctx context.Context, node string, limit int) (admin.DeadLettersPage, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	members := s.living()
@@ -122,7 +122,7 @@ func (s source) DeadLetters(ctx context.Context, node string, limit int) (admin.
 	var wg sync.WaitGroup
 	for i, m := range members {
 		wg.Go(func() {
-			if err := s.n.peers.ask(ctx, m.Node, "deadletters", strconv.Itoa(limit), &pages[i]); err != nil {
+			if err := s.peers.ask(ctx, m.Node, "deadletters", strconv.Itoa(limit), &pages[i]); err != nil {
 				pages[i].Errors = []string{m.Node.Name + ": " + err.Error()}
 			}
 		})

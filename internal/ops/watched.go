@@ -1,7 +1,6 @@
-package node
+package ops
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -32,9 +31,9 @@ type long struct {
 	since time.Time
 }
 
-func (s *watched) init(reg prometheus.Registerer, n *Node) {
-	s.long = map[string]long{}
-	s.slow = prometheus.NewCounter(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "actor", Name: "slow_handlers_total",
+func (wd *watched) init(reg prometheus.Registerer, s *Service) {
+	wd.long = map[string]long{}
+	wd.slow = prometheus.NewCounter(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "actor", Name: "slow_handlers_total",
 		Help: "Messages, timers and tasks that took a worker for 100 ms or more, or up to 20 ms less."})
 	count := func(name, help string, value func() uint64) prometheus.Collector {
 		return prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "actor", Name: name, Help: help}, func() float64 { return float64(value()) })
@@ -42,37 +41,38 @@ func (s *watched) init(reg prometheus.Registerer, n *Node) {
 	gauge := func(name, help string, value func() float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "gamed", Subsystem: "actor", Name: name, Help: help}, value)
 	}
-	reg.MustRegister(s.slow,
+	reg.MustRegister(wd.slow,
+		count("dead_letters_total", "Messages whose handler panicked.", s.dead.Total),
 		count("quarantines_total", "How often an entity was put into quarantine because it kept panicking.", func() uint64 {
-			_, total := n.dead.Quarantined(time.Now())
+			_, total := s.dead.Quarantined(time.Now())
 			return total
 		}),
 		count("worker_restarts_total", "Workers that died outside of a handler and went on with their entities.", func() (sum uint64) {
-			for _, w := range n.workers.Status() {
+			for _, w := range s.workers.Status() {
 				sum += w.Restarts
 			}
 			return sum
 		}),
 		gauge("quarantined", "Entities in quarantine.", func() float64 {
-			list, _ := n.quarantined(time.Now())
+			list, _ := s.quarantined(time.Now())
 			return float64(len(list))
 		}),
 		gauge("longest_handler_seconds", "For how long the slowest of what workers are with has been seen to run; 0 below 80 ms.", func() float64 {
 			longest := time.Duration(0)
-			for _, w := range n.workers.Status() {
+			for _, w := range s.workers.Status() {
 				longest = max(longest, w.For)
 			}
 			return longest.Seconds()
 		}))
 }
 
-// died stores a dead letter and logs it.
-func (n *Node) died(l actor.DeadLetter) {
-	l = n.dead.Add(l)
-	s := &n.watched
-	s.mu.Lock()
-	left, ok := s.panics.take(time.Now())
-	s.mu.Unlock()
+// Died stores a dead letter and logs it.
+func (s *Service) Died(l actor.DeadLetter) {
+	l = s.dead.Add(l)
+	wd := &s.watched
+	wd.mu.Lock()
+	left, ok := wd.panics.take(time.Now())
+	wd.mu.Unlock()
 	if !ok { // a bug in a game may cause a dead letter with every message, so the log is limited
 		return
 	}
@@ -80,78 +80,71 @@ func (n *Node) died(l actor.DeadLetter) {
 	if !l.Banned.IsZero() {
 		args = append(args, "quarantined", l.Banned.Sub(l.At).Round(time.Second))
 	}
-	n.log.Error("a handler panicked", args...)
+	s.opt.Log.Error("a handler panicked", args...)
 }
 
-// delayed handles a report of the watchdog: a message occupies its worker for long. While one blocks its worker, the node is not ready.
-func (n *Node) delayed(d shard.Delay) {
-	s := &n.watched
+// Delayed handles a report of the watchdog: a message occupies its worker for long. While one blocks its worker, the node is not ready.
+func (s *Service) Delayed(d shard.Delay) {
+	wd := &s.watched
 	if d.Level == actor.Slow || d.Was == actor.Fine {
-		s.slow.Inc()
+		wd.slow.Inc()
 	}
-	s.mu.Lock()
+	wd.mu.Lock()
 	if d.Level >= actor.Blocked {
-		s.long[d.Worker] = long{d.Key, time.Now().Add(-d.For)}
+		wd.long[d.Worker] = long{d.Key, time.Now().Add(-d.For)}
 	} else {
-		delete(s.long, d.Worker)
+		delete(wd.long, d.Worker)
 	}
-	s.mu.Unlock()
+	wd.mu.Unlock()
 	args := []any{"worker", d.Worker, "key", d.Key, "what", d.What, "for", d.For.Round(time.Millisecond)}
 	switch d.Level {
 	case actor.Fine:
 		if d.Was >= actor.Stuck {
-			n.log.Info("a worker goes on", args...)
+			s.opt.Log.Info("a worker goes on", args...)
 		}
 	case actor.Slow:
-		if left, ok := s.lines.take(time.Now()); ok {
-			n.log.Warn("a handler is slow", append(args, "untold", left, "stack", d.Stack)...)
+		if left, ok := wd.lines.take(time.Now()); ok {
+			s.opt.Log.Warn("a handler is slow", append(args, "untold", left, "stack", d.Stack)...)
 		}
 	case actor.Stuck:
-		n.log.Warn("a worker is stuck: its callers are told that it is busy", args...)
+		s.opt.Log.Warn("a worker is stuck: its callers are told that it is busy", args...)
 	case actor.Poisoned:
-		if d.Command == 0 || !n.cluster.Others() { // ending would lose all state, or only pass the trouble to the next node
+		if d.Command == 0 || !s.cluster.Others() { // ending would lose all state, or only pass the trouble to the next node
 			return
 		}
-		n.core.Parts.Poison(d.Key, d.Command)
+		s.core.Parts.Poison(d.Key, d.Command)
 		select {
-		case n.poisoned <- fmt.Errorf("a handler of %s has not returned for %v: its stack is in the log; fix the game and start the node again", d.Key, actor.PoisonedAfter):
+		case s.poisoned <- fmt.Errorf("a handler of %s has not returned for %v: its stack is in the log; fix the game and start the node again", d.Key, actor.PoisonedAfter):
 		default:
 		}
 	case actor.Blocked:
-		n.log.Error("a worker is blocked: the node is not ready", args...)
-		n.events.add("worker_blocked", n.router.Self().Name, fmt.Sprintf("worker %s is blocked by %s (%s)", d.Worker, d.Key, d.What))
+		s.opt.Log.Error("a worker is blocked: the node is not ready", args...)
+		s.events.add("worker_blocked", s.router.Self().Name, fmt.Sprintf("worker %s is blocked by %s (%s)", d.Worker, d.Key, d.What))
 	}
 }
 
 // blocked returns the reasons why the node is not ready because of its workers.
-func (s *watched) blocked() (why []string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for w, l := range s.long {
+func (wd *watched) blocked() (why []string) {
+	wd.mu.Lock()
+	defer wd.mu.Unlock()
+	for w, l := range wd.long {
 		why = append(why, fmt.Sprintf("worker %s has been blocked by %s for %v", w, l.key, time.Since(l.since).Round(time.Second)))
 	}
 	slices.Sort(why)
-	if s.exhausted.Load() {
+	if wd.exhausted.Load() {
 		why = append(why, "a worker died too often: the node drains itself")
 	}
 	return why
 }
 
-// exhausted drains the node because one of its workers has died too often. Further calls do nothing.
-func (n *Node) exhausted(worker string, until time.Time) {
-	n.log.Error("a worker died too often and rests: the node drains itself", "worker", worker, "until", until)
-	if n.watched.exhausted.Swap(true) || n.ctx.Err() != nil {
+// Exhausted drains the node because one of its workers has died too often. Further calls do nothing.
+func (s *Service) Exhausted(worker string, until time.Time) {
+	s.opt.Log.Error("a worker died too often and rests: the node drains itself", "worker", worker, "until", until)
+	if s.watched.exhausted.Swap(true) || s.ctx.Err() != nil {
 		return
 	}
-	n.events.add("worker_exhausted", n.router.Self().Name, "worker "+worker+" died too often: the node drains itself")
-	n.wg.Go(func() {
-		ctx, cancel := context.WithTimeout(n.ctx, n.opt.Config.DrainTimeout)
-		defer cancel()
-		if err := n.drain(ctx); err != nil {
-			n.log.Warn("drain", "err", err)
-		}
-		n.watched.emptied.Store(true)
-	})
+	s.events.add("worker_exhausted", s.router.Self().Name, "worker "+worker+" died too often: the node drains itself")
+	s.drain(func() { s.watched.emptied.Store(true) })
 }
 
 // logLimit lets ten log lines pass each second. It must be used by one goroutine at a time.

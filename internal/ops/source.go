@@ -1,4 +1,4 @@
-package node
+package ops
 
 import (
 	"cmp"
@@ -22,19 +22,16 @@ import (
 	"gamed/protocol"
 )
 
-// source gives the admin port its data and executes its commands. It implements admin.Source.
-type source struct{ n *Node }
-
 // queryTimeout is how long a node may take to answer a question.
 const queryTimeout = 2 * time.Second
 
 // Live implements admin.Source.
-func (s source) Live() bool { return !s.n.watched.exhausted.Load() || !s.n.watched.emptied.Load() }
+func (s *Service) Live() bool { return !s.watched.exhausted.Load() || !s.watched.emptied.Load() }
 
 // Ready implements admin.Source.
-func (s source) Ready() (ok bool, reasons, degraded []string) {
-	ok, reasons = s.n.Ready()
-	return ok, reasons, s.n.degradedWhy()
+func (s *Service) Ready() (ok bool, reasons, degraded []string) {
+	ok, reasons = s.opt.Ready()
+	return ok, reasons, s.degradedWhy()
 }
 
 // nodeStats are the numbers that a node reports about itself.
@@ -54,14 +51,14 @@ type asked struct {
 }
 
 // askAll asks all nodes that are not dead for their numbers, at the same time.
-func (s source) askAll(ctx context.Context, members []cluster.Member, detail string) []asked {
+func (s *Service) askAll(ctx context.Context, members []cluster.Member, detail string) []asked {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	out := make([]asked, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
 		if m.State != "dead" {
-			wg.Go(func() { out[i].err = s.n.peers.ask(ctx, m.Node, "stats", detail, &out[i].nodeStats) })
+			wg.Go(func() { out[i].err = s.peers.ask(ctx, m.Node, "stats", detail, &out[i].nodeStats) })
 		}
 	}
 	wg.Wait()
@@ -80,14 +77,14 @@ func partitions(t *shard.Table) map[shard.NodeID]int {
 }
 
 // Members implements admin.Source.
-func (s source) Members(ctx context.Context) []admin.Member {
-	members, owns := s.n.cluster.Members(), partitions(s.n.router.Table())
+func (s *Service) Members(ctx context.Context) []admin.Member {
+	members, owns := s.cluster.Members(), partitions(s.router.Table())
 	out := make([]admin.Member, len(members))
 	for i, st := range s.askAll(ctx, members, "health") {
 		m := members[i]
 		out[i] = admin.Member{Node: m.Node.Name, Boot: strconv.FormatUint(m.Node.Boot, 16), State: m.State, Addr: m.Addr,
 			RTT: float64(m.RTT.Microseconds()) / 1000, Version: m.Version, Partitions: owns[m.Node], Players: st.Sessions, Detours: st.Detours}
-		if m.Node != s.n.router.Self() { // the verdict looks at this node directly
+		if m.Node != s.router.Self() { // the verdict looks at this node directly
 			out[i].Findings = st.Findings
 		}
 		if st.err != nil {
@@ -101,8 +98,8 @@ func (s source) Members(ctx context.Context) []admin.Member {
 }
 
 // Table implements admin.Source.
-func (s source) Table() admin.Table {
-	t := s.n.router.Table()
+func (s *Service) Table() admin.Table {
+	t := s.router.Table()
 	out := admin.Table{Term: t.Term, Hash: fmt.Sprintf("%016x", t.Hash), Full: t.Settled, Partitions: make([]admin.Partition, shard.Partitions)}
 	for p := range out.Partitions {
 		owner, _ := t.OwnerOf(uint16(p))
@@ -125,12 +122,12 @@ func copiesOf(t *shard.Table, p uint16) (copies, filling []string) {
 }
 
 // Locate implements admin.Source.
-func (s source) Locate(key string) (admin.Location, error) {
+func (s *Service) Locate(key string) (admin.Location, error) {
 	kind, id, ok := strings.Cut(key, "/")
 	if !ok || (kind == "player" && !protocol.ValidPlayer(id)) || (kind != "player" && !protocol.ValidTopic(kind+":"+id)) {
 		return admin.Location{}, fmt.Errorf("%w: key %q: want player/NAME or GAME/ID", admin.ErrInvalid, key)
 	}
-	t := s.n.router.Table()
+	t := s.router.Table()
 	p := shard.PartitionOf(key)
 	owner, _ := t.OwnerOf(p)
 	copies, _ := copiesOf(t, p)
@@ -138,18 +135,18 @@ func (s source) Locate(key string) (admin.Location, error) {
 }
 
 // Players implements admin.Source. The cursor is the name of the last player shown.
-func (s source) Players(ctx context.Context, cursor string, limit int) (admin.PlayersPage, error) {
+func (s *Service) Players(ctx context.Context, cursor string, limit int) (admin.PlayersPage, error) {
 	if cursor != "" && !protocol.ValidPlayer(cursor) {
 		return admin.PlayersPage{}, fmt.Errorf("%w: cursor", admin.ErrInvalid)
 	}
-	nodes := s.n.router.Table().Nodes
+	nodes := s.router.Table().Nodes
 	pages := make([]admin.PlayersPage, len(nodes))
 	var wg sync.WaitGroup
 	for i, n := range nodes {
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 			defer cancel()
-			if err := s.n.peers.ask(ctx, n, "players", strconv.Itoa(limit)+" "+cursor, &pages[i]); err != nil {
+			if err := s.peers.ask(ctx, n, "players", strconv.Itoa(limit)+" "+cursor, &pages[i]); err != nil {
 				pages[i].Errors = []string{n.Name + ": " + err.Error()}
 			}
 		})
@@ -169,7 +166,7 @@ func (s source) Players(ctx context.Context, cursor string, limit int) (admin.Pl
 }
 
 // Player implements admin.Source.
-func (s source) Player(ctx context.Context, id string) (admin.Player, error) {
+func (s *Service) Player(ctx context.Context, id string) (admin.Player, error) {
 	var out admin.Player
 	if err := s.onOwner(ctx, envelope.PlayerPrefix+id, "player", id, &out); err != nil {
 		return admin.Player{}, err
@@ -178,12 +175,12 @@ func (s source) Player(ctx context.Context, id string) (admin.Player, error) {
 }
 
 // Kick implements admin.Source.
-func (s source) Kick(ctx context.Context, id string) error {
+func (s *Service) Kick(ctx context.Context, id string) error {
 	return s.onOwner(ctx, envelope.PlayerPrefix+id, "kick", id, nil)
 }
 
 // CloseRoom implements admin.Source.
-func (s source) CloseRoom(ctx context.Context, topic string) error {
+func (s *Service) CloseRoom(ctx context.Context, topic string) error {
 	if !protocol.ValidTopic(topic) {
 		return fmt.Errorf("%w: topic %q", admin.ErrInvalid, topic)
 	}
@@ -191,38 +188,37 @@ func (s source) CloseRoom(ctx context.Context, topic string) error {
 }
 
 // Drain implements admin.Source.
-func (s source) Drain(ctx context.Context, node string) error {
-	for _, m := range s.n.cluster.Members() {
+func (s *Service) Drain(ctx context.Context, node string) error {
+	for _, m := range s.cluster.Members() {
 		if m.Node.Name == node && m.State != "dead" {
-			return s.n.peers.ask(ctx, m.Node, "drain", "", nil)
+			return s.peers.ask(ctx, m.Node, "drain", "", nil)
 		}
 	}
 	return fmt.Errorf("%w: no live node is called %q", admin.ErrNotFound, node)
 }
 
 // onOwner sends a question to the node that owns key.
-func (s source) onOwner(ctx context.Context, key, what, arg string, out any) error {
+func (s *Service) onOwner(ctx context.Context, key, what, arg string, out any) error {
 	if _, err := s.Locate(key); err != nil {
 		return err
 	}
-	owner, ok := s.n.router.Table().OwnerOf(shard.PartitionOf(key))
+	owner, ok := s.router.Table().OwnerOf(shard.PartitionOf(key))
 	if !ok {
 		return fmt.Errorf("%w: nobody owns the partition", admin.ErrUnavailable)
 	}
-	return s.n.peers.ask(ctx, owner, what, arg, out)
+	return s.peers.ask(ctx, owner, what, arg, out)
 }
 
 // Events implements admin.Source.
-func (s source) Events(after uint64) []admin.Event { return s.n.events.since(after) }
+func (s *Service) Events(after uint64) []admin.Event { return s.events.since(after) }
 
 // Stats implements admin.Source.
-func (s source) Stats() admin.Stats {
-	n := s.n
-	st, t, members := n.stats(), n.router.Table(), n.cluster.Members()
-	out := admin.Stats{Time: time.Now(), Node: n.router.Self().Name, Term: t.Term, Degraded: n.core.Degraded(), Connections: st.Connections,
-		Sessions: st.Sessions, Entities: st.Entities, Calls: st.Calls, Failed: st.Failed, Forwarded: n.core.Sent(), Pushes: n.core.Relays.Pushes()}
+func (s *Service) Stats() admin.Stats {
+	st, t, members := s.stats(), s.router.Table(), s.cluster.Members()
+	out := admin.Stats{Time: time.Now(), Node: s.router.Self().Name, Term: t.Term, Degraded: s.core.Degraded(), Connections: st.Connections,
+		Sessions: st.Sessions, Entities: st.Entities, Calls: st.Calls, Failed: st.Failed, Forwarded: s.core.Sent(), Pushes: s.core.Relays.Pushes()}
 	owns := partitions(t)
-	for i, o := range s.askAll(n.ctx, members, "") {
+	for i, o := range s.askAll(s.ctx, members, "") {
 		m := members[i]
 		row := admin.NodeStats{Node: m.Node.Name, State: m.State, Version: m.Version, RTT: float64(m.RTT.Microseconds()) / 1000, Partitions: owns[m.Node],
 			Connections: o.Connections, Sessions: o.Sessions, Calls: o.Calls, Pushes: o.Pushes, Failed: o.Failed, Memory: o.Memory, LatencyMS: o.LatencyMS, Links: append([]string{}, o.Links...)}
@@ -235,42 +231,36 @@ func (s source) Stats() admin.Stats {
 }
 
 // query answers a question about this node. It may come from this node itself or from another one.
-func (n *Node) query(ctx context.Context, what, arg string) (any, error) {
+func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 	switch what {
 	case "ping":
 		return nil, nil
 	case "debug":
-		return n.debug()
+		return s.debug()
 	case "stats":
-		st := n.stats()
+		st := s.stats()
 		if arg == "health" {
-			st.Findings = n.findings()
+			st.Findings = s.findings()
 		}
 		return st, nil
 	case "players":
-		return n.playersPage(arg)
+		return s.playersPage(arg)
 	case "player":
-		return n.playerDetails(arg)
+		return s.playerDetails(arg)
 	case "supervision":
-		return n.supervision(), nil
+		return s.supervision(), nil
 	case "deadletters":
-		return n.deadLetters(arg)
+		return s.deadLetters(arg)
 	case "conflicts":
-		return n.conflictsPage(arg)
+		return s.conflictsPage(arg)
 	case persist.Query:
-		return n.stored.Answer(ctx, arg)
+		return s.stored.Answer(ctx, arg)
 	case "drain":
-		n.wg.Go(func() {
-			ctx, cancel := context.WithTimeout(n.ctx, n.opt.Config.DrainTimeout)
-			defer cancel()
-			if err := n.drain(ctx); err != nil {
-				n.log.Warn("drain", "err", err)
-			}
-		})
+		s.drain(func() {})
 		return nil, nil
 	case "kick":
 		found := false
-		err := n.workers.Do(envelope.PlayerPrefix+arg, queryTimeout, func(w *shard.Worker, e shard.Entity) {
+		err := s.workers.Do(envelope.PlayerPrefix+arg, queryTimeout, func(w *shard.Worker, e shard.Entity) {
 			if p, ok := e.(*player.Entity); ok {
 				found = p.Kick(w, "kicked by an operator")
 			}
@@ -281,7 +271,7 @@ func (n *Node) query(ctx context.Context, what, arg string) (any, error) {
 		return nil, err
 	case "close":
 		found := false
-		err := n.workers.Do(envelope.RoomKey(arg), queryTimeout, func(w *shard.Worker, e shard.Entity) {
+		err := s.workers.Do(envelope.RoomKey(arg), queryTimeout, func(w *shard.Worker, e shard.Entity) {
 			if h, ok := e.(*room.Home); ok {
 				found = true
 				h.CloseRoom(w)
@@ -296,9 +286,9 @@ func (n *Node) query(ctx context.Context, what, arg string) (any, error) {
 }
 
 // linkedTo returns the names of the nodes that this node has a link to, and describes the links that take a detour.
-func (n *Node) linkedTo() (links, detours []string) {
-	for _, m := range n.cluster.Members() {
-		if m.Node != n.router.Self() && (m.State == "alive" || m.State == "draining") {
+func (s *Service) linkedTo() (links, detours []string) {
+	for _, m := range s.cluster.Members() {
+		if m.Node != s.router.Self() && (m.State == "alive" || m.State == "draining") {
 			links = append(links, m.Node.Name)
 		}
 		if m.Via != "" {
@@ -308,17 +298,17 @@ func (n *Node) linkedTo() (links, detours []string) {
 	return links, detours
 }
 
-func (n *Node) stats() nodeStats {
-	entities, _ := n.workers.Entities()
-	links, detours := n.linkedTo()
-	return nodeStats{Connections: n.listener.Count(), Sessions: int(n.core.Players.Metrics.Live()), Entities: entities,
-		Calls: n.core.Players.Metrics.Count(), Failed: n.core.Players.Metrics.Failures(), Pushes: n.core.Relays.Pushes(), Memory: n.memory.used(), Version: n.opt.Version,
-		LatencyMS: float64(n.probes.slowest().Microseconds()) / 1000, Links: links, Detours: detours}
+func (s *Service) stats() nodeStats {
+	entities, _ := s.workers.Entities()
+	links, detours := s.linkedTo()
+	return nodeStats{Connections: s.listener.Count(), Sessions: int(s.core.Players.Metrics.Live()), Entities: entities,
+		Calls: s.core.Players.Metrics.Count(), Failed: s.core.Players.Metrics.Failures(), Pushes: s.core.Relays.Pushes(), Memory: s.opt.Memory.Used(), Version: s.opt.Version,
+		LatencyMS: float64(s.probes.slowest().Microseconds()) / 1000, Links: links, Detours: detours}
 }
 
 // playersPage answers the query "players". arg is the limit and, after a space, the cursor. A blocked worker does not answer, so its
 // players are missing in the list.
-func (n *Node) playersPage(arg string) (admin.PlayersPage, error) {
+func (s *Service) playersPage(arg string) (admin.PlayersPage, error) {
 	first, cursor, _ := strings.Cut(arg, " ")
 	limit, err := strconv.Atoi(first)
 	if err != nil || limit < 1 {
@@ -329,7 +319,7 @@ func (n *Node) playersPage(arg string) (admin.PlayersPage, error) {
 	var missing []string
 	done := make(chan struct{})
 	var once sync.Once
-	n.workers.EachFree(func(w *shard.Worker) {
+	s.workers.EachFree(func(w *shard.Worker) {
 		var mine []admin.PlayerRow
 		w.EachEntity(func(_ string, e shard.Entity) bool {
 			p, ok := e.(*player.Entity)
@@ -337,7 +327,7 @@ func (n *Node) playersPage(arg string) (admin.PlayersPage, error) {
 				return true
 			}
 			if st := p.Status(); st.Live {
-				mine = append(mine, admin.PlayerRow{Player: p.Name(), Owner: n.router.Self().Name, Gateway: st.Gateway, Topics: len(st.Topics)})
+				mine = append(mine, admin.PlayerRow{Player: p.Name(), Owner: s.router.Self().Name, Gateway: st.Gateway, Topics: len(st.Topics)})
 			}
 			return true
 		})
@@ -347,7 +337,7 @@ func (n *Node) playersPage(arg string) (admin.PlayersPage, error) {
 	}, func(blocked []*shard.Worker) {
 		once.Do(func() {
 			if len(blocked) > 0 {
-				missing = []string{fmt.Sprintf("%s: the players of %d blocked workers are not shown", n.router.Self().Name, len(blocked))}
+				missing = []string{fmt.Sprintf("%s: the players of %d blocked workers are not shown", s.router.Self().Name, len(blocked))}
 			}
 			close(done)
 		})
@@ -365,12 +355,12 @@ func (n *Node) playersPage(arg string) (admin.PlayersPage, error) {
 }
 
 // playerDetails answers the query "player".
-func (n *Node) playerDetails(name string) (admin.Player, error) {
-	out := admin.Player{Player: name, Owner: n.router.Self().Name, Topics: []string{}, Refs: []uint64{}}
-	t := n.router.Table()
+func (s *Service) playerDetails(name string) (admin.Player, error) {
+	out := admin.Player{Player: name, Owner: s.router.Self().Name, Topics: []string{}, Refs: []uint64{}}
+	t := s.router.Table()
 	out.Copies, _ = copiesOf(t, shard.PartitionOf(envelope.PlayerPrefix+name))
 	found := false
-	err := n.workers.Do(envelope.PlayerPrefix+name, queryTimeout, func(w *shard.Worker, e shard.Entity) {
+	err := s.workers.Do(envelope.PlayerPrefix+name, queryTimeout, func(w *shard.Worker, e shard.Entity) {
 		p, ok := e.(*player.Entity)
 		if !ok {
 			return
@@ -388,13 +378,13 @@ func (n *Node) playerDetails(name string) (admin.Player, error) {
 }
 
 // degradedWhy returns the reasons why the node is degraded, for operators.
-func (n *Node) degradedWhy() (why []string) {
-	t := n.router.Table()
+func (s *Service) degradedWhy() (why []string) {
+	t := s.router.Table()
 	for _, m := range t.Missing {
 		why = append(why, "node "+m.ID.Name+" is missing")
 	}
-	why = append(why, n.stored.Problems()...)
-	if len(why) == 0 && n.core.Degraded() {
+	why = append(why, s.stored.Problems()...)
+	if len(why) == 0 && s.core.Degraded() {
 		if why = append(why, "the cluster has too few nodes for --copies"); !t.Degraded() {
 			why[0] = "some copies do not have everything yet"
 		}
@@ -402,10 +392,10 @@ func (n *Node) degradedWhy() (why []string) {
 	return why
 }
 
-func (n *Node) showDegraded(reg prometheus.Registerer) {
+func (s *Service) showDegraded(reg prometheus.Registerer) {
 	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "gamed", Subsystem: "node", Name: "degraded",
 		Help: "1 while this node says that it is degraded: a node is missing, or copies are."}, func() float64 {
-		if n.core.Degraded() {
+		if s.core.Degraded() {
 			return 1
 		}
 		return 0

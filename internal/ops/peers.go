@@ -1,4 +1,4 @@
-package node
+package ops
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 // peers asks other nodes for what the admin port shows, and answers their questions. Questions and answers are small JSON documents. They
 // are for operators and not on any hot path.
 type peers struct {
-	n *Node
+	s *Service
 
 	mu   sync.Mutex // guards the fields below
 	next uint64
@@ -33,11 +33,11 @@ type answer struct {
 // maxQueries is how many questions of other nodes this node works on at a time. It is also how many of its own questions may be open.
 const maxQueries = 256
 
-func newPeers(n *Node) *peers { return &peers{n: n, open: map[uint64]chan answer{}} }
+func newPeers(s *Service) *peers { return &peers{s: s, open: map[uint64]chan answer{}} }
 
 // ask sends a question to a node, which may be this one, and decodes the answer into out.
 func (p *peers) ask(ctx context.Context, to shard.NodeID, what string, arg string, out any) error {
-	if to == p.n.router.Self() {
+	if to == p.s.router.Self() {
 		return p.result(p.answer(ctx, what, arg), out)
 	}
 	ch := make(chan answer, 1)
@@ -56,7 +56,7 @@ func (p *peers) ask(ctx context.Context, to shard.NodeID, what string, arg strin
 		p.mu.Unlock()
 	}()
 	e := envelope.Envelope{Kind: envelope.Query, Ref: ref, Event: what, Payload: []byte(arg)}
-	if err := p.n.router.ToNode(to, &e); err != nil {
+	if err := p.s.router.ToNode(to, &e); err != nil {
 		return fmt.Errorf("%w: node %s: %w", admin.ErrUnavailable, to.Name, err)
 	}
 	select {
@@ -91,7 +91,7 @@ var kinds = []error{admin.ErrNotFound, admin.ErrInvalid, admin.ErrConflict, admi
 
 // answer answers a question about this node.
 func (p *peers) answer(ctx context.Context, what, arg string) answer {
-	v, err := p.n.query(ctx, what, arg)
+	v, err := p.s.query(ctx, what, arg)
 	if err == nil {
 		var body []byte
 		if body, err = json.Marshal(v); err == nil {
@@ -111,19 +111,19 @@ func (p *peers) answer(ctx context.Context, what, arg string) answer {
 func (p *peers) serve(from envelope.NodeID, e *envelope.Envelope) {
 	ref, what, arg := e.Ref, e.Event, string(e.Payload)
 	select {
-	case p.n.serving <- struct{}{}:
+	case p.s.serving <- struct{}{}:
 	default:
 		return // too many questions: the node that asks runs into its timeout
 	}
-	p.n.wg.Go(func() {
-		defer func() { <-p.n.serving }()
-		ctx, cancel := context.WithTimeout(p.n.ctx, queryTimeout)
+	p.s.opt.Go(func() {
+		defer func() { <-p.s.serving }()
+		ctx, cancel := context.WithTimeout(p.s.ctx, queryTimeout)
 		defer cancel()
 		b, err := json.Marshal(p.answer(ctx, what, arg))
 		if err != nil {
 			return
 		}
-		_ = p.n.router.ToNode(from, &envelope.Envelope{Kind: envelope.Answer, Ref: ref, Payload: b}) // if this fails, the node that asks runs into its timeout
+		_ = p.s.router.ToNode(from, &envelope.Envelope{Kind: envelope.Answer, Ref: ref, Payload: b}) // if this fails, the node that asks runs into its timeout
 	})
 }
 

@@ -1,4 +1,4 @@
-package node
+package ops
 
 import (
 	"cmp"
@@ -120,10 +120,10 @@ func parsePlace(cursor string) (p place, err error) {
 	return place{n, id}, nil
 }
 
-// conflict adds a command to the conflict log: the other side of a split acknowledged it, and it does not count any more. now is the
+// Conflict adds a command to the conflict log: the other side of a split acknowledged it, and it does not count any more. now is the
 // answer that the command got when this side executed it again.
-func (n *Node) conflict(key string, c *repeat.Command, now game.Answer) {
-	row := admin.Conflict{Time: time.Now(), Node: n.router.Self().Name, Key: key, From: c.From, Session: c.Session[:min(len(c.Session), 6)], Ref: c.Ref,
+func (s *Service) Conflict(key string, c *repeat.Command, now game.Answer) {
+	row := admin.Conflict{Time: time.Now(), Node: s.router.Self().Name, Key: key, From: c.From, Session: c.Session[:min(len(c.Session), 6)], Ref: c.Ref,
 		Topic: c.Topic, Event: c.Event, Payload: shown(c.Payload), First: answerShown(c.First), Now: answerShown(now), Sent: []string{}}
 	if c.Whole() {
 		row.First, row.Now = "", "the other side's commands were too many to be kept: its state does not count"
@@ -131,16 +131,16 @@ func (n *Node) conflict(key string, c *repeat.Command, now game.Answer) {
 	for _, m := range c.Sent {
 		row.Sent = append(row.Sent, m.To+" "+m.Event+" "+shown(m.Payload))
 	}
-	if n.conflicts.add(row) {
-		n.events.add("conflict", row.Node, "after a split some acknowledged commands do not count: see gamed conflicts")
-		n.log.Warn("after a split some acknowledged commands do not count: see gamed conflicts", "first", key, "event", c.Event)
+	if s.conflicts.add(row) {
+		s.events.add("conflict", row.Node, "after a split some acknowledged commands do not count: see gamed conflicts")
+		s.opt.Log.Warn("after a split some acknowledged commands do not count: see gamed conflicts", "first", key, "event", c.Event)
 	}
 }
 
-// lateWrite adds a state that the store has refused to the conflict log.
-func (n *Node) lateWrite(key string, s state.Sections, why string) {
-	if n.conflicts.add(admin.Conflict{Time: time.Now(), Node: n.router.Self().Name, Key: key, Payload: shown(repeat.Parts(s)), Now: why, Sent: []string{}}) {
-		n.log.Warn("the store refused states, because it knows a newer owner: see gamed conflicts", "first", key)
+// LateWrite adds a state that the store has refused to the conflict log.
+func (s *Service) LateWrite(key string, sections state.Sections, why string) {
+	if s.conflicts.add(admin.Conflict{Time: time.Now(), Node: s.router.Self().Name, Key: key, Payload: shown(repeat.Parts(sections)), Now: why, Sent: []string{}}) {
+		s.opt.Log.Warn("the store refused states, because it knows a newer owner: see gamed conflicts", "first", key)
 	}
 }
 
@@ -181,18 +181,18 @@ func shown(b []byte) string {
 }
 
 // Conflicts implements admin.Source. The cursor is the place of the last row on the page before.
-func (s source) Conflicts(ctx context.Context, cursor string, limit int) (admin.ConflictsPage, error) {
+func (s *Service) Conflicts(ctx context.Context, cursor string, limit int) (admin.ConflictsPage, error) {
 	if _, err := parsePlace(cursor); err != nil {
 		return admin.ConflictsPage{}, err
 	}
-	nodes := s.n.router.Table().Nodes
+	nodes := s.router.Table().Nodes
 	pages := make([]admin.ConflictsPage, len(nodes))
 	var wg sync.WaitGroup
 	for i, n := range nodes {
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 			defer cancel()
-			if err := s.n.peers.ask(ctx, n, "conflicts", strconv.Itoa(limit)+" "+cursor, &pages[i]); err != nil {
+			if err := s.peers.ask(ctx, n, "conflicts", strconv.Itoa(limit)+" "+cursor, &pages[i]); err != nil {
 				pages[i].Errors = []string{n.Name + ": " + err.Error()}
 			}
 		})
@@ -224,20 +224,20 @@ func joinConflicts(pages []admin.ConflictsPage, limit int) admin.ConflictsPage {
 
 // conflictsPage answers the query "conflicts". It returns one row more than the limit, so that the asking node sees whether there are
 // more.
-func (n *Node) conflictsPage(arg string) (admin.ConflictsPage, error) {
+func (s *Service) conflictsPage(arg string) (admin.ConflictsPage, error) {
 	first, cursor, _ := strings.Cut(arg, " ")
 	limit, err := strconv.Atoi(first)
 	before, perr := parsePlace(cursor)
 	if err != nil || perr != nil || limit < 1 {
 		return admin.ConflictsPage{}, fmt.Errorf("%w: limit or cursor", admin.ErrInvalid)
 	}
-	return n.conflicts.page(before, limit+1), nil
+	return s.conflicts.page(before, limit+1), nil
 }
 
 // Forget implements admin.Source.
-func (s source) Forget(ctx context.Context, node string) error {
-	awaited := s.n.stored.Forget(ctx, node)
-	err := s.n.cluster.Forget(ctx, node)
+func (s *Service) Forget(ctx context.Context, node string) error {
+	awaited := s.stored.Forget(ctx, node)
+	err := s.cluster.Forget(ctx, node)
 	switch {
 	case awaited && (errors.Is(err, cluster.ErrUnknown) || errors.Is(err, cluster.ErrLive)): // only its disk was missing
 	case errors.Is(err, cluster.ErrUnknown):

@@ -1,4 +1,4 @@
-package node
+package memlimit
 
 import (
 	"math"
@@ -51,7 +51,7 @@ func TestMemoryLimit(t *testing.T) {
 }
 
 func TestMemoryPressure(t *testing.T) {
-	m := newMemory(prometheus.NewRegistry())
+	m := New(prometheus.NewRegistry())
 	if m.now.Load() < 1<<20 {
 		t.Errorf("the process uses %d bytes", m.now.Load())
 	}
@@ -59,12 +59,12 @@ func TestMemoryPressure(t *testing.T) {
 	for used, want := range map[uint64]listener.Pressure{0: listener.PressureNone, 840: listener.PressureNone, 851: listener.PressureHigh,
 		940: listener.PressureHigh, 951: listener.PressureFull, 2000: listener.PressureFull} {
 		m.used = func() uint64 { return used << 20 }
-		if m.look(); m.pressure() != want {
-			t.Errorf("%d of 1000: %v, want %v", used, m.pressure(), want)
+		if m.look(); m.Pressure() != want {
+			t.Errorf("%d of 1000: %v, want %v", used, m.Pressure(), want)
 		}
 	}
 	m.limit = 0
-	if m.look(); m.pressure() != listener.PressureNone {
+	if m.look(); m.Pressure() != listener.PressureNone {
 		t.Error("pressure without a limit")
 	}
 }

@@ -1,4 +1,5 @@
-package node
+// Package memlimit tells the player port when the process is close to its memory limit.
+package memlimit
 
 import (
 	"context"
@@ -26,18 +27,19 @@ const (
 	memoryLook = 250 * time.Millisecond
 )
 
-// memory compares how much memory the process uses with its limit: GOMEMLIMIT or the limit of its control group, whichever is smaller.
+// Watcher compares how much memory the process uses with its limit: GOMEMLIMIT or the limit of its control group, whichever is smaller.
 // Without a limit there is never pressure.
-type memory struct {
+type Watcher struct {
 	limit uint64 // in bytes; 0: no limit
 	used  func() uint64
 	now   atomic.Uint64 // in bytes, at the last measurement
 	level atomic.Uint32
 }
 
-func newMemory(reg prometheus.Registerer) *memory {
+// New finds the limit and registers the metrics. If only the control group has a limit, it sets one for Go too.
+func New(reg prometheus.Registerer) *Watcher {
 	limit, stat := memoryLimit(debug.SetMemoryLimit(-1), "/sys/fs/cgroup", "/proc/self/cgroup")
-	m := &memory{limit: limit, used: func() uint64 { return memoryUsed() + socketMemory(stat) }}
+	m := &Watcher{limit: limit, used: func() uint64 { return memoryUsed() + socketMemory(stat) }}
 	if debug.SetMemoryLimit(-1) == math.MaxInt64 && m.limit > 0 { // the group's limit is for the whole process, and Go does not read it by itself
 		debug.SetMemoryLimit(int64(m.limit / 100 * collectAt))
 	}
@@ -51,11 +53,17 @@ func newMemory(reg prometheus.Registerer) *memory {
 	return m
 }
 
-// pressure returns the present level. The listener asks for it at each HELLO.
-func (m *memory) pressure() listener.Pressure { return listener.Pressure(m.level.Load()) }
+// Pressure returns the present level. The listener asks for it at each HELLO.
+func (m *Watcher) Pressure() listener.Pressure { return listener.Pressure(m.level.Load()) }
+
+// Limit returns the limit in bytes, or 0 if there is none.
+func (m *Watcher) Limit() uint64 { return m.limit }
+
+// Used measures how many bytes the process uses.
+func (m *Watcher) Used() uint64 { return m.used() }
 
 // look measures the memory in use.
-func (m *memory) look() {
+func (m *Watcher) look() {
 	used := m.used()
 	m.now.Store(used)
 	m.level.Store(uint32(pressureOf(used, m.limit)))
@@ -74,8 +82,8 @@ func pressureOf(used, limit uint64) listener.Pressure {
 	return listener.PressureNone
 }
 
-// watch measures every 250 ms until ctx ends.
-func (m *memory) watch(ctx context.Context) {
+// Watch measures every 250 ms until ctx ends.
+func (m *Watcher) Watch(ctx context.Context) {
 	if m.limit == 0 {
 		return
 	}
