@@ -88,10 +88,11 @@ func TestAStormOfPanicsIsToldInShort(t *testing.T) {
 		})
 	}
 	wg.Wait()
+	eventually(t, 10*time.Second, "1,000 dead letters", func() bool { return n.deadLetters() == 1000 })
 	n.Kill()
 	<-n.done
-	if lines := strings.Count(log.String(), "a handler panicked"); lines == 0 || lines > 30 || log.Len() > lines*5000 || n.deadLetters() != 1000 {
-		t.Errorf("%d lines of %d bytes for %d dead letters", lines, log.Len(), n.deadLetters())
+	if lines := strings.Count(log.String(), "a handler panicked"); lines == 0 || lines > 30 || log.Len() > lines*5000 {
+		t.Errorf("%d lines of %d bytes", lines, log.Len())
 	}
 }
 

@@ -83,6 +83,7 @@ func TestDeadLettersAnswerIsBounded(t *testing.T) {
 	for range 2000 {
 		n.ops.Died(actor.DeadLetter{At: time.Now(), Key: "player/ann", Cause: strings.Repeat("c", 2<<10), Stack: strings.Repeat("s", 20<<10)})
 	}
+	eventually(t, 10*time.Second, "the node to answer", func() bool { return n.deadLetters() > 0 })
 	page, err := n.ops.DeadLetters(t.Context(), "a", 1000)
 	if err != nil || page.Total != 2000 || len(page.DeadLetters) < 50 || page.DeadLetters[0].Stack == "" {
 		t.Fatalf("%v: %d of %d", err, len(page.DeadLetters), page.Total)
