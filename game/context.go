@@ -188,7 +188,8 @@ func (c *Context) PassTo(to ReplyTo, status protocol.Code, p Payload) {
 	c.add(Effect{Kind: EffectAnswer, To: to, Answer: a})
 }
 
-// Forward (player part) passes the message on to the topic's room. The room then answers the client.
+// Forward (player part) passes the message on to the topic's room. The room then answers the client. The room executes
+// the call once, but this handler may run again if a node fails before the answer. So do not take a fee here: use Deliver for that.
 func (c *Context) Forward() { c.out.Forward = true }
 
 // Changed says that the handler changed the state that Snapshot returns. Without it the change is lost.

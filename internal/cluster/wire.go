@@ -167,13 +167,3 @@ func (r *reader) parts(set *shard.PartSet) {
 		r.bad = r.bad || len(v) > 0 && v[len(v)-1]>>(shard.Partitions%8) != 0
 	}
 }
-
-// sized reads a bin of exactly n bytes.
-func (r *reader) sized(n int) []byte {
-	v, ok := r.Text()
-	if !ok || len(v) != n {
-		r.bad = true
-		return make([]byte, n)
-	}
-	return v
-}

@@ -138,8 +138,15 @@ const (
 
 	// These share a bit with flags of other kinds.
 	FlagChanged = FlagWhole  // Reply: the call changed something, so its answer has to be kept
+	FlagAgain   = FlagResume // Frames: the gateway may have sent these calls before
 	FlagHold    = FlagJoined // Attach: hold the stream back until an Out opens the topic. With FlagResume: until the topic's state was sent
 )
+
+// AttemptBits are the bits of Flags that tell apart the attempts to send a client's Call to a room. The Reply repeats them; 0: not known.
+const AttemptBits = 3 << 14
+
+// Attempt returns the AttemptBits of the nth attempt.
+func Attempt(n uint16) uint16 { return (n%3 + 1) << 14 }
 
 // Envelope is one message. A zero field is absent.
 type Envelope struct {

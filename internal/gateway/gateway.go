@@ -126,7 +126,7 @@ func (g *Gateway) gone(l *socket, flags uint16) {
 		return
 	}
 	l.ended = true
-	g.send(l, nil, time.Now()) // the last refusals
+	g.send(l, nil, time.Now(), 0) // the last refusals
 	g.sayGone(envelope.Envelope{Kind: envelope.Gone, Key: l.key, Conn: l.id, Flags: flags}, time.Now().Add(goneFor))
 }
 

@@ -35,7 +35,7 @@ func (g *Gateway) follow(l *socket) {
 	}
 	g.sayHello(l, 0, 0)
 	for _, b := range l.calls.again() {
-		g.send(l, b.frames, b.received)
+		g.send(l, b.frames, b.received, envelope.FlagAgain)
 	}
 }
 
@@ -65,11 +65,11 @@ func (g *Gateway) Frames(c Conn, frames []byte) {
 		g.follow(l)
 		return
 	}
-	g.send(l, frames, now)
+	g.send(l, frames, now, 0)
 }
 
 // send sends frames to the player's entity, with the time at which they were received. The caller holds the socket's mutex.
-func (g *Gateway) send(l *socket, frames []byte, received time.Time) {
+func (g *Gateway) send(l *socket, frames []byte, received time.Time, flags uint16) {
 	if len(l.refusals) > 0 {
 		frames, l.refusals = append(l.refusals, frames...), nil
 	}
@@ -80,6 +80,7 @@ func (g *Gateway) send(l *socket, frames []byte, received time.Time) {
 	if l.sent.term != 0 {
 		e := envelopes.Get().(*envelope.Envelope)
 		e.Kind, e.Key, e.Conn, e.Payload, e.Term = envelope.Frames, l.key, l.id, frames, l.sent.term
+		e.Flags, e.Link = flags, uint32(l.sent.link)+1   //nolint:gosec // only compared
 		e.Ref = uint64(g.clock.Of(received).UnixMilli()) //nolint:gosec // after 1970
 		err = g.router.RoutePart(e, l.part)
 		*e = envelope.Envelope{}

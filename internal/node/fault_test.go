@@ -1,9 +1,6 @@
 package node
 
 import (
-	"bytes"
-	"strings"
-	"sync"
 	"testing"
 )
 
@@ -24,22 +21,4 @@ func TestAFaultComesOnceAtItsPoint(t *testing.T) {
 			}
 		}
 	}
-}
-
-// lines is a log that a test can read.
-type lines struct {
-	mu  sync.Mutex // guards all
-	all bytes.Buffer
-}
-
-func (l *lines) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.all.Write(b)
-}
-
-func (l *lines) count(text string) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return strings.Count(l.all.String(), text)
 }

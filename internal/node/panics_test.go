@@ -97,7 +97,7 @@ func TestAStormOfPanicsIsToldInShort(t *testing.T) {
 }
 
 // deadLetters returns how many handlers have panicked on the node.
-func (n *running) deadLetters() uint64 {
-	page, _ := n.ops.DeadLetters(context.Background(), n.name, 1)
+func (r *running) deadLetters() uint64 {
+	page, _ := r.ops.DeadLetters(context.Background(), r.name, 1)
 	return page.Total
 }

@@ -207,7 +207,7 @@ func TestTheNextOwnerWaitsForTheStore(t *testing.T) {
 }
 
 // degradedWhy returns the reasons why the node calls itself degraded.
-func (n *running) degradedWhy() []string {
-	_, _, why := n.ops.Ready()
+func (r *running) degradedWhy() []string {
+	_, _, why := r.ops.Ready()
 	return why
 }

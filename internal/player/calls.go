@@ -41,7 +41,7 @@ func (p *Entity) frames(w *shard.Worker, e *envelope.Envelope) {
 		p.o.ToNode(p.gateway(e), &envelope.Envelope{Kind: envelope.Out, Key: p.key, Conn: e.Conn}) // asks the gateway about the connection. If its client has got WELCOME, the gateway answers, and the method seen closes the connection
 		return
 	}
-	p.l.age = 0
+	p.l.age, p.l.resent = 0, e.Flags&envelope.FlagAgain != 0
 	if e.Ref > 0 {
 		p.l.age = max(p.d.Clock.Of(w.Now()).Sub(time.UnixMilli(int64(e.Ref))), 0) //nolint:gosec // an absurd one makes an old call
 	}
@@ -56,6 +56,7 @@ func (p *Entity) frames(w *shard.Worker, e *envelope.Envelope) {
 		b = b[protocol.LengthSize+n:]
 		if p.l.in.Parse(body) {
 			p.call(w, &p.l.in)
+			p.l.replay = false
 			calls++
 		} else if r, ok := protocol.ParseReply(body); ok && r.Ref > 0 { // the gateway refused the call; the client may send it again under this ref
 			if v, _ := p.s.answers.judge(r.Ref); v == refNew { // otherwise the call was answered before
@@ -119,6 +120,7 @@ func (p *Entity) call(w *shard.Worker, c *protocol.Call) {
 			p.refuse(ref, staleRef)
 			return
 		}
+		p.l.replay = p.l.resent && ref <= s.answers.highest && !slices.Contains(s.answers.retry, ref)
 		s.answers.begun(ref)
 		if p.o.Full() || p.post.Full() { // the copy is far behind. This answer goes out directly, because the outbox is full
 			s.answers.keepOpen(ref)
@@ -334,7 +336,9 @@ func (p *Entity) settle(ref uint64, a *game.Answer, inRoom bool) {
 		code = protocol.CodeInvalid // not CodeInternal, which says that nothing was changed
 	}
 	if code.Class() == protocol.ClassRetry {
-		s.answers.keepOpen(ref)
+		if !p.l.replay || wasOpen { // otherwise the gateway's next attempt would be executed
+			s.answers.keepOpen(ref)
+		}
 		return
 	}
 	changed := o.saved || p.dirty&dirtyState != 0

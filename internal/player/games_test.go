@@ -164,6 +164,9 @@ func (p *probe) Snapshot(dst []byte) []byte {
 }
 
 func (p *probe) Restore(b []byte) error {
+	if string(b) == "\xc1panic" {
+		panic("a bug in Restore")
+	}
 	s := game.ReadState(b)
 	p.n, p.waiting = s.Int(), nil
 	for range s.Len(100) {

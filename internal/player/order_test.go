@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/games/bank"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -141,6 +142,41 @@ func TestAnOwnerKnowsNotHowNewASocketIs(t *testing.T) {
 		out := next.drain()
 		if !slices.ContainsFunc(out, func(s sent) bool { return s.Conn == 2 && s.Flags&envelope.FlagConfirm != 0 && s.TTL == endingFor }) {
 			t.Errorf("asked %+v", out)
+		}
+	})
+}
+
+// The gateway sends calls again whose answers are slow. A withdrawal that was refused must not succeed then: the client gets the refusal.
+func TestARefusedCallStaysRefused(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		g := bank.Game()
+		r.hello(1, "")
+		r.entity(func(_ *shard.Worker, p *Entity) { p.d.Games[g.Name] = &g })
+		amount := game.NewMap().Int("amount", 100).Payload()
+		calls := frames{}.call(1, "bank:", "withdraw", amount).call(2, "bank:", "deposit", amount)
+		for _, flags := range []uint16{0, envelope.FlagAgain, envelope.FlagAgain} {
+			r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 1, Node: far, Flags: flags, Payload: calls})
+			if h := r.conn(1); h.reply(t, 1).Status == protocol.CodeOK {
+				t.Fatal("the withdrawal was executed")
+			}
+		}
+		if got := r.call(1, 1, "bank:", "withdraw", amount); got.Status != protocol.CodeOK {
+			t.Errorf("the client uses the ref again: %+v", got)
+		}
+	})
+}
+
+// A room refuses a call, and executes the second attempt. The client must get the second answer.
+func TestTheLastAttemptAtARoomCounts(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		session := r.hello(1, "").Session
+		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
+		time.Sleep(roomSlow + roomEvery)
+		for i, code := range []protocol.Code{protocol.CodeForbidden, protocol.CodeOK} {
+			r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: string(code), Session: session, Flags: envelope.FlagClient | envelope.Attempt(uint16(i+1))})
+		}
+		if h := r.conn(1); h.reply(t, 1).Status != protocol.CodeOK {
+			t.Error("the client got the refusal")
 		}
 	})
 }

@@ -75,6 +75,8 @@ type Local struct {
 	topics  map[string]map[*Entity]struct{} // members with a player part, by topic
 	names   map[string]string               // interned event names, see intern
 	name    string                          // the name that intern returned last
+	resent  bool                            // the gateway may have sent the calls being handled before
+	replay  bool                            // the call being handled ran before, and changed nothing then
 	age     time.Duration                   // of the calls being handled, see game.Context.Age
 	called  *part                           // the part whose frame is in ctx, for the calls of one read; nil: ctx has another frame
 	last    envelope.Envelope               // the envelope that leaves at the end of a message, kept to avoid an allocation; unused fields are zero
@@ -218,7 +220,7 @@ func (p *Entity) ring(w *shard.Worker) {
 func (p *Entity) start() {
 	p.l.out, p.l.pushed, p.l.called, p.l.opened = p.l.out[:0], 0, nil, ""
 	p.l.change.Reset()
-	p.dirty = 0
+	p.dirty, p.l.replay = 0, false
 }
 
 func (p *Entity) finish(w *shard.Worker) {

@@ -7,6 +7,7 @@ import (
 	"gamed/internal/deliver"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/state"
 	"gamed/protocol"
 )
 
@@ -26,6 +27,9 @@ func (p *Entity) undone(out *game.Outcome) *game.Outcome {
 	case out.Undone(m):
 		p.l.failure.Answer = out.Answer
 		return &p.l.failure
+	case p.l.replay && m != nil && m.Client && (out.Changed || out.Delivers > 0) && !out.Forward:
+		// The client may have the first answer, for example "not enough money". If not, it sends the call again.
+		return p.failed(protocol.CodeBusy, 0, "the call was interrupted: send it again")
 	}
 	return nil
 }
@@ -37,7 +41,8 @@ func (p *Entity) undo(pt *part) {
 	_, id, _ := protocol.SplitTopic(pt.topic)
 	pt.impl = pt.game.Player(id)
 	if pt.kept {
-		if err := pt.impl.Restore(pt.snapshot); err != nil {
+		var err error
+		if pt.impl, err = state.Restore(pt.impl, pt.snapshot); err != nil {
 			p.d.Log.Error("committed state cannot be restored", "key", p.key, "topic", pt.topic, "err", err)
 		}
 	}

@@ -137,9 +137,9 @@ func (p *Entity) restoreParts(sections state.Sections) {
 			p.d.Log.Error("state of a part that no game has", "key", p.key, "topic", topic, "err", fail.Text)
 			continue
 		}
-		if err := pt.impl.Restore(snap); err != nil {
+		var err error
+		if pt.impl, err = state.Restore(pt.impl, snap); err != nil {
 			p.d.Log.Error("state from the copy cannot be restored", "key", p.key, "topic", topic, "err", err)
-			continue
 		}
 		pt.snapshot, pt.kept = snap, true
 	}

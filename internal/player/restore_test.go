@@ -334,3 +334,22 @@ func TestThatAnswersWaitForTheBackup(t *testing.T) {
 		}
 	})
 }
+
+// A version of a game that cannot read a state must not replace it by an empty one.
+func TestAnUnreadableStateIsKept(t *testing.T) {
+	for _, snapshot := range []string{"\xc1", "\xc1panic"} {
+		run(t, func(t *testing.T, r *rig) {
+			r.hello(1, "")
+			s := r.handedOver()
+			s["p/probe:a"] = []byte(snapshot)
+			next := r.successor(s)
+			defer next.workers.Close()
+			if got := next.call(1, 1, "probe:a", "add", nil); got.Status != protocol.CodeUnavailable {
+				t.Errorf("add: %+v", got)
+			}
+			if got := next.handedOver()["p/probe:a"]; string(got) != snapshot {
+				t.Errorf("the state is %q", got)
+			}
+		})
+	}
+}

@@ -20,6 +20,7 @@ type passed struct {
 	owner        envelope.NodeID // the node that the call was sent to
 	term         uint64          // the owner's term for the room; 0: no node has the call, it waits for an owner
 	link         uint64          // the number of the link that the call was sent over, see Deps.Link
+	attempts     uint16          // how often the call was sent
 	again        bool            // the call was sent a second time, because no answer came
 }
 
@@ -90,6 +91,8 @@ func (p *Entity) pass(w *shard.Worker, o *openCall) bool {
 		return false
 	}
 	e.Term, e.Link = r.term, uint32(r.link)+1 // if either changes while the call waits for the copies, it must not overtake earlier calls
+	r.attempts++
+	e.Flags |= envelope.Attempt(r.attempts)
 	if !r.again {
 		p.lookAgain(o.begun().Add(roomSlow))
 	}
@@ -122,6 +125,17 @@ func (p *Entity) returned(w *shard.Worker, ref, term uint64) bool {
 		p.unreached(w, o.room)
 	}
 	return true
+}
+
+// awaits reports whether a reply answers an open call. An answer that changed nothing counts only for the last attempt, because a later
+// attempt may still be executed.
+func (s *session) awaits(e *envelope.Envelope) bool {
+	i := s.findOpen(e.Ref)
+	if i < 0 || s.id != e.Session {
+		return false
+	}
+	r, attempt := s.open[i].room, e.Flags&envelope.AttemptBits
+	return r == nil || attempt == 0 || attempt == envelope.Attempt(r.attempts) || e.Flags&envelope.FlagChanged != 0
 }
 
 // PassedTo reports whether a node has calls of the client that are not answered.

@@ -112,7 +112,7 @@ func (p *Entity) replied(w *shard.Worker, e *envelope.Envelope) {
 	}
 	if e.Flags&envelope.FlagClient == 0 {
 		p.answered(w, e.Ref, a, e.Offset)
-	} else if p.s != nil && p.s.id == e.Session && p.s.isOpen(e.Ref) && !(e.Flags&envelope.FlagResume != 0 && p.returned(w, e.Ref, e.Offset)) {
+	} else if p.s != nil && p.s.awaits(e) && !(e.Flags&envelope.FlagResume != 0 && p.returned(w, e.Ref, e.Offset)) {
 		p.settle(e.Ref, &a, e.Flags&envelope.FlagChanged != 0)
 	}
 	if !strayed || !p.s.in(e.FromTopic) {

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"time"
 
@@ -58,8 +59,8 @@ func (ps *Partitions) sync(p *partition, from envelope.NodeID, e *envelope.Envel
 	switch e.Event {
 	case syncCheck:
 		ps.check(p, t, from, e)
-	case syncSpare: // the other node has a spare state: it may go, because an owner has everything
-		if owner, _ := t.OwnerOf(e.Part); owner == ps.opt.Self && p.is(shard.Owner) && e.Term == p.term {
+	case syncSpare: // the other node has a spare state: it may go, when the owner and its copies have everything
+		if owner, _ := t.OwnerOf(e.Part); owner == ps.opt.Self && p.is(shard.Owner) && e.Term == p.term && p.isCopied() {
 			_ = ps.opt.Send(from, &envelope.Envelope{Kind: envelope.Sync, Event: syncDrop, Part: e.Part, Term: e.Term}) // if lost, the other node asks again
 		}
 	case syncDrop:
@@ -78,6 +79,11 @@ func (ps *Partitions) sync(p *partition, from envelope.NodeID, e *envelope.Envel
 			f.progress, f.at = lost, ps.opt.Now()
 		}
 	}
+}
+
+// isCopied reports whether another node has confirmed the owner's state.
+func (p *partition) isCopied() bool {
+	return slices.ContainsFunc(p.owner.followers, func(f *follower) bool { return f.has(p.last) > 0 })
 }
 
 // follower returns the follower that a message of the current round came from, or nil.
@@ -143,7 +149,7 @@ func (ps *Partitions) check(p *partition, t *shard.Table, from envelope.NodeID, 
 // replicate handles a change, a whole state or a piece of a whole state from the owner.
 func (ps *Partitions) replicate(p *partition, from envelope.NodeID, e *envelope.Envelope) {
 	c := &p.copy
-	if !ps.mayTell(p, ps.table.Load(), from, e) || e.Term != p.term || e.Conn != c.round || e.Ref <= c.taken || shard.PartitionOf(e.Key) != e.Part {
+	if !ps.mayTell(p, ps.table.Load(), from, e) || e.Term != p.term || c.round == 0 || e.Conn != c.round || e.Ref <= c.taken || shard.PartitionOf(e.Key) != e.Part {
 		return
 	}
 	if e.Ref != c.taken+1 || !p.take(e, ps.now.Load()) {
@@ -192,7 +198,7 @@ func (p *partition) take(e *envelope.Envelope, now int64) bool {
 // grow adds a piece to a whole state. When the last piece has come, that state replaces the present one.
 func (p *partition) grow(g *growingState, e *envelope.Envelope) bool {
 	n, err := g.sections.Adopt(bytes.Clone(e.Payload))
-	if g.size += n; err != nil || g.size > MaxState+MaxState/64 {
+	if g.size += n; err != nil || g.size > maxWhole {
 		return false
 	}
 	if e.Flags&envelope.FlagMore != 0 {

@@ -56,8 +56,10 @@ const (
 	MaxHeld = 4096
 	// MaxHeldBytes bounds their payloads in the same way.
 	MaxHeldBytes = 8 << 20
-	// MaxState is the largest state of one entity that a copy accepts, in bytes.
+	// MaxState is the largest state that one entity should have, in bytes.
 	MaxState = 64 << 20
+	// maxWhole is the largest state that a copy accepts. It is far above MaxState, because a refused state holds up its whole partition.
+	maxWhole = 16 * MaxState
 
 	maxChange = 1 << 20 // bytes; instead of a longer change the whole state is sent, in pieces
 )

@@ -162,7 +162,7 @@ func (h *Home) reply(e *envelope.Envelope, a game.Answer, flags uint16) {
 		return
 	}
 	r := envelope.Envelope{Kind: envelope.Reply, Key: e.From, Ref: e.Ref, Event: string(a.Code), Payload: envelope.AnswerPayload(a),
-		Flags: e.Flags&envelope.FlagClient | flags, Session: e.Session, FromTopic: h.topic, Offset: h.notices.last}
+		Flags: e.Flags&(envelope.FlagClient|envelope.AttemptBits) | flags, Session: e.Session, FromTopic: h.topic, Offset: h.notices.last}
 	m := h.member(e.From, e.Session)
 	h.mark(&r, m)
 	h.o.Route(&r)

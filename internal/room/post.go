@@ -7,6 +7,7 @@ import (
 	"gamed/internal/deliver"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/state"
 	"gamed/protocol"
 )
 
@@ -35,7 +36,8 @@ func (h *Home) undo() {
 	_, id, _ := protocol.SplitTopic(h.topic)
 	h.impl = h.game.Room(id)
 	if h.kept {
-		if err := h.impl.Restore(h.snapshot); err != nil {
+		var err error
+		if h.impl, err = state.Restore(h.impl, h.snapshot); err != nil {
 			h.d.Log.Error("committed state cannot be restored", "key", h.key, "err", err)
 		}
 	}

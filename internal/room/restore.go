@@ -26,12 +26,11 @@ func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 		return
 	}
 	if snap := sections[gameSection]; snap != nil {
-		if err := h.impl.Restore(snap); err != nil {
-			h.isUnreadable = true
+		var err error
+		if h.impl, err = state.Restore(h.impl, snap); err != nil {
 			h.d.Log.Error("state from the copy cannot be restored", "key", h.key, "err", err)
-		} else {
-			h.snapshot, h.kept = snap, true
 		}
+		h.snapshot, h.kept = snap, true
 	}
 	h.log.Load(h.d.Commands, sections)
 	h.q = actor.ParseQuarantine(sections[actor.QuarantineSection], w.Now())

@@ -360,7 +360,7 @@ func (d *draft) put(p uint16, h *holding, bump bool) {
 	}
 	d.Filling[p], d.Since[p] = h.filling, h.since
 	if h.owner != shard.None {
-		d.Former[p] = d.silent(h.former)
+		d.Former[p] = d.silent(slices.Concat(h.last, h.former))
 	}
 }
 

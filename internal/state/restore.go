@@ -1,0 +1,38 @@
+package state
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"gamed/game"
+	"gamed/protocol"
+)
+
+// Restore gives a game's part its snapshot, and returns the part. If the part fails or panics, Restore returns the error and a stand-in.
+// The stand-in answers unavailable and keeps the snapshot, so that a repaired version of the game finds it.
+func Restore(part game.Player, snapshot []byte) (restored game.Player, err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("panic: %v", cause)
+		}
+		if err != nil {
+			restored = unreadable(bytes.Clone(snapshot))
+		}
+	}()
+	return part, part.Restore(snapshot)
+}
+
+// unreadable stands in for a part that cannot read its snapshot.
+type unreadable []byte
+
+// Call implements game.Player.
+func (unreadable) Call(c *game.Context, _ *game.Message) {
+	c.Fail(protocol.CodeUnavailable, "this version of the game cannot read the saved state")
+}
+
+// Snapshot implements game.Stater.
+func (u unreadable) Snapshot(dst []byte) []byte { return append(dst, u...) }
+
+// Restore implements game.Stater.
+func (unreadable) Restore([]byte) error { return errors.ErrUnsupported }
