@@ -279,7 +279,7 @@ more nodes on more machines add cores."""),
     ('profile', 'Where the time goes', profile, """A processor profile of the node in `echo16` for 3 s. `Syscall6` is the kernel: reads, writes and epoll. Nothing is allocated for a
 call, here or routed (`TestCallsOverSocketsTakeNoMemory`)."""),
     ('crowd', '150,000 connections on one machine', crowd, """A cluster of ten processes, 15,000 players at each, most of whom are owned by another one: session, entity and the
-backup's copy are in the memory. Each has made one call. Part of `FULL=1` only."""),
+copy are in the memory. Each has made one call. Part of `FULL=1` only."""),
 ]
 
 

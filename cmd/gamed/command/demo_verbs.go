@@ -97,7 +97,7 @@ func (d *demo) without(ctx context.Context, n *demoNode, before picture, start t
 // backedUp reports whether every partition has an owner and a copy.
 func (d *demo) backedUp() bool {
 	for _, n := range d.running() {
-		if v := n.server.View(); v.Backups < len(v.Owner) || slices.Contains(v.Owner, "") {
+		if v := n.server.View(); v.Copied < len(v.Owner) || slices.Contains(v.Owner, "") {
 			return false
 		}
 	}

@@ -43,7 +43,7 @@ type view struct {
 	Hash     uint64
 	Owned    map[string]int // number of partitions of each node
 	Owner    []string       // owner of each partition; "" if there is none
-	Backups  int            // number of partitions with a copy
+	Copied   int            // number of partitions with a copy
 	Degraded bool
 	Merging  bool     // a node may still have commands from the other side of a split
 	Missing  []string // nodes that were in the table and are neither drained nor forgotten

@@ -44,7 +44,7 @@ func (n realNode) View() view {
 			v.Owner[part] = owner.Name
 		}
 		if t.Copies[part].Len() > 0 {
-			v.Backups++
+			v.Copied++
 		}
 	}
 	return v
