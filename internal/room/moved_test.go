@@ -1,6 +1,7 @@
 package room
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
@@ -50,4 +51,30 @@ func TestCallsOfRoomsAreAnsweredAfterAMove(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The copies keep their records when the owner changes. So the new owner must not renumber the gateways that these records refer to.
+func TestMembersKeepTheirGatewayOverTwoMoves(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		via := func(r *rig, player string, ref uint64, event string) {
+			e := call(player, ref, event, nil)
+			e.Node = envelope.NodeID{Name: "gateway-of-" + player, Boot: 1}
+			r.post(e)
+		}
+		for i := range 2 * manyNodes {
+			via(r, strconv.Itoa(i), 1, "join")
+			via(r, strconv.Itoa(i), 2, "leave")
+		}
+		via(r, "ann", 1, "join")
+		via(r, "bob", 1, "join")
+		via(r, "ann", 2, "leave")
+		record := r.copy()[memberSection+"bob"]
+		next := r.successor(r.copy())
+		defer next.workers.Close()
+		via(next, "cid", 1, "join")
+		nodes := parseNodes(next.copy()[nodesSection])
+		if m, _ := parseMember("bob", record, nodes); m.node.Name != "gateway-of-bob" || len(nodes) > manyNodes {
+			t.Errorf("bob is at %q, one of %d nodes", m.node.Name, len(nodes))
+		}
+	})
 }

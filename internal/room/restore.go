@@ -81,10 +81,10 @@ func (h *Home) restoreMembers(now time.Time, sections state.Sections) {
 	h.members.begin(nil)
 	var list []*member
 	var calls []answered
-	nodes := parseNodes(sections[nodesSection])
+	h.members.nodes = parseNodes(sections[nodesSection]) // unchanged, because the records on the copies refer to places in it
 	for name, b := range sections {
 		if player, ok := strings.CutPrefix(name, memberSection); ok {
-			m, good := parseMember(player, b, nodes)
+			m, good := parseMember(player, b, h.members.nodes)
 			if !good {
 				h.d.Log.Error("a member from the copy is damaged and lost", "key", h.key, "player", player)
 				continue
@@ -106,7 +106,6 @@ func (h *Home) restoreMembers(now time.Time, sections state.Sections) {
 			m.joined = otherStream
 		}
 		h.members.add(m)
-		h.members.known(m.node)
 		h.l.scratch = m.append(h.l.scratch[:0], h.members.nodes)
 		h.members.sized(m, len(h.l.scratch))
 		if m.conn != 0 {

@@ -53,11 +53,21 @@ func (h *Home) recordMember(m *member) {
 
 // known adds a node to the list if it is not there. fresh says whether it did.
 func (r *roster) known(n envelope.NodeID) (fresh bool) {
-	if fresh = !slices.Contains(r.nodes, n); fresh {
-		r.nodes = append(r.nodes, n)
+	if slices.Contains(r.nodes, n) {
+		return false
 	}
-	return fresh
+	for i := 0; len(r.nodes) >= manyNodes && i < len(r.nodes); i++ {
+		if !slices.ContainsFunc(r.order, func(m *member) bool { return m != nil && m.node == r.nodes[i] }) {
+			r.nodes[i] = n
+			return true
+		}
+	}
+	r.nodes = append(r.nodes, n)
+	return true
 }
+
+// manyNodes is the length from which a new node takes the place of one that no member uses. Each restart of a gateway is a new node.
+const manyNodes = 32
 
 func (r *roster) appendNodes(b []byte) []byte {
 	for _, n := range r.nodes {
