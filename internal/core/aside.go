@@ -53,6 +53,7 @@ const (
 	asideAgain  = time.Second // a state that is not confirmed after this time is sent again
 	asidePiece  = 64 << 10    // bytes
 	asideAtOnce = 1024        // states sent in one tick
+	asideWindow = 4 << 20     // bytes of commands that wait for their confirmation. More would only queue up in front of the players' calls
 	maxArrived  = 4096
 	safeEvery   = 10 * time.Millisecond // how often whenSafe looks
 )
@@ -82,8 +83,15 @@ func (b *asideBox) due(now time.Time) (list []*asideState) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	maps.DeleteFunc(b.coming, func(_ shard.NodeID, s *asideState) bool { return now.After(s.due) })
+	room := asideWindow
 	for _, s := range b.states {
-		if s.pieces > 0 || len(list) < asideAtOnce && !now.Before(s.due) {
+		if now.Before(s.due) {
+			room -= len(s.sections[repeat.Section])
+		}
+	}
+	for _, s := range b.states {
+		if s.pieces > 0 || room > 0 && len(list) < asideAtOnce && !now.Before(s.due) {
+			room -= len(s.sections[repeat.Section])
 			list = append(list, s)
 		}
 	}

@@ -248,7 +248,11 @@ func (a *answers) forgetRetry(ref uint64) {
 // restore replaces the kept answers by those in list, which may be in any order. Their frames may alias the ring.
 func (a *answers) restore(list []answer) {
 	slices.SortFunc(list, func(x, y answer) int { return cmp.Compare(x.order, y.order) })
-	if extra := len(list) - keptAnswers; extra > 0 {
+	if extra := len(list) - keptAnswers; extra > 0 { // they come from two sides of a split, whose orders cannot be compared
+		slices.SortFunc(list, func(x, y answer) int { return cmp.Compare(x.ref, y.ref) })
+		for i := range list {
+			list[i].order = uint64(i) + 1
+		}
 		for _, old := range list[:extra] {
 			a.dropped = max(a.dropped, old.ref)
 		}

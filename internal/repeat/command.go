@@ -2,6 +2,7 @@ package repeat
 
 import (
 	"encoding/binary"
+	"slices"
 	"strconv"
 
 	"gamed/game"
@@ -76,6 +77,7 @@ func appendRecord(b []byte, e *envelope.Envelope, first *game.Answer, effects []
 
 // parseRecords reads records up to the first damage. The result aliases b.
 func parseRecords(b []byte) (list []Command) {
+	list = slices.Grow(list, len(b)/100) // about the length of a record
 	for cur := protocol.NewCursor(b); len(cur.Rest()) > 0; {
 		rest := cur.Rest()
 		record, ok := cur.Text()
