@@ -196,7 +196,7 @@ func TestCommandsAndFlagsExist(t *testing.T) {
 	}
 	serve, _, _ := root.Find([]string{"serve"})
 	for _, name := range strings.Fields(`node cluster listen mesh gossip admin advertise advertise-players join expect rate-limit heartbeat session-ttl drain-timeout
-		data-dir store policy ack dispatch workers restore auth auth-key-file tls-cert tls-key gossip-key-file mesh-ca mesh-cert mesh-key insecure config log-level log-format`) {
+		data-dir store policy copies dispatch workers restore auth auth-key-file tls-cert tls-key gossip-key-file mesh-ca mesh-cert mesh-key insecure config log-level log-format`) {
 		if serve.Flags().Lookup(name) == nil || root.Flags().Lookup(name) == nil {
 			t.Errorf("there is no flag --%s", name)
 		}
