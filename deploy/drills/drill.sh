@@ -36,8 +36,7 @@ powercut() { during cut_power; }
 containers() { docker ps --quiet --filter "label=com.docker.compose.project=${COMPOSE_PROJECT_NAME:-deploy}" --filter expose=7300 "$@"; }
 cut_power() {
 	local ids
-	mapfile -t ids < <(containers)
-	sleep 3 && docker kill "${ids[@]}" && docker start "${ids[@]}" && await 60 bin/gamed check
+	ids=$(containers) && sleep 3 && xargs docker kill <<<"$ids" && xargs docker start <<<"$ids"
 }
 # With a file size limit of 0 every write fails. Players give a deposit up after some time, so the outage is short.
 break_disk() (
@@ -52,9 +51,10 @@ break_disk() (
 during() {
 	local status=0
 	"${load[@]}" --stages "20m:$players" "${@:2}" &
+	local pid=$!
 	await 60 playing && "$1" && await 60 bin/gamed check || status=1
-	kill $! # gamed-load then judges what has happened so far
-	wait $! || :
+	kill $pid # gamed-load then judges what has happened so far
+	wait $pid || :
 	grep -q '^verdict.*exact' "$report" && return $status
 }
 playing() { (($(bin/gamed top -o json | grep -o '"connections":[0-9]*' | tail -n +2 | awk -F: '{n += $2} END {print n + 0}') >= players)); }

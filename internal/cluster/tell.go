@@ -19,7 +19,7 @@ func (l *loop) tellOf(a agreement.Action) {
 	case agreement.Emptied:
 		text := fmt.Sprintf("%d partitions begin anew, because all nodes that had them are dead: %s", a.Partitions, names(a.Nodes))
 		l.c.metrics.lost.Add(float64(a.Partitions))
-		l.c.log.Error("state is lost: "+text, "term", term)
+		l.c.log.Error("state is lost, unless a store has it: "+text, "term", term)
 		l.event(EventLost, shard.NodeID{}, text)
 	case agreement.Partial:
 		text := fmt.Sprintf("%d partitions continue from an older state, because their owner and all copies are dead: %s", a.Partitions, names(a.Nodes))

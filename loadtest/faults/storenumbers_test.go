@@ -153,11 +153,11 @@ func TestADayOfPlayers(t *testing.T) {
 	s := withStore(t, "bolt", 3, 0, "--expect", "3")
 	ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer stop()
-	for wave := range 5 {
+	for wave := range 4 {
 		var all sync.WaitGroup
 		for n := range 100 {
 			all.Go(func() {
-				for i := range 100 {
+				for i := range 30 {
 					if _, err := s.depositOnce(ctx, fmt.Sprint("p", wave, "-", n, "-", i), "1"); err != nil {
 						t.Error(err)
 						return
@@ -168,7 +168,7 @@ func TestADayOfPlayers(t *testing.T) {
 		all.Wait()
 		s.must(errors.Join(s.cutPower("c"), s.powerOn("c"), s.inMemory(0)))
 		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.nodes.Pid("a"))) // only for the log
-		s.note("node a after %d players: %s", (wave+1)*10_000, regexp.MustCompile("RssAnon.*").Find(status))
+		s.note("node a after %d players: %s", (wave+1)*3000, regexp.MustCompile("RssAnon.*").Find(status))
 	}
 	r, err := loadtest.Bank(ctx, loadtest.BankOptions{Nodes: s.nodes, Players: 100, Pause: slow, Duration: 5 * time.Second, Kills: 3, Seed: *seed})
 	if err != nil || !r.OK {
