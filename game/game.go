@@ -191,6 +191,8 @@ type Message struct {
 	Role string
 	// Once reports whether the message was sent with Context.Deliver. The receiver executes such a message exactly once.
 	Once bool
+	// Repeated reports whether this is a client's command that the other side of a split executed before, see Game.Repeatable.
+	Repeated bool
 }
 
 // Delivery is a message that the part sent with Context.Deliver, and its outcome.

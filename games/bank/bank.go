@@ -126,7 +126,7 @@ func (a account) balance(*game.PlayerContext, game.None) (answer, error) {
 
 // operate executes a command of the account's owner, once per id.
 func (a *account) operate(c *game.PlayerContext, op operation) (answer, error) {
-	now, repeated, err := a.apply(op)
+	now, repeated, err := a.apply(op, c.Repeated())
 	if err != nil {
 		return answer{now}, err
 	}

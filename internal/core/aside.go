@@ -47,6 +47,12 @@ type asideState struct {
 	bytes    int          // received so far
 	cut      state.Cutter // what is left to send
 	due      time.Time    // when it is sent again, or when its pieces are dropped
+	term     uint64       // of the owner that it was last sent to
+}
+
+// patience returns how long the confirmation may take: a second, and four more for each MiB of commands.
+func (s *asideState) patience() time.Duration {
+	return asideAgain + time.Duration(len(s.sections[repeat.Section]))*4*time.Microsecond
 }
 
 const (
@@ -79,13 +85,15 @@ func (b *asideBox) empty() bool {
 }
 
 // due returns the states to send now. One that was sent only in part comes first.
-func (b *asideBox) due(now time.Time) (list []*asideState) {
+func (b *asideBox) due(now time.Time, t *shard.Table) (list []*asideState) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	maps.DeleteFunc(b.coming, func(_ shard.NodeID, s *asideState) bool { return now.After(s.due) })
 	room := asideWindow
 	for _, s := range b.states {
-		if now.Before(s.due) {
+		if s.term != t.PartTerm[shard.PartitionOf(s.key)] {
+			s.due = now
+		} else if now.Before(s.due) {
 			room -= len(s.sections[repeat.Section])
 		}
 	}
@@ -104,8 +112,11 @@ func (b *asideBox) due(now time.Time) (list []*asideState) {
 // sendAsides sends states to their owners, as far as the links have room.
 func (c *Core) sendAsides(now time.Time) {
 	full := map[shard.NodeID]bool{}
-	for _, s := range c.aside.due(now) {
-		owner, more := c.Router.Table().OwnerOf(shard.PartitionOf(s.key))
+	t := c.Router.Table()
+	for _, s := range c.aside.due(now, t) {
+		part := shard.PartitionOf(s.key)
+		owner, more := t.OwnerOf(part)
+		s.term = t.PartTerm[part]
 		for more {
 			if waits, _ := c.opt.Cluster.Backlog(owner); full[owner] || waits > 4*fillWindow {
 				full[owner] = true
@@ -121,7 +132,7 @@ func (c *Core) sendAsides(now time.Time) {
 			more = c.Router.ToNode(owner, &e) == nil && more
 		}
 		if !more {
-			s.pieces, s.cut, s.due = 0, state.Cutter{}, now.Add(asideAgain)
+			s.pieces, s.cut, s.due = 0, state.Cutter{}, now.Add(s.patience())
 		}
 	}
 }
@@ -190,7 +201,7 @@ func (c *Core) merge(s *asideState) {
 	})
 	_ = c.Workers.Tell(s.key, func(*shard.Worker, shard.Entity) {
 		if done {
-			c.whenSafe(s.key, time.Now().Add(asideAgain), func() {
+			c.whenSafe(s.key, time.Now().Add(s.patience()), func() {
 				_ = c.Router.ToNode(s.from, &envelope.Envelope{Kind: envelope.Aside, Flags: envelope.FlagConfirm, Conn: s.number})
 			})
 		}

@@ -50,12 +50,13 @@ func (p *Entity) repeat(w *shard.Worker, c *repeat.Command) {
 	default:
 		f := p.begin(w, pt)
 		p.l.msg = messageOf(&c.Envelope)
+		p.l.msg.Repeated = true
 		if c.Flags&envelope.FlagClient != 0 {
 			p.l.msg.From = game.Address{Player: p.Name(), Topic: pt.topic}
 		}
 		f.Message, f.Wants, f.To = &p.l.msg, true, game.ReplyTo{Key: p.key, Client: c.Flags&envelope.FlagClient != 0, Session: c.Session, Ref: c.Ref}
 		out := p.handle(w, pt)
-		now = out.Answer
+		now, p.l.msg.Repeated = out.Answer, false
 		p.effects(w, pt, out.Effects)
 	}
 	p.log.Again(p.d.Commands, &p.l.change, c)

@@ -41,6 +41,7 @@ func (h *Home) repeat(w *shard.Worker, c *repeat.Command) {
 		})
 	default:
 		var flags uint16
+		m.Repeated = true
 		now, flags, _ = h.execute(w, e, m, c)
 		if who := h.members.byName[m.From.Player]; flags&envelope.FlagJoined != 0 && who != nil {
 			who.joined = otherStream
