@@ -25,7 +25,7 @@ func TestACopyOfAStreamIsTheStream(t *testing.T) {
 		}
 		whole := sections{}
 		s.Record(whole)
-		if len(whole) != len(copied) || len(whole) != len(s.Frames())+1 {
+		if len(whole) != len(copied) || len(whole) != len(s.Frames())+int(min(s.Offset(), 1)) { // a stream that has not begun has no section
 			t.Fatalf("%d sections one by one, %d as a whole, of %d pushes", len(copied), len(whole), len(s.Frames()))
 		}
 		for _, c := range []sections{copied, whole} {
