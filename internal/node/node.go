@@ -327,7 +327,7 @@ func (n *Node) close(within time.Duration) {
 // leave stops a node in order: drain it, then tell the cluster that it leaves on purpose, so that the others do not wait for it to come
 // back.
 func (n *Node) leave(limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(n.ctx, max(limit-closeLeast, limit/2))
+	ctx, cancel := context.WithTimeout(n.ctx, max(limit-2*closeLeast, limit/2)) // the rest is for closing, and for the end of the process
 	defer cancel()
 	begun, players, partitions, others := time.Now(), n.core.Players.Metrics.Live(), n.owned(), n.cluster.Others()
 	err := errors.Join(n.drain(ctx), n.cluster.Leave(ctx))

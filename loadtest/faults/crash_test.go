@@ -15,7 +15,7 @@ func TestKill(t *testing.T) {
 	if *full {
 		kills = 5
 	}
-	r, err := loadtest.Bank(t.Context(), loadtest.BankOptions{Nodes: w.nodes, Players: 300, Duration: 5 * time.Second, Kills: kills, Seed: *seed})
+	r, err := loadtest.Bank(t.Context(), loadtest.BankOptions{Nodes: w.nodes, Players: 300, Pause: slow, Duration: 5 * time.Second, Kills: kills, Seed: *seed})
 	if err != nil {
 		t.Fatal(err)
 	}

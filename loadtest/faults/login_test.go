@@ -14,6 +14,7 @@ import (
 	"gamed/client"
 	"gamed/game"
 	"gamed/loadtest"
+	"gamed/protocol"
 )
 
 // visit is one session of a player who logs in twice, with the times of its answers.
@@ -58,7 +59,8 @@ func (p *twin) play(ctx context.Context, r func(n int64) int64) {
 			sent := time.Now()
 			_, err := c.Call(ctx, "bank:", "deposit", game.NewMap().Int("amount", 1).Text("id", "t"+strconv.FormatInt(p.ids.Add(1), 10)))
 			if err != nil {
-				if _, known := client.CodeOf(err); !known {
+				// If the answer is lost in a change of owner and the other twin logs in, nobody can tell this one the outcome.
+				if code, known := client.CodeOf(err); !known || code == protocol.CodeUnavailable || code == protocol.CodeReplaced {
 					p.doubt++ // the deposit may have been made
 				}
 				continue
