@@ -1,7 +1,7 @@
 # golangci-lint v2. What is on must be worth obeying everywhere; an exception stands at its line with //nolint:name // reason.
 version: "2"
 run:
-  timeout: 5m
+  timeout: 15m
 linters:
   default: none
   enable:

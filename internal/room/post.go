@@ -21,7 +21,7 @@ func (h *Home) undone(out *game.Outcome) (why game.Answer, yes bool) {
 	switch {
 	case out.Durable && h.d.Replica.Storable(h.key) != nil:
 		return failed(protocol.CodeUnavailable, time.Second, "the store is not available, and this change must be in it; nothing was changed"), true
-	case out.Delivers > 0 && h.post.FullFor(out.Effects, m.Once):
+	case out.Delivers > 0 && !m.Repeated && h.post.FullFor(out.Effects, m.Once):
 		return failed(protocol.CodeBusy, time.Second, "too many messages wait for a player or room that cannot be reached"), true
 	case out.Undone(m):
 		return out.Answer, true
