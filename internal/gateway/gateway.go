@@ -255,6 +255,6 @@ func (g *Gateway) saySeen(l *socket) error {
 	if !l.own.known || l.ended {
 		return nil
 	}
-	e := envelope.Envelope{Kind: envelope.Seen, Key: l.key, Conn: l.conn.ID(), Offset: l.own.at}
+	e := envelope.Envelope{Kind: envelope.Seen, Key: l.key, Conn: l.conn.ID(), Offset: l.own.at, Ref: uint64(l.conn.Age().Milliseconds())}
 	return g.router.RoutePart(&e, l.part)
 }

@@ -53,7 +53,10 @@ func (p *Entity) seen(w *shard.Worker, e *envelope.Envelope) {
 	case s.conn == 0: // the gateway's node was believed to be gone, and is back
 		p.lost(e)
 		return
-	case !p.current(e): // the same, but the player has connected elsewhere meanwhile
+	case !p.current(e) && p.d.Degraded() && w.Now().Sub(s.opened).Milliseconds() > int64(e.Ref): // Ref is the socket's age in ms
+		p.lost(e) // this state may be from before a split, and the session's socket the older one. So the client may come back
+		return
+	case !p.current(e): // the player has connected elsewhere meanwhile
 		f := protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player said hello on another connection", RetryMS: -1})
 		p.sendTo(p.gateway(e), e.Conn, envelope.FlagClose, f)
 		return
