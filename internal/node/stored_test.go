@@ -76,8 +76,9 @@ func TestTwoNodesDieAtOnce(t *testing.T) {
 			there = name
 		}
 	}
-	kill(both[0])
+	go both[0].Kill() // at the same moment: a node that outlives the other becomes the only holder
 	kill(both[1])
+	both[0].end(t)
 	eventually(t, 20*time.Second, "the last node to go on alone", func() bool { return len(nodes[2].router.Table().Nodes) == 1 })
 	if f := dial(t, there, nodes[2]).call("bank:", "balance", nil); f.Int("balance") != 2 {
 		t.Errorf("%s, whose copy is alive, has %d", there, f.Int("balance"))
