@@ -31,7 +31,11 @@ type Server struct {
 func Listen() (*Server, error) {
 	s := &Server{conns: make(chan *conn, 64)}
 	for _, name := range []string{"A", "B"} {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		// On 127.0.0.1 the port may have belonged to another test's server, whose clients still dial it.
+		l, err := net.Listen("tcp", "127.0.73.1:0")
+		if err != nil { // macOS has only one loopback address
+			l, err = net.Listen("tcp", "127.0.0.1:0")
+		}
 		if err != nil {
 			s.Close()
 			return nil, err
@@ -66,6 +70,7 @@ type play struct {
 	conn    *conn          // the present connection; nil before the first HELLO
 	opened  []*conn        // all connections, which are closed at the end
 	hello   map[string]any // the last HELLO
+	acted   time.Time      // when the step began from which a "quiet" counts
 	attempt int64          // attempt number in the last HELLO
 	reports [][]any        // reports that no "see" has asked for yet
 }
@@ -105,6 +110,9 @@ func (s *Server) Play(ctx context.Context, script Script, app App, prefix string
 func (p *play) step(ctx context.Context, s Step) error {
 	if p.conn == nil && s.Verb != "do" && s.Verb != "C" && s.Verb != "see" && s.Verb != "quiet" {
 		return errors.New("there is no connection yet")
+	}
+	if s.Verb != "quiet" && s.Verb != "end" {
+		p.acted = time.Now()
 	}
 	switch s.Verb {
 	case "do":
@@ -247,28 +255,21 @@ func (p *play) quiet(ctx context.Context, ms any) error {
 	if err != nil {
 		return err
 	}
-	wait := time.NewTimer(time.Duration(n) * time.Millisecond)
-	defer wait.Stop()
-	var frames <-chan []any
-	if p.conn != nil {
-		frames = p.conn.frames
-	}
-	for {
-		select {
-		case c := <-p.conns:
-			p.opened = append(p.opened, c)
-			return errors.New("the client connects")
-		case frame, open := <-frames:
-			if open {
-				return fmt.Errorf("the client sent %s", encode(frame))
-			}
-			frames = nil
-		case <-wait.C:
+	tick := time.NewTicker(time.Millisecond)
+	defer tick.Stop()
+	for end := p.acted.Add(time.Duration(n) * time.Millisecond); ctx.Err() == nil; <-tick.C {
+		// Look first and read the clock then: if this goroutine was delayed, the client may have been right.
+		connects, sent := len(p.conns) > 0, p.conn != nil && len(p.conn.frames) > 0
+		switch {
+		case time.Now().After(end):
 			return nil
-		case <-ctx.Done():
-			return ctx.Err()
+		case connects:
+			return errors.New("the client connects")
+		case sent:
+			return fmt.Errorf("the client sent %s", encode(<-p.conn.frames))
 		}
 	}
+	return ctx.Err()
 }
 
 // see waits until the app reports what the pattern says. An app may report replies and pushes in any order, but the pushes of one topic
