@@ -3,6 +3,7 @@ package hostile
 import (
 	"net"
 	"os/exec"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -92,9 +93,9 @@ func TestNoFilesLeft(t *testing.T) {
 	echo()
 	restore := n.limitFiles(t)
 	var waiting []*peer
-	for range 20 {
+	for i := range 20 {
 		p := dial(t, n.Players) // the kernel accepts the connection, although the process cannot
-		if _, err := p.Write(hello("waiting", "")); err != nil {
+		if _, err := p.Write(hello("waiting"+strconv.Itoa(i), "")); err != nil {
 			t.Fatal(err)
 		}
 		waiting = append(waiting, p)
