@@ -1,4 +1,4 @@
-# golangci-lint v2. What is on must be worth obeying everywhere; an exception stands at its line with //nolint:name // reason.
+# golangci-lint v2. Enable only linters that are worth obeying everywhere. Mark an exception at its line with //nolint:name // reason.
 version: "2"
 run:
   timeout: 15m

@@ -1,7 +1,8 @@
 # Two ways to the same image:
 #   make image                               the binary built on this host; pulls nothing
 #   docker build --target release --build-arg VERSION=… .   built inside, from the golang image
-# Both end in scratch: one static binary, no shell, no user but 65532. /data is for a volume with the node's state, whoever it runs as.
+# Both end in scratch: one static binary, no shell, no user but 65532. /data is for a volume with the node's state; any user may write
+# there.
 
 FROM scratch AS host
 COPY bin/image/ /

@@ -35,7 +35,7 @@ test: ## all tests but the container test
 
 # Without the simulations: most use a single goroutine, so they have no races. Those of whole clusters in one synctest bubble crashed the
 # race detector's runtime (Go 1.26.8).
-race: ## the same under the race detector (needs gcc), without the simulations and what only looks at other processes
+race: ## the same under the race detector (needs gcc), without the simulations and the tests that only watch other processes
 	CGO_ENABLED=1 go test -p 4 -race -short -skip '^TestSim' $(filter-out %/loadtest %/gamed-load %/faults %/hostile %/console %/archtest %/conformance,$(PACKAGES))
 
 seeds: ## the simulations that take seeds, GAMED_SIM_SEEDS of them
@@ -98,7 +98,7 @@ bench: build ## gamed next to C and Erlang, into docs/PERFORMANCE.md: 3 minutes,
 	CGO_ENABLED=0 go build -trimpath -o bin/faulty ./loadtest/bench/faulty
 	loadtest/bench/performance.py --gamed bin/gamed --faulty bin/faulty --out docs/PERFORMANCE.md $(if $(FULL),--full)
 
-bench-check: build ## RUNS (3) times five rounds of each figure, compared with what must be held; fails when one is missed; 7 minutes
+bench-check: build ## RUNS (3) times five rounds of each figure, compared with its limit; fails when one is missed; 7 minutes
 	$(MAKE) -s -C loadtest/bench
 	loadtest/bench/performance.py --gamed bin/gamed --check $(RUNS)
 
@@ -125,13 +125,13 @@ alerts: ## short drills in containers of their own, with their alerts in a real 
 drills: build ## a crash, a silent machine, a split, a drain, an upgrade of the cluster of `make up`, under load; five minutes
 	deploy/drills/drill.sh all
 
-secrets: build ## keys and certificates for SECURE=1 in deploy/secrets; what is there is kept
+secrets: build ## keys and certificates for SECURE=1 in deploy/secrets; existing files are kept
 	sh deploy/secrets.sh $(GAMED_SECRETS)
 
 up: image $(if $(SECURE),secrets) ## three nodes in containers; players on 127.0.0.1:7301..7303, consoles on 7401..7403; SECURE=1: all security on
 	@if [ "$$($(COMPOSE) ps --services --filter status=running | grep -c ^gamed-)" = 3 ]; then $(MAKE) -o image upgrade; else $(COMPOSE) up --detach; fi
 
-upgrade: image ## the same nodes with the present binary and settings, one after the other: nobody loses anything
+upgrade: image ## replace these nodes one after the other, with the present binary and settings; players stay
 	$(if $(SECURE),COMPOSE_FILE=docker-compose.secure.yml GAMED_ADMIN_TOKEN_FILE=$(or $(GAMED_SECRETS),secrets)/viewer.token) deploy/upgrade.sh
 
 down: ## stop and remove them; their state stays in volumes (docker-compose -f deploy/docker-compose.yml down --volumes removes it)

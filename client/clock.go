@@ -37,7 +37,7 @@ func (k *clock) pong(sent []byte, serverMS int64) {
 	}
 }
 
-// ServerTime is the time on the server's clock, as well as the last PING could tell.
+// ServerTime is the time on the server's clock, as estimated from the last PING.
 func (c *Client) ServerTime() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()

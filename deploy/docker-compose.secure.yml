@@ -1,5 +1,5 @@
-# The cluster of docker-compose.yml with everything on: `make up SECURE=1`, `make down SECURE=1`. Players need a token and TLS, nodes
-# prove themselves to each other, gossip is encrypted, the admin ports ask for a token.
+# The cluster of docker-compose.yml with all security on: `make up SECURE=1`, `make down SECURE=1`. Players need a token and TLS, nodes
+# show each other certificates, gossip is encrypted, the admin ports ask for a token.
 #
 #   make up SECURE=1                    makes the keys in deploy/secrets (see secrets.sh) and starts three nodes
 #   bin/gamed token --auth-key-file deploy/secrets/sign.json --cluster compose --role host ann > ann.token
@@ -7,11 +7,11 @@
 #   bin/gamed members --admin 127.0.0.1:7401 --admin-token-file deploy/secrets/viewer.token
 #   bin/gamed drain gamed-2 --admin 127.0.0.1:7401 --admin-token-file deploy/secrets/operator.token
 #
-# Each node sees one directory, read-only, with what it needs and no other node's key. It is a directory because a file that is
-# mounted alone stays the old one when it is replaced.
+# Each node sees one directory, read-only, with what it needs and no other node's key. Single files would not work: a container does not
+# see when a mounted file is replaced.
 #
-# Variables: those of docker-compose.yml; GAMED_SECRETS (directory of the keys), GAMED_USER (who the nodes run as; whoever
-# owns the keys, never root; the Makefile sets it).
+# Variables: those of docker-compose.yml; GAMED_SECRETS (directory of the keys), GAMED_USER (the user that runs the nodes and owns the
+# keys, never root; the Makefile sets it).
 version: "3.8"
 
 x-secure: &secure

@@ -8,7 +8,7 @@
 #
 # Accounts and rooms are in volumes: they survive `docker-compose restart`, `make down` and `make up`. `down --volumes` deletes them.
 #
-# docker-compose.secure.yml is the same with everything on.
+# docker-compose.secure.yml is the same with all security on.
 #
 # Variables: GAMED_IMAGE, GAMED_MEMORY (what a node may use: 1g), GAMED_NOFILE (open files a node may have: raise it where the host allows more), GAMED_PORT_1..3,
 # GAMED_ADMIN_PORT_1..3, GAMED_LOG_LEVEL; with `--profile metrics` also PROMETHEUS_IMAGE, PROMETHEUS_PORT,
@@ -21,7 +21,7 @@ x-node: &node
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # New players are turned away at 85 % of it, and the collector works harder, before the kernel would kill the node.
+  # At 85 % of this limit the node refuses new players, so that the kernel need not kill it.
   mem_limit: ${GAMED_MEMORY:-1g}
   pids_limit: 512
   ulimits:

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// Locate returns the node that owns a key, such as "trivia/friday", and the node that has its backup.
+// Locate returns the node that owns a key, such as "trivia/friday", and the node that has its first copy.
 func (n *Nodes) Locate(ctx context.Context, key string) (owner, backup string, err error) {
 	alive := n.Alive()
 	if len(alive) == 0 {
@@ -23,7 +23,7 @@ func (n *Nodes) Locate(ctx context.Context, key string) (owner, backup string, e
 		Copies, Filling []string
 	}
 	err = n.Get(ctx, alive[0], "/api/v1/locate?key="+url.QueryEscape(key), &at)
-	if all := append(at.Copies, at.Filling...); len(all) > 0 { // one that does not have everything yet will have it in a moment
+	if all := append(at.Copies, at.Filling...); len(all) > 0 { // a filling node counts too: it will be a copy in a moment
 		backup = all[0]
 	}
 	return at.Owner, backup, err

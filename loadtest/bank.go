@@ -138,7 +138,7 @@ func (v *vault) check(ctx context.Context) {
 	each(v.savers, func(s *saver) { s.check(ctx) })
 }
 
-// kill kills nodes and restarts them, one after the other. It kills the next one only when every partition has its backup again.
+// kill kills nodes and restarts them, one after the other. It kills the next one only when every partition has its copy again.
 func (v *vault) kill(ctx context.Context) error {
 	r := v.random(1 << 40)
 	for i := range v.o.Kills {

@@ -77,7 +77,7 @@ func HostNames(count int) []string {
 	return names
 }
 
-// StartNodes starts the processes. It waits until they are one cluster and every partition has its backup. After an error no process is
+// StartNodes starts the processes. It waits until they are one cluster and every partition has its copy. After an error no process is
 // left.
 func StartNodes(ctx context.Context, o NodesOptions) (*Nodes, error) {
 	if o.Count == 0 {

@@ -20,7 +20,7 @@ type Sight struct {
 	Hash     string   // hash of the node's table
 	Owner    []string // owner of each partition; "": none
 	Backup   []string
-	Full     bool  // every backup has a complete copy
+	Full     bool  // no partition is short of copies
 	Err      error // why the node did not answer
 }
 
@@ -108,7 +108,7 @@ func Single(sights []Sight) error {
 	return owned(sights, false)
 }
 
-// Full checks the same as Meshed and Single. In addition, all nodes must accept players, and each partition must have a backup among
+// Full checks the same as Meshed and Single. In addition, all nodes must accept players, and each partition must have a copy among
 // these nodes, if there is more than one.
 func Full(sights []Sight) error {
 	if err := Meshed(sights); err != nil {
@@ -169,7 +169,7 @@ func (n *Nodes) Await(ctx context.Context, limit time.Duration, cond func([]Sigh
 }
 
 // Whole waits until the cluster is complete: all running nodes accept players, know each other and have the same table, and every
-// partition has an owner and a backup among them.
+// partition has an owner and a copy among them.
 func (n *Nodes) Whole(ctx context.Context, limit time.Duration) error {
 	if _, err := n.Await(ctx, limit, Full, n.Alive()...); err != nil {
 		return fmt.Errorf("wait for one whole cluster: %w", err)

@@ -39,7 +39,7 @@ func (c *party) drowse(i int) work {
 		var slow atomic.Bool
 		o := c.options(who, c.newLine())
 		o.OnDisconnect = func(error) { c.slowClosed.Add(1) }
-		o.OnConnect = func(client.Connected) { slow.Store(true) } // also after it was closed: it does not learn
+		o.OnConnect = func(client.Connected) { slow.Store(true) } // the client is slow again after each reconnect
 		dial := o.Dialer
 		o.Dialer = func(ctx context.Context, addr string) (net.Conn, error) {
 			slow.Store(false)

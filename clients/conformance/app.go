@@ -15,7 +15,7 @@ type Driver struct {
 	in     io.WriteCloser
 	closed func() error
 
-	writing sync.Mutex // not mu: a driver that waits until its reports are read takes no commands
+	writing sync.Mutex // separate from mu: a write may block until the driver's reports are read
 
 	mu      sync.Mutex // guards clients
 	clients map[string]*Client

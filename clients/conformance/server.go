@@ -258,7 +258,7 @@ func (p *play) quiet(ctx context.Context, ms any) error {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for end := p.acted.Add(time.Duration(n) * time.Millisecond); ctx.Err() == nil; <-tick.C {
-		// Look first and read the clock then: if this goroutine was delayed, the client may have been right.
+		// Check the queues first, then read the clock. If this goroutine was delayed, the client may have acted after the quiet time.
 		connects, sent := len(p.conns) > 0, p.conn != nil && len(p.conn.frames) > 0
 		switch {
 		case time.Now().After(end):

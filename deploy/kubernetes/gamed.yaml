@@ -1,4 +1,4 @@
-# Three nodes in Kubernetes, with everything on: tokens and TLS for players, certificates between nodes.
+# Three nodes in Kubernetes, with all security on: tokens and TLS for players, certificates between nodes.
 #
 #   sh deploy/kubernetes/secrets.sh | kubectl apply -f -     keys and certificates, see there
 #   kubectl apply -f deploy/kubernetes/gamed.yaml
@@ -92,7 +92,7 @@ spec:
             # The first cluster is founded when so many nodes have met. Later nodes join it.
             - {name: GAMED_EXPECT, value: "3"}
             - {name: GAMED_LISTEN, value: "0.0.0.0:7300"}
-            # What apps are told when they have to reconnect: the name of the load balancer.
+            # The address to which apps reconnect: the name of the load balancer.
             - {name: GAMED_ADVERTISE_PLAYERS, value: "play.example.com:7300"}
             - {name: GAMED_MESH, value: "0.0.0.0:7301"}
             - {name: GAMED_GOSSIP, value: "0.0.0.0:7302"}

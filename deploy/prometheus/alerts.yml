@@ -1,6 +1,6 @@
-# What an operator should hear of. Each alert has an entry in docs/runbook.md that begins with what players notice, and a test in
-# alerts_test.yml. `page` wakes somebody up, `ticket` waits until the morning.
-# The join with gamed_build_info adds the label node: in containers, instance is only an IP address.
+# The alerts of gamed. Each alert has an entry in docs/runbook.md that begins with what players notice, and a test in alerts_test.yml.
+# `page` wakes somebody up, `ticket` waits until the morning. The join with gamed_build_info adds the label node: in containers,
+# instance is only an IP address.
 groups:
   - name: gamed
     rules:
@@ -28,7 +28,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ $labels.member }} runs, but half of the nodes or more cannot reach it'
-          players: 'Players on both sides of the cut go on playing, but do not see each other. Some answers are slower.'
+          players: 'The two sides of the cut do not see each other. Players whose owner and copy are both on the other side must wait.'
           runbook: docs/runbook.md#nodecutoff
 
       - alert: ClusterSplit
@@ -49,7 +49,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'Half of the nodes or more are gone'
-          players: 'The remaining nodes are overloaded: slower answers, refused logins. Players whose node and copy died together cannot continue.'
+          players: 'The remaining nodes are overloaded: slower answers, refused logins. Players whose owner and copy died together cannot continue.'
           runbook: docs/runbook.md#halftheclustergone
 
       - alert: NoCopies
@@ -58,7 +58,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ $value }} partitions have no copy on another node'
-          players: 'Nothing yet. If the node that has them crashes now, their players lose what happened since the last write to the store.'
+          players: 'Nothing yet. If the owner of a partition without a copy crashes now, its players lose what happened since the last write to the store.'
           runbook: docs/runbook.md#nocopies
 
       - alert: NodeNotReady
@@ -254,5 +254,5 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: 'The {{ $labels.what }} of {{ $labels.node }} ends in less than two weeks'
-          players: 'Nothing yet. When it has ended, nobody can connect.'
+          players: 'Nothing yet. When the certificate has expired, nobody can connect.'
           runbook: docs/runbook.md#certificateends

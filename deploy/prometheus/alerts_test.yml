@@ -1,4 +1,4 @@
-# What fires, and nothing else, in each drill of deploy/drills and for each single alert: promtool test rules alerts_test.yml
+# Checks exactly which alerts fire, in each drill and in one case for each alert: promtool test rules alerts_test.yml
 rule_files: [alerts.yml]
 evaluation_interval: 30s
 tests:

@@ -1,6 +1,6 @@
 # /etc/gamed/gamed.yaml. `gamed config --config FILE` checks it, `gamed serve --help` explains every setting.
 cluster: production
-# The same list may stand on all nodes; a node skips itself.
+# All nodes can use the same list; a node skips itself.
 join: [10.0.0.1:7302, 10.0.0.2:7302, 10.0.0.3:7302]
 listen: 0.0.0.0:7300
 mesh: 0.0.0.0:7301

@@ -21,7 +21,7 @@ type call[T any] struct {
 	deadline time.Time
 }
 
-// used reports whether the reference of this entry is taken. Resume may have taken one that Add would come to.
+// used reports whether the reference of this entry is taken. Resume may have taken a reference that Add has not reached yet.
 func (c call[T]) used() bool { return !c.deadline.IsZero() }
 
 // MaxCalls is the largest number of calls that one entity may wait for at a time.
@@ -45,8 +45,8 @@ func (c *Calls[T]) Add(what T, deadline time.Time) (ref uint64, ok bool) {
 	return c.next, true
 }
 
-// Resume registers a call that the entity made before it moved to this node, so that the answer is accepted here. It returns false if too
-// many calls are open, or the reference is in use.
+// Resume registers a call that the entity made before it was replaced on its worker, so that the answer is still accepted. It returns
+// false if too many calls are open, or the reference is in use.
 func (c *Calls[T]) Resume(ref uint64, what T, deadline time.Time) bool {
 	if _, used := c.open[ref]; used || ref == 0 || len(c.open) >= MaxCalls {
 		return false

@@ -67,11 +67,11 @@ func (q *Quarantine) Left(now time.Time) time.Duration {
 	return max(0, q.until.Sub(now))
 }
 
-// QuarantineSection is the section of an entity's state with its Quarantine. The state has it only while the entity moves to another node.
+// QuarantineSection is the section of an entity's state with its Quarantine. The state has it only while the entity is replaced on its
+// worker; the copies do not get it.
 const QuarantineSection = "qq"
 
-// Append encodes what the entity's next owner has to know. It appends nothing if there is nothing to know. Times are relative to now,
-// because the clocks of nodes differ.
+// Append encodes the quarantine, with times relative to now. It appends nothing if there is nothing to remember.
 func (q *Quarantine) Append(b []byte, now time.Time) []byte {
 	if q.Over(now) {
 		return b
@@ -158,7 +158,7 @@ func (d *DeadLetters) Add(l DeadLetter) DeadLetter {
 	return l
 }
 
-// Ban records that an entity which came from another node is in quarantine.
+// Ban records that a restored entity is in quarantine.
 func (d *DeadLetters) Ban(key string, now, until time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -45,14 +45,14 @@ func levelAfter(d time.Duration) Level {
 		return Blocked
 	case d >= StuckAfter:
 		return Stuck
-	case d >= SlowAfter-LookEvery: // the message may have begun right after the look before the first one, so this misses no message that takes SlowAfter
+	case d >= SlowAfter-LookEvery: // the message may have begun one LookEvery before it was first seen
 		return Slow
 	}
 	return Fine
 }
 
 // Watch finds out from outside how long a worker has been busy with one message. It is a pure step machine. The zero value has seen
-// nothing. A message counts from the look that sees it first, so it has run for at least as long as Watch says.
+// nothing. The time counts from the first look that sees the message, so the true time may be longer.
 type Watch struct {
 	step  uint64
 	since time.Time // zero: nothing ran at the last look

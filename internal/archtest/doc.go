@@ -1,4 +1,4 @@
-// Package archtest holds the tests that keep the tree and its documents true: imports point down, every package says what it
-// is, the names in docs/ARCHITECTURE.md exist, the commands in README.md work, every decision has its four parts. It has no
-// code of its own; a failure says which rule was broken and why there is one.
+// Package archtest has the tests that check the structure of the tree and its documents. Imports must point down, and every package
+// needs a comment. The names in docs/ARCHITECTURE.md must exist, and the commands in README.md must work. Every decision in docs/adr
+// needs its four parts. A failure names the broken rule and its reason.
 package archtest

@@ -8,7 +8,7 @@
 //	go c.Run(ctx)
 //	ok, reasons := c.Ready() // false until this node is in the table
 //	err = c.Send(other, &e)  // to another node; its Receive gets e
-//	err = c.Leave(ctx)       // hand over all partitions and say goodbye; then end ctx
+//	err = c.Leave(ctx)       // move all partitions away and say goodbye; then end ctx
 //
 // # Three sources of knowledge
 //

@@ -30,7 +30,7 @@ func unowned(t *shard.Table) (n int) {
 	return n
 }
 
-// filled reports to each node that its backups are full. It returns true when the first node has heard that from all.
+// filled reports to each node that its copies are full. It returns true when the first node has heard that from all.
 func filled(nodes []*node) bool {
 	t := nodes[0].Table()
 	for _, n := range nodes {

@@ -112,7 +112,7 @@ func (i *inbox) link(id shard.NodeID, up bool, why string) {
 }
 
 // report keeps a node's latest report. If that is not an answer to a heartbeat but the one before was, it inherits the time when that
-// heartbeat was sent. What a node says later also holds for an earlier question.
+// heartbeat was sent. That is safe, because the later report was also made after that heartbeat.
 func (i *inbox) report(from shard.NodeID, r *agreement.Report) {
 	i.put(func(in *letters) {
 		if old := in.reports[from]; old != nil && r.Sent == 0 {

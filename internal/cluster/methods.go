@@ -147,9 +147,9 @@ func (c *Cluster) SetHoldings(h agreement.Holdings) {
 // Merged reports whether every member has said, by the table with this hash, that it has no commands left from a split.
 func (c *Cluster) Merged(table uint64) bool { return c.merged.Load() == table }
 
-// Leave hands over the partitions of this node, which may take up to 3 s, and says goodbye. Then the other nodes need not find out that
-// this one is gone. Afterwards this node takes no further part, and the caller should end Run. Leave returns an error if the goodbye may
-// not have been sent.
+// Leave moves this node's partitions to other nodes, which may take up to 3 s, and says goodbye. Then the other nodes need not find out
+// that this one is gone. Afterwards this node takes no further part, and the caller should end Run. Leave returns an error if the
+// goodbye may not have been sent.
 func (c *Cluster) Leave(ctx context.Context) error {
 	c.mu.Lock()
 	running := c.running && !c.ended

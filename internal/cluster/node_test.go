@@ -177,7 +177,7 @@ func took(t *testing.T, what string, limit time.Duration, ok func() bool) {
 	}
 }
 
-// checkPlaced checks that every partition has an owner and a backup among the nodes, and that no node owns much more than its share.
+// checkPlaced checks that every partition has an owner and a copy among the nodes, and that no node owns much more than its share.
 func checkPlaced(t *testing.T, nodes ...*node) {
 	t.Helper()
 	await(t, "the end of all moves", func() bool { return nodes[0].Table().Settled })

@@ -117,7 +117,7 @@ func interfaceAddrs() []netip.Addr {
 type places struct {
 	host    string     // for the mesh and gossip
 	guessed bool       // host is a guess, which a link may correct
-	outside netip.Addr // from which this machine reaches the rest of the world
+	outside netip.Addr // the address from which this machine reaches the internet
 	mesh    int        // ports
 	gossip  net.TCPAddr
 

@@ -6,8 +6,8 @@ import (
 	"gamed/internal/cluster/placement"
 )
 
-// placer computes placements beside the loop. For 100 nodes that takes 0.26 s, in which the loop could not renew its lease. Only the loop
-// uses it.
+// placer computes placements on a separate goroutine. For 100 nodes that takes 0.26 s, and the loop must stay free to renew its lease.
+// Only the loop uses it.
 type placer struct {
 	c       *Cluster
 	known   [2]*placement.Assignment   // the latest first; a split that heals needs two: for this side, and for both

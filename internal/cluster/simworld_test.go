@@ -178,7 +178,7 @@ func (n *simNode) table(t *shard.Table) {
 	time.AfterFunc(fillTime, func() { n.SetFilled(t.Hash, ownedBy(t, n.self)) })
 }
 
-// fillTime is how long it takes until a new backup is reported as full. In these tests no state is really sent to it.
+// fillTime is how long it takes until a filling node is reported as full. In these tests no state is really sent to it.
 const fillTime = 200 * time.Millisecond
 
 func ownedBy(t *shard.Table, id shard.NodeID) (parts shard.PartSet) {
@@ -311,7 +311,7 @@ func meshed(nodes ...*simNode) bool {
 	return true
 }
 
-// placed reports whether all nodes have the same table, each partition has an owner and a backup, and each node has a share.
+// placed reports whether all nodes have the same table, each partition has an owner and a copy, and each node has a share.
 func (w *world) placed() bool {
 	if !w.whole() {
 		return false

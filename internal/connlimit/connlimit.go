@@ -1,8 +1,8 @@
 // Package connlimit bounds the connections of a port whose clients are not authenticated yet.
 //
-// Refusing new connections when a port is full would let silent ones keep everybody out. So a new connection always gets a place, and
-// the oldest connection of the address with the most makes room. A client that comes to work is done in milliseconds; a crowd from
-// one address only displaces itself.
+// Refusing new connections when a port is full would let silent ones keep everybody out. So a new connection always gets a place. To
+// make room, the address with the most connections loses its oldest one. An honest client needs its place only for milliseconds, and a
+// flood from one address evicts only its own connections.
 //
 //	places := connlimit.New(256, 64)
 //	for {

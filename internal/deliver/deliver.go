@@ -26,9 +26,9 @@
 // A message also has a number: microseconds by its sender's clock, larger than the number before. A receiver forgets a sender two minutes
 // after the sender's last message, and remembers the largest number that it forgot.
 //
-// A copy of a message may come even later, from a node that was paused. The receiver does not know the sender any more, and the number is
-// not above the remembered one. So the receiver executes nothing, and asks the sender to number its waiting messages again. The original
-// of the copy does not wait any more, so nothing happens.
+// A duplicate of a message may come even later, from a node that was paused. The receiver does not know the sender any more, and the
+// number is not above the remembered one. So the receiver executes nothing, and asks the sender to number its waiting messages again.
+// The original message is not among them any more, so it is not executed twice.
 //
 // No promise depends on clocks. With wrong clocks, messages only take one more round trip.
 package deliver

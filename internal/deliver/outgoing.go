@@ -175,8 +175,8 @@ func (p *Post) Rebase() {
 	}
 }
 
-// Answered handles the outcomes that a receiver sent. tell delivers one outcome to the part that sent the message. If tell returns false,
-// the outcome is told again later. key is the entity's own key.
+// Answered handles the outcomes that a receiver sent. tell delivers one outcome to the part that sent the message. If tell returns
+// false, it is called again later. key is the entity's own key.
 func (p *Post) Answered(c *state.Change, now time.Time, key string, e *envelope.Envelope, out Outbox, tell func(topic, cause string, d *game.Delivery) bool) {
 	q := p.queues[e.From]
 	if e.Offset != 0 {
@@ -224,7 +224,7 @@ func (p *Post) Answered(c *state.Change, now time.Time, key string, e *envelope.
 	}
 }
 
-// pause schedules a queue again after a short pause, because the receiver or the part that was told was busy.
+// pause schedules a queue again after a short pause, because the receiver or the sending part was busy.
 func (p *Post) pause(q *queue, now time.Time) {
 	q.next = now.Add(min(pauseFirst<<min(q.tries, 8), pauseMost))
 	q.tries++

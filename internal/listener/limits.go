@@ -64,7 +64,7 @@ func (s *Server) refusing(why refusal) string {
 
 const refusalShown = int64(time.Minute)
 
-// slowest returns the player for whom most bytes wait, and how many; -1 if nothing waits for anybody.
+// slowest returns the player with the fullest outbox, and its size in bytes; -1 if all outboxes are empty.
 func slowest(blocked []*Conn) (player string, most int64) {
 	most = -1
 	for _, c := range blocked {

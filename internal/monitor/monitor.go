@@ -9,8 +9,8 @@
 //	room: Heard, then Due  the room's handler is told. The watch ends in the same change as what the handler did
 //
 // Messages may be lost. Therefore the answer has the number of the watched entity's life, which is new each time that the entity begins
-// anew. The watcher sends this number when it asks again. If the entity ended and came back meanwhile, the numbers differ, and the watcher
-// learns of the end. So the news may be late, but it is never missed, and never told twice.
+// anew. The watcher sends this number when it asks again. If the entity ended and came back meanwhile, the numbers differ, and the
+// watcher learns of the end. So the news may be late, but it is never missed, and never reported twice.
 package monitor
 
 import (
@@ -43,7 +43,7 @@ type watch struct {
 	node   envelope.NodeID // the watched node, or that of the watched worker; zero: of is watched
 	worker int             // the worker's number, if onWorker
 	reason game.DownReason // not empty: the watch is over, and the game part still has to be told
-	life   uint64          // the life of what is watched; 0: it has not answered yet
+	life   uint64          // the life of the watched entity or worker; 0: it has not answered yet
 
 	onWorker bool // a worker is watched, not the node itself
 
@@ -96,7 +96,7 @@ func (s *Set) Watch(c *state.Change, t *shard.Table, scope string, e *game.Effec
 	w.record(c)
 }
 
-// Unwatch ends a watch of a part. The part is told nothing of it afterwards.
+// Unwatch ends a watch of a part. The part gets no Down for it afterwards.
 func (s *Set) Unwatch(c *state.Change, key, scope string, ref uint64, out Outbox) {
 	if s == nil {
 		return
@@ -136,7 +136,7 @@ type Outbox interface {
 	ToNode(n envelope.NodeID, e *envelope.Envelope)
 }
 
-// send tells what is watched that key watches it.
+// send asks the watched entity or worker to register key as a watcher.
 func (w *watch) send(key string, flags uint16, out Outbox) {
 	e := envelope.Envelope{Kind: envelope.Watch, Flags: flags, Key: envelope.KeyOf(w.of), From: key, Ref: w.ref, Offset: w.life}
 	if w.onWorker {
@@ -197,8 +197,8 @@ func (w *watch) over(c *state.Change, why game.DownReason) {
 	w.record(c)
 }
 
-// Heard handles the answer of what is watched. An entity that is not there, and whose owner is gone, counts as lost with that node
-// (DownNoConnection).
+// Heard handles the answer of the watched entity or worker. An entity that is not there, and whose owner is gone, counts as lost with
+// that node (DownNoConnection).
 func (s *Set) Heard(c *state.Change, now time.Time, tables Tables, e *envelope.Envelope) {
 	if s == nil {
 		return

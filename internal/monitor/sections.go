@@ -15,7 +15,7 @@ import (
 const (
 	watchSection   = "u/" // + ref: a watch
 	lifeSection    = "ul" // the present life, then those of other sides
-	watcherSection = "uh" // only in a move to another node: the watchers
+	watcherSection = "uh" // only for a replacement on the same worker: the watchers
 )
 
 func sectionOf(ref uint64) string { return watchSection + strconv.FormatUint(ref, 36) }
@@ -67,8 +67,8 @@ func (s *Set) Record(c *state.Change) {
 	}
 }
 
-// Move adds what the next owner needs beyond Record: the watchers. It leaves out those that watch a life of another side; they ask the new
-// owner themselves.
+// Move adds what a replacement on the same worker needs beyond Record: the watchers. It leaves out those that watch a life of another
+// side; they ask again by themselves.
 func (s *Set) Move(c *state.Change) {
 	if s == nil || len(s.them) == 0 {
 		return
@@ -144,7 +144,7 @@ func parse(ref uint64, b []byte) (*watch, bool) {
 	return w, good && ok1 && ok2
 }
 
-// Join lets an entity keep its lives of both sides of a split. Those that watch either life watch the same entity.
+// Join lets an entity keep its lives of both sides of a split. Watchers of either life watch the same entity.
 func Join(next, mine, theirs state.Sections) {
 	lives := parseLives(next[lifeSection])
 	for _, n := range append(parseLives(mine[lifeSection]), parseLives(theirs[lifeSection])...) {

@@ -9,8 +9,8 @@ import (
 	"gamed/internal/shard"
 )
 
-// TestSplitRightAfterATableChange splits a cluster as soon as a node has joined: most backups are new and not full. Whatever either
-// side serves then is what was acknowledged; the rest waits, and is there after the heal.
+// TestSplitRightAfterATableChange splits a cluster as soon as a node has joined: most copies are new and not full. Whatever either side
+// serves then is what was acknowledged; the rest waits, and is there after the heal.
 func TestSplitRightAfterATableChange(t *testing.T) {
 	const players = 300
 	nodes := startCluster(t, 3, nil)

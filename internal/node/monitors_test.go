@@ -125,7 +125,7 @@ func TestMonitorsAcrossAKilledNode(t *testing.T) {
 	zoe.told(want...)
 	leftWith(t, []*running{nodes[0], nodes[2]})
 	filled(t, []*running{nodes[0], nodes[2]})
-	nodes[0].Kill() // zoe continues from the backup
+	nodes[0].Kill() // zoe continues from the copy
 	leftWith(t, nodes[2:])
 	zoe.watch("node", "n1")
 	want = append(want, "n1 noproc")

@@ -117,7 +117,7 @@ func TestBothSidesOfASplitKeepWhatTheyAcknowledged(t *testing.T) {
 	one, rest := nodes[:1], nodes[1:]
 	var players []string
 	sum := map[string]int64{}
-	for _, ends := range [][2]*running{{nodes[0], nodes[1]}, {nodes[2], nodes[0]}} { // owner and backup, which are on different sides
+	for _, ends := range [][2]*running{{nodes[0], nodes[1]}, {nodes[2], nodes[0]}} { // owner and copy, which are on different sides
 		for i := range 3 {
 			name := named(t, func(s string) string { return playerKey(fmt.Sprint(s, "x", i)) }, ends[0], ends[1]) + fmt.Sprint("x", i)
 			players = append(players, name)
@@ -227,7 +227,7 @@ func TestOnlyOneSideHasAPartition(t *testing.T) {
 }
 
 // TestANodeDiesWhileASplitHeals: on one side, a node has taken over the players. It is killed as soon as there is one table again. Its
-// backup on that side has what it acknowledged. What the other side acknowledged follows within seconds.
+// copy on that side has what it acknowledged. What the other side acknowledged follows within seconds.
 func TestANodeDiesWhileASplitHeals(t *testing.T) {
 	nodes := startCluster(t, 3, nil)
 	one, rest := nodes[:1], nodes[1:]

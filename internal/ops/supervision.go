@@ -50,7 +50,7 @@ func (s *Service) quarantined(now time.Time) (list []actor.Quarantined, total ui
 	}), total
 }
 
-// Banned notes an entity that was in quarantine when it moved here from another node.
+// Banned records that a restored entity is in quarantine.
 func (s *Service) Banned(key string, until time.Time) { s.dead.Ban(key, time.Now(), until) }
 
 // maxLetterBytes bounds one node's answer, in bytes. If the dead letters need more, first the stacks of older letters are left out, then

@@ -109,7 +109,7 @@ func (s *Service) Delayed(d shard.Delay) {
 	case actor.Stuck:
 		s.opt.Log.Warn("a worker is stuck: its callers are told that it is busy", args...)
 	case actor.Poisoned:
-		if d.Command == 0 || !s.cluster.Others() { // ending would lose all state, or only pass the trouble to the next node
+		if d.Command == 0 || !s.cluster.Others() { // without other nodes, ending would lose all state; without a known command, the next owner would block too
 			return
 		}
 		s.core.Parts.Poison(d.Key, d.Command)

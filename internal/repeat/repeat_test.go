@@ -49,7 +49,7 @@ func (l *life) execute(ref uint64, again *Command, confirmed bool) {
 	}
 }
 
-// copy returns the state as a backup has it.
+// copy returns the state as another node has it.
 func (l *life) copy() state.Sections {
 	s := state.Sections{}
 	if err := s.Apply(l.s.Change().Append(nil)); err != nil {

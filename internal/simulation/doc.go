@@ -1,8 +1,8 @@
 // Package simulation plays whole clusters in one process, on a simulated network and a simulated clock. All of it is in tests.
 //
-// A simulated node runs the same code as a real one: package agreement for the table, and package core with its workers, copies, gateway,
-// players, rooms and games. Only links, processes and clients are models. A run builds a cluster, lets clients play, makes faults, and ends
-// them. Then it judges from what the clients sent and were told.
+// A simulated node runs the same code as a real one: package agreement for the table, and package core with its workers, copies,
+// gateway, players, rooms and games. Only links, processes and clients are models. A run builds a cluster, lets clients play, makes
+// faults, and ends them. Then it checks the promises, using only what the clients sent and received.
 //
 //	go test ./internal/simulation -run 'TestSim$' -seed 4711 -v   one seed, with its trace
 //	GAMED_SIM_SEEDS=2000 go test ./internal/simulation            many

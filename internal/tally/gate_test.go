@@ -77,7 +77,7 @@ type member struct {
 	node  *clusterNode // nil: the partition is being moved
 	to    *clusterNode
 	place Place
-	gave  bool // the player's state says that the player has added; the backup has this state
+	gave  bool // the player's state says that the player has added; the copy has this state
 }
 
 type clusterNode struct {

@@ -33,7 +33,7 @@ type id struct{ topic, round string }
 type round struct {
 	sum   game.Tally
 	used  time.Time
-	added time.Time // unlike used, a player that moves does not change it
+	added time.Time // time of the last Add. Unlike used, it does not change when a player moves
 }
 
 type change struct {
@@ -124,7 +124,7 @@ func (s *Set) Sum(now time.Time, topic, name string) game.Tally {
 	return sum
 }
 
-// IsOver reports whether no collector will ask for a round any more, as far as a player can tell that has been idle for so long.
+// IsOver reports whether no collector will ask for a round any more. It judges for a player that has been idle for the given time.
 func (s *Set) IsOver(now time.Time, topic, name string, idle time.Duration) bool {
 	r := s.rounds[id{topic, name}]
 	return r == nil || idle > keep && now.Sub(r.added) > keep

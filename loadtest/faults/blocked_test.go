@@ -68,7 +68,7 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	serves(free)
-	for i, from := range []string{"a", "b", "c"} { // one player that moved to d from each node; the blocked worker of b cannot hand over its players yet
+	for i, from := range []string{"a", "b", "c"} { // one player that moved to d from each node; the blocked worker of b cannot release its players yet
 		serves(w.watcher(on(fmt.Sprint("moved", i), "d", 1), from))
 	}
 	w.note("d has joined and its players are served")

@@ -104,7 +104,7 @@ func TestClocksThatAreWrong(t *testing.T) {
 	}
 	w.filled()
 	var shows []*quiz
-	for _, heir := range []string{"b", "c"} { // heir is the backup of the room and of the player, and takes over both
+	for _, heir := range []string{"b", "c"} { // heir has the copy of the room and of the player, and takes over both
 		id := w.named("show", "a", heir, func(name string) string { return "trivia/" + name })
 		shows = append(shows, w.quiz(id, heir, 4*time.Second, w.named("ann", "a", heir, playerKey)))
 	}

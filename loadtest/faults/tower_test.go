@@ -97,7 +97,7 @@ func itself(t *testing.T) string {
 	return file
 }
 
-// filled waits until all nodes know that every backup has a complete copy.
+// filled waits until all nodes know that no partition is short of copies.
 func (w *world) filled() {
 	w.t.Helper()
 	if _, err := w.nodes.Await(w.t.Context(), fullLimit, func(sights []loadtest.Sight) error {
@@ -112,7 +112,7 @@ func (w *world) filled() {
 	}
 }
 
-// named returns a name whose key has this owner and this backup; "" means any. It skips names for which key returns "".
+// named returns a name whose key has this owner and this copy; "" means any. It skips names for which key returns "".
 func (w *world) named(prefix, owner, backup string, key func(name string) string) string {
 	w.t.Helper()
 	s := w.nodes.Look(w.t.Context(), owner)[0]

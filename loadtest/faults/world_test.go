@@ -19,7 +19,7 @@ import (
 const (
 	meshLimit   = 5 * time.Second  // from a heal until all nodes are linked to each other
 	singleLimit = 15 * time.Second // … until all have one table with one owner for each partition
-	fullLimit   = 45 * time.Second // … until every partition has its backup, and all nodes accept players
+	fullLimit   = 45 * time.Second // … until every partition has its copy, and all nodes accept players
 )
 
 // world is a cluster in a network of its own.

@@ -68,7 +68,7 @@ func TestTheCAIsReplaced(t *testing.T) {
 	deposits := int64(0)
 	pace := time.NewTicker(25 * time.Millisecond) // the rate of a player
 	defer pace.Stop()
-	deposit := func() { // deposits for a second; meanwhile backups fill
+	deposit := func() { // deposits for a second; meanwhile copies are filled
 		t.Helper()
 		for range 40 {
 			<-pace.C

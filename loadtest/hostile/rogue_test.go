@@ -75,7 +75,7 @@ func TestRogueNodes(t *testing.T) {
 	a.calm(t)
 }
 
-// owns reports whether a node with that name owns a partition or its backup in n's table.
+// owns reports whether a node with that name owns a partition or has its copy in n's table.
 func (n *node) owns(name string) bool {
 	n.t.Helper()
 	b, err := n.get("/api/v1/table")

@@ -164,7 +164,7 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
   gamed                                        # one node; players on 127.0.0.1:7300, console on http://127.0.0.1:7303
   gamed --listen 127.0.0.1:7400 --mesh 127.0.0.1:7401 --gossip 127.0.0.1:7402 --admin 127.0.0.1:7403 --join 127.0.0.1:7302   # a second node
   gamed play --addr 127.0.0.1:7300 --as ann    # play in the terminal
-  gamed members                                # who is in the cluster`,
+  gamed members                                # the nodes of the cluster`,
 		Args:          noSuchCommand,
 		RunE:          serve.RunE,
 		SilenceUsage:  true,

@@ -91,7 +91,7 @@ type demo struct {
 	sides [][]*demoNode // the groups of the present split; used by the prompt's goroutine alone
 
 	orders   chan string // commands from the quiz page, for the prompt's goroutine
-	commands chan string // the same from gamed-load
+	commands chan string // commands from gamed-load, for the same goroutine
 
 	outMu sync.Mutex // guards env.stdout
 

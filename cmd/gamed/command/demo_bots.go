@@ -51,7 +51,7 @@ func (b *bot) where() string {
 
 // run plays until ctx ends.
 func (b *bot) run(ctx context.Context) {
-	questions := make(chan game.Payload, 8) // if the bot is so far behind that more wait, they are over anyway
+	questions := make(chan game.Payload, 8) // if more questions wait, the bot is so far behind that they are closed anyway
 	fresh := make(chan struct{}, 1)         // there is a new session: join the room again
 	offer := func(p game.Payload) {
 		select {

@@ -129,7 +129,7 @@ func forward(l net.Listener, to func() string) {
 		front, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
 			return
-		} else if err != nil { // no files are left
+		} else if err != nil { // no file descriptor is free
 			time.Sleep(100 * time.Millisecond)
 			continue
 		}

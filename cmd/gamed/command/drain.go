@@ -38,7 +38,7 @@ stays, empty; stop it then. Waits and shows progress; exit code 1 when it is not
 type progress struct {
 	Node       string  `json:"node"`
 	Partitions int     `json:"partitions"` // number of partitions that the node still owns
-	Players    int     `json:"players"`    // number of players whom it still has
+	Players    int     `json:"players"`    // number of players that it still has
 	Seconds    float64 `json:"seconds"`
 	Done       bool    `json:"done"`
 }

@@ -53,7 +53,7 @@ func printMembers(out io.Writer, list []admin.Member) {
 func newTable(e *env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "table",
-		Short: "Who owns the partitions",
+		Short: "Which nodes own the partitions",
 		Long:  "Shows how many partitions each node owns, of how many it has a copy, and how many it is receiving; with --all every partition with its term.",
 		Args:  cobra.NoArgs,
 	}

@@ -278,7 +278,7 @@ func cmpErr(err error) error {
 // save writes records. It returns how many were refused because the store has newer ones. With force it replaces those too.
 func save(ctx context.Context, s store.Store, records map[string]store.Record, force bool) (newer int, err error) {
 	late, err := s.Save(ctx, slices.Collect(maps.Values(records)))
-	for try := 0; try < 2 && force && err == nil && len(late) > 0; try++ { // first the partition's term refuses a record, then its own version
+	for try := 0; try < 2 && force && err == nil && len(late) > 0; try++ { // two tries: the partition's term may refuse a record, and then the record's own version
 		var batch []store.Record
 		for _, l := range late {
 			l.Term, l.Count = l.StoredTerm, l.StoredCount+1

@@ -16,7 +16,7 @@ import (
 func newSupervision(e *env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "supervision",
-		Short: "Workers of all nodes: restarts, who blocks them, who is in quarantine",
+		Short: "Workers of all nodes: restarts, blocking handlers, entities in quarantine",
 		Long: `Shows the supervision tree: each node, its workers, and the entities in quarantine. A worker is seen from outside, so one that is
 blocked is shown, too:
 

@@ -37,7 +37,7 @@ type holding struct {
 	filling uint16 // index plus one; 0: no node
 	since   uint64
 	last    []shard.NodeID // if there is no owner: the last nodes that had everything
-	former  []shard.NodeID // nodes that were left out while they were silent: they may live, and have most of it
+	former  []shard.NodeID // nodes that were removed because they were silent: they may be alive, with most of the state
 }
 
 // has reports whether a node has all state of the partition.
@@ -253,7 +253,7 @@ func (d *draft) beginAnew(p uint16, h *holding, targets []uint16) {
 	had := len(h.last) > 0
 	order := slices.Concat(h.last, d.Nodes)
 	*h = holding{owner: shard.None, last: h.last}
-	for n := len(order) - len(d.Nodes) - 1; n >= 0; n-- { // one that is back may not have reported yet what it has
+	for n := len(order) - len(d.Nodes) - 1; n >= 0; n-- { // a node that is back may not have reported its state yet
 		if i := d.at(order[n]); i != shard.None {
 			h.owner = i
 		}
@@ -316,7 +316,7 @@ func (d *draft) advance(p uint16, h *holding, targets []uint16, calm bool) {
 	if h.filling > 0 && !wanted(h.filling-1) {
 		h.filling, h.since = 0, 0
 	}
-	settled := h.hasAll(targets) // if no node is left to replace it, a drained node goes all the same
+	settled := h.hasAll(targets) // a drained node is removed even if no node can replace it
 	for n := h.copies.Len() - 1; n >= 0; n-- {
 		if i := h.copies.At(n); (settled || h.copies.Len() > d.m.cfg.Copies) && !wanted(i) {
 			h.copies.Remove(i)

@@ -117,8 +117,8 @@ func (d *draft) leavers(t *shard.Table) (out []shard.Missing) {
 	return out
 }
 
-// spared reports whether no partition has to wait for a node that is gone. Either it said goodbye, and others have all that it had. Or it
-// was drained and knew it: before it has installed that table, it may still serve.
+// spared reports whether no partition has to wait for a node that is gone. Either it said goodbye, and others have all that it had. Or
+// it was drained and has installed the table that says so. Before that it may still serve.
 func (d *draft) spared(t *shard.Table, i uint16) bool {
 	p := d.m.peers[t.Nodes[i]]
 	return p != nil && (p.left && d.goesOn(t, i) || p.drained && holdsNothing(t, p.id))

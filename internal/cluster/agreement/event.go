@@ -107,9 +107,9 @@ type Filled struct {
 // Holdings says what state this node has beside what the table says.
 type Holdings struct {
 	Floor    uint64        // the store refuses owners up to this term: a coordinator gives all partitions larger ones
-	Spares   shard.PartSet // partitions of which it has some state, see replica.Partitions.Spares
-	Entities int           // in a partition, on average. It decides how many owners one table changes
-	Merged   uint64        // the owners have all commands that it put aside up to the table of this Term
+	Spares   shard.PartSet // partitions of which this node has some state, see replica.Partitions.Spares
+	Entities int           // average number of entities in a partition. It decides how many owners one table changes
+	Merged   uint64        // the owners have all commands that this node put aside up to the table of this Term
 }
 
 // Drain says whether this node should give away all its partitions.

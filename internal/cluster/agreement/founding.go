@@ -57,7 +57,7 @@ func (m *Machine) stillborn() bool {
 		if p == nil || !p.linked || !p.reported || p.position.Hash == m.table.Hash {
 			return false
 		}
-		if p.position.Term > 0 && !p.founding && !p.belongs { // it follows a table that it is not in. It would be in the table of the cluster that was founded here
+		if p.position.Term > 0 && !p.founding && !p.belongs { // the peer knows a table that leaves it out, so that table cannot come from this founding table
 			return true
 		}
 		return p.founding && p.position.Term >= m.table.Term || p.position.Term == 0 && p.vote.Promised.Round >= m.table.Term

@@ -101,7 +101,7 @@ type pending struct {
 	wanted      string // signature of the members that the next table should have
 	first, last time.Duration
 	settled     string // signature of the members for which there was nothing left to do
-	inPlace     bool   // and every partition is where it should be
+	inPlace     bool   // in addition to settled, every partition is where it should be
 }
 
 // New returns a Machine with the empty table.

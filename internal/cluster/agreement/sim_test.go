@@ -16,7 +16,7 @@ import (
 // node.
 type sim struct {
 	rnd    *rand.Rand
-	slow   *rand.Rand // decides how long backups take until they are full
+	slow   *rand.Rand // decides how long the filling of copies takes
 	now    time.Duration
 	queue  events
 	seq    int
@@ -30,7 +30,7 @@ type sim struct {
 	made   int
 
 	byHash map[uint64]*shard.Table
-	said   map[uint64]*shard.PartSet // for each table: the backups that are really full
+	said   map[uint64]*shard.PartSet // for each table: the filling nodes that are really full
 	next   map[uint64]uint64         // quorum: for each table the first installed table that follows it
 
 	quiet    bool                  // faults are over
@@ -291,7 +291,7 @@ func (s *sim) step(l *life, ev Event) {
 	}
 }
 
-// fills simulates that a node fills the backups of its partitions, some sooner than others.
+// fills simulates that a node fills the copies of its partitions, some sooner than others.
 func (s *sim) fills(l *life, t *shard.Table) {
 	s.byHash[t.Hash] = t
 	for half := range uint16(2) {
