@@ -148,7 +148,8 @@ func (c *Context) FailRetry(code protocol.Code, retry time.Duration, text string
 	}
 }
 
-// unanswered returns the place for the answer. It returns nil when the message is answered already, or when somebody else will answer it.
+// unanswered returns the place for the answer. It returns nil when the message is answered already, or when the answer was deferred or
+// forwarded.
 func (c *Context) unanswered() *Answer {
 	if c.out.Answer.Set || c.out.Deferred || c.out.Forward {
 		return nil

@@ -47,7 +47,7 @@ const (
 	listingEvent = ".listing" // a listing, to the lobby
 )
 
-// seatFor is how long a room waits for a player whom the lobby has sent.
+// seatFor is how long a room waits for a player that the lobby has sent.
 const seatFor = 10 * time.Second
 
 // listing is what a room tells the lobby about itself.

@@ -54,7 +54,7 @@ func (r *RoomContext) Invite(player string, within time.Duration) error {
 	return nil
 }
 
-// cause names the cause of a message that may as well arrive twice after a split.
+// cause returns a cause for DeliverFor. Use it only for messages that do no harm if they arrive twice after a split.
 func (r *RoomContext) cause() string {
 	return cmp.Or(r.Command(), strconv.FormatInt(r.Now().UnixNano(), 36))
 }

@@ -8,8 +8,8 @@ import (
 	"gamed/protocol"
 )
 
-// Handler connects an event with the function that handles it. [On] and the functions behind it make handlers; [RoomOf] and [PlayerOf] make a
-// part of them. S is the type of the part's state, and C is *RoomContext or *PlayerContext.
+// Handler connects an event with the function that handles it. [On] and the functions below it make handlers; [RoomOf] and [PlayerOf]
+// make a part of them. S is the type of the part's state, and C is *RoomContext or *PlayerContext.
 type Handler[S any, C Contexts] struct {
 	add func(*handlers[S, C])
 }
@@ -23,10 +23,10 @@ type None = struct{}
 // Rule says who may use an event, instead of only members of the room. Only its own player can call a player part, whatever the rule.
 type Rule string
 
-// Anyone lets players use an event who have not joined the room.
+// Anyone lets players use an event without joining the room.
 const Anyone Rule = "*"
 
-// Role lets only those players use an event whose token has this role. They need not have joined.
+// Role limits an event to players whose token has this role. They need not have joined.
 func Role(name string) Rule { return Rule("role " + name) }
 
 // On makes the handler of an event that clients may send. The function gets the state, which it may change, and the decoded payload. Its
@@ -56,8 +56,9 @@ func OnLeave[S any](f func(*S, *RoomContext)) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{func(l *handlers[S, *RoomContext]) { put(l.special, leaveEvent, h) }}
 }
 
-// View makes the function that tells a member how the room looks now. Its result is the answer to "join". It is also the push "state", which
-// a client gets that was away for so long that it missed pushes. The server adds the offset from which the member gets the room's pushes.
+// View makes the function that tells a member how the room looks now. Its result is the answer to "join". It is also the push "state",
+// for a client that was away too long to get the pushes it missed. The server adds the offset from which the member gets the room's
+// pushes.
 func View[S, Out any](f func(S, *RoomContext) Out) Handler[S, *RoomContext] {
 	h := newEvent(viewEvent, func(s *S, c *RoomContext, _ None) (Out, error) { return f(*s, c), nil })
 	if k := reflect.TypeFor[Out]().Kind(); k != reflect.Struct && k != reflect.Map {

@@ -20,7 +20,7 @@ type Sight struct {
 	Hash     string   // hash of the node's table
 	Owner    []string // owner of each partition; "": none
 	Backup   []string
-	Full     bool  // no partition is short of copies
+	Full     bool  // every partition is on the nodes that should have it
 	Err      error // why the node did not answer
 }
 

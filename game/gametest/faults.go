@@ -36,7 +36,7 @@ func (w *World) Faults(fate func(Delivery) Fate) { w.fate = fate }
 func (w *World) LoseNotices(lose func(player, event string) bool) { w.loseNotice = lose }
 
 // InVain sets a function that decides which attempts to collect a round fail, as when a node dies during the collection. nil: none. The
-// World then collects the round again. Before that, the players for whom moved returns true may add to the round again: they stand for
+// World then collects the round again. Before that, the players for which moved returns true may add to the round again: they stand for
 // the players of the dead node.
 func (w *World) InVain(fails func(round string) (moved func(player string) bool, yes bool)) {
 	w.inVain = fails

@@ -6,8 +6,9 @@
 //	strike           → {hit}    hits the nearest enemy within reach, twice a second at most
 //	invite {player}             reserves a seat for a friend
 //
-// Twenty times a second each team gets the push "tick" with its own positions. Enemies' positions never leave the server, so a changed client
-// cannot show them. A fighter only senses how near the next enemy is. Everybody gets "hit" and "won". top on "duel:ranks" lists the best players.
+// Twenty times a second each team gets the push "tick" with its own positions. Enemies' positions never leave the server, so a changed
+// client cannot show them. A fighter only senses how near the closest enemy is. Everybody gets "hit" and "won". top on "duel:ranks"
+// lists the best players.
 package duel
 
 import (
@@ -144,7 +145,7 @@ type Tick struct {
 type Mate struct {
 	Name string
 	X, Y int
-	Near int // the next enemy is within so many reaches; 0: there is none
+	Near int // the nearest enemy is within so many reaches; 0: there is none
 }
 
 func (m *match) tick(c *game.RoomContext) {
@@ -165,7 +166,7 @@ func (m *match) tick(c *game.RoomContext) {
 	}
 }
 
-// nearest returns the next enemy, and its distance as in Mate.Near.
+// nearest returns the nearest enemy, and its distance as in Mate.Near.
 func (m *match) nearest(f *fighter) (enemy *fighter, near int) {
 	least := math.Inf(1)
 	for i, other := range m.Fighters {

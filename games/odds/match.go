@@ -37,7 +37,7 @@ type match struct {
 const (
 	publishEvery = 100 * time.Millisecond
 	keptQuotes   = 1000 // a bet on an older one is refused
-	payAtOnce    = 500  // players, so that other rooms of the worker need not wait for a million payments
+	payAtOnce    = 500  // players paid in one step, so that the worker's other rooms need not wait for a million payments
 )
 
 func quotes(c *game.RoomContext) game.Table[Quote] { return game.TableOf[Quote](c, "quotes") }

@@ -71,7 +71,7 @@ type Member struct {
 type Table struct {
 	Term       uint64      `json:"term"`
 	Hash       string      `json:"hash"` // hexadecimal; equal tables have equal hashes
-	Full       bool        `json:"full"` // all copies are complete, as far as this node knows
+	Full       bool        `json:"full"` // every partition with an owner is on the nodes that should have it, so no move follows
 	Partitions []Partition `json:"partitions"`
 }
 

@@ -215,7 +215,7 @@ func (l *loop) hear(g gossiped, now time.Time) {
 	if m.gossip != g.alive {
 		m.turned = now
 	}
-	if m.proved { // once the node has had a link, gossip may change only its term and whether it drains
+	if m.proved { // once the node has had a link, gossip may change only its table's term and hash, and whether it drains
 		was := m.meta
 		was.Term, was.Hash, was.Draining = g.meta.Term, g.meta.Hash, g.meta.Draining
 		g.meta = was

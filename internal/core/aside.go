@@ -20,7 +20,7 @@ import (
 	"gamed/internal/state"
 )
 
-// asideBox keeps the states of entities from the side of a split that gave way, until their owners have the commands in them (rule 6).
+// asideBox keeps the states of entities from the losing side of a split, until their owners have the commands in them (rule 6).
 //
 // Example: a split heals, and the other side's table takes this node in. The node drops its states and gets the owners' states as a copy.
 // But players were also served here during the split, and their commands are only in the dropped states. So the node keeps these states

@@ -103,13 +103,13 @@ type Core struct {
 	merging  atomic.Bool // a split has just healed, and states are on their way to their owners
 	sent     atomic.Uint64
 	owners   atomic.Pointer[shard.Table] // the last table that changed an owner; nil while the workers are told of it
-	parting  atomic.Int64                // changes of side after which the workers have not released their entities yet
-	holdings agreement.Holdings          // what the cluster was told last; used by tick alone
+	parting  atomic.Int64                // counts the changes of side whose entities the workers have not released yet
+	holdings agreement.Holdings          // the last holdings that were reported to the cluster; used by tick alone
 
 	taken, given, merged prometheus.Counter
 
 	installing sync.Mutex // held by Install and by tick; guards the next two fields
-	unmerged   time.Time  // when a member was last not known to have the table, with nothing left from a split
+	unmerged   time.Time  // the last time when a member may have lacked the table, or still had commands from a split
 	healed     time.Time  // when the last split healed
 
 	mu       sync.Mutex        // guards building

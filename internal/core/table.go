@@ -118,7 +118,7 @@ func (c *Core) Building() map[uint16]bool {
 }
 
 const (
-	apartFor  = 10 * time.Second // commands are kept for so long after a table. If a node was cut off just then, the others notice that sooner
+	apartFor  = 10 * time.Second // how long commands are kept after a table; longer than it takes to notice that a node was cut off
 	mergeWait = 3 * time.Second  // the longest time that logins wait for the sessions from the other side of a split
 )
 

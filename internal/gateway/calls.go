@@ -15,7 +15,7 @@ import (
 type openCalls struct {
 	open   []call  // a part of mem.list
 	resent bool    // an open call may have been sent twice
-	aged   bool    // keep has taken a call that is older than its read
+	aged   bool    // an open call is a retry, and has kept the age of its first attempt
 	mem    *memory // nil if no call is open
 	bytes  int
 	twice  []closedCall // calls that were sent twice or given up, oldest first. A further answer is not for the client
@@ -24,7 +24,7 @@ type openCalls struct {
 // closedCall is a call that took long, and whose client has an answer. If that was unavailable, the client sends the call again, and it
 // keeps its age. Example: Ann answers a question in time, and her owner stands still until it has closed.
 type closedCall struct {
-	ref, hash uint64 // hash of the frame, so that another answer cannot have the earlier time
+	ref, hash uint64 // hash of the frame, so that a different call with the same ref does not inherit the age
 	received  time.Time
 	topic     string    // of a call that was given up
 	awaited   time.Time // until then it still counts as open for that topic
@@ -65,7 +65,7 @@ func (c *openCalls) reach(now time.Time) (since time.Duration) {
 // push appends a call. The caller sets its fields.
 func (c *openCalls) push() *call {
 	m, n := c.mem, len(c.open)
-	if n == cap(c.open) { // the list is at its end: either its first calls were answered, or there are more than ever
+	if n == cap(c.open) { // no space behind the last call: either the first calls were answered, or the list must grow
 		m.list = append(m.list[:0], c.open...)
 		if n >= cap(m.list)/2 {
 			m.list = slices.Grow(m.list, n+1)

@@ -63,7 +63,7 @@ type socket struct {
 	ended    bool
 	hello    *pendingHello // nil once HELLO has been answered
 	calls    openCalls
-	sent     route  // the way that hello and calls took; zero: they have to be sent
+	sent     route  // the route by which hello and calls were sent; zero: they have to be sent
 	refusals []byte // to send before the next calls, see refuse
 	own      ownStream
 }

@@ -34,7 +34,7 @@ type files struct {
 	complete shard.PartSet            // this node is a holder, and has got every record since it became one
 	unmerged shard.PartSet            // this node was a holder before it started, and no owner has merged its file since
 	peers    map[shard.NodeID]*peer
-	givenUp  map[shard.NodeID]bool // holders that an operator has told to forget
+	givenUp  map[shard.NodeID]bool // holders that an operator gave up with gamed forget
 	coming   map[uint64]*coming
 }
 

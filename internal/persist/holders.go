@@ -205,7 +205,8 @@ func (k *Keeper) Forget(ctx context.Context, name string) (awaited bool) {
 	return awaited
 }
 
-// forget gives up the earlier lives of a node. Not only awaited ones: the partitions of a silent node get an owner only after this.
+// forget gives up the earlier lives of a node. That includes lives that no partition waits for yet, because the partitions of a silent
+// node get an owner only afterwards.
 func (f *files) forget(name string) (awaited bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

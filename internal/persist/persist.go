@@ -53,7 +53,7 @@ type Keeper struct {
 	lost      shard.PartSet // partitions whose owner and copies are all gone
 	restoring shard.PartSet // partitions of this node that restore has not finished
 	filled    filledReport
-	handed    [shard.Partitions]uint64 // this node's last term whose states went on to the next term in order
+	handed    [shard.Partitions]uint64 // this node's last term as owner that ended with a planned move
 	late      map[string]*lateWrite    // by key
 }
 

@@ -18,7 +18,7 @@ import (
 	"gamed/protocol"
 )
 
-// sink is a router for one node without backup. It counts what is sent and drops it.
+// sink is a router for one node without copies. It counts what is sent and drops it.
 type sink struct {
 	table *shard.Table
 	bytes int

@@ -43,7 +43,7 @@ func (p *Entity) frames(w *shard.Worker, e *envelope.Envelope) {
 	}
 	p.l.age, p.l.resent = 0, e.Flags&envelope.FlagAgain != 0
 	if e.Ref > 0 {
-		p.l.age = max(p.d.Clock.Of(w.Now()).Sub(time.UnixMilli(int64(e.Ref))), 0) //nolint:gosec // an absurd one makes an old call
+		p.l.age = max(p.d.Clock.Of(w.Now()).Sub(time.UnixMilli(int64(e.Ref))), 0) //nolint:gosec // an absurd time only makes the call look old
 	}
 	b, calls := e.Payload, uint64(0)
 	p.l.warmed ^= p.s.answers.warm(len(b))

@@ -46,7 +46,7 @@ func TestAPartIsForgottenWhenItSaidSo(t *testing.T) {
 	})
 }
 
-// A player without state leaves memory, here and on the backup, even after a push.
+// A player without state leaves memory, here and on the copy, even after a push.
 func TestAPlayerWithoutStateLeavesMemory(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")

@@ -12,7 +12,7 @@ import (
 	"gamed/internal/state"
 )
 
-// life returns a number for the session, to those that watch the player. It does not reveal the session's id. 0: there is no session.
+// life returns the number by which watchers know the session. It does not reveal the session's id. 0: there is no session.
 func (p *Entity) life() uint64 {
 	if p.s == nil {
 		return 0

@@ -6,7 +6,7 @@ import "gamed/protocol"
 // answers are sent to the player's key, so the new entity gets them.
 func (p *Entity) appendMoved(b []byte) []byte {
 	p.calls.Each(func(call *pending) {
-		if call.resume != nil || call.left != "" || call.task != "" { // the new owner tells rooms again; tasks end with the move
+		if call.resume != nil || call.left != "" || call.task != "" { // the new entity tells rooms again; tasks end with the old one
 			return
 		}
 		for _, s := range []string{call.topic, call.tag, call.to.Name} {

@@ -42,8 +42,8 @@ func (p *Entity) askGateway(now time.Time) {
 	p.o.ToNode(s.node, &envelope.Envelope{Kind: envelope.Out, Key: p.key, Conn: s.conn})
 }
 
-// seen handles the gateway's word on what the socket has of the own stream, and sends the rest. If the history does not have the rest, the
-// client has to resume, and learns from WELCOME that it missed something.
+// seen handles the gateway's report of how far the socket has received the own stream, and sends the rest. If the history does not have
+// the rest, the client has to resume, and learns from WELCOME that it missed something.
 func (p *Entity) seen(w *shard.Worker, e *envelope.Envelope) {
 	s := p.s
 	switch {

@@ -174,7 +174,7 @@ func TestPushesThatCannotBeSentAreAskedFor(t *testing.T) {
 	})
 }
 
-// If the backup is far behind, the client is told so at once. When the backup has caught up, the calls succeed.
+// If the copy is far behind, the client is told so at once. When the copy has caught up, the calls succeed.
 func TestABackupThatIsFarBehindMakesThePlayerBusy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")

@@ -47,7 +47,7 @@ type Deps struct {
 	Cluster     game.Cluster
 	Link        func(envelope.NodeID) uint64 // the number of the link to a node. If the number changed, messages that were sent before may be lost
 	Dead        func(actor.DeadLetter)
-	Banned      func(key string, until time.Time) // reports a player that came from another node and is in quarantine
+	Banned      func(key string, until time.Time) // reports a restored player that is in quarantine
 	Log         *slog.Logger
 	Metrics     *Metrics
 	Shares      Shares
@@ -94,7 +94,7 @@ func NewLocal(tallies *tally.Set) *Local {
 // Bounds of one player.
 const (
 	maxParts  = 256              // game parts in memory, each for one topic
-	fewTopics = 4                // beyond so many, rooms keep little of what the player says alone; see envelope.FlagManyTopics
+	fewTopics = 4                // beyond so many topics, a room in which the player is alone keeps a short history; see envelope.FlagManyTopics
 	maxTopics = 128              // topics whose room has the session as a member
 	callLimit = 10 * time.Second // the longest time that a client's call may be open
 	helloWait = 5 * time.Second  // the longest wait for the rooms' answers to a resume

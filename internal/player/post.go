@@ -22,7 +22,7 @@ func (p *Entity) undone(out *game.Outcome) *game.Outcome {
 	switch {
 	case out.Durable && p.d.Replica.Storable(p.key) != nil:
 		return p.failed(protocol.CodeUnavailable, time.Second, "the store is not available, and this change must be in it; nothing was changed")
-	case out.Delivers > 0 && (m == nil || !m.Repeated) && p.post.FullFor(out.Effects, once): // nobody would send a repeat again; its log bounds it
+	case out.Delivers > 0 && (m == nil || !m.Repeated) && p.post.FullFor(out.Effects, once): // a repeated command is exempt: nothing would retry it, and the log limits their number
 		return p.failed(protocol.CodeBusy, time.Second, "too many messages wait for a player or room that cannot be reached")
 	case out.Undone(m):
 		p.l.failure.Answer = out.Answer

@@ -17,7 +17,7 @@ import (
 	"gamed/protocol"
 )
 
-// Restore implements shard.Entity: the player continues on this node, from the state of the copy or of the owner before.
+// Restore implements shard.Entity: the player continues on this node, from a copy, from the store, or from the entity that it replaces.
 func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	p.isRestored = true
 	p.start()
@@ -189,7 +189,7 @@ func (p *Entity) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) {
 	p.finish(w)
 }
 
-// Moved implements shard.Entity: another node owns the player now, and has the state that Whole returned.
+// Moved implements shard.Entity: another entity continues from this one's state, on this node or on a new owner.
 func (p *Entity) Moved(w *shard.Worker) {
 	p.log.Release(p.d.Commands)
 	if p.calls.Len() > 0 {

@@ -183,7 +183,7 @@ func (r *rig) shape() (s string) {
 	return s
 }
 
-// leaks returns the sections in which the backup's copy differs from the player's state.
+// leaks returns the sections in which the copy differs from the player's state.
 func (r *rig) leaks() (found []string) {
 	var c state.Change
 	kept := r.copy()

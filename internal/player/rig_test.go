@@ -38,7 +38,7 @@ var (
 
 const ann = envelope.PlayerPrefix + "ann"
 
-// rig is a node without sockets. It has one worker, a router that notes what is sent, and a backup.
+// rig is a node without sockets. It has one worker, a router that notes what is sent, and a copy.
 type rig struct {
 	t       *testing.T
 	self    envelope.NodeID
@@ -177,7 +177,7 @@ func (r *rig) ToNode(n envelope.NodeID, e *envelope.Envelope) error {
 	return nil
 }
 
-// speak makes the backup acknowledge again, beginning with the changes that it held back.
+// speak makes the copy acknowledge again, beginning with the changes that it held back.
 func (r *rig) speak() {
 	r.pair.Mute(false)
 	synctest.Wait()
@@ -383,7 +383,7 @@ func (r *rig) successor(s state.Sections) *rig {
 	return next
 }
 
-// copy returns the backup's copy of ann.
+// copy returns the other node's copy of ann.
 func (r *rig) copy() state.Sections {
 	synctest.Wait()
 	s, _ := r.pair.Copy.Peek(ann)

@@ -286,7 +286,7 @@ func (p *Entity) gone(w *shard.Worker, e *envelope.Envelope) {
 // end ends the session and leaves its topics.
 func (p *Entity) end(w *shard.Worker) { p.endFor(w, game.DownEnded) }
 
-// endFor is end with a reason, which is told to those that watch the player.
+// endFor is end with a reason, which the player's watchers get.
 func (p *Entity) endFor(w *shard.Worker, why game.DownReason) {
 	s := p.s
 	p.mon.Ended(&p.l.change, p.life(), why, p.o.Route)

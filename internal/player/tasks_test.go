@@ -189,7 +189,7 @@ func TestTasksWhenTheirEntityLeaves(t *testing.T) {
 		}
 		r.call(1, 1, "worker:", "long", nil)
 		r.call(1, 2, "worker:", "surely", nil)
-		killed := r.successor(r.copy()) // from the backup
+		killed := r.successor(r.copy()) // from the copy
 		defer killed.workers.Close()
 		defer killed.pool.Close()
 		moved := r.successor(r.handedOver())

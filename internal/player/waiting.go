@@ -128,7 +128,7 @@ func (p *Entity) replied(w *shard.Worker, e *envelope.Envelope) {
 	p.resumeFor(e.FromTopic)
 }
 
-// answered delivers the outcome of a call to the one that made it.
+// answered delivers the outcome of a call to its caller.
 func (p *Entity) answered(w *shard.Worker, ref uint64, a game.Answer, offset uint64) {
 	call, ok := p.calls.Take(ref)
 	if !ok {

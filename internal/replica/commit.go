@@ -91,7 +91,7 @@ func (ps *Partitions) commit(o *Outbox, key string, change *state.Change) {
 	defer p.mu.Unlock()
 	if p.owner == nil || p.records[key] != o.record { // the node was replaced as owner: nobody may hear of this change. The worker drops the entity next
 		if o.record != nil && !change.Empty() {
-			o.record.term = 0 // the state that the entity leaves behind is no version that another node knows
+			o.record.term = 0 // no other node knows this state, so it must not match any version
 		}
 		b.free()
 		return

@@ -77,7 +77,7 @@ func (o *Outbox) keepBack(p *Policy, now time.Time, key string, b *batch, whole 
 		}
 	}
 	if n := len(o.storing); n >= maxKeptDelivers && o.storing[n-2].seq == seq {
-		o.storing = o.storing[:n-1] // only repeated answers have the same number, and their callers ask again
+		o.storing = o.storing[:n-1] // only retries wait for the same change; the older one can be dropped, because its caller asks again
 	}
 	o.storing = append(o.storing, s)
 	o.saveNow(p, now, key, whole)

@@ -69,13 +69,14 @@ type sending struct {
 	node envelope.NodeID // zero: by key
 }
 
-// held is a message that leaves when all copies have the change after.
+// held is a message that leaves when all copies have the change with the number in its field after.
 type held struct {
 	sending
 	after uint64
 }
 
-// batch is what one message sends. Its memory goes from one outbox to the next, so that an entity at rest holds none.
+// batch has the messages that an entity sends while it handles one message. Its memory goes from one outbox to the next, so that an
+// entity at rest holds none.
 type batch struct{ list []sending }
 
 var batches = sync.Pool{New: func() any { return new(batch) }}

@@ -45,7 +45,7 @@ type follower struct {
 	node  envelope.NodeID
 	since uint64 // Term of the table that began the filling; 0: it is a copy
 	full  bool   // a filling node that gets every change: from now on the owner waits for its confirmations, too
-	upTo  uint64 // if full: once it has confirmed this message, it has everything that was acknowledged without it, and may be reported
+	upTo  uint64 // if full: when it has confirmed this message, it has all acknowledged state and may be reported
 
 	progress progress
 	at       time.Time // when progress last changed, or when the last confirmation came

@@ -108,7 +108,8 @@ type Record struct {
 	phase     phase
 }
 
-// never is the wait of a record that is replaced while a worker still has its entity. That entity must not say anything any more.
+// never is the value of Record.wait for a record that is replaced while a worker still has its entity. No message of that entity may
+// leave any more.
 const never = math.MaxUint64
 
 // phase says where the state of a record is.

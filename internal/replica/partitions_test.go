@@ -315,7 +315,7 @@ func (w *partWorld) step() {
 	case k < 70:
 		n.ps.Tick(w.now)
 		n.ps.Feed()
-	case k < 85: // a client sends, or sends again what was not answered, to whom its gateway thinks
+	case k < 85: // a client sends a call, or retries an open one, to the owner in its gateway's table
 		if !w.calm && w.r.IntN(2) == 0 {
 			w.next++
 			w.open[w.next] = simKeys[w.r.IntN(len(simKeys))]

@@ -29,7 +29,8 @@ type later struct {
 	call *asked
 }
 
-// loneHistory is the history of a room whose only member talks and is in many other rooms, in bytes. If that client misses more, it gets the state.
+// loneHistory limits the history, in bytes, of a room whose only member is also in many other rooms. If that client misses more, it
+// gets the state.
 const loneHistory = 1 << 10
 
 // retryEvery is the shortest pause before a timer whose handler failed rings again.

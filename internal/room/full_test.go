@@ -10,7 +10,7 @@ import (
 	"gamed/protocol"
 )
 
-// If a room's backup is far behind, the room refuses calls at once and changes nothing. It continues when the backup has caught up.
+// If a room's copy is far behind, the room refuses calls at once and changes nothing. It continues when the copy has caught up.
 func TestABackupThatIsFarBehindMakesTheRoomBusy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)

@@ -44,7 +44,7 @@ type Deps struct {
 	Tasks    *tasks.Pool
 	Cluster  game.Cluster
 	Dead     func(actor.DeadLetter)
-	Banned   func(key string, until time.Time) // reports a room that came from another node and is in quarantine
+	Banned   func(key string, until time.Time) // reports a restored room that is in quarantine
 	Log      *slog.Logger
 	Metrics  *Metrics
 }

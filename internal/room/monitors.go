@@ -10,7 +10,7 @@ import (
 	"gamed/internal/state"
 )
 
-// there reports whether the room exists for those that watch it: it has members, state, timers or rounds.
+// there reports whether the room exists for its watchers: it has members, state, timers or rounds.
 func (h *Home) there() bool {
 	return h.impl != nil && (h.members.Len() > 0 || h.kept || h.timers.Len() > 0 || len(h.rounds) > 0)
 }
@@ -37,7 +37,7 @@ func (h *Home) watched(w *shard.Worker, e *envelope.Envelope) {
 	}
 }
 
-// ended tells those that watch the room that it has ended.
+// ended tells the room's watchers that it has ended.
 func (h *Home) ended(why game.DownReason) {
 	if h.mon.Lives() {
 		h.mon.Ended(&h.l.change, h.mon.Life(&h.l.change), why, h.o.Route)
@@ -62,7 +62,7 @@ func (h *Home) tellDown(w *shard.Worker) {
 	}
 }
 
-// quarantined tells those that watch the room that it is in quarantine.
+// quarantined tells the room's watchers that it is in quarantine.
 func (h *Home) quarantined() {
 	if h.mon.Lives() {
 		h.mon.Quarantined(h.mon.Life(&h.l.change), h.o.Route)

@@ -12,7 +12,7 @@ import (
 // room's key, so the new entity gets them.
 func (h *Home) appendMoved(b []byte) []byte {
 	h.calls.Each(func(call *asked) {
-		if call.task != "" { // tasks end with the move
+		if call.task != "" { // tasks end with the old entity
 			return
 		}
 		b = protocol.AppendStr(protocol.AppendStr(b, call.tag), call.to.Name)

@@ -38,7 +38,7 @@ type turn struct {
 // took notes that a member has remembered a call. If there are too many, the room forgets the oldest one and returns it.
 func (r *roster) took(k *answered) (old answered, ok bool) {
 	r.turns = append(r.turns, turn{k.name, k.order})
-	if len(r.turns) >= 2*recentCalls*len(r.byName) { // at least half are forgotten; they would grow to 1.5 MB for a single member
+	if len(r.turns) >= 2*recentCalls*len(r.byName) { // at least half of the entries are stale; without this cleanup a single member could occupy 1.5 MB
 		r.turns = slices.DeleteFunc(r.turns, func(t turn) bool {
 			m := r.byName[t.name]
 			return m == nil || len(m.recent) == 0 || t.order < m.recent[0].order

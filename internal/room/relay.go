@@ -342,7 +342,7 @@ func (g *group) reset() {
 	*g = group{bytes: g.bytes[:0], pieces: g.pieces[:0], marks: g.marks[:0], own: g.own[:0], ownMark: g.ownMark[:0]}
 }
 
-// of returns what a member gets who has everything up to offset from.
+// of returns the pushes for a member that already has everything up to offset from.
 func (g *group) of(topic, name string, from uint64) ([]byte, []envelope.Mark) {
 	if !g.excepts && (g.first == 0 || from < g.first) {
 		return g.bytes, g.marks

@@ -17,8 +17,8 @@ import (
 	"gamed/protocol"
 )
 
-// otherStream is the offset at which a member joined who has seen pushes of the other side of a split. Whatever offset the client names,
-// it has missed something.
+// otherStream is the join offset of a member whose client has seen pushes of the other side of a split. Whatever offset the client
+// names, it has missed something.
 const otherStream = math.MaxUint64
 
 // notRepeated is the answer to a command that its game does not list as repeatable.

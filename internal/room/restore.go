@@ -17,7 +17,7 @@ import (
 	"gamed/protocol"
 )
 
-// Restore implements shard.Entity: the room continues on this node, from the state of the copy or of the owner before.
+// Restore implements shard.Entity: the room continues on this node, from a copy, from the store, or from the entity that it replaces.
 func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 	h.start()
 	if h.impl == nil {

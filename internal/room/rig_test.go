@@ -40,7 +40,7 @@ const (
 	key   = "club/a"
 )
 
-// rig is a home without sockets. It has one worker, a router that notes what is sent, and a backup that acknowledges.
+// rig is a home without sockets. It has one worker, a router that notes what is sent, and a copy that acknowledges.
 type rig struct {
 	t       *testing.T
 	self    envelope.NodeID
@@ -109,7 +109,7 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
-// tableOf returns a table in which the first node owns everything and the second is the backup.
+// tableOf returns a table in which the first node owns everything and the second is the copy.
 func tableOf(term uint64, nodes ...envelope.NodeID) *shard.Table {
 	t := &shard.Table{Term: term, Nodes: nodes}
 	for p := range shard.Partitions {
@@ -248,7 +248,7 @@ func (r *rig) successor(s state.Sections) *rig {
 	return next
 }
 
-// copy returns the backup's copy of the room.
+// copy returns the other node's copy of the room.
 func (r *rig) copy() state.Sections {
 	synctest.Wait()
 	s, _ := r.pair.Copy.Peek(key)

@@ -20,7 +20,7 @@ type op struct {
 	ref       uint64
 }
 
-// leaks returns the sections in which the backup's copy differs from the room's state.
+// leaks returns the sections in which the copy differs from the room's state.
 func (r *rig) leaks() (found []string) {
 	var c state.Change
 	r.home(func(_ *shard.Worker, h *Home) { h.whole(&c) })

@@ -267,7 +267,7 @@ func (h *Home) Committed(c *state.Change) bool {
 	return true
 }
 
-// Moved implements shard.Entity: another node owns the room now, and has the state that Whole returned.
+// Moved implements shard.Entity: another entity continues from this one's state, on this node or on a new owner.
 func (h *Home) Moved(*shard.Worker) {
 	h.log.Release(h.d.Commands)
 	if h.calls.Len() > 0 {

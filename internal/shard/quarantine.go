@@ -80,8 +80,8 @@ func (w *Worker) wake(s *slot) {
 	returned = true
 }
 
-// revive replaces an entity that panicked by a new one, which is restored from the old one's whole state. This works like a move from this
-// node to itself. If the entity is in quarantine, it is woken when the quarantine ends.
+// revive replaces an entity that panicked by a new one, which is restored from the old one's whole state. If the entity is in
+// quarantine, it is woken when the quarantine ends.
 func (w *Worker) revive(s *slot) {
 	if s.gone {
 		return

@@ -240,7 +240,7 @@ func TestHostileEnvelopesDoNoHarm(t *testing.T) {
 	})
 }
 
-// An acknowledgement of the backup is meant for the owner that sent the change. The next owner must ignore it, and it must not be sent
+// An acknowledgement of the store is meant for the owner that sent the change. The next owner must ignore it, and it must not be sent
 // back.
 func TestAckedIsNotSentBack(t *testing.T) {
 	n, d := newNet("a", "b")

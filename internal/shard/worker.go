@@ -21,7 +21,7 @@ type Worker struct {
 	all    *Workers
 	id     uint64 // unique in the process
 	box    *actor.Mailbox[item]
-	batch  []item // the batch in hand
+	batch  []item // the current batch
 	done   int    // how many of its items were begun
 	slots  map[string]*slot
 	wakes  wakeHeap
@@ -85,7 +85,8 @@ func (w *Worker) sweepPause() time.Duration {
 	return min(sweepEvery, max(w.all.opt.IdleTimeout, time.Second))
 }
 
-// run handles messages until the mailbox is closed and empty. After a death of the worker it continues with the rest of the batch in hand.
+// run handles messages until the mailbox is closed and empty. After a death of the worker it continues with the rest of the current
+// batch.
 func (w *Worker) run() {
 	alarm := time.NewTimer(sweepEvery)
 	defer alarm.Stop()

@@ -234,7 +234,7 @@ func TestTellDoRestore(t *testing.T) {
 	})
 }
 
-// Rebase hands over the state of entities whose partitions have moved, and drops these entities. The others stay.
+// Release returns the state of entities whose partitions have moved, and drops these entities. The others stay.
 func TestRebaseGivesAwayWhatMoved(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tr := newTrace()

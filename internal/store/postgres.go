@@ -220,7 +220,7 @@ func saveAll(ctx context.Context, tx pgx.Tx, batch []Record) (late []Late, err e
 		var part int32
 		var key string
 		_, err = pgx.ForEachRow(rows, []any{&part, &key}, func() error {
-			written[place{uint16(part), key}] = true //nolint:gosec // it was one
+			written[place{uint16(part), key}] = true //nolint:gosec // the value was stored as a uint16
 			return nil
 		})
 		return err
@@ -292,7 +292,7 @@ func versions(ctx context.Context, tx pgx.Tx, sql string, args ...any) (list []R
 	var key string
 	var term, count int64
 	_, err = pgx.ForEachRow(rows, []any{&part, &key, &term, &count}, func() error {
-		list = append(list, Record{Part: uint16(part), Key: key, Term: uint64(term), Count: uint64(count)}) //nolint:gosec // validate has seen them
+		list = append(list, Record{Part: uint16(part), Key: key, Term: uint64(term), Count: uint64(count)}) //nolint:gosec // validate has checked the ranges
 		return nil
 	})
 	return list, err
@@ -308,7 +308,7 @@ type columnsOf struct {
 
 func (c *columnsOf) add(r *Record) {
 	c.parts, c.keys = append(c.parts, int32(r.Part)), append(c.keys, r.Key)
-	c.terms, c.counts = append(c.terms, int64(r.Term)), append(c.counts, int64(r.Count)) //nolint:gosec // validate has seen them
+	c.terms, c.counts = append(c.terms, int64(r.Term)), append(c.counts, int64(r.Count)) //nolint:gosec // validate has checked the ranges
 	c.sums, c.states = append(c.sums, int64(r.sum())), append(c.states, r.State)         //nolint:gosec // the same bits
 }
 
@@ -347,7 +347,7 @@ func (s *Postgres) Aside(ctx context.Context, each func(d *DamagedError) error) 
 	d := &DamagedError{}
 	_, err = pgx.ForEachRow(rows, []any{&part, &d.Key, &d.Raw}, func() error {
 		found := *d
-		found.Part, d.Raw = uint16(part), nil //nolint:gosec // it was one
+		found.Part, d.Raw = uint16(part), nil //nolint:gosec // the value was stored as a uint16
 		return each(&found)
 	})
 	return err

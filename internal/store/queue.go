@@ -152,7 +152,7 @@ func (q *Queue) Put(r Record, saved func()) bool {
 	return q.put(r, saved, false)
 }
 
-// maxWaiters bounds the callbacks of one entity. During an outage it asks again every second, and only needs the last answer.
+// maxWaiters bounds the callbacks of one entity. During an outage the entity asks again every second, and only needs the last answer.
 const maxWaiters = 256
 
 // Save writes a batch together with the other urgent records, and waits for that. Records of which the store has a newer version count as

@@ -97,7 +97,7 @@ func itself(t *testing.T) string {
 	return file
 }
 
-// filled waits until all nodes know that no partition is short of copies.
+// filled waits until all nodes know that every partition is on the nodes that should have it.
 func (w *world) filled() {
 	w.t.Helper()
 	if _, err := w.nodes.Await(w.t.Context(), fullLimit, func(sights []loadtest.Sight) error {

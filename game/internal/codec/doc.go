@@ -4,8 +4,8 @@
 //	b := codec.Append(c, nil, &acc)                               // for each message
 //	err = codec.Read(c, b, &acc)
 //
-// A codec is compiled once for each type. After that it reads and writes fields by their place in memory, without reflection. Reflection per
-// message would take longer than most handlers. Maps are the exception: Go offers no other way to them.
+// A codec is compiled once for each type. After that it reads and writes fields by their place in memory, without reflection.
+// Reflection per message would take longer than most handlers. Maps are the exception: Go can access them only by reflection.
 //
 // A struct is a map whose keys are the fields' names in snake case: RetryMS becomes retry_ms. The tag `msgpack:"name"` sets another name, and
 // `msgpack:"-"` leaves a field out. Unknown keys are ignored, and a field without a key is zero. So a field can be added to a state that

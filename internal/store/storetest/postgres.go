@@ -117,7 +117,7 @@ func (p *Postgres) Start(t testing.TB) {
 	}
 	p.done = make(chan struct{})
 	go func() {
-		_ = p.cmd.Wait() // killed, mostly
+		_ = p.cmd.Wait() // an error is expected: tests kill the server
 		_ = log.Close()
 		close(p.done)
 	}()
