@@ -30,6 +30,7 @@ type bot struct {
 
 	mu       sync.Mutex // guards the fields below
 	rec      BotRecord
+	timers   []*time.Timer // one for each question that the bot answers
 	out      bool
 	finished bool
 }
@@ -70,11 +71,16 @@ func (b *bot) fail(format string, args ...any) {
 	b.finish()
 }
 
-// finish closes over. The caller holds the mutex.
+// finish closes over, and cancels the answers that have not begun. The caller holds the mutex.
 func (b *bot) finish() {
 	if !b.finished {
 		b.finished = true
 		close(b.over)
+		for _, t := range b.timers {
+			if t.Stop() {
+				b.calls.Done()
+			}
+		}
 	}
 }
 
@@ -106,8 +112,8 @@ func (b *bot) pushed(ctx context.Context, p client.Push) {
 		}
 		b.heard("question", q)
 		b.mu.Lock()
-		if !b.finished {
-			b.calls.Go(func() { b.answer(ctx, q, at, open) })
+		if !b.finished && open > 0 { // otherwise this is a replay of a question that is closed
+			b.schedule(ctx, q, at, open)
 		}
 		b.mu.Unlock()
 	case p.Event == "result":
@@ -119,16 +125,25 @@ func (b *bot) pushed(ctx context.Context, p client.Push) {
 	}
 }
 
-// answer answers a question as planned.
-func (b *bot) answer(ctx context.Context, q int, asked time.Time, open time.Duration) {
-	if open <= 0 {
-		return // a replay of a question that is closed
-	}
-	b.mu.Lock()
-	out := b.out
-	b.mu.Unlock()
+// schedule plans the answer to a question. The caller holds the mutex.
+//
+// It starts no goroutine before the first attempt is due. All bots get a question at the same moment, and their new stacks took a fifth of
+// the generator's time just when it is shortest.
+func (b *bot) schedule(ctx context.Context, q int, asked time.Time, open time.Duration) {
 	question := b.show.Questions[q-1]
-	attempts := b.plan.attempts(q, int64(question.Answer), len(question.Choices), open, out)
+	attempts := b.plan.attempts(q, int64(question.Answer), len(question.Choices), open, b.out)
+	if len(attempts) == 0 {
+		return
+	}
+	b.calls.Add(1)
+	b.timers = append(b.timers, b.turns.At(asked.Add(attempts[0].after), func() {
+		defer b.calls.Done()
+		b.answer(ctx, q, asked, attempts)
+	}))
+}
+
+// answer makes the attempts, each when it is due.
+func (b *bot) answer(ctx context.Context, q int, asked time.Time, attempts []attempt) {
 	for i, a := range attempts {
 		due := asked.Add(a.after)
 		if !b.turns.Wait(ctx, nil, due) {

@@ -119,7 +119,9 @@ func (p *process) dial(ctx context.Context, admin bool) (net.Conn, error) {
 }
 
 func dialTCP(ctx context.Context, addr string) (net.Conn, error) {
-	return (&net.Dialer{KeepAlive: -1}).DialContext(ctx, "tcp", addr) // no TCP keep-alive: the protocol has its own heartbeat
+	d := net.Dialer{KeepAlive: -1} // no TCP keep-alive: the protocol has its own heartbeat
+	spreadSources(&d, addr)
+	return d.DialContext(ctx, "tcp", addr)
 }
 
 func (p *process) alive() bool {

@@ -98,6 +98,7 @@ type Core struct {
 	ahead    ahead
 	aside    asideBox
 	feed     chan struct{} // capacity 1: Parts.Feed has work
+	news     chan struct{} // capacity 1: degraded has changed
 	closed   atomic.Bool
 	degraded atomic.Bool
 	merging  atomic.Bool // a split has just healed, and states are on their way to their owners
@@ -118,7 +119,7 @@ type Core struct {
 
 // New starts the workers of a node that has no table yet.
 func New(opt Options) *Core {
-	c := &Core{opt: opt, gate: tally.NewGate(), feed: make(chan struct{}, 1), building: map[uint16]uint64{}}
+	c := &Core{opt: opt, gate: tally.NewGate(), feed: make(chan struct{}, 1), news: make(chan struct{}, 1), building: map[uint16]uint64{}}
 	c.aside = asideBox{states: map[uint64]*asideState{}, coming: map[shard.NodeID]*asideState{}, arrived: make(chan *asideState, maxArrived)}
 	reg, dead := opt.Registerer, opt.Workers.Panicked
 	c.register(reg)
@@ -194,6 +195,7 @@ func (c *Core) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { c.mergeAll(ctx) })
+	wg.Go(func() { c.announce(ctx) })
 	tick := time.NewTicker(tickEvery)
 	defer tick.Stop()
 	var more <-chan time.Time

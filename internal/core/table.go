@@ -1,6 +1,7 @@
 package core
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -161,11 +162,28 @@ func (c *Core) tick(now time.Time) {
 	}
 }
 
-// setDegraded tells the clients of this node when the state changes. The gateway does it, because a new owner does not know yet which
-// players are connected.
+// setDegraded changes the state, and wakes announce.
 func (c *Core) setDegraded(on bool) {
 	if c.degraded.Swap(on) != on {
-		c.Gateway.SendAll(protocol.AppendPush(nil, "", 0, "degraded", game.NewMap().Bool("on", on).Payload()))
+		select {
+		case c.news <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// announce tells the clients of this node when it becomes degraded, and when that ends. The gateway sends it, because a new owner does not
+// know yet which players are connected.
+//
+// It needs its own goroutine. Writing to all sockets can take a second, and the goroutine that installs tables also renews the lease.
+func (c *Core) announce(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.news:
+			c.Gateway.SendAll(ctx, protocol.AppendPush(nil, "", 0, "degraded", game.NewMap().Bool("on", c.Degraded()).Payload()))
+		}
 	}
 }
 

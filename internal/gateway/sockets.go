@@ -1,10 +1,12 @@
 package gateway
 
 import (
+	"context"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 
 	"gamed/protocol"
 )
@@ -107,10 +109,19 @@ func (g *Gateway) Conn(id uint64) Conn {
 	return nil
 }
 
-// SendAll sends frames to every client.
-func (g *Gateway) SendAll(frames []byte) {
+// SendAll sends frames that are not urgent to every client, until ctx ends. Unlike the other methods it blocks: it writes to at most 25,000
+// sockets a second, so that a node which is taking over players has time for them.
+func (g *Gateway) SendAll(ctx context.Context, frames []byte) {
+	sent := 0
 	for l := range g.all {
 		l.conn.Send(frames)
+		if sent++; sent%250 == 0 {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(10 * time.Millisecond):
+			}
+		}
 	}
 }
 

@@ -146,6 +146,14 @@ func (p *Player) Next(ctx context.Context, stop <-chan struct{}) (due time.Time,
 	return due, ok
 }
 
+// At calls f on a new goroutine when a call is due, and notes how late the generator woke up.
+func (p *Player) At(due time.Time, f func()) *time.Timer {
+	return time.AfterFunc(time.Until(due), func() {
+		p.meter.late.Add(time.Since(due))
+		f()
+	})
+}
+
 // Wait waits until a call is due, and notes how late the generator woke up. It returns false when ctx ends or stop is closed. Any
 // goroutine may call it.
 func (p *Player) Wait(ctx context.Context, stop <-chan struct{}, due time.Time) bool {
