@@ -6,9 +6,10 @@ import (
 	"sync/atomic"
 )
 
-// fanChunk is how many sockets a goroutine writes to in one go: two milliseconds or so. For fewer than two chunks it is not worth waking
-// another core.
-const fanChunk = 256
+const (
+	fanLane  = 256 // a further core is worth waking for so many sockets: two milliseconds of work or so
+	fanChunk = 32  // sockets that a goroutine writes to before it lets others run. An answer waits for one chunk at each of its hops
+)
 
 // write sends a group to every member. All get the same bytes, except those who must not get some piece.
 func (r *relays) write(rl *relay, g *group) {
@@ -17,7 +18,7 @@ func (r *relays) write(rl *relay, g *group) {
 		return
 	}
 	r.all.pushes.Add(uint64(len(g.pieces) * len(rl.members)))
-	if lanes := min(r.all.cores, len(rl.members)/fanChunk); lanes > 1 {
+	if lanes := min(r.all.cores, len(rl.members)/fanLane); lanes > 1 {
 		r.writeParallel(rl, g, lanes)
 		return
 	}

@@ -14,7 +14,7 @@ func TestALargeRoomIsWrittenBySeveralCores(t *testing.T) {
 	relayed(t, func(t *testing.T, g *gate) {
 		g.relays.cores = 3
 		var all []*socket
-		for i := range uint64(4*fanChunk + 7) {
+		for i := range uint64(4*fanLane + 7) {
 			all = append(all, g.attach(fmt.Sprint("p", i), i+1, 0))
 		}
 		slow := make(chan struct{})

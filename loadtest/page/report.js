@@ -60,16 +60,20 @@ addEventListener('resize', () => all.forEach(([u, at, height]) => u.setSize({ wi
 
 const line = (label, colour, value, more) => ({ label, stroke: colour, width: 2, points: { show: rows.length < 3 }, value: (_, v) => v == null ? '–' : value(v), ...more });
 
+const fromZero = { range: (_, lo, hi) => [0, Math.max(hi * 1.2, 1)] };
+const aligned = [null, 64, null, null]; // as wide as the axis of the players, so that the same moments are below each other
+
 chart('calls', 210, {
-  timed: true, axes: [timeAxis, { stroke: '#5b6778', grid, ticks, size: 64, values: (_, v) => v.map(count) }],
-  scales: { x: { time: false }, y: { range: (_, lo, hi) => [0, Math.max(hi * 1.1, 1)] } },
-  series: [timeLabel, line('answered', colours[0], count, { fill: '#0072b222' }), line('failed', '#c62232', count), line('players connected', '#8794a6', count, { dash: [4, 4] })],
+  timed: true, axes: [timeAxis, { stroke: '#5b6778', grid, ticks, size: 64, values: (_, v) => v.map(count) },
+    { scale: 'players', side: 1, stroke: '#8794a6', grid: { show: false }, ticks, size: 64, values: (_, v) => v.map(count) }],
+  scales: { x: { time: false }, y: fromZero, players: fromZero },
+  series: [timeLabel, line('answered', colours[0], count, { fill: '#0072b222' }), line('failed', '#c62232', count), line('players connected (right)', '#8794a6', count, { scale: 'players', dash: [4, 4] })],
   hooks: { draw: [drawFaults] },
 }, [times, rows.map(r => r.calls - r.errors), rows.map(r => r.errors), rows.map(r => r.players)]);
 
 const answered = key => rows.map(r => r.max_ms > 0 ? Math.max(r[key], 0.01) : null);
 chart('latency', 230, {
-  timed: true, axes: [timeAxis, { stroke: '#5b6778', grid, ticks, size: 64, values: (_, v) => v.map(x => x == null ? '' : ms(x)) }],
+  timed: true, padding: aligned, axes: [timeAxis, { stroke: '#5b6778', grid, ticks, size: 64, values: (_, v) => v.map(x => x == null ? '' : ms(x)) }],
   scales: { x: { time: false }, y: { distr: 3 } },
   series: [timeLabel, line('half of the calls (p50)', colours[2], ms), line('99 of 100 (p99)', colours[1], ms), line('slowest', colours[5], ms, { width: 1 })],
   hooks: { draw: [drawFaults] },
@@ -91,7 +95,7 @@ function drawHeat(u) {
 }
 const decades = [...Array(9).keys()].map(d => d * 8).filter(d => d >= low && d <= high);
 chart('heat', 230, {
-  timed: true, legend: { show: false },
+  timed: true, padding: aligned, legend: { show: false },
   axes: [timeAxis, { stroke: '#5b6778', grid, ticks, size: 64, splits: () => decades, values: (_, v) => v.map(d => ms(10 ** (d / 8) / 1000)) }],
   scales: { x: { time: false, range: (_, lo, hi) => [lo, hi + 1] }, y: { range: [low, high] } },
   series: [timeLabel, { paths: () => null, points: { show: false } }], hooks: { draw: [drawHeat] },
