@@ -161,7 +161,7 @@ func putAside(tx *bolt.Tx, d *DamagedError) error {
 // Save implements Store.
 func (s *Bolt) Save(_ context.Context, batch []Record) (late []Late, err error) {
 	for i := range batch {
-		if err := batch[i].validate(); err != nil {
+		if err := batch[i].Validate(); err != nil {
 			return nil, err
 		}
 	}

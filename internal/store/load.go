@@ -8,6 +8,14 @@ import (
 	"time"
 )
 
+// load is a request to read a record.
+type load struct {
+	place
+	term uint64
+	at   time.Time
+	done func(r Record, err error)
+}
+
 // Load reads a record for the node that owns the partition with this term. It calls done on another goroutine.
 //
 // Before it reads, it makes the store refuse writes of earlier owners. Otherwise an earlier owner could change the record after it has
@@ -35,6 +43,9 @@ func (q *Queue) serve(ctx context.Context) {
 
 // load reads one record. A change that waits in the queue counts only if it is newer: it may come from an earlier term of this node.
 func (q *Queue) load(ctx context.Context, l load) (r Record, err error) {
+	if err := (&Record{Part: l.part, Key: l.key}).Validate(); err != nil { // the entity could never be saved
+		return r, fmt.Errorf("%w: %w", ErrUnavailable, err)
+	}
 	q.mu.Lock()
 	e := q.entries[l.part][l.key]
 	if e != nil {

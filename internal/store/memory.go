@@ -58,7 +58,7 @@ func (m *Memory) check(s stored) (Record, error) {
 // Save implements Store.
 func (m *Memory) Save(_ context.Context, batch []Record) (late []Late, err error) {
 	for i := range batch {
-		if err := batch[i].validate(); err != nil {
+		if err := batch[i].Validate(); err != nil {
 			return nil, err
 		}
 	}

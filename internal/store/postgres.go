@@ -178,7 +178,7 @@ func (s *Postgres) keepAside(ctx context.Context, err error) error {
 // Save implements Store.
 func (s *Postgres) Save(ctx context.Context, batch []Record) (late []Late, err error) {
 	for i := range batch {
-		if err := batch[i].validate(); err != nil {
+		if err := batch[i].Validate(); err != nil {
 			return nil, err
 		}
 	}
@@ -292,7 +292,7 @@ func versions(ctx context.Context, tx pgx.Tx, sql string, args ...any) (list []R
 	var key string
 	var term, count int64
 	_, err = pgx.ForEachRow(rows, []any{&part, &key, &term, &count}, func() error {
-		list = append(list, Record{Part: uint16(part), Key: key, Term: uint64(term), Count: uint64(count)}) //nolint:gosec // validate has checked the ranges
+		list = append(list, Record{Part: uint16(part), Key: key, Term: uint64(term), Count: uint64(count)}) //nolint:gosec // Validate has checked the ranges
 		return nil
 	})
 	return list, err
@@ -308,7 +308,7 @@ type columnsOf struct {
 
 func (c *columnsOf) add(r *Record) {
 	c.parts, c.keys = append(c.parts, int32(r.Part)), append(c.keys, r.Key)
-	c.terms, c.counts = append(c.terms, int64(r.Term)), append(c.counts, int64(r.Count)) //nolint:gosec // validate has checked the ranges
+	c.terms, c.counts = append(c.terms, int64(r.Term)), append(c.counts, int64(r.Count)) //nolint:gosec // Validate has checked the ranges
 	c.sums, c.states = append(c.sums, int64(r.sum())), append(c.states, r.State)         //nolint:gosec // the same bits
 }
 

@@ -104,14 +104,6 @@ type waiter struct {
 	always      bool // f is also called if the store keeps a newer record
 }
 
-// load is a request to read a record.
-type load struct {
-	place
-	term uint64
-	at   time.Time
-	done func(r Record, err error)
-}
-
 // result is what Store.Save returned.
 type result struct {
 	late []Late
@@ -149,7 +141,7 @@ func NewQueue(w Writer, opt Options) *Queue {
 func (q *Queue) Put(r Record, saved func()) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.put(r, saved, false)
+	return r.Validate() == nil && q.put(r, saved, false) // one invalid record would fail every batch
 }
 
 // maxWaiters bounds the callbacks of one entity. During an outage the entity asks again every second, and only needs the last answer.
@@ -172,7 +164,7 @@ func (q *Queue) Save(ctx context.Context, batch []Record) error {
 	q.mu.Lock()
 	err := q.failure[writing]
 	for i := 0; i < len(batch) && err == nil; i++ {
-		if err = batch[i].validate(); err == nil && !q.put(batch[i], saved, true) {
+		if err = batch[i].Validate(); err == nil && !q.put(batch[i], saved, true) {
 			err = fmt.Errorf("%w: its queue is full", ErrUnavailable)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -270,6 +271,24 @@ func TestDurableWritesDoNotStarveOthers(t *testing.T) {
 		}
 		if q.Has(1, "player/ann") {
 			t.Error("a change still waits after 300 ms")
+		}
+	})
+}
+
+// A game may send to a name that a client has chosen. A key that no store accepts must not fail the batch of all other entities for ever.
+func TestABadKeyStopsNoOtherEntity(t *testing.T) {
+	queued(t, Options{}, func(t *testing.T, q *Queue, _ *faulty) {
+		for _, key := range []string{strings.Repeat("x", MaxKey+1), "player/\x00", "player/\xff"} {
+			if _, err := q.loadNow(1, key); !errors.Is(err, ErrUnavailable) {
+				t.Errorf("load of %.12q: %v", key, err)
+			}
+			q.Put(Record{Part: 1, Key: key, Term: 2, State: []byte("x")}, nil)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		time.Sleep(time.Second)
+		if err := q.Save(ctx, []Record{{Part: 1, Key: "player/ann", Term: 2, State: []byte("x")}}); err != nil {
+			t.Fatal(err)
 		}
 	})
 }

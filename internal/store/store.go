@@ -24,6 +24,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/cespare/xxhash/v2"
 )
@@ -116,8 +118,10 @@ func (e *DamagedError) Error() string {
 // MaxKey is the longest key, in bytes.
 const MaxKey = 255
 
-func (r *Record) validate() error {
-	if len(r.Key) > MaxKey || r.Part > ClusterPart || r.Term >= 1<<63 || r.Count >= 1<<63 {
+// Validate returns an error if a store cannot keep the record.
+func (r *Record) Validate() error {
+	isText := utf8.ValidString(r.Key) && !strings.Contains(r.Key, "\x00") // a database refuses the whole statement otherwise
+	if !isText || len(r.Key) > MaxKey || r.Part > ClusterPart || r.Term >= 1<<63 || r.Count >= 1<<63 {
 		return fmt.Errorf("store: record %.40q of partition %d, term %d, count %d is out of range", r.Key, r.Part, r.Term, r.Count)
 	}
 	return nil
