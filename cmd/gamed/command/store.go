@@ -113,7 +113,7 @@ func (o *storeOptions) check(ctx context.Context, s store.Store) error {
 				_, err = fmt.Fprintf(o.e.stdout, "✗ %s is damaged: its %d bytes are kept aside\n", d.Key, len(d.Raw))
 				return err
 			}
-			if string(r.State) == store.Unreadable {
+			if isUnreadable(&r) {
 				damaged++
 				_, err = fmt.Fprintf(o.e.stdout, "✗ %s was damaged in the file that it came from\n", r.Key)
 			} else if r.Key != "" {
@@ -131,6 +131,12 @@ func (o *storeOptions) check(ctx context.Context, s store.Store) error {
 	}
 	_, err := fmt.Fprintf(o.e.stdout, "✓ %d records, %d bytes\n", seen.n, bytes)
 	return err
+}
+
+// isUnreadable reports whether no entity can be built from a record, although its checksum matches.
+func isUnreadable(r *store.Record) bool {
+	_, err := replica.Stored(r)
+	return err != nil && r.Key != "" && len(r.State) > 0
 }
 
 // line is a record in the form that export writes.
@@ -152,7 +158,7 @@ func (o *storeOptions) export(ctx context.Context, s store.Store) error {
 	for p := range uint16(shard.Partitions) {
 		err := s.Scan(ctx, p, func(r store.Record, err error) error {
 			switch {
-			case errors.As(err, new(*store.DamagedError)):
+			case errors.As(err, new(*store.DamagedError)) || isUnreadable(&r):
 				damaged++
 				return nil
 			case err != nil || r.Key == "":
@@ -231,35 +237,33 @@ func (o *storeOptions) restore(ctx context.Context, s store.Store, force bool) e
 		batch, size = map[string]store.Record{}, 0
 		return err
 	}
-	for {
-		text, err := in.ReadBytes('\n')
-		if len(bytes.TrimSpace(text)) > 0 {
-			lines++
-			var l line
-			if bad := json.Unmarshal(text, &l); bad != nil || l.Key == "" || shard.PartitionOf(l.Key) != l.Part || l.State == nil {
-				return finding(fmt.Errorf("line %d is no record of gamed store export; the lines before it are imported: %w", lines, cmpErr(bad)))
+	var end error // why the input has ended
+	for end == nil {
+		var text []byte
+		text, end = in.ReadBytes('\n')
+		if lines++; len(bytes.TrimSpace(text)) > 0 {
+			r, bad := parseLine(text)
+			if bad != nil {
+				end = fmt.Errorf("line %d is no record of gamed store export; the lines before it are imported: %w", lines, bad)
+				break
 			}
-			r := store.Record{Part: l.Part, Key: l.Key, Term: l.Term, Count: l.Count, State: l.State}
 			if old, twice := batch[r.Key]; !twice || old.Before(&r) {
 				batch[r.Key] = r
 			}
 			size, term = size+len(r.State), max(term, r.Term)
 			done.add()
 		}
-		if len(batch) >= importBatch || size > importBytes || err != nil {
+		if len(batch) >= importBatch || size > importBytes {
 			if failed := flush(); failed != nil {
 				return unreachable(failed)
 			}
 		}
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			return finding(err)
-		}
 	}
-	if err := admit(ctx, s, term); err != nil {
+	if err := errors.Join(flush(), admit(ctx, s, term)); err != nil { // also after a bad line: without admit, other nodes ignore this file
 		return unreachable(err)
+	}
+	if !errors.Is(end, io.EOF) {
+		return finding(end)
 	}
 	_, err = fmt.Fprintf(o.e.stdout, "✓ %d records read, %d imported\n", done.n, done.n-newer)
 	if newer > 0 && used {
@@ -268,11 +272,19 @@ func (o *storeOptions) restore(ctx context.Context, s store.Store, force bool) e
 	return err
 }
 
-func cmpErr(err error) error {
-	if err == nil {
-		return errors.New("key, partition or state is missing or wrong")
+// maxImported bounds terms and counts. They grow after the import, and a store refuses them from 2⁶³ on.
+const maxImported = 1 << 62
+
+func parseLine(text []byte) (r store.Record, err error) {
+	var l line
+	if err := json.Unmarshal(text, &l); err != nil {
+		return r, err
 	}
-	return err
+	r = store.Record{Part: l.Part, Key: l.Key, Term: l.Term, Count: l.Count, State: l.State}
+	if r.Key == "" || shard.PartitionOf(r.Key) != r.Part || max(r.Term, r.Count) > maxImported || r.State == nil || isUnreadable(&r) {
+		return r, errors.New("key, partition, term, count or state is missing or wrong")
+	}
+	return r, r.Validate()
 }
 
 // save writes records. It returns how many were refused because the store has newer ones. With force it replaces those too.
