@@ -135,6 +135,9 @@ func (p *Entity) restoreParts(sections state.Sections) {
 				fail = &noPart
 			}
 			p.d.Log.Error("state of a part that no game has", "key", p.key, "topic", topic, "err", fail.Text)
+			// The next save must not erase the state: an operator may bring the game back.
+			g := &game.Game{Player: func(string) game.Player { return state.Unreadable(nil) }}
+			p.addPart(&part{topic: topic, game: g, impl: state.Unreadable(snap), snapshot: snap, kept: true})
 			continue
 		}
 		var err error

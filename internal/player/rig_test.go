@@ -47,6 +47,7 @@ type rig struct {
 	gate    *tally.Gate
 	tallies *tally.Set
 	local   *Local
+	deps    *Deps
 	metrics *Metrics
 	split   atomic.Bool // the cluster is degraded
 	pool    *tasks.Pool
@@ -101,7 +102,7 @@ func newRig(t *testing.T) *rig {
 	r.work = func(_ context.Context, arg game.Payload) (game.Payload, error) { return arg, nil }
 	d.Games["worker"] = &game.Game{Name: "worker", Player: func(string) game.Player { return &tasker{} }, Tasks: taskGames(r)}
 	d.Tasks = tasks.New(tasks.Options{Games: d.Games, Answer: r.Route, Dead: d.Dead, Log: log})
-	r.pool = d.Tasks
+	r.deps, r.pool = d, d.Tasks
 	refused := func(e *envelope.Envelope, why error) {
 		if back, toNode, ok := shard.Refuse(e, why); ok && !toNode {
 			_ = r.Route(&back)

@@ -89,7 +89,8 @@ func (o *Outbox) Save(p *Policy, key string, whole func(*state.Change), saved fu
 
 // Stored reports whether the store has the whole state and can return it. Then the entity may leave memory with its state.
 func (o *Outbox) Stored(p *Policy, key string) bool {
-	return p.Store != nil && o.saving.due.IsZero() && !p.Store.Has(shard.PartitionOf(key), key)
+	term, _ := o.version() // the store may have refused the state in an earlier term
+	return p.Store != nil && o.saving.term >= term && o.saving.due.IsZero() && !p.Store.Has(shard.PartitionOf(key), key)
 }
 
 // storedSection marks a state that was read from the store. Without the mark, the state would be written back immediately.

@@ -17,22 +17,22 @@ func Restore(part game.Player, snapshot []byte) (restored game.Player, err error
 			err = fmt.Errorf("panic: %v", cause)
 		}
 		if err != nil {
-			restored = unreadable(bytes.Clone(snapshot))
+			restored = Unreadable(bytes.Clone(snapshot))
 		}
 	}()
 	return part, part.Restore(snapshot)
 }
 
-// unreadable stands in for a part that cannot read its snapshot.
-type unreadable []byte
+// Unreadable stands in for a part that cannot read its snapshot.
+type Unreadable []byte
 
 // Call implements game.Player.
-func (unreadable) Call(c *game.Context, _ *game.Message) {
+func (Unreadable) Call(c *game.Context, _ *game.Message) {
 	c.Fail(protocol.CodeUnavailable, "this version of the game cannot read the saved state")
 }
 
 // Snapshot implements game.Stater.
-func (u unreadable) Snapshot(dst []byte) []byte { return append(dst, u...) }
+func (u Unreadable) Snapshot(dst []byte) []byte { return append(dst, u...) }
 
 // Restore implements game.Stater.
-func (unreadable) Restore([]byte) error { return errors.ErrUnsupported }
+func (Unreadable) Restore([]byte) error { return errors.ErrUnsupported }
