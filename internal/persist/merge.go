@@ -203,6 +203,9 @@ func (f *files) fill(ctx context.Context, id shard.NodeID) error {
 	}
 	for p := range each(s.parts) {
 		err := f.k.queue.Scan(ctx, p, func(r store.Record, err error) error {
+			if err != nil { // the move may remove the last node that has a good record
+				f.repair(p)
+			}
 			r.State = bytes.Clone(r.State)
 			batch = append(batch, f.passOn(r, err))
 			if size += len(r.State) + recordCost; size >= pageSize {

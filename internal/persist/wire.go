@@ -228,7 +228,7 @@ func (f *files) page(ctx context.Context, q *question) (*answer, error) {
 				if from = a.Offset; r.Key < a.Key || from >= a.Size {
 					return nil
 				}
-				if r.Term != a.Term || r.Count != a.Count {
+				if r.Term != a.Term || r.Count != a.Count || from < 0 || from > len(r.State) {
 					from = 0 // the record has changed since the last answer: send it from its beginning
 				}
 			}

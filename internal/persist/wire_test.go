@@ -74,3 +74,38 @@ func TestRecordsTravelBetweenFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestAnOffsetOutsideTheRecordDoesNotPanic(t *testing.T) {
+	f, r := looped(t), record("player/ann", 5, 60)
+	if err := f.k.queue.Save(t.Context(), []store.Record{r}); err != nil {
+		t.Fatal(err)
+	}
+	for _, offset := range []int{-1, 61} {
+		q := question{After: &piece{Record: r, Offset: offset, Size: 100}}
+		q.Parts.Add(r.Part)
+		if a, err := f.page(t.Context(), &q); err != nil || len(a.Pieces) != 1 || !bytes.Equal(a.Pieces[0].State, r.State) {
+			t.Errorf("offset %d: %+v, %v", offset, a, err)
+		}
+	}
+}
+
+// rotten is a file in which each record is damaged.
+type rotten struct{ store.Store }
+
+func (rotten) Scan(_ context.Context, part uint16, each func(store.Record, error) error) error {
+	return each(store.Record{Part: part, Key: "player/ann"}, &store.DamagedError{})
+}
+
+// The owner's record of an idle player is damaged. The copy has the last good one, and a move would remove that copy.
+func TestAMoveWaitsForTheRepairOfARecord(t *testing.T) {
+	holder, next := shard.NodeID{Name: "copy"}, shard.NodeID{Name: "filling"}
+	f := &files{k: &Keeper{n: looped(t).k.n, log: slog.New(slog.DiscardHandler), queue: store.NewQueue(rotten{}, store.Options{})}}
+	both := []shard.NodeID{holder, next}
+	f.owned[0] = &owned{phase: open, followers: both, holders: []shard.NodeID{holder}, list: list{Nodes: both}}
+	if err := f.fill(t.Context(), next); err != nil {
+		t.Fatal(err)
+	}
+	if f.mayMove(0, false) {
+		t.Error("the partition may move before the copy's file is merged")
+	}
+}
