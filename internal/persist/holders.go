@@ -189,17 +189,12 @@ func (k *Keeper) Leave(ctx context.Context) {
 }
 
 // Forget gives up the file of a node, on all nodes. When all holders of a partition are given up, it goes on with what the other files
-// have. Forget reports whether any partition waited for this file. It blocks for 4 s at most.
+// have. Forget reports whether any partition waited for this file. It blocks for 2 s at most.
 func (k *Keeper) Forget(ctx context.Context, name string) (awaited bool) {
 	if k == nil || k.files == nil {
 		return false
 	}
-	t := k.n.Router.Table()
-	if slices.ContainsFunc(t.Missing, func(m shard.Missing) bool { return m.ID.Name == name && !m.Dead }) {
-		// The node may have gone on alone for some tables. Should its file ever come back, its records must be the older ones.
-		k.askAll(ctx, t.Nodes, &question{Verb: askRaise, Term: t.Term + shard.HistoryMax})
-	}
-	for _, a := range k.askAll(ctx, t.Nodes, &question{Verb: askForget, Name: name}) {
+	for _, a := range k.askAll(ctx, k.n.Router.Table().Nodes, &question{Verb: askForget, Name: name}) {
 		awaited = awaited || a.Awaited
 	}
 	return awaited

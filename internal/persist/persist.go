@@ -44,6 +44,8 @@ type Keeper struct {
 	flushWait time.Duration
 	started   uint64 // the largest term that the store knew at the start
 
+	silent map[shard.NodeID]silence // used by Tick alone; nil: no node that is cut off can write larger terms unnoticed
+
 	floor   atomic.Uint64                   // see Floor
 	fenced  [shard.Partitions]atomic.Uint64 // the store refuses owners up to this term
 	shutOut atomic.Bool                     // the store has refused this node for longer than tableWait
@@ -90,6 +92,9 @@ func Open(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Kee
 	}
 	k := &Keeper{log: log, store: st, started: last.Term, eager: cfg.Restore == "eager", flushWait: max(openWait, cfg.DrainTimeout/4), late: map[string]*lateWrite{}}
 	if !store.Shared(cfg.Store) {
+		if cfg.Policy != "quorum" {
+			k.silent = map[shard.NodeID]silence{}
+		}
 		if k.files, err = openFiles(k, cfg.Node); err != nil {
 			return nil, errors.Join(err, st.Close())
 		}
@@ -316,6 +321,9 @@ func (k *Keeper) Tick() {
 	}
 	k.reportFilled()
 	k.judgeLate(time.Now())
+	if k.silent != nil {
+		k.outrankSilent(k.n.Router.Table(), time.Now())
+	}
 	if k.files != nil {
 		k.files.expire(time.Now())
 	}

@@ -3,6 +3,7 @@ package persist
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -56,22 +57,58 @@ const tableWait = time.Second
 func (k *Keeper) raiseTerms() func(context.Context) {
 	since := time.Now()
 	return func(ctx context.Context) {
-		t, silent := k.n.Router.Table(), 0
-		for _, m := range t.Missing {
-			if !m.Dead {
-				silent++
-			}
-		}
+		t := k.n.Router.Table()
 		if parts, floor := k.fencedParts(t); parts == 0 {
 			k.shutOut.Store(false)
 			since = time.Now()
 		} else if time.Since(since) >= tableWait {
-			if k.shutOut.Store(true); len(t.Nodes) <= silent {
+			if k.shutOut.Store(true); !isMajority(t) {
 				return
 			}
 			k.log.Info("the store knows larger terms than the table: all partitions get new terms", "above", floor)
 			k.askAll(ctx, t.Nodes, &question{Verb: askRaise, Term: floor})
 			since = time.Now()
+		}
+	}
+}
+
+// isMajority reports whether a table has more nodes than may run elsewhere.
+func isMajority(t *shard.Table) bool {
+	silent := 0
+	for _, m := range t.Missing {
+		if !m.Dead {
+			silent++
+		}
+	}
+	return len(t.Nodes) > silent
+}
+
+// silence says when a node was first missed, and in which table.
+type silence struct {
+	since time.Time
+	term  uint64
+}
+
+// splitWait is the time in which each side of a split learns how large it is.
+const splitWait = 5 * time.Second
+
+// outrankSilent asks for terms above all that a silent node may use. A copy that is cut off becomes an owner, and saves its old states in
+// a new term. If it is then restarted, its file would undo all that the first owner has saved since. So a majority takes larger terms, and
+// any other side does when the node has died or is forgotten.
+func (k *Keeper) outrankSilent(t *shard.Table, now time.Time) {
+	for _, m := range t.Missing {
+		if _, known := k.silent[m.ID]; !known && !m.Dead {
+			k.silent[m.ID] = silence{now, t.Term}
+		}
+	}
+	for id, s := range k.silent {
+		due := isMajority(t) && now.Sub(s.since) >= splitWait
+		if !slices.Contains(t.Missing, shard.Missing{ID: id}) {
+			delete(k.silent, id)
+			due = !slices.ContainsFunc(t.Nodes, func(n shard.NodeID) bool { return n.Name == id.Name }) // a node that is back tells its terms
+		}
+		if due {
+			raise(&k.floor, s.term+shard.HistoryMax)
 		}
 	}
 }

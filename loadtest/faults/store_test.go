@@ -246,6 +246,18 @@ func TestStoreAfterASplit(t *testing.T) {
 	})
 }
 
+// TestPowerCutDuringASplit: the old accounts in the file of the node that was cut off must not undo the majority's deposits.
+func TestPowerCutDuringASplit(t *testing.T) {
+	inFull(t)
+	s := withStore(t, "bolt", 3, 0, "--expect", "3")
+	s.must(s.wake())
+	s.must(s.split(true, []string{"a", "b"}, []string{"c"}))
+	until(t.Context(), 10*time.Second)
+	s.must(errors.Join(s.cutPower("c"), s.wake(), s.cutPower("a", "b"), s.lab.Heal()))
+	s.must(s.powerOn("a", "b", "c"))
+	s.must(s.wake())
+}
+
 // TestACutOffNodeIsKilled: it leaves terms in the store that no table knows. They must neither block the others nor undo their changes.
 func TestACutOffNodeIsKilled(t *testing.T) {
 	inFull(t)
