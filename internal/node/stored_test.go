@@ -1,8 +1,10 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -205,6 +207,22 @@ func TestTheNextOwnerWaitsForTheStore(t *testing.T) {
 	}
 	db.Resume(t)
 	eventually(t, 20*time.Second, "the deposit to count once", func() bool { _, balance := deposit(2); return balance == 10 })
+}
+
+// The warning counts players who are away, too, and no rooms.
+func TestTheLastNodeWarnsOfWhatIsLost(t *testing.T) {
+	var log bytes.Buffer // slog's handler locks it
+	n := startTelling(t, "a", slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}), nil)
+	eventually(t, 10*time.Second, "a table", func() bool { return n.owned() == shard.Partitions })
+	ann, bob := dial(t, "ann", n), dial(t, "bob", n)
+	ann.deposit(1)
+	_ = ann.Close()
+	bob.call("chat:lobby", "join", nil)
+	n.stop()
+	n.end(t)
+	if !strings.Contains(log.String(), `(--data-dir keeps it)" node=a players=2 `) {
+		t.Errorf("the log has no warning about 2 players:\n%s", &log)
+	}
 }
 
 // degradedWhy returns the reasons why the node calls itself degraded.
