@@ -93,8 +93,8 @@ type silence struct {
 const splitWait = 5 * time.Second
 
 // outrankSilent asks for terms above all that a silent node may use. A copy that is cut off becomes an owner, and saves its old states in
-// a new term. If it is then restarted, its file would undo all that the first owner has saved since. So a majority takes larger terms, and
-// any other side does when the node has died or is forgotten.
+// a new term. If it is then restarted, its file would undo all that the first owner has saved since. Only a majority takes larger terms.
+// Nodes that have died or are forgotten do not count, so any side can become one.
 func (k *Keeper) outrankSilent(t *shard.Table, now time.Time) {
 	for _, m := range t.Missing {
 		if _, known := k.silent[m.ID]; !known && !m.Dead {
@@ -102,12 +102,14 @@ func (k *Keeper) outrankSilent(t *shard.Table, now time.Time) {
 		}
 	}
 	for id, s := range k.silent {
-		due := isMajority(t) && now.Sub(s.since) >= splitWait
-		if !slices.Contains(t.Missing, shard.Missing{ID: id}) {
+		switch {
+		case slices.ContainsFunc(t.Nodes, func(n shard.NodeID) bool { return n.Name == id.Name }): // a node that is back tells its terms
 			delete(k.silent, id)
-			due = !slices.ContainsFunc(t.Nodes, func(n shard.NodeID) bool { return n.Name == id.Name }) // a node that is back tells its terms
-		}
-		if due {
+		case !isMajority(t):
+		case !slices.Contains(t.Missing, shard.Missing{ID: id}):
+			delete(k.silent, id)
+			fallthrough
+		case now.Sub(s.since) >= splitWait:
 			raise(&k.floor, s.term+shard.HistoryMax)
 		}
 	}

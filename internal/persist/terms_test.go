@@ -19,13 +19,14 @@ func TestTermsRiseAboveThoseOfASilentNode(t *testing.T) {
 		first, then *shard.Table
 		rises       bool
 	}{
-		"a majority":                  {table(2, c), table(2, c), true},
-		"a minority that learns late": {table(2, c), table(1, b, c), false},
-		"a tie":                       {table(1, c), table(1, c), false},
-		"a tie, then the node dies":   {table(1, c), table(1, dead), true},
-		"a tie, then forget":          {table(1, c), table(1), true},
-		"the node is back":            {table(2, c), table(3), false},
-		"a crash":                     {table(2, dead), table(2, dead), false},
+		"a majority":                   {table(2, c), table(2, c), true},
+		"a minority that learns late":  {table(2, c), table(1, b, c), false},
+		"a minority that sees a death": {table(1, b, c), table(1, b, dead), false},
+		"a tie":                        {table(1, c), table(1, c), false},
+		"a tie, then the node dies":    {table(1, c), table(1, dead), true},
+		"a tie, then forget":           {table(1, c), table(1), true},
+		"the node is back":             {table(2, c), table(3), false},
+		"a crash":                      {table(2, dead), table(2, dead), false},
 	} {
 		k, now := &Keeper{silent: map[shard.NodeID]silence{}}, time.Now()
 		k.outrankSilent(x.first, now)
