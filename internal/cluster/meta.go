@@ -93,7 +93,9 @@ func (m *meta) unfit(self *meta) string {
 	case m.WireMin > self.WireMax || m.WireMax < self.WireMin:
 		return fmt.Sprintf("it speaks wire versions %d to %d, this node %d to %d", m.WireMin, m.WireMax, self.WireMin, self.WireMax)
 	case m.Config != self.Config:
-		return fmt.Sprintf("its configuration hash is %016x, here it is %016x: partitions, hasher or --policy differ", m.Config, self.Config)
+		return fmt.Sprintf("its configuration hash is %016x, here it is %016x: store, policy, partitions or hasher differ. "+
+			"Give all nodes the same --policy and the same kind of store (none, --data-dir or a database). "+
+			"To change the store, see docs/operating/state.md", m.Config, self.Config)
 	}
 	return ""
 }

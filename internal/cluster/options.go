@@ -47,6 +47,7 @@ type Options struct {
 	Join    []string // gossip addresses of other nodes: host:port, or dns+name:port for all addresses of a name
 	Expect  int      // no node serves before this many nodes are linked; 0: any number
 	Policy  string   // Available (default) or Quorum
+	Store   string   // the kind of store, which all nodes must share; "": none
 	Copies  int      // number of copies of each partition beside its owner; 0: one
 	MinTerm uint64   // the largest term known from an earlier life of this node
 
@@ -99,12 +100,12 @@ var (
 )
 
 // ConfigHash returns a hash of the settings that all nodes of a cluster must share. Nodes with different hashes refuse each other.
-func ConfigHash(cluster, policy string) uint64 {
-	return xxhash.Sum64String(fmt.Sprintf("table=%d partitions=%d hasher=%s cluster=%q policy=%s", tableFormat, shard.Partitions, placement.Hasher, cluster, policy))
+func ConfigHash(cluster, policy, store string) uint64 {
+	return xxhash.Sum64String(fmt.Sprintf("table=%d partitions=%d hasher=%s cluster=%q policy=%s store=%s", tableFormat, shard.Partitions, placement.Hasher, cluster, policy, store))
 }
 
 // configHash returns the ConfigHash of the options.
-func (o *Options) configHash() uint64 { return ConfigHash(o.Cluster, o.Policy) }
+func (o *Options) configHash() uint64 { return ConfigHash(o.Cluster, o.Policy, o.Store) }
 
 func (o *Options) validate() error {
 	switch {

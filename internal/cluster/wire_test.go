@@ -224,7 +224,7 @@ func TestMetaWire(t *testing.T) {
 }
 
 func TestUnfit(t *testing.T) {
-	self := meta{WireMin: 2, WireMax: 3, Config: ConfigHash("a", Available)}
+	self := meta{WireMin: 2, WireMax: 3, Config: ConfigHash("a", Available, "")}
 	for _, c := range []struct {
 		m   meta
 		fit bool
@@ -233,8 +233,8 @@ func TestUnfit(t *testing.T) {
 		{meta{WireMin: 3, WireMax: 9, Config: self.Config}, true},
 		{meta{WireMin: 1, WireMax: 1, Config: self.Config}, false},
 		{meta{WireMin: 4, WireMax: 5, Config: self.Config}, false},
-		{meta{WireMin: 2, WireMax: 3, Config: ConfigHash("a", Quorum)}, false},
-		{meta{WireMin: 2, WireMax: 3, Config: ConfigHash("b", Available)}, false},
+		{meta{WireMin: 2, WireMax: 3, Config: ConfigHash("a", Quorum, "")}, false},
+		{meta{WireMin: 2, WireMax: 3, Config: ConfigHash("b", Available, "")}, false},
 	} {
 		if why := c.m.unfit(&self); (why == "") != c.fit {
 			t.Errorf("%+v: %q", c.m, why)

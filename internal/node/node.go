@@ -139,7 +139,7 @@ func New(opt Options) (*Node, error) {
 	n.cluster, err = cluster.New(cluster.Options{
 		Name: cfg.Node, Cluster: cfg.Cluster, MeshAddr: cfg.Mesh, GossipAddr: cfg.Gossip, AdvertiseHost: cfg.Advertise,
 		PlayersAddr: n.playersAddr(), AdminAddr: cfg.Admin, Join: cfg.Join, Expect: cfg.Expect, Policy: cfg.Policy, Copies: cfg.Copies, MinTerm: n.stored.MinTerm(), Version: opt.Version, Log: opt.Log,
-		Registerer: reg, Clock: n.clock, TLS: n.secrets.Mesh(), GossipKeys: n.secrets.GossipKeys(),
+		Store: n.stored.Kind(), Registerer: reg, Clock: n.clock, TLS: n.secrets.Mesh(), GossipKeys: n.secrets.GossipKeys(),
 		Receive: n.receive,
 		OnTable: n.installed, OnEvent: n.happened,
 	})

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -222,6 +223,30 @@ func TestTheLastNodeWarnsOfWhatIsLost(t *testing.T) {
 	n.end(t)
 	if !strings.Contains(log.String(), `(--data-dir keeps it)" node=a players=2 `) {
 		t.Errorf("the log has no warning about 2 players:\n%s", &log)
+	}
+}
+
+// logWatch is a log that notices a text.
+type logWatch struct {
+	text string
+	seen atomic.Bool
+}
+
+func (w *logWatch) Write(line []byte) (int, error) {
+	w.seen.CompareAndSwap(false, bytes.Contains(line, []byte(w.text)))
+	return len(line), nil
+}
+
+func TestANodeWithAnotherStoreIsRefused(t *testing.T) {
+	first := startCluster(t, 1, func(c *config.Config) { c.Store, c.DataDir = "bolt", t.TempDir() })[0]
+	for name, kind := range map[string]string{"none": "mem", "database": "postgres://127.0.0.1:1/down"} {
+		log := &logWatch{text: "the same kind of store"}
+		n := startTelling(t, name, slog.NewTextHandler(log, nil), func(c *config.Config) { c.Store, c.Join = kind, []string{first.Addrs().Gossip} })
+		eventually(t, 10*time.Second, "advice in the log of "+name, log.seen.Load)
+		if ready, _ := n.Ready(); ready || len(first.cluster.Members()) != 1 {
+			t.Errorf("%s: ready: %t; the members are %v", name, ready, first.cluster.Members())
+		}
+		n.Kill()
 	}
 }
 

@@ -107,6 +107,17 @@ func Open(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Kee
 	return k, nil
 }
 
+// Kind names the kind of store, or is "" without one. A node with another kind would not find the idle accounts, and serve empty ones.
+func (k *Keeper) Kind() string {
+	switch {
+	case k == nil:
+		return ""
+	case k.files != nil:
+		return "files"
+	}
+	return "database"
+}
+
 // Attach must be called once, before Run and the first table.
 func (k *Keeper) Attach(n Node) { k.n = n }
 

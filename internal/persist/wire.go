@@ -98,10 +98,11 @@ func (k *Keeper) Answer(ctx context.Context, arg string) (any, error) {
 	switch {
 	case k != nil && q.Verb == askRaise:
 		raise(&k.floor, q.Term)
+		return &answer{}, nil
 	case k != nil && k.files != nil:
 		return k.files.answer(ctx, &q, records)
 	}
-	return &answer{}, nil // a node without a file agrees to everything, so that a rolling restart can add --data-dir
+	return nil, fmt.Errorf("%w: question %.20q to a node without a file", admin.ErrInvalid, q.Verb)
 }
 
 func (f *files) answer(ctx context.Context, q *question, records string) (*answer, error) {

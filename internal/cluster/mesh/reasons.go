@@ -38,7 +38,7 @@ const (
 	RefusedBadHello                   // no hello, or a malformed one
 	RefusedWire                       // the two nodes have no wire version in common
 	RefusedCluster                    // the node belongs to another cluster
-	RefusedConfig                     // the node has another configuration (partitions, hasher, policy)
+	RefusedConfig                     // the node has another configuration (partitions, hasher, policy, kind of store)
 	RefusedCertificate                // the certificate does not belong to the named node
 	RefusedWrongPeer                  // the dialer wanted to reach another node, or another life of this one
 	RefusedSelf                       // the node reached itself
