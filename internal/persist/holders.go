@@ -105,14 +105,25 @@ func (f *files) publish(ctx context.Context) {
 				o.sources = with(o.sources, id)
 			}
 		}
-		if slices.Contains(o.told, f.self()) {
-			o.listed = slices.Clone(o.list.Nodes)
-		}
+		o.adoptList(f.self())
 		if o.phase == merged { // also if the disk is full: it can still be read
 			f.open(p, o)
 		}
 	}
 	f.toMerge.send()
+}
+
+// adoptList stops waiting for the holders that have left, once the owner and all followers have the list. Otherwise such a holder and a
+// follower could restart without the owner, and take the old file for complete. Other nodes are not waited for: one full disk would then
+// stop the durable commands of partitions that are not on it.
+func (o *owned) adoptList(self shard.NodeID) {
+	if !slices.Contains(o.told, self) {
+		return
+	}
+	if !slices.ContainsFunc(o.followers, func(id shard.NodeID) bool { return !slices.Contains(o.told, id) }) {
+		o.listed = o.listed[:0]
+	}
+	o.listed = with(o.listed, o.list.Nodes...)
 }
 
 // unpublished brings the lists of this node's partitions up to date. It returns those that a node lacks, and the other nodes that lack one.
@@ -132,6 +143,7 @@ func (f *files) unpublished() (lists map[uint16]list, parts map[uint16]*owned, o
 			o.list = list{Term: o.term, Count: o.list.Count + 1, Nodes: append([]shard.NodeID{f.self()}, o.holders...)}
 			o.listed, o.told = with(o.listed, o.holders...), nil
 		}
+		o.adoptList(f.self()) // the last follower that lacked the list may have left
 		for _, id := range f.nodes {
 			if slices.Contains(o.told, id) {
 				continue
