@@ -117,7 +117,7 @@ func (q *Queue) Fence(ctx context.Context, terms map[uint16]uint64) error {
 	if len(batch) == 0 {
 		return nil
 	}
-	late, err := q.store.Save(ctx, batch)
+	late, err := q.writer.Save(ctx, batch)
 	if q.refused(late); err != nil || len(late) > 0 {
 		return cmp.Or(err, errReplaced)
 	}

@@ -12,8 +12,8 @@
 //   - Each record has the term of the owner that wrote it, and a count that grows with each change. An older record never replaces a
 //     newer one.
 //   - Each partition has a record of its own, with an empty key. After it has been written with term 9, the store refuses all records of
-//     that partition with a smaller term. A new owner writes it before it loads anything. So the old owner cannot even write entities
-//     that the new owner has not touched yet.
+//     that partition with a smaller term. A new owner writes it before it loads or removes anything. So the old owner cannot even write
+//     entities that the new owner has not touched yet.
 //
 // Every record has a checksum. A record whose checksum does not match is never returned. Its bytes are kept aside, so that nothing is
 // lost.

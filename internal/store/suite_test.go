@@ -96,6 +96,7 @@ func TestStores(t *testing.T) {
 	server = storetest.StartPostgres(t)
 	t.Run("KeepTheNewest", func(t *testing.T) { everyStore(t, testKeepTheNewest) })
 	t.Run("RefuseOldOwners", func(t *testing.T) { everyStore(t, testRefuseOldOwners) })
+	t.Run("RemovedStaysRemoved", func(t *testing.T) { everyStore(t, testRemovedStaysRemoved) })
 	t.Run("Scan", func(t *testing.T) { everyStore(t, testScan) })
 	t.Run("KeepDamagedBytes", func(t *testing.T) { everyStore(t, testKeepDamagedBytes) })
 	t.Run("ManyWriters", func(t *testing.T) { everyStore(t, testManyWriters) })
@@ -173,6 +174,21 @@ func testRefuseOldOwners(t *testing.T, s *kind) {
 	expect(t, s, rec(4, "player/else", 6, 1, "in time"))
 	if late := put(t, s, rec(3, "player/ann", 7, 2, "of the owner")); late != nil {
 		t.Errorf("the owner is refused: %v", late)
+	}
+}
+
+// A copy becomes the owner and removes an entity without any load. Then a write of the old owner arrives.
+func testRemovedStaysRemoved(t *testing.T, s *kind) {
+	put(t, s, rec(3, "chat/lobby", 5, 1, "old"), rec(4, "", 9, 0, ""))
+	q := NewQueue(s, Options{})
+	q.Put(rec(3, "chat/lobby", 7, 3, "-"), nil)
+	q.Put(rec(4, "chat/moved", 7, 3, "-"), nil) // it is refused, which must not fail the batch
+	if !q.write(t.Context(), true) {
+		t.Fatal(q.Failure())
+	}
+	put(t, s, rec(3, "chat/lobby", 5, 2, "late"))
+	if r, err := s.Load(t.Context(), 3, "chat/lobby"); !errors.Is(err, ErrNotFound) {
+		t.Errorf("the removed record is back: %q, %v", r.State, err)
 	}
 }
 

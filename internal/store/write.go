@@ -73,6 +73,10 @@ func (q *Queue) save(ctx context.Context, batch []Record) ([]Late, error) {
 	}
 	done := make(chan result, 1)
 	go func() {
+		if err := q.fenceRemovals(ctx, batch); err != nil {
+			done <- result{err: err}
+			return
+		}
 		late, err := q.writer.Save(ctx, batch)
 		done <- result{late, err}
 	}()
@@ -88,6 +92,21 @@ func (q *Queue) save(ctx context.Context, batch []Record) ([]Late, error) {
 		q.hung = done
 		return nil, errHung
 	}
+}
+
+// fenceRemovals shuts out the earlier owners of the partitions in which a batch removes a record. A removed record has no version that
+// could refuse a late write. A copy that has become the owner may not have loaded anything yet, and so has set no fence.
+func (q *Queue) fenceRemovals(ctx context.Context, batch []Record) error {
+	terms := map[uint16]uint64{}
+	for _, r := range batch {
+		if r.State == nil {
+			terms[r.Part] = max(terms[r.Part], r.Term)
+		}
+	}
+	if err := q.Fence(ctx, terms); !errors.Is(err, errReplaced) { // a newer owner's fence serves as well
+		return err
+	}
+	return nil
 }
 
 var errHung = errors.New("a write does not return: the disk or the database hangs")
