@@ -30,11 +30,12 @@ type saving struct {
 }
 
 // saveAfter is the least time between an entity's first change and the saving of its state. saveShare makes that time longer for large
-// states: it is at least saveShare times as long as the last saving took, so that a worker does not spend its time on one large room. A
+// states: it is saveShare times as long as the last saving took, so that a worker does not spend its time on one large room. A
 // state that came from a copy is saved at a random time within restoredWithin, so that a failover does not become a burst of writes.
 const (
 	saveAfter      = 100 * time.Millisecond
 	saveShare      = 50
+	maxPause       = 500 * time.Millisecond // limits saveShare: with the 200 ms of the queue and the write, a change is on disk within 1 s
 	restoredWithin = 500 * time.Millisecond
 )
 
@@ -83,7 +84,7 @@ func (o *Outbox) Save(p *Policy, key string, whole func(*state.Change), saved fu
 	if !p.Store.Put(r, saved) {
 		return false
 	}
-	o.saving = saving{term: term, pause: saveShare * time.Since(began)}
+	o.saving = saving{term: term, pause: min(saveShare*time.Since(began), maxPause)}
 	return true
 }
 
