@@ -53,7 +53,8 @@ type Keeper struct {
 
 	mu        sync.Mutex    // guards the fields below
 	lost      shard.PartSet // partitions whose owner and copies are all gone
-	restoring shard.PartSet // partitions of this node that restore has not finished
+	restoring shard.PartSet // partitions whose owner has not finished restore, as far as this node knows
+	table     uint64        // hash of the last table given to Follow
 	filled    filledReport
 	handed    [shard.Partitions]uint64 // this node's last term as owner that ended with a planned move
 	late      map[string]*lateWrite    // by key
@@ -221,6 +222,7 @@ func (k *Keeper) Run(ctx context.Context) {
 		wg.Go(func() { k.files.run(ctx) })
 	}
 	wg.Go(func() { repeat(ctx, nil, k.restore) })
+	wg.Go(func() { repeat(ctx, nil, k.watchRestore) })
 	wg.Go(func() { repeat(ctx, nil, k.raiseTerms()) })
 	k.queue.Run(ctx)
 }
@@ -261,13 +263,15 @@ func (k *Keeper) Follow(old, t *shard.Table) {
 	k.queue.Put(store.Record{Part: store.ClusterPart, Term: t.Term, State: []byte{}}, nil) // if the queue is full, the next table's term is saved
 	was, is, follows := old.Roles(k.n.Router.Self()), t.Roles(k.n.Router.Self()), t.Follows(old)
 	k.mu.Lock()
+	k.table = t.Hash
 	for p := range uint16(shard.Partitions) {
 		owner, _ := old.OwnerOf(p)
 		k.lost.Remove(p)
-		if is[p] != shard.Owner {
-			k.restoring.Remove(p)
-		} else if !t.Has(owner) && !slices.ContainsFunc(old.CopiesOf(p), t.Has) {
+		lost := !t.Has(owner) && !slices.ContainsFunc(old.CopiesOf(p), t.Has)
+		if lost && is[p] == shard.Owner {
 			k.lost.Add(p)
+		}
+		if lost || was[p] == shard.Nothing {
 			k.restoring.Add(p)
 		}
 		if follows && was[p] == shard.Owner && is[p] >= shard.Copy && t.PartTerm[p] != old.PartTerm[p] {
@@ -307,7 +311,7 @@ func (k *Keeper) Filled(table uint64, parts shard.PartSet, report func(table uin
 }
 
 // reportFilled passes on the reports that need not wait any longer. A partition does not move while it is restored, because the next owner
-// would not continue that. But a database that is down must not keep the cluster from making copies.
+// would read it again. But a database that is down must not keep the cluster from making copies.
 func (k *Keeper) reportFilled() {
 	works := k.queue.Failure() == nil
 	k.mu.Lock()

@@ -3,6 +3,8 @@ package persist
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -23,17 +25,15 @@ const (
 // restore reads the partitions that no node had in memory. With --restore eager it builds all their entities. Otherwise it builds those
 // with unfinished work: a transfer that a power cut has interrupted must not wait until its sender logs in again.
 func (k *Keeper) restore(ctx context.Context) {
-	k.mu.Lock()
-	parts := k.restoring
-	k.mu.Unlock()
 	t := k.n.Router.Table()
+	parts := k.unrestored(t)[k.n.Router.Self()]
 	if parts.Empty() || k.files == nil && k.fence(ctx, t, parts) != nil {
 		return
 	}
 	limit := rate.NewLimiter(restoreRate, 256)
 	began, told, entities := time.Now(), time.Now(), 0
 	for p := range each(parts) {
-		if t.RoleOf(k.n.Router.Self(), p) != shard.Owner || k.isFenced(p) || k.files != nil && !k.files.isOpen(p) {
+		if k.isFenced(p) || k.files != nil && !k.files.isOpen(p) {
 			continue
 		}
 		n, err := k.restorePart(ctx, p, t.PartTerm[p], limit)
@@ -57,6 +57,40 @@ func (k *Keeper) restore(ctx context.Context) {
 	}
 }
 
+// unrestored returns the partitions on this node that may not be restored yet, by owner.
+func (k *Keeper) unrestored(t *shard.Table) map[shard.NodeID]shard.PartSet {
+	k.mu.Lock()
+	restoring := k.restoring
+	k.mu.Unlock()
+	byOwner, roles := map[shard.NodeID]shard.PartSet{}, t.Roles(k.n.Router.Self())
+	for p := range each(restoring) {
+		if owner, ok := t.OwnerOf(p); ok && roles[p] != shard.Nothing {
+			parts := byOwner[owner]
+			parts.Add(p)
+			byOwner[owner] = parts
+		}
+	}
+	return byOwner
+}
+
+// watchRestore asks the owners which partitions they have restored. If an owner dies, its copy reads only the others. Reading all would
+// slow down every failover.
+func (k *Keeper) watchRestore(ctx context.Context) {
+	t := k.n.Router.Table()
+	byOwner := k.unrestored(t)
+	delete(byOwner, k.n.Router.Self())
+	answers := k.askAll(ctx, slices.Collect(maps.Keys(byOwner)), &question{Verb: askRestore})
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for owner, a := range answers {
+		for p := range each(byOwner[owner]) {
+			if a.Table == t.Hash && k.table == t.Hash && !a.Restoring.Has(p) {
+				k.restoring.Remove(p)
+			}
+		}
+	}
+}
+
 // fence makes the database refuse the earlier owners of this node's partitions.
 func (k *Keeper) fence(ctx context.Context, t *shard.Table, parts shard.PartSet) error {
 	if err := k.queue.Failure(); err != nil {
@@ -64,7 +98,7 @@ func (k *Keeper) fence(ctx context.Context, t *shard.Table, parts shard.PartSet)
 	}
 	terms := map[uint16]uint64{}
 	for p := range each(parts) {
-		if t.RoleOf(k.n.Router.Self(), p) == shard.Owner && !k.isFenced(p) {
+		if !k.isFenced(p) {
 			terms[p] = t.PartTerm[p]
 		}
 	}

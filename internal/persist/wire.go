@@ -36,6 +36,7 @@ type question struct {
 // Values of question.Verb.
 const (
 	askRaise   = "raise"   // give all partitions terms above Term, if you are the coordinator
+	askRestore = "restore" // which partitions are you still Restoring, and under which Table?
 	askLists   = "lists"   // which Lists does your file have for Parts?
 	askPublish = "publish" // write these Lists
 	askSave    = "save"    // write these changes, unless you know a newer owner
@@ -52,6 +53,9 @@ type answer struct {
 	Pieces   []piece         `json:",omitzero"`
 	More     bool            `json:",omitzero"`
 	Awaited  bool            `json:",omitzero"`
+
+	Restoring shard.PartSet `json:",omitzero"`
+	Table     uint64        `json:",omitzero"`
 }
 
 const (
@@ -99,6 +103,10 @@ func (k *Keeper) Answer(ctx context.Context, arg string) (any, error) {
 	case k != nil && q.Verb == askRaise:
 		raise(&k.floor, q.Term)
 		return &answer{}, nil
+	case k != nil && q.Verb == askRestore:
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		return &answer{Restoring: k.restoring, Table: k.table}, nil
 	case k != nil && k.files != nil:
 		return k.files.answer(ctx, &q, records)
 	}

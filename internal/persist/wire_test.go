@@ -15,6 +15,15 @@ import (
 	"gamed/internal/store"
 )
 
+// asking returns a Node.Ask that sends all questions to k.
+func asking(t *testing.T, k *Keeper) func(context.Context, shard.NodeID, string, string, any) error {
+	return func(_ context.Context, _ shard.NodeID, _, arg string, out any) error {
+		a, err := k.Answer(t.Context(), arg)
+		b, _ := json.Marshal(a)
+		return errors.Join(err, json.Unmarshal(b, out))
+	}
+}
+
 // looped returns a node's files whose questions all come back to themselves.
 func looped(t *testing.T) *files {
 	t.Helper()
@@ -22,11 +31,7 @@ func looped(t *testing.T) *files {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.Attach(Node{Ask: func(_ context.Context, _ shard.NodeID, _, arg string, out any) error {
-		a, err := k.Answer(t.Context(), arg)
-		b, _ := json.Marshal(a)
-		return errors.Join(err, json.Unmarshal(b, out))
-	}})
+	k.Attach(Node{Ask: asking(t, k)})
 	var wg sync.WaitGroup
 	wg.Go(func() { k.queue.Run(t.Context()) })
 	t.Cleanup(func() {
