@@ -330,9 +330,24 @@ func (n *Node) leave(limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(n.ctx, max(limit-2*closeLeast, limit/2)) // the rest is for closing, and for the end of the process
 	defer cancel()
 	begun, players, partitions, others := time.Now(), n.core.Players.Metrics.Live(), n.owned(), n.cluster.Others()
-	err := errors.Join(n.drain(ctx), n.cluster.Leave(ctx))
+	err := n.drain(ctx)
+	n.warnOfLoss()
+	err = errors.Join(err, n.cluster.Leave(ctx))
 	n.log.Info("stopped", "players", players, "partitions", partitions, "moved", others && err == nil, "took", time.Since(begun).Round(time.Millisecond))
 	return err
+}
+
+// warnOfLoss logs how much state ends with this node: it is the last one, or its drain has timed out before all partitions had a copy.
+func (n *Node) warnOfLoss() {
+	if n.stored != nil {
+		return
+	}
+	t, others := n.router.Table(), n.cluster.Others()
+	isLast := func(part uint16) bool { return !others || t.Copies[part].Len() == 0 }
+	if entities := n.core.Parts.Count("", isLast); entities > 0 {
+		n.log.Warn("this node has the last copy of players or rooms and stores nothing: their state ends with it (--data-dir keeps it)",
+			"players", n.core.Parts.Count(envelope.PlayerPrefix, isLast), "entities", entities)
+	}
 }
 
 // drain empties the node. The node is not ready any more, its partitions move to the other nodes, and its players get GOAWAY.
@@ -354,10 +369,6 @@ func (n *Node) drain(ctx context.Context) error {
 		code, reason = protocol.CodeShutdown, "the server stops"
 	} else {
 		err = n.awaitRelief(ctx)
-	}
-	if entities, _ := n.workers.Entities(); n.stored == nil && entities > 0 && !n.cluster.Others() {
-		n.log.Warn("this is the last node and it stores nothing: the state of all players and rooms ends with it (--data-dir keeps it)",
-			"players", n.core.Parts.Count(envelope.PlayerPrefix), "entities", entities)
 	}
 	spread := func() int64 { return rand.Int64N(1 + min(int64(n.listener.Count())/2, 5000)) }
 	return errors.Join(err, n.listener.Shutdown(ctx, code, reason, spread))

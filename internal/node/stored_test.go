@@ -237,6 +237,22 @@ func (w *logWatch) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
+// The other node is cut off, so the drain waits for it in vain.
+func TestADrainThatTimesOutWarnsOfWhatIsLost(t *testing.T) {
+	log := &logWatch{text: `(--data-dir keeps it)" node=a players=1 `}
+	a := startTelling(t, "a", slog.NewTextHandler(log, nil), func(c *config.Config) { c.Expect, c.DrainTimeout = 2, 200*time.Millisecond })
+	b := start(t, "b", func(c *config.Config) { c.Expect, c.Join = 2, []string{a.Addrs().Gossip} })
+	eventually(t, 10*time.Second, "one table", func() bool { return agreed([]*running{a, b}, 2) })
+	a.cluster.Cut("b", true)
+	b.cluster.Cut("a", true)
+	eventually(t, 20*time.Second, "a to go on alone", func() bool { return a.owned() == shard.Partitions })
+	dial(t, "ann", a).deposit(1)
+	a.stop()
+	if err := <-a.done; !strings.Contains(fmt.Sprint(err), "could not be moved") || !log.seen.Load() {
+		t.Errorf("warned of 1 player: %t; the node ended with %v", log.seen.Load(), err)
+	}
+}
+
 func TestANodeWithAnotherStoreIsRefused(t *testing.T) {
 	first := startCluster(t, 1, func(c *config.Config) { c.Store, c.DataDir = "bolt", t.TempDir() })[0]
 	for name, kind := range map[string]string{"none": "mem", "database": "postgres://127.0.0.1:1/down"} {

@@ -150,9 +150,12 @@ func encode(c *state.Change) []byte {
 	return c.Append(protocol.AppendUint(make([]byte, 0, c.Len()+16), 0))
 }
 
-// Count returns how many entities with state this node owns whose key begins with prefix. It looks at all of them.
-func (ps *Partitions) Count(prefix string) (n int) {
-	for part := range ps.parts {
+// Count returns how many entities with state this node owns whose key begins with prefix, in the chosen partitions. It looks at all of them.
+func (ps *Partitions) Count(prefix string, chosen func(part uint16) bool) (n int) {
+	for part := range uint16(shard.Partitions) {
+		if !chosen(part) {
+			continue
+		}
 		p := &ps.parts[part]
 		p.mu.Lock()
 		for key := range p.records {
