@@ -40,14 +40,24 @@ func OpenBolt(dir string) (*Bolt, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
+	return openBolt(dir, false)
+}
+
+// ReadBolt opens the file in dir and never writes to it, so the disk may be full or read-only. Damaged records stay where they are.
+func ReadBolt(dir string) (*Bolt, error) { return openBolt(dir, true) }
+
+func openBolt(dir string, readOnly bool) (*Bolt, error) {
 	path := filepath.Join(dir, BoltFile)
 	var s *Bolt
 	err := guard(func() error {
-		db, err := bolt.Open(path, 0o600, &bolt.Options{Timeout: lockWait, FreelistType: bolt.FreelistMapType, NoFreelistSync: true})
+		db, err := bolt.Open(path, 0o600, &bolt.Options{ReadOnly: readOnly, Timeout: lockWait, FreelistType: bolt.FreelistMapType, NoFreelistSync: true})
 		if err != nil {
 			return err
 		}
 		s = &Bolt{db}
+		if readOnly {
+			return db.View(checkFormat)
+		}
 		return s.prepare()
 	})
 	switch {
@@ -70,15 +80,22 @@ func (s *Bolt) prepare() error {
 				return err
 			}
 		}
-		meta := tx.Bucket(metaBucket)
-		switch b := meta.Get(formatKey); {
-		case b == nil:
+		if meta := tx.Bucket(metaBucket); meta.Get(formatKey) == nil {
 			return meta.Put(formatKey, []byte{boltFormat})
-		case len(b) != 1 || b[0] > boltFormat:
-			return fmt.Errorf("%w: the file has format %d and this gamed knows %d", ErrNewer, b, boltFormat)
 		}
-		return nil
+		return checkFormat(tx)
 	})
+}
+
+func checkFormat(tx *bolt.Tx) error {
+	meta := tx.Bucket(metaBucket)
+	if meta == nil {
+		return errors.New("no gamed has written to this file")
+	}
+	if b := meta.Get(formatKey); len(b) != 1 || b[0] > boltFormat {
+		return fmt.Errorf("%w: the file has format %d and this gamed knows %d", ErrNewer, b, boltFormat)
+	}
+	return nil
 }
 
 // guard turns crashes because of a damaged file or disk into errors. The file is mapped into memory, so a page that cannot be read causes

@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -54,7 +52,7 @@ entity, in whatever order the files come.`,
 		return c
 	}
 	sub("check", "Read every record and compare its checksum (exit code 1 when some are damaged)", `Reads everything and names what is damaged. The bytes of damaged records are kept
-aside in the store. Replace such an entity from a backup: gamed store import --force.`, o.check)
+in the store. Replace such an entity from a backup: gamed store import --force.`, o.check)
 	sub("export", "Write all records to standard output, one JSON object a line", `Each line has key, partition, term, count and state (base64), which import reads, and the
 games' parts in readable form, for people. Progress goes to standard error.`, o.export)
 	force := false
@@ -65,7 +63,7 @@ are written over again: import while the nodes are stopped.`, func(ctx context.C
 }
 
 // with opens the store, calls run and closes the store.
-func (o *storeOptions) with(run func(ctx context.Context, s store.Store) error, creates bool) error {
+func (o *storeOptions) with(run func(ctx context.Context, s store.Store) error, writes bool) (err error) {
 	if o.name == "" && o.dataDir == "" {
 		o.name, o.dataDir = o.e.getenv("GAMED_STORE"), o.e.getenv("GAMED_DATA_DIR")
 	}
@@ -75,12 +73,14 @@ func (o *storeOptions) with(run func(ctx context.Context, s store.Store) error, 
 	if o.name != "bolt" && !store.Shared(o.name) || o.name == "bolt" && o.dataDir == "" {
 		return usage(errors.New("which store? give --data-dir DIR of a stopped node, or --store postgres://…"))
 	}
-	if _, err := os.Stat(filepath.Join(o.dataDir, store.BoltFile)); o.name == "bolt" && !creates && err != nil { // a typing error must not give an empty backup
-		return unreachable(fmt.Errorf("no store in --data-dir: %w", err))
-	}
 	ctx, cancel := o.e.untilSignal()
 	defer cancel()
-	s, err := store.Open(ctx, o.name, o.dataDir)
+	var s store.Store
+	if o.name == "bolt" && !writes {
+		s, err = store.ReadBolt(o.dataDir) // it creates no file, so a typing error gives no empty backup
+	} else {
+		s, err = store.Open(ctx, o.name, o.dataDir)
+	}
 	if err != nil {
 		return unreachable(err)
 	}
@@ -110,7 +110,7 @@ func (o *storeOptions) check(ctx context.Context, s store.Store) error {
 			var d *store.DamagedError
 			if errors.As(err, &d) {
 				damaged++
-				_, err = fmt.Fprintf(o.e.stdout, "✗ %s is damaged: its %d bytes are kept aside\n", d.Key, len(d.Raw))
+				_, err = fmt.Fprintf(o.e.stdout, "✗ %s is damaged: its %d bytes are kept in the store\n", d.Key, len(d.Raw))
 				return err
 			}
 			if isUnreadable(&r) {

@@ -1,7 +1,11 @@
 package command
 
 import (
+	"bytes"
 	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -110,5 +114,27 @@ func TestExportLeavesOutWhatNoNodeCanRead(t *testing.T) {
 	writeRecord(t, dir, "player/ann", store.Unreadable, 1)
 	if got := runStore(t, exitFinding, "", "export", "--data-dir", dir); got != "" {
 		t.Errorf("exported %q", got)
+	}
+}
+
+// A failing disk often becomes read-only, and then the operator needs an export most. Root ignores the file's mode, so bytes are compared.
+func TestExportAndCheckWriteNothing(t *testing.T) {
+	dir := t.TempDir()
+	runStore(t, exitUnreachable, "", "export", "--data-dir", dir)
+	writeRecord(t, dir, "player/ann", storedState("good"), 1)
+	writeRecord(t, dir, "player/bob", storedState("fresh"), 1)
+	file := filepath.Join(dir, store.BoltFile)
+	before, err := os.ReadFile(file)
+	before = bytes.ReplaceAll(before, []byte("fresh"), []byte("mould"))
+	if err := errors.Join(err, os.WriteFile(file, before, 0o600), os.Chmod(file, 0o400)); err != nil {
+		t.Fatal(err)
+	}
+	for verb, want := range map[string]string{"export": "player/ann", "check": "player/bob is damaged"} {
+		if got := runStore(t, exitFinding, "", verb, "--data-dir", dir); !strings.Contains(got, want) {
+			t.Errorf("%s: %s", verb, got)
+		}
+	}
+	if after, err := os.ReadFile(file); err != nil || !bytes.Equal(before, after) {
+		t.Errorf("the file has changed, %v", err)
 	}
 }
