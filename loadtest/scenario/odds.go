@@ -1,11 +1,8 @@
 package scenario
 
 import (
-	"bufio"
 	"context"
 	"fmt"
-	"net"
-	"strconv"
 	"sync"
 	"time"
 
@@ -20,8 +17,8 @@ func Odds() Scenario {
 	return Scenario{
 		Name: "odds", Short: "Live betting on a feed: every verdict and every payment must be exact", Players: 200, Stages: "15s:400",
 		Play: func(ctx context.Context, s loadtest.Site) (*loadtest.Report, error) {
-			b := &betting{punters: make([]punter, max(s.Players, 0)), run: strconv.FormatInt(time.Now().UnixNano(), 36), whistle: make(chan struct{})}
-			defer b.running.Wait()
+			b := &betting{punters: make([]punter, max(s.Players, 0)), feed: newFeed()}
+			defer b.feed.running.Wait()
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
 			return loadtest.Crowd(ctx, "odds", s, loadtest.Moves{Enter: b.enter, Turn: b.bet, Push: b.push, After: b.after})
@@ -29,17 +26,11 @@ func Odds() Scenario {
 	}
 }
 
-const (
-	matches = 12 // enough that each node of a small cluster has some
-	stake   = 5
-)
+const stake = 5
 
 type betting struct {
 	punters []punter
-	run     string
-	kickOff sync.Once
-	whistle chan struct{} // closed: the feed ends the matches
-	running sync.WaitGroup
+	feed    *feed
 }
 
 type punter struct {
@@ -50,54 +41,11 @@ type punter struct {
 	isUnsure bool          // a bet got no answer
 }
 
-func (b *betting) match(n int) string { return b.run + "-" + strconv.Itoa(n%matches) }
-
-// feed opens an ingest port and writes to it until the whistle. It calls begun when all matches exist.
-func (b *betting) feed(ctx context.Context, v *loadtest.Visitor, begun func()) error {
-	defer begun()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return err
-	}
-	b.running.Go(func() { _ = odds.Ingest(ctx, l, v) }) // its failure breaks the connection below
-	conn, err := net.DialTimeout("tcp", l.Addr().String(), time.Second)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	answers := bufio.NewScanner(conn)
-	for seq, kind := 1, "goal"; ; seq++ {
-		for n := range matches {
-			fmt.Fprintf(conn, `{"match":%q,"seq":%d,"kind":%q,"minute":%d}`+"\n", b.match(n), seq, kind, min(seq, 90))
-			if answers.Scan(); answers.Text() != "ok "+strconv.Itoa(seq) {
-				return fmt.Errorf("event %d was answered %q", seq, answers.Text())
-			}
-		}
-		if begun(); kind == "end" {
-			return nil
-		}
-		select {
-		case <-b.whistle:
-			kind = "end"
-		case <-time.After(500 * time.Millisecond):
-			kind = "clock"
-		}
-	}
-}
-
 func (b *betting) enter(ctx context.Context, v *loadtest.Visitor) error {
-	b.kickOff.Do(func() {
-		begun := make(chan struct{})
-		b.running.Go(func() {
-			if err := b.feed(ctx, v, sync.OnceFunc(func() { close(begun) })); err != nil && ctx.Err() == nil {
-				v.Wrong(loadtest.Stalled, "the feed: %v", err)
-			}
-		})
-		<-begun
-	})
+	b.feed.start(ctx, v)
 	p := &b.punters[v.Number]
 	p.gains, p.stands = map[int]int64{}, map[int]bool{}
-	view, err := v.Join(ctx, "odds:"+b.match(v.Number))
+	view, err := v.Join(ctx, "odds:"+b.feed.match(v.Number))
 	if err == nil {
 		b.push(v, client.Push{Event: "state", Payload: view})
 	}
@@ -132,7 +80,7 @@ func (b *betting) bet(ctx context.Context, v *loadtest.Visitor) error {
 	p.mu.Unlock()
 	var receipt struct{ Bet int }
 	bet := odds.Bet{Outcome: v.Random.IntN(3), Stake: stake, Version: q.Version}
-	err := callInto(ctx, v, "odds:"+b.match(v.Number), "bet", bet, &receipt)
+	err := callInto(ctx, v, "odds:"+b.feed.match(v.Number), "bet", bet, &receipt)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {
@@ -146,7 +94,7 @@ func (b *betting) bet(ctx context.Context, v *loadtest.Visitor) error {
 }
 
 func (b *betting) after(ctx context.Context, all []*loadtest.Visitor) {
-	close(b.whistle)
+	close(b.feed.whistle)
 	end := time.Now().Add(settleFor)
 	for _, v := range all {
 		var kind loadtest.Kind
@@ -160,7 +108,7 @@ func (b *betting) after(ctx context.Context, all []*loadtest.Visitor) {
 // audit says what is wrong with a player's slip; "": nothing.
 func (b *betting) audit(ctx context.Context, v *loadtest.Visitor) (loadtest.Kind, string) {
 	var slip struct{ Chips int64 }
-	if err := callInto(ctx, v, "odds:"+b.match(v.Number), "slip", nil, &slip); err != nil {
+	if err := callInto(ctx, v, "odds:"+b.feed.match(v.Number), "slip", nil, &slip); err != nil {
 		return loadtest.CallUnanswered, err.Error()
 	}
 	p := &b.punters[v.Number]
