@@ -24,7 +24,7 @@ func OnAsk[S any, C Contexts, In, Out any](event string, f func(S, C, In) (Out, 
 
 // OnAnswer makes the function that gets the answer to a question of Ask. err is nil, or a [*Refusal].
 func OnAnswer[S any, C Contexts, In, Out any](event string, f func(s *S, c C, asked In, answer Out, err error)) Handler[S, C] {
-	in, out := codecOf[In](event, codec.Message, true), codecOf[Out](event, codec.Message, true)
+	in, out := codecOf[In](event, codec.Own, true), codecOf[Out](event, codec.Message, true)
 	return Handler[S, C]{func(l *handlers[S, C]) {
 		put(l.answers, event, func(s *S, c C, question Payload, status protocol.Code, p Payload) {
 			var asked In

@@ -45,7 +45,7 @@ func Shared[T any](c *PlayerContext) (v T, ok bool) {
 		}
 	}
 	var fresh T
-	if err := read(codecOf[T]("Shared", codec.Message, true), s.Payload, &fresh); err != nil {
+	if err := read(codecOf[T]("Shared", codec.Own, true), s.Payload, &fresh); err != nil {
 		panic(fmt.Sprintf("game: %s shares another type than %T: %v", c.Topic(), fresh, err))
 	}
 	s.decoded.Store(new(any(fresh)))

@@ -77,7 +77,7 @@ func Receive[S any, C Contexts, In any](event string, f func(*S, C, In) error) H
 // Delivered makes the function that learns the outcome of a message that this part sent with Deliver. sent is the message. refused is nil
 // when the receiver has executed it; otherwise it says why not, and the function takes back what it sent.
 func Delivered[S any, C Contexts, In any](event string, f func(s *S, c C, sent In, refused error)) Handler[S, C] {
-	in := codecOf[In](event, codec.Message, true)
+	in := codecOf[In](event, codec.Own, true)
 	return Handler[S, C]{func(l *handlers[S, C]) {
 		put(l.delivered, event, func(s *S, c C, p Payload, refused error) {
 			var sent In

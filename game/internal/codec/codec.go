@@ -19,12 +19,15 @@ const (
 	// Message is what clients and other parts get and send. It has the exported fields only, as with encoding/json, and no text that is not
 	// UTF-8. The tag `limit:"1..100"` limits a field.
 	Message
+	// Own is a Message that the game itself has written. As with State, nothing is checked: a payment that its receiver refuses for a limit
+	// must still come back to its sender.
+	Own
 )
 
 // Codec reads and writes one type.
 type Codec struct {
 	typ   reflect.Type
-	add   func(b []byte, p unsafe.Pointer) []byte
+	add   func(b []byte, p unsafe.Pointer, depth int) []byte
 	read  func(c *protocol.Cursor, p unsafe.Pointer) error
 	init  func(p unsafe.Pointer)       // makes the maps inside a zero value; nil: there are none
 	check func(p unsafe.Pointer) error // compares a value with the limits inside it; nil: there are none
@@ -62,13 +65,26 @@ func For(t reflect.Type, use Use) (*Codec, error) {
 }
 
 // Append encodes *v behind b. v must have the type that the codec was made for.
-func Append[T any](c *Codec, b []byte, v *T) []byte { return c.add(b, unsafe.Pointer(v)) }
+func Append[T any](c *Codec, b []byte, v *T) []byte { return c.add(b, unsafe.Pointer(v), 0) }
 
 // AppendAny is Append for a value whose type is known only at run time.
-func AppendAny(c *Codec, b []byte, v reflect.Value) []byte {
+func AppendAny(c *Codec, b []byte, v reflect.Value) []byte { return c.addValue(b, v, 0) }
+
+func (c *Codec) addValue(b []byte, v reflect.Value, depth int) []byte {
 	at := reflect.New(c.typ)
 	at.Elem().Set(v)
-	return c.add(b, at.UnsafePointer())
+	return c.add(b, at.UnsafePointer(), depth)
+}
+
+// maxDepth limits how many pointers, lists and maps may lead to a value.
+const maxDepth = 1000
+
+// deeper counts one of them. A value that contains itself would overflow the stack, which ends the whole node. A panic costs one message.
+func (c *Codec) deeper(depth int) int {
+	if depth == maxDepth {
+		panic("game: a " + c.typ.String() + " contains itself, or has more than 1000 levels: refer to values by name or index")
+	}
+	return depth + 1
 }
 
 // Reads reports whether the codec can also read. It cannot when there is an interface inside.
@@ -147,9 +163,9 @@ func (m *compiler) compile(t reflect.Type) (*Codec, error) {
 	case t.PkgPath() == "gamed/game" && t.Name() == "Payload":
 		c.raw()
 	case t == timeType:
-		c.time()
+		c.time(m.use)
 	case t == durationType:
-		c.duration()
+		c.duration(m.use)
 	default:
 		err = m.kind(c, t)
 	}
@@ -169,7 +185,7 @@ func (m *compiler) kind(c *Codec, t reflect.Type) error {
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		c.uint(t)
 	case reflect.Float32, reflect.Float64:
-		c.float(t)
+		c.float(t, m.use)
 	case reflect.String:
 		c.text(m.use)
 	case reflect.Slice:

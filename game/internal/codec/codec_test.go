@@ -119,12 +119,15 @@ func TestNamesOnTheWire(t *testing.T) {
 
 func TestWhatIsWrongIsNamed(t *testing.T) {
 	type in struct {
-		Amount int64   `limit:"1..9007199254740992"`
-		Speed  float32 `limit:"..1.5"`
-		Items  []item  `limit:"..2"`
-		Small  int8
-		Note   string
-		Where  map[string]item
+		Amount    int64   `limit:"1..9007199254740992"`
+		Speed     float32 `limit:"..1.5"`
+		Items     []item  `limit:"..2"`
+		Small     int8
+		Tenth     float32       `limit:"..0.1"`
+		Wait      time.Duration `limit:"..500"`
+		PlayerIDs []int
+		Note      string
+		Where     map[string]item
 	}
 	c := forType[in](t, Message)
 	for json, why := range map[string]string{
@@ -141,7 +144,11 @@ func TestWhatIsWrongIsNamed(t *testing.T) {
 		`{"amount":1,"items":[{"name":"a"},{"name":"a"},{"name":"a"}]}`: "items: want at most 2 values, got 3",
 		`{"amount":1,"items":[{"name":"a","count":-1}]}`:                "items[0].count: want a whole number that is not negative",
 		`{"amount":1,"where":{"b":{"name":"123456789"}}}`:               "where.b.name: want 1 to 8 bytes, got 9",
-		`[1]`: "want a map",
+		`{"amount":1,"tenth":0.1,"wait":500}`:                           "",
+		`{"amount":1,"wait":501}`:                                       "wait: want at most 500 ms, got 501",
+		`{"amount":1,"speed":-1e39}`:                                    "speed: want a number",
+		`{"amount":1,"player_ids":1}`:                                   "player_ids: want a list",
+		`[1]`:                                                           "want a map",
 	} {
 		b, err := protocol.AppendFromJSON(nil, []byte(json))
 		if err != nil {
@@ -155,6 +162,12 @@ func TestWhatIsWrongIsNamed(t *testing.T) {
 		if got != why {
 			t.Errorf("%s: %q, want %q", json, got, why)
 		}
+	}
+	if Read(forType[map[string]int](t, Message), []byte("\x81\xa1\xff\x01"), new(map[string]int)) == nil {
+		t.Error("took a key that is not UTF-8")
+	}
+	if Read(forType[float64](t, Message), protocol.AppendFloat(nil, math.Inf(1)), new(float64)) == nil {
+		t.Error("took infinity")
 	}
 	bad := protocol.AppendStr(protocol.AppendStr(protocol.AppendMap(nil, 1), "note"), "\xff")
 	if err := Read(c, bad, new(in)); err == nil || err.Error() != "note: want text in UTF-8" {
@@ -175,6 +188,10 @@ func TestAStateMayGetNewFields(t *testing.T) {
 	Init(c, &v)
 	if err := Read(c, b, &v); err != nil || v.Stays != 2 || v.New == nil {
 		t.Errorf("%+v, %v", v, err)
+	}
+	var list []after
+	if err := Read(forType[[]after](t, State), append(protocol.AppendArray(nil, 1), b...), &list); err != nil || list[0].New == nil {
+		t.Errorf("in a list: %+v, %v", list, err)
 	}
 }
 

@@ -32,11 +32,11 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 			}
 		}
 	}
-	c.add = func(b []byte, p unsafe.Pointer) []byte {
+	c.add = func(b []byte, p unsafe.Pointer, depth int) []byte {
 		b = protocol.AppendMap(b, len(list))
 		for i := range list {
 			f := &list[i]
-			b = f.add(append(b, f.key...), unsafe.Add(p, f.offset))
+			b = f.add(append(b, f.key...), unsafe.Add(p, f.offset), depth)
 		}
 		return b
 	}
@@ -91,7 +91,7 @@ func (m *compiler) list(t reflect.Type, offset uintptr) (list []field, err error
 			list = append(list, inner...)
 			continue
 		}
-		if !f.IsExported() && m.use == Message {
+		if !f.IsExported() && m.use != State {
 			continue
 		}
 		if tag == "" {
@@ -102,7 +102,7 @@ func (m *compiler) list(t reflect.Type, offset uintptr) (list []field, err error
 			return nil, fmt.Errorf("%s.%s: %w", t, f.Name, err)
 		}
 		next := field{Codec: e, name: tag, key: protocol.AppendStr(nil, tag), offset: offset + f.Offset}
-		if text, ok := f.Tag.Lookup("limit"); ok {
+		if text, ok := f.Tag.Lookup("limit"); ok && m.use == Message {
 			if next.limit, err = parseLimit(text, f.Type); err != nil {
 				return nil, fmt.Errorf("%s.%s: %w", t, f.Name, err)
 			}
@@ -160,12 +160,13 @@ func (f *field) checkAt(p unsafe.Pointer) error {
 	return nil
 }
 
-// snake turns a field's name into the one on the wire: RetryMS into retry_ms.
+// snake turns a field's name into the one on the wire: RetryMS into retry_ms, PlayerIDs into player_ids.
 func snake(name string) string {
 	var b strings.Builder
 	r := []rune(name)
 	for i, c := range r {
-		if unicode.IsUpper(c) && i > 0 && (!unicode.IsUpper(r[i-1]) || i+1 < len(r) && unicode.IsLower(r[i+1])) && r[i-1] != '_' {
+		isPlural := i+2 == len(r) && r[i+1] == 's'
+		if unicode.IsUpper(c) && i > 0 && (!unicode.IsUpper(r[i-1]) || i+1 < len(r) && unicode.IsLower(r[i+1]) && !isPlural) && r[i-1] != '_' {
 			b.WriteByte('_')
 		}
 		b.WriteRune(unicode.ToLower(c))

@@ -15,6 +15,9 @@ type limit func(p unsafe.Pointer) error
 
 func parseLimit(tag string, t reflect.Type) (limit, error) {
 	size := t.Size()
+	if t == durationType { // in the unit that the client sends
+		return between(tag, " ms", math.MinInt64, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return signed(p, size) / 1e6 })
+	}
 	switch t.Kind() {
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		return between(tag, "", math.MinInt64, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return signed(p, size) })
@@ -22,7 +25,7 @@ func parseLimit(tag string, t reflect.Type) (limit, error) {
 		parse := func(s string) (uint64, error) { return strconv.ParseUint(s, 10, 64) }
 		return between(tag, "", 0, math.MaxUint64, parse, func(p unsafe.Pointer) uint64 { return unsigned(p, size) })
 	case reflect.Float32, reflect.Float64:
-		parse := func(s string) (float64, error) { return strconv.ParseFloat(s, 64) }
+		parse := func(s string) (float64, error) { return strconv.ParseFloat(s, t.Bits()) }
 		return between(tag, "", math.Inf(-1), math.Inf(1), parse, func(p unsafe.Pointer) float64 {
 			if size == 4 {
 				return float64(*(*float32)(p))

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
+	"unicode/utf8"
 	"unsafe"
 
 	"gamed/protocol"
@@ -24,11 +25,11 @@ func (m *compiler) slice(c *Codec, t reflect.Type) error {
 	}
 	size := t.Elem().Size()
 	c.blind = e.blind
-	c.add = func(b []byte, p unsafe.Pointer) []byte {
+	c.add = func(b []byte, p unsafe.Pointer, depth int) []byte {
 		s := (*list)(p)
 		b = protocol.AppendArray(b, s.len)
 		for i := range s.len {
-			b = e.add(b, unsafe.Add(s.data, uintptr(i)*size))
+			b = e.add(b, unsafe.Add(s.data, uintptr(i)*size), c.deeper(depth))
 		}
 		return b
 	}
@@ -53,10 +54,10 @@ func (m *compiler) array(c *Codec, t reflect.Type) error {
 	}
 	size, n := t.Elem().Size(), t.Len()
 	c.blind = e.blind
-	c.add = func(b []byte, p unsafe.Pointer) []byte {
+	c.add = func(b []byte, p unsafe.Pointer, depth int) []byte {
 		b = protocol.AppendArray(b, n)
 		for i := range n {
-			b = e.add(b, unsafe.Add(p, uintptr(i)*size))
+			b = e.add(b, unsafe.Add(p, uintptr(i)*size), depth)
 		}
 		return b
 	}
@@ -80,6 +81,9 @@ func (m *compiler) array(c *Codec, t reflect.Type) error {
 // readEach reads n values that stand one behind the other.
 func (c *Codec) readEach(cur *protocol.Cursor, p unsafe.Pointer, n int, size uintptr) error {
 	for i := range n {
+		if c.init != nil { // the value may be older than one of its maps
+			c.init(unsafe.Add(p, uintptr(i)*size))
+		}
 		if cur.Nil() {
 			continue
 		}
@@ -111,9 +115,9 @@ func (m *compiler) pointer(c *Codec, t reflect.Type) error {
 		return err
 	}
 	c.blind = e.blind
-	c.add = func(b []byte, p unsafe.Pointer) []byte {
+	c.add = func(b []byte, p unsafe.Pointer, depth int) []byte {
 		if to := *(*unsafe.Pointer)(p); to != nil {
-			return e.add(b, to)
+			return e.add(b, to, c.deeper(depth))
 		}
 		return protocol.AppendNil(b)
 	}
@@ -140,7 +144,7 @@ func (m *compiler) dynamic(c *Codec, t reflect.Type) error {
 		return fmt.Errorf("%s can be saved but not restored: use a struct", t)
 	}
 	c.blind = true
-	c.add = func(b []byte, p unsafe.Pointer) []byte {
+	c.add = func(b []byte, p unsafe.Pointer, depth int) []byte {
 		v := reflect.NewAt(t, p).Elem()
 		if v.IsNil() {
 			return protocol.AppendNil(b)
@@ -149,7 +153,7 @@ func (m *compiler) dynamic(c *Codec, t reflect.Type) error {
 		if err != nil {
 			panic("game: " + err.Error())
 		}
-		return AppendAny(e, b, v.Elem())
+		return e.addValue(b, v.Elem(), depth)
 	}
 	c.read = func(*protocol.Cursor, unsafe.Pointer) error {
 		return want("nothing: the server cannot read " + t.String())
@@ -168,7 +172,9 @@ func (m *compiler) mapping(c *Codec, t reflect.Type) error {
 	}
 	c.blind = e.blind
 	c.init = func(p unsafe.Pointer) { reflect.NewAt(t, p).Elem().Set(reflect.MakeMap(t)) }
-	c.add = func(b []byte, p unsafe.Pointer) []byte { return appendMap(b, reflect.NewAt(t, p).Elem(), e) }
+	c.add = func(b []byte, p unsafe.Pointer, depth int) []byte {
+		return appendMap(b, reflect.NewAt(t, p).Elem(), e, c.deeper(depth))
+	}
 	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
 		n, ok := cur.Map()
 		if !ok {
@@ -178,7 +184,7 @@ func (m *compiler) mapping(c *Codec, t reflect.Type) error {
 		for range n {
 			name, ok := cur.Text()
 			key := reflect.New(t.Key()).Elem()
-			if !ok || !parseKey(key, string(name)) {
+			if !ok || m.use == Message && !utf8.Valid(name) || !parseKey(key, string(name)) {
 				return want("a map with other keys")
 			}
 			value := reflect.New(t.Elem())
@@ -244,7 +250,7 @@ func appendKey(b []byte, key reflect.Value) []byte {
 }
 
 // appendMap writes the pairs in the order in which Go has them, and then sorts their bytes. That needs no list of keys.
-func appendMap(b []byte, v reflect.Value, e *Codec) []byte {
+func appendMap(b []byte, v reflect.Value, e *Codec, depth int) []byte {
 	b = protocol.AppendMap(b, v.Len())
 	if v.Len() == 0 {
 		return b
@@ -256,7 +262,7 @@ func appendMap(b []byte, v reflect.Value, e *Codec) []byte {
 		key.SetIterKey(i)
 		value.Elem().SetIterValue(i)
 		start := len(b)
-		b = e.add(appendKey(b, key), value.UnsafePointer())
+		b = e.add(appendKey(b, key), value.UnsafePointer(), depth)
 		pairs = append(pairs, pair{start - first, len(b) - first})
 	}
 	if len(pairs) == 1 {

@@ -16,7 +16,7 @@ var (
 )
 
 func (c *Codec) bool() {
-	c.add = func(b []byte, p unsafe.Pointer) []byte { return protocol.AppendBool(b, *(*bool)(p)) }
+	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendBool(b, *(*bool)(p)) }
 	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
 		v, ok := cur.Bool()
 		if !ok {
@@ -68,7 +68,7 @@ func set(p unsafe.Pointer, size uintptr, v uint64) {
 
 func (c *Codec) int(t reflect.Type) {
 	size := t.Size()
-	c.add = func(b []byte, p unsafe.Pointer) []byte { return protocol.AppendInt(b, signed(p, size)) }
+	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendInt(b, signed(p, size)) }
 	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
 		v, ok := cur.Int()
 		if !ok {
@@ -83,7 +83,7 @@ func (c *Codec) int(t reflect.Type) {
 
 func (c *Codec) uint(t reflect.Type) {
 	size := t.Size()
-	c.add = func(b []byte, p unsafe.Pointer) []byte { return protocol.AppendUint(b, unsigned(p, size)) }
+	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendUint(b, unsigned(p, size)) }
 	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
 		v, ok := cur.Uint()
 		if !ok {
@@ -100,9 +100,9 @@ func bits(size uintptr) string {
 	return map[uintptr]string{1: "8 bits", 2: "16 bits", 4: "32 bits", 8: "64 bits"}[size]
 }
 
-func (c *Codec) float(t reflect.Type) {
+func (c *Codec) float(t reflect.Type, use Use) {
 	short := t.Kind() == reflect.Float32
-	c.add = func(b []byte, p unsafe.Pointer) []byte {
+	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte {
 		if short {
 			return protocol.AppendFloat(b, float64(*(*float32)(p)))
 		}
@@ -114,7 +114,7 @@ func (c *Codec) float(t reflect.Type) {
 			n, whole := cur.Int()
 			v, ok = float64(n), whole
 		}
-		if !ok || math.IsNaN(v) {
+		if !ok || use == Message && (math.IsNaN(v) || math.IsInf(v, 0) || short && math.Abs(v) > math.MaxFloat32) {
 			return want("a number")
 		}
 		if short {
@@ -127,7 +127,7 @@ func (c *Codec) float(t reflect.Type) {
 }
 
 func (c *Codec) text(use Use) {
-	c.add = func(b []byte, p unsafe.Pointer) []byte { return protocol.AppendStr(b, *(*string)(p)) }
+	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendStr(b, *(*string)(p)) }
 	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
 		v, ok := cur.Text()
 		if !ok {
@@ -142,7 +142,7 @@ func (c *Codec) text(use Use) {
 }
 
 func (c *Codec) bytes() {
-	c.add = func(b []byte, p unsafe.Pointer) []byte { return protocol.AppendBin(b, *(*[]byte)(p)) }
+	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendBin(b, *(*[]byte)(p)) }
 	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
 		v, ok := cur.Text()
 		if !ok {
@@ -155,7 +155,7 @@ func (c *Codec) bytes() {
 
 // raw is a game.Payload: a value that stays encoded.
 func (c *Codec) raw() {
-	c.add = func(b []byte, p unsafe.Pointer) []byte {
+	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte {
 		if v, err := protocol.Normalize(*(*[]byte)(p)); err == nil && len(v) > 0 {
 			return append(b, v...)
 		}
@@ -172,33 +172,52 @@ func (c *Codec) raw() {
 }
 
 // time writes a time as milliseconds since 1970, which every client can read.
-func (c *Codec) time() {
-	c.add = func(b []byte, p unsafe.Pointer) []byte {
+func (c *Codec) time(use Use) {
+	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte {
 		if t := (*time.Time)(p); !t.IsZero() {
-			return protocol.AppendInt(b, t.UnixMilli())
+			return appendMillis(b, use, t.UnixMilli(), time.Duration(t.Nanosecond()))
 		}
 		return protocol.AppendNil(b)
 	}
 	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
-		v, ok := cur.Int()
+		v, rest, ok := readMillis(cur, use)
 		if !ok {
 			return want("a time in milliseconds since 1970")
 		}
-		*(*time.Time)(p) = time.UnixMilli(v).UTC()
+		*(*time.Time)(p) = time.UnixMilli(v).Add(rest).UTC()
 		return nil
 	}
 }
 
-func (c *Codec) duration() {
-	c.add = func(b []byte, p unsafe.Pointer) []byte {
-		return protocol.AppendInt(b, (*time.Duration)(p).Milliseconds())
+func (c *Codec) duration(use Use) {
+	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte {
+		return appendMillis(b, use, (*time.Duration)(p).Milliseconds(), *(*time.Duration)(p))
 	}
 	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
-		v, ok := cur.Int()
+		v, rest, ok := readMillis(cur, use)
 		if !ok || v > math.MaxInt64/1_000_000 || v < math.MinInt64/1_000_000 {
 			return want("a duration in milliseconds")
 		}
-		*(*time.Duration)(p) = time.Duration(v) * time.Millisecond
+		*(*time.Duration)(p) = time.Duration(v)*time.Millisecond + rest
 		return nil
 	}
+}
+
+// appendMillis writes milliseconds. A state also keeps the nanoseconds that exact has beyond them. Otherwise a step of 1/60 s would be 16 ms
+// after the first refused call.
+func appendMillis(b []byte, use Use, ms int64, exact time.Duration) []byte {
+	if rest := exact % time.Millisecond; use == State && rest != 0 {
+		b = protocol.AppendInt(protocol.AppendArray(b, 2), int64(rest))
+	}
+	return protocol.AppendInt(b, ms)
+}
+
+func readMillis(cur *protocol.Cursor, use Use) (ms int64, rest time.Duration, ok bool) {
+	if ms, ok = cur.Int(); ok || use != State {
+		return ms, 0, ok
+	}
+	n, _ := cur.Array()
+	ns, hasRest := cur.Int()
+	ms, ok = cur.Int()
+	return ms, time.Duration(ns), n == 2 && hasRest && ok
 }
