@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"time"
 
 	"gamed/game"
 	"gamed/protocol"
@@ -36,3 +37,11 @@ func (u Unreadable) Snapshot(dst []byte) []byte { return append(dst, u...) }
 
 // Restore implements game.Stater.
 func (Unreadable) Restore([]byte) error { return errors.ErrUnsupported }
+
+// Timer implements game.Timed. It sets the timer again, so that the repaired version gets it.
+func (Unreadable) Timer(c *game.Context, name string) { c.After(name, 10*time.Second) }
+
+// Delivered implements game.Deliverer. It fails, because the server then keeps the outcome. Otherwise a refused payment would never come back.
+func (Unreadable) Delivered(*game.Context, *game.Delivery) {
+	panic("this version of the game cannot read the saved state")
+}
