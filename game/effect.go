@@ -33,6 +33,7 @@ const (
 	EffectGroup                               // Name: the member is in another group
 	EffectEvery                               // After; 0 or less: no ticks
 	EffectShare                               // Payload
+	EffectClose                               // delete the room after this handler
 )
 
 // Class says what may happen to a push outside the stream while its client does not read.

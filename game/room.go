@@ -135,7 +135,7 @@ const MinTick = 5 * time.Millisecond
 //
 // While a room ticks, the changes of ticks and of clients' casts reach the copies only once a second. So a room that gets another owner may be
 // set back by a second. The state is committed at once when a call changes it, and when a handler does anything but send pushes outside the
-// stream. An answer, a plain Broadcast or a Deliver is therefore never taken back.
+// stream. The change of a call, a plain Broadcast or a Deliver is therefore never taken back.
 func (c *Context) Every(d time.Duration) {
 	if d > 0 {
 		d = max(d, MinTick)

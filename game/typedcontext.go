@@ -146,7 +146,7 @@ func (r *RoomContext) Every(d time.Duration) {
 }
 
 // Close deletes the room right after this handler: its state, tables, timers and memberships. OnLeave does not run.
-func (r *RoomContext) Close() { r.c.ExpireAfter(time.Nanosecond) }
+func (r *RoomContext) Close() { r.c.add(Effect{Kind: EffectClose}) }
 
 // Offset is the number of the last push in the room's stream.
 func (r *RoomContext) Offset() uint64 { return r.c.StreamOffset() }

@@ -25,6 +25,8 @@ func heap() int {
 func TestOneClientOccupiesLittleMemory(t *testing.T) {
 	type caller func(topic, event string, payload any) (foundTopic string)
 	text := object{"text": strings.Repeat("x", 2000)}
+	turn := 0
+	oneOf := func(rooms int) string { turn++; return "chat:" + strconv.Itoa(turn%rooms) }
 	for name, abuse := range map[string]func(call caller, invented string){
 		"names rooms":      func(call caller, id string) { call("chat:"+id, "who", nil) },
 		"joins and leaves": func(call caller, id string) { call("chat:"+id, "join", nil); call("chat:"+id, "leave", nil) },
@@ -37,11 +39,35 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 			call(topic, "join", nil)
 			call(topic, "invite", object{"player": id})
 		},
+		"plays matches": func(call caller, id string) {
+			topic := call("duel:", "find", object{"labels": object{"x": id}})
+			call(topic, "join", nil)
+			for range 120 {
+				call(topic, "move", nil)
+			}
+		},
+		"talks in turn": func(call caller, _ string) {
+			topic := oneOf(128)
+			call(topic, "join", nil)
+			call(topic, "say", hi)
+		},
+		"returns to empty rooms": func(call caller, _ string) { // just before they would leave memory
+			topic := oneOf(295)
+			call(topic, "join", nil)
+			call(topic, "leave", nil)
+		},
+		"leaves often, then stays": func(call caller, id string) {
+			for range 64 {
+				call("chat:"+id, "leave", nil)
+				call("chat:"+id, "join", nil)
+			}
+		},
 		"talks alone": func(call caller, id string) {
 			call("chat:"+id, "join", nil)
 			for range 64 {
 				call("chat:"+id, "say", text)
 			}
+			call("chat:"+id, "say", object{"text": strings.Repeat("x", 950)}) // as much as the room keeps for a lone member
 		},
 	} {
 		w := New(t, games.All()...)
@@ -61,11 +87,8 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 				return f.TextOr("topic", "")
 			}, "n"+strconv.Itoa(i))
 		}
-		grown, limit := heap()-before, 1<<20
-		if name == "talks alone" { // each of its 128 rooms remembers 64 answers, see SECURITY.md
-			limit = 1<<20 + int(2<<20*min(abuseFor.Minutes()/2, 1))
-		}
-		if t.Logf("%s: %d KiB", name, grown>>10); grown > limit {
+		grown := heap() - before
+		if t.Logf("%s: %d KiB", name, grown>>10); grown > 1<<20 {
 			t.Fail()
 		}
 		runtime.KeepAlive(w)

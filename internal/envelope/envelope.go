@@ -43,7 +43,7 @@ const (
 	Cast                    // a call without an answer: as Call, without Ref
 	Reply                   // the answer to a Call. Ref, Event: the status, Payload, Flags (FlagJoined|FlagLeft), Offset: the room's last notice
 	Tallied                 // the answer to Collect. Ref, Topic, Event: the round, Offset: the term of the node's table, Payload: the node's partitions and their sum
-	Seen                    // the connection has the player's own stream up to Offset, and wants the rest. Conn, Node, Ref: its age in ms
+	Seen                    // the connection has the player's own stream up to Offset, and wants the rest. Conn, Node, Ref: its age in ms. To a room: refs up to Offset are stale, except those in Payload. From, Session
 	Acked                   // the store has everything up to change Ref. Conn: the owner's term
 
 	// To a connection, on the node it is sent to. Conn names it. An Out has one or more of:

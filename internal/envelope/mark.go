@@ -39,7 +39,7 @@ func (e *Envelope) Receivers() string { return e.FromTopic }
 // FlagShared marks a Notify whose Payload is the value of game.Context.Share. Ref is the term of the room's owner.
 const FlagShared = FlagResync
 
-// FlagManyTopics marks a client's Call or Cast to a room, if the session is in many rooms. One client could otherwise fill the histories of all
+// FlagManyTopics marks a client's Call, Cast or Seen to a room, if the session is in many rooms. One client could otherwise fill the histories of all
 // of them, with 64 KiB each.
 const FlagManyTopics = FlagText
 

@@ -350,6 +350,7 @@ func (p *Entity) settle(ref uint64, a *game.Answer, inRoom bool) {
 		o.sum = fingerprint(&p.l.in) // the call is answered at once, so it is still in p.l.in
 	}
 	kept := s.answers.keep(ref, o.sum, p.l.out[from:])
+	p.tellStaleRefs()
 	if changed { // the change, its ref and its answer reach the copies together
 		p.recordAnswer(kept)
 		return

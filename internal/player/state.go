@@ -66,7 +66,13 @@ func (p *Entity) forgetAnswers() {
 
 func (p *Entity) recordRefs(c *state.Change) {
 	a := &p.s.answers
-	b := protocol.AppendUint(protocol.AppendUint(p.l.scratch[:0], a.highest), a.dropped)
+	p.l.scratch = p.appendOldRefs(protocol.AppendUint(protocol.AppendUint(p.l.scratch[:0], a.highest), a.dropped))
+	c.Put(refsSection, p.l.scratch)
+}
+
+// appendOldRefs appends the refs up to answers.dropped that are not stale, because the client has no final answer to them.
+func (p *Entity) appendOldRefs(b []byte) []byte {
+	a := &p.s.answers
 	for _, ref := range a.retry {
 		if ref <= a.dropped {
 			b = protocol.AppendUint(b, ref)
@@ -77,8 +83,7 @@ func (p *Entity) recordRefs(c *state.Change) {
 			b = protocol.AppendUint(b, o.ref)
 		}
 	}
-	p.l.scratch = b
-	c.Put(refsSection, b)
+	return b
 }
 
 func (p *Entity) recordOpen(c *state.Change, all bool) {

@@ -82,3 +82,21 @@ func (p *Entity) notifyLeft(w *shard.Worker, topic string) {
 		}
 	})
 }
+
+// staleEvery is the number of kept answers between two messages to each room. With maxTopics rooms that is one message for two calls.
+const staleEvery = 256
+
+// tellStaleRefs tells the session's rooms now and then which answers they may forget. The message waits in the outbox until the copies know
+// these refs as stale too. If it is lost, the next one replaces it.
+func (p *Entity) tellStaleRefs() {
+	s := p.s
+	if s.answers.order%staleEvery != 0 {
+		return
+	}
+	except := p.appendOldRefs(nil)
+	for _, topic := range s.topics {
+		e := p.toRoom(topic, "", except)
+		e.Kind, e.Offset = envelope.Seen, s.answers.dropped
+		p.o.Route(&e)
+	}
+}

@@ -92,7 +92,7 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *game.Message, a
 	acted := out.Changed || len(out.Effects) > 0
 	did := acted && m.Client && e.Ref != 0
 	if did && out.Deferred {
-		h.keep(m.From.Player, e, game.Answer{Code: owed})
+		h.keep(w.Now(), m.From.Player, e, game.Answer{Code: owed})
 	}
 	h.answers = again == nil && e.Kind == envelope.Call && !out.Deferred
 	done := h.effects(w, out.Effects)
@@ -106,8 +106,8 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *game.Message, a
 		answer = game.Answer{Set: true, Code: protocol.CodeOK, Payload: game.EmptyMap}
 	}
 	me := m.From.Player
-	if e.Flags&envelope.FlagManyTopics != 0 && h.members.Len() == 1 && h.members.Has(me) && acted {
-		h.stream.Trim(&h.l.change, loneHistory)
+	if acted {
+		h.trimIfAlone(e)
 	}
 	if m.Client && m.Event == "join" && answer.Code == protocol.CodeOK && h.members.Has(me) {
 		answer.Payload = h.withOffset(answer.Payload, me, done.joined == me)
@@ -122,7 +122,11 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *game.Message, a
 	}
 	// If a join is sent again, the player is a member already and nothing changes. So its answer, which may be long, need not be kept.
 	if did && !out.Deferred && answer.Code.Class() != protocol.ClassRetry && flags&envelope.FlagJoined == 0 {
-		h.keep(me, e, answer)
+		h.keep(w.Now(), me, e, answer)
+	}
+	if did && !out.Deferred && again == nil && flags&envelope.FlagJoined != 0 {
+		who := h.members.byName[me]
+		who.joinRef, who.joinSum = e.Ref, actor.Fingerprint(e.Topic, e.Event, e.Payload)
 	}
 	if did && !out.Deferred {
 		flags |= changed(e)
@@ -131,6 +135,13 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *game.Message, a
 		h.log.Add(h.d.Commands, h.o.Sent(), &h.l.change, e, &answer, out.Effects)
 	}
 	return answer, flags, out.Deferred
+}
+
+// trimIfAlone shortens the history if e comes from the room's only member, see loneHistory.
+func (h *Home) trimIfAlone(e *envelope.Envelope) {
+	if e.Flags&envelope.FlagManyTopics != 0 && h.members.Len() == 1 && h.member(e.From, e.Session) != nil {
+		h.stream.Trim(&h.l.change, loneHistory)
+	}
 }
 
 // withOffset completes the answer to join. Without an offset the client cannot say where to resume, and loses the pushes of that time.

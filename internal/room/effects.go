@@ -25,7 +25,11 @@ func (h *Home) effects(w *shard.Worker, effects []game.Effect) (done moves) {
 			done.joined = f.Name
 		case game.EffectLeft:
 			if m := h.members.gone(f.Name); m != nil {
-				h.leave(m, h.members.caller() != f.Name)
+				isCaller := h.members.caller() == f.Name
+				if h.keepCallsOf(w.Now(), m); isCaller {
+					h.keepJoinOf(w.Now(), m)
+				}
+				h.leave(m, !isCaller)
 				done.left = f.Name
 			}
 		case game.EffectBroadcast:
@@ -60,6 +64,8 @@ func (h *Home) effects(w *shard.Worker, effects []game.Effect) (done moves) {
 		case game.EffectExpire:
 			h.timers.SetPeriod("", actor.Expiry, w.Now(), f.After)
 			h.dirty |= dirtyTimers
+		case game.EffectClose:
+			h.isClosing = true
 		case game.EffectGo:
 			h.startTask(w, &asked{tag: f.Name, task: f.Event}, f.Payload)
 		case game.EffectStop:
@@ -367,37 +373,47 @@ func (h *Home) resync(w *shard.Worker, e *envelope.Envelope) {
 func (h *Home) CloseRoom(w *shard.Worker) {
 	h.start()
 	defer h.finish(w)
-	for _, m := range h.putOut() {
+	for _, m := range h.putOut(w.Now()) {
 		h.tellLeft(w, m)
 	}
 	h.ended(game.DownClosed)
 }
 
 // putOut ends every membership and returns the former members.
-func (h *Home) putOut() []*member {
+func (h *Home) putOut(now time.Time) []*member {
 	h.members.begin(nil)
 	h.members.compact()
 	all := slices.Clone(h.members.order)
 	for _, m := range all {
 		h.members.drop(m)
+		h.keepCallsOf(now, m)
 		h.leave(m, true)
 	}
 	return all
 }
 
+// closeIfAsked deletes the room if the last handler has closed it. It must run before the next handler, or an auction would take a bid after
+// the sale. It cannot run among the effects, because the game's Expiring needs the context that they are in.
+func (h *Home) closeIfAsked(w *shard.Worker) {
+	if h.isClosing {
+		h.expire(w)
+	}
+}
+
 // expire resets the room, as if it had never been used. Only the position of its stream stays.
 func (h *Home) expire(w *shard.Worker) {
 	if r, ok := h.impl.(game.Expirer); ok {
+		h.isClosing = false // or invoke would come back here
 		h.invoke(w, r.Expiring)
 	}
 	h.entries.Clear(&h.l.change)
 	h.commitAt = time.Time{}
-	h.putOut()
+	h.putOut(w.Now())
 	_, id, _ := protocol.SplitTopic(h.topic)
 	h.impl, h.kept, h.snapshot = h.game.Room(id), false, nil
 	h.l.change.Delete(gameSection)
 	h.timers.CancelAll("")
-	h.rounds = nil
+	h.rounds, h.isClosing = nil, false
 	h.dirty |= dirtyTimers | dirtyRounds
 	h.mon.Forget(&h.l.change, h.key, "", &h.o)
 }

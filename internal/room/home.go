@@ -73,6 +73,7 @@ type Home struct {
 	commitAt  time.Time // when the copies get the snapshot; zero: they have it
 	changedAt time.Time // when the room last changed or was restored; zero: never
 
+	isClosing    bool // see closeIfAsked
 	isUnreadable bool // this version cannot read the saved state. Leaving memory would delete it, and an operator may still roll back
 
 	members    roster
@@ -127,6 +128,8 @@ func (h *Home) Handle(w *shard.Worker, e *envelope.Envelope) {
 		default:
 			h.called(w, e)
 		}
+	case envelope.Seen:
+		h.forgetStale(e)
 	case envelope.Gone:
 		h.dropped(w, e)
 	case envelope.Reply:
@@ -154,11 +157,13 @@ func (h *Home) start() {
 }
 
 func (h *Home) finish(w *shard.Worker) {
+	h.closeIfAsked(w)
 	if h.dirty != 0 {
 		h.record(&h.l.change, h.dirty)
 	}
 	if !h.l.change.Empty() {
 		h.changedAt = w.Now()
+		h.trimIfVacant(w.Now())
 	}
 	if h.mon.Lives() && !h.there() {
 		h.ended(game.DownEnded)
@@ -213,6 +218,7 @@ func (h *Home) Wake(w *shard.Worker) {
 // ring calls the room's handler for the timers that are due. If the handler fails, the timer rings again later.
 func (h *Home) ring(w *shard.Worker) {
 	for {
+		h.closeIfAsked(w)
 		t, due := h.timers.Due(w.Now())
 		if !due {
 			return
@@ -310,6 +316,7 @@ func (h *Home) begin(w *shard.Worker, m *game.Message, e *envelope.Envelope) *ga
 // invoke runs another method of the room than Call, for example Timer. It returns false if the method failed or the room is in quarantine.
 // Then nothing was changed.
 func (h *Home) invoke(w *shard.Worker, f func(c *game.Context)) bool {
+	h.closeIfAsked(w)
 	if h.impl == nil || h.q.Left(w.Now()) > 0 {
 		return false
 	}

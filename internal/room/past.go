@@ -37,7 +37,12 @@ func (p *pastCalls) add(k *answered, now time.Time) (forgotten []*answered) {
 	}
 	p.byID[k.id()] = k
 	p.turns = append(p.turns, pastCall{k, now})
-	for len(p.turns) > allCalls || len(p.turns) > leastPast && now.Sub(p.turns[0].at) > pastFor {
+	return p.trim(now.Add(-pastFor), leastPast)
+}
+
+// trim forgets the calls from before a time, and returns them. The last least calls stay.
+func (p *pastCalls) trim(before time.Time, least int) (forgotten []*answered) {
+	for len(p.turns) > allCalls || len(p.turns) > least && p.turns[0].at.Before(before) {
 		old := p.turns[0].answered
 		p.turns[0] = pastCall{}
 		p.turns = p.turns[1:]
@@ -50,3 +55,12 @@ func (p *pastCalls) add(k *answered, now time.Time) (forgotten []*answered) {
 }
 
 func (p *pastCalls) remove(k *answered) { delete(p.byID, k.id()) }
+
+// removeFunc removes calls. It builds the map anew, because a map never shrinks.
+func (p *pastCalls) removeFunc(isGone func(answered) bool) {
+	p.turns = without(p.turns, func(t pastCall) bool { return p.byID[t.id()] != t.answered || isGone(*t.answered) })
+	p.byID = make(map[callID]*answered, len(p.turns))
+	for _, t := range p.turns {
+		p.byID[t.id()] = t.answered
+	}
+}

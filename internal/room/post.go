@@ -67,6 +67,7 @@ func (h *Home) receive(w *shard.Worker, e *envelope.Envelope) {
 
 // once lets the room execute a delivered message. It returns the effects, which it has executed already.
 func (h *Home) once(w *shard.Worker, m *deliver.Incoming) (game.Answer, []game.Effect) {
+	h.closeIfAsked(w)
 	switch left := h.q.Left(w.Now()); {
 	case h.impl == nil || m.Topic != h.topic:
 		return failed(protocol.CodeNotFound, -1, "no such topic"), nil
@@ -94,6 +95,7 @@ func (h *Home) once(w *shard.Worker, m *deliver.Incoming) (game.Answer, []game.E
 // outcomes tells the room the outcomes of the messages that it sent with Context.Deliver.
 func (h *Home) outcomes(w *shard.Worker, e *envelope.Envelope) {
 	h.posted().Answered(&h.l.change, w.Now(), h.key, e, &h.o, func(_, cause string, d *game.Delivery) bool {
+		h.closeIfAsked(w)
 		r, ok := h.impl.(game.Deliverer)
 		return !ok || h.invoke(w, func(c *game.Context) {
 			c.Cause = cause

@@ -1,6 +1,7 @@
 package room
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,7 +25,7 @@ type answered struct {
 
 // How many calls are remembered.
 const (
-	recentCalls = 64      // of each member; no client has more calls open at a time
+	recentCalls = 128     // of each member; the protocol promises the answers to so many calls
 	leastPast   = 64      // of all players who are not members; more if they came lately, see pastCalls
 	allCalls    = 1 << 16 // of all members together, so that a busy room does not become too large for a copy
 )
@@ -39,10 +40,7 @@ type turn struct {
 func (r *roster) took(k *answered) (old answered, ok bool) {
 	r.turns = append(r.turns, turn{k.name, k.order})
 	if len(r.turns) >= 2*recentCalls*len(r.byName) { // at least half of the entries are stale; without this cleanup a single member could occupy 1.5 MB
-		r.turns = slices.DeleteFunc(r.turns, func(t turn) bool {
-			m := r.byName[t.name]
-			return m == nil || len(m.recent) == 0 || t.order < m.recent[0].order
-		})
+		r.compactTurns()
 	}
 	if len(r.turns) <= allCalls {
 		return old, false
@@ -56,6 +54,55 @@ func (r *roster) took(k *answered) (old answered, ok bool) {
 	old = m.recent[0]
 	m.recent = slices.Delete(m.recent, 0, 1)
 	return old, true
+}
+
+// compactTurns removes the turns of forgotten calls.
+func (r *roster) compactTurns() {
+	r.turns = without(r.turns, func(t turn) bool {
+		m := r.byName[t.name]
+		if m == nil {
+			return true
+		}
+		_, isKept := slices.BinarySearchFunc(m.recent, t.order, func(k answered, order uint64) int { return cmp.Compare(k.order, order) })
+		return !isKept
+	})
+}
+
+// without is slices.DeleteFunc that also frees the memory.
+func without[T any](list []T, isGone func(T) bool) []T {
+	return append([]T(nil), slices.DeleteFunc(list, isGone)...)
+}
+
+// crowdCalls is the length from which forgetStale does not search a list of the whole room. One client cannot make a list so long.
+const crowdCalls = 4096
+
+// forgetStale deletes the answers that a member cannot ask for any more, because the player's entity answers stale_ref itself. Without this,
+// a client in 128 rooms would leave recentCalls answers in each.
+func (h *Home) forgetStale(e *envelope.Envelope) {
+	r, m := &h.members, h.member(e.From, e.Session)
+	if m == nil {
+		return
+	}
+	var unanswered []uint64
+	c := protocol.NewCursor(e.Payload)
+	for ref, ok := c.Uint(); ok; ref, ok = c.Uint() {
+		unanswered = append(unanswered, ref)
+	}
+	deleteIfStale := func(k answered) bool {
+		isStale := k.name == m.name && (k.session != m.session || k.ref <= e.Offset && !slices.Contains(unanswered, k.ref))
+		if isStale {
+			h.l.change.Delete(k.section())
+		}
+		return isStale
+	}
+	h.trimIfAlone(e)
+	m.recent = without(m.recent, deleteIfStale)
+	if len(r.turns) < crowdCalls {
+		r.compactTurns()
+	}
+	if len(r.past.turns) < crowdCalls {
+		r.past.removeFunc(deleteIfStale)
+	}
 }
 
 // answered returns the first answer to a client's call that came again, or a conflict if its ref was used for another call. It returns
@@ -86,7 +133,7 @@ func (k *answered) again(e *envelope.Envelope) game.Answer {
 }
 
 // keep remembers the answer to a client's call.
-func (h *Home) keep(name string, e *envelope.Envelope, a game.Answer) {
+func (h *Home) keep(now time.Time, name string, e *envelope.Envelope, a game.Answer) {
 	a.Payload = a.Payload.Clone()
 	h.remembered++
 	k := answered{name: strings.Clone(name), session: e.Session, ref: e.Ref, order: h.remembered, sum: actor.Fingerprint(e.Topic, e.Event, e.Payload), answer: a}
@@ -103,14 +150,42 @@ func (h *Home) keep(name string, e *envelope.Envelope, a game.Answer) {
 		}
 	case m == nil && e.Session != "": // the player's last call before leaving, or a call of a player who never joined
 		k.session = strings.Clone(k.session)
-		for _, old := range h.members.past.add(&k, time.Now()) {
-			h.l.change.Delete(old.section())
-		}
+		h.keepPast(now, k)
 	default:
 		return
 	}
 	h.l.scratch = k.append(h.l.scratch[:0])
 	h.l.change.Put(k.section(), h.l.scratch)
+}
+
+// keepPast remembers a call of a player who is not a member.
+func (h *Home) keepPast(now time.Time, k answered) { h.deleteCalls(h.members.past.add(&k, now)) }
+
+func (h *Home) deleteCalls(list []*answered) {
+	for _, k := range list {
+		h.l.change.Delete(k.section())
+	}
+}
+
+// keepCallsOf keeps the calls of a member who is removed while the session goes on. Example: a client sends join, say and leave at once, and
+// a node dies with the three answers. All three calls come again.
+func (h *Home) keepCallsOf(now time.Time, m *member) {
+	for _, k := range m.recent {
+		h.keepPast(now, k)
+	}
+	m.recent = nil
+}
+
+// keepJoinOf remembers the join of a member who leaves. If it came again, the player would be a member again, and stay one: the leave behind
+// it is not executed twice. The first answer is not kept, see execute, so this one has only the offset.
+func (h *Home) keepJoinOf(now time.Time, m *member) {
+	if m.joinRef == 0 || h.members.past.byID[callID{m.name, m.session, m.joinRef}] != nil {
+		return
+	}
+	h.remembered++
+	k := answered{m.name, m.session, m.joinRef, h.remembered, m.joinSum, game.Answer{Set: true, Code: protocol.CodeOK, Payload: game.EmptyMap.WithOffset(m.joined)}}
+	h.keepPast(now, k)
+	h.putAnswered(&h.l.change, []answered{k})
 }
 
 // owed marks a call that was executed and whose answer is deferred.

@@ -3,6 +3,9 @@ package room
 import (
 	"fmt"
 	"testing"
+
+	"gamed/internal/envelope"
+	"gamed/protocol"
 )
 
 // Members who talk a lot do not make the room's state grow without bound: the oldest calls of all members are forgotten first.
@@ -42,4 +45,26 @@ func TestRememberedCallsOfACrowdAreBounded(t *testing.T) {
 	if want := allCalls - allCalls/members; kept < want-1 || kept > allCalls || len(r.turns) != allCalls {
 		t.Fatalf("%d calls are remembered, want %d", kept, want)
 	}
+}
+
+// A player's copy does not have the answers of rooms. After the player's node has died, only the room can recognize the last 128 calls.
+func TestAnswersStayUntilTheirRefsAreStale(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.ok("ann", "join", nil)
+		for i := range uint64(2 * 128) {
+			r.post(call("ann", 1001+i%128, "step", nil))
+		}
+		if _, f := r.ok("ann", "who", nil); f.Int("n") != 128 {
+			t.Errorf("128 calls were executed %d times", f.Int("n"))
+		}
+		stale := call("ann", 0, "", protocol.AppendUint(nil, 1005))
+		stale.Kind, stale.Offset = envelope.Seen, 1100
+		r.post(stale)
+		for ref, want := range map[uint64]bool{1004: false, 1005: true, 1100: false, 1101: true} {
+			k := answered{name: "ann", session: stale.Session, ref: ref}
+			if _, has := r.copy()[k.section()]; has != want {
+				t.Errorf("the copy has ref %d: %v", ref, has)
+			}
+		}
+	})
 }

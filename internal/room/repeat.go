@@ -50,7 +50,7 @@ func (h *Home) repeat(w *shard.Worker, c *repeat.Command) {
 	}
 	h.log.Again(h.d.Commands, &h.l.change, c)
 	if _, again := h.members.answered(m.From.Player, e); !again && m.Client && e.Ref != 0 && c.First.Code != "" {
-		h.keep(m.From.Player, e, c.First)
+		h.keep(w.Now(), m.From.Player, e, c.First)
 	}
 	if now.Code != c.First.Code || c.Whole() {
 		h.d.Conflict(h.key, c, now)

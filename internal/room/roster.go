@@ -25,6 +25,8 @@ type member struct {
 	attached bool            // the relay of node gives it the stream
 	away     bool            // the game was told that the member's socket ended
 	size     int             // bytes of the member's state
+	joinRef  uint64          // of the call with which the player joined; 0: another owner has executed it
+	joinSum  uint64          // its fingerprint
 	recent   []answered      // the last client calls that changed something
 }
 
@@ -53,6 +55,9 @@ type roster struct {
 func (r *roster) begin(e *envelope.Envelope) {
 	if r.byName == nil {
 		r.byName, r.parts = map[string]*member{}, map[uint16]int{}
+	}
+	if len(r.order) > 64 && len(r.order) > 2*len(r.byName) { // not in drop: a handler may remove members while it loops over them
+		r.compact()
 	}
 	clear(r.log)
 	r.cause, r.log, r.left, r.full = e, r.log[:0], r.left[:0], false
@@ -170,9 +175,6 @@ func (r *roster) drop(m *member) {
 	r.order[m.place] = nil
 	if r.parts[m.part]--; r.parts[m.part] == 0 {
 		delete(r.parts, m.part)
-	}
-	if len(r.order) > 64 && len(r.order) > 2*len(r.byName) {
-		r.compact()
 	}
 }
 

@@ -30,5 +30,13 @@ func (h *Home) evictIfVacant(w *shard.Worker) {
 	}
 }
 
+// trimIfVacant lets a room without members and state forget the answers that are older than vacantFor. A client that returns every 9 s keeps
+// such a room in memory, and would fill hundreds of them with answers.
+func (h *Home) trimIfVacant(now time.Time) {
+	if h.members.Len() == 0 && !h.kept {
+		h.deleteCalls(h.members.past.trim(now.Add(-vacantFor), 0))
+	}
+}
+
 // shrink frees the memory of an empty roster.
 func (r *roster) shrink() { *r = roster{past: r.past, next: r.next, nodes: r.nodes} }

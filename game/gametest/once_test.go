@@ -1,0 +1,73 @@
+package gametest
+
+import (
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/games/chat"
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/protocol"
+)
+
+// resend sends a call under a ref that the client has used.
+func (p *Player) resend(ref uint64, topic, event string, payload any) (protocol.Code, game.Payload) {
+	defer func(last uint64) { p.ref = last }(p.ref)
+	p.ref = ref - 1
+	return p.Call(topic, event, payload)
+}
+
+var hi = object{"text": "hi"}
+
+// unanswered makes calls that the room executes, but whose answers are lost on the way to the player's entity. Answers are lost until
+// the test resets World.leave.
+func (p *Player) unanswered(topic string, events ...string) {
+	p.w.leave = func(e *envelope.Envelope, to envelope.NodeID) {
+		if e.Kind != envelope.Reply {
+			p.w.send(e, to)
+		}
+	}
+	for _, event := range events {
+		p.Start(topic, event, hi)
+	}
+}
+
+func TestARoomKeepsOnlyTheOldAnswersThatTheClientLacks(t *testing.T) {
+	for _, wait := range []time.Duration{0, 11 * time.Second} { // the call is still open, or was answered unavailable
+		w := New(t, chat.Game())
+		ann := w.Player("ann")
+		ann.OK("chat:a", "join", nil)
+		ann.OK("chat:b", "join", nil)
+		ann.OK("chat:b", "say", hi)
+		ann.unanswered("chat:b", "say")
+		w.Advance(wait)
+		w.leave = w.send
+		for range 300 {
+			ann.OK("chat:a", "say", hi)
+		}
+		var kept state.Change
+		w.worker.With("chat/b", func(e shard.Entity) { e.Whole(&kept) })
+		if _, ok := kept.Sections()["r/ann/"+ann.session+"/3"]; ok {
+			t.Error("the room keeps the answer to a stale ref")
+		}
+		w.Crash(game.Address{Player: "ann"})
+		if _, answer := ann.resend(4, "chat:b", "say", hi); (Value{t, answer}).Int("offset") != 2 {
+			t.Error("the call was executed twice")
+		}
+	}
+}
+
+func TestAWholeVisitThatIsSentAgainHappensOnce(t *testing.T) {
+	w := New(t, chat.Game())
+	ann, bob := w.Player("ann"), w.Player("bob")
+	bob.OK("chat:a", "join", nil)
+	ann.unanswered("chat:a", "join", "say", "leave")
+	w.leave = w.send
+	w.Crash(game.Address{Topic: "chat:a"})
+	w.Advance(5 * time.Second)
+	if seen, members := bob.Pushes(), w.Members("chat:a"); len(seen) != 3 || len(members) != 1 || len(ann.calls) > 0 {
+		t.Errorf("bob saw %v, the members are %v, and %d calls are open", seen, members, len(ann.calls))
+	}
+}
