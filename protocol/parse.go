@@ -130,9 +130,19 @@ func CallRef(body []byte) (ref uint64, ok bool) {
 	return ref, isUint && isTopic && isEvent
 }
 
-// ReplyRef reads only the ref of a REPLY.
-func ReplyRef(body []byte) (ref uint64, ok bool) {
-	c, _, ok := enter(body, KindReply, 3)
+// Ref reads the ref of a CALL or a REPLY, and does not check what follows it. ok is false for a frame of another kind.
+func Ref(body []byte, kind Kind) (ref uint64, ok bool) {
+	if len(body) >= 7 && body[0]&0xfe == 0x94 && body[1] == byte(kind) { // the usual forms
+		switch v := body[2]; {
+		case v < 0x80:
+			return uint64(v), true
+		case v == 0xcd:
+			return uint64(binary.BigEndian.Uint16(body[3:])), true
+		case v == 0xce:
+			return uint64(binary.BigEndian.Uint32(body[3:])), true
+		}
+	}
+	c, _, ok := enter(body, kind, 3)
 	if !ok {
 		return 0, false
 	}

@@ -123,7 +123,7 @@ func (c *openCalls) keep(now time.Time, batch []byte, refuse func([]byte)) []byt
 	for frame, rest := cut(batch); frame != nil; frame, rest = cut(rest) {
 		from := at
 		at += len(frame)
-		ref, _ := protocol.CallRef(frame[protocol.LengthSize:])
+		ref, _ := protocol.Ref(frame[protocol.LengthSize:], protocol.KindCall)
 		if ref == 0 {
 			continue
 		}
@@ -226,8 +226,11 @@ func (c *openCalls) answered(frames []byte) []byte {
 	at := 0
 	for frame, rest := cut(frames); frame != nil; frame, rest = cut(rest) {
 		drop, inDoubt := false, false
-		ref, ok := protocol.ReplyRef(frame[protocol.LengthSize:])
-		if ok {
+		ref, ok := protocol.Ref(frame[protocol.LengthSize:], protocol.KindReply)
+		if ok && len(c.open) > 1 && c.open[0].ref == ref && !c.open[0].again { // the usual case, without the search of settle
+			c.bytes -= int(c.open[0].size)
+			c.open = c.open[1:]
+		} else if ok {
 			inDoubt = c.resent && c.refusesRepeat(ref, frame)
 			drop = c.settle(ref) || inDoubt
 		}
@@ -299,7 +302,7 @@ func cut(batch []byte) (frame, rest []byte) {
 func without(batch []byte, ref uint64) []byte {
 	out := batch[:0]
 	for frame, rest := cut(batch); frame != nil; frame, rest = cut(rest) {
-		if r, _ := protocol.CallRef(frame[protocol.LengthSize:]); r != ref {
+		if r, _ := protocol.Ref(frame[protocol.LengthSize:], protocol.KindCall); r != ref {
 			out = append(out, frame...)
 		}
 	}

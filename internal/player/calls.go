@@ -173,6 +173,9 @@ func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
 	default:
 		p.settle(ref, &out.Answer, false)
 	}
+	if p.dirty&dirtyState == 0 && len(out.Effects) == 0 { // a read
+		return
+	}
 	p.effects(w, pt, out.Effects)
 	p.keep(&envelope.Envelope{Kind: envelope.Call, Flags: envelope.FlagClient, Ref: ref, Session: s.id, Role: s.role, Topic: pt.topic, Event: event, Payload: c.Payload}, out)
 }
@@ -305,6 +308,9 @@ func (p *Entity) settle(ref uint64, a *game.Answer, inRoom bool) {
 	if ref == 0 || s == nil {
 		return
 	}
+	if a.Code == protocol.CodeOK && !inRoom && p.answersRead(ref, a.Payload) {
+		return
+	}
 	o, wasOpen := s.closeCall(ref)
 	if o.saved {
 		p.dirty |= dirtyOpen
@@ -357,6 +363,19 @@ func (p *Entity) settle(ref uint64, a *game.Answer, inRoom bool) {
 	}
 	p.forgetAnswers() // the room's copy has this answer
 	p.recordRefs(&p.l.change)
+}
+
+// answersRead is the hot path of settle: it answers a call that changed nothing, in a session with nothing open. It returns false for all
+// other cases.
+func (p *Entity) answersRead(ref uint64, payload game.Payload) bool {
+	if len(p.s.open)+len(p.s.answers.retry)+len(p.l.telling) > 0 || p.dirty&dirtyState != 0 || len(payload) == 0 || len(payload) > protocol.MaxFrameOut/2 {
+		return false
+	}
+	if _, isJSON := protocol.TaggedJSON(payload); isJSON {
+		return false
+	}
+	p.l.out = protocol.AppendReply(p.l.out, ref, payload)
+	return true
 }
 
 // plain turns a payload that came as JSON into msgpack, which binary clients and rooms can read.
