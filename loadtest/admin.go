@@ -13,7 +13,7 @@ import (
 )
 
 // Locate returns the node that owns a key, such as "trivia/friday", and the node that has its first copy.
-func (n *Nodes) Locate(ctx context.Context, key string) (owner, backup string, err error) {
+func (n *Nodes) Locate(ctx context.Context, key string) (owner, copyNode string, err error) {
 	alive := n.Alive()
 	if len(alive) == 0 {
 		return "", "", fmt.Errorf("locate %s: no node runs", key)
@@ -24,9 +24,9 @@ func (n *Nodes) Locate(ctx context.Context, key string) (owner, backup string, e
 	}
 	err = n.Get(ctx, alive[0], "/api/v1/locate?key="+url.QueryEscape(key), &at)
 	if all := append(at.Copies, at.Filling...); len(all) > 0 { // a filling node counts too: it will be a copy in a moment
-		backup = all[0]
+		copyNode = all[0]
 	}
-	return at.Owner, backup, err
+	return at.Owner, copyNode, err
 }
 
 // Event is an entry of a node's event list.
@@ -55,6 +55,7 @@ func (n *Nodes) Forget(ctx context.Context, via, node string) error {
 }
 
 // Get reads a page of a node's admin port into the value into. Any status except 200 is an error. With nil it checks only the status.
+// A *string gets the text; for all other types the page must be JSON.
 func (n *Nodes) Get(ctx context.Context, node, path string, into any) error {
 	return n.ask(ctx, http.MethodGet, node, path, into, http.StatusOK)
 }
@@ -78,6 +79,10 @@ func (n *Nodes) ask(ctx context.Context, method, node, path string, into any, st
 		return fmt.Errorf("ask node %s: %s: %s: %s", node, path, resp.Status, bytes.TrimSpace(body))
 	}
 	if into == nil {
+		return nil
+	}
+	if text, isText := into.(*string); isText {
+		*text = string(body)
 		return nil
 	}
 	if err := json.Unmarshal(body, into); err != nil {

@@ -24,8 +24,8 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 		long     bool
 		args     []string
 	}{
-		{whom: "home"}, {whom: "backup", atResult: true, args: []string{"--dispatch=per-player"}},
-		{whom: "backup", long: true}, {whom: "other", long: true}, {whom: "home", atResult: true, long: true}, {whom: "other", atResult: true, long: true},
+		{whom: "home"}, {whom: "copy", atResult: true, args: []string{"--dispatch=per-player"}},
+		{whom: "copy", long: true}, {whom: "other", long: true}, {whom: "home", atResult: true, long: true}, {whom: "other", atResult: true, long: true},
 	} {
 		name := c.whom
 		if c.atResult {
@@ -62,7 +62,7 @@ func TestShowGoesOnWhileNodesStandStill(t *testing.T) {
 	if !*long {
 		t.Skip("only with -loadtest.long")
 	}
-	for _, stop := range [][]string{{"home"}, {"home", "backup"}} {
+	for _, stop := range [][]string{{"home"}, {"home", "copy"}} {
 		t.Run(strings.Join(stop, " and "), func(t *testing.T) {
 			r, err := Show(t.Context(), ShowOptions{Nodes: startNodes(t, 4), Players: 4000, Questions: 2, Seconds: 5, KillAt: 1, KillSeconds: 9, Stop: stop})
 			exact(t, r, err)

@@ -26,12 +26,12 @@ type ShowOptions struct {
 	Prize     int64   // default 1,000,000
 
 	KillAt      int     // the question during which a node is killed; 0: none is killed. Needs Nodes
-	Kill        string  // the node to kill: "home" of the room (default), "backup" for its copy, an "other" node, or a node's name
+	Kill        string  // the node to kill: "home" of the room (default), "copy" for its copy, an "other" node, or a node's name
 	KillSeconds float64 // how long that question is open, default 6
 	KillMoment  float64 // when to kill, as a part of that time, default 0.4; above 1: while the answers are counted, or later
 	KillResult  bool    // kill instead when the first player gets the result
 
-	// Stop pauses nodes with SIGSTOP for StopFor instead of killing one: "home", "backup" or a node's name.
+	// Stop pauses nodes with SIGSTOP for StopFor instead of killing one: "home", "copy" or a node's name.
 	Stop    []string
 	StopFor time.Duration // default 4 s
 

@@ -36,7 +36,7 @@ func (p *play) killNode(ctx context.Context) error {
 	if err := p.await(ctx, moment{"question", q}); err != nil {
 		return fmt.Errorf("kill: %w", err)
 	}
-	owner, backup, err := p.o.Nodes.Locate(ctx, "trivia/"+p.topic[len("trivia:"):])
+	owner, copyNode, err := p.o.Nodes.Locate(ctx, "trivia/"+p.topic[len("trivia:"):])
 	if err != nil {
 		return fmt.Errorf("kill: %w", err)
 	}
@@ -44,13 +44,13 @@ func (p *play) killNode(ctx context.Context) error {
 	switch name {
 	case "home":
 		name = owner
-	case "backup":
-		name = backup
+	case "copy":
+		name = copyNode
 	case "other":
 		alive := p.o.Nodes.Alive()
-		i := slices.IndexFunc(alive, func(n string) bool { return n != owner && n != backup })
+		i := slices.IndexFunc(alive, func(n string) bool { return n != owner && n != copyNode })
 		if i < 0 {
-			return fmt.Errorf("kill: %v are the home and its backup only", alive)
+			return fmt.Errorf("kill: %v are the home and its copy only", alive)
 		}
 		name = alive[i]
 	}
@@ -84,7 +84,7 @@ func (p *play) stopNodes(ctx context.Context) error {
 	if err := p.await(ctx, moment{"question", q}); err != nil {
 		return fmt.Errorf("stop: %w", err)
 	}
-	owner, backup, err := p.o.Nodes.Locate(ctx, "trivia/"+p.topic[len("trivia:"):])
+	owner, copyNode, err := p.o.Nodes.Locate(ctx, "trivia/"+p.topic[len("trivia:"):])
 	if err != nil {
 		return fmt.Errorf("stop: %w", err)
 	}
@@ -92,8 +92,8 @@ func (p *play) stopNodes(ctx context.Context) error {
 		switch name {
 		case "home":
 			name = owner
-		case "backup":
-			name = backup
+		case "copy":
+			name = copyNode
 		}
 		p.stopped = append(p.stopped, name)
 	}

@@ -19,7 +19,7 @@ type Sight struct {
 	Term     uint64
 	Hash     string   // hash of the node's table
 	Owner    []string // owner of each partition; "": none
-	Backup   []string
+	Copy     []string
 	Full     bool  // every partition is on the nodes that should have it
 	Err      error // why the node did not answer
 }
@@ -68,11 +68,11 @@ func (n *Nodes) look(ctx context.Context, name string) Sight {
 	s.Degraded = stats.Degraded
 	s.Term, s.Hash, s.Full = table.Term, table.Hash, table.Full
 	for _, p := range table.Partitions {
-		backup := ""
+		copyNode := ""
 		if all := slices.Concat(p.Copies, p.Filling); len(all) > 0 {
-			backup = all[0]
+			copyNode = all[0]
 		}
-		s.Owner, s.Backup = append(s.Owner, p.Owner), append(s.Backup, backup)
+		s.Owner, s.Copy = append(s.Owner, p.Owner), append(s.Copy, copyNode)
 	}
 	return s
 }
@@ -129,7 +129,7 @@ func Full(sights []Sight) error {
 }
 
 // owned checks the table of the first node.
-func owned(sights []Sight, backups bool) error {
+func owned(sights []Sight, withCopies bool) error {
 	here := func(name string) bool {
 		return slices.ContainsFunc(sights, func(s Sight) bool { return s.Node == name })
 	}
@@ -138,8 +138,8 @@ func owned(sights []Sight, backups bool) error {
 		return fmt.Errorf("node %s has an empty table", t.Node)
 	}
 	for i := range t.Owner {
-		if !here(t.Owner[i]) || backups && (!here(t.Backup[i]) || t.Backup[i] == t.Owner[i]) {
-			return fmt.Errorf("partition %d: owner %q, backup %q", i, t.Owner[i], t.Backup[i])
+		if !here(t.Owner[i]) || withCopies && (!here(t.Copy[i]) || t.Copy[i] == t.Owner[i]) {
+			return fmt.Errorf("partition %d: owner %q, copy %q", i, t.Owner[i], t.Copy[i])
 		}
 	}
 	return nil

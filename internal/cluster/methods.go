@@ -158,7 +158,7 @@ func (c *Cluster) Leave(ctx context.Context) error {
 		return nil
 	}
 	c.SetDraining(true)
-	handed, cancel := context.WithTimeout(ctx, handOverWait)
+	handed, cancel := context.WithTimeout(ctx, moveWait)
 	defer cancel()
 	for handed.Err() == nil && !c.Relieved() {
 		pause(handed, pollEvery)

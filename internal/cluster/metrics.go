@@ -53,7 +53,7 @@ func newMetrics(reg prometheus.Registerer, stray func() float64) (*metrics, erro
 		malformed:   counter("malformed_total", "Tables and states of other nodes that could not be read."),
 		refused:     counter("refused_total", "Nodes refused for another configuration or wire version, as gossip tells."),
 		impossible:  counter("tables_refused_total", "Well-formed tables and states of other nodes with terms that are old or cannot be."),
-		lost:        counter("partitions_lost_total", "Partitions placed anew by a table of this node, as all who had them are gone."),
+		lost:        counter("partitions_lost_total", "Partitions placed anew by a table of this node, because all nodes that had them are gone."),
 		partial:     counter("partitions_partial_total", "Partitions that continue from an older state by a table of this node, because their owner and all copies are dead."),
 		overflow:    counter("overflow_total", "Words on nodes dropped because there were too many nodes."),
 	}

@@ -369,6 +369,7 @@ func (s *Service) playerDetails(name string) (admin.Player, error) {
 		st := p.Status()
 		out.Gateway, out.Session, out.Mailbox = st.Gateway, st.Session, w.Waiting()
 		out.Topics = append(out.Topics, st.Topics...)
+		out.Commands = st.Commands
 		out.Refs = append(out.Refs, st.Refs...)
 	})
 	if err == nil && !found {

@@ -176,6 +176,9 @@ func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
 	if p.dirty&dirtyState == 0 && len(out.Effects) == 0 { // a read
 		return
 	}
+	if !out.Forward {
+		s.trail.add(ref, pt.topic, event)
+	}
 	p.effects(w, pt, out.Effects)
 	p.keep(&envelope.Envelope{Kind: envelope.Call, Flags: envelope.FlagClient, Ref: ref, Session: s.id, Role: s.role, Topic: pt.topic, Event: event, Payload: c.Payload}, out)
 }

@@ -434,3 +434,18 @@ func TestReadsAreNotKept(t *testing.T) {
 		wantN(t, next.call(1, last-1, "solo:", "get", nil), 1) // no stale ref
 	})
 }
+
+func TestOperatorsSeeTheLastCommands(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(1, "")
+		for ref := range uint64(5) {
+			r.call(1, ref+1, "solo:", "add", nil)
+		}
+		r.call(1, 6, "solo:", "busy", nil)
+		r.entity(func(_ *shard.Worker, p *Entity) {
+			if got := p.Status().Commands; len(got) != trailLength || got[0] != "#2 solo: add" || got[3] != "#5 solo: add" {
+				t.Errorf("commands %q", got)
+			}
+		})
+	})
+}

@@ -33,6 +33,7 @@ const (
 
 // forward sends the client's call to the room of the topic. The room answers to the client's ref.
 func (p *Entity) forward(w *shard.Worker, ref uint64, topic, event string, payload []byte) {
+	p.s.trail.add(ref, topic, event)
 	t, bytes, waits := p.d.Replica.Router.Table(), len(payload), false
 	for i := range p.s.open {
 		if r := p.s.open[i].room; r != nil {

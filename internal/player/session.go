@@ -28,6 +28,7 @@ type session struct {
 	expires time.Time
 	answers answers
 	open    []openCall
+	trail   trail
 	rooms   time.Time // when to check the calls that rooms have, or that wait for a room's owner; zero: there are none
 	topics  []string
 	states  uint64    // how often a topic's state was requested, see askState
@@ -312,11 +313,12 @@ func (p *Entity) endFor(w *shard.Worker, why game.DownReason) {
 
 // Status is what an operator sees of a player.
 type Status struct {
-	Gateway string
-	Session string // the first 6 characters of its id
-	Refs    []uint64
-	Topics  []string
-	Live    bool // the player has a session
+	Gateway  string
+	Session  string // the first 6 characters of its id
+	Refs     []uint64
+	Commands []string // see trail.lines
+	Topics   []string
+	Live     bool // the player has a session
 }
 
 // Status describes the player for an operator.
@@ -325,7 +327,7 @@ func (p *Entity) Status() Status {
 	if s == nil {
 		return Status{}
 	}
-	st := Status{Live: true, Session: s.id[:6], Refs: s.answers.last(8), Topics: append([]string{}, s.topics...)}
+	st := Status{Live: true, Session: s.id[:6], Refs: s.answers.last(8), Commands: s.trail.lines(), Topics: append([]string{}, s.topics...)}
 	if s.conn != 0 {
 		st.Gateway = s.node.Name
 	}

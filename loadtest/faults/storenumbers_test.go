@@ -6,11 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -147,17 +146,20 @@ func TestStoreNumbers(t *testing.T) {
 	}
 }
 
-// TestADayOfPlayers lets waves of new players deposit, and kills a node after each wave. No player may stay in memory.
+// TestADayOfPlayers lets waves of new players deposit, and kills a node after each wave. No player may stay in memory, and the
+// heap of a node that runs all the time must not grow with the number of players that it has seen.
 func TestADayOfPlayers(t *testing.T) {
 	inFull(t)
 	s := withStore(t, "bolt", 3, 0, "--expect", "3")
 	ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer stop()
-	for wave := range 4 {
+	const waves, each = 6, 5000
+	var heaps []int
+	for wave := range waves {
 		var all sync.WaitGroup
 		for n := range 100 {
 			all.Go(func() {
-				for i := range 30 {
+				for i := range each / 100 {
 					if _, err := s.depositOnce(ctx, fmt.Sprint("p", wave, "-", n, "-", i), "1"); err != nil {
 						t.Error(err)
 						return
@@ -167,12 +169,27 @@ func TestADayOfPlayers(t *testing.T) {
 		}
 		all.Wait()
 		s.must(errors.Join(s.cutPower("c"), s.powerOn("c"), s.inMemory(0)))
-		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.nodes.Pid("a"))) // only for the log
-		s.note("node a after %d players: %s", (wave+1)*3000, regexp.MustCompile("RssAnon.*").Find(status))
+		heaps = append(heaps, s.liveHeap("a"))
+		s.note("node a after %d players: %d KiB of heap", (wave+1)*each, heaps[wave]>>10)
+	}
+	if grown := (heaps[waves-1] - heaps[1]) / ((waves - 2) * each); grown > 50 { // the first waves fill buffers
+		t.Errorf("the heap grew by %d bytes for each player, want at most 50", grown)
 	}
 	r, err := loadtest.Bank(ctx, loadtest.BankOptions{Nodes: s.nodes, Players: 100, Pause: slow, Duration: 5 * time.Second, Kills: 3, Seed: *seed})
 	if err != nil || !r.OK {
 		t.Fatalf("%+v, %v", r, err)
 	}
 	s.note("deposits are acknowledged again after a kill: %v", r.Recovery)
+}
+
+// liveHeap returns the bytes on a node's heap without garbage.
+func (s *stored) liveHeap(node string) (bytes int) {
+	var profile string
+	for range 2 { // the second collection empties the pools
+		s.must(s.nodes.Get(s.t.Context(), node, "/debug/pprof/heap?debug=1&gc=1", &profile))
+	}
+	_, rest, _ := strings.Cut(profile, "# HeapAlloc = ")
+	_, err := fmt.Sscan(rest, &bytes)
+	s.must(err)
+	return bytes
 }

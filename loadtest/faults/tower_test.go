@@ -122,7 +122,7 @@ func (w *world) named(prefix, owner, backup string, key func(name string) string
 	for i := range 10_000 {
 		name := prefix + strconv.Itoa(i)
 		k := key(name)
-		if p := shard.PartitionOf(k); k != "" && s.Owner[p] == owner && (backup == "" || s.Backup[p] == backup) {
+		if p := shard.PartitionOf(k); k != "" && s.Owner[p] == owner && (backup == "" || s.Copy[p] == backup) {
 			return name
 		}
 	}

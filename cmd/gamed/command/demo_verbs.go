@@ -89,13 +89,13 @@ func (d *demo) without(ctx context.Context, n *demoNode, before picture, start t
 		d.say("  its partitions went to: %s", takers)
 	}
 	if len(d.running()) > 1 {
-		_, ok = d.await(ctx, settleTimeout, d.backedUp)
+		_, ok = d.await(ctx, settleTimeout, d.isCopied)
 		d.tell("every partition had a copy again", time.Since(start), ok)
 	}
 }
 
-// backedUp reports whether every partition has an owner and a copy.
-func (d *demo) backedUp() bool {
+// isCopied reports whether every partition has an owner and a copy.
+func (d *demo) isCopied() bool {
 	for _, n := range d.running() {
 		if v := n.server.View(); v.Copied < len(v.Owner) || slices.Contains(v.Owner, "") {
 			return false
@@ -155,7 +155,7 @@ func (d *demo) grow(ctx context.Context) {
 	d.say("started node %d: players %s, console http://%s/", n.n, n.addrs.Players, n.addrs.Admin)
 	_, ok := d.await(ctx, settleTimeout, d.whole)
 	d.tell(fmt.Sprintf("node %d owned %d partitions, known to all,", n.n, n.server.View().Owned[n.addrs.Node]), time.Since(start), ok)
-	_, ok = d.await(ctx, settleTimeout, d.backedUp)
+	_, ok = d.await(ctx, settleTimeout, d.isCopied)
 	d.tell("every partition had a copy", time.Since(start), ok)
 	d.outcome(ctx, before)
 }
@@ -264,7 +264,7 @@ func (d *demo) heal(ctx context.Context) {
 	d.say("healed all links: %d partitions were served by more than one side", twice)
 	_, ok := d.await(ctx, settleTimeout, d.whole)
 	d.tell("one table was in force on all, one owner for each partition", time.Since(start), ok)
-	_, ok = d.await(ctx, settleTimeout, func() bool { return d.backedUp() && d.nobodyAway() })
+	_, ok = d.await(ctx, settleTimeout, func() bool { return d.isCopied() && d.nobodyAway() })
 	d.tell("every partition had a copy, no running node was missing", time.Since(start), ok)
 	d.sayMissing()
 	_, ok = d.await(ctx, settleTimeout, d.botsBack)

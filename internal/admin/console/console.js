@@ -271,7 +271,7 @@ $("find").onsubmit = async (e) => {
       return;
     }
     const p = await get("api/v1/players/" + encodeURIComponent(name));
-    $("found").replaceChildren(list([["lives on", place(p.owner)], ["connected to", place(p.gateway)], ["copies", tags(p.copies)], ["waiting messages", p.mailbox], ["topics", tags(p.topics)], ["last commands", tags(p.refs)]]),
+    $("found").replaceChildren(list([["lives on", place(p.owner)], ["connected to", place(p.gateway)], ["copies", tags(p.copies)], ["waiting messages", p.mailbox], ["topics", tags(p.topics)], ["last commands", tags(p.commands || p.refs)]]),
       el("button", { onclick: async () => { await post("api/v1/players/" + encodeURIComponent(name) + "/kick", `End the session of ${name}?`); $("find").requestSubmit(); } }, "Kick"));
   } catch (err) { $("found").textContent = err.message; }
 };

@@ -60,7 +60,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	opened := prometheus.NewCounter(prometheus.CounterOpts{Name: "gamed_mesh_links_opened_total", Help: "Links that came up."})
 	closed := counter("links_closed_total", "Links that ended, by reason.", "reason")
 	dials := counter("dials_total", "Attempts to link to a peer, by result.", "result")
-	refused := counter("refused_total", "Hellos refused, by who refused and reason.", "by", "reason")
+	refused := counter("refused_total", "Hellos refused, by the side that refused and the reason.", "by", "reason")
 	dropped := counter("dropped_total", "Envelopes not carried, by lane and reason.", "lane", "reason")
 	m := &metrics{
 		opened:  opened,
