@@ -108,8 +108,11 @@ func (ps *Partitions) mayTell(p *partition, t *shard.Table, from envelope.NodeID
 }
 
 // check compares the entities here with those of the owner. It asks the owner for the states that differ.
+//
+// A filling node waits for the table that began the filling. An older table that is still on its way may cancel an earlier filling. The
+// node would then delete the states that it has just confirmed.
 func (ps *Partitions) check(p *partition, t *shard.Table, from envelope.NodeID, e *envelope.Envelope) {
-	if !ps.mayTell(p, t, from, e) || !p.copy.releasing.IsZero() {
+	if !ps.mayTell(p, t, from, e) || t.Term < e.Ref || !p.copy.releasing.IsZero() {
 		if p.early == nil || e.Term >= p.early.term {
 			p.early = &early{from, e.Term, e.Conn}
 		}

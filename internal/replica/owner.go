@@ -13,7 +13,7 @@ import (
 
 // Values of Event in envelopes of kind Sync.
 const (
-	syncCheck = "check" // from the owner: all entities with their versions. Offset: number of the last change; Payload: key, term and number of each
+	syncCheck = "check" // from the owner: all entities with their versions. Ref: follower.since; Offset: number of the last change; Payload: key, term and number of each
 	syncWants = "wants" // the answer to check. Payload: the keys of the entities that differ
 	syncGap   = "gap"   // a message of the round is missing: start another round
 	syncReady = "ready" // a check came too early for the follower: start another round now
@@ -172,7 +172,7 @@ func (ps *Partitions) ask(p *partition, part uint16, f *follower) {
 		r := p.records[key]
 		b = protocol.AppendUint(protocol.AppendUint(protocol.AppendStr(b, key), r.term), r.seq)
 	}
-	e := envelope.Envelope{Kind: envelope.Sync, Event: syncCheck, Part: part, Term: p.term, Conn: f.round, Offset: p.last, Payload: b}
+	e := envelope.Envelope{Kind: envelope.Sync, Event: syncCheck, Part: part, Term: p.term, Conn: f.round, Ref: f.since, Offset: p.last, Payload: b}
 	if ps.opt.Send(f.node, &e) != nil {
 		f.progress = lost
 	}

@@ -128,3 +128,48 @@ func FuzzReceive(f *testing.F) {
 		clear(owner.w.links)
 	})
 }
+
+// A node that is no copy any more keeps its state while the owner has the only other one.
+func TestASpareStateStaysUntilTheOwnerHasACopy(t *testing.T) {
+	w, owner, spare := copied()
+	w.send(owner, 1)
+	w.steps()
+	w.want = 0
+	if w.steps(); w.latest().Copies[simPart].Len() > 0 || len(spare.held(simKeys[0])) == 0 {
+		t.Fatalf("copies %v, spare state %v: want no copy, and the state", w.latest().CopiesOf(simPart), spare.held(simKeys[0]))
+	}
+	w.want = 1
+	w.fill(w.nodes[1+spare.i%2])
+	if w.steps(); len(spare.held(simKeys[0])) > 0 {
+		t.Error("the spare state stays, although the owner has a copy")
+	}
+}
+
+// fill writes a table that begins to fill a node, and returns its index.
+func (w *partWorld) fill(n *partNode) int {
+	w.write(func(t *shard.Table) { t.Filling[simPart], t.Since[simPart] = uint16(n.i+1), t.Term })
+	return len(w.tables) - 1
+}
+
+// Rule 4: a filling is cancelled and begun again. The filling node is two tables behind, and deletes its state when it gets the first.
+func TestAFillingWaitsForItsOwnTable(t *testing.T) {
+	w, owner, copy := copied()
+	w.send(owner, 1)
+	w.steps()
+	slow := w.nodes[1+copy.i%2]
+	slow.install(w.fill(slow))
+	w.write(func(t *shard.Table) { t.Filling[simPart], t.Since[simPart] = 0, 0 })
+	owner.install(w.fill(slow))
+	for range 20 {
+		w.pass(owner, slow)
+		w.pass(slow, owner)
+		for owner.ps.Feed(); len(owner.tasks) > 0; owner.tasks = owner.tasks[1:] {
+			owner.tasks[0]()
+		}
+	}
+	slow.install(slow.table + 1)
+	w.want = 2
+	if w.steps(); w.settled()+w.complete() != "" {
+		t.Error(w.settled(), w.complete())
+	}
+}
