@@ -3,6 +3,7 @@ package agreement
 import (
 	"fmt"
 	"slices"
+	"testing"
 
 	"gamed/internal/shard"
 )
@@ -82,4 +83,27 @@ func firstCopy(t *shard.Table, part uint16) (id shard.NodeID, ok bool) {
 		return copies[0], true
 	}
 	return id, false
+}
+
+// Rule 3: a copy falls silent and is removed. If the owner dies later, the partition must wait for that copy, and not begin empty.
+func TestASilentCopyIsRemembered(t *testing.T) {
+	nodes := []shard.NodeID{{Name: "a", Boot: 1}, {Name: "b", Boot: 2}, {Name: "owner", Boot: 3}, {Name: "copy", Boot: 4}}
+	m := New(Config{Self: nodes[0]})
+	m.table = &shard.Table{Term: 1, Nodes: nodes}
+	m.table.Owner[0] = 2
+	m.table.Copies[0].Add(3)
+	next := func(members []shard.NodeID) {
+		t.Helper()
+		m.table = m.plan(members, nil, m.nextTerm(), true).Table
+		if former := m.table.Former[0]; former.Len() != 1 || m.table.Missing[former.At(0)].ID != nodes[3] {
+			t.Fatalf("table %d has forgotten the silent copy", m.table.Term)
+		}
+	}
+	next(nodes[:3])
+	next(nodes[:3])
+	m.end(m.peer(nodes[2]))
+	next(nodes[:2])
+	if owner, ok := m.table.OwnerOf(0); ok {
+		t.Errorf("the partition begins again on %s", owner)
+	}
 }

@@ -1,0 +1,105 @@
+package core
+
+import (
+	"log/slog"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/game"
+	"gamed/internal/clock"
+	"gamed/internal/envelope"
+	"gamed/internal/gateway"
+	"gamed/internal/shard"
+	"gamed/protocol"
+)
+
+// fakeCluster records the refs of the calls that are sent to other nodes.
+type fakeCluster struct {
+	Cluster
+	link, nextLink uint64 // nextLink replaces link right after the next call of Link
+	refs           []uint64
+}
+
+func (*fakeCluster) Self() shard.NodeID { return shard.NodeID{Name: "gateway", Boot: 1} }
+
+func (f *fakeCluster) Link(shard.NodeID) (link uint64) {
+	link, f.link = f.link, f.nextLink
+	return link
+}
+
+func (f *fakeCluster) Send(_ shard.NodeID, e *envelope.Envelope) error {
+	if e.Kind == envelope.Frames {
+		ref, _ := protocol.Ref(e.Payload[protocol.LengthSize:], protocol.KindCall)
+		f.refs = append(f.refs, ref)
+	}
+	return nil
+}
+
+// slowConn is a client's connection. Send blocks until the test takes the frames.
+type slowConn struct {
+	gateway.Conn
+	frames chan []byte
+}
+
+func (slowConn) ID() uint64         { return 1 }
+func (slowConn) Player() string     { return "ann" }
+func (slowConn) Role() string       { return "" }
+func (slowConn) Text() bool         { return false }
+func (slowConn) Age() time.Duration { return 0 }
+func (c slowConn) Send(b []byte)    { c.frames <- b }
+
+// newGateway returns a core with one client, and a first table for it, in which another node owns everything.
+func newGateway(t *testing.T, cluster *fakeCluster) (*Core, slowConn, *shard.Table) {
+	t.Helper()
+	c := New(Options{Cluster: cluster, Clock: clock.New(), Workers: shard.Options{Workers: 1}, Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry()})
+	var running sync.WaitGroup
+	running.Go(func() { c.Run(t.Context()) })
+	t.Cleanup(func() { running.Wait(); c.Close() })
+	conn := slowConn{frames: make(chan []byte)}
+	c.Gateway.Hello(conn, protocol.Hello{})
+	table := &shard.Table{Term: 1, Nodes: []shard.NodeID{{Name: "owner", Boot: 2}, cluster.Self()}}
+	table.PartTerm[shard.PartitionOf("player/ann")] = 1
+	return c, conn, table
+}
+
+// Rule 5: the link is replaced just after the gateway has looked at it. Call 1 may be lost, so call 2 must not be the first on the new link.
+func TestACallDoesNotOvertakeOnANewLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := &fakeCluster{link: 1, nextLink: 1}
+		c, conn, table := newGateway(t, cluster)
+		c.Install(table.Seal())
+		c.Gateway.Frames(conn, protocol.AppendCall(nil, 1, "bank:", "deposit", game.EmptyMap))
+		time.Sleep(time.Millisecond) // calls of different ages get an envelope each
+		cluster.nextLink, cluster.refs = 2, nil
+		c.Gateway.Frames(conn, protocol.AppendCall(nil, 2, "bank:", "deposit", game.EmptyMap))
+		if c.Linked("owner"); !slices.Equal(cluster.refs, []uint64{1, 2}) {
+			t.Errorf("the new link carried calls %v, want 1 and 2", cluster.refs)
+		}
+	})
+}
+
+// The goroutine that installs tables also renews the lease, so it must not write to all sockets.
+func TestInstallDoesNotWaitForSockets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, conn, table := newGateway(t, &fakeCluster{})
+		table.Missing = []shard.Missing{{ID: shard.NodeID{Name: "silent", Boot: 3}}}
+		installed := make(chan bool, 1)
+		go func() { c.Install(table.Seal()); installed <- true }()
+		if synctest.Wait(); len(installed) == 0 {
+			t.Error("Install waits for a socket")
+		}
+		select {
+		case frame := <-conn.frames:
+			if want := protocol.AppendPush(nil, "", 0, "degraded", game.NewMap().Bool("on", true).Payload()); !slices.Equal(frame, want) {
+				t.Errorf("the client got %q, want %q", frame, want)
+			}
+		default:
+			t.Error("the client is not told that the node is degraded")
+		}
+	})
+}
