@@ -36,7 +36,8 @@ type call struct {
 	early time.Duration // how long before that the client sent it for the first time
 	at    uint32        // where the call's frame begins in mem.frames
 	size  uint32        // length of the frame
-	again bool
+	again bool          // it was sent more than once
+	late  bool          // expire has reported it
 }
 
 // memory has the frames of a connection's open calls. When the last one is answered, the memory goes to another connection. So quiet
@@ -197,7 +198,8 @@ func (c *openCalls) waits(topic string, before, now time.Time) bool {
 	return slices.ContainsFunc(c.twice, func(k closedCall) bool { return k.topic == topic && k.received.Before(before) && now.Before(k.awaited) })
 }
 
-// expire gives up the calls that are older than limit. It reports whether one of the others was sent only once, suspiciously long ago.
+// expire gives up the calls that are older than limit. It reports whether one of the others is suspiciously old, once for each call.
+// That includes a call that has followed its player to a new owner, because it may have been lost on that way too.
 func (c *openCalls) expire(now time.Time, limit time.Duration, giveUp func(ref uint64)) (late bool) {
 	for len(c.open) > 0 && c.age(now, 0) > limit {
 		c.open[0].again = true // an answer may still come, and is not for the client then
@@ -208,8 +210,14 @@ func (c *openCalls) expire(now time.Time, limit time.Duration, giveUp func(ref u
 		last := &c.twice[len(c.twice)-1]
 		last.topic, last.awaited = topic, now.Add(retryFor)
 	}
-	once := slices.IndexFunc(c.open, func(o call) bool { return !o.again })
-	return once >= 0 && c.age(now, once) > suspicious
+	i := slices.IndexFunc(c.open, func(o call) bool { return !o.late })
+	if i < 0 || c.age(now, i) <= suspicious {
+		return false
+	}
+	for i := range c.open { // all are sent again
+		c.open[i].late = true
+	}
+	return true
 }
 
 // age returns for how long call i is open.

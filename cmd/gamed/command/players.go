@@ -86,9 +86,13 @@ func newPlayer(e *env) *cobra.Command {
 				for i, r := range p.Refs {
 					refs[i] = strconv.FormatUint(r, 10)
 				}
-				columns(out, cells("player\t%s", p.Player), []string{cells("owner\t%s", nobody(p.Owner)), cells("copies\t%s", nobody(p.Copies...)),
+				rows := []string{cells("owner\t%s", nobody(p.Owner)), cells("copies\t%s", nobody(p.Copies...)),
 					cells("gateway\t%s", p.Gateway), cells("session\t%s…", p.Session), cells("mailbox\t%d", p.Mailbox),
-					cells("last refs\t%s", strings.Join(refs, " ")), cells("topics\t%s", strings.Join(p.Topics, " "))})
+					cells("last refs\t%s", strings.Join(refs, " ")), cells("topics\t%s", strings.Join(p.Topics, " "))}
+				for _, command := range p.Commands {
+					rows = append(rows, cells("command\t%s", command))
+				}
+				columns(out, cells("player\t%s", p.Player), rows)
 			})
 		})
 	})
