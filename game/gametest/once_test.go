@@ -71,3 +71,18 @@ func TestAWholeVisitThatIsSentAgainHappensOnce(t *testing.T) {
 		t.Errorf("bob saw %v, the members are %v, and %d calls are open", seen, members, len(ann.calls))
 	}
 }
+
+func TestLaterCallsDoNotPushOutAnAnswerThatWasLost(t *testing.T) {
+	w := New(t, chat.Game())
+	ann := w.Player("ann")
+	ann.OK("chat:a", "join", nil)
+	ann.unanswered("chat:a", "say")
+	w.leave = w.send
+	for range 600 {
+		ann.OK("chat:a", "say", hi)
+	}
+	w.Advance(5 * time.Second) // the player's entity sends the call again
+	if n := ann.OK("chat:a", "say", hi).Int("offset"); n != 602 {
+		t.Errorf("602 calls were executed %d times", n)
+	}
+}

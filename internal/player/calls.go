@@ -358,14 +358,9 @@ func (p *Entity) settle(ref uint64, a *game.Answer, inRoom bool) {
 	if !wasOpen {
 		o.sum = fingerprint(&p.l.in) // the call is answered at once, so it is still in p.l.in
 	}
-	kept := s.answers.keep(ref, o.sum, p.l.out[from:])
+	// The copies get a room's answer too. When the client asks the next owner for it, the room may have forgotten the call.
+	p.recordAnswer(s.answers.keep(ref, o.sum, p.l.out[from:]))
 	p.tellStaleRefs()
-	if changed { // the change, its ref and its answer reach the copies together
-		p.recordAnswer(kept)
-		return
-	}
-	p.forgetAnswers() // the room's copy has this answer
-	p.recordRefs(&p.l.change)
 }
 
 // answersRead is the hot path of settle: it answers a call that changed nothing, in a session with nothing open. It returns false for all

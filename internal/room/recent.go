@@ -25,7 +25,7 @@ type answered struct {
 
 // How many calls are remembered.
 const (
-	recentCalls = 128     // of each member; the protocol promises the answers to so many calls
+	recentCalls = 512     // of each member. forgetStale must come first, at 384 answers: only it knows which old ones the client still lacks
 	leastPast   = 64      // of all players who are not members; more if they came lately, see pastCalls
 	allCalls    = 1 << 16 // of all members together, so that a busy room does not become too large for a copy
 )
@@ -77,7 +77,7 @@ func without[T any](list []T, isGone func(T) bool) []T {
 const crowdCalls = 4096
 
 // forgetStale deletes the answers that a member cannot ask for any more, because the player's entity answers stale_ref itself. Without this,
-// a client in 128 rooms would leave recentCalls answers in each.
+// a client in many rooms would leave recentCalls answers in each.
 func (h *Home) forgetStale(e *envelope.Envelope) {
 	r, m := &h.members, h.member(e.From, e.Session)
 	if m == nil {
@@ -140,7 +140,7 @@ func (h *Home) keep(now time.Time, name string, e *envelope.Envelope, a game.Ans
 	m := h.members.byName[name]
 	switch {
 	case m != nil && m.session == e.Session:
-		if len(m.recent) == recentCalls {
+		if len(m.recent) >= recentCalls {
 			h.l.change.Delete(m.recent[0].section())
 			m.recent = slices.Delete(m.recent, 0, 1)
 		}

@@ -47,7 +47,7 @@ func TestRememberedCallsOfACrowdAreBounded(t *testing.T) {
 	}
 }
 
-// A player's copy does not have the answers of rooms. After the player's node has died, only the room can recognize the last 128 calls.
+// If an answer is lost on its way to the player's entity, only the room can recognize the call.
 func TestAnswersStayUntilTheirRefsAreStale(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
