@@ -16,6 +16,7 @@ func (b *button) press(c *game.RoomContext, _ game.None) (button, error) {
 	return *b, nil
 }
 
-var buttons = game.Game{Name: "button", Room: game.RoomOf(game.On("press", (*button).press))}
+var buttons = game.Game{Name: "button", Room: game.RoomOf(game.On("press", (*button).press)),
+	HasTopic: func(id string) bool { return id == "red" || id == "blue" }} // clients cannot invent rooms
 
 func main() { os.Exit(command.Main(os.Args[1:], buttons)) }
