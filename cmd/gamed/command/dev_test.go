@@ -94,6 +94,9 @@ func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
 	if got := pressUntil("the new code runs"); got != "new code" || ann.Stats().Sessions != 1 {
 		t.Errorf("answered %q in session %d", got, ann.Stats().Sessions)
 	}
+	if longest > 2500*time.Millisecond { // a second, and a margin for a busy machine. A lost call is sent again after 3 s, and must not pass
+		t.Errorf("a press waited %v: players should resume within a second", longest)
+	}
 	t.Logf("the longest of %d presses took %v\n%s", presses, longest, out)
 }
 
