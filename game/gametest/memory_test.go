@@ -2,6 +2,7 @@ package gametest
 
 import (
 	"flag"
+	"fmt"
 	"runtime"
 	"strconv"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"gamed/games"
+	"gamed/protocol"
 )
 
 var abuseFor = flag.Duration("abuse", 15*time.Second, "how long the client of the memory test goes on, in fake time")
@@ -27,27 +29,34 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 	text := object{"text": strings.Repeat("x", 2000)}
 	turn := 0
 	oneOf := func(rooms int) string { turn++; return "chat:" + strconv.Itoa(turn%rooms) }
-	for name, abuse := range map[string]func(call caller, invented string){
+	labels := func(id string) object { // as many and as long as allowed
+		all := object{}
+		for i := range 8 {
+			all[fmt.Sprintf("%64d", i)] = fmt.Sprintf("%64s", id)
+		}
+		return object{"labels": all}
+	}
+	abuses := map[string]func(call caller, invented string){
 		"names rooms":      func(call caller, id string) { call("chat:"+id, "who", nil) },
 		"joins and leaves": func(call caller, id string) { call("chat:"+id, "join", nil); call("chat:"+id, "leave", nil) },
 		"joins rooms":      func(call caller, id string) { call("chat:"+id, "join", nil) },
 		"joins shows":      func(call caller, id string) { call("trivia:"+id, "join", nil) },
 		"pays strangers":   func(call caller, id string) { call("bank:", "transfer", object{"to": id, "amount": 1}) },
-		"finds matches":    func(call caller, id string) { call("duel:", "find", object{"labels": object{"x": id}}) },
+		"finds matches":    func(call caller, id string) { call("duel:", "find", labels(id)) },
 		"joins matches": func(call caller, id string) {
-			topic := call("duel:", "find", object{"labels": object{"x": id}})
+			topic := call("duel:", "find", labels(id))
 			call(topic, "join", nil)
 			call(topic, "invite", object{"player": id})
 		},
 		"plays matches": func(call caller, id string) {
-			topic := call("duel:", "find", object{"labels": object{"x": id}})
+			topic := call("duel:", "find", labels(id))
 			call(topic, "join", nil)
 			for range 120 {
 				call(topic, "move", nil)
 			}
 		},
 		"talks in turn": func(call caller, _ string) {
-			topic := oneOf(128)
+			topic := oneOf(64)
 			call(topic, "join", nil)
 			call(topic, "say", hi)
 		},
@@ -69,28 +78,64 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 			}
 			call("chat:"+id, "say", object{"text": strings.Repeat("x", 950)}) // as much as the room keeps for a lone member
 		},
-	} {
-		w := New(t, games.All()...)
-		for _, g := range games.All() {
-			w.games[g.Name] = &g
-		}
-		bad := w.Player("bad")
-		bad.OK("bank:", "deposit", object{"amount": 1_000_000})
-		before, end := heap(), w.Now().Add(*abuseFor)
-		for i := 0; w.Now().Before(end); i++ {
-			abuse(func(topic, event string, payload any) string {
-				f := bad.Start(topic, event, payload).payload.Fields()
-				w.Advance(time.Second / 60)
-				bad.unseen = nil // what the client keeps does not count
-				clear(bad.last)
-				clear(bad.seen)
-				return f.TextOr("topic", "")
-			}, "n"+strconv.Itoa(i))
-		}
-		grown := heap() - before
-		if t.Logf("%s: %d KiB", name, grown>>10); grown > 1<<20 {
-			t.Fail()
-		}
-		runtime.KeepAlive(w)
 	}
+	// A mix first fills most of the session's topics in one way, and then goes on in another.
+	mix := func(first, then string) {
+		times := 0
+		abuses[first+" and "+then] = func(call caller, id string) {
+			if times++; times <= 56 {
+				abuses[first](call, id)
+			} else {
+				abuses[then](call, id)
+			}
+		}
+	}
+	mix("joins rooms", "joins and leaves")
+	if *abuseFor >= 5*time.Minute { // these take two minutes to fill the topics
+		mix("plays matches", "joins and leaves")
+		mix("plays matches", "returns to empty rooms")
+		mix("plays matches", "pays strangers")
+		mix("talks alone", "joins and leaves")
+	}
+	for name, abuse := range abuses {
+		t.Run(name, func(t *testing.T) {
+			w := New(t, games.All()...)
+			for _, g := range games.All() {
+				w.games[g.Name] = &g
+			}
+			bad := w.Player("bad")
+			bad.OK("bank:", "deposit", object{"amount": 1_000_000})
+			before, end := heap(), w.Now().Add(*abuseFor)
+			for i := 0; w.Now().Before(end); i++ {
+				abuse(func(topic, event string, payload any) string {
+					f := bad.Start(topic, event, payload).payload.Fields()
+					w.Advance(time.Second / 60)
+					bad.unseen = nil // what the client keeps does not count
+					clear(bad.last)
+					clear(bad.seen)
+					return f.TextOr("topic", "")
+				}, "n"+strconv.Itoa(i))
+			}
+			grown := heap() - before
+			if t.Logf("%s: %d KiB", name, grown>>10); grown > 1<<20 {
+				t.Fail()
+			}
+			runtime.KeepAlive(w)
+		})
+	}
+}
+
+func TestATopicCountsForTenSecondsAfterItWasLeft(t *testing.T) {
+	w := New(t, games.All()...)
+	ann := w.Player("ann")
+	for i := range 64 {
+		ann.OK("chat:"+strconv.Itoa(i), "join", nil)
+	}
+	ann.Refused(protocol.CodeForbidden, "chat:new", "join", nil)
+	for _, event := range []string{"leave", "join", "leave"} { // to return needs no further room
+		ann.OK("chat:0", event, nil)
+	}
+	ann.Refused(protocol.CodeBusy, "chat:new", "join", nil)
+	w.Advance(10 * time.Second)
+	ann.OK("chat:new", "join", nil)
 }

@@ -146,8 +146,7 @@ func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
 		return
 	}
 	event := p.intern(c.Event)
-	if len(s.topics) >= maxTopics && event == joinEvent && !s.in(string(c.Topic)) {
-		p.fail(ref, protocol.CodeForbidden, -1, "you are in 128 topics: leave one first")
+	if event == joinEvent && p.refusesJoin(w.Now(), ref, string(c.Topic)) {
 		return
 	}
 	if pt == nil {

@@ -168,7 +168,7 @@ func (p *Entity) resumed(w *shard.Worker, call *pending, a game.Answer, offset u
 	case a.Code == protocol.CodeOK:
 		r.missed = append(r.missed, protocol.Missed{Topic: call.topic, Missed: offset != 0})
 	case a.Code == protocol.CodeNotFound: // the room does not have the player as a member any more
-		p.leave(call.topic)
+		p.leave(w.Now(), call.topic)
 		p.notifyLeft(w, call.topic)
 		r.missed = append(r.missed, protocol.Missed{Topic: call.topic, Missed: true})
 	case w.Now().Add(resumeEvery).Before(r.until): // probably the room's owner died, and a new one is taking over
@@ -295,6 +295,7 @@ func (p *Entity) endFor(w *shard.Worker, why game.DownReason) {
 	s.topics = nil
 	for _, topic := range topics {
 		p.unindex(topic)
+		p.noteLeft(w.Now(), topic)
 		p.tellLeft(w, &pending{topic: topic, left: s.id})
 	}
 	for i := range s.open { // an open call may be a join that the room has executed already

@@ -266,7 +266,7 @@ func parseSession(b []byte) (*session, bool) {
 	good = good && ok
 	s.text, s.role, s.began, s.lost, s.attempt = isText, text(), number(), number(), number()
 	n, ok := c.Array()
-	if !ok || !good || n > maxTopics {
+	if !ok || !good || n > len(b) { // not maxTopics: another version may have allowed more
 		return nil, false
 	}
 	for range n {

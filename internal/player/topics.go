@@ -2,11 +2,45 @@ package player
 
 import (
 	"slices"
+	"strings"
+	"time"
 
 	"gamed/game"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/protocol"
 )
+
+// leftFor is how long an empty room stays in memory, see vacantFor in package room.
+const leftFor = 10 * time.Second
+
+// leftTopic is a topic that the player has left, and that still counts towards maxTopics.
+type leftTopic struct {
+	topic string
+	until time.Time
+}
+
+// refusesJoin answers a join with an error if the player occupies too many rooms. Those that the player has just left count too.
+// Otherwise a client that joins and leaves at its full rate would keep 300 more rooms in memory.
+func (p *Entity) refusesJoin(now time.Time, ref uint64, topic string) bool {
+	p.left = slices.DeleteFunc(p.left, func(l leftTopic) bool { return !l.until.After(now) || p.s.in(l.topic) })
+	switch {
+	case len(p.s.topics)+len(p.left) < maxTopics || p.s.in(topic):
+		return false
+	case len(p.s.topics) >= maxTopics:
+		p.fail(ref, protocol.CodeForbidden, -1, "you are in 64 topics: leave one first")
+	case slices.ContainsFunc(p.left, func(l leftTopic) bool { return l.topic == topic }):
+		return false
+	default:
+		p.fail(ref, protocol.CodeBusy, p.left[0].until.Sub(now), "you were in 64 topics within 10 s: wait before you join another")
+	}
+	return true
+}
+
+func (p *Entity) noteLeft(now time.Time, topic string) {
+	p.left = slices.DeleteFunc(p.left, func(l leftTopic) bool { return !l.until.After(now) || l.topic == topic })
+	p.left = append(p.left, leftTopic{strings.Clone(topic), now.Add(leftFor)})
+}
 
 // joined notes that the room of topic has taken the player in as a member. The player part hears the room's notices after number noticed.
 func (p *Entity) joined(w *shard.Worker, topic string, noticed uint64) {
@@ -14,6 +48,7 @@ func (p *Entity) joined(w *shard.Worker, topic string, noticed uint64) {
 		return
 	}
 	if len(p.s.topics) >= maxTopics {
+		p.noteLeft(w.Now(), topic)
 		p.tellLeft(w, &pending{topic: topic, left: p.s.id})
 		return
 	}
@@ -41,11 +76,12 @@ func (p *Entity) index(topic string) {
 	m[p] = struct{}{}
 }
 
-func (p *Entity) leave(topic string) {
+func (p *Entity) leave(now time.Time, topic string) {
 	if i := slices.Index(p.s.topics, topic); i >= 0 {
 		p.s.topics = slices.Delete(p.s.topics, i, i+1)
 		p.dirty |= dirtySession | dirtyState
 		p.unindex(topic)
+		p.noteLeft(now, topic)
 	}
 }
 
@@ -64,7 +100,7 @@ func (p *Entity) leftRoom(w *shard.Worker, e *envelope.Envelope) {
 	if p.s == nil || p.s.id != e.Session || !p.s.in(e.Topic) {
 		return
 	}
-	p.leave(e.Topic)
+	p.leave(w.Now(), e.Topic)
 	p.notifyLeft(w, e.Topic)
 	if e.Hops > 0 { // the message took a detour, and the player may have joined again meanwhile. Telling the room makes both agree
 		p.tellLeft(w, &pending{topic: e.Topic, left: e.Session})
@@ -83,7 +119,7 @@ func (p *Entity) notifyLeft(w *shard.Worker, topic string) {
 	})
 }
 
-// staleEvery is the number of kept answers between two messages to each room. With maxTopics rooms that is one message for two calls.
+// staleEvery is the number of kept answers between two messages to each room. With maxTopics rooms that is one message for four calls.
 const staleEvery = 256
 
 // tellStaleRefs tells the session's rooms now and then which answers they may forget. The message waits in the outbox until the copies know

@@ -104,7 +104,7 @@ func (p *Entity) replied(w *shard.Worker, e *envelope.Envelope) {
 		strayed = e.Conn != 0 && !p.s.in(e.FromTopic) && !p.current(e)
 		p.joined(w, e.FromTopic, e.Offset)
 	case e.Flags&envelope.FlagLeft != 0:
-		p.leave(e.FromTopic)
+		p.leave(w.Now(), e.FromTopic)
 	}
 	a := envelope.AnswerOf(e.Event, e.Payload)
 	if e.Flags&envelope.FlagAttached != 0 && p.s != nil && p.s.id == e.Session {
