@@ -42,14 +42,12 @@ type answer struct {
 	order uint64
 	sum   uint64 // identifies the call, see actor.Fingerprint
 	frame []byte // the whole REPLY frame
-	saved bool   // the copy has it
 }
 
-// A record is: the frame's length combined with recordSaved (4 bytes), ref, order and sum (8 bytes each), frame.
+// A record is: the frame's length (4 bytes), ref, order and sum (8 bytes each), frame.
 const (
-	recordHead  = 28
-	recordSaved = 1 << 31
-	keptSpare   = 4096 // bytes; a ring up to this size is never made smaller
+	recordHead = 28
+	keptSpare  = 4096 // bytes; a ring up to this size is never made smaller
 )
 
 // verdict says what is known of a ref: not used yet or free to use again, answered with the answer kept, or too old to tell.
@@ -111,9 +109,7 @@ func (a *answers) drop() {
 	b := a.ring[a.first:]
 	ref := binary.LittleEndian.Uint64(b[4:])
 	a.dropped = max(a.dropped, ref)
-	if binary.LittleEndian.Uint32(b)&recordSaved != 0 {
-		a.forget = append(a.forget, ref)
-	}
+	a.forget = append(a.forget, ref)
 	a.first = a.after(a.first)
 	a.count--
 }
@@ -138,11 +134,7 @@ func (a *answers) write(k answer) (at uint32) {
 	need := uint32(recordHead + len(k.frame))
 	at = a.next
 	b := a.ring[at : at+need]
-	size := uint32(len(k.frame))
-	if k.saved {
-		size |= recordSaved
-	}
-	binary.LittleEndian.PutUint32(b, size)
+	binary.LittleEndian.PutUint32(b, uint32(len(k.frame)))
 	binary.LittleEndian.PutUint64(b[4:], k.ref)
 	binary.LittleEndian.PutUint64(b[12:], k.order)
 	binary.LittleEndian.PutUint64(b[20:], k.sum)
@@ -197,23 +189,18 @@ func (a *answers) resize(size uint32) {
 func (a *answers) at(at uint32) answer {
 	b := a.ring[at:]
 	size := binary.LittleEndian.Uint32(b)
-	end := recordHead + size&^recordSaved
+	end := recordHead + size
 	return answer{ref: binary.LittleEndian.Uint64(b[4:]), order: binary.LittleEndian.Uint64(b[12:]), sum: binary.LittleEndian.Uint64(b[20:]),
-		frame: b[recordHead:end:end], saved: size&recordSaved != 0}
+		frame: b[recordHead:end:end]}
 }
 
 // after returns where the record behind this one begins.
 func (a *answers) after(at uint32) uint32 {
-	next := at + recordHead + binary.LittleEndian.Uint32(a.ring[at:])&^recordSaved
+	next := at + recordHead + binary.LittleEndian.Uint32(a.ring[at:])
 	if next == a.end && a.next <= at {
 		return 0
 	}
 	return next
-}
-
-// save marks the record at at: the copy has it.
-func (a *answers) save(at uint32) {
-	binary.LittleEndian.PutUint32(a.ring[at:], binary.LittleEndian.Uint32(a.ring[at:])|recordSaved)
 }
 
 // all yields every kept answer with its place, the oldest first.

@@ -24,19 +24,12 @@ func TestAnswersAreTheLast(t *testing.T) {
 		}
 		var a answers
 		var model []answer
-		var dropped, forget []uint64
+		var dropped []uint64
 		for ref := range uint64(rapid.IntRange(1, 600).Draw(t, "calls")) {
 			k := answer{ref: ref + 1, order: ref + 1, sum: r.Uint64(), frame: frame()}
-			at := a.keep(k.ref, k.sum, k.frame)
-			if r.IntN(3) == 0 {
-				a.save(at)
-				k.saved = true
-			}
+			a.keep(k.ref, k.sum, k.frame)
 			if model = append(model, k); len(model) > keptAnswers {
 				dropped = append(dropped, model[0].ref)
-				if model[0].saved {
-					forget = append(forget, model[0].ref)
-				}
 				model = model[1:]
 			}
 			if r.IntN(100) == 0 {
@@ -52,15 +45,15 @@ func TestAnswersAreTheLast(t *testing.T) {
 		i := 0
 		used := 0
 		for at, k := range a.all() {
-			if m := model[i]; k.ref != m.ref || k.order != m.order || k.sum != m.sum || k.saved != m.saved || !bytes.Equal(k.frame, m.frame) {
-				t.Fatalf("answer %d of %d at %d is ref %d, order %d, saved %v, %d bytes, should be ref %d, order %d, saved %v, %d bytes",
-					i, len(model), at, k.ref, k.order, k.saved, len(k.frame), m.ref, m.order, m.saved, len(m.frame))
+			if m := model[i]; k.ref != m.ref || k.order != m.order || k.sum != m.sum || !bytes.Equal(k.frame, m.frame) {
+				t.Fatalf("answer %d of %d at %d is ref %d, order %d, %d bytes, should be ref %d, order %d, %d bytes",
+					i, len(model), at, k.ref, k.order, len(k.frame), m.ref, m.order, len(m.frame))
 			}
 			used += recordHead + len(k.frame)
 			i++
 		}
-		if i != len(model) || len(a.forget) != len(forget) || len(dropped) > 0 && a.dropped != dropped[len(dropped)-1] {
-			t.Fatalf("%d kept, %d to forget, dropped up to %d; should be %d, %d, %v", i, len(a.forget), a.dropped, len(model), len(forget), dropped)
+		if i != len(model) || len(a.forget) != len(dropped) || len(dropped) > 0 && a.dropped != dropped[len(dropped)-1] {
+			t.Fatalf("%d kept, %d to forget, dropped up to %d; should be %d, %d, %v", i, len(a.forget), a.dropped, len(model), len(dropped), dropped)
 		}
 		if limit := max(keptSpare, 4*used); len(a.ring) > limit+limit/2 {
 			t.Fatalf("%d bytes for %d answers of %d", len(a.ring), i, used)

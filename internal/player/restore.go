@@ -106,7 +106,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 			p.d.Log.Error("an answer from the copy is damaged and lost", "key", p.key, "ref", ref)
 			continue
 		}
-		kept = append(kept, answer{ref: n, order: order, sum: sum, frame: c.Rest(), saved: true})
+		kept = append(kept, answer{ref: n, order: order, sum: sum, frame: c.Rest()})
 	}
 	a := &s.answers
 	if refs := numbers(sections[refsSection]); len(refs) >= 2 {

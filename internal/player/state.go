@@ -45,7 +45,6 @@ func answerName(ref uint64) string { return answerSection + strconv.FormatUint(r
 // recordAnswer adds the kept answer at at to the message's change.
 func (p *Entity) recordAnswer(at uint32) {
 	p.forgetAnswers()
-	p.s.answers.save(at)
 	p.putAnswer(&p.l.change, p.s.answers.at(at))
 	p.recordRefs(&p.l.change)
 }
@@ -101,9 +100,7 @@ func (p *Entity) recordOpen(c *state.Change, all bool) {
 func (p *Entity) endAnswers(s *session) {
 	c := &p.l.change
 	for _, a := range s.answers.all() {
-		if a.saved {
-			c.Delete(answerName(a.ref))
-		}
+		c.Delete(answerName(a.ref))
 	}
 	for _, ref := range s.answers.forget {
 		c.Delete(answerName(ref))
@@ -177,8 +174,7 @@ func (p *Entity) whole(c *state.Change) {
 	if p.s != nil {
 		p.recordRefs(c)
 		c.Grow(int(p.s.answers.used()))
-		for at, a := range p.s.answers.all() {
-			p.s.answers.save(at)
+		for _, a := range p.s.answers.all() {
 			p.putAnswer(c, a)
 		}
 	}
