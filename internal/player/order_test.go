@@ -180,3 +180,18 @@ func TestTheLastAttemptAtARoomCounts(t *testing.T) {
 		}
 	})
 }
+
+// A refusal of an earlier attempt comes late, when the next owner has the call. It must not end the call.
+func TestALateRefusalOfTheLastOwnerIsIgnored(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(1, "")
+		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
+		time.Sleep(roomWait + time.Second)
+		r.entity(func(w *shard.Worker, p *Entity) {
+			term := p.s.open[0].room.term
+			if !p.returned(w, 1, term-1) || p.returned(w, 1, term) {
+				t.Error("only the present owner's refusal may end the call")
+			}
+		})
+	})
+}

@@ -119,10 +119,13 @@ func (p *Entity) lookAgain(at time.Time) {
 func (p *Entity) returned(w *shard.Worker, ref, term uint64) bool {
 	i := slices.IndexFunc(p.s.open, func(o openCall) bool { return o.ref == ref })
 	o := &p.s.open[i]
-	if o.room == nil || w.Now().Sub(o.begun()) >= roomWait {
+	switch {
+	case o.room == nil:
 		return false
-	}
-	if term >= o.room.term { // otherwise the call was sent to another owner meanwhile
+	case term < o.room.term: // the call was sent to another owner meanwhile. If it failed now, later calls would overtake it
+	case w.Now().Sub(o.begun()) >= roomWait:
+		return false
+	default:
 		p.unreached(w, o.room)
 	}
 	return true

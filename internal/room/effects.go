@@ -290,12 +290,26 @@ func (h *Home) dropped(w *shard.Worker, e *envelope.Envelope) {
 	}
 }
 
+// hasResumed reports whether e repeats a resume that missed nothing, although the history has moved on since. The socket has got the stream
+// all the time. If the room said "missed" now, the topic's state could overtake pushes that are on their way.
+func (h *Home) hasResumed(m *member, e *envelope.Envelope) bool {
+	if !m.attached || m.conn != e.Conn || m.node != e.Node || e.Event != "seen" || m.since != e.Offset || m.joined > e.Offset {
+		return false
+	}
+	frames, missed := h.stream.Since(m.since)
+	return missed || tooLong(frames, e.Payload)
+}
+
 // resume continues a member's stream at another connection.
 func (h *Home) resume(w *shard.Worker, e *envelope.Envelope) {
 	r := envelope.Envelope{Kind: envelope.Reply, Key: e.From, Ref: e.Ref, FromTopic: h.topic, Event: string(protocol.CodeOK)}
 	m := h.member(e.From, e.Session)
 	if m == nil {
 		r.Event = string(protocol.CodeNotFound)
+		h.o.Route(&r)
+		return
+	}
+	if h.hasResumed(m, e) {
 		h.o.Route(&r)
 		return
 	}

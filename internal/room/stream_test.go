@@ -280,3 +280,20 @@ func TestAnEmptyRoomKeepsNoHistory(t *testing.T) {
 		}
 	})
 }
+
+// The player's owner has died during a resume, and the next one repeats it much later.
+func TestARepeatedResumeMissesNothing(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.ok("bob", "join", nil)
+		r.resume("bob", 50, 0)
+		for range 300 {
+			r.ok("ann", "say", text("more than the history has"))
+		}
+		if a, at := r.resume("bob", 50, 0); a.Event != "ok" || a.Offset != 0 || at != nil {
+			t.Errorf("the same socket: %+v %+v", a, at)
+		}
+		if a, _ := r.resume("bob", 51, 0); a.Offset != 1 {
+			t.Errorf("another socket has missed pushes: %+v", a)
+		}
+	})
+}

@@ -215,6 +215,7 @@ func (c *client) pushed(p protocol.Push) {
 	if p.Offset == 0 {
 		return
 	}
+	c.logf("push %d %s", p.Offset, p.Event)
 	if c.offset = p.Offset; w.forks || string(p.Event) == "state" {
 		c.missed = true
 		return
