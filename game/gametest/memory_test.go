@@ -32,7 +32,7 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 	labels := func(id string) object { // as many and as long as allowed
 		all := object{}
 		for i := range 8 {
-			all[fmt.Sprintf("%64d", i)] = fmt.Sprintf("%64s", id)
+			all[fmt.Sprintf("%8d", i)] = fmt.Sprintf("%8s", id)
 		}
 		return object{"labels": all}
 	}
@@ -56,7 +56,7 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 			}
 		},
 		"talks in turn": func(call caller, _ string) {
-			topic := oneOf(64)
+			topic := oneOf(128)
 			call(topic, "join", nil)
 			call(topic, "say", hi)
 		},
@@ -83,15 +83,20 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 	mix := func(first, then string) {
 		times := 0
 		abuses[first+" and "+then] = func(call caller, id string) {
-			if times++; times <= 56 {
+			if times++; times <= 120 {
 				abuses[first](call, id)
 			} else {
 				abuses[then](call, id)
 			}
 		}
 	}
+	abuses["asks for long labels"] = func(call caller, id string) {
+		if topic := call("duel:", "find", object{"labels": object{"a": strings.Repeat("x", 64), "b": fmt.Sprintf("%64s", id)}}); topic != "" {
+			t.Error("a match was opened")
+		}
+	}
 	mix("joins rooms", "joins and leaves")
-	if *abuseFor >= 5*time.Minute { // these take two minutes to fill the topics
+	if *abuseFor >= 5*time.Minute { // these take four minutes to fill the topics
 		mix("plays matches", "joins and leaves")
 		mix("plays matches", "returns to empty rooms")
 		mix("plays matches", "pays strangers")
@@ -128,7 +133,7 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 func TestATopicCountsForTenSecondsAfterItWasLeft(t *testing.T) {
 	w := New(t, games.All()...)
 	ann := w.Player("ann")
-	for i := range 64 {
+	for i := range 128 {
 		ann.OK("chat:"+strconv.Itoa(i), "join", nil)
 	}
 	ann.Refused(protocol.CodeForbidden, "chat:new", "join", nil)

@@ -82,7 +82,17 @@ type fighter struct {
 	Ready        int // the tick from which the fighter can strike
 }
 
-func (m *match) open(*game.RoomContext, game.Labels) error {
+// maxLabels is the most bytes that the names and values of a match's labels may have. Clients choose them, and can open 128 matches each.
+const maxLabels = 128
+
+func (m *match) open(_ *game.RoomContext, labels game.Labels) error {
+	size := 0
+	for name, value := range labels {
+		size += len(name) + len(value)
+	}
+	if size > maxLabels {
+		return game.Refuse(protocol.CodeInvalid, "labels: %d bytes, at most %d", size, maxLabels)
+	}
 	m.Round = 1
 	return nil
 }

@@ -95,7 +95,7 @@ func NewLocal(tallies *tally.Set) *Local {
 const (
 	maxParts  = 256              // game parts in memory, each for one topic
 	fewTopics = 4                // beyond so many topics, a room in which the player is alone keeps a short history; see envelope.FlagManyTopics
-	maxTopics = 64               // topics whose room has the session as a member; see also refusesJoin
+	maxTopics = 128              // topics whose room has the session as a member; see also refusesJoin
 	callLimit = 10 * time.Second // the longest time that a client's call may be open
 	helloWait = 5 * time.Second  // the longest wait for the rooms' answers to a resume
 )

@@ -28,11 +28,11 @@ func (p *Entity) refusesJoin(now time.Time, ref uint64, topic string) bool {
 	case len(p.s.topics)+len(p.left) < maxTopics || p.s.in(topic):
 		return false
 	case len(p.s.topics) >= maxTopics:
-		p.fail(ref, protocol.CodeForbidden, -1, "you are in 64 topics: leave one first")
+		p.fail(ref, protocol.CodeForbidden, -1, "you are in 128 topics: leave one first")
 	case slices.ContainsFunc(p.left, func(l leftTopic) bool { return l.topic == topic }):
 		return false
 	default:
-		p.fail(ref, protocol.CodeBusy, p.left[0].until.Sub(now), "you were in 64 topics within 10 s: wait before you join another")
+		p.fail(ref, protocol.CodeBusy, p.left[0].until.Sub(now), "you were in 128 topics within 10 s: wait before you join another")
 	}
 	return true
 }
@@ -119,7 +119,7 @@ func (p *Entity) notifyLeft(w *shard.Worker, topic string) {
 	})
 }
 
-// staleEvery is the number of kept answers between two messages to each room. With maxTopics rooms that is one message for four calls.
+// staleEvery is the number of kept answers between two messages to each room. With maxTopics rooms that is one message for two calls.
 const staleEvery = 256
 
 // tellStaleRefs tells the session's rooms now and then which answers they may forget. The message waits in the outbox until the copies know
