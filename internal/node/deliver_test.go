@@ -207,6 +207,7 @@ func TestGiftsArriveOnce(t *testing.T) {
 // The network splits while players and rooms give each other coins. Afterwards every gift that either side acknowledged counts once. The
 // smaller side's commands are executed again, and receivers recognise the messages that they have got before.
 func TestGiftsAcrossASplit(t *testing.T) {
+	t.Parallel()
 	nodes := startCluster(t, 3, nil)
 	f := openFair(t, 0)
 	for i := range 10 {
@@ -231,6 +232,7 @@ func TestGiftsAcrossASplit(t *testing.T) {
 // All nodes stop and start again while coins are under way. In about one run of a hundred, the store lacks the last change of an entity
 // that was just moving between two nodes when both stopped. Until that is repaired, the test runs only on request.
 func TestGiftsSurviveARestartOfAll(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	onDisk := func(c *config.Config) { c.Store, c.DataDir = "bolt", filepath.Join(dir, c.Node) }
 	nodes := startCluster(t, 3, onDisk)

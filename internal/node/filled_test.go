@@ -12,6 +12,7 @@ import (
 // TestSplitRightAfterATableChange splits a cluster as soon as a node has joined: most copies are new and not full. Whatever either side
 // serves then is what was acknowledged; the rest waits, and is there after the heal.
 func TestSplitRightAfterATableChange(t *testing.T) {
+	t.Parallel()
 	const players = 300
 	nodes := startCluster(t, 3, nil)
 	name := func(i int) string { return fmt.Sprint("split", i) }

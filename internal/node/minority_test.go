@@ -30,6 +30,7 @@ func TestPlayersAreSentAwayOnce(t *testing.T) {
 // TestUnderQuorumTheMajorityKeepsItsPlayers: one node is cut off. No other node may take over its partitions until its lease has ended.
 // Players of the other nodes wait that long. Their sockets stay open, and they need not repeat anything.
 func TestUnderQuorumTheMajorityKeepsItsPlayers(t *testing.T) {
+	t.Parallel()
 	nodes := startCluster(t, 3, func(c *config.Config) { c.Policy = "quorum" })
 	filled(t, nodes)
 	room := "chat:" + named(t, chatKey, nodes[1], nil)
@@ -49,6 +50,7 @@ func TestUnderQuorumTheMajorityKeepsItsPlayers(t *testing.T) {
 // TestUnderQuorumTheMinorityStops: the smaller side acknowledges nothing, is not ready and sends its players away. After the split has
 // healed, it serves again.
 func TestUnderQuorumTheMinorityStops(t *testing.T) {
+	t.Parallel()
 	nodes := startCluster(t, 3, func(c *config.Config) { c.Policy = "quorum" })
 	one, rest := nodes[:1], nodes[1:]
 	name := named(t, playerKey, nodes[0], nodes[1])

@@ -19,6 +19,7 @@ func (r *raw) deposit(ref uint64) protocol.Reply {
 // TestACallRefusedAtTheGatewayIsNeverStale: the gateway refuses a call, and the client sends it again much later. It must still be
 // executed.
 func TestACallRefusedAtTheGatewayIsNeverStale(t *testing.T) {
+	t.Parallel()
 	for story, refuse := range map[string]func(t *testing.T, n *running, r *raw){
 		"its player's worker is busy": func(t *testing.T, n *running, r *raw) {
 			release := make(chan struct{})

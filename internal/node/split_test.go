@@ -113,6 +113,7 @@ func balance(t *testing.T, name string, n *running) int64 {
 
 // TestBothSidesOfASplitKeepWhatTheyAcknowledged cuts one node off. The same players deposit on both sides, then the split heals.
 func TestBothSidesOfASplitKeepWhatTheyAcknowledged(t *testing.T) {
+	t.Parallel()
 	nodes := startCluster(t, 3, nil)
 	one, rest := nodes[:1], nodes[1:]
 	var players []string
@@ -155,6 +156,7 @@ func TestBothSidesOfASplitKeepWhatTheyAcknowledged(t *testing.T) {
 // TestOneSidesCommandsAreExecutedAgain: Ann has 10. Whatever the two sides of a split acknowledge counts once. That includes a transfer,
 // and calls that were under way when the link broke. The conflict log lists what does not count.
 func TestOneSidesCommandsAreExecutedAgain(t *testing.T) {
+	t.Parallel()
 	nodes := startCluster(t, 3, nil)
 	one, rest := nodes[:1], nodes[1:]
 	amount := func(n int64) *game.Map { return game.NewMap().Int("amount", n) }
@@ -206,6 +208,7 @@ func TestOneSidesCommandsAreExecutedAgain(t *testing.T) {
 // TestOnlyOneSideHasAPartition: if one side has no copy of a partition, the partition is unavailable there. After the split has healed it
 // is unchanged.
 func TestOnlyOneSideHasAPartition(t *testing.T) {
+	t.Parallel()
 	nodes := startCluster(t, 3, nil)
 	one, rest := nodes[:1], nodes[1:]
 	name := named(t, playerKey, nodes[1], nodes[2])
@@ -229,6 +232,7 @@ func TestOnlyOneSideHasAPartition(t *testing.T) {
 // TestANodeDiesWhileASplitHeals: on one side, a node has taken over the players. It is killed as soon as there is one table again. Its
 // copy on that side has what it acknowledged. What the other side acknowledged follows within seconds.
 func TestANodeDiesWhileASplitHeals(t *testing.T) {
+	t.Parallel()
 	nodes := startCluster(t, 3, nil)
 	one, rest := nodes[:1], nodes[1:]
 	var players []string

@@ -34,6 +34,7 @@ func (r *running) end(t *testing.T) {
 // node was away. It must not use these, and must not create empty accounts. It answers "unavailable" until one of the two nodes is back
 // with its disk.
 func TestTwoNodesDieAtOnce(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	onDisk := func(c *config.Config) { c.Store, c.DataDir = "bolt", filepath.Join(dir, c.Node) }
 	nodes := startCluster(t, 3, onDisk)
@@ -109,6 +110,7 @@ func TestTwoNodesDieAtOnce(t *testing.T) {
 // The database hangs and later answers again. Durable commands are refused, or their outcome is unknown at first; in the end each counts
 // once. Everything else continues.
 func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
+	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
 	n := start(t, "n1", func(c *config.Config) { c.Store, c.Idle = url, time.Second })
@@ -187,6 +189,7 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 
 // The owner dies while the database hangs. The next owner has the deposit and its answer, and must not give that answer yet.
 func TestTheNextOwnerWaitsForTheStore(t *testing.T) {
+	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
 	nodes := startCluster(t, 2, func(c *config.Config) { c.Store = url })

@@ -195,3 +195,23 @@ func TestALateRefusalOfTheLastOwnerIsIgnored(t *testing.T) {
 		})
 	})
 }
+
+func TestALateResumeOfAnOldSocketIsNoticed(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(2, "")
+		for _, conn := range []uint64{2, 1} {
+			r.drain()
+			r.entity(func(w *shard.Worker, p *Entity) {
+				p.s.topics = []string{"rooms:a"}
+				p.Handle(w, &envelope.Envelope{Kind: envelope.Reply, FromTopic: "rooms:a", Event: "ok", Conn: conn, Node: p.s.node})
+			})
+			closed := false
+			for _, e := range r.drain() {
+				closed = closed || e.Kind == envelope.Out && e.Flags&envelope.FlagClose != 0
+			}
+			if closed != (conn == 1) {
+				t.Errorf("the stream goes to socket %d: the client is told to resume: %v", conn, closed)
+			}
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package player
 
 import (
+	"slices"
 	"time"
 
 	"gamed/game"
@@ -93,9 +94,10 @@ func (p *Entity) wait(call *pending, deadline time.Time) (ok bool) {
 
 // replied handles the answer to a call, of the client or of the entity's own.
 func (p *Entity) replied(w *shard.Worker, e *envelope.Envelope) {
-	strayed := false // the player joined over a socket that has been replaced since
+	strayed := false // the player joined or resumed over a socket that has been replaced since
 	switch {
 	case e.Session == "":
+		strayed = p.isLateResume(e)
 	case p.s == nil || p.s.id != e.Session:
 		if e.Flags&envelope.FlagJoined != 0 { // the session ended while its call to join was on the way
 			p.tellLeft(w, &pending{topic: e.FromTopic, left: e.Session})
@@ -119,6 +121,7 @@ func (p *Entity) replied(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 	if r := p.s.resume; r != nil { // the player's other rooms are being resumed; this one is added to them
+		r.missed = slices.DeleteFunc(r.missed, func(m protocol.Missed) bool { return m.Topic == e.FromTopic })
 		r.left++
 		r.seen = append(r.seen, protocol.Seen{Topic: e.FromTopic})
 		p.askRoom(w, &pending{topic: e.FromTopic, resume: r})
@@ -126,6 +129,16 @@ func (p *Entity) replied(w *shard.Worker, e *envelope.Envelope) {
 	}
 	p.flush()
 	p.resumeFor(e.FromTopic)
+}
+
+// isLateResume reports whether a room has given its stream to an old socket, after it had given it to the present one. Example: the old
+// socket's resume waited on a paused node. The client would stay connected and hear nothing of the room.
+func (p *Entity) isLateResume(e *envelope.Envelope) bool {
+	s := p.s
+	if e.Conn == 0 || e.Event != string(protocol.CodeOK) || s == nil || s.conn == 0 || p.current(e) || !s.in(e.FromTopic) {
+		return false
+	}
+	return s.resume == nil || slices.ContainsFunc(s.resume.missed, func(m protocol.Missed) bool { return m.Topic == e.FromTopic })
 }
 
 // answered delivers the outcome of a call to its caller.

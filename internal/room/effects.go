@@ -309,6 +309,7 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope) {
 		h.o.Route(&r)
 		return
 	}
+	r.Conn, r.Node = e.Conn, e.Node // the player may have another socket by now
 	if h.hasResumed(m, e) {
 		h.o.Route(&r)
 		return

@@ -229,7 +229,13 @@ func (d *draft) awaits(p uint16, h *holding) bool {
 				others = append(others, m.ID)
 			}
 		}
-		if len(others) >= len(d.Nodes) {
+		stayed := 0 // nodes that have just started do not make this side larger: their last lives may have been drained on the other one
+		for _, id := range d.Nodes {
+			if d.old.Has(id) {
+				stayed++
+			}
+		}
+		if len(others) >= stayed {
 			d.Former[p] = d.silent(others)
 		}
 	}
