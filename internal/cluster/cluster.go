@@ -25,7 +25,7 @@ import (
 const (
 	heartbeat     = 500 * time.Millisecond
 	leaveWait     = 500 * time.Millisecond // time for gossip to spread a goodbye
-	moveWait  = 3 * time.Second        // time for the other nodes to take over what this node owned
+	moveWait      = 3 * time.Second        // time for the other nodes to take over what this node owned
 	announceWait  = time.Second
 	announceEvery = 500 * time.Millisecond
 	pollEvery     = 20 * time.Millisecond

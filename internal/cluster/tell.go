@@ -14,17 +14,17 @@ func (l *loop) tellOf(a agreement.Action) {
 	switch a := a.(type) {
 	case agreement.Absorbed:
 		text := fmt.Sprintf("the side of %s with table %d and %d nodes is taken in", a.Rival.Coordinator, a.Rival.Term, len(a.Rival.Nodes))
-		l.c.log.Warn("two sides of a split are one again: "+text, "term", term)
+		l.c.log.Info("two sides of a split are one again", "detail", text, "term", term)
 		l.event(EventAbsorbed, shard.NodeID{Name: a.Rival.Coordinator}, text)
 	case agreement.Emptied:
 		text := fmt.Sprintf("%d partitions begin anew, because all nodes that had them are dead: %s", a.Partitions, names(a.Nodes))
 		l.c.metrics.lost.Add(float64(a.Partitions))
-		l.c.log.Error("state is lost, unless a store has it: "+text, "term", term)
+		l.c.log.Error("state is lost, unless a store has it", "detail", text, "term", term)
 		l.event(EventLost, shard.NodeID{}, text)
 	case agreement.Partial:
 		text := fmt.Sprintf("%d partitions continue from an older state, because their owner and all copies are dead: %s", a.Partitions, names(a.Nodes))
 		l.c.metrics.partial.Add(float64(a.Partitions))
-		l.c.log.Warn("changes may be lost: "+text, "term", term)
+		l.c.log.Warn("changes may be lost", "detail", text, "term", term)
 		l.event(EventPartial, shard.NodeID{}, text)
 	case agreement.Forgotten:
 		l.c.log.Warn("missing node forgotten", "node", a.ID.String(), "term", term)

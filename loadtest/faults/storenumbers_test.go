@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -62,7 +63,7 @@ func TestEagerRestore(t *testing.T) {
 	})
 }
 
-// crowd lets players call as fast as they can, or with a pause. It returns the sorted times of the calls that succeeded.
+// crowd lets players call with a mean pause. It returns the sorted times of the calls that succeeded.
 func crowd(ctx context.Context, players []*client.Client, d, pause time.Duration, topic, event string) (times []time.Duration) {
 	ctx, stop := context.WithTimeout(ctx, d)
 	defer stop()
@@ -71,7 +72,7 @@ func crowd(ctx context.Context, players []*client.Client, d, pause time.Duration
 	payload := game.NewMap().Int("amount", 1).Payload()
 	for _, c := range players {
 		all.Go(func() {
-			for until(ctx, pause) {
+			for until(ctx, pause/2+rand.N(pause)) { // with equal pauses all would call at the same moment, and wait for each other
 				began := time.Now()
 				if _, err := c.Call(ctx, topic, event, payload); err == nil {
 					mu.Lock()
@@ -128,15 +129,17 @@ func TestStoreNumbers(t *testing.T) {
 			p99 := func() float64 {
 				var saving sync.WaitGroup
 				defer saving.Wait()
-				saving.Go(func() { crowd(t.Context(), players[100:], 2*time.Second, 200*time.Millisecond, "bank:", "deposit") })
-				times := crowd(t.Context(), players[:100], 2*time.Second, 20*time.Millisecond, "echo:", "echo")
+				saving.Go(func() { crowd(t.Context(), players[100:], 4*time.Second, 200*time.Millisecond, "bank:", "deposit") })
+				times := crowd(t.Context(), players[:100], 4*time.Second, 20*time.Millisecond, "echo:", "echo")
 				return times[len(times)*99/100].Seconds()
 			}
 			var ratios []float64
 			for range 5 {
 				well := p99()
 				do[0](t)
-				ratios = append(ratios, p99()/well)
+				ill := p99()
+				t.Logf("p99 %.2f ms, then %.2f ms", well*1e3, ill*1e3)
+				ratios = append(ratios, ill/well)
 				do[1](t)
 				w.must(w.says("store", false))
 			}
