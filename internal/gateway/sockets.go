@@ -109,17 +109,18 @@ func (g *Gateway) Conn(id uint64) Conn {
 	return nil
 }
 
-// SendAll sends frames that are not urgent to every client, until ctx ends. Unlike the other methods it blocks: it writes to at most 25,000
-// sockets a second, so that a node which is taking over players has time for them.
+// SendAll sends frames that are not urgent to every client, until ctx ends. Unlike the other methods it blocks: it writes for a fifth
+// of the time, so that a node which is taking over players has time for them.
 func (g *Gateway) SendAll(ctx context.Context, frames []byte) {
-	sent := 0
+	sent, began := 0, time.Now()
 	for l := range g.all {
 		l.conn.Send(frames)
 		if sent++; sent%250 == 0 {
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(10 * time.Millisecond):
+			case <-time.After(min(4*time.Since(began), time.Second)):
+				began = time.Now()
 			}
 		}
 	}

@@ -215,3 +215,21 @@ func TestALateResumeOfAnOldSocketIsNoticed(t *testing.T) {
 		}
 	})
 }
+
+func TestARepeatedHelloAsksTheRoomsOnlyOverANewLink(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(1, "")
+		r.entity(func(_ *shard.Worker, p *Entity) { p.s.topics = []string{"rooms:a"} })
+		for i, want := range []int{1, 0, 1} {
+			if r.drain(); i == 2 {
+				r.links.Add(1)
+			}
+			r.entity(func(w *shard.Worker, p *Entity) {
+				p.Handle(w, &envelope.Envelope{Kind: envelope.Hello, Conn: 1, Node: p.s.node, Session: p.s.id})
+			})
+			if got := r.refs("rooms:a"); len(got) != want {
+				t.Errorf("HELLO %d: the room was asked %d times, want %d", i+1, len(got), want)
+			}
+		}
+	})
+}

@@ -77,7 +77,10 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 	s := p.s
-	again := s != nil && s.conn != 0 && p.current(e) // the gateway sent the same HELLO again, because the player has a new owner
+	again := s != nil && s.conn != 0 && p.current(e) // the gateway sent the same HELLO again, because the player has a new owner or the answer is late
+	if again && p.isResuming() {
+		return
+	}
 	if !again {
 		defer p.tookOver(w, e)
 	}
@@ -133,6 +136,14 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 	}
 }
 
+// isResuming reports whether the rooms' answers to a resume can still come. To ask again would discard them. When 10,000 members of a
+// dead gateway resume at once, answers take longer than the pause between two HELLOs, and no resume would ever end.
+func (p *Entity) isResuming() bool {
+	lost := p.s.resume == nil
+	p.calls.Each(func(c *pending) { lost = lost || c.resume == p.s.resume && c.link != p.d.Link(c.to) })
+	return !lost
+}
+
 // replayBytes bounds what the rooms of a session may replay, because the connection keeps it in memory until WELCOME. It is enough for the
 // whole histories of ten rooms. If the session has more rooms, each gets an equal share.
 const replayBytes = 10 * stream.MaxBytes
@@ -150,6 +161,7 @@ func (p *Entity) askRoom(w *shard.Worker, call *pending) {
 		e.Payload = protocol.AppendUint(nil, uint64(replayBytes/n))
 	}
 	call.to, call.place = p.owner(e.Key), p.d.Replica.PlaceOf(e.Key)
+	call.link = p.d.Link(call.to)
 	if !p.wait(call, s.resume.until) {
 		p.again = append(p.again, later{w.Now().Add(resumeEvery), call})
 		return
@@ -172,7 +184,8 @@ func (p *Entity) resumed(w *shard.Worker, call *pending, a game.Answer, offset u
 		p.notifyLeft(w, call.topic)
 		r.missed = append(r.missed, protocol.Missed{Topic: call.topic, Missed: true})
 	case w.Now().Add(resumeEvery).Before(r.until): // probably the room's owner died, and a new one is taking over
-		p.again = append(p.again, later{w.Now().Add(resumeEvery), call})
+		pause := max(resumeEvery, (helloWait-r.until.Sub(w.Now()))/8)
+		p.again = append(p.again, later{w.Now().Add(pause), call})
 		return
 	default:
 		p.send(envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "topic " + call.topic + " cannot be reached", RetryMS: 1000}))

@@ -17,6 +17,7 @@ import (
 //   - the message to a room that a session has left it
 //   - a task
 type pending struct {
+	link   uint64 // of a resume: the number of the link that it was sent over
 	ref    uint64
 	topic  string // the topic of the part that called, or of the room
 	tag    string
