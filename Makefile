@@ -70,7 +70,7 @@ sim-large: ## 100 simulated nodes form, lose a link and a node, and heal; checks
 	go test -count=1 -timeout 30m -run SimLarge ./internal/cluster -sim.nodes 100 -v
 
 big-show: bin/gamed-load ## 100,000 players on 8 nodes, one killed during a question; writes bin/big-show.html; needs an idle machine
-	$(LOAD) show --gamed bin/gamed --players 100000 --nodes 8 --node-arg=--heartbeat=60s --questions 2 --seconds 30 --pause 5 --fault '10s:kill n2' --max-errors 0% --html bin/big-show.html
+	$(LOAD) show --gamed bin/gamed --players 100000 --nodes 8 --node-arg=--heartbeat=60s --questions 2 --seconds 45 --pause 5 --fault '15s:kill n2' --max-errors 0% --html bin/big-show.html
 
 sim-long: ## HOURS (24) of five nodes over a bad network in memory, with real memberlist; half an hour or more
 	GAMED_SIM_HOURS=$(HOURS) go test -count=1 -timeout 0 -run Sim ./internal/cluster -v
