@@ -126,16 +126,31 @@ func (w *Worker) strayParked(mine func(part uint16) bool) {
 }
 
 // unparkLate refuses the messages that have been parked for longer than parkedFor.
+//
+// A client's call to a room stays until its sender has given it up. If it were refused earlier, the same client's later calls would stay
+// and overtake it.
 func (w *Worker) unparkLate() {
-	n := 0
-	for n < len(w.park.items) && w.now.Sub(w.park.items[n].at) > parkedFor {
-		w.refuse(&w.park.items[n].item, ErrNoOwner)
-		n++
+	items, old := w.park.items, 0
+	for old < len(items) && w.now.Sub(items[old].at) > parkedFor {
+		it := &items[old]
+		if old++; it.env.Kind != envelope.Call || !keptBySender(&it.env) || w.now.Sub(it.at) > roomCallFor {
+			w.refuse(&it.item, ErrNoOwner)
+		}
 	}
-	if n > 0 {
-		w.unpark(n)
+	gone := old
+	for i := old - 1; i >= 0; i-- { // moves those that stay behind those that were refused
+		if items[i].buf != nil {
+			gone--
+			items[gone] = items[i]
+		}
+	}
+	if gone > 0 {
+		w.unpark(gone)
 	}
 }
+
+// roomCallFor is how long a player's entity keeps a client's call open.
+const roomCallFor = 10 * time.Second
 
 func (w *Worker) refuse(it *item, why error) {
 	if f := w.all.opt.Refuse; f != nil && it.env.Kind != envelope.Acked {

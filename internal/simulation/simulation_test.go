@@ -296,3 +296,8 @@ func TestWhatRemainsComesToItsOwner(t *testing.T) {
 		w.slots[4].kill(false)
 	})
 }
+
+// The room's owner has parked calls when it is paused. It must not refuse the old ones, and then execute later ones of the same speakers.
+func TestSimARoomWaitsForItsLease(t *testing.T) {
+	seeds(t, 3, 100, func(w *world) { w.play("nodes 3 quorum\n0s split 1,2|3\n2100ms pause 1 4750ms\n3100ms mend") })
+}
