@@ -170,7 +170,7 @@ func (c *Core) partitionsOptions() replica.PartitionsOptions {
 	commits := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "gamed_replica_commit_seconds", NativeHistogramBucketFactor: 1.1,
 		Help: "Time until all copies had confirmed a change. Each partition measures one change a second.", Buckets: prometheus.ExponentialBuckets(.0001, 2, 17)})
 	c.opt.Registerer.MustRegister(commits)
-	return replica.PartitionsOptions{Self: cluster.Self(), Send: cluster.Send, Filled: filled, Leave: c.leave, Aside: c.aside.put,
+	return replica.PartitionsOptions{Self: cluster.Self(), Forks: !c.opt.Quorum, Send: cluster.Send, Filled: filled, Leave: c.leave, Aside: c.aside.put,
 		Whole:     func(key string, f func(*state.Change)) { c.Workers.Committed(key, f) },
 		Outdated:  func(part uint16) bool { return c.opt.Store != nil && c.opt.Store.Outdated(part) },
 		Committed: commits.Observe,

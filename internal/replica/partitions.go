@@ -57,6 +57,8 @@ type Partitions struct {
 // so.
 type PartitionsOptions struct {
 	Self envelope.NodeID
+	// Forks says that both sides of a split serve.
+	Forks bool
 	// Send queues a copy of e for another node, in order. An error means that e was not sent.
 	Send func(to envelope.NodeID, e *envelope.Envelope) error
 	// Leave sends a message whose state all copies have. It goes to node, or to the entity of its key if node is zero.
@@ -96,7 +98,7 @@ type partition struct {
 	owner   *ownerState // nil: this node is not the owner
 	copy    copyState
 	early   *early
-	foreign map[string]bool // running entities of the losing side of a split: Put gives them to Aside
+	foreign map[string]bool // running entities of the losing side of a split: Put gives them to Aside, with this value for ran
 }
 
 // Record is the committed state of one entity.
@@ -156,10 +158,13 @@ func (ps *Partitions) Install(t *shard.Table) (c Change) {
 	for part := range uint16(shard.Partitions) {
 		p := &ps.parts[part]
 		p.mu.Lock()
-		if other && !continues(before, t, part) {
-			ps.putAside(p)
-		}
 		was, now := shard.Role(p.role.Load()), roles[part]
+		// A split may have healed while this node was silent. Then the partition went on from the other side's state, and only this
+		// node has the commands of its own side. Its sessions are old by now.
+		missedHeal := ps.opt.Forks && was >= shard.Copy && now < shard.Copy && before.Former[part].Len() > 0
+		if (other || missedHeal) && !continues(before, t, part) {
+			ps.putAside(p, other)
+		}
 		switch {
 		case now == shard.Owner:
 			if was != shard.Owner {
@@ -200,16 +205,16 @@ func continues(before, t *shard.Table, part uint16) bool {
 }
 
 // putAside gives the states of the losing side of a split to Options.Aside, and removes them here.
-func (ps *Partitions) putAside(p *partition) {
+func (ps *Partitions) putAside(p *partition, withSessions bool) {
 	for key, r := range p.records {
 		if r.phase == resting {
-			ps.opt.Aside(key, r.sections, p.owner != nil)
+			ps.opt.Aside(key, r.sections, p.owner != nil && withSessions)
 			continue
 		}
 		if p.foreign == nil {
 			p.foreign = map[string]bool{}
 		}
-		p.foreign[key] = true
+		p.foreign[key] = withSessions
 		r.wait.Store(never)
 	}
 	p.records, p.spare = nil, false
@@ -254,9 +259,9 @@ func (ps *Partitions) Put(key string, part uint16, s state.Sections) {
 	p := &ps.parts[part]
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.foreign[key] {
+	if ran, isForeign := p.foreign[key]; isForeign {
 		delete(p.foreign, key)
-		ps.opt.Aside(key, s, true)
+		ps.opt.Aside(key, s, ran)
 	} else if r := p.records[key]; r != nil && r.phase != resting {
 		r.phase, r.sections = resting, s
 	}

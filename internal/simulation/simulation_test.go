@@ -145,6 +145,10 @@ func (w *world) sparable(n *node) bool {
 	}
 	for _, o := range w.slots {
 		t := o.machine.Table()
+		if i := slices.IndexFunc(t.Missing, func(m shard.Missing) bool { return m.ID == n.id }); i >= 0 && !o.dead && !n.runs() &&
+			slices.ContainsFunc(t.Last[:], func(last shard.Holders) bool { return last.Len() == 1 && last.Has(uint16(i)) }) {
+			return false // it became the only holder while it was paused
+		}
 		if o.dead || !t.Has(n.id) {
 			continue
 		}
