@@ -128,7 +128,9 @@ func (g *Generator) first() int {
 }
 
 func (g *Generator) dial(ctx context.Context, addr string) (net.Conn, error) {
-	return dialTCP(ctx, cmp.Or((*g.ports.Load())[addr], addr))
+	d, addr := newDialer(), cmp.Or((*g.ports.Load())[addr], addr)
+	spreadSources(d, addr)
+	return d.DialContext(ctx, "tcp", addr)
 }
 
 // awaitFaults lets the leader run the faults. It returns when they are over, with the times of the splits.

@@ -119,10 +119,10 @@ func (p *process) dial(ctx context.Context, admin bool) (net.Conn, error) {
 }
 
 func dialTCP(ctx context.Context, addr string) (net.Conn, error) {
-	d := net.Dialer{KeepAlive: -1} // no TCP keep-alive: the protocol has its own heartbeat
-	spreadSources(&d, addr)
-	return d.DialContext(ctx, "tcp", addr)
+	return newDialer().DialContext(ctx, "tcp", addr)
 }
+
+func newDialer() *net.Dialer { return &net.Dialer{KeepAlive: -1} } // no TCP keep-alive: the protocol has its own heartbeat
 
 func (p *process) alive() bool {
 	select {

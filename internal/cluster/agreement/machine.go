@@ -378,7 +378,7 @@ func (m *Machine) replaced() bool {
 			continue
 		}
 		for _, p := range m.linked() {
-			if p.reported && p.sees(id) {
+			if p.reported && p.sees(id) && !p.sees(m.self) { // a peer that reports both may not have noticed the end of the other one
 				m.leaving = true
 				m.out = append(m.out, Replaced{id})
 				return true
