@@ -3,9 +3,11 @@ package node
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
 	"log/slog"
 	"os"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -55,6 +57,9 @@ func startTelling(t testing.TB, name string, log slog.Handler, change func(*conf
 	t.Helper()
 	cfg := config.Default()
 	cfg.Node = name
+	// Tests run in parallel. A node may get the port of another test's dead node, and must not be drawn into that cluster.
+	test, _, _ := strings.Cut(t.Name(), "/")
+	cfg.Cluster = fmt.Sprintf("test-%x", crc32.ChecksumIEEE([]byte(test)))
 	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	cfg.RateLimit = 0
 	cfg.DrainTimeout = 10 * time.Second

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -36,21 +37,24 @@ func filled(t *testing.T, nodes []*running) {
 // apart waits until each side has a table of its own.
 func apart(t *testing.T, sides ...[]*running) {
 	t.Helper()
+	defer dumpIfFailed(t, slices.Concat(sides...))
 	for _, side := range sides {
 		eventually(t, 30*time.Second, "a table of one side alone", func() bool { return agreed(side, len(side)) })
+	}
+}
+
+func dumpIfFailed(t *testing.T, nodes []*running) {
+	if t.Failed() {
+		for _, n := range nodes {
+			t.Log(n.dump())
+		}
 	}
 }
 
 // whole waits until all nodes have the same table, none is degraded, and nothing moves or is merged any more.
 func whole(t *testing.T, nodes []*running) {
 	t.Helper()
-	defer func() {
-		if t.Failed() {
-			for _, n := range nodes {
-				t.Log(n.dump())
-			}
-		}
-	}()
+	defer dumpIfFailed(t, nodes)
 	eventually(t, 30*time.Second, "one table of all, not degraded", func() bool {
 		if !agreed(nodes, len(nodes)) || nodes[0].router.Table().Degraded() {
 			return false
