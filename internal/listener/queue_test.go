@@ -336,12 +336,14 @@ func TestSlowClientGetsTheLatest(t *testing.T) {
 			c.Send(protocol.AppendPush(nil, "chat:x", uint64(n+1), "said", protocol.AppendStr(nil, strings.Repeat("x", 2000))))
 		}
 		many := 0
-		for ; value(t, s.m.dropped[dropConflated]) < 1000; many++ { // until the kernel takes no more
+		var outbox Limit
+		for ; value(t, s.m.dropped[dropConflated]) < 1000 || outbox.By == "" && many < 1e6; many++ { // until the kernel takes no more
 			c.pushed(game.ClassLatest, "a", "count", many)
+			outbox = s.Limits()[7] // read here, because the kernel may empty the outbox at any later moment
 		}
 		c.Send(numbered(uint64(n + 1)))
-		if l := s.Limits(); l[7].Name != "outbox_bytes" || l[7].By != "ann" || l[7].Used <= 0 || l[7].Used > 2*chunk {
-			t.Fatalf("%+v", l[7])
+		if outbox.Name != "outbox_bytes" || outbox.By != "ann" || outbox.Used <= 0 || outbox.Used > 2*chunk {
+			t.Fatalf("%+v", outbox)
 		}
 		c.Goaway(protocol.CodeDraining, "", 0)
 		next := func() string { return heard(t, whole(p.frame()))[0] }
