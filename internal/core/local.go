@@ -81,6 +81,9 @@ func (c *Core) refuse(e *envelope.Envelope, why error) { local{c}.Refused(c.Rout
 func (l local) Node(from envelope.NodeID, e *envelope.Envelope) {
 	switch e.Kind {
 	case envelope.Out:
+		if e.Flags&envelope.FlagState != 0 && !l.Gateway.TakesState(e.Conn, e.Topic) {
+			return
+		}
 		if e.Topic == "" || len(e.Payload) > 0 {
 			l.Gateway.Write(e)
 		}

@@ -139,6 +139,7 @@ const (
 	// These share a bit with flags of other kinds.
 	FlagChanged = FlagWhole  // Reply: the call changed something, so its answer has to be kept
 	FlagAgain   = FlagResume // Frames: the gateway may have sent these calls before
+	FlagState   = FlagWhole  // Out: the payload is the push with the state of Topic
 	FlagHold    = FlagJoined // Attach: hold the stream back until an Out opens the topic. With FlagResume: until the topic's state was sent
 )
 

@@ -66,6 +66,7 @@ type socket struct {
 	sent     route  // the route by which hello and calls were sent; zero: they have to be sent
 	refusals []byte // to send before the next calls, see refuse
 	own      ownStream
+	states   []string // the topics whose state the client has got
 }
 
 // pendingHello is a HELLO without an answer.
@@ -227,6 +228,22 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 			_ = g.saySeen(l)
 		}
 	}
+}
+
+// TakesState reports whether a connection is to get the state of a topic. That is true only once. Each repeated HELLO causes another
+// state, and the topic's stream waits only for the first one. A later one could overtake pushes, or undo them.
+func (g *Gateway) TakesState(conn uint64, topic string) bool {
+	l := g.find(conn)
+	if l == nil {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if slices.Contains(l.states, topic) {
+		return false
+	}
+	l.states = append(l.states, strings.Clone(topic))
+	return true
 }
 
 // confirm answers an owner that asks whether a socket is still open: it sends HELLO again. If the client has closed the socket, it does

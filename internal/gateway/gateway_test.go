@@ -104,4 +104,7 @@ func TestOpenCallsFollowTheRoute(t *testing.T) {
 	r.link = 3
 	g.Frames(r, calls(6))
 	r.want("the owner learns which refs may come again", "b:5=rate_limited b:2=unavailable b:3=unavailable b:4=unavailable b:6")
+	if !g.TakesState(1, "chat:a") || g.TakesState(1, "chat:a") || !g.TakesState(1, "chat:b") {
+		t.Error("a socket takes one state of each topic")
+	}
 }

@@ -106,6 +106,7 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 	s.node, s.conn, s.text, s.role = p.gateway(e), e.Conn, e.Flags&envelope.FlagText != 0, e.Role
 	s.expires = time.Time{}
 	if !again {
+		s.open = slices.DeleteFunc(s.open, func(o openCall) bool { return o.state != "" }) // a state for the old socket is too old for this one
 		s.since, s.opened, s.attempt = w.Now(), openedAt(w.Now(), e), 0
 		if e.Session == s.id {
 			s.attempt = h.Attempt

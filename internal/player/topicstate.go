@@ -33,8 +33,10 @@ func (p *Entity) askState(w *shard.Worker, topic string) {
 func (p *Entity) tellState(topic string, a *game.Answer) {
 	switch {
 	case a.Code == protocol.CodeOK:
-		p.open(topic, a.Payload)
-		p.l.out = protocol.AppendPush(p.l.out, topic, p.l.at, stateEvent, plain(a.Payload))
+		p.flush()
+		at := offsetOf(a.Payload)
+		p.o.ToNode(p.s.node, &envelope.Envelope{Kind: envelope.Out, Flags: envelope.FlagState, Conn: p.s.conn, Topic: topic, Ref: at,
+			Payload: protocol.AppendPush(nil, topic, at, stateEvent, plain(a.Payload))})
 	case a.Code.Class() == protocol.ClassRetry:
 		p.flush()
 		p.send(envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the state of " + topic + " cannot be told: resume", RetryMS: 1000}))
@@ -43,14 +45,18 @@ func (p *Entity) tellState(topic string, a *game.Answer) {
 	}
 }
 
-// open lets the gateway continue a topic's stream after it has sent this message's frames. told is the answer to join or the state; its
+// open lets the gateway continue a topic's stream after it has sent this message's frames. told is the answer to join; its
 // field offset says from where the stream continues.
 func (p *Entity) open(topic string, told game.Payload) {
 	if p.l.opened != "" && p.l.opened != topic { // the answers for several topics came at once
 		p.openNow()
 	}
-	f := told.Fields()
-	p.l.opened, p.l.at = topic, uint64(max(f.IntOr("offset", 0), 0))
+	p.l.opened, p.l.at = topic, offsetOf(told)
+}
+
+func offsetOf(answer game.Payload) uint64 {
+	f := answer.Fields()
+	return uint64(max(f.IntOr("offset", 0), 0))
 }
 
 // openNow sends what was written so far and opens its topic, so that another topic can be opened.

@@ -148,14 +148,17 @@ func (h *Home) toNodes(e *envelope.Envelope) {
 }
 
 // attach tells the relay on the member's gateway to give the stream from here on to the member's socket, after the frames in replay. hold
-// is 0 or envelope.FlagHold, if need be with FlagResume.
+// is 0 or envelope.FlagHold.
 func (h *Home) attach(name string, replay [][]byte, hold uint16) {
 	m := h.members.byName[name]
 	if m == nil || m.conn == 0 {
 		return
 	}
 	if replay == nil {
-		m.joined, m.since = h.stream.Offset(), h.stream.Offset()
+		m.joined, m.since, m.missed = h.stream.Offset(), h.stream.Offset(), false
+	}
+	if m.missed {
+		hold = envelope.FlagHold | envelope.FlagResume
 	}
 	if !m.attached {
 		h.countSocket(m)
@@ -290,16 +293,6 @@ func (h *Home) dropped(w *shard.Worker, e *envelope.Envelope) {
 	}
 }
 
-// hasResumed reports whether e repeats a resume that missed nothing, although the history has moved on since. The socket has got the stream
-// all the time. If the room said "missed" now, the topic's state could overtake pushes that are on their way.
-func (h *Home) hasResumed(m *member, e *envelope.Envelope) bool {
-	if !m.attached || m.conn != e.Conn || m.node != e.Node || e.Event != "seen" || m.since != e.Offset || m.joined > e.Offset {
-		return false
-	}
-	frames, missed := h.stream.Since(m.since)
-	return missed || tooLong(frames, e.Payload)
-}
-
 // resume continues a member's stream at another connection.
 func (h *Home) resume(w *shard.Worker, e *envelope.Envelope) {
 	r := envelope.Envelope{Kind: envelope.Reply, Key: e.From, Ref: e.Ref, FromTopic: h.topic, Event: string(protocol.CodeOK)}
@@ -310,7 +303,12 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 	r.Conn, r.Node = e.Conn, e.Node // the player may have another socket by now
-	if h.hasResumed(m, e) {
+	// A gateway repeats HELLO until WELCOME comes. The socket keeps its stream then, and the answer stays the same. Otherwise a state
+	// could overtake pushes that are on their way. If the first Attach was lost, the roll call repairs that.
+	if m.attached && m.conn == e.Conn && m.node == e.Node && m.joined != otherStream {
+		if m.missed {
+			r.Offset = 1
+		}
 		h.o.Route(&r)
 		return
 	}
@@ -333,12 +331,11 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope) {
 	if m.joined == otherStream {
 		m.joined = h.stream.Offset()
 	}
-	h.recordMember(m)
-	hold := uint16(0)
-	if missed { // the player's entity requests the topic's state and sends it
-		r.Offset, hold = 1, envelope.FlagHold|envelope.FlagResume
+	if m.missed = missed; missed { // the player's entity requests the topic's state and sends it
+		r.Offset = 1
 	}
-	h.attach(m.name, replay, hold)
+	h.recordMember(m)
+	h.attach(m.name, replay, 0)
 	h.o.Route(&r)
 	if back {
 		h.invoke(w, func(c *game.Context) {

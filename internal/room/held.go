@@ -67,14 +67,14 @@ func (r *relays) opened(conn uint64, topic string, offset uint64) {
 		return
 	}
 	if a := r.topics[topic].members[name]; a != nil && a.held != nil {
-		a.from = max(a.from, offset)
-		r.open(a)
+		r.open(a, offset)
 	}
 }
 
-func (r *relays) open(a *attached) {
-	frames := after(a.held.frames, a.from)
-	a.held = nil
+// open sends the held pushes behind offset. They include what a late Attach has replayed, which may lie before a.from.
+func (r *relays) open(a *attached, offset uint64) {
+	frames := after(a.held.frames, offset)
+	a.from, a.held = max(a.from, offset), nil
 	delete(r.holds, a)
 	if len(frames) > 0 {
 		a.sink.Push(frames, nil)
@@ -94,6 +94,6 @@ func (r *relays) openOverdue() {
 		if a.held.state {
 			a.sink.Goaway(protocol.CodeUnavailable, "the state of a topic did not come: resume", 0)
 		}
-		r.open(a)
+		r.open(a, 0)
 	}
 }

@@ -135,15 +135,16 @@ func (r *relays) attach(e *envelope.Envelope) {
 		rl.beganAnew()
 		rl.last, rl.known = e.Offset, e.Offset
 	}
+	if a := rl.members[e.From]; a != nil && a.conn == e.Conn && e.Flags&envelope.FlagResume != 0 {
+		return // the home has answered two questions for an absent member, and the state comes only once
+	}
 	name := strings.Clone(e.From)
 	replay := after(e.Payload, max(r.has(rl, name, e), r.early[e.Conn][e.Topic])) // a state that came before the Attach contains pushes too
 	if old := rl.members[name]; old != nil {
 		delete(r.conns[old.conn], rl.topic)
-	}
-	a := &attached{conn: e.Conn, sink: sink, from: e.Offset}
-	if old := rl.members[name]; old != nil {
 		delete(r.holds, old)
 	}
+	a := &attached{conn: e.Conn, sink: sink, from: e.Offset}
 	rl.members[name] = a
 	r.hold(a, e)
 	of := r.conns[e.Conn]

@@ -90,15 +90,15 @@ func TestBothSidesOfARoomWentOn(t *testing.T) {
 				t.Errorf("notice %d, want 1", h.notices.last)
 			}
 		})
-		missed := func(player string) bool {
+		missed := func(player string, conn uint64) bool {
 			t.Helper()
-			a, _ := next.resume(player, 5, 2)
+			a, _ := next.resume(player, conn, 2)
 			if a.Event != "ok" {
 				t.Fatalf("%s: %s", player, a.Event)
 			}
 			return a.Offset == 1
 		}
-		if !missed("cyn") || missed("cyn") {
+		if !missed("cyn", 5) || missed("cyn", 6) {
 			t.Error("cyn is to be told once that she missed something")
 		}
 	})

@@ -24,6 +24,7 @@ type member struct {
 	seq      uint64          // counts up; the order in which members joined
 	attached bool            // the relay of node gives it the stream
 	away     bool            // the game was told that the member's socket ended
+	missed   bool            // conn resumed too late for the history, so its stream begins with the topic's state
 	size     int             // bytes of the member's state
 	joinRef  uint64          // of the call with which the player joined; 0: another owner has executed it
 	joinSum  uint64          // its fingerprint

@@ -105,17 +105,30 @@ func (m *member) append(b []byte, nodes []envelope.NodeID) []byte {
 	b = protocol.AppendUint(b, m.conn)
 	b = protocol.AppendUint(b, m.joined)
 	b = protocol.AppendUint(b, m.seq)
-	if m.since != m.joined || m.away {
+	var flags uint64
+	if m.away {
+		flags |= memberAway
+	}
+	if m.missed {
+		flags |= memberMissed
+	}
+	if m.since != m.joined || flags != 0 {
 		b = protocol.AppendUint(b, m.since)
 	}
-	if m.away {
-		b = protocol.AppendUint(b, 1)
+	if flags != 0 {
+		b = protocol.AppendUint(b, flags)
 	}
 	if m.group != "" {
 		b = protocol.AppendStr(b, m.group)
 	}
 	return b
 }
+
+// Flags in a member's record.
+const (
+	memberAway = 1 << iota
+	memberMissed
+)
 
 func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool) {
 	c := protocol.NewCursor(b)
@@ -146,8 +159,8 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 	if since, ok := c.Uint(); ok {
 		m.since = since
 	}
-	away, _ := c.Uint()
-	if m.away = away != 0; len(c.Rest()) > 0 {
+	flags, _ := c.Uint()
+	if m.away, m.missed = flags&memberAway != 0, flags&memberMissed != 0; len(c.Rest()) > 0 {
 		m.group = string(text())
 	}
 	return m, good

@@ -45,7 +45,7 @@ func TestResume(t *testing.T) {
 		for range 4 {
 			r.ok("ann", "say", text("after"))
 		}
-		for _, c := range []struct {
+		for i, c := range []struct {
 			seen   int64
 			want   []uint64
 			missed bool
@@ -54,12 +54,16 @@ func TestResume(t *testing.T) {
 			{1, []uint64{4, 5, 6, 7}, false}, // below the offset at the join, so this one counts
 			{-1, nil, true}, {8, nil, true},
 		} {
-			a, at := r.resume("bob", 50, c.seen)
+			conn := uint64(40 + i)
+			a, at := r.resume("bob", conn, c.seen)
 			if a.Event != "ok" || (a.Offset == 1) != c.missed || at == nil {
 				t.Fatalf("seen %d: %+v %+v", c.seen, a, at)
 			}
-			if got := offsets(t, at.Payload); !slices.Equal(got, c.want) || at.Conn != 50 || at.Offset != 7 {
+			if got := offsets(t, at.Payload); !slices.Equal(got, c.want) || at.Conn != conn || at.Offset != 7 {
 				t.Fatalf("seen %d: replayed %v at %d, want %v", c.seen, got, at.Offset, c.want)
+			}
+			if again, at := r.resume("bob", conn, c.seen); again.Offset != a.Offset || at != nil {
+				t.Fatalf("seen %d: a repeated resume is answered %+v, and attaches %+v", c.seen, again, at)
 			}
 		}
 		for range 70 {
