@@ -189,8 +189,10 @@ func TestALateRefusalOfTheLastOwnerIsIgnored(t *testing.T) {
 		time.Sleep(roomWait + time.Second)
 		r.entity(func(w *shard.Worker, p *Entity) {
 			term := p.s.open[0].room.term
-			if !p.returned(w, 1, term-1) || p.returned(w, 1, term) {
-				t.Error("only the present owner's refusal may end the call")
+			if p.returned(w, &p.s.open[0], term-1); !p.s.isOpen(1) {
+				t.Error("the last owner's refusal has ended the call")
+			} else if p.returned(w, &p.s.open[0], term); p.s.isOpen(1) {
+				t.Error("the present owner's refusal has not ended the call")
 			}
 		})
 	})
@@ -230,6 +232,32 @@ func TestARepeatedHelloAsksTheRoomsOnlyOverANewLink(t *testing.T) {
 			if got := r.refs("rooms:a"); len(got) != want {
 				t.Errorf("HELLO %d: the room was asked %d times, want %d", i+1, len(got), want)
 			}
+		}
+	})
+}
+
+func TestCallsThatWaitForARoomFailTogether(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(1, "")
+		r.reach("rooms/a", false)
+		for ref := range uint64(2) {
+			r.send(1, frames{}.call(ref+1, "rooms:a", "say", nil))
+			time.Sleep(roomWait/2 + roomEvery)
+		}
+		if h := r.conn(1); h.reply(t, 2).Status != protocol.CodeUnavailable {
+			t.Error("call 2 can overtake call 1")
+		}
+	})
+}
+
+func TestAStateForAnOldSocketIsDropped(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		session := r.hello(1, "").Session
+		r.entity(func(w *shard.Worker, p *Entity) { p.askState(w, "rooms:a") })
+		r.hello(2, session)
+		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: stateRefs + 1, Event: "ok", Session: session, Flags: envelope.FlagClient, Payload: game.EmptyMap})
+		if slices.ContainsFunc(r.drain(), func(s sent) bool { return s.Kind == envelope.Out && s.Topic == "rooms:a" }) {
+			t.Error("the new socket gets a state that is older than its stream")
 		}
 	})
 }

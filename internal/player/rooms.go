@@ -114,21 +114,25 @@ func (p *Entity) lookAgain(at time.Time) {
 	}
 }
 
-// returned handles the message that a call did not reach its room. term is the owner's term by which the call was sent. It returns false
-// if the room could not be reached for too long, and the client has to get this answer.
-func (p *Entity) returned(w *shard.Worker, ref, term uint64) bool {
-	i := slices.IndexFunc(p.s.open, func(o openCall) bool { return o.ref == ref })
-	o := &p.s.open[i]
+// returned handles the message that an open call did not reach its room. term is the owner's term by which the call was sent.
+func (p *Entity) returned(w *shard.Worker, o *openCall, term uint64) {
 	switch {
-	case o.room == nil:
-		return false
 	case term < o.room.term: // the call was sent to another owner meanwhile. If it failed now, later calls would overtake it
 	case w.Now().Sub(o.begun()) >= roomWait:
-		return false
+		p.giveUp(o.room.topic, p.s.findOpen(o.ref))
 	default:
 		p.unreached(w, o.room)
 	}
-	return true
+}
+
+// giveUp fails the calls to a room that cannot be reached, from s.open[first] on. The younger ones fail with the oldest. If they went on
+// waiting, the room would execute them before the client has sent the oldest one again.
+func (p *Entity) giveUp(topic string, first int) {
+	for _, o := range slices.Clone(p.s.open[first:]) {
+		if o.room != nil && o.room.topic == topic {
+			p.fail(o.ref, protocol.CodeUnavailable, 500*time.Millisecond, "the room's owner cannot be reached")
+		}
+	}
 }
 
 // awaits reports whether a reply answers an open call. An answer that changed nothing counts only for the last attempt, because a later
@@ -208,8 +212,8 @@ func (p *Entity) passAgain(w *shard.Worker) {
 		if p.pass(w, o) || age < roomWait {
 			continue
 		}
-		p.fail(o.ref, protocol.CodeUnavailable, 500*time.Millisecond, "the room's owner cannot be reached")
-		i-- // fail removed it from s.open
+		p.giveUp(r.topic, i)
+		i-- // the call has left s.open
 	}
 }
 

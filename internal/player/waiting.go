@@ -115,8 +115,12 @@ func (p *Entity) replied(w *shard.Worker, e *envelope.Envelope) {
 	}
 	if e.Flags&envelope.FlagClient == 0 {
 		p.answered(w, e.Ref, a, e.Offset)
-	} else if p.s != nil && p.s.awaits(e) && !(e.Flags&envelope.FlagResume != 0 && p.returned(w, e.Ref, e.Offset)) {
-		p.settle(e.Ref, &a, e.Flags&envelope.FlagChanged != 0)
+	} else if p.s != nil && p.s.awaits(e) {
+		if o := &p.s.open[p.s.findOpen(e.Ref)]; e.Flags&envelope.FlagResume != 0 && o.room != nil {
+			p.returned(w, o, e.Offset)
+		} else {
+			p.settle(e.Ref, &a, e.Flags&envelope.FlagChanged != 0)
+		}
 	}
 	if !strayed || !p.s.in(e.FromTopic) {
 		return

@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -125,27 +126,31 @@ func (w *Worker) strayParked(mine func(part uint16) bool) {
 	}
 }
 
-// unparkLate refuses the messages that have been parked for longer than parkedFor.
+// unparkLate refuses the messages that have been parked for longer than parkedFor. A client's later calls are refused with them.
+// Otherwise they would be executed before the client has sent the first one again.
 //
-// A client's call to a room stays until its sender has given it up. If it were refused earlier, the same client's later calls would stay
-// and overtake it.
+// A client's call to a room stays until its sender has given it up, because the later calls may not have arrived yet.
 func (w *Worker) unparkLate() {
-	items, old := w.park.items, 0
-	for old < len(items) && w.now.Sub(items[old].at) > parkedFor {
-		it := &items[old]
-		if old++; it.env.Kind != envelope.Call || !keptBySender(&it.env) || w.now.Sub(it.at) > roomCallFor {
+	items := w.park.items
+	if len(items) == 0 || w.now.Sub(items[0].at) <= parkedFor {
+		return
+	}
+	refused := map[string]bool{} // players
+	for i := range items {
+		it, limit := &items[i], parkedFor
+		if it.env.Kind == envelope.Call && keptBySender(&it.env) {
+			limit = roomCallFor
+		}
+		isClient := it.env.Kind == envelope.Frames
+		if w.now.Sub(it.at) > limit || isClient && refused[it.env.Key] {
+			if isClient {
+				refused[strings.Clone(it.env.Key)] = true
+			}
 			w.refuse(&it.item, ErrNoOwner)
 		}
 	}
-	gone := old
-	for i := old - 1; i >= 0; i-- { // moves those that stay behind those that were refused
-		if items[i].buf != nil {
-			gone--
-			items[gone] = items[i]
-		}
-	}
-	if gone > 0 {
-		w.unpark(gone)
+	if w.park.items = slices.DeleteFunc(items, func(it parked) bool { return it.buf == nil }); len(w.park.items) < len(items) {
+		w.unpark(0) // counts the rest
 	}
 }
 

@@ -198,3 +198,19 @@ func TestParkedMessagesAreBoundedAndEnd(t *testing.T) {
 		l.want("with a lease again", 9999)
 	})
 }
+
+func TestParkedCallsOfAClientAreRefusedTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := startLeased(t)
+		defer l.Close()
+		for i, key := range []string{"player/ann", "player/bob", "player/ann"} {
+			if err := l.Post(&envelope.Envelope{Kind: envelope.Frames, Key: key, Part: PartitionOf(key), Ref: uint64(i + 1)}); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(parkedFor/3 + parkEvery)
+		}
+		l.grant(time.Hour)
+		time.Sleep(2 * parkEvery)
+		l.want("Ann's first call was refused", 2)
+	})
+}
