@@ -60,7 +60,7 @@ func (ps *Partitions) sync(p *partition, from envelope.NodeID, e *envelope.Envel
 	case syncCheck:
 		ps.check(p, t, from, e)
 	case syncSpare: // the other node has a spare state: it may go, when the owner and its copies have everything
-		if owner, _ := t.OwnerOf(e.Part); owner == ps.opt.Self && p.is(shard.Owner) && e.Term == p.term && p.isCopied() {
+		if owner, _ := t.OwnerOf(e.Part); owner == ps.opt.Self && p.is(shard.Owner) && e.Term == p.term && p.isCopied(t) {
 			_ = ps.opt.Send(from, &envelope.Envelope{Kind: envelope.Sync, Event: syncDrop, Part: e.Part, Term: e.Term}) // if lost, the other node asks again
 		}
 	case syncDrop:
@@ -81,9 +81,9 @@ func (ps *Partitions) sync(p *partition, from envelope.NodeID, e *envelope.Envel
 	}
 }
 
-// isCopied reports whether another node has confirmed the owner's state.
-func (p *partition) isCopied() bool {
-	return slices.ContainsFunc(p.owner.followers, func(f *follower) bool { return f.has(p.last) > 0 })
+// isCopied reports whether another node has confirmed the owner's state, or no node is left that could.
+func (p *partition) isCopied(t *shard.Table) bool {
+	return t.Settled && len(p.owner.followers) == 0 || slices.ContainsFunc(p.owner.followers, func(f *follower) bool { return f.has(p.last) > 0 })
 }
 
 // follower returns the follower that a message of the current round came from, or nil.

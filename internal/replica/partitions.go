@@ -93,7 +93,7 @@ type partition struct {
 	term    uint64     // term of the owner whose changes are accepted, or of this node as the owner
 	last    uint64     // number of the last change
 	records map[string]*Record
-	spare   bool // the table does not name this node, but it still has a state that was complete once. It keeps the state until an owner says that it has everything
+	spare   bool // the table does not name this node, but it still has a state. It keeps the state until an owner says that it has everything
 
 	owner   *ownerState // nil: this node is not the owner
 	copy    copyState
@@ -162,7 +162,9 @@ func (ps *Partitions) Install(t *shard.Table) (c Change) {
 		// A split may have healed while this node was silent. Then the partition went on from the other side's state, and only this
 		// node has the commands of its own side. Its sessions are old by now.
 		missedHeal := ps.opt.Forks && was >= shard.Copy && now < shard.Copy && before.Former[part].Len() > 0
-		if (other || missedHeal) && !continues(before, t, part) {
+		// All holders on this side died, and a node that was cut off goes on. Then a spare state has commands that the owner lacks.
+		outlived := ps.opt.Forks && p.spare && now != shard.Owner && fallsBack(before, t, part)
+		if (other || missedHeal || outlived) && !continues(before, t, part) {
 			ps.putAside(p, other)
 		}
 		switch {
@@ -178,7 +180,7 @@ func (ps *Partitions) Install(t *shard.Table) (c Change) {
 		case was == shard.Owner:
 			c.Lost = append(c.Lost, part)
 			p.end(ps.opt.Now())
-		case was == shard.Copy && now < shard.Copy:
+		case was == shard.Copy && now < shard.Copy, was == shard.Filling && t.Owner[part] == shard.None:
 			p.spare = len(p.records) > 0
 		}
 		if now == shard.Nothing && !p.spare {
@@ -202,6 +204,15 @@ func (ps *Partitions) Install(t *shard.Table) (c Change) {
 func continues(before, t *shard.Table, part uint16) bool {
 	owner, ok := t.OwnerOf(part)
 	return !ok || before.RoleOf(owner, part) >= shard.Copy
+}
+
+// fallsBack reports whether an unavailable partition gets an owner that is not one of its last holders.
+func fallsBack(before, t *shard.Table, part uint16) bool {
+	owner, ok := t.OwnerOf(part)
+	for n := range before.Last[part].Len() {
+		ok = ok && before.Missing[before.Last[part].At(n)].ID != owner
+	}
+	return ok && before.Owner[part] == shard.None
 }
 
 // putAside gives the states of the losing side of a split to Options.Aside, and removes them here.
@@ -353,5 +364,5 @@ func (ps *Partitions) Linked(name string) {
 	}
 }
 
-// offerEvery is how often a node asks the owner whether it may delete a spare state.
-const offerEvery = time.Second
+// offerEvery is how often a node asks the owner whether it may delete a spare state. A drain waits for the answer.
+const offerEvery = 200 * time.Millisecond

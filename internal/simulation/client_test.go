@@ -41,8 +41,9 @@ type call struct {
 	ref    uint64
 	event  string
 	frame  []byte
-	to     *client       // of a transfer
-	amount int64         // what it adds to the client's account
+	to     *client // of a transfer
+	amount int64   // what it adds to the client's account
+	made   time.Duration
 	due    time.Duration // when it is sent again; 0: it is on its way
 }
 
@@ -91,7 +92,7 @@ func (c *client) logf(format string, args ...any) {
 
 func (c *client) call(topic, event string, payload game.Payload, amount int64, to *client) {
 	c.ref++
-	c.open = append(c.open, &call{ref: c.ref, event: event, frame: protocol.AppendCall(nil, c.ref, topic, event, payload), amount: amount, to: to, due: 1})
+	c.open = append(c.open, &call{ref: c.ref, event: event, frame: protocol.AppendCall(nil, c.ref, topic, event, payload), amount: amount, to: to, made: c.w.now(), due: 1})
 }
 
 func (c *client) act() {
@@ -168,6 +169,9 @@ func (c *client) read() {
 			w.fail("%s has lost its session", c.name)
 		}
 		k.welcomed, c.session = true, f.Session
+		if len(c.open) > 0 && w.now()-c.open[0].made >= 4*time.Second { // the server may have given them up, and said so on the old socket
+			c.refused = c.ref
+		}
 	}
 	for len(b) > 0 {
 		n := protocol.LengthSize + int(binary.BigEndian.Uint32(b))

@@ -117,7 +117,7 @@ func (w *world) judge() {
 			c.call("bank:", "balance", nil, 0, nil)
 		}
 		w.run(time.Second, nil)
-		if wrong = w.wrong(); wrong == "" {
+		if wrong = w.wrong(); wrong == "" || w.failed {
 			return
 		}
 	}
@@ -143,11 +143,17 @@ func (w *world) sparable(n *node) bool {
 	lives := func(id shard.NodeID) bool {
 		return id != n.id && slices.ContainsFunc(w.slots, func(o *node) bool { return o.id == id && !o.dead })
 	}
+	spares, _ := n.core.Parts.Spares()
 	for _, o := range w.slots {
 		t := o.machine.Table()
 		if i := slices.IndexFunc(t.Missing, func(m shard.Missing) bool { return m.ID == n.id }); i >= 0 && !o.dead && !n.runs() &&
 			slices.ContainsFunc(t.Last[:], func(last shard.Holders) bool { return last.Len() == 1 && last.Has(uint16(i)) }) {
 			return false // it became the only holder while it was paused
+		}
+		for p, owner := range t.Owner {
+			if !o.dead && t.Has(n.id) && owner == shard.None && spares.Has(uint16(p)) {
+				return false // it has an old state, and the last holder may be dead
+			}
 		}
 		if o.dead || !t.Has(n.id) {
 			continue

@@ -110,6 +110,9 @@ func (w *world) fail(format string, args ...any) {
 
 func (n *node) runs() bool { return !n.dead && n.w.now() >= n.wakes }
 
+// placements caches the placement for each list of names, for all seeds. Computing them would take a tenth of the time.
+var placements = map[string]*placement.Assignment{}
+
 func (w *world) start(slot int) {
 	w.numbers++
 	n := &node{w: w, slot: slot, id: shard.NodeID{Name: fmt.Sprint("n", slot+1), Boot: w.numbers << 32}, ends: map[shard.NodeID]*end{}}
@@ -121,7 +124,10 @@ func (w *world) start(slot int) {
 		key := strings.Join(names, " ")
 		a := placed[key]
 		if a == nil {
-			placed[key] = placement.Compute(names)
+			if placements[key] == nil {
+				placements[key] = placement.Compute(names)
+			}
+			placed[key] = placements[key]
 			n.post(agreement.Tick{})
 		}
 		return a
@@ -247,6 +253,8 @@ func (n *node) step(ev agreement.Event) {
 		case agreement.Probe:
 			n.beat()
 			n.post(agreement.Told{})
+		case agreement.Replaced:
+			n.w.fail("%s believes that another life has replaced it", n.id.Name)
 		case agreement.Emptied, agreement.Partial:
 			n.w.logf("%s: %T%v", n.id.Name, a, a)
 		}

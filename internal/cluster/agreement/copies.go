@@ -220,6 +220,11 @@ func (d *draft) goesOn(t *shard.Table, i uint16) bool {
 
 // awaits reports whether a node that had a partition may still come back. Until then the partition is unavailable.
 func (d *draft) awaits(p uint16, h *holding) bool {
+	for _, miss := range d.Missing { // a former copy that was back, and is silent again, is no longer named by the table
+		if !miss.Dead && d.m.hasSpare(miss.ID, p) && !slices.Contains(h.last, miss.ID) && !slices.Contains(h.former, miss.ID) {
+			h.former = append(h.former, miss.ID)
+		}
+	}
 	d.Last[p], d.Former[p] = d.silent(h.last), d.silent(h.former)
 	if d.Last[p].Len()+d.Former[p].Len() == 0 {
 		// All holders that this side knows are dead. But if it is not the larger side, the other one may have moved the partition before.
@@ -235,11 +240,17 @@ func (d *draft) awaits(p uint16, h *holding) bool {
 				stayed++
 			}
 		}
-		if len(others) >= stayed {
+		if len(others) >= stayed || d.meets {
 			d.Former[p] = d.silent(others)
 		}
 	}
 	return d.Last[p].Len()+d.Former[p].Len() > 0
+}
+
+// hasSpare reports whether a node has some state of a partition. For a node without a link, its last report counts.
+func (m *Machine) hasSpare(id shard.NodeID, part uint16) bool {
+	p := m.peers[id]
+	return id == m.self && m.holdings.Spares.Has(part) || p != nil && p.spares.Has(part)
 }
 
 // silent returns those of the nodes that are missing and may live.
@@ -265,7 +276,7 @@ func (d *draft) beginAnew(p uint16, h *holding, targets []uint16) {
 		}
 	}
 	for _, id := range order {
-		if peer := d.m.peers[id]; id == d.m.self && d.m.holdings.Spares.Has(p) || peer != nil && peer.reported && peer.spares.Has(p) {
+		if d.m.hasSpare(id, p) {
 			if i := d.at(id); i != shard.None {
 				h.owner = i
 				break

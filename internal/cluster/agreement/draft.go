@@ -15,6 +15,7 @@ type draft struct {
 	theirs    []shard.NodeID
 	moves     int      // how many more owners this table may change for balance
 	repair    bool     // the table only repairs, and moves nothing for balance
+	meets     bool     // see Machine.meetsOthers
 	kept      []uint16 // maps indexes into the nodes of old to indexes into those of the new table
 	partial   int      // number of partitions that continue from an older state
 	partialOf []shard.NodeID
@@ -34,6 +35,7 @@ func (m *Machine) newDraft(members []shard.NodeID, rival *shard.Table, term uint
 	if rival != nil {
 		d.Absorbed, d.theirs = m.absorbed(rival), m.theirs(rival)
 	}
+	d.meets = m.meetsOthers(d.theirs)
 	d.Missing = d.missing()
 	d.kept, d.WantCopies = kept(d.old, d.Table), m.cfg.Copies
 	return d
@@ -88,7 +90,7 @@ func (d *draft) missing() []shard.Missing {
 			}
 			continue
 		}
-		miss.Dead = miss.Dead || d.m.surely(miss.ID)
+		miss.Dead = miss.Dead || d.m.surely(miss.ID) && !d.meets
 		i := slices.IndexFunc(out, func(o shard.Missing) bool { return o.ID.Name == name })
 		switch {
 		case i < 0:

@@ -22,6 +22,12 @@ func (m *Machine) foreign(p *peer) bool {
 	return p.position.Hash != t.Hash && !slices.Contains(t.History, p.position.Hash)
 }
 
+// meetsOthers reports whether a node of another side is linked, apart from those that are being absorbed. Until its table is here, no
+// missing node is declared dead, so that no partition begins anew. A node that has ended may have been drained on that side.
+func (m *Machine) meetsOthers(absorbed []shard.NodeID) bool {
+	return slices.ContainsFunc(m.linked(), func(p *peer) bool { return (m.foreign(p) || m.outranks(p)) && !slices.Contains(absorbed, p.id) })
+}
+
 // keepRival keeps the table of a foreign peer. It returns false when no peer needs it.
 func (m *Machine) keepRival(t *shard.Table) bool {
 	for _, p := range m.peers {

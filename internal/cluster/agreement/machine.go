@@ -132,8 +132,12 @@ func (m *Machine) Served() bool { return m.served }
 
 // Relieved reports whether this node, which drains, may stop. It must have no role and no kept commands, and it must not be given anything
 // again. So every node that could make a table must have heard that this one drains, and the tables made before that must have arrived.
+//
+// The owners must also have told it to delete its states. An owner may have lost power just before the table took this node out, and then
+// these states are the only ones.
 func (m *Machine) Relieved() bool {
-	return m.draining && m.merged() && holdsNothing(m.table, m.self) && !slices.ContainsFunc(m.linked(), func(p *peer) bool { return p.answered < m.empties })
+	return m.draining && m.merged() && holdsNothing(m.table, m.self) && m.holdings.Spares == (shard.PartSet{}) &&
+		!slices.ContainsFunc(m.linked(), func(p *peer) bool { return p.answered < m.empties })
 }
 
 // Report returns what this node tells the others about itself. The shell adds what only it knows: the links, and whether the node drains.

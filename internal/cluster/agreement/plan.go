@@ -64,10 +64,15 @@ func (m *Machine) propose() {
 // or given up, so the next table waits.
 //
 // Nodes that are lost together must leave in one table. With two tables, the first could give a partition to a copy that is lost as well.
+//
+// A member whose link is new is in doubt until its first report. It may have a newer table, and a table made here would begin a split.
 func (m *Machine) inDoubt(members []shard.NodeID) bool {
 	return slices.ContainsFunc(members, func(id shard.NodeID) bool {
-		if p := m.peers[id]; id == m.self || p != nil && p.linked {
+		if id == m.self {
 			return false
+		}
+		if p := m.peers[id]; p != nil && p.linked {
+			return !p.reported && m.now-p.up < contactMin
 		}
 		vouched, _ := m.witnesses(id)
 		return !vouched
@@ -221,7 +226,7 @@ func (m *Machine) signature(members []shard.NodeID, contested bool) []byte {
 	for _, miss := range m.table.Missing { // what is known about missing nodes may have changed
 		if _, ok := m.forgotten[miss.ID]; ok {
 			b = append(append(b, " forget "...), miss.ID.Name...)
-		} else if !miss.Dead && m.surely(miss.ID) {
+		} else if !miss.Dead && m.surely(miss.ID) && !m.meetsOthers(nil) {
 			b = append(append(b, " dead "...), miss.ID.Name...)
 		}
 	}
