@@ -65,9 +65,12 @@ func (l local) Send(to shard.NodeID, e *envelope.Envelope) error {
 // leave sends a message of an entity to a node or, if node is zero, to the entity of its key.
 func (c *Core) leave(e *envelope.Envelope, node shard.NodeID) {
 	var err error
-	if node.IsZero() {
+	switch {
+	case e.Kind == envelope.Out && e.Topic == "" && node == c.Router.Self(): // the hot path: an answer for a socket of this node
+		c.Gateway.Write(e)
+	case node.IsZero():
 		err = c.Router.Route(e)
-	} else {
+	default:
 		err = c.Router.ToNode(node, e)
 	}
 	if err != nil {

@@ -144,11 +144,14 @@ func (c *Conn) Push(frames []byte, marks []envelope.Mark) {
 	defer c.mu.Unlock()
 	switch phase(c.phase.Load()) {
 	case phaseLive:
-		if len(marks) > 0 && c.blocked.Load() {
+		switch blocked := c.blocked.Load(); {
+		case !blocked && c.talk == dialectBinary && c.tls == nil: // keeps the stack short, see polled.read
+			c.writeRaw(frames)
+		case blocked && len(marks) > 0:
 			c.writeMarked(frames, marks)
-			return
+		default:
+			c.put(frames)
 		}
-		c.put(frames)
 	case phaseHello, phaseLogin:
 		if c.out == nil {
 			c.out = &outbox{}

@@ -273,11 +273,32 @@ func (l *loop) ring() {
 // polled is the transport of a connection in a loop.
 type polled Conn
 
-func (p *polled) read(b []byte) (int, error)  { return readFD(int(p.fd), b) }
-func (p *polled) write(b []byte) (int, error) { return writeFD(int(p.fd), b) }
-func (p *polled) hungUp() (ended, gone bool)  { return hungUp(int(p.fd)) }
-func (p *polled) halfClose()                  { _ = syscall.Shutdown(int(p.fd), syscall.SHUT_WR) }
-func (p *polled) close()                      { _ = syscall.Close(int(p.fd)) }
+// read and write make the first system call themselves. After a system call the processor mispredicts the return of every function on the
+// stack, and each one costs about 0.3 % of an echo.
+func (p *polled) read(b []byte) (int, error) {
+	n, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, uintptr(p.fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), 0, 0, 0)
+	if int(n) > 0 {
+		return int(n), nil
+	}
+	if err := readError(errno); err != nil {
+		return 0, err
+	}
+	return readFD(int(p.fd), b)
+}
+
+func (p *polled) write(b []byte) (int, error) {
+	n, _, _ := syscall.RawSyscall6(syscall.SYS_SENDTO, uintptr(p.fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), syscall.MSG_NOSIGNAL, 0, 0)
+	done := max(int(n), 0)
+	if done == len(b) {
+		return done, nil
+	}
+	rest, err := writeFD(int(p.fd), b[done:]) // a broken socket fails again
+	return done + rest, err
+}
+
+func (p *polled) hungUp() (ended, gone bool) { return hungUp(int(p.fd)) }
+func (p *polled) halfClose()                 { _ = syscall.Shutdown(int(p.fd), syscall.SHUT_WR) }
+func (p *polled) close()                     { _ = syscall.Close(int(p.fd)) }
 
 // awaitWritable registers for the event again. So the kernel reports it even if the socket became writable just before.
 func (p *polled) awaitWritable() { _ = p.control(syscall.EPOLL_CTL_MOD, edges|syscall.EPOLLOUT) }

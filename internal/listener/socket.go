@@ -82,20 +82,28 @@ func (s *socket) halfClose() { _ = syscall.Shutdown(s.fd, syscall.SHUT_WR) }
 
 func (s *socket) close() {} // serve closes the file, because Go's poller still uses it here
 
+// readError says why a read of a non-blocking socket returned no bytes. It returns nil if the read has to be repeated.
+func readError(errno syscall.Errno) error {
+	switch errno {
+	case 0:
+		return io.EOF
+	case syscall.EAGAIN:
+		return errAgain
+	case syscall.EINTR:
+		return nil
+	}
+	return os.NewSyscallError("read", errno)
+}
+
 // readFD reads from a non-blocking socket.
 func readFD(fd int, b []byte) (int, error) {
 	for {
-		n, err := read(fd, b)
-		switch {
-		case n > 0:
+		n, errno := read(fd, b)
+		if n > 0 {
 			return n, nil
-		case err == syscall.EAGAIN:
-			return 0, errAgain
-		case err == syscall.EINTR:
-		case err != 0:
-			return 0, os.NewSyscallError("read", err)
-		default:
-			return 0, io.EOF
+		}
+		if err := readError(errno); err != nil {
+			return 0, err
 		}
 	}
 }

@@ -93,31 +93,7 @@ func (p *Entity) call(w *shard.Worker, c *protocol.Call) {
 	s, ref := p.s, c.Ref
 	p.dirty &^= dirtyState // what earlier calls of the same read changed does not count for this one
 	if ref != 0 {
-		if i := s.findOpen(ref); i >= 0 {
-			o := &s.open[i]
-			if differs(o.sum, c) {
-				p.refuse(ref, usedRef)
-			} else if o.sum == 0 {
-				o.sum = fingerprint(c)
-			}
-			return // the same call is being executed; its answer will come
-		}
-		switch v, k := s.answers.judge(ref); {
-		case ref <= s.lost:
-			p.refuse(ref, lostRef)
-			return
-		case v == refKept && differs(k.sum, c):
-			p.refuse(ref, usedRef)
-			return
-		case v == refKept && p.waitsForStore(w, ref):
-			return
-		case v == refKept:
-			p.o.Repeats(true)
-			p.l.out = append(p.l.out, k.frame...)
-			p.d.Metrics.Again.Inc()
-			return
-		case v == refStale:
-			p.refuse(ref, staleRef)
+		if (ref <= s.answers.highest || ref <= s.lost || len(s.open) > 0) && p.repeated(w, c) {
 			return
 		}
 		p.l.replay = p.l.resent && ref <= s.answers.highest && !slices.Contains(s.answers.retry, ref)
@@ -135,6 +111,35 @@ func (p *Entity) call(w *shard.Worker, c *protocol.Call) {
 		}
 	}
 	p.do(w, c)
+}
+
+// repeated handles a call whose ref may have been used. It returns false if the call has to be executed.
+func (p *Entity) repeated(w *shard.Worker, c *protocol.Call) bool {
+	s, ref := p.s, c.Ref
+	if i := s.findOpen(ref); i >= 0 {
+		o := &s.open[i]
+		if differs(o.sum, c) {
+			p.refuse(ref, usedRef)
+		} else if o.sum == 0 {
+			o.sum = fingerprint(c)
+		}
+		return true // the same call is being executed; its answer will come
+	}
+	switch v, k := s.answers.judge(ref); {
+	case ref <= s.lost:
+		p.refuse(ref, lostRef)
+	case v == refNew:
+		return false
+	case v == refStale:
+		p.refuse(ref, staleRef)
+	case differs(k.sum, c):
+		p.refuse(ref, usedRef)
+	case !p.waitsForStore(w, ref):
+		p.o.Repeats(true)
+		p.l.out = append(p.l.out, k.frame...)
+		p.d.Metrics.Again.Inc()
+	}
+	return true
 }
 
 // do lets the topic's game part or room handle a call.

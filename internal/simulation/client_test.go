@@ -97,6 +97,9 @@ func (c *client) call(topic, event string, payload game.Payload, amount int64, t
 
 func (c *client) act() {
 	w, k := c.w, c.conn
+	if (k == nil || !k.welcomed || !k.node.runs()) && len(c.open) > 0 && w.now()-c.open[0].made >= 4*time.Second {
+		c.refused = c.ref // the server may have given these calls up, and could not say so
+	}
 	if k == nil {
 		if n := w.slots[c.rnd.IntN(len(w.slots))]; w.now() >= c.next && n.runs() {
 			c.connect(n)
@@ -169,9 +172,6 @@ func (c *client) read() {
 			w.fail("%s has lost its session", c.name)
 		}
 		k.welcomed, c.session = true, f.Session
-		if len(c.open) > 0 && w.now()-c.open[0].made >= 4*time.Second { // the server may have given them up, and said so on the old socket
-			c.refused = c.ref
-		}
 	}
 	for len(b) > 0 {
 		n := protocol.LengthSize + int(binary.BigEndian.Uint32(b))
