@@ -160,16 +160,38 @@ func TestAFillingWaitsForItsOwnTable(t *testing.T) {
 	slow.install(w.fill(slow))
 	w.write(func(t *shard.Table) { t.Filling[simPart], t.Since[simPart] = 0, 0 })
 	owner.install(w.fill(slow))
-	for range 20 {
-		w.pass(owner, slow)
-		w.pass(slow, owner)
-		for owner.ps.Feed(); len(owner.tasks) > 0; owner.tasks = owner.tasks[1:] {
-			owner.tasks[0]()
-		}
-	}
+	w.feed(owner, slow)
 	slow.install(slow.table + 1)
 	w.want = 2
 	if w.steps(); w.settled()+w.complete() != "" {
 		t.Error(w.settled(), w.complete())
+	}
+}
+
+// If the owner and its copy never come back, the filling node has the only state.
+func TestAFillingNodeKeepsItsStateWithoutAnOwner(t *testing.T) {
+	w, owner, copy := copied()
+	w.send(owner, 1)
+	w.steps()
+	filling := w.nodes[1+copy.i%2]
+	filling.install(w.fill(filling))
+	owner.install(filling.table)
+	w.feed(owner, filling)
+	w.write(func(t *shard.Table) {
+		t.Owner[simPart], t.Copies[simPart], t.Filling[simPart] = shard.None, shard.Holders{}, 0
+	})
+	if filling.install(filling.table + 1); len(filling.held(simKeys[0])) == 0 {
+		t.Error("the state is deleted")
+	}
+}
+
+// feed lets an owner and one other node talk, while no table changes.
+func (w *partWorld) feed(owner, n *partNode) {
+	for range 20 {
+		w.pass(owner, n)
+		w.pass(n, owner)
+		for owner.ps.Feed(); len(owner.tasks) > 0; owner.tasks = owner.tasks[1:] {
+			owner.tasks[0]()
+		}
 	}
 }

@@ -379,3 +379,20 @@ func TestWhoIsAloneDoesNotBeginAnew(t *testing.T) {
 		}
 	}
 }
+
+func TestATableWaitsForTheFirstReportOverANewLink(t *testing.T) {
+	c := three(t, Config{}).tell(LinkDown{ID: node(2)}, LinkUp{node(2)}, Left{ID: node(3)})
+	c.pass(contactMin/2).want(1, 1, 2, 3)
+	c.keepUp(map[int][]int{2: {1}}).want(2, 1, 2)
+}
+
+func TestAPeerWithLinksToBothLivesIsNoWitness(t *testing.T) {
+	c, other := three(t, Config{}), shard.NodeID{Name: node(1).Name, Boot: 7}
+	c.m.ahead = &shard.Table{Term: 2, Nodes: []shard.NodeID{node(2), other}}
+	if c.tell(Report{From: node(2), Links: []uint64{other.Boot, node(1).Boot}}); c.m.leaving {
+		t.Fatal("the node stops, although the other life may have ended")
+	}
+	if c.tell(Report{From: node(2), Links: []uint64{other.Boot}}); !c.m.leaving {
+		t.Error("the node goes on, although it was replaced")
+	}
+}
