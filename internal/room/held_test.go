@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"gamed/internal/envelope"
+	"gamed/protocol"
 )
 
 // The first Attach is lost, and the relay asks for the member. The state may still be on its way.
@@ -20,5 +21,28 @@ func TestALateAttachWaitsForTheState(t *testing.T) {
 				t.Errorf("%s does not hold the stream: %+v", name, got)
 			}
 		}
+	})
+}
+
+// hold attaches Ann's socket with a stream that waits for the topic's state.
+func (g *gate) hold(ann *socket, offset uint64, replay []byte) {
+	g.mu.Lock()
+	g.sockets[1] = ann
+	g.mu.Unlock()
+	g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagHold | envelope.FlagResume, Topic: topic, Conn: 1, From: "ann", Offset: offset,
+		Payload: replay})
+}
+
+// News has no offset. If it comes behind the last push that the state contains, the state may lack it.
+func TestHeldNewsIsNotLost(t *testing.T) {
+	relayed(t, func(t *testing.T, g *gate) {
+		ann := &socket{t: t}
+		g.hold(ann, 4, nil)
+		for _, offset := range []uint64{0, 5, 0, 6} {
+			g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: offset, Payload: protocol.AppendPush(nil, topic, offset, "joined", nil)})
+		}
+		ann.want()
+		g.relays.Opened(1, topic, 5)
+		ann.want(0, 6)
 	})
 }

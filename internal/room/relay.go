@@ -180,17 +180,21 @@ func (r *relays) has(rl *relay, name string, e *envelope.Envelope) uint64 {
 	return has
 }
 
-// after returns the frames behind an offset, of frames of one stream.
+// after returns the frames behind an offset, of frames of one stream. Pushes without an offset stay if they follow the last push that is cut
+// off. The room may have sent them after its answer to join.
 func after(frames []byte, offset uint64) []byte {
-	for offset > 0 && len(frames) >= protocol.LengthSize {
-		n := protocol.LengthSize + int(binary.BigEndian.Uint32(frames))
-		if n > len(frames) {
+	for rest := frames; offset > 0 && len(rest) >= protocol.LengthSize; {
+		n := protocol.LengthSize + int(binary.BigEndian.Uint32(rest))
+		if n > len(rest) {
 			break
 		}
-		if f, ok := protocol.ParsePush(frames[protocol.LengthSize:n]); !ok || f.Offset > offset {
+		f, ok := protocol.ParsePush(rest[protocol.LengthSize:n])
+		if !ok || f.Offset > offset {
 			break
 		}
-		frames = frames[n:]
+		if rest = rest[n:]; f.Offset > 0 {
+			frames = rest
+		}
 	}
 	return frames
 }
