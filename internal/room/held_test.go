@@ -46,3 +46,16 @@ func TestHeldNewsIsNotLost(t *testing.T) {
 		ann.want(0, 6)
 	})
 }
+
+// A roll call removes a member whose replay is still held back. The next Attach replays the same pushes.
+func TestAHeldReplayDoesNotCountAsSent(t *testing.T) {
+	relayed(t, func(t *testing.T, g *gate) {
+		ann, replay := &socket{t: t}, protocol.AppendPush(nil, topic, 5, "said", nil)
+		g.hold(ann, 5, replay)
+		g.roll(0, "", "", map[string]uint64{"bob": 2})
+		g.hold(ann, 5, replay)
+		g.relays.Opened(1, topic, 4)
+		g.push(6)
+		ann.want(5, 6)
+	})
+}

@@ -220,7 +220,7 @@ func (r *relays) detach(e *envelope.Envelope) {
 			}
 			delete(had, topic)
 		}
-		if had[rl.topic] = a.from; a.held == nil {
+		if a.held == nil { // otherwise the socket has not even got the replay
 			had[rl.topic] = max(a.from, rl.last)
 		}
 		delete(r.conns[e.Conn], e.Topic)
