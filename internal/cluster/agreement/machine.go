@@ -134,9 +134,9 @@ func (m *Machine) Served() bool { return m.served }
 // again. So every node that could make a table must have heard that this one drains, and the tables made before that must have arrived.
 //
 // The owners must also have told it to delete its states. An owner may have lost power just before the table took this node out, and then
-// these states are the only ones.
+// these states are the only ones. Any table can make it put states aside, so the holdings must be those of the present table.
 func (m *Machine) Relieved() bool {
-	return m.draining && m.merged() && holdsNothing(m.table, m.self) && m.holdings.Spares == (shard.PartSet{}) &&
+	return m.draining && m.holdings.Merged >= m.table.Term && holdsNothing(m.table, m.self) && m.holdings.Spares.Empty() &&
 		!slices.ContainsFunc(m.linked(), func(p *peer) bool { return p.answered < m.empties })
 }
 
