@@ -199,9 +199,9 @@ func (m *Machine) Step(now time.Duration, ev Event) []Action {
 			m.probe = true // the coordinator waits for this report
 		}
 	case Holdings:
-		was := m.merged()
+		was, emptied := m.merged(), ev.Spares.Empty() && !m.holdings.Spares.Empty()
 		m.holdings = ev
-		m.probe = m.probe || m.merged() != was
+		m.probe = m.probe || m.merged() != was || m.draining && emptied // a drained node may be killed before its next heartbeat
 	case Drain:
 		if ev.On && !m.draining {
 			m.empties, m.probe = m.now, true

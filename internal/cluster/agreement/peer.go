@@ -36,7 +36,7 @@ type peer struct {
 	backed    time.Duration // quorum: when we sent the latest heartbeat whose answer backs this node's lease
 	links     []uint64
 	draining  bool
-	drained   bool // it has reported a table that gives it no role
+	drained   bool // it has reported a table that gives it no role, and has no state left
 	merged    bool // see Report
 
 	newer, asked time.Duration // when its newer table was first noticed, and when its table was last fetched; 0: never
@@ -127,7 +127,7 @@ func (m *Machine) report(ev Report) {
 	}
 	p.reported, p.position, p.contested, p.draining = true, ev.Position, ev.Contested, ev.Draining
 	p.last, p.merged, p.spares = ev.Position.Hash, ev.Merged, ev.Spares
-	p.drained = p.draining && p.merged && (p.drained || p.last == m.table.Hash && holdsNothing(m.table, p.id))
+	p.drained = p.draining && p.merged && p.spares.Empty() && (p.drained || p.last == m.table.Hash && holdsNothing(m.table, p.id))
 	m.fill(ev.Position.Hash, &ev.Filled)
 	p.belongs, p.ahead, p.inForce, p.readyAt = ev.Member, ev.Ahead, ev.InForce, m.now+max(ev.Fence, 0)
 	p.vote, p.founding = ev.Vote, ev.Founding
