@@ -253,6 +253,32 @@ func (m *Machine) hasSpare(id shard.NodeID, part uint16) bool {
 	return id == m.self && m.holdings.Spares.Has(part) || p != nil && p.spares.Has(part)
 }
 
+// partTerms has the term of a table for each partition.
+type partTerms [shard.Partitions]uint64
+
+// noteHolders remembers the last table in which each node had all of a partition. Tables forget a former copy as soon as it is back. Its
+// spare state must still be preferred to that of an earlier copy, and to the few entities of a filling node.
+func (m *Machine) noteHolders(t *shard.Table) {
+	for i, id := range t.Nodes {
+		if m.heldIn[id] == nil {
+			m.heldIn[id] = new(partTerms)
+		}
+		for p := range t.Owner {
+			if t.Owner[p] == uint16(i) || t.Copies[p].Has(uint16(i)) {
+				m.heldIn[id][p] = t.Term
+			}
+		}
+	}
+}
+
+// lastHeld returns the term that noteHolders has remembered, or 0.
+func (m *Machine) lastHeld(id shard.NodeID, part uint16) uint64 {
+	if terms := m.heldIn[id]; terms != nil {
+		return terms[part]
+	}
+	return 0
+}
+
 // silent returns those of the nodes that are missing and may live.
 func (d *draft) silent(ids []shard.NodeID) (list shard.Holders) {
 	for _, id := range ids {
@@ -275,6 +301,7 @@ func (d *draft) beginAnew(p uint16, h *holding, targets []uint16) {
 			h.owner = i
 		}
 	}
+	slices.SortStableFunc(order, func(a, b shard.NodeID) int { return cmp.Compare(d.m.lastHeld(b, p), d.m.lastHeld(a, p)) })
 	for _, id := range order {
 		if d.m.hasSpare(id, p) {
 			if i := d.at(id); i != shard.None {

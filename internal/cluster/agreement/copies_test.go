@@ -107,3 +107,28 @@ func TestASilentCopyIsRemembered(t *testing.T) {
 		t.Errorf("the partition begins again on %s", owner)
 	}
 }
+
+// A copy is removed just after its owner has lost power, and comes back. When the owner is known to be dead, that copy has everything. A
+// node that had just begun filling has a few entities, and an earlier copy has old ones.
+func TestTheLatestCopyGoesOn(t *testing.T) {
+	self, filling, earlier, latest, owner := node(1), node(2), node(3), node(4), node(5)
+	m := New(Config{Self: self})
+	for _, copy := range []uint16{2, 3} {
+		table := &shard.Table{Term: m.nextTerm(), Nodes: []shard.NodeID{self, filling, earlier, latest, owner}}
+		table.Owner[0], table.Filling[0] = 4, 2
+		table.Copies[0].Add(copy)
+		m.install(table)
+	}
+	for _, id := range []shard.NodeID{filling, earlier, latest} {
+		m.peer(id).spares.Add(0)
+	}
+	next := func(members ...shard.NodeID) { m.install(m.plan(members, nil, m.nextTerm(), true).Table) }
+	next(self, filling, earlier, owner)
+	next(self, filling, earlier)
+	next(self, filling, earlier, latest)
+	m.end(m.peer(owner))
+	next(self, filling, earlier, latest)
+	if got, _ := m.table.OwnerOf(0); got != latest {
+		t.Errorf("the partition goes on at %s, want %s", got, latest)
+	}
+}

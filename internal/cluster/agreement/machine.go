@@ -87,6 +87,7 @@ type Machine struct {
 	rivals    map[uint64]*shard.Table        // tables of other sides of a split, by hash
 	apart     time.Duration                  // since when a node of another side is linked; 0: there is none
 	filled    shard.PartSet                  // see Filled
+	heldIn    map[shard.NodeID]*partTerms    // see noteHolders
 	holdings  Holdings
 	switched  uint64 // Term of the last table with which this node changed sides
 	healed    bool   // the current table was made here and absorbs another side
@@ -111,7 +112,7 @@ func New(cfg Config) *Machine {
 		cfg.Place = placement.Compute
 	}
 	m := &Machine{cfg: cfg, self: cfg.Self, table: shard.Initial(), peers: map[shard.NodeID]*peer{},
-		forgotten: map[shard.NodeID]time.Duration{}, rivals: map[uint64]*shard.Table{}}
+		forgotten: map[shard.NodeID]time.Duration{}, rivals: map[uint64]*shard.Table{}, heldIn: map[shard.NodeID]*partTerms{}}
 	m.force.whole = true
 	return m
 }
@@ -270,6 +271,7 @@ func (m *Machine) install(t *shard.Table) {
 	m.enforce(before, t)
 	m.table, m.installed, m.healed = t, m.now, false
 	m.filled = carryCopies(before, t, &m.filled)
+	m.noteHolders(t)
 	m.pending = pending{}
 	m.judgeForce()
 	m.tokens.learn(t)
@@ -435,6 +437,7 @@ func (m *Machine) forgetGone() {
 	for id, p := range m.peers {
 		if !p.linked && !p.seen && m.now-p.contact > forget && indexOf(m.table.Nodes, id) < 0 {
 			delete(m.peers, id)
+			delete(m.heldIn, id)
 		}
 	}
 	for id, since := range m.forgotten {
