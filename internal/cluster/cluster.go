@@ -280,7 +280,7 @@ func (c *Cluster) Complain(from shard.NodeID, what string, args ...any) {
 // hello handles the state that a peer sends with its hello and its heartbeats.
 func (c *Cluster) hello(from mesh.NodeID, b []byte) {
 	_, b = readTime(b)
-	c.word(from, b, 0)
+	c.receiveReport(from, b, 0)
 }
 
 // reaches reports whether a peer's state lists a direct link to a node.
@@ -294,10 +294,10 @@ func reaches(state []byte, to mesh.NodeID) bool {
 func (c *Cluster) answer(from mesh.NodeID, b []byte, sent time.Time) {
 	theirs, b := readTime(b)
 	c.time.heard(from, theirs, sent, time.Now())
-	c.word(from, b, max(sent.Sub(c.began), 1))
+	c.receiveReport(from, b, max(sent.Sub(c.began), 1))
 }
 
-func (c *Cluster) word(from mesh.NodeID, b []byte, sent time.Duration) {
+func (c *Cluster) receiveReport(from mesh.NodeID, b []byte, sent time.Duration) {
 	r, err := parseReport(from, b)
 	if err != nil {
 		c.malformed(from, "a state could not be read", err)

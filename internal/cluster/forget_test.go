@@ -53,7 +53,7 @@ func TestForget(t *testing.T) {
 	t.Parallel()
 	nodes := startN(t, 3, nil)
 	await(t, "table", func() bool { return agreed(nodes...) && placedOn(nodes[0].Table(), 3) })
-	await(t, "full backups", func() bool { return filled(nodes) })
+	await(t, "the end of all filling", func() bool { return filled(nodes) })
 	ctx := context.Background()
 	if err := nodes[0].Forget(ctx, "gamed-2"); !errors.Is(err, ErrLive) {
 		t.Errorf("a node that is there: %v", err)

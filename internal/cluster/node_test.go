@@ -187,7 +187,7 @@ func checkPlaced(t *testing.T, nodes ...*node) {
 		o, ok := table.OwnerOf(p)
 		b, has := firstCopy(table, p)
 		if !ok || !has || o == b {
-			t.Fatalf("partition %d: owner %v, backup %v", p, o, b)
+			t.Fatalf("partition %d: owner %v, copy %v", p, o, b)
 		}
 		owned[o.Name]++
 	}

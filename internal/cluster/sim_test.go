@@ -103,7 +103,7 @@ func TestSimDeath(t *testing.T) {
 					heir, _ := firstCopy(before, p)
 					is, _ := after.OwnerOf(p)
 					if was == gone && is != heir || was != gone && is != was {
-						t.Fatalf("partition %d: owner %v, backup %v, then owner %v", p, was, heir, is)
+						t.Fatalf("partition %d: owner %v, copy %v, then owner %v", p, was, heir, is)
 					}
 				}
 				time.Sleep(20 * time.Second)

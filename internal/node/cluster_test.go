@@ -129,8 +129,8 @@ func (p *gambler) say(topic, text string) {
 	p.call(topic, "say", game.NewMap().Text("text", text))
 }
 
-// named returns a name whose key belongs to owner. If backup is not nil, that node has the copy.
-func named(t *testing.T, key func(name string) string, owner, backup *running) string {
+// named returns a name whose key belongs to owner. If copyNode is not nil, that node has the copy.
+func named(t *testing.T, key func(name string) string, owner, copyNode *running) string {
 	t.Helper()
 	table := owner.router.Table()
 	for i := range 10_000 {
@@ -138,7 +138,7 @@ func named(t *testing.T, key func(name string) string, owner, backup *running) s
 		part := shard.PartitionOf(key(name))
 		o, _ := table.OwnerOf(part)
 		b, _ := firstCopy(table, part)
-		if o.Name == owner.name && (backup == nil || b.Name == backup.name) {
+		if o.Name == owner.name && (copyNode == nil || b.Name == copyNode.name) {
 			return name
 		}
 	}

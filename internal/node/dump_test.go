@@ -29,7 +29,7 @@ func dumpKey(key string, nodes []*running) string {
 				out = append(out, fmt.Sprintf("%+v", pe.Status()))
 			}
 		})
-		out = append(out, fmt.Sprintf("%s (owner %s, backup %s)", n.dump(), o.Name, bk.Name))
+		out = append(out, fmt.Sprintf("%s (owner %s, copy %s)", n.dump(), o.Name, bk.Name))
 	}
 	return strings.Join(out, "\n")
 }

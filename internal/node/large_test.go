@@ -76,13 +76,13 @@ func TestARoomOfAHundredThousand(t *testing.T) {
 	}
 	began := time.Now()
 	ann.call(room, "join", nil)
-	backup, _ := firstCopy(nodes[1].router.Table(), part)
+	copyNode, _ := firstCopy(nodes[1].router.Table(), part)
 	for _, n := range nodes {
-		if n.router.Self() == backup && membersOf(n, room) != members+1 {
-			t.Fatalf("%s was told that she is a member, and the backup has %d", ann.Player(), membersOf(n, room))
+		if n.router.Self() == copyNode && membersOf(n, room) != members+1 {
+			t.Fatalf("%s was told that she is a member, and the copy has %d", ann.Player(), membersOf(n, room))
 		}
 	}
-	t.Logf("backed up after %v", time.Since(began).Round(time.Millisecond))
+	t.Logf("copied after %v", time.Since(began).Round(time.Millisecond))
 
 	left := []*running{nodes[0], nodes[2]}
 	nodes[1].Kill()

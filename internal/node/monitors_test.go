@@ -202,7 +202,7 @@ func TestMonitorsOfWorkers(t *testing.T) {
 // renewed is a little less than the time after which a monitor asks again.
 const renewed = 25 * time.Second
 
-func TestWhatDiesWithItsBackupIsDown(t *testing.T) {
+func TestWhatDiesWithItsCopyIsDown(t *testing.T) {
 	nodes := startCluster(t, 4, nil)
 	filled(t, nodes)
 	ann := dial(t, named(t, playerKey, nodes[2], nodes[3]), nodes[0])
@@ -217,8 +217,8 @@ func TestWhatDiesWithItsBackupIsDown(t *testing.T) {
 func TestMonitorsAcrossASplit(t *testing.T) {
 	nodes := startCluster(t, 3, nil)
 	one, rest := nodes[:1], nodes[1:]
-	player := func(tag string, owner, backup *running) string {
-		return named(t, func(s string) string { return playerKey(s + tag) }, owner, backup) + tag
+	player := func(tag string, owner, copyNode *running) string {
+		return named(t, func(s string) string { return playerKey(s + tag) }, owner, copyNode) + tag
 	}
 	room := "tower:" + named(t, func(s string) string { return "tower/" + s }, nodes[1], nodes[0])
 	ann := dial(t, player("ann", nodes[1], nodes[2]), nodes[1])

@@ -24,7 +24,7 @@ func cut(on bool, one, other []*running) {
 // filled waits until all nodes know that all copies are complete.
 func filled(t *testing.T, nodes []*running) {
 	t.Helper()
-	eventually(t, 20*time.Second, "backups that have everything", func() bool {
+	eventually(t, 20*time.Second, "copies that have everything", func() bool {
 		for _, n := range nodes {
 			if !n.router.Table().Settled {
 				return false
@@ -257,7 +257,7 @@ func TestANodeDiesWhileASplitHeals(t *testing.T) {
 			t.Log(dumpKey(playerKey(players[0]), nodes))
 		}
 	}()
-	eventually(t, 20*time.Second, "backups on the larger side", func() bool {
+	eventually(t, 20*time.Second, "copies on the larger side", func() bool {
 		table := nodes[2].router.Table()
 		for _, name := range players {
 			p := shard.PartitionOf(playerKey(name))

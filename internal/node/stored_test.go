@@ -73,8 +73,8 @@ func TestTwoNodesDieAtOnce(t *testing.T) {
 		name := fmt.Sprintf("p%d", i)
 		part := shard.PartitionOf(playerKey(name))
 		owner, _ := table.OwnerOf(part)
-		backup, _ := firstCopy(table, part)
-		if names[owner.Name] && names[backup.Name] {
+		copyNode, _ := firstCopy(table, part)
+		if names[owner.Name] && names[copyNode.Name] {
 			gone = name
 		} else {
 			there = name

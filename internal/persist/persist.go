@@ -56,7 +56,7 @@ type Keeper struct {
 	restoring shard.PartSet // partitions whose owner has not finished restore, as far as this node knows
 	table     uint64        // hash of the last table given to Follow
 	filled    filledReport
-	handed    [shard.Partitions]uint64 // this node's last term as owner that ended with a planned move
+	movedAway [shard.Partitions]uint64 // this node's last term as owner that ended with a planned move
 	late      map[string]*lateWrite    // by key
 }
 
@@ -275,7 +275,7 @@ func (k *Keeper) Follow(old, t *shard.Table) {
 			k.restoring.Add(p)
 		}
 		if follows && was[p] == shard.Owner && is[p] >= shard.Copy && t.PartTerm[p] != old.PartTerm[p] {
-			k.handed[p] = old.PartTerm[p]
+			k.movedAway[p] = old.PartTerm[p]
 		}
 	}
 	k.mu.Unlock()

@@ -145,7 +145,7 @@ func (k *Keeper) judgeLate(now time.Time) {
 	k.mu.Lock()
 	for key, l := range k.late {
 		switch age := now.Sub(l.at); {
-		case age > lateKept || l.Term <= k.handed[l.Part]:
+		case age > lateKept || l.Term <= k.movedAway[l.Part]:
 			delete(k.late, key)
 		case age > 3*tableWait && l.State != nil: // raiseTerms has had its turn
 			list = append(list, l.Late)

@@ -321,7 +321,7 @@ func TestAHandlerPanics(t *testing.T) {
 		if f, ok := protocol.ParseFailure(q.Payload); !ok || f.RetryMS <= 0 || f.RetryMS > 1000 {
 			t.Fatalf("quarantine says %+v", f)
 		}
-		next := r.successor(r.handedOver()) // a move does not end the quarantine
+		next := r.successor(r.wholeState()) // a replacement does not end the quarantine
 		defer next.workers.Close()
 		next.hello(2, "")
 		wantCode(t, next.call(2, 1, "probe:a", "get", nil), protocol.CodeUnavailable)
@@ -334,7 +334,7 @@ func TestAHandlerPanics(t *testing.T) {
 			wantCode(t, next.call(2, ref, "probe:a", "boom", nil), protocol.CodeInternal)
 		}
 		if f, ok := protocol.ParseFailure(next.call(2, 20, "probe:a", "get", nil).Payload); !ok || f.RetryMS <= 1000 {
-			t.Fatalf("the second quarantine, after a move: %+v", f)
+			t.Fatalf("the second quarantine, after a replacement: %+v", f)
 		}
 	})
 }
@@ -402,7 +402,7 @@ func TestDialects(t *testing.T) {
 			t.Fatal("a binary client got tagged JSON")
 		}
 		if copied == nil {
-			t.Fatal("nothing on the backup")
+			t.Fatal("nothing on the copy")
 		}
 	})
 }

@@ -32,7 +32,7 @@ func TestAPartIsForgottenWhenItSaidSo(t *testing.T) {
 		}
 		for name, b := range r.copy() {
 			if name == partSection+"probe:gone" || name == timersSection && strings.Contains(string(b), "probe:gone") {
-				t.Errorf("the backup still has %s", name)
+				t.Errorf("the copy still has %s", name)
 			}
 		}
 		next := r.successor(r.copy()) // the timer continues there
@@ -55,7 +55,7 @@ func TestAPlayerWithoutStateLeavesMemory(t *testing.T) {
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
 		time.Sleep(11 * time.Minute)
 		if n, _ := r.workers.Entities(); n != 0 || len(r.copy()) > 0 {
-			t.Errorf("%d in memory, the backup has %d sections", n, len(r.copy()))
+			t.Errorf("%d in memory, the copy has %d sections", n, len(r.copy()))
 		}
 		r.hello(2, "")
 		r.entity(func(_ *shard.Worker, p *Entity) {

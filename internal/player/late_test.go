@@ -44,7 +44,7 @@ func TestACallInheritsTheDeadline(t *testing.T) {
 }
 
 // The time that a call waits for the copy counts as the caller's time.
-func TestACallThatWaitsForTheBackupAges(t *testing.T) {
+func TestACallThatWaitsForTheCopyAges(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.drain()

@@ -166,7 +166,7 @@ func TestMonitorsGoOnElsewhere(t *testing.T) {
 		r.post(down(bob, 7, ""))
 		cyn := r.watches(2, game.NewMap().Text("player", "cyn"))
 		r.post(down(cyn, 8, game.DownQuarantined))
-		r.call(1, 3, "warden:", "node", game.NewMap().Text("node", "backup").Payload())
+		r.call(1, 3, "warden:", "node", game.NewMap().Text("node", "copy").Payload())
 		wantDowns(t, r.soon().downs(), "cyn quarantined")
 
 		if _, bad := monitor.Load(time.Now(), r.copy()); bad > 0 {
@@ -191,7 +191,7 @@ func TestMonitorsGoOnElsewhere(t *testing.T) {
 		last.install(alone.Seal())
 		last.entity(func(w *shard.Worker, p *Entity) { p.Rebase(w, alone.Has) })
 		last.hello(1, r.session())
-		wantDowns(t, last.soon().downs(), "backup ended")
+		wantDowns(t, last.soon().downs(), "copy ended")
 	})
 }
 
@@ -212,13 +212,13 @@ func TestWhatNobodyOwnsIsDown(t *testing.T) {
 		r.hello(1, "")
 		bob := r.watches(1, game.NewMap().Text("player", "bob"))
 		r.post(down(bob, 7, ""))
-		r.call(1, 2, "warden:", "node", game.NewMap().Text("node", "backup").Payload())
+		r.call(1, 2, "warden:", "node", game.NewMap().Text("node", "copy").Payload())
 		r.call(1, 3, "warden:", "node", game.NewMap().Text("node", "nowhere").Payload())
 		wantDowns(t, r.soon().downs(), "nowhere noproc")
 
 		cut := tableOf(here, envelope.NodeID{})
 		cut.Term, cut.Nodes = 2, []envelope.NodeID{here, far}
-		cut.Missing = []shard.Missing{{ID: backup}}
+		cut.Missing = []shard.Missing{{ID: copyNode}}
 		cut.Owner[shard.PartitionOf("player/bob")] = shard.None
 		r.install(cut.Seal())
 		r.entity(func(w *shard.Worker, p *Entity) { p.Rebase(w, cut.Has) })
@@ -226,7 +226,7 @@ func TestWhatNobodyOwnsIsDown(t *testing.T) {
 		if len(got) == 2 && got[0] > got[1] {
 			got[0], got[1] = got[1], got[0]
 		}
-		wantDowns(t, got, "backup noconnection", "bob noconnection")
+		wantDowns(t, got, "bob noconnection", "copy noconnection")
 	})
 }
 
@@ -304,7 +304,7 @@ func TestAPlayerIsThereWhileHeHasASession(t *testing.T) {
 		}
 		r.hello(2, r.session()) // the same session
 		r.wantTold()
-		next := r.successor(r.handedOver()) // a move
+		next := r.successor(r.wholeState()) // a replacement
 		defer next.workers.Close()
 		next.hello(3, "") // another session
 		if told := next.wantTold(game.DownEnded); told.Offset != first.Offset {

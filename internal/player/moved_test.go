@@ -11,15 +11,15 @@ import (
 	"gamed/protocol"
 )
 
-// TestCallsOfPartsAreAnsweredAfterAMove: after a move, the answer to a part's call comes to the player's new node. After a crash the
+// TestCallsOfPartsAreAnsweredAfterAReplacement: the answer to a part's call comes to the new entity. After a crash the
 // answer may be lost, so the call fails at once.
-func TestCallsOfPartsAreAnsweredAfterAMove(t *testing.T) {
+func TestCallsOfPartsAreAnsweredAfterAReplacement(t *testing.T) {
 	cases := []struct {
 		story string
 		give  func(r *rig) state.Sections
 		heard string
 	}{
-		{"a move", (*rig).handedOver, string(protocol.CodeOK)},
+		{"a replacement", (*rig).wholeState, string(protocol.CodeOK)},
 		{"a crash", (*rig).copy, string(protocol.CodeUnavailable)},
 	}
 	for _, c := range cases {

@@ -44,8 +44,8 @@ func TestOrderWhileATableComes(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		part := shard.PartitionOf("rooms/a")
 		install := func(owner envelope.NodeID, term uint64) {
-			table := tableOf(here, backup)
-			if table.Term = term; owner != backup {
+			table := tableOf(here, copyNode)
+			if table.Term = term; owner != copyNode {
 				table.Nodes = append(table.Nodes, owner)
 			}
 			table.Owner[part], table.PartTerm[part] = uint16(slices.Index(table.Nodes, owner)), term
@@ -58,7 +58,7 @@ func TestOrderWhileATableComes(t *testing.T) {
 		r.drain()
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
 		r.refs("rooms:a")
-		install(backup, 2)
+		install(copyNode, 2)
 		r.send(1, frames{}.call(2, "rooms:a", "say", nil))
 		time.Sleep(2 * roomEvery)
 		r.entity(func(w *shard.Worker, p *Entity) { p.Rebase(w, r.Table().Has) })
@@ -115,7 +115,7 @@ func TestNobodyWaitsForWhatDidNotMove(t *testing.T) {
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil)) // waits for the room
 		r.post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: here, Session: session})
 		r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 2, Node: here, Payload: frames{}.call(2, "solo:", "add", nil)}) // waits for the gateway's confirmation
-		next := r.successor(r.handedOver())
+		next := r.successor(r.wholeState())
 		defer next.workers.Close()
 		for conn := range uint64(2) {
 			h := r.conn(conn + 1)

@@ -175,7 +175,7 @@ func TestPushesThatCannotBeSentAreAskedFor(t *testing.T) {
 }
 
 // If the copy is far behind, the client is told so at once. When the copy has caught up, the calls succeed.
-func TestABackupThatIsFarBehindMakesThePlayerBusy(t *testing.T) {
+func TestACopyThatIsFarBehindMakesThePlayerBusy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.hush()

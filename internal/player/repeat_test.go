@@ -42,7 +42,7 @@ func (r *rig) parted(n int) *sides {
 // meet makes a third node continue with the state of a, joined with that of b.
 func (s *sides) meet() *rig {
 	s.t.Helper()
-	next := s.a.successor(Join(s.a.handedOver(), s.b.handedOver()))
+	next := s.a.successor(Join(s.a.wholeState(), s.b.wholeState()))
 	next.drain()
 	return next
 }
@@ -123,7 +123,7 @@ func TestBothSidesWentOn(t *testing.T) {
 				t.Fatalf("call %d was executed again", ref)
 			}
 		}
-		again := next.successor(Join(next.handedOver(), s.b.copy())) // an old copy arrives a second time
+		again := next.successor(Join(next.wholeState(), s.b.copy())) // an old copy arrives a second time
 		defer again.workers.Close()
 		again.hello(4, "")
 		if n := again.n(4, 1, "sums:a"); n != 6 || len(again.conflicts) > 0 {
@@ -147,11 +147,11 @@ func TestWhichSessionStays(t *testing.T) {
 			}
 			other := s.b.hello(5, "").Session
 			s.b.post(envelope.Envelope{Kind: envelope.Reply, Ref: 91, Session: other, FromTopic: "rooms:b", Event: "ok", Flags: envelope.FlagJoined})
-			theirs := s.b.handedOver()
+			theirs := s.b.wholeState()
 			if c.found {
 				repeat.Find(theirs)
 			}
-			next := r.successor(Join(r.handedOver(), theirs))
+			next := r.successor(Join(r.wholeState(), theirs))
 			defer next.workers.Close()
 			time.Sleep(time.Millisecond)
 			stays, goes, room := s.session, other, "rooms/b"

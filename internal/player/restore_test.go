@@ -19,8 +19,8 @@ import (
 	"gamed/protocol"
 )
 
-// handedOver returns the state that another owner of ann gets.
-func (r *rig) handedOver() state.Sections {
+// wholeState returns the state for the entity that replaces ann's after a panic or a split. A copy has less: no open calls.
+func (r *rig) wholeState() state.Sections {
 	r.t.Helper()
 	var c state.Change
 	r.entity(func(w *shard.Worker, p *Entity) {
@@ -231,11 +231,11 @@ func TestStateGoesRound(t *testing.T) {
 				synctest.Wait()
 				r.conn(l.conn)
 				if found := r.leaks(); len(found) > 0 {
-					t.Errorf("the backup: %q", found)
+					t.Errorf("the copy: %q", found)
 				}
 				s := r.copy()
 				if !crash {
-					s = maps.Clone(r.handedOver())
+					s = maps.Clone(r.wholeState())
 				}
 				tallied := r.tallySum()
 				if !crash && tallied != 0 {
@@ -321,7 +321,7 @@ func TestDeadNodesAreNotWaitedFor(t *testing.T) {
 	})
 }
 
-func TestThatAnswersWaitForTheBackup(t *testing.T) {
+func TestThatAnswersWaitForTheCopy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.hush()
@@ -340,14 +340,14 @@ func TestAnUnreadableStateIsKept(t *testing.T) {
 	for _, snapshot := range []string{"\xc1", "\xc1panic"} {
 		run(t, func(t *testing.T, r *rig) {
 			r.hello(1, "")
-			s := r.handedOver()
+			s := r.wholeState()
 			s["p/probe:a"] = []byte(snapshot)
 			next := r.successor(s)
 			defer next.workers.Close()
 			if got := next.call(1, 1, "probe:a", "add", nil); got.Status != protocol.CodeUnavailable {
 				t.Errorf("add: %+v", got)
 			}
-			if got := next.handedOver()["p/probe:a"]; string(got) != snapshot {
+			if got := next.wholeState()["p/probe:a"]; string(got) != snapshot {
 				t.Errorf("the state is %q", got)
 			}
 		})

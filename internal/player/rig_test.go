@@ -31,9 +31,9 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var (
-	here   = envelope.NodeID{Name: "here", Boot: 1}
-	backup = envelope.NodeID{Name: "backup", Boot: 2}
-	far    = envelope.NodeID{Name: "far", Boot: 3} // a gateway
+	here     = envelope.NodeID{Name: "here", Boot: 1}
+	copyNode = envelope.NodeID{Name: "copy", Boot: 2}
+	far      = envelope.NodeID{Name: "far", Boot: 3} // a gateway
 )
 
 const ann = envelope.PlayerPrefix + "ann"
@@ -84,7 +84,7 @@ func run(t *testing.T, f func(t *testing.T, r *rig)) {
 func newRig(t *testing.T) *rig {
 	r := &rig{t: t, self: here, down: map[string]bool{}, gate: tally.NewGate(), commands: &repeat.Policy{}}
 	r.tallies = tally.NewSet(r.gate)
-	r.table = tableOf(here, backup)
+	r.table = tableOf(here, copyNode)
 	r.local = NewLocal(r.tallies)
 	log := slog.New(slog.DiscardHandler)
 	if os.Getenv("GAMED_TEST_LOG") != "" {
@@ -128,8 +128,8 @@ func newRig(t *testing.T) *rig {
 }
 
 // tableOf returns a table in which owner has every partition.
-func tableOf(owner, backup envelope.NodeID) *shard.Table {
-	t := &shard.Table{Term: 1, Nodes: []envelope.NodeID{owner, backup}}
+func tableOf(owner, copyNode envelope.NodeID) *shard.Table {
+	t := &shard.Table{Term: 1, Nodes: []envelope.NodeID{owner, copyNode}}
 	for p := range shard.Partitions {
 		t.Owner[p], t.PartTerm[p] = 0, 1
 	}
@@ -376,7 +376,7 @@ func (r *rig) successor(s state.Sections) *rig {
 	r.t.Helper()
 	next := newRig(r.t)
 	next.self.Boot = boots.Add(1)
-	next.table = tableOf(next.self, backup)
+	next.table = tableOf(next.self, copyNode)
 	if err := next.workers.Restore(ann, s); err != nil {
 		r.t.Fatal(err)
 	}

@@ -275,7 +275,7 @@ func TestPartsHearOfTheSocket(t *testing.T) {
 		r.wantHeard(3, 6, "dropped ann;resumed ann;")
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 3, Node: far})
 		time.Sleep(30 * time.Second)
-		next := r.successor(r.handedOver())
+		next := r.successor(r.wholeState())
 		defer next.workers.Close()
 		time.Sleep(2 * time.Minute)
 		if next.metrics.Live() != 0 {
@@ -332,7 +332,7 @@ func TestASessionOfASilentGatewayOutlivesASplit(t *testing.T) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "probe:a")
 		gateway := func(m ...shard.Missing) {
-			next := tableOf(here, backup)
+			next := tableOf(here, copyNode)
 			next.Term, next.Missing = r.Table().Term+1, m
 			next.Seal()
 			r.mu.Lock()
@@ -367,7 +367,7 @@ func TestByeEndsTheSession(t *testing.T) {
 			t.Fatal("the session did not end")
 		}
 		if s := r.copy(); s[sessionSection] != nil || s[answerName(1)] != nil || s[refsSection] != nil {
-			t.Fatalf("the backup still has %v", s)
+			t.Fatalf("the copy still has %v", s)
 		}
 		v := r.hello(2, w.Session)
 		if v.Resumed {

@@ -192,7 +192,7 @@ func TestTasksWhenTheirEntityLeaves(t *testing.T) {
 		killed := r.successor(r.copy()) // from the copy
 		defer killed.workers.Close()
 		defer killed.pool.Close()
-		moved := r.successor(r.handedOver())
+		moved := r.successor(r.wholeState())
 		defer moved.workers.Close()
 		defer moved.pool.Close()
 		synctest.Wait()

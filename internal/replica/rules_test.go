@@ -39,7 +39,7 @@ func (w *partWorld) send(n *partNode, ref uint64) {
 }
 
 // Rule 1. The second command is a repeated one, which changes nothing.
-func TestNothingLeavesBeforeTheBackupHasIt(t *testing.T) {
+func TestNothingLeavesBeforeTheCopyHasIt(t *testing.T) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
 	w.send(owner, 1)

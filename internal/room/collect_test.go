@@ -162,7 +162,7 @@ func TestSumsOfDifferentTablesAreNotMixed(t *testing.T) {
 		if n := r.summed(); n != -1 {
 			t.Fatalf("sum %d", n)
 		}
-		next := tableOf(2, here, backup, far)
+		next := tableOf(2, here, copyNode, far)
 		r.set(func() { r.table = next })
 		r.home(func(w *shard.Worker, h *Home) { h.Rebase(w, func(envelope.NodeID) bool { return true }) })
 		again := r.askedAgain()
@@ -260,7 +260,7 @@ func TestNoticesAreToldAgainWhenTheTableChanges(t *testing.T) {
 			}
 		}
 		if n != maxNotices {
-			t.Fatalf("%d notices on the backup", n)
+			t.Fatalf("%d notices on the copy", n)
 		}
 		time.Sleep(2 * noticeFor)
 		synctest.Wait()

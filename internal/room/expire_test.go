@@ -37,7 +37,7 @@ func TestARoomIsForgottenWhenItSaidSo(t *testing.T) {
 			t.Errorf("n = %d after", f.Int("n"))
 		}
 		if kept := r.copy(); kept[gameSection] != nil || len(kept[timersSection]) > 0 {
-			t.Errorf("the backup still has %v", kept)
+			t.Errorf("the copy still has %v", kept)
 		}
 	})
 }

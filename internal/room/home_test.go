@@ -222,7 +222,7 @@ func TestASessionEnds(t *testing.T) {
 			t.Fatalf("told again: %s", kinds(all))
 		}
 		if s := r.copy(); s["m/ann"] != nil || s["m/bob"] == nil {
-			t.Fatalf("the backup has %v", s)
+			t.Fatalf("the copy has %v", s)
 		}
 	})
 }
@@ -259,10 +259,10 @@ func TestAHandlerThatFailsChangesNothing(t *testing.T) {
 		}
 		var whole state.Change
 		r.home(func(_ *shard.Worker, h *Home) { h.Whole(&whole) })
-		next := r.successor(whole.Sections()) // a move does not end the quarantine
+		next := r.successor(whole.Sections()) // a replacement does not end the quarantine
 		defer next.workers.Close()
 		if _, a = next.as("ann", "who", nil); a.Event != string(protocol.CodeUnavailable) || !slices.Equal(next.banned, []string{key}) {
-			t.Fatalf("in quarantine, after a move: %s, told of %q", a.Event, next.banned)
+			t.Fatalf("in quarantine, after a replacement: %s, told of %q", a.Event, next.banned)
 		}
 		time.Sleep(time.Second)
 		r.ok("ann", "who", nil)
@@ -325,12 +325,12 @@ func TestRememberedCallsAreBounded(t *testing.T) {
 			return n
 		}
 		if n := remembered(); n != recentCalls+3*recentCalls {
-			t.Fatalf("the backup remembers %d calls: those of who is not in the room may still come again", n)
+			t.Fatalf("the copy remembers %d calls: those of who is not in the room may still come again", n)
 		}
 		time.Sleep(pastFor + time.Second)
 		r.ok("zed", "say", text("x"))
 		if n := remembered(); n != recentCalls+leastPast {
-			t.Fatalf("the backup remembers %d calls", n)
+			t.Fatalf("the copy remembers %d calls", n)
 		}
 	})
 }

@@ -12,15 +12,15 @@ import (
 	"gamed/protocol"
 )
 
-// TestCallsOfRoomsAreAnsweredAfterAMove: after a move, the answer to a room's call comes to the room's new node. After a crash the answer
+// TestCallsOfRoomsAreAnsweredAfterAReplacement: the answer to a room's call comes to the new entity. After a crash the answer
 // may be lost, so the call fails at once.
-func TestCallsOfRoomsAreAnsweredAfterAMove(t *testing.T) {
+func TestCallsOfRoomsAreAnsweredAfterAReplacement(t *testing.T) {
 	cases := []struct {
 		story string
 		give  func(r *rig) state.Sections
 		heard string
 	}{
-		{"a move", (*rig).handedOver, string(protocol.CodeOK)},
+		{"a replacement", (*rig).wholeState, string(protocol.CodeOK)},
 		{"a crash", (*rig).copy, string(protocol.CodeUnavailable)},
 	}
 	for _, c := range cases {

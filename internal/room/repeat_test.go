@@ -35,7 +35,7 @@ func (r *rig) gone() {
 // meet makes a third node continue with the state of r, joined with that of other.
 func (r *rig) meet(other *rig) *rig {
 	r.t.Helper()
-	return r.successor(Join(r.handedOver(), other.handedOver()))
+	return r.successor(Join(r.wholeState(), other.wholeState()))
 }
 
 func (r *rig) members() []string {

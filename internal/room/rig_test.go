@@ -30,9 +30,9 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var (
-	here   = envelope.NodeID{Name: "here", Boot: 1}
-	backup = envelope.NodeID{Name: "backup", Boot: 2}
-	far    = envelope.NodeID{Name: "far", Boot: 3} // a gateway
+	here     = envelope.NodeID{Name: "here", Boot: 1}
+	copyNode = envelope.NodeID{Name: "copy", Boot: 2}
+	far      = envelope.NodeID{Name: "far", Boot: 3} // a gateway
 )
 
 const (
@@ -75,7 +75,7 @@ func run(t *testing.T, f func(t *testing.T, r *rig)) {
 }
 
 func newRig(t *testing.T) *rig {
-	r := &rig{t: t, self: here, commands: &repeat.Policy{}, down: map[envelope.NodeID]bool{}, table: tableOf(1, here, backup, far)}
+	r := &rig{t: t, self: here, commands: &repeat.Policy{}, down: map[envelope.NodeID]bool{}, table: tableOf(1, here, copyNode, far)}
 	d := &Deps{Games: map[string]*game.Game{}, Commands: r.commands, Conflict: func(_ string, c *repeat.Command, _ game.Answer) { r.conflicts = append(r.conflicts, *c) }, Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()),
 		Dead: func(l actor.DeadLetter) { r.dead = append(r.dead, l) }, Banned: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}
 	g := game.Game{Name: "club", Repeatable: []string{"join", "leave"}, Room: func(string) game.Room { return &club{} }, Tasks: map[string]*game.Task{
@@ -239,7 +239,7 @@ func (r *rig) successor(s state.Sections) *rig {
 	r.t.Helper()
 	next := newRig(r.t)
 	next.self.Boot = boots.Add(1)
-	next.table = tableOf(1, next.self, backup, far)
+	next.table = tableOf(1, next.self, copyNode, far)
 	next.ref = r.ref
 	if err := next.workers.Restore(key, s); err != nil {
 		r.t.Fatal(err)

@@ -146,7 +146,7 @@ func TestTheRollIsCalledWhenALinkIsBack(t *testing.T) {
 			}
 			return r.of(envelope.Attach)
 		}
-		if got := linked(backup.Name); len(got) > 0 {
+		if got := linked(copyNode.Name); len(got) > 0 {
 			t.Fatalf("a node without members got %+v", got)
 		}
 		got := linked(far.Name)
@@ -215,7 +215,7 @@ func TestWhoHasLeftHearsNothingMore(t *testing.T) {
 		}
 		r.set(func() { r.down[far] = true })
 		_, _ = r.ok("bob", "leave", nil)
-		r.set(func() { r.down[far] = false; r.table = tableOf(2, here, backup) }) // the node is believed to be gone
+		r.set(func() { r.down[far] = false; r.table = tableOf(2, here, copyNode) }) // the node is believed to be gone
 		time.Sleep(time.Minute)
 		r.drain()
 		r.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, Flags: envelope.FlagResume, Node: far})

@@ -80,11 +80,11 @@ func TestStateGoesRound(t *testing.T) {
 				time.Sleep(2 * game.CallTimeout)
 				r.ok("zed", "say", text("last"))
 				if found := r.leaks(); len(found) > 0 {
-					t.Errorf("the backup: %q", found)
+					t.Errorf("the copy: %q", found)
 				}
 				s := r.copy()
 				if move {
-					s = r.handedOver()
+					s = r.wholeState()
 				}
 				next := r.successor(s)
 				defer next.workers.Close()

@@ -25,7 +25,7 @@ func (h *Home) crowd(n int) {
 }
 
 // A room has a million members. Its state must fit into what a copy accepts.
-func TestAMillionMembersFitIntoABackup(t *testing.T) {
+func TestAMillionMembersFitIntoACopy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		const n = 20_000
 		r.ok("ann", "join", nil)

@@ -158,8 +158,8 @@ func TestMembersOnADeadNodeWaitUntilTheyResume(t *testing.T) {
 	})
 }
 
-// handedOver returns the state that another owner of the room gets.
-func (r *rig) handedOver() state.Sections {
+// wholeState returns the state for the entity that replaces the room's after a panic or a split. A copy has less: no open calls.
+func (r *rig) wholeState() state.Sections {
 	r.t.Helper()
 	var c state.Change
 	r.home(func(w *shard.Worker, h *Home) {
@@ -176,7 +176,7 @@ func (r *rig) handedOver() state.Sections {
 }
 
 func TestARoomGoesOnElsewhere(t *testing.T) {
-	for _, how := range []string{"crash", "move"} {
+	for _, how := range []string{"crash", "replacement"} {
 		t.Run(how, func(t *testing.T) {
 			run(t, func(t *testing.T, r *rig) {
 				r.ok("ann", "join", nil)
@@ -189,8 +189,8 @@ func TestARoomGoesOnElsewhere(t *testing.T) {
 				r.ok("ann", "join", nil)
 				r.ok("ann", "after", game.NewMap().Int("ms", 5000).Payload())
 				s := r.copy()
-				if how == "move" {
-					s = r.handedOver()
+				if how == "replacement" {
+					s = r.wholeState()
 				}
 				next := r.successor(s)
 				defer next.workers.Close()
@@ -279,7 +279,7 @@ func TestAnEmptyRoomKeepsNoHistory(t *testing.T) {
 		})
 		for name := range r.copy() {
 			if strings.HasPrefix(name, stream.PushSection) {
-				t.Errorf("the backup has %q", name)
+				t.Errorf("the copy has %q", name)
 			}
 		}
 	})

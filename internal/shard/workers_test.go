@@ -148,7 +148,7 @@ func TestCloseDrainsAndRefuses(t *testing.T) {
 			t.Fatalf("%d of 200 handled", n)
 		}
 		if tr.all(tr.left) != 0 {
-			t.Fatal("the end of the node is no idleness: Left would drop the copies on the backups")
+			t.Fatal("the end of the node is no idleness: Left would drop the states on the copies")
 		}
 		if err := ws.Tell("player/x", func(*Worker, Entity) {}); !errors.Is(err, actor.ErrClosed) {
 			t.Fatalf("Tell: %v", err)

@@ -61,7 +61,7 @@ func pairDies(t *testing.T, machines bool) {
 	if _, err := w.nodes.Await(ctx, fullLimit, func(sights []loadtest.Sight) error {
 		for _, s := range sights {
 			if s.Err != nil || !s.Full {
-				return errors.Join(s.Err, fmt.Errorf("%s has not heard that every backup has everything", s.Node))
+				return errors.Join(s.Err, fmt.Errorf("%s has not heard that every copy has everything", s.Node))
 			}
 		}
 		return nil
@@ -70,11 +70,11 @@ func pairDies(t *testing.T, machines bool) {
 	}
 	on := map[string][]string{} // players by the two nodes that have their state
 	for _, name := range names {
-		owner, backup, err := w.nodes.Locate(ctx, "player/"+name)
+		owner, copyNode, err := w.nodes.Locate(ctx, "player/"+name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if pair := min(owner, backup) + max(owner, backup); pair[0] > 'b' { // a and b must survive
+		if pair := min(owner, copyNode) + max(owner, copyNode); pair[0] > 'b' { // a and b must survive
 			if on[pair] = append(on[pair], name); len(on[pair]) > len(both) {
 				dead, both = pair, on[pair]
 			}

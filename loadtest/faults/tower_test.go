@@ -103,7 +103,7 @@ func (w *world) filled() {
 	if _, err := w.nodes.Await(w.t.Context(), fullLimit, func(sights []loadtest.Sight) error {
 		for _, s := range sights {
 			if s.Err != nil || !s.Full {
-				return fmt.Errorf("node %s does not know that backups have everything: %w", s.Node, s.Err)
+				return fmt.Errorf("node %s does not know that copies have everything: %w", s.Node, s.Err)
 			}
 		}
 		return loadtest.Full(sights)
@@ -113,7 +113,7 @@ func (w *world) filled() {
 }
 
 // named returns a name whose key has this owner and this copy; "" means any. It skips names for which key returns "".
-func (w *world) named(prefix, owner, backup string, key func(name string) string) string {
+func (w *world) named(prefix, owner, copyNode string, key func(name string) string) string {
 	w.t.Helper()
 	s := w.nodes.Look(w.t.Context(), owner)[0]
 	if s.Err != nil {
@@ -122,11 +122,11 @@ func (w *world) named(prefix, owner, backup string, key func(name string) string
 	for i := range 10_000 {
 		name := prefix + strconv.Itoa(i)
 		k := key(name)
-		if p := shard.PartitionOf(k); k != "" && s.Owner[p] == owner && (backup == "" || s.Copy[p] == backup) {
+		if p := shard.PartitionOf(k); k != "" && s.Owner[p] == owner && (copyNode == "" || s.Copy[p] == copyNode) {
 			return name
 		}
 	}
-	w.t.Fatalf("no name for %s and %s", owner, backup)
+	w.t.Fatalf("no name for %s and %s", owner, copyNode)
 	return ""
 }
 
@@ -240,8 +240,8 @@ func TestMonitors(t *testing.T) {
 	}
 	zoe.watch("node", "b")
 	for _, key := range []string{playerKey(ann.Player()), playerKey(eve.Player()), roomKey(room[len("tower:"):])} {
-		if owner, backup, err := w.nodes.Locate(t.Context(), key); err != nil || owner != "b" || backup == "" {
-			t.Fatalf("%s is at %s and %s: %v", key, owner, backup, err)
+		if owner, copyNode, err := w.nodes.Locate(t.Context(), key); err != nil || owner != "b" || copyNode == "" {
+			t.Fatalf("%s is at %s and %s: %v", key, owner, copyNode, err)
 		}
 	}
 	if _, err := w.nodes.Kill("b"); err != nil {

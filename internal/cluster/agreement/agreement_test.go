@@ -189,7 +189,7 @@ func TestCrashPromotesTheCopies(t *testing.T) {
 		}
 		grew := after.PartTerm[p] > before.PartTerm[p]
 		if is != heir || grew != (was == node(2)) {
-			t.Fatalf("partition %d: %s, then %s, its backup was %s; term %d, then %d", p, was, is, heir, before.PartTerm[p], after.PartTerm[p])
+			t.Fatalf("partition %d: %s, then %s, its copy was %s; term %d, then %d", p, was, is, heir, before.PartTerm[p], after.PartTerm[p])
 		}
 	}
 }
@@ -373,8 +373,8 @@ func TestWhoIsAloneDoesNotBeginAnew(t *testing.T) {
 	}
 	for p := range uint16(shard.Partitions) {
 		owner, _ := first.OwnerOf(p)
-		backup, _ := firstCopy(first, p)
-		if now, ok := c.m.Table().OwnerOf(p); ok && owner == node(2) && backup == node(3) {
+		copyNode, _ := firstCopy(first, p)
+		if now, ok := c.m.Table().OwnerOf(p); ok && owner == node(2) && copyNode == node(3) {
 			t.Fatalf("partition %d went to %s", p, now)
 		}
 	}

@@ -141,7 +141,7 @@ func related(t, u *shard.Table) bool {
 }
 
 // checkLease checks that, under quorum, two nodes never hold leases while both own the same partition. The only exception is a later table
-// in which the earlier owner hands the partition over.
+// that moves the partition away from the earlier owner.
 func (s *sim) checkLease(l *life) {
 	if !s.cfg.Quorum || l.lease <= s.now || !l.m.Member() {
 		return

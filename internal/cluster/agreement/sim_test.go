@@ -279,7 +279,7 @@ func (s *sim) step(l *life, ev Event) {
 			s.logf("%s places %d partitions anew, lost with %v", l.id, a.Partitions, a.Nodes)
 			s.emptied++
 		case Partial:
-			s.logf("%s gives %d partitions to backups that are not full, without %v", l.id, a.Partitions, a.Nodes)
+			s.logf("%s gives %d partitions to nodes with an older state, without %v", l.id, a.Partitions, a.Nodes)
 			s.partial++
 		case Forgotten:
 			s.logf("%s forgets %s", l.id, a.ID)

@@ -78,7 +78,7 @@ func TestJoinMovesItsShare(t *testing.T) {
 	}
 }
 
-func TestBackupIsTheOwnerWithoutTheOwner(t *testing.T) {
+func TestCopyIsTheOwnerWithoutTheOwner(t *testing.T) {
 	for _, n := range []int{2, 3, 5, 12} {
 		all := names(n)
 		a := Compute(all)
@@ -90,7 +90,7 @@ func TestBackupIsTheOwnerWithoutTheOwner(t *testing.T) {
 					continue
 				}
 				if got, want := a.Names[a.Copy[p]], ownerName(without, p); got != want {
-					t.Fatalf("%d nodes, partition %d of %s: backup %s, heir %s", n, p, gone, got, want)
+					t.Fatalf("%d nodes, partition %d of %s: copy %s, heir %s", n, p, gone, got, want)
 				}
 			}
 		}
@@ -104,7 +104,7 @@ func TestNobodyOwnsTooMuch(t *testing.T) {
 		for p := range shard.Partitions {
 			count[a.Owner[p]]++
 			if n > 1 && a.Owner[p] == a.Copy[p] {
-				t.Fatalf("partition %d: owner and backup are the same node", p)
+				t.Fatalf("partition %d: owner and copy are the same node", p)
 			}
 		}
 		if most := slices.Max(count); float64(most) > 1.25*float64(shard.Partitions)/float64(n)+1 {
@@ -123,7 +123,7 @@ func TestFew(t *testing.T) {
 			t.Fatal("somebody owns a partition of no nodes")
 		}
 		if one.Owner[p] != 0 || one.Copy[p] != shard.None {
-			t.Fatal("a lone node owns all and has no backup")
+			t.Fatal("a lone node owns all and has no copy")
 		}
 	}
 }
