@@ -19,7 +19,7 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG VERSION=unknown
-RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -X main.version=${VERSION}" -o /image/gamed ./cmd/gamed && install -d -m 1777 /image/data
+RUN CGO_ENABLED=0 go build -trimpath -pgo loadtest/bench/cpu.pgo -buildvcs=false -ldflags "-s -w -X main.version=${VERSION}" -o /image/gamed ./cmd/gamed && install -d -m 1777 /image/data
 
 FROM scratch AS release
 COPY --from=build /image/ /

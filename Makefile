@@ -26,8 +26,13 @@ export GAMED_USER ?= $(shell [ "$$(id -u)" = 0 ] && echo 65532:65532 || echo "$$
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
+# Profile-guided optimization saves 2 to 4 % of the CPU time per message. The file is not named default.pgo, because then every test that
+# builds gamed would compile all packages a second time.
+PGO ?= loadtest/bench/cpu.pgo
+BUILD := CGO_ENABLED=0 go build -trimpath -pgo $(PGO)
+
 build: ## the static binary bin/gamed
-	CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -X main.version=$(VERSION)' -o bin/gamed ./cmd/gamed
+	$(BUILD) -ldflags '-s -w -X main.version=$(VERSION)' -o bin/gamed ./cmd/gamed
 
 # Many tests wait for real nodes, so four packages run in parallel.
 test: ## all tests but the container test
@@ -53,7 +58,7 @@ soak: ## MINUTES (10) of faults under load, two at a time, POLICY available or q
 	go test -count=1 -v -timeout 0 ./loadtest/faults -run '^TestSoak$$' -minutes $(MINUTES) -policy $(POLICY)
 
 bin/gamed-load: build FORCE
-	go build -trimpath -o $@ ./loadtest/cmd/gamed-load
+	$(BUILD) -o $@ ./loadtest/cmd/gamed-load
 
 .PHONY: FORCE
 FORCE:
@@ -95,12 +100,17 @@ mutations: ## N (ten million) spoiled player frames through whole connections; s
 
 bench: build ## gamed next to C and Erlang, into docs/PERFORMANCE.md: 3 minutes, or 12 with FULL=1; needs gcc and Python 3
 	$(MAKE) -s -C loadtest/bench
-	CGO_ENABLED=0 go build -trimpath -o bin/faulty ./loadtest/bench/faulty
+	$(BUILD) -o bin/faulty ./loadtest/bench/faulty
 	loadtest/bench/performance.py --gamed bin/gamed --faulty bin/faulty --out docs/PERFORMANCE.md $(if $(FULL),--full)
 
 bench-check: build ## RUNS (3) times five rounds of each figure, compared with its limit; fails when one is missed; 7 minutes
 	$(MAKE) -s -C loadtest/bench
 	loadtest/bench/performance.py --gamed bin/gamed --check $(RUNS)
+
+.PHONY: pgo
+pgo: build ## records the profile with which build optimizes; half a minute on an idle machine
+	$(MAKE) -s -C loadtest/bench
+	loadtest/bench/pgo.py --gamed bin/gamed --out loadtest/bench/cpu.pgo
 
 .PHONY: memory-test
 memory-test: ## the memory that one client can occupy through the games in ten minutes of fake time

@@ -110,7 +110,7 @@ all) drills="crash silent split drain upgrade outage powercut" ;;
 	exit 2
 	;;
 esac
-CGO_ENABLED=0 go build -trimpath -o bin/gamed-load ./loadtest/cmd/gamed-load
+CGO_ENABLED=0 go build -trimpath -pgo loadtest/bench/cpu.pgo -o bin/gamed-load ./loadtest/cmd/gamed-load
 report=$(mktemp)
 trap 'rm -f "$report"' EXIT
 failed=0

@@ -19,8 +19,8 @@ import (
 // only looked at: the make targets they name must exist.
 const blockLimit = 5 * time.Minute // a quiet machine takes a tenth of it
 
-// shared has what a block builds taken from, and left in, the build cache of bin/gamed: paths and a C compiler would make it another build.
-const shared = `export CGO_ENABLED=0 GOFLAGS="$(go env GOFLAGS) -trimpath -vet=off"` + "\n"
+// shared is put before each block. Without it, go test would vet all dependencies of the new module again.
+const shared = `export GOFLAGS="$(go env GOFLAGS) -vet=off"` + "\n"
 
 var block = regexp.MustCompile("(?ms)^```(sh[^\n]*)\n(.*?)^```$")
 

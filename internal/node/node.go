@@ -384,6 +384,9 @@ func (n *Node) awaitRelief(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
+			if n.owned() == 0 {
+				return fmt.Errorf("states of this node could not be moved, because their owners or copies do not answer (see gamed check): %w", ctx.Err())
+			}
 			return fmt.Errorf("%d partitions could not be moved: %w", n.owned(), ctx.Err())
 		case <-tick.C:
 		}
