@@ -262,7 +262,7 @@ func (c *Cluster) receive(from mesh.NodeID, _ mesh.Lane, e *envelope.Envelope) {
 		}
 		c.inbox.put(func(in *letters) { keep(in, &in.forgets, name, in.forgets[name]) })
 	default:
-		c.malformed(from, "an unknown word on the table came", errWire)
+		c.malformed(from, "a message about the table has an unknown kind", errWire)
 	}
 }
 

@@ -55,7 +55,7 @@ func newMetrics(reg prometheus.Registerer, stray func() float64) (*metrics, erro
 		impossible:  counter("tables_refused_total", "Well-formed tables and states of other nodes with terms that are old or cannot be."),
 		lost:        counter("partitions_lost_total", "Partitions placed anew by a table of this node, because all nodes that had them are gone."),
 		partial:     counter("partitions_partial_total", "Partitions that continue from an older state by a table of this node, because their owner and all copies are dead."),
-		overflow:    counter("overflow_total", "Words on nodes dropped because there were too many nodes."),
+		overflow:    counter("overflow_total", "Messages about nodes that were dropped because there were too many nodes."),
 	}
 	tries := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "cluster", Name: "contacts_total",
 		Help: "Attempts to contact nodes that are not members now."}, []string{"result"})
@@ -66,7 +66,7 @@ func newMetrics(reg prometheus.Registerer, stray func() float64) (*metrics, erro
 		m.members[s] = members.WithLabelValues(s.String())
 	}
 	strays := prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "cluster", Name: "stray_metadata_total",
-		Help: "Words of gossip on nodes whose metadata could not be read."}, stray)
+		Help: "Gossip messages about nodes whose metadata could not be read."}, stray)
 	for _, c := range append(all, tries, members, strays) {
 		if err := reg.Register(c); err != nil {
 			return nil, fmt.Errorf("register metrics: %w", err)

@@ -137,10 +137,11 @@ const (
 	FlagMore                 // Replicate: a piece of a whole state; more pieces follow
 
 	// These share a bit with flags of other kinds.
-	FlagChanged = FlagWhole  // Reply: the call changed something, so its answer has to be kept
-	FlagAgain   = FlagResume // Frames: the gateway may have sent these calls before
-	FlagState   = FlagWhole  // Out: the payload is the push with the state of Topic
-	FlagHold    = FlagJoined // Attach: hold the stream back until an Out opens the topic. With FlagResume: until the topic's state was sent
+	FlagChanged = FlagWhole   // Reply: the call changed something, so its answer has to be kept
+	FlagAgain   = FlagResume  // Frames: the gateway may have sent these calls before
+	FlagRefused = FlagDropped // Out: the frames refuse calls that did not reach the player's entity
+	FlagState   = FlagWhole   // Out: the payload is the push with the state of Topic
+	FlagHold    = FlagJoined  // Attach: hold the stream back until an Out opens the topic. With FlagResume: until the topic's state was sent
 )
 
 // AttemptBits are the bits of Flags that tell apart the attempts to send a client's Call to a room. The Reply repeats them; 0: not known.

@@ -104,6 +104,15 @@ func TestOpenCallsFollowTheRoute(t *testing.T) {
 	r.link = 3
 	g.Frames(r, calls(6))
 	r.want("the owner learns which refs may come again", "b:5=rate_limited b:2=unavailable b:3=unavailable b:4=unavailable b:6")
+	back, _, _ := shard.Refuse(&envelope.Envelope{Kind: envelope.Frames, Conn: 1, Payload: calls(6)}, shard.ErrBusy)
+	g.Write(&back)
+	g.Frames(r, calls(7))
+	r.want("the owner's node has refused a call", "client:6=busy b:6=busy b:7")
+	r.link++
+	g.Sweep(time.Now())
+	g.Write(&envelope.Envelope{Conn: 1, Payload: protocol.AppendReplyError(nil, 7, protocol.CodeBusy, "", 0)})
+	g.Frames(r, calls(7))
+	r.want("the entity has refused a call that came twice", "b:7 client:7=unavailable b:7=unavailable b:7")
 	if !g.TakesState(1, "chat:a") || g.TakesState(1, "chat:a") || !g.TakesState(1, "chat:b") {
 		t.Error("a socket takes one state of each topic")
 	}

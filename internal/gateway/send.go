@@ -161,6 +161,16 @@ func (l *socket) remember(replies []byte) {
 	}
 }
 
+// rememberRetries keeps those replies that ask the client to send a call again. Without them the entity would take the client's retry for
+// one of the gateway, and refuse it every time. The caller holds the socket's mutex.
+func (l *socket) rememberRetries(frames []byte) {
+	for frame, rest := cut(frames); frame != nil; frame, rest = cut(rest) {
+		if r, ok := protocol.ParseReply(frame[protocol.LengthSize:]); ok && r.Status.Class() == protocol.ClassRetry {
+			l.remember(frame)
+		}
+	}
+}
+
 // maxRefused bounds the refusals that are kept for one connection, in bytes. That is enough for more refs than a session remembers as
 // open.
 const maxRefused = 32 << 10

@@ -163,8 +163,8 @@ func (ps *Partitions) Install(t *shard.Table) (c Change) {
 		// node has the commands of its own side. Its sessions are old by now.
 		missedHeal := ps.opt.Forks && was >= shard.Copy && now < shard.Copy && before.Former[part].Len() > 0
 		// All holders on this side died, and a node that was cut off goes on. Then a spare state has commands that the owner lacks.
-		outlived := ps.opt.Forks && p.spare && now != shard.Owner && fallsBack(before, t, part)
-		if (other || missedHeal || outlived) && !continues(before, t, part) {
+		outlived := ps.opt.Forks && p.spare && fallsBack(before, t, part)
+		if (other || missedHeal || outlived) && now != shard.Owner && !continues(before, t, part) {
 			ps.putAside(p, other)
 		}
 		switch {

@@ -21,6 +21,7 @@ import (
 // A simulation of one partition on a few nodes under one seed. Tables come from a coordinator that keeps the rules; they reach nodes late and
 // one after the other. Links break and lose what is on its way; nodes crash as long as another one that has everything lives. Clients send
 // commands again until they are answered. In the end every acknowledged command took effect exactly once, and every copy has the same state.
+// It took over this promise from TestWhatIsToldOfIsOnTheBackup.
 func TestSimPartitions(t *testing.T) {
 	seeds := 100
 	if n, err := strconv.Atoi(os.Getenv("GAMED_SIM_SEEDS")); err == nil {

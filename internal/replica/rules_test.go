@@ -195,3 +195,19 @@ func (w *partWorld) feed(owner, n *partNode) {
 		}
 	}
 }
+
+// The other side of a split has made this filling node a copy, and then the owner has died.
+func TestANodeThatChangesSidesOwnsWithItsOwnState(t *testing.T) {
+	w, owner, copy := copied()
+	w.send(owner, 1)
+	w.steps()
+	filling := w.nodes[1+copy.i%2]
+	filling.install(w.fill(filling))
+	owner.install(filling.table)
+	w.feed(owner, filling)
+	filling.ps.opt.Aside = func(string, state.Sections, bool) { t.Error("the only state is put aside") }
+	healed := &shard.Table{Term: 99, Hash: 99, Nodes: []shard.NodeID{filling.ps.opt.Self}}
+	if filling.ps.Install(healed); len(filling.ps.Keys(simPart)) == 0 {
+		t.Error("the partition is empty")
+	}
+}

@@ -38,7 +38,7 @@ func Refuse(e *envelope.Envelope, why error) (back envelope.Envelope, toNode, ok
 	switch e.Kind {
 	case envelope.Frames:
 		frames := RefuseFrames(nil, e.Payload, why)
-		return envelope.Envelope{Kind: envelope.Out, Conn: e.Conn, Payload: frames}, true, len(frames) > 0
+		return envelope.Envelope{Kind: envelope.Out, Conn: e.Conn, Flags: envelope.FlagRefused, Payload: frames}, true, len(frames) > 0
 	case envelope.Hello:
 		f := protocol.AppendGoaway(nil, protocol.Goaway{Code: a.Code, Reason: a.Text, RetryMS: envelope.RetryMS(a)})
 		return envelope.Envelope{Kind: envelope.Out, Conn: e.Conn, Flags: envelope.FlagClose, Payload: f}, true, true

@@ -240,7 +240,9 @@ func (d *draft) awaits(p uint16, h *holding) bool {
 				stayed++
 			}
 		}
-		if len(others) >= stayed || d.meets {
+		// So may a smaller side, if the holders were cut off with it before they died.
+		wasCutOff := !d.m.cfg.Quorum && d.old.Owner[p] == shard.None
+		if len(others) >= stayed || d.meets || wasCutOff {
 			d.Former[p] = d.silent(others)
 		}
 	}

@@ -19,6 +19,9 @@ func (m *Machine) propose() {
 	if m.healed && m.now-m.installed < healedMax && !m.spread() || m.wanted(members) == nil {
 		return
 	}
+	if (rival != nil || slices.ContainsFunc(m.linked(), m.outranks)) && m.inDoubt(members) {
+		return // a dead member would win partitions that the other side still has
+	}
 	if m.rise(members, string(m.signature(members, false))) {
 		return
 	}
