@@ -229,8 +229,8 @@ func TestGiftsAcrossASplit(t *testing.T) {
 	f.close(nodes)
 }
 
-// All nodes stop and start again while coins are under way. In about one run of a hundred, the store lacks the last change of an entity
-// that was just moving between two nodes when both stopped. Until that is repaired, the test runs only on request.
+// All nodes stop and start again while coins are under way. The store must have the last change of an entity that was just moving
+// between two nodes when both stopped.
 func TestGiftsSurviveARestartOfAll(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

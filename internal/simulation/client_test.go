@@ -32,6 +32,7 @@ type client struct {
 	words   map[string]bool
 	said    []string // words that were acknowledged
 	refused uint64   // calls up to this ref may be out of order, because one was refused and sent again
+	busy    uint64   // the last call that met a full queue. Its refusal may meet one too. Guarded by world.mu
 	missed  bool
 
 	want, balance int64 // what the account must have, and what the server said last
@@ -235,7 +236,10 @@ func (c *client) pushed(p protocol.Push) {
 	name, number, _ := strings.Cut(word, " ")
 	ref, _ := strconv.ParseUint(number, 10, 64)
 	speaker := w.clients[slices.IndexFunc(w.clients, func(o *client) bool { return o.name == name })]
-	if c.words[word] || ref < c.heard[name] && ref > speaker.refused {
+	w.mu.Lock()
+	refused := max(speaker.refused, speaker.busy)
+	w.mu.Unlock()
+	if c.words[word] || ref < c.heard[name] && ref > refused {
 		w.fail("%s hears %q after %d; twice: %v", c.name, word, c.heard[name], c.words[word])
 	}
 	c.words[word], c.heard[name] = true, ref

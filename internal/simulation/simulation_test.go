@@ -141,7 +141,8 @@ func (w *world) wrong() string {
 // sparable reports whether gamed promises to survive the death of a node now. By every table, other live nodes must have all that it has.
 func (w *world) sparable(n *node) bool {
 	lives := func(id shard.NodeID) bool {
-		return id != n.id && slices.ContainsFunc(w.slots, func(o *node) bool { return o.id == id && !o.dead })
+		return id != n.id && slices.ContainsFunc(w.slots, func(o *node) bool { return o.id == id && !o.dead }) &&
+			!slices.ContainsFunc(w.slots, func(o *node) bool { return !w.cfg.Quorum && o.knows(n.id.Name) && !o.knows(id.Name) }) // no side waits for a node that it has never seen
 	}
 	spares, _ := n.core.Parts.Spares()
 	for _, o := range w.slots {
@@ -168,6 +169,13 @@ func (w *world) sparable(n *node) bool {
 		}
 	}
 	return n.machine.Report().Merged
+}
+
+// knows reports whether a node lives, and its table names another node as a member or as missing.
+func (n *node) knows(name string) bool {
+	t := n.machine.Table()
+	return !n.dead && (slices.ContainsFunc(t.Nodes, func(id shard.NodeID) bool { return id.Name == name }) ||
+		slices.ContainsFunc(t.Missing, func(m shard.Missing) bool { return m.ID.Name == name && !m.Dead }))
 }
 
 // do makes one fault, or ends one. See TestSimScripts for the words.
@@ -210,6 +218,12 @@ func (w *world) do(line string) {
 		if e := at(1).ends[at(2).id]; e != nil && at(1).runs() {
 			e.close(agreement.LinkDown{Closed: true})
 		}
+	case "clog":
+		if e := at(1).ends[at(2).id]; e != nil {
+			w.mu.Lock()
+			e.full = w.now() + 2*time.Second
+			w.mu.Unlock()
+		}
 	case "mend":
 		clear(w.cuts)
 	default:
@@ -234,7 +248,7 @@ func (w *world) hurt(faults int) {
 			sides[r.IntN(len(sides))] += strconv.Itoa(n + 1)
 		}
 		split, pause := "split "+strings.Join(sides, "|"), fmt.Sprint("pause A ", 500+r.IntN(6000), "ms")
-		fault := []string{"kill A", "kill A dark", "drain A", "drain A", pause, pause, "lose A B", "lose A B", "cut A B", split, split, "mend", "mend"}[r.IntN(kinds)]
+		fault := []string{"kill A", "kill A dark", "drain A", "drain A", pause, pause, "lose A B", "clog A B", "cut A B", split, split, "mend", "mend"}[r.IntN(kinds)]
 		if w.slots[a-1].dead {
 			fault = "start A"
 		}
@@ -253,6 +267,7 @@ func (w *world) hurt(faults int) {
 //	4s          split 1|2,3  the sides; clients reach all of them
 //	4s          cut 1 3      nothing gets from node 1 to node 3, until uncut 1 3
 //	4s          lose 1 3     the link between the two breaks, and is made again
+//	4s          clog 1 3     for 2 s the queue from node 1 to node 3 is often full
 //	4s          mend         the network is whole again
 //	moved+10ms  kill 2       so long after the next table
 func TestSimScripts(t *testing.T) {

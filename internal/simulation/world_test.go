@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math/bits"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -85,6 +86,8 @@ type end struct {
 	closed bool
 	heard  time.Duration
 	delay  time.Duration
+	full   time.Duration // until then the queue to the other end takes only half of the messages
+	tried  int
 	queue  []frame // on the way to this end
 }
 
@@ -189,6 +192,9 @@ func (n *node) Link(to shard.NodeID) uint64 {
 }
 
 func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
+	if n.isClogged(to, e) {
+		return mesh.ErrBusy
+	}
 	b := e.Append(nil)
 	return n.carry(to, func(o *node) {
 		var e envelope.Envelope
@@ -200,6 +206,25 @@ func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
 		}
 		o.core.Receive(n.id, &e)
 	})
+}
+
+func (n *node) isClogged(to shard.NodeID, m *envelope.Envelope) bool {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	e := n.ends[to]
+	if e == nil || n.w.now() >= e.full {
+		return false
+	}
+	e.tried++
+	if bits.OnesCount(uint(e.tried))%2 == 0 { // the Thue-Morse sequence: it has no period that retries could fall into
+		return false
+	}
+	for _, c := range n.w.clients {
+		if m.Kind == envelope.Call && m.Event == "say" && m.From == envelope.PlayerPrefix+c.name {
+			c.busy = max(c.busy, m.Ref)
+		}
+	}
+	return true
 }
 
 // carry runs do on another node after the link's delay, unless the link breaks first.
