@@ -15,7 +15,6 @@ import (
 // held has the pushes of a stream that is held back for one client.
 type held struct {
 	frames []byte
-	state  bool // the stream waits for the topic's state, not for the answer to join
 	until  time.Time
 }
 
@@ -46,7 +45,7 @@ func (r *relays) hold(a *attached, e *envelope.Envelope) {
 		return
 	}
 	if e.Flags&envelope.FlagHold != 0 {
-		a.held = &held{state: e.Flags&envelope.FlagResume != 0, until: time.Now().Add(holdFor)}
+		a.held = &held{until: time.Now().Add(holdFor)}
 		r.holds[a] = true
 	}
 }
@@ -91,7 +90,7 @@ func (r *relays) openOverdue() {
 		if now.Before(a.held.until) {
 			continue
 		}
-		if a.held.state {
+		if a.missed {
 			a.sink.Goaway(protocol.CodeUnavailable, "the state of a topic did not come: resume", 0)
 		}
 		r.open(a, 0)

@@ -59,3 +59,20 @@ func TestAHeldReplayDoesNotCountAsSent(t *testing.T) {
 		ann.want(5, 6)
 	})
 }
+
+// The home has forgotten a socket that got the stream, and the repeated resume comes too late for the history.
+func TestASecondResumeOfASocketHoldsOnlyForItsFirstState(t *testing.T) {
+	relayed(t, func(t *testing.T, g *gate) {
+		ann := &socket{t: t}
+		g.mu.Lock()
+		g.sockets[1] = ann
+		g.mu.Unlock()
+		g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 1, From: "ann", Offset: 4})
+		g.hold(ann, 5, nil)
+		g.push(5)
+		g.relays.Opened(1, topic, 5)
+		g.hold(ann, 5, nil)
+		g.push(6)
+		ann.want(6)
+	})
+}

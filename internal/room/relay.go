@@ -39,10 +39,11 @@ type relay struct {
 }
 
 type attached struct {
-	conn uint64
-	sink Sink
-	from uint64 // the client has the pushes up to this offset
-	held *held  // nil: the stream is not held back
+	conn   uint64
+	sink   Sink
+	from   uint64 // the client has the pushes up to this offset
+	held   *held  // nil: the stream is not held back
+	missed bool   // the stream begins with the topic's state, not with the answer to join or a replay
 }
 
 func (r *relays) run(box *actor.Mailbox[relayItem]) {
@@ -135,7 +136,8 @@ func (r *relays) attach(e *envelope.Envelope) {
 		rl.beganAnew()
 		rl.last, rl.known = e.Offset, e.Offset
 	}
-	if a := rl.members[e.From]; a != nil && a.conn == e.Conn && e.Flags&envelope.FlagResume != 0 {
+	missed := e.Flags&envelope.FlagResume != 0
+	if a := rl.members[e.From]; a != nil && a.conn == e.Conn && a.missed && missed {
 		return // the home has answered two questions for an absent member, and the state comes only once
 	}
 	name := strings.Clone(e.From)
@@ -144,7 +146,7 @@ func (r *relays) attach(e *envelope.Envelope) {
 		delete(r.conns[old.conn], rl.topic)
 		delete(r.holds, old)
 	}
-	a := &attached{conn: e.Conn, sink: sink, from: e.Offset}
+	a := &attached{conn: e.Conn, sink: sink, from: e.Offset, missed: missed}
 	rl.members[name] = a
 	r.hold(a, e)
 	of := r.conns[e.Conn]

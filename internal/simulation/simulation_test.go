@@ -144,17 +144,12 @@ func (w *world) sparable(n *node) bool {
 		return id != n.id && slices.ContainsFunc(w.slots, func(o *node) bool { return o.id == id && !o.dead }) &&
 			!slices.ContainsFunc(w.slots, func(o *node) bool { return !w.cfg.Quorum && o.knows(n.id.Name) && !o.knows(id.Name) }) // no side waits for a node that it has never seen
 	}
-	spares, _ := n.core.Parts.Spares()
+	spares, _ := n.core.Parts.Spares() // an old state is the only one if the holders are dead
 	for _, o := range w.slots {
 		t := o.machine.Table()
 		if i := slices.IndexFunc(t.Missing, func(m shard.Missing) bool { return m.ID == n.id }); i >= 0 && !o.dead && !n.runs() &&
 			slices.ContainsFunc(t.Last[:], func(last shard.Holders) bool { return last.Len() == 1 && last.Has(uint16(i)) }) {
 			return false // it became the only holder while it was paused
-		}
-		for p, owner := range t.Owner {
-			if !o.dead && t.Has(n.id) && owner == shard.None && spares.Has(uint16(p)) {
-				return false // it has an old state, and the last holder may be dead
-			}
 		}
 		if o.dead || !t.Has(n.id) {
 			continue
@@ -163,7 +158,7 @@ func (w *world) sparable(n *node) bool {
 			return false
 		}
 		for p, role := range t.Roles(n.id) {
-			if owner, _ := t.OwnerOf(uint16(p)); role >= shard.Copy && !lives(owner) && !slices.ContainsFunc(t.CopiesOf(uint16(p)), lives) {
+			if owner, _ := t.OwnerOf(uint16(p)); (role >= shard.Copy || spares.Has(uint16(p))) && !lives(owner) && !slices.ContainsFunc(t.CopiesOf(uint16(p)), lives) {
 				return false
 			}
 		}

@@ -31,12 +31,13 @@ func (m *Machine) coordinates() bool {
 
 // mayForm reports whether this node may make the first table.
 func (m *Machine) mayForm() bool {
-	linked, reported, settled := 0, true, m.now-m.changed >= settleDelay
+	names := map[string]bool{} // the link to an earlier life of a node may still look alive
+	reported, settled := true, m.now-m.changed >= settleDelay
 	for _, p := range m.peers {
 		switch {
 		case p.linked && !p.left && p.founding: // it belongs to another cluster that is being founded
 		case p.linked && !p.left:
-			linked++
+			names[p.id.Name] = true
 			if p.position.Term > 0 {
 				return false // a table exists: this node has to fetch it, or to be taken into it
 			}
@@ -45,7 +46,7 @@ func (m *Machine) mayForm() bool {
 			settled = false
 		}
 	}
-	late := m.now-m.started >= aloneDelay
+	linked, late := len(names), m.now-m.started >= aloneDelay
 	switch {
 	case m.cfg.Expect > 0:
 		// With --expect 1 the node first looks for an existing cluster. Otherwise a node that restarts would found a second one
