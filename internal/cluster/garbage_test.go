@@ -105,7 +105,7 @@ func TestForgedFramesChangeNothing(t *testing.T) {
 	if !agreed(nodes...) || victim.Table().Hash != was.Hash {
 		t.Errorf("the table is %+v", victim.Table().Nodes)
 	}
-	for _, what := range []string{"a table could not be read", "a state could not be read", "unknown word", "forgotten could not be read", "impossible term"} {
+	for _, what := range []string{"a table could not be read", "a state could not be read", "unknown kind", "forgotten could not be read", "impossible term"} {
 		if n := strings.Count(nodes[0].logs.String(), what); n != 1 {
 			t.Errorf("%q was logged %d times", what, n)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -38,7 +39,11 @@ func (n *simNode) via(o *simNode) string {
 func (w *world) checkFlapping(since time.Time) {
 	w.t.Helper()
 	for _, n := range w.live() {
-		_, times := moves(n.tablesSince(since))
+		tables := n.tablesSince(since)
+		if slices.ContainsFunc(tables, func(t simTable) bool { return len(t.Nodes) == 1 }) {
+			continue // a node that is cut off loses all owners at each cut, and finds them again at each heal
+		}
+		_, times := moves(tables)
 		all := int(time.Since(since)/(10*time.Second)) + 3
 		most, which := 0, uint16(0)
 		for p, at := range times {

@@ -125,10 +125,11 @@ func (g *garbage) jsonAttack() attack {
 		`[3,1,"echo:","e",`+strings.Repeat("[", 30000)+`]`, `[3,1,"echo:","e",[`+strings.Repeat("0,", 30000)+`0]]`, `[99]`, `["3"]`, `[1,{"v":1,"name":"again"}]`,
 		`[3.5,1]`, `[null]`, `[2,{}]`, `[3,18446744073709551616,"echo:","e"]`, `[3,1,"echo:","\ud800"]x`, `[3,1,{"a":1},"e"]`)
 	want := []string{"bad_frame"}
-	if len(line) > protocol.MaxFrameHello { // the limit before WELCOME applies while the login is running
-		want = append(want, "frame_too_large")
+	isLong := len(line) > protocol.MaxFrameHello
+	if isLong { // before WELCOME the line is too large. After it only the call fails, and the connection stays
+		want = append(want, "frame_too_large", "invalid")
 	}
-	return attack{what: "JSON " + line[:min(len(line), 30)], bytes: append(helloOf(1, g.who), line+"\n"...), want: want}
+	return attack{what: "JSON " + line[:min(len(line), 30)], bytes: append(helloOf(1, g.who), line+"\n"...), want: want, half: isLong}
 }
 
 // play sends an attack and checks the answer. A server that must answer and does not do so within patience fails the test.
