@@ -58,6 +58,7 @@ func TestAKilledOwner(t *testing.T) {
 
 // All players get the push "degraded", including those whose owner has died.
 func TestDegradedIsToldToAll(t *testing.T) {
+	t.Parallel()
 	nodes := startCluster(t, 3, nil)
 	var players []*gambler
 	for _, owner := range nodes {
@@ -110,6 +111,7 @@ func TestAKilledGateway(t *testing.T) {
 }
 
 func TestASessionWhoseSocketDiedWithItsOwnerEnds(t *testing.T) {
+	t.Parallel()
 	nodes := startCluster(t, 3, func(c *config.Config) { c.SessionTTL = 2 * time.Second })
 	name := named(t, playerKey, nodes[1], nil)
 	ann := rawDial(t, nodes[1], protocol.Hello{Name: name})
@@ -282,6 +284,7 @@ func TestAKilledNodeUnderLoad(t *testing.T) {
 
 // TestComingsAndGoings kills nodes while partitions are moving, one fault after the other.
 func TestComingsAndGoings(t *testing.T) {
+	t.Parallel()
 	nodes := startCluster(t, 3, nil)
 	steady := nodes[0]
 	l := startLoad(t, 30, steady)

@@ -16,6 +16,7 @@ import (
 // TestWordsWhoseLinkBreaks: players talk in a room while the link between two nodes breaks. Everybody hears each text once, and in the
 // order in which it was said.
 func TestWordsWhoseLinkBreaks(t *testing.T) {
+	t.Parallel()
 	for name, owner := range map[string]int{"from the gateway to the players": 1, "from the players to the room": 0} {
 		t.Run(name, func(t *testing.T) {
 			const speakers, rounds = 25, 8 // the texts of one round fit into the history that a room keeps

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"hash/crc32"
 	"log/slog"
@@ -20,6 +21,7 @@ import (
 
 // TestMain checks that no goroutine is left. Those of memberlist may take some seconds, because a probe ends only with its own timeout.
 func TestMain(m *testing.M) {
+	_ = flag.Set("test.parallel", "4") // the parallel tests mostly wait; a flag on the command line still wins
 	code := m.Run()
 	var leak error
 	for until := time.Now().Add(10 * time.Second); code == 0 && time.Now().Before(until); {

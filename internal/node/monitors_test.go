@@ -215,6 +215,7 @@ func TestWhatDiesWithItsCopyIsDown(t *testing.T) {
 
 // TestMonitorsAcrossASplit: players monitor others on both sides of a split. A state hears of each end once, on whichever side it happened. What continues after the split is still monitored, on whichever side the monitor began.
 func TestMonitorsAcrossASplit(t *testing.T) {
+	t.Parallel()
 	nodes := startCluster(t, 3, nil)
 	one, rest := nodes[:1], nodes[1:]
 	player := func(tag string, owner, copyNode *running) string {

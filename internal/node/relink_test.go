@@ -14,6 +14,7 @@ import (
 // TestHelloWhoseLinkBreaks: the link between two nodes breaks while HELLOs and WELCOMEs are on it. None of them is lost for good, and the
 // resumed sessions get what they have missed once.
 func TestHelloWhoseLinkBreaks(t *testing.T) {
+	t.Parallel()
 	nodes := startCluster(t, 2, nil)
 	a, b := nodes[0], nodes[1]
 	topic := "chat:" + named(t, chatKey, b, nil)

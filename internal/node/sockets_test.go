@@ -40,6 +40,7 @@ func (s sentry) Left(c *game.Context, player string)    { s.tell(c, "left", play
 // TestTheEndOfASocketIsTold: a socket ends. Then the room's home dies, and then the player's owner. The client comes back through another
 // node and says goodbye. The room and the player's part hear of each event once, and in this order.
 func TestTheEndOfASocketIsTold(t *testing.T) {
+	t.Parallel()
 	nodes := startCluster(t, 4, nil)
 	filled(t, nodes)
 	name := named(t, playerKey, nodes[1], nodes[2])

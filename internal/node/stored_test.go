@@ -242,6 +242,7 @@ func (w *logWatch) Write(line []byte) (int, error) {
 
 // The other node is cut off, so the drain waits for it in vain.
 func TestADrainThatTimesOutWarnsOfWhatIsLost(t *testing.T) {
+	t.Parallel()
 	log := &logWatch{text: `(--data-dir keeps it)" node=a players=1 `}
 	a := startTelling(t, "a", slog.NewTextHandler(log, nil), func(c *config.Config) { c.Expect, c.DrainTimeout = 2, 200*time.Millisecond })
 	b := start(t, "b", func(c *config.Config) { c.Expect, c.Join = 2, []string{a.Addrs().Gossip} })

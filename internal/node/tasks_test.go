@@ -86,6 +86,7 @@ func TestTasksWhenTheirNodeIsKilled(t *testing.T) {
 // TestTasksAcrossASplit: a task that both sides of a split have run has a single outcome after the split has healed. So has a task that
 // only one side has run.
 func TestTasksAcrossASplit(t *testing.T) {
+	t.Parallel()
 	w := newWaiting()
 	nodes := startCluster(t, 3, nil)
 	one, rest := nodes[:1], nodes[1:]

@@ -13,6 +13,7 @@ import (
 // TestLoss loses packets in all directions. At up to 10 % no node may be declared dead, and no partition may move. At any rate accounts
 // must stay exact, and rooms must stay exact and in order.
 func TestLoss(t *testing.T) {
+	t.Parallel()
 	for _, percent := range []int{10, 30} {
 		t.Run(fmt.Sprintf("%d percent", percent), func(t *testing.T) {
 			if percent != 10 {

@@ -39,7 +39,7 @@ var gamed = sync.OnceValues(func() (string, error) {
 func TestMain(m *testing.M) {
 	serveTower()
 	// The tests mostly wait for timeouts of the nodes, so several can run in parallel.
-	if err := flag.Set("test.parallel", "3"); err != nil {
+	if err := flag.Set("test.parallel", "4"); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(2)
 	}

@@ -25,6 +25,7 @@ import (
 //   - Only the processes died: they are certainly gone. Their players start again with nothing, and an event says how much was lost.
 //   - The machines are silent: they may come back. Their players get unavailable until an operator gives up both nodes.
 func TestOwnerAndBackupDieTogether(t *testing.T) {
+	t.Parallel()
 	t.Run("processes", func(t *testing.T) { pairDies(t, false) })
 	t.Run("machines", func(t *testing.T) { pairDies(t, true) })
 }

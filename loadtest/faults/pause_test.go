@@ -11,6 +11,7 @@ import (
 // TestPause pauses a process. After a second it continues as if nothing had happened. After a longer pause other nodes have replaced it,
 // and it must not acknowledge anything when it wakes up.
 func TestPause(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name   string
 		lasts  time.Duration

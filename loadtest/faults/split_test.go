@@ -33,6 +33,7 @@ func TestLongSplit(t *testing.T) {
 // the accounts contain the deposits that either side acknowledged. With policy quorum the two stop and the three continue, so no answers
 // ever contradict each other.
 func TestSplit(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name   string
 		groups [][]string
@@ -130,6 +131,7 @@ func (w *world) undegraded() {
 // TestCuts breaks only some links. Nothing may be lost, and partitions must not move to and fro between owners. If a third node
 // reaches both ends of the broken link, no partition moves, all players are served, and gamed check names the detour.
 func TestCuts(t *testing.T) {
+	t.Parallel()
 	names := loadtest.HostNames(5)
 	alone := [][]string{{"e"}, names[:4]}
 	for name, cuts := range map[string][]netlab.Cut{
