@@ -155,13 +155,14 @@ func (ps *Partitions) Install(t *shard.Table) (c Change) {
 	ps.mu.Unlock()
 	roles := t.Roles(ps.opt.Self)
 	other := before.Term > 0 && !t.Follows(before)
+	wasSplit := ps.opt.Forks && slices.ContainsFunc(before.Missing, func(m shard.Missing) bool { return !m.Dead })
 	for part := range uint16(shard.Partitions) {
 		p := &ps.parts[part]
 		p.mu.Lock()
 		was, now := shard.Role(p.role.Load()), roles[part]
 		// A split may have healed while this node was silent. Then the partition went on from the other side's state, and only this
 		// node has the commands of its own side. Its sessions are old by now.
-		missedHeal := ps.opt.Forks && was >= shard.Copy && now < shard.Copy && before.Former[part].Len() > 0
+		missedHeal := wasSplit && was >= shard.Copy && now < shard.Copy
 		// All holders on this side died, and a node that was cut off goes on. Then a spare state has commands that the owner lacks.
 		outlived := ps.opt.Forks && p.spare && fallsBack(before, t, part)
 		if (other || missedHeal || outlived) && now != shard.Owner && !continues(before, t, part) {

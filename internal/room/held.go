@@ -41,6 +41,9 @@ func (r *relays) hold(a *attached, e *envelope.Envelope) {
 	offset, early := r.early[e.Conn][e.Topic]
 	if early {
 		delete(r.early[e.Conn], e.Topic)
+		if a.missed && len(e.Payload) == 0 && offset != 0 && offset < e.Offset { // the state belongs to an earlier Attach, which was lost
+			a.sink.Goaway(protocol.CodeUnavailable, "pushes of "+e.Topic+" were lost on the way: resume", 0)
+		}
 		a.from = max(a.from, offset)
 		return
 	}

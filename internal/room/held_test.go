@@ -76,3 +76,17 @@ func TestASecondResumeOfASocketHoldsOnlyForItsFirstState(t *testing.T) {
 		ann.want(6)
 	})
 }
+
+func TestAStateThatEndsBeforeTheStreamMakesTheClientResume(t *testing.T) {
+	relayed(t, func(t *testing.T, g *gate) {
+		ann := &socket{t: t}
+		g.mu.Lock()
+		g.sockets[1] = ann
+		g.mu.Unlock()
+		g.relays.Opened(1, topic, 3)
+		g.hold(ann, 5, nil)
+		if ann.want(); ann.away == nil {
+			t.Error("the client never gets pushes 4 and 5")
+		}
+	})
+}
