@@ -221,12 +221,13 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		if e.Offset != 0 { // the frames contain pushes of the player's own stream
 			frames, gap = l.own.take(frames)
 		}
-		mayRefuse := l.calls.resent || e.Flags&envelope.FlagRefused != 0
+		byNode := e.Flags&envelope.FlagRefused != 0
+		mayRefuse := l.calls.resent || byNode
 		if frames = l.calls.answered(frames); len(frames) > 0 {
 			l.conn.Send(frames)
 		}
 		if mayRefuse {
-			l.rememberRetries(frames)
+			l.rememberRetries(frames, byNode)
 		}
 		if gap || len(e.Payload) == 0 { // pushes were lost on the way, or the owner asks what has arrived
 			_ = g.saySeen(l)

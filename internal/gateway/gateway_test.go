@@ -117,3 +117,22 @@ func TestOpenCallsFollowTheRoute(t *testing.T) {
 		t.Error("a socket takes one state of each topic")
 	}
 }
+
+// The owner's node refuses the second attempt of a call while the first still waits for the worker. The first one's answer may end the
+// client's retry, so the entity must not be told that the ref is free.
+func TestARefusalThatOvertakesDoesNotFreeTheRef(t *testing.T) {
+	r := &rig{t: t, link: 1}
+	g := New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link }, new(atomic.Bool))
+	r.g = g
+	r.owner(ownerA)
+	g.Hello(r, protocol.Hello{})
+	g.Write(&envelope.Envelope{Conn: 1, Flags: envelope.FlagWelcome})
+	g.Frames(r, calls(1))
+	g.Sweep(time.Now().Add(suspicious + time.Millisecond))
+	back, _, _ := shard.Refuse(&envelope.Envelope{Kind: envelope.Frames, Conn: 1, Payload: calls(1)}, shard.ErrBusy)
+	g.Write(&back)
+	r.want("the worker is slow", "a:hello a:1 a:1 client:1=unavailable")
+	g.Frames(r, calls(1))
+	g.Write(&envelope.Envelope{Conn: 1, Payload: protocol.AppendReplyError(nil, 1, protocol.CodeForbidden, "", -1)})
+	r.want("the first attempt's answer crosses the retry", "a:1 client:1=forbidden")
+}

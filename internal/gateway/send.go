@@ -163,9 +163,13 @@ func (l *socket) remember(replies []byte) {
 
 // rememberRetries keeps those replies that ask the client to send a call again. Without them the entity would take the client's retry for
 // one of the gateway, and refuse it every time. The caller holds the socket's mutex.
-func (l *socket) rememberRetries(frames []byte) {
+//
+// A refusal by the owner's node is not kept if the call was sent twice, because it may have overtaken the first attempt. That attempt could
+// answer the client's retry with "not enough money", and the entity would execute the retry all the same.
+func (l *socket) rememberRetries(frames []byte, byNode bool) {
 	for frame, rest := cut(frames); frame != nil; frame, rest = cut(rest) {
-		if r, ok := protocol.ParseReply(frame[protocol.LengthSize:]); ok && r.Status.Class() == protocol.ClassRetry {
+		r, ok := protocol.ParseReply(frame[protocol.LengthSize:])
+		if ok && r.Status.Class() == protocol.ClassRetry && (!byNode || l.calls.closed(r.Ref) < 0) {
 			l.remember(frame)
 		}
 	}
