@@ -3,6 +3,8 @@ package cluster
 import (
 	"sync/atomic"
 	"time"
+
+	"gamed/internal/cluster/agreement"
 )
 
 // Lease is this node's right to act as an owner: to handle messages of entities, and to let their effects leave. It expires by itself when
@@ -10,14 +12,28 @@ import (
 type Lease struct {
 	start time.Time
 	until atomic.Int64 // end of the lease, as nanoseconds since start
+	skew  atomic.Int64 // skewAt of the agreement's last step
 	alone atomic.Bool  // see Minority
 }
 
 // Held reports whether this node may act now. It reads the clock.
-func (l *Lease) Held() bool { return int64(time.Since(l.start)) < l.until.Load() }
+func (l *Lease) Held() bool { return l.HeldAt(time.Now()) }
 
 // HeldAt is Held for callers that have just read the clock.
-func (l *Lease) HeldAt(now time.Time) bool { return int64(now.Sub(l.start)) < l.until.Load() }
+func (l *Lease) HeldAt(now time.Time) bool {
+	return int64(now.Sub(l.start)) < l.until.Load() && !l.wasSuspended(now)
+}
+
+// wasSuspended reports whether the wall clock has jumped ahead since the agreement's last step. The monotonic clock stands still while a
+// machine is suspended, so only the wall clock shows that. If an operator has set the clock, the node needlessly asks its peers once.
+func (l *Lease) wasSuspended(now time.Time) bool {
+	return l.skewAt(now)-l.skew.Load() > int64(agreement.MaxGap)
+}
+
+// skewAt returns how many nanoseconds the wall clock has gained on the monotonic clock since start.
+func (l *Lease) skewAt(now time.Time) int64 {
+	return now.UnixNano() - l.start.UnixNano() - int64(now.Sub(l.start))
+}
 
 // Minority reports whether, under quorum, this node reaches no majority. A node without a lease is not always in the minority: it may only
 // be waiting until another node's lease has ended.

@@ -149,8 +149,18 @@ func (l *loop) turn(in letters) {
 // arrive each second, and hardly any of them says something new.
 const publishEvery = 50 * time.Millisecond
 
-// step gives an event to the machine and carries out the actions that it returns.
+// step gives an event to the machine. If the host was suspended, the machine learns that first.
 func (l *loop) step(ev agreement.Event) {
+	lease, now := &l.c.lease, time.Now()
+	if lease.wasSuspended(now) {
+		l.act(agreement.Suspended{})
+	}
+	lease.skew.Store(lease.skewAt(now))
+	l.act(ev)
+}
+
+// act gives an event to the machine and carries out the actions that it returns.
+func (l *loop) act(ev agreement.Event) {
 	for _, a := range l.machine.Step(time.Since(l.started), ev) {
 		if _, lease := a.(agreement.Lease); !lease {
 			l.news = true

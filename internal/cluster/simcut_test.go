@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"gamed/internal/shard"
@@ -390,4 +391,25 @@ func TestSimFlapping(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A machine wakes up with its wall clock a minute ahead of its monotonic clock. It must not act before a peer has confirmed its table.
+func TestSimSuspendedMachine(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.form(3, nil)
+		w.part([]int{0}, []int{1, 2}, cutAll)
+		synctest.Wait()
+		lease := w.live()[0].Lease()
+		lease.skew.Add(-int64(time.Minute))
+		for range 10 {
+			if lease.Held() {
+				w.t.Fatal("the node acts")
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		w.part([]int{0}, []int{1, 2}, 0)
+		if time.Sleep(10 * time.Second); !lease.Held() {
+			w.t.Fatal("the node does not act again")
+		}
+	})
 }

@@ -144,12 +144,23 @@ func (w *world) sparable(n *node) bool {
 		return id != n.id && slices.ContainsFunc(w.slots, func(o *node) bool { return o.id == id && !o.dead }) &&
 			!slices.ContainsFunc(w.slots, func(o *node) bool { return !w.cfg.Quorum && o.knows(n.id.Name) && !o.knows(id.Name) }) // no side waits for a node that it has never seen
 	}
+	mine := n.machine.Table()
+	if w.forks && mine.Has(n.id) && len(mine.Missing) > 0 && !slices.ContainsFunc(w.slots, func(o *node) bool {
+		return lives(o.id) && (o.machine.Table().Hash == mine.Hash || o.machine.Table().Follows(mine))
+	}) {
+		return false // it may be a whole side of a split
+	}
 	spares, _ := n.core.Parts.Spares() // an old state is the only one if the holders are dead
 	for _, o := range w.slots {
 		t := o.machine.Table()
-		if i := slices.IndexFunc(t.Missing, func(m shard.Missing) bool { return m.ID == n.id }); i >= 0 && !o.dead && !n.runs() &&
-			slices.ContainsFunc(t.Last[:], func(last shard.Holders) bool { return last.Len() == 1 && last.Has(uint16(i)) }) {
-			return false // it became the only holder while it was paused
+		if !o.dead && (!n.runs() || t.Follows(mine)) && slices.ContainsFunc(t.Last[:], func(last shard.Holders) bool {
+			var ids []shard.NodeID
+			for i := range last.Len() {
+				ids = append(ids, t.Missing[last.At(i)].ID)
+			}
+			return slices.Contains(ids, n.id) && !slices.ContainsFunc(ids, lives)
+		}) {
+			return false // it became the only holder, and does not know that yet
 		}
 		if o.dead || !t.Has(n.id) {
 			continue

@@ -242,7 +242,7 @@ func (d *draft) awaits(p uint16, h *holding) bool {
 		}
 		// So may a smaller side, if the holders were cut off with it before they died.
 		wasCutOff := !d.m.cfg.Quorum && d.old.Owner[p] == shard.None
-		if len(others) >= stayed || d.meets || wasCutOff {
+		if len(others) >= stayed || wasCutOff {
 			d.Former[p] = d.silent(others)
 		}
 	}

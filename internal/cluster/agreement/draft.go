@@ -15,7 +15,6 @@ type draft struct {
 	theirs    []shard.NodeID
 	moves     int      // how many more owners this table may change for balance
 	repair    bool     // the table only repairs, and moves nothing for balance
-	meets     bool     // see Machine.meetsOthers
 	kept      []uint16 // maps indexes into the nodes of old to indexes into those of the new table
 	partial   int      // number of partitions that continue from an older state
 	partialOf []shard.NodeID
@@ -35,7 +34,6 @@ func (m *Machine) newDraft(members []shard.NodeID, rival *shard.Table, term uint
 	if rival != nil {
 		d.Absorbed, d.theirs = m.absorbed(rival), m.theirs(rival)
 	}
-	d.meets = m.meetsOthers(d.theirs)
 	d.Missing = d.missing()
 	d.kept, d.WantCopies = kept(d.old, d.Table), m.cfg.Copies
 	return d
@@ -72,8 +70,7 @@ const maxMissing = 512
 // missing lists the missing nodes of the new table. These are the ones that were missing before, and the nodes of the old table, or of the
 // other side's, that are not in the new one. A node is left out if it was drained, if its name is back, or if an operator gave it up.
 func (d *draft) missing() []shard.Missing {
-	all := slices.Clone(d.old.Missing)
-	all = append(all, d.leavers(d.old)...)
+	all := slices.Concat(d.old.Missing, d.leavers(d.old), d.m.strangers())
 	if d.rival != nil {
 		all = append(all, d.rival.Missing...)
 		all = append(all, d.leavers(d.rival)...)
@@ -90,7 +87,7 @@ func (d *draft) missing() []shard.Missing {
 			}
 			continue
 		}
-		miss.Dead = miss.Dead || d.m.surely(miss.ID) && !d.meets
+		miss.Dead = miss.Dead || d.m.surely(miss.ID)
 		i := slices.IndexFunc(out, func(o shard.Missing) bool { return o.ID.Name == name })
 		switch {
 		case i < 0:

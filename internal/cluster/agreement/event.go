@@ -122,26 +122,33 @@ type Leave struct{}
 // Send it whenever the published Report has changed. What this node promises in the Report counts from that moment.
 type Told struct{}
 
+// Suspended reports that the process may have stood still for longer than MaxGap, although the monotonic clock shows no gap.
+type Suspended struct{}
+
+// MaxGap is the longest time for which a node may stand still and then act without asking its peers.
+const MaxGap = pauseGap
+
 // Forget reports that an operator has given up a missing node, so state that only this node had is lost. Send it to all nodes; the
 // coordinator acts on it. It has no effect on a node that is connected.
 type Forget struct{ Name string }
 
-func (Tick) event()     {}
-func (Seen) event()     {}
-func (Lost) event()     {}
-func (LinkUp) event()   {}
-func (LinkDown) event() {}
-func (Refused) event()  {}
-func (Report) event()   {}
-func (Received) event() {}
-func (Asked) event()    {}
-func (Left) event()     {}
-func (Filled) event()   {}
-func (Holdings) event() {}
-func (Drain) event()    {}
-func (Told) event()     {}
-func (Leave) event()    {}
-func (Forget) event()   {}
+func (Tick) event()      {}
+func (Seen) event()      {}
+func (Lost) event()      {}
+func (LinkUp) event()    {}
+func (LinkDown) event()  {}
+func (Refused) event()   {}
+func (Report) event()    {}
+func (Received) event()  {}
+func (Asked) event()     {}
+func (Left) event()      {}
+func (Filled) event()    {}
+func (Holdings) event()  {}
+func (Drain) event()     {}
+func (Suspended) event() {}
+func (Told) event()      {}
+func (Leave) event()     {}
+func (Forget) event()    {}
 
 // Action is something that the shell must do. Actions must be done in the order in which they are returned.
 type Action interface{ action() }

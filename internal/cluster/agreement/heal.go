@@ -1,6 +1,7 @@
 package agreement
 
 import (
+	"cmp"
 	"slices"
 
 	"gamed/internal/shard"
@@ -22,10 +23,19 @@ func (m *Machine) foreign(p *peer) bool {
 	return p.position.Hash != t.Hash && !slices.Contains(t.History, p.position.Hash)
 }
 
-// meetsOthers reports whether a node of another side is linked, apart from those that are being absorbed. Until its table is here, no
-// missing node is declared dead, so that no partition begins anew. A node that has ended may have been drained on that side.
-func (m *Machine) meetsOthers(absorbed []shard.NodeID) bool {
-	return slices.ContainsFunc(m.linked(), func(p *peer) bool { return (m.foreign(p) || m.outranks(p)) && !slices.Contains(absorbed, p.id) })
+// strangers returns the nodes that this one has met as members of another side, and that no table here has named. They count as missing.
+// The holders that this side knows may all have ended, and have passed their partitions to them before.
+func (m *Machine) strangers() (out []shard.Missing) {
+	if m.cfg.Quorum || !m.Member() || !slices.Contains(m.table.Owner[:], shard.None) {
+		return nil // no partition waits, and a needless table would delay the heal
+	}
+	for _, p := range m.peers {
+		if p.serves && !p.member && !p.over {
+			out = append(out, shard.Missing{ID: p.id})
+		}
+	}
+	slices.SortFunc(out, func(a, b shard.Missing) int { return cmp.Compare(a.ID.Boot, b.ID.Boot) })
+	return out
 }
 
 // keepRival keeps the table of a foreign peer. It returns false when no peer needs it.

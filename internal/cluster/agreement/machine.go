@@ -164,6 +164,8 @@ func (m *Machine) Step(now time.Duration, ev Event) []Action {
 	switch ev := ev.(type) {
 	case Tick:
 		m.forgetGone()
+	case Suspended:
+		m.wakeUp(m.now)
 	case Seen:
 		m.see(ev)
 	case Lost:
@@ -233,16 +235,20 @@ func (m *Machine) advance(now time.Duration) {
 		m.begun, m.started, m.now, m.changed = true, now, now, now
 	}
 	if now-m.now > pauseGap {
-		for _, p := range m.peers {
-			if !p.linked {
-				p.contact = now
-			}
-		}
-		m.held = now + pauseHold
-		m.lease.suspect, m.lease.resumed = true, now
-		m.probe = true
+		m.wakeUp(now)
 	}
 	m.now = max(m.now, now)
+}
+
+func (m *Machine) wakeUp(now time.Duration) {
+	for _, p := range m.peers {
+		if !p.linked {
+			p.contact = now
+		}
+	}
+	m.held = now + pauseHold
+	m.lease.suspect, m.lease.resumed = true, now
+	m.probe = true
 }
 
 // Wake returns after what time the next Tick is due at the latest. A Tick may come a little later, but at most a second after the last one.
@@ -295,6 +301,11 @@ func (m *Machine) install(t *shard.Table) {
 			m.returned(p)
 		}
 		p.member = true
+	}
+	for _, miss := range t.Missing {
+		if p := m.peers[miss.ID]; p != nil {
+			p.serves = false // from now on the tables remember it, until an operator gives it up
+		}
 	}
 	if made != nil {
 		m.brought(made)
@@ -417,7 +428,7 @@ func (m *Machine) fetchNewer() (behind bool) {
 			m.fetch(p)
 		}
 		waited := m.now - p.newer
-		behind = behind || waited < limit && (waited < yieldMax || !m.bereft())
+		behind = behind || waited < limit && (waited < yieldMax || !m.bereft() || m.overtaken()) // a table of an overtaken node would begin a split
 	}
 	return behind
 }

@@ -25,6 +25,7 @@ type peer struct {
 	position  Position
 	last      uint64 // hash of the table in its last report, also while the link is down
 	belongs   bool   // it is a member of its own table
+	serves    bool   // belongs of its last report, also while the link is down; see strangers
 	founding  bool   // it has agreed to found a cluster with that table
 	ahead     uint64
 	contested bool
@@ -130,7 +131,7 @@ func (m *Machine) report(ev Report) {
 	p.drained = p.draining && p.merged && p.spares.Empty() && (p.drained || p.last == m.table.Hash && holdsNothing(m.table, p.id))
 	m.fill(ev.Position.Hash, &ev.Filled)
 	p.belongs, p.ahead, p.inForce, p.readyAt = ev.Member, ev.Ahead, ev.InForce, m.now+max(ev.Fence, 0)
-	p.vote, p.founding = ev.Vote, ev.Founding
+	p.vote, p.founding, p.serves = ev.Vote, ev.Founding, ev.Member
 	p.links = append(p.links[:0], ev.Links...)
 	if ev.Sent > p.answered && ev.Sent <= m.now {
 		p.answered = ev.Sent

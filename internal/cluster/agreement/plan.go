@@ -229,7 +229,7 @@ func (m *Machine) signature(members []shard.NodeID, contested bool) []byte {
 	for _, miss := range m.table.Missing { // what is known about missing nodes may have changed
 		if _, ok := m.forgotten[miss.ID]; ok {
 			b = append(append(b, " forget "...), miss.ID.Name...)
-		} else if !miss.Dead && m.surely(miss.ID) && !m.meetsOthers(nil) {
+		} else if !miss.Dead && m.surely(miss.ID) {
 			b = append(append(b, " dead "...), miss.ID.Name...)
 		}
 	}
