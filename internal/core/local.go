@@ -123,6 +123,9 @@ func (l local) Refused(from envelope.NodeID, e *envelope.Envelope, why error) {
 		})
 		return
 	}
+	if e.Kind == envelope.Attach && e.Flags&envelope.FlagResync != 0 && !errors.Is(why, shard.ErrBusy) {
+		return // the next link begins with a roll call
+	}
 	if e.Kind == envelope.Attach || e.Kind == envelope.Detach || e.Kind == envelope.Push {
 		at := *e
 		if at.Payload = nil; e.Kind == envelope.Attach {

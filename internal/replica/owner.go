@@ -269,7 +269,8 @@ func (ps *Partitions) reportAgain(part uint16) {
 
 // confirm handles a follower's confirmation that it has everything up to a message.
 func (ps *Partitions) confirm(p *partition, part uint16, f *follower, number uint64) {
-	if number <= f.acked || number > f.sent {
+	// If the answer to the check was lost, confirmations must not keep the round alive. A busy partition would never answer again.
+	if f.progress == asked || number <= f.acked || number > f.sent {
 		return
 	}
 	f.acked, f.at = number, ps.opt.Now()

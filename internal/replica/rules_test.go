@@ -3,6 +3,7 @@ package replica
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -209,5 +210,23 @@ func TestANodeThatChangesSidesOwnsWithItsOwnState(t *testing.T) {
 	healed := &shard.Table{Term: 99, Hash: 99, Nodes: []shard.NodeID{filling.ps.opt.Self}}
 	if filling.ps.Install(healed); len(filling.ps.Keys(simPart)) == 0 {
 		t.Error("the partition is empty")
+	}
+}
+
+func TestALostAnswerToACheckEndsTheRoundOfABusyPartition(t *testing.T) {
+	now := time.Now()
+	ps := NewPartitions(PartitionsOptions{Now: func() time.Time { return now }, Send: func(envelope.NodeID, *envelope.Envelope) error { return nil }})
+	p, f := &ps.parts[0], &follower{}
+	p.begin(1)
+	p.owner.followers = []*follower{f}
+	ps.ask(p, 0, f)
+	for range 4 {
+		ps.tell(p, 0, f, &envelope.Envelope{})
+		ps.confirm(p, 0, f, f.sent)
+		now = now.Add(answerIn / 2)
+		ps.Tick(now)
+	}
+	if f.round == 1 {
+		t.Error("the owner does not ask again")
 	}
 }

@@ -190,6 +190,12 @@ func (h *Home) Refused(w *shard.Worker, e *envelope.Envelope) {
 			h.confirmAt(w.Now().Add(lateEvery))
 		}
 	case envelope.Attach:
+		if e.Flags&envelope.FlagResync != 0 {
+			if l := (late{roll: e.Node}); !slices.Contains(h.late, l) {
+				h.late = append(h.late, l)
+			}
+			break
+		}
 		replayed := uint64(0)
 		for b := e.Payload; len(b) >= protocol.LengthSize; replayed++ {
 			b = b[min(len(b), protocol.LengthSize+int(binary.BigEndian.Uint32(b))):]
@@ -210,6 +216,7 @@ type late struct {
 	conn uint64
 	from uint64
 	left envelope.NodeID // the gateway of a socket that gets the stream no more; zero: the socket is to get it
+	roll envelope.NodeID // not zero: no member, but a gateway whose roll call met a full queue
 }
 
 // lateEvery is the pause between two tries to tell the gateways of late members.
@@ -219,6 +226,10 @@ func (h *Home) attachLate(w *shard.Worker) {
 	list := h.late
 	h.late = nil
 	for _, l := range list {
+		if !l.roll.IsZero() {
+			h.callRoll(func(n envelope.NodeID) bool { return n == l.roll })
+			continue
+		}
 		m := h.members.byName[l.name]
 		here := m != nil && m.conn == l.conn
 		if !l.left.IsZero() && !here && h.d.Replica.Router.Table().Has(l.left) {

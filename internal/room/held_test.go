@@ -2,8 +2,10 @@ package room
 
 import (
 	"testing"
+	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/shard"
 	"gamed/protocol"
 )
 
@@ -87,6 +89,19 @@ func TestAStateThatEndsBeforeTheStreamMakesTheClientResume(t *testing.T) {
 		g.hold(ann, 5, nil)
 		if ann.want(); ann.away == nil {
 			t.Error("the client never gets pushes 4 and 5")
+		}
+	})
+}
+
+func TestARollCallThatMetAFullQueueIsRepeated(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.ok("bob", "join", nil)
+		r.home(func(w *shard.Worker, h *Home) { h.Linked(w, far.Name) })
+		first := r.of(envelope.Attach)
+		r.home(func(w *shard.Worker, h *Home) { h.Refused(w, &first[0].Envelope) })
+		time.Sleep(2 * lateEvery)
+		if got := r.of(envelope.Attach); len(got) != 1 || got[0].Flags != envelope.FlagResync {
+			t.Errorf("sent %+v", got)
 		}
 	})
 }

@@ -47,7 +47,7 @@ func (h *Home) callRoll(these func(envelope.NodeID) bool) {
 		slices.SortFunc(list, func(a, b *member) int { return strings.Compare(a.name, b.name) })
 		after := ""
 		for page := range slices.Chunk(list, rollPage) {
-			e := envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagResync, Term: h.term(), Topic: h.topic, From: after}
+			e := envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagResync, Term: h.term(), Topic: h.topic, From: after, Node: n}
 			for _, m := range page {
 				e.Payload = protocol.AppendUint(protocol.AppendStr(e.Payload, m.name), m.conn)
 				after = m.name

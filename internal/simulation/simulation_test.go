@@ -225,11 +225,11 @@ func (w *world) do(line string) {
 			e.close(agreement.LinkDown{Closed: true})
 		}
 	case "clog":
-		if e := at(1).ends[at(2).id]; e != nil {
-			w.mu.Lock()
+		w.mu.Lock()
+		for _, e := range at(1).ends {
 			e.full = w.now() + 2*time.Second
-			w.mu.Unlock()
 		}
+		w.mu.Unlock()
 	case "mend":
 		clear(w.cuts)
 	default:
@@ -254,7 +254,7 @@ func (w *world) hurt(faults int) {
 			sides[r.IntN(len(sides))] += strconv.Itoa(n + 1)
 		}
 		split, pause := "split "+strings.Join(sides, "|"), fmt.Sprint("pause A ", 500+r.IntN(6000), "ms")
-		fault := []string{"kill A", "kill A dark", "drain A", "drain A", pause, pause, "lose A B", "clog A B", "cut A B", split, split, "mend", "mend"}[r.IntN(kinds)]
+		fault := []string{"kill A", "kill A dark", "drain A", "drain A", pause, pause, "lose A B", "clog A", "cut A B", split, split, "mend", "mend"}[r.IntN(kinds)]
 		if w.slots[a-1].dead {
 			fault = "start A"
 		}
@@ -273,7 +273,7 @@ func (w *world) hurt(faults int) {
 //	4s          split 1|2,3  the sides; clients reach all of them
 //	4s          cut 1 3      nothing gets from node 1 to node 3, until uncut 1 3
 //	4s          lose 1 3     the link between the two breaks, and is made again
-//	4s          clog 1 3     for 2 s the queue from node 1 to node 3 is often full
+//	4s          clog 1       for 2 s the queues of node 1 to all others are often full
 //	4s          mend         the network is whole again
 //	moved+10ms  kill 2       so long after the next table
 func TestSimScripts(t *testing.T) {

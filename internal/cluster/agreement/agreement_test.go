@@ -389,6 +389,10 @@ func TestATableWaitsForTheFirstReportOverANewLink(t *testing.T) {
 func TestAPeerWithLinksToBothLivesIsNoWitness(t *testing.T) {
 	c, other := three(t, Config{}), shard.NodeID{Name: node(1).Name, Boot: 7}
 	c.m.ahead = &shard.Table{Term: 2, Nodes: []shard.NodeID{node(2), other}}
+	if c.tell(LinkUp{node(2)}, Report{From: node(2), Links: []uint64{other.Boot}}); c.m.leaving {
+		t.Fatal("the node stops on the first report over a new link")
+	}
+	c.m.peers[node(2)].up -= contactMin
 	if c.tell(Report{From: node(2), Links: []uint64{other.Boot, node(1).Boot}}); c.m.leaving {
 		t.Fatal("the node stops, although the other life may have ended")
 	}

@@ -395,7 +395,8 @@ func (m *Machine) replaced() bool {
 			continue
 		}
 		for _, p := range m.linked() {
-			if p.reported && p.sees(id) && !p.sees(m.self) { // a peer that reports both may not have noticed the end of the other one
+			// A peer may not have noticed the end of the other life: if it reports both, or if it has just woken up.
+			if p.reported && p.sees(id) && !p.sees(m.self) && m.now-p.up >= contactMin {
 				m.leaving = true
 				m.out = append(m.out, Replaced{id})
 				return true
