@@ -26,7 +26,7 @@ const (
 	heartbeat     = 500 * time.Millisecond
 	leaveWait     = 500 * time.Millisecond // time for gossip to spread a goodbye
 	moveWait      = 3 * time.Second        // time for the other nodes to take over what this node owned
-	announceWait  = time.Second
+	announceWait  = 10 * time.Millisecond  // gossip goes on spreading an update after that. A longer wait would hold up the end of the process
 	announceEvery = 500 * time.Millisecond
 	pollEvery     = 20 * time.Millisecond
 )
@@ -229,9 +229,7 @@ func (c *Cluster) announcer(ctx context.Context) {
 			return
 		case <-c.announce:
 		}
-		if err := c.gossip.list.UpdateNode(announceWait); err != nil {
-			c.log.Debug("announce metadata", "err", err)
-		}
+		_ = c.gossip.list.UpdateNode(announceWait) // its only error is the timeout
 		pause(ctx, announceEvery)
 	}
 }
