@@ -273,8 +273,8 @@ func (l *loop) ring() {
 // polled is the transport of a connection in a loop.
 type polled Conn
 
-// read and write make the first system call themselves. After a system call the processor mispredicts the return of every function on the
-// stack, and each one costs about 0.3 % of an echo.
+// read and write make the first system call themselves. In a profile, each function on the stack of a system call costs about 0.3 % of
+// an echo, probably because the processor mispredicts its return.
 func (p *polled) read(b []byte) (int, error) {
 	n, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, uintptr(p.fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), 0, 0, 0)
 	if int(n) > 0 {

@@ -93,7 +93,7 @@ func (p *Entity) call(w *shard.Worker, c *protocol.Call) {
 	s, ref := p.s, c.Ref
 	p.dirty &^= dirtyState // what earlier calls of the same read changed does not count for this one
 	if ref != 0 {
-		if (ref <= s.answers.highest || ref <= s.lost || len(s.open) > 0) && p.repeated(w, c) {
+		if (ref <= s.answers.highest || ref <= s.lost || len(s.open) > 0) && p.handleUsedRef(w, c) {
 			return
 		}
 		p.l.replay = p.l.resent && ref <= s.answers.highest && !slices.Contains(s.answers.retry, ref)
@@ -113,8 +113,8 @@ func (p *Entity) call(w *shard.Worker, c *protocol.Call) {
 	p.do(w, c)
 }
 
-// repeated handles a call whose ref may have been used. It returns false if the call has to be executed.
-func (p *Entity) repeated(w *shard.Worker, c *protocol.Call) bool {
+// handleUsedRef handles a call whose ref may have been used. It returns false if the call has to be executed.
+func (p *Entity) handleUsedRef(w *shard.Worker, c *protocol.Call) bool {
 	s, ref := p.s, c.Ref
 	if i := s.findOpen(ref); i >= 0 {
 		o := &s.open[i]

@@ -171,13 +171,7 @@ func TestAFillingWaitsForItsOwnTable(t *testing.T) {
 
 // If the owner and its copy never come back, the filling node has the only state.
 func TestAFillingNodeKeepsItsStateWithoutAnOwner(t *testing.T) {
-	w, owner, copy := copied()
-	w.send(owner, 1)
-	w.steps()
-	filling := w.nodes[1+copy.i%2]
-	filling.install(w.fill(filling))
-	owner.install(filling.table)
-	w.feed(owner, filling)
+	w, filling := withFillingNode()
 	w.write(func(t *shard.Table) {
 		t.Owner[simPart], t.Copies[simPart], t.Filling[simPart] = shard.None, shard.Holders{}, 0
 	})
@@ -199,13 +193,7 @@ func (w *partWorld) feed(owner, n *partNode) {
 
 // The other side of a split has made this filling node a copy, and then the owner has died.
 func TestANodeThatChangesSidesOwnsWithItsOwnState(t *testing.T) {
-	w, owner, copy := copied()
-	w.send(owner, 1)
-	w.steps()
-	filling := w.nodes[1+copy.i%2]
-	filling.install(w.fill(filling))
-	owner.install(filling.table)
-	w.feed(owner, filling)
+	_, filling := withFillingNode()
 	filling.ps.opt.Aside = func(string, state.Sections, bool) { t.Error("the only state is put aside") }
 	healed := &shard.Table{Term: 99, Hash: 99, Nodes: []shard.NodeID{filling.ps.opt.Self}}
 	if filling.ps.Install(healed); len(filling.ps.Keys(simPart)) == 0 {
@@ -229,4 +217,16 @@ func TestALostAnswerToACheckEndsTheRoundOfABusyPartition(t *testing.T) {
 	if f.round == 1 {
 		t.Error("the owner does not ask again")
 	}
+}
+
+// withFillingNode returns a world whose filling node has received one entity.
+func withFillingNode() (*partWorld, *partNode) {
+	w, owner, copy := copied()
+	w.send(owner, 1)
+	w.steps()
+	filling := w.nodes[1+copy.i%2]
+	filling.install(w.fill(filling))
+	owner.install(filling.table)
+	w.feed(owner, filling)
+	return w, filling
 }

@@ -240,7 +240,7 @@ func (d *draft) awaits(p uint16, h *holding) bool {
 				stayed++
 			}
 		}
-		// So may a smaller side, if the holders were cut off with it before they died.
+		// A larger side must wait too if the holders were cut off before they died. They may have passed the partition to a silent node.
 		wasCutOff := !d.m.cfg.Quorum && d.old.Owner[p] == shard.None
 		if len(others) >= stayed || wasCutOff {
 			d.Former[p] = d.silent(others)

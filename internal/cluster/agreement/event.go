@@ -126,7 +126,7 @@ type Told struct{}
 type Suspended struct{}
 
 // MaxGap is the longest time for which a node may stand still and then act without asking its peers.
-const MaxGap = pauseGap
+const MaxGap = 1200 * time.Millisecond
 
 // Forget reports that an operator has given up a missing node, so state that only this node had is lost. Send it to all nodes; the
 // coordinator acts on it. It has no effect on a node that is connected.

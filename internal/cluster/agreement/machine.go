@@ -10,20 +10,19 @@ import (
 
 // Times of the agreement, and limits of its patience.
 const (
-	joinDelay    = 150 * time.Millisecond // quiet time after the last node that joins, before the table is made
-	joinDelayMax = time.Second            // the longest wait since the first node that joins, quiet or not
-	crashDelay   = 40 * time.Millisecond  // wait after a crash, so that nodes that die together leave in one table
-	settleDelay  = 250 * time.Millisecond // quiet time before the first table of a cluster, if no number of nodes is expected
-	aloneDelay   = 3 * time.Second        // how long a node looks for an existing cluster before it founds one without all the others
-	freshMax     = 2 * time.Second        // how long after a fetch an arriving table counts as its answer
-	fetchRetry   = 300 * time.Millisecond // time between two fetches from the same node
-	yieldMax     = 3 * time.Second        // how long this node waits for a newer table that was announced but has not arrived
-	absorbMax    = 12 * time.Second       // how long a side of a split waits to be absorbed before it makes a table itself
-	gatherMax    = 3 * time.Second        // how long the absorbing side waits for links to all nodes of the other side
-	healedMax    = 3 * time.Second        // how long a table that heals a split is kept until all nodes have it
-	contactMin   = 2 * time.Second        // no node is given up earlier after the last contact, unless it is known to be gone
-	contactMax   = 3 * time.Second        // every silent node is given up then, unless another member still has a link to it
-	pauseGap     = 1200 * time.Millisecond
+	joinDelay    = 150 * time.Millisecond  // quiet time after the last node that joins, before the table is made
+	joinDelayMax = time.Second             // the longest wait since the first node that joins, quiet or not
+	crashDelay   = 40 * time.Millisecond   // wait after a crash, so that nodes that die together leave in one table
+	settleDelay  = 250 * time.Millisecond  // quiet time before the first table of a cluster, if no number of nodes is expected
+	aloneDelay   = 3 * time.Second         // how long a node looks for an existing cluster before it founds one without all the others
+	freshMax     = 2 * time.Second         // how long after a fetch an arriving table counts as its answer
+	fetchRetry   = 300 * time.Millisecond  // time between two fetches from the same node
+	yieldMax     = 3 * time.Second         // how long this node waits for a newer table that was announced but has not arrived
+	absorbMax    = 12 * time.Second        // how long a side of a split waits to be absorbed before it makes a table itself
+	gatherMax    = 3 * time.Second         // how long the absorbing side waits for links to all nodes of the other side
+	healedMax    = 3 * time.Second         // how long a table that heals a split is kept until all nodes have it
+	contactMin   = 2 * time.Second         // no node is given up earlier after the last contact, unless it is known to be gone
+	contactMax   = 3 * time.Second         // every silent node is given up then, unless another member still has a link to it
 	pauseHold    = time.Second             // for so long after a pause this node makes no table
 	leaseTime    = 1200 * time.Millisecond // policy available: a node may act for so long after its last step
 	quorumLease  = 3 * time.Second         // policy quorum: a node may act for so long after it sent the last heartbeat that a majority has answered
@@ -234,12 +233,13 @@ func (m *Machine) advance(now time.Duration) {
 	if !m.begun {
 		m.begun, m.started, m.now, m.changed = true, now, now, now
 	}
-	if now-m.now > pauseGap {
+	if now-m.now > MaxGap {
 		m.wakeUp(now)
 	}
 	m.now = max(m.now, now)
 }
 
+// wakeUp ends a pause. The node does not act until its peers have confirmed its table, and gives silent peers their full time again.
 func (m *Machine) wakeUp(now time.Duration) {
 	for _, p := range m.peers {
 		if !p.linked {

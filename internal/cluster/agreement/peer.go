@@ -25,7 +25,7 @@ type peer struct {
 	position  Position
 	last      uint64 // hash of the table in its last report, also while the link is down
 	belongs   bool   // it is a member of its own table
-	serves    bool   // belongs of its last report, also while the link is down; see strangers
+	serves    bool   // like belongs, but it stays set when the link ends; see strangers
 	founding  bool   // it has agreed to found a cluster with that table
 	ahead     uint64
 	contested bool
