@@ -22,8 +22,8 @@ import (
 
 // asideBox keeps the states of entities from the losing side of a split, until their owners have the commands in them (rule 6).
 //
-// Example: a split heals, and the other side's table takes this node in. The node drops its states and gets the owners' states as a copy.
-// But players were also served here during the split, and their commands are only in the dropped states. So the node keeps these states
+// Example: a split heals, and the other side's table takes this node in. The owners' states replace the node's own.
+// But players were also served here during the split, and their commands are only in the replaced states. So the node keeps these states
 // aside. It sends each one to the entity's new owner, again and again until the owner confirms it.
 //
 // An envelope of kind Aside carries a piece of such a state: Key, Conn (the state's number), Ref (the piece's number, from 1), FlagMore and
@@ -69,7 +69,8 @@ func (b *asideBox) put(key string, s state.Sections, ran bool) {
 	if !repeat.Fresh(s, nil) && !(ran && player.Connected(key, s)) && !new(monitor.Set).Lacks(s) {
 		return
 	}
-	if !ran { // only the owner's state brings the session, so that it comes once
+	s = s.Change().Sections() // a deep copy
+	if !ran {                 // only the owner's state brings the session, so that it comes once
 		repeat.Find(s)
 	}
 	b.mu.Lock()

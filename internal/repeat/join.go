@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"gamed/game"
+	"gamed/internal/envelope"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -22,6 +24,8 @@ const todoSection = "repeat"
 //
 // If a side had too many commands to keep, nobody knows which commands are in both states. Then the list has one entry, which stands for
 // the other state as a whole.
+//
+// If the entity began anew on one side, the state with the longer past goes on. See unrelated.
 func Join(mine, theirs state.Sections) (next state.Sections, whole bool) {
 	if len(mine) == 0 {
 		return without(theirs), true
@@ -29,26 +33,47 @@ func Join(mine, theirs state.Sections) (next state.Sections, whole bool) {
 	a, ours := parse(mine)
 	b, other := parse(theirs)
 	fresh := missing(&a, ours, &b, other)
-	switch {
+	switch apart := unrelated(&a, &b); {
+	case apart && a.first == 1 && !a.lost:
+		return withRepeats(theirs, ours), true
+	case apart && b.first > a.first:
+		return withConflict(theirs, mine), true
+	case apart:
+		return withConflict(mine, theirs), false
 	case len(fresh) == 0 && !(b.lost && b.next > a.first):
 		return mine, false
 	case len(missing(&b, other, &a, ours)) == 0 && !(a.lost && a.next > b.first):
 		return without(theirs), true
+	case a.lost || b.lost:
+		return withConflict(mine, theirs), false
 	}
+	return withRepeats(mine, fresh), false
+}
+
+// unrelated reports whether two logs began with different commands, and one of them has dropped some. Then their numbers cannot be
+// compared.
+//
+// Example: an operator gives up the two silent nodes that have Ann's 1,000 coins. Her account begins empty, and she deposits 5. Then the
+// nodes come back after all. Their log begins at command 80, but that does not mean that it has the deposit, which is command 1 here.
+func unrelated(a, b *Log) bool {
+	return a.origin != b.origin && a.origin != 0 && b.origin != 0 && max(a.first, b.first) > 1
+}
+
+// withRepeats returns a copy of a state, with commands that its entity has to execute again.
+func withRepeats(s state.Sections, list []Command) state.Sections {
 	var todo []byte
-	if a.lost || b.lost {
-		e := Command{}
-		e.Kind = 1
-		e.Payload = Parts(theirs)
-		todo = appendRecord(nil, &e.Envelope, &e.First, nil)
-	} else {
-		for i := range fresh {
-			todo = append(todo, fresh[i].record...)
-		}
+	for i := range list {
+		todo = append(todo, list[i].record...)
 	}
-	next = maps.Clone(mine)
-	next[todoSection] = todo
-	return next, false
+	s = without(s)
+	s[todoSection] = todo
+	return s
+}
+
+// withConflict returns a copy of a state whose entity has to report another state as one conflict.
+func withConflict(s, dropped state.Sections) state.Sections {
+	e := envelope.Envelope{Kind: 1, Payload: Parts(dropped)} // any valid kind; Command.Whole looks at the event
+	return withRepeats(s, []Command{{record: appendRecord(nil, &e, &game.Answer{}, nil)}})
 }
 
 // foundSection marks a state that comes from a copy, and not from the other side's owner. Its commands count, its session does not.
@@ -105,7 +130,7 @@ func (l *Log) Fresh(theirs state.Sections) bool { return l.lacks(parseRecords(l.
 
 func (l *Log) lacks(have []Command, theirs state.Sections) bool {
 	b, other := parse(theirs)
-	return b.lost && b.next > l.first || len(missing(l, have, &b, other)) > 0
+	return unrelated(l, &b) || b.lost && b.next > l.first || len(missing(l, have, &b, other)) > 0
 }
 
 // Repeats reports whether a state was joined and has commands that must be executed again.

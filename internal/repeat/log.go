@@ -2,6 +2,7 @@ package repeat
 
 import (
 	"encoding/binary"
+	"hash/crc32"
 	"sync/atomic"
 
 	"gamed/game"
@@ -46,11 +47,15 @@ func (p *Policy) limit() int {
 // the first command. The second is 0; if the log was given up, it is the number after the last command.
 const Section = "kept"
 
+// originSection holds Log.origin. It is written once, with the first command.
+const originSection = "born"
+
 // Log is the commands that an entity keeps. The commands of an entity are numbered from 1. Those before first are part of every copy that
 // may exist. The zero value is the log of a new entity. A Log belongs to one goroutine.
 type Log struct {
 	first, next uint64 // the numbers of the first command in the log and of the next one to come; 0 counts as 1
 	lost        bool   // the log was given up because it was too long; the commands since first are not known any more
+	origin      uint32 // a hash of command 1, see unrelated; 0: not known
 	records     []byte
 	counted     int // the part of Policy.bytes that is this log's
 	mark        mark
@@ -101,6 +106,10 @@ func (l *Log) Again(p *Policy, c *state.Change, cmd *Command) {
 
 // note counts a command whose record begins at from, and adds the record to the change.
 func (l *Log) note(p *Policy, c *state.Change, from int) {
+	if l.next == 0 {
+		l.origin = crc32.ChecksumIEEE(l.records) | 1
+		l.recordOrigin(c)
+	}
 	l.first = max(l.first, 1)
 	l.next = max(l.next, l.first) + 1
 	if len(l.records) > counted {
@@ -184,6 +193,12 @@ func (l *Log) Record(c *state.Change) {
 		return
 	}
 	c.Put(Section, append(l.head(nil), l.records...))
+	l.recordOrigin(c)
+}
+
+func (l *Log) recordOrigin(c *state.Change) {
+	var b [4]byte
+	c.Put(originSection, binary.BigEndian.AppendUint32(b[:0], l.origin))
 }
 
 // Load restores the log from an entity's state.
@@ -207,6 +222,9 @@ func parse(s state.Sections) (l Log, list []Command) {
 	end, ok2 := c.Uint()
 	list = parseRecords(c.Rest())
 	l = Log{first: first, next: max(first+uint64(len(list)), end), lost: end != 0 || !ok1 || !ok2, records: c.Rest()}
+	if b := s[originSection]; len(b) == 4 {
+		l.origin = binary.BigEndian.Uint32(b)
+	}
 	return l, list
 }
 

@@ -64,7 +64,9 @@ func from(p *Policy, s state.Sections) *life {
 	todo := Take(s)
 	delete(s, todoSection)
 	for i := range todo {
-		l.execute(todo[i].Ref, &todo[i], false)
+		if !todo[i].Whole() {
+			l.execute(todo[i].Ref, &todo[i], false)
+		}
 	}
 	return l
 }

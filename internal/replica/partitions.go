@@ -68,8 +68,8 @@ type PartitionsOptions struct {
 	Whole func(key string, f func(whole *state.Change))
 	// Room reports whether a node's queue has room for states that no player waits for.
 	Room func(to envelope.NodeID) bool
-	// Aside gets the states of the losing side of a split before they are dropped here. The new owner needs their commands. Aside may
-	// keep the state. ran says that this node was the owner.
+	// Aside gets the states of the losing side of a split. The new owner needs their commands. s is valid only during the call. ran says
+	// that this node was the owner.
 	Aside func(key string, s state.Sections, ran bool)
 	// Outdated is called when this node becomes the owner of a partition. It reports whether the store has newer states than this node.
 	// nil means no.
@@ -216,9 +216,11 @@ func fallsBack(before, t *shard.Table, part uint16) bool {
 	return ok && before.Owner[part] == shard.None
 }
 
-// putAside gives the states of the losing side of a split to Options.Aside, and removes them here.
+// putAside gives the states of the losing side of a split to Options.Aside. They also stay here as spares, until the new owner has answered
+// (rule 6). That owner may have lost power just before the sides met.
 func (ps *Partitions) putAside(p *partition, withSessions bool) {
 	for key, r := range p.records {
+		r.term = 0 // the other side may have used the same version for another state
 		if r.phase == resting {
 			ps.opt.Aside(key, r.sections, p.owner != nil && withSessions)
 			continue
@@ -227,9 +229,8 @@ func (ps *Partitions) putAside(p *partition, withSessions bool) {
 			p.foreign = map[string]bool{}
 		}
 		p.foreign[key] = withSessions
-		r.wait.Store(never)
 	}
-	p.records, p.spare = nil, false
+	p.spare = len(p.records) > 0
 }
 
 // Keys returns the keys of the entities of a partition, sorted.
@@ -274,7 +275,8 @@ func (ps *Partitions) Put(key string, part uint16, s state.Sections) {
 	if ran, isForeign := p.foreign[key]; isForeign {
 		delete(p.foreign, key)
 		ps.opt.Aside(key, s, ran)
-	} else if r := p.records[key]; r != nil && r.phase != resting {
+	}
+	if r := p.records[key]; r != nil && r.phase != resting {
 		r.phase, r.sections = resting, s
 	}
 }

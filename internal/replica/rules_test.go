@@ -201,6 +201,23 @@ func TestANodeThatChangesSidesOwnsWithItsOwnState(t *testing.T) {
 	}
 }
 
+// Rule 6: the owner on the side that goes on has lost power just before the sides met. The other side's state is the only one.
+func TestTheSmallerSideKeepsItsStateUntilTheOwnerAnswers(t *testing.T) {
+	w, owner, copy := copied()
+	w.send(owner, 1)
+	w.steps()
+	copy.ps.opt.Aside = func(string, state.Sections, bool) {}
+	dead := shard.NodeID{Name: "dead"}
+	copy.ps.Install(&shard.Table{Term: 99, Hash: 99, Nodes: []shard.NodeID{dead, copy.id}})
+	if spares, _ := copy.ps.Spares(); !spares.Has(simPart) {
+		t.Error("the state is deleted")
+	}
+	copy.ps.Receive(dead, &envelope.Envelope{Kind: envelope.Sync, Event: syncDrop, Part: simPart})
+	if len(copy.ps.Keys(simPart)) > 0 {
+		t.Error("the state stays although the owner has answered")
+	}
+}
+
 func TestALostAnswerToACheckEndsTheRoundOfABusyPartition(t *testing.T) {
 	now := time.Now()
 	ps := NewPartitions(PartitionsOptions{Now: func() time.Time { return now }, Send: func(envelope.NodeID, *envelope.Envelope) error { return nil }})

@@ -51,6 +51,8 @@ func (m *Machine) propose() {
 		switch waited := m.now - w.first; {
 		case removed && (waited < crashDelay || m.inDoubt(members)):
 			return
+		case !removed && waited < contactMin && m.mayBeCutOff():
+			return
 		case !removed && m.now-w.last < joinDelay && waited < joinDelayMax:
 			return
 		}
@@ -61,6 +63,13 @@ func (m *Machine) propose() {
 		return
 	}
 	m.bring(d, string(sig))
+}
+
+// mayBeCutOff reports whether partitions wait for silent nodes, and one of those has been restarted. Its last life may have passed them
+// to nodes that this side has never seen. So the table that would begin them anew waits until such nodes have had time to connect.
+func (m *Machine) mayBeCutOff() bool {
+	return !m.cfg.Quorum && slices.Contains(m.table.Owner[:], shard.None) &&
+		slices.ContainsFunc(m.table.Missing, func(miss shard.Missing) bool { return !miss.Dead && m.restarted(miss.ID) })
 }
 
 // inDoubt reports whether a member that should stay is silent and no other member has a link to it. Within moments it is either heard again
