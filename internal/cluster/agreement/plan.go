@@ -78,13 +78,14 @@ func (m *Machine) mayBeCutOff() bool {
 // Nodes that are lost together must leave in one table. With two tables, the first could give a partition to a copy that is lost as well.
 //
 // A member whose link is new is in doubt until its first report. It may have a newer table, and a table made here would begin a split.
+// After a pause of this node, old links prove nothing either: their reports may have waited in the socket.
 func (m *Machine) inDoubt(members []shard.NodeID) bool {
 	return slices.ContainsFunc(members, func(id shard.NodeID) bool {
 		if id == m.self {
 			return false
 		}
 		if p := m.peers[id]; p != nil && p.linked {
-			return !p.reported && m.now-p.up < contactMin
+			return !p.reported && m.now-p.up < contactMin || p.answered < m.lease.resumed && m.now-m.lease.resumed < contactMax
 		}
 		vouched, _ := m.witnesses(id)
 		return !vouched
