@@ -15,7 +15,7 @@ import (
 
 // reader stands for the program that reads the log. It can stop reading, or be gone.
 type reader struct {
-	stuck sync.Mutex // held: it does not read
+	stuck chan struct{} // if not nil, it reads only after this is closed
 	gone  error
 
 	mu   sync.Mutex // guards text
@@ -23,8 +23,9 @@ type reader struct {
 }
 
 func (r *reader) Write(p []byte) (int, error) {
-	r.stuck.Lock()
-	defer r.stuck.Unlock()
+	if r.stuck != nil {
+		<-r.stuck
+	}
 	if r.gone != nil {
 		return 0, r.gone
 	}
@@ -40,31 +41,30 @@ func (r *reader) String() string {
 }
 
 func TestAStuckReaderBlocksNobody(t *testing.T) {
-	r := &reader{}
-	w := NewWriter(r)
-	fmt.Fprintln(w, "first")
-	r.stuck.Lock()
-	line := strings.Repeat("x", 1023) + "\n"
-	const lines = 5000
-	for range lines { // five times what the queue holds; the test hangs here if Write waits
-		if n, err := fmt.Fprint(w, line); n != len(line) || err != nil {
-			t.Fatal(n, err)
+	synctest.Test(t, func(t *testing.T) {
+		r := &reader{stuck: make(chan struct{})}
+		w := NewWriter(r)
+		fmt.Fprintln(w, "first")
+		synctest.Wait() // if the writer took its first batch later, the queue would fill twice, and the log would have two gaps
+		line := strings.Repeat("x", 1023) + "\n"
+		const fit, dropped = queueBytes / 1024, 4000
+		for range fit + dropped { // the test hangs here if Write waits
+			if n, err := fmt.Fprint(w, line); n != len(line) || err != nil {
+				t.Fatal(n, err)
+			}
 		}
-	}
-	if d := w.Dropped(); d < lines/2 || d >= lines {
-		t.Errorf("%d of %d lines dropped", d, lines)
-	}
-	dropped := w.Dropped()
-	r.stuck.Unlock()
-	for !strings.Contains(r.String(), "x") {
-		time.Sleep(time.Millisecond)
-	}
-	fmt.Fprintln(w, "last")
-	w.Close(10 * time.Second)
-	if got := r.String(); !strings.HasPrefix(got, "first\n") || !strings.HasSuffix(got, "last\n") ||
-		!strings.Contains(got, fmt.Sprintf("gamed: %d log lines were dropped here", dropped)) {
-		t.Errorf("the log begins %.20q and ends %q", got, got[max(0, len(got)-120):])
-	}
+		if d := w.Dropped(); d != dropped {
+			t.Errorf("%d lines dropped, want %d", d, dropped)
+		}
+		close(r.stuck)
+		synctest.Wait()
+		fmt.Fprintln(w, "last")
+		w.Close(10 * time.Second)
+		if got := r.String(); !strings.HasPrefix(got, "first\n") || !strings.HasSuffix(got, "last\n") ||
+			!strings.Contains(got, fmt.Sprintf("gamed: %d log lines were dropped here", dropped)) {
+			t.Errorf("the log begins %.20q and ends %q", got, got[max(0, len(got)-120):])
+		}
+	})
 }
 
 func TestAGoneReaderIsCounted(t *testing.T) {
@@ -82,9 +82,8 @@ func TestAGoneReaderIsCounted(t *testing.T) {
 
 // A node must be able to stop although nobody reads its log.
 func TestCloseDoesNotWaitForAStuckReader(t *testing.T) {
-	r := &reader{}
-	r.stuck.Lock()
-	defer r.stuck.Unlock()
+	r := &reader{stuck: make(chan struct{})}
+	defer close(r.stuck)
 	w := NewWriter(r)
 	fmt.Fprintln(w, "stuck")
 	w.Close(time.Millisecond)
