@@ -2,27 +2,65 @@ package faults
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"testing"
 	"time"
 
 	"gamed/loadtest"
 )
 
-// TestKill kills a node. Its players must be served again within the promised time, and accounts and rooms must stay exact.
+// TestKill kills one of five nodes with 500 players, five times. Its players must be served again within 0.2 s at p99, and accounts must
+// stay exact. The short form has one kill, and only the wide limits of loadtest.JudgeBank.
 func TestKill(t *testing.T) {
-	w := build(t, 5, 0, loadtest.NodesOptions{})
-	kills := 1
+	timed(t)
+	w := alone(t, 5, 0, loadtest.NodesOptions{})
+	o := loadtest.BankOptions{Nodes: w.nodes, Players: 300, Pause: slow, Duration: 5 * time.Second, Kills: 1, Seed: *seed}
 	if *full {
-		kills = 5
+		o.Players, o.Kills = 500, 5
+		o.Break = -1 // only the kills may make players wait
 	}
-	r, err := loadtest.Bank(t.Context(), loadtest.BankOptions{Nodes: w.nodes, Players: 300, Pause: slow, Duration: 5 * time.Second, Kills: kills, Seed: *seed})
+	r, err := loadtest.Bank(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !r.OK || r.Recovery == nil || r.Recovery.Count == 0 {
-		t.Errorf("%+v", r)
+		t.Fatalf("%+v", r)
 	}
-	t.Logf("served again: %v", r.Recovery)
+	// r.Recovery includes a player's own pause before the next deposit, so the test takes the duration of the calls instead.
+	var waits []time.Duration
+	for _, kill := range r.Killed {
+		for _, s := range r.Savers {
+			waits = append(waits, s.Stall(kill.At, kill.At.Add(time.Second)))
+		}
+	}
+	slices.Sort(waits)
+	waits = waits[len(waits)-int(r.Recovery.Count):] // the players of other nodes must not improve the percentile
+	p99 := waits[len(waits)*99/100]
+	t.Logf("the longest call of %d players after a kill: p99 %v, max %v", len(waits), p99, slices.Max(waits))
+	if *full && p99 > 200*time.Millisecond {
+		t.Error("want at most 0.2 s at p99")
+	}
+}
+
+// TestTwoCopiesSurviveTwoKills kills two of four nodes at the same moment, under load. They are the owner and one copy of a third of the
+// accounts. With --copies 2 every account must stay exact.
+func TestTwoCopiesSurviveTwoKills(t *testing.T) {
+	t.Parallel()
+	w := run(t, 4, loadtest.NodesOptions{Args: []string{"--copies", "2"}})
+	w.filled()
+	w.under(load{savers: 60, pause: 100 * time.Millisecond, rooms: -1}, func(ctx context.Context) error {
+		// Both stand still first. Otherwise the second one could fill a new copy before it dies.
+		if err := errors.Join(w.nodes.Freeze("a"), w.nodes.Freeze("b")); err != nil {
+			return err
+		}
+		for _, name := range []string{"a", "b"} {
+			if _, err := w.nodes.Kill(name); err != nil {
+				return err
+			}
+		}
+		return w.whole(ctx, time.Now())
+	})
 }
 
 // TestRestartOfAll kills all nodes and starts them again at the same moment. They must be one cluster within 5 s. Terms must not go back,

@@ -2,7 +2,7 @@
 // five nodes, lets players deposit, trade and talk, breaks one thing, and then checks what the players saw. Each node runs in a network
 // namespace of its own (see netlab).
 //
-//   - Crashes: TestKill, TestRestartOfAll, TestKillAtEachStepOfAMove
+//   - Crashes: TestKill, TestTwoCopiesSurviveTwoKills, TestRestartOfAll, TestKillAtEachStepOfAMove
 //   - Planned stops: TestDrain, TestRollingRestart, TestMovesStallNobody
 //   - Paused processes: TestPause
 //   - Broken networks: TestSplit, TestThreeSides, TestCuts, TestFlap
@@ -14,6 +14,8 @@
 //	go test ./loadtest/faults   # short forms of the most important cases
 //	make faults                 # all cases in full (-faults.all)
 //	make soak                   # TestSoak for a number of minutes (-minutes N)
+//
+// With -faults.all the tests enforce the times of docs/PERFORMANCE.md, so the machine must be idle. The short forms allow for a busy one.
 //
 // The tests need Linux, root, iproute2 and nftables. Where one of these is missing they are skipped with a message that names it.
 //

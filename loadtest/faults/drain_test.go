@@ -12,14 +12,15 @@ import (
 	"gamed/loadtest"
 )
 
-// TestDrain stops a node with 5,000 players. The node must end within 20 s with exit code 0. Its players must continue on other nodes in
-// the same sessions, and no call of any other player may fail.
+// TestDrain stops a node with 5,000 players. The node must end within 2 s with exit code 0. Its players must continue on other nodes in
+// the same sessions, and no call of any other player may fail. The short form has 500 players and allows 20 s.
 func TestDrain(t *testing.T) {
 	crowd := 500
 	if *full {
 		crowd = 5000
 	}
-	t.Parallel()
+	timed(t)
+	limit := length(20*time.Second, 2*time.Second)
 	w := run(t, 5, loadtest.NodesOptions{})
 	ctx, stop := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer stop()
@@ -42,8 +43,8 @@ func TestDrain(t *testing.T) {
 			w.note("%d players are on a", crowd)
 			code, took, err := w.nodes.Terminate("a", time.Minute)
 			w.note("a has ended with code %d after %v", code, took)
-			if err == nil && (code != 0 || took > 20*time.Second) {
-				err = fmt.Errorf("drain: exit code %d after %v", code, took)
+			if err == nil && (code != 0 || took > limit) {
+				err = fmt.Errorf("drain: exit code %d after %v, want 0 within %v", code, took, limit)
 			}
 			return errors.Join(err, w.whole(ctx, time.Now()))
 		}}
@@ -106,9 +107,15 @@ func TestRollingRestart(t *testing.T) {
 }
 
 // TestMovesStallNobody moves partitions: a node joins, and another one is drained. Players whose connections stay must not wait for any
-// call longer than promised. On a busy machine every process may be paused for longer than that, so there are three attempts. A delay
-// that the moves themselves cause would appear in each.
+// call longer than 100 ms. On a busy machine every process may be paused for longer than that, so the short form has a wider limit
+// and three attempts. A delay that the moves themselves cause would appear in each.
 func TestMovesStallNobody(t *testing.T) {
+	if *full {
+		if late := stalls(t); late != "" {
+			t.Error(late)
+		}
+		return
+	}
 	var late string
 	for try := range 3 {
 		t.Run(fmt.Sprint(try+1), func(t *testing.T) { late = stalls(t) })
@@ -168,8 +175,12 @@ func stalls(t *testing.T) (late string) {
 			quiet = p99
 			continue
 		}
-		// The promise is 100 ms on a machine with nothing else to do. The calls made while nothing moves show how busy this machine is.
-		if limit := 10*quiet + 100*time.Millisecond; p99 > limit {
+		const promised = 100 * time.Millisecond
+		if *full && longest > promised {
+			return fmt.Sprintf("%s: a call took %v, want at most %v", win.what, longest, promised)
+		}
+		// The calls made while nothing moves show how busy this machine is.
+		if limit := 10*quiet + promised; p99 > limit {
 			late = fmt.Sprintf("%s: a player's longest call took %v (p99), want at most %v", win.what, p99, limit)
 		}
 	}

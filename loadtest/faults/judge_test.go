@@ -15,7 +15,7 @@ import (
 // TestASilentMachine pauses a node without closing its connections, as when a machine loses its power. All its players must be served
 // elsewhere within 5 s, also those who were connected to it.
 func TestASilentMachine(t *testing.T) {
-	t.Parallel()
+	timed(t)
 	w := run(t, 3, loadtest.NodesOptions{})
 	w.filled()
 	var players []*client.Client
@@ -49,7 +49,7 @@ func TestASilentMachine(t *testing.T) {
 	all.Wait()
 	slices.Sort(took)
 	w.note("served after %v, %v, %v (p50, p90, max)", took[len(took)/2], took[len(took)*9/10], took[len(took)-1])
-	if slowest := took[len(took)-1]; slowest > 5*time.Second+busy {
+	if slowest := took[len(took)-1]; slowest > length(5*time.Second+busy, 5*time.Second) {
 		t.Errorf("a player was served after %v", slowest)
 	}
 	if err := w.nodes.Thaw("b"); err != nil {

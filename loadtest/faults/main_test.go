@@ -70,6 +70,13 @@ func inFull(t *testing.T) {
 	}
 }
 
+// timed begins a test of a promised time. With -faults.all the limit is that for an idle machine, so no other test may run beside it.
+func timed(t *testing.T) {
+	if !*full {
+		t.Parallel()
+	}
+}
+
 // length returns the first duration in a short run and the second one with -faults.all.
 func length(short, long time.Duration) time.Duration {
 	if *full {
