@@ -12,20 +12,25 @@ import (
 
 	"gamed/game"
 	"gamed/internal/clock"
+	"gamed/internal/cluster/agreement"
 	"gamed/internal/envelope"
 	"gamed/internal/gateway"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
 
-// fakeCluster records the refs of the calls that are sent to other nodes.
+// fakeCluster records the refs of the calls that are sent to other nodes, and the replies to their calls.
 type fakeCluster struct {
 	Cluster
 	link, nextLink uint64 // nextLink replaces link right after the next call of Link
 	refs           []uint64
+	replies        chan protocol.Code
 }
 
 func (*fakeCluster) Self() shard.NodeID { return shard.NodeID{Name: "gateway", Boot: 1} }
+
+func (*fakeCluster) SetHoldings(agreement.Holdings) {}
+func (*fakeCluster) Merged(uint64) bool             { return true }
 
 func (f *fakeCluster) Link(shard.NodeID) (link uint64) {
 	link, f.link = f.link, f.nextLink
@@ -36,6 +41,10 @@ func (f *fakeCluster) Send(_ shard.NodeID, e *envelope.Envelope) error {
 	if e.Kind == envelope.Frames {
 		ref, _ := protocol.Ref(e.Payload[protocol.LengthSize:], protocol.KindCall)
 		f.refs = append(f.refs, ref)
+	}
+	if e.Kind == envelope.Out {
+		reply, _ := protocol.ParseReply(e.Payload[protocol.LengthSize:])
+		f.replies <- reply.Status
 	}
 	return nil
 }
@@ -100,6 +109,29 @@ func TestInstallDoesNotWaitForSockets(t *testing.T) {
 			}
 		default:
 			t.Error("the client is not told that the node is degraded")
+		}
+	})
+}
+
+// A call names a term that this node does not know, and that table never comes. The first tick after 4 s refuses the call.
+func TestAMessageAheadOfTheTableIsKeptForFourSeconds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := &fakeCluster{replies: make(chan protocol.Code, 1)}
+		c, _, table := newGateway(t, cluster)
+		c.Install(table.Seal())
+		began := time.Now()
+		c.Receive(table.Nodes[0], &envelope.Envelope{Kind: envelope.Frames, Key: "player/bob", Conn: 7, Term: table.Term + 1,
+			Payload: protocol.AppendCall(nil, 1, "bank:", "deposit", game.EmptyMap)})
+		select {
+		case code := <-cluster.replies:
+			if kept := time.Since(began); code != protocol.CodeUnavailable || kept < 4*time.Second || kept > 4*time.Second+tickEvery {
+				t.Errorf("%s after %v, want unavailable after 4 s", code, kept)
+			}
+		case <-time.After(time.Minute):
+			t.Error("the call has no answer after a minute")
+		}
+		if synctest.Wait(); c.ahead.bytes.Load() != 0 {
+			t.Error("the call is still kept")
 		}
 	})
 }

@@ -400,3 +400,45 @@ func TestAPeerWithLinksToBothLivesIsNoWitness(t *testing.T) {
 		t.Error("the node goes on, although it was replaced")
 	}
 }
+
+// Every filling node is full at once, so only the coordinator's own pace limits the steps of a drain.
+func TestMovesMakeAtMostFourTablesASecond(t *testing.T) {
+	c := three(t, Config{}).pass(time.Second)
+	var made []time.Duration
+	for range 500 {
+		before := c.m.Table()
+		filled := Filled{Table: before.Hash}
+		for p := range uint16(shard.Partitions) {
+			filled.Parts.Add(p)
+		}
+		c.pass(10*time.Millisecond).tell(filled, Holdings{Merged: before.Term}).follow(2)
+		for range c.m.Table().Term - before.Term {
+			made = append(made, c.now)
+		}
+	}
+	if len(made) < 3 || !holdsNothing(c.m.Table(), node(2)) {
+		t.Fatalf("the drain has not ended; tables at %v", made)
+	}
+	for i := 1; i < len(made); i++ {
+		if made[i]-made[i-1] < time.Second/4 {
+			t.Fatalf("tables at %v, want 250 ms between them", made)
+		}
+	}
+}
+
+// A member falls silent just before the sides of a split meet. If it is dead, it must not win partitions that the other side still has.
+func TestAHealWaitsForAMemberInDoubt(t *testing.T) {
+	for name, term := range map[string]uint64{"the other table is older": 5, "the other table is newer": 20} {
+		t.Run(name, func(t *testing.T) {
+			c := newCast(t, Config{Self: node(1), Expect: 2, FirstTerm: 10}).up(2).keepUp(map[int][]int{2: {1}})
+			other := newCast(t, Config{Self: node(7), FirstTerm: term}).tell(Tick{}).m.Table()
+			c.tell(LinkDown{ID: node(2)}, Seen{ID: node(7)}, LinkUp{node(7)})
+			c.tell(Report{From: node(7), Position: PositionOf(other), Member: true}, Received{node(7), other})
+			c.pass(time.Second).want(10, 1, 2)
+			c.tell(LinkUp{node(2)}).keepUp(map[int][]int{2: {1}})
+			if c.m.Table().Term <= max(10, term) {
+				t.Error("the heal does not begin when the member is back")
+			}
+		})
+	}
+}
