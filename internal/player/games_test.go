@@ -16,6 +16,7 @@ func testGames() []game.Game {
 		{Name: "probe", Player: func(string) game.Player { return &probe{} }, Room: func(string) game.Room { return nil }},
 		{Name: "rooms", Room: func(string) game.Room { return nil }},
 		{Name: "sums", Repeatable: []string{"add"}, Player: func(string) game.Player { return &probe{} }, Room: func(string) game.Room { return nil }},
+		{Name: "diary", Repeatable: []string{"write"}, Player: func(string) game.Player { return &diary{} }},
 		{Name: "watch", Player: func(string) game.Player { return &watcher{} }, Room: func(string) game.Room { return sensitive{} }},
 		{Name: "solo", HasTopic: func(id string) bool { return id == "" }, Player: func(string) game.Player { return &probe{} }},
 	}
