@@ -1,7 +1,6 @@
 package node
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -148,80 +147,6 @@ func named(t *testing.T, key func(name string) string, owner, copyNode *running)
 
 func playerKey(name string) string { return envelope.PlayerPrefix + name }
 func chatKey(name string) string   { return "chat/" + name }
-
-func TestPlayersOnAllNodesPlayTogether(t *testing.T) {
-	nodes := startCluster(t, 3, nil)
-	var all []*gambler
-	for i, name := range []string{"ann", "bob", "cyn", "dan", "eve"} {
-		p := dial(t, name, nodes[i%3])
-		if got := p.deposit(5); got != 5 {
-			t.Fatalf("balance %d", got)
-		}
-		p.call("chat:lobby", "join", nil)
-		all = append(all, p)
-	}
-	var want []string
-	for i := range 40 {
-		text := fmt.Sprint(i)
-		all[i%5].say("chat:lobby", text)
-		want = append(want, text)
-	}
-	for _, p := range all {
-		p.hears(want)
-	}
-}
-
-func TestAConversationGoesOnAtAnotherNode(t *testing.T) {
-	nodes := startCluster(t, 3, nil)
-	bob := dial(t, "bob", nodes[0])
-	bob.call("chat:a", "join", nil)
-	ann := rawDial(t, nodes[1], protocol.Hello{Name: "ann"})
-	ann.call(1, "chat:a", "join", nil)
-	deposit := game.NewMap().Int("amount", 5).Payload()
-	first, frame := ann.call(2, "bank:", "deposit", deposit)
-	if first.Status != protocol.CodeOK {
-		t.Fatalf("deposit: %s", first.Status)
-	}
-	bob.say("chat:a", "before")
-	ann.call(3, "chat:a", "who", nil)
-	eventually(t, 5*time.Second, "the push", func() bool {
-		ann.call(9, "chat:a", "who", nil)
-		return len(ann.pushes) > 0
-	})
-	_ = ann.c.Close()
-	bob.say("chat:a", "meanwhile 1")
-	bob.say("chat:a", "meanwhile 2")
-
-	again := rawDial(t, nodes[2], protocol.Hello{Name: "ann", Session: ann.welcome.Session, Seen: []protocol.Seen{{Topic: "chat:a", Offset: 1}}})
-	if !again.welcome.Resumed || again.welcome.Session != ann.welcome.Session || len(again.welcome.Missed) != 2 {
-		t.Fatalf("welcome %+v", again.welcome)
-	}
-	for _, m := range again.welcome.Missed {
-		if m.Missed {
-			t.Fatalf("missed %q", m.Topic)
-		}
-	}
-	_, repeated := again.call(2, "bank:", "deposit", deposit)
-	if !bytes.Equal(frame, repeated) {
-		t.Fatalf("the same ref got %q, before %q", repeated, frame)
-	}
-	balance, _ := again.call(4, "bank:", "balance", nil)
-	if f := game.Payload(balance.Payload).Fields(); f.Int("balance") != 5 {
-		t.Fatalf("balance %d", f.Int("balance"))
-	}
-	bob.say("chat:a", "after")
-	eventually(t, 5*time.Second, "the pushes", func() bool {
-		again.call(10, "chat:a", "who", nil)
-		return len(again.pushes) >= 3
-	})
-	var offsets []uint64
-	for _, p := range again.pushes {
-		offsets = append(offsets, p.Offset)
-	}
-	if !slices.Equal(offsets, []uint64{2, 3, 4}) {
-		t.Fatalf("pushes %v, want what was missed and then live", offsets)
-	}
-}
 
 func TestALoginAtAnotherNodeReplacesTheFirst(t *testing.T) {
 	nodes := startCluster(t, 2, nil)

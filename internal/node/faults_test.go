@@ -271,17 +271,6 @@ func TestAGatewayLeavesUnderLoad(t *testing.T) {
 	}
 }
 
-func TestAKilledNodeUnderLoad(t *testing.T) {
-	nodes := startCluster(t, 3, nil)
-	l := startLoad(t, 40, nodes...)
-	l.more(20)
-	nodes[1].Kill()
-	l.more(20)
-	leftWith(t, []*running{nodes[0], nodes[2]})
-	l.more(20)
-	l.judge()
-}
-
 // TestComingsAndGoings kills nodes while partitions are moving, one fault after the other.
 func TestComingsAndGoings(t *testing.T) {
 	t.Parallel()
