@@ -143,7 +143,11 @@ func (w *diaryWorld) step() {
 // TestCopiesMeetExactly: a player lives on several sides, which split and meet in any order. Old copies come back, also after the split.
 // In the end the client reads each acknowledged word exactly once.
 func TestCopiesMeetExactly(t *testing.T) {
-	for seed := range uint64(50) {
+	seeds := uint64(50)
+	if testing.Short() {
+		seeds = 5
+	}
+	for seed := range seeds {
 		run(t, func(t *testing.T, r *rig) {
 			w := &diaryWorld{t: t, rnd: rand.New(rand.NewPCG(seed, 1))}
 			w.login(r)
