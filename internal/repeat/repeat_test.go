@@ -76,10 +76,10 @@ func joined(p *Policy, mine, theirs state.Sections) *life {
 	return from(p, next)
 }
 
-// TestCopiesMeetExactly: an entity lives on several sides, which split and meet in any order. Calls are under way when a link breaks, so
+// TestLogsMeetExactly: an entity lives on several sides, which split and meet in any order. Calls are under way when a link breaks, so
 // both sides execute them. A side begins from a copy that is behind. Old copies come back after the split. In the end each command was
 // executed once.
-func TestCopiesMeetExactly(t *testing.T) {
+func TestLogsMeetExactly(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := &Policy{}
 		sides, ref, old := []*life{{p: p, s: state.Sections{}}}, uint64(0), []state.Sections{}
