@@ -332,3 +332,13 @@ func TestWhatRemainsComesToItsOwner(t *testing.T) {
 func TestSimARoomWaitsForItsLease(t *testing.T) {
 	seeds(t, 3, 100, func(w *world) { w.play("nodes 3 quorum\n0s split 1,2|3\n2100ms pause 1 4750ms\n3100ms mend") })
 }
+
+// Half of all answers to a node that drains are lost for 2 s, and its link to the coordinator breaks. The drain must still end soon.
+func TestSimADrainLosesAnswers(t *testing.T) {
+	seeds(t, 3, 100, func(w *world) {
+		w.play("nodes 3\n0s clog 1\n0s clog 2\n0s drain 3\nmoved+0ms lose 1 3")
+		if !w.run(6*time.Second, func() bool { return w.slots[2].dead }) {
+			w.fail("the drain has not ended after 7 s")
+		}
+	})
+}

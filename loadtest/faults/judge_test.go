@@ -71,18 +71,7 @@ func TestNodesStoppedTogether(t *testing.T) {
 	for range runs {
 		w := run(t, 3, loadtest.NodesOptions{})
 		w.filled()
-		var players []*client.Client
-		for i := range 60 {
-			c, err := client.Dial(t.Context(), []string{"a"}, client.Options{Name: fmt.Sprint("saver", i), Dialer: w.nodes.Dial})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer c.Close()
-			if _, err := c.Call(t.Context(), "bank:", "deposit", game.NewMap().Int("amount", 5)); err != nil {
-				t.Fatal(err)
-			}
-			players = append(players, c)
-		}
+		check := openAccounts(t, w)
 		var both sync.WaitGroup
 		for _, name := range []string{"b", "c"} {
 			both.Go(func() {
@@ -94,6 +83,44 @@ func TestNodesStoppedTogether(t *testing.T) {
 			})
 		}
 		both.Wait()
+		check()
+	}
+}
+
+// TestPowerLossInADrain drains one node while another one has just fallen silent for good. The third node must get every account.
+func TestPowerLossInADrain(t *testing.T) {
+	t.Parallel()
+	w := run(t, 3, loadtest.NodesOptions{})
+	w.filled()
+	check := openAccounts(t, w)
+	if err := w.nodes.Freeze("b"); err != nil {
+		t.Fatal(err)
+	}
+	if code, took, err := w.nodes.Terminate("c", 20*time.Second); err != nil || code != 0 {
+		t.Errorf("c ended with code %d after %v: %v", code, took, err)
+	}
+	if _, err := w.nodes.Kill("b"); err != nil {
+		t.Fatal(err)
+	}
+	check()
+}
+
+// openAccounts lets 60 players on node a deposit once. check fails the test if one of these deposits is gone.
+func openAccounts(t *testing.T, w *world) (check func()) {
+	t.Helper()
+	var players []*client.Client
+	for i := range 60 {
+		c, err := client.Dial(t.Context(), []string{"a"}, client.Options{Name: fmt.Sprint("saver", i), Dialer: w.nodes.Dial})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { c.Close() })
+		if _, err := c.Call(t.Context(), "bank:", "deposit", game.NewMap().Int("amount", 5)); err != nil {
+			t.Fatal(err)
+		}
+		players = append(players, c)
+	}
+	return func() {
 		for _, c := range players {
 			p, err := c.Call(t.Context(), "bank:", "balance", nil)
 			if f := p.Fields(); err != nil || f.Int("balance") != 5 {

@@ -197,7 +197,7 @@ func TestCrashPromotesTheCopies(t *testing.T) {
 func TestJoinMovesAThirdAndOnce(t *testing.T) {
 	c := newCast(t, Config{Self: node(1), Expect: 2}).up(2)
 	before := c.m.Table()
-	c.up(3).pass(joinDelay - 10*time.Millisecond)
+	c.up(3).pass(stepEvery - 10*time.Millisecond) // the first table has just been made
 	c.want(1, 1, 2)
 	c.pass(100*time.Millisecond).want(2, 1, 2, 3)
 	c.settle(0)

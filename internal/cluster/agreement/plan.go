@@ -51,7 +51,7 @@ func (m *Machine) propose() {
 		switch waited := m.now - w.first; {
 		case removed && (waited < crashDelay || m.inDoubt(members)):
 			return
-		case !removed && waited < contactMin && m.mayBeCutOff():
+		case !removed && (m.now-m.installed < stepEvery || waited < contactMin && m.mayBeCutOff()):
 			return
 		case !removed && m.now-w.last < joinDelay && waited < joinDelayMax:
 			return
