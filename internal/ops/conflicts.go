@@ -126,7 +126,7 @@ func (s *Service) Conflict(key string, c *repeat.Command, now game.Answer) {
 	row := admin.Conflict{Time: time.Now(), Node: s.router.Self().Name, Key: key, From: c.From, Session: c.Session[:min(len(c.Session), 6)], Ref: c.Ref,
 		Topic: c.Topic, Event: c.Event, Payload: shown(c.Payload), First: answerShown(c.First), Now: answerShown(now), Sent: []string{}}
 	if c.Whole() {
-		row.First, row.Now = "", "the other side's commands were too many to be kept: its state does not count"
+		row.First, row.Now = "", "the commands of the two sides could not be compared (too many, or after gamed forget): this state does not count"
 	}
 	for _, m := range c.Sent {
 		row.Sent = append(row.Sent, m.To+" "+m.Event+" "+shown(m.Payload))

@@ -298,7 +298,18 @@ func (p *Entity) sendTo(node envelope.NodeID, conn uint64, flags uint16, frames 
 // Idle implements shard.Entity: it reports whether the player can leave memory without losing anything.
 func (p *Entity) Idle(w *shard.Worker) bool {
 	counts := func(g *gave) bool { return !p.l.Tallies.IsOver(w.Now(), g.topic, g.round, w.IdleFor()) }
-	return !p.active() && (!p.hasParts() || !slices.ContainsFunc(p.given, counts) && p.o.Stored(p.d.Replica, p.key))
+	switch {
+	case p.active():
+		return false
+	case p.hasParts():
+		return !slices.ContainsFunc(p.given, counts) && p.o.Stored(p.d.Replica, p.key)
+	}
+	p.start()
+	if p.log.Retire(p.d.Commands, &p.l.change) {
+		return true
+	}
+	p.finish(w)
+	return false
 }
 
 // active reports whether the player has a session, or something still has to happen for the player.

@@ -25,38 +25,35 @@ const todoSection = "repeat"
 // If a side had too many commands to keep, nobody knows which commands are in both states. Then the list has one entry, which stands for
 // the other state as a whole.
 //
-// If the entity began anew on one side, the state with the longer past goes on. See unrelated.
+// If the entity began anew on one side although it had a state, the state with the longer past goes on. See unrelated.
 func Join(mine, theirs state.Sections) (next state.Sections, whole bool) {
 	if len(mine) == 0 {
-		return without(theirs), true
+		return withMerged(theirs, theirs), true
 	}
 	a, ours := parse(mine)
 	b, other := parse(theirs)
-	fresh := missing(&a, ours, &b, other)
-	switch apart := unrelated(&a, &b); {
-	case apart && a.first == 1 && !a.lost:
-		return withRepeats(theirs, ours), true
-	case apart && b.first > a.first:
-		return withConflict(theirs, mine), true
-	case apart:
-		return withConflict(mine, theirs), false
-	case len(fresh) == 0 && !(b.lost && b.next > a.first):
+	switch {
+	case !a.lacks(ours, &b, other) || a.merged == fingerprint(theirs):
 		return mine, false
-	case len(missing(&b, other, &a, ours)) == 0 && !(a.lost && a.next > b.first):
-		return without(theirs), true
-	case a.lost || b.lost:
-		return withConflict(mine, theirs), false
+	case !b.lacks(other, &a, ours):
+		return withMerged(theirs, theirs), true
+	case a.isComplete() && b.isComplete(), !unrelated(&a, &b) && !a.lost && !b.lost:
+		return withRepeats(mine, missing(&a, ours, &b, other)), false
+	case unrelated(&a, &b) && a.isComplete() && !b.lost:
+		return withRepeats(theirs, missing(&b, other, &a, ours)), true
+	case unrelated(&a, &b) && !b.lost && !b.isComplete() && b.first > a.first:
+		return withConflict(theirs, mine), true
 	}
-	return withRepeats(mine, fresh), false
+	return withConflict(withMerged(mine, theirs), theirs), false
 }
 
-// unrelated reports whether two logs began with different commands, and one of them has dropped some. Then their numbers cannot be
-// compared.
-//
-// Example: an operator gives up the two silent nodes that have Ann's 1,000 coins. Her account begins empty, and she deposits 5. Then the
-// nodes come back after all. Their log begins at command 80, but that does not mean that it has the deposit, which is command 1 here.
-func unrelated(a, b *Log) bool {
-	return a.origin != b.origin && a.origin != 0 && b.origin != 0 && max(a.first, b.first) > 1
+// withMerged returns a copy of a state that will ignore theirs when it comes again.
+func withMerged(s, theirs state.Sections) state.Sections {
+	p := parsePast(s[pastSection])
+	p.merged = fingerprint(theirs)
+	s = without(s)
+	s[pastSection] = p.encode()
+	return s
 }
 
 // withRepeats returns a copy of a state, with commands that its entity has to execute again.
@@ -94,7 +91,11 @@ func without(theirs state.Sections) state.Sections {
 // missing returns the commands of log b that log a lacks, in order. The commands before a's first are in every copy, so they are not
 // missing.
 func missing(a *Log, have []Command, b *Log, list []Command) (fresh []Command) {
-	if len(list) == 0 || b.next <= a.first {
+	shared := a.first
+	if unrelated(a, b) {
+		shared = 0
+	}
+	if len(list) == 0 || b.next <= shared {
 		return nil
 	}
 	known := make(map[string]bool, len(have))
@@ -102,7 +103,7 @@ func missing(a *Log, have []Command, b *Log, list []Command) (fresh []Command) {
 		known[have[i].identity()] = true
 	}
 	for i := range list {
-		if b.first+uint64(i) >= a.first && !known[list[i].identity()] {
+		if b.first+uint64(i) >= shared && !known[list[i].identity()] && !(a.lost && strings.Contains(a.early, hashOf(&list[i]))) {
 			fresh = append(fresh, list[i])
 		}
 	}
@@ -121,16 +122,19 @@ func Parts(s state.Sections) (b []byte) {
 
 // Fresh reports whether theirs has commands that mine lacks.
 func Fresh(theirs, mine state.Sections) bool {
-	a, ours := parse(mine)
-	return a.lacks(ours, theirs)
+	a, _ := parse(mine)
+	return a.Fresh(theirs)
 }
 
 // Fresh reports whether theirs has commands that the entity with this log lacks.
-func (l *Log) Fresh(theirs state.Sections) bool { return l.lacks(parseRecords(l.records), theirs) }
-
-func (l *Log) lacks(have []Command, theirs state.Sections) bool {
+func (l *Log) Fresh(theirs state.Sections) bool {
 	b, other := parse(theirs)
-	return unrelated(l, &b) || b.lost && b.next > l.first || len(missing(l, have, &b, other)) > 0
+	return l.merged != fingerprint(theirs) && l.lacks(parseRecords(l.records), &b, other)
+}
+
+// lacks reports whether log b has, or has dropped, commands that l does not know.
+func (l *Log) lacks(have []Command, b *Log, other []Command) bool {
+	return unrelated(l, b) && !b.isComplete() || b.lost && b.next > l.first || len(missing(l, have, b, other)) > 0
 }
 
 // Repeats reports whether a state was joined and has commands that must be executed again.

@@ -47,19 +47,16 @@ func (p *Policy) limit() int {
 // the first command. The second is 0; if the log was given up, it is the number after the last command.
 const Section = "kept"
 
-// originSection holds Log.origin. It is written once, with the first command.
-const originSection = "born"
-
 // Log is the commands that an entity keeps. The commands of an entity are numbered from 1. Those before first are part of every copy that
 // may exist. The zero value is the log of a new entity. A Log belongs to one goroutine.
 type Log struct {
 	first, next uint64 // the numbers of the first command in the log and of the next one to come; 0 counts as 1
 	lost        bool   // the log was given up because it was too long; the commands since first are not known any more
-	origin      uint32 // a hash of command 1, see unrelated; 0: not known
-	records     []byte
-	counted     int // the part of Policy.bytes that is this log's
-	mark        mark
-	added       uint64 // Sent.Last when the last command was added. That command's own change has a larger number
+	past
+	records []byte
+	counted int // the part of Policy.bytes that is this log's
+	mark    mark
+	added   uint64 // Sent.Last when the last command was added. That command's own change has a larger number
 }
 
 // mark is a place in a log. Under load there is always some change that the copies have not confirmed yet, so the log is never confirmed
@@ -108,7 +105,7 @@ func (l *Log) Again(p *Policy, c *state.Change, cmd *Command) {
 func (l *Log) note(p *Policy, c *state.Change, from int) {
 	if l.next == 0 {
 		l.origin = crc32.ChecksumIEEE(l.records) | 1
-		l.recordOrigin(c)
+		c.Put(pastSection, l.past.encode())
 	}
 	l.first = max(l.first, 1)
 	l.next = max(l.next, l.first) + 1
@@ -116,6 +113,8 @@ func (l *Log) note(p *Policy, c *state.Change, from int) {
 		p.bytes.Add(int64(len(l.records) - l.counted))
 		l.counted = len(l.records)
 		if len(l.records) > p.limit() {
+			l.early = earlyHashes(l.records)
+			c.Put(pastSection, l.past.encode())
 			l.Release(p)
 			l.lost = true
 		}
@@ -193,12 +192,7 @@ func (l *Log) Record(c *state.Change) {
 		return
 	}
 	c.Put(Section, append(l.head(nil), l.records...))
-	l.recordOrigin(c)
-}
-
-func (l *Log) recordOrigin(c *state.Change) {
-	var b [4]byte
-	c.Put(originSection, binary.BigEndian.AppendUint32(b[:0], l.origin))
+	c.Put(pastSection, l.past.encode())
 }
 
 // Load restores the log from an entity's state.
@@ -222,11 +216,24 @@ func parse(s state.Sections) (l Log, list []Command) {
 	end, ok2 := c.Uint()
 	list = parseRecords(c.Rest())
 	l = Log{first: first, next: max(first+uint64(len(list)), end), lost: end != 0 || !ok1 || !ok2, records: c.Rest()}
-	if b := s[originSection]; len(b) == 4 {
-		l.origin = binary.BigEndian.Uint32(b)
-	}
+	l.past = parsePast(s[pastSection])
 	return l, list
 }
 
-// Keeps reports whether an entity must stay in memory because of its log.
-func (l *Log) Keeps(p *Policy) bool { return len(l.records) > 0 && p.Apart() }
+// Retire prepares the end of an entity that has no state any more. It reports whether that was done before. If not, the caller commits c,
+// and asks again when the copies have it. Keeps must be false.
+//
+// A copy that is cut off in the next moment never hears that the entity has ended. Its state may later meet the entity's next life, and
+// must then know that its old commands have left nothing behind.
+func (l *Log) Retire(p *Policy, c *state.Change) (done bool) {
+	if p == nil || l.blank == l.next {
+		return true
+	}
+	l.drop(p)
+	l.blank = l.next
+	l.Record(c)
+	return false
+}
+
+// Keeps reports whether an entity must stay in memory because of its log. That includes a retired one: the missing copy may not have heard of it.
+func (l *Log) Keeps(p *Policy) bool { return l.next > 0 && p.Apart() }

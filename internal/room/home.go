@@ -273,8 +273,11 @@ func (h *Home) arm(w *shard.Worker) {
 }
 
 // Idle implements shard.Entity: it reports whether the room can leave memory without losing anything.
-func (h *Home) Idle(*shard.Worker) bool {
-	return !h.active() && (!h.kept || h.o.Stored(h.d.Replica, h.key))
+func (h *Home) Idle(w *shard.Worker) bool {
+	if h.kept {
+		return !h.active() && h.o.Stored(h.d.Replica, h.key)
+	}
+	return !h.active() && h.retire(w)
 }
 
 // active reports whether the room has members, or something still has to happen in it.

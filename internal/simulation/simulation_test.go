@@ -342,3 +342,24 @@ func TestSimADrainLosesAnswers(t *testing.T) {
 		}
 	})
 }
+
+// Empty rooms leave memory just before or after their copies are cut off. Then each is used again, on one side. That must be no conflict.
+func TestSimRoomsEndAsASplitBegins(t *testing.T) {
+	seeds(t, 2, 100, func(w *world) {
+		w.build(2, 1, false)
+		w.quiet = true
+		for _, c := range w.clients {
+			c.call("chat:"+c.name, "join", nil, 0, nil)
+			c.call("chat:"+c.name, "leave", nil, 0, nil)
+			w.run(30*time.Millisecond, nil)
+		}
+		w.run(9850*time.Millisecond, nil)
+		w.do("split 1|2")
+		w.run(15*time.Second, nil)
+		for _, c := range w.clients {
+			c.call("chat:"+c.name, "join", nil, 0, nil)
+			c.call("chat:"+c.name, "say", game.NewMap().Text("text", "hi").Payload(), 0, nil)
+		}
+		w.run(time.Second, nil)
+	})
+}

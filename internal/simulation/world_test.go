@@ -143,7 +143,7 @@ func (w *world) start(slot int) {
 	n.core = core.New(core.Options{Cluster: n, Games: all, Clock: clock.New(), Quorum: cfg.Quorum, SessionTTL: 10 * time.Minute, Heartbeat: time.Minute,
 		Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 		Conflict: func(key string, c *repeat.Command, now game.Answer) {
-			if !strings.HasPrefix(key, "chat/") { // words are not repeatable; all that these clients do with money is
+			if key != envelope.RoomKey(lobby) { // words are not repeatable; all that these clients do with money is
 				w.fail("conflict at %s: %s %d is now %s", key, c.Event, c.Ref, now.Code)
 			}
 		},

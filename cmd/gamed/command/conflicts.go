@@ -69,7 +69,8 @@ func printConflicts(out io.Writer, page admin.ConflictsPage) {
 }
 
 func newForget(e *env) *cobra.Command {
-	return change(e, "forget NODE", "Give up a node that is missing", `Nobody waits for the node any more. Partitions that only missing nodes had begin anew, empty, once all who had them are
-forgotten; what was in them is lost. A node that lives cannot be forgotten: drain and stop it.`,
+	return change(e, "forget NODE", "Give up a node that is missing", `The cluster stops waiting for the node. A partition that only forgotten nodes had begins empty; what was in it is lost.
+Make sure first that the node is switched off. If it only was cut off or paused, and comes back, acknowledged commands
+can be lost without a conflict. A node that can be reached cannot be forgotten: drain and stop it.`,
 		func(id string) string { return "/api/v1/nodes/" + url.PathEscape(id) + "/forget" })
 }
