@@ -83,6 +83,12 @@ func (p *gambler) said() (texts []string) {
 // hears waits until the player has got exactly these texts.
 func (p *gambler) hears(want []string) {
 	p.t.Helper()
+	defer func() {
+		if p.t.Failed() {
+			p.t.Logf("%s heard %d texts; %+v", p.Player(), len(p.said()), p.Stats())
+			p.wellTreated()
+		}
+	}()
 	eventually(p.t, 20*time.Second, fmt.Sprintf("%s to hear %d texts", p.Player(), len(want)), func() bool { return len(p.said()) >= len(want) })
 	if got := p.said(); !slices.Equal(got, want) {
 		p.t.Fatalf("%s heard %q, want %q", p.Player(), got, want)

@@ -90,6 +90,7 @@ type Home struct {
 	lateAt     time.Time
 	confirm    time.Time // when to tell the relays the stream's position; zero: they know it
 	unsure     question
+	inherited  inherited
 	log        repeat.Log
 	q          actor.Quarantine
 	o          replica.Outbox
@@ -158,6 +159,7 @@ func (h *Home) start() {
 
 func (h *Home) finish(w *shard.Worker) {
 	h.closeIfAsked(w)
+	h.resendIfBusy(w)
 	if h.dirty != 0 {
 		h.record(&h.l.change, h.dirty)
 	}

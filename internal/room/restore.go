@@ -13,6 +13,7 @@ import (
 	"gamed/internal/repeat"
 	"gamed/internal/shard"
 	"gamed/internal/state"
+	"gamed/internal/stream"
 	"gamed/internal/tasks"
 	"gamed/protocol"
 )
@@ -66,6 +67,7 @@ func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 	h.shareWithAll(w.Now())
 	h.callRoll(func(envelope.NodeID) bool { return true })
 	if h.stream.Offset() > 0 {
+		h.inherited = inherited{h.stream.Offset(), w.Now()}
 		h.confirmAt(w.Now().Add(confirmAfter))
 	}
 	h.finish(w)
@@ -73,6 +75,35 @@ func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 		h.start()
 		h.repeat(w, &c)
 		h.finish(w)
+	}
+}
+
+// inherited is the position of the stream when the room was restored. The zero value means that resendIfBusy has nothing to do.
+type inherited struct {
+	offset uint64
+	at     time.Time
+}
+
+// A restored room is busy if it makes busyPushes within busyWithin.
+const (
+	busyPushes = stream.MaxPushes / 4
+	busyWithin = 2 * time.Second
+)
+
+// resendIfBusy sends the history to all relays, once, if the room is busy right after it was restored.
+//
+// The last pushes of the old home may never have left it. A relay notices that and asks. But if a hundred speakers send their open calls
+// again, the history has moved on before the question arrives, and all members on that node would have to reconnect.
+func (h *Home) resendIfBusy(w *shard.Worker) {
+	from := h.inherited
+	if from.offset == 0 || h.stream.Offset() < from.offset+busyPushes {
+		return
+	}
+	if h.inherited = (inherited{}); w.Now().Sub(from.at) > busyWithin {
+		return
+	}
+	for n := range h.nodes {
+		h.resync(w, &envelope.Envelope{Node: n, Offset: h.stream.First() - 1})
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/stream"
 	"gamed/protocol"
 )
 
@@ -250,5 +251,28 @@ func TestAMemberThatARollCallRemovedGetsNothingTwice(t *testing.T) {
 		g.roll(0, "", "", map[string]uint64{"bob": 2})
 		ann.want(1, 2)
 		g.attach("ann", 1, 3, 1, 2, 3).want(3)
+	})
+}
+
+// The old home's last push may be lost. A busy new home must send it before it leaves the history, even if no relay has asked yet.
+func TestABusyNewHomeSendsTheOldPushesAgain(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.ok("ann", "join", nil)
+		r.ok("ann", "say", text("last"))
+		var last uint64
+		r.home(func(_ *shard.Worker, h *Home) { last = h.stream.Offset() })
+		next, times := r.successor(r.copy()), 0
+		defer next.workers.Close()
+		for ref := range uint64(2 * stream.MaxPushes) {
+			next.post(call("ann", 100+ref, "say", text("new")))
+		}
+		for _, e := range next.of(envelope.Push) {
+			if e.Offset == last && len(e.Payload) > 0 {
+				times++
+			}
+		}
+		if times != 1 {
+			t.Errorf("the push is sent %d times, want 1", times)
+		}
 	})
 }
