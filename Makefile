@@ -39,9 +39,9 @@ test: ## all tests but the container test
 	go test -p 4 $(PACKAGES)
 
 # Without the simulations: most use a single goroutine, so they have no races. Those of whole clusters in one synctest bubble crashed the
-# race detector's runtime (Go 1.26.8).
+# race detector's runtime (Go 1.26.8). The packages agreement and placement start no goroutine.
 race: ## the same under the race detector (needs gcc), without the simulations and the tests that only watch other processes
-	CGO_ENABLED=1 go test -p 4 -race -short -skip '^TestSim' $(filter-out %/loadtest %/gamed-load %/faults %/hostile %/console %/archtest %/conformance,$(PACKAGES))
+	CGO_ENABLED=1 go test -p 4 -race -short -skip '^TestSim' $(filter-out %/loadtest %/gamed-load %/faults %/hostile %/console %/archtest %/conformance %/agreement %/placement,$(PACKAGES))
 
 seeds: ## the simulations that take seeds, GAMED_SIM_SEEDS of them
 	go test -count=1 -timeout 0 -run Sim ./internal/simulation ./internal/replica ./internal/cluster/agreement
