@@ -25,7 +25,7 @@ type Message struct {
 	Payload   []byte
 }
 
-// Whole reports whether this stands for the other side's whole state. That is so when a side had too many commands to keep them. Payload
+// Whole reports whether this stands for a whole state that does not count, because its commands could not be compared: see Join. Payload
 // has the state of its game parts then.
 func (c *Command) Whole() bool { return c.Event == "" }
 

@@ -16,16 +16,14 @@ import (
 const todoSection = "repeat"
 
 // Join returns the state from which an entity goes on after a split. mine is the state on the side that goes on, theirs that of the other
-// side. Neither is changed. The result is one of three:
+// side. Neither is changed. whole reports that the result is made from theirs. The first of these cases applies:
 //
-//   - mine, if it has every command of theirs. So an old copy does no harm, however often it comes.
-//   - theirs, if it has every command of mine. Then whole is true.
-//   - A copy of mine with a list of the commands that only theirs has. Take returns this list to the entity.
-//
-// If a side had too many commands to keep, nobody knows which commands are in both states. Then the list has one entry, which stands for
-// the other state as a whole.
-//
-// If the entity began anew on one side although it had a state, the state with the longer past goes on. See unrelated.
+//   - mine has every command of theirs: mine goes on.
+//   - theirs has every command of mine: theirs goes on.
+//   - The logs can be compared: mine goes on, and repeats the commands that only theirs has. Take returns them.
+//   - The entity began empty on this side although it had a state, see unrelated: theirs goes on. It repeats the commands of mine if all
+//     were kept. Otherwise mine is one conflict.
+//   - A log was given up, or the entity began empty on the other side: mine goes on, and theirs is one conflict.
 func Join(mine, theirs state.Sections) (next state.Sections, whole bool) {
 	if len(mine) == 0 {
 		return withMerged(theirs, theirs), true
@@ -33,7 +31,7 @@ func Join(mine, theirs state.Sections) (next state.Sections, whole bool) {
 	a, ours := parse(mine)
 	b, other := parse(theirs)
 	switch {
-	case !a.lacks(ours, &b, other) || a.merged == fingerprint(theirs):
+	case !a.lacks(ours, &b, other):
 		return mine, false
 	case !b.lacks(other, &a, ours):
 		return withMerged(theirs, theirs), true
@@ -50,7 +48,8 @@ func Join(mine, theirs state.Sections) (next state.Sections, whole bool) {
 // withMerged returns a copy of a state that will ignore theirs when it comes again.
 func withMerged(s, theirs state.Sections) state.Sections {
 	p := parsePast(s[pastSection])
-	p.merged = fingerprint(theirs)
+	b, _ := parse(theirs)
+	p.merged = b.fingerprint()
 	s = without(s)
 	s[pastSection] = p.encode()
 	return s
@@ -99,11 +98,14 @@ func missing(a *Log, have []Command, b *Log, list []Command) (fresh []Command) {
 		return nil
 	}
 	known := make(map[string]bool, len(have))
+	for hash := range slices.Chunk([]byte(a.early), 8) {
+		known[string(hash)] = true
+	}
 	for i := range have {
 		known[have[i].identity()] = true
 	}
 	for i := range list {
-		if b.first+uint64(i) >= shared && !known[list[i].identity()] && !(a.lost && strings.Contains(a.early, hashOf(&list[i]))) {
+		if b.first+uint64(i) >= shared && !known[list[i].identity()] && !(a.lost && known[hashOf(&list[i])]) {
 			fresh = append(fresh, list[i])
 		}
 	}
@@ -129,11 +131,14 @@ func Fresh(theirs, mine state.Sections) bool {
 // Fresh reports whether theirs has commands that the entity with this log lacks.
 func (l *Log) Fresh(theirs state.Sections) bool {
 	b, other := parse(theirs)
-	return l.merged != fingerprint(theirs) && l.lacks(parseRecords(l.records), &b, other)
+	return l.lacks(parseRecords(l.records), &b, other)
 }
 
 // lacks reports whether log b has, or has dropped, commands that l does not know.
 func (l *Log) lacks(have []Command, b *Log, other []Command) bool {
+	if id := b.fingerprint(); id == l.merged || id == l.fingerprint() {
+		return false
+	}
 	return unrelated(l, b) && !b.isComplete() || b.lost && b.next > l.first || len(missing(l, have, b, other)) > 0
 }
 

@@ -5,6 +5,8 @@ import (
 	"hash/crc32"
 	"sync/atomic"
 
+	"github.com/cespare/xxhash/v2"
+
 	"gamed/game"
 	"gamed/internal/envelope"
 	"gamed/internal/state"
@@ -44,7 +46,7 @@ func (p *Policy) limit() int {
 }
 
 // Section is the section of an entity's state that holds its log. It has two numbers and then the commands. The first number is that of
-// the first command. The second is 0; if the log was given up, it is the number after the last command.
+// the first command. The second is 0; if the log was given up, it is the number after the last command, and Log.sum follows.
 const Section = "kept"
 
 // Log is the commands that an entity keeps. The commands of an entity are numbered from 1. Those before first are part of every copy that
@@ -52,6 +54,7 @@ const Section = "kept"
 type Log struct {
 	first, next uint64 // the numbers of the first command in the log and of the next one to come; 0 counts as 1
 	lost        bool   // the log was given up because it was too long; the commands since first are not known any more
+	sum         uint64 // if lost: a hash of those commands
 	past
 	records []byte
 	counted int // the part of Policy.bytes that is this log's
@@ -77,14 +80,15 @@ func (l *Log) Add(p *Policy, sent Sent, c *state.Change, e *envelope.Envelope, f
 	if p == nil {
 		return
 	}
+	wasLost := l.lost
 	trimmed := !p.Apart() && sent.Last > l.added && l.trim(p, sent)
 	l.added = sent.Last
 	from := len(l.records)
-	if !l.lost {
-		l.records = appendRecord(l.records, e, first, effects)
-	}
+	l.records = appendRecord(l.records, e, first, effects)
 	if trimmed {
-		from = 0
+		if from = 0; wasLost {
+			c.Put(pastSection, l.past.encode())
+		}
 	}
 	l.note(p, c, from)
 }
@@ -95,9 +99,7 @@ func (l *Log) Again(p *Policy, c *state.Change, cmd *Command) {
 		return
 	}
 	from := len(l.records)
-	if !l.lost {
-		l.records = append(l.records, cmd.record...)
-	}
+	l.records = append(l.records, cmd.record...)
 	l.note(p, c, from)
 }
 
@@ -109,18 +111,21 @@ func (l *Log) note(p *Policy, c *state.Change, from int) {
 	}
 	l.first = max(l.first, 1)
 	l.next = max(l.next, l.first) + 1
-	if len(l.records) > counted {
+	if len(l.records) > counted && !l.lost {
 		p.bytes.Add(int64(len(l.records) - l.counted))
 		l.counted = len(l.records)
 		if len(l.records) > p.limit() {
 			l.early = earlyHashes(l.records)
 			c.Put(pastSection, l.past.encode())
-			l.Release(p)
 			l.lost = true
 		}
 	}
+	if l.lost {
+		l.sum += xxhash.Sum64(l.records)
+		l.Release(p)
+	}
 	if l.lost || from == 0 {
-		var head [2 * binary.MaxVarintLen64]byte
+		var head [3 * binary.MaxVarintLen64]byte
 		c.Put(Section, l.head(head[:0]))
 	}
 	if len(l.records) > from {
@@ -130,11 +135,11 @@ func (l *Log) note(p *Policy, c *state.Change, from int) {
 
 // head encodes the beginning of a log's section.
 func (l *Log) head(b []byte) []byte {
-	end := uint64(0)
+	b = protocol.AppendUint(b, l.first)
 	if l.lost {
-		end = l.next
+		return protocol.AppendUint(protocol.AppendUint(b, l.next), l.sum)
 	}
-	return protocol.AppendUint(protocol.AppendUint(b, l.first), end)
+	return protocol.AppendUint(b, 0)
 }
 
 // trim drops the commands that all copies have. It reports whether there were any.
@@ -160,6 +165,7 @@ func (l *Log) trim(p *Policy, sent Sent) bool {
 // drop removes all commands, because all copies have them.
 func (l *Log) drop(p *Policy) {
 	l.first, l.lost, l.mark = l.next, false, mark{}
+	l.sum, l.early = 0, ""
 	if l.counted > 0 || cap(l.records) > keptSpare {
 		l.Release(p)
 	}
@@ -214,13 +220,17 @@ func parse(s state.Sections) (l Log, list []Command) {
 	c := protocol.NewCursor(b)
 	first, ok1 := c.Uint()
 	end, ok2 := c.Uint()
+	var sum uint64
+	if end != 0 {
+		sum, _ = c.Uint()
+	}
 	list = parseRecords(c.Rest())
-	l = Log{first: first, next: max(first+uint64(len(list)), end), lost: end != 0 || !ok1 || !ok2, records: c.Rest()}
+	l = Log{first: first, next: max(first+uint64(len(list)), end), lost: end != 0 || !ok1 || !ok2, sum: sum, records: c.Rest()}
 	l.past = parsePast(s[pastSection])
 	return l, list
 }
 
-// Retire prepares the end of an entity that has no state any more. It reports whether that was done before. If not, the caller commits c,
+// Retire prepares the end of an entity that has no state any more. It reports whether the entity may leave now. If not, the caller commits c,
 // and asks again when the copies have it. Keeps must be false.
 //
 // A copy that is cut off in the next moment never hears that the entity has ended. Its state may later meet the entity's next life, and
@@ -231,9 +241,11 @@ func (l *Log) Retire(p *Policy, c *state.Change) (done bool) {
 	}
 	l.drop(p)
 	l.blank = l.next
+	l.origin |= 1 // an older version stored no origin
 	l.Record(c)
 	return false
 }
 
-// Keeps reports whether an entity must stay in memory because of its log. That includes a retired one: the missing copy may not have heard of it.
+// Keeps reports whether an entity must stay in memory because of its log.
+// That holds after Retire too, because the missing copy may lack that change.
 func (l *Log) Keeps(p *Policy) bool { return l.next > 0 && p.Apart() }

@@ -2,9 +2,7 @@ package repeat
 
 import (
 	"encoding/binary"
-	"gamed/internal/state"
 	"gamed/protocol"
-	"hash/crc32"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
@@ -19,20 +17,21 @@ type past struct {
 	origin uint32
 	// merged is the fingerprint of the last state that was taken or listed as a whole. The same state comes from its owner and from
 	// each copy, and must be listed once.
-	merged uint32
-	// blank is the number of a command before which the entity had no state, see Log.Retire.
+	merged uint64
+	// blank is the number of the first command after the last Log.Retire. Earlier commands have left nothing in the state.
 	blank uint64
 	// early has the hashes of the first commands of a log that was given up, 8 bytes each. A side that did nothing in the split still
 	// has these commands, and must not look as if it had changed.
 	early string
 }
 
-// maxEarly is the number of hashes in past.early: more commands than are unconfirmed when a split begins.
-const maxEarly = 128
+// maxEarly is the largest number of hashes in past.early. When a split begins, a log has a few commands, or those of 10 s after a new
+// table. With more than maxEarly, a side that did nothing counts as changed.
+const maxEarly = 2048
 
 func (p *past) encode() []byte {
 	b := protocol.AppendUint(make([]byte, 0, 20), uint64(p.origin))
-	return append(protocol.AppendUint(protocol.AppendUint(b, uint64(p.merged)), p.blank), p.early...)
+	return append(protocol.AppendUint(protocol.AppendUint(b, p.merged), p.blank), p.early...)
 }
 
 // parsePast reads what encode wrote. Missing numbers are 0.
@@ -41,7 +40,7 @@ func parsePast(b []byte) past {
 	origin, _ := c.Uint()
 	merged, _ := c.Uint()
 	blank, _ := c.Uint()
-	return past{uint32(origin), uint32(merged), blank, string(c.Rest())} //nolint:gosec // only compared
+	return past{uint32(origin), merged, blank, string(c.Rest())} //nolint:gosec // only compared
 }
 
 func earlyHashes(records []byte) string {
@@ -57,9 +56,9 @@ func hashOf(c *Command) string {
 	return string(binary.BigEndian.AppendUint64(nil, xxhash.Sum64String(c.identity())))
 }
 
-// fingerprint identifies the commands of a state. It is never 0.
-func fingerprint(s state.Sections) uint32 {
-	return crc32.Update(crc32.ChecksumIEEE(s[Section]), crc32.IEEETable, s[pastSection]) | 1
+// fingerprint identifies the commands of a log. It is never 0.
+func (l *Log) fingerprint() uint64 {
+	return (xxhash.Sum64(l.head(nil)) + xxhash.Sum64(l.records) + uint64(l.origin)) | 1
 }
 
 // isComplete reports whether the log has all commands that made the entity's state.

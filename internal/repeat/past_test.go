@@ -91,3 +91,26 @@ func TestALogThatWasGivenUpIsOneConflictAtMost(t *testing.T) {
 		quiet.execute(2, nil, true)
 	}
 }
+
+// The log was given up before the split. Sides that execute equally many commands must not be taken for each other.
+func TestSidesInheritALogThatWasGivenUp(t *testing.T) {
+	p := &Policy{}
+	p.SetApart(true)
+	a := &life{p: p, s: state.Sections{}, pad: make([]byte, 10_000)}
+	for ref := uint64(10); !a.log.lost; ref++ {
+		a.execute(ref, nil, true)
+	}
+	if Fresh(a.copy(), a.copy()) {
+		t.Error("a state differs from itself")
+	}
+	b, c := from(p, a.copy()), from(p, a.copy())
+	b.execute(1, nil, true)
+	c.execute(2, nil, true)
+	if a = joined(p, a.copy(), b.copy()); !Fresh(c.copy(), a.copy()) {
+		t.Error("the third side is ignored")
+	}
+	p.SetApart(false)
+	if a.execute(3, nil, true); len(a.s[pastSection]) > 32 {
+		t.Errorf("%d bytes stay in the state", len(a.s[pastSection]))
+	}
+}

@@ -217,7 +217,7 @@ func fallsBack(before, t *shard.Table, part uint16) bool {
 }
 
 // putAside gives the states of the losing side of a split to Options.Aside. They also stay here as spares, until the new owner has answered
-// (rule 6). That owner may have lost power just before the sides met.
+// (rule 6). If that owner has lost power just before the sides met, they are the only states left.
 func (ps *Partitions) putAside(p *partition, withSessions bool) {
 	for key, r := range p.records {
 		r.term = 0 // the other side may have used the same version for another state

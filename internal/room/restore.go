@@ -84,24 +84,27 @@ type inherited struct {
 	at     time.Time
 }
 
-// A restored room is busy if it makes busyPushes within busyWithin.
-const (
-	busyPushes = stream.MaxPushes / 4
-	busyWithin = 2 * time.Second
-)
+// A restored room is busy if it fills a quarter of its history within busyWithin.
+const busyWithin = 2 * time.Second
 
 // resendIfBusy sends the history to all relays, once, if the room is busy right after it was restored.
 //
 // The last pushes of the old home may never have left it. A relay notices that and asks. But if a hundred speakers send their open calls
 // again, the history has moved on before the question arrives, and all members on that node would have to reconnect.
 func (h *Home) resendIfBusy(w *shard.Worker) {
-	from := h.inherited
-	if from.offset == 0 || h.stream.Offset() < from.offset+busyPushes {
+	if h.inherited.offset == 0 || w.Now().Sub(h.inherited.at) > busyWithin {
+		h.inherited = inherited{}
 		return
 	}
-	if h.inherited = (inherited{}); w.Now().Sub(from.at) > busyWithin {
+	frames, _ := h.stream.Since(h.inherited.offset)
+	size := 0
+	for _, f := range frames {
+		size += len(f)
+	}
+	if len(frames) < stream.MaxPushes/4 && size < stream.MaxBytes/4 {
 		return
 	}
+	h.inherited = inherited{}
 	for n := range h.nodes {
 		h.resync(w, &envelope.Envelope{Node: n, Offset: h.stream.First() - 1})
 	}

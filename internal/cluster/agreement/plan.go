@@ -51,7 +51,7 @@ func (m *Machine) propose() {
 		switch waited := m.now - w.first; {
 		case removed && (waited < crashDelay || m.inDoubt(members)):
 			return
-		case !removed && (m.now-m.installed < stepEvery || waited < contactMin && m.mayBeCutOff()):
+		case !removed && (m.now-m.installed < stepEvery || waited < contactMin && m.silentNodeRestarted()):
 			return
 		case !removed && m.now-w.last < joinDelay && waited < joinDelayMax:
 			return
@@ -65,9 +65,9 @@ func (m *Machine) propose() {
 	m.bring(d, string(sig))
 }
 
-// mayBeCutOff reports whether partitions wait for silent nodes, and one of those has been restarted. Its last life may have passed them
+// silentNodeRestarted reports whether partitions wait for silent nodes, and one of those has been restarted. Its last life may have passed them
 // to nodes that this side has never seen. So the table that would begin them anew waits until such nodes have had time to connect.
-func (m *Machine) mayBeCutOff() bool {
+func (m *Machine) silentNodeRestarted() bool {
 	return !m.cfg.Quorum && slices.Contains(m.table.Owner[:], shard.None) &&
 		slices.ContainsFunc(m.table.Missing, func(miss shard.Missing) bool { return !miss.Dead && m.restarted(miss.ID) })
 }
