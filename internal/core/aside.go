@@ -48,11 +48,13 @@ type asideState struct {
 	cut      state.Cutter // what is left to send
 	due      time.Time    // when it is sent again, or when its pieces are dropped
 	term     uint64       // of the owner that it was last sent to
+	attempts int          // how often it was sent in this term
 }
 
-// patience returns how long the confirmation may take: a second, and four more for each MiB of commands.
+// patience returns how long the confirmation may take: a second, and four more for each MiB of commands. It doubles with each
+// attempt. Otherwise an overloaded owner would spend its time on states that it has merged already.
 func (s *asideState) patience() time.Duration {
-	return asideAgain + time.Duration(len(s.sections[repeat.Section]))*4*time.Microsecond
+	return (asideAgain + time.Duration(len(s.sections[repeat.Section]))*4*time.Microsecond) << min(s.attempts, 2)
 }
 
 const (
@@ -93,7 +95,7 @@ func (b *asideBox) due(now time.Time, t *shard.Table) (list []*asideState) {
 	room := asideWindow
 	for _, s := range b.states {
 		if s.term != t.PartTerm[shard.PartitionOf(s.key)] {
-			s.due = now
+			s.due, s.attempts = now, 0
 		} else if now.Before(s.due) {
 			room -= len(s.sections[repeat.Section])
 		}
@@ -134,6 +136,7 @@ func (c *Core) sendAsides(now time.Time) {
 		}
 		if !more {
 			s.pieces, s.cut, s.due = 0, state.Cutter{}, now.Add(s.patience())
+			s.attempts++
 		}
 	}
 }
@@ -202,7 +205,7 @@ func (c *Core) merge(s *asideState) {
 	})
 	_ = c.Workers.Tell(s.key, func(*shard.Worker, shard.Entity) {
 		if done {
-			c.whenSafe(s.key, time.Now().Add(s.patience()), func() {
+			c.whenSafe(s.key, time.Now().Add(apartFor), func() {
 				_ = c.Router.ToNode(s.from, &envelope.Envelope{Kind: envelope.Aside, Flags: envelope.FlagConfirm, Conn: s.number})
 			})
 		}
