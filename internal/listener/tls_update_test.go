@@ -100,13 +100,11 @@ func TestTLSKeyUpdates(t *testing.T) {
 		b = b[:0]
 	}
 	h.reason(t)
+	await(t, "the end is counted as a fault of TLS", func() bool { return value(t, s.m.closed[ReasonTLS]) == 1 })
 	l := h.only(t).tls
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if n := len(l.out); n > 64<<10 {
 		t.Errorf("%d bytes wait for the client", n)
-	}
-	if value(t, s.m.closed[ReasonTLS]) != 1 {
-		t.Error("it was not closed for it")
 	}
 }
