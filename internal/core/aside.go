@@ -52,7 +52,7 @@ type asideState struct {
 }
 
 // patience returns how long the confirmation may take: a second, and four more for each MiB of commands. It doubles with each
-// attempt. Otherwise an overloaded owner would spend its time on states that it has merged already.
+// attempt, twice at most. Otherwise an overloaded owner would spend its time on states that it has merged already.
 func (s *asideState) patience() time.Duration {
 	return (asideAgain + time.Duration(len(s.sections[repeat.Section]))*4*time.Microsecond) << min(s.attempts, 2)
 }
@@ -71,8 +71,9 @@ func (b *asideBox) put(key string, s state.Sections, ran bool) {
 	if !repeat.Fresh(s, nil) && !(ran && player.Connected(key, s)) && !new(monitor.Set).Lacks(s) {
 		return
 	}
-	s = s.Change().Sections() // a deep copy
-	if !ran {                 // only the owner's state brings the session, so that it comes once
+	// A deep copy, because the original stays as a spare state and may run again.
+	s = s.Change().Sections()
+	if !ran { // only the owner's state brings the session, so that it comes once
 		repeat.Find(s)
 	}
 	b.mu.Lock()
