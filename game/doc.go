@@ -126,5 +126,5 @@
 // A server with your game needs a main function of one line. examples/button is a complete program. README.md explains how to make it a
 // module of its own:
 //
-//	func main() { os.Exit(command.Main(os.Args[1:], buttons)) } // package gamed/cmd/gamed/command
+//	func main() { gamed.Main(buttons) }
 package game

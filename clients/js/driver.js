@@ -1,4 +1,4 @@
-// Lets the conformance suite (../conformance) play with the JavaScript client, in Node and in a browser.
+// Lets the conformance suite (test/conformance) play with the JavaScript client, in Node and in a browser.
 import { connect } from "./gamed.js";
 
 /** Returns the function that takes the suite's commands. `report` sends a line to the suite. See the suite's README. */

@@ -1,4 +1,4 @@
-"""Lets the conformance suite (../conformance) play with the Python client. See its README for the commands and reports."""
+"""Lets the conformance suite (test/conformance) play with the Python client. See its README for the commands and reports."""
 
 import asyncio
 import json

@@ -5,13 +5,13 @@ package main
 import (
 	"os"
 
-	"gamed/cmd/gamed/command"
 	"gamed/games"
+	"gamed/internal/cli"
 )
 
 var version string // set with -ldflags "-X main.version=…"
 
 func main() {
-	command.Version = version
-	os.Exit(command.Main(os.Args[1:], games.All()...))
+	cli.Version = version
+	os.Exit(cli.Main(os.Args[1:], games.All()...))
 }

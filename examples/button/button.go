@@ -2,9 +2,7 @@
 package main
 
 import (
-	"os"
-
-	"gamed/cmd/gamed/command"
+	"gamed"
 	"gamed/game"
 )
 
@@ -19,4 +17,4 @@ func (b *button) press(c *game.RoomContext, _ game.None) (button, error) {
 var buttons = game.Game{Name: "button", Room: game.RoomOf(game.On("press", (*button).press)),
 	HasTopic: func(id string) bool { return id == "red" || id == "blue" }} // clients cannot invent rooms
 
-func main() { os.Exit(command.Main(os.Args[1:], buttons)) }
+func main() { gamed.Main(buttons) }

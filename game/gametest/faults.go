@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/deliver"
+	"gamed/internal/entity/deliver"
 	"gamed/internal/envelope"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"gamed/game"
+	"gamed/internal/entity/monitor"
 	"gamed/internal/envelope"
-	"gamed/internal/monitor"
 	"gamed/internal/shard"
 )
 

@@ -5,8 +5,8 @@ import (
 	"runtime/debug"
 
 	"gamed/game"
+	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
-	"gamed/internal/tasks"
 	"gamed/protocol"
 )
 

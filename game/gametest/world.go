@@ -9,13 +9,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/game"
-	"gamed/internal/actor"
+	"gamed/internal/entity/tally"
+	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/player"
 	"gamed/internal/room"
 	"gamed/internal/shard"
-	"gamed/internal/tally"
-	"gamed/internal/tasks"
+	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/connlimit"
+	"gamed/internal/limit"
 )
 
 // guard is in front of all handlers. It checks access, sets the deadline of the response and counts the request.
@@ -30,7 +30,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 			fail(rec, status, strings.ToLower(http.StatusText(status)), hint)
 			return
 		}
-		if place, ok := r.Context().Value(placeKey{}).(*connlimit.Place); ok && !open(r) {
+		if place, ok := r.Context().Value(placeKey{}).(*limit.Place); ok && !open(r) {
 			defer s.serving.Add(-1)
 			if s.serving.Add(1) <= maxKept {
 				place.Keep(true)

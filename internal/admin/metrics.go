@@ -3,7 +3,7 @@ package admin
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/connlimit"
+	"gamed/internal/limit"
 )
 
 // class groups the responses' statuses for the metric.
@@ -37,7 +37,7 @@ type metrics struct {
 	streams  prometheus.Gauge
 }
 
-func newMetrics(reg prometheus.Registerer, places *connlimit.Places) *metrics {
+func newMetrics(reg prometheus.Registerer, places *limit.Places) *metrics {
 	vec := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "gamed_admin_requests_total", Help: "Requests to the admin port, by outcome."}, []string{"outcome"})
 	m := &metrics{streams: prometheus.NewGauge(prometheus.GaugeOpts{

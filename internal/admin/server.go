@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
-	"gamed/internal/connlimit"
+	"gamed/internal/limit"
 )
 
 // Options are the settings of a Server. Source, Gatherer, Registerer and Log must be set.
@@ -52,10 +52,10 @@ type Server struct {
 	http     *http.Server
 	loopback bool
 	metrics  *metrics
-	streams  chan struct{}     // contains one element for each open stream
-	places   *connlimit.Places // limits the connections
-	serving  atomic.Int32      // requests in progress, without those that are open to everybody
-	conns    sync.Map          // *connlimit.Place by net.Conn
+	streams  chan struct{} // contains one element for each open stream
+	places   *limit.Places // limits the connections
+	serving  atomic.Int32  // requests in progress, without those that are open to everybody
+	conns    sync.Map      // *limit.Place by net.Conn
 	cross    *http.CrossOriginProtection
 	history  history
 	audit    *slog.Logger
@@ -95,7 +95,7 @@ func New(opt Options) (*Server, error) {
 	}
 	s.cross = http.NewCrossOriginProtection()
 	s.refusals = rate.NewLimiter(10, 100)
-	s.places = connlimit.New(maxConns, maxConnsAddr)
+	s.places = limit.NewPlaces(maxConns, maxConnsAddr)
 	s.metrics = newMetrics(opt.Registerer, s.places)
 	s.base, s.stop = context.WithCancel(context.Background())
 	s.http = &http.Server{
@@ -128,7 +128,7 @@ func (s *Server) leave(c net.Conn, state http.ConnState) {
 		return
 	}
 	if place, ok := s.conns.LoadAndDelete(c); ok {
-		place.(*connlimit.Place).Release()
+		place.(*limit.Place).Release()
 	}
 }
 

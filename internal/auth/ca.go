@@ -16,7 +16,7 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/textfile"
+	"gamed/internal/config/textfile"
 )
 
 // CA signs the certificates of nodes and servers.

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/textfile"
+	"gamed/internal/config/textfile"
 )
 
 // Certificate is a certificate that can be replaced while the node runs. New connections use the new one; existing ones continue.

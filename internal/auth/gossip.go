@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 
-	"gamed/internal/textfile"
+	"gamed/internal/config/textfile"
 )
 
 // GossipKeys are the keys that encrypt gossip. A node encrypts with the first one and can decrypt with each of them. There are at most

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/textfile"
+	"gamed/internal/config/textfile"
 )
 
 // maxBundle is the longest file of certificates, in bytes. The complete CA bundle of a Linux distribution has about 250 KiB.

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/clock"
 	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
 	"gamed/internal/logging"

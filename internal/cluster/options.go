@@ -12,7 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/clock"
+	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/placement"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"

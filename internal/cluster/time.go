@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"gamed/internal/clock"
+	"gamed/internal/cluster/clock"
 	"gamed/internal/shard"
 )
 

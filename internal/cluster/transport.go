@@ -15,7 +15,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"gamed/internal/connlimit"
+	"gamed/internal/limit"
 )
 
 // transport is memberlist's own transport with three additions:
@@ -29,7 +29,7 @@ type transport struct {
 	network network
 	packets chan *memberlist.Packet
 	streams chan net.Conn
-	places  *connlimit.Places // limits the streams that other nodes opened
+	places  *limit.Places // limits the streams that other nodes opened
 	inspect inspector
 	ctx     context.Context // ends with Shutdown
 	stop    context.CancelFunc
@@ -68,7 +68,7 @@ func newTransport(n network, ip string, port int, inspect inspector, logger *log
 		return nil, err
 	}
 	t := &transport{gossipPort: inner, network: n, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
-		places: connlimit.New(maxStreams, maxStreamsPerAddr), inspect: inspect, ended: make(chan struct{}), conns: map[net.Conn]bool{}}
+		places: limit.NewPlaces(maxStreams, maxStreamsPerAddr), inspect: inspect, ended: make(chan struct{}), conns: map[net.Conn]bool{}}
 	t.ctx, t.stop = context.WithCancel(context.Background())
 	t.cut.Store(&cutSet{})
 	t.done.Go(t.filter)
@@ -138,7 +138,7 @@ func (t *transport) admit() {
 type stream struct {
 	net.Conn
 	t         *transport
-	place     *connlimit.Place // nil: this node opened the stream
+	place     *limit.Place // nil: this node opened the stream
 	left      int
 	inspected bool
 	first     []byte // bytes that the inspector has read, but memberlist has not
@@ -253,7 +253,7 @@ func (t *transport) isCut(a memberlist.Address) bool {
 }
 
 // track wraps a connection so that Shutdown closes it. place is nil for a connection that this node opened.
-func (t *transport) track(c net.Conn, place *connlimit.Place) (net.Conn, error) {
+func (t *transport) track(c net.Conn, place *limit.Place) (net.Conn, error) {
 	s := &stream{Conn: c, t: t, place: place, left: maxStreamBytes + maxStreamHead}
 	t.mu.Lock()
 	stopped := t.ctx.Err() != nil

@@ -10,7 +10,7 @@ import (
 	"github.com/goccy/go-yaml/ast"
 	"github.com/goccy/go-yaml/parser"
 
-	"gamed/internal/textfile"
+	"gamed/internal/config/textfile"
 )
 
 // maxFile is the longest configuration file, in bytes.

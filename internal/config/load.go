@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"strings"
 
-	"gamed/internal/textfile"
+	"gamed/internal/config/textfile"
 )
 
 // OriginKind is the kind of source that a value came from.

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/entity/monitor"
 	"gamed/internal/envelope"
-	"gamed/internal/monitor"
 	"gamed/internal/player"
 	"gamed/internal/repeat"
 	"gamed/internal/replica"

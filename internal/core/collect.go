@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/room"
 	"gamed/internal/shard"
-	"gamed/internal/tally"
 )
 
 // collect answers a room that collects the tallies of a round. It closes the round for all partitions of this node and sends the sum to

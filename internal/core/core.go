@@ -22,8 +22,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/game"
-	"gamed/internal/clock"
 	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/clock"
+	"gamed/internal/entity/tally"
+	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/gateway"
 	"gamed/internal/player"
@@ -32,8 +34,6 @@ import (
 	"gamed/internal/room"
 	"gamed/internal/shard"
 	"gamed/internal/state"
-	"gamed/internal/tally"
-	"gamed/internal/tasks"
 	"gamed/protocol"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/game"
-	"gamed/internal/clock"
 	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/clock"
 	"gamed/internal/envelope"
 	"gamed/internal/gateway"
 	"gamed/internal/shard"

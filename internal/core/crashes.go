@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/entity/monitor"
 	"gamed/internal/envelope"
-	"gamed/internal/monitor"
 )
 
 // crashes stores which monitors watch this node's workers, by worker number.

@@ -7,11 +7,11 @@ import (
 
 	"gamed/game"
 	"gamed/internal/cluster/mesh"
+	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/player"
 	"gamed/internal/room"
 	"gamed/internal/shard"
-	"gamed/internal/tally"
 )
 
 // local is this node from the router's point of view: the router gives it everything that is for this node. It implements shard.Local.

@@ -18,7 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/clock"
+	"gamed/internal/cluster/clock"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"

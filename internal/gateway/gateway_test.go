@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/clock"
+	"gamed/internal/cluster/clock"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"

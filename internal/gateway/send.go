@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"gamed/internal/actor"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )
 

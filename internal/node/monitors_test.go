@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/actor"
 	"gamed/internal/config"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )
 

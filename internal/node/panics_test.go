@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/actor"
 	"gamed/internal/config"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 )
 
 // panics makes handlers panic on a node's only worker. It returns for how long each one delayed the next message, sorted.

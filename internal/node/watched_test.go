@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/actor"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 )
 
 // TestAWorkerThatDiesTooOftenDrainsTheNode: the other nodes take over what it had, nothing acknowledged is lost, and only a restart makes

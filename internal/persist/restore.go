@@ -9,12 +9,12 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"gamed/internal/actor"
-	"gamed/internal/deliver"
+	"gamed/internal/entity/deliver"
+	"gamed/internal/entity/tasks"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/internal/store"
-	"gamed/internal/tasks"
 )
 
 const (

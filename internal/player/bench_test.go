@@ -10,11 +10,11 @@ import (
 
 	"gamed/game"
 	"gamed/games/echo"
+	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
 	"gamed/internal/replica/replicatest"
 	"gamed/internal/shard"
-	"gamed/internal/tally"
 	"gamed/protocol"
 )
 

@@ -6,8 +6,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"gamed/game"
+	"gamed/internal/entity/monitor"
 	"gamed/internal/envelope"
-	"gamed/internal/monitor"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 )

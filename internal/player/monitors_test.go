@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/actor"
+	"gamed/internal/entity/monitor"
 	"gamed/internal/envelope"
-	"gamed/internal/monitor"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )
 

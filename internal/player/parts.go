@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/actor"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )
 

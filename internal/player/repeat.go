@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/actor"
-	"gamed/internal/deliver"
+	"gamed/internal/entity/deliver"
+	"gamed/internal/entity/monitor"
 	"gamed/internal/envelope"
-	"gamed/internal/monitor"
 	"gamed/internal/repeat"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/protocol"
 )

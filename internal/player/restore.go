@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/actor"
-	"gamed/internal/deliver"
+	"gamed/internal/entity/deliver"
+	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/repeat"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
-	"gamed/internal/tasks"
 	"gamed/protocol"
 )
 

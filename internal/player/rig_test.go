@@ -16,15 +16,15 @@ import (
 	"go.uber.org/goleak"
 
 	"gamed/game"
-	"gamed/internal/actor"
+	"gamed/internal/entity/tally"
+	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/repeat"
 	"gamed/internal/replica"
 	"gamed/internal/replica/replicatest"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
-	"gamed/internal/tally"
-	"gamed/internal/tasks"
 	"gamed/protocol"
 )
 

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/actor"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )
 

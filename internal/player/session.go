@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/stream"
 	"gamed/protocol"
 )
 

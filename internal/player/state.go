@@ -5,10 +5,10 @@ import (
 	"strconv"
 	"time"
 
-	"gamed/internal/actor"
+	"gamed/internal/entity/stream"
+	"gamed/internal/entity/tasks"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
-	"gamed/internal/stream"
-	"gamed/internal/tasks"
 	"gamed/protocol"
 )
 

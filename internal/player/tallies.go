@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/entity/tally"
 	"gamed/internal/shard"
-	"gamed/internal/tally"
 	"gamed/protocol"
 )
 

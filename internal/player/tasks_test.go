@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/entity/tasks"
 	"gamed/internal/shard"
-	"gamed/internal/tasks"
 	"gamed/protocol"
 )
 

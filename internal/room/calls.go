@@ -4,11 +4,11 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/actor"
 	"gamed/internal/envelope"
 	"gamed/internal/repeat"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )
 

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/tally"
 	"gamed/protocol"
 )
 

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/tally"
 )
 
 var tallySeeds = flag.Uint64("tally.seeds", 3, "how many tallies of a million players to simulate")

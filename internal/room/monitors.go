@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/entity/monitor"
 	"gamed/internal/envelope"
-	"gamed/internal/monitor"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 )

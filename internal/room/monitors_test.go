@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/actor"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 )
 
 // told returns and removes what those that watch the room were told.

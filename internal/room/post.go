@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/deliver"
+	"gamed/internal/entity/deliver"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"

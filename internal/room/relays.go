@@ -8,8 +8,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"gamed/internal/actor"
 	"gamed/internal/envelope"
+	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )
 

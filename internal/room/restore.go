@@ -7,14 +7,14 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/actor"
-	"gamed/internal/deliver"
+	"gamed/internal/entity/deliver"
+	"gamed/internal/entity/stream"
+	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/repeat"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
-	"gamed/internal/stream"
-	"gamed/internal/tasks"
 	"gamed/protocol"
 )
 

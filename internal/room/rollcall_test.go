@@ -7,9 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/stream"
 	"gamed/protocol"
 )
 

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/actor"
+	"gamed/internal/entity/stream"
+	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
-	"gamed/internal/stream"
-	"gamed/internal/tasks"
 	"gamed/protocol"
 )
 

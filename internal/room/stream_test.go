@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
-	"gamed/internal/stream"
 	"gamed/protocol"
 )
 

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/actor"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 )
 
 // A room that ticks 20 times a second would send its state to the copies 20 times a second, and each push would wait for them. But nobody has

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/actor"
 	"gamed/internal/envelope"
+	"gamed/internal/shard/actor"
 )
 
 // parking holds a worker's messages while the node has no lease and so must not run entities. The messages keep their order. Tasks are not

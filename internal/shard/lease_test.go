@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"gamed/internal/actor"
 	"gamed/internal/envelope"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 )
 

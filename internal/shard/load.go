@@ -4,8 +4,8 @@ import (
 	"errors"
 	"strings"
 
-	"gamed/internal/actor"
 	"gamed/internal/envelope"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 )
 

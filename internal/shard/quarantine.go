@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/actor"
 	"gamed/internal/envelope"
+	"gamed/internal/shard/actor"
 )
 
 // ErrQuarantined refuses a message for an entity that panicked too often. See actor.Quarantine.

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"gamed/internal/actor"
+	"gamed/internal/shard/actor"
 )
 
 // An entity that panics at every message is put into quarantine for a time that doubles. Its messages are refused immediately during that

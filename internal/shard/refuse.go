@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/actor"
 	"gamed/internal/envelope"
+	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )
 

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"gamed/internal/actor"
 	"gamed/internal/envelope"
+	"gamed/internal/shard/actor"
 )
 
 // net connects the routers of a test. A message waits in the queue of its pair of nodes until deliver is called.

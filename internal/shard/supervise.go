@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"gamed/internal/actor"
 	"gamed/internal/envelope"
+	"gamed/internal/shard/actor"
 )
 
 // workerLabel is the goroutine label of workers. It tells them apart in profiles, and the watchdog finds their stacks by it.

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"gamed/internal/actor"
 	"gamed/internal/envelope"
+	"gamed/internal/shard/actor"
 )
 
 // mortal makes workers die outside of all handlers, as long as the returned number is above 0. Each death decreases it.

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"gamed/internal/actor"
 	"gamed/internal/envelope"
+	"gamed/internal/shard/actor"
 )
 
 // asks returns a call to a key.

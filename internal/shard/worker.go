@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/actor"
 	"gamed/internal/envelope"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 )
 

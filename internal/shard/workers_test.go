@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/actor"
 	"gamed/internal/envelope"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 )
 

@@ -9,7 +9,7 @@ import (
 	"net"
 	"time"
 
-	"gamed/internal/connlimit"
+	"gamed/internal/limit"
 )
 
 // accept accepts connections until the mesh stops. It returns an error only if something else has closed the listener. After other errors,
@@ -53,7 +53,7 @@ func (m *Mesh) accept() error {
 }
 
 // greet reads the hello of an accepted connection. It then makes the connection a lane of a link, or refuses it.
-func (m *Mesh) greet(raw net.Conn, place *connlimit.Place) {
+func (m *Mesh) greet(raw net.Conn, place *limit.Place) {
 	release := context.AfterFunc(m.ctx, func() { _ = raw.Close() })
 	defer release()
 	_ = raw.SetDeadline(time.Now().Add(m.opt.Handshake))

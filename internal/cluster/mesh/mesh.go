@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/connlimit"
 	"gamed/internal/envelope"
+	"gamed/internal/limit"
 	"gamed/protocol"
 )
 
@@ -23,7 +23,7 @@ type Mesh struct {
 	started time.Time
 	ctx     context.Context // ends with Run's context, or when Run returns
 	stop    context.CancelFunc
-	greets  *connlimit.Places                // bounds the connections that are still in their hello
+	greets  *limit.Places                    // bounds the connections that are still in their hello
 	links   atomic.Pointer[map[NodeID]*link] // the links that are up; the map is replaced, never changed
 	told    told
 	seq     atomic.Uint64 // counts the dials
@@ -80,7 +80,7 @@ func New(opt Options) (*Mesh, error) {
 		return nil, err
 	}
 	opt.defaults()
-	m := &Mesh{opt: opt, log: opt.Log, started: time.Now(), greets: connlimit.New(maxGreets, maxGreetsPerAddr),
+	m := &Mesh{opt: opt, log: opt.Log, started: time.Now(), greets: limit.NewPlaces(maxGreets, maxGreetsPerAddr),
 		peers: map[string]*peer{}, cuts: map[string]bool{}}
 	m.links.Store(&map[NodeID]*link{})
 	m.ctx, m.stop = context.WithCancel(context.Background())

@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/cmd/gamed/command"
 	"gamed/game"
 	"gamed/games"
 	"gamed/games/echo"
+	"gamed/internal/cli"
 )
 
 const (
@@ -41,7 +41,7 @@ func main() {
 		return
 	}
 	faulty := game.Game{Name: "faulty", Player: func(string) game.Player { return part{} }}
-	os.Exit(command.Main(os.Args[1:], append(games.All(), faulty)...))
+	os.Exit(cli.Main(os.Args[1:], append(games.All(), faulty)...))
 }
 
 type part struct{ game.Stateless }

@@ -1,0 +1,110 @@
+// Package ops does what a node does for its operators. It watches the workers, measures latency, keeps events, conflicts and dead letters,
+// and answers the questions of the admin port. For that it also asks the other nodes.
+package ops
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/internal/cluster"
+	"gamed/internal/config"
+	"gamed/internal/core"
+	"gamed/internal/envelope"
+	"gamed/internal/listener"
+	"gamed/internal/node/memlimit"
+	"gamed/internal/persist"
+	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
+)
+
+// Options are what New needs. All are required.
+type Options struct {
+	Config   *config.Config
+	Version  string
+	Log      *slog.Logger
+	Registry *prometheus.Registry
+	Memory   *memlimit.Watcher
+
+	Ready    func() (ok bool, reasons []string) // whether the node accepts players
+	Draining func() bool
+	Drain    func(context.Context) error // empties the node, and returns when that is done
+	Go       func(func())                // starts a goroutine for which the node waits when it stops
+}
+
+// Service implements admin.Source. Call New, then Attach. After that it is safe for concurrent use.
+type Service struct {
+	opt Options
+	ctx context.Context
+
+	cluster  *cluster.Cluster
+	core     *core.Core
+	router   *shard.Router
+	workers  *shard.Workers
+	listener *listener.Server
+	stored   *persist.Keeper
+
+	peers     *peers
+	events    events
+	conflicts *conflicts
+	probes    *probes
+	dead      actor.DeadLetters
+	watched   watched
+	serving   chan struct{} // one element for each question of another node that is being answered
+	poisoned  chan error    // capacity 1
+}
+
+// New creates the service and registers its metrics. ctx ends when the node stops.
+func New(ctx context.Context, opt Options) *Service {
+	reg := opt.Registry
+	s := &Service{opt: opt, ctx: ctx, conflicts: newConflicts(reg), serving: make(chan struct{}, maxQueries), poisoned: make(chan error, 1)}
+	s.peers, s.probes = newPeers(s), newProbes(s, reg)
+	s.watched.init(reg, s)
+	s.showDegraded(reg)
+	reg.MustRegister(newConditionMetrics(s))
+	return s
+}
+
+// Attach gives the service the parts of its node. They are created later, because they report to it. stored is nil without a store.
+func (s *Service) Attach(cl *cluster.Cluster, c *core.Core, l *listener.Server, stored *persist.Keeper) {
+	s.cluster, s.core, s.router, s.workers, s.listener, s.stored = cl, c, c.Router, c.Workers, l, stored
+}
+
+// Run measures latency until ctx ends.
+func (s *Service) Run(ctx context.Context) { s.probes.run(ctx) }
+
+// Receive handles a Query or an Answer of another node. It does not block. e is valid only during the call.
+func (s *Service) Receive(from shard.NodeID, e *envelope.Envelope) {
+	if e.Kind == envelope.Query {
+		s.peers.serve(from, e)
+	} else {
+		s.peers.answered(e)
+	}
+}
+
+// Ask sends a question to a node, which may be this one, and decodes the JSON answer into out. It waits until ctx ends.
+func (s *Service) Ask(ctx context.Context, to shard.NodeID, what, arg string, out any) error {
+	return s.peers.ask(ctx, to, what, arg, out)
+}
+
+// Record adds an event about a node to the time line that operators see.
+func (s *Service) Record(kind, node, text string) { s.events.add(kind, node, text) }
+
+// Blocked returns the reasons why the node is not ready because of its workers.
+func (s *Service) Blocked() []string { return s.watched.blocked() }
+
+// Poisoned yields an error when a handler has blocked its worker for good. The node must then end.
+func (s *Service) Poisoned() <-chan error { return s.poisoned }
+
+// drain empties the node in the background, and then calls done.
+func (s *Service) drain(done func()) {
+	s.opt.Go(func() {
+		ctx, cancel := context.WithTimeout(s.ctx, s.opt.Config.DrainTimeout)
+		defer cancel()
+		if err := s.opt.Drain(ctx); err != nil {
+			s.opt.Log.Warn("drain", "err", err)
+		}
+		done()
+	})
+}

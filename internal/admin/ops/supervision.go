@@ -1,0 +1,142 @@
+package ops
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"gamed/internal/admin"
+	"gamed/internal/cluster"
+	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
+)
+
+// supervision answers the question "supervision". It does not ask the workers: it has to show those that are blocked and would not
+// answer.
+func (s *Service) supervision() admin.SupervisedNode {
+	now := time.Now()
+	out := admin.SupervisedNode{Node: s.router.Self().Name, Dispatch: s.opt.Config.Dispatch, DeadLetters: s.dead.Total(),
+		Workers: []admin.SupervisedWorker{}, Quarantined: []admin.QuarantinedEntity{}}
+	out.Entities, _ = s.workers.Entities()
+	for _, w := range s.workers.Status() {
+		state := w.Level.String()
+		if w.Refusing && w.For == 0 {
+			state = "resting"
+		}
+		out.Workers = append(out.Workers, admin.SupervisedWorker{Worker: w.Name, State: state, Entities: w.Entities, Mailbox: w.Waiting, Restarts: w.Restarts,
+			Key: w.Key, What: w.What, RunningMS: w.For.Milliseconds()})
+	}
+	banned, total := s.quarantined(now)
+	out.Quarantines = total
+	for _, q := range banned {
+		out.Quarantined = append(out.Quarantined, admin.QuarantinedEntity{Key: q.Key, LeftMS: q.Left.Milliseconds()})
+	}
+	return out
+}
+
+// quarantined returns the entities in quarantine on this node, and how often an entity was quarantined here. Entities that have moved to
+// another node are left out of the list.
+func (s *Service) quarantined(now time.Time) (list []actor.Quarantined, total uint64) {
+	list, total = s.dead.Quarantined(now)
+	table, self := s.router.Table(), s.router.Self()
+	return slices.DeleteFunc(list, func(q actor.Quarantined) bool {
+		owner, ok := table.OwnerOf(shard.PartitionOf(q.Key))
+		return ok && owner != self
+	}), total
+}
+
+// Banned records that a restored entity is in quarantine.
+func (s *Service) Banned(key string, until time.Time) { s.dead.Ban(key, time.Now(), until) }
+
+// maxLetterBytes bounds one node's answer, in bytes. If the dead letters need more, first the stacks of older letters are left out, then
+// these letters.
+const maxLetterBytes = 256 << 10
+
+// deadLetters answers the question "deadletters". arg is the largest number of letters. The newest come first.
+func (s *Service) deadLetters(arg string) (admin.DeadLettersPage, error) {
+	limit, err := strconv.Atoi(arg)
+	if err != nil || limit < 1 {
+		return admin.DeadLettersPage{}, fmt.Errorf("%w: limit", admin.ErrInvalid)
+	}
+	kept, total := s.dead.List()
+	page := admin.DeadLettersPage{DeadLetters: []admin.DeadLetter{}, Total: total}
+	bytes := 0
+	for _, l := range slices.Backward(kept) {
+		row := admin.DeadLetter{Time: l.At, Node: s.router.Self().Name, Key: l.Key, What: l.What, Bytes: l.Size, Cause: l.Cause}
+		if !l.Banned.IsZero() {
+			row.Quarantined = &l.Banned
+		}
+		if bytes += len(l.Key) + len(l.What) + len(l.Cause) + 200; bytes > maxLetterBytes || len(page.DeadLetters) == limit {
+			break
+		}
+		if bytes+len(l.Stack) <= maxLetterBytes/2 {
+			bytes += len(l.Stack)
+			row.Stack = l.Stack
+		}
+		page.DeadLetters = append(page.DeadLetters, row)
+	}
+	return page, nil
+}
+
+// living returns the members that can be asked.
+func (s *Service) living() []cluster.Member {
+	return slices.DeleteFunc(slices.Clone(s.cluster.Members()), func(m cluster.Member) bool { return m.State == "dead" })
+}
+
+// Supervision implements admin.Source.
+func (s *Service) Supervision(ctx context.Context) admin.Supervision {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	members := s.living()
+	out := admin.Supervision{Nodes: make([]admin.SupervisedNode, len(members))}
+	var wg sync.WaitGroup
+	for i, m := range members {
+		wg.Go(func() {
+			if err := s.peers.ask(ctx, m.Node, "supervision", "", &out.Nodes[i]); err != nil {
+				out.Nodes[i] = admin.SupervisedNode{Node: m.Node.Name, Workers: []admin.SupervisedWorker{}, Quarantined: []admin.QuarantinedEntity{}, Error: err.Error()}
+			}
+		})
+	}
+	wg.Wait()
+	slices.SortFunc(out.Nodes, func(a, b admin.SupervisedNode) int { return strings.Compare(a.Node, b.Node) })
+	return out
+}
+
+// DeadLetters implements admin.Source.
+func (s *Service) DeadLetters(ctx context.Context, node string, limit int) (admin.DeadLettersPage, error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	members := s.living()
+	if node != "" {
+		members = slices.DeleteFunc(members, func(m cluster.Member) bool { return m.Node.Name != node })
+		if len(members) == 0 {
+			return admin.DeadLettersPage{}, fmt.Errorf("%w: no live node is called %q", admin.ErrNotFound, node)
+		}
+	}
+	pages := make([]admin.DeadLettersPage, len(members))
+	var wg sync.WaitGroup
+	for i, m := range members {
+		wg.Go(func() {
+			if err := s.peers.ask(ctx, m.Node, "deadletters", strconv.Itoa(limit), &pages[i]); err != nil {
+				pages[i].Errors = []string{m.Node.Name + ": " + err.Error()}
+			}
+		})
+	}
+	wg.Wait()
+	var out admin.DeadLettersPage
+	for _, p := range pages {
+		out.DeadLetters = append(out.DeadLetters, p.DeadLetters...)
+		out.Total += p.Total
+		out.Errors = append(out.Errors, p.Errors...)
+	}
+	slices.SortStableFunc(out.DeadLetters, func(a, b admin.DeadLetter) int {
+		return cmp.Or(b.Time.Compare(a.Time), strings.Compare(a.Node, b.Node))
+	})
+	out.DeadLetters = out.DeadLetters[:min(len(out.DeadLetters), limit)]
+	return out, nil
+}

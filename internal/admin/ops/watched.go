@@ -1,0 +1,169 @@
+package ops
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
+)
+
+// watched stores what the watchdog and the supervisor have reported about the workers.
+type watched struct {
+	slow      prometheus.Counter
+	exhausted atomic.Bool // a worker has died too often, so the node drains itself
+	emptied   atomic.Bool // that drain has finished
+	lines     logLimit
+
+	mu     sync.Mutex // guards the fields below
+	long   map[string]long
+	panics logLimit
+}
+
+// long is a worker that is blocked.
+type long struct {
+	key   string
+	since time.Time
+}
+
+func (wd *watched) init(reg prometheus.Registerer, s *Service) {
+	wd.long = map[string]long{}
+	wd.slow = prometheus.NewCounter(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "actor", Name: "slow_handlers_total",
+		Help: "Messages, timers and tasks that took a worker for 100 ms or more, or up to 20 ms less."})
+	count := func(name, help string, value func() uint64) prometheus.Collector {
+		return prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "actor", Name: name, Help: help}, func() float64 { return float64(value()) })
+	}
+	gauge := func(name, help string, value func() float64) prometheus.Collector {
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "gamed", Subsystem: "actor", Name: name, Help: help}, value)
+	}
+	reg.MustRegister(wd.slow,
+		count("dead_letters_total", "Messages whose handler panicked.", s.dead.Total),
+		count("quarantines_total", "How often an entity was put into quarantine because it kept panicking.", func() uint64 {
+			_, total := s.dead.Quarantined(time.Now())
+			return total
+		}),
+		count("worker_restarts_total", "Workers that died outside of a handler and went on with their entities.", func() (sum uint64) {
+			for _, w := range s.workers.Status() {
+				sum += w.Restarts
+			}
+			return sum
+		}),
+		gauge("quarantined", "Entities in quarantine.", func() float64 {
+			list, _ := s.quarantined(time.Now())
+			return float64(len(list))
+		}),
+		gauge("longest_handler_seconds", "For how long the slowest of what workers are with has been seen to run; 0 below 80 ms.", func() float64 {
+			longest := time.Duration(0)
+			for _, w := range s.workers.Status() {
+				longest = max(longest, w.For)
+			}
+			return longest.Seconds()
+		}))
+}
+
+// Died stores a dead letter and logs it.
+func (s *Service) Died(l actor.DeadLetter) {
+	l = s.dead.Add(l)
+	wd := &s.watched
+	wd.mu.Lock()
+	left, ok := wd.panics.take(time.Now())
+	wd.mu.Unlock()
+	if !ok { // a bug in a game may cause a dead letter with every message, so the log is limited
+		return
+	}
+	args := []any{"key", l.Key, "what", l.What, "bytes", l.Size, "cause", l.Cause, "untold", left, "stack", l.Stack}
+	if !l.Banned.IsZero() {
+		args = append(args, "quarantined", l.Banned.Sub(l.At).Round(time.Second))
+	}
+	s.opt.Log.Error("a handler panicked", args...)
+}
+
+// Delayed handles a report of the watchdog: a message occupies its worker for long. While one blocks its worker, the node is not ready.
+func (s *Service) Delayed(d shard.Delay) {
+	wd := &s.watched
+	if d.Level == actor.Slow || d.Was == actor.Fine {
+		wd.slow.Inc()
+	}
+	wd.mu.Lock()
+	if d.Level >= actor.Blocked {
+		wd.long[d.Worker] = long{d.Key, time.Now().Add(-d.For)}
+	} else {
+		delete(wd.long, d.Worker)
+	}
+	wd.mu.Unlock()
+	args := []any{"worker", d.Worker, "key", d.Key, "what", d.What, "for", d.For.Round(time.Millisecond)}
+	switch d.Level {
+	case actor.Fine:
+		if d.Was >= actor.Stuck {
+			s.opt.Log.Info("a worker goes on", args...)
+		}
+	case actor.Slow:
+		if left, ok := wd.lines.take(time.Now()); ok {
+			s.opt.Log.Warn("a handler is slow", append(args, "untold", left, "stack", d.Stack)...)
+		}
+	case actor.Stuck:
+		s.opt.Log.Warn("a worker is stuck: its callers are told that it is busy", args...)
+	case actor.Poisoned:
+		if d.Command == 0 || !s.cluster.Others() { // without other nodes, ending would lose all state; without a known command, the next owner would block too
+			return
+		}
+		s.core.Parts.Poison(d.Key, d.Command)
+		select {
+		case s.poisoned <- fmt.Errorf("a handler of %s has not returned for %v: its stack is in the log; fix the game and start the node again", d.Key, actor.PoisonedAfter):
+		default:
+		}
+	case actor.Blocked:
+		s.opt.Log.Error("a worker is blocked: the node is not ready", args...)
+		s.events.add("worker_blocked", s.router.Self().Name, fmt.Sprintf("worker %s is blocked by %s (%s)", d.Worker, d.Key, d.What))
+	}
+}
+
+// blocked returns the reasons why the node is not ready because of its workers.
+func (wd *watched) blocked() (why []string) {
+	wd.mu.Lock()
+	defer wd.mu.Unlock()
+	for w, l := range wd.long {
+		why = append(why, fmt.Sprintf("worker %s has been blocked by %s for %v", w, l.key, time.Since(l.since).Round(time.Second)))
+	}
+	slices.Sort(why)
+	if wd.exhausted.Load() {
+		why = append(why, "a worker died too often: the node drains itself")
+	}
+	return why
+}
+
+// Exhausted drains the node because one of its workers has died too often. Further calls do nothing.
+func (s *Service) Exhausted(worker string, until time.Time) {
+	s.opt.Log.Error("a worker died too often and rests: the node drains itself", "worker", worker, "until", until)
+	if s.watched.exhausted.Swap(true) || s.ctx.Err() != nil {
+		return
+	}
+	s.events.add("worker_exhausted", s.router.Self().Name, "worker "+worker+" died too often: the node drains itself")
+	s.drain(func() { s.watched.emptied.Store(true) })
+}
+
+// logLimit lets ten log lines pass each second. It must be used by one goroutine at a time.
+type logLimit struct {
+	since  time.Time
+	passed int
+	untold int
+}
+
+// take reports whether a line may be logged now. untold is the number of lines that were suppressed before it.
+func (l *logLimit) take(now time.Time) (untold int, ok bool) {
+	if now.Sub(l.since) >= time.Second {
+		l.since, l.passed = now, 0
+	}
+	if l.passed == 10 {
+		l.untold++
+		return 0, false
+	}
+	l.passed++
+	untold, l.untold = l.untold, 0
+	return untold, true
+}

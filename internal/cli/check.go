@@ -1,0 +1,97 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"gamed/internal/admin"
+)
+
+func newCheck(e *env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "check",
+		Short: "Is the cluster well? (exit code 1 when not)",
+		Long: `Asks a node whether everything is well, as the console does. If not, it lists the reasons and what to do: nodes that are dead or cannot
+be reached, partitions without an owner or a copy, limits that are nearly reached. Then it shows the limits of that node, and which
+player's connection has most data waiting.`,
+		Args: cobra.NoArgs,
+	}
+	a, o, w := addAPI(cmd, e), addOutput(cmd), addWatch(cmd)
+	cmd.RunE = action(func(*cobra.Command, []string) error {
+		if err := a.open(); err != nil {
+			return err
+		}
+		found := false
+		err := w.repeat(e, o, func(out io.Writer) error {
+			var v admin.Verdict
+			var limits []admin.Limit
+			for path, into := range map[string]any{"/api/v1/verdict": &v, "/api/v1/limits": &limits} {
+				if err := a.get(path, into); err != nil {
+					return err
+				}
+			}
+			found = v.Level != admin.Well
+			return o.print(out, map[string]any{"ok": !found, "level": v.Level, "title": v.Title, "findings": v.Findings, "limits": limits}, func(out io.Writer) {
+				mark := map[admin.Level]string{admin.Well: "✓", admin.Warning: "!", admin.Critical: "✗"}
+				title := v.Title
+				if v.Level == admin.Well {
+					title = plural(int64(v.Nodes), "node") + ", all is well"
+				}
+				fmt.Fprintln(out, mark[v.Level], title)
+				for _, f := range v.Findings {
+					fmt.Fprintln(out, " ", mark[f.Level], printable(f.Text))
+					if f.Todo != "" {
+						fmt.Fprintln(out, "     ", printable(f.Todo))
+					}
+				}
+				fmt.Fprintln(out)
+				showLimits(out, limits)
+			})
+		})
+		if err == nil && found {
+			err = finding(nil)
+		}
+		return err
+	})
+	return cmd
+}
+
+func newHealth(e *env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "health",
+		Short: "Does the local node take players? (for container health checks)",
+		Long:  "Asks /readyz: exit code 0 when the node takes players, 1 with the reasons when not, 3 when it does not answer.",
+		Args:  cobra.NoArgs,
+	}
+	a, o, w := addAPI(cmd, e), addOutput(cmd), addWatch(cmd)
+	cmd.RunE = action(func(*cobra.Command, []string) error {
+		if err := a.open(); err != nil {
+			return err
+		}
+		var r admin.Readiness
+		err := w.repeat(e, o, func(out io.Writer) error {
+			r = admin.Readiness{}
+			if err := a.get("/readyz", &r); err != nil {
+				return err
+			}
+			return o.print(out, r, func(out io.Writer) {
+				if r.Ready {
+					fmt.Fprintln(out, "ready")
+				} else {
+					fmt.Fprintln(out, "not ready:", printable(strings.Join(r.Reasons, "; ")))
+				}
+				for _, d := range r.Degraded {
+					fmt.Fprintln(out, "degraded:", printable(d))
+				}
+			})
+		})
+		if err == nil && !r.Ready {
+			err = finding(nil)
+		}
+		return err
+	})
+	return cmd
+}

@@ -1,0 +1,276 @@
+// Package cli is the command line of gamed: it parses the arguments and runs the command.
+//
+// Answers go to standard output, everything else to standard error. The exit codes are:
+//   - 0: success.
+//   - 1: the command found a problem, or did not find what it looked for.
+//   - 2: wrong usage, such as an unknown option or a port that is in use. One line on standard error says what to do.
+//   - 3: the node cannot be reached.
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"runtime/debug"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"gamed/game"
+	"gamed/internal/config"
+)
+
+// Version is the version that `gamed version` shows and that nodes tell each other. Set it before Main. If it is empty, the version of
+// the main module is used.
+var Version string
+
+// Exit codes.
+const (
+	exitOK          = 0
+	exitFinding     = 1
+	exitUsage       = 2
+	exitUnreachable = 3
+)
+
+// Main runs the command line and returns the exit code. args does not contain the program's name. games are the games that this server
+// offers. Main handles SIGINT, SIGTERM and SIGHUP. Call it only once.
+func Main(args []string, games ...game.Game) int {
+	signals := make(chan os.Signal, 4)
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
+	defer signal.Stop(signals)
+	return run(args, &env{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, environ: os.Environ(), signals: signals, games: games, start: startNode})
+}
+
+// env contains everything that a command uses of its surroundings. Tests replace it.
+type env struct {
+	stdin          io.Reader
+	stdout, stderr io.Writer
+	environ        []string
+	signals        <-chan os.Signal
+	games          []game.Game
+	start          func(nodeOptions) (server, error)
+	atExit         func() // writes buffered output; may be nil
+}
+
+// getenv returns the value of a variable, or "" if it is not set.
+func (e *env) getenv(key string) string {
+	for _, kv := range e.environ {
+		if v, ok := strings.CutPrefix(kv, key+"="); ok {
+			return v
+		}
+	}
+	return ""
+}
+
+var errInterrupted = errors.New("interrupted")
+
+// untilSignal returns a context that ends with the first SIGINT or SIGTERM. The signal is then the context's cause.
+func (e *env) untilSignal() (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	go func() {
+		for {
+			select {
+			case s := <-e.signals:
+				if s != syscall.SIGHUP {
+					cancel(errInterrupted)
+					return
+				}
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	return ctx, func() { cancel(nil) }
+}
+
+// exit is an error with an exit code. If err is nil, nothing is printed, because the command has already said what is wrong.
+type exit struct {
+	code int
+	err  error
+}
+
+func (e *exit) Error() string {
+	if e.err == nil {
+		return fmt.Sprintf("exit code %d", e.code)
+	}
+	return e.err.Error()
+}
+
+func (e *exit) Unwrap() error { return e.err }
+
+func usage(err error) error       { return &exit{exitUsage, err} }
+func unreachable(err error) error { return &exit{exitUnreachable, err} }
+func finding(err error) error     { return &exit{exitFinding, err} }
+
+// run executes a command and returns its exit code. Tests call it with their own env.
+func run(args []string, e *env) int {
+	defer func() {
+		if e.atExit != nil {
+			e.atExit()
+		}
+	}()
+	root := newRoot(e)
+	root.SetArgs(joinWatch(args))
+	cmd, err := root.ExecuteC()
+	if err == nil {
+		return exitOK
+	}
+	var ex *exit
+	if !errors.As(err, &ex) { // an error of cobra: it does not understand the arguments
+		ex = &exit{exitUsage, fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())}
+	}
+	if ex.err != nil {
+		fmt.Fprintln(e.stderr, "gamed: "+printable(oneLine(ex.err.Error())))
+	}
+	return ex.code
+}
+
+// joinWatch changes "--watch 1s" to "--watch=1s". The flag also works without a value, so cobra would take 1s for an argument.
+func joinWatch(args []string) []string {
+	var out []string
+	for i := 0; i < len(args); i++ {
+		if i+1 < len(args) && (args[i] == "--watch" || args[i] == "-w") {
+			if _, err := time.ParseDuration(args[i+1]); err == nil {
+				out = append(out, "--watch="+args[i+1])
+				i++
+				continue
+			}
+		}
+		out = append(out, args[i])
+	}
+	return out
+}
+
+func oneLine(s string) string {
+	return strings.Join(strings.Fields(s), " ")
+}
+
+func newRoot(e *env) *cobra.Command {
+	serve := newServe(e)
+	root := &cobra.Command{
+		Use:   "gamed",
+		Short: "A live-game server that is a cluster out of the box",
+		Long: `gamed is a live-game server that is a cluster out of the box: start it on one machine or on twenty, nothing else is needed.
+Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --listen 127.0.0.1:7300".`,
+		Example: `  gamed demo                                   # see a cluster of three play, kill a node, split it
+  gamed                                        # one node; players on 127.0.0.1:7300, console on http://127.0.0.1:7303
+  gamed --listen 127.0.0.1:7400 --mesh 127.0.0.1:7401 --gossip 127.0.0.1:7402 --admin 127.0.0.1:7403 --join 127.0.0.1:7302   # a second node
+  gamed play --addr 127.0.0.1:7300 --as ann    # play in the terminal
+  gamed members                                # the nodes of the cluster`,
+		Args:          noSuchCommand,
+		RunE:          serve.RunE,
+		SilenceUsage:  true,
+		SilenceErrors: true,
+	}
+	addConfigFlags(root)
+	root.Version = version()
+	root.SetVersionTemplate(versionLine() + "\n")
+	root.SetIn(e.stdin)
+	root.SetOut(e.stdout)
+	root.SetErr(e.stderr)
+	root.SetFlagErrorFunc(flagError)
+	root.SetUsageTemplate(usageTemplate)
+	root.AddGroup(&cobra.Group{ID: "serve", Title: "Serve:"}, &cobra.Group{ID: "play", Title: "Play:"}, &cobra.Group{ID: "write", Title: "Write a game:"},
+		&cobra.Group{ID: "look", Title: "Look at a cluster:"}, &cobra.Group{ID: "act", Title: "Change a cluster:"})
+	group(root, "serve", serve, newConfig(e), newToken(e), newCerts(e), newStore(e), newVersion(e))
+	group(root, "play", newDemo(e), newPlay(e), newShow(e), newIngest(e))
+	group(root, "write", newNew(e), newDev(e))
+	group(root, "look", newMembers(e), newTable(e), newLocate(e), newPlayers(e), newPlayer(e), newEvents(e), newConflicts(e), newSupervision(e), newDeadLetters(e), newTop(e), newCheck(e), newHealth(e), newDebug(e))
+	group(root, "act", newDrain(e), newForget(e), newKick(e), newClose(e))
+	return root
+}
+
+func group(root *cobra.Command, id string, cmds ...*cobra.Command) {
+	for _, c := range cmds {
+		c.GroupID = id
+		root.AddCommand(c)
+	}
+}
+
+// noSuchCommand refuses an argument in the place of a command.
+func noSuchCommand(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	var names []string
+	for _, c := range cmd.Commands() {
+		names = append(names, c.Name())
+	}
+	hint := ""
+	if s := config.Suggest(args[0], names); s != "" {
+		hint = fmt.Sprintf("; did you mean %s %s?", cmd.CommandPath(), s)
+	}
+	return usage(fmt.Errorf("there is no command %q%s (see %s --help)", args[0], hint, cmd.CommandPath()))
+}
+
+// exactly checks that there are as many arguments as the command's usage line names.
+func exactly(cmd *cobra.Command, args []string) error {
+	names := strings.Fields(cmd.Use)[1:]
+	usageLine := strings.TrimSuffix(cmd.UseLine(), " [flags]")
+	switch {
+	case len(args) < len(names):
+		return usage(fmt.Errorf("%s is missing: %s (see %s --help)", names[len(args)], usageLine, cmd.CommandPath()))
+	case len(args) > len(names):
+		return usage(fmt.Errorf("%q is one too many: %s (see %s --help)", args[len(names)], usageLine, cmd.CommandPath()))
+	}
+	return nil
+}
+
+// flagError adds a suggestion to the error about an unknown flag.
+func flagError(cmd *cobra.Command, err error) error {
+	hint := ""
+	if name, ok := strings.CutPrefix(err.Error(), "unknown flag: --"); ok {
+		if s := config.Suggest(name, flagNames(cmd)); s != "" {
+			hint = "; did you mean --" + s + "?"
+		}
+	}
+	return usage(fmt.Errorf("%w%s (see %s --help)", err, hint, cmd.CommandPath()))
+}
+
+// action wraps a command's function. An error without an exit code gets the one for a problem (1).
+func action(f func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		err := f(cmd, args)
+		var ex *exit
+		if err == nil || errors.As(err, &ex) {
+			return err
+		}
+		return finding(err)
+	}
+}
+
+// version returns the version of this program.
+func version() string {
+	if Version != "" {
+		return Version
+	}
+	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
+		return info.Main.Version
+	}
+	return "devel"
+}
+
+// usageTemplate is cobra's template with one change: `gamed --help` lists the commands, and says where to find the flags instead of
+// listing forty of them.
+const usageTemplate = `Usage:
+  {{if .HasParent}}{{.UseLine}}{{else}}gamed [command] [flags]{{end}}
+{{if .HasExample}}
+Examples:
+{{.Example}}
+{{end}}{{if .HasAvailableSubCommands}}{{$cmds := .Commands}}{{range $group := .Groups}}
+{{.Title}}{{range $cmds}}{{if (and (eq .GroupID $group.ID) .IsAvailableCommand)}}
+  {{rpad .Name .NamePadding}} {{.Short}}{{end}}{{end}}
+{{end}}{{if not .AllChildCommandsHaveGroup}}
+{{if .HasParent}}Commands:{{else}}More:{{end}}{{range $cmds}}{{if (and (eq .GroupID "") .IsAvailableCommand)}}
+  {{rpad .Name .NamePadding}} {{.Short}}{{end}}{{end}}
+{{end}}{{end}}{{if .HasParent}}{{if .HasAvailableLocalFlags}}
+Flags:
+{{.LocalFlags.FlagUsagesWrapped 120 | trimTrailingWhitespaces}}
+{{end}}{{else}}
+The flags of a node: gamed serve --help. Of a command: gamed COMMAND --help.
+{{end}}`

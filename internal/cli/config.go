@@ -1,0 +1,117 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"runtime"
+	"strings"
+
+	"github.com/goccy/go-yaml"
+	"github.com/spf13/cobra"
+
+	"gamed/internal/admin"
+	"gamed/internal/cluster"
+	"gamed/internal/config"
+	"gamed/protocol"
+)
+
+// setting is one row of `gamed config`.
+type setting struct {
+	Key    string `json:"key"`
+	Value  any    `json:"value"`
+	Origin string `json:"origin"`
+}
+
+func newConfig(e *env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "config",
+		Short: "The settings a node would start with, and where each comes from",
+		Long: `Takes the flags of "gamed serve", the environment and the file as serve does, checks them and prints the outcome; secrets are
+hidden. With -o yaml the answer can be used as --config FILE. Later sources win: default, file, environment, flag.`,
+		Example: `  GAMED_EXPECT=3 gamed config --config gamed.yaml --log-level debug
+  gamed config -o yaml > gamed.yaml`,
+		Args: cobra.NoArgs,
+	}
+	addConfigFlags(cmd)
+	o := addOutput(cmd, "yaml")
+	cmd.RunE = action(func(cmd *cobra.Command, _ []string) error {
+		if err := o.check(); err != nil {
+			return err
+		}
+		_, l, err := loadConfig(cmd, e)
+		if err != nil {
+			return err
+		}
+		var list []setting
+		for _, f := range config.Fields() {
+			list = append(list, setting{f.Key, f.Value(&l.Config), l.Origin(f.Key).String()})
+		}
+		if o.format == "yaml" {
+			return printYAML(e.stdout, list)
+		}
+		return o.print(e.stdout, list, func(out io.Writer) {
+			rows := make([]string, len(list))
+			for i, s := range list {
+				f, _ := config.Lookup(s.Key)
+				rows[i] = fmt.Sprintf("%s\t%s\t%s", s.Key, f.Show(&l.Config), s.Origin)
+			}
+			columns(out, "SETTING\tVALUE\tFROM", rows)
+		})
+	})
+	return cmd
+}
+
+func printYAML(out io.Writer, list []setting) error {
+	for _, s := range list {
+		b, err := yaml.MarshalWithOptions(map[string]any{s.Key: s.Value}, yaml.Flow(false))
+		if err != nil {
+			return fmt.Errorf("write %s: %w", s.Key, err)
+		}
+		if s.Value == "" {
+			b = []byte(s.Key + ":")
+		}
+		if _, err := fmt.Fprintf(out, "%s # %s\n", strings.TrimSpace(string(b)), s.Origin); err != nil {
+			return fmt.Errorf("write answer: %w", err)
+		}
+	}
+	return nil
+}
+
+func newVersion(e *env) *cobra.Command {
+	cmd := &cobra.Command{Use: "version", Short: "What this program is", Args: cobra.NoArgs}
+	a, o := addAPI(cmd, e), addOutput(cmd)
+	cmd.Flags().Lookup("admin").Usage = "also what the nodes of a cluster are: admin `HOST:PORT` of any"
+	cmd.RunE = action(func(*cobra.Command, []string) error {
+		if err := o.check(); err != nil {
+			return err
+		}
+		v := map[string]any{"version": version(), "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,
+			"protocol": protocol.Version, "wire_min": cluster.WireMin, "wire_max": cluster.WireMax}
+		var nodes []admin.Member
+		if cmd.Flags().Changed("admin") {
+			if err := a.open(); err != nil {
+				return err
+			}
+			if err := a.get("/api/v1/members", &nodes); err != nil {
+				return err
+			}
+			versions := map[string]string{}
+			for _, m := range nodes {
+				versions[m.Node] = m.Version
+			}
+			v["nodes"] = versions
+		}
+		return o.print(e.stdout, v, func(out io.Writer) {
+			fmt.Fprintf(out, "%s\nspeaks player protocol %d, and with other nodes wire versions %d to %d\n", versionLine(), protocol.Version,
+				cluster.WireMin, cluster.WireMax) // in a single write: a reader that needs only the first line closes the pipe after it
+			for _, m := range nodes {
+				fmt.Fprintln(out, printable(m.Node), printable(m.Version))
+			}
+		})
+	})
+	return cmd
+}
+
+func versionLine() string {
+	return strings.Join([]string{"gamed", version(), runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}, " ")
+}

@@ -1,0 +1,114 @@
+package cli
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"os"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"gamed/internal/admin"
+)
+
+func newDebug(e *env) *cobra.Command {
+	cmd := &cobra.Command{Use: "debug", Short: "Collect what a bug report needs", Args: noSuchCommand,
+		RunE: action(func(cmd *cobra.Command, _ []string) error { return cmd.Help() })}
+	bundle := &cobra.Command{
+		Use:   "bundle [FILE]",
+		Short: "One archive with the state of all nodes, without secrets",
+		Long: `Asks every node for its settings, metrics, events and goroutines, and the cluster for its members, table, slow handlers, failed messages
+and conflicts. Writes them into one archive (default: gamed-debug-TIME.tar.gz).
+
+Keys, tokens and passwords are not in it. Names of players and rooms are: look before you publish it. With tokens it needs the role admin.`,
+		Example: `  gamed debug bundle
+  gamed debug bundle /tmp/report.tar.gz --admin 10.0.0.2:7303`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	a := addAPI(bundle, e)
+	bundle.RunE = action(func(_ *cobra.Command, args []string) error {
+		if err := a.open(); err != nil {
+			return err
+		}
+		file := "gamed-debug-" + time.Now().UTC().Format("20060102-150405") + ".tar.gz"
+		if len(args) > 0 {
+			file = args[0]
+		}
+		files, missing, err := a.collect()
+		if err != nil {
+			return err
+		}
+		if err := writeArchive(file, files); err != nil {
+			return err
+		}
+		fmt.Fprintf(e.stdout, "%s: %d files\n", file, len(files))
+		for _, m := range missing {
+			fmt.Fprintln(e.stdout, "missing:", printable(m))
+		}
+		return nil
+	})
+	cmd.AddCommand(bundle)
+	return cmd
+}
+
+// collect asks all nodes for their files. If a node does not answer, its files are missing, and the others are still collected.
+func (a *api) collect() (files map[string][]byte, missing []string, err error) {
+	files = map[string][]byte{}
+	var members []admin.Member
+	if err := a.get("/api/v1/members", &members); err != nil {
+		return nil, nil, err
+	}
+	for _, what := range []string{"members", "verdict", "table", "stats", "history", "limits", "supervision", "deadletters", "conflicts"} {
+		var v json.RawMessage
+		if err := a.get("/api/v1/"+what, &v); err != nil {
+			missing = append(missing, what+": "+err.Error())
+			continue
+		}
+		files["cluster/"+what+".json"] = v
+	}
+	for _, m := range members {
+		if m.State == "dead" {
+			missing = append(missing, m.Node+": it is dead")
+			continue
+		}
+		var of map[string][]byte
+		if err := a.get("/debug/bundle/"+url.PathEscape(m.Node), &of); err != nil {
+			missing = append(missing, m.Node+": "+err.Error())
+			continue
+		}
+		for name, text := range of {
+			files[path.Clean("/" + m.Node + "/" + name)[1:]] = text // a name with .. must not lead out of the archive's folder
+		}
+	}
+	return files, missing, nil
+}
+
+// writeArchive writes a new file that only its owner may read.
+func writeArchive(file string, files map[string][]byte) error {
+	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return usage(fmt.Errorf("write the archive: %w", err))
+	}
+	zip := gzip.NewWriter(f)
+	out := tar.NewWriter(zip)
+	now := time.Now()
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		if err = out.WriteHeader(&tar.Header{Name: "gamed-debug/" + name, Mode: 0o600, Size: int64(len(files[name])), ModTime: now}); err == nil {
+			_, err = out.Write(files[name])
+		}
+		if err != nil {
+			break
+		}
+	}
+	if err = errors.Join(err, out.Close(), zip.Close(), f.Close()); err != nil {
+		return fmt.Errorf("write the archive: %w", err)
+	}
+	return nil
+}

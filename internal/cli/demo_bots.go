@@ -1,0 +1,198 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"hash/fnv"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"gamed/client"
+	"gamed/game"
+	"gamed/games/trivia"
+)
+
+// bot is a player that thinks for a while and is sometimes wrong.
+type bot struct {
+	name  string
+	addrs []string
+	dial  func(ctx context.Context, addr string) (net.Conn, error)
+	skill float64        // probability that it knows the answer
+	right map[string]int // index of the right answer, by the question's text
+
+	up       atomic.Bool   // connected
+	node     atomic.Value  // string: the node that it is connected to
+	answers  atomic.Uint64 // answers that were accepted
+	refused  atomic.Uint64 // answers that were refused, for example because they came too late
+	failed   atomic.Uint64 // calls without an answer of the server
+	returned atomic.Uint64 // number of reconnects
+	lost     atomic.Uint64 // number of sessions lost
+}
+
+func (d *demo) newBot(i int) *bot {
+	name := fmt.Sprintf("bot-%02d", i+1)
+	h := fnv.New32a()
+	_, _ = h.Write([]byte(name))
+	b := &bot{name: name, addrs: d.addresses(i), dial: d.dial, right: d.right, skill: 0.75 + float64(h.Sum32()%25)/100}
+	b.node.Store("")
+	return b
+}
+
+// where returns the node that the bot is connected to, or "".
+func (b *bot) where() string {
+	if !b.up.Load() {
+		return ""
+	}
+	return b.node.Load().(string)
+}
+
+// run plays until ctx ends.
+func (b *bot) run(ctx context.Context) {
+	questions := make(chan game.Payload, 8) // if more questions wait, the bot is so far behind that they are closed anyway
+	fresh := make(chan struct{}, 1)         // there is a new session: join the room again
+	offer := func(p game.Payload) {
+		select {
+		case questions <- p:
+		default:
+		}
+	}
+	opt := client.Options{Name: b.name, BackoffMax: time.Second, CallTimeout: 15 * time.Second, Dialer: b.dial}
+	opt.OnPush = func(p client.Push) {
+		if p.Topic == demoTopic && p.Event == "question" {
+			offer(p.Payload)
+		}
+	}
+	first := true
+	opt.OnConnect = func(w client.Connected) {
+		b.node.Store(w.Node)
+		b.up.Store(true)
+		if !first {
+			b.returned.Add(1)
+		}
+		if !w.Resumed {
+			if !first {
+				b.lost.Add(1)
+			}
+			select {
+			case fresh <- struct{}{}:
+			default:
+			}
+		}
+		first = false
+	}
+	opt.OnDisconnect = func(error) { b.up.Store(false) }
+	c := b.login(ctx, opt)
+	if c == nil {
+		return
+	}
+	defer c.Close()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.Done():
+			b.up.Store(false)
+			return
+		case <-fresh:
+			p, err := c.Join(ctx, demoTopic)
+			if err != nil {
+				b.failed.Add(1)
+				again(ctx, fresh)
+				continue
+			}
+			f := p.Fields()
+			if f.Has("question") {
+				offer(f.Raw("question").Clone())
+			}
+		case q := <-questions:
+			b.answer(ctx, c, q)
+		}
+	}
+}
+
+// again waits a little and then requests another attempt to join.
+func again(ctx context.Context, fresh chan<- struct{}) {
+	pause(ctx, 500*time.Millisecond)
+	select {
+	case fresh <- struct{}{}:
+	default:
+	}
+}
+
+func (b *bot) login(ctx context.Context, opt client.Options) *client.Client {
+	for ctx.Err() == nil {
+		if c, err := client.Dial(ctx, b.addrs, opt); err == nil {
+			return c
+		}
+		b.failed.Add(1)
+		pause(ctx, time.Second)
+	}
+	return nil
+}
+
+// answer waits like a player who thinks, and answers a question.
+func (b *bot) answer(ctx context.Context, c *client.Client, q game.Payload) {
+	f := q.Fields()
+	number, closes, choices := f.Int("q"), f.IntOr("closes_in_ms", 0), int64(len(f.List("choices")))
+	if f.Err() != nil || choices == 0 {
+		return
+	}
+	choice := rand.Int64N(choices)
+	if right, ok := b.right[f.Text("text")]; ok && rand.Float64() < b.skill {
+		choice = int64(right)
+	}
+	// Most bots think for about a third of the time. A few are so slow that their answers may come too late.
+	think := time.Duration(float64(closes)*min(0.1+0.25*rand.ExpFloat64(), 0.97)) * time.Millisecond
+	if !pause(ctx, think) {
+		return
+	}
+	_, err := c.Call(ctx, demoTopic, "answer", game.NewMap().Int("q", number).Int("choice", choice))
+	switch _, refused := client.CodeOf(err); {
+	case err == nil:
+		b.answers.Add(1)
+	case refused:
+		b.refused.Add(1)
+	case ctx.Err() == nil:
+		b.failed.Add(1)
+	}
+}
+
+// dial connects to a node of the demo. If the node has ended, it connects to a running one instead. So a bot comes back even if all nodes
+// that it knows are gone.
+func (d *demo) dial(ctx context.Context, addr string) (net.Conn, error) {
+	alive := d.addresses(rand.IntN(100))
+	if !slices.Contains(alive, addr) && len(alive) > 0 {
+		addr = alive[0]
+	}
+	var dialer net.Dialer
+	return dialer.DialContext(ctx, "tcp", addr)
+}
+
+// pause waits. It returns false if ctx ended first.
+func pause(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// pick returns the next show, with random questions.
+func (d *demo) pick() trivia.Show {
+	all := demoQuestions()
+	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	show := trivia.Show{Questions: all[:min(d.opt.questions, len(all))], Prize: 1000, Pause: d.opt.pause.Seconds()}
+	for i := range show.Questions {
+		show.Questions[i].Seconds = d.opt.answering.Seconds()
+	}
+	return show
+}
+
+// demoQuestions returns a copy of the questions in package trivia.
+func demoQuestions() []trivia.Question { return slices.Clone(trivia.Questions()) }

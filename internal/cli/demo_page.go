@@ -1,0 +1,97 @@
+package cli
+
+import (
+	"context"
+	"embed"
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"time"
+)
+
+// quizPage is the web page on which a visitor plays along. It consists of plain files and uses the JavaScript client.
+//
+//go:embed quizpage
+var quizPage embed.FS
+
+// servePage serves the quiz page on a free port of this machine until ctx ends, and returns its address. It has a server of its own,
+// because visitors kill the nodes.
+func (d *demo) servePage(ctx context.Context) (url string, err error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return "", fmt.Errorf("serve the quiz page: %w", err)
+	}
+	files, err := fs.Sub(quizPage, "quizpage")
+	if err != nil {
+		return "", err
+	}
+	mux := http.NewServeMux()
+	mux.Handle("GET /", http.FileServerFS(files))
+	mountGamePages(mux, d.all)
+	mux.HandleFunc("GET /config.json", d.pageConfig)
+	mux.HandleFunc("POST /kill", d.pageKill)
+	mux.HandleFunc("POST /command", d.pageCommand)
+	// Any web page can send a POST to this address. Without this protection, pages of other sites could kill nodes.
+	// The check of the host name stops pages that point a name of their own at this machine (DNS rebinding).
+	local := http.NewServeMux()
+	local.Handle("127.0.0.1/", mux)
+	local.Handle("localhost/", mux)
+	server := &http.Server{Handler: http.NewCrossOriginProtection().Handler(local), ReadHeaderTimeout: 5 * time.Second}
+	go func() { _ = server.Serve(l) }()
+	context.AfterFunc(ctx, func() { _ = server.Close() })
+	return "http://" + l.Addr().String() + "/", nil
+}
+
+// pageConfig tells the page where to connect and what to show.
+func (d *demo) pageConfig(w http.ResponseWriter, _ *http.Request) {
+	var nodes []string
+	for _, addr := range d.addresses(0) {
+		nodes = append(nodes, "ws://"+addr)
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Cache-Control", "no-store")
+	_ = json.NewEncoder(w).Encode(map[string]any{"nodes": nodes, "topic": demoTopic, "bots": d.opt.bots, "between": d.opt.between().Milliseconds()})
+}
+
+// pageKill does the same as the command "kill N". Then it starts another node, so that there is always one to connect to.
+func (d *demo) pageKill(w http.ResponseWriter, r *http.Request) {
+	for _, n := range d.running() {
+		if n.addrs.Node != r.FormValue("node") {
+			continue
+		}
+		select {
+		case d.orders <- fmt.Sprintf("kill %d", n.n):
+			w.WriteHeader(http.StatusAccepted)
+		default:
+			http.Error(w, "One node at a time: the last command is not finished.", http.StatusConflict)
+		}
+		return
+	}
+	http.Error(w, "This node is gone already.", http.StatusNotFound)
+}
+
+// pageCommand gives a line to the prompt, for the faults of gamed-load. It answers when the prompt has taken the line, with the nodes that
+// run at that moment.
+func (d *demo) pageCommand(w http.ResponseWriter, r *http.Request) {
+	line := r.FormValue("line")
+	d.mu.Lock()
+	_, err := parseOrder(line, len(d.nodes))
+	d.mu.Unlock()
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	select {
+	case d.commands <- line:
+	case <-r.Context().Done():
+		return
+	}
+	var names, addrs []string
+	for _, n := range d.running() {
+		names, addrs = append(names, n.addrs.Node), append(addrs, n.addrs.Players)
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(map[string]any{"names": names, "addrs": addrs, "whole": d.whole()})
+}

@@ -1,0 +1,196 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"gamed/games/trivia"
+)
+
+// visitor is a person at the quiz page: a headless Chromium with the size of a phone.
+type visitor struct {
+	t     *testing.T
+	ctx   context.Context
+	shots string // directory for screenshots; "" for none
+	n     int
+}
+
+func visit(t *testing.T, url string, width, height int64) *visitor {
+	t.Helper()
+	path, err := exec.LookPath("chromium")
+	switch {
+	case err != nil && os.Getenv("CI") == "true":
+		t.Fatal("chromium is missing: apt-get install chromium")
+	case err != nil:
+		t.Skip("chromium is missing: apt-get install chromium")
+	}
+	ctx, cancel := chromedp.NewContext(t.Context(), chromedp.WithAllocatorOptions(chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.DisableGPU))
+	t.Cleanup(cancel)
+	if err := chromedp.Do(ctx); err != nil { // starts the browser, which lives as long as the context of this first call
+		t.Fatal(err)
+	}
+	v := &visitor{t: t, ctx: ctx, shots: os.Getenv("GAMED_SCREENSHOTS")}
+	v.do(chromedp.EmulateViewport(width, height, chromedp.EmulateScale(2)), chromedp.Navigate(url))
+	return v
+}
+
+func (v *visitor) do(steps ...chromedp.Action[chromedp.Void]) {
+	v.t.Helper()
+	ctx, cancel := context.WithTimeout(v.ctx, 40*time.Second)
+	defer cancel()
+	if err := chromedp.Do(ctx, steps...); err != nil {
+		v.shot("failed")
+		v.t.Fatal(err)
+	}
+}
+
+// until waits until a condition holds in the page.
+func (v *visitor) until(condition string) {
+	v.t.Helper()
+	ctx, cancel := context.WithTimeout(v.ctx, 40*time.Second)
+	defer cancel()
+	if _, err := chromedp.Run(ctx, chromedp.Poll[bool](condition, chromedp.WithPollingInterval(20*time.Millisecond))); err != nil {
+		v.shot("failed")
+		said, _ := chromedp.Run(v.ctx, chromedp.Evaluate[string]("JSON.stringify(window.notes)"))
+		v.t.Fatalf("%s: %v; the page said %s and shows: %s", condition, err, said, v.text("body"))
+	}
+}
+
+func (v *visitor) text(selector string) string {
+	v.t.Helper()
+	ctx, cancel := context.WithTimeout(v.ctx, 10*time.Second)
+	defer cancel()
+	s, err := chromedp.Run(ctx, chromedp.Evaluate[string](fmt.Sprintf("document.querySelector(%q).innerText", selector)))
+	if err != nil {
+		v.t.Fatal(err)
+	}
+	return s
+}
+
+// shot takes a screenshot if GAMED_SCREENSHOTS names a directory.
+func (v *visitor) shot(name string) {
+	if v.shots == "" {
+		return
+	}
+	png, err := chromedp.Run(v.ctx, chromedp.CaptureScreenshot())
+	if err != nil {
+		v.t.Logf("screenshot: %v", err)
+		return
+	}
+	v.n++
+	if err := os.WriteFile(filepath.Join(v.shots, fmt.Sprintf("%s-%02d-%s.png", v.t.Name(), v.n, name)), png, 0o644); err != nil {
+		v.t.Error(err)
+	}
+}
+
+// choose presses the right answer to the open question, or a wrong one.
+func (v *visitor) choose(right bool) {
+	v.t.Helper()
+	text := v.text("#question")
+	for _, q := range trivia.Questions() {
+		if q.Text == text {
+			i := q.Answer
+			if !right {
+				i = (i + 1) % len(q.Choices)
+			}
+			v.do(chromedp.Evaluate[chromedp.Void]("notes.length = 0"), chromedp.Click(fmt.Sprintf("#choices button:nth-child(%d)", i+1)))
+			return
+		}
+	}
+	v.t.Fatalf("the page asks %q", text)
+}
+
+// listen records what the page says below the choices.
+func (v *visitor) listen() {
+	v.t.Helper()
+	v.do(chromedp.Evaluate[chromedp.Void](`window.notes = [];
+		new MutationObserver(() => notes.push(document.querySelector("#note").innerText)).observe(document.querySelector("#note"), {childList: true})`))
+}
+
+// hears waits until the page has said something below the choices. The page may show something else by now, because a busy machine looks
+// late.
+func (v *visitor) hears(text string) {
+	v.t.Helper()
+	v.until(fmt.Sprintf("notes.some((note) => note.startsWith(%q))", text))
+	v.t.Logf("the page said: %s", v.text("#note"))
+}
+
+// A visitor plays a whole show in a browser and reloads the page in the middle. While the second question is open, the visitor kills the
+// node to which the page is connected, and then answers. The answer counts, and the visitor wins.
+func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
+	t.Parallel()
+	seconds := "5s"
+	if os.Getenv("GAMED_SCREENSHOTS") != "" {
+		seconds = "14s" // because a screenshot takes a second or more
+	}
+	tm, in, code := demoing(t, "--questions", "2", "--seconds", seconds, "--pause", "1s")
+	t.Cleanup(func() {
+		say(t, in, "quit")
+		<-code
+		in.Close()
+		if t.Failed() {
+			t.Logf("the demo:\n%s", tm.out.String())
+		}
+	})
+	await(t, "the page's address", tm.has("in your browser: http"))
+	v := visit(t, regexp.MustCompile(`in your browser: (\S+)`).FindStringSubmatch(tm.out.String())[1], 390, 844)
+	v.listen()
+	v.until("document.fonts.status == 'loaded' && document.querySelector('#rivals').innerText == '24'")
+	v.shot("join")
+	v.do(chromedp.SendKeys("#name", "ann"), chromedp.Click("#enter button"))
+	v.until("document.body.dataset.view != 'join'")
+	v.shot("in")
+	v.until("document.querySelector('#step').innerText == 'Question 1 of 2'") // if the show were already running, the page would say "you are watching"
+	v.shot("asked")
+	v.choose(true)
+	v.hears("Your answer is in")
+	v.shot("answered")
+	v.hears("Right!")
+	v.do(chromedp.Reload()) // the page finds the session again, and the player is still in the show
+	v.listen()
+	v.until("document.querySelector('#step').innerText == 'Question 2 of 2'")
+	before := v.text("#where")
+	v.do(chromedp.Click("#kill"))
+	v.choose(true)
+	v.hears("Your answer is in")
+	v.shot("killed")
+	if after := v.text("#where"); after == before || !strings.HasPrefix(after, "You play on demo-") {
+		t.Errorf("before the kill: %s, after it: %s", before, after)
+	}
+	v.until("document.body.dataset.view == 'end'")
+	v.shot("winners")
+	if won := v.text("#outcome"); !strings.HasPrefix(won, "You won ") {
+		t.Errorf("two right answers, and the page says: %s", won)
+	}
+}
+
+func TestQuizPageRefusesOtherHostNames(t *testing.T) {
+	url, err := (&demo{}).servePage(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for host, want := range map[string]int{"localhost:80": 200, "127.0.0.1:80": 200, "evil.example:80": 404} {
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, http.NoBody)
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Host, req.Close = host, true
+		res, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if res.Body.Close(); res.StatusCode != want {
+			t.Errorf("%s: %s, want %d", host, res.Status, want)
+		}
+	}
+}

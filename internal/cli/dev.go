@@ -1,0 +1,190 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"gamed/internal/config"
+)
+
+func newDev(e *env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "dev",
+		Short: "Run your game, and replace its code whenever you save a file",
+		Long: `Runs a node and watches the Go files in this directory and below. When one is saved, dev builds the package in this directory, lets the
+new program join the old one, and drains the old one. Players resume at the same address and keep their state. If the build fails, or the new
+program does not start, the old one goes on.
+
+It takes the flags of serve. The first line on standard output tells the addresses. The state is kept in memory and ends with dev.`,
+		Example: `  gamed dev
+  gamed dev --listen 127.0.0.1:7400 --admin 127.0.0.1:7403`,
+		Args: cobra.NoArgs,
+	}
+	pages := cmd.Flags().String("pages", "127.0.0.1:0", "`HOST:PORT` for the games' web pages, and for the files in ./page")
+	addConfigFlags(cmd)
+	cmd.RunE = action(func(cmd *cobra.Command, _ []string) error {
+		in, l, err := loadConfig(cmd, e)
+		if err != nil {
+			return err
+		}
+		if l.DataDir != "" || len(l.Join) > 0 {
+			return usage(errors.New("dev runs a cluster of its own, and two versions cannot share a directory: leave out --data-dir and --join, or use serve"))
+		}
+		d := &dev{env: e, settings: in}
+		if d.builds, err = os.MkdirTemp("", "gamed-dev-"); err != nil {
+			return finding(err)
+		}
+		defer os.RemoveAll(d.builds)
+		ctx, cancel := e.untilSignal()
+		defer cancel()
+		return d.run(ctx, l.Listen, l.Admin, *pages)
+	})
+	return cmd
+}
+
+// dev owns the addresses that players and operators know, and passes their connections on to the newest node.
+type dev struct {
+	env      *env
+	settings config.Input
+	builds   string // the directory of the programs
+	players  string // the address for players
+	version  int
+	node     atomic.Pointer[devNode]
+}
+
+func (d *dev) say(format string, args ...any) {
+	fmt.Fprintf(d.env.stderr, "dev: "+format+"\n", args...)
+}
+
+func (d *dev) run(ctx context.Context, playersAddr, adminAddr, pagesAddr string) error {
+	var ports []net.Listener
+	for _, addr := range []string{playersAddr, adminAddr, pagesAddr} {
+		l, err := net.Listen("tcp", addr)
+		if err != nil {
+			return usage(fmt.Errorf("%w: choose other ports with --listen, --admin and --pages", err))
+		}
+		defer l.Close()
+		ports = append(ports, l)
+	}
+	players, admin, pages := ports[0], ports[1], ports[2]
+	d.players = players.Addr().String()
+	self, err := os.Executable()
+	if err != nil {
+		return finding(err)
+	}
+	built, saved := sources()
+	if info, err := os.Stat(self); err == nil && saved.After(info.ModTime()) {
+		built = "" // this program is older than its sources
+	}
+	first, err := d.start(ctx, self)
+	if err != nil {
+		return finding(err)
+	}
+	d.node.Store(first)
+	defer func() { d.node.Load().stop() }()
+	go forward(players, func() string { return d.node.Load().Players })
+	go forward(admin, func() string { return d.node.Load().Admin })
+	shown := first.addrs
+	shown.Players, shown.Admin = d.players, admin.Addr().String()
+	if err := printJSON(d.env.stdout, shown); err != nil {
+		return err
+	}
+	d.servePages(pages)
+	d.say("players on %s, console on http://%s; save a Go file to replace the code", shown.Players, shown.Admin)
+	return d.watch(ctx, built)
+}
+
+func (d *dev) servePages(l net.Listener) {
+	mux := http.NewServeMux()
+	paths := mountGamePages(mux, d.env.games)
+	if _, err := os.Stat("page"); err == nil {
+		mux.Handle("GET /_page/", http.StripPrefix("/_page", http.FileServer(http.Dir("page"))))
+		paths = append(paths, "_page/")
+	}
+	mux.HandleFunc("GET /config.json", func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, `{"nodes":[%q]}`, "ws://"+d.players)
+	})
+	for _, path := range paths {
+		d.say("play in your browser: http://%s/%s", l.Addr(), path)
+	}
+	go func() { _ = (&http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}).Serve(l) }() // ends with l
+}
+
+// watch replaces the node whenever the sources differ from those that were built.
+func (d *dev) watch(ctx context.Context, built string) error {
+	tick := time.NewTicker(100 * time.Millisecond)
+	defer tick.Stop()
+	for before := built; ; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-d.node.Load().ended:
+			return finding(errors.New("the node has ended: its log is above"))
+		case <-tick.C:
+		}
+		now, _ := sources()
+		if now != built && now == before { // an editor saves in several steps, so the files must have been quiet for a moment
+			built = now
+			if err := d.replace(ctx); err != nil && ctx.Err() == nil {
+				d.say("the old code goes on: %v", err)
+			}
+		}
+		before = now
+	}
+}
+
+// sources returns a text that changes when a source file does, and when the last one was saved. Polling works with every editor and file system.
+func sources() (stamp string, saved time.Time) {
+	var all strings.Builder
+	_ = filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error { // a file that vanishes shows at the next look
+		name := filepath.Base(path)
+		isHidden := path != "." && name[0] == '.' || name == "node_modules"
+		switch {
+		case err == nil && isHidden && entry.IsDir():
+			return fs.SkipDir
+		case err != nil || isHidden || strings.HasSuffix(name, "_test.go"):
+		case strings.HasSuffix(name, ".go") || name == "go.mod" || name == "go.sum":
+			if info, err := entry.Info(); err == nil {
+				fmt.Fprintln(&all, path, info.Size(), info.ModTime().UnixNano())
+				if info.ModTime().After(saved) {
+					saved = info.ModTime()
+				}
+			}
+		}
+		return nil
+	})
+	return all.String(), saved
+}
+
+// replace is a rolling upgrade of a cluster of one: build, join, drain.
+func (d *dev) replace(ctx context.Context) error {
+	d.say("building")
+	begun, program := time.Now(), filepath.Join(d.builds, "v"+strconv.Itoa(d.version+1))
+	defer os.Remove(program) // a running program does not need its file
+	build := exec.CommandContext(ctx, "go", "build", "-ldflags=-w", "-o", program, ".")
+	build.Env, build.Stderr, build.WaitDelay = d.env.environ, d.env.stderr, time.Second
+	if err := build.Run(); err != nil {
+		return fmt.Errorf("go build: %w", err)
+	}
+	built := time.Now()
+	next, err := d.start(ctx, program)
+	if err != nil {
+		return err
+	}
+	d.node.Swap(next).stop()
+	d.say("the new code runs: built in %.1f s, replaced in %.1f s", built.Sub(begun).Seconds(), time.Since(built).Seconds())
+	return nil
+}

@@ -1,0 +1,146 @@
+package cli
+
+import (
+	"bytes"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"gamed/client"
+)
+
+// background runs a program until the test ends, and returns its output.
+func background(t *testing.T, dir, program string, args ...string) *buffer {
+	out := &buffer{}
+	cmd := exec.Command(program, args...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, out, out
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		cmd.Process.Signal(syscall.SIGINT)
+		defer time.AfterFunc(time.Minute, func() { cmd.Process.Kill() }).Stop()
+		if err := cmd.Wait(); err != nil || t.Failed() {
+			t.Errorf("%s: %v\n%s", args[0], err, out)
+		}
+	})
+	return out
+}
+
+// printed waits for a pattern and returns its group.
+func printed(t *testing.T, out *buffer, pattern string) string {
+	t.Helper()
+	re := regexp.MustCompile(pattern)
+	await(t, pattern, func() bool { return re.MatchString(out.String()) })
+	return re.FindStringSubmatch(out.String())[1]
+}
+
+func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "duel")
+	for _, want := range []int{exitOK, exitUsage} { // the second time it must not overwrite
+		if code, _, errs := gamed(t, "new", dir, "--source", "../.."); code != want {
+			t.Fatalf("exit code %d: %s", code, errs)
+		}
+	}
+	edit := func(old, text string) {
+		b, _ := os.ReadFile(filepath.Join(dir, "game.go"))
+		os.WriteFile(filepath.Join(dir, "game.go"), bytes.Replace(b, []byte(old), []byte(text), 1), 0o644)
+	}
+	edit("toWin = 10", "toWin = 20_000")
+	for _, args := range [][]string{{"test", "-vet=off"}, {"build", "-ldflags=-w"}} {
+		cmd := exec.CommandContext(t.Context(), "go", args...)
+		cmd.Dir = dir
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("go %s: %v\n%s", args[0], err, out)
+		}
+	}
+	out := background(t, dir, "./duel", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
+	ann, err := client.Dial(t.Context(), []string{printed(t, out, `"players":"(.*?)"`)}, client.Options{Name: "ann"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ann.Close()
+	if _, err := ann.Join(t.Context(), "duel:red"); err != nil {
+		t.Fatal(err)
+	}
+	presses, longest := int64(0), time.Duration(0)
+	pressUntil := func(said string) (player string) {
+		pace := time.Tick(25 * time.Millisecond)
+		for end, isSaid := time.Now().Add(3*time.Minute), false; !isSaid; <-pace {
+			isSaid = strings.Contains(out.String(), said)
+			begun := time.Now()
+			p, err := ann.Call(t.Context(), "duel:red", "press", nil)
+			f := p.Fields()
+			if presses++; err != nil || f.Int("presses") != presses || begun.After(end) {
+				t.Fatalf("before %q, press %d was counted as %d: %v", said, presses, f.Int("presses"), err)
+			}
+			player, longest = f.Text("player"), max(longest, time.Since(begun))
+		}
+		return player
+	}
+	edit("score{c.Player(),", "score{typo,")
+	pressUntil("the old code goes on")
+	edit("typo", `"new code"`)
+	edit("type room struct {", "type room struct {\nAdded bool")
+	if got := pressUntil("the new code runs"); got != "new code" || ann.Stats().Sessions != 1 {
+		t.Errorf("answered %q in session %d", got, ann.Stats().Sessions)
+	}
+	if longest > 2500*time.Millisecond { // a second, and a margin for a busy machine. A lost call is sent again after 3 s, and must not pass
+		t.Errorf("a press waited %v: players should resume within a second", longest)
+	}
+	t.Logf("the longest of %d presses took %v\n%s", presses, longest, out)
+}
+
+func TestThePagesOfDuelAndOdds(t *testing.T) {
+	out := background(t, t.TempDir(), "gamed", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
+	pages, players := printed(t, out, `(http\S+/)duel/`), printed(t, out, `"players":"(.*?)"`)
+	v := visit(t, pages+"duel/", 390, 640)
+	shows := func(text string) {
+		t.Helper()
+		v.until(fmt.Sprintf("(document.body.innerText + document.querySelector('canvas')?.ariaLabel).includes(%q)", text))
+	}
+	shows("You are at 100,")
+	v.do(chromedp.Evaluate[chromedp.Void](`(async () => {
+		const bob = (await import("../gamed.js")).connect("ws://` + players + `", {name: "bob"});
+		(await bob.join((await bob.call("duel:", "find")).topic)).call("move", {dx: -1});
+		dispatchEvent(new KeyboardEvent("keydown", {key: "ArrowLeft"}));
+	})()`))
+	shows("You are at 0, 166. An enemy is within reach")
+	v.do(chromedp.Click("#strike"))
+	shows("hit bob")
+	v.shot("duel")
+
+	feed, err := net.Dial("tcp", printed(t, background(t, "", "gamed", "ingest", "--listen", "127.0.0.1:0", "--addr", players), `"ingest":"(.*?)"`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer feed.Close()
+	send := func(line, want string) {
+		answer := make([]byte, 200)
+		feed.SetDeadline(time.Now().Add(time.Minute))
+		fmt.Fprintln(feed, line)
+		if n, err := feed.Read(answer); !bytes.HasPrefix(answer, []byte(want)) {
+			t.Fatalf("%s: %q, %v", line, answer[:n], err)
+		}
+	}
+	send(`{"match":"final","seq":1,"kind":"goal","minute":23}`, "ok 1")
+	v.do(chromedp.Navigate(pages + "odds/?match=final"))
+	shows("Minute 23")
+	v.do(chromedp.Click("#bets button"))
+	shows("Bet 1 stands")
+	v.shot("odds")
+	send(`{"match":"final","seq":2,"kind":"end"}`, "ok 2")
+	send(`{"match":"final","seq":3,"kind":"goal"}`, "error")
+	shows("You have won")
+	v.do(chromedp.Navigate(pages + "odds/"))
+	shows("Minute ")
+}

@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net"
+
+	"github.com/spf13/cobra"
+
+	"gamed/client"
+	"gamed/games/odds"
+)
+
+func newIngest(e *env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "ingest",
+		Short: "Open a TCP port for the match events of the game odds",
+		Long: `Takes one event per line, passes it on to the cluster, and answers "ok SEQ" when it is safe:
+
+  {"match":"final","seq":1,"kind":"goal","team":0,"minute":23}
+
+kind is clock, goal or end. seq grows within a match; old numbers are ignored. ingest logs in as a player with the role "feed", so it goes on
+when a node dies. The port itself has no authentication.`,
+		Example: `  gamed ingest --listen 127.0.0.1:7310 --addr 127.0.0.1:7300`,
+		Args:    cobra.NoArgs,
+	}
+	listen := cmd.Flags().String("listen", "127.0.0.1:7310", "`HOST:PORT` for the feed")
+	insecure := cmd.Flags().Bool("insecure", false, "listen beyond loopback, where a firewall must keep out all but the feed")
+	who := addLogin(cmd, "as", "feed")
+	cmd.RunE = action(func(*cobra.Command, []string) error {
+		opt, err := who.options()
+		if err != nil {
+			return err
+		}
+		l, err := net.Listen("tcp", *listen)
+		if err != nil {
+			return usage(fmt.Errorf("%w: choose another port with --listen", err))
+		}
+		defer l.Close()
+		if !l.Addr().(*net.TCPAddr).IP.IsLoopback() && !*insecure {
+			return usage(fmt.Errorf("--listen %s: anybody who reaches it can decide matches; use a tunnel to 127.0.0.1, or --insecure", *listen))
+		}
+		ctx, cancel := e.untilSignal()
+		defer cancel()
+		c, err := client.Dial(ctx, who.addrs, opt)
+		if err != nil {
+			return loginError(who.addrs, err)
+		}
+		defer c.Close()
+		go func() { <-c.Done(); cancel() }()
+		fmt.Fprintf(e.stdout, `{"ready":true,"ingest":%q}`+"\n", l.Addr())
+		if err := odds.Ingest(ctx, l, c); err != nil {
+			return finding(err)
+		}
+		if context.Cause(ctx) != errInterrupted {
+			return unreachable(fmt.Errorf("the cluster has ended the feed's session: %w", c.Err()))
+		}
+		return nil
+	})
+	return cmd
+}

@@ -1,0 +1,141 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/url"
+	"sort"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"gamed/internal/admin"
+)
+
+func newMembers(e *env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "members",
+		Short: "The nodes of the cluster",
+		Long:  "Shows every node: its state, where players connect, the round trip from the node asked, and what it carries.",
+		Example: `  gamed members --watch
+  gamed members --admin 10.0.0.2:7303 -o json`,
+		Args: cobra.NoArgs,
+	}
+	a, o, w := addAPI(cmd, e), addOutput(cmd), addWatch(cmd)
+	cmd.RunE = action(func(*cobra.Command, []string) error {
+		if err := a.open(); err != nil {
+			return err
+		}
+		return w.repeat(e, o, func(out io.Writer) error {
+			var list []admin.Member
+			if err := a.get("/api/v1/members", &list); err != nil {
+				return err
+			}
+			return o.print(out, list, func(out io.Writer) { printMembers(out, list) })
+		})
+	})
+	return cmd
+}
+
+func printMembers(out io.Writer, list []admin.Member) {
+	rows := make([]string, 0, len(list))
+	for _, m := range list {
+		if m.Error != "" {
+			rows = append(rows, cells("%s\t%s\t%s\t-\t%d\t-\t%s", m.Node, m.State, m.Addr, m.Partitions, m.Error))
+			continue
+		}
+		rows = append(rows, cells("%s\t%s\t%s\t%.2fms\t%d\t%d\t%s", m.Node, m.State, m.Addr, m.RTT, m.Partitions, m.Players, m.Version))
+	}
+	columns(out, "NODE\tSTATE\tPLAYERS CONNECT TO\tRTT\tPARTITIONS\tPLAYERS\tVERSION", rows)
+}
+
+func newTable(e *env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "table",
+		Short: "Which nodes own the partitions",
+		Long:  "Shows how many partitions each node owns, of how many it has a copy, and how many it is receiving; with --all every partition with its term.",
+		Args:  cobra.NoArgs,
+	}
+	a, o, w := addAPI(cmd, e), addOutput(cmd), addWatch(cmd)
+	all := cmd.Flags().Bool("all", false, "every partition")
+	cmd.RunE = action(func(*cobra.Command, []string) error {
+		if err := a.open(); err != nil {
+			return err
+		}
+		return w.repeat(e, o, func(out io.Writer) error {
+			var t admin.Table
+			if err := a.get("/api/v1/table", &t); err != nil {
+				return err
+			}
+			return o.print(out, t, func(out io.Writer) { printTable(out, t, *all) })
+		})
+	})
+	return cmd
+}
+
+func printTable(out io.Writer, t admin.Table, all bool) {
+	fmt.Fprintf(out, "term %d  hash %s  partitions %d\n", t.Term, printable(t.Hash), len(t.Partitions))
+	var rows []string
+	if all {
+		for i, p := range t.Partitions {
+			rows = append(rows, cells("%d\t%s\t%s\t%s\t%d", i, nobody(p.Owner), nobody(p.Copies...), strings.Join(p.Filling, " "), p.Term))
+		}
+		columns(out, "PARTITION\tOWNER\tCOPIES\tFILLING\tTERM", rows)
+		return
+	}
+	type count struct{ owned, copies, filling int }
+	counts := map[string]*count{}
+	of := func(node string) *count {
+		if counts[node] == nil {
+			counts[node] = &count{}
+		}
+		return counts[node]
+	}
+	for _, p := range t.Partitions {
+		of(p.Owner).owned++
+		for _, node := range p.Copies {
+			of(node).copies++
+		}
+		for _, node := range p.Filling {
+			of(node).filling++
+		}
+	}
+	for node, c := range counts {
+		rows = append(rows, cells("%s\t%d\t%d\t%d", nobody(node), c.owned, c.copies, c.filling))
+	}
+	sort.Strings(rows)
+	columns(out, "NODE\tOWNS\tCOPIES\tFILLING", rows)
+}
+
+// nobody formats names of nodes. If there are none, it says so, because an empty cell would look like a mistake.
+func nobody(nodes ...string) string {
+	return cmp.Or(strings.Join(nodes, " "), "(nobody)")
+}
+
+func newLocate(e *env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "locate KEY",
+		Short: "Where a player or a room lives",
+		Long:  "Shows partition, owner, copies and fencing token of a key. Keys are player/NAME and GAME/ID, such as trivia/friday.",
+		Example: `  gamed locate player/ann
+  gamed locate chat/lobby -o json`,
+		Args: exactly,
+	}
+	a, o, w := addAPI(cmd, e), addOutput(cmd), addWatch(cmd)
+	cmd.RunE = action(func(_ *cobra.Command, args []string) error {
+		if err := a.open(); err != nil {
+			return err
+		}
+		return w.repeat(e, o, func(out io.Writer) error {
+			var l admin.Location
+			if err := a.get("/api/v1/locate?key="+url.QueryEscape(args[0]), &l); err != nil {
+				return err
+			}
+			return o.print(out, l, func(out io.Writer) {
+				columns(out, "PARTITION\tOWNER\tCOPIES\tTERM", []string{cells("%d\t%s\t%s\t%d", l.Partition, nobody(l.Owner), nobody(l.Copies...), l.Term)})
+			})
+		})
+	})
+	return cmd
+}

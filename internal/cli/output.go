@@ -1,0 +1,206 @@
+package cli
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"text/tabwriter"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+)
+
+// output is the flag -o of a command.
+type output struct {
+	format string
+	forms  []string
+}
+
+func addOutput(cmd *cobra.Command, forms ...string) *output {
+	o := &output{forms: append([]string{"text", "json"}, forms...)}
+	cmd.Flags().StringVarP(&o.format, "output", "o", "text", "form of the answer: `"+strings.Join(o.forms, "|")+"`")
+	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(o.forms, cobra.ShellCompDirectiveNoFileComp))
+	return o
+}
+
+// check refuses a format that the command does not support.
+func (o *output) check() error {
+	if !slices.Contains(o.forms, o.format) {
+		return usage(fmt.Errorf("--output %q: want %s", o.format, strings.Join(o.forms, " or ")))
+	}
+	return nil
+}
+
+// print writes v as JSON, or calls text to write it for people.
+func (o *output) print(w io.Writer, v any, text func(io.Writer)) error {
+	if o.format == "json" {
+		return printJSON(w, v)
+	}
+	text(plainWriter{w})
+	return nil
+}
+
+// printJSON writes v as one line.
+func printJSON(w io.Writer, v any) error {
+	var b bytes.Buffer
+	enc := json.NewEncoder(&b)
+	enc.SetEscapeHTML(false)
+	err := enc.Encode(v)
+	if err == nil {
+		_, err = w.Write(escapeJSON(b.Bytes()))
+	}
+	if err != nil {
+		return fmt.Errorf("write answer: %w", err)
+	}
+	return nil
+}
+
+// Operators see texts in their terminals that strangers have chosen. Players choose topics and events; whoever has the gossip key chooses
+// addresses and versions. Control characters in them could move the cursor, change the window's title, and on some terminals even type
+// commands. So they are removed.
+
+// controls reports whether a terminal may act on a character instead of showing it. That includes characters that change the direction of
+// writing, because they make one text look like another.
+func controls(r rune) bool {
+	return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) || r == '\u2028' || r == '\u2029'
+}
+
+// printable replaces control characters by spaces, so that a text is harmless for a terminal and stays in its line.
+func printable(s string) string {
+	return strings.Map(func(r rune) rune {
+		if controls(r) {
+			return ' '
+		}
+		return r
+	}, s)
+}
+
+// cells formats one row for columns. Control characters in its texts are replaced, so that no text can start a new cell or row.
+func cells(format string, args ...any) string {
+	for i, a := range args {
+		if s, ok := a.(string); ok {
+			args[i] = printable(s)
+		}
+	}
+	return fmt.Sprintf(format, args...)
+}
+
+// plainWriter replaces all control characters except newlines and tabs by spaces. Commands print their text through it.
+type plainWriter struct{ io.Writer }
+
+func (w plainWriter) Write(b []byte) (int, error) {
+	clean := bytes.Map(func(r rune) rune {
+		if r != '\n' && r != '\t' && controls(r) {
+			return ' '
+		}
+		return r
+	}, b)
+	if _, err := w.Writer.Write(clean); err != nil {
+		return 0, err
+	}
+	return len(b), nil
+}
+
+// escapeJSON escapes the control characters that JSON allows in texts. For a program the JSON stays the same, and for a terminal it is
+// harmless.
+func escapeJSON(b []byte) []byte {
+	if !bytes.ContainsFunc(b, func(r rune) bool { return r != '\n' && controls(r) }) {
+		return b
+	}
+	var out []byte
+	for _, r := range string(b) {
+		if r != '\n' && controls(r) {
+			out = fmt.Appendf(out, "\\u%04x", r)
+			continue
+		}
+		out = utf8.AppendRune(out, r)
+	}
+	return out
+}
+
+// columns writes a heading and rows as an aligned table. Cells are separated by tabs. Make rows with the function cells.
+func columns(w io.Writer, heading string, rows []string) {
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(tw, heading)
+	for _, r := range rows {
+		fmt.Fprintln(tw, r)
+	}
+	_ = tw.Flush()
+}
+
+// watching is the flag --watch, which repeats a command.
+type watching struct{ every time.Duration }
+
+func addWatch(cmd *cobra.Command) *watching {
+	w := &watching{}
+	cmd.Flags().DurationVarP(&w.every, "watch", "w", 0, "show it again every `TIME` (without a value: 2s) until interrupted")
+	cmd.Flags().Lookup("watch").NoOptDefVal = "2s"
+	return w
+}
+
+// repeat calls f once, or with --watch again and again until the first signal. f writes to out. A terminal is cleared before each time.
+func (w *watching) repeat(e *env, o *output, f func(out io.Writer) error) error {
+	if err := o.check(); err != nil {
+		return err
+	}
+	if w.every == 0 {
+		return f(e.stdout)
+	}
+	if w.every < 100*time.Millisecond {
+		return usage(fmt.Errorf("--watch %v: want at least 100ms", w.every))
+	}
+	ctx, cancel := e.untilSignal()
+	defer cancel()
+	tick := time.NewTicker(w.every)
+	defer tick.Stop()
+	for {
+		var page strings.Builder
+		if o.format == "text" && isTerminal(e.stdout) {
+			page.WriteString(clearScreen)
+		}
+		if err := f(&page); err != nil {
+			return err
+		}
+		if _, err := io.WriteString(e.stdout, page.String()); err != nil {
+			return fmt.Errorf("write answer: %w", err)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+	}
+}
+
+const clearScreen = "\x1b[H\x1b[2J"
+
+// isTerminal reports whether w is a terminal.
+func isTerminal(w any) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	if err != nil || info.Mode()&os.ModeCharDevice == 0 {
+		return false
+	}
+	null, err := os.Stat(os.DevNull)
+	return err != nil || !os.SameFile(info, null)
+}
+
+// closed reports whether w is a terminal that has been closed. A program that was started in it should then end too.
+func closed(w any) bool {
+	if !isTerminal(w) {
+		return false
+	}
+	_, err := w.(*os.File).Write(nil)
+	return errors.Is(err, syscall.EIO)
+}

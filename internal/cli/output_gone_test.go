@@ -1,0 +1,83 @@
+package cli
+
+import (
+	"net"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// Whatever happens to the programs that read its output, a node continues, accepts players and ends with exit code 0.
+func TestANodeNeedsNoReaders(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	gone := func() *os.File { // a pipe whose reader has ended
+		r, w, err := os.Pipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Close()
+		return w
+	}
+	stuck := func() *os.File { // a full pipe whose reader does not read
+		r, w, err := os.Pipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { r.Close() })
+		if _, err := w.Write(make([]byte, 65536)); err != nil {
+			t.Fatal(err)
+		}
+		return w
+	}
+	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, file := range map[string]*os.File{"gone": gone(), "stuck": stuck(), "full disk": full} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			port := freePort(t)
+			cmd := exec.CommandContext(t.Context(), "gamed", "serve", "--node", "quiet", "--listen", port, "--mesh", "127.0.0.1:0", "--gossip", "127.0.0.1:0", "--admin", "127.0.0.1:0")
+			cmd.Stdout, cmd.Stderr = file, file
+			if err := cmd.Start(); err != nil {
+				t.Fatal(err)
+			}
+			_ = file.Close()
+			answer := make([]byte, 1024)
+			await(t, "a login", func() bool {
+				c, err := net.DialTimeout("tcp", port, time.Second)
+				if err != nil {
+					return false
+				}
+				defer c.Close()
+				_ = cmd.Process.Signal(syscall.SIGHUP) // makes the node write to its log
+				_ = c.SetDeadline(time.Now().Add(5 * time.Second))
+				if _, err := c.Write([]byte(`[1,{"v":1,"name":"ann"}]` + "\n")); err != nil {
+					return false
+				}
+				n, _ := c.Read(answer)
+				return strings.HasPrefix(string(answer[:n]), "[2,")
+			})
+			_ = cmd.Process.Signal(syscall.SIGTERM)
+			if err := cmd.Wait(); err != nil {
+				t.Errorf("the node ended with %v", err)
+			}
+		})
+	}
+}
+
+// freePort returns an address that was free a moment ago. It is needed because a node without output cannot say which port it has picked.
+func freePort(t *testing.T) string {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.15.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	return l.Addr().String()
+}

@@ -1,0 +1,59 @@
+package cli
+
+import (
+	"context"
+	"log/slog"
+
+	"gamed/game"
+	"gamed/internal/config"
+)
+
+// server is a node as the commands see it. startNode returns a real one; tests have their own.
+type server interface {
+	// Run serves until ctx ends and then drains the node, for at most the configured time. The error says why the node failed, or what
+	// the drain could not finish.
+	Run(ctx context.Context) error
+	// Reload reads keys, certificates and tokens again. If a file is broken, the old secret stays in use.
+	Reload() error
+	// Kill ends the node as kill -9 would. Run then returns.
+	Kill()
+	Ready() (ok bool, reasons []string)
+	Addrs() addrs
+	// Cut stops all traffic between this node and another one, or allows it again.
+	Cut(name string, on bool)
+	// Forget gives up a missing node.
+	Forget(ctx context.Context, name string) error
+	// View returns the table that the node has.
+	View() view
+}
+
+// addrs is the first line that `gamed serve` prints.
+type addrs struct {
+	Ready   bool   `json:"ready"`
+	Node    string `json:"node"`
+	Players string `json:"players"`
+	Mesh    string `json:"mesh"`
+	Gossip  string `json:"gossip"`
+	Admin   string `json:"admin"`
+}
+
+// view is a summary of a node's table. Equal tables have equal hashes.
+type view struct {
+	Term     uint64
+	Hash     uint64
+	Owned    map[string]int // number of partitions of each node
+	Owner    []string       // owner of each partition; "" if there is none
+	Copied   int            // number of partitions with a copy
+	Degraded bool
+	Merging  bool     // a node may still have commands from the other side of a split
+	Missing  []string // nodes that were in the table and are neither drained nor forgotten
+}
+
+// nodeOptions are the arguments of startNode.
+type nodeOptions struct {
+	Config config.Config
+	Games  []game.Game
+	Log    *slog.Logger
+
+	LogDropped func() uint64 // returns how many log lines were lost; may be nil
+}

@@ -1,0 +1,184 @@
+package tasks
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"gamed/game"
+	"gamed/internal/envelope"
+	"gamed/internal/shard/actor"
+	"gamed/protocol"
+)
+
+// asker has a pool with one game, "x", and the answers that the pool sent.
+type asker struct {
+	*Pool
+	mu      sync.Mutex // guards answers
+	answers map[uint64]protocol.Code
+	dead    atomic.Int64
+	ref     uint64
+}
+
+// pool calls f with a pool for these tasks in a synctest bubble.
+func pool(t *testing.T, list map[string]*game.Task, f func(a *asker)) {
+	t.Helper()
+	synctest.Test(t, func(*testing.T) {
+		a := &asker{answers: map[uint64]protocol.Code{}}
+		a.Pool = New(Options{Games: map[string]*game.Game{"x": {Name: "x", Tasks: list}}, Log: slog.New(slog.DiscardHandler),
+			Dead: func(actor.DeadLetter) { a.dead.Add(1) }, Answer: func(e *envelope.Envelope) error {
+				a.mu.Lock()
+				defer a.mu.Unlock()
+				a.answers[e.Ref] = protocol.Code(e.Event)
+				return nil
+			}})
+		defer a.Close()
+		f(a)
+	})
+}
+
+// begin begins a task, and returns its ref.
+func (a *asker) begin(name string) uint64 {
+	a.ref++
+	a.Handle(&envelope.Envelope{Kind: envelope.Task, Key: "player/ann", Ref: a.ref, Topic: "x:", Event: name})
+	synctest.Wait()
+	return a.ref
+}
+
+// answer returns the code of a task's answer; "": there is none yet.
+func (a *asker) answer(ref uint64) protocol.Code {
+	synctest.Wait()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.answers[ref]
+}
+
+// A task that failed and waits for its next try does not delay other tasks.
+func TestARetryHoldsNobodyUp(t *testing.T) {
+	fail := atomic.Bool{}
+	run := func(context.Context, game.Payload) (game.Payload, error) {
+		if fail.Load() {
+			return nil, errors.New("no")
+		}
+		return nil, nil
+	}
+	pool(t, map[string]*game.Task{"call": {Run: run, Tries: 2, Pause: 10 * time.Second, PerSecond: 10}}, func(a *asker) {
+		fail.Store(true)
+		first := a.begin("call")
+		fail.Store(false)
+		second := a.begin("call")
+		time.Sleep(100 * time.Millisecond)
+		if a.answer(second) != protocol.CodeOK {
+			t.Error("a task waits for the pause of another")
+		}
+		if time.Sleep(10 * time.Second); a.answer(first) != protocol.CodeOK {
+			t.Error("not tried again")
+		}
+	})
+}
+
+// A task is refused if its turn would come only when nobody waits for it any more.
+func TestARateLimitedQueueIsBoundedInTime(t *testing.T) {
+	var begun atomic.Int64
+	run := func(context.Context, game.Payload) (game.Payload, error) { begun.Add(1); return nil, nil }
+	pool(t, map[string]*game.Task{"slow": {Run: run, PerSecond: 1}}, func(a *asker) {
+		for range 31 {
+			if err := a.Room("x:", "slow"); err != nil {
+				t.Fatal(err)
+			}
+			a.begin("slow")
+		}
+		if err := a.Room("x:", "slow"); !errors.Is(err, game.ErrTasks) {
+			t.Errorf("room for one more: %v", err)
+		}
+		if a.answer(a.begin("slow")) != protocol.CodeBusy {
+			t.Error("one more was taken")
+		}
+		if time.Sleep(a.Limit("x:", "slow")); begun.Load() != 31 {
+			t.Errorf("%d begun", begun.Load())
+		}
+	})
+}
+
+// If tasks never return, their own part gets an error after their timeout. Other tasks are not affected, because they get the places.
+func TestTasksThatNeverReturn(t *testing.T) {
+	end := make(chan struct{})
+	deaf := func(context.Context, game.Payload) (game.Payload, error) { <-end; return nil, nil }
+	quick := func(context.Context, game.Payload) (game.Payload, error) { return nil, nil }
+	pool(t, map[string]*game.Task{"deaf": {Run: deaf, Timeout: time.Second, Tries: 3}, "quick": {Run: quick}}, func(a *asker) {
+		end = make(chan struct{}) // a channel that belongs to the bubble
+		for range maxRunning {
+			a.begin("deaf")
+		}
+		late := a.begin("quick")
+		if a.answer(late) != "" {
+			t.Fatal("more run than may")
+		}
+		time.Sleep(time.Second + lateness)
+		if a.answer(1) != protocol.CodeUnavailable || a.answer(late) != protocol.CodeOK || a.dead.Load() != maxRunning {
+			t.Errorf("after their timeout: %q, of another %q, %d dead letters", a.answer(1), a.answer(late), a.dead.Load())
+		}
+		if _, running, ended := a.load(); running != 0 || ended != maxRunning+1 {
+			t.Errorf("%d run, %d have ended", running, ended)
+		}
+		close(end)
+		if synctest.Wait(); a.answer(1) != protocol.CodeUnavailable {
+			t.Error("answered twice")
+		}
+		if _, running, ended := a.load(); running != 0 || ended != maxRunning+1 {
+			t.Errorf("when they returned after all: %d run, %d have ended", running, ended)
+		}
+	})
+}
+
+// The number of tasks that are left behind is bounded too.
+func TestTasksLeftBehindAreBounded(t *testing.T) {
+	var end chan struct{}
+	deaf := func(context.Context, game.Payload) (game.Payload, error) { <-end; return nil, nil }
+	pool(t, map[string]*game.Task{"deaf": {Run: deaf, Timeout: time.Second}}, func(a *asker) {
+		end = make(chan struct{})
+		for range maxLeft/maxRunning + 5 {
+			for range maxRunning {
+				a.begin("deaf")
+			}
+			time.Sleep(time.Second + lateness)
+		}
+		if _, running, _ := a.load(); running != maxRunning {
+			t.Errorf("%d run", running)
+		}
+		close(end)
+		synctest.Wait()
+		if _, running, _ := a.load(); running != 0 {
+			t.Errorf("%d run at the end", running)
+		}
+	})
+}
+
+// A task envelope without a name ends the task with this ref, whether it runs or waits.
+func TestATaskIsEnded(t *testing.T) {
+	var begun, ended atomic.Int64
+	run := func(ctx context.Context, _ game.Payload) (game.Payload, error) {
+		begun.Add(1)
+		<-ctx.Done()
+		ended.Add(1)
+		return nil, ctx.Err()
+	}
+	pool(t, map[string]*game.Task{"long": {Run: run, PerSecond: 1}}, func(a *asker) {
+		runs, waits := a.begin("long"), a.begin("long")
+		other := a.begin("long")
+		for _, ref := range []uint64{runs, waits} {
+			a.Handle(&envelope.Envelope{Kind: envelope.Task, Key: "player/ann", Ref: ref})
+		}
+		if time.Sleep(5 * time.Second); begun.Load() != 2 || ended.Load() != 1 {
+			t.Errorf("%d begun, %d ended", begun.Load(), ended.Load())
+		}
+		if a.answer(runs) != "" || a.answer(waits) != "" || a.answer(other) != "" {
+			t.Errorf("told %v", a.answers)
+		}
+	})
+}

@@ -1,0 +1,162 @@
+// Package limit bounds the connections of a port whose clients are not authenticated yet.
+//
+// Refusing new connections when a port is full would let silent ones keep everybody out. So a new connection always gets a place. To
+// make room, the address with the most connections loses its oldest one. An honest client needs its place only for milliseconds, and a
+// flood from one address evicts only its own connections.
+//
+//	places := limit.NewPlaces(256, 64)
+//	for {
+//		c, err := listener.Accept()
+//		…
+//		place := places.Take(c) // may close another connection
+//		go func() {
+//			defer place.Release()
+//			handshake(c)
+//		}()
+//	}
+package limit
+
+import (
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+)
+
+// Places counts the connections of one port. Its methods may be called from any goroutine.
+type Places struct {
+	total, perAddr int
+
+	evicted atomic.Uint64
+
+	mu    sync.Mutex // guards what follows, and kept of all places
+	taken []*Place   // the oldest first
+	count map[netip.Addr]int
+}
+
+// Place is the slot of one connection.
+type Place struct {
+	of      *Places
+	conn    net.Conn
+	addr    netip.Addr
+	kept    int
+	evicted atomic.Bool
+}
+
+// NewPlaces makes total places, of which one address gets perAddr.
+func NewPlaces(total, perAddr int) *Places {
+	return &Places{total: total, perAddr: perAddr, count: map[netip.Addr]int{}}
+}
+
+// Take gives a connection a place, and closes another one if there are too many. If all others are kept, it closes c.
+func (p *Places) Take(c net.Conn) *Place {
+	n := &Place{of: p, conn: c, addr: addrOf(c)}
+	p.mu.Lock()
+	p.taken = append(p.taken, n)
+	p.count[n.addr]++
+	var out *Place
+	switch {
+	case p.count[n.addr] > p.perAddr:
+		out = p.oldest(n.addr)
+	case len(p.taken) > p.total:
+		out = p.oldest(p.crowded())
+	}
+	if out != nil {
+		p.drop(out)
+	}
+	p.mu.Unlock()
+	if out != nil {
+		p.evicted.Add(1)
+		out.evicted.Store(true)
+		_ = out.conn.Close()
+	}
+	return n
+}
+
+// crowded is the address with the most connections that may be closed. Places.mu must be held.
+func (p *Places) crowded() (most netip.Addr) {
+	free := map[netip.Addr]int{}
+	for _, n := range p.taken {
+		if n.kept > 0 {
+			continue
+		}
+		if free[n.addr]++; free[n.addr] > free[most] {
+			most = n.addr
+		}
+	}
+	return most
+}
+
+// oldest is the oldest connection of an address that may be closed. The newest place of all is never kept, so there is one. Places.mu
+// must be held.
+func (p *Places) oldest(a netip.Addr) *Place {
+	for _, n := range p.taken {
+		if n.addr == a && n.kept == 0 {
+			return n
+		}
+	}
+	return p.taken[len(p.taken)-1]
+}
+
+// drop forgets a place, if it is still taken. Places.mu must be held.
+func (p *Places) drop(n *Place) {
+	for i, other := range p.taken {
+		if other != n {
+			continue
+		}
+		p.taken = append(p.taken[:i], p.taken[i+1:]...)
+		if p.count[n.addr]--; p.count[n.addr] == 0 {
+			delete(p.count, n.addr)
+		}
+		return
+	}
+}
+
+// Open is how many places are taken.
+func (p *Places) Open() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.taken)
+}
+
+// Evicted is how many connections were closed to make room.
+func (p *Places) Evicted() uint64 { return p.evicted.Load() }
+
+// Release gives the place back. It may be called again.
+func (n *Place) Release() {
+	n.of.mu.Lock()
+	defer n.of.mu.Unlock()
+	n.of.drop(n)
+}
+
+// Keep protects the connection from being closed for others, until it is called with false. Use it while an authenticated client is
+// being served.
+func (n *Place) Keep(on bool) {
+	n.of.mu.Lock()
+	defer n.of.mu.Unlock()
+	if on {
+		n.kept++
+	} else {
+		n.kept--
+	}
+}
+
+// Evicted reports whether the connection was closed to make room.
+func (n *Place) Evicted() bool { return n.evicted.Load() }
+
+// addrOf is the remote address as it counts: an IPv6 client owns a whole /64.
+func addrOf(c net.Conn) netip.Addr {
+	from, err := netip.ParseAddrPort(c.RemoteAddr().String())
+	if err != nil {
+		return netip.Addr{}
+	}
+	a := from.Addr().Unmap().WithZone("")
+	if a.Is4() {
+		return a
+	}
+	p, err := a.Prefix(64)
+	if err != nil {
+		return a
+	}
+	return p.Addr()
+}

@@ -1,0 +1,90 @@
+package limit
+
+import (
+	"fmt"
+	"net"
+	"testing"
+)
+
+// conn is a connection from an address.
+type conn struct {
+	net.Conn
+	from   string
+	closed bool
+}
+
+func (c *conn) RemoteAddr() net.Addr { a, _ := net.ResolveTCPAddr("tcp", c.from); return a }
+func (c *conn) Close() error         { c.closed = true; return nil }
+
+func take(p *Places, count int, from string) (conns []*conn, places []*Place) {
+	for i := range count {
+		c := &conn{from: net.JoinHostPort(from, fmt.Sprint(1000+i))}
+		conns, places = append(conns, c), append(places, p.Take(c))
+	}
+	return conns, places
+}
+
+func open(conns []*conn) (n int) {
+	for _, c := range conns {
+		if !c.closed {
+			n++
+		}
+	}
+	return n
+}
+
+// A crowd displaces itself: first up to its address' share, then the address with the most makes room. Nobody is refused.
+func TestCrowd(t *testing.T) {
+	p := NewPlaces(10, 6)
+	honest, _ := take(p, 2, "10.0.0.1")
+	crowd, _ := take(p, 1000, "10.0.0.2")
+	if open(honest) != 2 || open(crowd) != 6 || crowd[999].closed {
+		t.Fatalf("%d honest and %d of the crowd are open", open(honest), open(crowd))
+	}
+	late, _ := take(p, 3, "10.0.0.3")
+	if open(honest) != 2 || open(crowd) != 5 || open(late) != 3 || p.Open() != 10 {
+		t.Fatalf("%d honest, %d late and %d of the crowd are open", open(honest), open(late), open(crowd))
+	}
+	if p.Evicted() != 995 {
+		t.Errorf("%d were closed", p.Evicted())
+	}
+}
+
+// All addresses of an IPv6 network of 64 bits are one client's.
+func TestIPv6(t *testing.T) {
+	p := NewPlaces(100, 2)
+	var all []*conn
+	for i := range 10 {
+		c, _ := take(p, 1, fmt.Sprintf("2001:db8:0:1::%d", i))
+		all = append(all, c...)
+	}
+	other, _ := take(p, 1, "2001:db8:0:2::1")
+	if open(all) != 2 || open(other) != 1 {
+		t.Errorf("%d of one network are open, %d of another", open(all), open(other))
+	}
+}
+
+// Connections that are kept stay; when there are only such, the new one has to go.
+func TestKeep(t *testing.T) {
+	p := NewPlaces(3, 3)
+	conns, places := take(p, 3, "10.0.0.1")
+	for _, n := range places {
+		n.Keep(true)
+	}
+	late, evicted := take(p, 1, "10.0.0.2")
+	if open(conns) != 3 || !late[0].closed || !evicted[0].Evicted() {
+		t.Fatalf("%d kept connections are open, the new one is closed: %v", open(conns), late[0].closed)
+	}
+	places[1].Keep(false)
+	late, _ = take(p, 1, "10.0.0.2")
+	if !conns[1].closed || late[0].closed {
+		t.Error("the one that is not kept any more did not make room")
+	}
+	for _, n := range places {
+		n.Release()
+		n.Release()
+	}
+	if p.Open() != 1 {
+		t.Errorf("%d places are taken", p.Open())
+	}
+}

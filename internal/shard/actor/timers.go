@@ -1,0 +1,185 @@
+package actor
+
+import (
+	"slices"
+	"time"
+
+	"gamed/internal/cluster/clock"
+	"gamed/protocol"
+)
+
+// Timers has an entity's named timers. The zero value is empty. It belongs to one goroutine. An entity has only a few timers, so a plain
+// list is enough.
+type Timers struct{ list []Timer }
+
+// Timer is a named point in time.
+type Timer struct {
+	Scope, Name string // Scope: the topic of the part it belongs to
+	At          time.Time
+	Period      time.Duration // of Expiry and Tick
+}
+
+// The names of the runtime's own timers. Games cannot use them, because their names are valid text.
+const (
+	Expiry = "\xff" // ends a part's state when the part has been idle for its period
+	Tick   = "\xfe" // rings once in each period
+)
+
+// SetPeriod sets a timer that rings after a period, and remembers the period. If that is 0 or less, it cancels the timer.
+func (t *Timers) SetPeriod(scope, name string, now time.Time, period time.Duration) {
+	if t.Cancel(scope, name); period > 0 {
+		t.list = append(t.list, Timer{scope, name, now.Add(period), period})
+	}
+}
+
+// Period returns the period of a timer; 0: it has none, or is not set.
+func (t *Timers) Period(scope, name string) time.Duration {
+	for i := range t.list {
+		if t.list[i].Scope == scope && t.list[i].Name == name {
+			return t.list[i].Period
+		}
+	}
+	return 0
+}
+
+// Repeat sets a timer that Due returned to its next time after now. The timer keeps its rhythm, however late it was handled.
+func (t *Timers) Repeat(due Timer, now time.Time) {
+	if due.Period > 0 {
+		due.At = now.Add(due.Period - now.Sub(due.At)%due.Period)
+		t.list = append(t.list, due)
+	}
+}
+
+// Touch postpones the expiry of a scope, because a message has come. It reports whether the timers have to be saved. It adds a sixteenth of the
+// period, so that most messages need no saving.
+func (t *Timers) Touch(scope string, now time.Time) bool {
+	for i := range t.list {
+		if e := &t.list[i]; e.Name == Expiry && e.Scope == scope && e.At.After(now) && e.At.Sub(now) < e.Period {
+			e.At = now.Add(e.Period).Add(e.Period / 16)
+			return true
+		}
+	}
+	return false
+}
+
+// CancelAll removes the timers of a scope.
+func (t *Timers) CancelAll(scope string) {
+	t.list = slices.DeleteFunc(t.list, func(e Timer) bool { return e.Scope == scope })
+}
+
+// Set sets or replaces a timer.
+func (t *Timers) Set(scope, name string, at time.Time) {
+	for i := range t.list {
+		if t.list[i].Scope == scope && t.list[i].Name == name {
+			t.list[i].At = at
+			return
+		}
+	}
+	t.list = append(t.list, Timer{scope, name, at, 0})
+}
+
+// Cancel removes a timer.
+func (t *Timers) Cancel(scope, name string) {
+	for i := range t.list {
+		if t.list[i].Scope == scope && t.list[i].Name == name {
+			t.list = append(t.list[:i], t.list[i+1:]...)
+			return
+		}
+	}
+}
+
+// Due removes and returns the earliest timer that is due.
+func (t *Timers) Due(now time.Time) (Timer, bool) {
+	i := t.first()
+	if i < 0 || t.list[i].At.After(now) {
+		return Timer{}, false
+	}
+	due := t.list[i]
+	t.list = append(t.list[:i], t.list[i+1:]...)
+	return due, true
+}
+
+// Next returns when the earliest timer is due; false if there is none.
+func (t *Timers) Next() (time.Time, bool) {
+	i := t.first()
+	if i < 0 {
+		return time.Time{}, false
+	}
+	return t.list[i].At, true
+}
+
+// Len returns the number of timers.
+func (t *Timers) Len() int { return len(t.list) }
+
+// InScope reports whether a timer of this scope is set.
+func (t *Timers) InScope(scope string) bool {
+	for i := range t.list {
+		if t.list[i].Scope == scope {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *Timers) first() int {
+	best := -1
+	for i := range t.list {
+		if best < 0 || t.list[i].At.Before(t.list[best].At) {
+			best = i
+		}
+	}
+	return best
+}
+
+// Append encodes the timers for another node. It uses the cluster's clock, because the other machine's own clock may be wrong. Fractions
+// of a millisecond are rounded up: after a move a timer may ring late, but never early.
+func (t *Timers) Append(dst []byte, c *clock.Clock) []byte {
+	for _, e := range t.list {
+		dst = protocol.AppendStr(dst, e.Scope)
+		dst = protocol.AppendStr(dst, e.Name)
+		dst = protocol.AppendInt(dst, c.Of(e.At).Add(time.Millisecond-1).UnixMilli())
+		if e.Period > 0 {
+			dst = protocol.AppendInt(dst, int64(e.Period))
+		}
+	}
+	return dst
+}
+
+// ParseTimers reads what Append wrote. now is the present time on this machine, by converts it to the cluster's time. If the bytes are
+// damaged, it returns the timers before the damage.
+func ParseTimers(b []byte, now time.Time, by *clock.Clock) (t Timers) {
+	c := protocol.NewCursor(b)
+	for len(c.Rest()) > 0 {
+		scope, ok1 := c.Text()
+		name, ok2 := c.Text()
+		at, ok3 := c.Int()
+		if !ok1 || !ok2 || !ok3 {
+			return t
+		}
+		in := time.UnixMilli(at).Sub(by.Of(now).Round(0)) // the difference saturates at ±292 years
+		period, _ := c.Int()                              // most timers have none
+		t.list = append(t.list, Timer{string(scope), string(name), now.Add(in), time.Duration(period)})
+	}
+	return t
+}
+
+// Each calls f with every timer, in no particular order.
+func (t *Timers) Each(f func(Timer)) {
+	for _, e := range t.list {
+		f(e)
+	}
+}
+
+// Names returns the names of the game's timers in a scope, sorted.
+func (t *Timers) Names(scope string) (names []string) {
+	for _, e := range t.list {
+		if e.Scope == scope && e.Name != Expiry && e.Name != Tick {
+			names = append(names, e.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// TimersSection is the section of an entity's state that has what Timers.Append wrote.
+const TimersSection = "t"

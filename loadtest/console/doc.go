@@ -1,5 +1,0 @@
-// Package console tests the operators' web page in a real browser, with a cluster of real nodes. It contains only tests:
-//
-//	go test ./loadtest/console                              # needs Chromium: apt install chromium
-//	go test ./loadtest/console -screenshots /tmp/pictures   # also saves a picture of the page in each state
-package console

@@ -1,0 +1,74 @@
+package conformance
+
+import (
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+	"github.com/gobwas/ws"
+	"github.com/gobwas/ws/wsutil"
+)
+
+// browserPage runs the JavaScript driver in a web page. A WebSocket carries commands and reports between the page and the test.
+const browserPage = `<!doctype html><script type="module">
+import { driver } from "./driver.js";
+const control = new WebSocket("ws://" + location.host + "/control");
+const command = driver((what) => control.send(JSON.stringify(what)));
+control.onmessage = (message) => command(JSON.parse(message.data));
+</script>`
+
+// browser starts a headless Chromium with the driver in it.
+func browser(t *testing.T) *Driver {
+	t.Helper()
+	chromium := need(t, "chromium", "chromium")
+	connected := make(chan net.Conn, 1)
+	files := http.NewServeMux()
+	files.Handle("/", http.FileServer(http.Dir("../../clients/js")))
+	files.HandleFunc("/page", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/html")
+		_, _ = io.WriteString(w, browserPage)
+	})
+	files.HandleFunc("/control", func(w http.ResponseWriter, r *http.Request) {
+		if conn, _, _, err := ws.UpgradeHTTP(r, w); err == nil {
+			connected <- conn
+		}
+	})
+	server := httptest.NewServer(files)
+	t.Cleanup(server.Close)
+	ctx, cancel := chromedp.NewContext(t.Context(), chromedp.WithAllocatorOptions(chromedp.ExecPath(chromium), chromedp.NoSandbox, chromedp.DisableGPU))
+	t.Cleanup(cancel)
+	if err := chromedp.Do(ctx, chromedp.Navigate(server.URL+"/page")); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case conn := <-connected:
+		out, lines := io.Pipe()
+		go func() {
+			for {
+				text, err := wsutil.ReadClientText(conn)
+				if err != nil {
+					_ = lines.CloseWithError(err)
+					return
+				}
+				_, _ = lines.Write(append(text, '\n'))
+			}
+		}()
+		d := NewDriver(pageInput{conn}, out, func() error { return nil })
+		t.Cleanup(func() { d.Close() })
+		return d
+	case <-time.After(30 * time.Second):
+		t.Fatal("the page does not load in Chromium")
+		return nil
+	}
+}
+
+// pageInput sends each line as one WebSocket message.
+type pageInput struct{ net.Conn }
+
+func (p pageInput) Write(line []byte) (int, error) {
+	return len(line), wsutil.WriteServerText(p.Conn, line)
+}

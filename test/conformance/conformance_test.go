@@ -1,0 +1,127 @@
+package conformance
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// library says how the suite starts a client library.
+type library struct {
+	name   string
+	prefix string // prefix of the addresses
+	start  func(t *testing.T) *Driver
+}
+
+func libraries() []library {
+	all := []library{
+		{name: "go", start: goDriver},
+		{name: "python", start: func(t *testing.T) *Driver {
+			return program(t, need(t, "python3", "python3"), "../../clients/python/driver.py")
+		}},
+		{name: "js", start: func(t *testing.T) *Driver {
+			return program(t, need(t, "node", "nodejs"), "../../clients/js/driver.js")
+		}},
+		{name: "browser", prefix: "ws://", start: browser},
+		{name: "csharp", start: func(t *testing.T) *Driver {
+			mcs, mono := need(t, "mcs", "mono-mcs"), need(t, "mono", "mono-runtime")
+			exe := filepath.Join(t.TempDir(), "driver.exe")
+			out, err := exec.CommandContext(t.Context(), mcs, "-langversion:7", "-warnaserror", "-main:Driver", "-out:"+exe,
+				"../../clients/csharp/Driver.cs", "../../clients/csharp/Example.cs", "../../clients/csharp/Gamed.cs").CombinedOutput()
+			if err != nil {
+				t.Fatalf("%v\n%s", err, out)
+			}
+			return program(t, mono, exe)
+		}},
+	}
+	if command := strings.Fields(os.Getenv("GAMED_DRIVER")); len(command) > 0 {
+		all = append(all, library{name: "own", prefix: os.Getenv("GAMED_DRIVER_SCHEME"), start: func(t *testing.T) *Driver {
+			return program(t, command[0], command[1:]...)
+		}})
+	}
+	return all
+}
+
+// TestLibraries plays every transcript with every library. They run in parallel, because they mostly wait.
+func TestLibraries(t *testing.T) {
+	t.Parallel()
+	files, err := filepath.Glob("transcripts/*.txt")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no transcripts: %v", err)
+	}
+	var scripts []Script
+	for _, file := range files {
+		s, err := Load(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		scripts = append(scripts, s)
+	}
+	suite := t
+	var all sync.WaitGroup
+	defer all.Wait()
+	for _, lib := range libraries() {
+		together(t, &all, lib.name, func(t *testing.T) {
+			driver := lib.start(t)
+			var plays sync.WaitGroup
+			defer plays.Wait()
+			for _, script := range scripts {
+				together(t, &plays, script.Name, func(t *testing.T) {
+					server, err := Listen()
+					if err != nil {
+						t.Fatal(err)
+					}
+					suite.Cleanup(server.Close) // not earlier: another play could get the port while this play's client still dials it
+					if err := server.Play(t.Context(), script, driver.Client(script.Name), lib.prefix); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+		})
+	}
+}
+
+// together starts a subtest and returns at once. t.Parallel would run only as many subtests as there are processors.
+func together(t *testing.T, group *sync.WaitGroup, name string, test func(*testing.T)) {
+	group.Go(func() { t.Run(name, test) })
+}
+
+// need finds a program that is installed with apt. If it is missing, the test is skipped with a message that names it. In CI, which
+// installs it, the test fails.
+func need(t *testing.T, program, aptPackage string) string {
+	t.Helper()
+	path, err := exec.LookPath(program)
+	switch {
+	case err == nil:
+		return path
+	case os.Getenv("CI") == "true":
+		t.Fatalf("%s is missing: apt-get install %s", program, aptPackage)
+	default:
+		t.Skipf("%s is missing: apt-get install %s", program, aptPackage)
+	}
+	return ""
+}
+
+// program starts a driver and ends it after the test.
+func program(t *testing.T, name string, args ...string) *Driver {
+	t.Helper()
+	d, err := Run(name, args...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { d.Close() })
+	return d
+}
+
+// TestTypes compiles a program against gamed.d.ts. The program contains mistakes that the types must find.
+func TestTypes(t *testing.T) {
+	t.Parallel()
+	out, err := exec.CommandContext(t.Context(), need(t, "tsc", "node-typescript"), "--noEmit", "--strict", "--target", "es2018",
+		"--moduleResolution", "node", "--lib", "es2018,dom", "testdata/types.ts").CombinedOutput()
+	if err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}

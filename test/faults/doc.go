@@ -1,0 +1,25 @@
+// Package faults tests what happens to players when machines and networks fail. It contains only tests. Each starts a cluster of at most
+// five nodes, lets players deposit, trade and talk, breaks one thing, and then checks what the players saw. Each node runs in a network
+// namespace of its own (see netlab).
+//
+//   - Crashes: TestKill, TestTwoCopiesSurviveTwoKills, TestRestartOfAll, TestKillAtEachStepOfAMove
+//   - Planned stops: TestDrain, TestRollingRestart, TestMovesStallNobody
+//   - Paused processes: TestPause
+//   - Broken networks: TestSplit, TestThreeSides, TestCuts, TestFlap
+//   - Double names: TestTwoNodesOfOneName, TestARestartElsewhere, TestDoubleLogin
+//   - Everything at random: TestSoak
+//
+// # Running
+//
+//	go test ./test/faults   # short forms of the most important cases
+//	make faults                 # all cases in full (-faults.all)
+//	make soak                   # TestSoak for a number of minutes (-minutes N)
+//
+// With -faults.all the tests enforce the times of docs/PERFORMANCE.md, so the machine must be idle. The short forms allow for a busy one.
+//
+// The tests need Linux, root, iproute2 and nftables. Where one of these is missing they are skipped with a message that names it.
+//
+//   - LOADTEST_GAMED is the path of a binary to test. Without it the tests build one from the tree.
+//   - -faults.seed repeats the random choices of a run. A failed test prints its seed.
+//   - -faults.logs keeps the nodes' logs, and the history of every player whose account is wrong.
+package faults

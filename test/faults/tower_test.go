@@ -1,0 +1,344 @@
+package faults
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"gamed/client"
+	"gamed/game"
+	"gamed/games"
+	"gamed/internal/admin"
+	"gamed/internal/cli"
+	"gamed/internal/shard"
+	"gamed/loadtest"
+	"gamed/protocol"
+)
+
+// serveTower makes this test binary a gamed with the game tower. Players of that game monitor others and report what they are told.
+func serveTower() {
+	if len(os.Args) > 1 && slices.Contains([]string{"serve", "supervision", "deadletters"}, os.Args[1]) {
+		part := func(string) *lookout { return &lookout{} }
+		os.Exit(cli.Main(os.Args[1:], append(games.All(), game.Game{Name: "tower",
+			Player: func(id string) game.Player { return part(id) }, Room: func(id string) game.Room { return part(id) }})...))
+	}
+}
+
+// lookout counts the Downs that it gets.
+type lookout struct{ heard int64 }
+
+// Call implements game.Player and game.Room.
+func (l *lookout) Call(c *game.Context, m *game.Message) {
+	f := m.Payload.Fields()
+	var err error
+	switch m.Event {
+	case "watch":
+		_, err = c.Monitor(game.Address{Player: f.Text("player"), Topic: f.Text("topic")})
+	case "node":
+		_, err = c.MonitorNode(f.Text("node"))
+	case "join", "leave":
+		if c.Self().Player != "" {
+			c.Forward()
+		} else if m.Event == "join" {
+			c.Join()
+		} else {
+			c.Leave(m.From.Player)
+		}
+	case "panic":
+		panic("meant")
+	case "block":
+		time.Sleep(time.Duration(f.Int("ms")) * time.Millisecond)
+	}
+	if err != nil {
+		c.Fail(protocol.CodeBusy, "%v", err)
+	}
+}
+
+// Down implements game.Downed.
+func (l *lookout) Down(c *game.Context, d game.Down) {
+	l.heard++
+	c.Changed()
+	c.Push("down", game.NewMap().Text("of", d.Of.Player+d.Of.Topic+d.Node).Text("reason", string(d.Reason)).Int("n", l.heard))
+}
+
+// Snapshot implements game.Stater.
+func (l *lookout) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, l.heard) }
+
+// Restore implements game.Stater.
+func (l *lookout) Restore(b []byte) error {
+	r := game.ReadState(b)
+	l.heard = r.Int()
+	return r.Err()
+}
+
+// tower starts a cluster that has the game tower.
+func tower(t *testing.T, count int, o loadtest.NodesOptions) *world {
+	t.Helper()
+	o.Binary = itself(t)
+	w := build(t, count, 0, o)
+	w.filled()
+	return w
+}
+
+// itself returns the path of this test's binary, which the nodes run.
+func itself(t *testing.T) string {
+	t.Helper()
+	file, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+// filled waits until all nodes know that every partition is on the nodes that should have it.
+func (w *world) filled() {
+	w.t.Helper()
+	if _, err := w.nodes.Await(w.t.Context(), fullLimit, func(sights []loadtest.Sight) error {
+		for _, s := range sights {
+			if s.Err != nil || !s.Full {
+				return fmt.Errorf("node %s does not know that copies have everything: %w", s.Node, s.Err)
+			}
+		}
+		return loadtest.Full(sights)
+	}, w.nodes.Alive()...); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// named returns a name whose key has this owner and this copy; "" means any. It skips names for which key returns "".
+func (w *world) named(prefix, owner, copyNode string, key func(name string) string) string {
+	w.t.Helper()
+	s := w.nodes.Look(w.t.Context(), owner)[0]
+	if s.Err != nil {
+		w.t.Fatal(s.Err)
+	}
+	for i := range 10_000 {
+		name := prefix + strconv.Itoa(i)
+		k := key(name)
+		if p := shard.PartitionOf(k); k != "" && s.Owner[p] == owner && (copyNode == "" || s.Copy[p] == copyNode) {
+			return name
+		}
+	}
+	w.t.Fatalf("no name for %s and %s", owner, copyNode)
+	return ""
+}
+
+func playerKey(name string) string { return "player/" + name }
+
+// watcher is a client that plays tower.
+type watcher struct {
+	*client.Client
+	t *testing.T
+
+	mu    sync.Mutex // guards heard
+	heard []string
+}
+
+// watcher logs in. The client prefers the first node while that is running.
+func (w *world) watcher(name string, at ...string) *watcher {
+	w.t.Helper()
+	p := &watcher{t: w.t}
+	c, err := client.Dial(w.t.Context(), at, client.Options{Name: name, Dialer: w.nodes.Dial, CallTimeout: 15 * time.Second, BackoffMax: time.Second,
+		OnPush: func(x client.Push) {
+			if x.Event != "down" {
+				return
+			}
+			f := x.Payload.Fields()
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.heard = append(p.heard, f.Text("of")+" "+f.Text("reason"))
+		}})
+	if err != nil {
+		w.t.Fatalf("%s: %v", name, err)
+	}
+	p.Client = c
+	w.t.Cleanup(func() { _ = c.Close() }) // an error does not matter: the nodes may be gone
+	return p
+}
+
+func (p *watcher) call(topic, event string, payload any) {
+	p.t.Helper()
+	if payload == nil {
+		payload = game.EmptyMap
+	}
+	if _, err := p.Call(p.t.Context(), topic, event, payload); err != nil {
+		p.t.Fatalf("%s: %s %s: %v", p.Player(), topic, event, err)
+	}
+}
+
+// watch monitors a player, a topic or a node.
+func (p *watcher) watch(what, name string) {
+	p.t.Helper()
+	event := "watch"
+	if what == "node" {
+		event = what
+	}
+	p.call("tower:", event, game.NewMap().Text(what, name))
+}
+
+// told waits until the player has been told as often as wanted. It fails when the reports differ from want.
+func (p *watcher) told(want ...string) {
+	p.t.Helper()
+	got := func() []string {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return slices.Sorted(slices.Values(p.heard))
+	}
+	slices.Sort(want)
+	for end := time.Now().Add(45 * time.Second); len(got()) < len(want) && time.Now().Before(end); {
+		until(p.t.Context(), 20*time.Millisecond)
+	}
+	if got := got(); !slices.Equal(got, want) {
+		p.t.Fatalf("%s was told %q, want %q", p.Player(), got, want)
+	}
+}
+
+// TestMonitors checks that a part is told once that a monitored entity has ended, even if a node is paused or killed: the node of the
+// part, or that of the monitored entity.
+func TestMonitors(t *testing.T) {
+	w := tower(t, 3, loadtest.NodesOptions{})
+	roomKey := func(name string) string { return "tower/" + name }
+	ann := w.watcher(w.named("ann", "b", "c", playerKey), "c")
+	bob := w.watcher(w.named("bob", "a", "c", playerKey), "c")
+	zoe := w.watcher(w.named("zoe", "a", "c", playerKey), "c")
+	eve := w.watcher(w.named("eve", "b", "c", playerKey), "c") // her entity must die with b
+	room := "tower:" + w.named("hall", "b", "c", roomKey)
+	ann.call(room, "join", nil)
+	eve.watch("player", bob.Player())
+	zoe.watch("player", ann.Player())
+	zoe.watch("topic", room)
+	zoe.watch("node", "b")
+	zoe.watch("node", "x")
+	want := []string{"x noproc"}
+	zoe.told(want...)
+
+	stops := []time.Duration{8 * time.Second}
+	if *full { // on a busy machine a pause of one second may become three
+		stops = append([]time.Duration{time.Second}, stops...)
+	}
+	for _, stop := range stops {
+		if err := w.nodes.Freeze("b"); err != nil {
+			t.Fatal(err)
+		}
+		until(t.Context(), stop)
+		if err := w.nodes.Thaw("b"); err != nil {
+			t.Fatal(err)
+		}
+		w.filled()
+		if stop > 2*time.Second { // the node was replaced meanwhile, so the test monitors it again
+			want = append(want, "b noconnection")
+		}
+		zoe.told(want...)
+		w.note("b was stopped for %v", stop)
+	}
+	zoe.watch("node", "b")
+	for _, key := range []string{playerKey(ann.Player()), playerKey(eve.Player()), roomKey(room[len("tower:"):])} {
+		if owner, copyNode, err := w.nodes.Locate(t.Context(), key); err != nil || owner != "b" || copyNode == "" {
+			t.Fatalf("%s is at %s and %s: %v", key, owner, copyNode, err)
+		}
+	}
+	if _, err := w.nodes.Kill("b"); err != nil {
+		t.Fatal(err)
+	}
+	w.note("b is killed")
+	want = append(want, "b noconnection")
+	zoe.told(want...)
+	zoe.watch("node", "b")
+	want = append(want, "b noproc")
+	zoe.told(want...)
+	_ = bob.Close()
+	eve.told(bob.Player() + " ended")
+	ann.call(room, "leave", nil)
+	want = append(want, room+" ended")
+	zoe.told(want...)
+	_ = ann.Close()
+	want = append(want, ann.Player()+" ended")
+	zoe.told(want...)
+	zoe.watch("node", "y")
+	zoe.told(append(want, "y noproc")...)
+	w.note("zoe was told %q", want)
+}
+
+// TestMonitorsInASplit checks monitors in a split. The part on the side of the player's client is told once, and nothing more comes after
+// the heal.
+func TestMonitorsInASplit(t *testing.T) {
+	inFull(t)
+	for _, policy := range []string{"available", "quorum"} {
+		t.Run(policy, func(t *testing.T) {
+			w := tower(t, 3, loadtest.NodesOptions{Args: []string{"--policy", policy, "--expect", "3"}})
+			ann := w.watcher(w.named("ann", "b", "a", playerKey), "b", "c") // both sides may run ann's entity
+			zoe := w.watcher(w.named("zoe", "a", "b", playerKey), "b", "c")
+			zoe.watch("player", ann.Player())
+			zoe.watch("node", "a")
+			zoe.watch("node", "c")
+			if err := w.split(policy == "available", []string{"a"}, []string{"b", "c"}); err != nil {
+				t.Fatal(err)
+			}
+			want := []string{"a noconnection"}
+			zoe.told(want...)
+			if err := w.heal(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			w.filled()
+			_ = ann.Close()
+			want = append(want, ann.Player()+" ended")
+			zoe.told(want...)
+			if _, err := w.nodes.Kill("c"); err != nil {
+				t.Fatal(err)
+			}
+			want = append(want, "c noconnection")
+			zoe.told(want...)
+			zoe.watch("node", "c")
+			zoe.told(append(want, "c noproc")...)
+		})
+	}
+}
+
+// ask runs a gamed command on a node's host and decodes its JSON output.
+func (w *world) ask(node string, into any, args ...string) (code int) {
+	w.t.Helper()
+	cmd := w.lab.Command(node, os.Args[0], append(args, "-o", "json")...)
+	var problem bytes.Buffer
+	cmd.Stderr = &problem
+	out, err := cmd.Output()
+	if _, exited := err.(*exec.ExitError); err != nil && !exited || json.Unmarshal(out, into) != nil {
+		w.t.Fatalf("%v: %v %s %s", args, err, out, problem.Bytes())
+	}
+	return cmd.ProcessState.ExitCode()
+}
+
+// TestSupervisionOfACluster checks that every node shows the panics of all nodes, and the players in quarantine.
+func TestSupervisionOfACluster(t *testing.T) {
+	w := tower(t, 3, loadtest.NodesOptions{})
+	var tree admin.Supervision
+	if code := w.ask("c", &tree, "supervision"); code != 0 || len(tree.Nodes) != 3 {
+		t.Fatalf("exit code %d: %+v", code, tree)
+	}
+	bad := w.watcher(w.named("bad", "a", "b", playerKey), "c")
+	for quarantine := range 3 { // quarantines of 1, 2 and 4 s
+		for panics := 0; panics < 5; {
+			_, err := bad.Call(t.Context(), "tower:", "panic", game.EmptyMap)
+			switch code, known := client.CodeOf(err); {
+			case known && code == protocol.CodeInternal:
+				panics++
+			case err == nil || t.Context().Err() != nil:
+				t.Fatalf("quarantine %d: %v", quarantine, err)
+			}
+		}
+	}
+	if code := w.ask("b", &tree, "supervision"); code != 1 || len(tree.Nodes[0].Quarantined) != 1 || tree.Nodes[0].Quarantined[0].Key != playerKey(bad.Player()) ||
+		tree.Nodes[0].Quarantines != 3 || tree.Nodes[0].DeadLetters != 15 || len(tree.Nodes[1].Quarantined)+len(tree.Nodes[2].Quarantined) > 0 {
+		t.Fatalf("exit code %d: %+v", code, tree)
+	}
+	var letters admin.DeadLettersPage
+	if w.ask("b", &letters, "deadletters"); letters.Total != 15 || letters.DeadLetters[0].Node != "a" || letters.DeadLetters[0].Cause != "meant" || letters.DeadLetters[0].Quarantined == nil {
+		t.Fatalf("%+v", letters)
+	}
+}

@@ -1,0 +1,246 @@
+package sim
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"gamed/game"
+	"gamed/internal/envelope"
+	"gamed/protocol"
+)
+
+const lobby = "chat:lobby"
+
+// client plays as the protocol asks: it resumes its session and sends open calls again under their refs. It judges what it is told.
+type client struct {
+	w       *world
+	rnd     *rand.Rand
+	name    string
+	conn    *conn
+	next    time.Duration // when it connects again
+	session string
+	ref     uint64
+	open    []*call
+	offset  uint64            // of the lobby's stream
+	heard   map[string]uint64 // the ref of the last word of each speaker
+	words   map[string]bool
+	said    []string // words that were acknowledged
+	refused uint64   // calls up to this ref may be out of order, because one was refused and sent again
+	busy    uint64   // the last call that met a full queue. Its refusal may meet one too. Guarded by world.mu
+	missed  bool
+
+	want, balance int64 // what the account must have, and what the server said last
+}
+
+type call struct {
+	ref    uint64
+	event  string
+	frame  []byte
+	to     *client // of a transfer
+	amount int64   // what it adds to the client's account
+	made   time.Duration
+	due    time.Duration // when it is sent again; 0: it is on its way
+}
+
+// conn implements gateway.Conn.
+type conn struct {
+	c             *client
+	node          *node
+	id            uint64
+	opened, heard time.Duration
+	frames        []byte
+	welcome       []byte
+	welcomed      bool
+	closed        atomic.Bool
+}
+
+func (k *conn) ID() uint64                       { return k.id }
+func (k *conn) Player() string                   { return k.c.name }
+func (k *conn) Role() string                     { return game.AnyRole }
+func (k *conn) Text() bool                       { return false }
+func (k *conn) Age() time.Duration               { return k.c.w.now() - k.opened }
+func (k *conn) HungUp() bool                     { return k.closed.Load() }
+func (k *conn) Close()                           { k.closed.Store(true) }
+func (k *conn) Push(b []byte, _ []envelope.Mark) { k.Send(b) }
+func (k *conn) Send(b []byte)                    { k.write(&k.frames, b) }
+func (k *conn) Welcome(b []byte)                 { k.write(&k.welcome, b) }
+
+func (k *conn) Goaway(code protocol.Code, reason string, _ int64) {
+	if !k.closed.Swap(true) {
+		k.c.logf("GOAWAY %s: %s", code, reason)
+	}
+}
+
+func (k *conn) write(to *[]byte, b []byte) {
+	k.c.w.mu.Lock()
+	defer k.c.w.mu.Unlock()
+	if !k.closed.Load() {
+		*to = append(*to, b...)
+	}
+}
+
+func (c *client) logf(format string, args ...any) {
+	if *follow == envelope.PlayerPrefix+c.name {
+		c.w.logf("  "+c.name+": "+format, args...)
+	}
+}
+
+func (c *client) call(topic, event string, payload game.Payload, amount int64, to *client) {
+	c.ref++
+	c.open = append(c.open, &call{ref: c.ref, event: event, frame: protocol.AppendCall(nil, c.ref, topic, event, payload), amount: amount, to: to, made: c.w.now(), due: 1})
+}
+
+func (c *client) act() {
+	w, k := c.w, c.conn
+	if (k == nil || !k.welcomed || !k.node.runs()) && len(c.open) > 0 && w.now()-c.open[0].made >= 4*time.Second {
+		c.refused = c.ref // the server may have given these calls up, and could not say so
+	}
+	if k == nil {
+		if n := w.slots[c.rnd.IntN(len(w.slots))]; w.now() >= c.next && n.runs() {
+			c.connect(n)
+		}
+		return
+	}
+	if k.node.runs() {
+		c.read()
+	}
+	if len(c.open) == 0 && k.welcomed && k.node.runs() {
+		k.heard = w.now()
+	}
+	if k.closed.Load() || k.node.dead || w.now()-k.heard > 6*time.Second {
+		if k.Close(); !k.node.dead {
+			k.node.core.Closed(k)
+		}
+		c.conn, c.next = nil, w.now()+100*time.Millisecond
+		return
+	}
+	if !k.welcomed || !k.node.runs() {
+		return
+	}
+	if !w.quiet && len(c.open) < 4 && c.rnd.IntN(24) == 0 {
+		switch to, what := w.clients[c.rnd.IntN(len(w.clients))], c.rnd.IntN(6); {
+		case what == 0 && to != c:
+			c.call("bank:", "transfer", game.NewMap().Text("to", to.name).Int("amount", 1000).Payload(), -1000, to)
+		case what < 3:
+			c.call(lobby, "say", game.NewMap().Text("text", fmt.Sprint(c.name, " ", c.ref+1)).Payload(), 0, nil)
+		default:
+			c.call("bank:", "deposit", game.NewMap().Int("amount", 1).Payload(), 1, nil)
+		}
+	}
+	for _, o := range c.open {
+		if o.due != 0 && o.due <= w.now() {
+			o.due = 0
+			k.node.core.Gateway.Frames(k, o.frame)
+		}
+	}
+}
+
+func (c *client) connect(n *node) {
+	w := c.w
+	w.numbers++
+	c.logf("connects to %s", n.id.Name)
+	c.conn = &conn{c: c, node: n, id: w.numbers, opened: w.now(), heard: w.now()}
+	h := protocol.Hello{Session: c.session, Attempt: w.numbers}
+	if c.session != "" {
+		h.Ref, h.Seen = c.ref, []protocol.Seen{{Topic: lobby, Offset: c.offset}}
+	}
+	n.core.Gateway.Hello(c.conn, h)
+	for _, o := range c.open {
+		o.due = 1
+	}
+}
+
+func (c *client) read() {
+	w, k := c.w, c.conn
+	w.mu.Lock()
+	b, welcome := k.frames, k.welcome
+	if welcome != nil {
+		k.frames = nil
+	}
+	w.mu.Unlock()
+	if welcome == nil {
+		return
+	}
+	if !k.welcomed {
+		f, _ := protocol.ParseWelcome(welcome[protocol.LengthSize:])
+		if c.session != "" && c.session != f.Session {
+			w.fail("%s has lost its session", c.name)
+		}
+		k.welcomed, c.session = true, f.Session
+	}
+	for len(b) > 0 {
+		n := protocol.LengthSize + int(binary.BigEndian.Uint32(b))
+		if r, ok := protocol.ParseReply(b[protocol.LengthSize:n]); ok {
+			k.heard = w.now()
+			c.answered(r)
+		} else if p, ok := protocol.ParsePush(b[protocol.LengthSize:n]); ok && string(p.Topic) == lobby {
+			c.pushed(p)
+		}
+		b = b[n:]
+	}
+}
+
+func (c *client) answered(r protocol.Reply) {
+	i := slices.IndexFunc(c.open, func(o *call) bool { return o.ref == r.Ref })
+	if i < 0 {
+		return
+	}
+	o, f := c.open[i], game.Payload(r.Payload).Fields()
+	c.logf("%s %d: %s, balance %d", o.event, r.Ref, r.Status, f.Int("balance"))
+	if r.Status.Class() == protocol.ClassRetry {
+		o.due, c.refused = c.w.now()+200*time.Millisecond, max(c.refused, o.ref)
+		return
+	}
+	c.open = slices.Delete(c.open, i, i+1)
+	switch {
+	case r.Status != protocol.CodeOK:
+		if o.event != "say" || !c.w.forks {
+			c.w.fail("%s: %s %d is answered %s", c.name, o.event, o.ref, r.Status)
+		}
+	case o.event == "say":
+		c.said = append(c.said, fmt.Sprint(c.name, " ", o.ref))
+	case o.event == "balance":
+		c.balance = f.Int("balance")
+	default:
+		if c.want += o.amount; o.to != nil {
+			o.to.want -= o.amount
+		}
+	}
+}
+
+// pushed checks the lobby's stream: no gap, nothing twice, and each speaker's words in order. Sides of a split have different streams.
+func (c *client) pushed(p protocol.Push) {
+	w, before := c.w, c.offset
+	if p.Offset == 0 {
+		return
+	}
+	c.logf("push %d %s", p.Offset, p.Event)
+	if c.offset = p.Offset; w.forks || string(p.Event) == "state" {
+		c.missed = true
+		return
+	}
+	if before != 0 && p.Offset != before+1 {
+		w.fail("%s gets push %d after %d", c.name, p.Offset, before)
+	}
+	if string(p.Event) != "said" {
+		return
+	}
+	f := game.Payload(p.Payload).Fields()
+	word := f.Text("text")
+	name, number, _ := strings.Cut(word, " ")
+	ref, _ := strconv.ParseUint(number, 10, 64)
+	speaker := w.clients[slices.IndexFunc(w.clients, func(o *client) bool { return o.name == name })]
+	w.mu.Lock()
+	refused := max(speaker.refused, speaker.busy)
+	w.mu.Unlock()
+	if c.words[word] || ref < c.heard[name] && ref > refused {
+		w.fail("%s hears %q after %d; twice: %v", c.name, word, c.heard[name], c.words[word])
+	}
+	c.words[word], c.heard[name] = true, ref
+}

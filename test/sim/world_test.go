@@ -1,0 +1,429 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math/bits"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/game"
+	"gamed/games"
+	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/clock"
+	"gamed/internal/cluster/mesh"
+	"gamed/internal/cluster/placement"
+	"gamed/internal/core"
+	"gamed/internal/envelope"
+	"gamed/internal/repeat"
+	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
+)
+
+const (
+	step      = 5 * time.Millisecond
+	heartbeat = 500 * time.Millisecond
+	silence   = 1500 * time.Millisecond // after which a link is given up
+)
+
+// world is a cluster and its clients in a synctest bubble. One goroutine drives it; the cores have goroutines of their own.
+type world struct {
+	rnd     *rand.Rand // for faults
+	noise   *rand.Rand // for delays
+	cfg     agreement.Config
+	slow    time.Duration // the longest delay of a link
+	forks   bool          // two sides may have served the same partition
+	began   time.Time
+	slots   []*node // the latest life of each node
+	cuts    map[[2]int]bool
+	links   []*link
+	clients []*client
+	numbers uint64 // of boots, links and connections
+	tables  int    // installed so far, on any node
+	quiet   bool   // clients begin nothing new
+
+	mu     sync.Mutex // guards what the cores' goroutines touch: the fields below, links, and the queues of nodes and connections
+	trace  []string
+	failed bool
+}
+
+// node is one life of a node. It implements core.Cluster.
+type node struct {
+	w       *world
+	slot    int
+	id      shard.NodeID
+	machine *agreement.Machine
+	core    *core.Core
+	stop    func()
+	ends    map[shard.NodeID]*end
+	events  []agreement.Event
+	lease   atomic.Int64
+	merged  atomic.Uint64
+
+	dead, dark, draining bool          // dark: it died without closing its sockets
+	wakes, ticks, beats  time.Duration // when a pause ends, and when the next tick and heartbeat are due
+}
+
+// link is a connection between two nodes, directly or over a third one.
+type link struct {
+	number uint64
+	via    *node
+	ends   [2]end
+}
+
+type end struct {
+	link   *link
+	node   *node
+	other  *end
+	closed bool
+	heard  time.Duration
+	delay  time.Duration
+	full   time.Duration // until then the queue to the other end takes only half of the messages
+	tried  int
+	queue  []frame // on the way to this end
+}
+
+type frame struct {
+	at time.Duration
+	do func()
+}
+
+func (w *world) now() time.Duration { return time.Since(w.began) }
+
+func (w *world) logf(format string, args ...any) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.trace = append(w.trace, fmt.Sprintf("%8.3f ", w.now().Seconds())+fmt.Sprintf(format, args...))
+}
+
+func (w *world) fail(format string, args ...any) {
+	w.logf("FAILED: "+format, args...)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.failed = true
+}
+
+func (n *node) runs() bool { return !n.dead && n.w.now() >= n.wakes }
+
+// placements caches the placement for each list of names, for all seeds. Computing them would take a tenth of the time.
+var placements = map[string]*placement.Assignment{}
+
+func (w *world) start(slot int) {
+	w.numbers++
+	n := &node{w: w, slot: slot, id: shard.NodeID{Name: fmt.Sprint("n", slot+1), Boot: w.numbers << 32}, ends: map[shard.NodeID]*end{}}
+	w.logf("start %s", n.id.Name)
+	cfg := w.cfg
+	cfg.Self = n.id
+	placed := map[string]*placement.Assignment{}
+	cfg.Place = func(names []string) *placement.Assignment { // as on a real node, a placement is not there when it is first asked for
+		key := strings.Join(names, " ")
+		a := placed[key]
+		if a == nil {
+			if placements[key] == nil {
+				placements[key] = placement.Compute(names)
+			}
+			placed[key] = placements[key]
+			n.post(agreement.Tick{})
+		}
+		return a
+	}
+	all := map[string]*game.Game{}
+	for _, g := range games.All() {
+		all[g.Name] = &g
+	}
+	n.machine = agreement.New(cfg)
+	n.core = core.New(core.Options{Cluster: n, Games: all, Clock: clock.New(), Quorum: cfg.Quorum, SessionTTL: 10 * time.Minute, Heartbeat: time.Minute,
+		Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+		Conflict: func(key string, c *repeat.Command, now game.Answer) {
+			if key != envelope.RoomKey(lobby) { // words are not repeatable; all that these clients do with money is
+				w.fail("conflict at %s: %s %d is now %s", key, c.Event, c.Ref, now.Code)
+			}
+		},
+		Workers: shard.Options{Dispatch: shard.Sharded, Workers: 2,
+			Lease:    func(time.Time) bool { return int64(w.now()) < n.lease.Load() },
+			Panicked: func(l actor.DeadLetter) { w.fail("panic in %s: %s\n%s", l.Key, l.Cause, l.Stack) }}})
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	wg.Go(func() { n.core.Run(ctx) })
+	n.stop = func() { cancel(); wg.Wait(); n.core.Close() }
+	w.slots[slot] = n
+}
+
+func (n *node) kill(dark bool) {
+	if n.dead {
+		return
+	}
+	n.w.logf("kill %s, dark %v", n.id.Name, dark)
+	n.w.mu.Lock()
+	n.dead, n.dark, n.ends = true, dark, nil
+	n.w.mu.Unlock()
+	n.stop()
+}
+
+func (n *node) Self() shard.NodeID                  { return n.id }
+func (n *node) Merged(table uint64) bool            { return n.merged.Load() == table }
+func (n *node) Backlog(to shard.NodeID) (int, bool) { return 0, n.Link(to) != 0 }
+func (n *node) SetHoldings(h agreement.Holdings)    { n.post(h) }
+func (n *node) SetFilled(table uint64, parts shard.PartSet) {
+	n.post(agreement.Filled{Table: table, Parts: parts})
+}
+
+func (n *node) post(ev agreement.Event) {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	n.events = append(n.events, ev)
+}
+
+func (n *node) Link(to shard.NodeID) uint64 {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	if e := n.ends[to]; e != nil {
+		return e.link.number
+	}
+	return 0
+}
+
+func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
+	if n.isClogged(to, e) {
+		return mesh.ErrBusy
+	}
+	b := e.Append(nil)
+	return n.carry(to, func(o *node) {
+		var e envelope.Envelope
+		if err := e.Decode(b); err != nil {
+			n.w.fail("%v", err)
+		}
+		if *follow != "" && (e.Key == *follow || e.From == *follow || envelope.PlayerPrefix+e.From == *follow) {
+			n.w.logf("  %s to %s: %v %s %s ref %d offset %d flags %x term %d", n.id.Name, to.Name, e.Kind, e.Key, e.Event, e.Ref, e.Offset, e.Flags, e.Term)
+		}
+		o.core.Receive(n.id, &e)
+	})
+}
+
+func (n *node) isClogged(to shard.NodeID, m *envelope.Envelope) bool {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	e := n.ends[to]
+	if e == nil || n.w.now() >= e.full {
+		return false
+	}
+	e.tried++
+	if bits.OnesCount(uint(e.tried))%2 == 0 { // the Thue-Morse sequence: it has no period that retries could fall into
+		return false
+	}
+	for _, c := range n.w.clients {
+		if m.Kind == envelope.Call && m.Event == "say" && m.From == envelope.PlayerPrefix+c.name {
+			c.busy = max(c.busy, m.Ref)
+		}
+	}
+	return true
+}
+
+// carry runs do on another node after the link's delay, unless the link breaks first.
+func (n *node) carry(to shard.NodeID, do func(o *node)) error {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	e := n.ends[to]
+	if e == nil {
+		return mesh.ErrNoLink
+	}
+	e.other.queue = append(e.other.queue, frame{max(n.w.now(), n.wakes) + e.delay, func() { do(e.other.node) }})
+	return nil
+}
+
+func (n *node) tell(to shard.NodeID, ev agreement.Event) {
+	_ = n.carry(to, func(o *node) { o.step(ev) })
+}
+
+func (n *node) report(answers time.Duration) agreement.Report {
+	r := n.machine.Report()
+	r.Draining, r.Sent = n.draining, answers
+	for id := range n.ends {
+		r.Links = append(r.Links, id.Boot)
+	}
+	return r
+}
+
+func (n *node) beat() {
+	r, sent := n.report(0), n.w.now()
+	for id := range n.ends {
+		_ = n.carry(id, func(o *node) {
+			o.step(r)
+			o.tell(n.id, o.report(sent))
+		})
+	}
+}
+
+func (n *node) step(ev agreement.Event) {
+	for _, a := range n.machine.Step(n.w.now(), ev) {
+		switch a := a.(type) {
+		case agreement.Install:
+			n.w.tables++
+			n.w.logf("%s installs %s", n.id.Name, describe(a.Table))
+			n.core.Install(a.Table)
+		case agreement.Send:
+			n.tell(a.To, agreement.Received{From: n.id, Table: a.Table})
+		case agreement.Fetch:
+			n.tell(a.To, agreement.Asked{From: n.id})
+		case agreement.Lease:
+			n.lease.Store(int64(a.Until))
+		case agreement.Probe:
+			n.beat()
+			n.post(agreement.Told{})
+		case agreement.Replaced:
+			n.w.fail("%s believes that another life has replaced it", n.id.Name)
+		case agreement.Emptied, agreement.Partial:
+			n.w.logf("%s: %T%v", n.id.Name, a, a)
+		}
+	}
+	n.merged.Store(n.machine.Merged())
+	n.ticks = min(n.ticks, n.w.now()+n.machine.Wake())
+}
+
+func describe(t *shard.Table) string {
+	s := fmt.Sprintf("%d by %s: %v, missing %v, heals %v", t.Term, t.Coordinator, t.Nodes, t.Missing, len(t.Absorbed) > 0)
+	if p := shard.PartitionOf(*follow); *follow != "" {
+		owner, _ := t.OwnerOf(p)
+		filling, _ := t.FillingOf(p)
+		s += fmt.Sprintf("; owner %s copies %v filling %s", owner.Name, t.CopiesOf(p), filling.Name)
+	}
+	return strings.ReplaceAll(s, "/00000", "/")
+}
+
+// passes reports whether packets get from a to b and back, over via if that is not nil.
+func (w *world) passes(a, b, via *node) bool {
+	if via != nil {
+		return via != a && via != b && via.runs() && w.passes(a, via, nil) && w.passes(via, b, nil)
+	}
+	return !w.cuts[[2]int{a.slot, b.slot}] && !w.cuts[[2]int{b.slot, a.slot}]
+}
+
+// dial links two nodes that have no link, if there is a way.
+func (w *world) dial(a, b *node) {
+	if !a.runs() || !b.runs() || a.ends[b.id] != nil || b.ends[a.id] != nil {
+		return
+	}
+	ways := append([]*node{nil}, w.slots...)
+	way := slices.IndexFunc(ways, func(via *node) bool { return w.passes(a, b, via) })
+	if way < 0 {
+		return
+	}
+	w.numbers++
+	l, nodes := &link{number: w.numbers, via: ways[way]}, [2]*node{a, b}
+	w.links = append(w.links, l)
+	for i, n := range nodes {
+		l.ends[i] = end{link: l, node: n, other: &l.ends[1-i], heard: w.now(), delay: time.Duration(w.noise.Int64N(int64(w.slow)))}
+	}
+	for i, n := range nodes {
+		o := nodes[1-i]
+		w.mu.Lock()
+		n.ends[o.id] = &l.ends[i]
+		w.mu.Unlock()
+		n.step(agreement.Seen{ID: o.id})
+		n.step(agreement.LinkUp{ID: o.id})
+		n.step(o.report(0))
+		n.core.Linked(o.id.Name)
+	}
+}
+
+func (e *end) close(ev agreement.LinkDown) {
+	n := e.node
+	n.w.mu.Lock()
+	e.closed, ev.ID = true, e.other.node.id
+	delete(n.ends, ev.ID)
+	n.w.mu.Unlock()
+	n.step(ev)
+}
+
+// receive hands the node the frames that have arrived, and notices when the link has ended.
+func (e *end) receive() {
+	n, o, w := e.node, e.other.node, e.node.w
+	if e.closed = e.closed || n.dead; e.closed || !n.runs() {
+		return
+	}
+	passes := w.passes(n, o, e.link.via) && !o.dark
+	w.mu.Lock()
+	due := 0
+	for passes && due < len(e.queue) && e.queue[due].at < w.now() {
+		due++
+	}
+	frames := e.queue[:due]
+	e.queue = e.queue[due:]
+	w.mu.Unlock()
+	for _, f := range frames {
+		e.heard = w.now()
+		f.do()
+	}
+	if silent := w.now() - max(e.heard, n.wakes); silent > silence {
+		e.close(agreement.LinkDown{Silent: silent})
+	} else if passes && e.other.closed && !(o.dead && o.draining && len(e.queue) > 0) {
+		if e.close(agreement.LinkDown{Closed: true}); o.dead && e.link.via == nil {
+			n.step(agreement.Refused{ID: o.id})
+		}
+	}
+}
+
+// act does what a process does by itself.
+func (n *node) act() {
+	w := n.w
+	w.mu.Lock()
+	events := n.events
+	n.events = nil
+	w.mu.Unlock()
+	for _, ev := range events {
+		n.step(ev)
+	}
+	if w.now() >= n.beats {
+		n.beats = w.now() + heartbeat
+		n.beat()
+	}
+	if w.now() < n.ticks {
+		return
+	}
+	n.ticks = w.now() + time.Second
+	if n.step(agreement.Tick{}); n.machine.Relieved() {
+		for id := range n.ends {
+			n.tell(id, agreement.Left{ID: n.id})
+		}
+		n.kill(false)
+	}
+}
+
+// run lets time pass, until done returns true if it is not nil. It reports whether that happened.
+func (w *world) run(d time.Duration, done func() bool) bool {
+	for until := w.now() + d; w.now() < until && !w.failed; {
+		time.Sleep(step) // the bubble's clock
+		synctest.Wait()
+		for i, n := range w.slots {
+			if n.runs() {
+				n.act()
+			}
+			for _, o := range w.slots[:i] {
+				if w.noise.IntN(40) == 0 {
+					w.dial(n, o)
+				}
+			}
+		}
+		for _, l := range w.links {
+			l.ends[0].receive()
+			l.ends[1].receive()
+		}
+		w.links = slices.DeleteFunc(w.links, func(l *link) bool { return l.ends[0].closed && l.ends[1].closed })
+		synctest.Wait()
+		for _, c := range w.clients {
+			c.act()
+		}
+		if synctest.Wait(); done != nil && done() {
+			return true
+		}
+	}
+	return false
+}
