@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -26,7 +26,7 @@ func TestCallReplyAndBye(t *testing.T) {
 	}
 	r := goCall(t.Context(), c, "hi")
 	call := p.call()
-	if call.Ref != 1 || string(call.Topic) != "echo:" || string(call.Event) != "hi" || !bytes.Equal(call.Payload, game.EmptyMap) {
+	if call.Ref != 1 || string(call.Topic) != "echo:" || string(call.Event) != "hi" || !bytes.Equal(call.Payload, part.EmptyMap) {
 		t.Fatalf("call %+v", call)
 	}
 	p.ok(1, []byte{0x2a})
@@ -97,10 +97,10 @@ func TestFramesTheServerWouldRefuseAreNotSent(t *testing.T) {
 	p.welcome("s1", false)
 	c := <-got
 	defer c.Abort()
-	deep := game.Payload(bytes.Repeat([]byte{0x91}, 20))
+	deep := part.Payload(bytes.Repeat([]byte{0x91}, 20))
 	for name, payload := range map[string]any{
 		"too large": strings.Repeat("x", protocol.MaxFrameIn), "too deep": append(deep, 1),
-		"not a value": game.Payload{0xc1}, "two values": game.Payload{1, 2}, "not encodable": make(chan int),
+		"not a value": part.Payload{0xc1}, "two values": part.Payload{1, 2}, "not encodable": make(chan int),
 	} {
 		if _, err := c.Call(t.Context(), "echo:", "x", payload); err == nil {
 			t.Errorf("%s: no error", name)
@@ -174,7 +174,7 @@ func TestManyCallersOneConnection(t *testing.T) {
 		wg.Go(func() {
 			for j := range 50 {
 				want := protocol.AppendUint(nil, uint64(i*1000+j))
-				r, err := c.Call(t.Context(), "echo:", "n", game.Payload(want))
+				r, err := c.Call(t.Context(), "echo:", "n", part.Payload(want))
 				if err != nil || !bytes.Equal(r, want) {
 					t.Errorf("sent %x, got %x %v", want, r, err)
 					return

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -95,7 +95,7 @@ func TestLostSessionJoinsAgain(t *testing.T) {
 	p.welcome("s1", false)
 	c := <-got
 	defer c.Abort()
-	state := game.NewMap().Int("offset", 7).Payload()
+	state := part.NewMap().Int("offset", 7).Payload()
 	for i := range 6 {
 		done := make(chan error, 1)
 		go func() { _, err := c.Join(t.Context(), "chat:"+strconv.Itoa(i)); done <- err }()
@@ -206,7 +206,7 @@ func TestStreamsDropDuplicatesTellGapsAndResume(t *testing.T) {
 		if string(call.Event) != "join" || string(call.Topic) != topic {
 			t.Fatalf("join: %s %s", call.Topic, call.Event)
 		}
-		p.ok(call.Ref, game.NewMap().Int("offset", offset).Payload())
+		p.ok(call.Ref, part.NewMap().Int("offset", offset).Payload())
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}

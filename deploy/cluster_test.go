@@ -18,7 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"gamed/client"
-	"gamed/game"
+	"gamed/internal/entity/part"
 )
 
 func TestMain(m *testing.M) {
@@ -195,7 +195,7 @@ func (s *stack) player(t *testing.T, name string, at int, pushes chan client.Pus
 }
 
 // call calls an event and fails the test when the answer is not ok.
-func call(t *testing.T, c *client.Client, topic, event string, payload any) game.Fields {
+func call(t *testing.T, c *client.Client, topic, event string, payload any) part.Fields {
 	t.Helper()
 	p, err := c.Call(t.Context(), topic, event, payload)
 	if err != nil {
@@ -228,7 +228,7 @@ func (s *stack) testChat(t *testing.T) {
 	}
 	call(t, ann, "chat:lobby", "join", nil)
 	call(t, bob, "chat:lobby", "join", nil)
-	said := call(t, ann, "chat:lobby", "say", game.NewMap().Text("text", "hi there"))
+	said := call(t, ann, "chat:lobby", "say", part.NewMap().Text("text", "hi there"))
 	got := awaitPush(t, heard, "said")
 	f := got.Payload.Fields()
 	if f.Text("from") != "ann" || f.Text("text") != "hi there" || got.Offset != uint64(said.Int("offset")) {
@@ -254,7 +254,7 @@ func (s *stack) testShow(t *testing.T) {
 		if q.Int("q") != 1 || q.Int("of") != 1 {
 			t.Fatalf("question %d of %d", q.Int("q"), q.Int("of"))
 		}
-		call(t, c, topic, "answer", game.NewMap().Int("q", 1).Int("choice", int64(i%2))) // every second player answers correctly
+		call(t, c, topic, "answer", part.NewMap().Int("q", 1).Int("choice", int64(i%2))) // every second player answers correctly
 	}
 	for i := range crowd {
 		r := awaitPush(t, pushes[i], "result").Payload.Fields()
@@ -300,7 +300,7 @@ func (s *stack) testKill(t *testing.T) {
 	moved := s.player(t, s.ownedBy(t, 0, "moved"), 1, nil)
 	stays := s.player(t, s.ownedBy(t, 1, "stays"), 0, nil)
 	for _, c := range []*client.Client{moved, stays} {
-		call(t, c, "bank:", "deposit", game.NewMap().Int("amount", 7))
+		call(t, c, "bank:", "deposit", part.NewMap().Int("amount", 7))
 	}
 	victim := s.container(1)
 	begin := time.Now()
@@ -330,7 +330,7 @@ func (s *stack) testKill(t *testing.T) {
 // testRestart removes all containers and creates them again. The accounts are on volumes, so they must survive.
 func (s *stack) testRestart(t *testing.T) {
 	ann := s.player(t, "restart-ann", 0, nil)
-	call(t, ann, "bank:", "deposit", game.NewMap().Int("amount", 7))
+	call(t, ann, "bank:", "deposit", part.NewMap().Int("amount", 7))
 	_ = ann.Close()
 	s.run("docker-compose", "-p", s.project, "down", "--timeout", "70")
 	s.run("docker-compose", "-p", s.project, "up", "--detach")

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -133,7 +133,7 @@ func (s *secureStack) testPlayers(t *testing.T) {
 		t.Errorf("the player is %s", c.Player())
 	}
 	for n := range 3 {
-		if f := call(t, c, "bank:", "deposit", game.NewMap().Int("amount", 5)); f.Int("balance") != int64(5*(n+1)) {
+		if f := call(t, c, "bank:", "deposit", part.NewMap().Int("amount", 5)); f.Int("balance") != int64(5*(n+1)) {
 			t.Errorf("balance %d", f.Int("balance"))
 		}
 	}

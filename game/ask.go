@@ -4,14 +4,15 @@ import (
 	"fmt"
 	"strings"
 
-	"gamed/game/internal/codec"
+	"gamed/internal/entity/part"
+	"gamed/internal/entity/part/codec"
 	"gamed/protocol"
 )
 
 // Ask sends a question to another part, which needs a handler made by [OnAsk]. This part gets the answer through [OnAnswer], within CallTimeout.
 // A question changes nothing, so unlike Deliver it leaves nothing behind at the receiver. It may be lost; the answer is then unavailable.
 func (a *actor) Ask(to Address, event string, v any) {
-	p := payloadOf(v)
+	p := part.PayloadOf(v)
 	a.c.Call(to, event, p, event+"\x00"+string(p)) // the server saves the tag, so the question survives a crash
 }
 
@@ -44,7 +45,7 @@ func OnAnswer[S any, C Contexts, In, Out any](event string, f func(s *S, c C, as
 	}}
 }
 
-func (p *part[S, C]) answer(c *Context, ctx C, tag string, status protocol.Code, answer Payload) {
+func (p *typedPart[S, C]) answer(c *Context, ctx C, tag string, status protocol.Code, answer Payload) {
 	event, question, _ := strings.Cut(tag, "\x00")
 	if f := p.answers[event]; f != nil {
 		f(&p.s, ctx, Payload(question), status, answer)

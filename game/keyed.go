@@ -6,34 +6,8 @@ import (
 	"math"
 	"strings"
 
-	"gamed/game/internal/codec"
+	"gamed/internal/entity/part/codec"
 )
-
-// MaxEntryBytes limits all tables and boards of one room together. An entry counts with its key, its value, the table's name and 16 bytes. A
-// handler that passes the limit is undone, and its caller gets invalid.
-const MaxEntryBytes = 32 << 20
-
-// Entry is one row of a table or board.
-type Entry struct {
-	Key   string
-	Score int64
-	Value []byte // nobody may change these bytes
-}
-
-// Entries is the keyed state of a room, on which [Table] and [Board] are built. The server saves each entry by itself, and undoes the changes
-// of a handler that fails. The name of a table must not contain NUL, nor begin with a dot.
-type Entries interface {
-	Get(table, key string) (Entry, bool)
-	Put(table string, e Entry)
-	Delete(table, key string)
-	Len(table string) int
-	// Each calls f until it returns false: with the highest score first, and with equal scores in the order of their keys.
-	Each(table string, f func(Entry) bool)
-	// Rank is the place of a key in that order, from 1. It is 0 if there is no such entry.
-	Rank(table, key string) int
-	// Bytes is the size of all tables; see MaxEntryBytes.
-	Bytes() int
-}
 
 func checkTableName(name string) string {
 	if strings.HasPrefix(name, ".") || strings.Contains(name, "\x00") {
@@ -80,7 +54,7 @@ func (t Table[V]) decode(e Entry) (v V) {
 func (t Table[V]) Put(key string, v V) { t.put(key, 0, v) }
 
 func (t Table[V]) put(key string, score int64, v V) {
-	t.entries.Put(t.name, Entry{key, score, codec.Append(t.codec, nil, &v)})
+	t.entries.Put(t.name, Entry{Key: key, Score: score, Value: codec.Append(t.codec, nil, &v)})
 }
 
 // Delete removes a key, if the table has it.

@@ -129,7 +129,7 @@ func (r *typedRoom[S]) reserve(c *RoomContext, p Payload) error {
 // report tells the lobby if a handler has changed the room's listing.
 func (r *RoomContext) report() {
 	e, ok := r.c.Entries.Get(listingEvent, "")
-	if !ok || r.c.out.Undo {
+	if !ok || r.c.Outcome().Undo {
 		return
 	}
 	players, free := r.seated(), max(r.freeSeats(), 0)

@@ -59,7 +59,7 @@ func (l *lobby) Call(c *Context, m *Message) {
 		err = Refuse(protocol.CodeNotFound, "%s is a lobby: call list or find", c.Me.Topic)
 	}
 	if err != nil {
-		c.out.Answer = refusal(err)
+		c.Outcome().Answer = refusal(err)
 	}
 }
 

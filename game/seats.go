@@ -26,9 +26,6 @@ func Seats[S any](f func(S) Seating) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{func(l *handlers[S, *RoomContext]) { l.seating = f }}
 }
 
-// InviteEvent is the event of the message that Invite sends. The player's entity pushes it to the client. Only runtimes use it.
-const InviteEvent = ".invited"
-
 // invitations names the table of the reserved seats, and the timer that frees them. An entry's score is the negative time of its end in
 // milliseconds, so the first entry ends next.
 const invitations = ".invitations"
@@ -50,7 +47,7 @@ func (r *RoomContext) Invite(player string, within time.Duration) error {
 	if err := r.reserve(player, within); err != nil {
 		return err
 	}
-	r.c.Cast(Address{player, r.Topic()}, InviteEvent, NewMap().Text("topic", r.Topic()).Text("by", r.Player()))
+	r.c.Cast(Address{Player: player, Topic: r.Topic()}, InviteEvent, NewMap().Text("topic", r.Topic()).Text("by", r.Player()))
 	return nil
 }
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"reflect"
 
-	"gamed/game/internal/codec"
+	"gamed/internal/entity/part/codec"
 	"gamed/protocol"
 )
 

@@ -14,6 +14,15 @@ type typedContext struct {
 	scratch []byte // the state that was encoded last
 }
 
+func typed(c *Context) *typedContext {
+	t, ok := c.Typed.(*typedContext)
+	if !ok {
+		t = new(typedContext)
+		c.Typed = t
+	}
+	return t
+}
+
 // timers knows the names of a part's timers.
 type timers interface{ hasTimer(name string) bool }
 
@@ -146,7 +155,7 @@ func (r *RoomContext) Every(d time.Duration) {
 }
 
 // Close deletes the room right after this handler: its state, tables, timers and memberships. OnLeave does not run.
-func (r *RoomContext) Close() { r.c.add(Effect{Kind: EffectClose}) }
+func (r *RoomContext) Close() { r.c.Close() }
 
 // Offset is the number of the last push in the room's stream.
 func (r *RoomContext) Offset() uint64 { return r.c.StreamOffset() }

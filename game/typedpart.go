@@ -5,7 +5,7 @@ import (
 	"hash/maphash"
 	"strings"
 
-	"gamed/game/internal/codec"
+	"gamed/internal/entity/part/codec"
 	"gamed/protocol"
 )
 
@@ -13,11 +13,11 @@ import (
 // game's room.
 func PlayerOf[S any](list ...Handler[S, *PlayerContext]) func(id string) Player {
 	l := newHandlers(list)
-	return func(string) Player { return &typedPlayer[S]{part: newPart(l)} }
+	return func(string) Player { return &typedPlayer[S]{typedPart: newPart(l)} }
 }
 
-// part is a part with a typed state.
-type part[S any, C Contexts] struct {
+// typedPart is a part with a typed state.
+type typedPart[S any, C Contexts] struct {
 	*handlers[S, C]
 	s S
 	// sum is a hash of the state that the server has. The part compares it after each handler. A hash takes 8 bytes, a copy of the state would
@@ -26,8 +26,8 @@ type part[S any, C Contexts] struct {
 	encoded []byte // the state as commit encoded it, for the Snapshot that follows; otherwise nil
 }
 
-func newPart[S any, C Contexts](l *handlers[S, C]) part[S, C] {
-	p := part[S, C]{handlers: l, sum: l.blank}
+func newPart[S any, C Contexts](l *handlers[S, C]) typedPart[S, C] {
+	p := typedPart[S, C]{handlers: l, sum: l.blank}
 	codec.Init(l.state, &p.s)
 	return p
 }
@@ -37,7 +37,7 @@ var seed = maphash.MakeSeed()
 func sum(b []byte) uint64 { return maphash.Bytes(seed, b) }
 
 // Snapshot implements Stater.
-func (p *part[S, C]) Snapshot(dst []byte) []byte {
+func (p *typedPart[S, C]) Snapshot(dst []byte) []byte {
 	if b := p.encoded; b != nil {
 		p.encoded = nil
 		return append(dst, b...)
@@ -46,7 +46,7 @@ func (p *part[S, C]) Snapshot(dst []byte) []byte {
 }
 
 // Restore implements Stater.
-func (p *part[S, C]) Restore(b []byte) error {
+func (p *typedPart[S, C]) Restore(b []byte) error {
 	var s S
 	codec.Init(p.state, &s)
 	if err := codec.Read(p.state, b, &s); err != nil {
@@ -57,24 +57,24 @@ func (p *part[S, C]) Restore(b []byte) error {
 }
 
 // commit saves the state if the handler has changed it.
-func (p *part[S, C]) commit(c *Context) {
-	c.typed.scratch = codec.Append(p.state, c.typed.scratch[:0], &p.s)
-	if now := sum(c.typed.scratch); now != p.sum || c.out.Changed {
-		p.sum, p.encoded = now, c.typed.scratch
+func (p *typedPart[S, C]) commit(c *Context) {
+	typed(c).scratch = codec.Append(p.state, typed(c).scratch[:0], &p.s)
+	if now := sum(typed(c).scratch); now != p.sum || c.Outcome().Changed {
+		p.sum, p.encoded = now, typed(c).scratch
 		c.Changed()
 	}
 }
 
 // call runs the handler of an event and answers. It returns false if the event was refused.
-func (p *part[S, C]) call(c *Context, ctx C, m *Message, e *event[S, C]) bool {
+func (p *typedPart[S, C]) call(c *Context, ctx C, m *Message, e *event[S, C]) bool {
 	if role, ok := strings.CutPrefix(string(e.rule), string(Role(""))); ok && !m.HasRole(role) {
 		c.Fail(protocol.CodeForbidden, "only a %s may do this", role)
 		return false
 	}
 	answer, invalid, refused := e.call(&p.s, ctx, m.Payload)
 	if why := cmp.Or(invalid, refused); why != nil {
-		c.out.Answer = refusal(why)
-		c.out.Undo = refused != nil || len(c.out.Effects) > 0 // an invalid payload changed nothing, but the player may have joined
+		c.Outcome().Answer = refusal(why)
+		c.Outcome().Undo = refused != nil || len(c.Outcome().Effects) > 0 // an invalid payload changed nothing, but the player may have joined
 		return false
 	}
 	c.ReplyPayload(answer)
@@ -85,7 +85,7 @@ func (p *part[S, C]) call(c *Context, ctx C, m *Message, e *event[S, C]) bool {
 }
 
 // receive handles a message of Deliver.
-func (p *part[S, C]) receive(c *Context, ctx C, m *Message) {
+func (p *typedPart[S, C]) receive(c *Context, ctx C, m *Message) {
 	if e := p.received[m.Event]; e != nil {
 		p.call(c, ctx, m, e)
 		return
@@ -93,14 +93,14 @@ func (p *part[S, C]) receive(c *Context, ctx C, m *Message) {
 	c.Fail(protocol.CodeNotFound, "%s has no event %q that other parts may send", c.Me.Topic, m.Event)
 }
 
-func (p *part[S, C]) timer(c *Context, ctx C, name string) {
+func (p *typedPart[S, C]) timer(c *Context, ctx C, name string) {
 	if f := p.timers[name]; f != nil { // otherwise the code has changed since the timer was set
 		f(&p.s, ctx)
 		p.commit(c)
 	}
 }
 
-func (p *part[S, C]) outcome(c *Context, ctx C, d *Delivery) {
+func (p *typedPart[S, C]) outcome(c *Context, ctx C, d *Delivery) {
 	f := p.delivered[d.Event]
 	if f == nil {
 		return
@@ -115,12 +115,12 @@ func (p *part[S, C]) outcome(c *Context, ctx C, d *Delivery) {
 
 // typedPlayer is a player part that PlayerOf made.
 type typedPlayer[S any] struct {
-	part[S, *PlayerContext]
+	typedPart[S, *PlayerContext]
 }
 
 // Call implements Player.
 func (p *typedPlayer[S]) Call(c *Context, m *Message) {
-	ctx := c.typed.forPlayer(c, p)
+	ctx := typed(c).forPlayer(c, p)
 	switch e := p.events[m.Event]; {
 	case m.Once:
 		p.receive(c, ctx, m)
@@ -138,12 +138,14 @@ func (p *typedPlayer[S]) Call(c *Context, m *Message) {
 }
 
 // Timer implements Timed.
-func (p *typedPlayer[S]) Timer(c *Context, name string) { p.timer(c, c.typed.forPlayer(c, p), name) }
+func (p *typedPlayer[S]) Timer(c *Context, name string) { p.timer(c, typed(c).forPlayer(c, p), name) }
 
 // Delivered implements Deliverer.
-func (p *typedPlayer[S]) Delivered(c *Context, d *Delivery) { p.outcome(c, c.typed.forPlayer(c, p), d) }
+func (p *typedPlayer[S]) Delivered(c *Context, d *Delivery) {
+	p.outcome(c, typed(c).forPlayer(c, p), d)
+}
 
 // Answered implements the interface Answered.
 func (p *typedPlayer[S]) Answered(c *Context, tag string, status protocol.Code, answer Payload) {
-	p.answer(c, c.typed.forPlayer(c, p), tag, status, answer)
+	p.answer(c, typed(c).forPlayer(c, p), tag, status, answer)
 }

@@ -9,7 +9,7 @@ import "gamed/protocol"
 func RoomOf[S any](list ...Handler[S, *RoomContext]) func(id string) Room {
 	l := newHandlers(list)
 	return func(id string) Room {
-		r := &typedRoom[S]{part: newPart(l)}
+		r := &typedRoom[S]{typedPart: newPart(l)}
 		switch {
 		case id == "" && l.open != nil:
 			return &lobby{seats: r.seats().capacity()}
@@ -22,7 +22,7 @@ func RoomOf[S any](list ...Handler[S, *RoomContext]) func(id string) Room {
 
 // typedRoom is a room that RoomOf made.
 type typedRoom[S any] struct {
-	part[S, *RoomContext]
+	typedPart[S, *RoomContext]
 }
 
 func (r *typedRoom[S]) hasLobby() bool { return r.open != nil }
@@ -36,12 +36,12 @@ func (r *typedRoom[S]) seats() Seating {
 
 // Call implements Room.
 func (r *typedRoom[S]) Call(c *Context, m *Message) {
-	ctx, who := c.typed.forRoom(c, r, m.From.Player), m.From.Player
+	ctx, who := typed(c).forRoom(c, r, m.From.Player), m.From.Player
 	e := r.events[m.Event]
 	switch {
 	case m.Once && m.Event == reserveEvent && r.hasLobby():
 		if err := r.reserve(ctx, m.Payload); err != nil {
-			c.out.Answer, c.out.Undo = refusal(err), true
+			c.Outcome().Answer, c.Outcome().Undo = refusal(err), true
 		}
 		r.commit(c)
 	case m.Once:
@@ -77,7 +77,7 @@ func (r *typedRoom[S]) join(c *Context, ctx *RoomContext, m *Message) {
 			r.left(ctx, oldGroup)
 		}
 		if err := ctx.admit(m.Payload); err != nil {
-			c.out.Answer, c.out.Undo = refusal(err), true
+			c.Outcome().Answer, c.Outcome().Undo = refusal(err), true
 			return
 		}
 		if e := r.special[joinEvent]; e != nil && ctx.Group(who) != Spectators && !r.call(c, ctx, m, e) {
@@ -91,7 +91,7 @@ func (r *typedRoom[S]) join(c *Context, ctx *RoomContext, m *Message) {
 	if e := r.special[viewEvent]; e != nil {
 		view, _, _ = e.call(&r.s, ctx, nil)
 	}
-	c.out.Answer = Answer{Set: true, Code: protocol.CodeOK, Payload: view.WithOffset(c.StreamOffset())}
+	c.Outcome().Answer = Answer{Set: true, Code: protocol.CodeOK, Payload: view.WithOffset(c.StreamOffset())}
 }
 
 func (r *typedRoom[S]) left(ctx *RoomContext, group string) {
@@ -103,14 +103,14 @@ func (r *typedRoom[S]) left(ctx *RoomContext, group string) {
 
 // Left implements Leaver.
 func (r *typedRoom[S]) Left(c *Context, player string) {
-	ctx := c.typed.forRoom(c, r, player)
+	ctx := typed(c).forRoom(c, r, player)
 	r.left(ctx, ctx.Group(player))
 	ctx.report()
 }
 
 // Timer implements Timed.
 func (r *typedRoom[S]) Timer(c *Context, name string) {
-	ctx := c.typed.forRoom(c, r, "")
+	ctx := typed(c).forRoom(c, r, "")
 	if name == invitations {
 		ctx.expireInvitations()
 	}
@@ -123,21 +123,21 @@ func (r *typedRoom[S]) Tick(c *Context) { r.Timer(c, tickTimer) }
 
 // Delivered implements Deliverer.
 func (r *typedRoom[S]) Delivered(c *Context, d *Delivery) {
-	ctx := c.typed.forRoom(c, r, "")
+	ctx := typed(c).forRoom(c, r, "")
 	r.outcome(c, ctx, d)
 	ctx.report()
 }
 
 // Answered implements the interface Answered.
 func (r *typedRoom[S]) Answered(c *Context, tag string, status protocol.Code, p Payload) {
-	ctx := c.typed.forRoom(c, r, "")
+	ctx := typed(c).forRoom(c, r, "")
 	r.answer(c, ctx, tag, status, p)
 	ctx.report()
 }
 
 // Expiring implements Expirer.
 func (r *typedRoom[S]) Expiring(c *Context) {
-	ctx := c.typed.forRoom(c, r, "")
+	ctx := typed(c).forRoom(c, r, "")
 	ctx.Unlist()
 	ctx.report()
 }
@@ -153,7 +153,7 @@ func (r connectionRoom[S]) Dropped(c *Context, player string) { r.connected(c, p
 func (r connectionRoom[S]) Resumed(c *Context, player string) { r.connected(c, player, true) }
 
 func (r connectionRoom[S]) connected(c *Context, player string, is bool) {
-	if ctx := c.typed.forRoom(c, r.typedRoom, player); ctx.Group(player) != Spectators {
+	if ctx := typed(c).forRoom(c, r.typedRoom, player); ctx.Group(player) != Spectators {
 		r.connection(&r.s, ctx, is)
 		r.commit(c)
 		ctx.report()

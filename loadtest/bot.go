@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/games/trivia"
+	"gamed/internal/entity/part"
 	"gamed/loadtest/measure"
 	"gamed/protocol"
 )
@@ -172,7 +172,7 @@ func waitUntil(ctx context.Context, at time.Time) bool {
 // try sends one answer, which was due at a time, and records the result.
 func (b *bot) try(ctx context.Context, q int, choice int64, due time.Time) {
 	a := Answer{Q: q, Choice: choice, Sent: time.Now()}
-	p, err := b.client.Call(ctx, b.topic, "answer", game.NewMap().Int("q", int64(q)).Int("choice", choice))
+	p, err := b.client.Call(ctx, b.topic, "answer", part.NewMap().Int("q", int64(q)).Int("choice", choice))
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return // the test was interrupted, which is no error of the cluster
 	}

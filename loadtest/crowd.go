@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/loadtest/measure"
 )
 
@@ -69,8 +69,8 @@ func (v *Visitor) At(ctx context.Context, after time.Duration, call func() error
 }
 
 // Payload returns a payload of about the size that the user asked for, or of the least size.
-func (v *Visitor) Payload(least int) game.Payload {
-	return game.NewMap().Text("data", strings.Repeat("x", max(v.crowd.load.Payload, least))).Payload()
+func (v *Visitor) Payload(least int) part.Payload {
+	return part.NewMap().Text("data", strings.Repeat("x", max(v.crowd.load.Payload, least))).Payload()
 }
 
 // crowd is a running scenario of this kind.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 )
 
 // told is a decoded push of the room's stream.
@@ -23,7 +23,7 @@ type told struct {
 	err     error
 }
 
-func decode(event string, p game.Payload) *told {
+func decode(event string, p part.Payload) *told {
 	f := p.Fields()
 	t := &told{event: event}
 	switch event {
@@ -36,7 +36,7 @@ func decode(event string, p game.Payload) *told {
 	case "result":
 		t.q, t.answer, t.alive = f.Int("q"), f.Int("answer"), f.Int("alive")
 		for _, n := range f.List("counts") {
-			r := game.ReadState(n)
+			r := part.ReadState(n)
 			t.counts = append(t.counts, r.Int())
 		}
 	case "winners":
@@ -50,9 +50,9 @@ func decode(event string, p game.Payload) *told {
 	return t
 }
 
-func texts(list []game.Payload) (out []string) {
+func texts(list []part.Payload) (out []string) {
 	for _, p := range list {
-		r := game.ReadState(p)
+		r := part.ReadState(p)
 		out = append(out, r.Text())
 	}
 	return out
@@ -63,7 +63,7 @@ func (j *showJudge) streams() {
 	type first struct {
 		*told
 		key, by string
-		payload game.Payload
+		payload part.Payload
 	}
 	room := map[uint64]first{}
 	for _, p := range j.players {

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/games/trivia"
+	"gamed/internal/entity/part"
 )
 
 // forge creates records of a show that a perfect server has played.
@@ -33,7 +33,7 @@ func perfectShow() *ShowRecord {
 	in := []bool{true, true, true, true, true}
 	for q := 1; q <= 2; q++ {
 		question, counts, alive := s.Questions[q-1], make([]int64, len(s.Questions[q-1].Choices)), int64(0)
-		f.tell("question", game.NewMap().Int("q", int64(q)).Int("of", 2).Text("text", question.Text).Texts("choices", question.Choices).Int("closes_in_ms", 2000))
+		f.tell("question", part.NewMap().Int("q", int64(q)).Int("of", 2).Text("text", question.Text).Texts("choices", question.Choices).Int("closes_in_ms", 2000))
 		for i, b := range f.r.Bots {
 			if c := forged[i][q-1]; c != none {
 				b.Answers = append(b.Answers, Answer{Q: q, Choice: c, Sent: f.now, Done: f.now.Add(time.Second), Code: "ok", Got: c, GotQ: q})
@@ -46,7 +46,7 @@ func perfectShow() *ShowRecord {
 				alive++
 			}
 		}
-		f.tell("result", game.NewMap().Int("q", int64(q)).Int("answer", int64(question.Answer)).Ints("counts", counts).Int("alive", alive))
+		f.tell("result", part.NewMap().Int("q", int64(q)).Int("answer", int64(question.Answer)).Ints("counts", counts).Int("alive", alive))
 		for i, b := range f.r.Bots {
 			if in[i] {
 				in[i] = forged[i][q-1] == int64(question.Answer)
@@ -54,12 +54,12 @@ func perfectShow() *ShowRecord {
 			}
 		}
 	}
-	f.tell("winners", game.NewMap().Int("count", 2).Int("share", 50).Texts("names", []string{"ann", "bob"}))
+	f.tell("winners", part.NewMap().Int("count", 2).Int("share", 50).Texts("names", []string{"ann", "bob"}))
 	f.r.Bots[0].Balance, f.r.Bots[1].Balance = 50, 50
 	return f.r
 }
 
-func (f *forge) tell(event string, m *game.Map) {
+func (f *forge) tell(event string, m *part.Map) {
 	f.room++
 	p := m.Payload()
 	for _, b := range f.r.Bots {
@@ -70,7 +70,7 @@ func (f *forge) tell(event string, m *game.Map) {
 func (f *forge) verdict(b *BotRecord, q int, right bool) {
 	f.own[b]++
 	b.Pushes = append(b.Pushes, Received{client.Push{Offset: f.own[b], Event: "verdict",
-		Payload: game.NewMap().Text("topic", f.r.Topic).Int("q", int64(q)).Bool("correct", right).Bool("alive", right).Payload()}, f.now})
+		Payload: part.NewMap().Text("topic", f.r.Topic).Int("q", int64(q)).Bool("correct", right).Bool("alive", right).Payload()}, f.now})
 }
 
 // index returns the position of the n-th push of an event in a bot's record. n counts from 0.
@@ -86,7 +86,7 @@ func index(b *BotRecord, event string, n int) int {
 }
 
 // everywhere replaces a push of the room in the records of all players.
-func everywhere(r *ShowRecord, event string, n int, m *game.Map) {
+func everywhere(r *ShowRecord, event string, n int, m *part.Map) {
 	p := m.Payload()
 	for _, b := range r.Bots {
 		b.Pushes[index(b, event, n)].Payload = p
@@ -95,12 +95,12 @@ func everywhere(r *ShowRecord, event string, n int, m *game.Map) {
 
 func cut(b *BotRecord, i int) { b.Pushes = append(b.Pushes[:i:i], b.Pushes[i+1:]...) }
 
-func counts(q, answer int64, alive int64, counts ...int64) *game.Map {
-	return game.NewMap().Int("q", q).Int("answer", answer).Ints("counts", counts).Int("alive", alive)
+func counts(q, answer int64, alive int64, counts ...int64) *part.Map {
+	return part.NewMap().Int("q", q).Int("answer", answer).Ints("counts", counts).Int("alive", alive)
 }
 
-func winners(count, share int64, names ...string) *game.Map {
-	return game.NewMap().Int("count", count).Int("share", share).Texts("names", names)
+func winners(count, share int64, names ...string) *part.Map {
+	return part.NewMap().Int("count", count).Int("share", share).Texts("names", names)
 }
 
 func TestJudgeShow(t *testing.T) {
@@ -130,10 +130,10 @@ func TestJudgeShow(t *testing.T) {
 			f.verdict(cid, 2, false)
 		}, []Kind{VerdictDoubled}},
 		{"wrong verdict", func(_, cid, _ *BotRecord, _ *ShowRecord) {
-			cid.Pushes[index(cid, "verdict", 1)].Payload = game.NewMap().Text("topic", "trivia:t").Int("q", 2).Bool("correct", true).Bool("alive", true).Payload()
+			cid.Pushes[index(cid, "verdict", 1)].Payload = part.NewMap().Text("topic", "trivia:t").Int("q", 2).Bool("correct", true).Bool("alive", true).Payload()
 		}, []Kind{VerdictWrong}},
 		{"a verdict at odds with itself", func(_, cid, _ *BotRecord, _ *ShowRecord) {
-			cid.Pushes[index(cid, "verdict", 1)].Payload = game.NewMap().Text("topic", "trivia:t").Int("q", 2).Bool("correct", false).Bool("alive", true).Payload()
+			cid.Pushes[index(cid, "verdict", 1)].Payload = part.NewMap().Text("topic", "trivia:t").Int("q", 2).Bool("correct", false).Bool("alive", true).Payload()
 		}, []Kind{VerdictWrong, VerdictLost}},
 		{"a verdict for one who is out", func(_, _, eve *BotRecord, r *ShowRecord) {
 			f := forge{r: r, own: map[*BotRecord]uint64{eve: 1}}
@@ -148,7 +148,7 @@ func TestJudgeShow(t *testing.T) {
 			eve.Pushes[index(eve, "result", 0)].Payload = counts(1, 1, 3, 0, 4).Payload()
 		}, []Kind{StreamDiffers}},
 		{"a question without its text", func(_, _, _ *BotRecord, r *ShowRecord) {
-			everywhere(r, "question", 0, game.NewMap().Int("q", 1).Int("of", 2).Text("text", "other?").Texts("choices", []string{"a", "b"}).Int("closes_in_ms", 2000))
+			everywhere(r, "question", 0, part.NewMap().Int("q", 1).Int("of", 2).Text("text", "other?").Texts("choices", []string{"a", "b"}).Int("closes_in_ms", 2000))
 		}, []Kind{EventWrong}},
 		{"wrong number of winners", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "winners", 0, winners(3, 33, "ann", "bob")) }, []Kind{WinnersWrong}},
 		{"a loser is named", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "winners", 0, winners(2, 50, "ann", "cid")) }, []Kind{WinnersWrong}},

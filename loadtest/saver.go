@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/loadtest/measure"
 	"gamed/protocol"
 )
@@ -103,7 +103,7 @@ func (s *saver) deposit(ctx context.Context, d *Deposit, due time.Time) bool {
 			c, at := s.client, time.Now().Add(rand64(s.random, 3*time.Millisecond))
 			s.side.Go(func() { waitUntil(ctx, at); c.Abort() })
 		}
-		what := game.NewMap().Int("amount", d.Amount)
+		what := part.NewMap().Int("amount", d.Amount)
 		if !s.vault.once {
 			what.Text("id", d.ID)
 		}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/loadtest/measure"
 	"gamed/protocol"
 )
@@ -142,7 +142,7 @@ func (t *talker) say(ctx context.Context, n int, due time.Time, turns *measure.P
 		if !t.present(ctx) {
 			continue
 		}
-		p, err := t.client.Call(ctx, t.rec.Room, "say", game.NewMap().Text("text", text))
+		p, err := t.client.Call(ctx, t.rec.Room, "say", part.NewMap().Text("text", text))
 		turns.Done(due, outcome(err), t.client.Node())
 		if err == nil {
 			f := p.Fields()

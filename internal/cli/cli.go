@@ -21,8 +21,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"gamed/game"
 	"gamed/internal/config"
+	"gamed/internal/entity/part"
 )
 
 // Version is the version that `gamed version` shows and that nodes tell each other. Set it before Main. If it is empty, the version of
@@ -39,7 +39,7 @@ const (
 
 // Main runs the command line and returns the exit code. args does not contain the program's name. games are the games that this server
 // offers. Main handles SIGINT, SIGTERM and SIGHUP. Call it only once.
-func Main(args []string, games ...game.Game) int {
+func Main(args []string, games ...part.Game) int {
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(signals)
@@ -52,7 +52,7 @@ type env struct {
 	stdout, stderr io.Writer
 	environ        []string
 	signals        <-chan os.Signal
-	games          []game.Game
+	games          []part.Game
 	start          func(nodeOptions) (server, error)
 	atExit         func() // writes buffered output; may be nil
 }

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"gamed/game"
 	"gamed/games"
 	"gamed/internal/config"
+	"gamed/internal/entity/part"
 )
 
 // demoTopic is the room in which the bots play.
@@ -84,7 +84,7 @@ type demo struct {
 	env   *env
 	opt   demoOptions
 	log   *slog.Logger
-	all   []game.Game
+	all   []part.Game
 	bots  []*bot
 	right map[string]int // index of the right answer, by the question's text
 
@@ -283,7 +283,7 @@ func (d *demo) shows(ctx context.Context, last <-chan struct{}) {
 		show := d.pick()
 		d.say("— show %d: %s, prize %d", i+1, plural(int64(len(show.Questions)), "question"), show.Prize)
 		h := &host{addrs: d.addresses(i), topic: demoTopic, show: show, wait: min(d.opt.bots, 1), waitLimit: 10 * time.Second,
-			note: func(string, ...any) {}, tell: func(event string, p game.Payload) { d.say("%s", describe(demoTopic, event, p)) }}
+			note: func(string, ...any) {}, tell: func(event string, p part.Payload) { d.say("%s", describe(demoTopic, event, p)) }}
 		h.opt.Name, h.opt.Dialer = "host", d.dial
 		if err := h.run(ctx); err != nil && ctx.Err() == nil {
 			d.say("the show broke off: %v", err)

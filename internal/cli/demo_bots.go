@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/games/trivia"
+	"gamed/internal/entity/part"
 )
 
 // bot is a player that thinks for a while and is sometimes wrong.
@@ -51,9 +51,9 @@ func (b *bot) where() string {
 
 // run plays until ctx ends.
 func (b *bot) run(ctx context.Context) {
-	questions := make(chan game.Payload, 8) // if more questions wait, the bot is so far behind that they are closed anyway
+	questions := make(chan part.Payload, 8) // if more questions wait, the bot is so far behind that they are closed anyway
 	fresh := make(chan struct{}, 1)         // there is a new session: join the room again
-	offer := func(p game.Payload) {
+	offer := func(p part.Payload) {
 		select {
 		case questions <- p:
 		default:
@@ -134,7 +134,7 @@ func (b *bot) login(ctx context.Context, opt client.Options) *client.Client {
 }
 
 // answer waits like a player who thinks, and answers a question.
-func (b *bot) answer(ctx context.Context, c *client.Client, q game.Payload) {
+func (b *bot) answer(ctx context.Context, c *client.Client, q part.Payload) {
 	f := q.Fields()
 	number, closes, choices := f.Int("q"), f.IntOr("closes_in_ms", 0), int64(len(f.List("choices")))
 	if f.Err() != nil || choices == 0 {
@@ -149,7 +149,7 @@ func (b *bot) answer(ctx context.Context, c *client.Client, q game.Payload) {
 	if !pause(ctx, think) {
 		return
 	}
-	_, err := c.Call(ctx, demoTopic, "answer", game.NewMap().Int("q", number).Int("choice", choice))
+	_, err := c.Call(ctx, demoTopic, "answer", part.NewMap().Int("q", number).Int("choice", choice))
 	switch _, refused := client.CodeOf(err); {
 	case err == nil:
 		b.answers.Add(1)

@@ -5,12 +5,12 @@ import (
 	"net/http"
 
 	"gamed/clients/js"
-	"gamed/game"
+	"gamed/internal/entity/part"
 )
 
 // mountGamePages serves the JavaScript client, and the page of each game that has one. It returns the pages' paths, such as "duel/". The pages
 // also need /config.json with the nodes' addresses.
-func mountGamePages(mux *http.ServeMux, games []game.Game) (paths []string) {
+func mountGamePages(mux *http.ServeMux, games []part.Game) (paths []string) {
 	mux.HandleFunc("GET /gamed.js", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/javascript")
 		_, _ = w.Write(js.Client)

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/client"
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -56,17 +56,17 @@ the input.`,
 // player is a person at a terminal.
 type player struct {
 	c     *client.Client
-	words map[string]game.Word
+	words map[string]part.Word
 
 	mu    sync.Mutex // guards the fields below
 	out   io.Writer
 	topic string // the topic that was joined last
-	mem   map[string]game.Payload
+	mem   map[string]part.Payload
 }
 
 // play reads commands from the input and prints what comes from the server, until the input ends.
 func play(ctx context.Context, e *env, addrs []string, opt client.Options, topic string) error {
-	p := &player{out: e.stdout, words: map[string]game.Word{}, mem: map[string]game.Payload{}}
+	p := &player{out: e.stdout, words: map[string]part.Word{}, mem: map[string]part.Payload{}}
 	for _, g := range e.games {
 		for _, w := range g.Words {
 			p.words[w.Name] = w
@@ -188,7 +188,7 @@ func (p *player) raw(ctx context.Context, args string) {
 		p.say(`call what? for example: call echo: anything {"a":1}`)
 		return
 	}
-	var payload game.Payload
+	var payload part.Payload
 	if len(parts) == 3 {
 		b, err := protocol.AppendFromJSON(nil, []byte(parts[2]))
 		if err != nil {
@@ -216,7 +216,7 @@ func (p *player) word(ctx context.Context, name, args string) {
 		p.say("join a topic first, for example: join chat:lobby")
 		return
 	}
-	payload := game.Payload(nil)
+	payload := part.Payload(nil)
 	if w.Parse != nil {
 		var err error
 		if payload, err = w.Parse(args, memory{p, topic}); err != nil {
@@ -227,7 +227,7 @@ func (p *player) word(ctx context.Context, name, args string) {
 	p.call(ctx, topic, w.Event, payload)
 }
 
-func (p *player) call(ctx context.Context, topic, event string, payload game.Payload) {
+func (p *player) call(ctx context.Context, topic, event string, payload part.Payload) {
 	answer, err := p.c.Call(ctx, topic, event, payload)
 	if err != nil {
 		p.say("- %v", err)
@@ -255,7 +255,7 @@ func (p *player) help() {
 // maxMemory limits how many events are remembered, over all topics.
 const maxMemory = 1024
 
-func (p *player) remember(kind, topic, event string, payload game.Payload) {
+func (p *player) remember(kind, topic, event string, payload part.Payload) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.mem) >= maxMemory {
@@ -270,11 +270,11 @@ type memory struct {
 	topic string
 }
 
-func (m memory) get(kind, event string) game.Payload {
+func (m memory) get(kind, event string) part.Payload {
 	m.p.mu.Lock()
 	defer m.p.mu.Unlock()
 	return m.p.mem[kind+" "+m.topic+" "+event]
 }
 
-func (m memory) Pushed(event string) game.Payload  { return m.get("push", event) }
-func (m memory) Replied(event string) game.Payload { return m.get("reply", event) }
+func (m memory) Pushed(event string) part.Payload  { return m.get("push", event) }
+func (m memory) Replied(event string) part.Payload { return m.get("reply", event) }

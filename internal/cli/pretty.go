@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"strings"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
 // jsonOf returns a payload as JSON.
-func jsonOf(p game.Payload) json.RawMessage {
+func jsonOf(p part.Payload) json.RawMessage {
 	if len(p) == 0 {
 		return json.RawMessage("null")
 	}
@@ -22,7 +22,7 @@ func jsonOf(p game.Payload) json.RawMessage {
 }
 
 // describe returns a push as a sentence for people. Events that it does not know look as in word mode.
-func describe(topic, event string, p game.Payload) string {
+func describe(topic, event string, p part.Payload) string {
 	f := p.Fields()
 	var text string
 	switch event {
@@ -56,7 +56,7 @@ func describe(topic, event string, p game.Payload) string {
 	return text
 }
 
-func describeQuestion(f *game.Fields) string {
+func describeQuestion(f *part.Fields) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Question %d of %d (%.1f s): %s", f.Int("q"), f.Int("of"), float64(f.IntOr("closes_in_ms", 0))/1000, printable(f.Text("text")))
 	for i, c := range f.List("choices") {
@@ -67,7 +67,7 @@ func describeQuestion(f *game.Fields) string {
 	return b.String()
 }
 
-func describeResult(f *game.Fields) string {
+func describeResult(f *part.Fields) string {
 	var counts []string
 	for i, c := range f.List("counts") {
 		cur := protocol.NewCursor(c)
@@ -77,7 +77,7 @@ func describeResult(f *game.Fields) string {
 	return fmt.Sprintf("Question %d: %d) was right. Answers: %s. Still in: %d", f.Int("q"), f.Int("answer")+1, strings.Join(counts, "  "), f.Int("alive"))
 }
 
-func describeWinners(f *game.Fields) string {
+func describeWinners(f *part.Fields) string {
 	count, share := f.Int("count"), f.Int("share")
 	var names []string
 	for _, n := range f.List("names") {
@@ -94,7 +94,7 @@ func describeWinners(f *game.Fields) string {
 	return fmt.Sprintf("The show is over: %s, %d each: %s", plural(count, "winner"), share, strings.Join(names, ", "))
 }
 
-func describeVerdict(f *game.Fields) string {
+func describeVerdict(f *part.Fields) string {
 	switch {
 	case f.Bool("correct"):
 		return fmt.Sprintf("Right! You are still in %s", printable(f.Text("topic")))

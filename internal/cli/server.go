@@ -4,8 +4,8 @@ import (
 	"context"
 	"log/slog"
 
-	"gamed/game"
 	"gamed/internal/config"
+	"gamed/internal/entity/part"
 )
 
 // server is a node as the commands see it. startNode returns a real one; tests have their own.
@@ -52,7 +52,7 @@ type view struct {
 // nodeOptions are the arguments of startNode.
 type nodeOptions struct {
 	Config config.Config
-	Games  []game.Game
+	Games  []part.Game
 	Log    *slog.Logger
 
 	LogDropped func() uint64 // returns how many log lines were lost; may be nil

@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/auth"
 	"gamed/internal/config"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -147,7 +147,7 @@ results and winners as they come. The host only watches.`,
 		defer cancel()
 		h := &host{addrs: l.addrs, opt: opt, topic: topic, show: show, wait: *wait, waitLimit: *timeout,
 			note: func(format string, args ...any) { fmt.Fprintf(e.stderr, format+"\n", args...) }}
-		h.tell = func(event string, p game.Payload) {
+		h.tell = func(event string, p part.Payload) {
 			if o.format == "json" {
 				_ = printJSON(e.stdout, showLine{topic, event, jsonOf(p)})
 				return

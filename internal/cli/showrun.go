@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/games/trivia"
+	"gamed/internal/entity/part"
 )
 
 // host runs one show, like a quizmaster.
@@ -17,7 +17,7 @@ type host struct {
 	opt   client.Options // with Name or Token set
 	topic string
 	show  trivia.Show
-	tell  func(event string, p game.Payload) // called with each event of the show
+	tell  func(event string, p part.Payload) // called with each event of the show
 	note  func(format string, args ...any)   // called with everything else that the user should know
 	wait  int                                // number of players to wait for before the start
 	// waitLimit is how long to wait for these players; 0: until ctx ends.
@@ -29,7 +29,7 @@ type host struct {
 // news is a message from the client's callbacks to the host's goroutine.
 type news struct {
 	event string // "": the session was lost, and there is a new one
-	p     game.Payload
+	p     part.Payload
 }
 
 // run opens and starts the show and follows it to its end. The host does not play: it enters the room only after the first question has

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/room"
@@ -116,7 +116,7 @@ func (c *collecting) sum() {
 		return
 	}
 	var mu sync.Mutex // guards the variables below
-	var sum game.Tally
+	var sum part.Tally
 	safe := true
 	var once sync.Once
 	c.Workers.EachFree(func(w *shard.Worker) {
@@ -145,7 +145,7 @@ func (c *collecting) sum() {
 }
 
 // answer sends the sum to the room, with the list of partitions that it contains.
-func (c *collecting) answer(sum *game.Tally) {
+func (c *collecting) answer(sum *part.Tally) {
 	var have room.Coverage
 	for p := range uint16(shard.Partitions) {
 		if owner, ok := c.table.OwnerOf(p); ok && owner == c.Router.Self() && !c.away[p] {

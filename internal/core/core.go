@@ -21,9 +21,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/game"
 	"gamed/internal/cluster/agreement"
 	"gamed/internal/cluster/clock"
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
@@ -67,14 +67,14 @@ type Store interface {
 type Options struct {
 	Cluster    Cluster
 	Store      Store
-	Games      map[string]*game.Game
+	Games      map[string]*part.Game
 	Clock      *clock.Clock
 	Quorum     bool          // only one side of a split serves, so entities need not keep their commands
 	Workers    shard.Options // New sets the functions that create, find and refuse entities
 	SessionTTL time.Duration
 	Heartbeat  time.Duration
 	Limits     protocol.Limits
-	Conflict   func(key string, c *repeat.Command, now game.Answer) // see player.Deps
+	Conflict   func(key string, c *repeat.Command, now part.Answer) // see player.Deps
 	Banned     func(key string, until time.Time)
 	Log        *slog.Logger
 	Registerer prometheus.Registerer

@@ -10,9 +10,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/game"
 	"gamed/internal/cluster/agreement"
 	"gamed/internal/cluster/clock"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/gateway"
 	"gamed/internal/shard"
@@ -82,10 +82,10 @@ func TestACallDoesNotOvertakeOnANewLink(t *testing.T) {
 		cluster := &fakeCluster{link: 1, nextLink: 1}
 		c, conn, table := newGateway(t, cluster)
 		c.Install(table.Seal())
-		c.Gateway.Frames(conn, protocol.AppendCall(nil, 1, "bank:", "deposit", game.EmptyMap))
+		c.Gateway.Frames(conn, protocol.AppendCall(nil, 1, "bank:", "deposit", part.EmptyMap))
 		time.Sleep(time.Millisecond) // calls of different ages get an envelope each
 		cluster.nextLink, cluster.refs = 2, nil
-		c.Gateway.Frames(conn, protocol.AppendCall(nil, 2, "bank:", "deposit", game.EmptyMap))
+		c.Gateway.Frames(conn, protocol.AppendCall(nil, 2, "bank:", "deposit", part.EmptyMap))
 		if c.Linked("owner"); !slices.Equal(cluster.refs, []uint64{1, 2}) {
 			t.Errorf("the new link carried calls %v, want 1 and 2", cluster.refs)
 		}
@@ -104,7 +104,7 @@ func TestInstallDoesNotWaitForSockets(t *testing.T) {
 		}
 		select {
 		case frame := <-conn.frames:
-			if want := protocol.AppendPush(nil, "", 0, "degraded", game.NewMap().Bool("on", true).Payload()); !slices.Equal(frame, want) {
+			if want := protocol.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", true).Payload()); !slices.Equal(frame, want) {
 				t.Errorf("the client got %q, want %q", frame, want)
 			}
 		default:
@@ -121,7 +121,7 @@ func TestAMessageAheadOfTheTableIsKeptForFourSeconds(t *testing.T) {
 		c.Install(table.Seal())
 		began := time.Now()
 		c.Receive(table.Nodes[0], &envelope.Envelope{Kind: envelope.Frames, Key: "player/bob", Conn: 7, Term: table.Term + 1,
-			Payload: protocol.AppendCall(nil, 1, "bank:", "deposit", game.EmptyMap)})
+			Payload: protocol.AppendCall(nil, 1, "bank:", "deposit", part.EmptyMap)})
 		select {
 		case code := <-cluster.replies:
 			if kept := time.Since(began); code != protocol.CodeUnavailable || kept < 4*time.Second || kept > 4*time.Second+tickEvery {

@@ -4,8 +4,8 @@ import (
 	"sync"
 	"time"
 
-	"gamed/game"
 	"gamed/internal/entity/monitor"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 )
 
@@ -39,7 +39,7 @@ func (c *Core) workerDied(number int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w := s.worker(uint64(number))
-	w.watchers.Ended(nil, w.life, game.DownCrashed, func(e *envelope.Envelope) { _ = c.Router.Route(e) })
+	w.watchers.Ended(nil, w.life, part.DownCrashed, func(e *envelope.Envelope) { _ = c.Router.Route(e) })
 	w.life++
 }
 
@@ -56,8 +56,8 @@ func (c *Core) workerWatched(e *envelope.Envelope) {
 	if !ok {
 		return
 	}
-	if a.Event == string(game.DownEnded) {
-		a.Event = string(game.DownCrashed)
+	if a.Event == string(part.DownEnded) {
+		a.Event = string(part.DownCrashed)
 	}
 	_ = c.Router.Route(&a) // if this is lost, the monitor asks again
 }

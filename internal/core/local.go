@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"gamed/game"
 	"gamed/internal/cluster/mesh"
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/player"
@@ -159,17 +159,17 @@ func (l local) Refused(from envelope.NodeID, e *envelope.Envelope, why error) {
 // notify delivers a room's notice to the members on this node that have not received it yet.
 func (l local) notify(e *envelope.Envelope) {
 	topic, event, seq := e.Topic, e.Event, e.Offset
-	payload := append(game.Payload(nil), e.Payload...)
+	payload := append(part.Payload(nil), e.Payload...)
 	l.Workers.Each(func(w *shard.Worker) {
 		w.Local.(*worker).player.Notify(w, topic, event, seq, payload)
 	}, nil)
 }
 
-// places tells game code which node an entity is on. It implements game.Cluster.
+// places tells game code which node an entity is on. It implements part.Cluster.
 type places struct{ router *shard.Router }
 
-// Where implements game.Cluster.
-func (p places) Where(a game.Address) (node string, here bool) {
+// Where implements part.Cluster.
+func (p places) Where(a part.Address) (node string, here bool) {
 	owner, _ := p.router.Table().OwnerOf(shard.PartitionOf(envelope.KeyOf(a)))
 	return owner.Name, owner == p.router.Self()
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"gamed/game"
 	"gamed/internal/cluster/agreement"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/player"
 	"gamed/internal/replica"
@@ -182,7 +182,7 @@ func (c *Core) announce(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-c.news:
-			c.Gateway.SendAll(ctx, protocol.AppendPush(nil, "", 0, "degraded", game.NewMap().Bool("on", c.Degraded()).Payload()))
+			c.Gateway.SendAll(ctx, protocol.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", c.Degraded()).Payload()))
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"go.uber.org/goleak"
 	"pgregory.net/rapid"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -192,9 +192,9 @@ func FuzzDecode(f *testing.F) {
 	e = Envelope{Kind: Call, Key: "chat/lobby", Session: "s", Node: NodeID{"a", 1 << 60}, TTL: time.Second, Flags: 1, Hops: 2}
 	f.Add(e.Append(nil))
 	f.Add([]byte{0xdd, 0xff, 0xff, 0xff, 0xff})
-	for _, class := range []game.Class{game.ClassDroppable, game.ClassLatest, 3} {
+	for _, class := range []part.Class{part.ClassDroppable, part.ClassLatest, 3} {
 		e = Envelope{Kind: Push, Topic: "chat:lobby", From: "ann", Payload: []byte{1, 2, 3}}
-		e.SetClass(class, strings.Repeat("k", game.MaxLatestKey-2+int(class)))
+		e.SetClass(class, strings.Repeat("k", part.MaxLatestKey-2+int(class)))
 		f.Add(e.Append(nil))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -206,7 +206,7 @@ func FuzzDecode(f *testing.F) {
 		if err := again.Decode(wire); err != nil || !same(e, again) {
 			t.Fatalf("%x was decoded to %+v, written as %x, and read as %+v (%v)", b, e, wire, again, err)
 		}
-		if class, key := e.Class(); class > game.ClassLatest || len(key) > game.MaxLatestKey || class != game.ClassKept && (e.Kind != Push || e.Offset != 0) {
+		if class, key := e.Class(); class > part.ClassLatest || len(key) > part.MaxLatestKey || class != part.ClassKept && (e.Kind != Push || e.Offset != 0) {
 			t.Fatalf("%+v has class %d with a key of %d bytes", e, class, len(key))
 		}
 	})

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -12,7 +12,7 @@ import (
 const PlayerPrefix = "player/"
 
 // KeyOf returns the key of the entity at an address.
-func KeyOf(a game.Address) string {
+func KeyOf(a part.Address) string {
 	if a.Player != "" {
 		return PlayerPrefix + a.Player
 	}
@@ -29,7 +29,7 @@ func PlayerOf(key string) (string, bool) { return strings.CutPrefix(key, PlayerP
 func TopicOf(key string) string { return strings.Replace(key, "/", ":", 1) }
 
 // AnswerPayload returns the payload of a Reply envelope for an answer: the answer's payload, or the encoded error.
-func AnswerPayload(a game.Answer) []byte {
+func AnswerPayload(a part.Answer) []byte {
 	if a.Code == protocol.CodeOK {
 		return a.Payload
 	}
@@ -37,7 +37,7 @@ func AnswerPayload(a game.Answer) []byte {
 }
 
 // RetryMS returns an answer's retry hint in milliseconds; -1 if it has none.
-func RetryMS(a game.Answer) int64 {
+func RetryMS(a part.Answer) int64 {
 	if a.Retry < 0 {
 		return -1
 	}
@@ -45,8 +45,8 @@ func RetryMS(a game.Answer) int64 {
 }
 
 // AnswerOf returns the answer in a Reply envelope.
-func AnswerOf(status string, payload []byte) game.Answer {
-	a := game.Answer{Set: true, Code: protocol.Code(status), Retry: -1}
+func AnswerOf(status string, payload []byte) part.Answer {
+	a := part.Answer{Set: true, Code: protocol.Code(status), Retry: -1}
 	if a.Code == protocol.CodeOK {
 		a.Payload = payload
 		return a

@@ -4,19 +4,19 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
 func TestKeysNamePartsOneToOne(t *testing.T) {
 	for _, tt := range []struct {
-		a   game.Address
+		a   part.Address
 		key string
 	}{
-		{game.Address{Player: "ann"}, "player/ann"},
-		{game.Address{Player: "ann", Topic: "bank:"}, "player/ann"},
-		{game.Address{Topic: "chat:lobby"}, "chat/lobby"},
-		{game.Address{Topic: "echo:"}, "echo/"},
+		{part.Address{Player: "ann"}, "player/ann"},
+		{part.Address{Player: "ann", Topic: "bank:"}, "player/ann"},
+		{part.Address{Topic: "chat:lobby"}, "chat/lobby"},
+		{part.Address{Topic: "echo:"}, "echo/"},
 	} {
 		if got := KeyOf(tt.a); got != tt.key {
 			t.Errorf("%+v: %s, want %s", tt.a, got, tt.key)
@@ -36,8 +36,8 @@ func TestKeysNamePartsOneToOne(t *testing.T) {
 }
 
 func TestAnswersTravel(t *testing.T) {
-	for _, a := range []game.Answer{
-		{Set: true, Code: protocol.CodeOK, Payload: game.EmptyMap, Retry: -1},
+	for _, a := range []part.Answer{
+		{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap, Retry: -1},
 		{Set: true, Code: protocol.CodeBusy, Text: "later", Retry: 250 * time.Millisecond},
 		{Set: true, Code: protocol.CodeBusy, Text: "at once", Retry: 0},
 		{Set: true, Code: protocol.CodeInvalid, Text: "never", Retry: -1},

@@ -5,7 +5,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -13,7 +13,7 @@ import (
 func TestTheOwnStreamIsWrittenOnceAndInOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var o ownStream
-		if out, gap := o.take(protocol.AppendPush(nil, "", 1, "e", game.EmptyMap)); len(out) > 0 || !gap {
+		if out, gap := o.take(protocol.AppendPush(nil, "", 1, "e", part.EmptyMap)); len(out) > 0 || !gap {
 			t.Fatal("taken before WELCOME")
 		}
 		begin := rapid.Uint64Range(0, 3).Draw(t, "begin")
@@ -26,11 +26,11 @@ func TestTheOwnStreamIsWrittenOnceAndInOrder(t *testing.T) {
 			for range rapid.IntRange(1, 4).Draw(t, "frames") {
 				switch offset := rapid.Uint64Range(0, 12).Draw(t, "offset"); rapid.IntRange(0, 3).Draw(t, "kind") {
 				case 0:
-					in, sent = protocol.AppendReply(in, offset+1, game.EmptyMap), sent+1
+					in, sent = protocol.AppendReply(in, offset+1, part.EmptyMap), sent+1
 				case 1:
-					in, sent = protocol.AppendPush(in, "chat:a", offset, "e", game.EmptyMap), sent+1
+					in, sent = protocol.AppendPush(in, "chat:a", offset, "e", part.EmptyMap), sent+1
 				default:
-					in = protocol.AppendPush(in, "", offset, "e", game.EmptyMap)
+					in = protocol.AppendPush(in, "", offset, "e", part.EmptyMap)
 					if highest = max(highest, offset); offset == 0 {
 						sent++
 					}
@@ -59,7 +59,7 @@ func TestTheOwnStreamIsWrittenOnceAndInOrder(t *testing.T) {
 
 func TestAStreamThatIsWholeIsNotCopied(t *testing.T) {
 	o := ownStream{known: true}
-	in := protocol.AppendReply(protocol.AppendPush(nil, "", 1, "e", game.EmptyMap), 1, game.EmptyMap)
+	in := protocol.AppendReply(protocol.AppendPush(nil, "", 1, "e", part.EmptyMap), 1, part.EmptyMap)
 	if n := testing.AllocsPerRun(100, func() {
 		o.at = 0
 		if out, _ := o.take(in); len(out) != len(in) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -30,7 +30,7 @@ func TestEcho(t *testing.T) {
 		t.Fatalf("pong % x", b)
 	}
 	c := h.only(t)
-	if c.ID() == 0 || c.Player() != "ann" || c.Role() != game.AnyRole || c.Text() || !c.RemoteAddr().Addr().IsLoopback() {
+	if c.ID() == 0 || c.Player() != "ann" || c.Role() != part.AnyRole || c.Text() || !c.RemoteAddr().Addr().IsLoopback() {
 		t.Fatalf("conn %d %q %q %v %v", c.ID(), c.Player(), c.Role(), c.Text(), c.RemoteAddr())
 	}
 	p.send(call(3, "last"), protocol.AppendBye(nil), call(4, "after bye"))
@@ -320,7 +320,7 @@ func TestByeWaitsForTheAnswersBeforeIt(t *testing.T) {
 		t.Fatal("no WELCOME")
 	}
 	c := <-h.bye
-	c.Send(protocol.AppendReply(nil, 1, game.EmptyMap))
+	c.Send(protocol.AppendReply(nil, 1, part.EmptyMap))
 	c.Close()
 	if r, ok := protocol.ParseReply(p.frame()); !ok || r.Ref != 1 {
 		t.Fatal("the answer to a call before BYE was lost")

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -120,7 +120,7 @@ func (c *Conn) hello(in *intake, body []byte) {
 		in.refuse(protocol.CodeBadName, "a name is 1 to 64 of A-Z a-z 0-9 _ . -")
 		return
 	default:
-		c.player, c.role = h.Name, game.AnyRole
+		c.player, c.role = h.Name, part.AnyRole
 	}
 	if e, turned := c.srv.turns(h); turned {
 		in.stop, in.end = true, e

@@ -13,7 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -55,7 +55,7 @@ type Options struct {
 	// Pressure returns how short of memory the process is. It is asked at each HELLO; nil means never short.
 	Pressure func() Pressure
 
-	// Authenticate checks a token. nil: players may choose any name, and everybody has game.AnyRole. If it refuses a token, the client
+	// Authenticate checks a token. nil: players may choose any name, and everybody has part.AnyRole. If it refuses a token, the client
 	// gets the code (bad_token, expired_token or unavailable) and the error's text, so the text must contain no secret. It runs on the
 	// goroutine that reads, which may serve many connections, so it must not wait for the network.
 	Authenticate func(token string) (Identity, protocol.Code, error)
@@ -82,7 +82,7 @@ type Options struct {
 	// negative, on other systems, and if Listener is not a *net.TCPListener, each connection has a goroutine instead.
 	Loops int
 
-	Words []game.Word     // a game's commands for word mode, besides the built-in ones
+	Words []part.Word     // a game's commands for word mode, besides the built-in ones
 	Addrs func() []string // returns the player addresses of other nodes, for WELCOME and GOAWAY; nil: none
 
 	Logger     *slog.Logger          // nil: no log

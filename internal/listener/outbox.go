@@ -3,7 +3,7 @@ package listener
 import (
 	"sync"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/protocol"
 )
@@ -128,7 +128,7 @@ func (c *Conn) enqueue(b []byte, m *envelope.Mark) {
 	var p *piece
 	o, n := c.out, len(b)+markCost
 	switch m.Class {
-	case game.ClassLatest:
+	case part.ClassLatest:
 		if p = o.queue.latest[latestID{m.Topic, m.Key}]; p != nil {
 			o.mark -= o.queue.remove(p)
 			c.srv.m.dropped[dropConflated].Inc()
@@ -136,7 +136,7 @@ func (c *Conn) enqueue(b []byte, m *envelope.Mark) {
 		if !c.makeRoom(n) {
 			return
 		}
-	case game.ClassDroppable:
+	case part.ClassDroppable:
 		if c.dropFor(n); c.waiting()+n > c.srv.o.droppableBytes() {
 			c.srv.m.dropped[dropDroppable].Inc()
 			return

@@ -1,7 +1,7 @@
 package listener
 
 import (
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 )
 
@@ -23,7 +23,7 @@ type piece struct {
 	b          []byte
 	id         latestID
 	turn       uint32 // value of queue.turn when the piece was added
-	class      game.Class
+	class      part.Class
 }
 
 // latestID identifies the pushes of which only the newest waits.
@@ -35,7 +35,7 @@ const (
 )
 
 func (p *piece) size() int {
-	if p.class == game.ClassKept {
+	if p.class == part.ClassKept {
 		return len(p.b)
 	}
 	return len(p.b) + markCost
@@ -44,7 +44,7 @@ func (p *piece) size() int {
 // add appends bytes that cannot be removed again.
 func (q *queue) add(b []byte) {
 	q.size += len(b)
-	if t := q.tail; t != nil && t.class == game.ClassKept && len(t.b)+len(b) <= chunk {
+	if t := q.tail; t != nil && t.class == part.ClassKept && len(t.b)+len(b) <= chunk {
 		t.b = append(t.b, b...)
 		return
 	}
@@ -57,7 +57,7 @@ func (q *queue) addMarked(p *piece, b []byte, m *envelope.Mark) {
 		p = &piece{}
 	}
 	p.b, p.class, p.turn = append(p.b[:0], b...), m.Class, q.turn
-	if m.Class == game.ClassDroppable {
+	if m.Class == part.ClassDroppable {
 		q.droppable++
 	} else {
 		p.id = latestID{m.Topic, m.Key}
@@ -84,9 +84,9 @@ func (q *queue) link(p *piece) {
 func (q *queue) remove(p *piece) (old int) {
 	q.size -= p.size()
 	switch p.class {
-	case game.ClassLatest:
+	case part.ClassLatest:
 		delete(q.latest, p.id)
-	case game.ClassDroppable:
+	case part.ClassDroppable:
 		q.droppable--
 	}
 	prev, next := p.prev, p.next
@@ -101,7 +101,7 @@ func (q *queue) remove(p *piece) (old int) {
 		next.prev = prev
 	}
 	p.prev, p.next = nil, nil
-	if prev != nil && next != nil && prev.class == game.ClassKept && next.class == game.ClassKept && len(prev.b)+len(next.b) <= chunk {
+	if prev != nil && next != nil && prev.class == part.ClassKept && next.class == part.ClassKept && len(prev.b)+len(next.b) <= chunk {
 		prev.b = append(prev.b, next.b...)
 		if prev.next = next.next; prev.next == nil {
 			q.tail = prev
@@ -119,7 +119,7 @@ func (q *queue) remove(p *piece) (old int) {
 func (q *queue) drop() (n, old int) {
 	for p := q.head; p != nil && q.droppable > 0; {
 		next := p.next
-		if p.class == game.ClassDroppable {
+		if p.class == part.ClassDroppable {
 			old += q.remove(p)
 			n++
 		}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/protocol"
 )
@@ -47,11 +47,11 @@ func stuck(t testing.TB, outbox int) (*Conn, *valve) {
 
 // numbered returns a push of a stream, with this offset.
 func numbered(offset uint64) []byte {
-	return protocol.AppendPush(nil, "chat:x", offset, "said", game.EmptyMap)
+	return protocol.AppendPush(nil, "chat:x", offset, "said", part.EmptyMap)
 }
 
 // pushed sends a push that belongs to no stream and contains the number n.
-func (c *Conn) pushed(class game.Class, topic, key string, n int) {
+func (c *Conn) pushed(class part.Class, topic, key string, n int) {
 	f := protocol.AppendPush(nil, topic, 0, key, protocol.AppendInt(nil, int64(n)))
 	c.Push(f, []envelope.Mark{{End: len(f), Class: class, Topic: topic, Key: key}})
 }
@@ -100,22 +100,22 @@ func want(t testing.TB, got []string, what string) {
 // Of ClassLatest pushes, only the newest of each topic and key waits, at the end of the queue. Everything else keeps its order.
 func TestOutboxConflates(t *testing.T) {
 	c, v := stuck(t, 1<<16)
-	c.pushed(game.ClassLatest, "a", "n", 1)
+	c.pushed(part.ClassLatest, "a", "n", 1)
 	c.Send(numbered(2))
-	c.pushed(game.ClassLatest, "a", "m", 2)
-	c.pushed(game.ClassLatest, "b", "n", 3)
-	c.pushed(game.ClassLatest, "a", "n", 4)
+	c.pushed(part.ClassLatest, "a", "m", 2)
+	c.pushed(part.ClassLatest, "b", "n", 3)
+	c.pushed(part.ClassLatest, "a", "n", 4)
 	c.Send(numbered(3))
-	c.pushed(game.ClassLatest, "b", "n", 5)
-	c.pushed(game.ClassKept, "a", "n", 6)
+	c.pushed(part.ClassLatest, "b", "n", 5)
+	c.pushed(part.ClassKept, "a", "n", 6)
 	f := append(numbered(4), numbered(5)...) // these are before the marked push
 	f = append(protocol.AppendPush(f, "a", 0, "m", protocol.AppendInt(nil, 7)), numbered(6)...)
-	c.Push(f, []envelope.Mark{{Start: 2 * len(numbered(4)), End: len(f) - len(numbered(6)), Class: game.ClassLatest, Topic: "a", Key: "m"}})
+	c.Push(f, []envelope.Mark{{Start: 2 * len(numbered(4)), End: len(f) - len(numbered(6)), Class: part.ClassLatest, Topic: "a", Key: "m"}})
 	want(t, v.open(t, c), "1 2 a/n=4 3 b/n=5 a/n=6 4 5 a/m=7 6")
 	if n := value(t, c.srv.m.dropped[dropConflated]); n != 3 {
 		t.Errorf("%v conflated", n)
 	}
-	c.pushed(game.ClassLatest, "a", "n", 8) // nothing waits, so this push is sent at once
+	c.pushed(part.ClassLatest, "a", "n", 8) // nothing waits, so this push is sent at once
 	if c.out != nil {
 		t.Error("a client that reads has an outbox")
 	}
@@ -130,13 +130,13 @@ func TestOutboxDropsFirst(t *testing.T) {
 		c, v := stuck(t, bound)
 		filler := bound/2 - c.waiting() - 2*size + over
 		c.Send(pushOf(filler))
-		c.pushed(game.ClassDroppable, "a", "n", 1)
-		c.pushed(game.ClassDroppable, "a", "n", 2)
+		c.pushed(part.ClassDroppable, "a", "n", 1)
+		c.pushed(part.ClassDroppable, "a", "n", 2)
 		dropped := value(t, c.srv.m.dropped[dropDroppable])
 		if dropped != float64(over) || c.waiting() != bound/2+over-over*size {
 			t.Fatalf("%d bytes over half: %v dropped, %d wait", over, dropped, c.waiting())
 		}
-		c.pushed(game.ClassLatest, "a", "n", 3)
+		c.pushed(part.ClassLatest, "a", "n", 3)
 		if n := value(t, c.srv.m.dropped[dropDroppable]); n != 2 {
 			t.Fatalf("%v dropped for what may not be", n)
 		}
@@ -144,8 +144,8 @@ func TestOutboxDropsFirst(t *testing.T) {
 		if c.ending() || c.waiting() != bound {
 			t.Fatalf("%d bytes wait of %d: %+v", c.waiting(), bound, c.end)
 		}
-		c.pushed(game.ClassDroppable, "a", "n", 4)
-		c.pushed(game.ClassLatest, "a", "n", 5) // as long as the one that it replaces
+		c.pushed(part.ClassDroppable, "a", "n", 4)
+		c.pushed(part.ClassLatest, "a", "n", 5) // as long as the one that it replaces
 		if c.ending() {
 			t.Fatalf("what takes no more room ended it: %+v", c.end)
 		}
@@ -160,7 +160,7 @@ func TestOutboxDropsFirst(t *testing.T) {
 	}
 	c, _ := stuck(t, bound)
 	for i := range bound {
-		c.pushed(game.ClassLatest, "a", fmt.Sprint(i), i)
+		c.pushed(part.ClassLatest, "a", fmt.Sprint(i), i)
 	}
 	if !c.ending() || c.end.reason != ReasonSlowConsumer {
 		t.Fatal("keys have no bound")
@@ -191,11 +191,11 @@ func TestOutboxUnderRandomClients(t *testing.T) {
 			case 0, 1:
 				c.Send(numbered(uint64(i)))
 			case 2, 3:
-				c.pushed(game.ClassLatest, topic, key, i)
+				c.pushed(part.ClassLatest, topic, key, i)
 				what = fmt.Sprintf("%s/%s=%d", topic, key, i)
 				last[topic+key] = what
 			default:
-				c.pushed(game.ClassDroppable, "d", "d", i)
+				c.pushed(part.ClassDroppable, "d", "d", i)
 				what = fmt.Sprintf("d/d=%d", i)
 			}
 			order[what] = i
@@ -243,16 +243,16 @@ func TestOutboxUnderRandomClients(t *testing.T) {
 func TestOutboxDeadlineIsOfWhatWaited(t *testing.T) {
 	c, v := stuck(t, 1<<16)
 	clock := &c.srv.clock.coarse
-	c.pushed(game.ClassLatest, "a", "n", 1)
-	c.pushed(game.ClassLatest, "a", "m", 2)
-	c.pushed(game.ClassDroppable, "a", "d", 3)
+	c.pushed(part.ClassLatest, "a", "n", 1)
+	c.pushed(part.ClassLatest, "a", "m", 2)
+	c.pushed(part.ClassDroppable, "a", "d", 3)
 	c.Send(numbered(2))
 	c.mu.Lock()
 	c.await()
 	by := c.out.by
 	left := len(c.out.b) - c.out.sent + size("a", "m") + len(numbered(2))
 	c.mu.Unlock()
-	c.pushed(game.ClassLatest, "a", "n", 4)
+	c.pushed(part.ClassLatest, "a", "n", 4)
 	c.Send(pushOf(c.srv.o.droppableBytes())) // this drops the droppable push
 	clock.Add(int64(c.srv.o.WriteTimeout) / 2)
 	v.room = left - 1
@@ -284,9 +284,9 @@ func (q *queue) judge(t testing.TB) {
 	for p := q.head; p != nil; prev, p = p, p.next {
 		size += p.size()
 		switch p.class {
-		case game.ClassDroppable:
+		case part.ClassDroppable:
 			droppable++
-		case game.ClassLatest:
+		case part.ClassLatest:
 			latest++
 			if q.latest[p.id] != p {
 				t.Fatalf("%v is not the latest", p.id)
@@ -303,8 +303,8 @@ func (q *queue) judge(t testing.TB) {
 
 // Marked pushes allocate no memory, whether the client reads or not.
 func TestMarksDoNotAllocate(t *testing.T) {
-	f := protocol.AppendPush(nil, "a", 0, "n", game.EmptyMap)
-	marks := []envelope.Mark{{End: len(f), Class: game.ClassLatest, Topic: "a", Key: "n"}}
+	f := protocol.AppendPush(nil, "a", 0, "n", part.EmptyMap)
+	marks := []envelope.Mark{{End: len(f), Class: part.ClassLatest, Topic: "a", Key: "n"}}
 	for _, reads := range []bool{true, false} {
 		c, v := stuck(t, 1<<16)
 		if reads {
@@ -338,7 +338,7 @@ func TestSlowClientGetsTheLatest(t *testing.T) {
 		many := 0
 		var outbox Limit
 		for ; value(t, s.m.dropped[dropConflated]) < 1000 || outbox.By == "" && many < 1e6; many++ { // until the kernel takes no more
-			c.pushed(game.ClassLatest, "a", "count", many)
+			c.pushed(part.ClassLatest, "a", "count", many)
 			outbox = s.Limits()[7] // read here, because the kernel may empty the outbox at any later moment
 		}
 		c.Send(numbered(uint64(n + 1)))

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -103,22 +103,22 @@ func TestPayloadOverALimit(t *testing.T) {
 
 // Commands of a made-up game: "say TEXT" to the topic that was joined last, "deposit N", and "again", which repeats what was pushed and
 // answered.
-var testWords = []game.Word{
-	{Name: "say", Usage: "<text>", Help: "talk", Event: "say", Parse: func(args string, _ game.Memory) (game.Payload, error) {
-		return game.NewMap().Text("text", args).Payload(), nil
+var testWords = []part.Word{
+	{Name: "say", Usage: "<text>", Help: "talk", Event: "say", Parse: func(args string, _ part.Memory) (part.Payload, error) {
+		return part.NewMap().Text("text", args).Payload(), nil
 	}},
-	{Name: "deposit", Usage: "<amount>", Help: "put in", Topic: "bank:", Event: "deposit", Parse: func(args string, _ game.Memory) (game.Payload, error) {
+	{Name: "deposit", Usage: "<amount>", Help: "put in", Topic: "bank:", Event: "deposit", Parse: func(args string, _ part.Memory) (part.Payload, error) {
 		n, err := strconv.Atoi(args)
 		if err != nil {
 			return nil, errors.New("deposit <amount>")
 		}
-		return game.NewMap().Int("amount", int64(n)).Payload(), nil
+		return part.NewMap().Int("amount", int64(n)).Payload(), nil
 	}},
-	{Name: "again", Help: "repeat", Event: "again", Parse: func(_ string, mem game.Memory) (game.Payload, error) {
-		return game.NewMap().Raw("pushed", mem.Pushed("said")).Raw("replied", mem.Replied("say")).Payload(), nil
+	{Name: "again", Help: "repeat", Event: "again", Parse: func(_ string, mem part.Memory) (part.Payload, error) {
+		return part.NewMap().Raw("pushed", mem.Pushed("said")).Raw("replied", mem.Replied("say")).Payload(), nil
 	}},
 	{Name: "bare", Help: "no arguments", Topic: "bank:", Event: "balance"},
-	{Name: "broken", Event: "x", Topic: "x:", Parse: func(string, game.Memory) (game.Payload, error) { panic("bug") }},
+	{Name: "broken", Event: "x", Topic: "x:", Parse: func(string, part.Memory) (part.Payload, error) { panic("bug") }},
 }
 
 func words(t *testing.T, h *echo, change func(*Options)) *peer {
@@ -154,9 +154,9 @@ func TestWords(t *testing.T) {
 	p.expectLine("+ok")
 
 	c := h.only(t)
-	c.Send(protocol.AppendPush(nil, "chat:lobby", 3, "said", game.NewMap().Text("text", "hi\x1b\n").Payload()))
-	c.Send(protocol.AppendPush(nil, "chat:other", 3, "said", game.NewMap().Text("text", "elsewhere").Payload()))
-	c.Send(protocol.AppendPush(nil, "", 0, "degraded", game.EmptyMap))
+	c.Send(protocol.AppendPush(nil, "chat:lobby", 3, "said", part.NewMap().Text("text", "hi\x1b\n").Payload()))
+	c.Send(protocol.AppendPush(nil, "chat:other", 3, "said", part.NewMap().Text("text", "elsewhere").Payload()))
+	c.Send(protocol.AppendPush(nil, "", 0, "degraded", part.EmptyMap))
 	p.expectLine(`< chat:lobby said {"text":"hi\u001b\n"}`)
 	p.expectLine(`< chat:other said {"text":"elsewhere"}`)
 	p.expectLine("< - degraded {}")
@@ -326,10 +326,10 @@ func (h *collector) Frames(_ *Conn, batch []byte) {
 
 func TestWordMemoryIsBounded(t *testing.T) {
 	w := newWordState()
-	big := make(game.Payload, memoBytes/4)
+	big := make(part.Payload, memoBytes/4)
 	for i := range 1000 {
 		w.remember(memo{push: true, topic: strconv.Itoa(i), event: "e", payload: big})
-		w.remember(memo{push: true, topic: "same", event: "e", payload: game.Payload{byte(i)}})
+		w.remember(memo{push: true, topic: "same", event: "e", payload: part.Payload{byte(i)}})
 	}
 	if w.bytes > memoBytes || len(w.memos) > maxMemos {
 		t.Fatalf("%d bytes in %d memos", w.bytes, len(w.memos))
@@ -344,7 +344,7 @@ func TestWordMemoryIsBounded(t *testing.T) {
 }
 
 func TestWordsAreChecked(t *testing.T) {
-	for _, w := range [][]game.Word{{{Name: "join"}}, {{}}, {{Name: "x"}, {Name: "x"}}} {
+	for _, w := range [][]part.Word{{{Name: "join"}}, {{}}, {{Name: "x"}, {Name: "x"}}} {
 		if _, err := New(Options{Addr: "127.0.0.1:0", Words: w}, newEcho()); err == nil {
 			t.Errorf("%v was accepted", w)
 		}

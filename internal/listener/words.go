@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -32,7 +32,7 @@ func builtin(name string) bool {
 }
 
 // wordTable returns all commands by name.
-func wordTable(games []game.Word) map[string]*word {
+func wordTable(games []part.Word) map[string]*word {
 	table := make(map[string]*word, len(builtins)+len(games))
 	for _, w := range builtins {
 		table[w.name] = &w
@@ -51,7 +51,7 @@ func wordTable(games []game.Word) map[string]*word {
 }
 
 // helpText returns the answer to the command help.
-func helpText(own []word, games []game.Word) string {
+func helpText(own []word, games []part.Word) string {
 	var b strings.Builder
 	b.WriteString("+ok commands:")
 	line := func(name, usage, help string) {
@@ -104,7 +104,7 @@ func (c *Conn) wordJoin(in *intake, dst []byte, args string) []byte {
 	if args == "" || strings.ContainsRune(args, ' ') {
 		return c.misused(in, dst, "join <topic>")
 	}
-	return c.wordAsk(in, dst, question{topic: args, event: "join", joins: true}, game.EmptyMap)
+	return c.wordAsk(in, dst, question{topic: args, event: "join", joins: true}, part.EmptyMap)
 }
 
 // wordCall makes any call: call <topic> <event> [json].
@@ -117,7 +117,7 @@ func (c *Conn) wordCall(in *intake, dst []byte, args string) []byte {
 	if topic == emptyTopic {
 		topic = ""
 	}
-	payload := game.EmptyMap
+	payload := part.EmptyMap
 	if text = strings.TrimSpace(text); text != "" {
 		if err := protocol.CheckJSON([]byte(text)); err != nil {
 			return c.misused(in, dst, "call <topic> <event> [json]: that is no JSON")
@@ -128,7 +128,7 @@ func (c *Conn) wordCall(in *intake, dst []byte, args string) []byte {
 }
 
 // wordGame executes a command of a game. It goes to the topic that was joined last, unless the command has its own.
-func (c *Conn) wordGame(in *intake, dst []byte, args string, w game.Word) []byte {
+func (c *Conn) wordGame(in *intake, dst []byte, args string, w part.Word) []byte {
 	topic := w.Topic
 	if topic == "" {
 		c.mu.Lock()
@@ -146,7 +146,7 @@ func (c *Conn) wordGame(in *intake, dst []byte, args string, w game.Word) []byte
 }
 
 // parse runs the game's own code. If that panics, only this command fails.
-func (c *Conn) parse(w game.Word, args, topic string) (p game.Payload, err error) {
+func (c *Conn) parse(w part.Word, args, topic string) (p part.Payload, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			c.srv.log.Error("a word's Parse panicked", "word", w.Name, "panic", r, "stack", string(debug.Stack()))
@@ -154,13 +154,13 @@ func (c *Conn) parse(w game.Word, args, topic string) (p game.Payload, err error
 		}
 	}()
 	if w.Parse == nil {
-		return game.EmptyMap, nil
+		return part.EmptyMap, nil
 	}
 	return w.Parse(args, memory{c: c, topic: topic})
 }
 
 // wordAsk appends the CALL frame of a command and remembers that an answer is expected.
-func (c *Conn) wordAsk(in *intake, dst []byte, q question, payload game.Payload) []byte {
+func (c *Conn) wordAsk(in *intake, dst []byte, q question, payload part.Payload) []byte {
 	c.mu.Lock()
 	w := c.words
 	if len(w.asked) >= maxAsked {

@@ -3,7 +3,7 @@ package listener
 import (
 	"slices"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -41,7 +41,7 @@ type question struct {
 type memo struct {
 	push         bool
 	topic, event string
-	payload      game.Payload
+	payload      part.Payload
 }
 
 func newWordState() *wordState { return &wordState{} }
@@ -184,19 +184,19 @@ func (w *wordState) forget(i int) {
 	w.memos = slices.Delete(w.memos, i, i+1)
 }
 
-// memory implements game.Memory for the commands of one topic.
+// memory implements part.Memory for the commands of one topic.
 type memory struct {
 	c     *Conn
 	topic string
 }
 
-// Pushed implements game.Memory.
-func (m memory) Pushed(event string) game.Payload { return m.recall(true, event) }
+// Pushed implements part.Memory.
+func (m memory) Pushed(event string) part.Payload { return m.recall(true, event) }
 
-// Replied implements game.Memory.
-func (m memory) Replied(event string) game.Payload { return m.recall(false, event) }
+// Replied implements part.Memory.
+func (m memory) Replied(event string) part.Payload { return m.recall(false, event) }
 
-func (m memory) recall(push bool, event string) game.Payload {
+func (m memory) recall(push bool, event string) part.Payload {
 	m.c.mu.Lock()
 	defer m.c.mu.Unlock()
 	if m.c.words == nil {

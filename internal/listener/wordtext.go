@@ -5,7 +5,7 @@ import (
 	"strings"
 	"unicode"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -23,7 +23,7 @@ func showOK(payload []byte) (string, error) {
 
 // showWelcome returns the answer to hello: the parts of WELCOME that interest a person.
 func showWelcome(w protocol.Welcome) (string, error) {
-	m := game.NewMap().Text("player", w.Player).Text("node", w.Node)
+	m := part.NewMap().Text("player", w.Player).Text("node", w.Node)
 	if w.Degraded {
 		m.Bool("degraded", true)
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -106,7 +106,7 @@ func (p *gambler) wellTreated() {
 }
 
 // try makes a call and repeats it after errors that allow that.
-func (p *gambler) try(topic, event string, payload any) (game.Fields, error) {
+func (p *gambler) try(topic, event string, payload any) (part.Fields, error) {
 	ctx, cancel := context.WithTimeout(p.t.Context(), 25*time.Second)
 	defer cancel()
 	b, err := p.Call(ctx, topic, event, payload)
@@ -114,7 +114,7 @@ func (p *gambler) try(topic, event string, payload any) (game.Fields, error) {
 }
 
 // call makes a call and fails the test if it is refused.
-func (p *gambler) call(topic, event string, payload any) game.Fields {
+func (p *gambler) call(topic, event string, payload any) part.Fields {
 	p.t.Helper()
 	f, err := p.try(topic, event, payload)
 	if err != nil {
@@ -125,13 +125,13 @@ func (p *gambler) call(topic, event string, payload any) game.Fields {
 
 func (p *gambler) deposit(n int64) int64 {
 	p.t.Helper()
-	f := p.call("bank:", "deposit", game.NewMap().Int("amount", n))
+	f := p.call("bank:", "deposit", part.NewMap().Int("amount", n))
 	return f.Int("balance")
 }
 
 func (p *gambler) say(topic, text string) {
 	p.t.Helper()
-	p.call(topic, "say", game.NewMap().Text("text", text))
+	p.call(topic, "say", part.NewMap().Text("text", text))
 }
 
 // named returns a name whose key belongs to owner. If copyNode is not nil, that node has the copy.
@@ -173,7 +173,7 @@ func TestALoginAtAnotherNodeReplacesTheFirst(t *testing.T) {
 			break
 		}
 	}
-	if r, _ := two.call(1, "bank:", "deposit", game.NewMap().Int("amount", 1).Payload()); r.Status != protocol.CodeOK {
+	if r, _ := two.call(1, "bank:", "deposit", part.NewMap().Int("amount", 1).Payload()); r.Status != protocol.CodeOK {
 		t.Fatalf("deposit: %s", r.Status)
 	}
 }

@@ -11,16 +11,16 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
 	"gamed/internal/config"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
 var giftsFor = flag.Duration("gifts", 0, "how long TestGiftsArriveOnce kills, drains and starts nodes at random; 0: once each")
 
 // gifts is a game in which every player and every room has coins and gives them to others.
-func gifts() game.Game {
-	return game.Game{Name: "gifts", Repeatable: []string{"give", "take"}, Player: func(string) game.Player { return &purse{} }, Room: func(string) game.Room { return &purse{} }}
+func gifts() part.Game {
+	return part.Game{Name: "gifts", Repeatable: []string{"give", "take"}, Player: func(string) part.Player { return &purse{} }, Room: func(string) part.Room { return &purse{} }}
 }
 
 type purse struct{ coins int64 }
@@ -28,12 +28,12 @@ type purse struct{ coins int64 }
 func (p *purse) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, p.coins) }
 
 func (p *purse) Restore(b []byte) error {
-	r := game.ReadState(b)
+	r := part.ReadState(b)
 	p.coins = r.Int()
 	return r.Err()
 }
 
-func (p *purse) Call(c *game.Context, m *game.Message) {
+func (p *purse) Call(c *part.Context, m *part.Message) {
 	f := m.Payload.Fields()
 	if f.IntOr("room", 0) == 1 && c.Self().Player != "" {
 		c.Forward()
@@ -43,17 +43,17 @@ func (p *purse) Call(c *game.Context, m *game.Message) {
 	case "give":
 		p.coins -= n
 		c.Changed()
-		c.Deliver(game.Address{Player: f.Text("player"), Topic: f.Text("topic")}, "take", game.NewMap().Int("n", n))
+		c.Deliver(part.Address{Player: f.Text("player"), Topic: f.Text("topic")}, "take", part.NewMap().Int("n", n))
 	case "take":
 		p.coins += n
 		if c.Changed(); n%5 == 0 {
 			c.Fail(protocol.CodeForbidden, "no fives")
 		}
 	}
-	c.Reply(game.NewMap().Int("coins", p.coins))
+	c.Reply(part.NewMap().Int("coins", p.coins))
 }
 
-func (p *purse) Delivered(c *game.Context, d *game.Delivery) {
+func (p *purse) Delivered(c *part.Context, d *part.Delivery) {
 	if f := d.Payload.Fields(); d.Code != protocol.CodeOK {
 		p.coins += f.Int("n")
 		c.Changed()
@@ -68,13 +68,13 @@ type fair struct {
 	wg      sync.WaitGroup
 
 	mu    sync.Mutex // guards the fields below
-	want  map[game.Address]int64
+	want  map[part.Address]int64
 	gifts int
 	errs  []error
 }
 
 func openFair(t *testing.T, players int, at ...*running) *fair {
-	f := &fair{t: t, stop: make(chan struct{}), want: map[game.Address]int64{}}
+	f := &fair{t: t, stop: make(chan struct{}), want: map[part.Address]int64{}}
 	for i := range players {
 		f.players = append(f.players, dial(t, fmt.Sprint("fair", i), at...))
 	}
@@ -102,7 +102,7 @@ func (f *fair) open() {
 // give makes a player, or a room, give coins to another one.
 func (f *fair) give(p *gambler, r *rand.Rand) {
 	topic := func() string { return fmt.Sprint("gifts:", r.IntN(3)) }
-	from, to := game.Address{Player: p.Player(), Topic: topic()}, game.Address{Player: f.players[r.IntN(len(f.players))].Player(), Topic: topic()}
+	from, to := part.Address{Player: p.Player(), Topic: topic()}, part.Address{Player: f.players[r.IntN(len(f.players))].Player(), Topic: topic()}
 	room := int64(r.IntN(2))
 	if room == 1 {
 		from.Player = ""
@@ -111,7 +111,7 @@ func (f *fair) give(p *gambler, r *rand.Rand) {
 		to.Player = ""
 	}
 	n := 1 + r.Int64N(9)
-	_, err := p.try(from.Topic, "give", game.NewMap().Int("n", n).Int("room", room).Text("player", to.Player).Text("topic", to.Topic))
+	_, err := p.try(from.Topic, "give", part.NewMap().Int("n", n).Int("room", room).Text("player", to.Player).Text("topic", to.Topic))
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.gifts++; err != nil {
@@ -138,11 +138,11 @@ func (f *fair) close(nodes []*running) {
 	for _, err := range f.errs {
 		f.t.Error(err)
 	}
-	got := map[game.Address]int64{}
+	got := map[part.Address]int64{}
 	deadline := time.Now().Add(20 * time.Second)
 	for who, want := range f.want {
 		for {
-			p, payload := f.players[0], game.NewMap()
+			p, payload := f.players[0], part.NewMap()
 			if who.Player == "" {
 				payload.Int("room", 1)
 			} else {

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
 	"gamed/internal/config"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -152,7 +152,7 @@ func startLoad(t *testing.T, players int, nodes ...*running) *load {
 					return
 				default:
 				}
-				f, err := p.try("bank:", "deposit", game.NewMap().Int("amount", 1))
+				f, err := p.try("bank:", "deposit", part.NewMap().Int("amount", 1))
 				if err != nil {
 					if len(l.errs) == 0 {
 						l.t.Log(dumpKey(playerKey(p.Player()), *l.nodes))

@@ -13,11 +13,12 @@ import (
 	"gamed/games"
 	"gamed/games/bank"
 	"gamed/internal/config"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
 // startWith runs one node that also has these games.
-func startWith(t *testing.T, extra ...game.Game) *running {
+func startWith(t *testing.T, extra ...part.Game) *running {
 	t.Helper()
 	cfg := config.Default()
 	cfg.Node, cfg.RateLimit = "n1", 0
@@ -39,14 +40,14 @@ type caller struct {
 	ref uint64
 }
 
-func (c *caller) want(code protocol.Code, topic, event string, payload game.Payload) *game.Fields {
+func (c *caller) want(code protocol.Code, topic, event string, payload part.Payload) *part.Fields {
 	c.t.Helper()
 	c.ref++
 	a, _ := c.call(c.ref, topic, event, payload)
 	if a.Status != code {
 		c.t.Fatalf("%s %s: %s %.200q, want %s", topic, event, a.Status, a.Payload, code)
 	}
-	return new(game.Payload(a.Payload).Fields())
+	return new(part.Payload(a.Payload).Fields())
 }
 
 // eventsUntil reads up to a push and returns the events of all pushes so far.
@@ -63,20 +64,20 @@ func (c *caller) eventsUntil(last string) (events string) {
 // naive makes the mistakes of an author in good faith. It counts the calls that were not undone.
 type naive struct{ calls int64 }
 
-func (n *naive) Call(c *game.Context, m *game.Message) {
+func (n *naive) Call(c *part.Context, m *part.Message) {
 	n.calls++
 	c.Changed()
 	push := c.Push
 	if c.Self().Player == "" {
 		push = func(event string, v any) { c.Broadcast(event, v) }
 	}
-	switch tiles := game.NewMap().Ints("tiles", make([]int64, 64*64)); m.Event {
+	switch tiles := part.NewMap().Ints("tiles", make([]int64, 64*64)); m.Event {
 	case "join":
 		c.Roster.Join()
 	case "push tiles":
 		push("board", tiles)
 	case "push text":
-		push("text", game.NewMap().Text("text", strings.Repeat("x", 200_000)))
+		push("text", part.NewMap().Text("text", strings.Repeat("x", 200_000)))
 	case "answer tiles":
 		c.Reply(tiles)
 	case "answer later":
@@ -84,18 +85,18 @@ func (n *naive) Call(c *game.Context, m *game.Message) {
 	case "busy":
 		c.Fail(protocol.CodeBusy, "come again")
 	case "count":
-		v := game.NewMap().Int("calls", n.calls)
+		v := part.NewMap().Int("calls", n.calls)
 		push("counted", v)
 		c.Reply(v.Bool("you", true))
 	}
 }
 
 func (n *naive) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, n.calls) }
-func (n *naive) Restore(b []byte) error     { n.calls = game.ReadState(b).Int(); return nil }
+func (n *naive) Restore(b []byte) error     { n.calls = part.ReadState(b).Int(); return nil }
 
 func TestTheMistakesOfAGameDoNotReachItsClients(t *testing.T) {
-	n := startWith(t, game.Game{Name: "room", Room: func(string) game.Room { return &naive{} }},
-		game.Game{Name: "part", Player: func(string) game.Player { return &naive{calls: 1} }})
+	n := startWith(t, part.Game{Name: "room", Room: func(string) part.Room { return &naive{} }},
+		part.Game{Name: "part", Player: func(string) part.Player { return &naive{calls: 1} }})
 	for _, topic := range []string{"room:", "part:"} {
 		ann := &caller{raw: rawDial(t, n, protocol.Hello{Name: topic[:4]})}
 		if topic == "room:" && !ann.want(protocol.CodeOK, topic, "join", nil).Has("offset") {
@@ -116,7 +117,7 @@ func TestTheMistakesOfAGameDoNotReachItsClients(t *testing.T) {
 
 func TestPushesAndSharedValuesReachOnlyTheirReceivers(t *testing.T) {
 	type team struct{ Team string }
-	n := startWith(t, game.Game{Name: "teams",
+	n := startWith(t, part.Game{Name: "teams",
 		Player: game.PlayerOf(game.Read("shared", func(_ game.None, c *game.PlayerContext, _ game.None) (team, error) {
 			v, _ := game.Shared[team](c)
 			return v, nil
@@ -126,9 +127,9 @@ func TestPushesAndSharedValuesReachOnlyTheirReceivers(t *testing.T) {
 			game.On("go", func(_ *game.None, c *game.RoomContext, _ game.None) (game.None, error) {
 				c.Share(team{"red"})
 				c.Broadcast("first", nil)
-				c.Broadcast("red", nil, game.To("red"), game.Latest("k"))
-				c.Broadcast("mates", nil, game.To("red"), game.Except("ann"))
-				c.Broadcast("nobody", nil, game.To(""))
+				c.Broadcast("red", nil, part.To("red"), part.Latest("k"))
+				c.Broadcast("mates", nil, part.To("red"), part.Except("ann"))
+				c.Broadcast("nobody", nil, part.To(""))
 				c.Send("cat", "whisper", nil)
 				c.Broadcast("last", nil)
 				return game.None{}, nil
@@ -136,7 +137,7 @@ func TestPushesAndSharedValuesReachOnlyTheirReceivers(t *testing.T) {
 	players := map[string]*caller{}
 	for name, colour := range map[string]string{"ann": "red", "bob": "red", "cat": "blue"} {
 		players[name] = &caller{raw: rawDial(t, n, protocol.Hello{Name: name})}
-		players[name].want(protocol.CodeOK, "teams:", "join", game.Encode(team{colour}))
+		players[name].want(protocol.CodeOK, "teams:", "join", part.Encode(team{colour}))
 	}
 	players["ann"].want(protocol.CodeOK, "teams:", "go", nil)
 	for name, want := range map[string]string{"ann": "first red last", "bob": "first red mates last", "cat": "first whisper last"} {
@@ -163,12 +164,12 @@ func TestInventedNamesLeaveLittleBehind(t *testing.T) {
 		return int(m.HeapAlloc)
 	}
 	bad := &caller{raw: rawDial(t, n, protocol.Hello{Name: "bad"})}
-	bad.want(protocol.CodeOK, "bank:", "deposit", game.NewMap().Int("amount", names).Payload())
+	bad.want(protocol.CodeOK, "bank:", "deposit", part.NewMap().Int("amount", names).Payload())
 	before := heap()
 	for i := range names {
 		name := "nobody-" + strconv.Itoa(i)
 		bad.want(protocol.CodeForbidden, "chat:"+name, "who", nil)
-		bad.want(protocol.CodeOK, "bank:", "transfer", game.NewMap().Text("to", name).Int("amount", 1).Payload())
+		bad.want(protocol.CodeOK, "bank:", "transfer", part.NewMap().Text("to", name).Int("amount", 1).Payload())
 	}
 	eventually(t, 10*time.Second, "the money is back and the entities are gone", func() bool {
 		entities, _ := n.workers.Entities()

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -29,7 +29,7 @@ func TestAClientNeverSortsAStream(t *testing.T) {
 	go func() {
 		ref := 2
 		for ; !stop.Load(); ref++ {
-			bob.write(protocol.AppendCall(nil, uint64(ref), topic, "say", game.NewMap().Text("text", fmt.Sprint(ref)).Payload()))
+			bob.write(protocol.AppendCall(nil, uint64(ref), topic, "say", part.NewMap().Text("text", fmt.Sprint(ref)).Payload()))
 			for {
 				body, err := bob.read()
 				if kind, _ := protocol.FrameKind(body); err != nil || kind == protocol.KindReply {
@@ -65,7 +65,7 @@ func TestAClientNeverSortsAStream(t *testing.T) {
 		if len(ann.pushes) > 0 {
 			t.Fatalf("%d pushes before the answer to join", len(ann.pushes))
 		}
-		f := game.Payload(r.Payload).Fields()
+		f := part.Payload(r.Payload).Fields()
 		last = follow(uint64(f.Int("offset")))
 	}
 	_ = ann.c.Close()
@@ -77,7 +77,7 @@ func TestAClientNeverSortsAStream(t *testing.T) {
 		}
 		ann.until(protocol.KindPush)
 		p := ann.pushes[0]
-		f := game.Payload(p.Payload).Fields()
+		f := part.Payload(p.Payload).Fields()
 		if string(p.Event) != "state" || string(p.Topic) != topic || uint64(f.Int("offset")) != p.Offset || p.Offset < last || int(f.Int("count")) != 1+len(names) {
 			t.Fatalf("first push %s %s %d %v, seen %d", p.Topic, p.Event, p.Offset, p.Payload, last)
 		}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -34,7 +34,7 @@ func TestWordsWhoseLinkBreaks(t *testing.T) {
 				}
 			}
 			say := func(s *raw, n int) {
-				s.write(protocol.AppendCall(nil, uint64(10+n), room, "say", game.NewMap().Text("text", strconv.Itoa(n)).Payload()))
+				s.write(protocol.AppendCall(nil, uint64(10+n), room, "say", part.NewMap().Text("text", strconv.Itoa(n)).Payload()))
 			}
 			for round := range rounds {
 				for i, s := range all {

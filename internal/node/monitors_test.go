@@ -7,26 +7,26 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
 	"gamed/internal/config"
+	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )
 
 // tower is a game whose players and rooms monitor others and report what they hear.
-func tower() game.Game {
-	return game.Game{Name: "tower", Player: func(string) game.Player { return &lookout{} }, Room: func(string) game.Room { return &lookout{} }, Tasks: towerTasks}
+func tower() part.Game {
+	return part.Game{Name: "tower", Player: func(string) part.Player { return &lookout{} }, Room: func(string) part.Room { return &lookout{} }, Tasks: towerTasks}
 }
 
 type lookout struct{ heard int64 }
 
-func (l *lookout) Call(c *game.Context, m *game.Message) {
+func (l *lookout) Call(c *part.Context, m *part.Message) {
 	f := m.Payload.Fields()
 	var err error
 	switch m.Event {
 	case "watch":
-		_, err = c.Monitor(game.Address{Player: f.Text("player"), Topic: f.Text("topic")})
+		_, err = c.Monitor(part.Address{Player: f.Text("player"), Topic: f.Text("topic")})
 	case "node":
 		_, err = c.MonitorNode(f.Text("node"))
 	case "worker":
@@ -42,8 +42,8 @@ func (l *lookout) Call(c *game.Context, m *game.Message) {
 	case "boom":
 		panic("boom")
 	case "where":
-		node, here := c.Where(game.Address{Player: f.Text("player")})
-		c.Reply(game.NewMap().Text("node", node).Bool("here", here))
+		node, here := c.Where(part.Address{Player: f.Text("player")})
+		c.Reply(part.NewMap().Text("node", node).Bool("here", here))
 	case "find":
 		c.Find(f.Text("player"), f.Text("player"))
 	case "quick", "once", "surely":
@@ -54,19 +54,19 @@ func (l *lookout) Call(c *game.Context, m *game.Message) {
 	}
 }
 
-func (l *lookout) Down(c *game.Context, d game.Down) {
+func (l *lookout) Down(c *part.Context, d part.Down) {
 	l.heard++
 	c.Changed()
 	if d.Worker != 0 {
 		d.Node += "/" + strconv.Itoa(d.Worker)
 	}
-	c.Push("down", game.NewMap().Text("of", d.Of.Player+d.Of.Topic+d.Node).Text("reason", string(d.Reason)).Int("n", l.heard))
+	c.Push("down", part.NewMap().Text("of", d.Of.Player+d.Of.Topic+d.Node).Text("reason", string(d.Reason)).Int("n", l.heard))
 }
 
 func (l *lookout) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, l.heard) }
 
 func (l *lookout) Restore(b []byte) error {
-	r := game.ReadState(b)
+	r := part.ReadState(b)
 	l.heard = r.Int()
 	return r.Err()
 }
@@ -101,7 +101,7 @@ func (p *gambler) watch(what, name string) {
 	if what == "node" {
 		event = what
 	}
-	p.call("tower:", event, game.NewMap().Text(what, name))
+	p.call("tower:", event, part.NewMap().Text(what, name))
 }
 
 func TestMonitorsAcrossAKilledNode(t *testing.T) {
@@ -148,7 +148,7 @@ func TestMonitorsOfWorkers(t *testing.T) {
 	filled(t, nodes)
 	zoe := dial(t, named(t, playerKey, nodes[0], nodes[2]), nodes[2])
 	watch := func(node string, worker int64) {
-		zoe.call("tower:", "worker", game.NewMap().Text("node", node).Int("worker", worker))
+		zoe.call("tower:", "worker", part.NewMap().Text("node", node).Int("worker", worker))
 	}
 	crash := func(n *running) { // crashes worker 1
 		key := playerKey("a")
@@ -300,8 +300,8 @@ func TestFind(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
 	ann := dial(t, named(t, playerKey, nodes[0], nil), nodes[0])
 	bob := dial(t, named(t, playerKey, nodes[1], nil), nodes[1])
-	ann.call("tower:", "find", game.NewMap().Text("player", bob.Player()))
-	ann.call("tower:", "find", game.NewMap().Text("player", "nobody"))
+	ann.call("tower:", "find", part.NewMap().Text("player", bob.Player()))
+	ann.call("tower:", "find", part.NewMap().Text("player", "nobody"))
 	eventually(t, 10*time.Second, "the answers", func() bool { return len(ann.done()) == 2 })
 	if got := ann.done(); !slices.Equal(got, []string{"nobody not_found", bob.Player() + " ok"}) {
 		t.Errorf("told %q", got)
@@ -312,7 +312,7 @@ func TestWhereAnEntityIs(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
 	ann := dial(t, named(t, playerKey, nodes[0], nil), nodes[1])
 	for _, n := range nodes {
-		f := ann.call("tower:", "where", game.NewMap().Text("player", named(t, playerKey, n, nil)))
+		f := ann.call("tower:", "where", part.NewMap().Text("player", named(t, playerKey, n, nil)))
 		if f.Text("node") != n.name || f.Bool("here") != (n == nodes[0]) {
 			t.Errorf("of one on %s: %s, here %v", n.name, f.Text("node"), f.Bool("here"))
 		}

@@ -24,13 +24,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"gamed/game"
 	"gamed/internal/admin"
 	"gamed/internal/admin/ops"
 	"gamed/internal/cluster"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/config"
 	"gamed/internal/core"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/listener"
 	"gamed/internal/node/memlimit"
@@ -45,7 +45,7 @@ import (
 // Options are what New needs.
 type Options struct {
 	Config  config.Config
-	Games   []game.Game
+	Games   []part.Game
 	Version string
 	Log     *slog.Logger
 
@@ -87,8 +87,8 @@ type Node struct {
 
 // New creates a node and binds all its ports. After an error nothing is left open. After success call Run: it also closes the ports.
 func New(opt Options) (*Node, error) {
-	games := map[string]*game.Game{}
-	var words []game.Word
+	games := map[string]*part.Game{}
+	var words []part.Word
 	for i := range opt.Games {
 		g := &opt.Games[i]
 		switch {
@@ -159,7 +159,7 @@ func New(opt Options) (*Node, error) {
 }
 
 // listenerOptions translates the node's configuration into the options of the player port.
-func (n *Node) listenerOptions(words []game.Word, reg prometheus.Registerer) listener.Options {
+func (n *Node) listenerOptions(words []part.Word, reg prometheus.Registerer) listener.Options {
 	cfg := n.opt.Config
 	o := listener.DefaultOptions()
 	o.Addr, o.Rate, o.Burst, o.Heartbeat = cfg.Listen, cfg.RateLimit, 2*cfg.RateLimit, cfg.Heartbeat
@@ -177,7 +177,7 @@ func (n *Node) listenerOptions(words []game.Word, reg prometheus.Registerer) lis
 }
 
 // compose creates the core, which runs the entities.
-func (n *Node) compose(games map[string]*game.Game, reg prometheus.Registerer) {
+func (n *Node) compose(games map[string]*part.Game, reg prometheus.Registerer) {
 	cfg := n.opt.Config
 	o := core.Options{Cluster: n.cluster, Games: games, Clock: n.clock, Quorum: cfg.Policy == cluster.Quorum, SessionTTL: cfg.SessionTTL, Heartbeat: cfg.Heartbeat,
 		Limits:   protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit), Outstanding: player.OpenCalls},

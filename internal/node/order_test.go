@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
 	"gamed/internal/config"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -51,7 +51,7 @@ func (r *raw) speak(topic string, n int) error {
 	open, next := 0, 0
 	for next < n || open > 0 {
 		for next < n && open < 16 {
-			b := protocol.AppendCall(nil, uint64(100+next), topic, "say", game.NewMap().Text("text", fmt.Sprint(next)).Payload())
+			b := protocol.AppendCall(nil, uint64(100+next), topic, "say", part.NewMap().Text("text", fmt.Sprint(next)).Payload())
 			if _, err := r.c.Write(b); err != nil {
 				return fmt.Errorf("say: %w", err)
 			}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -62,7 +62,7 @@ func TestHelloWhoseLinkBreaks(t *testing.T) {
 		welcome(m)
 		m.ref++
 		reply, _ := m.call(m.ref, topic, "join", nil)
-		f := game.Payload(reply.Payload).Fields()
+		f := part.Payload(reply.Payload).Fields()
 		m.at = uint64(f.Int("offset"))
 		members = append(members, m)
 	}

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
 	"gamed/games/trivia"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -66,7 +66,7 @@ func answering(t *testing.T, players []*gambler) {
 		wg.Go(func() {
 			for answered := int64(0); ctx.Err() == nil; <-time.After(20 * time.Millisecond) {
 				if f := p.last("question"); f.Has("q") && f.Int("q") > answered {
-					_, _ = p.Call(ctx, "trivia:split", "answer", game.NewMap().Int("q", f.Int("q")).Int("choice", 0)) // on one side this may come too late
+					_, _ = p.Call(ctx, "trivia:split", "answer", part.NewMap().Int("q", f.Int("q")).Int("choice", 0)) // on one side this may come too late
 					answered = f.Int("q")
 				}
 			}
@@ -75,7 +75,7 @@ func answering(t *testing.T, players []*gambler) {
 }
 
 // last returns the last push of an event, or an empty one.
-func (p *gambler) last(event string) (f game.Fields) {
+func (p *gambler) last(event string) (f part.Fields) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, x := range p.pushes {

@@ -5,18 +5,18 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
 // vigil is a game that reports what it hears about sockets. A room hears of all its members, a player's own part of the player.
-func vigil() game.Game {
-	return game.Game{Name: "vigil", Player: func(string) game.Player { return sentry{} }, Room: func(string) game.Room { return sentry{} }}
+func vigil() part.Game {
+	return part.Game{Name: "vigil", Player: func(string) part.Player { return sentry{} }, Room: func(string) part.Room { return sentry{} }}
 }
 
-type sentry struct{ game.Stateless }
+type sentry struct{ part.Stateless }
 
-func (sentry) Call(c *game.Context, _ *game.Message) {
+func (sentry) Call(c *part.Context, _ *part.Message) {
 	if c.Self().Player != "" {
 		c.Forward()
 	} else {
@@ -24,8 +24,8 @@ func (sentry) Call(c *game.Context, _ *game.Message) {
 	}
 }
 
-func (s sentry) tell(c *game.Context, what, player string) {
-	v := game.NewMap().Text("what", what+" "+player)
+func (s sentry) tell(c *part.Context, what, player string) {
+	v := part.NewMap().Text("what", what+" "+player)
 	if c.Self().Player != "" {
 		c.Push("heard", v)
 	} else {
@@ -33,9 +33,9 @@ func (s sentry) tell(c *game.Context, what, player string) {
 	}
 }
 
-func (s sentry) Dropped(c *game.Context, player string) { s.tell(c, "dropped", player) }
-func (s sentry) Resumed(c *game.Context, player string) { s.tell(c, "resumed", player) }
-func (s sentry) Left(c *game.Context, player string)    { s.tell(c, "left", player) }
+func (s sentry) Dropped(c *part.Context, player string) { s.tell(c, "dropped", player) }
+func (s sentry) Resumed(c *part.Context, player string) { s.tell(c, "resumed", player) }
+func (s sentry) Left(c *part.Context, player string)    { s.tell(c, "left", player) }
 
 // TestTheEndOfASocketIsTold: a socket ends. Then the room's home dies, and then the player's owner. The client comes back through another
 // node and says goodbye. The room and the player's part hear of each event once, and in this order.
@@ -85,7 +85,7 @@ func TestTheEndOfASocketIsTold(t *testing.T) {
 	var own []string
 	for _, p := range back.pushes {
 		if p.Offset > 0 && len(p.Topic) == 0 {
-			f := game.Payload(p.Payload).Fields()
+			f := part.Payload(p.Payload).Fields()
 			own = append(own, f.Text("what"))
 		}
 	}

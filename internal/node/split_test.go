@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -85,13 +85,13 @@ func depositor(t *testing.T, name string, n *running) *deposits {
 func (d *deposits) more(n int) {
 	d.t.Helper()
 	for range n {
-		d.do("deposit", game.NewMap().Int("amount", 1))
+		d.do("deposit", part.NewMap().Int("amount", 1))
 		d.done++
 	}
 }
 
 // do calls the bank and repeats the call until the answer is ok.
-func (d *deposits) do(event string, payload *game.Map) {
+func (d *deposits) do(event string, payload *part.Map) {
 	d.t.Helper()
 	d.ref++
 	for until := time.Now().Add(30 * time.Second); ; <-time.After(20 * time.Millisecond) {
@@ -111,7 +111,7 @@ func balance(t *testing.T, name string, n *running) int64 {
 	if r.Status != protocol.CodeOK {
 		t.Fatalf("balance: %s %s", r.Status, r.Payload)
 	}
-	f := game.Payload(r.Payload).Fields()
+	f := part.Payload(r.Payload).Fields()
 	return f.Int("balance")
 }
 
@@ -163,7 +163,7 @@ func TestOneSidesCommandsAreExecutedAgain(t *testing.T) {
 	t.Parallel()
 	nodes := startCluster(t, 3, nil)
 	one, rest := nodes[:1], nodes[1:]
-	amount := func(n int64) *game.Map { return game.NewMap().Int("amount", n) }
+	amount := func(n int64) *part.Map { return part.NewMap().Int("amount", n) }
 	player := func(tag string) (name string) {
 		return named(t, func(s string) string { return playerKey(s + tag) }, nodes[0], nodes[1]) + tag
 	}
@@ -185,7 +185,7 @@ func TestOneSidesCommandsAreExecutedAgain(t *testing.T) {
 		}
 	}
 	apart(t, one, rest)
-	at := func(name string, n *running, event string, payload *game.Map) {
+	at := func(name string, n *running, event string, payload *part.Map) {
 		depositor(t, name, n).do(event, payload)
 	}
 	at(ann, nodes[0], "deposit", amount(5))

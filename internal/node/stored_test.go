@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/internal/config"
+	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/internal/store/storetest"
 	"gamed/protocol"
@@ -120,8 +120,8 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 	_ = dan.Close()
 	ann, bob := rawDial(t, n, protocol.Hello{Name: "ann"}), rawDial(t, n, protocol.Hello{Name: "bob"})
 	deposit := func(ref uint64) (protocol.Code, int64) {
-		r, _ := ann.call(ref, "bank:", "deposit", game.NewMap().Int("amount", 5).Payload())
-		f := game.Payload(r.Payload).Fields()
+		r, _ := ann.call(ref, "bank:", "deposit", part.NewMap().Int("amount", 5).Payload())
+		f := part.Payload(r.Payload).Fields()
 		return r.Status, f.IntOr("balance", -1)
 	}
 	if code, balance := deposit(1); code != protocol.CodeOK || balance != 5 {
@@ -169,7 +169,7 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 		eventually(t, 10*time.Second, "the deposit", func() bool { code, _ := deposit(ref); return code == protocol.CodeOK })
 	}
 	if r, _ := ann.call(9, "bank:", "balance", nil); true {
-		if f := game.Payload(r.Payload).Fields(); f.Int("balance") != 15 {
+		if f := part.Payload(r.Payload).Fields(); f.Int("balance") != 15 {
 			t.Errorf("three deposits of 5 make %d", f.Int("balance"))
 		}
 	}
@@ -198,8 +198,8 @@ func TestTheNextOwnerWaitsForTheStore(t *testing.T) {
 	}
 	ann := rawDial(t, nodes[0], protocol.Hello{Name: "ann"})
 	deposit := func(ref uint64) (protocol.Code, int64) {
-		r, _ := ann.call(ref, "bank:", "deposit", game.NewMap().Int("amount", 5).Payload())
-		f := game.Payload(r.Payload).Fields()
+		r, _ := ann.call(ref, "bank:", "deposit", part.NewMap().Int("amount", 5).Payload())
+		f := part.Payload(r.Payload).Fields()
 		return r.Status, f.IntOr("balance", -1)
 	}
 	eventually(t, 20*time.Second, "the first deposit", func() bool { _, balance := deposit(1); return balance == 5 })

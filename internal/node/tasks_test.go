@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -27,7 +27,7 @@ func newWaiting() *waiting {
 	return w
 }
 
-func wait(ctx context.Context, _ game.Payload) (game.Payload, error) {
+func wait(ctx context.Context, _ part.Payload) (part.Payload, error) {
 	w := waits.Load()
 	w.begun.Add(1)
 	select {
@@ -38,15 +38,15 @@ func wait(ctx context.Context, _ game.Payload) (game.Payload, error) {
 	}
 }
 
-var towerTasks = map[string]*game.Task{
-	"quick":  {Run: func(_ context.Context, arg game.Payload) (game.Payload, error) { return arg, nil }},
+var towerTasks = map[string]*part.Task{
+	"quick":  {Run: func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }},
 	"once":   {Run: wait, Timeout: time.Minute},
 	"surely": {Run: wait, Timeout: time.Minute, Again: true},
 }
 
 // Answered reports the outcome of a task.
-func (l *lookout) Answered(c *game.Context, tag string, status protocol.Code, _ game.Payload) {
-	c.Push("done", game.NewMap().Text("what", fmt.Sprint(tag, " ", status)))
+func (l *lookout) Answered(c *part.Context, tag string, status protocol.Code, _ part.Payload) {
+	c.Push("done", part.NewMap().Text("what", fmt.Sprint(tag, " ", status)))
 }
 
 // done returns the outcomes of tasks so far, sorted.

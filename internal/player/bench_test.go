@@ -8,8 +8,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/game"
 	"gamed/games/echo"
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
@@ -48,9 +48,9 @@ func newReader(t testing.TB, n, depth int) *reader {
 	return newReaderOf(t, n, depth, echo.Game(), protocol.Call{Topic: []byte(echo.Topic), Event: []byte("e"), Payload: payload64})
 }
 
-func newReaderOf(t testing.TB, n, depth int, g game.Game, call protocol.Call) *reader {
+func newReaderOf(t testing.TB, n, depth int, g part.Game, call protocol.Call) *reader {
 	r := &reader{t: t, call: call, out: sink{table: tableOf(here, envelope.NodeID{})}, depth: depth}
-	d := &Deps{Games: map[string]*game.Game{g.Name: &g}, SessionTTL: time.Minute, Link: func(envelope.NodeID) uint64 { return 0 }, Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()),
+	d := &Deps{Games: map[string]*part.Game{g.Name: &g}, SessionTTL: time.Minute, Link: func(envelope.NodeID) uint64 { return 0 }, Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()),
 		Degraded: func() bool { return false }, Replica: &replica.Policy{Router: &r.out, Parts: replicatest.NewPair("", func(e *envelope.Envelope, n envelope.NodeID) { _ = r.out.ToNode(n, e) }, nil).Owner}}
 	l := NewLocal(tally.NewSet(tally.NewGate()))
 	for i := range n {

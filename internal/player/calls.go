@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -188,8 +188,8 @@ func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
 }
 
 // failed makes an answer with an error code; retry below 0: without a retry hint.
-func failed(code protocol.Code, retry time.Duration, text string) game.Answer {
-	return game.Answer{Set: true, Code: code, Text: text, Retry: retry}
+func failed(code protocol.Code, retry time.Duration, text string) part.Answer {
+	return part.Answer{Set: true, Code: code, Text: text, Retry: retry}
 }
 
 // fingerprint hashes a call, to recognize it when it comes again.
@@ -206,7 +206,7 @@ var (
 )
 
 // refuse answers a call that is not executed. It leaves the answer kept under the ref alone.
-func (p *Entity) refuse(ref uint64, a game.Answer) {
+func (p *Entity) refuse(ref uint64, a part.Answer) {
 	p.l.out = protocol.AppendReplyError(p.l.out, ref, a.Code, a.Text, -1)
 	p.d.Metrics.fail(a.Code)
 }
@@ -221,7 +221,7 @@ var (
 
 // target finds the game part that handles a topic's calls, and makes it if there is none. pt is nil if the game has only a room. fail is
 // nil, or the answer that refuses the call.
-func (p *Entity) target(topic []byte) (pt *part, g *game.Game, fail *game.Answer) {
+func (p *Entity) target(topic []byte) (pt *topicPart, g *part.Game, fail *part.Answer) {
 	for _, pt := range p.parts {
 		if pt.topic == string(topic) {
 			return pt, pt.game, nil
@@ -241,7 +241,7 @@ func (p *Entity) target(topic []byte) (pt *part, g *game.Game, fail *game.Answer
 	if g.Player == nil {
 		return nil, g, nil
 	}
-	pt = &part{topic: string(topic), game: g, impl: g.Player(string(id))}
+	pt = &topicPart{topic: string(topic), game: g, impl: g.Player(string(id))}
 	if !p.addPart(pt) {
 		return nil, nil, &tooMany
 	}
@@ -250,7 +250,7 @@ func (p *Entity) target(topic []byte) (pt *part, g *game.Game, fail *game.Answer
 
 // addPart adds a part. If there are maxParts, it replaces one that has no state and waits for nothing. So a client cannot fill the memory
 // by naming topics.
-func (p *Entity) addPart(pt *part) bool {
+func (p *Entity) addPart(pt *topicPart) bool {
 	if len(p.parts) < maxParts {
 		p.parts = append(slices.Grow(p.parts, 1), pt)
 		return true
@@ -273,7 +273,7 @@ func (p *Entity) waits(topic string) (waits bool) {
 	return waits
 }
 
-func (p *Entity) find(topic string) *part {
+func (p *Entity) find(topic string) *topicPart {
 	for _, pt := range p.parts {
 		if pt.topic == topic {
 			return pt
@@ -310,7 +310,7 @@ func (p *Entity) fail(ref uint64, code protocol.Code, retry time.Duration, text 
 
 // settle answers the client's call. If the call changed something, here or in a room, settle also keeps the answer: the client may have
 // lost it and send the call again.
-func (p *Entity) settle(ref uint64, a *game.Answer, inRoom bool) {
+func (p *Entity) settle(ref uint64, a *part.Answer, inRoom bool) {
 	s := p.s
 	if ref == 0 || s == nil {
 		return
@@ -334,7 +334,7 @@ func (p *Entity) settle(ref uint64, a *game.Answer, inRoom bool) {
 	if code == protocol.CodeOK {
 		payload := a.Payload
 		if len(payload) == 0 {
-			payload = game.EmptyMap
+			payload = part.EmptyMap
 		}
 		if !s.text {
 			payload = plain(payload)
@@ -369,7 +369,7 @@ func (p *Entity) settle(ref uint64, a *game.Answer, inRoom bool) {
 
 // answersRead is the hot path of settle: it answers a call that changed nothing, in a session with nothing open. It returns false for all
 // other cases.
-func (p *Entity) answersRead(ref uint64, payload game.Payload) bool {
+func (p *Entity) answersRead(ref uint64, payload part.Payload) bool {
 	if len(p.s.open)+len(p.s.answers.retry)+len(p.l.telling) > 0 || p.dirty&dirtyState != 0 || len(payload) == 0 || len(payload) > protocol.MaxFrameOut/2 {
 		return false
 	}
@@ -381,13 +381,13 @@ func (p *Entity) answersRead(ref uint64, payload game.Payload) bool {
 }
 
 // plain turns a payload that came as JSON into msgpack, which binary clients and rooms can read.
-func plain(p game.Payload) game.Payload {
+func plain(p part.Payload) part.Payload {
 	if _, tagged := protocol.TaggedJSON(p); !tagged {
 		return p
 	}
 	b, err := protocol.Normalize(p)
 	if err != nil {
-		return game.EmptyMap
+		return part.EmptyMap
 	}
 	return b
 }

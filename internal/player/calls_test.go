@@ -7,18 +7,18 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
 
-func fields(t *testing.T, r protocol.Reply) game.Fields {
+func fields(t *testing.T, r protocol.Reply) part.Fields {
 	t.Helper()
 	if r.Status != protocol.CodeOK {
 		t.Fatalf("reply to %d: %s", r.Ref, r.Status)
 	}
-	return game.Payload(r.Payload).Fields()
+	return part.Payload(r.Payload).Fields()
 }
 
 func wantN(t *testing.T, r protocol.Reply, n int64) {
@@ -185,7 +185,7 @@ func TestAForwardedCallIsAnsweredByTheRoom(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.drain()
-		r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 1, Node: far, Payload: frames{}.call(5, "rooms:a", "say", game.NewMap().Text("x", "y").Payload())})
+		r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 1, Node: far, Payload: frames{}.call(5, "rooms:a", "say", part.NewMap().Text("x", "y").Payload())})
 		out := r.routed()
 		if len(out) != 1 {
 			t.Fatalf("routed %+v", out)
@@ -195,7 +195,7 @@ func TestAForwardedCallIsAnsweredByTheRoom(t *testing.T) {
 			e.Flags&envelope.FlagClient == 0 || e.Event != "say" {
 			t.Fatalf("call to the room: %+v", e)
 		}
-		answer := envelope.Envelope{Kind: envelope.Reply, Ref: 5, Flags: envelope.FlagClient, Session: w.Session, FromTopic: "rooms:a", Event: "ok", Payload: game.NewMap().Int("n", 9).Payload()}
+		answer := envelope.Envelope{Kind: envelope.Reply, Ref: 5, Flags: envelope.FlagClient, Session: w.Session, FromTopic: "rooms:a", Event: "ok", Payload: part.NewMap().Int("n", 9).Payload()}
 		other := answer
 		other.Session = "another"
 		r.post(other)
@@ -383,7 +383,7 @@ func TestTopicsDoNotFillMemory(t *testing.T) {
 
 func TestDialects(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		tagged := game.Payload(protocol.AppendTaggedJSON(nil, []byte(`{"a":1}`)))
+		tagged := part.Payload(protocol.AppendTaggedJSON(nil, []byte(`{"a":1}`)))
 		r.post(envelope.Envelope{Kind: envelope.Hello, Conn: 1, Node: far, Flags: envelope.FlagText})
 		h := r.conn(1)
 		got := r.call(1, 1, "solo:", "count", tagged)
@@ -394,7 +394,7 @@ func TestDialects(t *testing.T) {
 		r.call(1, 3, "solo:", "push", tagged)
 		copied := r.copy()
 		r.hello(2, h.welcome.Session)                                             // the client continues in binary
-		got = r.call(2, 1, "solo:", "count", game.NewMap().Int("a", 1).Payload()) // the same, in the other dialect
+		got = r.call(2, 1, "solo:", "count", part.NewMap().Int("a", 1).Payload()) // the same, in the other dialect
 		if f := fields(t, got); f.Int("a") != 1 {
 			t.Fatalf("kept answer after the dialect changed: %q", got.Payload)
 		}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 )
@@ -13,10 +13,10 @@ import (
 func TestAPartIsForgottenWhenItSaidSo(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		ms := func(n int64) game.Payload { return game.NewMap().Int("ms", n).Payload() }
-		n := func(ref uint64, topic, event string, p game.Payload) int64 {
+		ms := func(n int64) part.Payload { return part.NewMap().Int("ms", n).Payload() }
+		n := func(ref uint64, topic, event string, p part.Payload) int64 {
 			re := r.call(1, ref, topic, event, p)
-			f := game.Payload(re.Payload).Fields()
+			f := part.Payload(re.Payload).Fields()
 			return f.Int("n")
 		}
 		r.call(1, 1, "probe:gone", "expire", ms(1000))
@@ -51,7 +51,7 @@ func TestAPlayerWithoutStateLeavesMemory(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.call(1, 1, "probe:a", "push", nil)
-		r.call(1, 2, "probe:a", "expire", game.NewMap().Int("ms", 1000).Payload())
+		r.call(1, 2, "probe:a", "expire", part.NewMap().Int("ms", 1000).Payload())
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
 		time.Sleep(11 * time.Minute)
 		if n, _ := r.workers.Entities(); n != 0 || len(r.copy()) > 0 {

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/protocol"
 )
@@ -19,7 +19,7 @@ func TestAPlayerIsFoundWhileHeHasASession(t *testing.T) {
 			if len(list) != 1 || list[0].Kind != envelope.Reply || list[0].Key != "player/zoe" || list[0].Event != string(code) {
 				t.Fatalf("answered %+v, want %s", list, code)
 			}
-			if f := game.Payload(list[0].Payload).Fields(); code == protocol.CodeOK && f.Bool("socket") != socket {
+			if f := part.Payload(list[0].Payload).Fields(); code == protocol.CodeOK && f.Bool("socket") != socket {
 				t.Errorf("with a socket: %v", !socket)
 			}
 		}

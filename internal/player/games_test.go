@@ -6,76 +6,76 @@ import (
 	"strings"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
 // testGames has a game with both parts, one with rooms only, and one with players only.
-func testGames() []game.Game {
-	return []game.Game{
-		{Name: "probe", Player: func(string) game.Player { return &probe{} }, Room: func(string) game.Room { return nil }},
-		{Name: "rooms", Room: func(string) game.Room { return nil }},
-		{Name: "sums", Repeatable: []string{"add"}, Player: func(string) game.Player { return &probe{} }, Room: func(string) game.Room { return nil }},
-		{Name: "diary", Repeatable: []string{"write"}, Player: func(string) game.Player { return &diary{} }},
-		{Name: "watch", Player: func(string) game.Player { return &watcher{} }, Room: func(string) game.Room { return sensitive{} }},
-		{Name: "solo", HasTopic: func(id string) bool { return id == "" }, Player: func(string) game.Player { return &probe{} }},
+func testGames() []part.Game {
+	return []part.Game{
+		{Name: "probe", Player: func(string) part.Player { return &probe{} }, Room: func(string) part.Room { return nil }},
+		{Name: "rooms", Room: func(string) part.Room { return nil }},
+		{Name: "sums", Repeatable: []string{"add"}, Player: func(string) part.Player { return &probe{} }, Room: func(string) part.Room { return nil }},
+		{Name: "diary", Repeatable: []string{"write"}, Player: func(string) part.Player { return &diary{} }},
+		{Name: "watch", Player: func(string) part.Player { return &watcher{} }, Room: func(string) part.Room { return sensitive{} }},
+		{Name: "solo", HasTopic: func(id string) bool { return id == "" }, Player: func(string) part.Player { return &probe{} }},
 	}
 }
 
 // watcher notes what it is told of its player's session.
 type watcher struct{ heard string }
 
-func (p *watcher) Call(c *game.Context, m *game.Message) {
+func (p *watcher) Call(c *part.Context, m *part.Message) {
 	if m.Event == "pass" {
 		c.Forward()
 		return
 	}
-	c.Reply(game.NewMap().Text("heard", p.heard))
+	c.Reply(part.NewMap().Text("heard", p.heard))
 }
 
-func (p *watcher) hears(c *game.Context, what, player string) {
+func (p *watcher) hears(c *part.Context, what, player string) {
 	p.heard += what + " " + player + ";"
 	c.Changed()
-	c.Push("heard", game.NewMap().Text("what", what))
+	c.Push("heard", part.NewMap().Text("what", what))
 }
 
-func (p *watcher) Dropped(c *game.Context, player string) { p.hears(c, "dropped", player) }
-func (p *watcher) Resumed(c *game.Context, player string) { p.hears(c, "resumed", player) }
-func (p *watcher) Left(c *game.Context, player string)    { p.hears(c, "left", player) }
+func (p *watcher) Dropped(c *part.Context, player string) { p.hears(c, "dropped", player) }
+func (p *watcher) Resumed(c *part.Context, player string) { p.hears(c, "resumed", player) }
+func (p *watcher) Left(c *part.Context, player string)    { p.hears(c, "left", player) }
 
 func (p *watcher) Snapshot(dst []byte) []byte { return protocol.AppendStr(dst, p.heard) }
 
 func (p *watcher) Restore(b []byte) error {
-	s := game.ReadState(b)
+	s := part.ReadState(b)
 	p.heard = s.Text()
 	return s.Err()
 }
 
 // sensitive is a room that wants to be told when sockets end.
-type sensitive struct{ game.Stateless }
+type sensitive struct{ part.Stateless }
 
-func (sensitive) Call(*game.Context, *game.Message) {}
-func (sensitive) Dropped(*game.Context, string)     {}
+func (sensitive) Call(*part.Context, *part.Message) {}
+func (sensitive) Dropped(*part.Context, string)     {}
 
 // probe does what the event says.
 type probe struct {
 	n       int64 // how often something was done
-	waiting []game.ReplyTo
+	waiting []part.ReplyTo
 }
 
-func (p *probe) done(c *game.Context) *game.Map {
+func (p *probe) done(c *part.Context) *part.Map {
 	p.n++
 	c.Changed()
-	return game.NewMap().Int("n", p.n)
+	return part.NewMap().Int("n", p.n)
 }
 
-func (p *probe) Call(c *game.Context, m *game.Message) {
+func (p *probe) Call(c *part.Context, m *part.Message) {
 	f := m.Payload.Fields()
 	switch m.Event {
 	case "add":
 		c.Reply(p.done(c))
 	case "get":
-		c.Reply(game.NewMap().Int("n", p.n))
+		c.Reply(part.NewMap().Int("n", p.n))
 	case "same":
 		c.ReplyPayload(m.Payload)
 	case "count":
@@ -83,7 +83,7 @@ func (p *probe) Call(c *game.Context, m *game.Message) {
 		c.ReplyPayload(m.Payload)
 	case "push":
 		c.Push("pushed", m.Payload.Clone())
-		c.Reply(game.NewMap().Int("n", p.n))
+		c.Reply(part.NewMap().Int("n", p.n))
 	case "boom":
 		p.done(c)
 		c.Push("pushed", nil)
@@ -110,34 +110,34 @@ func (p *probe) Call(c *game.Context, m *game.Message) {
 		c.Forward()
 	case "ask":
 		for range f.IntOr("times", 1) {
-			c.Call(game.Address{Topic: "rooms:far"}, "question", nil, "tag")
+			c.Call(part.Address{Topic: "rooms:far"}, "question", nil, "tag")
 		}
 	case "join":
-		c.Call(game.Address{Topic: c.Self().Topic}, "join", nil, "join")
+		c.Call(part.Address{Topic: c.Self().Topic}, "join", nil, "join")
 	case "expire":
 		p.done(c)
 		c.ExpireAfter(time.Duration(f.Int("ms")) * time.Millisecond)
 	case "after":
 		c.After("alarm", time.Duration(f.Int("ms"))*time.Millisecond)
 	case "tally":
-		c.Reply(game.NewMap().Bool("ok", c.Tally(f.Text("round"), int(f.Int("slot")), 1) && c.TallyName(f.Text("round"), 0)))
+		c.Reply(part.NewMap().Bool("ok", c.Tally(f.Text("round"), int(f.Int("slot")), 1) && c.TallyName(f.Text("round"), 0)))
 		c.Changed()
 	case "role":
-		c.Reply(game.NewMap().Text("role", m.Role).Bool("client", m.Client))
+		c.Reply(part.NewMap().Text("role", m.Role).Bool("client", m.Client))
 	case "long":
 		p.done(c)
-		c.Reply(game.NewMap().Text("b", strings.Repeat("x", protocol.MaxFrameOut)))
+		c.Reply(part.NewMap().Text("b", strings.Repeat("x", protocol.MaxFrameOut)))
 	default:
 		c.Fail(protocol.CodeNotFound, "no such event")
 	}
 }
 
-func (p *probe) Answered(c *game.Context, tag string, status protocol.Code, _ game.Payload) {
+func (p *probe) Answered(c *part.Context, tag string, status protocol.Code, _ part.Payload) {
 	p.done(c)
-	c.Push("answered", game.NewMap().Text("tag", tag).Text("status", string(status)))
+	c.Push("answered", part.NewMap().Text("tag", tag).Text("status", string(status)))
 }
 
-func (p *probe) Timer(c *game.Context, name string) {
+func (p *probe) Timer(c *part.Context, name string) {
 	p.done(c)
 	if p.n < 3 {
 		panic("not yet") // the count is lost with it
@@ -145,13 +145,13 @@ func (p *probe) Timer(c *game.Context, name string) {
 	c.Push("rang", nil)
 }
 
-func (p *probe) Notice(c *game.Context, event string, _ game.Payload) {
+func (p *probe) Notice(c *part.Context, event string, _ part.Payload) {
 	p.done(c)
 	c.Push(event, nil)
 }
 
-func (p *probe) Left(c *game.Context, player string) {
-	c.Push("left", game.NewMap().Text("player", player))
+func (p *probe) Left(c *part.Context, player string) {
+	c.Push("left", part.NewMap().Text("player", player))
 }
 
 func (p *probe) Snapshot(dst []byte) []byte {
@@ -168,10 +168,10 @@ func (p *probe) Restore(b []byte) error {
 	if string(b) == "\xc1panic" {
 		panic("a bug in Restore")
 	}
-	s := game.ReadState(b)
+	s := part.ReadState(b)
 	p.n, p.waiting = s.Int(), nil
 	for range s.Len(100) {
-		p.waiting = append(p.waiting, game.ReplyTo{Key: s.Text(), Session: s.Text(), Ref: uint64(s.Int()), Client: s.Bool()})
+		p.waiting = append(p.waiting, part.ReplyTo{Key: s.Text(), Session: s.Text(), Ref: uint64(s.Int()), Client: s.Bool()})
 	}
 	if err := s.Err(); err != nil {
 		return fmt.Errorf("probe: %w", err)

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/protocol"
 )
@@ -12,7 +12,7 @@ import (
 // helloWith sends a HELLO that names a session and has further fields.
 func (r *rig) helloWith(conn uint64, session string, h protocol.Hello) heard {
 	r.t.Helper()
-	r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Role: game.AnyRole, Payload: envelope.HelloPayload(h)})
+	r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Role: part.AnyRole, Payload: envelope.HelloPayload(h)})
 	got := r.conn(conn)
 	if got.welcome == nil && got.goaway == nil {
 		r.t.Fatalf("no answer to HELLO %+v", h)

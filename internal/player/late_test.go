@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 )
 
@@ -25,10 +25,10 @@ func TestACallInheritsTheDeadline(t *testing.T) {
 		if got := ask(envelope.Call, 2*time.Second); got != 2*time.Second {
 			t.Errorf("inherited %v", got)
 		}
-		if got := ask(envelope.Call, time.Minute); got != game.CallTimeout {
+		if got := ask(envelope.Call, time.Minute); got != part.CallTimeout {
 			t.Errorf("of a minute inherited %v", got)
 		}
-		if got := ask(envelope.Cast, 2*time.Second); got != game.CallTimeout {
+		if got := ask(envelope.Cast, 2*time.Second); got != part.CallTimeout {
 			t.Errorf("of a cast inherited %v", got)
 		}
 		r.drain()
@@ -56,7 +56,7 @@ func TestACallThatWaitsForTheCopyAges(t *testing.T) {
 		}
 		r.speak()
 		list := r.routed()
-		if len(list) != 1 || list[0].TTL != game.CallTimeout-400*time.Millisecond {
+		if len(list) != 1 || list[0].TTL != part.CallTimeout-400*time.Millisecond {
 			t.Errorf("sent %+v, want one call with 4.6 s left", list)
 		}
 	})

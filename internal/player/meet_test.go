@@ -8,7 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/repeat"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -17,18 +17,18 @@ import (
 // diary keeps every word that a client writes. In a sum, a lost command and a doubled one could hide each other.
 type diary struct{ text string }
 
-func (d *diary) Call(c *game.Context, m *game.Message) {
+func (d *diary) Call(c *part.Context, m *part.Message) {
 	if f := m.Payload.Fields(); m.Event == "write" {
 		d.text += " " + f.Text("word")
 		c.Changed()
 	}
-	c.Reply(game.NewMap().Text("text", d.text))
+	c.Reply(part.NewMap().Text("text", d.text))
 }
 
 func (d *diary) Snapshot(dst []byte) []byte { return protocol.AppendStr(dst, d.text) }
 
 func (d *diary) Restore(b []byte) error {
-	s := game.ReadState(b)
+	s := part.ReadState(b)
 	d.text = s.Text()
 	return s.Err()
 }
@@ -77,7 +77,7 @@ func (w *diaryWorld) login(r *rig) {
 func (w *diaryWorld) nextCall() frames {
 	word := fmt.Sprintf("%03d", len(w.words))
 	w.words = append(w.words, word)
-	return frames{}.call(uint64(len(w.words)), "diary:", "write", game.NewMap().Text("word", word).Payload())
+	return frames{}.call(uint64(len(w.words)), "diary:", "write", part.NewMap().Text("word", word).Payload())
 }
 
 // write sends a call, which must be acknowledged.
@@ -167,7 +167,7 @@ func TestCopiesMeetExactly(t *testing.T) {
 			w.bringOldCopy(0)
 
 			w.login(w.sides[0])
-			answer := game.Payload(w.sides[0].call(w.conn, 1, "diary:", "read", nil).Payload).Fields()
+			answer := part.Payload(w.sides[0].call(w.conn, 1, "diary:", "read", nil).Payload).Fields()
 			if got := slices.Sorted(strings.FieldsSeq(answer.Text("text"))); !slices.Equal(got, w.words) {
 				t.Errorf("seed %d: the client reads %v, acknowledged were %v", seed, got, w.words)
 			}

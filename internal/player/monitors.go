@@ -5,8 +5,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"gamed/game"
 	"gamed/internal/entity/monitor"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -30,9 +30,9 @@ func (p *Entity) monitors() *monitor.Set {
 
 // watched answers an entity that watches the player.
 func (p *Entity) watched(w *shard.Worker, e *envelope.Envelope) {
-	down := game.DownReason("")
+	down := part.DownReason("")
 	if p.q.Left(w.Now()) > 0 {
-		down = game.DownQuarantined
+		down = part.DownQuarantined
 	}
 	if a, ok := p.monitors().Watched(w.Now(), e, p.life(), down); ok {
 		p.o.Route(&a)
@@ -50,8 +50,8 @@ func (p *Entity) tellDown(w *shard.Worker) {
 		if pt == nil {
 			continue
 		}
-		done := p.invoke(w, pt, func(c *game.Context) {
-			if h, ok := pt.impl.(game.Downed); ok {
+		done := p.invoke(w, pt, func(c *part.Context) {
+			if h, ok := pt.impl.(part.Downed); ok {
 				h.Down(c, d)
 			}
 		})

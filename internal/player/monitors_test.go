@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"gamed/game"
 	"gamed/internal/entity/monitor"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -16,38 +16,38 @@ import (
 
 // warden watches the addresses that it is given, and pushes what it is told of them.
 type warden struct {
-	game.Stateless
+	part.Stateless
 	refuse *atomic.Bool
 }
 
-func (d *warden) Call(c *game.Context, m *game.Message) {
+func (d *warden) Call(c *part.Context, m *part.Message) {
 	f := m.Payload.Fields()
 	var ref uint64
 	var err error
 	switch m.Event {
 	case "watch":
-		ref, err = c.Monitor(game.Address{Player: f.Text("player"), Topic: f.Text("topic")})
+		ref, err = c.Monitor(part.Address{Player: f.Text("player"), Topic: f.Text("topic")})
 	case "node":
 		ref, err = c.MonitorNode(f.Text("node"))
 	case "many":
-		for range game.MaxMonitors + 1 {
-			_, err = c.Monitor(game.Address{Player: "bob"})
+		for range part.MaxMonitors + 1 {
+			_, err = c.Monitor(part.Address{Player: "bob"})
 		}
 	case "stop":
 		c.Demonitor(uint64(f.Int("ref")))
 	case "boom":
-		_, _ = c.Monitor(game.Address{Player: "bob"})
+		_, _ = c.Monitor(part.Address{Player: "bob"})
 		panic("boom")
 	}
 	if err != nil {
 		c.Fail(protocol.CodeConflict, "%v", err) // with busy, the monitors before this one would be undone
 		return
 	}
-	c.Reply(game.NewMap().Int("ref", int64(ref)))
+	c.Reply(part.NewMap().Int("ref", int64(ref)))
 }
 
-func (d *warden) Down(c *game.Context, x game.Down) {
-	c.Push("down", game.NewMap().Int("ref", int64(x.Ref)).Text("of", x.Of.Player+x.Of.Topic+x.Node).Text("reason", string(x.Reason)))
+func (d *warden) Down(c *part.Context, x part.Down) {
+	c.Push("down", part.NewMap().Int("ref", int64(x.Ref)).Text("of", x.Of.Player+x.Of.Topic+x.Node).Text("reason", string(x.Reason)))
 	if d.refuse.Load() {
 		panic("not now")
 	}
@@ -56,7 +56,7 @@ func (d *warden) Down(c *game.Context, x game.Down) {
 // downs returns the ends that a connection was told since the last look, as "of reason".
 func (h heard) downs() (out []string) {
 	for _, p := range h.pushes {
-		if f := game.Payload(p.Payload).Fields(); string(p.Event) == "down" {
+		if f := part.Payload(p.Payload).Fields(); string(p.Event) == "down" {
 			out = append(out, f.Text("of")+" "+f.Text("reason"))
 		}
 	}
@@ -73,7 +73,7 @@ func (r *rig) asked() (out []envelope.Envelope) {
 	return out
 }
 
-func (r *rig) watches(ref uint64, payload *game.Map) envelope.Envelope {
+func (r *rig) watches(ref uint64, payload *part.Map) envelope.Envelope {
 	r.t.Helper()
 	if re := r.call(1, ref, "warden:", "watch", payload.Payload()); re.Status != protocol.CodeOK {
 		r.t.Fatalf("watch: %s", re.Status)
@@ -85,7 +85,7 @@ func (r *rig) watches(ref uint64, payload *game.Map) envelope.Envelope {
 	return list[0]
 }
 
-func down(of envelope.Envelope, life uint64, why game.DownReason) envelope.Envelope {
+func down(of envelope.Envelope, life uint64, why part.DownReason) envelope.Envelope {
 	return envelope.Envelope{Kind: envelope.Down, Ref: of.Ref, Offset: life, Event: string(why)}
 }
 
@@ -110,7 +110,7 @@ func (r *rig) soon() heard {
 func TestTheEndOfWhatIsMonitoredIsToldOnce(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		bob := r.watches(1, game.NewMap().Text("player", "bob"))
+		bob := r.watches(1, part.NewMap().Text("player", "bob"))
 		if bob.Key != "player/bob" || bob.Offset != 0 {
 			t.Fatalf("asked %+v", bob)
 		}
@@ -121,10 +121,10 @@ func TestTheEndOfWhatIsMonitoredIsToldOnce(t *testing.T) {
 		}
 		r.post(down(bob, 7, ""))
 		wantDowns(t, r.soon().downs())
-		r.post(down(bob, 6, game.DownEnded)) // of an earlier life; the message was delayed
+		r.post(down(bob, 6, part.DownEnded)) // of an earlier life; the message was delayed
 		wantDowns(t, r.soon().downs())
-		r.post(down(bob, 7, game.DownEnded))
-		r.post(down(bob, 7, game.DownEnded))
+		r.post(down(bob, 7, part.DownEnded))
+		r.post(down(bob, 7, part.DownEnded))
 		wantDowns(t, r.soon().downs(), "bob ended")
 		time.Sleep(2 * time.Minute)
 		if list := r.asked(); len(list) > 0 {
@@ -137,7 +137,7 @@ func TestTheEndOfWhatIsMonitoredIsToldOnce(t *testing.T) {
 func TestAMonitorIsAskedAgainWhenNobodyAnswers(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.watches(1, game.NewMap().Text("topic", "chat:a"))
+		r.watches(1, part.NewMap().Text("topic", "chat:a"))
 		time.Sleep(10 * time.Second)
 		if n := len(r.asked()); n < 3 || n > 4 {
 			t.Errorf("asked %d times in ten seconds", n)
@@ -148,13 +148,13 @@ func TestAMonitorIsAskedAgainWhenNobodyAnswers(t *testing.T) {
 func TestADemonitoredEntityIsNotHeardOf(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		bob := r.watches(1, game.NewMap().Text("player", "bob"))
+		bob := r.watches(1, part.NewMap().Text("player", "bob"))
 		r.post(down(bob, 7, ""))
-		r.call(1, 2, "warden:", "stop", game.NewMap().Int("ref", int64(bob.Ref)).Payload())
+		r.call(1, 2, "warden:", "stop", part.NewMap().Int("ref", int64(bob.Ref)).Payload())
 		if list := r.asked(); len(list) != 1 || list[0].Flags&envelope.FlagLeft == 0 {
 			t.Errorf("bob is told %+v", list)
 		}
-		r.post(down(bob, 7, game.DownEnded))
+		r.post(down(bob, 7, part.DownEnded))
 		wantDowns(t, r.soon().downs())
 	})
 }
@@ -162,11 +162,11 @@ func TestADemonitoredEntityIsNotHeardOf(t *testing.T) {
 func TestMonitorsGoOnElsewhere(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		bob := r.watches(1, game.NewMap().Text("player", "bob"))
+		bob := r.watches(1, part.NewMap().Text("player", "bob"))
 		r.post(down(bob, 7, ""))
-		cyn := r.watches(2, game.NewMap().Text("player", "cyn"))
-		r.post(down(cyn, 8, game.DownQuarantined))
-		r.call(1, 3, "warden:", "node", game.NewMap().Text("node", "copy").Payload())
+		cyn := r.watches(2, part.NewMap().Text("player", "cyn"))
+		r.post(down(cyn, 8, part.DownQuarantined))
+		r.call(1, 3, "warden:", "node", part.NewMap().Text("node", "copy").Payload())
 		wantDowns(t, r.soon().downs(), "cyn quarantined")
 
 		if _, bad := monitor.Load(time.Now(), r.copy()); bad > 0 {
@@ -179,7 +179,7 @@ func TestMonitorsGoOnElsewhere(t *testing.T) {
 			t.Fatalf("the next owner asks %+v", list)
 		}
 		next.hello(1, r.session())
-		next.post(down(bob, 7, game.DownEnded))
+		next.post(down(bob, 7, part.DownEnded))
 		wantDowns(t, next.soon().downs(), "bob ended")
 
 		last := r.successor(next.copy())
@@ -210,10 +210,10 @@ func (r *rig) install(t *shard.Table) {
 func TestWhatNobodyOwnsIsDown(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		bob := r.watches(1, game.NewMap().Text("player", "bob"))
+		bob := r.watches(1, part.NewMap().Text("player", "bob"))
 		r.post(down(bob, 7, ""))
-		r.call(1, 2, "warden:", "node", game.NewMap().Text("node", "copy").Payload())
-		r.call(1, 3, "warden:", "node", game.NewMap().Text("node", "nowhere").Payload())
+		r.call(1, 2, "warden:", "node", part.NewMap().Text("node", "copy").Payload())
+		r.call(1, 3, "warden:", "node", part.NewMap().Text("node", "nowhere").Payload())
 		wantDowns(t, r.soon().downs(), "nowhere noproc")
 
 		cut := tableOf(here, envelope.NodeID{})
@@ -242,10 +242,10 @@ func TestMonitorsAreBoundedAndGoWithAPanic(t *testing.T) {
 		if re := r.call(1, 2, "warden:", "many", nil); re.Status != protocol.CodeConflict {
 			t.Fatalf("one too many: %s", re.Status)
 		}
-		if n := len(r.asked()); n != game.MaxMonitors {
+		if n := len(r.asked()); n != part.MaxMonitors {
 			t.Fatalf("%d monitors", n)
 		}
-		if re := r.call(1, 3, "warden:", "watch", game.NewMap().Text("player", "bob").Payload()); re.Status != protocol.CodeConflict {
+		if re := r.call(1, 3, "warden:", "watch", part.NewMap().Text("player", "bob").Payload()); re.Status != protocol.CodeConflict {
 			t.Fatalf("and one more: %s", re.Status)
 		}
 	})
@@ -254,9 +254,9 @@ func TestMonitorsAreBoundedAndGoWithAPanic(t *testing.T) {
 func TestAnEndWhoseHandlerFailsIsToldAgain(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		bob := r.watches(1, game.NewMap().Text("player", "bob"))
+		bob := r.watches(1, part.NewMap().Text("player", "bob"))
 		r.refuse.Store(true)
-		r.post(down(bob, 7, game.DownEnded))
+		r.post(down(bob, 7, part.DownEnded))
 		wantDowns(t, r.soon().downs())
 		r.refuse.Store(false)
 		time.Sleep(2 * time.Second)
@@ -268,16 +268,16 @@ func TestAnEndWhoseHandlerFailsIsToldAgain(t *testing.T) {
 }
 
 // told returns what those that watch ann were told, as "ref reason".
-func (r *rig) told() (out []game.DownReason, last envelope.Envelope) {
+func (r *rig) told() (out []part.DownReason, last envelope.Envelope) {
 	for _, s := range r.routed() {
 		if s.Kind == envelope.Down {
-			out, last = append(out, game.DownReason(s.Event)), s.Envelope
+			out, last = append(out, part.DownReason(s.Event)), s.Envelope
 		}
 	}
 	return out, last
 }
 
-func (r *rig) wantTold(want ...game.DownReason) envelope.Envelope {
+func (r *rig) wantTold(want ...part.DownReason) envelope.Envelope {
 	r.t.Helper()
 	got, last := r.told()
 	if len(got) != len(want) {
@@ -295,7 +295,7 @@ func TestAPlayerIsThereWhileHeHasASession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		watch := envelope.Envelope{Kind: envelope.Watch, From: "chat/a", Ref: 5}
 		r.post(watch)
-		r.wantTold(game.DownNoProc)
+		r.wantTold(part.DownNoProc)
 		r.hello(1, "")
 		r.post(watch)
 		first := r.wantTold("")
@@ -307,17 +307,17 @@ func TestAPlayerIsThereWhileHeHasASession(t *testing.T) {
 		next := r.successor(r.wholeState()) // a replacement
 		defer next.workers.Close()
 		next.hello(3, "") // another session
-		if told := next.wantTold(game.DownEnded); told.Offset != first.Offset {
+		if told := next.wantTold(part.DownEnded); told.Offset != first.Offset {
 			t.Errorf("the life %d ended, not %d", told.Offset, first.Offset)
 		}
 		watch.Offset = first.Offset
 		next.post(watch)
-		next.wantTold(game.DownEnded)
+		next.wantTold(part.DownEnded)
 		watch.Offset = 0
 		next.post(watch)
 		next.wantTold("")
 		next.entity(func(w *shard.Worker, p *Entity) { p.Kick(w, "out") })
-		next.wantTold(game.DownClosed)
+		next.wantTold(part.DownClosed)
 	})
 }
 
@@ -329,9 +329,9 @@ func TestAPlayerInQuarantineIsDown(t *testing.T) {
 		for i := range actor.MaxPanics {
 			r.call(1, uint64(i+1), "warden:", "boom", nil)
 		}
-		r.wantTold(game.DownQuarantined)
+		r.wantTold(part.DownQuarantined)
 		r.post(envelope.Envelope{Kind: envelope.Watch, From: "chat/a", Ref: 6})
-		r.wantTold(game.DownQuarantined)
+		r.wantTold(part.DownQuarantined)
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		r.post(envelope.Envelope{Kind: envelope.Watch, From: "chat/a", Ref: 7})

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -39,13 +39,13 @@ func TestCallsOfPartsAreAnsweredAfterAReplacement(t *testing.T) {
 				}
 				next := r.successor(c.give(r))
 				defer next.workers.Close()
-				next.post(envelope.Envelope{Kind: envelope.Reply, Ref: ref, Event: string(protocol.CodeOK), Payload: game.EmptyMap})
+				next.post(envelope.Envelope{Kind: envelope.Reply, Ref: ref, Event: string(protocol.CodeOK), Payload: part.EmptyMap})
 				time.Sleep(10 * time.Millisecond)
 				var heard []string
 				next.entity(func(_ *shard.Worker, p *Entity) {
 					for _, f := range p.own.Frames() {
 						push, _ := protocol.ParsePush(f[protocol.LengthSize:])
-						fields := game.Payload(push.Payload).Fields()
+						fields := part.Payload(push.Payload).Fields()
 						heard = append(heard, fields.Text("status"))
 					}
 				})

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 )
 
@@ -17,13 +17,13 @@ const (
 type pendingNotice struct {
 	topic, event string
 	seq          uint64
-	payload      game.Payload
+	payload      part.Payload
 	members      map[*Entity]struct{}
 }
 
 // Notify gives a room's notice to this worker's members of the topic, a slice at a time. In one piece, a notice to 80,000 members would
 // keep all other players of the worker waiting for most of a second. Notify runs on the worker and keeps payload.
-func (l *Local) Notify(w *shard.Worker, topic, event string, seq uint64, payload game.Payload) {
+func (l *Local) Notify(w *shard.Worker, topic, event string, seq uint64, payload part.Payload) {
 	if len(l.topics[topic]) == 0 {
 		return
 	}

@@ -3,7 +3,7 @@ package player
 import (
 	"testing"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/protocol"
 )
@@ -15,7 +15,7 @@ func TestTheNextOwnerSendsNoAnsweredCallToARoom(t *testing.T) {
 		talk := func(r *rig, conn, first uint64) {
 			for ref := first; ref < first+100; ref++ {
 				r.send(conn, frames{}.call(ref, "rooms:a", "say", nil))
-				r.post(envelope.Envelope{Kind: envelope.Reply, Key: "player/ann", Ref: ref, Event: string(protocol.CodeOK), Payload: game.EmptyMap,
+				r.post(envelope.Envelope{Kind: envelope.Reply, Key: "player/ann", Ref: ref, Event: string(protocol.CodeOK), Payload: part.EmptyMap,
 					Flags: envelope.FlagClient | envelope.FlagChanged, Session: session, FromTopic: "rooms:a"})
 				r.conn(conn).reply(t, ref)
 			}

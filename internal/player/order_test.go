@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
 	"gamed/games/bank"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -138,7 +138,7 @@ func TestAnOwnerKnowsNotHowNewASocketIs(t *testing.T) {
 		r.hello(1, "")
 		next := r.successor(r.copy())
 		defer next.workers.Close()
-		next.post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Role: game.AnyRole})
+		next.post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Role: part.AnyRole})
 		out := next.drain()
 		if !slices.ContainsFunc(out, func(s sent) bool { return s.Conn == 2 && s.Flags&envelope.FlagConfirm != 0 && s.TTL == endingFor }) {
 			t.Errorf("asked %+v", out)
@@ -152,7 +152,7 @@ func TestARefusedCallStaysRefused(t *testing.T) {
 		g := bank.Game()
 		r.hello(1, "")
 		r.entity(func(_ *shard.Worker, p *Entity) { p.d.Games[g.Name] = &g })
-		amount := game.NewMap().Int("amount", 100).Payload()
+		amount := part.NewMap().Int("amount", 100).Payload()
 		calls := frames{}.call(1, "bank:", "withdraw", amount).call(2, "bank:", "deposit", amount)
 		for _, flags := range []uint16{0, envelope.FlagAgain, envelope.FlagAgain} {
 			r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 1, Node: far, Flags: flags, Payload: calls})
@@ -255,7 +255,7 @@ func TestAStateForAnOldSocketIsDropped(t *testing.T) {
 		session := r.hello(1, "").Session
 		r.entity(func(w *shard.Worker, p *Entity) { p.askState(w, "rooms:a") })
 		r.hello(2, session)
-		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: stateRefs + 1, Event: "ok", Session: session, Flags: envelope.FlagClient, Payload: game.EmptyMap})
+		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: stateRefs + 1, Event: "ok", Session: session, Flags: envelope.FlagClient, Payload: part.EmptyMap})
 		if slices.ContainsFunc(r.drain(), func(s sent) bool { return s.Kind == envelope.Out && s.Topic == "rooms:a" }) {
 			t.Error("the new socket gets a state that is older than its stream")
 		}

@@ -3,7 +3,7 @@ package player
 import (
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -19,7 +19,7 @@ import (
 const askSeen = 500 * time.Millisecond
 
 // push appends a push to the player's own stream.
-func (p *Entity) push(event string, payload game.Payload) {
+func (p *Entity) push(event string, payload part.Payload) {
 	frame := protocol.AppendPush(nil, "", p.own.Offset()+1, event, plain(payload))
 	p.own.Push(&p.l.change, frame)
 	if s := p.s; s != nil && s.conn != 0 && s.resume == nil && s.unseen.IsZero() {

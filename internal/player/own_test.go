@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
@@ -179,7 +179,7 @@ func TestACopyThatIsFarBehindMakesThePlayerBusy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.hush()
-		long := game.NewMap().Text("text", strings.Repeat("x", 1<<16)).Payload()
+		long := part.NewMap().Text("text", strings.Repeat("x", 1<<16)).Payload()
 		var refused []protocol.Reply
 		ref := uint64(0)
 		for len(refused) == 0 {

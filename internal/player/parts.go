@@ -6,18 +6,18 @@ import (
 	"runtime/debug"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )
 
-// part is a game's player part for one topic, for example the player's side of `trivia:friday`.
-type part struct {
+// topicPart is a game's player part for one topic, for example the player's side of `trivia:friday`.
+type topicPart struct {
 	topic    string
-	game     *game.Game
-	impl     game.Player
+	game     *part.Game
+	impl     part.Player
 	snapshot []byte // the committed state
 	kept     bool   // the part has committed state
 	noticed  uint64 // the number of the last notice of the room that the part has heard
@@ -29,14 +29,14 @@ var errNotHere = errors.New("the session is not at this connection")
 // handle runs a part's Call on the message in the frame that begin returned, and commits what it changed. The caller sends the answer, and
 // then executes the effects. If the handler failed, the outcome has an answer and no effects. The outcome is valid until the next call of
 // handle.
-func (p *Entity) handle(w *shard.Worker, pt *part) *game.Outcome {
+func (p *Entity) handle(w *shard.Worker, pt *topicPart) *part.Outcome {
 	if left := p.q.Left(w.Now()); left > 0 {
 		return p.failed(protocol.CodeUnavailable, left, "quarantined after repeated failures")
 	}
 	if p.timers.Len() > 0 && p.timers.Touch(pt.topic, w.Now()) {
 		p.dirty |= dirtyTimers
 	}
-	if failure := p.run(w, pt, func(c *game.Context) { pt.impl.Call(c, c.Message) }); failure != nil {
+	if failure := p.run(w, pt, func(c *part.Context) { pt.impl.Call(c, c.Message) }); failure != nil {
 		return p.failed(failure.Code, failure.Retry, failure.Text)
 	}
 	out := p.l.ctx.Outcome()
@@ -51,14 +51,14 @@ func (p *Entity) handle(w *shard.Worker, pt *part) *game.Outcome {
 	return out
 }
 
-func (p *Entity) failed(code protocol.Code, retry time.Duration, text string) *game.Outcome {
+func (p *Entity) failed(code protocol.Code, retry time.Duration, text string) *part.Outcome {
 	p.l.failure.Answer = failed(code, retry, text)
 	return &p.l.failure
 }
 
 // invoke runs another method of a part than Call, for example Timer. It returns false if the method failed or the player is in quarantine.
 // Then nothing was changed.
-func (p *Entity) invoke(w *shard.Worker, pt *part, f func(c *game.Context)) bool {
+func (p *Entity) invoke(w *shard.Worker, pt *topicPart, f func(c *part.Context)) bool {
 	if p.q.Left(w.Now()) > 0 {
 		return false
 	}
@@ -72,7 +72,7 @@ func (p *Entity) invoke(w *shard.Worker, pt *part, f func(c *game.Context)) bool
 	return true
 }
 
-func (p *Entity) begin(w *shard.Worker, pt *part) *game.Frame {
+func (p *Entity) begin(w *shard.Worker, pt *topicPart) *part.Frame {
 	f := p.l.ctx.Begin()
 	f.At = p.d.Clock.Of(w.Now())
 	f.Tasks, f.Cluster = p.d.Tasks, p.d.Cluster
@@ -85,7 +85,7 @@ func (p *Entity) begin(w *shard.Worker, pt *part) *game.Frame {
 }
 
 // beginCall is begin for a call of the client. It reuses the frame if the call before it in the same read went to the same part.
-func (p *Entity) beginCall(w *shard.Worker, pt *part) *game.Frame {
+func (p *Entity) beginCall(w *shard.Worker, pt *topicPart) *part.Frame {
 	if p.l.called == pt {
 		f := p.l.ctx.Again()
 		p.renew(f)
@@ -98,7 +98,7 @@ func (p *Entity) beginCall(w *shard.Worker, pt *part) *game.Frame {
 }
 
 // renew resets what each message may change.
-func (p *Entity) renew(f *game.Frame) {
+func (p *Entity) renew(f *part.Frame) {
 	f.Watches = p.mon.Len()
 	p.l.Tallies.Begin()
 	p.l.added = p.l.added[:0]
@@ -108,7 +108,7 @@ func (p *Entity) renew(f *game.Frame) {
 var handlerFailed = failed(protocol.CodeInternal, 100*time.Millisecond, "the handler failed; nothing was changed")
 
 // run calls a handler. If the handler panics or passes a limit, run undoes it and returns the answer for its caller.
-func (p *Entity) run(w *shard.Worker, pt *part, f func(c *game.Context)) (failure *game.Answer) {
+func (p *Entity) run(w *shard.Worker, pt *topicPart, f func(c *part.Context)) (failure *part.Answer) {
 	if a := p.o.Poisonous(w.Handling(&p.l.ctx.Frame)); a != nil {
 		return a
 	}
@@ -131,7 +131,7 @@ func (p *Entity) run(w *shard.Worker, pt *part, f func(c *game.Context)) (failur
 	return nil
 }
 
-func (p *Entity) crashed(w *shard.Worker, pt *part, cause any) {
+func (p *Entity) crashed(w *shard.Worker, pt *topicPart, cause any) {
 	l := actor.DeadLetter{At: w.Now(), Key: p.key, What: pt.topic, Cause: fmt.Sprint(cause), Stack: string(debug.Stack())}
 	if m := p.l.ctx.Message; m != nil {
 		l.What, l.Size = pt.topic+" "+m.Event, len(m.Payload)
@@ -145,7 +145,7 @@ func (p *Entity) crashed(w *shard.Worker, pt *part, cause any) {
 }
 
 // forget resets a part, as if the player had never used it.
-func (p *Entity) forget(pt *part) {
+func (p *Entity) forget(pt *topicPart) {
 	_, id, _ := protocol.SplitTopic(pt.topic)
 	pt.impl, pt.kept, pt.snapshot = pt.game.Player(id), false, nil
 	p.l.change.Delete(partSection + pt.topic)
@@ -155,7 +155,7 @@ func (p *Entity) forget(pt *part) {
 
 // commit makes what the handler changed the state that a later failure returns to. If the handler did anything that others can notice, its
 // answer must be recorded too, so that a repeated call is not executed again.
-func (p *Entity) commit(pt *part, out *game.Outcome) {
+func (p *Entity) commit(pt *topicPart, out *part.Outcome) {
 	if out.Changed {
 		pt.snapshot = append(pt.snapshot[:0], p.l.snap...)
 		pt.kept = true
@@ -171,37 +171,37 @@ func (p *Entity) commit(pt *part, out *game.Outcome) {
 }
 
 // effects executes what the handler asked for, in order.
-func (p *Entity) effects(w *shard.Worker, pt *part, effects []game.Effect) {
+func (p *Entity) effects(w *shard.Worker, pt *topicPart, effects []part.Effect) {
 	for i := range effects {
 		f := &effects[i]
 		switch f.Kind {
-		case game.EffectPush:
+		case part.EffectPush:
 			p.push(f.Event, f.Payload)
-		case game.EffectCall:
+		case part.EffectCall:
 			p.sendCall(w, pt, f)
-		case game.EffectCast:
+		case part.EffectCast:
 			e := p.message(envelope.Cast, pt, f)
 			p.o.Route(&e)
-		case game.EffectAnswer:
+		case part.EffectAnswer:
 			p.answer(f.To, f.Answer)
-		case game.EffectTimer:
+		case part.EffectTimer:
 			p.timers.Set(pt.topic, f.Name, w.Now().Add(f.After))
 			p.dirty |= dirtyTimers
-		case game.EffectCancel:
+		case part.EffectCancel:
 			p.timers.Cancel(pt.topic, f.Name)
 			p.dirty |= dirtyTimers
-		case game.EffectExpire:
+		case part.EffectExpire:
 			p.timers.SetPeriod(pt.topic, actor.Expiry, w.Now(), f.After)
 			p.dirty |= dirtyTimers
-		case game.EffectGo:
+		case part.EffectGo:
 			p.startTask(w, &pending{topic: pt.topic, tag: f.Name, task: f.Event}, f.Payload)
-		case game.EffectStop:
+		case part.EffectStop:
 			p.stopTasks(pt.topic, f.Name)
-		case game.EffectMonitor, game.EffectMonitorWorker:
+		case part.EffectMonitor, part.EffectMonitorWorker:
 			p.monitors().Watch(&p.l.change, p.d.Replica.Router.Table(), pt.topic, f)
-		case game.EffectDeliver:
+		case part.EffectDeliver:
 			p.posted().Add(&p.l.change, w.Now(), p.key, pt.topic, f)
-		case game.EffectDemonitor:
+		case part.EffectDemonitor:
 			p.mon.Unwatch(&p.l.change, p.key, pt.topic, f.Ref, &p.o)
 		default:
 			p.d.Log.Error("a player part asked for what only rooms can do", "topic", pt.topic, "effect", f.Kind)
@@ -211,17 +211,17 @@ func (p *Entity) effects(w *shard.Worker, pt *part, effects []game.Effect) {
 
 // message makes the envelope of a part's call or cast. If it goes to the room of the part's own topic, it also names the client's
 // connection. The room needs the connection to make the player a member.
-func (p *Entity) message(kind envelope.Kind, pt *part, f *game.Effect) envelope.Envelope {
+func (p *Entity) message(kind envelope.Kind, pt *topicPart, f *part.Effect) envelope.Envelope {
 	e := envelope.Envelope{Kind: kind, Key: envelope.KeyOf(f.Address), Topic: f.Address.Topic, Event: f.Event, From: p.key,
-		FromTopic: pt.topic, TTL: game.CallTimeout, Payload: plain(f.Payload)}
-	if s := p.s; s != nil && f.Address == (game.Address{Topic: pt.topic}) {
+		FromTopic: pt.topic, TTL: part.CallTimeout, Payload: plain(f.Payload)}
+	if s := p.s; s != nil && f.Address == (part.Address{Topic: pt.topic}) {
 		e.Conn, e.Node, e.Session, e.Role = s.conn, s.node, s.id, s.role
 	}
 	return e
 }
 
 // answer sends an answer to the client or entity that waits for it.
-func (p *Entity) answer(to game.ReplyTo, a game.Answer) {
+func (p *Entity) answer(to part.ReplyTo, a part.Answer) {
 	switch {
 	case to.Ref == 0:
 	case to.Client && to.Key == p.key:
@@ -244,11 +244,11 @@ func (p *Entity) called(w *shard.Worker, e *envelope.Envelope) {
 		p.roomAsks(e)
 		return
 	}
-	to := game.ReplyTo{Key: e.From, Ref: e.Ref}
+	to := part.ReplyTo{Key: e.From, Ref: e.Ref}
 	if e.Kind == envelope.Cast {
 		to.Ref = 0
 	}
-	if e.Event == game.InviteEvent {
+	if e.Event == part.InviteEvent {
 		if p.s != nil {
 			p.push("invited", e.Payload)
 		}
@@ -283,24 +283,24 @@ func (p *Entity) called(w *shard.Worker, e *envelope.Envelope) {
 	p.effects(w, pt, out.Effects)
 }
 
-// found returns the answer to game.Context.Find: whether the player has a session, and whether it has a socket.
-func (p *Entity) found() game.Answer {
+// found returns the answer to part.Context.Find: whether the player has a session, and whether it has a socket.
+func (p *Entity) found() part.Answer {
 	if p.s == nil {
 		return failed(protocol.CodeNotFound, -1, "the player is not here")
 	}
-	return game.Answer{Set: true, Code: protocol.CodeOK, Payload: game.NewMap().Bool("socket", p.s.conn != 0).Payload()}
+	return part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.NewMap().Bool("socket", p.s.conn != 0).Payload()}
 }
 
 // Notice tells the player part what a room told its members. A part hears each notice once: seq is the room's number of it, 0 when it has
 // none.
-func (p *Entity) Notice(w *shard.Worker, topic, event string, seq uint64, payload game.Payload) {
+func (p *Entity) Notice(w *shard.Worker, topic, event string, seq uint64, payload part.Payload) {
 	pt := p.find(topic)
 	if pt == nil || !p.s.in(topic) || seq != 0 && seq <= pt.noticed {
 		return
 	}
 	p.start()
-	done := p.invoke(w, pt, func(c *game.Context) {
-		if h, ok := pt.impl.(game.Noticed); ok {
+	done := p.invoke(w, pt, func(c *part.Context) {
+		if h, ok := pt.impl.(part.Noticed); ok {
 			h.Notice(c, event, payload)
 		}
 	})

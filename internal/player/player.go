@@ -16,10 +16,10 @@ import (
 	"sync"
 	"time"
 
-	"gamed/game"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/entity/deliver"
 	"gamed/internal/entity/monitor"
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
@@ -36,15 +36,15 @@ import (
 type Deps struct {
 	Replica     *replica.Policy
 	Clock       *clock.Clock // the time that games see; nil: the machine's clock
-	Games       map[string]*game.Game
+	Games       map[string]*part.Game
 	SessionTTL  time.Duration
 	HeartbeatMS int64
 	Limits      protocol.Limits
 	Degraded    func() bool
 	Commands    *repeat.Policy
-	Conflict    func(key string, c *repeat.Command, now game.Answer) // reports a command of the other side of a split that does not count any more, or now has another answer
+	Conflict    func(key string, c *repeat.Command, now part.Answer) // reports a command of the other side of a split that does not count any more, or now has another answer
 	Tasks       *tasks.Pool
-	Cluster     game.Cluster
+	Cluster     part.Cluster
 	Link        func(envelope.NodeID) uint64 // the number of the link to a node. If the number changed, messages that were sent before may be lost
 	Dead        func(actor.DeadLetter)
 	Banned      func(key string, until time.Time) // reports a restored player that is in quarantine
@@ -59,10 +59,10 @@ type Local struct {
 	isNotifying bool             // the next slice of them is in the mailbox
 
 	Tallies *tally.Set
-	ctx     game.Context
+	ctx     part.Context
 	in      protocol.Call
-	failure game.Outcome // the outcome of a handler that was not run, or that failed
-	msg     game.Message
+	failure part.Outcome // the outcome of a handler that was not run, or that failed
+	msg     part.Message
 	out     []byte
 	pushed  uint64       // offset of the last push of the player's own stream in out; 0: out has none
 	snap    []byte       // the state a handler left behind, before it is committed
@@ -77,8 +77,8 @@ type Local struct {
 	name    string                          // the name that intern returned last
 	resent  bool                            // the gateway may have sent the calls being handled before
 	replay  bool                            // the call being handled ran before, and changed nothing then
-	age     time.Duration                   // of the calls being handled, see game.Context.Age
-	called  *part                           // the part whose frame is in ctx, for the calls of one read; nil: ctx has another frame
+	age     time.Duration                   // of the calls being handled, see part.Context.Age
+	called  *topicPart                           // the part whose frame is in ctx, for the calls of one read; nil: ctx has another frame
 	last    envelope.Envelope               // the envelope that leaves at the end of a message, kept to avoid an allocation; unused fields are zero
 	warmed  byte                            // the sum of answers.warm, kept so that the compiler does not remove the reads
 	opened  string                          // the gateway held back this topic's stream until the client has what is in out
@@ -107,7 +107,7 @@ type Entity struct {
 	key        string
 	s          *session    // nil: the player has no session
 	left       []leftTopic // oldest first. It outlives the session, because a new session leaves all topics at once
-	parts      []*part
+	parts      []*topicPart
 	own        stream.Stream
 	timers     actor.Timers
 	calls      actor.Calls[*pending]
@@ -206,8 +206,8 @@ func (p *Entity) ring(w *shard.Worker) {
 			p.forget(pt)
 			continue
 		}
-		done := !p.post.Full() && p.invoke(w, pt, func(c *game.Context) {
-			if h, ok := pt.impl.(game.Timed); ok {
+		done := !p.post.Full() && p.invoke(w, pt, func(c *part.Context) {
+			if h, ok := pt.impl.(part.Timed); ok {
 				h.Timer(c, t.Name)
 			}
 		})
@@ -319,7 +319,7 @@ func (p *Entity) active() bool {
 
 // hasParts reports whether a game has committed state of this player.
 func (p *Entity) hasParts() bool {
-	return slices.ContainsFunc(p.parts, func(pt *part) bool { return pt.kept })
+	return slices.ContainsFunc(p.parts, func(pt *topicPart) bool { return pt.kept })
 }
 
 // Save writes to the store what the store does not have yet. The node calls it when it shuts down.
@@ -329,7 +329,7 @@ func (p *Entity) Save(*shard.Worker) { p.o.Flush(p.d.Replica, p.key, p.whole) }
 func (p *Entity) Left(w *shard.Worker) {
 	for _, g := range p.given {
 		if p.hasParts() && p.l.Tallies.Has(g.topic, g.round) { // it is added again when the player comes back from the store
-			p.l.Tallies.Remove(w.Now(), g.topic, g.round, g.sum[:game.TallySlots], p.Name())
+			p.l.Tallies.Remove(w.Now(), g.topic, g.round, g.sum[:part.TallySlots], p.Name())
 		}
 	}
 	delete(p.l.unsafe, p)

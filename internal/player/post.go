@@ -3,8 +3,8 @@ package player
 import (
 	"time"
 
-	"gamed/game"
 	"gamed/internal/entity/deliver"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -15,8 +15,8 @@ import (
 // answer. The reasons are, in this order:
 //   - The change must be in the store, and the store is not available.
 //   - The handler sends messages to a receiver for which too many wait already.
-//   - The part refused the message in a way that promises that nothing was changed, see [game.Outcome.Undone].
-func (p *Entity) undone(out *game.Outcome) *game.Outcome {
+//   - The part refused the message in a way that promises that nothing was changed, see [part.Outcome.Undone].
+func (p *Entity) undone(out *part.Outcome) *part.Outcome {
 	m := p.l.ctx.Message
 	once := m != nil && m.Once
 	switch {
@@ -35,7 +35,7 @@ func (p *Entity) undone(out *game.Outcome) *game.Outcome {
 }
 
 // undo returns a part to its committed state. The effects of the handler have not been executed yet.
-func (p *Entity) undo(pt *part) {
+func (p *Entity) undo(pt *topicPart) {
 	p.l.Tallies.Undo()
 	p.l.added = p.l.added[:0]
 	_, id, _ := protocol.SplitTopic(pt.topic)
@@ -61,7 +61,7 @@ func (p *Entity) receive(w *shard.Worker, e *envelope.Envelope) {
 	if p.o.Full() || p.post.Full() {
 		return // the senders send them again
 	}
-	p.posted().Receive(&p.l.change, w.Now(), p.key, e, p.d.Commands.Apart(), &p.o, func(m *deliver.Incoming) game.Answer {
+	p.posted().Receive(&p.l.change, w.Now(), p.key, e, p.d.Commands.Apart(), &p.o, func(m *deliver.Incoming) part.Answer {
 		a, effects := p.once(w, m)
 		if a.Code == protocol.CodeOK {
 			p.log.Add(p.d.Commands, p.o.Sent(), &p.l.change, m.Command(), &a, effects)
@@ -71,7 +71,7 @@ func (p *Entity) receive(w *shard.Worker, e *envelope.Envelope) {
 }
 
 // once lets a part execute a delivered message. It returns the effects, which it has executed already.
-func (p *Entity) once(w *shard.Worker, m *deliver.Incoming) (game.Answer, []game.Effect) {
+func (p *Entity) once(w *shard.Worker, m *deliver.Incoming) (part.Answer, []part.Effect) {
 	if left := p.q.Left(w.Now()); left > 0 {
 		return failed(protocol.CodeUnavailable, left, "quarantined after repeated failures"), nil
 	}
@@ -95,13 +95,13 @@ func (p *Entity) once(w *shard.Worker, m *deliver.Incoming) (game.Answer, []game
 
 // outcomes tells the parts the outcomes of the messages that they sent with Context.Deliver.
 func (p *Entity) outcomes(w *shard.Worker, e *envelope.Envelope) {
-	p.posted().Answered(&p.l.change, w.Now(), p.key, e, &p.o, func(topic, cause string, d *game.Delivery) bool {
+	p.posted().Answered(&p.l.change, w.Now(), p.key, e, &p.o, func(topic, cause string, d *part.Delivery) bool {
 		pt := p.partOf(topic)
 		if pt == nil {
 			return false
 		}
-		h, ok := pt.impl.(game.Deliverer)
-		return !ok || p.invoke(w, pt, func(c *game.Context) {
+		h, ok := pt.impl.(part.Deliverer)
+		return !ok || p.invoke(w, pt, func(c *part.Context) {
 			c.Cause = cause
 			h.Delivered(c, d)
 		})

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"gamed/game"
 	"gamed/internal/entity/deliver"
 	"gamed/internal/entity/monitor"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/repeat"
 	"gamed/internal/shard"
@@ -30,7 +30,7 @@ const otherStream = math.MaxUint64
 var notRepeated = failed(protocol.CodeConflict, -1, "the other side of a split went on: the command is not repeatable")
 
 // keep adds a command that changed something to the log, for the end of a split. It is called when the command is done.
-func (p *Entity) keep(e *envelope.Envelope, out *game.Outcome) {
+func (p *Entity) keep(e *envelope.Envelope, out *part.Outcome) {
 	if p.dirty&dirtyState != 0 {
 		p.log.Add(p.d.Commands, p.o.Sent(), &p.l.change, e, &out.Answer, out.Effects)
 	}
@@ -43,7 +43,7 @@ func (p *Entity) repeat(w *shard.Worker, c *repeat.Command) {
 	switch {
 	case pt == nil || !slices.Contains(pt.game.Repeatable, c.Event):
 	case c.Kind == envelope.Deliver:
-		now = p.posted().Again(&p.l.change, w.Now(), &c.Envelope, func(m *deliver.Incoming) game.Answer {
+		now = p.posted().Again(&p.l.change, w.Now(), &c.Envelope, func(m *deliver.Incoming) part.Answer {
 			a, _ := p.once(w, m)
 			return a
 		})
@@ -52,9 +52,9 @@ func (p *Entity) repeat(w *shard.Worker, c *repeat.Command) {
 		p.l.msg = messageOf(&c.Envelope)
 		p.l.msg.Repeated = true
 		if c.Flags&envelope.FlagClient != 0 {
-			p.l.msg.From = game.Address{Player: p.Name(), Topic: pt.topic}
+			p.l.msg.From = part.Address{Player: p.Name(), Topic: pt.topic}
 		}
-		f.Message, f.Wants, f.To = &p.l.msg, true, game.ReplyTo{Key: p.key, Client: c.Flags&envelope.FlagClient != 0, Session: c.Session, Ref: c.Ref}
+		f.Message, f.Wants, f.To = &p.l.msg, true, part.ReplyTo{Key: p.key, Client: c.Flags&envelope.FlagClient != 0, Session: c.Session, Ref: c.Ref}
 		out := p.handle(w, pt)
 		now, p.l.msg.Repeated = out.Answer, false
 		p.effects(w, pt, out.Effects)
@@ -66,8 +66,8 @@ func (p *Entity) repeat(w *shard.Worker, c *repeat.Command) {
 }
 
 // messageOf makes the message that a part gets for another entity's call or cast.
-func messageOf(e *envelope.Envelope) game.Message {
-	m := game.Message{Event: e.Event, Payload: e.Payload, From: game.Address{Topic: e.FromTopic}, Role: e.Role, Client: e.Flags&envelope.FlagClient != 0}
+func messageOf(e *envelope.Envelope) part.Message {
+	m := part.Message{Event: e.Event, Payload: e.Payload, From: part.Address{Topic: e.FromTopic}, Role: e.Role, Client: e.Flags&envelope.FlagClient != 0}
 	if name, ok := envelope.PlayerOf(e.From); ok {
 		m.From.Player = name
 	}

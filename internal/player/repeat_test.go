@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/repeat"
 	"gamed/internal/shard"
@@ -51,7 +51,7 @@ func (s *sides) close() { s.b.workers.Close() }
 
 func (r *rig) n(conn, ref uint64, topic string) int64 {
 	r.t.Helper()
-	f := game.Payload(r.call(conn, ref, topic, "get", nil).Payload).Fields()
+	f := part.Payload(r.call(conn, ref, topic, "get", nil).Payload).Fields()
 	return f.Int("n")
 }
 

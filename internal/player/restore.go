@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"gamed/game"
 	"gamed/internal/entity/deliver"
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/repeat"
@@ -136,8 +136,8 @@ func (p *Entity) restoreParts(sections state.Sections) {
 			}
 			p.d.Log.Error("state of a part that no game has", "key", p.key, "topic", topic, "err", fail.Text)
 			// The next save must not erase the state: an operator may bring the game back.
-			g := &game.Game{Player: func(string) game.Player { return state.Unreadable(nil) }}
-			p.addPart(&part{topic: topic, game: g, impl: state.Unreadable(snap), snapshot: snap, kept: true})
+			g := &part.Game{Player: func(string) part.Player { return state.Unreadable(nil) }}
+			p.addPart(&topicPart{topic: topic, game: g, impl: state.Unreadable(snap), snapshot: snap, kept: true})
 			continue
 		}
 		var err error
@@ -171,7 +171,7 @@ func (p *Entity) restoreCalls(now time.Time, b, moved []byte) {
 		}
 		call := &pending{topic: string(topic), tag: string(tag), left: string(left)}
 		i := slices.IndexFunc(open, func(o *pending) bool { return o.topic == call.topic && o.tag == call.tag && o.left == call.left })
-		if i >= 0 && p.calls.Resume(open[i].ref, open[i], now.Add(game.CallTimeout)) {
+		if i >= 0 && p.calls.Resume(open[i].ref, open[i], now.Add(part.CallTimeout)) {
 			open = slices.Delete(open, i, i+1)
 			continue
 		}
@@ -206,6 +206,6 @@ func (p *Entity) Moved(w *shard.Worker) {
 	}
 	for _, g := range p.given {
 		delete(p.l.unsafe, p)
-		p.l.Tallies.Remove(w.Now(), g.topic, g.round, g.sum[:game.TallySlots], p.Name())
+		p.l.Tallies.Remove(w.Now(), g.topic, g.round, g.sum[:part.TallySlots], p.Name())
 	}
 }

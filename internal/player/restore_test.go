@@ -11,7 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/repeat"
 	"gamed/internal/shard"
@@ -68,7 +68,7 @@ func (l *life) begin(session string) {
 	l.session, l.changed, l.said, l.used = session, map[uint64][]byte{}, map[uint64]frames{}, map[uint64]bool{}
 }
 
-func (l *life) call(ref uint64, event string, payload game.Payload) heard {
+func (l *life) call(ref uint64, event string, payload part.Payload) heard {
 	h := l.r.send(l.conn, frames{}.call(ref, "probe:a", event, payload))
 	switch event {
 	case "add", "push", "tally":
@@ -103,9 +103,9 @@ func (l *life) do(o op) {
 			l.call(o.ref+i, "get", nil)
 		}
 	case "after", "expire":
-		l.call(o.ref, o.kind, game.NewMap().Int("ms", 120_000+int64(o.n)*1000).Payload()) // not while the test lasts
+		l.call(o.ref, o.kind, part.NewMap().Int("ms", 120_000+int64(o.n)*1000).Payload()) // not while the test lasts
 	case "tally":
-		l.call(o.ref, o.kind, game.NewMap().Text("round", fmt.Sprint("r", o.n)).Int("slot", 1).Payload())
+		l.call(o.ref, o.kind, part.NewMap().Text("round", fmt.Sprint("r", o.n)).Int("slot", 1).Payload())
 	case "join", "leave":
 		topic := []string{"probe:a", "rooms:a", "rooms:b"}[o.n%3]
 		e := envelope.Envelope{Kind: envelope.Reply, Ref: o.ref, Session: l.session, FromTopic: topic, Event: "ok", Flags: envelope.FlagJoined}

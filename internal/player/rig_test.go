@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
@@ -51,7 +51,7 @@ type rig struct {
 	metrics *Metrics
 	split   atomic.Bool // the cluster is degraded
 	pool    *tasks.Pool
-	work    func(ctx context.Context, arg game.Payload) (game.Payload, error) // the function of all tasks
+	work    func(ctx context.Context, arg part.Payload) (part.Payload, error) // the function of all tasks
 	refuse  atomic.Bool                                                       // wardens panic when they are told that something is down
 	links   atomic.Uint64                                                     // the number of links that have broken
 
@@ -91,16 +91,16 @@ func newRig(t *testing.T) *rig {
 		log = slog.Default()
 	}
 	r.metrics = NewMetrics(prometheus.NewRegistry())
-	d := &Deps{Games: map[string]*game.Game{}, SessionTTL: time.Minute, Link: r.link, HeartbeatMS: 15000, Degraded: r.split.Load,
-		Commands: r.commands, Conflict: func(_ string, c *repeat.Command, _ game.Answer) { r.conflicts = append(r.conflicts, *c) },
+	d := &Deps{Games: map[string]*part.Game{}, SessionTTL: time.Minute, Link: r.link, HeartbeatMS: 15000, Degraded: r.split.Load,
+		Commands: r.commands, Conflict: func(_ string, c *repeat.Command, _ part.Answer) { r.conflicts = append(r.conflicts, *c) },
 		Limits: protocol.Limits{Outstanding: OpenCalls}, Log: log, Metrics: r.metrics,
 		Dead: func(l actor.DeadLetter) { r.dead = append(r.dead, l) }, Banned: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}
 	for _, g := range testGames() {
 		d.Games[g.Name] = &g
 	}
-	d.Games["warden"] = &game.Game{Name: "warden", Player: func(string) game.Player { return &warden{refuse: &r.refuse} }}
-	r.work = func(_ context.Context, arg game.Payload) (game.Payload, error) { return arg, nil }
-	d.Games["worker"] = &game.Game{Name: "worker", Player: func(string) game.Player { return &tasker{} }, Tasks: taskGames(r)}
+	d.Games["warden"] = &part.Game{Name: "warden", Player: func(string) part.Player { return &warden{refuse: &r.refuse} }}
+	r.work = func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }
+	d.Games["worker"] = &part.Game{Name: "worker", Player: func(string) part.Player { return &tasker{} }, Tasks: taskGames(r)}
 	d.Tasks = tasks.New(tasks.Options{Games: d.Games, Answer: r.Route, Dead: d.Dead, Log: log})
 	r.deps, r.pool = d, d.Tasks
 	refused := func(e *envelope.Envelope, why error) {
@@ -223,7 +223,7 @@ func (r *rig) post(e envelope.Envelope) {
 // hello says hello on a connection, and returns the WELCOME.
 func (r *rig) hello(conn uint64, session string, seen ...protocol.Seen) protocol.Welcome {
 	r.t.Helper()
-	e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Role: game.AnyRole, Payload: envelope.HelloPayload(protocol.Hello{Seen: seen})}
+	e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Role: part.AnyRole, Payload: envelope.HelloPayload(protocol.Hello{Seen: seen})}
 	r.sayHello(e)
 	w := r.conn(conn)
 	if w.welcome == nil {
@@ -337,7 +337,7 @@ func (h *heard) parse(t *testing.T, b []byte) {
 // frames is one read of calls.
 type frames []byte
 
-func (f frames) call(ref uint64, topic, event string, payload game.Payload) frames {
+func (f frames) call(ref uint64, topic, event string, payload part.Payload) frames {
 	return protocol.AppendCall(f, ref, topic, event, payload)
 }
 
@@ -349,7 +349,7 @@ func (r *rig) send(conn uint64, f frames) heard {
 }
 
 // call sends one call, which must be answered at once.
-func (r *rig) call(conn, ref uint64, topic, event string, payload game.Payload) protocol.Reply {
+func (r *rig) call(conn, ref uint64, topic, event string, payload part.Payload) protocol.Reply {
 	r.t.Helper()
 	h := r.send(conn, frames{}.call(ref, topic, event, payload))
 	return h.reply(r.t, ref)

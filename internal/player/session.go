@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -119,7 +119,7 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 	s.unseen = time.Time{}
 	s.resume = &resume{seen: h.Seen, from: s.began, until: w.Now().Add(helloWait)}
 	if back {
-		tellSocket(p, w, game.Resumer.Resumed)
+		tellSocket(p, w, part.Resumer.Resumed)
 	}
 	if !resumed {
 		p.welcome(w, false)
@@ -172,7 +172,7 @@ func (p *Entity) askRoom(w *shard.Worker, call *pending) {
 }
 
 // resumed handles a room's answer to a resume. offset is 1 if the client missed something.
-func (p *Entity) resumed(w *shard.Worker, call *pending, a game.Answer, offset uint64) {
+func (p *Entity) resumed(w *shard.Worker, call *pending, a part.Answer, offset uint64) {
 	s, r := p.s, call.resume
 	if s == nil || s.resume != r {
 		return // another HELLO came meanwhile, and asked the rooms itself
@@ -209,7 +209,7 @@ func (p *Entity) cut(w *shard.Worker) {
 	s.conn, s.resume, s.unseen = 0, nil, time.Time{}
 	s.expires = w.Now().Add(p.d.SessionTTL)
 	p.dirty |= dirtySession
-	tellSocket(p, w, game.Dropper.Dropped)
+	tellSocket(p, w, part.Dropper.Dropped)
 }
 
 // roomHears reports whether the room of a topic wants to know when members' sockets end or come back.
@@ -220,21 +220,21 @@ func (p *Entity) roomHears(topic string) bool {
 		return false
 	}
 	r := g.Room(id)
-	_, drops := r.(game.Dropper)
-	_, resumes := r.(game.Resumer)
+	_, drops := r.(part.Dropper)
+	_, resumes := r.(part.Resumer)
 	return drops || resumes
 }
 
 // tellSocket tells the game parts of the session's topics that the socket ended, or that there is a new one. Only parts that implement A
 // are told.
-func tellSocket[A any](p *Entity, w *shard.Worker, tell func(a A, c *game.Context, player string)) {
+func tellSocket[A any](p *Entity, w *shard.Worker, tell func(a A, c *part.Context, player string)) {
 	for _, topic := range p.s.topics {
 		pt := p.find(topic)
 		if pt == nil {
 			continue
 		}
 		if a, ok := pt.impl.(A); ok {
-			p.invoke(w, pt, func(c *game.Context) { tell(a, c, p.Name()) })
+			p.invoke(w, pt, func(c *part.Context) { tell(a, c, p.Name()) })
 		}
 	}
 }
@@ -299,10 +299,10 @@ func (p *Entity) gone(w *shard.Worker, e *envelope.Envelope) {
 }
 
 // end ends the session and leaves its topics.
-func (p *Entity) end(w *shard.Worker) { p.endFor(w, game.DownEnded) }
+func (p *Entity) end(w *shard.Worker) { p.endFor(w, part.DownEnded) }
 
 // endFor is end with a reason, which the player's watchers get.
-func (p *Entity) endFor(w *shard.Worker, why game.DownReason) {
+func (p *Entity) endFor(w *shard.Worker, why part.DownReason) {
 	s := p.s
 	p.mon.Ended(&p.l.change, p.life(), why, p.o.Route)
 	topics := s.topics
@@ -359,7 +359,7 @@ func (p *Entity) Kick(w *shard.Worker, reason string) bool {
 		p.send(envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeKicked, Reason: reason, RetryMS: -1}))
 	}
 	p.s.conn = 0
-	p.endFor(w, game.DownClosed)
+	p.endFor(w, part.DownClosed)
 	p.finish(w)
 	return true
 }

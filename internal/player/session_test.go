@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -237,7 +237,7 @@ func (r *rig) wantHeard(conn, ref uint64, want string) {
 		conn, ref = 99, 1
 		r.hello(conn, "")
 	}
-	f := game.Payload(r.call(conn, ref, "watch:a", "heard", nil).Payload).Fields()
+	f := part.Payload(r.call(conn, ref, "watch:a", "heard", nil).Payload).Fields()
 	if got := f.Text("heard"); got != want {
 		r.t.Fatalf("the part heard %q, want %q", got, want)
 	}
@@ -457,7 +457,7 @@ func TestKick(t *testing.T) {
 func TestTimersOutliveAHandlerThatFails(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.send(1, frames{}.call(1, "solo:", "after", game.NewMap().Int("ms", 500).Payload()))
+		r.send(1, frames{}.call(1, "solo:", "after", part.NewMap().Int("ms", 500).Payload()))
 		time.Sleep(600 * time.Millisecond)
 		synctest.Wait()
 		if len(r.dead) != 1 {
@@ -480,12 +480,12 @@ func TestEveryCallOfAPartIsAnswered(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		const many = 5000
-		r.post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "ask", Payload: game.NewMap().Int("times", many).Payload()})
+		r.post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "ask", Payload: part.NewMap().Int("times", many).Payload()})
 		time.Sleep(10 * time.Millisecond)
 		if h := r.conn(1); len(h.pushes) != many-4096 {
 			t.Fatalf("%d calls failed at once", len(h.pushes))
 		}
-		time.Sleep(game.CallTimeout)
+		time.Sleep(part.CallTimeout)
 		wantN(t, r.call(1, 1, "solo:", "get", nil), many)
 	})
 }
@@ -505,7 +505,7 @@ func TestAnAnswerToAPart(t *testing.T) {
 		if len(h.pushes) != 1 {
 			t.Fatalf("answered %d times", len(h.pushes))
 		}
-		f := game.Payload(h.pushes[0].Payload).Fields()
+		f := part.Payload(h.pushes[0].Payload).Fields()
 		if f.Text("status") != "forbidden" || f.Text("tag") != "tag" {
 			t.Fatalf("push %q", h.pushes[0].Payload)
 		}
@@ -544,7 +544,7 @@ func TestNoticesComeOnce(t *testing.T) {
 func TestAHelloThatIsSaidAgain(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
-		hello := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session, Role: game.AnyRole, Payload: envelope.HelloPayload(protocol.Hello{})}
+		hello := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session, Role: part.AnyRole, Payload: envelope.HelloPayload(protocol.Hello{})}
 		r.post(hello)
 		if h := r.send(2, frames{}.call(7, "solo:", "get", nil)); !h.asked || len(h.replies) > 0 {
 			t.Fatalf("the first: %+v", h)
@@ -568,7 +568,7 @@ func TestAHelloThatIsSaidAgain(t *testing.T) {
 // closed connection may say hello again.
 func TestTwoHellosAtOnce(t *testing.T) {
 	hello := func(conn uint64, flags uint16) envelope.Envelope {
-		return envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Flags: flags, Ref: uint64(time.Now().UnixMicro()), Role: game.AnyRole,
+		return envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Flags: flags, Ref: uint64(time.Now().UnixMicro()), Role: part.AnyRole,
 			Payload: envelope.HelloPayload(protocol.Hello{})}
 	}
 	gone := func(r *rig, conn uint64) { r.post(envelope.Envelope{Kind: envelope.Gone, Conn: conn, Node: far}) }

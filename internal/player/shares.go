@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 )
 
@@ -18,7 +18,7 @@ type Shares struct {
 }
 
 type share struct {
-	game.SharedValue
+	part.SharedValue
 	term  uint64 // of the room's owner
 	until time.Time
 }
@@ -33,7 +33,7 @@ func (s *Shares) Put(now time.Time, e *envelope.Envelope) {
 	if old := s.get(now, e.Topic); old != nil && old.term > e.Ref { // the sender was paused and is not the owner any more
 		return
 	}
-	s.values.Store(strings.Clone(e.Topic), &share{game.SharedValue{Payload: game.Payload(e.Payload).Clone()}, e.Ref, now.Add(shareFor)})
+	s.values.Store(strings.Clone(e.Topic), &share{part.SharedValue{Payload: part.Payload(e.Payload).Clone()}, e.Ref, now.Add(shareFor)})
 	if now.Sub(s.swept) < shareFor {
 		return
 	}
@@ -52,8 +52,8 @@ func (s *Shares) get(now time.Time, topic string) *share {
 	return nil
 }
 
-// Shared implements game.Shares. Only members get the value. Otherwise it would depend on whether some member happens to live on the same node.
-func (t *tallies) Shared(topic string) *game.SharedValue {
+// Shared implements part.Shares. Only members get the value. Otherwise it would depend on whether some member happens to live on the same node.
+func (t *tallies) Shared(topic string) *part.SharedValue {
 	if v := t.p.d.Shares.get(t.now, topic); v != nil && t.p.s.in(topic) {
 		return &v.SharedValue
 	}

@@ -109,7 +109,7 @@ func (p *Entity) endAnswers(s *session) {
 	c.Delete(openSection)
 }
 
-func (p *Entity) recordNoticed(pt *part) {
+func (p *Entity) recordNoticed(pt *topicPart) {
 	p.l.scratch = protocol.AppendUint(p.l.scratch[:0], pt.noticed)
 	p.l.change.Put(noticeSection+pt.topic, p.l.scratch)
 }

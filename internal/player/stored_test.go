@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
@@ -28,7 +28,7 @@ func (r *rig) withDisk() *disk {
 }
 
 // playOnce lets ann log in, make one call, and lose the connection.
-func (r *rig) playOnce(topic, event string, payload game.Payload) protocol.Code {
+func (r *rig) playOnce(topic, event string, payload part.Payload) protocol.Code {
 	r.hello(1, "")
 	code := r.call(1, 1, topic, event, payload).Status
 	r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
@@ -57,7 +57,7 @@ func (r *rig) evicted(d *disk) state.Sections {
 func TestOldTalliesKeepNoPlayerInMemory(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		d := r.withDisk()
-		r.playOnce("solo:", "tally", game.NewMap().Text("round", "r").Int("slot", 1).Payload())
+		r.playOnce("solo:", "tally", part.NewMap().Text("round", "r").Int("slot", 1).Payload())
 		time.Sleep(5 * time.Minute)
 		if r.mayLeave() {
 			t.Error("ann may leave memory while her round can be collected")

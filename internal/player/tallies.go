@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -32,13 +32,13 @@ type gave struct {
 // keptGiven is the number of rounds, of all topics, whose additions by the player are remembered: those used last.
 const keptGiven = 16
 
-// tallies implements game.Tallies and game.Shares for the player whose message the worker handles.
+// tallies implements part.Tallies and part.Shares for the player whose message the worker handles.
 type tallies struct {
 	p   *Entity
 	now time.Time
 }
 
-// Add implements game.Tallies.
+// Add implements part.Tallies.
 func (t *tallies) Add(topic, round string, slot int, n int64, name string) bool {
 	part := shard.PartitionOf(t.p.key)
 	from := tally.Place{Part: part, Term: t.p.d.Replica.Router.Table().PartTerm[part]}
@@ -56,7 +56,7 @@ func (p *Entity) commitTallies() {
 		g := p.gave(c.given)
 		g.sum[c.slot] += c.n
 		if c.name {
-			g.sum[game.TallySlots]++
+			g.sum[part.TallySlots]++
 		}
 		p.l.change.Put(g.section(), p.appendGave(g))
 		p.dirty |= dirtyState
@@ -146,7 +146,7 @@ func (p *Entity) gave(k given) *gave {
 			p.l.change.Delete(p.given[0].section())
 			p.given = slices.Delete(p.given, 0, 1)
 		}
-		g = &gave{given: given{strings.Clone(k.topic), strings.Clone(k.round)}, sum: make([]int64, game.TallySlots+1)}
+		g = &gave{given: given{strings.Clone(k.topic), strings.Clone(k.round)}, sum: make([]int64, part.TallySlots+1)}
 	}
 	g.order = 1
 	if n := len(p.given); n > 0 {
@@ -173,11 +173,11 @@ func (p *Entity) restoreTally(now time.Time, key string, b []byte) {
 	topic, round, ok := strings.Cut(key, "\x00")
 	c := protocol.NewCursor(b)
 	n, isArray := c.Array()
-	if !ok || !isArray || n != game.TallySlots+2 {
+	if !ok || !isArray || n != part.TallySlots+2 {
 		p.d.Log.Error("what a player added to a tally is damaged and lost", "key", p.key, "topic", topic, "round", round)
 		return
 	}
-	g := &gave{given: given{topic, round}, sum: make([]int64, game.TallySlots+1)}
+	g := &gave{given: given{topic, round}, sum: make([]int64, part.TallySlots+1)}
 	for i := range g.sum {
 		g.sum[i], ok = c.Int()
 		if !ok {
@@ -186,5 +186,5 @@ func (p *Entity) restoreTally(now time.Time, key string, b []byte) {
 	}
 	g.order, _ = c.Uint()
 	p.given = append(p.given, g)
-	p.l.Tallies.Restore(now, topic, round, g.sum[:game.TallySlots], p.Name(), g.sum[game.TallySlots] > 0)
+	p.l.Tallies.Restore(now, topic, round, g.sum[:part.TallySlots], p.Name(), g.sum[part.TallySlots] > 0)
 }

@@ -10,16 +10,16 @@ import (
 	"testing/synctest"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
 
 // taskGames returns tasks that run the rig's function.
-func taskGames(r *rig) map[string]*game.Task {
-	run := func(ctx context.Context, arg game.Payload) (game.Payload, error) { return r.work(ctx, arg) }
-	return map[string]*game.Task{
+func taskGames(r *rig) map[string]*part.Task {
+	run := func(ctx context.Context, arg part.Payload) (part.Payload, error) { return r.work(ctx, arg) }
+	return map[string]*part.Task{
 		"once":   {Run: run, Timeout: time.Second},
 		"thrice": {Run: run, Tries: 3, Pause: time.Second, Timeout: time.Second},
 		"slowly": {Run: run, PerSecond: 10},
@@ -30,17 +30,17 @@ func taskGames(r *rig) map[string]*game.Task {
 
 // tasker begins tasks, and pushes their results.
 type tasker struct {
-	game.Stateless
+	part.Stateless
 }
 
-func (d *tasker) Call(c *game.Context, m *game.Message) {
+func (d *tasker) Call(c *part.Context, m *part.Message) {
 	f := m.Payload.Fields()
 	if m.Event == "stop" {
 		c.StopTask(f.Text("tag"))
 		return
 	}
 	for i := range max(f.IntOr("times", 1), 1) {
-		if err := c.Go(m.Event, game.NewMap().Int("n", i), fmt.Sprint(m.Event, i)); err != nil {
+		if err := c.Go(m.Event, part.NewMap().Int("n", i), fmt.Sprint(m.Event, i)); err != nil {
 			c.Fail(protocol.CodeBusy, "%v", err)
 		}
 	}
@@ -49,14 +49,14 @@ func (d *tasker) Call(c *game.Context, m *game.Message) {
 	}
 }
 
-func (d *tasker) Answered(c *game.Context, tag string, status protocol.Code, p game.Payload) {
-	c.Push("done", game.NewMap().Text("what", fmt.Sprint(tag, " ", status)))
+func (d *tasker) Answered(c *part.Context, tag string, status protocol.Code, p part.Payload) {
+	c.Push("done", part.NewMap().Text("what", fmt.Sprint(tag, " ", status)))
 }
 
 // done returns the results of tasks that were told since the last look.
 func (h heard) done() (out []string) {
 	for _, p := range h.pushes {
-		if f := game.Payload(p.Payload).Fields(); string(p.Event) == "done" {
+		if f := part.Payload(p.Payload).Fields(); string(p.Event) == "done" {
 			out = append(out, f.Text("what"))
 		}
 	}
@@ -66,7 +66,7 @@ func (h heard) done() (out []string) {
 // begin makes ann's part begin some tasks, and returns the results that came at once.
 func (r *rig) begin(ref uint64, task string, times int64) []string {
 	r.t.Helper()
-	return r.send(1, frames{}.call(ref, "worker:", task, game.NewMap().Int("times", times).Payload())).done()
+	return r.send(1, frames{}.call(ref, "worker:", task, part.NewMap().Int("times", times).Payload())).done()
 }
 
 func TestWhatATaskGivesComesBack(t *testing.T) {
@@ -74,10 +74,10 @@ func TestWhatATaskGivesComesBack(t *testing.T) {
 		r.hello(1, "")
 		var fail error
 		var begun atomic.Int64
-		r.work = func(_ context.Context, arg game.Payload) (game.Payload, error) {
+		r.work = func(_ context.Context, arg part.Payload) (part.Payload, error) {
 			begun.Add(1)
 			f := arg.Fields()
-			return game.NewMap().Int("n", f.Int("n")).Payload(), fail
+			return part.NewMap().Int("n", f.Int("n")).Payload(), fail
 		}
 		wantDowns(t, r.begin(1, "once", 1), "once0 ok")
 		fail = errors.New("no")
@@ -97,7 +97,7 @@ func TestWhatATaskGivesComesBack(t *testing.T) {
 		if re := r.call(1, 4, "worker:", "nothing", nil); re.Status != protocol.CodeBusy {
 			t.Errorf("an unknown task: %s", re.Status)
 		}
-		if re := r.call(1, 5, "worker:", "once", game.NewMap().Bool("boom", true).Payload()); re.Status != protocol.CodeInternal || begun.Load() != 3 {
+		if re := r.call(1, 5, "worker:", "once", part.NewMap().Bool("boom", true).Payload()); re.Status != protocol.CodeInternal || begun.Load() != 3 {
 			t.Errorf("a handler that panicked: %s, %d tasks begun", re.Status, begun.Load())
 		}
 	})
@@ -106,12 +106,12 @@ func TestWhatATaskGivesComesBack(t *testing.T) {
 func TestATaskThatPanicsOrStaysIsNoHarm(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.work = func(context.Context, game.Payload) (game.Payload, error) { panic("boom") }
+		r.work = func(context.Context, part.Payload) (part.Payload, error) { panic("boom") }
 		wantDowns(t, r.begin(1, "thrice", 1), "thrice0 internal")
 		if len(r.dead) != 1 || r.dead[0].What != "task worker: thrice" {
 			t.Errorf("dead letters %+v", r.dead)
 		}
-		r.work = func(ctx context.Context, _ game.Payload) (game.Payload, error) { <-ctx.Done(); return nil, ctx.Err() }
+		r.work = func(ctx context.Context, _ part.Payload) (part.Payload, error) { <-ctx.Done(); return nil, ctx.Err() }
 		r.call(1, 2, "worker:", "once", nil)
 		time.Sleep(time.Second)
 		wantDowns(t, r.conn(1).done(), "once0 unavailable")
@@ -123,7 +123,7 @@ func TestTasksAreBoundedAndKeepTheirRate(t *testing.T) {
 		r.hello(1, "")
 		running, most := make(chan struct{}, 5000), 0
 		var begun atomic.Int64
-		r.work = func(ctx context.Context, _ game.Payload) (game.Payload, error) {
+		r.work = func(ctx context.Context, _ part.Payload) (part.Payload, error) {
 			running <- struct{}{}
 			<-ctx.Done()
 			return nil, ctx.Err()
@@ -138,7 +138,7 @@ func TestTasksAreBoundedAndKeepTheirRate(t *testing.T) {
 		}
 		r.pool.Cancel(ann)
 		synctest.Wait()
-		r.work = func(context.Context, game.Payload) (game.Payload, error) { begun.Add(1); return nil, nil }
+		r.work = func(context.Context, part.Payload) (part.Payload, error) { begun.Add(1); return nil, nil }
 		got := r.begin(3, "slowly", 30)
 		time.Sleep(950 * time.Millisecond)
 		synctest.Wait()
@@ -157,13 +157,13 @@ func TestAPartStopsItsTasks(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		var ended atomic.Int64
-		r.work = func(ctx context.Context, _ game.Payload) (game.Payload, error) {
+		r.work = func(ctx context.Context, _ part.Payload) (part.Payload, error) {
 			<-ctx.Done()
 			ended.Add(1)
 			return nil, ctx.Err()
 		}
 		r.begin(1, "surely", 2)
-		r.call(1, 2, "worker:", "stop", game.NewMap().Text("tag", "surely0").Payload())
+		r.call(1, 2, "worker:", "stop", part.NewMap().Text("tag", "surely0").Payload())
 		synctest.Wait()
 		if ended.Load() != 1 {
 			t.Errorf("%d ended", ended.Load())
@@ -181,7 +181,7 @@ func TestTasksWhenTheirEntityLeaves(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		var ended, begun atomic.Int64
-		r.work = func(ctx context.Context, _ game.Payload) (game.Payload, error) {
+		r.work = func(ctx context.Context, _ part.Payload) (part.Payload, error) {
 			begun.Add(1)
 			<-ctx.Done()
 			ended.Add(1)

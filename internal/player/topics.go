@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -112,8 +112,8 @@ func (p *Entity) notifyLeft(w *shard.Worker, topic string) {
 	if pt == nil {
 		return
 	}
-	p.invoke(w, pt, func(c *game.Context) {
-		if h, ok := pt.impl.(game.Leaver); ok {
+	p.invoke(w, pt, func(c *part.Context) {
+		if h, ok := pt.impl.(part.Leaver); ok {
 			h.Left(c, p.Name())
 		}
 	})

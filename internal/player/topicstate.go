@@ -1,7 +1,7 @@
 package player
 
 import (
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -24,13 +24,13 @@ const stateRefs = 0xf1a7 << 48
 func (p *Entity) askState(w *shard.Worker, topic string) {
 	p.s.states++
 	p.l.telling = topic
-	p.do(w, &protocol.Call{Ref: stateRefs + p.s.states, Topic: []byte(topic), Event: []byte(joinEvent), Payload: game.EmptyMap})
+	p.do(w, &protocol.Call{Ref: stateRefs + p.s.states, Topic: []byte(topic), Event: []byte(joinEvent), Payload: part.EmptyMap})
 	p.l.telling = ""
 }
 
 // tellState sends a topic's state to the client. If the game cannot answer now, the client has to resume: without the state it would not
 // know what it missed.
-func (p *Entity) tellState(topic string, a *game.Answer) {
+func (p *Entity) tellState(topic string, a *part.Answer) {
 	switch {
 	case a.Code == protocol.CodeOK:
 		p.flush()
@@ -47,14 +47,14 @@ func (p *Entity) tellState(topic string, a *game.Answer) {
 
 // open lets the gateway continue a topic's stream after it has sent this message's frames. told is the answer to join; its
 // field offset says from where the stream continues.
-func (p *Entity) open(topic string, told game.Payload) {
+func (p *Entity) open(topic string, told part.Payload) {
 	if p.l.opened != "" && p.l.opened != topic { // the answers for several topics came at once
 		p.openNow()
 	}
 	p.l.opened, p.l.at = topic, offsetOf(told)
 }
 
-func offsetOf(answer game.Payload) uint64 {
+func offsetOf(answer part.Payload) uint64 {
 	f := answer.Fields()
 	return uint64(max(f.IntOr("offset", 0), 0))
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -12,7 +13,7 @@ import (
 
 type rawAccount struct{ balance, deposits int64 }
 
-func (a *rawAccount) Call(c *game.Context, m *game.Message) {
+func (a *rawAccount) Call(c *part.Context, m *part.Message) {
 	if m.Event != "deposit" {
 		c.Fail(protocol.CodeNotFound, "no event %q", m.Event)
 		return
@@ -30,7 +31,7 @@ func (a *rawAccount) Call(c *game.Context, m *game.Message) {
 	a.balance += amount
 	a.deposits++
 	c.Changed()
-	c.Reply(game.NewMap().Int("balance", a.balance).Int("deposits", a.deposits))
+	c.Reply(part.NewMap().Int("balance", a.balance).Int("deposits", a.deposits))
 }
 
 func (a *rawAccount) Snapshot(dst []byte) []byte {
@@ -38,7 +39,7 @@ func (a *rawAccount) Snapshot(dst []byte) []byte {
 }
 
 func (a *rawAccount) Restore(b []byte) error {
-	r := game.ReadState(b)
+	r := part.ReadState(b)
 	a.balance, a.deposits = r.Int(), r.Int()
 	return r.Err()
 }
@@ -57,17 +58,17 @@ func (a *typedAccount) deposit(_ *game.PlayerContext, in deposit) (typedAccount,
 }
 
 var (
-	rawGame   = game.Game{Name: "raw", Player: func(string) game.Player { return &rawAccount{} }}
-	typedGame = game.Game{Name: "typed", Player: game.PlayerOf(game.On("deposit", (*typedAccount).deposit))}
+	rawGame   = part.Game{Name: "raw", Player: func(string) part.Player { return &rawAccount{} }}
+	typedGame = part.Game{Name: "typed", Player: game.PlayerOf(game.On("deposit", (*typedAccount).deposit))}
 )
 
-func depositor(t testing.TB, g game.Game) *reader {
-	payload := game.NewMap().Int("amount", 7).Text("note", "for lunch").Payload()
+func depositor(t testing.TB, g part.Game) *reader {
+	payload := part.NewMap().Int("amount", 7).Text("note", "for lunch").Payload()
 	return newReaderOf(t, 100, 1, g, protocol.Call{Topic: []byte(g.Name + ":"), Event: []byte("deposit"), Payload: payload})
 }
 
 func BenchmarkAPI(b *testing.B) {
-	for _, g := range []game.Game{rawGame, typedGame} {
+	for _, g := range []part.Game{rawGame, typedGame} {
 		b.Run(g.Name, func(b *testing.B) {
 			r := depositor(b, g)
 			b.ReportAllocs()

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
@@ -44,7 +44,7 @@ const (
 	leaveTries  = 60
 )
 
-func (p *Entity) sendCall(w *shard.Worker, pt *part, f *game.Effect) {
+func (p *Entity) sendCall(w *shard.Worker, pt *topicPart, f *part.Effect) {
 	e := p.message(envelope.Call, pt, f)
 	e.TTL = p.l.ctx.CallLimit()
 	call := &pending{topic: pt.topic, tag: f.Name, to: p.owner(e.Key), place: p.d.Replica.PlaceOf(e.Key)}
@@ -147,7 +147,7 @@ func (p *Entity) isLateResume(e *envelope.Envelope) bool {
 }
 
 // answered delivers the outcome of a call to its caller.
-func (p *Entity) answered(w *shard.Worker, ref uint64, a game.Answer, offset uint64) {
+func (p *Entity) answered(w *shard.Worker, ref uint64, a part.Answer, offset uint64) {
 	call, ok := p.calls.Take(ref)
 	if !ok {
 		return // its deadline has passed
@@ -171,7 +171,7 @@ func (p *Entity) answered(w *shard.Worker, ref uint64, a game.Answer, offset uin
 
 // deliver gives an answer to the part that called. If the player is in quarantine, the part is told later, and then only that the call
 // failed.
-func (p *Entity) deliver(w *shard.Worker, call *pending, a game.Answer) {
+func (p *Entity) deliver(w *shard.Worker, call *pending, a part.Answer) {
 	if left := p.q.Left(w.Now()); left > 0 {
 		p.again = append(p.again, later{w.Now().Add(left), call})
 		return
@@ -180,15 +180,15 @@ func (p *Entity) deliver(w *shard.Worker, call *pending, a game.Answer) {
 	if pt == nil {
 		return
 	}
-	p.invoke(w, pt, func(c *game.Context) {
-		if h, ok := pt.impl.(game.Answered); ok {
+	p.invoke(w, pt, func(c *part.Context) {
+		if h, ok := pt.impl.(part.Answered); ok {
 			h.Answered(c, call.tag, a.Code, envelope.AnswerPayload(a))
 		}
 	})
 }
 
 // partOf returns the part of a topic, and makes it if it is not in memory; nil: there can be none.
-func (p *Entity) partOf(topic string) *part {
+func (p *Entity) partOf(topic string) *topicPart {
 	pt, _, _ := p.target([]byte(topic))
 	return pt
 }
@@ -228,12 +228,12 @@ func (p *Entity) tellLeft(w *shard.Worker, call *pending) {
 	key := envelope.RoomKey(call.topic)
 	call.to, call.place = p.owner(key), p.d.Replica.PlaceOf(key)
 	p.dirty |= dirtyCalls
-	if !p.wait(call, w.Now().Add(game.CallTimeout)) {
+	if !p.wait(call, w.Now().Add(part.CallTimeout)) {
 		p.again = append(p.again, later{w.Now().Add(retryEvery), call})
 		return
 	}
 	p.o.Route(&envelope.Envelope{Kind: envelope.Call, Key: key, Topic: call.topic, Flags: envelope.FlagLeft, From: p.key, FromTopic: call.topic,
-		Session: call.left, Ref: call.ref, TTL: game.CallTimeout})
+		Session: call.left, Ref: call.ref, TTL: part.CallTimeout})
 }
 
 // abandonCalls fails the parts' calls to nodes that are gone, so that the parts need not wait for the deadline. The client's calls go to

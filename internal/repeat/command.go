@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strconv"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/protocol"
 )
@@ -13,7 +13,7 @@ import (
 // Command is a message of a client or another entity that changed the entity.
 type Command struct {
 	envelope.Envelope             // the message as the entity got it, without the fields that belong to one connection or one table
-	First             game.Answer // the first answer; its Code is "" if there was none yet
+	First             part.Answer // the first answer; its Code is "" if there was none yet
 	Sent              []Message   // the messages that the command sent to other entities
 
 	record []byte // the encoded command, as a log has it
@@ -50,7 +50,7 @@ const maxAnswer = 512
 const recordHead = 5
 
 // appendRecord encodes a command: its envelope, the first answer, then receiver, event and payload of each message that it sent.
-func appendRecord(b []byte, e *envelope.Envelope, first *game.Answer, effects []game.Effect) []byte {
+func appendRecord(b []byte, e *envelope.Envelope, first *part.Answer, effects []part.Effect) []byte {
 	kept := *e
 	kept.Part, kept.Term, kept.Conn, kept.Hops, kept.TTL, kept.Key = 0, 0, 0, 0, 0, ""
 	start := len(b)
@@ -66,7 +66,7 @@ func appendRecord(b []byte, e *envelope.Envelope, first *game.Answer, effects []
 		b = protocol.AppendBin(b, envelope.AnswerPayload(*first))
 	}
 	for i := range effects {
-		if f := &effects[i]; f.Kind == game.EffectDeliver || f.Kind == game.EffectCall || f.Kind == game.EffectCast {
+		if f := &effects[i]; f.Kind == part.EffectDeliver || f.Kind == part.EffectCall || f.Kind == part.EffectCast {
 			b = protocol.AppendStr(protocol.AppendStr(b, envelope.KeyOf(f.Address)), f.Event)
 			b = protocol.AppendBin(b, f.Payload)
 		}

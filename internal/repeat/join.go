@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -69,7 +69,7 @@ func withRepeats(s state.Sections, list []Command) state.Sections {
 // withConflict returns a copy of a state whose entity has to report another state as one conflict.
 func withConflict(s, dropped state.Sections) state.Sections {
 	e := envelope.Envelope{Kind: 1, Payload: Parts(dropped)} // any valid kind; Command.Whole looks at the event
-	return withRepeats(s, []Command{{record: appendRecord(nil, &e, &game.Answer{}, nil)}})
+	return withRepeats(s, []Command{{record: appendRecord(nil, &e, &part.Answer{}, nil)}})
 }
 
 // foundSection marks a state that comes from a copy, and not from the other side's owner. Its commands count, its session does not.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -76,7 +76,7 @@ type Sent struct{ Last, Confirmed uint64 }
 // Add keeps a command that the entity has executed. It adds the command to c, the change that the command made. sent describes the changes
 // before this one. Commands in changes that all copies have are dropped, unless some copy may be out of reach. effects are those of the
 // handler; the log keeps the messages to other entities among them.
-func (l *Log) Add(p *Policy, sent Sent, c *state.Change, e *envelope.Envelope, first *game.Answer, effects []game.Effect) {
+func (l *Log) Add(p *Policy, sent Sent, c *state.Change, e *envelope.Envelope, first *part.Answer, effects []part.Effect) {
 	if p == nil {
 		return
 	}

@@ -8,13 +8,13 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
 
-var yes = game.Answer{Set: true, Code: protocol.CodeOK, Payload: game.EmptyMap}
+var yes = part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap}
 
 // life is an entity on one side of a split. Its game state is the list of refs that it executed.
 type life struct {
@@ -27,7 +27,7 @@ type life struct {
 }
 
 func call(ref uint64) *envelope.Envelope {
-	return &envelope.Envelope{Kind: envelope.Call, Flags: envelope.FlagClient, Session: "s", Ref: ref, Topic: "bank:", Event: "deposit", Payload: game.EmptyMap, Conn: 7, Term: 9}
+	return &envelope.Envelope{Kind: envelope.Call, Flags: envelope.FlagClient, Session: "s", Ref: ref, Topic: "bank:", Event: "deposit", Payload: part.EmptyMap, Conn: 7, Term: 9}
 }
 
 func (l *life) execute(ref uint64, again *Command, confirmed bool) {
@@ -224,9 +224,9 @@ func TestWhatIsNotConfirmedIsKept(t *testing.T) {
 func TestARecordHasEverything(t *testing.T) {
 	e := call(5)
 	e.Role, e.From, e.Node = "host", "player/ann", envelope.NodeID{Name: "a", Boot: 3}
-	no := game.Answer{Set: true, Code: protocol.CodeInvalid, Text: "too much", Retry: -1}
-	b := appendRecord(nil, e, &no, []game.Effect{{Kind: game.EffectPush, Event: "x"},
-		{Kind: game.EffectCast, Address: game.Address{Player: "bob", Topic: "bank:"}, Event: "credit", Payload: game.EmptyMap}})
+	no := part.Answer{Set: true, Code: protocol.CodeInvalid, Text: "too much", Retry: -1}
+	b := appendRecord(nil, e, &no, []part.Effect{{Kind: part.EffectPush, Event: "x"},
+		{Kind: part.EffectCast, Address: part.Address{Player: "bob", Topic: "bank:"}, Event: "credit", Payload: part.EmptyMap}})
 	list := parseRecords(append(b, b[:len(b)-1]...))
 	if len(list) != 1 {
 		t.Fatalf("%d commands, want the one that is not damaged", len(list))

@@ -3,7 +3,7 @@ package replica
 import (
 	"encoding/binary"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -30,10 +30,10 @@ func (ps *Partitions) Poison(key string, command uint64) {
 }
 
 // Poisonous returns the answer to a command that has blocked a worker before, and must not be executed. For all others it returns nil.
-func (o *Outbox) Poisonous(command uint64) *game.Answer {
+func (o *Outbox) Poisonous(command uint64) *part.Answer {
 	for b := o.poisons; len(b) >= 8; b = b[8:] {
 		if binary.BigEndian.Uint64(b) == command {
-			return &game.Answer{Set: true, Code: protocol.CodeInvalid, Retry: -1, Text: "the handler of this command did not return; it is not executed again"}
+			return &part.Answer{Set: true, Code: protocol.CodeInvalid, Retry: -1, Text: "the handler of this command did not return; it is not executed again"}
 		}
 	}
 	return nil

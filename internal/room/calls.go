@@ -3,7 +3,7 @@ package room
 import (
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/repeat"
 	"gamed/internal/replica"
@@ -37,8 +37,8 @@ const loneHistory = 1 << 10
 const retryEvery = time.Second
 
 // failed makes an answer with an error code; retry below 0: without a retry hint.
-func failed(code protocol.Code, retry time.Duration, text string) game.Answer {
-	return game.Answer{Set: true, Code: code, Text: text, Retry: retry}
+func failed(code protocol.Code, retry time.Duration, text string) part.Answer {
+	return part.Answer{Set: true, Code: code, Text: text, Retry: retry}
 }
 
 // called handles a call or cast of a player, or of another room.
@@ -74,7 +74,7 @@ func (h *Home) called(w *shard.Worker, e *envelope.Envelope) {
 
 // execute lets the room handle a call, executes the effects, and adds the command to the log. flags say whether the caller is a member
 // now, or has ceased to be one. again is set when a command of the other side of a split is executed a second time; otherwise it is nil.
-func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *game.Message, again *repeat.Command) (answer game.Answer, flags uint16, deferred bool) {
+func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message, again *repeat.Command) (answer part.Answer, flags uint16, deferred bool) {
 	c := h.begin(w, m, e)
 	if failure := h.run(w, func() { h.impl.Call(c, m) }); failure != nil {
 		return *failure, 0, false
@@ -92,7 +92,7 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *game.Message, a
 	acted := out.Changed || len(out.Effects) > 0
 	did := acted && m.Client && e.Ref != 0
 	if did && out.Deferred {
-		h.keep(w.Now(), m.From.Player, e, game.Answer{Code: owed})
+		h.keep(w.Now(), m.From.Player, e, part.Answer{Code: owed})
 	}
 	h.answers = again == nil && e.Kind == envelope.Call && !out.Deferred
 	done := h.effects(w, out.Effects)
@@ -103,7 +103,7 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *game.Message, a
 	case h.members.full:
 		answer = failed(protocol.CodeBusy, 10*time.Second, "the room is full")
 	case !answer.Set:
-		answer = game.Answer{Set: true, Code: protocol.CodeOK, Payload: game.EmptyMap}
+		answer = part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap}
 	}
 	me := m.From.Player
 	if acted {
@@ -145,7 +145,7 @@ func (h *Home) trimIfAlone(e *envelope.Envelope) {
 }
 
 // withOffset completes the answer to join. Without an offset the client cannot say where to resume, and loses the pushes of that time.
-func (h *Home) withOffset(answer game.Payload, player string, isNew bool) game.Payload {
+func (h *Home) withOffset(answer part.Payload, player string, isNew bool) part.Payload {
 	if f := answer.Fields(); f.Has("offset") {
 		return answer
 	}
@@ -169,7 +169,7 @@ func changed(e *envelope.Envelope) uint16 {
 
 // reply answers a call. The answer goes to the player's entity, which knows the client. It also tells the entity whether the player is a
 // member. A cast is answered only if it changed that.
-func (h *Home) reply(e *envelope.Envelope, a game.Answer, flags uint16) {
+func (h *Home) reply(e *envelope.Envelope, a part.Answer, flags uint16) {
 	if e.Kind != envelope.Call && flags == 0 || e.From == "" {
 		return
 	}
@@ -213,7 +213,7 @@ func (h *Home) member(key, session string) *member {
 }
 
 // answerLater answers a call whose answer the handler had deferred.
-func (h *Home) answerLater(to game.ReplyTo, a game.Answer) {
+func (h *Home) answerLater(to part.ReplyTo, a part.Answer) {
 	if to.Ref == 0 {
 		return
 	}
@@ -230,10 +230,10 @@ func (h *Home) answerLater(to game.ReplyTo, a game.Answer) {
 }
 
 // send sends a call or cast of the room to another entity.
-func (h *Home) send(w *shard.Worker, f *game.Effect) {
+func (h *Home) send(w *shard.Worker, f *part.Effect) {
 	e := envelope.Envelope{Kind: envelope.Cast, Key: envelope.KeyOf(f.Address), Topic: f.Address.Topic, Event: f.Event, From: h.key,
-		FromTopic: h.topic, TTL: game.CallTimeout, Payload: plain(f.Payload)}
-	if f.Kind == game.EffectCall {
+		FromTopic: h.topic, TTL: part.CallTimeout, Payload: plain(f.Payload)}
+	if f.Kind == part.EffectCall {
 		call := &asked{tag: f.Name, at: h.d.Replica.PlaceOf(e.Key)}
 		call.to, _ = h.d.Replica.Router.Table().OwnerOf(shard.PartitionOf(e.Key))
 		e.TTL = h.l.ctx.CallLimit()
@@ -280,7 +280,7 @@ func (h *Home) stopTasks(tag string) {
 }
 
 // replied delivers the outcome of a call to the room.
-func (h *Home) replied(w *shard.Worker, ref uint64, a game.Answer) {
+func (h *Home) replied(w *shard.Worker, ref uint64, a part.Answer) {
 	if call, ok := h.calls.Take(ref); ok { // otherwise its deadline has passed
 		h.dirty |= dirtyCalls
 		if call.arg != nil {
@@ -291,13 +291,13 @@ func (h *Home) replied(w *shard.Worker, ref uint64, a game.Answer) {
 }
 
 // deliver gives an answer to the room. If the room is in quarantine, it is told later, and then only that the call failed.
-func (h *Home) deliver(w *shard.Worker, call *asked, a game.Answer) {
+func (h *Home) deliver(w *shard.Worker, call *asked, a part.Answer) {
 	if left := h.q.Left(w.Now()); left > 0 {
 		h.again = append(h.again, later{w.Now().Add(left), call})
 		return
 	}
-	h.invoke(w, func(c *game.Context) {
-		if r, ok := h.impl.(game.Answered); ok {
+	h.invoke(w, func(c *part.Context) {
+		if r, ok := h.impl.(part.Answered); ok {
 			r.Answered(c, call.tag, a.Code, envelope.AnswerPayload(a))
 		}
 	})

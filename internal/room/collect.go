@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -17,7 +17,7 @@ type collect struct {
 	attempt uint64
 	term    uint64 // the OwnerTerm of the table by which all nodes were asked
 	have    Coverage
-	sum     game.Tally
+	sum     part.Tally
 	answers int
 	begun   time.Time
 	wait    time.Duration // the time that the nodes have for their answers
@@ -144,8 +144,8 @@ func (h *Home) askAgain(w *shard.Worker, all bool) {
 		for _, n := range h.d.Replica.Router.Table().Nodes {
 			h.o.ToNode(n, &envelope.Envelope{Kind: envelope.Collect, Flags: envelope.FlagResume, Key: h.key, Topic: h.topic, Event: round, Ref: h.attempt + 1})
 		}
-		h.invoke(w, func(ctx *game.Context) {
-			if r, ok := h.impl.(game.Reteller); ok {
+		h.invoke(w, func(ctx *part.Context) {
+			if r, ok := h.impl.(part.Reteller); ok {
 				r.Retell(ctx, round)
 			}
 		})
@@ -169,7 +169,7 @@ func (h *Home) tallied(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 	var have Coverage
-	var sum game.Tally
+	var sum part.Tally
 	if e.Offset != c.term || h.d.Replica.Router.Table().OwnerTerm != c.term {
 		c.again = earlier(c.again, w.Now().Add(collectSoon))
 		return
@@ -190,8 +190,8 @@ func (h *Home) tallied(w *shard.Worker, e *envelope.Envelope) {
 	round := e.Event
 	delete(h.rounds, round)
 	h.dirty |= dirtyRounds
-	done := h.invoke(w, func(ctx *game.Context) {
-		if r, ok := h.impl.(game.Collected); ok {
+	done := h.invoke(w, func(ctx *part.Context) {
+		if r, ok := h.impl.(part.Collected); ok {
 			r.Collected(ctx, round, c.sum)
 		}
 	})
@@ -208,8 +208,8 @@ func earlier(a, b time.Time) time.Time {
 }
 
 // AppendTallied encodes a node's answer to Collect: its partitions, the names of the marked players, and the sum of each slot.
-func AppendTallied(dst []byte, have *Coverage, sum *game.Tally) []byte {
-	dst = protocol.AppendArray(dst, 2+game.TallySlots)
+func AppendTallied(dst []byte, have *Coverage, sum *part.Tally) []byte {
+	dst = protocol.AppendArray(dst, 2+part.TallySlots)
 	dst = protocol.AppendBin(dst, have[:])
 	dst = protocol.AppendArray(dst, len(sum.Names))
 	for _, n := range sum.Names {
@@ -221,10 +221,10 @@ func AppendTallied(dst []byte, have *Coverage, sum *game.Tally) []byte {
 	return dst
 }
 
-func parseTallied(b []byte, have *Coverage, sum *game.Tally) bool {
+func parseTallied(b []byte, have *Coverage, sum *part.Tally) bool {
 	c := protocol.NewCursor(b)
 	n, ok := c.Array()
-	if !ok || n != 2+game.TallySlots {
+	if !ok || n != 2+part.TallySlots {
 		return false
 	}
 	parts, ok := c.Text()
@@ -233,7 +233,7 @@ func parseTallied(b []byte, have *Coverage, sum *game.Tally) bool {
 	}
 	copy(have[:], parts)
 	names, ok := c.Array()
-	if !ok || names > game.TallyNames {
+	if !ok || names > part.TallyNames {
 		return false
 	}
 	for range names {

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -23,7 +23,7 @@ func third(n int) (have Coverage) {
 
 // tallied makes a node's answer: n in slot 0, and a name.
 func tallied(asked sent, term uint64, have Coverage, n int64, name string) envelope.Envelope {
-	sum := game.Tally{Names: []string{name}}
+	sum := part.Tally{Names: []string{name}}
 	sum.Slots[0] = n
 	return envelope.Envelope{Kind: envelope.Tallied, Topic: topic, Event: asked.Event, Ref: asked.Ref, Offset: term, Payload: AppendTallied(nil, &have, &sum)}
 }
@@ -36,7 +36,7 @@ func (r *rig) summed() int64 {
 		if !ok || string(p.Event) != "sum" {
 			continue
 		}
-		f := game.Payload(p.Payload).Fields()
+		f := part.Payload(p.Payload).Fields()
 		c := protocol.NewCursor(f.List("slots")[0])
 		n, _ := c.Int()
 		return n

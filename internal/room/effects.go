@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -16,14 +16,14 @@ import (
 type moves struct{ joined, left string }
 
 // effects executes what the handler asked for, in order.
-func (h *Home) effects(w *shard.Worker, effects []game.Effect) (done moves) {
+func (h *Home) effects(w *shard.Worker, effects []part.Effect) (done moves) {
 	for i := range effects {
 		f := &effects[i]
 		switch f.Kind {
-		case game.EffectJoined:
+		case part.EffectJoined:
 			h.join(w.Now(), f.Name)
 			done.joined = f.Name
-		case game.EffectLeft:
+		case part.EffectLeft:
 			if m := h.members.gone(f.Name); m != nil {
 				isCaller := h.members.caller() == f.Name
 				if h.keepCallsOf(w.Now(), m); isCaller {
@@ -32,49 +32,49 @@ func (h *Home) effects(w *shard.Worker, effects []game.Effect) (done moves) {
 				h.leave(m, !isCaller)
 				done.left = f.Name
 			}
-		case game.EffectBroadcast:
+		case part.EffectBroadcast:
 			h.broadcast(w, f.Event, f.Payload)
-		case game.EffectAnnounce:
+		case part.EffectAnnounce:
 			h.announce(f)
-		case game.EffectGroup:
+		case part.EffectGroup:
 			if m := h.members.byName[f.Name]; m != nil {
 				h.recordMember(m)
 			}
-		case game.EffectShare:
+		case part.EffectShare:
 			h.share(w.Now(), f.Payload)
-		case game.EffectEvery:
+		case part.EffectEvery:
 			if h.timers.Period("", actor.Tick) != f.After { // otherwise the ticks keep their rhythm
 				h.timers.SetPeriod("", actor.Tick, w.Now(), f.After)
 				h.dirty |= dirtyTimers
 			}
-		case game.EffectNotify:
+		case part.EffectNotify:
 			h.notify(w.Now(), f.Event, f.Payload)
-		case game.EffectCall, game.EffectCast:
+		case part.EffectCall, part.EffectCast:
 			h.send(w, f)
-		case game.EffectAnswer:
+		case part.EffectAnswer:
 			h.answerLater(f.To, f.Answer)
-		case game.EffectTimer:
+		case part.EffectTimer:
 			h.timers.Set("", f.Name, w.Now().Add(f.After))
 			h.dirty |= dirtyTimers
-		case game.EffectCancel:
+		case part.EffectCancel:
 			h.timers.Cancel("", f.Name)
 			h.dirty |= dirtyTimers
-		case game.EffectCollect:
+		case part.EffectCollect:
 			h.collect(w, f.Name)
-		case game.EffectExpire:
+		case part.EffectExpire:
 			h.timers.SetPeriod("", actor.Expiry, w.Now(), f.After)
 			h.dirty |= dirtyTimers
-		case game.EffectClose:
+		case part.EffectClose:
 			h.isClosing = true
-		case game.EffectGo:
+		case part.EffectGo:
 			h.startTask(w, &asked{tag: f.Name, task: f.Event}, f.Payload)
-		case game.EffectStop:
+		case part.EffectStop:
 			h.stopTasks(f.Name)
-		case game.EffectMonitor, game.EffectMonitorWorker:
+		case part.EffectMonitor, part.EffectMonitorWorker:
 			h.monitors().Watch(&h.l.change, h.d.Replica.Router.Table(), "", f)
-		case game.EffectDeliver:
+		case part.EffectDeliver:
 			h.posted().Add(&h.l.change, w.Now(), h.key, h.topic, f)
-		case game.EffectDemonitor:
+		case part.EffectDemonitor:
 			h.mon.Unwatch(&h.l.change, h.key, "", f.Ref, &h.o)
 		default:
 			h.d.Log.Error("a room asked for what only player parts can do", "topic", h.topic, "effect", f.Kind)
@@ -114,15 +114,15 @@ func (h *Home) leave(m *member, tell bool) {
 }
 
 // plain turns a payload that came as JSON into msgpack, which every member can read.
-func plain(p game.Payload) game.Payload {
+func plain(p part.Payload) part.Payload {
 	b, err := protocol.Normalize(p)
 	if err != nil || len(b) == 0 {
-		return game.EmptyMap
+		return part.EmptyMap
 	}
 	return b
 }
 
-func (h *Home) broadcast(w *shard.Worker, event string, payload game.Payload) {
+func (h *Home) broadcast(w *shard.Worker, event string, payload part.Payload) {
 	frame := protocol.AppendPush(nil, h.topic, h.stream.Offset()+1, event, plain(payload))
 	h.stream.Push(&h.l.change, frame)
 	h.d.Metrics.Broadcasts.Inc()
@@ -273,13 +273,13 @@ func (h *Home) sessionEnded(w *shard.Worker, e *envelope.Envelope) {
 		h.leave(m, false)
 		h.tellLeft(w, m)
 	}
-	h.reply(e, game.Answer{Set: true, Code: protocol.CodeOK, Payload: game.EmptyMap}, 0)
+	h.reply(e, part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap}, 0)
 }
 
 // tellLeft tells the room that a membership ended.
 func (h *Home) tellLeft(w *shard.Worker, m *member) {
-	h.invoke(w, func(c *game.Context) {
-		if r, ok := h.impl.(game.Leaver); ok {
+	h.invoke(w, func(c *part.Context) {
+		if r, ok := h.impl.(part.Leaver); ok {
 			h.members.left = append(h.members.left, m) // so that the game can ask for the group
 			r.Left(c, m.name)
 		}
@@ -293,8 +293,8 @@ func (h *Home) dropped(w *shard.Worker, e *envelope.Envelope) {
 	if m == nil || e.Session == "" || m.session != e.Session || m.away || m.node != e.Node || m.conn != e.Conn && m.conn != 0 {
 		return
 	}
-	told := h.invoke(w, func(c *game.Context) {
-		if r, ok := h.impl.(game.Dropper); ok {
+	told := h.invoke(w, func(c *part.Context) {
+		if r, ok := h.impl.(part.Dropper); ok {
 			r.Dropped(c, m.name)
 		}
 	})
@@ -349,8 +349,8 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope) {
 	h.attach(m.name, replay, 0)
 	h.o.Route(&r)
 	if back {
-		h.invoke(w, func(c *game.Context) {
-			if r, ok := h.impl.(game.Resumer); ok {
+		h.invoke(w, func(c *part.Context) {
+			if r, ok := h.impl.(part.Resumer); ok {
 				r.Resumed(c, m.name)
 			}
 		})
@@ -399,7 +399,7 @@ func (h *Home) CloseRoom(w *shard.Worker) {
 	for _, m := range h.putOut(w.Now()) {
 		h.tellLeft(w, m)
 	}
-	h.ended(game.DownClosed)
+	h.ended(part.DownClosed)
 }
 
 // putOut ends every membership and returns the former members.
@@ -425,7 +425,7 @@ func (h *Home) closeIfAsked(w *shard.Worker) {
 
 // expire resets the room, as if it had never been used. Only the position of its stream stays.
 func (h *Home) expire(w *shard.Worker) {
-	if r, ok := h.impl.(game.Expirer); ok {
+	if r, ok := h.impl.(part.Expirer); ok {
 		h.isClosing = false // or invoke would come back here
 		h.invoke(w, r.Expiring)
 	}

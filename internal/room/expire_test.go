@@ -4,16 +4,16 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 )
 
 func TestARoomIsForgottenWhenItSaidSo(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
-		r.post(call("ann", 50, "after", game.NewMap().Int("ms", 500_000).Payload()))
+		r.post(call("ann", 50, "after", part.NewMap().Int("ms", 500_000).Payload()))
 		r.post(envelope.Envelope{Kind: envelope.Watch, From: "player/zoe", Ref: 5})
-		r.post(call("ann", 51, "expire", game.NewMap().Int("ms", 1000).Payload()))
+		r.post(call("ann", 51, "expire", part.NewMap().Int("ms", 1000).Payload()))
 		time.Sleep(900 * time.Millisecond)
 		if _, f := r.ok("bob", "who", nil); f.Int("n") != 1 {
 			t.Errorf("n = %d before", f.Int("n"))
@@ -26,7 +26,7 @@ func TestARoomIsForgottenWhenItSaidSo(t *testing.T) {
 			switch {
 			case s.Kind == envelope.Cast && s.Flags&envelope.FlagLeft != 0 && s.Key == "player/ann":
 				left++
-			case s.Kind == envelope.Down && s.Event == string(game.DownEnded):
+			case s.Kind == envelope.Down && s.Event == string(part.DownEnded):
 				ended++
 			}
 		}

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/protocol"
 )
@@ -21,7 +21,7 @@ type audience struct {
 // audiencePage is the number of names in one envelope.
 const audiencePage = 1024
 
-// Group implements game.Groups.
+// Group implements part.Groups.
 func (r *roster) Group(player string) string {
 	if m := r.byName[player]; m != nil {
 		return m.group
@@ -34,10 +34,10 @@ func (r *roster) Group(player string) string {
 	return ""
 }
 
-// GroupLen implements game.Groups.
+// GroupLen implements part.Groups.
 func (r *roster) GroupLen(group string) int { return r.groups[group] }
 
-// SetGroup implements game.Groups.
+// SetGroup implements part.Groups.
 func (r *roster) SetGroup(player, group string) bool {
 	m := r.byName[player]
 	if m == nil || m.group == group {
@@ -94,7 +94,7 @@ func (r *roster) audienceOf(group string) []audience {
 }
 
 // announce sends a push outside the stream.
-func (h *Home) announce(f *game.Effect) {
+func (h *Home) announce(f *part.Effect) {
 	from := len(h.l.frames)
 	h.l.frames = protocol.AppendPush(h.l.frames, h.topic, 0, f.Event, plain(f.Payload))
 	e := envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, From: f.Name, Payload: h.l.frames[from:]}
@@ -124,7 +124,7 @@ func (h *Home) announce(f *game.Effect) {
 // pushToNamed writes a push to the sockets of the members that it names.
 func (r *relays) pushToNamed(rl *relay, e *envelope.Envelope) {
 	marks := r.namedMark[:0]
-	if class, key := e.Class(); class != game.ClassKept {
+	if class, key := e.Class(); class != part.ClassKept {
 		marks = append(marks, envelope.Mark{End: len(e.Payload), Class: class, Topic: rl.topic, Key: key})
 	}
 	for name := range strings.SplitSeq(e.Receivers(), " ") {

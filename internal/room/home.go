@@ -18,10 +18,10 @@ import (
 	"strings"
 	"time"
 
-	"gamed/game"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/entity/deliver"
 	"gamed/internal/entity/monitor"
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
@@ -38,11 +38,11 @@ import (
 type Deps struct {
 	Replica  *replica.Policy
 	Clock    *clock.Clock // the time that games see; nil: the machine's clock
-	Games    map[string]*game.Game
+	Games    map[string]*part.Game
 	Commands *repeat.Policy
-	Conflict func(key string, c *repeat.Command, now game.Answer) // reports a command of the other side of a split that does not count any more, or now has another answer
+	Conflict func(key string, c *repeat.Command, now part.Answer) // reports a command of the other side of a split that does not count any more, or now has another answer
 	Tasks    *tasks.Pool
-	Cluster  game.Cluster
+	Cluster  part.Cluster
 	Dead     func(actor.DeadLetter)
 	Banned   func(key string, until time.Time) // reports a restored room that is in quarantine
 	Log      *slog.Logger
@@ -51,7 +51,7 @@ type Deps struct {
 
 // Local is shared by the homes of one worker. Only that worker uses it.
 type Local struct {
-	ctx     game.Context
+	ctx     part.Context
 	snap    []byte
 	change  state.Change
 	scratch []byte
@@ -64,8 +64,8 @@ type Home struct {
 	l         *Local
 	key       string
 	topic     string
-	game      *game.Game // nil: there is no such game, or the game does not have this topic
-	impl      game.Room
+	game      *part.Game // nil: there is no such game, or the game does not have this topic
+	impl      part.Room
 	snapshot  []byte
 	kept      bool
 	entries   keyed.Set
@@ -168,7 +168,7 @@ func (h *Home) finish(w *shard.Worker) {
 		h.trimIfVacant(w.Now())
 	}
 	if h.mon.Lives() && !h.there() {
-		h.ended(game.DownEnded)
+		h.ended(part.DownEnded)
 	}
 	if h.members.Len() == 0 && len(h.stream.Frames()) > 0 {
 		h.stream.Forget(&h.l.change)
@@ -234,8 +234,8 @@ func (h *Home) ring(w *shard.Worker) {
 			h.expire(w)
 			continue
 		}
-		done := !h.post.Full() && h.invoke(w, func(c *game.Context) {
-			if r, ok := h.impl.(game.Timed); ok {
+		done := !h.post.Full() && h.invoke(w, func(c *part.Context) {
+			if r, ok := h.impl.(part.Timed); ok {
 				r.Timer(c, t.Name)
 			}
 		})
@@ -299,8 +299,8 @@ func (h *Home) Left(*shard.Worker) {
 	h.log.Release(h.d.Commands)
 }
 
-func (h *Home) begin(w *shard.Worker, m *game.Message, e *envelope.Envelope) *game.Context {
-	f := game.Frame{At: h.d.Clock.Of(w.Now()), Me: game.Address{Topic: h.topic}, Message: m, Offset: h.stream.Offset(), Roster: &h.members, Entries: &h.entries, Watches: h.mon.Len(), Tasks: h.d.Tasks, Cluster: h.d.Cluster}
+func (h *Home) begin(w *shard.Worker, m *part.Message, e *envelope.Envelope) *part.Context {
+	f := part.Frame{At: h.d.Clock.Of(w.Now()), Me: part.Address{Topic: h.topic}, Message: m, Offset: h.stream.Offset(), Roster: &h.members, Entries: &h.entries, Watches: h.mon.Len(), Tasks: h.d.Tasks, Cluster: h.d.Cluster}
 	h.members.begin(e)
 	if m != nil && h.timers.Touch("", w.Now()) {
 		h.dirty |= dirtyTimers
@@ -309,7 +309,7 @@ func (h *Home) begin(w *shard.Worker, m *game.Message, e *envelope.Envelope) *ga
 		if f.Wants = e.Kind == envelope.Call; f.Wants {
 			f.Left = e.TTL
 		}
-		f.To = game.ReplyTo{Key: strings.Clone(e.From), Ref: e.Ref, Session: e.Session, Client: e.Flags&envelope.FlagClient != 0}
+		f.To = part.ReplyTo{Key: strings.Clone(e.From), Ref: e.Ref, Session: e.Session, Client: e.Flags&envelope.FlagClient != 0}
 		if f.To.Client {
 			f.Age = time.Duration(e.Offset) * time.Millisecond
 		}
@@ -320,7 +320,7 @@ func (h *Home) begin(w *shard.Worker, m *game.Message, e *envelope.Envelope) *ga
 
 // invoke runs another method of the room than Call, for example Timer. It returns false if the method failed or the room is in quarantine.
 // Then nothing was changed.
-func (h *Home) invoke(w *shard.Worker, f func(c *game.Context)) bool {
+func (h *Home) invoke(w *shard.Worker, f func(c *part.Context)) bool {
 	h.closeIfAsked(w)
 	if h.impl == nil || h.q.Left(w.Now()) > 0 {
 		return false
@@ -339,7 +339,7 @@ func (h *Home) invoke(w *shard.Worker, f func(c *game.Context)) bool {
 var handlerFailed = failed(protocol.CodeInternal, 100*time.Millisecond, "the handler failed; nothing was changed")
 
 // run calls a handler. If the handler panics or passes a limit, run undoes it and returns the answer for its caller.
-func (h *Home) run(w *shard.Worker, f func()) (failure *game.Answer) {
+func (h *Home) run(w *shard.Worker, f func()) (failure *part.Answer) {
 	if a := h.o.Poisonous(w.Handling(&h.l.ctx.Frame)); a != nil {
 		return a
 	}

@@ -7,14 +7,14 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
 
-func members(f game.Fields) (names []string) {
+func members(f part.Fields) (names []string) {
 	for _, p := range f.List("members") {
 		c := protocol.NewCursor(p)
 		b, _ := c.Text()
@@ -23,7 +23,7 @@ func members(f game.Fields) (names []string) {
 	return names
 }
 
-func wantMembers(t *testing.T, f game.Fields, want ...string) {
+func wantMembers(t *testing.T, f part.Fields, want ...string) {
 	t.Helper()
 	if got := members(f); !slices.Equal(got, want) {
 		t.Fatalf("members %q, want %q", got, want)
@@ -72,14 +72,14 @@ func TestAnnouncementsAreMarked(t *testing.T) {
 		r.ok("ann", "join", nil)
 		for _, tt := range []struct {
 			event, text string
-			class       game.Class
+			class       part.Class
 			key, except string
 		}{
-			{"latest", "k", game.ClassLatest, "k", ""},
-			{"latest", strings.Repeat("k", game.MaxLatestKey), game.ClassLatest, strings.Repeat("k", game.MaxLatestKey), ""},
-			{"latest", strings.Repeat("k", game.MaxLatestKey+1), game.ClassKept, "", ""},
-			{"droppable", "", game.ClassDroppable, "", "ann"},
-			{"say", "", game.ClassKept, "", ""},
+			{"latest", "k", part.ClassLatest, "k", ""},
+			{"latest", strings.Repeat("k", part.MaxLatestKey), part.ClassLatest, strings.Repeat("k", part.MaxLatestKey), ""},
+			{"latest", strings.Repeat("k", part.MaxLatestKey+1), part.ClassKept, "", ""},
+			{"droppable", "", part.ClassDroppable, "", "ann"},
+			{"say", "", part.ClassKept, "", ""},
 		} {
 			all, _ := r.ok("ann", tt.event, text(tt.text))
 			p := all[0].Envelope
@@ -102,7 +102,7 @@ func TestARoomHearsOfMembersSockets(t *testing.T) {
 					continue
 				}
 				p, _ := protocol.ParsePush(s.Payload[4:])
-				f := game.Payload(p.Payload).Fields()
+				f := part.Payload(p.Payload).Fields()
 				out = append(out, string(p.Event)+" "+f.Text("player"))
 			}
 			return out
@@ -277,7 +277,7 @@ func TestACallThatComesAgainIsDoneOnce(t *testing.T) {
 		_, left := r.as("ann", "leave", nil)
 		next := r.successor(r.copy()) // the owners of the player and of the room died together
 		defer next.workers.Close()
-		again := func(a sent, event string, payload game.Payload) {
+		again := func(a sent, event string, payload part.Payload) {
 			t.Helper()
 			next.drain()
 			next.post(call("ann", a.Ref, "who", payload))
@@ -338,7 +338,7 @@ func TestRememberedCallsAreBounded(t *testing.T) {
 func TestTimersOutliveAHandlerThatFails(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
-		r.ok("ann", "after", game.NewMap().Int("ms", 100).Payload())
+		r.ok("ann", "after", part.NewMap().Int("ms", 100).Payload())
 		time.Sleep(200 * time.Millisecond)
 		if all := r.of(envelope.Push); len(all) != 0 {
 			t.Fatalf("rang: %+v", all)
@@ -355,12 +355,12 @@ func TestTimersOutliveAHandlerThatFails(t *testing.T) {
 func TestEveryCallOfARoomIsAnswered(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
-		r.ok("ann", "ask", game.NewMap().Int("times", 4100).Payload())
+		r.ok("ann", "ask", part.NewMap().Int("times", 4100).Payload())
 		time.Sleep(10 * time.Millisecond)
 		if n := r.position(); n != 4 {
 			t.Fatalf("%d calls failed at once", n)
 		}
-		time.Sleep(game.CallTimeout)
+		time.Sleep(part.CallTimeout)
 		if n := r.position(); n != 4100 {
 			t.Fatalf("%d calls were answered", n)
 		}
@@ -375,7 +375,7 @@ func (r *rig) position() (n uint64) {
 
 func TestCallsToDeadNodesFail(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		r.ok("ann", "ask", game.NewMap().Int("times", 2).Payload())
+		r.ok("ann", "ask", part.NewMap().Int("times", 2).Payload())
 		r.home(func(w *shard.Worker, h *Home) { h.Rebase(w, func(n envelope.NodeID) bool { return n != here }) })
 		if n := r.position(); n != 2 {
 			t.Fatalf("%d were answered", n)

@@ -4,14 +4,14 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 )
 
 func TestARoomsCallInheritsTheDeadline(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		for ttl, want := range map[time.Duration]time.Duration{2 * time.Second: 2 * time.Second, 10 * time.Second: game.CallTimeout, 0: game.CallTimeout} {
-			e := call("ann", uint64(ttl)+1, "ask", game.NewMap().Int("times", 1).Payload())
+		for ttl, want := range map[time.Duration]time.Duration{2 * time.Second: 2 * time.Second, 10 * time.Second: part.CallTimeout, 0: part.CallTimeout} {
+			e := call("ann", uint64(ttl)+1, "ask", part.NewMap().Int("times", 1).Payload())
 			e.TTL = ttl
 			r.post(e)
 			if list := r.of(envelope.Call); len(list) != 1 || list[0].TTL != want {

@@ -3,8 +3,8 @@ package room
 import (
 	"time"
 
-	"gamed/game"
 	"gamed/internal/entity/monitor"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -25,12 +25,12 @@ func (h *Home) monitors() *monitor.Set {
 
 // watched answers an entity that watches the room.
 func (h *Home) watched(w *shard.Worker, e *envelope.Envelope) {
-	life, down := uint64(0), game.DownReason("")
+	life, down := uint64(0), part.DownReason("")
 	if h.there() && e.Flags&envelope.FlagLeft == 0 {
 		life = h.monitors().Life(&h.l.change)
 	}
 	if h.q.Left(w.Now()) > 0 {
-		down = game.DownQuarantined
+		down = part.DownQuarantined
 	}
 	if a, ok := h.monitors().Watched(w.Now(), e, life, down); ok {
 		h.o.Route(&a)
@@ -38,7 +38,7 @@ func (h *Home) watched(w *shard.Worker, e *envelope.Envelope) {
 }
 
 // ended tells the room's watchers that it has ended.
-func (h *Home) ended(why game.DownReason) {
+func (h *Home) ended(why part.DownReason) {
 	if h.mon.Lives() {
 		h.mon.Ended(&h.l.change, h.mon.Life(&h.l.change), why, h.o.Route)
 	}
@@ -51,8 +51,8 @@ func (h *Home) tellDown(w *shard.Worker) {
 		if !ok {
 			return
 		}
-		done := h.invoke(w, func(c *game.Context) {
-			if r, ok := h.impl.(game.Downed); ok {
+		done := h.invoke(w, func(c *part.Context) {
+			if r, ok := h.impl.(part.Downed); ok {
 				r.Down(c, d)
 			}
 		})

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -13,7 +13,7 @@ import (
 // told returns and removes what those that watch the room were told.
 func (r *rig) told() (out []sent) { return r.of(envelope.Down) }
 
-func (r *rig) wantTold(why ...game.DownReason) sent {
+func (r *rig) wantTold(why ...part.DownReason) sent {
 	r.t.Helper()
 	list := r.told()
 	if len(list) != len(why) {
@@ -34,17 +34,17 @@ func TestARoomIsThereWhileItHasMembersOrState(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		watch := envelope.Envelope{Kind: envelope.Watch, From: "player/zoe", Ref: 5}
 		r.post(watch)
-		r.wantTold(game.DownNoProc)
+		r.wantTold(part.DownNoProc)
 		r.ok("ann", "join", nil)
 		r.post(watch)
 		first := r.wantTold("")
 		r.as("ann", "leave", nil)
 		r.post(watch) // the question crosses the message that the room has ended
-		r.wantTold(game.DownNoProc)
+		r.wantTold(part.DownNoProc)
 		watch.Offset = first.Offset
 		r.ok("ann", "join", nil)
 		r.post(watch)
-		r.wantTold(game.DownEnded)
+		r.wantTold(part.DownEnded)
 	})
 }
 
@@ -60,14 +60,14 @@ func TestTheEndOfARoomIsTold(t *testing.T) {
 			t.Fatalf("the life is %d, was %d", again.Offset, first.Offset)
 		}
 		next.post(call("ann", 50, "leave", nil))
-		if told := next.wantTold(game.DownEnded); told.Key != "player/zoe" || told.Ref != 5 || told.Offset != first.Offset {
+		if told := next.wantTold(part.DownEnded); told.Key != "player/zoe" || told.Ref != 5 || told.Offset != first.Offset {
 			t.Fatalf("told %+v", told)
 		}
 		next.ok("ann", "say", nil) // from now on the room has state
 		next.post(envelope.Envelope{Kind: envelope.Watch, From: "player/zoe", Ref: 6})
 		next.wantTold("")
 		next.home(func(w *shard.Worker, h *Home) { w.With(key, func(shard.Entity) { h.CloseRoom(w) }) })
-		next.wantTold(game.DownClosed)
+		next.wantTold(part.DownClosed)
 	})
 }
 
@@ -81,14 +81,14 @@ func TestARoomInQuarantineIsDown(t *testing.T) {
 		}
 		r.ref++
 		r.post(call("ann", r.ref, "boom", nil))
-		r.wantTold(game.DownQuarantined)
+		r.wantTold(part.DownQuarantined)
 	})
 }
 
 func TestARoomIsToldOfEnds(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
-		r.post(call("ann", 50, "watch", game.NewMap().Text("text", "zoe").Payload()))
+		r.post(call("ann", 50, "watch", part.NewMap().Text("text", "zoe").Payload()))
 		asked := r.of(envelope.Watch)
 		if len(asked) != 1 || asked[0].Key != "player/zoe" || asked[0].From != key {
 			t.Fatalf("asked %+v", asked)
@@ -100,7 +100,7 @@ func TestARoomIsToldOfEnds(t *testing.T) {
 			t.Fatalf("asked again %+v", again)
 		}
 		for range 2 {
-			next.post(envelope.Envelope{Kind: envelope.Down, Ref: asked[0].Ref, Offset: 7, Event: string(game.DownEnded)})
+			next.post(envelope.Envelope{Kind: envelope.Down, Ref: asked[0].Ref, Offset: 7, Event: string(part.DownEnded)})
 		}
 		time.Sleep(time.Second)
 		var heard []string

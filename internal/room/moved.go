@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -48,7 +48,7 @@ func (h *Home) restoreCalls(now time.Time, b, moved []byte) {
 			break
 		}
 		i := slices.IndexFunc(open, func(o *asked) bool { return o.tag == string(tag) })
-		if i >= 0 && h.calls.Resume(open[i].ref, open[i], now.Add(game.CallTimeout)) {
+		if i >= 0 && h.calls.Resume(open[i].ref, open[i], now.Add(part.CallTimeout)) {
 			open = slices.Delete(open, i, i+1)
 			continue
 		}

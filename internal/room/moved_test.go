@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -28,20 +28,20 @@ func TestCallsOfRoomsAreAnsweredAfterAReplacement(t *testing.T) {
 			run(t, func(t *testing.T, r *rig) {
 				r.ok("ann", "join", nil)
 				r.drain()
-				r.post(call("ann", 7, "ask", game.NewMap().Int("times", 1).Payload()))
+				r.post(call("ann", 7, "ask", part.NewMap().Int("times", 1).Payload()))
 				asked := r.of(envelope.Call)
 				if len(asked) != 1 {
 					t.Fatalf("asked %+v", asked)
 				}
 				next := r.successor(c.give(r))
 				defer next.workers.Close()
-				next.post(envelope.Envelope{Kind: envelope.Reply, Ref: asked[0].Ref, Event: string(protocol.CodeOK), Payload: game.EmptyMap})
+				next.post(envelope.Envelope{Kind: envelope.Reply, Ref: asked[0].Ref, Event: string(protocol.CodeOK), Payload: part.EmptyMap})
 				time.Sleep(10 * time.Millisecond)
 				var heard []string
 				next.home(func(_ *shard.Worker, h *Home) {
 					for _, f := range h.stream.Frames() {
 						p, _ := protocol.ParsePush(f[protocol.LengthSize:])
-						fields := game.Payload(p.Payload).Fields()
+						fields := part.Payload(p.Payload).Fields()
 						heard = append(heard, fields.Text("status"))
 					}
 				})

@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -35,7 +35,7 @@ const (
 
 // notify sends a notice to every node that owns members. If the game collects a round afterwards, each node gets the notice before the
 // request for its sum. So the sum has everything that the player parts did on hearing the notice.
-func (h *Home) notify(now time.Time, event string, payload game.Payload) {
+func (h *Home) notify(now time.Time, event string, payload part.Payload) {
 	n := &h.notices
 	n.last++
 	h.dirty |= dirtyNotices

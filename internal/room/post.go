@@ -3,8 +3,8 @@ package room
 import (
 	"time"
 
-	"gamed/game"
 	"gamed/internal/entity/deliver"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -15,8 +15,8 @@ import (
 // this order:
 //   - The change must be in the store, and the store is not available.
 //   - The handler sends messages to a receiver for which too many wait already.
-//   - The room refused the message in a way that promises that nothing was changed, see [game.Outcome.Undone].
-func (h *Home) undone(out *game.Outcome) (why game.Answer, yes bool) {
+//   - The room refused the message in a way that promises that nothing was changed, see [part.Outcome.Undone].
+func (h *Home) undone(out *part.Outcome) (why part.Answer, yes bool) {
 	m := h.l.ctx.Message
 	switch {
 	case out.Durable && h.d.Replica.Storable(h.key) != nil:
@@ -56,7 +56,7 @@ func (h *Home) receive(w *shard.Worker, e *envelope.Envelope) {
 	if h.o.Full() || h.post.Full() {
 		return // the senders send them again
 	}
-	h.posted().Receive(&h.l.change, w.Now(), h.key, e, h.d.Commands.Apart(), &h.o, func(m *deliver.Incoming) game.Answer {
+	h.posted().Receive(&h.l.change, w.Now(), h.key, e, h.d.Commands.Apart(), &h.o, func(m *deliver.Incoming) part.Answer {
 		a, effects := h.once(w, m)
 		if a.Code == protocol.CodeOK {
 			h.log.Add(h.d.Commands, h.o.Sent(), &h.l.change, m.Command(), &a, effects)
@@ -66,7 +66,7 @@ func (h *Home) receive(w *shard.Worker, e *envelope.Envelope) {
 }
 
 // once lets the room execute a delivered message. It returns the effects, which it has executed already.
-func (h *Home) once(w *shard.Worker, m *deliver.Incoming) (game.Answer, []game.Effect) {
+func (h *Home) once(w *shard.Worker, m *deliver.Incoming) (part.Answer, []part.Effect) {
 	h.closeIfAsked(w)
 	switch left := h.q.Left(w.Now()); {
 	case h.impl == nil || m.Topic != h.topic:
@@ -87,17 +87,17 @@ func (h *Home) once(w *shard.Worker, m *deliver.Incoming) (game.Answer, []game.E
 	h.commit(out)
 	h.effects(w, out.Effects)
 	if !out.Answer.Set {
-		return game.Answer{Set: true, Code: protocol.CodeOK}, out.Effects
+		return part.Answer{Set: true, Code: protocol.CodeOK}, out.Effects
 	}
 	return out.Answer, out.Effects
 }
 
 // outcomes tells the room the outcomes of the messages that it sent with Context.Deliver.
 func (h *Home) outcomes(w *shard.Worker, e *envelope.Envelope) {
-	h.posted().Answered(&h.l.change, w.Now(), h.key, e, &h.o, func(_, cause string, d *game.Delivery) bool {
+	h.posted().Answered(&h.l.change, w.Now(), h.key, e, &h.o, func(_, cause string, d *part.Delivery) bool {
 		h.closeIfAsked(w)
-		r, ok := h.impl.(game.Deliverer)
-		return !ok || h.invoke(w, func(c *game.Context) {
+		r, ok := h.impl.(part.Deliverer)
+		return !ok || h.invoke(w, func(c *part.Context) {
 			c.Cause = cause
 			r.Delivered(c, d)
 		})

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
@@ -20,7 +20,7 @@ type answered struct {
 	ref           uint64
 	order         uint64 // counts the calls that the room has remembered
 	sum           uint64 // identifies the call, see actor.Fingerprint
-	answer        game.Answer
+	answer        part.Answer
 }
 
 // How many calls are remembered.
@@ -107,9 +107,9 @@ func (h *Home) forgetStale(e *envelope.Envelope) {
 
 // answered returns the first answer to a client's call that came again, or a conflict if its ref was used for another call. It returns
 // false for a new call.
-func (r *roster) answered(name string, e *envelope.Envelope) (game.Answer, bool) {
+func (r *roster) answered(name string, e *envelope.Envelope) (part.Answer, bool) {
 	if e.Flags&envelope.FlagClient == 0 || e.Ref == 0 {
-		return game.Answer{}, false
+		return part.Answer{}, false
 	}
 	if m := r.byName[name]; m != nil && m.session == e.Session {
 		for i := range m.recent {
@@ -121,11 +121,11 @@ func (r *roster) answered(name string, e *envelope.Envelope) (game.Answer, bool)
 	if p := r.past.byID[callID{name, e.Session, e.Ref}]; p != nil {
 		return p.again(e), true
 	}
-	return game.Answer{}, false
+	return part.Answer{}, false
 }
 
 // again returns the answer to e, which has the same ref as this call.
-func (k *answered) again(e *envelope.Envelope) game.Answer {
+func (k *answered) again(e *envelope.Envelope) part.Answer {
 	if k.sum != actor.Fingerprint(e.Topic, e.Event, e.Payload) {
 		return failed(protocol.CodeConflict, -1, "this ref was used for another call")
 	}
@@ -133,7 +133,7 @@ func (k *answered) again(e *envelope.Envelope) game.Answer {
 }
 
 // keep remembers the answer to a client's call.
-func (h *Home) keep(now time.Time, name string, e *envelope.Envelope, a game.Answer) {
+func (h *Home) keep(now time.Time, name string, e *envelope.Envelope, a part.Answer) {
 	a.Payload = a.Payload.Clone()
 	h.remembered++
 	k := answered{name: strings.Clone(name), session: e.Session, ref: e.Ref, order: h.remembered, sum: actor.Fingerprint(e.Topic, e.Event, e.Payload), answer: a}
@@ -183,7 +183,7 @@ func (h *Home) keepJoinOf(now time.Time, m *member) {
 		return
 	}
 	h.remembered++
-	k := answered{m.name, m.session, m.joinRef, h.remembered, m.joinSum, game.Answer{Set: true, Code: protocol.CodeOK, Payload: game.EmptyMap.WithOffset(m.joined)}}
+	k := answered{m.name, m.session, m.joinRef, h.remembered, m.joinSum, part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap.WithOffset(m.joined)}}
 	h.keepPast(now, k)
 	h.putAnswered(&h.l.change, []answered{k})
 }
@@ -193,7 +193,7 @@ const owed protocol.Code = ""
 
 // pay notes the answer to a call that is marked owed. If the answer says that nothing was done, the call is forgotten. It returns false if
 // the call changed nothing.
-func (h *Home) pay(to game.ReplyTo, a game.Answer) (changed bool) {
+func (h *Home) pay(to part.ReplyTo, a part.Answer) (changed bool) {
 	name, _ := envelope.PlayerOf(to.Key)
 	if k := h.members.past.byID[callID{name, to.Session, to.Ref}]; k != nil && k.answer.Code == owed {
 		if changed = h.settle(k, a); !changed {
@@ -215,7 +215,7 @@ func (h *Home) pay(to game.ReplyTo, a game.Answer) (changed bool) {
 
 // settle sets the answer of a remembered call. It returns false if the answer says that nothing was done. Then the caller has to forget
 // the call.
-func (h *Home) settle(k *answered, a game.Answer) bool {
+func (h *Home) settle(k *answered, a part.Answer) bool {
 	if a.Code.Class() == protocol.ClassRetry {
 		h.l.change.Delete(k.section())
 		return false

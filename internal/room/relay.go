@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
@@ -304,7 +304,7 @@ func (r *relays) pushes(items []relayItem) {
 			}
 		}
 		p := piece{offset: e.Offset, except: e.From, start: len(g.bytes), end: len(g.bytes) + len(e.Payload)}
-		if p.class, p.key = e.Class(); p.class != game.ClassKept {
+		if p.class, p.key = e.Class(); p.class != part.ClassKept {
 			g.marks = append(g.marks, p.mark(rl.topic, p.start))
 		}
 		g.pieces = append(g.pieces, p)
@@ -333,7 +333,7 @@ type piece struct {
 	offset     uint64
 	except     string // the player who does not get it
 	start, end int
-	class      game.Class
+	class      part.Class
 	key        string
 }
 
@@ -360,7 +360,7 @@ func (g *group) of(topic, name string, from uint64) ([]byte, []envelope.Mark) {
 		if p.offset > 0 && p.offset <= from || p.except != "" && p.except == name {
 			continue
 		}
-		if p.class != game.ClassKept {
+		if p.class != part.ClassKept {
 			g.ownMark = append(g.ownMark, p.mark(topic, len(g.own)))
 		}
 		g.own = append(g.own, g.bytes[p.start:p.end]...)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/protocol"
 )
@@ -200,22 +200,22 @@ func TestMarksStandWhereThePushesDo(t *testing.T) {
 		g.mu.Lock() // the relay's goroutine waits in its next look-up
 		g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 9, From: "eve"})
 		frame := func(n uint64, event string) []byte { return protocol.AppendPush(nil, topic, n, event, nil) }
-		push := func(n uint64, except, event string, class game.Class, key string) {
+		push := func(n uint64, except, event string, class part.Class, key string) {
 			e := envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n, From: except, Payload: frame(n, event)}
 			e.SetClass(class, key)
 			g.relays.Handle(&e)
 		}
-		push(1, "", "said", game.ClassLatest, "k") // the push belongs to the stream, so it cannot be marked
-		push(0, "ann", "joined", game.ClassKept, "")
-		push(0, "", "at", game.ClassLatest, "k")
-		push(0, "bob", "tick", game.ClassDroppable, "")
-		push(0, "", "tock", game.ClassDroppable, "")
+		push(1, "", "said", part.ClassLatest, "k") // the push belongs to the stream, so it cannot be marked
+		push(0, "ann", "joined", part.ClassKept, "")
+		push(0, "", "at", part.ClassLatest, "k")
+		push(0, "bob", "tick", part.ClassDroppable, "")
+		push(0, "", "tock", part.ClassDroppable, "")
 		push(0, "", "odd", 77, "")
 		g.mu.Unlock()
 		synctest.Wait()
 		said, joined, at, tick, tock := len(frame(1, "said")), len(frame(0, "joined")), len(frame(0, "at")), len(frame(0, "tick")), len(frame(0, "tock"))
-		latest := envelope.Mark{Class: game.ClassLatest, Topic: topic, Key: "k"}
-		drop := envelope.Mark{Class: game.ClassDroppable, Topic: topic}
+		latest := envelope.Mark{Class: part.ClassLatest, Topic: topic, Key: "k"}
+		drop := envelope.Mark{Class: part.ClassDroppable, Topic: topic}
 		place := func(m envelope.Mark, start, length int) envelope.Mark {
 			m.Start, m.End = start, start+length
 			return m

@@ -1,7 +1,7 @@
 package room
 
 import (
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -9,7 +9,7 @@ import (
 // renewed lets the game rewrite pushes that are sent again. frames are those after offset from. Example: a quiz sends an old question
 // again with the time that is left now. The history keeps the pushes as they were.
 func (h *Home) renewed(w *shard.Worker, frames [][]byte, from uint64) [][]byte {
-	r, ok := h.impl.(game.Replayer)
+	r, ok := h.impl.(part.Replayer)
 	if !ok || len(frames) == 0 || h.q.Left(w.Now()) > 0 {
 		return frames
 	}
@@ -23,7 +23,7 @@ func (h *Home) renewed(w *shard.Worker, frames [][]byte, from uint64) [][]byte {
 				continue
 			}
 			offset := from + uint64(i) + 1
-			now := r.Replay(c, offset, string(p.Event), game.Payload(p.Payload))
+			now := r.Replay(c, offset, string(p.Event), part.Payload(p.Payload))
 			if protocol.CheckPayload(now, len(h.topic)+len(p.Event)) != nil {
 				now = p.Payload
 			}

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"gamed/game"
 	"gamed/internal/entity/deliver"
 	"gamed/internal/entity/monitor"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/repeat"
 	"gamed/internal/shard"
@@ -35,7 +35,7 @@ func (h *Home) repeat(w *shard.Worker, c *repeat.Command) {
 	switch {
 	case !slices.Contains(h.game.Repeatable, c.Event):
 	case c.Kind == envelope.Deliver:
-		now = h.posted().Again(&h.l.change, w.Now(), e, func(m *deliver.Incoming) game.Answer {
+		now = h.posted().Again(&h.l.change, w.Now(), e, func(m *deliver.Incoming) part.Answer {
 			a, _ := h.once(w, m)
 			return a
 		})
@@ -58,8 +58,8 @@ func (h *Home) repeat(w *shard.Worker, c *repeat.Command) {
 }
 
 // messageOf makes the message that the room gets for a call or cast.
-func messageOf(e *envelope.Envelope) *game.Message {
-	m := &game.Message{Event: e.Event, Payload: e.Payload, Role: e.Role, Client: e.Flags&envelope.FlagClient != 0, From: game.Address{Topic: e.FromTopic}}
+func messageOf(e *envelope.Envelope) *part.Message {
+	m := &part.Message{Event: e.Event, Payload: e.Payload, Role: e.Role, Client: e.Flags&envelope.FlagClient != 0, From: part.Address{Topic: e.FromTopic}}
 	if name, ok := envelope.PlayerOf(e.From); ok {
 		m.From.Player = name
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/repeat"
@@ -76,11 +76,11 @@ func run(t *testing.T, f func(t *testing.T, r *rig)) {
 
 func newRig(t *testing.T) *rig {
 	r := &rig{t: t, self: here, commands: &repeat.Policy{}, down: map[envelope.NodeID]bool{}, table: tableOf(1, here, copyNode, far)}
-	d := &Deps{Games: map[string]*game.Game{}, Commands: r.commands, Conflict: func(_ string, c *repeat.Command, _ game.Answer) { r.conflicts = append(r.conflicts, *c) }, Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()),
+	d := &Deps{Games: map[string]*part.Game{}, Commands: r.commands, Conflict: func(_ string, c *repeat.Command, _ part.Answer) { r.conflicts = append(r.conflicts, *c) }, Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()),
 		Dead: func(l actor.DeadLetter) { r.dead = append(r.dead, l) }, Banned: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}
-	g := game.Game{Name: "club", Repeatable: []string{"join", "leave"}, Room: func(string) game.Room { return &club{} }, Tasks: map[string]*game.Task{
-		"late": {Run: func(ctx context.Context, arg game.Payload) (game.Payload, error) { <-ctx.Done(); return nil, ctx.Err() }, Timeout: time.Second},
-		"echo": {Run: func(_ context.Context, arg game.Payload) (game.Payload, error) { return arg, nil }},
+	g := part.Game{Name: "club", Repeatable: []string{"join", "leave"}, Room: func(string) part.Room { return &club{} }, Tasks: map[string]*part.Task{
+		"late": {Run: func(ctx context.Context, arg part.Payload) (part.Payload, error) { <-ctx.Done(); return nil, ctx.Err() }, Timeout: time.Second},
+		"echo": {Run: func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }},
 	}}
 	d.Games[g.Name] = &g
 	d.Tasks = tasks.New(tasks.Options{Games: d.Games, Answer: func(e *envelope.Envelope) error { return r.workers.Post(e) }, Dead: d.Dead, Log: d.Log})
@@ -191,7 +191,7 @@ func (r *rig) post(e envelope.Envelope) {
 }
 
 // call makes a client's call to the room, in the form in which the player's entity forwards it.
-func call(player string, ref uint64, event string, payload game.Payload) envelope.Envelope {
+func call(player string, ref uint64, event string, payload part.Payload) envelope.Envelope {
 	return envelope.Envelope{Kind: envelope.Call, Topic: topic, Event: event, From: envelope.PlayerPrefix + player, FromTopic: topic, Ref: ref,
 		Flags: envelope.FlagClient, Payload: payload, Conn: connOf(player), Node: far, Session: "session-of-" + player}
 }
@@ -199,7 +199,7 @@ func call(player string, ref uint64, event string, payload game.Payload) envelop
 func connOf(player string) uint64 { return uint64(player[0]) }
 
 // as makes a call, and returns everything that was sent because of it, and its answer.
-func (r *rig) as(player, event string, payload game.Payload) ([]sent, sent) {
+func (r *rig) as(player, event string, payload part.Payload) ([]sent, sent) {
 	r.t.Helper()
 	r.ref++
 	r.post(call(player, r.ref, event, payload))
@@ -214,16 +214,16 @@ func (r *rig) as(player, event string, payload game.Payload) ([]sent, sent) {
 }
 
 // ok is like as, for a call that must succeed.
-func (r *rig) ok(player, event string, payload game.Payload) ([]sent, game.Fields) {
+func (r *rig) ok(player, event string, payload part.Payload) ([]sent, part.Fields) {
 	r.t.Helper()
 	all, a := r.as(player, event, payload)
 	if a.Event != "ok" {
 		r.t.Fatalf("%s %s: %s %s", player, event, a.Event, a.Payload)
 	}
-	return all, game.Payload(a.Payload).Fields()
+	return all, part.Payload(a.Payload).Fields()
 }
 
-func text(s string) game.Payload { return game.NewMap().Text("text", s).Payload() }
+func text(s string) part.Payload { return part.NewMap().Text("text", s).Payload() }
 
 // home runs f with the room's entity on its worker.
 func (r *rig) home(f func(w *shard.Worker, h *Home)) {
@@ -286,17 +286,17 @@ func kinds(list []sent) string {
 // club is a room that does what the event says.
 type club struct {
 	n    int64
-	owes game.ReplyTo
+	owes part.ReplyTo
 }
 
-func (r *club) Call(c *game.Context, m *game.Message) {
+func (r *club) Call(c *part.Context, m *part.Message) {
 	f := m.Payload.Fields()
 	me := m.From.Player
 	switch m.Event {
 	case "join":
 		fresh := c.Join()
 		if fresh {
-			c.Announce("joined", game.NewMap().Text("player", me), me)
+			c.Announce("joined", part.NewMap().Text("player", me), me)
 		}
 		c.Reply(r.state(c).Bool("fresh", fresh))
 	case "leave":
@@ -313,7 +313,7 @@ func (r *club) Call(c *game.Context, m *game.Message) {
 	case "say":
 		r.n++
 		c.Changed()
-		c.Reply(game.NewMap().Int("offset", int64(c.Broadcast("said", game.NewMap().Text("text", f.Text("text"))))))
+		c.Reply(part.NewMap().Int("offset", int64(c.Broadcast("said", part.NewMap().Text("text", f.Text("text"))))))
 	case "who":
 		c.Reply(r.state(c))
 	case "boom":
@@ -340,7 +340,7 @@ func (r *club) Call(c *game.Context, m *game.Message) {
 		c.Collect("r")
 	case "ask":
 		for range f.Int("times") {
-			c.Call(game.Address{Player: "zoe", Topic: "bank:"}, "question", nil, "tag")
+			c.Call(part.Address{Player: "zoe", Topic: "bank:"}, "question", nil, "tag")
 		}
 	case "go":
 		if err := c.Go(f.Text("text"), m.Payload.Clone(), "task"); err != nil {
@@ -349,7 +349,7 @@ func (r *club) Call(c *game.Context, m *game.Message) {
 	case "stop":
 		c.StopTask("task")
 	case "watch":
-		if _, err := c.Monitor(game.Address{Player: f.Text("text")}); err != nil {
+		if _, err := c.Monitor(part.Address{Player: f.Text("text")}); err != nil {
 			c.Fail(protocol.CodeBusy, "%v", err)
 		}
 	case "expire":
@@ -366,7 +366,7 @@ func (r *club) Call(c *game.Context, m *game.Message) {
 		if code := f.TextOr("text", ""); code != "" {
 			c.FailTo(r.owes, protocol.Code(code), "no")
 		} else {
-			c.ReplyTo(r.owes, game.NewMap().Int("n", r.n))
+			c.ReplyTo(r.owes, part.NewMap().Int("n", r.n))
 		}
 	case "defer":
 		to := c.Defer()
@@ -375,48 +375,48 @@ func (r *club) Call(c *game.Context, m *game.Message) {
 	}
 }
 
-func (r *club) state(c *game.Context) *game.Map {
+func (r *club) state(c *part.Context) *part.Map {
 	var names []string
 	c.Roster.Each(func(p string) bool { names = append(names, p); return len(names) < 1000 })
-	return game.NewMap().Int("n", r.n).Texts("members", names).Int("offset", int64(c.StreamOffset()))
+	return part.NewMap().Int("n", r.n).Texts("members", names).Int("offset", int64(c.StreamOffset()))
 }
 
-func (r *club) Left(c *game.Context, player string) {
-	c.Announce("left", game.NewMap().Text("player", player), player)
+func (r *club) Left(c *part.Context, player string) {
+	c.Announce("left", part.NewMap().Text("player", player), player)
 }
 
-func (r *club) Dropped(c *game.Context, player string) {
-	c.Announce("dropped", game.NewMap().Text("player", player), player)
+func (r *club) Dropped(c *part.Context, player string) {
+	c.Announce("dropped", part.NewMap().Text("player", player), player)
 }
 
-func (r *club) Resumed(c *game.Context, player string) {
-	c.Announce("resumed", game.NewMap().Text("player", player), player)
+func (r *club) Resumed(c *part.Context, player string) {
+	c.Announce("resumed", part.NewMap().Text("player", player), player)
 }
 
-func (r *club) Answered(c *game.Context, _ string, status protocol.Code, _ game.Payload) {
+func (r *club) Answered(c *part.Context, _ string, status protocol.Code, _ part.Payload) {
 	r.n++
 	c.Changed()
-	c.Broadcast("answered", game.NewMap().Text("status", string(status)))
+	c.Broadcast("answered", part.NewMap().Text("status", string(status)))
 }
 
-func (r *club) Timer(c *game.Context, _ string) {
+func (r *club) Timer(c *part.Context, _ string) {
 	if r.n < 2 {
 		panic("not yet")
 	}
 	c.Broadcast("rang", nil)
 }
 
-func (r *club) Down(c *game.Context, d game.Down) { c.Cast(d.Of, string(d.Reason), nil) }
+func (r *club) Down(c *part.Context, d part.Down) { c.Cast(d.Of, string(d.Reason), nil) }
 
-func (r *club) Retell(c *game.Context, round string) {
-	c.Notify("retold", game.NewMap().Text("round", round))
+func (r *club) Retell(c *part.Context, round string) {
+	c.Notify("retold", part.NewMap().Text("round", round))
 }
 
-func (r *club) Collected(c *game.Context, round string, t game.Tally) {
+func (r *club) Collected(c *part.Context, round string, t part.Tally) {
 	if t.Slots[0] == 13 && r.n == 0 {
 		panic("not now")
 	}
-	c.Broadcast("sum", game.NewMap().Ints("slots", t.Slots[:]).Texts("names", t.Names))
+	c.Broadcast("sum", part.NewMap().Ints("slots", t.Slots[:]).Texts("names", t.Names))
 }
 
 func (r *club) Snapshot(dst []byte) []byte {
@@ -425,8 +425,8 @@ func (r *club) Snapshot(dst []byte) []byte {
 }
 
 func (r *club) Restore(b []byte) error {
-	s := game.ReadState(b)
+	s := part.ReadState(b)
 	r.n = s.Int()
-	r.owes = game.ReplyTo{Ref: uint64(s.Int()), Client: true, Key: s.Text(), Session: s.Text()}
+	r.owes = part.ReplyTo{Ref: uint64(s.Int()), Client: true, Key: s.Text(), Session: s.Text()}
 	return s.Err()
 }

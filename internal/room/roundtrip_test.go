@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/repeat"
 	"gamed/internal/shard"
@@ -70,14 +70,14 @@ func TestStateGoesRound(t *testing.T) {
 					case "resume":
 						r.resume(o.who, o.ref, 0)
 					case "ask":
-						r.post(call(o.who, o.ref, o.what, game.NewMap().Int("times", 1).Payload()))
+						r.post(call(o.who, o.ref, o.what, part.NewMap().Int("times", 1).Payload()))
 					case "after", "expire":
-						r.post(call(o.who, o.ref, o.what, game.NewMap().Int("ms", 100_000).Payload()))
+						r.post(call(o.who, o.ref, o.what, part.NewMap().Int("ms", 100_000).Payload()))
 					default:
 						r.post(call(o.who, o.ref, o.what, text("x")))
 					}
 				}
-				time.Sleep(2 * game.CallTimeout)
+				time.Sleep(2 * part.CallTimeout)
 				r.ok("zed", "say", text("last"))
 				if found := r.leaks(); len(found) > 0 {
 					t.Errorf("the copy: %q", found)

@@ -3,11 +3,11 @@ package room
 import (
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 )
 
-// sharedTable is the table whose only entry is the value of game.Context.Share.
+// sharedTable is the table whose only entry is the value of part.Context.Share.
 const sharedTable = ".shared"
 
 // sharing remembers which nodes were sent the room's shared value.
@@ -16,8 +16,8 @@ type sharing struct {
 	again time.Time // when to send it again; zero: there is no value, or there are no members
 }
 
-func (h *Home) share(now time.Time, value game.Payload) {
-	h.entries.Put(sharedTable, game.Entry{Value: plain(value).Clone()})
+func (h *Home) share(now time.Time, value part.Payload) {
+	h.entries.Put(sharedTable, part.Entry{Value: plain(value).Clone()})
 	h.entries.Commit(&h.l.change)
 	h.shareWithAll(now)
 }

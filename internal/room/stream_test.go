@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -187,7 +187,7 @@ func TestARoomGoesOnElsewhere(t *testing.T) {
 				r.ok("ann", "leave", nil)
 				r.ok("cyn", "join", nil)
 				r.ok("ann", "join", nil)
-				r.ok("ann", "after", game.NewMap().Int("ms", 5000).Payload())
+				r.ok("ann", "after", part.NewMap().Int("ms", 5000).Payload())
 				s := r.copy()
 				if how == "replacement" {
 					s = r.wholeState()

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 )
@@ -19,7 +19,7 @@ const commitEvery = time.Second
 // tick runs the game's tick and sets the next one. Ticks that a busy node has missed are left out.
 func (h *Home) tick(w *shard.Worker, t actor.Timer) {
 	h.timers.Repeat(t, w.Now())
-	r, ok := h.impl.(game.Ticker)
+	r, ok := h.impl.(part.Ticker)
 	if !ok || h.q.Left(w.Now()) > 0 || h.o.Full() || h.post.Full() {
 		return
 	}
@@ -38,9 +38,9 @@ func (h *Home) tick(w *shard.Worker, t actor.Timer) {
 
 // counts reports whether a handler did more than change the state and send pushes outside the stream. Example: a tick pays the winner. If the
 // copies had the payment without the state, the next owner would pay again.
-func (h *Home) counts(out *game.Outcome) bool {
+func (h *Home) counts(out *part.Outcome) bool {
 	for i := range out.Effects {
-		if out.Effects[i].Kind != game.EffectAnnounce {
+		if out.Effects[i].Kind != part.EffectAnnounce {
 			return true
 		}
 	}
@@ -59,7 +59,7 @@ func (h *Home) commitLater(now time.Time) {
 }
 
 // commit adds what a handler changed to the change for the copies.
-func (h *Home) commit(out *game.Outcome) {
+func (h *Home) commit(out *part.Outcome) {
 	if out.Changed {
 		h.snapshot, h.kept = append(h.snapshot[:0], h.l.snap...), true
 	}

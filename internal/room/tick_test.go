@@ -4,12 +4,12 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 )
 
 // Tick counts, and announces the 30th tick in the stream.
-func (r *club) Tick(c *game.Context) {
+func (r *club) Tick(c *part.Context) {
 	if r.n++; r.n == 30 {
 		c.Broadcast("thirty", nil)
 	}
@@ -20,7 +20,7 @@ func TestTicksAreCommittedOnceASecondOrWhenTheyCount(t *testing.T) {
 		want := func(r *rig, here, copied int64) {
 			t.Helper()
 			_, f := r.ok("ann", "who", nil)
-			if n := game.ReadState(r.copy()[gameSection]).Int(); f.Int("n") != here || n != copied {
+			if n := part.ReadState(r.copy()[gameSection]).Int(); f.Int("n") != here || n != copied {
 				t.Errorf("the room is at %d and its copy at %d, want %d and %d", f.Int("n"), n, here, copied)
 			}
 		}

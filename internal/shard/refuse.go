@@ -5,16 +5,16 @@ import (
 	"errors"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )
 
 // answerTo returns the answer to a call that the router could not deliver because of err.
-func answerTo(err error) game.Answer {
-	failed := func(code protocol.Code, retry time.Duration, text string) game.Answer {
-		return game.Answer{Set: true, Code: code, Text: text, Retry: retry}
+func answerTo(err error) part.Answer {
+	failed := func(code protocol.Code, retry time.Duration, text string) part.Answer {
+		return part.Answer{Set: true, Code: code, Text: text, Retry: retry}
 	}
 	switch {
 	case errors.Is(err, actor.ErrFull) || errors.Is(err, ErrBusy):

@@ -13,7 +13,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 )
@@ -273,7 +273,7 @@ func (ws *Workers) Status() (list []WorkerStatus) {
 //   - a client's call by its session and ref,
 //   - any other message by its content,
 //   - timers, notices and answers by their topic alone.
-func (w *Worker) Handling(f *game.Frame) (command uint64) {
+func (w *Worker) Handling(f *part.Frame) (command uint64) {
 	switch m := f.Message; {
 	case m == nil:
 		command = xxhash.Sum64String(f.Me.Topic)

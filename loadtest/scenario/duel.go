@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/games/duel"
+	"gamed/internal/entity/part"
 	"gamed/loadtest"
 	"gamed/loadtest/measure"
 )
@@ -60,7 +60,7 @@ func (d *duels) move(ctx context.Context, v *loadtest.Visitor) error {
 	d.isPlaying.Store(true)
 	f := &d.fighters[v.Number]
 	var got struct{ Moves int64 }
-	if err := callInto(ctx, v, f.topic, "move", game.NewMap().Int("dx", v.Random.Int64N(3)-1).Int("dy", v.Random.Int64N(3)-1), &got); err != nil {
+	if err := callInto(ctx, v, f.topic, "move", part.NewMap().Int("dx", v.Random.Int64N(3)-1).Int("dy", v.Random.Int64N(3)-1), &got); err != nil {
 		if code, ok := client.CodeOf(err); ok && !loadtest.IsError(string(code)) {
 			v.Wrong(loadtest.CallRefused, "move: %v", err)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"gamed/client"
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/loadtest"
 	"gamed/loadtest/measure"
 	"gamed/loadtest/recording"
@@ -64,9 +64,9 @@ func repeat(ctx context.Context, v *loadtest.Visitor, c recording.Call) error {
 	}
 	topic := strings.ReplaceAll(c.Topic, "$player", v.Name)
 	if c.Cast {
-		return v.Cast(topic, c.Event, game.Payload(payload))
+		return v.Cast(topic, c.Event, part.Payload(payload))
 	}
-	_, err = v.Call(ctx, topic, c.Event, game.Payload(payload))
+	_, err = v.Call(ctx, topic, c.Event, part.Payload(payload))
 	got, known := protocol.CodeOK, true
 	if err != nil {
 		got, known = client.CodeOf(err)

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -58,7 +58,7 @@ func (d *goClients) report(what ...any) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i := range what {
-		if p, ok := what[i].(game.Payload); ok {
+		if p, ok := what[i].(part.Payload); ok {
 			text, err := protocol.AppendJSON(nil, p)
 			if err != nil {
 				text = fmt.Appendf(nil, "%q", err)
@@ -96,7 +96,7 @@ func (d *goClients) command(line []byte) {
 		}
 		g.answer(c[2], text(3), text(4), payload)
 	case "join":
-		g.answer(c[2], text(3), "join", game.EmptyMap)
+		g.answer(c[2], text(3), "join", part.EmptyMap)
 	case "clock":
 		<-g.dialed
 		g.report(name, "clock", math.Round(time.Until(g.c.ServerTime()).Seconds()))
@@ -163,7 +163,7 @@ func (g *goClient) connect(options json.RawMessage) {
 }
 
 // answer waits for the outcomes of calls in the background, but starts the calls in their order.
-func (g *goClient) answer(number json.RawMessage, topic, event string, payload game.Payload) {
+func (g *goClient) answer(number json.RawMessage, topic, event string, payload part.Payload) {
 	<-g.dialed
 	if g.c == nil {
 		return

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/internal/admin"
+	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/loadtest"
 )
@@ -34,7 +34,7 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 		})
 	}
 	bad, free := w.watcher(on("bad", "b", 0), "a"), w.watcher(on("free", "b", 1), "a")
-	go func() { _, _ = bad.Call(t.Context(), "tower:", "block", game.NewMap().Int("ms", 90_000)) }() // fails when b ends
+	go func() { _, _ = bad.Call(t.Context(), "tower:", "block", part.NewMap().Int("ms", 90_000)) }() // fails when b ends
 	eventually(t, 5*time.Second, "b's worker to be stuck", func() bool {
 		var tree admin.Supervision
 		err := w.nodes.Get(t.Context(), "b", "/api/v1/supervision?node=b", &tree)
@@ -43,7 +43,7 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 	serves := func(p *watcher) {
 		t.Helper()
 		at := time.Now()
-		p.call("bank:", "deposit", game.NewMap().Int("amount", 1))
+		p.call("bank:", "deposit", part.NewMap().Int("amount", 1))
 		if took := time.Since(at); took > 2*time.Second {
 			t.Errorf("%s waited %v", p.Player(), took)
 		}
@@ -113,10 +113,10 @@ func TestPoisonousCommand(t *testing.T) {
 	}
 	defer ann.Close()
 	ended, err := w.nodes.Expect("b")
-	if _, e := ann.Call(t.Context(), "bank:", "deposit", game.NewMap().Int("amount", 5)); e != nil || err != nil {
+	if _, e := ann.Call(t.Context(), "bank:", "deposit", part.NewMap().Int("amount", 5)); e != nil || err != nil {
 		t.Fatal(e, err)
 	}
-	_, err = ann.Call(t.Context(), "tower:", "block", game.NewMap().Int("ms", 90_000))
+	_, err = ann.Call(t.Context(), "tower:", "block", part.NewMap().Int("ms", 90_000))
 	if w.note("answered: %v", err); !strings.Contains(fmt.Sprint(err), "invalid") {
 		t.Fatal("want invalid")
 	}

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"gamed/client"
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/loadtest"
 )
 
@@ -29,7 +29,7 @@ func TestManyEntities(t *testing.T) {
 				return err
 			}
 			defer c.Close()
-			_, err = c.Call(t.Context(), "bank:", "deposit", game.NewMap().Int("amount", 1))
+			_, err = c.Call(t.Context(), "bank:", "deposit", part.NewMap().Int("amount", 1))
 			return err
 		})
 	}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/internal/admin"
+	"gamed/internal/entity/part"
 )
 
 // servedOverDetour checks, right after the link between b and c was cut, that the players on both nodes are served.
@@ -19,7 +19,7 @@ func (w *world) servedOverDetour(ctx context.Context) error {
 		at := []string{"b", "c"}[i%2]
 		c, err := client.Dial(limited, []string{at}, client.Options{Name: fmt.Sprint("detour", i), Dialer: w.nodes.Dial})
 		if err == nil {
-			_, err = c.Call(limited, "bank:", "deposit", game.NewMap().Int("amount", 1))
+			_, err = c.Call(limited, "bank:", "deposit", part.NewMap().Int("amount", 1))
 			_ = c.Close()
 		}
 		if err != nil {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/loadtest"
 )
 
@@ -39,7 +39,7 @@ func TestASilentMachine(t *testing.T) {
 	var all sync.WaitGroup
 	for i, c := range players {
 		all.Go(func() {
-			p, err := c.Call(t.Context(), "bank:", "deposit", game.NewMap().Int("amount", 1))
+			p, err := c.Call(t.Context(), "bank:", "deposit", part.NewMap().Int("amount", 1))
 			took[i] = time.Since(began)
 			if f := p.Fields(); err != nil || f.Int("balance") != 1 {
 				t.Errorf("%s: balance %d, %v", c.Player(), f.Int("balance"), err)
@@ -115,7 +115,7 @@ func openAccounts(t *testing.T, w *world) (check func()) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { c.Close() })
-		if _, err := c.Call(t.Context(), "bank:", "deposit", game.NewMap().Int("amount", 5)); err != nil {
+		if _, err := c.Call(t.Context(), "bank:", "deposit", part.NewMap().Int("amount", 5)); err != nil {
 			t.Fatal(err)
 		}
 		players = append(players, c)

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/loadtest"
 	"gamed/protocol"
 )
@@ -57,7 +57,7 @@ func (p *twin) play(ctx context.Context, r func(n int64) int64) {
 		}
 		for ctx.Err() == nil && !closed(gone) {
 			sent := time.Now()
-			_, err := c.Call(ctx, "bank:", "deposit", game.NewMap().Int("amount", 1).Text("id", "t"+strconv.FormatInt(p.ids.Add(1), 10)))
+			_, err := c.Call(ctx, "bank:", "deposit", part.NewMap().Int("amount", 1).Text("id", "t"+strconv.FormatInt(p.ids.Add(1), 10)))
 			if err != nil {
 				// If the answer is lost in a change of owner and the other twin logs in, nobody can tell this one the outcome.
 				if code, known := client.CodeOf(err); !known || code == protocol.CodeUnavailable || code == protocol.CodeReplaced {

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/internal/cluster"
+	"gamed/internal/entity/part"
 	"gamed/loadtest"
 	"gamed/loadtest/netlab"
 	"gamed/protocol"
@@ -53,7 +53,7 @@ func pairDies(t *testing.T, machines bool) {
 		}
 	}
 	each(func(name string) error {
-		balance, err := w.once(ctx, name, "deposit", game.NewMap().Int("amount", 7))
+		balance, err := w.once(ctx, name, "deposit", part.NewMap().Int("amount", 7))
 		if err == nil && balance != 7 {
 			err = fmt.Errorf("%s has %d after the first deposit of 7", name, balance)
 		}

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/games/trivia"
+	"gamed/internal/entity/part"
 	"gamed/loadtest"
 )
 
@@ -43,10 +43,10 @@ func (w *world) quiz(id, at string, open time.Duration, names ...string) *quiz {
 		}
 	})
 	q.call(q.host, "open", trivia.Show{Questions: []trivia.Question{{Text: "?", Choices: []string{"yes", "no"}, Seconds: open.Seconds()}}}.Payload())
-	q.call(q.host, "join", game.EmptyMap)
+	q.call(q.host, "join", part.EmptyMap)
 	for _, name := range names {
 		p := dial(name, nil)
-		q.call(p, "join", game.EmptyMap)
+		q.call(p, "join", part.EmptyMap)
 		q.players = append(q.players, p)
 	}
 	return q
@@ -62,13 +62,13 @@ func (q *quiz) call(c *client.Client, event string, payload any) {
 func (q *quiz) ask() {
 	q.t.Helper()
 	q.asked = time.Now()
-	q.call(q.host, "start", game.EmptyMap)
+	q.call(q.host, "start", part.EmptyMap)
 }
 
 func (q *quiz) answer() {
 	q.t.Helper()
 	for _, p := range q.players {
-		q.call(p, "answer", game.NewMap().Int("q", 1).Int("choice", 0))
+		q.call(p, "answer", part.NewMap().Int("q", 1).Int("choice", 0))
 	}
 }
 

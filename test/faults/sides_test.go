@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/internal/admin"
+	"gamed/internal/entity/part"
 	"gamed/loadtest"
 	"gamed/protocol"
 )
@@ -64,7 +64,7 @@ func TestSidesCountTogether(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer h.client.Close()
-		if _, err := h.client.Call(ctx, "bank:", "deposit", game.NewMap().Int("amount", 50)); err != nil {
+		if _, err := h.client.Call(ctx, "bank:", "deposit", part.NewMap().Int("amount", 50)); err != nil {
 			t.Fatal(err)
 		}
 		h.due, holders[i] = 50, h
@@ -124,7 +124,7 @@ func (h *holder) live(ctx context.Context, stop <-chan struct{}, others []*holde
 		case <-tick.C:
 		}
 		event, amount, to := "deposit", 1+r.Int64N(9), others[r.IntN(len(others))]
-		what := game.NewMap().Int("amount", amount)
+		what := part.NewMap().Int("amount", amount)
 		switch n := r.IntN(10); {
 		case n < 3:
 			event = "withdraw"

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/internal/admin"
+	"gamed/internal/entity/part"
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"
 	"gamed/loadtest"
@@ -119,10 +119,10 @@ func (w *world) powerOn(names ...string) error {
 // depositOnce logs in, deposits 1, logs out and returns the balance. It tries until ctx ends.
 func (w *world) depositOnce(ctx context.Context, name, id string) (int64, error) {
 	for {
-		var answer game.Payload
+		var answer part.Payload
 		c, err := client.Dial(ctx, w.nodes.Alive(), client.Options{Name: name, Dialer: w.nodes.Dial, BackoffMax: 500 * time.Millisecond})
 		if err == nil {
-			answer, err = c.Call(ctx, "bank:", "deposit", game.NewMap().Int("amount", 1).Text("id", id).Payload())
+			answer, err = c.Call(ctx, "bank:", "deposit", part.NewMap().Int("amount", 1).Text("id", id).Payload())
 			_ = c.Close()
 		}
 		if err == nil || !until(ctx, 100*time.Millisecond) {

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/internal/store/storetest"
 	"gamed/loadtest"
@@ -69,7 +69,7 @@ func crowd(ctx context.Context, players []*client.Client, d, pause time.Duration
 	defer stop()
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	payload := game.NewMap().Int("amount", 1).Payload()
+	payload := part.NewMap().Int("amount", 1).Payload()
 	for _, c := range players {
 		all.Go(func() {
 			for until(ctx, pause/2+rand.N(pause)) { // with equal pauses all would call at the same moment, and wait for each other

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/games"
 	"gamed/internal/admin"
 	"gamed/internal/cli"
+	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/loadtest"
 	"gamed/protocol"
@@ -25,22 +25,22 @@ import (
 // serveTower makes this test binary a gamed with the game tower. Players of that game monitor others and report what they are told.
 func serveTower() {
 	if len(os.Args) > 1 && slices.Contains([]string{"serve", "supervision", "deadletters"}, os.Args[1]) {
-		part := func(string) *lookout { return &lookout{} }
-		os.Exit(cli.Main(os.Args[1:], append(games.All(), game.Game{Name: "tower",
-			Player: func(id string) game.Player { return part(id) }, Room: func(id string) game.Room { return part(id) }})...))
+		towerPart := func(string) *lookout { return &lookout{} }
+		os.Exit(cli.Main(os.Args[1:], append(games.All(), part.Game{Name: "tower",
+			Player: func(id string) part.Player { return towerPart(id) }, Room: func(id string) part.Room { return towerPart(id) }})...))
 	}
 }
 
 // lookout counts the Downs that it gets.
 type lookout struct{ heard int64 }
 
-// Call implements game.Player and game.Room.
-func (l *lookout) Call(c *game.Context, m *game.Message) {
+// Call implements part.Player and part.Room.
+func (l *lookout) Call(c *part.Context, m *part.Message) {
 	f := m.Payload.Fields()
 	var err error
 	switch m.Event {
 	case "watch":
-		_, err = c.Monitor(game.Address{Player: f.Text("player"), Topic: f.Text("topic")})
+		_, err = c.Monitor(part.Address{Player: f.Text("player"), Topic: f.Text("topic")})
 	case "node":
 		_, err = c.MonitorNode(f.Text("node"))
 	case "join", "leave":
@@ -61,19 +61,19 @@ func (l *lookout) Call(c *game.Context, m *game.Message) {
 	}
 }
 
-// Down implements game.Downed.
-func (l *lookout) Down(c *game.Context, d game.Down) {
+// Down implements part.Downed.
+func (l *lookout) Down(c *part.Context, d part.Down) {
 	l.heard++
 	c.Changed()
-	c.Push("down", game.NewMap().Text("of", d.Of.Player+d.Of.Topic+d.Node).Text("reason", string(d.Reason)).Int("n", l.heard))
+	c.Push("down", part.NewMap().Text("of", d.Of.Player+d.Of.Topic+d.Node).Text("reason", string(d.Reason)).Int("n", l.heard))
 }
 
-// Snapshot implements game.Stater.
+// Snapshot implements part.Stater.
 func (l *lookout) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, l.heard) }
 
-// Restore implements game.Stater.
+// Restore implements part.Stater.
 func (l *lookout) Restore(b []byte) error {
-	r := game.ReadState(b)
+	r := part.ReadState(b)
 	l.heard = r.Int()
 	return r.Err()
 }
@@ -166,7 +166,7 @@ func (w *world) watcher(name string, at ...string) *watcher {
 func (p *watcher) call(topic, event string, payload any) {
 	p.t.Helper()
 	if payload == nil {
-		payload = game.EmptyMap
+		payload = part.EmptyMap
 	}
 	if _, err := p.Call(p.t.Context(), topic, event, payload); err != nil {
 		p.t.Fatalf("%s: %s %s: %v", p.Player(), topic, event, err)
@@ -180,7 +180,7 @@ func (p *watcher) watch(what, name string) {
 	if what == "node" {
 		event = what
 	}
-	p.call("tower:", event, game.NewMap().Text(what, name))
+	p.call("tower:", event, part.NewMap().Text(what, name))
 }
 
 // told waits until the player has been told as often as wanted. It fails when the reports differ from want.
@@ -324,7 +324,7 @@ func TestSupervisionOfACluster(t *testing.T) {
 	bad := w.watcher(w.named("bad", "a", "b", playerKey), "c")
 	for quarantine := range 3 { // quarantines of 1, 2 and 4 s
 		for panics := 0; panics < 5; {
-			_, err := bad.Call(t.Context(), "tower:", "panic", game.EmptyMap)
+			_, err := bad.Call(t.Context(), "tower:", "panic", part.EmptyMap)
 			switch code, known := client.CodeOf(err); {
 			case known && code == protocol.CodeInternal:
 				panics++

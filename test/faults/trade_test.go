@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -96,7 +96,7 @@ func (p *trader) book(who int, amount int64) {
 // ask sends one operation with the same id until it is acknowledged. It returns false when the operation was refused, or when ctx has
 // ended.
 func (p *trader) ask(ctx context.Context, event, id, to string, amount int64) bool {
-	what := game.NewMap().Int("amount", amount).Text("id", id)
+	what := part.NewMap().Int("amount", amount).Text("id", id)
 	if to != "" {
 		what.Text("to", to)
 	}
@@ -117,7 +117,7 @@ func (p *trader) ask(ctx context.Context, event, id, to string, amount int64) bo
 }
 
 // call is one attempt. If the session has ended, it begins a new one.
-func (p *trader) call(ctx context.Context, event string, payload game.Payload) (game.Payload, error) {
+func (p *trader) call(ctx context.Context, event string, payload part.Payload) (part.Payload, error) {
 	if p.client != nil {
 		select {
 		case <-p.client.Done():
@@ -148,7 +148,7 @@ func (t *trade) judge(ctx context.Context) {
 	for i, p := range t.traders {
 		var has int64
 		for {
-			b, err := p.call(ctx, "balance", game.EmptyMap)
+			b, err := p.call(ctx, "balance", part.EmptyMap)
 			f := b.Fields()
 			if has = f.Int("balance"); err != nil {
 				has = -1

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -66,7 +66,7 @@ var nuisances = []nuisance{
 		if i%2 > 0 {
 			return nil
 		}
-		return protocol.AppendCall(nil, uint64(i+1), topic, "say", game.NewMap().Text("text", strings.Repeat("x", 1900)).Payload())
+		return protocol.AppendCall(nil, uint64(i+1), topic, "say", part.NewMap().Text("text", strings.Repeat("x", 1900)).Payload())
 	}},
 	{what: "long HELLOs", hello: longHello, again: true, turn: func(int) []byte { return nil }},
 	{what: "garbage", again: true, turn: func(i int) []byte { return bytes.Repeat([]byte{byte(i), 0xdd, 0xff, 0xff}, 10_000) }},

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
+	"gamed/internal/entity/part"
 )
 
 // TestTheCAIsReplaced replaces the mesh's certificate authority step by step, while the nodes run and a player deposits. A node that
@@ -73,7 +73,7 @@ func TestTheCAIsReplaced(t *testing.T) {
 		for range 40 {
 			<-pace.C
 			deposits++
-			p, err := c.Call(t.Context(), "bank:", "deposit", game.NewMap().Int("amount", 1))
+			p, err := c.Call(t.Context(), "bank:", "deposit", part.NewMap().Int("amount", 1))
 			f := p.Fields()
 			if got := f.Int("balance"); err != nil || got != deposits {
 				t.Fatalf("deposit %d: balance %d, %v", deposits, got, err)

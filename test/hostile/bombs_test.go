@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -119,7 +119,7 @@ var events = map[string][]string{
 }
 
 // nasty are well-formed payloads that no game expects.
-func nasty() map[string]game.Payload {
+func nasty() map[string]part.Payload {
 	deep := append(bytes.Repeat([]byte{0x91}, 14), 0xc0)
 	deepMap := append(bytes.Repeat([]byte{0x81, 0xa1, 'a'}, 14), 0xc0)
 	list := append(protocol.AppendArray(nil, 4000), bytes.Repeat([]byte{0xc0}, 4000)...)
@@ -128,7 +128,7 @@ func nasty() map[string]game.Payload {
 		pairs = protocol.AppendNil(protocol.AppendInt(pairs, int64(i)))
 	}
 	long := protocol.AppendStr(nil, strings.Repeat("\xff", 60_000))
-	m := map[string]game.Payload{
+	m := map[string]part.Payload{
 		"nil": {0xc0}, "a number": {7}, "an array": {0x90}, "deep": deep, "deep maps": deepMap, "4,000 nils": list,
 		"2,000 numbered pairs": pairs, "long text": long, "a map with an array for a key": {0x81, 0x90, 0xc0}, "a map that declares 32 bits": {0xdf, 0, 0, 0, 0},
 	}
@@ -151,20 +151,20 @@ func nasty() map[string]game.Payload {
 			m["all "+name] = all
 		}
 		for _, key := range []string{"amount", "text", "to", "questions"} {
-			m[key+" "+name] = game.NewMap().Raw(key, v).Payload()
+			m[key+" "+name] = part.NewMap().Raw(key, v).Payload()
 		}
-		question := game.NewMap().Text("text", "?").Texts("choices", []string{"a", "b"}).Int("answer", 0).Raw("seconds", v).Payload()
+		question := part.NewMap().Text("text", "?").Texts("choices", []string{"a", "b"}).Int("answer", 0).Raw("seconds", v).Payload()
 		if len(v) > 1000 {
-			question = game.NewMap().Raw("text", v).Raw("choices", []byte{0x90}).Int("answer", 0).Payload()
+			question = part.NewMap().Raw("text", v).Raw("choices", []byte{0x90}).Int("answer", 0).Payload()
 		}
 		if protocol.Check(question) == nil {
 			show := append(protocol.AppendArray(nil, 1), question...)
-			m["a show of "+name] = game.NewMap().Raw("questions", show).Raw("prize", v).Raw("pause", v).Payload()
-			m["a show that lasts "+name] = game.NewMap().Raw("questions", show).Int("prize", 1).Payload()
+			m["a show of "+name] = part.NewMap().Raw("questions", show).Raw("prize", v).Raw("pause", v).Payload()
+			m["a show that lasts "+name] = part.NewMap().Raw("questions", show).Int("prize", 1).Payload()
 		}
 	}
-	good := game.NewMap().Text("text", "?").Texts("choices", []string{"a", "b"}).Int("answer", 0).Float("seconds", 0.5).Payload()
-	m["a good show"] = game.NewMap().Raw("questions", append(protocol.AppendArray(nil, 1), good...)).Int("prize", 1).Payload()
+	good := part.NewMap().Text("text", "?").Texts("choices", []string{"a", "b"}).Int("answer", 0).Float("seconds", 0.5).Payload()
+	m["a good show"] = part.NewMap().Raw("questions", append(protocol.AppendArray(nil, 1), good...)).Int("prize", 1).Payload()
 	for name, p := range m {
 		if protocol.Check(p) != nil || len(p) > 65_000 {
 			delete(m, name)

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -16,7 +16,7 @@ func TestResumeIntoBusyRooms(t *testing.T) {
 	n := start(t, "--rate-limit", "off")
 	const rooms, words = 10, 33
 	topic := func(i int) string { return fmt.Sprintf("chat:busy-%d", i) }
-	call := func(p *peer, ref int, topic, event string, payload game.Payload) {
+	call := func(p *peer, ref int, topic, event string, payload part.Payload) {
 		t.Helper()
 		if r, err := p.call(uint64(ref), topic, event, payload); err != nil || r.Status != protocol.CodeOK {
 			t.Fatalf("%s in %s: %s %v", event, topic, r.Status, err)
@@ -33,7 +33,7 @@ func TestResumeIntoBusyRooms(t *testing.T) {
 	_ = ann.Close()
 	for i := range rooms {
 		for k := range words {
-			call(bob, 1000+i*words+k, topic(i), "say", game.NewMap().Text("text", strings.Repeat("x", 1900)).Payload())
+			call(bob, 1000+i*words+k, topic(i), "say", part.NewMap().Text("text", strings.Repeat("x", 1900)).Payload())
 		}
 	}
 	back := dial(t, n.Players)

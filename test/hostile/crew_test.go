@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
+	"gamed/internal/entity/part"
 )
 
 // crew is a group of honest players in one chat room.
@@ -114,7 +114,7 @@ func (w *crew) talk(limit, period time.Duration, size int, over func() bool) tim
 				}
 				due = max(due+period, time.Since(w.began)-period/2) // the ticker skips ticks when it is late; skipped words are not due
 				text := strconv.FormatInt(int64(min(due, time.Since(w.began))), 10) + " "
-				if _, err := c.Call(w.t.Context(), w.topic, "say", game.NewMap().Text("text", text+strings.Repeat("x", size))); err != nil {
+				if _, err := c.Call(w.t.Context(), w.topic, "say", part.NewMap().Text("text", text+strings.Repeat("x", size))); err != nil {
 					w.fault("say: %v", err)
 					return
 				}

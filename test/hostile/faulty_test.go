@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
 	"gamed/games"
 	"gamed/internal/cli"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -19,8 +19,8 @@ const faultyVariable = "HOSTILE_FAULTY"
 // serveFaulty runs gamed if the variable is set.
 func serveFaulty() {
 	if os.Getenv(faultyVariable) != "" {
-		os.Exit(cli.Main(os.Args[1:], append(games.All(), game.Game{Name: "faulty", Player: func(string) game.Player { return &faulty{} }},
-			game.Game{Name: "pulse", Room: func(string) game.Room { return &pulse{} }})...))
+		os.Exit(cli.Main(os.Args[1:], append(games.All(), part.Game{Name: "faulty", Player: func(string) part.Player { return &faulty{} }},
+			part.Game{Name: "pulse", Room: func(string) part.Room { return &pulse{} }})...))
 	}
 }
 
@@ -37,8 +37,8 @@ func startFaulty(t testing.TB, args ...string) *node {
 // faulty is a player part that counts. Its handlers can fail in all ways.
 type faulty struct{ n int64 }
 
-// Call implements game.Player.
-func (f *faulty) Call(c *game.Context, m *game.Message) {
+// Call implements part.Player.
+func (f *faulty) Call(c *part.Context, m *part.Message) {
 	f.n++
 	switch m.Event {
 	case "panic":
@@ -50,21 +50,21 @@ func (f *faulty) Call(c *game.Context, m *game.Message) {
 		c.After("alarm", time.Millisecond)
 	}
 	c.Changed()
-	c.Reply(game.NewMap().Int("n", f.n))
+	c.Reply(part.NewMap().Int("n", f.n))
 }
 
 // blockHere has its own name so that the test can find it in the logged stack.
 func blockHere(d time.Duration) { time.Sleep(d) }
 
-// Timer implements game.Timed.
-func (f *faulty) Timer(*game.Context, string) { panic("alarm") }
+// Timer implements part.Timed.
+func (f *faulty) Timer(*part.Context, string) { panic("alarm") }
 
-// Snapshot implements game.Stater.
+// Snapshot implements part.Stater.
 func (f *faulty) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, f.n) }
 
-// Restore implements game.Stater.
+// Restore implements part.Stater.
 func (f *faulty) Restore(b []byte) error {
-	r := game.ReadState(b)
+	r := part.ReadState(b)
 	f.n = r.Int()
 	return r.Err()
 }

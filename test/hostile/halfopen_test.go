@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -27,7 +27,7 @@ func TestHalfOpenClient(t *testing.T) {
 	if err != nil || r.Status != protocol.CodeOK {
 		t.Fatalf("join: %v %v", r.Status, err)
 	}
-	f := game.Payload(r.Payload).Fields()
+	f := part.Payload(r.Payload).Fields()
 	seen := uint64(f.Int("offset"))
 	deaf := dial(t, n.Players) // this client does not even read
 	if _, err := deaf.Write(hello("deaf", "")); err != nil {
@@ -60,7 +60,7 @@ func TestHalfOpenClient(t *testing.T) {
 
 	ctx, stop := context.WithTimeout(t.Context(), patience)
 	defer stop()
-	if _, err := w.all[0].Call(ctx, "chat:lobby", "say", game.NewMap().Text("text", "0 still there?")); err != nil {
+	if _, err := w.all[0].Call(ctx, "chat:lobby", "say", part.NewMap().Text("text", "0 still there?")); err != nil {
 		t.Fatal(err)
 	}
 	back := dial(t, n.Players)
@@ -80,7 +80,7 @@ func TestHalfOpenClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	push, _ := protocol.ParsePush(b)
-	said := game.Payload(push.Payload).Fields()
+	said := part.Payload(push.Payload).Fields()
 	if text := said.Text("text"); push.Offset != seen+1 || text != "0 still there?" {
 		t.Errorf("replayed: %d %q", push.Offset, text)
 	}

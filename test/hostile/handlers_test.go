@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
 	"gamed/internal/admin"
+	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -29,7 +29,7 @@ func (p *peer) must(t testing.TB, ref uint64, event string, payload []byte, stat
 // count calls the event count and returns the part's number.
 func (p *peer) count(t testing.TB, ref uint64) int64 {
 	t.Helper()
-	f := game.Payload(p.must(t, ref, "count", nil, protocol.CodeOK).Payload).Fields()
+	f := part.Payload(p.must(t, ref, "count", nil, protocol.CodeOK).Payload).Fields()
 	return f.Int("n")
 }
 
@@ -56,7 +56,7 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 		t.Fatalf("count %d", got)
 	}
 	began := time.Now()
-	bad.must(t, 2, "panic", game.NewMap().Text("secret", "hunter2").Payload(), protocol.CodeInternal)
+	bad.must(t, 2, "panic", part.NewMap().Text("secret", "hunter2").Payload(), protocol.CodeInternal)
 	if got := bad.count(t, 3); got != 2 {
 		t.Errorf("count %d after a panic that had counted, too", got)
 	}
@@ -84,7 +84,7 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 				}
 				ref++
 				at := time.Now()
-				if r, err := honest.call(ref, "echo:", "e", game.EmptyMap); err != nil || r.Status != protocol.CodeOK {
+				if r, err := honest.call(ref, "echo:", "e", part.EmptyMap); err != nil || r.Status != protocol.CodeOK {
 					t.Fatalf("honest: %v %v", r.Status, err)
 				}
 				took = append(took, time.Since(at))
@@ -203,7 +203,7 @@ func TestBlockedHandler(t *testing.T) {
 		for range 100 {
 			ref++
 			at := time.Now()
-			if r, err := other.call(ref, "echo:", "e", game.EmptyMap); err != nil || r.Status != protocol.CodeOK {
+			if r, err := other.call(ref, "echo:", "e", part.EmptyMap); err != nil || r.Status != protocol.CodeOK {
 				t.Fatalf("the other worker: %v %v", r.Status, err)
 			}
 			took = append(took, time.Since(at))
@@ -212,7 +212,7 @@ func TestBlockedHandler(t *testing.T) {
 	}
 	quiet := window()
 	began := time.Now()
-	if _, err := blocks.Write(protocol.AppendCall(nil, 1, "faulty:", "block", game.NewMap().Int("ms", 13_000).Payload())); err != nil {
+	if _, err := blocks.Write(protocol.AppendCall(nil, 1, "faulty:", "block", part.NewMap().Int("ms", 13_000).Payload())); err != nil {
 		t.Fatal(err)
 	}
 	await(t, "the log tells of it", func() bool {
@@ -257,7 +257,7 @@ func TestBlockedHandler(t *testing.T) {
 		t.Errorf("what was refused counts: %d", got)
 	}
 	// The same call, sent again, gets the answer of the first execution.
-	f := game.Payload(blocks.must(t, 1, "block", game.NewMap().Int("ms", 13_000).Payload(), protocol.CodeOK).Payload).Fields()
+	f := part.Payload(blocks.must(t, 1, "block", part.NewMap().Int("ms", 13_000).Payload(), protocol.CodeOK).Payload).Fields()
 	if got := f.Int("n"); got != 1 {
 		t.Errorf("the blocked call was done %d times", got)
 	}

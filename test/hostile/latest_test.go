@@ -11,32 +11,32 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
 // pulse is a room that sends, for each word said, two values of which only the newest counts, and one tick that may be dropped.
 type pulse struct {
-	game.Stateless
+	part.Stateless
 	n int64
 }
 
-// Call implements game.Room.
-func (r *pulse) Call(c *game.Context, m *game.Message) {
+// Call implements part.Room.
+func (r *pulse) Call(c *part.Context, m *part.Message) {
 	switch m.Event {
 	case "join":
 		c.Join()
-		c.Reply(game.NewMap().Int("offset", int64(c.StreamOffset())))
+		c.Reply(part.NewMap().Int("offset", int64(c.StreamOffset())))
 	case "say":
 		r.n++
 		f := m.Payload.Fields()
 		pad := strings.Repeat("x", 2000)
-		c.Broadcast("said", game.NewMap().Text("from", m.From.Player).Text("text", f.Text("text")))
+		c.Broadcast("said", part.NewMap().Text("from", m.From.Player).Text("text", f.Text("text")))
 		for _, key := range []string{"here", "there"} {
-			c.AnnounceLatest(key, "at", game.NewMap().Text("key", key).Int("n", r.n).Text("pad", pad), "")
+			c.AnnounceLatest(key, "at", part.NewMap().Text("key", key).Int("n", r.n).Text("pad", pad), "")
 		}
-		c.AnnounceDroppable("tick", game.NewMap().Int("n", r.n).Text("pad", pad), "")
-		c.Reply(game.NewMap().Int("n", r.n))
+		c.AnnounceDroppable("tick", part.NewMap().Int("n", r.n).Text("pad", pad), "")
+		c.Reply(part.NewMap().Int("n", r.n))
 	}
 }
 
@@ -51,7 +51,7 @@ type deaf struct {
 // again lets the member read again. It says a word and reads until it has the newest values after that word. It fails if a push of the
 // stream is missing. It returns how many values and ticks came.
 func (d *deaf) again() (values, ticks int, err error) {
-	if _, err := d.Write(protocol.AppendCall(nil, 2, "pulse:busy", "say", game.NewMap().Text("text", "0 I am back").Payload())); err != nil {
+	if _, err := d.Write(protocol.AppendCall(nil, 2, "pulse:busy", "say", part.NewMap().Text("text", "0 I am back").Payload())); err != nil {
 		return 0, 0, err
 	}
 	at, newest := d.offset, map[string]int64{}
@@ -62,7 +62,7 @@ func (d *deaf) again() (values, ticks int, err error) {
 			return 0, 0, fmt.Errorf("after push %d: %w", at, err)
 		}
 		if r, ok := protocol.ParseReply(b); ok {
-			f := game.Payload(r.Payload).Fields()
+			f := part.Payload(r.Payload).Fields()
 			mine = f.Int("n")
 		}
 		if g, ok := protocol.ParseGoaway(b); ok {
@@ -72,7 +72,7 @@ func (d *deaf) again() (values, ticks int, err error) {
 		if !ok {
 			continue
 		}
-		f := game.Payload(p.Payload).Fields()
+		f := part.Payload(p.Payload).Fields()
 		switch string(p.Event) {
 		case "said":
 			if at++; p.Offset != at {
@@ -118,7 +118,7 @@ func TestDeafMembersGetTheLatest(t *testing.T) {
 			if err != nil || r.Status != protocol.CodeOK {
 				t.Fatalf("join: %v %v", r.Status, err)
 			}
-			f := game.Payload(r.Payload).Fields()
+			f := part.Payload(r.Payload).Fields()
 			all = append(all, &deaf{p, uint64(f.Int("offset"))})
 		}
 		before, memory := n.metrics(), n.resident()

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -66,8 +66,8 @@ func TestTokensAtTheDoor(t *testing.T) {
 	if w, g := v.enter(guest, v.token("bob"), ""); w.Player != "bob" {
 		t.Fatalf("a good token: %+v %+v", w, g)
 	}
-	question := game.NewMap().Text("text", "?").Texts("choices", []string{"a", "b"}).Int("answer", 0).Float("seconds", 1).Payload()
-	show := game.NewMap().Raw("questions", append(protocol.AppendArray(nil, 1), question...)).Int("prize", 1).Payload()
+	question := part.NewMap().Text("text", "?").Texts("choices", []string{"a", "b"}).Int("answer", 0).Float("seconds", 1).Payload()
+	show := part.NewMap().Raw("questions", append(protocol.AppendArray(nil, 1), question...)).Int("prize", 1).Payload()
 	if r, err := guest.call(1, "trivia:x", "open", show); err != nil || r.Status != protocol.CodeForbidden {
 		t.Errorf("a guest opens a show: %+v %v", r, err)
 	}
@@ -248,7 +248,7 @@ func TestSecretsAreNeverShown(t *testing.T) {
 			t.Fatalf("%+v", g)
 		}
 		secrets["session on "+n.Node] = w.Session
-		_, _ = p.call(1, "bank:", "deposit", game.NewMap().Int("amount", 5).Payload())
+		_, _ = p.call(1, "bank:", "deposit", part.NewMap().Int("amount", 5).Payload())
 		v.enter(dial(t, n.Players), token[:len(token)-4], "") // must be refused
 		v.enter(dial(t, n.Players), token, w.Session)         // must resume the session
 		v.enter(dial(t, n.Players), v.token("eve"), w.Session)
@@ -322,8 +322,8 @@ func TestEverythingOn(t *testing.T) {
 			t.Fatalf("login %d: %+v %+v", i, w, g)
 		}
 		session = w.Session
-		r, err := p.call(uint64(i+1), "bank:", "deposit", game.NewMap().Int("amount", 5).Payload())
-		if want := game.NewMap().Int("balance", int64(5*(i+1))).Payload(); err != nil || !bytes.Equal(r.Payload, want) {
+		r, err := p.call(uint64(i+1), "bank:", "deposit", part.NewMap().Int("amount", 5).Payload())
+		if want := part.NewMap().Int("balance", int64(5*(i+1))).Payload(); err != nil || !bytes.Equal(r.Payload, want) {
 			t.Fatalf("deposit %d: %v % x %v", i, r.Status, r.Payload, err)
 		}
 	}

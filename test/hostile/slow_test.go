@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -126,7 +126,7 @@ func TestSlowClientIsClosedByTime(t *testing.T) {
 		if _, err = p.login("after", ""); err != nil {
 			t.Error(err)
 		}
-		if _, err = p.call(1, "echo:", "e", game.NewMap().Payload()); err != nil {
+		if _, err = p.call(1, "echo:", "e", part.NewMap().Payload()); err != nil {
 			t.Error(err)
 		}
 	}

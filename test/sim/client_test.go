@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/protocol"
 )
@@ -62,7 +62,7 @@ type conn struct {
 
 func (k *conn) ID() uint64                       { return k.id }
 func (k *conn) Player() string                   { return k.c.name }
-func (k *conn) Role() string                     { return game.AnyRole }
+func (k *conn) Role() string                     { return part.AnyRole }
 func (k *conn) Text() bool                       { return false }
 func (k *conn) Age() time.Duration               { return k.c.w.now() - k.opened }
 func (k *conn) HungUp() bool                     { return k.closed.Load() }
@@ -91,7 +91,7 @@ func (c *client) logf(format string, args ...any) {
 	}
 }
 
-func (c *client) call(topic, event string, payload game.Payload, amount int64, to *client) {
+func (c *client) call(topic, event string, payload part.Payload, amount int64, to *client) {
 	c.ref++
 	c.open = append(c.open, &call{ref: c.ref, event: event, frame: protocol.AppendCall(nil, c.ref, topic, event, payload), amount: amount, to: to, made: c.w.now(), due: 1})
 }
@@ -126,11 +126,11 @@ func (c *client) act() {
 	if !w.quiet && len(c.open) < 4 && c.rnd.IntN(24) == 0 {
 		switch to, what := w.clients[c.rnd.IntN(len(w.clients))], c.rnd.IntN(6); {
 		case what == 0 && to != c:
-			c.call("bank:", "transfer", game.NewMap().Text("to", to.name).Int("amount", 1000).Payload(), -1000, to)
+			c.call("bank:", "transfer", part.NewMap().Text("to", to.name).Int("amount", 1000).Payload(), -1000, to)
 		case what < 3:
-			c.call(lobby, "say", game.NewMap().Text("text", fmt.Sprint(c.name, " ", c.ref+1)).Payload(), 0, nil)
+			c.call(lobby, "say", part.NewMap().Text("text", fmt.Sprint(c.name, " ", c.ref+1)).Payload(), 0, nil)
 		default:
-			c.call("bank:", "deposit", game.NewMap().Int("amount", 1).Payload(), 1, nil)
+			c.call("bank:", "deposit", part.NewMap().Int("amount", 1).Payload(), 1, nil)
 		}
 	}
 	for _, o := range c.open {
@@ -191,7 +191,7 @@ func (c *client) answered(r protocol.Reply) {
 	if i < 0 {
 		return
 	}
-	o, f := c.open[i], game.Payload(r.Payload).Fields()
+	o, f := c.open[i], part.Payload(r.Payload).Fields()
 	c.logf("%s %d: %s, balance %d", o.event, r.Ref, r.Status, f.Int("balance"))
 	if r.Status.Class() == protocol.ClassRetry {
 		o.due, c.refused = c.w.now()+200*time.Millisecond, max(c.refused, o.ref)
@@ -231,7 +231,7 @@ func (c *client) pushed(p protocol.Push) {
 	if string(p.Event) != "said" {
 		return
 	}
-	f := game.Payload(p.Payload).Fields()
+	f := part.Payload(p.Payload).Fields()
 	word := f.Text("text")
 	name, number, _ := strings.Cut(word, " ")
 	ref, _ := strconv.ParseUint(number, 10, 64)

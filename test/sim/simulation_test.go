@@ -15,8 +15,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"gamed/game"
 	"gamed/internal/cluster/agreement"
+	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 )
 
@@ -66,7 +66,7 @@ func (w *world) build(nodes, copies int, quorum bool) {
 	}
 	for i := range 10 {
 		c := &client{w: w, rnd: rand.New(rand.NewPCG(w.rnd.Uint64(), 3)), name: fmt.Sprint("p", i), heard: map[string]uint64{}, words: map[string]bool{}}
-		c.call("bank:", "deposit", game.NewMap().Int("amount", 1_000_000).Payload(), 1_000_000, nil)
+		c.call("bank:", "deposit", part.NewMap().Int("amount", 1_000_000).Payload(), 1_000_000, nil)
 		c.call(lobby, "join", nil, 0, nil)
 		w.clients = append(w.clients, c)
 	}
@@ -358,7 +358,7 @@ func TestSimRoomsEndAsASplitBegins(t *testing.T) {
 		w.run(15*time.Second, nil)
 		for _, c := range w.clients {
 			c.call("chat:"+c.name, "join", nil, 0, nil)
-			c.call("chat:"+c.name, "say", game.NewMap().Text("text", "hi").Payload(), 0, nil)
+			c.call("chat:"+c.name, "say", part.NewMap().Text("text", "hi").Payload(), 0, nil)
 		}
 		w.run(time.Second, nil)
 	})

@@ -15,13 +15,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/game"
 	"gamed/games"
 	"gamed/internal/cluster/agreement"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/cluster/placement"
 	"gamed/internal/core"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/repeat"
 	"gamed/internal/shard"
@@ -135,14 +135,14 @@ func (w *world) start(slot int) {
 		}
 		return a
 	}
-	all := map[string]*game.Game{}
+	all := map[string]*part.Game{}
 	for _, g := range games.All() {
 		all[g.Name] = &g
 	}
 	n.machine = agreement.New(cfg)
 	n.core = core.New(core.Options{Cluster: n, Games: all, Clock: clock.New(), Quorum: cfg.Quorum, SessionTTL: 10 * time.Minute, Heartbeat: time.Minute,
 		Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
-		Conflict: func(key string, c *repeat.Command, now game.Answer) {
+		Conflict: func(key string, c *repeat.Command, now part.Answer) {
 			if key != envelope.RoomKey(lobby) { // words are not repeatable; all that these clients do with money is
 				w.fail("conflict at %s: %s %d is now %s", key, c.Event, c.Ref, now.Code)
 			}

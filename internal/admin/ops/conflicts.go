@@ -14,9 +14,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/game"
 	"gamed/internal/admin"
 	"gamed/internal/cluster"
+	"gamed/internal/entity/part"
 	"gamed/internal/repeat"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -122,7 +122,7 @@ func parsePlace(cursor string) (p place, err error) {
 
 // Conflict adds a command to the conflict log: the other side of a split acknowledged it, and it does not count any more. now is the
 // answer that the command got when this side executed it again.
-func (s *Service) Conflict(key string, c *repeat.Command, now game.Answer) {
+func (s *Service) Conflict(key string, c *repeat.Command, now part.Answer) {
 	row := admin.Conflict{Time: time.Now(), Node: s.router.Self().Name, Key: key, From: c.From, Session: c.Session[:min(len(c.Session), 6)], Ref: c.Ref,
 		Topic: c.Topic, Event: c.Event, Payload: shown(c.Payload), First: answerShown(c.First), Now: answerShown(now), Sent: []string{}}
 	if c.Whole() {
@@ -145,7 +145,7 @@ func (s *Service) LateWrite(key string, sections state.Sections, why string) {
 }
 
 // answerShown formats an answer for operators.
-func answerShown(a game.Answer) string {
+func answerShown(a part.Answer) string {
 	switch a.Code {
 	case "":
 		return "none yet"

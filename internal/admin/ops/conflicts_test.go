@@ -10,8 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/game"
 	"gamed/internal/admin"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -102,7 +102,7 @@ func TestWhatIsShownOfACommand(t *testing.T) {
 	if got := []rune(shown(protocol.AppendStr(nil, strings.Repeat("é", 2*maxShown)))); len(got) != maxShown+1 {
 		t.Errorf("%d characters", len(got))
 	}
-	for want, a := range map[string]game.Answer{"none yet": {}, `ok {"n":1}`: {Code: protocol.CodeOK, Payload: game.NewMap().Int("n", 1).Payload()}, "invalid too much": {Code: protocol.CodeInvalid, Text: "too much"}} {
+	for want, a := range map[string]part.Answer{"none yet": {}, `ok {"n":1}`: {Code: protocol.CodeOK, Payload: part.NewMap().Int("n", 1).Payload()}, "invalid too much": {Code: protocol.CodeInvalid, Text: "too much"}} {
 		if got := answerShown(a); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}

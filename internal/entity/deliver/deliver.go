@@ -1,5 +1,5 @@
 // Package deliver sends messages between entities that are executed exactly once, whatever nodes or links fail. Games send them with
-// [game.Context.Deliver].
+// [part.Context.Deliver].
 //
 // Each entity has a [Post]. A transfer of 5 coins from Ann to Bob goes like this:
 //
@@ -36,7 +36,7 @@ package deliver
 import (
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/state"
 )
@@ -59,7 +59,7 @@ type Post struct {
 
 // Bounds of one entity. They are checked before a handler's messages are added, so one handler may exceed them.
 const (
-	maxToOne      = game.MaxDeliveries
+	maxToOne      = part.MaxDeliveries
 	maxToOneBytes = 1 << 20  // bytes of their payloads
 	maxWaiting    = 16 << 10 // messages to all receivers together
 	maxBytes      = 16 << 20 // bytes of their payloads

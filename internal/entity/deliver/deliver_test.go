@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -77,7 +77,7 @@ func (e *entity) move() {
 func (w *world) send(from, to *entity, cause string) {
 	name, _ := envelope.PlayerOf(to.key)
 	from.do(func(c *state.Change, now time.Time) {
-		from.post.Add(c, now, from.key, "x:", &game.Effect{Kind: game.EffectDeliver, Event: "take", Name: cause, Payload: game.Payload(cause), Address: game.Address{Player: name, Topic: "x:"}})
+		from.post.Add(c, now, from.key, "x:", &part.Effect{Kind: part.EffectDeliver, Event: "take", Name: cause, Payload: part.Payload(cause), Address: part.Address{Player: name, Topic: "x:"}})
 	})
 	way := from.key + "→" + to.key
 	w.sent[way] = append(w.sent[way], cause)
@@ -87,19 +87,19 @@ func (w *world) handle(e *entity, m *envelope.Envelope) {
 	e.do(func(c *state.Change, now time.Time) {
 		switch m.Kind {
 		case envelope.Deliver:
-			e.post.Receive(c, now, e.key, m, false, e, func(in *Incoming) game.Answer {
+			e.post.Receive(c, now, e.key, m, false, e, func(in *Incoming) part.Answer {
 				if !w.calm && w.r.IntN(10) == 0 {
-					return game.Answer{Set: true, Code: protocol.CodeBusy}
+					return part.Answer{Set: true, Code: protocol.CodeBusy}
 				}
 				way := envelope.PlayerPrefix + in.From.Player + "→" + e.key
 				w.executed[way] = append(w.executed[way], string(in.Payload))
 				if len(in.Payload)%3 == 0 {
-					return game.Answer{Set: true, Code: protocol.CodeInvalid, Text: "no"}
+					return part.Answer{Set: true, Code: protocol.CodeInvalid, Text: "no"}
 				}
-				return game.Answer{Set: true, Code: protocol.CodeOK}
+				return part.Answer{Set: true, Code: protocol.CodeOK}
 			})
 		case envelope.Delivered:
-			e.post.Answered(c, now, e.key, m, e, func(topic, _ string, d *game.Delivery) bool {
+			e.post.Answered(c, now, e.key, m, e, func(topic, _ string, d *part.Delivery) bool {
 				if !w.calm && w.r.IntN(10) == 0 {
 					return false
 				}
@@ -231,7 +231,7 @@ func TestTheSameCommandSendsTheSameMessages(t *testing.T) {
 		var p Post
 		var c state.Change
 		for i, cause := range causes {
-			p.Add(&c, time.Now(), "player/ann", "x:", &game.Effect{Kind: game.EffectDeliver, Event: "take", Name: cause, Ref: uint64(i), Address: game.Address{Player: "bob", Topic: "x:"}})
+			p.Add(&c, time.Now(), "player/ann", "x:", &part.Effect{Kind: part.EffectDeliver, Event: "take", Name: cause, Ref: uint64(i), Address: part.Address{Player: "bob", Topic: "x:"}})
 		}
 		for _, m := range p.queues["player/bob"].list {
 			list = append(list, m.id)

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -47,9 +47,9 @@ const (
 
 // Incoming is a message that has to be executed.
 type Incoming struct {
-	game.Message        // From is the sender
+	part.Message        // From is the sender
 	Topic        string // the topic of the part that has to handle it
-	Cause        string // the cause of messages that its handler sends, see game.Context.Command
+	Cause        string // the cause of messages that its handler sends, see part.Context.Command
 
 	sender     string // the sender's key
 	id, number uint64
@@ -57,7 +57,7 @@ type Incoming struct {
 
 // Receive executes the messages of an envelope that were not executed before, and sends the outcomes to the sender. If execute returns a
 // code of class retry, except internal, it must have changed nothing: the sender sends the message again.
-func (p *Post) Receive(c *state.Change, now time.Time, key string, e *envelope.Envelope, keep bool, out Outbox, execute func(m *Incoming) game.Answer) {
+func (p *Post) Receive(c *state.Change, now time.Time, key string, e *envelope.Envelope, keep bool, out Outbox, execute func(m *Incoming) part.Answer) {
 	h := p.histories[e.From]
 	if len(e.Payload) == 0 { // without messages: the sender has all outcomes
 		if h != nil {
@@ -114,7 +114,7 @@ func (p *Post) Receive(c *state.Change, now time.Time, key string, e *envelope.E
 
 func incoming(from string, m *message) *Incoming {
 	in := &Incoming{Topic: m.to.Topic, Cause: causeOf(m.id), sender: from, id: m.id, number: m.number}
-	in.Message = game.Message{Event: m.event, Payload: m.payload, From: game.Address{Topic: m.topic}, Once: true}
+	in.Message = part.Message{Event: m.event, Payload: m.payload, From: part.Address{Topic: m.topic}, Once: true}
 	if name, ok := envelope.PlayerOf(from); ok {
 		in.From.Player = strings.Clone(name)
 	}
@@ -128,15 +128,15 @@ func (in *Incoming) Command() *envelope.Envelope {
 
 // Again executes a message that the receiver executed on the other side of a split, unless this side has executed it too. e is the result
 // of Command. The sender gets no answer: it has the outcome, or sends the message again.
-func (p *Post) Again(c *state.Change, now time.Time, e *envelope.Envelope, execute func(m *Incoming) game.Answer) game.Answer {
+func (p *Post) Again(c *state.Change, now time.Time, e *envelope.Envelope, execute func(m *Incoming) part.Answer) part.Answer {
 	h := p.histories[e.From]
 	if h == nil {
 		h = &history{key: clone(e.From), top: clock(now.Add(-fresh))}
 	}
 	if _, o := h.find(e.Ref); o != nil {
-		return game.Answer{Set: true, Code: o.code, Text: o.text}
+		return part.Answer{Set: true, Code: o.code, Text: o.text}
 	}
-	a := execute(incoming(e.From, &message{number: e.Offset, id: e.Ref, topic: e.FromTopic, to: game.Address{Topic: e.Topic}, event: e.Event, payload: e.Payload}))
+	a := execute(incoming(e.From, &message{number: e.Offset, id: e.Ref, topic: e.FromTopic, to: part.Address{Topic: e.Topic}, event: e.Event, payload: e.Payload}))
 	if a.Code.Class() != protocol.ClassRetry || a.Code == protocol.CodeInternal {
 		p.note(c, h, outcome{number: e.Offset, id: e.Ref, code: a.Code, text: a.Text[:min(len(a.Text), maxText)]})
 		h.look = now.Add(askAfter)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -17,7 +17,7 @@ type message struct {
 	number  uint64
 	id      uint64
 	topic   string // the topic of the part that sent it
-	to      game.Address
+	to      part.Address
 	event   string
 	payload []byte
 
@@ -41,7 +41,7 @@ const envelopeBytes = 64 << 10
 
 // FullFor reports whether a handler's effects would add to a queue that is full. once is set for the handler of a delivered message, which
 // may add four times as much. Otherwise two entities that answer each other with Deliver could wait for each other for ever.
-func (p *Post) FullFor(effects []game.Effect, once bool) bool {
+func (p *Post) FullFor(effects []part.Effect, once bool) bool {
 	if p == nil {
 		return false
 	}
@@ -50,7 +50,7 @@ func (p *Post) FullFor(effects []game.Effect, once bool) bool {
 		most, mostBytes = 4*most, 4*mostBytes
 	}
 	for i := range effects {
-		if e := &effects[i]; e.Kind == game.EffectDeliver {
+		if e := &effects[i]; e.Kind == part.EffectDeliver {
 			if q := p.queues[envelope.KeyOf(e.Address)]; q != nil && (len(q.list) >= most || q.bytes >= mostBytes) {
 				return true
 			}
@@ -61,7 +61,7 @@ func (p *Post) FullFor(effects []game.Effect, once bool) bool {
 
 // Add adds a message to the queue of its receiver. key is the entity's own key, topic that of the part that sends it. e is an
 // EffectDeliver.
-func (p *Post) Add(c *state.Change, now time.Time, key, topic string, e *game.Effect) {
+func (p *Post) Add(c *state.Change, now time.Time, key, topic string, e *part.Effect) {
 	if e.Ref == 0 {
 		p.run++
 	}
@@ -177,7 +177,7 @@ func (p *Post) Rebase() {
 
 // Answered handles the outcomes that a receiver sent. tell delivers one outcome to the part that sent the message. If tell returns
 // false, it is called again later. key is the entity's own key.
-func (p *Post) Answered(c *state.Change, now time.Time, key string, e *envelope.Envelope, out Outbox, tell func(topic, cause string, d *game.Delivery) bool) {
+func (p *Post) Answered(c *state.Change, now time.Time, key string, e *envelope.Envelope, out Outbox, tell func(topic, cause string, d *part.Delivery) bool) {
 	q := p.queues[e.From]
 	if e.Offset != 0 {
 		p.renumber(c, now, q, e.Offset)
@@ -198,7 +198,7 @@ func (p *Post) Answered(c *state.Change, now time.Time, key string, e *envelope.
 			return
 		}
 		m := q.list[0]
-		if !tell(m.topic, "outcome/"+causeOf(m.id), &game.Delivery{To: m.to, Event: m.event, Payload: m.payload, Code: o.code, Text: o.text}) {
+		if !tell(m.topic, "outcome/"+causeOf(m.id), &part.Delivery{To: m.to, Event: m.event, Payload: m.payload, Code: o.code, Text: o.text}) {
 			p.pause(q, now)
 			return
 		}

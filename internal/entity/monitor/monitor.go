@@ -20,7 +20,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -39,10 +39,10 @@ type Set struct {
 type watch struct {
 	ref    uint64
 	scope  string
-	of     game.Address
+	of     part.Address
 	node   envelope.NodeID // the watched node, or that of the watched worker; zero: of is watched
 	worker int             // the worker's number, if onWorker
-	reason game.DownReason // not empty: the watch is over, and the game part still has to be told
+	reason part.DownReason // not empty: the watch is over, and the game part still has to be told
 	life   uint64          // the life of the watched entity or worker; 0: it has not answered yet
 
 	onWorker bool // a worker is watched, not the node itself
@@ -81,14 +81,14 @@ func (s *Set) Len() int {
 
 // Watch begins to watch what e names. e is an EffectMonitor or EffectMonitorWorker. scope is the topic of the player part that asked for
 // it; a room's is empty.
-func (s *Set) Watch(c *state.Change, t *shard.Table, scope string, e *game.Effect) {
-	w := &watch{ref: e.Ref, scope: scope, of: e.Address, worker: e.Worker, onWorker: e.Kind == game.EffectMonitorWorker}
+func (s *Set) Watch(c *state.Change, t *shard.Table, scope string, e *part.Effect) {
+	w := &watch{ref: e.Ref, scope: scope, of: e.Address, worker: e.Worker, onWorker: e.Kind == part.EffectMonitorWorker}
 	if e.Name != "" || w.onWorker {
 		w.node.Name = e.Name
 		if i := slices.IndexFunc(t.Nodes, func(n shard.NodeID) bool { return n.Name == e.Name }); i >= 0 && w.worker >= 0 {
 			w.node = t.Nodes[i]
 		} else {
-			w.reason = game.DownNoProc
+			w.reason = part.DownNoProc
 		}
 	}
 	s.mine = append(s.mine, w)
@@ -175,24 +175,24 @@ func (s *Set) Ask(c *state.Change, now time.Time, tables Tables, key string, out
 
 func (w *watch) ask(c *state.Change, now time.Time, t *shard.Table, key string, out Outbox) {
 	if !w.onWorker {
-		part := shard.PartitionOf(envelope.KeyOf(w.of))
-		owner, ok := t.OwnerOf(part)
+		partition := shard.PartitionOf(envelope.KeyOf(w.of))
+		owner, ok := t.OwnerOf(partition)
 		if !ok {
-			w.over(c, game.DownNoConnection)
+			w.over(c, part.DownNoConnection)
 			w.next = now
 			return
 		}
 		if w.at.IsZero() && w.life == 0 {
 			w.at = owner
 		}
-		w.term = t.PartTerm[part]
+		w.term = t.PartTerm[partition]
 	}
 	w.next = now.Add(min(askEvery<<min(w.asked, 8), renewEvery))
 	w.asked++
 	w.send(key, 0, out)
 }
 
-func (w *watch) over(c *state.Change, why game.DownReason) {
+func (w *watch) over(c *state.Change, why part.DownReason) {
 	w.reason, w.next = why, time.Time{}
 	w.record(c)
 }
@@ -208,11 +208,11 @@ func (s *Set) Heard(c *state.Change, now time.Time, tables Tables, e *envelope.E
 		return
 	}
 	w, t := s.mine[i], tables.Table()
-	switch why := game.DownReason(strings.Clone(e.Event)); {
+	switch why := part.DownReason(strings.Clone(e.Event)); {
 	case w.life != 0 && e.Offset != w.life: // the answer is about another life than the watched one
 	case why != "":
-		if (why == game.DownNoProc || why == game.DownEnded) && !w.at.IsZero() && !t.Has(w.at) {
-			why = game.DownNoConnection
+		if (why == part.DownNoProc || why == part.DownEnded) && !w.at.IsZero() && !t.Has(w.at) {
+			why = part.DownNoConnection
 		}
 		w.over(c, why)
 		s.soonest = time.Time{}
@@ -230,21 +230,21 @@ func (s *Set) Heard(c *state.Change, now time.Time, tables Tables, e *envelope.E
 
 // Due removes a watch that is over and returns it. The caller tells its part now. If the part's handler fails, the caller puts the watch
 // back with Again.
-func (s *Set) Due(c *state.Change, now time.Time) (scope string, d game.Down, ok bool) {
+func (s *Set) Due(c *state.Change, now time.Time) (scope string, d part.Down, ok bool) {
 	if s.Len() == 0 || s.soonest.After(now) {
 		return "", d, false
 	}
 	for i, w := range s.mine {
 		if w.reason != "" && !w.next.After(now) {
 			s.take(c, i)
-			return w.scope, game.Down{Ref: w.ref, Of: w.of, Node: w.node.Name, Worker: w.worker, Reason: w.reason}, true
+			return w.scope, part.Down{Ref: w.ref, Of: w.of, Node: w.node.Name, Worker: w.worker, Reason: w.reason}, true
 		}
 	}
 	return "", d, false
 }
 
 // Again puts a watch back whose part could not be told. Due returns it again at the time at.
-func (s *Set) Again(c *state.Change, scope string, d game.Down, at time.Time) {
+func (s *Set) Again(c *state.Change, scope string, d part.Down, at time.Time) {
 	w := &watch{ref: d.Ref, scope: scope, of: d.Of, node: envelope.NodeID{Name: d.Node}, worker: d.Worker, onWorker: d.Worker != 0, reason: d.Reason, next: at}
 	s.mine = append(s.mine, w)
 	w.record(c)
@@ -264,9 +264,9 @@ func (s *Set) Rebase(c *state.Change, t *shard.Table) {
 				w.next, w.asked = time.Time{}, 0
 			}
 		case !t.Has(w.node):
-			why := game.DownEnded
+			why := part.DownEnded
 			if slices.ContainsFunc(t.Missing, func(m shard.Missing) bool { return m.ID == w.node }) {
-				why = game.DownNoConnection
+				why = part.DownNoConnection
 			}
 			w.over(c, why)
 		}
@@ -274,7 +274,7 @@ func (s *Set) Rebase(c *state.Change, t *shard.Table) {
 	s.soonest = time.Time{}
 }
 
-func owned(t *shard.Table, of game.Address) bool {
+func owned(t *shard.Table, of part.Address) bool {
 	_, ok := t.OwnerOf(shard.PartitionOf(envelope.KeyOf(of)))
 	return ok
 }
@@ -294,7 +294,7 @@ func (s *Set) Lives() bool { return s != nil && s.life != 0 }
 
 // Watched handles the question of an entity that watches this one, and returns the answer. life is the present life; 0: the entity is not
 // there. If down is not empty, the entity counts as down for this reason although it is there. ok is false if there is nothing to answer.
-func (s *Set) Watched(now time.Time, e *envelope.Envelope, life uint64, down game.DownReason) (answer envelope.Envelope, ok bool) {
+func (s *Set) Watched(now time.Time, e *envelope.Envelope, life uint64, down part.DownReason) (answer envelope.Envelope, ok bool) {
 	i := slices.IndexFunc(s.them, func(w watcher) bool { return w.ref == e.Ref && w.key == e.From })
 	if e.Flags&envelope.FlagLeft != 0 {
 		if i >= 0 {
@@ -308,9 +308,9 @@ func (s *Set) Watched(now time.Time, e *envelope.Envelope, life uint64, down gam
 	}
 	switch {
 	case e.Offset != 0 && e.Offset != life:
-		answer.Event = string(game.DownEnded)
+		answer.Event = string(part.DownEnded)
 	case life == 0:
-		answer.Event = string(game.DownNoProc)
+		answer.Event = string(part.DownNoProc)
 	case down != "":
 		answer.Event = string(down)
 	case i >= 0:
@@ -320,7 +320,7 @@ func (s *Set) Watched(now time.Time, e *envelope.Envelope, life uint64, down gam
 			s.them = slices.DeleteFunc(s.them, func(w watcher) bool { return w.until.Before(now) })
 		}
 		if len(s.them) >= maxWatchers {
-			answer.Event = string(game.DownBusy)
+			answer.Event = string(part.DownBusy)
 			break
 		}
 		s.them, answer.Offset = append(s.them, watcher{e.From, e.Ref, life, now.Add(keepFor)}), life
@@ -329,7 +329,7 @@ func (s *Set) Watched(now time.Time, e *envelope.Envelope, life uint64, down gam
 }
 
 // Ended tells the watchers that the entity is down, and ends its life. life is the number that the caller gives to Watched.
-func (s *Set) Ended(c *state.Change, life uint64, why game.DownReason, send func(*envelope.Envelope)) {
+func (s *Set) Ended(c *state.Change, life uint64, why part.DownReason, send func(*envelope.Envelope)) {
 	if s == nil {
 		return
 	}
@@ -348,7 +348,7 @@ func (s *Set) Quarantined(life uint64, send func(*envelope.Envelope)) {
 	if s != nil {
 		keep := s.life
 		s.life = 0
-		s.Ended(nil, life, game.DownQuarantined, send)
+		s.Ended(nil, life, part.DownQuarantined, send)
 		s.life = keep
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -21,7 +21,7 @@ func sections(refs ...uint64) state.Sections {
 	var s Set
 	var c state.Change
 	for _, ref := range refs {
-		s.Watch(&c, shard.Empty(), "x:", &game.Effect{Kind: game.EffectMonitor, Ref: ref, Address: game.Address{Player: "bob"}})
+		s.Watch(&c, shard.Empty(), "x:", &part.Effect{Kind: part.EffectMonitor, Ref: ref, Address: part.Address{Player: "bob"}})
 	}
 	return c.Sections()
 }
@@ -40,7 +40,7 @@ func TestLivesOfBothSides(t *testing.T) {
 	}
 	for i, life := range []uint64{mine, theirs, mine + theirs} {
 		a, ok := s.Watched(now, &envelope.Envelope{Kind: envelope.Watch, From: fmt.Sprint("player/p", i), Ref: 1, Offset: life}, mine, "")
-		want := map[bool]string{true: "", false: string(game.DownEnded)}[i < 2]
+		want := map[bool]string{true: "", false: string(part.DownEnded)}[i < 2]
 		if !ok || a.Offset != life || a.Event != want {
 			t.Errorf("who asked for life %d is told %+v, want %q", i, a, want)
 		}
@@ -52,11 +52,11 @@ func TestLivesOfBothSides(t *testing.T) {
 		t.Errorf("the next owner has %+v", next)
 	}
 	told := map[string]uint64{}
-	s.Ended(&c, mine, game.DownEnded, func(e *envelope.Envelope) { told[e.Key] = e.Offset })
+	s.Ended(&c, mine, part.DownEnded, func(e *envelope.Envelope) { told[e.Key] = e.Offset })
 	if len(told) != 2 || told["player/p0"] != mine || told["player/p1"] != theirs {
 		t.Errorf("told %v", told)
 	}
-	if a, _ := s.Watched(now, &envelope.Envelope{From: "player/p1", Ref: 1, Offset: theirs}, s.Life(&c), ""); a.Event != string(game.DownEnded) {
+	if a, _ := s.Watched(now, &envelope.Envelope{From: "player/p1", Ref: 1, Offset: theirs}, s.Life(&c), ""); a.Event != string(part.DownEnded) {
 		t.Errorf("in the next life the one before is %q", a.Event)
 	}
 }
@@ -64,19 +64,19 @@ func TestLivesOfBothSides(t *testing.T) {
 func TestWatchersAreBoundedAndForgotten(t *testing.T) {
 	var s Set
 	now := time.Now()
-	ask := func(i int) game.DownReason {
+	ask := func(i int) part.DownReason {
 		a, ok := s.Watched(now, &envelope.Envelope{Kind: envelope.Watch, From: fmt.Sprint("player/p", i), Ref: 1}, 7, "")
 		if !ok {
 			t.Fatal("no answer")
 		}
-		return game.DownReason(a.Event)
+		return part.DownReason(a.Event)
 	}
 	for i := range maxWatchers {
 		if why := ask(i); why != "" {
 			t.Fatalf("watcher %d: %s", i, why)
 		}
 	}
-	if why := ask(maxWatchers); why != game.DownBusy {
+	if why := ask(maxWatchers); why != part.DownBusy {
 		t.Errorf("one too many: %q", why)
 	}
 	now = now.Add(keepFor / 2)
@@ -120,7 +120,7 @@ func TestAWatchedWorker(t *testing.T) {
 	var s Set
 	var c state.Change
 	var out outbox
-	s.Watch(&c, table, "x:", &game.Effect{Kind: game.EffectMonitorWorker, Ref: 1, Name: "n1", Worker: 2})
+	s.Watch(&c, table, "x:", &part.Effect{Kind: part.EffectMonitorWorker, Ref: 1, Name: "n1", Worker: 2})
 	asked := func(s *Set, life uint64) {
 		t.Helper()
 		out = nil
@@ -134,8 +134,8 @@ func TestAWatchedWorker(t *testing.T) {
 	next, _ := Load(now, c.Sections())
 	next.Rebase(&c, table)
 	asked(next, 4)
-	next.Heard(&c, now, only{table}, &envelope.Envelope{Ref: 1, Offset: 4, Event: string(game.DownCrashed)})
-	want := game.Down{Ref: 1, Node: "n1", Worker: 2, Reason: game.DownCrashed}
+	next.Heard(&c, now, only{table}, &envelope.Envelope{Ref: 1, Offset: 4, Event: string(part.DownCrashed)})
+	want := part.Down{Ref: 1, Node: "n1", Worker: 2, Reason: part.DownCrashed}
 	scope, d, ok := next.Due(&c, now)
 	if !ok || d != want {
 		t.Fatalf("told %+v", d)

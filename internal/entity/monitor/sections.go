@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -133,7 +133,7 @@ func parse(ref uint64, b []byte) (*watch, bool) {
 		return string(v)
 	}
 	w.scope, w.of.Player, w.of.Topic, w.node.Name = text(), text(), text(), text()
-	w.reason = game.DownReason(text())
+	w.reason = part.DownReason(text())
 	boot, ok1 := c.Uint()
 	life, ok2 := c.Uint()
 	w.node.Boot, w.life = boot, life

@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 )
 
 func TestWhatCameSinceIsOpenForTheNextAttemptOnly(t *testing.T) {
@@ -122,7 +122,7 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 				n.set.Restore(start, "t", "win", slots, m.name, true)
 			}
 		}
-		var done *game.Tally
+		var done *part.Tally
 		t.Repeat(map[string]func(*rapid.T){
 			"add": func(t *rapid.T) {
 				if add(rapid.SampledFrom(members).Draw(t, "who")) && done != nil {
@@ -175,7 +175,7 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 				for _, m := range members { // told
 					add(m)
 				}
-				var sum game.Tally
+				var sum part.Tally
 				complete := rapid.Bool().Draw(t, "heard")
 				for _, n := range living() {
 					away := map[uint16]bool{}

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 )
 
 // Set holds the counters of one worker's partitions.
@@ -31,7 +31,7 @@ type Set struct {
 type id struct{ topic, round string }
 
 type round struct {
-	sum   game.Tally
+	sum   part.Tally
 	used  time.Time
 	added time.Time // time of the last Add. Unlike used, it does not change when a player moves
 }
@@ -67,10 +67,10 @@ func (s *Set) Undo() {
 	s.undo = s.undo[:0]
 }
 
-// Add adds n to a slot of a round. It also marks the player by name, unless the name is empty, is marked already, or game.TallyNames are
+// Add adds n to a slot of a round. It also marks the player by name, unless the name is empty, is marked already, or part.TallyNames are
 // marked. It returns false if the round is closed for the player's partition, or the slot is out of range. Then nothing was added.
 func (s *Set) Add(now time.Time, from Place, topic, name string, slot int, n int64, player string) bool {
-	if slot < 0 || slot >= game.TallySlots || !s.gate.Takes(topic, name, from) {
+	if slot < 0 || slot >= part.TallySlots || !s.gate.Takes(topic, name, from) {
 		return false
 	}
 	r := s.round(now, topic, name)
@@ -83,7 +83,7 @@ func (s *Set) Add(now time.Time, from Place, topic, name string, slot int, n int
 }
 
 func (r *round) mark(player string) bool {
-	if len(r.sum.Names) >= game.TallyNames || slices.Contains(r.sum.Names, player) {
+	if len(r.sum.Names) >= part.TallyNames || slices.Contains(r.sum.Names, player) {
 		return false
 	}
 	r.sum.Names = append(r.sum.Names, player)
@@ -93,7 +93,7 @@ func (r *round) mark(player string) bool {
 // Restore adds what a player had added to a round on the node that owned the player before. It does so even if the round is closed.
 func (s *Set) Restore(now time.Time, topic, name string, slots []int64, player string, named bool) {
 	r := s.round(now, topic, name)
-	for i, n := range slots[:min(len(slots), game.TallySlots)] {
+	for i, n := range slots[:min(len(slots), part.TallySlots)] {
 		r.sum.Slots[i] += n
 	}
 	if named {
@@ -104,7 +104,7 @@ func (s *Set) Restore(now time.Time, topic, name string, slots []int64, player s
 // Remove subtracts what a player added, because another node owns the player now.
 func (s *Set) Remove(now time.Time, topic, name string, slots []int64, player string) {
 	r := s.round(now, topic, name)
-	for i, n := range slots[:min(len(slots), game.TallySlots)] {
+	for i, n := range slots[:min(len(slots), part.TallySlots)] {
 		r.sum.Slots[i] -= n
 	}
 	if i := slices.Index(r.sum.Names, player); i >= 0 {
@@ -113,10 +113,10 @@ func (s *Set) Remove(now time.Time, topic, name string, slots []int64, player st
 }
 
 // Sum returns a copy of a round's sum. After the round was closed, the sum changes only when players move to this node or away.
-func (s *Set) Sum(now time.Time, topic, name string) game.Tally {
+func (s *Set) Sum(now time.Time, topic, name string) part.Tally {
 	r := s.rounds[id{topic, name}]
 	if r == nil {
-		return game.Tally{}
+		return part.Tally{}
 	}
 	r.used = now
 	sum := r.sum
@@ -166,10 +166,10 @@ func (s *Set) expire(now time.Time) {
 }
 
 // Merge adds b to a, with as many of b's names as a has room for.
-func Merge(a *game.Tally, b game.Tally) {
+func Merge(a *part.Tally, b part.Tally) {
 	for i, n := range b.Slots {
 		a.Slots[i] += n
 	}
-	room := max(0, game.TallyNames-len(a.Names))
+	room := max(0, part.TallyNames-len(a.Names))
 	a.Names = append(a.Names, b.Names[:min(room, len(b.Names))]...)
 }

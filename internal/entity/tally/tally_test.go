@@ -9,7 +9,7 @@ import (
 	"go.uber.org/goleak"
 	"pgregory.net/rapid"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -22,7 +22,7 @@ var here = Place{Part: 7, Term: 1}
 func newSet() *Set { return NewSet(NewGate()) }
 
 // collect closes a round and returns its sum, like the first attempt by the table of term 5.
-func (s *Set) collect(now time.Time, topic, name string) game.Tally {
+func (s *Set) collect(now time.Time, topic, name string) part.Tally {
 	s.gate.Close(now, topic, name, 1, 5, nil)
 	return s.Sum(now, topic, name)
 }
@@ -32,7 +32,7 @@ func TestAddCloseAddIsRefused(t *testing.T) {
 	if !s.Add(start, here, "trivia:friday", "1", 2, 3, "ann") || !s.Add(start, here, "trivia:friday", "1", 2, 1, "") {
 		t.Fatal("refused")
 	}
-	for _, slot := range []int{-1, game.TallySlots, 1 << 40} {
+	for _, slot := range []int{-1, part.TallySlots, 1 << 40} {
 		if s.Add(start, here, "trivia:friday", "1", slot, 1, "bob") {
 			t.Fatalf("slot %d was taken", slot)
 		}
@@ -55,7 +55,7 @@ func TestAddCloseAddIsRefused(t *testing.T) {
 
 func TestCloseBeforeTheFirstAdd(t *testing.T) {
 	s := newSet()
-	if sum := s.collect(start, "t", "1"); sum.Slots != [game.TallySlots]int64{} || len(sum.Names) != 0 {
+	if sum := s.collect(start, "t", "1"); sum.Slots != [part.TallySlots]int64{} || len(sum.Names) != 0 {
 		t.Fatalf("sum %+v", sum)
 	}
 	if s.Add(start, here, "t", "1", 0, 1, "") {
@@ -107,27 +107,27 @@ func TestNamesAreBoundedAndOnce(t *testing.T) {
 		}
 	}
 	sum := s.collect(start, "t", "1")
-	if len(sum.Names) != game.TallyNames || sum.Slots[0] != 100 {
+	if len(sum.Names) != part.TallyNames || sum.Slots[0] != 100 {
 		t.Fatalf("%d names, %d added", len(sum.Names), sum.Slots[0])
 	}
-	if slices.Sort(sum.Names); len(slices.Compact(sum.Names)) != game.TallyNames {
+	if slices.Sort(sum.Names); len(slices.Compact(sum.Names)) != part.TallyNames {
 		t.Fatal("a name twice")
 	}
-	var all game.Tally
+	var all part.Tally
 	for range 3 {
 		Merge(&all, sum)
 	}
-	if len(all.Names) != game.TallyNames || all.Slots[0] != 300 {
+	if len(all.Names) != part.TallyNames || all.Slots[0] != 300 {
 		t.Fatalf("merged: %d names, %d", len(all.Names), all.Slots[0])
 	}
-	full := game.Tally{Names: make([]string, game.TallyNames+5)} // a node may send more names than allowed
+	full := part.Tally{Names: make([]string, part.TallyNames+5)} // a node may send more names than allowed
 	Merge(&full, sum)
 }
 
 func TestMoreSlotsThanThereAreDoNoHarm(t *testing.T) {
 	s := newSet()
-	many := make([]int64, game.TallySlots+1)
-	many[game.TallySlots] = 1
+	many := make([]int64, part.TallySlots+1)
+	many[part.TallySlots] = 1
 	s.Restore(start, "t", "1", many, "ann", true)
 	s.Remove(start, "t", "1", many, "ann")
 	s.Restore(start, "t", "1", []int64{1}, "ann", false)
@@ -189,7 +189,7 @@ func TestSumsAreExact(t *testing.T) {
 				}
 				for _, a := range added {
 					if p.given[a.round] == nil {
-						p.given[a.round] = make([]int64, game.TallySlots)
+						p.given[a.round] = make([]int64, part.TallySlots)
 					}
 					p.given[a.round][a.slot] += a.n
 					p.named[a.round] = p.named[a.round] || a.named
@@ -211,7 +211,7 @@ func TestSumsAreExact(t *testing.T) {
 			},
 			"": func(t *rapid.T) {
 				for _, round := range []string{"1", "2"} {
-					var got, want game.Tally
+					var got, want part.Tally
 					for _, s := range nodes {
 						r := s.rounds[id{"t", round}]
 						if r == nil {

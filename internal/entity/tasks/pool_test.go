@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
@@ -26,11 +26,11 @@ type asker struct {
 }
 
 // pool calls f with a pool for these tasks in a synctest bubble.
-func pool(t *testing.T, list map[string]*game.Task, f func(a *asker)) {
+func pool(t *testing.T, list map[string]*part.Task, f func(a *asker)) {
 	t.Helper()
 	synctest.Test(t, func(*testing.T) {
 		a := &asker{answers: map[uint64]protocol.Code{}}
-		a.Pool = New(Options{Games: map[string]*game.Game{"x": {Name: "x", Tasks: list}}, Log: slog.New(slog.DiscardHandler),
+		a.Pool = New(Options{Games: map[string]*part.Game{"x": {Name: "x", Tasks: list}}, Log: slog.New(slog.DiscardHandler),
 			Dead: func(actor.DeadLetter) { a.dead.Add(1) }, Answer: func(e *envelope.Envelope) error {
 				a.mu.Lock()
 				defer a.mu.Unlock()
@@ -61,13 +61,13 @@ func (a *asker) answer(ref uint64) protocol.Code {
 // A task that failed and waits for its next try does not delay other tasks.
 func TestARetryHoldsNobodyUp(t *testing.T) {
 	fail := atomic.Bool{}
-	run := func(context.Context, game.Payload) (game.Payload, error) {
+	run := func(context.Context, part.Payload) (part.Payload, error) {
 		if fail.Load() {
 			return nil, errors.New("no")
 		}
 		return nil, nil
 	}
-	pool(t, map[string]*game.Task{"call": {Run: run, Tries: 2, Pause: 10 * time.Second, PerSecond: 10}}, func(a *asker) {
+	pool(t, map[string]*part.Task{"call": {Run: run, Tries: 2, Pause: 10 * time.Second, PerSecond: 10}}, func(a *asker) {
 		fail.Store(true)
 		first := a.begin("call")
 		fail.Store(false)
@@ -85,15 +85,15 @@ func TestARetryHoldsNobodyUp(t *testing.T) {
 // A task is refused if its turn would come only when nobody waits for it any more.
 func TestARateLimitedQueueIsBoundedInTime(t *testing.T) {
 	var begun atomic.Int64
-	run := func(context.Context, game.Payload) (game.Payload, error) { begun.Add(1); return nil, nil }
-	pool(t, map[string]*game.Task{"slow": {Run: run, PerSecond: 1}}, func(a *asker) {
+	run := func(context.Context, part.Payload) (part.Payload, error) { begun.Add(1); return nil, nil }
+	pool(t, map[string]*part.Task{"slow": {Run: run, PerSecond: 1}}, func(a *asker) {
 		for range 31 {
 			if err := a.Room("x:", "slow"); err != nil {
 				t.Fatal(err)
 			}
 			a.begin("slow")
 		}
-		if err := a.Room("x:", "slow"); !errors.Is(err, game.ErrTasks) {
+		if err := a.Room("x:", "slow"); !errors.Is(err, part.ErrTasks) {
 			t.Errorf("room for one more: %v", err)
 		}
 		if a.answer(a.begin("slow")) != protocol.CodeBusy {
@@ -108,9 +108,9 @@ func TestARateLimitedQueueIsBoundedInTime(t *testing.T) {
 // If tasks never return, their own part gets an error after their timeout. Other tasks are not affected, because they get the places.
 func TestTasksThatNeverReturn(t *testing.T) {
 	end := make(chan struct{})
-	deaf := func(context.Context, game.Payload) (game.Payload, error) { <-end; return nil, nil }
-	quick := func(context.Context, game.Payload) (game.Payload, error) { return nil, nil }
-	pool(t, map[string]*game.Task{"deaf": {Run: deaf, Timeout: time.Second, Tries: 3}, "quick": {Run: quick}}, func(a *asker) {
+	deaf := func(context.Context, part.Payload) (part.Payload, error) { <-end; return nil, nil }
+	quick := func(context.Context, part.Payload) (part.Payload, error) { return nil, nil }
+	pool(t, map[string]*part.Task{"deaf": {Run: deaf, Timeout: time.Second, Tries: 3}, "quick": {Run: quick}}, func(a *asker) {
 		end = make(chan struct{}) // a channel that belongs to the bubble
 		for range maxRunning {
 			a.begin("deaf")
@@ -139,8 +139,8 @@ func TestTasksThatNeverReturn(t *testing.T) {
 // The number of tasks that are left behind is bounded too.
 func TestTasksLeftBehindAreBounded(t *testing.T) {
 	var end chan struct{}
-	deaf := func(context.Context, game.Payload) (game.Payload, error) { <-end; return nil, nil }
-	pool(t, map[string]*game.Task{"deaf": {Run: deaf, Timeout: time.Second}}, func(a *asker) {
+	deaf := func(context.Context, part.Payload) (part.Payload, error) { <-end; return nil, nil }
+	pool(t, map[string]*part.Task{"deaf": {Run: deaf, Timeout: time.Second}}, func(a *asker) {
 		end = make(chan struct{})
 		for range maxLeft/maxRunning + 5 {
 			for range maxRunning {
@@ -162,13 +162,13 @@ func TestTasksLeftBehindAreBounded(t *testing.T) {
 // A task envelope without a name ends the task with this ref, whether it runs or waits.
 func TestATaskIsEnded(t *testing.T) {
 	var begun, ended atomic.Int64
-	run := func(ctx context.Context, _ game.Payload) (game.Payload, error) {
+	run := func(ctx context.Context, _ part.Payload) (part.Payload, error) {
 		begun.Add(1)
 		<-ctx.Done()
 		ended.Add(1)
 		return nil, ctx.Err()
 	}
-	pool(t, map[string]*game.Task{"long": {Run: run, PerSecond: 1}}, func(a *asker) {
+	pool(t, map[string]*part.Task{"long": {Run: run, PerSecond: 1}}, func(a *asker) {
 		runs, waits := a.begin("long"), a.begin("long")
 		other := a.begin("long")
 		for _, ref := range []uint64{runs, waits} {

@@ -20,7 +20,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
@@ -40,7 +40,7 @@ const (
 
 // Options configures a Pool.
 type Options struct {
-	Games map[string]*game.Game
+	Games map[string]*part.Game
 	// Answer sends a Reply to the entity that it names.
 	Answer func(e *envelope.Envelope) error
 	Dead   func(l actor.DeadLetter)
@@ -57,7 +57,7 @@ type Pool struct {
 	mu      sync.Mutex // guards what follows
 	waiting queue
 	jobs    map[string]map[*job]struct{} // all jobs by entity, except those left behind
-	turns   map[*game.Task]time.Time     // for tasks with a rate limit: the earliest time of the next start
+	turns   map[*part.Task]time.Time     // for tasks with a rate limit: the earliest time of the next start
 	running int
 	left    int // the number of tasks that are left behind: they still run, and nobody waits for them
 	done    uint64
@@ -69,8 +69,8 @@ type job struct {
 	key    string
 	ref    uint64
 	what   string // topic and name, for log entries and dead letters
-	task   *game.Task
-	arg    game.Payload
+	task   *part.Task
+	arg    part.Payload
 	try    int
 	until  time.Time // after this time nobody waits for the result
 	at     time.Time
@@ -83,7 +83,7 @@ type job struct {
 
 // New makes a pool.
 func New(opt Options) *Pool {
-	p := &Pool{opt: opt, jobs: map[string]map[*job]struct{}{}, turns: map[*game.Task]time.Time{}}
+	p := &Pool{opt: opt, jobs: map[string]map[*job]struct{}{}, turns: map[*part.Task]time.Time{}}
 	if opt.Registerer != nil {
 		name := func(name, help string) prometheus.Opts {
 			return prometheus.Opts{Namespace: "gamed", Subsystem: "task", Name: name, Help: help}
@@ -102,29 +102,29 @@ func New(opt Options) *Pool {
 }
 
 // find returns the task of this name in the topic's game, or nil.
-func (p *Pool) find(topic, name string) *game.Task {
+func (p *Pool) find(topic, name string) *part.Task {
 	if g, _, ok := strings.Cut(topic, ":"); ok && p.opt.Games[g] != nil {
 		return p.opt.Games[g].Tasks[name]
 	}
 	return nil
 }
 
-// Room implements game.Tasks. It returns nil if the pool would accept the task now, otherwise the reason why not.
+// Room implements part.Tasks. It returns nil if the pool would accept the task now, otherwise the reason why not.
 func (p *Pool) Room(topic, name string) error {
 	t := p.find(topic, name)
 	if t == nil {
-		return game.ErrNoTask
+		return part.ErrNoTask
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.full(t) {
-		return game.ErrTasks
+		return part.ErrTasks
 	}
 	return nil
 }
 
 // full reports whether the pool refuses a task now. mu is held.
-func (p *Pool) full(t *game.Task) bool {
+func (p *Pool) full(t *part.Task) bool {
 	return p.closed || len(p.waiting) >= MaxWaiting || time.Until(p.turns[t]) > maxWait
 }
 
@@ -137,7 +137,7 @@ func (p *Pool) Limit(topic, name string) time.Duration {
 	return limit(t)
 }
 
-func limit(t *game.Task) time.Duration {
+func limit(t *part.Task) time.Duration {
 	d := maxWait
 	for try := range tries(t) {
 		d += timeout(t) + pause(t, try)
@@ -151,9 +151,9 @@ func (p *Pool) Again(topic, name string) bool {
 	return t != nil && t.Again
 }
 
-func tries(t *game.Task) int { return min(max(t.Tries, 1), 10) }
+func tries(t *part.Task) int { return min(max(t.Tries, 1), 10) }
 
-func timeout(t *game.Task) time.Duration {
+func timeout(t *part.Task) time.Duration {
 	if t.Timeout <= 0 {
 		return 10 * time.Second
 	}
@@ -161,7 +161,7 @@ func timeout(t *game.Task) time.Duration {
 }
 
 // pause returns the pause after a failed try.
-func pause(t *game.Task, try int) time.Duration {
+func pause(t *part.Task, try int) time.Duration {
 	first := t.Pause
 	if first <= 0 {
 		first = 200 * time.Millisecond
@@ -181,13 +181,13 @@ func (p *Pool) Handle(e *envelope.Envelope) {
 		p.send(e.Key, e.Ref, failed(protocol.CodeNotFound, "no such task"), 1)
 		return
 	}
-	j := &job{key: strings.Clone(e.Key), ref: e.Ref, what: e.Topic + " " + e.Event, task: t, arg: game.Payload(e.Payload).Clone(), until: time.Now().Add(limit(t))}
+	j := &job{key: strings.Clone(e.Key), ref: e.Ref, what: e.Topic + " " + e.Event, task: t, arg: part.Payload(e.Payload).Clone(), until: time.Now().Add(limit(t))}
 	j.ctx, j.cancel = context.WithCancel(context.Background())
 	p.mu.Lock()
 	if p.full(t) {
 		p.mu.Unlock()
 		j.cancel()
-		p.send(j.key, j.ref, failed(protocol.CodeBusy, game.ErrTasks.Error()), 1)
+		p.send(j.key, j.ref, failed(protocol.CodeBusy, part.ErrTasks.Error()), 1)
 		return
 	}
 	if p.jobs[j.key] == nil {
@@ -259,7 +259,7 @@ func (p *Pool) forget(j *job) {
 }
 
 // try calls the game's function. If the function panics, the task becomes a dead letter and is not retried.
-func (p *Pool) try(j *job) (a game.Answer, again bool) {
+func (p *Pool) try(j *job) (a part.Answer, again bool) {
 	ctx, cancel := context.WithTimeout(j.ctx, timeout(j.task))
 	defer cancel()
 	returned := false
@@ -278,19 +278,19 @@ func (p *Pool) try(j *job) (a game.Answer, again bool) {
 	returned = true
 	switch {
 	case err == nil:
-		return game.Answer{Set: true, Code: protocol.CodeOK, Payload: out}, false
+		return part.Answer{Set: true, Code: protocol.CodeOK, Payload: out}, false
 	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
 		return failed(protocol.CodeUnavailable, "the task took too long"), true
 	}
 	return failed(protocol.CodeInternal, err.Error()), true
 }
 
-func failed(code protocol.Code, text string) game.Answer {
-	return game.Answer{Set: true, Code: code, Text: text, Retry: -1}
+func failed(code protocol.Code, text string) part.Answer {
+	return part.Answer{Set: true, Code: code, Text: text, Retry: -1}
 }
 
 // send delivers the result to the entity. If all tries fail, the deadline of the entity's call ends the wait.
-func (p *Pool) send(key string, ref uint64, a game.Answer, tries int) {
+func (p *Pool) send(key string, ref uint64, a part.Answer, tries int) {
 	for {
 		err := p.opt.Answer(&envelope.Envelope{Kind: envelope.Reply, Key: key, Ref: ref, Event: string(a.Code), Payload: envelope.AnswerPayload(a)})
 		if tries--; err == nil || tries <= 0 {
@@ -360,6 +360,6 @@ func (p *Pool) Close() {
 }
 
 // Retry reports whether a task is tried again after so many failed tries, and after which pause.
-func Retry(t *game.Task, failed int) (after time.Duration, again bool) {
+func Retry(t *part.Task, failed int) (after time.Duration, again bool) {
 	return pause(t, failed-1), failed < tries(t)
 }

@@ -1,6 +1,6 @@
 // Package keyed holds the tables and leaderboards of a room: entries that are saved one by one.
 //
-//	s.Put("wins", game.Entry{Key: "ann", Score: 7}) // by the room's handler
+//	s.Put("wins", part.Entry{Key: "ann", Score: 7}) // by the room's handler
 //	s.Commit(change)                                // after the handler; or s.Undo() if it failed
 //
 // Each entry is a section of the room's state. So one more point in a leaderboard of 100,000 players sends one entry to the copies.
@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -18,7 +18,7 @@ import (
 // section begins the name of an entry's section. The table's name, a NUL and the key follow.
 const section = "k/"
 
-// Set has the tables of one room. It implements game.Entries. The zero value is empty. It belongs to one goroutine.
+// Set has the tables of one room. It implements part.Entries. The zero value is empty. It belongs to one goroutine.
 type Set struct {
 	tables map[string]*table
 	edits  []edit // of the running handler, oldest first
@@ -28,33 +28,33 @@ type Set struct {
 // edit remembers how to undo a Put or Delete.
 type edit struct {
 	table, key string
-	old        *game.Entry // nil: there was none
+	old        *part.Entry // nil: there was none
 }
 
-// Get implements game.Entries.
-func (s *Set) Get(name, key string) (game.Entry, bool) {
+// Get implements part.Entries.
+func (s *Set) Get(name, key string) (part.Entry, bool) {
 	if t := s.tables[name]; t != nil {
 		if e := t.byKey[key]; e != nil {
 			return *e, true
 		}
 	}
-	return game.Entry{}, false
+	return part.Entry{}, false
 }
 
-// Put implements game.Entries.
-func (s *Set) Put(name string, e game.Entry) {
+// Put implements part.Entries.
+func (s *Set) Put(name string, e part.Entry) {
 	e.Key = strings.Clone(e.Key) // a player's name may be part of a message's buffer
 	s.edits = append(s.edits, edit{name, e.Key, s.replace(name, e.Key, &e)})
 }
 
-// Delete implements game.Entries.
+// Delete implements part.Entries.
 func (s *Set) Delete(name, key string) {
 	if old := s.replace(name, key, nil); old != nil {
 		s.edits = append(s.edits, edit{name, old.Key, old})
 	}
 }
 
-// Len implements game.Entries.
+// Len implements part.Entries.
 func (s *Set) Len(name string) int {
 	if t := s.tables[name]; t != nil {
 		return len(t.byKey)
@@ -62,10 +62,10 @@ func (s *Set) Len(name string) int {
 	return 0
 }
 
-// Bytes implements game.Entries.
+// Bytes implements part.Entries.
 func (s *Set) Bytes() int { return s.bytes }
 
-// Rank implements game.Entries.
+// Rank implements part.Entries.
 func (s *Set) Rank(name, key string) int {
 	t := s.tables[name]
 	if t == nil || t.byKey[key] == nil {
@@ -78,8 +78,8 @@ func (s *Set) Rank(name, key string) int {
 	return rank + 1
 }
 
-// Each implements game.Entries. It searches for each next entry anew, so that f may change the table.
-func (s *Set) Each(name string, f func(game.Entry) bool) {
+// Each implements part.Entries. It searches for each next entry anew, so that f may change the table.
+func (s *Set) Each(name string, f func(part.Entry) bool) {
 	e := s.tables[name].after(nil)
 	for e != nil && f(*e) {
 		e = s.tables[name].after(e)
@@ -87,7 +87,7 @@ func (s *Set) Each(name string, f func(game.Entry) bool) {
 }
 
 // replace sets the entry of a key, or deletes it if e is nil. It returns the entry that was there.
-func (s *Set) replace(name, key string, e *game.Entry) (old *game.Entry) {
+func (s *Set) replace(name, key string, e *part.Entry) (old *part.Entry) {
 	t := s.tables[name]
 	if t == nil {
 		if e == nil {
@@ -96,7 +96,7 @@ func (s *Set) replace(name, key string, e *game.Entry) (old *game.Entry) {
 		if s.tables == nil {
 			s.tables = map[string]*table{}
 		}
-		t = &table{byKey: map[string]*game.Entry{}}
+		t = &table{byKey: map[string]*part.Entry{}}
 		s.tables[name] = t
 	}
 	if old = t.byKey[key]; old != nil {
@@ -114,7 +114,7 @@ func (s *Set) replace(name, key string, e *game.Entry) (old *game.Entry) {
 }
 
 // size is about the length of an entry's section with its name, in bytes.
-func size(name string, e *game.Entry) int { return len(name) + len(e.Key) + len(e.Value) + 16 }
+func size(name string, e *part.Entry) int { return len(name) + len(e.Key) + len(e.Value) + 16 }
 
 // Edited reports whether there is something to commit or undo.
 func (s *Set) Edited() bool { return len(s.edits) > 0 }
@@ -160,7 +160,7 @@ func (s *Set) Record(c *state.Change) {
 
 func sectionOf(name, key string) string { return section + name + "\x00" + key }
 
-func record(c *state.Change, name string, e *game.Entry) {
+func record(c *state.Change, name string, e *part.Entry) {
 	var buf [128]byte
 	c.Put(sectionOf(name, e.Key), append(protocol.AppendInt(buf[:0], e.Score), e.Value...))
 }
@@ -175,7 +175,7 @@ func (s *Set) Load(sections state.Sections) (damaged int) {
 		name, key, hasKey := strings.Cut(id, "\x00")
 		c := protocol.NewCursor(b)
 		if score, ok := c.Int(); ok && hasKey {
-			s.replace(name, key, &game.Entry{Key: key, Score: score, Value: c.Rest()})
+			s.replace(name, key, &part.Entry{Key: key, Score: score, Value: c.Rest()})
 		} else {
 			damaged++
 		}

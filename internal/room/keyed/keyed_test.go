@@ -7,17 +7,17 @@ import (
 	"strconv"
 	"testing"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/state"
 )
 
 func TestASetAndItsCopyEqualASortedMap(t *testing.T) {
 	var s Set
-	random, model, copied := rand.New(rand.NewPCG(1, 2)), map[string]*game.Entry{}, state.Sections{}
+	random, model, copied := rand.New(rand.NewPCG(1, 2)), map[string]*part.Entry{}, state.Sections{}
 	for round := range 60 {
 		next := maps.Clone(model)
 		for range 500 {
-			e := game.Entry{Key: strconv.Itoa(random.IntN(3000)), Score: random.Int64N(50) + int64(round), Value: []byte{byte(round)}}
+			e := part.Entry{Key: strconv.Itoa(random.IntN(3000)), Score: random.Int64N(50) + int64(round), Value: []byte{byte(round)}}
 			if random.IntN(50) < round { // the table grows, then it shrinks
 				s.Delete("t", e.Key)
 				delete(next, e.Key)
@@ -40,7 +40,7 @@ func TestASetAndItsCopyEqualASortedMap(t *testing.T) {
 		want := slices.SortedFunc(maps.Values(model), compare)
 		for _, set := range []*Set{&s, &loaded} {
 			n := 0
-			set.Each("t", func(e game.Entry) bool {
+			set.Each("t", func(e part.Entry) bool {
 				if compare(&e, want[n]) != 0 || e.Value[0] != want[n].Value[0] || set.Rank("t", e.Key) != n+1 {
 					t.Fatalf("round %d: %v has rank %d; want %v, %d", round, e, set.Rank("t", e.Key), want[n], n+1)
 				}
@@ -52,7 +52,7 @@ func TestASetAndItsCopyEqualASortedMap(t *testing.T) {
 			}
 		}
 	}
-	s.Each("t", func(e game.Entry) bool { s.Delete("t", e.Key); return true })
+	s.Each("t", func(e part.Entry) bool { s.Delete("t", e.Key); return true })
 	if s.Bytes() != 0 {
 		t.Errorf("%d bytes are left after deleting each entry", s.Bytes())
 	}

@@ -5,20 +5,20 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 )
 
 // table keeps entries sorted: the highest score first, equal scores by key. The list is cut into pages, so that an insert moves 4 KB at most.
 // A rank is the sum of some hundred page lengths. That is as fast as a counted tree for the million entries that fit into a room.
 type table struct {
-	byKey map[string]*game.Entry
-	pages [][]*game.Entry // none is empty
+	byKey map[string]*part.Entry
+	pages [][]*part.Entry // none is empty
 }
 
 // pageSize is the number of entries at which a page is split.
 const pageSize = 512
 
-func compare(a, b *game.Entry) int {
+func compare(a, b *part.Entry) int {
 	if a.Score != b.Score {
 		return cmp.Compare(b.Score, a.Score)
 	}
@@ -26,16 +26,16 @@ func compare(a, b *game.Entry) int {
 }
 
 // search returns where e is, or where it belongs. The table must not be empty.
-func (t *table) search(e *game.Entry) (page, i int, found bool) {
-	page, _ = slices.BinarySearchFunc(t.pages[:len(t.pages)-1], e, func(p []*game.Entry, e *game.Entry) int { return compare(p[len(p)-1], e) })
+func (t *table) search(e *part.Entry) (page, i int, found bool) {
+	page, _ = slices.BinarySearchFunc(t.pages[:len(t.pages)-1], e, func(p []*part.Entry, e *part.Entry) int { return compare(p[len(p)-1], e) })
 	i, found = slices.BinarySearchFunc(t.pages[page], e, compare)
 	return page, i, found
 }
 
-func (t *table) insert(e *game.Entry) {
+func (t *table) insert(e *part.Entry) {
 	t.byKey[e.Key] = e
 	if len(t.pages) == 0 {
-		t.pages = append(t.pages, []*game.Entry{e})
+		t.pages = append(t.pages, []*part.Entry{e})
 		return
 	}
 	page, i, _ := t.search(e)
@@ -45,7 +45,7 @@ func (t *table) insert(e *game.Entry) {
 	}
 }
 
-func (t *table) remove(e *game.Entry) {
+func (t *table) remove(e *part.Entry) {
 	delete(t.byKey, e.Key)
 	page, i, _ := t.search(e)
 	p := slices.Delete(t.pages[page], i, i+1)
@@ -59,7 +59,7 @@ func (t *table) remove(e *game.Entry) {
 }
 
 // after returns the entry that follows e, or the first one if e is nil. It returns nil at the end.
-func (t *table) after(e *game.Entry) *game.Entry {
+func (t *table) after(e *part.Entry) *part.Entry {
 	if t == nil {
 		return nil
 	}

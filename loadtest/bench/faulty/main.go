@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/games"
 	"gamed/games/echo"
 	"gamed/internal/cli"
+	"gamed/internal/entity/part"
 )
 
 const (
@@ -40,21 +40,21 @@ func main() {
 		}
 		return
 	}
-	faulty := game.Game{Name: "faulty", Player: func(string) game.Player { return part{} }}
+	faulty := part.Game{Name: "faulty", Player: func(string) part.Player { return faultyPart{} }}
 	os.Exit(cli.Main(os.Args[1:], append(games.All(), faulty)...))
 }
 
-type part struct{ game.Stateless }
+type faultyPart struct{ part.Stateless }
 
-// Call implements game.Player.
-func (part) Call(c *game.Context, m *game.Message) {
+// Call implements part.Player.
+func (faultyPart) Call(c *part.Context, m *part.Message) {
 	switch m.Event {
 	case "block":
 		time.Sleep(blocksMS * time.Millisecond)
 	case "panic":
 		panic("meant")
 	}
-	c.Reply(game.EmptyMap)
+	c.Reply(part.EmptyMap)
 }
 
 // seen is what one player saw.
@@ -97,7 +97,7 @@ func (s *seen) play(ctx context.Context, c *client.Client, shift time.Duration) 
 	begin := time.Now().Add(shift)
 	for due := begin; due.Before(begin.Add(lasts)); due = due.Add(every) {
 		time.Sleep(time.Until(due))
-		if _, err := c.Call(ctx, echo.Topic, "e", game.EmptyMap); err != nil {
+		if _, err := c.Call(ctx, echo.Topic, "e", part.EmptyMap); err != nil {
 			s.failed++
 		}
 		s.took = append(s.took, time.Since(due))
@@ -110,7 +110,7 @@ func trouble(ctx context.Context, c *client.Client, event string) {
 	call := func() {
 		ctx, cancel := context.WithTimeout(ctx, 3*blocksMS*time.Millisecond)
 		defer cancel()
-		_, _ = c.Call(ctx, "faulty:", event, game.EmptyMap) // the call is meant to fail
+		_, _ = c.Call(ctx, "faulty:", event, part.EmptyMap) // the call is meant to fail
 	}
 	call()
 	for end := time.Now().Add(lasts - after); event == "panic" && time.Now().Before(end); {

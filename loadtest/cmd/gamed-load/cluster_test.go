@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/internal/config"
+	"gamed/internal/entity/part"
 	"gamed/loadtest"
 )
 
@@ -92,7 +92,7 @@ func TestRecordAndReplay(t *testing.T) {
 	}
 	defer ann.Abort()
 	for _, event := range []string{"deposit", "withdraw"} {
-		if _, err := ann.Call(t.Context(), "bank:", event, game.NewMap().Int("amount", 5)); err != nil {
+		if _, err := ann.Call(t.Context(), "bank:", event, part.NewMap().Int("amount", 5)); err != nil {
 			t.Fatal(err)
 		}
 	}

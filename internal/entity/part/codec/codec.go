@@ -160,7 +160,7 @@ func (m *compiler) compile(t reflect.Type) (*Codec, error) {
 	m.done[t] = c
 	var err error
 	switch {
-	case t.PkgPath() == "gamed/game" && t.Name() == "Payload":
+	case t.PkgPath() == "gamed/internal/entity/part" && t.Name() == "Payload":
 		c.raw()
 	case t == timeType:
 		c.time(m.use)

@@ -1,4 +1,4 @@
-package game
+package part
 
 import (
 	"cmp"
@@ -79,7 +79,7 @@ func (c *Context) Broadcast(event string, v any, options ...Option) uint64 {
 		return 0
 	}
 	c.broadcasted++
-	c.add(Effect{Kind: EffectBroadcast, Event: event, Payload: payloadOf(v)})
+	c.add(Effect{Kind: EffectBroadcast, Event: event, Payload: PayloadOf(v)})
 	return c.StreamOffset()
 }
 
@@ -92,7 +92,7 @@ func (c *Context) Send(player, event string, v any, options ...Option) {
 }
 
 func (c *Context) announce(player, event string, v any, options []Option) {
-	e := Effect{Kind: EffectAnnounce, Event: event, Payload: payloadOf(v), Address: Address{Player: player}}
+	e := Effect{Kind: EffectAnnounce, Event: event, Payload: PayloadOf(v), Address: Address{Player: player}}
 	for _, o := range options {
 		e.Class, e.Key, e.Group, e.Name = cmp.Or(o.class, e.Class), cmp.Or(o.key, e.Key), cmp.Or(o.group, e.Group), cmp.Or(o.except, e.Name)
 	}
@@ -142,3 +142,9 @@ func (c *Context) Every(d time.Duration) {
 	}
 	c.add(Effect{Kind: EffectEvery, After: d})
 }
+
+// InviteEvent is the event of the message that game.RoomContext.Invite sends. The player's entity pushes it to the client.
+const InviteEvent = ".invited"
+
+// Close (room part) deletes the room right after this handler.
+func (c *Context) Close() { c.add(Effect{Kind: EffectClose}) }

@@ -1,4 +1,4 @@
-package game
+package part
 
 import (
 	"errors"
@@ -18,7 +18,7 @@ type Context struct {
 	Roster      Roster // rooms: the members
 	out         Outcome
 	broadcasted uint64
-	typed       typedContext
+	Typed       any // belongs to package game, which keeps its own contexts here between messages
 }
 
 // Frame is the runtime's part of a Context: what the server knows about the message that is being handled. Only runtimes use it.
@@ -121,7 +121,7 @@ func (c *Context) Command() string {
 // Reply answers the message. v is a [Payload], a [*Map], or anything msgpack can encode (by reflection: not for hot paths).
 // Only the first answer counts.
 func (c *Context) Reply(v any) {
-	c.ReplyPayload(payloadOf(v))
+	c.ReplyPayload(PayloadOf(v))
 }
 
 // ReplyPayload answers with p as it is, without allocating. p may be the message's own payload.
@@ -166,7 +166,7 @@ func (c *Context) Defer() ReplyTo {
 
 // ReplyTo answers a deferred message.
 func (c *Context) ReplyTo(to ReplyTo, v any) {
-	c.add(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: protocol.CodeOK, Payload: payloadOf(v)}})
+	c.add(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: protocol.CodeOK, Payload: PayloadOf(v)}})
 }
 
 // FailTo fails a deferred message.
@@ -201,7 +201,7 @@ func (c *Context) Durable() { c.out.Changed, c.out.Durable = true, true }
 
 // Push (player part) sends an event to the player's own client, on topic "".
 func (c *Context) Push(event string, v any) {
-	c.add(Effect{Kind: EffectPush, Event: event, Payload: payloadOf(v)})
+	c.add(Effect{Kind: EffectPush, Event: event, Payload: PayloadOf(v)})
 }
 
 // Where returns the name of the node that owns the entity of an address, or "" when no node has it now. here reports whether it is this
@@ -216,12 +216,12 @@ func (c *Context) Find(player, tag string) { c.Call(Address{Player: player}, "fi
 // Call calls another part, at most once. The answer comes to Answered with the tag, within CallTimeout. If this handler serves a call
 // itself, the new call waits no longer than that call's caller does. So no handler runs for a caller that has given up.
 func (c *Context) Call(to Address, event string, v any, tag string) {
-	c.add(Effect{Kind: EffectCall, Address: to, Event: event, Payload: payloadOf(v), Name: tag})
+	c.add(Effect{Kind: EffectCall, Address: to, Event: event, Payload: PayloadOf(v), Name: tag})
 }
 
 // Cast sends a message to another part, at most once, without an answer.
 func (c *Context) Cast(to Address, event string, v any) {
-	c.add(Effect{Kind: EffectCast, Address: to, Event: event, Payload: payloadOf(v)})
+	c.add(Effect{Kind: EffectCast, Address: to, Event: event, Payload: PayloadOf(v)})
 }
 
 // Limits of Deliver.
@@ -261,7 +261,7 @@ func (c *Context) Deliver(to Address, event string, v any) { c.DeliverFor(c.Comm
 // is for, for example "prize of run 7". It must be the same text whenever the handler runs again for the same reason. So never put a
 // clock or a random number into it.
 func (c *Context) DeliverFor(cause string, to Address, event string, v any) {
-	p := payloadOf(v)
+	p := PayloadOf(v)
 	if len(p) > MaxDelivery {
 		panic(fmt.Sprintf("game: Deliver of %s: %d bytes, the limit is %d", event, len(p), MaxDelivery))
 	}
@@ -272,7 +272,7 @@ func (c *Context) DeliverFor(cause string, to Address, event string, v any) {
 // Notify (room part) sends an event to the player parts of all members, not to their clients. It has no order relative to the pushes of
 // Broadcast. A Collect after Notify includes everything that the player parts did when they got the event.
 func (c *Context) Notify(event string, v any) {
-	c.add(Effect{Kind: EffectNotify, Event: event, Payload: payloadOf(v)})
+	c.add(Effect{Kind: EffectNotify, Event: event, Payload: PayloadOf(v)})
 }
 
 // Tally (player part) adds n to a counter of the topic's round. slot is 0 to TallySlots-1. It returns false when the round is already
@@ -323,7 +323,7 @@ func (c *Context) Go(task string, arg any, tag string) error {
 	if err := c.Tasks.Room(c.Me.Topic, task); err != nil {
 		return err
 	}
-	p := payloadOf(arg)
+	p := PayloadOf(arg)
 	if len(p) > MaxTaskArg {
 		return ErrTaskArg
 	}

@@ -1,4 +1,4 @@
-package game
+package part
 
 import (
 	"errors"
@@ -8,7 +8,7 @@ import (
 
 	"github.com/vmihailenco/msgpack/v5"
 
-	"gamed/game/internal/codec"
+	"gamed/internal/entity/part/codec"
 	"gamed/protocol"
 )
 
@@ -327,7 +327,8 @@ func Encode(v any) Payload {
 	return b
 }
 
-func payloadOf(v any) Payload {
+// PayloadOf is Encode, but takes a Payload or a *Map as it is, and makes an empty map of nil.
+func PayloadOf(v any) Payload {
 	switch v := v.(type) {
 	case Payload:
 		return v

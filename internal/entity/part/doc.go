@@ -1,0 +1,8 @@
+// Package part is the contract between the runtime and a game's code. The runtime gives a part a [Context] and a [Message]. The part
+// records what it wants in the context's [Outcome], and the runtime carries that out after the handler has returned.
+//
+// Authors do not see this package. Package game builds parts from their typed functions. Tests of the runtime implement [Player] and
+// [Room] by hand.
+//
+// Nothing here blocks, and nothing is safe for concurrent use: a worker owns its Context.
+package part

@@ -1,0 +1,27 @@
+package part
+
+// MaxEntryBytes limits all tables and boards of one room together. An entry counts with its key, its value, the table's name and 16 bytes. A
+// handler that passes the limit is undone, and its caller gets invalid.
+const MaxEntryBytes = 32 << 20
+
+// Entry is one row of a table or board.
+type Entry struct {
+	Key   string
+	Score int64
+	Value []byte // nobody may change these bytes
+}
+
+// Entries is the keyed state of a room, on which game.Table and game.Board are built. The server saves each entry by itself, and undoes the changes
+// of a handler that fails. The name of a table must not contain NUL, nor begin with a dot.
+type Entries interface {
+	Get(table, key string) (Entry, bool)
+	Put(table string, e Entry)
+	Delete(table, key string)
+	Len(table string) int
+	// Each calls f until it returns false: with the highest score first, and with equal scores in the order of their keys.
+	Each(table string, f func(Entry) bool)
+	// Rank is the place of a key in that order, from 1. It is 0 if there is no such entry.
+	Rank(table, key string) int
+	// Bytes is the size of all tables; see MaxEntryBytes.
+	Bytes() int
+}

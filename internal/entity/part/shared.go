@@ -1,0 +1,22 @@
+package part
+
+import "sync/atomic"
+
+// Shares has the values that rooms have shared with this node.
+type Shares interface {
+	// Shared returns the last value of a topic's room; nil: there is none.
+	Shared(topic string) *SharedValue
+}
+
+// SharedValue is one value of [Context.Share] on one node. All workers read it at the same time.
+type SharedValue struct {
+	Payload Payload             // nobody may change these bytes
+	Decoded atomic.Pointer[any] // the value as the last reader decoded it
+}
+
+// Share (room part) sends a value to each node that runs a member's player part, once per node. It replaces the value before, and has the
+// limits of a push. A show with a million players shares its question this way, instead of sending a million messages.
+func (c *Context) Share(v any) {
+	c.Changed() // the value is part of the room's state
+	c.add(Effect{Kind: EffectShare, Event: "Share", Payload: PayloadOf(v)})
+}
