@@ -41,7 +41,7 @@ test: ## all tests but the container test
 # Without the simulations: most use a single goroutine, so they have no races. Those of whole clusters in one synctest bubble crashed the
 # race detector's runtime (Go 1.26.8). The packages agreement and placement start no goroutine.
 race: ## the same under the race detector (needs gcc), without the simulations and the tests that only watch other processes
-	CGO_ENABLED=1 go test -p 4 -race -short -skip '^TestSim' $(filter-out %/loadtest %/gamed-load %/faults %/hostile %/console %/arch %/conformance %/agreement %/placement,$(PACKAGES))
+	CGO_ENABLED=1 go test -p 4 -race -short -skip '^TestSim' $(filter-out %/scenario %/gamed-load %/faults %/hostile %/console %/arch %/conformance %/agreement %/placement,$(PACKAGES))
 
 seeds: ## the simulations that take seeds, GAMED_SIM_SEEDS of them
 	go test -count=1 -timeout 0 -run Sim ./test/sim ./internal/replica ./internal/cluster/agreement
@@ -52,7 +52,7 @@ sim: ## the simulations (tests named Sim…), run anew; a failure prints its see
 faults: ## kills, splits, pauses, drains of real processes, in full; needs root, iproute2, nftables
 	go test -count=1 -v -timeout 60m ./test/faults -faults.all
 	go test -count=1 -v -timeout 30m ./test/hostile -hostile.all
-	go test -count=1 -v -timeout 30m ./loadtest -loadtest.long
+	go test -count=1 -v -timeout 30m ./loadtest/scenario -loadtest.long
 
 soak: ## MINUTES (10) of faults under load, two at a time, POLICY available or quorum; prints its seed and timeline
 	go test -count=1 -v -timeout 0 ./test/faults -run '^TestSoak$$' -minutes $(MINUTES) -policy $(POLICY)

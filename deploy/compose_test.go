@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"gamed/loadtest/cluster"
 )
 
 // maxImage is the largest allowed size of the container image, in bytes.
@@ -193,24 +195,12 @@ func (s *stack) health(n int, want string) error {
 	return err
 }
 
-// await calls f five times per second until it returns no error, at most for limit.
+// await calls f until it returns no error, at most for limit.
 func (s *stack) await(limit time.Duration, what string, f func() error) {
 	s.t.Helper()
-	deadline := time.NewTimer(limit)
-	defer deadline.Stop()
-	tick := time.NewTicker(200 * time.Millisecond)
-	defer tick.Stop()
 	begin := time.Now()
-	for {
-		err := f()
-		if err == nil {
-			s.t.Logf("%s after %v", what, time.Since(begin).Round(100*time.Millisecond))
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			s.t.Fatalf("not %s within %v: %v", what, limit, err)
-		}
+	if err := cluster.Poll(s.t.Context(), limit, f); err != nil {
+		s.t.Fatalf("not %s within %v: %v", what, limit, err)
 	}
+	s.t.Logf("%s after %v", what, time.Since(begin).Round(100*time.Millisecond))
 }

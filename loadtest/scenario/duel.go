@@ -9,17 +9,19 @@ import (
 	"gamed/client"
 	"gamed/games/duel"
 	"gamed/internal/entity/part"
-	"gamed/loadtest"
-	"gamed/loadtest/measure"
+	"gamed/loadtest/check"
+	"gamed/loadtest/cluster"
+	"gamed/loadtest/report"
+	"gamed/loadtest/report/measure"
 )
 
 // Duel lets players find matches and run around. Each move must count once, nobody may see an enemy, and every match must still tick at the end.
 func Duel() Scenario {
 	return Scenario{
 		Name: "duel", Short: "Matches of ten at 20 ticks a second: the time from a tick to the players", Players: 200, Stages: "15s:400",
-		Play: func(ctx context.Context, s loadtest.Site) (*loadtest.Report, error) {
+		Play: func(ctx context.Context, s Site) (*report.Report, error) {
 			d := &duels{fighters: make([]fighter, max(s.Players, 0)), delays: measure.NewHistogram(), isLocal: s.Nodes != nil}
-			r, err := loadtest.Crowd(ctx, "duel", s, loadtest.Moves{Enter: d.enter, Turn: d.move, Push: d.push, After: d.after})
+			r, err := Crowd(ctx, "duel", s, Moves{Enter: d.enter, Turn: d.move, Push: d.push, After: d.after})
 			if err == nil {
 				r.Ticks = new(d.delays.Latency())
 			}
@@ -42,7 +44,7 @@ type fighter struct {
 	ticks         atomic.Int64
 }
 
-func (d *duels) enter(ctx context.Context, v *loadtest.Visitor) error {
+func (d *duels) enter(ctx context.Context, v *Visitor) error {
 	var found struct{ Topic, Team string }
 	if err := callInto(ctx, v, duel.Lobby, "find", nil, &found); err != nil {
 		return err
@@ -56,25 +58,25 @@ func (d *duels) enter(ctx context.Context, v *loadtest.Visitor) error {
 	return err
 }
 
-func (d *duels) move(ctx context.Context, v *loadtest.Visitor) error {
+func (d *duels) move(ctx context.Context, v *Visitor) error {
 	d.isPlaying.Store(true)
 	f := &d.fighters[v.Number]
 	var got struct{ Moves int64 }
 	if err := callInto(ctx, v, f.topic, "move", part.NewMap().Int("dx", v.Random.Int64N(3)-1).Int("dy", v.Random.Int64N(3)-1), &got); err != nil {
-		if code, ok := client.CodeOf(err); ok && !loadtest.IsError(string(code)) {
-			v.Wrong(loadtest.CallRefused, "move: %v", err)
+		if code, ok := client.CodeOf(err); ok && !report.IsError(string(code)) {
+			v.Wrong(check.CallRefused, "move: %v", err)
 		}
 		f.unsure++
 		return err
 	}
 	if got.Moves <= f.moves || got.Moves > f.moves+f.unsure+1 {
-		v.Wrong(loadtest.ReplyWrong, "move %d was counted as %d", f.moves+1, got.Moves)
+		v.Wrong(check.ReplyWrong, "move %d was counted as %d", f.moves+1, got.Moves)
 	}
 	f.moves, f.unsure = got.Moves, 0
 	return nil
 }
 
-func (d *duels) push(v *loadtest.Visitor, p client.Push) {
+func (d *duels) push(v *Visitor, p client.Push) {
 	if p.Event != "tick" {
 		return
 	}
@@ -90,25 +92,25 @@ func (d *duels) push(v *loadtest.Visitor, p client.Push) {
 	}
 	var tick duel.Tick
 	if err := p.Payload.Decode(&tick); err != nil {
-		v.Wrong(loadtest.EventWrong, "tick: %v", err)
+		v.Wrong(check.EventWrong, "tick: %v", err)
 	}
 	mine, hasTeam := d.teams.Load(v.Name)
 	for _, mate := range tick.Mates {
 		if team, ok := d.teams.Load(mate.Name); ok && hasTeam && team != mine {
-			v.Wrong(loadtest.EventWrong, "is in %v and sees %s of %v", mine, mate.Name, team)
+			v.Wrong(check.EventWrong, "is in %v and sees %s of %v", mine, mate.Name, team)
 		}
 	}
 }
 
-func (d *duels) after(ctx context.Context, all []*loadtest.Visitor) {
+func (d *duels) after(ctx context.Context, all []*Visitor) {
 	d.isPlaying.Store(false)
 	for i := range d.fighters {
 		d.fighters[i].ticks.Store(0)
 	}
 	end := time.Now().Add(settleFor)
 	for _, v := range all {
-		if f := &d.fighters[v.Number]; !await(ctx, end, func() bool { return f.ticks.Load() > 1 }) {
-			v.Wrong(loadtest.Stalled, "gets no ticks of %s any more", f.topic)
+		if f := &d.fighters[v.Number]; !cluster.Within(ctx, time.Until(end), func() bool { return f.ticks.Load() > 1 }) {
+			v.Wrong(check.Stalled, "gets no ticks of %s any more", f.topic)
 		}
 	}
 }
@@ -116,18 +118,7 @@ func (d *duels) after(ctx context.Context, all []*loadtest.Visitor) {
 // settleFor is how long the end of a scenario waits for what is still on its way.
 const settleFor = 20 * time.Second
 
-// await reports whether a condition became true before the end.
-func await(ctx context.Context, end time.Time, isTrue func() bool) bool {
-	for !isTrue() {
-		if ctx.Err() != nil || time.Now().After(end) {
-			return false
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
-	return true
-}
-
-func callInto(ctx context.Context, v *loadtest.Visitor, topic, event string, payload, answer any) error {
+func callInto(ctx context.Context, v *Visitor, topic, event string, payload, answer any) error {
 	p, err := v.Call(ctx, topic, event, payload)
 	if err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"gamed/games/odds"
-	"gamed/loadtest"
+	"gamed/loadtest/check"
 )
 
 const matches = 12 // enough that each node of a small cluster has some
@@ -28,12 +28,12 @@ func newFeed() *feed {
 }
 
 // start runs the feed through the first player who calls it. It returns when all matches exist.
-func (f *feed) start(ctx context.Context, v *loadtest.Visitor) {
+func (f *feed) start(ctx context.Context, v *Visitor) {
 	f.kickOff.Do(func() {
 		begun := make(chan struct{})
 		f.running.Go(func() {
 			if err := f.write(ctx, v, sync.OnceFunc(func() { close(begun) })); err != nil && ctx.Err() == nil {
-				v.Wrong(loadtest.Stalled, "the feed: %v", err)
+				v.Wrong(check.Stalled, "the feed: %v", err)
 			}
 		})
 		<-begun
@@ -43,7 +43,7 @@ func (f *feed) start(ctx context.Context, v *loadtest.Visitor) {
 func (f *feed) match(n int) string { return f.run + "-" + strconv.Itoa(n%matches) }
 
 // write opens an ingest port and writes to it until the whistle. It calls begun when all matches exist.
-func (f *feed) write(ctx context.Context, v *loadtest.Visitor, begun func()) error {
+func (f *feed) write(ctx context.Context, v *Visitor, begun func()) error {
 	defer begun()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -3,7 +3,7 @@ package scenario
 import (
 	"context"
 
-	"gamed/loadtest"
+	"gamed/loadtest/report"
 )
 
 // Idle lets players log in and stay silent: only heartbeats keep their connections open. At the end all must still have their sessions. Use
@@ -11,8 +11,8 @@ import (
 func Idle() Scenario {
 	return Scenario{
 		Name: "idle", Short: "Players who are connected and say nothing: all keep their sessions", Players: 5000, Stages: "30s:0",
-		Play: func(ctx context.Context, s loadtest.Site) (*loadtest.Report, error) {
-			return loadtest.Crowd(ctx, "idle", s, loadtest.Moves{})
+		Play: func(ctx context.Context, s Site) (*report.Report, error) {
+			return Crowd(ctx, "idle", s, Moves{})
 		},
 	}
 }

@@ -8,7 +8,9 @@ import (
 
 	"gamed/client"
 	"gamed/games/odds"
-	"gamed/loadtest"
+	"gamed/loadtest/check"
+	"gamed/loadtest/cluster"
+	"gamed/loadtest/report"
 )
 
 // Odds feeds matches through an ingest port while players bet. Each bet must get one verdict, and each player must end with exactly the chips
@@ -16,12 +18,12 @@ import (
 func Odds() Scenario {
 	return Scenario{
 		Name: "odds", Short: "Live betting on a feed: every verdict and every payment must be exact", Players: 200, Stages: "15s:400",
-		Play: func(ctx context.Context, s loadtest.Site) (*loadtest.Report, error) {
+		Play: func(ctx context.Context, s Site) (*report.Report, error) {
 			b := &betting{punters: make([]punter, max(s.Players, 0)), feed: newFeed()}
 			defer b.feed.running.Wait()
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
-			return loadtest.Crowd(ctx, "odds", s, loadtest.Moves{Enter: b.enter, Turn: b.bet, Push: b.push, After: b.after})
+			return Crowd(ctx, "odds", s, Moves{Enter: b.enter, Turn: b.bet, Push: b.push, After: b.after})
 		},
 	}
 }
@@ -41,7 +43,7 @@ type punter struct {
 	isUnsure bool          // a bet got no answer
 }
 
-func (b *betting) enter(ctx context.Context, v *loadtest.Visitor) error {
+func (b *betting) enter(ctx context.Context, v *Visitor) error {
 	b.feed.start(ctx, v)
 	p := &b.punters[v.Number]
 	p.gains, p.stands = map[int]int64{}, map[int]bool{}
@@ -52,7 +54,7 @@ func (b *betting) enter(ctx context.Context, v *loadtest.Visitor) error {
 	return err
 }
 
-func (b *betting) push(v *loadtest.Visitor, push client.Push) {
+func (b *betting) push(v *Visitor, push client.Push) {
 	p := &b.punters[v.Number]
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -64,16 +66,16 @@ func (b *betting) push(v *loadtest.Visitor, push client.Push) {
 		var verdict odds.Verdict
 		err = push.Payload.Decode(&verdict)
 		if _, twice := p.stands[verdict.Bet]; twice {
-			v.Wrong(loadtest.VerdictDoubled, "bet %d", verdict.Bet)
+			v.Wrong(check.VerdictDoubled, "bet %d", verdict.Bet)
 		}
 		p.stands[verdict.Bet] = verdict.Refused == ""
 	}
 	if err != nil {
-		v.Wrong(loadtest.EventWrong, "%s: %v", push.Event, err)
+		v.Wrong(check.EventWrong, "%s: %v", push.Event, err)
 	}
 }
 
-func (b *betting) bet(ctx context.Context, v *loadtest.Visitor) error {
+func (b *betting) bet(ctx context.Context, v *Visitor) error {
 	p := &b.punters[v.Number]
 	p.mu.Lock()
 	q := p.quote
@@ -87,29 +89,29 @@ func (b *betting) bet(ctx context.Context, v *loadtest.Visitor) error {
 		if p.gains[receipt.Bet] = -stake; bet.Outcome == 0 {
 			p.gains[receipt.Bet] += stake * q.Odds[0] / 100
 		}
-	} else if code, ok := client.CodeOf(err); !ok || loadtest.IsError(string(code)) {
+	} else if code, ok := client.CodeOf(err); !ok || report.IsError(string(code)) {
 		p.isUnsure = true
 	}
 	return err
 }
 
-func (b *betting) after(ctx context.Context, all []*loadtest.Visitor) {
+func (b *betting) after(ctx context.Context, all []*Visitor) {
 	close(b.feed.whistle)
 	end := time.Now().Add(settleFor)
 	for _, v := range all {
-		var kind loadtest.Kind
+		var kind check.Kind
 		var fault string
-		if v.Client != nil && !await(ctx, end, func() bool { kind, fault = b.audit(ctx, v); return fault == "" }) {
+		if v.Client != nil && !cluster.Within(ctx, time.Until(end), func() bool { kind, fault = b.audit(ctx, v); return fault == "" }) {
 			v.Wrong(kind, "%s", fault)
 		}
 	}
 }
 
 // audit says what is wrong with a player's slip; "": nothing.
-func (b *betting) audit(ctx context.Context, v *loadtest.Visitor) (loadtest.Kind, string) {
+func (b *betting) audit(ctx context.Context, v *Visitor) (check.Kind, string) {
 	var slip struct{ Chips int64 }
 	if err := callInto(ctx, v, "odds:"+b.feed.match(v.Number), "slip", nil, &slip); err != nil {
-		return loadtest.CallUnanswered, err.Error()
+		return check.CallUnanswered, err.Error()
 	}
 	p := &b.punters[v.Number]
 	p.mu.Lock()
@@ -117,19 +119,19 @@ func (b *betting) audit(ctx context.Context, v *loadtest.Visitor) (loadtest.Kind
 	want := int64(odds.Chips)
 	for bet, gain := range p.gains {
 		if stands, ok := p.stands[bet]; !ok {
-			return loadtest.VerdictLost, fmt.Sprintf("bet %d has no verdict", bet)
+			return check.VerdictLost, fmt.Sprintf("bet %d has no verdict", bet)
 		} else if stands {
 			want += gain
 		}
 	}
 	switch chips := fmt.Sprintf("has %d chips, want %d", slip.Chips, want); {
 	case !p.quote.IsOver || p.quote.Goals != [2]int{1, 0}:
-		return loadtest.EventWrong, fmt.Sprintf("the match ended 1:0, but the last odds are %+v", p.quote)
+		return check.EventWrong, fmt.Sprintf("the match ended 1:0, but the last odds are %+v", p.quote)
 	case p.isUnsure || slip.Chips == want:
 		return 0, ""
 	case slip.Chips < want:
-		return loadtest.MoneyLost, chips
+		return check.MoneyLost, chips
 	default:
-		return loadtest.MoneyExtra, chips
+		return check.MoneyExtra, chips
 	}
 }

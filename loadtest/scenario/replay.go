@@ -10,9 +10,10 @@ import (
 
 	"gamed/client"
 	"gamed/internal/entity/part"
-	"gamed/loadtest"
-	"gamed/loadtest/measure"
-	"gamed/loadtest/recording"
+	"gamed/loadtest/check"
+	"gamed/loadtest/report"
+	"gamed/loadtest/report/measure"
+	"gamed/loadtest/scenario/recording"
 	"gamed/protocol"
 )
 
@@ -35,15 +36,15 @@ func Replay() Scenario {
 			sessions, err = recording.ReadFile(file)
 			return len(sessions), err
 		},
-		Play: func(ctx context.Context, s loadtest.Site) (*loadtest.Report, error) {
+		Play: func(ctx context.Context, s Site) (*report.Report, error) {
 			due := func(c recording.Call) time.Duration { return time.Duration(c.AtMS / speed * float64(time.Millisecond)) }
 			length := time.Millisecond
 			for _, calls := range sessions {
 				length = max(length, due(calls[len(calls)-1]))
 			}
 			s.Load.Stages = measure.Stages{{For: length + spread}}
-			return loadtest.Crowd(ctx, "replay", s, loadtest.Moves{
-				Script: func(ctx context.Context, v *loadtest.Visitor) {
+			return Crowd(ctx, "replay", s, Moves{
+				Script: func(ctx context.Context, v *Visitor) {
 					begin := time.Duration(v.Random.Int64N(int64(spread) + 1))
 					for _, c := range sessions[(s.First()+v.Number)%len(sessions)] {
 						if !v.At(ctx, begin+due(c), func() error { return repeat(ctx, v, c) }) {
@@ -57,7 +58,7 @@ func Replay() Scenario {
 }
 
 // repeat makes a recorded call, and compares the status of the answer if the file names one.
-func repeat(ctx context.Context, v *loadtest.Visitor, c recording.Call) error {
+func repeat(ctx context.Context, v *Visitor, c recording.Call) error {
 	payload, err := protocol.AppendFromJSON(nil, []byte(strings.ReplaceAll(string(c.Payload), "$player", v.Name)))
 	if err != nil {
 		return err
@@ -71,8 +72,8 @@ func repeat(ctx context.Context, v *loadtest.Visitor, c recording.Call) error {
 	if err != nil {
 		got, known = client.CodeOf(err)
 	}
-	if known && !loadtest.IsError(string(got)) && c.Expect != "" && c.Expect != string(got) {
-		v.Wrong(loadtest.ReplyWrong, "%s %s at %v ms: got %s, want %s", topic, c.Event, c.AtMS, got, c.Expect)
+	if known && !report.IsError(string(got)) && c.Expect != "" && c.Expect != string(got) {
+		v.Wrong(check.ReplyWrong, "%s %s at %v ms: got %s, want %s", topic, c.Event, c.AtMS, got, c.Expect)
 	}
 	return err
 }

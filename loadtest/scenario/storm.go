@@ -3,7 +3,7 @@ package scenario
 import (
 	"context"
 
-	"gamed/loadtest"
+	"gamed/loadtest/report"
 )
 
 // ConnectStorm lets players log in at the rate of --stages. When all are in, all connections break at the same moment, and everybody
@@ -11,10 +11,10 @@ import (
 func ConnectStorm() Scenario {
 	return Scenario{
 		Name: "connect-storm", Short: "Logins at a fixed rate, then all connections break at once and everybody resumes", Players: 2000, Stages: "5s:500",
-		Play: func(ctx context.Context, s loadtest.Site) (*loadtest.Report, error) {
-			return loadtest.Crowd(ctx, "connect-storm", s, loadtest.Moves{
+		Play: func(ctx context.Context, s Site) (*report.Report, error) {
+			return Crowd(ctx, "connect-storm", s, Moves{
 				Arrive: true,
-				After: func(_ context.Context, all []*loadtest.Visitor) {
+				After: func(_ context.Context, all []*Visitor) {
 					for _, v := range all {
 						v.Break()
 					}

@@ -14,7 +14,8 @@ import (
 
 	"gamed/client"
 	"gamed/internal/entity/part"
-	"gamed/loadtest"
+	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
 )
 
 const (
@@ -144,24 +145,16 @@ func TestChaos(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts three nodes")
 	}
-	file, err := loadtest.Build(t.Context(), t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	nodes, err := loadtest.StartNodes(t.Context(), loadtest.NodesOptions{Binary: file, Count: -1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { nodes.Close() })
+	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: -1})
 	var bad atomic.Bool
 	var cuts atomic.Int64
 	var addresses []string
-	names := loadtest.HostNames(3)
+	names := cluster.HostNames(3)
 	for i, name := range names {
 		r := newRelay(t, &bad, &cuts, func(ctx context.Context) (net.Conn, error) { return nodes.Dial(ctx, name) })
 		addresses = append(addresses, r.Addr().String())
 		// Players learn only the relays' addresses, so the test can cut every connection.
-		if err := nodes.Start(t.Context(), name, loadtest.Extra{Args: []string{"--advertise-players", addresses[i]}}); err != nil {
+		if err := nodes.Start(t.Context(), name, cluster.Extra{Args: []string{"--advertise-players", addresses[i]}}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -3,6 +3,7 @@ package console
 import (
 	"bufio"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -18,6 +19,7 @@ import (
 	"gamed/games"
 	"gamed/internal/config"
 	"gamed/internal/node"
+	"gamed/loadtest/cluster"
 )
 
 var screenshots = flag.String("screenshots", "", "write pictures of every state to this `FOLDER`")
@@ -91,17 +93,19 @@ func run(ctx context.Context, t *testing.T, steps ...chromedp.Action[chromedp.Vo
 // await polls a JavaScript expression until it is true, and returns how long that took.
 func await(ctx context.Context, t *testing.T, limit time.Duration, what, expression string) time.Duration {
 	t.Helper()
-	for begun := time.Now(); ; {
+	begun := time.Now()
+	err := cluster.Poll(ctx, limit, func() error {
 		ok, err := chromedp.Run(ctx, chromedp.Evaluate[bool]("!!("+expression+")"))
-		if ok && err == nil {
-			return time.Since(begun)
+		if err == nil && !ok {
+			return errors.New("it is false")
 		}
-		if time.Since(begun) > limit {
-			page, _ := chromedp.Run(ctx, chromedp.Evaluate[string]("document.body.innerText.slice(0, 1500)"))
-			t.Fatalf("waited %v for %s (%v); the page says:\n%s", limit, what, err, page)
-		}
-		time.Sleep(50 * time.Millisecond)
+		return err
+	})
+	if err != nil {
+		page, _ := chromedp.Run(ctx, chromedp.Evaluate[string]("document.body.innerText.slice(0, 1500)"))
+		t.Fatalf("waited %v for %s (%v); the page says:\n%s", limit, what, err, page)
 	}
+	return time.Since(begun)
 }
 
 // look checks the layout at the width of a phone and of a desktop, in light and dark colours. It takes pictures if the flag asks for

@@ -10,7 +10,8 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/entity/part"
 	"gamed/internal/shard"
-	"gamed/loadtest"
+	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
 )
 
 // TestBlockedHandlerHoldsUpItsWorkerOnly blocks a handler on node b, which has two workers. Everything else must continue:
@@ -35,7 +36,7 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 	}
 	bad, free := w.watcher(on("bad", "b", 0), "a"), w.watcher(on("free", "b", 1), "a")
 	go func() { _, _ = bad.Call(t.Context(), "tower:", "block", part.NewMap().Int("ms", 90_000)) }() // fails when b ends
-	eventually(t, 5*time.Second, "b's worker to be stuck", func() bool {
+	testkit.Await(t, "b's worker is stuck", func() bool {
 		var tree admin.Supervision
 		err := w.nodes.Get(t.Context(), "b", "/api/v1/supervision?node=b", &tree)
 		return err == nil && strings.Contains(fmt.Sprintf("%+v", tree), "stuck")
@@ -54,10 +55,10 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 	q.ask()
 	q.answer()
 	q.result()
-	if err := w.nodes.Start(t.Context(), "d", loadtest.Extra{}); err != nil {
+	if err := w.nodes.Start(t.Context(), "d", cluster.Extra{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.nodes.Await(t.Context(), 10*time.Second, func(s []loadtest.Sight) error {
+	if _, err := w.nodes.Await(t.Context(), 10*time.Second, func(s []cluster.Sight) error {
 		for _, o := range s[0].Owner {
 			if o == "d" {
 				return nil
@@ -87,19 +88,8 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 // towerOnLoopback is tower on loopback, without network namespaces.
 func towerOnLoopback(t *testing.T, count int, args ...string) *world {
 	t.Helper()
-	w := run(t, count, loadtest.NodesOptions{Binary: itself(t), Args: args})
-	w.filled()
+	w := run(t, count, cluster.NodesOptions{Binary: itself(t), Args: args})
 	return w
-}
-
-// eventually waits until a condition holds.
-func eventually(t *testing.T, limit time.Duration, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(limit); !ok(); {
-		if time.Now().After(end) || !until(t.Context(), 20*time.Millisecond) {
-			t.Fatalf("waited %v for %s", limit, what)
-		}
-	}
 }
 
 // TestPoisonousCommand blocks a handler for good. After 30 s the node must end with exit code 1, and the copy must serve the player

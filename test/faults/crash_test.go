@@ -7,39 +7,55 @@ import (
 	"testing"
 	"time"
 
-	"gamed/loadtest"
+	"gamed/internal/shard"
+	"gamed/loadtest/cluster"
+	"gamed/loadtest/scenario"
+	"gamed/test/testkit"
 )
 
 // TestKill kills one of five nodes with 500 players, five times. Its players must be served again within 0.2 s at p99, and accounts must
-// stay exact. The short form has one kill, and only the wide limits of loadtest.JudgeBank.
+// stay exact. The short form has one kill, and allows 5 s.
 func TestKill(t *testing.T) {
 	timed(t)
-	w := alone(t, 5, 0, loadtest.NodesOptions{})
-	o := loadtest.BankOptions{Nodes: w.nodes, Players: 300, Pause: slow, Duration: 5 * time.Second, Kills: 1, Seed: *seed}
+	w := alone(t, 5, 0, cluster.NodesOptions{})
+	players, kills := 300, 1
 	if *full {
-		o.Players, o.Kills = 500, 5
-		o.Break = -1 // only the kills may make players wait
+		players, kills = 500, 5
 	}
-	r, err := loadtest.Bank(t.Context(), o)
-	if err != nil {
-		t.Fatal(err)
+	type kill struct {
+		at     time.Time
+		before cluster.Sight
+		node   string
 	}
-	if !r.OK || r.Recovery == nil || r.Recovery.Count == 0 {
-		t.Fatalf("%+v", r)
-	}
-	// r.Recovery includes a player's own pause before the next deposit, so the test takes the duration of the calls instead.
+	var killed []kill
+	r, err := scenario.PlayBank(t.Context(), w.site(players, slow, func(ctx context.Context) error {
+		for _, i := range random(t, 0).Perm(5)[:kills] {
+			cluster.Sleep(ctx, time.Second)
+			k := kill{node: w.nodes.Names()[i], before: w.nodes.Look(ctx, "a")[0]}
+			var err error
+			k.at, err = w.nodes.Kill(k.node)
+			killed = append(killed, k)
+			cluster.Sleep(ctx, 2*time.Second)
+			if err = errors.Join(err, k.before.Err, w.powerOn(k.node)); err != nil {
+				return err
+			}
+		}
+		return nil
+	}), 0)
+	testkit.Exact(t, r, err)
 	var waits []time.Duration
-	for _, kill := range r.Killed {
-		for _, s := range r.Savers {
-			waits = append(waits, s.Stall(kill.At, kill.At.Add(time.Second)))
+	for _, k := range killed {
+		for _, s := range r.Savers { // the players of other nodes must not improve the percentile
+			if k.before.Owner[shard.PartitionOf(playerKey(s.Name))] == k.node || s.NodeAt(k.at) == k.node {
+				waits = append(waits, s.Stall(k.at, k.at.Add(time.Second)))
+			}
 		}
 	}
 	slices.Sort(waits)
-	waits = waits[len(waits)-int(r.Recovery.Count):] // the players of other nodes must not improve the percentile
 	p99 := waits[len(waits)*99/100]
 	t.Logf("the longest call of %d players after a kill: p99 %v, max %v", len(waits), p99, slices.Max(waits))
-	if *full && p99 > 200*time.Millisecond {
-		t.Error("want at most 0.2 s at p99")
+	if limit := length(5*time.Second, 200*time.Millisecond); p99 > limit {
+		t.Errorf("want at most %v at p99", limit)
 	}
 }
 
@@ -47,9 +63,8 @@ func TestKill(t *testing.T) {
 // accounts. With --copies 2 every account must stay exact.
 func TestTwoCopiesSurviveTwoKills(t *testing.T) {
 	t.Parallel()
-	w := run(t, 4, loadtest.NodesOptions{Args: []string{"--copies", "2"}})
-	w.filled()
-	w.under(load{savers: 60, pause: 100 * time.Millisecond, rooms: -1}, func(ctx context.Context) error {
+	w := run(t, 4, cluster.NodesOptions{Args: []string{"--copies", "2"}})
+	w.under(load{savers: 60, pause: 100 * time.Millisecond, silent: true}, func(ctx context.Context) error {
 		// Both stand still first. Otherwise the second one could fill a new copy before it dies.
 		if err := errors.Join(w.nodes.Freeze("a"), w.nodes.Freeze("b")); err != nil {
 			return err
@@ -66,10 +81,10 @@ func TestTwoCopiesSurviveTwoKills(t *testing.T) {
 // TestRestartOfAll kills all nodes and starts them again at the same moment. They must be one cluster within 5 s. Terms must not go back,
 // although nothing is on disk.
 func TestRestartOfAll(t *testing.T) {
-	w := build(t, 5, 0, loadtest.NodesOptions{AtOnce: true})
+	w := build(t, 5, 0, cluster.NodesOptions{AtOnce: true})
 	names := w.nodes.Names()
 	if *full { // a new cluster's first term is the number of minutes since 2026, so wait for the next minute
-		until(t.Context(), time.Until(time.Now().Truncate(time.Minute).Add(time.Minute)))
+		cluster.Sleep(t.Context(), time.Until(time.Now().Truncate(time.Minute).Add(time.Minute)))
 	}
 	before := w.nodes.Look(t.Context(), names...)
 	for _, name := range names {
@@ -83,7 +98,7 @@ func TestRestartOfAll(t *testing.T) {
 	}
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
-	_, err := w.nodes.Await(ctx, 10*time.Second, loadtest.Single, names...)
+	_, err := w.nodes.Await(ctx, 10*time.Second, cluster.Single, names...)
 	took := time.Since(at)
 	if err != nil || took > 5*time.Second {
 		t.Errorf("one table %v after the start: %v", took, err)

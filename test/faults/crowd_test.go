@@ -12,19 +12,22 @@ import (
 
 	"gamed/client"
 	"gamed/internal/entity/part"
-	"gamed/loadtest"
+	"gamed/loadtest/cluster"
+	"gamed/loadtest/report"
+	"gamed/loadtest/scenario"
+	"gamed/test/testkit"
 )
 
 // TestManyEntities fills the memory of three nodes with 150,000 accounts. Then one node is killed and another one is drained, while 300
 // players are at work. The limits are those for a machine that does nothing else.
 func TestManyEntities(t *testing.T) {
 	inFull(t)
-	w := run(t, 3, loadtest.NodesOptions{})
+	w := run(t, 3, cluster.NodesOptions{})
 	var logins errgroup.Group
 	logins.SetLimit(64)
 	for i := range 150_000 {
 		logins.Go(func() error {
-			c, err := client.Dial(t.Context(), loadtest.HostNames(3)[i%3:][:1], client.Options{Name: fmt.Sprint("idle", i), Dialer: w.nodes.Dial})
+			c, err := client.Dial(t.Context(), cluster.HostNames(3)[i%3:][:1], client.Options{Name: fmt.Sprint("idle", i), Dialer: w.nodes.Dial})
 			if err != nil {
 				return err
 			}
@@ -38,12 +41,12 @@ func TestManyEntities(t *testing.T) {
 	}
 	var at []time.Time
 	var drained time.Duration
-	r, err := loadtest.Bank(t.Context(), loadtest.BankOptions{Nodes: w.nodes, At: []string{"a"}, Players: 300, Pause: 100 * time.Millisecond, Break: -1, Seed: *seed,
+	r, err := scenario.PlayBank(t.Context(), scenario.Site{Nodes: w.nodes, At: []string{"a"}, Players: 300, Pause: 100 * time.Millisecond, Seed: *seed,
 		Trouble: func(ctx context.Context) error {
-			until(ctx, 2*time.Second)
+			cluster.Sleep(ctx, 2*time.Second)
 			for _, do := range []func() error{
 				func() error { _, err := w.nodes.Kill("b"); return err },
-				func() error { return w.nodes.Start(ctx, "b", loadtest.Extra{}) },
+				func() error { return w.nodes.Start(ctx, "b", cluster.Extra{}) },
 				func() (err error) { _, drained, err = w.nodes.Terminate("c", time.Minute); return err },
 			} {
 				at = append(at, time.Now())
@@ -53,10 +56,8 @@ func TestManyEntities(t *testing.T) {
 			}
 			at = append(at, time.Now())
 			return nil
-		}})
-	if err != nil || !r.OK {
-		t.Fatalf("%v: %+v", err, r)
-	}
+		}}, 0)
+	testkit.Exact(t, r, err)
 	for i, what := range []string{"kill", "join", "drain"} {
 		p99, longest := longestCalls(r, at[i], at[i+1])
 		if t.Logf("%s: the longest call of each player: p99 %v, max %v", what, p99, longest); p99 > time.Second || longest > 5*time.Second {
@@ -69,7 +70,7 @@ func TestManyEntities(t *testing.T) {
 }
 
 // longestCalls takes each player's longest call within a time, and returns the 99th percentile and the maximum.
-func longestCalls(r *loadtest.Report, from, to time.Time) (p99, longest time.Duration) {
+func longestCalls(r *report.Report, from, to time.Time) (p99, longest time.Duration) {
 	var stalls []time.Duration
 	for _, s := range r.Savers {
 		stalls = append(stalls, s.Stall(from, to))

@@ -9,6 +9,7 @@ import (
 	"gamed/client"
 	"gamed/internal/admin"
 	"gamed/internal/entity/part"
+	"gamed/loadtest/cluster"
 )
 
 // servedOverDetour checks, right after the link between b and c was cut, that the players on both nodes are served.
@@ -32,17 +33,13 @@ func (w *world) servedOverDetour(ctx context.Context) error {
 
 // awaitDetour waits until the verdict of node a names the detour from b to c, or no longer names it.
 func (w *world) awaitDetour(ctx context.Context, want bool) error {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
-	defer cancel()
-	for {
+	return cluster.Poll(ctx, 20*time.Second, func() error {
 		var v admin.Verdict
 		err := w.nodes.Get(ctx, "a", "/api/v1/verdict", &v)
 		if err == nil && strings.Contains(fmt.Sprint(v), "node b needs a detour: it reaches c via") == want {
 			w.note("verdict: %v", v)
 			return nil
 		}
-		if !until(ctx, 200*time.Millisecond) {
-			return fmt.Errorf("want detour %v; the verdict is %v (%w)", want, v, err)
-		}
-	}
+		return fmt.Errorf("want detour %v; the verdict is %v (%w)", want, v, err)
+	})
 }

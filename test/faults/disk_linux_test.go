@@ -14,7 +14,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/store/storetest"
-	"gamed/loadtest"
+	"gamed/loadtest/cluster"
 )
 
 // smallDisk mounts a file system of 24 MiB until the test ends, as directory b of the directory that it returns.
@@ -48,7 +48,7 @@ func TestStoreOutage(t *testing.T) {
 				args = []string{"--store", s.db.URL(t)}
 				s.db.MoveTo(t, args[1], filepath.Join(s.dir, "b"))
 			}
-			s.world = run(t, 2, loadtest.NodesOptions{Args: args})
+			s.world = run(t, 2, cluster.NodesOptions{Args: args})
 			ann, err := client.Dial(t.Context(), s.nodes.Alive(), client.Options{Name: "ann", Dialer: s.nodes.Dial})
 			s.must(err)
 			defer func() { _ = ann.Close() }()
@@ -59,7 +59,7 @@ func TestStoreOutage(t *testing.T) {
 			switch fault {
 			case "read-only file": // a mounted disk with an open file cannot be made read-only, but this limit fails all writes too
 				limit := func(bytes string) {
-					s.must(exec.Command("prlimit", "--pid", fmt.Sprint(s.nodes.Pid("b")), "--fsize="+bytes+":").Run())
+					s.must(exec.Command("prlimit", "--pid", fmt.Sprint(s.nodes.Process("b").Pid()), "--fsize="+bytes+":").Run())
 				}
 				limit("0")
 				mend = func(testing.TB) { limit("unlimited") }

@@ -19,7 +19,7 @@
 //
 // The tests need Linux, root, iproute2 and nftables. Where one of these is missing they are skipped with a message that names it.
 //
-//   - LOADTEST_GAMED is the path of a binary to test. Without it the tests build one from the tree.
+//   - GAMED_BINARY is the path of a binary to test. Without it the tests build one from the tree.
 //   - -faults.seed repeats the random choices of a run. A failed test prints its seed.
 //   - -faults.logs keeps the nodes' logs, and the history of every player whose account is wrong.
 package faults

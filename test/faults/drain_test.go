@@ -9,7 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"gamed/loadtest"
+	"gamed/loadtest/check"
+	"gamed/loadtest/cluster"
+	"gamed/loadtest/report"
+	"gamed/loadtest/scenario"
 )
 
 // TestDrain stops a node with 5,000 players. The node must end within 2 s with exit code 0. Its players must continue on other nodes in
@@ -21,25 +24,14 @@ func TestDrain(t *testing.T) {
 	}
 	timed(t)
 	limit := length(20*time.Second, 2*time.Second)
-	w := run(t, 5, loadtest.NodesOptions{})
+	w := run(t, 5, cluster.NodesOptions{})
 	ctx, stop := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer stop()
 	over := make(chan struct{})
-	idle := loadtest.BankOptions{Nodes: w.nodes, At: []string{"a"}, Players: crowd, Pause: 5 * time.Second, Break: -1, Seed: *seed,
+	idle := scenario.Site{Nodes: w.nodes, At: []string{"a"}, Players: crowd, Pause: 5 * time.Second, Duration: time.Second, Seed: *seed,
 		Trouble: func(ctx context.Context) error {
 			defer close(over)
-			for { // until all players are logged in
-				var s struct{ Connections int }
-				if err := w.nodes.Get(ctx, "a", "/api/v1/stats", &s); err != nil {
-					return err
-				}
-				if s.Connections >= crowd {
-					break
-				}
-				if !until(ctx, 100*time.Millisecond) {
-					return ctx.Err()
-				}
-			}
+			cluster.Sleep(ctx, time.Second) // all players have logged in; they begin to deposit
 			w.note("%d players are on a", crowd)
 			code, took, err := w.nodes.Terminate("a", time.Minute)
 			w.note("a has ended with code %d after %v", code, took)
@@ -48,23 +40,18 @@ func TestDrain(t *testing.T) {
 			}
 			return errors.Join(err, w.whole(ctx, time.Now()))
 		}}
-	var moved *loadtest.Report
+	var moved *report.Report
 	var err error
 	var draining sync.WaitGroup
-	draining.Go(func() { moved, err = loadtest.Bank(ctx, idle) })
-	others, err2 := loadtest.Bank(ctx, loadtest.BankOptions{Nodes: w.nodes, At: []string{"b", "c", "d", "e"}, Players: 100, Pause: 200 * time.Millisecond,
-		Break: -1, Seed: *seed, Trouble: func(ctx context.Context) error {
-			select {
-			case <-over:
-			case <-ctx.Done():
-			}
-			return ctx.Err()
-		}})
+	draining.Go(func() { moved, err = scenario.PlayBank(ctx, idle, 0) })
+	elsewhere := w.site(100, 200*time.Millisecond, until(over))
+	elsewhere.At = []string{"b", "c", "d", "e"}
+	others, err2 := scenario.PlayBank(ctx, elsewhere, 0)
 	draining.Wait()
 	if err = errors.Join(err, err2); err != nil {
 		t.Fatal(err)
 	}
-	for _, r := range []*loadtest.Report{moved, others} {
+	for _, r := range []*report.Report{moved, others} {
 		if !r.OK || len(r.Codes) != 1 || r.Deposits.Sessions != int64(r.Players) {
 			t.Errorf("%+v: %+v", *r, *r.Deposits)
 		}
@@ -78,8 +65,8 @@ func TestDrain(t *testing.T) {
 // TestRollingRestart restarts all five nodes, one after the other. Players may notice nothing but resumes.
 func TestRollingRestart(t *testing.T) {
 	inFull(t)
-	w := build(t, 5, 0, loadtest.NodesOptions{})
-	bank, _ := w.under(load{savers: 200, pause: 200 * time.Millisecond, calm: true}, func(ctx context.Context) error {
+	w := build(t, 5, 0, cluster.NodesOptions{})
+	bank := w.under(load{savers: 200, pause: 200 * time.Millisecond, calm: true}, func(ctx context.Context) error {
 		for _, name := range w.nodes.Names() {
 			code, took, err := w.nodes.Terminate(name, time.Minute)
 			w.note("%s has ended with code %d after %v", name, code, took)
@@ -87,7 +74,7 @@ func TestRollingRestart(t *testing.T) {
 				return errors.Join(err, fmt.Errorf("restart %s: exit code %d", name, code))
 			}
 			at := time.Now()
-			if err := errors.Join(w.nodes.Start(ctx, name, loadtest.Extra{}), w.whole(ctx, at)); err != nil {
+			if err := errors.Join(w.nodes.Start(ctx, name, cluster.Extra{}), w.whole(ctx, at)); err != nil {
 				return err
 			}
 		}
@@ -101,7 +88,7 @@ func TestRollingRestart(t *testing.T) {
 		times[s.Connects-1]++
 	}
 	t.Logf("how many players were moved how often: %v", times)
-	if often := int64(2); slices.ContainsFunc(bank.Savers, func(s *loadtest.SaverRecord) bool { return s.Connects-1 > often }) {
+	if often := int64(2); slices.ContainsFunc(bank.Savers, func(s *check.SaverRecord) bool { return s.Connects-1 > often }) {
 		t.Errorf("players were moved more than %d times", often)
 	}
 }
@@ -129,21 +116,21 @@ func TestMovesStallNobody(t *testing.T) {
 
 // stalls moves partitions under load. It returns which wait was too long, or "".
 func stalls(t *testing.T) (late string) {
-	w := alone(t, 4, 1, loadtest.NodesOptions{})
+	w := alone(t, 4, 1, cluster.NodesOptions{})
 	type window struct {
 		what     string
 		from, to time.Time
 	}
 	var windows []window
-	r, err := loadtest.Bank(t.Context(), loadtest.BankOptions{Nodes: w.nodes, At: []string{"a", "b", "c"}, Players: 150, Pause: 50 * time.Millisecond, Break: -1, Seed: *seed,
+	r, err := scenario.PlayBank(t.Context(), scenario.Site{Nodes: w.nodes, At: []string{"a", "b", "c"}, Players: 150, Pause: 50 * time.Millisecond, Duration: time.Second, Seed: *seed,
 		Trouble: func(ctx context.Context) error {
-			until(ctx, 2*time.Second) // all players log in at the same time, which takes longer than any move
+			cluster.Sleep(ctx, 2*time.Second) // all players log in at the same time, which takes longer than any move
 			for _, c := range []struct {
 				what string
 				do   func() error
 			}{
 				{"nothing", func() error { return nil }},
-				{"join", func() error { return w.nodes.Start(ctx, "e", loadtest.Extra{}) }},
+				{"join", func() error { return w.nodes.Start(ctx, "e", cluster.Extra{}) }},
 				{"drain", func() error {
 					_, _, err := w.nodes.Terminate("d", time.Minute)
 					return err
@@ -153,14 +140,14 @@ func stalls(t *testing.T) (late string) {
 				if err := c.do(); err != nil {
 					return err
 				}
-				until(ctx, 2*time.Second) // do not poll the nodes meanwhile: that costs them more than the move does
+				cluster.Sleep(ctx, 2*time.Second) // do not poll the nodes meanwhile: that costs them more than the move does
 				windows = append(windows, window{c.what, from, time.Now()})
 				if err := w.whole(ctx, from); err != nil {
 					return err
 				}
 			}
 			return nil
-		}})
+		}}, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,15 +9,14 @@ import (
 
 	"gamed/client"
 	"gamed/internal/entity/part"
-	"gamed/loadtest"
+	"gamed/loadtest/cluster"
 )
 
 // TestASilentMachine pauses a node without closing its connections, as when a machine loses its power. All its players must be served
 // elsewhere within 5 s, also those who were connected to it.
 func TestASilentMachine(t *testing.T) {
 	timed(t)
-	w := run(t, 3, loadtest.NodesOptions{})
-	w.filled()
+	w := run(t, 3, cluster.NodesOptions{})
 	var players []*client.Client
 	for i := range 60 {
 		at := []string{"a", "b", "c"}
@@ -69,8 +68,7 @@ func TestNodesStoppedTogether(t *testing.T) {
 		runs = 12
 	}
 	for range runs {
-		w := run(t, 3, loadtest.NodesOptions{})
-		w.filled()
+		w := run(t, 3, cluster.NodesOptions{})
 		check := openAccounts(t, w)
 		var both sync.WaitGroup
 		for _, name := range []string{"b", "c"} {
@@ -90,8 +88,7 @@ func TestNodesStoppedTogether(t *testing.T) {
 // TestPowerLossInADrain drains one node while another one has just fallen silent for good. The third node must get every account.
 func TestPowerLossInADrain(t *testing.T) {
 	t.Parallel()
-	w := run(t, 3, loadtest.NodesOptions{})
-	w.filled()
+	w := run(t, 3, cluster.NodesOptions{})
 	check := openAccounts(t, w)
 	if err := w.nodes.Freeze("b"); err != nil {
 		t.Fatal(err)

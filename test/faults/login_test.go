@@ -13,7 +13,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/entity/part"
-	"gamed/loadtest"
+	"gamed/loadtest/cluster"
 	"gamed/protocol"
 )
 
@@ -67,11 +67,11 @@ func (p *twin) play(ctx context.Context, r func(n int64) int64) {
 			}
 			p.acked++
 			v.acks = append(v.acks, visitAck{sent, time.Now()})
-			until(ctx, time.Duration(r(int64(20*time.Millisecond))))
+			cluster.Sleep(ctx, time.Duration(r(int64(20*time.Millisecond))))
 		}
 		_ = c.Close()
 		p.visits = append(p.visits, v)
-		until(ctx, time.Duration(r(int64(300*time.Millisecond))))
+		cluster.Sleep(ctx, time.Duration(r(int64(300*time.Millisecond))))
 	}
 }
 
@@ -87,7 +87,7 @@ func closed(c <-chan struct{}) bool {
 // TestDoubleLogin lets two programs log in under one name on different nodes, again and again, while nodes join, are drained and are
 // killed. The newest login wins. Once the newest session got an answer, nothing that the older one sends after that may be acknowledged.
 func TestDoubleLogin(t *testing.T) {
-	w := build(t, 4, 1, loadtest.NodesOptions{})
+	w := build(t, 4, 1, cluster.NodesOptions{})
 	ctx, stop := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer stop()
 	playing, end := context.WithCancel(ctx)
@@ -105,9 +105,9 @@ func TestDoubleLogin(t *testing.T) {
 		}
 	}
 	trouble := func() error {
-		until(ctx, time.Second)
+		cluster.Sleep(ctx, time.Second)
 		at := time.Now()
-		if err := w.nodes.Start(ctx, "e", loadtest.Extra{}); err != nil {
+		if err := w.nodes.Start(ctx, "e", cluster.Extra{}); err != nil {
 			return err
 		}
 		if err := w.whole(ctx, at); err != nil {
@@ -129,7 +129,7 @@ func TestDoubleLogin(t *testing.T) {
 	if err := trouble(); err != nil {
 		t.Error(err)
 	}
-	until(ctx, time.Second)
+	cluster.Sleep(ctx, time.Second)
 	end()
 	all.Wait()
 	visits := 0

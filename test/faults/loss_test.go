@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/loadtest"
-	"gamed/loadtest/netlab"
+	"gamed/loadtest/cluster"
+	"gamed/loadtest/cluster/netlab"
 )
 
 // TestLoss loses packets in all directions. At up to 10 % no node may be declared dead, and no partition may move. At any rate accounts
@@ -19,7 +19,7 @@ func TestLoss(t *testing.T) {
 			if percent != 10 {
 				inFull(t)
 			}
-			w := build(t, 5, 0, loadtest.NodesOptions{})
+			w := build(t, 5, 0, cluster.NodesOptions{})
 			var changes []change
 			w.under(load{savers: 40, pause: slow, forks: percent > 10}, func(ctx context.Context) error {
 				stop := w.watch(ctx, "a")
@@ -40,7 +40,7 @@ func TestLoss(t *testing.T) {
 					return err
 				}
 				w.note("%d percent of the packets are lost", percent)
-				until(ctx, length(8*time.Second, time.Minute))
+				cluster.Sleep(ctx, length(8*time.Second, time.Minute))
 				changes = stop()
 				return w.heal(ctx)
 			})

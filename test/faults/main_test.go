@@ -1,65 +1,24 @@
 package faults
 
 import (
-	"context"
 	"flag"
-	"fmt"
 	"math/rand/v2"
-	"os"
-	"sync"
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
-	"gamed/loadtest"
-	"gamed/loadtest/netlab"
-	"gamed/loadtest/turn"
+	"gamed/test/testkit"
 )
 
 var (
-	seed = flag.Uint64("faults.seed", 0, "of what the players do and what is broken; 0: by the clock")
+	seed = flag.Uint64("faults.seed", rand.Uint64(), "of what the players do and what is broken")
 	full = flag.Bool("faults.all", false, "run all cases, in full")
 	logs = flag.String("faults.logs", "", "folder that gets the logs of the nodes, and what the players of wrong accounts did, a folder for each case")
-
-	folder  string // for the binary
-	missing error  // why this machine cannot create a network for the tests
 )
-
-// gamed is the path of the binary under test. The first test that needs it builds it.
-var gamed = sync.OnceValues(func() (string, error) {
-	if file := os.Getenv("LOADTEST_GAMED"); file != "" {
-		return file, nil
-	}
-	ctx, stop := context.WithTimeout(context.Background(), 5*time.Minute)
-	defer stop()
-	return loadtest.Build(ctx, folder)
-})
 
 func TestMain(m *testing.M) {
 	serveTower()
-	// The tests mostly wait for timeouts of the nodes, so several can run in parallel.
-	if err := flag.Set("test.parallel", "4"); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(2)
-	}
-	flag.Parse()
-	if *seed == 0 {
-		*seed = uint64(time.Now().UnixNano())
-	}
-	missing = netlab.Check()
-	err := turn.Take()
-	if err == nil {
-		folder, err = os.MkdirTemp("", "faults")
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(2)
-	}
-	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
-		_ = os.RemoveAll(folder)
-		os.Exit(code)
-	}))
+	testkit.TakeTurn()
+	testkit.Main(m, 4) // the tests mostly wait for timeouts of the nodes
 }
 
 // inFull skips a case that only runs with -faults.all.

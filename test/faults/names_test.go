@@ -1,40 +1,23 @@
 package faults
 
 import (
-	"bytes"
 	"context"
-	"os/exec"
+	"errors"
+	"strings"
 	"testing"
 	"time"
 
-	"gamed/loadtest"
+	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
 )
 
 // TestTwoNodesOfOneName starts a second node with the name of a running one. The new node must end with a clear message, and the cluster
 // must not notice it.
 func TestTwoNodesOfOneName(t *testing.T) {
-	w := build(t, 3, 1, loadtest.NodesOptions{})
+	w := build(t, 3, 1, cluster.NodesOptions{})
 	before := w.nodes.Look(t.Context(), "a")[0]
-	host := w.lab.Addr("d")
-	file, err := gamed()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var said bytes.Buffer
-	cmd := w.lab.Command("d", file, "serve", "--node", "b", "--insecure", "--listen", host+":7300", "--mesh", host+":7301", "--gossip", host+":7302",
-		"--admin", "127.0.0.1:7303", "--join", w.lab.Addr("a")+":7302")
-	cmd.Stderr = &said
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	timer := time.AfterFunc(15*time.Second, func() { _ = cmd.Process.Kill() })
-	err = cmd.Wait()
-	if !timer.Stop() {
-		t.Fatalf("it did not end:\n%s", said.String())
-	}
-	if exit, ok := err.(*exec.ExitError); !ok || exit.ExitCode() != 2 || !bytes.Contains(said.Bytes(), []byte("b")) {
-		t.Errorf("it ended with %v and said:\n%s", err, said.String())
-	}
+	twin := testkit.StartNodes(t, cluster.NodesOptions{Count: -1, Lab: w.lab})
+	w.refused(twin, "b", cluster.Extra{Host: "d"}, "b", 2)
 	after := w.nodes.Look(t.Context(), "a")[0]
 	if after.Hash != before.Hash || after.Ready != "" {
 		t.Errorf("the table was %s, is %s; ready: %s", before.Hash, after.Hash, after.Ready)
@@ -44,19 +27,37 @@ func TestTwoNodesOfOneName(t *testing.T) {
 // TestARestartElsewhere kills a node and starts it under the same name on another machine. It must be in the cluster within 5 s.
 func TestARestartElsewhere(t *testing.T) {
 	inFull(t)
-	w := build(t, 3, 1, loadtest.NodesOptions{})
+	w := build(t, 3, 1, cluster.NodesOptions{})
 	w.under(load{savers: 40}, func(ctx context.Context) error {
 		if _, err := w.nodes.Kill("b"); err != nil {
 			return err
 		}
 		at := time.Now()
-		if err := w.nodes.Start(ctx, "b", loadtest.Extra{Host: "d"}); err != nil {
+		if err := w.nodes.Start(ctx, "b", cluster.Extra{Host: "d"}); err != nil {
 			return err
 		}
-		if _, err := w.nodes.Await(ctx, 5*time.Second, loadtest.Single, "a", "b", "c"); err != nil {
+		if _, err := w.nodes.Await(ctx, 5*time.Second, cluster.Single, "a", "b", "c"); err != nil {
 			return err
 		}
 		w.note("in after %v", time.Since(at))
 		return w.whole(ctx, at)
 	})
+}
+
+// refused starts a node that must end by itself, with an exit code (0: any but 0) and a text in its log.
+func (w *world) refused(nodes *cluster.Nodes, name string, with cluster.Extra, text string, want int) {
+	w.t.Helper()
+	err := nodes.Start(w.t.Context(), name, with)
+	exit, hasEnded := errors.AsType[*cluster.ExitError](err)
+	if !hasEnded {
+		w.must(err)
+		p := nodes.Process(name)
+		_, _ = nodes.Expect(name) // fails only when it has ended already
+		testkit.Await(w.t, name+" ends", func() bool { return !p.IsAlive() })
+		exit = &cluster.ExitError{Code: p.ExitCode(), Log: p.Log()}
+	}
+	isRightCode := exit.Code == want || want == 0
+	if exit.Code <= 0 || !isRightCode || !strings.Contains(exit.Log, text) {
+		w.t.Errorf("%s should end and say %q, but %v", name, text, exit)
+	}
 }

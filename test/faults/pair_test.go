@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -12,10 +11,10 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/internal/cluster"
+	internal "gamed/internal/cluster"
 	"gamed/internal/entity/part"
-	"gamed/loadtest"
-	"gamed/loadtest/netlab"
+	"gamed/loadtest/cluster"
+	"gamed/loadtest/cluster/netlab"
 	"gamed/protocol"
 )
 
@@ -32,7 +31,7 @@ func TestOwnerAndBackupDieTogether(t *testing.T) {
 
 func pairDies(t *testing.T, machines bool) {
 	const players = 60
-	w := build(t, 5, 0, loadtest.NodesOptions{})
+	w := build(t, 5, 0, cluster.NodesOptions{})
 	ctx, stop := context.WithTimeout(t.Context(), 90*time.Second)
 	defer stop()
 	var names, both []string
@@ -59,7 +58,7 @@ func pairDies(t *testing.T, machines bool) {
 		}
 		return err
 	})
-	if _, err := w.nodes.Await(ctx, fullLimit, func(sights []loadtest.Sight) error {
+	if _, err := w.nodes.Await(ctx, fullLimit, func(sights []cluster.Sight) error {
 		for _, s := range sights {
 			if s.Err != nil || !s.Full {
 				return errors.Join(s.Err, fmt.Errorf("%s has not heard that every copy has everything", s.Node))
@@ -99,7 +98,7 @@ func pairDies(t *testing.T, machines bool) {
 	rest := w.nodes.Alive()
 	w.note("%s are killed; they had %d of %d players between them", dead, len(both), players)
 	lost := 0
-	if _, err := w.nodes.Await(ctx, 10*time.Second, func(sights []loadtest.Sight) error {
+	if _, err := w.nodes.Await(ctx, 10*time.Second, func(sights []cluster.Sight) error {
 		for _, s := range sights {
 			switch lost = 0; {
 			case s.Err != nil:
@@ -137,11 +136,7 @@ func pairDies(t *testing.T, machines bool) {
 		return nil
 	})
 	for _, name := range dead {
-		for err := errors.New("not asked"); err != nil && ctx.Err() == nil; { // gossip takes some seconds to declare a node dead
-			if err = w.nodes.Forget(ctx, "a", string(name)); err != nil {
-				until(ctx, 200*time.Millisecond)
-			}
-		}
+		w.must(w.await(func() error { return w.nodes.Forget(ctx, "a", string(name)) })) // gossip takes some seconds to declare a node dead
 	}
 	if err := w.nodes.Whole(ctx, fullLimit); err != nil {
 		t.Fatal(err)
@@ -163,7 +158,7 @@ func pairDies(t *testing.T, machines bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !slices.ContainsFunc(events, func(e loadtest.Event) bool { return e.Kind == cluster.EventLost || e.Kind == cluster.EventPartial }) {
+	if !slices.ContainsFunc(events, func(e cluster.Event) bool { return e.Kind == internal.EventLost || e.Kind == internal.EventPartial }) {
 		t.Errorf("no event tells of what is lost: %v", events)
 	}
 }
@@ -171,20 +166,10 @@ func pairDies(t *testing.T, machines bool) {
 // once logs a player in at some node, calls the bank once and ends the session. It returns the balance.
 func (w *world) once(ctx context.Context, name, event string, payload any) (balance int64, err error) {
 	c, err := client.Dial(ctx, w.nodes.Alive(), client.Options{Name: name, DialTimeout: 8 * time.Second, CallTimeout: 8 * time.Second,
-		Dialer: func(ctx context.Context, addr string) (net.Conn, error) { return w.nodes.Dial(ctx, addr) }})
+		Dialer: w.nodes.Dial, BackoffMax: 500 * time.Millisecond})
 	if err != nil {
 		return 0, err
 	}
 	defer c.Close()
-	answer, err := c.Call(ctx, "bank:", event, payload)
-	if err != nil {
-		return 0, err
-	}
-	var into struct {
-		Balance *int64 `msgpack:"balance"`
-	}
-	if err := answer.Decode(&into); err != nil || into.Balance == nil {
-		return 0, fmt.Errorf("no balance in the answer: %w", err)
-	}
-	return *into.Balance, nil
+	return balanceOf(c.Call(ctx, "bank:", event, payload))
 }

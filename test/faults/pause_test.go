@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/loadtest"
+	"gamed/loadtest/cluster"
 )
 
 // TestPause pauses a process. After a second it continues as if nothing had happened. After a longer pause other nodes have replaced it,
@@ -28,15 +28,15 @@ func TestPause(t *testing.T) {
 			if !c.always {
 				inFull(t)
 			}
-			w := build(t, 3, 0, loadtest.NodesOptions{Args: []string{"--policy", c.policy, "--expect", "3"}})
-			var before, after []loadtest.Sight
+			w := build(t, 3, 0, cluster.NodesOptions{Args: []string{"--policy", c.policy, "--expect", "3"}})
+			var before, after []cluster.Sight
 			w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
 				before = w.nodes.Look(ctx, "a")
 				if err := w.nodes.Freeze("b"); err != nil {
 					return err
 				}
 				w.note("b is stopped")
-				until(ctx, c.lasts)
+				cluster.Sleep(ctx, c.lasts)
 				if err := w.nodes.Thaw("b"); err != nil {
 					return err
 				}

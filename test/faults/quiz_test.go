@@ -7,7 +7,7 @@ import (
 	"gamed/client"
 	"gamed/games/trivia"
 	"gamed/internal/entity/part"
-	"gamed/loadtest"
+	"gamed/loadtest/cluster"
 )
 
 // quiz is a show with one question. All players know the answer.
@@ -93,16 +93,15 @@ func (q *quiz) result() {
 // seconds fast. The question must still be open for exactly the announced time.
 func TestClocksThatAreWrong(t *testing.T) {
 	t.Parallel()
-	w := run(t, -1, loadtest.NodesOptions{})
+	w := run(t, -1, cluster.NodesOptions{})
 	for _, n := range []struct{ name, fault string }{{"a", ""}, {"b", "clock:-1h"}, {"c", "clock:5s"}} {
-		if err := w.nodes.Start(t.Context(), n.name, loadtest.Extra{Env: []string{"GAMED_FAULT=" + n.fault}}); err != nil {
+		if err := w.nodes.Start(t.Context(), n.name, cluster.Extra{Env: []string{"GAMED_FAULT=" + n.fault}}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if err := w.nodes.Whole(t.Context(), fullLimit); err != nil {
 		t.Fatal(err)
 	}
-	w.filled()
 	var shows []*quiz
 	for _, heir := range []string{"b", "c"} { // heir has the copy of the room and of the player, and takes over both
 		id := w.named("show", "a", heir, func(name string) string { return "trivia/" + name })
@@ -114,7 +113,7 @@ func TestClocksThatAreWrong(t *testing.T) {
 	if _, err := w.nodes.Kill("a"); err != nil {
 		t.Fatal(err)
 	}
-	until(t.Context(), time.Until(shows[0].asked.Add(3*time.Second)))
+	cluster.Sleep(t.Context(), time.Until(shows[0].asked.Add(3*time.Second)))
 	for _, q := range shows {
 		q.answer()
 	}

@@ -15,7 +15,7 @@ import (
 	"gamed/client"
 	"gamed/internal/admin"
 	"gamed/internal/entity/part"
-	"gamed/loadtest"
+	"gamed/loadtest/cluster"
 	"gamed/protocol"
 )
 
@@ -52,7 +52,7 @@ func (h *holder) doubt(amount int64, why error) {
 // TestSidesCountTogether splits a cluster under load. Players and those who send them money are then on different sides. Afterwards every
 // account must be exact, or the conflict log must explain the difference.
 func TestSidesCountTogether(t *testing.T) {
-	w := build(t, 5, 0, loadtest.NodesOptions{Args: []string{"--policy", "available", "--expect", "5"}})
+	w := build(t, 5, 0, cluster.NodesOptions{Args: []string{"--policy", "available", "--expect", "5"}})
 	ctx, cancel := context.WithTimeout(t.Context(), *sidesFor+5*time.Minute)
 	defer cancel()
 	holders, run := make([]*holder, *sidesPlayers), time.Now().UnixNano()
@@ -73,13 +73,13 @@ func TestSidesCountTogether(t *testing.T) {
 	for i, h := range holders {
 		all.Go(func() { operations[i] = h.live(ctx, stop, holders, rand.New(rand.NewPCG(*seed, uint64(i)))) })
 	}
-	until(ctx, time.Second)
+	cluster.Sleep(ctx, time.Second)
 	err := w.split(true, []string{"a", "b", "c"}, []string{"d", "e"})
-	until(ctx, *sidesFor)
+	cluster.Sleep(ctx, *sidesFor)
 	err = errors.Join(err, w.lab.Heal())
 	w.note("healed")
 	err = errors.Join(err, w.whole(ctx, time.Now()))
-	until(ctx, time.Second)
+	cluster.Sleep(ctx, time.Second)
 	close(stop)
 	all.Wait()
 	if err != nil {

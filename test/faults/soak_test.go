@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/loadtest"
-	"gamed/loadtest/netlab"
+	"gamed/loadtest/cluster"
+	"gamed/loadtest/cluster/netlab"
 )
 
 var (
@@ -30,16 +30,16 @@ func TestSoak(t *testing.T) {
 	if *minutes == 0 {
 		t.Skip("only with -minutes N or -faults.all")
 	}
-	w := build(t, 5, 2, loadtest.NodesOptions{Args: []string{"--policy", *policy, "--expect", "5"}})
+	w := build(t, 5, 2, cluster.NodesOptions{Args: []string{"--policy", *policy, "--expect", "5"}})
 	w.note("seed: -faults.seed=%d -policy=%s", *seed, *policy)
 	s := &soak{world: w, random: random(t, 0), done: map[string]int{}, forks: *policy == "available"}
 	lasting := time.Duration(*minutes * float64(time.Minute))
-	w.under(load{savers: 60, pause: slow, rooms: 8, forks: s.forks}, func(ctx context.Context) error {
+	w.under(load{savers: 60, pause: slow, forks: s.forks}, func(ctx context.Context) error {
 		for end := time.Now().Add(lasting); time.Now().Before(end); {
 			if err := s.step(ctx); err != nil {
 				return err
 			}
-			if !until(ctx, s.some(time.Second, 4*time.Second)) {
+			if !cluster.Sleep(ctx, s.some(time.Second, 4*time.Second)) {
 				return ctx.Err()
 			}
 		}
@@ -94,7 +94,7 @@ func (s *soak) step(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", kind, err)
 		}
 		ends = append(ends, end)
-		until(ctx, gap)
+		cluster.Sleep(ctx, gap)
 		gap = s.some(0, 8*time.Second)
 	}
 	first := make(chan error, 1) // at the same time, because a drain may have to wait for the end of the other fault
@@ -116,7 +116,7 @@ func (s *soak) step(ctx context.Context) error {
 
 func (s *soak) kill(ctx context.Context, names []string) (func() error, error) {
 	_, err := s.nodes.Kill(names[0])
-	return func() error { return s.nodes.Start(ctx, names[0], loadtest.Extra{}) }, err
+	return func() error { return s.nodes.Start(ctx, names[0], cluster.Extra{}) }, err
 }
 
 func (s *soak) silence(_ context.Context, names []string) (func() error, error) {
@@ -134,7 +134,7 @@ func (s *soak) terminate(name string) error {
 func (s *soak) drain(ctx context.Context, names []string) (func() error, error) {
 	ended := make(chan error, 1)
 	go func() { ended <- s.terminate(names[0]) }()
-	return func() error { return errors.Join(<-ended, s.nodes.Start(ctx, names[0], loadtest.Extra{})) }, nil
+	return func() error { return errors.Join(<-ended, s.nodes.Start(ctx, names[0], cluster.Extra{})) }, nil
 }
 
 // join starts one more node. step drains it when the cluster is whole again.
@@ -143,7 +143,7 @@ func (s *soak) join(ctx context.Context, _ []string) (func() error, error) {
 	if slices.Contains(s.nodes.Alive(), name) {
 		name = "g"
 	}
-	return func() error { return nil }, s.nodes.Start(ctx, name, loadtest.Extra{})
+	return func() error { return nil }, s.nodes.Start(ctx, name, cluster.Extra{})
 }
 
 // splits cuts the cluster into two or three sides. Some splits are so short that the nodes do not notice them.

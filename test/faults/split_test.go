@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/loadtest"
-	"gamed/loadtest/netlab"
+	"gamed/loadtest/cluster"
+	"gamed/loadtest/cluster/netlab"
 )
 
 // slow is the pause between a player's deposits in tests that mostly wait.
@@ -19,10 +19,10 @@ func TestLongSplit(t *testing.T) {
 	inFull(t)
 	for _, lasting := range []time.Duration{10 * time.Second, 2 * time.Minute, 10 * time.Minute} {
 		t.Run(lasting.String(), func(t *testing.T) {
-			w := alone(t, 3, 0, loadtest.NodesOptions{})
-			w.under(load{savers: 300, pause: 100 * time.Millisecond, forks: true, calm: true, rooms: -1}, func(ctx context.Context) error {
+			w := alone(t, 3, 0, cluster.NodesOptions{})
+			w.under(load{savers: 300, pause: 100 * time.Millisecond, forks: true, calm: true, silent: true}, func(ctx context.Context) error {
 				err := w.split(true, []string{"a", "b"}, []string{"c"})
-				until(ctx, lasting)
+				cluster.Sleep(ctx, lasting)
 				return errors.Join(err, w.heal(ctx))
 			})
 		})
@@ -64,7 +64,7 @@ func TestThreeSides(t *testing.T) {
 }
 
 func splitOnce(t *testing.T, policy string, lasting time.Duration, groups ...[]string) {
-	w := build(t, 5, 0, loadtest.NodesOptions{Args: []string{"--policy", policy, "--expect", "5"}})
+	w := build(t, 5, 0, cluster.NodesOptions{Args: []string{"--policy", policy, "--expect", "5"}})
 	forks := policy == "available"
 	w.under(load{savers: 40, pause: slow, forks: forks}, func(ctx context.Context) error {
 		if err := w.split(forks, groups...); err != nil {
@@ -76,7 +76,7 @@ func splitOnce(t *testing.T, policy string, lasting time.Duration, groups ...[]s
 			serves := forks || len(g) >= 3
 			errs = append(errs, w.side(ctx, g, serves, forks))
 		}
-		until(ctx, lasting-time.Since(at))
+		cluster.Sleep(ctx, lasting-time.Since(at))
 		return errors.Join(append(errs, w.heal(ctx))...)
 	})
 	if policy == "available" {
@@ -87,7 +87,7 @@ func splitOnce(t *testing.T, policy string, lasting time.Duration, groups ...[]s
 // side checks one side of a split, after the time that the nodes may need to notice the split.
 func (w *world) side(ctx context.Context, names []string, serves, degraded bool) error {
 	at := time.Now()
-	took, err := w.nodes.Await(ctx, 8*time.Second, func(sights []loadtest.Sight) error {
+	took, err := w.nodes.Await(ctx, 8*time.Second, func(sights []cluster.Sight) error {
 		for _, s := range sights {
 			switch {
 			case s.Err != nil:
@@ -115,7 +115,7 @@ func (w *world) side(ctx context.Context, names []string, serves, degraded bool)
 
 // undegraded waits until no node says that it is degraded.
 func (w *world) undegraded() {
-	_, err := w.nodes.Await(w.t.Context(), fullLimit, func(sights []loadtest.Sight) error {
+	_, err := w.nodes.Await(w.t.Context(), fullLimit, func(sights []cluster.Sight) error {
 		for _, s := range sights {
 			if s.Err != nil || s.Degraded {
 				return errors.Join(s.Err, fmt.Errorf("node %s still says that it is degraded", s.Node))
@@ -132,7 +132,7 @@ func (w *world) undegraded() {
 // reaches both ends of the broken link, no partition moves, all players are served, and gamed check names the detour.
 func TestCuts(t *testing.T) {
 	t.Parallel()
-	names := loadtest.HostNames(5)
+	names := cluster.HostNames(5)
 	alone := [][]string{{"e"}, names[:4]}
 	for name, cuts := range map[string][]netlab.Cut{
 		"one way out":     {{From: "e", To: "a"}, {From: "e", To: "b"}, {From: "e", To: "c"}, {From: "e", To: "d"}},
@@ -147,7 +147,7 @@ func TestCuts(t *testing.T) {
 			if name != "one link" {
 				inFull(t)
 			}
-			w := build(t, 5, 0, loadtest.NodesOptions{})
+			w := build(t, 5, 0, cluster.NodesOptions{})
 			var changes []change
 			detour := name == "one link" || name == "one way of one"
 			w.under(load{savers: 40, pause: slow, forks: !detour}, func(ctx context.Context) error {
@@ -162,7 +162,7 @@ func TestCuts(t *testing.T) {
 				if detour {
 					err = errors.Join(err, w.servedOverDetour(ctx), w.lab.Heal(), w.awaitDetour(ctx, false))
 				} else {
-					until(ctx, 20*time.Second)
+					cluster.Sleep(ctx, 20*time.Second)
 				}
 				changes = stop()
 				return errors.Join(err, w.heal(ctx))
@@ -179,7 +179,7 @@ func TestCuts(t *testing.T) {
 // TestFlap breaks and repairs a link again and again. A partition may move at most once in ten seconds.
 func TestFlap(t *testing.T) {
 	inFull(t)
-	w := build(t, 5, 0, loadtest.NodesOptions{})
+	w := build(t, 5, 0, cluster.NodesOptions{})
 	var changes []change
 	w.under(load{savers: 40, pause: slow, forks: true}, func(ctx context.Context) error {
 		stop := w.watch(ctx, "a")
@@ -190,9 +190,9 @@ func TestFlap(t *testing.T) {
 		r := random(t, 0)
 		for end := time.Now().Add(40 * time.Second); time.Now().Before(end) && ctx.Err() == nil; {
 			errs = append(errs, w.lab.Cut(netlab.Link("b", "c", netlab.All)...))
-			until(ctx, 500*time.Millisecond+time.Duration(r.Int64N(int64(3*time.Second))))
+			cluster.Sleep(ctx, 500*time.Millisecond+time.Duration(r.Int64N(int64(3*time.Second))))
 			errs = append(errs, w.lab.Heal())
-			until(ctx, 500*time.Millisecond+time.Duration(r.Int64N(int64(2*time.Second))))
+			cluster.Sleep(ctx, 500*time.Millisecond+time.Duration(r.Int64N(int64(2*time.Second))))
 		}
 		changes = stop()
 		return errors.Join(append(errs, w.heal(ctx))...)

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/loadtest"
+	"gamed/loadtest/cluster"
 )
 
 // TestKillAtEachStepOfAMove lets a node join, so that partitions move. One process dies at a chosen step of these moves: a node that
@@ -30,7 +30,7 @@ func TestKillAtEachStepOfAMove(t *testing.T) {
 			if !c.always {
 				inFull(t)
 			}
-			fault := func(name string) (x loadtest.Extra) {
+			fault := func(name string) (x cluster.Extra) {
 				if name == "a" { // the others are not there yet
 					x.Args = []string{"--expect", "1"}
 				}
@@ -39,7 +39,7 @@ func TestKillAtEachStepOfAMove(t *testing.T) {
 				}
 				return x
 			}
-			w := build(t, -1, 5, loadtest.NodesOptions{})
+			w := build(t, -1, 5, cluster.NodesOptions{})
 			for _, name := range []string{"a", "b", "c"} {
 				if err := errors.Join(w.nodes.Start(t.Context(), name, fault(name)), w.whole(t.Context(), time.Now())); err != nil {
 					t.Fatal(err)
@@ -71,9 +71,9 @@ func TestKillAtEachStepOfAMove(t *testing.T) {
 				if err := w.whole(ctx, at); err != nil {
 					return err
 				}
-				until(ctx, time.Second)
+				cluster.Sleep(ctx, time.Second)
 				at = time.Now()
-				return errors.Join(w.nodes.Start(ctx, c.who, loadtest.Extra{}), w.whole(ctx, at))
+				return errors.Join(w.nodes.Start(ctx, c.who, cluster.Extra{}), w.whole(ctx, at))
 			})
 		})
 	}

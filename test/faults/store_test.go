@@ -13,12 +13,12 @@ import (
 	"testing"
 	"time"
 
-	"gamed/client"
 	"gamed/internal/admin"
 	"gamed/internal/entity/part"
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"
-	"gamed/loadtest"
+	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
 )
 
 // stored is a cluster with a store.
@@ -39,7 +39,7 @@ func withStore(t *testing.T, kind string, count, spare int, args ...string) *sto
 		s.db = storetest.StartPostgres(t)
 		where = []string{"--store", s.db.SocketURL(t)}
 	}
-	s.world = alone(t, count, spare, loadtest.NodesOptions{AtOnce: true, Args: slices.Concat(where, args, []string{"--idle", "1s", "--new-connections-per-address", "off"})})
+	s.world = alone(t, count, spare, cluster.NodesOptions{AtOnce: true, Args: slices.Concat(where, args, []string{"--idle", "1s", "--new-connections-per-address", "off"})})
 	return s
 }
 
@@ -52,21 +52,11 @@ func bothStores(t *testing.T, f func(t *testing.T, kind string)) {
 
 func (w *world) must(err error) {
 	w.t.Helper()
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	testkit.Must(w.t, err)
 }
 
 // await waits until f has no complaint.
-func (w *world) await(f func() error) error {
-	ctx, stop := context.WithTimeout(w.t.Context(), time.Minute)
-	defer stop()
-	for {
-		if err := f(); err == nil || !until(ctx, 100*time.Millisecond) {
-			return err
-		}
-	}
-}
+func (w *world) await(f func() error) error { return cluster.Poll(w.t.Context(), time.Minute, f) }
 
 // says waits until gamed check reports a text, or until it does not any more.
 func (w *world) says(text string, want bool) error {
@@ -117,19 +107,12 @@ func (w *world) powerOn(names ...string) error {
 }
 
 // depositOnce logs in, deposits 1, logs out and returns the balance. It tries until ctx ends.
-func (w *world) depositOnce(ctx context.Context, name, id string) (int64, error) {
-	for {
-		var answer part.Payload
-		c, err := client.Dial(ctx, w.nodes.Alive(), client.Options{Name: name, Dialer: w.nodes.Dial, BackoffMax: 500 * time.Millisecond})
-		if err == nil {
-			answer, err = c.Call(ctx, "bank:", "deposit", part.NewMap().Int("amount", 1).Text("id", id).Payload())
-			_ = c.Close()
-		}
-		if err == nil || !until(ctx, 100*time.Millisecond) {
-			f := answer.Fields()
-			return f.Int("balance"), err
-		}
-	}
+func (w *world) depositOnce(ctx context.Context, name, id string) (balance int64, err error) {
+	err = cluster.Poll(ctx, time.Hour, func() error {
+		balance, err = w.once(ctx, name, "deposit", part.NewMap().Int("amount", 1).Text("id", id))
+		return err
+	})
+	return balance, err
 }
 
 // sleepers are players that come only before and after a fault, so the store alone has their accounts.
@@ -158,10 +141,10 @@ func (s *stored) wake() error {
 func TestPowerCut(t *testing.T) {
 	bothStores(t, func(t *testing.T, kind string) {
 		s := withStore(t, kind, 3, 0, "--expect", "3")
-		s.under(load{savers: 40, rooms: -1, calm: true}, func(ctx context.Context) error {
+		s.under(load{savers: 40, silent: true, calm: true}, func(ctx context.Context) error {
 			guest := s.logIn(1)[0] // its session is a change that is not durable
 			session := guest.Session()
-			until(ctx, time.Second)
+			cluster.Sleep(ctx, time.Second)
 			err := errors.Join(s.wake(), s.cutPower("a", "b", "c"), os.RemoveAll(filepath.Join(s.dir, "a")))
 			if s.db != nil {
 				s.db.Kill(t)
@@ -203,7 +186,7 @@ func TestAnOldFileComesBack(t *testing.T) {
 	s.must(s.cutPower("a"))
 	s.must(s.wake())
 	s.must(s.cutPower("b", "c"))
-	s.must(s.nodes.Start(t.Context(), "a", loadtest.Extra{Args: []string{"--expect", "1"}}))
+	s.must(s.nodes.Start(t.Context(), "a", cluster.Extra{Args: []string{"--expect", "1"}}))
 	s.must(s.says("wait for node b or c", true))
 	s.must(s.powerOn("b", "c"))
 	s.must(s.says("partitions", false))
@@ -233,9 +216,9 @@ func TestStoreAfterASplit(t *testing.T) {
 	inFull(t)
 	bothStores(t, func(t *testing.T, kind string) {
 		s := withStore(t, kind, 3, 0, "--expect", "3")
-		s.under(load{savers: 40, rooms: -1, forks: true, pause: slow}, func(ctx context.Context) error {
+		s.under(load{savers: 40, silent: true, forks: true, pause: slow}, func(ctx context.Context) error {
 			err := errors.Join(s.wake(), s.split(true, []string{"a", "b"}, []string{"c"}))
-			until(ctx, 15*time.Second)
+			cluster.Sleep(ctx, 15*time.Second)
 			var page admin.ConflictsPage
 			err = errors.Join(err, s.heal(ctx), s.wake(), s.nodes.Get(ctx, "a", "/api/v1/conflicts", &page))
 			if s.db != nil && !strings.Contains(fmt.Sprint(page), "late write") {
@@ -252,7 +235,7 @@ func TestPowerCutDuringASplit(t *testing.T) {
 	s := withStore(t, "bolt", 3, 0, "--expect", "3")
 	s.must(s.wake())
 	s.must(s.split(true, []string{"a", "b"}, []string{"c"}))
-	until(t.Context(), 10*time.Second)
+	cluster.Sleep(t.Context(), 10*time.Second)
 	s.must(errors.Join(s.cutPower("c"), s.wake(), s.cutPower("a", "b"), s.lab.Heal()))
 	s.must(s.powerOn("a", "b", "c"))
 	s.must(s.wake())
@@ -265,7 +248,7 @@ func TestACutOffNodeIsKilled(t *testing.T) {
 		s := withStore(t, kind, 3, 0, "--expect", "3")
 		s.must(s.wake())
 		s.must(s.split(true, []string{"a", "b"}, []string{"c"}))
-		until(t.Context(), 10*time.Second)
+		cluster.Sleep(t.Context(), 10*time.Second)
 		s.must(errors.Join(s.cutPower("c"), s.lab.Heal()))
 		s.must(s.wake())
 		s.must(s.powerOn("c"))
@@ -279,7 +262,7 @@ func TestStoreUnderRandomFaults(t *testing.T) {
 	inFull(t)
 	bothStores(t, func(t *testing.T, kind string) {
 		s, r := withStore(t, kind, 4, 0, "--expect", "4"), random(t, 1)
-		s.under(load{savers: 30, rooms: -1, pause: slow, calm: true}, func(ctx context.Context) error {
+		s.under(load{savers: 30, silent: true, pause: slow, calm: true}, func(ctx context.Context) error {
 			err := s.wake()
 			for round := 1; round <= 15 && err == nil; round++ {
 				names := s.nodes.Names()
@@ -295,9 +278,9 @@ func TestStoreUnderRandomFaults(t *testing.T) {
 					}
 					all.Wait()
 				}
-				until(ctx, time.Duration(r.IntN(1500))*time.Millisecond)
+				cluster.Sleep(ctx, time.Duration(r.IntN(1500))*time.Millisecond)
 				err = errors.Join(err, s.nodes.StartAll(ctx, names...))
-				if until(ctx, time.Duration(r.IntN(3000))*time.Millisecond); round%3 == 0 {
+				if cluster.Sleep(ctx, time.Duration(r.IntN(3000))*time.Millisecond); round%3 == 0 {
 					err = errors.Join(err, s.wake())
 				}
 			}

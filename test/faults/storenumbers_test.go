@@ -20,7 +20,8 @@ import (
 	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/internal/store/storetest"
-	"gamed/loadtest"
+	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
 )
 
 // TestEagerRestore imports copies of one exported account into a new store. All must come into memory without a message.
@@ -37,12 +38,12 @@ func TestEagerRestore(t *testing.T) {
 			args = into
 		}
 		from := "--data-dir=" + t.TempDir()
-		w := run(t, 1, loadtest.NodesOptions{Args: []string{from}})
+		w := run(t, 1, cluster.NodesOptions{Args: []string{from}})
 		ctx, stop := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer stop()
 		_, err := w.depositOnce(ctx, "ann", "1")
 		_, _, stopped := w.nodes.Terminate("a", time.Minute)
-		binary, _ := gamed() // run has checked it
+		binary := testkit.Gamed(t)
 		out, exported := exec.CommandContext(ctx, binary, "store", "export", from).Output()
 		var line map[string]any
 		w.must(errors.Join(err, stopped, exported, json.Unmarshal(out, &line)))
@@ -56,7 +57,7 @@ func TestEagerRestore(t *testing.T) {
 		imports.Stdin = &lines
 		w.must(imports.Run())
 
-		s := &stored{balance: 1, world: alone(t, 3, 0, loadtest.NodesOptions{AtOnce: true, Args: []string{args, "--restore", "eager", "--expect", "3"}})}
+		s := &stored{balance: 1, world: alone(t, 3, 0, cluster.NodesOptions{AtOnce: true, Args: []string{args, "--restore", "eager", "--expect", "3"}})}
 		s.must(s.inMemory(players))
 		s.note("%d players are in memory", players)
 		s.must(s.wake())
@@ -72,7 +73,7 @@ func crowd(ctx context.Context, players []*client.Client, d, pause time.Duration
 	payload := part.NewMap().Int("amount", 1).Payload()
 	for _, c := range players {
 		all.Go(func() {
-			for until(ctx, pause/2+rand.N(pause)) { // with equal pauses all would call at the same moment, and wait for each other
+			for cluster.Sleep(ctx, pause/2+rand.N(pause)) { // with equal pauses all would call at the same moment, and wait for each other
 				began := time.Now()
 				if _, err := c.Call(ctx, topic, event, payload); err == nil {
 					mu.Lock()
@@ -103,7 +104,7 @@ func TestStoreNumbers(t *testing.T) {
 	db := storetest.StartPostgres(t)
 	for kind, arg := range map[string]string{"bolt": "--data-dir=" + filepath.Join(t.TempDir(), "{node}"), "postgres": "--store=" + db.URL(t)} {
 		t.Run("deposits "+kind, func(t *testing.T) {
-			w := run(t, 3, loadtest.NodesOptions{Args: []string{arg}})
+			w := run(t, 3, cluster.NodesOptions{Args: []string{arg}})
 			times := crowd(t.Context(), w.logIn(500), 10*time.Second, 20*time.Millisecond, "bank:", "deposit")
 			t.Logf("%d durable deposits a second, p99 %v", len(times)/10, times[len(times)*99/100])
 		})
@@ -115,16 +116,16 @@ func TestStoreNumbers(t *testing.T) {
 		brake.Go(func() {
 			for slowed.Load() {
 				db.Pause(t)
-				until(t.Context(), 500*time.Millisecond)
+				cluster.Sleep(t.Context(), 500*time.Millisecond)
 				db.Resume(t)
-				until(t.Context(), 5*time.Millisecond)
+				cluster.Sleep(t.Context(), 5*time.Millisecond)
 			}
 		})
 	}
 	for fault, do := range map[string][2]func(testing.TB){"dead": {db.Stop, db.Start}, "hung": {db.Pause, db.Resume},
 		"slow": {slowDown, func(testing.TB) { slowed.Store(false); brake.Wait() }}} {
 		t.Run("echo "+fault, func(t *testing.T) {
-			w := run(t, 1, loadtest.NodesOptions{Args: []string{"--store", db.URL(t)}})
+			w := run(t, 1, cluster.NodesOptions{Args: []string{"--store", db.URL(t)}})
 			players := w.logIn(110)
 			p99 := func() float64 {
 				var saving sync.WaitGroup
@@ -178,11 +179,6 @@ func TestADayOfPlayers(t *testing.T) {
 	if grown := (heaps[waves-1] - heaps[1]) / ((waves - 2) * each); grown > 50 { // the first waves fill buffers
 		t.Errorf("the heap grew by %d bytes for each player, want at most 50", grown)
 	}
-	r, err := loadtest.Bank(ctx, loadtest.BankOptions{Nodes: s.nodes, Players: 100, Pause: slow, Duration: 5 * time.Second, Kills: 3, Seed: *seed})
-	if err != nil || !r.OK {
-		t.Fatalf("%+v, %v", r, err)
-	}
-	s.note("deposits are acknowledged again after a kill: %v", r.Recovery)
 }
 
 // liveHeap returns the bytes on a node's heap without garbage.

@@ -3,7 +3,6 @@ package faults
 import (
 	"bytes"
 	"encoding/json"
-	"fmt"
 	"os"
 	"os/exec"
 	"slices"
@@ -18,7 +17,7 @@ import (
 	"gamed/internal/cli"
 	"gamed/internal/entity/part"
 	"gamed/internal/shard"
-	"gamed/loadtest"
+	"gamed/loadtest/cluster"
 	"gamed/protocol"
 )
 
@@ -79,11 +78,10 @@ func (l *lookout) Restore(b []byte) error {
 }
 
 // tower starts a cluster that has the game tower.
-func tower(t *testing.T, count int, o loadtest.NodesOptions) *world {
+func tower(t *testing.T, count int, o cluster.NodesOptions) *world {
 	t.Helper()
 	o.Binary = itself(t)
 	w := build(t, count, 0, o)
-	w.filled()
 	return w
 }
 
@@ -95,21 +93,6 @@ func itself(t *testing.T) string {
 		t.Fatal(err)
 	}
 	return file
-}
-
-// filled waits until all nodes know that every partition is on the nodes that should have it.
-func (w *world) filled() {
-	w.t.Helper()
-	if _, err := w.nodes.Await(w.t.Context(), fullLimit, func(sights []loadtest.Sight) error {
-		for _, s := range sights {
-			if s.Err != nil || !s.Full {
-				return fmt.Errorf("node %s does not know that copies have everything: %w", s.Node, s.Err)
-			}
-		}
-		return loadtest.Full(sights)
-	}, w.nodes.Alive()...); err != nil {
-		w.t.Fatal(err)
-	}
 }
 
 // named returns a name whose key has this owner and this copy; "" means any. It skips names for which key returns "".
@@ -192,9 +175,7 @@ func (p *watcher) told(want ...string) {
 		return slices.Sorted(slices.Values(p.heard))
 	}
 	slices.Sort(want)
-	for end := time.Now().Add(45 * time.Second); len(got()) < len(want) && time.Now().Before(end); {
-		until(p.t.Context(), 20*time.Millisecond)
-	}
+	cluster.Within(p.t.Context(), 45*time.Second, func() bool { return len(got()) >= len(want) })
 	if got := got(); !slices.Equal(got, want) {
 		p.t.Fatalf("%s was told %q, want %q", p.Player(), got, want)
 	}
@@ -203,7 +184,7 @@ func (p *watcher) told(want ...string) {
 // TestMonitors checks that a part is told once that a monitored entity has ended, even if a node is paused or killed: the node of the
 // part, or that of the monitored entity.
 func TestMonitors(t *testing.T) {
-	w := tower(t, 3, loadtest.NodesOptions{})
+	w := tower(t, 3, cluster.NodesOptions{})
 	roomKey := func(name string) string { return "tower/" + name }
 	ann := w.watcher(w.named("ann", "b", "c", playerKey), "c")
 	bob := w.watcher(w.named("bob", "a", "c", playerKey), "c")
@@ -227,11 +208,11 @@ func TestMonitors(t *testing.T) {
 		if err := w.nodes.Freeze("b"); err != nil {
 			t.Fatal(err)
 		}
-		until(t.Context(), stop)
+		cluster.Sleep(t.Context(), stop)
 		if err := w.nodes.Thaw("b"); err != nil {
 			t.Fatal(err)
 		}
-		w.filled()
+		w.must(w.whole(t.Context(), time.Now()))
 		if stop > 2*time.Second { // the node was replaced meanwhile, so the test monitors it again
 			want = append(want, "b noconnection")
 		}
@@ -272,7 +253,7 @@ func TestMonitorsInASplit(t *testing.T) {
 	inFull(t)
 	for _, policy := range []string{"available", "quorum"} {
 		t.Run(policy, func(t *testing.T) {
-			w := tower(t, 3, loadtest.NodesOptions{Args: []string{"--policy", policy, "--expect", "3"}})
+			w := tower(t, 3, cluster.NodesOptions{Args: []string{"--policy", policy, "--expect", "3"}})
 			ann := w.watcher(w.named("ann", "b", "a", playerKey), "b", "c") // both sides may run ann's entity
 			zoe := w.watcher(w.named("zoe", "a", "b", playerKey), "b", "c")
 			zoe.watch("player", ann.Player())
@@ -286,7 +267,6 @@ func TestMonitorsInASplit(t *testing.T) {
 			if err := w.heal(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			w.filled()
 			_ = ann.Close()
 			want = append(want, ann.Player()+" ended")
 			zoe.told(want...)
@@ -304,7 +284,7 @@ func TestMonitorsInASplit(t *testing.T) {
 // ask runs a gamed command on a node's host and decodes its JSON output.
 func (w *world) ask(node string, into any, args ...string) (code int) {
 	w.t.Helper()
-	cmd := w.lab.Command(node, os.Args[0], append(args, "-o", "json")...)
+	cmd := w.nodes.Command(node, append(args, "-o", "json")...)
 	var problem bytes.Buffer
 	cmd.Stderr = &problem
 	out, err := cmd.Output()
@@ -316,7 +296,7 @@ func (w *world) ask(node string, into any, args ...string) (code int) {
 
 // TestSupervisionOfACluster checks that every node shows the panics of all nodes, and the players in quarantine.
 func TestSupervisionOfACluster(t *testing.T) {
-	w := tower(t, 3, loadtest.NodesOptions{})
+	w := tower(t, 3, cluster.NodesOptions{})
 	var tree admin.Supervision
 	if code := w.ask("c", &tree, "supervision"); code != 0 || len(tree.Nodes) != 3 {
 		t.Fatalf("exit code %d: %+v", code, tree)

@@ -12,19 +12,19 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/cluster"
-	"gamed/loadtest"
+	internal "gamed/internal/cluster"
+	"gamed/loadtest/cluster"
 )
 
 // TestTwoVersions runs nodes of different versions in one cluster, under load. They work together if both support a common version of the
 // wire protocol. A node that supports none of the others' versions must stay out, and both sides must say why.
 func TestTwoVersions(t *testing.T) {
 	inFull(t) // builds gamed twice
-	next, after := speaking(t, cluster.WireMin, cluster.WireMax+1), speaking(t, cluster.WireMax+2, cluster.WireMax+2)
-	w := build(t, 2, 2, loadtest.NodesOptions{})
+	next, after := speaking(t, internal.WireMin, internal.WireMax+1), speaking(t, internal.WireMax+2, internal.WireMax+2)
+	w := build(t, 2, 2, cluster.NodesOptions{})
 	w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
 		at := time.Now()
-		if err := w.nodes.Start(ctx, "c", loadtest.Extra{Binary: next}); err != nil {
+		if err := w.nodes.Start(ctx, "c", cluster.Extra{Binary: next}); err != nil {
 			return err
 		}
 		if err := w.whole(ctx, at); err != nil {
@@ -38,7 +38,7 @@ func TestTwoVersions(t *testing.T) {
 	if !slices.Contains(before.Owner, "c") {
 		t.Error("c owns nothing")
 	}
-	if err := w.nodes.Start(t.Context(), "d", loadtest.Extra{Binary: after}); err != nil {
+	if err := w.nodes.Start(t.Context(), "d", cluster.Extra{Binary: after}); err != nil {
 		t.Fatal(err)
 	}
 	refusals := func(node string) (lines []string) {
@@ -52,7 +52,7 @@ func TestTwoVersions(t *testing.T) {
 		}
 		return lines
 	}
-	if _, err := w.nodes.Await(t.Context(), 10*time.Second, func([]loadtest.Sight) error {
+	if _, err := w.nodes.Await(t.Context(), 10*time.Second, func([]cluster.Sight) error {
 		for _, name := range []string{"a", "d"} {
 			if len(refusals(name)) == 0 {
 				return fmt.Errorf("%s does not say that the other speaks another version", name)
@@ -62,7 +62,7 @@ func TestTwoVersions(t *testing.T) {
 	}, "a"); err != nil {
 		t.Fatal(err)
 	}
-	until(t.Context(), 2*time.Second)
+	cluster.Sleep(t.Context(), 2*time.Second)
 	for _, s := range w.nodes.Look(t.Context(), names...) {
 		if s.Err != nil || s.Hash != before.Hash || s.Ready != "" || slices.Contains(s.Linked, "d") {
 			t.Errorf("after one came that speaks none of theirs: %s, table %s, was %s, linked to %v: %v", s.Ready, s.Hash, before.Hash, s.Linked, s.Err)
@@ -89,8 +89,8 @@ func speaking(t *testing.T, low, high int) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := strings.NewReplacer(fmt.Sprintf("WireMin = %d\n", cluster.WireMin), fmt.Sprintf("WireMin = %d\n", low),
-		fmt.Sprintf("WireMax = %d\n", cluster.WireMax), fmt.Sprintf("WireMax = %d\n", high))
+	r := strings.NewReplacer(fmt.Sprintf("WireMin = %d\n", internal.WireMin), fmt.Sprintf("WireMin = %d\n", low),
+		fmt.Sprintf("WireMax = %d\n", internal.WireMax), fmt.Sprintf("WireMax = %d\n", high))
 	to := t.TempDir()
 	changed, overlay := filepath.Join(to, "options.go"), filepath.Join(to, "overlay.json")
 	b, err := json.Marshal(map[string]map[string]string{"Replace": {file: changed}})
@@ -102,7 +102,7 @@ func speaking(t *testing.T, low, high int) string {
 			t.Fatal(err)
 		}
 	}
-	binary, err := loadtest.Build(t.Context(), to, "-overlay", overlay)
+	binary, err := cluster.Build(t.Context(), to, "-overlay", overlay)
 	if err != nil {
 		t.Fatal(err)
 	}

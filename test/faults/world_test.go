@@ -2,7 +2,6 @@ package faults
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,8 +10,14 @@ import (
 	"testing"
 	"time"
 
-	"gamed/loadtest"
-	"gamed/loadtest/netlab"
+	"golang.org/x/sync/errgroup"
+
+	"gamed/loadtest/check"
+	"gamed/loadtest/cluster"
+	"gamed/loadtest/cluster/netlab"
+	"gamed/loadtest/report"
+	"gamed/loadtest/scenario"
+	"gamed/test/testkit"
 )
 
 // Promised time limits of the whole cluster.
@@ -26,52 +31,33 @@ const (
 type world struct {
 	t     *testing.T
 	lab   *netlab.Lab
-	nodes *loadtest.Nodes
+	nodes *cluster.Nodes
 	began time.Time
 	logs  string // folder for the logs, or ""
 
-	mu       sync.Mutex // guards the fields below
-	forks    []loadtest.Span
-	open     time.Time // start of the present split
-	timeline []string
+	mu    sync.Mutex // guards the fields below
+	forks []check.Span
+	open  time.Time // start of the present split
 }
 
 // build starts a cluster that runs until the test ends. The network has spare hosts for nodes that start later.
-func build(t *testing.T, count, spare int, o loadtest.NodesOptions) *world {
+func build(t *testing.T, count, spare int, o cluster.NodesOptions) *world {
 	t.Helper()
 	t.Parallel()
 	return alone(t, count, spare, o)
 }
 
 // alone is build for a test that must not run in parallel with others of this package.
-func alone(t *testing.T, count, spare int, o loadtest.NodesOptions) *world {
+func alone(t *testing.T, count, spare int, o cluster.NodesOptions) *world {
 	t.Helper()
-	if missing != nil {
-		t.Skip(missing)
-	}
-	lab, err := netlab.New(t.Context(), loadtest.HostNames(count+spare)...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := lab.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	o.Lab = lab
+	o.Lab = testkit.Lab(t, cluster.HostNames(count+spare)...)
 	return run(t, count, o)
 }
 
 // run starts a cluster on loopback, unless o names a lab. On loopback the server's limits for one source address do not apply.
-func run(t *testing.T, count int, o loadtest.NodesOptions) *world {
+func run(t *testing.T, count int, o cluster.NodesOptions) *world {
 	t.Helper()
 	w := &world{t: t, began: time.Now(), lab: o.Lab}
-	var err error
-	if o.Binary == "" {
-		if o.Binary, err = gamed(); err != nil {
-			t.Fatal(err)
-		}
-	}
 	o.Count = count
 	if *logs != "" {
 		o.LogDir = filepath.Join(*logs, strings.ReplaceAll(t.Name(), "/", "-"))
@@ -80,28 +66,35 @@ func run(t *testing.T, count int, o loadtest.NodesOptions) *world {
 		}
 		w.logs = o.LogDir
 	}
-	if w.nodes, err = loadtest.StartNodes(t.Context(), o); err != nil {
-		t.Fatal(err)
-	}
+	w.nodes = testkit.StartNodes(t, o)
 	t.Cleanup(func() {
 		if t.Failed() {
-			text, _ := w.nodes.Logs(40)
-			t.Logf("seed: -faults.seed=%d\n%s\n%s", *seed, strings.Join(w.timeline, "\n"), text)
-		}
-		if err := w.nodes.Close(); err != nil {
-			t.Error(err)
+			t.Logf("seed: -faults.seed=%d", *seed)
 		}
 	})
 	return w
 }
 
+// site returns the site of a scenario on this cluster.
+func (w *world) site(players int, pause time.Duration, trouble func(context.Context) error) scenario.Site {
+	return scenario.Site{Nodes: w.nodes, Players: players, Pause: pause, Duration: time.Second, Seed: *seed, Trouble: trouble}
+}
+
+// until returns a trouble that does nothing, and lasts until a channel is closed.
+func until(over <-chan struct{}) func(context.Context) error {
+	return func(ctx context.Context) error {
+		select {
+		case <-over:
+		case <-ctx.Done():
+		}
+		return ctx.Err()
+	}
+}
+
 // note adds an entry to the timeline.
 func (w *world) note(format string, args ...any) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	line := fmt.Sprintf("%s %7.2f s  ", time.Now().Format(clock), time.Since(w.began).Seconds()) + fmt.Sprintf(format, args...)
-	w.timeline = append(w.timeline, line)
-	w.t.Log(line)
+	w.t.Helper()
+	w.t.Logf("%s %7.2f s  %s", time.Now().Format(clock), time.Since(w.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
 // split cuts the groups off from each other. forks says that more than one side continues to serve players.
@@ -123,11 +116,11 @@ func (w *world) heal(ctx context.Context) error {
 	at := time.Now()
 	w.note("healed")
 	names := w.nodes.Alive()
-	if _, err := w.nodes.Await(ctx, meshLimit, loadtest.Meshed, names...); err != nil {
+	if _, err := w.nodes.Await(ctx, meshLimit, cluster.Meshed, names...); err != nil {
 		return fmt.Errorf("full mesh: %w", err)
 	}
 	w.note("full mesh %v after the heal", time.Since(at))
-	if _, err := w.nodes.Await(ctx, singleLimit-time.Since(at), loadtest.Single, names...); err != nil {
+	if _, err := w.nodes.Await(ctx, singleLimit-time.Since(at), cluster.Single, names...); err != nil {
 		return fmt.Errorf("one owner each: %w", err)
 	}
 	w.note("one owner each %v after the heal", time.Since(at))
@@ -137,7 +130,7 @@ func (w *world) heal(ctx context.Context) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.open.IsZero() {
-		w.forks = append(w.forks, loadtest.Span{From: w.open, To: time.Now()})
+		w.forks = append(w.forks, check.Span{From: w.open, To: time.Now()})
 		w.open = time.Time{}
 	}
 	return nil
@@ -152,7 +145,7 @@ func (w *world) whole(ctx context.Context, since time.Time) error {
 	return nil
 }
 
-func (w *world) spans() []loadtest.Span {
+func (w *world) spans() []check.Span {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.forks
@@ -163,78 +156,62 @@ type load struct {
 	savers int
 	pause  time.Duration // pause between a player's deposits; 0: a short one
 	calm   bool          // the test breaks no connections
-	rooms  int           // rooms with six talkers each; below 0: nobody talks
+	silent bool          // nobody talks
 	forks  bool          // the fault may split the cluster, and more than one side may serve players
 }
 
 // under runs trouble while players play. Then it judges their records. Every broken promise fails the test.
-func (w *world) under(l load, trouble func(context.Context) error) (bank, chat *loadtest.Report) {
+func (w *world) under(l load, trouble func(context.Context) error) (bank *report.Report) {
 	w.t.Helper()
-	ctx, stop := context.WithTimeout(w.t.Context(), 30*time.Minute+time.Duration(*minutes)*time.Minute)
+	limited, stop := context.WithTimeout(w.t.Context(), 30*time.Minute+time.Duration(*minutes)*time.Minute)
 	defer stop()
+	all, ctx := errgroup.WithContext(limited)
 	over := make(chan struct{})
-	var chatErr error
-	var talking sync.WaitGroup
-	if l.rooms >= 0 {
-		talking.Go(func() {
-			o := loadtest.ChatOptions{Nodes: w.nodes, Rooms: l.rooms, Duration: time.Second, Seed: *seed, Trouble: func(ctx context.Context) error {
-				select {
-				case <-over:
-				case <-ctx.Done():
-				}
-				return ctx.Err()
-			}}
-			if l.forks {
-				o.Forks = w.spans
-			}
-			chat, chatErr = loadtest.Chat(ctx, o)
-		})
-	}
-	traders := w.openTrade(8)
-	talking.Go(func() { traders.play(ctx, over) })
-	o := loadtest.BankOptions{Nodes: w.nodes, Players: l.savers, Pause: l.pause, Duration: time.Second, Seed: *seed, Forks: l.forks}
-	if l.calm {
-		o.Break = -1
-	}
-	o.Trouble = func(ctx context.Context) error {
-		defer close(over)
-		if !until(ctx, time.Second) {
-			return ctx.Err()
+	site := func(players int, pause time.Duration) scenario.Site {
+		s := w.site(players, pause, until(over))
+		if l.forks {
+			s.Splits = w.spans
 		}
-		err := trouble(ctx)
-		if err == nil && !until(ctx, time.Second) {
-			err = ctx.Err()
+		return s
+	}
+	var chat, trade *report.Report
+	all.Go(func() (err error) {
+		if !l.silent {
+			chat, err = scenario.PlayChat(ctx, site(48, 0), 6, 0)
 		}
 		return err
-	}
-	bank, err := loadtest.Bank(ctx, o)
-	if bank == nil { // the bank may have failed before the trouble began
-		stop()
-	}
-	talking.Wait()
-	if err = errors.Join(err, chatErr); err != nil {
-		w.t.Fatal(err)
-	}
-	traders.judge(ctx)
-	for _, r := range []*loadtest.Report{bank, chat} {
-		if r == nil {
-			continue
+	})
+	all.Go(func() (err error) {
+		trade, err = playTrade(ctx, site(8, slow))
+		return err
+	})
+	all.Go(func() (err error) {
+		savers, breaks := site(l.savers, l.pause), 2*time.Second
+		if l.calm {
+			breaks = 0
 		}
-		var b strings.Builder
-		if err := r.WriteText(&b); err != nil {
-			w.t.Fatal(err)
+		savers.Trouble = func(ctx context.Context) error {
+			defer close(over)
+			cluster.Sleep(ctx, time.Second)
+			err := trouble(ctx)
+			cluster.Sleep(ctx, time.Second)
+			return err
 		}
-		w.t.Log("\n" + b.String())
-		if !r.OK {
-			w.t.Errorf("%s: promises were broken, see above", r.Scenario)
-			w.record(r.Savers)
+		bank, err = scenario.PlayBank(ctx, savers, breaks)
+		return err
+	})
+	w.must(all.Wait())
+	for _, r := range []*report.Report{bank, chat, trade} {
+		if r != nil {
+			testkit.Exact(w.t, r, nil)
 		}
 	}
-	return bank, chat
+	w.record(bank.Savers)
+	return bank
 }
 
 // record writes the history of the players whose accounts are wrong.
-func (w *world) record(savers []*loadtest.SaverRecord) {
+func (w *world) record(savers []*check.SaverRecord) {
 	var b strings.Builder
 	for _, s := range savers {
 		var due int64
@@ -255,17 +232,5 @@ func (w *world) record(savers []*loadtest.SaverRecord) {
 		if err := os.WriteFile(filepath.Join(w.logs, "accounts.txt"), []byte(b.String()), 0o644); err != nil {
 			w.t.Error(err)
 		}
-	}
-}
-
-// until waits. It returns false when ctx ended first.
-func until(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

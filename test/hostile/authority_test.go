@@ -10,6 +10,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/entity/part"
+	"gamed/test/testkit"
 )
 
 // TestTheCAIsReplaced replaces the mesh's certificate authority step by step, while the nodes run and a player deposits. A node that
@@ -39,7 +40,7 @@ func TestTheCAIsReplaced(t *testing.T) {
 	late := start(t, append(trusts("late"), "--join", a.Gossip)...)
 	table := func(count int, nodes ...*node) {
 		t.Helper()
-		await(t, fmt.Sprintf("a table of %d", count), func() bool {
+		testkit.Await(t, fmt.Sprintf("a table of %d", count), func() bool {
 			for _, n := range nodes {
 				if n.metric("gamed_cluster_table_nodes") != float64(count) {
 					return false
@@ -54,10 +55,10 @@ func TestTheCAIsReplaced(t *testing.T) {
 		for _, n := range nodes {
 			name := `gamed_node_secret_reads_total{result="good",what="` + what + `"}`
 			before := n.metric(name)
-			if err := n.cmd.Process.Signal(syscall.SIGHUP); err != nil {
+			if err := n.Signal(syscall.SIGHUP); err != nil {
 				t.Fatal(err)
 			}
-			await(t, what+" is read", func() bool { return n.metric(name) > before })
+			testkit.Await(t, what+" is read", func() bool { return n.metric(name) > before })
 		}
 	}
 	c, err := client.Dial(t.Context(), []string{a.Players, b.Players}, client.Options{Name: "ann"})
@@ -89,8 +90,8 @@ func TestTheCAIsReplaced(t *testing.T) {
 	deposit()
 	give("a.ca", second) // too early: a would shut itself out
 	before := a.metric(`gamed_node_secret_reads_total{result="bad",what="mesh_ca"}`)
-	_ = a.cmd.Process.Signal(syscall.SIGHUP) // if the process has ended, the wait below reports it
-	await(t, "it is not taken", func() bool { return a.metric(`gamed_node_secret_reads_total{result="bad",what="mesh_ca"}`) > before })
+	_ = a.Signal(syscall.SIGHUP) // if the process has ended, the wait below reports it
+	testkit.Await(t, "it is not taken", func() bool { return a.metric(`gamed_node_secret_reads_total{result="bad",what="mesh_ca"}`) > before })
 	a.forgiven = true
 
 	links := func() float64 {

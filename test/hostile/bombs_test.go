@@ -13,6 +13,7 @@ import (
 
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // bombs are bytes that crash decoders that trust them. None is one well-formed value within the limits.
@@ -61,7 +62,7 @@ const quick = 2 * time.Second
 // The kernel limits the process to 3 GiB of address space. So if the server believed a length of 4 GiB, it would crash.
 func TestBombs(t *testing.T) {
 	t.Parallel()
-	n := startAs(t, exec.Command("sh", "-c", `ulimit -v 3145728 && exec "$0" "$@"`, gamed))
+	n := startAs(t, exec.Command("sh", "-c", `ulimit -v 3145728 && exec "$0" "$@"`, testkit.Gamed(t)))
 	before := n.memory()
 	for name, bomb := range bombs() {
 		for place, frame := range places(bomb) {

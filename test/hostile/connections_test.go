@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // TestConnectionFlood opens connections as fast as possible, more than the node may have open files, and leaves some open and silent. An
@@ -21,7 +22,7 @@ func TestConnectionFlood(t *testing.T) {
 	if !*full {
 		length = 1500 * time.Millisecond
 	}
-	n := startAs(t, exec.Command("sh", "-c", `ulimit -n 400 && exec "$0" "$@"`, gamed))
+	n := startAs(t, exec.Command("sh", "-c", `ulimit -n 400 && exec "$0" "$@"`, testkit.Gamed(t)))
 	before := n.memory()
 	logins := newLogins(t, n, visitAgain)
 	defer logins.stop()
@@ -69,7 +70,7 @@ func TestConnectionFlood(t *testing.T) {
 	if m[closedBy("crowded")] == 0 {
 		t.Error("no silent connection had to make room: the flood is too small")
 	}
-	await(t, "the node is empty", func() bool { return n.metric("gamed_listener_connections") == 0 })
+	testkit.Await(t, "the node is empty", func() bool { return n.metric("gamed_listener_connections") == 0 })
 	if after := n.memory(); after > before+flat {
 		t.Errorf("memory went from %d to %d MiB", before, after)
 	}

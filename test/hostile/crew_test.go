@@ -12,6 +12,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/entity/part"
+	"gamed/test/testkit"
 )
 
 // crew is a group of honest players in one chat room.
@@ -122,7 +123,7 @@ func (w *crew) talk(limit, period time.Duration, size int, over func() bool) tim
 			}
 		})
 	}
-	for !within(50*time.Millisecond, func() bool { return ctx.Err() != nil }) {
+	for !testkit.Within(50*time.Millisecond, func() bool { return ctx.Err() != nil }) {
 		if over != nil && over() {
 			break
 		}
@@ -143,7 +144,7 @@ func (w *crew) talk(limit, period time.Duration, size int, over func() bool) tim
 		}
 		return true
 	}
-	if !within(patience, all) {
+	if !testkit.Within(patience, all) {
 		w.t.Errorf("of %d words said the players got %v (less %v)", total, w.got, before)
 	}
 	w.mu.Lock()

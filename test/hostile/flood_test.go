@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // flooder sends 2,000 calls, 2,000 casts and 2,000 pings per second over one connection, and reads the answers.
@@ -85,7 +86,7 @@ func TestFlood(t *testing.T) {
 		quiet = talk()
 		number++
 		f := flood(t, n, fmt.Sprintf("flooder-%d", number))
-		await(t, "calls are refused", func() bool { return n.metric("gamed_listener_calls_rate_limited_total") > 0 })
+		testkit.Await(t, "calls are refused", func() bool { return n.metric("gamed_listener_calls_rate_limited_total") > 0 })
 		attacked = talk()
 		f.stop()
 		return quiet, attacked
@@ -118,7 +119,7 @@ func TestFlood(t *testing.T) {
 			t.Errorf("too few frames counted as %s", name)
 		}
 	}
-	await(t, "it alone is closed", func() bool {
+	testkit.Await(t, "it alone is closed", func() bool {
 		m = n.metrics()
 		return m[closedBy("rate_limited")] == 1 && m["gamed_listener_connections"] == float64(len(w.all)+number)
 	})

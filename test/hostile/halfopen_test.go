@@ -9,6 +9,7 @@ import (
 
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // TestHalfOpenClient: a client disappears without closing its connection. The server must close it two heartbeats after its last frame.
@@ -55,7 +56,7 @@ func TestHalfOpenClient(t *testing.T) {
 		t.Errorf("JSON got %q %v", all.String(), err)
 	}
 	check("JSON")
-	await(t, "the three are closed", func() bool { return n.metric(closedBy("idle")) == 3 })
+	testkit.Await(t, "the three are closed", func() bool { return n.metric(closedBy("idle")) == 3 })
 	check("deaf")
 
 	ctx, stop := context.WithTimeout(t.Context(), patience)

@@ -14,6 +14,7 @@ import (
 	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // must calls an event and fails the test when the answer has another status.
@@ -140,7 +141,7 @@ func TestPanicLoop(t *testing.T) {
 
 	alarmed, _ := mustLogin(t, n.Players, "alarmed", "")
 	alarmed.must(t, 1, "alarm", nil, protocol.CodeOK)
-	await(t, "the alarm is in quarantine", func() bool { return n.metric("gamed_actor_quarantines_total") >= 3 })
+	testkit.Await(t, "the alarm is in quarantine", func() bool { return n.metric("gamed_actor_quarantines_total") >= 3 })
 	before, letters := n.cpu(t), n.metric("gamed_actor_dead_letters_total")
 	const look = 3 * time.Second
 	time.Sleep(look) // the processor time of this period is measured
@@ -159,7 +160,7 @@ func TestPanicLoop(t *testing.T) {
 // cpu is the processor time that the process has used.
 func (n *node) cpu(t testing.TB) time.Duration {
 	t.Helper()
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.cmd.Process.Pid))
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.Pid()))
 	if err != nil {
 		t.Skipf("the processor time of another process cannot be read here: %v", err)
 	}
@@ -215,8 +216,8 @@ func TestBlockedHandler(t *testing.T) {
 	if _, err := blocks.Write(protocol.AppendCall(nil, 1, "faulty:", "block", part.NewMap().Int("ms", 13_000).Payload())); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "the log tells of it", func() bool {
-		l := n.log.String()
+	testkit.Await(t, "the log tells of it", func() bool {
+		l := n.Log()
 		return strings.Contains(l, "a handler is slow") && strings.Contains(l, "blockHere")
 	})
 	same.must(t, 1, "count", nil, protocol.CodeBusy)
@@ -237,7 +238,7 @@ func TestBlockedHandler(t *testing.T) {
 	if _, err := n.get("/readyz"); err != nil {
 		t.Errorf("not ready after %v: %v", time.Since(began), err)
 	}
-	await(t, "the node is not ready", func() bool {
+	testkit.Await(t, "the node is not ready", func() bool {
 		_, err := n.get("/readyz")
 		return err != nil && strings.Contains(err.Error(), "worker 0 has been blocked by player/blocks-")
 	})
@@ -249,7 +250,7 @@ func TestBlockedHandler(t *testing.T) {
 	} else if r, _ := protocol.ParseReply(b); r.Ref != 1 || r.Status != protocol.CodeUnavailable {
 		t.Errorf("its own caller is told %+v", r)
 	}
-	await(t, "the node is ready again", func() bool { _, err := n.get("/readyz"); return err == nil })
+	testkit.Await(t, "the node is ready again", func() bool { _, err := n.get("/readyz"); return err == nil })
 	if d := time.Since(began); d < 13*time.Second {
 		t.Errorf("ready again after %v", d)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // pulse is a room that sends, for each word said, two values of which only the newest counts, and one tick that may be dropped.
@@ -158,7 +159,7 @@ func TestDeafMembersGetTheLatest(t *testing.T) {
 			_, _ = d.Write(protocol.AppendBye(nil))
 			_ = d.Close()
 		}
-		await(t, "the deaf are gone", func() bool { return n.metric("gamed_listener_connections") == 8 })
+		testkit.Await(t, "the deaf are gone", func() bool { return n.metric("gamed_listener_connections") == 8 })
 		return quiet, attacked
 	})
 	t.Logf("at most %d KiB for each of them", grown>>10/crowd)
@@ -169,7 +170,7 @@ func TestDeafMembersGetTheLatest(t *testing.T) {
 
 // check returns the output of "gamed check".
 func (n *node) check() string {
-	cmd := exec.Command(gamed, "check", "--admin", n.Admin)
+	cmd := exec.Command(testkit.Gamed(n.t), "check", "--admin", n.Admin)
 	cmd.Env = append(os.Environ(), "NO_COLOR=1")
 	b, err := cmd.CombinedOutput()
 	if err != nil {

@@ -21,13 +21,13 @@ func openFiles() int {
 // limitFiles limits the open files of the running server to the present number plus free. The returned function restores the old limit.
 func (n *node) limitFiles(t *testing.T) (restore func()) {
 	t.Helper()
-	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.cmd.Process.Pid))
+	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.Pid()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var old syscall.Rlimit
 	set := func(l, old *syscall.Rlimit) {
-		_, _, errno := syscall.RawSyscall6(syscall.SYS_PRLIMIT64, uintptr(n.cmd.Process.Pid), syscall.RLIMIT_NOFILE,
+		_, _, errno := syscall.RawSyscall6(syscall.SYS_PRLIMIT64, uintptr(n.Pid()), syscall.RLIMIT_NOFILE,
 			uintptr(unsafe.Pointer(l)), uintptr(unsafe.Pointer(old)), 0, 0)
 		if errno != 0 {
 			t.Fatalf("prlimit: %v", errno)

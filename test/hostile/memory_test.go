@@ -9,12 +9,14 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"gamed/test/testkit"
 )
 
 // resident is the process's present memory in bytes.
 func (n *node) resident() int {
 	n.t.Helper()
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid))
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Pid()))
 	if err != nil {
 		n.t.Skipf("the memory of another process cannot be read here: %v", err)
 	}
@@ -105,16 +107,16 @@ func (n *node) growth(t *testing.T, first []byte, inTLS bool, kept int) int {
 	for _, c := range conns {
 		_ = c.Close()
 	}
-	await(t, "the first are gone", func() bool { return n.metric("gamed_listener_connections") == 0 })
+	testkit.Await(t, "the first are gone", func() bool { return n.metric("gamed_listener_connections") == 0 })
 	begun, before := time.Now(), n.resident()
 	open(count)
 	if kept > 0 {
-		await(t, "the oldest made room", func() bool {
+		testkit.Await(t, "the oldest made room", func() bool {
 			return time.Since(begun) > 5*time.Second || n.metric(closedBy("crowded")) >= float64(count-kept)
 		})
 		count = kept
 	}
-	await(t, "all are there", func() bool {
+	testkit.Await(t, "all are there", func() bool {
 		return time.Since(begun) > 5*time.Second || n.metric("gamed_listener_connections_before_hello") >= float64(count)*0.9
 	})
 	grown := n.resident() - before

@@ -16,6 +16,7 @@ import (
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // The frames of a mesh link; see internal/cluster/mesh.
@@ -123,7 +124,7 @@ func intrude(t *testing.T, n *node, name string) (lanes [2]net.Conn) {
 	if err != nil || to.Boot == 0 {
 		t.Fatalf("members %s: %v", b, err)
 	}
-	if !within(patience, func() bool {
+	if !testkit.Within(patience, func() bool {
 		lanes, err = link(n.Mesh, to, envelope.NodeID{Name: name, Boot: lives.Add(1)})
 		return err == nil
 	}) {

@@ -2,44 +2,40 @@ package hostile
 
 import (
 	"bytes"
-	"encoding/json"
+	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
-	"time"
+
+	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
 )
 
 // node is one running gamed.
 type node struct {
-	Ready                              bool
-	Node, Players, Mesh, Gossip, Admin string
-	t                                  testing.TB
-	cmd                                *exec.Cmd
-	log                                *tail
-	done                               chan struct{} // closed when the process has ended
-	forgiven                           bool          // the test expects errors in the log
-	panics                             bool          // the test expects handlers that panic
-	mayEnd                             bool          // the process may end before the test does
+	*cluster.Process
+	t        testing.TB
+	forgiven bool // the test expects errors in the log
+	panics   bool // the test expects handlers that panic
+	mayEnd   bool // the process may end before the test does
 }
 
 // start runs gamed serve on free ports until the test ends. It returns when the node accepts players. Every test also checks at its end
 // that the process is still running and that no handler has panicked.
 func start(t testing.TB, args ...string) *node {
 	t.Helper()
-	return startAs(t, exec.Command(gamed), args...)
+	return startAs(t, exec.Command(testkit.Gamed(t)), args...)
 }
 
 // startAs is start with another command. The arguments are added to it.
 func startAs(t testing.TB, cmd *exec.Cmd, args ...string) *node {
 	t.Helper()
 	n := launch(t, cmd, args...)
-	await(t, "the node takes players", func() bool {
+	testkit.Await(t, "the node takes players", func() bool {
 		_, err := n.get("/readyz")
 		return err == nil
 	})
@@ -49,101 +45,52 @@ func startAs(t testing.TB, cmd *exec.Cmd, args ...string) *node {
 // launch is startAs, but waits only until the ports are open.
 func launch(t testing.TB, cmd *exec.Cmd, args ...string) *node {
 	t.Helper()
-	const free = "127.0.0.1:0"
-	n := &node{t: t, cmd: cmd, log: &tail{}, done: make(chan struct{})}
-	cmd.Args = append(cmd.Args, "serve", "--node", "target", "--listen", free, "--mesh", free, "--gossip", free, "--admin", free)
-	cmd.Args = append(cmd.Args, args...)
-	first := &line{got: make(chan []byte, 1)}
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = first, n.log, time.Second
-	dieWithUs(cmd)
-	if err := cmd.Start(); err != nil {
-		t.Fatalf("start gamed: %v", err)
-	}
-	go func() {
-		_ = cmd.Wait() // the log says how it ended
-		close(n.done)
-	}()
-	t.Cleanup(n.end)
-	select {
-	case b := <-first.got:
-		if err := json.Unmarshal(b, n); err != nil || !n.Ready {
-			t.Fatalf("first line %q: %v", b, err)
-		}
-	case <-n.done:
-		t.Fatal("gamed ended before it was ready")
-	case <-time.After(patience):
-		t.Fatal("gamed binds no ports")
-	}
+	n := &node{t: t, Process: testkit.Serve(t, cmd, append([]string{"--node", "target"}, args...)...)}
+	t.Cleanup(n.checkLog)
 	return n
 }
 
-// end kills the process and checks its log.
-func (n *node) end() {
+// checkLog fails the test if the process has ended, or if its log has more than the test expects.
+func (n *node) checkLog() {
 	n.mustLive()
-	_ = n.cmd.Process.Kill() // can fail only when the process has ended
-	select {
-	case <-n.done:
-	case <-time.After(patience):
-		n.t.Error("gamed does not end when killed")
-	}
-	text := n.log.String()
-	if strings.Contains(text, "panic") && !n.panics || strings.Contains(text, "fatal error") || strings.Contains(text, "level=ERROR") && !n.forgiven {
+	text := n.Log()
+	hasPanic := strings.Contains(text, "panic") && !n.panics
+	hasError := strings.Contains(text, "level=ERROR") && !n.forgiven
+	if hasPanic || hasError || strings.Contains(text, "fatal error") {
 		n.t.Error("the log tells of a panic or an error")
-	}
-	if n.t.Failed() {
-		n.t.Logf("the end of gamed's log:\n%s", text)
 	}
 }
 
 // post sends a POST with a token to the admin port and returns the status.
 func (n *node) post(t testing.TB, path, token string) int {
 	t.Helper()
-	req, err := http.NewRequest(http.MethodPost, "http://"+n.Admin+path, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	req.Header.Set("Authorization", "Bearer "+token)
-	c := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
-	r, err := c.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = r.Body.Close()
-	return r.StatusCode
+	status, _, err := n.Ask(t.Context(), http.MethodPost, path, token)
+	testkit.Must(t, err)
+	return status
 }
 
 // mustLive fails the test when the process has ended.
 func (n *node) mustLive() {
 	n.t.Helper()
-	select {
-	case <-n.done:
-		if !n.mayEnd {
-			n.t.Errorf("gamed has ended: %v", n.cmd.ProcessState)
-		}
-	default:
+	if !n.IsAlive() && !n.mayEnd {
+		n.t.Errorf("gamed has ended with code %d", n.ExitCode())
 	}
 }
 
 // get reads a page of the admin port. Any status except 200 is an error.
 func (n *node) get(path string) ([]byte, error) {
-	c := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
-	r, err := c.Get("http://" + n.Admin + path)
-	if err != nil {
-		return nil, fmt.Errorf("get %s: %w", path, err)
+	status, body, err := n.Ask(context.Background(), http.MethodGet, path, "")
+	if err == nil && status != http.StatusOK {
+		err = fmt.Errorf("get %s: status %d: %s", path, status, body)
 	}
-	defer r.Body.Close()
-	b, err := io.ReadAll(r.Body)
-	if err == nil && r.StatusCode != http.StatusOK {
-		err = fmt.Errorf("get %s: %s: %s", path, r.Status, b)
-	}
-	return b, err
+	return body, err
 }
 
 // metrics returns the samples of /metrics by name and labels, as they are written there.
 func (n *node) metrics() map[string]float64 {
 	n.t.Helper()
 	var b []byte
-	if !within(patience, func() bool {
+	if !testkit.Within(patience, func() bool {
 		var err error
 		b, err = n.get("/metrics")
 		return err == nil
@@ -175,7 +122,7 @@ func closedBy(reason string) string { return `gamed_listener_closed_total{reason
 // memory is the most memory that the process has ever used, in MiB.
 func (n *node) memory() int {
 	n.t.Helper()
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid))
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Pid()))
 	if err != nil {
 		n.t.Skipf("the memory of another process cannot be read here: %v", err)
 	}
@@ -189,43 +136,4 @@ func (n *node) memory() int {
 		n.t.Fatal(err)
 	}
 	return kb >> 10
-}
-
-// tail keeps the end of a log.
-type tail struct {
-	mu sync.Mutex // guards b
-	b  []byte
-}
-
-func (l *tail) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.b = append(l.b, p...); len(l.b) > 2<<20 {
-		l.b = append([]byte(nil), l.b[len(l.b)-1<<20:]...)
-	}
-	return len(p), nil
-}
-
-func (l *tail) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return string(l.b)
-}
-
-// line passes on the first line that is written to it and drops the rest. Only one goroutine may write.
-type line struct {
-	b   []byte
-	got chan []byte
-	had bool
-}
-
-func (l *line) Write(p []byte) (int, error) {
-	if !l.had {
-		l.b = append(l.b, p...)
-		if i := bytes.IndexByte(l.b, '\n'); i >= 0 {
-			l.had = true
-			l.got <- l.b[:i]
-		}
-	}
-	return len(p), nil
 }

@@ -14,6 +14,7 @@ import (
 	"unsafe"
 
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // probe is a player who measures the server's response time. It begins just before the call is written. It ends when the kernel puts the
@@ -43,7 +44,7 @@ func newProbe(t testing.TB, n *node, name string) *probe {
 		t.Fatal("more than WELCOME came")
 	}
 	me := &probe{peer: p, raw: raw}
-	if !within(patience, func() bool { _, err = me.echo(); return !errors.Is(err, errNoTime) }) || err != nil { // the kernel needs a moment to begin
+	if !testkit.Within(patience, func() bool { _, err = me.echo(); return !errors.Is(err, errNoTime) }) || err != nil { // the kernel needs a moment to begin
 		t.Fatal(err)
 	}
 	return me

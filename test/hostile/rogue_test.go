@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"gamed/test/testkit"
 )
 
 // TestRogueNodes starts nodes that do not belong to the cluster. Each lacks something:
@@ -22,7 +24,7 @@ func TestRogueNodes(t *testing.T) {
 	b := start(t, append(v.cluster("b"), "--join", a.Gossip)...)
 	pair := []*node{a, b}
 	nodes := func(n *node) float64 { return n.metric("gamed_cluster_table_nodes") }
-	await(t, "a cluster of two", func() bool { return nodes(a) == 2 && nodes(b) == 2 })
+	testkit.Await(t, "a cluster of two", func() bool { return nodes(a) == 2 && nodes(b) == 2 })
 	links := a.metric("gamed_mesh_links_opened_total")
 
 	const gossip, mesh = "gamed_cluster_gossip_refused_total", `gamed_mesh_refused_total{by="us",reason="certificate"}`
@@ -52,8 +54,8 @@ func TestRogueNodes(t *testing.T) {
 		{"another cluster", append(v.cluster("r1"), "--cluster", "other"), gossip + `{reason="cluster"}`},
 	} {
 		before := a.metric(rogue.counted) + b.metric(rogue.counted)
-		rogues = append(rogues, launch(t, exec.Command(gamed), append(rogue.args, "--join", a.Gossip+","+b.Gossip)...))
-		await(t, rogue.what+" is counted", func() bool { return a.metric(rogue.counted)+b.metric(rogue.counted) > before })
+		rogues = append(rogues, launch(t, exec.Command(testkit.Gamed(t)), append(rogue.args, "--join", a.Gossip+","+b.Gossip)...))
+		testkit.Await(t, rogue.what+" is counted", func() bool { return a.metric(rogue.counted)+b.metric(rogue.counted) > before })
 		out()
 	}
 	looks := 5

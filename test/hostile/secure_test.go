@@ -14,6 +14,7 @@ import (
 
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // enter sends HELLO with a token on a new connection and returns the answer: WELCOME or GOAWAY.
@@ -136,10 +137,10 @@ func TestKeysChangeWhileServing(t *testing.T) {
 	hup := func(what, result string) {
 		t.Helper()
 		before := reads(what, result)
-		if err := n.cmd.Process.Signal(syscall.SIGHUP); err != nil {
+		if err := n.Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}
-		await(t, what+" "+result, func() bool { return reads(what, result) > before })
+		testkit.Await(t, what+" "+result, func() bool { return reads(what, result) > before })
 	}
 	in := v.dialTLS(n.Players)
 	old := v.token("ann")
@@ -179,11 +180,11 @@ func TestKeysChangeWhileServing(t *testing.T) {
 	}
 	first := serial()
 	v.gamed("certs", "server", v.dir, "players", "127.0.0.1")
-	await(t, "the new certificate, without a word", func() bool { return serial() != first })
+	testkit.Await(t, "the new certificate, without a word", func() bool { return serial() != first })
 	if err := os.WriteFile(v.file("players.pem"), []byte("none"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "a broken certificate is seen", func() bool { return reads("players_certificate", "bad") > 0 })
+	testkit.Await(t, "a broken certificate is seen", func() bool { return reads("players_certificate", "bad") > 0 })
 	serial()
 
 	kick := func(token string) int { return n.post(t, "/api/v1/players/nobody/kick", token) }
@@ -202,8 +203,8 @@ func TestKeysChangeWhileServing(t *testing.T) {
 	if r, err := in.call(1, "echo:", "e", nil); err != nil || r.Status != protocol.CodeOK {
 		t.Errorf("who was in is out: %v %v", r.Status, err)
 	}
-	await(t, "the audit log tells who changed something", func() bool {
-		text := n.log.String()
+	testkit.Await(t, "the audit log tells who changed something", func() bool {
+		text := n.Log()
 		return strings.Contains(text, "by=otto role=operator") && strings.Contains(text, "by=vera role=viewer")
 	})
 	n.forgiven = true // the log contains errors about the broken files
@@ -216,7 +217,7 @@ func TestSecretsAreNeverShown(t *testing.T) {
 	v := newVault(t, "a", "b")
 	a := start(t, append(append(v.cluster("a"), v.players()...), "--log-level", "debug")...)
 	b := start(t, append(append(v.cluster("b"), v.players()...), "--log-level", "debug", "--log-format", "json", "--join", a.Gossip)...)
-	await(t, "a cluster of two", func() bool {
+	testkit.Await(t, "a cluster of two", func() bool {
 		return a.metric("gamed_cluster_table_nodes") == 2 && b.metric("gamed_cluster_table_nodes") == 2
 	})
 	secrets := map[string]string{"operator's token": strings.TrimSpace(v.read("operator.token"))}
@@ -254,8 +255,8 @@ func TestSecretsAreNeverShown(t *testing.T) {
 		v.enter(dial(t, n.Players), v.token("eve"), w.Session)
 		n.post(t, "/api/v1/players/nobody/kick", secrets["operator's token"])
 		n.post(t, "/api/v1/players/nobody/kick", token)
-		_ = n.cmd.Process.Signal(syscall.SIGHUP)
-		await(t, "the files are read again", func() bool { return strings.Contains(n.log.String(), "settings read again") })
+		_ = n.Signal(syscall.SIGHUP)
+		testkit.Await(t, "the files are read again", func() bool { return strings.Contains(n.Log(), "settings read again") })
 	}
 	said := map[string]string{}
 	for _, n := range []*node{a, b} {
@@ -266,21 +267,21 @@ func TestSecretsAreNeverShown(t *testing.T) {
 			}
 			said[n.Node+" "+path] = string(page)
 		}
-		said[n.Node+" log"] = n.log.String()
-		cmdline, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", n.cmd.Process.Pid))
+		said[n.Node+" log"] = n.Log()
+		cmdline, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", n.Pid()))
 		if err != nil {
 			t.Logf("the command line of another process cannot be read here: %v", err)
 		}
 		said[n.Node+" command line"] = string(bytes.ReplaceAll(cmdline, []byte{0}, []byte{' '}))
 	}
 	b.mayEnd = true // SIGQUIT ends the process and prints the stacks of all goroutines
-	_ = b.cmd.Process.Signal(syscall.SIGQUIT)
+	_ = b.Signal(syscall.SIGQUIT)
 	select {
-	case <-b.done:
+	case <-b.Done():
 	case <-time.After(patience):
 		t.Fatal("no dump")
 	}
-	if said["dump of b"] = b.log.String(); !strings.Contains(said["dump of b"], "goroutine ") {
+	if said["dump of b"] = b.Log(); !strings.Contains(said["dump of b"], "goroutine ") {
 		t.Error("the dump has no stacks")
 	}
 	said["gamed config"] = v.gamed(append(append([]string{"config"}, v.cluster("a")...), v.players()...)...)
@@ -313,7 +314,7 @@ func TestEverythingOn(t *testing.T) {
 	two := func() bool {
 		return a.metric("gamed_cluster_table_nodes") == 2 && b.metric("gamed_cluster_table_nodes") == 2
 	}
-	await(t, "a cluster of two", two)
+	testkit.Await(t, "a cluster of two", two)
 	session := ""
 	for i, n := range []*node{a, b, a, b} {
 		p := v.dialTLS(n.Players)
@@ -332,8 +333,8 @@ func TestEverythingOn(t *testing.T) {
 		for _, n := range []*node{a, b} {
 			const read = `gamed_node_secret_reads_total{result="good",what="gossip_keys"}`
 			before := n.metric(read)
-			_ = n.cmd.Process.Signal(syscall.SIGHUP)
-			await(t, "the keys are read", func() bool { return n.metric(read) > before })
+			_ = n.Signal(syscall.SIGHUP)
+			testkit.Await(t, "the keys are read", func() bool { return n.metric(read) > before })
 		}
 	}
 	for range 30 {
@@ -346,7 +347,7 @@ func TestEverythingOn(t *testing.T) {
 	if c.metric("gamed_cluster_table_nodes") != 1 || !two() {
 		t.Error("a node without a certificate came in")
 	}
-	await(t, "it is in the log", func() bool { return strings.Contains(a.log.String(), "certificate") })
+	testkit.Await(t, "it is in the log", func() bool { return strings.Contains(a.Log(), "certificate") })
 }
 
 // TestDrainedNodeTellsWhereToGo: a drained node that keeps running must send new clients to the other nodes, instead of refusing the
@@ -355,7 +356,7 @@ func TestDrainedNodeTellsWhereToGo(t *testing.T) {
 	t.Parallel()
 	a := start(t, "--node", "a")
 	b := start(t, "--node", "b", "--join", a.Gossip)
-	await(t, "a cluster of two", func() bool {
+	testkit.Await(t, "a cluster of two", func() bool {
 		return a.metric("gamed_cluster_table_nodes") == 2 && b.metric("gamed_cluster_table_nodes") == 2
 	})
 	a.forgiven = true // at the end the test kills b first, with everything that a gave to it
@@ -407,7 +408,7 @@ func TestPlayersBehindALoadBalancer(t *testing.T) {
 	if err := enter(direct, nil); err != nil {
 		t.Error(err)
 	}
-	await(t, "it is counted", func() bool { return behind.metric(closedBy("proxy")) == 1 && direct.metric(closedBy("garbage")) == 1 })
+	testkit.Await(t, "it is counted", func() bool { return behind.metric(closedBy("proxy")) == 1 && direct.metric(closedBy("garbage")) == 1 })
 }
 
 // TestSheddingUnderAMemoryLimit: a server with little memory must refuse new players before the kernel kills it, and send them to other
@@ -415,7 +416,7 @@ func TestPlayersBehindALoadBalancer(t *testing.T) {
 func TestSheddingUnderAMemoryLimit(t *testing.T) {
 	inFull(t)
 	t.Parallel()
-	cmd := exec.Command(gamed)
+	cmd := exec.Command(testkit.Gamed(t))
 	cmd.Env = append(os.Environ(), "GOMEMLIMIT=16MiB") // an empty node uses most of it
 	n := startAs(t, cmd)
 	in, _ := mustLogin(t, n.Players, "ann", "")
@@ -447,5 +448,5 @@ func TestSheddingUnderAMemoryLimit(t *testing.T) {
 		t.Fatalf("nobody was turned away; pressure %v, used %v", n.metric("gamed_node_memory_pressure"), n.metric("gamed_node_memory_used_bytes"))
 	}
 	t.Logf("turned away after %d players", len(crowd))
-	await(t, "it is counted", func() bool { return n.metric(closedBy("shed")) >= 1 })
+	testkit.Await(t, "it is counted", func() bool { return n.metric(closedBy("shed")) >= 1 })
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"gamed/test/testkit"
 )
 
 // The protocol's time limits, and how much later a busy machine may apply them.
@@ -151,7 +153,7 @@ func TestSilentCrowd(t *testing.T) {
 	}
 	complete := time.Now()
 	if *full { // on a busy machine the first ones time out before the last ones connect
-		await(t, "half of the crowd is open at the same time", func() bool {
+		testkit.Await(t, "half of the crowd is open at the same time", func() bool {
 			return n.metric("gamed_listener_connections_before_hello") >= float64(size)/2
 		})
 	}
@@ -164,7 +166,7 @@ func TestSilentCrowd(t *testing.T) {
 		return true
 	})
 	var m map[string]float64
-	await(t, "the crowd is closed", func() bool {
+	testkit.Await(t, "the crowd is closed", func() bool {
 		m = n.metrics()
 		return m[closedBy("hello_timeout")]+m[closedBy("crowded")] >= float64(size)
 	})

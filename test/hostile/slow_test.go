@@ -9,6 +9,7 @@ import (
 
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 const blocked = "gamed_listener_connections_blocked"
@@ -99,7 +100,7 @@ func TestSlowClientIsClosedByTime(t *testing.T) {
 		}
 		p.readSlowly(t)
 		frames := n.metric("gamed_listener_frames_received_total")
-		await(t, d.name+" is blocked", func() bool {
+		testkit.Await(t, d.name+" is blocked", func() bool {
 			m := n.metrics()
 			if m[blocked]+m[closedBy("slow_consumer")] >= float64(i+1) { // on a slow machine the first client may be closed by now
 				return true
@@ -114,7 +115,7 @@ func TestSlowClientIsClosedByTime(t *testing.T) {
 		since = append(since, time.Now())
 	}
 	for i, at := range since {
-		await(t, "one more is closed", func() bool { return n.metric(closedBy("slow_consumer")) >= float64(i+1) })
+		testkit.Await(t, "one more is closed", func() bool { return n.metric(closedBy("slow_consumer")) >= float64(i+1) })
 		if d, late := time.Since(at), time.Since(since[len(since)-1]); d < 4*time.Second || min(d, late) > 10*time.Second {
 			t.Errorf("the socket %d was closed about %v after it was blocked", i+1, d)
 		}

@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"gamed/loadtest/cluster"
 )
 
 // stormVariable is an environment variable with the address of a server. With it this test binary attacks that address until its standard
@@ -153,7 +155,7 @@ func newStorm(t *testing.T, n *node) *raging {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), stormVariable+"="+n.Players)
 	cmd.Stderr = os.Stderr
-	dieWithUs(cmd)
+	cluster.DieWithUs(cmd)
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)

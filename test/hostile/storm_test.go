@@ -6,6 +6,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"gamed/test/testkit"
 )
 
 // echoes lets connected players call echo at regular times, and returns all response times.
@@ -69,7 +71,7 @@ func TestStorm(t *testing.T) {
 		quiet = percentile(echoes(t, players, length, period), 99)
 		s := newStorm(t, n)
 		defer s.stop()
-		if !within(2*patience, func() bool { return s.now().Dripping >= stormDrips }) {
+		if !testkit.Within(2*patience, func() bool { return s.now().Dripping >= stormDrips }) {
 			t.Errorf("only %d sockets drip", s.now().Dripping)
 			return
 		}
@@ -97,6 +99,6 @@ func TestStorm(t *testing.T) {
 		}
 		return quiet, attacked
 	})
-	await(t, "they alone are left", func() bool { return n.metric("gamed_listener_connections") == float64(len(players)) })
+	testkit.Await(t, "they alone are left", func() bool { return n.metric("gamed_listener_connections") == float64(len(players)) })
 	n.calm(t)
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // vault is a directory with the keys and certificates of a cluster. gamed's own commands create them.
@@ -54,7 +55,7 @@ func (v *vault) read(name string) string {
 // gamed runs a gamed command and returns its output.
 func (v *vault) gamed(args ...string) string {
 	v.t.Helper()
-	cmd := exec.Command(gamed, args...)
+	cmd := exec.Command(testkit.Gamed(v.t), args...)
 	var errs bytes.Buffer
 	cmd.Stderr = &errs
 	out, err := cmd.Output()

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"gamed/internal/auth"
-	"gamed/loadtest"
+	"gamed/loadtest/scenario"
 )
 
 // tokenTime is how long the players' tokens are valid: longer than any test.
@@ -38,7 +38,7 @@ func (o *accessOptions) flags(f *pflag.FlagSet) {
 }
 
 // apply adds the options to the load.
-func (o *accessOptions) apply(l *loadtest.Load, players int) error {
+func (o *accessOptions) apply(l *scenario.Load, players int) error {
 	l.WebSocket = o.webSocket
 	if o.tls || o.caFile != "" {
 		l.TLS = &tls.Config{}
@@ -65,7 +65,7 @@ func (o *accessOptions) apply(l *loadtest.Load, players int) error {
 }
 
 // mint makes a token whenever a player needs one.
-func (o *accessOptions) mint(l *loadtest.Load) error {
+func (o *accessOptions) mint(l *scenario.Load) error {
 	keys, err := auth.ReadKeys(o.keyFile)
 	if err != nil {
 		return fmt.Errorf("--auth-key-file: %w", err)
@@ -86,7 +86,7 @@ func (o *accessOptions) mint(l *loadtest.Load) error {
 }
 
 // read takes the tokens from a file. A token contains the player's name.
-func (o *accessOptions) read(l *loadtest.Load, players int) error {
+func (o *accessOptions) read(l *scenario.Load, players int) error {
 	text, err := os.ReadFile(o.tokenFile)
 	if err != nil {
 		return fmt.Errorf("--token-file: %w", err)

@@ -16,7 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"gamed/loadtest"
+	"gamed/loadtest/cluster"
 )
 
 const (
@@ -127,7 +127,7 @@ func serveLeader(ctx context.Context, conn *net.TCPConn, key []byte) error {
 func dialAgent(ctx context.Context, addr string, key []byte) (net.Conn, error) {
 	conn, err := (&net.Dialer{Timeout: handshakeLimit}).DialContext(ctx, "tcp", addr)
 	if err != nil {
-		return nil, fmt.Errorf("%w to agent %s: %w; start gamed-load agent there", loadtest.ErrConnect, addr, err)
+		return nil, fmt.Errorf("%w to agent %s: %w; start gamed-load agent there", cluster.ErrConnect, addr, err)
 	}
 	_ = conn.SetDeadline(time.Now().Add(handshakeLimit)) // fails only when the read fails too
 	var challenge [sha256.Size]byte
@@ -139,7 +139,7 @@ func dialAgent(ctx context.Context, addr string, key []byte) (net.Conn, error) {
 	}
 	if err != nil {
 		conn.Close()
-		return nil, fmt.Errorf("%w to agent %s: %w; both sides need the same --agent-key-file", loadtest.ErrConnect, addr, err)
+		return nil, fmt.Errorf("%w to agent %s: %w; both sides need the same --agent-key-file", cluster.ErrConnect, addr, err)
 	}
 	return conn, nil
 }

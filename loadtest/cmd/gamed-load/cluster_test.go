@@ -18,11 +18,11 @@ import (
 	"gamed/client"
 	"gamed/internal/config"
 	"gamed/internal/entity/part"
-	"gamed/loadtest"
+	"gamed/loadtest/report"
 )
 
 // exact runs the tool and returns its report. The exit code must be 0.
-func exact(t *testing.T, line string, more ...string) (r loadtest.Report) {
+func exact(t *testing.T, line string, more ...string) (r report.Report) {
 	t.Helper()
 	code, out, errs := load(t, nil, append(strings.Fields(line+" --json"), more...)...)
 	if err := json.Unmarshal([]byte(out), &r); err != nil || code != exitOK {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"gamed/loadtest"
-	"gamed/loadtest/measure"
+	"gamed/loadtest/report"
+	"gamed/loadtest/report/measure"
 )
 
 func newCompare(stdout io.Writer) *cobra.Command {
@@ -30,23 +30,23 @@ func newCompare(stdout io.Writer) *cobra.Command {
 	}
 }
 
-func readReport(file string) (*loadtest.Report, error) {
+func readReport(file string) (*report.Report, error) {
 	b, err := os.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("compare: %w", err)
 	}
-	var r loadtest.Report
+	var r report.Report
 	if err := json.Unmarshal(b, &r); err != nil {
 		return nil, fmt.Errorf("compare: %s is no report: %w", file, err)
 	}
-	if r.Version != loadtest.ReportVersion {
-		return nil, fmt.Errorf("compare: %s has version %d, this program reads version %d", file, r.Version, loadtest.ReportVersion)
+	if r.Version != report.Version {
+		return nil, fmt.Errorf("compare: %s has version %d, this program reads version %d", file, r.Version, report.Version)
 	}
 	return &r, nil
 }
 
 // compare prints both reports side by side.
-func compare(w io.Writer, a, b *loadtest.Report) error {
+func compare(w io.Writer, a, b *report.Report) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
 	row := func(name, x, y, change string) { fmt.Fprintf(t, "%s\t%s\t%s\t%s\t\n", name, x, y, change) }
 	count := func(name string, x, y float64) {

@@ -13,8 +13,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"gamed/loadtest"
-	"gamed/loadtest/netlab"
+	"gamed/loadtest/cluster/netlab"
+	"gamed/loadtest/report"
+	"gamed/loadtest/scenario"
 )
 
 // fleet starts the processes that play a load which is too large for one.
@@ -123,7 +124,7 @@ func newGenerator(stderr io.Writer) *cobra.Command {
 		if err != nil {
 			return fmt.Errorf("only gamed-load itself starts generators: %w", err)
 		}
-		return loadtest.Follow(cmd.Context(), conn, func(ctx context.Context, g *loadtest.Generator) (r *loadtest.Report, err error) {
+		return scenario.Follow(cmd.Context(), conn, func(ctx context.Context, g *scenario.Generator) (r *report.Report, err error) {
 			root := newRoot(g.Args, io.Discard, stderr, func(ctx context.Context, o *options) error {
 				site, err := o.site()
 				if err == nil {

@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"gamed/loadtest"
-	"gamed/loadtest/measure"
-	"gamed/loadtest/netlab"
-	"gamed/loadtest/page"
+	"gamed/loadtest/cluster"
+	"gamed/loadtest/cluster/netlab"
+	"gamed/loadtest/report"
+	"gamed/loadtest/report/measure"
 	"gamed/loadtest/scenario"
 )
 
@@ -33,7 +33,7 @@ type options struct {
 	nodes   nodeOptions
 	access  accessOptions
 	fleet   fleet
-	limits  loadtest.Limits
+	limits  report.Limits
 	html    string
 	json    bool
 	verbose bool
@@ -62,7 +62,7 @@ func (o *options) flags(f *pflag.FlagSet) {
 }
 
 // site returns what the flags say about players, load and faults. It starts nothing.
-func (o *options) site() (site loadtest.Site, err error) {
+func (o *options) site() (site scenario.Site, err error) {
 	if o.players < 1 || o.think < 0 || o.payload < 0 {
 		return site, errors.New("want at least 1 for --players, and no negative --think or --payload")
 	}
@@ -74,10 +74,10 @@ func (o *options) site() (site loadtest.Site, err error) {
 		rate := float64(o.players) / o.think.Seconds()
 		o.stages = measure.Stages{{For: o.stages.Length(), From: rate, To: rate}}
 	}
-	site = loadtest.Site{Players: o.players, Seed: o.seed, Load: loadtest.Load{Stages: o.stages, Payload: o.payload},
+	site = scenario.Site{Players: o.players, Seed: o.seed, Load: scenario.Load{Stages: o.stages, Payload: o.payload},
 		Logger: slog.New(slog.NewTextHandler(o.stderr, &slog.HandlerOptions{Level: level}))}
 	if o.faults != "" {
-		if site.Faults, err = loadtest.ParseFaults(o.faults); err != nil {
+		if site.Faults, err = cluster.ParseFaults(o.faults); err != nil {
 			return site, fmt.Errorf("--fault: %w", err)
 		}
 	}
@@ -86,14 +86,14 @@ func (o *options) site() (site loadtest.Site, err error) {
 }
 
 // play plays the scenario, in this process or in as many as it needs.
-func (o *options) play(ctx context.Context, site loadtest.Site, args []string) (*loadtest.Report, error) {
+func (o *options) play(ctx context.Context, site scenario.Site, args []string) (*report.Report, error) {
 	show := &progress{out: o.stderr, on: terminal(o.stderr), seconds: int(o.stages.Length().Seconds())}
 	if n := o.fleet.needed(o.players); n > 0 {
 		defer o.fleet.close()
 		if err := o.fleet.start(ctx, n, o.nodes.lab); err != nil {
 			return nil, err
 		}
-		return loadtest.Lead(ctx, site, o.fleet.conns, args, show.second)
+		return scenario.Lead(ctx, site, o.fleet.conns, args, show.second)
 	}
 	site.Load.Meter = measure.NewMeter(show.second)
 	if site.Faults != nil {
@@ -121,9 +121,6 @@ func (o *options) run(ctx context.Context, args []string, stop <-chan struct{}) 
 		return err
 	}
 	r.Scenario = o.scenario.Name
-	if site.Faults != nil {
-		site.Faults.Judge(r)
-	}
 	r.Check(o.limits)
 	if err := o.write(r); err != nil {
 		return err
@@ -138,9 +135,9 @@ func (o *options) run(ctx context.Context, args []string, stop <-chan struct{}) 
 }
 
 // write writes the report: text for people, or JSON for programs and the text beside it.
-func (o *options) write(r *loadtest.Report) error {
+func (o *options) write(r *report.Report) error {
 	if o.html != "" {
-		if err := page.WriteFile(o.html, r); err != nil {
+		if err := r.WritePageFile(o.html); err != nil {
 			return fmt.Errorf("--html: %w", err)
 		}
 	}
@@ -157,8 +154,8 @@ type nodeOptions struct {
 	compose, demo  string
 	count          int
 
-	target loadtest.Target // nil: only addresses are known
-	built  string          // temporary folder with the binary; "": there is none
+	target cluster.Target // nil: only addresses are known
+	built  string         // temporary folder with the binary; "": there is none
 	lab    *netlab.Lab
 }
 
@@ -173,14 +170,14 @@ func (o *nodeOptions) flags(f *pflag.FlagSet) {
 }
 
 // open finds or starts the nodes, and adds them to the site. Call close, also after an error.
-func (o *nodeOptions) open(ctx context.Context, site *loadtest.Site) error {
+func (o *nodeOptions) open(ctx context.Context, site *scenario.Site) error {
 	switch {
 	case len(o.addrs) > 0 && site.Faults != nil:
 		return errors.New("--fault: an address is not enough to break a node; use --compose, --demo, or nodes that the tool has started itself")
 	case len(o.addrs) > 0:
 		site.Addrs = o.addrs
 	case o.compose != "":
-		c, err := loadtest.FindCompose(ctx, o.compose)
+		c, err := cluster.FindCompose(ctx, o.compose)
 		if err != nil {
 			return err
 		}
@@ -188,7 +185,7 @@ func (o *nodeOptions) open(ctx context.Context, site *loadtest.Site) error {
 	case o.demo != "" && site.Faults != nil && site.Faults.Has("stop"):
 		return errors.New("--fault: the nodes of a demo share one process, so none can be stopped alone; use split")
 	case o.demo != "":
-		d, err := loadtest.FindDemo(ctx, o.demo)
+		d, err := cluster.FindDemo(ctx, o.demo)
 		if err != nil {
 			return err
 		}
@@ -211,7 +208,7 @@ func (o *nodeOptions) open(ctx context.Context, site *loadtest.Site) error {
 const maxNodes = 26
 
 // start starts nodes of its own. When a fault splits the network, the nodes run in a network of their own.
-func (o *nodeOptions) start(ctx context.Context, log *slog.Logger, faults *loadtest.Faults) (nodes *loadtest.Nodes, err error) {
+func (o *nodeOptions) start(ctx context.Context, log *slog.Logger, faults *cluster.Faults) (nodes *cluster.Nodes, err error) {
 	if o.count < 1 || o.count > maxNodes {
 		return nil, fmt.Errorf("--nodes %d: want 1 to %d", o.count, maxNodes)
 	}
@@ -226,11 +223,11 @@ func (o *nodeOptions) start(ctx context.Context, log *slog.Logger, faults *loadt
 			return nil, fmt.Errorf("build gamed: %w", err)
 		}
 		o.built = dir
-		if binary, err = loadtest.Build(ctx, dir); err != nil {
+		if binary, err = cluster.Build(ctx, dir); err != nil {
 			return nil, fmt.Errorf("%w\nname a binary with --gamed, or running nodes with --addr", err)
 		}
 	}
-	with := loadtest.NodesOptions{Binary: binary, Names: names, Args: o.args, LogDir: o.logDir, Logger: log}
+	with := cluster.NodesOptions{Binary: binary, Names: names, Args: o.args, LogDir: o.logDir, Logger: log}
 	if faults != nil && faults.Splits() {
 		if err := netlab.Check(); err != nil {
 			return nil, fmt.Errorf("--fault: a split needs a network of its own: %w", err)
@@ -240,7 +237,7 @@ func (o *nodeOptions) start(ctx context.Context, log *slog.Logger, faults *loadt
 		}
 		with.Lab = o.lab
 	}
-	return loadtest.StartNodes(ctx, with)
+	return cluster.StartNodes(ctx, with)
 }
 
 // close ends the nodes that the tool started, and undoes the faults of others.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/loadtest"
-	"gamed/loadtest/measure"
+	"gamed/loadtest/report"
+	"gamed/loadtest/report/measure"
 )
 
 // headEvery is the number of lines after which the head of the table is repeated.
@@ -45,7 +45,7 @@ func (p *progress) second(s measure.Second) {
 	for _, f := range s.Faults {
 		fmt.Fprintf(p.out, "%6s ----- %s\n", clock(s.At), f)
 	}
-	r := loadtest.NewRow(&s)
+	r := report.NewRow(&s)
 	p50, p99 := "-", "-"
 	if len(s.Took) > 0 {
 		p50, p99 = measure.Text(r.P50), measure.Text(r.P99)
@@ -76,7 +76,7 @@ func shares(nodes map[string]int64) string {
 func failures(codes map[string]int64) string {
 	var parts []string
 	for _, code := range slices.Sorted(maps.Keys(codes)) {
-		if loadtest.IsError(code) {
+		if report.IsError(code) {
 			parts = append(parts, fmt.Sprintf("%s %d", code, codes[code]))
 		}
 	}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"gamed/loadtest"
-	"gamed/loadtest/recording"
+	"gamed/loadtest/cluster"
+	"gamed/loadtest/scenario/recording"
 )
 
 func newRecord(stop <-chan struct{}, stdout io.Writer) *cobra.Command {
@@ -33,7 +33,7 @@ func newRecord(stop <-chan struct{}, stdout io.Writer) *cobra.Command {
 		defer cancel()
 		err = recording.Record(ctx, l, *addr, file)
 		if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Op == "dial" {
-			err = fmt.Errorf("%w to %s: %w", loadtest.ErrConnect, *addr, err)
+			err = fmt.Errorf("%w to %s: %w", cluster.ErrConnect, *addr, err)
 		}
 		return errors.Join(err, file.Close())
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"gamed/loadtest"
+	"gamed/loadtest/cluster"
 	"gamed/loadtest/scenario"
 )
 
@@ -42,7 +42,7 @@ func run(ctx context.Context, args []string, stop <-chan struct{}, stdout, stder
 		return exitInterrupted
 	}
 	fmt.Fprintln(stderr, "gamed-load:", err)
-	if errors.Is(err, loadtest.ErrConnect) {
+	if errors.Is(err, cluster.ErrConnect) {
 		return exitConnect
 	}
 	return exitUsage

@@ -18,8 +18,8 @@ import (
 	"gamed/internal/cli"
 	"gamed/internal/config"
 	"gamed/internal/node"
-	"gamed/loadtest"
-	"gamed/loadtest/measure"
+	"gamed/loadtest/report"
+	"gamed/loadtest/report/measure"
 	"gamed/loadtest/scenario"
 )
 
@@ -84,8 +84,8 @@ func TestScenarios(t *testing.T) {
 		t.Run(s.Name, func(t *testing.T) {
 			t.Parallel()
 			code, out, errs := load(t, nil, args...)
-			var r loadtest.Report
-			if err := json.Unmarshal([]byte(out), &r); err != nil || code != exitOK || !r.OK || r.Version != loadtest.ReportVersion || r.Scenario == "" {
+			var r report.Report
+			if err := json.Unmarshal([]byte(out), &r); err != nil || code != exitOK || !r.OK || r.Version != report.Version || r.Scenario == "" {
 				t.Fatalf("exit code %d, %v\n%s%s", code, err, errs, out)
 			}
 			if s.Name != "idle" && (r.Calls < 10 || r.Answer.Count == 0 || len(r.Timeline) == 0 || len(r.Percentiles) == 0) {
@@ -138,8 +138,8 @@ func TestExitCodes(t *testing.T) {
 
 func TestCompare(t *testing.T) {
 	var b strings.Builder
-	before := &loadtest.Report{Scenario: "bank", Players: 100, Answer: measure.Latency{P99: 20}}
-	after := &loadtest.Report{Scenario: "bank", Players: 100, Answer: measure.Latency{P99: 30}, Lost: 2}
+	before := &report.Report{Scenario: "bank", Players: 100, Answer: measure.Latency{P99: 20}}
+	after := &report.Report{Scenario: "bank", Players: 100, Answer: measure.Latency{P99: 30}, Lost: 2}
 	if err := compare(&b, before, after); err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,105 @@
+package check
+
+import (
+	"fmt"
+	"time"
+)
+
+// BankRecord is everything that the players saw in a bank scenario.
+type BankRecord struct {
+	Savers []*SaverRecord
+	Forks  bool // both sides of a split may have served players
+	Calm   bool // the test abandoned no session
+}
+
+// SaverRecord is what one player deposited, and the answers.
+type SaverRecord struct {
+	Name     string
+	Deposits []Deposit // acknowledged deposits, in order; each was sent after the one before was acknowledged
+	InDoubt  *Deposit  // the last deposit, if it was never acknowledged
+	Refused  string    // why a deposit was refused for good
+	Balance  int64     // balance at the end
+	Problem  string    // why the balance is unknown
+
+	Connects, Sessions int64 // WELCOMEs, and sessions begun, until the last deposit
+}
+
+// Deposit is one deposit. The player may have sent it several times, but it is acknowledged once.
+type Deposit struct {
+	ID      string
+	Amount  int64
+	Balance int64 // the balance in the answer
+	Sent    time.Time
+	Done    time.Time
+	Node    string // the node of the player's connection when the answer came
+}
+
+// NodeAt returns the node that gave the player its last answer before a time.
+func (s *SaverRecord) NodeAt(then time.Time) (node string) {
+	for _, d := range s.Deposits {
+		if d.Done.Before(then) {
+			node = d.Node
+		}
+	}
+	return node
+}
+
+// Stall returns the longest time that a deposit took, of those that were running between two times.
+func (s *SaverRecord) Stall(from, to time.Time) (longest time.Duration) {
+	for _, d := range s.Deposits {
+		if d.Done.After(from) && d.Sent.Before(to) {
+			longest = max(longest, d.Done.Sub(d.Sent))
+		}
+	}
+	return longest
+}
+
+// exactUntil helps to find an error. It names the last answer with the right balance, and the next answer.
+func (s *SaverRecord) exactUntil() string {
+	var due int64
+	text := "it never was exact"
+	for i, d := range s.Deposits {
+		if due += d.Amount; d.Balance != due {
+			continue
+		}
+		text = fmt.Sprintf("%s at %s was exact", d.ID, d.Done.Format(clock))
+		if i+1 < len(s.Deposits) {
+			next := s.Deposits[i+1]
+			text += fmt.Sprintf(", then %s at %s was told %d", next.ID, next.Done.Format(clock), next.Balance)
+		}
+	}
+	return text
+}
+
+// JudgeBank lists every promise that was broken in a bank scenario. It uses nothing but the record.
+func JudgeBank(r *BankRecord) []Violation {
+	var f Findings
+	for _, s := range r.Savers {
+		var due int64
+		for _, d := range s.Deposits {
+			if due += d.Amount; d.Balance != due && !r.Forks {
+				f.Add(ReplyWrong, "%s, deposit %s of %d: told %d, want %d", s.Name, d.ID, d.Amount, d.Balance, due)
+			}
+		}
+		if r.Calm && !r.Forks && s.Sessions > 1 {
+			f.Add(SessionLost, "%s had %d sessions", s.Name, s.Sessions)
+		}
+		most := due
+		switch {
+		case s.Refused != "":
+			f.Add(CallRefused, "%s, deposit %s", s.Name, s.Refused)
+		case s.InDoubt != nil:
+			f.Add(CallUnanswered, "%s, deposit %s was never acknowledged", s.Name, s.InDoubt.ID)
+			most += s.InDoubt.Amount
+		}
+		switch {
+		case s.Problem != "":
+			f.Add(CallUnanswered, "%s: balance: %s", s.Name, s.Problem)
+		case s.Balance < due:
+			f.Add(MoneyLost, "%s has %d, acknowledged are %d in %d deposits; %s", s.Name, s.Balance, due, len(s.Deposits), s.exactUntil())
+		case s.Balance > most:
+			f.Add(MoneyExtra, "%s has %d, acknowledged are %d in %d deposits; %s", s.Name, s.Balance, due, len(s.Deposits), s.exactUntil())
+		}
+	}
+	return f.List()
+}

@@ -1,0 +1,207 @@
+package check
+
+import (
+	"slices"
+	"time"
+
+	"gamed/client"
+)
+
+// ChatRecord is everything that the players saw in a chat scenario.
+type ChatRecord struct {
+	Talkers []*TalkerRecord
+	Forks   []Span // when both sides of a split may have served players
+}
+
+// Span is the time between two moments.
+type Span struct{ From, To time.Time }
+
+// TalkerRecord is what one player said and heard.
+type TalkerRecord struct {
+	Name, Room  string
+	Joined      bool
+	Said        []Saying
+	Heard       []Heard // in the order in which it arrived
+	Gaps        []client.Gap
+	Connections []Connection
+
+	Sessions   uint64   // sessions begun
+	Duplicates uint64   // pushes that came twice
+	Ended      []string // why the server ended sessions
+}
+
+// Saying is one word of a player. Words are numbers that count up.
+type Saying struct {
+	N            int
+	Acknowledged bool
+	Offset       uint64 // the offset in the answer
+	Repeated     bool   // an earlier attempt had an unknown outcome, so the word may be in the stream twice
+	Sent, Done   time.Time
+}
+
+// Heard is a push of the room's stream, or one of two marks.
+type Heard struct {
+	Offset uint64
+	From   string
+	N      int
+	At     time.Time
+	Start  bool // not a push: the player joined here, and what follows has higher offsets
+	Missed bool // not a push: after a resume the server said that pushes are missing
+}
+
+// word identifies a word by its speaker and number.
+type word struct {
+	from string
+	n    int
+}
+
+// JudgeChat lists every promise that was broken in a chat scenario. It uses nothing but the record. Words that were said while both sides
+// of a split served players may be missing, together with their offsets. Nothing else may be missing.
+func JudgeChat(r *ChatRecord) []Violation {
+	j := &chatJudge{ChatRecord: r}
+	rooms := map[string][]*TalkerRecord{}
+	for _, t := range r.Talkers {
+		if !t.Joined {
+			j.Add(LoginFailed, "%s did not get into %s", t.Name, t.Room)
+			continue
+		}
+		rooms[t.Room] = append(rooms[t.Room], t)
+		j.session(t)
+		j.stream(t)
+	}
+	for name, members := range rooms {
+		j.room(name, members)
+	}
+	return j.List()
+}
+
+type chatJudge struct {
+	*ChatRecord
+	Findings
+}
+
+// forked reports whether both sides of a split may have served players at some time between from and to.
+func (j *chatJudge) forked(from, to time.Time) bool {
+	return slices.ContainsFunc(j.Forks, func(s Span) bool { return !from.After(s.To) && !to.Before(s.From) })
+}
+
+func (j *chatJudge) session(t *TalkerRecord) {
+	if len(j.Forks) == 0 {
+		if t.Sessions > 1 {
+			j.Add(SessionLost, "%s had %d sessions", t.Name, t.Sessions)
+		}
+		for _, why := range t.Ended {
+			j.Add(SessionLost, "%s was ended: %s", t.Name, why)
+		}
+	}
+	if t.Duplicates > 0 && len(j.Forks) == 0 {
+		j.addN(StreamDoubled, int64(t.Duplicates), "%s got %d pushes twice", t.Name, t.Duplicates)
+	}
+	for _, s := range t.Said {
+		if !s.Acknowledged {
+			j.Add(CallUnanswered, "%s: %d was never acknowledged", t.Name, s.N)
+		}
+	}
+}
+
+// stream checks the offsets that one player got.
+func (j *chatJudge) stream(t *TalkerRecord) {
+	for _, g := range t.Gaps {
+		if len(j.Forks) == 0 {
+			j.addN(StreamGap, int64(g.To-g.From+1), "%s, %s: the client was not told %d to %d", t.Name, t.Room, g.From, g.To)
+		}
+	}
+	next, known := uint64(0), false
+	for i, h := range t.Heard {
+		switch {
+		case h.Start:
+			next, known = h.Offset+1, true
+			continue
+		case h.Missed:
+			known = false
+			continue
+		case !known:
+		case j.forked(t.Heard[max(i-1, 0)].At, h.At):
+		case h.Offset > next:
+			j.addN(StreamGap, int64(h.Offset-next), "%s, %s: %d to %d are missing", t.Name, t.Room, next, h.Offset-1)
+		case h.Offset < next:
+			j.Add(StreamDoubled, "%s, %s: %d after %d", t.Name, t.Room, h.Offset, next-1)
+		}
+		next, known = h.Offset+1, true
+	}
+}
+
+// room checks what all members of a room heard.
+func (j *chatJudge) room(name string, members []*TalkerRecord) {
+	type place struct {
+		word
+		by string
+	}
+	at := map[uint64]place{}
+	heard := map[word][]uint64{}
+	for _, t := range members {
+		for _, h := range t.Heard {
+			if h.Start || h.Missed || j.forked(h.At, h.At) {
+				continue
+			}
+			w := word{h.From, h.N}
+			if seen, known := at[h.Offset]; !known {
+				at[h.Offset] = place{w, t.Name}
+			} else if seen.word != w {
+				j.Add(StreamDiffers, "%s, offset %d: %s heard %v, %s heard %v", name, h.Offset, seen.by, seen.word, t.Name, w)
+			}
+			if !slices.Contains(heard[w], h.Offset) {
+				heard[w] = append(heard[w], h.Offset)
+			}
+		}
+	}
+	for _, t := range members {
+		last := uint64(0)
+		for i, s := range t.Said {
+			if j.forked(s.Sent, s.Done) || !s.Acknowledged && s.Done.IsZero() && j.forked(s.Sent, time.Now()) {
+				continue
+			}
+			offsets := heard[word{t.Name, s.N}]
+			switch {
+			case s.Acknowledged && len(offsets) == 0:
+				j.Add(SayLost, "%s, %s: %d was acknowledged at offset %d (%s) and heard by nobody", name, t.Name, s.N, s.Offset, s.Done.Format(clock))
+				continue
+			case len(offsets) == 0:
+				continue
+			case len(offsets) > 1 && !s.Repeated:
+				j.Add(SayDoubled, "%s, %s: %d was heard at offsets %v", name, t.Name, s.N, offsets)
+			}
+			if s.Acknowledged && !slices.Contains(offsets, s.Offset) {
+				j.Add(ReplyWrong, "%s, %s: %d was acknowledged at offset %d, heard at %v", name, t.Name, s.N, s.Offset, offsets)
+			}
+			if first := slices.Min(offsets); first <= last {
+				j.Add(SayReordered, "%s, %s: %d was heard at offset %d, %d before it at %d", name, t.Name, s.N, first, t.Said[i-1].N, last)
+			}
+			last = max(last, slices.Max(offsets))
+		}
+		j.end(name, t, members)
+	}
+}
+
+// end checks that a member heard the last word of every other member. Then the room works again for all.
+func (j *chatJudge) end(room string, t *TalkerRecord, members []*TalkerRecord) {
+	for _, other := range members {
+		n := len(other.Said)
+		if n == 0 || !other.Said[n-1].Acknowledged {
+			continue
+		}
+		if final := &other.Said[n-1]; !t.Knows(other.Name, final) {
+			j.Add(StreamGap, "%s: %s did not hear the last word of %s, %d", room, t.Name, other.Name, final.N)
+		}
+	}
+}
+
+// Knows reports whether a player heard a word, or got a state of the room that is later.
+func (t *TalkerRecord) Knows(from string, s *Saying) bool {
+	return slices.ContainsFunc(t.Heard, func(h Heard) bool {
+		return !h.Start && !h.Missed && h.From == from && h.N == s.N || h.Start && h.Offset >= s.Offset && h.At.After(s.Sent)
+	})
+}
+
+// clock is the format of times in reports.
+const clock = "15:04:05.000"

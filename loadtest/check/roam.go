@@ -1,0 +1,90 @@
+package check
+
+import (
+	"slices"
+	"time"
+)
+
+// RoamRecord is everything that the players saw in a roam scenario.
+type RoamRecord struct {
+	Bank     *BankRecord
+	Chat     *ChatRecord
+	Troubled bool // the test did something to the nodes
+}
+
+// resumeP99 limits the 99th percentile of resumes when all nodes work. resumeWorst limits every single resume when the test does
+// something to the nodes.
+const (
+	resumeP99   = 250 * time.Millisecond
+	resumeWorst = 5 * time.Second
+)
+
+// JudgeRoam lists every promise that was broken in a roam scenario. It uses nothing but the record.
+func JudgeRoam(r *RoamRecord) []Violation {
+	var f Findings
+	f.Take(slices.Concat(JudgeBank(r.Bank), JudgeChat(r.Chat))...)
+	for _, t := range r.Chat.Talkers {
+		for _, s := range t.Said {
+			if s.Repeated {
+				f.Add(CallUnanswered, "%s: the outcome of %d was not known at first", t.Name, s.N)
+			}
+		}
+		for _, c := range t.Connections {
+			for topic, missed := range c.Missed {
+				if missed {
+					f.Add(StreamGap, "%s: the history of %q did not reach back at %s on %s", t.Name, topic, c.At.Format(clock), c.Node)
+				}
+			}
+		}
+	}
+	if all := r.resumes(nil); len(all) > 0 {
+		if p99, worst := all[len(all)*99/100], all[len(all)-1]; r.Troubled && worst > resumeWorst {
+			f.Add(SlowResume, "of %d resumes one took %v", len(all), worst)
+		} else if !r.Troubled && p99 > resumeP99 {
+			f.Add(SlowResume, "of %d resumes the slowest hundredth took %v and more", len(all), p99)
+		}
+	}
+	return f.List()
+}
+
+// resumes returns how long the resumes took, sorted. It adds those on another node than before to elsewhere.
+func (r *RoamRecord) resumes(elsewhere *int64) (all []time.Duration) {
+	for _, t := range r.Chat.Talkers {
+		for i, c := range t.Connections {
+			if i == 0 || !c.Resumed {
+				continue
+			}
+			all = append(all, c.Took)
+			if elsewhere != nil && c.Node != t.Connections[i-1].Node {
+				*elsewhere++
+			}
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+// Summary counts the resumes on another node than before, and the words that a listener got in a replay.
+func (r *RoamRecord) Summary() (elsewhere, replayed int64) {
+	r.resumes(&elsewhere)
+	acknowledged := map[word]time.Time{}
+	for _, t := range r.Chat.Talkers {
+		for _, said := range t.Said {
+			if said.Acknowledged {
+				acknowledged[word{t.Name, said.N}] = said.Done
+			}
+		}
+	}
+	for _, t := range r.Chat.Talkers {
+		at := 0
+		for _, h := range t.Heard {
+			for at+1 < len(t.Connections) && !t.Connections[at+1].At.After(h.At) {
+				at++
+			}
+			if done, known := acknowledged[word{h.From, h.N}]; known && at < len(t.Connections) && done.Before(t.Connections[at].At) {
+				replayed++
+			}
+		}
+	}
+	return elsewhere, replayed
+}

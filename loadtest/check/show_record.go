@@ -1,0 +1,135 @@
+package check
+
+import (
+	"time"
+
+	"gamed/client"
+	"gamed/games/trivia"
+	"gamed/loadtest/report/measure"
+	"gamed/protocol"
+)
+
+// ShowRecord is everything that the players saw in a show.
+type ShowRecord struct {
+	Topic string
+	Show  trivia.Show // the show as the host opened it
+	Bots  []*BotRecord
+	Ended bool    // every bot got the winners
+	Kill  *Killed // nil: no node was killed
+	// Stopped contains the nodes that were paused for a while.
+	Stopped []string
+	// Late is how late the generators woke up. When they are late, the times in the record are late too.
+	Late measure.Latency
+}
+
+// Killed describes the killed node.
+type Killed struct {
+	Node     string    `json:"node"`
+	Question int       `json:"question"`
+	At       time.Time `json:"at"`
+	Home     bool      `json:"home"` // the node owned the show's room
+}
+
+// BotRecord is what one player sent and received.
+type BotRecord struct {
+	Name    string
+	Problem string // why the player could not take part; "": it did
+	Joined  uint64 // offset of the stream when the player joined
+	Pushes  []Received
+	Answers []Answer
+
+	Connections []Connection
+
+	Sessions   uint64 // sessions begun; more than one means that one was lost
+	Duplicates uint64 // pushes that came twice
+	Ended      string // why the server ended the session; "": it did not
+
+	Balance    int64
+	HasBalance bool
+
+	OnKilled    bool // the player was connected to the killed node
+	Unprobed    bool // the player did not measure Recovered, see maxProbes
+	Reconnected time.Duration
+	Recovered   time.Duration // from the kill until a call succeeded that was begun after it; 0: never, or there was no kill
+}
+
+// at returns the node that the bot was connected to at a time.
+func (b *BotRecord) at(then time.Time) (node string) {
+	for _, c := range b.Connections {
+		if !c.At.After(then) {
+			node = c.Node
+		}
+	}
+	return node
+}
+
+// Struck adds how the kill of a node affected the player.
+func (b *BotRecord) Struck(k *Killed) {
+	b.OnKilled = b.at(k.At) == k.Node
+	for _, c := range b.Connections {
+		if b.OnKilled && b.Reconnected == 0 && c.Resumed && c.At.After(k.At) {
+			b.Reconnected = c.At.Sub(k.At)
+		}
+	}
+}
+
+// Received is a push and the time when it arrived.
+type Received struct {
+	client.Push
+	At time.Time
+}
+
+// Unknown is the code of a call whose outcome is unknown.
+const Unknown = "unknown"
+
+// Answer is one attempt to answer a question.
+type Answer struct {
+	Q      int
+	Choice int64
+	Sent   time.Time
+	Done   time.Time
+	Code   string // "ok", the server's code, or Unknown
+	Got    int64  // with ok: the choice that counts
+	GotQ   int
+	Err    string
+}
+
+// isInDoubt reports whether the answer may or may not count. A gateway says unavailable after 10 s, also when a slow owner has the answer.
+func (a *Answer) isInDoubt() bool {
+	return a.Code == Unknown || a.Code == string(protocol.CodeUnavailable)
+}
+
+// Summary returns what the players heard: the number of questions, the winners, and how far apart two players get the same push.
+func (r *ShowRecord) Summary() (questions int, winners, share int64, spread measure.Latency) {
+	type span struct{ first, last time.Time }
+	spans := map[uint64]*span{}
+	for _, b := range r.Bots {
+		for _, v := range b.Pushes {
+			if v.Topic != r.Topic {
+				continue
+			}
+			s := spans[v.Offset]
+			if s == nil {
+				s = &span{v.At, v.At}
+				spans[v.Offset] = s
+				switch t := decode(v.Event, v.Payload); v.Event {
+				case "result":
+					questions = max(questions, int(t.q))
+				case "winners":
+					winners, share = t.count, t.share
+				}
+			}
+			if v.At.Before(s.first) {
+				s.first = v.At
+			}
+			if v.At.After(s.last) {
+				s.last = v.At
+			}
+		}
+	}
+	spreads := measure.NewHistogram()
+	for _, s := range spans {
+		spreads.Add(s.last.Sub(s.first))
+	}
+	return questions, winners, share, spreads.Latency()
+}

@@ -1,0 +1,408 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"gamed/loadtest/cluster/netlab"
+)
+
+// NodesOptions say which nodes to start. The zero value of a field means its default.
+type NodesOptions struct {
+	Binary string       // path of gamed, see Build; required
+	Count  int          // number of nodes, named a, b, c, …; default 3, at most 26; below 0: start none yet
+	Names  []string     // names of the nodes, instead of Count
+	Args   []string     // more flags for every node; {node} stands for its name
+	LogDir string       // folder for the nodes' logs, NODE.log; "": only the end of each log is kept, in memory
+	Logger *slog.Logger // logs what happens to the nodes; nil: silent
+
+	// Lab runs each node on the host with its name, and the clients outside. The caller must close the lab. nil: all nodes run on
+	// loopback.
+	Lab *netlab.Lab
+	// AtOnce starts all nodes at the same moment, and each gets the addresses of all. It needs Lab. Otherwise the nodes start one after
+	// the other.
+	AtOnce bool
+}
+
+// Extra changes one start of one node.
+type Extra struct {
+	Args []string // more flags
+	Env  []string // more environment variables, NAME=VALUE
+	Host string   // host in the lab; default the node's name
+	// NoJoin starts the node without --join.
+	NoJoin bool
+	// Binary replaces the binary of the other nodes, for tests with two versions.
+	Binary string
+}
+
+// Nodes is a cluster of real processes, on loopback or in a network of its own. Its methods may be called from any goroutine.
+type Nodes struct {
+	opt NodesOptions
+	log *slog.Logger
+
+	mu     sync.Mutex // guards the fields below
+	procs  []*Process // by number; a process that has ended stays here until it is started again
+	files  []io.Closer
+	ended  map[string]bool // nodes that the test has ended, or is about to end
+	frozen map[string]bool // nodes paused with SIGSTOP
+}
+
+// Build compiles gamed into dir and returns the path of the binary. It needs the Go tool and must run inside the module's tree.
+func Build(ctx context.Context, dir string, flags ...string) (string, error) {
+	to := filepath.Join(dir, "gamed")
+	cmd := exec.CommandContext(ctx, "go", append(append([]string{"build"}, flags...), "-o", to, "gamed/cmd/gamed")...)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("build gamed: %w\n%s", err, out)
+	}
+	return to, nil
+}
+
+// HostNames returns the names of count nodes. Use them as the hosts of a lab.
+func HostNames(count int) []string {
+	var names []string
+	for i := range count {
+		names = append(names, string(rune('a'+i)))
+	}
+	return names
+}
+
+// StartNodes starts the processes. It waits until they are one cluster and every partition has its copy. After an error no process is
+// left.
+func StartNodes(ctx context.Context, o NodesOptions) (*Nodes, error) {
+	if o.Count == 0 {
+		o.Count = 3
+	}
+	if o.Count < 0 {
+		o.Count = 0
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.Binary == "" || o.Count > 26 || o.AtOnce && o.Lab == nil {
+		return nil, errors.New("start nodes: want a binary and at most 26 nodes; all at once needs a lab")
+	}
+	n := &Nodes{opt: o, log: o.Logger, ended: map[string]bool{}, frozen: map[string]bool{}}
+	var err error
+	names := o.Names
+	if names == nil {
+		names = HostNames(o.Count)
+	}
+	if o.AtOnce {
+		err = n.StartAll(ctx, names...)
+	} else {
+		for _, name := range names {
+			if err = n.Start(ctx, name, Extra{}); err != nil {
+				break
+			}
+		}
+	}
+	if err == nil && o.Count > 0 {
+		err = n.Whole(ctx, 30*time.Second)
+	}
+	if err != nil {
+		text, _ := n.Logs(10)
+		return nil, errors.Join(err, errors.New(text), n.Close())
+	}
+	return n, nil
+}
+
+// StartAll starts these nodes at the same moment.
+func (n *Nodes) StartAll(ctx context.Context, names ...string) error {
+	errs := make([]error, len(names))
+	var all sync.WaitGroup
+	for i, name := range names {
+		all.Go(func() { errs[i] = n.Start(ctx, name, Extra{}) })
+	}
+	all.Wait()
+	return errors.Join(errs...)
+}
+
+// Start starts a node that has never run or that has ended. It returns when the node's ports are bound.
+func (n *Nodes) Start(ctx context.Context, name string, with Extra) error {
+	if p := n.Process(name); p != nil && p.IsAlive() {
+		return fmt.Errorf("start %s: it runs", name)
+	}
+	host, lab := cmp.Or(with.Host, name), n.opt.Lab
+	if lab != nil && lab.Addr(host) == "" {
+		return fmt.Errorf("start %s: the lab has no host %s", name, host)
+	}
+	log, err := n.logFile(name)
+	if err != nil {
+		return err
+	}
+	line := slices.Concat([]string{"serve", "--node", name}, n.addresses(host, with), n.opt.Args, with.Args)
+	for i := range line {
+		line[i] = strings.ReplaceAll(line[i], "{node}", name)
+	}
+	cmd := n.command(host, cmp.Or(with.Binary, n.opt.Binary), line)
+	cmd.Env, cmd.Stderr = append(os.Environ(), with.Env...), log
+	p, err := Serve(ctx, cmd)
+	if err != nil {
+		return fmt.Errorf("start node %s: %w", name, err)
+	}
+	if lab != nil {
+		p.dial = func(ctx context.Context, addr string) (net.Conn, error) { return lab.Dial(ctx, host, addr) }
+	}
+	n.log.Info("node started", "node", name, "pid", p.Pid(), "players", p.Players, "admin", p.Admin)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.ended, name)
+	if i := slices.IndexFunc(n.procs, func(p *Process) bool { return p.Node == name }); i >= 0 {
+		n.procs[i] = p
+	} else {
+		n.procs = append(n.procs, p)
+	}
+	return nil
+}
+
+// addresses returns the flags for a node's own addresses and for --join. On loopback it gets free ports, and joins the running nodes. In a
+// lab it gets the default ports of its host, and joins all other hosts.
+func (n *Nodes) addresses(host string, with Extra) []string {
+	own, join := OnLoopback, []string{}
+	if lab := n.opt.Lab; lab != nil {
+		ip := lab.Addr(host)
+		own = []string{"--insecure", "--listen", ip + ":7300", "--mesh", ip + ":7301", "--gossip", ip + ":7302", "--admin", "127.0.0.1:7303"}
+		for _, other := range lab.Hosts() {
+			if other != host {
+				join = append(join, lab.Addr(other)+":7302")
+			}
+		}
+	} else {
+		for _, p := range n.list() {
+			if p.IsAlive() {
+				join = append(join, p.Gossip)
+			}
+		}
+	}
+	if len(join) == 0 || with.NoJoin {
+		return own
+	}
+	return append(slices.Clone(own), "--join", strings.Join(join, ","))
+}
+
+func (n *Nodes) command(host, binary string, args []string) *exec.Cmd {
+	if n.opt.Lab != nil {
+		return n.opt.Lab.Command(host, binary, args...)
+	}
+	return exec.Command(binary, args...)
+}
+
+// Command returns a command of gamed that talks to a node's admin port, such as "check". The node must have been started.
+func (n *Nodes) Command(node string, args ...string) *exec.Cmd {
+	return n.command(node, n.opt.Binary, append(slices.Clone(args), "--admin", n.Process(node).Admin))
+}
+
+func (n *Nodes) logFile(name string) (io.Writer, error) {
+	if n.opt.LogDir == "" {
+		return nil, nil
+	}
+	f, err := os.OpenFile(filepath.Join(n.opt.LogDir, name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	if err != nil {
+		return nil, fmt.Errorf("log of node %s: %w", name, err)
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.files = append(n.files, f)
+	return f, nil
+}
+
+func (n *Nodes) list() []*Process {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Clone(n.procs)
+}
+
+// Process returns the last process of a node, also when it has ended. It returns nil if the node has never run.
+func (n *Nodes) Process(name string) *Process {
+	for _, p := range n.list() {
+		if p.Node == name {
+			return p
+		}
+	}
+	return nil
+}
+
+// Names returns the names of all nodes in the order of their start, including dead ones.
+func (n *Nodes) Names() []string {
+	var names []string
+	for _, p := range n.list() {
+		names = append(names, p.Node)
+	}
+	return names
+}
+
+// Ports returns the players' addresses by node. n may be nil.
+func (n *Nodes) Ports() map[string]string {
+	ports := map[string]string{}
+	if n != nil {
+		for _, p := range n.list() {
+			ports[p.Node] = p.Players
+		}
+	}
+	return ports
+}
+
+// Alive returns the names of the nodes that are running and not paused.
+func (n *Nodes) Alive() []string {
+	var names []string
+	for _, p := range n.list() {
+		n.mu.Lock()
+		frozen := n.frozen[p.Node]
+		n.mu.Unlock()
+		if p.IsAlive() && !frozen {
+			names = append(names, p.Node)
+		}
+	}
+	return names
+}
+
+// Dial connects to the players' port of a node. Clients use the node's name as its address, because a restarted node has another port.
+// Any other text counts as a normal address.
+func (n *Nodes) Dial(ctx context.Context, name string) (net.Conn, error) {
+	addr := name
+	if p := n.Process(name); p != nil {
+		addr = p.Players
+	}
+	if n.opt.Lab != nil {
+		return n.opt.Lab.Dial(ctx, netlab.Outside, addr)
+	}
+	return Dial(ctx, addr)
+}
+
+// Kill ends a node with SIGKILL. It returns the time just before the signal.
+func (n *Nodes) Kill(name string) (time.Time, error) {
+	p, err := n.doom(name)
+	if err != nil {
+		return time.Time{}, fmt.Errorf("kill %w", err)
+	}
+	at := time.Now()
+	if err := p.Kill(); err != nil {
+		return at, err
+	}
+	n.log.Info("node killed", "node", name, "pid", p.Pid())
+	return at, nil
+}
+
+// Expect says that the node will end by itself, and that this is not a failure. The channel is closed when it has ended.
+func (n *Nodes) Expect(name string) (<-chan struct{}, error) {
+	p, err := n.doom(name)
+	if err != nil {
+		return nil, fmt.Errorf("expect the end of %w", err)
+	}
+	return p.done, nil
+}
+
+// Terminate sends SIGTERM and waits until the node has ended. It returns the exit code.
+func (n *Nodes) Terminate(name string, limit time.Duration) (code int, took time.Duration, err error) {
+	p, err := n.doom(name)
+	if err != nil {
+		return 0, 0, fmt.Errorf("terminate %w", err)
+	}
+	at := time.Now()
+	if err := p.Signal(syscall.SIGTERM); err != nil {
+		return 0, 0, fmt.Errorf("terminate %s: %w", name, err)
+	}
+	select {
+	case <-p.done:
+		n.log.Info("node terminated", "node", name, "pid", p.Pid(), "took", time.Since(at))
+		return p.ExitCode(), time.Since(at), nil
+	case <-time.After(limit):
+		return 0, time.Since(at), fmt.Errorf("terminate %s: it has not ended after %v", name, limit)
+	}
+}
+
+// doom returns a running node and records that its end is intended.
+func (n *Nodes) doom(name string) (*Process, error) {
+	p := n.Process(name)
+	if p == nil || !p.IsAlive() {
+		return nil, fmt.Errorf("%s: no such node runs", name)
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.ended[name] = true
+	delete(n.frozen, name)
+	return p, nil
+}
+
+// Freeze pauses a node with SIGSTOP. Thaw lets it continue.
+func (n *Nodes) Freeze(name string) error { return n.pause(name, true) }
+
+// Thaw continues a node after Freeze.
+func (n *Nodes) Thaw(name string) error { return n.pause(name, false) }
+
+func (n *Nodes) pause(name string, stop bool) error {
+	p := n.Process(name)
+	if p == nil || !p.IsAlive() {
+		return fmt.Errorf("pause %s: no such node runs", name)
+	}
+	sig := syscall.SIGCONT
+	if stop {
+		sig = syscall.SIGSTOP
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if stop {
+		n.frozen[name] = true
+	} else {
+		delete(n.frozen, name)
+	}
+	if err := p.Signal(sig); err != nil {
+		return fmt.Errorf("pause %s: %w", name, err)
+	}
+	n.log.Info("node paused", "node", name, "stopped", stop)
+	return nil
+}
+
+// Died returns the nodes that ended although the test did not end them, with the last lines of their logs.
+func (n *Nodes) Died() []string {
+	var died []string
+	for _, p := range n.list() {
+		n.mu.Lock()
+		meant := n.ended[p.Node]
+		n.mu.Unlock()
+		if !p.IsAlive() && !meant {
+			died = append(died, fmt.Sprintf("node %s ended by itself:\n%s", p.Node, p.log.last(20)))
+		}
+	}
+	return died
+}
+
+// Logs returns the last lines of each node's log, and the total number of lines with errors.
+func (n *Nodes) Logs(lines int) (text string, errorLines int) {
+	for _, p := range n.list() {
+		text += fmt.Sprintf("--- node %s\n%s\n", p.Node, p.log.last(lines))
+		errorLines += p.log.errorLines()
+	}
+	return text, errorLines
+}
+
+// Close kills the nodes that are still running. It may be called more than once.
+func (n *Nodes) Close() error {
+	var errs []error
+	for _, p := range n.list() {
+		if p.IsAlive() {
+			_, err := n.Kill(p.Node)
+			errs = append(errs, err)
+		}
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, f := range n.files {
+		errs = append(errs, f.Close())
+	}
+	n.files = nil
+	return errors.Join(errs...)
+}

@@ -1,0 +1,135 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"time"
+)
+
+// startLimit is how long a node may take to bind its ports. endLimit is how long it may take to end after SIGKILL.
+const (
+	startLimit = 15 * time.Second
+	endLimit   = 10 * time.Second
+)
+
+// OnLoopback has the flags that give a node free ports on loopback.
+var OnLoopback = []string{"--listen", "127.0.0.1:0", "--mesh", "127.0.0.1:0", "--gossip", "127.0.0.1:0", "--admin", "127.0.0.1:0"}
+
+// Process is one run of gamed serve. Its methods may be called from any goroutine.
+type Process struct {
+	// The node's name and addresses, from the first line that it prints.
+	Node, Players, Mesh, Gossip, Admin string
+
+	cmd  *exec.Cmd
+	log  *tail
+	done chan struct{}
+	dial func(ctx context.Context, addr string) (net.Conn, error) // connects from the node's own host
+}
+
+// ExitError says that a node ended before it had bound its ports.
+type ExitError struct {
+	Code int
+	Log  string // the last lines
+}
+
+func (e *ExitError) Error() string { return fmt.Sprintf("it ended with code %d:\n%s", e.Code, e.Log) }
+
+// Serve runs a gamed serve command and waits until its ports are bound. If the command has a Stderr, that gets a copy of the log. After an
+// error no process is left.
+func Serve(ctx context.Context, cmd *exec.Cmd) (*Process, error) {
+	p := &Process{cmd: cmd, log: &tail{copyTo: cmd.Stderr}, done: make(chan struct{}), dial: Dial}
+	first := &firstLine{got: make(chan []byte, 1)}
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = first, p.log, time.Second
+	DieWithUs(cmd)
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	go func() {
+		_ = cmd.Wait() // ExitCode and the log say how it ended
+		close(p.done)
+	}()
+	ctx, stop := context.WithTimeout(ctx, startLimit)
+	defer stop()
+	select {
+	case line := <-first.got:
+		if err := json.Unmarshal(line, p); err != nil || p.Admin == "" {
+			return nil, errors.Join(fmt.Errorf("its first line is %q", line), err, p.Kill())
+		}
+		return p, nil
+	case <-p.done:
+		return nil, &ExitError{Code: p.ExitCode(), Log: p.log.last(5)}
+	case <-ctx.Done():
+		return nil, errors.Join(fmt.Errorf("%w:\n%s", ctx.Err(), p.log.last(5)), p.Kill())
+	}
+}
+
+// Pid returns the process id.
+func (p *Process) Pid() int { return p.cmd.Process.Pid }
+
+// Signal sends a signal to the process.
+func (p *Process) Signal(s os.Signal) error { return p.cmd.Process.Signal(s) }
+
+// Kill ends the process with SIGKILL and waits until it is gone. It is no error if the process had ended already.
+func (p *Process) Kill() error {
+	_ = p.cmd.Process.Kill() // can fail only when the process has ended
+	select {
+	case <-p.done:
+		return nil
+	case <-time.After(endLimit):
+		return errors.New("node " + p.Node + " does not end")
+	}
+}
+
+// Done is closed when the process has ended.
+func (p *Process) Done() <-chan struct{} { return p.done }
+
+// IsAlive reports whether the process has not ended yet.
+func (p *Process) IsAlive() bool {
+	select {
+	case <-p.done:
+		return false
+	default:
+		return true
+	}
+}
+
+// ExitCode waits for the end of the process and returns its exit code, or -1 if a signal ended it.
+func (p *Process) ExitCode() int {
+	<-p.done
+	return p.cmd.ProcessState.ExitCode()
+}
+
+// Log returns the end of the node's log, a MiB or more.
+func (p *Process) Log() string { return p.log.String() }
+
+// Ask sends a request to the node's admin port. token may be "". It returns the status and the body of the answer.
+func (p *Process) Ask(ctx context.Context, method, path, token string) (status int, body []byte, err error) {
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+p.Admin+path, http.NoBody)
+	if err != nil {
+		return 0, nil, err
+	}
+	if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return p.dial(ctx, addr) }
+	admin := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
+	resp, err := admin.Do(req)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer resp.Body.Close()
+	body, err = io.ReadAll(resp.Body)
+	return resp.StatusCode, body, err
+}
+
+// Dial connects over TCP.
+func Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return (&net.Dialer{KeepAlive: -1}).DialContext(ctx, "tcp", addr) // no TCP keep-alive: the protocol has its own heartbeat
+}

@@ -1,0 +1,47 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// Poll calls try until it returns nil. When the limit has passed or ctx has ended, Poll returns the last error. The pause between two calls
+// grows from 2 ms to 50 ms, so that short waits end soon and long ones cost little.
+func Poll(ctx context.Context, limit time.Duration, try func() error) error {
+	end := time.Now().Add(limit)
+	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
+		err := try()
+		if err == nil || time.Now().After(end) {
+			return err
+		}
+		if !Sleep(ctx, pause) {
+			return err
+		}
+	}
+}
+
+// errNotYet says that a condition does not hold yet.
+var errNotYet = errors.New("not yet")
+
+// Within is Poll for a condition. It reports whether the condition became true.
+func Within(ctx context.Context, limit time.Duration, isTrue func() bool) bool {
+	return Poll(ctx, limit, func() error {
+		if isTrue() {
+			return nil
+		}
+		return errNotYet
+	}) == nil
+}
+
+// Sleep waits for a time. It returns false when ctx ended first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,237 @@
+// Package report has the result of a scenario, and writes it as text, as JSON, or as one HTML file with charts. Package measure below it
+// collects the figures.
+package report
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"gamed/loadtest/check"
+	"gamed/loadtest/report/measure"
+	"gamed/protocol"
+)
+
+// Version is the version of the report in JSON. It changes when a field gets another meaning or disappears.
+const Version = 1
+
+// Report is the result of a scenario. OK means that no promise was broken and no limit was exceeded.
+type Report struct {
+	Version     int     `json:"version"`
+	Scenario    string  `json:"scenario"`
+	OK          bool    `json:"ok"`
+	Interrupted bool    `json:"interrupted,omitempty"` // the test was ended early
+	Seed        uint64  `json:"seed"`
+	Nodes       int     `json:"nodes"`
+	Players     int     `json:"players"`
+	Generators  int     `json:"generators,omitempty"` // processes that shared the players; 0: the tool played alone
+	Seconds     float64 `json:"seconds"`              // duration of the whole run
+
+	Calls     int64            `json:"calls"`
+	PerSecond float64          `json:"calls_per_second"`
+	Errors    int64            `json:"errors"` // calls that the cluster did not answer as it should; see IsError
+	Codes     map[string]int64 `json:"codes"`  // how often each outcome of a call came
+	Answer    measure.Latency  `json:"answer"` // from the moment when a call was due, including retries and reconnects
+	Late      measure.Latency  `json:"generator_late"`
+
+	Login           measure.Latency  `json:"login"`
+	LoginsPerSecond float64          `json:"logins_per_second,omitempty"` // only where all players log in at once
+	Resume          *measure.Latency `json:"resume,omitempty"`            // from the first attempt to connect until the session was resumed
+	Faults          []Outage         `json:"faults,omitempty"`
+
+	Questions int              `json:"questions,omitempty"` // questions that have a result
+	Winners   int64            `json:"winners,omitempty"`
+	Share     int64            `json:"share,omitempty"`
+	Spread    *measure.Latency `json:"push_spread,omitempty"` // from the first player who gets a push to the last
+
+	Ticks *measure.Latency `json:"tick_delay,omitempty"` // from a room's tick to a player; with several generators, of the worst one
+
+	Deposits *Deposits `json:"deposits,omitempty"`
+	Words    *Words    `json:"words,omitempty"`
+	Roamed   *Roamed   `json:"roamed,omitempty"`
+
+	Savers []*check.SaverRecord `json:"-"` // what each player of the bank did, for further checks
+	Show   *check.ShowRecord    `json:"-"` // what each player of a show saw
+
+	Killed    []check.Killed   `json:"killed,omitempty"`
+	Reconnect *measure.Latency `json:"reconnect,omitempty"` // players who were connected to the killed node: time until the session was resumed
+	Recovery  *measure.Latency `json:"recovery,omitempty"`  // time until a call succeeded that was begun after the kill
+
+	Lost       int64             `json:"lost"`
+	Doubled    int64             `json:"doubled"`
+	Wrong      int64             `json:"wrong"`
+	Violations []check.Violation `json:"violations"`
+	Exceeded   []string          `json:"exceeded,omitempty"` // limits that were not held, see [Limits]
+	LogErrors  int               `json:"log_errors"`         // lines of level error in the logs of the nodes that the test started
+
+	Percentiles []measure.Percentile `json:"percentiles,omitempty"` // of the calls
+	Timeline    []Row                `json:"timeline,omitempty"`
+}
+
+// Deposits is the summary of a bank scenario.
+type Deposits struct {
+	Acknowledged int64 `json:"acknowledged"`
+	Repeated     int64 `json:"repeated"` // deposits sent again with the same id, because the outcome was unknown
+	Broken       int64 `json:"broken"`   // connections broken by the test
+	Left         int64 `json:"left"`     // sessions that the test abandoned without BYE
+	Connects     int64 `json:"connects"` // WELCOMEs, including the first ones
+	Sessions     int64 `json:"sessions"` // sessions begun
+}
+
+// Words is the summary of a chat scenario.
+type Words struct {
+	Slow  int64 `json:"slow_closed,omitempty"` // how often the server closed the connection of a member who did not read
+	Said  int64 `json:"said"`                  // acknowledged words
+	Heard int64 `json:"heard"`                 // pushes received by all members
+}
+
+// Roamed is the summary of a roam scenario.
+type Roamed struct {
+	Closed    int64 `json:"closed"`          // connections that the test closed normally
+	Reset     int64 `json:"reset"`           // … closed with a reset
+	InCall    int64 `json:"cut_in_call"`     // … closed in the middle of a frame from the client
+	InAnswer  int64 `json:"cut_in_answer"`   // … reset in the middle of an answer
+	Elsewhere int64 `json:"on_another_node"` // resumes on another node than before
+	Resent    int64 `json:"calls_resent"`    // calls that the client sent again after a resume, with the same ref
+	Replayed  int64 `json:"words_replayed"`  // words that the server acknowledged before the listener's connection began, so they were replayed
+}
+
+// Outage says how players felt a fault.
+type Outage struct {
+	At      int             `json:"t"` // seconds since the begin
+	Fault   string          `json:"fault"`
+	Players int64           `json:"players"`  // players who waited for an answer longer than noticeable
+	Waited  measure.Latency `json:"unserved"` // the longest wait of each of them
+}
+
+// noticeable is how long a player waits before it counts as affected by a fault.
+const noticeable = 100 * time.Millisecond
+
+// Row is one second of the timeline.
+type Row struct {
+	At      int              `json:"t"`
+	Players int              `json:"players"`
+	Calls   int64            `json:"calls"`
+	Errors  int64            `json:"errors"`
+	P50     float64          `json:"p50_ms"`
+	P99     float64          `json:"p99_ms"`
+	Max     float64          `json:"max_ms"`
+	Nodes   map[string]int64 `json:"nodes,omitempty"`
+	Faults  []string         `json:"faults,omitempty"`
+	Heat    []measure.Bin    `json:"heat,omitempty"` // calls by latency; see measure.Bins.Heat
+}
+
+// IsError reports whether a call with this code failed because of the cluster. A refusal by the rules of a game, such as too_late, is none.
+func IsError(code string) bool {
+	switch code {
+	case check.Unknown, measure.Unsent, string(protocol.CodeSessionLost):
+		return true
+	}
+	class := protocol.Code(code).Class()
+	return class == protocol.ClassRetry || class == protocol.ClassEnd
+}
+
+// NewRow computes the figures of a second.
+func NewRow(s *measure.Second) Row {
+	took := s.Took.Histogram().Latency()
+	r := Row{At: s.At, Players: s.Players, Calls: s.Calls(), P50: took.P50, P99: took.P99, Max: took.Max, Nodes: s.Nodes, Faults: s.Faults, Heat: s.Took.Heat()}
+	for code, n := range s.Codes {
+		if IsError(code) {
+			r.Errors += n
+		}
+	}
+	return r
+}
+
+// Measured adds the measurements. waits has the players' waiting times after each fault.
+func (r *Report) Measured(t *measure.Timeline, waits []measure.Bins) {
+	took := t.All(measure.Took)
+	r.Answer, r.Percentiles, r.Codes = took.Latency(), took.Percentiles(), t.Codes()
+	r.Late, r.Login = t.All(measure.Late).Latency(), t.All(measure.Logins).Latency()
+	if resumes := t.All(measure.Resumes).Latency(); resumes.Count > 0 {
+		r.Resume = &resumes
+	}
+	r.Timeline, r.Faults, r.Calls, r.Errors = nil, nil, 0, 0
+	var full, answered int64 // seconds between the first and the last call, both left out, and their calls
+	for i := range t.Seconds {
+		row := NewRow(&t.Seconds[i])
+		r.Timeline = append(r.Timeline, row)
+		r.Calls, r.Errors = r.Calls+row.Calls, r.Errors+row.Errors
+		if row.Calls > 0 && r.Calls > row.Calls && i+1 < len(t.Seconds) {
+			full, answered = full+1, answered+row.Calls
+		}
+		for _, f := range row.Faults {
+			o := Outage{At: row.At, Fault: f}
+			if n := len(r.Faults); n < len(waits) {
+				long := waits[n].Over(noticeable)
+				o.Players, o.Waited = long.Count(), long.Histogram().Latency()
+			}
+			r.Faults = append(r.Faults, o)
+		}
+	}
+	if r.PerSecond = float64(r.Calls); full > 0 {
+		r.PerSecond = float64(answered) / float64(full)
+	}
+}
+
+// Judged adds violations to those that the report has, and sets the verdict.
+func (r *Report) Judged(list ...check.Violation) {
+	var all check.Findings
+	all.Take(slices.Concat(r.Violations, list)...)
+	r.Violations = all.List()
+	r.OK = len(r.Violations) == 0
+	r.Lost, r.Doubled, r.Wrong = check.Sum(r.Violations, check.Lost), check.Sum(r.Violations, check.Doubled), check.Sum(r.Violations, check.Wrong)
+}
+
+// JudgeShow judges the record of a show and computes the summary.
+func (r *Report) JudgeShow() {
+	r.Show.Late = r.Late
+	r.Judged(check.JudgeShow(r.Show)...)
+	r.Spread = &measure.Latency{}
+	r.Questions, r.Winners, r.Share, *r.Spread = r.Show.Summary()
+	if kill := r.Show.Kill; kill != nil {
+		reconnect, recovery := measure.NewHistogram(), measure.NewHistogram()
+		for _, b := range r.Show.Bots {
+			if b.Reconnected > 0 {
+				reconnect.Add(b.Reconnected)
+			}
+			if b.Recovered > 0 {
+				recovery.Add(b.Recovered)
+			}
+		}
+		again, served := reconnect.Latency(), recovery.Latency()
+		r.Killed, r.Reconnect, r.Recovery = []check.Killed{*kill}, &again, &served
+	}
+}
+
+// Add adds the counters and violations of one generator's report.
+func (r *Report) Add(o *Report) {
+	r.Judged(o.Violations...)
+	r.Players += o.Players
+	r.LoginsPerSecond += o.LoginsPerSecond
+	if a, b := cmp.Or(r.Deposits, &Deposits{}), o.Deposits; b != nil {
+		r.Deposits = &Deposits{a.Acknowledged + b.Acknowledged, a.Repeated + b.Repeated, a.Broken + b.Broken, a.Left + b.Left, a.Connects + b.Connects, a.Sessions + b.Sessions}
+	}
+	if r.Ticks == nil || o.Ticks != nil && o.Ticks.P99 > r.Ticks.P99 {
+		r.Ticks = o.Ticks
+	}
+	if a, b := cmp.Or(r.Words, &Words{}), o.Words; b != nil {
+		r.Words = &Words{a.Slow + b.Slow, a.Said + b.Said, a.Heard + b.Heard}
+	}
+	if a, b := cmp.Or(r.Roamed, &Roamed{}), o.Roamed; b != nil {
+		r.Roamed = &Roamed{a.Closed + b.Closed, a.Reset + b.Reset, a.InCall + b.InCall, a.InAnswer + b.InAnswer, a.Elsewhere + b.Elsewhere, a.Resent + b.Resent, a.Replayed + b.Replayed}
+	}
+}
+
+// WriteJSON writes the report as one JSON object.
+func (r *Report) WriteJSON(w io.Writer) error {
+	e := json.NewEncoder(w)
+	e.SetIndent("", "  ")
+	if err := e.Encode(r); err != nil {
+		return fmt.Errorf("write report: %w", err)
+	}
+	return nil
+}

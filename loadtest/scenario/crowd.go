@@ -1,0 +1,239 @@
+package scenario
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"gamed/loadtest/check"
+	"gamed/loadtest/cluster"
+	"gamed/loadtest/report"
+	"gamed/loadtest/report/measure"
+)
+
+// Times of a scenario: how long players act by default, and how long they may take afterwards to finish what they have begun.
+const (
+	playTime    = 15 * time.Second
+	settleLimit = 60 * time.Second
+)
+
+// Site says where a scenario is played, by how many players, and with which load. It is what all scenarios have in common.
+type Site struct {
+	Nodes   *cluster.Nodes // the cluster to play on, or
+	Addrs   []string       // players' addresses of a cluster that is running already
+	At      []string       // nodes that the players try first; default any
+	Players int
+	Load    Load
+	Seed    uint64       // seed of the players' random choices; 0: random
+	Logger  *slog.Logger // nil: silent
+
+	// Without stages in Load the players act for Duration (default 15 s), and each pauses after an answer. Pause is the mean.
+	Duration, Pause time.Duration
+
+	// Faults is what is done to the nodes while the players play; nil: nothing.
+	Faults *cluster.Faults
+	// Trouble replaces Faults by a function. Players act until it returns. If it returns an error, the scenario ends.
+	Trouble func(context.Context) error
+	// Splits returns the times in which the trouble may have cut nodes off. It is called at the end. nil: there were none.
+	Splits func() []check.Span
+}
+
+// First returns how many players the generators before this one have. Add it to a Visitor's number to get one that no other process has.
+func (s *Site) First() int { return s.Load.generator.first() }
+
+// crowd is the players of this process in a running scenario.
+type crowd struct {
+	Site
+	all []*Visitor
+
+	began   time.Time
+	playing time.Time // when the players began to act
+	run     string    // part of all names in this run, so that two runs do not meet
+	meter   *measure.Meter
+	splits  []check.Span // of Faults
+}
+
+// newCrowd checks a site, and replaces what is missing by the defaults.
+func newCrowd(s Site) (*crowd, error) {
+	switch {
+	case s.Players < 1:
+		return nil, errors.New("players: want at least 1")
+	case s.Duration < 0 || s.Pause < 0:
+		return nil, errors.New("duration and pause: want no negative ones")
+	case s.Nodes == nil && len(s.Addrs) == 0:
+		return nil, errors.New("want nodes or addresses to play against")
+	}
+	c := &crowd{Site: s, began: time.Now(), run: strconv.FormatUint(rand.Uint64(), 36)}
+	c.Duration = cmp.Or(s.Load.Stages.Length(), s.Duration, playTime)
+	c.Seed = cmp.Or(s.Seed, rand.Uint64())
+	c.Logger = cmp.Or(s.Logger, slog.New(slog.DiscardHandler))
+	c.meter = cmp.Or(s.Load.Meter, measure.NewMeter(nil))
+	if s.Nodes != nil {
+		c.Addrs = s.Nodes.Names()
+	}
+	if s.Faults != nil {
+		c.Trouble = func(ctx context.Context) error { return c.runFaults(ctx, func(string, time.Time) {}) }
+		c.Splits = func() []check.Span { return c.splits }
+	}
+	return c, nil
+}
+
+// gather creates a crowd with its players, whose names begin with role. It checks that a player can log in at all. Otherwise a wrong
+// address would look like a cluster that loses everything.
+func gather(ctx context.Context, s Site, role string) (*crowd, error) {
+	c, err := newCrowd(s)
+	if err != nil {
+		return nil, err
+	}
+	for i := range c.Players {
+		c.all = append(c.all, c.newVisitor(i, role+"-"+c.run+"-"+strconv.Itoa(c.First()+i), ""))
+	}
+	first := c.newVisitor(0, "first-"+c.run, "")
+	o := first.options()
+	o.DialTimeout, o.OnConnect = 3*time.Second, nil // this login is not measured
+	if err := first.login(ctx, o); err != nil {
+		return nil, fmt.Errorf("%w to %s: %w", cluster.ErrConnect, strings.Join(c.Addrs, ", "), err)
+	}
+	return c, first.Close()
+}
+
+// runFaults runs the site's faults, or lets the leader run them. killed is called for each killed node.
+func (c *crowd) runFaults(ctx context.Context, killed func(node string, at time.Time)) (err error) {
+	if g := c.Load.generator; g != nil {
+		c.splits, err = g.awaitFaults(ctx, killed)
+		return err
+	}
+	err = c.Faults.Run(ctx, killed)
+	if !c.Faults.SplitAt.IsZero() {
+		c.splits = []check.Span{{From: c.Faults.SplitAt, To: c.Faults.WholeAt}}
+	}
+	return err
+}
+
+// cutOff returns the times in which nodes may have been cut off.
+func (c *crowd) cutOff() []check.Span {
+	if c.Splits == nil {
+		return nil
+	}
+	return c.Splits()
+}
+
+// schedule returns the schedule and the measurements of one of several players. Call it after the players have begun to act. pause is the
+// scenario's default for Site.Pause.
+func (c *crowd) schedule(number, players int, pause time.Duration) *measure.Player {
+	random := c.random(1<<41 | uint64(number))
+	if len(c.Load.Stages) == 0 {
+		return c.meter.Player(measure.Pauses(cmp.Or(c.Pause, pause), random))
+	}
+	return c.meter.Player(c.Load.Stages.Turns(c.playing, players, random))
+}
+
+// random returns a separate random generator for each number.
+func (c *crowd) random(number uint64) *rand.Rand {
+	return rand.New(rand.NewPCG(c.Seed+uint64(c.First()), number))
+}
+
+// mixed returns the addresses in random order.
+func mixed(r *rand.Rand, addrs []string) []string {
+	out := make([]string, len(addrs))
+	for i, n := range r.Perm(len(addrs)) {
+		out[i] = addrs[n]
+	}
+	return out
+}
+
+// work is what one player does. When stop is closed, the player begins nothing new. It may finish what it has begun as long as ctx lives.
+type work func(ctx context.Context, stop <-chan struct{})
+
+// play runs all players until the time is over and the trouble has ended. Then the players have settleLimit to finish, and after
+// runs. The error is that of the trouble.
+func (c *crowd) play(ctx context.Context, players []work, after func(context.Context)) error {
+	seen, giveUp := context.WithCancel(ctx) // seen limits how long players may finish what they have begun
+	defer giveUp()
+	working, stop := c.Load.untilStopped(seen)
+	defer stop()
+	c.Load.generator.barrier(ctx)
+	defer c.meter.Start()()
+	c.playing = time.Now()
+	var all sync.WaitGroup
+	for _, w := range players {
+		all.Go(func() { w(seen, working.Done()) })
+	}
+	end := c.playing.Add(c.Duration)
+	var err error
+	if c.Trouble != nil {
+		err = c.Trouble(working)
+	}
+	if working.Err() != nil && ctx.Err() == nil {
+		err = nil // the test was ended early, and that ended the trouble
+	}
+	if err == nil {
+		cluster.Sleep(working, time.Until(end))
+	} else {
+		giveUp()
+	}
+	stop()
+	defer time.AfterFunc(settleLimit, giveUp).Stop()
+	all.Wait()
+	if err == nil {
+		after(seen)
+	}
+	return err
+}
+
+// loginsAtOnce is how many players of a process log in at the same time.
+const loginsAtOnce = 64
+
+// each runs do for all values, a limited number in parallel.
+func each[T any](all []T, do func(T)) {
+	var next atomic.Int64
+	var doing sync.WaitGroup
+	for range loginsAtOnce {
+		doing.Go(func() {
+			for i := next.Add(1) - 1; i < int64(len(all)); i = next.Add(1) - 1 {
+				do(all[i])
+			}
+		})
+	}
+	doing.Wait()
+}
+
+func closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// report returns the report with the measurements, and with what the players and the scenario's judge have found.
+func (c *crowd) report(scenario string, judged ...check.Violation) *report.Report {
+	var found check.Findings
+	found.Take(judged...)
+	for _, v := range c.all {
+		found.Take(v.found.List()...)
+	}
+	r := &report.Report{Version: report.Version, Scenario: scenario, Seed: c.Seed, Nodes: len(c.Addrs), Players: len(c.all)}
+	if c.Nodes != nil {
+		_, r.LogErrors = c.Nodes.Logs(0)
+		for _, died := range c.Nodes.Died() {
+			found.Add(check.NodeDied, "%s", died)
+		}
+	}
+	if c.Faults != nil && c.Faults.Stuck != "" {
+		found.Add(check.Stalled, "%s", c.Faults.Stuck)
+	}
+	r.Judged(found.List()...)
+	r.Measured(c.meter.Timeline(), c.meter.Waits())
+	r.Seconds, r.Interrupted = time.Since(c.began).Seconds(), closed(c.Load.Stop)
+	return r
+}

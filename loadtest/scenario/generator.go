@@ -1,0 +1,150 @@
+package scenario
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"gamed/loadtest/check"
+	"gamed/loadtest/cluster"
+	"gamed/loadtest/report"
+	"gamed/loadtest/report/measure"
+)
+
+// Generator is one of several processes that play a scenario together. Each has a share of the players. See [Lead].
+type Generator struct {
+	Job
+	wire   *wire
+	meter  *measure.Meter
+	ports  atomic.Pointer[map[string]string]
+	passed chan struct{} // gets a value for each barrier that is open
+	faults chan *faultNews
+	stop   chan struct{}
+}
+
+// Follow takes one job from the leader at the other end of conn, and sends it what play returns. play calls [Generator.Share] and plays
+// the scenario. Follow returns as soon as the leader is gone, without waiting for play: end the process then, so that no load goes on
+// unattended. Follow closes conn. It returns an error only when no job came.
+func Follow(ctx context.Context, conn net.Conn, play func(context.Context, *Generator) (*report.Report, error)) error {
+	w := newWire(conn)
+	defer w.close()
+	var first order
+	for first.Job == nil {
+		if err := w.receive(&first); err != nil {
+			return fmt.Errorf("wait for a job: %w", err)
+		}
+	}
+	w.send(status{Clock: time.Now()})
+	g := &Generator{Job: *first.Job, wire: w, passed: make(chan struct{}, 1), faults: make(chan *faultNews, cluster.MaxFaults+1), stop: make(chan struct{})}
+	g.ports.Store(&g.Ports)
+	g.meter = measure.NewMeter(func(s measure.Second) { w.send(status{Second: &s}) })
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go g.answer(ctx, play)
+	g.listen() // the leader hangs up first; otherwise an unread heartbeat could reset the connection and destroy the result
+	return nil
+}
+
+// answer plays the job and sends the result.
+func (g *Generator) answer(ctx context.Context, play func(context.Context, *Generator) (*report.Report, error)) {
+	var res result
+	var err error
+	if g.Version == report.Version {
+		res.Report, err = play(ctx, g)
+	} else {
+		err = fmt.Errorf("it has version %d, the leader has %d: use the same gamed-load on all machines", report.Version, g.Version)
+	}
+	if err != nil {
+		res = result{Err: err.Error(), Unreachable: errors.Is(err, cluster.ErrConnect)}
+	} else if res.Waits = g.meter.Waits(); res.Report.Show != nil {
+		res.Show = pack(res.Report.Show)
+	}
+	g.wire.send(status{Result: &res})
+}
+
+// listen executes the leader's orders until the connection ends.
+func (g *Generator) listen() {
+	stop := sync.OnceFunc(func() { close(g.stop) })
+	for {
+		var o order
+		switch err := g.wire.receive(&o); {
+		case err != nil:
+			return
+		case o.Go:
+			select {
+			case g.passed <- struct{}{}:
+			default: // an interrupted show has not waited for the last one
+			}
+		case o.Ports != nil:
+			g.ports.Store(&o.Ports)
+		case o.Fault != nil && o.Fault.Text != "":
+			g.meter.Fault(o.Fault.Text)
+		case o.Fault != nil:
+			g.faults <- o.Fault
+		case o.Stop:
+			stop()
+		}
+	}
+}
+
+// Share reduces a site to this generator's share of the players, the rate and the tokens.
+func (g *Generator) Share(s *Site) {
+	s.Addrs, s.Players, s.Seed = g.Addrs, g.Players, g.Seed
+	l := &s.Load
+	l.generator, l.Meter, l.Stop, l.Stages = g, g.meter, g.stop, l.Stages.Scale(float64(g.Players)/float64(g.Total))
+	if identify := l.Identify; identify != nil {
+		l.Identify = func(number int, name, role string) (string, string) {
+			if extra := number - g.Players; extra >= 0 { // such as a show's host, whose token follows those of all players
+				return identify(g.Total+extra*g.Generators+g.Index, name, role)
+			}
+			return identify(g.First+number, name, role)
+		}
+	}
+}
+
+// barrier waits until all generators have come to the same point. A process that plays alone has no generator and does not wait.
+func (g *Generator) barrier(ctx context.Context) {
+	if g == nil {
+		return
+	}
+	g.wire.send(status{Waiting: true})
+	select {
+	case <-g.passed:
+	case <-ctx.Done():
+	}
+}
+
+// first returns the number that this process's first player has among all players.
+func (g *Generator) first() int {
+	if g == nil {
+		return 0
+	}
+	return g.First
+}
+
+func (g *Generator) dial(ctx context.Context, addr string) (net.Conn, error) {
+	d, addr := &net.Dialer{KeepAlive: -1}, cmp.Or((*g.ports.Load())[addr], addr)
+	spreadSources(d, addr)
+	return d.DialContext(ctx, "tcp", addr)
+}
+
+// awaitFaults lets the leader run the faults. It returns when they are over, with the times of the splits.
+func (g *Generator) awaitFaults(ctx context.Context, killed func(node string, at time.Time)) ([]check.Span, error) {
+	g.wire.send(status{Disturb: true})
+	for {
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case news := <-g.faults:
+			if news.Over {
+				return news.Splits, nil
+			}
+			killed(news.Killed.Node, news.Killed.At)
+		}
+	}
+}

@@ -1,0 +1,224 @@
+package scenario
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"gamed/client"
+	"gamed/games/trivia"
+	"gamed/internal/entity/part"
+	"gamed/loadtest/check"
+	"gamed/protocol"
+)
+
+// bot is one player of a show. Its plan decides what it does, and its record stores the results.
+type bot struct {
+	*Visitor
+	show  trivia.Show
+	topic string
+	plan  plan
+	heard func(event string, q int) // called for each question and result
+	over  chan struct{}             // closed when the winners are known, or the bot cannot continue
+
+	calls sync.WaitGroup // attempts that are running
+
+	// The visitor's mutex guards the fields below.
+	rec      check.BotRecord
+	timers   []*time.Timer // one for each question that the bot answers
+	out      bool
+	finished bool
+}
+
+// join logs in and joins the room. If that fails, the record says why. ctx also limits the bot's later attempts.
+func (b *bot) join(ctx context.Context) {
+	o := b.options()
+	o.CallTimeout = 30 * time.Second
+	o.OnPush = func(p client.Push) { b.pushed(ctx, p) }
+	if err := b.login(ctx, o); err != nil {
+		b.fail("log in: %v", err)
+		return
+	}
+	p, err := b.Join(ctx, b.topic)
+	f := p.Fields()
+	if err == nil && (!f.Bool("alive") || f.Text("phase") != "lobby") {
+		err = fmt.Errorf("phase %q, alive %v", f.Text("phase"), f.Bool("alive"))
+	}
+	offset := f.Int("offset")
+	if err == nil {
+		err = f.Err()
+	}
+	if err != nil {
+		b.fail("join: %v", err)
+		return
+	}
+	b.mu.Lock()
+	b.rec.Joined = uint64(offset)
+	b.mu.Unlock()
+}
+
+func (b *bot) fail(format string, args ...any) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.rec.Problem = fmt.Sprintf(format, args...)
+	b.finish()
+}
+
+// finish closes over, and cancels the answers that have not begun. The caller holds the mutex.
+func (b *bot) finish() {
+	if !b.finished {
+		b.finished = true
+		close(b.over)
+		for _, t := range b.timers {
+			if t.Stop() {
+				b.calls.Done()
+			}
+		}
+	}
+}
+
+// pushed is the client's callback. It runs for one push at a time.
+func (b *bot) pushed(ctx context.Context, p client.Push) {
+	at := time.Now()
+	b.mu.Lock()
+	b.rec.Pushes = append(b.rec.Pushes, check.Received{Push: p, At: at})
+	b.mu.Unlock()
+	f := p.Payload.Fields()
+	switch {
+	case p.Topic == "" && p.Event == "verdict":
+		if !f.Bool("alive") {
+			b.mu.Lock()
+			b.out = true
+			b.mu.Unlock()
+		}
+	case p.Topic != b.topic:
+	case p.Event == "question":
+		q, open := int(f.Int("q")), time.Duration(f.Int("closes_in_ms"))*time.Millisecond
+		if q < 1 || q > len(b.show.Questions) {
+			return // the judge will report it
+		}
+		b.heard("question", q)
+		b.mu.Lock()
+		if !b.finished && open > 0 { // otherwise this is a replay of a question that is closed
+			b.schedule(ctx, q, at, open)
+		}
+		b.mu.Unlock()
+	case p.Event == "result":
+		b.heard("result", int(f.Int("q")))
+	case p.Event == "winners":
+		b.mu.Lock()
+		b.finish()
+		b.mu.Unlock()
+	}
+}
+
+// schedule plans the answer to a question. The caller holds the mutex.
+//
+// It starts no goroutine before the first attempt is due. All bots get a question at the same moment, and their new stacks took a fifth of
+// the generator's time just when it is shortest.
+func (b *bot) schedule(ctx context.Context, q int, asked time.Time, open time.Duration) {
+	question := b.show.Questions[q-1]
+	attempts := b.plan.attempts(q, int64(question.Answer), len(question.Choices), open, b.out)
+	if len(attempts) == 0 {
+		return
+	}
+	b.calls.Add(1)
+	b.timers = append(b.timers, b.turns.At(asked.Add(attempts[0].after), func() {
+		defer b.calls.Done()
+		b.answer(ctx, q, asked, attempts)
+	}))
+}
+
+// answer makes the attempts, each when it is due.
+func (b *bot) answer(ctx context.Context, q int, asked time.Time, attempts []attempt) {
+	for i, a := range attempts {
+		due := asked.Add(a.after)
+		if !b.turns.Wait(ctx, nil, due) {
+			return
+		}
+		if i+1 < len(attempts) && attempts[i+1].together {
+			b.calls.Go(func() { b.try(ctx, q, a.choice, due) })
+			continue
+		}
+		b.try(ctx, q, a.choice, due)
+	}
+}
+
+// try sends one answer, which was due at a time, and records the result.
+func (b *bot) try(ctx context.Context, q int, choice int64, due time.Time) {
+	a := check.Answer{Q: q, Choice: choice, Sent: time.Now()}
+	p, err := b.Call(ctx, b.topic, "answer", part.NewMap().Int("q", int64(q)).Int("choice", choice))
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return // the test was interrupted, which is no error of the cluster
+	}
+	a.Done = time.Now()
+	b.turns.Done(due, outcome(err), b.Node())
+	f := p.Fields()
+	switch code, known := client.CodeOf(err); {
+	case err == nil:
+		a.Code, a.GotQ, a.Got = string(protocol.CodeOK), int(f.Int("q")), f.Int("choice")
+		if f.Err() != nil {
+			a.GotQ, a.Err = 0, f.Err().Error()
+		}
+	case known:
+		a.Code, a.Err = string(code), err.Error()
+	default:
+		a.Code, a.Err = check.Unknown, err.Error()
+	}
+	b.mu.Lock()
+	b.rec.Answers = append(b.rec.Answers, a)
+	b.mu.Unlock()
+}
+
+// probe measures the recovery after a kill: the time until a call succeeds that was begun after it.
+func (b *bot) probe(ctx context.Context, killed time.Time) {
+	_, err := b.Call(ctx, "echo:", "probe", nil)
+	b.turns.Done(killed, outcome(err), b.Node())
+	if err == nil {
+		b.mu.Lock()
+		b.rec.Recovered = time.Since(killed)
+		b.mu.Unlock()
+	}
+}
+
+// balance reads the bot's account. When it returns, the bot also has all verdicts that were sent before the answer, because both take the
+// same way.
+func (b *bot) balance(ctx context.Context) {
+	p, err := b.Call(ctx, "bank:", "balance", nil)
+	f := p.Fields()
+	n := f.Int("balance")
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if err == nil && f.Err() == nil {
+		b.rec.Balance, b.rec.HasBalance = n, true
+	}
+}
+
+// count completes the record with the client's own statistics.
+func (b *bot) count() {
+	s, err := b.Stats(), b.Err()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.rec.Sessions, b.rec.Duplicates = s.Sessions, s.Duplicates
+	if err != nil {
+		b.rec.Ended = err.Error()
+	}
+}
+
+// hasVerdicts reports whether the bot has all verdicts that it will get: it is out, or has one for each question that it got.
+func (b *bot) hasVerdicts() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	questions, verdicts := 0, 0
+	for _, p := range b.rec.Pushes {
+		switch p.Event {
+		case "question":
+			questions++
+		case "verdict":
+			verdicts++
+		}
+	}
+	return b.out || verdicts >= questions
+}

@@ -1,0 +1,26 @@
+package scenario
+
+import (
+	"math/rand/v2"
+	"net"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// spreadSources gives a connection to 127.0.0.1 one of 64 source addresses.
+//
+// Linux prefers the 14,116 even ports of its range. Beyond so many connections between two addresses, each connect searches all of them
+// first. When a node of a large show died, that search took half of the machine, and the show never recovered.
+func spreadSources(d *net.Dialer, addr string) {
+	if !strings.HasPrefix(addr, "127.0.0.1:") {
+		return
+	}
+	d.LocalAddr = &net.TCPAddr{IP: net.IPv4(127, 0, 2, 1+rand.N[byte](64))}
+	d.Control = func(_, _ string, c syscall.RawConn) error {
+		return c.Control(func(fd uintptr) {
+			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1) // without it, bind chooses the port, which is only slower
+		})
+	}
+}

@@ -1,0 +1,171 @@
+// Package testkit is what the tests of the whole have in common: the binary under test, nodes that end with the test, and one way to wait.
+// It is built on package cluster of the load tool.
+//
+//	func TestMain(m *testing.M) { testkit.Main(m, 4) }
+//
+//	func TestKill(t *testing.T) {
+//		nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: 3})
+//		…
+//		testkit.Await(t, "two nodes", func() bool { return len(nodes.Alive()) == 2 })
+//	}
+//
+// GAMED_BINARY is the path of a binary to test. Without it the tests build one from the tree.
+package testkit
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"gamed/loadtest/cluster"
+	"gamed/loadtest/cluster/netlab"
+	"gamed/loadtest/report"
+)
+
+// Patience limits every wait that has no limit of its own.
+const Patience = 15 * time.Second
+
+// folder has the binary that all tests of this process use. Only Main sets it.
+var folder string
+
+var buildOnce = sync.OnceValues(func() (string, error) { return cluster.Build(context.Background(), folder) })
+
+// Main runs the tests of a package, so many in parallel, and checks that they leave no goroutine behind. It does not return.
+func Main(m *testing.M, parallel int) {
+	err := flag.Set("test.parallel", strconv.Itoa(parallel)) // a flag on the command line still wins
+	if err == nil {
+		folder, err = os.MkdirTemp("", "testkit")
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
+		_ = os.RemoveAll(folder) // the system removes what is left
+		os.Exit(code)
+	}))
+}
+
+// TakeTurn waits until no other test process of this user has the turn, and takes it. The turn ends with the process, even if that
+// crashes. Call it before Main in a package that loads the whole machine. `go test ./...` runs packages in parallel, and the load of one
+// would look like a slow node in another.
+func TakeTurn() {
+	if err := lock(filepath.Join(os.TempDir(), fmt.Sprint("gamed-turn-", os.Getuid()))); err != nil {
+		log.Fatal(err)
+	}
+}
+
+// Gamed returns the path of the binary under test. Under Main the first test that needs it builds it for all.
+func Gamed(t testing.TB) string {
+	t.Helper()
+	if file := os.Getenv("GAMED_BINARY"); file != "" {
+		return file
+	}
+	build := buildOnce
+	if folder == "" {
+		build = func() (string, error) { return cluster.Build(t.Context(), t.TempDir()) }
+	}
+	file, err := build()
+	Must(t, err)
+	return file
+}
+
+// Must ends the test if there is an error.
+func Must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Within polls until a condition holds. It returns false when the limit has passed.
+func Within(limit time.Duration, isTrue func() bool) bool {
+	return cluster.Within(context.Background(), limit, isTrue)
+}
+
+// Await polls until a condition holds. It ends the test after Patience.
+func Await(t testing.TB, what string, isTrue func() bool) {
+	t.Helper()
+	if !Within(Patience, isTrue) {
+		t.Fatalf("still not after %v: %s", Patience, what)
+	}
+}
+
+// Serve runs a gamed serve command on free loopback ports until the test ends. It adds the subcommand and args to the command. If the test
+// fails, it prints the node's log.
+func Serve(t testing.TB, cmd *exec.Cmd, args ...string) *cluster.Process {
+	t.Helper()
+	cmd.Args = slices.Concat(cmd.Args, []string{"serve"}, cluster.OnLoopback, args)
+	p, err := cluster.Serve(t.Context(), cmd)
+	Must(t, err)
+	t.Cleanup(func() {
+		if err := p.Kill(); err != nil {
+			t.Error(err)
+		}
+		if t.Failed() {
+			t.Logf("the end of the log of %s:\n%s", p.Node, p.Log())
+		}
+	})
+	return p
+}
+
+// StartNodes starts a cluster that runs until the test ends. The default binary is Gamed. If the test fails, it prints the ends of the logs.
+func StartNodes(t testing.TB, o cluster.NodesOptions) *cluster.Nodes {
+	t.Helper()
+	if o.Binary == "" {
+		o.Binary = Gamed(t)
+	}
+	nodes, err := cluster.StartNodes(t.Context(), o)
+	Must(t, err)
+	t.Cleanup(func() {
+		if t.Failed() {
+			text, _ := nodes.Logs(40)
+			t.Log(text)
+		}
+		if err := nodes.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return nodes
+}
+
+var checkLab = sync.OnceValue(netlab.Check)
+
+// Lab creates a private network that lasts until the test ends. On a machine that cannot do this, it skips the test and says why.
+func Lab(t testing.TB, hosts ...string) *netlab.Lab {
+	t.Helper()
+	if missing := checkLab(); missing != nil {
+		t.Skip("NOT TESTED: ", missing)
+	}
+	lab, err := netlab.New(t.Context(), hosts...)
+	Must(t, err)
+	t.Cleanup(func() {
+		if err := lab.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return lab
+}
+
+// Exact prints the report of a scenario, and fails the test if a promise was broken. err is the scenario's error.
+func Exact(t testing.TB, r *report.Report, err error) {
+	t.Helper()
+	Must(t, err)
+	var text strings.Builder
+	Must(t, r.WriteText(&text))
+	t.Log("\n" + text.String())
+	if !r.OK {
+		t.Errorf("%s: promises were broken, see above", r.Scenario)
+	}
+}
