@@ -170,7 +170,7 @@ func TestPlayersCommandsSpeakTLS(t *testing.T) {
 	play := func(args ...string) (string, int) {
 		tm := newTerminal()
 		tm.stdin = strings.NewReader("balance\n")
-		code := tm.run(append([]string{"play", "--addr", p.addr.Players}, args...)...)
+		code := tm.run(append([]string{"play", "--addr", p.Players}, args...)...)
 		return tm.out.String() + tm.err.String(), code
 	}
 	if text, code := play("--tls-ca", filepath.Join(dir, "ca.pem"), "--token-file", token); code != exitOK || !strings.Contains(text, `{"balance":0}`) {
