@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-// Errors of Check. The server answers each of them with bad_frame.
+// Errors of Check. In a call's payload, the server answers ErrDepth, ErrValues and ErrExt with invalid. Everything else is bad_frame.
 var (
 	ErrTruncated = errors.New("protocol: a value is longer than the bytes there are")
 	ErrTrailing  = errors.New("protocol: bytes after the value")

@@ -8,7 +8,8 @@ import (
 	"unsafe"
 )
 
-// Errors of JSON text, besides ErrDepth, ErrValues, ErrTruncated and ErrTrailing. The server answers each of them with bad_frame.
+// Errors of JSON text, besides ErrDepth, ErrValues, ErrTruncated and ErrTrailing. The server answers ErrNumber in a call's
+// payload with invalid, and the others with bad_frame.
 var (
 	ErrJSON   = errors.New("protocol: not JSON")
 	ErrUTF8   = errors.New("protocol: JSON text is not UTF-8")

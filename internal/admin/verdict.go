@@ -109,6 +109,8 @@ func JudgeNode(notReady, storeFailures []string, limits []Limit) []Finding {
 func judgeLimits(limits []Limit) (findings []Finding) {
 	for _, l := range limits {
 		switch {
+		case l.Refusing != "" && l.Limit == 0:
+			findings = append(findings, Finding{Warning, l.Name + " refused players in the last minute", l.Refusing})
 		case l.Refusing != "":
 			findings = append(findings, Finding{Warning, fmt.Sprintf("%s (%d) refused players in the last minute", l.Name, l.Limit), l.Refusing})
 		case l.Limit > 0 && l.By == "" && l.Used*100 >= l.Limit*nearlyFull:

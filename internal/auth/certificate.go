@@ -48,7 +48,7 @@ func (c *Certificate) Reload() error {
 // NotAfter returns when the certificate expires.
 func (c *Certificate) NotAfter() time.Time { return c.now.Load().Leaf.NotAfter }
 
-// Server returns a configuration for a TLS server. It always uses the newest certificate.
+// Server returns a configuration for a TLS server. It always uses the newest certificate. The player port also allows TLS 1.2.
 func (c *Certificate) Server() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, GetCertificate: c.toClient}
 }

@@ -1,22 +1,24 @@
 // Package auth creates and checks the tokens with which players prove their identity. It also has the keys, certificates and operator
-// tokens of the other ports. Player tokens are JWTs, signed with HS256 or EdDSA. The usual sequence of calls:
+// tokens of the other ports. Player tokens are JWTs, signed with HS256 or EdDSA, or by a login service with RS256 or ES256.
+// The usual sequence of calls:
 //
 //	k, err := auth.NewKey("EdDSA", "2026-05")                                       // once
 //	err = auth.WriteKeys("keys.json", []*auth.Key{k})
 //	token, err := auth.Mint(k, "prod", auth.Claims{Player: "ann"}, now, now.Add(ttl)) // for each login
-//	r, err := auth.LoadKeyring("keys.json", "prod", nil)                            // on each node
+//	r, err := auth.LoadKeyring(auth.Trust{Cluster: "prod", KeyFile: "keys.json"})   // on each node
 //	claims, code, err := r.Check(token)
 //
 // The key file is a JSON Web Key Set (RFC 7517, RFC 8037). Each key has a kid. [Keyring.Check] accepts a token when all of these hold:
 //   - The key with the token's kid signed it, with the algorithm of that key. The token cannot choose the algorithm. If the file has only
 //     one key, the token needs no kid.
-//   - aud is the name of the cluster.
-//   - sub is a valid player name.
+//   - aud is the name of the cluster. A login service's token has Trust.Audience and Trust.Issuer instead.
+//   - sub is not empty. If it is no valid player name, [PlayerOf] makes one of it.
 //   - exp is in the future. Clocks may differ by [Skew].
-//   - role is missing or a single word.
+//   - role is missing or a single word. Any other role in a login service's token counts as none.
 //
 // To replace a key, add the new key to the file on all nodes, then sign new tokens with it. Remove the old key when its last token has
-// expired. [Keyring.Reload] reads the file again. If the file is broken, the old keys stay in use.
+// expired. [Keyring.Reload] reads the file again. If the file is broken, the old keys stay in use. [Keyring.Follow] fetches
+// the keys of a login service.
 //
 // A [Keyring] is safe for concurrent use, and [Keyring.Check] does no I/O. Errors never contain a part of a key or token, so they can be
 // logged and sent to clients.

@@ -2,8 +2,12 @@ package auth
 
 import (
 	"bytes"
+	"crypto"
+	"crypto/ecdsa"
 	"crypto/ed25519"
+	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/rsa"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -13,28 +17,46 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/go-jose/go-jose/v4"
 )
 
-// The supported algorithms.
+// The supported algorithms. gamed signs with the first two. The others are those of login services.
 const (
 	HS256 = "HS256"
 	EdDSA = "EdDSA"
+	RS256 = "RS256"
+	ES256 = "ES256"
 )
 
 // Limits of a key file and its keys.
 const (
-	maxFile   = 64 << 10
-	maxKeys   = 16
-	minSecret = 32 // shortest HS256 key, in bytes: the length of the hash
-	maxSecret = 512
+	maxFile    = 64 << 10
+	maxKeys    = 16
+	minSecret  = 32 // shortest HS256 key, in bytes: the length of the hash
+	maxSecret  = 512
+	minRSABits = 2048
+	maxRSABits = 4096 // a poll loop checks the signatures
 )
 
 // Key is one key of a key file. Printing it never shows the secret.
 type Key struct {
-	ID     string
-	Alg    string // HS256 or EdDSA
-	secret []byte // HS256: the shared secret; EdDSA: the seed, or nil if the key can only check tokens
-	public ed25519.PublicKey
+	ID      string
+	Alg     string
+	secret  []byte // HS256: the shared secret; EdDSA: the seed, or nil if the key can only check tokens
+	public  ed25519.PublicKey
+	service crypto.PublicKey // RS256 and ES256
+}
+
+// verifier returns the value that checks the key's signatures.
+func (k *Key) verifier() any {
+	switch k.Alg {
+	case HS256:
+		return k.secret
+	case EdDSA:
+		return k.public
+	}
+	return k.service
 }
 
 // Signs reports whether the key can sign tokens.
@@ -102,7 +124,7 @@ type jwks struct {
 
 // ParseKeys reads the text of a key file: 1 to 16 keys with different kids. Errors give the number of a key, never its content.
 //
-// The key set of an identity provider often contains keys for other programs, such as RSA keys or keys for encryption. They are left out,
+// The key set of an identity provider often contains keys for other programs, such as keys for encryption. They are left out,
 // as RFC 7517, section 5, demands. It is an error if no key remains.
 func ParseKeys(text []byte) ([]*Key, error) {
 	keys, _, err := parseKeySet(text)
@@ -132,7 +154,7 @@ func parseKeySet(text []byte) (keys []*Key, ignored []error, err error) {
 		if err != nil {
 			err = errors.New("want an object with text for kty, kid and alg") // not wrapped: this error may contain a part of the file
 		} else {
-			k, err = j.key()
+			k, err = j.key(raw)
 		}
 		if err != nil {
 			ignored = append(ignored, fmt.Errorf("key %d: %w", i+1, err))
@@ -154,7 +176,7 @@ func parseKeySet(text []byte) (keys []*Key, ignored []error, err error) {
 }
 
 // key checks a key from a file and converts it.
-func (j *jwk) key() (*Key, error) {
+func (j *jwk) key(raw []byte) (*Key, error) {
 	if !validID(j.Kid) {
 		return nil, errID
 	}
@@ -190,7 +212,29 @@ func (j *jwk) key() (*Key, error) {
 			return nil, errors.New("x and d do not belong together")
 		}
 	default:
-		return nil, errors.New(`want "kty":"oct" (HS256) or "kty":"OKP","crv":"Ed25519" (EdDSA)`)
+		return j.serviceKey(raw)
+	}
+	return k, nil
+}
+
+// serviceKey converts the public key of a login service. raw is the text of j.
+func (j *jwk) serviceKey(raw []byte) (*Key, error) {
+	var parsed jose.JSONWebKey
+	_ = parsed.UnmarshalJSON(raw) // after an error there is no key; the error may contain a part of the file
+	k := &Key{ID: j.Kid, service: parsed.Key}
+	switch public := parsed.Key.(type) {
+	case *rsa.PublicKey:
+		if bits := public.N.BitLen(); bits < minRSABits || bits > maxRSABits {
+			return nil, fmt.Errorf("an RSA key of %d bits: want %d to %d", bits, minRSABits, maxRSABits)
+		}
+		k.Alg = RS256
+	case *ecdsa.PublicKey:
+		if public.Curve == elliptic.P256() {
+			k.Alg = ES256
+		}
+	}
+	if k.Alg == "" || j.Alg != "" && j.Alg != k.Alg {
+		return nil, errors.New(`want "kty":"oct" (HS256), "kty":"OKP","crv":"Ed25519" (EdDSA), or a public key for RS256 or ES256`)
 	}
 	return k, nil
 }
@@ -213,10 +257,13 @@ func ReadKeys(file string) ([]*Key, error) {
 	return keys, err
 }
 
-// ReadOwnKeys reads a key file that will be written again. It refuses a file with keys that gamed does not use, because writing would
+// ReadOwnKeys reads a key file that will be written again. It refuses a file with keys that gamed cannot write, because writing would
 // delete them.
 func ReadOwnKeys(file string) ([]*Key, error) {
 	keys, ignored, err := readKeySet(file)
+	if i := slices.IndexFunc(keys, func(k *Key) bool { return k.service != nil }); i >= 0 {
+		ignored = append(ignored, fmt.Errorf("key %v", keys[i]))
+	}
 	if err == nil && len(ignored) > 0 {
 		return nil, fmt.Errorf("key file %s also has keys of other programs, which would be deleted: use a file of its own (%w)", file, ignored[0])
 	}

@@ -2,7 +2,10 @@ package auth
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/ed25519"
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"slices"
@@ -27,57 +30,65 @@ type Claims struct {
 	Role   string // "" if the token has no role
 }
 
-// Keyring checks players' tokens with the keys of a key file.
-type Keyring struct {
-	file    string
-	cluster string
-	now     func() time.Time
-	keys    atomic.Pointer[map[string]*Key]
-	ignored func(why error) // called for each key in the file that gamed does not use
+// Trust says whose tokens a Keyring accepts. At least one of KeyFile and KeysURL is set.
+type Trust struct {
+	Cluster  string // the aud of gamed's own tokens
+	KeyFile  string
+	KeysURL  string // where a login service publishes its JSON Web Key Set
+	Issuer   string // the iss of a login service's tokens; "": any
+	Audience string // their aud; "": Cluster
+
+	// Ignored is called at each reading of KeyFile for each key that gamed does not use, with its number and the reason. It may be nil.
+	Ignored func(why error)
 }
 
-// LoadKeyring reads the key file for the tokens of a cluster. At each reading, ignored is called for each key that gamed does not use,
-// with its number and the reason. ignored may be nil.
-func LoadKeyring(file, cluster string, ignored func(error)) (*Keyring, error) {
-	r := &Keyring{file: file, cluster: cluster, now: time.Now, ignored: ignored}
+// Keyring checks players' tokens.
+type Keyring struct {
+	trust   Trust
+	now     func() time.Time
+	keys    atomic.Pointer[[]*Key] // of the key file
+	service service
+}
+
+// LoadKeyring reads the key file. The keys of a login service come with [Keyring.Follow].
+func LoadKeyring(trust Trust) (*Keyring, error) {
+	r := &Keyring{trust: trust, now: time.Now, service: service{wanted: make(chan struct{}, 1)}}
+	r.use(nil)
+	if trust.KeyFile == "" {
+		return r, nil
+	}
 	return r, r.Reload()
 }
 
-// Reload reads the file again. After an error the old keys stay in use.
+// Reload reads the key file again. After an error the old keys stay in use.
 func (r *Keyring) Reload() error {
-	keys, ignored, err := readKeySet(r.file)
+	keys, ignored, err := readKeySet(r.trust.KeyFile)
 	if err != nil {
 		return err
 	}
 	for _, why := range ignored {
-		if r.ignored != nil {
-			r.ignored(why)
+		if r.trust.Ignored != nil {
+			r.trust.Ignored(why)
 		}
 	}
 	r.use(keys)
 	return nil
 }
 
-func (r *Keyring) use(keys []*Key) {
-	byID := make(map[string]*Key, len(keys))
-	for _, k := range keys {
-		byID[k.ID] = k
-	}
-	r.keys.Store(&byID)
-}
+func (r *Keyring) use(keys []*Key) { r.keys.Store(&keys) }
 
-// IDs returns the kids of the keys in use, for operators.
+// IDs returns the kids of the key file's keys, for operators.
 func (r *Keyring) IDs() []string {
-	var out []string
-	for id := range *r.keys.Load() {
-		out = append(out, id)
+	var ids []string
+	for _, k := range *r.keys.Load() {
+		ids = append(ids, k.ID)
 	}
-	return out
+	return ids
 }
 
 // claims is the content of a token.
 type claims struct {
-	Role string `json:"role,omitempty"`
+	Role any `json:"role,omitempty"` // login services also use lists
 	jwt.RegisteredClaims
 }
 
@@ -120,35 +131,99 @@ var (
 	errExpired = errors.New("the token is over its time")
 	errRole    = errors.New("the token's role is no word of a-z, 0-9 and -")
 	errSubject = errors.New("the token's subject is no player's name")
+
+	errIssuer   = errors.New("the token's iss is not the one of --auth-issuer")
+	errAudience = errors.New("the token's aud is neither the one of --auth-audience nor the cluster's name")
 )
 
-// Check checks a token. If err is not nil, code is CodeBadToken or CodeExpiredToken. It is CodeExpiredToken only if everything else about
-// the token is correct.
+// Check checks a token. If err is not nil, code is one of these:
+//   - CodeExpiredToken: everything else about the token is correct.
+//   - CodeUnavailable: the login service's keys cannot be fetched, and the token may be signed by one that is not known.
+//   - CodeBadToken: anything else.
+//
+// If newer keys of the login service could change the answer, err is a *KeyUnknown.
 func (r *Keyring) Check(token string) (c Claims, code protocol.Code, err error) {
 	if len(token) > maxToken || strings.ContainsAny(token, "\r\n") { // base64 decoders ignore line breaks, so one token would have many spellings
 		return Claims{}, protocol.CodeBadToken, errBad
 	}
 	var body claims
-	_, err = jwt.ParseWithClaims(token, &body, r.keyOf, jwt.WithValidMethods([]string{HS256, EdDSA}), jwt.WithStrictDecoding(),
-		jwt.WithAudience(r.cluster), jwt.WithExpirationRequired(), jwt.WithLeeway(Skew), jwt.WithTimeFunc(r.now))
+	var signer *Key
+	parsed, err := jwt.ParseWithClaims(token, &body, func(t *jwt.Token) (any, error) {
+		if signer = r.keyOf(t); signer == nil {
+			return nil, errBad
+		}
+		return signer.verifier(), nil
+	}, jwt.WithStrictDecoding(), jwt.WithExpirationRequired(), jwt.WithLeeway(Skew), jwt.WithTimeFunc(r.now))
+	if r.mayNeedNewKey(parsed, err) {
+		unknown := &KeyUnknown{service: &r.service, isUnavailable: signer == nil && !r.service.isFresh()}
+		return Claims{}, unknown.code(), unknown
+	}
 	expired := errors.Is(err, jwt.ErrTokenExpired) && !wrongBeside(err)
-	switch {
-	case err != nil && !expired:
+	if err != nil && !expired {
 		return Claims{}, protocol.CodeBadToken, errBad
-	case !protocol.ValidPlayer(body.Subject):
-		return Claims{}, protocol.CodeBadToken, errSubject
-	case !validRole(body.Role):
-		return Claims{}, protocol.CodeBadToken, errRole
-	case expired:
+	}
+	if c, err = r.judge(&body, signer); err != nil {
+		return Claims{}, protocol.CodeBadToken, err
+	}
+	if expired {
 		return Claims{}, protocol.CodeExpiredToken, errExpired
 	}
-	return Claims{Player: body.Subject, Role: body.Role}, "", nil
+	return c, "", nil
+}
+
+// judge checks the claims of a token whose signature is good.
+func (r *Keyring) judge(body *claims, signer *Key) (Claims, error) {
+	role, isText := body.Role.(string)
+	hasValidRole := body.Role == nil || isText && validRole(role)
+	hasOwnKey := signer.service == nil && slices.Contains(*r.keys.Load(), signer)
+	isOwn := hasOwnKey && body.Issuer == "" && slices.Contains(body.Audience, r.trust.Cluster) // made by gamed token, or for a guest
+	switch {
+	case body.Subject == "":
+		return Claims{}, errSubject
+	case isOwn && !hasValidRole:
+		return Claims{}, errRole
+	case isOwn && protocol.ValidPlayer(body.Subject):
+		return Claims{Player: body.Subject, Role: role}, nil
+	case isOwn:
+	case r.trust.Issuer != "" && body.Issuer != r.trust.Issuer:
+		return Claims{}, errIssuer
+	case !slices.Contains(body.Audience, cmp.Or(r.trust.Audience, r.trust.Cluster)):
+		return Claims{}, errAudience
+	case !hasValidRole: // the service uses the claim for something else
+		role = ""
+	}
+	return Claims{Player: PlayerOf(body.Subject), Role: role}, nil
+}
+
+// mappedPrefix begins the names that PlayerOf makes.
+const mappedPrefix = "id-"
+
+// PlayerOf returns the name of the player with this subject at a login service. A valid name stays as it is. Any other subject, such as
+// auth0|123, becomes "id-" and the first 32 hex digits of its SHA-256.
+//
+// A subject that looks like such a name, or like a guest's, is mapped too. Otherwise a user could choose it and be another player.
+func PlayerOf(subject string) string {
+	isReserved := strings.HasPrefix(subject, mappedPrefix) || strings.HasPrefix(subject, guestPrefix)
+	if protocol.ValidPlayer(subject) && !isReserved {
+		return subject
+	}
+	sum := sha256.Sum256([]byte(subject))
+	return mappedPrefix + hex.EncodeToString(sum[:16])
+}
+
+// mayNeedNewKey reports whether a token failed in a way that a new key of the login service would explain.
+func (r *Keyring) mayNeedNewKey(t *jwt.Token, err error) bool {
+	if r.trust.KeysURL == "" || t == nil || t.Method == nil {
+		return false
+	}
+	isUnverified := errors.Is(err, jwt.ErrTokenUnverifiable) || errors.Is(err, jwt.ErrTokenSignatureInvalid)
+	return isUnverified && slices.Contains([]string{RS256, ES256, EdDSA}, t.Method.Alg())
 }
 
 // wrongBeside reports whether something besides the expiry time is wrong with a token.
 func wrongBeside(err error) bool {
 	for _, other := range []error{jwt.ErrTokenMalformed, jwt.ErrTokenUnverifiable, jwt.ErrTokenSignatureInvalid, jwt.ErrTokenRequiredClaimMissing,
-		jwt.ErrTokenInvalidAudience, jwt.ErrTokenNotValidYet, jwt.ErrTokenUsedBeforeIssued} {
+		jwt.ErrTokenNotValidYet, jwt.ErrTokenUsedBeforeIssued} {
 		if errors.Is(err, other) {
 			return true
 		}
@@ -156,27 +231,21 @@ func wrongBeside(err error) bool {
 	return false
 }
 
-// keyOf returns the key to check the signature with. The key decides the algorithm, not the token. Otherwise an attacker could take the
-// public half of an EdDSA key, which is no secret, and use it as the shared secret of an HS256 token.
-func (r *Keyring) keyOf(t *jwt.Token) (any, error) {
-	keys := *r.keys.Load()
-	id, named := t.Header["kid"].(string)
-	k := keys[id]
-	if !named && len(keys) == 1 {
-		for _, only := range keys {
-			k = only
+// keyOf returns the key to check the signature with, or nil. The key decides the algorithm, not the token. Otherwise an attacker could take
+// the public half of a key, which is no secret, and use it as the shared secret of an HS256 token.
+func (r *Keyring) keyOf(t *jwt.Token) *Key {
+	if _, critical := t.Header["crit"]; critical { // these are extensions that must be understood, and gamed knows none
+		return nil
+	}
+	id, isNamed := t.Header["kid"].(string)
+	for _, keys := range [][]*Key{*r.keys.Load(), r.service.present()} {
+		for _, k := range keys {
+			if isMeant := k.ID == id || !isNamed && len(keys) == 1; isMeant && k.Alg == t.Method.Alg() {
+				return k
+			}
 		}
 	}
-	if _, critical := t.Header["crit"]; critical { // these are extensions that must be understood, and gamed knows none
-		return nil, errBad
-	}
-	if k == nil || t.Method.Alg() != k.Alg {
-		return nil, errBad
-	}
-	if k.Alg == EdDSA {
-		return k.public, nil
-	}
-	return k.secret, nil
+	return nil
 }
 
 // validRole reports whether a role is "" or a single word. game.AnyRole is not valid: it is for servers without authentication.
@@ -196,8 +265,11 @@ func Mint(k *Key, cluster string, c Claims, now, expiry time.Time) (string, erro
 	case !expiry.After(now):
 		return "", errors.New("the token would be over its time already")
 	}
-	body := claims{Role: c.Role, RegisteredClaims: jwt.RegisteredClaims{Subject: c.Player, Audience: jwt.ClaimStrings{cluster},
+	body := claims{RegisteredClaims: jwt.RegisteredClaims{Subject: c.Player, Audience: jwt.ClaimStrings{cluster},
 		IssuedAt: jwt.NewNumericDate(now), ExpiresAt: jwt.NewNumericDate(expiry)}}
+	if c.Role != "" {
+		body.Role = c.Role
+	}
 	var t *jwt.Token
 	var with any = k.secret
 	if k.Alg == EdDSA {

@@ -34,7 +34,7 @@ func TestTokensAndTheirKeys(t *testing.T) {
 	dir := t.TempDir()
 	sign, check := filepath.Join(dir, "sign.json"), filepath.Join(dir, "check.json")
 	ok(t, "token", "--new-key", "EdDSA", "--kid", "one", "--auth-key-file", sign, "--public", check)
-	ring, err := auth.LoadKeyring(check, "show", nil)
+	ring, err := auth.LoadKeyring(auth.Trust{KeyFile: check, Cluster: "show"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"gamed/internal/node"
 )
 
 // quizPage is the web page on which a visitor plays along. It consists of plain files and uses the JavaScript client.
@@ -29,7 +31,7 @@ func (d *demo) servePage(ctx context.Context) (url string, err error) {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /", http.FileServerFS(files))
-	mountGamePages(mux, d.all)
+	node.MountPages(mux, d.all)
 	mux.HandleFunc("GET /config.json", d.pageConfig)
 	mux.HandleFunc("POST /kill", d.pageKill)
 	mux.HandleFunc("POST /command", d.pageCommand)

@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/config"
+	"gamed/internal/node"
 )
 
 func newDev(e *env) *cobra.Command {
@@ -109,7 +110,7 @@ func (d *dev) run(ctx context.Context, playersAddr, adminAddr, pagesAddr string)
 
 func (d *dev) servePages(l net.Listener) {
 	mux := http.NewServeMux()
-	paths := mountGamePages(mux, d.env.games)
+	paths := node.MountPages(mux, d.env.games)
 	if _, err := os.Stat("page"); err == nil {
 		mux.Handle("GET /_page/", http.StripPrefix("/_page", http.FileServer(http.Dir("page"))))
 		paths = append(paths, "_page/")

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"net/url"
 	"os"
 	"strconv"
 	"strings"
@@ -55,6 +56,32 @@ func checkAddr(addr string, zeroPort bool) error {
 		return errors.New("the host is missing: want HOST:PORT")
 	}
 	return checkHost(host)
+}
+
+// Off is the value of AdvertisePlayers with which a node tells players no address.
+const Off = "off"
+
+// maxPlayersURL bounds the URL of AdvertisePlayers, in bytes. Gossip has 512 bytes for everything that it says about a node.
+const maxPlayersURL = 128
+
+// checkAdvertised checks the value of AdvertisePlayers.
+func checkAdvertised(addr string) error {
+	if addr == "" || addr == Off {
+		return nil
+	}
+	if !strings.Contains(addr, "://") {
+		return checkAddr(addr, false)
+	}
+	u, err := url.Parse(addr)
+	switch {
+	case err != nil || u.Hostname() == "" || u.User != nil:
+		return errors.New("want a URL such as wss://play.example.com/game")
+	case u.Scheme != "ws" && u.Scheme != "wss":
+		return errors.New("want a URL that begins with wss:// or ws://")
+	case len(addr) > maxPlayersURL:
+		return fmt.Errorf("want a URL of at most %d bytes", maxPlayersURL)
+	}
+	return nil
 }
 
 // checkHost checks a host's name or IP address without a port.

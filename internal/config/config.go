@@ -29,7 +29,7 @@ type Config struct {
 	Admin            string        `key:"admin" arg:"HOST:PORT" default:"127.0.0.1:7303" port:"7303" doc:"console, metrics, health and API"`
 	AdminTokenFile   string        `key:"admin-token-file" arg:"FILE" doc:"bearer tokens that the admin port asks for, lines of ROLE NAME TOKEN (needed beyond loopback)"`
 	Advertise        string        `key:"advertise" arg:"HOST" doc:"host under which other nodes reach --mesh and --gossip (default: the address listened on; with 0.0.0.0 or [::] the one that links use)"`
-	AdvertisePlayers string        `key:"advertise-players" arg:"HOST:PORT" doc:"address told to players (default: the address listened on; with 0.0.0.0 or [::] the one of the default route). Needed behind a NAT or a load balancer"`
+	AdvertisePlayers string        `key:"advertise-players" arg:"HOST:PORT|URL|off" doc:"address told to players (default: the address listened on; with 0.0.0.0 or [::] the one of the default route). Behind a web proxy give its URL, such as wss://play.example.com/game; off tells none"`
 	Join             []string      `key:"join" arg:"HOST:PORT,…" doc:"gossip addresses of nodes to join, or dns+NAME:PORT for all addresses of a name; may be repeated"`
 	Expect           int           `key:"expect" arg:"N" default:"0" doc:"found a cluster when N nodes have met, 1: alone. Without it a node with --join only joins, or founds a cluster together with the nodes it meets. With policy quorum more than half of all"`
 	RateLimit        int           `key:"rate-limit" arg:"N|off" default:"60" off:"0" doc:"frames a second each player may send; burst is twice that"`
@@ -48,10 +48,15 @@ type Config struct {
 	Restore          string        `key:"restore" arg:"lazy|eager" default:"lazy" doc:"read entities from the store at their first message, or at start"`
 	Auth             string        `key:"auth" arg:"none|jwt" default:"none" doc:"how players prove who they are"`
 	AuthKeyFile      string        `key:"auth-key-file" arg:"FILE" doc:"keys that tokens are checked with, a JSON Web Key Set (see gamed token)"`
+	AuthJWKSURL      string        `key:"auth-jwks-url" arg:"URL" doc:"where a login service publishes its keys (RS256, ES256, EdDSA), such as https://login.example.com/.well-known/jwks.json"`
+	AuthIssuer       string        `key:"auth-issuer" arg:"TEXT" doc:"the iss that tokens of a login service must have (default: any)"`
+	AuthAudience     string        `key:"auth-audience" arg:"TEXT" doc:"the aud that tokens of a login service must have (default: the name of the cluster)"`
+	Guests           bool          `key:"guests" doc:"POST /guest on the player port gives anybody a random name and a token; with --auth jwt a key in --auth-key-file signs it"`
+	GuestRate        int           `key:"guests-per-address" arg:"N|off" default:"10" off:"0" doc:"guests that one IP address gets each second; ten times as many at once"`
 	TLSCert          string        `key:"tls-cert" arg:"FILE" doc:"certificate for players' TLS"`
 	TLSKey           string        `key:"tls-key" arg:"FILE" doc:"private key of --tls-cert"`
 	WebOrigins       []string      `key:"web-origins" arg:"URL,…|*" doc:"pages that may connect by WebSocket, such as https://play.example.com (default: pages of the host that players connect to)"`
-	ProxyNetworks    []string      `key:"proxy-networks" arg:"CIDR,…" doc:"networks of load balancers, whose connections begin with a PROXY protocol header (version 1 or 2) and may be plain"`
+	ProxyNetworks    []string      `key:"proxy-networks" arg:"CIDR,…" doc:"networks of load balancers and web proxies. They name the client by a PROXY protocol header (version 1 or 2) or X-Forwarded-For, and need no TLS"`
 	GossipKeyFile    string        `key:"gossip-key-file" arg:"FILE" doc:"key that gossip is encrypted with, or two while it is rotated (needed beyond loopback; see gamed certs)"`
 	MeshCA           string        `key:"mesh-ca" arg:"FILE" doc:"CA that other nodes' certificates must come from (needed beyond loopback)"`
 	MeshCert         string        `key:"mesh-cert" arg:"FILE" doc:"this node's certificate"`

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"net"
 	"net/netip"
 	"net/url"
 )
@@ -13,11 +14,8 @@ func checkSecurity(c *Config) error {
 	if set := countSet(c.MeshCA, c.MeshCert, c.MeshKey); set != 0 && set != 3 {
 		return bad("mesh-ca", "--mesh-ca, --mesh-cert and --mesh-key go together: give all three or none")
 	}
-	if c.Auth == "jwt" && c.AuthKeyFile == "" {
-		return bad("auth", "jwt needs --auth-key-file FILE")
-	}
-	if c.Auth == "none" && c.AuthKeyFile != "" {
-		return bad("auth-key-file", "has no effect with --auth none: add --auth jwt or leave it out")
+	if err := checkAuth(c); err != nil {
+		return err
 	}
 	for _, network := range c.ProxyNetworks {
 		if _, err := netip.ParsePrefix(network); err != nil {
@@ -47,6 +45,37 @@ func checkSecurity(c *Config) error {
 		return bad("admin", "%s can be reached from other machines: listen on 127.0.0.1, add --admin-token-file FILE, or say --insecure", c.Admin)
 	}
 	return nil
+}
+
+// checkAuth checks the settings for players' tokens.
+func checkAuth(c *Config) error {
+	if c.Auth == "none" {
+		for _, s := range []struct{ key, value string }{
+			{"auth-key-file", c.AuthKeyFile}, {"auth-jwks-url", c.AuthJWKSURL}, {"auth-issuer", c.AuthIssuer}, {"auth-audience", c.AuthAudience},
+		} {
+			if s.value != "" {
+				return bad(s.key, "has no effect with --auth none: add --auth jwt or leave it out")
+			}
+		}
+		return nil
+	}
+	switch {
+	case c.AuthKeyFile == "" && c.Guests:
+		return bad("guests", "needs a key that signs their tokens: add --auth-key-file FILE, which gamed token --new-key makes")
+	case c.AuthKeyFile == "" && c.AuthJWKSURL == "":
+		return bad("auth", "jwt needs --auth-key-file FILE or --auth-jwks-url URL")
+	case c.AuthJWKSURL == "":
+		return nil
+	}
+	u, err := url.Parse(c.AuthJWKSURL)
+	if err != nil || u.Hostname() == "" || u.User != nil {
+		return bad("auth-jwks-url", "want a URL without a password, such as https://login.example.com/.well-known/jwks.json")
+	}
+	mayBePlain := c.Insecure || Loopback(net.JoinHostPort(u.Hostname(), "0"))
+	if u.Scheme == "https" || u.Scheme == "http" && mayBePlain {
+		return nil
+	}
+	return bad("auth-jwks-url", "%q: whoever changes these keys on their way can log in as anybody: use https, or say --insecure", c.AuthJWKSURL)
 }
 
 func countSet(values ...string) (n int) {

@@ -64,10 +64,8 @@ func checkAddresses(c *Config) error {
 			return bad("advertise", "%v (without a port)", err)
 		}
 	}
-	if c.AdvertisePlayers != "" {
-		if err := checkAddr(c.AdvertisePlayers, false); err != nil {
-			return bad("advertise-players", "%q: %v", c.AdvertisePlayers, err)
-		}
+	if err := checkAdvertised(c.AdvertisePlayers); err != nil {
+		return bad("advertise-players", "%q: %v", c.AdvertisePlayers, err)
 	}
 	for _, j := range c.Join {
 		if err := checkAddr(strings.TrimPrefix(j, "dns+"), false); err != nil {
@@ -82,7 +80,8 @@ func checkRanges(c *Config) error {
 		key            string
 		v, least, most int
 	}{{"expect", c.Expect, 0, 1000}, {"rate-limit", c.RateLimit, 0, 1_000_000}, {"connections-per-address", c.AddressConns, 0, 10_000_000},
-		{"new-connections-per-address", c.AddressRate, 0, 1_000_000}, {"workers", c.Workers, 0, 4096}, {"copies", c.Copies, 1, 3}} {
+		{"new-connections-per-address", c.AddressRate, 0, 1_000_000}, {"workers", c.Workers, 0, 4096}, {"copies", c.Copies, 1, 3},
+		{"guests-per-address", c.GuestRate, 0, 1_000_000}} {
 		if n.v < n.least || n.v > n.most {
 			return bad(n.key, "%d: want %d to %d", n.v, n.least, n.most)
 		}

@@ -143,8 +143,19 @@ func (s *Server) turnAway(a arrival, why refusal) {
 // refused counts and logs a connection that a limit has turned away. The client only sees a closed socket, so the log must name the
 // setting.
 func (s *Server) refused(from netip.Addr, why refusal) {
+	s.noteRefusal(why, refusalAdvice[why])
+	limits := [refusals]int{refuseFull: s.o.MaxConns, refuseAddr: s.o.PerAddrConns, refuseAddrRate: s.o.PerAddrRate, refuseGuest: s.o.GuestRate}
+	s.rare.Warn("refused "+why.String(), "connections of players are refused: "+refusalAdvice[why],
+		"reason", why.String(), "limit", limits[why], "addr", from.String())
+}
+
+// lastRefusal is what Limits reports of a refusal, and until when on the clock.
+type lastRefusal struct {
+	advice string
+	until  int64
+}
+
+func (s *Server) noteRefusal(why refusal, advice string) {
 	s.m.refused[why].Inc()
-	s.refusingUntil[why].Store(s.clock.now() + refusalShown)
-	limit := map[refusal]int{refuseFull: s.o.MaxConns, refuseAddr: s.o.PerAddrConns, refuseAddrRate: s.o.PerAddrRate}[why]
-	s.rare.Warn("refused "+why.String(), "connections of players are refused: "+refusalAdvice[why], "reason", why.String(), "limit", limit, "addr", from.String())
+	s.lastRefusals[why].Store(&lastRefusal{advice: advice, until: s.clock.now() + refusalShown})
 }

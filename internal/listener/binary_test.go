@@ -123,7 +123,7 @@ func TestRefusals(t *testing.T) {
 		{"negative ref", true, raw(0x94, 3, 0xff, 0xa0, 0xa0), protocol.CodeBadFrame},
 		{"event is a map", true, raw(0x94, 3, 1, 0xa0, 0x80), protocol.CodeBadFrame},
 		{"trailing byte", true, raw(0x91, 9, 9), protocol.CodeBadFrame},
-		{"ext", true, raw(0x95, 3, 1, 0xa0, 0xa1, 'e', 0xd4, 74, 0), protocol.CodeBadFrame},
+		{"ext outside a payload", true, raw(0x92, 6, 0xd4, 74, 0), protocol.CodeBadFrame},
 		{"bomb", true, raw(0x95, 3, 1, 0xa0, 0xa1, 'e', 0xdd, 0xff, 0xff, 0xff, 0xff), protocol.CodeBadFrame},
 		{"deep", true, raw(bytes.Repeat([]byte{0x91}, 100)...), protocol.CodeBadFrame},
 		{"65537 after welcome", true, []byte{0, 1, 0, 1}, protocol.CodeFrameTooLarge},

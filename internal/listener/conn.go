@@ -18,7 +18,7 @@ const (
 	dialectBinary                   // length and msgpack
 	dialectJSON                     // JSON, one frame per line
 	dialectWords                    // commands that people type
-	dialectHTTP                     // an HTTP request that is not complete; then one of the two below
+	dialectHTTP                     // an HTTP request; one of the two below if it starts a WebSocket
 	dialectWebJSON                  // WebSocket, text messages
 	dialectWebBinary                // WebSocket, binary messages
 )
@@ -30,6 +30,7 @@ const (
 	phaseHello  phase = iota // HELLO is not complete yet
 	phaseLogin               // the handler has HELLO; WELCOME has not been sent
 	phaseLive                // WELCOME has been sent
+	phaseHTTP                // instead of the two above: the HTTP server has a request that starts no WebSocket
 	phaseEnding              // the connection ends: input is ignored, and no output is accepted
 	phaseClosed              // the socket is closed
 )
@@ -50,13 +51,13 @@ type Conn struct {
 	// The fields down to begun belong to the owner, the goroutine that reads this connection.
 	stage   stage
 	talk    dialect // does not change after Handler.Hello
-	handed  bool    // the handler has got HELLO
+	handed  bool    // HELLO has come; the handler has it, unless it is held
 	leaving bool    // the client said BYE: reading has stopped, but earlier calls have no answer yet
 	saidBye bool    // the handler knows of BYE and will close the connection
 	proxy   proxied // whether the connection came through a load balancer; does not change after its first bytes were read
 	strain  uint16  // how many useless frames the last read had: dropped, refused, or free of charge; see strainMax
 	wire
-	attached any    // does not change after Handler.Hello
+	attached any    // the handler's value, unchanged after Handler.Hello; before that nil, a *heldLogin or an *exchange
 	begun    []byte // the beginning of a frame whose rest has not come yet
 
 	heard  atomic.Int64 // when the last complete frame came
@@ -108,7 +109,7 @@ func (c *Conn) Text() bool {
 	return c.talk == dialectJSON || c.talk == dialectWebJSON || c.talk == dialectWords
 }
 
-// RemoteAddr returns the client's address. Behind a load balancer it is the one in the PROXY header.
+// RemoteAddr returns the client's address. Behind a load balancer it is the one in the PROXY header or in X-Forwarded-For.
 func (c *Conn) RemoteAddr() netip.AddrPort {
 	p := c.remote.port
 	return netip.AddrPortFrom(netip.AddrFrom16(c.remote.ip).Unmap(), uint16(p[0])<<8|uint16(p[1]))

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"compress/flate"
 	"io"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
 
+	"github.com/gobwas/httphead"
 	"github.com/gobwas/ws/wsflate"
 )
 
@@ -21,10 +23,8 @@ const (
 
 var (
 	deflaters = sync.Pool{New: func() any {
-		return wsflate.NewWriter(nil, func(w io.Writer) wsflate.Compressor {
-			f, _ := flate.NewWriter(w, flate.BestSpeed) // the only error is a wrong level
-			return f
-		})
+		w, _ := flate.NewWriter(nil, flate.BestSpeed) // the only error is a wrong level
+		return w
 	}}
 	inflaters = sync.Pool{New: func() any {
 		return wsflate.NewReader(nil, func(r io.Reader) wsflate.Decompressor { return flate.NewReader(r) })
@@ -50,28 +50,50 @@ func inflate(dst, b []byte, limit int) ([]byte, error) {
 	return dst, nil
 }
 
+// negotiate accepts an offer to compress. window is the farthest that the server's messages may refer back, in bytes; 0: the offer is
+// declined.
+func negotiate(offer httphead.Option) (answer httphead.Option, window int) {
+	var wish wsflate.Parameters
+	if string(offer.Name) != wsflate.ExtensionName || wish.Parse(offer) != nil {
+		return answer, 0
+	}
+	agreed := wsflate.Parameters{ServerNoContextTakeover: true, ClientNoContextTakeover: true, ServerMaxWindowBits: wish.ServerMaxWindowBits}
+	if bits := wish.ServerMaxWindowBits; bits.Defined() && bits.Bytes() < wsflate.MaxLZ77WindowSize {
+		return agreed.Option(), bits.Bytes()
+	}
+	return agreed.Option(), wholeMessage
+}
+
+// wholeMessage is the window of a client that sets no limit.
+const wholeMessage = math.MaxInt32
+
 // packedMessage remembers the last compressed message: a push to a room goes to many clients, one after the other.
-type packedMessage struct {
-	last atomic.Pointer[struct{ plain, packed []byte }]
+type packedMessage struct{ last atomic.Pointer[packing] }
+
+type packing struct {
+	plain, packed []byte
+	window        int
 }
 
 // deflate compresses b. The result is shared with later callers. It is empty if b does not become shorter.
-func (p *packedMessage) deflate(b []byte) []byte {
-	if l := p.last.Load(); l != nil && bytes.Equal(l.plain, b) {
+//
+// The window of compress/flate cannot be set. So each piece of the window's size is compressed by itself, and refers to nothing before it.
+func (p *packedMessage) deflate(b []byte, window int) []byte {
+	if l := p.last.Load(); l != nil && l.window == window && bytes.Equal(l.plain, b) {
 		return l.packed
 	}
-	w := deflaters.Get().(*wsflate.Writer)
+	w := deflaters.Get().(*flate.Writer)
 	defer deflaters.Put(w)
 	var out bytes.Buffer
-	w.Reset(&out)
-	_, err := w.Write(b)
-	if err == nil {
-		err = w.Flush()
+	for piece := range slices.Chunk(b, window) {
+		w.Reset(&out)
+		_, _ = w.Write(piece) // a bytes.Buffer does not fail
+		_ = w.Flush()
 	}
-	packed := out.Bytes()
-	if err != nil || len(packed) >= len(b) {
+	packed := bytes.TrimSuffix(out.Bytes(), []byte{0, 0, 0xff, 0xff}) // RFC 7692, section 7.2.1
+	if len(packed) >= len(b) {
 		packed = nil
 	}
-	p.last.Store(&struct{ plain, packed []byte }{bytes.Clone(b), packed})
+	p.last.Store(&packing{plain: bytes.Clone(b), packed: packed, window: window})
 	return packed
 }

@@ -29,7 +29,8 @@
 //
 // Every connection has one owner, the goroutine that runs [Conn.step]. On Linux (amd64, arm64) the owner is a poll loop that owns
 // thousands of connections. On other systems each connection has its own goroutine, and a second one while the socket is blocked. A TLS
-// handshake has a goroutine from the client's first complete message until the handshake ends.
+// handshake has a goroutine from the client's first complete message until the handshake ends. A plain HTTP request has the goroutines
+// of net/http and one that feeds them; see http.go.
 //
 // Only the owner reads, ends the connection and closes its socket; all other goroutines only wake it. The reason: when a descriptor is
 // closed, the kernel gives its number to the next socket. A writer that did not notice would then write one player's data to another

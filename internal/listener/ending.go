@@ -85,9 +85,11 @@ func (c *Conn) others() []string {
 	if c.srv.o.Addrs == nil {
 		return nil
 	}
-	addrs := slices.Clone(c.srv.o.Addrs())
-	for i, a := range addrs {
-		addrs[i] = c.address(a)
+	var addrs []string
+	for _, advertised := range c.srv.o.Addrs() {
+		if addr := c.address(advertised); addr != "" && !slices.Contains(addrs, addr) { // nodes behind one proxy advertise the same URL
+			addrs = append(addrs, addr)
+		}
 	}
 	return addrs
 }

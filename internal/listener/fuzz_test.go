@@ -120,6 +120,9 @@ func FuzzBytes(f *testing.F) {
 			tp := &tape{in: append([]byte(nil), b...), cut: rand.New(rand.NewPCG(seed, uint64(i)))}
 			c := &Conn{id: 1, srv: s, t: tp, remote: compact(netip.MustParseAddrPort("127.0.0.1:1"))}
 			play(c, i == 0)
+			if c.talk == dialectHTTP { // net/http answers on a goroutine of its own
+				return
+			}
 			if !tp.closed || h.state == 1 || h.state == 2 || phase(c.phase.Load()) != phaseClosed || c.begun != nil || c.out != nil {
 				t.Fatalf("not over: state %d", h.state)
 			}

@@ -22,8 +22,8 @@ type visitor struct {
 	bucket bucket
 }
 
-func (g *gate) init(o Options) {
-	g.maxConns, g.rate = o.PerAddrConns, newRate(o.PerAddrRate, o.PerAddrRate)
+func (g *gate) init(maxConns int, rate rateLimit) {
+	g.maxConns, g.rate = maxConns, rate
 	g.addrs = map[netip.Addr]*visitor{}
 }
 
@@ -46,15 +46,9 @@ func (g *gate) enter(a netip.Addr, now int64) (refusal, bool) {
 	if exempt(a) {
 		return 0, true
 	}
-	a = subject(a)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.sweep(now)
-	v := g.addrs[a]
-	if v == nil {
-		v = &visitor{}
-		g.addrs[a] = v
-	}
+	v := g.visitor(a, now)
 	if ok, _, _ := v.bucket.take(now, g.rate); !ok {
 		return refuseAddrRate, false
 	}
@@ -63,6 +57,26 @@ func (g *gate) enter(a netip.Addr, now int64) (refusal, bool) {
 	}
 	v.conns++
 	return 0, true
+}
+
+// allows counts an event that opens no connection against the rate. Loopback is limited too.
+func (g *gate) allows(a netip.Addr, now int64) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	ok, _, _ := g.visitor(a, now).bucket.take(now, g.rate)
+	return ok
+}
+
+// visitor returns the entry of an address, and makes it if there is none. g.mu is held.
+func (g *gate) visitor(a netip.Addr, now int64) *visitor {
+	g.sweep(now)
+	a = subject(a)
+	v := g.addrs[a]
+	if v == nil {
+		v = &visitor{}
+		g.addrs[a] = v
+	}
+	return v
 }
 
 // leave notes that a connection from this address has been closed.

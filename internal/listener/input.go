@@ -3,7 +3,6 @@ package listener
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
 	"slices"
 
 	"gamed/protocol"
@@ -15,9 +14,8 @@ type intake struct {
 	frames int     // number of complete frames
 	strain int     // number of useless frames: dropped, refused, or free of charge
 	own    *buffer // answers that the listener gives itself
-	pings  bool    // a WebSocket ping has come; ping is its payload
-	ping   []byte
-	stop   bool // read no more; bye or end say why
+	pongs  []byte  // answers to the pings of a WebSocket
+	stop   bool    // read no more; bye or end say why
 	bye    bool
 	end    ending
 }
@@ -55,7 +53,7 @@ func (c *Conn) input(b []byte) bool {
 		if b = c.skipMark(b); len(b) == 0 {
 			return true
 		}
-		if !c.sniff(b) {
+		if !c.sniff(b) || !c.proxyAllowed() {
 			return false
 		}
 		if c.talk != dialectHTTP && !c.plainAllowed() {
@@ -63,8 +61,12 @@ func (c *Conn) input(b []byte) bool {
 		}
 	}
 	if c.talk == dialectHTTP {
+		if e, ok := c.attached.(*exchange); ok {
+			e.receive(b)
+			return true
+		}
 		var ok bool
-		if b, ok = c.upgrade(b); !ok || c.web == nil {
+		if b, ok = c.request(b); !ok || c.web == nil {
 			return ok
 		}
 		if !c.plainAllowed() { // only here, because a browser's script can read a GOAWAY, but not the answer to a refused HTTP request
@@ -92,7 +94,7 @@ func (c *Conn) plainAllowed() bool {
 	if c.talk == dialectNone || c.mayBePlain() {
 		return true
 	}
-	c.finishWith(ending{reason: ReasonPlain, code: protocol.CodeForbidden, text: "TLS only: this port speaks TLS 1.3", retryMS: retryNever})
+	c.finishWith(ending{reason: ReasonPlain, code: protocol.CodeForbidden, text: "TLS only: this port speaks TLS 1.2 and 1.3", retryMS: retryNever})
 	return false
 }
 
@@ -138,8 +140,8 @@ func (c *Conn) skipMark(b []byte) []byte {
 
 // sniff recognises the dialect by the first bytes, or starts TLS. False: read no more.
 func (c *Conn) sniff(b []byte) bool {
-	const http = "GET "
 	c.explainMismatch(b)
+	isRequest, mayBeRequest := beginsRequest(b)
 	switch {
 	case b[0] == 0x00:
 		c.talk = dialectBinary
@@ -150,9 +152,9 @@ func (c *Conn) sniff(b []byte) bool {
 		c.mu.Unlock()
 	case b[0] == '[':
 		c.talk = dialectJSON
-	case bytes.HasPrefix(b, []byte(http)):
+	case isRequest:
 		c.talk = dialectHTTP
-	case bytes.HasPrefix([]byte(http), b): // too short to tell: wait for more
+	case mayBeRequest: // too short to tell: wait for more
 		c.begun = bytes.Clone(b)
 	case b[0] >= ' ' && b[0] <= '~':
 		c.talk = dialectWords
@@ -275,8 +277,7 @@ func (c *Conn) walk(in *intake, b []byte) []byte {
 		at = end
 	}
 	if calls > 0 {
-		c.tellRefused()
-		c.srv.h.Frames(c, b[:calls])
+		c.deliver(b[:calls])
 	}
 	return b[at:]
 }
@@ -296,16 +297,25 @@ func (c *Conn) passes(in *intake, body []byte) bool {
 	return c.judge(in, body)
 }
 
-// malformed answers a frame that failed the check. If a call's payload has too many values or levels, that is a mistake in a game's
-// client and fails this call alone. Anything else ends the connection: the program at the other end does not speak the protocol.
+// payloadFaults are the ways in which a well-formed payload can be unacceptable, with the text that the client gets.
+var payloadFaults = map[error]string{
+	protocol.ErrValues: "the payload has more than 4,096 values",
+	protocol.ErrDepth:  "the payload has more than 15 levels",
+	protocol.ErrExt:    "the payload has a msgpack ext value, such as a timestamp: send a number or a text instead",
+	protocol.ErrNumber: "the payload has a number beyond 64 bits: send it as a text, or as a float with an exponent such as 2e19",
+}
+
+// malformed answers a frame that failed the check. A payload that a call may not have is a mistake in a game's client and fails this call
+// alone. Anything else ends the connection: the program at the other end does not speak the protocol.
 func (c *Conn) malformed(in *intake, err error, ref uint64, isCall bool) {
-	if !c.handed || !isCall || !errors.Is(err, protocol.ErrValues) && !errors.Is(err, protocol.ErrDepth) {
+	fault, isPayload := payloadFaults[err]
+	if !c.handed || !isCall || !isPayload {
 		in.refuse(protocol.CodeBadFrame, "not one well-formed array")
 		return
 	}
 	if in.strain++; c.charge(in, protocol.KindCall, ref) && ref != 0 {
 		own := in.answers()
-		own.b = protocol.AppendReplyError(own.b, ref, protocol.CodeInvalid, "the payload has more than 4,096 values or 15 levels", -1)
+		own.b = protocol.AppendReplyError(own.b, ref, protocol.CodeInvalid, fault, -1)
 	}
 }
 
@@ -347,8 +357,7 @@ func (c *Conn) lines(in *intake, b []byte) {
 		}
 	}
 	if len(batch.b) > 0 {
-		c.tellRefused()
-		c.srv.h.Frames(c, batch.b)
+		c.deliver(batch.b)
 	}
 	giveBack(batch)
 }

@@ -2,10 +2,8 @@ package listener
 
 import (
 	"bytes"
-	"math/rand/v2"
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -89,77 +87,4 @@ func (c *Conn) tellRefused() {
 		o.refused = nil
 		c.srv.h.Frames(c, batch)
 	}
-}
-
-// hello checks HELLO and gives it to the handler.
-func (c *Conn) hello(in *intake, body []byte) {
-	h, ok := protocol.ParseHello(body)
-	switch {
-	case !ok:
-		in.refuse(protocol.CodeBadFrame, "HELLO: a wrongly typed field")
-		return
-	case h.V != protocol.Version:
-		in.refuse(protocol.CodeBadVersion, "this server speaks version 1")
-		return
-	case c.srv.o.Authenticate != nil:
-		if !h.HasToken {
-			in.refuse(protocol.CodeBadToken, "a token is needed")
-			return
-		}
-		id, code, err := c.srv.o.Authenticate(h.Token)
-		if err == nil && !protocol.ValidPlayer(id.Player) {
-			in.refuse(protocol.CodeBadToken, "the token's subject is no player's name")
-			return
-		}
-		if err != nil {
-			in.refuse(code, err.Error())
-			return
-		}
-		c.player, c.role = id.Player, id.Role
-	case !h.HasName || !protocol.ValidPlayer(h.Name):
-		in.refuse(protocol.CodeBadName, "a name is 1 to 64 of A-Z a-z 0-9 _ . -")
-		return
-	default:
-		c.player, c.role = h.Name, part.AnyRole
-	}
-	if e, turned := c.srv.turns(h); turned {
-		in.stop, in.end = true, e
-		return
-	}
-	c.admit(in.now, h)
-}
-
-// turns reports whether a correct HELLO is refused because of the node: it is draining, or short of memory. When memory is short, it
-// refuses new sessions first, then all logins.
-func (s *Server) turns(h protocol.Hello) (ending, bool) {
-	if turn := s.turning.Load(); turn != nil {
-		return (*turn)(), true
-	}
-	if s.o.Pressure == nil {
-		return ending{}, false
-	}
-	if p := s.o.Pressure(); p == PressureNone || p == PressureHigh && h.Session != "" {
-		return ending{}, false
-	}
-	return ending{reason: ReasonShed, code: protocol.CodeUnavailable, text: "the node is short of memory: go on at another one",
-		retryMS: 2*retrySoon + rand.Int64N(4*retrySoon)}, true
-}
-
-// admit moves the connection to the phase in which it waits for WELCOME.
-func (c *Conn) admit(now int64, h protocol.Hello) {
-	c.heard.Store(now)
-	c.mu.Lock()
-	if phase(c.phase.Load()) != phaseHello {
-		c.mu.Unlock()
-		return
-	}
-	c.phase.Store(uint32(phaseLogin))
-	c.mu.Unlock()
-	c.handed = true
-	if c.srv.rate.interval > 0 {
-		c.srv.tabs.open(c, now)
-	}
-	c.srv.leaveEarly(c)
-	c.srv.clock.put(c, now+int64(c.srv.o.WelcomeTimeout))
-	c.srv.h.Hello(c, h)
 }

@@ -37,7 +37,7 @@ func (s *Server) Limits() []Limit {
 		}
 		return int64(limit)
 	}
-	return []Limit{
+	limits := []Limit{
 		{Name: "connections", Limit: int64(s.o.MaxConns), Used: open, Refusing: s.refusing(refuseFull)},
 		{Name: "connections_before_hello", Limit: int64(s.o.MaxEarly), Used: early},
 		{Name: "connections_per_address", Limit: perAddress(s.o.PerAddrConns), Used: conns, By: busiest, Refusing: s.refusing(refuseAddr)},
@@ -51,13 +51,19 @@ func (s *Server) Limits() []Limit {
 		{Name: "frame_milliseconds", Limit: s.o.FrameTimeout.Milliseconds(), Used: each},
 		{Name: "write_milliseconds", Limit: s.o.WriteTimeout.Milliseconds(), Used: each},
 		{Name: "tls_handshakes", Limit: maxHandshakes, Used: int64(s.shakes.count())},
+		{Name: "http_requests", Limit: maxExchanges, Used: each},
+		{Name: "guests_per_address_per_second", Limit: perAddress(s.o.GuestRate), Used: each, Refusing: s.refusing(refuseGuest)},
 	}
+	if advice := s.refusing(refuseOrigin); advice != "" {
+		limits = append(limits, Limit{Name: "web_origins", Limit: int64(len(s.o.WebOrigins)), Used: each, Refusing: advice})
+	}
+	return limits
 }
 
 // refusing returns the advice for a limit that has refused a connection in the last minute, or "".
 func (s *Server) refusing(why refusal) string {
-	if until := s.refusingUntil[why].Load(); until != 0 && s.clock.now() < until {
-		return refusalAdvice[why]
+	if last := s.lastRefusals[why].Load(); last != nil && s.clock.now() < last.until {
+		return last.advice
 	}
 	return ""
 }

@@ -36,7 +36,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		bytesOut:   counter("sent_bytes_total", "Bytes written to the sockets or next to be, TLS included."),
 		limited:    counter("calls_rate_limited_total", "Calls answered rate_limited."),
 	}
-	refused := vec("refused_total", "Connections closed at once after accept.")
+	refused := vec("refused_total", "Connections closed at once after accept, and refused origins and guests.")
 	closed := vec("closed_total", "Connections ended.")
 	dropped := vec("dropped_total", "Frames thrown away while the connection lived on.")
 	for i := range m.refused {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math"
 	"net"
+	"net/http"
 	"net/netip"
 	"syscall"
 	"time"
@@ -38,13 +39,13 @@ type Options struct {
 	Addr     string       // host:port to listen on; port 0 picks a free one
 	Listener net.Listener // used instead of Addr if set; its connections must be TCP
 
-	TLS *tls.Config // nil: no TLS, and a client that tries it is disconnected; at least TLS 1.3 is used
+	TLS *tls.Config // nil: no TLS, and a client that tries it is disconnected; versions and ciphers are set here, see playerCiphers
 
 	// TLSOnly refuses clients without TLS. Clients on this machine and behind ProxyNetworks may still connect without it.
 	TLSOnly bool
 
 	// ProxyNetworks are the networks of load balancers. A connection from there must begin with a PROXY protocol header (version 1 or 2),
-	// and the client's address in it is used. Such a header from any other address is refused.
+	// or be HTTP with X-Forwarded-For. The client's address is taken from there. From other addresses the first is refused, the second ignored.
 	ProxyNetworks []netip.Prefix
 
 	// WebOrigins are the web pages that may connect by WebSocket, in the form that browsers send: https://play.example.com. "*" allows
@@ -57,8 +58,17 @@ type Options struct {
 
 	// Authenticate checks a token. nil: players may choose any name, and everybody has part.AnyRole. If it refuses a token, the client
 	// gets the code (bad_token, expired_token or unavailable) and the error's text, so the text must contain no secret. It runs on the
-	// goroutine that reads, which may serve many connections, so it must not wait for the network.
+	// goroutine that reads, which may serve many connections, so it must not wait for the network: see [Undecided].
 	Authenticate func(token string) (Identity, protocol.Code, error)
+	AnyName      bool // with Authenticate: players may still choose any name, and only a HELLO without a name needs a token
+
+	// Routes serves the HTTP requests that start no WebSocket, except /healthz, /guest and /config.json; nil: there are no routes. Each
+	// request has a goroutine, a body of at most 64 KiB, and 30 s for its answer. Request.RemoteAddr is the client's, also behind a proxy.
+	Routes *http.ServeMux
+
+	Ready     func() bool           // the answer of /healthz; nil: always ready
+	NewGuest  func() (Guest, error) // the answer of POST /guest; nil: there are no guests
+	GuestRate int                   // guests per second for one address, and ten times as many at once; NoLimit: no limit
 
 	HelloTimeout   time.Duration // from accept to the end of HELLO, TLS handshake included
 	WelcomeTimeout time.Duration // from HELLO to WELCOME; after that the client gets GOAWAY unavailable
@@ -101,6 +111,7 @@ func DefaultOptions() Options {
 		HelloTimeout: 5 * time.Second, WelcomeTimeout: 10 * time.Second, Heartbeat: 15 * time.Second, WriteTimeout: 5 * time.Second,
 		IdleWord: 10 * time.Minute, FrameTimeout: 10 * time.Second, OutboxBytes: 256 << 10, SendBuffer: 256 << 10, Rate: 60, Burst: 120,
 		MaxConns: fileLimit(), MaxEarly: 8192, PerAddrConns: 1000, PerAddrRate: 200, AcceptRate: 10_000, Loops: loopsByDefault(),
+		GuestRate: 10,
 	}
 }
 
@@ -145,6 +156,7 @@ func (o *Options) complete() error {
 		{"OutboxBytes", &o.OutboxBytes, d.OutboxBytes}, {"MaxConns", &o.MaxConns, d.MaxConns}, {"MaxEarly", &o.MaxEarly, d.MaxEarly},
 		{"PerAddrConns", &o.PerAddrConns, d.PerAddrConns}, {"PerAddrRate", &o.PerAddrRate, d.PerAddrRate},
 		{"AcceptRate", &o.AcceptRate, d.AcceptRate}, {"Rate", &o.Rate, 0}, {"Burst", &o.Burst, 2 * o.Rate},
+		{"GuestRate", &o.GuestRate, d.GuestRate},
 	} {
 		if *f.v < 0 {
 			return fmt.Errorf("listener: %s %d is negative", f.name, *f.v)
@@ -163,12 +175,15 @@ func (o *Options) complete() error {
 	if o.Addr == "" && o.Listener == nil {
 		return errors.New("listener: neither Addr nor Listener is set")
 	}
+	if o.Routes == nil {
+		o.Routes = http.NewServeMux()
+	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	if o.TLS != nil {
 		o.TLS = o.TLS.Clone()
-		o.TLS.MinVersion = max(o.TLS.MinVersion, tls.VersionTLS13)
+		o.TLS.MinVersion, o.TLS.CipherSuites = tls.VersionTLS12, playerCiphers
 	}
 	known := map[string]bool{}
 	for _, w := range o.Words {

@@ -193,6 +193,8 @@ type outbox struct {
 	bye   bool   // end the TLS stream after everything else
 	mark  int    // so many of the waiting bytes must have left at the time by; otherwise the client is too slow
 	by    int64  // a time on the clock
+
+	drained chan struct{} // if set, it is closed when nothing waits any more
 }
 
 // waiting returns how many bytes wait for the kernel. c.mu is held.
@@ -229,6 +231,9 @@ func (c *Conn) unblock() {
 	}
 	c.blocked.Store(false)
 	c.srv.m.blocked.Dec()
+	if c.out.drained != nil {
+		close(c.out.drained)
+	}
 	if held := c.out.held; held == nil {
 		c.out = nil
 	} else {

@@ -2,9 +2,12 @@ package listener
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
+	"net/http"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -16,6 +19,7 @@ const (
 	direct       proxied = iota
 	proxyAwaited         // through a load balancer: the PROXY header has not come yet
 	proxyRead            // the header has been read; remote is the client's address
+	proxyHTTP            // there was no header, so an HTTP request must follow; its X-Forwarded headers are believed
 )
 
 // proxySignature begins a header of version 2.
@@ -112,28 +116,107 @@ func (c *Conn) unwrap(b []byte) (rest []byte, ok bool) {
 	n, from, err := parseProxy(b)
 	switch {
 	case err != nil:
-		c.srv.rare.Warn("no proxy header", "a load balancer's connection was closed: it does not begin with a PROXY protocol header. Turn the header on at the balancer, or take the address out of --proxy-networks",
-			"addr", c.RemoteAddr().String())
-		c.finishWith(ending{reason: ReasonProxy})
-		return nil, false
+		c.proxy = proxyHTTP
+		_, mayBeRequest := beginsRequest(b)
+		if beginsTLS := b[0] == 0x16 && c.srv.o.TLS != nil; !mayBeRequest && !beginsTLS {
+			return nil, c.refuseProxy()
+		}
+		return b, true
 	case n == 0:
 		c.begun = bytes.Clone(b)
 		return nil, true
 	}
 	c.proxy = proxyRead
-	if from.IsValid() {
-		if why, ok := c.srv.gate.enter(from.Addr(), c.srv.clock.now()); !ok {
-			c.srv.refused(from.Addr(), why)
-			c.finishWith(ending{reason: ReasonClosed})
-			return nil, false
-		}
-		c.remote = compact(from)
+	if from.IsValid() && !c.comesFrom(from) {
+		c.finishWith(ending{reason: ReasonClosed})
+		return nil, false
 	}
 	return b[n:], true
+}
+
+// proxyAllowed refuses a load balancer's connection that has no way to name its client. The dialect is known only inside TLS.
+func (c *Conn) proxyAllowed() bool {
+	if c.proxy != proxyHTTP || c.talk == dialectNone || c.talk == dialectHTTP {
+		return true
+	}
+	return c.refuseProxy()
+}
+
+func (c *Conn) refuseProxy() bool {
+	c.srv.rare.Warn("no proxy header", "a load balancer's connection was closed: it begins with neither a PROXY protocol header nor HTTP. "+
+		"Turn the header on at the balancer, or take the address out of --proxy-networks", "addr", c.RemoteAddr().String())
+	c.finishWith(ending{reason: ReasonProxy})
+	return false
+}
+
+// comesFrom replaces the load balancer's address by the client's. It returns false if that address is over a limit.
+func (c *Conn) comesFrom(client netip.AddrPort) bool {
+	why, ok := c.srv.gate.enter(client.Addr(), c.srv.clock.now())
+	if !ok {
+		c.srv.refused(client.Addr(), why)
+		return false
+	}
+	c.remote = compact(client)
+	return true
+}
+
+// forwardedFor takes the client's address from X-Forwarded-For, if the request comes from a proxy. It returns false if that address is
+// over a limit.
+//
+// Each proxy appends the address that it sees, and the client can write anything in front. So the last address that is no proxy counts.
+// After a PROXY header nothing counts: such a balancer passes the client's bytes on unchanged.
+func (c *Conn) forwardedFor(r *http.Request) bool {
+	if c.proxy != proxyHTTP {
+		return true
+	}
+	var client netip.AddrPort
+	for _, hop := range slices.Backward(strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")) {
+		addr, ok := parseHop(strings.TrimSpace(hop))
+		if !ok {
+			break
+		}
+		if client = netip.AddrPortFrom(addr.Unmap().WithZone(""), 0); !c.srv.balancer(client.Addr()) {
+			break
+		}
+	}
+	return !client.IsValid() || c.comesFrom(client)
+}
+
+// parseHop reads one address of X-Forwarded-For. Some proxies add the port.
+func parseHop(hop string) (netip.Addr, bool) {
+	if withPort, err := netip.ParseAddrPort(hop); err == nil {
+		return withPort.Addr(), true
+	}
+	addr, err := netip.ParseAddr(hop)
+	return addr, err == nil
+}
+
+// forwarded returns the first value of an X-Forwarded header, or "" if the request does not come from a proxy.
+func (c *Conn) forwarded(r *http.Request, header string) string {
+	if c.proxy != proxyHTTP {
+		return ""
+	}
+	first, _, _ := strings.Cut(r.Header.Get(header), ",")
+	return strings.TrimSpace(first)
+}
+
+// hostOf returns the host that the client has asked for.
+func (c *Conn) hostOf(r *http.Request) string {
+	return cmp.Or(c.forwarded(r, "X-Forwarded-Host"), r.Host)
+}
+
+// isSecure reports whether the client used TLS, which may have ended at a proxy. If the proxy does not say so, the page's origin does:
+// browsers do not allow ws:// on an https page.
+func (c *Conn) isSecure(r *http.Request) bool {
+	if proto := strings.ToLower(c.forwarded(r, "X-Forwarded-Proto")); proto == "https" || proto == "wss" {
+		return true
+	}
+	return c.tls != nil || strings.HasPrefix(r.Header.Get("Origin"), "https://")
 }
 
 // mayBePlain reports whether a client may connect without TLS: TLS is not required, or the client is on this machine or behind one of our
 // load balancers.
 func (c *Conn) mayBePlain() bool {
-	return !c.srv.o.TLSOnly || c.tls != nil || c.proxy == proxyRead || c.RemoteAddr().Addr().IsLoopback()
+	isNear := c.proxy != direct || c.RemoteAddr().Addr().IsLoopback()
+	return !c.srv.o.TLSOnly || c.tls != nil || isNear
 }

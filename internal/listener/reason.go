@@ -13,7 +13,8 @@ const (
 	ReasonClosed                // Conn.Close was called
 	ReasonStopped               // the server stopped without waiting
 	ReasonGarbage               // the first byte belongs to no dialect
-	ReasonUpgrade               // an HTTP request that does not start a WebSocket, or comes from a page that may not
+	ReasonUpgrade               // an HTTP request was refused, for example because of its origin
+	ReasonHTTP                  // a plain HTTP request was answered, or took too long
 	ReasonTLS                   // the TLS handshake or stream failed
 	ReasonProxy                 // a load balancer did not send a PROXY header
 	ReasonPlain                 // the client must use TLS and does not; it gets GOAWAY forbidden
@@ -41,7 +42,8 @@ const (
 
 var reasonNames = [reasons]string{
 	ReasonPeer: "peer", ReasonReset: "reset", ReasonBye: "bye", ReasonClosed: "closed", ReasonStopped: "stopped",
-	ReasonGarbage: "garbage", ReasonUpgrade: "upgrade", ReasonTLS: "tls", ReasonProxy: "proxy", ReasonPlain: "plain", ReasonShed: "shed", ReasonCrowded: "crowded",
+	ReasonGarbage: "garbage", ReasonUpgrade: "upgrade", ReasonHTTP: "http", ReasonTLS: "tls", ReasonProxy: "proxy",
+	ReasonPlain: "plain", ReasonShed: "shed", ReasonCrowded: "crowded",
 	ReasonBadFrame: string(protocol.CodeBadFrame), ReasonFrameTooLarge: string(protocol.CodeFrameTooLarge),
 	ReasonBadVersion: string(protocol.CodeBadVersion), ReasonBadName: string(protocol.CodeBadName),
 	ReasonBadToken: string(protocol.CodeBadToken), ReasonExpiredToken: string(protocol.CodeExpiredToken),
@@ -91,23 +93,27 @@ var dropNames = [drops]string{dropCast: "cast_over_rate", dropPing: "ping_over_r
 
 func (d drop) String() string { return dropNames[d] }
 
-// refusal says why a socket was closed directly after accept.
+// refusal says why a socket was closed directly after accept, or its request was refused.
 type refusal uint8
 
 const (
 	refuseFull     refusal = iota // MaxConns
 	refuseAddr                    // PerAddrConns
 	refuseAddrRate                // PerAddrRate
+	refuseOrigin                  // WebOrigins
+	refuseGuest                   // GuestRate
 	refusals
 )
 
-var refusalNames = [refusals]string{refuseFull: "max_conns", refuseAddr: "per_addr_conns", refuseAddrRate: "per_addr_rate"}
+var refusalNames = [refusals]string{refuseFull: "max_conns", refuseAddr: "per_addr_conns", refuseAddrRate: "per_addr_rate",
+	refuseOrigin: "origin", refuseGuest: "guest_rate"}
 
 // refusalAdvice tells the operator what to do.
 var refusalAdvice = [refusals]string{
 	refuseFull:     "the process may not open more files; raise its limit (ulimit -n, LimitNOFILE) or add a node",
 	refuseAddr:     "too many come from one address. If that is a NAT, a proxy or Docker, raise --connections-per-address or use --proxy-networks",
 	refuseAddrRate: "too many a second come from one address. If that is a NAT, a proxy or Docker, raise --new-connections-per-address or use --proxy-networks",
+	refuseGuest:    "too many guests a second come from one address. If that is a NAT or a proxy, raise --guests-per-address or use --proxy-networks",
 }
 
 func (r refusal) String() string { return refusalNames[r] }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -12,6 +13,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"gamed/internal/limit"
 	"gamed/internal/logging"
 	"gamed/protocol"
 )
@@ -46,7 +48,7 @@ type Server struct {
 	log   *slog.Logger
 	rare  logging.Rare // limits log lines that any client can cause
 
-	refusingUntil [len(refusalAdvice)]atomic.Int64 // on the clock: until when Limits reports the last refusal
+	lastRefusals [refusals]atomic.Pointer[lastRefusal]
 
 	clock  *clock
 	rate   rateLimit
@@ -56,6 +58,10 @@ type Server struct {
 	shakes handshakes
 	words  map[string]*word
 	packed packedMessage
+
+	http      *http.Server
+	exchanges *limit.Places
+	guests    gate
 
 	turning atomic.Pointer[func() ending] // set by Shutdown: how HELLO is refused since then
 
@@ -86,7 +92,9 @@ func New(o Options, h Handler) (*Server, error) {
 	}
 	s := &Server{o: o, h: h, port: p, m: m, log: o.Logger, rare: logging.Rare{To: o.Logger}, clock: newClock(), rate: newRate(o.Rate, o.Burst),
 		pace: rate.NewLimiter(rate.Limit(o.AcceptRate), max(o.AcceptRate/acceptParts, 1)), words: wordTable(o.Words)}
-	s.gate.init(o)
+	s.gate.init(o.PerAddrConns, newRate(o.PerAddrRate, o.PerAddrRate))
+	s.guests.init(0, newRate(o.GuestRate, guestBurst*min(o.GuestRate, NoLimit/guestBurst)))
+	s.http, s.exchanges = s.newHTTPServer(), limit.NewPlaces(maxExchanges, maxExchanges)
 	s.tabs.init()
 	s.shakes.init()
 	s.all.kind, s.early.kind = inAll, inEarly
@@ -146,12 +154,15 @@ func (s *Server) Shutdown(ctx context.Context, code protocol.Code, reason string
 	s.turning.Store(&turn)
 	conns := s.conns()
 	for _, c := range conns {
-		c.Goaway(code, reason, retry())
+		if phase(c.phase.Load()) != phaseHTTP { // a request gets its answer
+			c.Goaway(code, reason, retry())
+		}
 	}
+	isOver := func(p phase) bool { return p == phaseClosed || p == phaseHTTP } // a slow download must not delay a drain
 	t := time.NewTicker(10 * time.Millisecond)
 	defer t.Stop()
 	for {
-		conns = slices.DeleteFunc(conns, func(c *Conn) bool { return phase(c.phase.Load()) == phaseClosed })
+		conns = slices.DeleteFunc(conns, func(c *Conn) bool { return isOver(phase(c.phase.Load())) })
 		if len(conns) == 0 {
 			return nil
 		}
@@ -218,6 +229,11 @@ func (s *Server) lookPhase(c *Conn, now int64) int64 {
 		return at
 	case phaseLive:
 		return s.lookLive(c, now, heard)
+	case phaseHTTP:
+		if at := heard + int64(exchangeTime); now < at {
+			return at
+		}
+		c.abandon(ReasonHTTP)
 	}
 	return 0
 }

@@ -16,6 +16,10 @@ func (c *Conn) step(buf []byte, all bool) turn {
 		if c.ending() {
 			return c.conclude(nil, buf)
 		}
+		if held, ok := c.attached.(*heldLogin); ok && held.isDecided.Load() {
+			c.release(held)
+			continue
+		}
 		if c.endBy.Load() > 0 && c.rests() {
 			return turnWait
 		}
@@ -103,8 +107,12 @@ func (c *Conn) impatient() bool { return c.srv.clock.now() >= c.endBy.Load() }
 // awaitAnswers is called when the client has sent its last frame. It reports whether the client still waits for answers, for at most
 // WriteTimeout:
 //   - A script in word mode closes its sending side and reads the answers to its commands.
+//   - The same holds for a script that sends an HTTP request.
 //   - After BYE, the handler first answers the earlier calls and then closes.
 func (c *Conn) awaitAnswers() bool {
+	if c.isHeld() {
+		return false
+	}
 	if c.leaving && !c.asking() && !c.ending() {
 		c.saidBye = true
 		c.srv.h.Bye(c)
@@ -114,7 +122,7 @@ func (c *Conn) awaitAnswers() bool {
 	switch {
 	case c.ending():
 		return false
-	case c.saidBye:
+	case c.saidBye, phase(c.phase.Load()) == phaseHTTP:
 	case c.words != nil && len(c.words.asked) > 0:
 		c.words.quiet = c.t.poke
 	default:
@@ -128,12 +136,19 @@ func (c *Conn) awaitAnswers() bool {
 func (c *Conn) answered() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.ending() || c.impatient() || !c.saidBye && len(c.words.asked) == 0
+	wordsAreAnswered := !c.saidBye && c.words != nil && len(c.words.asked) == 0
+	return c.ending() || c.impatient() || wordsAreAnswered
 }
 
 // conclude starts to end the connection: it tells the handler and sends GOAWAY. err says why reading stopped, if the end was not
 // requested.
 func (c *Conn) conclude(err error, buf []byte) turn {
+	switch early := c.attached.(type) {
+	case *heldLogin: // the handler has not heard of this connection
+		c.handed, c.leaving = false, false
+	case *exchange:
+		early.stop()
+	}
 	if c.leaving {
 		if !c.saidBye {
 			c.srv.h.Bye(c)

@@ -36,6 +36,13 @@ type tlsLayer struct {
 	idle  int  // number of records without data
 }
 
+// playerCiphers are the cipher suites of TLS 1.2 that have forward secrecy and AEAD. Unity and Mono have no TLS 1.3.
+var playerCiphers = []uint16{
+	tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+	tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
+	tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+}
+
 // Limits for handshakes.
 const (
 	maxClientHello = 6 << 10  // longest first message, in bytes; those of browsers have about 2,000
@@ -103,8 +110,9 @@ func (c *Conn) handshake(l *tlsLayer) {
 	err := conn.Handshake()
 	w.give()
 	h.remove(c, place)
-	if err != nil {
-		c.srv.log.Debug("TLS handshake failed", "conn", c.id, "addr", c.RemoteAddr().String(), "err", err)
+	if err != nil && !errors.Is(err, errStopped) { // many clients tell their users nothing but "failed"
+		c.srv.rare.Warn("tls handshake", "a player's TLS handshake failed. The client needs TLS 1.2 with ECDHE and an AEAD cipher, or TLS 1.3, "+
+			"and must trust the certificate", "addr", c.RemoteAddr().String(), "err", err)
 	}
 	w.c = nil
 	l.mu.Lock()

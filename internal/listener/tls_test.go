@@ -133,13 +133,23 @@ func TestTLSRefusals(t *testing.T) {
 	t.Parallel()
 	plainOnly(t)
 	s, _ := startTLS(t, newEcho(), nil)
-	if _, err := tls.Dial("tcp", s.Addr().String(), &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12}); err == nil {
-		t.Fatal("TLS 1.2 was accepted")
+	for what, old := range map[string]*tls.Config{
+		"TLS 1.1":               {MinVersion: tls.VersionTLS10, MaxVersion: tls.VersionTLS11},
+		"a cipher without AEAD": {MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA}},
+	} {
+		old.InsecureSkipVerify = true
+		if _, err := tls.Dial("tcp", s.Addr().String(), old); err == nil {
+			t.Fatalf("%s was accepted", what)
+		}
 	}
+	unity, _ := dialTLS(t, s, func(c *tls.Config) { c.MaxVersion = tls.VersionTLS12 })
+	unity.hello("ann")
+	unity.send(call(1, "over TLS 1.2"))
+	unity.expectReply(1, "over TLS 1.2")
 	p := dial(t, s)
 	p.send([]byte("\x16garbage that is no handshake"))
 	_ = p.frameOrEnd()
-	await(t, "both failed", func() bool { return value(t, s.m.closed[ReasonTLS]) == 2 })
+	await(t, "all failed", func() bool { return value(t, s.m.closed[ReasonTLS]) == 3 })
 	inner, _ := dialTLS(t, s, nil)
 	inner.send([]byte{0x16}) // a TLS handshake inside TLS
 	inner.expectClosed()

@@ -139,7 +139,7 @@ func TestWheel(t *testing.T) {
 
 func TestGate(t *testing.T) {
 	var g gate
-	g.init(Options{PerAddrConns: 5, PerAddrRate: 10})
+	g.init(5, newRate(10, 10))
 	a := netip.MustParseAddr("192.0.2.1")
 	now := int64(time.Second)
 	for i := range 5 {

@@ -1,24 +1,24 @@
 package listener
 
 import (
+	"bufio"
 	"bytes"
-	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 
 	"github.com/gobwas/httphead"
 	"github.com/gobwas/ws"
-	"github.com/gobwas/ws/wsflate"
 
 	"gamed/protocol"
 )
 
 // webSocket is the additional state of a connection that is a WebSocket. An idle one holds no buffer.
 type webSocket struct {
-	secure  bool // the client connected with wss://
-	deflate bool // both sides may compress messages
+	window int  // see negotiate; 0: messages are not compressed
+	secure bool // the client connected with wss://
 
 	// State of a message whose first frame has come and whose last frame has not. Used by the owner alone.
 	fragmented bool
@@ -27,91 +27,101 @@ type webSocket struct {
 	parts      []byte
 }
 
-// maxRequest is the longest HTTP request that may start a WebSocket, in bytes. Browsers send the cookies of all pages on the same host
-// with it.
+// deflate reports whether both sides may compress messages.
+func (w *webSocket) deflate() bool { return w.window > 0 }
+
+// maxRequest is the longest header of an HTTP request, in bytes. Browsers send the cookies of all pages on the same host with it.
 const maxRequest = 16 << 10
 
-var requestEnd = []byte("\r\n\r\n")
+var (
+	requestStarts = []string{"GET ", "HEAD ", "POST ", "PUT ", "PATCH ", "DELETE ", "OPTIONS ", "CONNECT ", "TRACE "}
+	requestEnd    = []byte("\r\n\r\n")
+)
 
-// upgrade reads the HTTP request and answers it. When the request is complete, the connection is a WebSocket, and rest is the input after
-// the request. If ok is false, the connection ends.
-func (c *Conn) upgrade(b []byte) (rest []byte, ok bool) {
-	seen := max(len(c.begun)-len(requestEnd)+1, 0) // search only the new bytes; otherwise a client that sends one byte at a time would cost much CPU time
-	if c.begun = append(c.begun, b...); len(c.begun) > maxRequest {
-		return nil, c.refuseRequest("431 Request Header Fields Too Large", "the request is longer than 16 KiB")
+// beginsRequest reports whether b is the beginning of an HTTP request, or too short to tell.
+func beginsRequest(b []byte) (is, mayBe bool) {
+	for _, start := range requestStarts {
+		if n := min(len(b), len(start)); string(b[:n]) == start[:n] {
+			return n == len(start), true
+		}
 	}
-	end := bytes.Index(c.begun[seen:], requestEnd)
-	if end < 0 {
+	return false, false
+}
+
+// request collects the header of an HTTP request. When it is complete, the connection becomes a WebSocket, and rest is the input after
+// the request. Or the request goes to the HTTP server. If ok is false, the connection ends.
+func (c *Conn) request(b []byte) (rest []byte, ok bool) {
+	// Search only the new bytes. Otherwise a client that sends one byte at a time would cost much CPU time.
+	seen := max(len(c.begun)-len(requestEnd)+1, 0)
+	c.begun = append(c.begun, b...)
+	end := bytes.Index(c.begun[seen:min(len(c.begun), maxRequest)], requestEnd)
+	switch {
+	case end < 0 && len(c.begun) >= maxRequest:
+		return nil, c.refuseRequest(http.StatusRequestHeaderFieldsTooLarge, "the request's header is longer than 16 KiB")
+	case end < 0:
 		return nil, true
 	}
 	end += seen + len(requestEnd)
-	request := exchange{Reader: bytes.NewReader(c.begun[:end])}
-	rest = c.begun[end:]
+	input := c.begun
 	c.begun = nil
-
-	var host, origin string
-	deflate := wsflate.Extension{Parameters: wsflate.Parameters{ServerNoContextTakeover: true, ClientNoContextTakeover: true}}
-	u := ws.Upgrader{
-		ReadBufferSize: maxRequest,
-		OnHost:         func(v []byte) error { host = string(v); return nil },
-		OnHeader: func(key, v []byte) error {
-			if string(key) == "Origin" {
-				origin = string(v)
-			}
-			return nil
-		},
-		OnBeforeUpgrade: func() (ws.HandshakeHeader, error) {
-			if !c.srv.acceptsOrigin(origin, host) {
-				return nil, errOrigin
-			}
-			return nil, nil
-		},
-		Negotiate: func(offer httphead.Option) (httphead.Option, error) {
-			if answer, err := deflate.Negotiate(offer); err == nil {
-				return answer, nil
-			}
-			return httphead.Option{}, nil // if an offer cannot be parsed, it is declined; that is not an error
-		},
-	}
-	switch _, err := u.Upgrade(&request); {
-	case errors.Is(err, errOrigin):
-		return nil, c.refuseRequest("403 Forbidden", fmt.Sprintf("pages of %s may not connect: add it to --web-origins", origin))
-	case errors.Is(err, ws.ErrHandshakeBadUpgrade):
-		return nil, c.refuseRequest("426 Upgrade Required", "This port is for players: connect with WebSocket or TCP. The console is on the admin port.")
-	case err != nil && request.answer.Len() == 0:
-		return nil, c.refuseRequest("400 Bad Request", err.Error())
+	r, err := http.ReadRequest(bufio.NewReaderSize(bytes.NewReader(input[:end]), end))
+	switch {
 	case err != nil:
-		return nil, c.answerRequest(request.answer.Bytes(), ending{reason: ReasonUpgrade, text: err.Error()})
+		return nil, c.refuseRequest(http.StatusBadRequest, "this is no HTTP/1 request")
+	case !c.forwardedFor(r):
+		return nil, c.refuseRequest(http.StatusTooManyRequests, "too many connections come from your address")
+	case strings.EqualFold(r.Header.Get("Upgrade"), "websocket"):
+		return input[end:], c.upgrade(r, input[:end])
+	case !c.mayBePlain():
+		return nil, c.refuseRequest(http.StatusForbidden, "TLS only: use https")
+	case r.Header.Get("Sec-WebSocket-Key") != "":
+		c.srv.rare.Warn("no upgrade", "a request for a WebSocket has no Upgrade header: make the proxy pass on Upgrade and Connection",
+			"addr", c.RemoteAddr().String())
+		return nil, c.refuseRequest(http.StatusUpgradeRequired, "the Upgrade header is missing: a proxy may have removed it")
 	}
-	_, packs := deflate.Accepted()
-	// TLS may have ended at the load balancer. Then the page's address tells: browsers do not allow ws:// from an https page.
-	secure := c.tls != nil || c.proxy == proxyRead && strings.HasPrefix(origin, "https://")
-	c.mu.Lock()
-	c.web = &webSocket{secure: secure, deflate: packs}
-	c.talk = dialectWebJSON // may change with the first message
-	c.write(request.answer.Bytes(), false)
-	c.mu.Unlock()
-	return rest, true
+	c.serveHTTP(input, c.isSecure(r))
+	return nil, !c.ending()
 }
 
-var errOrigin = ws.RejectConnectionError(ws.RejectionStatus(403))
+// upgrade answers the request for a WebSocket. header is the text of r. If it returns false, the connection ends.
+func (c *Conn) upgrade(r *http.Request, header []byte) bool {
+	if origin, host := r.Header.Get("Origin"), c.hostOf(r); !c.srv.acceptsOrigin(origin, host) {
+		return c.refuseRequest(http.StatusForbidden, c.srv.refuseOrigin(origin, host))
+	}
+	web := &webSocket{secure: c.isSecure(r)}
+	upgrader := ws.Upgrader{ReadBufferSize: maxRequest, Negotiate: func(offer httphead.Option) (answer httphead.Option, _ error) {
+		if !web.deflate() { // the client's first offer is the one that it prefers
+			answer, web.window = negotiate(offer)
+		}
+		return answer, nil
+	}}
+	shake := webHandshake{Reader: bytes.NewReader(header)}
+	switch _, err := upgrader.Upgrade(&shake); {
+	case err != nil && shake.answer.Len() == 0:
+		return c.refuseRequest(http.StatusBadRequest, err.Error())
+	case err != nil:
+		return c.answerRequest(shake.answer.Bytes(), ending{reason: ReasonUpgrade, text: err.Error()})
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.web, c.talk = web, dialectWebJSON // the dialect may change with the first message
+	c.write(shake.answer.Bytes(), false)
+	return true
+}
 
-// exchange is an HTTP request and its answer, in memory.
-type exchange struct {
+// webHandshake is the request for a WebSocket and its answer, in memory.
+type webHandshake struct {
 	*bytes.Reader
 	answer bytes.Buffer
 }
 
-func (e *exchange) Write(b []byte) (int, error) { return e.answer.Write(b) }
+func (h *webHandshake) Write(b []byte) (int, error) { return h.answer.Write(b) }
 
-// refuseRequest answers an HTTP request that does not start a WebSocket. text is for a person who opens the address in a browser.
-func (c *Conn) refuseRequest(status, text string) bool {
-	upgrade := ""
-	if strings.HasPrefix(status, "426") {
-		upgrade = "Upgrade: websocket\r\nConnection: Upgrade, close\r\nSec-WebSocket-Version: 13\r\n"
-	}
-	answer := fmt.Sprintf("HTTP/1.1 %s\r\n%sContent-Type: text/plain; charset=utf-8\r\nContent-Length: %d\r\n\r\n%s\n", status, upgrade, len(text)+1, text)
-	return c.answerRequest([]byte(answer), ending{reason: ReasonUpgrade, text: text})
+// refuseRequest answers an HTTP request with an error. text is for a person.
+func (c *Conn) refuseRequest(status int, text string) bool {
+	const form = "HTTP/1.1 %d %s\r\nConnection: close\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: %d\r\n\r\n%s\n"
+	answer := fmt.Appendf(nil, form, status, http.StatusText(status), len(text)+1, text)
+	return c.answerRequest(answer, ending{reason: ReasonUpgrade, text: text})
 }
 
 // answerRequest writes an HTTP answer and then ends the connection.
@@ -142,10 +152,25 @@ func (s *Server) acceptsOrigin(origin, host string) bool {
 	return err == nil && strings.EqualFold(page.Hostname(), own.Hostname())
 }
 
-// address returns the address at which the client would connect to another node. addr is that node's player address.
+// refuseOrigin reports that a page was refused, and returns the remedy. A browser does not tell the page why, so the operator must see it.
+func (s *Server) refuseOrigin(origin, host string) string {
+	advice := fmt.Sprintf("pages of %.100q may not connect: add the origin to --web-origins", origin)
+	if len(s.o.WebOrigins) == 0 {
+		advice += fmt.Sprintf(". The request was for the host %.100q. If that is a proxy's name for this node, "+
+			"make it pass on the Host header (nginx: proxy_set_header Host $http_host)", host)
+	}
+	s.noteRefusal(refuseOrigin, advice)
+	s.rare.Warn("refused origin", "a web page is refused", "remedy", advice)
+	return advice
+}
+
+// address returns the address at which the client would connect to another node, which advertises addr. It is "" if there is none: a URL
+// is of no use to a client without WebSocket.
 func (c *Conn) address(addr string) string {
-	switch {
-	case c.web == nil || strings.Contains(addr, "://"):
+	switch isURL := strings.Contains(addr, "://"); {
+	case c.web == nil && isURL:
+		return ""
+	case c.web == nil || isURL:
 		return addr
 	case c.web.secure:
 		return "wss://" + addr

@@ -47,7 +47,7 @@ func browse(t testing.TB, s *Server, more ...string) *peer {
 	if err != nil || r.StatusCode != http.StatusSwitchingProtocols || r.Header.Get("Sec-WebSocket-Accept") != "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=" {
 		t.Fatalf("%+v %v", r, err)
 	}
-	if got, want := r.Header.Get("Sec-WebSocket-Extensions") != "", len(more) > 0 && more[0] == deflateOffer; got != want {
+	if got, want := r.Header.Get("Sec-WebSocket-Extensions") != "", len(more) > 0 && strings.HasPrefix(more[0], deflateOffer); got != want {
 		t.Fatalf("compression agreed: %v, want %v", got, want)
 	}
 	return p
@@ -113,9 +113,12 @@ func TestWebSocket(t *testing.T) {
 		p := browse(t, s)
 		p.webHello()
 		p.send(webFrame(webText, "[3,1,\"echo:\",\"e\",{\"a\":\n1}]"), webFrame(webText, `[3,2,"echo:","e",2.0]`), webFrame(webPing, "are you there"))
+		p.send(append(webFrame(webPing, "1"), webFrame(webPing, "2")...))
 		p.expectMessage(webText, `[4,1,"ok",{"a": 1}]`)
 		p.expectMessage(webText, `[4,2,"ok",2.0]`)
-		p.expectMessage(webPong, "are you there")
+		for _, ping := range []string{"are you there", "1", "2"} {
+			p.expectMessage(webPong, ping)
+		}
 		p.send(webFrame(webPong, ""), webFrame(webText, `[9]`))
 		p.expectClose(ws.StatusNormalClosure, "")
 	})
@@ -154,6 +157,26 @@ func TestWebSocket(t *testing.T) {
 		p.message(webText)
 		p.expectClose(ws.StatusMessageTooBig, "frame_too_large")
 	})
+}
+
+// A client with little memory limits how far a compressed message may refer back.
+func TestASmallWindow(t *testing.T) {
+	p := browse(t, start(t, newEcho(), nil), deflateOffer+"; server_max_window_bits=9")
+	p.webHello()
+	var far strings.Builder // repeats itself only after more than 512 bytes
+	for i := range 600 {
+		fmt.Fprint(&far, i*i)
+	}
+	text := strings.Repeat(far.String(), 4)
+	p.send(webFrame(webText, `[3,1,"echo:","e","`+text+`"]`))
+	packed := p.message(webText | webRsv1)
+	got, err := io.ReadAll(flate.NewReader(strings.NewReader(packed + "\x00\x00\xff\xff\x01\x00\x00\xff\xff")))
+	if err != nil || string(got) != `[4,1,"ok","`+text+`"]` {
+		t.Fatalf("%d bytes, %v", len(got), err)
+	}
+	if len(packed) < far.Len() {
+		t.Errorf("%d bytes: the repetitions were used, although they are outside the window", len(packed))
+	}
 }
 
 // TestWebSocketInPieces sends everything one byte at a time. One message has several frames, with a ping between them.
@@ -208,6 +231,7 @@ func TestWebSocketHostileFrames(t *testing.T) {
 		"no frame of the protocol":  {webFrame(webText, "hi"), ws.StatusInvalidFramePayloadData, protocol.CodeBadFrame},
 		"text that is not UTF-8":    {webFrame(webText, "[6,\"\xff\"]"), ws.StatusInvalidFramePayloadData, protocol.CodeBadFrame},
 		"two frames in one message": {webFrame(webText, "[6]\n[6]"), ws.StatusInvalidFramePayloadData, protocol.CodeBadFrame},
+		"a line break in a string":  {webFrame(webText, "[6,\"a\\\"\nb\"]"), ws.StatusInvalidFramePayloadData, protocol.CodeBadFrame},
 		"binary after text":         {webFrame(webBinary, body(call(1, "x"))), ws.StatusUnsupportedData, protocol.CodeBadFrame},
 		"an empty message":          {webFrame(webText, ""), ws.StatusInvalidFramePayloadData, protocol.CodeBadFrame},
 	} {
@@ -240,7 +264,7 @@ func TestWebRequests(t *testing.T) {
 		"not listed":            {[]string{"https://evil.example.com"}, webRequest(own), 403},
 		"listed, no browser":    {[]string{"https://x.example"}, webRequest(), 101},
 		"any":                   {[]string{"*"}, webRequest("Origin: null"), 101},
-		"somebody looks":        {nil, []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"), 426},
+		"a proxy drops Upgrade": {nil, bytes.Replace(webRequest(), []byte("Upgrade:"), []byte("X:"), 1), 426},
 		"another version":       {nil, bytes.Replace(webRequest(), []byte(": 13"), []byte(": 8"), 1), 426},
 		"no HTTP":               {nil, []byte("GET me out of here\r\n\r\n"), 400},
 		"no key":                {nil, bytes.Replace(webRequest(), []byte("-Key"), []byte("-Kex"), 1), 400},

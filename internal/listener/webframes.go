@@ -55,7 +55,7 @@ func (c *Conn) judgeHead(in *intake, b []byte) (h ws.Header, head, size int) {
 		state = state.Set(ws.StateFragmented)
 	}
 	plain := h
-	if w.deflate && (h.OpCode == ws.OpText || h.OpCode == ws.OpBinary) {
+	if w.deflate() && (h.OpCode == ws.OpText || h.OpCode == ws.OpBinary) {
 		plain.Rsv &^= ws.Rsv(true, false, false)
 	}
 	if err := ws.CheckHeader(plain, state); err != nil {
@@ -112,14 +112,13 @@ walk:
 		}
 	}
 	if len(batch.b) > 0 {
-		c.tellRefused()
-		c.srv.h.Frames(c, batch.b)
+		c.deliver(batch.b)
 	}
 	giveBack(batch)
-	if in.pings {
+	if len(in.pongs) > 0 {
 		c.mu.Lock()
 		if !c.ending() {
-			c.write(appendMessage(nil, ws.OpPong, false, in.ping), false)
+			c.write(in.pongs, false)
 		}
 		c.mu.Unlock()
 	}
@@ -186,9 +185,7 @@ func (c *Conn) message(in *intake, dst, b []byte) []byte {
 	}
 	in.frames++
 	if c.web.op == ws.OpText {
-		for i := bytes.IndexByte(b, '\n'); i >= 0; i = bytes.IndexByte(b, '\n') {
-			b[i] = ' ' // in JSON this is white space, but clients that read lines would see two of them
-		}
+		joinLines(b)
 		return c.jsonLine(in, dst, b)
 	}
 	if !c.passes(in, b) {
@@ -198,13 +195,32 @@ func (c *Conn) message(in *intake, dst, b []byte) []byte {
 	return append(dst, b...)
 }
 
-// webControl handles a ping, pong or close. If one read contains several pings, only the last is answered, which RFC 6455 allows.
+// joinLines replaces the line breaks between the values of a JSON text by blanks, because clients that read lines would see two frames.
+// A line break inside a string is no JSON. It stays, so that the frame is refused.
+func joinLines(json []byte) {
+	if bytes.IndexByte(json, '\n') < 0 {
+		return
+	}
+	inString := false
+	for i := 0; i < len(json); i++ {
+		switch {
+		case json[i] == '\\':
+			i++
+		case json[i] == '"':
+			inString = !inString
+		case json[i] == '\n' && !inString:
+			json[i] = ' '
+		}
+	}
+}
+
+// webControl handles a ping, pong or close.
 func (c *Conn) webControl(in *intake, op ws.OpCode, payload []byte) {
 	in.frames++
 	switch op {
 	case ws.OpPing:
 		if c.charge(in, protocol.KindPing, 0) {
-			in.pings, in.ping = true, append(in.ping[:0], payload...)
+			in.pongs = appendMessage(in.pongs, ws.OpPong, false, payload)
 		}
 	case ws.OpPong:
 		in.strain++
@@ -238,8 +254,8 @@ func (c *Conn) webMessage(dst, body []byte) ([]byte, error) {
 
 // pack appends a message. It is compressed if both sides agreed to that and it becomes shorter.
 func (c *Conn) pack(dst []byte, op ws.OpCode, b []byte) []byte {
-	if c.web.deflate && len(b) >= deflateMin {
-		if small := c.srv.packed.deflate(b); len(small) > 0 {
+	if c.web.deflate() && len(b) >= deflateMin {
+		if small := c.srv.packed.deflate(b, c.web.window); len(small) > 0 {
 			return appendMessage(dst, op, true, small)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"net/netip"
+	"net/http"
 	"runtime"
 	"slices"
 	"sync"
@@ -48,6 +48,8 @@ type Options struct {
 	Games   []part.Game
 	Version string
 	Log     *slog.Logger
+
+	Routes map[string]http.Handler // more routes of the player port, by the patterns of http.ServeMux; see listener.Options.Routes
 
 	LogDropped func() uint64 // the number of log lines that were lost because they could not be written in time; may be nil
 }
@@ -122,13 +124,13 @@ func New(opt Options) (*Node, error) {
 	}
 	n.memory = memlimit.New(reg)
 	n.ops = ops.New(n.ctx, ops.Options{Config: &n.opt.Config, Version: opt.Version, Log: opt.Log, Registry: reg, Memory: n.memory,
-		Ready: n.Ready, Draining: n.draining.Load, Drain: n.drain, Go: n.wg.Go})
+		Ready: n.Ready, Draining: n.draining.Load, Drain: n.drain, Go: n.wg.Go,
+		Findings: func() []admin.Finding { return n.secrets.Findings() }})
 	var err error
 	if n.secrets, err = secrets.Load(&n.opt.Config, n.log, reg); err != nil {
 		return fail(err)
 	}
-	n.listener, err = listener.New(n.listenerOptions(words, reg), sockets{n})
-	if err != nil {
+	if n.listener, err = n.listen(words, reg); err != nil {
 		return fail(err)
 	}
 	undo = append(undo, n.listener.Close)
@@ -156,24 +158,6 @@ func New(opt Options) (*Node, error) {
 		return fail(err)
 	}
 	return n, nil
-}
-
-// listenerOptions translates the node's configuration into the options of the player port.
-func (n *Node) listenerOptions(words []part.Word, reg prometheus.Registerer) listener.Options {
-	cfg := n.opt.Config
-	o := listener.DefaultOptions()
-	o.Addr, o.Rate, o.Burst, o.Heartbeat = cfg.Listen, cfg.RateLimit, 2*cfg.RateLimit, cfg.Heartbeat
-	o.PerAddrConns, o.PerAddrRate = cmp.Or(cfg.AddressConns, listener.NoLimit), cmp.Or(cfg.AddressRate, listener.NoLimit)
-	o.Words, o.Logger, o.Registerer, o.Addrs = words, n.log, reg, n.otherPlayersAddrs
-	o.TLS, o.Authenticate = n.secrets.PlayersTLS(), n.secrets.Authenticate()
-	o.WebOrigins = cfg.WebOrigins
-	o.TLSOnly, o.Pressure = o.TLS != nil && !cfg.Insecure, n.memory.Pressure
-	for _, network := range cfg.ProxyNetworks {
-		if p, err := netip.ParsePrefix(network); err == nil { // package config has checked it
-			o.ProxyNetworks = append(o.ProxyNetworks, p.Masked())
-		}
-	}
-	return o
 }
 
 // compose creates the core, which runs the entities.
@@ -438,13 +422,6 @@ func (n *Node) Ready() (bool, []string) {
 
 // Cluster returns the node's cluster part, for tools and tests that cut links.
 func (n *Node) Cluster() *cluster.Cluster { return n.cluster }
-
-func (n *Node) playersAddr() string {
-	if a := n.opt.Config.AdvertisePlayers; a != "" {
-		return a
-	}
-	return n.listener.Addr().String()
-}
 
 // otherPlayersAddrs returns the player addresses of the other nodes, for GOAWAY and WELCOME. Healthy nodes are preferred; the others are
 // returned only when no healthy one is known.

@@ -270,7 +270,8 @@ func (p *Entity) waits(topic string) (waits bool) {
 	for i := range p.again {
 		waits = waits || p.again[i].call.topic == topic
 	}
-	return waits
+	isForwarded := func(o openCall) bool { return o.room != nil && o.room.topic == topic }
+	return waits || p.s != nil && slices.ContainsFunc(p.s.open, isForwarded)
 }
 
 func (p *Entity) find(topic string) *topicPart {

@@ -84,3 +84,51 @@ func TestALateHelloReplacesNothing(t *testing.T) {
 		}
 	})
 }
+
+// Ann's laptop sleeps, and she logs in on her phone. The laptop's resume must not end the phone's session.
+func TestAResumeIsNoLogin(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		laptop := r.helloWith(1, "", protocol.Hello{}).welcome.Session
+		tablet := r.helloWith(2, "", protocol.Hello{}).welcome.Session
+		phone := r.helloWith(3, "", protocol.Hello{}).welcome.Session
+		next := r.successor(r.copy())
+		defer next.workers.Close()
+		refused := func(conn uint64, session string) {
+			t.Helper()
+			h := next.helloWith(conn, session, protocol.Hello{Attempt: 2})
+			if h.goaway == nil || h.goaway.Code != protocol.CodeReplaced || h.goaway.RetryMS != -1 {
+				t.Fatalf("connection %d: %+v", conn, h)
+			}
+		}
+		refused(4, laptop)
+		refused(5, tablet)
+		wantN(t, next.call(3, 1, "solo:", "add", nil), 1)
+		next.post(envelope.Envelope{Kind: envelope.Gone, Conn: 3, Node: far}) // the phone is in a tunnel
+		refused(6, laptop)
+		if h := next.helloWith(7, phone, protocol.Hello{}); h.welcome == nil || !h.welcome.Resumed {
+			t.Fatalf("the phone: %+v", h)
+		}
+	})
+}
+
+// No login has replaced these sessions, so their clients get a new one.
+func TestSessionsThatWereNotReplaced(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		first := r.helloWith(1, "", protocol.Hello{}).welcome.Session
+		older := r.successor(r.copy())
+		defer older.workers.Close()
+		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		time.Sleep(2 * time.Minute)
+		isNew := func(what string, h heard) {
+			t.Helper()
+			if h.welcome == nil || h.welcome.Resumed {
+				t.Fatalf("%s: %+v", what, h)
+			}
+		}
+		isNew("an expired session", r.helloWith(2, first, protocol.Hello{}))
+		isNew("the same, because WELCOME was lost", r.helloWith(3, first, protocol.Hello{}))
+		isNew("another player's session", r.helloWith(4, newSessionID("player/bob", 1), protocol.Hello{}))
+		later := r.helloWith(5, "", protocol.Hello{}).welcome.Session
+		isNew("a later session than the one in a backup", older.helloWith(6, later, protocol.Hello{}))
+	})
+}

@@ -78,7 +78,7 @@ type Local struct {
 	resent  bool                            // the gateway may have sent the calls being handled before
 	replay  bool                            // the call being handled ran before, and changed nothing then
 	age     time.Duration                   // of the calls being handled, see part.Context.Age
-	called  *topicPart                           // the part whose frame is in ctx, for the calls of one read; nil: ctx has another frame
+	called  *topicPart                      // the part whose frame is in ctx, for the calls of one read; nil: ctx has another frame
 	last    envelope.Envelope               // the envelope that leaves at the end of a message, kept to avoid an allocation; unused fields are zero
 	warmed  byte                            // the sum of answers.warm, kept so that the compiler does not remove the reads
 	opened  string                          // the gateway held back this topic's stream until the client has what is in out

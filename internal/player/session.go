@@ -1,8 +1,6 @@
 package player
 
 import (
-	"crypto/rand"
-	"encoding/hex"
 	"slices"
 	"time"
 
@@ -15,7 +13,7 @@ import (
 
 // session is a player's conversation with the cluster. It outlives sockets: without a socket it stays for SessionTTL.
 type session struct {
-	id      string // 128 random bits in hex
+	id      string // see newSessionID
 	node    envelope.NodeID
 	conn    uint64 // the number of the connection on node; 0: the client has no socket
 	text    bool   // the client speaks JSON or words
@@ -64,16 +62,10 @@ func (s *session) closeCall(ref uint64) (o openCall, ok bool) {
 
 func (s *session) in(topic string) bool { return s != nil && slices.Contains(s.topics, topic) }
 
-func newSessionID() string {
-	var b [16]byte
-	_, _ = rand.Read(b[:]) // never fails
-	return hex.EncodeToString(b[:])
-}
-
 // hello begins a session, or resumes the one that the client names.
 func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 	h, _ := protocol.ParseHello(e.Payload) // the gateway made it. If it is damaged, the client simply named nothing
-	if p.late(e, &h) || p.ask(w, e, &h) {
+	if p.refusesReplaced(e) || p.late(e, &h) || p.ask(w, e, &h) {
 		return
 	}
 	s := p.s
@@ -90,11 +82,12 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 		p.send(envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player said hello on another connection", RetryMS: -1}))
 		s.conn = 0
 	}
-	if s != nil && !resumed && !again {
-		p.end(w)
-	}
-	if p.s == nil {
-		s = &session{id: newSessionID(), began: p.own.Offset()}
+	if !resumed && !again {
+		id := p.nextSessionID(w, e.Session)
+		if s != nil {
+			p.end(w)
+		}
+		s = &session{id: id, began: p.own.Offset()}
 		if e.Session != protocol.LastSession { // the client asks for the last session when it was restarted. Then it sends no old calls again
 			s.lost = h.Ref
 			s.answers.begun(h.Ref)

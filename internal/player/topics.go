@@ -20,21 +20,57 @@ type leftTopic struct {
 	until time.Time
 }
 
+// tooManyTopics answers a join beyond maxTopics.
+var tooManyTopics = failed(protocol.CodeForbidden, -1, "you are in 128 topics: leave one first")
+
 // refusesJoin answers a join with an error if the player occupies too many rooms. Those that the player has just left count too.
 // Otherwise a client that joins and leaves at its full rate would keep 300 more rooms in memory.
+//
+// Joins and leaves that the rooms have not answered yet count as done. So the limit also holds for calls that come in one write.
 func (p *Entity) refusesJoin(now time.Time, ref uint64, topic string) bool {
 	p.left = slices.DeleteFunc(p.left, func(l leftTopic) bool { return !l.until.After(now) || p.s.in(l.topic) })
-	switch {
-	case len(p.s.topics)+len(p.left) < maxTopics || p.s.in(topic):
+	joining, leaving := p.s.changingTopics()
+	if p.s.in(topic) || slices.Contains(joining, topic) {
 		return false
-	case len(p.s.topics) >= maxTopics:
-		p.fail(ref, protocol.CodeForbidden, -1, "you are in 128 topics: leave one first")
-	case slices.ContainsFunc(p.left, func(l leftTopic) bool { return l.topic == topic }):
-		return false
-	default:
-		p.fail(ref, protocol.CodeBusy, p.left[0].until.Sub(now), "you were in 128 topics within 10 s: wait before you join another")
 	}
-	return true
+	occupied, wait := len(p.s.topics)+len(joining), leftFor
+	if occupied-len(leaving) >= maxTopics {
+		p.settle(ref, &tooManyTopics, false)
+		return true
+	}
+	for _, l := range p.left {
+		if l.topic == topic {
+			return false
+		}
+		if !slices.Contains(joining, l.topic) {
+			occupied, wait = occupied+1, min(wait, l.until.Sub(now))
+		}
+	}
+	if occupied >= maxTopics {
+		p.fail(ref, protocol.CodeBusy, wait, "you were in 128 topics within 10 s: wait before you join another")
+		return true
+	}
+	if ref == 0 { // a cast is no open call, so nothing else would count its room
+		p.noteLeft(now, topic)
+	}
+	return false
+}
+
+// changingTopics returns the topics that the session enters and leaves with its open calls.
+func (s *session) changingTopics() (joining, leaving []string) {
+	for i := range s.open {
+		call := s.open[i].room
+		if call == nil || slices.Contains(joining, call.topic) || slices.Contains(leaving, call.topic) {
+			continue
+		}
+		switch isMember := s.in(call.topic); {
+		case call.event == joinEvent && !isMember:
+			joining = append(joining, call.topic)
+		case call.event == "leave" && isMember:
+			leaving = append(leaving, call.topic)
+		}
+	}
+	return joining, leaving
 }
 
 func (p *Entity) noteLeft(now time.Time, topic string) {

@@ -95,6 +95,7 @@ func (p *Entity) wait(call *pending, deadline time.Time) (ok bool) {
 
 // replied handles the answer to a call, of the client or of the entity's own.
 func (p *Entity) replied(w *shard.Worker, e *envelope.Envelope) {
+	a := envelope.AnswerOf(e.Event, e.Payload)
 	strayed := false // the player joined or resumed over a socket that has been replaced since
 	switch {
 	case e.Session == "":
@@ -105,11 +106,12 @@ func (p *Entity) replied(w *shard.Worker, e *envelope.Envelope) {
 		}
 	case e.Flags&envelope.FlagJoined != 0:
 		strayed = e.Conn != 0 && !p.s.in(e.FromTopic) && !p.current(e)
-		p.joined(w, e.FromTopic, e.Offset)
+		if p.joined(w, e.FromTopic, e.Offset); !p.s.in(e.FromTopic) { // a room can take a player in by any event, which refusesJoin cannot foresee
+			a = tooManyTopics
+		}
 	case e.Flags&envelope.FlagLeft != 0:
 		p.leave(w.Now(), e.FromTopic)
 	}
-	a := envelope.AnswerOf(e.Event, e.Payload)
 	if e.Flags&envelope.FlagAttached != 0 && p.s != nil && p.s.id == e.Session {
 		p.open(e.FromTopic, a.Payload)
 	}

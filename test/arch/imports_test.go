@@ -82,6 +82,7 @@ var homes = map[string]struct {
 	"github.com/hashicorp/memberlist":                         {[]string{"internal/cluster"}, "membership may be replaced without touching anything else"},
 	"github.com/buraksezer/consistent":                        {[]string{"internal/cluster"}, "others see the table, not how it was computed"},
 	"github.com/golang-jwt/jwt":                               {[]string{"internal/auth"}, "one place decides which tokens are good"},
+	"github.com/go-jose/go-jose":                              {[]string{"internal/auth"}, "one place decides which keys are good"},
 	"github.com/jackc/pgx":                                    {[]string{"internal/store"}, "the store is an interface"},
 	"go.etcd.io/bbolt":                                        {[]string{"internal/store"}, "the store is an interface"},
 	"github.com/vmihailenco/msgpack":                          {[]string{"internal/entity/part", "games"}, "frames and envelopes have hand-written codecs: hostile bytes kill this one"},

@@ -121,7 +121,7 @@ func (g *garbage) attack() attack {
 }
 
 func (g *garbage) jsonAttack() attack {
-	line := g.pick(`[`, `[3`, `{}`, `[3,1,"echo:","e",{]`, `[3,1,"echo:","e","`+"\x80"+`"]`, `[3,1,"echo:","e",1e999]`, `[3,-1,"echo:","e"]`,
+	line := g.pick(`[`, `[3`, `{}`, `[3,1,"echo:","e",{]`, `[3,1,"echo:","e","`+"\x80"+`"]`, `[6,1e999]`, `[3,-1,"echo:","e"]`,
 		`[3,1,"echo:","e",`+strings.Repeat("[", 30000)+`]`, `[3,1,"echo:","e",[`+strings.Repeat("0,", 30000)+`0]]`, `[99]`, `["3"]`, `[1,{"v":1,"name":"again"}]`,
 		`[3.5,1]`, `[null]`, `[2,{}]`, `[3,18446744073709551616,"echo:","e"]`, `[3,1,"echo:","\ud800"]x`, `[3,1,{"a":1},"e"]`)
 	want := []string{"bad_frame"}

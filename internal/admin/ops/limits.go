@@ -17,5 +17,5 @@ func (s *Service) findings() []admin.Finding {
 	if !s.opt.Draining() { // the others see a drain themselves
 		_, notReady = s.opt.Ready()
 	}
-	return admin.JudgeNode(notReady, s.stored.Problems(), s.Limits())
+	return append(admin.JudgeNode(notReady, s.stored.Problems(), s.Limits()), s.opt.Findings()...)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/admin"
 	"gamed/internal/cluster"
 	"gamed/internal/config"
 	"gamed/internal/core"
@@ -28,6 +29,7 @@ type Options struct {
 	Memory   *memlimit.Watcher
 
 	Ready    func() (ok bool, reasons []string) // whether the node accepts players
+	Findings func() []admin.Finding             // problems that only the node knows
 	Draining func() bool
 	Drain    func(context.Context) error // empties the node, and returns when that is done
 	Go       func(func())                // starts a goroutine for which the node waits when it stops

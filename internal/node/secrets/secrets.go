@@ -19,6 +19,7 @@ import (
 	"gamed/internal/auth"
 	"gamed/internal/config"
 	"gamed/internal/listener"
+	"gamed/internal/logging"
 	"gamed/protocol"
 )
 
@@ -26,7 +27,8 @@ import (
 // asks for it. They never leave this process: no setting, log line, metric or answer contains them.
 type Set struct {
 	log     *slog.Logger
-	tokens  *auth.Keyring      // nil with --auth none
+	tokens  *auth.Keyring      // nil with --auth none, unless there are guests
+	keysURL string             // where a login service publishes its keys; "": there is none
 	players *auth.Certificate  // nil: no TLS for players
 	mesh    func() *tls.Config // nil: no TLS in the mesh
 	gossip  auth.GossipKeys    // the keys that were read at the start
@@ -67,6 +69,7 @@ func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set
 		load   func(*config.Config) error
 	}{
 		{"auth-key-file", cfg.Auth == "jwt", s.loadTokens},
+		{"guests", cfg.Guests, s.loadGuests},
 		{"tls-cert", cfg.TLSCert != "", s.loadPlayers},
 		{"mesh-cert", cfg.MeshCA != "", s.loadMesh},
 		{"gossip-key-file", cfg.GossipKeyFile != "", s.loadGossip},
@@ -108,13 +111,55 @@ func (s *Set) keepCertificate(what string, c lasting, paths ...string) {
 }
 
 func (s *Set) loadTokens(cfg *config.Config) (err error) {
-	ignored := func(why error) {
-		s.log.Info("a key of another kind in the key file is not used", "file", cfg.AuthKeyFile, "err", why)
-	}
-	if s.tokens, err = auth.LoadKeyring(cfg.AuthKeyFile, cfg.Cluster, ignored); err == nil {
+	s.keysURL = cfg.AuthJWKSURL
+	s.tokens, err = auth.LoadKeyring(auth.Trust{
+		Cluster: cfg.Cluster, KeyFile: cfg.AuthKeyFile, KeysURL: cfg.AuthJWKSURL, Issuer: cfg.AuthIssuer, Audience: cfg.AuthAudience,
+		Ignored: func(why error) {
+			s.log.Info("a key of another kind in the key file is not used", "file", cfg.AuthKeyFile, "err", why)
+		},
+	})
+	if err == nil && cfg.AuthKeyFile != "" {
 		s.keep("auth_keys", s.tokens.Reload, cfg.AuthKeyFile)
 	}
 	return err
+}
+
+// loadGuests makes sure that the node can make tokens for guests.
+func (s *Set) loadGuests(cfg *config.Config) error {
+	if s.tokens == nil {
+		s.tokens = auth.OpenKeyring(cfg.Cluster)
+	}
+	_, err := s.NewGuest()
+	return err
+}
+
+// NewGuest returns a new guest's name and token. It needs --guests.
+func (s *Set) NewGuest() (listener.Guest, error) {
+	player, token, err := s.tokens.NewGuest()
+	return listener.Guest{Player: player, Token: token}, err
+}
+
+// followService fetches the keys of the login service until ctx ends.
+func (s *Set) followService(ctx context.Context) {
+	good, bad := s.reads.WithLabelValues("auth_jwks", "good"), s.reads.WithLabelValues("auth_jwks", "bad")
+	rare := logging.Rare{To: s.log}
+	s.tokens.Follow(ctx, func(err error) {
+		if err == nil {
+			good.Inc()
+			return
+		}
+		bad.Inc()
+		rare.Warn("jwks", "cannot fetch the keys of the login service; the old keys stay in use. Check --auth-jwks-url", "err", err)
+	})
+}
+
+// Findings returns what gamed check has to say about the secrets.
+func (s *Set) Findings() []admin.Finding {
+	if s.tokens == nil || s.tokens.ServiceError() == nil {
+		return nil
+	}
+	return []admin.Finding{{Level: admin.Warning, Text: "cannot fetch the keys of the login service",
+		Todo: "Check --auth-jwks-url and the service; the node's log has the error. Tokens with a new key are refused meanwhile."}}
 }
 
 func (s *Set) loadPlayers(cfg *config.Config) (err error) {
@@ -214,8 +259,13 @@ func (s *Set) reload(all bool) error {
 	return errors.Join(errs...)
 }
 
-// Watch reads changed files until ctx ends.
+// Watch reads changed files and the keys of the login service until ctx ends.
 func (s *Set) Watch(ctx context.Context) {
+	if s.keysURL != "" {
+		var following sync.WaitGroup
+		defer following.Wait()
+		following.Go(func() { s.followService(ctx) })
+	}
 	if len(s.files) == 0 {
 		return
 	}

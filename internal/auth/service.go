@@ -1,0 +1,161 @@
+package auth
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"gamed/protocol"
+)
+
+// When the keys of a login service are fetched. A pause and a fetch together must fit into the 5 s of a HELLO.
+const (
+	fetchEvery   = time.Minute     // so that a key which the service has withdrawn stops working
+	fetchRetry   = 5 * time.Second // after a failure
+	fetchPause   = time.Second     // between two fetches, because anybody can send tokens with unknown keys
+	fetchTimeout = 3 * time.Second
+)
+
+// service has the keys of a login service.
+type service struct {
+	last   atomic.Pointer[fetched] // nil before the first fetch has ended
+	wanted chan struct{}           // asks for a fetch
+
+	mu      sync.Mutex // guards waiting
+	waiting []func()
+}
+
+// fetched is the outcome of a fetch. After an error it has the keys from before.
+type fetched struct {
+	keys []*Key
+	err  error
+}
+
+func (s *service) present() []*Key {
+	if last := s.last.Load(); last != nil {
+		return last.keys
+	}
+	return nil
+}
+
+func (s *service) isFresh() bool {
+	last := s.last.Load()
+	return last != nil && last.err == nil
+}
+
+// KeyUnknown is the error for a token that no known key has signed. The login service may have rotated its keys.
+type KeyUnknown struct {
+	service       *service
+	isUnavailable bool
+}
+
+func (e *KeyUnknown) Error() string {
+	if e.isUnavailable {
+		return "the keys of the login service cannot be fetched now"
+	}
+	return errBad.Error()
+}
+
+func (e *KeyUnknown) code() protocol.Code {
+	if e.isUnavailable {
+		return protocol.CodeUnavailable
+	}
+	return protocol.CodeBadToken
+}
+
+// Await asks for the newest keys and returns at once. It calls decided when a fetch has ended that began after this call.
+func (e *KeyUnknown) Await(decided func()) {
+	s := e.service
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.waiting = append(s.waiting, decided)
+	select {
+	case s.wanted <- struct{}{}:
+	default: // a fetch has been asked for already
+	}
+}
+
+// Follow fetches the keys of the login service until ctx ends: at once, every minute, and for tokens with an unknown key. It calls report
+// with the result of each fetch. After an error the old keys stay in use.
+func (r *Keyring) Follow(ctx context.Context, report func(error)) {
+	s := &r.service
+	client := &http.Client{Timeout: fetchTimeout, CheckRedirect: keepScheme}
+	defer client.CloseIdleConnections()
+	for {
+		s.mu.Lock()
+		waiting := s.waiting
+		s.waiting = nil
+		s.mu.Unlock()
+		next := fetchEvery
+		keys, err := fetchKeys(ctx, client, r.trust.KeysURL)
+		if ctx.Err() != nil {
+			return
+		}
+		if err != nil {
+			keys, next = s.present(), fetchRetry
+		}
+		s.last.Store(&fetched{keys: keys, err: err})
+		report(err)
+		for _, decided := range waiting {
+			decided()
+		}
+		if !pause(ctx, fetchPause, nil) || !pause(ctx, next-fetchPause, s.wanted) {
+			return
+		}
+	}
+}
+
+// ServiceError returns why the last fetch of the login service's keys failed, or nil.
+func (r *Keyring) ServiceError() error {
+	if last := r.service.last.Load(); last != nil {
+		return last.err
+	}
+	return nil
+}
+
+// pause waits for a time, or until early has a value. It returns false when ctx has ended.
+func pause(ctx context.Context, d time.Duration, early <-chan struct{}) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-early:
+	case <-time.After(d):
+	}
+	return true
+}
+
+// keepScheme follows a few redirects, but none from https to http.
+func keepScheme(next *http.Request, before []*http.Request) error {
+	if len(before) > 3 || before[0].URL.Scheme == "https" && next.URL.Scheme != "https" {
+		return errors.New("too many redirects, or one to http")
+	}
+	return nil
+}
+
+// fetchKeys fetches a JSON Web Key Set. It leaves out keys with a secret, because everybody can read them there.
+func fetchKeys(ctx context.Context, client *http.Client, url string) ([]*Key, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := client.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer answer.Body.Close()
+	if answer.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("the login service answers with status %d", answer.StatusCode)
+	}
+	text, err := io.ReadAll(io.LimitReader(answer.Body, maxFile+1))
+	if err != nil {
+		return nil, err
+	}
+	keys, err := ParseKeys(text)
+	return slices.DeleteFunc(keys, (*Key).Signs), err
+}

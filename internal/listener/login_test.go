@@ -1,0 +1,79 @@
+package listener
+
+import (
+	"errors"
+	"sync/atomic"
+	"testing"
+
+	"gamed/protocol"
+)
+
+// undecided is a token whose key the test has not fetched yet.
+type undecided struct {
+	error
+	waiting chan func()
+}
+
+func (u undecided) Await(decided func()) { u.waiting <- decided }
+
+func TestAHelloWaitsForNewKeys(t *testing.T) {
+	var hasKey atomic.Bool
+	h, waiting := newEcho(), make(chan func(), 1)
+	s := start(t, h, func(o *Options) {
+		o.Authenticate = func(string) (Identity, protocol.Code, error) {
+			if hasKey.Load() {
+				return Identity{Player: "ann"}, "", nil
+			}
+			return Identity{}, protocol.CodeBadToken, undecided{errors.New("no such key"), waiting}
+		}
+	})
+	login := func(more ...byte) (*peer, func()) {
+		p := dial(t, s)
+		p.send(append(protocol.AppendHello(nil, protocol.Hello{V: 1, Token: "t", HasToken: true}), more...))
+		await(t, "the HELLO waits", func() bool { return len(waiting) == 1 })
+		return p, <-waiting
+	}
+	forged, decided := login(call(1, "x")...)
+	decided()
+	forged.expectGoaway(protocol.CodeBadToken)
+
+	impatient, decided := login(protocol.AppendBye(nil)...)
+	impatient.expectEnd()
+	decided()
+
+	good, decided := login(call(1, "before")...)
+	hasKey.Store(true)
+	decided()
+	good.send(call(2, "after"))
+	if w, ok := protocol.ParseWelcome(good.frame()); !ok || w.Player != "ann" {
+		t.Fatalf("%+v", w)
+	}
+	good.expectReply(1, "before")
+	good.expectReply(2, "after")
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.hellos) != 1 || h.ends+h.byes != 0 {
+		t.Errorf("the handler heard of clients without a good token: %d hellos, %d ends, %d byes", len(h.hellos), h.ends, h.byes)
+	}
+}
+
+// A well-formed payload that the server does not take fails its call, and the connection goes on.
+func TestAValueEndsNoConnection(t *testing.T) {
+	s := start(t, newEcho(), nil)
+	binary := dial(t, s)
+	binary.hello("ann")
+	for _, payload := range [][]byte{{0xd6, 0xff, 0, 0, 0, 0}, {0xc7, 2, protocol.ExtJSON, '[', ']'}, {0x81, 0xa1, 'k', 0xd4, 1, 0}} {
+		binary.send(protocol.AppendCall(nil, 1, "echo:", "e", payload))
+		if r, _ := protocol.ParseReply(binary.frame()); r.Status != protocol.CodeInvalid {
+			t.Errorf("% x: %+v", payload, r)
+		}
+	}
+	web := browse(t, s)
+	web.webHello()
+	for _, payload := range []string{`{"gold":20000000000000000000}`, `-9223372036854775809`, `[1e999]`} {
+		web.send(webFrame(webText, `[3,0,"echo:","e",`+payload+`]`), webFrame(webText, `[3,1,"echo:","e",`+payload+`]`))
+		if got := web.message(webText); got[:14] != `[4,1,"invalid"` {
+			t.Errorf("%s: %s", payload, got)
+		}
+	}
+}

@@ -1,0 +1,86 @@
+package node
+
+import (
+	"cmp"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"net/netip"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/clients/js"
+	"gamed/internal/config"
+	"gamed/internal/entity/part"
+	"gamed/internal/listener"
+)
+
+// listen opens the player port.
+func (n *Node) listen(words []part.Word, reg prometheus.Registerer) (*listener.Server, error) {
+	cfg := n.opt.Config
+	o := listener.DefaultOptions()
+	o.Addr, o.Rate, o.Burst, o.Heartbeat = cfg.Listen, cfg.RateLimit, 2*cfg.RateLimit, cfg.Heartbeat
+	o.PerAddrConns, o.PerAddrRate = cmp.Or(cfg.AddressConns, listener.NoLimit), cmp.Or(cfg.AddressRate, listener.NoLimit)
+	o.Words, o.Logger, o.Registerer, o.Addrs = words, n.log, reg, n.otherPlayersAddrs
+	o.TLS, o.Authenticate = n.secrets.PlayersTLS(), n.secrets.Authenticate()
+	o.WebOrigins = cfg.WebOrigins
+	o.TLSOnly, o.Pressure = o.TLS != nil && !cfg.Insecure, n.memory.Pressure
+	for _, network := range cfg.ProxyNetworks {
+		if p, err := netip.ParsePrefix(network); err == nil { // package config has checked it
+			o.ProxyNetworks = append(o.ProxyNetworks, p.Masked())
+		}
+	}
+	o.AnyName, o.GuestRate = cfg.Auth == "none" && cfg.Guests, cmp.Or(cfg.GuestRate, listener.NoLimit)
+	if cfg.Guests {
+		o.NewGuest = n.secrets.NewGuest
+	}
+	o.Ready = func() bool {
+		isReady, _ := n.Ready()
+		return isReady
+	}
+	o.Routes = http.NewServeMux()
+	MountPages(o.Routes, n.opt.Games)
+	if err := mountRoutes(o.Routes, n.opt.Routes); err != nil {
+		return nil, err
+	}
+	return listener.New(o, sockets{n})
+}
+
+// mountRoutes adds the routes of a server's author. http.ServeMux reports a wrong or conflicting pattern only by a panic.
+func mountRoutes(mux *http.ServeMux, routes map[string]http.Handler) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("HTTP route: %v", cause)
+		}
+	}()
+	for pattern, handler := range routes {
+		mux.Handle(pattern, handler)
+	}
+	return nil
+}
+
+// MountPages serves the JavaScript client, and the page of each game that has one. It returns the pages' paths, such as "duel/". The pages
+// also need /config.json with the nodes' addresses.
+func MountPages(mux *http.ServeMux, games []part.Game) (paths []string) {
+	mux.HandleFunc("GET /gamed.js", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/javascript; charset=utf-8")
+		w.Header().Set("Access-Control-Allow-Origin", "*") // browsers ask before a page of another origin imports a module
+		_, _ = w.Write(js.Client)
+	})
+	for _, g := range games {
+		if g.Page != nil {
+			files, _ := fs.Sub(g.Page, "page") // fails only for a malformed name
+			mux.Handle("GET /"+g.Name+"/", http.StripPrefix("/"+g.Name, http.FileServerFS(files)))
+			paths = append(paths, g.Name+"/")
+		}
+	}
+	return paths
+}
+
+// playersAddr returns the address that other nodes tell their players; "": none.
+func (n *Node) playersAddr() string {
+	if n.opt.Config.AdvertisePlayers == config.Off {
+		return ""
+	}
+	return cmp.Or(n.opt.Config.AdvertisePlayers, n.listener.Addr().String())
+}

@@ -1,0 +1,180 @@
+package node
+
+import (
+	"bufio"
+	"crypto"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"gamed/internal/auth"
+	"gamed/internal/config"
+	"gamed/internal/listener"
+	"gamed/protocol"
+)
+
+// loginWith says HELLO with a token and returns the server's first line.
+func loginWith(t *testing.T, n *running, token string) string {
+	t.Helper()
+	c, err := net.Dial("tcp", n.Addrs().Players)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	_ = c.SetDeadline(time.Now().Add(15 * time.Second))
+	_, _ = fmt.Fprintf(c, "[1,{\"v\":1,\"token\":%q}]\n", token)
+	line, _ := bufio.NewReader(c).ReadString('\n')
+	return line
+}
+
+func wantLogin(t *testing.T, n *running, token, want string) {
+	t.Helper()
+	if got := loginWith(t, n, token); !strings.Contains(got, want) {
+		t.Fatalf("got %s, want %s", got, want)
+	}
+}
+
+// serviceKey returns the key set of a login service with one new key, and an RS256 token of that key.
+func serviceKey(t *testing.T, kid string) (keySet, token string) {
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	if err != nil {
+		t.Fatal(err)
+	}
+	encode := base64.RawURLEncoding.EncodeToString
+	signed := encode(fmt.Appendf(nil, `{"alg":"RS256","kid":%q}`, kid)) + "." +
+		encode(fmt.Appendf(nil, `{"sub":"auth0|123","iss":"login","aud":"app","exp":%d}`, time.Now().Add(time.Hour).Unix()))
+	sum := sha256.Sum256([]byte(signed))
+	signature, err := rsa.SignPKCS1v15(nil, key, crypto.SHA256, sum[:])
+	if err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprintf(`{"keys":[{"kty":"RSA","kid":%q,"e":"AQAB","n":%q}]}`, kid, encode(key.N.Bytes())), signed + "." + encode(signature)
+}
+
+func TestALoginServiceRotatesItsKey(t *testing.T) {
+	t.Parallel()
+	var published atomic.Value
+	var fetches atomic.Int64
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fetches.Add(1)
+		_, _ = io.WriteString(w, published.Load().(string))
+	}))
+	defer service.Close()
+	oldKeys, oldToken := serviceKey(t, "old")
+	newKeys, newToken := serviceKey(t, "new")
+	published.Store(oldKeys)
+	began := time.Now()
+	n := startCluster(t, 1, func(c *config.Config) {
+		c.Auth, c.AuthJWKSURL, c.AuthIssuer, c.AuthAudience = "jwt", service.URL, "login", "app"
+	})[0]
+	welcome := `[2,{"player":"` + auth.PlayerOf("auth0|123")
+	wantLogin(t, n, oldToken, welcome)
+	published.Store(newKeys)
+	wantLogin(t, n, newToken, welcome) // at the first attempt
+	wantLogin(t, n, oldToken, `"bad_token"`)
+
+	published.Store("the service is down")
+	wantLogin(t, n, oldToken, `"unavailable"`)
+	wantLogin(t, n, newToken, welcome)
+	if len(n.secrets.Findings()) != 1 {
+		t.Error("gamed check does not say that the service is down")
+	}
+	if most := 1 + int64(time.Since(began).Seconds()); fetches.Load() > most {
+		t.Errorf("%d fetches, want at most one a second", fetches.Load())
+	}
+}
+
+// fetch makes an HTTP request to the player port.
+func fetch(t *testing.T, n *running, method, path string) (status int, body []byte) {
+	t.Helper()
+	request, _ := http.NewRequestWithContext(t.Context(), method, "http://"+n.Addrs().Players+path, nil)
+	answer, err := http.DefaultClient.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer answer.Body.Close()
+	body, _ = io.ReadAll(answer.Body)
+	return answer.StatusCode, body
+}
+
+func TestEveryNodeAcceptsAGuest(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "keys.json")
+	key, _ := auth.NewKey(auth.EdDSA, "")
+	if err := auth.WriteKeys(file, []*auth.Key{key}); err != nil {
+		t.Fatal(err)
+	}
+	for mode, keyFile := range map[string]string{"none": "", "jwt": file} {
+		t.Run(mode, func(t *testing.T) {
+			nodes := startCluster(t, 2, func(c *config.Config) { c.Guests, c.Auth, c.AuthKeyFile = true, mode, keyFile })
+			var guest listener.Guest
+			if _, body := fetch(t, nodes[0], "POST", "/guest"); json.Unmarshal(body, &guest) != nil {
+				t.Fatalf("%s", body)
+			}
+			wantLogin(t, nodes[1], guest.Token, `[2,{"player":"`+guest.Player+`"`)
+			wantLogin(t, nodes[1], guest.Token+"x", `"bad_token"`)
+			if mode == "none" {
+				rawDial(t, nodes[1], protocol.Hello{Name: "ann"})
+			}
+		})
+	}
+}
+
+func TestPagesAndAdvertisedAddresses(t *testing.T) {
+	t.Parallel()
+	nodes := startCluster(t, 3, func(c *config.Config) {
+		c.AdvertisePlayers = map[string]string{"n2": config.Off, "n3": "wss://play.example.com/game"}[c.Node]
+	})
+	if addrs := nodes[0].otherPlayersAddrs(); len(addrs) != 1 || addrs[0] != "wss://play.example.com/game" {
+		t.Errorf("players are told %q", addrs)
+	}
+	for _, path := range []string{"/healthz", "/gamed.js", "/duel/", "/config.json"} {
+		eventually(t, 10*time.Second, path, func() bool {
+			status, body := fetch(t, nodes[0], "GET", path)
+			return status == http.StatusOK && len(body) > 0
+		})
+	}
+}
+
+// Joins that come in one write obey the limit of topics, and a resume finds every topic whose join was answered ok.
+func TestJoinsInOneWrite(t *testing.T) {
+	t.Parallel()
+	n := startCluster(t, 1, nil)[0]
+	ann := rawDial(t, n, protocol.Hello{Name: "ann"})
+	answers := map[protocol.Code]int{}
+	for first := uint64(1); first < 150; first += 50 {
+		var batch []byte
+		for ref := first; ref < first+50; ref++ {
+			batch = protocol.AppendCall(batch, ref, fmt.Sprint("chat:r", ref), "join", nil)
+		}
+		ann.write(batch)
+		for range 50 {
+			reply, _ := protocol.ParseReply(ann.until(protocol.KindReply))
+			answers[reply.Status]++
+		}
+	}
+	if answers[protocol.CodeOK] != 128 || answers[protocol.CodeForbidden] != 22 {
+		t.Fatal(answers)
+	}
+	ann.write(protocol.AppendCall(protocol.AppendCall(nil, 200, "chat:r1", "leave", nil), 201, "chat:other", "join", nil))
+	for range 2 { // as one by one: the room that was left counts for another 10 s
+		if reply, _ := protocol.ParseReply(ann.until(protocol.KindReply)); reply.Ref == 201 && reply.Status != protocol.CodeBusy {
+			t.Errorf("a join right after a leave: %s", reply.Status)
+		}
+	}
+	if w := rawDial(t, n, protocol.Hello{Name: "ann", Session: ann.welcome.Session}).welcome; len(w.Missed) != 1+127 {
+		t.Errorf("%d topics after a resume", len(w.Missed)-1)
+	}
+}

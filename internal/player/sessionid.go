@@ -1,0 +1,76 @@
+package player
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"encoding/hex"
+
+	"github.com/cespare/xxhash/v2"
+
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+	"gamed/protocol"
+)
+
+// A session's id is 16 bytes in hex: 8 random bytes, the time of the login (6 bytes, in milliseconds), and a checksum with the player's key.
+//
+// The time tells which of two sessions is the later one, although the player remembers only its present session. The checksum tells an
+// id of this player from any other text.
+const (
+	loginShift  = 16
+	sessionSize = 16
+)
+
+func newSessionID(key string, login uint64) string {
+	var id [sessionSize]byte
+	_, _ = rand.Read(id[:8]) // never fails
+	binary.BigEndian.PutUint64(id[8:], sealLogin(key, id[:8], login))
+	return hex.EncodeToString(id[:])
+}
+
+func sealLogin(key string, random []byte, login uint64) uint64 {
+	sum := xxhash.Sum64(binary.BigEndian.AppendUint64(append([]byte(key), random...), login))
+	return login<<loginShift | sum>>(64-loginShift)
+}
+
+// loginOf returns the time of the login that a session goes back to. ok is false if id is no session of this player.
+func loginOf(key, id string) (login uint64, ok bool) {
+	b, err := hex.DecodeString(id)
+	if err != nil || len(b) != sessionSize {
+		return 0, false
+	}
+	sealed := binary.BigEndian.Uint64(b[8:])
+	login = sealed >> loginShift
+	return login, sealed == sealLogin(key, b[:8], login)
+}
+
+// nextSessionID returns the id of the session that a HELLO begins. named is the session that the HELLO asked for.
+//
+// A resume that comes too late is no new login, so the new session keeps the old time. If its WELCOME is lost, the client names the old
+// session again, and must not be told that it was replaced.
+func (p *Entity) nextSessionID(w *shard.Worker, named string) string {
+	if login, ok := loginOf(p.key, named); ok {
+		return newSessionID(p.key, login)
+	}
+	login := uint64(p.d.Clock.Of(w.Now()).UnixMilli())
+	if p.s != nil { // the clock of the last owner may have been ahead
+		last, _ := loginOf(p.key, p.s.id)
+		login = max(login, last+1)
+	}
+	return newSessionID(p.key, login)
+}
+
+// refusesReplaced refuses a HELLO that names a session which a later login has replaced. Example: Ann's laptop sleeps, and she logs in on
+// her phone. When the laptop wakes up, its library reconnects by itself. That must not end the session of the phone.
+func (p *Entity) refusesReplaced(e *envelope.Envelope) bool {
+	if p.s == nil {
+		return false
+	}
+	named, ok := loginOf(p.key, e.Session)
+	if present, _ := loginOf(p.key, p.s.id); !ok || named >= present {
+		return false
+	}
+	goaway := protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player has logged in again since this session began", RetryMS: -1}
+	p.sendTo(p.gateway(e), e.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))
+	return true
+}
