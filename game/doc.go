@@ -92,15 +92,6 @@
 //		}
 //	}
 //
-// # When the network splits
-//
-// Both sides of a split may continue, so a player or a room may change on both. After the split only one of the two states stays. The
-// server then executes the commands of the other side again on that state, if [Game.Repeatable] lists them. "Add 5" can be repeated, "set
-// it to 5" cannot. All other commands go to the conflict log, where an operator finds them.
-//
-// A repeated command may send a message with Deliver a second time. The server recognizes that message by its command and executes it
-// only once. A timer is not a command, so its handler must name the cause itself, with [Context.DeliverFor].
-//
 // # Who is online
 //
 //   - [Context.Find] asks whether a player is connected.

@@ -92,9 +92,6 @@ func (a *actor) Age() time.Duration { return a.c.Age() }
 // again; see [Context.Command].
 func (a *actor) Command() string { return a.c.Command() }
 
-// Repeated reports whether this is a client's command that the other side of a split executed before.
-func (a *actor) Repeated() bool { return a.c.Message != nil && a.c.Message.Repeated }
-
 // Deliver sends a message that another part executes exactly once, even if nodes crash. Use it for everything that must not be lost or
 // doubled, such as money. The receiver needs a handler made by [Receive]. With [Delivered] this part learns the outcome. See
 // [Context.Deliver] for the limits.

@@ -172,7 +172,6 @@ var bank = game.Game{
 		game.Receive("credit", (*account).credit),
 		game.Delivered("credit", (*account).credited),
 	),
-	Repeatable: []string{"transfer", "credit"},
 }
 
 type table struct{ Speed string }

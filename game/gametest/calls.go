@@ -61,13 +61,13 @@ func (w *World) Deliver(from, to game.Address, event string, payload any) protoc
 		if len(e.Payload) > 0 {
 			w.catch[answerTo(e)] = func(a *envelope.Envelope) {
 				post.Answered(&change, w.Now(), key, a, out, func(_, _ string, d *game.Delivery) bool { code = d.Code; return true })
-				post.Flush(&change, w.Now(), key, false, out)
+				post.Flush(&change, w.Now(), key, out)
 			}
 		}
 		w.handle(*e)
 	}
 	post.Add(&change, w.Now(), key, from.Topic, &game.Effect{Address: to, Event: event, Payload: w.encode(payload)})
-	post.Flush(&change, w.Now(), key, false, out)
+	post.Flush(&change, w.Now(), key, out)
 	w.settle()
 	return code
 }

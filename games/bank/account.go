@@ -2,7 +2,6 @@ package bank
 
 import (
 	"fmt"
-	"slices"
 
 	"gamed/game"
 	"gamed/protocol"
@@ -33,8 +32,8 @@ var (
 )
 
 // apply executes an operation. If an operation with the same id was executed before, it returns the first balance and changes nothing. A
-// refused operation changes nothing either. old says that the operation comes from the other side of a split.
-func (a *account) apply(op operation, old bool) (balance int64, repeated bool, err error) {
+// refused operation changes nothing either.
+func (a *account) apply(op operation) (balance int64, repeated bool, err error) {
 	if op.ID != "" {
 		for _, d := range a.Done {
 			if d.ID != op.ID {
@@ -63,11 +62,7 @@ func (a *account) apply(op operation, old bool) (balance int64, repeated bool, e
 		if len(a.Done) >= kept {
 			a.Done = append(a.Done[:0], a.Done[len(a.Done)-kept+1:]...)
 		}
-		at := len(a.Done)
-		if old { // thousands may come at once. They must not push out the newest ids, which the client may still send again
-			at = max(at-kept/2, 0)
-		}
-		a.Done = slices.Insert(a.Done, at, op)
+		a.Done = append(a.Done, op)
 	}
 	return a.Balance, false, nil
 }

@@ -16,9 +16,6 @@
 // receiver refuses, and the sender's part puts the amount back.
 //
 // The game has no room part, so a million accounts work in parallel.
-//
-// After a split of the network the server executes the commands of one side again on the account of the other side. This is safe for all
-// commands, because they depend on nothing but the account. If a withdrawal is refused this time, it goes to the conflict log.
 package bank
 
 import (
@@ -55,7 +52,6 @@ func Game() game.Game {
 			game.OnAsk("exists", account.exists),
 			game.OnAnswer("exists", (*account).checked),
 		),
-		Repeatable: []string{"deposit", "withdraw", "transfer", "credit", "opened"},
 		Words: []game.Word{
 			{Name: "deposit", Usage: "<amount>", Help: "add to your account", Topic: Topic, Event: "deposit", Parse: parseAmount},
 			{Name: "withdraw", Usage: "<amount>", Help: "take from your account", Topic: Topic, Event: "withdraw", Parse: parseAmount},
@@ -126,7 +122,7 @@ func (a account) balance(*game.PlayerContext, game.None) (answer, error) {
 
 // operate executes a command of the account's owner, once per id.
 func (a *account) operate(c *game.PlayerContext, op operation) (answer, error) {
-	now, repeated, err := a.apply(op, c.Repeated())
+	now, repeated, err := a.apply(op)
 	if err != nil {
 		return answer{now}, err
 	}

@@ -2,7 +2,6 @@ package bank
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -244,19 +243,4 @@ func TestWords(t *testing.T) {
 	}
 	wantBalance(t, ann, 4)
 	wantBalance(t, w.Player("bob"), 3)
-}
-
-func TestTheCommandsOfALongSplitPushOutNoNewID(t *testing.T) {
-	var a account
-	deposit := func(id string, old bool) bool {
-		_, known, _ := a.apply(operation{Kind: "deposit", Amount: 1, ID: id}, old)
-		return known
-	}
-	deposit("new", false)
-	for i := range 1000 {
-		deposit(strconv.Itoa(i), true)
-	}
-	if !deposit("new", false) || !deposit("999", false) {
-		t.Error("the last id of one side was forgotten")
-	}
 }

@@ -36,10 +36,9 @@ const (
 // Game returns the game chat for the server.
 func Game() game.Game {
 	return game.Game{
-		Name:       "chat",
-		HasTopic:   func(id string) bool { return id != "" },
-		Room:       func(string) game.Room { return &room{} },
-		Repeatable: []string{"join", "leave"},
+		Name:     "chat",
+		HasTopic: func(id string) bool { return id != "" },
+		Room:     func(string) game.Room { return &room{} },
 		Words: []game.Word{
 			{Name: "say", Usage: "<text>", Help: "say something in the room joined last", Event: "say", Parse: parseSay},
 			{Name: "who", Help: "who is in the room joined last", Event: "who"},

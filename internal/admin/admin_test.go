@@ -88,12 +88,6 @@ func (f *fake) note(what, id string) error {
 	f.done = append(f.done, what+" "+id)
 	return nil
 }
-func (f *fake) Conflicts(_ context.Context, cursor string, limit int) (ConflictsPage, error) {
-	if cursor != "" {
-		return ConflictsPage{}, nil
-	}
-	return ConflictsPage{Conflicts: []Conflict{{ID: "1-a", Key: "player/ann", Node: "a", Ref: uint64(limit), Event: "withdraw", Sent: []string{"player/bob credit"}}}, Cursor: "x.1-a"}, nil
-}
 func (f *fake) Forget(_ context.Context, node string) error { return f.note("forget", node) }
 func (f *fake) Drain(_ context.Context, node string) error  { return f.note("drain", node) }
 func (f *fake) Kick(_ context.Context, p string) error      { return f.note("kick", p) }
@@ -196,9 +190,6 @@ func TestResourcesAreAsDocumented(t *testing.T) {
 		{"POST", "/api/v1/nodes/a/drain", 202, `{"action":"drain","target":"a"}`},
 		{"POST", "/api/v1/nodes/b/forget", 200, `{"action":"forget","target":"b"}`},
 		{"POST", "/api/v1/nodes/nobody/forget", 404, `{"error":"forget nobody: not found","hint":"check the name"}`},
-		{"GET", "/api/v1/conflicts?limit=5", 200, `{"conflicts":[{"id":"1-a","time":"0001-01-01T00:00:00Z","node":"a","key":"player/ann","from":"","session":"","ref":5,"topic":"","event":"withdraw","payload":"","first":"","now":"","sent":["player/bob credit"]}],"dropped":0,"cursor":"x.1-a"}`},
-		{"GET", "/api/v1/conflicts?cursor=x", 200, `{"conflicts":[],"dropped":0,"cursor":""}`},
-		{"GET", "/api/v1/conflicts?limit=x", 400, ""},
 		{"POST", "/api/v1/nodes/nobody/drain", 404, `{"error":"drain nobody: not found","hint":"check the name"}`},
 		{"POST", "/api/v1/players/ann/kick", 200, `{"action":"kick","target":"ann"}`},
 		{"POST", "/api/v1/rooms/chat:lobby/close", 200, `{"action":"close","target":"chat:lobby"}`},

@@ -38,7 +38,6 @@ func (s *Server) routes() http.Handler {
 	mux.HandleFunc("GET /api/v1/players/{id}", s.read(func(ctx context.Context, r *http.Request) (any, error) {
 		return s.opt.Source.Player(ctx, r.PathValue("id"))
 	}))
-	mux.HandleFunc("GET /api/v1/conflicts", s.read(s.conflicts))
 	mux.HandleFunc("GET /api/v1/supervision", s.read(func(ctx context.Context, _ *http.Request) (any, error) {
 		return s.opt.Source.Supervision(ctx), nil
 	}))
@@ -58,7 +57,7 @@ func (s *Server) routes() http.Handler {
 	mux.HandleFunc("POST /api/v1/players/{id}/kick", s.change("kick", http.StatusOK, s.opt.Source.Kick))
 	mux.HandleFunc("POST /api/v1/rooms/{id}/close", s.change("close", http.StatusOK, s.opt.Source.CloseRoom))
 	mux.HandleFunc("/api/", func(w http.ResponseWriter, r *http.Request) {
-		fail(w, http.StatusNotFound, "no such resource, or not with "+r.Method+": "+r.URL.Path, "resources are under /api/v1: members, table, locate, players, conflicts, supervision, deadletters, events, stats, limits, verdict, history")
+		fail(w, http.StatusNotFound, "no such resource, or not with "+r.Method+": "+r.URL.Path, "resources are under /api/v1: members, table, locate, players, supervision, deadletters, events, stats, limits, verdict, history")
 	})
 	return s.guard(mux)
 }

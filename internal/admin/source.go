@@ -22,8 +22,6 @@ type Source interface {
 	// Players returns at most limit rows after cursor. "" starts at the first player.
 	Players(ctx context.Context, cursor string, limit int) (PlayersPage, error)
 	Player(ctx context.Context, id string) (Player, error)
-	// Conflicts returns at most limit rows that are older than cursor. "" starts at the newest.
-	Conflicts(ctx context.Context, cursor string, limit int) (ConflictsPage, error)
 	// Supervision asks all nodes. If a node does not answer, its Error is set.
 	Supervision(ctx context.Context) Supervision
 	// DeadLetters returns at most limit letters of a node, or of all nodes if node is "".

@@ -180,7 +180,7 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
 	group(root, "serve", serve, newConfig(e), newToken(e), newCerts(e), newStore(e), newVersion(e))
 	group(root, "play", newDemo(e), newPlay(e), newShow(e), newIngest(e))
 	group(root, "write", newNew(e), newDev(e))
-	group(root, "look", newMembers(e), newTable(e), newLocate(e), newPlayers(e), newPlayer(e), newEvents(e), newConflicts(e), newSupervision(e), newDeadLetters(e), newTop(e), newCheck(e), newHealth(e), newDebug(e))
+	group(root, "look", newMembers(e), newTable(e), newLocate(e), newPlayers(e), newPlayer(e), newEvents(e), newSupervision(e), newDeadLetters(e), newTop(e), newCheck(e), newHealth(e), newDebug(e))
 	group(root, "act", newDrain(e), newForget(e), newKick(e), newClose(e))
 	return root
 }

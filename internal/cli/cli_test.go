@@ -308,11 +308,6 @@ func (s *source) Forget(_ context.Context, node string) error {
 	s.done = append(s.done, "forget "+node)
 	return nil
 }
-func (s *source) Conflicts(_ context.Context, cursor string, _ int) (admin.ConflictsPage, error) {
-	return admin.ConflictsPage{Conflicts: []admin.Conflict{{ID: "3-a", Key: "player/ann", Node: "a", Session: "0123ab", Ref: 7, Event: "withdraw", Payload: `{"amount":8}`,
-		First: `ok {"balance":2}`, Now: "invalid amount:\tthe account holds 2", Sent: []string{"player/bob credit", "player/cat credit"}}},
-		Dropped: 2, Cursor: "f.3-a", Errors: []string{"c: silent"}}, nil
-}
 func (s *source) Kick(_ context.Context, player string) error {
 	s.done = append(s.done, "kick "+player)
 	return nil
@@ -360,9 +355,6 @@ func TestLookAtACluster(t *testing.T) {
 		{"players --all", 0, []string{"bob     b      (away)"}},
 		{"player ann", 0, []string{"chat:lobby"}},
 		{"player bob", 1, []string{"not found"}},
-		{"conflicts", 0, []string{"player/ann  0123ab   7    withdraw  {\"amount\":8}  ok {\"balance\":2}  invalid amount: the account holds 2  player/bob credit; player/cat credit", "2 older ones", "incomplete: c: silent", "more: gamed conflicts --cursor f.3-a"}},
-		{"conflicts -o json", 0, []string{`{"conflicts":[{"id":"3-a",`}},
-		{"conflicts 3-a", 2, []string{"unknown command"}},
 		{"supervision", 1, []string{"worker 0    blocked      3         7        1         player/ann (call bad: block) for 12.5s", "player/bob  quarantined", "for another 2s", "does not answer: silent"}},
 		{"supervision -o json", 1, []string{`{"nodes":[{"node":"a",`}},
 		{"deadletters", 0, []string{"bad: panic", "for 4s", "3 in all", "incomplete: c: silent"}},

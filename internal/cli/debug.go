@@ -65,7 +65,7 @@ func (a *api) collect() (files map[string][]byte, missing []string, err error) {
 	if err := a.get("/api/v1/members", &members); err != nil {
 		return nil, nil, err
 	}
-	for _, what := range []string{"members", "verdict", "table", "stats", "history", "limits", "supervision", "deadletters", "conflicts"} {
+	for _, what := range []string{"members", "verdict", "table", "stats", "history", "limits", "supervision", "deadletters"} {
 		var v json.RawMessage
 		if err := a.get("/api/v1/"+what, &v); err != nil {
 			missing = append(missing, what+": "+err.Error())

@@ -16,11 +16,10 @@ import (
 
 // picture describes the demo's cluster at one moment. The difference between two pictures shows what a command has done.
 type picture struct {
-	owner     []string          // owner of each partition; "" if no running node owns it
-	bots      map[string]string // for each bot, the node that owns its session
-	up        map[string]string // for each bot, the node that it is connected to
-	lost      uint64            // sessions that have been lost so far
-	conflicts int               // rows in the conflict logs of all running nodes so far
+	owner []string          // owner of each partition; "" if no running node owns it
+	bots  map[string]string // for each bot, the node that owns its session
+	up    map[string]string // for each bot, the node that it is connected to
+	lost  uint64            // sessions that have been lost so far
 }
 
 // picture describes the cluster by the table of the first of these nodes.
@@ -35,10 +34,6 @@ func (d *demo) picture(ctx context.Context, by []*demoNode) picture {
 		}
 		p.up[b.name] = b.where()
 		p.lost += b.lost.Load()
-	}
-	for _, n := range by {
-		counts := counters(ctx, n.addrs.Admin, "gamed_conflicts_total")
-		p.conflicts += counts[0]
 	}
 	return p
 }

@@ -93,7 +93,6 @@ func TestDemoSplitsAndHeals(t *testing.T) {
 	say(t, in, "heal")
 	await(t, "who is away", tm.has("every partition had a copy, no running node was missing after"))
 	await(t, "one table", tm.has("one table was in force on all, one owner for each partition after"))
-	await(t, "what both sides did", tm.has(" commands in the conflict log after"))
 	await(t, "the outcome", tm.has("in all: "))
 	say(t, in, "quit")
 	if c := <-code; c != exitOK {

@@ -269,12 +269,6 @@ func (d *demo) heal(ctx context.Context) {
 	d.sayMissing()
 	_, ok = d.await(ctx, settleTimeout, d.botsBack)
 	d.tell("all bots were connected", time.Since(start), ok)
-	_, ok = d.await(ctx, settleTimeout, func() bool {
-		return !slices.ContainsFunc(d.running(), func(n *demoNode) bool { return n.server.View().Merging })
-	})
-	after := d.picture(ctx, d.running())
-	d.tell(fmt.Sprintf("%d partitions have what both sides did, but for %d commands in the conflict log", twice,
-		after.conflicts-before.conflicts), time.Since(start), ok)
 	d.outcome(ctx, before)
 }
 

@@ -92,3 +92,10 @@ func printProgress(e *env, o *output, p progress) error {
 	_, err := fmt.Fprintln(e.stdout, text)
 	return err
 }
+
+func newForget(e *env) *cobra.Command {
+	return change(e, "forget NODE", "Give up a node that is missing", `The cluster stops waiting for the node. A partition that only forgotten nodes had begins empty; what was in it is lost.
+Make sure first that the node is switched off. If it only was cut off or paused, and comes back, acknowledged commands
+can be lost. A node that can be reached cannot be forgotten: drain and stop it.`,
+		func(id string) string { return "/api/v1/nodes/" + url.PathEscape(id) + "/forget" })
+}

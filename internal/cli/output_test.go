@@ -48,7 +48,7 @@ func spoil(v reflect.Value) {
 func TestHostileTexts(t *testing.T) {
 	answers := map[string]any{"/readyz": &admin.Readiness{}, "/api/v1/members": &[]admin.Member{}, "/api/v1/table": &admin.Table{}, "/api/v1/locate": &admin.Location{},
 		"/api/v1/players": &admin.PlayersPage{}, "/api/v1/players/x": &admin.Player{}, "/api/v1/events": &[]admin.Event{}, "/api/v1/events/stream": &admin.Event{},
-		"/api/v1/stats/stream": &admin.Stats{}, "/api/v1/limits": &[]admin.Limit{}, "/api/v1/conflicts": &admin.ConflictsPage{},
+		"/api/v1/stats/stream": &admin.Stats{}, "/api/v1/limits": &[]admin.Limit{},
 		"/api/v1/supervision": &admin.Supervision{}, "/api/v1/deadletters": &admin.DeadLettersPage{}}
 	for _, v := range answers {
 		spoil(reflect.ValueOf(v).Elem())
@@ -70,7 +70,7 @@ func TestHostileTexts(t *testing.T) {
 	}))
 	defer node.Close()
 	for _, line := range []string{"members", "table", "table --all", "locate player/x", "players", "player x", "player none", "events", "events --watch", "top --count 1",
-		"conflicts", "supervision", "deadletters", "check", "health", "version --admin", "kick x"} {
+		"supervision", "deadletters", "check", "health", "version --admin", "kick x"} {
 		for _, form := range []string{"text", "json"} {
 			args := append(strings.Fields(strings.TrimSuffix(line, " --admin")), "--admin", strings.TrimPrefix(node.URL, "http://"))
 			if line != "kick x" {

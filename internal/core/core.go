@@ -29,7 +29,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/gateway"
 	"gamed/internal/player"
-	"gamed/internal/repeat"
 	"gamed/internal/replica"
 	"gamed/internal/room"
 	"gamed/internal/shard"
@@ -74,7 +73,6 @@ type Options struct {
 	SessionTTL time.Duration
 	Heartbeat  time.Duration
 	Limits     protocol.Limits
-	Conflict   func(key string, c *repeat.Command, now part.Answer) // see player.Deps
 	Banned     func(key string, until time.Time)
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
@@ -93,10 +91,8 @@ type Core struct {
 	rooms    *room.Deps
 	tasks    *tasks.Pool
 	gate     *tally.Gate
-	commands *repeat.Policy // nil with Options.Quorum
 	crashes  crashes
 	ahead    ahead
-	aside    asideBox
 	feed     chan struct{} // capacity 1: Parts.Feed has work
 	news     chan struct{} // capacity 1: degraded has changed
 	closed   atomic.Bool
@@ -107,7 +103,7 @@ type Core struct {
 	parting  atomic.Int64                // counts the changes of side whose entities the workers have not released yet
 	holdings agreement.Holdings          // the last holdings that were reported to the cluster; used by tick alone
 
-	taken, given, merged prometheus.Counter
+	taken, given prometheus.Counter
 
 	installing sync.Mutex // held by Install and by tick; guards the next two fields
 	unmerged   time.Time  // the last time when a member may have lacked the table, or still had commands from a split
@@ -120,7 +116,6 @@ type Core struct {
 // New starts the workers of a node that has no table yet.
 func New(opt Options) *Core {
 	c := &Core{opt: opt, gate: tally.NewGate(), feed: make(chan struct{}, 1), news: make(chan struct{}, 1), building: map[uint16]uint64{}}
-	c.aside = asideBox{states: map[uint64]*asideState{}, coming: map[shard.NodeID]*asideState{}, arrived: make(chan *asideState, maxArrived)}
 	reg, dead := opt.Registerer, opt.Workers.Panicked
 	c.register(reg)
 	c.Router = shard.NewRouter(opt.Cluster.Self(), local{c}, local{c})
@@ -130,14 +125,11 @@ func New(opt Options) *Core {
 	if opt.Store != nil {
 		policy.Store = opt.Store
 	}
-	if !opt.Quorum {
-		c.commands = &repeat.Policy{}
-	}
 	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, Dead: dead, Log: opt.Log, Registerer: reg})
-	c.Players = &player.Deps{Replica: policy, Clock: opt.Clock, Commands: c.commands, Conflict: opt.Conflict, Link: opt.Cluster.Link, Games: opt.Games,
+	c.Players = &player.Deps{Replica: policy, Clock: opt.Clock, Link: opt.Cluster.Link, Games: opt.Games,
 		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.Degraded,
 		Tasks: c.tasks, Cluster: places{c.Router}, Dead: dead, Banned: opt.Banned, Log: opt.Log, Metrics: player.NewMetrics(reg)}
-	c.rooms = &room.Deps{Replica: policy, Clock: opt.Clock, Commands: c.commands, Conflict: opt.Conflict, Games: opt.Games,
+	c.rooms = &room.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games,
 		Tasks: c.tasks, Cluster: places{c.Router}, Dead: dead, Banned: opt.Banned, Log: opt.Log, Metrics: room.NewMetrics(reg)}
 	o := opt.Workers
 	c.Relays = room.NewRelays(min(o.Workers, 4), func(id uint64) room.Sink { return c.Gateway.Conn(id) }, c.Router, c.rooms.Metrics)
@@ -155,7 +147,6 @@ func (c *Core) register(reg prometheus.Registerer) {
 	}
 	c.taken = counter("partitions_taken_total", "Partitions of which this node became the owner.")
 	c.given = counter("partitions_given_total", "Partitions of which this node stopped being the owner.")
-	c.merged = counter("entities_merged_total", "Entities that received commands or a session from the other side of a split.")
 }
 
 // fillWindow is how many bytes may wait for a node before the next states are sent to it. Players' messages queue up behind these states.
@@ -170,7 +161,7 @@ func (c *Core) partitionsOptions() replica.PartitionsOptions {
 	commits := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "gamed_replica_commit_seconds", NativeHistogramBucketFactor: 1.1,
 		Help: "Time until all copies had confirmed a change. Each partition measures one change a second.", Buckets: prometheus.ExponentialBuckets(.0001, 2, 17)})
 	c.opt.Registerer.MustRegister(commits)
-	return replica.PartitionsOptions{Self: cluster.Self(), Forks: !c.opt.Quorum, Send: cluster.Send, Filled: filled, Leave: c.leave, Aside: c.aside.put,
+	return replica.PartitionsOptions{Self: cluster.Self(), Forks: !c.opt.Quorum, Send: cluster.Send, Filled: filled, Leave: c.leave, Aside: func(string, state.Sections, bool) {},
 		Whole:     func(key string, f func(*state.Change)) { c.Workers.Committed(key, f) },
 		Outdated:  func(part uint16) bool { return c.opt.Store != nil && c.opt.Store.Outdated(part) },
 		Committed: commits.Observe,
@@ -194,7 +185,6 @@ const tickEvery = 100 * time.Millisecond
 func (c *Core) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { c.mergeAll(ctx) })
 	wg.Go(func() { c.announce(ctx) })
 	tick := time.NewTicker(tickEvery)
 	defer tick.Stop()

@@ -103,8 +103,6 @@ func (l local) Node(from envelope.NodeID, e *envelope.Envelope) {
 		l.notify(e)
 	case envelope.Collect:
 		l.collect(e)
-	case envelope.Aside:
-		l.receiveAside(from, e)
 	case envelope.Task:
 		l.tasks.Handle(e)
 	case envelope.WatchWorker:

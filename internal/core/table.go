@@ -22,7 +22,6 @@ func (c *Core) Install(t *shard.Table) {
 	defer c.installing.Unlock()
 	old := c.Router.Table()
 	c.unmerged = time.Now()
-	c.commands.SetApart(true)
 	switched := !t.Follows(old)
 	if switched || len(t.Absorbed) > 0 {
 		c.healed = c.unmerged
@@ -119,8 +118,7 @@ func (c *Core) Building() map[uint16]bool {
 }
 
 const (
-	apartFor  = 10 * time.Second // how long commands are kept after a table; longer than it takes to notice that a node was cut off
-	mergeWait = 3 * time.Second  // the longest time that logins wait for the sessions from the other side of a split
+	mergeWait = 3 * time.Second // the longest time that logins wait for the sessions from the other side of a split
 )
 
 // tick does what is due.
@@ -130,10 +128,9 @@ func (c *Core) tick(now time.Time) {
 	defer c.installing.Unlock()
 	c.Parts.Tick(now)
 	c.ahead.follow(c, now)
-	c.sendAsides(now)
 	t, h := c.Router.Table(), agreement.Holdings{Merged: c.holdings.Merged}
 	h.Spares, h.Entities = c.Parts.Spares()
-	if c.parting.Load() == 0 && c.aside.empty() {
+	if c.parting.Load() == 0 {
 		h.Merged = t.Term
 	}
 	if c.opt.Store != nil {
@@ -155,10 +152,6 @@ func (c *Core) tick(now time.Time) {
 		c.unmerged = now
 	} else if c.Degraded() && !down && !t.Degraded() && t.Full() {
 		c.setDegraded(false)
-	}
-	// Rule 6: a node that is missing and may live can go on from an older copy.
-	if c.commands.Apart() && now.Sub(c.unmerged) > apartFor && !slices.ContainsFunc(t.Missing, func(m shard.Missing) bool { return !m.Dead }) {
-		c.forgetCommands()
 	}
 }
 

@@ -20,7 +20,7 @@ var giftsFor = flag.Duration("gifts", 0, "how long TestGiftsArriveOnce kills, dr
 
 // gifts is a game in which every player and every room has coins and gives them to others.
 func gifts() part.Game {
-	return part.Game{Name: "gifts", Repeatable: []string{"give", "take"}, Player: func(string) part.Player { return &purse{} }, Room: func(string) part.Room { return &purse{} }}
+	return part.Game{Name: "gifts", Player: func(string) part.Player { return &purse{} }, Room: func(string) part.Room { return &purse{} }}
 }
 
 type purse struct{ coins int64 }
@@ -201,31 +201,6 @@ func TestGiftsArriveOnce(t *testing.T) {
 		}
 		f.more(rand.IntN(300))
 	}
-	f.close(nodes)
-}
-
-// The network splits while players and rooms give each other coins. Afterwards every gift that either side acknowledged counts once. The
-// smaller side's commands are executed again, and receivers recognise the messages that they have got before.
-func TestGiftsAcrossASplit(t *testing.T) {
-	t.Parallel()
-	nodes := startCluster(t, 3, nil)
-	f := openFair(t, 0)
-	for i := range 10 {
-		f.players = append(f.players, dial(t, fmt.Sprint("fair", i), nodes[i%2]))
-	}
-	f.open()
-	for range 1 + int(giftsFor.Seconds()/10) {
-		f.more(300)
-		filled(t, nodes)
-		one, rest := nodes[:1], nodes[1:]
-		cut(true, one, rest)
-		apart(t, one, rest)
-		f.more(50)
-		<-time.After(time.Second)
-		cut(false, one, rest)
-		whole(t, nodes)
-	}
-	f.more(300)
 	f.close(nodes)
 }
 

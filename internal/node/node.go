@@ -39,6 +39,7 @@ import (
 	"gamed/internal/player"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
+	"gamed/internal/state"
 	"gamed/protocol"
 )
 
@@ -164,8 +165,8 @@ func New(opt Options) (*Node, error) {
 func (n *Node) compose(games map[string]*part.Game, reg prometheus.Registerer) {
 	cfg := n.opt.Config
 	o := core.Options{Cluster: n.cluster, Games: games, Clock: n.clock, Quorum: cfg.Policy == cluster.Quorum, SessionTTL: cfg.SessionTTL, Heartbeat: cfg.Heartbeat,
-		Limits:   protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit), Outstanding: player.OpenCalls},
-		Conflict: n.ops.Conflict, Banned: n.ops.Banned, Log: n.log, Registerer: reg,
+		Limits: protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit), Outstanding: player.OpenCalls},
+		Banned: n.ops.Banned, Log: n.log, Registerer: reg,
 		Workers: shard.Options{Dispatch: shard.Dispatch(cfg.Dispatch), Workers: cmp.Or(cfg.Workers, runtime.GOMAXPROCS(0)), IdleTimeout: cfg.Idle,
 			Lease: n.cluster.Lease().HeldAt, Panicked: n.ops.Died, Delayed: n.ops.Delayed, Exhausted: n.ops.Exhausted}}
 	if n.stored != nil {
@@ -174,7 +175,7 @@ func (n *Node) compose(games map[string]*part.Game, reg prometheus.Registerer) {
 	n.core = core.New(o)
 	n.router, n.workers = n.core.Router, n.core.Workers
 	if n.stored != nil {
-		n.stored.Attach(persist.Node{Router: n.router, Workers: n.workers, Parts: n.core.Parts, Conflict: n.ops.LateWrite, WithTable: n.core.WithTable, Ask: n.ops.Ask})
+		n.stored.Attach(persist.Node{Router: n.router, Workers: n.workers, Parts: n.core.Parts, Conflict: func(string, state.Sections, string) {}, WithTable: n.core.WithTable, Ask: n.ops.Ask})
 	}
 }
 

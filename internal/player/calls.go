@@ -184,7 +184,6 @@ func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
 		s.trail.add(ref, pt.topic, event)
 	}
 	p.effects(w, pt, out.Effects)
-	p.keep(&envelope.Envelope{Kind: envelope.Call, Flags: envelope.FlagClient, Ref: ref, Session: s.id, Role: s.role, Topic: pt.topic, Event: event, Payload: c.Payload}, out)
 }
 
 // failed makes an answer with an error code; retry below 0: without a retry hint.
@@ -407,4 +406,13 @@ func (p *Entity) intern(b []byte) string {
 		p.l.names[s] = s
 	}
 	return s
+}
+
+// messageOf makes the message that a part gets for another entity's call or cast.
+func messageOf(e *envelope.Envelope) part.Message {
+	m := part.Message{Event: e.Event, Payload: e.Payload, From: part.Address{Topic: e.FromTopic}, Role: e.Role, Client: e.Flags&envelope.FlagClient != 0}
+	if name, ok := envelope.PlayerOf(e.From); ok {
+		m.From.Player = name
+	}
+	return m
 }

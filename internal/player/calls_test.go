@@ -449,3 +449,36 @@ func TestOperatorsSeeTheLastCommands(t *testing.T) {
 		})
 	})
 }
+
+// After a split a room asks players whether they are members. The client of a member resumes. If a player is not a member, the room is
+// told so.
+func TestARoomAsks(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		id := r.hello(1, "").Session
+		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 90, Session: id, FromTopic: "rooms:a", Event: "ok", Flags: envelope.FlagJoined})
+		ask := func(topic string) {
+			r.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, FromTopic: topic, From: envelope.RoomKey(topic), Flags: envelope.FlagConfirm})
+		}
+		ask("rooms:b")
+		if got := r.routed(); len(got) != 1 || got[0].Key != "rooms/b" || got[0].Flags&envelope.FlagLeft == 0 || got[0].From != ann || got[0].Session != "" {
+			t.Errorf("sent %+v", got)
+		}
+		ask("rooms:a")
+		if h := r.conn(1); h.goaway == nil || h.goaway.Code != protocol.CodeMoved || h.goaway.RetryMS != comeAgain.Milliseconds() {
+			t.Errorf("%+v", h)
+		}
+		ask("rooms:a")
+		if got := r.routed(); len(got) > 0 {
+			t.Errorf("the session may still resume, and yet %+v", got)
+		}
+		if h := r.conn(1); h.goaway == nil {
+			t.Error("what was said first may be lost")
+		}
+		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		ask("rooms:a")
+		if got := r.drain(); len(got) > 0 {
+			t.Errorf("there is nobody to be told, and yet %+v", got)
+		}
+		r.resume(2, id, map[string]bool{"rooms:a": false})
+	})
+}

@@ -15,8 +15,7 @@ func testGames() []part.Game {
 	return []part.Game{
 		{Name: "probe", Player: func(string) part.Player { return &probe{} }, Room: func(string) part.Room { return nil }},
 		{Name: "rooms", Room: func(string) part.Room { return nil }},
-		{Name: "sums", Repeatable: []string{"add"}, Player: func(string) part.Player { return &probe{} }, Room: func(string) part.Room { return nil }},
-		{Name: "diary", Repeatable: []string{"write"}, Player: func(string) part.Player { return &diary{} }},
+		{Name: "sums", Player: func(string) part.Player { return &probe{} }, Room: func(string) part.Room { return nil }},
 		{Name: "watch", Player: func(string) part.Player { return &watcher{} }, Room: func(string) part.Room { return sensitive{} }},
 		{Name: "solo", HasTopic: func(id string) bool { return id == "" }, Player: func(string) part.Player { return &probe{} }},
 	}

@@ -24,7 +24,6 @@ import (
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
-	"gamed/internal/repeat"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -41,8 +40,6 @@ type Deps struct {
 	HeartbeatMS int64
 	Limits      protocol.Limits
 	Degraded    func() bool
-	Commands    *repeat.Policy
-	Conflict    func(key string, c *repeat.Command, now part.Answer) // reports a command of the other side of a split that does not count any more, or now has another answer
 	Tasks       *tasks.Pool
 	Cluster     part.Cluster
 	Link        func(envelope.NodeID) uint64 // the number of the link to a node. If the number changed, messages that were sent before may be lost
@@ -115,7 +112,6 @@ type Entity struct {
 	q          actor.Quarantine
 	o          replica.Outbox
 	asked      []asking // connections whose HELLO waits for their gateway's confirmation, in the order of arrival
-	log        repeat.Log
 	dirty      dirt
 	isRestored bool
 	added      string  // the topic whose tallies this player added to since the last note
@@ -232,7 +228,7 @@ func (p *Entity) finish(w *shard.Worker) {
 		w.WakeAt(at)
 	}
 	if p.post != nil {
-		if at, ok := p.post.Flush(&p.l.change, w.Now(), p.key, p.d.Degraded(), &p.o); ok {
+		if at, ok := p.post.Flush(&p.l.change, w.Now(), p.key, &p.o); ok {
 			w.WakeAt(at)
 		}
 	}
@@ -304,17 +300,12 @@ func (p *Entity) Idle(w *shard.Worker) bool {
 	case p.hasParts():
 		return !slices.ContainsFunc(p.given, counts) && p.o.Stored(p.d.Replica, p.key)
 	}
-	p.start()
-	if p.log.Retire(p.d.Commands, &p.l.change) {
-		return true
-	}
-	p.finish(w)
-	return false
+	return true
 }
 
 // active reports whether the player has a session, or something still has to happen for the player.
 func (p *Entity) active() bool {
-	return p.s != nil || p.timers.Len() > 0 || p.calls.Len() > 0 || len(p.again) > 0 || p.mon.Len() > 0 || p.o.Waits() || !p.post.Empty() || p.log.Keeps(p.d.Commands)
+	return p.s != nil || p.timers.Len() > 0 || p.calls.Len() > 0 || len(p.again) > 0 || p.mon.Len() > 0 || p.o.Waits() || !p.post.Empty()
 }
 
 // hasParts reports whether a game has committed state of this player.
@@ -334,7 +325,6 @@ func (p *Entity) Left(w *shard.Worker) {
 	}
 	delete(p.l.unsafe, p)
 	p.o.Drop(p.d.Replica, p.key, p.hasParts())
-	p.log.Release(p.d.Commands)
 	if p.s != nil {
 		for _, t := range p.s.topics {
 			p.unindex(t)

@@ -22,7 +22,7 @@ func (p *Entity) undone(out *part.Outcome) *part.Outcome {
 	switch {
 	case out.Durable && p.d.Replica.Storable(p.key) != nil:
 		return p.failed(protocol.CodeUnavailable, time.Second, "the store is not available, and this change must be in it; nothing was changed")
-	case out.Delivers > 0 && (m == nil || !m.Repeated) && p.post.FullFor(out.Effects, once): // a repeated command is exempt: nothing would retry it, and the log limits their number
+	case out.Delivers > 0 && p.post.FullFor(out.Effects, once):
 		return p.failed(protocol.CodeBusy, time.Second, "too many messages wait for a player or room that cannot be reached")
 	case out.Undone(m):
 		p.l.failure.Answer = out.Answer
@@ -61,36 +61,30 @@ func (p *Entity) receive(w *shard.Worker, e *envelope.Envelope) {
 	if p.o.Full() || p.post.Full() {
 		return // the senders send them again
 	}
-	p.posted().Receive(&p.l.change, w.Now(), p.key, e, p.d.Commands.Apart(), &p.o, func(m *deliver.Incoming) part.Answer {
-		a, effects := p.once(w, m)
-		if a.Code == protocol.CodeOK {
-			p.log.Add(p.d.Commands, p.o.Sent(), &p.l.change, m.Command(), &a, effects)
-		}
-		return a
-	})
+	p.posted().Receive(&p.l.change, w.Now(), p.key, e, &p.o, func(m *deliver.Incoming) part.Answer { return p.once(w, m) })
 }
 
-// once lets a part execute a delivered message. It returns the effects, which it has executed already.
-func (p *Entity) once(w *shard.Worker, m *deliver.Incoming) (part.Answer, []part.Effect) {
+// once lets a part execute a delivered message.
+func (p *Entity) once(w *shard.Worker, m *deliver.Incoming) part.Answer {
 	if left := p.q.Left(w.Now()); left > 0 {
-		return failed(protocol.CodeUnavailable, left, "quarantined after repeated failures"), nil
+		return failed(protocol.CodeUnavailable, left, "quarantined after repeated failures")
 	}
 	pt, _, fail := p.target([]byte(m.Topic))
 	switch {
 	case fail != nil:
-		return *fail, nil
+		return *fail
 	case pt == nil:
-		return noPart, nil
+		return noPart
 	}
 	f := p.begin(w, pt)
 	f.Message, f.Cause = &m.Message, m.Cause
 	out := p.handle(w, pt)
 	if out.Forward {
-		return failed(protocol.CodeInvalid, -1, "a message of another entity was forwarded"), nil
+		return failed(protocol.CodeInvalid, -1, "a message of another entity was forwarded")
 	}
 	a := out.Answer
 	p.effects(w, pt, out.Effects)
-	return a, out.Effects
+	return a
 }
 
 // outcomes tells the parts the outcomes of the messages that they sent with Context.Deliver.

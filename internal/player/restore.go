@@ -10,7 +10,6 @@ import (
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
-	"gamed/internal/repeat"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
@@ -22,7 +21,6 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	p.isRestored = true
 	p.start()
 	now := w.Now()
-	p.log.Load(p.d.Commands, sections)
 	p.q = actor.ParseQuarantine(sections[actor.QuarantineSection], now)
 	if p.q.Left(now) > 0 {
 		p.d.Banned(p.key, p.q.Until())
@@ -51,11 +49,6 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 		p.askGateway(now)
 	}
 	p.finish(w)
-	for _, c := range repeat.Take(sections) {
-		p.start()
-		p.repeat(w, &c)
-		p.finish(w)
-	}
 }
 
 // number reads a section that is one number; 0 if there is no such section.
@@ -194,7 +187,6 @@ func (p *Entity) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) {
 
 // Moved implements shard.Entity: another entity continues from this one's state, on this node or on a new owner.
 func (p *Entity) Moved(w *shard.Worker) {
-	p.log.Release(p.d.Commands)
 	if p.calls.Len() > 0 {
 		p.d.Tasks.Cancel(p.key)
 	}

@@ -13,7 +13,6 @@ import (
 
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
-	"gamed/internal/repeat"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -199,7 +198,7 @@ func (r *rig) leaks() (found []string) {
 	}
 	for name, b := range kept {
 		switch v, ok := all[name]; {
-		case name == refsSection, name == timersSection, name == repeat.Section: // refs of calls that changed nothing; times are rounded; what is changed here goes along only with all of it
+		case name == refsSection, name == timersSection: // refs of calls that changed nothing; times are rounded; what is changed here goes along only with all of it
 		case !ok && strings.HasPrefix(name, answerSection) && stale > 0:
 			stale--
 		case !ok:

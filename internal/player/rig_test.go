@@ -19,7 +19,6 @@ import (
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
-	"gamed/internal/repeat"
 	"gamed/internal/replica"
 	"gamed/internal/replica/replicatest"
 	"gamed/internal/shard"
@@ -55,14 +54,12 @@ type rig struct {
 	refuse  atomic.Bool                                                       // wardens panic when they are told that something is down
 	links   atomic.Uint64                                                     // the number of links that have broken
 
-	mu        sync.Mutex // guards what follows
-	table     *shard.Table
-	sent      []sent
-	down      map[string]bool // keys and nodes that cannot be reached
-	commands  *repeat.Policy
-	conflicts []repeat.Command
-	dead      []actor.DeadLetter
-	banned    []string
+	mu     sync.Mutex // guards what follows
+	table  *shard.Table
+	sent   []sent
+	down   map[string]bool // keys and nodes that cannot be reached
+	dead   []actor.DeadLetter
+	banned []string
 }
 
 type sent struct {
@@ -82,7 +79,7 @@ func run(t *testing.T, f func(t *testing.T, r *rig)) {
 }
 
 func newRig(t *testing.T) *rig {
-	r := &rig{t: t, self: here, down: map[string]bool{}, gate: tally.NewGate(), commands: &repeat.Policy{}}
+	r := &rig{t: t, self: here, down: map[string]bool{}, gate: tally.NewGate()}
 	r.tallies = tally.NewSet(r.gate)
 	r.table = tableOf(here, copyNode)
 	r.local = NewLocal(r.tallies)
@@ -92,7 +89,7 @@ func newRig(t *testing.T) *rig {
 	}
 	r.metrics = NewMetrics(prometheus.NewRegistry())
 	d := &Deps{Games: map[string]*part.Game{}, SessionTTL: time.Minute, Link: r.link, HeartbeatMS: 15000, Degraded: r.split.Load,
-		Commands: r.commands, Conflict: func(_ string, c *repeat.Command, _ part.Answer) { r.conflicts = append(r.conflicts, *c) },
+
 		Limits: protocol.Limits{Outstanding: OpenCalls}, Log: log, Metrics: r.metrics,
 		Dead: func(l actor.DeadLetter) { r.dead = append(r.dead, l) }, Banned: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}
 	for _, g := range testGames() {

@@ -84,7 +84,7 @@ func (p *Entity) pass(w *shard.Worker, o *openCall) bool {
 	r := o.room
 	e := p.toRoom(r.topic, r.event, r.payload)
 	e.Kind, e.Ref, e.TTL = envelope.Call, o.ref, max(o.deadline.Sub(w.Now()), 1)
-	e.Offset = uint64(max(r.age+w.Now().Sub(o.begun()), 0).Milliseconds()) // the room's game.Context.Age
+	e.Offset = uint64(max(r.age+w.Now().Sub(o.begun()), 0).Milliseconds()) // the room's part.Context.Age
 	t, part := p.d.Replica.Router.Table(), shard.PartitionOf(e.Key)
 	owner, ok := t.OwnerOf(part)
 	if r.owner, r.term, r.link = owner, t.PartTerm[part], p.d.Link(owner); !ok {
@@ -219,4 +219,26 @@ func (p *Entity) passAgain(w *shard.Worker) {
 
 func appendMovedReply(dst []byte, ref uint64) []byte {
 	return protocol.AppendReplyError(dst, ref, protocol.CodeMoved, "another node owns the player now: ask again", 100)
+}
+
+// comeAgain is the pause after which a client should reconnect if its socket does not get a topic's stream.
+const comeAgain = 50 * time.Millisecond
+
+// roomAsks answers a room that does not know whether the player is a member, or where the player's socket is. If the player is a member,
+// the client has to resume. Otherwise the room is told that the player has left.
+func (p *Entity) roomAsks(e *envelope.Envelope) {
+	if !p.s.in(e.Topic) {
+		p.o.Route(&envelope.Envelope{Kind: envelope.Cast, Key: envelope.RoomKey(e.Topic), Topic: e.Topic, Flags: envelope.FlagLeft, From: p.key, Session: e.Session})
+		return
+	}
+	p.resumeFor(e.Topic)
+}
+
+// resumeFor makes the client resume, because a room's stream does not reach its socket. The session keeps the socket until the gateway
+// says that the socket has ended: this message may be lost, and is sent again then.
+func (p *Entity) resumeFor(topic string) {
+	if p.s.conn != 0 && p.s.resume == nil { // otherwise it is resuming already, or will
+		p.o.ToNode(p.s.node, &envelope.Envelope{Kind: envelope.Out, Key: p.key, Conn: p.s.conn, Flags: envelope.FlagClose, Payload: protocol.AppendGoaway(nil, protocol.Goaway{
+			Code: protocol.CodeMoved, Reason: "topic " + topic + " does not reach this connection: resume", RetryMS: comeAgain.Milliseconds()})})
+	}
 }

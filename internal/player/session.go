@@ -118,7 +118,7 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 		p.welcome(w, false)
 		return
 	}
-	if from, named := seenOf(h.Seen, ""); named && s.began != otherStream {
+	if from, named := seenOf(h.Seen, ""); named {
 		s.resume.from = from
 	}
 	for _, topic := range s.topics {
@@ -240,10 +240,6 @@ func (p *Entity) welcome(w *shard.Worker, resumed bool) {
 	frames, missed := p.own.Since(from)
 	if missed {
 		from = p.own.Offset()
-	}
-	if s.began == otherStream {
-		s.began = from
-		p.dirty |= dirtySession
 	}
 	if resumed {
 		all = append([]protocol.Missed{{Topic: "", Missed: missed}}, all...)

@@ -169,7 +169,6 @@ func (p *Entity) recordTasks(c *state.Change) {
 // whole adds the player's whole state to a change, for a copy that has nothing of it.
 func (p *Entity) whole(c *state.Change) {
 	p.record(c, dirtySession|dirtyTimers|dirtyCalls|dirtyOpen|dirtyTasks)
-	p.log.Record(c)
 	p.o.Record(c)
 	if p.s != nil {
 		p.recordRefs(c)
@@ -198,7 +197,7 @@ func (p *Entity) whole(c *state.Change) {
 // kept reports whether there is state that the copy should have.
 func (p *Entity) kept() bool { return p.active() || p.hasParts() }
 
-// Whole implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic or a split.
+// Whole implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic.
 // That includes the open calls, which the copies do not need. It returns false if there is no state.
 func (p *Entity) Whole(c *state.Change) bool {
 	if !p.kept() {

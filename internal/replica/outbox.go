@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
-	"gamed/internal/repeat"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -162,15 +161,6 @@ func (o *Outbox) Restored(p *Policy, now time.Time, key string, s state.Sections
 		o.keepBack(p, now, key, nil, whole)
 		o.storing[0].inherited = true
 	}
-}
-
-// Sent returns how far the copies have confirmed the entity's changes.
-func (o *Outbox) Sent() repeat.Sent {
-	if o.record == nil {
-		return repeat.Sent{}
-	}
-	_, last := o.version()
-	return repeat.Sent{Last: last, Confirmed: o.at.confirmed.Load()}
 }
 
 // Drop tells the copies that the entity has left memory. If stored is false, it has no state, and the store forgets it too.

@@ -3,9 +3,9 @@ package room
 import (
 	"time"
 
+	"gamed/game"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
-	"gamed/internal/repeat"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -67,14 +67,14 @@ func (h *Home) called(w *shard.Worker, e *envelope.Envelope) {
 		h.busy(e)
 		return
 	}
-	if answer, flags, deferred := h.execute(w, e, m, nil); !deferred {
+	if answer, flags, deferred := h.execute(w, e, m); !deferred {
 		h.reply(e, answer, flags)
 	}
 }
 
-// execute lets the room handle a call, executes the effects, and adds the command to the log. flags say whether the caller is a member
-// now, or has ceased to be one. again is set when a command of the other side of a split is executed a second time; otherwise it is nil.
-func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message, again *repeat.Command) (answer part.Answer, flags uint16, deferred bool) {
+// execute lets the room handle a call, and executes the effects. flags say whether the caller is a member
+// now, or has ceased to be one.
+func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message) (answer part.Answer, flags uint16, deferred bool) {
 	c := h.begin(w, m, e)
 	if failure := h.run(w, func() { h.impl.Call(c, m) }); failure != nil {
 		return *failure, 0, false
@@ -94,7 +94,7 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message, a
 	if did && out.Deferred {
 		h.keep(w.Now(), m.From.Player, e, part.Answer{Code: owed})
 	}
-	h.answers = again == nil && e.Kind == envelope.Call && !out.Deferred
+	h.answers = e.Kind == envelope.Call && !out.Deferred
 	done := h.effects(w, out.Effects)
 	h.answers = false
 	answer = out.Answer
@@ -124,15 +124,12 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message, a
 	if did && !out.Deferred && answer.Code.Class() != protocol.ClassRetry && flags&envelope.FlagJoined == 0 {
 		h.keep(w.Now(), me, e, answer)
 	}
-	if did && !out.Deferred && again == nil && flags&envelope.FlagJoined != 0 {
+	if did && !out.Deferred && flags&envelope.FlagJoined != 0 {
 		who := h.members.byName[me]
 		who.joinRef, who.joinSum = e.Ref, actor.Fingerprint(e.Topic, e.Event, e.Payload)
 	}
 	if did && !out.Deferred {
 		flags |= changed(e)
-	}
-	if again == nil && acted && m.Client {
-		h.log.Add(h.d.Commands, h.o.Sent(), &h.l.change, e, &answer, out.Effects)
 	}
 	return answer, flags, out.Deferred
 }
@@ -330,4 +327,13 @@ func (h *Home) abandonCalls(w *shard.Worker, alive func(envelope.NodeID) bool) {
 	for _, ref := range refs {
 		h.replied(w, ref, failed(protocol.CodeUnavailable, 100*time.Millisecond, "the node that had to answer is gone"))
 	}
+}
+
+// messageOf makes the message that the room gets for a call or cast.
+func messageOf(e *envelope.Envelope) *game.Message {
+	m := &game.Message{Event: e.Event, Payload: e.Payload, Role: e.Role, Client: e.Flags&envelope.FlagClient != 0, From: part.Address{Topic: e.FromTopic}}
+	if name, ok := envelope.PlayerOf(e.From); ok {
+		m.From.Player = name
+	}
+	return m
 }

@@ -316,7 +316,7 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope) {
 	r.Conn, r.Node = e.Conn, e.Node // the player may have another socket by now
 	// A gateway repeats HELLO until WELCOME comes. The socket keeps its stream then, and the answer stays the same. Otherwise a state
 	// could overtake pushes that are on their way. If the first Attach was lost, the roll call repairs that.
-	if m.attached && m.conn == e.Conn && m.node == e.Node && m.joined != otherStream {
+	if m.attached && m.conn == e.Conn && m.node == e.Node {
 		if m.missed {
 			r.Offset = 1
 		}
@@ -338,9 +338,6 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope) {
 			m.since = from
 		}
 		replay = append(replay, h.renewed(w, frames, from)...)
-	}
-	if m.joined == otherStream {
-		m.joined = h.stream.Offset()
 	}
 	if m.missed = missed; missed { // the player's entity requests the topic's state and sends it
 		r.Offset = 1

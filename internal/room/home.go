@@ -25,7 +25,6 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
-	"gamed/internal/repeat"
 	"gamed/internal/replica"
 	"gamed/internal/room/keyed"
 	"gamed/internal/shard"
@@ -36,17 +35,15 @@ import (
 
 // Deps is shared by all homes of a node. It is immutable.
 type Deps struct {
-	Replica  *replica.Policy
-	Clock    *clock.Clock // the time that games see; nil: the machine's clock
-	Games    map[string]*part.Game
-	Commands *repeat.Policy
-	Conflict func(key string, c *repeat.Command, now part.Answer) // reports a command of the other side of a split that does not count any more, or now has another answer
-	Tasks    *tasks.Pool
-	Cluster  part.Cluster
-	Dead     func(actor.DeadLetter)
-	Banned   func(key string, until time.Time) // reports a restored room that is in quarantine
-	Log      *slog.Logger
-	Metrics  *Metrics
+	Replica *replica.Policy
+	Clock   *clock.Clock // the time that games see; nil: the machine's clock
+	Games   map[string]*part.Game
+	Tasks   *tasks.Pool
+	Cluster part.Cluster
+	Dead    func(actor.DeadLetter)
+	Banned  func(key string, until time.Time) // reports a restored room that is in quarantine
+	Log     *slog.Logger
+	Metrics *Metrics
 }
 
 // Local is shared by the homes of one worker. Only that worker uses it.
@@ -91,7 +88,6 @@ type Home struct {
 	confirm    time.Time // when to tell the relays the stream's position; zero: they know it
 	unsure     question
 	inherited  inherited
-	log        repeat.Log
 	q          actor.Quarantine
 	o          replica.Outbox
 	dirty      dirt
@@ -177,7 +173,7 @@ func (h *Home) finish(w *shard.Worker) {
 		w.WakeAt(at)
 	}
 	if h.post != nil {
-		if at, ok := h.post.Flush(&h.l.change, w.Now(), h.key, h.d.Commands.Apart(), &h.o); ok {
+		if at, ok := h.post.Flush(&h.l.change, w.Now(), h.key, &h.o); ok {
 			w.WakeAt(at)
 		}
 	}
@@ -279,12 +275,12 @@ func (h *Home) Idle(w *shard.Worker) bool {
 	if h.kept {
 		return !h.active() && h.o.Stored(h.d.Replica, h.key)
 	}
-	return !h.active() && h.retire(w)
+	return !h.active()
 }
 
 // active reports whether the room has members, or something still has to happen in it.
 func (h *Home) active() bool {
-	return h.members.Len() > 0 || h.timers.Len() > 0 || h.calls.Len() > 0 || len(h.again) > 0 || len(h.rounds) > 0 || h.mon.Len() > 0 || h.o.Waits() || !h.post.Empty() || h.log.Keeps(h.d.Commands)
+	return h.members.Len() > 0 || h.timers.Len() > 0 || h.calls.Len() > 0 || len(h.again) > 0 || len(h.rounds) > 0 || h.mon.Len() > 0 || h.o.Waits() || !h.post.Empty()
 }
 
 // empty reports whether the room has no state that the copy should have.
@@ -296,7 +292,6 @@ func (h *Home) Save(*shard.Worker) { h.o.Flush(h.d.Replica, h.key, h.whole) }
 // Left implements shard.Entity.
 func (h *Home) Left(*shard.Worker) {
 	h.o.Drop(h.d.Replica, h.key, h.kept)
-	h.log.Release(h.d.Commands)
 }
 
 func (h *Home) begin(w *shard.Worker, m *part.Message, e *envelope.Envelope) *part.Context {

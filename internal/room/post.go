@@ -21,7 +21,7 @@ func (h *Home) undone(out *part.Outcome) (why part.Answer, yes bool) {
 	switch {
 	case out.Durable && h.d.Replica.Storable(h.key) != nil:
 		return failed(protocol.CodeUnavailable, time.Second, "the store is not available, and this change must be in it; nothing was changed"), true
-	case out.Delivers > 0 && !m.Repeated && h.post.FullFor(out.Effects, m.Once):
+	case out.Delivers > 0 && h.post.FullFor(out.Effects, m.Once):
 		return failed(protocol.CodeBusy, time.Second, "too many messages wait for a player or room that cannot be reached"), true
 	case out.Undone(m):
 		return out.Answer, true
@@ -56,40 +56,34 @@ func (h *Home) receive(w *shard.Worker, e *envelope.Envelope) {
 	if h.o.Full() || h.post.Full() {
 		return // the senders send them again
 	}
-	h.posted().Receive(&h.l.change, w.Now(), h.key, e, h.d.Commands.Apart(), &h.o, func(m *deliver.Incoming) part.Answer {
-		a, effects := h.once(w, m)
-		if a.Code == protocol.CodeOK {
-			h.log.Add(h.d.Commands, h.o.Sent(), &h.l.change, m.Command(), &a, effects)
-		}
-		return a
-	})
+	h.posted().Receive(&h.l.change, w.Now(), h.key, e, &h.o, func(m *deliver.Incoming) part.Answer { return h.once(w, m) })
 }
 
-// once lets the room execute a delivered message. It returns the effects, which it has executed already.
-func (h *Home) once(w *shard.Worker, m *deliver.Incoming) (part.Answer, []part.Effect) {
+// once lets the room execute a delivered message.
+func (h *Home) once(w *shard.Worker, m *deliver.Incoming) part.Answer {
 	h.closeIfAsked(w)
 	switch left := h.q.Left(w.Now()); {
 	case h.impl == nil || m.Topic != h.topic:
-		return failed(protocol.CodeNotFound, -1, "no such topic"), nil
+		return failed(protocol.CodeNotFound, -1, "no such topic")
 	case left > 0:
-		return failed(protocol.CodeUnavailable, left, "quarantined after repeated failures"), nil
+		return failed(protocol.CodeUnavailable, left, "quarantined after repeated failures")
 	}
 	c := h.begin(w, &m.Message, nil)
 	c.Cause = m.Cause
 	if failure := h.run(w, func() { h.impl.Call(c, &m.Message) }); failure != nil {
-		return failed(failure.Code, -1, failure.Text), nil
+		return failed(failure.Code, -1, failure.Text)
 	}
 	out := c.Outcome()
 	if why, yes := h.undone(out); yes {
 		h.undo()
-		return why, nil
+		return why
 	}
 	h.commit(out)
 	h.effects(w, out.Effects)
 	if !out.Answer.Set {
-		return part.Answer{Set: true, Code: protocol.CodeOK}, out.Effects
+		return part.Answer{Set: true, Code: protocol.CodeOK}
 	}
-	return out.Answer, out.Effects
+	return out.Answer
 }
 
 // outcomes tells the room the outcomes of the messages that it sent with Context.Deliver.

@@ -11,7 +11,6 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
-	"gamed/internal/repeat"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
@@ -33,7 +32,6 @@ func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 		}
 		h.snapshot, h.kept = snap, true
 	}
-	h.log.Load(h.d.Commands, sections)
 	h.q = actor.ParseQuarantine(sections[actor.QuarantineSection], w.Now())
 	if h.q.Left(w.Now()) > 0 {
 		h.d.Banned(h.key, h.q.Until())
@@ -71,11 +69,6 @@ func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 		h.confirmAt(w.Now().Add(confirmAfter))
 	}
 	h.finish(w)
-	for _, c := range repeat.Take(sections) {
-		h.start()
-		h.repeat(w, &c)
-		h.finish(w)
-	}
 }
 
 // inherited is the position of the stream when the room was restored. The zero value means that resendIfBusy has nothing to do.
@@ -134,11 +127,7 @@ func (h *Home) restoreMembers(now time.Time, sections state.Sections) {
 		}
 	}
 	slices.SortFunc(list, func(a, b *member) int { return cmp.Compare(a.seq, b.seq) })
-	strayed := repeat.Repeats(sections) // a member without a socket may have seen the stream of the other side of a split
 	for _, m := range list {
-		if strayed && m.conn == 0 {
-			m.joined = otherStream
-		}
 		h.members.add(m)
 		h.l.scratch = m.append(h.l.scratch[:0], h.members.nodes)
 		h.members.sized(m, len(h.l.scratch))

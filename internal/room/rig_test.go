@@ -18,7 +18,6 @@ import (
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
-	"gamed/internal/repeat"
 	"gamed/internal/replica"
 	"gamed/internal/replica/replicatest"
 	"gamed/internal/shard"
@@ -49,14 +48,12 @@ type rig struct {
 	pool    *tasks.Pool
 	ref     uint64 // the ref of the last call that the method as made
 
-	mu        sync.Mutex // guards what follows
-	table     *shard.Table
-	sent      []sent
-	down      map[envelope.NodeID]bool
-	commands  *repeat.Policy
-	conflicts []repeat.Command
-	dead      []actor.DeadLetter
-	banned    []string
+	mu     sync.Mutex // guards what follows
+	table  *shard.Table
+	sent   []sent
+	down   map[envelope.NodeID]bool
+	dead   []actor.DeadLetter
+	banned []string
 }
 
 type sent struct {
@@ -75,10 +72,10 @@ func run(t *testing.T, f func(t *testing.T, r *rig)) {
 }
 
 func newRig(t *testing.T) *rig {
-	r := &rig{t: t, self: here, commands: &repeat.Policy{}, down: map[envelope.NodeID]bool{}, table: tableOf(1, here, copyNode, far)}
-	d := &Deps{Games: map[string]*part.Game{}, Commands: r.commands, Conflict: func(_ string, c *repeat.Command, _ part.Answer) { r.conflicts = append(r.conflicts, *c) }, Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()),
+	r := &rig{t: t, self: here, down: map[envelope.NodeID]bool{}, table: tableOf(1, here, copyNode, far)}
+	d := &Deps{Games: map[string]*part.Game{}, Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()),
 		Dead: func(l actor.DeadLetter) { r.dead = append(r.dead, l) }, Banned: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}
-	g := part.Game{Name: "club", Repeatable: []string{"join", "leave"}, Room: func(string) part.Room { return &club{} }, Tasks: map[string]*part.Task{
+	g := part.Game{Name: "club", Room: func(string) part.Room { return &club{} }, Tasks: map[string]*part.Task{
 		"late": {Run: func(ctx context.Context, arg part.Payload) (part.Payload, error) { <-ctx.Done(); return nil, ctx.Err() }, Timeout: time.Second},
 		"echo": {Run: func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }},
 	}}

@@ -129,3 +129,35 @@ func (r *relays) askForAbsent() {
 		}
 	}
 }
+
+// The pauses between two questions to a member's entity whether the player is a member. The question or its answer may be lost. Each pause
+// is twice as long as the one before.
+const (
+	unsureFirst = time.Second
+	unsureMost  = time.Minute
+)
+
+// question is the time of the next question to members' entities.
+type question struct {
+	at    time.Time // zero: no member has to be asked
+	after time.Duration
+}
+
+// askUnsure asks the entities of members without a socket whether they are members, if their gateway is alive. Example: the gateway could
+// not be reached for a while, so the room took the sockets away. If the player's socket is still open there, the client does not know that
+// it gets nothing from the room. after is the pause before this question; 0: the members were not asked yet.
+func (h *Home) askUnsure(now time.Time, alive func(envelope.NodeID) bool, after time.Duration) {
+	h.unsure = question{}
+	for _, m := range h.members.order {
+		if m != nil && m.conn == 0 && alive(m.node) {
+			h.askMember(m)
+			next := min(max(unsureFirst, 2*after), unsureMost)
+			h.unsure = question{now.Add(next), next}
+		}
+	}
+}
+
+// askMember asks a player's entity whether the player is a member.
+func (h *Home) askMember(m *member) {
+	h.o.Route(&envelope.Envelope{Kind: envelope.Cast, Key: envelope.PlayerPrefix + m.name, Topic: h.topic, Flags: envelope.FlagConfirm, From: h.key, Session: m.session})
+}

@@ -276,3 +276,42 @@ func TestABusyNewHomeSendsTheOldPushesAgain(t *testing.T) {
 		}
 	})
 }
+
+// A gateway was believed to be gone, and is back. Members whose sockets are still open there have to resume; otherwise they get nothing
+// from the room.
+func TestSocketsOfANodeThatIsBackAreAskedFor(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.ok("ann", "join", nil)
+		asked := func() (n int) {
+			for _, s := range r.drain() {
+				if s.Key == "player/ann" && s.Flags&envelope.FlagConfirm != 0 {
+					n++
+				}
+			}
+			return n
+		}
+		table := func(back bool) {
+			r.home(func(w *shard.Worker, h *Home) {
+				w.With(key, func(e shard.Entity) { e.Rebase(w, func(n envelope.NodeID) bool { return back || n != far }) })
+			})
+		}
+		for i, c := range []struct {
+			back bool
+			want int
+		}{{true, 0}, {false, 0}, {false, 0}, {true, 1}, {true, 1}} {
+			if table(c.back); asked() != c.want {
+				t.Errorf("table %d: not asked %d times", i, c.want)
+			}
+		}
+		if time.Sleep(7*time.Second + time.Millisecond); asked() != 3 {
+			t.Error("the question may be lost, and is not asked again")
+		}
+		r.resume("ann", 9, 0)
+		if table(true); asked() != 0 {
+			t.Error("asked although she has resumed")
+		}
+		if time.Sleep(time.Hour); asked() != 0 {
+			t.Error("asked later although she has resumed")
+		}
+	})
+}

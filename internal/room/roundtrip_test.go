@@ -10,7 +10,6 @@ import (
 
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
-	"gamed/internal/repeat"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 )
@@ -34,7 +33,7 @@ func (r *rig) leaks() (found []string) {
 	}
 	for name, b := range kept {
 		switch v, ok := all[name]; {
-		case name == timersSection, name == roundsSection, name == repeat.Section: // times are rounded, attempts go on; what is changed here goes along only with all of it
+		case name == timersSection, name == roundsSection: // times are rounded, attempts go on; what is changed here goes along only with all of it
 		case !ok:
 			found = append(found, "too much: "+name)
 		case !bytes.Equal(v, b):

@@ -241,7 +241,6 @@ func (h *Home) whole(c *state.Change) {
 	h.stream.Record(c)
 	h.entries.Record(c)
 	h.record(c, dirtyTimers|dirtyCalls|dirtyRounds|dirtyNotices|dirtyTasks)
-	h.log.Record(c)
 	h.o.Record(c)
 	h.mon.Record(c)
 	h.post.Record(c)
@@ -254,7 +253,7 @@ func (h *Home) putAnswered(c *state.Change, list []answered) {
 	}
 }
 
-// Whole implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic or a split.
+// Whole implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic.
 // That includes the open calls, which the copies do not need. It returns false if there is no state.
 func (h *Home) Whole(c *state.Change) bool {
 	if h.impl == nil || h.empty() && h.stream.Offset() == 0 {
@@ -282,7 +281,6 @@ func (h *Home) Committed(c *state.Change) bool {
 
 // Moved implements shard.Entity: another entity continues from this one's state, on this node or on a new owner.
 func (h *Home) Moved(*shard.Worker) {
-	h.log.Release(h.d.Commands)
 	if h.calls.Len() > 0 {
 		h.d.Tasks.Cancel(h.key)
 	}

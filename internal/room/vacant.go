@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"gamed/internal/shard"
-	"gamed/internal/state"
 )
 
 // vacantFor is how long a room without members and state stays in memory. It still has the answer to the last leave. The player's owner may ask
@@ -25,27 +24,10 @@ func (h *Home) evictIfVacant(w *shard.Worker) {
 		}
 		w.WakeAt(h.changedAt.Add(vacantFor))
 	case h.empty() && len(h.late) == 0:
-		if h.retire(w) {
-			w.Evict()
-		} else {
-			w.WakeAt(w.Now().Add(retireIn))
-		}
+		w.Evict()
 	default:
 		w.WakeAt(w.Now().Add(vacantFor))
 	}
-}
-
-// retireIn is the time that the copies get to confirm the change of retire.
-const retireIn = 50 * time.Millisecond
-
-// retire reports whether a room without state may leave memory. Its copies must first know that it has none, see [repeat.Log.Retire].
-func (h *Home) retire(w *shard.Worker) bool {
-	var c state.Change
-	if h.log.Retire(h.d.Commands, &c) {
-		return true
-	}
-	h.o.Finish(h.d.Replica, w.Now(), h.key, &c, h.whole)
-	return false
 }
 
 // trimIfVacant lets a room without members and state forget the answers that are older than vacantFor. A client that returns every 9 s keeps

@@ -187,14 +187,6 @@ func (ws *Workers) Do(key string, timeout time.Duration, f func(w *Worker, e Ent
 // ErrPanic reports that the function given to Do panicked.
 var ErrPanic = errors.New("the function panicked")
 
-// Remake replaces the entity of a key. f gets the entity's whole state, or nil when there is none, and returns the state of the new entity.
-// Nothing happens when the entity is in memory and unless returns true for it. Both functions run on the worker.
-func (ws *Workers) Remake(key string, unless func(Entity) bool, f func(whole state.Sections) state.Sections) error {
-	return ws.put(key, PartitionOf(key), func(w *Worker) error {
-		return w.box.PutAlways(item{fn: func(w *Worker) { w.remake(key, unless, f) }})
-	})
-}
-
 // Restore creates the entity of a key from a state. It does nothing when the entity is already in memory.
 func (ws *Workers) Restore(key string, s state.Sections) error {
 	return ws.Tell(key, func(w *Worker, e Entity) {

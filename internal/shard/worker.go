@@ -382,31 +382,3 @@ func (w *Worker) leave(s *slot) (sections state.Sections, ok bool) {
 	}
 	return sections, true
 }
-
-// remake replaces an entity by one that is restored from f(old state). See Workers.Remake.
-func (w *Worker) remake(key string, unless func(Entity) bool, f func(whole state.Sections) state.Sections) {
-	var old state.Sections
-	if mine := w.all.opt.Mine; mine != nil && !mine(PartitionOf(key)) {
-		return
-	}
-	if w.slots[key] == nil {
-		w.awaken(key, PartitionOf(key))
-	}
-	if s := w.slots[key]; s != nil {
-		ok := false
-		if w.guard(s, "look", func() { ok = unless(s.entity) }); ok {
-			return
-		}
-		if old, ok = w.leave(s); !ok {
-			return
-		}
-	}
-	anew := old
-	w.task(func(*Worker) { anew = f(old) })
-	if anew == nil {
-		return
-	}
-	if s := w.restore(key, anew); s != nil && w.all.opt.Alive != nil {
-		w.enter(s, "rebase", func() { s.entity.Rebase(w, w.all.opt.Alive) })
-	}
-}

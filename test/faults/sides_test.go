@@ -2,18 +2,15 @@ package faults
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"gamed/client"
-	"gamed/internal/admin"
 	"gamed/internal/entity/part"
 	"gamed/loadtest/cluster"
 	"gamed/protocol"
@@ -86,17 +83,16 @@ func TestSidesCountTogether(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.undegraded()
-	wrong, listed := 0, 0
+	wrong := 0
 	for until := time.Now().Add(arrivalLimit); ; time.Sleep(200 * time.Millisecond) { // wait until all transfers have arrived
 		wrong = 0
-		off := w.conflicts(ctx, &listed)
 		for _, h := range holders {
 			b, err := h.client.Call(ctx, "bank:", "balance", nil)
 			f := b.Fields()
-			if has, want := f.Int("balance"), h.due+off["player/"+h.name]; err != nil || has < want+h.less || has > want+h.more {
+			if has, want := f.Int("balance"), h.due; err != nil || has < want+h.less || has > want+h.more {
 				wrong++
 				if time.Now().After(until) {
-					t.Errorf("%s has %d, acknowledged are %d, conflicts explain %+d; %v", h.name, has, h.due, off["player/"+h.name], err)
+					t.Errorf("%s has %d, acknowledged are %d; %v", h.name, has, h.due, err)
 				}
 			}
 		}
@@ -111,7 +107,7 @@ func TestSidesCountTogether(t *testing.T) {
 			w.note("%s does not know what became of a call: %v", h.name, h.doubts[0])
 		}
 	}
-	w.note("%d operations of %d players, %d with an unknown outcome; %d accounts are wrong, %d commands in the conflict log", sum, len(holders), doubts, wrong, listed)
+	w.note("%d operations of %d players, %d with an unknown outcome; %d accounts are wrong", sum, len(holders), doubts, wrong)
 }
 
 // live makes ten operations per second until stop is closed. It returns how many were acknowledged.
@@ -151,31 +147,5 @@ func (h *holder) live(ctx context.Context, stop <-chan struct{}, others []*holde
 			continue
 		}
 		done++
-	}
-}
-
-// conflicts returns by how much the commands in the conflict log change each balance.
-func (w *world) conflicts(ctx context.Context, listed *int) map[string]int64 {
-	off := map[string]int64{}
-	*listed = 0
-	for cursor := ""; ; {
-		var page admin.ConflictsPage
-		if err := w.nodes.Get(ctx, "a", "/api/v1/conflicts?limit=1000&cursor="+cursor, &page); err != nil {
-			w.t.Fatal(err)
-		}
-		for _, c := range page.Conflicts {
-			var p struct{ Amount int64 }
-			if err := json.NewDecoder(strings.NewReader(c.Payload)).Decode(&p); err != nil || c.Event == "" {
-				w.t.Fatalf("conflict %+v: %v", c, err)
-			}
-			if *listed++; c.Event == "withdraw" || c.Event == "transfer" {
-				off[c.Key] += p.Amount
-			} else {
-				off[c.Key] -= p.Amount
-			}
-		}
-		if cursor = page.Cursor; cursor == "" {
-			return off
-		}
 	}
 }

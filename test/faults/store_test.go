@@ -211,24 +211,6 @@ func TestForgetALostDisk(t *testing.T) {
 	}
 }
 
-// TestStoreAfterASplit: both sides write to the store. After the heal it must have the merged accounts, as a power cut shows.
-func TestStoreAfterASplit(t *testing.T) {
-	inFull(t)
-	bothStores(t, func(t *testing.T, kind string) {
-		s := withStore(t, kind, 3, 0, "--expect", "3")
-		s.under(load{savers: 40, silent: true, forks: true, pause: slow}, func(ctx context.Context) error {
-			err := errors.Join(s.wake(), s.split(true, []string{"a", "b"}, []string{"c"}))
-			cluster.Sleep(ctx, 15*time.Second)
-			var page admin.ConflictsPage
-			err = errors.Join(err, s.heal(ctx), s.wake(), s.nodes.Get(ctx, "a", "/api/v1/conflicts", &page))
-			if s.db != nil && !strings.Contains(fmt.Sprint(page), "late write") {
-				t.Error("the conflict log has no late write")
-			}
-			return errors.Join(err, s.cutPower("a", "b", "c"), s.powerOn("a", "b", "c"), s.wake())
-		})
-	})
-}
-
 // TestPowerCutDuringASplit: the old accounts in the file of the node that was cut off must not undo the majority's deposits.
 func TestPowerCutDuringASplit(t *testing.T) {
 	inFull(t)

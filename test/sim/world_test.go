@@ -23,7 +23,6 @@ import (
 	"gamed/internal/core"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
-	"gamed/internal/repeat"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 )
@@ -142,11 +141,6 @@ func (w *world) start(slot int) {
 	n.machine = agreement.New(cfg)
 	n.core = core.New(core.Options{Cluster: n, Games: all, Clock: clock.New(), Quorum: cfg.Quorum, SessionTTL: 10 * time.Minute, Heartbeat: time.Minute,
 		Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
-		Conflict: func(key string, c *repeat.Command, now part.Answer) {
-			if key != envelope.RoomKey(lobby) { // words are not repeatable; all that these clients do with money is
-				w.fail("conflict at %s: %s %d is now %s", key, c.Event, c.Ref, now.Code)
-			}
-		},
 		Workers: shard.Options{Dispatch: shard.Sharded, Workers: 2,
 			Lease:    func(time.Time) bool { return int64(w.now()) < n.lease.Load() },
 			Panicked: func(l actor.DeadLetter) { w.fail("panic in %s: %s\n%s", l.Key, l.Cause, l.Stack) }}})

@@ -213,7 +213,7 @@ function stats(s) {
   charts();
 }
 
-const bad = /dead|suspect|down|lost|refused|conflict|panic|slow/;
+const bad = /dead|suspect|down|lost|refused|panic|slow/;
 let seen = 0;
 function event(e) {
   if (e.seq <= seen) { if (e.seq > 1) return; seen = 0; $("events").replaceChildren(); marks.length = 0; } // the node was restarted
@@ -245,7 +245,7 @@ async function table() {
 }
 
 async function looks() {
-  const [sup, letters, conflicts] = await Promise.all([get("api/v1/supervision"), get("api/v1/deadletters?limit=5"), get("api/v1/conflicts?limit=5")]);
+  const [sup, letters] = await Promise.all([get("api/v1/supervision"), get("api/v1/deadletters?limit=5")]);
   const rows = [];
   const row = (text, more) => rows.push(el("li", {}, text, more ? el("small", {}, more) : null));
   for (const n of sup.nodes) {
@@ -254,8 +254,7 @@ async function looks() {
     for (const q of n.quarantined || []) row(`${q.key} is in quarantine: its handlers failed again and again`, "on " + n.node);
   }
   for (const l of letters.dead_letters) row(`A handler failed: ${l.key} ${l.what}`, l.cause);
-  for (const c of conflicts.conflicts) row(`Conflict after a split: ${c.key}`, `${c.event} was answered ${c.first}, but does not count. See gamed conflicts.`);
-  $("looks").replaceChildren(...rows.length ? rows : [el("li", {}, "Nothing: no conflicts, no failed messages, no slow handlers.")]);
+  $("looks").replaceChildren(...rows.length ? rows : [el("li", {}, "Nothing: no failed messages, no slow handlers.")]);
 }
 
 $("find").onsubmit = async (e) => {

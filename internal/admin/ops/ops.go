@@ -1,4 +1,4 @@
-// Package ops does what a node does for its operators. It watches the workers, measures latency, keeps events, conflicts and dead letters,
+// Package ops does what a node does for its operators. It watches the workers, measures latency, keeps events and dead letters,
 // and answers the questions of the admin port. For that it also asks the other nodes.
 package ops
 
@@ -47,20 +47,19 @@ type Service struct {
 	listener *listener.Server
 	stored   *persist.Keeper
 
-	peers     *peers
-	events    events
-	conflicts *conflicts
-	probes    *probes
-	dead      actor.DeadLetters
-	watched   watched
-	serving   chan struct{} // one element for each question of another node that is being answered
-	poisoned  chan error    // capacity 1
+	peers    *peers
+	events   events
+	probes   *probes
+	dead     actor.DeadLetters
+	watched  watched
+	serving  chan struct{} // one element for each question of another node that is being answered
+	poisoned chan error    // capacity 1
 }
 
 // New creates the service and registers its metrics. ctx ends when the node stops.
 func New(ctx context.Context, opt Options) *Service {
 	reg := opt.Registry
-	s := &Service{opt: opt, ctx: ctx, conflicts: newConflicts(reg), serving: make(chan struct{}, maxQueries), poisoned: make(chan error, 1)}
+	s := &Service{opt: opt, ctx: ctx, serving: make(chan struct{}, maxQueries), poisoned: make(chan error, 1)}
 	s.peers, s.probes = newPeers(s), newProbes(s, reg)
 	s.watched.init(reg, s)
 	s.showDegraded(reg)

@@ -3,6 +3,7 @@ package ops
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -251,8 +252,6 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 		return s.supervision(), nil
 	case "deadletters":
 		return s.deadLetters(arg)
-	case "conflicts":
-		return s.conflictsPage(arg)
 	case persist.Query:
 		return s.stored.Answer(ctx, arg)
 	case "drain":
@@ -401,4 +400,20 @@ func (s *Service) showDegraded(reg prometheus.Registerer) {
 		}
 		return 0
 	}))
+}
+
+// Forget implements admin.Source.
+func (s *Service) Forget(ctx context.Context, node string) error {
+	awaited := s.stored.Forget(ctx, node)
+	err := s.cluster.Forget(ctx, node)
+	switch {
+	case awaited && (errors.Is(err, cluster.ErrUnknown) || errors.Is(err, cluster.ErrLive)): // only its disk was missing
+	case errors.Is(err, cluster.ErrUnknown):
+		return fmt.Errorf("%w: %w", admin.ErrNotFound, err)
+	case errors.Is(err, cluster.ErrLive):
+		return fmt.Errorf("%w: %w", admin.ErrConflict, err)
+	case err != nil:
+		return fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
+	}
+	return nil
 }

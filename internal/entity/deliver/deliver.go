@@ -89,9 +89,8 @@ func (p *Post) Empty() bool { return p == nil || len(p.queues) == 0 && len(p.his
 func (p *Post) Full() bool { return p != nil && (p.waiting >= maxWaiting || p.bytes >= maxBytes) }
 
 // Flush sends the messages that are due, and forgets old histories. next is when it has to be called again; ok is false if that depends on
-// new messages only. key is the entity's own key. keep is set while the network is split, and for a while after. Then commands may be
-// executed again, so nothing is forgotten.
-func (p *Post) Flush(c *state.Change, now time.Time, key string, keep bool, out Outbox) (next time.Time, ok bool) {
+// new messages only. key is the entity's own key.
+func (p *Post) Flush(c *state.Change, now time.Time, key string, out Outbox) (next time.Time, ok bool) {
 	if p.Empty() {
 		return next, false
 	}
@@ -100,7 +99,7 @@ func (p *Post) Flush(c *state.Change, now time.Time, key string, keep bool, out 
 		p.sendAgain(now, key, out)
 	}
 	if len(p.histories) > 0 && !p.look.After(now) {
-		p.lookBack(c, now, key, keep, out)
+		p.lookBack(c, now, key, out)
 	}
 	switch {
 	case len(p.queues) == 0:

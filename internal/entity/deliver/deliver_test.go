@@ -46,7 +46,7 @@ func (e *entity) do(f func(c *state.Change, now time.Time)) {
 	var c state.Change
 	now := e.clock()
 	f(&c, now)
-	e.post.Flush(&c, now, e.key, false, e)
+	e.post.Flush(&c, now, e.key, e)
 	if err := e.sections.Apply(c.Append(nil)); err != nil {
 		e.w.t.Fatal(err)
 	}
@@ -87,7 +87,7 @@ func (w *world) handle(e *entity, m *envelope.Envelope) {
 	e.do(func(c *state.Change, now time.Time) {
 		switch m.Kind {
 		case envelope.Deliver:
-			e.post.Receive(c, now, e.key, m, false, e, func(in *Incoming) part.Answer {
+			e.post.Receive(c, now, e.key, m, e, func(in *Incoming) part.Answer {
 				if !w.calm && w.r.IntN(10) == 0 {
 					return part.Answer{Set: true, Code: protocol.CodeBusy}
 				}

@@ -36,13 +36,11 @@ type outcome struct {
 	text   string
 }
 
-// How much of a history is kept of messages whose outcomes the sender has: so many chunks of chunkSize messages, in normal operation and
-// while the network is split.
+// How much of a history is kept of messages whose outcomes the sender has: so many chunks of chunkSize messages.
 const (
-	chunkSize      = 16
-	keptChunks     = 2
-	keptWhileSplit = 512
-	maxText        = 200 // bytes of the text of a refusal
+	chunkSize  = 16
+	keptChunks = 2
+	maxText    = 200 // bytes of the text of a refusal
 )
 
 // Incoming is a message that has to be executed.
@@ -50,14 +48,11 @@ type Incoming struct {
 	part.Message        // From is the sender
 	Topic        string // the topic of the part that has to handle it
 	Cause        string // the cause of messages that its handler sends, see part.Context.Command
-
-	sender     string // the sender's key
-	id, number uint64
 }
 
 // Receive executes the messages of an envelope that were not executed before, and sends the outcomes to the sender. If execute returns a
 // code of class retry, except internal, it must have changed nothing: the sender sends the message again.
-func (p *Post) Receive(c *state.Change, now time.Time, key string, e *envelope.Envelope, keep bool, out Outbox, execute func(m *Incoming) part.Answer) {
+func (p *Post) Receive(c *state.Change, now time.Time, key string, e *envelope.Envelope, out Outbox, execute func(m *Incoming) part.Answer) {
 	h := p.histories[e.From]
 	if len(e.Payload) == 0 { // without messages: the sender has all outcomes
 		if h != nil {
@@ -104,7 +99,7 @@ func (p *Post) Receive(c *state.Change, now time.Time, key string, e *envelope.E
 		}
 	}
 	h.low = max(h.low, e.Offset)
-	h.shorten(c, keep)
+	h.shorten(c)
 	if len(h.chunks) > 0 {
 		h.look, h.asked = now.Add(askAfter), 0
 		p.expectLook(h)
@@ -113,36 +108,12 @@ func (p *Post) Receive(c *state.Change, now time.Time, key string, e *envelope.E
 }
 
 func incoming(from string, m *message) *Incoming {
-	in := &Incoming{Topic: m.to.Topic, Cause: causeOf(m.id), sender: from, id: m.id, number: m.number}
+	in := &Incoming{Topic: m.to.Topic, Cause: causeOf(m.id)}
 	in.Message = part.Message{Event: m.event, Payload: m.payload, From: part.Address{Topic: m.topic}, Once: true}
 	if name, ok := envelope.PlayerOf(from); ok {
 		in.From.Player = strings.Clone(name)
 	}
 	return in
-}
-
-// Command returns the message in the form in which its receiver keeps it for the end of a split, see package repeat.
-func (in *Incoming) Command() *envelope.Envelope {
-	return &envelope.Envelope{Kind: envelope.Deliver, From: in.sender, FromTopic: in.From.Topic, Topic: in.Topic, Event: in.Event, Payload: in.Payload, Ref: in.id, Offset: in.number}
-}
-
-// Again executes a message that the receiver executed on the other side of a split, unless this side has executed it too. e is the result
-// of Command. The sender gets no answer: it has the outcome, or sends the message again.
-func (p *Post) Again(c *state.Change, now time.Time, e *envelope.Envelope, execute func(m *Incoming) part.Answer) part.Answer {
-	h := p.histories[e.From]
-	if h == nil {
-		h = &history{key: clone(e.From), top: clock(now.Add(-fresh))}
-	}
-	if _, o := h.find(e.Ref); o != nil {
-		return part.Answer{Set: true, Code: o.code, Text: o.text}
-	}
-	a := execute(incoming(e.From, &message{number: e.Offset, id: e.Ref, topic: e.FromTopic, to: part.Address{Topic: e.Topic}, event: e.Event, payload: e.Payload}))
-	if a.Code.Class() != protocol.ClassRetry || a.Code == protocol.CodeInternal {
-		p.note(c, h, outcome{number: e.Offset, id: e.Ref, code: a.Code, text: a.Text[:min(len(a.Text), maxText)]})
-		h.look = now.Add(askAfter)
-		p.expectLook(h)
-	}
-	return a
 }
 
 func (h *history) find(id uint64) (*chunk, *outcome) {
@@ -192,12 +163,8 @@ func (h *history) add(o outcome) *chunk {
 }
 
 // shorten drops the oldest chunks, if the sender has their outcomes.
-func (h *history) shorten(c *state.Change, keep bool) {
-	most := keptChunks
-	if keep {
-		most = keptWhileSplit
-	}
-	for len(h.chunks) > most && h.chunks[0].last() < h.low {
+func (h *history) shorten(c *state.Change) {
+	for len(h.chunks) > keptChunks && h.chunks[0].last() < h.low {
 		c.Delete(h.chunks[0].section(h.key))
 		h.chunks[0] = nil
 		h.chunks = h.chunks[1:]
@@ -212,11 +179,11 @@ func (p *Post) expectLook(h *history) {
 
 // lookBack checks the histories. If a sender has not said whether it has the outcomes, lookBack sends them again. It forgets senders that
 // have been silent for long.
-func (p *Post) lookBack(c *state.Change, now time.Time, key string, keep bool, out Outbox) {
+func (p *Post) lookBack(c *state.Change, now time.Time, key string, out Outbox) {
 	p.look = now.Add(remember)
 	for _, h := range p.histories {
 		if !h.look.After(now) {
-			p.lookAt(c, h, now, key, keep, out)
+			p.lookAt(c, h, now, key, out)
 		}
 		if h.look.Before(p.look) {
 			p.look = h.look
@@ -230,10 +197,7 @@ func (p *Post) lookBack(c *state.Change, now time.Time, key string, keep bool, o
 	}
 }
 
-func (p *Post) lookAt(c *state.Change, h *history, now time.Time, key string, keep bool, out Outbox) {
-	if keep {
-		h.keep = now.Add(remember)
-	}
+func (p *Post) lookAt(c *state.Change, h *history, now time.Time, key string, out Outbox) {
 	switch {
 	case h.top >= h.low:
 		reply := envelope.Envelope{Kind: envelope.Delivered, Key: h.key, From: key}
@@ -247,7 +211,7 @@ func (p *Post) lookAt(c *state.Change, h *history, now time.Time, key string, ke
 		out.Route(&reply)
 		h.look = now.Add(min(askAfter<<min(h.asked, 8), askMost))
 		h.asked++
-	case keep || h.keep.After(now):
+	case h.keep.After(now):
 		h.look = now.Add(remember / 4)
 	case h.top >= clock(now.Add(-remember)):
 		h.look = time.UnixMicro(int64(h.top)).Add(remember + time.Millisecond) //nolint:gosec // microseconds since 1970

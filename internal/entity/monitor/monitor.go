@@ -14,7 +14,6 @@
 package monitor
 
 import (
-	"cmp"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -32,8 +31,7 @@ type Set struct {
 	mine    []*watch
 	soonest time.Time // nothing is due before it
 	them    []watcher
-	life    uint64   // the number of the entity's present life, see Life; 0: it has none
-	also    []uint64 // lives of the other sides of splits that healed. They count as the present life, because it is the same entity
+	life    uint64 // the number of the entity's present life, see Life; 0: it has none
 }
 
 type watch struct {
@@ -56,19 +54,16 @@ type watch struct {
 type watcher struct {
 	key   string
 	ref   uint64
-	life  uint64 // the life that it watches; 0: the present one
 	until time.Time
 }
 
 // A watch is repeated until it is answered: after a second, then after twice as long each time. After an answer it is renewed every
-// renewEvery. A watcher that has not asked for keepFor is forgotten. An entity has at most maxWatchers, and remembers at most maxLives
-// lives of its other sides.
+// renewEvery. A watcher that has not asked for keepFor is forgotten. An entity has at most maxWatchers.
 const (
 	askEvery    = time.Second
 	renewEvery  = 30 * time.Second
 	keepFor     = 100 * time.Second
 	maxWatchers = 4096
-	maxLives    = 16
 )
 
 // Len returns the number of watches.
@@ -303,9 +298,6 @@ func (s *Set) Watched(now time.Time, e *envelope.Envelope, life uint64, down par
 		return answer, false
 	}
 	answer = envelope.Envelope{Kind: envelope.Down, Key: e.From, Ref: e.Ref, Offset: e.Offset}
-	if life != 0 && slices.Contains(s.also, e.Offset) {
-		life = e.Offset
-	}
 	switch {
 	case e.Offset != 0 && e.Offset != life:
 		answer.Event = string(part.DownEnded)
@@ -314,7 +306,7 @@ func (s *Set) Watched(now time.Time, e *envelope.Envelope, life uint64, down par
 	case down != "":
 		answer.Event = string(down)
 	case i >= 0:
-		s.them[i].life, s.them[i].until, answer.Offset = life, now.Add(keepFor), life
+		s.them[i].until, answer.Offset = now.Add(keepFor), life
 	default:
 		if len(s.them) >= maxWatchers {
 			s.them = slices.DeleteFunc(s.them, func(w watcher) bool { return w.until.Before(now) })
@@ -323,7 +315,7 @@ func (s *Set) Watched(now time.Time, e *envelope.Envelope, life uint64, down par
 			answer.Event = string(part.DownBusy)
 			break
 		}
-		s.them, answer.Offset = append(s.them, watcher{e.From, e.Ref, life, now.Add(keepFor)}), life
+		s.them, answer.Offset = append(s.them, watcher{e.From, e.Ref, now.Add(keepFor)}), life
 	}
 	return answer, true
 }
@@ -334,11 +326,11 @@ func (s *Set) Ended(c *state.Change, life uint64, why part.DownReason, send func
 		return
 	}
 	for _, w := range s.them {
-		send(&envelope.Envelope{Kind: envelope.Down, Key: w.key, Ref: w.ref, Offset: cmp.Or(w.life, life), Event: string(why)})
+		send(&envelope.Envelope{Kind: envelope.Down, Key: w.key, Ref: w.ref, Offset: life, Event: string(why)})
 	}
 	s.them = nil
 	if s.life != 0 {
-		s.life, s.also = 0, nil
+		s.life = 0
 		c.Delete(lifeSection)
 	}
 }

@@ -2,7 +2,6 @@ package monitor
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -24,41 +23,6 @@ func sections(refs ...uint64) state.Sections {
 		s.Watch(&c, shard.Empty(), "x:", &part.Effect{Kind: part.EffectMonitor, Ref: ref, Address: part.Address{Player: "bob"}})
 	}
 	return c.Sections()
-}
-
-// Entities that watched either side go on watching, and are told when the merged entity ends.
-func TestLivesOfBothSides(t *testing.T) {
-	now := time.Now()
-	var one, other Set
-	var c, d state.Change
-	mine, theirs := one.Life(&c), other.Life(&d)
-	out := c.Sections()
-	Join(out, out, d.Sections())
-	s, _ := Load(now, out)
-	if s == nil || s.Life(&c) != mine {
-		t.Fatalf("the life is not the winner's: %+v", s)
-	}
-	for i, life := range []uint64{mine, theirs, mine + theirs} {
-		a, ok := s.Watched(now, &envelope.Envelope{Kind: envelope.Watch, From: fmt.Sprint("player/p", i), Ref: 1, Offset: life}, mine, "")
-		want := map[bool]string{true: "", false: string(part.DownEnded)}[i < 2]
-		if !ok || a.Offset != life || a.Event != want {
-			t.Errorf("who asked for life %d is told %+v, want %q", i, a, want)
-		}
-	}
-	var e state.Change
-	s.Record(&e)
-	s.Move(&e)
-	if next, _ := Load(now, e.Sections()); next == nil || len(next.them) != 1 || next.them[0].key != "player/p0" || !slices.Equal(next.also, []uint64{theirs}) {
-		t.Errorf("the next owner has %+v", next)
-	}
-	told := map[string]uint64{}
-	s.Ended(&c, mine, part.DownEnded, func(e *envelope.Envelope) { told[e.Key] = e.Offset })
-	if len(told) != 2 || told["player/p0"] != mine || told["player/p1"] != theirs {
-		t.Errorf("told %v", told)
-	}
-	if a, _ := s.Watched(now, &envelope.Envelope{From: "player/p1", Ref: 1, Offset: theirs}, s.Life(&c), ""); a.Event != string(part.DownEnded) {
-		t.Errorf("in the next life the one before is %q", a.Event)
-	}
 }
 
 func TestWatchersAreBoundedAndForgotten(t *testing.T) {

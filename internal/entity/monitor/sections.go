@@ -33,25 +33,7 @@ func (w *watch) record(c *state.Change) {
 }
 
 func (s *Set) recordLife(c *state.Change) {
-	c.Put(lifeSection, appendLives(append([]uint64{s.life}, s.also...)))
-}
-
-func appendLives(lives []uint64) (b []byte) {
-	for _, n := range lives {
-		b = protocol.AppendUint(b, n)
-	}
-	return b
-}
-
-func parseLives(b []byte) (lives []uint64) {
-	for c := protocol.NewCursor(b); len(c.Rest()) > 0 && len(lives) <= maxLives; {
-		n, ok := c.Uint()
-		if !ok {
-			break
-		}
-		lives = append(lives, n)
-	}
-	return lives
+	c.Put(lifeSection, protocol.AppendUint(nil, s.life))
 }
 
 // Record adds all watches and the life to a change.
@@ -75,9 +57,7 @@ func (s *Set) Move(c *state.Change) {
 	}
 	var b []byte
 	for _, w := range s.them {
-		if !slices.Contains(s.also, w.life) {
-			b = protocol.AppendUint(protocol.AppendStr(b, w.key), w.ref)
-		}
+		b = protocol.AppendUint(protocol.AppendStr(b, w.key), w.ref)
 	}
 	c.Put(watcherSection, b)
 }
@@ -98,9 +78,8 @@ func Load(now time.Time, sections state.Sections) (s *Set, bad int) {
 		loaded.mine = append(loaded.mine, w)
 	}
 	slices.SortFunc(loaded.mine, func(a, b *watch) int { return strings.Compare(sectionOf(a.ref), sectionOf(b.ref)) })
-	if lives := parseLives(sections[lifeSection]); len(lives) > 0 {
-		loaded.life, loaded.also = lives[0], lives[1:]
-	}
+	life := protocol.NewCursor(sections[lifeSection])
+	loaded.life, _ = life.Uint()
 	for c := protocol.NewCursor(sections[watcherSection]); len(c.Rest()) > 0; {
 		key, ok1 := c.Text()
 		ref, ok2 := c.Uint()
@@ -142,22 +121,4 @@ func parse(ref uint64, b []byte) (*watch, bool) {
 		w.worker, good = int(n), good && ok
 	}
 	return w, good && ok1 && ok2
-}
-
-// Join lets an entity keep its lives of both sides of a split. Watchers of either life watch the same entity.
-func Join(next, mine, theirs state.Sections) {
-	lives := parseLives(next[lifeSection])
-	for _, n := range append(parseLives(mine[lifeSection]), parseLives(theirs[lifeSection])...) {
-		if !slices.Contains(lives, n) && len(lives) <= maxLives {
-			lives = append(lives, n)
-		}
-	}
-	if len(lives) > 0 {
-		next[lifeSection] = appendLives(lives)
-	}
-}
-
-// Lacks reports whether the entity was watched under another life on the other side of a split. s may be nil.
-func (s *Set) Lacks(theirs state.Sections) bool {
-	return slices.ContainsFunc(parseLives(theirs[lifeSection]), func(n uint64) bool { return s == nil || n != s.life && !slices.Contains(s.also, n) })
 }

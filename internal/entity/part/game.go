@@ -22,15 +22,6 @@ type Game struct {
 	Room func(id string) Room
 	// Tasks are the kinds of slow work that parts can start with Context.Go, by name.
 	Tasks map[string]*Task
-	// Repeatable lists the events of commands that the server may execute a second time after a split of the network.
-	//
-	// During a split, both sides may change the same player or room. Afterwards the state of the side with more nodes stays. The server
-	// executes the commands that the smaller side had acknowledged again on that state, in their order. Nobody gets a reply to them.
-	// Commands that are not listed here, or are refused this time, go to the conflict log.
-	//
-	// A repeatable command must be correct on another state: "deposit 5" is, "set the balance to 5" is not. If it needs an identity, it
-	// takes it from Context.Command, never from a clock or a random number.
-	Repeatable []string
 	// Words are the commands that the game adds to word mode, the plain text mode for nc.
 	Words []Word
 	// Page has the files of a web page that plays the game, with index.html in a directory named page. The commands dev and demo serve it.
@@ -191,8 +182,6 @@ type Message struct {
 	Role string
 	// Once reports whether the message was sent with Context.Deliver. The receiver executes such a message exactly once.
 	Once bool
-	// Repeated reports whether this is a client's command that the other side of a split executed before, see Game.Repeatable.
-	Repeated bool
 }
 
 // Delivery is a message that the part sent with Context.Deliver, and its outcome.
