@@ -11,35 +11,36 @@ type Kind uint8
 
 // The kinds. The table kinds has their names for reports.
 const (
-	LoginFailed    Kind = iota // a player could not log in or join
-	NodeDied                   // a node ended although the test did not kill it
-	Stalled                    // the scenario did not reach its end
-	SessionLost                // a session was lost
-	CallUnanswered             // the outcome of a call is unknown
-	CallRefused                // a call was refused with a wrong code
-	RefusedEarly               // an answer got too_late before the question closed
-	WrongAccept                // an answer was accepted that must be refused
-	AnswerChanged              // two ok replies to the same player and question contain different choices
-	CountLost                  // a result counts fewer answers than were accepted
-	CountExtra                 // a result counts more answers than were accepted
-	VerdictLost                // a player who was in got no verdict
-	VerdictDoubled             // … got more than one verdict
-	VerdictWrong               // … got a verdict that does not fit the accepted answer
-	VerdictStray               // a player who was out got a verdict
-	AliveWrong                 // a result contains a wrong number of players who are still in
-	EventWrong                 // a question, a result or the winners with wrong content or in the wrong order
-	WinnersWrong               // wrong number, share or names of the winners
-	MoneyLost                  // an account has less than was acknowledged
-	MoneyExtra                 // … has more
-	ReplyWrong                 // the answer to a deposit contains a wrong balance
-	StreamGap                  // a push of a stream is missing
-	StreamDoubled              // … came twice
-	StreamDiffers              // two players got different pushes with the same offset
-	SayLost                    // nobody heard a word that was acknowledged
-	SayDoubled                 // … it is in the stream twice
-	SayReordered               // … it is in the stream before an earlier word of the same speaker
-	SlowRecovery               // a player had to wait too long after a kill
-	SlowResume                 // a session took too long to resume on another connection
+	LoginFailed     Kind = iota // a player could not log in or join
+	NodeDied                    // a node ended although the test did not kill it
+	Stalled                     // the scenario did not reach its end
+	SessionLost                 // a session was lost
+	CallUnanswered              // the outcome of a call is unknown
+	CallRefused                 // a call was refused with a wrong code
+	RefusedEarly                // an answer got too_late before the question closed
+	WrongAccept                 // an answer was accepted that must be refused
+	AnswerChanged               // two ok replies to the same player and question contain different choices
+	CountLost                   // a result counts fewer answers than were accepted
+	CountExtra                  // a result counts more answers than were accepted
+	VerdictLost                 // a player who was in got no verdict
+	VerdictDoubled              // … got more than one verdict
+	VerdictWrong                // … got a verdict that does not fit the accepted answer
+	VerdictStray                // a player who was out got a verdict
+	AliveWrong                  // a result contains a wrong number of players who are still in
+	EventWrong                  // a question, a result or the winners with wrong content or in the wrong order
+	WinnersWrong                // wrong number, share or names of the winners
+	MoneyLost                   // an account has less than was acknowledged
+	MoneyExtra                  // … has more
+	ReplyWrong                  // the answer to a deposit contains a wrong balance
+	StreamGap                   // a push of a stream is missing
+	StreamDoubled               // … came twice
+	StreamDiffers               // two players got different pushes with the same offset
+	SayLost                     // nobody heard a word that was acknowledged
+	SayDoubled                  // … it is in the stream twice
+	SayReordered                // … it is in the stream before an earlier word of the same speaker
+	SlowRecovery                // a player had to wait too long after a kill
+	SlowResume                  // a session took too long to resume on another connection
+	NotLinearizable             // no order of the operations on an account fits their answers
 	kindCount
 )
 
@@ -68,6 +69,7 @@ var kinds = [kindCount]struct {
 	StreamGap: {"stream_gap", Lost}, StreamDoubled: {"stream_doubled", Doubled}, StreamDiffers: {"stream_differs", Wrong},
 	SayLost: {"say_lost", Lost}, SayDoubled: {"say_doubled", Doubled}, SayReordered: {"say_reordered", Wrong},
 	SlowRecovery: {"slow_recovery", Failed}, SlowResume: {"slow_resume", Failed},
+	NotLinearizable: {"not_linearizable", Wrong},
 }
 
 // Class returns the effect of the kind.

@@ -81,6 +81,7 @@ var homes = map[string]struct {
 }{
 	"github.com/hashicorp/memberlist":                         {[]string{"internal/cluster"}, "membership may be replaced without touching anything else"},
 	"github.com/buraksezer/consistent":                        {[]string{"internal/cluster"}, "others see the table, not how it was computed"},
+	"github.com/anishathalye/porcupine":                       {[]string{"loadtest"}, "it judges histories, and the server does not need it"},
 	"github.com/golang-jwt/jwt":                               {[]string{"internal/auth"}, "one place decides which tokens are good"},
 	"github.com/go-jose/go-jose":                              {[]string{"internal/auth"}, "one place decides which keys are good"},
 	"github.com/jackc/pgx":                                    {[]string{"internal/store"}, "the store is an interface"},

@@ -2,6 +2,7 @@ package netlab
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 )
@@ -20,7 +21,8 @@ const (
 type Cut struct {
 	From, To string
 	Kind     Kind
-	Percent  int // how many packets to drop, at random, in percent; 0: all
+	Percent  int  // how many packets to drop, at random, in percent; 0: all
+	IsReset  bool // the sender gets a reset for each TCP packet, as from a firewall; otherwise it gets silence
 }
 
 // Link cuts both directions between two hosts.
@@ -30,6 +32,15 @@ func Link(a, b string, kind Kind) []Cut {
 
 // Split cuts all links between hosts of different groups.
 func Split(groups ...[]string) []Cut { return Between(All, groups...) }
+
+// Reset is Split, but the connections between the groups are reset, and new ones are refused.
+func Reset(groups ...[]string) []Cut {
+	cuts := Split(groups...)
+	for i := range cuts {
+		cuts[i].IsReset = true
+	}
+	return cuts
+}
 
 // Between drops packets of one kind on all links between hosts of different groups.
 func Between(kind Kind, groups ...[]string) (cuts []Cut) {
@@ -56,7 +67,29 @@ func (l *Lab) Cut(cuts ...Cut) error {
 	if l.closed {
 		return fmt.Errorf("cut: the network is closed")
 	}
-	return run(context.Background(), script, "ip", "netns", "exec", l.prefix+bridge, "nft", "-f", "-")
+	return errors.Join(l.nft(bridge, script), l.reset(cuts))
+}
+
+func (l *Lab) nft(host, script string) error {
+	return run(context.Background(), script, "ip", "netns", "exec", l.prefix+host, "nft", "-f", "-")
+}
+
+// reset replaces the rules that answer with a reset. They are on the sending hosts, because many kernels cannot reject in a bridge.
+func (l *Lab) reset(cuts []Cut) (err error) {
+	rules := map[string]string{}
+	for _, c := range cuts {
+		if c.IsReset {
+			rules[c.From] += "ip daddr " + l.addrs[c.To] + " ip protocol tcp reject with tcp reset\n"
+		}
+	}
+	const head = "add table ip cut\ndelete table ip cut\ntable ip cut {\nchain output {\ntype filter hook output priority 0;\n"
+	for _, host := range l.order {
+		if rules[host] != l.resets[host] {
+			err = errors.Join(err, l.nft(host, head+rules[host]+"}\n}\n"))
+		}
+	}
+	l.resets = rules
+	return err
 }
 
 // Heal removes all cuts.

@@ -36,6 +36,7 @@ type Lab struct {
 
 	mu     sync.Mutex // guards cutting and closing
 	closed bool
+	resets map[string]string // by host: its rules that reset connections
 }
 
 // Check returns an error that says what this machine lacks for a lab, or nil.

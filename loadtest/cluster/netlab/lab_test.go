@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -120,6 +121,7 @@ func TestCuts(t *testing.T) {
 	}{
 		"whole":    {nil, ""},
 		"split":    {Split([]string{"a"}, []string{"b", "c"}), "ab ba ac ca"},
+		"reset":    {Reset([]string{"a"}, []string{"b", "c"}), "ab ba ac ca"},
 		"three":    {Split([]string{"a"}, []string{"b"}, []string{"c"}), "ab ba ac ca bc cb"},
 		"link":     {Link("b", "c", All), "bc cb"},
 		"one way":  {[]Cut{{From: "a", To: "b"}}, "ab ba"}, // both fail, because a TCP handshake needs both directions
@@ -138,6 +140,8 @@ func TestCuts(t *testing.T) {
 				err := greeted(t.Context(), l, from, addr, 150*time.Millisecond)
 				if dead := strings.Contains(c.dead, from+to); dead != (err != nil) {
 					t.Errorf("%s: from %s to %s: %v", name, from, to, err)
+				} else if dead && errors.Is(err, syscall.ECONNREFUSED) != c.cuts[0].IsReset {
+					t.Errorf("%s: from %s to %s: the wrong kind of failure: %v", name, from, to, err)
 				}
 			}
 		}
