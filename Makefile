@@ -9,6 +9,7 @@ POLICY   ?= available
 BENCH    ?= .
 RUNS     ?= 3
 N        ?= 10000000
+TARGETS  ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
 LINT     := v2.15.0
 GOBIN    := $(shell go env GOPATH)/bin
 # SECURE=1 turns on tokens, TLS, certificates and keys. They are created in deploy/secrets.
@@ -34,6 +35,18 @@ BUILD := CGO_ENABLED=0 go build -trimpath -pgo $(PGO)
 build: ## the static binary bin/gamed
 	$(BUILD) -ldflags '-s -w -X main.version=$(VERSION)' -o bin/gamed ./cmd/gamed
 
+.PHONY: release
+release: ## an archive for each of TARGETS (Linux, macOS, Windows; amd64, arm64) in dist, with SHA256SUMS; needs tar and zip
+	rm -rf dist
+	set -e; for target in $(TARGETS); do \
+		os=$${target%/*} arch=$${target#*/}; name=gamed-$(VERSION)-$$os-$$arch; \
+		GOOS=$$os GOARCH=$$arch $(BUILD) -ldflags '-s -w -X main.version=$(VERSION)' -o dist/$$name/ ./cmd/gamed; \
+		cp LICENSE README.md CHANGELOG.md dist/$$name; \
+		if [ $$os = windows ]; then (cd dist && zip -qr $$name.zip $$name); else tar -C dist -czf dist/$$name.tar.gz $$name; fi; \
+		rm -r dist/$$name; \
+	done
+	cd dist && shasum -a 256 gamed-* >SHA256SUMS
+
 # Many tests wait for real nodes, so four packages run in parallel.
 test: ## all tests but the container test
 	go test -p 4 $(PACKAGES)
@@ -49,9 +62,10 @@ seeds: ## the simulations that take seeds, GAMED_SIM_SEEDS of them
 sim: ## the simulations (tests named Sim…), run anew; a failure prints its seed
 	go test -count=1 -run Sim $(PACKAGES)
 
-faults: ## kills, splits, pauses, drains of real processes, in full; needs root, iproute2, nftables
+faults: ## kills, splits, pauses, drains of real processes, in full and with the promised times; needs an idle machine, root, iproute2, nftables
 	go test -count=1 -v -timeout 60m ./test/faults -faults.all
 	go test -count=1 -v -timeout 30m ./test/hostile -hostile.all
+	go test -count=1 -v ./test/console -console.all
 	go test -count=1 -v -timeout 30m ./loadtest/scenario -loadtest.long
 
 soak: ## MINUTES (10) of faults under load, two at a time, POLICY available or quorum; prints its seed and timeline

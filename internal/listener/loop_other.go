@@ -30,9 +30,6 @@ func setOptions(fd, sendBuf int) {}
 
 func hungUp(fd int) (ended, gone bool) { return false, false }
 
-func read(fd int, b []byte) (int, syscall.Errno)  { return result(syscall.Read(fd, b)) }
-func write(fd int, b []byte) (int, syscall.Errno) { return result(syscall.Write(fd, b)) }
-
 func result(n int, err error) (int, syscall.Errno) {
 	var errno syscall.Errno
 	if err != nil && !errors.As(err, &errno) {

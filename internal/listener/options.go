@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -121,11 +120,10 @@ const filesKept = 640
 
 // fileLimit returns how many sockets the limit of open files allows after filesKept are reserved.
 func fileLimit() int {
-	var l syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil || l.Cur > 1<<30 {
+	n := maxFiles()
+	if n == 0 {
 		return 1 << 20
 	}
-	n := int(l.Cur)
 	return max(n-min(n/3, filesKept), 1)
 }
 

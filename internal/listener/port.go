@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"syscall"
 )
 
 // port is where connections arrive.
@@ -27,7 +26,7 @@ func (a arrival) close() {
 		_ = a.conn.Close()
 		return
 	}
-	_ = syscall.Close(a.fd)
+	closeFD(a.fd)
 }
 
 // stdPort is a port that uses the standard library.

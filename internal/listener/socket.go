@@ -35,7 +35,7 @@ func newSocket(c *Conn, f file) (*socket, error) {
 	if err := raw.Control(func(fd uintptr) { s.fd = int(fd) }); err != nil {
 		return nil, err
 	}
-	return s, nil
+	return s, setNonblocking(s.fd)
 }
 
 // serve is the owner's goroutine: it serves the connection until it is closed. Go's poller reports new input only once, so each step
@@ -71,14 +71,12 @@ func (s *socket) write(b []byte) (int, error) { return writeFD(s.fd, b) }
 // awaitWritable starts a goroutine that writes the outbox. It ends when everything is written, after an error, or when the file is
 // closed.
 func (s *socket) awaitWritable() {
-	s.c.srv.running.Go(func() {
-		_ = s.raw.Write(func(uintptr) bool { return s.c.drain() }) // drain has handled the error
-	})
+	s.c.srv.running.Go(func() { whileWritable(s.raw, s.c.drain) })
 }
 
 func (s *socket) hungUp() (ended, gone bool) { return hungUp(s.fd) }
 
-func (s *socket) halfClose() { _ = syscall.Shutdown(s.fd, syscall.SHUT_WR) }
+func (s *socket) halfClose() { halfCloseFD(s.fd) }
 
 func (s *socket) close() {} // serve closes the file, because Go's poller still uses it here
 

@@ -20,7 +20,10 @@ import (
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
 )
+
+var isStrict = flag.Bool("console.all", false, "enforce the promised times; needs an idle machine")
 
 var screenshots = flag.String("screenshots", "", "write pictures of every state to this `FOLDER`")
 
@@ -94,7 +97,7 @@ func run(ctx context.Context, t *testing.T, steps ...chromedp.Action[chromedp.Vo
 func await(ctx context.Context, t *testing.T, limit time.Duration, what, expression string) time.Duration {
 	t.Helper()
 	begun := time.Now()
-	err := cluster.Poll(ctx, limit, func() error {
+	err := cluster.Poll(ctx, testkit.Limit(*isStrict, limit), func() error {
 		ok, err := chromedp.Run(ctx, chromedp.Evaluate[bool]("!!("+expression+")"))
 		if err == nil && !ok {
 			return errors.New("it is false")
@@ -163,7 +166,7 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 	await(ctx, t, 10*time.Second, "the focus after new numbers", "!numbers.isConnected && document.activeElement.textContent === 'Drain'")
 
 	nodes[4].Kill()
-	if took := await(ctx, t, 10*time.Second, "the killed node", "!"+state("gamed-5", "alive")); took > 3*time.Second {
+	if took := await(ctx, t, 10*time.Second, "the killed node", "!"+state("gamed-5", "alive")); took > testkit.Limit(*isStrict, 3*time.Second) {
 		t.Errorf("a killed node was shown after %v, want 3 s", took)
 	}
 	await(ctx, t, 10*time.Second, "a warning", level("warning"))

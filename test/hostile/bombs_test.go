@@ -55,7 +55,7 @@ func places(bomb []byte) map[string][]byte {
 	}
 }
 
-// quick is how long a refusal may take on a busy machine.
+// quick is how long a refusal may take.
 const quick = 2 * time.Second
 
 // TestBombs sends bombs anywhere in a frame, before and after WELCOME. The server must refuse them at once, and its memory must not grow.
@@ -79,7 +79,7 @@ func TestBombs(t *testing.T) {
 				}
 				if logged && place == "payload" { // the frame is sound: only this call fails, or the connection does
 					if b, err := p.frame(); err == nil {
-						if r, ok := protocol.ParseReply(b); ok && r.Ref == 1 && r.Status == protocol.CodeInvalid && time.Since(began) < quick {
+						if r, ok := protocol.ParseReply(b); ok && r.Ref == 1 && r.Status == protocol.CodeInvalid && time.Since(began) < atMost(quick) {
 							_ = p.Close()
 							continue
 						}
@@ -93,7 +93,7 @@ func TestBombs(t *testing.T) {
 				g, ok, err := p.last()
 				took := time.Since(began)
 				known := ok && (g.Code == protocol.CodeBadFrame || g.Code == protocol.CodeFrameTooLarge && !logged)
-				if err != nil || !known || g.RetryMS != -1 || took > quick {
+				if err != nil || !known || g.RetryMS != -1 || took > atMost(quick) {
 					t.Errorf("%s as %s, logged in %v: %+v %v after %v", name, place, logged, g, err, took)
 				}
 				_ = p.Close()
@@ -198,7 +198,7 @@ func TestNastyPayloads(t *testing.T) {
 				switch {
 				case err != nil:
 					t.Fatalf("%q %s %s: %v", topic, event, name, err)
-				case r.Status == protocol.CodeInternal || r.Status == protocol.CodeUnavailable || took > quick:
+				case r.Status == protocol.CodeInternal || r.Status == protocol.CodeUnavailable || took > atMost(quick):
 					t.Errorf("%q %s %s: %s %q after %v", topic, event, name, r.Status, r.Payload, took)
 				case r.Status == protocol.CodeOK && slices.Contains(internal, event):
 					t.Errorf("%q %s %s: taken from a client", topic, event, name)

@@ -112,7 +112,7 @@ func TestNoFilesLeft(t *testing.T) {
 	began := time.Now()
 	_ = last.SetReadDeadline(time.Now().Add(patience))
 	b, err := last.next(protocol.KindWelcome)
-	if d := time.Since(began); err != nil || d > 3*time.Second {
+	if d := time.Since(began); err != nil || d > atMost(3*time.Second) {
 		t.Errorf("WELCOME after %v: % x %v", d, b, err)
 	}
 	if got := n.metric("gamed_listener_accept_errors_total"); got == 0 || got > 1000 {

@@ -172,7 +172,7 @@ func tolerance(inFull time.Duration) time.Duration {
 	if *full {
 		return inFull
 	}
-	return 250 * time.Millisecond
+	return 2 * time.Second
 }
 
 // unmoved compares windows with and without an attack, up to three times. pair measures the p99 of one window of each kind.

@@ -40,7 +40,7 @@ func TestHalfOpenClient(t *testing.T) {
 	}
 	last := time.Now()
 	check := func(who string) {
-		if d := time.Since(last); d < 2*heartbeat-200*time.Millisecond || d > 2*heartbeat+2*time.Second {
+		if d := time.Since(last); d < 2*heartbeat-200*time.Millisecond || d > atMost(2*heartbeat+2*time.Second) {
 			t.Errorf("%s: closed after %v", who, d)
 		}
 	}

@@ -98,7 +98,7 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 	for range 5 {
 		quiet, beside := behind("count"), behind("panic")
 		story = append(story, fmt.Sprintf("behind a call %v, behind a panic %v", quiet, beside))
-		if beside-quiet < time.Millisecond {
+		if beside-quiet < tolerance(time.Millisecond) {
 			t.Log(strings.Join(story, "; "))
 			return
 		}
@@ -221,7 +221,7 @@ func TestBlockedHandler(t *testing.T) {
 		return strings.Contains(l, "a handler is slow") && strings.Contains(l, "blockHere")
 	})
 	same.must(t, 1, "count", nil, protocol.CodeBusy)
-	if d := time.Since(began); d > 3*time.Second {
+	if d := time.Since(began); d > atMost(3*time.Second) {
 		t.Errorf("its worker's callers were told busy after %v", d)
 	}
 	at := time.Now()
@@ -242,7 +242,7 @@ func TestBlockedHandler(t *testing.T) {
 		_, err := n.get("/readyz")
 		return err != nil && strings.Contains(err.Error(), "worker 0 has been blocked by player/blocks-")
 	})
-	if d := time.Since(began); d < 10*time.Second || d > 12*time.Second {
+	if d := time.Since(began); d < 10*time.Second || d > atMost(12*time.Second) {
 		t.Errorf("not ready after %v", d)
 	}
 	if b, err := blocks.next(protocol.KindReply); err != nil {

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"gamed/test/testkit"
 )
@@ -18,6 +19,9 @@ func inFull(t testing.TB) {
 		t.Skip("only with -hostile.all")
 	}
 }
+
+// atMost returns the limit for a promised time. Only the long run enforces the promise itself.
+func atMost(promised time.Duration) time.Duration { return testkit.Limit(*full, promised) }
 
 var seed = flag.Uint64("hostile.seed", rand.Uint64(), "seed of the generators")
 

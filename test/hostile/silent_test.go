@@ -103,7 +103,7 @@ func (c *silent) play(t *testing.T, n *node) {
 	if e, ok := err.(net.Error); ok && e.Timeout() {
 		t.Fatalf("never closed, got %q", got)
 	}
-	if d := time.Since(began); d < limit-100*time.Millisecond || d > limit+slack {
+	if d := time.Since(began); d < limit-100*time.Millisecond || d > atMost(limit+slack) {
 		t.Errorf("closed after %v, want %v", d, limit)
 	}
 	if !strings.Contains(string(got), c.says) {
@@ -170,7 +170,7 @@ func TestSilentCrowd(t *testing.T) {
 		m = n.metrics()
 		return m[closedBy("hello_timeout")]+m[closedBy("crowded")] >= float64(size)
 	})
-	if d := time.Since(complete); d > helloLimit+slack {
+	if d := time.Since(complete); d > atMost(helloLimit+slack) {
 		t.Errorf("the last one was closed %v after it connected", d)
 	}
 	logins.judge(20)

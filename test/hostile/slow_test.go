@@ -116,7 +116,7 @@ func TestSlowClientIsClosedByTime(t *testing.T) {
 	}
 	for i, at := range since {
 		testkit.Await(t, "one more is closed", func() bool { return n.metric(closedBy("slow_consumer")) >= float64(i+1) })
-		if d, late := time.Since(at), time.Since(since[len(since)-1]); d < 4*time.Second || min(d, late) > 10*time.Second {
+		if d, late := time.Since(at), time.Since(since[len(since)-1]); d < 4*time.Second || min(d, late) > atMost(10*time.Second) {
 			t.Errorf("the socket %d was closed about %v after it was blocked", i+1, d)
 		}
 	}

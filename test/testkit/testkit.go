@@ -37,6 +37,15 @@ import (
 // Patience limits every wait that has no limit of its own.
 const Patience = 15 * time.Second
 
+// Limit returns the limit for a time that gamed promises. isStrict says that the machine is idle, as for `make faults`. Otherwise other
+// work may delay any process, so the limit is wider by Patience. It then finds only what hangs.
+func Limit(isStrict bool, promised time.Duration) time.Duration {
+	if isStrict {
+		return promised
+	}
+	return promised + Patience
+}
+
 // folder has the binary that all tests of this process use. Only Main sets it.
 var folder string
 
