@@ -38,7 +38,7 @@ type answer struct {
 	err     error
 }
 
-// Call sends an event to a topic and waits for the answer. payload is a game.Payload, a *game.Map, nil (an empty map), or anything that
+// Call sends an event to a topic and waits for the answer. payload is a game.Payload, nil (an empty map), or anything that
 // msgpack can encode. The server limits the number of open calls (usually 64). Further calls wait here until one is answered.
 //
 // When the server refused the call, the error is an [*Error] with its code. With any other error the outcome is unknown, unless the text
@@ -292,18 +292,7 @@ func encode(topic, event string, payload any) (body []byte, err error) {
 			err = fmt.Errorf("encode payload: %v", r)
 		}
 	}()
-	var p game.Payload
-	switch v := payload.(type) {
-	case nil:
-		p = game.EmptyMap
-	case game.Payload:
-		p = v
-	case *game.Map:
-		p = v.Payload()
-	default:
-		p = game.Encode(v)
-	}
-	if body, err = protocol.Normalize(p); err != nil {
+	if body, err = protocol.Normalize(game.Encode(payload)); err != nil {
 		return nil, fmt.Errorf("encode payload: %w", err)
 	}
 	frame := protocol.AppendCall(nil, 1<<63, topic, event, body)[4:]

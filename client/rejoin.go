@@ -45,7 +45,7 @@ func (c *Client) resend(resumed bool, missed map[string]bool) {
 func (c *Client) joinAgain(topic string) *call {
 	delete(c.rooms, topic)
 	delete(c.seen, topic)
-	k := &call{topic: topic, event: "join", payload: game.EmptyMap, rejoin: true, answer: make(chan answer, 1)}
+	k := &call{topic: topic, event: "join", payload: game.Encode(nil), rejoin: true, answer: make(chan answer, 1)}
 	c.number(k)
 	c.tasks.Go(func() {
 		ctx, stop := context.WithTimeout(c.ctx, c.opts.CallTimeout)

@@ -1,15 +1,15 @@
 package game
 
 import (
-	"strconv"
 	"time"
 
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
 // This file has a room's side of the lobby. The lobby's side is in lobby.go.
 
-// Labels describe a room in the lobby, for example {"map": "desert"}. There may be 8, with names and values of 64 bytes each.
+// Labels describe a room in the lobby: at most 8, with names and values of 64 bytes.
 type Labels map[string]string
 
 func (l Labels) check() error {
@@ -30,15 +30,14 @@ func (l Labels) has(wanted Labels) bool {
 	return true
 }
 
-// Lobby gives a game a list of its rooms, and matchmaking. The topic without an id, for example "duel:", becomes the lobby. Clients call
+// Lobby makes the topic without an id, such as "duel:", a lobby. Clients call:
 //
-//	list {labels?}  → {rooms: [{topic, labels, players, free}]}  at most 50 rooms with these labels, those with few free seats first
-//	find {labels?}  → {topic}                                    a room with these labels, in which a seat is reserved for 10 s
+//	list {labels?} → {rooms: [{topic, labels, players, free}]} // at most 50, fullest first
+//	find {labels?} → {topic}                                   // reserves a seat for 10 s; once in 2 s
 //
-// If no such room has a free seat, find opens one. open then runs in the new room. It may refuse the labels with an error, which the client gets.
-// A room that the lobby opened is deleted when its last player has left. A player can find once in 2 s; further calls are answered busy.
+// If no room has a seat, find opens one and runs open there, which may refuse. That room closes when its last player has left.
 func Lobby[S any](open func(*S, *RoomContext, Labels) error) Handler[S, *RoomContext] {
-	return Handler[S, *RoomContext]{func(l *handlers[S, *RoomContext]) { l.open = open }}
+	return Handler[S, *RoomContext]{hook{kind: "Lobby"}, func(l *handlers[S, *RoomContext]) { l.open = open }}
 }
 
 // The messages between a lobby and its rooms. Both are sent with Deliver, so they arrive once and in order.
@@ -64,7 +63,7 @@ type reservation struct {
 	Labels Labels
 	Ticket int  // counts the reservations that the lobby has sent to this room
 	IsNew  bool // the room has to be opened first
-	Caller ReplyTo
+	Caller part.ReplyTo
 }
 
 // ownListing is what a room remembers of its listing.
@@ -72,31 +71,28 @@ type ownListing struct {
 	listing
 	ByLobby bool // the lobby has opened the room
 	IsSent  bool
-	Number  int // counts the listings that were sent
 }
 
-func (r *RoomContext) listings() Table[ownListing] { return tableOf[ownListing](r.c, listingEvent) }
+func (c *RoomContext) listings() Table[ownListing] { return tableOf[ownListing](c.raw, listingEvent) }
 
-// List shows the room in its game's lobby with these labels, until Unlist is called or the room has no players. The server keeps the number of
-// players and free seats up to date. A room that the lobby opened is listed already. List panics if the game has no [Lobby], or if the labels
-// pass their limits.
-func (r *RoomContext) List(labels Labels) {
-	if !r.room.hasLobby() {
+// List shows the room in the [Lobby] until it has no players. It panics without a lobby, or if the labels are too large.
+func (c *RoomContext) List(labels Labels) {
+	if !c.declared[hook{kind: "Lobby"}] {
 		panic("game: List needs a lobby: add one with game.Lobby")
 	}
 	if err := labels.check(); err != nil {
 		panic("game: List: " + err.Error())
 	}
-	own, _ := r.listings().Get("")
+	own, _ := c.listings().Get("")
 	own.Labels, own.IsListed, own.IsSent = labels, true, false
-	r.listings().Put("", own)
+	c.listings().Put("", own)
 }
 
-// Unlist takes the room out of the lobby, for example because the match has begun.
-func (r *RoomContext) Unlist() {
-	if own, _ := r.listings().Get(""); own.IsListed {
+// Unlist takes the room out of the lobby.
+func (c *RoomContext) Unlist() {
+	if own, _ := c.listings().Get(""); own.IsListed {
 		own.IsListed, own.IsSent = false, false
-		r.listings().Put("", own)
+		c.listings().Put("", own)
 	}
 }
 
@@ -119,7 +115,7 @@ func (r *typedRoom[S]) reserve(c *RoomContext, p Payload) error {
 	c.listings().Put("", own)
 	if in.IsNew {
 		c.player = in.Player
-		if err := r.open(&r.s, c, in.Labels); err != nil {
+		if err := r.open(&r.state, c, in.Labels); err != nil {
 			return err
 		}
 	}
@@ -127,34 +123,33 @@ func (r *typedRoom[S]) reserve(c *RoomContext, p Payload) error {
 }
 
 // report tells the lobby if a handler has changed the room's listing.
-func (r *RoomContext) report() {
-	e, ok := r.c.Entries.Get(listingEvent, "")
-	if !ok || r.c.Outcome().Undo {
+func (c *RoomContext) report() {
+	e, ok := c.raw.Entries.Get(listingEvent, "")
+	if !ok || c.raw.Outcome().Undo {
 		return
 	}
-	players, free := r.seated(), max(r.freeSeats(), 0)
-	if r.room.seats().InviteOnly {
+	players, free := c.seated(), max(c.freeSeats(), 0)
+	if c.room.seats().InviteOnly {
 		free = 0
 	}
-	isEmpty := players+r.c.Entries.Len(invitations) == 0
+	isEmpty := players+c.raw.Entries.Len(invitations) == 0
 	// The entry's score has the numbers that were sent last, and Put resets it. So a tick need not decode the entry.
 	sent := int64(players+1)<<32 | int64(free)
 	if e.Score == sent && !isEmpty {
 		return
 	}
-	own := r.listings().decode(e)
+	own := c.listings().decode(e)
 	if own.IsListed || !own.IsSent {
 		own.Players, own.Free, own.IsListed, own.IsSent = players, free, own.IsListed && !isEmpty, true
-		own.Number++
-		name, _, _ := protocol.SplitTopic(r.Topic())
-		r.DeliverFor(r.cause()+" "+strconv.Itoa(own.Number), Address{Topic: name + ":"}, listingEvent, own.listing)
+		name, _, _ := protocol.SplitTopic(c.Topic())
+		c.Deliver(Address{Topic: name + ":"}, listingEvent, own.listing)
 	}
 	if !isEmpty {
-		r.listings().put("", sent, own)
+		c.listings().put("", sent, own)
 		return
 	}
-	r.listings().Delete("")
+	c.listings().Delete("")
 	if own.ByLobby {
-		r.Close()
+		c.Close()
 	}
 }

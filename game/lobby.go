@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -29,10 +30,10 @@ const (
 	finders   = "finders" // the table of the players who called find lately, and the timer that empties it
 )
 
-func listedRooms(c *Context) Table[listed] { return tableOf[listed](c, "rooms") }
+func listedRooms(c *part.Context) Table[listed] { return tableOf[listed](c, "rooms") }
 
 // putListed sorts a room into the table: few free seats first, so that matches fill up and begin. Full rooms come last.
-func putListed(c *Context, topic string, room listed) {
+func putListed(c *part.Context, topic string, room listed) {
 	score := int64(-room.free())
 	if score == 0 {
 		score = math.MinInt64
@@ -40,8 +41,8 @@ func putListed(c *Context, topic string, room listed) {
 	listedRooms(c).put(topic, score, room)
 }
 
-// Call implements Room.
-func (l *lobby) Call(c *Context, m *Message) {
+// Call implements part.Room.
+func (l *lobby) Call(c *part.Context, m *part.Message) {
 	var in struct{ Labels Labels }
 	err := m.Payload.Decode(&in)
 	if err == nil {
@@ -63,7 +64,7 @@ func (l *lobby) Call(c *Context, m *Message) {
 	}
 }
 
-func (l *lobby) update(c *Context, m *Message) error {
+func (l *lobby) update(c *part.Context, m *part.Message) error {
 	var in listing
 	if err := m.Payload.Decode(&in); err != nil {
 		return err
@@ -78,7 +79,7 @@ func (l *lobby) update(c *Context, m *Message) error {
 	return nil
 }
 
-func (l *lobby) list(c *Context, wanted Labels) {
+func (l *lobby) list(c *part.Context, wanted Labels) {
 	type row struct {
 		Topic         string
 		Labels        Labels
@@ -96,20 +97,20 @@ func (l *lobby) list(c *Context, wanted Labels) {
 	c.Reply(out)
 }
 
-func (l *lobby) find(c *Context, player string, wanted Labels) error {
+func (l *lobby) find(c *part.Context, player string, wanted Labels) error {
 	if _, ok := c.Entries.Get(finders, player); ok { // each call may open a room
 		return Refuse(protocol.CodeBusy, "you can find a room once in 2 s")
 	}
 	if c.Entries.Len(finders) == 0 {
 		c.After(finders, 2*time.Second)
 	}
-	c.Entries.Put(finders, Entry{Key: player})
+	c.Entries.Put(finders, part.Entry{Key: player})
 	l.propose(c, reservation{Player: player, Labels: wanted, Caller: c.Defer()})
 	return nil
 }
 
 // propose sends a reservation to the best room, or to a new one.
-func (l *lobby) propose(c *Context, r reservation) {
+func (l *lobby) propose(c *part.Context, r reservation) {
 	topic, room := "", listed{listing: listing{Labels: r.Labels, Free: l.seats}}
 	for t, candidate := range listedRooms(c).All() {
 		if candidate.free() == 0 {
@@ -121,24 +122,24 @@ func (l *lobby) propose(c *Context, r reservation) {
 		}
 	}
 	if r.IsNew = topic == ""; r.IsNew {
-		l.last = max(l.last+1, c.Now().UnixMicro()) // with the clock, the two sides of a split do not open the same room
+		l.last = max(l.last+1, c.Now().UnixMicro()) // with the clock, a lobby that lost its state does not open an old room
 		c.Changed()
 		topic = c.Me.Topic + strconv.FormatInt(l.last, 36)
 	}
 	room.Sent++
 	r.Ticket = room.Sent
 	putListed(c, topic, room)
-	c.DeliverFor(c.Command()+" "+strconv.Itoa(r.Ticket), Address{Topic: topic}, reserveEvent, r)
+	c.Deliver(Address{Topic: topic}, reserveEvent, r)
 }
 
-// Delivered implements Deliverer: a room has given a seat, or has refused it.
-func (l *lobby) Delivered(c *Context, d *Delivery) {
+// Delivered implements part.Deliverer: a room has given a seat, or has refused it.
+func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
 	var r reservation
 	if err := d.Payload.Decode(&r); err != nil {
 		return // never: the lobby has encoded it
 	}
 	if d.Code == protocol.CodeOK {
-		c.ReplyTo(r.Caller, NewMap().Text("topic", d.To.Topic))
+		c.ReplyTo(r.Caller, part.NewMap().Text("topic", d.To.Topic))
 		return
 	}
 	if room, ok := listedRooms(c).Get(d.To.Topic); ok && d.Code == protocol.CodeForbidden && !r.IsNew {
@@ -154,17 +155,17 @@ func (l *lobby) Delivered(c *Context, d *Delivery) {
 	l.propose(c, r)
 }
 
-// Timer implements Timed.
-func (l *lobby) Timer(c *Context, _ string) {
-	c.Entries.Each(finders, func(e Entry) bool { c.Entries.Delete(finders, e.Key); return true })
+// Timer implements part.Timed.
+func (l *lobby) Timer(c *part.Context, _ string) {
+	c.Entries.Each(finders, func(e part.Entry) bool { c.Entries.Delete(finders, e.Key); return true })
 }
 
-// Snapshot implements Stater.
+// Snapshot implements part.Stater.
 func (l *lobby) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, l.last) }
 
-// Restore implements Stater.
+// Restore implements part.Stater.
 func (l *lobby) Restore(b []byte) error {
-	r := ReadState(b)
+	r := part.ReadState(b)
 	l.last = r.Int()
 	return r.Err()
 }

@@ -3,27 +3,26 @@ package game
 import (
 	"cmp"
 	"math"
-	"strconv"
 	"time"
 
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
-// Spectators is the group of the members who joined with {spectator: true}. They take no seat, and can use only the events of [Read]. OnJoin and
-// OnLeave do not run for them.
+// Spectators is the group of the members who joined with {spectator: true}. They take no seat and can only [Read]. The room's
+// OnJoin and OnLeave do not run for them.
 const Spectators = "spectators"
 
 // Seating says who may join a room. Others are answered forbidden.
 type Seating struct {
 	Players    int  // the number of seats; 0: no limit
 	Spectators int  // how many may watch; 0: nobody
-	InviteOnly bool // only players with an invitation get a seat, and the lobby sends nobody
+	InviteOnly bool // only invited players get a seat
 }
 
-// Seats makes the function that says who may join. It gets the state, so a room can close its doors when the match begins. Without it a room
-// takes any number of players and no spectators.
+// Seats says who may join now. Without it a room takes any number of players and no spectators.
 func Seats[S any](f func(S) Seating) Handler[S, *RoomContext] {
-	return Handler[S, *RoomContext]{func(l *handlers[S, *RoomContext]) { l.seating = f }}
+	return Handler[S, *RoomContext]{hook{kind: "Seats"}, func(l *handlers[S, *RoomContext]) { l.seating = f }}
 }
 
 // invitations names the table of the reserved seats, and the timer that frees them. An entry's score is the negative time of its end in
@@ -33,83 +32,76 @@ const invitations = ".invitations"
 // maxInvitations limits the open invitations of one room.
 const maxInvitations = 256
 
-// Invite reserves a seat for a player for some time. If the player has a session, the client gets the push "invited" {topic, by} on the topic "",
-// unless a node dies just then. The client accepts by joining.
-//
-// The error is a refusal for the caller: the name is malformed, all seats are taken, or 256 invitations are open.
-func (r *RoomContext) Invite(player string, within time.Duration) error {
+// Invite reserves a seat, and pushes "invited" {topic, by} to the player, if online. It fails for a malformed name, without a free
+// seat, and beyond 256 open invitations.
+func (c *RoomContext) Invite(player string, within time.Duration) error {
 	if !protocol.ValidPlayer(player) {
 		return Refuse(protocol.CodeInvalid, "%.80q is not a player's name", player)
 	}
-	if r.c.Entries.Len(invitations) >= maxInvitations {
+	if c.raw.Entries.Len(invitations) >= maxInvitations {
 		return Refuse(protocol.CodeForbidden, "%d invitations are open: wait until some are accepted or over", maxInvitations)
 	}
-	if err := r.reserve(player, within); err != nil {
+	if err := c.reserve(player, within); err != nil {
 		return err
 	}
-	r.c.Cast(Address{Player: player, Topic: r.Topic()}, InviteEvent, NewMap().Text("topic", r.Topic()).Text("by", r.Player()))
+	c.raw.Cast(Address{Player: player, Topic: c.Topic()}, part.InviteEvent, part.NewMap().Text("topic", c.Topic()).Text("by", c.Player()))
 	return nil
-}
-
-// cause returns a cause for DeliverFor. Use it only for messages that do no harm if they arrive twice after a split.
-func (r *RoomContext) cause() string {
-	return cmp.Or(r.Command(), strconv.FormatInt(r.Now().UnixNano(), 36))
 }
 
 var errNoSeat = Refuse(protocol.CodeForbidden, "all seats are taken")
 
-func (r *RoomContext) reserve(player string, within time.Duration) error {
-	if r.Has(player) && r.Group(player) != Spectators {
+func (c *RoomContext) reserve(player string, within time.Duration) error {
+	if c.Has(player) && c.Group(player) != Spectators {
 		return nil
 	}
-	r.c.Entries.Delete(invitations, player)
-	if r.freeSeats() <= 0 {
+	c.raw.Entries.Delete(invitations, player)
+	if c.freeSeats() <= 0 {
 		return errNoSeat
 	}
-	r.c.Entries.Put(invitations, Entry{Key: player, Score: -r.Now().Add(within).UnixMilli()})
-	r.expireInvitations()
+	c.raw.Entries.Put(invitations, part.Entry{Key: player, Score: -c.Now().Add(within).UnixMilli()})
+	c.expireInvitations()
 	return nil
 }
 
 // expireInvitations frees the seats whose time is over, and sets the timer for the next one.
-func (r *RoomContext) expireInvitations() {
-	r.c.Entries.Each(invitations, func(e Entry) bool {
-		left := time.UnixMilli(-e.Score).Sub(r.Now())
+func (c *RoomContext) expireInvitations() {
+	c.raw.Entries.Each(invitations, func(e part.Entry) bool {
+		left := time.UnixMilli(-e.Score).Sub(c.Now())
 		if left > 0 {
-			r.c.After(invitations, left)
+			c.raw.After(invitations, left)
 		} else {
-			r.c.Entries.Delete(invitations, e.Key)
+			c.raw.Entries.Delete(invitations, e.Key)
 		}
 		return left <= 0
 	})
 }
 
 // seated is the number of members who are not spectators.
-func (r *RoomContext) seated() int { return r.Len() - r.GroupLen(Spectators) }
+func (c *RoomContext) seated() int { return c.Len() - c.GroupLen(Spectators) }
 
-func (r *RoomContext) freeSeats() int {
-	return r.room.seats().capacity() - r.seated() - r.c.Entries.Len(invitations)
+func (c *RoomContext) freeSeats() int {
+	return c.room.seats().capacity() - c.seated() - c.raw.Entries.Len(invitations)
 }
 
 func (s Seating) capacity() int { return cmp.Or(s.Players, math.MaxInt32) }
 
-// admit decides whether the player who has just become a member may stay.
-func (r *RoomContext) admit(join Payload) error {
-	seats, f := r.room.seats(), join.Fields()
-	if f.Has("spectator") && f.Bool("spectator") {
-		if r.GroupLen(Spectators) >= seats.Spectators {
+// seat decides whether the player who has just become a member may stay.
+func (c *RoomContext) seat(isSpectator bool) error {
+	seats := c.room.seats()
+	if isSpectator {
+		if c.GroupLen(Spectators) >= seats.Spectators {
 			return Refuse(protocol.CodeForbidden, "the room takes %d spectators", seats.Spectators)
 		}
-		r.SetGroup(r.Player(), Spectators)
+		c.SetGroup(c.Player(), Spectators)
 		return nil
 	}
-	_, isInvited := r.c.Entries.Get(invitations, r.Player())
+	_, isInvited := c.raw.Entries.Get(invitations, c.Player())
 	switch {
 	case isInvited:
-		r.c.Entries.Delete(invitations, r.Player())
+		c.raw.Entries.Delete(invitations, c.Player())
 	case seats.InviteOnly:
 		return Refuse(protocol.CodeForbidden, "you need an invitation")
-	case r.freeSeats() < 0:
+	case c.freeSeats() < 0:
 		return errNoSeat
 	}
 	return nil

@@ -1,9 +1,14 @@
 package guide
 
 import (
+	"context"
 	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -268,5 +273,146 @@ func TestThePageShowsTheseExamples(t *testing.T) {
 		if !strings.Contains(string(source), block[1]) {
 			t.Errorf("this example is not in guide_test.go:\n%s", block[1])
 		}
+	}
+}
+
+const emoted game.Event[emote] = "emoted"
+
+type emote struct {
+	By   string
+	Face string `limit:"1..16"`
+}
+
+func show(_ *game.None, c *game.RoomContext, in emote) (game.None, error) {
+	emoted.Broadcast(c, emote{c.Player(), in.Face})
+	return game.None{}, nil
+}
+
+const opened game.Event[motion] = "opened"
+
+type motion struct{ Number int }
+
+func (m *motion) open(c *game.RoomContext, _ game.None) (motion, error) {
+	m.Number++
+	opened.Notify(c, *m)
+	c.After("count", 10*time.Second)
+	return *m, nil
+}
+
+func (m *motion) count(c *game.RoomContext) { c.Collect(strconv.Itoa(m.Number)) }
+
+func (m *motion) counted(c *game.RoomContext, t game.Tally) { c.Broadcast("result", t.Slots[:2]) }
+
+type voter struct{ Open, Voted int }
+
+type ballot struct {
+	Motion int
+	Choice int `limit:"0..1"`
+}
+
+func (v *voter) hear(_ *game.PlayerContext, m motion) { v.Open = max(v.Open, m.Number) }
+
+func (v *voter) vote(c *game.PlayerContext, in ballot) (game.None, error) {
+	if in.Motion > v.Open && c.CatchUp() {
+		return game.None{}, nil // the server runs this call again after the room's brief
+	}
+	if in.Motion != v.Open || v.Voted == v.Open || !c.Tally(strconv.Itoa(v.Open), in.Choice, 1) {
+		return game.None{}, game.Refuse(protocol.CodeTooLate, "you have voted, or this motion is not open")
+	}
+	v.Voted = v.Open
+	return game.None{}, nil
+}
+
+var votes = game.Game{
+	Name: "vote",
+	Room: game.RoomOf(
+		game.On("open", (*motion).open, game.Role("host")),
+		game.OnTimer("count", (*motion).count),
+		game.OnTally((*motion).counted),
+		game.Brief(opened, func(m motion, _ *game.RoomContext) motion { return m }),
+	),
+	Player: game.PlayerOf(game.OnNotice(opened, (*voter).hear), game.On("vote", (*voter).vote, game.Members)),
+}
+
+var weatherURL string
+
+type reader struct{ Forecast string }
+
+type lookup struct {
+	URL    string
+	Caller game.Caller
+}
+
+var fetch = &game.Task[lookup, string]{Name: "fetch", Tries: 3, Run: func(ctx context.Context, in lookup) (string, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, in.URL, nil)
+	if err != nil {
+		return "", err
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(resp.Body, 1000))
+	return string(text), err
+}}
+
+func (r *reader) ask(c *game.PlayerContext, _ game.None) (game.None, error) {
+	return game.None{}, fetch.Start(c, lookup{weatherURL, c.Defer()})
+}
+
+func (r *reader) fetched(c *game.PlayerContext, in lookup, text string, err error) {
+	if err == nil {
+		r.Forecast = text
+	}
+	c.Answer(in.Caller, *r, err)
+}
+
+var weather = game.Game{Name: "weather", Player: game.PlayerOf(game.On("ask", (*reader).ask), game.OnResult(fetch, (*reader).fetched))}
+
+type visitor struct{ Coins int }
+
+func (v *visitor) create(*game.PlayerContext) { v.Coins = 100 }
+
+func (v *visitor) session(c *game.PlayerContext, isOnline bool) {
+	if isOnline {
+		v.Coins += 1 + c.Rand().IntN(10)
+		c.Push("bonus", *v)
+	}
+}
+
+var bonuses = game.Game{Name: "bonus", Player: game.PlayerOf(game.OnCreate((*visitor).create), game.OnSession((*visitor).session))}
+
+func TestEmotes(t *testing.T) {
+	ann := gametest.New(t, game.Game{Name: "faces", Room: game.RoomOf(game.On("show", show))}).Player("ann")
+	ann.OK("faces:", "join", nil)
+	ann.OK("faces:", "show", emote{Face: "wink"})
+	want(t, ann.Push("emoted").Value, `{"by":"ann","face":"wink"}`)
+}
+
+func TestVotes(t *testing.T) {
+	w := gametest.New(t, votes)
+	ann, bob := w.Player("ann"), w.Player("bob")
+	ann.OK("vote:", "join", nil)
+	ann.OK("vote:", "open", nil)
+	bob.OK("vote:", "join", nil) // has missed the notice
+	ann.OK("vote:", "vote", ballot{1, 1})
+	bob.OK("vote:", "vote", ballot{1, 1})
+	w.Crash(game.Address{Player: "bob", Topic: "vote:"})
+	bob.Refused(protocol.CodeTooLate, "vote:", "vote", ballot{1, 0})
+	w.Advance(10 * time.Second)
+	want(t, ann.Push("result").Value, "[0,2]")
+}
+
+func TestWeather(t *testing.T) {
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "sunny") }))
+	defer service.Close()
+	weatherURL = service.URL
+	want(t, gametest.New(t, weather).Player("ann").OK("weather:", "ask", nil), `{"forecast":"sunny"}`)
+}
+
+func TestBonus(t *testing.T) {
+	if coins := gametest.New(t, bonuses).Player("ann").Push("bonus").Int("coins"); coins < 101 || coins > 110 {
+		t.Errorf("%d coins after the first login", coins)
 	}
 }

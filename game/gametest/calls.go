@@ -5,6 +5,7 @@ import (
 
 	"gamed/game"
 	"gamed/internal/entity/deliver"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -22,7 +23,7 @@ type Pending struct {
 func (p *Pending) Done() bool { return p.code != "" }
 
 // Wait returns the answer: CodeOK and the payload, or another code and its failure (protocol.ParseFailure). If needed, it moves the clock
-// forward. It waits no longer than a client (10 s) or a part (game.CallTimeout) would.
+// forward. It waits no longer than a client (10 s) or a part (5 s) would.
 func (p *Pending) Wait() (protocol.Code, game.Payload) {
 	p.w.t.Helper()
 	if p.w.runUntil(p.deadline, p.Done); !p.Done() {
@@ -40,9 +41,9 @@ func (w *World) Call(from, to game.Address, event string, payload any) (protocol
 // Start is Call without waiting for the answer.
 func (w *World) Start(from, to game.Address, event string, payload any) *Pending {
 	w.last++
-	p := &Pending{w: w, deadline: w.Now().Add(game.CallTimeout)}
+	p := &Pending{w: w, deadline: w.Now().Add(part.CallTimeout)}
 	e := envelope.Envelope{Kind: envelope.Call, Key: envelope.KeyOf(to), Topic: to.Topic, Event: event, Payload: w.encode(payload),
-		From: envelope.KeyOf(from), FromTopic: from.Topic, Ref: 1<<63 + w.last, TTL: game.CallTimeout}
+		From: envelope.KeyOf(from), FromTopic: from.Topic, Ref: 1<<63 + w.last, TTL: part.CallTimeout}
 	w.catch[answerTo(&e)] = func(a *envelope.Envelope) { p.code, p.payload = protocol.Code(a.Event), a.Payload }
 	w.handle(e)
 	w.settle()
@@ -60,13 +61,13 @@ func (w *World) Deliver(from, to game.Address, event string, payload any) protoc
 	out = func(e *envelope.Envelope) {
 		if len(e.Payload) > 0 {
 			w.catch[answerTo(e)] = func(a *envelope.Envelope) {
-				post.Answered(&change, w.Now(), key, a, out, func(_, _ string, d *game.Delivery) bool { code = d.Code; return true })
+				post.Answered(&change, w.Now(), key, a, out, func(_ string, d *part.Delivery) bool { code = d.Code; return true })
 				post.Flush(&change, w.Now(), key, out)
 			}
 		}
 		w.handle(*e)
 	}
-	post.Add(&change, w.Now(), key, from.Topic, &game.Effect{Address: to, Event: event, Payload: w.encode(payload)})
+	post.Add(&change, w.Now(), from.Topic, &part.Effect{Address: to, Event: event, Payload: w.encode(payload)})
 	post.Flush(&change, w.Now(), key, out)
 	w.settle()
 	return code

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 )
 
@@ -19,19 +20,19 @@ func lenient(t testing.TB, g game.Game) *World {
 // arena ticks in the raw API.
 type arena struct {
 	probe
-	pushes [3]game.Map
+	pushes [3]part.Map
 }
 
-func (a *arena) Call(c *game.Context, m *game.Message) {
+func (a *arena) Call(c *part.Context, m *part.Message) {
 	c.Join()
 	c.SetGroup(m.From.Player, m.Event)
 	c.Every(50 * time.Millisecond)
 }
 
-func (a *arena) Tick(c *game.Context) {
+func (a *arena) Tick(c *part.Context) {
 	a.n++
-	c.Broadcast("at", a.pushes[0].Reset().Int("x", a.n), game.To("red"), game.Latest("at"))
-	c.Broadcast("clock", a.pushes[1].Reset().Int("n", a.n), game.Droppable())
+	c.Broadcast("at", a.pushes[0].Reset().Int("x", a.n), part.To("red"), part.Latest("at"))
+	c.Broadcast("clock", a.pushes[1].Reset().Int("n", a.n), part.Droppable())
 	c.Send("p1", "you", a.pushes[2].Reset().Int("n", a.n))
 }
 

@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
 // gifts is a game in which players and rooms give each other coins. Each part counts its own coins.
 func gifts() game.Game {
-	return game.Game{Name: "gifts", Player: func(string) game.Player { return &purse{} }, Room: func(string) game.Room { return &purse{} }}
+	return game.Game{Name: "gifts", Player: func(string) part.Player { return &purse{} }, Room: func(string) game.Room { return &purse{} }}
 }
 
 type purse struct{ coins int64 }
@@ -19,19 +20,19 @@ type purse struct{ coins int64 }
 func (p *purse) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, p.coins) }
 
 func (p *purse) Restore(b []byte) error {
-	r := game.ReadState(b)
+	r := part.ReadState(b)
 	p.coins = r.Int()
 	return r.Err()
 }
 
-func (p *purse) Call(c *game.Context, m *game.Message) {
+func (p *purse) Call(c *part.Context, m *part.Message) {
 	f := m.Payload.Fields()
 	n := f.IntOr("n", 1)
 	switch m.Event {
 	case "give": // to a player or to the room
 		p.coins -= n
 		c.Changed()
-		c.Deliver(game.Address{Player: f.TextOr("to", ""), Topic: "gifts:x"}, "take", game.NewMap().Int("n", n))
+		c.Deliver(game.Address{Player: f.TextOr("to", ""), Topic: "gifts:x"}, "take", part.NewMap().Int("n", n))
 	case "later":
 		c.After("prize", time.Second)
 	case "take":
@@ -46,11 +47,11 @@ func (p *purse) Call(c *game.Context, m *game.Message) {
 	}
 }
 
-func (p *purse) Timer(c *game.Context, _ string) {
-	c.DeliverFor("prize", game.Address{Player: "bob", Topic: "gifts:x"}, "take", nil)
+func (p *purse) Timer(c *part.Context, _ string) {
+	c.Deliver(game.Address{Player: "bob", Topic: "gifts:x"}, "take", nil)
 }
 
-func (p *purse) Delivered(c *game.Context, d *game.Delivery) {
+func (p *purse) Delivered(c *part.Context, d *part.Delivery) {
 	if f := d.Payload.Fields(); d.Code != protocol.CodeOK {
 		p.coins += f.Int("n")
 		c.Changed()
@@ -58,7 +59,7 @@ func (p *purse) Delivered(c *game.Context, d *game.Delivery) {
 }
 
 func (w *World) coins(player string) int64 {
-	r := game.ReadState(w.State(game.Address{Player: player, Topic: "gifts:x"}))
+	r := part.ReadState(w.State(game.Address{Player: player, Topic: "gifts:x"}))
 	return r.Int()
 }
 
@@ -67,7 +68,7 @@ func TestADeliveryIsExecutedOnceOrComesBack(t *testing.T) {
 		w := New(t, gifts())
 		ann := w.Player("ann")
 		w.Faults(func(Delivery) Fate { return fate })
-		give := func(to string, n int64) { ann.OK("gifts:x", "give", game.NewMap().Text("to", to).Int("n", n)) }
+		give := func(to string, n int64) { ann.OK("gifts:x", "give", part.NewMap().Text("to", to).Int("n", n)) }
 		give("bob", 1)
 		give("bob", 101) // the receiver refuses it
 		give("bob", 13)  // the receiver's handler panics
@@ -92,34 +93,24 @@ func TestDeliveriesThatWaitAreBounded(t *testing.T) {
 		}
 		return Deliver
 	})
-	for range game.MaxDeliveries {
-		ann.OK("gifts:x", "give", game.NewMap().Text("to", "bob"))
+	for range part.MaxDeliveries {
+		ann.OK("gifts:x", "give", part.NewMap().Text("to", "bob"))
 	}
-	ann.Refused(protocol.CodeBusy, "gifts:x", "give", game.NewMap().Text("to", "bob"))
-	ann.OK("gifts:x", "give", game.NewMap().Text("to", "cat"))
-	if a, c := w.coins("ann"), w.coins("cat"); a != -game.MaxDeliveries-1 || c != 1 {
+	ann.Refused(protocol.CodeBusy, "gifts:x", "give", part.NewMap().Text("to", "bob"))
+	ann.OK("gifts:x", "give", part.NewMap().Text("to", "cat"))
+	if a, c := w.coins("ann"), w.coins("cat"); a != -part.MaxDeliveries-1 || c != 1 {
 		t.Errorf("ann has %d, cat %d", a, c)
 	}
 	w.Faults(nil)
 	w.Advance(time.Minute)
-	if b := w.coins("bob"); b != game.MaxDeliveries {
+	if b := w.coins("bob"); b != part.MaxDeliveries {
 		t.Errorf("bob has %d", b)
 	}
 }
 
-func TestADeliveryWithoutACauseFails(t *testing.T) {
-	f := &tb{TB: t}
-	g := gifts()
-	g.Player = func(string) game.Player { return &careless{} }
-	w := New(f, g)
-	w.Player("ann").OK("gifts:x", "later", nil)
-	w.Advance(time.Minute)
-	f.has(t, "name the cause with DeliverFor")
-}
-
 type careless struct{ purse }
 
-func (p *careless) Timer(c *game.Context, _ string) {
+func (p *careless) Timer(c *part.Context, _ string) {
 	c.Deliver(game.Address{Topic: "gifts:x"}, "take", nil)
 }
 
@@ -128,8 +119,8 @@ func ExampleWorld_Deliver() {
 	w := New(&testing.T{}, gifts())
 	shop := game.Address{Topic: "gifts:x"}
 	bob := game.Address{Player: "bob", Topic: "gifts:x"}
-	fmt.Println(w.Deliver(shop, bob, "take", game.NewMap().Int("n", 5)))
-	fmt.Println(w.Deliver(shop, bob, "take", game.NewMap().Int("n", 500)))
+	fmt.Println(w.Deliver(shop, bob, "take", part.NewMap().Int("n", 5)))
+	fmt.Println(w.Deliver(shop, bob, "take", part.NewMap().Int("n", 500)))
 	// Output:
 	// ok
 	// invalid

@@ -6,7 +6,7 @@
 //		ann, bob := w.Player("ann"), w.Player("bob")
 //		ann.OK("greet:hall", "join", nil)
 //		bob.OK("greet:hall", "join", nil)
-//		ann.OK("greet:hall", "wave", game.NewMap().Int("times", 2))
+//		ann.OK("greet:hall", "wave", wave{Times: 2})
 //		if p := bob.Push("waved"); p.Int("times") != 2 {
 //			t.Errorf("bob saw %s", p)
 //		}
@@ -19,17 +19,11 @@
 // # Mistakes that it finds
 //
 // A real server moves parts between nodes and restores them after crashes. So after every message the World drops the part and creates it
-// again from its last committed state. The first test that looks then finds
+// again from its last committed state. The first test that looks then finds data that is kept outside the state.
 //
-//   - a change without [game.Context.Changed],
-//   - a field that Snapshot forgets,
-//   - data that is kept outside the part.
-//
-// The test fails at once when a handler changes the state without calling Changed. It also fails when a handler uses a timer, a call or a
-// collect, and the part lacks the method that gets the result, and when a push or answer is too large for clients.
-//
-// The World overwrites payloads and snapshots when the handler returns, so a test also finds bytes that were kept without Clone. When a
-// handler panics, the caller gets "internal", and all its changes are undone.
+// The test fails at once when a function that must not change the state does, and when a push or answer is too large for clients.
+// The World overwrites a payload when its handler returns, so a test also finds bytes that were kept too long. When a handler panics, the
+// caller gets "internal", and all its changes are undone.
 //
 // # Promises
 //

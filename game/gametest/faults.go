@@ -6,6 +6,7 @@ import (
 
 	"gamed/game"
 	"gamed/internal/entity/deliver"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 )
 
@@ -32,7 +33,7 @@ const (
 func (w *World) Faults(fate func(Delivery) Fate) { w.fate = fate }
 
 // LoseNotices sets a function that decides which notices from a room to a player's part are lost. nil: none. In a real cluster this can
-// happen while a player joins, or when the player's node dies.
+// happen when the player's node dies. A room that collects a round sends its last notice again each second, until all members have it.
 func (w *World) LoseNotices(lose func(player, event string) bool) { w.loseNotice = lose }
 
 // InVain sets a function that decides which attempts to collect a round fail, as when a node dies during the collection. nil: none. The
@@ -86,7 +87,7 @@ func (w *World) pass(e envelope.Envelope) {
 	case Twice:
 		w.handle(e)
 	case Late:
-		w.after(game.CallTimeout+time.Millisecond, func() { w.handle(e) })
+		w.after(part.CallTimeout+time.Millisecond, func() { w.handle(e) })
 		return
 	}
 	w.handle(e)

@@ -10,22 +10,23 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
 // probe is a game whose handlers are functions of the test.
 type probe struct {
-	call   func(p *probe, c *game.Context, m *game.Message)
+	call   func(p *probe, c *part.Context, m *part.Message)
 	n      int64
 	secret int64 // not in the snapshot
 }
 
-func (p *probe) Call(c *game.Context, m *game.Message) { p.call(p, c, m) }
+func (p *probe) Call(c *part.Context, m *part.Message) { p.call(p, c, m) }
 
 func (p *probe) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, p.n) }
 
 func (p *probe) Restore(b []byte) error {
-	r := game.ReadState(b)
+	r := part.ReadState(b)
 	p.n = r.Int()
 	return r.Err()
 }
@@ -33,20 +34,20 @@ func (p *probe) Restore(b []byte) error {
 // hearing is a probe with all optional interfaces of a player part.
 type hearing struct {
 	*probe
-	heard func(c *game.Context, what string)
+	heard func(c *part.Context, what string)
 }
 
-func (h hearing) Answered(c *game.Context, tag string, code protocol.Code, p game.Payload) {
+func (h hearing) Answered(c *part.Context, tag string, code protocol.Code, p game.Payload) {
 	h.heard(c, fmt.Sprintf("answered %s %s %s", tag, code, Value{nil, p}))
 }
-func (h hearing) Timer(c *game.Context, name string) { h.heard(c, "timer "+name) }
-func (h hearing) Notice(c *game.Context, event string, p game.Payload) {
+func (h hearing) Timer(c *part.Context, name string) { h.heard(c, "timer "+name) }
+func (h hearing) Notice(c *part.Context, event string, p game.Payload) {
 	h.heard(c, "notice "+event)
 }
-func (h hearing) Left(c *game.Context, player string) { h.heard(c, "left "+player) }
+func (h hearing) Left(c *part.Context, player string) { h.heard(c, "left "+player) }
 
-func players(call func(p *probe, c *game.Context, m *game.Message)) game.Game {
-	return game.Game{Name: "probe", Player: func(string) game.Player { return &probe{call: call} }}
+func players(call func(p *probe, c *part.Context, m *part.Message)) game.Game {
+	return game.Game{Name: "probe", Player: func(string) part.Player { return &probe{call: call} }}
 }
 
 // tb is a testing.TB that records failures instead of failing.
@@ -68,12 +69,12 @@ func (t *tb) has(real *testing.T, text string) {
 
 func TestAForgottenChangedFails(t *testing.T) {
 	f := &tb{TB: t}
-	ann := New(f, players(func(p *probe, c *game.Context, m *game.Message) {
+	ann := New(f, players(func(p *probe, c *part.Context, m *part.Message) {
 		p.n++
 		if m.Event == "say so" {
 			c.Changed()
 		}
-		c.Reply(game.NewMap().Int("n", p.n))
+		c.Reply(part.NewMap().Int("n", p.n))
 	})).Player("ann")
 	if ann.OK("probe:x", "say so", nil); len(f.errors) != 0 {
 		t.Errorf("errors %q", f.errors)
@@ -88,14 +89,14 @@ func TestAForgottenChangedFails(t *testing.T) {
 }
 
 func TestWhatIsNotInTheSnapshotIsLost(t *testing.T) {
-	ann := New(t, players(func(p *probe, c *game.Context, m *game.Message) {
+	ann := New(t, players(func(p *probe, c *part.Context, m *part.Message) {
 		p.secret++
 		if p.secret > 1 {
 			t.Error("a field that Snapshot forgets was kept")
 		}
 		p.n++
 		c.Changed()
-		c.Reply(game.NewMap().Int("n", p.n))
+		c.Reply(part.NewMap().Int("n", p.n))
 	})).Player("ann")
 	ann.OK("probe:x", "a", nil)
 	if got := ann.OK("probe:x", "b", nil).Int("n"); got != 2 {
@@ -105,13 +106,13 @@ func TestWhatIsNotInTheSnapshotIsLost(t *testing.T) {
 
 func TestPayloadsAreSpoiltAfterTheHandler(t *testing.T) {
 	var kept game.Payload
-	ann := New(t, players(func(_ *probe, c *game.Context, m *game.Message) {
+	ann := New(t, players(func(_ *probe, c *part.Context, m *part.Message) {
 		kept = m.Payload
 		c.ReplyPayload(m.Payload)
 	})).Player("ann")
-	sent := game.NewMap().Int("a", 1).Payload()
+	sent := part.NewMap().Int("a", 1).Payload()
 	code, got := ann.Call("probe:x", "a", sent)
-	if code != protocol.CodeOK || string(got) != string(game.NewMap().Int("a", 1).Payload()) {
+	if code != protocol.CodeOK || string(got) != string(part.NewMap().Int("a", 1).Payload()) {
 		t.Errorf("answered %s % x", code, got)
 	}
 	if !slices.Equal(kept, game.Payload{0xc1, 0xc1, 0xc1, 0xc1}) {
@@ -120,12 +121,12 @@ func TestPayloadsAreSpoiltAfterTheHandler(t *testing.T) {
 }
 
 func TestAPanicCostsOneMessage(t *testing.T) {
-	w := New(t, players(func(p *probe, c *game.Context, m *game.Message) {
+	w := New(t, players(func(p *probe, c *part.Context, m *part.Message) {
 		p.n++
 		c.Changed()
 		c.Tally("r", 0, 1)
 		c.Push("counted", nil)
-		c.Reply(game.NewMap().Int("n", p.n))
+		c.Reply(part.NewMap().Int("n", p.n))
 		if m.Event == "break" {
 			panic("on purpose")
 		}
@@ -146,7 +147,7 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 
 func TestAPanicUndoesMembership(t *testing.T) {
 	g := game.Game{Name: "probe", Room: func(string) game.Room {
-		return &probe{call: func(_ *probe, c *game.Context, m *game.Message) {
+		return &probe{call: func(_ *probe, c *part.Context, m *part.Message) {
 			c.Roster.Each(func(name string) bool { return c.Leave(name) })
 			c.Join()
 			if m.Event == "break" {
@@ -167,13 +168,13 @@ func TestAPanicUndoesMembership(t *testing.T) {
 }
 
 func TestAbilitiesAreAskedFor(t *testing.T) {
-	for what, use := range map[string]func(c *game.Context){
-		"After":  func(c *game.Context) { c.After("x", time.Second) },
-		"Call":   func(c *game.Context) { c.Call(game.Address{Topic: "probe:x"}, "e", nil, "") },
-		"Notify": func(c *game.Context) { c.Notify("x", nil) },
+	for what, use := range map[string]func(c *part.Context){
+		"After":  func(c *part.Context) { c.After("x", time.Second) },
+		"Call":   func(c *part.Context) { c.Call(game.Address{Topic: "probe:x"}, "e", nil, "") },
+		"Notify": func(c *part.Context) { c.Notify("x", nil) },
 	} {
 		f := &tb{TB: t}
-		New(f, players(func(_ *probe, c *game.Context, _ *game.Message) { use(c) })).Player("ann").OK("probe:x", "a", nil)
+		New(f, players(func(_ *probe, c *part.Context, _ *part.Message) { use(c) })).Player("ann").OK("probe:x", "a", nil)
 		if len(f.errors) != 1 {
 			t.Errorf("%s without the ability: errors %q", what, f.errors)
 		}
@@ -183,18 +184,18 @@ func TestAbilitiesAreAskedFor(t *testing.T) {
 func TestCallsEndByTheirDeadline(t *testing.T) {
 	var heard []string
 	g := players(nil)
-	g.Player = func(string) game.Player {
-		return hearing{&probe{call: func(_ *probe, c *game.Context, m *game.Message) {
+	g.Player = func(string) part.Player {
+		return hearing{&probe{call: func(_ *probe, c *part.Context, m *part.Message) {
 			switch m.Event {
 			case "never":
 				c.Defer()
 			case "twice":
-				c.ReplyTo(c.Defer(), game.NewMap().Int("a", 1))
-				c.ReplyTo(c.To, game.NewMap().Int("a", 2))
+				c.ReplyTo(c.Defer(), part.NewMap().Int("a", 1))
+				c.ReplyTo(c.To, part.NewMap().Int("a", 2))
 			default:
 				c.Call(game.Address{Player: "bob", Topic: "probe:x"}, m.Event[5:], nil, "tag")
 			}
-		}}, func(_ *game.Context, what string) { heard = append(heard, what) }}
+		}}, func(_ *part.Context, what string) { heard = append(heard, what) }}
 	}
 	w := New(t, g)
 	ann := w.Player("ann")
@@ -204,7 +205,7 @@ func TestCallsEndByTheirDeadline(t *testing.T) {
 		t.Errorf("a client's call ended after %v", d)
 	}
 	ann.OK("probe:x", "call never", nil)
-	w.Advance(game.CallTimeout - 1)
+	w.Advance(part.CallTimeout - 1)
 	if len(heard) != 0 {
 		t.Errorf("heard %q too early", heard)
 	}
@@ -219,15 +220,15 @@ func TestCallsEndByTheirDeadline(t *testing.T) {
 func TestTimersFireInOrder(t *testing.T) {
 	var heard []string
 	g := players(nil)
-	g.Player = func(string) game.Player {
-		return hearing{&probe{call: func(_ *probe, c *game.Context, _ *game.Message) {
+	g.Player = func(string) part.Player {
+		return hearing{&probe{call: func(_ *probe, c *part.Context, _ *part.Message) {
 			c.After("b", 2*time.Second)
 			c.After("a", time.Second)
 			c.After("never", time.Second)
 			c.Cancel("never")
 			c.After("b", 3*time.Second)
 			c.After("now", 0)
-		}}, func(c *game.Context, what string) {
+		}}, func(c *part.Context, what string) {
 			heard = append(heard, what+" "+c.Now().Format("05"))
 			if what == "timer a" {
 				c.After("a2", time.Second)
@@ -245,16 +246,16 @@ func TestTimersFireInOrder(t *testing.T) {
 // guard counts the Downs that it gets.
 type guard struct{ probe }
 
-func (g *guard) Down(c *game.Context, d game.Down) {
+func (g *guard) Down(c *part.Context, d part.Down) {
 	g.n++
 	c.Changed()
-	c.Push("down", game.NewMap().Text("of", d.Of.Player+d.Of.Topic+d.Node+" "+string(d.Reason)).Int("n", g.n))
+	c.Push("down", part.NewMap().Text("of", d.Of.Player+d.Of.Topic+d.Node+" "+string(d.Reason)).Int("n", g.n))
 }
 
 func TestMonitors(t *testing.T) {
 	var kept uint64
-	g := game.Game{Name: "probe", Player: func(string) game.Player {
-		return &guard{probe{call: func(_ *probe, c *game.Context, m *game.Message) {
+	g := game.Game{Name: "probe", Player: func(string) part.Player {
+		return &guard{probe{call: func(_ *probe, c *part.Context, m *part.Message) {
 			switch m.Event {
 			case "watch":
 				_, _ = c.Monitor(game.Address{Player: "bob"})
@@ -290,18 +291,18 @@ func TestTasks(t *testing.T) {
 	tries := 0
 	var heard []string
 	g := players(nil)
-	g.Player = func(string) game.Player {
-		return hearing{&probe{call: func(_ *probe, c *game.Context, m *game.Message) {
+	g.Player = func(string) part.Player {
+		return hearing{&probe{call: func(_ *probe, c *part.Context, m *part.Message) {
 			if m.Event == "stop" {
 				c.StopTask("flaky")
 				return
 			}
-			if err := c.Go(m.Event, game.NewMap().Int("a", 1), m.Event); err != nil {
+			if err := c.Go(m.Event, part.NewMap().Int("a", 1), m.Event); err != nil {
 				c.Fail(protocol.CodeNotFound, "%v", err)
 			}
-		}}, func(_ *game.Context, what string) { heard = append(heard, what) }}
+		}}, func(_ *part.Context, what string) { heard = append(heard, what) }}
 	}
-	g.Tasks = map[string]*game.Task{
+	tasks := map[string]*part.Task{
 		"flaky": {Tries: 3, Pause: time.Second, Run: func(_ context.Context, arg game.Payload) (game.Payload, error) {
 			if tries++; tries < 3 {
 				return nil, errors.New("not yet")
@@ -310,6 +311,7 @@ func TestTasks(t *testing.T) {
 		}},
 		"broken": {Run: func(context.Context, game.Payload) (game.Payload, error) { panic("on purpose") }},
 	}
+	g.Room = func(string) part.Room { return taskList{tasks: tasks} }
 	w := New(t, g)
 	ann := w.Player("ann")
 	ann.Refused(protocol.CodeNotFound, "probe:x", "nothing", nil)
@@ -334,12 +336,12 @@ func TestTasks(t *testing.T) {
 
 func TestExpiry(t *testing.T) {
 	g := game.Game{Name: "probe", Room: func(string) game.Room {
-		return &probe{call: func(p *probe, c *game.Context, m *game.Message) {
+		return &probe{call: func(p *probe, c *part.Context, m *part.Message) {
 			p.n++
 			c.Changed()
 			c.Join()
 			c.ExpireAfter(time.Minute)
-			c.Reply(game.NewMap().Int("n", p.n))
+			c.Reply(part.NewMap().Int("n", p.n))
 		}}
 	}}
 	w := New(t, g)
@@ -364,3 +366,11 @@ func TestUnknownTopics(t *testing.T) {
 		ann.Refused(protocol.CodeNotFound, topic, "x", nil)
 	}
 }
+
+// taskList is a part that only has tasks.
+type taskList struct {
+	part.Room
+	tasks map[string]*part.Task
+}
+
+func (l taskList) Task(name string) *part.Task { return l.tasks[name] }

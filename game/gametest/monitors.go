@@ -3,8 +3,8 @@ package gametest
 import (
 	"slices"
 
-	"gamed/game"
 	"gamed/internal/entity/monitor"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 )
@@ -56,7 +56,7 @@ func (w *World) NodeDown(name string) {
 func (w *World) WorkerDown(node string, worker int) {
 	if x := w.watched[workerID{node, uint64(worker)}]; x != nil {
 		x.crashes++
-		x.watchers.Ended(nil, x.crashes, game.DownCrashed, w.route)
+		x.watchers.Ended(nil, x.crashes, part.DownCrashed, w.route)
 	}
 	w.settle()
 }

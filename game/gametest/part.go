@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -25,7 +26,7 @@ func (w *World) strictGame(g game.Game) *game.Game {
 		}
 	}
 	if g.Player != nil {
-		strict.Player = func(id string) game.Player {
+		strict.Player = func(id string) part.Player {
 			return &strictPart{w: w, game: &g, create: func() game.Room { return g.Player(id) }}
 		}
 	}
@@ -40,38 +41,38 @@ func (p *strictPart) Restore(b []byte) error {
 }
 
 // run calls a handler, if the part has the interface T.
-func run[T any](p *strictPart, c *game.Context, handler func(T)) {
-	part := p.create()
-	t, ok := part.(T)
+func run[T any](p *strictPart, c *part.Context, handler func(T)) {
+	impl := p.create()
+	t, ok := impl.(T)
 	if !ok {
 		return
 	}
 	if b := slices.Clone(p.snapshot); b != nil {
-		if err := part.Restore(b); err != nil {
+		if err := impl.Restore(b); err != nil {
 			p.w.t.Errorf("gametest: %v cannot restore its own snapshot: %v", c.Me, err)
 		}
 		spoil(b)
 	}
-	before := p.snapshotOf(c, part)
+	before := p.snapshotOf(c, impl)
 	handler(t)
 	out := c.Outcome()
 	if out.Undone(c.Message) {
 		return
 	}
-	if p.snapshot = p.snapshotOf(c, part); !out.Changed && !bytes.Equal(before, p.snapshot) {
+	if p.snapshot = p.snapshotOf(c, impl); !out.Changed && !bytes.Equal(before, p.snapshot) {
 		p.w.t.Errorf("gametest: %v changed its state without Context.Changed", c.Me)
 		p.snapshot = before
 	}
 	for i := range out.Effects {
-		if mistake := p.check(c.Me, part, &out.Effects[i]); mistake != "" {
+		if mistake := p.check(c.Me, impl, &out.Effects[i]); mistake != "" {
 			p.w.t.Errorf("gametest: %v %s", c.Me, mistake)
 		}
 	}
 }
 
 // snapshotOf calls Snapshot and checks that it appends to dst.
-func (p *strictPart) snapshotOf(c *game.Context, part game.Stater) []byte {
-	b := part.Snapshot(append(make([]byte, 0, 256), 0xee))
+func (p *strictPart) snapshotOf(c *part.Context, impl part.Stater) []byte {
+	b := impl.Snapshot(append(make([]byte, 0, 256), 0xee))
 	defer spoil(b)
 	state, appends := bytes.CutPrefix(b, []byte{0xee})
 	if !appends {
@@ -81,98 +82,111 @@ func (p *strictPart) snapshotOf(c *game.Context, part game.Stater) []byte {
 }
 
 // check says what is wrong with an effect; "": nothing.
-func (p *strictPart) check(me game.Address, part any, e *game.Effect) string {
-	onlyRooms := []game.EffectKind{game.EffectBroadcast, game.EffectAnnounce, game.EffectNotify, game.EffectCollect, game.EffectEvery, game.EffectShare}
+func (p *strictPart) check(me game.Address, impl any, e *part.Effect) string {
+	onlyRooms := []part.EffectKind{part.EffectBroadcast, part.EffectAnnounce, part.EffectNotify, part.EffectCollect, part.EffectEvery, part.EffectShare}
 	switch k := e.Kind; {
 	case me.Player != "" && slices.Contains(onlyRooms, k):
 		return "does what only a room can"
-	case me.Player == "" && k == game.EffectPush:
+	case me.Player == "" && k == part.EffectPush:
 		return "uses Push, which only a player part can: use Send"
-	case k == game.EffectNotify && p.game.Player == nil:
+	case k == part.EffectNotify && p.game.Player == nil:
 		return "notifies, but its game has no player part"
-	case k == game.EffectDeliver && e.Name == "":
-		return "uses Deliver where no command is handled: name the cause with DeliverFor"
-	case k == game.EffectTimer:
-		return needs[game.Timed](part, "Timer")
-	case k == game.EffectEvery:
-		return needs[game.Ticker](part, "Tick")
-	case k == game.EffectCall, k == game.EffectGo:
-		return needs[game.Answered](part, "Answered")
-	case k == game.EffectCollect:
-		return needs[game.Collected](part, "Collected")
-	case k == game.EffectMonitor, k == game.EffectMonitorWorker:
+	case k == part.EffectTimer:
+		return needs[part.Timed](impl, "Timer")
+	case k == part.EffectEvery:
+		return needs[part.Ticker](impl, "Tick")
+	case k == part.EffectCall, k == part.EffectGo:
+		return needs[part.Answered](impl, "Answered")
+	case k == part.EffectCollect:
+		return needs[part.Collected](impl, "Collected")
+	case k == part.EffectMonitor, k == part.EffectMonitorWorker:
 		if e.Name != "" {
 			p.w.addNode(e.Name)
 		}
-		return needs[game.Downed](part, "Down")
+		return needs[part.Downed](impl, "Down")
 	}
 	return ""
 }
 
-func needs[T any](part any, method string) string {
-	if _, ok := part.(T); ok {
+func needs[T any](impl any, method string) string {
+	if _, ok := impl.(T); ok {
 		return ""
 	}
 	return "starts something whose result it cannot get: add the method " + method
 }
 
-func (p *strictPart) Call(c *game.Context, m *game.Message) {
+func (p *strictPart) Call(c *part.Context, m *part.Message) {
 	run(p, c, func(t game.Room) { t.Call(c, m) })
 }
 
-func (p *strictPart) Timer(c *game.Context, name string) {
-	run(p, c, func(t game.Timed) {
+func (p *strictPart) Timer(c *part.Context, name string) {
+	run(p, c, func(t part.Timed) {
 		t.Timer(c, name)
 		// A timer that sets itself again within a second is a tick made by hand. It may leave out Changed on purpose.
-		if slices.ContainsFunc(c.Outcome().Effects, func(e game.Effect) bool { return e.Kind == game.EffectTimer && e.Name == name && e.After.Seconds() < 1 }) {
+		if slices.ContainsFunc(c.Outcome().Effects, func(e part.Effect) bool { return e.Kind == part.EffectTimer && e.Name == name && e.After.Seconds() < 1 }) {
 			c.Changed()
 		}
 	})
 }
 
-func (p *strictPart) Tick(c *game.Context) { run(p, c, func(t game.Ticker) { t.Tick(c); c.Changed() }) }
+func (p *strictPart) Tick(c *part.Context) { run(p, c, func(t part.Ticker) { t.Tick(c); c.Changed() }) }
 
-func (p *strictPart) Replay(c *game.Context, offset uint64, event string, payload game.Payload) game.Payload {
-	run(p, c, func(t game.Replayer) { payload = t.Replay(c, offset, event, payload) })
+func (p *strictPart) Replay(c *part.Context, offset uint64, event string, payload game.Payload) game.Payload {
+	run(p, c, func(t part.Replayer) { payload = t.Replay(c, offset, event, payload) })
 	return payload
 }
 
-func (p *strictPart) Answered(c *game.Context, tag string, status protocol.Code, payload game.Payload) {
-	run(p, c, func(t game.Answered) { t.Answered(c, tag, status, payload) })
+func (p *strictPart) Answered(c *part.Context, tag string, status protocol.Code, payload game.Payload) {
+	run(p, c, func(t part.Answered) { t.Answered(c, tag, status, payload) })
 }
 
-func (p *strictPart) Delivered(c *game.Context, d *game.Delivery) {
-	run(p, c, func(t game.Deliverer) { t.Delivered(c, d) })
+func (p *strictPart) Delivered(c *part.Context, d *part.Delivery) {
+	run(p, c, func(t part.Deliverer) { t.Delivered(c, d) })
 }
 
-func (p *strictPart) Down(c *game.Context, d game.Down) {
-	run(p, c, func(t game.Downed) { t.Down(c, d) })
+func (p *strictPart) Down(c *part.Context, d part.Down) {
+	run(p, c, func(t part.Downed) { t.Down(c, d) })
 }
 
-func (p *strictPart) Notice(c *game.Context, event string, payload game.Payload) {
-	run(p, c, func(t game.Noticed) { t.Notice(c, event, payload) })
+func (p *strictPart) Notice(c *part.Context, event string, payload game.Payload) {
+	run(p, c, func(t part.Noticed) { t.Notice(c, event, payload) })
 }
 
-func (p *strictPart) Left(c *game.Context, player string) {
-	run(p, c, func(t game.Leaver) { t.Left(c, player) })
+func (p *strictPart) Left(c *part.Context, player string) {
+	run(p, c, func(t part.Leaver) { t.Left(c, player) })
 }
 
-func (p *strictPart) Dropped(c *game.Context, player string) {
-	run(p, c, func(t game.Dropper) { t.Dropped(c, player) })
+func (p *strictPart) Dropped(c *part.Context, player string) {
+	run(p, c, func(t part.Dropper) { t.Dropped(c, player) })
 }
 
-func (p *strictPart) Resumed(c *game.Context, player string) {
-	run(p, c, func(t game.Resumer) { t.Resumed(c, player) })
+func (p *strictPart) Resumed(c *part.Context, player string) {
+	run(p, c, func(t part.Resumer) { t.Resumed(c, player) })
 }
 
-func (p *strictPart) Retell(c *game.Context, round string) {
-	run(p, c, func(t game.Reteller) { t.Retell(c, round) })
+func (p *strictPart) Retell(c *part.Context, round string) {
+	run(p, c, func(t part.Reteller) { t.Retell(c, round) })
 }
 
-func (p *strictPart) Collected(c *game.Context, round string, sum game.Tally) {
-	run(p, c, func(t game.Collected) { t.Collected(c, round, sum) })
+func (p *strictPart) Collected(c *part.Context, round string, sum part.Tally) {
+	run(p, c, func(t part.Collected) { t.Collected(c, round, sum) })
 }
 
-func (p *strictPart) Expiring(c *game.Context) {
-	run(p, c, func(t game.Expirer) { t.Expiring(c) })
+func (p *strictPart) Expiring(c *part.Context) {
+	run(p, c, func(t part.Expirer) { t.Expiring(c) })
+}
+
+func (p *strictPart) Joined(c *part.Context, view part.Payload) {
+	run(p, c, func(t part.Joiner) { t.Joined(c, view) })
+}
+
+func (p *strictPart) Session(c *part.Context, isOnline bool) {
+	run(p, c, func(t part.Greeter) { t.Session(c, isOnline) })
+}
+
+func (p *strictPart) Task(name string) *part.Task {
+	if t, ok := p.create().(part.Tasker); ok {
+		return t.Task(name)
+	}
+	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/protocol"
 )
@@ -39,7 +40,7 @@ func (w *World) Player(name string) *Player {
 	if !protocol.ValidPlayer(name) {
 		w.t.Fatalf("gametest: %q is no player's name", name)
 	}
-	p := &Player{w: w, name: name, role: game.AnyRole, last: map[string]game.Payload{}, replies: map[string]game.Payload{},
+	p := &Player{w: w, name: name, role: part.AnyRole, last: map[string]game.Payload{}, replies: map[string]game.Payload{},
 		calls: map[uint64]*Pending{}, seen: map[string]uint64{}}
 	w.players[name] = p
 	p.Resume()
@@ -56,8 +57,8 @@ func (p *Player) SetRole(role string) {
 	}
 }
 
-// Call sends a call of the player's client and waits for its answer; see [Pending.Wait]. payload is nil (no payload), a game.Payload, a
-// *game.Map, or anything that msgpack can encode. Use [JSON] for the payload of a JSON client.
+// Call sends a call of the player's client and waits for its answer; see [Pending.Wait]. payload is nil (no payload), a struct, a map
+// or a game.Payload. Use [JSON] for the payload of a JSON client.
 func (p *Player) Call(topic, event string, payload any) (protocol.Code, game.Payload) {
 	p.w.t.Helper()
 	code, answer := p.Start(topic, event, payload).Wait()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -37,7 +38,7 @@ func (d *den) do(c *game.RoomContext, in order) (object, error) {
 	case "flood":
 		c.Broadcast("tiles", make([]int, 4096))
 	case "hoard":
-		game.TableOf[[]byte](c, "hoard").Put("", make([]byte, game.MaxEntryBytes))
+		game.TableOf[[]byte](c, "hoard").Put("", make([]byte, part.MaxEntryBytes))
 	case "score", "cheat":
 		c.Board("points").Add(in.Who, 1)
 		c.SetGroup(c.Player(), in.What)
@@ -179,14 +180,14 @@ func TestTheLobbyFollowsItsRooms(t *testing.T) {
 // handTicked commits only now and then, without Every.
 type handTicked struct{ probe }
 
-func (h *handTicked) Timer(c *game.Context, name string) {
+func (h *handTicked) Timer(c *part.Context, name string) {
 	h.n++
 	c.After(name, 50*time.Millisecond)
 }
 
 func TestATickMadeByHandNeedNotCommit(t *testing.T) {
 	w := New(t, game.Game{Name: "sim", Room: func(string) game.Room {
-		return &handTicked{probe{call: func(_ *probe, c *game.Context, _ *game.Message) { c.After("tick", time.Millisecond) }}}
+		return &handTicked{probe{call: func(_ *probe, c *part.Context, _ *part.Message) { c.After("tick", time.Millisecond) }}}
 	}})
 	w.Player("ann").OK("sim:", "start", nil)
 	w.Advance(time.Second)

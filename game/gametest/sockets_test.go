@@ -6,15 +6,16 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/entity/part"
 )
 
 // attentive is a room that tells its members when another member's connection breaks or comes back.
-type attentive struct{ game.Stateless }
+type attentive struct{ part.Stateless }
 
-func (attentive) Call(c *game.Context, _ *game.Message)  { c.Join() }
-func (attentive) Dropped(c *game.Context, player string) { c.Announce("dropped", nil, player) }
-func (attentive) Resumed(c *game.Context, player string) { c.Announce("resumed", nil, player) }
-func (attentive) Left(c *game.Context, player string)    { c.Announce("left", nil, player) }
+func (attentive) Call(c *part.Context, _ *part.Message)  { c.Join() }
+func (attentive) Dropped(c *part.Context, player string) { c.Announce("dropped", nil, player) }
+func (attentive) Resumed(c *part.Context, player string) { c.Announce("resumed", nil, player) }
+func (attentive) Left(c *part.Context, player string)    { c.Announce("left", nil, player) }
 
 func TestSockets(t *testing.T) {
 	w := New(t, game.Game{Name: "probe", Room: func(string) game.Room { return attentive{} }})
@@ -37,9 +38,9 @@ func TestSockets(t *testing.T) {
 func TestFind(t *testing.T) {
 	var heard []string
 	g := players(nil)
-	g.Player = func(string) game.Player {
-		return hearing{&probe{call: func(_ *probe, c *game.Context, m *game.Message) { c.Find(m.Event, m.Event) }},
-			func(_ *game.Context, what string) { heard = append(heard, what) }}
+	g.Player = func(string) part.Player {
+		return hearing{&probe{call: func(_ *probe, c *part.Context, m *part.Message) { c.Find(m.Event, m.Event) }},
+			func(_ *part.Context, what string) { heard = append(heard, what) }}
 	}
 	w := New(t, g)
 	ann, bob := w.Player("ann"), w.Player("bob")

@@ -3,7 +3,7 @@ package gametest
 import (
 	"slices"
 
-	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/player"
 	"gamed/internal/room"
@@ -36,13 +36,16 @@ func (w *World) collect(to envelope.NodeID, e *envelope.Envelope) {
 	}
 	answer := envelope.Envelope{Kind: envelope.Tallied, Flags: e.Flags, Key: e.Key, Topic: e.Topic, Event: e.Event, Ref: e.Ref, Offset: w.table.OwnerTerm}
 	var have room.Coverage
-	var sum game.Tally
+	var sum part.Tally
 	if e.Flags&envelope.FlagConfirm == 0 && to == here {
 		away, isInVain := w.movingPartitions(e.Event)
+		if !isInVain && !w.local.Heard(e.Topic, e.Offset) { // the room sends its notices again, and asks again
+			return
+		}
 		w.gate.Close(w.Now(), e.Topic, e.Event, e.Ref, w.table.OwnerTerm, away)
 		sum = w.local.Tallies.Sum(w.Now(), e.Topic, e.Event)
-		for part := uint16(0); part < shard.Partitions && !isInVain; part++ {
-			have.Add(part)
+		for partition := uint16(0); partition < shard.Partitions && !isInVain; partition++ {
+			have.Add(partition)
 		}
 	}
 	answer.Payload = room.AppendTallied(nil, &have, &sum)

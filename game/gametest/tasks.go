@@ -5,6 +5,7 @@ import (
 	"runtime/debug"
 
 	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/protocol"
@@ -12,7 +13,7 @@ import (
 
 // job is a running task. Its part has not stopped it.
 type job struct {
-	task  *game.Task
+	task  *part.Task
 	arg   game.Payload
 	tries int
 }
@@ -24,8 +25,8 @@ func (w *World) task(e *envelope.Envelope) {
 		delete(w.jobs, id)
 		return
 	}
-	name, _, _ := protocol.SplitTopic(e.Topic)
-	w.jobs[id] = &job{task: w.games[name].Tasks[e.Event], arg: e.Payload}
+	name, topicID, _ := protocol.SplitTopic(e.Topic)
+	w.jobs[id] = &job{task: part.TaskOf(w.games[name], topicID, e.Event), arg: e.Payload}
 	w.run(id)
 }
 
@@ -52,7 +53,7 @@ func (w *World) run(id answerID) {
 	w.route(&envelope.Envelope{Kind: envelope.Reply, Key: id.key, Ref: id.ref, Event: string(code), Payload: out})
 }
 
-func (w *World) try(t *game.Task, arg game.Payload) (out game.Payload, panicked bool, err error) {
+func (w *World) try(t *part.Task, arg game.Payload) (out game.Payload, panicked bool, err error) {
 	defer func() {
 		if v := recover(); v != nil {
 			w.panics++

@@ -216,9 +216,9 @@ func TestATypedPlayerPartPays(t *testing.T) {
 func TestMistakesPanicAtTheStart(t *testing.T) {
 	nothing := func(*table, *game.RoomContext, game.None) (game.None, error) { return game.None{}, nil }
 	for want, make := range map[string]func(){
-		"two handlers for a": func() { game.RoomOf(game.On("a", nothing), game.On("a", nothing)) },
-		"OnJoin":             func() { game.On("join", nothing) },
-		"cannot be encoded":  func() { game.RoomOf[chan int]() },
+		"two handlers for game.On a": func() { game.RoomOf(game.On("a", nothing), game.On("a", nothing)) },
+		"OnJoin":                     func() { game.On("join", nothing) },
+		"cannot be encoded":          func() { game.RoomOf[chan int]() },
 		"type any": func() {
 			game.On("a", func(*table, *game.RoomContext, struct{ X any }) (game.None, error) { return game.None{}, nil })
 		},

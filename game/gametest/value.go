@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"gamed/game"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -22,7 +23,7 @@ func (v Value) String() string {
 	return string(b)
 }
 
-func read[T any](v Value, key string, get func(*game.Fields, string) T) T {
+func read[T any](v Value, key string, get func(*part.Fields, string) T) T {
 	v.t.Helper()
 	f := v.Payload.Fields()
 	x := get(&f, key)
@@ -33,25 +34,25 @@ func read[T any](v Value, key string, get func(*game.Fields, string) T) T {
 }
 
 // Has reports whether the key exists and is not nil.
-func (v Value) Has(key string) bool { return read(v, key, (*game.Fields).Has) }
+func (v Value) Has(key string) bool { return read(v, key, (*part.Fields).Has) }
 
 // Int reads a whole number.
-func (v Value) Int(key string) int64 { v.t.Helper(); return read(v, key, (*game.Fields).Int) }
+func (v Value) Int(key string) int64 { v.t.Helper(); return read(v, key, (*part.Fields).Int) }
 
 // Text reads a text.
-func (v Value) Text(key string) string { v.t.Helper(); return read(v, key, (*game.Fields).Text) }
+func (v Value) Text(key string) string { v.t.Helper(); return read(v, key, (*part.Fields).Text) }
 
 // Bool reads true or false.
-func (v Value) Bool(key string) bool { v.t.Helper(); return read(v, key, (*game.Fields).Bool) }
+func (v Value) Bool(key string) bool { v.t.Helper(); return read(v, key, (*part.Fields).Bool) }
 
 // Value reads a map inside the map.
-func (v Value) Value(key string) Value { return Value{v.t, read(v, key, (*game.Fields).Raw)} }
+func (v Value) Value(key string) Value { return Value{v.t, read(v, key, (*part.Fields).Raw)} }
 
 // Ints reads a list of whole numbers.
 func (v Value) Ints(key string) []int64 {
 	v.t.Helper()
 	var out []int64
-	for _, p := range read(v, key, (*game.Fields).List) {
+	for _, p := range read(v, key, (*part.Fields).List) {
 		cur := protocol.NewCursor(p)
 		n, ok := cur.Int()
 		if !ok {
@@ -66,7 +67,7 @@ func (v Value) Ints(key string) []int64 {
 func (v Value) Texts(key string) []string {
 	v.t.Helper()
 	var out []string
-	for _, p := range read(v, key, (*game.Fields).List) {
+	for _, p := range read(v, key, (*part.Fields).List) {
 		cur := protocol.NewCursor(p)
 		s, ok := cur.Text()
 		if !ok {
@@ -83,13 +84,8 @@ func JSON(text string) game.Payload { return protocol.AppendTaggedJSON(nil, []by
 // encode turns the argument of a test's call into a payload.
 func (w *World) encode(v any) game.Payload {
 	w.t.Helper()
-	switch v := v.(type) {
-	case nil:
+	if v == nil {
 		return nil
-	case game.Payload:
-		return v
-	case *game.Map:
-		return v.Payload()
 	}
 	return game.Encode(v)
 }

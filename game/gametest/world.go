@@ -2,6 +2,7 @@ package gametest
 
 import (
 	"log/slog"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -40,6 +41,7 @@ type World struct {
 	watched map[workerID]*watchedWorker
 	last    uint64 // the last number of a connection or of a call of the test
 	panics  int
+	random  *rand.PCG
 
 	fate       func(Delivery) Fate
 	loseNotice func(player, event string) bool
@@ -74,7 +76,9 @@ func New(t testing.TB, games ...game.Game) *World {
 		Tasks: pool, Cluster: node{w}, Dead: w.died, Banned: banned, Log: log, Metrics: player.NewMetrics(metrics)}
 	rooms := &room.Deps{Replica: policy, Games: w.games, Tasks: pool, Cluster: node{w}, Dead: w.died, Banned: banned, Log: log, Metrics: room.NewMetrics(metrics)}
 	w.local = player.NewLocal(tally.NewSet(w.gate))
-	roomsLocal := &room.Local{}
+	w.random = rand.NewPCG(1, 1)
+	w.local.Rand = rand.New(w.random) //nolint:gosec // tests want the same numbers each time
+	roomsLocal := &room.Local{Rand: w.local.Rand}
 	w.worker = shard.NewStepper(shard.Options{
 		New: func(_ *shard.Worker, key string) shard.Entity {
 			if _, ok := envelope.PlayerOf(key); ok {
@@ -101,6 +105,9 @@ func (w *World) died(l actor.DeadLetter) {
 
 // Now is the time on the world's clock.
 func (w *World) Now() time.Time { return w.worker.Now() }
+
+// Seed starts [game.Context.Rand] anew. The same seed gives the same numbers; a new World has the seed 1.
+func (w *World) Seed(seed uint64) { w.random.Seed(seed, seed) }
 
 // Panics is the number of handlers that have panicked.
 func (w *World) Panics() int { return w.panics }
@@ -158,21 +165,21 @@ func (w *World) Members(topic string) (names []string) {
 }
 
 // Timers returns the names of the timers that a part has set, sorted.
-func (w *World) Timers(part game.Address) []string {
-	_, timers := w.inspect(part)
+func (w *World) Timers(who game.Address) []string {
+	_, timers := w.inspect(who)
 	return timers
 }
 
 // State returns a part's committed state. It is nil when the part has never changed.
-func (w *World) State(part game.Address) []byte {
-	state, _ := w.inspect(part)
+func (w *World) State(who game.Address) []byte {
+	state, _ := w.inspect(who)
 	return state
 }
 
-func (w *World) inspect(part game.Address) (state []byte, timers []string) {
+func (w *World) inspect(who game.Address) (state []byte, timers []string) {
 	type entity interface {
 		Part(topic string) ([]byte, []string)
 	}
-	w.worker.With(envelope.KeyOf(part), func(e shard.Entity) { state, timers = e.(entity).Part(part.Topic) })
+	w.worker.With(envelope.KeyOf(who), func(e shard.Entity) { state, timers = e.(entity).Part(who.Topic) })
 	return state, timers
 }

@@ -11,7 +11,7 @@
 // With an id an operation happens only once, even if the client repeats it in another session: the repeat gets the first answer. A
 // refused operation does not use up its id.
 //
-// Games pay prizes with credit {amount}. Only other parts may send it, with [game.PlayerContext.Deliver]. A transfer uses it, too: the sender's
+// Games pay prizes with credit {amount}. Only other parts may send it, with [game.Context.Deliver]. A transfer uses it, too: the sender's
 // part takes the amount off the account and delivers a credit in the same change. If the receiver's balance would pass its limit, the
 // receiver refuses, and the sender's part puts the amount back.
 //
@@ -46,11 +46,11 @@ func Game() game.Game {
 			game.On("withdraw", (*account).withdraw),
 			game.On("transfer", (*account).transfer),
 			game.Read("balance", account.balance),
-			game.Receive("credit", (*account).credit),
-			game.Delivered("credit", (*account).credited),
-			game.Receive("opened", (*account).opened),
-			game.OnAsk("exists", account.exists),
-			game.OnAnswer("exists", (*account).checked),
+			game.Receive(credit, (*account).credit),
+			game.Delivered(credit, (*account).credited),
+			game.Receive(opened, (*account).opened),
+			game.OnAsk(exists, account.exists),
+			game.OnAnswer(exists, (*account).checked),
 		),
 		Words: []game.Word{
 			{Name: "deposit", Usage: "<amount>", Help: "add to your account", Topic: Topic, Event: "deposit", Parse: parseAmount},
@@ -66,7 +66,7 @@ func parseAmount(args string, _ game.Memory) (game.Payload, error) {
 	if err != nil {
 		return nil, err
 	}
-	return game.NewMap().Int("amount", n).Payload(), nil
+	return game.Encode(amount{Amount: n}), nil
 }
 
 func parseTransfer(args string, _ game.Memory) (game.Payload, error) {
@@ -75,7 +75,7 @@ func parseTransfer(args string, _ game.Memory) (game.Payload, error) {
 	if err != nil {
 		return nil, err
 	}
-	return game.NewMap().Text("to", to).Int("amount", n).Payload(), nil
+	return game.Encode(transfer{to, amount{Amount: n}}), nil
 }
 
 func whole(s string) (int64, error) {
@@ -85,6 +85,13 @@ func whole(s string) (int64, error) {
 	}
 	return n, nil
 }
+
+// The messages between accounts.
+const (
+	credit game.Event[amount]    = "credit"
+	opened game.Event[game.None] = "opened"
+	exists game.Event[payment]   = "exists"
+)
 
 // amount is the payload of deposit, withdraw and credit.
 type amount struct {
@@ -128,11 +135,7 @@ func (a *account) operate(c *game.PlayerContext, op operation) (answer, error) {
 	}
 	c.Durable() // also when it is repeated: the store may not have the first attempt yet
 	if op.Kind == "transfer" && !repeated {
-		cause := c.Command()
-		if op.ID != "" { // the client may have sent it in two sessions, one on each side of a split
-			cause = "id " + op.ID
-		}
-		a.pay(c, payment{op.To, op.Amount, cause})
+		a.pay(c, payment{op.To, op.Amount})
 	}
 	return answer{now}, nil
 }
@@ -141,7 +144,7 @@ func (a *account) operate(c *game.PlayerContext, op operation) (answer, error) {
 func (a *account) credit(c *game.PlayerContext, in amount) error {
 	c.Durable()
 	if from := c.From(); from.Topic == Topic && !a.isKnown(c) {
-		c.Deliver(from, "opened", nil)
+		opened.Deliver(c, from, game.None{})
 	}
 	return a.add(in.Amount)
 }

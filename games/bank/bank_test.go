@@ -8,12 +8,13 @@ import (
 
 	"gamed/game"
 	"gamed/game/gametest"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
-func amountOf(n int64) *game.Map { return game.NewMap().Int("amount", n) }
+func amountOf(n int64) *part.Map { return part.NewMap().Int("amount", n) }
 
-func give(to string, n int64) *game.Map { return game.NewMap().Text("to", to).Int("amount", n) }
+func give(to string, n int64) *part.Map { return part.NewMap().Text("to", to).Int("amount", n) }
 
 func balance(p *gametest.Player) int64 { return p.OK(Topic, "balance", nil).Int("balance") }
 
@@ -45,7 +46,7 @@ func TestWhatIsInvalid(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	ann.OK(Topic, "deposit", amountOf(10))
-	for _, bad := range []any{nil, game.NewMap().Text("amount", "5"), game.NewMap().Float("amount", 5.5), amountOf(0), amountOf(-1),
+	for _, bad := range []any{nil, part.NewMap().Text("amount", "5"), part.NewMap().Float("amount", 5.5), amountOf(0), amountOf(-1),
 		amountOf(Max + 1), amountOf(-1 << 63), gametest.JSON(`{"amount":5.5}`), gametest.JSON(`{"amount":18446744073709551615}`),
 		gametest.JSON(`[5]`), amountOf(5).Int("id", 7), amountOf(5).Text("id", strings.Repeat("x", 65))} {
 		for _, event := range []string{"deposit", "withdraw"} {
@@ -75,7 +76,7 @@ func TestTheLimit(t *testing.T) {
 func TestAnIDIsAppliedOnce(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
-	id := func(m *game.Map) *game.Map { return m.Text("id", "k") }
+	id := func(m *part.Map) *part.Map { return m.Text("id", "k") }
 	for range 3 {
 		if got := ann.OK(Topic, "deposit", id(amountOf(5))).Int("balance"); got != 5 {
 			t.Errorf("balance %d, want the first answer, 5", got)

@@ -10,13 +10,12 @@ const MaxOpened = 128
 type payment struct {
 	To     string
 	Amount int64
-	Cause  string
 }
 
 func (p payment) receiver() game.Address { return game.Address{Player: p.To, Topic: Topic} }
 
 func (p payment) deliver(c *game.PlayerContext) {
-	c.DeliverFor(p.Cause, p.receiver(), "credit", amount{Amount: p.Amount})
+	credit.Deliver(c, p.receiver(), amount{Amount: p.Amount})
 }
 
 // pay sends a payment. An account at the limit asks first, because a receiver would remember even a refused credit for minutes.
@@ -24,17 +23,17 @@ func (a *account) pay(c *game.PlayerContext, p payment) {
 	if a.Opened < MaxOpened {
 		p.deliver(c)
 	} else {
-		c.Ask(p.receiver(), "exists", p)
+		exists.Ask(c, p.receiver(), p)
 	}
 }
 
 func (a account) isKnown(c *game.PlayerContext) bool { return a.IsOpen || c.HasSession() }
 
-func (a account) exists(c *game.PlayerContext, _ game.None) (bool, error) { return a.isKnown(c), nil }
+func (a account) exists(c *game.PlayerContext, _ payment) (bool, error) { return a.isKnown(c), nil }
 
 // checked continues pay. If the receiver's node did not answer, the payment is sent: a crash must not cancel an honest transfer.
-func (a *account) checked(c *game.PlayerContext, p payment, exists bool, err error) {
-	if c.Durable(); exists || err != nil {
+func (a *account) checked(c *game.PlayerContext, p payment, isKnown bool, err error) {
+	if c.Durable(); isKnown || err != nil {
 		p.deliver(c)
 	} else {
 		a.settle(p.Amount, true)

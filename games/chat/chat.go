@@ -16,10 +16,8 @@ import (
 	"errors"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"gamed/game"
-	"gamed/protocol"
 )
 
 // Limits of a room.
@@ -38,7 +36,14 @@ func Game() game.Game {
 	return game.Game{
 		Name:     "chat",
 		HasTopic: func(id string) bool { return id != "" },
-		Room:     func(string) game.Room { return &room{} },
+		Room: game.RoomOf(
+			game.OnJoin((*room).join),
+			game.OnLeave((*room).leave),
+			game.View(room.view),
+			game.Read("who", room.who),
+			game.On("say", (*room).say),
+			game.OnTimer("count", (*room).count),
+		),
 		Words: []game.Word{
 			{Name: "say", Usage: "<text>", Help: "say something in the room joined last", Event: "say", Parse: parseSay},
 			{Name: "who", Help: "who is in the room joined last", Event: "who"},
@@ -51,125 +56,87 @@ func parseSay(args string, _ game.Memory) (game.Payload, error) {
 	if strings.TrimSpace(args) == "" {
 		return nil, errors.New("say what?")
 	}
-	return game.NewMap().Text("text", args).Payload(), nil
+	return game.Encode(line{args}), nil
 }
 
-// room is one chat room. The server keeps its members and its stream.
+// The pushes of a room.
+const (
+	said    game.Event[message]  = "said"
+	joined  game.Event[presence] = "joined"
+	left    game.Event[presence] = "left"
+	counted game.Event[count]    = "count"
+)
+
+type line struct {
+	Text string `limit:"1..2000"` // MaxText
+}
+
+type message struct{ From, Text string }
+
+type position struct{ Offset uint64 }
+
+type presence struct{ Player string }
+
+type count struct{ Count int }
+
+// listing is the answer to join and who.
+type listing struct {
+	Members []string
+	Count   int
+	Offset  uint64
+}
+
+// room is one chat room. The server keeps its members and its stream, so a small room has no state at all.
 type room struct {
-	counting bool // the timer "count" is set: a new count will be announced
-	kept     bool // the server has a committed state of the room
+	IsCounting bool // a new count will be announced
+	WasLarge   bool // the room has a state, which must expire
 }
 
-// Call implements game.Room.
-func (r *room) Call(c *game.Context, m *game.Message) {
-	me, f := m.From.Player, m.Payload.Fields()
-	if me == "" || m.From.Topic != c.Self().Topic {
-		c.Fail(protocol.CodeNotFound, "only players are in rooms")
-		return
+func (r *room) join(c *game.RoomContext, _ game.None) error {
+	if r.WasLarge && c.Len() == 1 {
+		c.ExpireAfter(0)
 	}
-	switch m.Event {
-	case "join":
-		if !valid(c, &f) {
-			return
-		}
-		if c.Join() {
-			if r.kept && c.Roster.Len() == 1 {
-				c.ExpireAfter(0)
-			}
-			r.announce(c, "joined", me)
-		}
-		c.Reply(listed(c))
-	case "who", "leave", "say":
-		if !c.Roster.Has(me) {
-			c.Fail(protocol.CodeForbidden, "join first")
-			return
-		}
-		r.member(c, m.Event, me, f)
-	default:
-		c.Fail(protocol.CodeNotFound, "chat has no event %q", m.Event)
-	}
+	r.announce(c, joined)
+	return nil
 }
 
-// member handles the events that only members may use.
-func (r *room) member(c *game.Context, event, me string, f game.Fields) {
-	var text string
-	if event == "say" {
-		text = f.Text("text")
-	}
-	if !valid(c, &f) {
-		return
-	}
-	switch event {
-	case "who":
-		c.Reply(listed(c))
-	case "leave":
-		c.Leave(me)
-		r.Left(c, me)
-		c.Reply(game.EmptyMap)
-	case "say":
-		if len(text) == 0 || len(text) > MaxText || !utf8.ValidString(text) {
-			c.Fail(protocol.CodeInvalid, "text: want 1 to %d bytes of UTF-8", MaxText)
-			return
-		}
-		offset := c.Broadcast("said", game.NewMap().Text("from", me).Text("text", text))
-		c.Reply(game.NewMap().Int("offset", int64(offset)))
-	}
-}
-
-// Left implements game.Leaver: a member's session has ended.
-func (r *room) Left(c *game.Context, player string) {
-	r.announce(c, "left", player)
-	if r.kept && c.Roster.Len() == 0 {
+func (r *room) leave(c *game.RoomContext) {
+	r.announce(c, left)
+	if r.WasLarge && c.Len() == 0 {
 		c.ExpireAfter(forget)
 	}
 }
 
-// announce tells the other members that a player came or left. In a small room it names the player. In a large room it announces the new
-// count a little later.
-func (r *room) announce(c *game.Context, event, player string) {
-	if c.Roster.Len() <= MaxListed {
-		c.Announce(event, game.NewMap().Text("player", player), player)
-		return
-	}
-	if !r.counting {
-		r.counting, r.kept = true, true
-		c.Changed()
+// announce tells the other members that a player came or left. A small room names the player. A large room announces its new count a
+// little later.
+func (r *room) announce(c *game.RoomContext, event game.Event[presence]) {
+	switch {
+	case c.Len() <= MaxListed:
+		event.Broadcast(c, presence{c.Player()}, game.Except(c.Player()))
+	case !r.IsCounting:
+		r.IsCounting, r.WasLarge = true, true
 		c.After("count", countEvery)
 	}
 }
 
-// Timer implements game.Timed.
-func (r *room) Timer(c *game.Context, _ string) {
-	r.counting = false
-	c.Changed()
-	c.AnnounceLatest("count", "count", game.NewMap().Int("count", int64(c.Roster.Len())), "")
+func (r *room) count(c *game.RoomContext) {
+	r.IsCounting = false
+	counted.Broadcast(c, count{c.Len()}, game.Latest("count"))
 }
 
-// listed is the answer to join and who.
-func listed(c *game.Context) *game.Map {
-	n := c.Roster.Len()
-	members := make([]string, 0, min(n, MaxListed))
-	c.Roster.Each(func(player string) bool {
-		members = append(members, player)
-		return len(members) < MaxListed
-	})
-	return game.NewMap().Texts("members", members).Int("count", int64(n)).Int("offset", int64(c.StreamOffset()))
+func (*room) say(c *game.RoomContext, in line) (position, error) {
+	said.Broadcast(c, message{c.Player(), in.Text})
+	return position{c.Offset()}, nil
 }
 
-func valid(c *game.Context, f *game.Fields) bool {
-	if err := f.Err(); err != nil {
-		c.Fail(protocol.CodeInvalid, "%v", err)
-		return false
+func (r room) who(c *game.RoomContext, _ game.None) (listing, error) { return r.view(c), nil }
+
+func (room) view(c *game.RoomContext) listing {
+	members := make([]string, 0, min(c.Len(), MaxListed))
+	for player := range c.Members() {
+		if members = append(members, player); len(members) == MaxListed {
+			break
+		}
 	}
-	return true
-}
-
-// Snapshot implements game.Stater.
-func (r *room) Snapshot(dst []byte) []byte { return protocol.AppendBool(dst, r.counting) }
-
-// Restore implements game.Stater.
-func (r *room) Restore(b []byte) error {
-	s := game.ReadState(b)
-	r.counting, r.kept = s.Bool(), true
-	return s.Err()
+	return listing{members, c.Len(), c.Offset()}
 }

@@ -9,12 +9,13 @@ import (
 
 	"gamed/game"
 	"gamed/game/gametest"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
 const lobby = "chat:lobby"
 
-func text(s string) *game.Map { return game.NewMap().Text("text", s) }
+func text(s string) *part.Map { return part.NewMap().Text("text", s) }
 
 func events(pushes []gametest.Push) (all []string) {
 	for _, p := range pushes {
@@ -74,7 +75,7 @@ func TestTextsAreJudged(t *testing.T) {
 	ann.OK(lobby, "join", nil)
 	ann.OK(lobby, "say", text(strings.Repeat("x", 2000)))
 	ann.OK(lobby, "say", gametest.JSON(`{"text":"é <b>","more":[1]}`))
-	for _, bad := range []any{nil, text(""), text(strings.Repeat("x", 2001)), text("\xff"), game.NewMap().Int("text", 1), game.Encode([]int{1}),
+	for _, bad := range []any{nil, text(""), text(strings.Repeat("x", 2001)), text("\xff"), part.NewMap().Int("text", 1), game.Encode([]int{1}),
 		gametest.JSON(`{"text":null}`), gametest.JSON(`"text"`)} {
 		ann.Refused(protocol.CodeInvalid, lobby, "say", bad)
 	}
@@ -99,7 +100,7 @@ func TestOnlyMembers(t *testing.T) {
 		t.Error(got)
 	}
 	ann.Refused(protocol.CodeForbidden, lobby, "leave", nil)
-	if code, _ := w.Call(game.Address{Topic: "chat:other"}, game.Address{Topic: lobby}, "join", nil); code != protocol.CodeNotFound {
+	if code, _ := w.Call(game.Address{Topic: "chat:other"}, game.Address{Topic: lobby}, "join", nil); code != protocol.CodeForbidden {
 		t.Error("a room joined:", code)
 	}
 }
@@ -149,44 +150,24 @@ func TestBigRoomsOnlyCount(t *testing.T) {
 	want(t, events(first.Pushes()), []string{`0 left {"player":"q2"}`})
 }
 
-// of is a roster with this many other members and the caller.
-type of int
-
-func (n of) Len() int             { return int(n) }
-func (of) Has(string) bool        { return true }
-func (of) Each(func(string) bool) {}
-func (of) Join() bool             { return true }
-func (of) Remove(string) bool     { return true }
-
 // A room that was large has a state. The server must delete it when all members have left, but not when somebody has come back.
 func TestABigRoomIsForgotten(t *testing.T) {
-	r := &room{}
-	if err := r.Restore((&room{}).Snapshot(nil)); err != nil {
-		t.Fatal(err)
+	w := gametest.New(t, Game())
+	for i := range MaxListed + 1 {
+		w.Player(fmt.Sprint("p", i)).OK(lobby, "join", nil)
 	}
-	expires := func(members of, event string) (after []time.Duration) {
-		var c game.Context
-		f := c.Begin()
-		f.Me, f.Roster, f.Message = game.Address{Topic: lobby}, members, &game.Message{Event: event, From: game.Address{Player: "ann", Topic: lobby}}
-		r.Call(&c, f.Message)
-		for _, e := range c.Outcome().Effects {
-			if e.Kind == game.EffectExpire {
-				after = append(after, e.After)
-			}
-		}
-		return after
+	for i := range MaxListed + 1 {
+		w.Player(fmt.Sprint("p", i)).End()
 	}
-	if got := expires(0, "leave"); len(got) != 1 || got[0] != forget {
-		t.Errorf("when the last has left: %v", got)
+	w.Player("ann").OK(lobby, "join", nil)
+	w.Advance(2 * forget)
+	want(t, w.Members(lobby), []string{"ann"})
+	w.Player("ann").End()
+	if w.State(game.Address{Topic: lobby}) == nil {
+		t.Fatal("a large room has no state")
 	}
-	if got := expires(1, "join"); len(got) != 1 || got[0] != 0 {
-		t.Errorf("when the first has come: %v", got)
-	}
-	if got := append(expires(1, "leave"), expires(2, "join")...); len(got) != 0 {
-		t.Errorf("with others in it: %v", got)
-	}
-	if r = new(room); len(expires(0, "leave")) != 0 {
-		t.Error("without state there is nothing to forget")
+	if w.Advance(forget); w.State(game.Address{Topic: lobby}) != nil {
+		t.Error("the room is kept")
 	}
 }
 

@@ -16,7 +16,6 @@ import (
 	"errors"
 	"math"
 	"slices"
-	"strconv"
 	"time"
 
 	"gamed/game"
@@ -40,6 +39,13 @@ const (
 	toWin     = 10 // hits
 )
 
+// The pushes of a match. The ranks get wonEvent too.
+const (
+	tickEvent game.Event[Tick]    = "tick"
+	hitEvent  game.Event[hit]     = "hit"
+	wonEvent  game.Event[victory] = "won"
+)
+
 var teams = [2]string{"red", "blue"}
 
 //go:embed page
@@ -58,7 +64,7 @@ func Game() game.Game {
 		game.On("strike", (*match).strike),
 		game.On("invite", (*match).invite),
 	)
-	ranks := game.RoomOf(game.Receive("won", addWin), game.Read("top", top, game.Anyone))
+	ranks := game.RoomOf(game.Receive(wonEvent, addWin), game.Read("top", top, game.Anyone))
 	return game.Game{Name: "duel", Page: page, Room: func(id string) game.Room {
 		if Lobby+id == Ranks {
 			return ranks(id)
@@ -172,7 +178,7 @@ func (m *match) tick(c *game.RoomContext) {
 				push.Mates = append(push.Mates, Mate{f.Name, f.X, f.Y, near})
 			}
 		}
-		c.Broadcast("tick", push, game.To(group), game.Latest("tick"))
+		tickEvent.Broadcast(c, push, game.To(group), game.Latest("tick"))
 	}
 }
 
@@ -211,7 +217,7 @@ func (m *match) strike(c *game.RoomContext, _ game.None) (struck, error) {
 	}
 	enemy.X, enemy.Y = enemy.home(), (enemy.Y+size/2)%size
 	m.Score[f.Team]++
-	c.Broadcast("hit", hit{f.Name, enemy.Name, m.Score})
+	hitEvent.Broadcast(c, hit{f.Name, enemy.Name, m.Score})
 	if m.Score[f.Team] == toWin {
 		m.win(c, f.Team)
 	}
@@ -225,8 +231,8 @@ func (m *match) win(c *game.RoomContext, team int) {
 			v.Players = append(v.Players, f.Name)
 		}
 	}
-	c.Broadcast("won", v)
-	c.DeliverFor("round "+strconv.Itoa(m.Round), game.Address{Topic: Ranks}, "won", v)
+	wonEvent.Broadcast(c, v)
+	wonEvent.Deliver(c, game.Address{Topic: Ranks}, v)
 	m.Round, m.Score = m.Round+1, [2]int{}
 }
 

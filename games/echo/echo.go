@@ -9,15 +9,10 @@ const Topic = "echo:"
 
 // Game returns the game echo for the server.
 func Game() game.Game {
-	var same game.Player = part{} // without state, one part can serve all players
-	return game.Game{
-		Name:   "echo",
-		Player: func(string) game.Player { return same },
-	}
+	return game.Game{Name: "echo", Player: game.PlayerOf(game.OnOther(answer))}
 }
 
-type part struct{ game.Stateless }
-
-// Call answers with the same payload. A client gets the same bytes back. If the payload goes to a client of the other dialect, it gets
-// the same value.
-func (part) Call(c *game.Context, m *game.Message) { c.ReplyPayload(m.Payload) }
+// answer returns the payload as it is. A client gets the same bytes back.
+func answer(_ *game.None, _ *game.PlayerContext, _ string, in game.Payload) (game.Payload, error) {
+	return in, nil
+}

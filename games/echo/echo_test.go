@@ -7,13 +7,14 @@ import (
 
 	"gamed/game"
 	"gamed/game/gametest"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
 func TestAnswersWithTheSameBytes(t *testing.T) {
 	ann := gametest.New(t, Game()).Player("ann")
 	payloads := map[string]game.Payload{
-		"map":  game.NewMap().Int("a", 1).Text("b", "<&>").Payload(),
+		"map":  part.NewMap().Int("a", 1).Text("b", "<&>").Payload(),
 		"list": game.Encode([]any{1, "two", nil, 3.5, true}),
 		"bin":  protocol.AppendBin(nil, []byte{0, 255}),
 		"int":  protocol.AppendUint(nil, 1<<63+1),
@@ -38,12 +39,13 @@ func TestHasAllItsTopics(t *testing.T) {
 }
 
 func TestAllocatesNothing(t *testing.T) {
-	g, c := Game(), new(game.Context)
-	m := &game.Message{Event: "x", Payload: game.NewMap().Int("a", 1).Payload(), From: game.Address{Player: "ann", Topic: Topic}, Client: true}
+	g, c := Game(), new(part.Context)
+	m := &part.Message{Event: "x", Payload: part.NewMap().Int("a", 1).Payload(), From: game.Address{Player: "ann", Topic: Topic}, Client: true}
 	var n int
+	echo := g.Player("")
 	got := testing.AllocsPerRun(1000, func() {
-		*c.Begin() = game.Frame{Message: m, Wants: true}
-		g.Player("").Call(c, m)
+		*c.Begin() = part.Frame{Message: m, Wants: true}
+		echo.Call(c, m)
 		n += len(c.Outcome().Answer.Payload)
 	})
 	if got != 0 || n == 0 {

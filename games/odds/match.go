@@ -84,7 +84,7 @@ func (m match) view(*game.RoomContext) Quote { return m.Quote }
 func (m *match) publish(c *game.RoomContext) {
 	if m.Ticks++; m.Published != m.Version || m.Ticks%10 == 0 {
 		m.Published = m.Version
-		c.Broadcast("odds", m.Quote, game.Latest("odds"))
+		oddsPush.Broadcast(c, m.Quote, game.Latest("odds"))
 	}
 	if c.Len() == 0 {
 		c.Every(0)
@@ -100,7 +100,7 @@ func (m *match) bet(c *game.RoomContext, in placedBet) error {
 	r, _ := returns(c).Get(c.Player())
 	r[in.Outcome] += in.Stake * q.Odds[in.Outcome] / 100
 	if m.IsOver { // the bet was placed in time and came late
-		m.payOne(c, c.Command(), c.Player(), r)
+		m.payOne(c, c.Player(), r)
 	} else {
 		returns(c).Put(c.Player(), r)
 	}
@@ -114,13 +114,13 @@ func (m *match) pay(c *game.RoomContext) {
 			c.After("pay", 10*time.Millisecond)
 			return
 		}
-		m.payOne(c, "result", player, r)
+		m.payOne(c, player, r)
 	}
 }
 
-func (m *match) payOne(c *game.RoomContext, cause, player string, r [3]int64) {
+func (m *match) payOne(c *game.RoomContext, player string, r [3]int64) {
 	returns(c).Delete(player)
 	if won := r[outcome(m.Goals[0], m.Goals[1])]; won > 0 {
-		c.DeliverFor(cause, game.Address{Player: player, Topic: c.Topic()}, "pay", won)
+		payOut.Deliver(c, game.Address{Player: player, Topic: c.Topic()}, won)
 	}
 }

@@ -39,19 +39,28 @@ func Game() game.Game {
 		Player: game.PlayerOf(
 			game.On("bet", (*slip).bet),
 			game.Read("slip", slip.show),
-			game.Delivered("bet", (*slip).judged),
-			game.Receive("pay", (*slip).paid),
+			game.Delivered(placeBet, (*slip).judged),
+			game.Receive(payOut, (*slip).paid),
 		),
 		Room: game.RoomOf(
 			game.On("event", (*match).event, game.Role("feed")),
 			game.OnJoin((*match).join),
 			game.View(match.view),
 			game.OnTick((*match).publish),
-			game.Receive("bet", (*match).bet),
+			game.Receive(placeBet, (*match).bet),
 			game.OnTimer("pay", (*match).pay),
 		),
 	}
 }
+
+// The pushes, and the messages between a slip and its match.
+const (
+	oddsPush    game.Event[Quote]     = "odds"
+	verdictPush game.Event[Verdict]   = "verdict"
+	paidPush    game.Event[payment]   = "paid"
+	placeBet    game.Event[placedBet] = "bet"
+	payOut      game.Event[int64]     = "pay"
+)
 
 // slip is one player's side of one match.
 type slip struct {
@@ -77,7 +86,7 @@ type placedBet struct {
 type Verdict struct {
 	Topic   string
 	Bet     int
-	Refused string // why it does not stand; the stake is back
+	Refused string // why the bet was refused; "" if it was accepted. The stake has been refunded
 	Chips   int64
 }
 
@@ -101,7 +110,7 @@ func (s *slip) bet(c *game.PlayerContext, in Bet) (receipt, error) {
 	}
 	s.Gain -= in.Stake
 	s.Bets++
-	c.Deliver(game.Address{Topic: c.Topic()}, "bet", placedBet{in, s.Bets, at})
+	placeBet.Deliver(c, game.Address{Topic: c.Topic()}, placedBet{in, s.Bets, at})
 	c.ExpireAfter(keepFor)
 	return receipt{s.Bets, Chips + s.Gain}, nil
 }
@@ -111,7 +120,7 @@ func (s *slip) judged(c *game.PlayerContext, bet placedBet, refused error) {
 	if refused != nil {
 		s.Gain, why = s.Gain+bet.Stake, refused.Error()
 	}
-	c.Push("verdict", Verdict{c.Topic(), bet.Number, why, Chips + s.Gain})
+	verdictPush.Push(c, Verdict{c.Topic(), bet.Number, why, Chips + s.Gain})
 }
 
 type payment struct {
@@ -122,7 +131,7 @@ type payment struct {
 func (s *slip) paid(c *game.PlayerContext, won int64) error {
 	s.Gain += won
 	c.Durable()
-	c.Push("paid", payment{c.Topic(), won, Chips + s.Gain})
+	paidPush.Push(c, payment{c.Topic(), won, Chips + s.Gain})
 	return nil
 }
 

@@ -1,16 +1,19 @@
 package trivia
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
 	"gamed/game"
 	"gamed/game/gametest"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
 func TestRefusalsInTheirOrder(t *testing.T) {
 	h := open(t, three, "ann", "bob")
+	h.Player("zoe").Refused(protocol.CodeForbidden, friday, "answer", nil)
 	h.refused(protocol.CodeForbidden, "zoe", 1, 99) // "not a member" is checked first
 	h.refused(protocol.CodeTooLate, "ann", 1, 99)   // no question is open
 	h.start()
@@ -130,115 +133,6 @@ func TestMalformedPayloads(t *testing.T) {
 	ann.OK(friday, "answer", gametest.JSON(`{"q":1,"choice":1,"sure":true}`))
 }
 
-func TestClientsAndStrangersAreKeptOut(t *testing.T) {
-	h := open(t, three, "ann")
-	for _, event := range []string{"standing", "payout", "final"} {
-		h.Player("ann").Refused(protocol.CodeNotFound, friday, event, nil)
-	}
-	room := game.Address{Topic: friday}
-	for _, from := range []game.Address{{Topic: "chat:x"}, {Player: "ann", Topic: "trivia:other"}} {
-		for _, event := range []string{"join", "leave", "standing", "payout", "open", "start"} {
-			if code, _ := h.Call(from, room, event, nil); code != protocol.CodeNotFound {
-				t.Errorf("%v may %s: %s", from, event, code)
-			}
-		}
-	}
-	if code, _ := h.Call(part0("ann"), room, "steal", nil); code != protocol.CodeNotFound {
-		t.Error("an unknown event:", code)
-	}
-	if code, _ := h.Call(room, part0("ann"), "answer", reply(1, 1)); code != protocol.CodeNotFound {
-		t.Error("an answer that no client gave:", code)
-	}
-}
-
-// A client may get the push of a question before its player part gets the notice.
-func TestAnAnswerAheadOfTheNotice(t *testing.T) {
-	h := open(t, three, "ann", "bob")
-	deaf := func(player, _ string) bool { return player == "ann" }
-	h.LoseNotices(deaf)
-	h.start()
-	h.answer("ann", 1, 1)
-	h.answer("bob", 1, 1)
-	h.result() // ann's part does not get this notice either
-	h.pause()
-	h.forget("ann")
-	h.refused(protocol.CodeInvalid, "ann", 2, 5)
-	h.sees("ann", `- verdict {"topic":"trivia:friday","q":1,"correct":true,"alive":true}`)
-	h.answer("ann", 2, 0)
-	h.LoseNotices(nil)
-	h.result()
-	if got := h.Player("bob").Push("result"); got.Int("alive") != 2 {
-		t.Error(got)
-	}
-	if got := h.Player("bob").Push("result").String(); got != `trivia:friday result {"q":2,"answer":0,"counts":[1,0],"alive":1}` {
-		t.Error(got)
-	}
-}
-
-// A client that guesses the number of the next question causes at most one call to the room per second.
-func TestGuessersCostTheRoomLittle(t *testing.T) {
-	h := open(t, three, "ann")
-	h.start()
-	asked := 0
-	h.Faults(func(d gametest.Delivery) gametest.Fate {
-		if d.Event == "standing" {
-			asked++
-		}
-		return gametest.Deliver
-	})
-	for range 50 {
-		h.refused(protocol.CodeTooLate, "ann", 2, 0)
-	}
-	h.Advance(time.Second)
-	h.refused(protocol.CodeTooLate, "ann", 2, 0)
-	if asked != 2 {
-		t.Errorf("asked %d times, want 2", asked)
-	}
-}
-
-func TestALostAnswerToJoin(t *testing.T) {
-	h := open(t, three)
-	h.Faults(func(gametest.Delivery) gametest.Fate { return gametest.LoseAnswer })
-	h.Player("ann").Refused(protocol.CodeUnavailable, friday, "join", nil)
-	h.Faults(nil)
-	h.start()
-	h.join("ann")         // clients try again after unavailable
-	h.answer("ann", 1, 1) // the room had accepted the first join, so she is not late
-	h.joinSees("ann", `{"phase":"question","players":1,"alive":true,"offset":1,"question":`+
-		`{"q":1,"of":3,"text":"one?","choices":["a","b","c"],"closes_in_ms":10000},"answer":1}`)
-	h.Faults(func(gametest.Delivery) gametest.Fate { return gametest.LoseAnswer })
-	h.Player("ann").Refused(protocol.CodeUnavailable, friday, "leave", nil)
-	h.Faults(nil)
-	h.Player("ann").OK(friday, "leave", nil)
-}
-
-// Answers to join get lost. A second join must not let a player into a running show.
-func TestNobodyGetsInByALostAnswer(t *testing.T) {
-	h := open(t, three, "ann", "bob")
-	lostJoin := func(name string) {
-		t.Helper()
-		h.Faults(func(gametest.Delivery) gametest.Fate { return gametest.LoseAnswer })
-		p := h.Player(name).Start(friday, "join", nil)
-		h.Faults(nil)
-		if p.Done() {
-			t.Errorf("%s: the answer was not lost", name)
-		}
-	}
-	h.start()
-	h.Player("bob").OK(friday, "leave", nil)
-	lostJoin("bob")
-	h.join("bob")
-	h.refused(protocol.CodeOut, "bob", 1, 1)
-	h.answer("ann", 1, 1)
-	h.result()
-	h.pause()
-	h.LoseNotices(func(player, _ string) bool { return player == "late" })
-	lostJoin("late")
-	h.join("late")
-	h.sees("late") // no verdict comes
-	h.refused(protocol.CodeOut, "late", 2, 0)
-}
-
 // A part that has not heard of the new show must not answer for the last one.
 func TestAnAnswerAheadOfTheNextShow(t *testing.T) {
 	h := open(t, Show{Questions: three.Questions[:1]}, "ann", "bob")
@@ -264,11 +158,115 @@ func TestWords(t *testing.T) {
 		}
 	}
 	h.start()
-	if code, p := ann.Type("answer 2"); code != protocol.CodeOK || string(p) != string(reply(1, 1).Payload()) {
+	if code, p := ann.Type("answer 2"); code != protocol.CodeOK || string(p) != string(game.Encode(reply(1, 1))) {
 		t.Errorf("answer 2: %s % x, want the second choice of question 1", code, p)
 	}
 	h.Player("late").Type("join " + friday)
 	if code, _ := h.Player("late").Type("answer 1"); code != protocol.CodeOut { // word mode knows the question from the answer to join
 		t.Error("late:", code)
+	}
+}
+
+func TestClientsAndStrangersAreKeptOut(t *testing.T) {
+	h := open(t, three, "ann")
+	for _, event := range []string{"standing", "credit", part.BriefEvent} {
+		h.Player("ann").Refused(protocol.CodeNotFound, friday, event, nil)
+	}
+	for _, from := range []game.Address{{Topic: "chat:x"}, {Player: "ann", Topic: "trivia:other"}} {
+		for _, event := range []string{"join", "leave", part.BriefEvent, "open", "start"} {
+			if code, _ := h.Call(from, room0, event, nil); code != protocol.CodeForbidden {
+				t.Errorf("%v may %s: %s", from, event, code)
+			}
+		}
+	}
+	if code, _ := h.Call(room0, part0("ann"), "answer", reply(1, 1)); code != protocol.CodeForbidden {
+		t.Error("an answer that no client gave:", code)
+	}
+}
+
+// A client may get the push of a question before its player part gets the notice.
+func TestAnAnswerAheadOfTheNotice(t *testing.T) {
+	h := open(t, three, "ann", "bob")
+	deaf := func(player, _ string) bool { return player == "ann" }
+	h.LoseNotices(deaf)
+	h.start()
+	h.answer("ann", 1, 1)
+	h.answer("bob", 1, 1)
+	h.LoseNotices(func(player, _ string) bool {
+		return player == "ann" && len(h.Timers(room0)) > 0 && h.Timers(room0)[0] == "next"
+	})
+	h.result()
+	h.Advance(time.Second) // the room has to send the question's notice again; ann's part then misses that of the result
+	h.LoseNotices(deaf)
+	h.pause()
+	h.forget("ann")
+	h.refused(protocol.CodeInvalid, "ann", 2, 5)
+	h.sees("ann", `- verdict {"topic":"trivia:friday","q":1,"correct":true,"alive":true}`)
+	h.answer("ann", 2, 0)
+	h.LoseNotices(nil)
+	h.result()
+	h.Advance(time.Second)
+	if got := h.Player("bob").Push("result"); got.Int("alive") != 2 {
+		t.Error(got)
+	}
+	if got := h.Player("bob").Push("result").String(); got != `trivia:friday result {"q":2,"answer":0,"counts":[1,0],"alive":1}` {
+		t.Error(got)
+	}
+}
+
+// A client repeats join when the answer was lost. That neither makes a player late, nor lets a latecomer in.
+func TestASecondJoinChangesNothing(t *testing.T) {
+	h := open(t, three, "ann", "bob", "cat")
+	h.Player("cat").OK(friday, "leave", nil)
+	h.start()
+	h.Player("bob").OK(friday, "leave", nil)
+	h.join("ann", "bob", "bob", "late", "late")
+	h.answer("ann", 1, 1)
+	h.refused(protocol.CodeOut, "bob", 1, 1)
+	h.refused(protocol.CodeOut, "late", 1, 1)
+	h.result()
+	h.pause()
+	h.join("cat")
+	h.sees("cat") // no verdict comes
+	h.refused(protocol.CodeOut, "cat", 2, 0)
+}
+
+// A member who reconnects gets the questions again. Each says how long it is still open now, 0 when it is closed.
+func TestReplayedQuestionsCloseWhenTheyDo(t *testing.T) {
+	h := open(t, three, "ann", "bob")
+	h.Player("bob").Drop()
+	h.start()
+	h.answer("ann", 1, 1)
+	h.result()
+	h.pause()
+	h.Advance(4 * time.Second)
+	h.Player("bob").Resume()
+	for _, want := range []string{
+		`{"q":1,"of":3,"text":"one?","choices":["a","b","c"],"closes_in_ms":0}`,
+		`{"q":2,"of":3,"text":"two?","choices":["a","b"],"closes_in_ms":6000}`,
+	} {
+		if got := h.Player("bob").Push("question").Value.String(); got != want {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+}
+
+// In a large show the count waits for as long as the question took to reach everybody, but not for ever.
+func TestALateQuestionIsOpenForItsWholeTime(t *testing.T) {
+	for _, delay := range []time.Duration{0, 3 * time.Second, 7 * time.Second} {
+		h := open(t, three, "ann")
+		for i := range largeShow {
+			h.join(fmt.Sprint("p", i))
+		}
+		heard := h.Now().Add(delay)
+		h.LoseNotices(func(player, _ string) bool { return player == "ann" && h.Now().Before(heard) })
+		h.start()
+		h.Advance(10*time.Second + min(delay, maxDelay) - time.Millisecond)
+		h.answer("ann", 1, 1)
+		h.forget("ann")
+		h.Advance(grace + time.Millisecond)
+		if got := h.Player("ann").Push("result"); got.Int("alive") != 1 {
+			t.Errorf("a question that took %v: %s", delay, got)
+		}
 	}
 }

@@ -1,153 +1,143 @@
 package trivia
 
-import "time"
+import (
+	"errors"
+	"strconv"
+	"time"
 
-// contestant is the state of one player in a show, with the rules that apply to players. It uses no context and no messages.
-type contestant struct {
-	member  bool
-	joining bool  // the part has asked the room to join and has no answer yet
-	run     int64 // the newest run that the part knows
-	out     bool  // eliminated, or only watching
-	over    bool
-	q       int       // the question asked last, from 1
-	choices int       // number of its choices
-	closes  time.Time // when it closes for this player
-	judged  int       // number of questions with a result
-	chosen  []byte    // by question: the choice + 1; 0: no answer
-	won     int64     // the run in which the player was declared a winner
-	asked   time.Time // when the part last asked the room for its standing
-}
-
-// verdict tells a player after a result whether the answer was right.
-type verdict struct {
-	q       int
-	correct bool
-}
-
-// hear updates the player's state from the room's standing. It ignores a standing that is older than the known one. fresh says that the
-// player has just joined, and may therefore only watch a show that has begun.
-func (p *contestant) hear(s standing, fresh bool, now time.Time) (verdicts []verdict) {
-	if s.run < p.run || s.run == 0 {
-		return nil
-	}
-	if s.run > p.run {
-		*p = contestant{member: p.member, joining: p.joining, run: s.run, out: s.q > 1 || len(s.answers) > 0, won: p.won, asked: p.asked}
-	}
-	if fresh && s.q > 0 {
-		p.out = true
-	}
-	for ; p.judged < len(s.answers); p.judged++ {
-		if !p.out {
-			q := p.judged + 1
-			choice, given := p.choice(int64(q))
-			p.out = !given || choice != s.answers[p.judged]
-			verdicts = append(verdicts, verdict{q, !p.out})
-		}
-	}
-	closes := now.Add(time.Duration(s.closes) * time.Millisecond)
-	switch {
-	case s.q > p.q:
-		p.q, p.choices, p.closes = s.q, s.choices, closes
-	case s.q == p.q && s.closes <= 0 && now.Before(p.closes): // the room has closed the question
-		p.closes = now
-	case s.q == p.q && p.q > p.judged && p.closes.Before(closes): // asked again: after a split the room continues from the side that was behind
-		p.closes = closes
-	}
-	p.over = p.over || s.over
-	return verdicts
-}
-
-// choice is the player's answer to a question of the run.
-func (p *contestant) choice(q int64) (choice int64, given bool) {
-	if q < 1 || q > int64(len(p.chosen)) || p.chosen[q-1] == 0 {
-		return 0, false
-	}
-	return int64(p.chosen[q-1]) - 1, true
-}
-
-// open reports whether the player can answer the last question now.
-func (p *contestant) open(now time.Time) bool {
-	return p.q > p.judged && now.Before(p.closes)
-}
-
-// ruling is the decision on an answer.
-type ruling int
-
-const (
-	accepted  ruling = iota // if the tally accepts it, too
-	repeated                // a repeat: it gets the reply of the first answer
-	forbidden               // not a member
-	noChoice                // the open question has no such choice
-	isOut                   // eliminated or only watching
-	late                    // the question is closed, or another one is open
+	"gamed/game"
+	"gamed/protocol"
 )
 
-// judge decides on an answer.
-func (p *contestant) judge(q, choice int64, now time.Time) ruling {
-	open := p.open(now)
-	_, given := p.choice(q)
-	switch {
-	case !p.member:
-		return forbidden
-	case open && (choice < 0 || choice >= int64(p.choices)):
-		return noChoice
-	case given:
-		return repeated
-	case p.out:
-		return isOut
-	case !open || q != int64(p.q):
-		return late
-	}
-	return accepted
+const (
+	claimEvery = 5 * time.Second
+	forgetPart = 10 * time.Minute // after the player has left
+)
+
+// contestant is one player's side of a show.
+type contestant struct {
+	Run        int64
+	Phase      phase
+	Q, Choices int
+	Closes     time.Time // the time counts from when this part heard of the question
+	Chosen     []byte    // by question: the choice + 1; 0: no answer
+	Judged     int       // questions with a result
+	IsOut      bool      // eliminated, or only watching
+	HasWon     bool
+	IsOwed     bool // a winner who does not know the share yet
 }
 
-// behind reports whether the room may have asked this question already, although the part has not heard of it. The part then asks the
-// room. behind returns true at most once per second, so that a client that guesses question numbers causes little work for the room.
-func (p *contestant) behind(q int64, now time.Time) bool {
-	if !p.member || !p.over && (p.out || q != int64(p.q)+1) {
-		return false
-	}
-	return now.Sub(p.asked) >= time.Second
+type choice struct {
+	Q, Choice int `msgpack:",required"`
 }
 
-// choose stores an accepted answer to the open question.
-func (p *contestant) choose(choice int64) {
-	for len(p.chosen) < p.q {
-		p.chosen = append(p.chosen, 0)
-	}
-	p.chosen[p.q-1] = byte(choice + 1)
+type verdict struct {
+	Topic          string
+	Q              int
+	Correct, Alive bool
 }
 
-// leave ends the player's membership. The player loses a run that has begun. If the player's answer to the present question was already
-// counted, slot is the tally slot that takes it back; otherwise slot is -1.
-func (p *contestant) leave() (slot int) {
-	slot = -1
-	if choice, given := p.choice(int64(p.q)); given && p.member && !p.out && p.q > p.judged {
-		slot = int(choice) + forfeit
+type credit struct{ Amount, Run int64 }
+
+var errTooLate = game.Refuse(protocol.CodeTooLate, "this question is not open")
+
+func (p *contestant) chosen(q int) (choice int, ok bool) {
+	if q < 1 || q > len(p.Chosen) || p.Chosen[q-1] == 0 {
+		return 0, false
 	}
-	p.member, p.joining = false, false
-	p.out = p.out || p.q > 0
-	return slot
+	return int(p.Chosen[q-1]) - 1, true
 }
 
-// prize is what a winner must still get. The zero value means nothing.
-type prize struct {
-	run   int64
-	share int64 // 0: not known yet
-	poll  int64 // the newest paid round that the part knows; -1: the room does not wait any more
-	paid  bool  // the account has the money, but the room does not know that yet
-	told  int64 // the newest paid round in which the part said that the player still waits
+func (p *contestant) answer(c *game.PlayerContext, in choice) (choice, error) {
+	mayBeAhead := p.Phase == over || !p.IsOut && in.Q == p.Q+1 // a push can reach the client before the notice reaches this part
+	if mayBeAhead && c.CatchUp() {
+		return in, nil
+	}
+	isOpen := p.Q > p.Judged && c.Now().Add(-c.Age()).Before(p.Closes)
+	switch first, isRepeat := p.chosen(in.Q); {
+	case isOpen && (in.Choice < 0 || in.Choice >= p.Choices):
+		return in, errors.New("choice: the open question has no such choice")
+	case isRepeat:
+		return choice{in.Q, first}, nil
+	case p.IsOut:
+		return in, game.Refuse(protocol.CodeOut, "you are watching")
+	case !isOpen || in.Q != p.Q || !c.Tally(round(p.Run, strconv.Itoa(p.Q)), in.Choice, 1):
+		return in, errTooLate
+	}
+	p.Chosen = append(p.Chosen, make([]byte, p.Q-len(p.Chosen))...)
+	p.Chosen[p.Q-1] = byte(in.Choice + 1)
+	return in, nil
 }
 
-// owed updates the prize from the room's payout message.
-func (z *prize) owed(share, poll int64, over bool) {
-	if share > 0 {
-		z.share = share
+func (p *contestant) hear(c *game.PlayerContext, s standing) {
+	if s.Run < p.Run || s.Run == 0 {
+		return
 	}
-	if z.poll = max(z.poll, poll); over {
-		z.poll = -1
+	if s.Run > p.Run {
+		*p = contestant{Run: s.Run, IsOut: len(s.Answers) > 0}
+	}
+	p.IsOut = p.IsOut || s.IsLate && len(p.Chosen) == 0
+	for ; p.Judged < len(s.Answers); p.Judged++ {
+		if given, ok := p.chosen(p.Judged + 1); !p.IsOut {
+			p.IsOut = !ok || given != s.Answers[p.Judged]
+			verdictPush.Push(c, verdict{c.Topic(), p.Judged + 1, !p.IsOut, !p.IsOut})
+		}
+	}
+	if s.Q > p.Q {
+		p.Q, p.Choices, p.Closes = s.Q, s.Choices, c.Now().Add(s.Left)
+	}
+	p.Phase = s.Phase
+	if isFinalist := s.Phase == judging && !p.IsOut; isFinalist && !p.HasWon && c.TallyName(round(p.Run, "win"), 0) {
+		p.HasWon, p.IsOwed = true, true
+		c.Tally(round(p.Run, "owed"), 0, 1)
+	}
+	if p.IsOwed && s.Phase >= paying {
+		if p.IsOwed = false; s.Share > 0 {
+			creditMessage.Deliver(c, game.Address{Player: c.Player(), Topic: "bank:"}, credit{s.Share, s.Run})
+		}
 	}
 }
 
-// done reports whether nothing is left to do, so that the prize can be forgotten.
-func (z *prize) done() bool { return z.poll < 0 && (z.paid || z.share == 0) }
+// credited learns that the account has the prize. A full account refuses it; that settles the prize, too.
+func (*contestant) credited(c *game.PlayerContext, sent credit, _ error) {
+	c.Tally(round(sent.Run, "owed"), 0, -1)
+}
+
+type welcome struct {
+	Phase    string
+	Players  int
+	Alive    bool
+	Offset   uint64
+	Question *asked `msgpack:",omitempty"`
+	Answer   *int   `msgpack:",omitempty"`
+}
+
+func (p *contestant) joined(c *game.PlayerContext, v view) welcome {
+	p.hear(c, v.Standing)
+	c.ExpireAfter(0)
+	w := welcome{phaseNames[v.Standing.Phase], v.Players, !p.IsOut, v.Offset, v.Question, nil}
+	if given, ok := p.chosen(p.Q); ok && v.Question != nil {
+		w.Answer = &given
+	}
+	return w
+}
+
+// leave forfeits a show that has begun.
+func (p *contestant) leave(c *game.PlayerContext) {
+	if given, ok := p.chosen(p.Q); ok && !p.IsOut && p.Q > p.Judged {
+		c.Tally(round(p.Run, strconv.Itoa(p.Q)), given+MaxChoices, 1)
+	}
+	p.IsOut = p.IsOut || p.Q > 0
+	p.claim(c)
+}
+
+// claim asks for the share of a winner who has left, and so gets no notices.
+func (p *contestant) claim(c *game.PlayerContext) {
+	if c.IsMember() {
+		return
+	}
+	if c.ExpireAfter(forgetPart); p.IsOwed {
+		c.CatchUp()
+		c.After("claim", claimEvery)
+	}
+}

@@ -8,8 +8,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/game"
 	"gamed/game/gametest"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -32,7 +32,7 @@ func TestCountsAreExact(t *testing.T) {
 		}
 		h.join(names...)
 		h.Faults(func(d gametest.Delivery) gametest.Fate {
-			if d.Event == "credit" || d.Event == "payout" {
+			if d.Event == "credit" || d.Event == part.BriefEvent {
 				return rapid.SampledFrom([]gametest.Fate{gametest.Deliver, gametest.Lose, gametest.LoseAnswer, gametest.Twice}).Draw(rt, "fate")
 			}
 			return gametest.Deliver
@@ -55,6 +55,7 @@ func TestCountsAreExact(t *testing.T) {
 					h.join(name)
 				case 2:
 					h.Crash(part0(name))
+					h.Crash(room0)
 				default:
 					// Mostly right, so that some shows have winners.
 					choice := rapid.OneOf(rapid.Just(int64(question.Answer)), rapid.Int64Range(-1, 3)).Draw(rt, "choice")
@@ -143,47 +144,4 @@ func TestAThousandAnswers(t *testing.T) {
 	if got := h.Player("eye").Push("result"); !slices.Equal(got.Ints("counts"), want) || got.Int("alive") != want[1] {
 		t.Errorf("%s, want %v", got, want)
 	}
-}
-
-// A sum counts once, even if it comes twice or after its round is over.
-func TestASumCountsOnce(t *testing.T) {
-	r, c := &room{}, new(game.Context)
-	now := time.Unix(1_700_000_000, 0)
-	r.open(three, now)
-	r.start(now)
-	r.phase = counting
-	var sum game.Tally
-	sum.Slots[1] = 5
-	for i, counts := range []bool{true, false} {
-		*c.Begin() = game.Frame{At: now}
-		r.Collected(c, questionRound(r.run, 1), sum)
-		if got := len(c.Outcome().Effects); (got > 0) != counts {
-			t.Errorf("time %d: %d effects", i+1, got)
-		}
-	}
-	if r.alive != 5 || r.phase != showing {
-		t.Errorf("%d alive in phase %d", r.alive, r.phase)
-	}
-}
-
-func TestRestoreRefusesGarbage(t *testing.T) {
-	h := open(t, three, "ann")
-	h.start()
-	h.answer("ann", 1, 1)
-	for who, stater := range map[game.Address]game.Stater{part0("ann"): &part{}, {Topic: friday}: &room{}} {
-		full := h.State(who)
-		if err := stater.Restore(full); err != nil || string(stater.Snapshot(nil)) != string(full) {
-			t.Errorf("%v: not restored as it was: %v", who, err)
-		}
-		for n := range full {
-			if stater.Restore(full[:n]) == nil {
-				t.Errorf("%v: accepted %d of %d bytes", who, n, len(full))
-			}
-		}
-	}
-	rapid.Check(t, func(rt *rapid.T) {
-		b := rapid.SliceOf(rapid.Byte()).Draw(rt, "bytes")
-		_ = (&part{}).Restore(b) // must not panic
-		_ = (&room{}).Restore(b)
-	})
 }

@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/game/gametest"
-	"gamed/protocol"
 )
 
 // stateless fails the test when one of these parts still has a state.
@@ -76,34 +74,4 @@ func TestWhatNobodyCameToIsForgotten(t *testing.T) {
 	}
 	h.Advance(forgetPart)
 	h.stateless(room0, part0("p0"), part0("p1"), part0("p2"))
-}
-
-// If the answer to a join is lost, the player may still be in the room. That player can play when the show begins an hour later.
-func TestALostJoinIsNotForgotten(t *testing.T) {
-	h := open(t, three, "ann")
-	h.Faults(func(d gametest.Delivery) gametest.Fate {
-		if d.Event == "join" {
-			return gametest.LoseAnswer
-		}
-		return gametest.Deliver
-	})
-	h.Player("bob").Refused(protocol.CodeUnavailable, friday, "join", nil)
-	h.Faults(nil)
-	h.Advance(time.Hour)
-	h.start()
-	h.join("bob")
-	h.answer("bob", 1, 1)
-}
-
-// A player leaves while an answer waits for the room. The room's reply must not make the player a member again.
-func TestWhoHasLeftIsNoMemberAgain(t *testing.T) {
-	var c game.Context
-	p := part{contestant: contestant{run: 1, out: true}}
-	f := c.Begin()
-	f.At, f.Me, f.Tallies = time.Unix(1000, 0), part0("ann"), adds(true)
-	word := standing{run: 2, q: 1, choices: 3, closes: 5000}.fields(game.NewMap()).Payload()
-	p.Answered(&c, waiting{"answer", 1, 1, 0, game.ReplyTo{Ref: 7}}.tag(), protocol.CodeOK, word)
-	if got := c.Outcome().Effects; p.member || len(got) != 1 || got[0].Answer.Code != protocol.CodeForbidden {
-		t.Errorf("member %v, %+v", p.member, got)
-	}
 }

@@ -101,6 +101,8 @@ func (h hall) joinSees(player, want string) {
 	}
 }
 
+func reply(q, chosen int64) choice { return choice{int(q), int(chosen)} }
+
 func part0(player string) game.Address { return game.Address{Player: player, Topic: friday} }
 
 var room0 = game.Address{Topic: friday}

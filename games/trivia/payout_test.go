@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
 	"gamed/game/gametest"
 	"gamed/games/bank"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -104,7 +104,7 @@ func TestWinnersAreToldWhenAllAreCredited(t *testing.T) {
 	h.holds("bob", 0)
 	h.host.Refused(protocol.CodeConflict, friday, "open", three.Payload())
 	lost = false
-	h.Advance(settleWait + 2*payPollMax)
+	h.Advance(8*time.Second + payPollMax) // Deliver tries again after 8 s at most
 	h.holds("bob", 50)
 	if got := h.winners(); got != `{"count":2,"share":50,"names":["ann","bob"]}` {
 		t.Error(got)
@@ -117,7 +117,7 @@ func TestPrizesAreCreditedOnce(t *testing.T) {
 		h.Faults(func(gametest.Delivery) gametest.Fate { return fate })
 		h.pause()
 		for range 20 {
-			h.Advance(settleWait / 3)
+			h.Advance(claimEvery / 3)
 			h.Crash(part0("ann"))
 		}
 		h.Faults(nil)
@@ -127,18 +127,6 @@ func TestPrizesAreCreditedOnce(t *testing.T) {
 		}
 		h.holds("ann", 50)
 		h.holds("bob", 50)
-	}
-}
-
-func TestWinnersThatHearNothingAskForTheirPrize(t *testing.T) {
-	h := toWinners(t, 100, "ann", "bob")
-	h.LoseNotices(func(player, event string) bool { return event == "payout" })
-	h.pause()
-	h.Advance(time.Minute)
-	h.holds("ann", 50)
-	h.holds("bob", 50)
-	if h.winners() == "" {
-		t.Error("no winners")
 	}
 }
 
@@ -185,7 +173,7 @@ func TestWhoLeavesBeforeThePrizesIsNoWinner(t *testing.T) {
 
 func TestAFullAccountHoldsNobodyUp(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob")
-	h.Player("bob").OK("bank:", "deposit", game.NewMap().Int("amount", bank.Max))
+	h.Player("bob").OK("bank:", "deposit", part.NewMap().Int("amount", bank.Max))
 	h.pause()
 	h.Advance(payPoll)
 	if got := h.winners(); got != `{"count":2,"share":50,"names":["ann","bob"]}` {
@@ -214,94 +202,53 @@ func TestTheStoreIsDownDuringThePrizes(t *testing.T) {
 	h.Advance(time.Minute)
 	h.noWinnersYet()
 	h.StoreDown(false)
-	h.Advance(settleWait + payPollMax)
+	h.Advance(claimEvery + payPollMax)
 	h.holds("ann", 100)
 	if h.winners() == "" {
 		t.Error("no winners")
 	}
 }
 
-// A node dies while the winners are counted. Its players' parts lose the declaration, or never got the notice. The next attempt must
-// count them.
-func TestWinnersOfADeadNodeAreCountedInTheNextAttempt(t *testing.T) {
+func TestWinnersThatMissTheirShareGetItLater(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob", "cat")
-	lose, attempts := true, 0
-	h.LoseNotices(func(player, event string) bool { return lose && player == "bob" && event == "final" })
-	h.InVain(func(round string) (func(string) bool, bool) {
-		if attempts++; attempts > 3 {
-			return nil, false
+	notices := 0
+	h.LoseNotices(func(player, _ string) bool {
+		if player == "ann" {
+			notices++
 		}
-		lose = attempts < 2
-		return func(player string) bool { return player == "bob" }, true
+		return notices > 1 && player != "cat" // all hear that the winners are counted
 	})
 	h.pause()
+	h.Player("bob").End() // a player who has left gets no notices, so the part asks
 	h.Advance(time.Second)
+	h.holds("ann", 0)
+	h.holds("bob", 33)
+	h.noWinnersYet()
+	h.LoseNotices(nil)
+	h.Advance(claimEvery)
+	h.holds("ann", 33)
+	if h.winners() == "" {
+		t.Error("no winners")
+	}
+}
+
+// A node dies while the winners are counted. One of its players gets the notice when the round is closed already. The next attempt must
+// count that player.
+func TestWinnersOfADeadNodeAreCountedInTheNextAttempt(t *testing.T) {
+	h := toWinners(t, 100, "ann", "bob", "cat")
+	lost, attempts := true, 0
+	h.LoseNotices(func(player, _ string) bool { return lost && player == "bob" })
+	h.InVain(func(string) (func(string) bool, bool) {
+		lost = false
+		attempts++
+		return func(player string) bool { return player == "bob" }, attempts <= 2
+	})
+	h.pause()
+	h.Advance(5 * time.Second)
 	if got := h.winners(); got != `{"count":3,"share":33,"names":["ann","cat","bob"]}` {
 		t.Error(got)
 	}
 	for _, name := range []string{"ann", "bob", "cat"} {
 		h.holds(name, 33)
-	}
-}
-
-// A part gets the notice final when the round is closed for it already. The room must ask it again.
-func TestARefusedWinnerTriesAgain(t *testing.T) {
-	h := toWinners(t, 100, "ann", "bob")
-	attempts := 0
-	h.LoseNotices(func(player, event string) bool { return attempts == 0 && player == "bob" && event == "final" })
-	h.InVain(func(string) (func(string) bool, bool) {
-		attempts++
-		moved := attempts == 2
-		return func(player string) bool { return moved && player == "bob" }, attempts <= 2
-	})
-	h.pause()
-	h.Advance(time.Second)
-	if got := h.winners(); got != `{"count":2,"share":50,"names":["ann","bob"]}` {
-		t.Error(got)
-	}
-}
-
-// adds is a tally that accepts everything or nothing.
-type adds bool
-
-func (a adds) Add(string, string, int, int64, string) bool { return bool(a) }
-
-// An answer that was refused as too late stays refused, even when the round is opened again.
-func TestTooLateStaysTooLate(t *testing.T) {
-	now := time.Unix(1000, 0)
-	p := part{contestant: contestant{member: true, run: 1, q: 1, choices: 3, closes: now.Add(500 * time.Millisecond)}}
-	for _, open := range []adds{false, true} {
-		var c game.Context
-		*c.Begin() = game.Frame{At: now, Me: part0("ann"), Tallies: open}
-		if r, _ := p.rule(&c, 1, 1, now); r != late {
-			t.Fatalf("ruled %d", r)
-		}
-	}
-}
-
-// The room stops waiting for a winner who has vanished. It keeps waiting for a winner whose account is only unreachable.
-func TestAWinnerWhoVanishedIsNotWaitedForWithoutEnd(t *testing.T) {
-	s := stage{winners: 3, share: 33, phase: paying}
-	polls := 0
-	for all := false; !all; polls++ {
-		var round game.Tally
-		if polls == 0 {
-			round.Slots[paidSlot], round.Slots[owedSlot] = 1, 2
-		} else {
-			round.Slots[owedSlot] = 1
-		}
-		if all = s.credited(round); polls > 1000 {
-			t.Fatal("waits for a winner who is not there")
-		}
-	}
-	if polls != missingPolls+1 {
-		t.Errorf("waited for %d rounds", polls)
-	}
-	s = stage{winners: 2, share: 33, phase: paying}
-	for range 10 * missingPolls {
-		var round game.Tally
-		if round.Slots[owedSlot] = 2; s.credited(round) {
-			t.Fatal("did not wait for who said that he waits")
-		}
 	}
 }

@@ -1,282 +1,220 @@
 package trivia
 
 import (
+	"strconv"
 	"time"
 
 	"gamed/game"
 	"gamed/protocol"
 )
 
-// room is the room part. Commands of the host, timers and tallies move its stage forward.
-type room struct{ stage }
+const (
+	grace      = 200 * time.Millisecond // players get a question a little later than the room sends it, so the count waits this long
+	largeShow  = 2000                   // from so many members on, the room measures how long a question takes to reach them
+	maxDelay   = 5 * time.Second        // the longest time by which that delays the count
+	payPoll    = 200 * time.Millisecond // until the room checks whether the winners have their prize; it doubles up to payPollMax
+	payPollMax = 2 * time.Second
+	forgetRoom = 7 * 24 * time.Hour
+)
 
-// Call implements game.Room. The host calls as a client. Players call through their player parts.
-func (r *room) Call(c *game.Context, m *game.Message) {
-	switch {
-	case m.Client && (m.Event == "open" || m.Event == "start"):
-		if !m.HasRole("host") {
-			c.Fail(protocol.CodeForbidden, "only a host may %s a show", m.Event)
-			return
-		}
-		r.host(c, m)
-	case !m.Client && m.From.Player != "" && m.From.Topic == c.Self().Topic:
-		r.part(c, m.Event, m.From.Player)
-	default:
-		c.Fail(protocol.CodeNotFound, "trivia has no event %q", m.Event)
-	}
+type phase int
+
+const (
+	lobby    phase = iota
+	asking         // a question is open
+	counting       // its tally is being collected
+	showing        // its result is announced
+	judging        // the winners are being counted
+	paying
+	over
+)
+
+// phaseNames are the phases as clients see them.
+var phaseNames = [...]string{"lobby", "question", "question", "result", "result", "result", "over"}
+
+type room struct {
+	Run         int64 // identifies a show from open to winners; 0: none was opened
+	Phase       phase
+	Q, Of       int // the question asked last, from 1, and the number of questions
+	Question    Question
+	Closes      time.Time
+	Answers     []int
+	Alive       int64
+	Prize       int64
+	Winners     winners
+	Pause, Poll time.Duration
 }
 
-func (r *room) host(c *game.Context, m *game.Message) {
-	if m.Event == "open" {
-		show, err := readShow(m.Payload)
-		switch {
-		case err != nil:
-			c.Fail(protocol.CodeInvalid, "%v", err)
-			return
-		case r.running():
-			c.Fail(protocol.CodeConflict, "a show is under way")
-			return
-		}
-		r.open(show, c.Now())
-		c.Changed()
-		r.tell(c)
-		r.keep(c)
-		c.Reply(game.NewMap().Int("questions", int64(len(show.Questions))))
+type asked struct {
+	Q, Of      int
+	Text       string
+	Choices    []string
+	ClosesInMS time.Duration
+}
+
+type result struct {
+	Q, Answer int
+	Counts    []int64
+	Alive     int64
+}
+
+type winners struct {
+	Count, Share int64
+	Names        []string
+}
+
+// questions is a table, so that a join does not encode the whole show.
+func questions(c *game.RoomContext) game.Table[Question] {
+	return game.TableOf[Question](c, "questions")
+}
+
+func (r room) isRunning() bool { return r.Phase != lobby && r.Phase != over }
+
+func (r *room) open(c *game.RoomContext, in game.Payload) (out struct{ Questions int }, err error) {
+	show, err := ReadShow(in)
+	if err != nil {
+		return out, err
+	}
+	if r.isRunning() {
+		return out, game.Refuse(protocol.CodeConflict, "a show is under way")
+	}
+	*r = room{Run: max(r.Run+1, c.Now().UnixNano()), Of: len(show.Questions), Prize: show.Prize, Pause: seconds(show.Pause), Poll: payPoll}
+	for i, q := range show.Questions {
+		questions(c).Put(strconv.Itoa(i+1), q)
+	}
+	r.enter(c, lobby)
+	out.Questions = r.Of
+	return out, nil
+}
+
+func (r *room) start(c *game.RoomContext, _ game.None) (game.None, error) {
+	if r.Phase != lobby || r.Run == 0 {
+		return game.None{}, game.Refuse(protocol.CodeConflict, "there is no show in the lobby: open one")
+	}
+	r.ask(c)
+	return game.None{}, nil
+}
+
+// enter begins a phase and tells the player parts.
+func (r *room) enter(c *game.RoomContext, p phase) {
+	r.Phase = p
+	standingNotice.Notify(c, r.standing(c))
+	r.setExpiry(c)
+}
+
+func (r *room) ask(c *game.RoomContext) {
+	r.Q++
+	r.Question, _ = questions(c).Get(strconv.Itoa(r.Q))
+	open := seconds(r.Question.Seconds)
+	r.Closes = c.Now().Add(open)
+	r.enter(c, asking)
+	questionPush.Broadcast(c, r.asked(c))
+	if c.Len() >= largeShow { // busy nodes need longer than grace. The result of Peek shows when all parts have the question
+		c.Peek(round(r.Run, strconv.Itoa(r.Q)))
+		open += maxDelay
+	}
+	c.After("close", open+grace)
+}
+
+func (r *room) close(c *game.RoomContext) {
+	r.Phase = counting
+	c.Collect(round(r.Run, strconv.Itoa(r.Q)))
+}
+
+func (r *room) next(c *game.RoomContext) {
+	if r.Alive > 0 && r.Q < r.Of {
+		r.ask(c)
 		return
 	}
-	f := m.Payload.Fields()
+	r.enter(c, judging)
+	c.Collect(round(r.Run, "win"))
+}
+
+func (r *room) poll(c *game.RoomContext) { c.Peek(round(r.Run, "owed")) }
+
+func (r *room) tallied(c *game.RoomContext, t game.Tally) {
 	switch {
-	case f.Err() != nil:
-		c.Fail(protocol.CodeInvalid, "%v", f.Err())
-	case !r.start(c.Now()):
-		c.Fail(protocol.CodeConflict, "there is no show in the lobby: open one")
-	default:
-		r.asked(c)
-		c.Reply(game.EmptyMap)
+	case t.Round == round(r.Run, "win"):
+		r.Winners = winners{Count: t.Slots[0], Names: t.Names}
+		if r.Winners.Count > 0 {
+			r.Winners.Share = r.Prize / r.Winners.Count
+		}
+		r.enter(c, paying)
+		r.awaitPayments(c, r.Winners.Share > 0)
+	case t.Round == round(r.Run, "owed"):
+		r.awaitPayments(c, t.Slots[0] > 0)
+	case t.IsFinal:
+		right := r.Question.Answer
+		r.Answers, r.Alive = append(r.Answers, right), t.Slots[right]-t.Slots[right+MaxChoices]
+		resultPush.Broadcast(c, result{r.Q, right, t.Slots[:len(r.Question.Choices)], r.Alive})
+		r.enter(c, showing)
+		c.After("next", r.Pause)
+	case r.Phase == asking && t.Round == round(r.Run, strconv.Itoa(r.Q)): // the question's time counts from now
+		c.After("close", min(seconds(r.Question.Seconds), r.Closes.Sub(c.Now())+maxDelay)+grace)
 	}
 }
 
-// part handles a call from a player's part.
-func (r *room) part(c *game.Context, event, player string) {
-	switch event {
-	case "join":
-		fresh := c.Join()
-		r.keep(c)
-		a := game.NewMap().Bool("fresh", fresh).Text("phase", r.phase.String()).Int("players", int64(c.Roster.Len())).
-			Int("offset", int64(c.StreamOffset()))
-		if r.phase == asking {
-			a.Raw("question", r.pushed(c.Now()).Payload())
-		}
-		c.Reply(r.standing(c.Now()).fields(a))
-	case "leave":
-		if !c.Leave(player) {
-			c.Fail(protocol.CodeForbidden, "not in the room")
-		}
-		r.keep(c)
-	case "standing":
-		c.Reply(r.standing(c.Now()).fields(game.NewMap()))
-	case "payout":
-		c.Reply(r.payout())
-	default:
-		c.Fail(protocol.CodeNotFound, "trivia has no event %q", event)
+// awaitPayments announces the winners when their accounts have the prize.
+func (r *room) awaitPayments(c *game.RoomContext, isOwed bool) {
+	if isOwed {
+		c.After("poll", r.Poll)
+		r.Poll = min(2*r.Poll, payPollMax)
+		return
 	}
+	winnersPush.Broadcast(c, r.Winners)
+	r.enter(c, over)
 }
 
-// Left implements game.Leaver: a member's session has ended.
-func (r *room) Left(c *game.Context, _ string) { r.keep(c) }
+// join puts a player who comes after the start into the group of this run's latecomers.
+func (r *room) join(c *game.RoomContext, _ game.None) error {
+	if r.Q > 0 {
+		c.SetGroup(c.Player(), round(r.Run, "late"))
+	}
+	r.setExpiry(c)
+	return nil
+}
 
-// keep sets how long the server keeps the room. It is kept without a limit while it has members or a show is running.
-func (r *room) keep(c *game.Context) {
-	switch n := c.Roster.Len(); {
-	case r.run == 0: // there is no state to forget
-	case n == 0 && !r.running():
+// setExpiry keeps the room while it has members or a show is running.
+func (r *room) setExpiry(c *game.RoomContext) {
+	switch {
+	case r.Run == 0: // there is no state to forget
+	case c.Len() == 0 && !r.isRunning():
 		c.ExpireAfter(forgetRoom)
-	case n <= 1:
+	case c.Len() <= 1:
 		c.ExpireAfter(0)
 	}
 }
 
-// payout is the message to the winners' parts. A share of 0 means that it is not known yet.
-func (r *room) payout() *game.Map {
-	return game.NewMap().Int("run", r.run).Int("share", r.share).Int("poll", r.poll).Bool("over", r.phase == over)
+// view is what the room tells the part of a player who joins.
+type view struct {
+	Standing standing
+	Players  int
+	Question *asked
+	Offset   uint64
 }
 
-// tell sends the standing to all player parts.
-func (r *room) tell(c *game.Context) {
-	c.Notify("standing", r.standing(c.Now()).fields(game.NewMap()))
+func (r room) view(c *game.RoomContext) view {
+	v := view{Standing: r.standing(c), Players: c.Len(), Offset: c.Offset()}
+	if r.Phase == asking {
+		v.Question = new(r.asked(c))
+	}
+	return v
 }
 
-// asked announces the question that was just asked.
-func (r *room) asked(c *game.Context) {
-	c.Changed()
-	r.tell(c)
-	c.Broadcast("question", r.pushed(c.Now()))
-	if c.Roster.Len() < largeShow {
-		c.After("close", r.question().open()+grace)
-		return
-	}
-	// On busy nodes a question takes longer than grace to reach everybody, and answers within the announced time would be refused. So the
-	// time counts from when all parts have the question. An empty round measures that, because a sum waits for the notices before it.
-	c.Collect(heardRound(r.run, r.q))
-	c.After("close", r.question().open()+grace+maxDelay)
+func (r room) standing(c *game.RoomContext) standing {
+	left, isLate := max(r.Closes.Sub(c.Now()), 0), c.Group(c.Player()) == round(r.Run, "late")
+	return standing{r.Run, r.Phase, r.Q, len(r.Question.Choices), left, r.Answers, r.Winners.Share, isLate}
 }
 
-// collect collects the round that is due. A timer repeats that if there is no result.
-func (r *room) collect(c *game.Context) {
-	c.Collect(r.collecting())
-	c.After("again", recount)
+func (r room) asked(c *game.RoomContext) asked {
+	return asked{r.Q, r.Of, r.Question.Text, r.Question.Choices, max(r.Closes.Sub(c.Now()), 0)}
 }
 
-// Timer implements game.Timed. It ignores timers of a phase that is over.
-func (r *room) Timer(c *game.Context, name string) {
-	switch {
-	case name == "close" && r.phase == asking:
-		r.phase = counting
-		c.Changed()
-		r.collect(c)
-	case name == "next" && r.phase == showing:
-		r.next(c)
-	case name == "poll" && r.phase == paying, name == "again" && r.collecting() != "":
-		r.collect(c)
+// replay gives a reconnecting client the time that is left now. Only the newest push can be an open question.
+func (r room) replay(c *game.RoomContext, old asked, isNewest bool) asked {
+	if isNewest {
+		return r.asked(c)
 	}
+	old.ClosesInMS = 0
+	return old
 }
-
-// Collected implements game.Collected. It ignores the sum of a round that was counted before.
-func (r *room) Collected(c *game.Context, name string, t game.Tally) {
-	if r.phase == asking && name == heardRound(r.run, r.q) {
-		c.After("close", min(r.question().open(), r.closes.Sub(c.Now())+maxDelay)+grace)
-	}
-	if name != r.collecting() {
-		return
-	}
-	c.Changed()
-	c.Cancel("again")
-	switch r.phase {
-	case counting:
-		counts := r.count(t)
-		c.Broadcast("result", game.NewMap().Int("q", int64(r.q)).Int("answer", int64(r.question().Answer)).
-			Ints("counts", counts).Int("alive", r.alive))
-		r.tell(c)
-		c.After("next", seconds(r.show.Pause))
-	case judging:
-		if !r.won(t) {
-			r.finish(c)
-			return
-		}
-		r.pay(c)
-	case paying:
-		if r.credited(t) {
-			r.finish(c)
-			return
-		}
-		r.pay(c)
-	}
-}
-
-func (r *room) next(c *game.Context) {
-	if r.stage.next(c.Now()) {
-		r.asked(c)
-		return
-	}
-	c.Changed()
-	r.final(c)
-	r.collect(c)
-}
-
-// final asks the players who are still in to declare themselves winners. It contains the whole standing, so that a part that missed
-// earlier notices can decide, too.
-func (r *room) final(c *game.Context) {
-	c.Notify("final", r.standing(c.Now()).fields(game.NewMap()))
-}
-
-// Retell implements game.Reteller.
-func (r *room) Retell(c *game.Context, name string) {
-	switch {
-	case name != r.collecting():
-	case r.phase == counting:
-		r.tell(c)
-	case r.phase == judging:
-		r.final(c)
-	case r.phase == paying:
-		c.Notify("payout", r.payout())
-	}
-}
-
-// pay tells the winners their share. A timer later checks who has it.
-func (r *room) pay(c *game.Context) {
-	c.Notify("payout", r.payout())
-	wait := payPollMax
-	if r.poll < 4 {
-		wait = min(wait, payPoll<<r.poll)
-	}
-	c.After("poll", wait)
-}
-
-func (r *room) finish(c *game.Context) {
-	r.phase = over
-	c.Broadcast("winners", game.NewMap().Int("count", r.winners).Int("share", r.share).Texts("names", r.names))
-	r.tell(c)
-	r.keep(c)
-}
-
-// Replay implements game.Replayer. A replayed question gets the time that is left now, not the time that was left when it was asked. Only
-// the newest push can be an open question.
-func (r *room) Replay(c *game.Context, offset uint64, event string, p game.Payload) game.Payload {
-	if event != "question" {
-		return p
-	}
-	f, rest := p.Fields(), int64(0)
-	if offset == c.StreamOffset() {
-		rest = r.rest(c.Now())
-	}
-	return game.NewMap().Raw("q", f.Raw("q")).Raw("of", f.Raw("of")).Raw("text", f.Raw("text")).Raw("choices", f.Raw("choices")).
-		Int("closes_in_ms", rest).Payload()
-}
-
-// Snapshot implements game.Stater.
-func (r *room) Snapshot(dst []byte) []byte {
-	dst = protocol.AppendInt(dst, version)
-	for _, n := range []int64{int64(r.phase), r.run, int64(r.q), millis(r.closes), r.alive, r.winners, r.share, r.paid, r.poll, r.missing} {
-		dst = protocol.AppendInt(dst, n)
-	}
-	dst = protocol.AppendArray(dst, len(r.names))
-	for _, name := range r.names {
-		dst = protocol.AppendStr(dst, name)
-	}
-	if r.run == 0 {
-		return protocol.AppendBin(dst, nil)
-	}
-	return protocol.AppendBin(dst, r.show.Payload())
-}
-
-// Restore implements game.Stater.
-func (r *room) Restore(b []byte) error {
-	s := game.ReadState(b)
-	if s.Int() != version {
-		return game.ErrState
-	}
-	n := stage{phase: phase(s.Int()), run: s.Int(), q: int(s.Int()), closes: time.UnixMilli(s.Int()), alive: s.Int(), winners: s.Int(), share: s.Int(),
-		paid: s.Int(), poll: s.Int(), missing: s.Int()}
-	for range s.Len(game.TallyNames) {
-		n.names = append(n.names, s.Text())
-	}
-	show := s.Bytes()
-	if err := s.Err(); err != nil {
-		return err
-	}
-	if n.run != 0 {
-		var err error
-		if n.show, err = readShow(show); err != nil {
-			return err
-		}
-	}
-	started := n.phase != lobby
-	if n.phase < 0 || n.phase >= phases || n.q < 0 || n.q > len(n.show.Questions) || started != (n.q > 0) {
-		return game.ErrState
-	}
-	r.stage = n
-	return nil
-}
-
-// version is the version of the encoding of both parts' states. It is their first value.
-const version = 1

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/game"
 	"gamed/game/gametest"
+	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
 
@@ -85,7 +85,7 @@ func TestOnlyTheHost(t *testing.T) {
 		h.Player("ann").Refused(protocol.CodeForbidden, friday, "open", three.Payload())
 		h.Player("ann").Refused(protocol.CodeForbidden, friday, "start", nil)
 	}
-	h.Player("ann").SetRole(game.AnyRole)
+	h.Player("ann").SetRole(part.AnyRole)
 	if got := h.Player("ann").OK(friday, "open", three.Payload()).String(); got != `{"questions":3}` {
 		t.Error(got)
 	}
@@ -127,7 +127,7 @@ func TestOpenAndStartInTheirPlace(t *testing.T) {
 	if got := h.Player("ann").Push("question").Int("of"); got != 1 {
 		t.Errorf("of %d, want the replaced show's 1", got)
 	}
-	h.Advance(one.Questions[0].open())
+	h.Advance(seconds(one.Questions[0].Seconds))
 	running()
 	h.Advance(grace)
 	h.host.Refused(protocol.CodeConflict, friday, "start", nil) // the show is over
@@ -192,38 +192,5 @@ func TestWhatOpenRefuses(t *testing.T) {
 	h.start()
 	if got := h.Player("ann").Push("question").Int("closes_in_ms"); got != 500 {
 		t.Errorf("closes in %d ms, want 500", got)
-	}
-}
-
-func TestTheSetsInTheBox(t *testing.T) {
-	if n := len(Questions()); n < 24 {
-		t.Errorf("%d questions of general knowledge, want 24", n)
-	}
-	if len(Sets()) < 3 {
-		t.Errorf("sets: %v", Sets())
-	}
-	for _, name := range Sets() {
-		s, err := Set(name)
-		if err != nil {
-			t.Fatalf("%s: %v", name, err)
-		}
-		seen := map[string]bool{}
-		for _, q := range s.Questions {
-			choices := map[string]bool{}
-			for _, c := range q.Choices {
-				choices[strings.ToLower(c)] = true
-			}
-			if seen[q.Text] || q.Text == "" || len(choices) != 4 || len(q.Choices) != 4 {
-				t.Errorf("%s: %q asked twice, or its choices are not four: %q", name, q.Text, q.Choices)
-			}
-			seen[q.Text] = true
-		}
-		w := gametest.New(t, Game())
-		if got := w.Player("host").OK(friday, "open", s.Payload()).Int("questions"); got != int64(len(s.Questions)) {
-			t.Errorf("%s: opened %d questions of %d", name, got, len(s.Questions))
-		}
-	}
-	if _, err := Set("nothing"); err == nil || !strings.Contains(err.Error(), "general") {
-		t.Errorf("a set that is not there: %v", err)
 	}
 }

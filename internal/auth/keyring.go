@@ -248,7 +248,7 @@ func (r *Keyring) keyOf(t *jwt.Token) *Key {
 	return nil
 }
 
-// validRole reports whether a role is "" or a single word. game.AnyRole is not valid: it is for servers without authentication.
+// validRole reports whether a role is "" or a single word. part.AnyRole is not valid: it is for servers without authentication.
 func validRole(role string) bool {
 	return len(role) <= 32 && strings.Trim(role, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/games/quizzes"
 	"gamed/games/trivia"
 	"gamed/internal/entity/part"
 )
@@ -195,4 +196,4 @@ func (d *demo) pick() trivia.Show {
 }
 
 // demoQuestions returns a copy of the questions in package trivia.
-func demoQuestions() []trivia.Question { return slices.Clone(trivia.Questions()) }
+func demoQuestions() []trivia.Question { return slices.Clone(quizzes.General()) }

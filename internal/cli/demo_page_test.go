@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/chromedp"
+	"gamed/games/quizzes"
 
-	"gamed/games/trivia"
+	"github.com/chromedp/chromedp"
 )
 
 // visitor is a person at the quiz page: a headless Chromium with the size of a phone.
@@ -97,7 +97,7 @@ func (v *visitor) shot(name string) {
 func (v *visitor) choose(right bool) {
 	v.t.Helper()
 	text := v.text("#question")
-	for _, q := range trivia.Questions() {
+	for _, q := range quizzes.General() {
 		if q.Text == text {
 			i := q.Answer
 			if !right {

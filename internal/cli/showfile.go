@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"gamed/games/quizzes"
 	"gamed/games/trivia"
 	"gamed/internal/config/textfile"
 	"gamed/protocol"
@@ -83,7 +84,7 @@ func parseShow(b []byte) (trivia.Show, error) {
 	if err != nil {
 		return trivia.Show{}, fmt.Errorf("show: %w", err)
 	}
-	return fits(trivia.ParseShow(text))
+	return fits(quizzes.Parse(text))
 }
 
 // fits refuses a show that is too large for one message.

@@ -101,7 +101,7 @@ func (c *Conn) ID() uint64 { return c.id }
 // Player returns the player's name, from the token or, without authentication, from HELLO.
 func (c *Conn) Player() string { return c.player }
 
-// Role returns the role in the token. Without authentication it is game.AnyRole.
+// Role returns the role in the token. Without authentication it is part.AnyRole.
 func (c *Conn) Role() string { return c.role }
 
 // Text reports whether the client speaks a text dialect: JSON or words.
@@ -135,8 +135,8 @@ func (c *Conn) Send(frames []byte) { c.Push(frames, nil) }
 
 // Push is Send for frames of which some are marked. marks must be in the order of the frames. Marks matter only while bytes wait for the
 // client:
-//   - game.ClassLatest: a newer push of the same topic and key replaces the one that waits. It goes to the end of the queue.
-//   - game.ClassDroppable: these pushes are dropped when more than half of OutboxBytes would wait.
+//   - part.ClassLatest: a newer push of the same topic and key replaces the one that waits. It goes to the end of the queue.
+//   - part.ClassDroppable: these pushes are dropped when more than half of OutboxBytes would wait.
 //
 // Bytes that are already on their way cannot be replaced or dropped. These are the rest of an earlier Send or Push, and up to 16 KiB
 // after it.

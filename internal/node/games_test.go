@@ -127,9 +127,9 @@ func TestPushesAndSharedValuesReachOnlyTheirReceivers(t *testing.T) {
 			game.On("go", func(_ *game.None, c *game.RoomContext, _ game.None) (game.None, error) {
 				c.Share(team{"red"})
 				c.Broadcast("first", nil)
-				c.Broadcast("red", nil, part.To("red"), part.Latest("k"))
-				c.Broadcast("mates", nil, part.To("red"), part.Except("ann"))
-				c.Broadcast("nobody", nil, part.To(""))
+				c.Broadcast("red", nil, game.To("red"), game.Latest("k"))
+				c.Broadcast("mates", nil, game.To("red"), game.Except("ann"))
+				c.Broadcast("nobody", nil, game.To(""))
 				c.Send("cat", "whisper", nil)
 				c.Broadcast("last", nil)
 				return game.None{}, nil

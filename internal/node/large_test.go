@@ -15,7 +15,7 @@ import (
 
 // crowded returns the state of a chat room with many members whose sockets are all gone.
 func crowded(members int) state.Sections {
-	s := state.Sections{"v": {1}, "g": protocol.AppendBool(nil, true), "o": protocol.AppendUint(nil, 0)}
+	s := state.Sections{"v": {1}, "g": protocol.AppendMap(nil, 0), "o": protocol.AppendUint(nil, 0)}
 	for i := range members {
 		b := protocol.AppendStr(nil, fmt.Sprintf("%032x", i))
 		b = protocol.AppendStr(b, "")

@@ -16,10 +16,12 @@ import (
 
 // tower is a game whose players and rooms monitor others and report what they hear.
 func tower() part.Game {
-	return part.Game{Name: "tower", Player: func(string) part.Player { return &lookout{} }, Room: func(string) part.Room { return &lookout{} }, Tasks: towerTasks}
+	return part.Game{Name: "tower", Player: func(string) part.Player { return &lookout{} }, Room: func(string) part.Room { return &lookout{} }}
 }
 
 type lookout struct{ heard int64 }
+
+func (*lookout) Task(name string) *part.Task { return towerTasks[name] }
 
 func (l *lookout) Call(c *part.Context, m *part.Message) {
 	f := m.Payload.Fields()

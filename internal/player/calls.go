@@ -170,6 +170,8 @@ func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
 	switch {
 	case out.Forward && g.Room == nil:
 		p.fail(ref, protocol.CodeNotFound, -1, "no such event")
+	case out.CatchUp:
+		p.catchUp(w, c)
 	case out.Forward:
 		p.forward(w, ref, pt.topic, event, c.Payload)
 	case out.Deferred:

@@ -15,12 +15,14 @@ import (
 
 // topicPart is a game's player part for one topic, for example the player's side of `trivia:friday`.
 type topicPart struct {
-	topic    string
-	game     *part.Game
-	impl     part.Player
-	snapshot []byte // the committed state
-	kept     bool   // the part has committed state
-	noticed  uint64 // the number of the last notice of the room that the part has heard
+	topic     string
+	game      *part.Game
+	impl      part.Player
+	snapshot  []byte // the committed state
+	kept      bool   // the part has committed state
+	noticed   uint64 // the number of the last notice of the room that the part has heard
+	isClosing bool
+	caughtUp  int64 // when the part last asked for the room's brief, in Unix nanoseconds
 }
 
 // errNotHere is the reason for refusing calls of a connection that is not the session's.
@@ -78,7 +80,7 @@ func (p *Entity) begin(w *shard.Worker, pt *topicPart) *part.Frame {
 	f.Tasks, f.Cluster = p.d.Tasks, p.d.Cluster
 	f.Me.Player, f.Me.Topic = p.Name(), pt.topic
 	p.l.tally.p, p.l.tally.now = p, w.Now()
-	f.Tallies, f.Shares, f.HasSession = &p.l.tally, &p.l.tally, p.s != nil
+	f.Tallies, f.Membership, f.HasSession, f.Rand = &p.l.tally, &p.l.tally, p.s != nil, p.l.Rand
 	p.l.called = nil
 	p.renew(f)
 	return f
@@ -193,6 +195,8 @@ func (p *Entity) effects(w *shard.Worker, pt *topicPart, effects []part.Effect) 
 		case part.EffectExpire:
 			p.timers.SetPeriod(pt.topic, actor.Expiry, w.Now(), f.After)
 			p.dirty |= dirtyTimers
+		case part.EffectClose:
+			pt.isClosing = true
 		case part.EffectGo:
 			p.startTask(w, &pending{topic: pt.topic, tag: f.Name, task: f.Event}, f.Payload)
 		case part.EffectStop:
@@ -200,12 +204,16 @@ func (p *Entity) effects(w *shard.Worker, pt *topicPart, effects []part.Effect) 
 		case part.EffectMonitor, part.EffectMonitorWorker:
 			p.monitors().Watch(&p.l.change, p.d.Replica.Router.Table(), pt.topic, f)
 		case part.EffectDeliver:
-			p.posted().Add(&p.l.change, w.Now(), p.key, pt.topic, f)
+			p.posted().Add(&p.l.change, w.Now(), pt.topic, f)
 		case part.EffectDemonitor:
 			p.mon.Unwatch(&p.l.change, p.key, pt.topic, f.Ref, &p.o)
 		default:
 			p.d.Log.Error("a player part asked for what only rooms can do", "topic", pt.topic, "effect", f.Kind)
 		}
+	}
+	if pt.isClosing {
+		pt.isClosing = false
+		p.timers.Set(pt.topic, actor.Expiry, w.Now())
 	}
 }
 

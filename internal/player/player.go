@@ -12,6 +12,7 @@ package player
 
 import (
 	"log/slog"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -55,37 +56,40 @@ type Local struct {
 	notices     []*pendingNotice // oldest first
 	isNotifying bool             // the next slice of them is in the mailbox
 
-	Tallies *tally.Set
-	ctx     part.Context
-	in      protocol.Call
-	failure part.Outcome // the outcome of a handler that was not run, or that failed
-	msg     part.Message
-	out     []byte
-	pushed  uint64       // offset of the last push of the player's own stream in out; 0: out has none
-	snap    []byte       // the state a handler left behind, before it is committed
-	change  state.Change // what the message being handled changed
-	scratch []byte
-	tally   tallies
-	added   []contribution                  // to tallies, while the present message is handled
-	unsafe  map[*Entity]string              // players that added to tallies of a topic, while the copy does not have these additions yet
-	keys    sync.Mutex                      // held while a topic is added to topics or removed, for Has
-	topics  map[string]map[*Entity]struct{} // members with a player part, by topic
-	names   map[string]string               // interned event names, see intern
-	name    string                          // the name that intern returned last
-	resent  bool                            // the gateway may have sent the calls being handled before
-	replay  bool                            // the call being handled ran before, and changed nothing then
-	age     time.Duration                   // of the calls being handled, see part.Context.Age
-	called  *topicPart                      // the part whose frame is in ctx, for the calls of one read; nil: ctx has another frame
-	last    envelope.Envelope               // the envelope that leaves at the end of a message, kept to avoid an allocation; unused fields are zero
-	warmed  byte                            // the sum of answers.warm, kept so that the compiler does not remove the reads
-	opened  string                          // the gateway held back this topic's stream until the client has what is in out
-	at      uint64                          // the offset after which the stream of opened continues
-	telling string                          // the topic whose state the player's entity asks for, see askState
+	Tallies     *tally.Set
+	greeters    []string // see greet; nil: not known yet
+	Rand        *rand.Rand
+	hasCaughtUp bool // the call being handled has waited for the room's brief
+	ctx         part.Context
+	in          protocol.Call
+	failure     part.Outcome // the outcome of a handler that was not run, or that failed
+	msg         part.Message
+	out         []byte
+	pushed      uint64       // offset of the last push of the player's own stream in out; 0: out has none
+	snap        []byte       // the state a handler left behind, before it is committed
+	change      state.Change // what the message being handled changed
+	scratch     []byte
+	tally       tallies
+	added       []contribution                  // to tallies, while the present message is handled
+	unsafe      map[*Entity]string              // players that added to tallies of a topic, while the copy does not have these additions yet
+	keys        sync.Mutex                      // held while a topic is added to topics or removed, for Has
+	topics      map[string]map[*Entity]struct{} // members with a player part, by topic
+	names       map[string]string               // interned event names, see intern
+	name        string                          // the name that intern returned last
+	resent      bool                            // the gateway may have sent the calls being handled before
+	replay      bool                            // the call being handled ran before, and changed nothing then
+	age         time.Duration                   // of the calls being handled, see part.Context.Age
+	called      *topicPart                      // the part whose frame is in ctx, for the calls of one read; nil: ctx has another frame
+	last        envelope.Envelope               // the envelope that leaves at the end of a message, kept to avoid an allocation; unused fields are zero
+	warmed      byte                            // the sum of answers.warm, kept so that the compiler does not remove the reads
+	opened      string                          // the gateway held back this topic's stream until the client has what is in out
+	at          uint64                          // the offset after which the stream of opened continues
+	telling     string                          // the topic whose state the player's entity asks for, see askState
 }
 
 // NewLocal makes the shared state of one worker's players.
 func NewLocal(tallies *tally.Set) *Local {
-	return &Local{Tallies: tallies, topics: map[string]map[*Entity]struct{}{}, names: map[string]string{}, unsafe: map[*Entity]string{}}
+	return &Local{Tallies: tallies, Rand: part.NewRand(), topics: map[string]map[*Entity]struct{}{}, names: map[string]string{}, unsafe: map[*Entity]string{}}
 }
 
 // Bounds of one player.
@@ -198,15 +202,16 @@ func (p *Entity) ring(w *shard.Worker) {
 		if pt == nil {
 			continue
 		}
-		if t.Name == actor.Expiry {
-			p.forget(pt)
-			continue
-		}
 		done := !p.post.Full() && p.invoke(w, pt, func(c *part.Context) {
-			if h, ok := pt.impl.(part.Timed); ok {
+			if h, ok := pt.impl.(part.Expirer); ok && t.Name == actor.Expiry {
+				h.Expiring(c)
+			} else if h, ok := pt.impl.(part.Timed); ok && t.Name != actor.Expiry {
 				h.Timer(c, t.Name)
 			}
 		})
+		if done && t.Name == actor.Expiry {
+			p.forget(pt)
+		}
 		if !done {
 			p.timers.Set(t.Scope, t.Name, w.Now().Add(max(retryEvery, p.q.Left(w.Now()))))
 		}
@@ -217,7 +222,7 @@ func (p *Entity) ring(w *shard.Worker) {
 func (p *Entity) start() {
 	p.l.out, p.l.pushed, p.l.called, p.l.opened = p.l.out[:0], 0, nil, ""
 	p.l.change.Reset()
-	p.dirty, p.l.replay = 0, false
+	p.dirty, p.l.replay, p.l.hasCaughtUp = 0, false, false
 }
 
 func (p *Entity) finish(w *shard.Worker) {

@@ -22,12 +22,12 @@ func (p *Entity) undone(out *part.Outcome) *part.Outcome {
 	switch {
 	case out.Durable && p.d.Replica.Storable(p.key) != nil:
 		return p.failed(protocol.CodeUnavailable, time.Second, "the store is not available, and this change must be in it; nothing was changed")
-	case out.Delivers > 0 && p.post.FullFor(out.Effects, once):
+	case out.HasDelivered && p.post.FullFor(out.Effects, once):
 		return p.failed(protocol.CodeBusy, time.Second, "too many messages wait for a player or room that cannot be reached")
 	case out.Undone(m):
 		p.l.failure.Answer = out.Answer
 		return &p.l.failure
-	case p.l.replay && m != nil && m.Client && (out.Changed || out.Delivers > 0) && !out.Forward:
+	case p.l.replay && m != nil && m.Client && (out.Changed || out.HasDelivered) && !out.Forward:
 		// The client may have the first answer, for example "not enough money". If not, it sends the call again.
 		return p.failed(protocol.CodeBusy, 0, "the call was interrupted: send it again")
 	}
@@ -77,7 +77,7 @@ func (p *Entity) once(w *shard.Worker, m *deliver.Incoming) part.Answer {
 		return noPart
 	}
 	f := p.begin(w, pt)
-	f.Message, f.Cause = &m.Message, m.Cause
+	f.Message, f.Delivery = &m.Message, m.ID
 	out := p.handle(w, pt)
 	if out.Forward {
 		return failed(protocol.CodeInvalid, -1, "a message of another entity was forwarded")
@@ -89,14 +89,13 @@ func (p *Entity) once(w *shard.Worker, m *deliver.Incoming) part.Answer {
 
 // outcomes tells the parts the outcomes of the messages that they sent with Context.Deliver.
 func (p *Entity) outcomes(w *shard.Worker, e *envelope.Envelope) {
-	p.posted().Answered(&p.l.change, w.Now(), p.key, e, &p.o, func(topic, cause string, d *part.Delivery) bool {
+	p.posted().Answered(&p.l.change, w.Now(), p.key, e, &p.o, func(topic string, d *part.Delivery) bool {
 		pt := p.partOf(topic)
 		if pt == nil {
 			return false
 		}
 		h, ok := pt.impl.(part.Deliverer)
 		return !ok || p.invoke(w, pt, func(c *part.Context) {
-			c.Cause = cause
 			h.Delivered(c, d)
 		})
 	})

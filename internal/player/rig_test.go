@@ -97,7 +97,8 @@ func newRig(t *testing.T) *rig {
 	}
 	d.Games["warden"] = &part.Game{Name: "warden", Player: func(string) part.Player { return &warden{refuse: &r.refuse} }}
 	r.work = func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }
-	d.Games["worker"] = &part.Game{Name: "worker", Player: func(string) part.Player { return &tasker{} }, Tasks: taskGames(r)}
+	known := taskGames(r)
+	d.Games["worker"] = &part.Game{Name: "worker", Player: func(string) part.Player { return &tasker{tasks: known} }}
 	d.Tasks = tasks.New(tasks.Options{Games: d.Games, Answer: r.Route, Dead: d.Dead, Log: log})
 	r.deps, r.pool = d, d.Tasks
 	refused := func(e *envelope.Envelope, why error) {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -22,6 +23,7 @@ type passed struct {
 	link         uint64          // the number of the link that the call was sent over, see Deps.Link
 	attempts     uint16          // how often the call was sent
 	again        bool            // the call was sent a second time, because no answer came
+	behind       *protocol.Call  // of part.BriefEvent: the client's call that is executed again after the answer
 }
 
 const (
@@ -62,6 +64,57 @@ func (p *Entity) forward(w *shard.Worker, ref uint64, topic, event string, paylo
 	p.opened(ref, o)
 }
 
+// catchUp asks the room for its brief under the ref of a client's call, see part.Context.CatchUp.
+func (p *Entity) catchUp(w *shard.Worker, c *protocol.Call) {
+	p.forward(w, c.Ref, string(c.Topic), part.BriefEvent, c.Payload) // with the payload, so that maxPassed bounds it
+	if i := p.s.findOpen(c.Ref); i >= 0 {
+		o := &p.s.open[i]
+		o.sum = fingerprint(c)
+		o.room.behind = &protocol.Call{Ref: c.Ref, Topic: slices.Clone(c.Topic), Event: slices.Clone(c.Event), Payload: o.room.payload}
+	}
+}
+
+// roomAnswered handles the room's answer to an open call of the client. The player part may have a word before the client gets it.
+func (p *Entity) roomAnswered(w *shard.Worker, o openCall, a part.Answer, hasChanged bool) {
+	var pt *topicPart
+	if o.room != nil {
+		pt = p.find(o.room.topic)
+	}
+	switch {
+	case pt == nil:
+	case o.room.behind != nil:
+		p.deliver(w, &pending{topic: pt.topic, tag: part.BriefEvent}, a)
+		if a.Code == protocol.CodeOK {
+			p.s.closeCall(o.ref)
+			p.l.in, p.l.age, p.l.hasCaughtUp = *o.room.behind, o.room.age+w.Now().Sub(o.begun()), true
+			p.do(w, &p.l.in)
+			return
+		}
+	case o.room.event == joinEvent && a.Code == protocol.CodeOK:
+		a = p.completeJoin(w, pt, a)
+	}
+	p.settle(o.ref, &a, hasChanged)
+}
+
+// completeJoin returns the answer to join as the player part wants it, see part.Joiner.
+func (p *Entity) completeJoin(w *shard.Worker, pt *topicPart, ofRoom part.Answer) part.Answer {
+	joiner, ok := pt.impl.(part.Joiner)
+	if !ok {
+		return ofRoom
+	}
+	isDone := p.invoke(w, pt, func(c *part.Context) {
+		c.To.Client = true // so that the answer is checked against the limits of a frame
+		joiner.Joined(c, ofRoom.Payload)
+	})
+	switch own := p.l.ctx.Outcome().Answer; {
+	case !isDone:
+		return handlerFailed
+	case own.Set:
+		return own
+	}
+	return ofRoom
+}
+
 // has reports whether the node that a call was sent to still has it, as far as this node knows.
 func (p *Entity) has(t *shard.Table, r *passed) bool {
 	if r.term != t.PartTerm[shard.PartitionOf(envelope.RoomKey(r.topic))] {
@@ -85,9 +138,9 @@ func (p *Entity) pass(w *shard.Worker, o *openCall) bool {
 	e := p.toRoom(r.topic, r.event, r.payload)
 	e.Kind, e.Ref, e.TTL = envelope.Call, o.ref, max(o.deadline.Sub(w.Now()), 1)
 	e.Offset = uint64(max(r.age+w.Now().Sub(o.begun()), 0).Milliseconds()) // the room's part.Context.Age
-	t, part := p.d.Replica.Router.Table(), shard.PartitionOf(e.Key)
-	owner, ok := t.OwnerOf(part)
-	if r.owner, r.term, r.link = owner, t.PartTerm[part], p.d.Link(owner); !ok {
+	t, partition := p.d.Replica.Router.Table(), shard.PartitionOf(e.Key)
+	owner, ok := t.OwnerOf(partition)
+	if r.owner, r.term, r.link = owner, t.PartTerm[partition], p.d.Link(owner); !ok {
 		p.unreached(w, r)
 		return false
 	}

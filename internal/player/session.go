@@ -116,6 +116,9 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 	}
 	if !resumed {
 		p.welcome(w, false)
+		if !again {
+			p.greet(w, true)
+		}
 		return
 	}
 	if from, named := seenOf(h.Seen, ""); named {
@@ -313,6 +316,38 @@ func (p *Entity) endFor(w *shard.Worker, why part.DownReason) {
 	p.dirty |= dirtySession
 	p.endAnswers(s)
 	p.d.Metrics.sessions.Add(-1)
+	p.greet(w, false)
+}
+
+// greet tells the parts that implement part.Greeter that a session has begun or ended.
+func (p *Entity) greet(w *shard.Worker, isOnline bool) {
+	if p.l.greeters == nil {
+		p.l.greeters = greeters(p.d.Games)
+	}
+	for _, topic := range p.l.greeters {
+		pt := p.partOf(topic)
+		if pt == nil {
+			continue
+		}
+		if g, ok := pt.impl.(part.Greeter); ok {
+			p.invoke(w, pt, func(c *part.Context) { g.Session(c, isOnline) })
+		}
+	}
+}
+
+// greeters returns the topics whose player parts implement part.Greeter, sorted.
+func greeters(games map[string]*part.Game) []string {
+	topics := []string{}
+	for name, g := range games {
+		if g.Player == nil {
+			continue
+		}
+		if _, ok := g.Player("").(part.Greeter); ok {
+			topics = append(topics, name+":")
+		}
+	}
+	slices.Sort(topics)
+	return topics
 }
 
 // Status is what an operator sees of a player.

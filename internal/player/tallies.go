@@ -32,7 +32,7 @@ type gave struct {
 // keptGiven is the number of rounds, of all topics, whose additions by the player are remembered: those used last.
 const keptGiven = 16
 
-// tallies implements part.Tallies and part.Shares for the player whose message the worker handles.
+// tallies implements part.Tallies and part.Membership for the player whose message the worker handles.
 type tallies struct {
 	p   *Entity
 	now time.Time

@@ -109,8 +109,9 @@ func (p *Entity) replied(w *shard.Worker, e *envelope.Envelope) {
 		if p.joined(w, e.FromTopic, e.Offset); !p.s.in(e.FromTopic) { // a room can take a player in by any event, which refusesJoin cannot foresee
 			a = tooManyTopics
 		}
-	case e.Flags&envelope.FlagLeft != 0:
+	case e.Flags&envelope.FlagLeft != 0 && p.s.in(e.FromTopic):
 		p.leave(w.Now(), e.FromTopic)
+		p.notifyLeft(w, e.FromTopic)
 	}
 	if e.Flags&envelope.FlagAttached != 0 && p.s != nil && p.s.id == e.Session {
 		p.open(e.FromTopic, a.Payload)
@@ -121,7 +122,7 @@ func (p *Entity) replied(w *shard.Worker, e *envelope.Envelope) {
 		if o := &p.s.open[p.s.findOpen(e.Ref)]; e.Flags&envelope.FlagResume != 0 && o.room != nil {
 			p.returned(w, o, e.Offset)
 		} else {
-			p.settle(e.Ref, &a, e.Flags&envelope.FlagChanged != 0)
+			p.roomAnswered(w, *o, a, e.Flags&envelope.FlagChanged != 0)
 		}
 	}
 	if !strayed || !p.s.in(e.FromTopic) {

@@ -3,7 +3,6 @@ package room
 import (
 	"time"
 
-	"gamed/game"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
@@ -59,7 +58,7 @@ func (h *Home) called(w *shard.Worker, e *envelope.Envelope) {
 			h.reply(e, a, 0)
 		default:
 			h.o.Repeats(false)
-			h.reply(e, a, changed(e))
+			h.reply(e, a, changed(e)|envelope.FlagLeft) // the call may have been a leave; reply removes the flag for a member
 		}
 		return
 	}
@@ -330,8 +329,8 @@ func (h *Home) abandonCalls(w *shard.Worker, alive func(envelope.NodeID) bool) {
 }
 
 // messageOf makes the message that the room gets for a call or cast.
-func messageOf(e *envelope.Envelope) *game.Message {
-	m := &game.Message{Event: e.Event, Payload: e.Payload, Role: e.Role, Client: e.Flags&envelope.FlagClient != 0, From: part.Address{Topic: e.FromTopic}}
+func messageOf(e *envelope.Envelope) *part.Message {
+	m := &part.Message{Event: e.Event, Payload: e.Payload, Role: e.Role, Client: e.Flags&envelope.FlagClient != 0, From: part.Address{Topic: e.FromTopic}}
 	if name, ok := envelope.PlayerOf(e.From); ok {
 		m.From.Player = name
 	}

@@ -73,7 +73,7 @@ func (h *Home) effects(w *shard.Worker, effects []part.Effect) (done moves) {
 		case part.EffectMonitor, part.EffectMonitorWorker:
 			h.monitors().Watch(&h.l.change, h.d.Replica.Router.Table(), "", f)
 		case part.EffectDeliver:
-			h.posted().Add(&h.l.change, w.Now(), h.key, h.topic, f)
+			h.posted().Add(&h.l.change, w.Now(), h.topic, f)
 		case part.EffectDemonitor:
 			h.mon.Unwatch(&h.l.change, h.key, "", f.Ref, &h.o)
 		default:
@@ -424,7 +424,11 @@ func (h *Home) closeIfAsked(w *shard.Worker) {
 func (h *Home) expire(w *shard.Worker) {
 	if r, ok := h.impl.(part.Expirer); ok {
 		h.isClosing = false // or invoke would come back here
-		h.invoke(w, r.Expiring)
+		if !h.invoke(w, r.Expiring) {
+			h.timers.Set("", actor.Expiry, w.Now().Add(max(retryEvery, h.q.Left(w.Now()))))
+			h.dirty |= dirtyTimers
+			return
+		}
 	}
 	h.entries.Clear(&h.l.change)
 	h.commitAt = time.Time{}

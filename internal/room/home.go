@@ -14,6 +14,7 @@ package room
 import (
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"runtime/debug"
 	"strings"
 	"time"
@@ -48,6 +49,7 @@ type Deps struct {
 
 // Local is shared by the homes of one worker. Only that worker uses it.
 type Local struct {
+	Rand    *rand.Rand // nil: not used yet
 	ctx     part.Context
 	snap    []byte
 	change  state.Change
@@ -296,6 +298,10 @@ func (h *Home) Left(*shard.Worker) {
 
 func (h *Home) begin(w *shard.Worker, m *part.Message, e *envelope.Envelope) *part.Context {
 	f := part.Frame{At: h.d.Clock.Of(w.Now()), Me: part.Address{Topic: h.topic}, Message: m, Offset: h.stream.Offset(), Roster: &h.members, Entries: &h.entries, Watches: h.mon.Len(), Tasks: h.d.Tasks, Cluster: h.d.Cluster}
+	if h.l.Rand == nil {
+		h.l.Rand = part.NewRand()
+	}
+	f.Rand = h.l.Rand
 	h.members.begin(e)
 	if m != nil && h.timers.Touch("", w.Now()) {
 		h.dirty |= dirtyTimers

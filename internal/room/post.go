@@ -21,7 +21,7 @@ func (h *Home) undone(out *part.Outcome) (why part.Answer, yes bool) {
 	switch {
 	case out.Durable && h.d.Replica.Storable(h.key) != nil:
 		return failed(protocol.CodeUnavailable, time.Second, "the store is not available, and this change must be in it; nothing was changed"), true
-	case out.Delivers > 0 && h.post.FullFor(out.Effects, m.Once):
+	case out.HasDelivered && h.post.FullFor(out.Effects, m.Once):
 		return failed(protocol.CodeBusy, time.Second, "too many messages wait for a player or room that cannot be reached"), true
 	case out.Undone(m):
 		return out.Answer, true
@@ -69,7 +69,7 @@ func (h *Home) once(w *shard.Worker, m *deliver.Incoming) part.Answer {
 		return failed(protocol.CodeUnavailable, left, "quarantined after repeated failures")
 	}
 	c := h.begin(w, &m.Message, nil)
-	c.Cause = m.Cause
+	c.Delivery = m.ID
 	if failure := h.run(w, func() { h.impl.Call(c, &m.Message) }); failure != nil {
 		return failed(failure.Code, -1, failure.Text)
 	}
@@ -88,11 +88,10 @@ func (h *Home) once(w *shard.Worker, m *deliver.Incoming) part.Answer {
 
 // outcomes tells the room the outcomes of the messages that it sent with Context.Deliver.
 func (h *Home) outcomes(w *shard.Worker, e *envelope.Envelope) {
-	h.posted().Answered(&h.l.change, w.Now(), h.key, e, &h.o, func(_, cause string, d *part.Delivery) bool {
+	h.posted().Answered(&h.l.change, w.Now(), h.key, e, &h.o, func(_ string, d *part.Delivery) bool {
 		h.closeIfAsked(w)
 		r, ok := h.impl.(part.Deliverer)
 		return !ok || h.invoke(w, func(c *part.Context) {
-			c.Cause = cause
 			r.Delivered(c, d)
 		})
 	})

@@ -75,10 +75,7 @@ func newRig(t *testing.T) *rig {
 	r := &rig{t: t, self: here, down: map[envelope.NodeID]bool{}, table: tableOf(1, here, copyNode, far)}
 	d := &Deps{Games: map[string]*part.Game{}, Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()),
 		Dead: func(l actor.DeadLetter) { r.dead = append(r.dead, l) }, Banned: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}
-	g := part.Game{Name: "club", Room: func(string) part.Room { return &club{} }, Tasks: map[string]*part.Task{
-		"late": {Run: func(ctx context.Context, arg part.Payload) (part.Payload, error) { <-ctx.Done(); return nil, ctx.Err() }, Timeout: time.Second},
-		"echo": {Run: func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }},
-	}}
+	g := part.Game{Name: "club", Room: func(string) part.Room { return &club{} }}
 	d.Games[g.Name] = &g
 	d.Tasks = tasks.New(tasks.Options{Games: d.Games, Answer: func(e *envelope.Envelope) error { return r.workers.Post(e) }, Dead: d.Dead, Log: d.Log})
 	r.pool = d.Tasks
@@ -285,6 +282,13 @@ type club struct {
 	n    int64
 	owes part.ReplyTo
 }
+
+var clubTasks = map[string]*part.Task{
+	"late": {Run: func(ctx context.Context, arg part.Payload) (part.Payload, error) { <-ctx.Done(); return nil, ctx.Err() }, Timeout: time.Second},
+	"echo": {Run: func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }},
+}
+
+func (r *club) Task(name string) *part.Task { return clubTasks[name] }
 
 func (r *club) Call(c *part.Context, m *part.Message) {
 	f := m.Payload.Fields()

@@ -31,7 +31,7 @@ type member struct {
 	recent   []answered      // the last client calls that changed something
 }
 
-// roster is the list of a room's members, in the order in which they joined. It implements game.Roster for the message that is being
+// roster is the list of a room's members, in the order in which they joined. It implements part.Roster for the message that is being
 // handled.
 type roster struct {
 	byName map[string]*member
@@ -82,13 +82,13 @@ func (r *roster) caller() string {
 	return name
 }
 
-// Len implements game.Roster.
+// Len implements part.Roster.
 func (r *roster) Len() int { return len(r.byName) }
 
-// Has implements game.Roster.
+// Has implements part.Roster.
 func (r *roster) Has(player string) bool { return r.byName[player] != nil }
 
-// Each implements game.Roster.
+// Each implements part.Roster.
 func (r *roster) Each(f func(player string) bool) {
 	for _, m := range r.order {
 		if m != nil && !f(m.name) {
@@ -97,7 +97,7 @@ func (r *roster) Each(f func(player string) bool) {
 	}
 }
 
-// Join implements game.Roster.
+// Join implements part.Roster.
 func (r *roster) Join() bool {
 	e := r.cause
 	if e == nil || e.Session == "" {
@@ -134,7 +134,7 @@ func (r *roster) sized(m *member, state int) {
 	m.size = size
 }
 
-// Remove implements game.Roster.
+// Remove implements part.Roster.
 func (r *roster) Remove(player string) bool {
 	m := r.byName[player]
 	if m == nil {

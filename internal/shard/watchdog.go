@@ -280,7 +280,7 @@ func (w *Worker) Handling(f *part.Frame) (command uint64) {
 	case f.To.Client && f.To.Ref != 0 && len(f.To.Session) >= 8: // sessions are random, so the hot path needs no hash
 		command = binary.LittleEndian.Uint64([]byte(f.To.Session[:8])) ^ f.To.Ref*0x9e3779b97f4a7c15
 	default:
-		command = actor.Fingerprint(f.Me.Topic, m.Event, m.Payload) ^ xxhash.Sum64String(f.Cause)
+		command = actor.Fingerprint(f.Me.Topic, m.Event, m.Payload) ^ f.Delivery
 	}
 	if w.handler.Load() != w.cur {
 		w.handler.Store(w.cur)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"gamed/games/quizzes"
 	"gamed/games/trivia"
 	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"
@@ -62,7 +63,7 @@ type ShowOptions struct {
 
 // questions returns the show that the host opens.
 func (o ShowOptions) questions() (trivia.Show, error) {
-	show, err := trivia.Set(cmp.Or(o.Set, "general"))
+	show, err := quizzes.Named(cmp.Or(o.Set, "general"))
 	if err != nil {
 		return show, fmt.Errorf("questions: %w", err)
 	}

@@ -17,9 +17,7 @@
 //
 // # Identity
 //
-// The id of a message is a hash of the sender, the command or cause, the receiver and the event. Equal messages of one handler are
-// counted, so that their ids differ. If another node executes the command again, its messages get the same ids, and the receiver
-// recognizes them.
+// A message has a random id, by which the receiver recognizes it when it comes again.
 //
 // # Forgetting
 //
@@ -50,7 +48,6 @@ type Post struct {
 	waiting int               // messages in all queues
 	bytes   int               // bytes of their payloads
 	last    uint64            // the largest number that a message got
-	run     uint64            // counts the handlers that sent something
 
 	histories map[string]*history // what was executed for each sender, by its key
 	look      time.Time           // the earliest time at which a history has to be checked

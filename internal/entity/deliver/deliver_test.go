@@ -22,7 +22,7 @@ type world struct {
 	now      time.Time
 	entities map[string]*entity
 	wire     []envelope.Envelope
-	sent     map[string][]string // by "from→to": causes, in order
+	sent     map[string][]string // by "from→to": texts, in order
 	executed map[string][]string
 	told     map[string][]string
 	calm     bool
@@ -74,13 +74,13 @@ func (e *entity) move() {
 	}
 }
 
-func (w *world) send(from, to *entity, cause string) {
+func (w *world) send(from, to *entity, text string) {
 	name, _ := envelope.PlayerOf(to.key)
 	from.do(func(c *state.Change, now time.Time) {
-		from.post.Add(c, now, from.key, "x:", &part.Effect{Kind: part.EffectDeliver, Event: "take", Name: cause, Payload: part.Payload(cause), Address: part.Address{Player: name, Topic: "x:"}})
+		from.post.Add(c, now, "x:", &part.Effect{Kind: part.EffectDeliver, Event: "take", Payload: part.Payload(text), Address: part.Address{Player: name, Topic: "x:"}})
 	})
 	way := from.key + "→" + to.key
-	w.sent[way] = append(w.sent[way], cause)
+	w.sent[way] = append(w.sent[way], text)
 }
 
 func (w *world) handle(e *entity, m *envelope.Envelope) {
@@ -99,7 +99,7 @@ func (w *world) handle(e *entity, m *envelope.Envelope) {
 				return part.Answer{Set: true, Code: protocol.CodeOK}
 			})
 		case envelope.Delivered:
-			e.post.Answered(c, now, e.key, m, e, func(topic, _ string, d *part.Delivery) bool {
+			e.post.Answered(c, now, e.key, m, e, func(topic string, d *part.Delivery) bool {
 				if !w.calm && w.r.IntN(10) == 0 {
 					return false
 				}
@@ -222,24 +222,5 @@ func TestALateCopyIsNotExecuted(t *testing.T) {
 	carry()
 	if got := w.executed["player/ann→player/bob"]; len(got) != 2 {
 		t.Fatalf("executed %v", got)
-	}
-}
-
-// A command that is executed again sends the same messages with the same ids, even if two of them are equal.
-func TestTheSameCommandSendsTheSameMessages(t *testing.T) {
-	ids := func(causes ...string) (list []uint64) {
-		var p Post
-		var c state.Change
-		for i, cause := range causes {
-			p.Add(&c, time.Now(), "player/ann", "x:", &part.Effect{Kind: part.EffectDeliver, Event: "take", Name: cause, Ref: uint64(i), Address: part.Address{Player: "bob", Topic: "x:"}})
-		}
-		for _, m := range p.queues["player/bob"].list {
-			list = append(list, m.id)
-		}
-		return list
-	}
-	first, again, other, none := ids("s/1", "s/1"), ids("s/1", "s/1"), ids("s/2"), ids("", "")
-	if !slices.Equal(first, again) || first[0] == first[1] || slices.Contains(first, other[0]) || none[0] == none[1] {
-		t.Errorf("ids %v, again %v, of another command %v, without %v", first, again, other, none)
 	}
 }

@@ -1,7 +1,6 @@
 package deliver
 
 import (
-	"strconv"
 	"strings"
 	"time"
 
@@ -47,7 +46,7 @@ const (
 type Incoming struct {
 	part.Message        // From is the sender
 	Topic        string // the topic of the part that has to handle it
-	Cause        string // the cause of messages that its handler sends, see part.Context.Command
+	ID           uint64
 }
 
 // Receive executes the messages of an envelope that were not executed before, and sends the outcomes to the sender. If execute returns a
@@ -108,7 +107,7 @@ func (p *Post) Receive(c *state.Change, now time.Time, key string, e *envelope.E
 }
 
 func incoming(from string, m *message) *Incoming {
-	in := &Incoming{Topic: m.to.Topic, Cause: causeOf(m.id)}
+	in := &Incoming{Topic: m.to.Topic, ID: m.id}
 	in.Message = part.Message{Event: m.event, Payload: m.payload, From: part.Address{Topic: m.topic}, Once: true}
 	if name, ok := envelope.PlayerOf(from); ok {
 		in.From.Player = strings.Clone(name)
@@ -226,9 +225,6 @@ func (p *Post) lookAt(c *state.Change, h *history, now time.Time, key string, ou
 		}
 	}
 }
-
-// causeOf returns the name of a message as a cause. Messages that its handler sends derive their ids from it.
-func causeOf(id uint64) string { return "deliver/" + strconv.FormatUint(id, 36) }
 
 // First returns the first message in a Deliver envelope, or nil.
 func First(e *envelope.Envelope) *Incoming {

@@ -4,8 +4,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
-
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/state"
@@ -20,9 +18,6 @@ type message struct {
 	to      part.Address
 	event   string
 	payload []byte
-
-	run   uint64 // the handler that sent the message, by number, and the id before equal messages are counted. Both are known only until the entity moves
-	alike uint64
 }
 
 // queue has the messages to one receiver, oldest first.
@@ -59,29 +54,14 @@ func (p *Post) FullFor(effects []part.Effect, once bool) bool {
 	return false
 }
 
-// Add adds a message to the queue of its receiver. key is the entity's own key, topic that of the part that sends it. e is an
-// EffectDeliver.
-func (p *Post) Add(c *state.Change, now time.Time, key, topic string, e *part.Effect) {
-	if e.Ref == 0 {
-		p.run++
-	}
+// Add adds a message to the queue of its receiver. topic is that of the part that sends it. e is an EffectDeliver.
+func (p *Post) Add(c *state.Change, now time.Time, topic string, e *part.Effect) {
 	to := envelope.KeyOf(e.Address)
 	q := p.queues[to]
 	if q == nil {
 		q = p.queue(to)
 	}
-	m := message{number: p.number(now), topic: topic, to: e.Address, event: e.Event, payload: append([]byte{}, e.Payload...), run: p.run}
-	if e.Name == "" { // the command has no name, so no other node will execute it a second time
-		m.id = rand.Uint64()
-	} else {
-		m.alike = hash(key, topic, e.Name, to, e.Address.Topic, e.Event)
-		m.id = m.alike
-		for i := len(q.list) - 1; i >= 0 && q.list[i].run == m.run; i-- {
-			if q.list[i].alike == m.alike {
-				m.id++
-			}
-		}
-	}
+	m := message{number: p.number(now), id: rand.Uint64(), topic: topic, to: e.Address, event: e.Event, payload: append([]byte{}, e.Payload...)}
 	p.push(q, m)
 	m.record(c)
 	if !q.asked {
@@ -103,16 +83,6 @@ func (p *Post) push(q *queue, m message) {
 	q.bytes += len(m.payload)
 	p.waiting++
 	p.bytes += len(m.payload)
-}
-
-// hash returns a hash of texts that contain no NUL byte.
-func hash(texts ...string) uint64 {
-	d := xxhash.New()
-	for _, s := range texts {
-		_, _ = d.WriteString(s) // never fails
-		_, _ = d.Write([]byte{0})
-	}
-	return d.Sum64()
 }
 
 // send adds a queue to those that the next Flush sends.
@@ -177,7 +147,7 @@ func (p *Post) Rebase() {
 
 // Answered handles the outcomes that a receiver sent. tell delivers one outcome to the part that sent the message. If tell returns
 // false, it is called again later. key is the entity's own key.
-func (p *Post) Answered(c *state.Change, now time.Time, key string, e *envelope.Envelope, out Outbox, tell func(topic, cause string, d *part.Delivery) bool) {
+func (p *Post) Answered(c *state.Change, now time.Time, key string, e *envelope.Envelope, out Outbox, tell func(topic string, d *part.Delivery) bool) {
 	q := p.queues[e.From]
 	if e.Offset != 0 {
 		p.renumber(c, now, q, e.Offset)
@@ -198,7 +168,7 @@ func (p *Post) Answered(c *state.Change, now time.Time, key string, e *envelope.
 			return
 		}
 		m := q.list[0]
-		if !tell(m.topic, "outcome/"+causeOf(m.id), &part.Delivery{To: m.to, Event: m.event, Payload: m.payload, Code: o.code, Text: o.text}) {
+		if !tell(m.topic, &part.Delivery{To: m.to, Event: m.event, Payload: m.payload, Code: o.code, Text: o.text}) {
 			p.pause(q, now)
 			return
 		}

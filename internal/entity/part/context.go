@@ -1,10 +1,11 @@
 package part
 
 import (
+	cryptorand "crypto/rand"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strconv"
+	"strings"
 	"time"
 
 	"gamed/protocol"
@@ -26,20 +27,21 @@ type Frame struct {
 	At         time.Time     // now, on the entity's clock
 	Age        time.Duration // how long ago a node received the client's call
 	Me         Address
-	Message    *Message      // nil when the handler is not Call
-	To         ReplyTo       // the caller that gets the answer
-	Wants      bool          // the sender waits for an answer
-	Offset     uint64        // rooms: the stream's position before the message
-	Roster     Roster        // rooms: the members; it also implements Groups
-	Entries    Entries       // rooms
-	Tallies    Tallies       // player parts
-	Shares     Shares        // player parts
+	Message    *Message   // nil when the handler is not Call
+	To         ReplyTo    // the caller that gets the answer
+	Wants      bool       // the sender waits for an answer
+	Offset     uint64     // rooms: the stream's position before the message
+	Roster     Roster     // rooms: the members; it also implements Groups
+	Entries    Entries    // rooms
+	Tallies    Tallies    // player parts
+	Membership Membership // player parts
+	Rand       *rand.Rand
 	HasSession bool          // player parts: the player is logged in
 	Left       time.Duration // until the caller stops waiting; 0: the caller has no deadline
 	Cluster    Cluster
 	Watches    int // monitors that the entity has already
 	Tasks      Tasks
-	Cause      string // identifies the command when it is not a client's call; see Context.Command
+	Delivery   uint64 // the id of the message of Deliver that is handled
 }
 
 // Roster is the list of a room's members. If the handler panics, the runtime undoes its changes.
@@ -107,16 +109,6 @@ func (c *Context) Age() time.Duration { return c.Frame.Age }
 
 // Self is the address of the part that handles the message.
 func (c *Context) Self() Address { return c.Me }
-
-// Command returns the identity of the command that is being handled: a client's call, or a message of Deliver. The identity is the same
-// when another node executes the command again, for example after a split of the network. It is "" for everything else: a timer, a
-// notice, a cast, the answer to a call.
-func (c *Context) Command() string {
-	if c.To.Client && c.Wants {
-		return c.To.Session + "/" + strconv.FormatUint(c.To.Ref, 36)
-	}
-	return c.Cause
-}
 
 // Reply answers the message. v is a [Payload], a [*Map], or anything msgpack can encode (by reflection: not for hot paths).
 // Only the first answer counts.
@@ -193,6 +185,24 @@ func (c *Context) PassTo(to ReplyTo, status protocol.Code, p Payload) {
 // the call once, but this handler may run again if a node fails before the answer. So do not take a fee here: use Deliver for that.
 func (c *Context) Forward() { c.out.Forward = true }
 
+// BriefEvent is the event with which CatchUp asks the room, and the tag with which Answered gets the answer.
+const BriefEvent = ".brief"
+
+// CatchUp (player part) asks the room what its members' parts should know, unless the part did so within a second. It reports whether it
+// asks. In a client's call the runtime then drops the handler's answer, and executes the call again after Answered.
+func (c *Context) CatchUp() bool {
+	isClients := c.Message != nil && c.Message.Client
+	if isClients && !c.Wants || !c.Membership.MayCatchUp(c.Me.Topic) { // a cast cannot wait
+		return false
+	}
+	if isClients {
+		c.out.Forward, c.out.CatchUp = true, true
+	} else {
+		c.Call(Address{Topic: c.Me.Topic}, BriefEvent, nil, BriefEvent)
+	}
+	return true
+}
+
 // Changed says that the handler changed the state that Snapshot returns. Without it the change is lost.
 func (c *Context) Changed() { c.out.Changed = true }
 
@@ -235,7 +245,7 @@ const (
 //
 //	p.balance -= amount
 //	c.Changed()
-//	c.Deliver(game.Address{Player: "bob", Topic: "bank:"}, "credit", game.NewMap().Int("amount", amount))
+//	c.Deliver(Address{Player: "bob", Topic: "bank:"}, "credit", NewMap().Int("amount", amount))
 //
 // The message belongs to this part's state as soon as the handler returns. The server sends it again until the receiver has executed it.
 // This takes as long as the receiver is unreachable. One receiver executes the messages in the order in which they were sent.
@@ -251,22 +261,13 @@ const (
 // Messages to an unreachable receiver are limited, so that they do not fill the memory. When MaxDeliveries messages wait for it, a
 // command that would add one is answered busy, and all its changes are undone. Deliver panics when the payload is longer than
 // MaxDelivery.
-//
-// The server recognizes a message by the command that sent it ([Context.Command]), the receiver and the event. So a command that is
-// executed again after a split of the network sends nothing twice. A handler without a command, such as a timer, uses
-// [Context.DeliverFor].
-func (c *Context) Deliver(to Address, event string, v any) { c.DeliverFor(c.Command(), to, event, v) }
-
-// DeliverFor is Deliver for a handler that does not handle a command: a timer, a notice, a collected tally. cause says what the message
-// is for, for example "prize of run 7". It must be the same text whenever the handler runs again for the same reason. So never put a
-// clock or a random number into it.
-func (c *Context) DeliverFor(cause string, to Address, event string, v any) {
+func (c *Context) Deliver(to Address, event string, v any) {
 	p := PayloadOf(v)
 	if len(p) > MaxDelivery {
 		panic(fmt.Sprintf("game: Deliver of %s: %d bytes, the limit is %d", event, len(p), MaxDelivery))
 	}
-	c.add(Effect{Kind: EffectDeliver, Address: to, Event: event, Payload: p, Name: cause, Ref: c.out.Delivers})
-	c.out.Delivers++
+	c.add(Effect{Kind: EffectDeliver, Address: to, Event: event, Payload: p})
+	c.out.HasDelivered = true
 }
 
 // Notify (room part) sends an event to the player parts of all members, not to their clients. It has no order relative to the pushes of
@@ -290,6 +291,12 @@ func (c *Context) TallyName(round string, slot int) bool {
 func (c *Context) Collect(round string) {
 	c.add(Effect{Kind: EffectCollect, Name: round})
 }
+
+// PeekPrefix before the name of a round makes Collect leave the round open.
+const PeekPrefix = "\xff"
+
+// Peeked returns the round that a Collect with this name adds up.
+func Peeked(name string) (round string, isPeek bool) { return strings.CutPrefix(name, PeekPrefix) }
 
 // After sets the part's timer with that name. If the timer is set already, the new time replaces the old one.
 func (c *Context) After(name string, d time.Duration) {
@@ -398,10 +405,17 @@ func (c *Context) Again() *Frame {
 		o.Effects = o.Effects[:0]
 	}
 	o.Answer = Answer{}
-	o.Deferred, o.Forward, o.Changed, o.Durable, o.Undo, o.Delivers = false, false, false, false, false, 0
+	o.Deferred, o.Forward, o.CatchUp, o.Changed, o.Durable, o.Undo, o.HasDelivered = false, false, false, false, false, false, false
 	c.broadcasted = 0
 	return &c.Frame
 }
 
 // Outcome is everything that the handler asked for. Only runtimes read it. It is valid until the next Begin.
 func (c *Context) Outcome() *Outcome { return &c.out }
+
+// NewRand returns a generator for Frame.Rand. Its output does not reveal its seed, so a player cannot compute the next card.
+func NewRand() *rand.Rand {
+	var seed [32]byte
+	_, _ = cryptorand.Read(seed[:])        // never fails
+	return rand.New(rand.NewChaCha8(seed)) //nolint:gosec // ChaCha8 is a strong generator
+}

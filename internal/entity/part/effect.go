@@ -29,7 +29,7 @@ const (
 	EffectGo                                  // Event (task), Payload, Name (tag)
 	EffectExpire                              // After; 0 or less: never
 	EffectStop                                // Name (tag)
-	EffectDeliver                             // Address, Event, Payload, Name (cause), Ref: number of messages that this handler delivered before
+	EffectDeliver                             // Address, Event, Payload
 	EffectGroup                               // Name: the member is in another group
 	EffectEvery                               // After; 0 or less: no ticks
 	EffectShare                               // Payload
@@ -68,14 +68,15 @@ type Effect struct {
 
 // Outcome is everything that a handler asked for.
 type Outcome struct {
-	Answer   Answer
-	Deferred bool
-	Forward  bool
-	Changed  bool
-	Durable  bool
-	Undo     bool   // the answer refuses the message, and everything that the handler did has to be undone
-	Delivers uint64 // number of effects that are EffectDeliver
-	Effects  []Effect
+	Answer       Answer
+	Deferred     bool
+	Forward      bool
+	CatchUp      bool // with Forward: the room gets BriefEvent instead of the call
+	Changed      bool
+	Durable      bool
+	Undo         bool // the answer refuses the message, and everything that the handler did has to be undone
+	HasDelivered bool // an effect is EffectDeliver
+	Effects      []Effect
 }
 
 // Undone reports whether the runtime has to undo everything that the handler did, and only send its answer. m is the message; nil: there is

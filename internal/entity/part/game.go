@@ -20,12 +20,27 @@ type Game struct {
 	Player func(id string) Player
 	// Room creates the part that all players of one topic share. It runs on one node.
 	Room func(id string) Room
-	// Tasks are the kinds of slow work that parts can start with Context.Go, by name.
-	Tasks map[string]*Task
 	// Words are the commands that the game adds to word mode, the plain text mode for nc.
 	Words []Word
 	// Page has the files of a web page that plays the game, with index.html in a directory named page. The commands dev and demo serve it.
 	Page fs.FS
+}
+
+// TaskOf returns the task of this name that one of the game's parts can start, or nil.
+func TaskOf(g *Game, id, name string) *Task {
+	var parts [2]Stater
+	if g.Player != nil {
+		parts[0] = g.Player(id)
+	}
+	if g.Room != nil {
+		parts[1] = g.Room(id)
+	}
+	for _, p := range parts {
+		if tasker, ok := p.(Tasker); ok && tasker.Task(name) != nil {
+			return tasker.Task(name)
+		}
+	}
+	return nil
 }
 
 // Task is a kind of slow work that runs outside the handlers: I/O, waiting, long computations. A node runs 64 tasks at a time and queues
@@ -97,6 +112,18 @@ type (
 	Deliverer interface {
 		Delivered(c *Context, d *Delivery)
 	}
+	// Tasker has the tasks that the part starts with Context.Go. A name must always give the same pointer, and nil if it is unknown.
+	Tasker interface {
+		Task(name string) *Task
+	}
+	// Joiner (player part) sees the room's answer to the client's join. If it answers, the client gets that instead.
+	Joiner interface {
+		Joined(c *Context, view Payload)
+	}
+	// Greeter (player part of the topic without an id) learns that a session has begun or ended.
+	Greeter interface {
+		Session(c *Context, isOnline bool)
+	}
 	// Timed gets the timers that the part set with Context.After.
 	Timed interface {
 		Timer(c *Context, name string)
@@ -118,8 +145,8 @@ type (
 	Noticed interface {
 		Notice(c *Context, event string, p Payload)
 	}
-	// Leaver learns that a membership ended without Context.Leave. A room gets the name of the player that left. A player part gets its
-	// own player's name (c.Self().Player). It happens when an operator closes the room, and when the player's session ends:
+	// Leaver learns that a membership ended. A player part always does. A room does if it has not called Context.Leave:
+	// when an operator closes the room, and when the player's session ends:
 	//
 	//   - the client said BYE,
 	//   - the client did not reconnect within a minute,

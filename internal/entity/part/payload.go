@@ -24,15 +24,15 @@ func (p Payload) Clone() Payload {
 	return append(Payload(nil), p...)
 }
 
-// Decode reads the payload into what v points to. The keys of a map are the names of a struct's fields in snake case, as for the messages of
-// typed games; see [On].
+// Decode reads the payload into what v points to. The keys of a map are the names of a struct's fields in snake case, as package game
+// describes. A field without a key keeps its value.
 func (p Payload) Decode(v any) error {
 	b, err := protocol.Normalize(p)
 	if err != nil {
 		return fmt.Errorf("payload: %w", err)
 	}
 	if len(b) == 0 {
-		return nil
+		b = protocol.AppendNil(nil)
 	}
 	if err := protocol.Check(b); err != nil {
 		return fmt.Errorf("payload: %w", err)
@@ -213,7 +213,7 @@ func (f *Fields) List(key string) []Payload {
 
 // Map builds a payload that is a map. The keys have the order of the calls:
 //
-//	c.Reply(game.NewMap().Text("by", "ann").Int("times", 3))
+//	c.Reply(NewMap().Text("by", "ann").Int("times", 3))
 type Map struct {
 	isSent bool // a payload refers to b
 	n      int
@@ -296,11 +296,11 @@ func (m *Map) Payload() Payload {
 	return m.b
 }
 
-// WithOffset adds the key offset to a map. From the offset in the answer to join, a client knows where to resume. Only runtimes call it.
+// WithOffset adds the key offset to a map that lacks it. From the offset in the answer to join, a client knows where to resume.
 func (p Payload) WithOffset(offset uint64) Payload {
 	cur := protocol.NewCursor(p)
 	n, isMap := cur.Map()
-	if !isMap && len(p) > 0 {
+	if fields := (Fields{b: p}); !isMap && len(p) > 0 || fields.Has("offset") {
 		return p
 	}
 	b := protocol.AppendMap(make([]byte, 0, len(p)+20), n+1)

@@ -143,6 +143,9 @@ func (c *Context) Every(d time.Duration) {
 	c.add(Effect{Kind: EffectEvery, After: d})
 }
 
+// JoinEvent is the event with which a client joins a room, or asks for its state again.
+const JoinEvent = "join"
+
 // InviteEvent is the event of the message that game.RoomContext.Invite sends. The player's entity pushes it to the client.
 const InviteEvent = ".invited"
 

@@ -2,10 +2,13 @@ package part
 
 import "sync/atomic"
 
-// Shares has the values that rooms have shared with this node.
-type Shares interface {
-	// Shared returns the last value of a topic's room; nil: there is none.
+// Membership is what a player part knows about the room of its topic.
+type Membership interface {
+	IsMember(topic string) bool
+	// Shared returns the last value that the room shared with this node; nil: there is none.
 	Shared(topic string) *SharedValue
+	// MayCatchUp returns true at most once a second, so that a client cannot make its part flood the room.
+	MayCatchUp(topic string) bool
 }
 
 // SharedValue is one value of [Context.Share] on one node. All workers read it at the same time.

@@ -113,7 +113,9 @@ func (s *Set) Remove(now time.Time, topic, name string, slots []int64, player st
 }
 
 // Sum returns a copy of a round's sum. After the round was closed, the sum changes only when players move to this node or away.
+// The name may have part.PeekPrefix. The Gate takes such a name for another round, so the real one stays open.
 func (s *Set) Sum(now time.Time, topic, name string) part.Tally {
+	name, _ = part.Peeked(name)
 	r := s.rounds[id{topic, name}]
 	if r == nil {
 		return part.Tally{}
@@ -132,6 +134,7 @@ func (s *Set) IsOver(now time.Time, topic, name string, idle time.Duration) bool
 
 // Has reports whether anything was added to a round. Any goroutine may call it, even while the worker is blocked.
 func (s *Set) Has(topic, name string) bool {
+	name, _ = part.Peeked(name)
 	s.keys.Lock()
 	defer s.keys.Unlock()
 	return s.rounds[id{topic, name}] != nil

@@ -30,7 +30,8 @@ func pool(t *testing.T, list map[string]*part.Task, f func(a *asker)) {
 	t.Helper()
 	synctest.Test(t, func(*testing.T) {
 		a := &asker{answers: map[uint64]protocol.Code{}}
-		a.Pool = New(Options{Games: map[string]*part.Game{"x": {Name: "x", Tasks: list}}, Log: slog.New(slog.DiscardHandler),
+		g := &part.Game{Name: "x", Room: func(string) part.Room { return taskList{tasks: list} }}
+		a.Pool = New(Options{Games: map[string]*part.Game{"x": g}, Log: slog.New(slog.DiscardHandler),
 			Dead: func(actor.DeadLetter) { a.dead.Add(1) }, Answer: func(e *envelope.Envelope) error {
 				a.mu.Lock()
 				defer a.mu.Unlock()
@@ -182,3 +183,11 @@ func TestATaskIsEnded(t *testing.T) {
 		}
 	})
 }
+
+// taskList is a part that only has tasks.
+type taskList struct {
+	part.Room
+	tasks map[string]*part.Task
+}
+
+func (l taskList) Task(name string) *part.Task { return l.tasks[name] }

@@ -103,8 +103,8 @@ func New(opt Options) *Pool {
 
 // find returns the task of this name in the topic's game, or nil.
 func (p *Pool) find(topic, name string) *part.Task {
-	if g, _, ok := strings.Cut(topic, ":"); ok && p.opt.Games[g] != nil {
-		return p.opt.Games[g].Tasks[name]
+	if g, id, ok := strings.Cut(topic, ":"); ok && p.opt.Games[g] != nil {
+		return part.TaskOf(p.opt.Games[g], id, name)
 	}
 	return nil
 }

@@ -32,6 +32,8 @@ type Codec struct {
 	init  func(p unsafe.Pointer)       // makes the maps inside a zero value; nil: there are none
 	check func(p unsafe.Pointer) error // compares a value with the limits inside it; nil: there are none
 	blind bool                         // there is an interface inside, which can be written but not read
+
+	ifAbsent error // the error for an empty payload: a struct has required fields
 }
 
 type key struct {
@@ -102,6 +104,8 @@ func (c *Codec) readAll(b []byte, p unsafe.Pointer) error {
 		if err := c.read(&cur, p); err != nil {
 			return err
 		}
+	} else if c.ifAbsent != nil {
+		return c.ifAbsent
 	}
 	if len(cur.Rest()) > 0 {
 		return protocol.ErrTrailing

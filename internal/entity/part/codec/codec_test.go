@@ -232,3 +232,26 @@ func FuzzRead(f *testing.F) {
 		}
 	})
 }
+
+func TestRequiredAndOmittedFields(t *testing.T) {
+	type order struct {
+		Note  *string `msgpack:",omitempty"`
+		Count int     `msgpack:"n,required"`
+	}
+	c, err := For(reflect.TypeFor[order](), Message)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for want, v := range map[string]order{`{"n":0}`: {}, `{"note":"a","n":1}`: {new("a"), 1}} {
+		b := Append(c, nil, &v)
+		if text, _ := protocol.AppendJSON(nil, b); string(text) != want || Read(c, b, new(order)) != nil {
+			t.Errorf("%s, want %s, and that it can be read", text, want)
+		}
+	}
+	for _, text := range []string{`null`, `{}`, `{"note":"a"}`, `{"n":null}`} {
+		b, _ := protocol.AppendFromJSON(nil, []byte(text))
+		if err := Read(c, b, new(order)); err == nil || err.Error() != "n: want a value" {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}

@@ -17,6 +17,13 @@ type field struct {
 	key    []byte // the name as it is encoded
 	offset uintptr
 	limit  limit
+
+	isRequired bool // a message without the key is refused
+	isOptional bool // a pointer that is left out when it is nil
+}
+
+func (f *field) isOmitted(p unsafe.Pointer) bool {
+	return f.isOptional && *(*unsafe.Pointer)(unsafe.Add(p, f.offset)) == nil
 }
 
 func (m *compiler) fields(c *Codec, t reflect.Type) error {
@@ -24,8 +31,19 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 	if err != nil {
 		return err
 	}
+	var required uint64 // bit i: list[i] is required
+	var optional []*field
 	for i, f := range list {
 		c.blind = c.blind || f.blind
+		if f.isOptional {
+			optional = append(optional, &list[i])
+		}
+		if f.isRequired {
+			if i >= 64 {
+				return fmt.Errorf("%s.%s: only the first 64 fields can be required", t, f.name)
+			}
+			required |= 1 << i
+		}
 		for _, other := range list[:i] {
 			if other.name == f.name {
 				return fmt.Errorf("two fields of %s have the name %s", t, f.name)
@@ -33,14 +51,22 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 		}
 	}
 	c.add = func(b []byte, p unsafe.Pointer, depth int) []byte {
-		b = protocol.AppendMap(b, len(list))
+		keys := len(list)
+		for _, f := range optional {
+			if f.isOmitted(p) {
+				keys--
+			}
+		}
+		b = protocol.AppendMap(b, keys)
 		for i := range list {
-			f := &list[i]
-			b = f.add(append(b, f.key...), unsafe.Add(p, f.offset), depth)
+			if f := &list[i]; !f.isOmitted(p) {
+				b = f.add(append(b, f.key...), unsafe.Add(p, f.offset), depth)
+			}
 		}
 		return b
 	}
-	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error { return readFields(list, cur, p) }
+	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error { return readFields(list, required, cur, p) }
+	c.ifAbsent = missing(list, required)
 	c.check = func(p unsafe.Pointer) error {
 		for i := range list {
 			if err := list[i].checkAt(unsafe.Add(p, list[i].offset)); err != nil {
@@ -79,7 +105,7 @@ func (c *Codec) trim(list []field) {
 func (m *compiler) list(t reflect.Type, offset uintptr) (list []field, err error) {
 	for i := range t.NumField() {
 		f := t.Field(i)
-		tag, _, _ := strings.Cut(f.Tag.Get("msgpack"), ",")
+		tag, option, _ := strings.Cut(f.Tag.Get("msgpack"), ",")
 		if tag == "-" || f.Name == "_" {
 			continue
 		}
@@ -102,6 +128,8 @@ func (m *compiler) list(t reflect.Type, offset uintptr) (list []field, err error
 			return nil, fmt.Errorf("%s.%s: %w", t, f.Name, err)
 		}
 		next := field{Codec: e, name: tag, key: protocol.AppendStr(nil, tag), offset: offset + f.Offset}
+		next.isRequired = option == "required" && m.use == Message
+		next.isOptional = option == "omitempty" && f.Type.Kind() == reflect.Pointer
 		if text, ok := f.Tag.Lookup("limit"); ok && m.use == Message {
 			if next.limit, err = parseLimit(text, f.Type); err != nil {
 				return nil, fmt.Errorf("%s.%s: %w", t, f.Name, err)
@@ -113,7 +141,7 @@ func (m *compiler) list(t reflect.Type, offset uintptr) (list []field, err error
 }
 
 // readFields reads a map. Most clients send the keys in the order of the fields, so the search for a field begins behind the last one.
-func readFields(list []field, cur *protocol.Cursor, p unsafe.Pointer) error {
+func readFields(list []field, required uint64, cur *protocol.Cursor, p unsafe.Pointer) error {
 	n, ok := cur.Map()
 	if !ok {
 		return want("a map")
@@ -141,6 +169,17 @@ func readFields(list []field, cur *protocol.Cursor, p unsafe.Pointer) error {
 			if err := f.read(cur, unsafe.Add(p, f.offset)); err != nil {
 				return at(f.name, err)
 			}
+			required &^= 1 << (next - 1)
+		}
+	}
+	return missing(list, required)
+}
+
+// missing returns the error for the first of the fields in a set, or nil if the set is empty.
+func missing(list []field, set uint64) error {
+	for i := 0; set != 0; i, set = i+1, set>>1 {
+		if set&1 != 0 {
+			return at(list[i].name, want("a value"))
 		}
 	}
 	return nil

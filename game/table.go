@@ -6,6 +6,7 @@ import (
 	"math"
 	"strings"
 
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/part/codec"
 )
 
@@ -16,30 +17,30 @@ func checkTableName(name string) string {
 	return name
 }
 
-// Table is a map that belongs to a room. Use it instead of a map in the state when there may be more than some hundred entries. The server
-// encodes the whole state after each handler, but only the changed entries of a table. A Table is valid only while the handler runs.
+// Table is a room's map whose entries are saved one by one. Use it beyond some hundred entries. It is valid only during the handler.
+// A room's tables and boards may have 32 MiB.
 type Table[V any] struct {
-	entries Entries
+	entries part.Entries
 	name    string
 	codec   *codec.Codec
 }
 
-// TableOf returns the room's table with this name. It is empty at first. Always use the same V with the same name.
+// TableOf returns a table. Always use the same V with a name.
 func TableOf[V any](c *RoomContext, name string) Table[V] {
-	return tableOf[V](c.c, checkTableName(name))
+	return tableOf[V](c.raw, checkTableName(name))
 }
 
-func tableOf[V any](c *Context, name string) Table[V] {
-	return Table[V]{c.Entries, name, codecOf[V](name, codec.State, true)}
+func tableOf[V any](c *part.Context, name string) Table[V] {
+	return Table[V]{c.Entries, name, codecOf[V](name, codec.State)}
 }
 
-// Get returns a copy of a key's value, or the zero value and false. After changing the copy, Put it.
+// Get returns a copy of a value. Put it after a change.
 func (t Table[V]) Get(key string) (V, bool) {
 	e, ok := t.entries.Get(t.name, key)
 	return t.decode(e), ok
 }
 
-func (t Table[V]) decode(e Entry) (v V) {
+func (t Table[V]) decode(e part.Entry) (v V) {
 	codec.Init(t.codec, &v)
 	if len(e.Value) == 0 {
 		return v
@@ -54,7 +55,7 @@ func (t Table[V]) decode(e Entry) (v V) {
 func (t Table[V]) Put(key string, v V) { t.put(key, 0, v) }
 
 func (t Table[V]) put(key string, score int64, v V) {
-	t.entries.Put(t.name, Entry{Key: key, Score: score, Value: codec.Append(t.codec, nil, &v)})
+	t.entries.Put(t.name, part.Entry{Key: key, Score: score, Value: codec.Append(t.codec, nil, &v)})
 }
 
 // Delete removes a key, if the table has it.
@@ -63,17 +64,16 @@ func (t Table[V]) Delete(key string) { t.entries.Delete(t.name, key) }
 // Len is the number of keys.
 func (t Table[V]) Len() int { return t.entries.Len(t.name) }
 
-// All returns the entries in the order of their keys. The loop may put and delete.
+// All returns the entries by key. The loop may put and delete.
 func (t Table[V]) All() iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
-		t.entries.Each(t.name, func(e Entry) bool { return yield(e.Key, t.decode(e)) })
+		t.entries.Each(t.name, func(e part.Entry) bool { return yield(e.Key, t.decode(e)) })
 	}
 }
 
-// Board is a leaderboard that belongs to a room. The highest score comes first; equal scores are in the order of their names. Each method
-// takes microseconds, also with 100,000 names. A Board is valid only while the handler runs.
+// Board is a table of scores: the highest first, equal ones by name.
 type Board struct {
-	entries Entries
+	entries part.Entries
 	name    string
 }
 
@@ -84,10 +84,10 @@ type Place struct {
 	Score int64
 }
 
-// Board returns the room's leaderboard with this name. It is empty at first. Boards and tables need different names.
-func (r *RoomContext) Board(name string) Board { return Board{r.c.Entries, checkTableName(name)} }
+// Board returns a leaderboard. No table may have its name.
+func (c *RoomContext) Board(name string) Board { return Board{c.raw.Entries, checkTableName(name)} }
 
-// Add adds points, which may be negative, and returns the new score. The score stops at the limits of int64.
+// Add adds points, up to the limits of int64, and returns the score.
 func (b Board) Add(name string, points int64) int64 {
 	e, _ := b.entries.Get(b.name, name)
 	score := e.Score + points
@@ -101,7 +101,9 @@ func (b Board) Add(name string, points int64) int64 {
 }
 
 // Set replaces a score.
-func (b Board) Set(name string, score int64) { b.entries.Put(b.name, Entry{Key: name, Score: score}) }
+func (b Board) Set(name string, score int64) {
+	b.entries.Put(b.name, part.Entry{Key: name, Score: score})
+}
 
 // Delete removes a name, if the board has it.
 func (b Board) Delete(name string) { b.entries.Delete(b.name, name) }
@@ -118,7 +120,7 @@ func (b Board) Place(name string) Place {
 // Top returns the first n places, or all if there are fewer.
 func (b Board) Top(n int) []Place {
 	top := make([]Place, 0, max(min(n, b.Len()), 0))
-	b.entries.Each(b.name, func(e Entry) bool {
+	b.entries.Each(b.name, func(e part.Entry) bool {
 		if len(top) < n {
 			top = append(top, Place{len(top) + 1, e.Key, e.Score})
 		}

@@ -1,0 +1,71 @@
+package game
+
+import (
+	"strings"
+
+	"gamed/internal/entity/part"
+	"gamed/internal/entity/part/codec"
+	"gamed/protocol"
+)
+
+// Deliver sends a message that a [Receive] executes exactly once and in order, even if nodes crash. Use it for money. It panics above
+// 64 KiB. While 256 messages wait for one receiver, calls that add more are answered busy.
+func (c *Context) Deliver(to Address, event string, v any) { c.raw.Deliver(to, event, v) }
+
+// Receive handles a message of Deliver, which clients cannot send. An error refuses it; after busy or unavailable it comes again.
+func Receive[S any, C AnyContext, In any, E Name[In]](event E, f func(*S, C, In) error) Handler[S, C] {
+	h := newCallee(string(event), func(s *S, c C, in In) (None, error) { return None{}, f(s, c, in) })
+	return Handler[S, C]{hook{"Receive", h.event}, func(l *handlers[S, C]) { l.received[h.event] = h }}
+}
+
+// Delivered tells the sender the outcome of Deliver, once. After a refusal, take the money back.
+func Delivered[S any, C AnyContext, In any, E Name[In]](event E, f func(s *S, c C, sent In, refused error)) Handler[S, C] {
+	key, decode := hook{"Delivered", string(event)}, ownReader[In](string(event))
+	return Handler[S, C]{key, func(l *handlers[S, C]) {
+		l.outcomes[key] = func(s *S, c C, sent, _ Payload, err error) { f(s, c, decode(sent), err) }
+	}}
+}
+
+// Ask sends a question to an [OnAsk] of another part. [OnAnswer] gets the answer, or unavailable after 5 s.
+func (c *Context) Ask(to Address, event string, v any) {
+	c.need("OnAnswer", event)
+	p := part.PayloadOf(v)
+	c.raw.Call(to, event, p, tagOf(hook{"OnAnswer", event}, p))
+}
+
+// OnAsk answers a question of Ask, which clients cannot send. It must change nothing.
+func OnAsk[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(S, C, In) (Out, error)) Handler[S, C] {
+	h := newReader(string(event), f)
+	return Handler[S, C]{hook{"OnAsk", h.event}, func(l *handlers[S, C]) { l.questions[h.event] = h }}
+}
+
+// OnAnswer gets the answer to Ask. err is nil or a [*Refusal].
+func OnAnswer[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(s *S, c C, asked In, answer Out, err error)) Handler[S, C] {
+	return answerHandler(hook{"OnAnswer", string(event)}, codec.Message, f)
+}
+
+// answerHandler makes the handler for the answer to a question, or for the result of a task.
+func answerHandler[S any, C AnyContext, In, Out any](key hook, use codec.Use, f func(*S, C, In, Out, error)) Handler[S, C] {
+	decode, out := ownReader[In](key.name), codecOf[Out](key.name, use)
+	handle := func(s *S, c C, sent, p Payload, err error) {
+		var answer Out
+		if err == nil {
+			if bad := read(out, p, &answer); bad != nil {
+				err = Refuse(protocol.CodeInvalid, "answer to %s: %v", key.name, bad)
+			}
+		}
+		f(s, c, decode(sent), answer, err)
+	}
+	return Handler[S, C]{key, func(l *handlers[S, C]) { l.outcomes[key] = handle }}
+}
+
+// tagOf makes the tag of a call or task. The runtime saves the tag, so the handler gets what was sent even after a crash.
+func tagOf(handler hook, sent Payload) string {
+	return handler.kind + " " + handler.name + "\x00" + string(sent)
+}
+
+func parseTag(tag string) (handler hook, sent Payload) {
+	head, tail, _ := strings.Cut(tag, "\x00")
+	handler.kind, handler.name, _ = strings.Cut(head, " ")
+	return handler, Payload(tail)
+}

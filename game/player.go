@@ -1,0 +1,127 @@
+package game
+
+import (
+	"strings"
+
+	"gamed/internal/entity/part"
+	"gamed/protocol"
+)
+
+// PlayerOf makes the player part, whose state is S. A client's events that it has no handler for go to the room. It panics like [RoomOf].
+func PlayerOf[S any](list ...Handler[S, *PlayerContext]) func(id string) part.Player {
+	l := newHandlers(list)
+	return func(string) part.Player {
+		p := &typedPlayer[S]{newPart(l)}
+		if l.session != nil {
+			return sessionPlayer[S]{p}
+		}
+		return p
+	}
+}
+
+// typedPlayer is a player part that PlayerOf made.
+type typedPlayer[S any] struct {
+	typedPart[S, *PlayerContext]
+}
+
+func (p *typedPlayer[S]) context(c *part.Context) *PlayerContext {
+	ctx := &contextsOf(c).player
+	ctx.raw, ctx.declared, ctx.player = c, p.declared, c.Me.Player
+	return ctx
+}
+
+// Call implements part.Player.
+func (p *typedPlayer[S]) Call(c *part.Context, m *part.Message) {
+	ctx := p.context(c)
+	switch h := p.events[m.Event]; {
+	case !m.Client:
+		p.callOfPart(ctx, m)
+	case h != nil && h.rule == Members && !ctx.IsMember():
+		refuse(c, errJoinFirst, false)
+	case h != nil:
+		p.call(ctx, m.Payload, h)
+	case p.other != nil:
+		p.ensure(ctx)
+		answer, err := p.other(&p.state, ctx, m.Event, m.Payload)
+		if err != nil {
+			refuse(c, err, true)
+			return
+		}
+		c.ReplyPayload(answer)
+		p.commit(c)
+	case strings.HasPrefix(m.Event, "."): // otherwise a client could ask for the room's Brief
+		c.Fail(protocol.CodeNotFound, "%s has no event %q", c.Me.Topic, m.Event)
+	default:
+		c.Forward()
+	}
+}
+
+// callOfPart handles a message of another part.
+func (p *typedPlayer[S]) callOfPart(ctx *PlayerContext, m *part.Message) {
+	switch h := p.questions[m.Event]; {
+	case m.Once:
+		p.receive(ctx, m)
+	case h != nil:
+		p.call(ctx, m.Payload, h)
+	case p.events[m.Event] != nil:
+		ctx.raw.Fail(protocol.CodeForbidden, "only the player may do this")
+	default:
+		ctx.raw.Fail(protocol.CodeNotFound, "%s has no event %q", ctx.Topic(), m.Event)
+	}
+}
+
+// Joined implements part.Joiner.
+func (p *typedPlayer[S]) Joined(c *part.Context, view Payload) {
+	if p.view == nil {
+		return
+	}
+	if p.call(p.context(c), view, p.view) {
+		fields, answer := view.Fields(), &c.Outcome().Answer
+		answer.Payload = answer.Payload.WithOffset(uint64(fields.Int("offset"))) //nolint:gosec // the room wrote it
+	}
+}
+
+// Notice implements part.Noticed.
+func (p *typedPlayer[S]) Notice(c *part.Context, event string, payload Payload) {
+	if f := p.notices[event]; f != nil {
+		p.run(p.context(c), func(s *S, ctx *PlayerContext) { f(s, ctx, payload) })
+	}
+}
+
+var readBrief = ownReader[notice]("Brief")
+
+// Answered implements part.Answered.
+func (p *typedPlayer[S]) Answered(c *part.Context, tag string, status protocol.Code, answer Payload) {
+	switch {
+	case tag != part.BriefEvent:
+		p.onAnswer(p.context(c), tag, status, answer)
+	case status == protocol.CodeOK:
+		brief := readBrief(answer)
+		p.Notice(c, brief.Event, brief.Value)
+	case status == protocol.CodeNotFound:
+		panic("game: CatchUp needs game.Brief in the room part")
+	}
+}
+
+// Timer implements part.Timed.
+func (p *typedPlayer[S]) Timer(c *part.Context, name string) { p.run(p.context(c), p.timers[name]) }
+
+// Delivered implements part.Deliverer.
+func (p *typedPlayer[S]) Delivered(c *part.Context, d *part.Delivery) { p.onDelivered(p.context(c), d) }
+
+// Down implements part.Downed.
+func (p *typedPlayer[S]) Down(c *part.Context, d part.Down) { p.onDown(p.context(c), d) }
+
+// Left implements part.Leaver.
+func (p *typedPlayer[S]) Left(c *part.Context, _ string) { p.run(p.context(c), p.leave) }
+
+// Expiring implements part.Expirer.
+func (p *typedPlayer[S]) Expiring(c *part.Context) { p.run(p.context(c), p.close) }
+
+// sessionPlayer is a player part with OnSession. It is a type of its own, because the runtime creates such a part at each login.
+type sessionPlayer[S any] struct{ *typedPlayer[S] }
+
+// Session implements part.Greeter.
+func (p sessionPlayer[S]) Session(c *part.Context, isOnline bool) {
+	p.run(p.context(c), func(s *S, ctx *PlayerContext) { p.session(s, ctx, isOnline) })
+}

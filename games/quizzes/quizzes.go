@@ -1,0 +1,51 @@
+// Package quizzes reads shows for the game trivia from files, and has some shows to try it with.
+package quizzes
+
+import (
+	"embed"
+	"fmt"
+	"io/fs"
+	"strings"
+
+	"gamed/games/trivia"
+	"gamed/protocol"
+)
+
+//go:embed *.json
+var files embed.FS
+
+// Parse reads a show from JSON with the keys of the event open.
+func Parse(json []byte) (trivia.Show, error) {
+	b, err := protocol.AppendFromJSON(nil, json)
+	if err != nil {
+		return trivia.Show{}, fmt.Errorf("show: %w", err)
+	}
+	return trivia.ReadShow(b)
+}
+
+// Names returns the names of the built-in shows, sorted.
+func Names() []string {
+	names, _ := fs.Glob(files, "*.json") // fails only for a malformed pattern
+	for i, name := range names {
+		names[i] = strings.TrimSuffix(name, ".json")
+	}
+	return names
+}
+
+// Named returns one of the built-in shows.
+func Named(name string) (trivia.Show, error) {
+	b, err := files.ReadFile(name + ".json")
+	if err != nil {
+		return trivia.Show{}, fmt.Errorf("no set %q: there are %s", name, strings.Join(Names(), ", "))
+	}
+	return Parse(b)
+}
+
+// General returns the built-in questions of general knowledge.
+func General() []trivia.Question {
+	s, err := Named("general")
+	if err != nil {
+		panic(fmt.Sprintf("quizzes: embedded questions: %v", err)) // impossible: a test reads them all
+	}
+	return s.Questions
+}
