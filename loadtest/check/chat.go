@@ -164,7 +164,8 @@ func (j *chatJudge) room(name string, members []*TalkerRecord) {
 			offsets := heard[word{t.Name, s.N}]
 			switch {
 			case s.Acknowledged && len(offsets) == 0:
-				j.Add(SayLost, "%s, %s: %d was acknowledged at offset %d (%s) and heard by nobody", name, t.Name, s.N, s.Offset, s.Done.Format(clock))
+				j.Add(SayLost, "%s, %s: %d was acknowledged at offset %d (%s) and heard by nobody", name,
+					t.Name, s.N, s.Offset, s.Done.Format(clock))
 				continue
 			case len(offsets) == 0:
 				continue

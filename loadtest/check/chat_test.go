@@ -12,11 +12,13 @@ func perfectChat() *ChatRecord {
 	began := time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
 	at := func(s int) time.Time { return began.Add(time.Duration(s) * time.Second) }
 	heard := func() []Heard {
-		return []Heard{{Offset: 0, Start: true, At: at(0)}, {Offset: 1, From: "ann", N: 1, At: at(1)}, {Offset: 2, From: "bob", N: 1, At: at(2)}, {Offset: 3, From: "ann", N: 2, At: at(3)}}
+		return []Heard{{Offset: 0, Start: true, At: at(0)}, {Offset: 1, From: "ann", N: 1, At: at(1)},
+			{Offset: 2, From: "bob", N: 1, At: at(2)}, {Offset: 3, From: "ann", N: 2, At: at(3)}}
 	}
 	return &ChatRecord{Talkers: []*TalkerRecord{
 		{Name: "ann", Room: "chat:x", Joined: true, Sessions: 1, Heard: heard(), Said: []Saying{
-			{N: 1, Acknowledged: true, Offset: 1, Sent: at(1), Done: at(1)}, {N: 2, Acknowledged: true, Offset: 3, Sent: at(3), Done: at(3)}}},
+			{N: 1, Acknowledged: true, Offset: 1, Sent: at(1), Done: at(1)},
+			{N: 2, Acknowledged: true, Offset: 3, Sent: at(3), Done: at(3)}}},
 		{Name: "bob", Room: "chat:x", Joined: true, Sessions: 1, Heard: heard(), Said: []Saying{
 			{N: 1, Acknowledged: true, Offset: 2, Sent: at(2), Done: at(2)}}},
 	}}
@@ -37,12 +39,14 @@ func TestJudgeChat(t *testing.T) {
 		{"two sessions", func(r *ChatRecord) { r.Talkers[0].Sessions = 2 }, []Kind{SessionLost}},
 		{"ended", func(r *ChatRecord) { r.Talkers[0].Ended = []string{"kicked"} }, []Kind{SessionLost}},
 		{"twice the same push", func(r *ChatRecord) { r.Talkers[0].Duplicates = 1 }, []Kind{StreamDoubled}},
-		{"a gap", func(r *ChatRecord) { r.Talkers[0].Heard = append(r.Talkers[0].Heard[:2], r.Talkers[0].Heard[3]) }, []Kind{StreamGap, StreamGap}},
+		{"a gap", func(r *ChatRecord) { r.Talkers[0].Heard = append(r.Talkers[0].Heard[:2], r.Talkers[0].Heard[3]) },
+			[]Kind{StreamGap, StreamGap}},
 		{"a gap that was told", func(r *ChatRecord) {
 			r.Talkers[0].Heard[2] = Heard{Missed: true}
 			r.Talkers[1].Said = nil
 		}, nil},
-		{"a gap that the client noticed", func(r *ChatRecord) { r.Talkers[0].Gaps = []client.Gap{{Topic: "chat:x", From: 4, To: 5}} }, []Kind{StreamGap}},
+		{"a gap that the client noticed", func(r *ChatRecord) { r.Talkers[0].Gaps = []client.Gap{{Topic: "chat:x", From: 4, To: 5}} },
+			[]Kind{StreamGap}},
 		{"back in the stream", func(r *ChatRecord) {
 			h := r.Talkers[0].Heard
 			r.Talkers[0].Heard = append(h, h[3])

@@ -10,9 +10,11 @@ func TestJudgeRoam(t *testing.T) {
 		r := &RoamRecord{Bank: &BankRecord{Calm: true}, Chat: perfectChat()}
 		for _, one := range r.Chat.Talkers {
 			at := one.Said[0].Sent
-			one.Connections = []Connection{{At: at.Add(-time.Second), Node: "a"}, {At: at.Add(500 * time.Millisecond), Node: "b", Resumed: true, Took: time.Millisecond,
-				Missed: map[string]bool{"": false, one.Room: false}}}
-			r.Bank.Savers = append(r.Bank.Savers, &SaverRecord{Name: one.Name, Deposits: []Deposit{{ID: "d1", Amount: 5, Balance: 5}}, Balance: 5, Sessions: 1})
+			one.Connections = []Connection{{At: at.Add(-time.Second), Node: "a"},
+				{At: at.Add(500 * time.Millisecond), Node: "b", Resumed: true, Took: time.Millisecond,
+					Missed: map[string]bool{"": false, one.Room: false}}}
+			r.Bank.Savers = append(r.Bank.Savers,
+				&SaverRecord{Name: one.Name, Deposits: []Deposit{{ID: "d1", Amount: 5, Balance: 5}}, Balance: 5, Sessions: 1})
 		}
 		return r
 	}
@@ -33,7 +35,8 @@ func TestJudgeRoam(t *testing.T) {
 		{"a word said again", func(r *RoamRecord) { r.Chat.Talkers[0].Said[1].Repeated = true }, []Kind{CallUnanswered}},
 		{"no history", func(r *RoamRecord) { r.Chat.Talkers[0].Connections[1].Missed["chat:x"] = true }, []Kind{StreamGap}},
 		{"slow in trouble", func(r *RoamRecord) { r.Troubled, r.Chat.Talkers[1].Connections[1].Took = true, resumeP99+1 }, nil},
-		{"too slow in trouble", func(r *RoamRecord) { r.Troubled, r.Chat.Talkers[1].Connections[1].Took = true, resumeWorst+1 }, []Kind{SlowResume}},
+		{"too slow in trouble", func(r *RoamRecord) { r.Troubled, r.Chat.Talkers[1].Connections[1].Took = true, resumeWorst+1 },
+			[]Kind{SlowResume}},
 		{"slow", func(r *RoamRecord) { r.Chat.Talkers[1].Connections[1].Took = resumeP99 + 1 }, []Kind{SlowResume}},
 	} {
 		r := perfect()

@@ -95,7 +95,8 @@ func (j *showJudge) book(p *player) {
 			p.inDoubt[a.Q][a.Choice]++
 		case a.Code != string(protocol.CodeOK):
 		case a.GotQ != a.Q || a.Got < 0 || a.Got >= int64(len(j.Show.Questions[a.Q-1].Choices)):
-			j.Add(WrongAccept, "%s, question %d, choice %d: accepted as question %d, choice %d %s", p.Name, a.Q, a.Choice, a.GotQ, a.Got, a.Err)
+			j.Add(WrongAccept, "%s, question %d, choice %d: accepted as question %d, choice %d %s", p.Name,
+				a.Q, a.Choice, a.GotQ, a.Got, a.Err)
 		case p.accepted[a.Q] == none:
 			p.accepted[a.Q] = a.Got
 			if !tried(p.Answers, a.Q, a.Got) {
@@ -182,7 +183,8 @@ func (j *showJudge) verdict(p *player, q int, correct, doubt bool) {
 	case len(got) > 1:
 		j.Add(VerdictDoubled, "%s, question %d: %d verdicts", p.Name, q, len(got))
 	case got[0] != correct && !doubt:
-		j.Add(VerdictWrong, "%s, question %d: accepted %d, right is %d, told correct=%v", p.Name, q, p.accepted[q], j.Show.Questions[q-1].Answer, got[0])
+		j.Add(VerdictWrong, "%s, question %d: accepted %d, right is %d, told correct=%v", p.Name, q,
+			p.accepted[q], j.Show.Questions[q-1].Answer, got[0])
 	}
 }
 

@@ -56,7 +56,8 @@ func (r *ShowRecord) WriteHistory(w io.Writer) error {
 		for _, l := range lines {
 			fmt.Fprintf(b, "%s %s %s\n", bot.Name, l.at.Format("15:04:05.000000"), l.text)
 		}
-		fmt.Fprintf(b, "%s at the end: sessions %d, duplicates %d, balance %d, %s%s\n", bot.Name, bot.Sessions, bot.Duplicates, bot.Balance, bot.Problem, bot.Ended)
+		fmt.Fprintf(b, "%s at the end: sessions %d, duplicates %d, balance %d, %s%s\n", bot.Name,
+			bot.Sessions, bot.Duplicates, bot.Balance, bot.Problem, bot.Ended)
 	}
 	if err := b.Flush(); err != nil {
 		return fmt.Errorf("write history: %w", err)

@@ -104,7 +104,8 @@ func (j *showJudge) streams() {
 		j.stream = append(j.stream, room[o].told)
 	}
 	for _, p := range j.players {
-		if n := len(offsets); n > 0 && !slices.ContainsFunc(p.Pushes, func(v Received) bool { return v.Topic == j.Topic && v.Offset == offsets[n-1] }) {
+		if n := len(offsets); n > 0 && !slices.ContainsFunc(p.Pushes,
+			func(v Received) bool { return v.Topic == j.Topic && v.Offset == offsets[n-1] }) {
 			j.Add(StreamGap, "%s did not get the last push, %d", p.Name, offsets[n-1])
 		}
 	}

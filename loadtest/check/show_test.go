@@ -26,7 +26,8 @@ var forged = [...][2]int64{{1, 0}, {1, 0}, {1, 1}, {0, none}, {none, none}}
 // the first.
 func perfectShow() *ShowRecord {
 	s := trivia.Show{Prize: 101, Questions: []trivia.Question{
-		{Text: "first?", Choices: []string{"a", "b"}, Answer: 1, Seconds: 2}, {Text: "second?", Choices: []string{"c", "d", "e"}, Answer: 0, Seconds: 2}}}
+		{Text: "first?", Choices: []string{"a", "b"}, Answer: 1, Seconds: 2},
+		{Text: "second?", Choices: []string{"c", "d", "e"}, Answer: 0, Seconds: 2}}}
 	f := &forge{r: &ShowRecord{Topic: "trivia:t", Show: s, Ended: true}, now: time.Unix(1000, 0), room: 7, own: map[*BotRecord]uint64{}}
 	for _, name := range []string{"ann", "bob", "cid", "dan", "eve"} {
 		f.r.Bots = append(f.r.Bots, &BotRecord{Name: name, Joined: f.room, Sessions: 1, HasBalance: true})
@@ -34,10 +35,12 @@ func perfectShow() *ShowRecord {
 	in := []bool{true, true, true, true, true}
 	for q := 1; q <= 2; q++ {
 		question, counts, alive := s.Questions[q-1], make([]int64, len(s.Questions[q-1].Choices)), int64(0)
-		f.tell("question", part.NewMap().Int("q", int64(q)).Int("of", 2).Text("text", question.Text).Texts("choices", question.Choices).Int("closes_in_ms", 2000))
+		f.tell("question", part.NewMap().Int("q", int64(q)).Int("of", 2).Text("text", question.Text).Texts("choices",
+			question.Choices).Int("closes_in_ms", 2000))
 		for i, b := range f.r.Bots {
 			if c := forged[i][q-1]; c != none {
-				b.Answers = append(b.Answers, Answer{Q: q, Choice: c, Sent: f.now, Done: f.now.Add(time.Second), Code: "ok", Got: c, GotQ: q})
+				b.Answers = append(b.Answers,
+					Answer{Q: q, Choice: c, Sent: f.now, Done: f.now.Add(time.Second), Code: "ok", Got: c, GotQ: q})
 				counts[c]++
 			}
 		}
@@ -119,21 +122,28 @@ func TestJudgeShow(t *testing.T) {
 		{"a session was lost", func(ann, _, _ *BotRecord, _ *ShowRecord) { ann.Sessions = 2 }, []Kind{SessionLost}},
 		{"a player was ended", func(ann, _, _ *BotRecord, _ *ShowRecord) { ann.Ended = "kicked" }, []Kind{SessionLost}},
 		{"pushes came twice", func(ann, _, _ *BotRecord, _ *ShowRecord) { ann.Duplicates = 2 }, []Kind{StreamDoubled}},
-		{"counts one less", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "result", 0, counts(1, 1, 3, 0, 3)) }, []Kind{CountLost}},
-		{"counts one more", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "result", 0, counts(1, 1, 3, 1, 4)) }, []Kind{CountExtra}},
-		{"alive is wrong", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "result", 0, counts(1, 1, 4, 1, 3)) }, []Kind{AliveWrong}},
-		{"the right answer is wrong", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "result", 0, counts(1, 0, 3, 1, 3)) }, []Kind{EventWrong}},
+		{"counts one less", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "result", 0, counts(1, 1, 3, 0, 3)) },
+			[]Kind{CountLost}},
+		{"counts one more", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "result", 0, counts(1, 1, 3, 1, 4)) },
+			[]Kind{CountExtra}},
+		{"alive is wrong", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "result", 0, counts(1, 1, 4, 1, 3)) },
+			[]Kind{AliveWrong}},
+		{"the right answer is wrong", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "result", 0, counts(1, 0, 3, 1, 3)) },
+			[]Kind{EventWrong}},
 		{"no verdict", func(_, cid, _ *BotRecord, _ *ShowRecord) { cut(cid, index(cid, "verdict", 1)) }, []Kind{VerdictLost}},
-		{"first verdict lost", func(ann, _, _ *BotRecord, _ *ShowRecord) { cut(ann, index(ann, "verdict", 0)) }, []Kind{VerdictLost, StreamGap}},
+		{"first verdict lost", func(ann, _, _ *BotRecord, _ *ShowRecord) { cut(ann, index(ann, "verdict", 0)) },
+			[]Kind{VerdictLost, StreamGap}},
 		{"two verdicts", func(_, cid, _ *BotRecord, r *ShowRecord) {
 			f := forge{r: r, own: map[*BotRecord]uint64{cid: 2}}
 			f.verdict(cid, 2, false)
 		}, []Kind{VerdictDoubled}},
 		{"wrong verdict", func(_, cid, _ *BotRecord, _ *ShowRecord) {
-			cid.Pushes[index(cid, "verdict", 1)].Payload = part.NewMap().Text("topic", "trivia:t").Int("q", 2).Bool("correct", true).Bool("alive", true).Payload()
+			cid.Pushes[index(cid, "verdict", 1)].Payload = part.NewMap().Text("topic", "trivia:t").Int("q",
+				2).Bool("correct", true).Bool("alive", true).Payload()
 		}, []Kind{VerdictWrong}},
 		{"a verdict at odds with itself", func(_, cid, _ *BotRecord, _ *ShowRecord) {
-			cid.Pushes[index(cid, "verdict", 1)].Payload = part.NewMap().Text("topic", "trivia:t").Int("q", 2).Bool("correct", false).Bool("alive", true).Payload()
+			cid.Pushes[index(cid, "verdict", 1)].Payload = part.NewMap().Text("topic", "trivia:t").Int("q",
+				2).Bool("correct", false).Bool("alive", true).Payload()
 		}, []Kind{VerdictWrong, VerdictLost}},
 		{"a verdict for one who is out", func(_, _, eve *BotRecord, r *ShowRecord) {
 			f := forge{r: r, own: map[*BotRecord]uint64{eve: 1}}
@@ -148,11 +158,15 @@ func TestJudgeShow(t *testing.T) {
 			eve.Pushes[index(eve, "result", 0)].Payload = counts(1, 1, 3, 0, 4).Payload()
 		}, []Kind{StreamDiffers}},
 		{"a question without its text", func(_, _, _ *BotRecord, r *ShowRecord) {
-			everywhere(r, "question", 0, part.NewMap().Int("q", 1).Int("of", 2).Text("text", "other?").Texts("choices", []string{"a", "b"}).Int("closes_in_ms", 2000))
+			everywhere(r, "question", 0, part.NewMap().Int("q", 1).Int("of", 2).Text("text",
+				"other?").Texts("choices", []string{"a", "b"}).Int("closes_in_ms", 2000))
 		}, []Kind{EventWrong}},
-		{"wrong number of winners", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "winners", 0, winners(3, 33, "ann", "bob")) }, []Kind{WinnersWrong}},
-		{"a loser is named", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "winners", 0, winners(2, 50, "ann", "cid")) }, []Kind{WinnersWrong}},
-		{"too few are named", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "winners", 0, winners(2, 50, "ann")) }, []Kind{WinnersWrong}},
+		{"wrong number of winners", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "winners", 0, winners(3, 33, "ann", "bob")) },
+			[]Kind{WinnersWrong}},
+		{"a loser is named", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "winners", 0, winners(2, 50, "ann", "cid")) },
+			[]Kind{WinnersWrong}},
+		{"too few are named", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "winners", 0, winners(2, 50, "ann")) },
+			[]Kind{WinnersWrong}},
 		{"not paid", func(ann, _, _ *BotRecord, _ *ShowRecord) { ann.Balance = 0 }, []Kind{MoneyLost}},
 		{"paid twice", func(ann, _, _ *BotRecord, _ *ShowRecord) { ann.Balance = 100 }, []Kind{MoneyExtra}},
 		{"a loser is paid", func(_, cid, _ *BotRecord, _ *ShowRecord) { cid.Balance = 50 }, []Kind{MoneyExtra}},
@@ -264,7 +278,8 @@ func TestHistoryTellsAPlayersStoryInOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	at := 0
-	for _, want := range []string{"ann ", `question {"q":1`, "node b is killed", "answer 0 ended: ok", `result {"q":1`, `verdict {"topic":"trivia:t","q":1`, "winners", "balance 50", "bob "} {
+	for _, want := range []string{"ann ", `question {"q":1`, "node b is killed", "answer 0 ended: ok",
+		`result {"q":1`, `verdict {"topic":"trivia:t","q":1`, "winners", "balance 50", "bob "} {
 		i := strings.Index(b.String()[at:], want)
 		if i < 0 {
 			t.Fatalf("%q does not follow in\n%s", want, b.String())

@@ -28,7 +28,8 @@ type Compose struct {
 
 // FindCompose finds the running nodes of a project: its containers that publish port 7300. Without any, the error is [ErrConnect].
 func FindCompose(ctx context.Context, project string) (*Compose, error) {
-	list, err := output(ctx, "docker", "ps", "--filter", "label=com.docker.compose.project="+project, "--format", `{{.Label "com.docker.compose.service"}} {{.ID}} {{.Ports}}`)
+	list, err := output(ctx, "docker", "ps", "--filter", "label=com.docker.compose.project="+project,
+		"--format", `{{.Label "com.docker.compose.service"}} {{.ID}} {{.Ports}}`)
 	if err != nil {
 		return nil, fmt.Errorf("%w to Docker: %w", ErrConnect, err)
 	}
@@ -81,7 +82,8 @@ func (c *Compose) split(ctx context.Context, groups [][]string) error {
 	c.isSplit = c.isSplit || len(groups) > 0
 	pids, ips := map[string]string{}, map[string]string{}
 	for name, id := range c.ids {
-		text, err := output(ctx, "docker", "inspect", "--format", "{{.State.Pid}} {{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}", id)
+		text, err := output(ctx, "docker", "inspect", "--format",
+			"{{.State.Pid}} {{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}", id)
 		if err != nil {
 			return err
 		}

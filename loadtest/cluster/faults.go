@@ -161,8 +161,8 @@ func (f *Faults) Check(nodes []string) error {
 	return nil
 }
 
-// Run does everything at its time. Then it waits until the running nodes are one whole cluster again. killed is called for each killed node;
-// it may be nil.
+// Run does everything at its time. Then it waits until the running nodes are one whole cluster again. killed is called for each killed
+// node; it may be nil.
 func (f *Faults) Run(ctx context.Context, killed func(node string, at time.Time)) error {
 	if killed == nil {
 		killed = func(string, time.Time) {}

@@ -24,7 +24,8 @@ func TestParseFaults(t *testing.T) {
 	if err := f.Check([]string{"n1", "n2"}); err == nil || !strings.Contains(err.Error(), "n3") {
 		t.Errorf("n3 does not exist: %v", err)
 	}
-	for _, wrong := range []string{"kill b", "5:kill b", "5s:kill", "5s:kill b c", "5s:heal b", "5s:stop b", "5s:stop b fast", "-1s:kill b", "5s:", "5s:tickle b", "5s:split"} {
+	for _, wrong := range []string{"kill b", "5:kill b", "5s:kill", "5s:kill b c", "5s:heal b", "5s:stop b",
+		"5s:stop b fast", "-1s:kill b", "5s:", "5s:tickle b", "5s:split"} {
 		if _, err := ParseFaults(wrong); err == nil {
 			t.Errorf("%q was accepted", wrong)
 		}

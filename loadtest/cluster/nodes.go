@@ -174,7 +174,8 @@ func (n *Nodes) addresses(host string, with Extra) []string {
 	own, join := OnLoopback, []string{}
 	if lab := n.opt.Lab; lab != nil {
 		ip := lab.Addr(host)
-		own = []string{"--insecure", "--listen", ip + ":7300", "--mesh", ip + ":7301", "--gossip", ip + ":7302", "--admin", "127.0.0.1:7303"}
+		own = []string{"--insecure", "--listen", ip + ":7300", "--mesh", ip + ":7301", "--gossip",
+			ip + ":7302", "--admin", "127.0.0.1:7303"}
 		for _, other := range lab.Hosts() {
 			if other != host {
 				join = append(join, lab.Addr(other)+":7302")

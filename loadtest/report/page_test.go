@@ -63,7 +63,8 @@ func TestPageDraws(t *testing.T) {
 		t.Fatal(err)
 	}
 	out, err := exec.CommandContext(t.Context(), "chromium", "--headless", "--no-sandbox", "--disable-gpu",
-		"--disable-background-networking", "--disable-component-update", "--disable-extensions", "--no-first-run", "--virtual-time-budget=2000", "--dump-dom", "file://"+file).Output()
+		"--disable-background-networking", "--disable-component-update", "--disable-extensions", "--no-first-run",
+		"--virtual-time-budget=2000", "--dump-dom", "file://"+file).Output()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +73,8 @@ func TestPageDraws(t *testing.T) {
 	if n := strings.Count(dom, "<canvas"); n != 5 {
 		t.Errorf("%d charts, want 5", n)
 	}
-	for _, want := range []string{"BROKEN", "<dd>20,030</dd>", "<td>kill b</td><td>0:10</td><td>40</td>", "&lt;b&gt;ann", "<td>busy</td><td>30</td>"} {
+	for _, want := range []string{"BROKEN", "<dd>20,030</dd>", "<td>kill b</td><td>0:10</td><td>40</td>",
+		"&lt;b&gt;ann", "<td>busy</td><td>30</td>"} {
 		if !strings.Contains(dom, want) {
 			t.Errorf("%q is missing in %s", want, dom)
 		}

@@ -56,9 +56,10 @@ type Report struct {
 	Savers []*check.SaverRecord `json:"-"` // what each player of the bank did, for further checks
 	Show   *check.ShowRecord    `json:"-"` // what each player of a show saw
 
-	Killed    []check.Killed   `json:"killed,omitempty"`
-	Reconnect *measure.Latency `json:"reconnect,omitempty"` // players who were connected to the killed node: time until the session was resumed
-	Recovery  *measure.Latency `json:"recovery,omitempty"`  // time until a call succeeded that was begun after the kill
+	Killed []check.Killed `json:"killed,omitempty"`
+	// players who were connected to the killed node: time until the session was resumed
+	Reconnect *measure.Latency `json:"reconnect,omitempty"`
+	Recovery  *measure.Latency `json:"recovery,omitempty"` // time until a call succeeded that was begun after the kill
 
 	Lost       int64             `json:"lost"`
 	Doubled    int64             `json:"doubled"`
@@ -96,7 +97,8 @@ type Roamed struct {
 	InAnswer  int64 `json:"cut_in_answer"`   // … reset in the middle of an answer
 	Elsewhere int64 `json:"on_another_node"` // resumes on another node than before
 	Resent    int64 `json:"calls_resent"`    // calls that the client sent again after a resume, with the same ref
-	Replayed  int64 `json:"words_replayed"`  // words that the server acknowledged before the listener's connection began, so they were replayed
+	// words that the server acknowledged before the listener's connection began, so they were replayed
+	Replayed int64 `json:"words_replayed"`
 }
 
 // Outage says how players felt a fault.
@@ -137,7 +139,8 @@ func IsError(code string) bool {
 // NewRow computes the figures of a second.
 func NewRow(s *measure.Second) Row {
 	took := s.Took.Histogram().Latency()
-	r := Row{At: s.At, Players: s.Players, Calls: s.Calls(), P50: took.P50, P99: took.P99, Max: took.Max, Nodes: s.Nodes, Faults: s.Faults, Heat: s.Took.Heat()}
+	r := Row{At: s.At, Players: s.Players, Calls: s.Calls(), P50: took.P50, P99: took.P99, Max: took.Max,
+		Nodes: s.Nodes, Faults: s.Faults, Heat: s.Took.Heat()}
 	for code, n := range s.Codes {
 		if IsError(code) {
 			r.Errors += n
@@ -183,7 +186,8 @@ func (r *Report) Judged(list ...check.Violation) {
 	all.Take(slices.Concat(r.Violations, list)...)
 	r.Violations = all.List()
 	r.OK = len(r.Violations) == 0
-	r.Lost, r.Doubled, r.Wrong = check.Sum(r.Violations, check.Lost), check.Sum(r.Violations, check.Doubled), check.Sum(r.Violations, check.Wrong)
+	r.Lost, r.Doubled, r.Wrong = check.Sum(r.Violations, check.Lost), check.Sum(r.Violations, check.Doubled),
+		check.Sum(r.Violations, check.Wrong)
 }
 
 // JudgeShow judges the record of a show and computes the summary.
@@ -213,7 +217,8 @@ func (r *Report) Add(o *Report) {
 	r.Players += o.Players
 	r.LoginsPerSecond += o.LoginsPerSecond
 	if a, b := cmp.Or(r.Deposits, &Deposits{}), o.Deposits; b != nil {
-		r.Deposits = &Deposits{a.Acknowledged + b.Acknowledged, a.Repeated + b.Repeated, a.Broken + b.Broken, a.Left + b.Left, a.Connects + b.Connects, a.Sessions + b.Sessions}
+		r.Deposits = &Deposits{a.Acknowledged + b.Acknowledged, a.Repeated + b.Repeated, a.Broken + b.Broken,
+			a.Left + b.Left, a.Connects + b.Connects, a.Sessions + b.Sessions}
 	}
 	if r.Ticks == nil || o.Ticks != nil && o.Ticks.P99 > r.Ticks.P99 {
 		r.Ticks = o.Ticks
@@ -222,7 +227,8 @@ func (r *Report) Add(o *Report) {
 		r.Words = &Words{a.Slow + b.Slow, a.Said + b.Said, a.Heard + b.Heard}
 	}
 	if a, b := cmp.Or(r.Roamed, &Roamed{}), o.Roamed; b != nil {
-		r.Roamed = &Roamed{a.Closed + b.Closed, a.Reset + b.Reset, a.InCall + b.InCall, a.InAnswer + b.InAnswer, a.Elsewhere + b.Elsewhere, a.Resent + b.Resent, a.Replayed + b.Replayed}
+		r.Roamed = &Roamed{a.Closed + b.Closed, a.Reset + b.Reset, a.InCall + b.InCall, a.InAnswer + b.InAnswer,
+			a.Elsewhere + b.Elsewhere, a.Resent + b.Resent, a.Replayed + b.Replayed}
 	}
 }
 

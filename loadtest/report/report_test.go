@@ -36,7 +36,8 @@ func TestReport(t *testing.T) {
 			Count int
 		}
 	}
-	if err := json.Unmarshal([]byte(js.String()), &back); err != nil || back.OK || len(back.Violations) != 2 || back.Violations[0].Kind != "count_lost" {
+	if err := json.Unmarshal([]byte(js.String()), &back); err != nil || back.OK || len(back.Violations) != 2 ||
+		back.Violations[0].Kind != "count_lost" {
 		t.Errorf("%v: %+v of %s", err, back, js.String())
 	}
 }

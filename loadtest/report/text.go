@@ -42,7 +42,8 @@ func (r *Report) WriteText(w io.Writer) error {
 		line("recovery", "%v", *r.Recovery)
 	}
 	if r.Late.P99 > lateLimit {
-		line("WARNING", "the generator itself was late (p99 %s): its machine is busy, so latencies look worse than they are. Use more machines (--agents)", measure.Text(r.Late.P99))
+		line("WARNING", "the generator itself was late (p99 %s): its machine is busy, so latencies look worse than they are. "+
+			"Use more machines (--agents)", measure.Text(r.Late.P99))
 	}
 	if r.LogErrors > 0 {
 		line("WARNING", "%d lines of level error in the nodes' logs; --log-dir keeps them", r.LogErrors)
@@ -91,13 +92,15 @@ func (r *Report) details(line func(name, format string, args ...any)) {
 		line("logins", "%s%v", perSecond, r.Login)
 	}
 	if r.Questions > 0 {
-		line("show", "%d questions, %s winners, %s each; the last player got each push within %s of the first (p99)", r.Questions, number(r.Winners), number(r.Share), measure.Text(r.Spread.P99))
+		line("show", "%d questions, %s winners, %s each; the last player got each push within %s of the first (p99)",
+			r.Questions, number(r.Winners), number(r.Share), measure.Text(r.Spread.P99))
 	}
 	if r.Ticks != nil {
 		line("ticks", "%s reached players, %v", number(r.Ticks.Count), *r.Ticks)
 	}
 	if d := r.Deposits; d != nil {
-		line("deposits", "%s acknowledged, %s sent again; %s connections broken, %s sessions left", number(d.Acknowledged), number(d.Repeated), number(d.Broken), number(d.Left))
+		line("deposits", "%s acknowledged, %s sent again; %s connections broken, %s sessions left",
+			number(d.Acknowledged), number(d.Repeated), number(d.Broken), number(d.Left))
 	}
 	if w := r.Words; w != nil {
 		line("words", "%s acknowledged, %s heard", number(w.Said), number(w.Heard))

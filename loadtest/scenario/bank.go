@@ -23,7 +23,8 @@ func Bank() Scenario {
 	return Scenario{
 		Name: "bank", Short: "Deposits, also through broken connections: every account must be exact", Players: 200, Stages: "15s:1000",
 		Flags: func(f *pflag.FlagSet) {
-			f.DurationVar(&broken, "break", -1, "mean `TIME` between two breaks of a player's connection; some players then also abandon their sessions (default: none break)")
+			f.DurationVar(&broken, "break", -1, "mean `TIME` between two breaks of a player's connection; some players then also "+
+				"abandon their sessions (default: none break)")
 		},
 		Play: func(ctx context.Context, s Site) (*report.Report, error) {
 			return PlayBank(ctx, s, max(cmp.Or(broken, 2*time.Second), 0))
@@ -34,9 +35,9 @@ func Bank() Scenario {
 // depositPause is the default mean pause between two deposits of a player.
 const depositPause = 40 * time.Millisecond
 
-// PlayBank lets players deposit money. A player sends each deposit with the same id until it is acknowledged. If breaks is above 0, it is the
-// mean time between two breaks of a player's connection, and players also abandon sessions. PlayBank returns an error when the scenario could
-// not be played. Broken promises are in the report.
+// PlayBank lets players deposit money. A player sends each deposit with the same id until it is acknowledged. If breaks is above 0, it is
+// the mean time between two breaks of a player's connection, and players also abandon sessions. PlayBank returns an error when the scenario
+// could not be played. Broken promises are in the report.
 func PlayBank(ctx context.Context, site Site, breaks time.Duration) (*report.Report, error) {
 	c, err := gather(ctx, site, "saver")
 	if err != nil {
@@ -140,7 +141,8 @@ func (s *saver) deposit(ctx context.Context, d *check.Deposit, due time.Time) bo
 		if s.Client == nil && s.login(ctx, s.options()) != nil {
 			continue // no extra pause: Dial has waited
 		}
-		if s.breaks > 0 && s.Random.IntN(leaving) == 0 { // if the answer is lost with the session, only the id can prevent a second execution
+		// if the answer is lost with the session, only the id can prevent a second execution
+		if s.breaks > 0 && s.Random.IntN(leaving) == 0 {
 			s.left++
 			c, after := s.Client, rand64(s.Random, 3*time.Millisecond)
 			s.side.Go(func() { cluster.Sleep(ctx, after); c.Abort() })

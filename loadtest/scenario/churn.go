@@ -22,7 +22,8 @@ func Churn() Scenario {
 		Name: "churn", Short: "Connections that last a second: players deposit and talk from node to node", Players: 50, Stages: "15s:500",
 		Flags: func(f *pflag.FlagSet) {
 			f.DurationVar(&every, "every", time.Second, "how long each connection lasts")
-			f.BoolVar(&inAnswer, "in-answer", false, "end connections in the middle of an answer; else half are closed, half are reset or cut in a frame")
+			f.BoolVar(&inAnswer, "in-answer", false,
+				"end connections in the middle of an answer; else half are closed, half are reset or cut in a frame")
 		},
 		Play: func(ctx context.Context, s Site) (*report.Report, error) {
 			return PlayRoam(ctx, s, cmp.Or(every, time.Second), inAnswer)
@@ -34,9 +35,9 @@ func Churn() Scenario {
 const awayMost = 200 * time.Millisecond
 
 // PlayRoam lets players move from node to node while they deposit and talk in rooms of ten. It breaks each connection after the time every,
-// and the next one goes to another node. With inAnswer it breaks them in the middle of an answer; otherwise half are closed normally, and half
-// are cut. The deposits have no id, so only the calls' refs prevent a second execution. PlayRoam returns an error when the scenario could not
-// be played. Broken promises are in the report.
+// and the next one goes to another node. With inAnswer it breaks them in the middle of an answer; otherwise half are closed normally, and
+// half are cut. The deposits have no id, so only the calls' refs prevent a second execution. PlayRoam returns an error when the scenario
+// could not be played. Broken promises are in the report.
 func PlayRoam(ctx context.Context, site Site, every time.Duration, inAnswer bool) (*report.Report, error) {
 	if every <= 0 || site.Nodes == nil && len(site.Addrs) < 2 {
 		return nil, errors.New("roam: want a time for connections, and at least two nodes")

@@ -15,7 +15,8 @@ import (
 	"gamed/loadtest/report/measure"
 )
 
-// Duel lets players find matches and run around. Each move must count once, nobody may see an enemy, and every match must still tick at the end.
+// Duel lets players find matches and run around. Each move must count once, nobody may see an enemy, and every match must still tick at the
+// end.
 func Duel() Scenario {
 	return Scenario{
 		Name: "duel", Short: "Matches of ten at 20 ticks a second: the time from a tick to the players", Players: 200, Stages: "15s:400",
@@ -62,7 +63,8 @@ func (d *duels) move(ctx context.Context, v *Visitor) error {
 	d.isPlaying.Store(true)
 	f := &d.fighters[v.Number]
 	var got struct{ Moves int64 }
-	if err := callInto(ctx, v, f.topic, "move", part.NewMap().Int("dx", v.Random.Int64N(3)-1).Int("dy", v.Random.Int64N(3)-1), &got); err != nil {
+	if err := callInto(ctx, v, f.topic, "move", part.NewMap().Int("dx", v.Random.Int64N(3)-1).Int("dy", v.Random.Int64N(3)-1),
+		&got); err != nil {
 		if code, ok := client.CodeOf(err); ok && !report.IsError(string(code)) {
 			v.Wrong(check.CallRefused, "move: %v", err)
 		}

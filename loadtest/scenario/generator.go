@@ -40,7 +40,8 @@ func Follow(ctx context.Context, conn net.Conn, play func(context.Context, *Gene
 		}
 	}
 	w.send(status{Clock: time.Now()})
-	g := &Generator{Job: *first.Job, wire: w, passed: make(chan struct{}, 1), faults: make(chan *faultNews, cluster.MaxFaults+1), stop: make(chan struct{})}
+	g := &Generator{Job: *first.Job, wire: w, passed: make(chan struct{}, 1), faults: make(chan *faultNews, cluster.MaxFaults+1),
+		stop: make(chan struct{})}
 	g.ports.Store(&g.Ports)
 	g.meter = measure.NewMeter(func(s measure.Second) { w.send(status{Second: &s}) })
 	ctx, cancel := context.WithCancel(ctx)

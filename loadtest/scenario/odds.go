@@ -13,8 +13,8 @@ import (
 	"gamed/loadtest/report"
 )
 
-// Odds feeds matches through an ingest port while players bet. Each bet must get one verdict, and each player must end with exactly the chips
-// that the odds on the player's screen promised. The first player also carries the feed, so with tokens it needs the role "feed".
+// Odds feeds matches through an ingest port while players bet. Each bet must get one verdict, and each player must end with exactly the
+// chips that the odds on the player's screen promised. The first player also carries the feed, so with tokens it needs the role "feed".
 func Odds() Scenario {
 	return Scenario{
 		Name: "odds", Short: "Live betting on a feed: every verdict and every payment must be exact", Players: 200, Stages: "15s:400",

@@ -76,7 +76,8 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 		args     []string
 	}{
 		{whom: "home"}, {whom: "copy", atResult: true, args: []string{"--dispatch=per-player"}},
-		{whom: "copy", long: true}, {whom: "other", long: true}, {whom: "home", atResult: true, long: true}, {whom: "other", atResult: true, long: true},
+		{whom: "copy", long: true}, {whom: "other", long: true}, {whom: "home", atResult: true, long: true},
+		{whom: "other", atResult: true, long: true},
 	} {
 		name := c.whom
 		if c.atResult {
@@ -97,11 +98,14 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 			}
 			r, err := PlayShow(t.Context(), site, o)
 			testkit.Exact(t, r, err)
-			if len(r.Killed) != 1 || r.Killed[0].Home != (c.whom == "home") || len(site.Nodes.Alive()) != 2 || r.Recovery.Count != int64(site.Players) {
+			if len(r.Killed) != 1 || r.Killed[0].Home != (c.whom == "home") || len(site.Nodes.Alive()) != 2 ||
+				r.Recovery.Count != int64(site.Players) {
 				t.Errorf("killed: %+v, alive: %v, %v recovered", r.Killed, site.Nodes.Alive(), r.Recovery)
 			}
-			if r.Questions != o.Questions || r.Winners == 0 || r.Share != 1_000_000/r.Winners || r.Codes["ok"] < int64(site.Players) || r.Codes["too_late"] == 0 || r.Codes["invalid"] == 0 {
-				t.Errorf("the players did not try everything: %d questions, %d winners with %d each, %v", r.Questions, r.Winners, r.Share, r.Codes)
+			if r.Questions != o.Questions || r.Winners == 0 || r.Share != 1_000_000/r.Winners ||
+				r.Codes["ok"] < int64(site.Players) || r.Codes["too_late"] == 0 || r.Codes["invalid"] == 0 {
+				t.Errorf("the players did not try everything: %d questions, %d winners with %d each, %v",
+					r.Questions, r.Winners, r.Share, r.Codes)
 			}
 		})
 	}
@@ -115,7 +119,8 @@ func TestShowGoesOnWhileNodesStandStill(t *testing.T) {
 	}
 	for _, stop := range [][]string{{"home"}, {"home", "copy"}} {
 		t.Run(strings.Join(stop, " and "), func(t *testing.T) {
-			r, err := PlayShow(t.Context(), Site{Nodes: startNodes(t, 4), Players: 4000}, ShowOptions{Questions: 2, Seconds: 9, trouble: pauseInShow(stop)})
+			r, err := PlayShow(t.Context(), Site{Nodes: startNodes(t, 4), Players: 4000},
+				ShowOptions{Questions: 2, Seconds: 9, trouble: pauseInShow(stop)})
 			testkit.Exact(t, r, err)
 		})
 	}
@@ -169,7 +174,8 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 		})
 		t.Run("chat", func(t *testing.T) {
 			t.Parallel()
-			r, err := PlayChat(t.Context(), Site{Nodes: nodes, Players: 30, Duration: length, Pause: 200 * time.Millisecond, Trouble: trouble}, 5, 0)
+			r, err := PlayChat(t.Context(),
+				Site{Nodes: nodes, Players: 30, Duration: length, Pause: 200 * time.Millisecond, Trouble: trouble}, 5, 0)
 			testkit.Exact(t, r, err)
 			if r.Words.Said < 60 || r.Words.Heard < 3*r.Words.Said {
 				t.Errorf("too little was said: %+v", *r.Words)
@@ -178,10 +184,12 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 		for name, inAnswer := range map[string]bool{"roam, closed, reset, cut in a call": false, "roam, cut in an answer": true} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				r, err := PlayRoam(t.Context(), Site{Nodes: nodes, Players: 30, Duration: length, Trouble: trouble}, 300*time.Millisecond, inAnswer)
+				r, err := PlayRoam(t.Context(), Site{Nodes: nodes, Players: 30, Duration: length, Trouble: trouble},
+					300*time.Millisecond, inAnswer)
 				testkit.Exact(t, r, err)
 				m := r.Roamed
-				if m.Elsewhere < 15 || m.Resent == 0 || m.Replayed == 0 || r.Deposits.Acknowledged < 60 || inAnswer != (m.InAnswer > 0) || inAnswer != (m.Closed == 0) {
+				if m.Elsewhere < 15 || m.Resent == 0 || m.Replayed == 0 || r.Deposits.Acknowledged < 60 ||
+					inAnswer != (m.InAnswer > 0) || inAnswer != (m.Closed == 0) {
 					t.Errorf("too little happened: %+v %+v", *m, *r.Deposits)
 				}
 			})

@@ -78,8 +78,8 @@ func (o ShowOptions) questions() (trivia.Show, error) {
 	return show, nil
 }
 
-// PlayShow plays a quiz show and judges it. The questions decide when players answer, so the site's stages do not matter. PlayShow returns an
-// error when the show could not be played. Broken promises are in the report.
+// PlayShow plays a quiz show and judges it. The questions decide when players answer, so the site's stages do not matter. PlayShow returns
+// an error when the show could not be played. Broken promises are in the report.
 func PlayShow(ctx context.Context, site Site, o ShowOptions) (*report.Report, error) {
 	show, err := o.questions()
 	if err != nil {

@@ -45,7 +45,8 @@ func TestPlansTryEverythingAndRepeatBySeed(t *testing.T) {
 			wrong++
 		}
 	}
-	for name, n := range map[string]int{"right": right, "wrong": wrong, "late": late, "none": none, "pairs": pairs, "bad": bad, "watched": watched} {
+	for name, n := range map[string]int{"right": right, "wrong": wrong, "late": late, "none": none,
+		"pairs": pairs, "bad": bad, "watched": watched} {
 		if n == 0 {
 			t.Errorf("%s never happens", name)
 		}

@@ -20,7 +20,8 @@ func spreadSources(d *net.Dialer, addr string) {
 	d.LocalAddr = &net.TCPAddr{IP: net.IPv4(127, 0, 2, 1+rand.N[byte](64))}
 	d.Control = func(_, _ string, c syscall.RawConn) error {
 		return c.Control(func(fd uintptr) {
-			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1) // without it, bind chooses the port, which is only slower
+			// without it, bind chooses the port, which is only slower
+			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1)
 		})
 	}
 }

@@ -71,7 +71,8 @@ func (w *webSocket) Read(p []byte) (int, error) {
 func (w *webSocket) part() (more bool, err error) {
 	in := bytes.NewReader(w.raw)
 	h, err := ws.ReadHeader(in)
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || err == nil && h.Length > int64(in.Len()) && h.Length <= protocol.MaxFrameOut {
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || err == nil && h.Length > int64(in.Len()) &&
+		h.Length <= protocol.MaxFrameOut {
 		return true, nil
 	}
 	if err != nil || h.Length > protocol.MaxFrameOut {

@@ -78,7 +78,8 @@ func browser(t *testing.T, admin string) context.Context {
 		}
 		t.Skip("NOT TESTED: chromium is not installed (apt install chromium)")
 	}
-	ctx, cancel := chromedp.NewExecAllocator(t.Context(), append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath("chromium"), chromedp.NoSandbox)...)
+	ctx, cancel := chromedp.NewExecAllocator(t.Context(),
+		append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath("chromium"), chromedp.NoSandbox)...)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
@@ -117,7 +118,8 @@ func look(ctx context.Context, t *testing.T, name string) {
 	t.Helper()
 	for _, width := range []int64{390, 1280} {
 		run(ctx, t, chromedp.EmulateViewport(width, 900))
-		await(ctx, t, 5*time.Second, fmt.Sprintf("a page without sideways scrolling at %d px", width), "document.documentElement.scrollWidth <= innerWidth")
+		await(ctx, t, 5*time.Second, fmt.Sprintf("a page without sideways scrolling at %d px", width),
+			"document.documentElement.scrollWidth <= innerWidth")
 		for _, theme := range []string{"light", "dark"} {
 			if *screenshots == "" {
 				continue
@@ -147,7 +149,8 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 	ctx := browser(t, first.Addrs().Admin)
 	level := func(l string) string { return "document.body.dataset.level === '" + l + "'" }
 	state := func(node, state string) string {
-		return fmt.Sprintf("[...document.querySelectorAll('.node')].some(n => n.textContent.startsWith(%q) && n.classList.contains(%q))", node, state)
+		return fmt.Sprintf("[...document.querySelectorAll('.node')].some(n => n.textContent.startsWith(%q) && n.classList.contains(%q))",
+			node, state)
 	}
 	await(ctx, t, 20*time.Second, "five nodes that are well", level("well")+" && document.querySelectorAll('.node.alive').length === 5")
 	for i := range 40 {
@@ -162,11 +165,13 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 	look(ctx, t, "well")
 
 	// New numbers must not take the focus from a person who uses the keyboard.
-	await(ctx, t, 5*time.Second, "a button", "(window.numbers = document.querySelector('.node dl'), document.querySelector('.node button').focus(), true)")
+	await(ctx, t, 5*time.Second, "a button",
+		"(window.numbers = document.querySelector('.node dl'), document.querySelector('.node button').focus(), true)")
 	await(ctx, t, 10*time.Second, "the focus after new numbers", "!numbers.isConnected && document.activeElement.textContent === 'Drain'")
 
 	nodes[4].Kill()
-	if took := await(ctx, t, 10*time.Second, "the killed node", "!"+state("gamed-5", "alive")); took > testkit.Limit(*isStrict, 3*time.Second) {
+	if took := await(ctx, t, 10*time.Second, "the killed node", "!"+state("gamed-5", "alive")); took > testkit.Limit(*isStrict,
+		3*time.Second) {
 		t.Errorf("a killed node was shown after %v, want 3 s", took)
 	}
 	await(ctx, t, 10*time.Second, "a warning", level("warning"))
@@ -182,6 +187,7 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 	look(ctx, t, "split")
 
 	// A frozen node leaves requests open. The page must not go on showing its last verdict.
-	await(ctx, t, 5*time.Second, "requests without answers", "window.fetch = (_, o) => new Promise((_, fail) => o.signal?.addEventListener('abort', fail))")
+	await(ctx, t, 5*time.Second, "requests without answers",
+		"window.fetch = (_, o) => new Promise((_, fail) => o.signal?.addEventListener('abort', fail))")
 	await(ctx, t, 15*time.Second, "the frozen node", "document.title.includes('does not answer')")
 }

@@ -48,7 +48,8 @@ var nuisances = []nuisance{
 	{what: "long calls, nothing read", deaf: true, turn: func(i int) []byte { return echoOf(i, 60_000) }},
 	{what: "pings", turn: func(int) []byte { return bytes.Repeat(protocol.AppendPing(nil, nil), 200) }},
 	{what: "answers to no ping", turn: func(int) []byte { return bytes.Repeat(protocol.AppendPong(nil, nil), 150_000) }},
-	{what: "empty lines", hello: func(name string) []byte { return helloOf(1, name) }, turn: func(int) []byte { return bytes.Repeat([]byte{'\n'}, 1_000_000) }},
+	{what: "empty lines", hello: func(name string) []byte { return helloOf(1, name) },
+		turn: func(int) []byte { return bytes.Repeat([]byte{'\n'}, 1_000_000) }},
 	{what: "many rooms", turn: func(i int) []byte {
 		if i%2 > 0 {
 			return nil

@@ -91,7 +91,9 @@ func TestTheCAIsReplaced(t *testing.T) {
 	give("a.ca", second) // too early: a would shut itself out
 	before := a.metric(`gamed_node_secret_reads_total{result="bad",what="mesh_ca"}`)
 	_ = a.Signal(syscall.SIGHUP) // if the process has ended, the wait below reports it
-	testkit.Await(t, "it is not taken", func() bool { return a.metric(`gamed_node_secret_reads_total{result="bad",what="mesh_ca"}`) > before })
+	testkit.Await(t, "it is not taken", func() bool {
+		return a.metric(`gamed_node_secret_reads_total{result="bad",what="mesh_ca"}`) > before
+	})
 	a.forgiven = true
 
 	links := func() float64 {

@@ -79,7 +79,8 @@ func TestBombs(t *testing.T) {
 				}
 				if logged && place == "payload" { // the frame is sound: only this call fails, or the connection does
 					if b, err := p.frame(); err == nil {
-						if r, ok := protocol.ParseReply(b); ok && r.Ref == 1 && r.Status == protocol.CodeInvalid && time.Since(began) < atMost(quick) {
+						if r, ok := protocol.ParseReply(b); ok && r.Ref == 1 && r.Status == protocol.CodeInvalid &&
+							time.Since(began) < atMost(quick) {
 							_ = p.Close()
 							continue
 						}
@@ -131,12 +132,16 @@ func nasty() map[string]part.Payload {
 	long := protocol.AppendStr(nil, strings.Repeat("\xff", 60_000))
 	m := map[string]part.Payload{
 		"nil": {0xc0}, "a number": {7}, "an array": {0x90}, "deep": deep, "deep maps": deepMap, "4,000 nils": list,
-		"2,000 numbered pairs": pairs, "long text": long, "a map with an array for a key": {0x81, 0x90, 0xc0}, "a map that declares 32 bits": {0xdf, 0, 0, 0, 0},
+		"2,000 numbered pairs": pairs, "long text": long, "a map with an array for a key": {0x81, 0x90, 0xc0},
+		"a map that declares 32 bits": {0xdf, 0, 0, 0, 0},
 	}
 	values := map[string][]byte{
-		"2^64-1": protocol.AppendUint(nil, math.MaxUint64), "-2^63": protocol.AppendInt(nil, math.MinInt64), "2^63-1": protocol.AppendInt(nil, math.MaxInt64),
-		"2^53+1": protocol.AppendInt(nil, 1<<53+1), "NaN": protocol.AppendFloat(nil, math.NaN()), "Inf": protocol.AppendFloat(nil, math.Inf(1)),
-		"1e300": protocol.AppendFloat(nil, 1e300), "text": long, "bytes": protocol.AppendBin(nil, bytes.Repeat([]byte{0}, 50_000)), "deep": deep[2:],
+		"2^64-1": protocol.AppendUint(nil, math.MaxUint64), "-2^63": protocol.AppendInt(nil, math.MinInt64),
+		"2^63-1": protocol.AppendInt(nil, math.MaxInt64),
+		"2^53+1": protocol.AppendInt(nil, 1<<53+1), "NaN": protocol.AppendFloat(nil, math.NaN()),
+		"Inf":   protocol.AppendFloat(nil, math.Inf(1)),
+		"1e300": protocol.AppendFloat(nil, 1e300), "text": long, "bytes": protocol.AppendBin(nil, bytes.Repeat([]byte{0}, 50_000)),
+		"deep": deep[2:],
 		"list": list[:3+3000], "true": {0xc3}, "zero": {0}, "300": protocol.AppendInt(nil, 300),
 	}
 	values["list"] = append(protocol.AppendArray(nil, 3000), bytes.Repeat([]byte{0x80}, 3000)...)

@@ -32,7 +32,8 @@ func TestConnectionFlood(t *testing.T) {
 	for i := range 4 {
 		wg.Go(func() {
 			var silent []net.Conn
-			for k := 0; time.Now().Before(until) || opened.Load() < 2000 && time.Since(until) < patience; k++ { // a busy machine needs longer
+			// a busy machine needs longer
+			for k := 0; time.Now().Before(until) || opened.Load() < 2000 && time.Since(until) < patience; k++ {
 				c, err := net.Dial("tcp", n.Players)
 				if err != nil {
 					continue // the node's backlog may be full, which is no problem

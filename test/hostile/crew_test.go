@@ -167,7 +167,8 @@ func percentile(d []time.Duration, p int) time.Duration {
 // moved is how much the p99 of a window may grow in addition to doubling. It allows for other work on the machine.
 const moved = 10 * time.Millisecond
 
-// tolerance returns by how much a p99 may grow. The quick run shares the machine with other tests, so it only finds players who are stalled.
+// tolerance returns by how much a p99 may grow. The quick run shares the machine with other tests, so it only finds players who are
+// stalled.
 func tolerance(inFull time.Duration) time.Duration {
 	if *full {
 		return inFull

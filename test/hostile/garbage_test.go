@@ -116,13 +116,16 @@ func (g *garbage) attack() attack {
 	case 7:
 		return g.jsonAttack()
 	}
-	return attack{what: "words", bytes: fmt.Appendf(nil, "hello %s\n%s\n", g.who, g.pick("say", "join \x00", "call", "call echo: e {", "call echo: e [1,",
-		`deposit 99999999999999999999`, "answer x", "hello again", "join chat:"+strings.Repeat("y", 3000), "call echo: \xff\xfe 1", strings.Repeat(" ", 60000))), half: true}
+	return attack{what: "words", bytes: fmt.Appendf(nil, "hello %s\n%s\n", g.who,
+		g.pick("say", "join \x00", "call", "call echo: e {", "call echo: e [1,",
+			`deposit 99999999999999999999`, "answer x", "hello again", "join chat:"+strings.Repeat("y", 3000),
+			"call echo: \xff\xfe 1", strings.Repeat(" ", 60000))), half: true}
 }
 
 func (g *garbage) jsonAttack() attack {
 	line := g.pick(`[`, `[3`, `{}`, `[3,1,"echo:","e",{]`, `[3,1,"echo:","e","`+"\x80"+`"]`, `[6,1e999]`, `[3,-1,"echo:","e"]`,
-		`[3,1,"echo:","e",`+strings.Repeat("[", 30000)+`]`, `[3,1,"echo:","e",[`+strings.Repeat("0,", 30000)+`0]]`, `[99]`, `["3"]`, `[1,{"v":1,"name":"again"}]`,
+		`[3,1,"echo:","e",`+strings.Repeat("[", 30000)+`]`, `[3,1,"echo:","e",[`+strings.Repeat("0,", 30000)+`0]]`,
+		`[99]`, `["3"]`, `[1,{"v":1,"name":"again"}]`,
 		`[3.5,1]`, `[null]`, `[2,{}]`, `[3,18446744073709551616,"echo:","e"]`, `[3,1,"echo:","\ud800"]x`, `[3,1,{"a":1},"e"]`)
 	want := []string{"bad_frame"}
 	isLong := len(line) > protocol.MaxFrameHello

@@ -66,7 +66,8 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 		t.Fatalf("dead letters: %v %s", err, b)
 	}
 	letters := page[admin.DeadLettersPage](t, n, "/api/v1/deadletters")
-	if l := letters.DeadLetters; letters.Total != 1 || len(l) != 1 || l[0].Key != "player/bad" || l[0].What != "faulty: panic" || l[0].Bytes == 0 ||
+	if l := letters.DeadLetters; letters.Total != 1 || len(l) != 1 || l[0].Key != "player/bad" ||
+		l[0].What != "faulty: panic" || l[0].Bytes == 0 ||
 		l[0].Cause != "meant" || !strings.Contains(l[0].Stack, "faulty") || l[0].Time.Before(began) || l[0].Node != "target" {
 		t.Errorf("dead letters: %+v", letters)
 	}
@@ -127,7 +128,8 @@ func TestPanicLoop(t *testing.T) {
 		}
 		banned = append(banned, f.RetryMS)
 		s := page[admin.Supervision](t, n, "/api/v1/supervision")
-		if len(s.Nodes) != 1 || len(s.Nodes[0].Quarantined) != 1 || s.Nodes[0].Quarantined[0].Key != "player/bad" || s.Nodes[0].Quarantines != uint64(quarantine+1) {
+		if len(s.Nodes) != 1 || len(s.Nodes[0].Quarantined) != 1 || s.Nodes[0].Quarantined[0].Key != "player/bad" ||
+			s.Nodes[0].Quarantines != uint64(quarantine+1) {
 			t.Fatalf("supervision: %+v", s)
 		}
 		time.Sleep(time.Duration(f.RetryMS) * time.Millisecond) // as long as the answer says
@@ -232,7 +234,8 @@ func TestBlockedHandler(t *testing.T) {
 		t.Errorf("the other worker's p99 went from %v to %v", quiet, beside)
 	}
 	s := page[admin.Supervision](t, n, "/api/v1/supervision")
-	if w := s.Nodes[0].Workers; len(w) != 2 || w[0].State != "stuck" || !strings.HasPrefix(w[0].Key, "player/blocks-") || w[0].RunningMS < 1000 || w[1].State != "fine" {
+	if w := s.Nodes[0].Workers; len(w) != 2 || w[0].State != "stuck" || !strings.HasPrefix(w[0].Key, "player/blocks-") ||
+		w[0].RunningMS < 1000 || w[1].State != "fine" {
 		t.Errorf("supervision: %+v", w)
 	}
 	if _, err := n.get("/readyz"); err != nil {

@@ -52,7 +52,8 @@ type deaf struct {
 // again lets the member read again. It says a word and reads until it has the newest values after that word. It fails if a push of the
 // stream is missing. It returns how many values and ticks came.
 func (d *deaf) again() (values, ticks int, err error) {
-	if _, err := d.Write(protocol.AppendCall(nil, 2, "pulse:busy", "say", part.NewMap().Text("text", "0 I am back").Payload())); err != nil {
+	if _, err := d.Write(protocol.AppendCall(nil, 2, "pulse:busy", "say",
+		part.NewMap().Text("text", "0 I am back").Payload())); err != nil {
 		return 0, 0, err
 	}
 	at, newest := d.offset, map[string]int64{}
@@ -151,7 +152,8 @@ func TestDeafMembersGetTheLatest(t *testing.T) {
 			t.Fatal(err)
 		}
 		m := n.metrics()
-		t.Logf("round %d: %d values and %d ticks came, %v were conflated, %v dropped", round, values.Load(), ticks.Load(), more(m, "conflated"), more(m, "droppable"))
+		t.Logf("round %d: %d values and %d ticks came, %v were conflated, %v dropped", round, values.Load(),
+			ticks.Load(), more(m, "conflated"), more(m, "droppable"))
 		if got := m[closedBy("slow_consumer")]; got != 0 {
 			t.Fatalf("%v closed as slow", got)
 		}

@@ -214,7 +214,8 @@ func TestMeshIntruder(t *testing.T) {
 	for _, b := range bombs() {
 		payloads = append(payloads, b, meshFrame(b))
 	}
-	keys := []string{"player/nobody", "player/new", "chat/other", "chat:other", "chat/lobby", "trivia/x", "", "/", "player/", "\xff\x00", string(g.noise(300))}
+	keys := []string{"player/nobody", "player/new", "chat/other", "chat:other", "chat/lobby", "trivia/x",
+		"", "/", "player/", "\xff\x00", string(g.noise(300))}
 	texts := []string{"", "chat:other", "join", "say", "owner", "table", "hello", string(g.noise(40))}
 	kinds := 0
 	for kind := envelope.Kind(1); kind < 40; kind++ {
@@ -228,7 +229,8 @@ func TestMeshIntruder(t *testing.T) {
 			for range 3 {
 				key := keys[g.IntN(len(keys))]
 				pick := func() string { return texts[g.IntN(len(texts))] }
-				e := envelope.Envelope{Kind: kind, Key: key, Payload: p, Part: uint16(g.IntN(1021)), Term: g.Uint64N(3), Conn: 1<<40 + g.Uint64N(4),
+				e := envelope.Envelope{Kind: kind, Key: key, Payload: p, Part: uint16(g.IntN(1021)),
+					Term: g.Uint64N(3), Conn: 1<<40 + g.Uint64N(4),
 					Flags: uint16(g.IntN(1 << 11)), Ref: g.Uint64N(4), Offset: g.Uint64N(4), TTL: time.Second, Topic: pick(), Event: pick(),
 					From: keys[g.IntN(len(keys))], Session: pick()}
 				all = append(all, meshFrame(e.Append(nil))...)

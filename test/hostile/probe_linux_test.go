@@ -44,7 +44,8 @@ func newProbe(t testing.TB, n *node, name string) *probe {
 		t.Fatal("more than WELCOME came")
 	}
 	me := &probe{peer: p, raw: raw}
-	if !testkit.Within(patience, func() bool { _, err = me.echo(); return !errors.Is(err, errNoTime) }) || err != nil { // the kernel needs a moment to begin
+	// the kernel needs a moment to begin
+	if !testkit.Within(patience, func() bool { _, err = me.echo(); return !errors.Is(err, errNoTime) }) || err != nil {
 		t.Fatal(err)
 	}
 	return me
@@ -83,7 +84,8 @@ func (p *probe) echo() (time.Duration, error) {
 		if have < want && want <= len(p.buf) {
 			continue
 		}
-		if r, ok := protocol.ParseReply(p.buf[protocol.LengthSize:have]); !ok || have != want || r.Ref != p.ref || r.Status != protocol.CodeOK {
+		if r, ok := protocol.ParseReply(p.buf[protocol.LengthSize:have]); !ok || have != want ||
+			r.Ref != p.ref || r.Status != protocol.CodeOK {
 			return 0, fmt.Errorf("answer % x", p.buf[:have])
 		}
 		at, err := stamp(p.oob[:oobn])

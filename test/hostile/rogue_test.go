@@ -50,7 +50,8 @@ func TestRogueNodes(t *testing.T) {
 		{"certificates, old key", append(v.cluster("r1")[:8], "--gossip-key-file", foreign.file("gossip.key")), gossip + `{reason="key"}`},
 		{"key, no certificates", withKey("r1"), mesh},
 		{"key, certificate of another CA", withKey("r2", foreign.cluster("r2")[2:8]...), mesh},
-		{"key, certificate of another CA, trusting ours", withKey("r3", append(foreign.cluster("r3")[4:8], "--mesh-ca", v.file("ca.pem"))...), mesh},
+		{"key, certificate of another CA, trusting ours",
+			withKey("r3", append(foreign.cluster("r3")[4:8], "--mesh-ca", v.file("ca.pem"))...), mesh},
 		{"another cluster", append(v.cluster("r1"), "--cluster", "other"), gossip + `{reason="cluster"}`},
 	} {
 		before := a.metric(rogue.counted) + b.metric(rogue.counted)

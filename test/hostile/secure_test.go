@@ -113,7 +113,8 @@ func TestStolenSession(t *testing.T) {
 	if thief.Player != "eve" || thief.Resumed || thief.Session == w.Session {
 		t.Errorf("with ann's session: %+v %+v", thief, g)
 	}
-	if made, _ := v.enter(v.dialTLS(n.Players), v.token("mallory"), "0123456789abcdef0123456789abcdef"); made.Resumed || made.Player != "mallory" {
+	if made, _ := v.enter(v.dialTLS(n.Players), v.token("mallory"), "0123456789abcdef0123456789abcdef"); made.Resumed ||
+		made.Player != "mallory" {
 		t.Errorf("with an invented session: %+v", made)
 	}
 	if r, err := ann.call(1, "echo:", "e", nil); err != nil || r.Status != protocol.CodeOK {
@@ -260,7 +261,8 @@ func TestSecretsAreNeverShown(t *testing.T) {
 	}
 	said := map[string]string{}
 	for _, n := range []*node{a, b} {
-		for _, path := range []string{"/metrics", "/api/v1/members", "/api/v1/players", "/api/v1/players/ann", "/api/v1/events", "/api/v1/stats", "/api/v1/limits", "/readyz", "/"} {
+		for _, path := range []string{"/metrics", "/api/v1/members", "/api/v1/players", "/api/v1/players/ann",
+			"/api/v1/events", "/api/v1/stats", "/api/v1/limits", "/readyz", "/"} {
 			page, err := n.get(path)
 			if err != nil {
 				t.Errorf("%s: %v", path, err)
@@ -408,7 +410,10 @@ func TestPlayersBehindALoadBalancer(t *testing.T) {
 	if err := enter(direct, nil); err != nil {
 		t.Error(err)
 	}
-	testkit.Await(t, "it is counted", func() bool { return behind.metric(closedBy("proxy")) == 1 && direct.metric(closedBy("garbage")) == 1 })
+	testkit.Await(t, "it is counted", func() bool {
+		return behind.metric(closedBy("proxy")) == 1 &&
+			direct.metric(closedBy("garbage")) == 1
+	})
 }
 
 // TestSheddingUnderAMemoryLimit: a server with little memory must refuse new players before the kernel kills it, and send them to other
@@ -435,7 +440,8 @@ func TestSheddingUnderAMemoryLimit(t *testing.T) {
 			}
 			turned++
 		}
-		if r, err := in.call(uint64(i)+1, "echo:", "e", nil); err != nil || r.Status != protocol.CodeOK && r.Status != protocol.CodeRateLimited {
+		if r, err := in.call(uint64(i)+1, "echo:", "e", nil); err != nil || r.Status != protocol.CodeOK &&
+			r.Status != protocol.CodeRateLimited {
 			t.Fatalf("who is in: %v %v", r.Status, err)
 		}
 	}
@@ -445,7 +451,8 @@ func TestSheddingUnderAMemoryLimit(t *testing.T) {
 		}
 	}()
 	if turned < 3 {
-		t.Fatalf("nobody was turned away; pressure %v, used %v", n.metric("gamed_node_memory_pressure"), n.metric("gamed_node_memory_used_bytes"))
+		t.Fatalf("nobody was turned away; pressure %v, used %v", n.metric("gamed_node_memory_pressure"),
+			n.metric("gamed_node_memory_used_bytes"))
 	}
 	t.Logf("turned away after %d players", len(crowd))
 	testkit.Await(t, "it is counted", func() bool { return n.metric(closedBy("shed")) >= 1 })

@@ -44,8 +44,10 @@ func TestSilenceAndDrips(t *testing.T) {
 	}
 	if *full {
 		cases = append(cases,
-			silent{name: "half a frame after WELCOME", first: string(hello("half", "")) + "\x00\x00\x01\x00\x95", drip: "\x03", limit: frameLimit, says: "idle"},
-			silent{name: "half a line after WELCOME", first: `[1,{"v":1,"name":"half-json"}]` + "\n[3,1", drip: " ", limit: frameLimit, says: "idle"})
+			silent{name: "half a frame after WELCOME", first: string(hello("half", "")) + "\x00\x00\x01\x00\x95",
+				drip: "\x03", limit: frameLimit, says: "idle"},
+			silent{name: "half a line after WELCOME", first: `[1,{"v":1,"name":"half-json"}]` + "\n[3,1",
+				drip: " ", limit: frameLimit, says: "idle"})
 	}
 	playAll(t, n, cases)
 }

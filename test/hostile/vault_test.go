@@ -67,13 +67,15 @@ func (v *vault) gamed(args ...string) string {
 
 // cluster returns a node's flags for mesh and gossip.
 func (v *vault) cluster(name string) []string {
-	return []string{"--node", name, "--mesh-ca", v.file("ca.pem"), "--mesh-cert", v.file(name + ".pem"), "--mesh-key", v.file(name + ".key"),
+	return []string{"--node", name, "--mesh-ca", v.file("ca.pem"), "--mesh-cert", v.file(name + ".pem"),
+		"--mesh-key", v.file(name + ".key"),
 		"--gossip-key-file", v.file("gossip.key")}
 }
 
 // players returns the flags for the security of players and operators.
 func (v *vault) players() []string {
-	return []string{"--auth", "jwt", "--auth-key-file", v.file("check.json"), "--tls-cert", v.file("players.pem"), "--tls-key", v.file("players.key"),
+	return []string{"--auth", "jwt", "--auth-key-file", v.file("check.json"), "--tls-cert", v.file("players.pem"),
+		"--tls-key", v.file("players.key"),
 		"--admin-token-file", v.file("admin.tokens")}
 }
 

@@ -129,7 +129,8 @@ func Serve(t testing.TB, cmd *exec.Cmd, args ...string) *cluster.Process {
 	return p
 }
 
-// StartNodes starts a cluster that runs until the test ends. The default binary is Gamed. If the test fails, it prints the ends of the logs.
+// StartNodes starts a cluster that runs until the test ends. The default binary is Gamed. If the test fails, it prints the ends of the
+// logs.
 func StartNodes(t testing.TB, o cluster.NodesOptions) *cluster.Nodes {
 	t.Helper()
 	if o.Binary == "" {

@@ -98,7 +98,8 @@ func (l *Lab) Heal() error { return l.Cut() }
 // script returns the commands for nft. They replace the old table by the new one in one transaction.
 func (l *Lab) script(cuts []Cut) (string, error) {
 	var b strings.Builder
-	b.WriteString("add table bridge cut\ndelete table bridge cut\ntable bridge cut {\nchain forward {\ntype filter hook forward priority 0; policy accept;\n")
+	b.WriteString("add table bridge cut\ndelete table bridge cut\ntable bridge cut {\n")
+	b.WriteString("chain forward {\ntype filter hook forward priority 0; policy accept;\n")
 	for _, c := range cuts {
 		from, to := l.addrs[c.From], l.addrs[c.To]
 		if from == "" || to == "" || c.From == c.To {

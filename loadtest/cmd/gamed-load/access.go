@@ -31,9 +31,11 @@ type accessOptions struct {
 func (o *accessOptions) flags(f *pflag.FlagSet) {
 	f.StringVar(&o.keyFile, "auth-key-file", "", "make a token for each player with the signing key in this `FILE`, see gamed token")
 	f.StringVar(&o.cluster, "cluster", "gamed", "`NAME` of the cluster that these tokens are for")
-	f.StringVar(&o.tokenFile, "token-file", "", "take the players' tokens from this `FILE`, one in each line; a show needs one more, of a host, after those of the players")
+	f.StringVar(&o.tokenFile, "token-file", "",
+		"take the players' tokens from this `FILE`, one in each line; a show needs one more, of a host, after those of the players")
 	f.BoolVar(&o.tls, "tls", false, "connect by TLS")
-	f.StringVar(&o.caFile, "ca", "", "check the nodes' certificates with the authorities in this PEM `FILE`; implies --tls (default: those of the system)")
+	f.StringVar(&o.caFile, "ca", "", "check the nodes' certificates with the authorities in this PEM `FILE`; implies --tls "+
+		"(default: those of the system)")
 	f.BoolVar(&o.webSocket, "websocket", false, "connect by WebSocket instead of plain TCP")
 }
 

@@ -27,8 +27,8 @@ const (
 
 func newAgent(stop <-chan struct{}, stdout, stderr io.Writer) *cobra.Command {
 	cmd := &cobra.Command{Use: "agent", Short: "Lend this machine to a gamed-load that names it in --agents", Args: cobra.NoArgs,
-		Long: `Starts generators for a gamed-load on another machine. They read keys, tokens, certificates and recordings from this machine, at the paths
-of that command line. The connection is not encrypted: use a private network.`}
+		Long: `Starts generators for a gamed-load on another machine. They read keys, tokens, certificates and recordings from this machine,
+at the paths of that command line. The connection is not encrypted: use a private network.`}
 	listen := cmd.Flags().String("listen", "127.0.0.1:7310", "`HOST:PORT` to listen at; beyond loopback it needs --agent-key-file")
 	keyFile := cmd.Flags().String("agent-key-file", "", "obey only a gamed-load that has the secret in this `FILE`")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -64,7 +64,8 @@ func readAgentKey(file string) ([]byte, error) {
 		return nil, fmt.Errorf("--agent-key-file: %w", err)
 	}
 	if key = bytes.TrimSpace(key); len(key) < minKey {
-		return nil, fmt.Errorf("--agent-key-file: %s has %d bytes, want at least %d; make one with: openssl rand -hex 32", file, len(key), minKey)
+		return nil, fmt.Errorf("--agent-key-file: %s has %d bytes, want at least %d; make one with: openssl rand -hex 32",
+			file, len(key), minKey)
 	}
 	return key, nil
 }

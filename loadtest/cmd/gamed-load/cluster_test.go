@@ -63,7 +63,8 @@ func write(t *testing.T, text string) string {
 func TestGeneratorsPlayOneShowThroughAKill(t *testing.T) {
 	t.Parallel()
 	r := exact(t, "show --players 91 --generators 3 --questions 1 --seconds 2 --gamed "+os.Args[0], "--fault", "500ms:kill n2")
-	if r.Generators != 3 || r.Players != 91 || r.Winners == 0 || r.Recovery.Count != 91 || len(r.Faults) != 1 || r.Faults[0].Fault != "kill n2" {
+	if r.Generators != 3 || r.Players != 91 || r.Winners == 0 || r.Recovery.Count != 91 || len(r.Faults) != 1 ||
+		r.Faults[0].Fault != "kill n2" {
 		t.Errorf("%+v", r)
 	}
 }
@@ -74,7 +75,8 @@ func TestAgentsShareTheRate(t *testing.T) {
 	one, _ := serve(t, "agent", "--agent-key-file", key)
 	two, _ := serve(t, "agent", "--agent-key-file", key)
 	line := fmt.Sprintf("bank --players 40 --stages 2s:1 --think 400ms --seed 1 --addr %s --agents %s,%s", start(t, nil), one, two)
-	if r := exact(t, line, "--agent-key-file", key); r.Generators != 2 || r.Players != 40 || r.Calls < 50 || r.Calls > 260 || r.Deposits.Acknowledged != r.Answer.Count {
+	if r := exact(t, line, "--agent-key-file", key); r.Generators != 2 || r.Players != 40 || r.Calls < 50 ||
+		r.Calls > 260 || r.Deposits.Acknowledged != r.Answer.Count {
 		t.Errorf("want about 200 calls: %+v", r)
 	}
 	if code, _, errs := load(t, nil, strings.Fields(line)...); code != exitConnect || !strings.Contains(errs, "--agent-key-file") {
@@ -113,7 +115,8 @@ func TestRecordAndReplay(t *testing.T) {
 		t.Errorf("want three times three calls: %v", r.Codes)
 	}
 	file = write(t, `{"topic":"bank:","event":"withdraw","payload":{"amount":5},"expect":"ok"}`)
-	if code, out, _ := load(t, nil, "replay", file, "--addr", node, "--players", "2", "--generators", "2"); code != exitBroken || !strings.Contains(out, "reply_wrong: 2") {
+	if code, out, _ := load(t, nil, "replay", file, "--addr", node, "--players", "2", "--generators", "2"); code != exitBroken ||
+		!strings.Contains(out, "reply_wrong: 2") {
 		t.Errorf("exit code %d: %s", code, out)
 	}
 }

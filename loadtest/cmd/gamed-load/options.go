@@ -44,11 +44,13 @@ func (o *options) flags(f *pflag.FlagSet) {
 	if o.scenario.Stages != "" {
 		_ = o.stages.Set(o.scenario.Stages) // a test plays every scenario with its default
 		f.Var(&o.stages, "stages", "calls per second of all players together, as `DURATION:RATE` or DURATION:FROM-TO, separated by commas")
-		f.DurationVar(&o.think, "think", 0, "mean `TIME` between two calls of a player; it replaces the rates of --stages, whose length stays")
+		f.DurationVar(&o.think, "think", 0,
+			"mean `TIME` between two calls of a player; it replaces the rates of --stages, whose length stays")
 	}
 	f.IntVar(&o.payload, "payload", 0, "`BYTES` in each call, where the game allows it")
 	f.Uint64Var(&o.seed, "seed", 0, "repeat the random choices of an earlier run (default: others each time)")
-	f.StringVar(&o.faults, "fault", "", "do this to the nodes, as `TIME:ACTION; …`: kill n2, start n2, drain n2, stop n2 8s, split n1|n2,n3, heal")
+	f.StringVar(&o.faults, "fault", "", "do this to the nodes, as `TIME:ACTION; …`: kill n2, start n2, drain n2, stop n2 "+
+		"8s, split n1|n2,n3, heal")
 	o.nodes.flags(f)
 	o.access.flags(f)
 	o.fleet.flags(f)
@@ -173,7 +175,8 @@ func (o *nodeOptions) flags(f *pflag.FlagSet) {
 func (o *nodeOptions) open(ctx context.Context, site *scenario.Site) error {
 	switch {
 	case len(o.addrs) > 0 && site.Faults != nil:
-		return errors.New("--fault: an address is not enough to break a node; use --compose, --demo, or nodes that the tool has started itself")
+		return errors.New("--fault: an address is not enough to break a node; use --compose, --demo, or nodes that the tool " +
+			"has started itself")
 	case len(o.addrs) > 0:
 		site.Addrs = o.addrs
 	case o.compose != "":

@@ -54,7 +54,8 @@ func (p *progress) second(s measure.Second) {
 	if p.seconds > 0 {
 		done = fmt.Sprint(min(100*(s.At+1)/p.seconds, 100), "%")
 	}
-	fmt.Fprintf(p.out, "%6s %4s %9d %9d %9s %9s   %-24s %s\n", clock(s.At), done, r.Players, r.Calls, p50, p99, shares(r.Nodes), failures(s.Codes))
+	fmt.Fprintf(p.out, "%6s %4s %9d %9d %9s %9s   %-24s %s\n", clock(s.At), done, r.Players, r.Calls, p50,
+		p99, shares(r.Nodes), failures(s.Codes))
 }
 
 func clock(seconds int) string { return fmt.Sprintf("%d:%02d", seconds/60, seconds%60) }

@@ -15,7 +15,8 @@ import (
 )
 
 func newRecord(stop <-chan struct{}, stdout io.Writer) *cobra.Command {
-	cmd := &cobra.Command{Use: "record FILE", Short: "Stand between clients and a node, and record their calls for replay (plain TCP)", Args: cobra.ExactArgs(1)}
+	cmd := &cobra.Command{Use: "record FILE", Short: "Stand between clients and a node, and record their calls for replay (plain TCP)",
+		Args: cobra.ExactArgs(1)}
 	listen := cmd.Flags().String("listen", "127.0.0.1:7311", "`HOST:PORT` that the clients connect to")
 	addr := cmd.Flags().String("addr", "127.0.0.1:7300", "players' `HOST:PORT` of a node")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -85,7 +85,8 @@ func TestScenarios(t *testing.T) {
 			t.Parallel()
 			code, out, errs := load(t, nil, args...)
 			var r report.Report
-			if err := json.Unmarshal([]byte(out), &r); err != nil || code != exitOK || !r.OK || r.Version != report.Version || r.Scenario == "" {
+			if err := json.Unmarshal([]byte(out), &r); err != nil || code != exitOK || !r.OK ||
+				r.Version != report.Version || r.Scenario == "" {
 				t.Fatalf("exit code %d, %v\n%s%s", code, err, errs, out)
 			}
 			if s.Name != "idle" && (r.Calls < 10 || r.Answer.Count == 0 || len(r.Timeline) == 0 || len(r.Percentiles) == 0) {
@@ -109,10 +110,11 @@ func TestExitCodes(t *testing.T) {
 		want int
 		says string
 	}{
-		"too slow":               {nil, "echo --players 5 --stages 1s:50 --max-p99 1us --addr " + addr, exitBroken, "the limit is 1µs"},
-		"interrupted":            {stopped, "bank --players 5 --stages 1h:10 --addr " + addr, exitInterrupted, "verdict    interrupted"},
-		"nobody there":           {nil, "bank --players 5 --addr 127.0.0.1:1", exitConnect, "cannot connect to 127.0.0.1:1"},
-		"show interrupted":       {stopped, "show --players 6 --generators 2 --seconds 60 --addr " + addr, exitInterrupted, "verdict    interrupted"},
+		"too slow":     {nil, "echo --players 5 --stages 1s:50 --max-p99 1us --addr " + addr, exitBroken, "the limit is 1µs"},
+		"interrupted":  {stopped, "bank --players 5 --stages 1h:10 --addr " + addr, exitInterrupted, "verdict    interrupted"},
+		"nobody there": {nil, "bank --players 5 --addr 127.0.0.1:1", exitConnect, "cannot connect to 127.0.0.1:1"},
+		"show interrupted": {stopped, "show --players 6 --generators 2 --seconds 60 --addr " + addr,
+			exitInterrupted, "verdict    interrupted"},
 		"generators find nobody": {nil, "bank --generators 2 --addr 127.0.0.1:1", exitConnect, "cannot connect to 127.0.0.1:1"},
 		"agent without a key":    {nil, "agent --listen 0.0.0.0:0", exitUsage, "--agent-key-file"},
 		"no recording":           {nil, "replay " + file, exitUsage, "line 1"},
@@ -153,9 +155,11 @@ func TestCompare(t *testing.T) {
 func TestProgress(t *testing.T) {
 	var b strings.Builder
 	p := &progress{out: &b, on: true, seconds: 124}
-	p.second(measure.Second{At: 61, Players: 300, Codes: map[string]int64{"ok": 90, "busy": 8, "too_late": 2}, Nodes: map[string]int64{"a": 75, "b": 25},
+	p.second(measure.Second{At: 61, Players: 300, Codes: map[string]int64{"ok": 90, "busy": 8, "too_late": 2},
+		Nodes:  map[string]int64{"a": 75, "b": 25},
 		Faults: []string{"kill c"}, Took: measure.Bins{{2000, 90}}})
-	for _, want := range []string{"calls/s", "1:01  50%", "1:01 ----- kill c", "300       100    2.0 ms    2.0 ms   a 75% b 25%              busy 8\n"} {
+	for _, want := range []string{"calls/s", "1:01  50%", "1:01 ----- kill c",
+		"300       100    2.0 ms    2.0 ms   a 75% b 25%              busy 8\n"} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("%q is missing in\n%s", want, b.String())
 		}

@@ -43,7 +43,8 @@ func (m *Meter) Start() (stop func()) {
 		for over := time.Second; ; {
 			select {
 			case <-tick.C:
-				for ; over <= time.Since(began); over += time.Second { // a busy process misses ticks, and its seconds must stay those of the others
+				// a busy process misses ticks, and its seconds must stay those of the others
+				for ; over <= time.Since(began); over += time.Second {
 					m.turn()
 				}
 			case <-quit:

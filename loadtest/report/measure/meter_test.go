@@ -29,7 +29,8 @@ func TestAStallCountsForEveryCall(t *testing.T) {
 		}
 		stop()
 		took := m.Timeline().All(Took).Latency()
-		if slow := m.Timeline().All(Took).Bins().Over(time.Second).Count(); took.Count < 900 || slow < 70 || took.P99 < 1500 || took.P50 > 1 {
+		if slow := m.Timeline().All(Took).Bins().Over(time.Second).Count(); took.Count < 900 || slow < 70 ||
+			took.P99 < 1500 || took.P50 > 1 {
 			t.Errorf("%v; %d calls took longer than a second", took, slow)
 		}
 	})
@@ -107,8 +108,10 @@ func TestMerge(t *testing.T) {
 			}
 		}
 		want := one.Timeline()
-		if !reflect.DeepEqual(sum.All(Took).Percentiles(), want.All(Took).Percentiles()) || !reflect.DeepEqual(sum.Codes(), want.Codes()) || len(sum.Seconds) != len(want.Seconds) {
-			t.Errorf("%v of %d seconds, want %v of %d", sum.All(Took).Latency(), len(sum.Seconds), want.All(Took).Latency(), len(want.Seconds))
+		if !reflect.DeepEqual(sum.All(Took).Percentiles(), want.All(Took).Percentiles()) ||
+			!reflect.DeepEqual(sum.Codes(), want.Codes()) || len(sum.Seconds) != len(want.Seconds) {
+			t.Errorf("%v of %d seconds, want %v of %d", sum.All(Took).Latency(), len(sum.Seconds),
+				want.All(Took).Latency(), len(want.Seconds))
 		}
 		for i := range want.Seconds {
 			if !reflect.DeepEqual(sum.Seconds[i].Nodes, want.Seconds[i].Nodes) {

@@ -71,7 +71,8 @@ func (r *recorder) pass(ctx context.Context, client net.Conn, node, session stri
 	for frames.Scan() {
 		var kind, ref float64
 		c := Call{Session: session}
-		if json.Unmarshal(frames.Bytes(), &[]any{&kind, &ref, &c.Topic, &c.Event, &c.Payload}) != nil || kind != float64(protocol.KindCall) {
+		if json.Unmarshal(frames.Bytes(), &[]any{&kind, &ref, &c.Topic, &c.Event, &c.Payload}) != nil ||
+			kind != float64(protocol.KindCall) {
 			continue
 		}
 		c.Cast = ref == 0

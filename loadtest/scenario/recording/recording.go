@@ -51,7 +51,8 @@ func ReadFile(name string) ([]Session, error) {
 		}
 		c, err := parse(line)
 		if err != nil {
-			return nil, fmt.Errorf(`%s, line %d: %w; want a call such as {"session":"ann","at_ms":250,"topic":"bank:","event":"deposit","payload":{"amount":5}}`, name, n+1, err)
+			const example = `{"session":"ann","at_ms":250,"topic":"bank:","event":"deposit","payload":{"amount":5}}`
+			return nil, fmt.Errorf("%s, line %d: %w; want a call such as %s", name, n+1, err, example)
 		}
 		i, known := index[c.Session]
 		if !known {
