@@ -10,10 +10,10 @@ import (
 	"gamed/internal/envelope"
 )
 
-// lenient returns a world that runs a game exactly as a server does, without strictPart.
+// lenient returns a world that runs a game exactly as a server does, without the audit.
 func lenient(t testing.TB, g game.Game) *World {
 	w := New(t, g)
-	w.games[g.Name] = &g
+	w.deps.Audit, w.rooms.Audit = nil, nil
 	return w
 }
 

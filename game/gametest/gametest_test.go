@@ -82,7 +82,7 @@ func TestAForgottenChangedFails(t *testing.T) {
 	if got := ann.OK("probe:x", "forget", nil).Int("n"); got != 2 {
 		t.Errorf("n = %d in the handler, want 2", got)
 	}
-	f.has(t, "without Context.Changed")
+	f.has(t, "must only read it")
 	if got := ann.OK("probe:x", "say so", nil).Int("n"); got != 2 {
 		t.Errorf("n = %d: a change that was not committed is kept", got)
 	}
@@ -164,20 +164,6 @@ func TestAPanicUndoesMembership(t *testing.T) {
 	w.Player("bob").OK("probe:x", "a", nil)
 	if got := w.Members("probe:x"); !slices.Equal(got, []string{"bob"}) {
 		t.Errorf("members %v", got)
-	}
-}
-
-func TestAbilitiesAreAskedFor(t *testing.T) {
-	for what, use := range map[string]func(c *part.Context){
-		"After":  func(c *part.Context) { c.After("x", time.Second) },
-		"Call":   func(c *part.Context) { c.Call(game.Address{Topic: "probe:x"}, "e", nil, "") },
-		"Notify": func(c *part.Context) { c.Notify("x", nil) },
-	} {
-		f := &tb{TB: t}
-		New(f, players(func(_ *probe, c *part.Context, _ *part.Message) { use(c) })).Player("ann").OK("probe:x", "a", nil)
-		if len(f.errors) != 1 {
-			t.Errorf("%s without the ability: errors %q", what, f.errors)
-		}
 	}
 }
 

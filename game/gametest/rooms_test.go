@@ -176,19 +176,3 @@ func TestTheLobbyFollowsItsRooms(t *testing.T) {
 		t.Error("cat was sent to a full room")
 	}
 }
-
-// handTicked commits only now and then, without Every.
-type handTicked struct{ probe }
-
-func (h *handTicked) Timer(c *part.Context, name string) {
-	h.n++
-	c.After(name, 50*time.Millisecond)
-}
-
-func TestATickMadeByHandNeedNotCommit(t *testing.T) {
-	w := New(t, game.Game{Name: "sim", Room: func(string) game.Room {
-		return &handTicked{probe{call: func(_ *probe, c *part.Context, _ *part.Message) { c.After("tick", time.Millisecond) }}}
-	}})
-	w.Player("ann").OK("sim:", "start", nil)
-	w.Advance(time.Second)
-}

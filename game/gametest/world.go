@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/game"
+	"gamed/internal/entity"
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
@@ -28,6 +29,7 @@ type World struct {
 	worker  shard.Stepper
 	table   *shard.Table
 	deps    *player.Deps
+	rooms   *room.Deps
 	local   *player.Local
 	gate    *tally.Gate
 	leave   func(*envelope.Envelope, envelope.NodeID) // gets what leaves the entities
@@ -67,24 +69,25 @@ func New(t testing.TB, games ...game.Game) *World {
 		if !protocol.ValidGame(g.Name) || g.Name == "player" || w.games[g.Name] != nil {
 			t.Fatalf("gametest: game %q needs a name of its own: 1–32 of a-z, 0-9 and -, and not player", g.Name)
 		}
-		w.games[g.Name] = w.strictGame(g)
+		w.games[g.Name] = &g
 	}
 	policy, log, metrics := w.newPolicy(), slog.New(slog.DiscardHandler), prometheus.NewRegistry()
 	pool := tasks.New(tasks.Options{Games: w.games}) // it only knows the tasks' limits: the World runs them, on its own clock
-	banned := func(string, time.Time) {}
-	w.deps = &player.Deps{Replica: policy, Games: w.games, SessionTTL: time.Minute, Degraded: func() bool { return false }, Link: func(envelope.NodeID) uint64 { return 0 },
-		Tasks: pool, Cluster: node{w}, Dead: w.died, Banned: banned, Log: log, Metrics: player.NewMetrics(metrics)}
-	rooms := &room.Deps{Replica: policy, Games: w.games, Tasks: pool, Cluster: node{w}, Dead: w.died, Banned: banned, Log: log, Metrics: room.NewMetrics(metrics)}
+	common := entity.Deps{Replica: policy, Games: w.games, Tasks: pool, Cluster: node{w}, Dead: w.died, Banned: func(string, time.Time) {},
+		Log: log, Audit: w.audit}
+	w.deps = &player.Deps{Deps: common, SessionTTL: time.Minute, Metrics: player.NewMetrics(metrics),
+		Degraded: func() bool { return false }, Link: func(envelope.NodeID) uint64 { return 0 }}
+	w.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(metrics)}
 	w.local = player.NewLocal(tally.NewSet(w.gate))
 	w.random = rand.NewPCG(1, 1)
 	w.local.Rand = rand.New(w.random) //nolint:gosec // tests want the same numbers each time
-	roomsLocal := &room.Local{Rand: w.local.Rand}
+	roomsLocal := &room.Local{Local: entity.Local{Rand: w.local.Rand}}
 	w.worker = shard.NewStepper(shard.Options{
 		New: func(_ *shard.Worker, key string) shard.Entity {
 			if _, ok := envelope.PlayerOf(key); ok {
 				return player.New(w.deps, w.local, key)
 			}
-			return room.New(rooms, roomsLocal, key)
+			return room.New(w.rooms, roomsLocal, key)
 		},
 		Panicked: func(l actor.DeadLetter) {
 			t.Errorf("gametest: %s failed outside a handler: %s\n%s", l.Key, l.Cause, l.Stack)
@@ -177,9 +180,9 @@ func (w *World) State(who game.Address) []byte {
 }
 
 func (w *World) inspect(who game.Address) (state []byte, timers []string) {
-	type entity interface {
-		Part(topic string) ([]byte, []string)
+	type inspector interface {
+		Inspect(topic string) ([]byte, []string)
 	}
-	w.worker.With(envelope.KeyOf(who), func(e shard.Entity) { state, timers = e.(entity).Part(who.Topic) })
+	w.worker.With(envelope.KeyOf(who), func(e shard.Entity) { state, timers = e.(inspector).Inspect(who.Topic) })
 	return state, timers
 }

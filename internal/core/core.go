@@ -23,11 +23,13 @@ import (
 
 	"gamed/internal/cluster/agreement"
 	"gamed/internal/cluster/clock"
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/gateway"
+	"gamed/internal/gateway/relay"
 	"gamed/internal/player"
 	"gamed/internal/replica"
 	"gamed/internal/room"
@@ -84,7 +86,7 @@ type Core struct {
 	Workers *shard.Workers
 	Parts   *replica.Partitions
 	Gateway *gateway.Gateway
-	Relays  *room.Relays
+	Relays  *relay.Relays
 	Players *player.Deps
 
 	opt      Options
@@ -126,13 +128,13 @@ func New(opt Options) *Core {
 		policy.Store = opt.Store
 	}
 	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, Dead: dead, Log: opt.Log, Registerer: reg})
-	c.Players = &player.Deps{Replica: policy, Clock: opt.Clock, Link: opt.Cluster.Link, Games: opt.Games,
-		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.Degraded,
-		Tasks: c.tasks, Cluster: places{c.Router}, Dead: dead, Banned: opt.Banned, Log: opt.Log, Metrics: player.NewMetrics(reg)}
-	c.rooms = &room.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games,
-		Tasks: c.tasks, Cluster: places{c.Router}, Dead: dead, Banned: opt.Banned, Log: opt.Log, Metrics: room.NewMetrics(reg)}
+	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: places{c.Router},
+		Dead: dead, Banned: opt.Banned, Log: opt.Log}
+	c.Players = &player.Deps{Deps: common, Link: opt.Cluster.Link, Metrics: player.NewMetrics(reg),
+		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.Degraded}
+	c.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(reg)}
 	o := opt.Workers
-	c.Relays = room.NewRelays(min(o.Workers, 4), func(id uint64) room.Sink { return c.Gateway.Conn(id) }, c.Router, c.rooms.Metrics)
+	c.Relays = relay.New(min(o.Workers, 4), func(id uint64) relay.Sink { return c.Gateway.Conn(id) }, c.Router, c.rooms.Metrics.Lost.Inc)
 	o.New, o.Local, o.Mine, o.Saved, o.Stray, o.Refuse, o.Died = c.newEntity, c.newWorker, c.Parts.Owns, c.Parts.Take, c.Router.Stray, c.refuse, c.workerDied
 	o.Alive = func(id shard.NodeID) bool { return c.Router.Table().Has(id) }
 	c.Workers = shard.NewWorkers(o)

@@ -35,7 +35,7 @@ const (
 // late refuses a HELLO that was overtaken by a later HELLO of the same client. Both name the session, and the client counts its attempts,
 // so their order is known. The client may try again: a restarted app counts from 1.
 func (p *Entity) late(e *envelope.Envelope, h *protocol.Hello) bool {
-	s := p.s
+	s := p.session
 	if s == nil || s.conn == 0 || p.current(e) || e.Session != s.id || h.Attempt == 0 || h.Attempt >= s.attempt {
 		return false
 	}
@@ -47,7 +47,7 @@ func (p *Entity) late(e *envelope.Envelope, h *protocol.Hello) bool {
 // ask reports whether a HELLO has to wait until its gateway confirms its socket, and asks the gateway. Only an answer to such a question
 // counts: what a gateway said before may be outdated.
 func (p *Entity) ask(w *shard.Worker, e *envelope.Envelope, h *protocol.Hello) bool {
-	s := p.s
+	s := p.session
 	if s == nil || s.conn == 0 || p.current(e) || e.Session == s.id && s.attempt > 0 && h.Attempt > s.attempt {
 		return false
 	}
@@ -79,7 +79,7 @@ func openedAt(now time.Time, e *envelope.Envelope) time.Time {
 
 // question asks a gateway whether a socket will still be open after a time.
 func (p *Entity) question(w *shard.Worker, node envelope.NodeID, conn uint64, after time.Duration) {
-	p.o.ToNode(node, &envelope.Envelope{Kind: envelope.Out, Conn: conn, Key: p.key, Flags: envelope.FlagConfirm, Ref: numbered(w), TTL: after})
+	p.Outbox.ToNode(node, &envelope.Envelope{Kind: envelope.Out, Conn: conn, Key: p.Key, Flags: envelope.FlagConfirm, Ref: numbered(w), TTL: after})
 }
 
 // numbered returns the number of a question that is asked now. Later questions have larger numbers.
@@ -98,7 +98,7 @@ func (p *Entity) askedOf(e *envelope.Envelope) int {
 func (p *Entity) keepAsked(a *asking, e *envelope.Envelope) {
 	if len(a.frames)+len(e.Payload) > maxAskedFrames {
 		if back, _, ok := shard.Refuse(e, shard.ErrBusy); ok {
-			p.o.ToNode(a.node, &back)
+			p.Outbox.ToNode(a.node, &back)
 		}
 		return
 	}
@@ -123,6 +123,6 @@ func (p *Entity) tookOver(w *shard.Worker, e *envelope.Envelope) {
 		p.asked = nil
 	}
 	if len(frames) > 0 {
-		p.frames(w, &envelope.Envelope{Kind: envelope.Frames, Key: p.key, Conn: e.Conn, Node: e.Node, Payload: frames})
+		p.frames(w, &envelope.Envelope{Kind: envelope.Frames, Key: p.Key, Conn: e.Conn, Node: e.Node, Payload: frames})
 	}
 }

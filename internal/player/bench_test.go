@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/games/echo"
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
@@ -50,12 +51,14 @@ func newReader(t testing.TB, n, depth int) *reader {
 
 func newReaderOf(t testing.TB, n, depth int, g part.Game, call protocol.Call) *reader {
 	r := &reader{t: t, call: call, out: sink{table: tableOf(here, envelope.NodeID{})}, depth: depth}
-	d := &Deps{Games: map[string]*part.Game{g.Name: &g}, SessionTTL: time.Minute, Link: func(envelope.NodeID) uint64 { return 0 }, Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()),
-		Degraded: func() bool { return false }, Replica: &replica.Policy{Router: &r.out, Parts: replicatest.NewPair("", func(e *envelope.Envelope, n envelope.NodeID) { _ = r.out.ToNode(n, e) }, nil).Owner}}
+	d := &Deps{SessionTTL: time.Minute, Link: func(envelope.NodeID) uint64 { return 0 }, Metrics: NewMetrics(prometheus.NewRegistry()),
+		Degraded: func() bool { return false }}
+	d.Deps = entity.Deps{Games: map[string]*part.Game{g.Name: &g}, Log: slog.New(slog.DiscardHandler),
+		Replica: &replica.Policy{Router: &r.out, Parts: replicatest.NewPair("", func(e *envelope.Envelope, n envelope.NodeID) { _ = r.out.ToNode(n, e) }, nil).Owner}}
 	l := NewLocal(tally.NewSet(tally.NewGate()))
 	for i := range n {
 		p := New(d, l, envelope.PlayerPrefix+fmt.Sprint("p", i))
-		p.Handle(&r.w, &envelope.Envelope{Kind: envelope.Hello, Key: p.key, Conn: uint64(i + 1), Node: here})
+		p.Handle(&r.w, &envelope.Envelope{Kind: envelope.Hello, Key: p.Key, Conn: uint64(i + 1), Node: here})
 		r.players = append(r.players, p)
 	}
 	for range 2 * n * (keptAnswers/depth + 1) {
@@ -69,14 +72,14 @@ var payload64 = protocol.AppendBin(nil, make([]byte, 62))
 // next sends one read to the next player.
 func (r *reader) next() {
 	p := r.players[int(r.ref/uint64(r.depth))%len(r.players)]
-	conn := p.s.conn
+	conn := p.session.conn
 	r.read = r.read[:0]
 	for range r.depth {
 		r.ref++
 		r.read = protocol.AppendCall(r.read, r.ref, r.call.Topic, r.call.Event, r.call.Payload)
 	}
 	r.out.bytes = 0
-	p.Handle(&r.w, &envelope.Envelope{Kind: envelope.Frames, Key: p.key, Conn: conn, Payload: r.read})
+	p.Handle(&r.w, &envelope.Envelope{Kind: envelope.Frames, Key: p.Key, Conn: conn, Payload: r.read})
 	if r.out.bytes < r.depth*len(r.call.Payload) {
 		r.t.Fatalf("%d calls were answered with %d bytes", r.depth, r.out.bytes)
 	}

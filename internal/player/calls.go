@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -30,7 +31,7 @@ func (p *Entity) frames(w *shard.Worker, e *envelope.Envelope) {
 		p.keepAsked(&p.asked[i], e)
 		return
 	}
-	if p.s == nil {
+	if p.session == nil {
 		p.lost(e)
 		return
 	}
@@ -38,48 +39,48 @@ func (p *Entity) frames(w *shard.Worker, e *envelope.Envelope) {
 		if b := shard.RefuseFrames(nil, e.Payload, errNotHere); len(b) > 0 {
 			p.sendTo(p.gateway(e), e.Conn, 0, b)
 		}
-		p.o.ToNode(p.gateway(e), &envelope.Envelope{Kind: envelope.Out, Key: p.key, Conn: e.Conn}) // asks the gateway about the connection. If its client has got WELCOME, the gateway answers, and the method seen closes the connection
+		p.Outbox.ToNode(p.gateway(e), &envelope.Envelope{Kind: envelope.Out, Key: p.Key, Conn: e.Conn}) // asks the gateway about the connection. If its client has got WELCOME, the gateway answers, and the method seen closes the connection
 		return
 	}
-	p.l.age, p.l.resent = 0, e.Flags&envelope.FlagAgain != 0
+	p.local.age, p.local.resent = 0, e.Flags&envelope.FlagAgain != 0
 	if e.Ref > 0 {
-		p.l.age = max(p.d.Clock.Of(w.Now()).Sub(time.UnixMilli(int64(e.Ref))), 0) //nolint:gosec // an absurd time only makes the call look old
+		p.local.age = max(p.deps.Clock.Of(w.Now()).Sub(time.UnixMilli(int64(e.Ref))), 0) //nolint:gosec // an absurd time only makes the call look old
 	}
 	b, calls := e.Payload, uint64(0)
-	p.l.warmed ^= p.s.answers.warm(len(b))
-	for len(b) >= protocol.LengthSize && p.s != nil {
+	p.local.warmed ^= p.session.answers.warm(len(b))
+	for len(b) >= protocol.LengthSize && p.session != nil {
 		n := int(binary.BigEndian.Uint32(b))
 		if n < 1 || n > len(b)-protocol.LengthSize {
 			break
 		}
 		body := b[protocol.LengthSize : protocol.LengthSize+n]
 		b = b[protocol.LengthSize+n:]
-		if p.l.in.Parse(body) {
-			p.call(w, &p.l.in)
-			p.l.replay = false
+		if p.local.in.Parse(body) {
+			p.call(w, &p.local.in)
+			p.local.replay = false
 			calls++
 		} else if r, ok := protocol.ParseReply(body); ok && r.Ref > 0 { // the gateway refused the call; the client may send it again under this ref
-			if v, _ := p.s.answers.judge(r.Ref); v == refNew { // otherwise the call was answered before
-				p.s.answers.begun(r.Ref)
-				p.s.answers.keepOpen(r.Ref)
+			if v, _ := p.session.answers.judge(r.Ref); v == refNew { // otherwise the call was answered before
+				p.session.answers.begun(r.Ref)
+				p.session.answers.keepOpen(r.Ref)
 			}
 		}
 	}
-	p.d.Metrics.calls.Add(calls) // one atomic operation per read, not per call, because it waits for all writes before it
-	p.d.Metrics.Reads.Inc()
+	p.deps.Metrics.calls.Add(calls) // one atomic operation per read, not per call, because it waits for all writes before it
+	p.deps.Metrics.Reads.Inc()
 }
 
 // gateway returns the node that an envelope of a connection came from.
 func (p *Entity) gateway(e *envelope.Envelope) envelope.NodeID {
 	if e.Node.IsZero() {
-		return p.d.Replica.Router.Self()
+		return p.deps.Replica.Router.Self()
 	}
 	return e.Node
 }
 
 // current reports whether e comes from the session's present connection.
 func (p *Entity) current(e *envelope.Envelope) bool {
-	return p.s.conn == e.Conn && p.s.node == p.gateway(e)
+	return p.session.conn == e.Conn && p.session.node == p.gateway(e)
 }
 
 // lost tells the client that this node does not have its session any more.
@@ -90,19 +91,19 @@ func (p *Entity) lost(e *envelope.Envelope) {
 
 // call begins one call of the client. If the client sent the call before, it gets the first answer; nothing is executed twice.
 func (p *Entity) call(w *shard.Worker, c *protocol.Call) {
-	s, ref := p.s, c.Ref
+	s, ref := p.session, c.Ref
 	p.dirty &^= dirtyState // what earlier calls of the same read changed does not count for this one
 	if ref != 0 {
 		if (ref <= s.answers.highest || ref <= s.lost || len(s.open) > 0) && p.handleUsedRef(w, c) {
 			return
 		}
-		p.l.replay = p.l.resent && ref <= s.answers.highest && !slices.Contains(s.answers.retry, ref)
+		p.local.replay = p.local.resent && ref <= s.answers.highest && !slices.Contains(s.answers.retry, ref)
 		s.answers.begun(ref)
-		if p.o.Full() || p.post.Full() { // the copy is far behind. This answer goes out directly, because the outbox is full
+		if p.IsBusy() { // the copy is far behind. This answer goes out directly, because the outbox is full
 			s.answers.keepOpen(ref)
 			f := protocol.AppendReplyError(nil, ref, protocol.CodeBusy, "the copy is behind", 200)
-			_ = p.d.Replica.Router.ToNode(s.node, &envelope.Envelope{Kind: envelope.Out, Conn: s.conn, Payload: f}) // an error means that the gateway is gone, and the socket with it
-			p.d.Metrics.fail(protocol.CodeBusy)
+			_ = p.deps.Replica.Router.ToNode(s.node, &envelope.Envelope{Kind: envelope.Out, Conn: s.conn, Payload: f}) // an error means that the gateway is gone, and the socket with it
+			p.deps.Metrics.fail(protocol.CodeBusy)
 			return
 		}
 		if len(s.open) >= OpenCalls {
@@ -115,7 +116,7 @@ func (p *Entity) call(w *shard.Worker, c *protocol.Call) {
 
 // handleUsedRef handles a call whose ref may have been used. It returns false if the call has to be executed.
 func (p *Entity) handleUsedRef(w *shard.Worker, c *protocol.Call) bool {
-	s, ref := p.s, c.Ref
+	s, ref := p.session, c.Ref
 	if i := s.findOpen(ref); i >= 0 {
 		o := &s.open[i]
 		if differs(o.sum, c) {
@@ -135,16 +136,16 @@ func (p *Entity) handleUsedRef(w *shard.Worker, c *protocol.Call) bool {
 	case differs(k.sum, c):
 		p.refuse(ref, usedRef)
 	case !p.waitsForStore(w, ref):
-		p.o.Repeats(true)
-		p.l.out = append(p.l.out, k.frame...)
-		p.d.Metrics.Again.Inc()
+		p.Outbox.Repeats(true)
+		p.local.out = append(p.local.out, k.frame...)
+		p.deps.Metrics.Again.Inc()
 	}
 	return true
 }
 
 // do lets the topic's game part or room handle a call.
 func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
-	s, ref := p.s, c.Ref
+	s, ref := p.session, c.Ref
 	pt, g, fail := p.target(c.Topic)
 	if fail != nil {
 		p.settle(ref, fail, false)
@@ -163,17 +164,17 @@ func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
 		return
 	}
 	f := p.beginCall(w, pt) // the frame is large, so its fields are set in place instead of copied
-	m := &p.l.msg
-	m.Event, m.Payload, m.From.Player, m.From.Topic, m.Client, m.Role = event, c.Payload, p.Name(), pt.topic, true, s.role
-	f.Message, f.Wants, f.To.Ref, f.Age = m, ref != 0, ref, p.l.age
-	out := p.handle(w, pt)
+	m := &p.local.msg
+	m.Event, m.Payload, m.From.Player, m.From.Topic, m.Client, m.Role = event, c.Payload, p.Name(), pt.Topic, true, s.role
+	f.Message, f.Wants, f.To.Ref, f.Age = m, ref != 0, ref, p.local.age
+	out := p.Call(w, pt, p.local.replay)
 	switch {
 	case out.Forward && g.Room == nil:
 		p.fail(ref, protocol.CodeNotFound, -1, "no such event")
 	case out.CatchUp:
 		p.catchUp(w, c)
 	case out.Forward:
-		p.forward(w, ref, pt.topic, event, c.Payload)
+		p.forward(w, ref, pt.Topic, event, c.Payload)
 	case out.Deferred:
 		p.opened(ref, openCall{sum: fingerprint(c), deadline: w.Now().Add(callLimit), saved: p.dirty&dirtyState != 0})
 	default:
@@ -183,14 +184,9 @@ func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
 		return
 	}
 	if !out.Forward {
-		s.trail.add(ref, pt.topic, event)
+		s.trail.add(ref, pt.Topic, event)
 	}
-	p.effects(w, pt, out.Effects)
-}
-
-// failed makes an answer with an error code; retry below 0: without a retry hint.
-func failed(code protocol.Code, retry time.Duration, text string) part.Answer {
-	return part.Answer{Set: true, Code: code, Text: text, Retry: retry}
+	p.Execute(w, pt, out)
 }
 
 // fingerprint hashes a call, to recognize it when it comes again.
@@ -201,38 +197,38 @@ func differs(sum uint64, c *protocol.Call) bool { return sum != 0 && sum != fing
 
 // Answers to calls that are not executed because their ref was used before.
 var (
-	usedRef  = failed(protocol.CodeConflict, -1, "this ref was used for another call")
-	staleRef = failed(protocol.CodeStaleRef, -1, "this ref is older than the answers kept")
-	lostRef  = failed(protocol.CodeSessionLost, -1, "this ref was used in a session that is gone")
+	usedRef  = part.Failed(protocol.CodeConflict, -1, "this ref was used for another call")
+	staleRef = part.Failed(protocol.CodeStaleRef, -1, "this ref is older than the answers kept")
+	lostRef  = part.Failed(protocol.CodeSessionLost, -1, "this ref was used in a session that is gone")
 )
 
 // refuse answers a call that is not executed. It leaves the answer kept under the ref alone.
 func (p *Entity) refuse(ref uint64, a part.Answer) {
-	p.l.out = protocol.AppendReplyError(p.l.out, ref, a.Code, a.Text, -1)
-	p.d.Metrics.fail(a.Code)
+	p.local.out = protocol.AppendReplyError(p.local.out, ref, a.Code, a.Text, -1)
+	p.deps.Metrics.fail(a.Code)
 }
 
 // Answers to calls whose topic has nobody to handle them.
 var (
-	noTopic = failed(protocol.CodeNotFound, -1, "no such topic")
-	noGame  = failed(protocol.CodeNotFound, -1, "no such game")
-	noPart  = failed(protocol.CodeNotFound, -1, "the game has no player part")
-	tooMany = failed(protocol.CodeBusy, time.Second, "you are in too many topics")
+	noTopic = part.Failed(protocol.CodeNotFound, -1, "no such topic")
+	noGame  = part.Failed(protocol.CodeNotFound, -1, "no such game")
+	noPart  = part.Failed(protocol.CodeNotFound, -1, "the game has no player part")
+	tooMany = part.Failed(protocol.CodeBusy, time.Second, "you are in too many topics")
 )
 
 // target finds the game part that handles a topic's calls, and makes it if there is none. pt is nil if the game has only a room. fail is
 // nil, or the answer that refuses the call.
-func (p *Entity) target(topic []byte) (pt *topicPart, g *part.Game, fail *part.Answer) {
+func (p *Entity) target(topic []byte) (pt *entity.Part, g *part.Game, fail *part.Answer) {
 	for _, pt := range p.parts {
-		if pt.topic == string(topic) {
-			return pt, pt.game, nil
+		if pt.Topic == string(topic) {
+			return pt, pt.Game(), nil
 		}
 	}
 	name, id, ok := protocol.SplitTopic(topic)
 	if !ok {
 		return nil, nil, &noTopic
 	}
-	g = p.d.Games[string(name)]
+	g = p.deps.Games[string(name)]
 	if g == nil {
 		return nil, nil, &noGame
 	}
@@ -242,7 +238,7 @@ func (p *Entity) target(topic []byte) (pt *topicPart, g *part.Game, fail *part.A
 	if g.Player == nil {
 		return nil, g, nil
 	}
-	pt = &topicPart{topic: string(topic), game: g, impl: g.Player(string(id))}
+	pt = entity.NewPlayerPart(g, string(topic))
 	if !p.addPart(pt) {
 		return nil, nil, &tooMany
 	}
@@ -251,13 +247,13 @@ func (p *Entity) target(topic []byte) (pt *topicPart, g *part.Game, fail *part.A
 
 // addPart adds a part. If there are maxParts, it replaces one that has no state and waits for nothing. So a client cannot fill the memory
 // by naming topics.
-func (p *Entity) addPart(pt *topicPart) bool {
+func (p *Entity) addPart(pt *entity.Part) bool {
 	if len(p.parts) < maxParts {
 		p.parts = append(slices.Grow(p.parts, 1), pt)
 		return true
 	}
 	for i, old := range p.parts {
-		if !old.kept && !p.timers.InScope(old.topic) && !p.s.in(old.topic) && !p.waits(old.topic) {
+		if isBlank := !old.IsKept && !p.Timers.InScope(old.Topic); isBlank && !p.session.in(old.Topic) && !p.waits(old.Topic) {
 			p.parts[i] = pt
 			return true
 		}
@@ -267,27 +263,18 @@ func (p *Entity) addPart(pt *topicPart) bool {
 
 // waits reports whether the part of a topic waits for an answer.
 func (p *Entity) waits(topic string) (waits bool) {
-	p.calls.Each(func(c *pending) { waits = waits || c.topic == topic && c.resume == nil })
-	for i := range p.again {
-		waits = waits || p.again[i].call.topic == topic
-	}
+	p.EachCall(func(c *entity.Call, _ bool) { waits = waits || c.Topic == topic })
 	isForwarded := func(o openCall) bool { return o.room != nil && o.room.topic == topic }
-	return waits || p.s != nil && slices.ContainsFunc(p.s.open, isForwarded)
+	return waits || p.session != nil && slices.ContainsFunc(p.session.open, isForwarded)
 }
 
-func (p *Entity) find(topic string) *topicPart {
+func (p *Entity) find(topic string) *entity.Part {
 	for _, pt := range p.parts {
-		if pt.topic == topic {
+		if pt.Topic == topic {
 			return pt
 		}
 	}
 	return nil
-}
-
-// owner returns the node that owns a key now; zero: no node does.
-func (p *Entity) owner(key string) envelope.NodeID {
-	n, _ := p.d.Replica.Router.Table().OwnerOf(shard.PartitionOf(key))
-	return n
 }
 
 func (p *Entity) opened(ref uint64, o openCall) {
@@ -295,10 +282,10 @@ func (p *Entity) opened(ref uint64, o openCall) {
 		return
 	}
 	o.ref = ref
-	if o.state = p.l.telling; o.state != "" {
+	if o.state = p.local.telling; o.state != "" {
 		o.saved = false
 	}
-	p.s.open = append(p.s.open, o)
+	p.session.open = append(p.session.open, o)
 	if o.saved {
 		p.dirty |= dirtyOpen
 	}
@@ -306,14 +293,14 @@ func (p *Entity) opened(ref uint64, o openCall) {
 
 // fail answers the client's call with an error.
 func (p *Entity) fail(ref uint64, code protocol.Code, retry time.Duration, text string) {
-	a := failed(code, retry, text)
+	a := part.Failed(code, retry, text)
 	p.settle(ref, &a, false)
 }
 
 // settle answers the client's call. If the call changed something, here or in a room, settle also keeps the answer: the client may have
 // lost it and send the call again.
 func (p *Entity) settle(ref uint64, a *part.Answer, inRoom bool) {
-	s := p.s
+	s := p.session
 	if ref == 0 || s == nil {
 		return
 	}
@@ -325,13 +312,13 @@ func (p *Entity) settle(ref uint64, a *part.Answer, inRoom bool) {
 		p.dirty |= dirtyOpen
 	}
 	if !wasOpen {
-		o.state = p.l.telling
+		o.state = p.local.telling
 	}
 	if o.state != "" {
 		p.tellState(o.state, a)
 		return
 	}
-	from := len(p.l.out)
+	from := len(p.local.out)
 	code := a.Code
 	if code == protocol.CodeOK {
 		payload := a.Payload
@@ -339,19 +326,19 @@ func (p *Entity) settle(ref uint64, a *part.Answer, inRoom bool) {
 			payload = part.EmptyMap
 		}
 		if !s.text {
-			payload = plain(payload)
+			payload = entity.Plain(payload)
 		}
-		p.l.out = protocol.AppendReply(p.l.out, ref, payload)
+		p.local.out = protocol.AppendReply(p.local.out, ref, payload)
 	} else {
-		p.l.out = protocol.AppendReplyError(p.l.out, ref, code, a.Text, envelope.RetryMS(*a))
-		p.d.Metrics.fail(code)
+		p.local.out = protocol.AppendReplyError(p.local.out, ref, code, a.Text, envelope.RetryMS(*a))
+		p.deps.Metrics.fail(code)
 	}
-	if len(p.l.out)-from-protocol.LengthSize > protocol.MaxFrameOut {
-		p.l.out = protocol.AppendReplyError(p.l.out[:from], ref, protocol.CodeInvalid, "the answer is longer than a frame", -1)
+	if len(p.local.out)-from-protocol.LengthSize > protocol.MaxFrameOut {
+		p.local.out = protocol.AppendReplyError(p.local.out[:from], ref, protocol.CodeInvalid, "the answer is longer than a frame", -1)
 		code = protocol.CodeInvalid // not CodeInternal, which says that nothing was changed
 	}
 	if code.Class() == protocol.ClassRetry {
-		if !p.l.replay || wasOpen { // otherwise the gateway's next attempt would be executed
+		if !p.local.replay || wasOpen { // otherwise the gateway's next attempt would be executed
 			s.answers.keepOpen(ref)
 		}
 		return
@@ -362,59 +349,38 @@ func (p *Entity) settle(ref uint64, a *part.Answer, inRoom bool) {
 		return
 	}
 	if !wasOpen {
-		o.sum = fingerprint(&p.l.in) // the call is answered at once, so it is still in p.l.in
+		o.sum = fingerprint(&p.local.in) // the call is answered at once, so it is still in p.local.in
 	}
 	// The copies get a room's answer too. When the client asks the next owner for it, the room may have forgotten the call.
-	p.recordAnswer(s.answers.keep(ref, o.sum, p.l.out[from:]))
+	p.recordAnswer(s.answers.keep(ref, o.sum, p.local.out[from:]))
 	p.tellStaleRefs()
 }
 
 // answersRead is the hot path of settle: it answers a call that changed nothing, in a session with nothing open. It returns false for all
 // other cases.
 func (p *Entity) answersRead(ref uint64, payload part.Payload) bool {
-	if len(p.s.open)+len(p.s.answers.retry)+len(p.l.telling) > 0 || p.dirty&dirtyState != 0 || len(payload) == 0 || len(payload) > protocol.MaxFrameOut/2 {
+	if len(p.session.open)+len(p.session.answers.retry)+len(p.local.telling) > 0 || p.dirty&dirtyState != 0 || len(payload) == 0 || len(payload) > protocol.MaxFrameOut/2 {
 		return false
 	}
 	if _, isJSON := protocol.TaggedJSON(payload); isJSON {
 		return false
 	}
-	p.l.out = protocol.AppendReply(p.l.out, ref, payload)
+	p.local.out = protocol.AppendReply(p.local.out, ref, payload)
 	return true
-}
-
-// plain turns a payload that came as JSON into msgpack, which binary clients and rooms can read.
-func plain(p part.Payload) part.Payload {
-	if _, tagged := protocol.TaggedJSON(p); !tagged {
-		return p
-	}
-	b, err := protocol.Normalize(p)
-	if err != nil {
-		return part.EmptyMap
-	}
-	return b
 }
 
 // intern returns the one shared copy of an event's name, so that a call does not allocate for it.
 func (p *Entity) intern(b []byte) string {
-	if string(b) == p.l.name {
-		return p.l.name
+	if string(b) == p.local.name {
+		return p.local.name
 	}
-	if s, ok := p.l.names[string(b)]; ok {
-		p.l.name = s
+	if s, ok := p.local.names[string(b)]; ok {
+		p.local.name = s
 		return s
 	}
 	s := string(b)
-	if len(p.l.names) < 1024 && len(s) <= 64 {
-		p.l.names[s] = s
+	if len(p.local.names) < 1024 && len(s) <= 64 {
+		p.local.names[s] = s
 	}
 	return s
-}
-
-// messageOf makes the message that a part gets for another entity's call or cast.
-func messageOf(e *envelope.Envelope) part.Message {
-	m := part.Message{Event: e.Event, Payload: e.Payload, From: part.Address{Topic: e.FromTopic}, Role: e.Role, Client: e.Flags&envelope.FlagClient != 0}
-	if name, ok := envelope.PlayerOf(e.From); ok {
-		m.From.Player = name
-	}
-	return m
 }

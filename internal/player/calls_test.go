@@ -417,7 +417,7 @@ func TestReadsAreNotKept(t *testing.T) {
 			r.call(1, ref, "solo:", "same", long)
 		}
 		r.entity(func(_ *shard.Worker, p *Entity) {
-			if n := cap(p.s.answers.ring); n > 0 {
+			if n := cap(p.session.answers.ring); n > 0 {
 				t.Errorf("%d bytes are kept", n)
 			}
 		})

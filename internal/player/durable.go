@@ -14,11 +14,11 @@ import (
 // waitsForStore reports whether the client's call is a repeat of one whose change is on its way to the store. The answer follows when the
 // store has the change. After replica.StoreWait the client is told to ask again.
 func (p *Entity) waitsForStore(w *shard.Worker, ref uint64) bool {
-	since, waits := p.o.Unstored(func(e *envelope.Envelope) bool {
+	since, waits := p.Outbox.Unstored(func(e *envelope.Envelope) bool {
 		return e.Kind == envelope.Out && slices.Contains(replyRefs(e.Payload), ref)
 	})
 	if waits && w.Now().Sub(since) >= replica.StoreWait {
-		p.l.out = appendUnstored(p.l.out, ref)
+		p.local.out = appendUnstored(p.local.out, ref)
 	}
 	return waits
 }
@@ -30,10 +30,10 @@ func appendUnstored(dst []byte, ref uint64) []byte {
 // tellUnstored tells the client which of its calls take long because the store does not answer. The client may send them again under their
 // refs: no change is made twice.
 func (p *Entity) tellUnstored(now time.Time) {
-	p.o.Overdue(now, func(e *envelope.Envelope) {
-		if e.Kind == envelope.Out && p.s != nil && p.s.conn == e.Conn {
+	p.Outbox.Overdue(now, func(e *envelope.Envelope) {
+		if e.Kind == envelope.Out && p.session != nil && p.session.conn == e.Conn {
 			for _, ref := range replyRefs(e.Payload) {
-				p.l.out = appendUnstored(p.l.out, ref)
+				p.local.out = appendUnstored(p.local.out, ref)
 			}
 		}
 	})

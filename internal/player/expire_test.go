@@ -5,9 +5,11 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 )
 
 func TestAPartIsForgottenWhenItSaidSo(t *testing.T) {
@@ -31,7 +33,7 @@ func TestAPartIsForgottenWhenItSaidSo(t *testing.T) {
 			t.Error("the wrong ones were forgotten")
 		}
 		for name, b := range r.copy() {
-			if name == partSection+"probe:gone" || name == timersSection && strings.Contains(string(b), "probe:gone") {
+			if name == entity.PlayerSection+"probe:gone" || name == actor.TimersSection && strings.Contains(string(b), "probe:gone") {
 				t.Errorf("the copy still has %s", name)
 			}
 		}
@@ -39,7 +41,7 @@ func TestAPartIsForgottenWhenItSaidSo(t *testing.T) {
 		defer next.workers.Close()
 		time.Sleep(1100 * time.Millisecond)
 		for name := range next.copy() {
-			if name == partSection+"probe:later" {
+			if name == entity.PlayerSection+"probe:later" {
 				t.Error("it was not forgotten after a crash")
 			}
 		}

@@ -197,7 +197,7 @@ func TestMonitorsGoOnElsewhere(t *testing.T) {
 
 // session returns the id of ann's session.
 func (r *rig) session() (id string) {
-	r.entity(func(_ *shard.Worker, p *Entity) { id = p.s.id })
+	r.entity(func(_ *shard.Worker, p *Entity) { id = p.session.id })
 	return id
 }
 

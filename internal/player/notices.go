@@ -73,7 +73,7 @@ func (l *Local) hear(w *shard.Worker, p *Entity) {
 			continue
 		}
 		delete(n.members, p)
-		w.With(p.key, func(e shard.Entity) { // by key: the entity may have left, or was replaced after a panic
+		w.With(p.Key, func(e shard.Entity) { // by key: the entity may have left, or was replaced after a panic
 			e.(*Entity).Notice(w, n.topic, n.event, n.seq, n.payload)
 		})
 	}

@@ -151,7 +151,7 @@ func TestARefusedCallStaysRefused(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		g := bank.Game()
 		r.hello(1, "")
-		r.entity(func(_ *shard.Worker, p *Entity) { p.d.Games[g.Name] = &g })
+		r.entity(func(_ *shard.Worker, p *Entity) { p.deps.Games[g.Name] = &g })
 		amount := part.NewMap().Int("amount", 100).Payload()
 		calls := frames{}.call(1, "bank:", "withdraw", amount).call(2, "bank:", "deposit", amount)
 		for _, flags := range []uint16{0, envelope.FlagAgain, envelope.FlagAgain} {
@@ -188,10 +188,10 @@ func TestALateRefusalOfTheLastOwnerIsIgnored(t *testing.T) {
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
 		time.Sleep(roomWait + time.Second)
 		r.entity(func(w *shard.Worker, p *Entity) {
-			term := p.s.open[0].room.term
-			if p.returned(w, &p.s.open[0], term-1); !p.s.isOpen(1) {
+			term := p.session.open[0].room.term
+			if p.returned(w, &p.session.open[0], term-1); !p.session.isOpen(1) {
 				t.Error("the last owner's refusal has ended the call")
-			} else if p.returned(w, &p.s.open[0], term); p.s.isOpen(1) {
+			} else if p.returned(w, &p.session.open[0], term); p.session.isOpen(1) {
 				t.Error("the present owner's refusal has not ended the call")
 			}
 		})
@@ -204,8 +204,8 @@ func TestALateResumeOfAnOldSocketIsNoticed(t *testing.T) {
 		for _, conn := range []uint64{2, 1} {
 			r.drain()
 			r.entity(func(w *shard.Worker, p *Entity) {
-				p.s.topics = []string{"rooms:a"}
-				p.Handle(w, &envelope.Envelope{Kind: envelope.Reply, FromTopic: "rooms:a", Event: "ok", Conn: conn, Node: p.s.node})
+				p.session.topics = []string{"rooms:a"}
+				p.Handle(w, &envelope.Envelope{Kind: envelope.Reply, FromTopic: "rooms:a", Event: "ok", Conn: conn, Node: p.session.node})
 			})
 			closed := false
 			for _, e := range r.drain() {
@@ -221,13 +221,13 @@ func TestALateResumeOfAnOldSocketIsNoticed(t *testing.T) {
 func TestARepeatedHelloAsksTheRoomsOnlyOverANewLink(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.entity(func(_ *shard.Worker, p *Entity) { p.s.topics = []string{"rooms:a"} })
+		r.entity(func(_ *shard.Worker, p *Entity) { p.session.topics = []string{"rooms:a"} })
 		for i, want := range []int{1, 0, 1} {
 			if r.drain(); i == 2 {
 				r.links.Add(1)
 			}
 			r.entity(func(w *shard.Worker, p *Entity) {
-				p.Handle(w, &envelope.Envelope{Kind: envelope.Hello, Conn: 1, Node: p.s.node, Session: p.s.id})
+				p.Handle(w, &envelope.Envelope{Kind: envelope.Hello, Conn: 1, Node: p.session.node, Session: p.session.id})
 			})
 			if got := r.refs("rooms:a"); len(got) != want {
 				t.Errorf("HELLO %d: the room was asked %d times, want %d", i+1, len(got), want)

@@ -3,6 +3,7 @@ package player
 import (
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -20,9 +21,9 @@ const askSeen = 500 * time.Millisecond
 
 // push appends a push to the player's own stream.
 func (p *Entity) push(event string, payload part.Payload) {
-	frame := protocol.AppendPush(nil, "", p.own.Offset()+1, event, plain(payload))
-	p.own.Push(&p.l.change, frame)
-	if s := p.s; s != nil && s.conn != 0 && s.resume == nil && s.unseen.IsZero() {
+	frame := protocol.AppendPush(nil, "", p.own.Offset()+1, event, entity.Plain(payload))
+	p.own.Push(&p.local.Change, frame)
+	if s := p.session; s != nil && s.conn != 0 && s.resume == nil && s.unseen.IsZero() {
 		p.live([][]byte{frame})
 	}
 }
@@ -30,22 +31,22 @@ func (p *Entity) push(event string, payload part.Payload) {
 // live sends the newest pushes of the own stream to the connection.
 func (p *Entity) live(frames [][]byte) {
 	for _, f := range frames {
-		p.l.out = append(p.l.out, f...)
-		p.l.pushed = p.own.Offset()
+		p.local.out = append(p.local.out, f...)
+		p.local.pushed = p.own.Offset()
 	}
 }
 
 // askGateway asks the gateway whether the socket is still open, and what it has of the own stream. New pushes wait for the answer.
 func (p *Entity) askGateway(now time.Time) {
-	s := p.s
+	s := p.session
 	s.unseen = now.Add(askSeen)
-	p.o.ToNode(s.node, &envelope.Envelope{Kind: envelope.Out, Key: p.key, Conn: s.conn})
+	p.Outbox.ToNode(s.node, &envelope.Envelope{Kind: envelope.Out, Key: p.Key, Conn: s.conn})
 }
 
 // seen handles the gateway's report of how far the socket has received the own stream, and sends the rest. If the history does not have
 // the rest, the client has to resume, and learns from WELCOME that it missed something.
 func (p *Entity) seen(w *shard.Worker, e *envelope.Envelope) {
-	s := p.s
+	s := p.session
 	switch {
 	case s == nil:
 		p.lost(e)
@@ -53,7 +54,7 @@ func (p *Entity) seen(w *shard.Worker, e *envelope.Envelope) {
 	case s.conn == 0: // the gateway's node was believed to be gone, and is back
 		p.lost(e)
 		return
-	case !p.current(e) && p.d.Degraded() && w.Now().Sub(s.opened).Milliseconds() > int64(e.Ref): // Ref is the socket's age in ms
+	case !p.current(e) && p.deps.Degraded() && w.Now().Sub(s.opened).Milliseconds() > int64(e.Ref): // Ref is the socket's age in ms
 		p.lost(e) // this state may be from before a split, and the session's socket the older one. So the client may come back
 		return
 	case !p.current(e): // the player has connected elsewhere meanwhile
@@ -76,19 +77,21 @@ func (p *Entity) seen(w *shard.Worker, e *envelope.Envelope) {
 // Refused handles pushes that could not be sent to the gateway of this connection. The gateway is asked what its socket has, and gets the
 // rest then.
 func (p *Entity) Refused(w *shard.Worker, conn uint64) {
-	if s := p.s; s != nil && s.conn == conn && s.resume == nil && s.unseen.IsZero() {
+	if s := p.session; s != nil && s.conn == conn && s.resume == nil && s.unseen.IsZero() {
 		s.unseen = w.Now().Add(askSeen)
 		w.WakeAt(s.unseen)
 	}
 }
 
 // On reports whether the session's socket is on the node of this name.
-func (p *Entity) On(name string) bool { return p.s != nil && p.s.conn != 0 && p.s.node.Name == name }
+func (p *Entity) On(name string) bool {
+	return p.session != nil && p.session.conn != 0 && p.session.node.Name == name
+}
 
 // Linked is called when there is a link again to the node of the socket's gateway. It asks whether the socket is still open, because the
 // message that it ended may have been lost with the old link.
 func (p *Entity) Linked(w *shard.Worker) {
-	if p.s == nil || p.s.conn == 0 || p.s.resume != nil { // the gateway repeats HELLO until it gets the answer
+	if p.session == nil || p.session.conn == 0 || p.session.resume != nil { // the gateway repeats HELLO until it gets the answer
 		return
 	}
 	p.start()

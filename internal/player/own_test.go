@@ -263,7 +263,7 @@ func TestTheEndOfASocketWhoseLinkBroke(t *testing.T) {
 func TestAnOlderSocketReplacesNobody(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.entity(func(_ *shard.Worker, p *Entity) { p.d.Degraded = func() bool { return true } })
+		r.entity(func(_ *shard.Worker, p *Entity) { p.deps.Degraded = func() bool { return true } })
 		time.Sleep(5 * time.Second)
 		for age, want := range map[uint64]protocol.Code{1000: protocol.CodeUnavailable, 9000: protocol.CodeReplaced} {
 			r.post(envelope.Envelope{Kind: envelope.Seen, Conn: 2, Node: far, Ref: age})

@@ -14,6 +14,7 @@ import (
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -153,7 +154,7 @@ func (l *life) remembers(what string, s state.Sections, tallied int64) {
 // staleBy returns an error if the first owner had not dropped the answer to ref.
 func staleBy(r *rig, ref uint64) (err error) {
 	r.entity(func(_ *shard.Worker, p *Entity) {
-		if v, _ := p.s.answers.judge(ref); v != refStale {
+		if v, _ := p.session.answers.judge(ref); v != refStale {
 			err = fmt.Errorf("ref %d became stale", ref)
 		}
 	})
@@ -173,7 +174,7 @@ func (r *rig) tallySum() (sum int64) {
 func (r *rig) shape() (s string) {
 	r.entity(func(_ *shard.Worker, p *Entity) {
 		var b strings.Builder
-		fmt.Fprintf(&b, "topics %q own %d from %d timers %d", p.s.topics, p.own.Offset(), p.own.First(), p.timers.Len())
+		fmt.Fprintf(&b, "topics %q own %d from %d timers %d", p.session.topics, p.own.Offset(), p.own.First(), p.Timers.Len())
 		for _, f := range p.own.Frames() {
 			fmt.Fprintf(&b, " %x", f)
 		}
@@ -188,7 +189,7 @@ func (r *rig) leaks() (found []string) {
 	kept := r.copy()
 	stale := 0
 	r.entity(func(_ *shard.Worker, p *Entity) {
-		forget := len(p.s.answers.forget)
+		forget := len(p.session.answers.forget)
 		p.whole(&c)
 		stale = forget
 	})
@@ -198,7 +199,7 @@ func (r *rig) leaks() (found []string) {
 	}
 	for name, b := range kept {
 		switch v, ok := all[name]; {
-		case name == refsSection, name == timersSection: // refs of calls that changed nothing; times are rounded; what is changed here goes along only with all of it
+		case name == refsSection, name == actor.TimersSection: // refs of calls that changed nothing; times are rounded; what is changed here goes along only with all of it
 		case !ok && strings.HasPrefix(name, answerSection) && stale > 0:
 			stale--
 		case !ok:
@@ -309,7 +310,7 @@ func TestDeadNodesAreNotWaitedFor(t *testing.T) {
 		}
 		r.entity(func(w *shard.Worker, p *Entity) {
 			p.Rebase(w, func(n envelope.NodeID) bool { return n != far })
-			if p.s.conn != 0 {
+			if p.session.conn != 0 {
 				t.Error("a socket on a dead node")
 			}
 		})

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
@@ -88,9 +89,9 @@ func newRig(t *testing.T) *rig {
 		log = slog.Default()
 	}
 	r.metrics = NewMetrics(prometheus.NewRegistry())
-	d := &Deps{Games: map[string]*part.Game{}, SessionTTL: time.Minute, Link: r.link, HeartbeatMS: 15000, Degraded: r.split.Load,
-
-		Limits: protocol.Limits{Outstanding: OpenCalls}, Log: log, Metrics: r.metrics,
+	d := &Deps{SessionTTL: time.Minute, Link: r.link, HeartbeatMS: 15000, Degraded: r.split.Load,
+		Limits: protocol.Limits{Outstanding: OpenCalls}, Metrics: r.metrics}
+	d.Deps = entity.Deps{Games: map[string]*part.Game{}, Log: log,
 		Dead: func(l actor.DeadLetter) { r.dead = append(r.dead, l) }, Banned: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}
 	for _, g := range testGames() {
 		d.Games[g.Name] = &g

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -35,10 +36,10 @@ const (
 
 // forward sends the client's call to the room of the topic. The room answers to the client's ref.
 func (p *Entity) forward(w *shard.Worker, ref uint64, topic, event string, payload []byte) {
-	p.s.trail.add(ref, topic, event)
-	t, bytes, waits := p.d.Replica.Router.Table(), len(payload), false
-	for i := range p.s.open {
-		if r := p.s.open[i].room; r != nil {
+	p.session.trail.add(ref, topic, event)
+	t, bytes, waits := p.deps.Replica.Router.Table(), len(payload), false
+	for i := range p.session.open {
+		if r := p.session.open[i].room; r != nil {
 			bytes += len(r.payload)
 			waits = waits || r.topic == topic && !p.has(t, r)
 		}
@@ -47,7 +48,7 @@ func (p *Entity) forward(w *shard.Worker, ref uint64, topic, event string, paylo
 		if !waits { // otherwise the cast is dropped: casts do not wait, and must not overtake the calls that wait
 			e := p.toRoom(topic, event, payload)
 			e.Kind, e.TTL = envelope.Cast, callLimit
-			p.o.Route(&e)
+			p.Outbox.Route(&e)
 		}
 		return
 	}
@@ -55,7 +56,7 @@ func (p *Entity) forward(w *shard.Worker, ref uint64, topic, event string, paylo
 		p.fail(ref, protocol.CodeBusy, 100*time.Millisecond, "too much waits for rooms")
 		return
 	}
-	o := openCall{ref: ref, sum: actor.Fingerprint(topic, event, payload), deadline: w.Now().Add(callLimit), room: &passed{topic: topic, event: event, payload: slices.Clone(payload), age: p.l.age}}
+	o := openCall{ref: ref, sum: actor.Fingerprint(topic, event, payload), deadline: w.Now().Add(callLimit), room: &passed{topic: topic, event: event, payload: slices.Clone(payload), age: p.local.age}}
 	if waits { // the call must not overtake those that wait
 		p.unreached(w, o.room)
 	} else {
@@ -67,8 +68,8 @@ func (p *Entity) forward(w *shard.Worker, ref uint64, topic, event string, paylo
 // catchUp asks the room for its brief under the ref of a client's call, see part.Context.CatchUp.
 func (p *Entity) catchUp(w *shard.Worker, c *protocol.Call) {
 	p.forward(w, c.Ref, string(c.Topic), part.BriefEvent, c.Payload) // with the payload, so that maxPassed bounds it
-	if i := p.s.findOpen(c.Ref); i >= 0 {
-		o := &p.s.open[i]
+	if i := p.session.findOpen(c.Ref); i >= 0 {
+		o := &p.session.open[i]
 		o.sum = fingerprint(c)
 		o.room.behind = &protocol.Call{Ref: c.Ref, Topic: slices.Clone(c.Topic), Event: slices.Clone(c.Event), Payload: o.room.payload}
 	}
@@ -76,18 +77,20 @@ func (p *Entity) catchUp(w *shard.Worker, c *protocol.Call) {
 
 // roomAnswered handles the room's answer to an open call of the client. The player part may have a word before the client gets it.
 func (p *Entity) roomAnswered(w *shard.Worker, o openCall, a part.Answer, hasChanged bool) {
-	var pt *topicPart
+	var pt *entity.Part
 	if o.room != nil {
 		pt = p.find(o.room.topic)
 	}
 	switch {
 	case pt == nil:
 	case o.room.behind != nil:
-		p.deliver(w, &pending{topic: pt.topic, tag: part.BriefEvent}, a)
+		entity.Invoke(&p.Runtime, w, pt, func(h part.Answered, c *part.Context) {
+			h.Answered(c, part.BriefEvent, a.Code, envelope.AnswerPayload(a))
+		})
 		if a.Code == protocol.CodeOK {
-			p.s.closeCall(o.ref)
-			p.l.in, p.l.age, p.l.hasCaughtUp = *o.room.behind, o.room.age+w.Now().Sub(o.begun()), true
-			p.do(w, &p.l.in)
+			p.session.closeCall(o.ref)
+			p.local.in, p.local.age, p.local.hasCaughtUp = *o.room.behind, o.room.age+w.Now().Sub(o.begun()), true
+			p.do(w, &p.local.in)
 			return
 		}
 	case o.room.event == joinEvent && a.Code == protocol.CodeOK:
@@ -97,18 +100,16 @@ func (p *Entity) roomAnswered(w *shard.Worker, o openCall, a part.Answer, hasCha
 }
 
 // completeJoin returns the answer to join as the player part wants it, see part.Joiner.
-func (p *Entity) completeJoin(w *shard.Worker, pt *topicPart, ofRoom part.Answer) part.Answer {
-	joiner, ok := pt.impl.(part.Joiner)
-	if !ok {
-		return ofRoom
-	}
-	isDone := p.invoke(w, pt, func(c *part.Context) {
+func (p *Entity) completeJoin(w *shard.Worker, pt *entity.Part, ofRoom part.Answer) part.Answer {
+	var own part.Answer
+	isDone := entity.Invoke(&p.Runtime, w, pt, func(h part.Joiner, c *part.Context) {
 		c.To.Client = true // so that the answer is checked against the limits of a frame
-		joiner.Joined(c, ofRoom.Payload)
+		h.Joined(c, ofRoom.Payload)
+		own = c.Outcome().Answer
 	})
-	switch own := p.l.ctx.Outcome().Answer; {
+	switch {
 	case !isDone:
-		return handlerFailed
+		return entity.HandlerFailed
 	case own.Set:
 		return own
 	}
@@ -120,15 +121,15 @@ func (p *Entity) has(t *shard.Table, r *passed) bool {
 	if r.term != t.PartTerm[shard.PartitionOf(envelope.RoomKey(r.topic))] {
 		return false // the room has a new owner, and the old one has not answered since
 	}
-	return r.term != 0 && t.Has(r.owner) && r.link == p.d.Link(r.owner)
+	return r.term != 0 && t.Has(r.owner) && r.link == p.deps.Link(r.owner)
 }
 
 func (p *Entity) toRoom(topic, event string, payload []byte) envelope.Envelope {
-	s, flags := p.s, uint16(envelope.FlagClient)
+	s, flags := p.session, uint16(envelope.FlagClient)
 	if len(s.topics) > fewTopics {
 		flags |= envelope.FlagManyTopics
 	}
-	return envelope.Envelope{Key: envelope.RoomKey(topic), Topic: topic, Event: event, From: p.key, FromTopic: topic,
+	return envelope.Envelope{Key: envelope.RoomKey(topic), Topic: topic, Event: event, From: p.Key, FromTopic: topic,
 		Flags: flags, Role: s.role, Payload: payload, Conn: s.conn, Node: s.node, Session: s.id}
 }
 
@@ -138,9 +139,9 @@ func (p *Entity) pass(w *shard.Worker, o *openCall) bool {
 	e := p.toRoom(r.topic, r.event, r.payload)
 	e.Kind, e.Ref, e.TTL = envelope.Call, o.ref, max(o.deadline.Sub(w.Now()), 1)
 	e.Offset = uint64(max(r.age+w.Now().Sub(o.begun()), 0).Milliseconds()) // the room's part.Context.Age
-	t, partition := p.d.Replica.Router.Table(), shard.PartitionOf(e.Key)
+	t, partition := p.deps.Replica.Router.Table(), shard.PartitionOf(e.Key)
 	owner, ok := t.OwnerOf(partition)
-	if r.owner, r.term, r.link = owner, t.PartTerm[partition], p.d.Link(owner); !ok {
+	if r.owner, r.term, r.link = owner, t.PartTerm[partition], p.deps.Link(owner); !ok {
 		p.unreached(w, r)
 		return false
 	}
@@ -150,7 +151,7 @@ func (p *Entity) pass(w *shard.Worker, o *openCall) bool {
 	if !r.again {
 		p.lookAgain(o.begun().Add(roomSlow))
 	}
-	p.o.Route(&e)
+	p.Outbox.Route(&e)
 	return true
 }
 
@@ -162,8 +163,8 @@ func (p *Entity) unreached(w *shard.Worker, r *passed) {
 
 // lookAgain schedules passAgain for a time, unless it is scheduled earlier.
 func (p *Entity) lookAgain(at time.Time) {
-	if p.s.rooms.IsZero() || at.Before(p.s.rooms) {
-		p.s.rooms = at
+	if p.session.rooms.IsZero() || at.Before(p.session.rooms) {
+		p.session.rooms = at
 	}
 }
 
@@ -172,7 +173,7 @@ func (p *Entity) returned(w *shard.Worker, o *openCall, term uint64) {
 	switch {
 	case term < o.room.term: // the call was sent to another owner meanwhile. If it failed now, later calls would overtake it
 	case w.Now().Sub(o.begun()) >= roomWait:
-		p.giveUp(o.room.topic, p.s.findOpen(o.ref))
+		p.giveUp(o.room.topic, p.session.findOpen(o.ref))
 	default:
 		p.unreached(w, o.room)
 	}
@@ -181,7 +182,7 @@ func (p *Entity) returned(w *shard.Worker, o *openCall, term uint64) {
 // giveUp fails the calls to a room that cannot be reached, from s.open[first] on. The younger ones fail with the oldest. If they went on
 // waiting, the room would execute them before the client has sent the oldest one again.
 func (p *Entity) giveUp(topic string, first int) {
-	for _, o := range slices.Clone(p.s.open[first:]) {
+	for _, o := range slices.Clone(p.session.open[first:]) {
 		if o.room != nil && o.room.topic == topic {
 			p.fail(o.ref, protocol.CodeUnavailable, 500*time.Millisecond, "the room's owner cannot be reached")
 		}
@@ -201,14 +202,14 @@ func (s *session) awaits(e *envelope.Envelope) bool {
 
 // PassedTo reports whether a node has calls of the client that are not answered.
 func (p *Entity) PassedTo(name string) bool {
-	return p.s != nil && slices.ContainsFunc(p.s.open, func(o openCall) bool { return o.room != nil && o.room.owner.Name == name })
+	return p.session != nil && slices.ContainsFunc(p.session.open, func(o openCall) bool { return o.room != nil && o.room.owner.Name == name })
 }
 
 // Unlinked is called when the link to a node broke. Calls that were sent to it may be lost, so they are sent again before any others.
 func (p *Entity) Unlinked(w *shard.Worker, name string) {
 	p.start()
-	for i := range p.s.open {
-		if r := p.s.open[i].room; r != nil && r.owner.Name == name {
+	for i := range p.session.open {
+		if r := p.session.open[i].room; r != nil && r.owner.Name == name {
 			p.unreached(w, r)
 		}
 	}
@@ -220,31 +221,31 @@ func (p *Entity) Unlinked(w *shard.Worker, name string) {
 func (p *Entity) handBack() {
 	back := func(node envelope.NodeID, conn uint64, replies []byte) {
 		if len(replies) > 0 {
-			_ = p.d.Replica.Router.ToNode(node, &envelope.Envelope{Kind: envelope.Out, Conn: conn, Payload: replies}) // an error means that the gateway is gone, and the socket with it
+			_ = p.deps.Replica.Router.ToNode(node, &envelope.Envelope{Kind: envelope.Out, Conn: conn, Payload: replies}) // an error means that the gateway is gone, and the socket with it
 		}
 	}
 	for _, a := range p.asked {
 		back(a.node, a.conn, shard.RefuseFrames(nil, a.frames, errNotHere))
 	}
-	if p.s == nil {
+	if p.session == nil {
 		return
 	}
 	var replies []byte
-	p.s.open = slices.DeleteFunc(p.s.open, func(o openCall) bool {
+	p.session.open = slices.DeleteFunc(p.session.open, func(o openCall) bool {
 		if o.room == nil || o.room.term != 0 {
 			return false
 		}
-		p.s.answers.keepOpen(o.ref)
+		p.session.answers.keepOpen(o.ref)
 		replies = appendMovedReply(replies, o.ref)
 		return true
 	})
-	back(p.s.node, p.s.conn, replies)
+	back(p.session.node, p.session.conn, replies)
 }
 
 // passAgain sends the calls that no node has to the present owners of their rooms, in order. It also sends calls a second time that had no
 // answer for roomSlow.
 func (p *Entity) passAgain(w *shard.Worker) {
-	s, t := p.s, p.d.Replica.Router.Table()
+	s, t := p.session, p.deps.Replica.Router.Table()
 	s.rooms = time.Time{}
 	for i := 0; i < len(s.open); i++ {
 		o := &s.open[i]
@@ -280,8 +281,8 @@ const comeAgain = 50 * time.Millisecond
 // roomAsks answers a room that does not know whether the player is a member, or where the player's socket is. If the player is a member,
 // the client has to resume. Otherwise the room is told that the player has left.
 func (p *Entity) roomAsks(e *envelope.Envelope) {
-	if !p.s.in(e.Topic) {
-		p.o.Route(&envelope.Envelope{Kind: envelope.Cast, Key: envelope.RoomKey(e.Topic), Topic: e.Topic, Flags: envelope.FlagLeft, From: p.key, Session: e.Session})
+	if !p.session.in(e.Topic) {
+		p.Outbox.Route(&envelope.Envelope{Kind: envelope.Cast, Key: envelope.RoomKey(e.Topic), Topic: e.Topic, Flags: envelope.FlagLeft, From: p.Key, Session: e.Session})
 		return
 	}
 	p.resumeFor(e.Topic)
@@ -290,8 +291,8 @@ func (p *Entity) roomAsks(e *envelope.Envelope) {
 // resumeFor makes the client resume, because a room's stream does not reach its socket. The session keeps the socket until the gateway
 // says that the socket has ended: this message may be lost, and is sent again then.
 func (p *Entity) resumeFor(topic string) {
-	if p.s.conn != 0 && p.s.resume == nil { // otherwise it is resuming already, or will
-		p.o.ToNode(p.s.node, &envelope.Envelope{Kind: envelope.Out, Key: p.key, Conn: p.s.conn, Flags: envelope.FlagClose, Payload: protocol.AppendGoaway(nil, protocol.Goaway{
+	if p.session.conn != 0 && p.session.resume == nil { // otherwise it is resuming already, or will
+		p.Outbox.ToNode(p.session.node, &envelope.Envelope{Kind: envelope.Out, Key: p.Key, Conn: p.session.conn, Flags: envelope.FlagClose, Payload: protocol.AppendGoaway(nil, protocol.Goaway{
 			Code: protocol.CodeMoved, Reason: "topic " + topic + " does not reach this connection: resume", RetryMS: comeAgain.Milliseconds()})})
 	}
 }

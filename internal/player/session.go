@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
@@ -68,7 +69,7 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 	if p.refusesReplaced(e) || p.late(e, &h) || p.ask(w, e, &h) {
 		return
 	}
-	s := p.s
+	s := p.session
 	again := s != nil && s.conn != 0 && p.current(e) // the gateway sent the same HELLO again, because the player has a new owner or the answer is late
 	if again && p.isResuming() {
 		return
@@ -92,8 +93,8 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 			s.lost = h.Ref
 			s.answers.begun(h.Ref)
 		}
-		p.s = s
-		p.d.Metrics.sessions.Add(1)
+		p.session = s
+		p.deps.Metrics.sessions.Add(1)
 	}
 	wasText := s.text
 	s.node, s.conn, s.text, s.role = p.gateway(e), e.Conn, e.Flags&envelope.FlagText != 0, e.Role
@@ -126,7 +127,7 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 	}
 	for _, topic := range s.topics {
 		s.resume.left++
-		p.askRoom(w, &pending{topic: topic, resume: s.resume})
+		p.askRoom(w, topic)
 	}
 	if s.resume.left == 0 {
 		p.welcome(w, true)
@@ -136,8 +137,12 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 // isResuming reports whether the rooms' answers to a resume can still come. To ask again would discard them. When 10,000 members of a
 // dead gateway resume at once, answers take longer than the pause between two HELLOs, and no resume would ever end.
 func (p *Entity) isResuming() bool {
-	lost := p.s.resume == nil
-	p.calls.Each(func(c *pending) { lost = lost || c.resume == p.s.resume && c.link != p.d.Link(c.to) })
+	lost := p.session.resume == nil
+	p.EachCall(func(c *entity.Call, isOpen bool) {
+		if r, ok := c.Errand.(*resuming); ok && isOpen {
+			lost = lost || r.isCurrent() && r.link != p.deps.Link(c.To)
+		}
+	})
 	return !lost
 }
 
@@ -146,10 +151,10 @@ func (p *Entity) isResuming() bool {
 const replayBytes = 10 * stream.MaxBytes
 
 // askRoom asks a room to continue its stream at the session's present connection.
-func (p *Entity) askRoom(w *shard.Worker, call *pending) {
-	s := p.s
-	offset, named := seenOf(s.resume.seen, call.topic)
-	e := envelope.Envelope{Kind: envelope.Call, Key: envelope.RoomKey(call.topic), Topic: call.topic, From: p.key, FromTopic: call.topic, TTL: helloWait,
+func (p *Entity) askRoom(w *shard.Worker, topic string) {
+	s := p.session
+	offset, named := seenOf(s.resume.seen, topic)
+	e := envelope.Envelope{Kind: envelope.Call, Key: envelope.RoomKey(topic), Topic: topic, From: p.Key, FromTopic: topic, TTL: helloWait,
 		Flags: envelope.FlagResume, Offset: offset, Conn: s.conn, Node: s.node, Session: s.id}
 	if named {
 		e.Event = "seen"
@@ -157,35 +162,30 @@ func (p *Entity) askRoom(w *shard.Worker, call *pending) {
 	if n := len(s.topics); n*stream.MaxBytes > replayBytes {
 		e.Payload = protocol.AppendUint(nil, uint64(replayBytes/n))
 	}
-	call.to, call.place = p.owner(e.Key), p.d.Replica.PlaceOf(e.Key)
-	call.link = p.d.Link(call.to)
-	if !p.wait(call, s.resume.until) {
-		p.again = append(p.again, later{w.Now().Add(resumeEvery), call})
-		return
+	errand := &resuming{player: p, resume: s.resume}
+	call := &entity.Call{Topic: topic, Errand: errand}
+	if !p.Send(call, &e, s.resume.until) {
+		p.RetryAt(w.Now().Add(resumeEvery), call)
 	}
-	e.Ref = call.ref
-	p.o.Route(&e)
+	errand.link = p.deps.Link(call.To)
 }
 
 // resumed handles a room's answer to a resume. offset is 1 if the client missed something.
-func (p *Entity) resumed(w *shard.Worker, call *pending, a part.Answer, offset uint64) {
-	s, r := p.s, call.resume
-	if s == nil || s.resume != r {
-		return // another HELLO came meanwhile, and asked the rooms itself
-	}
+func (p *Entity) resumed(w *shard.Worker, call *entity.Call, a part.Answer, offset uint64) {
+	r := p.session.resume
 	switch {
 	case a.Code == protocol.CodeOK:
-		r.missed = append(r.missed, protocol.Missed{Topic: call.topic, Missed: offset != 0})
+		r.missed = append(r.missed, protocol.Missed{Topic: call.Topic, Missed: offset != 0})
 	case a.Code == protocol.CodeNotFound: // the room does not have the player as a member any more
-		p.leave(w.Now(), call.topic)
-		p.notifyLeft(w, call.topic)
-		r.missed = append(r.missed, protocol.Missed{Topic: call.topic, Missed: true})
+		p.leave(w.Now(), call.Topic)
+		p.notifyLeft(w, call.Topic)
+		r.missed = append(r.missed, protocol.Missed{Topic: call.Topic, Missed: true})
 	case w.Now().Add(resumeEvery).Before(r.until): // probably the room's owner died, and a new one is taking over
 		pause := max(resumeEvery, (helloWait-r.until.Sub(w.Now()))/8)
-		p.again = append(p.again, later{w.Now().Add(pause), call})
+		p.RetryAt(w.Now().Add(pause), call)
 		return
 	default:
-		p.send(envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "topic " + call.topic + " cannot be reached", RetryMS: 1000}))
+		p.send(envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "topic " + call.Topic + " cannot be reached", RetryMS: 1000}))
 		p.cut(w)
 		return
 	}
@@ -196,14 +196,14 @@ func (p *Entity) resumed(w *shard.Worker, call *pending, a part.Answer, offset u
 
 // cut notes that the session has no socket any more. It tells the rooms and game parts that want to know.
 func (p *Entity) cut(w *shard.Worker) {
-	s := p.s
+	s := p.session
 	for _, topic := range s.topics {
 		if p.roomHears(topic) {
-			p.o.Route(&envelope.Envelope{Kind: envelope.Gone, Key: envelope.RoomKey(topic), Topic: topic, From: p.key, Conn: s.conn, Node: s.node, Session: s.id})
+			p.Outbox.Route(&envelope.Envelope{Kind: envelope.Gone, Key: envelope.RoomKey(topic), Topic: topic, From: p.Key, Conn: s.conn, Node: s.node, Session: s.id})
 		}
 	}
 	s.conn, s.resume, s.unseen = 0, nil, time.Time{}
-	s.expires = w.Now().Add(p.d.SessionTTL)
+	s.expires = w.Now().Add(p.deps.SessionTTL)
 	p.dirty |= dirtySession
 	tellSocket(p, w, part.Dropper.Dropped)
 }
@@ -211,7 +211,7 @@ func (p *Entity) cut(w *shard.Worker) {
 // roomHears reports whether the room of a topic wants to know when members' sockets end or come back.
 func (p *Entity) roomHears(topic string) bool {
 	name, id, _ := protocol.SplitTopic(topic)
-	g := p.d.Games[name]
+	g := p.deps.Games[name]
 	if g == nil || g.Room == nil {
 		return false
 	}
@@ -224,21 +224,15 @@ func (p *Entity) roomHears(topic string) bool {
 // tellSocket tells the game parts of the session's topics that the socket ended, or that there is a new one. Only parts that implement A
 // are told.
 func tellSocket[A any](p *Entity, w *shard.Worker, tell func(a A, c *part.Context, player string)) {
-	for _, topic := range p.s.topics {
-		pt := p.find(topic)
-		if pt == nil {
-			continue
-		}
-		if a, ok := pt.impl.(A); ok {
-			p.invoke(w, pt, func(c *part.Context) { tell(a, c, p.Name()) })
-		}
+	for _, topic := range p.session.topics {
+		entity.Invoke(&p.Runtime, w, p.find(topic), func(a A, c *part.Context) { tell(a, c, p.Name()) })
 	}
 }
 
 // welcome sends WELCOME to the session's connection, and then the pushes of the own stream that the client missed. If the client missed
 // more of a topic than the room's history has, it also gets the topic's state.
 func (p *Entity) welcome(w *shard.Worker, resumed bool) {
-	s := p.s
+	s := p.session
 	from, all := s.resume.from, s.resume.missed
 	frames, missed := p.own.Since(from)
 	if missed {
@@ -248,10 +242,10 @@ func (p *Entity) welcome(w *shard.Worker, resumed bool) {
 		all = append([]protocol.Missed{{Topic: "", Missed: missed}}, all...)
 	}
 	f := protocol.AppendWelcome(nil, protocol.Welcome{Player: p.Name(), Session: s.id, Node: s.node.Name, Resumed: resumed,
-		Missed: all, Degraded: p.d.Degraded(), HeartbeatMS: p.d.HeartbeatMS, Limits: p.d.Limits,
-		Ref: s.answers.highest, SessionMS: p.d.SessionTTL.Milliseconds()})
+		Missed: all, Degraded: p.deps.Degraded(), HeartbeatMS: p.deps.HeartbeatMS, Limits: p.deps.Limits,
+		Ref: s.answers.highest, SessionMS: p.deps.SessionTTL.Milliseconds()})
 	s.resume = nil
-	p.o.ToNode(s.node, &envelope.Envelope{Kind: envelope.Out, Key: p.key, Conn: s.conn, Flags: envelope.FlagWelcome, Offset: from, Payload: f})
+	p.Outbox.ToNode(s.node, &envelope.Envelope{Kind: envelope.Out, Key: p.Key, Conn: s.conn, Flags: envelope.FlagWelcome, Offset: from, Payload: f})
 	p.live(frames)
 	for _, m := range all {
 		if m.Missed && m.Topic != "" {
@@ -275,7 +269,7 @@ func (p *Entity) gone(w *shard.Worker, e *envelope.Envelope) {
 	if bye { // closes the connection after the answers that are on their way
 		p.sendTo(p.gateway(e), e.Conn, envelope.FlagClose, nil)
 	}
-	s := p.s
+	s := p.session
 	if s == nil || !p.current(e) {
 		return
 	}
@@ -295,43 +289,37 @@ func (p *Entity) end(w *shard.Worker) { p.endFor(w, part.DownEnded) }
 
 // endFor is end with a reason, which the player's watchers get.
 func (p *Entity) endFor(w *shard.Worker, why part.DownReason) {
-	s := p.s
-	p.mon.Ended(&p.l.change, p.life(), why, p.o.Route)
+	s := p.session
+	p.ReportEnd(why)
 	topics := s.topics
 	s.topics = nil
 	for _, topic := range topics {
 		p.unindex(topic)
 		p.noteLeft(w.Now(), topic)
-		p.tellLeft(w, &pending{topic: topic, left: s.id})
+		p.tellLeft(w, topic, s.id)
 	}
 	for i := range s.open { // an open call may be a join that the room has executed already
 		if r := s.open[i].room; r != nil && !slices.Contains(topics, r.topic) {
-			p.tellLeft(w, &pending{topic: r.topic, left: s.id})
+			p.tellLeft(w, r.topic, s.id)
 		}
 	}
 	for _, topic := range topics {
 		p.notifyLeft(w, topic)
 	}
-	p.s = nil
+	p.session = nil
 	p.dirty |= dirtySession
 	p.endAnswers(s)
-	p.d.Metrics.sessions.Add(-1)
+	p.deps.Metrics.sessions.Add(-1)
 	p.greet(w, false)
 }
 
 // greet tells the parts that implement part.Greeter that a session has begun or ended.
 func (p *Entity) greet(w *shard.Worker, isOnline bool) {
-	if p.l.greeters == nil {
-		p.l.greeters = greeters(p.d.Games)
+	if p.local.greeters == nil {
+		p.local.greeters = greeters(p.deps.Games)
 	}
-	for _, topic := range p.l.greeters {
-		pt := p.partOf(topic)
-		if pt == nil {
-			continue
-		}
-		if g, ok := pt.impl.(part.Greeter); ok {
-			p.invoke(w, pt, func(c *part.Context) { g.Session(c, isOnline) })
-		}
+	for _, topic := range p.local.greeters {
+		entity.Invoke(&p.Runtime, w, p.PartOf(topic), func(g part.Greeter, c *part.Context) { g.Session(c, isOnline) })
 	}
 }
 
@@ -362,7 +350,7 @@ type Status struct {
 
 // Status describes the player for an operator.
 func (p *Entity) Status() Status {
-	s := p.s
+	s := p.session
 	if s == nil {
 		return Status{}
 	}
@@ -375,14 +363,14 @@ func (p *Entity) Status() Status {
 
 // Kick ends the session and closes its socket. It returns false when the player has no session.
 func (p *Entity) Kick(w *shard.Worker, reason string) bool {
-	if p.s == nil {
+	if p.session == nil {
 		return false
 	}
 	p.start()
-	if p.s.conn != 0 {
+	if p.session.conn != 0 {
 		p.send(envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeKicked, Reason: reason, RetryMS: -1}))
 	}
-	p.s.conn = 0
+	p.session.conn = 0
 	p.endFor(w, part.DownClosed)
 	p.finish(w)
 	return true
@@ -390,7 +378,7 @@ func (p *Entity) Kick(w *shard.Worker, reason string) bool {
 
 // expire fails the client's calls that were open for too long, and ends a session whose client stayed away for SessionTTL.
 func (p *Entity) expire(w *shard.Worker) {
-	s, now := p.s, w.Now()
+	s, now := p.session, w.Now()
 	if s == nil {
 		return
 	}
@@ -406,7 +394,7 @@ func (p *Entity) expire(w *shard.Worker) {
 	}
 	if s.conn == 0 && !s.expires.IsZero() && !s.expires.After(now) {
 		if p.outOfSight(s.node) {
-			s.expires = now.Add(p.d.SessionTTL)
+			s.expires = now.Add(p.deps.SessionTTL)
 			return
 		}
 		p.end(w)
@@ -416,11 +404,11 @@ func (p *Entity) expire(w *shard.Worker) {
 // outOfSight reports whether a gateway cannot be reached but may be alive on the other side of a split. The client's socket may still be
 // open there, so the session must not expire until the gateway is back, or known to be dead.
 func (p *Entity) outOfSight(gateway envelope.NodeID) bool {
-	return slices.ContainsFunc(p.d.Replica.Router.Table().Missing, func(m shard.Missing) bool { return m.ID == gateway && !m.Dead })
+	return slices.ContainsFunc(p.deps.Replica.Router.Table().Missing, func(m shard.Missing) bool { return m.ID == gateway && !m.Dead })
 }
 
 func (p *Entity) sessionDeadline() (at time.Time, ok bool) {
-	s := p.s
+	s := p.session
 	if s == nil {
 		return at, false
 	}

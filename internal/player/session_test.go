@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -386,7 +387,7 @@ func TestARoomHearsThatASessionEnded(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		r.drain()
 		r.reach("rooms/a", true)
-		time.Sleep(2 * retryEvery)
+		time.Sleep(2 * entity.RetryEvery)
 		left := r.routed()
 		if len(left) != 1 || left[0].Session != w.Session {
 			t.Fatalf("the room heard %+v", left)
@@ -433,7 +434,7 @@ func TestTheRoomEndsTheMembership(t *testing.T) {
 			t.Fatalf("the part heard %+v", h.pushes)
 		}
 		r.entity(func(_ *shard.Worker, p *Entity) {
-			if len(p.s.topics) != 0 || len(r.local.Deaf("probe:a", 0)) != 0 {
+			if len(p.session.topics) != 0 || len(r.local.Deaf("probe:a", 0)) != 0 {
 				t.Error("still a member")
 			}
 		})
@@ -466,7 +467,7 @@ func TestTimersOutliveAHandlerThatFails(t *testing.T) {
 		for ref := uint64(2); ref < 5; ref++ {
 			r.call(1, ref, "solo:", "add", nil)
 		}
-		time.Sleep(retryEvery)
+		time.Sleep(entity.RetryEvery)
 		if h := r.conn(1); len(h.pushes) != 1 || string(h.pushes[0].Event) != "rang" {
 			t.Fatalf("pushes %+v", h.pushes)
 		}

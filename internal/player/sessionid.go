@@ -49,25 +49,25 @@ func loginOf(key, id string) (login uint64, ok bool) {
 // A resume that comes too late is no new login, so the new session keeps the old time. If its WELCOME is lost, the client names the old
 // session again, and must not be told that it was replaced.
 func (p *Entity) nextSessionID(w *shard.Worker, named string) string {
-	if login, ok := loginOf(p.key, named); ok {
-		return newSessionID(p.key, login)
+	if login, ok := loginOf(p.Key, named); ok {
+		return newSessionID(p.Key, login)
 	}
-	login := uint64(p.d.Clock.Of(w.Now()).UnixMilli())
-	if p.s != nil { // the clock of the last owner may have been ahead
-		last, _ := loginOf(p.key, p.s.id)
+	login := uint64(p.deps.Clock.Of(w.Now()).UnixMilli())
+	if p.session != nil { // the clock of the last owner may have been ahead
+		last, _ := loginOf(p.Key, p.session.id)
 		login = max(login, last+1)
 	}
-	return newSessionID(p.key, login)
+	return newSessionID(p.Key, login)
 }
 
 // refusesReplaced refuses a HELLO that names a session which a later login has replaced. Example: Ann's laptop sleeps, and she logs in on
 // her phone. When the laptop wakes up, its library reconnects by itself. That must not end the session of the phone.
 func (p *Entity) refusesReplaced(e *envelope.Envelope) bool {
-	if p.s == nil {
+	if p.session == nil {
 		return false
 	}
-	named, ok := loginOf(p.key, e.Session)
-	if present, _ := loginOf(p.key, p.s.id); !ok || named >= present {
+	named, ok := loginOf(p.Key, e.Session)
+	if present, _ := loginOf(p.Key, p.session.id); !ok || named >= present {
 		return false
 	}
 	goaway := protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player has logged in again since this session began", RetryMS: -1}

@@ -53,21 +53,21 @@ func (s *Shares) get(now time.Time, topic string) *share {
 }
 
 // IsMember implements part.Membership.
-func (t *tallies) IsMember(topic string) bool { return t.p.s.in(topic) }
+func (t *tallies) IsMember(topic string) bool { return t.player.session.in(topic) }
 
 // MayCatchUp implements part.Membership.
 func (t *tallies) MayCatchUp(topic string) bool {
-	pt, now := t.p.find(topic), t.p.d.Clock.Of(t.now).UnixNano()
-	if t.p.l.hasCaughtUp || now-pt.caughtUp < int64(time.Second) {
+	pt, now := t.player.find(topic), t.player.deps.Clock.Of(t.now).UnixNano()
+	if t.player.local.hasCaughtUp || now-pt.CaughtUp < int64(time.Second) {
 		return false
 	}
-	pt.caughtUp = now
+	pt.CaughtUp = now
 	return true
 }
 
 // Shared implements part.Membership. Only members get the value. Otherwise it would depend on whether some member happens to live on the same node.
 func (t *tallies) Shared(topic string) *part.SharedValue {
-	if v := t.p.d.Shares.get(t.now, topic); v != nil && t.p.s.in(topic) {
+	if v := t.player.deps.Shares.get(t.now, topic); v != nil && t.player.session.in(topic) {
 		return &v.SharedValue
 	}
 	return nil

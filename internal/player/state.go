@@ -3,11 +3,8 @@ package player
 import (
 	"slices"
 	"strconv"
-	"time"
 
-	"gamed/internal/entity/stream"
-	"gamed/internal/entity/tasks"
-	"gamed/internal/shard/actor"
+	"gamed/internal/entity"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -18,10 +15,8 @@ type dirt uint8
 const (
 	dirtySession dirt = 1 << iota
 	dirtyState        // the message did something that must not be done twice, so its answer must be recorded too
-	dirtyTimers
-	dirtyCalls
+	dirtyLeaves
 	dirtyOpen
-	dirtyTasks
 )
 
 // The sections of a player's state.
@@ -30,13 +25,8 @@ const (
 	refsSection    = "k"  // the highest ref and the highest dropped one, then the refs that are never stale
 	answerSection  = "a/" // + ref: order, fingerprint of the call, the REPLY frame
 	openSection    = "w"  // refs of open calls that have changed something
-	partSection    = "p/" // + topic: a part's snapshot
 	noticeSection  = "n/" // + topic: the number of the room's last notice
-	offsetSection  = stream.OffsetSection
-	pushSection    = stream.PushSection
-	timersSection  = actor.TimersSection
-	callsSection   = "q"  // calls that wait for an answer: topic, tag, and the session that left, if any
-	movedSection   = "q/" // only for a replacement on the same worker: those calls that may still be answered, see appendMoved
+	leavesSection  = "l"  // topic and session of each leave that its room has not confirmed
 	tallySection   = "y/" // + topic + NUL + round: what was added
 )
 
@@ -45,39 +35,39 @@ func answerName(ref uint64) string { return answerSection + strconv.FormatUint(r
 // recordAnswer adds the kept answer at at to the message's change.
 func (p *Entity) recordAnswer(at uint32) {
 	p.forgetAnswers()
-	p.putAnswer(&p.l.change, p.s.answers.at(at))
-	p.recordRefs(&p.l.change)
+	p.putAnswer(&p.local.Change, p.session.answers.at(at))
+	p.recordRefs(&p.local.Change)
 }
 
 func (p *Entity) putAnswer(c *state.Change, a answer) {
-	p.l.scratch = append(protocol.AppendUint(protocol.AppendUint(p.l.scratch[:0], a.order), a.sum), a.frame...)
-	c.Put(answerName(a.ref), p.l.scratch)
+	p.local.Scratch = append(protocol.AppendUint(protocol.AppendUint(p.local.Scratch[:0], a.order), a.sum), a.frame...)
+	c.Put(answerName(a.ref), p.local.Scratch)
 }
 
 // forgetAnswers deletes dropped answers from the copy.
 func (p *Entity) forgetAnswers() {
-	a := &p.s.answers
+	a := &p.session.answers
 	for _, ref := range a.forget {
-		p.l.change.Delete(answerName(ref))
+		p.local.Change.Delete(answerName(ref))
 	}
 	a.forget = a.forget[:0]
 }
 
 func (p *Entity) recordRefs(c *state.Change) {
-	a := &p.s.answers
-	p.l.scratch = p.appendOldRefs(protocol.AppendUint(protocol.AppendUint(p.l.scratch[:0], a.highest), a.dropped))
-	c.Put(refsSection, p.l.scratch)
+	a := &p.session.answers
+	p.local.Scratch = p.appendOldRefs(protocol.AppendUint(protocol.AppendUint(p.local.Scratch[:0], a.highest), a.dropped))
+	c.Put(refsSection, p.local.Scratch)
 }
 
 // appendOldRefs appends the refs up to answers.dropped that are not stale, because the client has no final answer to them.
 func (p *Entity) appendOldRefs(b []byte) []byte {
-	a := &p.s.answers
+	a := &p.session.answers
 	for _, ref := range a.retry {
 		if ref <= a.dropped {
 			b = protocol.AppendUint(b, ref)
 		}
 	}
-	for _, o := range p.s.open {
+	for _, o := range p.session.open {
 		if o.ref <= a.dropped {
 			b = protocol.AppendUint(b, o.ref)
 		}
@@ -86,19 +76,19 @@ func (p *Entity) appendOldRefs(b []byte) []byte {
 }
 
 func (p *Entity) recordOpen(c *state.Change, all bool) {
-	b := p.l.scratch[:0]
-	for _, o := range p.s.open {
+	b := p.local.Scratch[:0]
+	for _, o := range p.session.open {
 		if (all || o.saved) && o.state == "" {
 			b = protocol.AppendUint(b, o.ref)
 		}
 	}
-	p.l.scratch = b
+	p.local.Scratch = b
 	c.Put(openSection, b)
 }
 
 // endAnswers deletes the answers of a session that ended from the copy.
 func (p *Entity) endAnswers(s *session) {
-	c := &p.l.change
+	c := &p.local.Change
 	for _, a := range s.answers.all() {
 		c.Delete(answerName(a.ref))
 	}
@@ -109,86 +99,54 @@ func (p *Entity) endAnswers(s *session) {
 	c.Delete(openSection)
 }
 
-func (p *Entity) recordNoticed(pt *topicPart) {
-	p.l.scratch = protocol.AppendUint(p.l.scratch[:0], pt.noticed)
-	p.l.change.Put(noticeSection+pt.topic, p.l.scratch)
+func (p *Entity) recordNoticed(pt *entity.Part) {
+	p.local.Scratch = protocol.AppendUint(p.local.Scratch[:0], pt.Noticed)
+	p.local.Change.Put(noticeSection+pt.Topic, p.local.Scratch)
 }
 
 // record adds the dirty sections to a change.
 func (p *Entity) record(c *state.Change, d dirt) {
 	if d&dirtySession != 0 {
-		if p.s == nil {
+		if p.session == nil {
 			c.Delete(sessionSection)
 		} else {
-			p.l.scratch = p.s.append(p.l.scratch[:0])
-			c.Put(sessionSection, p.l.scratch)
+			p.local.Scratch = p.session.append(p.local.Scratch[:0])
+			c.Put(sessionSection, p.local.Scratch)
 		}
 	}
-	if d&dirtyOpen != 0 && p.s != nil {
+	if d&dirtyOpen != 0 && p.session != nil {
 		p.recordOpen(c, false)
 	}
-	if d&dirtyTimers != 0 {
-		p.l.scratch = p.timers.Append(p.l.scratch[:0], p.d.Clock)
-		c.Put(timersSection, p.l.scratch)
-	}
-	if d&dirtyCalls != 0 {
-		b := p.l.scratch[:0]
-		add := func(call *pending) {
-			if call.resume == nil && call.arg == nil {
-				b = protocol.AppendStr(protocol.AppendStr(protocol.AppendStr(b, call.topic), call.tag), call.left)
+	if d&dirtyLeaves != 0 {
+		p.local.Scratch = p.local.Scratch[:0]
+		p.EachCall(func(call *entity.Call, _ bool) {
+			if errand, ok := call.Errand.(*leaving); ok {
+				p.local.Scratch = protocol.AppendStr(protocol.AppendStr(p.local.Scratch, call.Topic), errand.session)
 			}
-		}
-		p.calls.Each(add)
-		for i := range p.again {
-			add(p.again[i].call)
-		}
-		p.l.scratch = b
-		c.Put(callsSection, b)
+		})
+		c.Put(leavesSection, p.local.Scratch)
 	}
-	if d&dirtyTasks != 0 {
-		p.recordTasks(c)
-	}
-}
-
-// recordTasks adds the tasks that the next owner starts again to a change.
-func (p *Entity) recordTasks(c *state.Change) {
-	b := p.l.scratch[:0]
-	add := func(call *pending) {
-		if call.arg != nil {
-			b = (&tasks.Kept{Topic: call.topic, Tag: call.tag, Name: call.task, Arg: call.arg}).Append(b)
-		}
-	}
-	p.calls.Each(add)
-	for i := range p.again {
-		add(p.again[i].call)
-	}
-	p.l.scratch = b
-	c.Put(tasks.Section, b)
 }
 
 // whole adds the player's whole state to a change, for a copy that has nothing of it.
 func (p *Entity) whole(c *state.Change) {
-	p.record(c, dirtySession|dirtyTimers|dirtyCalls|dirtyOpen|dirtyTasks)
-	p.o.Record(c)
-	if p.s != nil {
+	p.record(c, dirtySession|dirtyOpen|dirtyLeaves)
+	p.Record(c)
+	if p.session != nil {
 		p.recordRefs(c)
-		c.Grow(int(p.s.answers.used()))
-		for _, a := range p.s.answers.all() {
+		c.Grow(int(p.session.answers.used()))
+		for _, a := range p.session.answers.all() {
 			p.putAnswer(c, a)
 		}
 	}
 	for _, pt := range p.parts {
-		if pt.kept {
-			c.Put(partSection+pt.topic, pt.snapshot)
-		}
-		if pt.noticed > 0 {
-			p.l.scratch = protocol.AppendUint(p.l.scratch[:0], pt.noticed)
-			c.Put(noticeSection+pt.topic, p.l.scratch)
+		pt.Record(c)
+		if pt.Noticed > 0 {
+			p.local.Scratch = protocol.AppendUint(p.local.Scratch[:0], pt.Noticed)
+			c.Put(noticeSection+pt.Topic, p.local.Scratch)
 		}
 	}
 	p.own.Record(c)
-	p.mon.Record(c)
-	p.post.Record(c)
 	for _, g := range p.given {
 		c.Put(g.section(), p.appendGave(g))
 	}
@@ -205,16 +163,10 @@ func (p *Entity) Whole(c *state.Change) bool {
 	}
 	p.handBack()
 	p.whole(c)
-	if p.s != nil {
+	if p.session != nil {
 		p.recordOpen(c, true)
 	}
-	if b := p.appendMoved(nil); len(b) > 0 {
-		c.Put(movedSection, b)
-	}
-	p.mon.Move(c)
-	if b := p.q.Append(nil, time.Now()); len(b) > 0 {
-		c.Put(actor.QuarantineSection, b)
-	}
+	p.RecordReplacement(c)
 	return true
 }
 

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
@@ -62,7 +63,7 @@ func TestOldTalliesKeepNoPlayerInMemory(t *testing.T) {
 		if r.mayLeave() {
 			t.Error("ann may leave memory while her round can be collected")
 		}
-		if s := r.evicted(d); s[partSection+"solo:"] == nil {
+		if s := r.evicted(d); s[entity.PlayerSection+"solo:"] == nil {
 			t.Errorf("the store has %q", s)
 		}
 	})
@@ -72,13 +73,13 @@ func TestOldTalliesKeepNoPlayerInMemory(t *testing.T) {
 func TestStateOfAnUnknownGameStaysInTheStore(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		d, gold := r.withDisk(), []byte("gold")
-		if err := r.workers.Restore(ann, state.Sections{partSection + "newer:": gold}); err != nil {
+		if err := r.workers.Restore(ann, state.Sections{entity.PlayerSection + "newer:": gold}); err != nil {
 			t.Fatal(err)
 		}
 		if r.playOnce("newer:", "add", nil) == protocol.CodeOK {
 			t.Error("a call to the unknown game was executed")
 		}
-		if s := r.evicted(d); !bytes.Equal(s[partSection+"newer:"], gold) {
+		if s := r.evicted(d); !bytes.Equal(s[entity.PlayerSection+"newer:"], gold) {
 			t.Errorf("the store has %q", s)
 		}
 	})

@@ -34,31 +34,37 @@ const keptGiven = 16
 
 // tallies implements part.Tallies and part.Membership for the player whose message the worker handles.
 type tallies struct {
-	p   *Entity
-	now time.Time
+	player *Entity
+	now    time.Time
 }
 
 // Add implements part.Tallies.
 func (t *tallies) Add(topic, round string, slot int, n int64, name string) bool {
-	part := shard.PartitionOf(t.p.key)
-	from := tally.Place{Part: part, Term: t.p.d.Replica.Router.Table().PartTerm[part]}
-	if !t.p.l.Tallies.Add(t.now, from, topic, round, slot, n, name) {
+	partition := shard.PartitionOf(t.player.Key)
+	from := tally.Place{Part: partition, Term: t.player.deps.Replica.Router.Table().PartTerm[partition]}
+	if !t.player.local.Tallies.Add(t.now, from, topic, round, slot, n, name) {
 		return false
 	}
-	t.p.l.added = append(t.p.l.added, contribution{given{topic, round}, slot, n, name != ""})
+	t.player.local.added = append(t.player.local.added, contribution{given{topic, round}, slot, n, name != ""})
 	return true
+}
+
+// beginTallies marks the point that a failed handler returns to.
+func (p *Entity) beginTallies() {
+	p.local.Tallies.Begin()
+	p.local.added = p.local.added[:0]
 }
 
 // commitTallies records in the player's state what the handler added to tallies. If the player's partition gets a new owner, that owner
 // counts it there.
 func (p *Entity) commitTallies() {
-	for _, c := range p.l.added {
+	for _, c := range p.local.added {
 		g := p.gave(c.given)
 		g.sum[c.slot] += c.n
 		if c.name {
 			g.sum[part.TallySlots]++
 		}
-		p.l.change.Put(g.section(), p.appendGave(g))
+		p.local.Change.Put(g.section(), p.appendGave(g))
 		p.dirty |= dirtyState
 		if p.added != "" && p.added != g.topic {
 			p.added = allTopics
@@ -66,7 +72,7 @@ func (p *Entity) commitTallies() {
 			p.added = g.topic
 		}
 	}
-	p.l.added = p.l.added[:0]
+	p.local.added = p.local.added[:0]
 }
 
 // allTopics stands for several topics. No topic has this name.
@@ -76,13 +82,13 @@ const allTopics = "*"
 // take them back.
 func (p *Entity) note() {
 	switch {
-	case !p.o.Waits():
-		delete(p.l.unsafe, p)
+	case !p.Outbox.Waits():
+		delete(p.local.unsafe, p)
 	case p.added != "":
-		if before, some := p.l.unsafe[p]; some && before != p.added {
+		if before, some := p.local.unsafe[p]; some && before != p.added {
 			p.added = allTopics
 		}
-		p.l.unsafe[p] = p.added
+		p.local.unsafe[p] = p.added
 	}
 	p.added = ""
 }
@@ -90,7 +96,7 @@ func (p *Entity) note() {
 // Safe reports whether the copies have everything that this worker's players added to tallies of a topic.
 func (l *Local) Safe(topic string) bool {
 	for p, t := range l.unsafe {
-		if !p.o.Waits() {
+		if !p.Outbox.Waits() {
 			delete(l.unsafe, p)
 		} else if t == topic || t == allTopics {
 			return false
@@ -121,7 +127,7 @@ func (l *Local) Has(topic string) bool {
 func (l *Local) Deaf(topic string, number uint64) (keys []string) {
 	for p := range l.topics[topic] {
 		if number == 0 || p.deaf(topic, number) {
-			keys = append(keys, p.key)
+			keys = append(keys, p.Key)
 		}
 	}
 	return keys
@@ -129,7 +135,7 @@ func (l *Local) Deaf(topic string, number uint64) (keys []string) {
 
 func (p *Entity) deaf(topic string, number uint64) bool {
 	pt := p.find(topic)
-	return pt != nil && pt.noticed < number
+	return pt != nil && pt.Noticed < number
 }
 
 // gave returns what the player added to a round, and makes it the last in the list. If the round is new and the list is full, it replaces
@@ -143,7 +149,7 @@ func (p *Entity) gave(k given) *gave {
 		p.given = slices.Delete(p.given, i, i+1)
 	default:
 		if len(p.given) >= keptGiven {
-			p.l.change.Delete(p.given[0].section())
+			p.local.Change.Delete(p.given[0].section())
 			p.given = slices.Delete(p.given, 0, 1)
 		}
 		g = &gave{given: given{strings.Clone(k.topic), strings.Clone(k.round)}, sum: make([]int64, part.TallySlots+1)}
@@ -160,12 +166,12 @@ func (g *gave) section() string { return tallySection + g.topic + "\x00" + g.rou
 
 // appendGave encodes the sums and the order into the worker's scratch buffer.
 func (p *Entity) appendGave(g *gave) []byte {
-	b := protocol.AppendArray(p.l.scratch[:0], len(g.sum)+1)
+	b := protocol.AppendArray(p.local.Scratch[:0], len(g.sum)+1)
 	for _, n := range g.sum {
 		b = protocol.AppendInt(b, n)
 	}
-	p.l.scratch = protocol.AppendUint(b, g.order)
-	return p.l.scratch
+	p.local.Scratch = protocol.AppendUint(b, g.order)
+	return p.local.Scratch
 }
 
 // restoreTally loads what the player added to one round, and adds it to this worker's tallies.
@@ -174,7 +180,7 @@ func (p *Entity) restoreTally(now time.Time, key string, b []byte) {
 	c := protocol.NewCursor(b)
 	n, isArray := c.Array()
 	if !ok || !isArray || n != part.TallySlots+2 {
-		p.d.Log.Error("what a player added to a tally is damaged and lost", "key", p.key, "topic", topic, "round", round)
+		p.deps.Log.Error("what a player added to a tally is damaged and lost", "key", p.Key, "topic", topic, "round", round)
 		return
 	}
 	g := &gave{given: given{topic, round}, sum: make([]int64, part.TallySlots+1)}
@@ -186,5 +192,5 @@ func (p *Entity) restoreTally(now time.Time, key string, b []byte) {
 	}
 	g.order, _ = c.Uint()
 	p.given = append(p.given, g)
-	p.l.Tallies.Restore(now, topic, round, g.sum[:part.TallySlots], p.Name(), g.sum[part.TallySlots] > 0)
+	p.local.Tallies.Restore(now, topic, round, g.sum[:part.TallySlots], p.Name(), g.sum[part.TallySlots] > 0)
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -21,19 +22,19 @@ type leftTopic struct {
 }
 
 // tooManyTopics answers a join beyond maxTopics.
-var tooManyTopics = failed(protocol.CodeForbidden, -1, "you are in 128 topics: leave one first")
+var tooManyTopics = part.Failed(protocol.CodeForbidden, -1, "you are in 128 topics: leave one first")
 
 // refusesJoin answers a join with an error if the player occupies too many rooms. Those that the player has just left count too.
 // Otherwise a client that joins and leaves at its full rate would keep 300 more rooms in memory.
 //
 // Joins and leaves that the rooms have not answered yet count as done. So the limit also holds for calls that come in one write.
 func (p *Entity) refusesJoin(now time.Time, ref uint64, topic string) bool {
-	p.left = slices.DeleteFunc(p.left, func(l leftTopic) bool { return !l.until.After(now) || p.s.in(l.topic) })
-	joining, leaving := p.s.changingTopics()
-	if p.s.in(topic) || slices.Contains(joining, topic) {
+	p.left = slices.DeleteFunc(p.left, func(l leftTopic) bool { return !l.until.After(now) || p.session.in(l.topic) })
+	joining, leaving := p.session.changingTopics()
+	if p.session.in(topic) || slices.Contains(joining, topic) {
 		return false
 	}
-	occupied, wait := len(p.s.topics)+len(joining), leftFor
+	occupied, wait := len(p.session.topics)+len(joining), leftFor
 	if occupied-len(leaving) >= maxTopics {
 		p.settle(ref, &tooManyTopics, false)
 		return true
@@ -80,19 +81,19 @@ func (p *Entity) noteLeft(now time.Time, topic string) {
 
 // joined notes that the room of topic has taken the player in as a member. The player part hears the room's notices after number noticed.
 func (p *Entity) joined(w *shard.Worker, topic string, noticed uint64) {
-	if p.s.in(topic) {
+	if p.session.in(topic) {
 		return
 	}
-	if len(p.s.topics) >= maxTopics {
+	if len(p.session.topics) >= maxTopics {
 		p.noteLeft(w.Now(), topic)
-		p.tellLeft(w, &pending{topic: topic, left: p.s.id})
+		p.tellLeft(w, topic, p.session.id)
 		return
 	}
-	p.s.topics = append(p.s.topics, topic)
+	p.session.topics = append(p.session.topics, topic)
 	p.dirty |= dirtySession | dirtyState
 	p.index(topic)
-	if pt := p.find(topic); pt != nil && noticed != pt.noticed {
-		pt.noticed = noticed
+	if pt := p.find(topic); pt != nil && noticed != pt.Noticed {
+		pt.Noticed = noticed
 		p.recordNoticed(pt)
 	}
 }
@@ -102,19 +103,19 @@ func (p *Entity) index(topic string) {
 	if p.find(topic) == nil {
 		return
 	}
-	m := p.l.topics[topic]
+	m := p.local.topics[topic]
 	if m == nil {
 		m = map[*Entity]struct{}{}
-		p.l.keys.Lock()
-		p.l.topics[topic] = m
-		p.l.keys.Unlock()
+		p.local.keys.Lock()
+		p.local.topics[topic] = m
+		p.local.keys.Unlock()
 	}
 	m[p] = struct{}{}
 }
 
 func (p *Entity) leave(now time.Time, topic string) {
-	if i := slices.Index(p.s.topics, topic); i >= 0 {
-		p.s.topics = slices.Delete(p.s.topics, i, i+1)
+	if i := slices.Index(p.session.topics, topic); i >= 0 {
+		p.session.topics = slices.Delete(p.session.topics, i, i+1)
 		p.dirty |= dirtySession | dirtyState
 		p.unindex(topic)
 		p.noteLeft(now, topic)
@@ -122,37 +123,29 @@ func (p *Entity) leave(now time.Time, topic string) {
 }
 
 func (p *Entity) unindex(topic string) {
-	m := p.l.topics[topic]
+	m := p.local.topics[topic]
 	delete(m, p)
 	if len(m) == 0 {
-		p.l.keys.Lock()
-		defer p.l.keys.Unlock()
-		delete(p.l.topics, topic)
+		p.local.keys.Lock()
+		defer p.local.keys.Unlock()
+		delete(p.local.topics, topic)
 	}
 }
 
 // leftRoom handles the room's message that the membership ended without the client having asked for it.
 func (p *Entity) leftRoom(w *shard.Worker, e *envelope.Envelope) {
-	if p.s == nil || p.s.id != e.Session || !p.s.in(e.Topic) {
+	if p.session == nil || p.session.id != e.Session || !p.session.in(e.Topic) {
 		return
 	}
 	p.leave(w.Now(), e.Topic)
 	p.notifyLeft(w, e.Topic)
 	if e.Hops > 0 { // the message took a detour, and the player may have joined again meanwhile. Telling the room makes both agree
-		p.tellLeft(w, &pending{topic: e.Topic, left: e.Session})
+		p.tellLeft(w, e.Topic, e.Session)
 	}
 }
 
 func (p *Entity) notifyLeft(w *shard.Worker, topic string) {
-	pt := p.find(topic)
-	if pt == nil {
-		return
-	}
-	p.invoke(w, pt, func(c *part.Context) {
-		if h, ok := pt.impl.(part.Leaver); ok {
-			h.Left(c, p.Name())
-		}
-	})
+	entity.Invoke(&p.Runtime, w, p.find(topic), func(h part.Leaver, c *part.Context) { h.Left(c, p.Name()) })
 }
 
 // staleEvery is the number of kept answers between two messages to each room. With maxTopics rooms that is one message for two calls.
@@ -161,7 +154,7 @@ const staleEvery = 256
 // tellStaleRefs tells the session's rooms now and then which answers they may forget. The message waits in the outbox until the copies know
 // these refs as stale too. If it is lost, the next one replaces it.
 func (p *Entity) tellStaleRefs() {
-	s := p.s
+	s := p.session
 	if s.answers.order%staleEvery != 0 {
 		return
 	}
@@ -169,6 +162,6 @@ func (p *Entity) tellStaleRefs() {
 	for _, topic := range s.topics {
 		e := p.toRoom(topic, "", except)
 		e.Kind, e.Offset = envelope.Seen, s.answers.dropped
-		p.o.Route(&e)
+		p.Outbox.Route(&e)
 	}
 }

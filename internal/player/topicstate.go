@@ -1,6 +1,7 @@
 package player
 
 import (
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -22,10 +23,10 @@ const stateRefs = 0xf1a7 << 48
 
 // askState requests the topic's state from the game. The answer goes to the client, see tellState.
 func (p *Entity) askState(w *shard.Worker, topic string) {
-	p.s.states++
-	p.l.telling = topic
-	p.do(w, &protocol.Call{Ref: stateRefs + p.s.states, Topic: []byte(topic), Event: []byte(joinEvent), Payload: part.EmptyMap})
-	p.l.telling = ""
+	p.session.states++
+	p.local.telling = topic
+	p.do(w, &protocol.Call{Ref: stateRefs + p.session.states, Topic: []byte(topic), Event: []byte(joinEvent), Payload: part.EmptyMap})
+	p.local.telling = ""
 }
 
 // tellState sends a topic's state to the client. If the game cannot answer now, the client has to resume: without the state it would not
@@ -35,8 +36,8 @@ func (p *Entity) tellState(topic string, a *part.Answer) {
 	case a.Code == protocol.CodeOK:
 		p.flush()
 		at := offsetOf(a.Payload)
-		p.o.ToNode(p.s.node, &envelope.Envelope{Kind: envelope.Out, Flags: envelope.FlagState, Conn: p.s.conn, Topic: topic, Ref: at,
-			Payload: protocol.AppendPush(nil, topic, at, stateEvent, plain(a.Payload))})
+		p.Outbox.ToNode(p.session.node, &envelope.Envelope{Kind: envelope.Out, Flags: envelope.FlagState, Conn: p.session.conn, Topic: topic, Ref: at,
+			Payload: protocol.AppendPush(nil, topic, at, stateEvent, entity.Plain(a.Payload))})
 	case a.Code.Class() == protocol.ClassRetry:
 		p.flush()
 		p.send(envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the state of " + topic + " cannot be told: resume", RetryMS: 1000}))
@@ -48,10 +49,10 @@ func (p *Entity) tellState(topic string, a *part.Answer) {
 // open lets the gateway continue a topic's stream after it has sent this message's frames. told is the answer to join; its
 // field offset says from where the stream continues.
 func (p *Entity) open(topic string, told part.Payload) {
-	if p.l.opened != "" && p.l.opened != topic { // the answers for several topics came at once
+	if p.local.opened != "" && p.local.opened != topic { // the answers for several topics came at once
 		p.openNow()
 	}
-	p.l.opened, p.l.at = topic, offsetOf(told)
+	p.local.opened, p.local.at = topic, offsetOf(told)
 }
 
 func offsetOf(answer part.Payload) uint64 {
@@ -62,6 +63,6 @@ func offsetOf(answer part.Payload) uint64 {
 // openNow sends what was written so far and opens its topic, so that another topic can be opened.
 func (p *Entity) openNow() {
 	p.flush()
-	p.o.ToNode(p.s.node, &envelope.Envelope{Kind: envelope.Out, Conn: p.s.conn, Topic: p.l.opened, Ref: p.l.at})
-	p.l.opened = ""
+	p.Outbox.ToNode(p.session.node, &envelope.Envelope{Kind: envelope.Out, Conn: p.session.conn, Topic: p.local.opened, Ref: p.local.at})
+	p.local.opened = ""
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
@@ -80,10 +81,10 @@ const settleMost = 5 * time.Second
 // asks for the sum.
 func (h *Home) settling(w *shard.Worker, round string) {
 	h.attempt++
-	c, t := h.rounds[round], h.d.Replica.Router.Table()
+	c, t := h.rounds[round], h.deps.Replica.Router.Table()
 	*c = collect{attempt: h.attempt, term: t.OwnerTerm, settle: c.settle, again: earlier(c.settle, w.Now().Add(collectEvery))}
 	for _, n := range t.Nodes {
-		h.o.ToNode(n, &envelope.Envelope{Kind: envelope.Collect, Flags: envelope.FlagConfirm, Key: h.key, Topic: h.topic, Event: round, Ref: c.attempt, TTL: collectEvery})
+		h.Outbox.ToNode(n, &envelope.Envelope{Kind: envelope.Collect, Flags: envelope.FlagConfirm, Key: h.Key, Topic: h.topic, Event: round, Ref: c.attempt, TTL: collectEvery})
 	}
 }
 
@@ -93,7 +94,7 @@ func (h *Home) settled(w *shard.Worker, e *envelope.Envelope) {
 	if c == nil || c.attempt != e.Ref || c.settle.IsZero() {
 		return
 	}
-	if t := h.d.Replica.Router.Table(); t.OwnerTerm != c.term {
+	if t := h.deps.Replica.Router.Table(); t.OwnerTerm != c.term {
 		c.again = earlier(c.again, w.Now()) // a node has left or joined, so all are asked again
 	} else if c.answers++; c.answers == len(t.Nodes) {
 		h.ask(w, e.Event, collectEvery)
@@ -104,15 +105,15 @@ func (h *Home) settled(w *shard.Worker, e *envelope.Envelope) {
 // not complete in time, its sums are thrown away and all nodes are asked again.
 func (h *Home) ask(w *shard.Worker, round string, wait time.Duration) {
 	h.attempt++
-	c, t := h.rounds[round], h.d.Replica.Router.Table()
+	c, t := h.rounds[round], h.deps.Replica.Router.Table()
 	*c = collect{attempt: h.attempt, term: t.OwnerTerm, begun: w.Now(), wait: wait, again: w.Now().Add(wait)}
 	hear := h.owners(t)
 	for _, n := range t.Nodes {
-		e := envelope.Envelope{Kind: envelope.Collect, Key: h.key, Topic: h.topic, Event: round, Ref: c.attempt, TTL: wait - wait/10}
+		e := envelope.Envelope{Kind: envelope.Collect, Key: h.Key, Topic: h.topic, Event: round, Ref: c.attempt, TTL: wait - wait/10}
 		if hear[n] {
 			e.Offset = h.notices.last
 		}
-		h.o.ToNode(n, &e)
+		h.Outbox.ToNode(n, &e)
 	}
 }
 
@@ -141,14 +142,10 @@ func (h *Home) askAgain(w *shard.Worker, all bool) {
 			h.retell(w.Now())
 			told = true
 		}
-		for _, n := range h.d.Replica.Router.Table().Nodes {
-			h.o.ToNode(n, &envelope.Envelope{Kind: envelope.Collect, Flags: envelope.FlagResume, Key: h.key, Topic: h.topic, Event: round, Ref: h.attempt + 1})
+		for _, n := range h.deps.Replica.Router.Table().Nodes {
+			h.Outbox.ToNode(n, &envelope.Envelope{Kind: envelope.Collect, Flags: envelope.FlagResume, Key: h.Key, Topic: h.topic, Event: round, Ref: h.attempt + 1})
 		}
-		h.invoke(w, func(ctx *part.Context) {
-			if r, ok := h.impl.(part.Reteller); ok {
-				r.Retell(ctx, round)
-			}
-		})
+		entity.Invoke(&h.Runtime, w, h.game, func(r part.Reteller, ctx *part.Context) { r.Retell(ctx, round) })
 		wait := max(c.wait, collectEvery)
 		if c.wait > 0 && w.Now().Sub(c.begun) >= c.wait {
 			wait = min(2*wait, collectMost)
@@ -165,12 +162,12 @@ func (h *Home) tallied(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 	c := h.rounds[e.Event]
-	if c == nil || c.attempt != e.Ref || h.q.Left(w.Now()) > 0 {
+	if c == nil || c.attempt != e.Ref || h.Quarantine.Left(w.Now()) > 0 {
 		return
 	}
 	var have Coverage
 	var sum part.Tally
-	if e.Offset != c.term || h.d.Replica.Router.Table().OwnerTerm != c.term {
+	if e.Offset != c.term || h.deps.Replica.Router.Table().OwnerTerm != c.term {
 		c.again = earlier(c.again, w.Now().Add(collectSoon))
 		return
 	}
@@ -182,7 +179,7 @@ func (h *Home) tallied(w *shard.Worker, e *envelope.Envelope) {
 	}
 	tally.Merge(&c.sum, sum)
 	if c.answers++; !c.have.full() {
-		if c.answers >= len(h.d.Replica.Router.Table().Nodes) { // the missing partitions are being moved
+		if c.answers >= len(h.deps.Replica.Router.Table().Nodes) { // the missing partitions are being moved
 			c.again = earlier(c.again, w.Now().Add(collectSoon))
 		}
 		return
@@ -190,13 +187,9 @@ func (h *Home) tallied(w *shard.Worker, e *envelope.Envelope) {
 	round := e.Event
 	delete(h.rounds, round)
 	h.dirty |= dirtyRounds
-	done := h.invoke(w, func(ctx *part.Context) {
-		if r, ok := h.impl.(part.Collected); ok {
-			r.Collected(ctx, round, c.sum)
-		}
-	})
+	done := entity.Invoke(&h.Runtime, w, h.game, func(r part.Collected, ctx *part.Context) { r.Collected(ctx, round, c.sum) })
 	if !done { // the game has not heard the sum, so another attempt may replace it
-		h.rounds[round] = &collect{again: w.Now().Add(retryEvery)}
+		h.rounds[round] = &collect{again: w.Now().Add(entity.RetryEvery)}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -118,7 +119,7 @@ func TestASumOutlivesAHandlerThatFails(t *testing.T) {
 		}
 		r.ok("ann", "say", nil)
 		r.drain()
-		time.Sleep(retryEvery + time.Millisecond)
+		time.Sleep(entity.RetryEvery + time.Millisecond)
 		again := r.of(envelope.Collect)
 		if len(again) == 0 {
 			t.Fatal("the round is lost")

@@ -5,82 +5,113 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/shard/actor"
+	"gamed/internal/state"
 	"gamed/protocol"
 )
 
 // moves names the players who joined and left last.
 type moves struct{ joined, left string }
 
-// effects executes what the handler asked for, in order.
-func (h *Home) effects(w *shard.Worker, effects []part.Effect) (done moves) {
-	for i := range effects {
-		f := &effects[i]
-		switch f.Kind {
-		case part.EffectJoined:
-			h.join(w.Now(), f.Name)
-			done.joined = f.Name
-		case part.EffectLeft:
-			if m := h.members.gone(f.Name); m != nil {
-				isCaller := h.members.caller() == f.Name
-				if h.keepCallsOf(w.Now(), m); isCaller {
-					h.keepJoinOf(w.Now(), m)
-				}
-				h.leave(m, !isCaller)
-				done.left = f.Name
-			}
-		case part.EffectBroadcast:
-			h.broadcast(w, f.Event, f.Payload)
-		case part.EffectAnnounce:
-			h.announce(f)
-		case part.EffectGroup:
-			if m := h.members.byName[f.Name]; m != nil {
-				h.recordMember(m)
-			}
-		case part.EffectShare:
-			h.share(w.Now(), f.Payload)
-		case part.EffectEvery:
-			if h.timers.Period("", actor.Tick) != f.After { // otherwise the ticks keep their rhythm
-				h.timers.SetPeriod("", actor.Tick, w.Now(), f.After)
-				h.dirty |= dirtyTimers
-			}
-		case part.EffectNotify:
-			h.notify(w.Now(), f.Event, f.Payload)
-		case part.EffectCall, part.EffectCast:
-			h.send(w, f)
-		case part.EffectAnswer:
-			h.answerLater(f.To, f.Answer)
-		case part.EffectTimer:
-			h.timers.Set("", f.Name, w.Now().Add(f.After))
-			h.dirty |= dirtyTimers
-		case part.EffectCancel:
-			h.timers.Cancel("", f.Name)
-			h.dirty |= dirtyTimers
-		case part.EffectCollect:
-			h.collect(w, f.Name)
-		case part.EffectExpire:
-			h.timers.SetPeriod("", actor.Expiry, w.Now(), f.After)
-			h.dirty |= dirtyTimers
-		case part.EffectClose:
-			h.isClosing = true
-		case part.EffectGo:
-			h.startTask(w, &asked{tag: f.Name, task: f.Event}, f.Payload)
-		case part.EffectStop:
-			h.stopTasks(f.Name)
-		case part.EffectMonitor, part.EffectMonitorWorker:
-			h.monitors().Watch(&h.l.change, h.d.Replica.Router.Table(), "", f)
-		case part.EffectDeliver:
-			h.posted().Add(&h.l.change, w.Now(), h.topic, f)
-		case part.EffectDemonitor:
-			h.mon.Unwatch(&h.l.change, h.key, "", f.Ref, &h.o)
-		default:
-			h.d.Log.Error("a room asked for what only player parts can do", "topic", h.topic, "effect", f.Kind)
-		}
+// host is the room as its entity.Runtime sees it.
+type host struct{ home *Home }
+
+var noTopic = part.Failed(protocol.CodeNotFound, -1, "no such topic")
+
+// Part implements entity.Host. "" is the scope of the room's timers and monitors.
+func (o host) Part(topic string) (*entity.Part, *part.Answer) {
+	if h := o.home; h.game != nil && (topic == "" || topic == h.topic) {
+		return h.game, nil
 	}
-	return done
+	return nil, &noTopic
+}
+
+// Prepare implements entity.Host.
+func (o host) Prepare(_ *shard.Worker, f *part.Frame) {
+	h := o.home
+	h.members.begin(nil)
+	f.Offset, f.Roster, f.Entries = h.stream.Offset(), &h.members, &h.entries
+}
+
+// Undo implements entity.Host.
+func (o host) Undo() {
+	o.home.members.undo()
+	o.home.entries.Undo()
+}
+
+// Execute implements entity.Host.
+func (o host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
+	switch h := o.home; e.Kind { //nolint:exhaustive // the runtime executes the others, or only players have them
+	case part.EffectJoined:
+		h.join(w.Now(), e.Name)
+		h.moves.joined = e.Name
+	case part.EffectLeft:
+		h.remove(w.Now(), e.Name)
+	case part.EffectBroadcast:
+		h.broadcast(w, e.Event, e.Payload)
+	case part.EffectAnnounce:
+		h.announce(e)
+	case part.EffectGroup:
+		if m := h.members.byName[e.Name]; m != nil {
+			h.recordMember(m)
+		}
+	case part.EffectShare:
+		h.share(w.Now(), e.Payload)
+	case part.EffectNotify:
+		h.notify(w.Now(), e.Event, e.Payload)
+	case part.EffectCollect:
+		h.collect(w, e.Name)
+	case part.EffectAnswer:
+		h.answerLater(e.To, e.Answer)
+	default:
+		return false
+	}
+	return true
+}
+
+// Address implements entity.Host.
+func (host) Address(*envelope.Envelope) {}
+
+// Deleted implements entity.Host. Only the position of the stream stays.
+func (o host) Deleted(w *shard.Worker, _ *entity.Part) {
+	h := o.home
+	h.entries.Clear(&h.local.Change)
+	h.putOut(w.Now())
+	h.commitAt, h.rounds = time.Time{}, nil
+	h.dirty |= dirtyRounds
+}
+
+// Life implements entity.Host. A life gets its number when the first watcher asks.
+func (o host) Life(isWatched bool) uint64 {
+	h := o.home
+	isAlive := h.Monitors.Lives()
+	if isWatched {
+		isAlive = h.there()
+	}
+	if isAlive {
+		return h.EnsureMonitors().Life(&h.local.Change)
+	}
+	return 0
+}
+
+// Record implements entity.Host.
+func (o host) Record(c *state.Change) { o.home.whole(c) }
+
+// remove finishes the end of a membership that the handler has asked for.
+func (h *Home) remove(now time.Time, name string) {
+	m := h.members.gone(name)
+	if m == nil {
+		return
+	}
+	isCaller := h.members.caller() == name
+	if h.keepCallsOf(now, m); isCaller {
+		h.keepJoinOf(now, m)
+	}
+	h.leave(m, !isCaller)
+	h.moves.left = name
 }
 
 // join gives a new member the stream from here on.
@@ -109,23 +140,14 @@ func (h *Home) leave(m *member, tell bool) {
 	h.detach(m)
 	h.forget(m)
 	if tell {
-		h.o.Route(&envelope.Envelope{Kind: envelope.Cast, Key: envelope.PlayerPrefix + m.name, Topic: h.topic, Flags: envelope.FlagLeft, Session: m.session, From: h.key})
+		h.Outbox.Route(&envelope.Envelope{Kind: envelope.Cast, Key: envelope.PlayerPrefix + m.name, Topic: h.topic, Flags: envelope.FlagLeft, Session: m.session, From: h.Key})
 	}
-}
-
-// plain turns a payload that came as JSON into msgpack, which every member can read.
-func plain(p part.Payload) part.Payload {
-	b, err := protocol.Normalize(p)
-	if err != nil || len(b) == 0 {
-		return part.EmptyMap
-	}
-	return b
 }
 
 func (h *Home) broadcast(w *shard.Worker, event string, payload part.Payload) {
-	frame := protocol.AppendPush(nil, h.topic, h.stream.Offset()+1, event, plain(payload))
-	h.stream.Push(&h.l.change, frame)
-	h.d.Metrics.Broadcasts.Inc()
+	frame := protocol.AppendPush(nil, h.topic, h.stream.Offset()+1, event, entity.Plain(payload))
+	h.stream.Push(&h.local.Change, frame)
+	h.deps.Metrics.Broadcasts.Inc()
 	h.toNodes(&envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, Offset: h.stream.Offset(), Payload: frame})
 	h.confirmAt(w.Now().Add(confirmAfter))
 }
@@ -143,7 +165,7 @@ func (h *Home) confirmAt(at time.Time) {
 // toNodes sends to every node that has members' sockets.
 func (h *Home) toNodes(e *envelope.Envelope) {
 	for n := range h.nodes {
-		h.o.ToNode(n, e)
+		h.Outbox.ToNode(n, e)
 	}
 }
 
@@ -167,7 +189,7 @@ func (h *Home) attach(name string, replay [][]byte, hold uint16) {
 	for _, f := range replay {
 		b = append(b, f...)
 	}
-	h.o.ToNode(m.node, &envelope.Envelope{Kind: envelope.Attach, Flags: hold, Term: h.term(), Topic: h.topic, Conn: m.conn, From: m.name, Offset: h.stream.Offset(), Payload: b})
+	h.Outbox.ToNode(m.node, &envelope.Envelope{Kind: envelope.Attach, Flags: hold, Term: h.term(), Topic: h.topic, Conn: m.conn, From: m.name, Offset: h.stream.Offset(), Payload: b})
 }
 
 // countSocket notes that a member's socket gets the stream.
@@ -183,7 +205,7 @@ func (h *Home) countSocket(m *member) {
 // Refused handles an envelope that could not be sent. An Attach or Detach is sent again soon. A relay that did not get a push is soon told
 // the stream's position, and asks for the push.
 func (h *Home) Refused(w *shard.Worker, e *envelope.Envelope) {
-	h.d.Metrics.Lost.Inc()
+	h.deps.Metrics.Lost.Inc()
 	switch e.Kind {
 	case envelope.Push:
 		if e.Offset != 0 {
@@ -232,7 +254,7 @@ func (h *Home) attachLate(w *shard.Worker) {
 		}
 		m := h.members.byName[l.name]
 		here := m != nil && m.conn == l.conn
-		if !l.left.IsZero() && !here && h.d.Replica.Router.Table().Has(l.left) {
+		if !l.left.IsZero() && !here && h.deps.Replica.Router.Table().Has(l.left) {
 			h.detachFrom(l.left, l.name, l.conn)
 		}
 		if !l.left.IsZero() || !here {
@@ -240,7 +262,7 @@ func (h *Home) attachLate(w *shard.Worker) {
 		}
 		frames, missed := h.stream.Since(l.from)
 		if missed { // the history does not reach so far: the client has to resume, and learns that it missed something
-			h.o.ToNode(m.node, &envelope.Envelope{Kind: envelope.Out, Conn: m.conn, Flags: envelope.FlagClose,
+			h.Outbox.ToNode(m.node, &envelope.Envelope{Kind: envelope.Out, Conn: m.conn, Flags: envelope.FlagClose,
 				Payload: protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes of " + h.topic + " were lost on the way", RetryMS: 0})})
 			continue
 		}
@@ -260,7 +282,7 @@ func (h *Home) detach(m *member) {
 }
 
 func (h *Home) detachFrom(node envelope.NodeID, name string, conn uint64) {
-	h.o.ToNode(node, &envelope.Envelope{Kind: envelope.Detach, Term: h.term(), Topic: h.topic, Conn: conn, From: name, Node: node})
+	h.Outbox.ToNode(node, &envelope.Envelope{Kind: envelope.Detach, Term: h.term(), Topic: h.topic, Conn: conn, From: name, Node: node})
 }
 
 // sessionEnded removes a player whose session has ended. The player's entity repeats the message until it gets the answer.
@@ -278,11 +300,9 @@ func (h *Home) sessionEnded(w *shard.Worker, e *envelope.Envelope) {
 
 // tellLeft tells the room that a membership ended.
 func (h *Home) tellLeft(w *shard.Worker, m *member) {
-	h.invoke(w, func(c *part.Context) {
-		if r, ok := h.impl.(part.Leaver); ok {
-			h.members.left = append(h.members.left, m) // so that the game can ask for the group
-			r.Left(c, m.name)
-		}
+	entity.Invoke(&h.Runtime, w, h.game, func(r part.Leaver, c *part.Context) {
+		h.members.left = append(h.members.left, m) // so that the game can ask for the group
+		r.Left(c, m.name)
 	})
 }
 
@@ -293,11 +313,7 @@ func (h *Home) dropped(w *shard.Worker, e *envelope.Envelope) {
 	if m == nil || e.Session == "" || m.session != e.Session || m.away || m.node != e.Node || m.conn != e.Conn && m.conn != 0 {
 		return
 	}
-	told := h.invoke(w, func(c *part.Context) {
-		if r, ok := h.impl.(part.Dropper); ok {
-			r.Dropped(c, m.name)
-		}
-	})
+	told := entity.Invoke(&h.Runtime, w, h.game, func(r part.Dropper, c *part.Context) { r.Dropped(c, m.name) })
 	if h.members.byName[name] == m && told {
 		m.away = true
 		h.recordMember(m)
@@ -310,7 +326,7 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope) {
 	m := h.member(e.From, e.Session)
 	if m == nil {
 		r.Event = string(protocol.CodeNotFound)
-		h.o.Route(&r)
+		h.Outbox.Route(&r)
 		return
 	}
 	r.Conn, r.Node = e.Conn, e.Node // the player may have another socket by now
@@ -320,7 +336,7 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope) {
 		if m.missed {
 			r.Offset = 1
 		}
-		h.o.Route(&r)
+		h.Outbox.Route(&r)
 		return
 	}
 	h.detach(m)
@@ -344,13 +360,9 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope) {
 	}
 	h.recordMember(m)
 	h.attach(m.name, replay, 0)
-	h.o.Route(&r)
+	h.Outbox.Route(&r)
 	if back {
-		h.invoke(w, func(c *part.Context) {
-			if r, ok := h.impl.(part.Resumer); ok {
-				r.Resumed(c, m.name)
-			}
-		})
+		entity.Invoke(&h.Runtime, w, h.game, func(r part.Resumer, c *part.Context) { r.Resumed(c, m.name) })
 	}
 }
 
@@ -372,7 +384,7 @@ func tooLong(frames [][]byte, most []byte) bool {
 // has missed that. It is told to forget those that it has.
 func (h *Home) resync(w *shard.Worker, e *envelope.Envelope) {
 	if h.nodes[e.Node] == 0 {
-		h.o.ToNode(e.Node, &envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagResync, Term: h.term(), Topic: h.topic, Offset: h.stream.Offset()})
+		h.Outbox.ToNode(e.Node, &envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagResync, Term: h.term(), Topic: h.topic, Offset: h.stream.Offset()})
 		return
 	}
 	frames, missed := h.stream.Since(e.Offset)
@@ -382,10 +394,10 @@ func (h *Home) resync(w *shard.Worker, e *envelope.Envelope) {
 	}
 	frames = h.renewed(w, frames, from)
 	p := envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, Flags: envelope.FlagResume, Offset: from}
-	h.o.ToNode(e.Node, &p)
+	h.Outbox.ToNode(e.Node, &p)
 	for i, f := range frames {
 		p := envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, Offset: from + uint64(i) + 1, Payload: f}
-		h.o.ToNode(e.Node, &p)
+		h.Outbox.ToNode(e.Node, &p)
 	}
 }
 
@@ -396,7 +408,7 @@ func (h *Home) CloseRoom(w *shard.Worker) {
 	for _, m := range h.putOut(w.Now()) {
 		h.tellLeft(w, m)
 	}
-	h.ended(part.DownClosed)
+	h.ReportEnd(part.DownClosed)
 }
 
 // putOut ends every membership and returns the former members.
@@ -410,34 +422,4 @@ func (h *Home) putOut(now time.Time) []*member {
 		h.leave(m, true)
 	}
 	return all
-}
-
-// closeIfAsked deletes the room if the last handler has closed it. It must run before the next handler, or an auction would take a bid after
-// the sale. It cannot run among the effects, because the game's Expiring needs the context that they are in.
-func (h *Home) closeIfAsked(w *shard.Worker) {
-	if h.isClosing {
-		h.expire(w)
-	}
-}
-
-// expire resets the room, as if it had never been used. Only the position of its stream stays.
-func (h *Home) expire(w *shard.Worker) {
-	if r, ok := h.impl.(part.Expirer); ok {
-		h.isClosing = false // or invoke would come back here
-		if !h.invoke(w, r.Expiring) {
-			h.timers.Set("", actor.Expiry, w.Now().Add(max(retryEvery, h.q.Left(w.Now()))))
-			h.dirty |= dirtyTimers
-			return
-		}
-	}
-	h.entries.Clear(&h.l.change)
-	h.commitAt = time.Time{}
-	h.putOut(w.Now())
-	_, id, _ := protocol.SplitTopic(h.topic)
-	h.impl, h.kept, h.snapshot = h.game.Room(id), false, nil
-	h.l.change.Delete(gameSection)
-	h.timers.CancelAll("")
-	h.rounds, h.isClosing = nil, false
-	h.dirty |= dirtyTimers | dirtyRounds
-	h.mon.Forget(&h.l.change, h.key, "", &h.o)
 }

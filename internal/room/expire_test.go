@@ -4,8 +4,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/shard/actor"
 )
 
 func TestARoomIsForgottenWhenItSaidSo(t *testing.T) {
@@ -36,7 +38,7 @@ func TestARoomIsForgottenWhenItSaidSo(t *testing.T) {
 		if _, f := r.ok("bob", "who", nil); f.Int("n") != 0 {
 			t.Errorf("n = %d after", f.Int("n"))
 		}
-		if kept := r.copy(); kept[gameSection] != nil || len(kept[timersSection]) > 0 {
+		if kept := r.copy(); kept[entity.RoomSection] != nil || len(kept[actor.TimersSection]) > 0 {
 			t.Errorf("the copy still has %v", kept)
 		}
 	})

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/protocol"
@@ -95,9 +96,9 @@ func (r *roster) audienceOf(group string) []audience {
 
 // announce sends a push outside the stream.
 func (h *Home) announce(f *part.Effect) {
-	from := len(h.l.frames)
-	h.l.frames = protocol.AppendPush(h.l.frames, h.topic, 0, f.Event, plain(f.Payload))
-	e := envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, From: f.Name, Payload: h.l.frames[from:]}
+	from := len(h.local.frames)
+	h.local.frames = protocol.AppendPush(h.local.frames, h.topic, 0, f.Event, entity.Plain(f.Payload))
+	e := envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, From: f.Name, Payload: h.local.frames[from:]}
 	e.SetClass(f.Class, f.Key)
 	switch {
 	case f.Address.Player != "":
@@ -107,30 +108,16 @@ func (h *Home) announce(f *part.Effect) {
 		}
 		if m != nil && m.attached && (f.Group == "" || f.Group == m.group) {
 			e.SetReceivers(m.name)
-			h.o.ToNode(m.node, &e)
+			h.Outbox.ToNode(m.node, &e)
 		}
 	case f.Group != "":
 		for _, a := range h.members.audienceOf(f.Group) {
 			if h.nodes[a.node] > 0 {
 				e.SetReceivers(a.names)
-				h.o.ToNode(a.node, &e)
+				h.Outbox.ToNode(a.node, &e)
 			}
 		}
 	default:
 		h.toNodes(&e)
-	}
-}
-
-// pushToNamed writes a push to the sockets of the members that it names.
-func (r *relays) pushToNamed(rl *relay, e *envelope.Envelope) {
-	marks := r.namedMark[:0]
-	if class, key := e.Class(); class != part.ClassKept {
-		marks = append(marks, envelope.Mark{End: len(e.Payload), Class: class, Topic: rl.topic, Key: key})
-	}
-	for name := range strings.SplitSeq(e.Receivers(), " ") {
-		if a := rl.members[name]; a != nil && name != e.From {
-			r.all.pushes.Add(1)
-			a.push(e.Payload, marks)
-		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -345,7 +346,7 @@ func TestTimersOutliveAHandlerThatFails(t *testing.T) {
 		}
 		r.ok("ann", "say", nil)
 		r.ok("ann", "say", nil)
-		time.Sleep(retryEvery)
+		time.Sleep(entity.RetryEvery)
 		if all := r.of(envelope.Push); len(all) == 0 || all[0].Offset != 3 {
 			t.Fatalf("did not ring: %+v", all)
 		}

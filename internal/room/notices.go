@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -39,10 +40,10 @@ func (h *Home) notify(now time.Time, event string, payload part.Payload) {
 	n := &h.notices
 	n.last++
 	h.dirty |= dirtyNotices
-	item := notice{n.last, now, event, append([]byte(nil), plain(payload)...)}
-	n.add(item, func(old notice) { h.l.change.Delete(noticeName(old.seq)) })
-	h.l.scratch = item.append(h.l.scratch[:0])
-	h.l.change.Put(noticeName(item.seq), h.l.scratch)
+	item := notice{n.last, now, event, append([]byte(nil), entity.Plain(payload)...)}
+	n.add(item, func(old notice) { h.local.Change.Delete(noticeName(old.seq)) })
+	h.local.Scratch = item.append(h.local.Scratch[:0])
+	h.local.Change.Put(noticeName(item.seq), h.local.Scratch)
 	h.tell(&item)
 }
 
@@ -59,8 +60,8 @@ func (n *notices) add(item notice, drop func(notice)) {
 // tell sends one notice to the owners of the members.
 func (h *Home) tell(item *notice) {
 	e := envelope.Envelope{Kind: envelope.Notify, Topic: h.topic, Event: item.event, Offset: item.seq, Payload: item.body}
-	for n := range h.owners(h.d.Replica.Router.Table()) {
-		h.o.ToNode(n, &e)
+	for n := range h.owners(h.deps.Replica.Router.Table()) {
+		h.Outbox.ToNode(n, &e)
 	}
 }
 

@@ -91,7 +91,7 @@ func (h *Home) forgetStale(e *envelope.Envelope) {
 	deleteIfStale := func(k answered) bool {
 		isStale := k.name == m.name && (k.session != m.session || k.ref <= e.Offset && !slices.Contains(unanswered, k.ref))
 		if isStale {
-			h.l.change.Delete(k.section())
+			h.local.Change.Delete(k.section())
 		}
 		return isStale
 	}
@@ -127,7 +127,7 @@ func (r *roster) answered(name string, e *envelope.Envelope) (part.Answer, bool)
 // again returns the answer to e, which has the same ref as this call.
 func (k *answered) again(e *envelope.Envelope) part.Answer {
 	if k.sum != actor.Fingerprint(e.Topic, e.Event, e.Payload) {
-		return failed(protocol.CodeConflict, -1, "this ref was used for another call")
+		return part.Failed(protocol.CodeConflict, -1, "this ref was used for another call")
 	}
 	return k.answer
 }
@@ -141,12 +141,12 @@ func (h *Home) keep(now time.Time, name string, e *envelope.Envelope, a part.Ans
 	switch {
 	case m != nil && m.session == e.Session:
 		if len(m.recent) >= recentCalls {
-			h.l.change.Delete(m.recent[0].section())
+			h.local.Change.Delete(m.recent[0].section())
 			m.recent = slices.Delete(m.recent, 0, 1)
 		}
 		m.recent = append(m.recent, k)
 		if old, ok := h.members.took(&k); ok {
-			h.l.change.Delete(old.section())
+			h.local.Change.Delete(old.section())
 		}
 	case m == nil && e.Session != "": // the player's last call before leaving, or a call of a player who never joined
 		k.session = strings.Clone(k.session)
@@ -154,8 +154,8 @@ func (h *Home) keep(now time.Time, name string, e *envelope.Envelope, a part.Ans
 	default:
 		return
 	}
-	h.l.scratch = k.append(h.l.scratch[:0])
-	h.l.change.Put(k.section(), h.l.scratch)
+	h.local.Scratch = k.append(h.local.Scratch[:0])
+	h.local.Change.Put(k.section(), h.local.Scratch)
 }
 
 // keepPast remembers a call of a player who is not a member.
@@ -163,7 +163,7 @@ func (h *Home) keepPast(now time.Time, k answered) { h.deleteCalls(h.members.pas
 
 func (h *Home) deleteCalls(list []*answered) {
 	for _, k := range list {
-		h.l.change.Delete(k.section())
+		h.local.Change.Delete(k.section())
 	}
 }
 
@@ -185,7 +185,7 @@ func (h *Home) keepJoinOf(now time.Time, m *member) {
 	h.remembered++
 	k := answered{m.name, m.session, m.joinRef, h.remembered, m.joinSum, part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap.WithOffset(m.joined)}}
 	h.keepPast(now, k)
-	h.putAnswered(&h.l.change, []answered{k})
+	h.putAnswered(&h.local.Change, []answered{k})
 }
 
 // owed marks a call that was executed and whose answer is deferred.
@@ -217,21 +217,21 @@ func (h *Home) pay(to part.ReplyTo, a part.Answer) (changed bool) {
 // the call.
 func (h *Home) settle(k *answered, a part.Answer) bool {
 	if a.Code.Class() == protocol.ClassRetry {
-		h.l.change.Delete(k.section())
+		h.local.Change.Delete(k.section())
 		return false
 	}
 	k.answer = a
 	k.answer.Payload = a.Payload.Clone()
-	h.l.scratch = k.append(h.l.scratch[:0])
-	h.l.change.Put(k.section(), h.l.scratch)
+	h.local.Scratch = k.append(h.local.Scratch[:0])
+	h.local.Change.Put(k.section(), h.local.Scratch)
 	return true
 }
 
 // forget deletes a member and the member's calls from the copy.
 func (h *Home) forget(m *member) {
-	h.l.change.Delete(memberSection + m.name)
+	h.local.Change.Delete(memberSection + m.name)
 	for i := range m.recent {
-		h.l.change.Delete(m.recent[i].section())
+		h.local.Change.Delete(m.recent[i].section())
 	}
 }
 

@@ -1,6 +1,7 @@
 package room
 
 import (
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -9,13 +10,16 @@ import (
 // renewed lets the game rewrite pushes that are sent again. frames are those after offset from. Example: a quiz sends an old question
 // again with the time that is left now. The history keeps the pushes as they were.
 func (h *Home) renewed(w *shard.Worker, frames [][]byte, from uint64) [][]byte {
-	r, ok := h.impl.(part.Replayer)
-	if !ok || len(frames) == 0 || h.q.Left(w.Now()) > 0 {
+	if len(frames) == 0 || h.Quarantined(w) != nil {
 		return frames
 	}
-	c := h.begin(w, nil, nil)
+	h.Begin(w, h.game)
+	r, ok := h.game.Impl.(part.Replayer)
+	if !ok {
+		return frames
+	}
 	out := make([][]byte, 0, len(frames))
-	if h.run(w, func() {
+	if h.Run(w, h.game, func(c *part.Context) {
 		for i, f := range frames {
 			p, ok := protocol.ParsePush(f[protocol.LengthSize:])
 			if !ok {
@@ -27,7 +31,7 @@ func (h *Home) renewed(w *shard.Worker, frames [][]byte, from uint64) [][]byte {
 			if protocol.CheckPayload(now, len(h.topic)+len(p.Event)) != nil {
 				now = p.Payload
 			}
-			out = append(out, protocol.AppendPush(nil, h.topic, offset, string(p.Event), plain(now)))
+			out = append(out, protocol.AppendPush(nil, h.topic, offset, string(p.Event), entity.Plain(now)))
 		}
 	}) != nil {
 		return frames

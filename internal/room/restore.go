@@ -7,12 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/entity/deliver"
+	"gamed/internal/entity"
 	"gamed/internal/entity/stream"
-	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -20,47 +18,29 @@ import (
 // Restore implements shard.Entity: the room continues on this node, from a copy, from the store, or from the entity that it replaces.
 func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 	h.start()
-	if h.impl == nil {
+	if h.game == nil {
 		h.isUnreadable = true
-		h.d.Log.Error("state of a room that no game has", "key", h.key)
+		h.deps.Log.Error("state of a room that no game has", "key", h.Key)
 		return
 	}
-	if snap := sections[gameSection]; snap != nil {
-		var err error
-		if h.impl, err = state.Restore(h.impl, snap); err != nil {
-			h.d.Log.Error("state from the copy cannot be restored", "key", h.key, "err", err)
-		}
-		h.snapshot, h.kept = snap, true
-	}
-	h.q = actor.ParseQuarantine(sections[actor.QuarantineSection], w.Now())
-	if h.q.Left(w.Now()) > 0 {
-		h.d.Banned(h.key, h.q.Until())
+	if snap := sections[entity.RoomSection]; snap != nil {
+		h.RestorePart(h.game, snap)
 	}
 	h.stream.Load(sections)
 	h.changedAt = w.Now()
 	if n := h.entries.Load(sections); n > 0 {
-		h.d.Log.Error("entries of tables are damaged and lost", "key", h.key, "entries", n)
+		h.deps.Log.Error("entries of tables are damaged and lost", "key", h.Key, "entries", n)
 	}
 	h.restoreMembers(w.Now(), sections)
 	h.restoreNotices(w, sections)
-	h.timers = actor.ParseTimers(sections[timersSection], w.Now(), h.d.Clock)
-	h.restoreCalls(w.Now(), sections[callsSection], sections[movedSection])
-	for _, k := range tasks.Parse(sections[tasks.Section]) {
-		h.startTask(w, &asked{tag: k.Tag, task: k.Name}, k.Arg)
-	}
-	h.restoreMonitors(w.Now(), sections)
-	var bad int
-	if h.post, bad = deliver.Load(w.Now(), sections); bad > 0 {
-		h.d.Log.Error("messages of Deliver from the copy are damaged and lost", "key", h.key, "sections", bad)
-	}
-	h.restoreRounds(sections[roundsSection]) // must come before the copy gets the whole state
-	h.o.Restored(h.d.Replica, w.Now(), h.key, sections, h.whole)
+	h.restoreRounds(sections[roundsSection])
+	h.Load(w, sections)
 	if h.askAgain(w, true); len(h.rounds) == 0 {
 		h.retell(w.Now())
 	}
-	h.askUnsure(w.Now(), h.d.Replica.Router.Table().Has, 0)
+	h.askUnsure(w.Now(), h.deps.Replica.Router.Table().Has, 0)
 	for n := range h.nodes { // relays that are behind ask for the rest
-		h.o.ToNode(n, &envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, Flags: envelope.FlagResync, Offset: h.stream.Offset()})
+		h.Outbox.ToNode(n, &envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, Flags: envelope.FlagResync, Offset: h.stream.Offset()})
 	}
 	h.shareWithAll(w.Now())
 	h.callRoll(func(envelope.NodeID) bool { return true })
@@ -113,14 +93,14 @@ func (h *Home) restoreMembers(now time.Time, sections state.Sections) {
 		if player, ok := strings.CutPrefix(name, memberSection); ok {
 			m, good := parseMember(player, b, h.members.nodes)
 			if !good {
-				h.d.Log.Error("a member from the copy is damaged and lost", "key", h.key, "player", player)
+				h.deps.Log.Error("a member from the copy is damaged and lost", "key", h.Key, "player", player)
 				continue
 			}
 			list = append(list, m)
 		} else if call, ok := strings.CutPrefix(name, recentSection); ok {
 			k, good := parseAnswered(call, b)
 			if !good {
-				h.d.Log.Error("an answer from the copy is damaged and lost", "key", h.key, "call", call)
+				h.deps.Log.Error("an answer from the copy is damaged and lost", "key", h.Key, "call", call)
 				continue
 			}
 			calls = append(calls, k)
@@ -129,8 +109,8 @@ func (h *Home) restoreMembers(now time.Time, sections state.Sections) {
 	slices.SortFunc(list, func(a, b *member) int { return cmp.Compare(a.seq, b.seq) })
 	for _, m := range list {
 		h.members.add(m)
-		h.l.scratch = m.append(h.l.scratch[:0], h.members.nodes)
-		h.members.sized(m, len(h.l.scratch))
+		h.local.Scratch = m.append(h.local.Scratch[:0], h.members.nodes)
+		h.members.sized(m, len(h.local.Scratch))
 		if m.conn != 0 {
 			h.countSocket(m)
 		}
@@ -163,7 +143,7 @@ func (h *Home) restoreNotices(w *shard.Worker, sections state.Sections) {
 		event, ok1 := c.Text()
 		body, ok2 := c.Text()
 		if err != nil || !ok1 || !ok2 {
-			h.d.Log.Error("a notice from the copy is damaged and lost", "key", h.key, "number", number)
+			h.deps.Log.Error("a notice from the copy is damaged and lost", "key", h.Key, "number", number)
 			continue
 		}
 		list = append(list, notice{seq, w.Now(), string(event), body})
@@ -208,9 +188,7 @@ func (h *Home) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) {
 			}
 		}
 	}
-	h.abandonCalls(w, alive)
-	h.mon.Rebase(&h.l.change, h.d.Replica.Router.Table())
-	h.post.Rebase()
+	h.TableChanged(w, alive)
 	h.shareWithAll(w.Now())
 	h.askUnsure(w.Now(), alive, 0)
 	if h.askAgain(w, true); len(h.rounds) == 0 {

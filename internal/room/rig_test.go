@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
@@ -73,7 +74,8 @@ func run(t *testing.T, f func(t *testing.T, r *rig)) {
 
 func newRig(t *testing.T) *rig {
 	r := &rig{t: t, self: here, down: map[envelope.NodeID]bool{}, table: tableOf(1, here, copyNode, far)}
-	d := &Deps{Games: map[string]*part.Game{}, Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()),
+	d := &Deps{Metrics: NewMetrics(prometheus.NewRegistry())}
+	d.Deps = entity.Deps{Games: map[string]*part.Game{}, Log: slog.New(slog.DiscardHandler),
 		Dead: func(l actor.DeadLetter) { r.dead = append(r.dead, l) }, Banned: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}
 	g := part.Game{Name: "club", Room: func(string) part.Room { return &club{} }}
 	d.Games[g.Name] = &g

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"gamed/internal/entity/stream"
@@ -12,92 +11,6 @@ import (
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
-
-// roll sends the relay a page of a roll call.
-func (g *gate) roll(term uint64, after, upTo string, members map[string]uint64) {
-	e := envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagResync, Term: term, Topic: topic, From: after, Event: upTo}
-	for name, conn := range members {
-		e.Payload = protocol.AppendUint(protocol.AppendStr(e.Payload, name), conn)
-	}
-	g.relays.Handle(&e)
-	synctest.Wait()
-}
-
-func (g *gate) askedFor() []string {
-	synctest.Wait()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	out := slices.Sorted(slices.Values(g.absent))
-	g.absent = nil
-	return slices.Compact(out)
-}
-
-func TestARelayAsksForMembersItDoesNotHave(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		ann := g.attach("ann", 1, 4)
-		bob, zoe := &socket{t: t}, g.attach("zoe", 9, 4)
-		g.mu.Lock()
-		g.sockets[2] = bob
-		g.mu.Unlock()
-		g.roll(1, "", "mia", map[string]uint64{"ann": 1, "bob": 2, "cyn": 3}) // cyn's socket is gone
-		for range 3 {
-			if got := g.askedFor(); !slices.Equal(got, []string{"player/bob"}) {
-				t.Fatalf("asked for %v", got)
-			}
-			time.Sleep(askEvery)
-		}
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Term: 1, Topic: topic, Conn: 2, From: "bob", Offset: 4})
-		g.askedFor()
-		time.Sleep(3 * askEvery)
-		if got := g.askedFor(); len(got) > 0 {
-			t.Fatalf("asked for %v, who is here", got)
-		}
-		g.roll(1, "", "mia", map[string]uint64{"bob": 2}) // ann has left, and the relay was not told; zoe is on another page
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: 1, Topic: topic, Offset: 5, Payload: protocol.AppendPush(nil, topic, 5, "said", nil)})
-		ann.want()
-		bob.want(5)
-		zoe.want(5)
-		g.roll(1, "mia", "", nil)
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: 1, Topic: topic, Offset: 6, Payload: protocol.AppendPush(nil, topic, 6, "said", nil)})
-		zoe.want()
-		bob.want(6)
-	})
-}
-
-func TestARelayStopsAskingForWhoIsNoMember(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		g.mu.Lock()
-		g.sockets[2] = &socket{t: t}
-		g.mu.Unlock()
-		g.roll(1, "", "", map[string]uint64{"bob": 2})
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Term: 1, Topic: topic, Conn: 2, From: "bob"})
-		g.askedFor()
-		time.Sleep(3 * askEvery)
-		if got := g.askedFor(); len(got) > 0 {
-			t.Fatalf("asked for %v", got)
-		}
-	})
-}
-
-// Messages of a home that another has replaced are ignored, in whatever order they arrive.
-func TestARelayHeedsTheNewestHome(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		ann := g.attach("ann", 1, 4)
-		push := func(term, offset uint64) {
-			g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: term, Topic: topic, Offset: offset, Payload: protocol.AppendPush(nil, topic, offset, "said", nil)})
-		}
-		push(2, 5)
-		push(1, 8)
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Term: 1, Topic: topic, Conn: 1, From: "ann"})
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Term: 1, Topic: topic, Conn: 3, From: "bob", Offset: 3})
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: 1, Topic: topic, Flags: envelope.FlagResync, Offset: 9})
-		push(2, 6)
-		ann.want(5, 6)
-		if ann.away != nil || len(g.questions()) > 0 {
-			t.Error("an old home was heeded")
-		}
-	})
-}
 
 func TestASuccessorCallsTheRoll(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
@@ -179,26 +92,6 @@ func TestTheRollComesInPages(t *testing.T) {
 	})
 }
 
-func TestARelayAsksWhenALinkIsBack(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		ann := g.attach("ann", 1, 4)
-		g.push(5)
-		g.relays.Linked(func(of string) bool { return of != topic })
-		if got := g.questions(); len(got) > 0 {
-			t.Fatalf("asked for what comes after %v", got)
-		}
-		g.relays.Linked(func(of string) bool { return of == topic })
-		if got := g.questions(); !slices.Equal(got, []uint64{5}) {
-			t.Fatalf("asked for what comes after %v", got)
-		}
-		g.tell(envelope.FlagResume, 5) // no push is missing
-		ann.want(5)
-		if ann.away != nil {
-			t.Error("sent away for nothing")
-		}
-	})
-}
-
 // If a gateway cannot be told that a member has left, it is told later. If it missed all of that, it removes its members when it asks for
 // pushes.
 func TestWhoHasLeftHearsNothingMore(t *testing.T) {
@@ -223,34 +116,6 @@ func TestWhoHasLeftHearsNothingMore(t *testing.T) {
 		if got := r.drain(); len(got) != 1 || got[0].Kind != envelope.Attach || got[0].Flags&envelope.FlagResync == 0 || len(got[0].Payload) > 0 || got[0].node != far {
 			t.Errorf("told %+v", got)
 		}
-	})
-}
-
-// The home says that no socket here is a member's. If its stream is behind the one that the relay knows, the stream began again, and the
-// clients of the old stream are told.
-func TestMembersOfARoomThatBeganAnew(t *testing.T) {
-	for offset, away := range map[uint64]bool{4: false, 1: true} {
-		relayed(t, func(t *testing.T, g *gate) {
-			ann := g.attach("ann", 1, 4)
-			g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagResync, Term: 1, Topic: topic, Offset: offset})
-			synctest.Wait()
-			ann.mu.Lock()
-			defer ann.mu.Unlock()
-			if (ann.away != nil) != away {
-				t.Errorf("at %d: sent away %v", offset, ann.away)
-			}
-		})
-	}
-}
-
-// One home believes that the gateway is gone. The next one has the member's socket still in its state.
-func TestAMemberThatARollCallRemovedGetsNothingTwice(t *testing.T) {
-	relayed(t, func(_ *testing.T, g *gate) {
-		ann := g.attach("ann", 1, 0)
-		g.push(1, 2)
-		g.roll(0, "", "", map[string]uint64{"bob": 2})
-		ann.want(1, 2)
-		g.attach("ann", 1, 3, 1, 2, 3).want(3)
 	})
 }
 
@@ -312,6 +177,36 @@ func TestSocketsOfANodeThatIsBackAreAskedFor(t *testing.T) {
 		}
 		if time.Sleep(time.Hour); asked() != 0 {
 			t.Error("asked later although she has resumed")
+		}
+	})
+}
+
+// The first Attach is lost, and the relay asks for the member. The state may still be on its way.
+func TestALateAttachWaitsForTheState(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.ok("bob", "join", nil)
+		r.resume("bob", 50, -1)
+		next := r.successor(r.copy())
+		defer next.workers.Close()
+		for name, home := range map[string]*rig{"the home": r, "its successor": next} {
+			home.drain()
+			home.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, Flags: envelope.FlagResync, From: "player/bob", Conn: 50, Node: far})
+			if got := home.of(envelope.Attach); len(got) != 1 || got[0].Flags != envelope.FlagHold|envelope.FlagResume {
+				t.Errorf("%s does not hold the stream: %+v", name, got)
+			}
+		}
+	})
+}
+
+func TestARollCallThatMetAFullQueueIsRepeated(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.ok("bob", "join", nil)
+		r.home(func(w *shard.Worker, h *Home) { h.Linked(w, far.Name) })
+		first := r.of(envelope.Attach)
+		r.home(func(w *shard.Worker, h *Home) { h.Refused(w, &first[0].Envelope) })
+		time.Sleep(2 * lateEvery)
+		if got := r.of(envelope.Attach); len(got) != 1 || got[0].Flags != envelope.FlagResync {
+			t.Errorf("sent %+v", got)
 		}
 	})
 }

@@ -9,8 +9,10 @@ import (
 	"pgregory.net/rapid"
 
 	"gamed/internal/entity/part"
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 )
 
@@ -33,7 +35,7 @@ func (r *rig) leaks() (found []string) {
 	}
 	for name, b := range kept {
 		switch v, ok := all[name]; {
-		case name == timersSection, name == roundsSection: // times are rounded, attempts go on; what is changed here goes along only with all of it
+		case name == actor.TimersSection, name == roundsSection: // times are rounded, attempts go on; what is changed here goes along only with all of it
 		case !ok:
 			found = append(found, "too much: "+name)
 		case !bytes.Equal(v, b):
@@ -41,7 +43,7 @@ func (r *rig) leaks() (found []string) {
 		}
 	}
 	for name, b := range all {
-		if _, ok := kept[name]; !ok && len(b) > 0 && name != roundsSection && name != lastSection && name != offsetSection {
+		if _, ok := kept[name]; !ok && len(b) > 0 && name != roundsSection && name != lastSection && name != stream.OffsetSection {
 			found = append(found, "missing: "+name)
 		}
 	}

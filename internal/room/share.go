@@ -3,6 +3,7 @@ package room
 import (
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 )
@@ -17,8 +18,8 @@ type sharing struct {
 }
 
 func (h *Home) share(now time.Time, value part.Payload) {
-	h.entries.Put(sharedTable, part.Entry{Value: plain(value).Clone()})
-	h.entries.Commit(&h.l.change)
+	h.entries.Put(sharedTable, part.Entry{Value: entity.Plain(value).Clone()})
+	h.entries.Commit(&h.local.Change)
 	h.shareWithAll(now)
 }
 
@@ -36,7 +37,7 @@ func (h *Home) shareWithAll(now time.Time) {
 
 // shareWith sends the shared value to the owner of a partition, unless that node has it.
 func (h *Home) shareWith(now time.Time, part uint16) {
-	node, isOwned := h.d.Replica.Router.Table().OwnerOf(part)
+	node, isOwned := h.deps.Replica.Router.Table().OwnerOf(part)
 	value, ok := h.entries.Get(sharedTable, "")
 	if !ok || !isOwned || h.sharing.nodes[node] {
 		return
@@ -45,5 +46,5 @@ func (h *Home) shareWith(now time.Time, part uint16) {
 		h.sharing = sharing{map[envelope.NodeID]bool{}, now.Add(envelope.ShareEvery)}
 	}
 	h.sharing.nodes[node] = true
-	h.o.ToNode(node, &envelope.Envelope{Kind: envelope.Notify, Flags: envelope.FlagShared, Ref: h.term(), Topic: h.topic, Payload: value.Value})
+	h.Outbox.ToNode(node, &envelope.Envelope{Kind: envelope.Notify, Flags: envelope.FlagShared, Ref: h.term(), Topic: h.topic, Payload: value.Value})
 }

@@ -3,13 +3,9 @@ package room
 import (
 	"encoding/hex"
 	"slices"
-	"time"
 
-	"gamed/internal/entity/stream"
-	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -18,23 +14,14 @@ import (
 type dirt uint8
 
 const (
-	dirtyTimers dirt = 1 << iota
-	dirtyCalls
-	dirtyRounds
+	dirtyRounds dirt = 1 << iota
 	dirtyNotices
-	dirtyTasks
 )
 
 // The sections of a room's state.
 const (
-	gameSection   = "g"  // the game's snapshot
 	memberSection = "m/" // + player: see recordMember
 	nodesSection  = "n"  // the nodes of members' sockets. Members name their node by its place in this list
-	offsetSection = stream.OffsetSection
-	pushSection   = stream.PushSection
-	timersSection = actor.TimersSection
-	callsSection  = "q"  // tags of calls that wait for an answer
-	movedSection  = "q/" // only for a replacement on the same worker: those calls that may still be answered
 	recentSection = "r/" // + player / session / ref: the answer to a client's call
 	noticeSection = "x/" // + number: a notice
 	lastSection   = "x"  // the number of the last notice
@@ -43,12 +30,12 @@ const (
 
 func (h *Home) recordMember(m *member) {
 	if h.members.known(m.node) {
-		h.l.scratch = h.members.appendNodes(h.l.scratch[:0])
-		h.l.change.Put(nodesSection, h.l.scratch)
+		h.local.Scratch = h.members.appendNodes(h.local.Scratch[:0])
+		h.local.Change.Put(nodesSection, h.local.Scratch)
 	}
-	h.l.scratch = m.append(h.l.scratch[:0], h.members.nodes)
-	h.l.change.Put(memberSection+m.name, h.l.scratch)
-	h.members.sized(m, len(h.l.scratch))
+	h.local.Scratch = m.append(h.local.Scratch[:0], h.members.nodes)
+	h.local.Change.Put(memberSection+m.name, h.local.Scratch)
+	h.members.sized(m, len(h.local.Scratch))
 }
 
 // known adds a node to the list if it is not there. fresh says whether it did.
@@ -168,120 +155,73 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 
 // record adds the dirty sections to a change.
 func (h *Home) record(c *state.Change, d dirt) {
-	if d&dirtyTimers != 0 {
-		h.l.scratch = h.timers.Append(h.l.scratch[:0], h.d.Clock)
-		c.Put(timersSection, h.l.scratch)
-	}
-	if d&dirtyCalls != 0 {
-		b := h.l.scratch[:0]
-		h.eachCall(func(call *asked) {
-			if call.arg == nil {
-				b = protocol.AppendStr(b, call.tag)
-			}
-		})
-		h.l.scratch = b
-		c.Put(callsSection, b)
-	}
-	if d&dirtyTasks != 0 {
-		b := h.l.scratch[:0]
-		h.eachCall(func(call *asked) {
-			if call.arg != nil {
-				b = (&tasks.Kept{Topic: h.topic, Tag: call.tag, Name: call.task, Arg: call.arg}).Append(b)
-			}
-		})
-		h.l.scratch = b
-		c.Put(tasks.Section, b)
-	}
 	if d&dirtyRounds != 0 {
-		b := protocol.AppendUint(h.l.scratch[:0], h.attempt)
+		b := protocol.AppendUint(h.local.Scratch[:0], h.attempt)
 		for round := range h.rounds {
 			b = protocol.AppendStr(b, round)
 		}
-		h.l.scratch = b
+		h.local.Scratch = b
 		c.Put(roundsSection, b)
 	}
 	if d&dirtyNotices != 0 {
-		h.l.scratch = protocol.AppendUint(h.l.scratch[:0], h.notices.last)
-		c.Put(lastSection, h.l.scratch)
-	}
-}
-
-// eachCall calls f with the calls and tasks whose outcome the room has not been told.
-func (h *Home) eachCall(f func(call *asked)) {
-	h.calls.Each(f)
-	for i := range h.again {
-		f(h.again[i].call)
+		h.local.Scratch = protocol.AppendUint(h.local.Scratch[:0], h.notices.last)
+		c.Put(lastSection, h.local.Scratch)
 	}
 }
 
 // whole adds the room's whole state to a change.
 func (h *Home) whole(c *state.Change) {
-	if h.kept {
-		c.Put(gameSection, h.snapshot)
+	if h.game != nil {
+		h.game.Record(c)
 	}
 	if len(h.members.nodes) > 0 {
-		h.l.scratch = h.members.appendNodes(h.l.scratch[:0])
-		c.Put(nodesSection, h.l.scratch)
+		h.local.Scratch = h.members.appendNodes(h.local.Scratch[:0])
+		c.Put(nodesSection, h.local.Scratch)
 	}
 	for _, m := range h.members.order {
 		if m != nil {
-			h.l.scratch = m.append(h.l.scratch[:0], h.members.nodes)
-			c.Put(memberSection+m.name, h.l.scratch)
+			h.local.Scratch = m.append(h.local.Scratch[:0], h.members.nodes)
+			c.Put(memberSection+m.name, h.local.Scratch)
 			h.putAnswered(c, m.recent)
 		}
 	}
 	for _, k := range h.members.past.byID {
-		h.l.scratch = k.append(h.l.scratch[:0])
-		c.Put(k.section(), h.l.scratch)
+		h.local.Scratch = k.append(h.local.Scratch[:0])
+		c.Put(k.section(), h.local.Scratch)
 	}
 	for i := range h.notices.kept {
-		h.l.scratch = h.notices.kept[i].append(h.l.scratch[:0])
-		c.Put(noticeName(h.notices.kept[i].seq), h.l.scratch)
+		h.local.Scratch = h.notices.kept[i].append(h.local.Scratch[:0])
+		c.Put(noticeName(h.notices.kept[i].seq), h.local.Scratch)
 	}
 	h.stream.Record(c)
 	h.entries.Record(c)
-	h.record(c, dirtyTimers|dirtyCalls|dirtyRounds|dirtyNotices|dirtyTasks)
-	h.o.Record(c)
-	h.mon.Record(c)
-	h.post.Record(c)
+	h.record(c, dirtyRounds|dirtyNotices)
+	h.Record(c)
 }
 
 func (h *Home) putAnswered(c *state.Change, list []answered) {
 	for i := range list {
-		h.l.scratch = list[i].append(h.l.scratch[:0])
-		c.Put(list[i].section(), h.l.scratch)
+		h.local.Scratch = list[i].append(h.local.Scratch[:0])
+		c.Put(list[i].section(), h.local.Scratch)
 	}
 }
 
 // Whole implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic.
 // That includes the open calls, which the copies do not need. It returns false if there is no state.
 func (h *Home) Whole(c *state.Change) bool {
-	if h.impl == nil || h.empty() && h.stream.Offset() == 0 {
+	if h.game == nil || h.empty() && h.stream.Offset() == 0 {
 		return false
 	}
 	h.whole(c)
-	if b := h.appendMoved(nil); len(b) > 0 {
-		c.Put(movedSection, b)
-	}
-	h.mon.Move(c)
-	if b := h.q.Append(nil, time.Now()); len(b) > 0 {
-		c.Put(actor.QuarantineSection, b)
-	}
+	h.RecordReplacement(c)
 	return true
 }
 
 // Committed returns the state that the copies of the room have, see shard.Committed.
 func (h *Home) Committed(c *state.Change) bool {
-	if h.impl == nil {
+	if h.game == nil {
 		return false
 	}
 	h.whole(c)
 	return true
-}
-
-// Moved implements shard.Entity: another entity continues from this one's state, on this node or on a new owner.
-func (h *Home) Moved(*shard.Worker) {
-	if h.calls.Len() > 0 {
-		h.d.Tasks.Cancel(h.key)
-	}
 }

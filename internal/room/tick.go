@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -16,26 +17,6 @@ import (
 // commitEvery is how much of a ticking room's past is lost when the room gets another owner.
 const commitEvery = time.Second
 
-// tick runs the game's tick and sets the next one. Ticks that a busy node has missed are left out.
-func (h *Home) tick(w *shard.Worker, t actor.Timer) {
-	h.timers.Repeat(t, w.Now())
-	r, ok := h.impl.(part.Ticker)
-	if !ok || h.q.Left(w.Now()) > 0 || h.o.Full() || h.post.Full() {
-		return
-	}
-	c := h.begin(w, nil, nil)
-	if h.run(w, func() { r.Tick(c); c.Changed() }) != nil {
-		return
-	}
-	out := c.Outcome()
-	if h.counts(out) {
-		h.commit(out)
-	} else {
-		h.commitLater(w.Now())
-	}
-	h.effects(w, out.Effects)
-}
-
 // counts reports whether a handler did more than change the state and send pushes outside the stream. Example: a tick pays the winner. If the
 // copies had the payment without the state, the next owner would pay again.
 func (h *Home) counts(out *part.Outcome) bool {
@@ -47,32 +28,40 @@ func (h *Home) counts(out *part.Outcome) bool {
 	return out.Durable || h.entries.Edited()
 }
 
-// commitLater keeps the state that the handler left behind, without sending it to the copies.
-func (h *Home) commitLater(now time.Time) {
-	if bytes.Equal(h.snapshot, h.l.snap) {
-		return
+// Commit implements entity.Host.
+func (o host) Commit(w *shard.Worker, game *entity.Part, out *part.Outcome, snapshot []byte) {
+	h := o.home
+	if out.Changed && h.mayCommitLater() && !h.counts(out) {
+		h.commitLater(w.Now(), snapshot)
+		out.Changed = false
 	}
-	h.snapshot, h.kept = append(h.snapshot[:0], h.l.snap...), true
-	if h.commitAt.IsZero() {
-		h.commitAt = now.Add(commitEvery)
-	}
-}
-
-// commit adds what a handler changed to the change for the copies.
-func (h *Home) commit(out *part.Outcome) {
 	if out.Changed {
-		h.snapshot, h.kept = append(h.snapshot[:0], h.l.snap...), true
+		game.Keep(snapshot)
 	}
 	if out.Changed || !h.commitAt.IsZero() && h.counts(out) {
 		h.recordSnapshot()
 	}
-	h.entries.Commit(&h.l.change)
-	if out.Durable {
-		h.o.Durable()
+	h.entries.Commit(&h.local.Change)
+}
+
+// mayCommitLater reports whether the handler is a tick, or that of a client's cast to a room that ticks.
+func (h *Home) mayCommitLater() bool {
+	c := &h.local.Context
+	isCast := c.To.Client && !c.Wants
+	return c.IsTick || isCast && h.Timers.Period("", actor.Tick) > 0
+}
+
+// commitLater keeps the state that the handler left behind, without sending it to the copies.
+func (h *Home) commitLater(now time.Time, snapshot []byte) {
+	if bytes.Equal(h.game.Snapshot, snapshot) {
+		return
+	}
+	if h.game.Keep(snapshot); h.commitAt.IsZero() {
+		h.commitAt = now.Add(commitEvery)
 	}
 }
 
 func (h *Home) recordSnapshot() {
-	h.l.change.Put(gameSection, h.snapshot)
+	h.game.Record(&h.local.Change)
 	h.commitAt = time.Time{}
 }

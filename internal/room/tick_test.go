@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 )
@@ -20,7 +21,7 @@ func TestTicksAreCommittedOnceASecondOrWhenTheyCount(t *testing.T) {
 		want := func(r *rig, here, copied int64) {
 			t.Helper()
 			_, f := r.ok("ann", "who", nil)
-			if n := part.ReadState(r.copy()[gameSection]).Int(); f.Int("n") != here || n != copied {
+			if n := part.ReadState(r.copy()[entity.RoomSection]).Int(); f.Int("n") != here || n != copied {
 				t.Errorf("the room is at %d and its copy at %d, want %d and %d", f.Int("n"), n, here, copied)
 			}
 		}

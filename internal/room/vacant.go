@@ -14,7 +14,8 @@ const vacantFor = 10 * time.Second
 // usual ten minutes, one client would occupy 47 MiB.
 func (h *Home) evictIfVacant(w *shard.Worker) {
 	switch {
-	case h.members.Len() > 0 || h.kept || h.isUnreadable || h.q.HasPanicked():
+	case h.members.Len() > 0 || h.hasState():
+	case h.isUnreadable || h.Quarantine.HasPanicked():
 	case h.changedAt.IsZero() && h.empty():
 		w.Evict()
 	case w.Now().Before(h.changedAt.Add(vacantFor)):
@@ -33,7 +34,7 @@ func (h *Home) evictIfVacant(w *shard.Worker) {
 // trimIfVacant lets a room without members and state forget the answers that are older than vacantFor. A client that returns every 9 s keeps
 // such a room in memory, and would fill hundreds of them with answers.
 func (h *Home) trimIfVacant(now time.Time) {
-	if h.members.Len() == 0 && !h.kept {
+	if h.members.Len() == 0 && !h.hasState() {
 		h.deleteCalls(h.members.past.trim(now.Add(-vacantFor), 0))
 	}
 }

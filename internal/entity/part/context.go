@@ -36,7 +36,8 @@ type Frame struct {
 	Tallies    Tallies    // player parts
 	Membership Membership // player parts
 	Rand       *rand.Rand
-	HasSession bool          // player parts: the player is logged in
+	HasSession bool // player parts: the player is logged in
+	IsTick     bool
 	Left       time.Duration // until the caller stops waiting; 0: the caller has no deadline
 	Cluster    Cluster
 	Watches    int // monitors that the entity has already
@@ -418,4 +419,9 @@ func NewRand() *rand.Rand {
 	var seed [32]byte
 	_, _ = cryptorand.Read(seed[:])        // never fails
 	return rand.New(rand.NewChaCha8(seed)) //nolint:gosec // ChaCha8 is a strong generator
+}
+
+// Failed makes an answer with an error code. With a negative retry it gives no hint when to try again.
+func Failed(code protocol.Code, retry time.Duration, text string) Answer {
+	return Answer{Set: true, Code: code, Text: text, Retry: retry}
 }

@@ -24,4 +24,6 @@ type Entries interface {
 	Rank(table, key string) int
 	// Bytes is the size of all tables; see MaxEntryBytes.
 	Bytes() int
+	// Edited reports whether the handler has changed an entry.
+	Edited() bool
 }

@@ -178,7 +178,7 @@ func (p *Pool) Handle(e *envelope.Envelope) {
 	}
 	t := p.find(e.Topic, e.Event)
 	if t == nil {
-		p.send(e.Key, e.Ref, failed(protocol.CodeNotFound, "no such task"), 1)
+		p.send(e.Key, e.Ref, part.Failed(protocol.CodeNotFound, -1, "no such task"), 1)
 		return
 	}
 	j := &job{key: strings.Clone(e.Key), ref: e.Ref, what: e.Topic + " " + e.Event, task: t, arg: part.Payload(e.Payload).Clone(), until: time.Now().Add(limit(t))}
@@ -187,7 +187,7 @@ func (p *Pool) Handle(e *envelope.Envelope) {
 	if p.full(t) {
 		p.mu.Unlock()
 		j.cancel()
-		p.send(j.key, j.ref, failed(protocol.CodeBusy, part.ErrTasks.Error()), 1)
+		p.send(j.key, j.ref, part.Failed(protocol.CodeBusy, -1, part.ErrTasks.Error()), 1)
 		return
 	}
 	if p.jobs[j.key] == nil {
@@ -245,7 +245,7 @@ func (p *Pool) leave(j *job, try int) {
 	p.mu.Unlock()
 	p.opt.Dead(actor.DeadLetter{At: time.Now(), Key: j.key, What: "task " + j.what, Size: len(j.arg), Cause: "it does not return, and is left behind"})
 	if j.cancel(); !over {
-		p.send(j.key, j.ref, failed(protocol.CodeUnavailable, "the task took too long"), sendTries)
+		p.send(j.key, j.ref, part.Failed(protocol.CodeUnavailable, -1, "the task took too long"), sendTries)
 	}
 }
 
@@ -272,7 +272,7 @@ func (p *Pool) try(j *job) (a part.Answer, again bool) {
 			cause = "the task ended its goroutine"
 		}
 		p.opt.Dead(actor.DeadLetter{At: time.Now(), Key: j.key, What: "task " + j.what, Size: len(j.arg), Cause: fmt.Sprint(cause), Stack: string(debug.Stack())})
-		a, again = failed(protocol.CodeInternal, "the task failed"), false
+		a, again = part.Failed(protocol.CodeInternal, -1, "the task failed"), false
 	}()
 	out, err := j.task.Run(ctx, j.arg)
 	returned = true
@@ -280,13 +280,9 @@ func (p *Pool) try(j *job) (a part.Answer, again bool) {
 	case err == nil:
 		return part.Answer{Set: true, Code: protocol.CodeOK, Payload: out}, false
 	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
-		return failed(protocol.CodeUnavailable, "the task took too long"), true
+		return part.Failed(protocol.CodeUnavailable, -1, "the task took too long"), true
 	}
-	return failed(protocol.CodeInternal, err.Error()), true
-}
-
-func failed(code protocol.Code, text string) part.Answer {
-	return part.Answer{Set: true, Code: code, Text: text, Retry: -1}
+	return part.Failed(protocol.CodeInternal, -1, err.Error()), true
 }
 
 // send delivers the result to the entity. If all tries fail, the deadline of the entity's call ends the wait.

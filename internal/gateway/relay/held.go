@@ -1,4 +1,4 @@
-package room
+package relay
 
 import (
 	"strings"
@@ -37,7 +37,7 @@ func (a *attached) push(frames []byte, marks []envelope.Mark) {
 }
 
 // hold begins to hold a stream back if the home says so. If the answer has already passed, the stream continues behind it at once.
-func (r *relays) hold(a *attached, e *envelope.Envelope) {
+func (r *writer) hold(a *attached, e *envelope.Envelope) {
 	offset, early := r.early[e.Conn][e.Topic]
 	if early {
 		delete(r.early[e.Conn], e.Topic)
@@ -54,7 +54,7 @@ func (r *relays) hold(a *attached, e *envelope.Envelope) {
 }
 
 // opened ends the holding back of a stream: the client knows everything up to offset.
-func (r *relays) opened(conn uint64, topic string, offset uint64) {
+func (r *writer) opened(conn uint64, topic string, offset uint64) {
 	name, attached := r.conns[conn][topic]
 	if !attached {
 		if r.all.lookup(conn) == nil {
@@ -74,7 +74,7 @@ func (r *relays) opened(conn uint64, topic string, offset uint64) {
 }
 
 // open sends the held pushes behind offset. They include what a late Attach has replayed, which may lie before a.from.
-func (r *relays) open(a *attached, offset uint64) {
+func (r *writer) open(a *attached, offset uint64) {
 	frames := after(a.held.frames, offset)
 	a.from, a.held = max(a.from, offset), nil
 	delete(r.holds, a)
@@ -84,7 +84,7 @@ func (r *relays) open(a *attached, offset uint64) {
 }
 
 // openOverdue continues the streams that were held back for holdFor. A client that waited for a topic's state has to resume to get it.
-func (r *relays) openOverdue() {
+func (r *writer) openOverdue() {
 	if len(r.holds) == 0 {
 		return
 	}

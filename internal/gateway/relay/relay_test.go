@@ -1,6 +1,7 @@
-package room
+package relay
 
 import (
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"sync"
@@ -11,10 +12,37 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"go.uber.org/goleak"
+
 	"gamed/internal/entity/part"
+
 	"gamed/internal/envelope"
 	"gamed/protocol"
 )
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+var far = envelope.NodeID{Name: "far", Boot: 3}
+
+const (
+	topic = "club:a"
+	key   = "club/a"
+)
+
+// offsets returns the offsets of the numbered pushes in frames.
+func offsets(t *testing.T, frames []byte) (out []uint64) {
+	t.Helper()
+	for len(frames) > 0 {
+		n := 4 + int(binary.BigEndian.Uint32(frames))
+		p, ok := protocol.ParsePush(frames[4:n])
+		if !ok {
+			t.Fatal("not a push")
+		}
+		out = append(out, p.Offset)
+		frames = frames[n:]
+	}
+	return out
+}
 
 // socket is a member's connection in these tests.
 type socket struct {
@@ -65,9 +93,9 @@ func (s *socket) want(offsets ...uint64) {
 
 // gate is a node with relays, and with sockets by number.
 type gate struct {
-	t       *testing.T
-	relays  *Relays
-	metrics *Metrics
+	t      *testing.T
+	relays *Relays
+	lost   prometheus.Counter
 
 	mu      sync.Mutex // guards what follows
 	sockets map[uint64]*socket
@@ -103,15 +131,15 @@ func (g *gate) questions() []uint64 {
 func relayed(t *testing.T, f func(t *testing.T, g *gate)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		g := &gate{t: t, sockets: map[uint64]*socket{}, metrics: NewMetrics(prometheus.NewRegistry())}
-		g.relays = NewRelays(2, func(conn uint64) Sink {
+		g := &gate{t: t, sockets: map[uint64]*socket{}, lost: prometheus.NewCounter(prometheus.CounterOpts{Name: "lost"})}
+		g.relays = New(2, func(conn uint64) Sink {
 			g.mu.Lock()
 			defer g.mu.Unlock()
 			if s := g.sockets[conn]; s != nil {
 				return s
 			}
 			return nil
-		}, g, g.metrics)
+		}, g, g.lost.Inc)
 		defer g.relays.Close()
 		f(t, g)
 	})
@@ -364,7 +392,7 @@ func TestAWriteToNobody(t *testing.T) {
 // them.
 func TestWhatAConnectionHadIsBounded(t *testing.T) {
 	rs := &Relays{lookup: func(uint64) Sink { return &socket{t: t} }}
-	r := &relays{all: rs, topics: map[string]*relay{}, conns: map[uint64]map[string]string{}, had: map[uint64]map[string]uint64{}}
+	r := &writer{all: rs, topics: map[string]*relay{}, conns: map[uint64]map[string]string{}, had: map[uint64]map[string]uint64{}}
 	for i := range 100_000 {
 		e := envelope.Envelope{Topic: fmt.Sprint("club:", i), From: "ann", Conn: 1, Offset: 7}
 		r.attach(&e)

@@ -1,4 +1,4 @@
-package room
+package relay
 
 import (
 	"encoding/binary"
@@ -11,8 +11,8 @@ import (
 	"gamed/protocol"
 )
 
-// relays has the topics of one relay goroutine.
-type relays struct {
+// writer is one goroutine with its topics.
+type writer struct {
 	all    *Relays
 	topics map[string]*relay
 	conns  map[uint64]map[string]string // by connection: topic → player
@@ -46,7 +46,7 @@ type attached struct {
 	missed bool   // the stream begins with the topic's state, not with the answer to join or a replay
 }
 
-func (r *relays) run(box *actor.Mailbox[relayItem]) {
+func (r *writer) run(box *actor.Mailbox[relayItem]) {
 	var batch []relayItem
 	alarm := time.NewTimer(time.Hour)
 	defer alarm.Stop()
@@ -70,7 +70,7 @@ func (r *relays) run(box *actor.Mailbox[relayItem]) {
 }
 
 // handle handles the first item, together with the pushes of the same topic that follow it. It returns the number of items handled.
-func (r *relays) handle(items []relayItem) int {
+func (r *writer) handle(items []relayItem) int {
 	it, n := &items[0], 1
 	switch {
 	case it.gone != 0:
@@ -106,7 +106,7 @@ func (r *relays) handle(items []relayItem) int {
 
 // stale reports whether a message comes from an old home that another has replaced. The old home may be paused and not know it. Its
 // messages can be ignored: the new home has announced the stream's position and the members.
-func (r *relays) stale(e *envelope.Envelope) bool {
+func (r *writer) stale(e *envelope.Envelope) bool {
 	rl := r.topics[e.Topic]
 	if rl == nil {
 		return false
@@ -121,7 +121,7 @@ func (r *relays) stale(e *envelope.Envelope) bool {
 	return false
 }
 
-func (r *relays) attach(e *envelope.Envelope) {
+func (r *writer) attach(e *envelope.Envelope) {
 	delete(r.absent, absent{e.Topic, e.From, e.Conn})
 	sink := r.all.lookup(e.Conn)
 	if sink == nil {
@@ -171,7 +171,7 @@ func (rl *relay) beganAnew() {
 
 // has returns the offset up to which a connection has the stream already when it is attached again. After a failover, the new home may
 // replay pushes that the old home had replayed.
-func (r *relays) has(rl *relay, name string, e *envelope.Envelope) uint64 {
+func (r *writer) has(rl *relay, name string, e *envelope.Envelope) uint64 {
 	has := r.had[e.Conn][rl.topic]
 	if a := rl.members[name]; a != nil && a.conn == e.Conn {
 		has = max(has, a.from, rl.last)
@@ -204,7 +204,7 @@ func after(frames []byte, offset uint64) []byte {
 // maxHad is the number of detached topics, for each connection, whose offset is remembered.
 const maxHad = 256
 
-func (r *relays) detach(e *envelope.Envelope) {
+func (r *writer) detach(e *envelope.Envelope) {
 	delete(r.absent, absent{e.Topic, e.From, e.Conn})
 	rl := r.topics[e.Topic]
 	if rl == nil {
@@ -230,7 +230,7 @@ func (r *relays) detach(e *envelope.Envelope) {
 	}
 }
 
-func (r *relays) forget(rl *relay, name string, conn uint64) {
+func (r *writer) forget(rl *relay, name string, conn uint64) {
 	if a := rl.members[name]; a != nil && a.conn == conn {
 		delete(rl.members, name)
 		delete(r.holds, a)
@@ -242,7 +242,7 @@ func (r *relays) forget(rl *relay, name string, conn uint64) {
 }
 
 // missing notes that the home's stream is at offset, and asks the home for the pushes that are not here.
-func (r *relays) missing(rl *relay, offset uint64) {
+func (r *writer) missing(rl *relay, offset uint64) {
 	if rl.known = max(rl.known, offset); rl.known > rl.last {
 		r.behind[rl] = true
 		r.ask(rl)
@@ -250,7 +250,7 @@ func (r *relays) missing(rl *relay, offset uint64) {
 }
 
 // arrived notes that the relay has all pushes up to offset.
-func (r *relays) arrived(rl *relay, offset uint64) {
+func (r *writer) arrived(rl *relay, offset uint64) {
 	rl.last = offset
 	if rl.known <= offset {
 		rl.known = offset
@@ -262,7 +262,7 @@ func (r *relays) arrived(rl *relay, offset uint64) {
 const maxWrite = 32 << 10
 
 // pushes handles pushes of one topic that came together. Each socket gets them in one write.
-func (r *relays) pushes(items []relayItem) {
+func (r *writer) pushes(items []relayItem) {
 	rl := r.topics[items[0].env.Topic]
 	if rl == nil {
 		for i := range items {
@@ -370,7 +370,7 @@ func (g *group) of(topic, name string, from uint64) ([]byte, []envelope.Mark) {
 
 // skip continues the stream at offset, although this node has lost pushes before it. It closes the connections that miss these pushes:
 // their clients resume, and learn that they missed something.
-func (r *relays) skip(rl *relay, offset uint64) {
+func (r *writer) skip(rl *relay, offset uint64) {
 	if offset <= rl.last {
 		return
 	}
@@ -385,7 +385,7 @@ func (r *relays) skip(rl *relay, offset uint64) {
 // askEvery is the time between two questions of a relay to the home about missing pushes. A relay asks until it has them.
 const askEvery = 100 * time.Millisecond
 
-func (r *relays) ask(rl *relay) {
+func (r *writer) ask(rl *relay) {
 	now := time.Now()
 	if now.Sub(rl.asked) < askEvery {
 		return

@@ -1,9 +1,13 @@
-package room
+package relay
 
 import (
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
+
+	"gamed/internal/entity/part"
+	"gamed/internal/envelope"
 )
 
 const (
@@ -12,7 +16,7 @@ const (
 )
 
 // write sends a group to every member. All get the same bytes, except those who must not get some piece.
-func (r *relays) write(rl *relay, g *group) {
+func (r *writer) write(rl *relay, g *group) {
 	defer g.reset()
 	if len(g.bytes) == 0 {
 		return
@@ -41,7 +45,7 @@ type receiver struct {
 
 // writeParallel spreads the writes over several cores, because nearly all the time goes to the kernel. It returns when all are done. So
 // each socket gets its pushes in order, and the members need no lock.
-func (r *relays) writeParallel(rl *relay, g *group, lanes int) {
+func (r *writer) writeParallel(rl *relay, g *group, lanes int) {
 	r.receivers = r.receivers[:0]
 	for name, a := range rl.members {
 		r.receivers = append(r.receivers, receiver{name, a})
@@ -66,4 +70,18 @@ func (r *relays) writeParallel(rl *relay, g *group, lanes int) {
 		})
 	}
 	all.Wait()
+}
+
+// pushToNamed writes a push to the sockets of the members that it names.
+func (r *writer) pushToNamed(rl *relay, e *envelope.Envelope) {
+	marks := r.namedMark[:0]
+	if class, key := e.Class(); class != part.ClassKept {
+		marks = append(marks, envelope.Mark{End: len(e.Payload), Class: class, Topic: rl.topic, Key: key})
+	}
+	for name := range strings.SplitSeq(e.Receivers(), " ") {
+		if a := rl.members[name]; a != nil && name != e.From {
+			r.all.pushes.Add(1)
+			a.push(e.Payload, marks)
+		}
+	}
 }

@@ -1,30 +1,11 @@
-package room
+package relay
 
 import (
 	"testing"
-	"time"
 
 	"gamed/internal/envelope"
-	"gamed/internal/shard"
 	"gamed/protocol"
 )
-
-// The first Attach is lost, and the relay asks for the member. The state may still be on its way.
-func TestALateAttachWaitsForTheState(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		r.ok("bob", "join", nil)
-		r.resume("bob", 50, -1)
-		next := r.successor(r.copy())
-		defer next.workers.Close()
-		for name, home := range map[string]*rig{"the home": r, "its successor": next} {
-			home.drain()
-			home.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, Flags: envelope.FlagResync, From: "player/bob", Conn: 50, Node: far})
-			if got := home.of(envelope.Attach); len(got) != 1 || got[0].Flags != envelope.FlagHold|envelope.FlagResume {
-				t.Errorf("%s does not hold the stream: %+v", name, got)
-			}
-		}
-	})
-}
 
 // hold attaches Ann's socket with a stream that waits for the topic's state.
 func (g *gate) hold(ann *socket, offset uint64, replay []byte) {
@@ -89,19 +70,6 @@ func TestAStateThatEndsBeforeTheStreamMakesTheClientResume(t *testing.T) {
 		g.hold(ann, 5, nil)
 		if ann.want(); ann.away == nil {
 			t.Error("the client never gets pushes 4 and 5")
-		}
-	})
-}
-
-func TestARollCallThatMetAFullQueueIsRepeated(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		r.ok("bob", "join", nil)
-		r.home(func(w *shard.Worker, h *Home) { h.Linked(w, far.Name) })
-		first := r.of(envelope.Attach)
-		r.home(func(w *shard.Worker, h *Home) { h.Refused(w, &first[0].Envelope) })
-		time.Sleep(2 * lateEvery)
-		if got := r.of(envelope.Attach); len(got) != 1 || got[0].Flags != envelope.FlagResync {
-			t.Errorf("sent %+v", got)
 		}
 	})
 }

@@ -1,4 +1,11 @@
-package room
+// Package relay writes the pushes of rooms to the sockets of this node. A room sends each push once to each node with members' sockets:
+//
+//	Attach  the socket gets the room's stream from here on, after a replay of what it missed
+//	Push    the relay writes the push to each member's socket
+//	Detach  the socket gets no more
+//
+// Pushes are numbered. A relay that misses one asks the room's home for it.
+package relay
 
 import (
 	"runtime"
@@ -48,13 +55,13 @@ type relayItem struct {
 	ask    func(topic string) bool // not nil: selects the topics whose homes are asked for missing pushes
 }
 
-// NewRelays starts n relay goroutines. Close ends them.
-func NewRelays(n int, lookup func(conn uint64) Sink, router Router, m *Metrics) *Relays {
-	rs := &Relays{lookup: lookup, router: router, lost: m.Lost.Inc, cores: runtime.GOMAXPROCS(0), gaps: map[string]bool{}}
+// New starts n relay goroutines. Close ends them. lost counts the messages that could not be queued or sent.
+func New(n int, lookup func(conn uint64) Sink, router Router, lost func()) *Relays {
+	rs := &Relays{lookup: lookup, router: router, lost: lost, cores: runtime.GOMAXPROCS(0), gaps: map[string]bool{}}
 	for range max(n, 1) {
 		box := actor.NewMailbox[relayItem]()
 		rs.boxes = append(rs.boxes, box)
-		r := &relays{all: rs, topics: map[string]*relay{}, conns: map[uint64]map[string]string{}, had: map[uint64]map[string]uint64{}, behind: map[*relay]bool{}, absent: map[absent]bool{},
+		r := &writer{all: rs, topics: map[string]*relay{}, conns: map[uint64]map[string]string{}, had: map[uint64]map[string]uint64{}, behind: map[*relay]bool{}, absent: map[absent]bool{},
 			holds: map[*attached]bool{}, early: map[uint64]map[string]uint64{}}
 		rs.wg.Go(func() { r.run(box) })
 	}

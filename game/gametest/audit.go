@@ -1,0 +1,37 @@
+package gametest
+
+import (
+	"bytes"
+
+	"gamed/internal/entity"
+	"gamed/internal/entity/part"
+)
+
+// audit runs after each handler. It reports a change that the server would not save. Then it builds the part anew from its state, as if the
+// node had crashed.
+func (w *World) audit(p *entity.Part, c *part.Context) {
+	out := c.Outcome()
+	if out.Undone(c.Message) {
+		return
+	}
+	for i := range out.Effects {
+		if e := &out.Effects[i]; e.Name != "" && (e.Kind == part.EffectMonitor || e.Kind == part.EffectMonitorWorker) {
+			w.addNode(e.Name)
+		}
+	}
+	state, committed := p.Impl.Snapshot(nil), p.Snapshot
+	if p.Impl = p.Blank(); !p.IsKept {
+		committed = p.Impl.Snapshot(nil)
+	}
+	if !out.Changed && !bytes.Equal(state, committed) {
+		w.t.Errorf("gametest: %v changed its state in a function that must only read it, such as that of Read or View", c.Me)
+		state = bytes.Clone(committed)
+	}
+	if !out.Changed && !p.IsKept {
+		return
+	}
+	if err := p.Impl.Restore(state); err != nil {
+		w.t.Errorf("gametest: %v cannot restore its own state: %v", c.Me, err)
+	}
+	spoil(state)
+}

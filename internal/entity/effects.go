@@ -1,0 +1,86 @@
+package entity
+
+import (
+	"gamed/internal/entity/part"
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
+)
+
+// Execute carries out what a handler asked for, in order.
+func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
+	for i := range out.Effects {
+		switch e := &out.Effects[i]; e.Kind { //nolint:exhaustive // the host executes the others
+		case part.EffectTimer:
+			r.Timers.Set(p.Scope(), e.Name, w.Now().Add(e.After))
+			r.dirty |= dirtyTimers
+		case part.EffectCancel:
+			r.Timers.Cancel(p.Scope(), e.Name)
+			r.dirty |= dirtyTimers
+		case part.EffectExpire:
+			r.Timers.SetPeriod(p.Scope(), actor.Expiry, w.Now(), e.After)
+			r.dirty |= dirtyTimers
+		case part.EffectEvery:
+			if r.Timers.Period(p.Scope(), actor.Tick) != e.After { // otherwise the ticks keep their rhythm
+				r.Timers.SetPeriod(p.Scope(), actor.Tick, w.Now(), e.After)
+				r.dirty |= dirtyTimers
+			}
+		case part.EffectClose:
+			r.closing = p
+		case part.EffectCall:
+			r.sendCall(w, p, e)
+		case part.EffectCast:
+			r.Outbox.Route(r.envelopeOf(envelope.Cast, p, e))
+		case part.EffectDeliver:
+			r.ensurePost().Add(&r.local.Change, w.Now(), p.Topic, e)
+		case part.EffectGo:
+			r.startTask(w, &Call{Topic: p.Topic, tag: e.Name, task: e.Event}, e.Payload)
+		case part.EffectStop:
+			r.stopTasks(p.Topic, e.Name)
+		case part.EffectMonitor, part.EffectMonitorWorker:
+			r.EnsureMonitors().Watch(&r.local.Change, r.deps.Replica.Router.Table(), p.Scope(), e)
+		case part.EffectDemonitor:
+			r.Monitors.Unwatch(&r.local.Change, r.Key, p.Scope(), e.Ref, &r.Outbox)
+		default:
+			if !r.host.Execute(w, p, e) {
+				r.deps.Log.Error("a part asked for what its kind of entity cannot do", "key", r.Key, "topic", p.Topic, "effect", e.Kind)
+			}
+		}
+	}
+}
+
+// runTimers calls the handlers of the timers that are due. If a handler fails, its timer fires again later.
+func (r *Runtime) runTimers(w *shard.Worker) {
+	for {
+		r.CloseIfAsked(w)
+		t, isDue := r.Timers.Due(w.Now())
+		if !isDue {
+			return
+		}
+		p := r.PartOf(t.Scope)
+		if t.Name == actor.Tick {
+			r.tick(w, p, t)
+			continue
+		}
+		r.dirty |= dirtyTimers
+		switch {
+		case p == nil:
+		case t.Name == actor.Expiry:
+			r.deletePart(w, p)
+		case r.post.Full() || !Invoke(r, w, p, func(h part.Timed, c *part.Context) { h.Timer(c, t.Name) }):
+			r.Timers.Set(t.Scope, t.Name, r.retryAt(w))
+		}
+	}
+}
+
+// tick runs the part's tick and sets the next one. Ticks that a busy node has missed are left out.
+func (r *Runtime) tick(w *shard.Worker, p *Part, t actor.Timer) {
+	if r.Timers.Repeat(t, w.Now()); r.IsBusy() {
+		return
+	}
+	Invoke(r, w, p, func(h part.Ticker, c *part.Context) {
+		c.IsTick = true
+		h.Tick(c)
+		c.Changed()
+	})
+}

@@ -1,0 +1,52 @@
+package entity
+
+import (
+	"gamed/internal/entity/monitor"
+	"gamed/internal/entity/part"
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+)
+
+// EnsureMonitors returns the set of monitors, and makes it at the first use. Most entities never need one.
+func (r *Runtime) EnsureMonitors() *monitor.Set {
+	if r.Monitors == nil {
+		r.Monitors = &monitor.Set{}
+	}
+	return r.Monitors
+}
+
+// answerWatcher answers an entity that watches this one.
+func (r *Runtime) answerWatcher(w *shard.Worker, e *envelope.Envelope) {
+	var down part.DownReason
+	if r.Quarantine.Left(w.Now()) > 0 {
+		down = part.DownQuarantined
+	}
+	life := r.host.Life(e.Flags&envelope.FlagLeft == 0)
+	if answer, ok := r.EnsureMonitors().Watched(w.Now(), e, life, down); ok {
+		r.Outbox.Route(&answer)
+	}
+}
+
+// ReportEnd tells the watchers that the entity's present life has ended.
+func (r *Runtime) ReportEnd(why part.DownReason) {
+	if life := r.host.Life(false); life != 0 {
+		r.Monitors.Ended(&r.local.Change, life, why, r.Outbox.Route)
+	}
+}
+
+// ReportQuarantine tells the watchers that the entity is in quarantine.
+func (r *Runtime) ReportQuarantine() { r.Monitors.Quarantined(r.host.Life(false), r.Outbox.Route) }
+
+// reportDown tells the parts which watched entities, nodes and workers are down. If a handler fails, it is told again later.
+func (r *Runtime) reportDown(w *shard.Worker) {
+	for {
+		r.CloseIfAsked(w)
+		scope, d, ok := r.Monitors.Due(&r.local.Change, w.Now())
+		if !ok {
+			return
+		}
+		if !Invoke(r, w, r.PartOf(scope), func(h part.Downed, c *part.Context) { h.Down(c, d) }) {
+			r.Monitors.Again(&r.local.Change, scope, d, r.retryAt(w))
+		}
+	}
+}

@@ -1,0 +1,194 @@
+// Package entity has what players and rooms have in common: it runs a game's handlers, undoes them, and carries out what they ask for.
+//
+// A player or room embeds a [Runtime], and gives it a [Host] for what differs. The worker gives the entity one message at a time:
+//
+//	r.Start()                  // the change is empty
+//	frame := r.Begin(w, p)     // the context for one handler of the part p
+//	out := r.Call(w, p, false) // run the handler; then commit its change, or undo it
+//	r.Execute(w, p, out)       // timers, calls, tasks, pushes: all wait in the outbox
+//	r.Finish(w)                // the change goes to the copies; the messages leave when the copies have it
+//
+// Nothing here blocks. A Runtime and its [Local] belong to the goroutine of one worker.
+package entity
+
+import (
+	"log/slog"
+	"math/rand/v2"
+	"time"
+
+	"gamed/internal/cluster/clock"
+	"gamed/internal/entity/deliver"
+	"gamed/internal/entity/monitor"
+	"gamed/internal/entity/part"
+	"gamed/internal/entity/tasks"
+	"gamed/internal/envelope"
+	"gamed/internal/replica"
+	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
+	"gamed/internal/state"
+)
+
+// Deps is shared by all entities of a node. It does not change.
+type Deps struct {
+	Replica *replica.Policy
+	Clock   *clock.Clock // the time that games see; nil: the machine's clock
+	Games   map[string]*part.Game
+	Tasks   *tasks.Pool
+	Cluster part.Cluster
+	Dead    func(actor.DeadLetter)
+	Banned  func(key string, until time.Time) // reports a restored entity that is in quarantine
+	Log     *slog.Logger
+	Audit   func(p *Part, c *part.Context) // gametest checks the part after each handler that returned; nil on a server
+}
+
+// Local is shared by entities of one worker. The zero value is ready.
+type Local struct {
+	Context part.Context
+	Change  state.Change // what the message being handled has changed
+	Scratch []byte
+	Rand    *rand.Rand // nil: Begin seeds one
+
+	snapshot []byte       // the state that a handler left behind, before it is committed
+	failure  part.Outcome // of a handler that did not run, or was undone
+}
+
+// Host is what a player does differently from a room.
+type Host interface {
+	// Part returns the part of a topic, and makes it if it is not in memory. If there can be none, refusal says why.
+	Part(topic string) (p *Part, refusal *part.Answer)
+	// Prepare adds the host's own to the frame of the next handler.
+	Prepare(w *shard.Worker, f *part.Frame)
+	// Undo reverts what the handler did through that frame.
+	Undo()
+	// Commit records what the handler changed. snapshot is the part's new state if out.Changed is set.
+	Commit(w *shard.Worker, p *Part, out *part.Outcome, snapshot []byte)
+	// Execute carries out an effect that the Runtime does not know. It returns false if the host does not know it either.
+	Execute(w *shard.Worker, p *Part, e *part.Effect) bool
+	// Address completes the envelope of a part's call or cast.
+	Address(e *envelope.Envelope)
+	// Deleted drops what the host keeps for a part that is being deleted.
+	Deleted(w *shard.Worker, p *Part)
+	// Life returns the number by which watchers know the entity; 0: it is not there. isWatched is set when a watcher asks.
+	Life(isWatched bool) uint64
+	// Record writes the entity's whole state, including that of Runtime.Record.
+	Record(c *state.Change)
+}
+
+// Runtime is the common part of a player and a room. Call Init before anything else.
+type Runtime struct {
+	Key        string
+	Outbox     replica.Outbox
+	Timers     actor.Timers
+	Quarantine actor.Quarantine
+	Monitors   *monitor.Set // nil: the entity neither watches nor is watched
+
+	deps    *Deps
+	local   *Local
+	host    Host
+	calls   actor.Calls[*Call]
+	retries []retry
+	post    *deliver.Post // nil: the entity has neither sent nor received a message of Deliver
+	closing *Part         // see CloseIfAsked
+	dirty   dirt
+}
+
+// RetryEvery is the shortest pause before a handler that failed runs again, for example that of a timer.
+const RetryEvery = time.Second
+
+// Init prepares the runtime of a new entity.
+func (r *Runtime) Init(d *Deps, l *Local, key string, host Host) {
+	r.deps, r.local, r.Key, r.host = d, l, key, host
+}
+
+// Start prepares for one message.
+func (r *Runtime) Start() {
+	r.local.Change.Reset()
+	r.dirty = 0
+}
+
+// HandleCommon handles the kinds of messages that mean the same to all entities. It ignores the others.
+func (r *Runtime) HandleCommon(w *shard.Worker, e *envelope.Envelope) {
+	switch e.Kind { //nolint:exhaustive // the host handles the others
+	case envelope.Acked:
+		r.Outbox.Acked(r.deps.Replica, e)
+	case envelope.Reply:
+		r.Answered(w, e.Ref, envelope.AnswerOf(e.Event, e.Payload), e.Offset)
+	case envelope.Watch:
+		r.answerWatcher(w, e)
+	case envelope.Down:
+		r.Monitors.Heard(&r.local.Change, w.Now(), r.deps.Replica.Router, e)
+	case envelope.Deliver:
+		r.receive(w, e)
+	case envelope.Delivered:
+		r.reportOutcomes(w, e)
+	}
+}
+
+// RunDue does everything whose time has come.
+func (r *Runtime) RunDue(w *shard.Worker) {
+	r.Outbox.Due(r.deps.Replica, w.Now(), r.Key, r.host.Record)
+	r.runTimers(w)
+	r.expireCalls(w)
+	r.reportDown(w)
+}
+
+// HasChanged reports whether the message being handled has changed the state.
+func (r *Runtime) HasChanged() bool { return r.dirty != 0 || !r.local.Change.Empty() }
+
+// Finish records what the message changed, sends what it produced, and asks for the next wake-up. Call CloseIfAsked first.
+func (r *Runtime) Finish(w *shard.Worker) {
+	change := &r.local.Change
+	if r.dirty != 0 {
+		r.record(change, r.dirty)
+	}
+	if at, ok := r.Monitors.Ask(change, w.Now(), r.deps.Replica.Router, r.Key, &r.Outbox); ok {
+		w.WakeAt(at)
+	}
+	if r.post != nil {
+		if at, ok := r.post.Flush(change, w.Now(), r.Key, &r.Outbox); ok {
+			w.WakeAt(at)
+		}
+	}
+	r.Outbox.Finish(r.deps.Replica, w.Now(), r.Key, change, r.host.Record)
+	if at, ok := r.Outbox.Deadline(); ok {
+		w.WakeAt(at)
+	}
+	if at, ok := r.Timers.Next(); ok {
+		w.WakeAt(at)
+	}
+	if at, ok := r.calls.Next(); ok {
+		w.WakeAt(at)
+	}
+	for i := range r.retries {
+		w.WakeAt(r.retries[i].at)
+	}
+}
+
+// IsBusy reports whether the copies or the receivers of Deliver are so far behind that the entity must refuse commands.
+func (r *Runtime) IsBusy() bool { return r.Outbox.Full() || r.post.Full() }
+
+// HasWork reports whether something still has to happen, so that the entity must stay in memory.
+func (r *Runtime) HasWork() bool {
+	pending := r.Timers.Len() + r.calls.Len() + len(r.retries) + r.Monitors.Len()
+	return pending > 0 || r.Outbox.Waits() || !r.post.Empty()
+}
+
+// HasHistory reports whether the entity remembers a panic or a message of Deliver, which a new one would not know.
+func (r *Runtime) HasHistory() bool { return r.post != nil || r.Quarantine.HasPanicked() }
+
+// TableChanged fails the calls to nodes that are gone, and repeats the messages that were on their way to old owners.
+func (r *Runtime) TableChanged(w *shard.Worker, alive func(envelope.NodeID) bool) {
+	r.abandonCalls(w, alive)
+	r.Monitors.Rebase(&r.local.Change, r.deps.Replica.Router.Table())
+	r.post.Rebase()
+}
+
+// Save writes to the store what the store does not have yet. The node calls it when it shuts down.
+func (r *Runtime) Save(*shard.Worker) { r.Outbox.Flush(r.deps.Replica, r.Key, r.host.Record) }
+
+// Moved implements shard.Entity: another entity continues from this one's state, and starts the tasks again that ask for it.
+func (r *Runtime) Moved(*shard.Worker) {
+	if r.calls.Len() > 0 {
+		r.deps.Tasks.Cancel(r.Key)
+	}
+}
