@@ -10,12 +10,16 @@ import (
 func awaitOpen(t *testing.T, c *Client, n int) {
 	t.Helper()
 	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); runtime.Gosched() {
-		c.mu.Lock()
-		have := len(c.open)
-		c.mu.Unlock()
-		if have == n {
+		if queued(c) == n {
 			return
 		}
 	}
 	t.Fatalf("never %d calls open", n)
+}
+
+// queued returns how many calls have a place in the client's queue.
+func queued(c *Client) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.calls)
 }

@@ -11,277 +11,325 @@ import (
 	"gamed/protocol"
 )
 
-// The pause before a retry when the server does not name one. It doubles with each retry, from retryMin up to retryMax.
 const (
-	retryMin = 50 * time.Millisecond
-	retryMax = time.Second
+	maxOpenBytes = 192 << 10 // of all open calls; the server refuses calls beyond 256 KiB
+	maxWaiting   = 1024      // with so many calls in the queue, casts fail with ErrOverflow
 )
 
-// call is one call, from Call to its answer, including retries. The client's mutex guards it. While it is in the client's map open, it
-// waits for an answer.
-type call struct {
-	ref       uint64
-	topic     string
-	event     string
-	payload   []byte
-	life      uint64 // the session that it belongs to
-	before    uint64 // the topic's last seen offset when the call was sent
-	sent      bool   // it was written to a connection of that session
-	abandoned bool   // the caller has given up, but the call is still open on the server
-	rejoin    bool   // the client itself makes this call, to join a topic again; it needs no slot
-	answer    chan answer
+// origin says who made a call.
+type origin uint8
+
+const (
+	byApp    origin = iota
+	byCast          // it has no ref and gets no answer
+	byRejoin        // the client joins a topic again by itself
+)
+
+// Pending is a call that has been started. See [Client.Start].
+type Pending struct {
+	done   chan struct{} // closed when answer and err are set
+	answer game.Payload
+	err    error
+
+	// The client's mutex guards the fields below.
+	topic, event string
+	payload      []byte
+	origin       origin
+	room         *room  // of a join or leave
+	ref          uint64 // 0: never sent
+	before       uint64 // the topic's last seen offset when the call was sent
+	isSent       bool   // the present connection has carried it, and no answer has come
+	isOver       bool   // the caller has a result. If the call is still in the queue, the server has it open
+	refusal      *Error // the last answer that may be retried
+	retryAt      time.Time
+	deadline     time.Time
+	release      func() // frees the timer of the deadline
 }
 
-type answer struct {
-	status  protocol.Code
-	payload []byte
-	err     error
+// Wait waits for the end of the call and returns what [Client.Call] would return.
+func (p *Pending) Wait() (game.Payload, error) {
+	<-p.done
+	if p.err != nil {
+		return nil, fmt.Errorf("call %s %s: %w", p.topic, p.event, p.err)
+	}
+	return p.answer, nil
 }
 
-// Call sends an event to a topic and waits for the answer. payload is a game.Payload, nil (an empty map), or anything that
-// msgpack can encode. The server limits the number of open calls (usually 64). Further calls wait here until one is answered.
+// Call sends an event to a topic and waits for the answer. payload is a game.Payload, nil (an empty map), or anything that msgpack can
+// encode. The server limits the number of open calls and their rate. Further calls wait in the client, in their order.
 //
 // When the server refused the call, the error is an [*Error] with its code. With any other error the outcome is unknown, unless the text
 // says that the call was never sent.
 func (c *Client) Call(ctx context.Context, topic, event string, payload any) (game.Payload, error) {
-	body, err := encode(topic, event, payload)
-	if err != nil {
-		return nil, fmt.Errorf("call %s %s: %w", topic, event, err)
-	}
-	ctx, stop := context.WithTimeout(ctx, c.opts.CallTimeout)
-	defer stop()
-	select {
-	case c.slots <- struct{}{}:
-	case <-ctx.Done():
-		return nil, fmt.Errorf("call %s %s: %w (never sent)", topic, event, ctx.Err())
-	case <-c.done:
-	}
-	c.notes.open(1)
-	defer c.notes.open(-1)
-	k := &call{topic: topic, event: event, payload: body, answer: make(chan answer, 1)}
-	p, err := game.Payload(nil), c.submit(k)
-	if err == nil {
-		p, err = c.outcome(ctx, k)
-	} else {
-		c.release(k)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("call %s %s: %w", topic, event, err)
-	}
-	return p, nil
+	return c.Start(ctx, topic, event, payload).Wait()
 }
 
-// Join calls the event join. From the answer's offset on, the client gets the topic's pushes. If the session is lost later, the client
-// joins again by itself, and OnPush gets the new answer as the event "state".
+// Start begins a call and returns at once. Use it for many calls that must keep their order: goroutines that use Call have none.
+func (c *Client) Start(ctx context.Context, topic, event string, payload any) *Pending {
+	k := &Pending{topic: topic, event: event, done: make(chan struct{})}
+	k.payload, k.err = encode(topic, event, payload)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case k.err != nil:
+	case c.err != nil:
+		k.err = c.closedError()
+	case c.closing:
+		k.err = ErrClosed
+	case ctx.Err() != nil:
+		k.err = fmt.Errorf("%w (never sent)", ctx.Err())
+	default:
+		c.noteWish(k, payload != nil)
+		c.begin(ctx, k, len(c.calls))
+		c.flush()
+		return k
+	}
+	close(k.done)
+	return k
+}
+
+// Join calls the event join. From the answer's offset on, the client gets the topic's pushes. To join with a payload, use Call with that
+// event. If the session is lost later, the client repeats the join with its payload, and OnPush gets the new answer as the event "state".
 func (c *Client) Join(ctx context.Context, topic string) (game.Payload, error) {
 	return c.Call(ctx, topic, "join", nil)
 }
 
-// Cast sends an event without waiting for an answer. The server executes it at most once.
+// Cast sends an event that gets no answer. It keeps its place among the calls, and is lost if the connection breaks. The server executes
+// it at most once.
 func (c *Client) Cast(topic, event string, payload any) error {
 	body, err := encode(topic, event, payload)
-	if err != nil {
-		return fmt.Errorf("cast %s %s: %w", topic, event, err)
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
+	case err != nil:
 	case c.err != nil:
 		err = c.closedError()
 	case c.link == nil || c.closing:
 		err = ErrNotConnected
-	case len(c.link.out) > maxOut:
+	case len(c.link.out) > maxOut || len(c.calls) >= maxWaiting:
 		err = ErrOverflow
 	default:
-		c.send(c.link, func(dst []byte) []byte { return protocol.AppendCall(dst, 0, topic, event, body) })
+		c.calls = append(c.calls, &Pending{topic: topic, event: event, payload: body, origin: byCast, isOver: true})
+		c.flush()
 		return nil
 	}
 	return fmt.Errorf("cast %s %s: %w", topic, event, err)
 }
 
-// outcome waits for the end of an open call and retries it when needed. At the end it frees the call's slot, unless the server still has
-// the call open.
-func (c *Client) outcome(ctx context.Context, k *call) (game.Payload, error) {
-	for pause := retryMin; ; pause = min(2*pause, retryMax) {
-		a, left := c.wait(ctx, k)
-		if a.err != nil {
-			if !left {
-				c.release(k)
-			}
-			return nil, a.err
+// begin puts a call at a place in the queue and starts its deadline. The caller holds the mutex.
+func (c *Client) begin(ctx context.Context, k *Pending, place int) {
+	ctx, cancel := context.WithTimeout(ctx, c.opts.CallTimeout)
+	stop := context.AfterFunc(ctx, func() { c.giveUp(k, ctx.Err()) })
+	k.deadline, _ = ctx.Deadline()
+	k.release = func() {
+		stop()
+		cancel()
+	}
+	c.calls = slices.Insert(c.calls, place, k)
+	c.notes.open(1)
+}
+
+// giveUp ends the caller's wait. A call that the server has open keeps its place until the late answer comes, because it still counts
+// towards the server's limit.
+func (c *Client) giveUp(k *Pending, cause error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case k.isOver:
+		return
+	case k.refusal != nil:
+		cause = fmt.Errorf("%w (last answer: %w)", cause, k.refusal)
+	case k.ref == 0:
+		cause = fmt.Errorf("%w (never sent)", cause)
+	default:
+		cause = fmt.Errorf("%w (sent, outcome unknown)", cause)
+	}
+	if c.failure != nil {
+		cause = fmt.Errorf("%w; the last connection failed: %s", cause, c.failure.Error())
+	}
+	if k.isSent {
+		c.finish(k, nil, cause)
+		return
+	}
+	c.settle(k, nil, cause)
+	c.flush()
+}
+
+// flush sends what waits, in the app's order and as fast as the server's limits allow. Nothing passes a refused call until that is
+// answered. The caller holds the mutex.
+func (c *Client) flush() {
+	l := c.link
+	if l == nil || c.closing {
+		return
+	}
+	now := time.Now()
+	var heldTopics []string
+	for i := 0; i < len(c.calls); i++ {
+		k := c.calls[i]
+		switch {
+		case k.isSent || slices.Contains(heldTopics, k.topic):
+		case k.retryAt.After(now):
+			c.flushAt(k.retryAt)
+		case c.pace.freeAt().After(now):
+			c.flushAt(c.pace.freeAt())
+			return
+		case k.origin == byCast:
+			c.calls = slices.Delete(c.calls, i, i+1)
+			i--
+			c.transmit(k, now)
+		case l.open >= l.outstanding || l.openBytes+len(k.payload) > maxOpenBytes:
+			return
+		default:
+			c.transmit(k, now)
 		}
-		if a.status == protocol.CodeOK {
-			c.release(k)
-			return a.payload, nil
+		if k.refusal != nil && holdsAll(k.refusal.Code) {
+			return
 		}
-		e := failure(a)
-		wait := pause/2 + rand.N(pause)
-		if e.HasRetry {
-			wait = e.Retry + rand.N(e.Retry/4+time.Millisecond)
-		}
-		deadline, _ := ctx.Deadline()
-		if c.opts.NoRetry || !retryable(e) || time.Until(deadline) <= wait {
-			c.release(k)
-			return nil, e
-		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-			c.release(k)
-			return nil, fmt.Errorf("%w (last answer: %w)", ctx.Err(), e)
-		case <-c.done:
-		}
-		c.stats.retries.Add(1)
-		if err := c.submit(k); err != nil {
-			c.release(k)
-			return nil, err
+		if k.refusal != nil {
+			heldTopics = append(heldTopics, k.topic)
 		}
 	}
 }
 
-// retryable reports whether the client should send the call again. The server says so by sending a retry time, which also works for codes
-// that this client does not know yet. After internal the client does not retry: the handler panicked, and the same message would very
-// likely make it panic again.
-func retryable(e *Error) bool { return e.HasRetry && e.Code != protocol.CodeInternal }
+// holdsAll reports whether all later calls wait after this refusal. Any other one holds back only the calls of its topic: the bank may be
+// down while the chat goes on.
+func holdsAll(code protocol.Code) bool {
+	return code == protocol.CodeRateLimited || code == protocol.CodeBusy || code == protocol.CodeMoved
+}
 
-func failure(a answer) *Error {
-	e := &Error{Code: a.status}
-	if f, ok := protocol.ParseFailure(a.payload); ok {
+// flushAt makes flush run at a time, unless it will run earlier. The caller holds the mutex.
+func (c *Client) flushAt(at time.Time) {
+	if c.wakeAt.IsZero() || at.Before(c.wakeAt) {
+		c.wakeAt = at
+		c.wake.Reset(time.Until(at))
+	}
+}
+
+func (c *Client) woken() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.wakeAt = time.Time{}
+	c.flush()
+}
+
+// transmit writes a call or cast to the connection. The caller holds the mutex.
+func (c *Client) transmit(k *Pending, now time.Time) {
+	l := c.link
+	switch {
+	case k.origin == byCast:
+	case k.ref == 0:
+		c.ref++
+		k.ref, k.before = c.ref, c.seen.position(k.topic)
+	case k.refusal != nil:
+		c.stats.retries.Add(1)
+	default:
+		c.stats.resent.Add(1)
+	}
+	c.pace.charge(now)
+	c.send(l, func(dst []byte) []byte { return protocol.AppendCall(dst, k.ref, k.topic, k.event, k.payload) })
+	if k.origin == byCast {
+		return
+	}
+	k.isSent, l.open, l.openBytes = true, l.open+1, l.openBytes+len(k.payload)
+	if l.open == 1 { // let the reader expect an answer soon, not only the next heartbeat
+		_ = l.conn.SetReadDeadline(now.Add(l.patience()))
+	}
+}
+
+// replied passes an answer to its call. payload aliases the reader's buffer.
+func (c *Client) replied(l *link, ref uint64, status protocol.Code, payload []byte) {
+	payload = slices.Clone(payload)
+	c.mu.Lock()
+	i := slices.IndexFunc(c.calls, func(k *Pending) bool { return k.ref == ref && k.isSent })
+	if i < 0 {
+		c.mu.Unlock()
+		return
+	}
+	k := c.calls[i]
+	k.isSent, l.open, l.openBytes = false, l.open-1, l.openBytes-len(k.payload)
+	if status == protocol.CodeOK {
+		c.settle(k, payload, nil)
+	} else {
+		c.refused(k, failure(status, payload))
+	}
+	c.flush()
+	hasRejoined := k.origin == byRejoin && status == protocol.CodeOK && k.room.isWanted
+	c.mu.Unlock()
+	if hasRejoined { // before the reader gets to the topic's pushes
+		offset, _ := offsetOf(payload)
+		c.notes.push(c.ctx, &Push{Topic: k.topic, Offset: offset, Event: "state", Payload: payload})
+	}
+}
+
+// refused ends a call or plans its retry. The server asks for a retry by sending a time, which also works for codes that this client does
+// not know yet. After internal the same call would very likely fail again. The caller holds the mutex.
+func (c *Client) refused(k *Pending, e *Error) {
+	now := time.Now()
+	if e.Code == protocol.CodeRateLimited {
+		c.pace.exhaust(now)
+	}
+	k.refusal, k.retryAt = e, now.Add(e.Retry+rand.N(e.Retry/4+time.Millisecond))
+	mayRetry := e.HasRetry && e.Code != protocol.CodeInternal && !c.opts.NoRetry
+	if !mayRetry || k.isOver || !k.retryAt.Before(k.deadline) {
+		c.settle(k, nil, e)
+	}
+}
+
+func failure(status protocol.Code, payload []byte) *Error {
+	e := &Error{Code: status}
+	if f, ok := protocol.ParseFailure(payload); ok {
 		e.Message, e.HasRetry = f.Message, f.HasRetry
 		e.Retry = time.Duration(min(max(f.RetryMS, 0), maxRetry.Milliseconds())) * time.Millisecond
 	}
 	return e
 }
 
-// wait waits for the next answer to an open call. left reports that the server still has the call open; the slot is then freed when the
-// late answer comes.
-func (c *Client) wait(ctx context.Context, k *call) (a answer, left bool) {
-	select {
-	case a = <-k.answer:
-		return a, false
-	case <-ctx.Done():
+// settle takes a call out of the queue and ends it. The caller holds the mutex.
+func (c *Client) settle(k *Pending, answer []byte, err error) {
+	if i := slices.Index(c.calls, k); i >= 0 {
+		c.calls = slices.Delete(c.calls, i, i+1)
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.open[k.ref] != k { // the answer came just now
-		return <-k.answer, false
+	if k.room != nil {
+		c.noteOutcome(k, answer, err)
 	}
-	if !k.sent {
-		delete(c.open, k.ref)
-		c.queue = slices.DeleteFunc(c.queue, func(q *call) bool { return q == k })
-		return answer{err: fmt.Errorf("%w (never sent)", ctx.Err())}, false
-	}
-	if c.link == nil {
-		delete(c.open, k.ref)
-	} else {
-		k.abandoned, left = true, true
-	}
-	return answer{err: fmt.Errorf("%w (sent, outcome unknown)", ctx.Err())}, left
+	c.finish(k, answer, err)
 }
 
-// submit makes the call open. It sends the call at once if there is a connection. If not, the client sends it after the next WELCOME.
-func (c *Client) submit(k *call) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case c.err != nil:
-		return c.closedError()
-	case c.closing:
-		return ErrClosed
-	case k.ref == 0:
-		c.number(k)
-	case k.life == c.life:
-		c.open[k.ref] = k
-	case k.event == "join":
-		c.number(k) // a join may be repeated
-	default:
-		return ErrSessionLost // the call was waiting for a retry; its change may have been made but not yet stored
-	}
-	if c.link != nil {
-		c.queue = append(c.queue, k)
-		c.flush()
-	}
-	return nil
-}
-
-// number opens a call of the present session under the next ref. The caller holds the mutex.
-func (c *Client) number(k *call) {
-	c.ref++
-	k.ref, k.life, k.sent, k.before = c.ref, c.life, false, c.seen.position(k.topic)
-	c.open[k.ref] = k
-}
-
-// flush sends the queued calls in their order, as far as the server's limit of open calls allows. The caller holds the mutex.
-func (c *Client) flush() {
-	n := 0
-	for ; n < len(c.queue) && len(c.open)-len(c.queue[n:]) < cap(c.slots); n++ {
-		if k := c.queue[n]; k.abandoned {
-			c.finish(k, answer{})
-		} else {
-			c.sendCall(k)
-		}
-	}
-	c.queue = slices.Delete(c.queue, 0, n)
-}
-
-func (c *Client) sendCall(k *call) {
-	k.sent, c.said = true, max(c.said, k.ref)
-	c.send(c.link, func(dst []byte) []byte { return protocol.AppendCall(dst, k.ref, k.topic, k.event, k.payload) })
-	if len(c.open) == 1 && !c.closing { // let the reader expect an answer soon, not only the next heartbeat
-		_ = c.link.conn.SetReadDeadline(time.Now().Add(c.link.patience(true)))
-	}
-}
-
-// replied passes an answer to its call. payload aliases the reader's buffer.
-func (c *Client) replied(ref uint64, status protocol.Code, payload []byte) {
-	payload = append([]byte(nil), payload...)
-	c.mu.Lock()
-	k := c.open[ref]
-	if k == nil {
-		c.mu.Unlock()
+// finish gives the caller the result, unless it has one. The caller holds the mutex.
+func (c *Client) finish(k *Pending, answer []byte, err error) {
+	if k.isOver {
 		return
 	}
-	var offset uint64
-	if status == protocol.CodeOK {
-		switch k.event {
-		case "join":
-			c.rooms[k.topic] = struct{}{}
-			f := game.Payload(payload).Fields()
-			if n := f.Int("offset"); f.Err() == nil && n >= 0 {
-				offset = uint64(n)
-				c.seen.joined(k.topic, offset, k.before)
-			}
-		case "leave":
-			delete(c.seen, k.topic)
-			delete(c.rooms, k.topic)
-		}
-	}
-	c.finish(k, answer{status: status, payload: payload})
-	c.flush()
-	c.mu.Unlock()
-	if k.rejoin && status == protocol.CodeOK { // before the reader gets to the topic's pushes
-		c.notes.push(c.ctx, &Push{Topic: k.topic, Offset: offset, Event: "state", Payload: payload})
-	}
+	k.isOver, k.answer, k.err = true, answer, err
+	k.release()
+	c.notes.open(-1)
+	close(k.done)
 }
 
-// finish ends the wait of an open call. The caller holds the mutex.
-func (c *Client) finish(k *call, a answer) {
-	delete(c.open, k.ref)
-	if k.abandoned {
-		c.release(k)
-		return
-	}
-	k.answer <- a
+// pace keeps the client below the server's rate. It uses half of the burst, because the network may deliver frames closer together.
+type pace struct {
+	interval, window time.Duration
+	usedUntil        time.Time
 }
 
-func (c *Client) release(k *call) {
-	if k.rejoin {
-		return
+func (p *pace) setLimits(limits protocol.Limits) {
+	if p.interval = 0; limits.Rate > 0 {
+		p.interval = time.Second / time.Duration(limits.Rate)
 	}
-	select {
-	case <-c.slots:
-	default: // the client had ended already when the call began
+	p.window = p.interval * time.Duration(max(limits.Burst/2-1, 0))
+}
+
+func (p *pace) freeAt() time.Time { return p.usedUntil.Add(-p.window) }
+
+func (p *pace) charge(now time.Time) { p.usedUntil = later(p.usedUntil, now).Add(p.interval) }
+
+func (p *pace) exhaust(now time.Time) { p.usedUntil = later(p.usedUntil, now.Add(p.window+p.interval)) }
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
 	}
+	return b
 }
 
 // encode makes the payload's bytes and checks the limits of the frame. The server would close the connection after a frame that it does

@@ -75,14 +75,14 @@ func TestCallFromACallback(t *testing.T) {
 func TestTokensAreRenewed(t *testing.T) {
 	s := serveTCP(t)
 	n := 0
-	got := dial(t, Options{Tokens: func(context.Context) (string, error) { n++; return fmt.Sprint("token ", min(n, 3)), nil }}, s.addr)
+	got := dial(t, Options{Tokens: func(context.Context) (string, error) { n++; return fmt.Sprint("token ", min(n, 2)), nil }}, s.addr)
 	p := s.accept()
 	if h := p.hello(); h.Token != "token 1" {
 		t.Fatalf("%+v", h)
 	}
 	p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeExpiredToken, RetryMS: -1}))
 	p = s.accept()
-	if h := p.welcome("s1", false); h.Token != "token 3" || h.Attempt != 2 {
+	if h := p.welcome("s1", false); h.Token != "token 2" || h.Attempt != 2 {
 		t.Fatalf("%+v", h)
 	}
 	c := <-got

@@ -24,21 +24,24 @@ type Client struct {
 	cancel context.CancelFunc
 	ready  chan struct{}  // closed by the first WELCOME
 	done   chan struct{}  // closed when the client has ended
-	slots  chan struct{}  // one for each call that may be open; created by the first WELCOME
-	tasks  sync.WaitGroup // the goroutine that writes, if there is one, and those that join topics again
+	tasks  sync.WaitGroup // the goroutine that writes, if there is one
+
+	// Only the run goroutine uses these two.
+	book    book
+	expired *GoawayError // set from an expired_token until Options.Tokens returns another token
 
 	mu      sync.Mutex // guards the fields below; nothing blocks while holding it
 	link    *link      // the connection; nil between connections
-	book    book
+	failure error      // why the last connection or attempt failed; nil while there is a connection
 	welcome protocol.Welcome
-	life    uint64 // number of the present session, counted from Dial
-	ref     uint64 // the last ref that a call got
-	said    uint64 // the highest ref that was sent
-	tries   uint64 // number of HELLOs sent
-	token   string // the token in the last HELLO
-	open    map[uint64]*call
-	queue   []*call             // open calls that wait because the server has as many open calls as it allows; they go out in this order
-	rooms   map[string]struct{} // topics that the player has joined
+	ref     uint64     // the highest ref that was sent
+	tries   uint64     // number of HELLOs sent
+	token   string     // the token in the last HELLO
+	calls   []*Pending // calls without a final answer and casts that wait, in the app's order
+	rooms   map[string]*room
+	pace    pace
+	wake    *time.Timer // calls flush at wakeAt
+	wakeAt  time.Time   // zero: the timer is not set
 	seen    streams
 	clock   clock
 	closing bool  // Close was called
@@ -46,7 +49,9 @@ type Client struct {
 }
 
 // Dial logs in at the first address that accepts the player. If none does, it tries all of them again after a growing pause, until ctx or
-// DialTimeout ends. Addresses are HOST:PORT. ctx limits only Dial: the client lives until Close or a final GOAWAY.
+// DialTimeout ends. ctx limits only Dial: the client lives until Close or a final GOAWAY.
+//
+// An address is HOST:PORT, tls://HOST:PORT, or a URL such as wss://play.example.com/game for a WebSocket.
 func Dial(ctx context.Context, addrs []string, o Options) (*Client, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -58,8 +63,10 @@ func Dial(ctx context.Context, addrs []string, o Options) (*Client, error) {
 	c := &Client{
 		opts:  o,
 		ready: make(chan struct{}), done: make(chan struct{}),
-		book: newBook(addrs), open: map[uint64]*call{}, rooms: map[string]struct{}{}, seen: streams{},
+		book: book{given: slices.Clone(addrs)}, token: o.Token, rooms: map[string]*room{}, seen: streams{},
 	}
+	c.wake = time.AfterFunc(time.Hour, c.woken)
+	c.wake.Stop()
 	c.notes = notes{opts: &c.opts, stats: &c.stats, space: make(chan struct{}, 1), over: make(chan struct{})}
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	ctx, stop := context.WithTimeout(ctx, o.DialTimeout)
@@ -72,7 +79,7 @@ func Dial(ctx context.Context, addrs []string, o Options) (*Client, error) {
 		return nil, fmt.Errorf("client: log in: %w", c.Err())
 	case <-ctx.Done():
 		c.mu.Lock()
-		last := c.book.last
+		last := c.failure
 		c.mu.Unlock()
 		c.cancel()
 		<-c.done
@@ -129,6 +136,13 @@ func (c *Client) Node() string { return c.last().Node }
 // Session is the id of the session. Keep it secret: it lets others resume the session.
 func (c *Client) Session() string { return c.last().Session }
 
+// Token is the token of the last login. A guest's app keeps it, and passes it as Options.Token to be the same guest again.
+func (c *Client) Token() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.token
+}
+
 func (c *Client) last() protocol.Welcome {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -157,7 +171,7 @@ type Stats struct {
 	Resent     uint64 // calls sent again after a reconnect
 	Duplicates uint64 // pushes dropped because the client had seen them already
 	Gaps       uint64 // gaps reported to OnGap
-	Dropped    uint64 // connects, disconnects and gaps that were not reported, because a callback was too slow
+	Dropped    uint64 // connects, disconnects, errors and gaps that were not reported, because a callback was too slow
 }
 
 type counters struct {
@@ -178,9 +192,11 @@ func (c *Client) end(cause error) {
 	c.cancel()
 	c.mu.Lock()
 	c.err = cause
-	for _, k := range c.openCalls() {
-		c.finish(k, answer{err: c.closedError()})
+	c.wake.Stop()
+	for _, k := range c.calls {
+		c.finish(k, nil, c.closedError())
 	}
+	c.calls = nil
 	c.mu.Unlock()
 	c.tasks.Wait()
 	close(c.done)
@@ -192,19 +208,4 @@ func (c *Client) closedError() error {
 		return ErrClosed
 	}
 	return fmt.Errorf("%w: %w", ErrClosed, c.err)
-}
-
-// openCalls returns the open calls, ordered by ref. The caller holds the mutex.
-func (c *Client) openCalls() []*call {
-	calls := make([]*call, 0, len(c.open))
-	for _, k := range c.open {
-		calls = append(calls, k)
-	}
-	slices.SortFunc(calls, func(a, b *call) int {
-		if a.ref < b.ref {
-			return -1
-		}
-		return 1
-	})
-	return calls
 }

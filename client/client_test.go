@@ -159,7 +159,8 @@ func TestManyCallersOneConnection(t *testing.T) {
 	s := serveTCP(t)
 	got := dial(t, Options{}, s.addr)
 	p := s.accept()
-	p.welcome("s1", false)
+	p.hello()
+	p.send(protocol.AppendWelcome(nil, protocol.Welcome{Player: "ann", Session: "s1", Limits: protocol.Limits{Outstanding: 4}})) // no rate
 	c := <-got
 	defer c.Abort()
 	go func() {

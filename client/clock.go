@@ -11,13 +11,21 @@ type clock struct {
 	start   time.Time     // PINGs count from here
 	latency time.Duration // of the last PING
 	ahead   time.Duration // the server's clock minus ours
+
+	isKnown   bool // ahead has been measured
+	isInDoubt bool // the last PONG was slow
 }
+
+// slowPong is the round trip above which a PONG may have waited for a slow callback, not for the network. It is measured a second time.
+// It never counts for more than this, so a callback that blocks does not shift the clock.
+const slowPong = 300 * time.Millisecond
 
 // ping sends a PING. The caller holds the mutex.
 func (c *Client) ping(l *link) {
 	if c.clock.start.IsZero() {
 		c.clock.start = time.Now()
 	}
+	c.pace.charge(time.Now())
 	t := protocol.AppendUint(nil, uint64(time.Since(c.clock.start)))
 	c.send(l, func(dst []byte) []byte { return protocol.AppendPing(dst, t) })
 }
@@ -29,11 +37,16 @@ func (k *clock) pong(sent []byte, serverMS int64) {
 	n, ok := cursor.Uint()
 	since := time.Since(k.start)
 	if !ok || n > uint64(since) {
+		k.isInDoubt = false
 		return // not the answer to one of our PINGs
 	}
-	k.latency = since - time.Duration(n)
-	if serverMS > 0 {
-		k.ahead = time.UnixMilli(serverMS).Add(k.latency / 2).Sub(time.Now().Round(0))
+	roundTrip := since - time.Duration(n)
+	if k.isInDoubt = roundTrip > slowPong && !k.isInDoubt; !k.isInDoubt {
+		k.latency = roundTrip
+	}
+	if serverMS > 0 && (!k.isInDoubt || !k.isKnown) {
+		read := time.Now().Add(min(roundTrip, slowPong)/2 - roundTrip)
+		k.ahead, k.isKnown = time.UnixMilli(serverMS).Sub(read.Round(0)), true
 	}
 }
 

@@ -1,4 +1,4 @@
-// Package client connects a Go program to gamed as one player. It uses raw TCP and the binary protocol:
+// Package client connects a Go program to gamed as one player. It speaks msgpack, over TCP or WebSocket:
 //
 //	c, err := client.Dial(ctx, []string{"127.0.0.1:7300"}, client.Options{
 //		Name:   "ann",
@@ -11,20 +11,22 @@
 //	_, err = c.Join(ctx, "button:red")                      // from now on the room's pushes come to OnPush
 //	answer, err := c.Call(ctx, "button:red", "press", nil) // sends an event and waits for the answer
 //
-// [Client.Cast] sends an event without waiting for an answer.
+// [Client.Cast] sends an event that gets no answer. [Client.Start] begins a call without waiting.
 //
-// The client reconnects by itself. When the connection breaks or the node dies, it connects to any other node that it knows and resumes
-// the session there. Then it sends the open calls again with the same numbers (refs), so the server executes each of them once.
+// The client reconnects by itself. When the connection breaks or the node dies, it tries the addresses given to Dial, then those
+// that the server named, and resumes the session. Then it sends the open calls again with the same numbers (refs), so the server executes each of them once.
 //
 // # Promises
 //
-//   - The client sends calls in the order in which they were started. The answers may come in another order.
+//   - The client sends calls in the order in which they were started, as fast as the server's limits allow. The answers may come in
+//     another order.
 //   - Every call returns. It returns the answer, an [*Error] with the server's code, or an error that says why there is no answer. It
 //     never waits longer than its context and [Options.CallTimeout].
 //   - When the server answers with a code of class retry, the client sends the call again with the same ref (docs/adr/0006). The
-//     exception is "internal".
+//     exception is "internal". Later calls wait until it is answered: all of them after rate_limited, busy and moved, else those of
+//     its topic.
 //   - When the session is lost, calls that were sent fail with [ErrSessionLost]: nobody knows whether the server executed them. The
-//     client joins its topics again, and then sends the calls that were not sent yet.
+//     client repeats the app's joins, and then sends the calls that were not sent yet.
 //   - The pushes of one topic come in the order of their offsets, each once. If pushes are missing, the client says so: after a resume in
 //     [Connected.Missed], otherwise through [Options.OnGap].
 //   - A GOAWAY of class end, or with retry_ms -1, ends the client. Then [Client.Done] is closed, and [Client.Err] says why.
@@ -32,7 +34,7 @@
 // # Concurrency
 //
 // All methods may be called from any goroutine. Callbacks run one at a time, in order. A callback may call any method, also Call and
-// Close.
+// Close. If it panics, [Options.OnError] or the default logger gets the panic, and the client goes on.
 //
 // One goroutine reads. A second one writes and exists only while there is something to write. Frames that are sent during a write go out
 // together in the next one.

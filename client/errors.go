@@ -17,8 +17,10 @@ var (
 	ErrClosed = errors.New("client closed")
 	// ErrNotConnected says that there was no connection for a cast. The cast was not sent.
 	ErrNotConnected = errors.New("not connected")
-	// ErrOverflow says that too many bytes wait to be written. The cast was not sent.
+	// ErrOverflow says that too many bytes or calls wait to be written. The cast was not sent.
 	ErrOverflow = errors.New("too much waiting to be written")
+	// ErrPanic says that a callback or Options.Tokens panicked. Options.OnError gets it, with the stack.
+	ErrPanic = errors.New("a function of the app panicked")
 )
 
 // Error is the server's answer to a call that failed.

@@ -24,15 +24,15 @@ var errSilent = errors.New("server is silent, and does not answer a ping")
 // dead machines fast: a machine that lost its power closes no connection, but within seconds another node serves its players.
 const answerSoon = 1500 * time.Millisecond
 
-// patience is how long the server may be silent before the client sends a PING.
-func (l *link) patience(waiting bool) time.Duration {
-	if waiting {
+// patience is how long the server may be silent before the client sends a PING. The caller holds the client's mutex.
+func (l *link) patience() time.Duration {
+	if l.open > 0 {
 		return min(answerSoon, l.heartbeat)
 	}
 	return l.heartbeat
 }
 
-// link is one connection. Only the client's run goroutine reads. The client's mutex guards out and writing.
+// link is one connection. Only the client's run goroutine reads. The client's mutex guards the fields from out on.
 type link struct {
 	conn      net.Conn
 	addr      string
@@ -44,6 +44,9 @@ type link struct {
 
 	out     []byte // bytes to be written
 	writing bool
+
+	open, outstanding int // calls that wait for the server's answer, and how many it allows
+	openBytes         int // of their payloads
 }
 
 // send adds a frame to the bytes to be written, and starts the writer if there is none. The caller holds the mutex.
@@ -143,7 +146,7 @@ func (c *Client) serve(l *link) error {
 	for {
 		c.mu.Lock()
 		if !c.closing { // when closing, Close has set its own deadline for the last frames
-			_ = l.conn.SetReadDeadline(time.Now().Add(l.patience(len(c.open) > 0)))
+			_ = l.conn.SetReadDeadline(time.Now().Add(l.patience()))
 		}
 		c.mu.Unlock()
 		body, err := l.next()
@@ -184,7 +187,7 @@ func (c *Client) handle(l *link, body []byte) error {
 	case protocol.KindReply:
 		var f protocol.Reply
 		if f, ok = protocol.ParseReply(body); ok {
-			c.replied(f.Ref, f.Status, f.Payload)
+			c.replied(l, f.Ref, f.Status, f.Payload)
 		}
 	case protocol.KindPush:
 		var f protocol.Push
@@ -203,13 +206,15 @@ func (c *Client) handle(l *link, body []byte) error {
 		if t, ok = protocol.ParsePong(body); ok {
 			now, _ := protocol.PongTime(body)
 			c.mu.Lock()
-			c.clock.pong(t, now)
+			if c.clock.pong(t, now); c.clock.isInDoubt {
+				c.ping(l)
+			}
 			c.mu.Unlock()
 		}
 	case protocol.KindGoaway:
 		var f protocol.Goaway
 		if f, ok = protocol.ParseGoaway(body); ok {
-			return c.goaway(f)
+			return c.goaway(l, f)
 		}
 	}
 	if !ok {

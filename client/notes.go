@@ -2,12 +2,15 @@ package client
 
 import (
 	"context"
+	"fmt"
+	"log/slog"
+	"runtime/debug"
 	"sync"
 )
 
 const (
-	// maxTidings limits how many connects, disconnects and gaps wait for a slow callback. Further ones are dropped and counted in
-	// Stats.Dropped.
+	// maxTidings limits how many connects, disconnects, errors and gaps wait for a slow callback. Further ones are dropped and counted
+	// in Stats.Dropped.
 	maxTidings = 256
 	// moreQueues multiplies Options.PushQueue while calls are open. The callback itself may be waiting for the answer to a call. If the
 	// client stopped reading because of a full queue, that answer would never come.
@@ -36,6 +39,7 @@ type note struct {
 	gap       *Gap
 	topic     *TopicLost
 	lost      error
+	failure   error
 }
 
 // push queues a push. When the queue is full, it waits until there is room, ctx ends or the client is closed.
@@ -125,8 +129,30 @@ func (n *notes) call(t *note) {
 	if closed {
 		return
 	}
-	o := n.opts
+	err := guard(func() { t.deliver(n.opts) })
+	if err != nil && n.opts.OnError != nil && t.failure == nil {
+		err = guard(func() { n.opts.OnError(err) })
+	}
+	if err != nil {
+		slog.Error("a callback of the gamed client failed", "err", err) // Options.Logger is silent by default, and a panic must be seen
+	}
+}
+
+// guard runs a function of the app, and returns its panic as an error.
+func guard(f func()) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("%w: %v\n%s", ErrPanic, cause, debug.Stack())
+		}
+	}()
+	f()
+	return nil
+}
+
+func (t *note) deliver(o *Options) {
 	switch {
+	case t.failure != nil && o.OnError != nil:
+		o.OnError(t.failure)
 	case t.push != nil:
 		o.OnPush(*t.push)
 	case t.connected != nil && o.OnConnect != nil:

@@ -12,14 +12,17 @@ import (
 	"gamed/protocol"
 )
 
-// Options name the player and say what happens with the server's messages. Name or Token is required. For every other field the zero value
-// means its default.
+// Options name the player and say what happens with the server's messages. One of Name, Token, Tokens and Guest is required.
+// For every other field the zero value means its default.
 type Options struct {
 	Name  string // the player's name, for a server without authentication
 	Token string // the token, for a server with authentication; its subject is the player's name
 	// Tokens returns a token for each login and replaces Token. Use it for long sessions: a token may expire after an hour, a session can
 	// last for days. After expired_token the client calls Tokens again. If it gets the same token again, the client ends.
 	Tokens func(ctx context.Context) (string, error)
+
+	// Guest asks a server with --guests for a random name and a token. See [Client.Token].
+	Guest bool
 
 	// Resume continues the player's last session, if there is one. Use it in an app that can be restarted in the middle of a game.
 	Resume bool
@@ -30,11 +33,12 @@ type Options struct {
 	OnDisconnect func(error)     // after the connection ended; the client reconnects, unless the error is a final *GoawayError
 	OnGap        func(Gap)       // pushes are missing and will not come any more; called before the next push of the topic
 	OnTopicLost  func(TopicLost) // the session was lost, and the topic does not let the player in again
+	OnError      func(error)     // an attempt to connect failed and will be repeated, or a callback panicked (ErrPanic)
 
 	NoRetry bool // return codes of class retry to the caller instead of retrying
 
 	DialTimeout    time.Duration // for Dial as a whole, default 15 s
-	ConnectTimeout time.Duration // for one address: connecting and TLS, default 3 s
+	ConnectTimeout time.Duration // for one address: connecting, TLS and WebSocket, default 3 s
 	HelloTimeout   time.Duration // from HELLO to WELCOME, default 10 s (during a fail-over a server may take 5 s)
 	CallTimeout    time.Duration // for a call with all its retries and reconnects, default 30 s
 	WriteTimeout   time.Duration // for one write to the socket, default 5 s
@@ -42,7 +46,7 @@ type Options struct {
 	BackoffMax     time.Duration // longest pause between reconnects, default 5 s
 	PushQueue      int           // pushes that may wait for a callback, default 1,024; up to 64 times as many while calls are open
 
-	TLS    *tls.Config                                              // nil: plain TCP
+	TLS    *tls.Config                                              // nil: HOST:PORT is plain TCP; tls:// and wss:// trust the system's CAs
 	Dialer func(ctx context.Context, addr string) (net.Conn, error) // nil: TCP
 	Logger *slog.Logger                                             // nil: silent
 }
@@ -80,16 +84,16 @@ type Gap struct {
 
 func (o Options) withDefaults() (Options, error) {
 	given := 0
-	for _, is := range []bool{o.Name != "", o.Token != "", o.Tokens != nil} {
+	for _, is := range []bool{o.Name != "", o.Token != "", o.Tokens != nil, o.Guest} {
 		if is {
 			given++
 		}
 	}
 	switch {
 	case given == 0:
-		return o, errors.New("client: Name or Token is needed")
+		return o, errors.New("client: one of Name, Token, Tokens and Guest is needed")
 	case given > 1:
-		return o, errors.New("client: Name, Token and Tokens exclude each other")
+		return o, errors.New("client: Name, Token, Tokens and Guest exclude each other")
 	case o.Name != "" && !protocol.ValidPlayer(o.Name):
 		return o, errors.New("client: Name: want 1-64 of A-Za-z0-9_.-")
 	}

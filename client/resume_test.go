@@ -146,7 +146,7 @@ func TestLostSessionJoinsAgain(t *testing.T) {
 			t.Fatalf("got %s, want the state of chat:%s", got, i)
 		}
 	}
-	if n := len(c.slots); n != 0 {
+	if n := queued(c); n != 0 {
 		t.Fatalf("%d slots still taken", n)
 	}
 }
@@ -168,7 +168,7 @@ func TestGivenUpCallKeepsItsSlotUntilAnswered(t *testing.T) {
 			t.Fatalf("given up: %v", err)
 		}
 	}
-	if n := len(c.slots); n != 4 {
+	if n := queued(c); n != 4 {
 		t.Fatalf("%d slots taken, want 4: the server has the calls open", n)
 	}
 	p.ok(refs[0], []byte{1})
@@ -185,7 +185,7 @@ func TestGivenUpCallKeepsItsSlotUntilAnswered(t *testing.T) {
 	if a := <-r; a.err != nil {
 		t.Fatal(a.err)
 	}
-	if n := len(c.slots); n != 0 {
+	if n := queued(c); n != 0 {
 		t.Fatalf("%d slots still taken", n)
 	}
 }
@@ -298,7 +298,8 @@ func TestGoawayEndsOrMoves(t *testing.T) {
 	open := goCall(t.Context(), c, "x")
 	p.call()
 	p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeDraining, Reason: "drain", RetryMS: 1, Addrs: []string{b.addr}}))
-	p = b.accept() // the client got this address from the GOAWAY and tries it first
+	a.accept().conn.Close() // the given address comes first, because it may be a proxy
+	p = b.accept()
 	p.welcome("s1", true)
 	p.ok(p.call().Ref, []byte{1})
 	if r := <-open; r.err != nil {

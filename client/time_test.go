@@ -72,7 +72,7 @@ func TestRetriesEndWithTheContext(t *testing.T) {
 		if d := time.Since(begin); d > 2*time.Second {
 			t.Fatalf("ended after %v", d)
 		}
-		if len(c.slots) != 0 {
+		if queued(c) != 0 {
 			t.Fatal("the slot was not given back")
 		}
 	})
@@ -107,10 +107,11 @@ func TestPingIsAnsweredAndSilenceFound(t *testing.T) {
 			t.Fatalf("pong %x %v", v, ok)
 		}
 		begin := time.Now()
-		if _, ok := protocol.ParsePing(p.read()); !ok || time.Since(begin) != 15*time.Second {
+		sent, ok := protocol.ParsePing(p.read())
+		if !ok || time.Since(begin) != 15*time.Second {
 			t.Fatalf("own ping after %v", time.Since(begin))
 		}
-		p.send(protocol.AppendPong(nil, []byte{1})) // the server is alive, so the client starts to wait anew
+		p.send(protocol.AppendPong(nil, sent)) // the server is alive, so the client starts to wait anew
 		begin = time.Now()
 		if _, ok := protocol.ParsePing(p.read()); !ok || time.Since(begin) != 15*time.Second {
 			t.Fatalf("second ping after %v", time.Since(begin))
@@ -139,6 +140,25 @@ func TestServerTimeAndLatency(t *testing.T) {
 		synctest.Wait()
 		if c.Latency() != 40*time.Millisecond {
 			t.Error("a foreign PONG changed the clock")
+		}
+	})
+}
+
+// A PONG that waited for a slow callback shifts the clock only a little, and is measured again.
+func TestALatePong(t *testing.T) {
+	bubble(t, Options{}, func(t *testing.T, c *Client, _ *fakeServer, p *peer) {
+		sent, _ := protocol.ParsePing(<-p.greeting)
+		pong := protocol.AppendServerPong(nil, sent, time.Now().UnixMilli())
+		time.Sleep(4 * time.Second)
+		p.send(pong)
+		sent, _ = protocol.ParsePing(<-p.greeting)
+		if off := time.Until(c.ServerTime()).Abs(); off > slowPong {
+			t.Errorf("the clock is off by %v", off)
+		}
+		p.send(protocol.AppendServerPong(nil, sent, time.Now().UnixMilli()))
+		synctest.Wait()
+		if off := time.Until(c.ServerTime()); off != 0 || c.Latency() != 0 {
+			t.Errorf("after the second PONG: off by %v, latency %v", off, c.Latency())
 		}
 	})
 }

@@ -1,4 +1,4 @@
-// Says hello in the chat, and shows what others say: mcs Example.cs Gamed.cs && mono Example.exe ann
+// Says hello in the chat, and shows what others say: mcs Example.cs ../Gamed.cs && mono Example.exe ann
 using System;
 static class Example {
     static void Main(string[] args) {

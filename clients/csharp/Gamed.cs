@@ -1,14 +1,16 @@
-// The C# client of gamed, for Unity, Godot and .NET: one file, C# 7, no reflection, no threads of its own.
+// The C# client of gamed, for Unity, Godot and .NET: one file, C# 7, no reflection.
 //
 //     client = new Gamed.Client("localhost:7300") { Name = "ann" };
 //     await client.Join("chat:lobby", (e, payload) => Debug.Log(e + " " + payload.Text("text")));
 //     await client.Call("chat:lobby", "say", new Gamed.Map { { "text", "hello" } });
 //     … and in Update(): client.Poll();
 //
-// Everything happens inside Poll, so handlers may touch the scene. The connection may break and the node may die. The client
-// then resumes its session on another node and sends its open calls again. The server executes each of them once, because a call
-// keeps its number (ref). docs/PROTOCOL.md has the details.
+// Handlers run inside Poll, so they may touch the scene. The connection may break and the node may die. The client then resumes its
+// session on another node and sends its open calls again. The server executes each of them once, because a call keeps its number
+// (ref). docs/PROTOCOL.md has the details.
 using System;
+using System.Collections;
+using System.Collections.Concurrent;
 using System.Collections.Generic;
 using System.Diagnostics;
 using System.Globalization;
@@ -16,319 +18,551 @@ using System.IO;
 using System.Linq;
 using System.Net.Security;
 using System.Net.Sockets;
+using System.Net.WebSockets;
+using System.Runtime.ExceptionServices;
 using System.Text;
+using System.Threading;
 using System.Threading.Tasks;
 
 namespace Gamed {
-    /// <summary>A call that failed. Code is the server's ("invalid", "too_late", "session_lost", …), "timeout" or "closed".</summary>
+    /// <summary>A failure. Code is the server's ("invalid", "too_late", …), or "timeout", "closed", "connect" or "token".</summary>
     public sealed class GamedException : Exception {
         public readonly string Code;
-        public GamedException(string code, string message) : base(code + ": " + message) { Code = code; }
+
+        public GamedException(string code, string message, Exception cause = null) : base(code + ": " + message, cause) {
+            Code = code;
+        }
     }
 
     public enum State { Connecting, Connected, Reconnecting, Lost, Closed }
 
     /// <summary>One player's session. All methods belong to the thread that calls Poll.</summary>
     public sealed class Client {
-        const long ConnectMs = 8000;  // from dialling to WELCOME; the server may need 5 s of it while a node fails
-        const long SilenceMs = 2000;  // a server that is silent for so long while a call is open gets a PING …
-        const long PatienceMs = 3000; // … and so much time to answer it
-        const long StableMs = 5000;   // a connection that lived so long was a good one: the next reconnect starts without a pause
-        const int HelloBytes = 15000; // the server takes 16 KiB; the rest is for the token
-        const int MaxLine = 1 << 20, MaxCall = 65500; // bytes of one frame from the server, and to it
+        const long ConnectMs = 8000;       // from dialling to WELCOME; the server may need 5 s of it while a node fails
+        const long LearnedMs = 3000;       // to open a socket to an address that the server named; a firewall may drop the attempt
+        const long SilenceMs = 2000;       // a server that is silent for so long while a call is open gets a PING …
+        const long PatienceMs = 3000;      // … and so much time to answer it
+        const long StableMs = 5000;        // a connection that lived so long was a good one: the next reconnect starts without a pause
+        const long MaxPauseMs = 5000;      // the longest pause between two attempts
+        const long JumpMs = 1000;          // if the machine's clock jumps by more, the device may have slept
+        const long SlowPongMs = 300;       // a PONG that takes longer may have waited for the app, not for the network
+        const int HelloBytes = 15000;      // for the token and the offsets; the server takes 16 KiB
+        const int FrameBytes = 65500;      // the server takes 64 KiB, and ends the session of a client that sends more
+        const int OpenBytes = 192 * 1024;  // of all open calls; the server refuses calls beyond 256 KiB
+        const int MaxWaiting = 1024;       // with so many calls in the queue, casts are dropped
+
+        // After these refusals all later calls wait. Any other refusal holds back only the calls of its topic: the bank may be down
+        // while the chat goes on.
+        static readonly string[] HoldsAll = { "rate_limited", "busy", "moved" };
 
         sealed class Pending {
-            public string Topic, Event, Text; // Text: the frame behind its ref
-            public long Ref, HeldUntil, Deadline; // Ref 0: never sent
-            public bool Sent;
-            public GamedException Error; // the last answer that may be retried
-            public readonly TaskCompletionSource<Map> Answer = new TaskCompletionSource<Map>();
+            public string Topic, Event;
+            public byte[] Body;                      // the frame behind its ref
+            public long Ref;                         // 0: never sent
+            public long Attempt;                     // the connection on which it was sent first
+            public long RetryAt, Deadline;
+            public bool IsSent, IsCast, IsOutdated;
+            public GamedException Refusal;           // the last answer that may be retried
+            public Room Room;                        // of a join or leave
+            public TaskCompletionSource<Map> Answer; // null for casts and for the client's own joins
         }
 
-        /// <summary>The player, on a server without authentication. Set either Name or Token.</summary>
+        sealed class Room {
+            public string Topic;
+            public Action<string, Map> Handler;
+            public bool IsWanted; // the app's last word was join, not leave
+            public bool IsMember; // as far as the server has answered
+            public byte[] Join;   // the join that the server accepted, to be repeated in a new session
+        }
+
+        // One connection. The times are those of Now; 0: not yet.
+        sealed class Link {
+            public string Address;
+            public Task<string> Token;
+            public Task<Transport> Opening;
+            public Transport Socket;
+            public long Dialled, OpeningSince, Welcomed, Heard, Pinged;
+            public long Heartbeat, Outstanding;
+            public bool IsInDoubt; // the last PONG was slow
+        }
+
+        /// <summary>The player, on a server without authentication. Set one of Name, Token and Guest.</summary>
         public string Name;
         /// <summary>Returns a JWT. It is called for each connection, so a token can be renewed.</summary>
         public Func<Task<string>> Token;
+        /// <summary>Play as a guest, on a server with --guests. Keep LastToken and return it from Token to be the same guest again.</summary>
+        public bool Guest;
         /// <summary>"last" continues the player's last session, for an app that was restarted.</summary>
         public string Session;
+        /// <summary>Use TLS for addresses of the form HOST:PORT.</summary>
         public bool Tls;
+        /// <summary>Speak msgpack instead of JSON: smaller frames, and a payload may hold a byte[]. Set it before the first call.</summary>
+        public bool Msgpack;
         /// <summary>How long a call may take, reconnects included.</summary>
         public TimeSpan Timeout = TimeSpan.FromSeconds(30);
 
         public event Action<bool> Connected;             // the argument says whether the session was resumed
-        public event Action Reconnecting;                // the connection broke; the client looks for another node
+        public event Action Reconnecting;                // the connection broke, see LastError; the client looks for another node
+        public event Action<GamedException> Error;       // an attempt to connect failed; the client tries again
         public event Action<GamedException> Lost;        // the server ended the session, and the client does not come back
         public event Action<string, string, Map> Pushed; // topic, event, payload of any push, also of topics not joined here
 
         public State State { get; private set; }
-        public string Player { get; private set; } public string Node { get; private set; }
+        public string Player { get; private set; }
+        public string Node { get; private set; }
+        /// <summary>The token of the last login.</summary>
+        public string LastToken { get; private set; }
+        /// <summary>Why the last connection or attempt failed; null while the client is connected.</summary>
+        public GamedException LastError { get; private set; }
         public double LatencyMs { get; private set; }
-        public DateTime ServerTime => DateTime.UtcNow.AddMilliseconds(clock);
+        public DateTime ServerTime => Epoch.AddMilliseconds(Now + clock);
 
-        readonly string[] given;
-        List<object> learned = new List<object>(); // other nodes, as the server names them
-        List<string> queue; // where to connect next
-        readonly List<Pending> calls = new List<Pending>(); // open calls in their order
+        static readonly DateTime Epoch = new DateTime(1970, 1, 1, 0, 0, 0, DateTimeKind.Utc);
+        static readonly Stopwatch Watch = Stopwatch.StartNew();
+        internal static long Now => Watch.ElapsedMilliseconds + 1;
+        static double WallClock => (DateTime.UtcNow - Epoch).TotalMilliseconds - Now;
+
+        readonly AddressBook book;
+        readonly Pace pace = new Pace();
+        readonly Random random = new Random(Guid.NewGuid().GetHashCode());
+        readonly List<Pending> calls = new List<Pending>(); // calls without a final answer and casts that wait, in the app's order
         readonly Dictionary<string, long> seen = new Dictionary<string, long>(); // topic → offset of the last push
-        readonly Dictionary<string, Action<string, Map>> rooms = new Dictionary<string, Action<string, Map>>();
-        readonly Stopwatch watch = Stopwatch.StartNew();
-        readonly Random random = new Random();
-        readonly StringBuilder output = new StringBuilder();
-        readonly Queue<List<object>> received = new Queue<List<object>>();
-        byte[] input = new byte[4096];
-        int filled, failures;
-        string address = "", token;
-        long attempt, lastRef, limit, heartbeat, dialled, welcomed, pinged, quiet, nextDial; // times in ms of the watch; 0: not yet
-        double clock; // the server's clock minus ours, in ms
-        Task<Stream> opening; Stream stream; Task<int> reading; Task writing; // the connection from its beginning to its end
+        readonly Dictionary<string, Room> rooms = new Dictionary<string, Room>();
+        readonly Queue<Action> callbacks = new Queue<Action>(); // the app's code runs only when the client's state is in order
+        Link link;
+        string expiredToken;
+        long attempt, lastRef, nextDial;
+        int failures;
+        double clock = WallClock, wallClock = WallClock; // the server's time and the machine's, minus Now
+        bool hasClock;
 
-        /// <summary>Addresses are HOST:PORT of any nodes. The first Poll connects.</summary>
+        /// <summary>Addresses are HOST:PORT of any nodes, or ws://… and wss://… behind a web proxy. The first Poll connects.</summary>
         public Client(params string[] addresses) {
-            given = addresses.Length > 0 ? addresses : throw new ArgumentException("no address");
-            queue = new List<string>(addresses);
+            book = addresses.Length > 0 ? new AddressBook(addresses, random) : throw new ArgumentException("no address");
         }
 
-        long Now => watch.ElapsedMilliseconds + 1;
-        bool Ended => State == State.Lost || State == State.Closed;
+        bool HasEnded => State == State.Lost || State == State.Closed;
+        Codec Codec => Msgpack ? Codec.Msgpack : Codec.Json;
 
         /// <summary>Sends an event to a topic. The call survives reconnects; it fails with a GamedException after Timeout.</summary>
-        public Task<Map> Call(string topic, string name, Map payload = null) => Begin(topic, name, payload, calls.Count);
+        public Task<Map> Call(string topic, string name, Map payload = null) {
+            var answer = new TaskCompletionSource<Map>();
+            try {
+                var call = Prepare(topic, name, payload);
+                call.Answer = answer;
+                if (name == "join" || name == "leave") NoteWish(call, payload != null);
+                calls.Add(call);
+                Flush();
+            } catch (GamedException error) {
+                answer.SetException(error);
+            }
+            return answer.Task;
+        }
 
-        Task<Map> Begin(string topic, string name, Map payload, int place) {
-            var text = new StringBuilder(); Json.Write(text, new object[] { topic, name, payload ?? new Map() }); // throws for what JSON cannot say
-            var call = new Pending { Topic = topic, Event = name, Text = text.ToString(1, text.Length - 1), Deadline = Now + (long)Timeout.TotalMilliseconds };
-            if (Ended) call.Answer.SetException(new GamedException("closed", "the client has ended"));
-            else if (Encoding.UTF8.GetByteCount(call.Text) > MaxCall) call.Answer.SetException(new GamedException("frame_too_large", "a call has 64 KB at most"));
-            else calls.Insert(place, call);
-            return call.Answer.Task;
+        /// <summary>Sends an event that gets no answer. It keeps its place among the calls, and is lost if the connection breaks.
+        /// Returns false if it was dropped at once: the client is reconnecting, or 1,024 calls wait.</summary>
+        public bool Cast(string topic, string name, Map payload = null) {
+            if (State == State.Reconnecting || HasEnded || calls.Count >= MaxWaiting) return false;
+            var cast = Prepare(topic, name, payload);
+            cast.IsCast = true;
+            calls.Add(cast);
+            Flush();
+            return true;
         }
 
         /// <summary>Joins a topic. The handler gets each event and its payload. The event "state" has the topic's whole state:
-        /// after the join, and again whenever pushes were missed. After a lost session the client joins again by itself.</summary>
-        public async Task<Map> Join(string topic, Action<string, Map> handler) {
-            rooms[topic] = handler;
-            try { return await Call(topic, "join"); }
-            catch (GamedException) { rooms.Remove(topic); throw; }
+        /// after the join, and again whenever pushes were missed. When the session was lost, the client repeats the join with its
+        /// payload. The event "lost" says that the topic refused that.</summary>
+        public Task<Map> Join(string topic, Action<string, Map> handler, Map payload = null) {
+            var answer = Call(topic, "join", payload);
+            if (!answer.IsFaulted) rooms[topic].Handler = handler;
+            return answer;
         }
+
+        /// <summary>Leaves a topic.</summary>
+        public Task<Map> Leave(string topic) => Call(topic, "leave");
 
         /// <summary>Leaves for good: the session ends, the player leaves all topics.</summary>
         public void Close() {
-            if (welcomed > 0 && !Ended) {
-                Write(9);
-                try { writing?.Wait(200); Flush(); writing.Wait(200); } catch (Exception) { } // a dead connection needs no goodbye
+            if (State == State.Connected) {
+                Send(Kind.Bye);
+                link.Socket.AwaitWrites(400);
             }
             End(State.Closed, new GamedException("closed", "the client was closed"));
+            RunCallbacks()?.Throw();
         }
 
-        /// <summary>Does what there is to do, and returns at once. Call it in each frame, or every 10 ms.</summary>
+        /// <summary>Does what there is to do, and returns at once. Call it in each frame, or every 10 ms. If handlers throw, Poll
+        /// finishes its work and then throws the first exception.</summary>
         public void Poll() {
-            // An exception in a handler leaves Poll here. The next Poll goes on with the next frame.
-            while (!Ended && Exchange()) Receive(received.Dequeue());
-            foreach (var call in calls.Where(c => c.Deadline <= Now).ToList()) {
-                calls.Remove(call);
-                call.Answer.TrySetException(call.Error ?? new GamedException("timeout", "no answer to " + call.Topic + " " + call.Event));
+            var first = RunCallbacks();
+            if (!HasEnded) Dial();
+            while (link?.Socket != null && link.Socket.TryRead(out var frame)) {
+                Receive(frame);
+                var thrown = RunCallbacks();
+                first = first ?? thrown;
             }
-            if (welcomed > 0) { Watch(); Send(); Exchange(); }
-            else if (dialled > 0 && Now - dialled > ConnectMs) Reconnect(0, null);
+            ExpireCalls();
+            if (State == State.Connected) WatchSilence();
+            else if (link != null) WatchLogin();
+            Flush();
+            var last = RunCallbacks();
+            (first ?? last)?.Throw();
         }
 
-        // Moves bytes between the socket and us. True: a frame has come.
-        bool Exchange() {
-            try {
-                if (opening == null && stream == null && Now >= nextDial) opening = Open();
-                if (opening != null && opening.IsCompleted) Greet();
-                while (received.Count == 0 && reading != null && reading.IsCompleted) Read();
-                if (output.Length > 0 && (writing == null || writing.IsCompleted)) Flush();
+        ExceptionDispatchInfo RunCallbacks() {
+            ExceptionDispatchInfo first = null;
+            while (callbacks.Count > 0) {
+                try {
+                    callbacks.Dequeue()();
+                } catch (Exception error) {
+                    first = first ?? ExceptionDispatchInfo.Capture(error);
+                }
             }
-            catch (Exception) { Reconnect(0, null); } // the socket failed, or something else than gamed answers there
-            return received.Count > 0;
+            return first;
+        }
+
+        // Queues each handler of an event by itself, so that one that throws does not silence the others.
+        void Raise<T>(T handlers, Action<T> invoke) where T : class {
+            foreach (var handler in (handlers as Delegate)?.GetInvocationList() ?? new Delegate[0]) {
+                callbacks.Enqueue(() => {
+                    if (State != State.Closed) invoke(handler as T);
+                });
+            }
         }
 
         // ---- connection ----
 
-        async Task<Stream> Open() {
-            address = queue[0];
-            queue.RemoveAt(0);
-            dialled = Now;
-            attempt++;
-            var url = new Uri("tcp://" + address);
-            if (Token != null) token = await Token(); // on the caller's thread, so it may use the engine
-            var tcp = new TcpClient { NoDelay = true };
-            await tcp.ConnectAsync(url.DnsSafeHost, url.Port).ConfigureAwait(false);
-            if (!Tls) return tcp.GetStream();
-            var secure = new SslStream(tcp.GetStream());
-            await secure.AuthenticateAsClientAsync(url.DnsSafeHost).ConfigureAwait(false);
-            return secure;
+        // Takes the next steps towards a connection: the token, the socket, HELLO.
+        void Dial() {
+            if (link == null && Now >= nextDial) {
+                attempt++;
+                var fresh = link = new Link { Address = book.Next(), Dialled = Now };
+                fresh.Token = FetchToken(fresh.Address);
+            }
+            if (link?.Token == null || !link.Token.IsCompleted || link.Socket != null) return;
+            try {
+                LastToken = link.Token.GetAwaiter().GetResult();
+                if (LastToken != null && LastToken == expiredToken) {
+                    End(State.Lost, new GamedException("expired_token", "the token function returned the expired token again"));
+                } else if (link.Opening == null) {
+                    link.OpeningSince = Now;
+                    link.Opening = Transport.Open(Url(link.Address), Codec);
+                } else if (link.Opening.IsCompleted) {
+                    link.Socket = link.Opening.GetAwaiter().GetResult();
+                    SayHello();
+                }
+            } catch (Exception error) {
+                Fail(link.OpeningSince == 0 ? "token" : "connect", error);
+            }
         }
 
-        void Greet() {
-            stream = opening.Result;
-            opening = null;
-            var hello = new Map { { "v", 1 }, { "attempt", attempt }, { Name != null ? "name" : "token", Name ?? token } };
+        Uri Url(string address) => new Uri(address.Contains("://") ? address : (Tls ? "tls://" : "tcp://") + address);
+
+        async Task<string> FetchToken(string address) {
+            if (Name != null) return null;
+            if (Token == null && !Guest) throw new InvalidOperationException("set one of Name, Token and Guest");
+            var fetch = Token != null ? Token() : LastToken != null ? Task.FromResult(LastToken) : Transport.FetchGuest(Url(address));
+            var token = await fetch.ConfigureAwait(false); // Token began on the caller's thread, so it may use the engine
+            return string.IsNullOrEmpty(token) ? throw new InvalidOperationException("the token function returned no text") : token;
+        }
+
+        void SayHello() {
+            var hello = new Map { { "v", 1 }, { "attempt", attempt }, { Name != null ? "name" : "token", Name ?? LastToken } };
             if (Session != null) {
-                int room = HelloBytes;
+                int room = HelloBytes - (LastToken ?? "").Length;
                 var offsets = new Map();
-                foreach (var s in seen) if ((room -= s.Key.Length + 20) > 0) offsets[s.Key] = s.Value;
-                hello["session"] = Session; hello["seen"] = offsets;
+                foreach (var stream in seen) {
+                    room -= Encoding.UTF8.GetByteCount(stream.Key) + 20;
+                    if (room > 0) offsets[stream.Key] = stream.Value;
+                }
+                hello["session"] = Session;
+                hello["seen"] = offsets;
                 if (lastRef > 0) hello["ref"] = lastRef; // should the session be lost, calls up to this one are not executed again
             }
-            Write(1, hello);
-            reading = stream.ReadAsync(input, 0, input.Length);
+            Send(Kind.Hello, hello);
         }
 
-        // Drops the connection and plans the next one. advised are the addresses that a GOAWAY named.
-        void Reconnect(long wait, List<object> advised) {
-            if (welcomed > 0 && Now - welcomed > StableMs) failures = 0;
-            double pause = failures == 0 ? 0 : Math.Min(5000, 50 << failures) * (0.5 + random.NextDouble() / 2);
+        void Send(params object[] frame) => link.Socket.Write(Codec.Encode(frame));
+
+        void Fail(string code, Exception cause) {
+            Reconnect(new GamedException(code, link.Address + ": " + cause.GetBaseException().Message, cause));
+        }
+
+        // Drops the connection and plans the next one. wait is the pause that the server asked for, in ms.
+        void Reconnect(GamedException reason, long wait = 0, bool isSilent = false) {
+            var ended = link;
+            HangUp();
+            if (ended.Welcomed > 0) {
+                if (Now - ended.Welcomed > StableMs) failures = 0;
+                book.StartOver(ended.Address, isSilent);
+            } else if (book.Peek() != ended.Address) {
+                wait = 0; // a node that refuses a login speaks only for itself
+            }
+            double pause = failures == 0 ? 0 : Math.Min(MaxPauseMs, 50 << failures) * (0.5 + random.NextDouble() / 2);
             failures = Math.Min(failures + 1, 10);
             nextDial = Now + Math.Max(wait, (long)pause);
-            if (advised?.Count > 0 || queue.Count == 0 || welcomed > 0) {
-                // When all nodes are restarted one after the other, the first half of the advised ones was restarted already.
-                var best = (advised ?? learned).Take((advised?.Count + 1) / 2 ?? 0).OrderBy(a => random.Next());
-                var all = best.Concat(learned.Concat(given).OrderBy(a => random.Next())).Cast<string>();
-                queue = all.Where(a => a != address).Distinct().Concat(new[] { address }).ToList();
+            LastError = reason;
+            if (ended.Welcomed == 0) {
+                Raise(Error, handler => handler(reason));
+                return;
             }
-            HangUp();
-            if (State != State.Connected) return;
+            calls.RemoveAll(call => call.Answer == null); // the next WELCOME says which joins are needed
+            foreach (var call in calls) call.IsSent = false;
             State = State.Reconnecting;
-            Reconnecting?.Invoke();
+            Raise(Reconnecting, handler => handler());
         }
 
         void HangUp() {
-            opening?.ContinueWith(t => { if (t.Exception == null) t.Result.Dispose(); }); // it comes too late
-            stream?.Dispose();
-            opening = null; stream = null; reading = null; writing = null;
-            dialled = welcomed = pinged = filled = 0;
-            output.Clear();
-            received.Clear();
+            if (link?.Socket != null) link.Socket.Close();
+            else link?.Opening?.ContinueWith(late => late.Result.Close(), TaskContinuationOptions.OnlyOnRanToCompletion);
+            link = null;
         }
 
         void End(State state, GamedException why) {
-            if (Ended) return;
+            if (HasEnded) return;
             State = state;
             HangUp();
-            foreach (var call in calls.ToList()) call.Answer.TrySetException(why);
+            rooms.Clear();
+            foreach (var call in calls) callbacks.Enqueue(() => call.Answer?.SetException(why));
             calls.Clear();
-            if (state == State.Lost) Lost?.Invoke(why);
+            if (state == State.Lost) Raise(Lost, handler => handler(why));
         }
 
-        // Notices a server that is silent, although the connection looks open.
-        void Watch() {
-            bool waits = calls.Any(c => c.Sent);
-            if (pinged > 0 && Now - pinged > (waits ? PatienceMs : heartbeat)) Reconnect(0, null);
-            else if (pinged == 0 && Now - quiet > (waits ? SilenceMs : heartbeat)) Write(6, pinged = Now);
-        }
+        // ---- time ----
 
-        // Sends what is to be sent, in order, as far as the server's limit allows.
-        void Send() {
-            int open = calls.Count(c => c.Sent);
-            foreach (var call in calls.Where(c => !c.Sent && c.HeldUntil <= Now)) {
-                if (open >= limit || welcomed == 0) return;
-                if (open++ == 0) quiet = Now; // silence counts from the first open call
-                if (call.Ref == 0) call.Ref = ++lastRef;
-                call.Sent = true;
-                output.Append("[3,").Append(call.Ref).Append(',').Append(call.Text).Append('\n');
+        void ExpireCalls() {
+            for (Pending call; (call = calls.Find(c => c.Deadline <= Now)) != null;) {
+                string why = LastError == null ? "" : "; the last connection failed: " + LastError.Message;
+                Settle(call, call.Refusal ?? new GamedException("timeout", "no answer to " + call.Topic + " " + call.Event + why, LastError));
             }
         }
 
-        // ---- frames: one JSON array a line ----
-
-        void Write(params object[] frame) { Json.Write(output, frame); output.Append('\n'); }
-        void Flush() {
-            var bytes = Encoding.UTF8.GetBytes(output.ToString());
-            output.Clear();
-            writing = stream.WriteAsync(bytes, 0, bytes.Length);
+        void WatchLogin() {
+            bool isOpening = link.Opening != null && !link.Opening.IsCompleted;
+            bool isBlocked = isOpening && !book.IsGiven(link.Address) && Now - link.OpeningSince > LearnedMs;
+            if (!isBlocked && Now - link.Dialled <= ConnectMs) return;
+            if (link.Opening != null) Reconnect(new GamedException("connect", link.Address + ": no answer in time"));
+            else Reconnect(new GamedException("token", "no token came in time"));
         }
 
-        void Read() {
-            if (reading.Result == 0) throw new EndOfStreamException();
-            filled += reading.Result;
-            for (int end; (end = Array.IndexOf(input, (byte)'\n', 0, filled)) >= 0;) {
-                received.Enqueue((List<object>)new Json(Encoding.UTF8.GetString(input, 0, end)).Value());
-                Buffer.BlockCopy(input, end + 1, input, 0, filled -= end + 1);
-            }
-            if (filled == MaxLine) throw new IOException("a frame of more than " + MaxLine + " bytes");
-            if (filled == input.Length) Array.Resize(ref input, 2 * input.Length);
-            reading = stream.ReadAsync(input, filled, input.Length - filled);
-        }
-
-        void Receive(List<object> f) {
-            quiet = Now; pinged = 0;
-            switch ((long)f[0]) {
-                case 2: Welcome((Map)f[1]); break;
-                case 4: Reply((long)f[1], (string)f[2], Map.Of(f[3])); break;
-                case 5: Push((string)f[1], (long)f[2], (string)f[3], Map.Of(f[4])); break;
-                case 6: Write(7, f.Count > 1 ? f[1] : null); break;
-                case 7: Pong((long)f[1], f.Count > 2 ? (long)f[2] : 0); break;
-                case 8: Goaway((Map)f[1]); break;
+        void WatchSilence() {
+            bool isWaiting = calls.Exists(call => call.IsSent);
+            bool hasClockJumped = Math.Abs(WallClock - wallClock) > JumpMs; // Now may have stood still while the device slept
+            wallClock = WallClock;
+            if (link.Pinged == 0) {
+                if (hasClockJumped || Now - link.Heard > (isWaiting ? SilenceMs : link.Heartbeat)) Ping();
+            } else if (Now - link.Pinged > (isWaiting ? PatienceMs : link.Heartbeat)) {
+                Reconnect(new GamedException("connect", link.Address + ": the server is silent"), isSilent: true);
             }
         }
 
-        void Pong(long sent, long serverMs) {
-            LatencyMs = Now - sent;
-            if (serverMs > 0) clock = serverMs + LatencyMs / 2 - (DateTime.UtcNow - new DateTime(1970, 1, 1)).TotalMilliseconds;
+        void Ping() {
+            link.Pinged = Now;
+            pace.Charge();
+            Send(Kind.Ping, link.Pinged);
         }
 
-        void Goaway(Map g) {
-            Learn(g);
-            if (g.Int("retry_ms") < 0) End(State.Lost, new GamedException(g.Text("code"), g.Text("reason")));
-            else Reconnect(g.Int("retry_ms"), g.List("addrs"));
+        // A slow PONG is measured a second time. It never counts for more than SlowPongMs, so a suspended app does not shift the clock.
+        void Pong(long sent, long? serverTime, long arrived) {
+            long roundTrip = arrived - sent;
+            link.IsInDoubt = roundTrip > SlowPongMs && !link.IsInDoubt;
+            if (link.IsInDoubt) Ping();
+            else LatencyMs = roundTrip;
+            if (serverTime == null || link.IsInDoubt && hasClock) return;
+            clock = serverTime.Value - sent - Math.Min(roundTrip, SlowPongMs) / 2.0;
+            hasClock = true;
         }
-        void Learn(Map from) { if (from.List("addrs").Count > 0) learned = from.List("addrs"); }
 
-        void Welcome(Map w) {
-            var missed = w.Sub("missed");
-            Player = w.Text("player"); Node = w.Text("node"); Session = w.Text("session");
-            heartbeat = w.Int("heartbeat_ms");
-            limit = w.Sub("limits").Int("outstanding");
-            lastRef = Math.Max(lastRef, w.Int("ref")); Learn(w);
-            foreach (var topic in seen.Keys.Where(t => missed.Flag(t) || !w.Flag("resumed")).ToList()) seen.Remove(topic);
-            foreach (var call in calls) {
-                call.Sent = false;
-                // The server refuses calls of a lost session. A join can be repeated safely, so it becomes a new call.
-                if (!w.Flag("resumed") && call.Event == "join") call.Ref = 0;
+        // ---- frames ----
+
+        void Receive(Transport.Frame frame) {
+            link.Heard = Now;
+            link.Pinged = 0;
+            try {
+                frame.Failure?.Throw();
+                var fields = (List<object>)Codec.Decode(frame.Bytes);
+                switch ((long)fields[0]) {
+                    case Kind.Welcome: Welcome((Map)fields[1]); break;
+                    case Kind.Reply: Reply((long)fields[1], (string)fields[2], Map.Of(fields[3])); break;
+                    case Kind.Push: Push((string)fields[1], (long)fields[2], (string)fields[3], Map.Of(fields[4])); break;
+                    case Kind.Ping: Send(Kind.Pong, fields.ElementAtOrDefault(1)); break;
+                    case Kind.Pong: Pong((long)fields[1], fields.ElementAtOrDefault(2) as long?, frame.Arrived); break;
+                    case Kind.Goaway: Goaway((Map)fields[1]); break;
+                }
+            } catch (Exception error) { // the socket failed, or something else than gamed answers there
+                Fail("connect", error);
             }
-            foreach (var topic in rooms.Keys.Where(t => !missed.ContainsKey(t) && !calls.Any(c => c.Event == "join" && c.Topic == t)).ToList())
-                Rejoin(topic);
-            State = State.Connected; welcomed = Now;
-            Write(6, pinged = Now); // for the latency and the clock
-            Connected?.Invoke(w.Flag("resumed"));
         }
 
-        async void Rejoin(string topic) {
-            seen.Remove(topic);
-            try { await Begin(topic, "join", null, 0); } // before the calls that need it
-            catch (GamedException error) {
-                Deliver(topic, "lost", new Map { { "code", error.Code } });
-                rooms.Remove(topic);
+        void Goaway(Map goaway) {
+            var error = new GamedException(goaway.Text("code"), goaway.Text("reason"));
+            if (error.Code == "expired_token" && Token != null) {
+                expiredToken = LastToken;
+            } else if (goaway.Int("retry_ms") < 0) {
+                End(State.Lost, LastError = error);
+                return;
             }
+            book.Learn(goaway.List("addrs"), link.Address);
+            Reconnect(error, goaway.Int("retry_ms"));
+        }
+
+        void Welcome(Map welcome) {
+            Map missed = welcome.Sub("missed"), limits = welcome.Sub("limits");
+            bool isResumed = welcome.Flag("resumed");
+            Player = welcome.Text("player");
+            Node = welcome.Text("node");
+            Session = welcome.Text("session");
+            LastError = null;
+            link.Welcomed = Now;
+            link.Heartbeat = welcome.Int("heartbeat_ms") > 0 ? welcome.Int("heartbeat_ms") : 15000;
+            link.Outstanding = limits.Int("outstanding") > 0 ? limits.Int("outstanding") : 64;
+            lastRef = Math.Max(lastRef, welcome.Int("ref"));
+            pace.SetLimits(limits.Int("rate"), limits.Int("burst"));
+            book.Learn(welcome.List("addrs"), link.Address);
+            foreach (var topic in seen.Keys.ToList()) {
+                if (!isResumed || !missed.ContainsKey(topic) || missed.Flag(topic)) seen.Remove(topic); // it goes on at another offset
+            }
+            foreach (var room in rooms.Values.Reverse().ToList()) Restore(room, isResumed, missed.ContainsKey(room.Topic));
+            State = State.Connected;
+            Ping();
+            Flush();
+            Raise(Connected, handler => handler(isResumed));
         }
 
         void Reply(long number, string status, Map payload) {
-            var call = calls.Find(c => c.Ref == number);
+            var call = calls.Find(c => c.Ref == number && c.IsSent);
             if (call == null) return; // it had timed out
-            call.Error = status == "ok" ? null : new GamedException(status, payload.Text("message"));
-            if (call.Error != null && payload.ContainsKey("retry_ms") && status != "internal") { // "internal" would very likely fail again
-                call.Sent = false;
-                call.HeldUntil = Now + (long)(payload.Int("retry_ms") * (1 + random.NextDouble() / 4));
-                return;
-            }
-            calls.Remove(call);
-            if (call.Error != null) { call.Answer.TrySetException(call.Error); return; }
-            if (call.Event == "join") { seen[call.Topic] = payload.Int("offset"); Deliver(call.Topic, "state", payload); }
-            else if (call.Event == "leave") { seen.Remove(call.Topic); rooms.Remove(call.Topic); }
-            call.Answer.TrySetResult(payload);
+            if (status == "ok") Settle(call, null, payload);
+            else Refused(call, new GamedException(status, payload.Text("message")), payload);
         }
 
         void Push(string topic, long offset, string name, Map payload) {
-            if (offset > 0 && name != "state" && seen.TryGetValue(topic, out var last) && offset <= last) return; // a replay may overlap
-            if (offset > 0) seen[topic] = offset;
-            Pushed?.Invoke(topic, name, payload);
+            if (offset > 0) {
+                if (name != "state" && seen.TryGetValue(topic, out var last) && offset <= last) return; // a replay may overlap
+                seen[topic] = offset;
+            }
+            if (name == "state") {
+                // The server repeats its first answer to a join of an earlier connection. This state is newer.
+                foreach (var call in calls.Where(c => c.Topic == topic && c.Ref > 0 && c.Attempt < attempt)) call.IsOutdated = true;
+            }
+            Raise(Pushed, handler => handler(topic, name, payload));
             // The player's own stream has the topic "". Its payload says which topic it is about.
-            Deliver(topic != "" ? topic : payload.Text("topic"), name, payload);
+            if (rooms.TryGetValue(topic != "" ? topic : payload.Text("topic"), out var room)) Deliver(room, name, payload);
         }
 
-        void Deliver(string topic, string name, Map payload) { if (rooms.TryGetValue(topic, out var handler)) handler?.Invoke(name, payload); }
+        void Deliver(Room room, string name, Map payload) => Raise(room.Handler, handler => handler(name, payload));
+
+        // ---- calls ----
+
+        Pending Prepare(string topic, string name, Map payload) {
+            if (HasEnded) throw new GamedException("closed", "the client has ended");
+            // The server ends the session of a client that sends such frames.
+            if (topic == null || name == null) throw new GamedException("invalid", "topic and event must not be null");
+            var body = Codec.Body(topic, name, payload ?? new Map());
+            if (body.Length > FrameBytes) throw new GamedException("frame_too_large", "a call has 64 KB at most");
+            return new Pending { Topic = topic, Event = name, Body = body, Deadline = Now + (long)Timeout.TotalMilliseconds };
+        }
+
+        // Sends what waits, in the app's order and as fast as the server's limits allow. Nothing passes a refused call until that is answered.
+        void Flush() {
+            if (State != State.Connected || calls.Count == 0) return;
+            var heldTopics = new HashSet<string>();
+            int open = calls.Count(call => call.IsSent), bytes = calls.Sum(call => call.IsSent ? call.Body.Length : 0);
+            for (int i = 0; i < calls.Count; i++) {
+                var call = calls[i];
+                if (!call.IsSent && !heldTopics.Contains(call.Topic) && call.RetryAt <= Now) {
+                    bool isFull = open >= link.Outstanding || bytes + call.Body.Length > OpenBytes;
+                    if (!pace.IsFree || isFull && !call.IsCast) return;
+                    if (call.IsCast) {
+                        calls.RemoveAt(i--);
+                    } else {
+                        if (open++ == 0) link.Heard = Now; // silence counts from the first open call
+                        bytes += call.Body.Length;
+                    }
+                    Transmit(call);
+                }
+                if (call.Refusal == null) continue;
+                if (HoldsAll.Contains(call.Refusal.Code)) return;
+                heldTopics.Add(call.Topic);
+            }
+        }
+
+        void Transmit(Pending call) {
+            if (call.Ref == 0 && !call.IsCast) {
+                call.Ref = ++lastRef;
+                call.Attempt = attempt;
+            }
+            call.IsSent = true;
+            pace.Charge();
+            link.Socket.Write(Codec.Call(call.Ref, call.Body));
+        }
+
+        // Only answers that may be retried have retry_ms. After "internal" the same call would very likely fail again.
+        void Refused(Pending call, GamedException error, Map payload) {
+            if (error.Code == "rate_limited") pace.Exhaust();
+            bool mayRetry = payload.ContainsKey("retry_ms") && error.Code != "internal";
+            call.RetryAt = Now + (long)(payload.Int("retry_ms") * (1 + random.NextDouble() / 4));
+            call.Refusal = error;
+            call.IsSent = false;
+            if (!mayRetry || call.RetryAt >= call.Deadline) Settle(call, error);
+        }
+
+        void Settle(Pending call, GamedException error, Map answer = null) {
+            calls.Remove(call);
+            if (call.Room != null) NoteOutcome(call, error, answer);
+            if (error != null) callbacks.Enqueue(() => call.Answer?.SetException(error));
+            else callbacks.Enqueue(() => call.Answer?.SetResult(answer));
+        }
+
+        // ---- rooms ----
+
+        // Notes a join or leave when the app asks for it. So the app's newest wish counts, whichever answers are still on their way.
+        void NoteWish(Pending call, bool hasPayload) {
+            bool isJoin = call.Event == "join";
+            if (isJoin && !rooms.ContainsKey(call.Topic)) rooms[call.Topic] = new Room { Topic = call.Topic };
+            if (!rooms.TryGetValue(call.Topic, out call.Room)) return;
+            if (!isJoin) call.Room.Join = null;
+            else if (!hasPayload) call.Body = call.Room.Join ?? call.Body;
+            call.Room.IsWanted = isJoin;
+        }
+
+        void NoteOutcome(Pending call, GamedException error, Map answer) {
+            var room = call.Room;
+            bool hasJoined = error == null && call.Event == "join";
+            if (error == null) room.IsMember = hasJoined;
+            if (!room.IsMember) seen.Remove(room.Topic);
+            if (hasJoined && room.IsWanted) room.Join = call.Body;
+            if (hasJoined && !call.IsOutdated) {
+                seen[room.Topic] = answer.Int("offset");
+                if (room.IsWanted) Deliver(room, "state", answer);
+            } else if (!room.IsMember && !calls.Exists(other => other.Room == room)) {
+                rooms.Remove(room.Topic);
+                if (call.Answer == null) Deliver(room, "lost", new Map { { "code", error.Code } });
+            }
+        }
+
+        // Makes the session of a new connection agree with the app's wish for a room.
+        void Restore(Room room, bool isResumed, bool isMember) {
+            var open = calls.FindAll(call => call.Room == room);
+            room.IsMember = isMember;
+            // The server refuses the refs of a lost session. A new session has left every room, and a join can be repeated as a new call.
+            foreach (var call in open.Where(_ => !isResumed)) {
+                call.Ref = 0;
+                call.IsOutdated = false;
+                if (call.Event == "leave") Settle(call, null, new Map());
+                else if (!room.IsWanted) Settle(call, new GamedException("session_lost", "the session ended before the answer came"));
+            }
+            if (isMember || open.Count > 0) return;
+            if (!room.IsWanted) {
+                rooms.Remove(room.Topic);
+                return;
+            }
+            var rejoin = Prepare(room.Topic, "join", null);
+            rejoin.Body = room.Join ?? rejoin.Body;
+            rejoin.Room = room;
+            calls.Insert(0, rejoin); // before the calls that need it
+        }
     }
 
     /// <summary>A payload: null, bool, long, double, string, List&lt;object&gt; and Map. An absent key reads as 0, "" or empty.</summary>
@@ -343,58 +577,502 @@ namespace Gamed {
         internal static Map Of(object v) => v as Map ?? new Map { { "value", v } }; // a payload that is no map
     }
 
-    /// <summary>JSON without reflection: Unity strips what reflection needs.</summary>
-    struct Json {
-        readonly string text; int at;
-        public Json(string from) { text = from; at = 0; }
+    static class Kind {
+        public const long Hello = 1, Welcome = 2, Call = 3, Reply = 4, Push = 5, Ping = 6, Pong = 7, Goaway = 8, Bye = 9;
+    }
 
-        public static void Write(StringBuilder to, object v) {
-            if (v == null) to.Append("null");
-            else if (v is bool b) to.Append(b ? "true" : "false");
-            else if (v is string s) {
-                to.Append('"');
-                foreach (char c in s) if (c < ' ' || c == '"' || c == '\\') to.Append("\\u").Append(((int)c).ToString("x4")); else to.Append(c);
-                to.Append('"');
-            } else if (v is IDictionary<string, object> map) {
-                string comma = "{";
-                foreach (var pair in map) { to.Append(comma); Write(to, pair.Key); to.Append(':'); Write(to, pair.Value); comma = ","; }
-                to.Append(map.Count == 0 ? "{}" : "}");
-            } else if (v is System.Collections.IEnumerable list) {
-                to.Append('[');
-                foreach (var element in list) { Write(to, element); to.Append(','); }
-                if (to[to.Length - 1] == ',') to.Length--;
-                to.Append(']');
-            } else {
-                to.Append(v is double d ? d.ToString("R", CultureInfo.InvariantCulture) : Convert.ToString(v, CultureInfo.InvariantCulture));
-                if (!char.IsDigit(to[to.Length - 1])) throw new ArgumentException("not a value of JSON: " + v); // NaN, or some class
+    // Decides where to connect. Each round has the addresses that the app gave, and then one that the server named. Behind a proxy only
+    // the given ones work, and each attempt at another one costs seconds.
+    sealed class AddressBook {
+        readonly string[] given;
+        readonly Random random;
+        readonly HashSet<string> tried = new HashSet<string>(); // learned addresses that have had their turn
+        List<string> learned = new List<string>();
+        Queue<string> round;
+        bool isLearnedDue = true; // a learned address follows this round
+
+        public AddressBook(string[] addresses, Random source) {
+            given = addresses;
+            random = source;
+            round = new Queue<string>(given);
+        }
+
+        public bool IsGiven(string address) => given.Contains(address);
+
+        // from is the address of the node that names the others. A client that came by TLS wants TLS there, too.
+        public void Learn(List<object> addresses, string from) {
+            string scheme = from.StartsWith("tls://") ? "tls://" : "";
+            var named = addresses.OfType<string>().Select(a => a.Contains("://") ? a : scheme + a).ToList();
+            named.RemoveAll(a => from.StartsWith("wss://") && !a.StartsWith("wss://"));
+            int half = (named.Count + 1) / 2; // when all nodes are restarted one after the other, the first half was restarted already
+            if (named.Count > 0) learned = Shuffled(named.Take(half)).Concat(Shuffled(named.Skip(half))).ToList();
+        }
+
+        // Begins a round after a connection to last has ended. A node that went silent would only cost another timeout.
+        public void StartOver(string last, bool isSilent) {
+            round = new Queue<string>(learned.Where(IsGiven).Concat(Shuffled(given)).Distinct().Where(a => a != last));
+            if (IsGiven(last) && !isSilent) round.Enqueue(last);
+            tried.Clear();
+            tried.Add(last);
+            isLearnedDue = true;
+        }
+
+        public string Peek() {
+            if (round.Count > 0) return round.Peek();
+            string address = isLearnedDue ? TakeLearned() : null;
+            isLearnedDue = address == null;
+            round = new Queue<string>(address == null ? given : new[] { address });
+            return round.Peek();
+        }
+
+        public string Next() {
+            Peek();
+            return round.Dequeue();
+        }
+
+        string TakeLearned() {
+            var candidates = learned.FindAll(a => !IsGiven(a));
+            if (tried.IsSupersetOf(candidates)) tried.Clear();
+            return candidates.Find(tried.Add);
+        }
+
+        IEnumerable<string> Shuffled(IEnumerable<string> addresses) => addresses.OrderBy(_ => random.Next());
+    }
+
+    // Keeps the client below the server's rate. It uses half of the burst, because the network may deliver frames closer together.
+    sealed class Pace {
+        double interval, window, usedUntil; // in ms
+
+        public void SetLimits(long rate, long burst) {
+            interval = rate > 0 ? 1000.0 / rate : 0;
+            window = interval * Math.Max(burst / 2 - 1, 0);
+        }
+
+        public bool IsFree => usedUntil - window <= Client.Now;
+        public void Charge() => usedUntil = Math.Max(usedUntil, Client.Now) + interval;
+        public void Exhaust() => usedUntil = Math.Max(usedUntil, Client.Now + window + interval);
+    }
+
+    // ---- transports: each carries whole frames ----
+
+    // Reads ahead in the background, so a slow frame of the game does not delay the time at which a frame counts as arrived.
+    abstract class Transport {
+        protected const int MaxInput = 1 << 20; // bytes of one frame from the server
+        const int MaxUnread = 1024;             // frames that wait for Poll
+
+        public struct Frame {
+            public byte[] Bytes;
+            public long Arrived;
+            public ExceptionDispatchInfo Failure; // set instead of Bytes when the connection has ended
+        }
+
+        readonly ConcurrentQueue<Frame> unread = new ConcurrentQueue<Frame>();
+        readonly SemaphoreSlim space = new SemaphoreSlim(MaxUnread);
+        Task writing = Task.CompletedTask;
+        volatile bool isClosed;
+
+        protected abstract Task<byte[]> ReadFrame();
+        protected abstract Task WriteFrame(byte[] frame);
+        protected abstract void Dispose();
+
+        public static async Task<Transport> Open(Uri url, Codec codec) {
+            bool isText = codec == Codec.Json;
+            Transport transport;
+            if (url.Scheme == "ws" || url.Scheme == "wss") transport = await WebTransport.Connect(url, isText).ConfigureAwait(false);
+            else transport = new StreamTransport(await OpenStream(url).ConfigureAwait(false), isText);
+            transport.ReadAhead();
+            return transport;
+        }
+
+        static async Task<Stream> OpenStream(Uri url) {
+            var tcp = url.HostNameType == UriHostNameType.IPv6 ? new TcpClient(AddressFamily.InterNetworkV6) : new TcpClient();
+            try {
+                tcp.NoDelay = true;
+                await tcp.ConnectAsync(url.DnsSafeHost, url.Port > 0 ? url.Port : 7300).ConfigureAwait(false);
+                if (url.Scheme != "tls" && url.Scheme != "wss") return tcp.GetStream();
+                var secure = new SslStream(tcp.GetStream());
+                await secure.AuthenticateAsClientAsync(url.DnsSafeHost).ConfigureAwait(false);
+                return secure;
+            } catch {
+                tcp.Close();
+                throw;
             }
         }
 
-        char Next() { while (text[at] <= ' ' || text[at] == ',' || text[at] == ':') at++; return text[at]; }
+        // An answer in HTTP/1.0 has no chunks, and ends with its connection.
+        public static async Task<string> FetchGuest(Uri url) {
+            using (var stream = await OpenStream(url).ConfigureAwait(false)) {
+                string head = "POST " + url.AbsolutePath.TrimEnd('/') + "/guest HTTP/1.0\r\nHost: " + url.Authority;
+                var request = Encoding.UTF8.GetBytes(head + "\r\nContent-Length: 0\r\n\r\n");
+                await stream.WriteAsync(request, 0, request.Length).ConfigureAwait(false);
+                string answer = await new StreamReader(stream).ReadToEndAsync().ConfigureAwait(false);
+                string status = answer.Split('\r')[0], body = answer.Split(new[] { "\r\n\r\n" }, 2, StringSplitOptions.None).Last().Trim();
+                if (!status.Contains(" 200")) throw new IOException("POST /guest: " + status + ": " + body);
+                return Map.Of(new Json(body).Value()).Text("token");
+            }
+        }
 
-        public object Value() {
-            char c = Next();
-            if (c == '"') return Text();
-            if (c == '{') { var map = new Map(); for (at++; Next() != '}';) { var key = Text(); map[key] = Value(); } at++; return map; }
-            if (c == '[') { var list = new List<object>(); for (at++; Next() != ']';) list.Add(Value()); at++; return list; }
+        async void ReadAhead() {
+            try {
+                while (!isClosed) {
+                    var bytes = await ReadFrame().ConfigureAwait(false);
+                    unread.Enqueue(new Frame { Bytes = bytes, Arrived = Client.Now });
+                    await space.WaitAsync().ConfigureAwait(false);
+                }
+            } catch (Exception error) {
+                unread.Enqueue(new Frame { Failure = ExceptionDispatchInfo.Capture(error) });
+            }
+        }
+
+        public bool TryRead(out Frame frame) {
+            if (!unread.TryDequeue(out frame)) return false;
+            space.Release();
+            return true;
+        }
+
+        public void Write(byte[] frame) => writing = WriteAfter(writing, frame);
+
+        async Task WriteAfter(Task earlier, byte[] frame) {
+            await earlier.ConfigureAwait(false);
+            try {
+                await WriteFrame(frame).ConfigureAwait(false);
+            } catch (Exception) {
+                // Reading fails too, after the frames that have arrived. A GOAWAY among them says more than this exception.
+            }
+        }
+
+        public void AwaitWrites(int ms) => writing.Wait(ms);
+
+        public void Close() {
+            isClosed = true;
+            space.Release();
+            try {
+                Dispose();
+            } catch (IOException) {
+                // TLS could not say goodbye on a dead connection.
+            }
+        }
+    }
+
+    sealed class StreamTransport : Transport {
+        readonly Stream stream;
+        readonly bool isText;
+        byte[] input = new byte[4096];
+        int start, end; // of the bytes that are read and not yet returned
+
+        public StreamTransport(Stream connection, bool text) {
+            stream = connection;
+            isText = text;
+        }
+
+        protected override async Task<byte[]> ReadFrame() {
+            while (true) {
+                int from = isText ? start : start + 4, length = FrameLength();
+                if (length > MaxInput || end - start > MaxInput) throw new IOException("a frame of more than " + MaxInput + " bytes");
+                if (length >= 0 && from + length <= end) {
+                    var frame = new byte[length];
+                    Buffer.BlockCopy(input, from, frame, 0, length);
+                    start = from + length;
+                    return frame;
+                }
+                Buffer.BlockCopy(input, start, input, 0, end -= start);
+                start = 0;
+                if (end == input.Length) Array.Resize(ref input, 2 * end);
+                int n = await stream.ReadAsync(input, end, input.Length - end).ConfigureAwait(false);
+                end += n > 0 ? n : throw new EndOfStreamException("the connection was closed");
+            }
+        }
+
+        // Returns the length of the next frame, or a negative number if more bytes are needed to tell.
+        int FrameLength() {
+            if (isText) {
+                int lineEnd = Array.IndexOf(input, (byte)'\n', start, end - start);
+                return lineEnd < 0 ? -1 : lineEnd + 1 - start;
+            }
+            if (end - start < 4) return -1;
+            return input[start] > 0 ? int.MaxValue : input[start + 1] << 16 | input[start + 2] << 8 | input[start + 3];
+        }
+
+        protected override Task WriteFrame(byte[] frame) {
+            var length = new byte[] { 0, (byte)(frame.Length >> 16), (byte)(frame.Length >> 8), (byte)frame.Length };
+            var bytes = (isText ? frame.Concat(new[] { (byte)'\n' }) : length.Concat(frame)).ToArray();
+            return stream.WriteAsync(bytes, 0, bytes.Length);
+        }
+
+        protected override void Dispose() => stream.Dispose();
+    }
+
+    sealed class WebTransport : Transport {
+        readonly ClientWebSocket socket = new ClientWebSocket();
+        readonly byte[] piece = new byte[4096];
+        WebSocketMessageType type;
+
+        public static async Task<Transport> Connect(Uri url, bool isText) {
+            var transport = new WebTransport { type = isText ? WebSocketMessageType.Text : WebSocketMessageType.Binary };
+            transport.socket.Options.KeepAliveInterval = TimeSpan.Zero; // the protocol has its own heartbeat
+            await transport.socket.ConnectAsync(url, CancellationToken.None).ConfigureAwait(false);
+            return transport;
+        }
+
+        protected override async Task<byte[]> ReadFrame() {
+            var message = new MemoryStream();
+            while (message.Length <= MaxInput) {
+                var result = await socket.ReceiveAsync(new ArraySegment<byte>(piece), CancellationToken.None).ConfigureAwait(false);
+                if (result.MessageType == WebSocketMessageType.Close) throw new EndOfStreamException("the WebSocket was closed");
+                message.Write(piece, 0, result.Count);
+                if (result.EndOfMessage) return message.ToArray();
+            }
+            throw new IOException("a frame of more than " + MaxInput + " bytes");
+        }
+
+        protected override Task WriteFrame(byte[] frame) => socket.SendAsync(new ArraySegment<byte>(frame), type, true, CancellationToken.None);
+
+        protected override void Dispose() => socket.Dispose();
+    }
+
+    // ---- codecs, without reflection: Unity strips what reflection needs ----
+
+    // Body encodes what follows a call's ref, and Call puts the ref in front. So the app may change its payload after the call.
+    sealed class Codec {
+        public static readonly Codec Json = new Codec(), Msgpack = new Codec();
+
+        public byte[] Encode(object value) {
+            if (this == Msgpack) return new Packer().Write(value).Bytes.ToArray();
+            var text = new StringBuilder();
+            Gamed.Json.Write(text, value);
+            return Encoding.UTF8.GetBytes(text.ToString());
+        }
+
+        public object Decode(byte[] bytes) => this == Msgpack ? new Unpacker(bytes).Value() : new Json(Encoding.UTF8.GetString(bytes)).Value();
+
+        public byte[] Body(params object[] fields) => Encode(fields).Skip(1).ToArray();
+
+        public byte[] Call(long number, byte[] body) {
+            var head = Encode(new[] { Kind.Call, number });
+            if (this == Msgpack) head[0] = 0x95; // an array of five
+            else head[head.Length - 1] = (byte)',';
+            return head.Concat(body).ToArray();
+        }
+
+        // Returns a number of any type as a long, a ulong beyond that, or a finite double. An enum is its number.
+        public static object NumberOf(object value) {
+            if (value is ulong large && large > long.MaxValue) return large;
+            var code = Convert.GetTypeCode(value);
+            if (code >= TypeCode.SByte && code <= TypeCode.UInt64) return Convert.ToInt64(value);
+            bool isFraction = code >= TypeCode.Single && code <= TypeCode.Decimal;
+            // Through decimal digits, 0.1f stays 0.1.
+            string digits = isFraction && !(value is double) ? Convert.ToString(value, CultureInfo.InvariantCulture) : null;
+            double n = value as double? ?? (digits == null ? double.NaN : double.Parse(digits, CultureInfo.InvariantCulture));
+            if (double.IsNaN(n) || double.IsInfinity(n)) throw new GamedException("invalid", "a payload cannot hold " + value);
+            return n;
+        }
+    }
+
+    sealed class Json {
+        readonly string text;
+        int at;
+
+        public Json(string from) {
+            text = from;
+        }
+
+        public static void Write(StringBuilder to, object value) {
+            if (value == null) to.Append("null");
+            else if (value is bool flag) to.Append(flag ? "true" : "false");
+            else if (value is string words) WriteText(to, words);
+            else if (value is IDictionary map) WriteMap(to, map);
+            else if (value is IEnumerable list) WriteList(to, list);
+            else WriteNumber(to, Codec.NumberOf(value));
+        }
+
+        static void WriteNumber(StringBuilder to, object n) {
+            to.Append(((IFormattable)n).ToString(n is double ? "R" : "D", CultureInfo.InvariantCulture));
+        }
+
+        static void WriteText(StringBuilder to, string words) {
+            to.Append('"');
+            foreach (char c in words) {
+                if (c < ' ' || c == '"' || c == '\\') to.Append("\\u").Append(((int)c).ToString("x4"));
+                else to.Append(c);
+            }
+            to.Append('"');
+        }
+
+        static void WriteMap(StringBuilder to, IDictionary map) {
+            string comma = "";
+            to.Append('{');
+            foreach (DictionaryEntry pair in map) {
+                WriteText(to.Append(comma), Convert.ToString(pair.Key, CultureInfo.InvariantCulture));
+                Write(to.Append(':'), pair.Value);
+                comma = ",";
+            }
+            to.Append('}');
+        }
+
+        static void WriteList(StringBuilder to, IEnumerable list) {
+            string comma = "";
+            to.Append('[');
+            foreach (var element in list) {
+                Write(to.Append(comma), element);
+                comma = ",";
+            }
+            to.Append(']');
+        }
+
+        public object Value(int depth = 0) {
+            if (depth > Unpacker.MaxDepth) throw new FormatException("a value is nested too deep");
+            char first = Next();
+            if (first == '"') return Text();
+            if (first != '{' && first != '[') return Word();
+            var map = first == '{' ? new Map() : null;
+            var list = first == '[' ? new List<object>() : null;
+            for (at++; Next() != '}' && Next() != ']';) {
+                if (map != null) map[Text()] = Value(depth + 1);
+                else list.Add(Value(depth + 1));
+            }
+            at++;
+            return (object)map ?? list;
+        }
+
+        char Next() {
+            while (text[at] <= ' ' || text[at] == ',' || text[at] == ':') at++;
+            return text[at];
+        }
+
+        object Word() {
             int from = at;
-            while (at < text.Length && ",]} \r".IndexOf(text[at]) < 0) at++;
+            while (at < text.Length && ",]} \t\r\n".IndexOf(text[at]) < 0) at++;
             string word = text.Substring(from, at - from);
             if (word == "null") return null;
             if (word == "true" || word == "false") return word == "true";
-            return long.TryParse(word, NumberStyles.Integer, CultureInfo.InvariantCulture, out long n) ? (object)n : double.Parse(word, CultureInfo.InvariantCulture);
+            if (long.TryParse(word, NumberStyles.Integer, CultureInfo.InvariantCulture, out long n)) return n;
+            return double.Parse(word, CultureInfo.InvariantCulture);
         }
 
         string Text() {
             var to = new StringBuilder();
             for (Next(), at++; text[at] != '"'; at++) {
-                if (text[at] != '\\') { to.Append(text[at]); continue; }
-                char c = text[++at];
-                if (c == 'u') { to.Append((char)Convert.ToInt32(text.Substring(at + 1, 4), 16)); at += 4; }
-                else to.Append("nrtbf".IndexOf(c) < 0 ? c : "\n\r\t\b\f"["nrtbf".IndexOf(c)]);
+                if (text[at] != '\\') {
+                    to.Append(text[at]);
+                } else if (text[++at] == 'u') {
+                    to.Append((char)Convert.ToInt32(text.Substring(at + 1, 4), 16));
+                    at += 4;
+                } else {
+                    int escape = "nrtbf".IndexOf(text[at]);
+                    to.Append(escape < 0 ? text[at] : "\n\r\t\b\f"[escape]);
+                }
             }
             at++;
             return to.ToString();
+        }
+    }
+
+    sealed class Packer {
+        public readonly List<byte> Bytes = new List<byte>();
+
+        public Packer Write(object value) {
+            if (value == null) {
+                Bytes.Add(0xc0);
+            } else if (value is bool flag) {
+                Bytes.Add(flag ? (byte)0xc3 : (byte)0xc2);
+            } else if (value is string text) {
+                Length(Encoding.UTF8.GetByteCount(text), 0xa0, 32, 0xda).Bytes.AddRange(Encoding.UTF8.GetBytes(text));
+            } else if (value is byte[] data) {
+                Length(data.Length, 0, 0, 0xc5).Bytes.AddRange(data);
+            } else if (value is IDictionary map) {
+                Length(map.Count, 0x80, 16, 0xde);
+                foreach (DictionaryEntry pair in map) Write(pair.Key).Write(pair.Value);
+            } else if (value is IEnumerable list) {
+                var elements = list.Cast<object>().ToList();
+                Length(elements.Count, 0x90, 16, 0xdc);
+                foreach (var element in elements) Write(element);
+            } else {
+                Number(Codec.NumberOf(value));
+            }
+            return this;
+        }
+
+        Packer Number(object value) {
+            if (value is double fraction) return Coded(0xcb, 8, BitConverter.DoubleToInt64Bits(fraction));
+            if (value is ulong large) return Coded(0xcf, 8, unchecked((long)large));
+            long n = (long)value;
+            if (n >= -32 && n < 128) return Coded((int)(n & 0xff), 0, 0);
+            if (n >= short.MinValue && n <= short.MaxValue) return Coded(0xd1, 2, n);
+            return n >= int.MinValue && n <= int.MaxValue ? Coded(0xd2, 4, n) : Coded(0xd3, 8, n);
+        }
+
+        // Lengths below shortLimit fit into the first byte. longCode is the first byte for 16 bits, and the next code is that for 32 bits.
+        Packer Length(int n, int shortCode, int shortLimit, int longCode) {
+            if (n < shortLimit) return Coded(shortCode | n, 0, 0);
+            return n <= ushort.MaxValue ? Coded(longCode, 2, n) : Coded(longCode + 1, 4, n);
+        }
+
+        Packer Coded(int code, int size, long n) {
+            Bytes.Add((byte)code);
+            for (int shift = 8 * size - 8; shift >= 0; shift -= 8) Bytes.Add((byte)(n >> shift & 0xff));
+            return this;
+        }
+    }
+
+    sealed class Unpacker {
+        public const int MaxDepth = 32; // the server sends at most 16 levels; a stack overflow cannot be caught
+        readonly byte[] bytes;
+        int at, depth;
+
+        public Unpacker(byte[] from) {
+            bytes = from;
+        }
+
+        public object Value() {
+            int code = bytes[at++];
+            if (code < 0x80) return (long)code;
+            if (code >= 0xe0) return code - 256L;
+            if (code < 0x90) return MapOf(code & 15);
+            if (code < 0xa0) return ListOf(code & 15);
+            if (code < 0xc0) return Encoding.UTF8.GetString(Take(code & 31));
+            switch (code) {
+                case 0xc0: return null;
+                case 0xc2: case 0xc3: return code == 0xc3;
+                case 0xc4: case 0xc5: case 0xc6: return Take(Unsigned(1 << (code - 0xc4)));
+                case 0xca: return (double)BitConverter.ToSingle(BitConverter.GetBytes(unchecked((int)Unsigned(4))), 0);
+                case 0xcb: return BitConverter.Int64BitsToDouble(Unsigned(8));
+                case 0xcc: case 0xcd: case 0xce: return Unsigned(1 << (code - 0xcc));
+                case 0xcf: return Widest(Unsigned(8));
+                case 0xd0: case 0xd1: case 0xd2: case 0xd3: return Signed(1 << (code - 0xd0));
+                case 0xd9: case 0xda: case 0xdb: return Encoding.UTF8.GetString(Take(Unsigned(1 << (code - 0xd9))));
+                case 0xdc: case 0xdd: return ListOf(Unsigned(2 << (code - 0xdc)));
+                case 0xde: case 0xdf: return MapOf(Unsigned(2 << (code - 0xde)));
+                default: throw new FormatException("msgpack code " + code);
+            }
+        }
+
+        long Unsigned(int size) => Take(size).Aggregate(0L, (n, next) => n << 8 | next);
+
+        static object Widest(long bits) => bits < 0 ? (object)(bits + Math.Pow(2, 64)) : bits; // a double beyond long, as from JSON
+
+        long Signed(int size) => Unsigned(size) << (64 - 8 * size) >> (64 - 8 * size);
+
+        byte[] Take(long n) {
+            if (n > bytes.Length - at) throw new FormatException("a msgpack value is cut short");
+            var taken = new byte[n];
+            Buffer.BlockCopy(bytes, at, taken, 0, taken.Length);
+            at += taken.Length;
+            return taken;
+        }
+
+        List<object> ListOf(long n) {
+            if (++depth > MaxDepth) throw new FormatException("a value is nested too deep");
+            var list = new List<object>();
+            while (list.Count < n) list.Add(Value());
+            depth--;
+            return list;
+        }
+
+        Map MapOf(long n) {
+            var map = new Map();
+            var fields = ListOf(2 * n);
+            for (int i = 0; i < fields.Count; i += 2) map[Convert.ToString(fields[i], CultureInfo.InvariantCulture) ?? ""] = fields[i + 1];
+            return map;
         }
     }
 }

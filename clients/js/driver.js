@@ -1,36 +1,78 @@
 // Lets the conformance suite (test/conformance) play with the JavaScript client, in Node and in a browser.
 import { connect } from "./gamed.js";
 
+const PLANNED = new Error("the transcript makes this handler fail");
+
 /** Returns the function that takes the suite's commands. `report` sends a line to the suite. See the suite's README. */
 export function driver(report) {
-  const clients = {};
-  const answer = (name, number, promise) =>
-    promise.then(
-      (result) => report([name, "reply", number, "ok", result]),
-      (error) => report([name, "reply", number, error.code])
-    );
+  const apps = {};
   return ([name, verb, ...args]) => {
-    const client = clients[name];
-    if (verb === "connect") {
-      const { addresses, tokens, ...options } = args[0];
-      if (tokens) options.token = async () => (tokens.length > 1 ? tokens.shift() : tokens[0]);
-      if (options.timeout) options.timeout *= 1000;
-      clients[name] = connect(addresses, options)
-        .on("connected", (detail) => report([name, "connected", detail]))
-        .on("reconnecting", () => report([name, "reconnecting"]))
-        .on("lost", (error) => report([name, "lost", error.code]))
-        .on("push", ({ topic, event, payload }) => event === "state" || report([name, "push", topic, event, payload]));
-    } else if (verb === "call") answer(name, args[0], client.call(...args.slice(1)));
-    else if (verb === "join") {
-      const state = (payload) => report([name, "state", args[1], payload]);
-      answer(name, args[0], client.join(args[1], { state }).then((room) => room.state));
-    } else if (verb === "clock") report([name, "clock", Math.round((client.serverTime() - Date.now()) / 1000)]);
-    else if (verb === "close") client.close();
+    apps[name] = apps[name] || app((...what) => report([name, ...what]));
+    apps[name][verb](...args);
   };
+}
+
+// Returns the commands of one client.
+function app(report) {
+  let client;
+  const planned = {}; // report → the commands to run inside the callback that makes it next
+  const see = (kind, ...what) => {
+    report(kind, ...what);
+    const steps = planned[kind] || [];
+    delete planned[kind];
+    for (const [verb, ...args] of steps) commands[verb](...args);
+  };
+  const answer = (number, promise) =>
+    promise.then(
+      (result) => report("reply", number, "ok", result),
+      (error) => report("reply", number, error.code)
+    );
+  const nextToken = async (tokens) => {
+    const token = tokens.length > 1 ? tokens.shift() : tokens[0];
+    if (token === null) throw new Error("the login service is down");
+    return token;
+  };
+  const commands = {
+    connect({ addresses, tokens, timeout, errors, ...options }) {
+      if (tokens) options.token = () => nextToken(tokens);
+      client = connect(addresses, { ...options, timeout: timeout * 1000 })
+        .on("connected", (detail) => see("connected", detail))
+        .on("reconnecting", () => see("reconnecting"))
+        .on("error", (error) => errors && see("error", error.message))
+        .on("lost", (error) => see("lost", error.code))
+        .on("push", ({ topic, event, payload }) => topic === "" && see("push", topic, event, payload));
+    },
+    call: (number, ...args) => answer(number, client.call(...args)),
+    cast: (...args) => client.cast(...args),
+    join(number, topic, payload) {
+      let first;
+      const handler = (event) => (value) => {
+        if (event === "state") see("state", topic, (first = value));
+        else if (event === "lost") see("left", topic, value.code);
+        else if (value.topic !== topic) see("push", topic, event, value); // the others are in the player's own stream
+      };
+      const handlers = new Proxy({}, { get: (_, event) => handler(event) });
+      answer(number, client.join(topic, handlers, payload).then(() => first || {}));
+    },
+    clock: () => report("clock", Math.round((client.serverTime() - Date.now()) / 1000)),
+    close: () => client.close(),
+    inside: (kind, ...steps) => {
+      planned[kind] = steps;
+      report("planned");
+    },
+    throw() {
+      throw PLANNED;
+    },
+    block(ms) {
+      for (const end = Date.now() + ms; Date.now() < end; );
+    },
+  };
+  return commands;
 }
 
 if (typeof process === "object") {
   const { createInterface } = await import("node:readline");
+  globalThis.reportError = (error) => error === PLANNED || console.error(error);
   const command = driver((what) => process.stdout.write(JSON.stringify(what) + "\n"));
   createInterface({ input: process.stdin })
     .on("line", (line) => command(JSON.parse(line)))

@@ -2,10 +2,15 @@
 export type Payload = any;
 
 export interface Options {
-  /** The player, on a server without authentication. Give either `name` or `token`. */
+  /** The player, on a server without authentication. Give one of `name`, `token` and `guest`. */
   name?: string;
-  /** A JWT, or a function that returns one. The client asks for a token for each connection, so it can be renewed. */
+  /** A JWT, or a function that returns one. The client asks for a token for each connection, so it can be renewed.
+   * If the function fails, the event "error" says why, and the client tries again. */
   token?: string | (() => string | Promise<string>);
+  /** Play as a guest, on a server with --guests. Keep {@link Client.token} and pass it as `token` to be the same guest again. */
+  guest?: boolean;
+  /** Speak msgpack instead of JSON. Frames are smaller, and a payload may hold a Uint8Array. */
+  msgpack?: boolean;
   /** "last" continues the player's last session: for a page that was reloaded, an app that was restarted. */
   session?: "last";
   /** How long a call may take, reconnects included, in ms. Default 30,000. */
@@ -16,7 +21,9 @@ export interface Events {
   /** A node took the player. `resumed` false: a new session began; the client joins its topics again by itself. */
   connected: { resumed: boolean; node: string; degraded: boolean };
   /** The connection broke. The client looks for another node. */
-  reconnecting: undefined;
+  reconnecting: GamedError;
+  /** An attempt to connect failed, and the client tries again: `code` is "connect", "token" or the server's. */
+  error: GamedError;
   /** The server ended the session, and the client does not come back: `code` is "replaced", "kicked", "bad_token", … */
   lost: GamedError;
   /** Any push, also of topics that were not joined here. The topic "" is the player's own. */
@@ -29,6 +36,8 @@ export function connect(addresses: string | string[], options: Options): Client;
 export class Client {
   private constructor();
   readonly player: string;
+  /** The token of the last login. */
+  readonly token: string;
   /** The name of the node that the client is connected to. */
   readonly node: string;
   readonly state: "connecting" | "connected" | "reconnecting" | "lost" | "closed";
@@ -39,8 +48,10 @@ export class Client {
   on<E extends keyof Events>(event: E, listener: (detail: Events[E]) => void): this;
   /** Resolves with the answer; rejects with a GamedError. The server executes the call once, whatever breaks meanwhile. */
   call(topic: string, event: string, payload?: Payload, timeout?: number): Promise<Payload>;
-  /** Joins a topic. Each handler is named like its event; see {@link Handlers}. */
-  join(topic: string, handlers?: Handlers): Promise<Room>;
+  /** Sends an event that gets no answer and may be lost. False: it was dropped, because the client is reconnecting or 1,024 calls wait. */
+  cast(topic: string, event: string, payload?: Payload): boolean;
+  /** Joins a topic. Each handler is named like its event; see {@link Handlers}. After a lost session the client repeats the join. */
+  join(topic: string, handlers?: Handlers, payload?: Payload): Promise<Room>;
   /** Leaves for good: the session ends, the player leaves all topics. */
   close(): void;
 }
@@ -59,10 +70,11 @@ export class Room {
   /** What the last `state` event said. */
   readonly state: Payload;
   call(event: string, payload?: Payload): Promise<Payload>;
+  cast(event: string, payload?: Payload): boolean;
   leave(): Promise<Payload>;
 }
 
-/** A call that failed. `code` is the server's ("invalid", "too_late", "session_lost", …), "timeout" or "closed". */
+/** A failure. `code` is the server's ("invalid", "too_late", "session_lost", …), or "timeout", "closed", "connect" or "token". */
 export class GamedError extends Error {
   readonly code: string;
 }

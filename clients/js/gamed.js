@@ -1,4 +1,4 @@
-// The JavaScript client of gamed: one file, no dependencies. It speaks WebSocket in browsers and TCP in Node.
+// The JavaScript client of gamed: one file, no dependencies. It speaks WebSocket, and in Node also TCP.
 //
 //   const game = connect("ws://localhost:7300", { name: "ann" });
 //   const room = await game.join("chat:lobby", { said: ({ from, text }) => console.log(from, text) });
@@ -7,15 +7,29 @@
 // The connection may break and the node may die. The client then resumes its session on another node and sends its open calls
 // again. The server executes each of them once, because a call keeps its number (ref). docs/PROTOCOL.md has the details.
 
+const [HELLO, WELCOME, CALL, REPLY, PUSH, PING, PONG, GOAWAY, BYE] = [1, 2, 3, 4, 5, 6, 7, 8, 9];
+
 const CONNECT_MS = 8000; // from dialling to WELCOME; the server may need 5 s of it while a node fails
+const LEARNED_MS = 3000; // to open a socket to an address that the server named; a firewall may drop the attempt
 const SILENCE_MS = 2000; // a server that is silent for so long while a call is open gets a PING …
 const PATIENCE_MS = 3000; // … and so much time to answer it
 const STABLE_MS = 5000; // a connection that lived so long was a good one: the next reconnect starts without a pause
 const MAX_PAUSE_MS = 5000; // the longest pause between two attempts
-const HELLO_BYTES = 15000; // the server takes 16 KiB; the rest is for the token
+const TICK_MS = 250; // how often deadlines are checked
+const STALL_MS = 1000; // a longer gap between two ticks means that the app has blocked, or the device has slept
+const SLOW_PONG_MS = 300; // a PONG that takes longer may have waited for the app, not for the network
+const HELLO_BYTES = 15000; // for the token and the offsets; the server takes 16 KiB
 const FRAME_BYTES = 65500; // the server takes 64 KiB; the rest is for the ref
+const OPEN_BYTES = 192 * 1024; // of all open calls; the server refuses calls beyond 256 KiB
+const MAX_WAITING = 1024; // with so many calls in the queue, casts are dropped
 
-/** A call that failed. `code` is the server's ("invalid", "too_late", "session_lost", …), "timeout" or "closed". */
+// After these refusals all later calls wait. Any other refusal holds back only the calls of its topic: the bank may be down while
+// the chat goes on.
+const HOLDS_ALL = ["rate_limited", "busy", "moved"];
+
+const now = () => performance.now(); // unlike Date.now, it does not jump when somebody sets the clock
+
+/** A failure. `code` is the server's ("invalid", "too_late", "session_lost", …), or "timeout", "closed", "connect" or "token". */
 export class GamedError extends Error {
   constructor(code, message) {
     super(message || code);
@@ -32,32 +46,39 @@ export function connect(addresses, options) {
 export class Client {
   constructor(addresses, options) {
     if (!addresses.length) throw new Error("connect: no address");
-    for (const a of addresses) {
-      if (/^wss?:/.test(a) ? typeof WebSocket === "function" : typeof window !== "object") continue;
-      throw new Error(`connect: ${a}: browsers need ws:// or wss://, Node before 22 needs HOST:PORT or tls://HOST:PORT`);
+    for (const address of addresses) {
+      if (isWeb(address) ? typeof WebSocket === "function" : typeof process === "object") continue;
+      throw new Error(`connect: ${address}: browsers need ws:// or wss://, Node before 22 needs HOST:PORT or tls://HOST:PORT`);
     }
-    if (!options.name === !options.token) throw new Error("connect: give either a name or a token");
+    if ([options.name, options.token, options.guest].filter(Boolean).length !== 1) {
+      throw new Error("connect: give one of name, token and guest");
+    }
     this.player = options.name || "";
-    this.node = this._address = "";
+    this.token = ""; // of the last login; a guest's app keeps it to be the same player next time
+    this.node = "";
     this.state = "connecting"; // then "connected", "reconnecting", and at the end "lost" or "closed"
     this.latency = NaN; // of the last PING, in ms
     this._options = options;
-    this._given = addresses;
-    this._learned = []; // the other nodes, as WELCOME and GOAWAY name them
-    this._queue = [...addresses]; // where to connect next
+    this._codec = options.msgpack ? msgpack : json;
+    this._book = new AddressBook(addresses);
+    this._pace = new Pace();
+    this._link = null; // the connection, from dialling to its end
+    this._failure = null; // why the last attempt to connect failed
+    this._expired = null; // the token that the server called expired
     this._session = options.session;
     this._attempt = this._failures = this._ref = 0;
-    this._calls = []; // open calls in their order; ref 0: never sent
-    this._limit = 64; // calls that the server lets us keep open
+    this._calls = []; // calls without a final answer and casts that wait, in the app's order
     this._seen = new Map(); // topic → offset of the last push
     this._rooms = new Map();
     this._listeners = new Map();
-    this._clock = 0; // the server's clock minus ours
-    this._timer = setInterval(() => this._tick(), 250);
-    this._retry = setTimeout(() => this._dial(), 0); // so that the caller can add listeners first
+    this._clock = Date.now() - now(); // the server's time minus now()
+    this._lastTick = { at: now(), wall: Date.now(), wasSkipped: false };
+    this._tickTimer = setInterval(() => this._tick(), TICK_MS);
+    this._dialTimer = setTimeout(() => this._dial(), 0); // so that the caller can add listeners first
+    this._flushTimer = undefined;
   }
 
-  /** Calls `listener` for "connected", "reconnecting", "lost" and "push" events. See gamed.d.ts for their arguments. */
+  /** Calls `listener` for "connected", "reconnecting", "error", "lost" and "push" events. See gamed.d.ts for their arguments. */
   on(event, listener) {
     this._listeners.set(event, [...(this._listeners.get(event) || []), listener]);
     return this;
@@ -65,247 +86,257 @@ export class Client {
 
   /** The server's time in ms since 1970, as well as the last PING could tell. */
   serverTime() {
-    return Date.now() + this._clock;
+    return now() + this._clock;
   }
 
   /** Sends an event to a topic and resolves with the answer. The call survives reconnects; it fails after `timeout` ms. */
-  call(topic, event, payload = {}, timeout = this._options.timeout || 30000) {
-    if (this.state === "lost" || this.state === "closed") return Promise.reject(new GamedError("closed", "the client has ended"));
+  call(topic, event, payload, timeout) {
     return new Promise((resolve, reject) => {
-      const text = JSON.stringify([topic, event, payload]).slice(1); // the frame behind its ref
-      // The server ends the session of a client that sends a larger frame.
-      if (new TextEncoder().encode(text).length > FRAME_BYTES) throw new GamedError("frame_too_large", "a call has 64 KB at most");
-      this._calls.push({ ref: 0, sent: false, held: false, until: Date.now() + timeout, topic, event, text, resolve, reject });
+      const call = this._prepare(topic, event, payload, timeout);
+      Object.assign(call, { resolve, reject });
+      if (event === "join" || event === "leave") this._noteWish(call, payload !== undefined);
+      this._calls.push(call);
       this._flush();
     });
   }
 
+  /** Sends an event that gets no answer. It keeps its place among the calls, and is lost if the connection breaks. Returns false if it
+   * was dropped at once: the client is reconnecting, or 1,024 calls wait. */
+  cast(topic, event, payload) {
+    const isAway = this.state === "reconnecting" || this._hasEnded();
+    if (isAway || this._calls.length >= MAX_WAITING) return false;
+    this._calls.push({ ...this._prepare(topic, event, payload), isCast: true });
+    this._flush();
+    return true;
+  }
+
   /** Joins a topic. `handlers` has a function for each event of the topic. `state` is called with the topic's whole state: after
-   * the join, and again whenever pushes were missed. The client joins again by itself when the session was lost. */
-  async join(topic, handlers = {}) {
-    const room = this._rooms.get(topic) || new Room(this, topic);
-    room._handlers = handlers;
-    this._rooms.set(topic, room);
-    try {
-      await this.call(topic, "join");
-    } catch (error) {
-      this._rooms.delete(topic);
-      throw error;
-    }
+   * the join, and again whenever pushes were missed. When the session was lost, the client repeats the join with its payload. */
+  async join(topic, handlers, payload) {
+    const answer = this.call(topic, "join", payload);
+    const room = this._rooms.get(topic);
+    if (room) room._handlers = handlers || {};
+    await answer;
     return room;
   }
 
   /** Leaves for good: the session ends, the player leaves all topics. */
   close() {
-    if (this._socket) this._socket.send([9]);
+    if (this.state === "connected") this._send([BYE]);
     this._end("closed", new GamedError("closed", "the client was closed"));
   }
 
   // ---- connection ----
 
+  _hasEnded() {
+    return this.state === "lost" || this.state === "closed";
+  }
+
   async _dial() {
-    const dial = (this._dialling = { since: Date.now() });
-    const isOld = () => dial !== this._dialling; // it took too long, and another attempt replaced it
-    this._address = this._queue.shift();
-    this._attempt++;
+    const link = (this._link = { address: this._book.next(), attempt: ++this._attempt, dialled: now() });
+    const ifCurrent = (handle) => (value) => this._link === link && handle(value);
+    const fail = (code) => ifCurrent((cause) => this._reconnect(new GamedError(code, `${link.address}: ${describe(cause)}`)));
+    const identity = await this._identity(link.address).catch(fail("token"));
+    if (this._link !== link) return;
+    if (identity.token && identity.token === this._expired) {
+      return this._end("lost", new GamedError("expired_token", "the token function returned the expired token again"));
+    }
+    this.token = identity.token || "";
     try {
-      const { name, token } = this._options;
-      const identity = name ? { name } : { token: typeof token === "function" ? await token() : token };
-      if (isOld()) return;
-      const open = /^wss?:/.test(this._address) ? openWebSocket : openTCP;
-      const socket = await open(this._address, {
-        open: () => socket.send([1, this._hello(identity)]),
-        frame: (text) => this._socket === socket && this._receive(text),
-        close: () => this._socket === socket && this._reconnect(),
+      const dialer = isWeb(link.address) ? dialWebSocket : await nodeDialer(link.address);
+      if (this._link !== link) return;
+      link.opening = now();
+      link.socket = dialer(link.address, this._codec, {
+        open: ifCurrent(() => this._sayHello(identity)),
+        frame: ifCurrent((data) => this._receive(data)),
+        close: fail("connect"),
       });
-      if (isOld()) socket.close();
-      else this._socket = socket;
     } catch (error) {
-      if (!isOld()) this._reconnect();
+      fail("connect")(error);
     }
   }
 
-  _hello(identity) {
-    const hello = { v: 1, ...identity, attempt: this._attempt };
-    if (!this._session) return hello;
-    hello.session = this._session;
-    if (this._ref) hello.ref = this._ref; // should the session be lost, calls up to this one are not executed again
-    hello.seen = {};
-    let room = HELLO_BYTES;
-    for (const [topic, offset] of this._seen) if ((room -= topic.length + 20) > 0) hello.seen[topic] = offset;
-    return hello;
+  async _identity(address) {
+    const { name, token, guest } = this._options;
+    if (name) return { name };
+    if (guest) return { token: this.token || (await fetchGuest(address)) };
+    const text = typeof token === "function" ? await token() : token;
+    if (!text || typeof text !== "string") throw new Error("the token function returned no text");
+    return { token: text };
   }
 
-  // Drops the connection and plans the next one. `advised` are the addresses that a GOAWAY named.
-  _reconnect(wait = 0, advised = []) {
-    if (this.state === "lost" || this.state === "closed") return;
+  _sayHello(identity) {
+    this._link.opening = 0;
+    const hello = { v: 1, ...identity, attempt: this._attempt };
+    if (this._session) {
+      hello.session = this._session;
+      if (this._ref) hello.ref = this._ref; // should the session be lost, calls up to this one are not executed again
+      hello.seen = {};
+      let room = HELLO_BYTES - this.token.length;
+      for (const [topic, offset] of this._seen) {
+        room -= byteLength(topic) + 20;
+        if (room > 0) hello.seen[topic] = offset;
+      }
+    }
+    this._send([HELLO, hello]);
+  }
+
+  _send(frame) {
+    this._link.socket.write(this._codec.encode(frame));
+  }
+
+  // Drops the connection and plans the next one. `wait` is the pause that the server asked for, in ms.
+  _reconnect(reason, { wait = 0, isSilent = false } = {}) {
+    const { address, welcomed } = this._link;
     this._hangUp();
-    if (this._welcomed && Date.now() - this._welcomed > STABLE_MS) this._failures = 0;
+    if (welcomed) {
+      if (now() - welcomed > STABLE_MS) this._failures = 0;
+      this._book.startOver(address, isSilent);
+    } else if (this._book.peek() !== address) {
+      wait = 0; // a node that refuses a login speaks only for itself
+    }
     const pause = this._failures && Math.min(MAX_PAUSE_MS, 50 * 2 ** this._failures) * (0.5 + Math.random() / 2);
     this._failures++;
-    // When all nodes are restarted one after the other, the first half of the advised ones was restarted already.
-    const best = shuffle(advised.slice(0, Math.ceil(advised.length / 2)));
-    if (advised.length || !this._queue.length || this._welcomed) {
-      const all = [...best, ...shuffle([...this._learned, ...this._given])].filter((a) => a !== this._address);
-      this._queue = [...new Set([...all, this._address])];
-    }
-    this._welcomed = 0;
-    clearTimeout(this._retry);
-    this._retry = setTimeout(() => this._dial(), Math.max(wait, pause));
-    if (this.state === "connected") {
-      this.state = "reconnecting";
-      this._emit("reconnecting");
-    }
+    this._dialTimer = setTimeout(() => this._dial(), Math.max(wait, pause));
+    this._failure = reason;
+    if (!welcomed) return this._emit("error", reason);
+    this._calls = this._calls.filter((call) => !call.isCast && !call.isRejoin); // the next WELCOME says which joins are needed
+    for (const call of this._calls) call.isSent = false;
+    this.state = "reconnecting";
+    this._emit("reconnecting", reason);
   }
 
   // Closes the connection. What it still brings is ignored.
   _hangUp() {
-    const socket = this._socket;
-    this._socket = this._dialling = null;
-    if (socket) socket.close();
+    const link = this._link;
+    this._link = null;
+    if (link && link.socket) link.socket.close();
   }
 
   _end(state, error) {
-    if (this.state === "lost" || this.state === "closed") return;
+    if (this._hasEnded()) return;
     this.state = state;
-    clearInterval(this._timer);
-    clearTimeout(this._retry);
+    clearInterval(this._tickTimer);
+    clearTimeout(this._dialTimer);
+    clearTimeout(this._flushTimer);
     this._hangUp();
+    this._rooms.clear();
     for (const call of this._calls.splice(0)) call.reject(error);
     if (state === "lost") this._emit("lost", error);
   }
 
-  // Four times a second: deadlines of the connection and of calls.
+  // ---- time ----
+
   _tick() {
-    const now = Date.now();
-    for (const call of this._calls.filter((c) => c.until <= now)) {
-      this._finish(call).reject(call.error || new GamedError("timeout", `no answer to ${call.topic} ${call.event}`));
+    const last = this._lastTick;
+    const gap = now() - last.at;
+    const hasClockJumped = Math.abs(Date.now() - last.wall - gap) > STALL_MS;
+    // After a stall the answers may be waiting in the socket. They get one tick to be read before a deadline counts.
+    const wasSkipped = gap > STALL_MS && !last.wasSkipped;
+    this._lastTick = { at: now(), wall: Date.now(), wasSkipped };
+    if (hasClockJumped && this.state === "connected") this._ping(); // now() may have stood still while the device slept
+    if (wasSkipped) return;
+    this._expireCalls();
+    if (this.state === "connected") this._watchSilence(this._link);
+    else if (this._link) this._watchLogin(this._link);
+  }
+
+  _expireCalls() {
+    for (const call of this._calls.filter((c) => c.deadline <= now())) {
+      const why = this._failure ? `; the last connection failed: ${this._failure.message}` : "";
+      this._settle(call, call.refusal || new GamedError("timeout", `no answer to ${call.topic} ${call.event}${why}`));
     }
-    if (!this._welcomed) {
-      if (this._dialling && now - this._dialling.since > CONNECT_MS) this._reconnect();
-      return;
+    this._flush();
+  }
+
+  _watchLogin(link) {
+    const isBlocked = link.opening && !this._book.isGiven(link.address) && now() - link.opening > LEARNED_MS;
+    if (!isBlocked && now() - link.dialled <= CONNECT_MS) return;
+    if (link.socket) this._reconnect(new GamedError("connect", `${link.address}: no answer in time`));
+    else this._reconnect(new GamedError("token", "no token came in time"));
+  }
+
+  _watchSilence(link) {
+    const isWaiting = this._calls.some((call) => call.isSent);
+    if (!link.pinged) {
+      if (now() - link.heard > (isWaiting ? SILENCE_MS : link.heartbeat)) this._ping();
+    } else if (now() - link.pinged > (isWaiting ? PATIENCE_MS : link.heartbeat)) {
+      this._reconnect(new GamedError("connect", `${link.address}: the server is silent`), { isSilent: true });
     }
-    const waits = this._calls.some((c) => c.sent);
-    if (this._pinged) {
-      if (now - this._pinged > (waits ? PATIENCE_MS : this._heartbeat)) this._reconnect();
-    } else if (now - this._quiet > (waits ? SILENCE_MS : this._heartbeat)) this._ping();
   }
 
   _ping() {
-    this._pinged = Date.now();
-    this._socket.send([6, this._pinged]);
+    this._link.pinged = now();
+    this._pace.charge();
+    this._send([PING, Math.round(now())]);
+  }
+
+  // A slow PONG is measured a second time. It never counts for more than SLOW_PONG_MS, so a blocked app does not shift the clock.
+  _pong(sent, serverTime) {
+    const link = this._link;
+    const roundTrip = Math.max(now() - sent, 0);
+    link.isInDoubt = roundTrip > SLOW_PONG_MS && !link.isInDoubt;
+    if (link.isInDoubt) this._ping();
+    if (link.isInDoubt && !Number.isNaN(this.latency)) return;
+    if (!link.isInDoubt) this.latency = roundTrip;
+    if (typeof serverTime === "number") this._clock = serverTime - sent - Math.min(roundTrip, SLOW_PONG_MS) / 2;
   }
 
   // ---- frames ----
 
-  _receive(text) {
-    let kind, a, b, c, d;
+  _receive(data) {
+    const link = this._link;
+    link.heard = now();
+    link.pinged = 0;
     try {
-      [kind, a, b, c, d] = JSON.parse(text);
+      const [kind, ...fields] = this._codec.decode(data);
+      if (kind === WELCOME) this._welcome(fields[0]);
+      else if (kind === REPLY) this._reply(...fields);
+      else if (kind === PUSH) this._push(...fields);
+      else if (kind === PING) this._send([PONG, fields[0]]);
+      else if (kind === PONG && typeof fields[0] === "number") this._pong(...fields);
+      else if (kind === GOAWAY) this._goaway(fields[0]);
     } catch (error) {
-      return this._reconnect(); // something else than gamed answers at this address
-    }
-    this._quiet = Date.now();
-    this._pinged = 0;
-    if (kind === 2) this._welcome(a);
-    else if (kind === 4) this._reply(a, b, c);
-    else if (kind === 5) this._push(a, b, c, d);
-    else if (kind === 6) this._socket.send([7, a]);
-    else if (kind === 7 && typeof a === "number") {
-      this.latency = this._quiet - a;
-      if (typeof b === "number") this._clock = b + this.latency / 2 - this._quiet;
-    } else if (kind === 8) {
-      if (a.retry_ms < 0) this._end("lost", new GamedError(a.code, a.reason));
-      else this._reconnect(a.retry_ms, this._learn(a.addrs));
+      if (this._link === link) this._reconnect(new GamedError("connect", `${link.address} does not speak gamed: ${describe(error)}`));
     }
   }
 
-  // The server names nodes as HOST:PORT to clients of TCP. One that came over TLS wants TLS there, too.
-  _learn(addresses) {
-    const scheme = this._address.startsWith("tls://") ? "tls://" : "";
-    const named = (addresses || []).map((a) => (a.includes("://") ? a : scheme + a));
-    if (named.length) this._learned = named;
-    return named;
+  _goaway({ code, reason, retry_ms: wait, addrs }) {
+    const error = new GamedError(code, reason);
+    const canRenew = code === "expired_token" && typeof this._options.token === "function";
+    if (canRenew) this._expired = this.token;
+    else if (wait < 0) return this._end("lost", error);
+    this._book.learn(addrs, this._link.address);
+    this._reconnect(error, { wait });
   }
 
   _welcome(welcome) {
+    const { resumed, missed, limits = {} } = welcome;
+    const link = this._link;
+    for (const topic of [...this._seen.keys()]) {
+      if (!resumed || missed[topic] !== false) this._seen.delete(topic); // its stream goes on at another offset
+    }
+    Object.assign(link, { welcomed: now(), heartbeat: welcome.heartbeat_ms || 15000, outstanding: limits.outstanding || 64 });
     this.player = welcome.player;
     this.node = welcome.node;
-    this.state = "connected";
     this._session = welcome.session;
-    this._heartbeat = welcome.heartbeat_ms || 15000;
-    this._limit = (welcome.limits && welcome.limits.outstanding) || 64;
-    this._learn(welcome.addrs);
     this._ref = Math.max(this._ref, welcome.ref || 0);
-    if (!welcome.resumed) this._seen.clear(); // after a loss of state, streams begin at 1 again
-    for (const [topic, missed] of Object.entries(welcome.missed)) if (missed) this._seen.delete(topic);
-    for (const call of this._calls) {
-      call.sent = false;
-      // The server refuses calls of a lost session. A join can be repeated safely, so it becomes a new call.
-      if (!welcome.resumed && call.event === "join") call.ref = 0;
-    }
-    for (const topic of this._rooms.keys()) {
-      if (topic in welcome.missed || this._calls.some((c) => c.event === "join" && c.topic === topic)) continue;
-      this._seen.delete(topic);
-      this.call(topic, "join").catch((error) => {
-        this._deliver(topic, "lost", error);
-        this._rooms.delete(topic);
-      });
-      this._calls.unshift(this._calls.pop()); // before the calls that need it
-    }
-    this._welcomed = this._quiet; // from now on calls are sent
-    this._emit("connected", { resumed: welcome.resumed, node: welcome.node, degraded: welcome.degraded });
-    if (!this._socket) return; // the listener closed the client
+    this._failure = null;
+    this._pace.setLimits(limits);
+    this._book.learn(welcome.addrs, link.address);
+    for (const room of [...this._rooms.values()].reverse()) this._restore(room, resumed, room.topic in missed);
+    this.state = "connected";
     this._ping();
     this._flush();
-  }
-
-  // Sends what is to be sent, in order, as far as the server's limit allows.
-  _flush() {
-    if (!this._welcomed || !this._socket) return;
-    let open = this._calls.filter((c) => c.sent).length;
-    if (!open) this._quiet = Date.now(); // silence counts from the first open call
-    for (const call of this._calls) {
-      if (open >= this._limit) return;
-      if (call.sent || call.held) continue;
-      call.ref = call.ref || ++this._ref;
-      call.sent = true;
-      open++;
-      this._socket.write(`[3,${call.ref},${call.text}`);
-    }
-  }
-
-  _finish(call) {
-    this._calls.splice(this._calls.indexOf(call), 1);
-    Promise.resolve().then(() => this._flush()); // a call that waits for the server's limit may go now
-    return call;
+    this._emit("connected", { resumed, node: welcome.node, degraded: welcome.degraded });
   }
 
   _reply(ref, status, payload) {
-    const call = this._calls.find((c) => c.ref === ref);
+    const call = this._calls.find((c) => c.ref === ref && c.isSent);
     if (!call) return; // it had timed out
-    if (status !== "ok") {
-      call.error = new GamedError(status, payload && payload.message);
-      // Only answers that may be retried have retry_ms. After "internal" the same call would very likely fail again.
-      const wait = status === "internal" ? NaN : payload && payload.retry_ms * (1 + Math.random() / 4);
-      if (!(Date.now() + wait < call.until)) return this._finish(call).reject(call.error);
-      call.sent = false;
-      call.held = true;
-      setTimeout(() => {
-        call.held = false;
-        this._flush();
-      }, wait);
-      return;
-    }
-    this._finish(call);
-    if (call.event === "join") {
-      this._seen.set(call.topic, payload.offset);
-      this._deliver(call.topic, "state", payload);
-    } else if (call.event === "leave") {
-      this._seen.delete(call.topic);
-      this._rooms.delete(call.topic);
-    }
-    call.resolve(payload);
+    if (status === "ok") this._settle(call, null, payload);
+    else this._refused(call, new GamedError(status, payload && payload.message), payload && payload.retry_ms);
+    this._flush();
   }
 
   _push(topic, offset, event, payload) {
@@ -313,20 +344,136 @@ export class Client {
       if (event !== "state" && offset <= this._seen.get(topic)) return; // a replay may overlap
       this._seen.set(topic, offset);
     }
+    if (event === "state") {
+      // The server repeats its first answer to a join of an earlier connection. This state is newer.
+      for (const call of this._calls) {
+        if (call.topic === topic && call.attempt < this._attempt) call.isOutdated = true;
+      }
+    }
     this._emit("push", { topic, event, payload });
     // The player's own stream has the topic "". Its payload says which topic it is about.
-    this._deliver(topic || (payload && payload.topic), event, payload);
-  }
-
-  _deliver(topic, event, payload) {
-    const room = this._rooms.get(topic);
-    if (!room) return;
-    if (event === "state") room.state = payload;
-    if (room._handlers[event]) guard(() => room._handlers[event](payload));
+    const room = this._rooms.get(topic || (payload && payload.topic));
+    if (room) room._deliver(event, payload);
   }
 
   _emit(event, detail) {
-    for (const listener of this._listeners.get(event) || []) guard(() => listener(detail));
+    for (const listener of this._listeners.get(event) || []) guard(listener, detail);
+  }
+
+  // ---- calls ----
+
+  _prepare(topic, event, payload = {}, timeout = this._options.timeout || 30000) {
+    if (this._hasEnded()) throw new GamedError("closed", "the client has ended");
+    // The server ends the session of a client that sends such frames.
+    if (typeof topic !== "string" || typeof event !== "string") throw new GamedError("invalid", "topic and event must be strings");
+    const body = this._codec.body(topic, event, payload);
+    const size = byteLength(body);
+    if (size > FRAME_BYTES) throw new GamedError("frame_too_large", "a call has 64 KB at most");
+    return { topic, event, body, size, ref: 0, isSent: false, retryAt: 0, deadline: now() + timeout, resolve() {}, reject() {} };
+  }
+
+  // Sends what waits, in the app's order and as fast as the server's limits allow. Nothing passes a refused call until that is answered.
+  _flush() {
+    if (this.state !== "connected") return;
+    const heldTopics = new Set();
+    const open = this._calls.filter((call) => call.isSent);
+    let bytes = open.reduce((sum, call) => sum + call.size, 0);
+    let wakeAt = Infinity;
+    for (let i = 0; i < this._calls.length; i++) {
+      const call = this._calls[i];
+      if (!call.isSent && !heldTopics.has(call.topic)) {
+        if (call.retryAt > now()) {
+          wakeAt = Math.min(wakeAt, call.retryAt);
+        } else if (this._pace.freeAt() > now()) {
+          wakeAt = Math.min(wakeAt, this._pace.freeAt());
+          break;
+        } else if (call.isCast) {
+          this._transmit(this._calls.splice(i--, 1)[0]);
+        } else if (open.length >= this._link.outstanding || bytes + call.size > OPEN_BYTES) {
+          break;
+        } else {
+          if (!open.length) this._link.heard = now(); // silence counts from the first open call
+          this._transmit(call);
+          open.push(call);
+          bytes += call.size;
+        }
+      }
+      if (call.refusal && HOLDS_ALL.includes(call.refusal.code)) break;
+      if (call.refusal) heldTopics.add(call.topic);
+    }
+    clearTimeout(this._flushTimer);
+    if (wakeAt < Infinity) this._flushTimer = setTimeout(() => this._flush(), Math.ceil(wakeAt - now()));
+  }
+
+  _transmit(call) {
+    if (!call.ref && !call.isCast) Object.assign(call, { ref: ++this._ref, attempt: this._attempt });
+    call.isSent = true;
+    this._pace.charge();
+    this._link.socket.write(this._codec.call(call.ref, call.body));
+  }
+
+  // Only answers that may be retried have retry_ms. After "internal" the same call would very likely fail again.
+  _refused(call, error, retryMS) {
+    if (error.code === "rate_limited") this._pace.exhaust();
+    const mayRetry = typeof retryMS === "number" && error.code !== "internal";
+    const retryAt = now() + retryMS * (1 + Math.random() / 4);
+    if (mayRetry && retryAt < call.deadline) Object.assign(call, { isSent: false, refusal: error, retryAt });
+    else this._settle(call, error);
+  }
+
+  // Ends a call. The bookkeeping comes first, because a handler may call the client.
+  _settle(call, error, answer) {
+    if (!this._calls.includes(call)) return;
+    this._calls.splice(this._calls.indexOf(call), 1);
+    if (error) call.reject(error);
+    else call.resolve(answer);
+    if (call.room) this._noteOutcome(call, error, answer);
+  }
+
+  // ---- rooms ----
+
+  // Notes a join or leave when the app asks for it. So the app's newest wish counts, whichever answers are still on their way.
+  _noteWish(call, hasPayload) {
+    const isJoin = call.event === "join";
+    if (isJoin && !this._rooms.has(call.topic)) this._rooms.set(call.topic, new Room(this, call.topic));
+    const room = (call.room = this._rooms.get(call.topic));
+    if (!room) return;
+    if (!isJoin) room._join = null;
+    else if (!hasPayload && room._join) Object.assign(call, room._join);
+    room._isWanted = isJoin;
+  }
+
+  _noteOutcome(call, error, answer) {
+    const room = call.room;
+    const hasJoined = !error && call.event === "join";
+    if (!error) room._isMember = hasJoined;
+    if (!room._isMember) this._seen.delete(room.topic);
+    if (hasJoined && room._isWanted) room._join = { body: call.body, size: call.size };
+    if (hasJoined && !call.isOutdated) {
+      this._seen.set(room.topic, (answer && answer.offset) || 0);
+      if (room._isWanted) room._deliver("state", answer);
+    } else if (!room._isMember && !this._calls.some((other) => other.room === room)) {
+      this._rooms.delete(room.topic);
+      if (call.isRejoin) room._deliver("lost", error);
+    }
+  }
+
+  // Makes the session of a new connection agree with the app's wish for a room.
+  _restore(room, isResumed, isMember) {
+    const open = this._calls.filter((call) => call.room === room);
+    room._isMember = isMember;
+    if (!isResumed) {
+      // The server refuses the refs of a lost session. A new session has left every room, and a join can be repeated as a new call.
+      for (const call of open) {
+        if (call.event === "leave") this._settle(call, null, {});
+        else if (!room._isWanted) this._settle(call, new GamedError("session_lost", "the session ended before the answer came"));
+        else Object.assign(call, { ref: 0, attempt: undefined, isOutdated: false });
+      }
+    }
+    if (isMember || open.length) return;
+    if (!room._isWanted) return void this._rooms.delete(room.topic);
+    const rejoin = { ...this._prepare(room.topic, "join"), ...room._join, room, isRejoin: true };
+    this._calls.unshift(rejoin); // before the calls that need it
   }
 }
 
@@ -337,26 +484,122 @@ export class Room {
     this.state = null; // what join or the last `state` event said
     this._client = client;
     this._handlers = {};
+    this._isWanted = true; // the app's last word was join, not leave
+    this._isMember = false; // as far as the server has answered
+    this._join = null; // the join that the server accepted, to be repeated in a new session
   }
 
   call(event, payload) {
     return this._client.call(this.topic, event, payload);
   }
 
+  cast(event, payload) {
+    return this._client.cast(this.topic, event, payload);
+  }
+
   leave() {
     return this._client.call(this.topic, "leave");
   }
+
+  _deliver(event, payload) {
+    if (event === "state") this.state = payload;
+    if (this._handlers[event]) guard((value) => this._handlers[event](value), payload);
+  }
 }
 
-// An exception in a handler is reported, and does not stop the client.
-function guard(run) {
-  try {
-    run();
-  } catch (error) {
-    setTimeout(() => {
-      throw error;
-    }, 0);
+// Decides where to connect. Each round has the addresses that the app gave, and then one that the server named. Behind a proxy only the
+// given ones work, and each attempt at another one costs seconds.
+class AddressBook {
+  constructor(given) {
+    this._given = given;
+    this._learned = [];
+    this._round = [...given];
+    this._tried = new Set(); // learned addresses that have had their turn
+    this._isLearnedDue = true; // a learned address follows this round
   }
+
+  isGiven(address) {
+    return this._given.includes(address);
+  }
+
+  // `from` is the address of the node that names the others. A client that came by TLS wants TLS there, too.
+  learn(addresses, from) {
+    const scheme = from.startsWith("tls://") ? "tls://" : "";
+    const named = (addresses || []).map((a) => (a.includes("://") ? a : scheme + a)).filter((a) => isSecure(a) || !isSecure(from));
+    // When all nodes are restarted one after the other, the first half was restarted already.
+    const half = Math.ceil(named.length / 2);
+    if (named.length) this._learned = [...shuffle(named.slice(0, half)), ...shuffle(named.slice(half))];
+  }
+
+  // Begins a round after a connection to `last` has ended. A node that went silent would only cost another timeout.
+  startOver(last, isSilent) {
+    const known = this._learned.filter((a) => this.isGiven(a));
+    const others = [...new Set([...known, ...shuffle([...this._given])])].filter((a) => a !== last);
+    const again = this.isGiven(last) && !isSilent ? [last] : [];
+    this._round = [...others, ...again];
+    this._tried = new Set([last]);
+    this._isLearnedDue = true;
+  }
+
+  peek() {
+    if (this._round.length) return this._round[0];
+    const learned = this._isLearnedDue ? this._takeLearned() : undefined;
+    this._isLearnedDue = !learned;
+    this._round = learned ? [learned] : [...this._given];
+    return this._round[0];
+  }
+
+  next() {
+    this.peek();
+    return this._round.shift();
+  }
+
+  _takeLearned() {
+    const candidates = this._learned.filter((a) => !this.isGiven(a));
+    if (candidates.every((a) => this._tried.has(a))) this._tried.clear();
+    const address = candidates.find((a) => !this._tried.has(a));
+    this._tried.add(address);
+    return address;
+  }
+}
+
+// Keeps the client below the server's rate. It uses half of the burst, because the network may deliver frames closer together.
+class Pace {
+  constructor() {
+    this._interval = this._window = this._usedUntil = 0; // in ms
+  }
+
+  setLimits({ rate, burst }) {
+    this._interval = rate ? 1000 / rate : 0;
+    this._window = this._interval * Math.max(Math.floor((burst || 0) / 2) - 1, 0);
+  }
+
+  freeAt() {
+    return this._usedUntil - this._window;
+  }
+
+  charge() {
+    this._usedUntil = Math.max(this._usedUntil, now()) + this._interval;
+  }
+
+  exhaust() {
+    this._usedUntil = Math.max(this._usedUntil, now() + this._window + this._interval);
+  }
+}
+
+// Runs a function of the app. Its exception is printed, and does not stop the client.
+function guard(handler, value) {
+  const report = (error) => (typeof reportError === "function" ? reportError(error) : console.error("gamed: a handler failed:", error));
+  try {
+    const result = handler(value);
+    if (result instanceof Promise) result.catch(report);
+  } catch (error) {
+    report(error);
+  }
+}
+
+function describe(cause) {
+  return (cause && (cause.message || cause.code)) || String(cause);
 }
 
 function shuffle(list) {
@@ -367,34 +610,191 @@ function shuffle(list) {
   return list;
 }
 
-// ---- the two transports: each message is one frame, as JSON ----
+// ---- transports: each carries whole frames ----
 
-async function openWebSocket(url, on) {
-  const socket = new WebSocket(url);
-  socket.onopen = () => on.open();
-  socket.onmessage = (message) => on.frame(message.data);
-  socket.onclose = () => on.close();
-  const write = (text) => socket.readyState === 1 && socket.send(text);
-  return { write, send: (frame) => write(JSON.stringify(frame)), close: () => socket.close() };
+const isWeb = (address) => /^wss?:\/\//.test(address);
+const isSecure = (address) => /^(wss|tls):\/\//.test(address);
+
+// Returns the parts of an address. Without a port, TCP uses gamed's, and WebSocket that of HTTP.
+function parse(address) {
+  if (isWeb(address)) return new URL(address);
+  const url = new URL(address.includes("://") ? address : "tcp://" + address);
+  url.port = url.port || 7300;
+  return url;
 }
 
-async function openTCP(address, on) {
-  const secure = address.startsWith("tls://");
-  const url = new URL(address.includes("://") ? address : "tcp://" + address);
-  const host = url.hostname.replace(/^\[|\]$/g, ""); // IPv6
+async function fetchGuest(address) {
+  const { host, pathname } = parse(address);
+  const answer = await fetch(`${isSecure(address) ? "https" : "http"}://${host}${pathname.replace(/\/$/, "")}/guest`, { method: "POST" });
+  if (!answer.ok) throw new Error(`POST /guest: ${answer.status} ${(await answer.text()).slice(0, 200)}`);
+  return (await answer.json()).token;
+}
+
+function dialWebSocket(url, _codec, on) {
+  const socket = new WebSocket(url);
+  socket.binaryType = "arraybuffer";
+  socket.onopen = () => on.open();
+  socket.onmessage = ({ data }) => on.frame(typeof data === "string" ? data : new Uint8Array(data));
+  socket.onerror = (event) => on.close(event.error || "the WebSocket failed; the browser's console and the server's log say why");
+  socket.onclose = (event) => on.close(`the WebSocket was closed with status ${event.code}`);
+  return { write: (data) => socket.readyState === 1 && socket.send(data), close: () => socket.close() };
+}
+
+async function nodeDialer(address) {
+  const secure = isSecure(address);
   const { connect } = await import(/* webpackIgnore: true */ /* @vite-ignore */ secure ? "node:tls" : "node:net");
-  const socket = connect({ host, port: +url.port || 7300, servername: secure ? host : undefined });
-  let rest = "";
-  socket.setNoDelay(true);
-  socket.setEncoding("utf8");
-  socket.on(secure ? "secureConnect" : "connect", () => on.open());
-  socket.on("data", (text) => {
-    const lines = (rest + text).split("\n");
-    rest = lines.pop(); // a frame may come in pieces
-    for (const line of lines) if (line.trim()) on.frame(line);
-  });
-  socket.on("error", () => {}); // "close" follows
-  socket.on("close", () => on.close());
-  const write = (text) => socket.write(text + "\n");
-  return { write, send: (frame) => write(JSON.stringify(frame)), close: () => socket.end() };
+  const url = parse(address);
+  const host = url.hostname.replace(/^\[|\]$/g, ""); // IPv6
+  return (_, codec, on) => {
+    const socket = connect({ host, port: +url.port, servername: secure ? host : undefined });
+    let rest = Buffer.alloc(0); // a frame may come in pieces
+    socket.setNoDelay(true);
+    socket.on(secure ? "secureConnect" : "connect", () => on.open());
+    socket.on("data", (bytes) => {
+      rest = Buffer.concat([rest, bytes]);
+      for (let cut; (cut = codec.cut(rest)); rest = rest.subarray(cut.end)) on.frame(cut.frame);
+      if (rest.length > MAX_INPUT) on.close("a frame is too long");
+    });
+    socket.on("error", (error) => on.close(error));
+    socket.on("close", () => on.close("the connection was closed"));
+    return { write: (data) => socket.write(codec.delimit(data)), close: () => (socket.connecting ? socket.destroy() : socket.end().unref()) };
+  };
+}
+
+// ---- codecs ----
+//
+// `body` encodes what follows a call's ref, and `call` puts the ref in front. So the app may change its payload after the call.
+// `delimit` and `cut` are for TCP, where frames follow each other in one stream.
+
+const MAX_INPUT = 1 << 20; // bytes of one frame from the server
+const toUTF8 = (text) => new TextEncoder().encode(text);
+const byteLength = (data) => (typeof data === "string" ? toUTF8(data) : data).length;
+
+const json = {
+  encode: (frame) => JSON.stringify(frame),
+  decode: (text) => JSON.parse(text),
+  body: (...fields) => JSON.stringify(fields).slice(1),
+  call: (ref, body) => `[${CALL},${ref},${body}`,
+  delimit: (text) => text + "\n",
+  cut(bytes) {
+    const end = bytes.indexOf(10) + 1;
+    return end && { frame: bytes.toString("utf8", 0, end), end };
+  },
+};
+
+const msgpack = {
+  encode: (frame) => Uint8Array.from(pack([], frame)),
+  decode: (bytes) => new Unpacker(bytes).value(),
+  body: (...fields) => Uint8Array.from(fields.reduce(pack, [])),
+  call: (ref, body) => Uint8Array.from([...pack([0x95, CALL], ref), ...body]),
+  delimit: (bytes) => Buffer.concat([Uint8Array.from(packNumber([], "Uint32", 4, bytes.length)), bytes]),
+  cut(bytes) {
+    if (bytes.length < 4) return null;
+    // A length beyond the limit gives an empty frame, which fails at once.
+    if (bytes.readUInt32BE(0) > MAX_INPUT) return { frame: bytes.subarray(0, 0), end: bytes.length };
+    const end = 4 + bytes.readUInt32BE(0);
+    return end <= bytes.length && { frame: bytes.subarray(4, end), end };
+  },
+};
+
+// Appends a value as msgpack to a list of bytes. It takes what JSON.stringify takes, and a Uint8Array as binary data.
+function pack(out, value) {
+  if (value === null || value === undefined) out.push(0xc0);
+  else if (typeof value === "boolean") out.push(value ? 0xc3 : 0xc2);
+  else if (typeof value === "number") packDouble(out, value);
+  else if (typeof value === "string") packBytes(out, toUTF8(value), 0xa0, 32, 0xda);
+  else if (value instanceof Uint8Array) packBytes(out, value, 0, 0, 0xc5);
+  else if (typeof value !== "object") throw new TypeError(`a payload cannot hold a ${typeof value}`);
+  else if (typeof value.toJSON === "function") pack(out, value.toJSON());
+  else if (Array.isArray(value)) Array.from(value).reduce(pack, packLength(out, value.length, 0x90, 16, 0xdc));
+  else {
+    const entries = Object.entries(value).filter((entry) => entry[1] !== undefined);
+    entries.flat().reduce(pack, packLength(out, entries.length, 0x80, 16, 0xde));
+  }
+  return out;
+}
+
+function packDouble(out, n) {
+  if (!Number.isSafeInteger(n)) packNumber(out, "Float64", 8, n, 0xcb);
+  else if (n >= -32 && n < 128) out.push(n & 0xff);
+  else if (Math.abs(n) < 2 ** 15) packNumber(out, "Int16", 2, n, 0xd1);
+  else if (Math.abs(n) < 2 ** 31) packNumber(out, "Int32", 4, n, 0xd2);
+  else packNumber(out, "BigInt64", 8, BigInt(n), 0xd3);
+}
+
+function packNumber(out, type, size, n, ...head) {
+  const view = new DataView(new ArrayBuffer(size));
+  view["set" + type](0, n);
+  out.push(...head, ...new Uint8Array(view.buffer));
+  return out;
+}
+
+// Lengths below `shortLimit` fit into the first byte. `long` is the first byte for 16 bits, and the next code is that for 32 bits.
+function packLength(out, n, short, shortLimit, long) {
+  if (n >= shortLimit) return n < 2 ** 16 ? packNumber(out, "Uint16", 2, n, long) : packNumber(out, "Uint32", 4, n, long + 1);
+  out.push(short | n);
+  return out;
+}
+
+function packBytes(out, bytes, ...head) {
+  packLength(out, bytes.length, ...head);
+  for (const byte of bytes) out.push(byte);
+}
+
+// The msgpack codes that a number follows: what the number means, its type in DataView, and its size.
+const NUMBERED = {
+  0xc4: ["bytes", "Uint8", 1], 0xc5: ["bytes", "Uint16", 2], 0xc6: ["bytes", "Uint32", 4],
+  0xca: ["self", "Float32", 4], 0xcb: ["self", "Float64", 8],
+  0xcc: ["self", "Uint8", 1], 0xcd: ["self", "Uint16", 2], 0xce: ["self", "Uint32", 4], 0xcf: ["self", "BigUint64", 8],
+  0xd0: ["self", "Int8", 1], 0xd1: ["self", "Int16", 2], 0xd2: ["self", "Int32", 4], 0xd3: ["self", "BigInt64", 8],
+  0xd9: ["text", "Uint8", 1], 0xda: ["text", "Uint16", 2], 0xdb: ["text", "Uint32", 4],
+  0xdc: ["array", "Uint16", 2], 0xdd: ["array", "Uint32", 4], 0xde: ["map", "Uint16", 2], 0xdf: ["map", "Uint32", 4],
+};
+
+class Unpacker {
+  constructor(bytes) {
+    this._rest = bytes;
+  }
+
+  value() {
+    const [code] = this._take(1);
+    if (code < 0x80) return code;
+    if (code >= 0xe0) return code - 256;
+    if (code < 0x90) return this.map(code & 15);
+    if (code < 0xa0) return this.array(code & 15);
+    if (code < 0xc0) return this.text(code & 31);
+    if (code === 0xc0) return null;
+    if (code === 0xc2 || code === 0xc3) return code === 0xc3;
+    if (!NUMBERED[code]) throw new Error(`msgpack code ${code}`);
+    const [meaning, type, size] = NUMBERED[code];
+    const n = Number(new DataView(this.bytes(size).buffer)["get" + type](0));
+    return meaning === "self" ? n : this[meaning](n);
+  }
+
+  bytes(n) {
+    return Uint8Array.from(this._take(n));
+  }
+
+  text(n) {
+    return new TextDecoder("utf-8", { ignoreBOM: true }).decode(this._take(n));
+  }
+
+  array(n) {
+    const list = [];
+    while (list.length < n) list.push(this.value());
+    return list;
+  }
+
+  map(n) {
+    const entries = [];
+    while (entries.length < n) entries.push(this.array(2));
+    return Object.fromEntries(entries);
+  }
+
+  _take(n) {
+    if (n > this._rest.length) throw new Error("a msgpack value is cut short");
+    const taken = this._rest.subarray(0, n);
+    this._rest = this._rest.subarray(n);
+    return taken;
+  }
 }

@@ -7,79 +7,113 @@
 The connection may break and the node may die. The client then resumes its session on another node and sends its open calls
 again. The server executes each of them once, because a call keeps its number (ref). docs/PROTOCOL.md has the details.
 
-All methods belong to the event loop in which `connect` was called. Callbacks are plain functions and must not block.
+All methods belong to the event loop in which the client was entered. A callback that is a coroutine function runs as a task.
 """
 
 import asyncio
+import base64
 import inspect
 import json
+import os
 import random
 import ssl
+import struct
 import time
+import urllib.parse
 
 __all__ = ["Client", "GamedError", "Room", "connect"]
 
+HELLO, WELCOME, CALL, REPLY, PUSH, PING, PONG, GOAWAY, BYE = range(1, 10)
+
 CONNECT = 8.0  # seconds from dialling to WELCOME; the server may need 5 s of it while a node fails
+LEARNED = 3.0  # to open a socket to an address that the server named; a firewall may drop the attempt
 SILENCE = 2.0  # a server that is silent for so long while a call is open gets a PING …
 PATIENCE = 3.0  # … and so much time to answer it
 STABLE = 5.0  # a connection that lived so long was a good one: the next reconnect starts without a pause
 MAX_PAUSE = 5.0  # the longest pause between two attempts
-MAX_LINE = 1 << 20  # bytes of one frame from the server
-HELLO_BYTES = 15000  # the server takes 16 KiB; the rest is for the token
+TICK = 0.25  # how often deadlines are checked
+STALL = 1.0  # a longer gap between two ticks means that the app has blocked, or the device has slept
+SLOW_PONG = 0.3  # a PONG that takes longer may have waited for the app, not for the network
+MAX_INPUT = 1 << 20  # bytes of one frame from the server
+HELLO_BYTES = 15000  # for the token and the offsets; the server takes 16 KiB
 FRAME_BYTES = 65500  # the server takes 64 KiB, and ends the session of a client that sends more
+OPEN_BYTES = 192 << 10  # of all open calls; the server refuses calls beyond 256 KiB
+MAX_WAITING = 1024  # with so many calls in the queue, casts are dropped
+
+# After these refusals all later calls wait. Any other refusal holds back only the calls of its topic: the bank may be down while
+# the chat goes on.
+HOLDS_ALL = ("rate_limited", "busy", "moved")
+
+_now = time.monotonic
 
 
 class GamedError(Exception):
-    """A call that failed. `code` is the server's ("invalid", "too_late", "session_lost", …), "timeout" or "closed"."""
+    """A failure. `code` is the server's ("invalid", "too_late", "session_lost", …), or "timeout", "closed", "connect" or "token"."""
 
     def __init__(self, code, message=""):
         super().__init__(f"{code}: {message}" if message else code)
         self.code = code
 
 
-def connect(*addresses, name=None, token=None, session=None, tls=None, timeout=30.0, on_status=None, on_push=None):
-    """Returns a client for one player, to be used with `async with`. Addresses are "HOST:PORT" of any nodes.
+def connect(*addresses, **options):
+    """Returns a client for one player, to be used with `async with`. Give one of name, token and guest.
 
+    addresses  "HOST:PORT" of any nodes, "tls://HOST:PORT", or "ws://…" and "wss://…" behind a web proxy
     name       the player, on a server without authentication
-    token      else a JWT, or a function (async too) that returns one; it is called for each connection
+    token      a JWT, or a function (async too) that returns one; it is called for each connection
+    guest      True: play as a guest, on a server with --guests. Pass `client.token` as token to be the same guest again
     session    "last" continues the player's last session, for apps that were restarted
     tls        True, or an ssl.SSLContext
+    msgpack    True: speak msgpack instead of JSON. Frames are smaller, and a payload may hold bytes
     timeout    seconds that a call may take, reconnects included; also the limit of the first connect (asyncio.TimeoutError)
-    on_status  called with ("connected", {"resumed": …, "node": …}), ("reconnecting", None) and ("lost", GamedError)
+    on_status  called with ("connected", {"resumed": …, "node": …}), ("reconnecting", GamedError) and ("lost", GamedError)
+    on_error   called with a GamedError when an attempt to connect has failed; the client tries again
     on_push    called with (topic, event, payload) for every push, also those of topics that were not joined here
     """
-    return Client(addresses, name, token, session, tls, timeout, on_status, on_push)
+    return Client(addresses, **options)
 
 
 class Client:
-    def __init__(self, addresses, name, token, session, tls, timeout, on_status, on_push):
+    """One player's session. See `connect`."""
+
+    def __init__(self, addresses, name=None, token=None, guest=False, session=None, tls=None, msgpack=False, timeout=30.0,
+                 on_status=None, on_error=None, on_push=None):
         if not addresses:
             raise ValueError("connect: no address")
-        if (name is None) == (token is None):
-            raise ValueError("connect: give either a name or a token")
+        if sum(map(bool, (name, token, guest))) != 1:
+            raise ValueError("connect: give one of name, token and guest")
         self.player = name or ""
+        self.token = ""  # of the last login
         self.node = ""
         self.state = "connecting"  # then "connected", "reconnecting", and at the end "lost" or "closed"
         self.latency = None  # of the last PING, in seconds
         self._name, self._token, self._session, self._timeout = name, token, session, timeout
-        self._tls = ssl.create_default_context() if tls is True else tls
-        self._on_status, self._on_push = on_status, on_push
-        self._given, self._learned = list(addresses), []  # _learned: the other nodes, as WELCOME and GOAWAY name them
-        self._queue, self._address = list(addresses), ""  # where to connect next, and where the client is
-        self._attempt = self._ref = 0
-        self._calls = []  # open calls in their order
-        self._limit = 64  # calls that the server lets us keep open
+        self._tls = tls if isinstance(tls, ssl.SSLContext) else None
+        self._on_status, self._on_error, self._on_push = on_status, on_error, on_push
+        self._codec = _Msgpack if msgpack else _Json
+        self._book = _AddressBook([address if "://" in address or not tls else "tls://" + address for address in addresses])
+        self._pace = _Pace()
+        self._link = None  # the connection, from dialling to its end
+        self._failure = None  # why the last attempt to connect failed
+        self._expired = None  # the token that the server called expired
+        self._attempt = self._failures = self._ref = 0
+        self._calls = []  # calls without a final answer and casts that wait, in the app's order
         self._seen = {}  # topic → offset of the last push
-        self._rooms, self._tasks = {}, []
-        self._clock = 0.0  # the server's clock minus ours
-        self._writer, self._welcomed, self._pinged, self._quiet, self._heartbeat = None, 0.0, 0.0, 0.0, 15.0
-        self._end = None  # why the client ended, a GamedError
+        self._rooms = {}
+        self._clock = time.time() - _now()  # the server's time minus _now()
+        self._tasks = set()
+        self._ready = self._flush_timer = None
 
     async def __aenter__(self):
         self._ready = asyncio.get_running_loop().create_future()
-        self._tasks = [asyncio.ensure_future(self._run()), asyncio.ensure_future(self._watch())]
+        self._dial_after(0)
+        self._start(self._tick())
         try:
-            await asyncio.wait_for(self._ready, self._timeout)
+            await asyncio.wait([self._ready], timeout=self._timeout)
+            if not self._ready.done():
+                raise asyncio.TimeoutError(f"no node took the player: {self._failure or 'no answer'}") from self._failure
+            if self._ready.result():
+                raise self._ready.result()
         except BaseException:
             await self.close()
             raise
@@ -90,259 +124,270 @@ class Client:
 
     async def close(self):
         """Leaves for good: the session ends, the player leaves all topics."""
-        if self._welcomed:
-            self._send([9])
-            self._welcomed = 0.0
-        self._finish("closed", GamedError("closed", "the client was closed"))
-        for task in self._tasks:
-            task.cancel()
+        if self.state == "connected":
+            self._send([BYE])
+        self._end("closed", GamedError("closed", "the client was closed"))
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def server_time(self):
         """The server's time in seconds since 1970, as well as the last PING could tell."""
-        return time.time() + self._clock
+        return _now() + self._clock
 
     async def call(self, topic, event, payload=None, timeout=None):
         """Sends an event to a topic and returns the answer. The call survives reconnects; it fails after `timeout` seconds."""
-        if self._end:
-            raise GamedError("closed", "the client has ended")
-        call = _Call(topic, event, {} if payload is None else payload, timeout or self._timeout)
-        if len(call.text) > FRAME_BYTES:
-            raise GamedError("frame_too_large", "a call has 64 KB at most")
-        self._calls.append(call)
+        return await self._outcome(self._begin(topic, event, payload, timeout))
+
+    def cast(self, topic, event, payload=None):
+        """Sends an event that gets no answer. It keeps its place among the calls, and is lost if the connection breaks.
+
+        Returns False if it was dropped at once: the client is reconnecting, or 1,024 calls wait.
+        """
+        if self.state not in ("connecting", "connected") or len(self._calls) >= MAX_WAITING:
+            return False
+        cast = self._prepare(topic, event, payload)
+        cast.is_cast = True
+        self._calls.append(cast)
         self._flush()
-        return await self._outcome(call)
+        return True
 
-    async def _outcome(self, call):
-        try:
-            return await asyncio.wait_for(call.answer, call.until - time.monotonic())
-        except asyncio.TimeoutError:
-            raise call.error or GamedError("timeout", f"no answer to {call.topic} {call.event}") from None
-        finally:
-            if call in self._calls:
-                self._calls.remove(call)
-                self._flush()  # a call that waits for the server's limit may go now
-
-    async def join(self, topic, on_event=None):
+    async def join(self, topic, on_event=None, payload=None):
         """Joins a topic and returns its Room. `on_event(event, payload)` is called for each of its events.
 
-        The event "state" carries the topic's whole state: after the join, and again whenever pushes were missed. The client
-        joins again by itself when the session was lost.
+        The event "state" carries the topic's whole state: after the join, and again whenever pushes were missed. When the session
+        was lost, the client repeats the join with its payload. The event "lost" says that the topic refused that.
         """
-        room = self._rooms.setdefault(topic, Room(self, topic))
-        room._on_event = on_event
-        try:
-            await self.call(topic, "join")
-        except GamedError:
-            self._rooms.pop(topic, None)
-            raise
-        return room
+        call = self._begin(topic, "join", payload, None)
+        call.room._on_event = on_event
+        await self._outcome(call)
+        return call.room
 
     # ---- connection ----
 
-    async def _run(self):
-        """Connects, reads until the connection ends, and begins again."""
-        failures = 0
-        while not self._end:
-            wait, advised, writer = 0.0, [], None
-            self._address = self._queue.pop(0)
-            self._attempt += 1
-            try:
-                reader, writer = await asyncio.wait_for(self._open(), CONNECT)
-                self._writer = writer
-                while True:
-                    deadline = None if self._welcomed else CONNECT
-                    line = await asyncio.wait_for(reader.readline(), deadline)
-                    if not line.endswith(b"\n"):
-                        break  # the connection ended, perhaps in the middle of a frame
-                    frame = json.loads(line)
-                    if frame[0] == 8:
-                        wait, advised = frame[1]["retry_ms"] / 1000, frame[1].get("addrs") or []
-                        if wait < 0:
-                            return self._finish("lost", GamedError(frame[1]["code"], frame[1].get("reason", "")))
-                        break
-                    self._receive(frame)
-            except (OSError, EOFError, asyncio.TimeoutError, json.JSONDecodeError):
-                pass  # like any other end of a connection
-            except Exception as error:  # for example of the token function: worth a report, and another attempt
-                _report(error)
-            finally:
-                self._writer = None
-                if writer:
-                    writer.close()
-            if self._welcomed:
-                self._status("reconnecting")
-                if time.monotonic() - self._welcomed > STABLE:
-                    failures = 0
-            self._plan(advised)
-            self._welcomed = 0.0
-            pause = min(MAX_PAUSE, 0.05 * 2**failures) * random.uniform(0.5, 1) if failures else 0
-            failures = min(failures + 1, 10)
-            await asyncio.sleep(max(wait, pause))
+    def _has_ended(self):
+        return self.state in ("lost", "closed")
 
-    async def _open(self):
-        identity = {"name": self._name}
-        if self._token is not None:
-            token = self._token() if callable(self._token) else self._token
-            identity = {"token": await token if inspect.isawaitable(token) else token}
-        host, _, port = self._address.rpartition(":")
-        streams = await asyncio.open_connection(host.strip("[]"), int(port), ssl=self._tls, limit=MAX_LINE)
+    def _start(self, coroutine):
+        task = asyncio.ensure_future(coroutine)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    def _dial_after(self, pause):
+        self._attempt += 1
+        self._link = link = _Link(self._book.next(), _now() + pause)
+        link.task = self._start(self._serve(link, pause))
+
+    async def _serve(self, link, pause):
+        """Connects, and reads until the connection ends."""
+        await asyncio.sleep(pause)
+        code = "token"
+        try:
+            identity = await self._identity(link.address)
+            self.token = identity.get("token", "")
+            if self.token == self._expired:
+                return self._end("lost", GamedError("expired_token", "the token function returned the expired token again"))
+            code, link.opening = "connect", _now()
+            link.socket = await _dial(link.address, self._tls, self._codec)
+            link.opening = None
+            self._say_hello(identity)
+            while self._link is link:
+                self._receive(self._codec.decode(await link.socket.read()))
+        except Exception as error:  # the token function failed, or the socket, or something else than gamed answers there
+            if self._link is link:
+                reason = GamedError(code, f"{link.address}: {error!r}")
+                reason.__cause__ = error
+                self._reconnect(reason)
+
+    async def _identity(self, address):
+        if self._name:
+            return {"name": self._name}
+        if not self._token:
+            return {"token": self.token or await _fetch_guest(address, self._tls)}
+        token = self._token() if callable(self._token) else self._token
+        if inspect.isawaitable(token):
+            token = await token
+        if not token or not isinstance(token, str):
+            raise ValueError("the token function returned no text")
+        return {"token": token}
+
+    def _say_hello(self, identity):
         hello = {"v": 1, **identity, "attempt": self._attempt}
         if self._session:
             hello["session"] = self._session
             if self._ref:
                 hello["ref"] = self._ref  # should the session be lost, calls up to this one are not executed again
-            hello["seen"], room = {}, HELLO_BYTES
+            hello["seen"], room = {}, HELLO_BYTES - len(self.token)
             for topic, offset in self._seen.items():
-                room -= len(topic) + 20
+                room -= len(json.dumps(topic)) + 20
                 if room > 0:
                     hello["seen"][topic] = offset
-        streams[1].write(_line([1, hello]))
-        return streams
-
-    def _plan(self, advised):
-        """Decides where to connect next. `advised` are the addresses that a GOAWAY named."""
-        if not (advised or self._welcomed or not self._queue):
-            return
-        # When all nodes are restarted one after the other, the first half of the advised ones was restarted already.
-        best = advised[: (len(advised) + 1) // 2]
-        self._learned = advised or self._learned
-        others = self._learned + self._given
-        random.shuffle(best)
-        random.shuffle(others)
-        self._queue = [a for a in dict.fromkeys(best + others) if a != self._address] + [self._address]
-
-    async def _watch(self):
-        """Notices a server that is silent, although the connection looks open."""
-        while True:
-            await asyncio.sleep(0.25)
-            now, waits = time.monotonic(), any(c.sent for c in self._calls)
-            if not (self._welcomed and self._writer):
-                continue
-            if self._pinged:
-                if now - self._pinged > (PATIENCE if waits else self._heartbeat):
-                    self._writer.transport.abort()  # _run sees the end of the connection
-            elif now - self._quiet > (SILENCE if waits else self._heartbeat):
-                self._ping()
-
-    def _ping(self):
-        self._pinged = time.monotonic()
-        self._send([6, int(time.time() * 1000)])
+        self._send([HELLO, hello])
 
     def _send(self, frame):
-        if self._writer:
-            self._writer.write(_line(frame))
+        self._link.socket.write(self._codec.encode(frame))
 
-    def _finish(self, state, error):
-        if self._end:
-            return
-        self.state, self._end = state, error
+    def _reconnect(self, reason, wait=0.0, is_silent=False):
+        """Drops the connection and plans the next one. `wait` is the pause that the server asked for."""
+        link = self._link
+        self._hang_up()
+        if link.welcomed:
+            if _now() - link.welcomed > STABLE:
+                self._failures = 0
+            self._book.start_over(link.address, is_silent)
+        elif self._book.peek() != link.address:
+            wait = 0.0  # a node that refuses a login speaks only for itself
+        pause = min(MAX_PAUSE, 0.05 * 2**self._failures) * random.uniform(0.5, 1) if self._failures else 0.0
+        self._failures = min(self._failures + 1, 10)
+        self._dial_after(max(wait, pause))
+        self._failure = reason
+        if not link.welcomed:
+            return _guard(self._on_error, reason)
+        self._calls = [call for call in self._calls if call.answer]  # the next WELCOME says which joins are needed
         for call in self._calls:
-            if not call.answer.done():
-                call.answer.set_exception(error)
-        if not self._ready.done():
-            self._ready.set_exception(error)
-            self._ready.exception()  # close() may have been called before anybody waited
-        if state == "lost":
-            self._status("lost", error)
+            call.is_sent = False
+        self.state = "reconnecting"
+        _guard(self._on_status, self.state, reason)
 
-    def _status(self, state, detail=None):
+    def _hang_up(self):
+        link, self._link = self._link, None
+        if link:
+            link.task.cancel()
+            if link.socket:
+                link.socket.close()
+
+    def _end(self, state, error):
+        if self._has_ended():
+            return
         self.state = state
-        _guard(self._on_status, state, detail)
+        self._hang_up()
+        for task in self._tasks:
+            task.cancel()
+        self._rooms.clear()
+        calls, self._calls = self._calls, []
+        for call in calls:
+            call.finish(error, None)
+        if self._ready and not self._ready.done():
+            self._ready.set_result(error)
+        if state == "lost":
+            _guard(self._on_status, state, error)
+
+    # ---- time ----
+
+    async def _tick(self):
+        was_skipped = False
+        while True:
+            before, wall_before = _now(), time.time()
+            await asyncio.sleep(TICK)
+            gap = _now() - before
+            if self.state == "connected" and abs(time.time() - wall_before - gap) > STALL:
+                self._ping()  # _now() may have stood still while the device slept
+            # After a stall the answers may be waiting in the socket. They get one tick to be read before a deadline counts.
+            was_skipped = gap > STALL and not was_skipped
+            if was_skipped:
+                continue
+            self._expire_calls()
+            if self.state == "connected":
+                self._watch_silence(self._link)
+            elif self._link:
+                self._watch_login(self._link)
+
+    def _expire_calls(self):
+        why = f"; the last connection failed: {self._failure}" if self._failure else ""
+        for call in [call for call in self._calls if call.deadline <= _now()]:
+            self._settle(call, call.refusal or GamedError("timeout", f"no answer to {call.topic} {call.event}{why}"))
+        self._flush()
+
+    def _watch_login(self, link):
+        is_blocked = link.opening and not self._book.is_given(link.address) and _now() - link.opening > LEARNED
+        if not is_blocked and _now() - link.dialled <= CONNECT:
+            return
+        if link.opening or link.socket:
+            self._reconnect(GamedError("connect", f"{link.address}: no answer in time"))
+        else:
+            self._reconnect(GamedError("token", "no token came in time"))
+
+    def _watch_silence(self, link):
+        is_waiting = any(call.is_sent for call in self._calls)
+        if not link.pinged:
+            if _now() - link.heard > (SILENCE if is_waiting else link.heartbeat):
+                self._ping()
+        elif _now() - link.pinged > (PATIENCE if is_waiting else link.heartbeat):
+            self._reconnect(GamedError("connect", f"{link.address}: the server is silent"), is_silent=True)
+
+    def _ping(self):
+        self._link.pinged = _now()
+        self._pace.charge()
+        self._send([PING, int(_now() * 1000)])
+
+    def _pong(self, sent_ms, server_ms=None, *_):
+        """A slow PONG is measured a second time. It never counts for more than SLOW_PONG, so a blocked app does not shift the clock."""
+        link, round_trip = self._link, _now() - sent_ms / 1000
+        link.is_in_doubt = round_trip > SLOW_PONG and not link.is_in_doubt
+        if not link.is_in_doubt:
+            self.latency = round_trip
+        else:
+            self._ping()
+            if self.latency is not None:
+                return
+        if server_ms:
+            self._clock = (server_ms - sent_ms) / 1000 - min(round_trip, SLOW_PONG) / 2
 
     # ---- frames ----
 
     def _receive(self, frame):
-        self._quiet, self._pinged = time.monotonic(), 0.0
-        kind = frame[0]
-        if kind == 2:
-            self._welcome(frame[1])
-        elif kind == 4:
-            self._reply(*frame[1:4])
-        elif kind == 5:
-            self._push(*frame[1:5])
-        elif kind == 6:
-            self._send([7, frame[1] if len(frame) > 1 else None])
-        elif kind == 7 and isinstance(frame[1], int):
-            now = time.time()
-            self.latency = now - frame[1] / 1000
-            if len(frame) > 2:
-                self._clock = frame[2] / 1000 + self.latency / 2 - now
+        self._link.heard, self._link.pinged = _now(), None
+        kind, *fields = frame
+        if kind == WELCOME:
+            self._welcome(fields[0])
+        elif kind == REPLY:
+            self._reply(*fields[:3])
+        elif kind == PUSH:
+            self._push(*fields[:4])
+        elif kind == PING:
+            self._send([PONG, *fields[:1]])
+        elif kind == PONG and isinstance(fields[0], int):
+            self._pong(*fields)
+        elif kind == GOAWAY:
+            self._goaway(fields[0])
+
+    def _goaway(self, goaway):
+        error = GamedError(goaway["code"], goaway.get("reason", ""))
+        if error.code == "expired_token" and callable(self._token):
+            self._expired = self.token
+        elif goaway["retry_ms"] < 0:
+            return self._end("lost", error)
+        self._book.learn(goaway.get("addrs"), self._link.address)
+        self._reconnect(error, wait=goaway["retry_ms"] / 1000)
 
     def _welcome(self, welcome):
+        link, resumed, missed, limits = self._link, welcome["resumed"], welcome["missed"], welcome.get("limits", {})
         self.player, self.node, self._session = welcome["player"], welcome["node"], welcome["session"]
-        self._welcomed = self._quiet
-        self._heartbeat = (welcome.get("heartbeat_ms") or 15000) / 1000
-        self._limit = welcome.get("limits", {}).get("outstanding") or 64
-        self._learned = welcome.get("addrs") or self._learned
+        link.welcomed = _now()
+        link.heartbeat = (welcome.get("heartbeat_ms") or 15000) / 1000
+        link.outstanding = limits.get("outstanding") or 64
         self._ref = max(self._ref, welcome.get("ref", 0))
-        resumed, missed = welcome["resumed"], welcome["missed"]
-        self._seen = {topic: offset for topic, offset in self._seen.items() if resumed and not missed.get(topic)}
-        for call in self._calls:
-            call.sent = False
-            if not resumed and call.event == "join":
-                call.ref = 0  # the server refuses calls of a lost session; a join can be repeated safely, as a new call
-        for topic in list(self._rooms):
-            if topic not in missed and not any(c.event == "join" and c.topic == topic for c in self._calls):
-                self._seen.pop(topic, None)
-                self._calls.insert(0, _Call(topic, "join", {}, self._timeout))  # before the calls that need it
-                self._tasks.append(asyncio.ensure_future(self._rejoined(topic, self._calls[0])))
-        self._status("connected", {"resumed": resumed, "node": self.node, "degraded": welcome.get("degraded", False)})
-        if not self._ready.done():
-            self._ready.set_result(None)
+        self._failure = None
+        self._pace.set_limits(limits.get("rate"), limits.get("burst"))
+        self._book.learn(welcome.get("addrs"), link.address)
+        # The streams of the other topics go on at another offset.
+        self._seen = {topic: offset for topic, offset in self._seen.items() if resumed and missed.get(topic) is False}
+        for room in reversed(list(self._rooms.values())):
+            self._restore(room, resumed, room.topic in missed)
+        self.state = "connected"
         self._ping()
         self._flush()
-
-    async def _rejoined(self, topic, call):
-        try:
-            await self._outcome(call)
-        except GamedError as error:
-            self._deliver(topic, "lost", error)
-            self._rooms.pop(topic, None)
-
-    def _flush(self):
-        """Sends what is to be sent, in order, as far as the server's limit allows."""
-        if not (self._welcomed and self._writer):
-            return
-        count = sum(c.sent for c in self._calls)
-        if not count:
-            self._quiet = time.monotonic()  # silence counts from the first open call
-        for call in self._calls:
-            if count >= self._limit:
-                return
-            if call.sent or call.held:
-                continue
-            if not call.ref:
-                self._ref += 1
-                call.ref = self._ref
-            call.sent, count = True, count + 1
-            self._writer.write(b"[3,%d,%s" % (call.ref, call.text))
+        if not self._ready.done():
+            self._ready.set_result(None)
+        _guard(self._on_status, self.state, {"resumed": resumed, "node": self.node, "degraded": welcome.get("degraded", False)})
 
     def _reply(self, ref, status, payload):
-        call = next((c for c in self._calls if c.ref == ref), None)
-        if call is None or call.answer.done():
+        call = next((call for call in self._calls if call.ref == ref and call.is_sent), None)
+        if call is None:
             return  # it had timed out
-        if status != "ok":
-            call.error = GamedError(status, payload.get("message", ""))
-            retry = payload.get("retry_ms") if status != "internal" else None  # "internal" would very likely fail again
-            if retry is None:
-                call.answer.set_exception(call.error)
-            else:
-                call.sent, call.held = False, True
-                asyncio.get_running_loop().call_later(retry / 1000 * random.uniform(1, 1.25), self._release, call)
-            return
-        self._calls.remove(call)
-        if call.event == "join":
-            self._seen[call.topic] = payload["offset"]
-            self._deliver(call.topic, "state", payload)
-        elif call.event == "leave":
-            self._seen.pop(call.topic, None)
-            self._rooms.pop(call.topic, None)
-        call.answer.set_result(payload)
-        self._flush()
-
-    def _release(self, call):
-        call.held = False
+        if status == "ok":
+            self._settle(call, None, payload)
+        else:
+            self._refused(call, GamedError(status, _field(payload, "message")), _field(payload, "retry_ms"))
         self._flush()
 
     def _push(self, topic, offset, event, payload):
@@ -350,51 +395,536 @@ class Client:
             if event != "state" and offset <= self._seen.get(topic, 0):
                 return  # a replay may overlap
             self._seen[topic] = offset
+        if event == "state":
+            # The server repeats its first answer to a join of an earlier connection. This state is newer.
+            for call in self._calls:
+                if call.topic == topic and call.ref and call.attempt < self._attempt:
+                    call.is_outdated = True
         _guard(self._on_push, topic, event, payload)
         # The player's own stream has the topic "". Its payload says which topic it is about.
-        self._deliver(topic or (isinstance(payload, dict) and payload.get("topic")), event, payload)
-
-    def _deliver(self, topic, event, payload):
-        room = self._rooms.get(topic)
+        room = self._rooms.get(topic or str(_field(payload, "topic")))
         if room:
-            if event == "state":
-                room.state = payload
-            _guard(room._on_event, event, payload)
+            room._deliver(event, payload)
+
+    # ---- calls ----
+
+    def _prepare(self, topic, event, payload=None, timeout=None):
+        if self._has_ended():
+            raise GamedError("closed", "the client has ended")
+        if not isinstance(topic, str) or not isinstance(event, str):  # the server would end the session
+            raise GamedError("invalid", "topic and event must be strings")
+        body = self._codec.body(topic, event, {} if payload is None else payload)
+        if len(body) > FRAME_BYTES:
+            raise GamedError("frame_too_large", "a call has 64 KB at most")
+        return _Call(topic, event, body, _now() + (timeout or self._timeout))
+
+    def _begin(self, topic, event, payload, timeout):
+        call = self._prepare(topic, event, payload, timeout)
+        call.answer = asyncio.get_running_loop().create_future()
+        if event in ("join", "leave"):
+            self._note_wish(call, payload is not None)
+        self._calls.append(call)
+        self._flush()
+        return call
+
+    async def _outcome(self, call):
+        try:
+            return await call.answer
+        except asyncio.CancelledError:
+            if not call.ref:  # a call that was sent may be executed, so its answer still counts for the rooms
+                self._settle(call, GamedError("closed", "the call was cancelled"))
+            raise
+
+    def _flush(self):
+        """Sends what waits, in the app's order and as fast as the server's limits allow. Nothing passes a refused call."""
+        if self.state != "connected":
+            return
+        held_topics, wake_at = set(), []
+        sizes = [len(call.body) for call in self._calls if call.is_sent]
+        for call in list(self._calls):
+            if call.is_sent or call.topic in held_topics:
+                pass
+            elif call.retry_at > _now():
+                wake_at.append(call.retry_at)
+            elif self._pace.free_at() > _now():
+                wake_at.append(self._pace.free_at())
+                break
+            elif call.is_cast:
+                self._calls.remove(call)
+                self._transmit(call)
+            elif len(sizes) >= self._link.outstanding or sum(sizes) + len(call.body) > OPEN_BYTES:
+                break
+            else:
+                if not sizes:
+                    self._link.heard = _now()  # silence counts from the first open call
+                self._transmit(call)
+                sizes.append(len(call.body))
+            if call.refusal and call.refusal.code in HOLDS_ALL:
+                break
+            if call.refusal:
+                held_topics.add(call.topic)
+        if self._flush_timer:
+            self._flush_timer.cancel()
+        if wake_at:
+            self._flush_timer = asyncio.get_running_loop().call_later(min(wake_at) - _now(), self._flush)
+
+    def _transmit(self, call):
+        if not call.ref and not call.is_cast:
+            self._ref += 1
+            call.ref, call.attempt = self._ref, self._attempt
+        call.is_sent = True
+        self._pace.charge()
+        self._link.socket.write(self._codec.call(call.ref, call.body))
+
+    def _refused(self, call, error, retry_ms):
+        """Only answers that may be retried have retry_ms. After "internal" the same call would very likely fail again."""
+        if error.code == "rate_limited":
+            self._pace.exhaust()
+        may_retry = retry_ms is not None and error.code != "internal"
+        retry_at = _now() + (retry_ms or 0) / 1000 * random.uniform(1, 1.25)
+        if may_retry and retry_at < call.deadline:
+            call.is_sent, call.refusal, call.retry_at = False, error, retry_at
+        else:
+            self._settle(call, error)
+
+    def _settle(self, call, error, answer=None):
+        """Ends a call. The bookkeeping comes first, because a handler may call the client."""
+        if call not in self._calls:
+            return
+        self._calls.remove(call)
+        call.finish(error, answer)
+        if call.room:
+            self._note_outcome(call, error, answer)
+
+    # ---- rooms ----
+
+    def _note_wish(self, call, has_payload):
+        """Notes a join or leave when the app asks for it. So the app's newest wish counts, whichever answers are still on their way."""
+        is_join = call.event == "join"
+        if is_join:
+            self._rooms.setdefault(call.topic, Room(self, call.topic))
+        room = call.room = self._rooms.get(call.topic)
+        if not room:
+            return
+        if not is_join:
+            room._join = None
+        elif not has_payload and room._join:
+            call.body = room._join
+        room._is_wanted = is_join
+
+    def _note_outcome(self, call, error, answer):
+        room, has_joined = call.room, not error and call.event == "join"
+        if not error:
+            room._is_member = has_joined
+        if not room._is_member:
+            self._seen.pop(room.topic, None)
+        if has_joined and room._is_wanted:
+            room._join = call.body
+        if has_joined and not call.is_outdated:
+            self._seen[room.topic] = _field(answer, "offset") or 0
+            if room._is_wanted:
+                room._deliver("state", answer)
+        elif not room._is_member and not any(other.room is room for other in self._calls):
+            self._rooms.pop(room.topic, None)
+            if not call.answer:  # the client's own join
+                room._deliver("lost", error)
+
+    def _restore(self, room, is_resumed, is_member):
+        """Makes the session of a new connection agree with the app's wish for a room."""
+        calls = [call for call in self._calls if call.room is room]
+        room._is_member = is_member
+        if not is_resumed:
+            # The server refuses the refs of a lost session. A new session has left every room, and a join can be repeated as a new call.
+            for call in calls:
+                if call.event == "leave":
+                    self._settle(call, None, {})
+                elif not room._is_wanted:
+                    self._settle(call, GamedError("session_lost", "the session ended before the answer came"))
+                else:
+                    call.ref, call.is_outdated = 0, False
+        if is_member or calls:
+            return
+        if not room._is_wanted:
+            del self._rooms[room.topic]
+            return
+        rejoin = self._prepare(room.topic, "join")
+        rejoin.body, rejoin.room = room._join or rejoin.body, room
+        self._calls.insert(0, rejoin)  # before the calls that need it
 
 
 class Room:
     """A topic that the player has joined. `state` is what join or the last "state" event said."""
 
     def __init__(self, client, topic):
-        self.topic, self.state, self._client, self._on_event = topic, None, client, None
+        self.topic = topic
+        self.state = None
+        self._client = client
+        self._on_event = None
+        self._is_wanted = True  # the app's last word was join, not leave
+        self._is_member = False  # as far as the server has answered
+        self._join = None  # the join that the server accepted, to be repeated in a new session
 
     async def call(self, event, payload=None, timeout=None):
         return await self._client.call(self.topic, event, payload, timeout)
 
+    def cast(self, event, payload=None):
+        return self._client.cast(self.topic, event, payload)
+
     async def leave(self):
         await self._client.call(self.topic, "leave")
 
+    def _deliver(self, event, payload):
+        if event == "state":
+            self.state = payload
+        _guard(self._on_event, event, payload)
+
 
 class _Call:
-    def __init__(self, topic, event, payload, timeout):
-        self.ref, self.sent, self.held, self.error = 0, False, False, None  # ref 0: never sent
-        self.topic, self.event, self.text = topic, event, _line([topic, event, payload])[1:]  # text: the frame behind its ref
-        self.until = time.monotonic() + timeout
-        self.answer = asyncio.get_running_loop().create_future()
+    def __init__(self, topic, event, body, deadline):
+        self.topic, self.event, self.deadline = topic, event, deadline
+        self.body = body  # the frame behind its ref
+        self.ref = 0  # 0: never sent
+        self.attempt = 0  # the connection on which it was sent first
+        self.answer = None  # a future; None for casts and for the client's own joins
+        self.room = None  # of a join or leave
+        self.refusal, self.retry_at = None, 0.0  # the last answer that may be retried, and when
+        self.is_sent = self.is_cast = self.is_outdated = False
+
+    def finish(self, error, answer):
+        if not self.answer or self.answer.done():
+            return
+        if error:
+            self.answer.set_exception(error)
+        else:
+            self.answer.set_result(answer)
 
 
-def _line(frame):
-    return json.dumps(frame, separators=(",", ":"), allow_nan=False).encode() + b"\n"
+class _Link:
+    """One connection. The times are those of _now(), or None before the event."""
+
+    def __init__(self, address, dialled):
+        self.address, self.dialled = address, dialled
+        self.task = self.socket = None
+        self.opening = self.welcomed = self.heard = self.pinged = None
+        self.heartbeat = self.outstanding = 0
+        self.is_in_doubt = False  # the last PONG was slow
+
+
+class _AddressBook:
+    """Decides where to connect. Each round has the addresses that the app gave, and then one that the server named.
+
+    Behind a proxy only the given ones work, and each attempt at another one costs seconds.
+    """
+
+    def __init__(self, given):
+        self._given, self._learned = given, []
+        self._round = list(given)
+        self._tried = set()  # learned addresses that have had their turn
+        self._is_learned_due = True  # a learned address follows this round
+
+    def is_given(self, address):
+        return address in self._given
+
+    def learn(self, addresses, source):
+        """`source` is the address of the node that names the others. A client that came by TLS wants TLS there, too."""
+        scheme = "tls://" if source.startswith("tls://") else ""
+        named = [address if "://" in address else scheme + address for address in addresses or []]
+        named = [address for address in named if _is_secure(address) or not _is_secure(source)]
+        half = (len(named) + 1) // 2  # when all nodes are restarted one after the other, the first half was restarted already
+        self._learned = _shuffled(named[:half]) + _shuffled(named[half:]) or self._learned
+
+    def start_over(self, last, is_silent):
+        """Begins a round after a connection to `last` has ended. A node that went silent would only cost another timeout."""
+        known = [address for address in self._learned if self.is_given(address)]
+        self._round = [address for address in dict.fromkeys(known + _shuffled(self._given)) if address != last]
+        if self.is_given(last) and not is_silent:
+            self._round.append(last)
+        self._tried, self._is_learned_due = {last}, True
+
+    def peek(self):
+        if not self._round:
+            learned = self._take_learned() if self._is_learned_due else None
+            self._is_learned_due = not learned
+            self._round = [learned] if learned else list(self._given)
+        return self._round[0]
+
+    def next(self):
+        self.peek()
+        return self._round.pop(0)
+
+    def _take_learned(self):
+        candidates = [address for address in self._learned if not self.is_given(address)]
+        if self._tried.issuperset(candidates):
+            self._tried.clear()
+        address = next((address for address in candidates if address not in self._tried), None)
+        self._tried.add(address)
+        return address
+
+
+class _Pace:
+    """Keeps the client below the server's rate. It uses half of the burst, because the network may deliver frames closer together."""
+
+    def __init__(self):
+        self._interval = self._window = self._used_until = 0.0
+
+    def set_limits(self, rate, burst):
+        self._interval = 1 / rate if rate else 0.0
+        self._window = self._interval * max((burst or 0) // 2 - 1, 0)
+
+    def free_at(self):
+        return self._used_until - self._window
+
+    def charge(self):
+        self._used_until = max(self._used_until, _now()) + self._interval
+
+    def exhaust(self):
+        self._used_until = max(self._used_until, _now() + self._window + self._interval)
+
+
+_handler_tasks = set()  # the event loop keeps no reference to its tasks
 
 
 def _guard(callback, *args):
-    """An exception in a callback is reported, and does not stop the client."""
+    """Runs a function of the app. Its exception is logged, and does not stop the client."""
     try:
-        if callback:
-            callback(*args)
-    except Exception as error:
-        _report(error)
+        result = callback(*args) if callback else None
+        if inspect.iscoroutine(result):
+            task = asyncio.ensure_future(result)
+            _handler_tasks.add(task)
+            task.add_done_callback(_handler_tasks.discard)
+    except (Exception, asyncio.CancelledError) as error:
+        asyncio.get_running_loop().call_exception_handler({"message": "gamed: a handler failed", "exception": error})
 
 
-def _report(error):
-    asyncio.get_running_loop().call_exception_handler({"message": f"gamed: {error!r}", "exception": error})
+def _field(payload, key):
+    return payload.get(key) if isinstance(payload, dict) else None
+
+
+def _shuffled(items):
+    return random.sample(items, len(items))
+
+
+# ---- transports: each carries whole frames ----
+
+
+def _is_secure(address):
+    return address.startswith(("tls://", "wss://"))
+
+
+async def _open(address, tls):
+    """Returns the parts of an address and the two streams of a connection to it."""
+    url = urllib.parse.urlsplit(address if "://" in address else "tcp://" + address)
+    port = url.port or {"ws": 80, "wss": 443}.get(url.scheme, 7300)
+    context = (tls or ssl.create_default_context()) if _is_secure(address) else None
+    return (url, *await asyncio.open_connection(url.hostname, port, ssl=context, limit=MAX_INPUT))
+
+
+async def _dial(address, tls, codec):
+    url, reader, writer = await _open(address, tls)
+    if url.scheme not in ("ws", "wss"):
+        return _Socket(reader, writer, codec)
+    key = base64.b64encode(os.urandom(16)).decode()
+    target = urllib.parse.urlunsplit(("", "", url.path or "/", url.query, ""))
+    writer.write(f"GET {target} HTTP/1.1\r\nHost: {url.netloc}\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+                 f"Sec-WebSocket-Key: {key}\r\nSec-WebSocket-Version: 13\r\n\r\n".encode())
+    try:
+        await _expect_status(reader, b"101")
+    except BaseException:
+        writer.close()
+        raise
+    return _WebSocket(reader, writer, codec)
+
+
+async def _fetch_guest(address, tls):
+    url, reader, writer = await _open(address, tls)
+    try:  # an answer in HTTP/1.0 has no chunks, and ends with its connection
+        writer.write(f"POST {url.path.rstrip('/')}/guest HTTP/1.0\r\nHost: {url.netloc}\r\nContent-Length: 0\r\n\r\n".encode())
+        await _expect_status(reader, b"200")
+        return json.loads(await reader.readline())["token"]
+    finally:
+        writer.close()
+
+
+async def _expect_status(reader, status):
+    line = (await reader.readuntil(b"\r\n\r\n")).split(b"\r\n")[0]
+    if line.split()[1:2] != [status]:
+        raise ConnectionError(f"{line.decode(errors='replace')}: {(await reader.read(200)).decode(errors='replace').strip()}")
+
+
+async def _read_frame(reader, length):
+    if length > MAX_INPUT:
+        raise ConnectionError(f"a frame of {length} bytes")
+    return await reader.readexactly(length)
+
+
+class _Socket:
+    def __init__(self, reader, writer, codec):
+        self._reader, self._writer, self._is_text = reader, writer, codec is _Json
+
+    async def read(self):
+        if self._is_text:
+            return await self._reader.readuntil(b"\n")
+        return await _read_frame(self._reader, int.from_bytes(await self._reader.readexactly(4), "big"))
+
+    def write(self, frame):
+        self._writer.write(frame + b"\n" if self._is_text else len(frame).to_bytes(4, "big") + frame)
+
+    def close(self):
+        self._writer.close()
+
+
+class _WebSocket(_Socket):
+    """The client's side of RFC 6455, without compression. Python's standard library has no WebSocket."""
+
+    TEXT, BINARY, CLOSE, PING, PONG = 1, 2, 8, 9, 10
+
+    async def read(self):
+        message = b""
+        while len(message) <= MAX_INPUT:
+            first, length = await self._reader.readexactly(2)
+            is_last, opcode = first & 0x80, first & 0x0F
+            if first & 0x70 or length & 0x80:
+                raise ConnectionError("no WebSocket frame of a server")
+            if length >= 126:
+                length = int.from_bytes(await self._reader.readexactly(2 if length == 126 else 8), "big")
+            data = await _read_frame(self._reader, length)
+            if opcode == self.CLOSE:
+                raise ConnectionError("the WebSocket was closed")
+            if opcode == self.PING:
+                self._write(self.PONG, data)
+            elif opcode != self.PONG:
+                message += data
+                if is_last:
+                    return message
+        raise ConnectionError("a message is too long")
+
+    def write(self, frame):
+        self._write(self.TEXT if self._is_text else self.BINARY, frame)
+
+    def _write(self, opcode, data):
+        length = bytes([0x80 | len(data)]) if len(data) < 126 else struct.pack(">BH", 0x80 | 126, len(data))
+        mask = os.urandom(4)
+        self._writer.write(bytes([0x80 | opcode]) + length + mask + bytes(byte ^ mask[i % 4] for i, byte in enumerate(data)))
+
+
+# ---- codecs ----
+#
+# `body` encodes what follows a call's ref, and `call` puts the ref in front. So the app may change its payload after the call.
+
+
+class _Json:
+    decode = staticmethod(json.loads)
+
+    @staticmethod
+    def encode(frame):
+        return json.dumps(frame, separators=(",", ":"), allow_nan=False).encode()
+
+    @staticmethod
+    def body(*fields):
+        return _Json.encode(fields)[1:]
+
+    @staticmethod
+    def call(ref, body):
+        return b"[%d,%d,%s" % (CALL, ref, body)
+
+
+class _Msgpack:
+    @staticmethod
+    def decode(data):
+        return _Unpacker(data).value()
+
+    @staticmethod
+    def encode(frame):
+        return _pack(frame)
+
+    @staticmethod
+    def body(*fields):
+        return b"".join(map(_pack, fields))
+
+    @staticmethod
+    def call(ref, body):
+        return bytes([0x95, CALL]) + _pack(ref) + body
+
+
+def _pack(value):
+    if value is None or isinstance(value, bool):
+        return {None: b"\xc0", False: b"\xc2", True: b"\xc3"}[value]
+    if isinstance(value, int):
+        return _pack_int(value)
+    if isinstance(value, float):
+        return struct.pack(">Bd", 0xCB, value)
+    if isinstance(value, str):
+        text = value.encode()
+        return _pack_length(len(text), 0xA0, 32, 0xDA) + text
+    if isinstance(value, (bytes, bytearray)):
+        return _pack_length(len(value), 0, 0, 0xC5) + value
+    if isinstance(value, (list, tuple)):
+        return _pack_length(len(value), 0x90, 16, 0xDC) + b"".join(map(_pack, value))
+    if isinstance(value, dict):
+        return _pack_length(len(value), 0x80, 16, 0xDE) + b"".join(_pack(key) + _pack(item) for key, item in value.items())
+    raise TypeError(f"a payload cannot hold a {type(value).__name__}")
+
+
+def _pack_int(n):
+    if -32 <= n < 128:
+        return bytes([n & 0xFF])
+    for code, form, bits in ((0xD1, ">Bh", 15), (0xD2, ">Bi", 31), (0xD3, ">Bq", 63)):
+        if -(1 << bits) <= n < 1 << bits:
+            return struct.pack(form, code, n)
+    if 0 <= n < 1 << 64:
+        return struct.pack(">BQ", 0xCF, n)
+    raise GamedError("invalid", "an integer has 64 bits at most")
+
+
+def _pack_length(n, short, short_limit, long):
+    """Lengths below `short_limit` fit into the first byte. `long` is the first byte for 16 bits, and the next code is that for 32 bits."""
+    if n < short_limit:
+        return bytes([short | n])
+    return struct.pack(">BH", long, n) if n < 1 << 16 else struct.pack(">BI", long + 1, n)
+
+
+class _Unpacker:
+    CONSTANTS = {0xC0: None, 0xC2: False, 0xC3: True}
+    # The codes that a number follows: what the number means, and its format for struct.
+    NUMBERED = {
+        0xC4: ("bytes", "B"), 0xC5: ("bytes", "H"), 0xC6: ("bytes", "I"), 0xCA: ("self", "f"), 0xCB: ("self", "d"),
+        0xCC: ("self", "B"), 0xCD: ("self", "H"), 0xCE: ("self", "I"), 0xCF: ("self", "Q"),
+        0xD0: ("self", "b"), 0xD1: ("self", "h"), 0xD2: ("self", "i"), 0xD3: ("self", "q"),
+        0xD9: ("text", "B"), 0xDA: ("text", "H"), 0xDB: ("text", "I"),
+        0xDC: ("array", "H"), 0xDD: ("array", "I"), 0xDE: ("map", "H"), 0xDF: ("map", "I"),
+    }
+
+    def __init__(self, data):
+        self._data, self._at = data, 0
+
+    def value(self):
+        (code,) = self.bytes(1)
+        if code < 0x80 or code >= 0xE0:
+            return code if code < 0x80 else code - 256
+        if code < 0x90:
+            return self.map(code & 15)
+        if code < 0xA0:
+            return self.array(code & 15)
+        if code < 0xC0:
+            return self.text(code & 31)
+        if code in self.CONSTANTS:
+            return self.CONSTANTS[code]
+        meaning, form = self.NUMBERED[code]
+        (n,) = struct.unpack(">" + form, self.bytes(struct.calcsize(">" + form)))
+        return n if meaning == "self" else getattr(self, meaning)(n)
+
+    def bytes(self, n):
+        if self._at + n > len(self._data):
+            raise ValueError("a msgpack value is cut short")
+        self._at += n
+        return self._data[self._at - n : self._at]
+
+    def text(self, n):
+        return self.bytes(n).decode(errors="replace")
+
+    def array(self, n):
+        return [self.value() for _ in range(n)]
+
+    def map(self, n):
+        pairs = [self.array(2) for _ in range(n)]
+        return {str(key) if isinstance(key, (list, dict)) else key: value for key, value in pairs}

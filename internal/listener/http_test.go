@@ -167,7 +167,7 @@ func TestGuests(t *testing.T) {
 	if most := guestBurst + 1 + int(time.Since(began).Seconds()); admitted < guestBurst || admitted > most {
 		t.Errorf("%d guests of one address", admitted)
 	}
-	if r, _ := ask(t, s, "POST", "/guest", "X-Forwarded-For: 203.0.113.9"); r.StatusCode != http.StatusOK {
+	if r, _ := ask(t, s, "POST", "/game/guest", "X-Forwarded-For: 203.0.113.9"); r.StatusCode != http.StatusOK {
 		t.Errorf("another address: %s", r.Status)
 	}
 	wantAdvice(t, s, "--guests-per-address")

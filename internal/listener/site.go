@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strings"
 )
 
 // Guest is the answer to POST /guest.
@@ -38,6 +39,8 @@ func (s *Server) route(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case pattern != "":
 		s.o.Routes.ServeHTTP(w, r)
+	case strings.HasSuffix(r.URL.Path, "/guest"): // a proxy may pass on only the path of the WebSocket, and what is below it
+		s.guest(w, r)
 	case r.Method == http.MethodOptions:
 		answerOptions(w, r, "GET, HEAD, POST, OPTIONS")
 	case r.URL.Path == "/" && (r.Method == http.MethodGet || r.Method == http.MethodHead):

@@ -88,6 +88,9 @@ func (c *Conn) upgrade(r *http.Request, header []byte) bool {
 	if origin, host := r.Header.Get("Origin"), c.hostOf(r); !c.srv.acceptsOrigin(origin, host) {
 		return c.refuseRequest(http.StatusForbidden, c.srv.refuseOrigin(origin, host))
 	}
+	if c.proxy == proxyHTTP && c.srv.turning.Load() != nil { // the proxy then tries another node; it could not read a GOAWAY
+		return c.refuseRequest(http.StatusServiceUnavailable, "this node is being emptied")
+	}
 	web := &webSocket{secure: c.isSecure(r)}
 	upgrader := ws.Upgrader{ReadBufferSize: maxRequest, Negotiate: func(offer httphead.Option) (answer httphead.Option, _ error) {
 		if !web.deflate() { // the client's first offer is the one that it prefers

@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -11,26 +12,28 @@ import (
 
 // library says how the suite starts a client library.
 type library struct {
-	name   string
-	prefix string // prefix of the addresses
-	start  func(t *testing.T) *Driver
+	name    string
+	prefix  string // prefix of the addresses
+	hasBoth bool   // it speaks WebSocket as well as TCP
+	start   func(t *testing.T) *Driver
 }
 
 func libraries() []library {
 	all := []library{
-		{name: "go", start: goDriver},
-		{name: "python", start: func(t *testing.T) *Driver {
-			return program(t, need(t, "python3", "python3"), "../../clients/python/driver.py")
+		{name: "go", hasBoth: true, start: goDriver},
+		{name: "python", hasBoth: true, start: func(t *testing.T) *Driver {
+			return program(t, need(t, "python3", "python3"), "-B", "../../clients/python/driver.py")
 		}},
 		{name: "js", start: func(t *testing.T) *Driver {
 			return program(t, need(t, "node", "nodejs"), "../../clients/js/driver.js")
 		}},
 		{name: "browser", prefix: "ws://", start: browser},
-		{name: "csharp", start: func(t *testing.T) *Driver {
+		{name: "csharp", hasBoth: true, start: func(t *testing.T) *Driver {
 			mcs, mono := need(t, "mcs", "mono-mcs"), need(t, "mono", "mono-runtime")
 			exe := filepath.Join(t.TempDir(), "driver.exe")
 			out, err := exec.CommandContext(t.Context(), mcs, "-langversion:7", "-warnaserror", "-main:Driver", "-out:"+exe,
-				"../../clients/csharp/Driver.cs", "../../clients/csharp/Example.cs", "../../clients/csharp/Gamed.cs").CombinedOutput()
+				"../../clients/csharp/Examples~/Driver.cs", "../../clients/csharp/Examples~/Example.cs",
+			"../../clients/csharp/Gamed.cs").CombinedOutput()
 			if err != nil {
 				t.Fatalf("%v\n%s", err, out)
 			}
@@ -52,6 +55,8 @@ func TestLibraries(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no transcripts: %v", err)
 	}
+	last := filepath.Join("transcripts", blocking+".txt")
+	files = append(slices.DeleteFunc(files, func(file string) bool { return file == last }), last)
 	var scripts []Script
 	for _, file := range files {
 		s, err := Load(file)
@@ -60,28 +65,48 @@ func TestLibraries(t *testing.T) {
 		}
 		scripts = append(scripts, s)
 	}
-	suite := t
 	var all sync.WaitGroup
 	defer all.Wait()
 	for _, lib := range libraries() {
-		together(t, &all, lib.name, func(t *testing.T) {
-			driver := lib.start(t)
+		together(t, &all, lib.name, func(test *testing.T) {
+			driver := lib.start(test)
 			var plays sync.WaitGroup
 			defer plays.Wait()
 			for _, script := range scripts {
-				together(t, &plays, script.Name, func(t *testing.T) {
+				if script.Name == blocking {
+					plays.Wait()
+				}
+				for name, dialect := range lib.dialectsFor(script.Name) {
 					server, err := Listen()
 					if err != nil {
-						t.Fatal(err)
+						test.Fatal(err)
 					}
-					suite.Cleanup(server.Close) // not earlier: another play could get the port while this play's client still dials it
-					if err := server.Play(t.Context(), script, driver.Client(script.Name), lib.prefix); err != nil {
-						t.Error(err)
-					}
-				})
+					t.Cleanup(server.Close) // not earlier: another play could get the port while this play's client still dials it
+					together(test, &plays, name, func(t *testing.T) {
+						if err := server.Play(t.Context(), script, driver.Client(name), dialect); err != nil {
+							t.Error(err)
+						}
+					})
+				}
 			}
 		})
 	}
+}
+
+// blocking is the transcript that stops the whole driver for seconds. It is played last, and alone.
+const blocking = "blocked"
+
+// dialectsFor returns the plays of a transcript by their names. Transcripts about bytes are played in all dialects of the library.
+func (lib library) dialectsFor(script string) map[string]Dialect {
+	plays := map[string]Dialect{script: {Prefix: lib.prefix}}
+	if lib.name == "own" || !slices.Contains([]string{"values", "slow", "part", "garbage", "guest", "login"}, script) {
+		return plays
+	}
+	plays[script+"-msgpack"] = Dialect{Prefix: lib.prefix, Msgpack: true}
+	if lib.hasBoth {
+		plays[script+"-ws"], plays[script+"-ws-msgpack"] = Dialect{Prefix: "ws://"}, Dialect{Prefix: "ws://", Msgpack: true}
+	}
+	return plays
 }
 
 // together starts a subtest and returns at once. t.Parallel would run only as many subtests as there are processors.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,7 +34,8 @@ type conn struct {
 	raw     net.Conn
 	address string // "A" or "B": the address that the client connected to
 	reader  *bufio.Reader
-	dialect byte // the first byte: 0 msgpack, '[' JSON lines, 'G' WebSocket with JSON text
+	dialect byte // the first byte: 0 msgpack, '[' JSON lines, 'G' WebSocket
+	isText  bool // JSON, not msgpack; on a WebSocket the first message decides
 
 	frames chan []any    // frames of the client; closed when the connection ends
 	hung   atomic.Bool   // a hung server reads, but answers nothing
@@ -47,17 +49,30 @@ type duplex struct {
 	io.Writer
 }
 
-func newConn(raw net.Conn, address string) *conn {
+// serve reads a new connection until it ends. It answers a request for a guest itself, and puts any other connection into conns.
+func (s *Server) serve(raw net.Conn, address string) {
 	c := &conn{raw: raw, address: address, reader: bufio.NewReader(raw), frames: make(chan []any, 1024)}
-	go func() {
-		defer close(c.frames)
-		defer raw.Close()
-		if first, err := c.reader.Peek(1); err == nil {
-			c.dialect = first[0]
-			_ = c.read()
-		}
-	}()
-	return c
+	defer close(c.frames)
+	defer raw.Close()
+	first, err := c.reader.Peek(1)
+	if err != nil {
+		return
+	}
+	if c.dialect, c.isText = first[0], first[0] == '['; c.dialect == 'P' {
+		s.admitGuest(c)
+		return
+	}
+	s.conns <- c
+	_ = c.read()
+}
+
+// admitGuest answers POST /guest with the tokens "guest 1", "guest 2" and so on.
+func (s *Server) admitGuest(c *conn) {
+	if r, err := http.ReadRequest(c.reader); err != nil || r.URL.Path != "/guest" {
+		return
+	}
+	body := fmt.Sprintf(`{"player":"ann","token":"guest %d"}`, s.guests.Add(1))
+	_, _ = fmt.Fprintf(c.raw, "HTTP/1.1 200 OK\r\nAccess-Control-Allow-Origin: *\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
 }
 
 // read reads frames until the connection ends.
@@ -89,7 +104,17 @@ func (c *conn) read() error {
 func (c *conn) next() ([]byte, error) {
 	switch c.dialect {
 	case 'G':
-		return wsutil.ReadClientText(duplex{c.reader, c.raw})
+		message, op, err := wsutil.ReadClientData(duplex{c.reader, c.raw})
+		if err != nil {
+			return nil, err
+		}
+		if op == ws.OpBinary {
+			return fromMsgpack(message)
+		}
+		if !c.isText {
+			c.isText = true // only once: the play reads it later
+		}
+		return message, nil
 	case '[':
 		return c.reader.ReadBytes('\n')
 	case 0:
@@ -105,12 +130,16 @@ func (c *conn) next() ([]byte, error) {
 		if _, err := io.ReadFull(c.reader, body); err != nil {
 			return nil, err
 		}
-		if err := protocol.CheckFrame(body); err != nil {
-			return nil, err
-		}
-		return protocol.AppendJSON(nil, body)
+		return fromMsgpack(body)
 	}
 	return nil, fmt.Errorf("no dialect begins with %q", c.dialect)
+}
+
+func fromMsgpack(body []byte) ([]byte, error) {
+	if err := protocol.CheckFrame(body); err != nil {
+		return nil, err
+	}
+	return protocol.AppendJSON(nil, body)
 }
 
 // automatic answers frames that transcripts do not mention: PING, and calls of a lost session.
@@ -151,15 +180,18 @@ func (c *conn) write(b []byte) error {
 // encode returns the frame in the client's dialect.
 func (c *conn) encode(frame any) ([]byte, error) {
 	text := []byte(encode(frame))
-	switch c.dialect {
-	case 'G':
+	switch {
+	case c.isText && c.dialect == 'G':
 		return ws.CompileFrame(ws.NewTextFrame(text))
-	case '[':
+	case c.isText:
 		return append(text, '\n'), nil
 	}
 	body, err := protocol.AppendFromJSON(make([]byte, protocol.LengthSize), text)
 	if err != nil {
 		return nil, err
+	}
+	if c.dialect == 'G' {
+		return ws.CompileFrame(ws.NewBinaryFrame(body[protocol.LengthSize:]))
 	}
 	binary.BigEndian.PutUint32(body, uint32(len(body)-protocol.LengthSize))
 	return body, nil

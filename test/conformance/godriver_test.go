@@ -51,7 +51,35 @@ type goClient struct {
 	name   string
 	dialed chan struct{}  // closed when Dial has returned
 	c      *client.Client // nil if Dial failed; read it only after dialed is closed
-	rooms  []string       // joined rooms; guarded by goClients.mu
+
+	// goClients.mu guards these.
+	rooms   []string             // topics whose join has been reported
+	hasLeft map[string]bool      // the last word about the topic was leave
+	planned map[string][]command // report → the commands to run inside the callback that makes it next
+}
+
+// command is a verb and its arguments.
+type command []json.RawMessage
+
+func argument[T any](c command, i int) (v T) {
+	if i < len(c) {
+		if err := json.Unmarshal(c[i], &v); err != nil {
+			panic(err)
+		}
+	}
+	return v
+}
+
+// payload returns argument i as msgpack, or nil if there is none.
+func (c command) payload(i int) any {
+	if i >= len(c) {
+		return nil
+	}
+	b, err := protocol.AppendFromJSON(nil, c[i])
+	if err != nil {
+		panic(err)
+	}
+	return part.Payload(b)
 }
 
 func (d *goClients) report(what ...any) {
@@ -70,117 +98,147 @@ func (d *goClients) report(what ...any) {
 }
 
 func (d *goClients) command(line []byte) {
-	var c []json.RawMessage
-	var name, verb string
-	if err := errors.Join(json.Unmarshal(line, &c), json.Unmarshal(c[0], &name), json.Unmarshal(c[1], &verb)); err != nil {
+	var c command
+	if err := json.Unmarshal(line, &c); err != nil {
 		panic(err)
 	}
-	text := func(i int) (s string) {
-		if err := json.Unmarshal(c[i], &s); err != nil {
-			panic(err)
-		}
-		return s
+	name := argument[string](c, 0)
+	if d.clients[name] == nil {
+		d.clients[name] = &goClient{goClients: d, name: name, dialed: make(chan struct{}), hasLeft: map[string]bool{}, planned: map[string][]command{}}
 	}
-	if verb == "connect" {
-		g := &goClient{goClients: d, name: name, dialed: make(chan struct{})}
-		d.clients[name] = g
-		g.connect(c[2])
-		return
-	}
-	g := d.clients[name]
-	switch verb {
+	d.clients[name].run(c[1:])
+}
+
+func (g *goClient) run(c command) {
+	switch verb := argument[string](c, 0); verb {
+	case "connect":
+		g.connect(c)
 	case "call":
-		payload, err := protocol.AppendFromJSON(nil, c[5])
-		if err != nil {
-			panic(err)
-		}
-		g.answer(c[2], text(3), text(4), payload)
+		g.answer(c[1], argument[string](c, 2), argument[string](c, 3), c.payload(4))
 	case "join":
-		g.answer(c[2], text(3), "join", part.EmptyMap)
+		g.answer(c[1], argument[string](c, 2), "join", c.payload(3))
+	case "cast":
+		<-g.dialed
+		_ = g.c.Cast(argument[string](c, 1), argument[string](c, 2), c.payload(3)) // the transcript sees whether it was sent
 	case "clock":
 		<-g.dialed
-		g.report(name, "clock", math.Round(time.Until(g.c.ServerTime()).Seconds()))
+		g.report(g.name, "clock", math.Round(time.Until(g.c.ServerTime()).Seconds()))
 	case "close":
 		go func() {
-			<-g.dialed
-			if g.c != nil {
+			if <-g.dialed; g.c != nil {
 				_ = g.c.Close()
 			}
 		}()
+	case "inside":
+		g.mu.Lock()
+		for i := 2; i < len(c); i++ {
+			g.planned[argument[string](c, 1)] = append(g.planned[argument[string](c, 1)], argument[command](c, i))
+		}
+		g.mu.Unlock()
+		g.report(g.name, "planned")
+	case "throw":
+		panic("the transcript makes this callback fail")
+	case "block":
+		time.Sleep(time.Duration(argument[int](c, 1)) * time.Millisecond)
 	}
 }
 
-func (g *goClient) connect(options json.RawMessage) {
-	var o struct {
-		Addresses, Tokens []string
-		Name, Session     string
+// see reports what a callback got, and runs the commands that are planned for it.
+func (g *goClient) see(kind string, what ...any) {
+	g.mu.Lock()
+	steps := g.planned[kind]
+	delete(g.planned, kind)
+	g.mu.Unlock()
+	g.report(append([]any{g.name, kind}, what...)...)
+	for _, step := range steps {
+		g.run(step)
 	}
-	if err := json.Unmarshal(options, &o); err != nil {
-		panic(err)
-	}
-	opt := client.Options{Name: o.Name, Resume: o.Session == "last"}
+}
+
+func (g *goClient) connect(c command) {
+	o := argument[struct {
+		Addresses     []string
+		Tokens        []*string
+		Name, Session string
+		Guest, Errors bool
+		Timeout       float64
+	}](c, 1)
+	opt := client.Options{Name: o.Name, Guest: o.Guest, Resume: o.Session == "last", CallTimeout: time.Duration(o.Timeout * float64(time.Second))}
 	if tokens := o.Tokens; len(tokens) > 0 {
 		opt.Tokens = func(context.Context) (string, error) {
 			token := tokens[0]
 			if len(tokens) > 1 {
 				tokens = tokens[1:]
 			}
-			return token, nil
+			if token == nil {
+				return "", errors.New("the login service is down")
+			}
+			return *token, nil
 		}
 	}
-	opt.OnPush = func(p client.Push) {
-		// Pushes come in callbacks, and the answer to join comes in the call. This app waits for the answer to join before it looks at
-		// the pushes.
-		for joining := true; joining && p.Topic != ""; time.Sleep(time.Millisecond) {
-			g.mu.Lock()
-			joining = !slices.Contains(g.rooms, p.Topic)
-			g.mu.Unlock()
+	opt.OnPush = g.pushed
+	opt.OnConnect = func(c client.Connected) { g.see("connected", map[string]any{"resumed": c.Resumed, "node": c.Node}) }
+	opt.OnTopicLost = func(lost client.TopicLost) { g.see("left", lost.Topic, codeOf(lost.Err)) }
+	opt.OnError = func(err error) {
+		if o.Errors && !errors.Is(err, client.ErrPanic) {
+			g.see("error", err.Error())
 		}
-		if p.Event == "state" {
-			g.report(g.name, "state", p.Topic, p.Payload)
-		} else {
-			g.report(g.name, "push", p.Topic, p.Event, p.Payload)
-		}
-	}
-	opt.OnConnect = func(c client.Connected) {
-		g.report(g.name, "connected", map[string]any{"resumed": c.Resumed, "node": c.Node})
 	}
 	opt.OnDisconnect = func(err error) {
-		if goaway, ok := errors.AsType[*client.GoawayError](err); ok && goaway.Final() {
-			g.report(g.name, "lost", string(goaway.Code))
-		} else {
-			g.report(g.name, "reconnecting")
+		if goaway, ok := errors.AsType[*client.GoawayError](err); !ok || !goaway.Final() {
+			g.see("reconnecting")
 		}
 	}
 	go func() {
-		defer close(g.dialed)
 		c, err := client.Dial(context.Background(), o.Addresses, opt)
-		if goaway, ok := errors.AsType[*client.GoawayError](err); ok { // the server refused the client before the first WELCOME
-			g.report(g.name, "lost", string(goaway.Code))
-		}
 		g.c = c
+		close(g.dialed)
+		if err == nil {
+			<-c.Done()
+			err = c.Err()
+		}
+		if goaway, ok := errors.AsType[*client.GoawayError](err); ok {
+			g.see("lost", string(goaway.Code))
+		}
 	}()
 }
 
-// answer waits for the outcomes of calls in the background, but starts the calls in their order.
-func (g *goClient) answer(number json.RawMessage, topic, event string, payload part.Payload) {
-	<-g.dialed
-	if g.c == nil {
+// pushed reports a push. Pushes come in callbacks, and the answer to join comes in the call. This app waits for the answer to its first
+// join before it looks at the pushes.
+func (g *goClient) pushed(p client.Push) {
+	for joining := true; joining && p.Topic != ""; time.Sleep(time.Millisecond) {
+		g.mu.Lock()
+		joining = !slices.Contains(g.rooms, p.Topic)
+		g.mu.Unlock()
+	}
+	if p.Event == "state" {
+		g.see("state", p.Topic, p.Payload)
+	} else {
+		g.see("push", p.Topic, p.Event, p.Payload)
+	}
+}
+
+// answer starts a call, and reports its outcome in the background.
+func (g *goClient) answer(number json.RawMessage, topic, event string, payload any) {
+	if <-g.dialed; g.c == nil {
 		return
 	}
+	if event == "join" || event == "leave" {
+		g.mu.Lock()
+		g.hasLeft[topic] = event == "leave"
+		g.mu.Unlock()
+	}
+	call := g.c.Start(context.Background(), topic, event, payload)
 	go func() {
-		p, err := g.c.Call(context.Background(), topic, event, payload)
+		p, err := call.Wait()
 		if err != nil {
-			code := "closed"
-			if server, ok := errors.AsType[*client.Error](err); ok {
-				code = string(server.Code)
-			} else if errors.Is(err, client.ErrSessionLost) {
-				code = "session_lost"
-			}
-			g.report(g.name, "reply", number, code)
+			g.report(g.name, "reply", number, codeOf(err))
 			return
 		}
-		if event == "join" {
+		g.mu.Lock()
+		isState := event == "join" && !g.hasLeft[topic]
+		g.mu.Unlock()
+		if isState {
 			g.report(g.name, "state", topic, p)
 			g.mu.Lock()
 			g.rooms = append(g.rooms, topic)
@@ -188,5 +246,17 @@ func (g *goClient) answer(number json.RawMessage, topic, event string, payload p
 		}
 		g.report(g.name, "reply", number, "ok", p)
 	}()
-	time.Sleep(time.Millisecond) // the client numbers calls in the order in which they start
+}
+
+// codeOf returns the code that the other libraries have for an error.
+func codeOf(err error) string {
+	switch server, isServer := errors.AsType[*client.Error](err); {
+	case isServer:
+		return string(server.Code)
+	case errors.Is(err, client.ErrSessionLost):
+		return "session_lost"
+	case errors.Is(err, context.DeadlineExceeded):
+		return "timeout"
+	}
+	return "closed"
 }

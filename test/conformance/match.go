@@ -14,6 +14,7 @@ type names map[string]any
 //   - A map must have the keys of the pattern and may have others. A key whose pattern is null must be missing.
 //   - An array may be longer than its pattern, because later versions of the protocol may add elements.
 //   - "_" matches anything.
+//   - "…text" matches any string that contains text.
 //   - "$name" matches anything the first time, and later only the same value.
 func (n names) match(pattern, value any) bool {
 	switch p := pattern.(type) {
@@ -29,6 +30,9 @@ func (n names) match(pattern, value any) bool {
 			return true
 		}
 		v, ok := value.(string)
+		if part, isPart := strings.CutPrefix(p, "…"); isPart {
+			return ok && strings.Contains(v, part)
+		}
 		return ok && v == p
 	case json.Number:
 		v, ok := value.(json.Number)

@@ -25,7 +25,7 @@ type Step struct {
 
 // verbs are the words that begin a step, and whether each needs a value.
 var verbs = map[string]bool{
-	"do": true, "see": true, // what the app does and sees
+	"do": true, "see": true, "many": true, // what the app does and sees
 	"C": true, "S": true, "welcome": true, // frames
 	"at": true, "cut": false, "end": false, "part": true, "drip": true, "garbage": false, "hang": false, "quiet": true, // what the network does
 }

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -25,6 +27,13 @@ type App interface {
 type Server struct {
 	listeners []net.Listener
 	conns     chan *conn
+	guests    atomic.Int64
+}
+
+// Dialect is the way in which a client talks to the server.
+type Dialect struct {
+	Prefix  string // of the addresses: "" for TCP, or "ws://"
+	Msgpack bool   // connect gets the option msgpack
 }
 
 // Listen opens the server on two free loopback ports.
@@ -47,7 +56,7 @@ func Listen() (*Server, error) {
 				if err != nil {
 					return
 				}
-				s.conns <- newConn(raw, name)
+				go s.serve(raw, name)
 			}
 		}()
 	}
@@ -65,7 +74,8 @@ func (s *Server) Close() {
 type play struct {
 	*Server
 	app     App
-	prefix  string // prefix of the addresses: "ws://" for browsers
+	dialect Dialect
+	limits  map[string]any // of the last WELCOME
 	names   names
 	conn    *conn          // the present connection; nil before the first HELLO
 	opened  []*conn        // all connections, which are closed at the end
@@ -75,12 +85,11 @@ type play struct {
 	reports [][]any        // reports that no "see" has asked for yet
 }
 
-// Play plays a transcript. prefix is "" or "ws://", depending on the addresses that the library needs. The error names the line that
-// failed, the expected value and the real one.
-func (s *Server) Play(ctx context.Context, script Script, app App, prefix string) error {
-	p := &play{Server: s, app: app, prefix: prefix, names: names{"$big": strings.Repeat("x", 70_000)}}
+// Play plays a transcript. The error names the line that failed, the expected value and the real one.
+func (s *Server) Play(ctx context.Context, script Script, app App, dialect Dialect) error {
+	p := &play{Server: s, app: app, dialect: dialect, names: names{"$big": strings.Repeat("x", 70_000)}}
 	for i, l := range s.listeners {
-		p.names[[]string{"$A", "$B"}[i]] = prefix + l.Addr().String()
+		p.names[[]string{"$A", "$B"}[i]] = dialect.Prefix + l.Addr().String()
 	}
 	defer func() {
 		_ = app.Do([]any{"close"})
@@ -150,6 +159,8 @@ func (p *play) step(ctx context.Context, s Step) error {
 		return p.drip(p.names.fill(s.Arg).([]any))
 	case "garbage":
 		return p.conn.write([]byte("HTTP/1.1 400 Bad Request\r\n\r\n"))
+	case "many":
+		return p.many(ctx, s.Arg)
 	case "hang":
 		p.conn.hung.Store(true)
 	case "quiet":
@@ -164,6 +175,9 @@ func (p *play) do(command []any) error {
 		options := command[1].(map[string]any)
 		if options["addresses"] == nil {
 			options["addresses"] = []any{p.names["$A"]}
+		}
+		if p.dialect.Msgpack {
+			options["msgpack"] = true
 		}
 	}
 	return p.app.Do(command)
@@ -198,6 +212,9 @@ func (p *play) expect(ctx context.Context, pattern []any) error {
 
 // hail stores a HELLO and checks that its attempt number is higher than the last one.
 func (p *play) hail(frame []any) error {
+	if p.dialect.Msgpack && p.conn.isText {
+		return errors.New("the client speaks JSON, not msgpack")
+	}
 	p.hello, _ = frame[1].(map[string]any)
 	if n, ok := p.hello["attempt"].(json.Number); ok {
 		attempt, err := n.Int64()
@@ -218,12 +235,43 @@ func (p *play) welcome(with map[string]any) error {
 	for key, v := range with {
 		w[key] = v
 	}
+	p.limits, _ = w["limits"].(map[string]any)
 	if ref, ok := p.hello["ref"].(json.Number); ok && w["resumed"] == false {
 		if n, err := ref.Int64(); err == nil {
 			p.conn.lost.Store(uint64(n))
 		}
 	}
 	return p.conn.send([]any{2, w})
+}
+
+// many makes the app begin count calls at once, and answers them. They must come in their order, and no faster than WELCOME allows.
+func (p *play) many(ctx context.Context, count any) error {
+	number := func(v any) int {
+		n, _ := strconv.Atoi(fmt.Sprint(v))
+		return n
+	}
+	began, rate, burst := time.Now(), number(p.limits["rate"]), number(p.limits["burst"])
+	for i := range number(count) {
+		if err := p.app.Do([]any{"call", 1000 + i, "echo:", fmt.Sprint("e", i), map[string]any{}}); err != nil {
+			return err
+		}
+	}
+	for i := range number(count) {
+		delete(p.names, "$ref")
+		if err := p.expect(ctx, []any{json.Number(kindCall), "$ref", "echo:", fmt.Sprint("e", i)}); err != nil {
+			return err
+		}
+		if took := time.Since(began); took < time.Duration(i+1-burst)*time.Second/time.Duration(rate) {
+			return fmt.Errorf("call %d came after %v: gamed would refuse it", i+1, took)
+		}
+		if err := p.conn.send([]any{4, p.names["$ref"], "ok", map[string]any{}}); err != nil {
+			return err
+		}
+		if err := p.see(ctx, []any{"reply", json.Number(fmt.Sprint(1000 + i)), "ok"}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // drip sends frames in many small pieces, as a bad network may deliver them.

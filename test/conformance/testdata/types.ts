@@ -4,6 +4,8 @@ async function f() {
   const game = connect(["ws://localhost:7300"], { token: async () => "x", session: "last" });
   game.on("connected", ({ resumed }) => console.log(resumed)).on("lost", (e: GamedError) => console.log(e.code));
   const room: Room = await game.join("chat:lobby", { said: ({ from }) => from, state: (s) => s.count });
+  game.on("error", (e) => console.log(e.code, game.token));
+  const isQueued: boolean = (await game.join("duel:a", {}, { spectator: true })).cast("move", { dx: 1 });
   const n: number = game.serverTime() + game.latency;
   // @ts-expect-error: the event is called "connected"
   game.on("connect", () => {});

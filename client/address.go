@@ -1,0 +1,166 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// maxLearned is how many addresses the client takes from one WELCOME or GOAWAY.
+const maxLearned = 64
+
+// book decides where to connect. Each round has the addresses given to Dial, and then one that the server named. Behind a proxy only the
+// given ones work, and each attempt at another one costs seconds. Only the client's run goroutine uses the book.
+type book struct {
+	given   []string
+	learned []string
+	tried   []string // learned addresses that have had their turn
+	last    string   // the address of the last connection; "" before the first one
+}
+
+// learn stores the addresses that the node at from has named. A client that came by TLS wants TLS there, too.
+func (b *book) learn(addrs []string, from string) {
+	var named []string
+	for _, addr := range addrs[:min(len(addrs), maxLearned)] {
+		if strings.HasPrefix(from, "tls://") && !strings.Contains(addr, "://") {
+			addr = "tls://" + addr
+		}
+		if isSecure(addr) || !isSecure(from) {
+			named = append(named, addr)
+		}
+	}
+	if half := (len(named) + 1) / 2; half > 0 { // when all nodes are restarted one after the other, the first half was restarted already
+		b.learned = append(shuffled(named[:half]), shuffled(named[half:])...)
+	}
+}
+
+func (b *book) connected(addr string) { b.last, b.tried = addr, []string{addr} }
+
+// givenRound returns the given addresses in the order in which to try them. After a connection it is random, so that the players of a node
+// that died spread over all others. That node comes last. With skipLast it is left out: a silent node would only cost another timeout.
+func (b *book) givenRound(skipLast bool) []string {
+	if b.last == "" {
+		return slices.Clone(b.given)
+	}
+	var round []string
+	for _, addr := range slices.Concat(b.learned, shuffled(b.given)) {
+		if addr != b.last && slices.Contains(b.given, addr) && !slices.Contains(round, addr) {
+			round = append(round, addr)
+		}
+	}
+	if !skipLast && slices.Contains(b.given, b.last) {
+		round = append(round, b.last)
+	}
+	return round
+}
+
+// round yields the addresses of one round. The learned one is chosen at the end, because a node that refuses the login may name others.
+func (b *book) round(skipLast bool) func(yield func(string) bool) {
+	return func(yield func(string) bool) {
+		for _, addr := range b.givenRound(skipLast) {
+			if !yield(addr) {
+				return
+			}
+		}
+		candidates := slices.DeleteFunc(slices.Clone(b.learned), func(addr string) bool { return slices.Contains(b.given, addr) })
+		if len(candidates) == 0 {
+			return
+		}
+		i := slices.IndexFunc(candidates, func(addr string) bool { return !slices.Contains(b.tried, addr) })
+		if i < 0 {
+			i, b.tried = 0, nil
+		}
+		b.tried = append(b.tried, candidates[i])
+		yield(candidates[i])
+	}
+}
+
+func shuffled(addrs []string) []string {
+	addrs = slices.Clone(addrs)
+	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
+	return addrs
+}
+
+func isSecure(addr string) bool {
+	return strings.HasPrefix(addr, "tls://") || strings.HasPrefix(addr, "wss://")
+}
+
+// parseAddress returns the parts of an address. HOST:PORT has the scheme tcp, or tls if Options.TLS is set.
+func (c *Client) parseAddress(addr string) (*url.URL, error) {
+	switch {
+	case strings.Contains(addr, "://"):
+		return url.Parse(addr)
+	case c.opts.TLS != nil:
+		return &url.URL{Scheme: "tls", Host: addr}, nil
+	}
+	return &url.URL{Scheme: "tcp", Host: addr}, nil
+}
+
+// openStream connects to the host of u, with TLS if its scheme says so.
+func (c *Client) openStream(ctx context.Context, u *url.URL) (net.Conn, error) {
+	host := u.Host
+	if port := map[string]string{"ws": "80", "wss": "443"}[u.Scheme]; port != "" {
+		host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))
+	}
+	conn, err := c.opts.Dialer(ctx, host)
+	if err != nil || !isSecure(u.Scheme+"://") {
+		return conn, err
+	}
+	config := cmp.Or(c.opts.TLS, &tls.Config{}).Clone()
+	config.ServerName = cmp.Or(config.ServerName, u.Hostname())
+	secure := tls.Client(conn, config)
+	if err := secure.HandshakeContext(ctx); err != nil {
+		conn.Close()
+		return nil, err
+	}
+	return secure, nil
+}
+
+// open returns a connection that carries binary frames with their lengths.
+func (c *Client) open(addr string) (net.Conn, error) {
+	u, err := c.parseAddress(addr)
+	if err != nil {
+		return nil, err
+	}
+	ctx, stop := context.WithTimeout(c.ctx, c.opts.ConnectTimeout)
+	defer stop()
+	conn, err := c.openStream(ctx, u)
+	if err != nil || u.Scheme != "ws" && u.Scheme != "wss" {
+		return conn, err
+	}
+	return upgrade(ctx, conn, u)
+}
+
+// fetchGuest asks the node at addr for the token of a new guest.
+func (c *Client) fetchGuest(ctx context.Context, addr string) (string, error) {
+	u, err := c.parseAddress(addr)
+	if err != nil {
+		return "", err
+	}
+	target := url.URL{Scheme: "http", Host: u.Host, Path: strings.TrimSuffix(u.Path, "/") + "/guest"} // openStream adds TLS
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, target.String(), nil)
+	if err != nil {
+		return "", err
+	}
+	dial := func(context.Context, string, string) (net.Conn, error) { return c.openStream(ctx, u) }
+	answer, err := (&http.Transport{DialContext: dial, DisableKeepAlives: true}).RoundTrip(request)
+	if err != nil {
+		return "", err
+	}
+	defer answer.Body.Close()
+	body, _ := io.ReadAll(io.LimitReader(answer.Body, 16<<10)) // after an error the body is no JSON
+	var guest struct{ Token string }
+	if answer.StatusCode != http.StatusOK || json.Unmarshal(body, &guest) != nil {
+		return "", fmt.Errorf("POST /guest: %s: %.200s", answer.Status, strings.TrimSpace(string(body)))
+	}
+	return guest.Token, nil
+}

@@ -1,0 +1,106 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"slices"
+
+	"github.com/gobwas/ws"
+
+	"gamed/protocol"
+)
+
+// webSocket is a WebSocket that reads and writes like a TCP connection of the binary dialect: each message gets its length in front.
+// The library's readers cannot go on after a timeout in the middle of a frame, and the client finds a silent server by such timeouts.
+type webSocket struct {
+	net.Conn
+	input   []byte // read from the socket, and not yet a whole WebSocket frame
+	message []byte // the parts of a message whose last part has not come
+	ready   bytes.Buffer
+}
+
+// upgrade makes a WebSocket of conn. After an error conn is closed.
+func upgrade(ctx context.Context, conn net.Conn, u *url.URL) (net.Conn, error) {
+	defer closeOn(ctx, conn)()
+	early, _, err := ws.Dialer{}.Upgrade(conn, u)
+	if err != nil {
+		conn.Close()
+		return nil, fmt.Errorf("open a WebSocket: %w", errors.Join(ctx.Err(), err))
+	}
+	w := &webSocket{Conn: conn}
+	if early != nil {
+		w.input, _ = early.Peek(early.Buffered())
+	}
+	return w, nil
+}
+
+// Write sends whole frames, each as one message.
+func (w *webSocket) Write(frames []byte) (int, error) {
+	var out bytes.Buffer
+	for rest := frames; len(rest) > 0; {
+		end := protocol.LengthSize + int(binary.BigEndian.Uint32(rest))
+		_ = ws.WriteFrame(&out, ws.MaskFrame(ws.NewBinaryFrame(rest[protocol.LengthSize:end]))) // a bytes.Buffer does not fail
+		rest = rest[end:]
+	}
+	if _, err := w.Conn.Write(out.Bytes()); err != nil {
+		return 0, err
+	}
+	return len(frames), nil
+}
+
+func (w *webSocket) Read(b []byte) (int, error) {
+	for w.ready.Len() == 0 {
+		hasFrame, err := w.takeFrame()
+		if err != nil {
+			return 0, err
+		}
+		if hasFrame {
+			continue
+		}
+		w.input = slices.Grow(w.input, firstBuf)
+		n, err := w.Conn.Read(w.input[len(w.input):cap(w.input)])
+		if w.input = w.input[:len(w.input)+n]; n == 0 {
+			return 0, err
+		}
+	}
+	return w.ready.Read(b)
+}
+
+// takeFrame handles the first frame of the input. It returns false if that is not complete.
+func (w *webSocket) takeFrame() (bool, error) {
+	r := bytes.NewReader(w.input)
+	head, err := ws.ReadHeader(r)
+	switch {
+	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
+		return false, nil
+	case err != nil || head.Masked || head.Rsv != 0:
+		return false, errors.New("no WebSocket frame of a server")
+	case head.Length > int64(protocol.MaxFrameOut-len(w.message)):
+		return false, fmt.Errorf("a WebSocket frame of %d bytes", head.Length)
+	case head.Length > int64(r.Len()):
+		return false, nil
+	}
+	rest := w.input[len(w.input)-r.Len():]
+	payload := rest[:head.Length]
+	w.input = rest[head.Length:]
+	switch head.OpCode {
+	case ws.OpClose:
+		return false, io.EOF
+	case ws.OpPing:
+		_, err = w.Conn.Write(ws.MustCompileFrame(ws.MaskFrame(ws.NewPongFrame(payload))))
+	case ws.OpPong:
+	default:
+		if w.message = append(w.message, payload...); head.Fin {
+			w.ready.Write(binary.BigEndian.AppendUint32(nil, uint32(len(w.message))))
+			w.ready.Write(w.message)
+			w.message = nil
+		}
+	}
+	return true, err
+}
