@@ -66,6 +66,7 @@ faults: ## kills, splits, pauses, drains of real processes, in full and with the
 	go test -count=1 -v -timeout 60m ./test/faults -faults.all
 	go test -count=1 -v -timeout 30m ./test/hostile -hostile.all
 	go test -count=1 -v ./test/console -console.all
+	go test -count=1 -v ./test/conformance -run Proxies -proxies.all
 	go test -count=1 -v -timeout 30m ./loadtest/scenario -loadtest.long
 
 soak: ## MINUTES (10) of faults under load, two at a time, POLICY available or quorum; prints its seed and timeline

@@ -1,4 +1,5 @@
 // Lets the conformance suite (test/conformance) play with the C# client. See its README for the commands and reports.
+#if !UNITY_5_3_OR_NEWER // Unity compiles every file of a package
 using System;
 using System.Collections.Concurrent;
 using System.Collections.Generic;
@@ -115,3 +116,4 @@ sealed class Driver {
         }
     }
 }
+#endif

@@ -1,4 +1,5 @@
-// Says hello in the chat, and shows what others say: mcs Example.cs ../Gamed.cs && mono Example.exe ann
+// Says hello in the chat, and shows what others say: mcs Example.cs Gamed.cs && mono Example.exe ann
+#if !UNITY_5_3_OR_NEWER // Unity compiles every file of a package
 using System;
 static class Example {
     static void Main(string[] args) {
@@ -8,3 +9,4 @@ static class Example {
         for (; !joined.IsFaulted; System.Threading.Thread.Sleep(10)) client.Poll(); // a game engine calls Poll in each frame
     }
 }
+#endif

@@ -32,7 +32,7 @@ func libraries() []library {
 			mcs, mono := need(t, "mcs", "mono-mcs"), need(t, "mono", "mono-runtime")
 			exe := filepath.Join(t.TempDir(), "driver.exe")
 			out, err := exec.CommandContext(t.Context(), mcs, "-langversion:7", "-warnaserror", "-main:Driver", "-out:"+exe,
-				"../../clients/csharp/Examples~/Driver.cs", "../../clients/csharp/Examples~/Example.cs",
+				"../../clients/csharp/Driver.cs", "../../clients/csharp/Example.cs",
 			"../../clients/csharp/Gamed.cs").CombinedOutput()
 			if err != nil {
 				t.Fatalf("%v\n%s", err, out)
@@ -119,6 +119,9 @@ func together(t *testing.T, group *sync.WaitGroup, name string, test func(*testi
 func need(t *testing.T, program, aptPackage string) string {
 	t.Helper()
 	path, err := exec.LookPath(program)
+	if err != nil {
+		path, err = exec.LookPath("/usr/sbin/" + program) // only root has it in the path
+	}
 	switch {
 	case err == nil:
 		return path

@@ -77,7 +77,9 @@ func (c command) payload(i int) any {
 	}
 	b, err := protocol.AppendFromJSON(nil, c[i])
 	if err != nil {
-		panic(err)
+		var floats any // an integer beyond 64 bits
+		_ = json.Unmarshal(c[i], &floats)
+		return floats
 	}
 	return part.Payload(b)
 }

@@ -1,0 +1,153 @@
+package conformance
+
+import (
+	"context"
+	"crypto/tls"
+	"flag"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"gamed/client"
+	"gamed/internal/auth"
+	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
+)
+
+var isStrict = flag.Bool("proxies.all", false, "enforce the promised times; needs an idle machine")
+
+// proxy is a web proxy for which deploy/proxy has a file.
+type proxy struct {
+	program, aptPackage, file string
+	frame                     string // the rest of the configuration around the file, which is %s
+	args                      []string
+}
+
+var proxies = []proxy{
+	{"nginx", "nginx-light", "nginx.conf", `daemon off; master_process off; pid nginx.pid; events {}
+		http { access_log off; client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .; %s }`,
+		[]string{"-p", ".", "-e", "stderr", "-c", "conf"}},
+	{"haproxy", "haproxy", "haproxy.cfg", "%s", []string{"-db", "-f", "conf"}},
+}
+
+// start runs the proxy with the file as it is shipped, but for addresses and certificates. It returns the proxy's address.
+func (p proxy) start(t *testing.T, nodes *cluster.Nodes) string {
+	t.Helper()
+	free, err := net.Listen("tcp", "127.0.0.1:0")
+	testkit.Must(t, err)
+	addr, dir := free.Addr().String(), t.TempDir()
+	testkit.Must(t, free.Close())
+	ca, _, err := auth.NewCA("test", time.Hour)
+	testkit.Must(t, err)
+	cert, err := ca.Server(time.Hour, "127.0.0.1")
+	testkit.Must(t, err)
+	testkit.Must(t, cert.Write(filepath.Join(dir, "players")))
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, "players-with-key.pem"), slices.Concat(cert.Cert, cert.Key), 0o600))
+	shipped, err := os.ReadFile("../../deploy/proxy/" + p.file)
+	testkit.Must(t, err)
+	changes := []string{"/etc/gamed", dir, "listen 443", "listen " + addr, "bind :443", "bind " + addr}
+	for i, name := range nodes.Names() {
+		changes = append(changes, fmt.Sprintf("10.0.0.%d:7300", i+1), nodes.Ports()[name])
+	}
+	conf := fmt.Sprintf(p.frame, strings.NewReplacer(changes...).Replace(string(shipped)))
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, "conf"), []byte(conf), 0o600))
+
+	cmd := exec.CommandContext(t.Context(), need(t, p.program, p.aptPackage), p.args...)
+	cmd.Dir, cmd.Stderr = dir, t.Output()
+	cluster.DieWithUs(cmd)
+	testkit.Must(t, cmd.Start())
+	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context has killed it
+	web := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
+	testkit.Await(t, "the proxy answers", func() bool {
+		answer, err := web.Get("https://" + addr + "/healthz")
+		return err == nil && answer.Body.Close() == nil && answer.StatusCode == http.StatusOK
+	})
+	return addr
+}
+
+// visit makes six guests in a page that has come through the proxy. Each one notes its longest absence, and what it hears.
+const visit = `(async () => {
+	const { connect } = await import("/gamed.js");
+	window.guests = [];
+	for (let i = 0; i < 6; i++) {
+		const guest = { game: connect("wss://" + location.host, { guest: true }), away: 0, sessions: 0, heard: [] };
+		guest.game.on("reconnecting", () => (guest.gone = performance.now())).on("connected", ({ resumed }) => {
+			if (!resumed) guest.sessions++;
+			if (guest.gone) guest.away = Math.max(guest.away, performance.now() - guest.gone);
+		});
+		guest.room = await guest.game.join("chat:lobby", { said: ({ text }) => guest.heard.push(text) });
+		guests.push(guest);
+	}
+	return true;
+})()`
+
+// TestProxies runs the files of deploy/proxy with a browser. One node is drained, and another one is killed. The players are back within
+// 2 s, in their old sessions.
+func TestProxies(t *testing.T) {
+	binary := testkit.Gamed(t)
+	for _, p := range proxies {
+		t.Run(p.program, func(t *testing.T) {
+			args := []string{"--guests", "--proxy-networks", "127.0.0.0/8", "--advertise-players", "off"}
+			nodes := testkit.StartNodes(t, cluster.NodesOptions{Binary: binary, Args: args})
+			addr := p.start(t, nodes)
+			page, cancel := chromedp.NewContext(t.Context(), chromedp.WithAllocatorOptions(
+				chromedp.ExecPath(need(t, "chromium", "chromium")), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.IgnoreCertErrors))
+			defer cancel()
+			testkit.Must(t, chromedp.Do(page, chromedp.Navigate("https://"+addr+"/")))
+			evaluate[bool](t, page, visit)
+			bot, err := client.Dial(t.Context(), []string{"wss://" + addr}, client.Options{Guest: true, TLS: &tls.Config{InsecureSkipVerify: true}})
+			testkit.Must(t, err)
+			defer bot.Close()
+			_, err = bot.Join(t.Context(), "chat:lobby")
+			testkit.Must(t, err)
+
+			survive := func(fault string, do func(node string) error) {
+				node := evaluate[string](t, page, "guests[0].game.node")
+				testkit.Must(t, do(node))
+				testkit.Await(t, "all are back after the "+fault, func() bool {
+					return evaluate[bool](t, page, fmt.Sprintf(`guests.every(({game}) => game.state == "connected" && game.node != %q)`, node))
+				})
+				_, err := bot.Call(t.Context(), "chat:lobby", "say", map[string]any{"text": fault})
+				testkit.Must(t, err)
+				testkit.Await(t, "all hear the chat", func() bool {
+					return evaluate[bool](t, page, fmt.Sprintf(`guests.every((g) => g.heard.at(-1) == %q && g.sessions == 1)`, fault))
+				})
+				away := time.Duration(evaluate[float64](t, page, "Math.max(...guests.map((g) => g.away))")) * time.Millisecond
+				if t.Logf("up to the %s, the longest absence is %v", fault, away); away > testkit.Limit(*isStrict, 2*time.Second) {
+					t.Errorf("a player was away for %v", away)
+				}
+			}
+			var drained string
+			survive("drain", func(node string) error { // the node keeps running, so the proxy can still reach it
+				drained = node
+				return nodes.Drain(t.Context(), node, node)
+			})
+			_, _, err = nodes.Terminate(drained, testkit.Patience)
+			testkit.Must(t, err)
+			testkit.Must(t, nodes.Start(t.Context(), drained, cluster.Extra{})) // so that a majority is left after the kill
+			testkit.Must(t, nodes.Whole(t.Context(), time.Minute))
+			survive("kill", func(node string) error {
+				_, err := nodes.Kill(node)
+				return err
+			})
+		})
+	}
+}
+
+func evaluate[T any](t *testing.T, page context.Context, expression string) T {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(page, time.Minute)
+	defer cancel()
+	v, err := chromedp.Run(ctx, chromedp.Evaluate[T](expression, chromedp.EvalAwaitPromise))
+	testkit.Must(t, err)
+	return v
+}
