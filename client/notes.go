@@ -3,7 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
-	"log/slog"
+	"log"
 	"runtime/debug"
 	"sync"
 )
@@ -134,7 +134,7 @@ func (n *notes) call(t *note) {
 		err = guard(func() { n.opts.OnError(err) })
 	}
 	if err != nil {
-		slog.Error("a callback of the gamed client failed", "err", err) // Options.Logger is silent by default, and a panic must be seen
+		log.Print("gamed client: ", err) // as net/http does: Options.Logger is silent by default, and a panic must be seen
 	}
 }
 

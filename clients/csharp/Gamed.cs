@@ -90,7 +90,7 @@ namespace Gamed {
         public string Name;
         /// <summary>Returns a JWT. It is called for each connection, so a token can be renewed.</summary>
         public Func<Task<string>> Token;
-        /// <summary>Play as a guest, on a server with --guests. Keep LastToken and return it from Token to be the same guest again.</summary>
+        /// <summary>Play as a guest, on a server with --guests. Return LastToken from Token to be the same guest next time.</summary>
         public bool Guest;
         /// <summary>"last" continues the player's last session, for an app that was restarted.</summary>
         public string Session;
@@ -334,7 +334,8 @@ namespace Gamed {
         void ExpireCalls() {
             for (Pending call; (call = calls.Find(c => c.Deadline <= Now)) != null;) {
                 string why = LastError == null ? "" : "; the last connection failed: " + LastError.Message;
-                Settle(call, call.Refusal ?? new GamedException("timeout", "no answer to " + call.Topic + " " + call.Event + why, LastError));
+                var timeout = new GamedException("timeout", "no answer to " + call.Topic + " " + call.Event + why, LastError);
+                Settle(call, call.Refusal ?? timeout);
             }
         }
 
@@ -464,7 +465,7 @@ namespace Gamed {
             return new Pending { Topic = topic, Event = name, Body = body, Deadline = Now + (long)Timeout.TotalMilliseconds };
         }
 
-        // Sends what waits, in the app's order and as fast as the server's limits allow. Nothing passes a refused call until that is answered.
+        // Sends what waits, in the app's order and as fast as the server's limits allow. Nothing passes a refused call.
         void Flush() {
             if (State != State.Connected || calls.Count == 0) return;
             var heldTopics = new HashSet<string>();
@@ -825,7 +826,8 @@ namespace Gamed {
             throw new IOException("a frame of more than " + MaxInput + " bytes");
         }
 
-        protected override Task WriteFrame(byte[] frame) => socket.SendAsync(new ArraySegment<byte>(frame), type, true, CancellationToken.None);
+        protected override Task WriteFrame(byte[] frame) =>
+            socket.SendAsync(new ArraySegment<byte>(frame), type, true, CancellationToken.None);
 
         protected override void Dispose() => socket.Dispose();
     }
@@ -843,7 +845,8 @@ namespace Gamed {
             return Encoding.UTF8.GetBytes(text.ToString());
         }
 
-        public object Decode(byte[] bytes) => this == Msgpack ? new Unpacker(bytes).Value() : new Json(Encoding.UTF8.GetString(bytes)).Value();
+        public object Decode(byte[] bytes) =>
+            this == Msgpack ? new Unpacker(bytes).Value() : new Json(Encoding.UTF8.GetString(bytes)).Value();
 
         public byte[] Body(params object[] fields) => Encode(fields).Skip(1).ToArray();
 

@@ -657,7 +657,8 @@ async function nodeDialer(address) {
     });
     socket.on("error", (error) => on.close(error));
     socket.on("close", () => on.close("the connection was closed"));
-    return { write: (data) => socket.write(codec.delimit(data)), close: () => (socket.connecting ? socket.destroy() : socket.end().unref()) };
+    const close = () => (socket.connecting ? socket.destroy() : socket.end().unref());
+    return { write: (data) => socket.write(codec.delimit(data)), close };
   };
 }
 

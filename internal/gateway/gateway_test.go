@@ -136,3 +136,17 @@ func TestARefusalThatOvertakesDoesNotFreeTheRef(t *testing.T) {
 	g.Write(&envelope.Envelope{Conn: 1, Payload: protocol.AppendReplyError(nil, 1, protocol.CodeForbidden, "", -1)})
 	r.want("the first attempt's answer crosses the retry", "a:1 client:1=forbidden")
 }
+
+// Without an owner the oldest call fails after holdFor. If a younger one went on waiting, it would pass the client's retry of the oldest.
+func TestYoungerCallsFailWithTheOldest(t *testing.T) {
+	r := &rig{t: t}
+	r.g = New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link }, new(atomic.Bool))
+	r.g.Hello(r, protocol.Hello{})
+	now, l := time.Now(), r.g.find(r.ID())
+	l.calls.keep(now.Add(-holdFor), calls(1), nil)
+	l.calls.keep(now, calls(2), nil)
+	r.g.Sweep(now)
+	r.want("before the limit", "")
+	r.g.Sweep(now.Add(time.Millisecond))
+	r.want("after it", "client:1=unavailable client:2=unavailable")
+}

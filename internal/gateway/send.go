@@ -113,8 +113,8 @@ func (g *Gateway) sweep(l *socket, now time.Time) {
 	}
 	g.follow(l)
 	limit := openFor
-	if l.sent.term == 0 {
-		limit = holdFor
+	if l.sent.term == 0 && len(l.calls.open) > 0 && l.calls.age(now, 0) > holdFor {
+		limit = -1 // the younger calls fail with the oldest. Otherwise the next owner would execute them before its retry
 	}
 	late := l.calls.expire(now, limit, func(ref uint64) {
 		l.tell(protocol.AppendReplyError(nil, ref, protocol.CodeUnavailable, "the player's owner does not answer", 500))

@@ -178,3 +178,19 @@ func TestJoinsInOneWrite(t *testing.T) {
 		t.Errorf("%d topics after a resume", len(w.Missed)-1)
 	}
 }
+
+// Rooms that are joined and left in one write count as left, as they do one by one: the next join must wait, and is not forbidden.
+func TestJoinsAndLeavesInOneWrite(t *testing.T) {
+	t.Parallel()
+	ann := rawDial(t, startCluster(t, 1, nil)[0], protocol.Hello{Name: "ann"})
+	for ref := range uint64(127) {
+		ann.call(ref+1, fmt.Sprint("chat:r", ref), "join", nil)
+	}
+	batch := protocol.AppendCall(protocol.AppendCall(nil, 200, "chat:short", "join", nil), 201, "chat:short", "leave", nil)
+	ann.write(protocol.AppendCall(batch, 202, "chat:next", "join", nil))
+	for range 3 {
+		if reply, _ := protocol.ParseReply(ann.until(protocol.KindReply)); (reply.Status == protocol.CodeBusy) != (reply.Ref == 202) {
+			t.Errorf("call %d: %s", reply.Ref, reply.Status)
+		}
+	}
+}

@@ -57,17 +57,18 @@ func (p *Entity) refusesJoin(now time.Time, ref uint64, topic string) bool {
 	return false
 }
 
-// changingTopics returns the topics that the session enters and leaves with its open calls.
+// changingTopics returns the topics that the session enters with its open calls, and those that it has left after them.
 func (s *session) changingTopics() (joining, leaving []string) {
 	for i := range s.open {
 		call := s.open[i].room
-		if call == nil || slices.Contains(joining, call.topic) || slices.Contains(leaving, call.topic) {
+		if call == nil || call.event != joinEvent && call.event != "leave" {
 			continue
 		}
-		switch isMember := s.in(call.topic); {
-		case call.event == joinEvent && !isMember:
+		leaving = slices.DeleteFunc(leaving, func(topic string) bool { return topic == call.topic })
+		switch isInside := s.in(call.topic) || slices.Contains(joining, call.topic); {
+		case call.event == joinEvent && !isInside:
 			joining = append(joining, call.topic)
-		case call.event == "leave" && isMember:
+		case call.event != joinEvent && isInside:
 			leaving = append(leaving, call.topic)
 		}
 	}

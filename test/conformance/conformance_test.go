@@ -33,7 +33,7 @@ func libraries() []library {
 			exe := filepath.Join(t.TempDir(), "driver.exe")
 			out, err := exec.CommandContext(t.Context(), mcs, "-langversion:7", "-warnaserror", "-main:Driver", "-out:"+exe,
 				"../../clients/csharp/Driver.cs", "../../clients/csharp/Example.cs",
-			"../../clients/csharp/Gamed.cs").CombinedOutput()
+				"../../clients/csharp/Gamed.cs").CombinedOutput()
 			if err != nil {
 				t.Fatalf("%v\n%s", err, out)
 			}
@@ -99,7 +99,7 @@ const blocking = "blocked"
 // dialectsFor returns the plays of a transcript by their names. Transcripts about bytes are played in all dialects of the library.
 func (lib library) dialectsFor(script string) map[string]Dialect {
 	plays := map[string]Dialect{script: {Prefix: lib.prefix}}
-	if lib.name == "own" || !slices.Contains([]string{"values", "slow", "part", "garbage", "guest", "login"}, script) {
+	if lib.name == "own" || !slices.Contains([]string{"values", "slow", "part", "garbage", "guest", "login", "heavy"}, script) {
 		return plays
 	}
 	plays[script+"-msgpack"] = Dialect{Prefix: lib.prefix, Msgpack: true}

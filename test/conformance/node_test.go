@@ -2,7 +2,10 @@ package conformance
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -48,5 +51,35 @@ func TestBurstOnARealNode(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// TestReadmes runs the lines with which each library's README begins. JavaScript finds the library through its package.json.
+func TestReadmes(t *testing.T) {
+	t.Parallel()
+	node := testkit.Serve(t, exec.Command(testkit.Gamed(t)))
+	for _, c := range []struct{ folder, file, program, aptPackage, script string }{
+		{"js", "main.mjs", "node", "nodejs", `mkdir node_modules && ln -s "$0" node_modules/gamed && node main.mjs`},
+		{"python", "main.py", "python3", "python3", `PYTHONPATH="$0" python3 -B main.py`},
+		{"csharp", "Main.cs", "mcs", "mono-mcs", `mcs Main.cs "$0/Gamed.cs" && mono Main.exe`},
+	} {
+		t.Run(c.folder, func(t *testing.T) {
+			need(t, c.program, c.aptPackage)
+			folder, err := filepath.Abs("../../clients/" + c.folder)
+			testkit.Must(t, err)
+			readme, err := os.ReadFile(filepath.Join(folder, "README.md"))
+			testkit.Must(t, err)
+			_, code, _ := strings.Cut(strings.Split(string(readme), "```")[1], "\n")
+			if lines := strings.Count(code, "\n"); lines > 10 {
+				t.Errorf("the example has %d lines, want at most 10", lines)
+			}
+			cmd := exec.CommandContext(t.Context(), "sh", "-c", c.script, folder)
+			cmd.Dir = t.TempDir()
+			code = strings.ReplaceAll(code, "localhost:7300", node.Players)
+			testkit.Must(t, os.WriteFile(filepath.Join(cmd.Dir, c.file), []byte(code), 0o600))
+			if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "hello") {
+				t.Errorf("%v\n%s", err, out)
+			}
+		})
 	}
 }

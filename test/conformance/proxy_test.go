@@ -103,7 +103,7 @@ func TestProxies(t *testing.T) {
 				chromedp.ExecPath(need(t, "chromium", "chromium")), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.IgnoreCertErrors))
 			defer cancel()
 			testkit.Must(t, chromedp.Do(page, chromedp.Navigate("https://"+addr+"/")))
-			evaluate[bool](t, page, visit)
+			evaluate[bool](page, t, visit)
 			bot, err := client.Dial(t.Context(), []string{"wss://" + addr}, client.Options{Guest: true, TLS: &tls.Config{InsecureSkipVerify: true}})
 			testkit.Must(t, err)
 			defer bot.Close()
@@ -111,17 +111,17 @@ func TestProxies(t *testing.T) {
 			testkit.Must(t, err)
 
 			survive := func(fault string, do func(node string) error) {
-				node := evaluate[string](t, page, "guests[0].game.node")
+				node := evaluate[string](page, t, "guests[0].game.node")
 				testkit.Must(t, do(node))
 				testkit.Await(t, "all are back after the "+fault, func() bool {
-					return evaluate[bool](t, page, fmt.Sprintf(`guests.every(({game}) => game.state == "connected" && game.node != %q)`, node))
+					return evaluate[bool](page, t, fmt.Sprintf(`guests.every(({game}) => game.state == "connected" && game.node != %q)`, node))
 				})
 				_, err := bot.Call(t.Context(), "chat:lobby", "say", map[string]any{"text": fault})
 				testkit.Must(t, err)
 				testkit.Await(t, "all hear the chat", func() bool {
-					return evaluate[bool](t, page, fmt.Sprintf(`guests.every((g) => g.heard.at(-1) == %q && g.sessions == 1)`, fault))
+					return evaluate[bool](page, t, fmt.Sprintf(`guests.every((g) => g.heard.at(-1) == %q && g.sessions == 1)`, fault))
 				})
-				away := time.Duration(evaluate[float64](t, page, "Math.max(...guests.map((g) => g.away))")) * time.Millisecond
+				away := time.Duration(evaluate[float64](page, t, "Math.max(...guests.map((g) => g.away))")) * time.Millisecond
 				if t.Logf("up to the %s, the longest absence is %v", fault, away); away > testkit.Limit(*isStrict, 2*time.Second) {
 					t.Errorf("a player was away for %v", away)
 				}
@@ -143,7 +143,7 @@ func TestProxies(t *testing.T) {
 	}
 }
 
-func evaluate[T any](t *testing.T, page context.Context, expression string) T {
+func evaluate[T any](page context.Context, t *testing.T, expression string) T {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(page, time.Minute)
 	defer cancel()

@@ -87,7 +87,8 @@ type play struct {
 
 // Play plays a transcript. The error names the line that failed, the expected value and the real one.
 func (s *Server) Play(ctx context.Context, script Script, app App, dialect Dialect) error {
-	p := &play{Server: s, app: app, dialect: dialect, names: names{"$big": strings.Repeat("x", 70_000)}}
+	p := &play{Server: s, app: app, dialect: dialect, names: names{}}
+	p.names["$big"], p.names["$heavy"] = strings.Repeat("x", 70_000), strings.Repeat("y", 60_000)
 	for i, l := range s.listeners {
 		p.names[[]string{"$A", "$B"}[i]] = dialect.Prefix + l.Addr().String()
 	}
