@@ -47,6 +47,16 @@ release: ## an archive for each of TARGETS (Linux, macOS, Windows; amd64, arm64)
 	done
 	cd dist && shasum -a 256 gamed-* >SHA256SUMS
 
+.PHONY: rename
+# The module has no public address yet. Other texts that begin with its name, such as the label of gossip, must stay as they are.
+rename: OLD = $(shell go list -m)
+rename: ## give the module the path MODULE, for example make rename MODULE=example.com/studio/gamed
+	@test -n "$(MODULE)" || { echo 'say the new path: make rename MODULE=example.com/studio/gamed' >&2; exit 2; }
+	git ls-files -z '*.go' '*.md' '*go.mod' | xargs -0 perl -pi -e ' \
+		s{^(\s*(?:import )?(?:\w+ )?"|module |const module = ")\Q$(OLD)\E(?=(?:/[\w/-]+)?"?$$)}{$${1}$(MODULE)}; \
+		s{(["\s])\Q$(OLD)\E/(?=cmd/|internal/|client\b|games?\b)}{$${1}$(MODULE)/}g'
+	gofmt -w .
+
 # Many tests wait for real nodes, so four packages run in parallel.
 test: ## all tests but the container test
 	go test -p 4 $(PACKAGES)

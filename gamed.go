@@ -2,18 +2,154 @@
 //
 //	func main() { gamed.Main(buttons) }
 //
-// It has the same commands and flags as the stock binary. Package game explains how to write a game.
+// It has the flags and the operators' commands of the stock binary, and links none of its games. [MainWith] adds to it. [New] starts a node
+// inside a program or a test. Package game explains how to write a game.
 package gamed
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
 	"os"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/spf13/cobra"
 
 	"gamed/game"
 	"gamed/internal/cli"
+	"gamed/internal/listener"
+	"gamed/protocol"
 )
+
+// Options describe a server. Only Games is needed.
+type Options struct {
+	Games []game.Game
+
+	// Name is the program's name in its help and errors; "": gamed. A node's name is the flag --node.
+	Name string
+
+	// Commands are further commands of [MainWith].
+	Commands []Command
+
+	// Routes are served on the player port, by the patterns of [http.ServeMux]. Nobody is authenticated there. A request may have
+	// 64 KiB, and 30 s for its answer.
+	Routes map[string]http.Handler
+
+	// Metrics are added to /metrics of the admin port.
+	Metrics []prometheus.Collector
+
+	// CheckToken decides who a player is. With it every client needs a token; with --auth jwt it gets those that gamed does not accept.
+	//
+	// It may ask another service, and must return when ctx ends after 3 s. Up to 256 checks run at a time, and a result counts for 2 s.
+	// An error refuses the client for good, with bad_token. Return a [game.Refuse] to choose the code and the text: after unavailable
+	// the client tries again, as it does after a timeout or a panic.
+	CheckToken func(ctx context.Context, token string) (Identity, error)
+}
+
+// Identity is the holder of a token.
+type Identity struct {
+	Player string // 1 to 64 of A-Z a-z 0-9 _ . -
+	Role   string // for game.Role; "": none; "*": all
+}
+
+// Command is a further command of a server, such as "mygame import FILE".
+type Command struct {
+	Name string
+	Help string // one line
+	// Run gets all arguments after the name, also flags. ctx ends with SIGINT or SIGTERM. An error is printed, and the exit code is 1.
+	Run func(ctx context.Context, args []string) error
+}
 
 // Main runs the command line of a server with these games, and ends the process with the command's exit code.
 // It handles SIGINT, SIGTERM and SIGHUP.
-func Main(games ...game.Game) {
-	os.Exit(cli.Main(os.Args[1:], games...))
+func Main(games ...game.Game) { MainWith(Options{Games: games}) }
+
+// MainWith is [Main] with options.
+func MainWith(opt Options) { os.Exit(opt.program().Main(os.Args[1:])) }
+
+func (o Options) program() cli.Program {
+	p := cli.Program{Name: o.Name, Games: o.Games, Routes: o.Routes, Metrics: o.Metrics, Extend: o.addCommands}
+	if o.CheckToken != nil {
+		p.CheckToken = o.checkToken
+	}
+	return p
+}
+
+func (o Options) addCommands(root *cobra.Command, e *cli.Env) {
+	for _, c := range o.Commands {
+		if taken, _, _ := root.Find([]string{c.Name}); taken != root {
+			panic("gamed: there is a command " + c.Name + " already: choose another name")
+		}
+		run := cli.Action(func(_ *cobra.Command, args []string) error {
+			ctx, cancel := e.UntilSignal()
+			defer cancel()
+			return c.Run(ctx, args)
+		})
+		root.AddCommand(&cobra.Command{Use: c.Name, Short: c.Help, DisableFlagParsing: true, RunE: run})
+	}
+}
+
+var errBadToken = errors.New("the token is not accepted")
+
+// checkToken hides the text of a plain error from the client, because it may describe the program's own services.
+func (o Options) checkToken(ctx context.Context, token string) (listener.Identity, protocol.Code, error) {
+	who, err := o.CheckToken(ctx, token)
+	if err == nil {
+		return listener.Identity{Player: who.Player, Role: who.Role}, protocol.CodeOK, nil
+	}
+	if refusal, ok := errors.AsType[*game.Refusal](err); ok && refusal.Code != protocol.CodeOK {
+		return listener.Identity{}, refusal.Code, refusal
+	}
+	return listener.Identity{}, protocol.CodeBadToken, errBadToken
+}
+
+// Node is a gamed node inside this process. A process may have several. Its methods may be called from any goroutine.
+type Node struct{ server cli.Server }
+
+// Addrs are a node's name and the addresses that it listens on, each as HOST:PORT.
+type Addrs struct{ Node, Players, Mesh, Gossip, Admin string }
+
+// New creates a node and binds its ports. Call Run afterwards, which also closes them. flags are those of "gamed serve", for example
+// "--listen=127.0.0.1:0" for a free port. New reads no settings from the environment, and handles no signals. The node logs to
+// [slog.Default].
+//
+// The error names a wrong flag, a port that is in use, or a mistake in the options. Nothing is left open then.
+func New(opt Options, flags ...string) (*Node, error) {
+	program := opt.program()
+	settings, err := program.ParseFlags(flags)
+	if err != nil {
+		return nil, err
+	}
+	server, err := cli.StartNode(cli.NodeOptions{Config: settings, Program: program, Log: slog.Default()})
+	if err != nil {
+		return nil, err
+	}
+	return &Node{server}, nil
+}
+
+// Run serves until ctx ends. Then it moves the players to other nodes, within --drain-timeout. The error says why the node failed, or
+// what it could not move. Call Run once.
+func (n *Node) Run(ctx context.Context) error { return n.server.Run(ctx) }
+
+// Addrs returns the addresses, with the ports that were chosen.
+func (n *Node) Addrs() Addrs {
+	a := n.server.Addrs()
+	return Addrs{a.Node, a.Players, a.Mesh, a.Gossip, a.Admin}
+}
+
+// WaitReady blocks until the running node takes players. If ctx ends first, the error says what is missing.
+func (n *Node) WaitReady(ctx context.Context) error {
+	for {
+		isReady, reasons := n.server.Ready()
+		if isReady {
+			return nil
+		}
+		if !cli.Pause(ctx, 10*time.Millisecond) {
+			return fmt.Errorf("the node is not ready (%s): %w", strings.Join(reasons, "; "), ctx.Err())
+		}
+	}
 }

@@ -143,6 +143,21 @@ func TestAPlayerPartLearnsEveryEndOfItsMembership(t *testing.T) {
 	}
 }
 
+func TestFind(t *testing.T) {
+	w := gametest.New(t, game.Game{Name: "x", Player: game.PlayerOf(
+		act("find", func(c *game.PlayerContext) { c.Find("bob") }),
+		game.OnFound(func(_ *counter, c *game.PlayerContext, player string, isConnected bool, err error) {
+			c.Push(player, []bool{err == nil, isConnected})
+		}),
+	)})
+	ann, bob := w.Player("ann"), w.Player("bob")
+	for _, change := range []func(){bob.Resume, bob.Drop, bob.End} {
+		change()
+		ann.OK("x:", "find", nil)
+	}
+	wantPushes(t, ann, "bob [true,true]", "bob [true,false]", "bob [false,false]")
+}
+
 func TestRandFollowsTheSeed(t *testing.T) {
 	roll := func(seed uint64) int64 {
 		w := gametest.New(t, game.Game{Name: "x", Room: game.RoomOf(

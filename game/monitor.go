@@ -1,5 +1,7 @@
 package game
 
+import "gamed/internal/entity/part/codec"
+
 // Down tells that something has ended. Reason is ended, closed (by an operator), quarantined, noproc (it did not exist), noconnection
 // (its nodes are dead), busy (it has too many monitors) or crashed (a worker).
 type Down struct {
@@ -41,4 +43,17 @@ func (c *Context) Demonitor(monitor uint64) { c.raw.Demonitor(monitor) }
 func (c *Context) Where(a Address) string {
 	node, _ := c.raw.Where(a)
 	return node
+}
+
+// Find asks whether a player is online, without creating the player's state.
+func (c *Context) Find(player string) {
+	c.need("OnFound", "")
+	c.raw.Find(player, tagOf(hook{kind: "OnFound"}, Encode(player)))
+}
+
+// OnFound gets the answer to Find. err is not_found without a session, or unavailable after 5 s.
+func OnFound[S any, C AnyContext](f func(s *S, c C, player string, isConnected bool, err error)) Handler[S, C] {
+	return answerHandler(hook{kind: "OnFound"}, codec.Own, func(s *S, c C, player string, found struct{ Socket bool }, err error) {
+		f(s, c, player, found.Socket, err)
+	})
 }

@@ -5,7 +5,7 @@ package main
 import (
 	"os"
 
-	"gamed/games"
+	"gamed/cmd/gamed/stock"
 	"gamed/internal/cli"
 )
 
@@ -13,5 +13,5 @@ var version string // set with -ldflags "-X main.version=…"
 
 func main() {
 	cli.Version = version
-	os.Exit(cli.Main(os.Args[1:], games.All()...))
+	os.Exit(stock.Program().Main(os.Args[1:]))
 }

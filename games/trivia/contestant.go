@@ -9,11 +9,6 @@ import (
 	"gamed/protocol"
 )
 
-const (
-	claimEvery = 5 * time.Second
-	forgetPart = 10 * time.Minute // after the player has left
-)
-
 // contestant is one player's side of a show.
 type contestant struct {
 	Run        int64
@@ -39,8 +34,6 @@ type verdict struct {
 
 type credit struct{ Amount, Run int64 }
 
-var errTooLate = game.Refuse(protocol.CodeTooLate, "this question is not open")
-
 func (p *contestant) chosen(q int) (choice int, ok bool) {
 	if q < 1 || q > len(p.Chosen) || p.Chosen[q-1] == 0 {
 		return 0, false
@@ -62,7 +55,7 @@ func (p *contestant) answer(c *game.PlayerContext, in choice) (choice, error) {
 	case p.IsOut:
 		return in, game.Refuse(protocol.CodeOut, "you are watching")
 	case !isOpen || in.Q != p.Q || !c.Tally(round(p.Run, strconv.Itoa(p.Q)), in.Choice, 1):
-		return in, errTooLate
+		return in, game.Refuse(protocol.CodeTooLate, "this question is not open")
 	}
 	p.Chosen = append(p.Chosen, make([]byte, p.Q-len(p.Chosen))...)
 	p.Chosen[p.Q-1] = byte(in.Choice + 1)

@@ -8,15 +8,6 @@ import (
 	"gamed/protocol"
 )
 
-const (
-	grace      = 200 * time.Millisecond // players get a question a little later than the room sends it, so the count waits this long
-	largeShow  = 2000                   // from so many members on, the room measures how long a question takes to reach them
-	maxDelay   = 5 * time.Second        // the longest time by which that delays the count
-	payPoll    = 200 * time.Millisecond // until the room checks whether the winners have their prize; it doubles up to payPollMax
-	payPollMax = 2 * time.Second
-	forgetRoom = 7 * 24 * time.Hour
-)
-
 type phase int
 
 const (

@@ -36,16 +36,19 @@ func (s Show) Payload() game.Payload { return game.Encode(s) }
 
 // ReadShow decodes and checks the payload of open.
 func ReadShow(p game.Payload) (Show, error) {
-	s := Show{Pause: DefaultPause}
-	if err := p.Decode(&s); err != nil {
-		return Show{}, err
-	}
-	for i, q := range s.Questions {
-		if q.Answer < 0 || q.Answer >= len(q.Choices) {
-			return Show{}, fmt.Errorf("questions[%d].answer: want the index of a choice, from 0", i)
+	var list struct{ Questions []game.Payload }
+	_ = p.Decode(&list) // the second Decode reports the error
+	for i, raw := range list.Questions {
+		var q Question
+		if err := raw.Decode(&q); err != nil {
+			return Show{}, fmt.Errorf("question %d: %w", i+1, err)
+		} else if q.Answer < 0 || q.Answer >= len(q.Choices) {
+			return Show{}, fmt.Errorf("question %d: answer: want the index of a choice, from 0", i+1)
 		}
 	}
-	return s, nil
+	s := Show{Pause: DefaultPause}
+	err := p.Decode(&s)
+	return s, err
 }
 
 func seconds(s float64) time.Duration { return time.Duration(math.Round(s*1000)) * time.Millisecond }

@@ -14,6 +14,17 @@ import (
 	"gamed/game"
 )
 
+const (
+	grace      = 200 * time.Millisecond // players get a question a little later than the room sends it, so the count waits this long
+	largeShow  = 2000                   // from so many members on, the room measures how long a question takes to reach them
+	maxDelay   = 5 * time.Second        // the longest time by which that delays the count
+	payPoll    = 200 * time.Millisecond // until the room checks whether the winners have their prize; it doubles up to payPollMax
+	payPollMax = 2 * time.Second
+	claimEvery = 5 * time.Second
+	forgetPart = 10 * time.Minute // after the player has left
+	forgetRoom = 7 * 24 * time.Hour
+)
+
 // Game returns the game trivia for the server. It pays prizes into accounts of the game bank, so the server must have that, too.
 func Game() game.Game {
 	return game.Game{

@@ -26,13 +26,13 @@ const apiTimeout = 12 * time.Second
 // api is a client of one node's admin port.
 type api struct {
 	addr, tokenFile string // values of the flags
-	env             *env
+	env             *Env
 	base, token     string
 	http            http.Client
 }
 
 // addAPI adds the flags that say which node to ask.
-func addAPI(cmd *cobra.Command, e *env) *api {
+func addAPI(cmd *cobra.Command, e *Env) *api {
 	a := &api{env: e}
 	cmd.Flags().StringVar(&a.addr, "admin", "", "admin `HOST:PORT` of any node (environment GAMED_SERVER; default 127.0.0.1:7303)")
 	cmd.Flags().StringVar(&a.tokenFile, "admin-token-file", "", "`FILE` with the admin port's token (environment GAMED_ADMIN_TOKEN_FILE)")
@@ -51,13 +51,13 @@ func (a *api) open() error {
 	}
 	base, err := adminURL(a.addr)
 	if err != nil {
-		return usage(err)
+		return Usage(err)
 	}
 	a.base = base
 	if a.tokenFile != "" {
 		text, err := config.ReadSecret(a.tokenFile)
 		if err != nil {
-			return usage(fmt.Errorf("--admin-token-file: %w", err))
+			return Usage(fmt.Errorf("--admin-token-file: %w", err))
 		}
 		a.token = ownToken(text)
 	}
@@ -109,7 +109,7 @@ func adminURL(addr string) (string, error) {
 func (a *api) do(ctx context.Context, method, path string, take503 bool) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, a.base+path, nil)
 	if err != nil {
-		return nil, usage(fmt.Errorf("request %s: %w", path, err))
+		return nil, Usage(fmt.Errorf("request %s: %w", path, err))
 	}
 	if a.token != "" {
 		req.Header.Set("Authorization", "Bearer "+a.token)
@@ -120,7 +120,7 @@ func (a *api) do(ctx context.Context, method, path string, take503 bool) (*http.
 		if errors.As(err, &u) {
 			err = u.Err
 		}
-		return nil, unreachable(fmt.Errorf("cannot reach the admin port %s: %w; is gamed running there? Name another node with --admin HOST:PORT or GAMED_SERVER", a.base, err))
+		return nil, Unreachable(fmt.Errorf("cannot reach the admin port %s: %w; is gamed running there? Name another node with --admin HOST:PORT or GAMED_SERVER", a.base, err))
 	}
 	if res.StatusCode < 400 || take503 && res.StatusCode == http.StatusServiceUnavailable {
 		return res, nil
@@ -134,9 +134,9 @@ func (a *api) do(ctx context.Context, method, path string, take503 bool) (*http.
 	err = fmt.Errorf("%s (%s)", f.Error, f.Hint)
 	switch res.StatusCode {
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusMisdirectedRequest, http.StatusBadRequest:
-		return nil, usage(err)
+		return nil, Usage(err)
 	}
-	return nil, finding(err)
+	return nil, Finding(err)
 }
 
 // get reads a resource into v.
@@ -149,7 +149,7 @@ func (a *api) get(path string, v any) error {
 	}
 	defer res.Body.Close()
 	if err := json.NewDecoder(io.LimitReader(res.Body, 64<<20)).Decode(v); err != nil {
-		return unreachable(fmt.Errorf("read answer of %s%s: %w", a.base, path, err))
+		return Unreachable(fmt.Errorf("read answer of %s%s: %w", a.base, path, err))
 	}
 	return nil
 }
@@ -191,7 +191,7 @@ func (a *api) stream(ctx context.Context, path string, f func(data []byte) (more
 		return nil
 	}
 	if err := lines.Err(); err != nil {
-		return unreachable(fmt.Errorf("the stream of %s broke off: %w", a.base, err))
+		return Unreachable(fmt.Errorf("the stream of %s broke off: %w", a.base, err))
 	}
-	return unreachable(fmt.Errorf("the stream of %s ended: the node has stopped, or the token was withdrawn", a.base))
+	return Unreachable(fmt.Errorf("the stream of %s ended: the node has stopped, or the token was withdrawn", a.base))
 }

@@ -21,7 +21,7 @@ import (
 
 const day = 24 * time.Hour
 
-func newCerts(e *env) *cobra.Command {
+func newCerts(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "certs",
 		Short: "Make the CA, certificates and keys of a cluster",
@@ -37,31 +37,31 @@ certificate of the new CA; the file holds the new ca.pem only.`,
   gamed certs server certs players game.example 203.0.113.7
   gamed certs gossip-key certs/gossip.key
   gamed certs admin-token certs/admin.tokens --role operator --name ann > ann.token`,
-		Args: noSuchCommand,
-		RunE: action(func(cmd *cobra.Command, _ []string) error {
-			return usage(fmt.Errorf("what of? see %s --help", cmd.CommandPath()))
+		Args: NoSuchCommand,
+		RunE: Action(func(cmd *cobra.Command, _ []string) error {
+			return Usage(fmt.Errorf("what of? see %s --help", cmd.CommandPath()))
 		}),
 	}
 	cmd.AddCommand(newCertsCA(e), newCertsNode(e), newCertsServer(e), newCertsRevoke(e), newGossipKey(e), newAdminToken(e))
 	return cmd
 }
 
-func newCertsCA(e *env) *cobra.Command {
-	cmd := &cobra.Command{Use: "ca DIR", Short: "Make the CA that nodes trust", Args: exactly,
+func newCertsCA(e *Env) *cobra.Command {
+	cmd := &cobra.Command{Use: "ca DIR", Short: "Make the CA that nodes trust", Args: Exactly,
 		Long: "Makes DIR/ca.pem and DIR/ca.key, and DIR itself; a CA that is there is not replaced."}
 	days := cmd.Flags().Int("days", 3650, "how many `DAYS` it is good")
 	cluster := cmd.Flags().String("cluster", config.Default().Cluster, "`NAME` of the cluster, for people")
-	o := addOutput(cmd)
-	cmd.RunE = action(func(_ *cobra.Command, args []string) error {
-		if err := o.check(); err != nil {
+	o := AddOutput(cmd)
+	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+		if err := o.Check(); err != nil {
 			return err
 		}
 		file := filepath.Join(args[0], "ca")
 		if _, err := os.Stat(file + ".key"); err == nil {
-			return usage(fmt.Errorf("%s.key is there already: certificates of two CAs do not know each other; take another directory", file))
+			return Usage(fmt.Errorf("%s.key is there already: certificates of two CAs do not know each other; take another directory", file))
 		}
 		if err := os.MkdirAll(args[0], 0o700); err != nil {
-			return usage(err)
+			return Usage(err)
 		}
 		_, p, err := auth.NewCA(*cluster, time.Duration(*days)*day)
 		if err != nil {
@@ -73,7 +73,7 @@ func newCertsCA(e *env) *cobra.Command {
 }
 
 // written writes certificates with their keys and prints where. The map's keys are the names of the files without .pem and .key.
-func written(e *env, o *output, pairs map[string]auth.Pair) error {
+func written(e *Env, o *Output, pairs map[string]auth.Pair) error {
 	type row struct {
 		Certificate string `json:"certificate"`
 		Key         string `json:"key"`
@@ -81,11 +81,11 @@ func written(e *env, o *output, pairs map[string]auth.Pair) error {
 	var rows []row
 	for _, file := range slices.Sorted(maps.Keys(pairs)) {
 		if err := pairs[file].Write(file); err != nil {
-			return usage(err)
+			return Usage(err)
 		}
 		rows = append(rows, row{file + ".pem", file + ".key"})
 	}
-	return o.print(e.stdout, rows, func(out io.Writer) {
+	return o.print(e.Stdout, rows, func(out io.Writer) {
 		for _, r := range rows {
 			fmt.Fprintln(out, r.Certificate, r.Key)
 		}
@@ -100,16 +100,16 @@ func openCA(dir string) (*auth.CA, error) {
 			return ca, nil
 		}
 	}
-	return nil, usage(fmt.Errorf("%w (gamed certs ca %s makes one)", err, dir))
+	return nil, Usage(fmt.Errorf("%w (gamed certs ca %s makes one)", err, dir))
 }
 
-func newCertsNode(e *env) *cobra.Command {
+func newCertsNode(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "node DIR NAME…", Short: "Make nodes' certificates for the mesh", Args: cobra.MinimumNArgs(2),
 		Long: "Makes DIR/NAME.pem and DIR/NAME.key for each node name, signed by the CA in DIR; those that are there are replaced."}
 	days := cmd.Flags().Int("days", 365, "how many `DAYS` they are good")
-	o := addOutput(cmd)
-	cmd.RunE = action(func(_ *cobra.Command, args []string) error {
-		if err := o.check(); err != nil {
+	o := AddOutput(cmd)
+	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+		if err := o.Check(); err != nil {
 			return err
 		}
 		ca, err := openCA(args[0])
@@ -119,11 +119,11 @@ func newCertsNode(e *env) *cobra.Command {
 		pairs := map[string]auth.Pair{}
 		for _, name := range args[1:] {
 			if !protocol.ValidPlayer(name) || name == "ca" {
-				return usage(fmt.Errorf("node name %q: want 1 to 64 of A-Z a-z 0-9 _ . - and not ca", name))
+				return Usage(fmt.Errorf("node name %q: want 1 to 64 of A-Z a-z 0-9 _ . - and not ca", name))
 			}
 			p, err := ca.Node(name, time.Duration(*days)*day)
 			if err != nil {
-				return usage(err)
+				return Usage(err)
 			}
 			pairs[filepath.Join(args[0], name)] = p
 		}
@@ -132,14 +132,14 @@ func newCertsNode(e *env) *cobra.Command {
 	return cmd
 }
 
-func newCertsServer(e *env) *cobra.Command {
+func newCertsServer(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "server DIR NAME HOST…", Short: "Make a certificate for the player port", Args: cobra.MinimumNArgs(3),
 		Long: `Makes DIR/NAME.pem and DIR/NAME.key for hosts, signed by the CA in DIR: for trying out and for clients that bring ca.pem along. Clients
 of the open world want a certificate of a public CA.`}
 	days := cmd.Flags().Int("days", 365, "how many `DAYS` it is good")
-	o := addOutput(cmd)
-	cmd.RunE = action(func(_ *cobra.Command, args []string) error {
-		if err := o.check(); err != nil {
+	o := AddOutput(cmd)
+	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+		if err := o.Check(); err != nil {
 			return err
 		}
 		ca, err := openCA(args[0])
@@ -147,18 +147,18 @@ of the open world want a certificate of a public CA.`}
 			return err
 		}
 		if !protocol.ValidPlayer(args[1]) || args[1] == "ca" {
-			return usage(fmt.Errorf("%q is no name for a file here", args[1]))
+			return Usage(fmt.Errorf("%q is no name for a file here", args[1]))
 		}
 		p, err := ca.Server(time.Duration(*days)*day, args[2:]...)
 		if err != nil {
-			return usage(err)
+			return Usage(err)
 		}
 		return written(e, o, map[string]auth.Pair{filepath.Join(args[0], args[1]): p})
 	})
 	return cmd
 }
 
-func newCertsRevoke(e *env) *cobra.Command {
+func newCertsRevoke(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "revoke DIR CERTIFICATE…", Short: "Revoke nodes' certificates, such as that of a stolen machine", Args: cobra.MinimumNArgs(2),
 		Long: `Adds certificates to the revocation list in DIR/ca.pem. Then give ca.pem to all nodes, as the file of their --mesh-ca. They read it within
 seconds, end their links to nodes that show a revoked certificate, and make no new ones. A revoked certificate never becomes good again:
@@ -168,9 +168,9 @@ CERTIFICATE is a node's name (its certificate is DIR/NAME.pem), a file, or a ser
 The holder of a certificate may know the gossip key too: change it with gamed certs gossip-key.`,
 		Example: `  gamed certs revoke certs gamed-3
   gamed certs revoke certs 5f0c9a7714e0b2d1a39c55d0e6f1a2b3`}
-	o := addOutput(cmd)
-	cmd.RunE = action(func(_ *cobra.Command, args []string) error {
-		if err := o.check(); err != nil {
+	o := AddOutput(cmd)
+	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+		if err := o.Check(); err != nil {
 			return err
 		}
 		ca, err := openCA(args[0])
@@ -182,15 +182,15 @@ The holder of a certificate may know the gossip key too: change it with gamed ce
 		for _, arg := range args[1:] {
 			serial, err := serialOf(ca, args[0], arg)
 			if err != nil {
-				return usage(err)
+				return Usage(err)
 			}
 			serials, rows = append(serials, serial), append(rows, serial.Text(16))
 		}
 		file := filepath.Join(args[0], "ca.pem")
 		if err := ca.Revoke(file, serials...); err != nil {
-			return usage(err)
+			return Usage(err)
 		}
-		return o.print(e.stdout, map[string]any{"file": file, "revoked": rows}, func(out io.Writer) {
+		return o.print(e.Stdout, map[string]any{"file": file, "revoked": rows}, func(out io.Writer) {
 			fmt.Fprintf(out, "revoked: %s\nnow give %s to all nodes (--mesh-ca)\n", strings.Join(rows, " "), file)
 		})
 	})
@@ -218,8 +218,8 @@ func serialOf(ca *auth.CA, dir, arg string) (*big.Int, error) {
 	return nil, fmt.Errorf("%q is no node with a certificate in %s, no file and no serial number", arg, dir)
 }
 
-func newGossipKey(e *env) *cobra.Command {
-	cmd := &cobra.Command{Use: "gossip-key FILE", Short: "Make or change the key that gossip is encrypted with", Args: exactly,
+func newGossipKey(e *Env) *cobra.Command {
+	cmd := &cobra.Command{Use: "gossip-key FILE", Short: "Make or change the key that gossip is encrypted with", Args: Exactly,
 		Long: `Makes FILE with a new key. To change the key of a cluster that runs, do each step, give the file to all nodes, and go on when all have
 read it (gamed_node_secret_reads_total): --add puts a new key behind the one in use, so that all can read it; --use has it send;
 --drop takes the old one out.`}
@@ -227,20 +227,20 @@ read it (gamed_node_secret_reads_total): --add puts a new key behind the one in 
 	use := cmd.Flags().Bool("use", false, "second step: the other key sends")
 	drop := cmd.Flags().Bool("drop", false, "third step: only the key that sends stays")
 	cmd.MarkFlagsMutuallyExclusive("add", "use", "drop")
-	o := addOutput(cmd)
-	cmd.RunE = action(func(_ *cobra.Command, args []string) error {
-		if err := o.check(); err != nil {
+	o := AddOutput(cmd)
+	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+		if err := o.Check(); err != nil {
 			return err
 		}
 		keys, err := changedKeys(args[0], *add, *use, *drop)
 		if err != nil {
-			return usage(err)
+			return Usage(err)
 		}
 		if err := auth.WriteFile(args[0], []byte(keys.Text())); err != nil {
-			return usage(err)
+			return Usage(err)
 		}
-		return o.print(e.stdout, map[string]any{"file": args[0], "keys": len(keys)}, func(out io.Writer) {
-			fmt.Fprintf(out, "%s: %s\n", args[0], plural(int64(len(keys)), "key"))
+		return o.print(e.Stdout, map[string]any{"file": args[0], "keys": len(keys)}, func(out io.Writer) {
+			fmt.Fprintf(out, "%s: %s\n", args[0], Plural(int64(len(keys)), "key"))
 		})
 	})
 	return cmd
@@ -263,7 +263,7 @@ func changedKeys(file string, add, use, drop bool) (auth.GossipKeys, error) {
 	case err != nil:
 		return nil, err
 	case add && len(keys) == 2, !add && len(keys) == 1:
-		return nil, fmt.Errorf("%s has %s: the steps are --add, --use, --drop", file, plural(int64(len(keys)), "key"))
+		return nil, fmt.Errorf("%s has %s: the steps are --add, --use, --drop", file, Plural(int64(len(keys)), "key"))
 	case add:
 		return append(keys, auth.NewGossipKey()), nil
 	case use:
@@ -272,35 +272,35 @@ func changedKeys(file string, add, use, drop bool) (auth.GossipKeys, error) {
 	return keys[:1], nil
 }
 
-func newAdminToken(e *env) *cobra.Command {
-	cmd := &cobra.Command{Use: "admin-token FILE", Short: "Make an operator's token for the admin port", Args: exactly,
+func newAdminToken(e *Env) *cobra.Command {
+	cmd := &cobra.Command{Use: "admin-token FILE", Short: "Make an operator's token for the admin port", Args: Exactly,
 		Long: `Prints a new token and adds its line to FILE, which --admin-token-file of the nodes names. FILE has the token's hash only. Commands
 take the token from the file named by their --admin-token-file or GAMED_ADMIN_TOKEN_FILE. Roles: a viewer looks, an operator drains,
 kicks and closes too, an admin takes profiles too. To withdraw a token, delete its line.`}
 	role := cmd.Flags().String("role", "viewer", "what the bearer may do: viewer, operator or admin (`ROLE`)")
 	name := cmd.Flags().String("name", "", "`NAME` of the bearer, for the audit log")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(auth.OperatorRoles, cobra.ShellCompDirectiveNoFileComp))
-	o := addOutput(cmd)
-	cmd.RunE = action(func(_ *cobra.Command, args []string) error {
-		if err := o.check(); err != nil {
+	o := AddOutput(cmd)
+	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+		if err := o.Check(); err != nil {
 			return err
 		}
 		if !protocol.ValidPlayer(*name) {
-			return usage(errors.New("--name NAME is missing, or not 1 to 64 of A-Z a-z 0-9 _ . -"))
+			return Usage(errors.New("--name NAME is missing, or not 1 to 64 of A-Z a-z 0-9 _ . -"))
 		}
 		text, err := auth.ReadText(args[0])
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return usage(err)
+			return Usage(err)
 		}
 		token := auth.NewOperatorToken()
 		text += auth.OperatorLine(*role, *name, token) + "\n"
 		if _, err := auth.ParseOperators(text); err != nil {
-			return usage(err)
+			return Usage(err)
 		}
 		if err := auth.WriteFile(args[0], []byte(text)); err != nil {
-			return usage(err)
+			return Usage(err)
 		}
-		return o.print(e.stdout, map[string]string{"token": token, "role": *role, "name": *name}, func(out io.Writer) { fmt.Fprintln(out, token) })
+		return o.print(e.Stdout, map[string]string{"token": token, "role": *role, "name": *name}, func(out io.Writer) { fmt.Fprintln(out, token) })
 	})
 	return cmd
 }

@@ -169,7 +169,7 @@ func TestPlayersCommandsSpeakTLS(t *testing.T) {
 	p := serveProcess(t, "--auth", "jwt", "--auth-key-file", keys, "--tls-cert", filepath.Join(dir, "players.pem"), "--tls-key", filepath.Join(dir, "players.key"))
 	play := func(args ...string) (string, int) {
 		tm := newTerminal()
-		tm.stdin = strings.NewReader("balance\n")
+		tm.Stdin = strings.NewReader("balance\n")
 		code := tm.run(append([]string{"play", "--addr", p.Players}, args...)...)
 		return tm.out.String() + tm.err.String(), code
 	}

@@ -10,7 +10,7 @@ import (
 	"gamed/internal/admin"
 )
 
-func newCheck(e *env) *cobra.Command {
+func newCheck(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Is the cluster well? (exit code 1 when not)",
@@ -19,8 +19,8 @@ be reached, partitions without an owner or a copy, limits that are nearly reache
 player's connection has most data waiting.`,
 		Args: cobra.NoArgs,
 	}
-	a, o, w := addAPI(cmd, e), addOutput(cmd), addWatch(cmd)
-	cmd.RunE = action(func(*cobra.Command, []string) error {
+	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
+	cmd.RunE = Action(func(*cobra.Command, []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
@@ -38,13 +38,13 @@ player's connection has most data waiting.`,
 				mark := map[admin.Level]string{admin.Well: "✓", admin.Warning: "!", admin.Critical: "✗"}
 				title := v.Title
 				if v.Level == admin.Well {
-					title = plural(int64(v.Nodes), "node") + ", all is well"
+					title = Plural(int64(v.Nodes), "node") + ", all is well"
 				}
 				fmt.Fprintln(out, mark[v.Level], title)
 				for _, f := range v.Findings {
-					fmt.Fprintln(out, " ", mark[f.Level], printable(f.Text))
+					fmt.Fprintln(out, " ", mark[f.Level], Printable(f.Text))
 					if f.Todo != "" {
-						fmt.Fprintln(out, "     ", printable(f.Todo))
+						fmt.Fprintln(out, "     ", Printable(f.Todo))
 					}
 				}
 				fmt.Fprintln(out)
@@ -52,22 +52,22 @@ player's connection has most data waiting.`,
 			})
 		})
 		if err == nil && found {
-			err = finding(nil)
+			err = Finding(nil)
 		}
 		return err
 	})
 	return cmd
 }
 
-func newHealth(e *env) *cobra.Command {
+func newHealth(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Does the local node take players? (for container health checks)",
 		Long:  "Asks /readyz: exit code 0 when the node takes players, 1 with the reasons when not, 3 when it does not answer.",
 		Args:  cobra.NoArgs,
 	}
-	a, o, w := addAPI(cmd, e), addOutput(cmd), addWatch(cmd)
-	cmd.RunE = action(func(*cobra.Command, []string) error {
+	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
+	cmd.RunE = Action(func(*cobra.Command, []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
@@ -81,15 +81,15 @@ func newHealth(e *env) *cobra.Command {
 				if r.Ready {
 					fmt.Fprintln(out, "ready")
 				} else {
-					fmt.Fprintln(out, "not ready:", printable(strings.Join(r.Reasons, "; ")))
+					fmt.Fprintln(out, "not ready:", Printable(strings.Join(r.Reasons, "; ")))
 				}
 				for _, d := range r.Degraded {
-					fmt.Fprintln(out, "degraded:", printable(d))
+					fmt.Fprintln(out, "degraded:", Printable(d))
 				}
 			})
 		})
 		if err == nil && !r.Ready {
-			err = finding(nil)
+			err = Finding(nil)
 		}
 		return err
 	})

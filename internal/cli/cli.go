@@ -8,21 +8,26 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"os/signal"
+	"regexp"
 	"runtime/debug"
 	"strings"
 	"syscall"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 
 	"gamed/internal/config"
 	"gamed/internal/entity/part"
+	"gamed/internal/node"
 )
 
 // Version is the version that `gamed version` shows and that nodes tell each other. Set it before Main. If it is empty, the version of
@@ -37,29 +42,45 @@ const (
 	exitUnreachable = 3
 )
 
-// Main runs the command line and returns the exit code. args does not contain the program's name. games are the games that this server
-// offers. Main handles SIGINT, SIGTERM and SIGHUP. Call it only once.
-func Main(args []string, games ...part.Game) int {
+// Program is one server: its games, and what its author adds to gamed. Package gamed explains the fields.
+type Program struct {
+	Name       string // "": gamed
+	Games      []part.Game
+	Routes     map[string]http.Handler
+	Metrics    []prometheus.Collector
+	CheckToken node.TokenCheck
+	Extend     func(root *cobra.Command, e *Env) // adds commands; may be nil
+}
+
+// Main runs the command line and returns the exit code. args does not contain the program's name. Main handles SIGINT, SIGTERM and
+// SIGHUP. Call it only once.
+func (p Program) Main(args []string) int {
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(signals)
-	return run(args, &env{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, environ: os.Environ(), signals: signals, games: games, start: startNode})
+	return Run(args, &Env{Program: p, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Environ: os.Environ(), Signals: signals})
 }
 
-// env contains everything that a command uses of its surroundings. Tests replace it.
-type env struct {
-	stdin          io.Reader
-	stdout, stderr io.Writer
-	environ        []string
-	signals        <-chan os.Signal
-	games          []part.Game
-	start          func(nodeOptions) (server, error)
-	atExit         func() // writes buffered output; may be nil
+// Main is Program.Main for a server that has only games.
+func Main(args []string, games ...part.Game) int { return Program{Games: games}.Main(args) }
+
+// Env contains everything that a command uses of its surroundings. Tests replace it.
+type Env struct {
+	Program
+	Stdin          io.Reader
+	Stdout, Stderr io.Writer
+	Environ        []string
+	Signals        <-chan os.Signal
+
+	start  func(NodeOptions) (Server, error) // nil: a real node
+	atExit func()                            // writes buffered output; may be nil
 }
+
+func (e *Env) name() string { return cmp.Or(e.Name, "gamed") }
 
 // getenv returns the value of a variable, or "" if it is not set.
-func (e *env) getenv(key string) string {
-	for _, kv := range e.environ {
+func (e *Env) getenv(key string) string {
+	for _, kv := range e.Environ {
 		if v, ok := strings.CutPrefix(kv, key+"="); ok {
 			return v
 		}
@@ -67,17 +88,18 @@ func (e *env) getenv(key string) string {
 	return ""
 }
 
-var errInterrupted = errors.New("interrupted")
+// ErrInterrupted is the cause of a context that a signal has ended.
+var ErrInterrupted = errors.New("interrupted")
 
-// untilSignal returns a context that ends with the first SIGINT or SIGTERM. The signal is then the context's cause.
-func (e *env) untilSignal() (context.Context, context.CancelFunc) {
+// UntilSignal returns a context that ends with the first SIGINT or SIGTERM. The signal is then the context's cause.
+func (e *Env) UntilSignal() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	go func() {
 		for {
 			select {
-			case s := <-e.signals:
+			case s := <-e.Signals:
 				if s != syscall.SIGHUP {
-					cancel(errInterrupted)
+					cancel(ErrInterrupted)
 					return
 				}
 			case <-ctx.Done():
@@ -103,19 +125,24 @@ func (e *exit) Error() string {
 
 func (e *exit) Unwrap() error { return e.err }
 
-func usage(err error) error       { return &exit{exitUsage, err} }
-func unreachable(err error) error { return &exit{exitUnreachable, err} }
-func finding(err error) error     { return &exit{exitFinding, err} }
+// Usage gives an error the exit code 2.
+func Usage(err error) error { return &exit{exitUsage, err} }
 
-// run executes a command and returns its exit code. Tests call it with their own env.
-func run(args []string, e *env) int {
+// Unreachable gives an error the exit code 3.
+func Unreachable(err error) error { return &exit{exitUnreachable, err} }
+
+// Finding gives an error the exit code 1.
+func Finding(err error) error { return &exit{exitFinding, err} }
+
+// Run executes a command and returns its exit code. Tests call it with their own env.
+func Run(args []string, e *Env) int {
 	defer func() {
 		if e.atExit != nil {
 			e.atExit()
 		}
 	}()
-	root := newRoot(e)
-	root.SetArgs(joinWatch(args))
+	root := NewRoot(e)
+	root.SetArgs(JoinWatch(args))
 	cmd, err := root.ExecuteC()
 	if err == nil {
 		return exitOK
@@ -125,13 +152,13 @@ func run(args []string, e *env) int {
 		ex = &exit{exitUsage, fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())}
 	}
 	if ex.err != nil {
-		fmt.Fprintln(e.stderr, "gamed: "+printable(oneLine(ex.err.Error())))
+		fmt.Fprintln(e.Stderr, e.name()+": "+Printable(oneLine(ex.err.Error())))
 	}
 	return ex.code
 }
 
-// joinWatch changes "--watch 1s" to "--watch=1s". The flag also works without a value, so cobra would take 1s for an argument.
-func joinWatch(args []string) []string {
+// JoinWatch changes "--watch 1s" to "--watch=1s". The flag also works without a value, so cobra would take 1s for an argument.
+func JoinWatch(args []string) []string {
 	var out []string
 	for i := 0; i < len(args); i++ {
 		if i+1 < len(args) && (args[i] == "--watch" || args[i] == "-w") {
@@ -150,19 +177,19 @@ func oneLine(s string) string {
 	return strings.Join(strings.Fields(s), " ")
 }
 
-func newRoot(e *env) *cobra.Command {
+// NewRoot returns the tree of all commands.
+func NewRoot(e *Env) *cobra.Command {
 	serve := newServe(e)
 	root := &cobra.Command{
-		Use:   "gamed",
+		Use:   e.name(),
 		Short: "A live-game server that is a cluster out of the box",
 		Long: `gamed is a live-game server that is a cluster out of the box: start it on one machine or on twenty, nothing else is needed.
 Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --listen 127.0.0.1:7300".`,
-		Example: `  gamed demo                                   # see a cluster of three play, kill a node, split it
-  gamed                                        # one node; players on 127.0.0.1:7300, console on http://127.0.0.1:7303
+		Example: `  gamed                                        # one node; players on 127.0.0.1:7300, console on http://127.0.0.1:7303
   gamed --listen 127.0.0.1:7400 --mesh 127.0.0.1:7401 --gossip 127.0.0.1:7402 --admin 127.0.0.1:7403 --join 127.0.0.1:7302   # a second node
   gamed play --addr 127.0.0.1:7300 --as ann    # play in the terminal
   gamed members                                # the nodes of the cluster`,
-		Args:          noSuchCommand,
+		Args:          NoSuchCommand,
 		RunE:          serve.RunE,
 		SilenceUsage:  true,
 		SilenceErrors: true,
@@ -170,19 +197,33 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
 	addConfigFlags(root)
 	root.Version = version()
 	root.SetVersionTemplate(versionLine() + "\n")
-	root.SetIn(e.stdin)
-	root.SetOut(e.stdout)
-	root.SetErr(e.stderr)
+	root.SetIn(e.Stdin)
+	root.SetOut(e.Stdout)
+	root.SetErr(e.Stderr)
 	root.SetFlagErrorFunc(flagError)
 	root.SetUsageTemplate(usageTemplate)
 	root.AddGroup(&cobra.Group{ID: "serve", Title: "Serve:"}, &cobra.Group{ID: "play", Title: "Play:"}, &cobra.Group{ID: "write", Title: "Write a game:"},
 		&cobra.Group{ID: "look", Title: "Look at a cluster:"}, &cobra.Group{ID: "act", Title: "Change a cluster:"})
 	group(root, "serve", serve, newConfig(e), newToken(e), newCerts(e), newStore(e), newVersion(e))
-	group(root, "play", newDemo(e), newPlay(e), newShow(e), newIngest(e))
+	group(root, "play", newPlay(e))
 	group(root, "write", newNew(e), newDev(e))
 	group(root, "look", newMembers(e), newTable(e), newLocate(e), newPlayers(e), newPlayer(e), newEvents(e), newSupervision(e), newDeadLetters(e), newTop(e), newCheck(e), newHealth(e), newDebug(e))
 	group(root, "act", newDrain(e), newForget(e), newKick(e), newClose(e))
+	if e.Extend != nil {
+		e.Extend(root, e)
+	}
+	renameExamples(root, e.name())
 	return root
+}
+
+var programInExample = regexp.MustCompile(`( )gamed( |\n|$)`)
+
+// renameExamples makes the examples in the help fit a program with another name.
+func renameExamples(cmd *cobra.Command, name string) {
+	cmd.Example = programInExample.ReplaceAllString(cmd.Example, "${1}"+name+"${2}")
+	for _, sub := range cmd.Commands() {
+		renameExamples(sub, name)
+	}
 }
 
 func group(root *cobra.Command, id string, cmds ...*cobra.Command) {
@@ -192,8 +233,8 @@ func group(root *cobra.Command, id string, cmds ...*cobra.Command) {
 	}
 }
 
-// noSuchCommand refuses an argument in the place of a command.
-func noSuchCommand(cmd *cobra.Command, args []string) error {
+// NoSuchCommand refuses an argument in the place of a command.
+func NoSuchCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
@@ -205,18 +246,18 @@ func noSuchCommand(cmd *cobra.Command, args []string) error {
 	if s := config.Suggest(args[0], names); s != "" {
 		hint = fmt.Sprintf("; did you mean %s %s?", cmd.CommandPath(), s)
 	}
-	return usage(fmt.Errorf("there is no command %q%s (see %s --help)", args[0], hint, cmd.CommandPath()))
+	return Usage(fmt.Errorf("there is no command %q%s (see %s --help)", args[0], hint, cmd.CommandPath()))
 }
 
-// exactly checks that there are as many arguments as the command's usage line names.
-func exactly(cmd *cobra.Command, args []string) error {
+// Exactly checks that there are as many arguments as the command's usage line names.
+func Exactly(cmd *cobra.Command, args []string) error {
 	names := strings.Fields(cmd.Use)[1:]
 	usageLine := strings.TrimSuffix(cmd.UseLine(), " [flags]")
 	switch {
 	case len(args) < len(names):
-		return usage(fmt.Errorf("%s is missing: %s (see %s --help)", names[len(args)], usageLine, cmd.CommandPath()))
+		return Usage(fmt.Errorf("%s is missing: %s (see %s --help)", names[len(args)], usageLine, cmd.CommandPath()))
 	case len(args) > len(names):
-		return usage(fmt.Errorf("%q is one too many: %s (see %s --help)", args[len(names)], usageLine, cmd.CommandPath()))
+		return Usage(fmt.Errorf("%q is one too many: %s (see %s --help)", args[len(names)], usageLine, cmd.CommandPath()))
 	}
 	return nil
 }
@@ -229,18 +270,18 @@ func flagError(cmd *cobra.Command, err error) error {
 			hint = "; did you mean --" + s + "?"
 		}
 	}
-	return usage(fmt.Errorf("%w%s (see %s --help)", err, hint, cmd.CommandPath()))
+	return Usage(fmt.Errorf("%w%s (see %s --help)", err, hint, cmd.CommandPath()))
 }
 
-// action wraps a command's function. An error without an exit code gets the one for a problem (1).
-func action(f func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
+// Action wraps a command's function. An error without an exit code gets the one for a problem (1).
+func Action(f func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		err := f(cmd, args)
 		var ex *exit
 		if err == nil || errors.As(err, &ex) {
 			return err
 		}
-		return finding(err)
+		return Finding(err)
 	}
 }
 
@@ -258,7 +299,7 @@ func version() string {
 // usageTemplate is cobra's template with one change: `gamed --help` lists the commands, and says where to find the flags instead of
 // listing forty of them.
 const usageTemplate = `Usage:
-  {{if .HasParent}}{{.UseLine}}{{else}}gamed [command] [flags]{{end}}
+  {{if .HasParent}}{{.UseLine}}{{else}}{{.Name}} [command] [flags]{{end}}
 {{if .HasExample}}
 Examples:
 {{.Example}}
@@ -272,5 +313,5 @@ Examples:
 Flags:
 {{.LocalFlags.FlagUsagesWrapped 120 | trimTrailingWhitespaces}}
 {{end}}{{else}}
-The flags of a node: gamed serve --help. Of a command: gamed COMMAND --help.
+The flags of a node: {{.Name}} serve --help. Of a command: {{.Name}} COMMAND --help.
 {{end}}`

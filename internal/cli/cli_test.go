@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"os"
@@ -65,20 +66,21 @@ func (b *buffer) String() string {
 
 // terminal contains the input, output and signals of a command in a test.
 type terminal struct {
-	env
+	Env
 	out, err buffer
 	signals  chan os.Signal
 }
 
 func newTerminal(environ ...string) *terminal {
 	t := &terminal{signals: make(chan os.Signal, 4)}
-	t.env = env{stdin: strings.NewReader(""), stdout: &t.out, stderr: &t.err, environ: environ, signals: t.signals, games: games.All(), start: noNode}
+	t.Env = Env{Program: Program{Games: games.All()}, Stdin: strings.NewReader(""), Stdout: &t.out, Stderr: &t.err, Environ: environ,
+		Signals: t.signals, start: noNode}
 	return t
 }
 
-func noNode(nodeOptions) (server, error) { return nil, errors.New("players' port is taken") }
+func noNode(NodeOptions) (Server, error) { return nil, errors.New("players' port is taken") }
 
-func (t *terminal) run(args ...string) int { return run(args, &t.env) }
+func (t *terminal) run(args ...string) int { return Run(args, &t.Env) }
 
 func await(t *testing.T, what string, cond func() bool) {
 	t.Helper()
@@ -100,11 +102,8 @@ func TestUsageErrors(t *testing.T) {
 		{"--lisen 127.0.0.1:1", []string{"unknown flag: --lisen", "did you mean --listen?", "gamed --help"}},
 		{"serve --joni x", []string{"did you mean --join?"}},
 		{"membres", []string{`no command "membres"`, "did you mean gamed members?"}},
-		{"show rum x y", []string{"did you mean gamed show run?"}},
-		{"show", []string{"gamed show run TOPIC FILE"}},
 		{"members extra", []string{"extra"}},
 		{"locate", []string{"KEY is missing", "gamed locate KEY", "gamed locate --help"}},
-		{"show run friday", []string{"FILE is missing", "gamed show run TOPIC FILE"}},
 		{"drain a b", []string{`"b"`, "gamed drain NODE"}},
 		{"--listen 0.0.0.0:7300", []string{"--listen", "--insecure"}},
 		{"--join nowhere", []string{"--join", "HOST:PORT"}},
@@ -121,11 +120,6 @@ func TestUsageErrors(t *testing.T) {
 		{"play", []string{"--as NAME"}},
 		{"play --as a/b", []string{`"a/b"`, "1 to 64"}},
 		{"play --as ann --token x --token-file y", []string{"token"}},
-		{"demo --nodes 0", []string{"--nodes 0", "1 to 20"}},
-		{"demo --seconds 1ms", []string{"--seconds"}},
-		{"show run friday /nowhere.json", []string{"/nowhere.json"}},
-		{"show run a/b /dev/null", []string{"a/b"}},
-		{"show run friday /dev/null", []string{"/dev/null", "ends too early"}},
 	} {
 		tm := newTerminal()
 		if code := tm.run(strings.Fields(tc.args)...); code != exitUsage {
@@ -176,7 +170,7 @@ func TestHelpTeaches(t *testing.T) {
 	if tm.out.String() != string(want) {
 		t.Errorf("gamed --help has changed (go test ./internal/cli -run Help -update writes it anew):\n%s", tm.out.String())
 	}
-	for _, c := range newRoot(&tm.env).Commands() {
+	for _, c := range NewRoot(&tm.Env).Commands() {
 		tm := newTerminal()
 		if code := tm.run(c.Name(), "--help"); code != exitOK || c.Short == "" {
 			t.Errorf("%s --help: exit code %d", c.Name(), code)
@@ -187,8 +181,8 @@ func TestHelpTeaches(t *testing.T) {
 // The names of commands and flags are a contract: scripts depend on them.
 func TestCommandsAndFlagsExist(t *testing.T) {
 	tm := newTerminal()
-	root := newRoot(&tm.env)
-	for _, name := range strings.Fields("serve demo play show members table locate players player events top check drain config health version completion") {
+	root := NewRoot(&tm.Env)
+	for _, name := range strings.Fields("serve play members table locate players player events top check drain config health version completion") {
 		root.InitDefaultCompletionCmd()
 		if c, _, err := root.Find([]string{name}); err != nil || c == root {
 			t.Errorf("there is no command %s", name)
@@ -442,12 +436,12 @@ func TestChangeACluster(t *testing.T) {
 
 func TestWhoIsInterruptedIsToldSo(t *testing.T) {
 	tm := newTerminal()
-	ctx, cancel := tm.untilSignal()
+	ctx, cancel := tm.UntilSignal()
 	defer cancel()
 	tm.signals <- syscall.SIGHUP // SIGHUP does not end it
 	tm.signals <- syscall.SIGINT
 	<-ctx.Done()
-	if err := context.Cause(ctx); !errors.Is(err, errInterrupted) {
+	if err := context.Cause(ctx); !errors.Is(err, ErrInterrupted) {
 		t.Errorf("cause %v", err)
 	}
 }
@@ -490,4 +484,16 @@ func TestTokenOfTheAdminPortComesFromAFile(t *testing.T) {
 	if code := tm.run("kick", "ann"); code != exitOK {
 		t.Errorf("with: exit code %d, %s", code, tm.err.String())
 	}
+}
+
+// say types a line at the prompt.
+func say(t *testing.T, in io.Writer, line string) {
+	t.Helper()
+	if _, err := io.WriteString(in, line+"\n"); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (t *terminal) has(text string) func() bool {
+	return func() bool { return strings.Contains(t.out.String(), text) }
 }

@@ -22,7 +22,7 @@ type setting struct {
 	Origin string `json:"origin"`
 }
 
-func newConfig(e *env) *cobra.Command {
+func newConfig(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config",
 		Short: "The settings a node would start with, and where each comes from",
@@ -33,9 +33,9 @@ hidden. With -o yaml the answer can be used as --config FILE. Later sources win:
 		Args: cobra.NoArgs,
 	}
 	addConfigFlags(cmd)
-	o := addOutput(cmd, "yaml")
-	cmd.RunE = action(func(cmd *cobra.Command, _ []string) error {
-		if err := o.check(); err != nil {
+	o := AddOutput(cmd, "yaml")
+	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
+		if err := o.Check(); err != nil {
 			return err
 		}
 		_, l, err := loadConfig(cmd, e)
@@ -46,16 +46,16 @@ hidden. With -o yaml the answer can be used as --config FILE. Later sources win:
 		for _, f := range config.Fields() {
 			list = append(list, setting{f.Key, f.Value(&l.Config), l.Origin(f.Key).String()})
 		}
-		if o.format == "yaml" {
-			return printYAML(e.stdout, list)
+		if o.Format == "yaml" {
+			return printYAML(e.Stdout, list)
 		}
-		return o.print(e.stdout, list, func(out io.Writer) {
+		return o.print(e.Stdout, list, func(out io.Writer) {
 			rows := make([]string, len(list))
 			for i, s := range list {
 				f, _ := config.Lookup(s.Key)
 				rows[i] = fmt.Sprintf("%s\t%s\t%s", s.Key, f.Show(&l.Config), s.Origin)
 			}
-			columns(out, "SETTING\tVALUE\tFROM", rows)
+			Columns(out, "SETTING\tVALUE\tFROM", rows)
 		})
 	})
 	return cmd
@@ -77,12 +77,12 @@ func printYAML(out io.Writer, list []setting) error {
 	return nil
 }
 
-func newVersion(e *env) *cobra.Command {
+func newVersion(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "version", Short: "What this program is", Args: cobra.NoArgs}
-	a, o := addAPI(cmd, e), addOutput(cmd)
+	a, o := addAPI(cmd, e), AddOutput(cmd)
 	cmd.Flags().Lookup("admin").Usage = "also what the nodes of a cluster are: admin `HOST:PORT` of any"
-	cmd.RunE = action(func(*cobra.Command, []string) error {
-		if err := o.check(); err != nil {
+	cmd.RunE = Action(func(*cobra.Command, []string) error {
+		if err := o.Check(); err != nil {
 			return err
 		}
 		v := map[string]any{"version": version(), "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,
@@ -101,11 +101,11 @@ func newVersion(e *env) *cobra.Command {
 			}
 			v["nodes"] = versions
 		}
-		return o.print(e.stdout, v, func(out io.Writer) {
+		return o.print(e.Stdout, v, func(out io.Writer) {
 			fmt.Fprintf(out, "%s\nspeaks player protocol %d, and with other nodes wire versions %d to %d\n", versionLine(), protocol.Version,
 				cluster.WireMin, cluster.WireMax) // in a single write: a reader that needs only the first line closes the pipe after it
 			for _, m := range nodes {
-				fmt.Fprintln(out, printable(m.Node), printable(m.Version))
+				fmt.Fprintln(out, Printable(m.Node), Printable(m.Version))
 			}
 		})
 	})

@@ -18,9 +18,9 @@ import (
 	"gamed/internal/admin"
 )
 
-func newDebug(e *env) *cobra.Command {
-	cmd := &cobra.Command{Use: "debug", Short: "Collect what a bug report needs", Args: noSuchCommand,
-		RunE: action(func(cmd *cobra.Command, _ []string) error { return cmd.Help() })}
+func newDebug(e *Env) *cobra.Command {
+	cmd := &cobra.Command{Use: "debug", Short: "Collect what a bug report needs", Args: NoSuchCommand,
+		RunE: Action(func(cmd *cobra.Command, _ []string) error { return cmd.Help() })}
 	bundle := &cobra.Command{
 		Use:   "bundle [FILE]",
 		Short: "One archive with the state of all nodes, without secrets",
@@ -33,7 +33,7 @@ Keys, tokens and passwords are not in it. Names of players and rooms are: look b
 		Args: cobra.MaximumNArgs(1),
 	}
 	a := addAPI(bundle, e)
-	bundle.RunE = action(func(_ *cobra.Command, args []string) error {
+	bundle.RunE = Action(func(_ *cobra.Command, args []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
@@ -48,9 +48,9 @@ Keys, tokens and passwords are not in it. Names of players and rooms are: look b
 		if err := writeArchive(file, files); err != nil {
 			return err
 		}
-		fmt.Fprintf(e.stdout, "%s: %d files\n", file, len(files))
+		fmt.Fprintf(e.Stdout, "%s: %d files\n", file, len(files))
 		for _, m := range missing {
-			fmt.Fprintln(e.stdout, "missing:", printable(m))
+			fmt.Fprintln(e.Stdout, "missing:", Printable(m))
 		}
 		return nil
 	})
@@ -94,7 +94,7 @@ func (a *api) collect() (files map[string][]byte, missing []string, err error) {
 func writeArchive(file string, files map[string][]byte) error {
 	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
-		return usage(fmt.Errorf("write the archive: %w", err))
+		return Usage(fmt.Errorf("write the archive: %w", err))
 	}
 	zip := gzip.NewWriter(f)
 	out := tar.NewWriter(zip)

@@ -21,7 +21,7 @@ import (
 	"gamed/internal/node"
 )
 
-func newDev(e *env) *cobra.Command {
+func newDev(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run your game, and replace its code whenever you save a file",
@@ -36,20 +36,20 @@ It takes the flags of serve. The first line on standard output tells the address
 	}
 	pages := cmd.Flags().String("pages", "127.0.0.1:0", "`HOST:PORT` for the games' web pages, and for the files in ./page")
 	addConfigFlags(cmd)
-	cmd.RunE = action(func(cmd *cobra.Command, _ []string) error {
+	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		in, l, err := loadConfig(cmd, e)
 		if err != nil {
 			return err
 		}
 		if l.DataDir != "" || len(l.Join) > 0 {
-			return usage(errors.New("dev runs a cluster of its own, and two versions cannot share a directory: leave out --data-dir and --join, or use serve"))
+			return Usage(errors.New("dev runs a cluster of its own, and two versions cannot share a directory: leave out --data-dir and --join, or use serve"))
 		}
 		d := &dev{env: e, settings: in}
 		if d.builds, err = os.MkdirTemp("", "gamed-dev-"); err != nil {
-			return finding(err)
+			return Finding(err)
 		}
 		defer os.RemoveAll(d.builds)
-		ctx, cancel := e.untilSignal()
+		ctx, cancel := e.UntilSignal()
 		defer cancel()
 		return d.run(ctx, l.Listen, l.Admin, *pages)
 	})
@@ -58,7 +58,7 @@ It takes the flags of serve. The first line on standard output tells the address
 
 // dev owns the addresses that players and operators know, and passes their connections on to the newest node.
 type dev struct {
-	env      *env
+	env      *Env
 	settings config.Input
 	builds   string // the directory of the programs
 	players  string // the address for players
@@ -67,7 +67,7 @@ type dev struct {
 }
 
 func (d *dev) say(format string, args ...any) {
-	fmt.Fprintf(d.env.stderr, "dev: "+format+"\n", args...)
+	fmt.Fprintf(d.env.Stderr, "dev: "+format+"\n", args...)
 }
 
 func (d *dev) run(ctx context.Context, playersAddr, adminAddr, pagesAddr string) error {
@@ -75,7 +75,7 @@ func (d *dev) run(ctx context.Context, playersAddr, adminAddr, pagesAddr string)
 	for _, addr := range []string{playersAddr, adminAddr, pagesAddr} {
 		l, err := net.Listen("tcp", addr)
 		if err != nil {
-			return usage(fmt.Errorf("%w: choose other ports with --listen, --admin and --pages", err))
+			return Usage(fmt.Errorf("%w: choose other ports with --listen, --admin and --pages", err))
 		}
 		defer l.Close()
 		ports = append(ports, l)
@@ -84,7 +84,7 @@ func (d *dev) run(ctx context.Context, playersAddr, adminAddr, pagesAddr string)
 	d.players = players.Addr().String()
 	self, err := os.Executable()
 	if err != nil {
-		return finding(err)
+		return Finding(err)
 	}
 	built, saved := sources()
 	if info, err := os.Stat(self); err == nil && saved.After(info.ModTime()) {
@@ -92,15 +92,15 @@ func (d *dev) run(ctx context.Context, playersAddr, adminAddr, pagesAddr string)
 	}
 	first, err := d.start(ctx, self)
 	if err != nil {
-		return finding(err)
+		return Finding(err)
 	}
 	d.node.Store(first)
 	defer func() { d.node.Load().stop() }()
 	go forward(players, func() string { return d.node.Load().Players })
 	go forward(admin, func() string { return d.node.Load().Admin })
-	shown := first.addrs
+	shown := first.Addrs
 	shown.Players, shown.Admin = d.players, admin.Addr().String()
-	if err := printJSON(d.env.stdout, shown); err != nil {
+	if err := PrintJSON(d.env.Stdout, shown); err != nil {
 		return err
 	}
 	d.servePages(pages)
@@ -110,7 +110,7 @@ func (d *dev) run(ctx context.Context, playersAddr, adminAddr, pagesAddr string)
 
 func (d *dev) servePages(l net.Listener) {
 	mux := http.NewServeMux()
-	paths := node.MountPages(mux, d.env.games)
+	paths := node.MountPages(mux, d.env.Games)
 	if _, err := os.Stat("page"); err == nil {
 		mux.Handle("GET /_page/", http.StripPrefix("/_page", http.FileServer(http.Dir("page"))))
 		paths = append(paths, "_page/")
@@ -133,7 +133,7 @@ func (d *dev) watch(ctx context.Context, built string) error {
 		case <-ctx.Done():
 			return nil
 		case <-d.node.Load().ended:
-			return finding(errors.New("the node has ended: its log is above"))
+			return Finding(errors.New("the node has ended: its log is above"))
 		case <-tick.C:
 		}
 		now, _ := sources()
@@ -176,7 +176,7 @@ func (d *dev) replace(ctx context.Context) error {
 	begun, program := time.Now(), filepath.Join(d.builds, "v"+strconv.Itoa(d.version+1))
 	defer os.Remove(program) // a running program does not need its file
 	build := exec.CommandContext(ctx, "go", "build", "-ldflags=-w", "-o", program, ".")
-	build.Env, build.Stderr, build.WaitDelay = d.env.environ, d.env.stderr, time.Second
+	build.Env, build.Stderr, build.WaitDelay = d.env.Environ, d.env.Stderr, time.Second
 	if err := build.Run(); err != nil {
 		return fmt.Errorf("go build: %w", err)
 	}

@@ -18,7 +18,7 @@ import (
 
 // devNode is one version of the game, as a process.
 type devNode struct {
-	addrs
+	Addrs
 	cmd   *exec.Cmd
 	ended chan struct{}
 }
@@ -30,7 +30,7 @@ const devPatience = 30 * time.Second
 func (d *dev) start(ctx context.Context, program string) (*devNode, error) {
 	d.version++
 	n := &devNode{cmd: exec.Command(program, d.arguments()...), ended: make(chan struct{})}
-	n.cmd.Env, n.cmd.Stderr = append([]string{"GAMED_LOG_LEVEL=warn"}, d.env.environ...), d.env.stderr
+	n.cmd.Env, n.cmd.Stderr = append([]string{"GAMED_LOG_LEVEL=warn"}, d.env.Environ...), d.env.Stderr
 	endWithUs(n.cmd)
 	out, err := n.cmd.StdoutPipe()
 	if err == nil {
@@ -42,7 +42,7 @@ func (d *dev) start(ctx context.Context, program string) (*devNode, error) {
 	bound := make(chan struct{})
 	go func() {
 		defer close(n.ended)
-		n.readOutput(bufio.NewReader(out), d.env.stderr, bound)
+		n.readOutput(bufio.NewReader(out), d.env.Stderr, bound)
 		_ = n.cmd.Wait() // the node has logged why
 	}()
 	if err := n.awaitReady(ctx, bound); err != nil {
@@ -80,7 +80,7 @@ func (d *dev) arguments() []string {
 func (n *devNode) readOutput(out *bufio.Reader, rest io.Writer, bound chan<- struct{}) {
 	for {
 		line, err := out.ReadBytes('\n')
-		if json.Unmarshal(line, &n.addrs) == nil && n.Ready {
+		if json.Unmarshal(line, &n.Addrs) == nil && n.Ready {
 			break
 		}
 		if _, _ = rest.Write(line); err != nil {

@@ -11,19 +11,19 @@ import (
 	"gamed/internal/admin"
 )
 
-func newDrain(e *env) *cobra.Command {
+func newDrain(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain NODE",
 		Short: "Move everything away from a node",
 		Long: `Empties a node: it takes no new players, its partitions move to the others and its players are told where to go. The process
 stays, empty; stop it then. Waits and shows progress; exit code 1 when it is not empty within --timeout.`,
 		Example: `  gamed drain gamed-2 && systemctl stop gamed   # on gamed-2`,
-		Args:    exactly,
+		Args:    Exactly,
 	}
-	a, o := addAPI(cmd, e), addOutput(cmd)
+	a, o := addAPI(cmd, e), AddOutput(cmd)
 	timeout := cmd.Flags().Duration("timeout", 2*time.Minute, "how long to wait")
-	cmd.RunE = action(func(_ *cobra.Command, args []string) error {
-		if err := o.check(); err != nil {
+	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+		if err := o.Check(); err != nil {
 			return err
 		}
 		if err := a.open(); err != nil {
@@ -43,11 +43,11 @@ type progress struct {
 	Done       bool    `json:"done"`
 }
 
-func drain(e *env, a *api, o *output, node string, timeout time.Duration) error {
+func drain(e *Env, a *api, o *Output, node string, timeout time.Duration) error {
 	if err := a.post("/api/v1/nodes/" + url.PathEscape(node) + "/drain"); err != nil {
 		return err
 	}
-	ctx, cancel := e.untilSignal()
+	ctx, cancel := e.UntilSignal()
 	defer cancel()
 	start := time.Now()
 	tick := time.NewTicker(250 * time.Millisecond)
@@ -71,29 +71,29 @@ func drain(e *env, a *api, o *output, node string, timeout time.Duration) error 
 			last = p
 		}
 		if time.Since(start) > timeout {
-			return finding(fmt.Errorf("%s still has %d partitions and %d players after %v: it goes on; look again with gamed members", node, p.Partitions, p.Players, timeout))
+			return Finding(fmt.Errorf("%s still has %d partitions and %d players after %v: it goes on; look again with gamed members", node, p.Partitions, p.Players, timeout))
 		}
 		select {
 		case <-ctx.Done():
-			return finding(fmt.Errorf("interrupted: the drain of %s goes on", node))
+			return Finding(fmt.Errorf("interrupted: the drain of %s goes on", node))
 		case <-tick.C:
 		}
 	}
 }
 
-func printProgress(e *env, o *output, p progress) error {
-	if o.format == "json" {
-		return printJSON(e.stdout, p)
+func printProgress(e *Env, o *Output, p progress) error {
+	if o.Format == "json" {
+		return PrintJSON(e.Stdout, p)
 	}
 	text := fmt.Sprintf("%6.1fs  %d partitions, %d players left", p.Seconds, p.Partitions, p.Players)
 	if p.Done {
 		text = fmt.Sprintf("%6.1fs  %s is empty", p.Seconds, p.Node)
 	}
-	_, err := fmt.Fprintln(e.stdout, text)
+	_, err := fmt.Fprintln(e.Stdout, text)
 	return err
 }
 
-func newForget(e *env) *cobra.Command {
+func newForget(e *Env) *cobra.Command {
 	return change(e, "forget NODE", "Give up a node that is missing", `The cluster stops waiting for the node. A partition that only forgotten nodes had begins empty; what was in it is lost.
 Make sure first that the node is switched off. If it only was cut off or paused, and comes back, acknowledged commands
 can be lost. A node that can be reached cannot be forgotten: drain and stop it.`,

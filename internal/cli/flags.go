@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -50,8 +51,9 @@ func flagNames(cmd *cobra.Command) []string {
 }
 
 // loadConfig reads the configuration from the flags, the environment and the configuration file.
-func loadConfig(cmd *cobra.Command, e *env) (config.Input, *config.Loaded, error) {
-	in := config.Input{Env: e.environ, Flags: map[string][]string{}, File: e.getenv("GAMED_CONFIG")}
+func loadConfig(cmd *cobra.Command, e *Env) (config.Input, *config.Loaded, error) {
+	in := config.Input{Env: e.Environ, Flags: map[string][]string{}, File: e.getenv("GAMED_CONFIG"),
+		HasTokenCheck: e.CheckToken != nil}
 	if f := cmd.Flags().Lookup("config"); f.Changed {
 		in.File = f.Value.String()
 	}
@@ -62,7 +64,25 @@ func loadConfig(cmd *cobra.Command, e *env) (config.Input, *config.Loaded, error
 	}
 	l, err := config.Load(in)
 	if err != nil {
-		return in, nil, usage(err)
+		return in, nil, Usage(err)
 	}
 	return in, l, nil
+}
+
+// ParseFlags returns the settings of a node that has these flags of serve. It does not read the environment.
+func (p Program) ParseFlags(flags []string) (config.Config, error) {
+	cmd := &cobra.Command{}
+	addConfigFlags(cmd)
+	if err := cmd.ParseFlags(flags); err != nil {
+		return config.Config{}, err
+	}
+	if rest := cmd.Flags().Args(); len(rest) > 0 {
+		return config.Config{}, fmt.Errorf("%q is no flag: want flags of serve, such as --listen", rest[0])
+	}
+	_, loaded, err := loadConfig(cmd, &Env{Program: p})
+	if err != nil {
+		return config.Config{}, err
+	}
+	loaded.Node = loaded.NodeName()
+	return loaded.Config, nil
 }

@@ -18,7 +18,7 @@ func showLimits(out io.Writer, limits []admin.Limit) {
 		if l.Used >= 0 {
 			used = strconv.FormatInt(l.Used, 10)
 		}
-		rows = append(rows, cells("%s\t%s\t%s\t%s", l.Name, limit, used, l.By))
+		rows = append(rows, Cells("%s\t%s\t%s\t%s", l.Name, limit, used, l.By))
 	}
-	columns(out, "LIMIT\tVALUE\tTAKEN\tBY", rows)
+	Columns(out, "LIMIT\tVALUE\tTAKEN\tBY", rows)
 }

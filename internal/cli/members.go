@@ -13,7 +13,7 @@ import (
 	"gamed/internal/admin"
 )
 
-func newMembers(e *env) *cobra.Command {
+func newMembers(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "members",
 		Short: "The nodes of the cluster",
@@ -22,8 +22,8 @@ func newMembers(e *env) *cobra.Command {
   gamed members --admin 10.0.0.2:7303 -o json`,
 		Args: cobra.NoArgs,
 	}
-	a, o, w := addAPI(cmd, e), addOutput(cmd), addWatch(cmd)
-	cmd.RunE = action(func(*cobra.Command, []string) error {
+	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
+	cmd.RunE = Action(func(*cobra.Command, []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
@@ -42,24 +42,24 @@ func printMembers(out io.Writer, list []admin.Member) {
 	rows := make([]string, 0, len(list))
 	for _, m := range list {
 		if m.Error != "" {
-			rows = append(rows, cells("%s\t%s\t%s\t-\t%d\t-\t%s", m.Node, m.State, m.Addr, m.Partitions, m.Error))
+			rows = append(rows, Cells("%s\t%s\t%s\t-\t%d\t-\t%s", m.Node, m.State, m.Addr, m.Partitions, m.Error))
 			continue
 		}
-		rows = append(rows, cells("%s\t%s\t%s\t%.2fms\t%d\t%d\t%s", m.Node, m.State, m.Addr, m.RTT, m.Partitions, m.Players, m.Version))
+		rows = append(rows, Cells("%s\t%s\t%s\t%.2fms\t%d\t%d\t%s", m.Node, m.State, m.Addr, m.RTT, m.Partitions, m.Players, m.Version))
 	}
-	columns(out, "NODE\tSTATE\tPLAYERS CONNECT TO\tRTT\tPARTITIONS\tPLAYERS\tVERSION", rows)
+	Columns(out, "NODE\tSTATE\tPLAYERS CONNECT TO\tRTT\tPARTITIONS\tPLAYERS\tVERSION", rows)
 }
 
-func newTable(e *env) *cobra.Command {
+func newTable(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "table",
 		Short: "Which nodes own the partitions",
 		Long:  "Shows how many partitions each node owns, of how many it has a copy, and how many it is receiving; with --all every partition with its term.",
 		Args:  cobra.NoArgs,
 	}
-	a, o, w := addAPI(cmd, e), addOutput(cmd), addWatch(cmd)
+	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
 	all := cmd.Flags().Bool("all", false, "every partition")
-	cmd.RunE = action(func(*cobra.Command, []string) error {
+	cmd.RunE = Action(func(*cobra.Command, []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
@@ -75,13 +75,13 @@ func newTable(e *env) *cobra.Command {
 }
 
 func printTable(out io.Writer, t admin.Table, all bool) {
-	fmt.Fprintf(out, "term %d  hash %s  partitions %d\n", t.Term, printable(t.Hash), len(t.Partitions))
+	fmt.Fprintf(out, "term %d  hash %s  partitions %d\n", t.Term, Printable(t.Hash), len(t.Partitions))
 	var rows []string
 	if all {
 		for i, p := range t.Partitions {
-			rows = append(rows, cells("%d\t%s\t%s\t%s\t%d", i, nobody(p.Owner), nobody(p.Copies...), strings.Join(p.Filling, " "), p.Term))
+			rows = append(rows, Cells("%d\t%s\t%s\t%s\t%d", i, nobody(p.Owner), nobody(p.Copies...), strings.Join(p.Filling, " "), p.Term))
 		}
-		columns(out, "PARTITION\tOWNER\tCOPIES\tFILLING\tTERM", rows)
+		Columns(out, "PARTITION\tOWNER\tCOPIES\tFILLING\tTERM", rows)
 		return
 	}
 	type count struct{ owned, copies, filling int }
@@ -102,10 +102,10 @@ func printTable(out io.Writer, t admin.Table, all bool) {
 		}
 	}
 	for node, c := range counts {
-		rows = append(rows, cells("%s\t%d\t%d\t%d", nobody(node), c.owned, c.copies, c.filling))
+		rows = append(rows, Cells("%s\t%d\t%d\t%d", nobody(node), c.owned, c.copies, c.filling))
 	}
 	sort.Strings(rows)
-	columns(out, "NODE\tOWNS\tCOPIES\tFILLING", rows)
+	Columns(out, "NODE\tOWNS\tCOPIES\tFILLING", rows)
 }
 
 // nobody formats names of nodes. If there are none, it says so, because an empty cell would look like a mistake.
@@ -113,17 +113,17 @@ func nobody(nodes ...string) string {
 	return cmp.Or(strings.Join(nodes, " "), "(nobody)")
 }
 
-func newLocate(e *env) *cobra.Command {
+func newLocate(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "locate KEY",
 		Short: "Where a player or a room lives",
 		Long:  "Shows partition, owner, copies and fencing token of a key. Keys are player/NAME and GAME/ID, such as trivia/friday.",
 		Example: `  gamed locate player/ann
   gamed locate chat/lobby -o json`,
-		Args: exactly,
+		Args: Exactly,
 	}
-	a, o, w := addAPI(cmd, e), addOutput(cmd), addWatch(cmd)
-	cmd.RunE = action(func(_ *cobra.Command, args []string) error {
+	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
+	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
@@ -133,7 +133,7 @@ func newLocate(e *env) *cobra.Command {
 				return err
 			}
 			return o.print(out, l, func(out io.Writer) {
-				columns(out, "PARTITION\tOWNER\tCOPIES\tTERM", []string{cells("%d\t%s\t%s\t%d", l.Partition, nobody(l.Owner), nobody(l.Copies...), l.Term)})
+				Columns(out, "PARTITION\tOWNER\tCOPIES\tTERM", []string{Cells("%d\t%s\t%s\t%d", l.Partition, nobody(l.Owner), nobody(l.Copies...), l.Term)})
 			})
 		})
 	})

@@ -18,38 +18,39 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// output is the flag -o of a command.
-type output struct {
-	format string
+// Output is the flag -o of a command.
+type Output struct {
+	Format string
 	forms  []string
 }
 
-func addOutput(cmd *cobra.Command, forms ...string) *output {
-	o := &output{forms: append([]string{"text", "json"}, forms...)}
-	cmd.Flags().StringVarP(&o.format, "output", "o", "text", "form of the answer: `"+strings.Join(o.forms, "|")+"`")
+// AddOutput adds the flag -o. forms are the formats beside text and json.
+func AddOutput(cmd *cobra.Command, forms ...string) *Output {
+	o := &Output{forms: append([]string{"text", "json"}, forms...)}
+	cmd.Flags().StringVarP(&o.Format, "output", "o", "text", "form of the answer: `"+strings.Join(o.forms, "|")+"`")
 	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(o.forms, cobra.ShellCompDirectiveNoFileComp))
 	return o
 }
 
-// check refuses a format that the command does not support.
-func (o *output) check() error {
-	if !slices.Contains(o.forms, o.format) {
-		return usage(fmt.Errorf("--output %q: want %s", o.format, strings.Join(o.forms, " or ")))
+// Check refuses a format that the command does not support.
+func (o *Output) Check() error {
+	if !slices.Contains(o.forms, o.Format) {
+		return Usage(fmt.Errorf("--output %q: want %s", o.Format, strings.Join(o.forms, " or ")))
 	}
 	return nil
 }
 
 // print writes v as JSON, or calls text to write it for people.
-func (o *output) print(w io.Writer, v any, text func(io.Writer)) error {
-	if o.format == "json" {
-		return printJSON(w, v)
+func (o *Output) print(w io.Writer, v any, text func(io.Writer)) error {
+	if o.Format == "json" {
+		return PrintJSON(w, v)
 	}
-	text(plainWriter{w})
+	text(PlainWriter{w})
 	return nil
 }
 
-// printJSON writes v as one line.
-func printJSON(w io.Writer, v any) error {
+// PrintJSON writes v as one line.
+func PrintJSON(w io.Writer, v any) error {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)
@@ -73,8 +74,8 @@ func controls(r rune) bool {
 	return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) || r == '\u2028' || r == '\u2029'
 }
 
-// printable replaces control characters by spaces, so that a text is harmless for a terminal and stays in its line.
-func printable(s string) string {
+// Printable replaces control characters by spaces, so that a text is harmless for a terminal and stays in its line.
+func Printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if controls(r) {
 			return ' '
@@ -83,20 +84,20 @@ func printable(s string) string {
 	}, s)
 }
 
-// cells formats one row for columns. Control characters in its texts are replaced, so that no text can start a new cell or row.
-func cells(format string, args ...any) string {
+// Cells formats one row for columns. Control characters in its texts are replaced, so that no text can start a new cell or row.
+func Cells(format string, args ...any) string {
 	for i, a := range args {
 		if s, ok := a.(string); ok {
-			args[i] = printable(s)
+			args[i] = Printable(s)
 		}
 	}
 	return fmt.Sprintf(format, args...)
 }
 
-// plainWriter replaces all control characters except newlines and tabs by spaces. Commands print their text through it.
-type plainWriter struct{ io.Writer }
+// PlainWriter replaces all control characters except newlines and tabs by spaces. Commands print their text through it.
+type PlainWriter struct{ io.Writer }
 
-func (w plainWriter) Write(b []byte) (int, error) {
+func (w PlainWriter) Write(b []byte) (int, error) {
 	clean := bytes.Map(func(r rune) rune {
 		if r != '\n' && r != '\t' && controls(r) {
 			return ' '
@@ -126,8 +127,8 @@ func escapeJSON(b []byte) []byte {
 	return out
 }
 
-// columns writes a heading and rows as an aligned table. Cells are separated by tabs. Make rows with the function cells.
-func columns(w io.Writer, heading string, rows []string) {
+// Columns writes a heading and rows as an aligned table. Cells are separated by tabs. Make rows with the function cells.
+func Columns(w io.Writer, heading string, rows []string) {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, heading)
 	for _, r := range rows {
@@ -147,29 +148,29 @@ func addWatch(cmd *cobra.Command) *watching {
 }
 
 // repeat calls f once, or with --watch again and again until the first signal. f writes to out. A terminal is cleared before each time.
-func (w *watching) repeat(e *env, o *output, f func(out io.Writer) error) error {
-	if err := o.check(); err != nil {
+func (w *watching) repeat(e *Env, o *Output, f func(out io.Writer) error) error {
+	if err := o.Check(); err != nil {
 		return err
 	}
 	if w.every == 0 {
-		return f(e.stdout)
+		return f(e.Stdout)
 	}
 	if w.every < 100*time.Millisecond {
-		return usage(fmt.Errorf("--watch %v: want at least 100ms", w.every))
+		return Usage(fmt.Errorf("--watch %v: want at least 100ms", w.every))
 	}
-	ctx, cancel := e.untilSignal()
+	ctx, cancel := e.UntilSignal()
 	defer cancel()
 	tick := time.NewTicker(w.every)
 	defer tick.Stop()
 	for {
 		var page strings.Builder
-		if o.format == "text" && isTerminal(e.stdout) {
+		if o.Format == "text" && isTerminal(e.Stdout) {
 			page.WriteString(clearScreen)
 		}
 		if err := f(&page); err != nil {
 			return err
 		}
-		if _, err := io.WriteString(e.stdout, page.String()); err != nil {
+		if _, err := io.WriteString(e.Stdout, page.String()); err != nil {
 			return fmt.Errorf("write answer: %w", err)
 		}
 		select {

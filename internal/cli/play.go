@@ -25,7 +25,7 @@ const playTimeout = 10 * time.Second
 // lingering is how long the program waits for late pushes after the end of the input.
 const lingering = 300 * time.Millisecond
 
-func newPlay(e *env) *cobra.Command {
+func newPlay(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "play",
 		Short: "Play in the terminal",
@@ -36,19 +36,19 @@ the input.`,
   printf 'join chat:lobby\nsay hi\n' | gamed play --addr 10.0.0.1:7300 --as bob`,
 		Args: cobra.NoArgs,
 	}
-	l := addLogin(cmd, "as", "")
+	l := AddLogin(cmd, "as", "")
 	topic := cmd.Flags().String("join", "", "`TOPIC` to join at once, such as trivia:demo")
-	cmd.RunE = action(func(*cobra.Command, []string) error {
+	cmd.RunE = Action(func(*cobra.Command, []string) error {
 		if l.name == "" && l.token == "" && l.tokenFile == "" {
-			return usage(errors.New("who plays? say --as NAME (or --token-file FILE)"))
+			return Usage(errors.New("who plays? say --as NAME (or --token-file FILE)"))
 		}
-		opt, err := l.options()
+		opt, err := l.Options()
 		if err != nil {
 			return err
 		}
-		ctx, cancel := e.untilSignal()
+		ctx, cancel := e.UntilSignal()
 		defer cancel()
-		return play(ctx, e, l.addrs, opt, *topic)
+		return play(ctx, e, l.Addrs, opt, *topic)
 	})
 	return cmd
 }
@@ -65,9 +65,9 @@ type player struct {
 }
 
 // play reads commands from the input and prints what comes from the server, until the input ends.
-func play(ctx context.Context, e *env, addrs []string, opt client.Options, topic string) error {
-	p := &player{out: e.stdout, words: map[string]part.Word{}, mem: map[string]part.Payload{}}
-	for _, g := range e.games {
+func play(ctx context.Context, e *Env, addrs []string, opt client.Options, topic string) error {
+	p := &player{out: e.Stdout, words: map[string]part.Word{}, mem: map[string]part.Payload{}}
+	for _, g := range e.Games {
 		for _, w := range g.Words {
 			p.words[w.Name] = w
 		}
@@ -75,7 +75,7 @@ func play(ctx context.Context, e *env, addrs []string, opt client.Options, topic
 	first := true
 	opt.OnPush = func(n client.Push) {
 		p.remember("push", n.Topic, n.Event, n.Payload)
-		p.say("%s", describe(n.Topic, n.Event, n.Payload))
+		p.say("%s", Describe(n.Topic, n.Event, n.Payload))
 	}
 	opt.OnDisconnect = func(err error) { p.say("* connection lost (%v); looking for another node …", err) }
 	opt.OnConnect = func(w client.Connected) {
@@ -89,29 +89,29 @@ func play(ctx context.Context, e *env, addrs []string, opt client.Options, topic
 		}
 		first = false
 	}
-	opt.OnGap = func(g client.Gap) { p.say("* %s of %s did not come", plural(int64(g.To-g.From+1), "message"), g.Topic) }
+	opt.OnGap = func(g client.Gap) { p.say("* %s of %s did not come", Plural(int64(g.To-g.From+1), "message"), g.Topic) }
 	c, err := client.Dial(ctx, addrs, opt)
 	if err != nil {
-		return loginError(addrs, err)
+		return LoginError(addrs, err)
 	}
 	defer c.Close()
 	p.c = c
 	if topic != "" {
 		p.do(ctx, "join "+topic)
 	}
-	lines := readLines(ctx, e.stdin)
+	lines := ReadLines(ctx, e.Stdin)
 	for {
 		select {
 		case line, ok := <-lines:
 			if !ok {
-				pause(ctx, lingering)
+				Pause(ctx, lingering)
 				return nil
 			}
 			if !p.do(ctx, line) {
 				return nil
 			}
 		case <-c.Done():
-			return finding(fmt.Errorf("the server ended the session: %w", c.Err()))
+			return Finding(fmt.Errorf("the server ended the session: %w", c.Err()))
 		case <-ctx.Done():
 			return nil
 		}
@@ -131,9 +131,9 @@ func exceptions(missed map[string]bool) string {
 	return " except in " + strings.Join(topics, " ")
 }
 
-// readLines returns a channel with the lines of the input. It is closed at the end of the input. Reading from a terminal cannot be
+// ReadLines returns a channel with the lines of the input. It is closed at the end of the input. Reading from a terminal cannot be
 // interrupted, so after ctx has ended, the goroutine still waits for one more line.
-func readLines(ctx context.Context, in io.Reader) <-chan string {
+func ReadLines(ctx context.Context, in io.Reader) <-chan string {
 	lines := make(chan string)
 	go func() {
 		defer close(lines)
@@ -152,7 +152,7 @@ func readLines(ctx context.Context, in io.Reader) <-chan string {
 func (p *player) say(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	fmt.Fprintf(plainWriter{p.out}, format+"\n", args...)
+	fmt.Fprintf(PlainWriter{p.out}, format+"\n", args...)
 }
 
 // do executes one line. False: the player wants to stop.
@@ -203,7 +203,7 @@ func (p *player) raw(ctx context.Context, args string) {
 func (p *player) word(ctx context.Context, name, args string) {
 	w, ok := p.words[name]
 	if !ok {
-		p.say("there is no command %q; help lists them", printable(name))
+		p.say("there is no command %q; help lists them", Printable(name))
 		return
 	}
 	topic := w.Topic
@@ -239,7 +239,7 @@ func (p *player) call(ctx context.Context, topic, event string, payload part.Pay
 		p.topic = topic
 		p.mu.Unlock()
 	}
-	p.say("+ %s", jsonOf(answer))
+	p.say("+ %s", JSONOf(answer))
 }
 
 func (p *player) help() {
@@ -278,3 +278,15 @@ func (m memory) get(kind, event string) part.Payload {
 
 func (m memory) Pushed(event string) part.Payload  { return m.get("push", event) }
 func (m memory) Replied(event string) part.Payload { return m.get("reply", event) }
+
+// Pause waits. It returns false if ctx ended first.
+func Pause(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -12,20 +12,20 @@ import (
 	"gamed/internal/admin"
 )
 
-func newPlayers(e *env) *cobra.Command {
+func newPlayers(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "players",
 		Short: "The players of the cluster",
 		Long:  "Lists players of all nodes, a page at a time; --cursor continues where the last page ended, --all takes all pages.",
 		Args:  cobra.NoArgs,
 	}
-	a, o, w := addAPI(cmd, e), addOutput(cmd), addWatch(cmd)
+	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
 	cursor := cmd.Flags().String("cursor", "", "begin after this `CURSOR`, as the last page gave it")
 	limit := cmd.Flags().Int("limit", 100, "rows a page, at most 1000")
 	all := cmd.Flags().Bool("all", false, "all pages")
-	cmd.RunE = action(func(*cobra.Command, []string) error {
+	cmd.RunE = Action(func(*cobra.Command, []string) error {
 		if *limit < 1 || *limit > 1000 {
-			return usage(fmt.Errorf("--limit %d: want 1 to 1000", *limit))
+			return Usage(fmt.Errorf("--limit %d: want 1 to 1000", *limit))
 		}
 		if err := a.open(); err != nil {
 			return err
@@ -53,26 +53,26 @@ func printPlayers(out io.Writer, page admin.PlayersPage) {
 		if gateway == "" {
 			gateway = "(away)"
 		}
-		rows = append(rows, cells("%s\t%s\t%s\t%d", p.Player, p.Owner, gateway, p.Topics))
+		rows = append(rows, Cells("%s\t%s\t%s\t%d", p.Player, p.Owner, gateway, p.Topics))
 	}
-	columns(out, "PLAYER\tOWNER\tGATEWAY\tTOPICS", rows)
+	Columns(out, "PLAYER\tOWNER\tGATEWAY\tTOPICS", rows)
 	for _, e := range page.Errors {
-		fmt.Fprintln(out, "incomplete:", printable(e))
+		fmt.Fprintln(out, "incomplete:", Printable(e))
 	}
 	if page.Cursor != "" {
-		fmt.Fprintf(out, "more: gamed players --cursor %s\n", printable(page.Cursor))
+		fmt.Fprintf(out, "more: gamed players --cursor %s\n", Printable(page.Cursor))
 	}
 }
 
-func newPlayer(e *env) *cobra.Command {
+func newPlayer(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "player ID",
 		Short: "One player",
 		Long:  "Shows where a player lives and is connected, what waits in the mailbox, the last refs and the topics.",
-		Args:  exactly,
+		Args:  Exactly,
 	}
-	a, o, w := addAPI(cmd, e), addOutput(cmd), addWatch(cmd)
-	cmd.RunE = action(func(_ *cobra.Command, args []string) error {
+	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
+	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
@@ -86,34 +86,34 @@ func newPlayer(e *env) *cobra.Command {
 				for i, r := range p.Refs {
 					refs[i] = strconv.FormatUint(r, 10)
 				}
-				rows := []string{cells("owner\t%s", nobody(p.Owner)), cells("copies\t%s", nobody(p.Copies...)),
-					cells("gateway\t%s", p.Gateway), cells("session\t%s…", p.Session), cells("mailbox\t%d", p.Mailbox),
-					cells("last refs\t%s", strings.Join(refs, " ")), cells("topics\t%s", strings.Join(p.Topics, " "))}
+				rows := []string{Cells("owner\t%s", nobody(p.Owner)), Cells("copies\t%s", nobody(p.Copies...)),
+					Cells("gateway\t%s", p.Gateway), Cells("session\t%s…", p.Session), Cells("mailbox\t%d", p.Mailbox),
+					Cells("last refs\t%s", strings.Join(refs, " ")), Cells("topics\t%s", strings.Join(p.Topics, " "))}
 				for _, command := range p.Commands {
-					rows = append(rows, cells("command\t%s", command))
+					rows = append(rows, Cells("command\t%s", command))
 				}
-				columns(out, cells("player\t%s", p.Player), rows)
+				Columns(out, Cells("player\t%s", p.Player), rows)
 			})
 		})
 	})
 	return cmd
 }
 
-func newKick(e *env) *cobra.Command {
+func newKick(e *Env) *cobra.Command {
 	return change(e, "kick PLAYER", "End a player's session", "Ends the session: the player leaves all topics, the socket gets GOAWAY kicked.",
 		func(id string) string { return "/api/v1/players/" + url.PathEscape(id) + "/kick" })
 }
 
-func newClose(e *env) *cobra.Command {
+func newClose(e *Env) *cobra.Command {
 	return change(e, "close TOPIC", "Close a room", "Ends a room such as chat:lobby: its members leave it and its state is dropped.",
 		func(id string) string { return "/api/v1/rooms/" + url.PathEscape(id) + "/close" })
 }
 
 // change returns a command that sends one POST request.
-func change(e *env, use, short, long string, path func(string) string) *cobra.Command {
-	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: exactly}
+func change(e *Env, use, short, long string, path func(string) string) *cobra.Command {
+	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: Exactly}
 	a := addAPI(cmd, e)
-	cmd.RunE = action(func(_ *cobra.Command, args []string) error {
+	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}

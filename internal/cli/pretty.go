@@ -9,8 +9,8 @@ import (
 	"gamed/protocol"
 )
 
-// jsonOf returns a payload as JSON.
-func jsonOf(p part.Payload) json.RawMessage {
+// JSONOf returns a payload as JSON.
+func JSONOf(p part.Payload) json.RawMessage {
 	if len(p) == 0 {
 		return json.RawMessage("null")
 	}
@@ -21,8 +21,8 @@ func jsonOf(p part.Payload) json.RawMessage {
 	return escapeJSON(b)
 }
 
-// describe returns a push as a sentence for people. Events that it does not know look as in word mode.
-func describe(topic, event string, p part.Payload) string {
+// Describe returns a push as a sentence for people. Events that it does not know look as in word mode.
+func Describe(topic, event string, p part.Payload) string {
 	f := p.Fields()
 	var text string
 	switch event {
@@ -35,9 +35,9 @@ func describe(topic, event string, p part.Payload) string {
 	case "verdict":
 		text = describeVerdict(&f)
 	case "said":
-		text = fmt.Sprintf("[%s] %s: %s", topic, printable(f.Text("from")), printable(f.Text("text")))
+		text = fmt.Sprintf("[%s] %s: %s", topic, Printable(f.Text("from")), Printable(f.Text("text")))
 	case "joined", "left":
-		text = fmt.Sprintf("[%s] %s %s", topic, printable(f.Text("player")), event)
+		text = fmt.Sprintf("[%s] %s %s", topic, Printable(f.Text("player")), event)
 	case "count":
 		text = fmt.Sprintf("[%s] %d are here", topic, f.Int("count"))
 	case "degraded":
@@ -51,18 +51,18 @@ func describe(topic, event string, p part.Payload) string {
 		if topic == "" {
 			topic = "-"
 		}
-		return fmt.Sprintf("< %s %s %s", topic, printable(event), jsonOf(p))
+		return fmt.Sprintf("< %s %s %s", topic, Printable(event), JSONOf(p))
 	}
 	return text
 }
 
 func describeQuestion(f *part.Fields) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "Question %d of %d (%.1f s): %s", f.Int("q"), f.Int("of"), float64(f.IntOr("closes_in_ms", 0))/1000, printable(f.Text("text")))
+	fmt.Fprintf(&b, "Question %d of %d (%.1f s): %s", f.Int("q"), f.Int("of"), float64(f.IntOr("closes_in_ms", 0))/1000, Printable(f.Text("text")))
 	for i, c := range f.List("choices") {
 		cur := protocol.NewCursor(c)
 		text, _ := cur.Text()
-		fmt.Fprintf(&b, "\n   %d) %s", i+1, printable(string(text)))
+		fmt.Fprintf(&b, "\n   %d) %s", i+1, Printable(string(text)))
 	}
 	return b.String()
 }
@@ -83,7 +83,7 @@ func describeWinners(f *part.Fields) string {
 	for _, n := range f.List("names") {
 		cur := protocol.NewCursor(n)
 		text, _ := cur.Text()
-		names = append(names, printable(string(text)))
+		names = append(names, Printable(string(text)))
 	}
 	switch {
 	case count == 0:
@@ -91,20 +91,20 @@ func describeWinners(f *part.Fields) string {
 	case int64(len(names)) < count:
 		names = append(names, "…")
 	}
-	return fmt.Sprintf("The show is over: %s, %d each: %s", plural(count, "winner"), share, strings.Join(names, ", "))
+	return fmt.Sprintf("The show is over: %s, %d each: %s", Plural(count, "winner"), share, strings.Join(names, ", "))
 }
 
 func describeVerdict(f *part.Fields) string {
 	switch {
 	case f.Bool("correct"):
-		return fmt.Sprintf("Right! You are still in %s", printable(f.Text("topic")))
+		return fmt.Sprintf("Right! You are still in %s", Printable(f.Text("topic")))
 	case f.Bool("alive"):
-		return "Wrong, but you are still in " + printable(f.Text("topic"))
+		return "Wrong, but you are still in " + Printable(f.Text("topic"))
 	}
-	return "You are out of " + printable(f.Text("topic"))
+	return "You are out of " + Printable(f.Text("topic"))
 }
 
-func plural(n int64, what string) string {
+func Plural(n int64, what string) string {
 	if n == 1 {
 		return "1 " + what
 	}

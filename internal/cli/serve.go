@@ -19,7 +19,7 @@ import (
 	"gamed/internal/logging"
 )
 
-func newServe(e *env) *cobra.Command {
+func newServe(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run a node (also without a command)",
@@ -38,7 +38,7 @@ Each flag is also an environment variable (--log-level: GAMED_LOG_LEVEL) and a Y
 		Args: cobra.NoArgs,
 	}
 	addConfigFlags(cmd)
-	cmd.RunE = action(func(cmd *cobra.Command, _ []string) error {
+	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		in, l, err := loadConfig(cmd, e)
 		if err != nil {
 			return err
@@ -50,25 +50,28 @@ Each flag is also an environment variable (--log-level: GAMED_LOG_LEVEL) and a Y
 
 // serve runs a node until a signal drains and stops it. A second signal stops it at once. SIGHUP makes it read its settings and secrets
 // again.
-func serve(e *env, in config.Input, l *config.Loaded) error {
+func serve(e *Env, in config.Input, l *config.Loaded) error {
 	// The program that reads our output may stop reading or end at any time. That must neither stop nor block the node.
 	signal.Ignore(syscall.SIGPIPE)
-	errs, out := logging.NewWriter(e.stderr), logging.NewWriter(e.stdout)
-	e.stderr = errs
+	errs, out := logging.NewWriter(e.Stderr), logging.NewWriter(e.Stdout)
+	e.Stderr = errs
 	e.atExit = func() { errs.Close(time.Second); out.Close(time.Second) }
 	cfg := l.Config
 	cfg.Node = cfg.NodeName()
 	level := new(slog.LevelVar)
-	level.Set(logLevel(cfg.LogLevel))
-	log := newLogger(e.stderr, cfg.LogFormat, level)
-	n, err := e.start(nodeOptions{Config: cfg, Games: e.games, Log: log, LogDropped: errs.Dropped})
+	level.Set(LogLevel(cfg.LogLevel))
+	log := NewLogger(e.Stderr, cfg.LogFormat, level)
+	if e.start == nil {
+		e.start = StartNode
+	}
+	n, err := e.start(NodeOptions{Config: cfg, Program: e.Program, Log: log, LogDropped: errs.Dropped})
 	if err != nil {
-		return usage(err)
+		return Usage(err)
 	}
 	logLimits(log)
 	a := n.Addrs()
 	a.Ready = true
-	if err := printJSON(out, a); err != nil {
+	if err := PrintJSON(out, a); err != nil {
 		n.Kill()
 		return err
 	}
@@ -84,20 +87,20 @@ func serve(e *env, in config.Input, l *config.Loaded) error {
 			case err == nil:
 				return nil
 			case stopping:
-				return finding(fmt.Errorf("stopped before everything was moved: %w", err))
+				return Finding(fmt.Errorf("stopped before everything was moved: %w", err))
 			case errors.Is(err, cluster.ErrDuplicate):
-				return usage(err)
+				return Usage(err)
 			}
-			return finding(err)
-		case s := <-e.signals:
+			return Finding(err)
+		case s := <-e.Signals:
 			switch {
-			case s == syscall.SIGHUP && !closed(e.stdout):
+			case s == syscall.SIGHUP && !closed(e.Stdout):
 				reload(log, level, in, l)
 				_ = n.Reload() // errors have been logged
 			case stopping:
 				log.Warn("stopping now", "signal", s.String())
 				n.Kill()
-				return finding(errors.New("stopped at once: a second signal came before everything was moved"))
+				return Finding(errors.New("stopped at once: a second signal came before everything was moved"))
 			default:
 				log.Info("stopping", "signal", s.String(), "drain_timeout", cfg.DrainTimeout)
 				stopping = true
@@ -120,11 +123,12 @@ func reload(log *slog.Logger, level *slog.LevelVar, in config.Input, l *config.L
 			restart = append(restart, f.Key)
 		}
 	}
-	level.Set(logLevel(fresh.LogLevel))
+	level.Set(LogLevel(fresh.LogLevel))
 	log.Info("settings read again", "log_level", fresh.LogLevel, "need_restart", restart)
 }
 
-func logLevel(name string) slog.Level {
+// LogLevel parses the value of --log-level.
+func LogLevel(name string) slog.Level {
 	var l slog.Level
 	if err := l.UnmarshalText([]byte(name)); err != nil {
 		return slog.LevelInfo // never happens: package config has checked the name
@@ -132,7 +136,8 @@ func logLevel(name string) slog.Level {
 	return l
 }
 
-func newLogger(w io.Writer, format string, level slog.Leveler) *slog.Logger {
+// NewLogger makes a logger for the value of --log-format.
+func NewLogger(w io.Writer, format string, level slog.Leveler) *slog.Logger {
 	opts := &slog.HandlerOptions{Level: level}
 	if format == "json" {
 		return slog.New(slog.NewJSONHandler(w, opts))

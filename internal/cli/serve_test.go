@@ -18,7 +18,7 @@ import (
 
 // puppet is a server that does what the test says.
 type puppet struct {
-	opt    nodeOptions
+	opt    NodeOptions
 	drain  func() error // called by Run when its context has ended
 	fail   chan error   // makes Run return this error
 	killed chan struct{}
@@ -31,15 +31,15 @@ func newPuppet() *puppet {
 	return &puppet{drain: func() error { return nil }, fail: make(chan error, 1), killed: make(chan struct{})}
 }
 
-func (p *puppet) start(o nodeOptions) (server, error) { p.opt = o; return p, nil }
+func (p *puppet) start(o NodeOptions) (Server, error) { p.opt = o; return p, nil }
 func (p *puppet) Kill()                               { p.once.Do(func() { close(p.killed) }) }
 func (p *puppet) Ready() (bool, []string)             { return true, nil }
-func (p *puppet) Addrs() addrs {
-	return addrs{Node: p.opt.Config.Node, Players: "127.0.0.1:1", Mesh: "127.0.0.1:2", Gossip: "127.0.0.1:3", Admin: "127.0.0.1:4"}
+func (p *puppet) Addrs() Addrs {
+	return Addrs{Node: p.opt.Config.Node, Players: "127.0.0.1:1", Mesh: "127.0.0.1:2", Gossip: "127.0.0.1:3", Admin: "127.0.0.1:4"}
 }
 func (p *puppet) Reload() error    { p.reloads.Add(1); return nil }
 func (p *puppet) Cut(string, bool) {}
-func (p *puppet) View() view       { return view{} }
+func (p *puppet) View() View       { return View{} }
 
 func (p *puppet) Forget(context.Context, string) error { return nil }
 

@@ -5,11 +5,10 @@ import (
 	"log/slog"
 
 	"gamed/internal/config"
-	"gamed/internal/entity/part"
 )
 
-// server is a node as the commands see it. startNode returns a real one; tests have their own.
-type server interface {
+// Server is a node as the commands see it. startNode returns a real one; tests have their own.
+type Server interface {
 	// Run serves until ctx ends and then drains the node, for at most the configured time. The error says why the node failed, or what
 	// the drain could not finish.
 	Run(ctx context.Context) error
@@ -18,17 +17,17 @@ type server interface {
 	// Kill ends the node as kill -9 would. Run then returns.
 	Kill()
 	Ready() (ok bool, reasons []string)
-	Addrs() addrs
+	Addrs() Addrs
 	// Cut stops all traffic between this node and another one, or allows it again.
 	Cut(name string, on bool)
 	// Forget gives up a missing node.
 	Forget(ctx context.Context, name string) error
 	// View returns the table that the node has.
-	View() view
+	View() View
 }
 
-// addrs is the first line that `gamed serve` prints.
-type addrs struct {
+// Addrs is the first line that `gamed serve` prints.
+type Addrs struct {
 	Ready   bool   `json:"ready"`
 	Node    string `json:"node"`
 	Players string `json:"players"`
@@ -37,8 +36,8 @@ type addrs struct {
 	Admin   string `json:"admin"`
 }
 
-// view is a summary of a node's table. Equal tables have equal hashes.
-type view struct {
+// View is a summary of a node's table. Equal tables have equal hashes.
+type View struct {
 	Term     uint64
 	Hash     uint64
 	Owned    map[string]int // number of partitions of each node
@@ -49,11 +48,11 @@ type view struct {
 	Missing  []string // nodes that were in the table and are neither drained nor forgotten
 }
 
-// nodeOptions are the arguments of startNode.
-type nodeOptions struct {
-	Config config.Config
-	Games  []part.Game
-	Log    *slog.Logger
+// NodeOptions are the arguments of startNode.
+type NodeOptions struct {
+	Config  config.Config
+	Program Program
+	Log     *slog.Logger
 
 	LogDropped func() uint64 // returns how many log lines were lost; may be nil
 }

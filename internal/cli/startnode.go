@@ -6,9 +6,11 @@ import (
 	"gamed/internal/node"
 )
 
-// startNode creates a real node. When it returns, the node's ports are open.
-func startNode(o nodeOptions) (server, error) {
-	n, err := node.New(node.Options{Config: o.Config, Games: o.Games, Version: version(), Log: o.Log, LogDropped: o.LogDropped})
+// StartNode creates a real node. When it returns, the node's ports are open.
+func StartNode(o NodeOptions) (Server, error) {
+	p := o.Program
+	n, err := node.New(node.Options{Config: o.Config, Version: version(), Log: o.Log, LogDropped: o.LogDropped,
+		Games: p.Games, Routes: p.Routes, Metrics: p.Metrics, CheckToken: p.CheckToken})
 	if err != nil {
 		return nil, err
 	}
@@ -18,9 +20,9 @@ func startNode(o nodeOptions) (server, error) {
 type realNode struct{ *node.Node }
 
 // Addrs implements server.
-func (n realNode) Addrs() addrs {
+func (n realNode) Addrs() Addrs {
 	a := n.Node.Addrs()
-	return addrs{Node: a.Node, Players: a.Players, Mesh: a.Mesh, Gossip: a.Gossip, Admin: a.Admin}
+	return Addrs{Node: a.Node, Players: a.Players, Mesh: a.Mesh, Gossip: a.Gossip, Admin: a.Admin}
 }
 
 // Cut implements server.
@@ -32,9 +34,9 @@ func (n realNode) Forget(ctx context.Context, name string) error {
 }
 
 // View implements server.
-func (n realNode) View() view {
+func (n realNode) View() View {
 	t := n.Cluster().Table()
-	v := view{Term: t.Term, Hash: t.Hash, Owned: map[string]int{}, Owner: make([]string, len(t.Owner)), Degraded: t.Degraded(), Merging: !n.Cluster().Merged(t.Hash)}
+	v := View{Term: t.Term, Hash: t.Hash, Owned: map[string]int{}, Owner: make([]string, len(t.Owner)), Degraded: t.Degraded(), Merging: !n.Cluster().Merged(t.Hash)}
 	for _, m := range t.Missing {
 		v.Missing = append(v.Missing, m.ID.Name)
 	}

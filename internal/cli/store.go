@@ -23,11 +23,11 @@ import (
 
 // storeOptions say which store a command uses.
 type storeOptions struct {
-	e             *env
+	e             *Env
 	name, dataDir string
 }
 
-func newStore(e *env) *cobra.Command {
+func newStore(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "store",
 		Short: "Check, back up and restore the stored accounts and rooms",
@@ -38,7 +38,7 @@ entity, in whatever order the files come.`,
 		Example: `  gamed store check --data-dir /var/lib/gamed
   gamed store export --store postgres://gamed@db/gamed | zstd >backup.jsonl.zst
   zstdcat backup.jsonl.zst | gamed store import --data-dir /var/lib/gamed`,
-		Args: noSuchCommand,
+		Args: NoSuchCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	o := &storeOptions{e: e}
@@ -47,7 +47,7 @@ entity, in whatever order the files come.`,
 	f.StringVar(&o.dataDir, "data-dir", "", "`DIR` of a stopped node (environment GAMED_DATA_DIR)")
 	sub := func(use, short, long string, run func(ctx context.Context, s store.Store) error) *cobra.Command {
 		c := &cobra.Command{Use: use, Short: short, Long: long, Args: cobra.NoArgs}
-		c.RunE = action(func(*cobra.Command, []string) error { return o.with(run, use == "import") })
+		c.RunE = Action(func(*cobra.Command, []string) error { return o.with(run, use == "import") })
 		cmd.AddCommand(c)
 		return c
 	}
@@ -71,9 +71,9 @@ func (o *storeOptions) with(run func(ctx context.Context, s store.Store) error, 
 		o.name = "bolt"
 	}
 	if o.name != "bolt" && !store.Shared(o.name) || o.name == "bolt" && o.dataDir == "" {
-		return usage(errors.New("which store? give --data-dir DIR of a stopped node, or --store postgres://…"))
+		return Usage(errors.New("which store? give --data-dir DIR of a stopped node, or --store postgres://…"))
 	}
-	ctx, cancel := o.e.untilSignal()
+	ctx, cancel := o.e.UntilSignal()
 	defer cancel()
 	var s store.Store
 	if o.name == "bolt" && !writes {
@@ -82,7 +82,7 @@ func (o *storeOptions) with(run func(ctx context.Context, s store.Store) error, 
 		s, err = store.Open(ctx, o.name, o.dataDir)
 	}
 	if err != nil {
-		return unreachable(err)
+		return Unreachable(err)
 	}
 	return errors.Join(run(ctx, s), s.Close())
 }
@@ -104,18 +104,18 @@ func (c *counter) add() {
 
 // check reads all records and reports the damaged ones.
 func (o *storeOptions) check(ctx context.Context, s store.Store) error {
-	seen, damaged, bytes := counter{w: o.e.stderr, what: "records read"}, 0, 0
+	seen, damaged, bytes := counter{w: o.e.Stderr, what: "records read"}, 0, 0
 	for p := range uint16(shard.Partitions) {
 		err := s.Scan(ctx, p, func(r store.Record, err error) error {
 			var d *store.DamagedError
 			if errors.As(err, &d) {
 				damaged++
-				_, err = fmt.Fprintf(o.e.stdout, "✗ %s is damaged: its %d bytes are kept in the store\n", d.Key, len(d.Raw))
+				_, err = fmt.Fprintf(o.e.Stdout, "✗ %s is damaged: its %d bytes are kept in the store\n", d.Key, len(d.Raw))
 				return err
 			}
 			if isUnreadable(&r) {
 				damaged++
-				_, err = fmt.Fprintf(o.e.stdout, "✗ %s was damaged in the file that it came from\n", r.Key)
+				_, err = fmt.Fprintf(o.e.Stdout, "✗ %s was damaged in the file that it came from\n", r.Key)
 			} else if r.Key != "" {
 				seen.add()
 				bytes += len(r.State)
@@ -123,13 +123,13 @@ func (o *storeOptions) check(ctx context.Context, s store.Store) error {
 			return err
 		})
 		if err != nil {
-			return unreachable(fmt.Errorf("read partition %d: %w", p, err))
+			return Unreachable(fmt.Errorf("read partition %d: %w", p, err))
 		}
 	}
 	if damaged > 0 {
-		return finding(fmt.Errorf("%d records are damaged, %d are well: replace the damaged ones from a backup with gamed store import --force", damaged, seen.n))
+		return Finding(fmt.Errorf("%d records are damaged, %d are well: replace the damaged ones from a backup with gamed store import --force", damaged, seen.n))
 	}
-	_, err := fmt.Fprintf(o.e.stdout, "✓ %d records, %d bytes\n", seen.n, bytes)
+	_, err := fmt.Fprintf(o.e.Stdout, "✓ %d records, %d bytes\n", seen.n, bytes)
 	return err
 }
 
@@ -152,9 +152,9 @@ type line struct {
 
 // export writes all records as lines of JSON.
 func (o *storeOptions) export(ctx context.Context, s store.Store) error {
-	out := bufio.NewWriterSize(o.e.stdout, 1<<16)
+	out := bufio.NewWriterSize(o.e.Stdout, 1<<16)
 	enc := json.NewEncoder(out)
-	done, damaged := counter{w: o.e.stderr, what: "records exported"}, 0
+	done, damaged := counter{w: o.e.Stderr, what: "records exported"}, 0
 	for p := range uint16(shard.Partitions) {
 		err := s.Scan(ctx, p, func(r store.Record, err error) error {
 			switch {
@@ -168,15 +168,15 @@ func (o *storeOptions) export(ctx context.Context, s store.Store) error {
 			return enc.Encode(line{r.Key, r.Part, r.Term, r.Count, r.State, readable(&r)})
 		})
 		if err != nil {
-			return unreachable(fmt.Errorf("read partition %d: %w", p, err))
+			return Unreachable(fmt.Errorf("read partition %d: %w", p, err))
 		}
 	}
 	if err := out.Flush(); err != nil {
 		return err
 	}
-	_, _ = fmt.Fprintf(o.e.stderr, "%d records exported\n", done.n) // an error only means that nobody reads it
+	_, _ = fmt.Fprintf(o.e.Stderr, "%d records exported\n", done.n) // an error only means that nobody reads it
 	if damaged > 0 {
-		return finding(fmt.Errorf("%d damaged records are left out (see gamed store check)", damaged))
+		return Finding(fmt.Errorf("%d damaged records are left out (see gamed store check)", damaged))
 	}
 	return nil
 }
@@ -218,8 +218,8 @@ const (
 
 // restore imports the lines that export has written. Without force, newer records in the store stay.
 func (o *storeOptions) restore(ctx context.Context, s store.Store, force bool) error {
-	in := bufio.NewReaderSize(o.e.stdin, 1<<16)
-	done, newer, lines, term := counter{w: o.e.stderr, what: "records imported"}, 0, 0, uint64(0)
+	in := bufio.NewReaderSize(o.e.Stdin, 1<<16)
+	done, newer, lines, term := counter{w: o.e.Stderr, what: "records imported"}, 0, 0, uint64(0)
 	batch, size := map[string]store.Record{}, 0
 	_, err := s.Load(ctx, store.ClusterPart, "")
 	used := err == nil                  // in a new store, a newer record can only be from another export in the same input
@@ -255,19 +255,19 @@ func (o *storeOptions) restore(ctx context.Context, s store.Store, force bool) e
 		}
 		if len(batch) >= importBatch || size > importBytes {
 			if failed := flush(); failed != nil {
-				return unreachable(failed)
+				return Unreachable(failed)
 			}
 		}
 	}
 	if err := errors.Join(flush(), admit(ctx, s, term)); err != nil { // also after a bad line: without admit, other nodes ignore this file
-		return unreachable(err)
+		return Unreachable(err)
 	}
 	if !errors.Is(end, io.EOF) {
-		return finding(end)
+		return Finding(end)
 	}
-	_, err = fmt.Fprintf(o.e.stdout, "✓ %d records read, %d imported\n", done.n, done.n-newer)
+	_, err = fmt.Fprintf(o.e.Stdout, "✓ %d records read, %d imported\n", done.n, done.n-newer)
 	if newer > 0 && used {
-		return finding(errors.Join(err, fmt.Errorf("%d records are newer in the store and stay; --force replaces them", newer)))
+		return Finding(errors.Join(err, fmt.Errorf("%d records are newer in the store and stay; --force replaces them", newer)))
 	}
 	return err
 }

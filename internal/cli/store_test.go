@@ -66,7 +66,7 @@ func writeRecord(t *testing.T, dir, key, content string, count uint64) {
 func runStore(t *testing.T, code int, stdin string, args ...string) string {
 	t.Helper()
 	tm := newTerminal()
-	tm.stdin = strings.NewReader(stdin)
+	tm.Stdin = strings.NewReader(stdin)
 	if got := tm.run(append([]string{"store"}, args...)...); got != code {
 		t.Fatalf("%v: exit code %d, want %d: %s", args, got, code, tm.err.String())
 	}

@@ -13,7 +13,7 @@ import (
 	"gamed/internal/admin"
 )
 
-func newSupervision(e *env) *cobra.Command {
+func newSupervision(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "supervision",
 		Short: "Workers of all nodes: restarts, blocking handlers, entities in quarantine",
@@ -33,8 +33,8 @@ With --dispatch per-player only workers that are something to look at are shown.
   gamed deadletters                 # which messages failed, and why`,
 		Args: cobra.NoArgs,
 	}
-	a, o, w := addAPI(cmd, e), addOutput(cmd), addWatch(cmd)
-	cmd.RunE = action(func(*cobra.Command, []string) error {
+	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
+	cmd.RunE = Action(func(*cobra.Command, []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
@@ -48,7 +48,7 @@ With --dispatch per-player only workers that are something to look at are shown.
 			return o.print(out, s, func(out io.Writer) { printSupervision(out, s) })
 		})
 		if err == nil && found && w.every == 0 {
-			return finding(nil)
+			return Finding(nil)
 		}
 		return err
 	})
@@ -74,25 +74,25 @@ func printSupervision(out io.Writer, s admin.Supervision) {
 	var rows []string
 	for _, n := range s.Nodes {
 		if n.Error != "" {
-			rows = append(rows, cells("%s\tdoes not answer: %s", n.Node, n.Error))
+			rows = append(rows, Cells("%s\tdoes not answer: %s", n.Node, n.Error))
 			continue
 		}
-		rows = append(rows, cells("%s\t%s\t%d\t\t\t%d dead letters, %d quarantines so far", n.Node, n.Dispatch, n.Entities, n.DeadLetters, n.Quarantines))
+		rows = append(rows, Cells("%s\t%s\t%d\t\t\t%d dead letters, %d quarantines so far", n.Node, n.Dispatch, n.Entities, n.DeadLetters, n.Quarantines))
 		for _, w := range n.Workers {
 			with := ""
 			if w.RunningMS > 0 {
 				with = fmt.Sprintf("%s (%s) for %v", w.Key, w.What, (time.Duration(w.RunningMS) * time.Millisecond).Round(10*time.Millisecond))
 			}
-			rows = append(rows, cells("  worker %s\t%s\t%d\t%d\t%d\t%s", w.Worker, w.State, w.Entities, w.Mailbox, w.Restarts, with))
+			rows = append(rows, Cells("  worker %s\t%s\t%d\t%d\t%d\t%s", w.Worker, w.State, w.Entities, w.Mailbox, w.Restarts, with))
 		}
 		for _, q := range n.Quarantined {
-			rows = append(rows, cells("  %s\tquarantined\t\t\t\tfor another %v", q.Key, (time.Duration(q.LeftMS)*time.Millisecond).Round(100*time.Millisecond)))
+			rows = append(rows, Cells("  %s\tquarantined\t\t\t\tfor another %v", q.Key, (time.Duration(q.LeftMS)*time.Millisecond).Round(100*time.Millisecond)))
 		}
 	}
-	columns(out, "NODE\tSTATE\tENTITIES\tMAILBOX\tRESTARTS\tWITH", rows)
+	Columns(out, "NODE\tSTATE\tENTITIES\tMAILBOX\tRESTARTS\tWITH", rows)
 }
 
-func newDeadLetters(e *env) *cobra.Command {
+func newDeadLetters(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "deadletters [NODE]",
 		Short: "Messages whose handler panicked",
@@ -103,14 +103,14 @@ last committed state. Each node keeps its last 1,000 in memory; -o json has the 
   gamed deadletters gamed-2 --limit 5 -o json   # of one, with stacks`,
 		Args: cobra.MaximumNArgs(1),
 	}
-	a, o := addAPI(cmd, e), addOutput(cmd)
+	a, o := addAPI(cmd, e), AddOutput(cmd)
 	limit := cmd.Flags().Int("limit", 100, "rows, at most 1000")
-	cmd.RunE = action(func(_ *cobra.Command, args []string) error {
-		if err := o.check(); err != nil {
+	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+		if err := o.Check(); err != nil {
 			return err
 		}
 		if *limit < 1 || *limit > 1000 {
-			return usage(fmt.Errorf("--limit %d: want 1 to 1000", *limit))
+			return Usage(fmt.Errorf("--limit %d: want 1 to 1000", *limit))
 		}
 		if err := a.open(); err != nil {
 			return err
@@ -119,7 +119,7 @@ last committed state. Each node keeps its last 1,000 in memory; -o json has the 
 		if err := a.get("/api/v1/deadletters?limit="+strconv.Itoa(*limit)+"&node="+url.QueryEscape(strings.Join(args, "")), &page); err != nil {
 			return err
 		}
-		return o.print(e.stdout, page, func(out io.Writer) { printDeadLetters(out, page) })
+		return o.print(e.Stdout, page, func(out io.Writer) { printDeadLetters(out, page) })
 	})
 	return cmd
 }
@@ -131,13 +131,13 @@ func printDeadLetters(out io.Writer, page admin.DeadLettersPage) {
 		if l.Quarantined != nil {
 			banned = "for " + l.Quarantined.Sub(l.Time).Round(time.Second).String()
 		}
-		rows = append(rows, cells("%s\t%s\t%s\t%s\t%d\t%s\t%s", l.Time.Local().Format(time.DateTime), l.Node, l.Key, l.What, l.Bytes, banned, l.Cause))
+		rows = append(rows, Cells("%s\t%s\t%s\t%s\t%d\t%s\t%s", l.Time.Local().Format(time.DateTime), l.Node, l.Key, l.What, l.Bytes, banned, l.Cause))
 	}
-	columns(out, "TIME\tNODE\tKEY\tWHAT\tBYTES\tQUARANTINED\tCAUSE", rows)
+	Columns(out, "TIME\tNODE\tKEY\tWHAT\tBYTES\tQUARANTINED\tCAUSE", rows)
 	if page.Total > uint64(len(rows)) {
 		fmt.Fprintf(out, "%d in all\n", page.Total)
 	}
 	for _, e := range page.Errors {
-		fmt.Fprintln(out, "incomplete:", printable(e))
+		fmt.Fprintln(out, "incomplete:", Printable(e))
 	}
 }

@@ -20,7 +20,7 @@ type tokenOptions struct {
 	ttl                                               time.Duration
 }
 
-func newToken(e *env) *cobra.Command {
+func newToken(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "token PLAYER",
 		Short: "Make a player's token, or the keys that sign tokens",
@@ -48,9 +48,9 @@ give the file to all nodes again.`,
 	f.StringVar(&o.dropKey, "drop-key", "", "take the key of this `ID` out of the file")
 	f.StringVar(&o.public, "public", "", "with --new-key or --drop-key: write the keys that only check to this `FILE`")
 	_ = cmd.RegisterFlagCompletionFunc("new-key", cobra.FixedCompletions([]string{auth.HS256, auth.EdDSA}, cobra.ShellCompDirectiveNoFileComp))
-	out := addOutput(cmd)
-	cmd.RunE = action(func(_ *cobra.Command, args []string) error {
-		if err := out.check(); err != nil {
+	out := AddOutput(cmd)
+	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+		if err := out.Check(); err != nil {
 			return err
 		}
 		for _, d := range []struct {
@@ -66,13 +66,13 @@ give the file to all nodes again.`,
 		}
 		switch changes := o.newKey != "" || o.dropKey != ""; {
 		case o.file == "":
-			return usage(errors.New("--auth-key-file FILE is missing: the keys that sign; gamed token --new-key EdDSA --auth-key-file FILE makes one"))
+			return Usage(errors.New("--auth-key-file FILE is missing: the keys that sign; gamed token --new-key EdDSA --auth-key-file FILE makes one"))
 		case changes && len(args) > 0:
-			return usage(errors.New("--new-key and --drop-key change the keys and make no token: leave PLAYER out"))
+			return Usage(errors.New("--new-key and --drop-key change the keys and make no token: leave PLAYER out"))
 		case changes:
 			return o.change(e, out)
 		case len(args) == 0:
-			return usage(errors.New("PLAYER is missing: whose token? (see gamed token --help)"))
+			return Usage(errors.New("PLAYER is missing: whose token? (see gamed token --help)"))
 		}
 		return o.mint(e, out, args[0])
 	})
@@ -80,45 +80,45 @@ give the file to all nodes again.`,
 }
 
 // mint creates and prints a token.
-func (o *tokenOptions) mint(e *env, out *output, player string) error {
+func (o *tokenOptions) mint(e *Env, out *Output, player string) error {
 	keys, err := auth.ReadKeys(o.file)
 	if err != nil {
-		return usage(err)
+		return Usage(err)
 	}
 	i := slices.IndexFunc(keys, func(k *auth.Key) bool { return k.Signs() && (o.kid == "" || k.ID == o.kid) })
 	if i < 0 {
-		return usage(fmt.Errorf("%s has no key %s that signs: the half that only checks is for nodes", o.file, o.kid))
+		return Usage(fmt.Errorf("%s has no key %s that signs: the half that only checks is for nodes", o.file, o.kid))
 	}
 	now := time.Now()
 	token, err := auth.Mint(keys[i], o.cluster, auth.Claims{Player: player, Role: o.role}, now, now.Add(o.ttl))
 	if err != nil {
-		return usage(err)
+		return Usage(err)
 	}
 	v := map[string]any{"token": token, "player": player, "role": o.role, "cluster": o.cluster, "kid": keys[i].ID, "expires": now.Add(o.ttl).UTC().Truncate(time.Second)}
-	return out.print(e.stdout, v, func(w io.Writer) { fmt.Fprintln(w, token) })
+	return out.print(e.Stdout, v, func(w io.Writer) { fmt.Fprintln(w, token) })
 }
 
 // change creates or removes a key.
-func (o *tokenOptions) change(e *env, out *output) error {
+func (o *tokenOptions) change(e *Env, out *Output) error {
 	keys, err := auth.ReadOwnKeys(o.file)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return usage(err)
+		return Usage(err)
 	}
 	if o.dropKey != "" {
 		before := len(keys)
 		if keys = slices.DeleteFunc(keys, func(k *auth.Key) bool { return k.ID == o.dropKey }); len(keys) == before || len(keys) == 0 {
-			return usage(fmt.Errorf("%s has no key %q, or no other one", o.file, o.dropKey))
+			return Usage(fmt.Errorf("%s has no key %q, or no other one", o.file, o.dropKey))
 		}
 	}
 	if o.newKey != "" {
 		k, err := auth.NewKey(o.newKey, o.kid)
 		if err != nil {
-			return usage(err)
+			return Usage(err)
 		}
 		keys = append([]*auth.Key{k}, keys...)
 	}
 	if err := auth.WriteKeys(o.file, keys); err != nil {
-		return usage(err)
+		return Usage(err)
 	}
 	if o.public != "" {
 		var public []*auth.Key
@@ -128,10 +128,10 @@ func (o *tokenOptions) change(e *env, out *output) error {
 			}
 		}
 		if len(public) < len(keys) {
-			return usage(errors.New("--public: an HS256 key has no half that only checks; give nodes the file itself"))
+			return Usage(errors.New("--public: an HS256 key has no half that only checks; give nodes the file itself"))
 		}
 		if err := auth.WriteKeys(o.public, public); err != nil {
-			return usage(err)
+			return Usage(err)
 		}
 	}
 	type row struct {
@@ -143,7 +143,7 @@ func (o *tokenOptions) change(e *env, out *output) error {
 	for _, k := range keys {
 		rows = append(rows, row{k.ID, k.Alg, k.Signs()})
 	}
-	return out.print(e.stdout, rows, func(w io.Writer) {
+	return out.print(e.Stdout, rows, func(w io.Writer) {
 		for _, r := range rows {
 			fmt.Fprintln(w, r.KID, r.Alg)
 		}

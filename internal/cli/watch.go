@@ -12,39 +12,39 @@ import (
 	"gamed/internal/admin"
 )
 
-func newEvents(e *env) *cobra.Command {
+func newEvents(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "events",
 		Short: "What happened in the cluster",
 		Long:  "Shows the events a node remembers, oldest first; with --watch also each new one, as it happens.",
 		Args:  cobra.NoArgs,
 	}
-	a, o := addAPI(cmd, e), addOutput(cmd)
+	a, o := addAPI(cmd, e), AddOutput(cmd)
 	follow := cmd.Flags().BoolP("watch", "w", false, "go on with new events until interrupted")
 	after := cmd.Flags().Uint64("after", 0, "only events with a larger `NUMBER`")
-	cmd.RunE = action(func(*cobra.Command, []string) error {
-		if err := o.check(); err != nil {
+	cmd.RunE = Action(func(*cobra.Command, []string) error {
+		if err := o.Check(); err != nil {
 			return err
 		}
 		if err := a.open(); err != nil {
 			return err
 		}
 		if *follow {
-			ctx, cancel := e.untilSignal()
+			ctx, cancel := e.UntilSignal()
 			defer cancel()
 			return a.stream(ctx, fmt.Sprintf("/api/v1/events/stream?after=%d", *after), func(data []byte) (bool, error) {
 				var ev admin.Event
 				if err := json.Unmarshal(data, &ev); err != nil {
 					return false, fmt.Errorf("read event: %w", err)
 				}
-				return true, o.print(e.stdout, ev, func(out io.Writer) { printEvent(out, ev) })
+				return true, o.print(e.Stdout, ev, func(out io.Writer) { printEvent(out, ev) })
 			})
 		}
 		var list []admin.Event
 		if err := a.get(fmt.Sprintf("/api/v1/events?after=%d", *after), &list); err != nil {
 			return err
 		}
-		return o.print(e.stdout, list, func(out io.Writer) {
+		return o.print(e.Stdout, list, func(out io.Writer) {
 			for _, ev := range list {
 				printEvent(out, ev)
 			}
@@ -54,10 +54,10 @@ func newEvents(e *env) *cobra.Command {
 }
 
 func printEvent(out io.Writer, ev admin.Event) {
-	fmt.Fprintf(out, "%6d  %s  %-18s %-12s %s\n", ev.Seq, ev.Time.Local().Format("15:04:05.000"), printable(ev.Kind), printable(ev.Node), printable(ev.Text))
+	fmt.Fprintf(out, "%6d  %s  %-18s %-12s %s\n", ev.Seq, ev.Time.Local().Format("15:04:05.000"), Printable(ev.Kind), Printable(ev.Node), Printable(ev.Text))
 }
 
-func newTop(e *env) *cobra.Command {
+func newTop(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "top",
 		Short: "Load of the cluster, live",
@@ -65,21 +65,21 @@ func newTop(e *env) *cobra.Command {
 terminal and with --watch, else once.`,
 		Args: cobra.NoArgs,
 	}
-	a, o := addAPI(cmd, e), addOutput(cmd)
+	a, o := addAPI(cmd, e), AddOutput(cmd)
 	count := cmd.Flags().Int("count", 0, "end after `N` times")
 	follow := cmd.Flags().BoolP("watch", "w", false, "go on until interrupted (on a terminal always)")
-	cmd.RunE = action(func(*cobra.Command, []string) error {
-		if err := o.check(); err != nil {
+	cmd.RunE = Action(func(*cobra.Command, []string) error {
+		if err := o.Check(); err != nil {
 			return err
 		}
 		if err := a.open(); err != nil {
 			return err
 		}
-		ctx, cancel := e.untilSignal()
+		ctx, cancel := e.UntilSignal()
 		defer cancel()
 		var before admin.Stats
 		seen, last := 0, *count
-		once := last == 0 && !*follow && !isTerminal(e.stdout)
+		once := last == 0 && !*follow && !isTerminal(e.Stdout)
 		if once {
 			last = 1
 		}
@@ -88,14 +88,14 @@ terminal and with --watch, else once.`,
 			if err := json.Unmarshal(data, &s); err != nil {
 				return false, fmt.Errorf("read numbers: %w", err)
 			}
-			if once && o.format == "text" && before.Time.IsZero() { // rates need two readings
+			if once && o.Format == "text" && before.Time.IsZero() { // rates need two readings
 				before = s
 				return true, nil
 			}
-			if o.format == "text" && isTerminal(e.stdout) {
-				_, _ = io.WriteString(e.stdout, clearScreen)
+			if o.Format == "text" && isTerminal(e.Stdout) {
+				_, _ = io.WriteString(e.Stdout, clearScreen)
 			}
-			err := o.print(e.stdout, s, func(out io.Writer) {
+			err := o.print(e.Stdout, s, func(out io.Writer) {
 				var page strings.Builder
 				printStats(&page, before, s)
 				_, _ = io.WriteString(out, page.String())
@@ -119,13 +119,13 @@ func printStats(out io.Writer, before, s admin.Stats) {
 		}
 		return fmt.Sprintf("%.0f/s", float64(is-was)*float64(time.Second)/float64(took))
 	}
-	fmt.Fprintf(out, "%s  %s  term %d%s\n", s.Time.Local().Format("15:04:05"), printable(s.Node), s.Term, state)
+	fmt.Fprintf(out, "%s  %s  term %d%s\n", s.Time.Local().Format("15:04:05"), Printable(s.Node), s.Term, state)
 	fmt.Fprintf(out, "sockets %d  sessions %d  entities %d  calls %s  pushes %s  forwarded %s  failed %s\n\n", s.Connections, s.Sessions, s.Entities,
 		rate(before.Calls, s.Calls), rate(before.Pushes, s.Pushes), rate(before.Forwarded, s.Forwarded), rate(before.Failed, s.Failed))
 	rows := make([]string, 0, len(s.Nodes))
 	for _, n := range s.Nodes {
-		rows = append(rows, cells("%s\t%s\t%.2fms\t%d\t%d\t%d", n.Node, n.State, n.RTT, n.Partitions, n.Connections, n.Sessions))
+		rows = append(rows, Cells("%s\t%s\t%.2fms\t%d\t%d\t%d", n.Node, n.State, n.RTT, n.Partitions, n.Connections, n.Sessions))
 	}
-	columns(out, "NODE\tSTATE\tRTT\tPARTITIONS\tSOCKETS\tSESSIONS", rows)
+	Columns(out, "NODE\tSTATE\tRTT\tPARTITIONS\tSOCKETS\tSESSIONS", rows)
 	fmt.Fprintln(out)
 }

@@ -64,6 +64,8 @@ type Config struct {
 	Insecure         bool          `key:"insecure" doc:"listen beyond loopback without authentication and encryption"`
 	LogLevel         string        `key:"log-level" arg:"LEVEL" default:"info" doc:"debug, info, warn or error; SIGHUP reads it again"`
 	LogFormat        string        `key:"log-format" arg:"text|json" default:"text" doc:"form of the log on stderr"`
+
+	HasTokenCheck bool // no setting: the program checks players' tokens itself
 }
 
 // Default returns the default configuration. Node is empty; [Config.NodeName] chooses a name.

@@ -44,6 +44,8 @@ type Input struct {
 	File  string              // a YAML file; "": none
 	Env   []string            // KEY=value, as os.Environ returns them; only keys with GAMED_ are read
 	Flags map[string][]string // values by key, only for flags that were given
+
+	HasTokenCheck bool // see Config.HasTokenCheck
 }
 
 // Loaded is a configuration that remembers where each value came from.
@@ -61,6 +63,7 @@ func (l *Loaded) Origin(key string) Origin { return l.origin[key] }
 // second cluster. Variables that a container platform derives from a service's name are always ignored.
 func Load(in Input) (*Loaded, error) {
 	l := &Loaded{Config: Default(), origin: map[string]Origin{}}
+	l.HasTokenCheck = in.HasTokenCheck
 	if in.File != "" {
 		if err := l.readFile(in.File); err != nil {
 			return nil, err

@@ -30,7 +30,7 @@ func checkSecurity(c *Config) error {
 	if c.Insecure {
 		return nil
 	}
-	if !Loopback(c.Listen) && c.Auth == "none" {
+	if !Loopback(c.Listen) && c.Auth == "none" && !c.HasTokenCheck {
 		return bad("listen", "%s can be reached from other machines and players need not prove who they are: listen on 127.0.0.1, or say --insecure", c.Listen)
 	}
 	if !Loopback(c.Listen) && c.TLSCert == "" && len(c.ProxyNetworks) == 0 {
@@ -50,6 +50,9 @@ func checkSecurity(c *Config) error {
 // checkAuth checks the settings for players' tokens.
 func checkAuth(c *Config) error {
 	if c.Auth == "none" {
+		if c.Guests && c.HasTokenCheck { // anybody can forge the tokens of guests without a key
+			return bad("guests", "needs a key in a program that checks tokens: add --auth jwt and --auth-key-file FILE")
+		}
 		for _, s := range []struct{ key, value string }{
 			{"auth-key-file", c.AuthKeyFile}, {"auth-jwks-url", c.AuthJWKSURL}, {"auth-issuer", c.AuthIssuer}, {"auth-audience", c.AuthAudience},
 		} {

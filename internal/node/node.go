@@ -50,7 +50,9 @@ type Options struct {
 	Version string
 	Log     *slog.Logger
 
-	Routes map[string]http.Handler // more routes of the player port, by the patterns of http.ServeMux; see listener.Options.Routes
+	Routes     map[string]http.Handler // more routes of the player port, by the patterns of http.ServeMux; see listener.Options.Routes
+	Metrics    []prometheus.Collector  // more metrics
+	CheckToken TokenCheck              // for tokens that are not the cluster's own; may be nil
 
 	LogDropped func() uint64 // the number of log lines that were lost because they could not be written in time; may be nil
 }
@@ -154,6 +156,11 @@ func New(opt Options) (*Node, error) {
 	n.compose(games, reg)
 	n.ops.Attach(n.cluster, n.core, n.listener, n.stored)
 	undo = append(undo, n.core.Close)
+	for _, metric := range opt.Metrics {
+		if err := reg.Register(metric); err != nil {
+			return fail(fmt.Errorf("metric of the program: %w", err))
+		}
+	}
 	n.admin, err = admin.New(admin.Options{Addr: cfg.Admin, Who: n.secrets.Who(), Insecure: cfg.Insecure, Source: n.ops, Gatherer: reg, Registerer: reg, Log: opt.Log})
 	if err != nil {
 		return fail(err)

@@ -23,6 +23,9 @@ func (n *Node) listen(words []part.Word, reg prometheus.Registerer) (*listener.S
 	o.PerAddrConns, o.PerAddrRate = cmp.Or(cfg.AddressConns, listener.NoLimit), cmp.Or(cfg.AddressRate, listener.NoLimit)
 	o.Words, o.Logger, o.Registerer, o.Addrs = words, n.log, reg, n.otherPlayersAddrs
 	o.TLS, o.Authenticate = n.secrets.PlayersTLS(), n.secrets.Authenticate()
+	if n.opt.CheckToken != nil {
+		o.Authenticate = newTokenChecker(n, o.Authenticate).authenticate
+	}
 	o.WebOrigins = cfg.WebOrigins
 	o.TLSOnly, o.Pressure = o.TLS != nil && !cfg.Insecure, n.memory.Pressure
 	for _, network := range cfg.ProxyNetworks {

@@ -88,7 +88,7 @@ var homes = map[string]struct {
 	"github.com/jackc/pgx":                                    {[]string{"internal/store"}, "the store is an interface"},
 	"go.etcd.io/bbolt":                                        {[]string{"internal/store"}, "the store is an interface"},
 	"github.com/vmihailenco/msgpack":                          {[]string{"internal/entity/part", "games"}, "frames and envelopes have hand-written codecs: hostile bytes kill this one"},
-	"github.com/spf13/cobra":                                  {[]string{"internal/cli", "loadtest"}, "packages are used by tests and other programs, which have no command line"},
+	"github.com/spf13/cobra":                                  {[]string{"internal/cli", "cmd", ".", "loadtest"}, "packages are used by tests and other programs, which have no command line"},
 	"gopkg.in/yaml.v3":                                        {nil, "the YAML library is goccy/go-yaml"},
 	"encoding/gob":                                            {nil, "what travels is msgpack with a hand-written codec"},
 	"github.com/prometheus/client_golang/prometheus/promauto": {nil, "it registers globally; several nodes share a test process"},

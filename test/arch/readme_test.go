@@ -181,3 +181,15 @@ func TestReadmeRulesBite(t *testing.T) {
 		t.Errorf("a block that succeeds: %v", err)
 	}
 }
+
+// The go command must find every import after the renaming, and nothing may still name a package by the old path.
+func TestRenameTheModule(t *testing.T) {
+	const script = `git init -q && git add -A && make -s rename MODULE=example.com/studio/arena
+		test "$(go list -m)" = example.com/studio/arena
+		go list -deps -test ./... >/dev/null
+		git grep -q 'c.Label = "gamed/"'
+		if git grep -nE '"` + module + `/(cmd|internal|game)' -- '*.go' '*.md'; then exit 1; fi`
+	if err := (shell{text: script}).run(t.Context(), clone(t)); err != nil {
+		t.Fatal(err)
+	}
+}

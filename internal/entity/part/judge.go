@@ -7,7 +7,6 @@ import (
 )
 
 // Judge returns an error if the handler sends something that clients cannot read, or passes a limit. The runtime then undoes the handler.
-// Only runtimes call it.
 //
 // A client closes its connection when a frame breaks the protocol's limits. It resumes, gets the same frame again, and never gets further. So
 // such a frame must not enter a stream or the kept answers.

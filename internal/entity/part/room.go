@@ -14,7 +14,7 @@ func (m *members) Each(f func(player string) bool) { m.Frame.Roster.Each(f) }
 func (m *members) Join() bool                      { return (*Context)(m).Join() }
 func (m *members) Remove(player string) bool       { return (*Context)(m).Leave(player) }
 
-// Groups knows the group of each member of a room. Only runtimes implement it; games use the methods of Context.
+// Groups knows the group of each member of a room.
 type Groups interface {
 	Group(player string) string
 	GroupLen(group string) int

@@ -14,8 +14,8 @@ import (
 
 	"go.uber.org/goleak"
 
+	"gamed/cmd/gamed/stock"
 	"gamed/games"
-	"gamed/internal/cli"
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/loadtest/report"
@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 	case os.Args[1] == "generator":
 		main()
 	default:
-		os.Exit(cli.Main(os.Args[1:], games.All()...))
+		os.Exit(stock.Program().Main(os.Args[1:]))
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"strings"
 	"sync"
 	"unsafe"
 
@@ -164,7 +165,7 @@ func (m *compiler) compile(t reflect.Type) (*Codec, error) {
 	m.done[t] = c
 	var err error
 	switch {
-	case t.PkgPath() == "gamed/internal/entity/part" && t.Name() == "Payload":
+	case strings.HasSuffix(t.PkgPath(), "/internal/entity/part") && t.Name() == "Payload":
 		c.raw()
 	case t == timeType:
 		c.time(m.use)

@@ -1,4 +1,4 @@
-package cli
+package stock
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
+	"gamed/internal/cli"
 	"gamed/internal/entity/part"
 )
 
@@ -133,7 +134,7 @@ func (h *host) dial(ctx context.Context, pushes chan news) (*client.Client, erro
 	opt.OnDisconnect = func(err error) { h.note("connection lost: %v", err) }
 	c, err := client.Dial(ctx, h.addrs, opt)
 	if err != nil {
-		return nil, loginError(h.addrs, err)
+		return nil, cli.LoginError(h.addrs, err)
 	}
 	return c, nil
 }
@@ -151,7 +152,7 @@ func (h *host) lobby(ctx context.Context) error {
 	}
 	if h.waitLimit > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, h.waitLimit, fmt.Errorf("fewer than %s came within %v", plural(int64(h.wait), "player"), h.waitLimit))
+		ctx, cancel = context.WithTimeoutCause(ctx, h.waitLimit, fmt.Errorf("fewer than %s came within %v", cli.Plural(int64(h.wait), "player"), h.waitLimit))
 		defer cancel()
 	}
 	told := int64(-1)
@@ -168,7 +169,7 @@ func (h *host) lobby(ctx context.Context) error {
 			return fmt.Errorf("look into the lobby of %s: %w", h.topic, f.Err())
 		}
 		if players != told {
-			h.note("%d of %s", players, plural(int64(h.wait), "player"))
+			h.note("%d of %s", players, cli.Plural(int64(h.wait), "player"))
 			told = players
 		}
 		if players >= int64(h.wait) {

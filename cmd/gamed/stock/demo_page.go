@@ -1,4 +1,4 @@
-package cli
+package stock
 
 import (
 	"context"
@@ -31,7 +31,7 @@ func (d *demo) servePage(ctx context.Context) (url string, err error) {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /", http.FileServerFS(files))
-	node.MountPages(mux, d.all)
+	node.MountPages(mux, d.env.Games)
 	mux.HandleFunc("GET /config.json", d.pageConfig)
 	mux.HandleFunc("POST /kill", d.pageKill)
 	mux.HandleFunc("POST /command", d.pageCommand)

@@ -1,4 +1,4 @@
-package cli
+package stock
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"gamed/games/quizzes"
+	"gamed/internal/cli"
 
 	"github.com/chromedp/chromedp"
 )
@@ -175,7 +176,7 @@ func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 }
 
 func TestQuizPageRefusesOtherHostNames(t *testing.T) {
-	url, err := (&demo{}).servePage(t.Context())
+	url, err := (&demo{env: &cli.Env{}}).servePage(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

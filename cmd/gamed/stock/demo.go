@@ -1,4 +1,4 @@
-package cli
+package stock
 
 import (
 	"context"
@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"gamed/games"
+	"gamed/internal/cli"
 	"gamed/internal/config"
 	"gamed/internal/entity/part"
 )
@@ -17,7 +17,7 @@ import (
 // demoTopic is the room in which the bots play.
 const demoTopic = "trivia:demo"
 
-func newDemo(e *env) *cobra.Command {
+func newDemo(e *cli.Env) *cobra.Command {
 	opt := demoOptions{}
 	cmd := &cobra.Command{
 		Use:   "demo",
@@ -40,11 +40,11 @@ Commands are read from standard input also when that is no terminal. At its end 
 	cmd.Flags().DurationVar(&opt.answering, "seconds", 8*time.Second, "time to answer a question")
 	cmd.Flags().DurationVar(&opt.pause, "pause", 3*time.Second, "between a result and what follows")
 	cmd.Flags().StringVar(&opt.logLevel, "log-level", "off", "log of the nodes, on standard error: off, debug, info, warn or error")
-	cmd.RunE = action(func(*cobra.Command, []string) error {
+	cmd.RunE = cli.Action(func(*cobra.Command, []string) error {
 		if err := opt.check(); err != nil {
-			return usage(err)
+			return cli.Usage(err)
 		}
-		ctx, cancel := e.untilSignal()
+		ctx, cancel := e.UntilSignal()
 		defer cancel()
 		return newDemoRun(e, opt).run(ctx)
 	})
@@ -81,10 +81,9 @@ func (o demoOptions) check() error {
 
 // demo is a cluster in this process. Only the prompt's goroutine starts and stops nodes.
 type demo struct {
-	env   *env
+	env   *cli.Env
 	opt   demoOptions
 	log   *slog.Logger
-	all   []part.Game
 	bots  []*bot
 	right map[string]int // index of the right answer, by the question's text
 
@@ -93,7 +92,7 @@ type demo struct {
 	orders   chan string // commands from the quiz page, for the prompt's goroutine
 	commands chan string // commands from gamed-load, for the same goroutine
 
-	outMu sync.Mutex // guards env.stdout
+	outMu sync.Mutex // guards env.Stdout
 
 	mu    sync.Mutex // guards nodes; the prompt's goroutine needs it only to change them
 	nodes []*demoNode
@@ -102,8 +101,8 @@ type demo struct {
 // demoNode is one node of a demo.
 type demoNode struct {
 	n      int // its number at the prompt
-	addrs  addrs
-	server server
+	addrs  cli.Addrs
+	server cli.Server
 	cancel context.CancelFunc
 	done   chan struct{} // closed after Run has returned
 	err    error         // returned by Run; read it only after done is closed
@@ -111,23 +110,13 @@ type demoNode struct {
 }
 
 // newDemoRun prepares a demo. run starts it.
-func newDemoRun(e *env, opt demoOptions) *demo {
+func newDemoRun(e *cli.Env, opt demoOptions) *demo {
 	d := &demo{env: e, opt: opt, log: slog.New(slog.DiscardHandler), right: map[string]int{}, orders: make(chan string), commands: make(chan string)}
 	for _, q := range demoQuestions() {
 		d.right[q.Text] = q.Answer
 	}
 	if opt.logLevel != "off" {
-		d.log = newLogger(e.stderr, "text", logLevel(opt.logLevel))
-	}
-	d.all = append(d.all, e.games...)
-	for _, g := range games.All() { // the show needs the games trivia and bank
-		have := false
-		for _, mine := range e.games {
-			have = have || mine.Name == g.Name
-		}
-		if !have {
-			d.all = append(d.all, g)
-		}
+		d.log = cli.NewLogger(e.Stderr, "text", cli.LogLevel(opt.logLevel))
 	}
 	return d
 }
@@ -135,7 +124,7 @@ func newDemoRun(e *env, opt demoOptions) *demo {
 func (d *demo) say(format string, args ...any) {
 	d.outMu.Lock()
 	defer d.outMu.Unlock()
-	fmt.Fprintf(d.env.stdout, format+"\n", args...)
+	fmt.Fprintf(d.env.Stdout, format+"\n", args...)
 }
 
 // readyTimeout is how long the cluster may take to form.
@@ -153,9 +142,9 @@ func (d *demo) run(ctx context.Context) error {
 		}
 	}
 	if took, ok := d.await(ctx, readyTimeout, func() bool { return d.whole() }); !ok {
-		return finding(fmt.Errorf("the nodes did not become one cluster within %v%s", took, d.whyNot()))
+		return cli.Finding(fmt.Errorf("the nodes did not become one cluster within %v%s", took, d.whyNot()))
 	}
-	d.say("%s ready in %s", plural(int64(d.opt.nodes), "node"), seconds(time.Since(start)))
+	d.say("%s ready in %s", cli.Plural(int64(d.opt.nodes), "node"), seconds(time.Since(start)))
 	d.status()
 	url, err := d.servePage(ctx)
 	if err != nil {
@@ -163,7 +152,7 @@ func (d *demo) run(ctx context.Context) error {
 	}
 	d.say("\nplay along in your browser: %s", url)
 	d.say("or here: gamed play --addr %s --as you --join %s", d.nodes[0].addrs.Players, demoTopic)
-	for _, g := range d.all {
+	for _, g := range d.env.Games {
 		if g.Page != nil {
 			d.say("another game to try: %s%s/", url, g.Name)
 		}
@@ -184,7 +173,7 @@ func (d *demo) run(ctx context.Context) error {
 		defer close(shows)
 		d.shows(ctx, last)
 	})
-	lines := readLines(ctx, d.env.stdin)
+	lines := cli.ReadLines(ctx, d.env.Stdin)
 	for {
 		select {
 		case <-ctx.Done():
@@ -220,7 +209,7 @@ func (d *demo) add(expect int) (*demoNode, error) {
 	for _, other := range d.running() {
 		cfg.Join = append(cfg.Join, other.addrs.Gossip)
 	}
-	s, err := d.env.start(nodeOptions{Config: cfg, Games: d.all, Log: d.log.With("node", cfg.Node)})
+	s, err := cli.StartNode(cli.NodeOptions{Config: cfg, Program: d.env.Program, Log: d.log.With("node", cfg.Node)})
 	if err != nil {
 		return nil, fmt.Errorf("start node %d: %w", n, err)
 	}
@@ -281,9 +270,9 @@ func (d *demo) addresses(i int) []string {
 func (d *demo) shows(ctx context.Context, last <-chan struct{}) {
 	for i := 0; ; i++ {
 		show := d.pick()
-		d.say("— show %d: %s, prize %d", i+1, plural(int64(len(show.Questions)), "question"), show.Prize)
+		d.say("— show %d: %s, prize %d", i+1, cli.Plural(int64(len(show.Questions)), "question"), show.Prize)
 		h := &host{addrs: d.addresses(i), topic: demoTopic, show: show, wait: min(d.opt.bots, 1), waitLimit: 10 * time.Second,
-			note: func(string, ...any) {}, tell: func(event string, p part.Payload) { d.say("%s", describe(demoTopic, event, p)) }}
+			note: func(string, ...any) {}, tell: func(event string, p part.Payload) { d.say("%s", cli.Describe(demoTopic, event, p)) }}
 		h.opt.Name, h.opt.Dialer = "host", d.dial
 		if err := h.run(ctx); err != nil && ctx.Err() == nil {
 			d.say("the show broke off: %v", err)

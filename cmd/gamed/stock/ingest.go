@@ -1,4 +1,4 @@
-package cli
+package stock
 
 import (
 	"context"
@@ -9,9 +9,10 @@ import (
 
 	"gamed/client"
 	"gamed/games/odds"
+	"gamed/internal/cli"
 )
 
-func newIngest(e *env) *cobra.Command {
+func newIngest(e *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ingest",
 		Short: "Open a TCP port for the match events of the game odds",
@@ -26,34 +27,34 @@ when a node dies. The port itself has no authentication.`,
 	}
 	listen := cmd.Flags().String("listen", "127.0.0.1:7310", "`HOST:PORT` for the feed")
 	insecure := cmd.Flags().Bool("insecure", false, "listen beyond loopback, where a firewall must keep out all but the feed")
-	who := addLogin(cmd, "as", "feed")
-	cmd.RunE = action(func(*cobra.Command, []string) error {
-		opt, err := who.options()
+	who := cli.AddLogin(cmd, "as", "feed")
+	cmd.RunE = cli.Action(func(*cobra.Command, []string) error {
+		opt, err := who.Options()
 		if err != nil {
 			return err
 		}
 		l, err := net.Listen("tcp", *listen)
 		if err != nil {
-			return usage(fmt.Errorf("%w: choose another port with --listen", err))
+			return cli.Usage(fmt.Errorf("%w: choose another port with --listen", err))
 		}
 		defer l.Close()
 		if !l.Addr().(*net.TCPAddr).IP.IsLoopback() && !*insecure {
-			return usage(fmt.Errorf("--listen %s: anybody who reaches it can decide matches; use a tunnel to 127.0.0.1, or --insecure", *listen))
+			return cli.Usage(fmt.Errorf("--listen %s: anybody who reaches it can decide matches; use a tunnel to 127.0.0.1, or --insecure", *listen))
 		}
-		ctx, cancel := e.untilSignal()
+		ctx, cancel := e.UntilSignal()
 		defer cancel()
-		c, err := client.Dial(ctx, who.addrs, opt)
+		c, err := client.Dial(ctx, who.Addrs, opt)
 		if err != nil {
-			return loginError(who.addrs, err)
+			return cli.LoginError(who.Addrs, err)
 		}
 		defer c.Close()
 		go func() { <-c.Done(); cancel() }()
-		fmt.Fprintf(e.stdout, `{"ready":true,"ingest":%q}`+"\n", l.Addr())
+		fmt.Fprintf(e.Stdout, `{"ready":true,"ingest":%q}`+"\n", l.Addr())
 		if err := odds.Ingest(ctx, l, c); err != nil {
-			return finding(err)
+			return cli.Finding(err)
 		}
-		if context.Cause(ctx) != errInterrupted {
-			return unreachable(fmt.Errorf("the cluster has ended the feed's session: %w", c.Err()))
+		if context.Cause(ctx) != cli.ErrInterrupted {
+			return cli.Unreachable(fmt.Errorf("the cluster has ended the feed's session: %w", c.Err()))
 		}
 		return nil
 	})

@@ -1,4 +1,4 @@
-package cli
+package stock
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"gamed/client"
 	"gamed/games/quizzes"
 	"gamed/games/trivia"
+	"gamed/internal/cli"
 	"gamed/internal/entity/part"
 )
 
@@ -116,7 +117,7 @@ func (b *bot) run(ctx context.Context) {
 
 // again waits a little and then requests another attempt to join.
 func again(ctx context.Context, fresh chan<- struct{}) {
-	pause(ctx, 500*time.Millisecond)
+	cli.Pause(ctx, 500*time.Millisecond)
 	select {
 	case fresh <- struct{}{}:
 	default:
@@ -129,7 +130,7 @@ func (b *bot) login(ctx context.Context, opt client.Options) *client.Client {
 			return c
 		}
 		b.failed.Add(1)
-		pause(ctx, time.Second)
+		cli.Pause(ctx, time.Second)
 	}
 	return nil
 }
@@ -147,7 +148,7 @@ func (b *bot) answer(ctx context.Context, c *client.Client, q part.Payload) {
 	}
 	// Most bots think for about a third of the time. A few are so slow that their answers may come too late.
 	think := time.Duration(float64(closes)*min(0.1+0.25*rand.ExpFloat64(), 0.97)) * time.Millisecond
-	if !pause(ctx, think) {
+	if !cli.Pause(ctx, think) {
 		return
 	}
 	_, err := c.Call(ctx, demoTopic, "answer", part.NewMap().Int("q", number).Int("choice", choice))
@@ -170,18 +171,6 @@ func (d *demo) dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	var dialer net.Dialer
 	return dialer.DialContext(ctx, "tcp", addr)
-}
-
-// pause waits. It returns false if ctx ended first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // pick returns the next show, with random questions.

@@ -1,4 +1,4 @@
-package cli
+package stock
 
 import (
 	"context"
@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"gamed/internal/cli"
 )
 
 // order is one command at the demo's prompt.
@@ -51,7 +53,7 @@ func parseOrder(line string, n int) (order, error) {
 		o.groups = groups
 		return o, err
 	}
-	return o, fmt.Errorf("there is no command %q; help lists them", printable(o.verb))
+	return o, fmt.Errorf("there is no command %q; help lists them", cli.Printable(o.verb))
 }
 
 // parseGroups parses groups such as 1|23 or 1|2,3. Nodes that are not mentioned belong to the last group.
@@ -71,7 +73,7 @@ func parseGroups(text string, n int) ([][]int, error) {
 			node, err := strconv.Atoi(w)
 			switch {
 			case err != nil || node < 1 || node > n:
-				return nil, fmt.Errorf("%q is no node: want 1 to %d, for example: split 1|23", printable(w), n)
+				return nil, fmt.Errorf("%q is no node: want 1 to %d, for example: split 1|23", cli.Printable(w), n)
 			case seen[node]:
 				return nil, fmt.Errorf("node %d stands in two groups", node)
 			}

@@ -1,4 +1,4 @@
-package cli
+package stock
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/cli"
 	"gamed/internal/cluster"
 	"gamed/internal/shard"
 )
@@ -18,7 +19,7 @@ func (d *demo) status() {
 	rows := make([]string, 0, len(d.nodes))
 	for _, n := range d.nodes {
 		if n.gone != "" {
-			rows = append(rows, cells("%d\t%s\t-\t-\t-\t-\t-", n.n, n.gone))
+			rows = append(rows, cli.Cells("%d\t%s\t-\t-\t-\t-\t-", n.n, n.gone))
 			continue
 		}
 		state := "ready"
@@ -31,10 +32,10 @@ func (d *demo) status() {
 				bots++
 			}
 		}
-		rows = append(rows, cells("%d\t%s\t%s\thttp://%s/\t%d\t%d\t%d", n.n, state, n.addrs.Players, n.addrs.Admin, v.Term, v.Owned[n.addrs.Node], bots))
+		rows = append(rows, cli.Cells("%d\t%s\t%s\thttp://%s/\t%d\t%d\t%d", n.n, state, n.addrs.Players, n.addrs.Admin, v.Term, v.Owned[n.addrs.Node], bots))
 	}
 	var page strings.Builder
-	columns(&page, "NODE\tSTATE\tPLAYERS\tCONSOLE\tTERM\tPARTITIONS\tBOTS", rows)
+	cli.Columns(&page, "NODE\tSTATE\tPLAYERS\tCONSOLE\tTERM\tPARTITIONS\tBOTS", rows)
 	if len(d.bots) > 0 {
 		d.botTotals(&page)
 	}

@@ -1,9 +1,7 @@
-package cli
+package stock
 
 import (
 	"bytes"
-	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,9 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/chromedp"
-
 	"gamed/client"
+	"gamed/test/testkit"
 )
 
 // background runs a program until the test ends, and returns its output.
@@ -47,9 +44,18 @@ func printed(t *testing.T, out *buffer, pattern string) string {
 func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "duel")
 	for _, want := range []int{exitOK, exitUsage} { // the second time it must not overwrite
-		if code, _, errs := gamed(t, "new", dir, "--source", "../.."); code != want {
+		if code, _, errs := gamed(t, "new", dir, "--source", "../../.."); code != want {
 			t.Fatalf("exit code %d: %s", code, errs)
 		}
+	}
+	moved := filepath.Join(t.TempDir(), "duel") // as on a colleague's machine
+	testkit.Must(t, os.Rename(dir, moved))
+	dir = moved
+	list := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", "{{if not .Standard}}{{.Dir}}{{end}}")
+	list.Dir = dir
+	checkout, _ := filepath.Abs("../../..")
+	if out, err := list.Output(); err != nil || bytes.Contains(out, []byte(checkout+"/")) || bytes.Contains(out, []byte("gamed/games")) {
+		t.Fatalf("the module needs the checkout, or links a game of the box (%v):\n%s", err, out)
 	}
 	edit := func(old, text string) {
 		b, _ := os.ReadFile(filepath.Join(dir, "game.go"))
@@ -98,49 +104,4 @@ func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
 		t.Errorf("a press waited %v: players should resume within a second", longest)
 	}
 	t.Logf("the longest of %d presses took %v\n%s", presses, longest, out)
-}
-
-func TestThePagesOfDuelAndOdds(t *testing.T) {
-	out := background(t, t.TempDir(), "gamed", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
-	pages, players := printed(t, out, `(http\S+/)duel/`), printed(t, out, `"players":"(.*?)"`)
-	v := visit(t, pages+"duel/", 390, 640)
-	shows := func(text string) {
-		t.Helper()
-		v.until(fmt.Sprintf("(document.body.innerText + document.querySelector('canvas')?.ariaLabel).includes(%q)", text))
-	}
-	shows("You are at 100,")
-	v.do(chromedp.Evaluate[chromedp.Void](`(async () => {
-		const bob = (await import("../gamed.js")).connect("ws://` + players + `", {name: "bob"});
-		(await bob.join((await bob.call("duel:", "find")).topic)).call("move", {dx: -1});
-		dispatchEvent(new KeyboardEvent("keydown", {key: "ArrowLeft"}));
-	})()`))
-	shows("You are at 0, 166. An enemy is within reach")
-	v.do(chromedp.Click("#strike"))
-	shows("hit bob")
-	v.shot("duel")
-
-	feed, err := net.Dial("tcp", printed(t, background(t, "", "gamed", "ingest", "--listen", "127.0.0.1:0", "--addr", players), `"ingest":"(.*?)"`))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer feed.Close()
-	send := func(line, want string) {
-		answer := make([]byte, 200)
-		feed.SetDeadline(time.Now().Add(time.Minute))
-		fmt.Fprintln(feed, line)
-		if n, err := feed.Read(answer); !bytes.HasPrefix(answer, []byte(want)) {
-			t.Fatalf("%s: %q, %v", line, answer[:n], err)
-		}
-	}
-	send(`{"match":"final","seq":1,"kind":"goal","minute":23}`, "ok 1")
-	v.do(chromedp.Navigate(pages + "odds/?match=final"))
-	shows("Minute 23")
-	v.do(chromedp.Click("#bets button"))
-	shows("Bet 1 stands")
-	v.shot("odds")
-	send(`{"match":"final","seq":2,"kind":"end"}`, "ok 2")
-	send(`{"match":"final","seq":3,"kind":"goal"}`, "error")
-	shows("You have won")
-	v.do(chromedp.Navigate(pages + "odds/"))
-	shows("Minute ")
 }

@@ -1,9 +1,11 @@
-package cli
+package stock
 
 import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"gamed/internal/cli"
 
 	"github.com/spf13/cobra"
 )
@@ -11,14 +13,14 @@ import (
 // Every example in every --help can be pasted into a shell: its command exists and accepts its flags and arguments.
 func TestExamplesInHelp(t *testing.T) {
 	example := regexp.MustCompile(`(?m)^ +(?:.*\| |(?:\w+=\S+ )*)gamed\b([^|>&#\n]*)`)
-	for todo := []*cobra.Command{newRoot(&newTerminal().env)}; len(todo) > 0; todo = append(todo[1:], todo[0].Commands()...) {
+	for todo := []*cobra.Command{cli.NewRoot(&newTerminal().Env)}; len(todo) > 0; todo = append(todo[1:], todo[0].Commands()...) {
 		for line := range strings.Lines(todo[0].Example) {
 			found := example.FindStringSubmatch(line)
 			if found == nil {
 				t.Errorf("not a command: %s", line)
 				continue
 			}
-			cmd, args, err := newRoot(&newTerminal().env).Find(joinWatch(strings.Fields(found[1])))
+			cmd, args, err := cli.NewRoot(&newTerminal().Env).Find(cli.JoinWatch(strings.Fields(found[1])))
 			if err == nil {
 				err = cmd.ParseFlags(args)
 			}

@@ -1,6 +1,7 @@
-package cli
+package stock
 
 import (
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -15,22 +16,10 @@ func demoing(t *testing.T, args ...string) (tm *terminal, in *io.PipeWriter, cod
 	}
 	tm = newTerminal()
 	r, in := io.Pipe()
-	tm.stdin, tm.start = r, startNode
+	tm.Stdin = r
 	code = make(chan int, 1)
 	go func() { code <- tm.run(append([]string{"demo", "--log-level", "warn"}, args...)...) }()
 	return tm, in, code
-}
-
-// say types a line at the prompt.
-func say(t *testing.T, in io.Writer, line string) {
-	t.Helper()
-	if _, err := io.WriteString(in, line+"\n"); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func (t *terminal) has(text string) func() bool {
-	return func() bool { return strings.Contains(t.out.String(), text) }
 }
 
 // The example in the README: a cluster plays a show. One node is killed in the middle of it, another one joins, and one is drained.
@@ -112,5 +101,30 @@ func TestDemoWithoutInputShowsOneShow(t *testing.T) {
 		}
 	case <-time.After(40 * time.Second):
 		t.Fatalf("does not end:\n%s", tm.out.String())
+	}
+}
+
+func TestOrdersOfTheDemo(t *testing.T) {
+	for line, want := range map[string]string{
+		"kill 2": "{kill 2 []}", " KILL  demo-3 ": "{kill 3 []}", "drain 1": "{drain 1 []}",
+		"split 1|23": "{split 0 [[1] [2 3]]}", "split 1 | 2,3": "{split 0 [[1] [2 3]]}", "split 2|3": "{split 0 [[2] [3 1]]}", "split 1|2|3": "{split 0 [[1] [2] [3]]}",
+		"heal": "{heal 0 []}", "add": "{add 0 []}", "status": "{status 0 []}", "help": "{help 0 []}", "": "{ 0 []}", "quit": "{quit 0 []}", "exit": "{quit 0 []}",
+	} {
+		o, err := parseOrder(line, 3)
+		if got := fmt.Sprint(o); err != nil || got != want {
+			t.Errorf("%q: %s, %v, want %s", line, got, err, want)
+		}
+	}
+	for line, want := range map[string]string{
+		"kill": "kill which node? 1 to 3", "kill 4": "1 to 3", "kill two": "1 to 3", "drain 0": "drain which node",
+		"split": "for example: split 1|23", "split 123": "for example", "split 1|": "for example", "split 1|4": `"4" is no node`, "split 1|12": "in two groups",
+		"heal 2": "heal stands alone", "explode": `"explode"; help lists them`,
+	} {
+		if o, err := parseOrder(line, 3); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v, %v, want %q", line, o, err, want)
+		}
+	}
+	if o, err := parseOrder("split 1,10|2", 11); err != nil || fmt.Sprint(o.groups) != "[[1 10] [2 3 4 5 6 7 8 9 11]]" {
+		t.Errorf("of eleven: %v, %v", o.groups, err)
 	}
 }

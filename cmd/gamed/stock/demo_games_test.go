@@ -1,0 +1,56 @@
+package stock
+
+import (
+	"bytes"
+	"fmt"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+)
+
+func TestThePagesOfDuelAndOdds(t *testing.T) {
+	out := background(t, t.TempDir(), "gamed", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
+	pages, players := printed(t, out, `(http\S+/)duel/`), printed(t, out, `"players":"(.*?)"`)
+	v := visit(t, pages+"duel/", 390, 640)
+	shows := func(text string) {
+		t.Helper()
+		v.until(fmt.Sprintf("(document.body.innerText + document.querySelector('canvas')?.ariaLabel).includes(%q)", text))
+	}
+	shows("You are at 100,")
+	v.do(chromedp.Evaluate[chromedp.Void](`(async () => {
+		const bob = (await import("../gamed.js")).connect("ws://` + players + `", {name: "bob"});
+		(await bob.join((await bob.call("duel:", "find")).topic)).call("move", {dx: -1});
+		dispatchEvent(new KeyboardEvent("keydown", {key: "ArrowLeft"}));
+	})()`))
+	shows("You are at 0, 166. An enemy is within reach")
+	v.do(chromedp.Click("#strike"))
+	shows("hit bob")
+	v.shot("duel")
+
+	feed, err := net.Dial("tcp", printed(t, background(t, "", "gamed", "ingest", "--listen", "127.0.0.1:0", "--addr", players), `"ingest":"(.*?)"`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer feed.Close()
+	send := func(line, want string) {
+		answer := make([]byte, 200)
+		feed.SetDeadline(time.Now().Add(time.Minute))
+		fmt.Fprintln(feed, line)
+		if n, err := feed.Read(answer); !bytes.HasPrefix(answer, []byte(want)) {
+			t.Fatalf("%s: %q, %v", line, answer[:n], err)
+		}
+	}
+	send(`{"match":"final","seq":1,"kind":"goal","minute":23}`, "ok 1")
+	v.do(chromedp.Navigate(pages + "odds/?match=final"))
+	shows("Minute 23")
+	v.do(chromedp.Click("#bets button"))
+	shows("Bet 1 stands")
+	v.shot("odds")
+	send(`{"match":"final","seq":2,"kind":"end"}`, "ok 2")
+	send(`{"match":"final","seq":3,"kind":"goal"}`, "error")
+	shows("You have won")
+	v.do(chromedp.Navigate(pages + "odds/"))
+	shows("Minute ")
+}

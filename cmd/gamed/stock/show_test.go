@@ -1,0 +1,120 @@
+package stock
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestShowFiles(t *testing.T) {
+	const good = `{"text":"x?","choices":["a","b"],"answer":1,"seconds":2.5}`
+	for text, want := range map[string]string{
+		`{"questions":[` + good + `],"prize":7,"pause":0}`: "{[{x? [a b] 1 2.5}] 7 0}",
+		`[` + good + `]`: "{[{x? [a b] 1 2.5}] 0 3}",
+		`[{"text":"x?","choices":["a","b"],"answer":0}]`: "{[{x? [a b] 0 10}] 0 3}",
+	} {
+		if s, err := parseShow([]byte(text)); err != nil || fmt.Sprint(s) != want {
+			t.Errorf("%s: %v, %v, want %s", text, s, err, want)
+		}
+	}
+	for text, want := range map[string]string{
+		``:                   "ends too early",
+		`{"questions":[`:     "ends too early",
+		"{\n\"questions\":x": "line 2",
+		`{"questions":[]}`:   "questions",
+		`{"questoins":[]}`:   `unknown field "questoins"`,
+		"[\n{\"text\":5}]":   "line 2: text: want string, not number",
+		`[` + good + `] []`:  "more follows",
+		`[` + good + `,{"text":"","choices":["a","b"],"answer":0}]`:                      "question 2: text is missing",
+		`[{"text":"x","choices":["a","b"]}]`:                                             "question 1: answer is missing",
+		`[{"text":"x","choices":["a"],"answer":0}]`:                                      "question 1: choices: want 2 to 8",
+		`[{"text":"x","choices":["a","b"],"answer":2}]`:                                  "question 1: answer",
+		`[{"text":"x","choices":["a","b"],"answer":0,"seconds":121}]`:                    "question 1: seconds",
+		`{"questions":[` + good + `],"prize":-1}`:                                        "prize",
+		`{"questions":[` + good + `],"pause":61}`:                                        "pause",
+		`[` + strings.Repeat(good+",", 2000) + good + `]`:                                "take fewer questions",
+		`[{"text":"` + strings.Repeat("x", 70000) + `","choices":["a","b"],"answer":0}]`: "take fewer questions",
+	} {
+		if s, err := parseShow([]byte(text)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
+			t.Errorf("%.80s: %.80v, %v, want %q", text, s, err, want)
+		}
+	}
+	file := filepath.Join(t.TempDir(), "show.json")
+	if err := os.WriteFile(file, []byte(`[`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := readShow(file, nil); err == nil || !strings.HasPrefix(err.Error(), file+": ") {
+		t.Errorf("the error does not name the file: %v", err)
+	}
+	if s, err := readShow("-", strings.NewReader(`[`+good+`]`)); err != nil || len(s.Questions) != 1 {
+		t.Errorf("from standard input: %v, %v", s, err)
+	}
+}
+
+func TestShowRunHostsAShow(t *testing.T) {
+	t.Parallel()
+	a := oneNode(t)
+	file := filepath.Join(t.TempDir(), "show.json")
+	if err := os.WriteFile(file, []byte(`{"questions":[{"text":"First?","choices":["yes","no"],"answer":0,"seconds":1},
+		{"text":"Second?","choices":["yes","no"],"answer":1,"seconds":1}],"prize":10,"pause":0.1}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	ann := newTerminal()
+	r, in := io.Pipe()
+	ann.Stdin = r
+	played := make(chan int, 1)
+	go func() { played <- ann.run("play", "--addr", a.Players, "--as", "ann", "--join", "trivia:friday") }()
+
+	host := newTerminal()
+	hosted := make(chan int, 1)
+	go func() {
+		hosted <- host.run("show", "run", "--addr", a.Players, "friday", file, "--wait-players", "1", "--prize", "100", "-o", "json")
+	}()
+	await(t, "the first question", ann.has("First?"))
+	say(t, in, "answer 1")
+	await(t, "the second question", ann.has("Second?"))
+	say(t, in, "answer 2")
+	if code := <-hosted; code != exitOK {
+		t.Errorf("show run: exit code %d: %s", code, host.err.String())
+	}
+	say(t, in, "balance")
+	await(t, "the prize", ann.has(`{"balance":100}`))
+	say(t, in, "bye")
+	if code := <-played; code != exitOK {
+		t.Errorf("play: exit code %d: %s", code, ann.err.String())
+	}
+	in.Close()
+	var events []string
+	for line := range strings.Lines(host.out.String()) {
+		var l showLine
+		if err := json.Unmarshal([]byte(line), &l); err != nil {
+			t.Fatalf("%q: %v", line, err)
+		}
+		events = append(events, l.Event)
+		if l.Event == "winners" && !strings.Contains(line, `"names":["ann"]`) {
+			t.Errorf("winners: %s", line)
+		}
+	}
+	if got := strings.Join(events, " "); got != "question result question result winners" {
+		t.Errorf("the host saw: %s", got)
+	}
+	for _, want := range []string{"Right! You are still in trivia:friday", "The show is over: 1 winner, 100 each: ann"} {
+		if !strings.Contains(ann.out.String(), want) {
+			t.Errorf("ann did not see %q:\n%s", want, ann.out.String())
+		}
+	}
+}
+
+func TestShowRunNeedsPlayersInTime(t *testing.T) {
+	a := oneNode(t)
+	host := newTerminal()
+	host.Stdin = strings.NewReader(`[{"text":"x?","choices":["a","b"],"answer":0}]`)
+	if code := host.run("show", "run", "--addr", a.Players, "friday", "-", "--wait-players", "1", "--wait-timeout", "500ms"); code != exitFinding ||
+		!strings.Contains(host.err.String(), "fewer than 1 player came within 500ms") {
+		t.Errorf("exit code %d: %s", code, host.err.String())
+	}
+}

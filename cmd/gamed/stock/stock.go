@@ -1,0 +1,21 @@
+// Package stock is the program gamed: the games in the box, and the commands that belong to them (demo, show, ingest). A server with other
+// games does not link it.
+package stock
+
+import (
+	"github.com/spf13/cobra"
+
+	"gamed/games"
+	"gamed/internal/cli"
+)
+
+// Program returns the stock server.
+func Program() cli.Program { return cli.Program{Games: games.All(), Extend: addCommands} }
+
+func addCommands(root *cobra.Command, e *cli.Env) {
+	root.Example = "  gamed demo                                   # see a cluster of three play, kill a node, split it\n" + root.Example
+	for _, cmd := range []*cobra.Command{newDemo(e), newShow(e), newIngest(e)} {
+		cmd.GroupID = "play"
+		root.AddCommand(cmd)
+	}
+}

@@ -1,0 +1,84 @@
+package cli
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"gamed/client"
+	"gamed/internal/auth"
+	"gamed/internal/config"
+	"gamed/protocol"
+)
+
+// Login contains the flags of commands that log in as a player.
+type Login struct {
+	Addrs            []string
+	name             string
+	token, tokenFile string
+	tls              bool
+	ca               string
+}
+
+// AddLogin adds the flags. flag is the one for the player's name, and name is its default.
+func AddLogin(cmd *cobra.Command, flag, name string) *Login {
+	l := &Login{}
+	cmd.Flags().StringSliceVar(&l.Addrs, "addr", []string{"127.0.0.1:7300"}, "players' `HOST:PORT` of any node; several help when one is down")
+	cmd.Flags().StringVar(&l.name, flag, name, "`NAME` of the player")
+	cmd.Flags().StringVar(&l.token, "token", "", "`TOKEN` where the server asks for one (seen by others in the list of processes: prefer --token-file)")
+	cmd.Flags().StringVar(&l.tokenFile, "token-file", "", "`FILE` that holds the token")
+	cmd.Flags().BoolVar(&l.tls, "tls", false, "speak TLS; the node's certificate must be for the host in --addr")
+	cmd.Flags().StringVar(&l.ca, "tls-ca", "", "`FILE` with the CA that the node's certificate comes from, instead of the system's (implies --tls)")
+	cmd.MarkFlagsMutuallyExclusive("token", "token-file")
+	return l
+}
+
+// dialTimeout is how long the first login may take. That is enough even while another node takes over the player.
+const dialTimeout = 6 * time.Second
+
+// Options checks the flags and turns them into the client's options.
+func (l *Login) Options() (client.Options, error) {
+	opt := client.Options{DialTimeout: dialTimeout}
+	if l.tls || l.ca != "" {
+		opt.TLS = &tls.Config{MinVersion: tls.VersionTLS13}
+	}
+	if l.ca != "" {
+		roots, err := auth.LoadRoots(l.ca, nil)
+		if err != nil {
+			return client.Options{}, Usage(fmt.Errorf("--tls-ca: %w", err))
+		}
+		opt.TLS.RootCAs = roots.Pool()
+	}
+	if l.tokenFile != "" {
+		token, err := config.ReadSecret(l.tokenFile)
+		if err != nil {
+			return client.Options{}, Usage(fmt.Errorf("--token-file: %w", err))
+		}
+		l.token = token
+	}
+	if l.token != "" {
+		opt.Token = l.token
+		return opt, nil
+	}
+	if !protocol.ValidPlayer(l.name) {
+		return client.Options{}, Usage(fmt.Errorf("player name %q: want 1 to 64 of A-Z a-z 0-9 _ . -", l.name))
+	}
+	opt.Name = l.name
+	return opt, nil
+}
+
+// LoginError adds to a failed login what to do about it. If a node refused it for good, the user has to change something.
+func LoginError(addrs []string, err error) error {
+	if g, ok := errors.AsType[*client.GoawayError](err); ok && g.Final() {
+		hint := ""
+		if g.Code == protocol.CodeBadToken || g.Code == protocol.CodeExpiredToken {
+			hint = "; give a good one with --token-file FILE (gamed token makes them)"
+		}
+		return Usage(fmt.Errorf("%s does not let you in: %s%s", strings.Join(addrs, ", "), g.Reason, hint))
+	}
+	return Unreachable(fmt.Errorf("cannot log in at %s: %w; is gamed running? name another node with --addr HOST:PORT", strings.Join(addrs, ", "), err))
+}

@@ -1,0 +1,101 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"gamed/internal/listener"
+	"gamed/protocol"
+)
+
+// TokenCheck is a program's own check of a player's token. It may block until ctx ends. With an error it returns the code for the client.
+type TokenCheck func(ctx context.Context, token string) (listener.Identity, protocol.Code, error)
+
+const (
+	maxChecks    = 256             // that run at a time; further logins are told to try again
+	checkTimeout = 3 * time.Second // below the listener's time for a HELLO
+	verdictFor   = 2 * time.Second // how long a verdict waits for the listener, and serves other logins with the same token
+)
+
+// tokenChecker runs a TokenCheck beside the listener's loops, which must not block.
+type tokenChecker struct {
+	node     *Node
+	builtIn  func(token string) (listener.Identity, protocol.Code, error) // nil: the cluster has no tokens of its own
+	running  chan struct{}
+	verdicts sync.Map // token → *verdict
+}
+
+type verdict struct {
+	identity listener.Identity
+	code     protocol.Code
+	err      error
+}
+
+var errCheckLater = errors.New("the token cannot be checked now: try again")
+
+func newTokenChecker(n *Node, builtIn func(string) (listener.Identity, protocol.Code, error)) *tokenChecker {
+	return &tokenChecker{node: n, builtIn: builtIn, running: make(chan struct{}, maxChecks)}
+}
+
+// authenticate is listener.Options.Authenticate. The cluster's own tokens come first, so that `gamed token` still makes hosts.
+func (c *tokenChecker) authenticate(token string) (listener.Identity, protocol.Code, error) {
+	if c.builtIn != nil {
+		identity, code, err := c.builtIn(token)
+		if _, waits := errors.AsType[listener.Undecided](err); waits || code != protocol.CodeBadToken {
+			return identity, code, err
+		}
+	}
+	if found, ok := c.verdicts.Load(token); ok {
+		v := found.(*verdict)
+		return v.identity, v.code, v.err
+	}
+	if len(c.running) == maxChecks {
+		return listener.Identity{}, protocol.CodeUnavailable, errCheckLater
+	}
+	return listener.Identity{}, protocol.CodeUnavailable, unchecked{c, token}
+}
+
+// unchecked is a token that has no verdict yet. It implements listener.Undecided.
+type unchecked struct {
+	checker *tokenChecker
+	token   string
+}
+
+func (unchecked) Error() string { return errCheckLater.Error() }
+
+// Await implements listener.Undecided.
+func (u unchecked) Await(decided func()) {
+	c := u.checker
+	select {
+	case c.running <- struct{}{}:
+	default:
+		decided()
+		return
+	}
+	go func() {
+		defer func() { <-c.running }()
+		defer decided()
+		v := c.check(u.token)
+		c.verdicts.Store(u.token, v)
+		time.AfterFunc(verdictFor, func() { c.verdicts.CompareAndDelete(u.token, v) })
+	}()
+}
+
+func (c *tokenChecker) check(token string) (v *verdict) {
+	ctx, cancel := context.WithTimeout(c.node.ctx, checkTimeout)
+	defer cancel()
+	defer func() {
+		if cause := recover(); cause != nil {
+			c.node.log.Error("the program's token check panicked", "cause", fmt.Sprint(cause))
+			v = &verdict{code: protocol.CodeUnavailable, err: errCheckLater}
+		}
+	}()
+	identity, code, err := c.node.opt.CheckToken(ctx, token)
+	if err != nil && ctx.Err() != nil {
+		return &verdict{code: protocol.CodeUnavailable, err: errCheckLater}
+	}
+	return &verdict{identity, code, err}
+}
