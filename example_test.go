@@ -52,7 +52,7 @@ func ExampleNew() {
 }
 
 // A server with a name, a command, a route and a token check of its own.
-func ExampleMainWith() {
+func ExampleMainWith() { //nolint:testableexamples // it ends the process; TestMainWith runs it in another one
 	gamed.MainWith(gamed.Options{
 		Name:  "arcade",
 		Games: []game.Game{buttons},

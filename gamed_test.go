@@ -116,7 +116,8 @@ func TestCheckToken(t *testing.T) {
 	}
 	for _, opt := range []client.Options{{Token: "forged"}, {Name: "ann"}} {
 		_, err := login(opt)
-		if away, ok := errors.AsType[*client.GoawayError](err); !ok || away.Code != protocol.CodeBadToken || strings.Contains(away.Reason, "secret") {
+		if away, ok := errors.AsType[*client.GoawayError](err); !ok || away.Code != protocol.CodeBadToken ||
+			strings.Contains(away.Reason, "secret") {
 			t.Errorf("%+v: %v, want bad_token without the error's text", opt, err)
 		}
 	}

@@ -225,7 +225,8 @@ func read[T any](c *codec.Codec, p Payload, v *T) error {
 	return codec.Read(c, b, v)
 }
 
-// ownReader returns a function that decodes what the game itself has encoded. That fails only if the type has changed since, and panics then.
+// ownReader returns a function that decodes what the game itself has encoded. That fails only if the type has changed since, and panics
+// then.
 func ownReader[T any](event string) func(Payload) T {
 	c := codecOf[T](event, codec.Own)
 	return func(p Payload) (v T) {

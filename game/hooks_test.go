@@ -227,12 +227,13 @@ func TestPeekLeavesARoundOpen(t *testing.T) {
 func TestTasksAfterACrash(t *testing.T) {
 	for _, again := range []bool{false, true} {
 		tries := 0
-		task := &game.Task[int, int]{Name: "double", Tries: 2, Pause: time.Second, Again: again, Run: func(_ context.Context, n int) (int, error) {
-			if tries++; tries == 1 {
-				return 0, errors.New("not yet")
-			}
-			return 2 * n, nil
-		}}
+		task := &game.Task[int, int]{Name: "double", Tries: 2, Pause: time.Second, Again: again,
+			Run: func(_ context.Context, n int) (int, error) {
+				if tries++; tries == 1 {
+					return 0, errors.New("not yet")
+				}
+				return 2 * n, nil
+			}}
 		w := gametest.New(t, game.Game{Name: "x", Room: game.RoomOf(
 			act("start", func(c *game.RoomContext) { _, _ = task.Start(c, 21), task.Start(c, 5); task.Stop(c, 5) }),
 			game.OnResult(task, func(_ *counter, c *game.RoomContext, in, out int, err error) {

@@ -9,8 +9,8 @@ import (
 	"gamed/protocol"
 )
 
-// lobby is the room that lists the other rooms of a game; see [Lobby]. It only proposes a room. The room itself gives the seat, because players
-// may also join without the lobby.
+// lobby is the room that lists the other rooms of a game; see [Lobby]. It only proposes a room. The room itself gives the seat, because
+// players may also join without the lobby.
 type lobby struct {
 	seats int   // of a new room
 	last  int64 // the id of the room that was opened last
@@ -22,7 +22,8 @@ type listed struct {
 	Sent int // the ticket of the last reservation
 }
 
-// free also counts the reservations that are on their way. Otherwise a thousand players who come at once would all be sent to the same room.
+// free also counts the reservations that are on their way. Otherwise a thousand players who come at once would all be sent to the same
+// room.
 func (l *listed) free() int { return max(l.Free-(l.Sent-l.Ticket), 0) }
 
 const (

@@ -77,7 +77,7 @@ func (p *typedPlayer[S]) Joined(c *part.Context, view Payload) {
 	}
 	if p.call(p.context(c), view, p.view) {
 		fields, answer := view.Fields(), &c.Outcome().Answer
-		answer.Payload = answer.Payload.WithOffset(uint64(fields.Int("offset"))) //nolint:gosec // the room wrote it
+		answer.Payload = answer.Payload.WithOffset(uint64(fields.Int("offset"))) // the room wrote it
 	}
 }
 

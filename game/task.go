@@ -24,7 +24,7 @@ type Task[In, Out any] struct {
 func (t *Task[In, Out]) Start(c AnyContext, in In) error {
 	ctx, arg := c.common(), Event[In](t.Name).encode(in)
 	ctx.need("OnResult", t.Name)
-	switch err := ctx.raw.Go(taskName(c, t.Name), arg, tagOf(hook{"OnResult", t.Name}, arg)); err { //nolint:errorlint // Go does not wrap
+	switch err := ctx.raw.Go(taskName(c, t.Name), arg, tagOf(hook{"OnResult", t.Name}, arg)); err {
 	case nil:
 		return nil
 	case part.ErrTasks:

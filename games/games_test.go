@@ -20,7 +20,8 @@ func TestAllGamesLiveTogether(t *testing.T) {
 // Clients address games by name, and people type their words. So no two games may share a name or a word, or use a word of word mode
 // itself.
 func TestNamesAndWordsAreUnique(t *testing.T) {
-	words := map[string]string{"hello": "word mode", "join": "word mode", "call": "word mode", "ping": "word mode", "help": "word mode", "bye": "word mode"}
+	words := map[string]string{"hello": "word mode", "join": "word mode", "call": "word mode", "ping": "word mode", "help": "word mode",
+		"bye": "word mode"}
 	for _, g := range All() {
 		if !protocol.ValidTopic(g.Name + ":") {
 			t.Errorf("%q is no game's name", g.Name)

@@ -50,8 +50,8 @@ func (w *World) Start(from, to game.Address, event string, payload any) *Pending
 	return p
 }
 
-// Deliver sends a message as another part would with [game.Context.Deliver]. It returns CodeOK if the message was executed, or the code of the
-// refusal. If the receiver asks for another try, the code is CodeUnavailable, and the message is not sent again.
+// Deliver sends a message as another part would with [game.Context.Deliver]. It returns CodeOK if the message was executed, or the code of
+// the refusal. If the receiver asks for another try, the code is CodeUnavailable, and the message is not sent again.
 func (w *World) Deliver(from, to game.Address, event string, payload any) protocol.Code {
 	w.settle()
 	var post deliver.Post

@@ -108,12 +108,6 @@ func TestDeliveriesThatWaitAreBounded(t *testing.T) {
 	}
 }
 
-type careless struct{ purse }
-
-func (p *careless) Timer(c *part.Context, _ string) {
-	c.Deliver(game.Address{Topic: "gifts:x"}, "take", nil)
-}
-
 // No coin of the bank is lost, whatever the network does.
 func ExampleWorld_Deliver() {
 	w := New(&testing.T{}, gifts())

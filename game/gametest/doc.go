@@ -13,8 +13,8 @@
 //		w.Advance(time.Minute) // timers fire in their order
 //	}
 //
-// The World runs the server's own players and rooms. So sessions, limits, quarantine and undoing are the real ones. Only sockets, the store and the
-// clock are replaced.
+// The World runs the server's own players and rooms. So sessions, limits, quarantine and undoing are the real ones. Only sockets, the store
+// and the clock are replaced.
 //
 // # Mistakes that it finds
 //

@@ -26,7 +26,8 @@ func (w *World) newPolicy() *replica.Policy {
 		w.table.Owner[p], w.table.PartTerm[p] = 0, 1
 	}
 	w.leave = w.send
-	parts := replica.NewPartitions(replica.PartitionsOptions{Self: here, Leave: func(e *envelope.Envelope, to envelope.NodeID) { w.leave(e, to) }})
+	parts := replica.NewPartitions(replica.PartitionsOptions{Self: here,
+		Leave: func(e *envelope.Envelope, to envelope.NodeID) { w.leave(e, to) }})
 	parts.Install(w.table)
 	return &replica.Policy{Router: node{w}, Parts: parts, Store: node{w}}
 }

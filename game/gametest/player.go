@@ -159,8 +159,8 @@ func (p *Player) disconnect(flags uint16) {
 	}
 }
 
-// Resume reconnects the client. It gets the pushes that it missed, or the push "state" if they were too many. If the session has ended, a new one
-// begins.
+// Resume reconnects the client. It gets the pushes that it missed, or the push "state" if they were too many. If the session has ended, a
+// new one begins.
 func (p *Player) Resume() {
 	if p.conn == 0 {
 		p.w.last++
@@ -174,7 +174,8 @@ func (p *Player) hello() {
 	for topic, offset := range p.seen {
 		h.Seen = append(h.Seen, protocol.Seen{Topic: topic, Offset: offset})
 	}
-	p.post(envelope.Envelope{Kind: envelope.Hello, Flags: envelope.FlagText, Session: p.session, Role: p.role, Payload: envelope.HelloPayload(h)})
+	p.post(envelope.Envelope{Kind: envelope.Hello, Flags: envelope.FlagText, Session: p.session, Role: p.role,
+		Payload: envelope.HelloPayload(h)})
 	p.w.settle()
 }
 

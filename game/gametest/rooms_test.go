@@ -46,7 +46,8 @@ func (d *den) do(c *game.RoomContext, in order) (object, error) {
 	if in.What == "cheat" {
 		return nil, errors.New("no")
 	}
-	return object{"seen": fmt.Sprint(c.Board("points").Top(2), c.Board("points").Place("cat").Rank, c.Group(c.Player()), d.Log), "age": c.Age().Milliseconds()}, nil
+	return object{"seen": fmt.Sprint(c.Board("points").Top(2), c.Board("points").Place("cat").Rank, c.Group(c.Player()), d.Log),
+		"age": c.Age().Milliseconds()}, nil
 }
 
 var dens = game.Game{Name: "den", Room: game.RoomOf(

@@ -207,7 +207,8 @@ func TestATypedPlayerPartPays(t *testing.T) {
 	}
 	wantJSON(t, ann.OK("purse:", "earn", coins{Coins: 1}), `{"coins":61,"sent":0}`)
 	ann.Refused(protocol.CodeNotFound, "purse:", "paid", coins{"ann", 50})
-	if code, _ := w.Call(game.Address{Topic: "purse:"}, game.Address{Player: "ann", Topic: "purse:"}, "earn", coins{Coins: 5}); code != protocol.CodeForbidden {
+	if code, _ := w.Call(game.Address{Topic: "purse:"}, game.Address{Player: "ann", Topic: "purse:"}, "earn",
+		coins{Coins: 5}); code != protocol.CodeForbidden {
 		t.Errorf("another part took money from ann: %s", code)
 	}
 }

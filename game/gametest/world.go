@@ -21,8 +21,8 @@ import (
 	"gamed/protocol"
 )
 
-// World is a node without a network. It has games, players, rooms and a clock that only [World.Advance] moves. It belongs to the goroutine of
-// its test.
+// World is a node without a network. It has games, players, rooms and a clock that only [World.Advance] moves. It belongs to the goroutine
+// of its test.
 type World struct {
 	t       testing.TB
 	games   map[string]*game.Game
@@ -64,7 +64,8 @@ const maxSteps = 5_000_000
 func New(t testing.TB, games ...game.Game) *World {
 	t.Helper()
 	w := &World{t: t, games: map[string]*game.Game{}, gate: tally.NewGate(), players: map[string]*Player{}, sockets: map[uint64]*Player{},
-		streams: map[string]map[uint64]*Player{}, catch: map[answerID]func(*envelope.Envelope){}, jobs: map[answerID]*job{}, watched: map[workerID]*watchedWorker{}}
+		streams: map[string]map[uint64]*Player{}, catch: map[answerID]func(*envelope.Envelope){},
+		jobs: map[answerID]*job{}, watched: map[workerID]*watchedWorker{}}
 	for _, g := range games {
 		if !protocol.ValidGame(g.Name) || g.Name == "player" || w.games[g.Name] != nil {
 			t.Fatalf("gametest: game %q needs a name of its own: 1–32 of a-z, 0-9 and -, and not player", g.Name)
@@ -80,7 +81,7 @@ func New(t testing.TB, games ...game.Game) *World {
 	w.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(metrics)}
 	w.local = player.NewLocal(tally.NewSet(w.gate))
 	w.random = rand.NewPCG(1, 1)
-	w.local.Rand = rand.New(w.random) //nolint:gosec // tests want the same numbers each time
+	w.local.Rand = rand.New(w.random) // tests want the same numbers each time
 	roomsLocal := &room.Local{Local: entity.Local{Rand: w.local.Rand}}
 	w.worker = shard.NewStepper(shard.Options{
 		New: func(_ *shard.Worker, key string) shard.Entity {
@@ -96,7 +97,8 @@ func New(t testing.TB, games ...game.Game) *World {
 	return w
 }
 
-// died gets the handlers that the server has undone. One that passed a limit fails the test, because in a timer or tick nobody else would notice.
+// died gets the handlers that the server has undone. One that passed a limit fails the test, because in a timer or tick nobody else would
+// notice.
 func (w *World) died(l actor.DeadLetter) {
 	if l.Stack == "" {
 		w.t.Errorf("gametest: %s: %s", l.What, l.Cause)

@@ -16,8 +16,8 @@ type account struct {
 	Opened  int         `msgpack:"n"` // accounts that transfers from this one have opened for players who were not logged in
 }
 
-// operation is a deposit, withdrawal or transfer of the owner, with the balance that the owner got as the answer. An account saves up to 128
-// of them, so their names are short.
+// operation is a deposit, withdrawal or transfer of the owner, with the balance that the owner got as the answer. An account saves up to
+// 128 of them, so their names are short.
 type operation struct {
 	Kind    string `msgpack:"k"`
 	Amount  int64  `msgpack:"a"`

@@ -178,7 +178,8 @@ func TestCredit(t *testing.T) {
 	for _, c := range []struct {
 		payload any
 		want    protocol.Code
-	}{{amountOf(5), protocol.CodeOK}, {amountOf(Max), protocol.CodeInvalid}, {amountOf(0), protocol.CodeInvalid}, {nil, protocol.CodeInvalid}, {amountOf(1), protocol.CodeOK}} {
+	}{{amountOf(5), protocol.CodeOK}, {amountOf(Max), protocol.CodeInvalid}, {amountOf(0), protocol.CodeInvalid}, {nil,
+		protocol.CodeInvalid}, {amountOf(1), protocol.CodeOK}} {
 		if code := w.Deliver(show, to, "credit", c.payload); code != c.want {
 			t.Errorf("%v: %s, want %s", c.payload, code, c.want)
 		}
@@ -232,7 +233,8 @@ func TestStoreDown(t *testing.T) {
 func TestWords(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
-	for line, want := range map[string]protocol.Code{"deposit x": protocol.CodeInvalid, "transfer bob": protocol.CodeInvalid, "withdraw 1": protocol.CodeInvalid} {
+	for line, want := range map[string]protocol.Code{"deposit x": protocol.CodeInvalid, "transfer bob": protocol.CodeInvalid,
+		"withdraw 1": protocol.CodeInvalid} {
 		if code, _ := ann.Type(line); code != want {
 			t.Errorf("%s: %s, want %s", line, code, want)
 		}

@@ -21,7 +21,8 @@ func TestMoneyIsConserved(t *testing.T) {
 		full := false // an account was near its limit, so transfers to it may have been refused and paid back
 		model, ids := map[string]int64{}, map[string]string{}
 		w.Faults(func(gametest.Delivery) gametest.Fate {
-			return rapid.SampledFrom([]gametest.Fate{gametest.Deliver, gametest.Lose, gametest.LoseAnswer, gametest.Twice, gametest.Late}).Draw(rt, "fate")
+			return rapid.SampledFrom([]gametest.Fate{gametest.Deliver, gametest.Lose, gametest.LoseAnswer, gametest.Twice, gametest.Late}).Draw(rt,
+				"fate")
 		})
 		name := rapid.SampledFrom(names)
 		n := rapid.Int64Range(1, 20)

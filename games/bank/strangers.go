@@ -2,8 +2,8 @@ package bank
 
 import "gamed/game"
 
-// MaxOpened is how many accounts one player's transfers may open for players who are not logged in. An account stays for ever. Without the limit,
-// a client that sends one coin to each name it can invent would occupy 6 GB a day. Further transfers to such names come back.
+// MaxOpened is how many accounts one player's transfers may open for players who are not logged in. An account stays for ever. Without the
+// limit, a client that sends one coin to each name it can invent would occupy 6 GB a day. Further transfers to such names come back.
 const MaxOpened = 128
 
 // payment is a transfer whose amount has left the sender's balance.

@@ -75,7 +75,8 @@ func TestTextsAreJudged(t *testing.T) {
 	ann.OK(lobby, "join", nil)
 	ann.OK(lobby, "say", text(strings.Repeat("x", 2000)))
 	ann.OK(lobby, "say", gametest.JSON(`{"text":"é <b>","more":[1]}`))
-	for _, bad := range []any{nil, text(""), text(strings.Repeat("x", 2001)), text("\xff"), part.NewMap().Int("text", 1), game.Encode([]int{1}),
+	for _, bad := range []any{nil, text(""), text(strings.Repeat("x", 2001)), text("\xff"), part.NewMap().Int("text", 1),
+		game.Encode([]int{1}),
 		gametest.JSON(`{"text":null}`), gametest.JSON(`"text"`)} {
 		ann.Refused(protocol.CodeInvalid, lobby, "say", bad)
 	}

@@ -29,9 +29,9 @@ const (
 //	{"match":"final","seq":7,"kind":"goal","team":0,"minute":23}
 //	ok 7
 //
-// The answer comes when the match and its copies have the event. Ingest reads the next line only then, so TCP slows down a feed that is too fast.
-// After "error …" it closes the connection, because later events must not overtake the failed one. The feed connects again and continues behind
-// its last ok. The port has no authentication: only the feed must be able to reach it.
+// The answer comes when the match and its copies have the event. Ingest reads the next line only then, so TCP slows down a feed that is too
+// fast. After "error …" it closes the connection, because later events must not overtake the failed one. The feed connects again and
+// continues behind its last ok. The port has no authentication: only the feed must be able to reach it.
 func Ingest(ctx context.Context, l net.Listener, cluster Caller) error {
 	var feeds sync.WaitGroup
 	defer feeds.Wait()

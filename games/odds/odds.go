@@ -7,8 +7,8 @@
 //	bet  {outcome, stake, version}  → {bet, chips}  outcome: 0 home, 1 draw, 2 away; version: of the odds that the player saw
 //	slip                            → {chips, bets}
 //
-// The push "verdict" on the topic "" says whether a bet stands. It stands if its version was in force when a node received it, however long the
-// bet then took to reach the match. After the match, winners get the push "paid".
+// The push "verdict" on the topic "" says whether a bet stands. It stands if its version was in force when a node received it, however long
+// the bet then took to reach the match. After the match, winners get the push "paid".
 //
 // Only paying waits for the store. While the store is slow or down, odds and bets go on, and the payments follow when it is back.
 package odds

@@ -37,10 +37,10 @@ type room struct {
 }
 
 type asked struct {
-	Q, Of      int
-	Text       string
-	Choices    []string
-	ClosesInMS time.Duration
+	Q, Of   int
+	Text    string
+	Choices []string
+	Left    time.Duration `msgpack:"closes_in_ms"`
 }
 
 type result struct {
@@ -206,6 +206,6 @@ func (r room) replay(c *game.RoomContext, old asked, isNewest bool) asked {
 	if isNewest {
 		return r.asked(c)
 	}
-	old.ClosesInMS = 0
+	old.Left = 0
 	return old
 }

@@ -104,6 +104,7 @@ func describeVerdict(f *part.Fields) string {
 	return "You are out of " + Printable(f.Text("topic"))
 }
 
+// Plural returns a number with its noun, such as "1 node" or "3 nodes".
 func Plural(n int64, what string) string {
 	if n == 1 {
 		return "1 " + what

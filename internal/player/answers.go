@@ -23,17 +23,19 @@ const (
 // The answers lie one after the other in one ring of bytes, oldest first. To keep one more is a copy to where the last one ended. A
 // session without calls has no ring.
 type answers struct {
-	ring    []byte // records, see recordHead; none is split at the end of the ring
-	first   uint32 // where the oldest record begins
-	next    uint32 // where the next record goes. If it is not above first, the records are those from first to end, then those from 0 to next
-	end     uint32
-	count   uint32   // the number of records, at most keptAnswers
-	full    bool     // count has reached keptAnswers. From then on the ring needs little spare room, because each new record replaces an old one
-	order   uint64   // the number of the answer kept last; counts up
-	highest uint64   // the highest ref that the client has used
-	dropped uint64   // the highest ref whose answer was dropped from the ring
-	retry   []uint64 // refs that were answered with a retry code, are in doubt, or were refused. The client may use them again, however old they are
-	forget  []uint64 // refs of dropped answers that the copy still has
+	ring  []byte // records, see recordHead; none is split at the end of the ring
+	first uint32 // where the oldest record begins
+	next  uint32 // where the next record goes. If it is not above first, the records are those from first to end, then those from 0 to next
+	end   uint32
+	count uint32 // the number of records, at most keptAnswers
+	// count has reached keptAnswers. From then on the ring needs little spare room, because each new record replaces an old one
+	full    bool
+	order   uint64 // the number of the answer kept last; counts up
+	highest uint64 // the highest ref that the client has used
+	dropped uint64 // the highest ref whose answer was dropped from the ring
+	// refs that were answered with a retry code, are in doubt, or were refused. The client may use them again, however old they are
+	retry  []uint64
+	forget []uint64 // refs of dropped answers that the copy still has
 }
 
 // answer is a kept answer. Its frame aliases the ring until the next answer is kept.

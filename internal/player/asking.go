@@ -25,7 +25,8 @@ type asking struct {
 }
 
 const (
-	youngFor       = 10 * time.Second       // while the session's connection is newer than this, a HELLO from before it may still be on its way
+	// while the session's connection is newer than this, a HELLO from before it may still be on its way
+	youngFor       = 10 * time.Second
 	endingFor      = 100 * time.Millisecond // then the gateway has to confirm that the socket will still be open so much later
 	lateFor        = 2 * time.Second        // the same, if the socket of the HELLO was opened before that of the session
 	maxAsked       = 8                      // HELLOs of one player that wait; gateways repeat the HELLOs of those that are dropped
@@ -58,7 +59,8 @@ func (p *Entity) ask(w *shard.Worker, e *envelope.Envelope, h *protocol.Hello) b
 		if len(p.asked) == maxAsked {
 			p.asked = slices.Delete(p.asked, 0, 1)
 		}
-		p.asked = append(p.asked, asking{node: p.gateway(e), conn: e.Conn, first: numbered(w), session: e.Session, role: e.Role, flags: e.Flags, payload: slices.Clone(e.Payload)})
+		p.asked = append(p.asked, asking{node: p.gateway(e), conn: e.Conn, first: numbered(w), session: e.Session, role: e.Role, flags: e.Flags,
+			payload: slices.Clone(e.Payload)})
 	}
 	var after time.Duration
 	switch now := w.Now(); {
@@ -79,7 +81,8 @@ func openedAt(now time.Time, e *envelope.Envelope) time.Time {
 
 // question asks a gateway whether a socket will still be open after a time.
 func (p *Entity) question(w *shard.Worker, node envelope.NodeID, conn uint64, after time.Duration) {
-	p.Outbox.ToNode(node, &envelope.Envelope{Kind: envelope.Out, Conn: conn, Key: p.Key, Flags: envelope.FlagConfirm, Ref: numbered(w), TTL: after})
+	p.Outbox.ToNode(node, &envelope.Envelope{Kind: envelope.Out, Conn: conn, Key: p.Key, Flags: envelope.FlagConfirm, Ref: numbered(w),
+		TTL: after})
 }
 
 // numbered returns the number of a question that is asked now. Later questions have larger numbers.

@@ -39,12 +39,13 @@ func (p *Entity) frames(w *shard.Worker, e *envelope.Envelope) {
 		if b := shard.RefuseFrames(nil, e.Payload, errNotHere); len(b) > 0 {
 			p.sendTo(p.gateway(e), e.Conn, 0, b)
 		}
-		p.Outbox.ToNode(p.gateway(e), &envelope.Envelope{Kind: envelope.Out, Key: p.Key, Conn: e.Conn}) // asks the gateway about the connection. If its client has got WELCOME, the gateway answers, and the method seen closes the connection
+		// asks the gateway about the connection. If its client has got WELCOME, the gateway answers, and the method seen closes the connection
+		p.Outbox.ToNode(p.gateway(e), &envelope.Envelope{Kind: envelope.Out, Key: p.Key, Conn: e.Conn})
 		return
 	}
 	p.local.age, p.local.resent = 0, e.Flags&envelope.FlagAgain != 0
 	if e.Ref > 0 {
-		p.local.age = max(p.deps.Clock.Of(w.Now()).Sub(time.UnixMilli(int64(e.Ref))), 0) //nolint:gosec // an absurd time only makes the call look old
+		p.local.age = max(p.deps.Clock.Of(w.Now()).Sub(time.UnixMilli(int64(e.Ref))), 0) // an absurd time only makes the call look old
 	}
 	b, calls := e.Payload, uint64(0)
 	p.local.warmed ^= p.session.answers.warm(len(b))
@@ -59,7 +60,8 @@ func (p *Entity) frames(w *shard.Worker, e *envelope.Envelope) {
 			p.call(w, &p.local.in)
 			p.local.replay = false
 			calls++
-		} else if r, ok := protocol.ParseReply(body); ok && r.Ref > 0 { // the gateway refused the call; the client may send it again under this ref
+			// the gateway refused the call; the client may send it again under this ref
+		} else if r, ok := protocol.ParseReply(body); ok && r.Ref > 0 {
 			if v, _ := p.session.answers.judge(r.Ref); v == refNew { // otherwise the call was answered before
 				p.session.answers.begun(r.Ref)
 				p.session.answers.keepOpen(r.Ref)
@@ -85,7 +87,8 @@ func (p *Entity) current(e *envelope.Envelope) bool {
 
 // lost tells the client that this node does not have its session any more.
 func (p *Entity) lost(e *envelope.Envelope) {
-	f := protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the session is not known here any more: say hello again", RetryMS: 100})
+	f := protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable,
+		Reason: "the session is not known here any more: say hello again", RetryMS: 100})
 	p.sendTo(p.gateway(e), e.Conn, envelope.FlagClose, f)
 }
 
@@ -102,7 +105,8 @@ func (p *Entity) call(w *shard.Worker, c *protocol.Call) {
 		if p.IsBusy() { // the copy is far behind. This answer goes out directly, because the outbox is full
 			s.answers.keepOpen(ref)
 			f := protocol.AppendReplyError(nil, ref, protocol.CodeBusy, "the copy is behind", 200)
-			_ = p.deps.Replica.Router.ToNode(s.node, &envelope.Envelope{Kind: envelope.Out, Conn: s.conn, Payload: f}) // an error means that the gateway is gone, and the socket with it
+			// an error means that the gateway is gone, and the socket with it
+			_ = p.deps.Replica.Router.ToNode(s.node, &envelope.Envelope{Kind: envelope.Out, Conn: s.conn, Payload: f})
 			p.deps.Metrics.fail(protocol.CodeBusy)
 			return
 		}
@@ -359,7 +363,8 @@ func (p *Entity) settle(ref uint64, a *part.Answer, inRoom bool) {
 // answersRead is the hot path of settle: it answers a call that changed nothing, in a session with nothing open. It returns false for all
 // other cases.
 func (p *Entity) answersRead(ref uint64, payload part.Payload) bool {
-	if len(p.session.open)+len(p.session.answers.retry)+len(p.local.telling) > 0 || p.dirty&dirtyState != 0 || len(payload) == 0 || len(payload) > protocol.MaxFrameOut/2 {
+	if len(p.session.open)+len(p.session.answers.retry)+len(p.local.telling) > 0 || p.dirty&dirtyState != 0 || len(payload) == 0 ||
+		len(payload) > protocol.MaxFrameOut/2 {
 		return false
 	}
 	if _, isJSON := protocol.TaggedJSON(payload); isJSON {

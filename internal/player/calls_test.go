@@ -52,7 +52,8 @@ func TestACallIsProcessedOnce(t *testing.T) {
 func TestACastIsNotAnswered(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		h := r.send(1, frames{}.call(0, "solo:", "add", nil).call(0, "solo:", "nothing", nil).call(0, "no:", "add", nil).call(1, "solo:", "get", nil))
+		h := r.send(1, frames{}.call(0, "solo:", "add", nil).call(0, "solo:", "nothing", nil).call(0, "no:", "add", nil).call(1, "solo:", "get",
+			nil))
 		if len(h.replies) != 1 {
 			t.Fatalf("replies %+v", h.replies)
 		}
@@ -185,17 +186,20 @@ func TestAForwardedCallIsAnsweredByTheRoom(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.drain()
-		r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 1, Node: far, Payload: frames{}.call(5, "rooms:a", "say", part.NewMap().Text("x", "y").Payload())})
+		r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 1, Node: far,
+			Payload: frames{}.call(5, "rooms:a", "say", part.NewMap().Text("x", "y").Payload())})
 		out := r.routed()
 		if len(out) != 1 {
 			t.Fatalf("routed %+v", out)
 		}
 		e := out[0]
-		if e.Kind != envelope.Call || e.Key != "rooms/a" || e.From != ann || e.Ref != 5 || e.Session != w.Session || e.Conn != 1 || e.Node != far ||
+		if e.Kind != envelope.Call || e.Key != "rooms/a" || e.From != ann || e.Ref != 5 || e.Session != w.Session || e.Conn != 1 ||
+			e.Node != far ||
 			e.Flags&envelope.FlagClient == 0 || e.Event != "say" {
 			t.Fatalf("call to the room: %+v", e)
 		}
-		answer := envelope.Envelope{Kind: envelope.Reply, Ref: 5, Flags: envelope.FlagClient, Session: w.Session, FromTopic: "rooms:a", Event: "ok", Payload: part.NewMap().Int("n", 9).Payload()}
+		answer := envelope.Envelope{Kind: envelope.Reply, Ref: 5, Flags: envelope.FlagClient, Session: w.Session, FromTopic: "rooms:a",
+			Event: "ok", Payload: part.NewMap().Int("n", 9).Payload()}
 		other := answer
 		other.Session = "another"
 		r.post(other)
@@ -233,7 +237,8 @@ func TestTheRoomCannotBeReached(t *testing.T) {
 			t.Fatalf("routed %+v", out)
 		}
 		for i, e := range out {
-			if e.Ref != uint64(i+1) || e.Key != "rooms/a" || !bytes.Equal(e.Payload, []byte{byte(i + 1)}) || e.TTL > callLimit || e.TTL < callLimit-roomWait {
+			if e.Ref != uint64(i+1) || e.Key != "rooms/a" || !bytes.Equal(e.Payload, []byte{byte(i + 1)}) || e.TTL > callLimit ||
+				e.TTL < callLimit-roomWait {
 				t.Errorf("call %d: %+v", i+1, e)
 			}
 		}
@@ -457,10 +462,12 @@ func TestARoomAsks(t *testing.T) {
 		id := r.hello(1, "").Session
 		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 90, Session: id, FromTopic: "rooms:a", Event: "ok", Flags: envelope.FlagJoined})
 		ask := func(topic string) {
-			r.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, FromTopic: topic, From: envelope.RoomKey(topic), Flags: envelope.FlagConfirm})
+			r.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, FromTopic: topic, From: envelope.RoomKey(topic),
+				Flags: envelope.FlagConfirm})
 		}
 		ask("rooms:b")
-		if got := r.routed(); len(got) != 1 || got[0].Key != "rooms/b" || got[0].Flags&envelope.FlagLeft == 0 || got[0].From != ann || got[0].Session != "" {
+		if got := r.routed(); len(got) != 1 || got[0].Key != "rooms/b" || got[0].Flags&envelope.FlagLeft == 0 || got[0].From != ann ||
+			got[0].Session != "" {
 			t.Errorf("sent %+v", got)
 		}
 		ask("rooms:a")

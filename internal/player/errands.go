@@ -97,7 +97,8 @@ func (p *Entity) replied(w *shard.Worker, e *envelope.Envelope) {
 		}
 	case e.Flags&envelope.FlagJoined != 0:
 		strayed = e.Conn != 0 && !p.session.in(e.FromTopic) && !p.current(e)
-		if p.joined(w, e.FromTopic, e.Offset); !p.session.in(e.FromTopic) { // a room can take a player in by any event, which refusesJoin cannot foresee
+		// a room can take a player in by any event, which refusesJoin cannot foresee
+		if p.joined(w, e.FromTopic, e.Offset); !p.session.in(e.FromTopic) {
 			a = tooManyTopics
 		}
 	case e.Flags&envelope.FlagLeft != 0 && p.session.in(e.FromTopic):

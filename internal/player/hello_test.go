@@ -12,7 +12,8 @@ import (
 // helloWith sends a HELLO that names a session and has further fields.
 func (r *rig) helloWith(conn uint64, session string, h protocol.Hello) heard {
 	r.t.Helper()
-	r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Role: part.AnyRole, Payload: envelope.HelloPayload(h)})
+	r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Role: part.AnyRole,
+		Payload: envelope.HelloPayload(h)})
 	got := r.conn(conn)
 	if got.welcome == nil && got.goaway == nil {
 		r.t.Fatalf("no answer to HELLO %+v", h)
@@ -68,11 +69,13 @@ func TestALateHelloReplacesNothing(t *testing.T) {
 		if h := r.helloWith(3, s, protocol.Hello{Attempt: 3}); !h.welcome.Resumed {
 			t.Fatalf("the first HELLO did not name the session, so its count says nothing: %+v", h)
 		}
-		if h := r.helloWith(2, s, protocol.Hello{Attempt: 2}); h.goaway == nil || h.goaway.Code != protocol.CodeUnavailable || h.goaway.RetryMS < 0 {
+		if h := r.helloWith(2, s, protocol.Hello{Attempt: 2}); h.goaway == nil || h.goaway.Code != protocol.CodeUnavailable ||
+			h.goaway.RetryMS < 0 {
 			t.Fatalf("%+v", h)
 		}
 		wantN(t, r.call(3, 1, "solo:", "add", nil), 1)
-		r.post(envelope.Envelope{Kind: envelope.Hello, Conn: 4, Node: far, Session: s, Payload: envelope.HelloPayload(protocol.Hello{Attempt: 4})})
+		r.post(envelope.Envelope{Kind: envelope.Hello, Conn: 4, Node: far, Session: s,
+			Payload: envelope.HelloPayload(protocol.Hello{Attempt: 4})})
 		if h := r.conn(4); h.welcome == nil || !h.welcome.Resumed {
 			t.Fatalf("a later one need not wait until the end of the one before is known: %+v", h)
 		}

@@ -49,7 +49,8 @@ func TestACallThatWaitsForTheCopyAges(t *testing.T) {
 		r.hello(1, "")
 		r.drain()
 		r.hush()
-		r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 1, Node: far, Payload: frames{}.call(1, "probe:a", "add", nil).call(2, "probe:a", "ask", nil)})
+		r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 1, Node: far,
+			Payload: frames{}.call(1, "probe:a", "add", nil).call(2, "probe:a", "ask", nil)})
 		time.Sleep(400 * time.Millisecond)
 		if list := r.routed(); len(list) > 0 {
 			t.Fatalf("it does not wait: %+v", list)

@@ -114,7 +114,8 @@ func TestNobodyWaitsForWhatDidNotMove(t *testing.T) {
 		r.reach("rooms/a", false)
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil)) // waits for the room
 		r.post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: here, Session: session})
-		r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 2, Node: here, Payload: frames{}.call(2, "solo:", "add", nil)}) // waits for the gateway's confirmation
+		// waits for the gateway's confirmation
+		r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 2, Node: here, Payload: frames{}.call(2, "solo:", "add", nil)})
 		next := r.successor(r.wholeState())
 		defer next.workers.Close()
 		for conn := range uint64(2) {
@@ -173,7 +174,8 @@ func TestTheLastAttemptAtARoomCounts(t *testing.T) {
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
 		time.Sleep(roomSlow + roomEvery)
 		for i, code := range []protocol.Code{protocol.CodeForbidden, protocol.CodeOK} {
-			r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: string(code), Session: session, Flags: envelope.FlagClient | envelope.Attempt(uint16(i+1))})
+			r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: string(code), Session: session,
+				Flags: envelope.FlagClient | envelope.Attempt(uint16(i+1))})
 		}
 		if h := r.conn(1); h.reply(t, 1).Status != protocol.CodeOK {
 			t.Error("the client got the refusal")
@@ -255,7 +257,8 @@ func TestAStateForAnOldSocketIsDropped(t *testing.T) {
 		session := r.hello(1, "").Session
 		r.entity(func(w *shard.Worker, p *Entity) { p.askState(w, "rooms:a") })
 		r.hello(2, session)
-		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: stateRefs + 1, Event: "ok", Session: session, Flags: envelope.FlagClient, Payload: part.EmptyMap})
+		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: stateRefs + 1, Event: "ok", Session: session, Flags: envelope.FlagClient,
+			Payload: part.EmptyMap})
 		if slices.ContainsFunc(r.drain(), func(s sent) bool { return s.Kind == envelope.Out && s.Topic == "rooms:a" }) {
 			t.Error("the new socket gets a state that is older than its stream")
 		}

@@ -58,7 +58,8 @@ func (p *Entity) seen(w *shard.Worker, e *envelope.Envelope) {
 		p.lost(e) // this state may be from before a split, and the session's socket the older one. So the client may come back
 		return
 	case !p.current(e): // the player has connected elsewhere meanwhile
-		f := protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player said hello on another connection", RetryMS: -1})
+		f := protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player said hello on another connection",
+			RetryMS: -1})
 		p.sendTo(p.gateway(e), e.Conn, envelope.FlagClose, f)
 		return
 	case s.resume != nil:
@@ -66,7 +67,8 @@ func (p *Entity) seen(w *shard.Worker, e *envelope.Envelope) {
 	}
 	frames, missed := p.own.Since(e.Offset)
 	if missed { // the gateway is asked again, in case this message is lost
-		p.send(envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes were lost on the way: resume to be told so", RetryMS: 0}))
+		p.send(envelope.FlagClose, protocol.AppendGoaway(nil,
+			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes were lost on the way: resume to be told so", RetryMS: 0}))
 		s.unseen = w.Now().Add(askSeen)
 		return
 	}

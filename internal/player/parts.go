@@ -185,7 +185,8 @@ func (p *Entity) Notice(w *shard.Worker, topic, event string, seq uint64, payloa
 	done := entity.Invoke(&p.Runtime, w, pt, func(h part.Noticed, c *part.Context) { h.Notice(c, event, payload) })
 	if seq != 0 {
 		pt.Noticed = seq
-		if done && p.dirty&dirtyState != 0 { // otherwise the notice changed nothing, or its handler failed, and the part may hear it again on another node
+		// otherwise the notice changed nothing, or its handler failed, and the part may hear it again on another node
+		if done && p.dirty&dirtyState != 0 {
 			p.recordNoticed(pt)
 		}
 	}

@@ -31,9 +31,10 @@ type Deps struct {
 	HeartbeatMS int64
 	Limits      protocol.Limits
 	Degraded    func() bool
-	Link        func(envelope.NodeID) uint64 // the number of the link to a node. If the number changed, messages that were sent before may be lost
-	Metrics     *Metrics
-	Shares      Shares
+	// the number of the link to a node. If the number changed, messages that were sent before may be lost
+	Link    func(envelope.NodeID) uint64
+	Metrics *Metrics
+	Shares  Shares
 }
 
 // Local is shared by the players of one worker. Only that worker uses it.
@@ -61,11 +62,12 @@ type Local struct {
 	replay      bool                            // the call being handled ran before, and changed nothing then
 	age         time.Duration                   // of the calls being handled, see part.Context.Age
 	called      *entity.Part                    // the part whose frame is in ctx, for the calls of one read; nil: ctx has another frame
-	last        envelope.Envelope               // the envelope that leaves at the end of a message, kept to avoid an allocation; unused fields are zero
-	warmed      byte                            // the sum of answers.warm, kept so that the compiler does not remove the reads
-	opened      string                          // the gateway held back this topic's stream until the client has what is in out
-	at          uint64                          // the offset after which the stream of opened continues
-	telling     string                          // the topic whose state the player's entity asks for, see askState
+	// the envelope that leaves at the end of a message, kept to avoid an allocation; unused fields are zero
+	last    envelope.Envelope
+	warmed  byte   // the sum of answers.warm, kept so that the compiler does not remove the reads
+	opened  string // the gateway held back this topic's stream until the client has what is in out
+	at      uint64 // the offset after which the stream of opened continues
+	telling string // the topic whose state the player's entity asks for, see askState
 }
 
 // NewLocal makes the shared state of one worker's players.
@@ -75,8 +77,9 @@ func NewLocal(tallies *tally.Set) *Local {
 
 // Bounds of one player.
 const (
-	maxParts  = 256              // game parts in memory, each for one topic
-	fewTopics = 4                // beyond so many topics, a room in which the player is alone keeps a short history; see envelope.FlagManyTopics
+	maxParts = 256 // game parts in memory, each for one topic
+	// beyond so many topics, a room in which the player is alone keeps a short history; see envelope.FlagManyTopics
+	fewTopics = 4
 	maxTopics = 128              // topics whose room has the session as a member; see also refusesJoin
 	callLimit = 10 * time.Second // the longest time that a client's call may be open
 	helloWait = 5 * time.Second  // the longest wait for the rooms' answers to a resume

@@ -46,9 +46,10 @@ type op struct {
 func drawOps(t *rapid.T) []op {
 	one := rapid.Custom(func(t *rapid.T) op {
 		return op{
-			kind: rapid.SampledFrom([]string{"add", "add", "get", "push", "many", "tally", "wait", "defer", "release", "after", "join", "leave", "gone", "hello", "boom", "ask", "expire", "fresh"}).Draw(t, "kind"),
-			ref:  rapid.Uint64Range(1, 400).Draw(t, "ref"),
-			n:    rapid.IntRange(0, 30).Draw(t, "n"),
+			kind: rapid.SampledFrom([]string{"add", "add", "get", "push", "many", "tally", "wait", "defer", "release", "after", "join", "leave",
+				"gone", "hello", "boom", "ask", "expire", "fresh"}).Draw(t, "kind"),
+			ref: rapid.Uint64Range(1, 400).Draw(t, "ref"),
+			n:   rapid.IntRange(0, 30).Draw(t, "n"),
 		}
 	})
 	return rapid.SliceOfN(one, 1, 40).Draw(t, "ops")
@@ -199,7 +200,8 @@ func (r *rig) leaks() (found []string) {
 	}
 	for name, b := range kept {
 		switch v, ok := all[name]; {
-		case name == refsSection, name == actor.TimersSection: // refs of calls that changed nothing; times are rounded; what is changed here goes along only with all of it
+		// refs of calls that changed nothing; times are rounded; what is changed here goes along only with all of it
+		case name == refsSection, name == actor.TimersSection:
 		case !ok && strings.HasPrefix(name, answerSection) && stale > 0:
 			stale--
 		case !ok:

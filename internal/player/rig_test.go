@@ -117,7 +117,8 @@ func newRig(t *testing.T) *rig {
 		}
 	}, func(key string, f func(*state.Change)) { r.workers.Committed(key, f) })
 	d.Replica = &replica.Policy{Router: r, Parts: r.pair.Owner}
-	r.workers = shard.NewWorkers(shard.Options{Dispatch: shard.Single, New: func(_ *shard.Worker, key string) shard.Entity { return New(d, r.local, key) },
+	r.workers = shard.NewWorkers(shard.Options{Dispatch: shard.Single,
+		New: func(_ *shard.Worker, key string) shard.Entity { return New(d, r.local, key) },
 		Panicked: func(l actor.DeadLetter) {
 			if l.Cause != "a handler ended its goroutine" {
 				t.Errorf("a panic escaped: %s: %s\n%s", l.What, l.Cause, l.Stack)
@@ -222,7 +223,8 @@ func (r *rig) post(e envelope.Envelope) {
 // hello says hello on a connection, and returns the WELCOME.
 func (r *rig) hello(conn uint64, session string, seen ...protocol.Seen) protocol.Welcome {
 	r.t.Helper()
-	e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Role: part.AnyRole, Payload: envelope.HelloPayload(protocol.Hello{Seen: seen})}
+	e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Role: part.AnyRole,
+		Payload: envelope.HelloPayload(protocol.Hello{Seen: seen})}
 	r.sayHello(e)
 	w := r.conn(conn)
 	if w.welcome == nil {

@@ -56,7 +56,8 @@ func (p *Entity) forward(w *shard.Worker, ref uint64, topic, event string, paylo
 		p.fail(ref, protocol.CodeBusy, 100*time.Millisecond, "too much waits for rooms")
 		return
 	}
-	o := openCall{ref: ref, sum: actor.Fingerprint(topic, event, payload), deadline: w.Now().Add(callLimit), room: &passed{topic: topic, event: event, payload: slices.Clone(payload), age: p.local.age}}
+	o := openCall{ref: ref, sum: actor.Fingerprint(topic, event, payload), deadline: w.Now().Add(callLimit),
+		room: &passed{topic: topic, event: event, payload: slices.Clone(payload), age: p.local.age}}
 	if waits { // the call must not overtake those that wait
 		p.unreached(w, o.room)
 	} else {
@@ -221,7 +222,8 @@ func (p *Entity) Unlinked(w *shard.Worker, name string) {
 func (p *Entity) handBack() {
 	back := func(node envelope.NodeID, conn uint64, replies []byte) {
 		if len(replies) > 0 {
-			_ = p.deps.Replica.Router.ToNode(node, &envelope.Envelope{Kind: envelope.Out, Conn: conn, Payload: replies}) // an error means that the gateway is gone, and the socket with it
+			// an error means that the gateway is gone, and the socket with it
+			_ = p.deps.Replica.Router.ToNode(node, &envelope.Envelope{Kind: envelope.Out, Conn: conn, Payload: replies})
 		}
 	}
 	for _, a := range p.asked {
@@ -282,7 +284,8 @@ const comeAgain = 50 * time.Millisecond
 // the client has to resume. Otherwise the room is told that the player has left.
 func (p *Entity) roomAsks(e *envelope.Envelope) {
 	if !p.session.in(e.Topic) {
-		p.Outbox.Route(&envelope.Envelope{Kind: envelope.Cast, Key: envelope.RoomKey(e.Topic), Topic: e.Topic, Flags: envelope.FlagLeft, From: p.Key, Session: e.Session})
+		p.Outbox.Route(&envelope.Envelope{Kind: envelope.Cast, Key: envelope.RoomKey(e.Topic), Topic: e.Topic, Flags: envelope.FlagLeft,
+			From: p.Key, Session: e.Session})
 		return
 	}
 	p.resumeFor(e.Topic)
@@ -292,7 +295,8 @@ func (p *Entity) roomAsks(e *envelope.Envelope) {
 // says that the socket has ended: this message may be lost, and is sent again then.
 func (p *Entity) resumeFor(topic string) {
 	if p.session.conn != 0 && p.session.resume == nil { // otherwise it is resuming already, or will
-		p.Outbox.ToNode(p.session.node, &envelope.Envelope{Kind: envelope.Out, Key: p.Key, Conn: p.session.conn, Flags: envelope.FlagClose, Payload: protocol.AppendGoaway(nil, protocol.Goaway{
-			Code: protocol.CodeMoved, Reason: "topic " + topic + " does not reach this connection: resume", RetryMS: comeAgain.Milliseconds()})})
+		p.Outbox.ToNode(p.session.node, &envelope.Envelope{Kind: envelope.Out, Key: p.Key, Conn: p.session.conn, Flags: envelope.FlagClose,
+			Payload: protocol.AppendGoaway(nil, protocol.Goaway{
+				Code: protocol.CodeMoved, Reason: "topic " + topic + " does not reach this connection: resume", RetryMS: comeAgain.Milliseconds()})})
 	}
 }

@@ -14,13 +14,14 @@ import (
 
 // session is a player's conversation with the cluster. It outlives sockets: without a socket it stays for SessionTTL.
 type session struct {
-	id      string // see newSessionID
-	node    envelope.NodeID
-	conn    uint64 // the number of the connection on node; 0: the client has no socket
-	text    bool   // the client speaks JSON or words
-	role    string
-	began   uint64    // the position of the player's own stream when the session began
-	lost    uint64    // the highest ref that the client used in an earlier, lost session. Calls up to it are refused: they may have been executed
+	id    string // see newSessionID
+	node  envelope.NodeID
+	conn  uint64 // the number of the connection on node; 0: the client has no socket
+	text  bool   // the client speaks JSON or words
+	role  string
+	began uint64 // the position of the player's own stream when the session began
+	// the highest ref that the client used in an earlier, lost session. Calls up to it are refused: they may have been executed
+	lost    uint64
 	attempt uint64    // how many connections the client has tried, by its own count; 0: it does not count, or did not name this session
 	since   time.Time // when the HELLO of conn came, as far as this node knows
 	opened  time.Time // when the socket of conn was opened
@@ -70,7 +71,8 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 	s := p.session
-	again := s != nil && s.conn != 0 && p.current(e) // the gateway sent the same HELLO again, because the player has a new owner or the answer is late
+	// the gateway sent the same HELLO again, because the player has a new owner or the answer is late
+	again := s != nil && s.conn != 0 && p.current(e)
 	if again && p.isResuming() {
 		return
 	}
@@ -80,7 +82,8 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 	resumed := s != nil && (e.Session == s.id || e.Session == protocol.LastSession)
 	back := resumed && s.conn == 0
 	if s != nil && s.conn != 0 && !again {
-		p.send(envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player said hello on another connection", RetryMS: -1}))
+		p.send(envelope.FlagClose, protocol.AppendGoaway(nil,
+			protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player said hello on another connection", RetryMS: -1}))
 		s.conn = 0
 	}
 	if !resumed && !again {
@@ -185,7 +188,8 @@ func (p *Entity) resumed(w *shard.Worker, call *entity.Call, a part.Answer, offs
 		p.RetryAt(w.Now().Add(pause), call)
 		return
 	default:
-		p.send(envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "topic " + call.Topic + " cannot be reached", RetryMS: 1000}))
+		p.send(envelope.FlagClose, protocol.AppendGoaway(nil,
+			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "topic " + call.Topic + " cannot be reached", RetryMS: 1000}))
 		p.cut(w)
 		return
 	}
@@ -199,7 +203,8 @@ func (p *Entity) cut(w *shard.Worker) {
 	s := p.session
 	for _, topic := range s.topics {
 		if p.roomHears(topic) {
-			p.Outbox.Route(&envelope.Envelope{Kind: envelope.Gone, Key: envelope.RoomKey(topic), Topic: topic, From: p.Key, Conn: s.conn, Node: s.node, Session: s.id})
+			p.Outbox.Route(&envelope.Envelope{Kind: envelope.Gone, Key: envelope.RoomKey(topic), Topic: topic, From: p.Key, Conn: s.conn,
+				Node: s.node, Session: s.id})
 		}
 	}
 	s.conn, s.resume, s.unseen = 0, nil, time.Time{}
@@ -245,7 +250,8 @@ func (p *Entity) welcome(w *shard.Worker, resumed bool) {
 		Missed: all, Degraded: p.deps.Degraded(), HeartbeatMS: p.deps.HeartbeatMS, Limits: p.deps.Limits,
 		Ref: s.answers.highest, SessionMS: p.deps.SessionTTL.Milliseconds()})
 	s.resume = nil
-	p.Outbox.ToNode(s.node, &envelope.Envelope{Kind: envelope.Out, Key: p.Key, Conn: s.conn, Flags: envelope.FlagWelcome, Offset: from, Payload: f})
+	p.Outbox.ToNode(s.node, &envelope.Envelope{Kind: envelope.Out, Key: p.Key, Conn: s.conn, Flags: envelope.FlagWelcome, Offset: from,
+		Payload: f})
 	p.live(frames)
 	for _, m := range all {
 		if m.Missed && m.Topic != "" {
@@ -263,7 +269,8 @@ func (p *Entity) gone(w *shard.Worker, e *envelope.Envelope) {
 			return
 		}
 		a := &p.asked[i] // a client that says BYE is surely there, so no question to its gateway is needed: the session that ends is its own
-		p.hello(w, &envelope.Envelope{Kind: envelope.Hello, Conn: e.Conn, Node: e.Node, Session: a.session, Role: a.role, Ref: a.first, Flags: a.flags | envelope.FlagConfirm, Payload: a.payload})
+		p.hello(w, &envelope.Envelope{Kind: envelope.Hello, Conn: e.Conn, Node: e.Node, Session: a.session, Role: a.role, Ref: a.first,
+			Flags: a.flags | envelope.FlagConfirm, Payload: a.payload})
 		p.flush() // the answers to the calls before BYE
 	}
 	if bye { // closes the connection after the answers that are on their way

@@ -19,7 +19,8 @@ func (r *rig) joinRoom(conn, ref uint64, session, topic string) {
 	r.t.Helper()
 	r.send(conn, frames{}.call(ref, topic, "pass", nil))
 	r.drain()
-	r.post(envelope.Envelope{Kind: envelope.Reply, Ref: ref, Flags: envelope.FlagClient | envelope.FlagJoined, Session: session, FromTopic: topic, Event: "ok"})
+	r.post(envelope.Envelope{Kind: envelope.Reply, Ref: ref, Flags: envelope.FlagClient | envelope.FlagJoined, Session: session,
+		FromTopic: topic, Event: "ok"})
 	wantCode(r.t, r.conn(conn).reply(r.t, ref), protocol.CodeOK)
 }
 
@@ -27,7 +28,8 @@ func (r *rig) joinRoom(conn, ref uint64, session, topic string) {
 // player.
 func (r *rig) resume(conn uint64, session string, rooms map[string]bool, seen ...protocol.Seen) (protocol.Welcome, []sent) {
 	r.t.Helper()
-	e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Payload: envelope.HelloPayload(protocol.Hello{Seen: seen})}
+	e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session,
+		Payload: envelope.HelloPayload(protocol.Hello{Seen: seen})}
 	r.sayHello(e)
 	asked := r.routed()
 	for _, s := range asked {
@@ -61,7 +63,8 @@ func push(n int) frames { return frames{}.call(uint64(1000+n), "solo:", "push", 
 func TestANewSession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
-		if w.Player != "ann" || len(w.Session) != 32 || w.Resumed || len(w.Missed) != 0 || w.Node != far.Name || w.Limits.Outstanding != OpenCalls {
+		if w.Player != "ann" || len(w.Session) != 32 || w.Resumed || len(w.Missed) != 0 || w.Node != far.Name ||
+			w.Limits.Outstanding != OpenCalls {
 			t.Fatalf("welcome %+v", w)
 		}
 		v := r.hello(2, "0123456789abcdef0123456789abcdef")
@@ -111,7 +114,8 @@ func TestResumeReplaysTheOwnStream(t *testing.T) {
 		r.post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "push"})
 		check := func(conn uint64, want []uint64, missed bool, seen ...protocol.Seen) {
 			t.Helper()
-			e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: w.Session, Payload: envelope.HelloPayload(protocol.Hello{Seen: seen})}
+			e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: w.Session,
+				Payload: envelope.HelloPayload(protocol.Hello{Seen: seen})}
 			r.sayHello(e)
 			h := r.conn(conn)
 			if h.welcome == nil || !h.welcome.Resumed || h.welcome.Session != w.Session {
@@ -129,9 +133,11 @@ func TestResumeReplaysTheOwnStream(t *testing.T) {
 			}
 		}
 		check(2, []uint64{3}, false, protocol.Seen{Topic: "", Offset: 2})
-		check(3, []uint64{1, 2, 3}, false)                                                                            // the stream is not named: all pushes since the session began
-		check(4, nil, false, protocol.Seen{Topic: "", Offset: 3})                                                     // nothing
-		check(5, nil, true, protocol.Seen{Topic: "", Offset: 4})                                                      // the stream has never been there
+		// the stream is not named: all pushes since the session began
+		check(3, []uint64{1, 2, 3}, false)
+		check(4, nil, false, protocol.Seen{Topic: "", Offset: 3}) // nothing
+		// the stream has never been there
+		check(5, nil, true, protocol.Seen{Topic: "", Offset: 4})
 		check(6, []uint64{3}, false, protocol.Seen{Topic: "", Offset: 2}, protocol.Seen{Topic: "rooms:x", Offset: 9}) // not joined: ignored
 		for n := range 70 {
 			r.send(6, push(10+n))
@@ -255,7 +261,8 @@ func TestPartsHearOfTheSocket(t *testing.T) {
 		gone := envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far}
 		r.post(gone)
 		told := r.routed()
-		if len(told) != 1 || told[0].Kind != envelope.Gone || told[0].Key != "watch/a" || told[0].Topic != "watch:a" || told[0].Conn != 1 || told[0].Node != far ||
+		if len(told) != 1 || told[0].Kind != envelope.Gone || told[0].Key != "watch/a" || told[0].Topic != "watch:a" || told[0].Conn != 1 ||
+			told[0].Node != far ||
 			told[0].Session != w.Session || told[0].From != ann {
 			t.Fatalf("the rooms heard %+v", told)
 		}
@@ -411,7 +418,8 @@ func TestAJoinThatOutlivesItsSession(t *testing.T) {
 			t.Fatalf("the room heard %+v", left)
 		}
 		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: left[0].Ref, FromTopic: "rooms:a", Event: "ok"})
-		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Flags: envelope.FlagClient | envelope.FlagJoined, Session: w.Session, FromTopic: "rooms:a", Event: "ok"})
+		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Flags: envelope.FlagClient | envelope.FlagJoined, Session: w.Session,
+			FromTopic: "rooms:a", Event: "ok"})
 		left = r.routed() // the room executed the join after that
 		if len(left) != 1 || left[0].Flags&envelope.FlagLeft == 0 || left[0].Session != w.Session {
 			t.Fatalf("the room heard %+v", left)
@@ -481,7 +489,8 @@ func TestEveryCallOfAPartIsAnswered(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		const many = 5000
-		r.post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "ask", Payload: part.NewMap().Int("times", many).Payload()})
+		r.post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "ask",
+			Payload: part.NewMap().Int("times", many).Payload()})
 		time.Sleep(10 * time.Millisecond)
 		if h := r.conn(1); len(h.pushes) != many-4096 {
 			t.Fatalf("%d calls failed at once", len(h.pushes))
@@ -523,7 +532,8 @@ func TestNoticesComeOnce(t *testing.T) {
 		r.send(1, frames{}.call(1, "probe:a", "get", nil))
 		notice(1) // not a member
 		r.send(1, frames{}.call(2, "probe:a", "pass", nil))
-		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 2, Flags: envelope.FlagClient | envelope.FlagJoined, Session: w.Session, FromTopic: "probe:a", Event: "ok", Offset: 4})
+		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 2, Flags: envelope.FlagClient | envelope.FlagJoined, Session: w.Session,
+			FromTopic: "probe:a", Event: "ok", Offset: 4})
 		r.conn(1)
 		for _, seq := range []uint64{3, 4, 5, 5, 6, 5} {
 			notice(seq)
@@ -545,7 +555,8 @@ func TestNoticesComeOnce(t *testing.T) {
 func TestAHelloThatIsSaidAgain(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
-		hello := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session, Role: part.AnyRole, Payload: envelope.HelloPayload(protocol.Hello{})}
+		hello := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session, Role: part.AnyRole,
+			Payload: envelope.HelloPayload(protocol.Hello{})}
 		r.post(hello)
 		if h := r.send(2, frames{}.call(7, "solo:", "get", nil)); !h.asked || len(h.replies) > 0 {
 			t.Fatalf("the first: %+v", h)
@@ -569,7 +580,8 @@ func TestAHelloThatIsSaidAgain(t *testing.T) {
 // closed connection may say hello again.
 func TestTwoHellosAtOnce(t *testing.T) {
 	hello := func(conn uint64, flags uint16) envelope.Envelope {
-		return envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Flags: flags, Ref: uint64(time.Now().UnixMicro()), Role: part.AnyRole,
+		return envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Flags: flags, Ref: uint64(time.Now().UnixMicro()),
+			Role:    part.AnyRole,
 			Payload: envelope.HelloPayload(protocol.Hello{})}
 	}
 	gone := func(r *rig, conn uint64) { r.post(envelope.Envelope{Kind: envelope.Gone, Conn: conn, Node: far}) }
@@ -709,7 +721,8 @@ func TestAJoinOverASocketThatHasEnded(t *testing.T) {
 			r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 			r.drain()
 			r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session})
-			joined := envelope.Envelope{Kind: envelope.Reply, Ref: 1, Flags: envelope.FlagClient | envelope.FlagJoined, Session: w.Session, FromTopic: "rooms:a", Event: "ok",
+			joined := envelope.Envelope{Kind: envelope.Reply, Ref: 1, Flags: envelope.FlagClient | envelope.FlagJoined, Session: w.Session,
+				FromTopic: "rooms:a", Event: "ok",
 				Conn: c.conn, Node: far}
 			r.post(joined)
 			h := r.conn(2)
@@ -721,7 +734,8 @@ func TestAJoinOverASocketThatHasEnded(t *testing.T) {
 				for _, s := range asked {
 					r.post(envelope.Envelope{Kind: envelope.Reply, Ref: s.Ref, FromTopic: s.Topic, Event: "ok"})
 				}
-				if h := r.conn(2); len(asked) != 2 || asked[1].Key != "rooms/a" || asked[1].Event != "seen" || h.welcome == nil || len(h.welcome.Missed) != 3 {
+				if h := r.conn(2); len(asked) != 2 || asked[1].Key != "rooms/a" || asked[1].Event != "seen" || h.welcome == nil ||
+					len(h.welcome.Missed) != 3 {
 					t.Errorf("asked %+v, welcome %+v", asked, h.welcome)
 				}
 			}

@@ -12,7 +12,8 @@ import (
 	"gamed/protocol"
 )
 
-// A session's id is 16 bytes in hex: 8 random bytes, the time of the login (6 bytes, in milliseconds), and a checksum with the player's key.
+// A session's id is 16 bytes in hex: 8 random bytes, the time of the login (6 bytes, in milliseconds), and a checksum with the player's
+// key.
 //
 // The time tells which of two sessions is the later one, although the player remembers only its present session. The checksum tells an
 // id of this player from any other text.

@@ -65,7 +65,8 @@ func (t *tallies) MayCatchUp(topic string) bool {
 	return true
 }
 
-// Shared implements part.Membership. Only members get the value. Otherwise it would depend on whether some member happens to live on the same node.
+// Shared implements part.Membership. Only members get the value. Otherwise it would depend on whether some member happens to live on the
+// same node.
 func (t *tallies) Shared(topic string) *part.SharedValue {
 	if v := t.player.deps.Shares.get(t.now, topic); v != nil && t.player.session.in(topic) {
 		return &v.SharedValue

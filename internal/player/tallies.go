@@ -17,9 +17,9 @@ type given struct{ topic, round string }
 // contribution is one addition to a round.
 type contribution struct {
 	given
-	slot int
-	n    int64
-	name bool
+	slot   int
+	amount int64
+	name   bool
 }
 
 // gave is everything that the player added to one round.
@@ -60,7 +60,7 @@ func (p *Entity) beginTallies() {
 func (p *Entity) commitTallies() {
 	for _, c := range p.local.added {
 		g := p.gave(c.given)
-		g.sum[c.slot] += c.n
+		g.sum[c.slot] += c.amount
 		if c.name {
 			g.sum[part.TallySlots]++
 		}

@@ -100,7 +100,8 @@ func TestWhatATaskGivesComesBack(t *testing.T) {
 		if re := r.call(1, 4, "worker:", "nothing", nil); re.Status != protocol.CodeBusy {
 			t.Errorf("an unknown task: %s", re.Status)
 		}
-		if re := r.call(1, 5, "worker:", "once", part.NewMap().Bool("boom", true).Payload()); re.Status != protocol.CodeInternal || begun.Load() != 3 {
+		if re := r.call(1, 5, "worker:", "once", part.NewMap().Bool("boom", true).Payload()); re.Status != protocol.CodeInternal ||
+			begun.Load() != 3 {
 			t.Errorf("a handler that panicked: %s, %d tasks begun", re.Status, begun.Load())
 		}
 	})

@@ -36,11 +36,13 @@ func (p *Entity) tellState(topic string, a *part.Answer) {
 	case a.Code == protocol.CodeOK:
 		p.flush()
 		at := offsetOf(a.Payload)
-		p.Outbox.ToNode(p.session.node, &envelope.Envelope{Kind: envelope.Out, Flags: envelope.FlagState, Conn: p.session.conn, Topic: topic, Ref: at,
+		p.Outbox.ToNode(p.session.node, &envelope.Envelope{Kind: envelope.Out, Flags: envelope.FlagState, Conn: p.session.conn, Topic: topic,
+			Ref:     at,
 			Payload: protocol.AppendPush(nil, topic, at, stateEvent, entity.Plain(a.Payload))})
 	case a.Code.Class() == protocol.ClassRetry:
 		p.flush()
-		p.send(envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the state of " + topic + " cannot be told: resume", RetryMS: 1000}))
+		p.send(envelope.FlagClose, protocol.AppendGoaway(nil,
+			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the state of " + topic + " cannot be told: resume", RetryMS: 1000}))
 	default: // a game without join has no state to tell
 		p.open(topic, nil)
 	}

@@ -79,8 +79,8 @@ func BenchmarkAPI(b *testing.B) {
 	}
 }
 
-// TestATypedCallCostsLittle: a call of the typed API takes at most 30 % longer than one of the raw API. Other programs disturb the clock, so
-// the fastest of many short rounds count, and the test ends as soon as they are close enough.
+// TestATypedCallCostsLittle: a call of the typed API takes at most 30 % longer than one of the raw API. Other programs disturb the clock,
+// so the fastest of many short rounds count, and the test ends as soon as they are close enough.
 func TestATypedCallCostsLittle(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short is for the race detector, which slows the two down differently")

@@ -174,8 +174,9 @@ func (h *Home) busy(e *envelope.Envelope) {
 		return
 	}
 	a := part.Failed(protocol.CodeBusy, 200*time.Millisecond, "the copy is behind")
-	_ = h.deps.Replica.Router.Route(&envelope.Envelope{Kind: envelope.Reply, Key: e.From, Ref: e.Ref, Event: string(a.Code), Payload: envelope.AnswerPayload(a),
-		Flags: e.Flags & envelope.FlagClient, Session: e.Session, FromTopic: h.topic}) // if this is lost, the caller's deadline ends the call
+	_ = h.deps.Replica.Router.Route(&envelope.Envelope{Kind: envelope.Reply, Key: e.From, Ref: e.Ref, Event: string(a.Code),
+		Payload: envelope.AnswerPayload(a),
+		Flags:   e.Flags & envelope.FlagClient, Session: e.Session, FromTopic: h.topic}) // if this is lost, the caller's deadline ends the call
 }
 
 // member returns the player's membership in this session, or nil.

@@ -84,7 +84,8 @@ func (h *Home) settling(w *shard.Worker, round string) {
 	c, t := h.rounds[round], h.deps.Replica.Router.Table()
 	*c = collect{attempt: h.attempt, term: t.OwnerTerm, settle: c.settle, again: earlier(c.settle, w.Now().Add(collectEvery))}
 	for _, n := range t.Nodes {
-		h.Outbox.ToNode(n, &envelope.Envelope{Kind: envelope.Collect, Flags: envelope.FlagConfirm, Key: h.Key, Topic: h.topic, Event: round, Ref: c.attempt, TTL: collectEvery})
+		h.Outbox.ToNode(n, &envelope.Envelope{Kind: envelope.Collect, Flags: envelope.FlagConfirm, Key: h.Key, Topic: h.topic, Event: round,
+			Ref: c.attempt, TTL: collectEvery})
 	}
 }
 
@@ -143,7 +144,8 @@ func (h *Home) askAgain(w *shard.Worker, all bool) {
 			told = true
 		}
 		for _, n := range h.deps.Replica.Router.Table().Nodes {
-			h.Outbox.ToNode(n, &envelope.Envelope{Kind: envelope.Collect, Flags: envelope.FlagResume, Key: h.Key, Topic: h.topic, Event: round, Ref: h.attempt + 1})
+			h.Outbox.ToNode(n, &envelope.Envelope{Kind: envelope.Collect, Flags: envelope.FlagResume, Key: h.Key, Topic: h.topic, Event: round,
+				Ref: h.attempt + 1})
 		}
 		entity.Invoke(&h.Runtime, w, h.game, func(r part.Reteller, ctx *part.Context) { r.Retell(ctx, round) })
 		wait := max(c.wait, collectEvery)

@@ -26,7 +26,8 @@ func third(n int) (have Coverage) {
 func tallied(asked sent, term uint64, have Coverage, n int64, name string) envelope.Envelope {
 	sum := part.Tally{Names: []string{name}}
 	sum.Slots[0] = n
-	return envelope.Envelope{Kind: envelope.Tallied, Topic: topic, Event: asked.Event, Ref: asked.Ref, Offset: term, Payload: AppendTallied(nil, &have, &sum)}
+	return envelope.Envelope{Kind: envelope.Tallied, Topic: topic, Event: asked.Event, Ref: asked.Ref, Offset: term,
+		Payload: AppendTallied(nil, &have, &sum)}
 }
 
 // summed returns the sum that the room told; -1: none yet.

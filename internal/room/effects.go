@@ -140,7 +140,8 @@ func (h *Home) leave(m *member, tell bool) {
 	h.detach(m)
 	h.forget(m)
 	if tell {
-		h.Outbox.Route(&envelope.Envelope{Kind: envelope.Cast, Key: envelope.PlayerPrefix + m.name, Topic: h.topic, Flags: envelope.FlagLeft, Session: m.session, From: h.Key})
+		h.Outbox.Route(&envelope.Envelope{Kind: envelope.Cast, Key: envelope.PlayerPrefix + m.name, Topic: h.topic, Flags: envelope.FlagLeft,
+			Session: m.session, From: h.Key})
 	}
 }
 
@@ -189,7 +190,8 @@ func (h *Home) attach(name string, replay [][]byte, hold uint16) {
 	for _, f := range replay {
 		b = append(b, f...)
 	}
-	h.Outbox.ToNode(m.node, &envelope.Envelope{Kind: envelope.Attach, Flags: hold, Term: h.term(), Topic: h.topic, Conn: m.conn, From: m.name, Offset: h.stream.Offset(), Payload: b})
+	h.Outbox.ToNode(m.node, &envelope.Envelope{Kind: envelope.Attach, Flags: hold, Term: h.term(), Topic: h.topic, Conn: m.conn, From: m.name,
+		Offset: h.stream.Offset(), Payload: b})
 }
 
 // countSocket notes that a member's socket gets the stream.
@@ -263,7 +265,8 @@ func (h *Home) attachLate(w *shard.Worker) {
 		frames, missed := h.stream.Since(l.from)
 		if missed { // the history does not reach so far: the client has to resume, and learns that it missed something
 			h.Outbox.ToNode(m.node, &envelope.Envelope{Kind: envelope.Out, Conn: m.conn, Flags: envelope.FlagClose,
-				Payload: protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes of " + h.topic + " were lost on the way", RetryMS: 0})})
+				Payload: protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable,
+					Reason: "pushes of " + h.topic + " were lost on the way", RetryMS: 0})})
 			continue
 		}
 		h.attach(l.name, append([][]byte{}, h.renewed(w, frames, l.from)...), 0)
@@ -384,7 +387,8 @@ func tooLong(frames [][]byte, most []byte) bool {
 // has missed that. It is told to forget those that it has.
 func (h *Home) resync(w *shard.Worker, e *envelope.Envelope) {
 	if h.nodes[e.Node] == 0 {
-		h.Outbox.ToNode(e.Node, &envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagResync, Term: h.term(), Topic: h.topic, Offset: h.stream.Offset()})
+		h.Outbox.ToNode(e.Node, &envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagResync, Term: h.term(), Topic: h.topic,
+			Offset: h.stream.Offset()})
 		return
 	}
 	frames, missed := h.stream.Since(e.Offset)

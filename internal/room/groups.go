@@ -10,8 +10,8 @@ import (
 	"gamed/protocol"
 )
 
-// A push to a group or to one member names its receivers, and relays know nothing of groups. If they did, one lost message about a change of
-// teams would show a player the other team's secrets.
+// A push to a group or to one member names its receivers, and relays know nothing of groups. If they did, one lost message about a change
+// of teams would show a player the other team's secrets.
 
 // audience is some members of a group whose sockets are on one node.
 type audience struct {

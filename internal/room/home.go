@@ -65,7 +65,8 @@ type Home struct {
 	inherited  inherited
 	moves      moves // of the call being handled
 	dirty      dirt
-	answers    bool // the client's call that is being handled gets its answer at once. If the player joins with it, the stream waits for the answer, see held
+	// the client's call that is being handled gets its answer at once. If the player joins with it, the stream waits for the answer, see held
+	answers bool
 }
 
 // New makes the home of a room's key.

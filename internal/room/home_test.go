@@ -114,7 +114,8 @@ func TestARoomHearsOfMembersSockets(t *testing.T) {
 				r.t.Fatalf("pushed %v, want %v", got, what)
 			}
 		}
-		gone := envelope.Envelope{Kind: envelope.Gone, Topic: topic, From: "player/ann", Conn: connOf("ann"), Node: far, Session: "session-of-ann"}
+		gone := envelope.Envelope{Kind: envelope.Gone, Topic: topic, From: "player/ann", Conn: connOf("ann"), Node: far,
+			Session: "session-of-ann"}
 		for _, other := range []func(e *envelope.Envelope){
 			func(e *envelope.Envelope) { e.Conn = 77 }, func(e *envelope.Envelope) { e.Node = here },
 			func(e *envelope.Envelope) { e.Session = "another" }, func(e *envelope.Envelope) { e.From = "player/eve" },
@@ -130,7 +131,8 @@ func TestARoomHearsOfMembersSockets(t *testing.T) {
 		want(r)
 		next := r.successor(r.copy())
 		defer next.workers.Close()
-		resume := envelope.Envelope{Kind: envelope.Call, Topic: topic, From: "player/ann", Ref: 9, Flags: envelope.FlagResume, Conn: 50, Node: far, Session: "session-of-ann"}
+		resume := envelope.Envelope{Kind: envelope.Call, Topic: topic, From: "player/ann", Ref: 9, Flags: envelope.FlagResume, Conn: 50,
+			Node: far, Session: "session-of-ann"}
 		next.post(resume)
 		want(next, "resumed ann")
 		next.post(resume) // its answer was lost, so it comes again
@@ -139,7 +141,8 @@ func TestARoomHearsOfMembersSockets(t *testing.T) {
 		gone.Conn = 50
 		next.post(gone)
 		want(next, "dropped ann")
-		next.post(envelope.Envelope{Kind: envelope.Call, Topic: topic, From: "player/ann", Ref: 10, Flags: envelope.FlagLeft, Session: "session-of-ann"})
+		next.post(envelope.Envelope{Kind: envelope.Call, Topic: topic, From: "player/ann", Ref: 10, Flags: envelope.FlagLeft,
+			Session: "session-of-ann"})
 		want(next, "left ann")
 		next.post(gone)
 		want(next)
@@ -196,7 +199,8 @@ func TestANewSessionReplacesAMember(t *testing.T) {
 		if got := kinds(all); got != "[detach→far attach→far push→far reply→player/ann]" || all[0].Conn != connOf("ann") || all[1].Conn != 99 {
 			t.Fatalf("sent %s", got)
 		}
-		r.post(envelope.Envelope{Kind: envelope.Call, Flags: envelope.FlagLeft, From: "player/ann", Session: "session-of-ann", Ref: 3}) // the leave of the old session
+		// the leave of the old session
+		r.post(envelope.Envelope{Kind: envelope.Call, Flags: envelope.FlagLeft, From: "player/ann", Session: "session-of-ann", Ref: 3})
 		if all := r.drain(); kinds(all) != "[reply→player/ann]" {
 			t.Fatalf("the old session's leave: %s", kinds(all))
 		}
@@ -289,6 +293,9 @@ func TestACallThatComesAgainIsDoneOnce(t *testing.T) {
 			all := next.drain()
 			if len(all) != 1 || !bytes.Equal(all[0].Payload, a.Payload) || all[0].Event != a.Event {
 				t.Fatalf("%s again: %+v, was %+v", event, all, a)
+			}
+			if membership := uint16(envelope.FlagJoined | envelope.FlagLeft); all[0].Flags&membership != a.Flags&membership {
+				t.Fatalf("%s again tells the player another membership: %+v, was %+v", event, all, a)
 			}
 		}
 		again(left, "leave", nil)

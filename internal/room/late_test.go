@@ -10,7 +10,8 @@ import (
 
 func TestARoomsCallInheritsTheDeadline(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		for ttl, want := range map[time.Duration]time.Duration{2 * time.Second: 2 * time.Second, 10 * time.Second: part.CallTimeout, 0: part.CallTimeout} {
+		for ttl, want := range map[time.Duration]time.Duration{2 * time.Second: 2 * time.Second, 10 * time.Second: part.CallTimeout,
+			0: part.CallTimeout} {
 			e := call("ann", uint64(ttl)+1, "ask", part.NewMap().Int("times", 1).Payload())
 			e.TTL = ttl
 			r.post(e)

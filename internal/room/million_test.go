@@ -70,7 +70,8 @@ func TestSimTallyOfAMillion(t *testing.T) {
 }
 
 func newTallyWorld(r *rig, seed uint64) *tallyWorld {
-	w := &tallyWorld{rig: r, random: rand.New(rand.NewPCG(seed, 0)), nodes: map[envelope.NodeID]*simNode{}, accepted: make([]int64, simPlayers)}
+	w := &tallyWorld{rig: r, random: rand.New(rand.NewPCG(seed, 0)), nodes: map[envelope.NodeID]*simNode{},
+		accepted: make([]int64, simPlayers)}
 	ids := []envelope.NodeID{here, copyNode, far}
 	for len(ids) < simNodes {
 		ids = append(ids, envelope.NodeID{Name: fmt.Sprint("n", len(ids)), Boot: 1})

@@ -39,7 +39,8 @@ type turn struct {
 // took notes that a member has remembered a call. If there are too many, the room forgets the oldest one and returns it.
 func (r *roster) took(k *answered) (old answered, ok bool) {
 	r.turns = append(r.turns, turn{k.name, k.order})
-	if len(r.turns) >= 2*recentCalls*len(r.byName) { // at least half of the entries are stale; without this cleanup a single member could occupy 1.5 MB
+	// at least half of the entries are stale; without this cleanup a single member could occupy 1.5 MB
+	if len(r.turns) >= 2*recentCalls*len(r.byName) {
 		r.compactTurns()
 	}
 	if len(r.turns) <= allCalls {
@@ -76,8 +77,8 @@ func without[T any](list []T, isGone func(T) bool) []T {
 // crowdCalls is the length from which forgetStale does not search a list of the whole room. One client cannot make a list so long.
 const crowdCalls = 4096
 
-// forgetStale deletes the answers that a member cannot ask for any more, because the player's entity answers stale_ref itself. Without this,
-// a client in many rooms would leave recentCalls answers in each.
+// forgetStale deletes the answers that a member cannot ask for any more, because the player's entity answers stale_ref itself. Without
+// this, a client in many rooms would leave recentCalls answers in each.
 func (h *Home) forgetStale(e *envelope.Envelope) {
 	r, m := &h.members, h.member(e.From, e.Session)
 	if m == nil {
@@ -136,7 +137,8 @@ func (k *answered) again(e *envelope.Envelope) part.Answer {
 func (h *Home) keep(now time.Time, name string, e *envelope.Envelope, a part.Answer) {
 	a.Payload = a.Payload.Clone()
 	h.remembered++
-	k := answered{name: strings.Clone(name), session: e.Session, ref: e.Ref, order: h.remembered, sum: actor.Fingerprint(e.Topic, e.Event, e.Payload), answer: a}
+	k := answered{name: strings.Clone(name), session: e.Session, ref: e.Ref, order: h.remembered,
+		sum: actor.Fingerprint(e.Topic, e.Event, e.Payload), answer: a}
 	m := h.members.byName[name]
 	switch {
 	case m != nil && m.session == e.Session:
@@ -167,8 +169,8 @@ func (h *Home) deleteCalls(list []*answered) {
 	}
 }
 
-// keepCallsOf keeps the calls of a member who is removed while the session goes on. Example: a client sends join, say and leave at once, and
-// a node dies with the three answers. All three calls come again.
+// keepCallsOf keeps the calls of a member who is removed while the session goes on. Example: a client sends join, say and leave at once,
+// and a node dies with the three answers. All three calls come again.
 func (h *Home) keepCallsOf(now time.Time, m *member) {
 	for _, k := range m.recent {
 		h.keepPast(now, k)
@@ -176,14 +178,15 @@ func (h *Home) keepCallsOf(now time.Time, m *member) {
 	m.recent = nil
 }
 
-// keepJoinOf remembers the join of a member who leaves. If it came again, the player would be a member again, and stay one: the leave behind
-// it is not executed twice. The first answer is not kept, see execute, so this one has only the offset.
+// keepJoinOf remembers the join of a member who leaves. If it came again, the player would be a member again, and stay one: the leave
+// behind it is not executed twice. The first answer is not kept, see execute, so this one has only the offset.
 func (h *Home) keepJoinOf(now time.Time, m *member) {
 	if m.joinRef == 0 || h.members.past.byID[callID{m.name, m.session, m.joinRef}] != nil {
 		return
 	}
 	h.remembered++
-	k := answered{m.name, m.session, m.joinRef, h.remembered, m.joinSum, part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap.WithOffset(m.joined)}}
+	k := answered{m.name, m.session, m.joinRef, h.remembered, m.joinSum,
+		part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap.WithOffset(m.joined)}}
 	h.keepPast(now, k)
 	h.putAnswered(&h.local.Change, []answered{k})
 }

@@ -40,7 +40,8 @@ func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 	}
 	h.askUnsure(w.Now(), h.deps.Replica.Router.Table().Has, 0)
 	for n := range h.nodes { // relays that are behind ask for the rest
-		h.Outbox.ToNode(n, &envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, Flags: envelope.FlagResync, Offset: h.stream.Offset()})
+		h.Outbox.ToNode(n, &envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, Flags: envelope.FlagResync,
+			Offset: h.stream.Offset()})
 	}
 	h.shareWithAll(w.Now())
 	h.callRoll(func(envelope.NodeID) bool { return true })

@@ -79,7 +79,8 @@ func newRig(t *testing.T) *rig {
 		Dead: func(l actor.DeadLetter) { r.dead = append(r.dead, l) }, Banned: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}
 	g := part.Game{Name: "club", Room: func(string) part.Room { return &club{} }}
 	d.Games[g.Name] = &g
-	d.Tasks = tasks.New(tasks.Options{Games: d.Games, Answer: func(e *envelope.Envelope) error { return r.workers.Post(e) }, Dead: d.Dead, Log: d.Log})
+	d.Tasks = tasks.New(tasks.Options{Games: d.Games, Answer: func(e *envelope.Envelope) error { return r.workers.Post(e) }, Dead: d.Dead,
+		Log: d.Log})
 	r.pool = d.Tasks
 	local := &Local{}
 	refused := func(e *envelope.Envelope, _ error) {
@@ -100,7 +101,8 @@ func newRig(t *testing.T) *rig {
 		}
 	}, func(key string, f func(*state.Change)) { r.workers.Committed(key, f) })
 	d.Replica = &replica.Policy{Router: r, Parts: r.pair.Owner}
-	r.workers = shard.NewWorkers(shard.Options{Dispatch: shard.Single, New: func(_ *shard.Worker, key string) shard.Entity { return New(d, local, key) },
+	r.workers = shard.NewWorkers(shard.Options{Dispatch: shard.Single,
+		New:      func(_ *shard.Worker, key string) shard.Entity { return New(d, local, key) },
 		Panicked: func(l actor.DeadLetter) { t.Errorf("a panic escaped: %s: %s\n%s", l.What, l.Cause, l.Stack) }})
 	return r
 }
@@ -286,7 +288,8 @@ type club struct {
 }
 
 var clubTasks = map[string]*part.Task{
-	"late": {Run: func(ctx context.Context, arg part.Payload) (part.Payload, error) { <-ctx.Done(); return nil, ctx.Err() }, Timeout: time.Second},
+	"late": {Run: func(ctx context.Context, arg part.Payload) (part.Payload, error) { <-ctx.Done(); return nil, ctx.Err() },
+		Timeout: time.Second},
 	"echo": {Run: func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }},
 }
 

@@ -102,5 +102,6 @@ func (h *Home) askUnsure(now time.Time, alive func(envelope.NodeID) bool, after 
 
 // askMember asks a player's entity whether the player is a member.
 func (h *Home) askMember(m *member) {
-	h.Outbox.Route(&envelope.Envelope{Kind: envelope.Cast, Key: envelope.PlayerPrefix + m.name, Topic: h.topic, Flags: envelope.FlagConfirm, From: h.Key, Session: m.session})
+	h.Outbox.Route(&envelope.Envelope{Kind: envelope.Cast, Key: envelope.PlayerPrefix + m.name, Topic: h.topic, Flags: envelope.FlagConfirm,
+		From: h.Key, Session: m.session})
 }

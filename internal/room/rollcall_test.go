@@ -34,11 +34,13 @@ func TestASuccessorCallsTheRoll(t *testing.T) {
 			t.Fatalf("called %q, want %q", rolls, want)
 		}
 		ask := func(player string, conn uint64) []sent {
-			next.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, Flags: envelope.FlagResync, From: envelope.PlayerPrefix + player, Conn: conn, Node: far})
+			next.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, Flags: envelope.FlagResync, From: envelope.PlayerPrefix + player,
+				Conn: conn, Node: far})
 			return next.drain()
 		}
 		got := ask("bob", connOf("bob"))
-		if len(got) != 1 || got[0].Kind != envelope.Attach || got[0].Conn != connOf("bob") || got[0].Offset != 3 || !slices.Equal(offsets(t, got[0].Payload), []uint64{1, 2, 3}) {
+		if len(got) != 1 || got[0].Kind != envelope.Attach || got[0].Conn != connOf("bob") || got[0].Offset != 3 ||
+			!slices.Equal(offsets(t, got[0].Payload), []uint64{1, 2, 3}) {
 			t.Fatalf("the relay got %+v", got)
 		}
 		for _, no := range [][]sent{ask("bob", 77), ask("cyn", 5)} {
@@ -113,7 +115,8 @@ func TestWhoHasLeftHearsNothingMore(t *testing.T) {
 		time.Sleep(time.Minute)
 		r.drain()
 		r.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, Flags: envelope.FlagResume, Node: far})
-		if got := r.drain(); len(got) != 1 || got[0].Kind != envelope.Attach || got[0].Flags&envelope.FlagResync == 0 || len(got[0].Payload) > 0 || got[0].node != far {
+		if got := r.drain(); len(got) != 1 || got[0].Kind != envelope.Attach || got[0].Flags&envelope.FlagResync == 0 ||
+			len(got[0].Payload) > 0 || got[0].node != far {
 			t.Errorf("told %+v", got)
 		}
 	})

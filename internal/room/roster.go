@@ -111,7 +111,8 @@ func (r *roster) Join() bool {
 		if m.session == e.Session {
 			return false
 		}
-		r.Remove(name) // the old membership is of a session that has ended. Its leave is still on the way, and names the old session, so it does no harm
+		// the old membership is of a session that has ended. Its leave is still on the way, and names the old session, so it does no harm
+		r.Remove(name)
 	} else if r.size >= maxRoster {
 		r.full = true
 		return false

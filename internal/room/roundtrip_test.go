@@ -35,7 +35,8 @@ func (r *rig) leaks() (found []string) {
 	}
 	for name, b := range kept {
 		switch v, ok := all[name]; {
-		case name == actor.TimersSection, name == roundsSection: // times are rounded, attempts go on; what is changed here goes along only with all of it
+		// times are rounded, attempts go on; what is changed here goes along only with all of it
+		case name == actor.TimersSection, name == roundsSection:
 		case !ok:
 			found = append(found, "too much: "+name)
 		case !bytes.Equal(v, b):
@@ -53,9 +54,10 @@ func (r *rig) leaks() (found []string) {
 func TestStateGoesRound(t *testing.T) {
 	one := rapid.Custom(func(t *rapid.T) op {
 		return op{
-			who:  rapid.SampledFrom([]string{"ann", "bob", "cyn", "dan"}).Draw(t, "who"),
-			what: rapid.SampledFrom([]string{"join", "join", "leave", "say", "say", "turn", "again", "boom", "news", "collect", "ask", "after", "watch", "expire", "end", "resume", "who"}).Draw(t, "what"),
-			ref:  rapid.Uint64Range(1, 30).Draw(t, "ref"),
+			who: rapid.SampledFrom([]string{"ann", "bob", "cyn", "dan"}).Draw(t, "who"),
+			what: rapid.SampledFrom([]string{"join", "join", "leave", "say", "say", "turn", "again", "boom", "news", "collect", "ask", "after",
+				"watch", "expire", "end", "resume", "who"}).Draw(t, "what"),
+			ref: rapid.Uint64Range(1, 30).Draw(t, "ref"),
 		}
 	})
 	rapid.Check(t, func(rt *rapid.T) {
@@ -67,7 +69,8 @@ func TestStateGoesRound(t *testing.T) {
 				for _, o := range ops {
 					switch o.what {
 					case "end":
-						r.post(envelope.Envelope{Kind: envelope.Call, Flags: envelope.FlagLeft, From: "player/" + o.who, Session: "session-of-" + o.who, Ref: 1})
+						r.post(envelope.Envelope{Kind: envelope.Call, Flags: envelope.FlagLeft, From: "player/" + o.who, Session: "session-of-" + o.who,
+							Ref: 1})
 					case "resume":
 						r.resume(o.who, o.ref, 0)
 					case "ask":

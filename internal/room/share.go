@@ -23,8 +23,8 @@ func (h *Home) share(now time.Time, value part.Payload) {
 	h.shareWithAll(now)
 }
 
-// shareWithAll sends the shared value to the owners of all members. The room repeats that, which replaces a lost message and tells the nodes
-// that the value is still needed.
+// shareWithAll sends the shared value to the owners of all members. The room repeats that, which replaces a lost message and tells the
+// nodes that the value is still needed.
 func (h *Home) shareWithAll(now time.Time) {
 	h.sharing = sharing{}
 	if h.entries.Len(sharedTable) == 0 {
@@ -46,5 +46,6 @@ func (h *Home) shareWith(now time.Time, part uint16) {
 		h.sharing = sharing{map[envelope.NodeID]bool{}, now.Add(envelope.ShareEvery)}
 	}
 	h.sharing.nodes[node] = true
-	h.Outbox.ToNode(node, &envelope.Envelope{Kind: envelope.Notify, Flags: envelope.FlagShared, Ref: h.term(), Topic: h.topic, Payload: value.Value})
+	h.Outbox.ToNode(node, &envelope.Envelope{Kind: envelope.Notify, Flags: envelope.FlagShared, Ref: h.term(), Topic: h.topic,
+		Payload: value.Value})
 }

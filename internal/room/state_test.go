@@ -18,7 +18,8 @@ func (h *Home) crowd(n int) {
 	h.start()
 	h.members.begin(nil)
 	for i := 1_000_000 - n; i < 1_000_000; i++ {
-		m := &member{name: fmt.Sprintf("player-%07d", i), session: fmt.Sprintf("%032x", i), node: gateways[i%2], conn: uint64(2 * i), joined: 70_000, since: 70_000, seq: uint64(i)}
+		m := &member{name: fmt.Sprintf("player-%07d", i), session: fmt.Sprintf("%032x", i), node: gateways[i%2], conn: uint64(2 * i),
+			joined: 70_000, since: 70_000, seq: uint64(i)}
 		h.members.add(m)
 		h.recordMember(m)
 	}

@@ -18,8 +18,9 @@ import (
 // the room's answer, and what the gateway got.
 func (r *rig) resume(player string, conn uint64, seen int64) (answer sent, attach *sent) {
 	r.t.Helper()
-	e := envelope.Envelope{Kind: envelope.Call, Topic: topic, From: envelope.PlayerPrefix + player, FromTopic: topic, Ref: 77, Flags: envelope.FlagResume,
-		Conn: conn, Node: far, Session: "session-of-" + player}
+	e := envelope.Envelope{Kind: envelope.Call, Topic: topic, From: envelope.PlayerPrefix + player, FromTopic: topic, Ref: 77,
+		Flags: envelope.FlagResume,
+		Conn:  conn, Node: far, Session: "session-of-" + player}
 	if seen >= 0 {
 		e.Event, e.Offset = "seen", uint64(seen)
 	}
@@ -243,8 +244,9 @@ func TestAPlayerInManyRoomsMayLimitAReplay(t *testing.T) {
 		}
 		ask := func(conn, most uint64) (missed bool, got []uint64) {
 			r.drain()
-			r.post(envelope.Envelope{Kind: envelope.Call, Topic: topic, From: envelope.PlayerPrefix + "bob", FromTopic: topic, Ref: 77, Flags: envelope.FlagResume,
-				Conn: conn, Node: far, Session: "session-of-bob", Event: "seen", Payload: protocol.AppendUint(nil, most)})
+			r.post(envelope.Envelope{Kind: envelope.Call, Topic: topic, From: envelope.PlayerPrefix + "bob", FromTopic: topic, Ref: 77,
+				Flags: envelope.FlagResume,
+				Conn:  conn, Node: far, Session: "session-of-bob", Event: "seen", Payload: protocol.AppendUint(nil, most)})
 			for _, s := range r.drain() {
 				switch s.Kind {
 				case envelope.Reply:

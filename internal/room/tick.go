@@ -10,15 +10,15 @@ import (
 	"gamed/internal/shard/actor"
 )
 
-// A room that ticks 20 times a second would send its state to the copies 20 times a second, and each push would wait for them. But nobody has
-// been promised the result of a tick or of a cast. So these changes stay in the room's snapshot, to which a failed handler returns. The copies
-// get the snapshot after commitEvery, or with the next change that somebody relies on.
+// A room that ticks 20 times a second would send its state to the copies 20 times a second, and each push would wait for them. But nobody
+// has been promised the result of a tick or of a cast. So these changes stay in the room's snapshot, to which a failed handler returns. The
+// copies get the snapshot after commitEvery, or with the next change that somebody relies on.
 
 // commitEvery is how much of a ticking room's past is lost when the room gets another owner.
 const commitEvery = time.Second
 
-// counts reports whether a handler did more than change the state and send pushes outside the stream. Example: a tick pays the winner. If the
-// copies had the payment without the state, the next owner would pay again.
+// counts reports whether a handler did more than change the state and send pushes outside the stream. Example: a tick pays the winner. If
+// the copies had the payment without the state, the next owner would pay again.
 func (h *Home) counts(out *part.Outcome) bool {
 	for i := range out.Effects {
 		if out.Effects[i].Kind != part.EffectAnnounce {

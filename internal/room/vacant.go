@@ -6,12 +6,12 @@ import (
 	"gamed/internal/shard"
 )
 
-// vacantFor is how long a room without members and state stays in memory. It still has the answer to the last leave. The player's owner may ask
-// for that again while the call is open, which is 10 s at most.
+// vacantFor is how long a room without members and state stays in memory. It still has the answer to the last leave. The player's owner may
+// ask for that again while the call is open, which is 10 s at most.
 const vacantFor = 10 * time.Second
 
-// evictIfVacant lets a room leave memory early if it has no members and no state. A client can name 60 rooms a second. If each stayed for the
-// usual ten minutes, one client would occupy 47 MiB.
+// evictIfVacant lets a room leave memory early if it has no members and no state. A client can name 60 rooms a second. If each stayed for
+// the usual ten minutes, one client would occupy 47 MiB.
 func (h *Home) evictIfVacant(w *shard.Worker) {
 	switch {
 	case h.members.Len() > 0 || h.hasState():
@@ -31,8 +31,8 @@ func (h *Home) evictIfVacant(w *shard.Worker) {
 	}
 }
 
-// trimIfVacant lets a room without members and state forget the answers that are older than vacantFor. A client that returns every 9 s keeps
-// such a room in memory, and would fill hundreds of them with answers.
+// trimIfVacant lets a room without members and state forget the answers that are older than vacantFor. A client that returns every 9 s
+// keeps such a room in memory, and would fill hundreds of them with answers.
 func (h *Home) trimIfVacant(now time.Time) {
 	if h.members.Len() == 0 && !h.hasState() {
 		h.deleteCalls(h.members.past.trim(now.Add(-vacantFor), 0))

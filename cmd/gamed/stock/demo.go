@@ -111,7 +111,8 @@ type demoNode struct {
 
 // newDemoRun prepares a demo. run starts it.
 func newDemoRun(e *cli.Env, opt demoOptions) *demo {
-	d := &demo{env: e, opt: opt, log: slog.New(slog.DiscardHandler), right: map[string]int{}, orders: make(chan string), commands: make(chan string)}
+	d := &demo{env: e, opt: opt, log: slog.New(slog.DiscardHandler), right: map[string]int{}, orders: make(chan string),
+		commands: make(chan string)}
 	for _, q := range demoQuestions() {
 		d.right[q.Text] = q.Answer
 	}

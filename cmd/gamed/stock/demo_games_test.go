@@ -29,7 +29,8 @@ func TestThePagesOfDuelAndOdds(t *testing.T) {
 	shows("hit bob")
 	v.shot("duel")
 
-	feed, err := net.Dial("tcp", printed(t, background(t, "", "gamed", "ingest", "--listen", "127.0.0.1:0", "--addr", players), `"ingest":"(.*?)"`))
+	feed, err := net.Dial("tcp", printed(t, background(t, "", "gamed", "ingest", "--listen", "127.0.0.1:0", "--addr", players),
+		`"ingest":"(.*?)"`))
 	if err != nil {
 		t.Fatal(err)
 	}

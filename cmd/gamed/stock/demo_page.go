@@ -54,7 +54,8 @@ func (d *demo) pageConfig(w http.ResponseWriter, _ *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
-	_ = json.NewEncoder(w).Encode(map[string]any{"nodes": nodes, "topic": demoTopic, "bots": d.opt.bots, "between": d.opt.between().Milliseconds()})
+	_ = json.NewEncoder(w).Encode(map[string]any{"nodes": nodes, "topic": demoTopic, "bots": d.opt.bots,
+		"between": d.opt.between().Milliseconds()})
 }
 
 // pageKill does the same as the command "kill N". Then it starts another node, so that there is always one to connect to.

@@ -35,7 +35,8 @@ func visit(t *testing.T, url string, width, height int64) *visitor {
 	case err != nil:
 		t.Skip("chromium is missing: apt-get install chromium")
 	}
-	ctx, cancel := chromedp.NewContext(t.Context(), chromedp.WithAllocatorOptions(chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.DisableGPU))
+	ctx, cancel := chromedp.NewContext(t.Context(), chromedp.WithAllocatorOptions(chromedp.ExecPath(path), chromedp.NoSandbox,
+		chromedp.DisableGPU))
 	t.Cleanup(cancel)
 	if err := chromedp.Do(ctx); err != nil { // starts the browser, which lives as long as the context of this first call
 		t.Fatal(err)
@@ -151,7 +152,8 @@ func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 	v.do(chromedp.SendKeys("#name", "ann"), chromedp.Click("#enter button"))
 	v.until("document.body.dataset.view != 'join'")
 	v.shot("in")
-	v.until("document.querySelector('#step').innerText == 'Question 1 of 2'") // if the show were already running, the page would say "you are watching"
+	// if the show were already running, the page would say "you are watching"
+	v.until("document.querySelector('#step').innerText == 'Question 1 of 2'")
 	v.shot("asked")
 	v.choose(true)
 	v.hears("Your answer is in")

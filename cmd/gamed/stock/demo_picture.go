@@ -1,15 +1,10 @@
 package stock
 
 import (
-	"bufio"
 	"context"
 	"fmt"
-	"io"
-	"net/http"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 
 	"gamed/internal/shard"
 )
@@ -113,30 +108,4 @@ func both(sides []picture) (n int) {
 		}
 	}
 	return n
-}
-
-// counters reads metrics of a node. A metric that cannot be read counts as 0.
-func counters(ctx context.Context, admin string, names ...string) []int {
-	out := make([]int, len(names))
-	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+admin+"/metrics", http.NoBody)
-	if err != nil {
-		return out
-	}
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	res, err := client.Do(req)
-	if err != nil {
-		return out
-	}
-	defer res.Body.Close()
-	lines := bufio.NewScanner(io.LimitReader(res.Body, 4<<20))
-	for lines.Scan() {
-		name, value, _ := strings.Cut(lines.Text(), " ")
-		if i := slices.Index(names, name); i >= 0 {
-			v, _ := strconv.ParseFloat(value, 64) // an error counts as 0
-			out[i] = int(v)
-		}
-	}
-	return out
 }

@@ -20,8 +20,8 @@ func newIngest(e *cli.Env) *cobra.Command {
 
   {"match":"final","seq":1,"kind":"goal","team":0,"minute":23}
 
-kind is clock, goal or end. seq grows within a match; old numbers are ignored. ingest logs in as a player with the role "feed", so it goes on
-when a node dies. The port itself has no authentication.`,
+kind is clock, goal or end. seq grows within a match; old numbers are ignored. ingest logs in as a player with the role "feed", so it
+goes on when a node dies. The port itself has no authentication.`,
 		Example: `  gamed ingest --listen 127.0.0.1:7310 --addr 127.0.0.1:7300`,
 		Args:    cobra.NoArgs,
 	}

@@ -70,7 +70,8 @@ results and winners as they come. The host only watches.`,
 			show.Pause = pause.Seconds()
 		}
 		if show.Prize < 0 || show.Prize > trivia.MaxPrize || show.Pause < 0 || show.Pause > trivia.MaxPause {
-			return cli.Usage(fmt.Errorf("--prize %d, --pause %vs: want 0 to %d and 0 to %ds", show.Prize, show.Pause, int64(trivia.MaxPrize), trivia.MaxPause))
+			return cli.Usage(fmt.Errorf("--prize %d, --pause %vs: want 0 to %d and 0 to %ds", show.Prize, show.Pause, int64(trivia.MaxPrize),
+				trivia.MaxPause))
 		}
 		ctx, cancel := e.UntilSignal()
 		defer cancel()

@@ -113,7 +113,8 @@ func TestShowRunNeedsPlayersInTime(t *testing.T) {
 	a := oneNode(t)
 	host := newTerminal()
 	host.Stdin = strings.NewReader(`[{"text":"x?","choices":["a","b"],"answer":0}]`)
-	if code := host.run("show", "run", "--addr", a.Players, "friday", "-", "--wait-players", "1", "--wait-timeout", "500ms"); code != exitFinding ||
+	if code := host.run("show", "run", "--addr", a.Players, "friday", "-", "--wait-players", "1", "--wait-timeout",
+		"500ms"); code != exitFinding ||
 		!strings.Contains(host.err.String(), "fewer than 1 player came within 500ms") {
 		t.Errorf("exit code %d: %s", code, host.err.String())
 	}

@@ -152,7 +152,8 @@ func (h *host) lobby(ctx context.Context) error {
 	}
 	if h.waitLimit > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, h.waitLimit, fmt.Errorf("fewer than %s came within %v", cli.Plural(int64(h.wait), "player"), h.waitLimit))
+		ctx, cancel = context.WithTimeoutCause(ctx, h.waitLimit,
+			fmt.Errorf("fewer than %s came within %v", cli.Plural(int64(h.wait), "player"), h.waitLimit))
 		defer cancel()
 	}
 	told := int64(-1)

@@ -77,7 +77,8 @@ func (e *entity) move() {
 func (w *world) send(from, to *entity, text string) {
 	name, _ := envelope.PlayerOf(to.key)
 	from.do(func(c *state.Change, now time.Time) {
-		from.post.Add(c, now, "x:", &part.Effect{Kind: part.EffectDeliver, Event: "take", Payload: part.Payload(text), Address: part.Address{Player: name, Topic: "x:"}})
+		from.post.Add(c, now, "x:", &part.Effect{Kind: part.EffectDeliver, Event: "take", Payload: part.Payload(text),
+			Address: part.Address{Player: name, Topic: "x:"}})
 	})
 	way := from.key + "→" + to.key
 	w.sent[way] = append(w.sent[way], text)
@@ -103,7 +104,8 @@ func (w *world) handle(e *entity, m *envelope.Envelope) {
 				if !w.calm && w.r.IntN(10) == 0 {
 					return false
 				}
-				if refused := len(d.Payload)%3 == 0; topic != "x:" || d.Event != "take" || refused != (d.Code == protocol.CodeInvalid && d.Text == "no") {
+				if refused := len(d.Payload)%3 == 0; topic != "x:" || d.Event != "take" ||
+					refused != (d.Code == protocol.CodeInvalid && d.Text == "no") {
 					w.t.Errorf("told %+v", d)
 				}
 				way := e.key + "→" + envelope.KeyOf(d.To)

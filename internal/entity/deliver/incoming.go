@@ -24,8 +24,8 @@ type history struct {
 // chunk has a few executed messages. Each chunk is a section of its own in the entity's state. So noting one more message writes only a
 // few bytes.
 type chunk struct {
-	n    uint64
-	list []outcome // oldest first
+	index uint64
+	list  []outcome // oldest first
 }
 
 type outcome struct {
@@ -51,7 +51,8 @@ type Incoming struct {
 
 // Receive executes the messages of an envelope that were not executed before, and sends the outcomes to the sender. If execute returns a
 // code of class retry, except internal, it must have changed nothing: the sender sends the message again.
-func (p *Post) Receive(c *state.Change, now time.Time, key string, e *envelope.Envelope, out Outbox, execute func(m *Incoming) part.Answer) {
+func (p *Post) Receive(c *state.Change, now time.Time, key string, e *envelope.Envelope, out Outbox,
+	execute func(m *Incoming) part.Answer) {
 	h := p.histories[e.From]
 	if len(e.Payload) == 0 { // without messages: the sender has all outcomes
 		if h != nil {
@@ -150,9 +151,9 @@ func (h *history) add(o outcome) *chunk {
 	if n == 0 || len(h.chunks[n-1].list) >= chunkSize {
 		next := uint64(0)
 		if n > 0 {
-			next = h.chunks[n-1].n + 1
+			next = h.chunks[n-1].index + 1
 		}
-		h.chunks = append(h.chunks, &chunk{n: next})
+		h.chunks = append(h.chunks, &chunk{index: next})
 		n++
 	}
 	k := h.chunks[n-1]

@@ -61,7 +61,8 @@ func (p *Post) Add(c *state.Change, now time.Time, topic string, e *part.Effect)
 	if q == nil {
 		q = p.queue(to)
 	}
-	m := message{number: p.number(now), id: rand.Uint64(), topic: topic, to: e.Address, event: e.Event, payload: append([]byte{}, e.Payload...)}
+	m := message{number: p.number(now), id: rand.Uint64(), topic: topic, to: e.Address, event: e.Event,
+		payload: append([]byte{}, e.Payload...)}
 	p.push(q, m)
 	m.record(c)
 	if !q.asked {
@@ -147,7 +148,8 @@ func (p *Post) Rebase() {
 
 // Answered handles the outcomes that a receiver sent. tell delivers one outcome to the part that sent the message. If tell returns
 // false, it is called again later. key is the entity's own key.
-func (p *Post) Answered(c *state.Change, now time.Time, key string, e *envelope.Envelope, out Outbox, tell func(topic string, d *part.Delivery) bool) {
+func (p *Post) Answered(c *state.Change, now time.Time, key string, e *envelope.Envelope, out Outbox,
+	tell func(topic string, d *part.Delivery) bool) {
 	q := p.queues[e.From]
 	if e.Offset != 0 {
 		p.renumber(c, now, q, e.Offset)

@@ -62,7 +62,7 @@ func parseMessage(c *protocol.Cursor) (m message, ok bool) {
 }
 
 func (k *chunk) section(key string) string {
-	return historySection + key + "\x00" + strconv.FormatUint(k.n, 36)
+	return historySection + key + "\x00" + strconv.FormatUint(k.index, 36)
 }
 
 func (k *chunk) record(c *state.Change, key string) {
@@ -149,7 +149,7 @@ func Load(now time.Time, sections state.Sections) (p *Post, bad int) {
 		loaded.last = m.number
 	}
 	for _, h := range loaded.histories {
-		slices.SortFunc(h.chunks, func(a, b *chunk) int { return cmp.Compare(a.n, b.n) })
+		slices.SortFunc(h.chunks, func(a, b *chunk) int { return cmp.Compare(a.index, b.index) })
 	}
 	if loaded.Empty() && loaded.forgot == 0 {
 		return nil, bad
@@ -163,7 +163,7 @@ func (p *Post) loadChunk(now time.Time, name string, cur *protocol.Cursor) bool 
 	if err != nil {
 		return false
 	}
-	k := &chunk{n: n}
+	k := &chunk{index: n}
 	for len(cur.Rest()) > 0 {
 		o, ok := parseOutcome(cur)
 		if !ok {

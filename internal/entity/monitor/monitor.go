@@ -206,7 +206,8 @@ func (s *Set) Heard(c *state.Change, now time.Time, tables Tables, e *envelope.E
 	switch why := part.DownReason(strings.Clone(e.Event)); {
 	case w.life != 0 && e.Offset != w.life: // the answer is about another life than the watched one
 	case why != "":
-		if (why == part.DownNoProc || why == part.DownEnded) && !w.at.IsZero() && !t.Has(w.at) {
+		isOwnerGone := !w.at.IsZero() && !t.Has(w.at)
+		if isOwnerGone && (why == part.DownNoProc || why == part.DownEnded) {
 			why = part.DownNoConnection
 		}
 		w.over(c, why)
@@ -240,7 +241,8 @@ func (s *Set) Due(c *state.Change, now time.Time) (scope string, d part.Down, ok
 
 // Again puts a watch back whose part could not be told. Due returns it again at the time at.
 func (s *Set) Again(c *state.Change, scope string, d part.Down, at time.Time) {
-	w := &watch{ref: d.Ref, scope: scope, of: d.Of, node: envelope.NodeID{Name: d.Node}, worker: d.Worker, onWorker: d.Worker != 0, reason: d.Reason, next: at}
+	w := &watch{ref: d.Ref, scope: scope, of: d.Of, node: envelope.NodeID{Name: d.Node}, worker: d.Worker, onWorker: d.Worker != 0,
+		reason: d.Reason, next: at}
 	s.mine = append(s.mine, w)
 	w.record(c)
 }

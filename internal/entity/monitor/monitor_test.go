@@ -89,7 +89,8 @@ func TestAWatchedWorker(t *testing.T) {
 		t.Helper()
 		out = nil
 		s.Ask(&c, now, only{table}, "player/ann", &out)
-		if len(out) != 1 || out[0].Kind != envelope.WatchWorker || out[0].Node != node || out[0].Conn != 2 || out[0].From != "player/ann" || out[0].Offset != life {
+		if len(out) != 1 || out[0].Kind != envelope.WatchWorker || out[0].Node != node || out[0].Conn != 2 || out[0].From != "player/ann" ||
+			out[0].Offset != life {
 			t.Fatalf("asked %+v", out)
 		}
 	}

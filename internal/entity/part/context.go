@@ -165,7 +165,6 @@ func (c *Context) FailTo(to ReplyTo, code protocol.Code, text string) {
 	c.add(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: code, Text: text, Retry: -1}})
 }
 
-
 // Forward (player part) passes the message on to the topic's room. The room then answers the client. The room executes
 // the call once, but this handler may run again if a node fails before the answer. So do not take a fee here: use Deliver for that.
 func (c *Context) Forward() { c.out.Forward = true }
@@ -221,7 +220,7 @@ func (c *Context) Outcome() *Outcome { return &c.out }
 func NewRand() *rand.Rand {
 	var seed [32]byte
 	_, _ = cryptorand.Read(seed[:])        // never fails
-	return rand.New(rand.NewChaCha8(seed)) //nolint:gosec // ChaCha8 is a strong generator
+	return rand.New(rand.NewChaCha8(seed)) // ChaCha8 is a strong generator
 }
 
 // Failed makes an answer with an error code. With a negative retry it gives no hint when to try again.

@@ -20,7 +20,7 @@ const (
 	EffectCall                                // Address, Event, Payload, Name (tag)
 	EffectCast                                // Address, Event, Payload
 	EffectBroadcast                           // Event, Payload: push to the room's stream
-	EffectAnnounce                            // Event, Payload, Name (except), Class, Key, Group, Address (the only receiver): push with offset 0
+	EffectAnnounce                            // Event, Payload, Name (except), Class, Key, Group, Address (only receiver): push with offset 0
 	EffectNotify                              // Event, Payload: send to the player parts of all members
 	EffectTimer                               // Name, After
 	EffectCancel                              // Name
@@ -37,7 +37,7 @@ const (
 	EffectGroup                               // Name: the member is in another group
 	EffectEvery                               // After; 0 or less: no ticks
 	EffectShare                               // Payload
-	EffectClose                               // delete the room after this handler
+	EffectClose                               // delete the part after this handler
 )
 
 // Class says what may happen to a push outside the stream while its client does not read.
@@ -92,7 +92,11 @@ type Outcome struct {
 //     stayed, it would happen again each time.
 func (o *Outcome) Undone(m *Message) bool {
 	a := &o.Answer
-	return a.Set && a.Code != protocol.CodeOK && (o.Undo || m != nil && m.Once || a.Code.Class() == protocol.ClassRetry)
+	if !a.Set || a.Code == protocol.CodeOK {
+		return false
+	}
+	isDelivered := m != nil && m.Once
+	return o.Undo || isDelivered || a.Code.Class() == protocol.ClassRetry
 }
 
 // Push (player part) sends an event to the player's own client, on topic "".
@@ -192,9 +196,9 @@ func (c *Context) After(name string, d time.Duration) {
 // Cancel stops a timer.
 func (c *Context) Cancel(name string) { c.add(Effect{Kind: EffectCancel, Name: name}) }
 
-// ExpireAfter makes the server delete the part when it has been idle for d. Each call, cast or delivered message starts the time anew, and may add
-// a sixteenth to it; timers and ticks do not. With 0 the part stays for ever, which is the default. Its state, tables, timers and monitors are
-// deleted on all nodes, and a room loses its members. The next message meets a new part.
+// ExpireAfter makes the server delete the part when it has been idle for d. Each call, cast or delivered message starts the time anew, and
+// may add a sixteenth to it; timers and ticks do not. With 0 the part stays for ever, which is the default. Its state, tables, timers and
+// monitors are deleted on all nodes, and a room loses its members. The next message meets a new part.
 func (c *Context) ExpireAfter(d time.Duration) { c.add(Effect{Kind: EffectExpire, After: d}) }
 
 // Errors of Go.

@@ -1,7 +1,7 @@
 package part
 
-// MaxEntryBytes limits all tables and boards of one room together. An entry counts with its key, its value, the table's name and 16 bytes. A
-// handler that passes the limit is undone, and its caller gets invalid.
+// MaxEntryBytes limits all tables and boards of one room together. An entry counts with its key, its value, the table's name and 16 bytes.
+// A handler that passes the limit is undone, and its caller gets invalid.
 const MaxEntryBytes = 32 << 20
 
 // Entry is one row of a table or board.
@@ -11,8 +11,8 @@ type Entry struct {
 	Value []byte // nobody may change these bytes
 }
 
-// Entries is the keyed state of a room, on which game.Table and game.Board are built. The server saves each entry by itself, and undoes the changes
-// of a handler that fails. The name of a table must not contain NUL, nor begin with a dot.
+// Entries is the keyed state of a room, on which game.Table and game.Board are built. The server saves each entry by itself, and undoes the
+// changes of a handler that fails. The name of a table must not contain NUL, nor begin with a dot.
 type Entries interface {
 	Get(table, key string) (Entry, bool)
 	Put(table string, e Entry)

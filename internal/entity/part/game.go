@@ -132,7 +132,7 @@ type (
 	Ticker interface {
 		Tick(c *Context)
 	}
-	// Expirer (room part) can send last messages before Context.ExpireAfter deletes the room. It cannot prevent that.
+	// Expirer can send last messages before Context.Close or Context.ExpireAfter deletes the part. If it fails, the deletion waits.
 	Expirer interface {
 		Expiring(c *Context)
 	}

@@ -8,8 +8,8 @@ import (
 
 // Judge returns an error if the handler sends something that clients cannot read, or passes a limit. The runtime then undoes the handler.
 //
-// A client closes its connection when a frame breaks the protocol's limits. It resumes, gets the same frame again, and never gets further. So
-// such a frame must not enter a stream or the kept answers.
+// A client closes its connection when a frame breaks the protocol's limits. It resumes, gets the same frame again, and never gets further.
+// So such a frame must not enter a stream or the kept answers.
 func (c *Context) Judge() error {
 	if p := c.out.Answer.Payload; c.To.Client && len(p) > 0 && !c.isRequest(p) {
 		if err := protocol.CheckPayload(p, 0); err != nil {
@@ -29,7 +29,8 @@ func (c *Context) Judge() error {
 		}
 	}
 	if c.Entries != nil && c.Entries.Bytes() > MaxEntryBytes {
-		return fmt.Errorf("the room's tables would have %d bytes, the limit is %d: delete entries, or use several rooms", c.Entries.Bytes(), MaxEntryBytes)
+		return fmt.Errorf("the room's tables would have %d bytes, the limit is %d: delete entries, or use several rooms", c.Entries.Bytes(),
+			MaxEntryBytes)
 	}
 	return nil
 }

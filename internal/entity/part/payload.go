@@ -61,13 +61,13 @@ func (p Payload) Fields() Fields {
 	if _, ok := cur.Map(); !ok {
 		return Fields{err: errors.New("payload: want a map")}
 	}
-	return Fields{b: b}
+	return Fields{encoded: b}
 }
 
 // Fields reads the values of a map by key. It remembers the first error, so read all values and then check Err.
 type Fields struct {
-	b   []byte
-	err error
+	encoded []byte
+	err     error
 }
 
 // Err is the first error: a missing key, a wrong type, or a payload that is not a map.
@@ -86,7 +86,7 @@ func (f *Fields) Has(key string) bool {
 }
 
 func (f *Fields) find(key string) (val []byte, found bool) {
-	cur := protocol.NewCursor(f.b)
+	cur := protocol.NewCursor(f.encoded)
 	n, ok := cur.Map()
 	for i := 0; ok && i < n; i++ {
 		var k, v []byte
@@ -104,7 +104,7 @@ func (f *Fields) find(key string) (val []byte, found bool) {
 	return val, found
 }
 
-// Int reads a whole number. It also accepts a float without a fraction, up to 2⁵³, because some game engines write all numbers as floats.
+// Int reads a whole number. It also accepts a float without a fraction, up to 2⁵³, because some engines write all numbers as floats.
 func (f *Fields) Int(key string) int64 {
 	v, ok := f.find(key)
 	if ok {
@@ -215,51 +215,63 @@ func (f *Fields) List(key string) []Payload {
 //
 //	c.Reply(NewMap().Text("by", "ann").Int("times", 3))
 type Map struct {
-	isSent bool // a payload refers to b
-	n      int
-	b      []byte
+	isSent  bool // a payload refers to encoded
+	keys    int
+	encoded []byte
 }
 
 // NewMap starts an empty map.
-func NewMap() *Map { return &Map{b: make([]byte, 3, 64)} }
+func NewMap() *Map { return &Map{encoded: make([]byte, 3, 64)} }
 
-// Reset empties the map and keeps its memory, so that a tick allocates nothing. It destroys the payload that the map was sent as: use one map for
-// each push of a handler. It also prepares a zero Map.
+// Reset empties the map and keeps its memory, so that a tick allocates nothing. It destroys the payload that the map was sent as: use one
+// map for each push of a handler. It also prepares a zero Map.
 func (m *Map) Reset() *Map {
-	*m = Map{b: append(m.b[:0], 0, 0, 0)}
+	*m = Map{encoded: append(m.encoded[:0], 0, 0, 0)}
 	return m
 }
 
 func (m *Map) key(k string) {
 	if m.isSent { // the number of keys stands in the first bytes, and must not change in the payload
-		m.b, m.isSent = Payload(m.b).Clone(), false
+		m.encoded, m.isSent = Payload(m.encoded).Clone(), false
 	}
-	m.n++
-	m.b = protocol.AppendStr(m.b, k)
+	m.keys++
+	m.encoded = protocol.AppendStr(m.encoded, k)
 }
 
 // Int adds a whole number.
-func (m *Map) Int(k string, v int64) *Map { m.key(k); m.b = protocol.AppendInt(m.b, v); return m }
+func (m *Map) Int(k string, v int64) *Map {
+	m.key(k)
+	m.encoded = protocol.AppendInt(m.encoded, v)
+	return m
+}
 
 // Float adds a number.
 func (m *Map) Float(k string, v float64) *Map {
 	m.key(k)
-	m.b = protocol.AppendFloat(m.b, v)
+	m.encoded = protocol.AppendFloat(m.encoded, v)
 	return m
 }
 
 // Text adds a str.
-func (m *Map) Text(k, v string) *Map { m.key(k); m.b = protocol.AppendStr(m.b, v); return m }
+func (m *Map) Text(k, v string) *Map {
+	m.key(k)
+	m.encoded = protocol.AppendStr(m.encoded, v)
+	return m
+}
 
 // Bool adds true or false.
-func (m *Map) Bool(k string, v bool) *Map { m.key(k); m.b = protocol.AppendBool(m.b, v); return m }
+func (m *Map) Bool(k string, v bool) *Map {
+	m.key(k)
+	m.encoded = protocol.AppendBool(m.encoded, v)
+	return m
+}
 
 // Texts adds a list of str.
 func (m *Map) Texts(k string, v []string) *Map {
 	m.key(k)
-	m.b = protocol.AppendArray(m.b, len(v))
+	m.encoded = protocol.AppendArray(m.encoded, len(v))
 	for _, s := range v {
-		m.b = protocol.AppendStr(m.b, s)
+		m.encoded = protocol.AppendStr(m.encoded, s)
 	}
 	return m
 }
@@ -267,9 +279,9 @@ func (m *Map) Texts(k string, v []string) *Map {
 // Ints adds a list of whole numbers.
 func (m *Map) Ints(k string, v []int64) *Map {
 	m.key(k)
-	m.b = protocol.AppendArray(m.b, len(v))
+	m.encoded = protocol.AppendArray(m.encoded, len(v))
 	for _, n := range v {
-		m.b = protocol.AppendInt(m.b, n)
+		m.encoded = protocol.AppendInt(m.encoded, n)
 	}
 	return m
 }
@@ -278,9 +290,9 @@ func (m *Map) Ints(k string, v []int64) *Map {
 func (m *Map) Raw(k string, p Payload) *Map {
 	m.key(k)
 	if b, err := protocol.Normalize(p); err == nil && len(b) > 0 {
-		m.b = append(m.b, b...)
+		m.encoded = append(m.encoded, b...)
 	} else {
-		m.b = protocol.AppendNil(m.b)
+		m.encoded = protocol.AppendNil(m.encoded)
 	}
 	return m
 }
@@ -288,19 +300,19 @@ func (m *Map) Raw(k string, p Payload) *Map {
 // Payload returns the map as it is now. Keys that are added later do not change the result.
 func (m *Map) Payload() Payload {
 	m.isSent = true
-	if m.n < 16 {
-		m.b[2] = 0x80 | byte(m.n)
-		return m.b[2:]
+	if m.keys < 16 {
+		m.encoded[2] = 0x80 | byte(m.keys)
+		return m.encoded[2:]
 	}
-	m.b[0], m.b[1], m.b[2] = 0xde, byte(m.n>>8), byte(m.n)
-	return m.b
+	m.encoded[0], m.encoded[1], m.encoded[2] = 0xde, byte(m.keys>>8), byte(m.keys)
+	return m.encoded
 }
 
 // WithOffset adds the key offset to a map that lacks it. From the offset in the answer to join, a client knows where to resume.
 func (p Payload) WithOffset(offset uint64) Payload {
 	cur := protocol.NewCursor(p)
 	n, isMap := cur.Map()
-	if fields := (Fields{b: p}); !isMap && len(p) > 0 || fields.Has("offset") {
+	if fields := (Fields{encoded: p}); !isMap && len(p) > 0 || fields.Has("offset") {
 		return p
 	}
 	b := protocol.AppendMap(make([]byte, 0, len(p)+20), n+1)
@@ -311,9 +323,9 @@ func (p Payload) WithOffset(offset uint64) Payload {
 // EmptyMap is the payload {}.
 var EmptyMap = Payload{0x80}
 
-// Encode makes a payload of any value. A struct becomes a map with the names of its exported fields in snake case: RetryMS becomes retry_ms.
-// The tag `msgpack:"name"` sets another name. Encode panics on values that cannot be encoded, such as a channel or a function. That is a bug
-// in the game, and the message that is being handled fails.
+// Encode makes a payload of any value. A struct becomes a map with the names of its exported fields in snake case: RetryMS becomes
+// retry_ms. The tag `msgpack:"name"` sets another name. Encode panics on values that cannot be encoded, such as a channel or a function.
+// That is a bug in the game, and the message that is being handled fails.
 func Encode(v any) Payload {
 	if t := reflect.TypeOf(v); t != nil {
 		if c, err := codec.For(t, codec.Message); err == nil {

@@ -44,15 +44,15 @@ func (c *Context) Leave(player string) bool {
 // StreamOffset (room part) is the offset of the last push in the room's stream. It includes the pushes of this handler.
 func (c *Context) StreamOffset() uint64 { return c.Offset + c.broadcasted }
 
-// Option changes who gets a push, or what happens to it when a client reads slowly. A push with an option is outside the stream and has the offset
-// 0. A member whose connection is broken misses it.
+// Option changes who gets a push, or what happens to it when a client reads slowly. A push with an option is outside the stream and has the
+// offset 0. A member whose connection is broken misses it.
 type Option struct {
 	class              Class
 	key, group, except string
 }
 
-// Latest is for values of which only the newest matters, such as a position. While a client does not read, only the newest push of each key in
-// the topic waits for it, behind all earlier pushes. With a key longer than MaxLatestKey bytes all pushes wait.
+// Latest is for values of which only the newest matters, such as a position. While a client does not read, only the newest push of each key
+// in the topic waits for it, behind all earlier pushes. With a key longer than MaxLatestKey bytes all pushes wait.
 func Latest(key string) Option {
 	if len(key) > MaxLatestKey {
 		return Option{}
@@ -69,8 +69,8 @@ func To(group string) Option { return Option{group: cmp.Or(group, "\xff")} }
 // Except leaves one member out.
 func Except(player string) Option { return Option{except: player} }
 
-// Broadcast (room part) pushes an event to every member and returns its offset in the stream. Members who reconnect get what they missed, unless
-// the push has an [Option].
+// Broadcast (room part) pushes an event to every member and returns its offset in the stream. Members who reconnect get what they missed,
+// unless the push has an [Option].
 //
 // A push or an answer may have 128 KiB, 4,090 values and 15 levels. A handler that sends more is undone, and its caller gets invalid.
 func (c *Context) Broadcast(event string, v any, options ...Option) uint64 {
@@ -83,8 +83,8 @@ func (c *Context) Broadcast(event string, v any, options ...Option) uint64 {
 	return c.StreamOffset()
 }
 
-// Send (room part) pushes an event to one member, in order with the room's other pushes. It is outside the stream: a member whose connection is
-// broken misses it. For a player who is not a member it does nothing.
+// Send (room part) pushes an event to one member, in order with the room's other pushes. It is outside the stream: a member whose
+// connection is broken misses it. For a player who is not a member it does nothing.
 func (c *Context) Send(player, event string, v any, options ...Option) {
 	if player != "" {
 		c.announce(player, event, v, options)
@@ -112,8 +112,8 @@ func (c *Context) AnnounceDroppable(event string, v any, except string) {
 	c.Broadcast(event, v, Droppable(), Except(except))
 }
 
-// SetGroup (room part) puts a member into a group, for example a team. A member is in one group at most; "" is none. For a player who is not a
-// member it does nothing.
+// SetGroup (room part) puts a member into a group, for example a team. A member is in one group at most; "" is none. For a player who is
+// not a member it does nothing.
 func (c *Context) SetGroup(player, group string) {
 	if c.groups().SetGroup(player, group) {
 		c.add(Effect{Kind: EffectGroup, Name: player})
@@ -131,11 +131,12 @@ func (c *Context) groups() Groups { return c.Frame.Roster.(Groups) }
 // MinTick is the shortest time between two ticks.
 const MinTick = 5 * time.Millisecond
 
-// Every (room part) makes the room tick every d, at most every MinTick; see [Ticker]. 0 stops the ticks. They continue after a crash or a move.
+// Every (room part) makes the room tick every d, at most every MinTick; see [Ticker]. 0 stops the ticks. They continue after a crash or a
+// move.
 //
-// While a room ticks, the changes of ticks and of clients' casts reach the copies only once a second. So a room that gets another owner may be
-// set back by a second. The state is committed at once when a call changes it, and when a handler does anything but send pushes outside the
-// stream. The change of a call, a plain Broadcast or a Deliver is therefore never taken back.
+// While a room ticks, the changes of ticks and of clients' casts reach the copies only once a second. So a room that gets another owner may
+// be set back by a second. The state is committed at once when a call changes it, and when a handler does anything but send pushes outside
+// the stream. The change of a call, a plain Broadcast or a Deliver is therefore never taken back.
 func (c *Context) Every(d time.Duration) {
 	if d > 0 {
 		d = max(d, MinTick)
@@ -149,5 +150,5 @@ const JoinEvent = "join"
 // InviteEvent is the event of the message that game.RoomContext.Invite sends. The player's entity pushes it to the client.
 const InviteEvent = ".invited"
 
-// Close (room part) deletes the room right after this handler.
+// Close deletes the part right after this handler.
 func (c *Context) Close() { c.add(Effect{Kind: EffectClose}) }

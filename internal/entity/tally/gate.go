@@ -65,7 +65,10 @@ func (g *Gate) Takes(topic, name string, from Place) bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	c := g.rounds[id{topic, name}]
-	return c == nil || !c.closed || c.open && (from.Term > c.term || c.away[from.Part])
+	if c == nil || !c.closed {
+		return true
+	}
+	return c.open && (from.Term > c.term || c.away[from.Part])
 }
 
 func (g *Gate) round(now time.Time, topic, name string) *closing {

@@ -37,10 +37,10 @@ type round struct {
 }
 
 type change struct {
-	r     *round
-	slot  int
-	n     int64
-	named bool
+	round  *round
+	slot   int
+	amount int64
+	named  bool
 }
 
 // keep is how long a round is remembered after its last use. No collector asks again after so long. Old rounds are removed at most once in
@@ -59,9 +59,9 @@ func (s *Set) Begin() { s.undo = s.undo[:0] }
 // Undo reverts what was added since Begin. Restore and Remove must not be called in between.
 func (s *Set) Undo() {
 	for _, c := range s.undo {
-		c.r.sum.Slots[c.slot] -= c.n
+		c.round.sum.Slots[c.slot] -= c.amount
 		if c.named {
-			c.r.sum.Names = c.r.sum.Names[:len(c.r.sum.Names)-1]
+			c.round.sum.Names = c.round.sum.Names[:len(c.round.sum.Names)-1]
 		}
 	}
 	s.undo = s.undo[:0]
@@ -75,7 +75,7 @@ func (s *Set) Add(now time.Time, from Place, topic, name string, slot int, n int
 	}
 	r := s.round(now, topic, name)
 	r.added = now
-	c := change{r: r, slot: slot, n: n}
+	c := change{round: r, slot: slot, amount: n}
 	r.sum.Slots[slot] += n
 	c.named = player != "" && r.mark(player)
 	s.undo = append(s.undo, c)

@@ -169,7 +169,8 @@ func TestSumsAreExact(t *testing.T) {
 				}
 				var added []addition
 				for range rapid.IntRange(0, 3).Draw(t, "adds") {
-					a := addition{rounds.Draw(t, "round"), rapid.IntRange(0, 3).Draw(t, "slot"), rapid.Int64Range(1, 5).Draw(t, "n"), rapid.Bool().Draw(t, "named")}
+					a := addition{rounds.Draw(t, "round"), rapid.IntRange(0, 3).Draw(t, "slot"), rapid.Int64Range(1, 5).Draw(t, "n"),
+						rapid.Bool().Draw(t, "named")}
 					mark := ""
 					if a.named {
 						mark = name

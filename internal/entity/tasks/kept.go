@@ -1,6 +1,10 @@
 package tasks
 
-import "gamed/protocol"
+import (
+	"slices"
+
+	"gamed/protocol"
+)
 
 // Section is the section of an entity's state with the tasks that its next owner starts again.
 const Section = "gt"
@@ -24,7 +28,7 @@ func Parse(b []byte) (list []*Kept) {
 		tag, ok2 := c.Text()
 		name, ok3 := c.Text()
 		arg, ok4 := c.Text()
-		if !ok1 || !ok2 || !ok3 || !ok4 {
+		if slices.Contains([]bool{ok1, ok2, ok3, ok4}, false) {
 			break
 		}
 		list = append(list, &Kept{string(topic), string(tag), string(name), append([]byte(nil), arg...)})

@@ -89,14 +89,18 @@ func New(opt Options) *Pool {
 			return prometheus.Opts{Namespace: "gamed", Subsystem: "task", Name: name, Help: help}
 		}
 		opt.Registerer.MustRegister(
-			prometheus.NewGaugeFunc(prometheus.GaugeOpts(name("waiting", "Tasks of games that wait for their turn or their next try.")), func() float64 { n, _, _ := p.load(); return float64(n) }),
-			prometheus.NewGaugeFunc(prometheus.GaugeOpts(name("running", "Tasks of games that run.")), func() float64 { _, n, _ := p.load(); return float64(n) }),
-			prometheus.NewGaugeFunc(prometheus.GaugeOpts(name("left_behind", "Tasks of games that have not returned although their time was over.")), func() float64 {
+			prometheus.NewGaugeFunc(prometheus.GaugeOpts(name("waiting", "Tasks of games that wait for their turn or their next try.")),
+				func() float64 { n, _, _ := p.load(); return float64(n) }),
+			prometheus.NewGaugeFunc(prometheus.GaugeOpts(name("running", "Tasks of games that run.")),
+				func() float64 { _, n, _ := p.load(); return float64(n) }),
+			prometheus.NewGaugeFunc(prometheus.GaugeOpts(name("left_behind",
+				"Tasks of games that have not returned although their time was over.")), func() float64 {
 				p.mu.Lock()
 				defer p.mu.Unlock()
 				return float64(p.left)
 			}),
-			prometheus.NewCounterFunc(prometheus.CounterOpts(name("ended_total", "Tasks of games that ended, well or not.")), func() float64 { _, _, n := p.load(); return float64(n) }))
+			prometheus.NewCounterFunc(prometheus.CounterOpts(name("ended_total", "Tasks of games that ended, well or not.")),
+				func() float64 { _, _, n := p.load(); return float64(n) }))
 	}
 	return p
 }
@@ -181,7 +185,8 @@ func (p *Pool) Handle(e *envelope.Envelope) {
 		p.send(e.Key, e.Ref, part.Failed(protocol.CodeNotFound, -1, "no such task"), 1)
 		return
 	}
-	j := &job{key: strings.Clone(e.Key), ref: e.Ref, what: e.Topic + " " + e.Event, task: t, arg: part.Payload(e.Payload).Clone(), until: time.Now().Add(limit(t))}
+	j := &job{key: strings.Clone(e.Key), ref: e.Ref, what: e.Topic + " " + e.Event, task: t, arg: part.Payload(e.Payload).Clone(),
+		until: time.Now().Add(limit(t))}
 	j.ctx, j.cancel = context.WithCancel(context.Background())
 	p.mu.Lock()
 	if p.full(t) {
@@ -212,7 +217,8 @@ func (p *Pool) run(j *job) {
 	}
 	p.running--
 	j.try++
-	if again = again && j.try < tries(j.task) && j.ctx.Err() == nil && !p.closed; again {
+	isWanted := j.ctx.Err() == nil && !p.closed
+	if again = again && isWanted && j.try < tries(j.task); again {
 		p.enqueue(j, time.Now().Add(pause(j.task, j.try-1)))
 	} else {
 		p.forget(j)
@@ -243,7 +249,8 @@ func (p *Pool) leave(j *job, try int) {
 	p.pump()
 	over := j.ctx.Err() != nil
 	p.mu.Unlock()
-	p.opt.Dead(actor.DeadLetter{At: time.Now(), Key: j.key, What: "task " + j.what, Size: len(j.arg), Cause: "it does not return, and is left behind"})
+	p.opt.Dead(actor.DeadLetter{At: time.Now(), Key: j.key, What: "task " + j.what, Size: len(j.arg),
+		Cause: "it does not return, and is left behind"})
 	if j.cancel(); !over {
 		p.send(j.key, j.ref, part.Failed(protocol.CodeUnavailable, -1, "the task took too long"), sendTries)
 	}
@@ -271,7 +278,8 @@ func (p *Pool) try(j *job) (a part.Answer, again bool) {
 		if cause == nil {
 			cause = "the task ended its goroutine"
 		}
-		p.opt.Dead(actor.DeadLetter{At: time.Now(), Key: j.key, What: "task " + j.what, Size: len(j.arg), Cause: fmt.Sprint(cause), Stack: string(debug.Stack())})
+		p.opt.Dead(actor.DeadLetter{At: time.Now(), Key: j.key, What: "task " + j.what, Size: len(j.arg), Cause: fmt.Sprint(cause),
+			Stack: string(debug.Stack())})
 		a, again = part.Failed(protocol.CodeInternal, -1, "the task failed"), false
 	}()
 	out, err := j.task.Run(ctx, j.arg)
@@ -288,7 +296,8 @@ func (p *Pool) try(j *job) (a part.Answer, again bool) {
 // send delivers the result to the entity. If all tries fail, the deadline of the entity's call ends the wait.
 func (p *Pool) send(key string, ref uint64, a part.Answer, tries int) {
 	for {
-		err := p.opt.Answer(&envelope.Envelope{Kind: envelope.Reply, Key: key, Ref: ref, Event: string(a.Code), Payload: envelope.AnswerPayload(a)})
+		err := p.opt.Answer(&envelope.Envelope{Kind: envelope.Reply, Key: key, Ref: ref, Event: string(a.Code),
+			Payload: envelope.AnswerPayload(a)})
 		if tries--; err == nil || tries <= 0 {
 			return
 		}

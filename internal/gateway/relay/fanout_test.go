@@ -31,7 +31,8 @@ func TestALargeRoomIsWrittenBySeveralCores(t *testing.T) {
 		if writing != 3 {
 			t.Errorf("%d writes at a time, want 3", writing)
 		}
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, From: "p0", Payload: protocol.AppendPush(nil, topic, 0, "joined", nil)})
+		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, From: "p0",
+			Payload: protocol.AppendPush(nil, topic, 0, "joined", nil)})
 		g.push(2)
 		close(slow)
 		synctest.Wait()

@@ -12,7 +12,8 @@ func (g *gate) hold(ann *socket, offset uint64, replay []byte) {
 	g.mu.Lock()
 	g.sockets[1] = ann
 	g.mu.Unlock()
-	g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagHold | envelope.FlagResume, Topic: topic, Conn: 1, From: "ann", Offset: offset,
+	g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagHold | envelope.FlagResume, Topic: topic, Conn: 1,
+		From: "ann", Offset: offset,
 		Payload: replay})
 }
 
@@ -22,7 +23,8 @@ func TestHeldNewsIsNotLost(t *testing.T) {
 		ann := &socket{t: t}
 		g.hold(ann, 4, nil)
 		for _, offset := range []uint64{0, 5, 0, 6} {
-			g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: offset, Payload: protocol.AppendPush(nil, topic, offset, "joined", nil)})
+			g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: offset,
+				Payload: protocol.AppendPush(nil, topic, offset, "joined", nil)})
 		}
 		ann.want()
 		g.relays.Opened(1, topic, 5)

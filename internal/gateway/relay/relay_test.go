@@ -162,7 +162,8 @@ func (g *gate) attach(name string, conn, from uint64, replay ...uint64) *socket 
 
 func (g *gate) push(list ...uint64) {
 	for _, n := range list {
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n, Payload: protocol.AppendPush(nil, topic, n, "said", nil)})
+		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n,
+			Payload: protocol.AppendPush(nil, topic, n, "said", nil)})
 	}
 	synctest.Wait()
 }
@@ -241,7 +242,8 @@ func TestMarksStandWhereThePushesDo(t *testing.T) {
 		push(0, "", "odd", 77, "")
 		g.mu.Unlock()
 		synctest.Wait()
-		said, joined, at, tick, tock := len(frame(1, "said")), len(frame(0, "joined")), len(frame(0, "at")), len(frame(0, "tick")), len(frame(0, "tock"))
+		said, joined, at, tick, tock := len(frame(1, "said")), len(frame(0, "joined")), len(frame(0, "at")), len(frame(0, "tick")), len(frame(0,
+			"tock"))
 		latest := envelope.Mark{Class: part.ClassLatest, Topic: topic, Key: "k"}
 		drop := envelope.Mark{Class: part.ClassDroppable, Topic: topic}
 		place := func(m envelope.Mark, start, length int) envelope.Mark {
@@ -363,7 +365,8 @@ func TestARelayThatIsFull(t *testing.T) {
 		g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 9, From: "eve"})
 		const many = 5000
 		for n := range uint64(many) {
-			g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n + 1, Payload: protocol.AppendPush(nil, topic, n+1, "said", nil)})
+			g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n + 1,
+				Payload: protocol.AppendPush(nil, topic, n+1, "said", nil)})
 		}
 		g.mu.Unlock()
 		got, _ := ann.take()

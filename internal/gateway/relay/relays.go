@@ -61,7 +61,8 @@ func New(n int, lookup func(conn uint64) Sink, router Router, lost func()) *Rela
 	for range max(n, 1) {
 		box := actor.NewMailbox[relayItem]()
 		rs.boxes = append(rs.boxes, box)
-		r := &writer{all: rs, topics: map[string]*relay{}, conns: map[uint64]map[string]string{}, had: map[uint64]map[string]uint64{}, behind: map[*relay]bool{}, absent: map[absent]bool{},
+		r := &writer{all: rs, topics: map[string]*relay{}, conns: map[uint64]map[string]string{}, had: map[uint64]map[string]uint64{},
+			behind: map[*relay]bool{}, absent: map[absent]bool{},
 			holds: map[*attached]bool{}, early: map[uint64]map[string]uint64{}}
 		rs.wg.Go(func() { r.run(box) })
 	}
@@ -98,7 +99,8 @@ func (rs *Relays) Handle(e *envelope.Envelope) {
 // Opened continues the stream of a topic for a connection that was held back. The client knows the topic's state up to offset.
 func (rs *Relays) Opened(conn uint64, topic string, offset uint64) {
 	box := rs.boxes[xxhash.Sum64String(topic)%uint64(len(rs.boxes))]
-	_ = box.PutAlways(relayItem{opened: conn, env: envelope.Envelope{Topic: strings.Clone(topic), Offset: offset}}) // if the mailbox is closed, the connections are closed too
+	// if the mailbox is closed, the connections are closed too
+	_ = box.PutAlways(relayItem{opened: conn, env: envelope.Envelope{Topic: strings.Clone(topic), Offset: offset}})
 }
 
 // gap tells the relay that a push was lost because its mailbox was full. The relay then asks the home for it, even if no later push shows

@@ -29,7 +29,8 @@ func (r *writer) roll(e *envelope.Envelope) {
 		}
 		named[string(name)] = conn
 	}
-	if rl != nil && len(named) == 0 && e.Offset < rl.last && e.From == "" { // no socket here is a member's, and the home's stream is behind the one that the relay knows
+	// no socket here is a member's, and the home's stream is behind the one that the relay knows
+	if rl != nil && len(named) == 0 && e.Offset < rl.last && e.From == "" {
 		rl.beganAnew()
 	}
 	if rl != nil {
@@ -38,7 +39,8 @@ func (r *writer) roll(e *envelope.Envelope) {
 			if name <= e.From || e.Event != "" && name > e.Event || named[name] == a.conn {
 				continue
 			}
-			r.detach(&envelope.Envelope{Topic: rl.topic, From: name, Conn: a.conn}) // the next home may attach it again, and must replay nothing twice
+			// the next home may attach it again, and must replay nothing twice
+			r.detach(&envelope.Envelope{Topic: rl.topic, From: name, Conn: a.conn})
 		}
 	}
 	for name, conn := range named {
@@ -60,7 +62,8 @@ func (r *writer) askForAbsent() {
 			delete(r.absent, a)
 			continue
 		}
-		e := envelope.Envelope{Kind: envelope.Cast, Key: envelope.RoomKey(a.topic), Topic: a.topic, Flags: envelope.FlagResync, From: envelope.PlayerPrefix + a.name,
+		e := envelope.Envelope{Kind: envelope.Cast, Key: envelope.RoomKey(a.topic), Topic: a.topic, Flags: envelope.FlagResync,
+			From: envelope.PlayerPrefix + a.name,
 			Conn: a.conn, Node: r.all.router.Self()}
 		if err := r.all.router.Route(&e); err != nil {
 			r.all.lost()

@@ -50,12 +50,14 @@ func TestARelayAsksForMembersItDoesNotHave(t *testing.T) {
 			t.Fatalf("asked for %v, who is here", got)
 		}
 		g.roll(1, "", "mia", map[string]uint64{"bob": 2}) // ann has left, and the relay was not told; zoe is on another page
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: 1, Topic: topic, Offset: 5, Payload: protocol.AppendPush(nil, topic, 5, "said", nil)})
+		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: 1, Topic: topic, Offset: 5,
+			Payload: protocol.AppendPush(nil, topic, 5, "said", nil)})
 		ann.want()
 		bob.want(5)
 		zoe.want(5)
 		g.roll(1, "mia", "", nil)
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: 1, Topic: topic, Offset: 6, Payload: protocol.AppendPush(nil, topic, 6, "said", nil)})
+		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: 1, Topic: topic, Offset: 6,
+			Payload: protocol.AppendPush(nil, topic, 6, "said", nil)})
 		zoe.want()
 		bob.want(6)
 	})
@@ -81,7 +83,8 @@ func TestARelayHeedsTheNewestHome(t *testing.T) {
 	relayed(t, func(t *testing.T, g *gate) {
 		ann := g.attach("ann", 1, 4)
 		push := func(term, offset uint64) {
-			g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: term, Topic: topic, Offset: offset, Payload: protocol.AppendPush(nil, topic, offset, "said", nil)})
+			g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: term, Topic: topic, Offset: offset,
+				Payload: protocol.AppendPush(nil, topic, offset, "said", nil)})
 		}
 		push(2, 5)
 		push(1, 8)

@@ -96,7 +96,8 @@ func (r *writer) handle(items []relayItem) int {
 	case it.env.Kind == envelope.Detach:
 		r.detach(&it.env)
 	case it.env.Kind == envelope.Push:
-		for n < len(items) && items[n].gone == 0 && items[n].opened == 0 && items[n].ask == nil && items[n].env.Kind == envelope.Push && items[n].env.Topic == it.env.Topic {
+		for n < len(items) && items[n].gone == 0 && items[n].opened == 0 && items[n].ask == nil && items[n].env.Kind == envelope.Push &&
+			items[n].env.Topic == it.env.Topic {
 			n++
 		}
 		r.pushes(items[:n])
@@ -182,8 +183,8 @@ func (r *writer) has(rl *relay, name string, e *envelope.Envelope) uint64 {
 	return has
 }
 
-// after returns the frames behind an offset, of frames of one stream. Pushes without an offset stay if they follow the last push that is cut
-// off. The room may have sent them after its answer to join.
+// after returns the frames behind an offset, of frames of one stream. Pushes without an offset stay if they follow the last push that is
+// cut off. The room may have sent them after its answer to join.
 func after(frames []byte, offset uint64) []byte {
 	for rest := frames; offset > 0 && len(rest) >= protocol.LengthSize; {
 		n := protocol.LengthSize + int(binary.BigEndian.Uint32(rest))
@@ -391,7 +392,8 @@ func (r *writer) ask(rl *relay) {
 		return
 	}
 	rl.asked = now
-	e := envelope.Envelope{Kind: envelope.Cast, Key: envelope.RoomKey(rl.topic), Topic: rl.topic, Flags: envelope.FlagResume, Offset: rl.last, Node: r.all.router.Self()}
+	e := envelope.Envelope{Kind: envelope.Cast, Key: envelope.RoomKey(rl.topic), Topic: rl.topic, Flags: envelope.FlagResume, Offset: rl.last,
+		Node: r.all.router.Self()}
 	if err := r.all.router.Route(&e); err != nil {
 		r.all.lost()
 	}

@@ -8,8 +8,8 @@ import (
 	"gamed/internal/entity/part"
 )
 
-// table keeps entries sorted: the highest score first, equal scores by key. The list is cut into pages, so that an insert moves 4 KB at most.
-// A rank is the sum of some hundred page lengths. That is as fast as a counted tree for the million entries that fit into a room.
+// table keeps entries sorted: the highest score first, equal scores by key. The list is cut into pages, so that an insert moves 4 KB at
+// most. A rank is the sum of some hundred page lengths. That is as fast as a counted tree for the million entries that fit into a room.
 type table struct {
 	byKey map[string]*part.Entry
 	pages [][]*part.Entry // none is empty

@@ -64,11 +64,15 @@ func text(t *testing.T, b []byte) string {
 }
 
 func draw(t *rapid.T, deep int) all {
-	v := all{Bool: rapid.Bool().Draw(t, "bool"), Int: rapid.Int().Draw(t, "int"), Tiny: rapid.Int8().Draw(t, "tiny"), Short: rapid.Int16().Draw(t, "short"),
-		Long: rapid.Int32().Draw(t, "long"), Unsigned: rapid.Uint64().Draw(t, "unsigned"), Half: rapid.Float32().Draw(t, "half"), Float: rapid.Float64().Draw(t, "float"),
+	v := all{Bool: rapid.Bool().Draw(t, "bool"), Int: rapid.Int().Draw(t, "int"), Tiny: rapid.Int8().Draw(t, "tiny"),
+		Short: rapid.Int16().Draw(t, "short"),
+		Long:  rapid.Int32().Draw(t, "long"), Unsigned: rapid.Uint64().Draw(t, "unsigned"), Half: rapid.Float32().Draw(t,
+			"half"), Float: rapid.Float64().Draw(t, "float"),
 		Text: rapid.String().Draw(t, "text"), Color: color(rapid.String().Draw(t, "color")), Bytes: rapid.SliceOf(rapid.Byte()).Draw(t, "bytes"),
-		Pair: [2]int{1, rapid.Int().Draw(t, "pair")}, Scores: rapid.MapOf(rapid.String(), rapid.Int()).Draw(t, "scores"), ByNumber: map[int16]item{},
-		At: time.UnixMilli(rapid.Int64Range(-1e12, 1e13).Draw(t, "at")).UTC(), Left: time.Duration(rapid.Int32().Draw(t, "left")) * time.Millisecond,
+		Pair: [2]int{1, rapid.Int().Draw(t, "pair")}, Scores: rapid.MapOf(rapid.String(), rapid.Int()).Draw(t,
+			"scores"), ByNumber: map[int16]item{},
+		At: time.UnixMilli(rapid.Int64Range(-1e12, 1e13).Draw(t, "at")).UTC(), Left: time.Duration(rapid.Int32().Draw(t,
+			"left")) * time.Millisecond,
 		RetryMS: 7, secret: rapid.Int().Draw(t, "secret"), item: item{"inner", 3}}
 	for i := range rapid.IntRange(0, 3).Draw(t, "items") {
 		v.Items = append(v.Items, item{"x", uint8(i)})
@@ -109,7 +113,8 @@ func TestNamesOnTheWire(t *testing.T) {
 		Any     any
 	}
 	v := out{By: "ann", RetryMS: 5, hidden: 1, Any: []item{{"a", 1}}}
-	if got := text(t, Append(forType[out](t, Message), nil, &v)); got != `{"by":"ann","retry_ms":5,"http_get":false,"any":[{"name":"a","count":1}]}` {
+	if got := text(t, Append(forType[out](t, Message), nil,
+		&v)); got != `{"by":"ann","retry_ms":5,"http_get":false,"any":[{"name":"a","count":1}]}` {
 		t.Error(got)
 	}
 	if forType[out](t, Message).Reads() {

@@ -90,7 +90,9 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 func (c *Codec) trim(list []field) {
 	checks, inits := false, false
 	for _, f := range list {
-		checks = checks || f.limit != nil || f.check != nil || f.add == nil // add is nil in a type that contains itself
+		isUnfinished := f.add == nil // in a type that contains itself
+		hasCheck := f.limit != nil || f.check != nil
+		checks = checks || hasCheck || isUnfinished
 		inits = inits || f.init != nil
 	}
 	if !checks {
@@ -109,7 +111,7 @@ func (m *compiler) list(t reflect.Type, offset uintptr) (list []field, err error
 		if tag == "-" || f.Name == "_" {
 			continue
 		}
-		if f.Anonymous && f.Type.Kind() == reflect.Struct && f.Type != timeType && tag == "" {
+		if hasFields := f.Type.Kind() == reflect.Struct && f.Type != timeType; hasFields && f.Anonymous && tag == "" {
 			inner, err := m.list(f.Type, offset+f.Offset)
 			if err != nil {
 				return nil, err
@@ -204,11 +206,20 @@ func snake(name string) string {
 	var b strings.Builder
 	r := []rune(name)
 	for i, c := range r {
-		isPlural := i+2 == len(r) && r[i+1] == 's'
-		if unicode.IsUpper(c) && i > 0 && (!unicode.IsUpper(r[i-1]) || i+1 < len(r) && unicode.IsLower(r[i+1]) && !isPlural) && r[i-1] != '_' {
+		if i > 0 && beginsWord(r, i) {
 			b.WriteByte('_')
 		}
 		b.WriteRune(unicode.ToLower(c))
 	}
 	return b.String()
+}
+
+// beginsWord reports whether name[i] begins a word. After an acronym that is its last capital, as in HTTPServer, but not in IDs.
+func beginsWord(name []rune, i int) bool {
+	if !unicode.IsUpper(name[i]) || name[i-1] == '_' {
+		return false
+	}
+	rest := name[i+1:]
+	startsLowerCase := len(rest) > 0 && unicode.IsLower(rest[0]) && string(rest) != "s"
+	return !unicode.IsUpper(name[i-1]) || startsLowerCase
 }

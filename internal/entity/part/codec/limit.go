@@ -9,8 +9,9 @@ import (
 	"unsafe"
 )
 
-// limit compares a field with its tag `limit:"1..100"`. The tag limits a number, the bytes of a text, or the length of a list or map. Either
-// end may be missing. A field that the client did not send is zero and is checked too, so a lower end above 0 makes the field required.
+// limit compares a field with its tag `limit:"1..100"`. The tag limits a number, the bytes of a text, or the length of a list or map.
+// Either end may be missing. A field that the client did not send is zero and is checked too, so a lower end above 0 makes the field
+// required.
 type limit func(p unsafe.Pointer) error
 
 func parseLimit(tag string, t reflect.Type) (limit, error) {
@@ -41,7 +42,8 @@ func parseLimit(tag string, t reflect.Type) (limit, error) {
 		}
 		return between(tag, unit, 0, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return int64((*list)(p).len) })
 	case reflect.Map:
-		return between(tag, " values", 0, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return int64(reflect.NewAt(t, p).Elem().Len()) })
+		return between(tag, " values", 0, math.MaxInt64, parseInt,
+			func(p unsafe.Pointer) int64 { return int64(reflect.NewAt(t, p).Elem().Len()) })
 	}
 	return nil, fmt.Errorf("%s has no limit", t)
 }
@@ -49,7 +51,8 @@ func parseLimit(tag string, t reflect.Type) (limit, error) {
 func parseInt(s string) (int64, error) { return strconv.ParseInt(s, 10, 64) }
 
 // between makes the limit of a tag. least and most count where the tag names no end.
-func between[T int64 | uint64 | float64](tag, unit string, least, most T, parse func(string) (T, error), get func(unsafe.Pointer) T) (limit, error) {
+func between[T int64 | uint64 | float64](tag, unit string, least, most T, parse func(string) (T, error),
+	get func(unsafe.Pointer) T) (limit, error) {
 	low, high, ok := strings.Cut(tag, "..")
 	from, to := least, most
 	var err1, err2 error
@@ -59,7 +62,8 @@ func between[T int64 | uint64 | float64](tag, unit string, least, most T, parse 
 	if high != "" {
 		to, err2 = parse(high)
 	}
-	if !ok || err1 != nil || err2 != nil || low+high == "" || from > to {
+	isRange := ok && low+high != "" && from <= to
+	if !isRange || err1 != nil || err2 != nil {
 		return nil, fmt.Errorf("limit %q: want for example 1..100, 1.. or ..100", tag)
 	}
 	text := low + " to " + high + unit

@@ -163,7 +163,7 @@ func (m *compiler) dynamic(c *Codec, t reflect.Type) error {
 
 // mapping is a map. Its keys are texts or whole numbers, and always texts on the wire: JSON has no others.
 func (m *compiler) mapping(c *Codec, t reflect.Type) error {
-	if k := t.Key().Kind(); k != reflect.String && !t.Key().ConvertibleTo(reflect.TypeFor[float64]()) || k == reflect.Float32 || k == reflect.Float64 {
+	if key := reflect.Zero(t.Key()); key.Kind() != reflect.String && !key.CanInt() && !key.CanUint() {
 		return fmt.Errorf("%s cannot be encoded: the keys must be text or whole numbers", t)
 	}
 	e, err := m.compile(t.Elem())
@@ -184,7 +184,7 @@ func (m *compiler) mapping(c *Codec, t reflect.Type) error {
 		for range n {
 			name, ok := cur.Text()
 			key := reflect.New(t.Key()).Elem()
-			if !ok || m.use == Message && !utf8.Valid(name) || !parseKey(key, string(name)) {
+			if isText := ok && (m.use != Message || utf8.Valid(name)); !isText || !parseKey(key, string(name)) {
 				return want("a map with other keys")
 			}
 			value := reflect.New(t.Elem())

@@ -114,7 +114,9 @@ func (c *Codec) float(t reflect.Type, use Use) {
 			n, whole := cur.Int()
 			v, ok = float64(n), whole
 		}
-		if !ok || use == Message && (math.IsNaN(v) || math.IsInf(v, 0) || short && math.Abs(v) > math.MaxFloat32) {
+		isTooLarge := math.IsInf(v, 0) || short && math.Abs(v) > math.MaxFloat32
+		isUnfit := math.IsNaN(v) || isTooLarge
+		if !ok || use == Message && isUnfit {
 			return want("a number")
 		}
 		if short {
@@ -203,8 +205,8 @@ func (c *Codec) duration(use Use) {
 	}
 }
 
-// appendMillis writes milliseconds. A state also keeps the nanoseconds that exact has beyond them. Otherwise a step of 1/60 s would be 16 ms
-// after the first refused call.
+// appendMillis writes milliseconds. A state also keeps the nanoseconds that exact has beyond them. Otherwise a step of 1/60 s would be 16
+// ms after the first refused call.
 func appendMillis(b []byte, use Use, ms int64, exact time.Duration) []byte {
 	if rest := exact % time.Millisecond; use == State && rest != 0 {
 		b = protocol.AppendInt(protocol.AppendArray(b, 2), int64(rest))
