@@ -599,7 +599,8 @@ function guard(handler, value) {
 }
 
 function describe(cause) {
-  return (cause && (cause.message || cause.code)) || String(cause);
+  const text = (cause && (cause.message || cause.code)) || String(cause);
+  return cause && cause.cause ? `${text}: ${describe(cause.cause)}` : text; // Node's fetch says no more than "failed" itself
 }
 
 function shuffle(list) {

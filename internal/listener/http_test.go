@@ -2,6 +2,7 @@ package listener
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -9,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"gamed/protocol"
 )
 
 // ask sends one HTTP request on a new connection and returns the answer with its body. headers are further lines.
@@ -234,6 +237,14 @@ func TestWebSocketBehindAWebProxy(t *testing.T) {
 	stranger.send(webRequest("Origin: https://b.example"))
 	stranger.answer("GET")
 	wantAdvice(t, s, `"https://b.example" may not connect: add the origin to --web-origins`)
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	_ = s.Shutdown(ended, protocol.CodeDraining, "go", func() int64 { return 0 }) // it does not wait for the open sockets
+	late := dial(t, s)
+	late.send(webRequest("X-Forwarded-For: 203.0.113.9"))
+	if r, _ := late.answer("GET"); r.StatusCode != http.StatusServiceUnavailable {
+		t.Errorf("in a drain the proxy must try another node: %s", r.Status)
+	}
 	if addr := (&Conn{}).address("wss://play.example/game"); addr != "" {
 		t.Errorf("a client without WebSocket gets %s", addr)
 	}

@@ -110,7 +110,10 @@ func (c *Conn) handshake(l *tlsLayer) {
 	err := conn.Handshake()
 	w.give()
 	h.remove(c, place)
-	if err != nil && !errors.Is(err, errStopped) { // many clients tell their users nothing but "failed"
+	if errors.Is(err, errStopped) { // a client that does not trust the certificate often just closes the socket
+		err = errUnfinished
+	}
+	if err != nil { // many clients tell their users nothing but "failed"
 		c.srv.rare.Warn("tls handshake", "a player's TLS handshake failed. The client needs TLS 1.2 with ECDHE and an AEAD cipher, or TLS 1.3, "+
 			"and must trust the certificate", "addr", c.RemoteAddr().String(), "err", err)
 	}
@@ -181,6 +184,7 @@ func (c *Conn) shake(b []byte) error {
 
 var (
 	errHandshake   = errors.New("too much at once for a TLS handshake")
+	errUnfinished  = errors.New("the connection ended before the handshake did")
 	errIdleRecords = errors.New("too many TLS records without data")
 )
 

@@ -9,6 +9,8 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"errors"
+	"log/slog"
 	"math/big"
 	"net"
 	"os"
@@ -127,6 +129,27 @@ func TestTLS(t *testing.T) {
 	if name := conn.ConnectionState().PeerCertificates[0].Subject.CommonName; name != "two.test" {
 		t.Fatalf("after a failed reload: %s", name)
 	}
+}
+
+// A client that distrusts the certificate may close the socket without a word. The operator must still see it.
+func TestAFailedHandshakeIsLogged(t *testing.T) {
+	plainOnly(t)
+	log := make(logLines, 16)
+	s, _ := startTLS(t, newEcho(), func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(log, nil)) })
+	p := dial(t, s)
+	hangUp := func(tls.ConnectionState) error { return errors.Join(errors.New("not trusted"), p.Close()) }
+	_ = tls.Client(p.Conn, &tls.Config{InsecureSkipVerify: true, VerifyConnection: hangUp}).Handshake()
+	await(t, "a line in the log", func() bool { return len(log) > 0 })
+	if line := <-log; !strings.Contains(line, "must trust the certificate") {
+		t.Error(line)
+	}
+}
+
+type logLines chan string
+
+func (l logLines) Write(line []byte) (int, error) {
+	l <- string(line)
+	return len(line), nil
 }
 
 func TestTLSRefusals(t *testing.T) {

@@ -53,9 +53,9 @@ type goClient struct {
 	c      *client.Client // nil if Dial failed; read it only after dialed is closed
 
 	// goClients.mu guards these.
-	rooms   []string             // topics whose join has been reported
-	hasLeft map[string]bool      // the last word about the topic was leave
-	planned map[string][]command // report → the commands to run inside the callback that makes it next
+	rooms      []string             // topics whose join has been reported
+	isOutdated map[string]bool      // since its last join, the topic was left or has pushed its state
+	planned    map[string][]command // report → the commands to run inside the callback that makes it next
 }
 
 // command is a verb and its arguments.
@@ -106,7 +106,7 @@ func (d *goClients) command(line []byte) {
 	}
 	name := argument[string](c, 0)
 	if d.clients[name] == nil {
-		d.clients[name] = &goClient{goClients: d, name: name, dialed: make(chan struct{}), hasLeft: map[string]bool{}, planned: map[string][]command{}}
+		d.clients[name] = &goClient{goClients: d, name: name, dialed: make(chan struct{}), isOutdated: map[string]bool{}, planned: map[string][]command{}}
 	}
 	d.clients[name].run(c[1:])
 }
@@ -208,16 +208,20 @@ func (g *goClient) connect(c command) {
 // pushed reports a push. Pushes come in callbacks, and the answer to join comes in the call. This app waits for the answer to its first
 // join before it looks at the pushes.
 func (g *goClient) pushed(p client.Push) {
+	if p.Event == "state" {
+		g.mu.Lock()
+		g.isOutdated[p.Topic] = true
+		g.rooms = append(g.rooms, p.Topic)
+		g.mu.Unlock()
+		g.see("state", p.Topic, p.Payload)
+		return
+	}
 	for joining := true; joining && p.Topic != ""; time.Sleep(time.Millisecond) {
 		g.mu.Lock()
 		joining = !slices.Contains(g.rooms, p.Topic)
 		g.mu.Unlock()
 	}
-	if p.Event == "state" {
-		g.see("state", p.Topic, p.Payload)
-	} else {
-		g.see("push", p.Topic, p.Event, p.Payload)
-	}
+	g.see("push", p.Topic, p.Event, p.Payload)
 }
 
 // answer starts a call, and reports its outcome in the background.
@@ -227,7 +231,7 @@ func (g *goClient) answer(number json.RawMessage, topic, event string, payload a
 	}
 	if event == "join" || event == "leave" {
 		g.mu.Lock()
-		g.hasLeft[topic] = event == "leave"
+		g.isOutdated[topic] = event == "leave"
 		g.mu.Unlock()
 	}
 	call := g.c.Start(context.Background(), topic, event, payload)
@@ -238,7 +242,7 @@ func (g *goClient) answer(number json.RawMessage, topic, event string, payload a
 			return
 		}
 		g.mu.Lock()
-		isState := event == "join" && !g.hasLeft[topic]
+		isState := event == "join" && !g.isOutdated[topic]
 		g.mu.Unlock()
 		if isState {
 			g.report(g.name, "state", topic, p)
