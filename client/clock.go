@@ -17,7 +17,7 @@ type clock struct {
 }
 
 // slowPong is the round trip above which a PONG may have waited for a slow callback, not for the network. It is measured a second time.
-// It never counts for more than this, so a callback that blocks does not shift the clock.
+// It moves a known clock no further than its PING and its arrival demand.
 const slowPong = 300 * time.Millisecond
 
 // ping sends a PING. The caller holds the mutex.
@@ -31,7 +31,7 @@ func (c *Client) ping(l *link) {
 }
 
 // pong takes the answer to a PING: the time at which it was sent, and the server's time in ms since 1970 (0: unknown). The server read its
-// clock about half a round trip ago.
+// clock between the two.
 func (k *clock) pong(sent []byte, serverMS int64) {
 	cursor := protocol.NewCursor(sent)
 	n, ok := cursor.Uint()
@@ -44,10 +44,15 @@ func (k *clock) pong(sent []byte, serverMS int64) {
 	if k.isInDoubt = roundTrip > slowPong && !k.isInDoubt; !k.isInDoubt {
 		k.latency = roundTrip
 	}
-	if serverMS > 0 && (!k.isInDoubt || !k.isKnown) {
-		read := time.Now().Add(min(roundTrip, slowPong)/2 - roundTrip)
-		k.ahead, k.isKnown = time.UnixMilli(serverMS).Sub(read.Round(0)), true
+	if serverMS <= 0 {
+		return
 	}
+	most := time.UnixMilli(serverMS).Sub(time.Now().Add(-roundTrip).Round(0))
+	if roundTrip > slowPong && k.isKnown {
+		k.ahead = min(max(k.ahead, most-roundTrip), most)
+		return
+	}
+	k.ahead, k.isKnown = most-min(roundTrip, slowPong)/2, true
 }
 
 // ServerTime is the time on the server's clock, as estimated from the last PING.

@@ -14,7 +14,8 @@
 // [Client.Cast] sends an event that gets no answer. [Client.Start] begins a call without waiting.
 //
 // The client reconnects by itself. When the connection breaks or the node dies, it tries the addresses given to Dial, then those
-// that the server named, and resumes the session. Then it sends the open calls again with the same numbers (refs), so the server executes each of them once.
+// that the server named, and resumes the session. Then it sends the open calls again with the same numbers (refs), so the server
+// executes each of them once.
 //
 // # Promises
 //

@@ -160,6 +160,16 @@ func TestALatePong(t *testing.T) {
 		if off := time.Until(c.ServerTime()); off != 0 || c.Latency() != 0 {
 			t.Errorf("after the second PONG: off by %v, latency %v", off, c.Latency())
 		}
+		sent, _ = protocol.ParsePing(<-p.greeting) // after a heartbeat of silence; a full uplink delays this PING and the next one
+		for range 2 {
+			time.Sleep(4 * time.Second)
+			p.send(protocol.AppendServerPong(nil, sent, time.Now().UnixMilli()))
+			synctest.Wait()
+			if off := time.Until(c.ServerTime()); off != 0 {
+				t.Errorf("a slow PING has moved a right clock by %v", off)
+			}
+			sent, _ = protocol.ParsePing(<-p.greeting)
+		}
 	})
 }
 

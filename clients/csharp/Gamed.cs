@@ -364,14 +364,18 @@ namespace Gamed {
             Send(Kind.Ping, link.Pinged);
         }
 
-        // A slow PONG is measured a second time. It never counts for more than SlowPongMs, so a suspended app does not shift the clock.
+        // The server read its clock between PING and PONG. A slow PONG may have waited for the app, so it is measured a second time, and
+        // it moves a known clock no further than these two moments demand.
         void Pong(long sent, long? serverTime, long arrived) {
             long roundTrip = arrived - sent;
-            link.IsInDoubt = roundTrip > SlowPongMs && !link.IsInDoubt;
+            bool isSlow = roundTrip > SlowPongMs;
+            link.IsInDoubt = isSlow && !link.IsInDoubt;
             if (link.IsInDoubt) Ping();
             else LatencyMs = roundTrip;
-            if (serverTime == null || link.IsInDoubt && hasClock) return;
-            clock = serverTime.Value - sent - Math.Min(roundTrip, SlowPongMs) / 2.0;
+            if (serverTime == null) return;
+            double most = serverTime.Value - sent;
+            if (isSlow && hasClock) clock = Math.Min(Math.Max(clock, most - roundTrip), most);
+            else clock = most - Math.Min(roundTrip, SlowPongMs) / 2.0;
             hasClock = true;
         }
 

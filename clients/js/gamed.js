@@ -72,6 +72,7 @@ export class Client {
     this._rooms = new Map();
     this._listeners = new Map();
     this._clock = Date.now() - now(); // the server's time minus now()
+    this._hasClock = false; // a PONG has set it
     this._lastTick = { at: now(), wall: Date.now(), wasSkipped: false };
     this._tickTimer = setInterval(() => this._tick(), TICK_MS);
     this._dialTimer = setTimeout(() => this._dial(), 0); // so that the caller can add listeners first
@@ -271,15 +272,20 @@ export class Client {
     this._send([PING, Math.round(now())]);
   }
 
-  // A slow PONG is measured a second time. It never counts for more than SLOW_PONG_MS, so a blocked app does not shift the clock.
+  // The server read its clock between PING and PONG. A slow PONG may have waited for the app, so it is measured a second time, and it
+  // moves a known clock no further than these two moments demand.
   _pong(sent, serverTime) {
     const link = this._link;
     const roundTrip = Math.max(now() - sent, 0);
-    link.isInDoubt = roundTrip > SLOW_PONG_MS && !link.isInDoubt;
+    const isSlow = roundTrip > SLOW_PONG_MS;
+    link.isInDoubt = isSlow && !link.isInDoubt;
     if (link.isInDoubt) this._ping();
-    if (link.isInDoubt && !Number.isNaN(this.latency)) return;
-    if (!link.isInDoubt) this.latency = roundTrip;
-    if (typeof serverTime === "number") this._clock = serverTime - sent - Math.min(roundTrip, SLOW_PONG_MS) / 2;
+    else this.latency = roundTrip;
+    if (typeof serverTime !== "number") return;
+    const most = serverTime - sent;
+    if (isSlow && this._hasClock) this._clock = Math.min(Math.max(this._clock, most - roundTrip), most);
+    else this._clock = most - Math.min(roundTrip, SLOW_PONG_MS) / 2;
+    this._hasClock = true;
   }
 
   // ---- frames ----

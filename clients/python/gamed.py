@@ -101,6 +101,7 @@ class Client:
         self._seen = {}  # topic → offset of the last push
         self._rooms = {}
         self._clock = time.time() - _now()  # the server's time minus _now()
+        self._has_clock = False  # a PONG has set it
         self._tasks = set()
         self._ready = self._flush_timer = None
 
@@ -320,17 +321,24 @@ class Client:
         self._send([PING, int(_now() * 1000)])
 
     def _pong(self, sent_ms, server_ms=None, *_):
-        """A slow PONG is measured a second time. It never counts for more than SLOW_PONG, so a blocked app does not shift the clock."""
+        """The server read its clock between PING and PONG. A slow PONG may have waited for the app, so it is measured a second time,
+        and it moves a known clock no further than these two moments demand.
+        """
         link, round_trip = self._link, _now() - sent_ms / 1000
-        link.is_in_doubt = round_trip > SLOW_PONG and not link.is_in_doubt
-        if not link.is_in_doubt:
-            self.latency = round_trip
-        else:
+        is_slow = round_trip > SLOW_PONG
+        link.is_in_doubt = is_slow and not link.is_in_doubt
+        if link.is_in_doubt:
             self._ping()
-            if self.latency is not None:
-                return
-        if server_ms:
-            self._clock = (server_ms - sent_ms) / 1000 - min(round_trip, SLOW_PONG) / 2
+        else:
+            self.latency = round_trip
+        if not server_ms:
+            return
+        most = (server_ms - sent_ms) / 1000
+        if is_slow and self._has_clock:
+            self._clock = min(max(self._clock, most - round_trip), most)
+        else:
+            self._clock = most - min(round_trip, SLOW_PONG) / 2
+        self._has_clock = True
 
     # ---- frames ----
 

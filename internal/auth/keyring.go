@@ -112,7 +112,8 @@ func (c *claims) UnmarshalJSON(b []byte) error {
 			return err
 		}
 		name, _ := key.(string)
-		if seen[name] || !slices.Contains(claimNames, name) && slices.ContainsFunc(claimNames, func(n string) bool { return strings.EqualFold(n, name) }) {
+		isLookalike := slices.ContainsFunc(claimNames, func(n string) bool { return n != name && strings.EqualFold(n, name) })
+		if seen[name] || isLookalike {
 			return errBad
 		}
 		seen[name] = true
@@ -143,7 +144,8 @@ var (
 //
 // If newer keys of the login service could change the answer, err is a *KeyUnknown.
 func (r *Keyring) Check(token string) (c Claims, code protocol.Code, err error) {
-	if len(token) > maxToken || strings.ContainsAny(token, "\r\n") { // base64 decoders ignore line breaks, so one token would have many spellings
+	// base64 decoders ignore line breaks, so one token would have many spellings.
+	if len(token) > maxToken || strings.ContainsAny(token, "\r\n") {
 		return Claims{}, protocol.CodeBadToken, errBad
 	}
 	var body claims
@@ -222,8 +224,8 @@ func (r *Keyring) mayNeedNewKey(t *jwt.Token, err error) bool {
 
 // wrongBeside reports whether something besides the expiry time is wrong with a token.
 func wrongBeside(err error) bool {
-	for _, other := range []error{jwt.ErrTokenMalformed, jwt.ErrTokenUnverifiable, jwt.ErrTokenSignatureInvalid, jwt.ErrTokenRequiredClaimMissing,
-		jwt.ErrTokenNotValidYet, jwt.ErrTokenUsedBeforeIssued} {
+	for _, other := range []error{jwt.ErrTokenMalformed, jwt.ErrTokenUnverifiable, jwt.ErrTokenSignatureInvalid,
+		jwt.ErrTokenRequiredClaimMissing, jwt.ErrTokenNotValidYet, jwt.ErrTokenUsedBeforeIssued} {
 		if errors.Is(err, other) {
 			return true
 		}

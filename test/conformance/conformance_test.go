@@ -8,7 +8,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"gamed/test/testkit"
 )
+
+func TestMain(m *testing.M) { testkit.Main(m, 4) }
 
 // library says how the suite starts a client library.
 type library struct {

@@ -26,6 +26,11 @@ func goDriver(t *testing.T) *Driver {
 	d := &goClients{out: out, clients: map[string]*goClient{}}
 	go func() {
 		defer out.Close()
+		defer func() {
+			for _, g := range d.clients {
+				g.run(command{json.RawMessage(`"close"`)})
+			}
+		}()
 		for lines := bufio.NewReader(commands); ; {
 			line, err := lines.ReadBytes('\n')
 			if err != nil {
@@ -106,7 +111,8 @@ func (d *goClients) command(line []byte) {
 	}
 	name := argument[string](c, 0)
 	if d.clients[name] == nil {
-		d.clients[name] = &goClient{goClients: d, name: name, dialed: make(chan struct{}), isOutdated: map[string]bool{}, planned: map[string][]command{}}
+		d.clients[name] = &goClient{goClients: d, name: name, dialed: make(chan struct{}),
+			isOutdated: map[string]bool{}, planned: map[string][]command{}}
 	}
 	d.clients[name].run(c[1:])
 }
@@ -165,7 +171,8 @@ func (g *goClient) connect(c command) {
 		Guest, Errors bool
 		Timeout       float64
 	}](c, 1)
-	opt := client.Options{Name: o.Name, Guest: o.Guest, Resume: o.Session == "last", CallTimeout: time.Duration(o.Timeout * float64(time.Second))}
+	opt := client.Options{Name: o.Name, Guest: o.Guest, Resume: o.Session == "last"}
+	opt.CallTimeout = time.Duration(o.Timeout * float64(time.Second))
 	if tokens := o.Tokens; len(tokens) > 0 {
 		opt.Tokens = func(context.Context) (string, error) {
 			token := tokens[0]

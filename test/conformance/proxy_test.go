@@ -93,11 +93,10 @@ const visit = `(async () => {
 // TestProxies runs the files of deploy/proxy with a browser. One node is drained, and another one is killed. The players are back within
 // 2 s, in their old sessions.
 func TestProxies(t *testing.T) {
-	binary := testkit.Gamed(t)
 	for _, p := range proxies {
 		t.Run(p.program, func(t *testing.T) {
 			args := []string{"--guests", "--proxy-networks", "127.0.0.0/8", "--advertise-players", "off"}
-			nodes := testkit.StartNodes(t, cluster.NodesOptions{Binary: binary, Args: args})
+			nodes := testkit.StartNodes(t, cluster.NodesOptions{Args: args})
 			addr := p.start(t, nodes)
 			page, cancel := chromedp.NewContext(t.Context(), chromedp.WithAllocatorOptions(
 				chromedp.ExecPath(need(t, "chromium", "chromium")), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.IgnoreCertErrors))
