@@ -76,6 +76,7 @@ func TestLibraries(t *testing.T) {
 			driver := lib.start(test)
 			var plays sync.WaitGroup
 			defer plays.Wait()
+			turns := make(chan struct{}, 10) // with more sockets opening at once, Chromium delays each by seconds
 			for _, script := range scripts {
 				if script.Name == blocking {
 					plays.Wait()
@@ -87,6 +88,8 @@ func TestLibraries(t *testing.T) {
 					}
 					t.Cleanup(server.Close) // not earlier: another play could get the port while this play's client still dials it
 					together(test, &plays, name, func(t *testing.T) {
+						turns <- struct{}{}
+						defer func() { <-turns }()
 						if err := server.Play(t.Context(), script, driver.Client(name), dialect); err != nil {
 							t.Error(err)
 						}
