@@ -5,7 +5,7 @@ IMAGE    ?= gamed:dev
 FUZZTIME ?= 2000x
 MINUTES  ?= 10
 HOURS    ?= 24
-POLICY   ?= available
+POLICY   ?= quorum
 BENCH    ?= .
 RUNS     ?= 3
 N        ?= 10000000
@@ -67,7 +67,7 @@ race: ## the same under the race detector (needs gcc), without the simulations a
 	CGO_ENABLED=1 go test -p 4 -race -short -skip '^TestSim' $(filter-out %/scenario %/gamed-load %/faults %/hostile %/console %/arch %/conformance %/agreement %/placement,$(PACKAGES))
 
 seeds: ## the simulations that take seeds, GAMED_SIM_SEEDS of them
-	go test -count=1 -timeout 0 -run Sim ./test/sim ./internal/replica ./internal/cluster/agreement
+	go test -count=1 -timeout 0 -run Sim ./test/sim ./internal/replica
 
 sim: ## the simulations (tests named Sim…), run anew; a failure prints its seed
 	go test -count=1 -run Sim $(PACKAGES)

@@ -45,7 +45,6 @@ func TestATickAllocatesNothing(t *testing.T) {
 	w.Advance(time.Minute)
 	pushes := 0
 	w.leave = func(*envelope.Envelope, envelope.NodeID) { pushes++ }
-	w.deps.Replica.Store = nil
 	allocs := testing.AllocsPerRun(199, func() {
 		for before := pushes; pushes == before; {
 			w.worker.WakeNext(w.Now().Add(time.Second))

@@ -1,6 +1,7 @@
 package gametest
 
 import (
+	"errors"
 	"maps"
 	"time"
 
@@ -44,7 +45,13 @@ func (w *World) InVain(fails func(round string) (moved func(player string) bool,
 }
 
 // StoreDown sets whether the database is down. While it is, durable changes fail with unavailable, and nothing is changed.
-func (w *World) StoreDown(down bool) { w.storeDown = down }
+func (w *World) StoreDown(down bool) {
+	var err error
+	if down {
+		err = errors.New("the store is down")
+	}
+	w.parts.SetStoreFailure(err)
+}
 
 // Crash does to a part's player or room what the death of its node does. The entity is built anew from its state, with its timers and
 // memberships. Its open calls and tasks fail. Unlike on a real node, the last ticks are not lost.

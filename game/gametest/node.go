@@ -1,7 +1,6 @@
 package gametest
 
 import (
-	"errors"
 	"slices"
 	"strings"
 
@@ -9,27 +8,23 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
-	"gamed/internal/store"
 )
 
 // here is the World's only node.
 var here = envelope.NodeID{Name: "here", Boot: 1}
 
-// node is what the entities see of the World: their router, their cluster and their store.
+// node is what the entities see of the World: their router and their cluster.
 type node struct{ w *World }
 
 // newPolicy makes the World the owner of all partitions, without copies.
 func (w *World) newPolicy() *replica.Policy {
-	w.table = shard.Empty()
-	w.table.Term, w.table.OwnerTerm, w.table.Nodes = 1, 1, []envelope.NodeID{here}
-	for p := range shard.Partitions {
-		w.table.Owner[p], w.table.PartTerm[p] = 0, 1
-	}
+	w.table = shard.TableOf(1, here)
 	w.leave = w.send
 	parts := replica.NewPartitions(replica.PartitionsOptions{Self: here,
 		Leave: func(e *envelope.Envelope, to envelope.NodeID) { w.leave(e, to) }})
 	parts.Install(w.table)
-	return &replica.Policy{Router: node{w}, Parts: parts, Store: node{w}}
+	w.parts = parts
+	return &replica.Policy{Router: node{w}, Parts: parts}
 }
 
 func (n node) Self() envelope.NodeID             { return here }
@@ -39,22 +34,6 @@ func (n node) Route(e *envelope.Envelope) error  { return n.ToNode(envelope.Node
 
 func (n node) ToNode(to envelope.NodeID, e *envelope.Envelope) error {
 	n.w.send(e, to)
-	return nil
-}
-
-func (n node) Has(uint16, string) bool { return true }
-
-func (n node) Put(_ store.Record, saved func()) bool {
-	if saved != nil && !n.w.storeDown {
-		saved()
-	}
-	return !n.w.storeDown
-}
-
-func (n node) Ready(uint16) error {
-	if n.w.storeDown {
-		return errors.New("the store is down")
-	}
 	return nil
 }
 

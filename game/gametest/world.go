@@ -15,6 +15,7 @@ import (
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/player"
+	"gamed/internal/replica"
 	"gamed/internal/room"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -48,7 +49,7 @@ type World struct {
 	fate       func(Delivery) Fate
 	loseNotice func(player, event string) bool
 	inVain     func(round string) (moved func(player string) bool, yes bool)
-	storeDown  bool
+	parts      *replica.Partitions
 }
 
 // event is something that will happen at a later time.

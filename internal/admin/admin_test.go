@@ -175,9 +175,9 @@ func TestResourcesAreAsDocumented(t *testing.T) {
 	}{
 		{"GET", "/livez", 200, `{"live":true}`},
 		{"GET", "/readyz", 200, `{"ready":true,"reasons":[],"degraded":[]}`},
-		{"GET", "/api/v1/members", 200, `[{"node":"a","boot":"1f","state":"alive","addr":"127.0.0.1:7300","rtt_ms":0,"partitions":1021,"players":1},` +
-			`{"node":"b","boot":"","state":"dead","addr":"","rtt_ms":0,"partitions":0,"players":0,"error":"no answer"}]`},
-		{"GET", "/api/v1/table", 200, `{"term":7,"hash":"ab","full":false,"partitions":[{"owner":"a","copies":["b"],"filling":[],"term":7}]}`},
+		{"GET", "/api/v1/members", 200, `[{"node":"a","boot":"1f","state":"alive","role":"","zone":"","addr":"127.0.0.1:7300","rtt_ms":0,"partitions":1021,"players":1},` +
+			`{"node":"b","boot":"","state":"dead","role":"","zone":"","addr":"","rtt_ms":0,"partitions":0,"players":0,"error":"no answer"}]`},
+		{"GET", "/api/v1/table", 200, `{"cluster":"","term":7,"hash":"ab","full":false,"partitions":[{"owner":"a","copies":["b"],"filling":[],"term":7}]}`},
 		{"GET", "/api/v1/locate?key=player/ann", 200, `{"partition":12,"owner":"a","copies":["b"],"term":7}`},
 		{"GET", "/api/v1/locate?key=ann", 400, `{"error":"key \"ann\": invalid","hint":"check the request"}`},
 		{"GET", "/api/v1/locate", 400, `{"error":"invalid","hint":"the key is missing: locate?key=player/ann"}`},
@@ -467,4 +467,10 @@ func (l *locked) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.w.Write(b)
+}
+
+func (*fake) Recovery() (Recovery, error) { return Recovery{}, nil }
+
+func (f *fake) Recover(context.Context, string) error {
+	return f.note("recover", "")
 }

@@ -53,6 +53,8 @@ func (s *Server) routes() http.Handler {
 	mux.HandleFunc("GET /api/v1/events/stream", s.streamEvents)
 	mux.HandleFunc("GET /api/v1/stats/stream", s.streamStats)
 	mux.HandleFunc("POST /api/v1/nodes/{id}/drain", s.change("drain", http.StatusAccepted, s.opt.Source.Drain))
+	mux.HandleFunc("GET /api/v1/recovery", s.read(func(context.Context, *http.Request) (any, error) { return s.opt.Source.Recovery() }))
+	mux.HandleFunc("POST /api/v1/recovery", s.change("recover", http.StatusAccepted, s.opt.Source.Recover))
 	mux.HandleFunc("POST /api/v1/nodes/{id}/forget", s.change("forget", http.StatusOK, s.opt.Source.Forget))
 	mux.HandleFunc("POST /api/v1/players/{id}/kick", s.change("kick", http.StatusOK, s.opt.Source.Kick))
 	mux.HandleFunc("POST /api/v1/rooms/{id}/close", s.change("close", http.StatusOK, s.opt.Source.CloseRoom))

@@ -37,6 +37,10 @@ type Source interface {
 	Drain(ctx context.Context, node string) error
 	// Forget gives up a missing node. Nobody waits for it any more, and state that only it had is lost.
 	Forget(ctx context.Context, node string) error
+	// Recovery says what Recover would do. Both return ErrConflict while the cluster has a majority.
+	Recovery() (Recovery, error)
+	// Recover makes the nodes in reach go on as a new cluster. It returns at once; its second argument is not used.
+	Recover(ctx context.Context, _ string) error
 	Kick(ctx context.Context, player string) error
 	CloseRoom(ctx context.Context, topic string) error
 }
@@ -54,7 +58,9 @@ type Member struct {
 	Node       string   `json:"node"`
 	Boot       string   `json:"boot"`  // differs after each start of the node; hexadecimal
 	State      string   `json:"state"` // alive, suspect, draining, dead
-	Addr       string   `json:"addr"`  // where players connect to it
+	Role       string   `json:"role"`  // leader, voter or learner; "": the table does not list it
+	Zone       string   `json:"zone"`
+	Addr       string   `json:"addr"` // where players connect to it
 	RTT        float64  `json:"rtt_ms"`
 	Partitions int      `json:"partitions"` // number of partitions that it owns
 	Players    int      `json:"players"`    // number of sessions that it owns
@@ -65,8 +71,17 @@ type Member struct {
 	Findings []Finding `json:"findings,omitempty"` // problems that only this node can see; see JudgeNode
 }
 
+// Recovery says what a recovery would do.
+type Recovery struct {
+	Staying []string `json:"staying"`
+	GivenUp []string `json:"given_up"`
+	Orphans int      `json:"orphans"` // partitions that none of the staying nodes holds
+	Loss    string   `json:"loss"`    // what can be lost, for people
+}
+
 // Table says which node owns each partition.
 type Table struct {
+	Cluster    string      `json:"cluster"` // its id; hexadecimal
 	Term       uint64      `json:"term"`
 	Hash       string      `json:"hash"` // hexadecimal; equal tables have equal hashes
 	Full       bool        `json:"full"` // every partition with an owner is on the nodes that should have it, so no move follows

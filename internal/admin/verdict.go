@@ -25,6 +25,7 @@ type Verdict struct {
 	Level    Level     `json:"level"`
 	Title    string    `json:"title"`
 	Nodes    int       `json:"nodes"`    // number of nodes that can be reached
+	Survives string    `json:"survives"` // which node leads, and what the cluster survives from here on
 	Findings []Finding `json:"findings"` // the worst first
 }
 
@@ -54,7 +55,7 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 		say(Critical, "The log of this node says what it waits for.", "the node asked is not ready: %s", strings.Join(ready.Reasons, "; "))
 	}
 	alive, gone := judgeMembers(members, say)
-	v.Nodes = alive
+	v.Nodes, v.Survives = alive, survives(members, table)
 	if gone > 0 && gone >= alive {
 		say(Critical, "Open the console of a missing node. If it shows the opposite, the network is split: repair it. If it does not open, start the node.",
 			"%d of %d nodes cannot be reached from here", gone, alive+gone)
@@ -91,6 +92,42 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 		}
 	}
 	return v
+}
+
+// survives says in one sentence how many more nodes may fail at once.
+func survives(members []Member, table Table) string {
+	var voters, up []string
+	leader, copies := "nobody", len(members)
+	for _, m := range members {
+		if m.Role == "leader" {
+			leader = m.Node
+		}
+		if m.Role != "leader" && m.Role != "voter" {
+			continue
+		}
+		if voters = append(voters, m.Node); m.State == "alive" || m.State == "draining" {
+			up = append(up, m.Node)
+		}
+	}
+	for _, p := range table.Partitions {
+		copies = min(copies, len(p.Copies))
+	}
+	head, spare := count(len(members), "node")+": ", len(up)-len(voters)/2-1
+	switch {
+	case spare < 0:
+		return head + "no majority of the voters is in reach"
+	case len(members) == 1:
+		return head + "it stops if " + up[0] + " dies; add two more"
+	case len(members) == 2:
+		return head + "it stops if " + strings.Join(up, " or ") + " dies; add a third"
+	case spare == 0:
+		return head + "it stops if " + strings.Join(up, " or ") + " dies"
+	}
+	roles := fmt.Sprintf("; %s leads, %s vote", leader, strings.Join(voters, " "))
+	if copies == 0 {
+		return head + "some partitions have no copy at the moment" + roles
+	}
+	return head + "it survives the loss of any " + count(min(spare, copies), "node") + roles
 }
 
 // JudgeNode returns the problems that other nodes cannot see from outside: why the node takes no players, why its store fails, and limits
@@ -183,7 +220,7 @@ func judgeTable(members []Member, table Table, alive int, say func(Level, string
 		}
 	}
 	if nobody > 0 {
-		say(Critical, "They are served again when a node that has their state is back.", "%s without an owner", count(nobody, "partition"))
+		say(Critical, "They are served again when a node that has their state is back. If its disk is lost: gamed forget NODE.", "%s without an owner", count(nobody, "partition"))
 	}
 	for _, node := range slices.Sorted(maps.Keys(strange)) {
 		say(Critical, "Another node takes over within seconds.", "%s owned by %s, which is not alive", count(strange[node], "partition"), node)

@@ -34,7 +34,7 @@ player's connection has most data waiting.`,
 				}
 			}
 			found = v.Level != admin.Well
-			return o.print(out, map[string]any{"ok": !found, "level": v.Level, "title": v.Title, "findings": v.Findings, "limits": limits}, func(out io.Writer) {
+			return o.print(out, map[string]any{"ok": !found, "level": v.Level, "title": v.Title, "survives": v.Survives, "findings": v.Findings, "limits": limits}, func(out io.Writer) {
 				mark := map[admin.Level]string{admin.Well: "✓", admin.Warning: "!", admin.Critical: "✗"}
 				title := v.Title
 				if v.Level == admin.Well {
@@ -47,7 +47,7 @@ player's connection has most data waiting.`,
 						fmt.Fprintln(out, "     ", Printable(f.Todo))
 					}
 				}
-				fmt.Fprintln(out)
+				fmt.Fprintf(out, "  %s\n\n", Printable(v.Survives))
 				showLimits(out, limits)
 			})
 		})

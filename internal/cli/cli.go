@@ -208,7 +208,7 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
 	group(root, "play", newPlay(e))
 	group(root, "write", newNew(e), newDev(e))
 	group(root, "look", newMembers(e), newTable(e), newLocate(e), newPlayers(e), newPlayer(e), newEvents(e), newSupervision(e), newDeadLetters(e), newTop(e), newCheck(e), newHealth(e), newDebug(e))
-	group(root, "act", newDrain(e), newForget(e), newKick(e), newClose(e))
+	group(root, "act", newDrain(e), newForget(e), newRecover(e), newKick(e), newClose(e))
 	if e.Extend != nil {
 		e.Extend(root, e)
 	}

@@ -107,7 +107,6 @@ func TestUsageErrors(t *testing.T) {
 		{"drain a b", []string{`"b"`, "gamed drain NODE"}},
 		{"--listen 0.0.0.0:7300", []string{"--listen", "--insecure"}},
 		{"--join nowhere", []string{"--join", "HOST:PORT"}},
-		{"--policy quorum", []string{"--expect"}},
 		{"--store mem --data-dir x", []string{"--data-dir"}},
 		{"--store bolt", []string{"--data-dir DIR"}},
 		{"--rate-limit fast", []string{"--rate-limit"}},
@@ -338,7 +337,7 @@ func TestLookAtACluster(t *testing.T) {
 		code int
 		want []string
 	}{
-		{"members", 0, []string{"NODE", "a     alive  127.0.0.1:7300"}},
+		{"members", 0, []string{"NODE", "a     alive  -     127.0.0.1:7300"}},
 		{"members -o json", 0, []string{`[{"node":"a","boot":"","state":"alive"`}},
 		{"table", 0, []string{"term 4  hash cafe", "a     1     1"}},
 		{"table --all", 0, []string{"1          b      a                3"}},
@@ -360,9 +359,9 @@ func TestLookAtACluster(t *testing.T) {
 		{"top", 0, []string{"term 4", "/s"}}, // once, because the output is not a terminal
 		{"top -o json", 0, []string{`"node":"a"`}},
 		{"check", 0, []string{"✓ 2 nodes"}},
-		{"check -o json", 0, []string{`{"findings":[],"level":"well","limits":[],"ok":true,"title":"All is well"}`}},
+		{"check -o json", 0, []string{`{"findings":[],"level":"well","limits":[],"ok":true,"survives":"2 nodes`, `"title":"All is well"}`}},
 		{"health", 0, []string{"ready"}},
-		{"version", 0, []string{"gamed ", "wire versions 1 to"}},
+		{"version", 0, []string{"gamed ", "wire versions 2 to"}},
 		{"version -o json", 0, []string{`"version":`}},
 		{"version -o json --admin " + addr, 0, []string{`"nodes":{"a":`}},
 		{"--version", 0, []string{"gamed "}},
@@ -496,4 +495,11 @@ func say(t *testing.T, in io.Writer, line string) {
 
 func (t *terminal) has(text string) func() bool {
 	return func() bool { return strings.Contains(t.out.String(), text) }
+}
+
+func (*source) Recovery() (admin.Recovery, error) { return admin.Recovery{}, nil }
+
+func (s *source) Recover(context.Context, string) error {
+	s.done = append(s.done, "recover")
+	return nil
 }

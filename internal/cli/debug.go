@@ -24,8 +24,8 @@ func newDebug(e *Env) *cobra.Command {
 	bundle := &cobra.Command{
 		Use:   "bundle [FILE]",
 		Short: "One archive with the state of all nodes, without secrets",
-		Long: `Asks every node for its settings, metrics, events and goroutines, and the cluster for its members, table, slow handlers, failed messages
-and conflicts. Writes them into one archive (default: gamed-debug-TIME.tar.gz).
+		Long: `Asks every node for its settings, metrics, events and goroutines, and the cluster for its members, table, slow handlers and failed
+messages. Writes them into one archive (default: gamed-debug-TIME.tar.gz).
 
 Keys, tokens and passwords are not in it. Names of players and rooms are: look before you publish it. With tokens it needs the role admin.`,
 		Example: `  gamed debug bundle

@@ -94,8 +94,8 @@ func printProgress(e *Env, o *Output, p progress) error {
 }
 
 func newForget(e *Env) *cobra.Command {
-	return change(e, "forget NODE", "Give up a node that is missing", `The cluster stops waiting for the node. A partition that only forgotten nodes had begins empty; what was in it is lost.
-Make sure first that the node is switched off. If it only was cut off or paused, and comes back, acknowledged commands
-can be lost. A node that can be reached cannot be forgotten: drain and stop it.`,
+	return change(e, "forget NODE", "Give up a node that is missing", `The cluster stops waiting for the node, and its vote goes to another one. That needs a majority of the voters: without one, see gamed recover.
+A partition that only forgotten nodes had goes on from the database, from an older state, or empty; gamed events says which.
+A node that can be reached cannot be forgotten: drain and stop it.`,
 		func(id string) string { return "/api/v1/nodes/" + url.PathEscape(id) + "/forget" })
 }

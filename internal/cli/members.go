@@ -17,7 +17,7 @@ func newMembers(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "members",
 		Short: "The nodes of the cluster",
-		Long:  "Shows every node: its state, where players connect, the round trip from the node asked, and what it carries.",
+		Long:  "Shows every node: its state, its role in Raft, where players connect, the round trip from the node asked, and what it carries.",
 		Example: `  gamed members --watch
   gamed members --admin 10.0.0.2:7303 -o json`,
 		Args: cobra.NoArgs,
@@ -41,13 +41,17 @@ func newMembers(e *Env) *cobra.Command {
 func printMembers(out io.Writer, list []admin.Member) {
 	rows := make([]string, 0, len(list))
 	for _, m := range list {
+		role := cmp.Or(m.Role, "-")
+		if m.Zone != "" {
+			role += " in " + m.Zone
+		}
 		if m.Error != "" {
-			rows = append(rows, Cells("%s\t%s\t%s\t-\t%d\t-\t%s", m.Node, m.State, m.Addr, m.Partitions, m.Error))
+			rows = append(rows, Cells("%s\t%s\t%s\t%s\t-\t%d\t-\t%s", m.Node, m.State, role, m.Addr, m.Partitions, m.Error))
 			continue
 		}
-		rows = append(rows, Cells("%s\t%s\t%s\t%.2fms\t%d\t%d\t%s", m.Node, m.State, m.Addr, m.RTT, m.Partitions, m.Players, m.Version))
+		rows = append(rows, Cells("%s\t%s\t%s\t%s\t%.2fms\t%d\t%d\t%s", m.Node, m.State, role, m.Addr, m.RTT, m.Partitions, m.Players, m.Version))
 	}
-	Columns(out, "NODE\tSTATE\tPLAYERS CONNECT TO\tRTT\tPARTITIONS\tPLAYERS\tVERSION", rows)
+	Columns(out, "NODE\tSTATE\tROLE\tPLAYERS CONNECT TO\tRTT\tPARTITIONS\tPLAYERS\tVERSION", rows)
 }
 
 func newTable(e *Env) *cobra.Command {

@@ -44,7 +44,6 @@ type View struct {
 	Owner    []string       // owner of each partition; "" if there is none
 	Copied   int            // number of partitions with a copy
 	Degraded bool
-	Merging  bool     // a node may still have commands from the other side of a split
 	Missing  []string // nodes that were in the table and are neither drained nor forgotten
 }
 

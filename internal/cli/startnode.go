@@ -36,7 +36,7 @@ func (n realNode) Forget(ctx context.Context, name string) error {
 // View implements server.
 func (n realNode) View() View {
 	t := n.Cluster().Table()
-	v := View{Term: t.Term, Hash: t.Hash, Owned: map[string]int{}, Owner: make([]string, len(t.Owner)), Degraded: t.Degraded(), Merging: !n.Cluster().Merged(t.Hash)}
+	v := View{Term: t.Term, Hash: t.Hash(), Owned: map[string]int{}, Owner: make([]string, len(t.Owner)), Degraded: t.Degraded()}
 	for _, m := range t.Missing {
 		v.Missing = append(v.Missing, m.ID.Name)
 	}
@@ -45,7 +45,7 @@ func (n realNode) View() View {
 			v.Owned[owner.Name]++
 			v.Owner[part] = owner.Name
 		}
-		if t.Copies[part].Len() > 0 {
+		if len(t.CopiesOf(uint16(part))) > 0 {
 			v.Copied++
 		}
 	}

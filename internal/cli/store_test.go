@@ -1,45 +1,37 @@
 package cli
 
 import (
-	"bytes"
 	"encoding/json"
-	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/files"
 )
 
-// An operator exports the file of one node and imports it into another one. Then the operator restores a single account from the backup.
+// An operator exports the directory of one node and imports it into another one. Then the operator restores a single account from the backup.
 func TestStoreCommands(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
-	writeRecord(t, from, "player/ann", storedState("from the backup"), 1)
-	writeRecord(t, from, "chat/lobby", "", 1)
+	old := exportLine("player/ann", 5, 1, storedState("from the backup"))
+	runStore(t, exitOK, old+exportLine("chat/lobby", 5, 1, storedState("hi")), "import", "--data-dir", from)
 	backup := runStore(t, exitOK, "", "export", "--data-dir", from)
-	if lines := strings.Count(backup, "\n"); lines != 2 || !strings.Contains(backup, `"key":"player/ann"`) {
+	if strings.Count(backup, "\n") != 2 || !strings.Contains(backup, `"key":"player/ann"`) {
 		t.Fatalf("exported %q", backup)
 	}
-	runStore(t, exitOK, backup, "import", "--data-dir", to)
-	if got := runStore(t, exitOK, "", "check", "--data-dir", to); !strings.Contains(got, "2 records") {
-		t.Errorf("check: %s", got)
-	}
-	writeRecord(t, to, "player/ann", storedState("newer"), 9)
+	runStore(t, exitOK, exportLine("player/ann", 5, 9, storedState("newer")), "import", "--data-dir", to)
 	runStore(t, exitFinding, backup, "import", "--data-dir", to)
-	if got := runStore(t, exitOK, "", "export", "--data-dir", to); got == backup {
-		t.Error("a newer record was replaced without --force")
+	if got := runStore(t, exitOK, "", "check", "--data-dir", to); !strings.Contains(got, "2 records") || stateOf(t, to, "player/ann") != "newer" {
+		t.Errorf("a record was replaced without --force, or the other is missing: %s", got)
 	}
-	runStore(t, exitOK, backup, "import", "--data-dir", to, "--force")
-	s, err := store.OpenBolt(to)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = s.Close() }()
-	if r, err := s.Load(t.Context(), shard.PartitionOf("player/ann"), "player/ann"); err != nil || string(r.State) != storedState("from the backup") || r.Count != 10 {
-		t.Errorf("restored %+v, %v", r, err)
+	runStore(t, exitOK, old, "import", "--data-dir", to, "--force")
+	if got := stateOf(t, to, "player/ann"); got != "from the backup" {
+		t.Errorf("restored %q", got)
 	}
 	runStore(t, exitFinding, "{\"key\":\"player/ann\"}\n", "import", "--data-dir", from+"/new")
 	runStore(t, exitUsage, "", "check")
@@ -49,18 +41,6 @@ func storedState(text string) string {
 	var c state.Change
 	c.Put("g", []byte(text))
 	return string(c.Append([]byte{0}))
-}
-
-func writeRecord(t *testing.T, dir, key, content string, count uint64) {
-	t.Helper()
-	s, err := store.OpenBolt(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = s.Close() }()
-	if _, err := s.Save(t.Context(), []store.Record{{Part: shard.PartitionOf(key), Key: key, Term: 5, Count: count, State: []byte(content)}}); err != nil {
-		t.Fatal(err)
-	}
 }
 
 func runStore(t *testing.T, code int, stdin string, args ...string) string {
@@ -78,7 +58,7 @@ func exportLine(key string, term, count uint64, content string) string {
 	return string(b) + "\n"
 }
 
-// A bad line replaces nothing. The lines before it are imported, the newest of each entity, and a cluster can start with them.
+// A bad line replaces nothing. The lines before it are imported, the newest of each entity.
 func TestImportStopsAtABadLine(t *testing.T) {
 	const ann = "player/ann"
 	newest, other := storedState("newest"), storedState("other")
@@ -93,48 +73,46 @@ func TestImportStopsAtABadLine(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			runStore(t, exitFinding, good+bad, "import", "--data-dir", dir)
-			s, err := store.OpenBolt(dir)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer func() { _ = s.Close() }()
-			if r, err := s.Load(t.Context(), shard.PartitionOf(ann), ann); err != nil || string(r.State) != newest {
-				t.Errorf("imported %+v, %v", r, err)
-			}
-			if r, err := s.Load(t.Context(), store.ClusterPart, ""); err != nil || r.Term != 5 {
-				t.Errorf("a cluster would start above term %d, %v", r.Term, err)
+			if got := stateOf(t, dir, ann); got != "newest" {
+				t.Errorf("imported %q", got)
 			}
 		})
 	}
 }
 
-// Otherwise the backup would look complete, and import would stop at this line.
-func TestExportLeavesOutWhatNoNodeCanRead(t *testing.T) {
-	dir := t.TempDir()
-	writeRecord(t, dir, "player/ann", store.Unreadable, 1)
-	if got := runStore(t, exitFinding, "", "export", "--data-dir", dir); got != "" {
-		t.Errorf("exported %q", got)
+func stateOf(t *testing.T, dir, key string) string {
+	t.Helper()
+	s, err := files.Open(dir, files.Options{ReadOnly: true})
+	if err != nil {
+		t.Fatal(err)
 	}
+	defer s.Close()
+	r, err := s.Load(t.Context(), shard.PartitionOf(key), key, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(r.Sections["g"])
 }
 
-// A failing disk often becomes read-only, and then the operator needs an export most. Root ignores the file's mode, so bytes are compared.
+// A failing disk often becomes read-only, and then the operator needs an export most. Root ignores the files' modes, so bytes are compared.
 func TestExportAndCheckWriteNothing(t *testing.T) {
 	dir := t.TempDir()
 	runStore(t, exitUnreachable, "", "export", "--data-dir", dir)
-	writeRecord(t, dir, "player/ann", storedState("good"), 1)
-	writeRecord(t, dir, "player/bob", storedState("fresh"), 1)
-	file := filepath.Join(dir, store.BoltFile)
-	before, err := os.ReadFile(file)
-	before = bytes.ReplaceAll(before, []byte("fresh"), []byte("mould"))
-	if err := errors.Join(err, os.WriteFile(file, before, 0o600), os.Chmod(file, 0o400)); err != nil {
-		t.Fatal(err)
-	}
-	for verb, want := range map[string]string{"export": "player/ann", "check": "player/bob is damaged"} {
-		if got := runStore(t, exitFinding, "", verb, "--data-dir", dir); !strings.Contains(got, want) {
-			t.Errorf("%s: %s", verb, got)
+	runStore(t, exitOK, exportLine("player/ann", 5, 1, storedState("good")), "import", "--data-dir", dir)
+	contents := func() (all []string) {
+		err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+			b, _ := os.ReadFile(path) // a directory has no bytes
+			all = append(all, path, string(b))
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
 		}
+		return all
 	}
-	if after, err := os.ReadFile(file); err != nil || !bytes.Equal(before, after) {
-		t.Errorf("the file has changed, %v", err)
+	before := contents()
+	runStore(t, exitOK, "", "export", "--data-dir", dir)
+	if runStore(t, exitOK, "", "check", "--data-dir", dir); !slices.Equal(before, contents()) {
+		t.Error("the directory has changed")
 	}
 }

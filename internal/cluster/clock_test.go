@@ -20,9 +20,7 @@ func TestClockJumps(t *testing.T) {
 	allowed := map[string]string{
 		"cluster.go: UnixMilli": "the start, told in gossip: only who of two nodes of one name came second is read off it",
 		"lease.go: UnixNano":    "only the wall clock shows that a machine was suspended; a jump ahead costs one question to the peers",
-		"loop.go: Date":         "the zero of first terms: a clock that jumped back at a start of all nodes is made good by a remembered term",
 	}
-	allowed["loop.go: UTC"] = allowed["loop.go: Date"]
 	for _, use := range []string{"cluster.go: Clock", "options.go: Clock", "time.go: Clock", "time.go: Unix", "time.go: UnixNano"} {
 		allowed[use] = "the cluster's clock, which follows no machine's: see package clock"
 	}

@@ -19,7 +19,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/logging"
 	"gamed/internal/shard"
-	"gamed/protocol"
 )
 
 const (
@@ -44,17 +43,18 @@ type Cluster struct {
 	metrics *metrics
 	inbox   *inbox
 	seeds   *seeds
+	machine *agreement.Machine // only the loop uses it
 
 	announce chan struct{} // capacity 1: the metadata has changed
 	left     chan struct{} // closed when this node has said goodbye
 	tasks    sync.WaitGroup
 
 	table    atomic.Pointer[shard.Table]
+	agreed   atomic.Pointer[shard.Table]    // differs from table while the cluster forms, or the node is cut off
+	foreign  atomic.Pointer[[]shard.NodeID] // see agreement.Status.Foreign
 	report   atomic.Pointer[[]byte]
 	shown    atomic.Pointer[view]
-	relieved atomic.Bool                           // see Relieved
 	others   atomic.Bool                           // see Others
-	merged   atomic.Uint64                         // see agreement.Machine.Merged
 	expected atomic.Pointer[map[shard.NodeID]bool] // see loop.expect
 
 	began time.Time // zero point of the loop's clock
@@ -90,8 +90,13 @@ func New(o Options) (*Cluster, error) {
 	c.lease.start, c.loud.To = c.began, o.Log
 	c.table.Store(shard.Empty())
 	c.expected.Store(&map[shard.NodeID]bool{})
-	c.show(nil, "not started")
+	c.foreign.Store(new([]shard.NodeID))
+	c.show(nil, agreement.Status{Waiting: "not started"})
 	var err error
+	if c.machine, err = agreement.New(c.machineConfig()); err != nil {
+		return nil, fmt.Errorf("data directory: %w", err)
+	}
+	c.agreed.Store(c.machine.Table())
 	if c.listen, err = o.network.listen(o.MeshAddr); err != nil {
 		return nil, fmt.Errorf("mesh port %s is taken or not ours: choose another one with --mesh: %w", o.MeshAddr, err)
 	}
@@ -107,6 +112,17 @@ func New(o Options) (*Cluster, error) {
 	return c, nil
 }
 
+func (c *Cluster) machineConfig() agreement.Config {
+	o := &c.opt
+	cfg := agreement.Config{Self: c.self, Started: c.began.UnixMilli(), Name: o.Cluster, Zone: o.Zone, Copies: o.Copies, Expect: o.Expect,
+		Search: len(o.Join) > 0, PlaysOn: o.Policy == Available, Store: o.Store, HasDir: o.Dir != nil,
+		Imported: o.Imported, ImportedTerm: o.ImportedTerm, Place: (&placer{c: c}).place}
+	if o.Dir != nil {
+		cfg.Log = o.Dir.Read()
+	}
+	return cfg
+}
+
 // build creates everything that needs to know the bound ports.
 func (c *Cluster) build() error {
 	o := &c.opt
@@ -120,12 +136,12 @@ func (c *Cluster) build() error {
 	if err := c.meta.check(); err != nil {
 		return err
 	}
-	encoded := c.meta.append(nil)
+	encoded := c.meta.encode()
 	c.gossip.meta.Store(&encoded)
 	if c.metrics, err = newMetrics(o.Registerer, func() float64 { return float64(c.gossip.stray.Load()) }); err != nil {
 		return err
 	}
-	report := appendReport(nil, &agreement.Report{Position: agreement.PositionOf(shard.Empty())})
+	report := envelope.Marshal(c.machine.Report())
 	c.report.Store(&report)
 	c.mesh, err = mesh.New(mesh.Options{Self: c.self, Cluster: o.Cluster, ConfigHash: c.meta.Config, WireMin: WireMin, WireMax: WireMax,
 		Listen: c.listen, Dial: o.network.dial, TLS: o.TLS, Heartbeat: heartbeat, Log: o.Log, Registerer: o.Registerer,
@@ -136,7 +152,7 @@ func (c *Cluster) build() error {
 		},
 		OnDialError: func(peer mesh.NodeID, refused bool, _ error) {
 			if refused {
-				c.inbox.put(func(in *letters) { keep(in, &in.refused, peer, true) })
+				c.Tell(agreement.Refused{ID: peer})
 			}
 		}})
 	if err != nil {
@@ -159,7 +175,8 @@ func newBoot() uint64 {
 }
 
 // Run keeps this node in the cluster until ctx ends. Then it closes all sockets. It says goodbye only if Leave was called before. It
-// returns an error if this node must not continue: ErrDuplicate, ErrReplaced, or a port that failed. Call it once.
+// returns an error if this node must not continue: ErrDuplicate, ErrReplaced, agreement.ErrOtherCluster, or a port that
+// failed. Call it once.
 func (c *Cluster) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -181,7 +198,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	}
 	c.gossip.stop()
 	c.lease.until.Store(0)
-	c.show(nil, "stopped")
+	c.show(nil, agreement.Status{Waiting: "stopped"})
 	return err
 }
 
@@ -237,31 +254,17 @@ func (c *Cluster) announcer(ctx context.Context) {
 // receive handles the envelopes that come over the mesh. It runs on the reader of the peer's lane.
 func (c *Cluster) receive(from mesh.NodeID, _ mesh.Lane, e *envelope.Envelope) {
 	if e.Kind != envelope.Table {
-		c.opt.Receive(from, e)
+		if !slices.Contains(*c.foreign.Load(), from) { // rule 7
+			c.opt.Receive(from, e)
+		}
 		return
 	}
-	switch e.Event {
-	case tellTable:
-		t, err := parseTable(e.Payload)
-		if err != nil {
-			c.malformed(from, "a table could not be read", err)
-			return
-		}
-		c.inbox.table(from, t)
-	case tellFetch:
-		c.inbox.put(func(in *letters) { keep(in, &in.fetches, from, true) })
-	case tellLeave:
-		c.inbox.put(func(in *letters) { keep(in, &in.leaves, from, true) })
-	case tellForget:
-		name := string(e.Payload)
-		if !protocol.ValidPlayer(name) {
-			c.malformed(from, "a name to be forgotten could not be read", errWire)
-			return
-		}
-		c.inbox.put(func(in *letters) { keep(in, &in.forgets, name, in.forgets[name]) })
-	default:
-		c.malformed(from, "a message about the table has an unknown kind", errWire)
+	m := agreement.Received{From: from}
+	if err := envelope.Unmarshal(e.Payload, &m.Message); err != nil {
+		c.malformed(from, "a message about the table could not be read", err)
+		return
 	}
+	c.inbox.message(m)
 }
 
 // malformed counts and logs data of another node that could not be decoded. The data was ignored.
@@ -284,8 +287,8 @@ func (c *Cluster) hello(from mesh.NodeID, b []byte) {
 // reaches reports whether a peer's state lists a direct link to a node.
 func reaches(state []byte, to mesh.NodeID) bool {
 	_, state = readTime(state)
-	r, err := parseReport(to, state)
-	return err == nil && slices.Contains(r.Links, to.Boot>>32<<32)
+	var r agreement.Report
+	return envelope.Unmarshal(state, &r) == nil && slices.Contains(r.Links, agreement.Short(to))
 }
 
 // answer handles the state that a peer sends with its answer to a heartbeat. sent is the time when this node sent the heartbeat.
@@ -296,13 +299,12 @@ func (c *Cluster) answer(from mesh.NodeID, b []byte, sent time.Time) {
 }
 
 func (c *Cluster) receiveReport(from mesh.NodeID, b []byte, sent time.Duration) {
-	r, err := parseReport(from, b)
-	if err != nil {
+	r := new(agreement.Report)
+	if err := envelope.Unmarshal(b, r); err != nil {
 		c.malformed(from, "a state could not be read", err)
 		return
 	}
-	r.Sent = sent
-	c.inbox.report(from, r)
+	c.inbox.report(from, agreement.Heard{From: from, Report: r, Sent: sent})
 }
 
 func pause(ctx context.Context, d time.Duration) {

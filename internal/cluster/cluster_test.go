@@ -60,8 +60,8 @@ func TestFiveExpected(t *testing.T) {
 	}
 	nodes = append(nodes, start(t, "gamed-2", func(o *Options) { o.Expect = 5; joining(first)(o) }))
 	took(t, "one table of 5", 3*time.Second, func() bool { return agreed(nodes...) })
-	if term := first.Table().Term; term != 1 {
-		t.Errorf("the first table of 5 has term %d", term)
+	if !first.Table().Settled {
+		t.Error("the first table of 5 moves partitions")
 	}
 	checkPlaced(t, nodes...)
 }
@@ -101,7 +101,7 @@ func (n *node) stateOf(name string) string {
 	return ""
 }
 
-func TestAloneMerges(t *testing.T) {
+func TestLoneNodesGiveWay(t *testing.T) {
 	t.Parallel()
 	a := start(t, "gamed-1", nil)
 	took(t, "a node without --join", 1500*time.Millisecond, func() bool { return agreed(a) })
@@ -127,7 +127,7 @@ func TestRefused(t *testing.T) {
 	t.Parallel()
 	a := start(t, "gamed-1", nil)
 	other := start(t, "gamed-2", func(o *Options) { joining(a)(o); o.Cluster = "other" })
-	config := start(t, "gamed-3", func(o *Options) { joining(a)(o); o.Policy = Quorum; o.Expect = 2 })
+	config := start(t, "gamed-3", func(o *Options) { joining(a)(o); o.Policy = Available; o.Expect = 2 })
 	await(t, "log lines on both sides", func() bool {
 		return strings.Contains(a.logs.String(), "configuration hash") && strings.Contains(config.logs.String(), "configuration hash") &&
 			strings.Contains(a.logs.String(), "unacceptable label") && strings.Contains(other.logs.String(), "compare --cluster")

@@ -1,7 +1,7 @@
 // Package cluster makes this process a member of a cluster of gamed nodes.
 //
 // It does so in three steps. It finds the other nodes by gossip (memberlist). It keeps links to all of them (package mesh). Over these
-// links the nodes agree on the table that says which node owns each partition (package agreement).
+// links the nodes keep a Raft log of the tables that say which node owns each partition (package agreement).
 //
 //	c, err := cluster.New(cluster.Options{Name: "gamed-1", Cluster: "prod", MeshAddr: ":7301", GossipAddr: ":7302",
 //		Join: []string{"gamed-2:7302"}, Receive: receive, OnTable: install})
@@ -14,7 +14,7 @@
 //
 //   - Gossip finds nodes, and suspects that nodes are dead.
 //   - The mesh knows which nodes can be reached.
-//   - Only the agreement moves partitions. A node is in the table when the table's coordinator has a working link to it.
+//   - Only the agreement moves partitions. A node is in the table when Raft's leader has a working link to it.
 //
 // Types of memberlist stay inside this package.
 //
@@ -30,14 +30,14 @@
 // # Identity
 //
 // A node is identified by its name and its boot id, a random number that is new at each start. Its name in gossip contains both, because
-// memberlist does not report a quick restart under the same name.
+// memberlist does not report a quick restart under the same name. Its id in Raft belongs to its data directory, if it has one.
 //
 //   - Two live nodes have the same name: the one that started later ends with ErrDuplicate.
 //   - The cluster already has a newer life of this node, for example after this one was paused for long: this one ends with ErrReplaced.
 //
 // Gossip is a hint, never a proof: any process that has the gossip key can claim anything about any node. So a node ends itself only for
-// what it hears over the mesh, where the other side shows a certificate. For a node that has a link, gossip can change only its term and
-// whether it drains.
+// what it hears over the mesh, where the other side shows a certificate. For a node that has a link, gossip can change only whether it has
+// served and whether it drains.
 //
 // # Simulation
 //

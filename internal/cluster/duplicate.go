@@ -15,8 +15,8 @@ import (
 // Gossip only tells where to ask. Any process with the gossip key can announce any node. So a twin counts only if it answers over the mesh,
 // where it needs a certificate for the name.
 //
-// A node that has served never ends because of a twin: the newcomer does. If both have served, on two sides of a split, the table decides
-// (agreement.Replaced).
+// A node that has served never ends because of a twin: the newcomer does. But if it was away, and the cluster has taken the
+// newcomer meanwhile, all nodes refuse it. Then it ends with ErrReplaced.
 const (
 	askAgain    = time.Second
 	askTimeout  = 2 * time.Second
@@ -31,7 +31,7 @@ const (
 // be alive.
 func (l *loop) held(now time.Time) bool {
 	switch {
-	case l.machine.Served():
+	case l.meta.HasServed:
 		return false
 	case l.first.IsZero() || now.Sub(l.first) < firstLook:
 		return true
@@ -53,7 +53,7 @@ func (l *loop) twin(m *member) bool {
 
 // askTwins asks the nodes with this node's name whether they are alive. It does so only while this node starts.
 func (l *loop) askTwins(now time.Time) {
-	if l.machine.Served() {
+	if l.meta.HasServed {
 		return
 	}
 	for _, m := range l.members {
@@ -80,7 +80,7 @@ func (l *loop) answered(id shard.NodeID, alive bool) {
 		return
 	}
 	m.asking, m.silent = false, !alive
-	if alive && l.twin(m) && !l.machine.Served() && l.yields(&m.meta) {
+	if alive && l.twin(m) && !l.meta.HasServed && l.yields(&m.meta) {
 		l.c.fatal(fmt.Errorf("%w (%s at %s)", ErrDuplicate, id, m.addr))
 	}
 }
@@ -88,8 +88,8 @@ func (l *loop) answered(id shard.NodeID, alive bool) {
 func (l *loop) yields(other *meta) bool {
 	mine := &l.meta
 	switch {
-	case other.Term != mine.Term:
-		return other.Term > mine.Term
+	case other.HasServed != mine.HasServed:
+		return other.HasServed
 	case other.Started != mine.Started:
 		return other.Started < mine.Started
 	}
@@ -97,13 +97,17 @@ func (l *loop) yields(other *meta) bool {
 }
 
 // nameTaken handles a refusal by another node that already has a link to a node of this name. If the name stays taken while this node
-// starts, this node ends.
+// starts or has no link, this node ends.
 func (l *loop) nameTaken(by shard.NodeID, now time.Time) {
 	if l.taken.IsZero() || now.Sub(l.takenLast) > takenRecent {
 		l.taken = now
 	}
 	l.takenLast = now
-	if !l.machine.Served() && now.Sub(l.taken) > takenMax {
+	switch {
+	case now.Sub(l.taken) <= takenMax:
+	case !l.meta.HasServed:
 		l.c.fatal(fmt.Errorf("%w (says %s)", ErrDuplicate, by))
+	case len(l.status.Kin) == 0:
+		l.c.fatal(fmt.Errorf("%w (says %s)", ErrReplaced, by))
 	}
 }

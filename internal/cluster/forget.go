@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"gamed/internal/cluster/agreement"
-	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/store"
 	"gamed/protocol"
 )
 
@@ -23,11 +23,11 @@ const forgetWait = 8 * time.Second
 
 // Forget gives up a node that is missing or dead, on all nodes:
 //
-//   - Partitions that only this node had start again, empty.
+//   - Partitions that only this node had go on from an older state, or begin empty.
 //   - The cluster is no longer degraded because of it.
 //   - The node is no longer listed.
 //
-// Any node can be asked. Forget waits up to 8 s, until a suspect node is considered dead and the coordinator has made the new table.
+// Any node can be asked. Forget waits up to 8 s, until a suspect node is considered dead and the leader has made the new table.
 // ErrLive: the node is alive, so drain it instead. ErrUnknown: no missing or dead node has this name.
 func (c *Cluster) Forget(ctx context.Context, name string) error {
 	if !protocol.ValidPlayer(name) {
@@ -48,16 +48,16 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 	}
 	now := state()
 	dead := now == stateDead.String()
-	if now != "" && !dead {
+	if now != "" && !dead && !c.missing(name) { // a live node may wait until its old data directory is given up
 		return fmt.Errorf("forget %s: %w, as %s sees it %s; drain it, or wait until it is dead", name, ErrLive, c.self.Name, now)
 	}
 	if !dead && !c.missing(name) {
 		return fmt.Errorf("forget %s: %w", name, ErrUnknown)
 	}
-	c.inbox.put(func(in *letters) { keep(in, &in.forgets, name, true) })
-	for c.missing(name) || c.listed(name) {
+	c.Tell(agreement.Forget{Name: name})
+	for c.missing(name) || state() == stateDead.String() {
 		if pause(ctx, pollEvery); ctx.Err() != nil {
-			return fmt.Errorf("forget %s: the coordinator has not done it yet; if it still has a link to the node it never will: %w", name, ctx.Err())
+			return fmt.Errorf("forget %s: the leader has not done it yet. That needs a majority of the voters: without one, see gamed recover: %w", name, ctx.Err())
 		}
 	}
 	return nil
@@ -65,23 +65,58 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 
 // missing reports whether the table waits for a node with this name.
 func (c *Cluster) missing(name string) bool {
-	return slices.ContainsFunc(c.Table().Missing, func(m shard.Missing) bool { return m.ID.Name == name })
+	return slices.ContainsFunc(c.agreed.Load().Missing, func(m shard.Missing) bool { return m.ID.Name == name })
 }
 
-func (c *Cluster) listed(name string) bool {
-	return slices.ContainsFunc(c.shown.Load().members, func(m Member) bool { return m.Node.Name == name })
-}
-
-// forget handles an operator's decision to give up a node. The node that was asked tells the others. A node that sees the given-up node
-// alive does nothing.
-func (l *loop) forget(name string, tell bool) {
-	l.step(agreement.Forget{Name: name})
+// unlist removes a dead node that an operator has given up from the members.
+func (l *loop) unlist(name string) {
 	for id, m := range l.members {
 		if id.Name == name && m.state == stateDead {
 			delete(l.members, id)
 		}
-		if tell && m.linked {
-			l.tell(id, &envelope.Envelope{Kind: envelope.Table, Event: tellForget, Payload: []byte(name)})
+	}
+}
+
+// ErrMajority refuses a recovery.
+var ErrMajority = errors.New("the cluster has a majority of its voters, so there is nothing to recover")
+
+// Recovery says what a recovery at this node would do.
+type Recovery struct {
+	Staying, GivenUp []string // names of nodes
+	Orphans          int      // partitions that none of the staying nodes holds
+	Store            store.Kind
+}
+
+// Recovery returns what Recover would do now, or ErrMajority.
+func (c *Cluster) Recovery() (Recovery, error) {
+	t, status := c.agreed.Load(), c.Status()
+	if t.Term != 0 && status.HasMajority {
+		return Recovery{}, ErrMajority
+	}
+	r := Recovery{Staying: []string{c.self.Name}, Store: c.opt.Store}
+	for _, id := range status.Kin {
+		r.Staying = append(r.Staying, id.Name)
+	}
+	slices.Sort(r.Staying)
+	stays := func(m *shard.Member) bool { return slices.Contains(r.Staying, m.Node.Name) }
+	for _, m := range t.Members {
+		if !stays(&m) {
+			r.GivenUp = append(r.GivenUp, m.Node.Name)
 		}
 	}
+	for _, line := range &t.Lines {
+		if !slices.ContainsFunc(line.Seats, func(s shard.Seat) bool { return s.IsHolder() && stays(t.Member(s.Member)) }) {
+			r.Orphans++
+		}
+	}
+	return r, nil
+}
+
+// Recover makes the nodes in reach go on as a new cluster, and gives all others up. It does not wait for that.
+func (c *Cluster) Recover() error {
+	_, err := c.Recovery()
+	if err == nil {
+		c.Tell(agreement.Recover{})
+	}
+	return err
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
 
 	"gamed/internal/shard"
 )
@@ -30,15 +29,6 @@ func unowned(t *shard.Table) (n int) {
 	return n
 }
 
-// filled reports to each node that its copies are full. It returns true when the first node has heard that from all.
-func filled(nodes []*node) bool {
-	t := nodes[0].Table()
-	for _, n := range nodes {
-		n.SetFilled(t.Hash, ownedBy(t, n.Self()))
-	}
-	return t.Settled
-}
-
 // cutOff drops everything between one node and all others.
 func cutOff(alone *node, others []*node, on bool) {
 	for _, n := range others {
@@ -47,41 +37,37 @@ func cutOff(alone *node, others []*node, on bool) {
 	}
 }
 
-// Two of three nodes fall silent. Partitions that only they had are unavailable until an operator gives the two up, on any node, or until
-// they come back.
-func TestForget(t *testing.T) {
+// A dead node is given up by the majority. Without a majority that is refused, and only a recovery lets the last node go on.
+func TestForgetAndRecover(t *testing.T) {
 	t.Parallel()
-	nodes := startN(t, 3, nil)
-	await(t, "table", func() bool { return agreed(nodes...) && placedOn(nodes[0].Table(), 3) })
-	await(t, "the end of all filling", func() bool { return filled(nodes) })
-	ctx := context.Background()
-	if err := nodes[0].Forget(ctx, "gamed-2"); !errors.Is(err, ErrLive) {
-		t.Errorf("a node that is there: %v", err)
-	}
-	if err := nodes[0].Forget(ctx, "gamed-9"); !errors.Is(err, ErrUnknown) {
-		t.Errorf("a node that nobody knows: %v", err)
-	}
-	cutOff(nodes[0], nodes[1:], true)
-	await(t, "table of one", func() bool { return agreed(nodes[0]) })
-	if n := unowned(nodes[0].Table()); n < 200 || !nodes[0].Table().Degraded() {
-		t.Errorf("%d partitions without owner, degraded %v", n, nodes[0].Table().Degraded())
-	}
-	await(t, "both sides", func() bool { return agreed(nodes[1:]...) })
-	for _, name := range []string{"gamed-2", "gamed-3"} {
-		if err := nodes[0].Forget(ctx, name); err != nil { // Forget waits until gossip considers the node dead
-			t.Error(err)
+	nodes := startN(t, 4, nil)
+	first, ctx := nodes[0], context.Background()
+	await(t, "table", func() bool { return agreed(nodes...) && placedOn(first.Table(), 4) && first.Table().Settled })
+	for name, want := range map[string]error{"gamed-2": ErrLive, "gamed-9": ErrUnknown} {
+		if err := first.Forget(ctx, name); !errors.Is(err, want) {
+			t.Errorf("%s: %v, want %v", name, err, want)
 		}
 	}
-	if n := unowned(nodes[0].Table()); n != 0 || nodes[0].Table().Degraded() || !nodes[0].happened(EventLost) || !nodes[0].happened(EventForgotten) {
-		t.Errorf("%d partitions without owner after all were forgotten", n)
+	nodes[3].Kill()
+	await(t, "table of three", func() bool { return agreed(nodes[:3]...) })
+	if err := nodes[1].Forget(ctx, "gamed-4"); err != nil {
+		t.Error(err)
 	}
-	if !strings.Contains(nodes[0].logs.String(), "level=ERROR") {
-		t.Error("nothing was logged of what is lost")
+	await(t, "all copies", func() bool { return !first.Table().Degraded() && first.Table().Settled })
+	if err := first.Recover(); !errors.Is(err, ErrMajority) {
+		t.Errorf("a recovery with a majority: %v", err)
 	}
-	cutOff(nodes[0], nodes[1:], false)
-	took(t, "one table again", 15*time.Second, func() bool { return agreed(nodes...) })
-	if !nodes[0].happened(EventAbsorbed) && !nodes[1].happened(EventAbsorbed) {
-		t.Error("nobody says that a side was taken in")
+	cutOff(first, nodes[1:3], true)
+	await(t, "a minority", func() bool { return first.Status().IsMinority })
+	if plan, err := first.Recovery(); err != nil || len(plan.GivenUp) != 2 || plan.Orphans < 200 {
+		t.Errorf("the plan: %+v, %v", plan, err)
+	}
+	if err := first.Recover(); err != nil {
+		t.Fatal(err)
+	}
+	await(t, "owners", func() bool { return agreed(first) && unowned(first.Table()) == 0 })
+	if !first.happened(EventLost) || !strings.Contains(first.logs.String(), "level=ERROR") {
+		t.Error("nothing says what is lost")
 	}
 }
 

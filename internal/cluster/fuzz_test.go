@@ -6,7 +6,6 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"gamed/internal/cluster/agreement"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -15,8 +14,8 @@ import (
 // must be encoded to the same bytes.
 func FuzzMeta(f *testing.F) {
 	good := meta{Node: shard.NodeID{Name: "gamed-1", Boot: 7}, Mesh: "10.0.0.1:7301", Players: "10.0.0.1:7300", Admin: "10.0.0.1:7303", Version: "v1",
-		WireMin: 1, WireMax: 2, Config: 9, Term: 3, Hash: 4, Draining: true, Started: 5}
-	f.Add(good.append(nil))
+		WireMin: 1, WireMax: 2, Config: 9, HasServed: true, Draining: true, Started: 5}
+	f.Add(good.encode())
 	f.Add([]byte{0xdd, 0xff, 0xff, 0xff, 0xff})
 	f.Add(bytes.Repeat([]byte{0x91}, 500))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -27,30 +26,9 @@ func FuzzMeta(f *testing.F) {
 		if !protocol.ValidPlayer(m.Node.Name) || m.Node.Boot == 0 || len(b) > metaMax {
 			t.Fatalf("%+v", m)
 		}
-		again, err := parseMeta(m.append(nil))
+		again, err := parseMeta(m.encode())
 		if err != nil || again != m {
 			t.Fatalf("%+v, then %+v: %v", m, again, err)
-		}
-	})
-}
-
-// FuzzWire decodes any bytes as tables and reports of other nodes. Nothing may panic, and the memory that is allocated must be in
-// proportion to the bytes.
-func FuzzWire(f *testing.F) {
-	f.Add(appendReport(nil, &agreement.Report{Position: agreement.PositionOf(shard.Empty())}))
-	f.Add(appendTable(nil, shard.Empty()))
-	f.Add([]byte{0xdd, 0xff, 0xff, 0xff, 0xff})
-	f.Fuzz(func(t *testing.T, b []byte) {
-		from := shard.NodeID{Name: "gamed-1", Boot: 7}
-		if r, err := parseReport(from, b); err == nil {
-			if _, err := parseReport(from, appendReport(nil, r)); err != nil {
-				t.Fatalf("%+v is not read again: %v", r, err)
-			}
-		}
-		if tab, err := parseTable(b); err == nil {
-			if _, err := parseTable(appendTable(nil, tab)); err != nil {
-				t.Fatalf("a table is not read again: %v", err)
-			}
 		}
 	})
 }

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/cluster/agreement"
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
-	"gamed/internal/shard"
 )
 
 func TestGossipLinesOfOneKind(t *testing.T) {
@@ -68,44 +68,23 @@ func TestForgedFramesChangeNothing(t *testing.T) {
 	await(t, "table", func() bool { return agreed(nodes...) && placedOn(nodes[0].Table(), 2) })
 	victim, from := nodes[0].Cluster, mesh.NodeID(nodes[1].Self())
 	was := victim.Table()
-	good := appendTable(nil, was)
-	forge := func(change func(*shard.Table)) []byte {
-		f := *was
-		f.Nodes = append([]shard.NodeID(nil), was.Nodes...)
-		change(&f)
-		return appendTable(nil, f.Seal())
-	}
-	frames := map[string][]byte{
-		"truncated":       good[:len(good)/2],
-		"garbage":         []byte("\xc1garbage"),
-		"nothing":         nil,
-		"impossible term": forge(func(f *shard.Table) { f.Term = 1 << 61 }),
-		"term of 2^63":    forge(func(f *shard.Table) { f.Term = 1 << 63 }),
-		"old":             forge(func(f *shard.Table) { f.Term, f.Coordinator = 1, "gamed-0"; f.PartTerm = [shard.Partitions]uint64{} }),
-		"of strangers": forge(func(f *shard.Table) {
-			f.Term += 5
-			f.Nodes = []shard.NodeID{{Name: "x", Boot: 1}, {Name: "y", Boot: 2}}
-		}),
-		"another lineage": forge(func(f *shard.Table) { f.Term += 5; f.History = nil }),
-	}
-	for _, b := range frames {
-		for range 200 {
-			victim.receive(from, mesh.Control, &envelope.Envelope{Kind: envelope.Table, Event: tellTable, Payload: b})
-		}
-	}
+	frames := [][]byte{nil, []byte("\xc1garbage"), envelope.Marshal(&agreement.Message{Forget: "no name"}),
+		envelope.Marshal(&agreement.Message{Forget: "gamed-2"}), envelope.Marshal(&agreement.Message{Recover: true}),
+		envelope.Marshal(&agreement.Message{Cluster: was.Cluster, Raft: []byte("garbage")}),
+		envelope.Marshal(&agreement.Message{Cluster: 7, Parent: was.Cluster, Raft: []byte("garbage")})}
 	for range 200 {
-		victim.receive(from, mesh.Control, &envelope.Envelope{Kind: envelope.Table, Event: "nonsense"})
-		victim.receive(from, mesh.Control, &envelope.Envelope{Kind: envelope.Table, Event: tellForget, Payload: []byte("no name")})
-		victim.receive(from, mesh.Control, &envelope.Envelope{Kind: envelope.Table, Event: tellForget, Payload: []byte("gamed-2")})
+		for _, b := range frames {
+			victim.receive(from, mesh.Control, &envelope.Envelope{Kind: envelope.Table, Payload: b})
+		}
 		victim.hello(from, []byte{1, 2, 3})
 	}
-	await(t, "refusals", func() bool { return strings.Contains(nodes[0].logs.String(), "reason=\"impossible term\"") })
+	await(t, "refusals", func() bool { return strings.Contains(nodes[0].logs.String(), "malformed Raft message") })
 	begin := time.Now()
 	await(t, "a second", func() bool { return time.Since(begin) > time.Second })
-	if !agreed(nodes...) || victim.Table().Hash != was.Hash {
+	if !agreed(nodes...) || victim.Table().Hash() != was.Hash() {
 		t.Errorf("the table is %+v", victim.Table().Nodes)
 	}
-	for _, what := range []string{"a table could not be read", "a state could not be read", "unknown kind", "forgotten could not be read", "impossible term"} {
+	for _, what := range []string{"about the table could not be read", "a state could not be read", "malformed Raft message"} {
 		if n := strings.Count(nodes[0].logs.String(), what); n != 1 {
 			t.Errorf("%q was logged %d times", what, n)
 		}

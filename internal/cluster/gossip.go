@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/cluster/agreement"
 	"gamed/internal/logging"
 	"gamed/internal/shard"
 )
@@ -138,9 +139,9 @@ func (g *gossip) NotifyUpdate(n *memberlist.Node) { g.heard(n, true) }
 // NotifyLeave implements memberlist.EventDelegate. It is called after a crash as well as after a goodbye.
 func (g *gossip) NotifyLeave(n *memberlist.Node) { g.heard(n, false) }
 
-// Bounds of NotifyAlive. A table has at most maxNodes nodes. The other half is for lives that have just ended.
+// Bounds of NotifyAlive. A table has at most agreement.MaxMembers nodes. The rest is for lives that have just ended.
 const (
-	maxHeard = 2 * maxNodes
+	maxHeard = 4 * agreement.MaxMembers
 	heardFor = 2 * time.Minute // longer than memberlist remembers dead nodes, and far longer than it takes until live ones are reported again
 )
 

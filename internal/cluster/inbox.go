@@ -8,7 +8,7 @@ import (
 )
 
 // inbox collects what other goroutines report to the loop. It keeps only the latest report of each kind for each node. So a report never
-// blocks, and the size of the inbox is bounded by the number of nodes.
+// blocks. Only messages between the machines queue up, and those may be lost.
 type inbox struct {
 	wake chan struct{} // capacity 1
 
@@ -20,25 +20,12 @@ type inbox struct {
 type letters struct {
 	gossip   map[string]gossiped // by gossip name
 	links    map[shard.NodeID]linked
-	reports  map[shard.NodeID]*agreement.Report
-	tables   map[shard.NodeID]*shard.Table
-	fetches  map[shard.NodeID]bool
-	leaves   map[shard.NodeID]bool
-	forgets  map[string]bool       // node names; true: the operator asked this node, which must tell the others
-	refused  map[shard.NodeID]bool // nodes whose ports refuse connections
+	reports  map[shard.NodeID]agreement.Heard
+	events   []agreement.Event // for the machine, in order
+	messages int               // how many of them came from other nodes
 	refusals map[refusal]bool
 	twins    map[shard.NodeID]bool // nodes with this node's name; true: it answered
-	filled   *agreement.Filled     // for the latest table
-	holdings *agreement.Holdings
-	draining *bool
-	leave    bool
-	overflow int // number of reports that were dropped because there were too many nodes
-}
-
-// quiet reports whether the inbox contains nothing but reports that came with heartbeats.
-func (in *letters) quiet() bool {
-	return len(in.gossip)+len(in.links)+len(in.tables)+len(in.fetches)+len(in.leaves)+len(in.forgets)+len(in.refused)+
-		len(in.refusals)+len(in.twins)+in.overflow == 0 && in.filled == nil && in.draining == nil && !in.leave
+	overflow int                   // number of reports that were dropped because there were too many nodes
 }
 
 // gossiped is memberlist's latest report about a node.
@@ -63,7 +50,7 @@ type refusal struct {
 }
 
 // maxKnown is the largest number of nodes that are known at the same time, including dead ones.
-const maxKnown = 4 * maxNodes
+const maxKnown = 8 * agreement.MaxMembers
 
 func newInbox() *inbox { return &inbox{wake: make(chan struct{}, 1)} }
 
@@ -113,19 +100,24 @@ func (i *inbox) link(id shard.NodeID, up bool, why string) {
 
 // report keeps a node's latest report. If that is not an answer to a heartbeat but the one before was, it inherits the time when that
 // heartbeat was sent. That is safe, because the later report was also made after that heartbeat.
-func (i *inbox) report(from shard.NodeID, r *agreement.Report) {
+func (i *inbox) report(from shard.NodeID, r agreement.Heard) {
 	i.put(func(in *letters) {
-		if old := in.reports[from]; old != nil && r.Sent == 0 {
-			r.Sent = old.Sent
+		if r.Sent == 0 {
+			r.Sent = in.reports[from].Sent
 		}
 		keep(in, &in.reports, from, r)
 	})
 }
 
-func (i *inbox) table(from shard.NodeID, t *shard.Table) {
+// maxMessages bounds the messages of other machines that wait. Raft repeats those that are dropped.
+const maxMessages = 512
+
+func (i *inbox) message(m agreement.Received) {
 	i.put(func(in *letters) {
-		if old := in.tables[from]; old == nil || t.Newer(old) {
-			keep(in, &in.tables, from, t)
+		if in.messages++; in.messages > maxMessages {
+			in.overflow++
+			return
 		}
+		in.events = append(in.events, m)
 	})
 }

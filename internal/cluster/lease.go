@@ -8,12 +8,11 @@ import (
 )
 
 // Lease is this node's right to act as an owner: to handle messages of entities, and to let their effects leave. It expires by itself when
-// the node was paused or, under quorum, does not hear from a majority of the table. Its methods may be called from any goroutine.
+// the node was paused, or does not hear from most voters. Its methods may be called from any goroutine.
 type Lease struct {
 	start time.Time
 	until atomic.Int64 // end of the lease, as nanoseconds since start
 	skew  atomic.Int64 // skewAt of the agreement's last step
-	alone atomic.Bool  // see Minority
 }
 
 // Held reports whether this node may act now. It reads the clock.
@@ -34,10 +33,6 @@ func (l *Lease) wasSuspended(now time.Time) bool {
 func (l *Lease) skewAt(now time.Time) int64 {
 	return now.UnixNano() - l.start.UnixNano() - int64(now.Sub(l.start))
 }
-
-// Minority reports whether, under quorum, this node reaches no majority. A node without a lease is not always in the minority: it may only
-// be waiting until another node's lease has ended.
-func (l *Lease) Minority() bool { return l.alone.Load() && !l.Held() }
 
 // Left returns how long this node may still act if its lease is not renewed. It returns 0 when the node may not act.
 func (l *Lease) Left() time.Duration {

@@ -2,7 +2,9 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -19,11 +21,11 @@ type loop struct {
 	self    shard.NodeID
 	started time.Time
 	machine *agreement.Machine
+	status  agreement.Status // as it was last published
 	members map[shard.NodeID]*member
 	picked  map[string]shard.NodeID // for each name: the life of the node that the mesh dials
 	peers   []mesh.Peer             // the list that was last given to the mesh
 	meta    meta                    // the metadata that was last given to gossip
-	report  []byte                  // the report that was last given to the mesh
 
 	probe bool // the report must be sent at once
 
@@ -32,7 +34,6 @@ type loop struct {
 	late      bool      // publish was skipped since then
 
 	surveyed time.Time // when survey was last called; zero: a member may have changed since then
-	links    []uint64  // result of survey: the boot ids of the nodes with a direct link
 	listed   []Member  // result of survey: see view
 
 	expected time.Time // when the set of expected nodes was last computed, see expect; zero: it has changed
@@ -40,24 +41,13 @@ type loop struct {
 	first            time.Time // when gossip reported the first other node
 	asking           int       // number of twins that are being asked, see askTwins
 	taken, takenLast time.Time // when others first and last refused this node because its name is taken
-	sealed           *shard.Table
-	encoded          []byte // sealed in its encoded form
 	leaving          bool
 }
 
 func newLoop(ctx context.Context, c *Cluster) *loop {
-	first := c.opt.FirstTerm
-	if first == 0 {
-		first = uint64(max(time.Since(epoch)/time.Minute, 1))
-	}
-	return &loop{c: c, ctx: ctx, self: c.self, started: c.began, meta: c.meta,
-		members: map[shard.NodeID]*member{}, picked: map[string]shard.NodeID{},
-		machine: agreement.New(agreement.Config{Self: c.self, Expect: c.opt.Expect, Search: len(c.opt.Join) > 0,
-			Quorum: c.opt.Policy == Quorum, Copies: c.opt.Copies, MinTerm: c.opt.MinTerm, FirstTerm: first, Place: (&placer{c: c}).place})}
+	return &loop{c: c, ctx: ctx, self: c.self, started: c.began, meta: c.meta, machine: c.machine,
+		members: map[shard.NodeID]*member{}, picked: map[string]shard.NodeID{}}
 }
-
-// epoch is the zero point for the terms of first tables.
-var epoch = time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)
 
 func (l *loop) run() {
 	timer := time.NewTimer(0)
@@ -92,25 +82,13 @@ func (l *loop) turn(in letters) {
 		l.settleHost()
 	}
 	for id, r := range in.reports {
-		if m := l.members[id]; m != nil && m.draining != r.Draining {
-			m.draining, l.surveyed = r.Draining, time.Time{}
+		if m := l.members[id]; m != nil && m.draining != r.Report.Draining {
+			m.draining, l.surveyed = r.Report.Draining, time.Time{}
 		}
-		l.step(*r)
+		l.step(r)
 	}
-	for id := range in.leaves {
-		l.leave(id, now)
-	}
-	for name, tell := range in.forgets {
-		l.forget(name, tell)
-	}
-	for id, t := range in.tables {
-		l.step(agreement.Received{From: id, Table: t})
-	}
-	for id := range in.fetches {
-		l.step(agreement.Asked{From: id})
-	}
-	for id := range in.refused {
-		l.step(agreement.Refused{ID: id})
+	for _, ev := range in.events {
+		l.handle(ev, now)
 	}
 	for r := range in.refusals {
 		if r.byPeer && r.reason == mesh.RefusedNameTaken.String() {
@@ -121,27 +99,37 @@ func (l *loop) turn(in letters) {
 	for id, alive := range in.twins {
 		l.answered(id, alive)
 	}
-	if in.filled != nil {
-		l.step(*in.filled)
-	}
-	if in.holdings != nil {
-		l.step(*in.holdings)
-	}
-	if in.draining != nil {
-		l.meta.Draining = *in.draining
-		l.step(agreement.Drain{On: *in.draining})
-	}
-	if in.leave && !l.leaving {
-		l.goodbye()
-	}
 	l.step(agreement.Tick{})
 	l.askTwins(now)
-	if l.news || !in.quiet() {
+	if l.news || len(in.gossip)+len(in.links) > 0 {
 		l.news, l.surveyed = true, time.Time{}
 	}
-	if l.late = !l.news && len(in.reports) > 0 && now.Sub(l.published) < publishEvery; !l.late {
+	if l.late = !l.news && now.Sub(l.published) < publishEvery; !l.late {
 		l.news, l.published = false, now
 		l.publish(now)
+	}
+}
+
+// handle gives the machine an event from the inbox, and notes what it means for the members.
+func (l *loop) handle(ev agreement.Event, now time.Time) {
+	l.step(ev)
+	switch ev := ev.(type) {
+	case agreement.Drain:
+		l.meta.Draining = ev.On
+	case agreement.Leave:
+		l.goodbye()
+	case agreement.Forget:
+		l.unlist(ev.Name)
+		l.news = true
+	case agreement.Received:
+		if ev.Forget != "" {
+			l.unlist(ev.Forget)
+		}
+		if ev.Goodbye {
+			m := l.member(ev.From, now)
+			m.left, m.turned = true, now
+			l.event(EventLeft, ev.From, "")
+		}
 	}
 }
 
@@ -162,55 +150,70 @@ func (l *loop) step(ev agreement.Event) {
 // act gives an event to the machine and carries out the actions that it returns.
 func (l *loop) act(ev agreement.Event) {
 	for _, a := range l.machine.Step(time.Since(l.started), ev) {
-		if _, lease := a.(agreement.Lease); !lease {
-			l.news = true
-		}
 		switch a := a.(type) {
 		case agreement.Install:
-			l.install(a.Table, a.Made)
-		case agreement.Send:
-			l.tell(a.To, &envelope.Envelope{Kind: envelope.Table, Event: tellTable, Payload: l.encode(a.Table)})
-		case agreement.Fetch:
-			l.tell(a.To, &envelope.Envelope{Kind: envelope.Table, Event: tellFetch})
+			l.install(a.Table)
 		case agreement.Lease:
-			l.c.lease.until.Store(int64(a.Until))
+			if before := l.c.lease.until.Swap(int64(a.Until)); before == 0 || a.Until == 0 {
+				l.news = true
+			}
+		case agreement.Send:
+			_ = l.c.mesh.SendControl(a.To, &envelope.Envelope{Kind: envelope.Table, Payload: envelope.Marshal(&a.Message)}) // it may be lost
 		case agreement.Probe:
-			l.probe = true
-		case agreement.Replaced:
-			l.c.fatal(fmt.Errorf("%w (%s)", ErrReplaced, a.By))
-		default:
-			l.tellOf(a)
+			l.probe, l.news = true, true
+		case agreement.Save:
+			l.c.tasks.Go(func() { l.c.saveLog(l.ctx, a.Log) })
+		case agreement.AskClaim:
+			l.c.tasks.Go(func() { l.c.Tell(a.Do(l.ctx, l.c.opt.Database)) })
+		case agreement.Notice:
+			l.notice(a)
+		case agreement.Stop:
+			l.c.fatal(a.Err)
 		}
 	}
 }
 
-func (l *loop) encode(t *shard.Table) []byte {
-	if l.sealed != t {
-		l.sealed, l.encoded = t, appendTable(nil, t)
+// saveLog writes the Raft log, and tries again until that works. Meanwhile the node serves by its last table.
+func (c *Cluster) saveLog(ctx context.Context, log []byte) {
+	for ctx.Err() == nil {
+		err := c.opt.Dir.Write(log)
+		if err == nil {
+			c.Tell(agreement.Saved{})
+			return
+		}
+		c.loud.Warn("log", "the table cannot be written to the data directory", "err", err)
+		pause(ctx, heartbeat)
 	}
-	return l.encoded
 }
 
-// tell sends an envelope on the control lane. If it is lost, the other side asks again.
-func (l *loop) tell(to shard.NodeID, e *envelope.Envelope) {
-	if err := l.c.mesh.SendControl(to, e); err != nil {
-		l.c.log.Debug("tell a node of the table", "node", to.String(), "what", e.Event, "err", err)
-	}
-}
-
-func (l *loop) install(t *shard.Table, made bool) {
-	if made {
-		l.c.metrics.made.Inc()
-	}
+func (l *loop) install(t *shard.Table) {
+	l.news = true
 	l.c.metrics.table(t, l.self)
-	l.c.log.Info("table installed", "term", t.Term, "coordinator", t.Coordinator, "hash", fmt.Sprintf("%016x", t.Hash), "nodes", len(t.Nodes), "made_here", made)
-	if l.c.opt.Policy == Quorum && len(t.Nodes) == 2 {
-		l.c.loud.Warn("two nodes", "two nodes under policy quorum: neither goes on without the other; start a third one", "term", t.Term)
-	}
+	l.c.log.Info("table installed", "cluster", t.Cluster, "term", t.Term, "nodes", len(t.Nodes), "cut_off", t.IsCutOff)
 	l.c.time.follow(t, l.c.table.Load(), l.self)
 	l.c.table.Store(t)
 	l.c.opt.OnTable(t)
-	l.event(EventTable, shard.NodeID{Name: t.Coordinator}, fmt.Sprintf("term %d with %d nodes", t.Term, len(t.Nodes)))
+	l.event(EventTable, shard.NodeID{Name: l.status.Leader}, fmt.Sprintf("term %d with %d nodes", t.Term, len(t.Nodes)))
+}
+
+// notice tells operators of a founding or a loss. Only the node that made the table does.
+func (l *loop) notice(n agreement.Notice) {
+	level := slog.LevelWarn
+	switch n.Kind {
+	case agreement.Malformed:
+		l.c.malformed(shard.NodeID{}, "a message about the table was refused", errors.New(n.Text))
+		return
+	case agreement.Founded, agreement.FromStore:
+		level = slog.LevelInfo
+	case agreement.Lost:
+		level = slog.LevelError
+		l.c.metrics.lost.Add(float64(n.Partitions))
+	case agreement.Partial:
+		l.c.metrics.partial.Add(float64(n.Partitions))
+	case agreement.Recovered, agreement.GaveWay, agreement.Forgotten:
+	}
+	l.c.log.Log(l.ctx, level, n.Text, "event", string(n.Kind))
+	l.event(string(n.Kind), shard.NodeID{}, n.Text)
 }
 
 // hear handles gossip's report about a node.
@@ -225,9 +228,9 @@ func (l *loop) hear(g gossiped, now time.Time) {
 	if m.gossip != g.alive {
 		m.turned = now
 	}
-	if m.proved { // once the node has had a link, gossip may change only its table's term and hash, and whether it drains
+	if m.proved { // once the node has had a link, gossip may change only whether it has served, and whether it drains
 		was := m.meta
-		was.Term, was.Hash, was.Draining = g.meta.Term, g.meta.Hash, g.meta.Draining
+		was.HasServed, was.Draining = g.meta.HasServed, g.meta.Draining
 		g.meta = was
 	}
 	wasKnown := m.known
@@ -246,11 +249,7 @@ func (l *loop) hear(g gossiped, now time.Time) {
 	if m.unfit != "" || id.Name == l.self.Name {
 		return
 	}
-	if g.alive {
-		l.step(agreement.Seen{ID: id, Draining: g.meta.Draining})
-	} else {
-		l.step(agreement.Lost{ID: id})
-	}
+	l.step(agreement.Seen{ID: id, IsAlive: g.alive})
 }
 
 func (l *loop) member(id shard.NodeID, now time.Time) *member {
@@ -271,8 +270,6 @@ func (l *loop) link(id shard.NodeID, k linked, now time.Time) {
 		switch k.down {
 		case mesh.ClosedByPeer.String(), mesh.ClosedReset.String(), mesh.ClosedError.String():
 			ev.Closed = true
-		case mesh.ClosedDetour.String():
-			ev.Detour = true
 		case mesh.ClosedSilent.String():
 			ev.Silent = 3 * heartbeat
 		}
@@ -280,33 +277,19 @@ func (l *loop) link(id shard.NodeID, k linked, now time.Time) {
 		l.event(EventLinkDown, id, k.down)
 	}
 	if k.up {
-		m.linked, m.direct, m.turned = true, k.via == "", now
+		m.linked, m.turned = true, now
 		m.proved, m.unfit = m.known, ""
-		l.step(agreement.LinkUp{ID: id})
-		if l.leaving {
-			l.tell(id, &envelope.Envelope{Kind: envelope.Table, Event: tellLeave})
-		}
+		l.step(agreement.LinkUp{ID: id, IsDetour: k.via != ""})
 		l.event(EventLinkUp, id, "")
 	}
 }
 
-// leave handles a node's goodbye.
-func (l *loop) leave(id shard.NodeID, now time.Time) {
-	m := l.member(id, now)
-	m.left, m.turned = true, now
-	l.step(agreement.Left{ID: id})
-	l.event(EventLeft, id, "")
-}
-
-// goodbye tells the other nodes that this node leaves, over the mesh and by gossip.
+// goodbye tells gossip that this node leaves. The machine has told the linked nodes.
 func (l *loop) goodbye() {
-	l.leaving = true
-	l.step(agreement.Leave{})
-	for id, m := range l.members {
-		if m.linked {
-			l.tell(id, &envelope.Envelope{Kind: envelope.Table, Event: tellLeave})
-		}
+	if l.leaving {
+		return
 	}
+	l.leaving = true
 	l.c.tasks.Go(func() {
 		if err := l.c.gossip.list.Leave(leaveWait); err != nil {
 			l.c.log.Debug("leave gossip", "err", err)
@@ -317,27 +300,30 @@ func (l *loop) goodbye() {
 
 // publish passes on what has changed: to the mesh, to gossip, to the loop of the seeds, and to the readers of the views.
 func (l *loop) publish(now time.Time) {
-	if now.Sub(l.surveyed) >= heartbeat || !l.machine.Member() {
+	before := l.status
+	l.status = l.machine.Status()
+	l.meta.HasServed = l.status.HasServed
+	l.c.agreed.Store(l.machine.Table())
+	l.c.foreign.Store(new(l.status.Foreign))
+	if now.Sub(l.surveyed) >= heartbeat || l.status.Waiting != "" || l.status.Leader != before.Leader {
 		l.survey(now)
 	}
 	l.describe()
-	l.c.lease.alone.Store(l.machine.Minority())
-	l.c.relieved.Store(l.machine.Relieved())
-	l.c.show(l.listed, l.machine.Waiting())
-	l.c.merged.Store(l.machine.Merged())
+	l.c.show(l.listed, l.status)
+	l.c.metrics.leader.Set(float64(max(order(l.status.Leader == l.self.Name, false), 0)))
+	for _, problem := range l.status.Problems {
+		l.c.loud.Warn(problem, "the cluster needs an operator", "problem", problem)
+	}
 }
 
 // survey computes everything that depends on the list of members. It sorts, so a heartbeat that says nothing new must not cause it. It runs
 // twice a second even then, because members change with time alone.
 func (l *loop) survey(now time.Time) {
-	l.surveyed, l.links = now, l.links[:0]
+	l.surveyed = now
 	l.forgetDead(now)
 	var count [states]int
 	for _, m := range l.members {
-		if m.linked && m.direct {
-			l.links = append(l.links, m.id.Boot)
-		}
-		if m.unfit != "" {
+		if m.unfit != "" || slices.Contains(l.status.Foreign, m.id) {
 			continue
 		}
 		if s := l.judge(m); s != m.state {
@@ -360,30 +346,17 @@ func (l *loop) survey(now time.Time) {
 	l.expect(now)
 	l.c.seeds.wanted.Store(l.search(now))
 	l.c.others.Store(l.others(now))
-	slices.Sort(l.links)
 	l.listed = l.view()
 }
 
 // describe updates what this node tells the others about itself.
 func (l *loop) describe() {
-	t := l.machine.Table()
-	r := l.machine.Report()
-	r.Draining = l.meta.Draining
-	r.Links = l.links
-	if b := appendReport(nil, &r); !slices.Equal(b, l.report) {
-		l.report = b
-		l.c.report.Store(&b)
-		l.step(agreement.Told{})
-	}
+	l.c.report.Store(new(envelope.Marshal(l.machine.Report())))
 	if l.probe {
 		l.probe = false
 		l.c.mesh.Probe()
 	}
-	l.meta.Term, l.meta.Hash = t.Term, t.Hash
-	if !l.machine.Member() {
-		l.meta.Term, l.meta.Hash = 0, 0
-	}
-	if b := l.meta.append(nil); !slices.Equal(b, *l.c.gossip.meta.Load()) {
+	if b := l.meta.encode(); !slices.Equal(b, *l.c.gossip.meta.Load()) {
 		l.c.gossip.meta.Store(&b)
 		select {
 		case l.c.announce <- struct{}{}:

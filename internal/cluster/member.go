@@ -13,6 +13,8 @@ import (
 type Member struct {
 	Node    shard.NodeID
 	State   string // alive, suspect, draining or dead
+	Role    string // leader, voter or learner; "": the table does not list it
+	Zone    string
 	Addr    string // address for players
 	Mesh    string
 	Gossip  string
@@ -46,7 +48,6 @@ type member struct {
 	addr     string // address of its gossip
 	gossip   bool   // gossip says that it is alive
 	linked   bool
-	direct   bool // its last link took no detour
 	left     bool
 	draining bool
 	unfit    string    // why it can never be a member; "" if it can
@@ -88,11 +89,11 @@ const splitMax = 20 * time.Second
 func (l *loop) others(now time.Time) bool {
 	for _, m := range l.members {
 		switch s := l.judge(m); {
-		case m.unfit != "" || m.draining:
+		case m.unfit != "" || m.draining || slices.Contains(l.status.Foreign, m.id):
 		case s == stateAlive, s == stateSuspect && now.Sub(m.turned) < suspectMax:
 			return true
 		case now.Sub(m.turned) < splitMax && (l.machine.Table().Has(m.id) || slices.Contains(l.machine.Table().Missing, shard.Missing{ID: m.id})) && !m.left:
-			return true // it may be on the other side of a split, and lack what this node has acknowledged
+			return true // it may be back in a moment, and can take this node's partitions then
 		}
 	}
 	return false
@@ -188,7 +189,7 @@ func (l *loop) superseded(m *member) bool {
 
 // search returns what the loop of the seeds needs to know.
 func (l *loop) search(now time.Time) *seedView {
-	v := &seedView{alive: map[string]bool{}, alone: true, waiting: l.machine.Waiting()}
+	v := &seedView{alive: map[string]bool{}, alone: true, waiting: l.status.Waiting}
 	for _, m := range l.members {
 		if m.gossip && m.unfit == "" {
 			v.alone = false

@@ -15,13 +15,11 @@ type metrics struct {
 	nodes          prometheus.Gauge
 	owned          prometheus.Gauge
 	backed         prometheus.Gauge
-	coordinator    prometheus.Gauge
+	leader         prometheus.Gauge
 	ready          prometheus.Gauge
 	installed      prometheus.Counter
-	made           prometheus.Counter
 	malformed      prometheus.Counter
 	refused        prometheus.Counter
-	impossible     prometheus.Counter
 	contactsMade   prometheus.Counter
 	contactsFailed prometheus.Counter
 	overflow       prometheus.Counter
@@ -42,20 +40,18 @@ func newMetrics(reg prometheus.Registerer, stray func() float64) (*metrics, erro
 		return c
 	}
 	m := &metrics{
-		term:        gauge("table_term", "Term of the table installed."),
-		nodes:       gauge("table_nodes", "Nodes in the table installed."),
-		owned:       gauge("partitions_owned", "Partitions that this node owns."),
-		backed:      gauge("partitions_backed", "Partitions whose copy this node holds."),
-		coordinator: gauge("table_coordinator", "1 when this node made the table installed."),
-		ready:       gauge("ready", "1 when this node is in the table."),
-		installed:   counter("tables_installed_total", "Tables installed."),
-		made:        counter("tables_made_total", "Tables made by this node as coordinator."),
-		malformed:   counter("malformed_total", "Tables and states of other nodes that could not be read."),
-		refused:     counter("refused_total", "Nodes refused for another configuration or wire version, as gossip tells."),
-		impossible:  counter("tables_refused_total", "Well-formed tables and states of other nodes with terms that are old or cannot be."),
-		lost:        counter("partitions_lost_total", "Partitions placed anew by a table of this node, because all nodes that had them are gone."),
-		partial:     counter("partitions_partial_total", "Partitions that continue from an older state by a table of this node, because their owner and all copies are dead."),
-		overflow:    counter("overflow_total", "Messages about nodes that were dropped because there were too many nodes."),
+		term:      gauge("table_term", "Term of the table installed."),
+		nodes:     gauge("table_nodes", "Nodes in the table installed."),
+		owned:     gauge("partitions_owned", "Partitions that this node owns."),
+		backed:    gauge("partitions_backed", "Partitions whose copy this node holds."),
+		leader:    gauge("leader", "1 while this node is Raft's leader."),
+		ready:     gauge("ready", "1 when this node is in the table."),
+		installed: counter("tables_installed_total", "Tables installed."),
+		malformed: counter("malformed_total", "Tables and states of other nodes that could not be read."),
+		refused:   counter("refused_total", "Nodes refused for another configuration or wire version, as gossip tells."),
+		lost:      counter("partitions_lost_total", "Partitions placed anew by a table of this node, because all nodes that had them are gone."),
+		partial:   counter("partitions_partial_total", "Partitions that continue from an older state by a table of this node, because their owner and all copies are dead."),
+		overflow:  counter("overflow_total", "Messages about nodes that were dropped because there were too many nodes."),
 	}
 	tries := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "cluster", Name: "contacts_total",
 		Help: "Attempts to contact nodes that are not members now."}, []string{"result"})
@@ -80,19 +76,10 @@ func (m *metrics) table(t *shard.Table, self shard.NodeID) {
 	m.installed.Inc()
 	m.term.Set(float64(t.Term))
 	m.nodes.Set(float64(len(t.Nodes)))
-	m.coordinator.Set(0)
-	if t.Coordinator == self.Name {
-		m.coordinator.Set(1)
+	var count [shard.Owner + 1]int
+	for _, role := range t.Roles(self) {
+		count[role]++
 	}
-	owned, backed := 0, 0
-	for p := range uint16(shard.Partitions) {
-		if o, ok := t.OwnerOf(p); ok && o == self {
-			owned++
-		}
-		if t.RoleOf(self, p) == shard.Copy {
-			backed++
-		}
-	}
-	m.owned.Set(float64(owned))
-	m.backed.Set(float64(backed))
+	m.owned.Set(float64(count[shard.Owner]))
+	m.backed.Set(float64(count[shard.Copy]))
 }

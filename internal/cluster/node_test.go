@@ -75,7 +75,7 @@ func start(t *testing.T, name string, change func(*Options)) *node {
 	t.Helper()
 	n := &node{t: t, done: make(chan struct{}), logs: &buffer{}, began: time.Now()}
 	o := Options{Name: name, Cluster: "test", MeshAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0", PlayersAddr: "127.0.0.1:1" + name[len(name)-1:],
-		FirstTerm: 1, Version: "v1", Registerer: prometheus.NewRegistry(),
+		Version: "v1", Registerer: prometheus.NewRegistry(),
 		Log: slog.New(slog.NewTextHandler(n.logs, &slog.HandlerOptions{Level: slog.LevelDebug})),
 		Receive: func(from shard.NodeID, e *envelope.Envelope) {
 			n.mu.Lock()
@@ -86,8 +86,7 @@ func start(t *testing.T, name string, change func(*Options)) *node {
 			n.mu.Lock()
 			n.tables = append(n.tables, t)
 			n.mu.Unlock()
-			n.SetFilled(t.Hash, ownedBy(t, n.Self()))
-			n.SetHoldings(agreement.Holdings{Merged: t.Term})
+			n.Tell(agreement.Filled{Table: t.Term, Parts: ownedBy(t, n.Self())})
 		},
 		OnEvent: func(e Event) {
 			n.mu.Lock()
@@ -157,7 +156,7 @@ func await(t *testing.T, what string, ok func() bool) {
 func agreed(nodes ...*node) bool {
 	first := nodes[0].Table()
 	for _, n := range nodes {
-		if ok, _ := n.Ready(); !ok || n.Table().Hash != first.Hash {
+		if ok, _ := n.Ready(); !ok || n.Table().Hash() != first.Hash() {
 			return false
 		}
 	}

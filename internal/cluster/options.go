@@ -12,23 +12,25 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/cluster/agreement"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/placement"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/store"
 	"gamed/protocol"
 )
 
 // The versions of the protocol between nodes that this build supports.
 const (
-	WireMin = 1
-	WireMax = 1
+	WireMin = 2
+	WireMax = 2
 )
 
 // The policies for a split network.
 const (
-	Available = "available" // both sides continue
-	Quorum    = "quorum"    // a side without a majority of the table's nodes stops
+	Available = "available" // a node without a majority plays on in memory
+	Quorum    = "quorum"    // it serves nothing
 )
 
 // Options configures a Cluster. Name, Cluster, MeshAddr, GossipAddr and Receive are required.
@@ -44,14 +46,17 @@ type Options struct {
 	PlayersAddr   string // host:port for players; the other nodes learn it, and AdminAddr (for operators) as well
 	AdminAddr     string
 
-	Join    []string // gossip addresses of other nodes: host:port, or dns+name:port for all addresses of a name
-	Expect  int      // no node serves before this many nodes are linked; 0: any number
-	Policy  string   // Available (default) or Quorum
-	Store   string   // the kind of store, which all nodes must share; "": none
-	Copies  int      // number of copies of each partition beside its owner; 0: one
-	MinTerm uint64   // the largest term known from an earlier life of this node
+	Join   []string // gossip addresses of other nodes: host:port, or dns+name:port for all addresses of a name
+	Expect int      // a cluster is founded when this many blank nodes have met; 0: no number is expected
+	Policy string   // Quorum (default) or Available
+	Zone   string
+	Copies int // number of copies of each partition beside its owner; 0: one
 
-	FirstTerm uint64 // the smallest term of a new cluster's first table; 0: the minutes since 2026, so that terms never fall back
+	Store        store.Kind     // all nodes must have the same
+	Database     store.Database // the store, if it is one. The cluster keeps its claim
+	Dir          Dir            // nil: the node has no data directory
+	Imported     uint64         // see agreement.Config
+	ImportedTerm uint64
 
 	TLS        func() *tls.Config // returns the mesh's TLS configuration for each new connection; nil: no TLS
 	GossipKeys [][]byte           // one or two keys of 16, 24 or 32 bytes: the first one encrypts, all decrypt; none: gossip is not encrypted
@@ -65,6 +70,13 @@ type Options struct {
 	OnEvent func(Event)                                   // is called on the same goroutine as OnTable
 
 	network network // nil: the real network of this machine
+}
+
+// Dir is the place of the Raft log in a data directory.
+type Dir interface {
+	Read() []byte
+	// Write replaces the log, and returns when it is on disk.
+	Write(log []byte) error
 }
 
 // Event reports something that may interest an operator.
@@ -87,10 +99,7 @@ const (
 	EventLinkDown = "link_down"
 	EventTable    = "table_installed"
 
-	EventPartial   = "partial"   // partitions continue from an older state, because their owner and all copies are dead
-	EventLost      = "lost"      // partitions start again, empty
-	EventAbsorbed  = "absorbed"  // the other side of a split was absorbed
-	EventForgotten = "forgotten" // the table no longer waits for a missing node
+	EventLost = string(agreement.Lost) // the other values of agreement.NoticeKind are kinds too
 )
 
 // Errors of Run after which this node must not continue.
@@ -100,8 +109,8 @@ var (
 )
 
 // ConfigHash returns a hash of the settings that all nodes of a cluster must share. Nodes with different hashes refuse each other.
-func ConfigHash(cluster, policy, store string) uint64 {
-	return xxhash.Sum64String(fmt.Sprintf("table=%d partitions=%d hasher=%s cluster=%q policy=%s store=%s", tableFormat, shard.Partitions, placement.Hasher, cluster, policy, store))
+func ConfigHash(cluster, policy string, kind store.Kind) uint64 {
+	return xxhash.Sum64String(fmt.Sprintf("partitions=%d hasher=%s cluster=%q policy=%s store=%s", shard.Partitions, placement.Hasher, cluster, policy, kind))
 }
 
 // configHash returns the ConfigHash of the options.
@@ -115,12 +124,14 @@ func (o *Options) validate() error {
 		return fmt.Errorf("cluster name %q: want 1 to 64 bytes", o.Cluster)
 	case o.Receive == nil:
 		return errors.New("cluster: Options.Receive is nil")
-	case o.Copies < 0 || o.Copies >= shard.MaxHolders:
-		return fmt.Errorf("copies %d: want 1 to %d", o.Copies, shard.MaxHolders-1)
+	case o.Copies < 0 || o.Copies > shard.MaxCopies:
+		return fmt.Errorf("copies %d: want 1 to %d", o.Copies, shard.MaxCopies)
 	case o.Expect < 0:
 		return fmt.Errorf("expect %d nodes: must not be negative", o.Expect)
 	case o.Policy != Available && o.Policy != Quorum:
 		return fmt.Errorf("policy %q: want %s or %s", o.Policy, Available, Quorum)
+	case len(o.Zone) > 64:
+		return errors.New("zone: want at most 64 bytes")
 	case len(o.Version) > 64:
 		return errors.New("version: want at most 64 bytes")
 	}
@@ -142,7 +153,7 @@ func (o *Options) validateSeeds() error {
 
 func (o *Options) defaults() {
 	if o.Policy == "" {
-		o.Policy = Available
+		o.Policy = Quorum
 	}
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)

@@ -38,7 +38,7 @@ func TestPlaces(t *testing.T) {
 	if p.describe(&m); m.Mesh != "10.0.0.7:7301" || m.Players != "10.0.0.7:7300" || m.Gossip != "10.0.0.7:7302" {
 		t.Errorf("after a link: %+v", m)
 	}
-	again, err := parseMeta((&meta{Node: shard.NodeID{Name: "a", Boot: 1}, Gossip: m.Gossip}).append(nil))
+	again, err := parseMeta((&meta{Node: shard.NodeID{Name: "a", Boot: 1}, Gossip: m.Gossip}).encode())
 	if err != nil || again.Gossip != m.Gossip {
 		t.Errorf("%+v %v", again, err)
 	}

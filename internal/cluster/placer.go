@@ -10,19 +10,19 @@ import (
 // Only the loop uses it.
 type placer struct {
 	c       *Cluster
-	known   [2]*placement.Assignment   // the latest first; a split that heals needs two: for this side, and for both
+	known   [2]*placement.Assignment   // the latest first; a node that restarts needs two: without it, and with it
 	running chan *placement.Assignment // gets the result; nil: nothing is being computed
 }
 
 // place implements agreement.Config.Place. If the placement is not known yet, it returns nil and wakes the loop later.
-func (p *placer) place(names []string) *placement.Assignment {
+func (p *placer) place(nodes []placement.Node, copies int) *placement.Assignment {
 	select {
 	case a := <-p.running:
 		p.known, p.running = [2]*placement.Assignment{a, p.known[0]}, nil
 	default:
 	}
 	for _, a := range p.known {
-		if a != nil && slices.Equal(a.Names, names) {
+		if a != nil && slices.Equal(a.Nodes, nodes) {
 			return a
 		}
 	}
@@ -30,7 +30,7 @@ func (p *placer) place(names []string) *placement.Assignment {
 		result := make(chan *placement.Assignment, 1)
 		p.running = result
 		p.c.tasks.Go(func() {
-			result <- placement.Compute(names)
+			result <- placement.Compute(nodes, copies)
 			p.c.inbox.put(func(*letters) {})
 		})
 	}

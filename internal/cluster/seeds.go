@@ -186,7 +186,7 @@ func (s *seeds) unreached(addr string, err error) {
 // report logs every ten seconds what keeps this node from joining a cluster.
 func (s *seeds) report(now time.Time) {
 	view := s.wanted.Load()
-	if view.waiting == "" || len(s.join) == 0 || now.Sub(s.told) < reportEvery {
+	if view.waiting == "" || now.Sub(s.told) < reportEvery {
 		return
 	}
 	s.told = now
@@ -201,7 +201,7 @@ func (s *seeds) report(now time.Time) {
 			unreached = append(unreached, p.ID.Name+" "+p.DialError)
 		}
 	}
-	if len(unreached) == 0 && view.alone {
+	if len(unreached) == 0 && view.alone && len(s.join) > 0 {
 		unreached = append(unreached, strings.Join(s.join, ", ")+" (no other node than this one)")
 	}
 	s.log.Warn("not in a cluster yet", "why", view.waiting, "unreachable", strings.Join(unreached, ", "),

@@ -59,14 +59,13 @@ func TestSimAllRestart(t *testing.T) {
 							w.kill(i)
 						}
 					}
-					time.Sleep(5 * time.Minute) // first terms grow once a minute
 					for _, i := range order {
 						w.start(i, 5, nil)
 						time.Sleep(50 * time.Millisecond)
 					}
 					w.within(5*time.Second, "one table", w.whole)
-					if after := w.nodes[0].Table(); after.Term <= before.Term {
-						t.Errorf("term %d after %d", after.Term, before.Term)
+					if after := w.nodes[0].Table(); after.Cluster == before.Cluster {
+						t.Error("the new cluster has the id of the old one")
 					}
 					w.checkOrder()
 				})
@@ -75,15 +74,15 @@ func TestSimAllRestart(t *testing.T) {
 	}
 }
 
-// A node is killed or loses its power, the coordinator or another one. Then it comes back.
+// A node is killed or loses its power, the leader or another one. Then it comes back.
 func TestSimDeath(t *testing.T) {
 	for name, c := range map[string]struct {
 		node  int
 		fell  bool
 		limit time.Duration
 	}{
-		"coordinator killed": {0, false, time.Second}, "member killed": {3, false, time.Second},
-		"coordinator felled": {0, true, 5 * time.Second}, "member felled": {3, true, 5 * time.Second},
+		"leader killed": {0, false, time.Second}, "member killed": {3, false, time.Second},
+		"leader felled": {0, true, 5 * time.Second}, "member felled": {3, true, 5 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {

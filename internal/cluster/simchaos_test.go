@@ -88,7 +88,7 @@ func TestSimChaos(t *testing.T) {
 			t.Run(fmt.Sprintf("%s %d", policy, seed), func(t *testing.T) {
 				simulate(t, func(w *world) {
 					w.net.seed = seed
-					c := &chaos{world: w, chance: rand.New(rand.NewPCG(seed, 2)), change: func(*Options) {}, least: 1}
+					c := &chaos{world: w, chance: rand.New(rand.NewPCG(seed, 2)), change: playsOn, least: 1}
 					if policy == Quorum {
 						c.change, c.least = quorate, 4
 					}

@@ -80,7 +80,7 @@ func TestSimLinkFails(t *testing.T) {
 		"one way":            {func(w *world, c simCut) { w.oneWay([]int{1}, []int{3}, c) }, cutAll, true},
 		"the other way":      {func(w *world, c simCut) { w.oneWay([]int{3}, []int{1}, c) }, cutAll, true},
 		"both ways":          {func(w *world, c simCut) { w.part([]int{1}, []int{3}, c) }, cutAll, true},
-		"coordinator's":      {func(w *world, c simCut) { w.part([]int{0, 1}, []int{3}, c) }, cutAll, true},
+		"the leader's":       {func(w *world, c simCut) { w.part([]int{0, 1}, []int{3}, c) }, cutAll, true},
 		"one bridge":         {func(w *world, c simCut) { w.part([]int{0, 1}, []int{3, 4}, c) }, cutAll, true},
 		"a link's TCP":       {func(w *world, c simCut) { w.part([]int{1}, []int{3}, c) }, cutStreams, true},
 		"a link's TCP, once": {func(w *world, c simCut) { w.oneWay([]int{1}, []int{3}, c) }, cutStreams, true},
@@ -117,7 +117,7 @@ func TestSimLinkFails(t *testing.T) {
 	}
 }
 
-// The coordinator reaches a node over a detour. The death of that node must be found as fast as any other.
+// The leader reaches a node over a detour. The death of that node must be found as fast as any other.
 func TestSimDeathBehindADetour(t *testing.T) {
 	for limit, end := range map[time.Duration]func(*world, int){time.Second: (*world).kill, 3500 * time.Millisecond: (*world).fell} {
 		simulate(t, func(w *world) {
@@ -222,11 +222,15 @@ func TestSimNodeCutOff(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {
-				w.form(5, nil)
+				w.form(5, playsOn)
 				time.Sleep(20 * time.Second)
 				c.cut(w, c.what)
 				rest := []*simNode{w.nodes[0], w.nodes[1], w.nodes[3], w.nodes[4]}
-				t.Logf("table of the rest after %v", w.within(4*time.Second, "table of the rest", func() bool { return oneTable(rest...) }))
+				limit := 4 * time.Second
+				if name == "deaf" { // it is heard until it gives its links up, and its lease is counted from then
+					limit += 2 * time.Second
+				}
+				t.Logf("table of the rest after %v", w.within(limit, "table of the rest", func() bool { return oneTable(rest...) }))
 				t.Logf("of the one after %v", w.within(5*time.Second, "table of the one", func() bool { return oneTable(w.nodes[2]) }))
 				settled := time.Now()
 				time.Sleep(40 * time.Second)
@@ -255,6 +259,8 @@ func (w *world) heals() {
 // quorate sets the options of a cluster of five nodes under policy quorum.
 func quorate(o *Options) { o.Policy, o.Expect = Quorum, 5 }
 
+func playsOn(o *Options) { o.Policy = Available }
+
 // watch checks continuously that, under quorum, no two nodes may act as the owner of the same partition.
 func (w *world) watch() (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
@@ -282,7 +288,7 @@ func (w *world) checkLeases() {
 	for i, a := range acting {
 		for _, b := range acting[:i] {
 			ta, tb := a.Table(), b.Table()
-			if ta.Hash == tb.Hash || ta.Newer(tb) && ta.Has(b.self) || tb.Newer(ta) && tb.Has(a.self) {
+			if ta.Term >= tb.Term && ta.Has(b.self) || tb.Term > ta.Term && tb.Has(a.self) {
 				continue // the same table, or a planned move: the new owner waits for the old one
 			}
 			for p := range uint16(shard.Partitions) {
@@ -290,7 +296,7 @@ func (w *world) checkLeases() {
 				ob, _ := tb.OwnerOf(p)
 				if oa == a.self && ob == b.self {
 					w.t.Errorf("seed %d, %v: partition %d is served by %s (term %d of %s) and %s (term %d of %s)", w.net.seed, time.Since(w.began), p,
-						a.self, ta.Term, ta.Coordinator, b.self, tb.Term, tb.Coordinator)
+						a.self, ta.Term, ta.Cluster, b.self, tb.Term, tb.Cluster)
 					return
 				}
 			}
@@ -309,7 +315,7 @@ func TestSimSplit(t *testing.T) {
 	}
 	for _, policy := range []string{Available, Quorum} {
 		for _, split := range lengths {
-			for name, few := range map[string][]int{"with the coordinator": {0, 3}, "without": {2, 4}} {
+			for name, few := range map[string][]int{"with the leader": {0, 3}, "without": {2, 4}} {
 				t.Run(strings.Join([]string{policy, split.String(), name}, " "), func(t *testing.T) {
 					simulate(t, func(w *world) { w.split(policy, split, few) })
 				})
@@ -321,9 +327,7 @@ func TestSimSplit(t *testing.T) {
 func (w *world) split(policy string, length time.Duration, few []int) {
 	t := w.t
 	w.form(5, func(o *Options) {
-		if policy == Quorum {
-			quorate(o)
-		}
+		o.Policy, o.Expect = policy, 5
 	})
 	if policy == Quorum {
 		defer w.watch()()

@@ -81,7 +81,7 @@ func (l *liar) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return l.at.Addr().AsSlice(), int(l.at.Port()), nil
 }
 
-func (l *liar) NodeMeta(int) []byte           { return l.claims.append(nil) }
+func (l *liar) NodeMeta(int) []byte           { return l.claims.encode() }
 func (*liar) NotifyMsg([]byte)                {}
 func (*liar) GetBroadcasts(int, int) [][]byte { return nil }
 func (*liar) LocalState(bool) []byte          { return nil }
@@ -130,12 +130,12 @@ func TestSimGossipKeyAlone(t *testing.T) {
 		w.form(3, newAuthority(t).secured)
 		time.Sleep(time.Minute)
 		for name, lie := range map[string]func(m *meta) (at netip.AddrPort){
-			"another life, in a newer table, whose mesh port answers nobody": func(m *meta) netip.AddrPort {
-				m.Node.Boot, m.Mesh, m.Term, m.Started = 0x1111, w.mesh(9), m.Term+1000, 1
+			"another life that has served, whose mesh port answers nobody": func(m *meta) netip.AddrPort {
+				m.Node.Boot, m.Mesh, m.HasServed, m.Started = 0x1111, w.mesh(9), true, 1
 				return w.gossip(8)
 			},
 			"another life behind the node's own mesh port": func(m *meta) netip.AddrPort {
-				m.Node.Boot, m.Term, m.Started = 0x2222, m.Term+1000, 1
+				m.Node.Boot, m.HasServed, m.Started = 0x2222, true, 1
 				return w.gossip(8)
 			},
 			"this very life elsewhere": func(*meta) netip.AddrPort { return w.gossip(8) },

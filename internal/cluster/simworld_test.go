@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -70,7 +71,7 @@ const logsKept = 400
 func simulate(t *testing.T, test func(*world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(epoch.AddDate(0, 6, 0))) // bubbles begin in the year 2000
+		time.Sleep(time.Until(time.Date(2026, time.July, 1, 0, 0, 0, 0, time.UTC))) // bubbles begin in the year 2000
 		w := &world{t: t, net: newSimNet(*simSeed), began: time.Now()}
 		defer w.close()
 		test(w)
@@ -96,7 +97,7 @@ func (w *world) close() {
 	for _, n := range w.all {
 		n.mu.Lock()
 		for _, table := range n.tables[max(0, len(n.tables)-20):] {
-			w.t.Logf("%s %v: term %d of %s, nodes %v, missing %v", n.self, table.at.Sub(w.began), table.Term, table.Coordinator, table.Nodes, table.Missing)
+			w.t.Logf("%s %v: term %d, nodes %v, missing %v", n.self, table.at.Sub(w.began), table.Term, table.Nodes, table.Missing)
 		}
 		if testing.Verbose() {
 			w.t.Logf("---- %s\n%s", n.self, strings.Join(n.logs, ""))
@@ -174,8 +175,7 @@ func (n *simNode) table(t *shard.Table) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.tables = append(n.tables, simTable{time.Now(), t})
-	n.SetHoldings(agreement.Holdings{Merged: t.Term})
-	time.AfterFunc(fillTime, func() { n.SetFilled(t.Hash, ownedBy(t, n.self)) })
+	time.AfterFunc(fillTime, func() { n.Tell(agreement.Filled{Table: t.Term, Parts: ownedBy(t, n.self)}) })
 }
 
 // fillTime is how long it takes until a filling node is reported as full. In these tests no state is really sent to it.
@@ -266,7 +266,7 @@ func (w *world) state() string {
 				up++
 			}
 		}
-		fmt.Fprintf(&b, "\n  %s: term %d of %s, %d nodes, %d missing, hash %x, %d links, waiting for %q", n.self, t.Term, t.Coordinator, len(t.Nodes), len(t.Missing), t.Hash>>48, up, why)
+		fmt.Fprintf(&b, "\n  %s: term %d of %s, %d nodes, %d missing, %d links, waiting for %q", n.self, t.Term, t.Cluster, len(t.Nodes), len(t.Missing), up, why)
 	}
 	return b.String()
 }
@@ -289,7 +289,7 @@ func (w *world) whole() bool { return oneTable(w.live()...) && meshed(w.live()..
 func oneTable(nodes ...*simNode) bool {
 	first := nodes[0].Table()
 	for _, n := range nodes {
-		if ok, _ := n.Ready(); !ok || n.Table().Hash != first.Hash || !first.Has(n.self) {
+		if ok, _ := n.Ready(); !ok || n.Table().Term != first.Term || n.Table().Cluster != first.Cluster || !first.Has(n.self) {
 			return false
 		}
 	}
@@ -375,17 +375,23 @@ func moves(tables []simTable) (total int, times map[uint16][]time.Time) {
 	return total, times
 }
 
-// checkOrder checks that the (term, coordinator) of each node's tables only grew.
+// checkOrder checks that there was one history: within a cluster, terms only grew, and each had one table.
 func (w *world) checkOrder() {
 	w.t.Helper()
+	seen := map[uint64]*shard.Table{}
 	for _, n := range w.all {
-		n.mu.Lock()
-		for i := 1; i < len(n.tables); i++ {
-			if !n.tables[i].Newer(n.tables[i-1].Table) {
-				w.t.Errorf("seed %d: %s: term %d of %s after term %d of %s", w.net.seed, n.self, n.tables[i].Term, n.tables[i].Coordinator,
-					n.tables[i-1].Term, n.tables[i-1].Coordinator)
+		tables := n.tablesSince(w.began)
+		for i, t := range tables {
+			if i > 0 && t.Cluster == tables[i-1].Cluster && t.Term < tables[i-1].Term {
+				w.t.Errorf("seed %d: %s: term %d after term %d", w.net.seed, n.self, t.Term, tables[i-1].Term)
+			}
+			if t.IsCutOff {
+				continue
+			}
+			first := cmp.Or(seen[t.Hash()], t.Table)
+			if seen[t.Hash()] = first; first.Owner != t.Owner || !slices.Equal(first.Members, t.Members) {
+				w.t.Errorf("seed %d: %s has another table %d", w.net.seed, n.self, t.Term)
 			}
 		}
-		n.mu.Unlock()
 	}
 }

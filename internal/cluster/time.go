@@ -71,7 +71,7 @@ func (k *timekeeper) take(r reading) {
 	k.fresh = false
 }
 
-// follow makes the clock follow the first node of a new table. A node that joins the cluster, or another side of a split, jumps to the time
+// follow makes the clock follow the first node of a new table. A node that joins a cluster jumps to the time
 // there. It does so before it runs an entity.
 func (k *timekeeper) follow(t, before *shard.Table, self shard.NodeID) {
 	k.mu.Lock()

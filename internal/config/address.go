@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -97,6 +98,8 @@ func checkHost(host string) error {
 	return nil
 }
 
+const maxName = 64
+
 // NodeName returns Node. If that is empty, it makes a name from the host's name. If the player port is not the usual one, the port is
 // added. So several nodes on one machine have different names, and a node keeps its name after a restart. With port 0 a random number is
 // added instead, so call it only once.
@@ -118,11 +121,14 @@ func (c *Config) NodeName() string {
 	switch port {
 	case "7300", "":
 	case "0":
-		host = fmt.Sprintf("%.50s-%04x", host, rand.Uint32N(1<<16))
+		host += fmt.Sprintf("-%04x", rand.Uint32N(1<<16))
 	default:
-		host = fmt.Sprintf("%.50s-%s", host, port)
+		host += "-" + port
 	}
-	return fmt.Sprintf("%.64s", host)
+	if len(host) > maxName { // the pods of one deployment differ only at the end of their names
+		host = fmt.Sprintf("%.55s-%08x", host, crc32.ChecksumIEEE([]byte(host)))
+	}
+	return host
 }
 
 // nameByte reports whether a node's name may contain c. The alphabet is that of players' names.

@@ -31,17 +31,18 @@ type Config struct {
 	Advertise        string        `key:"advertise" arg:"HOST" doc:"host under which other nodes reach --mesh and --gossip (default: the address listened on; with 0.0.0.0 or [::] the one that links use)"`
 	AdvertisePlayers string        `key:"advertise-players" arg:"HOST:PORT|URL|off" doc:"address told to players (default: the address listened on; with 0.0.0.0 or [::] the one of the default route). Behind a web proxy give its URL, such as wss://play.example.com/game; off tells none"`
 	Join             []string      `key:"join" arg:"HOST:PORT,…" doc:"gossip addresses of nodes to join, or dns+NAME:PORT for all addresses of a name; may be repeated"`
-	Expect           int           `key:"expect" arg:"N" default:"0" doc:"found a cluster when N nodes have met, 1: alone. Without it a node with --join only joins, or founds a cluster together with the nodes it meets. With policy quorum more than half of all"`
+	Expect           int           `key:"expect" arg:"N" default:"0" doc:"found a cluster when N blank nodes have met: more than half of all. Without it a node with --join only joins, or founds a cluster together with the nodes it meets"`
 	RateLimit        int           `key:"rate-limit" arg:"N|off" default:"60" off:"0" doc:"frames a second each player may send; burst is twice that"`
 	AddressConns     int           `key:"connections-per-address" arg:"N|off" default:"1000" off:"0" doc:"connections that players may have open from one IP address (IPv6: one /64); raise it when many share one, as behind a NAT or Docker's port forwarding. Loopback has no limit"`
 	AddressRate      int           `key:"new-connections-per-address" arg:"N|off" default:"200" off:"0" doc:"connections that players may open from one IP address each second"`
 	Heartbeat        time.Duration `key:"heartbeat" arg:"TIME" default:"15s" doc:"ping a silent player after this, close after twice this"`
 	SessionTTL       time.Duration `key:"session-ttl" arg:"TIME" default:"60s" doc:"how long a session outlives its socket"`
 	DrainTimeout     time.Duration `key:"drain-timeout" arg:"TIME" default:"60s" doc:"how long SIGTERM waits for players to be moved"`
-	DataDir          string        `key:"data-dir" arg:"DIR" doc:"directory for --store bolt (alone it means bolt)"`
-	Store            string        `key:"store" arg:"mem|bolt|postgres://…" default:"mem" secret:"url" doc:"where durable state is kept; mem keeps nothing on disk"`
+	DataDir          string        `key:"data-dir" arg:"DIR" doc:"directory for the node's Raft log and, without a database, its entities"`
+	Store            string        `key:"store" arg:"mem|files|postgres://…" default:"mem" secret:"url" doc:"where durable state is kept; mem keeps nothing on disk"`
 	Idle             time.Duration `key:"idle" arg:"TIME" default:"10m" doc:"how long after its last message an entity that needs nothing leaves memory; with a store also one with state"`
-	Policy           string        `key:"policy" arg:"available|quorum" default:"available" doc:"in a netsplit: both sides serve, or only the majority (of two nodes neither survives a crash)"`
+	Policy           string        `key:"policy" arg:"quorum|available" default:"quorum" doc:"what a node without a majority does: serve nothing, or play on in memory and refuse durable calls"`
+	Zone             string        `key:"zone" arg:"NAME" doc:"nodes of one zone may fail together, so the holders of a partition and the voters are put into different ones"`
 	Copies           int           `key:"copies" arg:"N" default:"1" doc:"copies of all state beside its owner, 1 to 3: it survives the loss of so many nodes at once"`
 	Dispatch         string        `key:"dispatch" arg:"sharded|single|per-player" default:"sharded" doc:"how entities get goroutines: n workers, one, or one each"`
 	Workers          int           `key:"workers" arg:"N" default:"0" doc:"workers for --dispatch sharded (0: as many as CPUs)"`

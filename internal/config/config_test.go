@@ -33,7 +33,7 @@ func TestDefaultsAreValidAndAsDocumented(t *testing.T) {
 	if c.RateLimit != 60 || c.Heartbeat != 15*time.Second || c.SessionTTL != time.Minute || c.DrainTimeout != time.Minute {
 		t.Errorf("limits: %+v", c)
 	}
-	if c.Store != "mem" || c.Policy != "available" || c.Copies != 1 || c.Dispatch != "sharded" || c.Auth != "none" || c.Insecure {
+	if c.Store != "mem" || c.Policy != "quorum" || c.Copies != 1 || c.Dispatch != "sharded" || c.Auth != "none" || c.Insecure {
 		t.Errorf("modes: %+v", c)
 	}
 }
@@ -108,12 +108,10 @@ func TestRefusals(t *testing.T) {
 		{flags("heartbeat=15"), []string{"--heartbeat", "15s"}},
 		{flags("heartbeat=1ms"), []string{"--heartbeat", "100ms"}},
 		{flags("policy=quorun"), []string{"--policy", "did you mean quorum"}},
-		{flags("policy=quorum"), []string{"--policy", "--expect", "--join"}},
 		{flags("store=mem", "data-dir=/tmp/x"), []string{"--data-dir", "mem"}},
 		{flags("store=bolt"), []string{"--store", "--data-dir"}},
-		{flags("store=postgres://h/d", "data-dir=/tmp/x"), []string{"--data-dir", "keeps nothing on disk"}},
 		{flags("idle=1ms"), []string{"--idle", "1s"}},
-		{flags("store=secret"), []string{"--store", "mem, bolt or postgres://"}},
+		{flags("store=secret"), []string{"--store", "mem, files or postgres://"}},
 		{flags("advertise-players=https://game.example"), []string{"--advertise-players", "wss://"}},
 		{flags("auth-issuer=x"), []string{"--auth-issuer", "no effect"}},
 		{flags("auth=jwt", "auth-jwks-url=http://login.example/keys"), []string{"--auth-jwks-url", "https"}},
@@ -277,8 +275,8 @@ func TestSecretsAreNeverShown(t *testing.T) {
 			t.Errorf("shown: %s", got)
 		}
 	}
-	_, err := Load(Input{Env: []string{"GAMED_DATA_DIR=x", "GAMED_STORE_FILE=" + write(t, "postgres://u:hunter2@h/d\n")}})
-	if err == nil || strings.Contains(err.Error(), "hunter2") || !strings.Contains(err.Error(), "--data-dir") {
+	_, err := Load(Input{Env: []string{"GAMED_STORE_FILE=" + write(t, "postgress://u:hunter2@h/d\n")}})
+	if err == nil || strings.Contains(err.Error(), "hunter2") || !strings.Contains(err.Error(), "--store") {
 		t.Errorf("error: %v", err)
 	}
 }

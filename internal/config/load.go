@@ -79,8 +79,11 @@ func Load(in Input) (*Loaded, error) {
 			}
 		}
 	}
+	if l.Store == "bolt" { // its earlier name
+		l.Store = "files"
+	}
 	if l.DataDir != "" && l.Origin("store").Kind == FromDefault {
-		l.Store, l.origin["store"] = "bolt", l.Origin("data-dir")
+		l.Store, l.origin["store"] = "files", l.Origin("data-dir")
 	}
 	if err := l.Validate(); err != nil {
 		if e, ok := errors.AsType[*Error](err); ok {

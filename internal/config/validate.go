@@ -33,7 +33,7 @@ func bad(key, format string, args ...any) error {
 
 // Validate returns what is wrong with the configuration, or nil if a node can start with it. It uses neither network nor disk.
 func (c *Config) Validate() error {
-	for _, check := range []func(*Config) error{checkNames, checkAddresses, checkRanges, checkWords, checkStore, checkSecurity, checkForming} {
+	for _, check := range []func(*Config) error{checkNames, checkAddresses, checkRanges, checkWords, checkStore, checkSecurity} {
 		if err := check(c); err != nil {
 			return err
 		}
@@ -116,23 +116,13 @@ func checkWords(c *Config) error {
 func checkStore(c *Config) error {
 	switch {
 	case c.Store == "mem" && c.DataDir != "":
-		return bad("data-dir", "--store mem keeps nothing on disk: leave one of the two out (a data directory alone means --store bolt)")
-	case c.Store == "bolt" && c.DataDir == "":
-		return bad("store", "bolt needs --data-dir DIR")
-	case c.Store == "mem", c.Store == "bolt":
+		return bad("data-dir", "--store mem keeps nothing on disk: leave one of the two out (a data directory alone means --store files)")
+	case c.Store == "files" && c.DataDir == "":
+		return bad("store", "files need --data-dir DIR")
+	case c.Store == "mem", c.Store == "files":
 		return nil
 	case strings.HasPrefix(c.Store, "postgres://"), strings.HasPrefix(c.Store, "postgresql://"):
-		if c.DataDir != "" {
-			return bad("data-dir", "a node with a PostgreSQL store keeps nothing on disk: leave --data-dir out")
-		}
 		return nil
 	}
-	return bad("store", "want mem, bolt or postgres://USER@HOST/DATABASE") // without the value: it may be a password in the wrong place
-}
-
-func checkForming(c *Config) error {
-	if c.Policy == "quorum" && c.Expect == 0 && len(c.Join) == 0 {
-		return bad("policy", "quorum needs to know the cluster: add --expect N to form a new one, or --join HOST:PORT to join one")
-	}
-	return nil
+	return bad("store", "want mem, files or postgres://USER@HOST/DATABASE") // without the value: it may be a password in the wrong place
 }

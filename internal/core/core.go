@@ -1,5 +1,5 @@
 // Package core runs the players and rooms of one node: it is the shell around the step machines for copies and calls. It has no socket, so
-// the same code runs in a real node (package node) and in the simulator (package simulation).
+// the same code runs in a real node (package node) and in the simulator (test/sim).
 //
 //	c := core.New(core.Options{Cluster: cluster, Games: games, …})
 //	go c.Run(ctx)
@@ -35,6 +35,7 @@ import (
 	"gamed/internal/room"
 	"gamed/internal/shard"
 	"gamed/internal/state"
+	"gamed/internal/store"
 	"gamed/protocol"
 )
 
@@ -44,33 +45,17 @@ type Cluster interface {
 	Send(to shard.NodeID, e *envelope.Envelope) error
 	Link(to shard.NodeID) uint64
 	Backlog(to shard.NodeID) (bytes int, up bool)
-	SetFilled(table uint64, parts shard.PartSet)
-	SetHoldings(h agreement.Holdings)
-	Merged(table uint64) bool
+	Tell(ev agreement.Event)
 }
 
-// Store is what the core needs of a node's store, beside the Load of Options.Workers.
-type Store interface {
-	replica.Saver
-	// Filled calls report, now or later, for the partitions whose filling node also has the entities that are not in memory.
-	Filled(table uint64, parts shard.PartSet, report func(table uint64, parts shard.PartSet))
-	// IsDown reports whether writes or loads fail.
-	IsDown() bool
-	// Floor returns a term that all partitions must exceed before the store accepts their owners, or 0.
-	Floor() uint64
-	// Outdated reports whether the store has newer states of a partition than this node, which becomes its owner.
-	Outdated(part uint16) bool
-	// Bring reads an entity into memory. It may block for some seconds.
-	Bring(key string) error
-}
-
-// Options are what New needs. Only Store may be nil.
+// Options are what New needs. Only Store may be nil, if StoreKind is store.InMemory.
 type Options struct {
 	Cluster    Cluster
-	Store      Store
+	Store      store.Store
+	StoreKind  store.Kind
+	Eager      bool // after a start from the store all entities are built, not only those with work
 	Games      map[string]*part.Game
 	Clock      *clock.Clock
-	Quorum     bool          // only one side of a split serves, so entities need not keep their commands
 	Workers    shard.Options // New sets the functions that create, find and refuse entities
 	SessionTTL time.Duration
 	Heartbeat  time.Duration
@@ -85,6 +70,7 @@ type Core struct {
 	Router  *shard.Router
 	Workers *shard.Workers
 	Parts   *replica.Partitions
+	Keeper  *replica.Keeper // nil without a store. The caller runs it, and stops it last
 	Gateway *gateway.Gateway
 	Relays  *relay.Relays
 	Players *player.Deps
@@ -99,17 +85,14 @@ type Core struct {
 	news     chan struct{} // capacity 1: degraded has changed
 	closed   atomic.Bool
 	degraded atomic.Bool
-	merging  atomic.Bool // a split has just healed, and states are on their way to their owners
+	isCutOff atomic.Bool
 	sent     atomic.Uint64
 	owners   atomic.Pointer[shard.Table] // the last table that changed an owner; nil while the workers are told of it
-	parting  atomic.Int64                // counts the changes of side whose entities the workers have not released yet
-	holdings agreement.Holdings          // the last holdings that were reported to the cluster; used by tick alone
 
 	taken, given prometheus.Counter
 
-	installing sync.Mutex // held by Install and by tick; guards the next two fields
-	unmerged   time.Time  // the last time when a member may have lacked the table, or still had commands from a split
-	healed     time.Time  // when the last split healed
+	installing sync.Mutex // held by Install and by tick
+	entities   int        // the last value of agreement.Load; guarded by installing
 
 	mu       sync.Mutex        // guards building
 	building map[uint16]uint64 // partitions of this node whose entities are not all built yet, with the term in which it got them
@@ -121,12 +104,9 @@ func New(opt Options) *Core {
 	reg, dead := opt.Registerer, opt.Workers.Panicked
 	c.register(reg)
 	c.Router = shard.NewRouter(opt.Cluster.Self(), local{c}, local{c})
-	c.Gateway = gateway.New(c.Router, opt.Clock, opt.Cluster.Link, &c.merging)
+	c.Gateway = gateway.New(c.Router, opt.Clock, opt.Cluster.Link)
 	c.Parts = replica.NewPartitions(c.partitionsOptions())
 	policy := &replica.Policy{Router: c.Router, Parts: c.Parts}
-	if opt.Store != nil {
-		policy.Store = opt.Store
-	}
 	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, Dead: dead, Log: opt.Log, Registerer: reg})
 	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: places{c.Router},
 		Dead: dead, Banned: opt.Banned, Log: opt.Log}
@@ -137,6 +117,12 @@ func New(opt Options) *Core {
 	c.Relays = relay.New(min(o.Workers, 4), func(id uint64) relay.Sink { return c.Gateway.Conn(id) }, c.Router, c.rooms.Metrics.Lost.Inc)
 	o.New, o.Local, o.Mine, o.Saved, o.Stray, o.Refuse, o.Died = c.newEntity, c.newWorker, c.Parts.Owns, c.Parts.Take, c.Router.Stray, c.refuse, c.workerDied
 	o.Alive = func(id shard.NodeID) bool { return c.Router.Table().Has(id) }
+	if opt.Store != nil {
+		o.Load = c.Parts.Load
+		c.Keeper = replica.NewKeeper(c.Parts, replica.KeeperOptions{Store: opt.Store, Log: opt.Log, Registerer: reg,
+			IsNeeded: func(s state.Sections) bool { return opt.Eager || entity.HasWork(s) || player.HasSession(s) },
+			Build:    func(key string) { c.Workers.Awaken([]string{key}, func() {}) }})
+	}
 	c.Workers = shard.NewWorkers(o)
 	return c
 }
@@ -156,16 +142,12 @@ const fillWindow = 256 << 10
 
 func (c *Core) partitionsOptions() replica.PartitionsOptions {
 	cluster := c.opt.Cluster
-	filled := cluster.SetFilled
-	if c.opt.Store != nil {
-		filled = func(table uint64, parts shard.PartSet) { c.opt.Store.Filled(table, parts, cluster.SetFilled) }
-	}
 	commits := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "gamed_replica_commit_seconds", NativeHistogramBucketFactor: 1.1,
 		Help: "Time until all copies had confirmed a change. Each partition measures one change a second.", Buckets: prometheus.ExponentialBuckets(.0001, 2, 17)})
 	c.opt.Registerer.MustRegister(commits)
-	return replica.PartitionsOptions{Self: cluster.Self(), Forks: !c.opt.Quorum, Send: cluster.Send, Filled: filled, Leave: c.leave, Aside: func(string, state.Sections, bool) {},
+	return replica.PartitionsOptions{Self: cluster.Self(), Store: c.opt.StoreKind, Send: cluster.Send, Leave: c.leave,
+		Filled:    func(table uint64, parts shard.PartSet) { cluster.Tell(agreement.Filled{Table: table, Parts: parts}) },
 		Whole:     func(key string, f func(*state.Change)) { c.Workers.Committed(key, f) },
-		Outdated:  func(part uint16) bool { return c.opt.Store != nil && c.opt.Store.Outdated(part) },
 		Committed: commits.Observe,
 		Room: func(to shard.NodeID) bool {
 			waits, up := cluster.Backlog(to)
@@ -223,8 +205,8 @@ func (c *Core) Closed(conn gateway.Conn) {
 	c.Relays.Gone(conn.ID())
 }
 
-// Degraded reports whether this node is degraded. It becomes so when a table is, or the store fails. It stays so until all copies are back, and all commands
-// from a split have reached their owners. A join or a drain alone does not make it degraded.
+// Degraded reports whether this node is degraded. It becomes so when a table is, or the store fails. It stays so until all copies are back.
+// A join or a drain alone does not make it degraded.
 func (c *Core) Degraded() bool { return c.degraded.Load() }
 
 // Sent returns the number of messages that entities and sockets have sent to other nodes.

@@ -29,8 +29,7 @@ type fakeCluster struct {
 
 func (*fakeCluster) Self() shard.NodeID { return shard.NodeID{Name: "gateway", Boot: 1} }
 
-func (*fakeCluster) SetHoldings(agreement.Holdings) {}
-func (*fakeCluster) Merged(uint64) bool             { return true }
+func (*fakeCluster) Tell(agreement.Event) {}
 
 func (f *fakeCluster) Link(shard.NodeID) (link uint64) {
 	link, f.link = f.link, f.nextLink
@@ -71,8 +70,8 @@ func newGateway(t *testing.T, cluster *fakeCluster) (*Core, slowConn, *shard.Tab
 	t.Cleanup(func() { running.Wait(); c.Close() })
 	conn := slowConn{frames: make(chan []byte)}
 	c.Gateway.Hello(conn, protocol.Hello{})
-	table := &shard.Table{Term: 1, Nodes: []shard.NodeID{{Name: "owner", Boot: 2}, cluster.Self()}}
-	table.PartTerm[shard.PartitionOf("player/ann")] = 1
+	table := shard.TableOf(1, shard.NodeID{Name: "owner", Boot: 2})
+	table.Members = append(table.Members, shard.Member{ID: 2, Node: cluster.Self()})
 	return c, conn, table
 }
 
@@ -96,7 +95,7 @@ func TestACallDoesNotOvertakeOnANewLink(t *testing.T) {
 func TestInstallDoesNotWaitForSockets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, conn, table := newGateway(t, &fakeCluster{})
-		table.Missing = []shard.Missing{{ID: shard.NodeID{Name: "silent", Boot: 3}}}
+		table.Members = append(table.Members, shard.Member{ID: 3, Node: shard.NodeID{Name: "silent", Boot: 3}, Presence: shard.Silent})
 		installed := make(chan bool, 1)
 		go func() { c.Install(table.Seal()); installed <- true }()
 		if synctest.Wait(); len(installed) == 0 {

@@ -39,14 +39,23 @@ func (c *Core) newEntity(w *shard.Worker, key string) shard.Entity {
 
 // Post implements shard.Local.
 func (l local) Post(e *envelope.Envelope) error {
-	if e.Kind == envelope.Watch && e.Offset != 0 && l.merging.Load() {
-		return nil // the watched life may still be on its way from the other side of a split. The watcher asks again
+	if l.isHeldBack(e) {
+		return nil
 	}
 	return l.Workers.Post(e)
 }
 
+// isHeldBack reports whether a message of Deliver must wait in its sender, because this node is cut off. The state of its sender or of its
+// receiver may be overwritten afterwards, and then the message would count twice or not at all.
+func (c *Core) isHeldBack(e *envelope.Envelope) bool {
+	return (e.Kind == envelope.Deliver || e.Kind == envelope.Delivered) && c.isCutOff.Load()
+}
+
 // Send implements shard.Mesh.
 func (l local) Send(to shard.NodeID, e *envelope.Envelope) error {
+	if l.isHeldBack(e) {
+		return nil
+	}
 	if e.Link != 0 && e.Link != uint32(l.opt.Cluster.Link(to))+1 {
 		return shard.ErrNoLink
 	}

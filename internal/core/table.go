@@ -21,17 +21,11 @@ func (c *Core) Install(t *shard.Table) {
 	c.installing.Lock()
 	defer c.installing.Unlock()
 	old := c.Router.Table()
-	c.unmerged = time.Now()
-	switched := !t.Follows(old)
-	if switched || len(t.Absorbed) > 0 {
-		c.healed = c.unmerged
-		c.merging.Store(true)
-	}
-	if switched { // the other side goes on, and its streams differ from those that the clients here have seen
-		c.parting.Add(1)
-		defer c.Workers.Each(func(*shard.Worker) {}, func() { c.parting.Add(-1) })
-	}
-	moved := old.OwnerTerm != t.OwnerTerm || !slices.Equal(old.Nodes, t.Nodes)
+	hasParted := old.IsCutOff && !t.IsCutOff || !t.Follows(old) // the clients here have seen states that do not count any more
+	hasOtherNodes := !slices.Equal(old.Nodes, t.Nodes) || old.IsCutOff != t.IsCutOff
+	moved := old.OwnerTerm != t.OwnerTerm || hasOtherNodes || hasParted
+	c.isCutOff.Store(old.IsCutOff || t.IsCutOff)
+	defer c.isCutOff.Store(t.IsCutOff)
 	if moved {
 		c.owners.Store(nil)
 	}
@@ -42,32 +36,27 @@ func (c *Core) Install(t *shard.Table) {
 		c.build(t, change)
 		c.owners.Store(t)
 	}
-	if switched {
+	if hasParted {
 		c.Gateway.SendAway(protocol.CodeMoved, "a split of the network has healed: resume", 50)
 	}
 	c.ahead.follow(c, time.Now())
 	c.Gateway.TableChanged()
-	if t.Degraded() {
+	if t.Degraded() || t.IsCutOff {
 		c.setDegraded(true)
 	}
-}
-
-// WithTable calls f if t is still the present table, and reports whether it did. No other table takes effect while f runs.
-func (c *Core) WithTable(t *shard.Table, f func()) bool {
-	c.installing.Lock()
-	defer c.installing.Unlock()
-	present := c.Router.Table() == t
-	if present {
-		f()
-	}
-	return present
 }
 
 // release makes the workers drop the entities that this node does not own any more, and tell the others of the new table.
 func (c *Core) release(t *shard.Table, lost []uint16) {
 	c.given.Add(float64(len(lost)))
-	roles := t.Roles(c.Router.Self())
-	mine := func(part uint16) bool { return roles[part] == shard.Owner }
+	var stopped shard.PartSet // a partition that starts from the store is lost, even if this node gets it again
+	for _, part := range lost {
+		stopped.Add(part)
+	}
+	mine := func(part uint16) bool {
+		owner, _ := t.OwnerOf(part)
+		return owner == c.Router.Self() && !stopped.Has(part)
+	}
 	c.Workers.Each(func(w *shard.Worker) {
 		w.Release(mine, t.Has, func(key string, part uint16, s *state.Change) { c.Parts.Put(key, part, s.Sections()) })
 	}, func() { c.Parts.Released(lost) })
@@ -117,41 +106,21 @@ func (c *Core) Building() map[uint16]bool {
 	return parts
 }
 
-const (
-	mergeWait = 3 * time.Second // the longest time that logins wait for the sessions from the other side of a split
-)
-
 // tick does what is due.
 func (c *Core) tick(now time.Time) {
 	c.Gateway.Sweep(now)
 	c.installing.Lock()
 	defer c.installing.Unlock()
-	c.Parts.Tick(now)
+	if entities := c.Parts.Tick(now); entities != c.entities {
+		c.entities = entities
+		c.opt.Cluster.Tell(agreement.Load{Entities: entities})
+	}
 	c.ahead.follow(c, now)
-	t, h := c.Router.Table(), agreement.Holdings{Merged: c.holdings.Merged}
-	h.Spares, h.Entities = c.Parts.Spares()
-	if c.parting.Load() == 0 {
-		h.Merged = t.Term
-	}
-	if c.opt.Store != nil {
-		h.Floor = c.opt.Store.Floor()
-	}
-	if h != c.holdings {
-		c.holdings = h
-		c.opt.Cluster.SetHoldings(h)
-	}
-	merged := c.opt.Cluster.Merged(t.Hash)
-	if merged || now.Sub(c.healed) > mergeWait {
-		c.merging.Store(false)
-	}
-	down := c.opt.Store != nil && c.opt.Store.IsDown()
-	if down {
+	switch t := c.Router.Table(); {
+	case c.Parts.StoreFailure() != nil:
 		c.setDegraded(true)
-	}
-	if !merged {
-		c.unmerged = now
-	} else if c.Degraded() && !down && !t.Degraded() && t.Full() {
-		c.setDegraded(false)
+	case c.Degraded() && !t.IsCutOff:
+		c.setDegraded(t.Degraded() || !t.Full())
 	}
 }
 

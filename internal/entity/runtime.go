@@ -26,6 +26,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
+	"gamed/protocol"
 )
 
 // Deps is shared by all entities of a node. It does not change.
@@ -109,8 +110,6 @@ func (r *Runtime) Start() {
 // HandleCommon handles the kinds of messages that mean the same to all entities. It ignores the others.
 func (r *Runtime) HandleCommon(w *shard.Worker, e *envelope.Envelope) {
 	switch e.Kind { //nolint:exhaustive // the host handles the others
-	case envelope.Acked:
-		r.Outbox.Acked(r.deps.Replica, e)
 	case envelope.Reply:
 		r.Answered(w, e.Ref, envelope.AnswerOf(e.Event, e.Payload), e.Offset)
 	case envelope.Watch:
@@ -126,7 +125,6 @@ func (r *Runtime) HandleCommon(w *shard.Worker, e *envelope.Envelope) {
 
 // RunDue does everything whose time has come.
 func (r *Runtime) RunDue(w *shard.Worker) {
-	r.Outbox.Due(r.deps.Replica, w.Now(), r.Key, r.host.Record)
 	r.runTimers(w)
 	r.expireCalls(w)
 	r.reportDown(w)
@@ -149,10 +147,7 @@ func (r *Runtime) Finish(w *shard.Worker) {
 			w.WakeAt(at)
 		}
 	}
-	r.Outbox.Finish(r.deps.Replica, w.Now(), r.Key, change, r.host.Record)
-	if at, ok := r.Outbox.Deadline(); ok {
-		w.WakeAt(at)
-	}
+	r.Outbox.Finish(r.deps.Replica, r.Key, change)
 	if at, ok := r.Timers.Next(); ok {
 		w.WakeAt(at)
 	}
@@ -164,8 +159,26 @@ func (r *Runtime) Finish(w *shard.Worker) {
 	}
 }
 
-// IsBusy reports whether the copies or the receivers of Deliver are so far behind that the entity must refuse commands.
-func (r *Runtime) IsBusy() bool { return r.Outbox.Full() || r.post.Full() }
+// Answers of Refusal.
+var (
+	isBehind   = part.Failed(protocol.CodeBusy, 200*time.Millisecond, "the copy is behind")
+	isUnstored = part.Failed(protocol.CodeUnavailable, time.Second, replica.ErrUnstored.Error())
+)
+
+// Refusal returns the answer to all commands while the copies, the store or the receivers of Deliver are far behind. Usually it is nil. The
+// answer must not go through the outbox.
+func (r *Runtime) Refusal() *part.Answer {
+	switch err := r.Outbox.Refusal(); {
+	case err == replica.ErrUnstored:
+		return &isUnstored
+	case err != nil || r.post.Full():
+		return &isBehind
+	}
+	return nil
+}
+
+// IsBusy reports whether Refusal has an answer.
+func (r *Runtime) IsBusy() bool { return r.Refusal() != nil }
 
 // HasWork reports whether something still has to happen, so that the entity must stay in memory.
 func (r *Runtime) HasWork() bool {
@@ -182,9 +195,6 @@ func (r *Runtime) TableChanged(w *shard.Worker, alive func(envelope.NodeID) bool
 	r.Monitors.Rebase(&r.local.Change, r.deps.Replica.Router.Table())
 	r.post.Rebase()
 }
-
-// Save writes to the store what the store does not have yet. The node calls it when it shuts down.
-func (r *Runtime) Save(*shard.Worker) { r.Outbox.Flush(r.deps.Replica, r.Key, r.host.Record) }
 
 // Moved implements shard.Entity: another entity continues from this one's state, and starts the tasks again that ask for it.
 func (r *Runtime) Moved(*shard.Worker) {

@@ -112,7 +112,7 @@ func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 	if r.post, damaged = deliver.Load(now, sections); damaged > 0 {
 		r.deps.Log.Error("messages of Deliver from the copy are damaged and lost", "key", r.Key, "sections", damaged)
 	}
-	r.Outbox.Restored(r.deps.Replica, now, r.Key, sections, r.host.Record)
+	r.Outbox.Restored(r.deps.Replica, r.Key, sections, r.host.Record)
 }
 
 // loadCalls loads the calls that waited for an answer. Those in moved stay open. The answers to the others may be lost with the old
@@ -151,4 +151,9 @@ func parseMoved(b []byte) (open []*Call) {
 		open = append(open, call)
 	}
 	return open
+}
+
+// HasWork reports whether an entity with this state has something to do although no message comes for it.
+func HasWork(s state.Sections) bool {
+	return len(s[actor.TimersSection]) > 0 || len(s[tasks.Section]) > 0 || deliver.Pending(s)
 }

@@ -44,7 +44,6 @@ const (
 	Reply                   // the answer to a Call. Ref, Event: the status, Payload, Flags (FlagJoined|FlagLeft), Offset: the room's last notice
 	Tallied                 // the answer to Collect. Ref, Topic, Event: the round, Offset: the term of the node's table, Payload: the node's partitions and their sum
 	Seen                    // the connection has the player's own stream up to Offset, and wants the rest. Conn, Node, Ref: its age in ms. To a room: refs up to Offset are stale, except those in Payload. From, Session
-	Acked                   // the store has everything up to change Ref. Conn: the owner's term
 
 	// To a connection, on the node it is sent to. Conn names it. An Out has one or more of:
 	//   - Payload: binary frames for the client, Flags (FlagWelcome|FlagClose). Offset: the number of the last push of the player's own
@@ -64,11 +63,7 @@ const (
 	Moved   // an envelope that came to a node that does not own its key. Payload: the envelope, Term: the table of that node
 	Query   // a question of the admin API to a node. Ref, Event: what is asked, Payload
 	Answer  // the answer to a Query. Ref, Payload
-	Table   // a message of the agreement on the table, between the nodes' cluster packages. Event: what it is, Payload
-
-	// To the node that holds, or is to hold, the copy of partition Part.
-	Replicate // a change of an entity. Key, Conn: the round, Ref: the number of the message in it, Offset: that of the change, Flags (FlagWhole|FlagMore|FlagDropped), Payload: a state.Change
-	Aside     // a piece of a state from the other side of a split, or its confirmation; see package core
+	Table   // a message of the agreement on the table, between the nodes' cluster packages. Payload: an agreement.Message
 
 	// To an entity, by Key, as those above.
 	Watch // an entity watches this one, see package monitor. From: the watcher, Ref: the monitor, Offset: the watched life, 0 at first, Flags (FlagLeft: the watch has ended)
@@ -84,15 +79,16 @@ const (
 	Deliver   // messages to execute once. From, Payload: the messages, Offset: the sender has the outcomes of all messages that are numbered below
 	Delivered // the answer to Deliver. From, Payload: the outcomes; or Offset: the messages must get new numbers above it
 
-	// Between the owner of partition Part and the nodes that have a copy of it or are being filled; see replica.Partitions.
-	Sync    // Event: what it is, Conn: the round, Offset, Payload
-	Confirm // the receiver has everything up to message Ref. Conn: the round
+	// Between the owner of partition Part and the nodes that have a copy of it or are being filled; Payload: see package replica.
+	Replicate // an update of the entity Key
+	Sync      // a step of a round
+	Confirm   // how far a follower is
 
 	sentinel // one past the last kind
 )
 
-var kindNames = [...]string{Frames: "frames", Hello: "hello", Gone: "gone", Call: "call", Cast: "cast", Reply: "reply", Tallied: "tallied", Seen: "seen", Acked: "acked",
-	Out: "out", Attach: "attach", Detach: "detach", Push: "push", Collect: "collect", Notify: "notify", Moved: "moved", Query: "query", Answer: "answer", Replicate: "replicate", Aside: "aside", Table: "table", Watch: "watch", Down: "down", Task: "task", WatchWorker: "watch-worker", Deliver: "deliver", Delivered: "delivered", Sync: "sync", Confirm: "confirm"}
+var kindNames = [...]string{Frames: "frames", Hello: "hello", Gone: "gone", Call: "call", Cast: "cast", Reply: "reply", Tallied: "tallied", Seen: "seen",
+	Out: "out", Attach: "attach", Detach: "detach", Push: "push", Collect: "collect", Notify: "notify", Moved: "moved", Query: "query", Answer: "answer", Replicate: "replicate", Table: "table", Watch: "watch", Down: "down", Task: "task", WatchWorker: "watch-worker", Deliver: "deliver", Delivered: "delivered", Sync: "sync", Confirm: "confirm"}
 
 func (k Kind) String() string {
 	if k > 0 && k < sentinel {
@@ -103,7 +99,7 @@ func (k Kind) String() string {
 
 // ToEntity reports whether envelopes of this kind are routed by Key.
 func (k Kind) ToEntity() bool {
-	return k >= Frames && k <= Acked || k == Watch || k == Down || k == Deliver || k == Delivered
+	return k >= Frames && k <= Seen || k == Watch || k == Down || k == Deliver || k == Delivered
 }
 
 // Flags of an envelope. Two of them depend on the kind.
@@ -128,20 +124,17 @@ const (
 	FlagClose                // Out: close the connection after the payload, which ends in GOAWAY
 	FlagJoined               // Reply: the call made the player a member
 	FlagLeft                 // Call, Cast, Reply: the membership ended. Watch, WatchWorker: the watch ended
-	FlagWhole                // Replicate: the payload is the whole state
-	FlagDropped              // Replicate: the entity has left memory and has no state
+	FlagChanged              // Reply: the call changed something, so its answer has to be kept
+	FlagRefused              // Out: the frames refuse calls that did not reach the player's entity
 	FlagAttached             // Reply: the call attached the client's socket to the room's stream, which the relay holds back until the answer has passed
 	FlagConfirm              // a question or its answer, see above
 	FlagResync               // Push: not a push, but the position of the home's stream in Offset. Attach, Call, Cast: see room.callRoll
 	FlagResume               // something continues or begins again, see above
-	FlagMore                 // Replicate: a piece of a whole state; more pieces follow
 
 	// These share a bit with flags of other kinds.
-	FlagChanged = FlagWhole   // Reply: the call changed something, so its answer has to be kept
-	FlagAgain   = FlagResume  // Frames: the gateway may have sent these calls before
-	FlagRefused = FlagDropped // Out: the frames refuse calls that did not reach the player's entity
-	FlagState   = FlagWhole   // Out: the payload is the push with the state of Topic
-	FlagHold    = FlagJoined  // Attach: hold the stream back until an Out opens the topic. With FlagResume: until the topic's state was sent
+	FlagAgain = FlagResume  // Frames: the gateway may have sent these calls before
+	FlagState = FlagChanged // Out: the payload is the push with the state of Topic
+	FlagHold  = FlagJoined  // Attach: hold the stream back until an Out opens the topic. With FlagResume: until the topic's state was sent
 )
 
 // AttemptBits are the bits of Flags that tell apart the attempts to send a client's Call to a room. The Reply repeats them; 0: not known.

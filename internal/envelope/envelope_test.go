@@ -177,7 +177,7 @@ func TestEveryKindHasAName(t *testing.T) {
 			t.Errorf("kind %d is called %q, as %d", k, name, old)
 		}
 		seen[name] = k
-		if k.ToEntity() != (k <= Acked || k == Watch || k == Down || k == Deliver || k == Delivered) {
+		if k.ToEntity() != (k <= Seen || k == Watch || k == Down || k == Deliver || k == Delivered) {
 			t.Errorf("%v: to an entity is %v", k, k.ToEntity())
 		}
 	}

@@ -47,7 +47,6 @@ type Gateway struct {
 	shards [64]socketMap
 	near   [1 << 14]atomic.Pointer[socket] // cache of sockets found last, by the low bits of the connection's ID
 	busy   busySockets
-	holds  *atomic.Bool // see New
 	last   *shard.Table // the newest table that had this node in it; used by TableChanged alone
 }
 
@@ -75,10 +74,9 @@ type pendingHello struct {
 	came, again time.Time
 }
 
-// New returns a gateway without sockets. links returns the number of the present mesh link to a node. While holds is true, HELLOs
-// wait: right after a split, a client that resumes could otherwise reach its owner before its session does.
-func New(router *shard.Router, clock *clock.Clock, links func(envelope.NodeID) uint64, holds *atomic.Bool) *Gateway {
-	g := &Gateway{router: router, clock: clock, links: links, holds: holds}
+// New returns a gateway without sockets. links returns the number of the present mesh link to a node.
+func New(router *shard.Router, clock *clock.Clock, links func(envelope.NodeID) uint64) *Gateway {
+	g := &Gateway{router: router, clock: clock, links: links}
 	for i := range g.shards {
 		g.shards[i].conns = map[uint64]*socket{}
 	}
@@ -143,7 +141,7 @@ func (g *Gateway) TableChanged() {
 	}
 	switch g.last = t; {
 	case last == nil:
-	case len(t.History) == 0 || t.History[0] != last.Hash || len(t.Absorbed) > 0: // this node missed a table, or a split has healed
+	case t.Term != last.Term+1: // this node missed a table, or was not in it
 		g.recheck(func(envelope.NodeID) bool { return true })
 	case !slices.Equal(t.Nodes, last.Nodes):
 		g.recheck(func(owner envelope.NodeID) bool { return !last.Has(owner) })

@@ -3,7 +3,6 @@ package gateway
 import (
 	"fmt"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -57,7 +56,7 @@ func (r rigMesh) Send(to shard.NodeID, e *envelope.Envelope) error {
 
 func (r *rig) owner(id shard.NodeID) {
 	t := &shard.Table{Term: r.g.router.Table().Term + 1, Nodes: []shard.NodeID{id}}
-	t.PartTerm[shard.PartitionOf("player/ann")] = t.Term
+	t.PartTerm[shard.PartitionOf("player/ann")], t.OwnerTerm = t.Term, t.Term
 	r.g.router.Install(t)
 }
 
@@ -71,7 +70,7 @@ func (r *rig) want(why, sent string) {
 
 func TestOpenCallsFollowTheRoute(t *testing.T) {
 	r := &rig{t: t, link: 1}
-	g := New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link }, new(atomic.Bool))
+	g := New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.g = g
 	g.Hello(r, protocol.Hello{})
 	g.Frames(r, calls(1))
@@ -122,7 +121,7 @@ func TestOpenCallsFollowTheRoute(t *testing.T) {
 // client's retry, so the entity must not be told that the ref is free.
 func TestARefusalThatOvertakesDoesNotFreeTheRef(t *testing.T) {
 	r := &rig{t: t, link: 1}
-	g := New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link }, new(atomic.Bool))
+	g := New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.g = g
 	r.owner(ownerA)
 	g.Hello(r, protocol.Hello{})
@@ -140,7 +139,7 @@ func TestARefusalThatOvertakesDoesNotFreeTheRef(t *testing.T) {
 // Without an owner the oldest call fails after holdFor. If a younger one went on waiting, it would pass the client's retry of the oldest.
 func TestYoungerCallsFailWithTheOldest(t *testing.T) {
 	r := &rig{t: t}
-	r.g = New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link }, new(atomic.Bool))
+	r.g = New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.g.Hello(r, protocol.Hello{})
 	now, l := time.Now(), r.g.find(r.ID())
 	l.calls.keep(now.Add(-holdFor), calls(1), nil)

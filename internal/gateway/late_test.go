@@ -1,9 +1,10 @@
 package gateway
 
 import (
-	"gamed/protocol"
 	"testing"
 	"time"
+
+	"gamed/protocol"
 )
 
 func TestACallThatFollowedAMoveIsStillRetried(t *testing.T) {

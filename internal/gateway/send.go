@@ -22,7 +22,7 @@ type route struct {
 // follow sends everything again that is not answered, if the route has changed. The caller holds the socket's mutex.
 func (g *Gateway) follow(l *socket) {
 	t, now := g.router.Table(), route{}
-	if owner, ok := t.OwnerOf(l.part); ok && (l.hello == nil || !g.holds.Load()) {
+	if owner, ok := t.OwnerOf(l.part); ok {
 		if now.term = t.PartTerm[l.part]; owner != g.router.Self() {
 			now.link = g.links(owner)
 		}

@@ -13,7 +13,7 @@ import (
 func (r *running) dump() string {
 	var b strings.Builder
 	t := r.router.Table()
-	fmt.Fprintf(&b, "%s: table %d of %s with %d nodes, owns %d", r.name, t.Term, t.Coordinator, len(t.Nodes), r.owns())
+	fmt.Fprintf(&b, "%s: table %d of %s with %d nodes, owns %d", r.name, t.Term, t.Cluster, len(t.Nodes), r.owns())
 	return b.String()
 }
 

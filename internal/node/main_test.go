@@ -107,10 +107,10 @@ func startCluster(t testing.TB, n int, change func(*config.Config)) []*running {
 }
 
 func agreed(nodes []*running, members int) bool {
-	hash := nodes[0].router.Table().Hash
+	hash := nodes[0].router.Table().Hash()
 	for _, n := range nodes {
 		t := n.router.Table()
-		if t.Hash != hash || len(t.Nodes) != members || !t.Settled {
+		if t.Hash() != hash || len(t.Nodes) != members || !t.Settled {
 			return false
 		}
 	}

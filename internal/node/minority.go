@@ -36,8 +36,8 @@ func (n *Node) lookForMajority(now time.Time) {
 	if n.opt.Config.Policy != cluster.Quorum || n.router.Table().Term == 0 || n.draining.Load() {
 		return
 	}
-	if n.minority.look(now, !n.cluster.Lease().Minority()) {
-		n.log.Warn("no majority of the table is in reach: players are sent away until it is")
+	if n.minority.look(now, !n.cluster.Status().IsMinority) {
+		n.log.Warn("no majority of the voters is in reach: players are sent away until it is")
 		n.ops.Record("minority", n.router.Self().Name, "no majority is in reach")
 		n.core.Gateway.SendAway(protocol.CodeUnavailable, "no majority of the cluster is in reach here", 500)
 	}

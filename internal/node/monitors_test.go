@@ -107,7 +107,7 @@ func (p *gambler) watch(what, name string) {
 }
 
 func TestMonitorsAcrossAKilledNode(t *testing.T) {
-	nodes := startCluster(t, 3, nil)
+	nodes := startCluster(t, 4, nil)
 	filled(t, nodes)
 	// zoe monitors ann. First ann's node dies, then zoe's, then ann's session ends.
 	ann := dial(t, named(t, playerKey, nodes[1], nodes[2]), nodes[2])
@@ -125,8 +125,8 @@ func TestMonitorsAcrossAKilledNode(t *testing.T) {
 	nodes[1].Kill()
 	want = append(want, "n2 noconnection")
 	zoe.told(want...)
-	leftWith(t, []*running{nodes[0], nodes[2]})
-	filled(t, []*running{nodes[0], nodes[2]})
+	leftWith(t, []*running{nodes[0], nodes[2], nodes[3]})
+	filled(t, []*running{nodes[0], nodes[2], nodes[3]})
 	nodes[0].Kill() // zoe continues from the copy
 	leftWith(t, nodes[2:])
 	zoe.watch("node", "n1")
@@ -146,7 +146,7 @@ func TestMonitorsAcrossAKilledNode(t *testing.T) {
 // TestMonitorsOfWorkers: the death of a worker is reported once, whichever node it is on. A monitor that could not be reached at that
 // moment hears of it later.
 func TestMonitorsOfWorkers(t *testing.T) {
-	nodes := startCluster(t, 3, func(c *config.Config) { c.Workers = 2 })
+	nodes := startCluster(t, 4, func(c *config.Config) { c.Workers = 2 })
 	filled(t, nodes)
 	zoe := dial(t, named(t, playerKey, nodes[0], nodes[2]), nodes[2])
 	watch := func(node string, worker int64) {

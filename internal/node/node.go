@@ -35,11 +35,9 @@ import (
 	"gamed/internal/listener"
 	"gamed/internal/node/memlimit"
 	"gamed/internal/node/secrets"
-	"gamed/internal/persist"
 	"gamed/internal/player"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
-	"gamed/internal/state"
 	"gamed/protocol"
 )
 
@@ -80,7 +78,7 @@ type Node struct {
 	ops      *ops.Service
 	secrets  *secrets.Set
 	memory   *memlimit.Watcher
-	stored   *persist.Keeper // nil with --store mem: nothing is kept outside memory
+	storage  storage
 	minority minority
 	draining atomic.Bool
 	drained  chan struct{} // closed when the drain has finished
@@ -137,24 +135,26 @@ func New(opt Options) (*Node, error) {
 		return fail(err)
 	}
 	undo = append(undo, n.listener.Close)
-	if n.stored, err = persist.Open(&cfg, n.log, reg); err != nil {
+	if n.storage, err = openStorage(&cfg, n.log); err != nil {
 		return fail(err)
 	}
-	undo = append(undo, func() { _ = n.stored.Close(true) })
-	n.cluster, err = cluster.New(cluster.Options{
+	undo = append(undo, func() { _ = n.storage.close() })
+	options := cluster.Options{
 		Name: cfg.Node, Cluster: cfg.Cluster, MeshAddr: cfg.Mesh, GossipAddr: cfg.Gossip, AdvertiseHost: cfg.Advertise,
-		PlayersAddr: n.playersAddr(), AdminAddr: cfg.Admin, Join: cfg.Join, Expect: cfg.Expect, Policy: cfg.Policy, Copies: cfg.Copies, MinTerm: n.stored.MinTerm(), Version: opt.Version, Log: opt.Log,
-		Store: n.stored.Kind(), Registerer: reg, Clock: n.clock, TLS: n.secrets.Mesh(), GossipKeys: n.secrets.GossipKeys(),
+		PlayersAddr: n.playersAddr(), AdminAddr: cfg.Admin, Join: cfg.Join, Expect: cfg.Expect, Policy: cfg.Policy, Copies: cfg.Copies,
+		Zone: cfg.Zone, Version: opt.Version, Log: opt.Log,
+		Registerer: reg, Clock: n.clock, TLS: n.secrets.Mesh(), GossipKeys: n.secrets.GossipKeys(),
 		Receive: n.receive,
 		OnTable: n.installed, OnEvent: n.happened,
-	})
-	if err != nil {
+	}
+	n.storage.describe(&options)
+	if n.cluster, err = cluster.New(options); err != nil {
 		return fail(err)
 	}
 	undo = append(undo, n.cluster.Kill)
 	n.secrets.OnChange(n.cluster.SetGossipKeys, n.cluster.RecheckCertificates)
 	n.compose(games, reg)
-	n.ops.Attach(n.cluster, n.core, n.listener, n.stored)
+	n.ops.Attach(n.cluster, n.core, n.listener)
 	undo = append(undo, n.core.Close)
 	for _, metric := range opt.Metrics {
 		if err := reg.Register(metric); err != nil {
@@ -171,19 +171,14 @@ func New(opt Options) (*Node, error) {
 // compose creates the core, which runs the entities.
 func (n *Node) compose(games map[string]*part.Game, reg prometheus.Registerer) {
 	cfg := n.opt.Config
-	o := core.Options{Cluster: n.cluster, Games: games, Clock: n.clock, Quorum: cfg.Policy == cluster.Quorum, SessionTTL: cfg.SessionTTL, Heartbeat: cfg.Heartbeat,
+	o := core.Options{Cluster: n.cluster, Games: games, Clock: n.clock, Store: n.storage.store, StoreKind: n.storage.kind, Eager: cfg.Restore == "eager",
+		SessionTTL: cfg.SessionTTL, Heartbeat: cfg.Heartbeat,
 		Limits: protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit), Outstanding: player.OpenCalls},
 		Banned: n.ops.Banned, Log: n.log, Registerer: reg,
 		Workers: shard.Options{Dispatch: shard.Dispatch(cfg.Dispatch), Workers: cmp.Or(cfg.Workers, runtime.GOMAXPROCS(0)), IdleTimeout: cfg.Idle,
 			Lease: n.cluster.Lease().HeldAt, Panicked: n.ops.Died, Delayed: n.ops.Delayed, Exhausted: n.ops.Exhausted}}
-	if n.stored != nil {
-		o.Store, o.Workers.Load = n.stored, n.stored.Load
-	}
 	n.core = core.New(o)
 	n.router, n.workers = n.core.Router, n.core.Workers
-	if n.stored != nil {
-		n.stored.Attach(persist.Node{Router: n.router, Workers: n.workers, Parts: n.core.Parts, Conflict: func(string, state.Sections, string) {}, WithTable: n.core.WithTable, Ask: n.ops.Ask})
-	}
 }
 
 // sockets connects the player port with the gateway. It implements listener.Handler.
@@ -214,7 +209,6 @@ func (n *Node) receive(from shard.NodeID, e *envelope.Envelope) {
 // installed makes a table take effect. One goroutine calls it for all tables in order.
 func (n *Node) installed(t *shard.Table) {
 	old := n.router.Table()
-	n.stored.Follow(old, t)
 	n.core.Install(t)
 	faultPoints(old, t, n.router.Self())
 }
@@ -238,10 +232,7 @@ func (n *Node) Run(ctx context.Context) error {
 	run("cluster", n.cluster.Run)
 	run("listener", n.listener.Run)
 	run("admin", n.admin.Run)
-	storing, stopStoring := context.WithCancel(context.WithoutCancel(ctx)) // the store stops last, so that it can write what the drain changes
-	defer stopStoring()
-	var saved sync.WaitGroup
-	saved.Go(func() { n.stored.Run(storing) })
+	stopStorage := n.storage.run(n.core.Keeper) // it stops last, so that it can write what the drain changes
 	n.wg.Go(func() { n.core.Run(inner) })
 	n.wg.Go(func() { n.secrets.Watch(inner) })
 	n.wg.Go(func() { n.memory.Watch(inner) })
@@ -254,7 +245,6 @@ func (n *Node) Run(ctx context.Context) error {
 			case <-inner.Done():
 				return
 			case now := <-tick.C:
-				n.stored.Tick()
 				n.lookForMajority(now)
 			}
 		}
@@ -274,16 +264,10 @@ func (n *Node) Run(ctx context.Context) error {
 	case err = <-ended:
 		n.stopListener(protocol.CodeShutdown, "the node stops")
 	}
-	killed := n.ctx.Err() != nil
-	if !killed {
-		n.stored.Collect()
-	}
 	stop()
 	n.cancel()
 	n.close(within)
-	stopStoring()
-	saved.Wait()
-	return errors.Join(err, n.stored.Close(killed))
+	return errors.Join(err, stopStorage())
 }
 
 // Go cannot stop a handler that does not return; it ends with the process. When the node stops, it waits for such a handler at least
@@ -324,18 +308,18 @@ func (n *Node) leave(limit time.Duration) error {
 	begun, players, partitions, others := time.Now(), n.core.Players.Metrics.Live(), n.owned(), n.cluster.Others()
 	err := n.drain(ctx)
 	n.warnOfLoss()
-	err = errors.Join(err, n.cluster.Leave(ctx))
+	err = errors.Join(err, n.flush(), n.cluster.Leave(ctx)) // a database gets only what the copies have, so the links are still needed
 	n.log.Info("stopped", "players", players, "partitions", partitions, "moved", others && err == nil, "took", time.Since(begun).Round(time.Millisecond))
 	return err
 }
 
 // warnOfLoss logs how much state ends with this node: it is the last one, or its drain has timed out before all partitions had a copy.
 func (n *Node) warnOfLoss() {
-	if n.stored != nil {
+	if n.storage.store != nil {
 		return
 	}
 	t, others := n.router.Table(), n.cluster.Others()
-	isLast := func(part uint16) bool { return !others || t.Copies[part].Len() == 0 }
+	isLast := func(part uint16) bool { return !others || len(t.CopiesOf(part)) == 0 }
 	if entities := n.core.Parts.Count("", isLast); entities > 0 {
 		n.log.Warn("this node has the last copy of players or rooms and stores nothing: their state ends with it (--data-dir keeps it)",
 			"players", n.core.Parts.Count(envelope.PlayerPrefix, isLast), "entities", entities)
@@ -355,6 +339,9 @@ func (n *Node) drain(ctx context.Context) error {
 	defer close(n.drained)
 	n.ops.Record("draining", n.router.Self().Name, "drain begun")
 	n.cluster.SetDraining(true)
+	if n.core.Keeper != nil {
+		n.core.Keeper.Hurry()
+	}
 	code, reason := protocol.CodeDraining, "the node is drained: go on at another one"
 	var err error
 	if !n.cluster.Others() {
@@ -383,7 +370,6 @@ func (n *Node) awaitRelief(ctx context.Context) error {
 		case <-tick.C:
 		}
 	}
-	n.stored.Leave(ctx)
 	return nil
 }
 

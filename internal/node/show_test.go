@@ -20,7 +20,7 @@ func TestAShowAcrossASplit(t *testing.T) {
 		for _, split := range []time.Duration{0, 6 * time.Second} { // a single question, or the whole show
 			t.Run(fmt.Sprint(n, " nodes, for ", split), func(t *testing.T) {
 				t.Parallel()
-				nodes := startCluster(t, n, nil)
+				nodes := startCluster(t, n, playsOn)
 				one, rest := nodes[:1], nodes[1:]
 				players := []*gambler{dial(t, "ann", nodes[0]), dial(t, "bob", nodes[n-1]), dial(t, "cat", nodes[0])}
 				show := trivia.Show{Prize: 100, Pause: 1}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/config"
 	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
@@ -18,6 +19,8 @@ func cut(on bool, one, other []*running) {
 		}
 	}
 }
+
+func playsOn(c *config.Config) { c.Policy = "available" }
 
 // filled waits until all nodes know that all copies are complete.
 func filled(t *testing.T, nodes []*running) {
@@ -49,7 +52,7 @@ func dumpIfFailed(t *testing.T, nodes []*running) {
 	}
 }
 
-// whole waits until all nodes have the same table, none is degraded, and nothing moves or is merged any more.
+// whole waits until all nodes have the same table, none is degraded, and nothing moves any more.
 func whole(t *testing.T, nodes []*running) {
 	t.Helper()
 	defer dumpIfFailed(t, nodes)

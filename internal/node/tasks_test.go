@@ -83,12 +83,11 @@ func TestTasksWhenTheirNodeIsKilled(t *testing.T) {
 	}
 }
 
-// TestTasksAcrossASplit: a task that both sides of a split have run has a single outcome after the split has healed. So has a task that
-// only one side has run.
+// TestTasksAcrossASplit: a task that both sides of a split have run has a single outcome after the split has healed.
 func TestTasksAcrossASplit(t *testing.T) {
 	t.Parallel()
 	w := newWaiting()
-	nodes := startCluster(t, 3, nil)
+	nodes := startCluster(t, 3, playsOn)
 	one, rest := nodes[:1], nodes[1:]
 	ann := dial(t, named(t, playerKey, nodes[0], nodes[1]), nodes[0])
 	ann.call("tower:", "surely", nil)
@@ -96,13 +95,11 @@ func TestTasksAcrossASplit(t *testing.T) {
 	cut(true, one, rest)
 	apart(t, one, rest)
 	eventually(t, 20*time.Second, "both sides to run it", func() bool { return w.begun.Load() >= 2 })
-	ann.call("tower:", "surely", nil)
 	cut(false, one, rest)
 	whole(t, nodes)
-	eventually(t, 20*time.Second, "the two to begin again", func() bool { return w.begun.Load() >= 5 })
 	close(w.release)
-	want := []string{"quick ok", "surely ok", "surely ok"}
-	eventually(t, 20*time.Second, "what became of them", func() bool { return len(ann.done()) >= 2 })
+	want := []string{"quick ok", "surely ok"}
+	eventually(t, 20*time.Second, "what became of it", func() bool { return len(ann.done()) >= 1 })
 	ann.call("tower:", "quick", nil)
 	eventually(t, 20*time.Second, "another", func() bool { return slices.Contains(ann.done(), "quick ok") })
 	if got := ann.done(); !slices.Equal(got, want) {

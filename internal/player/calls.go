@@ -97,17 +97,14 @@ func (p *Entity) call(w *shard.Worker, c *protocol.Call) {
 	s, ref := p.session, c.Ref
 	p.dirty &^= dirtyState // what earlier calls of the same read changed does not count for this one
 	if ref != 0 {
-		if (ref <= s.answers.highest || ref <= s.lost || len(s.open) > 0) && p.handleUsedRef(w, c) {
+		if (ref <= s.answers.highest || ref <= s.lost || len(s.open) > 0) && p.handleUsedRef(c) {
 			return
 		}
 		p.local.replay = p.local.resent && ref <= s.answers.highest && !slices.Contains(s.answers.retry, ref)
 		s.answers.begun(ref)
-		if p.IsBusy() { // the copy is far behind. This answer goes out directly, because the outbox is full
+		if a := p.Refusal(); a != nil {
 			s.answers.keepOpen(ref)
-			f := protocol.AppendReplyError(nil, ref, protocol.CodeBusy, "the copy is behind", 200)
-			// an error means that the gateway is gone, and the socket with it
-			_ = p.deps.Replica.Router.ToNode(s.node, &envelope.Envelope{Kind: envelope.Out, Conn: s.conn, Payload: f})
-			p.deps.Metrics.fail(protocol.CodeBusy)
+			p.refuseAtOnce(ref, a)
 			return
 		}
 		if len(s.open) >= OpenCalls {
@@ -118,8 +115,16 @@ func (p *Entity) call(w *shard.Worker, c *protocol.Call) {
 	p.do(w, c)
 }
 
+// refuseAtOnce answers past everything that waits in the outbox.
+func (p *Entity) refuseAtOnce(ref uint64, a *part.Answer) {
+	f := protocol.AppendReplyError(nil, ref, a.Code, a.Text, a.Retry.Milliseconds())
+	// an error means that the gateway is gone, and the socket with it
+	_ = p.deps.Replica.Router.ToNode(p.session.node, &envelope.Envelope{Kind: envelope.Out, Conn: p.session.conn, Payload: f})
+	p.deps.Metrics.fail(a.Code)
+}
+
 // handleUsedRef handles a call whose ref may have been used. It returns false if the call has to be executed.
-func (p *Entity) handleUsedRef(w *shard.Worker, c *protocol.Call) bool {
+func (p *Entity) handleUsedRef(c *protocol.Call) bool {
 	s, ref := p.session, c.Ref
 	if i := s.findOpen(ref); i >= 0 {
 		o := &s.open[i]
@@ -139,8 +144,11 @@ func (p *Entity) handleUsedRef(w *shard.Worker, c *protocol.Call) bool {
 		p.refuse(ref, staleRef)
 	case differs(k.sum, c):
 		p.refuse(ref, usedRef)
-	case !p.waitsForStore(w, ref):
-		p.Outbox.Repeats(true)
+	default:
+		if a := p.Refusal(); a != nil && a.Code == protocol.CodeUnavailable { // its answer waits for a store that does not work
+			p.refuseAtOnce(ref, a)
+			break
+		}
 		p.local.out = append(p.local.out, k.frame...)
 		p.deps.Metrics.Again.Inc()
 	}

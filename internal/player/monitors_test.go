@@ -188,7 +188,7 @@ func TestMonitorsGoOnElsewhere(t *testing.T) {
 		for p := range shard.Partitions {
 			alone.PartTerm[p] = 1
 		}
-		last.install(alone.Seal())
+		last.install(alone)
 		last.entity(func(w *shard.Worker, p *Entity) { p.Rebase(w, alone.Has) })
 		last.hello(1, r.session())
 		wantDowns(t, last.soon().downs(), "copy ended")
@@ -220,7 +220,7 @@ func TestWhatNobodyOwnsIsDown(t *testing.T) {
 		cut.Term, cut.Nodes = 2, []envelope.NodeID{here, far}
 		cut.Missing = []shard.Missing{{ID: copyNode}}
 		cut.Owner[shard.PartitionOf("player/bob")] = shard.None
-		r.install(cut.Seal())
+		r.install(cut)
 		r.entity(func(w *shard.Worker, p *Entity) { p.Rebase(w, cut.Has) })
 		got := r.soon().downs()
 		if len(got) == 2 && got[0] > got[1] {

@@ -48,10 +48,11 @@ func TestOrderWhileATableComes(t *testing.T) {
 			if table.Term = term; owner != copyNode {
 				table.Nodes = append(table.Nodes, owner)
 			}
+			table.OwnerTerm = term
 			table.Owner[part], table.PartTerm[part] = uint16(slices.Index(table.Nodes, owner)), term
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.table = table.Seal()
+			r.table = table
 		}
 		install(envelope.NodeID{Name: "home", Boot: 4}, 1)
 		r.hello(1, "")
@@ -96,8 +97,9 @@ func TestByeBehindCalls(t *testing.T) {
 		for _, s := range r.drain() {
 			if s.Conn == 2 && s.Flags&envelope.FlagClose != 0 {
 				closed = true
-			} else if s.Conn == 2 && slices.Equal(replyRefs(s.Payload), []uint64{1}) {
-				answered = !closed
+			} else if s.Conn == 2 && len(s.Payload) > protocol.LengthSize {
+				reply, _ := protocol.ParseReply(s.Payload[protocol.LengthSize:])
+				answered = answered || reply.Ref == 1 && !closed
 			}
 		}
 		if !answered || !closed {

@@ -1,7 +1,6 @@
 package player
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -179,14 +178,14 @@ func TestACopyThatIsFarBehindMakesThePlayerBusy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.hush()
-		long := part.NewMap().Text("text", strings.Repeat("x", 1<<16)).Payload()
+		text := part.NewMap().Text("text", "hi").Payload()
 		var refused []protocol.Reply
 		ref := uint64(0)
 		for len(refused) == 0 {
-			if ref++; ref > 2*replica.MaxHeldBytes>>16 {
+			if ref++; ref > 2*replica.MaxHeld {
 				t.Fatal("takes more and more")
 			}
-			refused = r.send(1, frames{}.call(ref, "probe:a", "push", long)).replies
+			refused = r.send(1, frames{}.call(ref, "probe:a", "push", text)).replies
 		}
 		if refused[0].Ref != ref || refused[0].Status != protocol.CodeBusy {
 			t.Fatalf("answered %+v", refused)

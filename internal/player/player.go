@@ -155,7 +155,6 @@ func (p *Entity) Wake(w *shard.Worker) {
 	if s := p.session; s != nil && !s.unseen.IsZero() && !s.unseen.After(now) {
 		p.askGateway(now)
 	}
-	p.tellUnstored(now)
 	p.finish(w)
 }
 
@@ -225,7 +224,7 @@ func (p *Entity) Idle(w *shard.Worker) bool {
 	case p.active():
 		return false
 	case p.hasParts():
-		return !slices.ContainsFunc(p.given, counts) && p.Outbox.Stored(p.deps.Replica, p.Key)
+		return !slices.ContainsFunc(p.given, counts) && p.Outbox.Stored()
 	}
 	return true
 }

@@ -25,6 +25,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
+	"gamed/internal/store"
 	"gamed/protocol"
 )
 
@@ -79,7 +80,9 @@ func run(t *testing.T, f func(t *testing.T, r *rig)) {
 	})
 }
 
-func newRig(t *testing.T) *rig {
+func newRig(t *testing.T) *rig { return newRigWith(t, store.InMemory) }
+
+func newRigWith(t *testing.T, kind store.Kind) *rig {
 	r := &rig{t: t, self: here, down: map[string]bool{}, gate: tally.NewGate()}
 	r.tallies = tally.NewSet(r.gate)
 	r.table = tableOf(here, copyNode)
@@ -107,7 +110,7 @@ func newRig(t *testing.T) *rig {
 			_ = r.Route(&back)
 		}
 	}
-	r.pair = replicatest.NewPair(ann, func(e *envelope.Envelope, n envelope.NodeID) {
+	r.pair = replicatest.NewPair(ann, kind, func(e *envelope.Envelope, n envelope.NodeID) {
 		send := r.Route
 		if !n.IsZero() {
 			send = func(e *envelope.Envelope) error { return r.ToNode(n, e) }
@@ -117,23 +120,27 @@ func newRig(t *testing.T) *rig {
 		}
 	}, func(key string, f func(*state.Change)) { r.workers.Committed(key, f) })
 	d.Replica = &replica.Policy{Router: r, Parts: r.pair.Owner}
-	r.workers = shard.NewWorkers(shard.Options{Dispatch: shard.Single,
+	options := shard.Options{Dispatch: shard.Single,
 		New: func(_ *shard.Worker, key string) shard.Entity { return New(d, r.local, key) },
 		Panicked: func(l actor.DeadLetter) {
 			if l.Cause != "a handler ended its goroutine" {
 				t.Errorf("a panic escaped: %s: %s\n%s", l.What, l.Cause, l.Stack)
 			}
-		}})
+		}}
+	if kind != store.InMemory {
+		options.Load, options.Saved = r.pair.Owner.Load, r.pair.Owner.Take
+	}
+	r.workers = shard.NewWorkers(options)
 	return r
 }
 
 // tableOf returns a table in which owner has every partition.
 func tableOf(owner, copyNode envelope.NodeID) *shard.Table {
-	t := &shard.Table{Term: 1, Nodes: []envelope.NodeID{owner, copyNode}}
+	t := &shard.Table{Term: 1, OwnerTerm: 1, Nodes: []envelope.NodeID{owner, copyNode}}
 	for p := range shard.Partitions {
 		t.Owner[p], t.PartTerm[p] = 0, 1
 	}
-	return t.Seal()
+	return t
 }
 
 func (r *rig) link(envelope.NodeID) uint64 { return r.links.Load() }

@@ -342,7 +342,6 @@ func TestASessionOfASilentGatewayOutlivesASplit(t *testing.T) {
 		gateway := func(m ...shard.Missing) {
 			next := tableOf(here, copyNode)
 			next.Term, next.Missing = r.Table().Term+1, m
-			next.Seal()
 			r.mu.Lock()
 			r.table = next
 			r.mu.Unlock()

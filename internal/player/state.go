@@ -221,3 +221,6 @@ func parseSession(b []byte) (*session, bool) {
 	}
 	return s, good && len(s.id) >= 6 && !slices.Contains(s.topics, "")
 }
+
+// HasSession reports whether a player's state has a session. It must end in time, also if its client never comes back.
+func HasSession(s state.Sections) bool { return s[sessionSection] != nil }

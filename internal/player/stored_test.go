@@ -2,8 +2,12 @@ package player
 
 import (
 	"bytes"
+	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/part"
@@ -12,20 +16,42 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/storetest"
 	"gamed/protocol"
 )
 
-// disk is a store that has each record at once. It keeps the last one.
-type disk struct{ last store.Record }
+// runStored is run with a database that has a state of ann.
+func runStored(t *testing.T, stored state.Sections, f func(t *testing.T, r *rig, db store.Database)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		db, r := storetest.NewDatabase(), newRigWith(t, store.InDatabase)
+		defer r.workers.Close()
+		defer r.pool.Close()
+		_, claimErr := db.SwapClaim(t.Context(), store.Claim{}, store.Claim{Cluster: 1})
+		write := store.Write{Key: ann, IsWhole: true, Edits: stored.Change().Edits()}
+		_, err := db.Save(t.Context(), 1, []store.Batch{{Part: shard.PartitionOf(ann), Serial: 1, Writes: []store.Write{write}}})
+		if err := errors.Join(claimErr, err); err != nil {
+			t.Fatal(err)
+		}
+		go replica.NewKeeper(r.pair.Owner, replica.KeeperOptions{Store: db, IsNeeded: func(state.Sections) bool { return false },
+			Log: r.deps.Log, Registerer: prometheus.NewRegistry()}).Run(t.Context())
+		time.Sleep(time.Second)
+		f(t, r, db)
+	})
+}
 
-func (d *disk) Put(r store.Record, _ func()) bool { d.last = r; return true }
-func (*disk) Has(uint16, string) bool             { return false }
-func (*disk) Ready(uint16) error                  { return nil }
-
-func (r *rig) withDisk() *disk {
-	d := &disk{}
-	r.deps.Replica.Store = d
-	return d
+// evicted waits until ann has left memory, here and on the copy. It returns her stored state.
+func (r *rig) evicted(db store.Database) state.Sections {
+	r.t.Helper()
+	time.Sleep(20 * time.Minute)
+	if r.copy() != nil || len(r.pair.Owner.Keys(shard.PartitionOf(ann))) > 0 {
+		r.t.Fatal("ann is still in memory")
+	}
+	found, err := db.Load(r.t.Context(), shard.PartitionOf(ann), ann, 0)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return found.Sections
 }
 
 // playOnce lets ann log in, make one call, and lose the connection.
@@ -41,29 +67,14 @@ func (r *rig) mayLeave() (idle bool) {
 	return idle
 }
 
-// evicted waits until ann has left memory, here and on the copy. It returns her stored state.
-func (r *rig) evicted(d *disk) state.Sections {
-	r.t.Helper()
-	time.Sleep(30 * time.Minute)
-	if r.copy() != nil || r.pair.Owner.Knows(ann, shard.PartitionOf(ann)) {
-		r.t.Fatal("ann is still in memory")
-	}
-	s, err := replica.Stored(&d.last)
-	if err != nil {
-		r.t.Fatalf("the store has %+v: %v", d.last, err)
-	}
-	return s
-}
-
 func TestOldTalliesKeepNoPlayerInMemory(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		d := r.withDisk()
+	runStored(t, nil, func(t *testing.T, r *rig, db store.Database) {
 		r.playOnce("solo:", "tally", part.NewMap().Text("round", "r").Int("slot", 1).Payload())
 		time.Sleep(5 * time.Minute)
 		if r.mayLeave() {
 			t.Error("ann may leave memory while her round can be collected")
 		}
-		if s := r.evicted(d); s[entity.PlayerSection+"solo:"] == nil {
+		if s := r.evicted(db); s[entity.PlayerSection+"solo:"] == nil {
 			t.Errorf("the store has %q", s)
 		}
 	})
@@ -71,34 +82,13 @@ func TestOldTalliesKeepNoPlayerInMemory(t *testing.T) {
 
 // After a rollback a node may lack a game. The player's state of that game must be there after the next upgrade.
 func TestStateOfAnUnknownGameStaysInTheStore(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		d, gold := r.withDisk(), []byte("gold")
-		if err := r.workers.Restore(ann, state.Sections{entity.PlayerSection + "newer:": gold}); err != nil {
-			t.Fatal(err)
-		}
+	gold := []byte("gold")
+	runStored(t, state.Sections{entity.PlayerSection + "newer:": gold}, func(t *testing.T, r *rig, db store.Database) {
 		if r.playOnce("newer:", "add", nil) == protocol.CodeOK {
 			t.Error("a call to the unknown game was executed")
 		}
-		if s := r.evicted(d); !bytes.Equal(s[entity.PlayerSection+"newer:"], gold) {
+		if s := r.evicted(db); !bytes.Equal(s[entity.PlayerSection+"newer:"], gold) {
 			t.Errorf("the store has %q", s)
-		}
-	})
-}
-
-// The store may have refused the state in the old term. The worker can look for idle players before it has told them of the new table.
-func TestAPlayerStaysUntilSavedInTheNewTerm(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		r.withDisk()
-		r.playOnce("solo:", "add", nil)
-		time.Sleep(5 * time.Minute)
-		if !r.mayLeave() {
-			t.Fatal("ann is not idle")
-		}
-		next := &shard.Table{Term: 2, Nodes: []shard.NodeID{{Name: "owner", Boot: 1}}}
-		next.PartTerm[shard.PartitionOf(ann)] = 2
-		r.pair.Owner.Install(next.Seal())
-		if r.mayLeave() {
-			t.Error("ann may leave memory, although she was saved in the old term only")
 		}
 	})
 }

@@ -2,35 +2,40 @@ package replica
 
 import (
 	"bytes"
-	"slices"
 	"strings"
 	"time"
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
+	"gamed/internal/store"
 	"gamed/protocol"
 )
 
-// copyState is what a copy or a filling node knows, in addition to the records.
+// copyState is what a follower knows, in addition to the records.
 type copyState struct {
-	round   uint64              // round of the owner's last check; 0: no check has come
-	taken   uint64              // number of the last message of the round that was applied
-	awaited map[string]struct{} // entities whose state differs from the owner's: their changes are ignored until the whole state has come
-	growing *growingState
-	gap     bool // a message is missing, and the owner was told so
+	round    roundID             // zero: no check has come
+	taken    uint64              // the number of the last update of the round that was applied
+	position uint64              // this node has everything up to here
+	awaited  map[string]struct{} // entities whose state differs from the owner's: their changes are ignored until the whole state has come
+	growing  *growingState
+	gap      roundID // the last round of which the owner was told that an update is missing
 
 	releasing time.Time // since when the workers should release the entities of this partition; zero: they have
-	offered   time.Time // for a spare state: when the owner was last asked whether it may be deleted
 }
 
 // growingState is a large state of which only some pieces have come.
 type growingState struct {
-	key       string
-	term, seq uint64
-	sections  state.Sections
-	size      int
-	changed   int64
+	key      string
+	sections state.Sections
+	size     int
+}
+
+// earlyCheck is a check that came before its table, or while the workers still had the partition's entities.
+type earlyCheck struct {
+	from  envelope.NodeID
+	round roundID
+	term  uint64
 }
 
 // Receive handles a message of kind Replicate, Confirm or Sync from another node. e is needed only during the call.
@@ -38,197 +43,221 @@ func (ps *Partitions) Receive(from envelope.NodeID, e *envelope.Envelope) {
 	if int(e.Part) >= shard.Partitions {
 		return
 	}
-	p := &ps.parts[e.Part]
-	p.mu.Lock()
+	p := ps.lock(e.Part)
 	defer p.mu.Unlock()
 	switch e.Kind {
 	case envelope.Replicate:
-		ps.replicate(p, from, e)
-	case envelope.Sync:
-		ps.sync(p, from, e)
+		if u, ok := parseUpdate(e); ok && p.mayTake(from, u.round) {
+			p.update(&u)
+		}
 	case envelope.Confirm:
-		if f := p.follower(from, e); f != nil {
-			ps.confirm(p, e.Part, f, e.Ref)
+		c, ok := parseConfirmation(e.Payload)
+		if f := p.follower(from, c.round); ok && f != nil {
+			p.confirm(f, &c)
+		}
+	case envelope.Sync:
+		var m syncMessage
+		if envelope.Unmarshal(e.Payload, &m) == nil {
+			p.sync(from, &m)
 		}
 	}
 }
 
-// sync handles a message of kind Sync from another node.
-func (ps *Partitions) sync(p *partition, from envelope.NodeID, e *envelope.Envelope) {
-	t := ps.table.Load()
-	switch e.Event {
-	case syncCheck:
-		ps.check(p, t, from, e)
-	case syncSpare: // the other node has a spare state: it may go, when the owner and its copies have everything
-		if owner, _ := t.OwnerOf(e.Part); owner == ps.opt.Self && p.is(shard.Owner) && e.Term == p.term && p.isCopied(t) {
-			_ = ps.opt.Send(from, &envelope.Envelope{Kind: envelope.Sync, Event: syncDrop, Part: e.Part, Term: e.Term}) // if lost, the other node asks again
-		}
-	case syncDrop:
-		if owner, _ := t.OwnerOf(e.Part); owner == from && e.Term == t.PartTerm[e.Part] && p.is(shard.Nothing) && p.copy.releasing.IsZero() {
-			p.spare, p.records, p.copy = false, nil, copyState{}
-		}
-	case syncWants, syncGap, syncReady:
-		f := p.follower(from, e)
-		switch {
-		case f == nil:
-		case e.Event == syncWants:
-			ps.wants(p, e.Part, f, e)
-		case e.Event == syncReady:
-			ps.ask(p, e.Part, f)
-		default:
-			f.progress, f.at = lost, ps.opt.Now()
-		}
+func (p *partition) sync(from envelope.NodeID, m *syncMessage) {
+	switch f := p.follower(from, m.Round); {
+	case m.Check != nil:
+		p.check(earlyCheck{from, m.Round, m.Check.Term}, m.Check.Entries)
+	case m.Listing != nil && p.mayTake(from, m.Round):
+		p.compare(m.Round, m.Listing)
+	case f == nil:
+	case m.Wants != nil:
+		p.wants(f, m.Wants)
+	case m.Restart != nil && m.Restart.IsReady:
+		p.startRound(f)
+	case m.Restart != nil:
+		f.progress = lost
 	}
 }
 
-// isCopied reports whether another node has confirmed the owner's state, or no node is left that could.
-func (p *partition) isCopied(t *shard.Table) bool {
-	return t.Settled && len(p.owner.followers) == 0 || slices.ContainsFunc(p.owner.followers, func(f *follower) bool { return f.has(p.last) > 0 })
-}
-
-// follower returns the follower that a message of the current round came from, or nil.
-func (p *partition) follower(from envelope.NodeID, e *envelope.Envelope) *follower {
-	if p.owner == nil || e.Term != p.term {
-		return nil
+// follow follows a table that does not name this node as the owner. old is the partition's line in the table before.
+func (p *partition) follow(old *shard.Line) {
+	switch {
+	case !p.mayTake(p.leader, p.copy.round):
+		p.copy = copyState{releasing: p.copy.releasing}
+	case p.line.Term != old.Term:
+		p.sendConfirmation() // the owner waits for this before it writes to a database in the new term
 	}
-	for _, f := range p.owner.followers {
-		if f.node == from && f.round == e.Conn {
-			return f
-		}
+	p.askForCheck()
+}
+
+// mayTake reports whether this node takes the state of the partition from another node (rule 2). Suppose that an owner was paused, and
+// another node has replaced it. However late it wakes up, no copy confirms its changes, so it cannot acknowledge anything.
+func (p *partition) mayTake(from envelope.NodeID, id roundID) bool {
+	isFollower := p.role == shard.Copy || p.role == shard.Filling
+	return isFollower && from == p.leader && id.OwnerTerm == p.line.OwnerTerm
+}
+
+// mayAnswer reports whether a check can be answered now. It has to wait for its table: an older one that is still on its way may take
+// this node's seat away. The node would then delete the states that it has just confirmed.
+func (p *partition) mayAnswer(c *earlyCheck) bool {
+	return p.mayTake(c.from, c.round) && p.line.Term >= c.term && p.copy.releasing.IsZero()
+}
+
+// askForCheck tells the owner when an early check can be answered. Otherwise players would wait for the owner's timeout in every move.
+func (p *partition) askForCheck() {
+	if c := p.early; c != nil && p.mayAnswer(c) {
+		p.early = nil
+		_ = p.sendSync(c.from, &syncMessage{Round: c.round, Restart: &restart{IsReady: true}})
 	}
-	return nil
 }
 
-// mayTell reports whether this node should accept the state of a partition from another node. The table must name that node as the owner,
-// with the term of the message, and this node as a copy or as filling. This is rule 2.
-func (ps *Partitions) mayTell(p *partition, t *shard.Table, from envelope.NodeID, e *envelope.Envelope) bool {
-	owner, _ := t.OwnerOf(e.Part)
-	role := shard.Role(p.role.Load())
-	return owner == from && e.Term == t.PartTerm[e.Part] && (role == shard.Copy || role == shard.Filling)
-}
-
-// check compares the entities here with those of the owner. It asks the owner for the states that differ.
-//
-// A filling node waits for the table that began the filling. An older table that is still on its way may cancel an earlier filling. The
-// node would then delete the states that it has just confirmed.
-func (ps *Partitions) check(p *partition, t *shard.Table, from envelope.NodeID, e *envelope.Envelope) {
-	if !ps.mayTell(p, t, from, e) || t.Term < e.Ref || !p.copy.releasing.IsZero() {
-		if p.early == nil || e.Term >= p.early.term {
-			p.early = &early{from, e.Term, e.Conn}
+// check compares the entities in memory with those of the owner, and asks for the states that differ.
+func (p *partition) check(c earlyCheck, entries []byte) {
+	if !p.mayAnswer(&c) {
+		if p.early == nil || c.term >= p.early.term {
+			p.early = &c
 		}
 		return
 	}
-	there := make(map[string]struct{}, len(p.records))
-	awaited := map[string]struct{}{}
-	var wants []byte
-	for c := protocol.NewCursor(e.Payload); len(c.Rest()) > 0; {
-		name, ok1 := c.Text()
-		term, ok2 := c.Uint()
-		seq, ok3 := c.Uint()
-		if !ok1 || !ok2 || !ok3 {
-			return
-		}
-		key := string(name)
-		there[key] = struct{}{}
-		if r := p.records[key]; r == nil || r.term == 0 || r.term != term || r.seq != seq || r.phase != resting {
-			awaited[key] = struct{}{}
-			wants = protocol.AppendStr(wants, key)
+	theirs, ok := parseEntries(entries)
+	if !ok {
+		return
+	}
+	if p.early != nil && p.early.term <= c.term {
+		p.early = nil
+	}
+	p.copy = copyState{round: c.round, awaited: map[string]struct{}{}}
+	p.restartSaving()
+	var keys []byte
+	want := func(key string) {
+		p.copy.awaited[key] = struct{}{}
+		keys = protocol.AppendStr(keys, key)
+	}
+	for key, version := range theirs {
+		if r := p.records[key]; r != nil && r.isAt(version) {
+			r.base, r.isEvicted = shared, false
+		} else {
+			want(key)
 		}
 	}
-	for key := range p.records { // otherwise a state that was deleted would come back after the next crash
-		if _, ok := there[key]; !ok {
-			delete(p.records, key)
+	for key, r := range p.records {
+		switch _, isListed := theirs[key]; {
+		case isListed:
+		case p.all.opt.Store == store.InFiles: // the owner's files may have another state than the files here
+			want(key)
+		default: // otherwise a state that was deleted would come back after the next crash
+			p.forget(r)
 		}
 	}
-	if p.records == nil {
-		p.records = map[string]*Record{}
-	}
-	p.spare = false // the owner has everything, so this state is no longer a spare one
-	p.term, p.last = e.Term, e.Offset
-	p.copy = copyState{round: e.Conn, awaited: awaited}
-	_ = ps.opt.Send(from, &envelope.Envelope{Kind: envelope.Sync, Event: syncWants, Part: e.Part, Term: e.Term, Conn: e.Conn, Payload: wants}) // if lost, the owner asks again
+	_ = p.sendSync(c.from, &syncMessage{Round: c.round, Wants: &wants{Keys: keys}})
 }
 
-// replicate handles a change, a whole state or a piece of a whole state from the owner.
-func (ps *Partitions) replicate(p *partition, from envelope.NodeID, e *envelope.Envelope) {
+func (r *Record) isAt(v store.Version) bool {
+	return r.version == v && !v.IsZero() && r.phase != running
+}
+
+// update handles the next update of a round.
+func (p *partition) update(u *update) {
 	c := &p.copy
-	if !ps.mayTell(p, ps.table.Load(), from, e) || e.Term != p.term || c.round == 0 || e.Conn != c.round || e.Ref <= c.taken || shard.PartitionOf(e.Key) != e.Part {
+	if u.round == c.round && u.number <= c.taken {
 		return
 	}
-	if e.Ref != c.taken+1 || !p.take(e, ps.now.Load()) {
-		if !c.gap {
-			c.gap = true
-			_ = ps.opt.Send(from, &envelope.Envelope{Kind: envelope.Sync, Event: syncGap, Part: e.Part, Term: e.Term, Conn: e.Conn}) // if lost, the owner notices the silence
+	if u.round != c.round || u.number != c.taken+1 || !p.apply(u) {
+		if c.gap != u.round && p.early == nil {
+			c.gap = u.round
+			_ = p.sendSync(p.leader, &syncMessage{Round: u.round, Restart: &restart{}})
 		}
 		return
 	}
-	c.taken = e.Ref
-	p.last = max(p.last, e.Offset)
-	_ = ps.opt.Send(from, &envelope.Envelope{Kind: envelope.Confirm, Part: e.Part, Term: e.Term, Conn: e.Conn, Ref: e.Ref}) // if lost, the owner asks again
+	c.taken = u.number
+	if u.position > 0 {
+		p.stored, p.isRestored = u.stored, u.isRestored
+	}
+	if u.position > c.position {
+		c.position = u.position
+		p.save(urgencyOf(u.isDurable))
+	}
+	p.sendConfirmation()
 }
 
-// take applies a message to the records. It returns false when the message is damaged or the state would become too large.
-func (p *partition) take(e *envelope.Envelope, now int64) bool {
-	c := &p.copy
-	switch _, awaited := c.awaited[e.Key]; {
-	case e.Flags&envelope.FlagWhole != 0:
-		g := &growingState{key: strings.Clone(e.Key), term: e.Node.Boot, seq: e.Offset, changed: now - int64(e.TTL), sections: state.Sections{}}
-		return p.grow(g, e)
-	case e.Flags&envelope.FlagDropped != 0:
-		delete(p.records, e.Key)
-		delete(c.awaited, e.Key)
-		if c.growing != nil && c.growing.key == e.Key {
-			c.growing = nil
-		}
-		return true
-	case c.growing != nil && c.growing.key == e.Key:
-		return p.grow(c.growing, e)
-	case awaited: // ignored, because the whole state follows
+func (p *partition) sendConfirmation() {
+	c := confirmation{round: p.copy.round, number: p.copy.taken, memory: p.copy.position, disk: p.saving.position, term: p.line.Term}
+	c.isDiskFailing = p.all.opt.Store == store.InFiles && c.disk < c.memory && p.all.StoreFailure() != nil
+	_ = p.sendBuffer(p.leader, envelope.Confirm, "", c.append(p.outgoing.Payload)) // if it is lost, the owner asks again
+}
+
+// apply applies an update to the records. It returns false when the update is damaged, or does not fit what this node has.
+func (p *partition) apply(u *update) bool {
+	if u.action == mark {
 		return true
 	}
-	r := p.records[e.Key]
-	if r == nil {
-		r = &Record{sections: state.Sections{}}
-		p.records[strings.Clone(e.Key)] = r
-	}
-	if _, err := r.sections.Grow(e.Payload); err != nil {
+	if shard.PartitionOf(u.key) != p.number {
 		return false
 	}
-	r.term, r.seq, r.changed = e.Term, e.Offset, now
+	c, r := &p.copy, p.records[u.key]
+	_, isAwaited := c.awaited[u.key]
+	switch u.action {
+	case whole:
+		return p.grow(&growingState{key: strings.Clone(u.key), sections: state.Sections{}}, u)
+	case piece:
+		return c.growing != nil && c.growing.key == u.key && p.grow(c.growing, u)
+	case evict:
+		delete(c.awaited, u.key)
+		if r != nil && (isAwaited || r.isSaved()) {
+			p.forget(r)
+		} else if r != nil {
+			r.isEvicted = true
+		}
+		return true
+	case edit:
+		return isAwaited || r != nil && p.edit(r, u)
+	default:
+		return false
+	}
+}
+
+func (p *partition) edit(r *Record, u *update) bool {
+	if r.sections == nil {
+		r.sections = state.Sections{}
+	}
+	if r.sections.Apply(u.body) != nil {
+		return false
+	}
+	p.changed(r, u)
+	p.saveChange(r, u.body, false)
 	return true
 }
 
 // grow adds a piece to a whole state. When the last piece has come, that state replaces the present one.
-func (p *partition) grow(g *growingState, e *envelope.Envelope) bool {
-	n, err := g.sections.Adopt(bytes.Clone(e.Payload))
+func (p *partition) grow(g *growingState, u *update) bool {
+	n, err := g.sections.Adopt(bytes.Clone(u.body))
 	if g.size += n; err != nil || g.size > maxWhole {
 		return false
 	}
-	if e.Flags&envelope.FlagMore != 0 {
+	if u.hasMore {
 		p.copy.growing = g
 		return true
 	}
-	p.copy.growing = nil
-	p.records[g.key] = &Record{term: g.term, seq: g.seq, changed: g.changed, sections: g.sections}
+	if p.copy.growing == g {
+		p.copy.growing = nil
+	}
 	delete(p.copy.awaited, g.key)
+	r := p.records[g.key]
+	if r != nil && r.phase == running { // its worker is blocked
+		p.forget(r)
+	}
+	if r == nil || r.phase == forgotten {
+		r = p.add(g.key)
+	}
+	r.sections, r.phase, r.base, r.durable, r.isEvicted = g.sections, resting, shared, store.Version{}, false
+	p.changed(r, u)
+	p.saveWhole(r)
 	return true
 }
 
-// early is a check that came before its table, or while the workers still had the partition's entities.
-type early struct {
-	from        envelope.NodeID
-	term, round uint64
-}
-
-// askForCheck tells the owner when an early check can be answered. Otherwise players would wait for the owner's timeout in every move.
-func (ps *Partitions) askForCheck(p *partition, part uint16) {
-	x := p.early
-	if x == nil || !p.copy.releasing.IsZero() {
-		return
-	}
-	e := envelope.Envelope{Kind: envelope.Sync, Event: syncReady, Part: part, Term: x.term, Conn: x.round}
-	if ps.mayTell(p, ps.table.Load(), x.from, &e) {
-		p.early = nil
-		_ = ps.opt.Send(x.from, &e) // if lost, the owner asks again
+func (p *partition) changed(r *Record, u *update) {
+	r.version, r.changed = u.version, p.all.now.Load()-int64(u.idle)
+	if u.isDurable {
+		r.durable = u.version
 	}
 }

@@ -1,23 +1,14 @@
-// Package replica keeps the state of every entity on several nodes, so that the death of a node loses nothing that was acknowledged.
-//
-// [Partitions] is a node's share of all state. It is a step machine without a goroutine: tables, messages and ticks go in, messages come
-// out. Each running entity has an [Outbox], which is its way into Partitions:
-//
-//	o.ToNode(gateway, &reply)              // while the entity handles a message: nothing leaves yet
-//	o.Finish(p, now, key, &change, whole)  // the change goes to the copies; the reply leaves when all have confirmed it
-//
-// This package keeps rules 1, 2 and 4 of docs/ARCHITECTURE.md.
 package replica
 
 import (
+	"errors"
+	"slices"
 	"sync"
-	"time"
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
-	"gamed/protocol"
 )
 
 // Router is how an outbox sends.
@@ -32,46 +23,32 @@ type Router interface {
 type Policy struct {
 	Router Router
 	Parts  *Partitions
-	Store  Saver // gets the states of changed entities; nil: there is no store
 }
 
-// Outbox holds back what an entity sends until every copy has the state behind it. It belongs to one entity, and so to one goroutine. The
-// zero value is ready.
+// Outbox holds back what an entity sends until every copy has the state behind it, and the store has every durable change in that state. It
+// belongs to one entity, and so to one goroutine. The zero value is ready.
 type Outbox struct {
-	at      *partition // nil until the entity has handled something
-	record  *Record    // nil: the entity has no state
-	batch   *batch     // of the message being handled; nil: it has sent nothing
-	saving  saving
-	storing []storing // in order
-	poisons []byte    // see poisonSection
-	part    uint16
-	durable bool // the message being handled has changed something durable
-	marked  bool // the state has unstoredSection
-	behind  bool // what Last sends belongs to the last entry of storing
+	at        *partition // nil until the entity has handled something
+	record    *Record    // nil: the entity has no state
+	batch     *batch     // of the message being handled; nil: it has sent nothing
+	poisons   []byte     // see poisonSection
+	isDurable bool       // the message being handled has changed something durable
 }
 
 const (
-	// MaxHeld is how many messages of one partition may wait for the copies. Beyond it, calls are answered busy.
-	MaxHeld = 4096
-	// MaxHeldBytes bounds their payloads in the same way.
-	MaxHeldBytes = 8 << 20
+	// MaxHeld is how many messages of one entity may wait. Beyond it, calls are refused.
+	MaxHeld = 1024
+	// maxHeldEver also bounds the messages that no call has caused. A count of a show sends a few to each node.
+	maxHeldEver = 64 * MaxHeld
 	// MaxState is the largest state that one entity should have, in bytes.
 	MaxState = 64 << 20
 	// maxWhole is the largest state that a copy accepts. It is far above MaxState, because a refused state holds up its whole partition.
 	maxWhole = 16 * MaxState
-
-	maxChange = 1 << 20 // bytes; instead of a longer change the whole state is sent, in pieces
 )
 
 type sending struct {
 	env  envelope.Envelope
 	node envelope.NodeID // zero: by key
-}
-
-// held is a message that leaves when all copies have the change with the number in its field after.
-type held struct {
-	sending
-	after uint64
 }
 
 // batch has the messages that an entity sends while it handles one message. Its memory goes from one outbox to the next, so that an
@@ -107,74 +84,226 @@ func (b *batch) free() {
 	}
 }
 
-// Full reports whether the copies are so far behind that the entity should refuse calls.
-func (o *Outbox) Full() bool { return o.waits() && o.at.full() }
+// Durable marks the change of the message being handled as durable. Nothing leaves the entity any more before the store has it.
+func (o *Outbox) Durable() { o.isDurable = true }
 
-// Waits reports whether a copy lacks a change of the entity, or the store lacks a durable one.
-func (o *Outbox) Waits() bool { return len(o.storing) > 0 || o.waits() }
+// Waits reports whether the entity's messages must not leave now: a copy lacks a change, the store lacks a durable one, or this node is no
+// longer the owner.
+func (o *Outbox) Waits() bool {
+	if o.record == nil {
+		return o.at != nil && !o.at.isOwned.Load()
+	}
+	return o.record.waits.Load()
+}
 
-// Finish ends the handling of a message. The change goes to the copies. The messages that the entity sent leave, or wait for the copies.
-// whole writes the entity's whole state, with the change.
-func (o *Outbox) Finish(p *Policy, now time.Time, key string, change *state.Change, whole func(*state.Change)) {
-	if p.Store == nil {
-		p.Parts.commit(o, key, change)
+// Reasons for which an entity refuses calls.
+var (
+	ErrCopyBehind = errors.New("the copy is behind")
+	ErrUnstored   = errors.New("an earlier change must be in the store, which is not available")
+)
+
+// Refusal returns why the entity should refuse calls at once, because their answers would wait for too long. Usually it is nil.
+func (o *Outbox) Refusal() error {
+	if o.record == nil || !o.Waits() {
+		return nil
+	}
+	p := o.at
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case p.owner != nil && p.stored.Before(o.record.durable) && p.storable() != nil:
+		return ErrUnstored
+	case len(o.record.held) >= MaxHeld:
+		return ErrCopyBehind
+	}
+	return nil
+}
+
+// attach connects the outbox of a new entity to its partition, and to the empty record that waits for it, if there is one.
+func (o *Outbox) attach(ps *Partitions, key string) {
+	p := ps.lock(shard.PartitionOf(key))
+	defer p.mu.Unlock()
+	o.at = p
+	if r := p.records[key]; r != nil && r.phase == building && r.isEmpty() {
+		o.record, r.phase = r, running
+	}
+}
+
+// mayCommit reports whether the entity is the one that its owner runs under this key. The partition must be locked.
+func (o *Outbox) mayCommit(key string) bool {
+	p := o.at
+	if o.record == nil { // with a store, every entity gets a record when it is loaded
+		return p.owner != nil && p.records[key] == nil && p.all.opt.Store == store.InMemory
+	}
+	return p.owner != nil && o.record.phase == running
+}
+
+// Finish ends the handling of a message. The change goes to the copies and the store. The messages that the entity sent leave, or wait.
+func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
+	if o.at == nil {
+		o.attach(policy.Parts, key)
+	}
+	p, b, isDurable := o.at, o.batch, o.isDurable
+	o.batch, o.isDurable = nil, false
+	if change.Empty() && !isDurable && !o.Waits() { // the usual read
+		for i := 0; b != nil && i < len(b.list); i++ {
+			p.all.opt.Leave(&b.list[i].env, b.list[i].node)
+		}
+		b.free()
 		return
 	}
-	b, changed := o.batch, !change.Empty()
-	if o.behind, o.durable = o.durable, false; o.behind {
-		o.batch = nil // its messages wait for the store
-	} else if len(o.storing) > 0 && b != nil {
-		o.keepDelivers(b)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	defer b.free()
+	if !o.mayCommit(key) { // the node was replaced as owner: nobody may hear of this change. The worker drops the entity next
+		o.disown(change, isDurable)
+		return
 	}
-	o.mark(change)
-	p.Parts.commit(o, key, change)
-	o.schedule(p, now, changed)
-	if o.behind {
-		o.keepBack(p, now, key, b, whole)
-		b.free()
-	} else if p.Parts.stopping.Load() {
-		o.Flush(p, key, whole)
+	if !change.Empty() {
+		if o.record == nil {
+			o.record = p.add(key)
+			o.record.phase, o.record.base = running, nowhere
+		}
+		p.commit(o.record, change, edit, isDurable)
+	} else if isDurable && o.record != nil && o.record.base == shared {
+		p.makeDurable(o.record)
+		p.awaitIfNeeded(o.record)
+	}
+	for i := 0; b != nil && i < len(b.list); i++ {
+		p.let(o.record, &b.list[i])
+	}
+}
+
+// disown notes a change that no other node will learn of.
+func (o *Outbox) disown(change *state.Change, isDurable bool) {
+	switch r := o.record; {
+	case r == nil:
+		o.record = &Record{phase: forgotten}
+		o.record.waits.Store(true)
+	case r.phase == running && !change.Empty():
+		if r.version, r.base = (store.Version{}), shared; isDurable {
+			o.at.makeDurable(r)
+		}
 	}
 }
 
 // Last sends to a node after everything else that the message sent. Call it after Finish. It copies e only if e has to wait.
-func (o *Outbox) Last(p *Policy, n envelope.NodeID, e *envelope.Envelope) {
-	if o.behind {
-		o.storing[len(o.storing)-1].add(sending{*e, n})
+func (o *Outbox) Last(policy *Policy, n envelope.NodeID, e *envelope.Envelope) {
+	if !o.Waits() {
+		policy.Parts.opt.Leave(e, n)
 		return
 	}
-	p.Parts.behind(o, n, e)
-}
-
-// Restored is called when an entity has been built from the state s, before it changes anything.
-func (o *Outbox) Restored(p *Policy, now time.Time, key string, s state.Sections, whole func(*state.Change)) {
-	o.poisons = s[poisonSection]
-	count, stored := s[storedSection]
-	c := protocol.NewCursor(count)
-	last, _ := c.Uint()
-	_, marked := s[unstoredSection]
-	o.marked = marked && !stored && p.Store != nil
-	p.Parts.resume(o, key, last, whole)
-	if stored {
-		o.saving.term, _ = o.version()
-	} else if o.marked {
-		o.keepBack(p, now, key, nil, whole)
-		o.storing[0].inherited = true
+	p := o.at
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if o.record != nil && o.mayCommit(o.record.key) {
+		p.let(o.record, &sending{*e, n})
 	}
 }
 
-// Drop tells the copies that the entity has left memory. If stored is false, it has no state, and the store forgets it too.
-func (o *Outbox) Drop(p *Policy, key string, stored bool) {
-	if term, count := o.version(); !stored && p.Store != nil && term != 0 {
-		p.Store.Put(store.Record{Part: o.part, Key: key, Term: term, Count: count + 1}, nil) // if this fails, a record stays that nothing needs
+// Restored is called when an entity has been built from the state s, before it changes anything. whole writes its whole state.
+func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole func(*state.Change)) {
+	p := policy.Parts.lock(shard.PartitionOf(key))
+	defer p.mu.Unlock()
+	o.at, o.poisons = p, s[poisonSection]
+	r := p.records[key]
+	if r == nil && o.mayCommit(key) {
+		r = p.add(key)
+		r.phase = running
 	}
+	if r == nil || r.phase == resting {
+		o.disown(nil, false)
+		return
+	}
+	isOwnState := r.phase == building // otherwise the entity replaces one that has panicked, and may have changed something before
+	o.record, r.phase, r.sections, r.poisons = r, running, nil, o.poisons
+	if isOwnState && (r.base == shared || p.owner == nil) {
+		return
+	}
+	var all state.Change
+	whole(&all)
+	switch {
+	case isOwnState:
+		p.share(r, &all)
+	case p.owner != nil:
+		r.base = nowhere
+		p.commit(r, &all, edit, false)
+	default:
+		o.disown(&all, false)
+	}
+}
+
+// Stored reports whether the store has the whole state and can return it. Then the entity may leave memory with its state.
+func (o *Outbox) Stored() bool {
 	if o.record == nil {
-		return
+		return false
 	}
 	o.at.mu.Lock()
 	defer o.at.mu.Unlock()
-	if o.at.owner != nil && o.at.records[key] == o.record {
-		p.Parts.drop(o.at, o.part, key)
+	return o.mayCommit(o.record.key) && !o.at.owner.isCutOff && o.at.isStored(o.record)
+}
+
+// Drop tells the copies that the entity has left memory. If hasState is false, the store forgets it too.
+func (o *Outbox) Drop(policy *Policy, key string, hasState bool) {
+	if o.at == nil {
+		o.attach(policy.Parts, key)
+	}
+	p, r := o.at, o.record
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case r == nil || !o.mayCommit(key):
+	case r.base == nowhere:
+		p.forget(r)
+	case hasState || p.all.opt.Store == store.InMemory:
+		p.evict(r)
+	default:
+		p.end(r)
 	}
 	o.record = nil
+}
+
+// Errors of Storable.
+var (
+	errCutOff    = errors.New("this node is cut off from the majority")
+	errFenced    = errors.New("the database knows a newer owner")
+	errCopysDisk = errors.New("the disk of a copy does not work")
+)
+
+// Storable returns nil when durable changes of an entity are possible now. Otherwise a durable change must not be started, because it could
+// not be acknowledged.
+func (policy *Policy) Storable(key string) error {
+	p := policy.Parts.lock(shard.PartitionOf(key))
+	defer p.mu.Unlock()
+	return p.storable()
+}
+
+func (p *partition) storable() error {
+	switch o := p.owner; {
+	case o == nil: // the answer does not leave anyway
+	case o.isCutOff:
+		return errCutOff
+	case p.saving.isFenced:
+		return errFenced
+	case slices.ContainsFunc(o.followers, func(f *follower) bool { return f.standing != filling && f.has.isDiskFailing }):
+		return errCopysDisk
+	}
+	return p.all.StoreFailure()
+}
+
+// Place is the partition of a key together with its owner's term at the time when a call was sent. See Elsewhere.
+type Place struct {
+	term uint64 // 0: not recorded
+	part uint16
+}
+
+// PlaceOf returns the current place of a key.
+func (policy *Policy) PlaceOf(key string) Place {
+	part := shard.PartitionOf(key)
+	return Place{policy.Router.Table().PartTerm[part], part}
+}
+
+// Elsewhere reports whether the partition was taken over since at was recorded. A call that was sent before may then be lost, or its answer.
+func (policy *Policy) Elsewhere(at Place) bool {
+	return at.term != 0 && policy.Router.Table().PartTerm[at.part] != at.term
 }

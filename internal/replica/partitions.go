@@ -2,8 +2,8 @@ package replica
 
 import (
 	"maps"
-	"math"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,34 +11,17 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
+	"gamed/internal/store"
 )
 
-// Partitions keeps the committed state of every partition that this node owns or copies, or that it is being filled with. It makes sure
-// that no message leaves an owner before every copy has the state behind that message.
+// Partitions keeps the committed state of every partition that this node has a seat for.
 //
-// A typical sequence, with node a as the owner and node b as a copy:
-//
-//	a  Install(table)            b  Install(table)
-//	a  → sync "check": the entities that a has, with their versions
-//	                             b  → sync "wants": the entities that differ here
-//	a  → replicate: the whole states of these, then every change as it is committed
-//	                             b  → confirm
-//	a  sends the replies that waited for the confirmation
-//
-// The messages of one round are numbered. A copy that misses one tells the owner, and the owner starts another round. So a broken link, a
-// full queue and a new owner are all handled in the same way.
-//
-// A copy accepts messages only from the owner that its own table names, and only with that owner's term. Suppose that an owner was paused,
-// and another node has replaced it. However late it wakes up, no copy confirms its changes, so it cannot acknowledge anything.
-//
-// Every partition has its own lock. Workers, the readers of mesh links and the feeder hold it for microseconds. Nothing that is called
-// under it may wait. Methods may be called from any goroutine.
+// Every partition has its own lock. Workers, the readers of mesh links, the feeder and the Keeper hold it for microseconds. Nothing that is
+// called under it may wait. Methods may be called from any goroutine.
 type Partitions struct {
 	opt   PartitionsOptions
 	table atomic.Pointer[shard.Table]
 	parts [shard.Partitions]partition
-
-	stopping atomic.Bool // see SaveAll
 
 	epoch time.Time
 	now   atomic.Int64 // nanoseconds from epoch to the last Tick: cheaper than the clock, and exact enough for idle times
@@ -46,237 +29,185 @@ type Partitions struct {
 	budget   int       // bytes that Feed may still send to filling nodes
 	refilled time.Time // when the budget was last renewed
 
-	mu       sync.Mutex    // guards what follows
-	fed      shard.PartSet // partitions with followers that need whole states
-	full     shard.PartSet // partitions whose filling node has everything and must be reported
-	fullBy   uint64        // hash of the table that named those nodes
-	reported shard.PartSet // partitions that were reported for that table
+	storing storing
+
+	mu         sync.Mutex    // guards what follows; locked after a partition's lock, never before it
+	hungry     shard.PartSet // partitions with followers that need whole states
+	filled     shard.PartSet // partitions whose filling node has everything
+	filledBy   uint64        // the table for which filled is true; 0: one is being installed
+	isReported bool          // opt.Filled knows both
 }
 
 // PartitionsOptions configures Partitions. The functions must not block. They must not call back into Partitions unless their comment says
 // so.
 type PartitionsOptions struct {
-	Self envelope.NodeID
-	// Forks says that both sides of a split serve.
-	Forks bool
+	Self  envelope.NodeID
+	Store store.Kind // a store needs a Keeper
 	// Send queues a copy of e for another node, in order. An error means that e was not sent.
 	Send func(to envelope.NodeID, e *envelope.Envelope) error
-	// Leave sends a message whose state all copies have. It goes to node, or to the entity of its key if node is zero.
+	// Leave sends a message whose state is safe. It goes to node, or to the entity of its key if node is zero.
 	Leave func(e *envelope.Envelope, node envelope.NodeID)
 	// Whole calls f on the worker of an entity, with the entity's whole state, or with nil if it is not in memory. f calls back into
 	// Partitions.
 	Whole func(key string, f func(whole *state.Change))
 	// Room reports whether a node's queue has room for states that no player waits for.
 	Room func(to envelope.NodeID) bool
-	// Aside gets the states of the losing side of a split. The new owner needs their commands. s is valid only during the call. ran says
-	// that this node was the owner.
-	Aside func(key string, s state.Sections, ran bool)
-	// Outdated is called when this node becomes the owner of a partition. It reports whether the store has newer states than this node.
-	// nil means no.
-	Outdated func(part uint16) bool
 	// Committed gets the time until all copies had a change, for a sample of the changes. It may be nil.
 	Committed func(seconds float64)
 	// Wake asks for a call of Feed.
 	Wake func()
 	// Now returns the time; nil: time.Now.
 	Now func() time.Time
-	// Filled reports partitions of this node whose filling node has received everything. table is the hash of the table that named it.
+	// Filled gets all partitions of this node whose filling node has everything, by the table with this number.
 	Filled func(table uint64, parts shard.PartSet)
 }
 
 // partition is what this node has of one partition.
 type partition struct {
-	role      atomic.Uint32 // a shard.Role; changed under mu
-	confirmed atomic.Uint64 // on the owner: all copies have every change up to this one
+	all     *Partitions
+	number  uint16
+	isOwned atomic.Bool // owner is set
 
 	mu      sync.Mutex // guards what follows
-	term    uint64     // term of the owner whose changes are accepted, or of this node as the owner
-	last    uint64     // number of the last change
+	role    shard.Role
+	line    shard.Line
+	leader  envelope.NodeID // the owner by this node's table; zero: there is none
 	records map[string]*Record
-	spare   bool // the table does not name this node, but it still has a state. It keeps the state until an owner says that it has everything
+	stored  store.Version // the store has every change up to this one, as far as this node knows
 
-	owner   *ownerState // nil: this node is not the owner
-	copy    copyState
-	early   *early
-	foreign map[string]bool // running entities of the losing side of a split: Put gives them to Aside, with this value for ran
+	// isRestored says that all entities with unfinished work are in memory. After a start from the store the owner has to look for them.
+	isRestored bool
+
+	last   uint64 // the position of the last change that this node has made as an owner; it never falls
+	rounds uint64 // how many rounds this node has started
+
+	owner    *ownerState // nil: this node is not the owner
+	copy     copyState
+	early    *earlyCheck
+	saving   saving
+	reading  reading
+	outgoing envelope.Envelope // see sendBuffer
 }
 
-// Record is the committed state of one entity.
-type Record struct {
-	term, seq uint64         // its version: the number of its last change, and the term of the owner that made it
-	wait      atomic.Uint64  // on the owner: the entity's messages leave when the copies have everything up to this change
-	changed   int64          // when it last changed, see Partitions.now
-	sections  state.Sections // the state, while the phase is resting
-	phase     phase
-}
-
-// never is the value of Record.wait for a record that is replaced while a worker still has its entity. No message of that entity may
-// leave any more.
-const never = math.MaxUint64
-
-// phase says where the state of a record is.
-type phase uint8
-
-const (
-	resting  phase = iota // in the record
-	building              // a worker has taken it and builds the entity
-	running               // in the entity
-)
-
-// NewPartitions returns the partitions of a node that has no state yet.
+// NewPartitions returns the partitions of a node that has no state in memory yet.
 func NewPartitions(opt PartitionsOptions) *Partitions {
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
 	ps := &Partitions{opt: opt, epoch: opt.Now()}
+	ps.storing.wake, ps.storing.reads = make(chan struct{}, 1), make(chan read, readsFor(opt.Store))
 	ps.table.Store(shard.Initial())
+	for i := range ps.parts {
+		ps.parts[i].all, ps.parts[i].number = ps, uint16(i)
+	}
 	return ps
+}
+
+// lock returns a partition, locked.
+func (ps *Partitions) lock(part uint16) *partition {
+	p := &ps.parts[part]
+	p.mu.Lock()
+	return p
+}
+
+// each yields all partitions. Each is locked while it is yielded.
+func (ps *Partitions) each(yield func(*partition) bool) {
+	for part := range uint16(shard.Partitions) {
+		p := ps.lock(part)
+		more := yield(p)
+		p.mu.Unlock()
+		if !more {
+			return
+		}
+	}
 }
 
 // Owns reports whether this node runs the entities of a partition.
 func (ps *Partitions) Owns(part uint16) bool {
-	return int(part) < shard.Partitions && ps.parts[part].is(shard.Owner)
+	return int(part) < shard.Partitions && ps.parts[part].isOwned.Load()
 }
 
-func (p *partition) is(r shard.Role) bool { return shard.Role(p.role.Load()) == r }
-
-// Change says what a new table means for this node.
+// Change says what a new table means for this node. A partition that starts from the store on its present owner is in both lists.
 type Change struct {
+	Lost   []uint16 // the entities of these partitions must stop: give each one's state to Put, then call Released
 	Gained []uint16 // this node runs the entities of these partitions from now on: see Keys and Take
-	Lost   []uint16 // this node no longer runs them: give each entity's state to Put, then call Released
 }
 
 // Install adopts a new table. Tables must be installed in order.
 func (ps *Partitions) Install(t *shard.Table) (c Change) {
-	before := ps.table.Load()
-	ps.table.Store(t)
-	ps.mu.Lock()
-	ps.fullBy = 0 // until all partitions follow t, a report could belong to either table
-	ps.mu.Unlock()
-	roles := t.Roles(ps.opt.Self)
-	other := before.Term > 0 && !t.Follows(before)
-	wasSplit := ps.opt.Forks && slices.ContainsFunc(before.Missing, func(m shard.Missing) bool { return !m.Dead })
-	for part := range uint16(shard.Partitions) {
-		p := &ps.parts[part]
-		p.mu.Lock()
-		was, now := shard.Role(p.role.Load()), roles[part]
-		// A split may have healed while this node was silent. Then the partition went on from the other side's state, and only this
-		// node has the commands of its own side. Its sessions are old by now.
-		missedHeal := wasSplit && was >= shard.Copy && now < shard.Copy
-		// All holders on this side died, and a node that was cut off goes on. Then a spare state has commands that the owner lacks.
-		outlived := ps.opt.Forks && p.spare && fallsBack(before, t, part)
-		if (other || missedHeal || outlived) && now != shard.Owner && !continues(before, t, part) {
-			ps.putAside(p, other)
+	before := ps.table.Swap(t)
+	ps.setFilledBy(0)
+	roles, isListed := t.Roles(ps.opt.Self), t.MemberOf(ps.opt.Self) != nil
+	wasListed := before.MemberOf(ps.opt.Self) != nil
+	for p := range ps.each {
+		was, old := p.role, p.line
+		p.role, p.line = roles[p.number], t.Lines[p.number]
+		p.leader, _ = t.OwnerOf(p.number)
+		startsAnew := p.line.StartTerm > before.Term || !t.Follows(before)
+		if p.owner != nil && (p.role != shard.Owner || startsAnew) {
+			c.Lost = append(c.Lost, p.number)
+			p.resign()
 		}
-		switch {
-		case now == shard.Owner:
-			if was != shard.Owner {
-				c.Gained = append(c.Gained, part)
-				if ps.opt.Outdated != nil && ps.opt.Outdated(part) {
-					p.records = nil
-				}
-				p.begin(t.PartTerm[part])
-			}
-			ps.follow(p, t, part)
-		case was == shard.Owner:
-			c.Lost = append(c.Lost, part)
-			p.end(ps.opt.Now())
-		case was == shard.Copy && now < shard.Copy, was == shard.Filling && t.Owner[part] == shard.None:
-			p.spare = len(p.records) > 0
+		// A table that does not list this process may still name its data directory (rule 6).
+		isUnnamed := p.role == shard.Nothing && isListed && (was != shard.Nothing || !wasListed)
+		if startsAnew || isUnnamed {
+			p.dropMemory(isUnnamed)
 		}
-		if now == shard.Nothing && !p.spare {
-			p.records, p.copy = nil, copyState{releasing: p.copy.releasing}
+		if p.role != shard.Owner {
+			p.follow(&old)
+			continue
 		}
-		p.role.Store(uint32(now))
-		ps.askForCheck(p, part)
-		p.mu.Unlock()
+		if p.owner == nil {
+			c.Gained = append(c.Gained, p.number)
+		}
+		p.lead(t, &old)
 	}
-	ps.mu.Lock()
-	ps.full, ps.reported, ps.fullBy = shard.PartSet{}, shard.PartSet{}, t.Hash
-	ps.mu.Unlock()
-	for part := range uint16(shard.Partitions) { // a node that had everything by the last table still has it
-		ps.reportAgain(part)
-	}
+	ps.setFilledBy(t.Term)
 	return c
 }
 
-// continues reports whether a partition continues from the state on this node's side of a split. That is so when its new owner comes from
-// this side.
-func continues(before, t *shard.Table, part uint16) bool {
-	owner, ok := t.OwnerOf(part)
-	return !ok || before.RoleOf(owner, part) >= shard.Copy
-}
-
-// fallsBack reports whether an unavailable partition gets an owner that is not one of its last holders.
-func fallsBack(before, t *shard.Table, part uint16) bool {
-	owner, ok := t.OwnerOf(part)
-	for n := range before.Last[part].Len() {
-		ok = ok && before.Missing[before.Last[part].At(n)].ID != owner
+// dropMemory forgets all entities. With erase, the files lose them too.
+func (p *partition) dropMemory(erase bool) {
+	for _, r := range p.records {
+		p.forget(r)
 	}
-	return ok && before.Owner[part] == shard.None
-}
-
-// putAside gives the states of the losing side of a split to Options.Aside. They also stay here as spares, until the new owner has answered
-// (rule 6). If that owner has lost power just before the sides met, they are the only states left.
-func (ps *Partitions) putAside(p *partition, withSessions bool) {
-	for key, r := range p.records {
-		r.term = 0 // the other side may have used the same version for another state
-		if r.phase == resting {
-			ps.opt.Aside(key, r.sections, p.owner != nil && withSessions)
-			continue
-		}
-		if p.foreign == nil {
-			p.foreign = map[string]bool{}
-		}
-		p.foreign[key] = withSessions
-	}
-	p.spare = len(p.records) > 0
+	p.records, p.stored, p.isRestored = nil, store.Version{}, false
+	p.copy = copyState{releasing: p.copy.releasing}
+	p.saving.erase = p.saving.erase || erase && p.all.opt.Store == store.InFiles
+	p.readAfterWrites()
 }
 
 // Keys returns the keys of the entities of a partition, sorted.
 func (ps *Partitions) Keys(part uint16) []string {
-	p := &ps.parts[part]
-	p.mu.Lock()
+	p := ps.lock(part)
 	defer p.mu.Unlock()
-	return slices.Sorted(maps.Keys(p.records))
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.records)), func(key string) bool { return p.records[key].isEmpty() })
 }
 
-// Take returns the state of an entity that is about to run here, and for how long it has not changed. The caller owns the state. It is nil
-// when the entity has none.
+// Take returns the state of an entity that is about to run here, and for how long it has not changed. It is nil when the entity has none.
+// The caller must not change the state before it has called Outbox.Restored.
 func (ps *Partitions) Take(key string, part uint16) (s state.Sections, idle time.Duration) {
-	p := &ps.parts[part]
-	p.mu.Lock()
+	p := ps.lock(part)
 	defer p.mu.Unlock()
 	r := p.records[key]
 	if r == nil || p.owner == nil {
 		return nil, 0
 	}
-	if r.phase != resting { // its entity ended in a panic. The next one begins empty, and so must the copies
-		ps.drop(p, part, key)
+	if r.phase == running { // its entity ended in a panic
+		p.abandon(r)
 		return nil, 0
 	}
-	s, r.phase, r.sections = r.sections, building, nil
-	return s, time.Duration(ps.now.Load() - r.changed)
-}
-
-// Knows reports whether this node has a state of an entity, or runs it.
-func (ps *Partitions) Knows(key string, part uint16) bool {
-	p := &ps.parts[part]
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.records[key] != nil
+	if r.phase = building; r.isEmpty() {
+		return nil, 0
+	}
+	return r.sections, time.Duration(ps.now.Load() - r.changed)
 }
 
 // Put stores the state of an entity that no longer runs here.
 func (ps *Partitions) Put(key string, part uint16, s state.Sections) {
-	p := &ps.parts[part]
-	p.mu.Lock()
+	p := ps.lock(part)
 	defer p.mu.Unlock()
-	if ran, isForeign := p.foreign[key]; isForeign {
-		delete(p.foreign, key)
-		ps.opt.Aside(key, s, ran)
-	}
-	if r := p.records[key]; r != nil && r.phase != resting {
+	if r := p.records[key]; r != nil && r.phase == running {
 		r.phase, r.sections = resting, s
 	}
 }
@@ -285,87 +216,70 @@ func (ps *Partitions) Put(key string, part uint16, s state.Sections) {
 // and the new owner can compare it with its own.
 func (ps *Partitions) Released(parts []uint16) {
 	for _, part := range parts {
-		p := &ps.parts[part]
-		p.mu.Lock()
-		for key, r := range p.records {
-			if r.phase != resting && !p.is(shard.Owner) { // the entity had no state
-				delete(p.records, key)
+		p := ps.lock(part)
+		for _, r := range p.records {
+			if r.phase == running && p.owner == nil { // its entity had ended in a panic
+				p.forget(r)
 			}
 		}
 		p.copy.releasing = time.Time{}
-		ps.askForCheck(p, part)
+		p.askForCheck()
 		p.mu.Unlock()
 	}
 }
 
 // Peek returns this node's copy of the state of an entity that runs elsewhere.
 func (ps *Partitions) Peek(key string) (s state.Sections, ok bool) {
-	p := &ps.parts[shard.PartitionOf(key)]
-	p.mu.Lock()
+	p := ps.lock(shard.PartitionOf(key))
 	defer p.mu.Unlock()
 	r := p.records[key]
-	if r == nil || r.phase != resting {
+	if r == nil || r.phase == running {
 		return nil, false
 	}
-	c := r.sections.Change()
-	return c.Sections(), true
+	return r.sections.Change().Sections(), true
 }
 
-// Spares returns the partitions of which this node has some state, whatever the table says of it. If all nodes that had everything are dead, the
-// coordinator gives a partition to one of those that have something. entities is their average number in these partitions.
-func (ps *Partitions) Spares() (set shard.PartSet, entities int) {
-	parts := 0
-	for part := range uint16(shard.Partitions) {
-		p := &ps.parts[part]
-		p.mu.Lock()
-		if len(p.records) > 0 {
-			set.Add(part)
-			parts, entities = parts+1, entities+len(p.records)
+// Count returns how many entities this node owns whose key begins with prefix, in the chosen partitions. It looks at all of them.
+func (ps *Partitions) Count(prefix string, chosen func(part uint16) bool) (n int) {
+	for p := range ps.each {
+		if p.owner == nil || !chosen(p.number) {
+			continue
 		}
-		p.mu.Unlock()
+		for key := range p.records {
+			if strings.HasPrefix(key, prefix) {
+				n++
+			}
+		}
 	}
-	return set, entities / max(parts, 1)
+	return n
 }
 
-// Tick repeats the questions that were not answered in time. Call it about ten times a second.
-func (ps *Partitions) Tick(now time.Time) {
-	t := ps.table.Load()
+// Tick repeats the questions that were not answered in time. Call it about ten times a second. It returns the average number of entities in
+// the partitions that have any.
+func (ps *Partitions) Tick(now time.Time) (entities int) {
 	ps.now.Store(int64(now.Sub(ps.epoch)))
-	for part := range uint16(shard.Partitions) {
-		p := &ps.parts[part]
-		p.mu.Lock()
-		switch {
-		case p.owner != nil:
-			ps.lookAtFollowers(p, part, now)
-		case !p.copy.releasing.IsZero() && now.Sub(p.copy.releasing) >= answerIn: // a worker is blocked: get its states from the new owner
-			for _, r := range p.records {
-				r.wait.Store(never)
-			}
-			p.copy.releasing = time.Time{}
-			ps.askForCheck(p, part)
-		case p.spare && p.is(shard.Nothing) && now.Sub(p.copy.offered) >= offerEvery:
-			p.copy.offered = now
-			if owner, ok := t.OwnerOf(part); ok {
-				_ = ps.opt.Send(owner, &envelope.Envelope{Kind: envelope.Sync, Event: syncSpare, Part: part, Term: t.PartTerm[part]}) // if lost, the state is offered again
-			}
+	used := 0
+	for p := range ps.each {
+		entities, used = entities+len(p.records), used+min(len(p.records), 1)
+		p.expireReads(now)
+		if p.owner != nil {
+			p.lookAtFollowers(now)
+			p.evictEnded()
+		} else if since := p.copy.releasing; !since.IsZero() && now.Sub(since) >= answerIn {
+			p.copy.releasing = time.Time{} // a worker is blocked: get its states from the new owner
+			p.askForCheck()
 		}
-		p.mu.Unlock()
 	}
+	return entities / max(used, 1)
 }
 
 // Linked reports a new connection to a node. Whatever the node has not answered may have been lost with the old one.
 func (ps *Partitions) Linked(name string) {
-	for part := range uint16(shard.Partitions) {
-		p := &ps.parts[part]
-		p.mu.Lock()
+	for p := range ps.each {
 		for i := 0; p.owner != nil && i < len(p.owner.followers); i++ {
-			if f := p.owner.followers[i]; f.node.Name == name && (f.progress <= asked || f.acked < f.sent) {
-				ps.ask(p, part, f)
+			if f := p.owner.followers[i]; f.node.Name == name && (f.progress == lost || f.owesAnswer()) {
+				p.startRound(f)
 			}
 		}
-		p.mu.Unlock()
 	}
 }
-
-// offerEvery is how often a node asks the owner whether it may delete a spare state. A drain waits for the answer.
-const offerEvery = 200 * time.Millisecond

@@ -18,10 +18,9 @@ import (
 	"gamed/protocol"
 )
 
-// A simulation of one partition on a few nodes under one seed. Tables come from a coordinator that keeps the rules; they reach nodes late and
+// A simulation of one partition on a few nodes under one seed. Tables come from a leader that keeps the rules; they reach nodes late and
 // one after the other. Links break and lose what is on its way; nodes crash as long as another one that has everything lives. Clients send
 // commands again until they are answered. In the end every acknowledged command took effect exactly once, and every copy has the same state.
-// It took over this promise from TestWhatIsToldOfIsOnTheBackup.
 func TestSimPartitions(t *testing.T) {
 	seeds := 100
 	if n, err := strconv.Atoi(os.Getenv("GAMED_SIM_SEEDS")); err == nil {
@@ -58,13 +57,22 @@ type partWorld struct {
 	nodes  []*partNode
 	links  map[[2]int][]partFrame
 	tables []*shard.Table
-	want   int // copies
+	seats  seats // of the latest table
+	want   int   // copies
 	acked  map[uint64]string
 	open   map[uint64]string // commands without an answer, and their keys
 	next   uint64
 	calm   bool
 	trace  []string
 }
+
+// seats are indexes of nodes.
+type seats struct {
+	owner, filling int // none: nobody
+	copies         []int
+}
+
+const none = -1
 
 type partFrame struct{ bytes []byte }
 
@@ -78,7 +86,7 @@ type partNode struct {
 	table    int // index of the one installed
 	entities map[string]*partEntity
 	tasks    []func()
-	full     map[uint64]bool // tables by which the node being filled was reported full
+	filledBy uint64 // the last table by which it has reported its filling node
 }
 
 // partEntity is a list of the commands that took effect.
@@ -105,15 +113,16 @@ func parseDone(s state.Sections) (done []uint64) {
 }
 
 func newPartWorld(seed uint64) *partWorld {
-	w := &partWorld{r: rand.New(rand.NewPCG(seed, 7)), now: time.Unix(1e9, 0), links: map[[2]int][]partFrame{}, acked: map[uint64]string{}, open: map[uint64]string{}, want: 1 + int(seed%2)}
+	w := &partWorld{r: rand.New(rand.NewPCG(seed, 7)), now: time.Unix(1e9, 0), links: map[[2]int][]partFrame{},
+		acked: map[uint64]string{}, open: map[uint64]string{}, want: 1 + int(seed%2)}
 	n := 3 + int(seed%3)
-	t := shard.Empty()
-	t.Term, t.Coordinator = 1, "god"
+	t := &shard.Table{Cluster: 1}
 	for i := range n {
-		t.Nodes = append(t.Nodes, envelope.NodeID{Name: fmt.Sprint("n", i), Boot: uint64(i + 1)})
+		t.Members = append(t.Members, shard.Member{ID: shard.MemberID(i + 1), Node: envelope.NodeID{Name: fmt.Sprint("n", i), Boot: uint64(i + 1)}})
 	}
-	t.Owner[simPart], t.PartTerm[simPart] = 0, 1
-	w.tables = []*shard.Table{t.Seal()}
+	w.tables, w.seats = []*shard.Table{t}, seats{owner: none, filling: none}
+	w.write(func(s *seats) { s.owner = 0 })
+	w.tables = w.tables[1:]
 	for i := range n {
 		w.nodes = append(w.nodes, w.newNode(i))
 	}
@@ -125,7 +134,7 @@ func (w *partWorld) logf(format string, a ...any) {
 }
 
 func (w *partWorld) newNode(i int) *partNode {
-	n := &partNode{w: w, i: i, id: w.tables[0].Nodes[i], entities: map[string]*partEntity{}, full: map[uint64]bool{}}
+	n := &partNode{w: w, i: i, id: w.tables[0].Members[i].Node, entities: map[string]*partEntity{}}
 	n.ps = NewPartitions(PartitionsOptions{Self: n.id, Now: func() time.Time { return w.now },
 		Room: func(envelope.NodeID) bool { return w.r.IntN(4) > 0 },
 		Send: func(to envelope.NodeID, e *envelope.Envelope) error {
@@ -155,8 +164,12 @@ func (w *partWorld) newNode(i int) *partNode {
 				f(&c)
 			})
 		},
-		Wake:   func() {},
-		Filled: func(table uint64, _ shard.PartSet) { n.full[table] = true },
+		Wake: func() {},
+		Filled: func(table uint64, parts shard.PartSet) {
+			if parts.Has(simPart) {
+				n.filledBy = table
+			}
+		},
 	})
 	n.pol = &Policy{Parts: n.ps}
 	n.install(0)
@@ -191,7 +204,7 @@ func (n *partNode) command(key string, ref uint64) {
 		e = &partEntity{}
 		if s, _ := n.ps.Take(key, simPart); s != nil {
 			e.done = parseDone(s)
-			e.o.Restored(n.pol, n.w.now, key, s, e.whole)
+			e.o.Restored(n.pol, key, s, e.whole)
 		}
 		n.entities[key] = e
 	}
@@ -201,91 +214,75 @@ func (n *partNode) command(key string, ref uint64) {
 		e.whole(&c)
 	}
 	e.o.ToNode(n.id, &envelope.Envelope{Kind: envelope.Out, Ref: ref})
-	e.o.Finish(n.pol, n.w.now, key, &c, nil)
+	e.o.Finish(n.pol, key, &c)
 }
 
 func (w *partWorld) latest() *shard.Table { return w.tables[len(w.tables)-1] }
 
-func (w *partWorld) write(change func(t *shard.Table)) {
-	t := *w.latest()
-	t.History = append([]uint64{t.Hash}, t.History...)
+// write makes the next table.
+func (w *partWorld) write(change func(*seats)) {
+	t, owner := *w.latest(), w.seats.owner
+	change(&w.seats)
 	t.Term++
-	t.Nodes = slices.Clone(t.Nodes)
-	owner := t.Owner[simPart]
-	change(&t)
-	if t.Owner[simPart] != owner {
-		t.PartTerm[simPart] = t.Term
-		if t.Filling[simPart] > 0 {
-			t.Since[simPart] = t.Term
-		}
+	line := &t.Lines[simPart]
+	if line.Term, line.Seats = t.Term, nil; w.seats.owner != owner {
+		line.OwnerTerm = t.Term
 	}
-	w.tables = append(w.tables, t.Seal())
-	w.logf("table %d: owner n%d copies %v filling %d since %d", t.Term, t.Owner[simPart], t.Copies[simPart], int(t.Filling[simPart])-1, t.Since[simPart])
-}
-
-// coordinate writes the next table, if one is possible.
-func (w *partWorld) coordinate() {
-	t := w.latest()
-	o, copies, f := t.Owner[simPart], t.Copies[simPart], t.Filling[simPart]
-	owner := w.nodes[o]
-	reported := f > 0 && w.tables[owner.table].Since[simPart] == t.Since[simPart] && owner.full[w.tables[owner.table].Hash]
-	switch {
-	case reported:
-		w.write(func(t *shard.Table) {
-			t.Copies[simPart].Add(f - 1)
-			t.Filling[simPart], t.Since[simPart] = 0, 0
-		})
-	case f == 0 && copies.Len() < w.want || f == 0 && !w.calm && w.r.IntN(3) == 0:
-		for _, i := range w.r.Perm(len(w.nodes)) {
-			if i := uint16(i); !w.nodes[i].dead && i != o && !copies.Has(i) && copies.Len() < shard.MaxHolders {
-				w.write(func(t *shard.Table) { t.Filling[simPart], t.Since[simPart] = i+1, t.Term })
-				return
+	name := func(role shard.Role, nodes ...int) {
+		for _, i := range nodes {
+			if i != none {
+				line.Seats = append(line.Seats, shard.Seat{Member: shard.MemberID(i + 1), Role: role})
 			}
 		}
-	case copies.Len() > w.want:
-		w.write(func(t *shard.Table) { t.Copies[simPart].Remove(copies.At(w.r.IntN(copies.Len()))) })
-	case !w.calm && copies.Len() > 0:
-		w.write(func(t *shard.Table) {
-			next := copies.At(w.r.IntN(copies.Len()))
-			t.Copies[simPart].Remove(next)
-			t.Copies[simPart].Add(o)
-			t.Owner[simPart] = next
-		})
+	}
+	name(shard.Owner, w.seats.owner)
+	name(shard.Copy, w.seats.copies...)
+	name(shard.Filling, w.seats.filling)
+	w.tables = append(w.tables, t.Seal())
+	w.logf("table %d: %+v", t.Term, w.seats)
+}
+
+// plan writes the next table, if one is possible.
+func (w *partWorld) plan() {
+	s := w.seats
+	isFree := func(i int) bool { return !w.nodes[i].dead && i != s.owner && !slices.Contains(s.copies, i) }
+	needsCopy := len(s.copies) < w.want || !w.calm && w.r.IntN(3) == 0
+	switch {
+	case s.filling != none && w.nodes[s.owner].filledBy == w.latest().Term:
+		w.write(func(s *seats) { s.copies, s.filling = append(s.copies, s.filling), none })
+	case s.filling == none && needsCopy:
+		order := w.r.Perm(len(w.nodes))
+		if at := slices.IndexFunc(order, isFree); at >= 0 {
+			w.write(func(s *seats) { s.filling = order[at] })
+		}
+	case len(s.copies) > w.want:
+		at := w.r.IntN(len(s.copies))
+		w.write(func(s *seats) { s.copies = slices.Delete(s.copies, at, at+1) })
+	case !w.calm && len(s.copies) > 0:
+		at := w.r.IntN(len(s.copies))
+		w.write(func(s *seats) { s.owner, s.copies[at] = s.copies[at], s.owner })
 	}
 }
 
 // crash ends a node, if another one has everything, and writes the table without it.
-func (w *partWorld) crash(i uint16) {
-	t := w.latest()
-	o, copies := t.Owner[simPart], t.Copies[simPart]
-	alive := 0
-	for _, n := range w.nodes {
-		if !n.dead {
-			alive++
-		}
-	}
-	if w.nodes[i].dead || alive <= 2 || o == i && copies.Len() == 0 {
+func (w *partWorld) crash(i int) {
+	alive := slices.DeleteFunc(slices.Clone(w.nodes), func(n *partNode) bool { return n.dead })
+	isLastHolder := w.seats.owner == i && len(w.seats.copies) == 0
+	if w.nodes[i].dead || len(alive) <= 2 || isLastHolder {
 		return
-	}
-	if o != i { // by an earlier table it may be the owner still: it can acknowledge nothing that the copies do not have
-		if x := w.nodes[o]; w.tables[x.table].Owner[simPart] != o && copies.Len() == 0 {
-			return // the new owner does not know of its luck yet
-		}
 	}
 	w.logf("crash n%d, which has table %d", i, w.tables[w.nodes[i].table].Term)
 	w.nodes[i].dead = true
 	for j := range w.nodes {
-		delete(w.links, [2]int{int(i), j})
-		delete(w.links, [2]int{j, int(i)})
+		delete(w.links, [2]int{i, j})
+		delete(w.links, [2]int{j, i})
 	}
-	w.write(func(t *shard.Table) {
-		t.Copies[simPart].Remove(i)
-		if t.Filling[simPart] == i+1 {
-			t.Filling[simPart], t.Since[simPart] = 0, 0
+	w.write(func(s *seats) {
+		if s.copies = slices.DeleteFunc(s.copies, func(c int) bool { return c == i }); s.owner == i {
+			s.owner, s.copies = s.copies[0], s.copies[1:]
 		}
-		if o == i {
-			t.Owner[simPart] = copies.At(0)
-			t.Copies[simPart].Remove(copies.At(0))
+		if s.filling == i {
+			s.filling = none
 		}
 	})
 }
@@ -328,8 +325,8 @@ func (w *partWorld) step() {
 		if len(refs) > 0 {
 			slices.Sort(refs)
 			ref := refs[w.r.IntN(len(refs))]
-			if o := w.tables[n.table].Owner[simPart]; !w.nodes[o].dead {
-				w.nodes[o].command(w.open[ref], ref)
+			if o, ok := w.tables[n.table].OwnerOf(simPart); ok && !w.nodes[o.Boot-1].dead {
+				w.nodes[o.Boot-1].command(w.open[ref], ref)
 			}
 		}
 	case k < 92: // a table arrives
@@ -337,13 +334,13 @@ func (w *partWorld) step() {
 			n.install(n.table + 1 + w.r.IntN(last-n.table))
 		}
 	case k < 95:
-		w.coordinate()
+		w.plan()
 	case w.calm:
 	case k < 97: // a link breaks
 		j := w.r.IntN(len(w.nodes))
 		w.links[[2]int{i, j}], w.links[[2]int{j, i}] = nil, nil
 	case k == 97 && w.r.IntN(4) == 0:
-		w.crash(uint16(i))
+		w.crash(i)
 	}
 }
 
@@ -352,7 +349,7 @@ func (n *partNode) receive(from envelope.NodeID, b []byte) {
 	if err := e.Decode(b); err != nil {
 		panic(err)
 	}
-	n.w.logf("n%d receives %v %s %s ref %d offset %d round %d from %s, flags %x", n.i, e.Kind, e.Event, e.Key, e.Ref, e.Offset, e.Conn, from.Name, e.Flags)
+	n.w.logf("n%d receives %v %s from %s", n.i, e.Kind, e.Key, from.Name)
 	n.ps.Receive(from, &e)
 }
 
@@ -367,11 +364,8 @@ func (n *partNode) held(key string) []uint64 {
 
 // complete: the owner and every copy that the newest table names have everything that was ever acknowledged.
 func (w *partWorld) complete() string {
-	t := w.latest()
-	holders := t.Copies[simPart]
-	holders.Add(t.Owner[simPart])
-	for i := range holders.Len() {
-		n := w.nodes[holders.At(i)]
+	for _, i := range append([]int{w.seats.owner}, w.seats.copies...) {
+		n := w.nodes[i]
 		for ref, key := range w.acked {
 			if !n.dead && !slices.Contains(n.held(key), ref) {
 				return fmt.Sprintf("n%d does not have %d of %s", n.i, ref, key)
@@ -404,7 +398,6 @@ func (w *partWorld) play() string {
 }
 
 func (w *partWorld) settled() string {
-	t := w.latest()
 	alive := 0
 	for _, n := range w.nodes {
 		if !n.dead {
@@ -414,15 +407,14 @@ func (w *partWorld) settled() string {
 			}
 		}
 	}
-	if t.Filling[simPart] != 0 || t.Copies[simPart].Len() != min(w.want, alive-1) {
-		return fmt.Sprintf("copies %v filling %d", t.Copies[simPart], t.Filling[simPart])
+	if w.seats.filling != none || len(w.seats.copies) != min(w.want, alive-1) {
+		return fmt.Sprintf("%+v", w.seats)
 	}
 	return ""
 }
 
 func (w *partWorld) judge() string {
-	t := w.latest()
-	owner := w.nodes[t.Owner[simPart]]
+	owner := w.nodes[w.seats.owner]
 	for _, key := range simKeys {
 		var want []uint64
 		for ref, k := range w.acked {
@@ -441,8 +433,8 @@ func (w *partWorld) judge() string {
 		if !slices.Equal(got, want) {
 			return fmt.Sprintf("%s: %s", key, diff(got, want))
 		}
-		for n := range t.Copies[simPart].Len() {
-			c := w.nodes[t.Copies[simPart].At(n)]
+		for _, i := range w.seats.copies {
+			c := w.nodes[i]
 			s, _ := c.ps.Peek(key)
 			if copied := parseDone(s); !slices.Equal(slices.Sorted(slices.Values(copied)), want) {
 				return fmt.Sprintf("the copy n%d of %s: %s", c.i, key, diff(copied, want))

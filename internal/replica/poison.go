@@ -2,10 +2,12 @@ package replica
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/internal/state"
+	"gamed/internal/store"
 	"gamed/protocol"
 )
 
@@ -13,20 +15,25 @@ import (
 // a command to the next owner, and so end one node after the other.
 const poisonSection = "!"
 
-// Poison tells the copies that a command has blocked its worker. The worker cannot do that itself. Safe reports when the copies know it.
+// Poison tells the copies that a command has blocked its worker. The worker cannot do that itself.
 func (ps *Partitions) Poison(key string, command uint64) {
-	part := shard.PartitionOf(key)
-	p := &ps.parts[part]
-	p.mu.Lock()
+	p := ps.lock(shard.PartitionOf(key))
 	defer p.mu.Unlock()
 	if p.owner == nil {
 		return
 	}
+	r := p.records[key]
+	if r == nil && ps.opt.Store == store.InMemory {
+		r = p.add(key)
+		r.base = nowhere
+	}
+	if r == nil || r.phase != running && !r.isEmpty() { // it is not a handler that blocks
+		return
+	}
 	var c state.Change
-	c.Extend(poisonSection, binary.BigEndian.AppendUint64(nil, command))
-	r := ps.change(p, key)
-	ps.spread(p, part, key, r.seq, 0, c.Append(nil))
-	ps.release(p)
+	r.phase, r.poisons = running, binary.BigEndian.AppendUint64(slices.Clip(r.poisons), command)
+	c.Put(poisonSection, r.poisons)
+	p.commit(r, &c, edit, false)
 }
 
 // Poisonous returns the answer to a command that has blocked a worker before, and must not be executed. For all others it returns nil.
@@ -41,9 +48,6 @@ func (o *Outbox) Poisonous(command uint64) *part.Answer {
 
 // Record adds the outbox's own sections to the entity's whole state.
 func (o *Outbox) Record(c *state.Change) {
-	if o.marked {
-		c.Put(unstoredSection, []byte{1})
-	}
 	if len(o.poisons) > 0 {
 		c.Put(poisonSection, o.poisons)
 	}

@@ -1,169 +1,400 @@
 package replica
 
 import (
-	"errors"
-	"math/rand/v2"
-	"strings"
-	"time"
+	"slices"
+	"sync"
+	"sync/atomic"
 
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
-	"gamed/protocol"
 )
 
-// Saver takes the states of changed entities for the store. No call waits for the store.
-type Saver interface {
-	// Put is store.Queue.Put.
-	Put(r store.Record, saved func()) bool
-	// Has reports whether an entity must stay in memory, because the store could not give its last state back.
-	Has(part uint16, key string) bool
-	// Ready returns nil if a durable write will probably succeed.
-	Ready(part uint16) error
+// This file decides what is written to the store. Changes collect in their records. The Keeper seals them into one batch for each partition,
+// and writes it as soon as that is allowed. A partition has one batch at a time, so its batches arrive in order.
+
+// storing is what the partitions of a node share with its Keeper.
+type storing struct {
+	wake  chan struct{} // capacity 1: a partition is urgent
+	reads chan read
+
+	records    atomic.Int64 // that are not saved
+	bytes      atomic.Int64 // of their collected changes
+	failure    atomic.Pointer[error]
+	isStopping atomic.Bool // every change is urgent
+
+	mu          sync.Mutex // guards what follows; locked after a partition's lock, never before it
+	due, urgent shard.PartSet
 }
 
-// saving is what an outbox knows about the store.
-type saving struct {
-	due   time.Time     // when to give the state to the store; zero: the store's queue has it
-	term  uint64        // the owner's term that the store has the state with, or will have at due
-	pause time.Duration // time between a change and due; longer for a large state
+// maxUnsaved bounds the changes that a node collects, in bytes. Beyond it, a record only notes that it has to be written whole. So an
+// outage of the store costs no further memory, however long it lasts.
+const maxUnsaved = 128 << 20
+
+// unsaved is what the store lacks of a record.
+type unsaved struct {
+	kind    unsavedKind
+	changes state.Change
+	version store.Version // that they lead to
 }
 
-// saveAfter is the least time between an entity's first change and the saving of its state. saveShare makes that time longer for large
-// states: it is saveShare times as long as the last saving took, so that a worker does not spend its time on one large room. A
-// state that came from a copy is saved at a random time within restoredWithin, so that a failover does not become a burst of writes.
+type unsavedKind uint8
+
 const (
-	saveAfter      = 100 * time.Millisecond
-	saveShare      = 50
-	maxPause       = 500 * time.Millisecond // limits saveShare: with the 200 ms of the queue and the write, a change is on disk within 1 s
-	restoredWithin = 500 * time.Millisecond
+	someChanges unsavedKind = iota
+	allChanges              // they make the whole state from nothing
+	needsWhole              // they were not collected
+	askedWhole              // as needsWhole, and the entity's worker has been asked
 )
 
-// schedule decides at the end of each message when the entity is saved. It is saved again in each new term, even without a change: the
-// store may have refused it in the old one, or may have a state from the other side of a split.
-func (o *Outbox) schedule(p *Policy, now time.Time, changed bool) {
-	wait := max(saveAfter, o.saving.pause)
-	term := p.Router.Table().PartTerm[o.part]
-	if !changed {
-		if o.record == nil || term == o.saving.term {
-			return
-		}
-		wait += rand.N(restoredWithin)
+// urgency says when a partition needs its next batch.
+type urgency uint8
+
+const (
+	never urgency = iota
+	later
+	atOnce
+)
+
+func urgencyOf(isDurable bool) urgency {
+	if isDurable {
+		return atOnce
 	}
-	if due := now.Add(wait); o.saving.due.IsZero() || due.Before(o.saving.due) {
-		o.saving.due = due
-	}
-	o.saving.term = term
+	return later
 }
 
-// Deadline returns when Due must be called, if at all.
-func (o *Outbox) Deadline() (time.Time, bool) { return o.saving.due, !o.saving.due.IsZero() }
+// saving is what a partition knows about its writes.
+type saving struct {
+	dirty    []*Record // records that have had unsaved set since the last batch
+	sealed   *sealedBatch
+	urgency  urgency
+	erase    bool
+	position uint64 // this node has written everything up to here
+	epoch    uint64 // changes whenever positions get another meaning
+	serial   uint64 // database: that of the last batch which it took in this epoch; 0: none
+	isFenced bool   // database: it knows a higher term. The owner keeps what it has, and waits for a table (rule 2)
+}
 
-// Due gives the state to the store if it is time for that.
-func (o *Outbox) Due(p *Policy, now time.Time, key string, whole func(*state.Change)) {
+// sealedBatch is a batch that takes no further changes.
+type sealedBatch struct {
+	part       uint16
+	erase      bool
+	records    []*Record
+	changes    []*unsaved // of these records
+	term       uint64     // set when it is taken
+	after      uint64
+	position   uint64
+	epoch      uint64
+	drops      uint64
+	isComplete bool // it has everything up to position
+	isTaken    bool // the Keeper is writing it
+}
+
+// writes reports whether this node writes the partition.
+func (p *partition) writes() bool {
+	kind := p.all.opt.Store
+	return kind == store.InFiles || kind == store.InDatabase && p.owner != nil && !p.owner.isCutOff
+}
+
+// save asks for a batch.
+func (p *partition) save(u urgency) {
+	if u == later && p.all.storing.isStopping.Load() {
+		u = atOnce
+	}
+	if u > p.saving.urgency && p.writes() {
+		p.saving.urgency = u
+		p.all.wakeKeeper(p.number, u)
+	}
+}
+
+func (ps *Partitions) wakeKeeper(part uint16, u urgency) {
+	s := &ps.storing
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.due.Add(part); u == atOnce {
+		s.urgent.Add(part)
+		select {
+		case s.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// restartSaving is called when positions get another meaning: for a new owner, and in a new round. Files still get what was collected. A
+// database does not, because a new owner writes everything whole that it does not know to be stored.
+func (p *partition) restartSaving() {
+	s := &p.saving
+	s.epoch++
+	s.position, s.serial = 0, 0
+	if p.all.opt.Store == store.InDatabase {
+		for _, r := range s.dirty {
+			p.discardUnsaved(r)
+		}
+		if s.dirty, s.urgency = nil, never; s.sealed != nil && !s.sealed.isTaken {
+			p.unseal()
+		}
+		p.reading.isAllowed = false // until the database has this owner's term (rule 2)
+	}
+	if p.owner != nil {
+		p.save(atOnce)
+	}
+}
+
+// saveChange collects an encoded change of a record.
+func (p *partition) saveChange(r *Record, change []byte, isWhole bool) {
+	if !p.writes() {
+		return
+	}
+	if p.all.storing.bytes.Load() > maxUnsaved {
+		p.saveWhole(r)
+		return
+	}
+	u := p.unsavedOf(r)
+	if isWhole {
+		p.resetUnsaved(u, allChanges)
+	}
+	if u.kind <= allChanges {
+		before := u.changes.Len()
+		u.changes.AddEncoded(change)
+		u.version = r.version
+		p.all.storing.bytes.Add(int64(u.changes.Len() - before))
+	}
+}
+
+// saveWhole notes that the whole state of a record has to be written.
+func (p *partition) saveWhole(r *Record) {
+	if !p.writes() || r.base == nowhere {
+		return
+	}
+	if u := p.unsavedOf(r); u.kind != askedWhole {
+		p.resetUnsaved(u, needsWhole)
+	}
+}
+
+func (p *partition) unsavedOf(r *Record) *unsaved {
+	if r.unsaved == nil {
+		r.unsaved = new(unsaved)
+		p.saving.dirty = append(p.saving.dirty, r)
+		p.all.storing.records.Add(1)
+	}
+	p.save(later)
+	return r.unsaved
+}
+
+func (p *partition) resetUnsaved(u *unsaved, kind unsavedKind) {
+	p.all.storing.bytes.Add(-int64(u.changes.Len()))
+	*u = unsaved{kind: kind}
+}
+
+func (p *partition) setWhole(r *Record, all *state.Change) {
+	*r.unsaved = unsaved{allChanges, *all, r.version}
+	p.all.storing.bytes.Add(int64(all.Len()))
+}
+
+func (p *partition) discardUnsaved(r *Record) {
+	if r.unsaved != nil {
+		p.resetUnsaved(r.unsaved, someChanges)
+		p.all.storing.records.Add(-1)
+		r.unsaved = nil
+	}
+}
+
+// seal moves what was collected into a batch. A running entity that has to be written whole comes in a later one.
+func (p *partition) seal() {
+	s := &p.saving
+	b := &sealedBatch{part: p.number, erase: s.erase, position: p.copy.position, epoch: s.epoch, drops: p.reading.drops}
+	if p.owner != nil {
+		b.position = p.last
+	}
+	s.dirty = slices.DeleteFunc(s.dirty, func(r *Record) bool {
+		if r.unsaved != nil && !p.completeUnsaved(r) {
+			return false
+		}
+		if r.unsaved != nil {
+			b.records, b.changes = append(b.records, r), append(b.changes, r.unsaved)
+			r.unsaved, r.isWritten = nil, true
+		}
+		return true
+	})
+	b.isComplete = len(s.dirty) == 0
+	s.sealed, s.urgency, s.erase = b, never, false
+}
+
+// completeUnsaved reports whether the unsaved changes of a record can be written. If not, it asks the entity's worker for them.
+func (p *partition) completeUnsaved(r *Record) bool {
+	u := r.unsaved
 	switch {
-	case o.saving.due.IsZero() || now.Before(o.saving.due):
-	case len(o.storing) > 0: // the store's confirmation may be lost
-		o.saveNow(p, now, key, whole)
-	case !o.Save(p, key, whole, nil): // this node was replaced as owner, or the queue is full
-		o.saving.due = now.Add(saveAfter + rand.N(restoredWithin))
+	case u.kind <= allChanges:
+		return true
+	case r.phase != running:
+		p.setWhole(r, r.sections.Change())
+		return true
+	case u.kind == needsWhole:
+		u.kind = askedWhole
+		p.askWorker(r, func(all *state.Change) {
+			if r.unsaved == u && u.kind == askedWhole && all != nil {
+				p.setWhole(r, all)
+			}
+			p.save(atOnce)
+		})
 	}
+	return false
 }
 
-// Save gives the entity's whole state to the store now. If saved is not nil, it is called when the store has the state. Save returns false
-// when the state was not accepted.
-func (o *Outbox) Save(p *Policy, key string, whole func(*state.Change), saved func()) bool {
-	term, count := o.version()
-	if p.Store == nil || term == 0 {
+// unseal ends the present batch.
+func (p *partition) unseal() {
+	b := p.saving.sealed
+	for i, r := range b.records {
+		r.isWritten = false
+		p.all.storing.bytes.Add(-int64(b.changes[i].changes.Len()))
+	}
+	p.all.storing.records.Add(-int64(len(b.records)))
+	p.saving.sealed = nil
+}
+
+// mayWrite reports whether a batch may go to the store. A database gets only what all copies have (rule 1), and only in a term in which they
+// have answered (rule 2). A copy that survives alone can then tell by the database's term whether it has missed something.
+func (p *partition) mayWrite(b *sealedBatch) bool {
+	if p.all.opt.Store == store.InFiles {
+		return true
+	}
+	o := p.owner
+	if !p.writes() || p.saving.isFenced {
 		return false
 	}
-	began := time.Now()
-	var c state.Change
-	whole(&c)
-	r := store.Record{Part: o.part, Key: key, Term: term, Count: count, State: encode(&c)}
-	if !p.Store.Put(r, saved) {
-		return false
+	lags := func(f *follower) bool { return f.standing == aCopy && f.has.term < p.line.Term }
+	isConfirmed := !o.confirmed.Before(store.Version{Term: o.term, Count: b.position})
+	return isConfirmed && !slices.ContainsFunc(o.followers, lags)
+}
+
+// isNeeded reports whether a batch has to go to the store at all. An owner's first one raises the term in a database, even without writes.
+func (p *partition) isNeeded(b *sealedBatch) bool {
+	return len(b.records) > 0 || b.erase || p.all.opt.Store == store.InDatabase && p.saving.serial == 0
+}
+
+// One call of Store.Save gets whole partitions, until one of these is reached.
+const (
+	saveRecords = 4096
+	saveBytes   = 8 << 20
+)
+
+// takeBatches returns the batches to write next: those of the urgent partitions, or of all that have changed. It begins behind a partition.
+func (ps *Partitions) takeBatches(all bool, behind uint16) (batches []*sealedBatch) {
+	s := &ps.storing
+	s.mu.Lock()
+	chosen := s.urgent
+	if all {
+		chosen, s.due = s.due, shard.PartSet{}
 	}
-	o.saving = saving{term: term, pause: min(saveShare*time.Since(began), maxPause)}
-	return true
-}
-
-// Stored reports whether the store has the whole state and can return it. Then the entity may leave memory with its state.
-func (o *Outbox) Stored(p *Policy, key string) bool {
-	term, _ := o.version() // the store may have refused the state in an earlier term
-	return p.Store != nil && o.saving.term >= term && o.saving.due.IsZero() && !p.Store.Has(shard.PartitionOf(key), key)
-}
-
-// storedSection marks a state that was read from the store. Without the mark, the state would be written back immediately.
-// Its value is the number of the last change: within one term the store accepts only larger numbers.
-const storedSection = "fs"
-
-var errStored = errors.New("replica: malformed state in the store")
-
-// Stored decodes the state in a record that an outbox or SaveAll has written.
-func Stored(r *store.Record) (state.Sections, error) {
-	c := protocol.NewCursor(r.State)
-	_, ok := c.Uint()
-	s := state.Sections{}
-	if !ok || s.Apply(c.Rest()) != nil {
-		return nil, errStored
-	}
-	s[storedSection] = protocol.AppendUint(nil, r.Count)
-	return s, nil
-}
-
-// Flush gives the store what it does not have yet. It is called when the node stops.
-func (o *Outbox) Flush(p *Policy, key string, whole func(*state.Change)) {
-	if !o.saving.due.IsZero() {
-		o.Save(p, key, whole, nil)
-	}
-}
-
-// SaveAll is called when the node stops. From now on entities save each change at once. Otherwise the sender of a message could be saved
-// after the delivery, and its receiver before. SaveAll itself saves the states that no worker has: when all nodes stop together, a partition
-// may be between two owners.
-func (ps *Partitions) SaveAll(to Saver) {
-	ps.stopping.Store(true)
-	for part := range uint16(shard.Partitions) {
-		p := &ps.parts[part]
-		var list []store.Record
-		p.mu.Lock()
-		for key, r := range p.records {
-			if r.phase != resting || r.term == 0 || !p.is(shard.Owner) && !p.is(shard.Copy) {
-				continue
-			}
-			x := store.Record{Part: part, Key: key, Term: r.term, Count: r.seq, State: encode(r.sections.Change())}
-			if p.owner != nil {
-				x.Term = p.term
-			}
-			list = append(list, x)
-		}
-		p.mu.Unlock()
-		for _, r := range list {
-			to.Put(r, nil) // if the queue is full, the store is down, and the node reports that when it ends
-		}
-	}
-}
-
-// encode returns a whole state as the store keeps it: the number of the format, then the sections.
-func encode(c *state.Change) []byte {
-	return c.Append(protocol.AppendUint(make([]byte, 0, c.Len()+16), 0))
-}
-
-// Count returns how many entities with state this node owns whose key begins with prefix, in the chosen partitions. It looks at all of them.
-func (ps *Partitions) Count(prefix string, chosen func(part uint16) bool) (n int) {
-	for part := range uint16(shard.Partitions) {
-		if !chosen(part) {
+	s.urgent = shard.PartSet{}
+	s.mu.Unlock()
+	records, bytes := 0, 0
+	for i := range uint16(shard.Partitions) {
+		part := (behind + 1 + i) % shard.Partitions
+		if !chosen.Has(part) {
 			continue
 		}
-		p := &ps.parts[part]
-		p.mu.Lock()
-		for key := range p.records {
-			if p.owner != nil && strings.HasPrefix(key, prefix) {
-				n++
-			}
+		if records >= saveRecords || bytes >= saveBytes {
+			ps.wakeKeeper(part, atOnce)
+		} else if b := ps.takeBatch(part); b != nil {
+			batches, records, bytes = append(batches, b), records+len(b.records), bytes+b.size()
 		}
-		p.mu.Unlock()
 	}
-	return n
+	return batches
 }
+
+func (ps *Partitions) takeBatch(part uint16) *sealedBatch {
+	p := ps.lock(part)
+	defer p.mu.Unlock()
+	if p.saving.sealed == nil {
+		if !p.writes() {
+			p.saving.urgency = never
+			return nil
+		}
+		p.seal()
+	}
+	b := p.saving.sealed
+	switch {
+	case !p.isNeeded(b):
+		p.saved()
+	case p.mayWrite(b):
+		b.isTaken, b.term, b.after = true, p.line.Term, p.saving.serial
+		return b
+	}
+	return nil
+}
+
+func (b *sealedBatch) size() (bytes int) {
+	for _, u := range b.changes {
+		bytes += u.changes.Len()
+	}
+	return bytes
+}
+
+// forStore decodes a batch. It needs no lock, because a batch does not change once it is taken.
+func (b *sealedBatch) forStore(serial uint64) store.Batch {
+	out := store.Batch{Part: b.part, Erase: b.erase, Term: b.term, Serial: serial, After: b.after, Writes: make([]store.Write, len(b.records))}
+	for i, u := range b.changes {
+		w := store.Write{Key: b.records[i].key, Version: u.version, IsWhole: u.kind == allChanges, Edits: u.changes.Edits()}
+		if w.IsWhole {
+			w.Edits = slices.DeleteFunc(w.Edits, func(e state.Edit) bool { return e.Action == state.Deletes })
+		}
+		out.Writes[i] = w
+	}
+	return out
+}
+
+// written takes the store's answer to a batch. refusal is nil if it has the batch now.
+func (ps *Partitions) written(b *sealedBatch, serial uint64, refusal *store.Refusal) {
+	p := ps.lock(b.part)
+	defer p.mu.Unlock()
+	s := &p.saving
+	switch {
+	case b.epoch != s.epoch:
+	case refusal == nil:
+		s.serial = serial
+	default:
+		b.isComplete, s.serial, s.isFenced = false, 0, !refusal.WentBack
+		for _, r := range p.records { // a database that went back may lack any of them
+			p.saveWhole(r)
+		}
+		p.save(atOnce)
+	}
+	p.saved()
+}
+
+// saved ends the present batch, which the store has or does not need.
+func (p *partition) saved() {
+	s, b := &p.saving, p.saving.sealed
+	p.unseal()
+	for _, r := range b.records {
+		if r.isEvicted && r.isSaved() && r.phase != forgotten {
+			p.forget(r)
+		}
+	}
+	if s.urgency != never {
+		p.all.wakeKeeper(p.number, s.urgency)
+	}
+	if hasTerm := p.all.opt.Store == store.InFiles || s.serial != 0; hasTerm && b.drops == p.reading.drops {
+		p.allowReads()
+	}
+	if b.epoch != s.epoch || !b.isComplete || b.position <= s.position {
+		return
+	}
+	if s.position = b.position; p.owner != nil {
+		p.release()
+	} else if p.mayTake(p.leader, p.copy.round) {
+		p.sendConfirmation()
+	}
+}
+
+// StoreFailure returns why this node's store does not work, or nil.
+func (ps *Partitions) StoreFailure() error {
+	if err := ps.storing.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// SetStoreFailure says why the store does not work, or that it works again. Durable changes are refused meanwhile.
+func (ps *Partitions) SetStoreFailure(err error) { ps.storing.failure.Store(&err) }

@@ -33,7 +33,6 @@ func (h *Home) called(w *shard.Worker, e *envelope.Envelope) {
 		case protocol.CodeConflict: // the ref was used for another call, which may still be sent again: its answer stays
 			h.reply(e, a, 0)
 		default:
-			h.Outbox.Repeats(false)
 			h.reply(e, a, changed(e)|envelope.FlagLeft) // the call may have been a leave; reply removes the flag for a member
 		}
 		return

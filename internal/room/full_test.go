@@ -1,7 +1,6 @@
 package room
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -17,11 +16,11 @@ func TestACopyThatIsFarBehindMakesTheRoomBusy(t *testing.T) {
 		r.pair.Mute(true)
 		said, refused := 0, sent{}
 		for refused.Kind == 0 {
-			if said++; said > replica.MaxHeldBytes>>16+1 {
+			if said++; said > replica.MaxHeld+1 {
 				t.Fatal("takes more and more")
 			}
 			r.ref++
-			r.post(call("ann", r.ref, "say", text(strings.Repeat("x", 1<<16))))
+			r.post(call("ann", r.ref, "say", text("hi")))
 			for _, s := range r.drain() {
 				if s.Kind == envelope.Reply && s.Ref == r.ref {
 					refused = s

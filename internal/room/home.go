@@ -187,7 +187,7 @@ func (h *Home) arm(w *shard.Worker) {
 // Idle implements shard.Entity: it reports whether the room can leave memory without losing anything.
 func (h *Home) Idle(w *shard.Worker) bool {
 	if h.hasState() {
-		return !h.active() && h.Outbox.Stored(h.deps.Replica, h.Key)
+		return !h.active() && h.Outbox.Stored()
 	}
 	return !h.active()
 }

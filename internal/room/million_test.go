@@ -82,7 +82,7 @@ func newTallyWorld(r *rig, seed uint64) *tallyWorld {
 			t.Owner[p] = p % simNodes
 		}
 	}
-	r.set(func() { r.table = t.Seal() })
+	r.set(func() { r.table = t })
 	for _, id := range ids {
 		gate := tally.NewGate()
 		w.nodes[id] = &simNode{gate: gate, set: tally.NewSet(gate), table: t}
@@ -120,7 +120,7 @@ func (w *tallyWorld) crash() {
 			t.Owner[p]--
 		}
 	}
-	w.set(func() { w.table = t.Seal() })
+	w.set(func() { w.table = t })
 }
 
 // install gives a node the newest table. It builds the players of its new partitions from their copies.

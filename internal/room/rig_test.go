@@ -24,6 +24,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
+	"gamed/internal/store"
 	"gamed/protocol"
 )
 
@@ -91,7 +92,7 @@ func newRig(t *testing.T) *rig {
 		c.Payload = slices.Clone(e.Payload)
 		_ = r.workers.Tell(key, func(w *shard.Worker, ent shard.Entity) { ent.(*Home).Refused(w, &c) })
 	}
-	r.pair = replicatest.NewPair(key, func(e *envelope.Envelope, n envelope.NodeID) {
+	r.pair = replicatest.NewPair(key, store.InMemory, func(e *envelope.Envelope, n envelope.NodeID) {
 		send := r.Route
 		if !n.IsZero() {
 			send = func(e *envelope.Envelope) error { return r.ToNode(n, e) }
@@ -109,11 +110,11 @@ func newRig(t *testing.T) *rig {
 
 // tableOf returns a table in which the first node owns everything and the second is the copy.
 func tableOf(term uint64, nodes ...envelope.NodeID) *shard.Table {
-	t := &shard.Table{Term: term, Nodes: nodes}
+	t := &shard.Table{Term: term, OwnerTerm: term, Nodes: nodes}
 	for p := range shard.Partitions {
 		t.Owner[p], t.PartTerm[p] = 0, term
 	}
-	return t.Seal()
+	return t
 }
 
 // Self implements replica.Router, like the next three methods.

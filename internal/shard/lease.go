@@ -118,7 +118,7 @@ func (w *Worker) strayParked(mine func(part uint16) bool) {
 		switch it := &old[i]; {
 		case mine(it.env.Part):
 			w.keepBackSince(&it.item, it.at)
-		case it.env.Kind != envelope.Acked && w.all.opt.Stray != nil:
+		case w.all.opt.Stray != nil:
 			Resume(&it.env)
 			w.task(func(*Worker) { w.all.opt.Stray(&it.env) })
 			it.free()
@@ -158,7 +158,7 @@ func (w *Worker) unparkLate() {
 const roomCallFor = 10 * time.Second
 
 func (w *Worker) refuse(it *item, why error) {
-	if f := w.all.opt.Refuse; f != nil && it.env.Kind != envelope.Acked {
+	if f := w.all.opt.Refuse; f != nil {
 		w.task(func(*Worker) { f(&it.env, why) })
 	}
 	it.free()

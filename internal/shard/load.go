@@ -4,9 +4,7 @@ import (
 	"errors"
 	"strings"
 
-	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
-	"gamed/internal/state"
 )
 
 // ErrStore refuses messages for an entity whose state is in the store but cannot be read now. The entity is not created empty instead: a
@@ -29,14 +27,14 @@ func (w *Worker) awaitsLoad(it *item) bool {
 	key := it.env.Key
 	l := w.loads[key]
 	if l == nil {
-		if w.slots[key] != nil || it.env.Kind == envelope.Acked || w.all.opt.Mine != nil && !w.all.opt.Mine(it.env.Part) {
+		if w.slots[key] != nil || w.all.opt.Mine != nil && !w.all.opt.Mine(it.env.Part) {
 			return false // the entity is in memory, or the method first has to handle the message
 		}
 		key, part := strings.Clone(key), it.env.Part
 		l = &loading{}
-		begun := load(part, key, func(s state.Sections, err error) {
+		begun := load(part, key, func(err error) {
 			_ = w.all.put(key, part, func(w *Worker) error { // the error means that the node ends
-				return w.box.PutAlways(item{fn: func(w *Worker) { w.loaded(key, l, s, err) }})
+				return w.box.PutAlways(item{fn: func(w *Worker) { w.loaded(key, l, err) }})
 			})
 		})
 		if !begun {
@@ -56,23 +54,19 @@ func (w *Worker) awaitsLoad(it *item) bool {
 	return true
 }
 
-// loaded creates the entity from the state that the store returned. Then the entity handles the messages that waited.
-func (w *Worker) loaded(key string, l *loading, s state.Sections, err error) {
+// loaded lets an entity handle the messages that waited while it was read. The first one creates it.
+func (w *Worker) loaded(key string, l *loading, err error) {
 	if w.loads[key] != l {
 		return // the partition has moved to another node meanwhile
 	}
 	delete(w.loads, key)
-	if err == nil && s != nil && w.slots[key] == nil {
-		if made := w.restore(key, s); made != nil && w.all.opt.Alive != nil {
-			w.enter(made, "rebase", func() { made.entity.Rebase(w, w.all.opt.Alive) }) // nodes may have left since the state was saved, and players' sockets with them
-		}
-	}
 	for i := range l.items {
-		it := &l.items[i]
-		switch {
+		switch it := &l.items[i]; {
 		case err != nil && w.slots[key] == nil:
 			w.refuse(it, errors.Join(ErrStore, err))
-		default:
+		case !w.park.leased:
+			w.keepBack(it)
+		case !w.awaitsLoad(it):
 			w.entityMessage(it)
 			it.free()
 		}

@@ -15,13 +15,17 @@ import (
 
 // reader is a store whose loads end when the test says so.
 type reader struct {
-	mu   sync.Mutex // guards what follows
-	open map[string][]func(state.Sections, error)
+	mu     sync.Mutex // guards what follows
+	open   map[string][]func(error)
+	loaded sync.Map // of state.Sections, by key
 }
 
-func (r *reader) load(_ uint16, key string, done func(state.Sections, error)) bool {
+func (r *reader) load(_ uint16, key string, done func(error)) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if _, ok := r.loaded.Load(key); ok {
+		return false
+	}
 	r.open[key] = append(r.open[key], done)
 	return key != "player/unknown"
 }
@@ -32,8 +36,11 @@ func (r *reader) end(key string, s state.Sections, err error) int {
 	list := r.open[key]
 	delete(r.open, key)
 	r.mu.Unlock()
+	if err == nil {
+		r.loaded.Store(key, s)
+	}
 	for _, done := range list {
-		done(s, err)
+		done(err)
 	}
 	synctest.Wait()
 	return len(list)
@@ -44,13 +51,18 @@ func (r *reader) end(key string, s state.Sections, err error) int {
 func TestEntitiesAreLoaded(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		synctest.Test(t, func(t *testing.T) {
-			tr, r := newTrace(), &reader{open: map[string][]func(state.Sections, error){}}
+			tr, r := newTrace(), &reader{open: map[string][]func(error){}}
 			var got []string
 			tr.handle = func(_ *Worker, p *probe, e *envelope.Envelope) {
 				got = append(got, fmt.Sprint(p.key, p.count, " ", e.Ref))
 			}
 			o := tr.options(d)
 			o.Load = r.load
+			o.Saved = func(key string, _ uint16) (state.Sections, time.Duration) {
+				found, _ := r.loaded.Load(key)
+				s, _ := found.(state.Sections)
+				return s, 0
+			}
 			mine := true
 			o.Mine = func(uint16) bool { return mine }
 			strays := 0

@@ -28,15 +28,14 @@ func eventually(t *testing.T, what string, ok func() bool) {
 
 // tableOf returns a table in which the nodes own the partitions in turn.
 func tableOf(term uint64, nodes ...NodeID) *Table {
-	t := Empty()
-	t.Term, t.Nodes = term, nodes
-	for p := range Partitions {
-		t.PartTerm[p] = term
-		if len(nodes) > 0 {
-			t.Owner[p] = uint16(p % len(nodes))
-		}
-		if len(nodes) > 1 {
-			t.Copies[p].Add(uint16((p + 1) % len(nodes)))
+	t := &Table{Cluster: 1, Term: term, WantCopies: 1}
+	for i, node := range nodes {
+		t.Members = append(t.Members, Member{ID: MemberID(i + 1), Node: node})
+	}
+	for p := range t.Lines {
+		t.Lines[p] = Line{Term: term, OwnerTerm: term}
+		for i, role := range []Role{Owner, Copy}[:min(len(nodes), 2)] {
+			t.Lines[p].Seats = append(t.Lines[p].Seats, Seat{Member: MemberID((p+i)%len(nodes) + 1), Role: role})
 		}
 	}
 	return t.Seal()

@@ -1,6 +1,9 @@
 package shard
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"math/bits"
+)
 
 // PartSet is a set of partitions, as a bitmap. The zero value is the empty set.
 type PartSet [(Partitions + 7) / 8]byte
@@ -28,3 +31,14 @@ func (s *PartSet) AddAll(o *PartSet) (grew bool) {
 
 // Empty reports whether the set is empty.
 func (s *PartSet) Empty() bool { return *s == PartSet{} }
+
+// All yields the partitions of the set, in order.
+func (s *PartSet) All(yield func(part uint16) bool) {
+	for i, eight := range s {
+		for ; eight != 0; eight &= eight - 1 {
+			if part := uint16(8*i + bits.TrailingZeros8(eight)); part < Partitions && !yield(part) {
+				return
+			}
+		}
+	}
+}

@@ -53,7 +53,7 @@ func (w *Worker) bannedUntil(key string) (until time.Time) {
 
 // turnAway refuses a message, so that a caller that waits for an answer learns that there will be none.
 func (w *Worker) turnAway(e *envelope.Envelope, why error) {
-	if f := w.all.opt.Refuse; f != nil && e.Kind != envelope.Acked {
+	if f := w.all.opt.Refuse; f != nil {
 		w.task(func(*Worker) { f(e, why) })
 	}
 }

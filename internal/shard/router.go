@@ -183,7 +183,7 @@ func keptBySender(e *envelope.Envelope) bool {
 // reroutable reports whether a message that missed its owner may be sent after it.
 func reroutable(e *envelope.Envelope) bool {
 	switch e.Kind {
-	case envelope.Frames, envelope.Hello, envelope.Acked:
+	case envelope.Frames, envelope.Hello:
 		return false
 	case envelope.Call, envelope.Cast:
 		return e.Flags&^envelope.FlagClient != 0 // it is about a membership, and not from a game

@@ -240,18 +240,6 @@ func TestHostileEnvelopesDoNoHarm(t *testing.T) {
 	})
 }
 
-// An acknowledgement of the store is meant for the owner that sent the change. The next owner must ignore it, and it must not be sent
-// back.
-func TestAckedIsNotSentBack(t *testing.T) {
-	n, d := newNet("a", "b")
-	d[0].router.Install(tableOf(1, d[1].id))
-	d[0].router.Receive(d[1].id, &envelope.Envelope{Kind: envelope.Acked, Key: "player/ann", Ref: 5})
-	d[0].router.Stray(&envelope.Envelope{Kind: envelope.Acked, Key: "player/ann", Ref: 5})
-	if n.sent() != 0 || len(d[0].posts())+len(d[0].refusals()) != 0 {
-		t.Fatal("an Acked for another owner's entity went on")
-	}
-}
-
 func TestStraysGoOnAtMostThreeTimes(t *testing.T) {
 	n, d := newNet("a", "b")
 	d[0].router.Install(tableOf(1, d[1].id))

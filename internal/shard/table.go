@@ -12,62 +12,126 @@
 package shard
 
 import (
-	"encoding/binary"
+	"fmt"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
 	"gamed/internal/envelope"
-	"gamed/protocol"
 )
 
 // Partitions is the number of slices of the key space. It is the same for every cluster and must never change.
 const Partitions = 1021
 
-// NodeID identifies one life of a node: its name and a boot id that is new at each start.
+// MaxCopies is the largest value of --copies.
+const MaxCopies = 3
+
+// NodeID identifies one process of a node: its name and a boot id that is new at each start.
 type NodeID = envelope.NodeID
 
 // None is the index that stands for "no node".
 const None = ^uint16(0)
 
-// HistoryMax and AbsorbedMax are the largest lengths of the lists of hashes in a table.
+// ClusterID is the random number that a cluster gets when it is founded. 0 means no cluster.
+type ClusterID uint64
+
+func (id ClusterID) String() string { return fmt.Sprintf("%016x", uint64(id)) }
+
+// MemberID is a node's id in Raft. It belongs to the node's data directory, or to its process if it has none.
+type MemberID uint64
+
+// Table lists the members of a cluster and says which of them have each partition. It is immutable once published.
+type Table struct {
+	Cluster    ClusterID
+	Parent     ClusterID // the cluster from which this one was recovered; 0: it was founded
+	Imported   uint64    // identifies the import with which the cluster began; 0: there was none
+	Term       uint64    // the number of the table in the cluster's history; 0 only in the empty table
+	Stage      Stage
+	WantCopies int      // the leader's --copies
+	Settled    bool     // every partition with an owner is on the nodes that should have it, so no move follows
+	Members    []Member // the longest-standing one first
+	Lines      [Partitions]Line
+
+	// Seal derives the fields below. They are all that the routing of messages needs.
+	Nodes     []NodeID           // the processes of the members that are up
+	Missing   []Missing          // those of the other members
+	Owner     [Partitions]uint16 // index into Nodes, or None: the partition is unavailable
+	PartTerm  [Partitions]uint64 // Line.OwnerTerm. Callers send their open calls again when it changes
+	OwnerTerm uint64             // the last Term in which an owner changed. A running count of a show survives all other tables
+
+	IsCutOff bool // the table is not agreed: see CutOff
+}
+
+// Stage says how far a cluster has come since it was founded.
+type Stage uint8
+
+// The stages.
 const (
-	HistoryMax  = 256
-	AbsorbedMax = 64
+	Formed  Stage = iota
+	Forming       // it waits until --expect nodes have joined. No partition has an owner yet
+	Alone         // one node founded it, and no other has ever joined
 )
 
-// Table says which nodes have each partition. It is immutable once published.
-type Table struct {
-	Term        uint64 // its version: larger is newer; 0 only in the empty table
-	Coordinator string // name of the node that made it; decides between tables of equal terms
-	WantCopies  int    // the coordinator's --copies
-	Settled     bool   // every partition with an owner is on the nodes that should have it, so no move follows
-	Nodes       []NodeID
-	Missing     []Missing // nodes that were members and should come back: not in Nodes, neither drained nor forgotten; oldest first
-
-	Owner    [Partitions]uint16  // index into Nodes, or None: the partition is unavailable
-	PartTerm [Partitions]uint64  // the fencing token: the Term of the table that named this owner
-	Copies   [Partitions]Holders // indexes into Nodes: the nodes beside the owner that have all acknowledged state
-	Filling  [Partitions]uint16  // index into Nodes plus one: the node that receives the state and does not count as a copy yet; 0: none
-	Since    [Partitions]uint64  // the Term of the table in which the filling began
-
-	// Indexes into Missing, of nodes that may still live. While one of them is listed, the partition is not begun anew.
-	Last   [Partitions]Holders // of an unavailable partition: its last owner and copies. The first that is back becomes the owner
-	Former [Partitions]Holders // owners and copies that were removed while the partition went on without them
-
-	History  []uint64 // hashes of the tables before this one, newest first, at most HistoryMax
-	Absorbed []uint64 // if this table heals a split: hashes of the other side's tables, newest first, at most AbsorbedMax
-
-	// Seal computes these two.
-	Hash      uint64 // of all fields above
-	OwnerTerm uint64 // the last Term in which an owner changed. A running count of a show survives all other tables
+// Member is a node that the table lists.
+type Member struct {
+	ID       MemberID
+	Node     NodeID // its latest process
+	Zone     string
+	Presence Presence
+	Voter    bool
+	Draining bool
 }
 
-// Missing is a node that was in the table and is expected to come back.
+// Presence says whether the leader reaches a member.
+type Presence uint8
+
+// The values of Presence.
+const (
+	Up     Presence = iota
+	Silent          // it may be paused, or on the other side of a split
+	Ended           // it said goodbye, or its port refuses connections
+)
+
+// Missing is a member that is not up.
 type Missing struct {
 	ID   NodeID
-	Dead bool // true: its process has surely ended; false: it fell silent, and may live on the other side of a split
+	Dead bool // its presence is Ended
 }
+
+// Line says which members have one partition. Tables share the seats of lines that did not change.
+type Line struct {
+	Term      uint64 // the table that last changed this line: the fencing token
+	OwnerTerm uint64 // the table that named the present owner
+	StartTerm uint64 // the table that last started the partition from the store. Older memory of it must be dropped
+	Seats     []Seat // at most one owner and one filling node. Both are up and warm
+}
+
+// Seat is what one member has of a partition.
+type Seat struct {
+	Member    MemberID
+	Role      Role
+	Cold      bool   // the member has restarted since it got the seat, so only its files are left
+	HeldUntil uint64 // the table that took it out as a holder; 0: it is a holder, or never was one
+}
+
+// Role says what a node has to do with a partition.
+type Role uint8
+
+// The roles. Owner and copies are the holders.
+const (
+	Nothing Role = iota
+	Spare        // a filling node that receives nothing at the moment. It keeps what it has, in case all holders are lost
+	Filling      // it receives the state, but does not count as a copy yet
+	Copy         // it has all acknowledged state
+	Owner        // it runs the entities
+)
+
+var roleNames = [...]string{Nothing: "nothing", Spare: "spare", Filling: "filling", Copy: "copy", Owner: "owner"}
+
+func (r Role) String() string { return roleNames[r] }
+
+// IsHolder reports whether the seat is that of the owner or of a copy.
+func (s Seat) IsHolder() bool { return s.Role >= Copy }
 
 // PartitionOf returns the partition of a key such as "player/ann" or "chat/lobby".
 func PartitionOf(key string) uint16 { return uint16(xxhash.Sum64String(key) % Partitions) }
@@ -80,26 +144,89 @@ func (t *Table) OwnerOf(part uint16) (NodeID, bool) {
 	return t.Nodes[t.Owner[part]], true
 }
 
-// Has reports whether a node is in the table. Another life of the same node does not count.
+// Has reports whether a process is a member and up. Another process of the same node does not count.
 func (t *Table) Has(id NodeID) bool { return slices.Contains(t.Nodes, id) }
 
-// Follows reports whether t is the table old, or was made from it, directly or over several tables.
-//
-// If t does not follow the table that a node had before, that node was on another side of a split. The owners that t names do not know what
-// the node has acknowledged since the split.
-func (t *Table) Follows(old *Table) bool {
-	return old.Term == 0 || t.Hash == old.Hash || slices.Contains(t.History, old.Hash)
+// Member returns the member with an id, or nil.
+func (t *Table) Member(id MemberID) *Member {
+	return t.find(func(m *Member) bool { return m.ID == id })
 }
 
-// Degraded reports whether a node is missing, or the cluster has too few nodes for its copies. A single node is no cluster yet.
-func (t *Table) Degraded() bool {
-	return len(t.Missing) > 0 || len(t.Nodes) > 1 && len(t.Nodes) <= t.WantCopies
+// MemberOf returns the member whose latest process is node, or nil.
+func (t *Table) MemberOf(node NodeID) *Member {
+	return t.find(func(m *Member) bool { return m.Node == node })
+}
+
+// Named returns the member with a name, or nil.
+func (t *Table) Named(name string) *Member {
+	return t.find(func(m *Member) bool { return m.Node.Name == name })
+}
+
+func (t *Table) find(matches func(*Member) bool) *Member {
+	for i := range t.Members {
+		if matches(&t.Members[i]) {
+			return &t.Members[i]
+		}
+	}
+	return nil
+}
+
+// Voters returns the members that vote in Raft.
+func (t *Table) Voters() []Member {
+	return slices.DeleteFunc(slices.Clone(t.Members), func(m Member) bool { return !m.Voter })
+}
+
+// Roles returns the role of a process for every partition. A cold holder runs nothing and confirms nothing, so its role is Spare.
+func (t *Table) Roles(node NodeID) (roles [Partitions]Role) {
+	m := t.MemberOf(node)
+	if m == nil {
+		return roles
+	}
+	for part := range t.Lines {
+		for _, s := range t.Lines[part].Seats {
+			if s.Member == m.ID && s.Cold {
+				roles[part] = Spare
+			} else if s.Member == m.ID {
+				roles[part] = s.Role
+			}
+		}
+	}
+	return roles
+}
+
+// With returns the latest processes of the members that have a role for a partition, cold or warm.
+func (t *Table) With(role Role, part uint16) (nodes []NodeID) {
+	for _, s := range t.Lines[part].Seats {
+		if s.Role == role {
+			nodes = append(nodes, t.Member(s.Member).Node)
+		}
+	}
+	return nodes
+}
+
+// CopiesOf returns the nodes that have all acknowledged state of a partition, without its owner.
+func (t *Table) CopiesOf(part uint16) []NodeID { return t.With(Copy, part) }
+
+// Count returns how many seats have a role.
+func (l *Line) Count(role Role) (n int) {
+	for _, s := range l.Seats {
+		if s.Role == role {
+			n++
+		}
+	}
+	return n
 }
 
 // Short returns the partitions that have fewer copies than they should and could have.
 func (t *Table) Short() (short PartSet) {
+	staying := 0
+	for _, m := range t.Members {
+		if m.Presence == Up && !m.Draining {
+			staying++
+		}
+	}
 	for p := range uint16(Partitions) {
-		if t.Owner[p] != None && t.Copies[p].Len() < min(t.WantCopies, len(t.Nodes)-1) {
+		if t.Owner[p] != None && t.Lines[p].Count(Copy) < min(t.WantCopies, staying-1) {
 			short.Add(p)
 		}
 	}
@@ -109,69 +236,106 @@ func (t *Table) Short() (short PartSet) {
 // Full reports whether no partition is short of copies.
 func (t *Table) Full() bool { return t.Short() == PartSet{} }
 
-// Newer reports whether t may replace old: its term is larger or, for equal terms, the name of its coordinator is.
-func (t *Table) Newer(old *Table) bool {
-	if t.Term != old.Term {
-		return t.Term > old.Term
+// Degraded reports whether a member is missing, the cluster has too few nodes for its copies, or a holder that was taken out is not replaced
+// yet. A single node is no cluster yet, and a join alone degrades nothing.
+func (t *Table) Degraded() bool {
+	hasTooFewNodes := len(t.Nodes) > 1 && len(t.Nodes) <= t.WantCopies
+	if len(t.Missing) > 0 || hasTooFewNodes {
+		return true
 	}
-	return t.Coordinator > old.Coordinator
+	short := t.Short()
+	for p := range short.All {
+		if slices.ContainsFunc(t.Lines[p].Seats, func(s Seat) bool { return s.HeldUntil > 0 }) {
+			return true
+		}
+	}
+	return false
 }
 
-// Seal computes Hash and returns t. Call it once, before the table is published.
+// Hash identifies an agreed table among those of all clusters.
+func (t *Table) Hash() uint64 { return xxhash.Sum64String(fmt.Sprint(t.Cluster, t.Term, t.IsCutOff)) }
+
+// Follows reports whether t belongs to the same history as old: to the same cluster, or to one that was recovered from it.
+func (t *Table) Follows(old *Table) bool {
+	return old.Term == 0 || t.Cluster == old.Cluster || t.Parent == old.Cluster
+}
+
+// Seal derives the fields for routing from Members and Lines, and returns t. Call it once, before the table is published.
 func (t *Table) Seal() *Table {
-	b := make([]byte, 0, 52*Partitions)
-	put := func(v uint64) { b = binary.BigEndian.AppendUint64(b, v) }
-	flag := func(on bool) { b = protocol.AppendBool(b, on) }
-	node := func(n NodeID) {
-		put(uint64(len(n.Name)))
-		b = append(b, n.Name...)
-		put(n.Boot)
-	}
-	put(t.Term)
-	flag(t.Settled)
-	put(uint64(t.WantCopies))
-	put(uint64(len(t.Coordinator)))
-	b = append(b, t.Coordinator...)
-	put(uint64(len(t.Nodes)))
-	for _, n := range t.Nodes {
-		node(n)
-	}
-	put(uint64(len(t.Missing)))
-	for _, m := range t.Missing {
-		node(m.ID)
-		flag(m.Dead)
-	}
-	for p := range Partitions {
-		put(t.PartTerm[p])
-		put(t.Since[p])
-		put(uint64(t.Owner[p])<<16 | uint64(t.Filling[p]))
-		for _, h := range [...]*Holders{&t.Copies[p], &t.Last[p], &t.Former[p]} {
-			put(uint64(h[0])<<48 | uint64(h[1])<<32 | uint64(h[2])<<16 | uint64(h[3]))
+	t.Nodes, t.Missing, t.OwnerTerm = nil, nil, 0
+	index := make(map[MemberID]uint16, len(t.Members))
+	for _, m := range t.Members {
+		if m.Presence == Up {
+			index[m.ID] = uint16(len(t.Nodes))
+			t.Nodes = append(t.Nodes, m.Node)
+		} else {
+			t.Missing = append(t.Missing, Missing{m.Node, m.Presence == Ended})
 		}
 	}
-	for _, hashes := range [][]uint64{t.History, t.Absorbed} {
-		put(uint64(len(hashes)))
-		for _, h := range hashes {
-			put(h)
+	for p := range t.Lines {
+		line := &t.Lines[p]
+		t.Owner[p], t.PartTerm[p] = None, line.OwnerTerm
+		t.OwnerTerm = max(t.OwnerTerm, line.OwnerTerm)
+		for _, s := range line.Seats {
+			if s.Role == Owner {
+				t.Owner[p] = index[s.Member]
+			}
 		}
 	}
-	t.Hash, t.OwnerTerm = xxhash.Sum64(b), slices.Max(t.PartTerm[:])
 	return t
 }
 
-// Initial returns the empty table that all callers share. Do not change it.
-func Initial() *Table { return &empty }
-
-// Empty returns a new empty table, in which no partition has an owner.
-func Empty() *Table {
-	t := empty
-	return &t
+// CutOff returns the table by which nodes without a majority play on in memory. Each partition runs on its first warm holder among the
+// nodes that are reached. All other seats become spares, so nothing is copied and nothing is dropped.
+func (t *Table) CutOff(reached []NodeID) *Table {
+	cut := *t
+	cut.IsCutOff, cut.Members = true, slices.Clone(t.Members)
+	for i := range cut.Members {
+		if m := &cut.Members[i]; m.Presence == Up && !slices.Contains(reached, m.Node) {
+			m.Presence = Silent
+		}
+	}
+	for p := range cut.Lines {
+		line := &cut.Lines[p]
+		line.Seats = slices.Clone(line.Seats)
+		slices.SortStableFunc(line.Seats, func(a, b Seat) int { return int(b.Role) - int(a.Role) })
+		first := slices.IndexFunc(line.Seats, func(s Seat) bool { return s.IsHolder() && !s.Cold && cut.Member(s.Member).Presence == Up })
+		for i := range line.Seats {
+			line.Seats[i].Role = Spare
+		}
+		if first >= 0 {
+			line.Seats[first].Role = Owner
+		}
+	}
+	cut.Seal()
+	for p := range uint16(Partitions) {
+		agreed, _ := t.OwnerOf(p)
+		if owner, _ := cut.OwnerOf(p); owner != agreed {
+			cut.PartTerm[p], cut.OwnerTerm = t.Term, t.Term // so that callers send their open calls again
+		}
+	}
+	return &cut
 }
 
-var empty = func() Table {
-	t := Table{}
-	for p := range t.Owner {
-		t.Owner[p] = None
+// TableOf returns a table in which the first node owns all partitions, and the others are their copies.
+func TableOf(term uint64, nodes ...NodeID) *Table {
+	t := &Table{Cluster: 1, Term: term, WantCopies: 1, Settled: true}
+	var seats []Seat
+	for i, node := range nodes {
+		t.Members = append(t.Members, Member{ID: MemberID(i + 1), Node: node})
+		seats = append(seats, Seat{Member: MemberID(i + 1), Role: Copy})
 	}
-	return *t.Seal()
-}()
+	seats[0].Role = Owner
+	for p := range t.Lines {
+		t.Lines[p] = Line{Term: term, OwnerTerm: term, Seats: seats}
+	}
+	return t.Seal()
+}
+
+// Initial returns the empty table that all callers share. Do not change it.
+func Initial() *Table { return empty }
+
+// Empty returns a new empty table, in which no partition has an owner.
+func Empty() *Table { return new(Table).Seal() }
+
+var empty = Empty()

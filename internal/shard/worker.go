@@ -167,9 +167,6 @@ func (w *Worker) entityMessage(it *item) {
 
 // first creates the entity for the first message of a key. It returns nil when no entity should be created.
 func (w *Worker) first(e *envelope.Envelope) *slot {
-	if e.Kind == envelope.Acked {
-		return nil // the entity has left memory: nothing waits for the store's confirmation
-	}
 	key := strings.Clone(e.Key)
 	if s := w.awaken(key, e.Part); s != nil {
 		return s

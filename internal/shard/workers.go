@@ -75,13 +75,13 @@ type Options struct {
 	// Load starts to read an entity from the store, if it is not in memory. It returns false when there is nothing to read. Then done
 	// is not called, and the entity is created immediately. A nil Load means that there is no store.
 	//
-	// done may be called on any goroutine, with the entity's state, with nil if there is none, or with an error. Until then the
-	// entity's messages wait, so there is only one load, however many messages arrive. After an error they are refused with ErrStore.
-	Load func(part uint16, key string, done func(s state.Sections, err error)) bool
+	// done may be called on any goroutine. After it, Saved has the entity's state. Until then the entity's messages wait, so there is only
+	// one load, however many messages arrive. After an error they are refused with ErrStore.
+	Load func(part uint16, key string, done func(err error)) bool
 	// Saved returns the committed state of an entity that is not in memory, or nil. From then on only the worker's entity has that
 	// state.
 	Saved func(key string, part uint16) (s state.Sections, idle time.Duration)
-	// Alive reports whether a node is in the table. It is passed to Rebase of entities that Load or Saved restored.
+	// Alive reports whether a node is in the table. It is passed to Rebase of entities that Saved restored.
 	Alive func(NodeID) bool
 	// Lease reports whether entities may act now: handle messages and timers, and let effects leave. While it returns false, messages
 	// are parked in order, at most as many as fit into a mailbox. After some seconds they go to Refuse, which must copy what it keeps.

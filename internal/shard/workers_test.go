@@ -292,9 +292,7 @@ func TestNoEntityIsMadeForWhatIsNotMine(t *testing.T) {
 		ws := NewWorkers(o)
 		e := message(keyIn(2, "x"))
 		e.Ref = 9
-		acked := message(keyIn(1, "gone"))
-		acked.Kind = envelope.Acked
-		for _, m := range []*envelope.Envelope{e, message(keyIn(1, "x")), acked} {
+		for _, m := range []*envelope.Envelope{e, message(keyIn(1, "x"))} {
 			if err := ws.Post(m); err != nil {
 				t.Fatal(err)
 			}

@@ -66,7 +66,7 @@ func (k *Cutter) step(give func(b []byte, begun bool)) (more bool) {
 			left -= end
 			k.rest = c.Rest()
 			continue
-		case end <= k.size || what != puts: // it fits into the next piece
+		case end <= k.size || what != Puts: // it fits into the next piece
 			return true
 		case left < k.size && left < minPart:
 			return true

@@ -62,6 +62,36 @@ func (c *Change) Delete(name string) {
 // Len returns the length of the encoded change in bytes, without its first few.
 func (c *Change) Len() int { return len(c.b) }
 
+// AddEncoded adds the edits of an encoded change, which must be well formed.
+func (c *Change) AddEncoded(b []byte) {
+	cur := protocol.NewCursor(b)
+	n, _ := cur.Uint()
+	c.n, c.b = c.n+int(n), append(c.b, cur.Rest()...)
+}
+
+// Edit is what a change does to one section.
+type Edit struct {
+	Name   string
+	Action Action
+	Value  []byte // aliases the change
+}
+
+// Edits returns the net effect of a change that extends nothing: one edit for each section, in the order of their first mention.
+func (c *Change) Edits() []Edit {
+	edits, index := make([]Edit, 0, c.n), make(map[string]int, c.n)
+	cur := protocol.NewCursor(c.b)
+	for range c.n {
+		name, value, action, _ := pair(&cur)
+		if i, isKnown := index[string(name)]; isKnown {
+			edits[i].Action, edits[i].Value = action, value
+			continue
+		}
+		edits = append(edits, Edit{string(name), action, value})
+		index[edits[len(edits)-1].Name] = len(edits) - 1
+	}
+	return edits
+}
+
 // Append encodes the change.
 func (c *Change) Append(dst []byte) []byte {
 	return append(protocol.AppendUint(dst, uint64(c.n)), c.b...)
@@ -90,7 +120,7 @@ func (c *Change) Sections() Sections {
 	s := make(Sections, c.n)
 	cur := protocol.NewCursor(c.b)
 	for range c.n {
-		if name, value, what, ok := pair(&cur); ok && what == puts {
+		if name, value, what, ok := pair(&cur); ok && what == Puts {
 			s[string(name)] = value
 		}
 	}
@@ -113,19 +143,19 @@ func (s Sections) Grow(b []byte) (grown int, err error) { return s.grow(b, false
 func (s Sections) Adopt(b []byte) (grown int, err error) { return s.grow(b, true) }
 
 func (s Sections) grow(b []byte, adopt bool) (grown int, err error) {
-	if err := walk(b, func([]byte, []byte, action) {}); err != nil {
+	if err := walk(b, func([]byte, []byte, Action) {}); err != nil {
 		return 0, err
 	}
-	err = walk(b, func(name, value []byte, what action) {
+	err = walk(b, func(name, value []byte, what Action) {
 		old, had := s[string(name)]
 		if had {
 			grown -= len(name) + len(old)
 		}
 		switch {
-		case what == deletes:
+		case what == Deletes:
 			delete(s, string(name))
 			return
-		case what == extends: // append may write behind the old value, but never changes it
+		case what == Extends: // append may write behind the old value, but never changes it
 			value = append(old, value...)
 		case !adopt:
 			value = append([]byte{}, value...)
@@ -140,16 +170,17 @@ func (s Sections) grow(b []byte, adopt bool) (grown int, err error) {
 	return grown, err
 }
 
-// action is what a change does to a section.
-type action uint8
+// Action is what a change does to a section.
+type Action uint8
 
+// The actions.
 const (
-	puts action = iota
-	deletes
-	extends // appends to it
+	Puts Action = iota
+	Deletes
+	Extends // appends to it
 )
 
-func walk(b []byte, each func(name, value []byte, what action)) error {
+func walk(b []byte, each func(name, value []byte, what Action)) error {
 	c := protocol.NewCursor(b)
 	n, ok := c.Uint()
 	if !ok || n > uint64(len(b)) {
@@ -169,15 +200,15 @@ func walk(b []byte, each func(name, value []byte, what action)) error {
 }
 
 // pair reads one section of a change.
-func pair(c *protocol.Cursor) (name, value []byte, what action, ok bool) {
+func pair(c *protocol.Cursor) (name, value []byte, what Action, ok bool) {
 	if name, ok = c.Text(); !ok {
 		return nil, nil, 0, false
 	}
 	if c.Nil() {
-		return name, nil, deletes, true
+		return name, nil, Deletes, true
 	}
 	if n, piece := c.Array(); piece {
-		if what = extends; n != 1 {
+		if what = Extends; n != 1 {
 			return nil, nil, 0, false
 		}
 	}

@@ -1,128 +1,162 @@
-// Package store saves entities outside memory: in a file on the node's disk, or in a database that all nodes share.
+// Package store is the interface to the places where entities are kept outside memory: a node's own files (package files), or a database
+// that all nodes share (package postgres). Package replica decides what is written, and when.
 //
-// A [Record] is the whole state of one entity. The node puts changed entities into a [Queue], which writes them in batches. It loads an
-// entity when a message arrives for it and it is not in memory. The usual sequence of calls:
+// A store keeps each section of an entity by itself, so a change costs what it changed:
 //
-//	s, err := store.Open(ctx, "bolt", "/var/lib/gamed")
-//	late, err := s.Save(ctx, []store.Record{{Part: 17, Key: "player/ann", Term: 812, Count: 5, State: b}})
-//	r, err := s.Load(ctx, 17, "player/ann")
+//	write := store.Write{Key: "player/ann", Version: v, Edits: change.Edits()}
+//	refused, err := s.Save(ctx, cluster, []store.Batch{{Part: 17, Term: 812, Serial: 1, Writes: []store.Write{write}}})
+//	r, err := s.Load(ctx, 17, "player/ann", 812)
 //
-// Two rules prevent that a replaced owner destroys newer data. Example: a node is paused for a minute, another node takes over its
-// partitions, then the paused node continues and writes its old states.
-//   - Each record has the term of the owner that wrote it, and a count that grows with each change. An older record never replaces a
-//     newer one.
-//   - Each partition has a record of its own, with an empty key. After it has been written with term 9, the store refuses all records of
-//     that partition with a smaller term. A new owner writes it before it loads or removes anything. So the old owner cannot even write
-//     entities that the new owner has not touched yet.
-//
-// Every record has a checksum. A record whose checksum does not match is never returned. Its bytes are kept aside, so that nothing is
-// lost.
+// Files belong to one node, and take whatever it writes. A database has to defend itself: see [Database].
 package store
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"strings"
-	"unicode/utf8"
+	"time"
 
-	"github.com/cespare/xxhash/v2"
+	"gamed/internal/state"
 )
 
-// Record is the state of one entity. If Key is empty, it is the record of the partition itself.
+// Kind says where a cluster keeps its entities.
+type Kind string
+
+// The kinds of store.
+const (
+	InMemory   Kind = "" // there is no store
+	InFiles    Kind = "files"
+	InDatabase Kind = "a database"
+)
+
+// Version identifies one state of an entity. Between nodes, versions are only equal or different: a higher one may be a change that was
+// never acknowledged. The zero version equals no other.
+type Version struct {
+	Term  uint64 // the table that named the owner which made the change
+	Count uint64 // the number of the change among those of that owner and partition
+}
+
+// IsZero reports whether v is the zero version.
+func (v Version) IsZero() bool { return v == Version{} }
+
+// Before reports whether v came before other. That has a meaning only for versions that one owner has made or inherited.
+func (v Version) Before(other Version) bool {
+	return v.Term < other.Term || v.Term == other.Term && v.Count < other.Count
+}
+
+// Record is the stored state of one entity.
 type Record struct {
-	Part  uint16 // the partition that Key belongs to
-	Key   string // "player/ann", "chat/lobby"; at most 255 bytes of ASCII
-	Term  uint64 // term of the owner that wrote the record, below 2⁶³
-	Count uint64 // grows with each change of the entity, below 2⁶³
-	State []byte // nil: remove the record; empty: the entity has ended
+	Key      string  // "player/ann", "chat/lobby"; ASCII without NUL
+	Version  Version // a database keeps no versions, and returns zero
+	Sections state.Sections
 }
 
-// ClusterPart is not a partition. Records about the whole cluster are stored under this number.
-const ClusterPart = 1<<12 - 1
-
-// AnyNode stands in a partition's own record instead of the names of nodes. It means: every node that has this file has the whole
-// partition. An import writes it.
-const AnyNode = "*"
-
-// Unreadable is the state of a record that stands for a damaged one in another file. No entity can be built from it.
-const Unreadable = "\xc1"
-
-// Before reports whether o is newer than r.
-func (r *Record) Before(o *Record) bool {
-	return r.Term < o.Term || r.Term == o.Term && r.Count < o.Count
+// Entry names an entity and its version.
+type Entry struct {
+	Key     string
+	Version Version
 }
 
-// sum returns the record's checksum. It includes the key, so that a record in the place of another one is noticed.
-func (r *Record) sum() uint64 {
-	var d xxhash.Digest
-	d.Reset()
-	head := binary.BigEndian.AppendUint16(make([]byte, 0, 18), r.Part)
-	head = binary.BigEndian.AppendUint64(head, r.Term)
-	head = binary.BigEndian.AppendUint64(head, r.Count)
-	_, _ = d.Write(head) // a Digest returns no errors
-	_, _ = d.WriteString(r.Key)
-	_, _ = d.Write(r.State)
-	return d.Sum64()
+// Write changes one entity.
+type Write struct {
+	Key     string
+	Version Version
+	IsWhole bool         // the sections that Edits does not set are deleted. Without edits, nothing of the entity remains
+	Edits   []state.Edit // at most one for each section; they set or delete, and do not extend
 }
 
-// Late is a record that Save refused, because the store knows a newer owner or a newer state.
-type Late struct {
-	Record
-	StoredTerm, StoredCount uint64 // of the record in the store that is newer
+// Batch is the next writes of one partition, each key at most once.
+type Batch struct {
+	Part   uint16
+	Writes []Write
+
+	Erase bool // files: delete the whole partition first
+
+	Term   uint64 // database: the partition's term. A batch without writes only raises it
+	Serial uint64 // database: larger than that of the owner's batches before
+	After  uint64 // database: the Serial of the owner's last batch; 0: there was none
 }
 
-// Writer is the part of a Store that a Queue needs for writing.
-type Writer interface {
-	Save(ctx context.Context, batch []Record) ([]Late, error)
+// Refusal names a batch that a database did not take.
+type Refusal struct {
+	Part     uint16
+	WentBack bool // the database lacks the batch before it. Otherwise it knows a higher term
 }
 
-// Store stores records. Its methods are safe for concurrent use.
-//
-// The methods name the errors that concern a single record. Any other error means that the store cannot be reached, is full, or is
-// damaged as a whole. The same call may work later. After such an error of Save, the batch may have been written or not. Save it again: a
-// record that is already there counts as written.
+// Store keeps entities. Its methods are safe for concurrent use. Unless they say otherwise, an error means that the store cannot be used at
+// the moment.
 type Store interface {
-	// Load returns a record. The error is ErrNotFound, or a *DamagedError if the record's bytes are damaged.
-	Load(ctx context.Context, part uint16, key string) (Record, error)
-	// Save writes a batch as one transaction and returns when it is on disk. Late records are not written but returned. A batch must not
-	// contain a key twice.
-	Save(ctx context.Context, batch []Record) ([]Late, error)
-	// Scan calls each for all records of a partition in the order of their keys, including the partition's own record. If a record is
-	// damaged, err is a *DamagedError. The state is valid only during the call. Scan stops at the first error that each returns.
-	Scan(ctx context.Context, part uint16, each func(r Record, err error) error) error
-	// Aside calls each for all damaged records that were kept aside.
-	Aside(ctx context.Context, each func(d *DamagedError) error) error
+	// Save writes batches of different partitions as one transaction, and returns when it is on disk. After an error the transaction
+	// may have happened, or may still happen. Call Save again with the same batches: none is applied twice.
+	Save(ctx context.Context, cluster uint64, batches []Batch) ([]Refusal, error)
+	// Load returns an entity, without sections if there is none. A database returns ErrEarly while its term of the partition is
+	// below term. A *DamagedError concerns only this entity.
+	Load(ctx context.Context, part uint16, key string, term uint64) (Record, error)
+	// Scan calls each for all entities of a partition, until it returns an error. damage is nil or a *DamagedError.
+	Scan(ctx context.Context, part uint16, each func(r Record, damage error) error) error
 	Close() error
 }
 
-// ErrNotFound says that there is no such record.
-var ErrNotFound = errors.New("store: no such record")
-
-// ErrNewer says that a newer gamed has upgraded the store. An older gamed must not use it, because it could damage it.
-var ErrNewer = errors.New("the store was upgraded by a newer gamed, use that")
-
-// DamagedError says that a record's checksum does not match. The record's bytes are kept aside before the error is returned. They stay
-// there even when the record is written again.
-type DamagedError struct {
-	Part uint16
-	Key  string
-	Raw  []byte // the damaged bytes
+// Files is the store of one node.
+type Files interface {
+	Store
+	// List returns the first entities of a partition whose keys sort after a key, at most limit, in order.
+	List(ctx context.Context, part uint16, after string, limit int) ([]Entry, error)
 }
 
+// Database is a store that all nodes share. It takes a batch only if all of this is true:
+//
+//   - The cluster has the claim. Otherwise Save returns ErrClaim.
+//   - The batch's term is at least the partition's. So a paused owner that wakes up cannot overwrite its successor.
+//   - Within a term, its serial is higher than the last one. So a write that timed out and arrives late undoes nothing.
+//   - The batch named by After was the last one. So an edit is never applied to an older state than it was made for.
+type Database interface {
+	Store
+	// Claim returns the present claim; zero if no cluster has ever had it.
+	Claim(ctx context.Context) (Claim, error)
+	// SwapClaim replaces the claim if it is still old, and returns the claim that holds afterwards.
+	SwapClaim(ctx context.Context, old, next Claim) (Claim, error)
+	// Terms returns the term of each partition.
+	Terms(ctx context.Context) ([]uint64, error)
+}
+
+// Claim says which cluster a database belongs to.
+type Claim struct {
+	Name       string // of the cluster; "": any cluster may take the claim
+	Cluster    uint64
+	Parent     uint64 // the cluster from which that one was recovered
+	Counter    uint64 // raised by every swap, and so by the leader every 5 s
+	IsReleased bool   // the cluster has stopped in order
+	HasDirs    bool   // its nodes have data directories, so it can come back
+}
+
+// StillFor is how long the counter of a claim must stand still before its cluster counts as gone.
+const StillFor = 15 * time.Second
+
+// Errors of stores.
+var (
+	ErrClaim  = errors.New("the database belongs to another cluster")
+	ErrEarly  = errors.New("the partition's owner has not taken over in the database yet")
+	ErrFormat = errors.New("another version of gamed has written the store")
+)
+
+// DamagedError says that the checksum of an entity does not match. Its bytes stay where they are.
+type DamagedError struct{ Key string }
+
 func (e *DamagedError) Error() string {
-	return fmt.Sprintf("store: the record of %q in partition %d is damaged; its %d bytes are kept aside (see gamed store check)", e.Key, e.Part, len(e.Raw))
+	return fmt.Sprintf("the stored state of %s is damaged: see gamed store check", e.Key)
 }
 
 // MaxKey is the longest key, in bytes.
 const MaxKey = 255
 
-// Validate returns an error if a store cannot keep the record.
-func (r *Record) Validate() error {
-	isText := utf8.ValidString(r.Key) && !strings.Contains(r.Key, "\x00") // a database refuses the whole statement otherwise
-	if !isText || len(r.Key) > MaxKey || r.Part > ClusterPart || r.Term >= 1<<63 || r.Count >= 1<<63 {
-		return fmt.Errorf("store: record %.40q of partition %d, term %d, count %d is out of range", r.Key, r.Part, r.Term, r.Count)
-	}
-	return nil
+// ValidKey reports whether a store can keep an entity with this key. One other key would make a database refuse a whole transaction.
+func ValidKey(key string) bool {
+	return key != "" && len(key) <= MaxKey && !strings.ContainsFunc(key, func(r rune) bool { return r < ' ' || r > '~' })
+}
+
+// IsDatabase reports whether a value of --store names a database.
+func IsDatabase(name string) bool {
+	return strings.HasPrefix(name, "postgres://") || strings.HasPrefix(name, "postgresql://")
 }

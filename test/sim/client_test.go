@@ -17,23 +17,29 @@ import (
 
 const lobby = "chat:lobby"
 
+// transferred is the amount of each transfer. A deposit adds 1, so the last digits of a balance count the deposits.
+const transferred = 100_000
+
 // client plays as the protocol asks: it resumes its session and sends open calls again under their refs. It judges what it is told.
 type client struct {
-	w       *world
-	rnd     *rand.Rand
-	name    string
-	conn    *conn
-	next    time.Duration // when it connects again
-	session string
-	ref     uint64
-	open    []*call
-	offset  uint64            // of the lobby's stream
-	heard   map[string]uint64 // the ref of the last word of each speaker
-	words   map[string]bool
-	said    []string // words that were acknowledged
-	refused uint64   // calls up to this ref may be out of order, because one was refused and sent again
-	busy    uint64   // the last call that met a full queue. Its refusal may meet one too. Guarded by world.mu
-	missed  bool
+	w         *world
+	rnd       *rand.Rand
+	name      string
+	conn      *conn
+	next      time.Duration // when it connects again
+	session   string
+	ref       uint64
+	open      []*call
+	offset    uint64            // of the lobby's stream
+	heard     map[string]uint64 // the ref of the last word of each speaker
+	words     map[string]bool
+	said      []string // words that were acknowledged
+	refused   uint64   // calls up to this ref may be out of order, because one was refused and sent again
+	busy      uint64   // the last call that met a full queue. Its refusal may meet one too. Guarded by world.mu
+	missed    bool
+	isVisitor bool  // it says goodbye after its calls, and comes back later
+	deposits  int64 // that were acknowledged
+	unknown   int64 // deposits whose session was lost before their answer
 
 	want, balance int64 // what the account must have, and what the server said last
 }
@@ -45,6 +51,7 @@ type call struct {
 	to     *client // of a transfer
 	amount int64   // what it adds to the client's account
 	made   time.Duration
+	before int64         // the deposits that were acknowledged when it was made
 	due    time.Duration // when it is sent again; 0: it is on its way
 }
 
@@ -93,7 +100,8 @@ func (c *client) logf(format string, args ...any) {
 
 func (c *client) call(topic, event string, payload part.Payload, amount int64, to *client) {
 	c.ref++
-	c.open = append(c.open, &call{ref: c.ref, event: event, frame: protocol.AppendCall(nil, c.ref, topic, event, payload), amount: amount, to: to, made: c.w.now(), due: 1})
+	c.open = append(c.open, &call{ref: c.ref, event: event, frame: protocol.AppendCall(nil, c.ref, topic, event, payload), amount: amount, to: to, made: c.w.now(),
+		before: c.deposits, due: 1})
 }
 
 func (c *client) act() {
@@ -102,7 +110,7 @@ func (c *client) act() {
 		c.refused = c.ref // the server may have given these calls up, and could not say so
 	}
 	if k == nil {
-		if n := w.slots[c.rnd.IntN(len(w.slots))]; w.now() >= c.next && n.runs() {
+		if n := w.slots[c.rnd.IntN(len(w.slots))]; (w.now() >= c.next || w.quiet) && n.runs() {
 			c.connect(n)
 		}
 		return
@@ -124,9 +132,14 @@ func (c *client) act() {
 		return
 	}
 	if !w.quiet && len(c.open) < 4 && c.rnd.IntN(24) == 0 {
-		switch to, what := w.clients[c.rnd.IntN(len(w.clients))], c.rnd.IntN(6); {
+		switch to, what := w.clients[c.rnd.IntN(len(w.clients))], c.rnd.IntN(7); {
+		case what == 6:
+			c.call("bank:", "balance", nil, 0, nil)
+		case what < 3 && c.isVisitor:
+			c.leave()
+			return
 		case what == 0 && to != c:
-			c.call("bank:", "transfer", part.NewMap().Text("to", to.name).Int("amount", 1000).Payload(), -1000, to)
+			c.call("bank:", "transfer", part.NewMap().Text("to", to.name).Int("amount", transferred).Payload(), -transferred, to)
 		case what < 3:
 			c.call(lobby, "say", part.NewMap().Text("text", fmt.Sprint(c.name, " ", c.ref+1)).Payload(), 0, nil)
 		default:
@@ -138,6 +151,15 @@ func (c *client) act() {
 			o.due = 0
 			k.node.core.Gateway.Frames(k, o.frame)
 		}
+	}
+}
+
+func (c *client) leave() {
+	if k := c.conn; len(c.open) == 0 {
+		k.node.core.Gateway.Bye(k)
+		k.Close()
+		k.node.core.Closed(k)
+		c.conn, c.session, c.next = nil, "", c.w.now()+time.Duration(c.rnd.Int64N(int64(6*time.Second)))
 	}
 }
 
@@ -169,7 +191,7 @@ func (c *client) read() {
 	}
 	if !k.welcomed {
 		f, _ := protocol.ParseWelcome(welcome[protocol.LengthSize:])
-		if c.session != "" && c.session != f.Session {
+		if c.session != "" && c.session != f.Session && !(c.isVisitor && w.forks) {
 			w.fail("%s has lost its session", c.name)
 		}
 		k.welcomed, c.session = true, f.Session
@@ -198,7 +220,12 @@ func (c *client) answered(r protocol.Reply) {
 		return
 	}
 	c.open = slices.Delete(c.open, i, i+1)
+	if r.Status == protocol.CodeOK && o.event != "say" && o.event != "join" {
+		c.judgeBalance(o, f.Int("balance"))
+	}
 	switch {
+	case r.Status == protocol.CodeSessionLost && c.isVisitor:
+		c.unknown += o.amount
 	case r.Status != protocol.CodeOK:
 		if o.event != "say" || !c.w.forks {
 			c.w.fail("%s: %s %d is answered %s", c.name, o.event, o.ref, r.Status)
@@ -214,7 +241,20 @@ func (c *client) answered(r protocol.Reply) {
 	}
 }
 
-// pushed checks the lobby's stream: no gap, nothing twice, and each speaker's words in order. Sides of a split have different streams.
+// judgeBalance checks that no durable answer is ever undone: a balance has every deposit that was acknowledged before its call.
+func (c *client) judgeBalance(o *call, balance int64) {
+	least := o.before
+	if o.amount == 1 {
+		least++
+		c.deposits++
+	}
+	mayBeStale := o.event == "balance" && (c.w.guesses || c.w.cfg.PlaysOn && c.w.forks)
+	if balance%transferred < least && !mayBeStale {
+		c.w.fail("%s: %s %d shows %d deposits, but %d were acknowledged", c.name, o.event, o.ref, balance%transferred, least)
+	}
+}
+
+// pushed checks the lobby's stream: no gap, nothing twice, and each speaker's words in order. After a loss the stream may go back.
 func (c *client) pushed(p protocol.Push) {
 	w, before := c.w, c.offset
 	if p.Offset == 0 {

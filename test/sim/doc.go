@@ -1,12 +1,12 @@
 // Package sim plays whole clusters in one process, on a simulated network and a simulated clock. All of it is in tests.
 //
 // A simulated node runs the same code as a real one: package agreement for the table, and package core with its workers, copies,
-// gateway, players, rooms and games. Only links, processes and clients are models. A run builds a cluster, lets clients play, makes
+// gateway, players, rooms and games. Only links, processes, stores and clients are models. A run builds a cluster, lets clients play, makes
 // faults, and ends them. Then it checks the promises, using only what the clients sent and received.
 //
 //	go test ./test/sim -run 'TestSim$' -seed 4711 -v   one seed, with its trace
 //	GAMED_SIM_SEEDS=2000 go test ./test/sim            many
 //
 // A seed fixes the faults, the delays and what clients do. It does not fix the order of goroutines within a step of 5 ms, so a rare failure
-// may need -count to come again. The simulations of the packages agreement and replica have one goroutine.
+// may need -count to come again.
 package sim

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -18,6 +19,8 @@ import (
 	"gamed/internal/cluster/agreement"
 	"gamed/internal/entity/part"
 	"gamed/internal/shard"
+	"gamed/internal/store"
+	"gamed/internal/store/storetest"
 )
 
 var (
@@ -57,17 +60,31 @@ func seeds(t *testing.T, usual, share uint64, f func(w *world)) {
 	}
 }
 
-// build starts a cluster, and clients that have money and are in the lobby.
-func (w *world) build(nodes, copies int, quorum bool) {
-	w.logf("%d nodes, %d copies, quorum %v", nodes, copies, quorum)
-	w.cfg, w.slots, w.quiet = agreement.Config{Search: true, Expect: nodes, Copies: copies, Quorum: quorum}, make([]*node, nodes), true
+// The kinds of cluster.
+var kinds = []string{"memory", "files", "database", "database+dirs"}
+
+// build starts a cluster, and clients that have money. Most of them stay in the lobby; the others come and go, so they leave memory.
+func (w *world) build(nodes, copies int, quorum bool, kind string) {
+	w.logf("%d nodes, %d copies, quorum %v, %s", nodes, copies, quorum, kind)
+	w.cfg = agreement.Config{Name: "sim", Search: true, Expect: nodes, Copies: copies, PlaysOn: !quorum, HasDir: strings.HasSuffix(kind, "s"),
+		ImportedTerm: w.rnd.Uint64N(2) << 33} // such a cluster has had a table every few milliseconds for years
+	if kind == "files" {
+		w.cfg.Store = store.InFiles
+	} else if kind != "memory" {
+		w.cfg.Store, w.database = store.InDatabase, storetest.NewDatabase()
+		w.database.Delay = time.Duration(w.rnd.Int64N(int64(4 * step)))
+	}
+	w.slots, w.quiet = make([]*node, nodes), true
 	for slot := range nodes {
+		w.disks = append(w.disks, w.newDisk())
 		w.start(slot)
 	}
-	for i := range 10 {
+	for i := range 14 {
 		c := &client{w: w, rnd: rand.New(rand.NewPCG(w.rnd.Uint64(), 3)), name: fmt.Sprint("p", i), heard: map[string]uint64{}, words: map[string]bool{}}
-		c.call("bank:", "deposit", part.NewMap().Int("amount", 1_000_000).Payload(), 1_000_000, nil)
-		c.call(lobby, "join", nil, 0, nil)
+		c.call("bank:", "deposit", part.NewMap().Int("amount", 1000*transferred).Payload(), 1000*transferred, nil)
+		if c.isVisitor = i >= 8; !c.isVisitor {
+			c.call(lobby, "join", nil, 0, nil)
+		}
 		w.clients = append(w.clients, c)
 	}
 	w.settle()
@@ -91,8 +108,9 @@ func (w *world) unsettled() string {
 	}
 	t := w.slots[0].machine.Table()
 	for _, n := range w.slots {
-		if n.machine.Table().Hash != t.Hash || len(t.Nodes) != len(w.slots) || !t.Has(n.id) || n.core.Degraded() || n.draining {
-			return n.id.Name + " has another table, is degraded or drains"
+		isMember := n.machine.Table().Hash() == t.Hash() && len(t.Nodes) == len(w.slots) && t.Has(n.id)
+		if !isMember || n.core.Degraded() || n.draining {
+			return n.id.Name + " has another table, is degraded or drains: " + n.machine.Status().Waiting
 		}
 	}
 	for _, c := range w.clients {
@@ -100,7 +118,7 @@ func (w *world) unsettled() string {
 			return c.name + " is not served"
 		}
 	}
-	if !t.Settled {
+	if !t.Settled || slices.Contains(t.Owner[:], shard.None) {
 		return "partitions still move"
 	}
 	return ""
@@ -126,11 +144,11 @@ func (w *world) judge() {
 
 func (w *world) wrong() string {
 	for _, c := range w.clients {
-		if c.balance != c.want {
-			return fmt.Sprintf("%s has %d, acknowledged were %d", c.name, c.balance, c.want)
+		if c.balance < c.want || c.balance > c.want+c.unknown {
+			return fmt.Sprintf("%s has %d, acknowledged were %d, and %d unknown", c.name, c.balance, c.want, c.unknown)
 		}
 		for _, speaker := range w.clients {
-			if i := slices.IndexFunc(speaker.said, func(word string) bool { return !c.words[word] }); i >= 0 && !c.missed && !w.forks {
+			if i := slices.IndexFunc(speaker.said, func(word string) bool { return !c.words[word] }); i >= 0 && !c.missed && !w.forks && !c.isVisitor {
 				return fmt.Sprintf("%s has not heard %q", c.name, speaker.said[i])
 			}
 		}
@@ -138,50 +156,44 @@ func (w *world) wrong() string {
 	return ""
 }
 
-// sparable reports whether gamed promises to survive the death of a node now. By every table, other live nodes must have all that it has.
-func (w *world) sparable(n *node) bool {
-	lives := func(id shard.NodeID) bool {
-		return id != n.id && slices.ContainsFunc(w.slots, func(o *node) bool { return o.id == id && !o.dead }) &&
-			!slices.ContainsFunc(w.slots, func(o *node) bool { return !w.cfg.Quorum && o.knows(n.id.Name) && !o.knows(id.Name) }) // no side waits for a node that it has never seen
-	}
-	mine := n.machine.Table()
-	if w.forks && mine.Has(n.id) && len(mine.Missing) > 0 && !slices.ContainsFunc(w.slots, func(o *node) bool {
-		return lives(o.id) && (o.machine.Table().Hash == mine.Hash || o.machine.Table().Follows(mine))
-	}) {
-		return false // it may be a whole side of a split
-	}
-	spares, _ := n.core.Parts.Spares() // an old state is the only one if the holders are dead
+// sparable reports whether gamed promises to keep all money if a process ends now. With a store it always does.
+func (w *world) sparable(n *node) bool { return w.cfg.Store != store.InMemory || w.isReplaceable(n) }
+
+// isReplaceable reports whether, by every table in use, other nodes have all that a node has: in memory or, with files, on their disks.
+func (w *world) isReplaceable(n *node) bool {
 	for _, o := range w.slots {
 		t := o.machine.Table()
-		if !o.dead && (!n.runs() || t.Follows(mine)) && slices.ContainsFunc(t.Last[:], func(last shard.Holders) bool {
-			var ids []shard.NodeID
-			for i := range last.Len() {
-				ids = append(ids, t.Missing[last.At(i)].ID)
-			}
-			return slices.Contains(ids, n.id) && !slices.ContainsFunc(ids, lives)
-		}) {
-			return false // it became the only holder, and does not know that yet
-		}
-		if o.dead || !t.Has(n.id) {
+		self := t.Named(n.id.Name)
+		if self == nil || o.dead && !w.cfg.HasDir {
 			continue
 		}
-		if w.cfg.Quorum && 2*len(slices.DeleteFunc(slices.Clone(t.Nodes), lives)) >= len(t.Nodes) {
-			return false
+		remains := func(s shard.Seat) bool {
+			m := t.Member(s.Member)
+			holder := w.slots[m.Node.Name[1]-'1']
+			isThere := holder.id == m.Node && !holder.dead && holder.leaves == 0 || w.cfg.Store == store.InFiles
+			return s.IsHolder() && m != self && isThere
 		}
-		for p, role := range t.Roles(n.id) {
-			if owner, _ := t.OwnerOf(uint16(p)); (role >= shard.Copy || spares.Has(uint16(p))) && !lives(owner) && !slices.ContainsFunc(t.CopiesOf(uint16(p)), lives) {
+		for _, line := range &t.Lines {
+			holds := slices.ContainsFunc(line.Seats, func(s shard.Seat) bool { return s.Member == self.ID && s.IsHolder() })
+			if holds && !slices.ContainsFunc(line.Seats, remains) {
 				return false
 			}
 		}
 	}
-	return n.machine.Report().Merged
+	return true
 }
 
-// knows reports whether a node lives, and its table names another node as a member or as missing.
-func (n *node) knows(name string) bool {
-	t := n.machine.Table()
-	return !n.dead && (slices.ContainsFunc(t.Nodes, func(id shard.NodeID) bool { return id.Name == name }) ||
-		slices.ContainsFunc(t.Missing, func(m shard.Missing) bool { return m.ID.Name == name && !m.Dead }))
+func (w *world) hasDisk(slot int, id shard.MemberID) bool {
+	_, member, err := agreement.ReadLog(w.disks[slot].log)
+	return err == nil && member == id
+}
+
+// mayWipe reports whether a cluster goes on by itself without a node's data directory.
+func (w *world) mayWipe(n *node) bool {
+	t := w.slots[0].machine.Table()
+	isAtRest := !slices.ContainsFunc(w.slots, func(o *node) bool { return o.dead || o.draining || o.machine.Table().Hash() != t.Hash() })
+	hasAllDisks := !slices.ContainsFunc(t.Members, func(m shard.Member) bool { return !w.hasDisk(int(m.Node.Name[1]-'1'), m.ID) })
+	return w.cfg.HasDir && isAtRest && hasAllDisks && t.Settled && len(t.Voters()) >= 3 && (w.database != nil || w.isReplaceable(n))
 }
 
 // do makes one fault, or ends one. See TestSimScripts for the words.
@@ -194,21 +206,37 @@ func (w *world) do(line string) {
 		if w.sparable(at(1)) {
 			at(1).kill(words[2] == "dark")
 		}
+	case "wipe":
+		if n := at(1); w.mayWipe(n) {
+			n.kill(false)
+			w.disks[n.slot] = w.newDisk()
+		}
+	case "cut-power":
+		for _, n := range w.slots {
+			if w.cfg.Store != store.InMemory {
+				n.kill(true)
+			}
+		}
+	case "store-down":
+		if w.disks[at(1).slot].files.SetDown(true); w.database != nil {
+			w.database.SetDown(true)
+		}
 	case "start":
 		if at(1).dead {
 			w.start(at(1).slot)
 		}
 	case "drain":
-		if n := at(1); n.runs() && len(slices.DeleteFunc(slices.Clone(w.slots), func(o *node) bool { return o.dead || o.draining })) > 2 {
+		if n := at(1); n.runs() && len(slices.DeleteFunc(slices.Clone(w.slots), func(o *node) bool { return o.dead || o.draining })) > 1 {
 			n.draining = true
 			n.step(agreement.Drain{On: true})
 		}
 	case "pause":
 		d, _ := time.ParseDuration(words[2])
 		at(1).wakes = w.now() + d
-		at(1).lease.Store(0)
-		w.forks = w.forks || !w.cfg.Quorum && len(slices.DeleteFunc(slices.Clone(w.slots), (*node).runs)) > 1 // one may wake up alone
-	case "split":
+		at(1).isPaused.Store(true)
+	case "split", "reset":
+		w.resets = words[0] == "reset"
+		w.guesses = w.guesses || w.resets
 		side := func(slot int) int {
 			return strings.Count(words[1][:1+strings.IndexByte(words[1], byte('1'+slot))], "|")
 		}
@@ -217,9 +245,8 @@ func (w *world) do(line string) {
 				w.cuts[[2]int{a, b}] = side(a) != side(b)
 			}
 		}
-		w.forks = !w.cfg.Quorum
 	case "cut", "uncut":
-		w.cuts[[2]int{at(1).slot, at(2).slot}], w.forks = words[0] == "cut", !w.cfg.Quorum
+		w.cuts[[2]int{at(1).slot, at(2).slot}] = words[0] == "cut"
 	case "lose":
 		if e := at(1).ends[at(2).id]; e != nil && at(1).runs() {
 			e.close(agreement.LinkDown{Closed: true})
@@ -232,29 +259,44 @@ func (w *world) do(line string) {
 		w.mu.Unlock()
 	case "mend":
 		clear(w.cuts)
+		for _, d := range w.disks {
+			d.files.SetDown(false)
+		}
+		if w.resets = false; w.database != nil {
+			w.database.SetDown(false)
+		}
 	default:
 		w.fail("no such fault: %s", line)
 	}
 }
 
 // TestSim makes random faults that overlap.
-func TestSim(t *testing.T) { seeds(t, 20, 1, func(w *world) { w.hurt(10) }) }
+func TestSim(t *testing.T) { seeds(t, 16, 1, func(w *world) { w.hurt(10) }) }
 
 // TestSimWithoutRest makes so many faults that what one leaves behind meets many others.
 func TestSimWithoutRest(t *testing.T) { seeds(t, 1, 30, func(w *world) { w.hurt(60) }) }
 
 func (w *world) hurt(faults int) {
 	r := w.rnd
-	nodes, kinds := 3+r.IntN(3), 8+5*min(r.IntN(3), 1) // a third of the runs has no splits, so that streams are judged
+	nodes := 2 + r.IntN(4)
+	menu := []string{"kill A", "kill A dark", "wipe A", "drain A", "drain A", "pause", "pause", "lose A B", "clog A"}
+	if r.IntN(3) > 0 { // a third of the runs has none of these, so that streams are judged
+		menu = append(menu, "cut A B", "split", "split", "reset", "cut-power", "store-down A", "mend", "mend", "mend")
+	}
 	w.slow = step << r.IntN(4)
-	w.build(nodes, 1+r.IntN(4)/3, r.IntN(3) == 0)
+	w.build(nodes, min(1+r.IntN(4)/3, nodes-1), r.IntN(3) > 0, kinds[r.IntN(len(kinds))])
 	for range faults {
 		a, b, sides := 1+r.IntN(nodes), 1+r.IntN(nodes), make([]string, 2+r.IntN(4)/3)
 		for n := range nodes {
 			sides[r.IntN(len(sides))] += strconv.Itoa(n + 1)
 		}
-		split, pause := "split "+strings.Join(sides, "|"), fmt.Sprint("pause A ", 500+r.IntN(6000), "ms")
-		fault := []string{"kill A", "kill A dark", "drain A", "drain A", pause, pause, "lose A B", "clog A", "cut A B", split, split, "mend", "mend"}[r.IntN(kinds)]
+		fault := menu[r.IntN(len(menu))]
+		switch fault {
+		case "split", "reset":
+			fault += " " + strings.Join(sides, "|")
+		case "pause":
+			fault = fmt.Sprint("pause A ", 500+r.IntN(6000), "ms")
+		}
 		if w.slots[a-1].dead {
 			fault = "start A"
 		}
@@ -264,17 +306,20 @@ func (w *world) hurt(faults int) {
 }
 
 // TestSimScripts plays the stories in testdata: races that were thought of, or found. The first lines say how many nodes there are, the
-// policy, and how slow the network is. Every other line is a time and what happens then:
+// policy, the store (otherwise the seed picks one), and how slow the network is. Every other line is a time and what happens then:
 //
 //	4s          kill 2       the process of node 2 ends, unless it has the last copy of something; with dark, its machine vanishes
+//	4s          wipe 2       it ends and loses its data directory
+//	4s          cut-power    all machines vanish, if they have a store
+//	4s          store-down 2 its disk fails, and so does the database
 //	4s          start 2      another life of it
 //	4s          drain 2      it ends when it is drained
 //	4s          pause 2 9s
-//	4s          split 1|2,3  the sides; clients reach all of them
+//	4s          split 1|2,3  the sides; clients reach all of them. With reset, connections are refused
 //	4s          cut 1 3      nothing gets from node 1 to node 3, until uncut 1 3
 //	4s          lose 1 3     the link between the two breaks, and is made again
 //	4s          clog 1       for 2 s the queues of node 1 to all others are often full
-//	4s          mend         the network is whole again
+//	4s          mend         the network is whole again, and the stores work
 //	moved+10ms  kill 2       so long after the next table
 func TestSimScripts(t *testing.T) {
 	files, _ := filepath.Glob("testdata/*.txt")
@@ -304,7 +349,8 @@ func (w *world) play(story string) {
 		case when == "slow":
 			w.slow, _ = time.ParseDuration(what)
 		case when == "nodes":
-			w.build(int(what[0]-'0'), 1, strings.HasSuffix(what, "quorum"))
+			kind := append(strings.Fields(what), "", "")[2]
+			w.build(int(what[0]-'0'), 1, strings.Contains(what, "quorum"), cmp.Or(kind, kinds[w.rnd.IntN(len(kinds))]))
 			zero = w.now()
 		case moved:
 			w.run(10*time.Second, func() bool { return w.tables > tables })
@@ -318,48 +364,17 @@ func (w *world) play(story string) {
 	w.run(time.Second, nil)
 }
 
-// A node of the smaller side dies in the moment of the heal, before it has sent any of its commands. Its copy must bring them.
-func TestWhatRemainsComesToItsOwner(t *testing.T) {
-	seeds(t, 2, 100, func(w *world) {
-		w.play("nodes 5\n0s split 1,2,3|4,5\n8s cut 1 4")
-		w.do("mend")
-		w.run(time.Minute, func() bool { return len(w.slots[4].machine.Table().Absorbed) > 0 })
-		w.slots[4].kill(false)
-	})
-}
-
 // The room's owner has parked calls when it is paused. It must not refuse the old ones, and then execute later ones of the same speakers.
 func TestSimARoomWaitsForItsLease(t *testing.T) {
 	seeds(t, 3, 100, func(w *world) { w.play("nodes 3 quorum\n0s split 1,2|3\n2100ms pause 1 4750ms\n3100ms mend") })
 }
 
-// Half of all answers to a node that drains are lost for 2 s, and its link to the coordinator breaks. The drain must still end soon.
+// Half of all answers to a node that drains are lost for 2 s, and its link to node 1 breaks. The drain must still end soon.
 func TestSimADrainLosesAnswers(t *testing.T) {
 	seeds(t, 3, 100, func(w *world) {
 		w.play("nodes 3\n0s clog 1\n0s clog 2\n0s drain 3\nmoved+0ms lose 1 3")
 		if !w.run(6*time.Second, func() bool { return w.slots[2].dead }) {
 			w.fail("the drain has not ended after 7 s")
 		}
-	})
-}
-
-// Empty rooms leave memory just before or after their copies are cut off. Then each is used again, on one side. That must be no conflict.
-func TestSimRoomsEndAsASplitBegins(t *testing.T) {
-	seeds(t, 2, 100, func(w *world) {
-		w.build(2, 1, false)
-		w.quiet = true
-		for _, c := range w.clients {
-			c.call("chat:"+c.name, "join", nil, 0, nil)
-			c.call("chat:"+c.name, "leave", nil, 0, nil)
-			w.run(30*time.Millisecond, nil)
-		}
-		w.run(9850*time.Millisecond, nil)
-		w.do("split 1|2")
-		w.run(15*time.Second, nil)
-		for _, c := range w.clients {
-			c.call("chat:"+c.name, "join", nil, 0, nil)
-			c.call("chat:"+c.name, "say", part.NewMap().Text("text", "hi").Payload(), 0, nil)
-		}
-		w.run(time.Second, nil)
 	})
 }

@@ -25,6 +25,8 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
+	"gamed/internal/store"
+	"gamed/internal/store/storetest"
 )
 
 const (
@@ -35,37 +37,55 @@ const (
 
 // world is a cluster and its clients in a synctest bubble. One goroutine drives it; the cores have goroutines of their own.
 type world struct {
-	rnd     *rand.Rand // for faults
-	noise   *rand.Rand // for delays
-	cfg     agreement.Config
-	slow    time.Duration // the longest delay of a link
-	forks   bool          // two sides may have served the same partition
-	began   time.Time
-	slots   []*node // the latest life of each node
-	cuts    map[[2]int]bool
-	links   []*link
-	clients []*client
-	numbers uint64 // of boots, links and connections
-	tables  int    // installed so far, on any node
-	quiet   bool   // clients begin nothing new
+	rnd      *rand.Rand // for faults
+	noise    *rand.Rand // for delays
+	cfg      agreement.Config
+	slow     time.Duration // the longest delay of a link
+	forks    bool          // changes that are not durable may have been lost: in a power cut, or by a node that was cut off
+	guesses  bool          // a live node may have been taken for dead, which allows stale reads
+	database *storetest.Memory
+	disks    []*disk // of each slot
+	resets   bool    // a cut answers with resets, not with silence
+	began    time.Time
+	slots    []*node // the latest life of each node
+	cuts     map[[2]int]bool
+	links    []*link
+	clients  []*client
+	numbers  uint64 // of boots, links and connections
+	tables   int    // installed so far, on any node
+	quiet    bool   // clients begin nothing new
 
 	mu     sync.Mutex // guards what the cores' goroutines touch: the fields below, links, and the queues of nodes and connections
 	trace  []string
 	failed bool
 }
 
+// disk is a data directory.
+type disk struct {
+	log   []byte
+	files *storetest.Memory
+}
+
+func (w *world) newDisk() *disk {
+	d := &disk{files: storetest.NewFiles()}
+	d.files.Delay = time.Duration(w.noise.Int64N(int64(4 * step)))
+	return d
+}
+
 // node is one life of a node. It implements core.Cluster.
 type node struct {
-	w       *world
-	slot    int
-	id      shard.NodeID
-	machine *agreement.Machine
-	core    *core.Core
-	stop    func()
-	ends    map[shard.NodeID]*end
-	events  []agreement.Event
-	lease   atomic.Int64
-	merged  atomic.Uint64
+	w        *world
+	slot     int
+	id       shard.NodeID
+	machine  *agreement.Machine
+	core     *core.Core
+	stop     func()
+	ends     map[shard.NodeID]*end
+	events   []agreement.Event
+	lease    atomic.Int64
+	isPaused atomic.Bool
+	jobs     []frame       // writes of its log and questions to the database, in order
+	leaves   time.Duration // when it ends after its goodbye; 0: it has said none
 
 	dead, dark, draining bool          // dark: it died without closing its sockets
 	wakes, ticks, beats  time.Duration // when a pause ends, and when the next tick and heartbeat are due
@@ -121,32 +141,38 @@ func (w *world) start(slot int) {
 	w.logf("start %s", n.id.Name)
 	cfg := w.cfg
 	cfg.Self = n.id
+	cfg.Log, cfg.Random, cfg.Started = w.disks[slot].log, w.noise.Uint64, int64(w.now())
 	placed := map[string]*placement.Assignment{}
-	cfg.Place = func(names []string) *placement.Assignment { // as on a real node, a placement is not there when it is first asked for
-		key := strings.Join(names, " ")
+	cfg.Place = func(nodes []placement.Node, copies int) *placement.Assignment { // as on a real node, it is not there at the first call
+		key := fmt.Sprint(nodes, copies)
 		a := placed[key]
-		if a == nil {
-			if placements[key] == nil {
-				placements[key] = placement.Compute(names)
-			}
-			placed[key] = placements[key]
-			n.post(agreement.Tick{})
+		if placements[key] == nil {
+			placements[key] = placement.Compute(nodes, copies)
 		}
+		placed[key] = placements[key]
 		return a
 	}
 	all := map[string]*part.Game{}
 	for _, g := range games.All() {
 		all[g.Name] = &g
 	}
-	n.machine = agreement.New(cfg)
-	n.core = core.New(core.Options{Cluster: n, Games: all, Clock: clock.New(), Quorum: cfg.Quorum, SessionTTL: 10 * time.Minute, Heartbeat: time.Minute,
+	var err error
+	if n.machine, err = agreement.New(cfg); err != nil {
+		panic(err)
+	}
+	stores := map[store.Kind]store.Store{store.InFiles: w.disks[slot].files, store.InDatabase: w.database}
+	n.core = core.New(core.Options{Cluster: n, Games: all, Clock: clock.New(), Store: stores[cfg.Store], StoreKind: cfg.Store,
+		SessionTTL: 10 * time.Minute, Heartbeat: time.Minute,
 		Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
-		Workers: shard.Options{Dispatch: shard.Sharded, Workers: 2,
-			Lease:    func(time.Time) bool { return int64(w.now()) < n.lease.Load() },
+		Workers: shard.Options{Dispatch: shard.Sharded, Workers: 2, IdleTimeout: time.Second,
+			Lease:    func(time.Time) bool { return !n.isPaused.Load() && int64(w.now()) < n.lease.Load() },
 			Panicked: func(l actor.DeadLetter) { w.fail("panic in %s: %s\n%s", l.Key, l.Cause, l.Stack) }}})
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { n.core.Run(ctx) })
+	if n.core.Keeper != nil {
+		wg.Go(func() { n.core.Keeper.Run(ctx) })
+	}
 	n.stop = func() { cancel(); wg.Wait(); n.core.Close() }
 	w.slots[slot] = n
 }
@@ -163,14 +189,8 @@ func (n *node) kill(dark bool) {
 }
 
 func (n *node) Self() shard.NodeID                  { return n.id }
-func (n *node) Merged(table uint64) bool            { return n.merged.Load() == table }
 func (n *node) Backlog(to shard.NodeID) (int, bool) { return 0, n.Link(to) != 0 }
-func (n *node) SetHoldings(h agreement.Holdings)    { n.post(h) }
-func (n *node) SetFilled(table uint64, parts shard.PartSet) {
-	n.post(agreement.Filled{Table: table, Parts: parts})
-}
-
-func (n *node) post(ev agreement.Event) {
+func (n *node) Tell(ev agreement.Event) {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	n.events = append(n.events, ev)
@@ -237,13 +257,8 @@ func (n *node) tell(to shard.NodeID, ev agreement.Event) {
 	_ = n.carry(to, func(o *node) { o.step(ev) })
 }
 
-func (n *node) report(answers time.Duration) agreement.Report {
-	r := n.machine.Report()
-	r.Draining, r.Sent = n.draining, answers
-	for id := range n.ends {
-		r.Links = append(r.Links, id.Boot)
-	}
-	return r
+func (n *node) report(answers time.Duration) agreement.Heard {
+	return agreement.Heard{From: n.id, Report: n.machine.Report(), Sent: answers}
 }
 
 func (n *node) beat() {
@@ -262,32 +277,55 @@ func (n *node) step(ev agreement.Event) {
 		case agreement.Install:
 			n.w.tables++
 			n.w.logf("%s installs %s", n.id.Name, describe(a.Table))
+			n.w.forks = n.w.forks || a.Table.IsCutOff
 			n.core.Install(a.Table)
 		case agreement.Send:
-			n.tell(a.To, agreement.Received{From: n.id, Table: a.Table})
-		case agreement.Fetch:
-			n.tell(a.To, agreement.Asked{From: n.id})
+			n.tell(a.To, agreement.Received{From: n.id, Message: a.Message})
 		case agreement.Lease:
 			n.lease.Store(int64(a.Until))
 		case agreement.Probe:
 			n.beat()
-			n.post(agreement.Told{})
-		case agreement.Replaced:
-			n.w.fail("%s believes that another life has replaced it", n.id.Name)
-		case agreement.Emptied, agreement.Partial:
-			n.w.logf("%s: %T%v", n.id.Name, a, a)
+		case agreement.Save:
+			n.save(a.Log)
+		case agreement.AskClaim:
+			n.later(func() { n.step(a.Do(context.Background(), n.w.database)) })
+		case agreement.Notice:
+			n.w.logf("%s: %s", n.id.Name, a.Text)
+			n.w.forks = n.w.forks || a.Kind == agreement.FromStore || a.Kind == agreement.Founded && len(n.w.clients) > 0 && !n.w.quiet
+		case agreement.Stop:
+			if n.w.logf("%s ends: %v", n.id.Name, a.Err); n.w.cfg.HasDir || n.w.database == nil { // otherwise its claim may have been taken
+				n.w.fail("%s ends: %v", n.id.Name, a.Err)
+			}
+			n.leaves = n.w.now()
 		}
 	}
-	n.merged.Store(n.machine.Merged())
 	n.ticks = min(n.ticks, n.w.now()+n.machine.Wake())
 }
 
+// later does a job after a delay, unless the node dies first.
+func (n *node) later(job func()) {
+	n.jobs = append(n.jobs, frame{n.w.now() + time.Duration(n.w.noise.Int64N(int64(n.w.slow))), job})
+}
+
+// save writes the log. A crash may come between the write and its confirmation.
+func (n *node) save(log []byte) {
+	n.later(func() {
+		n.w.disks[n.slot].log = log
+		n.Tell(agreement.Saved{})
+	})
+}
+
 func describe(t *shard.Table) string {
-	s := fmt.Sprintf("%d by %s: %v, missing %v, heals %v", t.Term, t.Coordinator, t.Nodes, t.Missing, len(t.Absorbed) > 0)
-	if p := shard.PartitionOf(*follow); *follow != "" {
-		owner, _ := t.OwnerOf(p)
-		filling, _ := t.FillingOf(p)
-		s += fmt.Sprintf("; owner %s copies %v filling %s", owner.Name, t.CopiesOf(p), filling.Name)
+	var members []string
+	for _, m := range t.Members {
+		marks := map[bool]string{true: " voter"}[m.Voter] + map[bool]string{true: " draining"}[m.Draining]
+		members = append(members, m.Node.String()+marks+[...]string{"", " silent", " ended"}[m.Presence])
+	}
+	s := fmt.Sprintf("%.4s %d: %s; settled %v, cut off %v", t.Cluster, t.Term, strings.Join(members, ", "), t.Settled, t.IsCutOff)
+	if line := t.Lines[shard.PartitionOf(*follow)]; *follow != "" {
+		for _, seat := range line.Seats {
+			s += fmt.Sprintf("; %v %s%s", seat.Role, t.Member(seat.Member).Node.Name, map[bool]string{true: " cold"}[seat.Cold])
+		}
 	}
 	return strings.ReplaceAll(s, "/00000", "/")
 }
@@ -321,10 +359,12 @@ func (w *world) dial(a, b *node) {
 		w.mu.Lock()
 		n.ends[o.id] = &l.ends[i]
 		w.mu.Unlock()
-		n.step(agreement.Seen{ID: o.id})
-		n.step(agreement.LinkUp{ID: o.id})
-		n.step(o.report(0))
-		n.core.Linked(o.id.Name)
+		n.step(agreement.Seen{ID: o.id, IsAlive: true})
+		n.step(agreement.LinkUp{ID: o.id, IsDetour: l.via != nil})
+	}
+	for i, n := range nodes {
+		n.step(nodes[1-i].report(0))
+		n.core.Linked(nodes[1-i].id.Name)
 	}
 }
 
@@ -335,6 +375,7 @@ func (e *end) close(ev agreement.LinkDown) {
 	delete(n.ends, ev.ID)
 	n.w.mu.Unlock()
 	n.step(ev)
+	n.step(agreement.Seen{ID: ev.ID})
 }
 
 // receive hands the node the frames that have arrived, and notices when the link has ended.
@@ -358,6 +399,9 @@ func (e *end) receive() {
 	}
 	if silent := w.now() - max(e.heard, n.wakes); silent > silence {
 		e.close(agreement.LinkDown{Silent: silent})
+	} else if w.resets && !passes && w.noise.IntN(50) == 0 {
+		e.close(agreement.LinkDown{Closed: true})
+		n.step(agreement.Refused{ID: o.id})
 	} else if passes && e.other.closed && !(o.dead && o.draining && len(e.queue) > 0) {
 		if e.close(agreement.LinkDown{Closed: true}); o.dead && e.link.via == nil {
 			n.step(agreement.Refused{ID: o.id})
@@ -368,6 +412,12 @@ func (e *end) receive() {
 // act does what a process does by itself.
 func (n *node) act() {
 	w := n.w
+	defer n.isPaused.Store(false)
+	for len(n.jobs) > 0 && n.jobs[0].at <= w.now() {
+		job := n.jobs[0]
+		n.jobs = n.jobs[1:]
+		job.do()
+	}
 	w.mu.Lock()
 	events := n.events
 	n.events = nil
@@ -383,11 +433,13 @@ func (n *node) act() {
 		return
 	}
 	n.ticks = w.now() + time.Second
-	if n.step(agreement.Tick{}); n.machine.Relieved() {
-		for id := range n.ends {
-			n.tell(id, agreement.Left{ID: n.id})
-		}
+	n.step(agreement.Tick{})
+	switch {
+	case n.leaves != 0 && w.now() > n.leaves:
 		n.kill(false)
+	case n.leaves == 0 && n.draining && n.machine.Status().IsRelieved && w.sparable(n):
+		n.leaves = w.now() + 100*time.Millisecond
+		n.step(agreement.Leave{})
 	}
 }
 

@@ -207,6 +207,7 @@ func (d *demo) add(expect int) (*demoNode, error) {
 	cfg := config.Default()
 	cfg.Node, cfg.Cluster, cfg.Expect, cfg.DrainTimeout = fmt.Sprintf("demo-%d", n), "demo", expect, 20*time.Second
 	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	cfg.Policy = "available" // so that both sides of a split have something to show
 	for _, other := range d.running() {
 		cfg.Join = append(cfg.Join, other.addrs.Gossip)
 	}

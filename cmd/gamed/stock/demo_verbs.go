@@ -262,7 +262,7 @@ func (d *demo) heal(ctx context.Context) {
 	d.sides = nil
 	start, twice := time.Now(), both(sides)
 	d.cut(func(a, b *demoNode) bool { return false })
-	d.say("healed all links: %d partitions were served by more than one side", twice)
+	d.say("healed all links: %d partitions were served by more than one side; what nodes without a majority did is dropped", twice)
 	_, ok := d.await(ctx, settleTimeout, d.whole)
 	d.tell("one table was in force on all, one owner for each partition", time.Since(start), ok)
 	_, ok = d.await(ctx, settleTimeout, func() bool { return d.isCopied() && d.nobodyAway() })

@@ -92,6 +92,7 @@ function verdict(v) {
   document.body.dataset.level = v.level;
   $("sign").textContent = signs[v.level];
   $("title").textContent = v.title;
+  $("survives").textContent = v.survives ?? "";
   $("findings").replaceChildren(...v.findings.map((f) => el("li", {}, f.text, f.todo ? el("small", {}, f.todo) : null)));
   document.title = (v.level === "well" ? "" : signs[v.level] + " ") + "gamed: " + v.title;
   const c = getComputedStyle(document.documentElement).getPropertyValue("--" + v.level);

@@ -17,5 +17,18 @@ func (s *Service) findings() []admin.Finding {
 	if !s.opt.Draining() { // the others see a drain themselves
 		_, notReady = s.opt.Ready()
 	}
-	return append(admin.JudgeNode(notReady, s.stored.Problems(), s.Limits()), s.opt.Findings()...)
+	return append(admin.JudgeNode(notReady, s.core.Keeper.Problems(), s.Limits()), s.ownFindings()...)
+}
+
+// ownFindings returns the findings of the node's other parts.
+func (s *Service) ownFindings() []admin.Finding {
+	findings := s.opt.Findings()
+	for _, problem := range s.cluster.Status().Problems {
+		findings = append(findings, admin.Finding{Level: admin.Critical, Text: problem})
+	}
+	if s.router.Table().IsCutOff {
+		findings = append(findings, admin.Finding{Level: admin.Critical, Text: "it is cut off: it plays on in memory, and refuses durable calls",
+			Todo: "Start the missing voters, or repair the network. If they are lost for good: gamed recover."})
+	}
+	return findings
 }

@@ -15,7 +15,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/listener"
 	"gamed/internal/node/memlimit"
-	"gamed/internal/persist"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 )
@@ -45,7 +44,6 @@ type Service struct {
 	router   *shard.Router
 	workers  *shard.Workers
 	listener *listener.Server
-	stored   *persist.Keeper
 
 	peers    *peers
 	events   events
@@ -67,9 +65,9 @@ func New(ctx context.Context, opt Options) *Service {
 	return s
 }
 
-// Attach gives the service the parts of its node. They are created later, because they report to it. stored is nil without a store.
-func (s *Service) Attach(cl *cluster.Cluster, c *core.Core, l *listener.Server, stored *persist.Keeper) {
-	s.cluster, s.core, s.router, s.workers, s.listener, s.stored = cl, c, c.Router, c.Workers, l, stored
+// Attach gives the service the parts of its node. They are created later, because they report to it.
+func (s *Service) Attach(cl *cluster.Cluster, c *core.Core, l *listener.Server) {
+	s.cluster, s.core, s.router, s.workers, s.listener = cl, c, c.Router, c.Workers, l
 }
 
 // Run measures latency until ctx ends.

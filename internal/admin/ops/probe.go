@@ -154,11 +154,11 @@ func (c *conditionMetrics) Collect(ch chan<- prometheus.Metric) {
 	for _, m := range s.cluster.Members() {
 		gauge(c.member, is(m.State == "alive" || m.State == "draining"), m.Node.Name)
 	}
-	gauge(c.table, float64(t.Hash>>16)) // the upper 48 bits: a float64 holds them exactly
+	gauge(c.table, float64(t.Hash()>>16)) // the upper 48 bits: a float64 holds them exactly
 	without, short := 0, t.Short()
 	for p := range uint16(shard.Partitions) {
 		if o, ok := t.OwnerOf(p); ok && o == self {
-			if t.Copies[p].Len() == 0 || short.Has(p) {
+			if t.Lines[p].Count(shard.Copy) == 0 || short.Has(p) {
 				without++
 			}
 		}

@@ -16,10 +16,10 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/cluster"
 	"gamed/internal/envelope"
-	"gamed/internal/persist"
 	"gamed/internal/player"
 	"gamed/internal/room"
 	"gamed/internal/shard"
+	"gamed/internal/store"
 	"gamed/protocol"
 )
 
@@ -84,9 +84,10 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 	for i, st := range s.askAll(ctx, members, "health") {
 		m := members[i]
 		out[i] = admin.Member{Node: m.Node.Name, Boot: strconv.FormatUint(m.Node.Boot, 16), State: m.State, Addr: m.Addr,
+			Role: m.Role, Zone: m.Zone,
 			RTT: float64(m.RTT.Microseconds()) / 1000, Version: m.Version, Partitions: owns[m.Node], Players: st.Sessions, Detours: st.Detours}
-		if m.Node != s.router.Self() { // the verdict looks at this node directly
-			out[i].Findings = st.Findings
+		if out[i].Findings = st.Findings; m.Node == s.router.Self() { // the verdict looks at this node's readiness and limits directly
+			out[i].Findings = append(admin.JudgeNode(nil, s.core.Keeper.Problems(), nil), s.ownFindings()...)
 		}
 		if st.err != nil {
 			out[i].Error = st.err.Error()
@@ -101,11 +102,11 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 // Table implements admin.Source.
 func (s *Service) Table() admin.Table {
 	t := s.router.Table()
-	out := admin.Table{Term: t.Term, Hash: fmt.Sprintf("%016x", t.Hash), Full: t.Settled, Partitions: make([]admin.Partition, shard.Partitions)}
+	out := admin.Table{Term: t.Term, Cluster: t.Cluster.String(), Hash: fmt.Sprintf("%016x", t.Hash()), Full: t.Settled, Partitions: make([]admin.Partition, shard.Partitions)}
 	for p := range out.Partitions {
 		owner, _ := t.OwnerOf(uint16(p))
 		copies, filling := copiesOf(t, uint16(p))
-		out.Partitions[p] = admin.Partition{Owner: owner.Name, Copies: copies, Filling: filling, Term: t.PartTerm[p]}
+		out.Partitions[p] = admin.Partition{Owner: owner.Name, Copies: copies, Filling: filling, Term: t.Lines[p].Term}
 	}
 	return out
 }
@@ -116,7 +117,7 @@ func copiesOf(t *shard.Table, p uint16) (copies, filling []string) {
 	for _, id := range t.CopiesOf(p) {
 		copies = append(copies, id.Name)
 	}
-	if id, ok := t.FillingOf(p); ok {
+	for _, id := range slices.Concat(t.With(shard.Filling, p), t.With(shard.Spare, p)) {
 		filling = append(filling, id.Name)
 	}
 	return copies, filling
@@ -132,7 +133,7 @@ func (s *Service) Locate(key string) (admin.Location, error) {
 	p := shard.PartitionOf(key)
 	owner, _ := t.OwnerOf(p)
 	copies, _ := copiesOf(t, p)
-	return admin.Location{Partition: int(p), Owner: owner.Name, Copies: copies, Term: t.PartTerm[p]}, nil
+	return admin.Location{Partition: int(p), Owner: owner.Name, Copies: copies, Term: t.Lines[p].Term}, nil
 }
 
 // Players implements admin.Source. The cursor is the name of the last player shown.
@@ -252,8 +253,6 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 		return s.supervision(), nil
 	case "deadletters":
 		return s.deadLetters(arg)
-	case persist.Query:
-		return s.stored.Answer(ctx, arg)
 	case "drain":
 		s.drain(func() {})
 		return nil, nil
@@ -383,7 +382,7 @@ func (s *Service) degradedWhy() (why []string) {
 	for _, m := range t.Missing {
 		why = append(why, "node "+m.ID.Name+" is missing")
 	}
-	why = append(why, s.stored.Problems()...)
+	why = append(why, s.core.Keeper.Problems()...)
 	if len(why) == 0 && s.core.Degraded() {
 		if why = append(why, "the cluster has too few nodes for --copies"); !t.Degraded() {
 			why[0] = "some copies do not have everything yet"
@@ -404,16 +403,38 @@ func (s *Service) showDegraded(reg prometheus.Registerer) {
 
 // Forget implements admin.Source.
 func (s *Service) Forget(ctx context.Context, node string) error {
-	awaited := s.stored.Forget(ctx, node)
 	err := s.cluster.Forget(ctx, node)
 	switch {
-	case awaited && (errors.Is(err, cluster.ErrUnknown) || errors.Is(err, cluster.ErrLive)): // only its disk was missing
 	case errors.Is(err, cluster.ErrUnknown):
 		return fmt.Errorf("%w: %w", admin.ErrNotFound, err)
 	case errors.Is(err, cluster.ErrLive):
 		return fmt.Errorf("%w: %w", admin.ErrConflict, err)
 	case err != nil:
 		return fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
+	}
+	return nil
+}
+
+// Recovery implements admin.Source.
+func (s *Service) Recovery() (admin.Recovery, error) {
+	r, err := s.cluster.Recovery()
+	if err != nil {
+		return admin.Recovery{}, fmt.Errorf("%w: %w", admin.ErrConflict, err)
+	}
+	loss := "changes that only the nodes which are given up have acknowledged"
+	switch {
+	case r.Store == store.InDatabase:
+		loss = "the last second of changes that are not durable; the database has the rest"
+	case r.Orphans > 0:
+		loss = fmt.Sprintf("%d of %d partitions, which go back to an older state or begin empty; and %s", r.Orphans, shard.Partitions, loss)
+	}
+	return admin.Recovery{Staying: r.Staying, GivenUp: append([]string{}, r.GivenUp...), Orphans: r.Orphans, Loss: loss}, nil
+}
+
+// Recover implements admin.Source.
+func (s *Service) Recover(context.Context, string) error {
+	if err := s.cluster.Recover(); err != nil {
+		return fmt.Errorf("%w: %w", admin.ErrConflict, err)
 	}
 	return nil
 }

@@ -1,93 +1,333 @@
 package agreement
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
 
 	"gamed/internal/shard"
+	"gamed/internal/store"
 )
 
-// Under quorum a cluster is founded in two steps, so that no node counts for two clusters.
+// Every cluster begins with one voter, its founder. The other nodes join it as they would join later. Until --expect of them have, the
+// cluster is forming: no partition has an owner. A blank node joins one cluster only, so two clusters cannot both get more than half of
+// all nodes.
 //
-//   - The node that may make the first table makes a founding table. It lists the nodes that would form the cluster. A node agrees by
-//     installing the founding table here; the shell does not hear of it. One life of a node agrees to one founding table at a time, and
-//     never to one of a term that it agreed to before.
-//   - When a node of the founding table has seen that all have agreed, it puts the first real table to the vote, as the successor of the
-//     founding one.
-//
-// If a node has not agreed within foundMax, or is gone, the majority votes that nothing comes of the founding table. Both are votes on the
-// same successor, so only one of them can ever be committed. A node that was silent in the meantime finds out which one it was.
-//
-// Two founding tables that share a node cannot both have the agreement of all their nodes. If one has it, and expects a majority of all
-// nodes that exist, no second cluster can be founded.
+// A recovery is a founding too. It begins with the newest table of the nodes in reach, instead of an empty one.
 
-// founds reports whether a table is a founding table.
-func (m *Machine) founds(t *shard.Table) bool {
-	return m.cfg.Quorum && t.Term > 0 && len(t.History) == 0
+const (
+	settleDelay   = 250 * time.Millisecond // quiet time before a founding, if no number of nodes is expected
+	searchTime    = 3 * time.Second        // how long a node looks for its cluster before it goes on alone
+	strangerAfter = 3 * time.Second        // how long a node must have seen a larger cluster before it ends
+	recoverFor    = time.Minute            // how long an operator's order to recover is valid
+)
+
+// entry is what a node needs on its way into a cluster.
+type entry struct {
+	changed       time.Duration   // when a link or a known node last changed
+	wants         shard.ClusterID // see Report.Wants
+	hasGivenWay   bool            // so it never founds a cluster alone again
+	strangerSince time.Duration   // since when it seems to be in the wrong cluster; 0: it does not
+	recoverUntil  time.Duration   // an operator has ordered a recovery
 }
 
-// founding reports whether this node has agreed to found a cluster and is not in any cluster yet.
-func (m *Machine) founding() bool { return m.founds(m.table) }
-
-// agree accepts a founding table, unless this node has agreed to another one or already has a table.
-func (m *Machine) agree(t *shard.Table) {
-	if m.table.Term > 0 || !t.Has(m.self) || t.Term <= m.cfg.MinTerm {
+// meetClusters joins, founds, recovers or leaves a cluster.
+func (m *Machine) meetClusters() {
+	if m.saving != nil {
 		return
 	}
-	m.found(t)
-	m.cfg.MinTerm, m.probe = t.Term, true
+	if m.log == nil {
+		m.seekCluster()
+		return
+	}
+	m.judgeForeign()
+	if m.log != nil && m.joining == nil && m.mayRecover() {
+		m.found()
+	}
 }
 
-// found adopts t, which is a founding table or the empty one.
-func (m *Machine) found(t *shard.Table) {
-	m.table, m.installed, m.pending, m.vote = t, m.now, pending{}, vote{}
+// seekCluster lets a blank node ask to join the best cluster in sight, or found one.
+func (m *Machine) seekCluster() {
+	var best *Report
+	for _, p := range m.linked() {
+		if r := p.report; r.Cluster != 0 && (best == nil || compareClusters(r, best) > 0) {
+			best = r
+		}
+	}
+	wants := shard.ClusterID(0)
+	switch {
+	case best == nil:
+		if m.mayFound() {
+			m.found()
+		}
+	case m.cfg.Imported != 0 && best.Imported != m.cfg.Imported:
+		m.stop(fmt.Errorf("data directory: %w. An import makes a new cluster, so stop all nodes of the one that runs, and empty their directories",
+			ErrOtherCluster))
+	case m.sharesDatabase(best.Cluster):
+		wants = best.Cluster
+	}
+	if wants != m.entry.wants {
+		m.entry.wants, m.joining, m.mustProbe = wants, nil, true
+	}
 }
 
-// disband goes back to having no table: nothing came of the founding table. Other nodes notice it by the term in this node's reports, up to
-// which it does not agree again.
-func (m *Machine) disband() {
-	m.found(shard.Empty())
-	m.changed, m.probe = m.now, true
+// compareClusters returns a positive number if a node should rather be in the cluster of a than in that of b.
+func compareClusters(a, b *Report) int {
+	return cmp.Or(
+		countOf(a.Stage == shard.Formed)-countOf(b.Stage == shard.Formed),
+		countOf(a.Stage == shard.Alone)-countOf(b.Stage == shard.Alone),
+		countOf(a.HasMajority)-countOf(b.HasMajority),
+		cmp.Compare(a.Members, b.Members),
+		cmp.Compare(a.Cluster, b.Cluster))
 }
 
-// stillborn reports whether nothing can come of the founding table: one of its nodes has not agreed and never will, or knows that it has
-// failed.
-func (m *Machine) stillborn() bool {
-	return slices.ContainsFunc(m.table.Nodes, func(id shard.NodeID) bool {
-		p := m.peers[id]
-		if p == nil || !p.linked || !p.reported || p.position.Hash == m.table.Hash {
+// logFor returns the log that a Raft message is for, or nil. A message of the cluster that this node wants to join begins a log. So does
+// one of a cluster that was recovered from this node's own.
+func (m *Machine) logFor(message *Message) *raftLog {
+	switch {
+	case m.log != nil && m.log.cluster == message.Cluster:
+		return m.log
+	case m.joining != nil && m.joining.cluster == message.Cluster:
+		return m.joining
+	}
+	isWanted := m.log == nil && message.Cluster != 0 && message.Cluster == m.entry.wants
+	isRecovered := m.log != nil && message.Parent == m.log.cluster && !m.hasMajority()
+	if !isWanted && !isRecovered {
+		return nil
+	}
+	log, err := newRaftLog(message.Cluster, message.Parent, m.member, raft.NewMemoryStorage())
+	must(err)
+	m.joining = log
+	return log
+}
+
+// mayFound reports whether this blank node, which sees no cluster, should found one.
+func (m *Machine) mayFound() bool {
+	met, hasSearched := len(m.linked())+1, m.now-m.started >= searchTime
+	switch {
+	case m.cfg.Store == store.InDatabase && !m.mayTakeClaim():
+		return false
+	case m.entry.recoverUntil > m.now:
+		return true
+	case m.entry.hasGivenWay && met == 1:
+		return false
+	case !m.cfg.Search && m.cfg.Expect <= 1:
+		return true
+	case !m.isFirstBlank():
+		return false
+	case m.cfg.Expect > 0:
+		// With --expect 1 the node first looks for its cluster. Otherwise it would found a second one at each restart.
+		return met >= m.cfg.Expect && (met > 1 && m.isSettled() || hasSearched)
+	}
+	return met > 1 && m.now-m.entry.changed >= settleDelay && (m.isSettled() || hasSearched)
+}
+
+// isSettled reports whether all nodes that gossip knows have reported. One of them may know a cluster.
+func (m *Machine) isSettled() bool {
+	for _, p := range m.peers {
+		isNamesake := p.id.Name == m.cfg.Self.Name || slices.ContainsFunc(m.linked(), func(o *peer) bool { return o.id.Name == p.id.Name })
+		if p.isSeen && p.state != left && !isNamesake {
 			return false
 		}
-		if p.position.Term > 0 && !p.founding && !p.belongs { // the peer knows a table that leaves it out, so that table cannot come from this founding table
-			return true
+	}
+	return true
+}
+
+// isFirstBlank reports whether this node comes before all linked ones: nodes with imported entities first, then by name.
+func (m *Machine) isFirstBlank() bool {
+	return !slices.ContainsFunc(m.linked(), func(p *peer) bool {
+		return cmp.Or(countOf(m.cfg.Imported != 0)-countOf(p.report.Imported != 0), cmp.Compare(p.id.Name, m.cfg.Self.Name)) < 0
+	})
+}
+
+// looksForOthers reports whether a restarted node that is its own majority should wait a moment. Its --join may lead to a cluster in which
+// its data directory is a stranger.
+func (m *Machine) looksForOthers() bool {
+	if !m.cfg.Search || len(m.cfg.Log) == 0 || m.lease.hasServed {
+		return false
+	}
+	hasMetKin := slices.ContainsFunc(m.linked(), func(p *peer) bool { return m.isKin(p.report) })
+	return !hasMetKin && m.now-m.started < searchTime
+}
+
+// whyBlank explains why this node is in no cluster.
+func (m *Machine) whyBlank() string {
+	met := len(m.linked()) + 1
+	switch why := m.whyNoClaim(); {
+	case m.entry.wants != 0:
+		return fmt.Sprintf("waiting to be taken into cluster %s. That needs a majority of its voters; and if this node's last data directory "+
+			"had the only copy of a partition, it needs gamed forget %s", m.entry.wants, m.cfg.Self.Name)
+	case why != "":
+		return why
+	case m.cfg.Expect > 0:
+		return fmt.Sprintf("forming: %d of %d expected nodes are meshed", met, m.cfg.Expect)
+	case met > 1:
+		return fmt.Sprintf("forming: agreeing on the first table with %d other nodes", met-1)
+	}
+	return "forming: no node named by --join was found yet, and this one founds no cluster alone"
+}
+
+// found founds a cluster, or recovers this node's own. With a database, it takes the claim first.
+func (m *Machine) found() {
+	if m.cfg.Store == store.InDatabase {
+		m.takeClaim()
+	} else {
+		m.begin(shard.ClusterID(m.newID()), nil)
+	}
+}
+
+// begin begins the log of a new cluster. terms are those of the partitions in the database, if there is one. The new cluster's terms are
+// higher than all that any store knows, so nothing has to be cleared there.
+func (m *Machine) begin(id shard.ClusterID, terms []uint64) {
+	old := m.table
+	d := m.newDraft()
+	d.Cluster, d.Parent = id, old.Cluster
+	d.Term = slices.Max(append([]uint64{old.Term, m.cfg.ImportedTerm}, terms...)) + 1
+	if m.log == nil {
+		d.foundCluster()
+		m.notice(Founded, 0, "cluster %s is founded", id)
+	} else {
+		d.recoverCluster(terms)
+		m.notice(Recovered, 0, "cluster %s goes on as %s with %d of %d members", old.Cluster, id, len(d.Members), len(old.Members))
+	}
+	m.log, m.joining, m.entry.wants, m.entry.recoverUntil = foundLog(d.Seal(), m.member), nil, 0, 0
+	m.save(nil, true)
+}
+
+func (d *draft) foundCluster() {
+	m := d.m
+	d.Stage, d.Imported = shard.Forming, m.cfg.Imported
+	d.Members = []shard.Member{{ID: m.member, Node: m.cfg.Self, Zone: m.cfg.Zone, Voter: true}}
+	for p := 0; d.Imported != 0 && p < shard.Partitions; p++ {
+		d.Lines[p].Seats = []shard.Seat{{Member: m.member, Role: shard.Copy, Cold: true}}
+	}
+}
+
+// recoverCluster gives up all members that are not linked. The next table finds owners for their partitions (rule 3).
+func (d *draft) recoverCluster(terms []uint64) {
+	m := d.m
+	for _, member := range slices.Clone(d.Members) {
+		if p := m.routeTo(member.ID); member.ID != m.member && (p == nil || p.report.Cluster != d.Parent) {
+			d.remove(member.ID)
 		}
-		return p.founding && p.position.Term >= m.table.Term || p.position.Term == 0 && p.vote.Promised.Round >= m.table.Term
+	}
+	d.take(m.cfg.Self, m.Report())
+	for _, p := range m.linked() {
+		if p.report.Cluster == d.Parent {
+			d.take(p.id, p.report)
+		}
+	}
+	for i := range d.Members {
+		d.Members[i].Voter = d.Members[i].ID == m.member
+	}
+	for p := range d.Lines {
+		line := &d.Lines[p]
+		if p < len(terms) && terms[p] > line.Term { // an owner has gone on without these holders
+			line.Seats = nil
+		}
+		line.Term, line.OwnerTerm = d.Term, d.Term
+	}
+}
+
+// recoverNow passes an operator's order to the node that has to recover.
+func (m *Machine) recoverNow() {
+	if p := m.bestSurvivor(); p != nil && m.log != nil {
+		m.out = append(m.out, Send{p.id, Message{Recover: true}})
+	} else {
+		m.entry.recoverUntil = m.now + recoverFor
+	}
+}
+
+// bestSurvivor returns the linked node of this cluster with the newest table, or nil if that is this node.
+func (m *Machine) bestSurvivor() (best *peer) {
+	table, name := m.table.Term, m.cfg.Self.Name
+	for _, p := range m.linked() {
+		if r := p.report; r.Cluster == m.table.Cluster && cmp.Or(cmp.Compare(r.Table, table), cmp.Compare(name, p.id.Name)) > 0 {
+			best, table, name = p, r.Table, p.id.Name
+		}
+	}
+	return best
+}
+
+// mayRecover reports whether this node should found a cluster in place of its own. Without data directories that happens by itself, when the
+// majority is gone for good: every member is linked, or has been replaced by a blank process.
+func (m *Machine) mayRecover() bool {
+	goesOn := func(p *peer) bool {
+		return p.report.Cluster == m.table.Cluster && p.report.HasMajority || p.report.Parent == m.table.Cluster
+	}
+	if m.hasMajority() || slices.ContainsFunc(m.linked(), goesOn) {
+		m.entry.recoverUntil = 0
+		return false
+	}
+	if m.entry.recoverUntil > m.now {
+		return true
+	}
+	if m.cfg.HasDir || m.bestSurvivor() != nil || m.now-m.entry.changed < settleDelay {
+		return false
+	}
+	return !slices.ContainsFunc(m.table.Members, func(member shard.Member) bool {
+		isAccounted := func(p *peer) bool {
+			return p.id.Name == member.Node.Name && (p.report.Cluster == 0 || p.report.Cluster == m.table.Cluster)
+		}
+		return member.Node.Name != m.cfg.Self.Name && !slices.ContainsFunc(m.linked(), isAccounted)
 	})
 }
 
-// decideFounding votes on the result of the founding table.
-func (m *Machine) decideFounding() {
-	if !m.majority(m.table.Nodes, m.inReach) || m.undecided() {
-		return
+// isForeign reports whether a node is in another cluster than this one, and will stay there.
+func (m *Machine) isForeign(r *Report) bool {
+	isAdopting := m.joining != nil && m.joining.cluster == r.Cluster
+	return m.table.Cluster != 0 && r.Cluster != 0 && !m.isKin(r) && !isAdopting
+}
+
+// judgeForeign decides what happens when two clusters with one name meet. They never merge (rule 7). A node that has nothing to lose
+// becomes blank. One with a store ends if it is clearly the stranger. Otherwise both go on, and report each other.
+func (m *Machine) judgeForeign() {
+	own, isStranger := m.Report(), false
+	for _, p := range m.linked() {
+		other := p.report
+		if !m.isForeign(other) {
+			continue
+		}
+		if m.givesWay(own, other) {
+			m.becomeBlank(p)
+			return
+		}
+		isLarger := other.Members > 1 && other.Members >= own.Members || other.Parent == own.Cluster
+		isStranger = isStranger || other.HasMajority && isLarger && (!own.HasMajority || own.Members == 1)
+		if isStranger && m.entry.strangerSince != 0 && m.now-m.entry.strangerSince > strangerAfter {
+			m.stop(fmt.Errorf("this node's state: %w (id %s) than node %s (id %s). Start the node with an empty data directory",
+				ErrOtherCluster, own.Cluster, p.id.Name, other.Cluster))
+			return
+		}
 	}
-	all := !slices.ContainsFunc(m.table.Nodes, func(id shard.NodeID) bool {
-		p := m.peers[id]
-		return id != m.self && (p == nil || !p.linked || !p.reported || p.position.Hash != m.table.Hash)
-	})
+	if !isStranger || m.cfg.Store == store.InMemory {
+		m.entry.strangerSince = 0
+	} else if m.entry.strangerSince == 0 {
+		m.entry.strangerSince = m.now + 1 // plus one, because 0 means never
+	}
+}
+
+func (m *Machine) givesWay(own, other *Report) bool {
 	switch {
-	case all && m.wanted(m.table.Nodes) == nil:
-	case all:
-		m.bring(m.plan(m.table.Nodes, nil, m.nextTerm(), true), "")
-	case m.now-m.installed < foundMax && !m.bereft(), !m.lead():
-	default:
-		m.accept(m.vote.Promised, nothing(m.table))
-		m.count()
+	case own.Stage == shard.Forming:
+		return other.Stage != shard.Forming || other.Cluster > own.Cluster
+	case m.cfg.Store != store.InMemory || other.Stage == shard.Forming:
+		return false
+	case own.Stage == shard.Alone:
+		return other.Stage == shard.Formed || cmp.Or(cmp.Compare(own.Started, other.Started), cmp.Compare(own.Cluster, other.Cluster)) > 0
 	}
+	// After a recovery this node may be one of those that go on, and get the first message of their log in a moment.
+	mayBeAdopted := other.Parent == own.Cluster && m.now-m.entry.changed < strangerAfter
+	return !own.HasMajority && other.HasMajority && other.Stage == shard.Formed && !mayBeAdopted
 }
 
-// nothing returns the successor of a founding table that says that nothing came of it. All nodes compute the same one, so it need not be
-// sent.
-func nothing(founding *shard.Table) *shard.Table {
-	t := shard.Empty()
-	t.Term, t.History = founding.Term+1, []uint64{founding.Hash}
-	return t.Seal()
+func (m *Machine) becomeBlank(because *peer) {
+	m.notice(GaveWay, 0, "this node leaves cluster %s, drops its state, and joins the cluster of %s", m.table.Cluster, because.id.Name)
+	m.log, m.joining, m.table, m.applied = nil, nil, shard.Initial(), 0
+	m.member, m.filled, m.mustProbe = shard.MemberID(m.newID()), Filled{}, true
+	m.entry = entry{changed: m.now, hasGivenWay: true}
+	m.dropBacking()
 }

@@ -1,211 +1,256 @@
 package agreement
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
 	"gamed/internal/shard"
+	"gamed/internal/store"
 )
 
-// lease is this node's right to act.
-type lease struct {
-	told    time.Duration // end of the lease that the shell was told last
-	suspect bool          // this process was paused, and no other node has confirmed yet that its table still holds
-	resumed time.Duration // when the process continued
-}
-
-// overtaken reports whether a linked node has a table that follows ours and leaves this node out. Then the cluster has given this node up,
-// and others may act in its place.
-func (m *Machine) overtaken() bool {
-	if m.ahead == nil || !m.ahead.Newer(m.table) || !m.ahead.Follows(m.table) {
-		return false
-	}
-	if m.cfg.Quorum { // under quorum such a table is binding: other nodes may already rely on it
-		return true
-	}
-	for _, p := range m.peers {
-		if p.linked && p.position.Hash == m.ahead.Hash {
-			return true
-		}
-	}
-	return false
-}
-
-// revalidate ends the suspicion after a pause. There are two ways:
+// A lease keeps a replaced owner from answering reads. Changes do not need it: the copies refuse them (rule 2).
 //
-//   - All linked members have answered a heartbeat that was sent after the pause, and no peer has an unknown newer table.
-//   - No member can be reached for aloneAfter.
-func (m *Machine) revalidate() {
-	if !m.lease.suspect {
-		return
+// A node may act for leaseTime after it sent a heartbeat that most voters have answered. The leader takes a silent member out only when
+// most voters have not heard it for as long. The two majorities share a voter, so the lease has ended by then.
+const (
+	leaseTime  = 3 * time.Second
+	leaseGrain = 100 * time.Millisecond // the shell is told of a longer lease only if it is longer by at least this
+	// settleTime is how old a link must be before its answers begin a lease. A table that takes this node out may be on its way.
+	settleTime  = 300 * time.Millisecond
+	cutOffAfter = 500 * time.Millisecond // without a majority; a link that was reset is back sooner
+)
+
+type lease struct {
+	told       time.Duration // the end of the lease that the shell knows
+	resumed    time.Duration // when the last pause ended; 0: there was none
+	apartSince time.Duration // since when no majority is linked; 0: one is
+	probed     time.Duration
+	hasServed  bool
+}
+
+// answer is an answer to a heartbeat from a voter that had a newer table. It counts when this node has that table too.
+type answer struct {
+	sent  time.Duration
+	table uint64
+}
+
+func (m *Machine) answered(p *peer, sent time.Duration) {
+	// A process that has never served cannot have been replaced.
+	isSettled := sent >= p.since+settleTime || m.lease.told > m.now || !m.lease.hasServed
+	isValid := sent > p.backed && sent <= m.now && p.report.Cluster == m.table.Cluster
+	if isValid && isSettled && (p.answer.sent == 0 || p.report.Table <= m.table.Term) {
+		p.answer = answer{sent, p.report.Table}
 	}
-	linked, others := 0, 0
-	for _, id := range m.table.Nodes {
-		if id == m.self {
-			continue
-		}
-		others++
-		p := m.peers[id]
-		if p == nil || !p.linked {
-			continue
-		}
-		linked++
-		if !p.reported || p.answered < m.lease.resumed {
-			return
-		}
-	}
+}
+
+func (m *Machine) dropBacking() {
 	for _, p := range m.peers {
-		if p.linked && p.position.newer(PositionOf(m.table)) && (m.ahead == nil || m.ahead.Hash != p.position.Hash) {
-			return
+		p.backed, p.answer = 0, answer{}
+	}
+}
+
+// backedUntil returns the end of the lease that the voters have given.
+func (m *Machine) backedUntil() time.Duration {
+	until := m.now + leaseTime
+	for _, voters := range m.log.voterSets() {
+		var ends []time.Duration
+		for _, id := range voters {
+			ends = append(ends, m.backedBy(shard.MemberID(id)))
 		}
+		slices.Sort(ends)
+		until = min(until, ends[(len(ends)-1)/2])
 	}
-	if linked == 0 && others > 0 && m.now-m.lease.resumed < aloneAfter {
-		return
+	return until
+}
+
+func (m *Machine) backedBy(id shard.MemberID) (until time.Duration) {
+	if id == m.member {
+		return m.now + leaseTime
 	}
-	m.lease.suspect = false
+	member := m.table.Member(id)
+	p := m.routeTo(id)
+	if p == nil && member != nil {
+		p = m.peers[member.Node]
+	}
+	if p == nil {
+		return 0
+	}
+	if p.answer.sent != 0 && p.answer.table <= m.table.Term {
+		p.backed, p.answer = p.answer.sent, answer{}
+	}
+	if p.backed == 0 {
+		return 0
+	}
+	return p.backed + leaseTime
+}
+
+// isUp reports whether the table lists this process, and has given out the partitions.
+func (m *Machine) isUp() bool {
+	return m.log != nil && m.table.Has(m.cfg.Self) && m.table.Stage != shard.Forming
 }
 
 // tellLease tells the shell how long the lease is after this step.
 func (m *Machine) tellLease() {
-	m.revalidate()
-	until := m.now + leaseTime
+	l := &m.lease
+	var until time.Duration
 	switch {
-	case m.leaving, !m.Member(), m.lease.suspect, m.overtaken(), !m.force.whole:
-		until = 0
-	case m.cfg.Quorum:
-		until = min(until, m.backing()+quorumLease)
+	case m.leaving, !m.isUp(), m.entry.strangerSince != 0:
+	case m.serving.IsCutOff:
+		until = m.now + MaxGap
+	default:
+		until = m.backedUntil()
+		if until <= m.now && m.now-l.probed >= tickEvery && l.apartSince == 0 { // it need not wait for the next heartbeat
+			l.probed, m.mustProbe = m.now, true
+		}
 	}
 	if until <= m.now {
 		until = 0
 	}
 	switch {
-	case until < m.lease.told: // must come before the Install of the table that ends the lease
+	case until < l.told: // must come before the Install of the table that ends the lease
 		m.out = slices.Insert(m.out, 0, Action(Lease{until}))
-	case until >= m.lease.told+leaseGrain:
-		m.out = append(m.out, Lease{until})
+	case until >= l.told+leaseGrain:
+		m.out, l.hasServed = append(m.out, Lease{until}), true
 	default:
 		return
 	}
-	m.lease.told = until
+	l.told = until
 }
 
-// backs reports whether a peer's report supports this node's lease. The peer must have our table or one before it, and must not know a
-// newer table that leaves nodes out.
-func (m *Machine) backs(p *peer) bool {
-	return p.ahead == 0 && (p.position.Hash == m.table.Hash || slices.Contains(m.table.History, p.position.Hash))
+// serve gives the shell the table by which it should serve: the agreed one, or that of a node which is cut off.
+func (m *Machine) serve() {
+	l := &m.lease
+	if m.hasMajority() {
+		l.apartSince = 0
+	} else if l.apartSince == 0 {
+		l.apartSince = m.now + 1 // plus one, because 0 means never
+	}
+	next := m.table
+	switch {
+	case next.Stage == shard.Forming:
+		next = shard.Initial()
+	case m.isCutOff():
+		reached := []shard.NodeID{m.cfg.Self}
+		for _, p := range m.linked() {
+			if p.report.Cluster == next.Cluster && !p.report.HasMajority && next.Has(p.id) {
+				reached = append(reached, p.id)
+			}
+		}
+		isSame := m.serving.Term == next.Term && len(reached) == len(m.serving.Nodes)
+		if m.serving.IsCutOff && isSame && !slices.ContainsFunc(reached, func(id shard.NodeID) bool { return !m.serving.Has(id) }) {
+			return
+		}
+		next = next.CutOff(reached)
+	}
+	if next != m.serving {
+		m.serving, m.mustProbe = next, true
+		m.out = append(m.out, Install{next})
+	}
 }
 
-// backing returns when the latest heartbeat was sent that a majority of the table's members has answered. This node counts as one of them.
-func (m *Machine) backing() time.Duration {
-	var at []time.Duration
-	for _, id := range m.table.Nodes {
-		if id == m.self {
-			at = append(at, m.now)
-		} else if p := m.peers[id]; p != nil && p.backed > 0 {
-			at = append(at, p.backed)
-		} else {
-			at = append(at, -quorumLease)
+func (m *Machine) isCutOff() bool {
+	l := &m.lease
+	isApart := l.apartSince != 0 && m.now-l.apartSince >= cutOffAfter
+	if !m.cfg.PlaysOn || !isApart || !m.isUp() {
+		return false
+	}
+	isAwake := l.resumed == 0 || m.now-l.resumed >= leaseTime // after a pause the links need time to come back
+	return m.serving.IsCutOff || isAwake && m.backedUntil() <= m.now
+}
+
+// Status says how this node stands in its cluster.
+type Status struct {
+	Waiting     string // why it does not serve; "": it does
+	Leader      string // the name of Raft's leader; "": there is none, as far as this node knows
+	HasServed   bool
+	HasMajority bool // it is linked with most voters
+	IsMinority  bool // it was in a cluster, and serves nothing because no majority is in reach
+	IsRelieved  bool // it drains, and may stop now
+	IsLeft      bool // it has done everything that Leave asks for
+
+	Kin      []shard.NodeID // the linked nodes of its cluster
+	Foreign  []shard.NodeID // the linked nodes of other clusters with the same name
+	Problems []string       // for operators
+}
+
+// Status returns how this node stands in its cluster.
+func (m *Machine) Status() Status {
+	s := Status{Waiting: m.waiting(), HasServed: m.lease.hasServed, IsRelieved: m.isRelieved(), HasMajority: m.hasMajority(),
+		IsLeft: m.leaving && !m.mustRelease()}
+	if leader := m.table.Member(m.leader()); leader != nil {
+		s.Leader = leader.Node.Name
+	}
+	s.IsMinority = m.log != nil && m.lease.apartSince != 0 && m.lease.told <= m.now
+	for _, p := range m.linked() {
+		switch r := p.report; {
+		case m.isForeign(r):
+			s.Foreign = append(s.Foreign, p.id)
+			s.Problems = append(s.Problems, fmt.Sprintf("node %s belongs to another cluster named %q (id %s, here %s): stop it, and empty its data directory",
+				p.id.Name, m.cfg.Name, r.Cluster, m.table.Cluster))
+		case r.Cluster == m.table.Cluster:
+			s.Kin = append(s.Kin, p.id)
 		}
 	}
-	slices.Sort(at)
-	return at[len(at)-(len(at)/2+1)]
-}
-
-// force says, under quorum, whether the current table is in force. If the table leaves out nodes that may still live, it is in force only
-// after the leases of those nodes have ended.
-type force struct {
-	voters []shard.NodeID // the nodes of the table before this one
-	untold bool           // this node missed the table before: other nodes must tell it when this one is in force
-	until  time.Duration  // when all leases have ended that this node backed, of nodes that the table leaves out
-	backed bool           // it may still back such a lease: its peers do not know yet that it has stopped
-	whole  bool           // the table is in force
-}
-
-// enforce starts to judge a new table.
-func (m *Machine) enforce(before, t *shard.Table) {
-	f := &m.force
-	if !m.cfg.Quorum {
-		f.whole = true
-		return
+	if m.isSaveStuck() {
+		s.Problems = append(s.Problems, "the table cannot be written to the data directory")
 	}
-	f.voters, f.untold = before.Nodes, len(t.History) > 0 && t.History[0] != before.Hash
-	m.fence(before, t)
-	if !f.whole { // other nodes may have backed the nodes that were left out before, until that table was committed
-		f.until = max(f.until, m.now+quorumLease)
-	}
-	f.whole = f.whole && !f.untold && !(before.Term > 0 && m.leftOut(before, t, func(*peer) {}))
+	return s
 }
 
-// fence computes until when leases may run that this node backed, of nodes that a table leaves out.
-func (m *Machine) fence(before, t *shard.Table) {
-	m.leftOut(before, t, func(p *peer) {
-		end := p.contact
-		if p.linked {
-			end, m.force.backed, m.probe = m.now, true, true
+func (m *Machine) waiting() string {
+	switch t := m.table; {
+	case m.leaving:
+		return "leaving the cluster"
+	case m.log == nil || t.Term == 0:
+		return m.whyBlank()
+	case m.entry.strangerSince != 0:
+		return "a larger cluster has the same name, so the data directory or the database may belong to another cluster"
+	case t.Stage == shard.Forming:
+		return fmt.Sprintf("forming: %d of %d expected nodes have joined", len(t.Nodes), max(m.cfg.Expect, len(t.Nodes)))
+	case m.lease.told > m.now:
+		return ""
+	case !m.hasMajority():
+		return m.whyNoMajority()
+	case !m.isUp():
+		return fmt.Sprintf("waiting to be taken into the table, which has number %d here", t.Term)
+	}
+	return "waiting for the voters to renew the lease"
+}
+
+func (m *Machine) whyNoMajority() string {
+	var missing []string
+	for _, voter := range m.table.Voters() {
+		if !m.isLinked(voter.ID) {
+			missing = append(missing, voter.Node.Name)
 		}
-		m.force.until = max(m.force.until, end+quorumLease)
+	}
+	return fmt.Sprintf("no majority: of %d voters, %v cannot be reached. Start them; if they are lost for good, see gamed recover",
+		len(m.table.Voters()), missing)
+}
+
+// isRelieved reports whether this node, which drains, may stop. It must have no vote and no partition, and the others must know that. Without
+// a majority nothing can move, so there is no use in waiting if a store keeps the state.
+func (m *Machine) isRelieved() bool {
+	self := m.table.Member(m.member)
+	switch {
+	case !m.draining:
+		return false
+	case self == nil:
+		return true
+	case m.lease.apartSince != 0:
+		return m.cfg.Store != store.InMemory && m.now-m.lease.apartSince > leaseTime
+	case !self.Draining || m.log.isVoter(m.member) || holdsAny(m.table, m.member):
+		return false
+	}
+	return !slices.ContainsFunc(m.linked(), func(p *peer) bool {
+		return p.report.Cluster == m.table.Cluster && m.log.isVoter(p.report.Member) && p.report.Applied < m.applied
 	})
 }
 
-// told records that the peers now know that this node no longer backs the leases of nodes that are left out. The wait starts only here. The
-// process may have been paused since it decided, and may have sent its old report until now.
-func (f *force) told(now time.Duration) {
-	if f.backed {
-		f.until, f.backed = max(f.until, now+quorumLease), false
-	}
-}
-
-// left returns how long such leases may still run, counted from the moment when the peers get this report.
-func (f *force) left(now time.Duration) time.Duration {
-	if f.backed {
-		return max(f.until-now, quorumLease)
-	}
-	return max(f.until-now, 0)
-}
-
-// leftOut calls f for each node that is in a table, is missing in the next one, and may still live. It reports whether there is such a
-// node.
-func (m *Machine) leftOut(before, t *shard.Table, f func(*peer)) (some bool) {
-	for _, miss := range t.Missing {
-		if !miss.Dead && before.Has(miss.ID) {
-			some = true
-			f(m.peer(miss.ID))
-		}
-	}
-	return some
-}
-
-// look keeps a newer table that is not installed. Under quorum this node then stops backing the leases of all nodes that the table leaves
-// out.
-func (m *Machine) look(t *shard.Table) {
-	m.ahead = t
-	if m.cfg.Quorum && t.Follows(m.table) {
-		m.fence(m.table, t)
-	}
-}
-
-// judgeForce decides whether the table is in force. It counts the nodes that have the table or have voted for it.
-func (m *Machine) judgeForce() {
-	f := &m.force
-	if f.whole || m.table.Term == 0 {
-		return
-	}
-	for _, p := range m.peers {
-		if p.linked && p.reported && p.inForce && p.position.Hash == m.table.Hash {
-			f.whole = true
-			return
-		}
-	}
-	if f.untold {
-		return
-	}
-	f.whole = m.majority(f.voters, func(id shard.NodeID, p *peer) bool {
-		if id == m.self {
-			return f.left(m.now) == 0
-		}
-		// A node may still have the table before this one, and that table may not be in force. Such a node cannot say yet how long
-		// it has to wait for this table.
-		return p != nil && p.reported && p.readyAt <= m.now &&
-			(p.position.Hash == m.table.Hash || p.inForce && (p.ahead == m.table.Hash || p.vote.Table == m.table.Hash))
+// holdsAny reports whether a member is a holder of any partition.
+func holdsAny(t *shard.Table, id shard.MemberID) bool {
+	return slices.ContainsFunc(t.Lines[:], func(l shard.Line) bool {
+		return slices.ContainsFunc(l.Seats, func(s shard.Seat) bool { return s.Member == id && s.IsHolder() })
 	})
 }

@@ -1,488 +1,415 @@
 package agreement
 
 import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
-	"gamed/internal/cluster/placement"
-	"gamed/internal/shard"
-)
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
 
-// Times of the agreement, and limits of its patience.
-const (
-	joinDelay    = 150 * time.Millisecond  // quiet time after the last node that joins, before the table is made
-	joinDelayMax = time.Second             // the longest wait since the first node that joins, quiet or not
-	crashDelay   = 40 * time.Millisecond   // wait after a crash, so that nodes that die together leave in one table
-	settleDelay  = 250 * time.Millisecond  // quiet time before the first table of a cluster, if no number of nodes is expected
-	aloneDelay   = 3 * time.Second         // how long a node looks for an existing cluster before it founds one without all the others
-	freshMax     = 2 * time.Second         // how long after a fetch an arriving table counts as its answer
-	fetchRetry   = 300 * time.Millisecond  // time between two fetches from the same node
-	yieldMax     = 3 * time.Second         // how long this node waits for a newer table that was announced but has not arrived
-	absorbMax    = 12 * time.Second        // how long a side of a split waits to be absorbed before it makes a table itself
-	gatherMax    = 3 * time.Second         // how long the absorbing side waits for links to all nodes of the other side
-	healedMax    = 3 * time.Second         // how long a table that heals a split is kept until all nodes have it
-	contactMin   = 2 * time.Second         // no node is given up earlier after the last contact, unless it is known to be gone
-	contactMax   = 3 * time.Second         // every silent node is given up then, unless another member still has a link to it
-	pauseHold    = time.Second             // for so long after a pause this node makes no table
-	leaseTime    = 1200 * time.Millisecond // policy available: a node may act for so long after its last step
-	quorumLease  = 3 * time.Second         // policy quorum: a node may act for so long after it sent the last heartbeat that a majority has answered
-	aloneAfter   = 3 * time.Second         // after a pause, a node that reaches no other node acts again after this time
-	leaseGrain   = 100 * time.Millisecond  // the shell is told of a longer lease only if it is longer by at least this
-	foundMax     = 3 * time.Second         // quorum: how long it may take until all nodes have agreed to found a cluster
-	flapHold     = 10 * time.Second        // how long a node that flaps must have stayed before it gets partitions again
-	flapFor      = time.Minute             // a node that comes back twice within this time flaps
-	forgetFor    = 30 * time.Second        // how long a Forget waits until it takes effect
-	forget       = 10 * time.Minute        // how long a node that is gone is remembered, for flapHold
-	fastWake     = 40 * time.Millisecond
-	slowWake     = 500 * time.Millisecond
+	"gamed/internal/cluster/placement"
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+	"gamed/internal/store"
 )
 
 // Config configures a Machine.
 type Config struct {
 	Self    shard.NodeID
-	Expect  int    // the first table is made when this many nodes are linked to each other; 0: no number is expected
-	Search  bool   // there are other nodes to join: never found a cluster alone, unless Expect is 1
-	Quorum  bool   // a table needs a majority of the last table's nodes
-	MinTerm uint64 // the largest term known from an earlier life; new terms are larger
+	Started int64  // when the process started, by the wall clock. It only decides which of two lone nodes gives way
+	Name    string // of the cluster
+	Zone    string
+	Copies  int  // of each partition, beside its owner; 0 means 1
+	Expect  int  // a cluster is founded when this many blank nodes have met; 0: no number is expected
+	Search  bool // there are other nodes to join: never found a cluster alone, unless Expect is 1
+	PlaysOn bool // without a majority the node is cut off, instead of serving nothing
 
-	// Copies is the number of copies that each partition should have beside its owner; see copies.go. 0 means 1.
-	Copies int
+	Store        store.Kind
+	HasDir       bool   // the log is kept in a data directory
+	Log          []byte // that of the last Save; empty: the node is blank
+	Imported     uint64 // identifies what was imported into the data directory; 0: nothing
+	ImportedTerm uint64 // the highest term in that
 
-	// FirstTerm is the smallest term of a new cluster's first table. Derive it from the clock: then terms do not fall back when all
-	// nodes restart and remember nothing.
-	FirstTerm uint64
-
-	// Place computes where partitions should be. nil means placement.Compute. It may return nil for "not computed yet": then the
-	// next table waits for a later step.
-	Place func(names []string) *placement.Assignment
+	// Place computes where partitions should be. nil means placement.Compute. It may return nil for "not computed yet".
+	Place func(nodes []placement.Node, copies int) *placement.Assignment
+	// Random returns the ids of clusters and members. nil means rand.Uint64.
+	Random func() uint64
 }
+
+const (
+	tickEvery = 100 * time.Millisecond // Raft's unit of time
+	fastWake  = 20 * time.Millisecond
+	stuckSave = time.Second // while a save takes longer, Raft gets nothing new, because its answers would pile up
+
+	// MaxGap is the longest time for which a node may stand still and then trust what it knows of its peers.
+	MaxGap = 1200 * time.Millisecond
+)
 
 // Machine is one node's part in the agreement. See the package comment.
 type Machine struct {
-	cfg       Config
-	self      shard.NodeID
-	now       time.Duration
-	started   time.Duration
-	begun     bool
-	table     *shard.Table
-	installed time.Duration // when table was installed
-	peers     map[shard.NodeID]*peer
-	sig       []byte  // see signature
-	links     []*peer // cache of linked; nil: must be computed again
-	served    bool    // this node has been in a table
-	tokens    tokens
-	draining  bool
-	empties   time.Duration // since when it drains
-	leaving   bool
-	changed   time.Duration // when a link or a known node last changed
-	balanced  time.Duration // when this node last made a table that moved partitions to their places
-	held      time.Duration // no table is made before this time
-	pending   pending
-	target    *placement.Assignment // result of the last Config.Place, for the names in it
-	out       []Action
+	cfg Config
+	out []Action
 
-	ahead     *shard.Table                   // the newest table received that this node is not in, or must not install
-	forgotten map[shard.NodeID]time.Duration // lives of nodes that an operator gave up, and since when
-	rivals    map[uint64]*shard.Table        // tables of other sides of a split, by hash
-	apart     time.Duration                  // since when a node of another side is linked; 0: there is none
-	filled    shard.PartSet                  // see Filled
-	heldIn    map[shard.NodeID]*partTerms    // see noteHolders
-	holdings  Holdings
-	switched  uint64 // Term of the last table with which this node changed sides
-	healed    bool   // the current table was made here and absorbs another side
-	force     force
-	lease     lease
-	vote      vote
-	probe     bool // the peers should get a Report right after this step
+	now, started time.Duration
+	ticked       time.Duration // when Raft last got a tick
+	isBegun      bool
+	hasNews      bool // something has changed that decide should look at
+	mustProbe    bool
+
+	member    shard.MemberID
+	log       *raftLog      // nil: the node is blank
+	joining   *raftLog      // the log of a cluster that has not sent its first table yet
+	saving    *pendingSave  // nil: the log is on disk
+	table     *shard.Table  // the last table that is on disk
+	applied   uint64        // the index of the log that is on disk
+	installed time.Duration // when table came
+	serving   *shard.Table  // the last table given to the shell
+
+	peers map[shard.NodeID]*peer
+	links []*peer // the linked peers that have reported, by name; nil: must be computed again
+
+	lapsed, refusing []uint32 // see Report
+
+	draining bool
+	leaving  bool
+	filled   Filled
+	entities int
+
+	lease    lease
+	election election
+	leading  leading
+	entry    entry
+	claim    claimState
 }
 
-// pending is a change of the table that waits, because further changes may follow.
-type pending struct {
-	wanted      string // signature of the members that the next table should have
-	first, last time.Duration
-	settled     string // signature of the members for which there was nothing left to do
-	inPlace     bool   // in addition to settled, every partition is where it should be
+// pendingSave is what waits until the log is on disk (rule 6).
+type pendingSave struct {
+	since    time.Duration
+	log      *raftLog
+	table    *shard.Table
+	applied  uint64
+	messages []*raftpb.Message
 }
 
-// New returns a Machine with the empty table.
-func New(cfg Config) *Machine {
+// New returns the machine of a node. The error says why its data directory cannot be used.
+func New(cfg Config) (*Machine, error) {
 	cfg.Copies = max(cfg.Copies, 1)
 	if cfg.Place == nil {
 		cfg.Place = placement.Compute
 	}
-	m := &Machine{cfg: cfg, self: cfg.Self, table: shard.Initial(), peers: map[shard.NodeID]*peer{},
-		forgotten: map[shard.NodeID]time.Duration{}, rivals: map[uint64]*shard.Table{}, heldIn: map[shard.NodeID]*partTerms{}}
-	m.force.whole = true
-	return m
-}
-
-// Table returns the current table, or the empty table before the first one. It is never nil.
-func (m *Machine) Table() *shard.Table {
-	if m.founding() {
-		return shard.Empty()
+	if cfg.Random == nil {
+		cfg.Random = rand.Uint64
 	}
-	return m.table
-}
-
-// Member reports whether this node is in the table.
-func (m *Machine) Member() bool { return m.table.Has(m.self) && !m.founding() }
-
-// Served reports whether this node was ever in a table.
-func (m *Machine) Served() bool { return m.served }
-
-// Relieved reports whether this node, which drains, may stop. It must have no role and no kept commands, and it must not be given anything
-// again. So every node that could make a table must have heard that this one drains, and the tables made before that must have arrived.
-//
-// The owners must also have told it to delete its states. An owner may have lost power just before the table took this node out, and then
-// these states are the only ones. Any table can make it put states aside, so the holdings must be those of the present table.
-func (m *Machine) Relieved() bool {
-	return m.draining && m.holdings.Merged >= m.table.Term && holdsNothing(m.table, m.self) && m.holdings.Spares.Empty() &&
-		!slices.ContainsFunc(m.linked(), func(p *peer) bool { return p.answered < m.empties })
-}
-
-// Report returns what this node tells the others about itself. The shell adds what only it knows: the links, and whether the node drains.
-func (m *Machine) Report() Report {
-	r := Report{From: m.self, Position: PositionOf(m.table), Member: m.Member(), Contested: m.tokens.contested, InForce: m.force.whole, Vote: m.vote.Vote,
-		Filled: m.filled, Spares: m.holdings.Spares, Merged: m.merged(), Fence: m.force.left(m.now), Founding: m.founding()}
+	m := &Machine{cfg: cfg, table: shard.Initial(), serving: shard.Initial(), peers: map[shard.NodeID]*peer{}}
+	m.member = shard.MemberID(m.newID())
+	if len(cfg.Log) == 0 {
+		return m, nil
+	}
+	saved, log, err := parseLog(cfg.Log)
 	switch {
-	case m.cfg.Quorum && m.table.Term == 0:
-		r.Vote.Promised.Round = m.cfg.MinTerm
-	case m.overtaken():
-		r.Ahead = m.ahead.Hash
-	case m.vote.table != nil && m.leftOut(m.table, m.vote.table, func(*peer) {}):
-		r.Ahead = m.vote.Table
+	case err != nil:
+		return nil, err
+	case saved.Name != cfg.Name:
+		return nil, fmt.Errorf("%w, %q, and this node's is %q: check --cluster, or give the node an empty directory", ErrOtherCluster, saved.Name, cfg.Name)
+	case saved.Store != cfg.Store:
+		return nil, fmt.Errorf("its cluster keeps its state in %s, and this node in %s: see docs/operating/state.md", saved.Store, cfg.Store)
 	}
-	return r
+	m.member, m.log, m.table, m.applied = saved.Member, log, log.table, log.applied
+	return m, nil
 }
+
+// ErrOtherCluster is why a data directory or a database is refused (rule 7).
+var ErrOtherCluster = errors.New("it belongs to another cluster")
+
+// newID returns a number that Raft does not reserve.
+func (m *Machine) newID() uint64 { return m.cfg.Random()>>1 | 1 }
+
+// Table returns the last agreed table, or the empty table before the first one.
+func (m *Machine) Table() *shard.Table { return m.table }
 
 // Step handles one event and returns the actions that follow. now is a monotonic time and must not go back. The actions are valid until the
 // next call.
 func (m *Machine) Step(now time.Duration, ev Event) []Action {
 	m.out = m.out[:0]
 	m.advance(now)
-	switch ev := ev.(type) {
-	case Tick:
-		m.forgetGone()
-	case Suspended:
-		m.wakeUp(m.now)
-	case Seen:
-		m.see(ev)
-	case Lost:
-		if p := m.peers[ev.ID]; p != nil {
-			p.seen, p.lost = false, true
-			m.changed = m.now
-		}
-	case LinkUp:
-		m.linkUp(ev.ID)
-	case LinkDown:
-		m.linkDown(ev)
-	case Refused:
-		if p := m.peers[ev.ID]; p != nil && !p.linked && p.closed && !m.cfg.Quorum { // a firewall can refuse too
-			m.end(p)
-		}
-	case Report:
-		m.report(ev)
-	case Received:
-		m.received(ev)
-	case Asked:
-		t := m.table
-		if p := m.peers[ev.From]; m.vote.table != nil && p != nil && p.position.Hash == t.Hash {
-			t = m.vote.table
-		}
-		if t.Term > 0 {
-			m.out = append(m.out, Send{ev.From, t})
-		}
-	case Left:
-		p := m.peer(ev.ID)
-		p.left, m.changed, m.links = true, m.now, nil
-		m.end(p)
-	case Filled:
-		if m.fill(ev.Table, &ev.Parts) {
-			m.probe = true // the coordinator waits for this report
-		}
-	case Holdings:
-		was, emptied := m.merged(), ev.Spares.Empty() && !m.holdings.Spares.Empty()
-		m.holdings = ev
-		m.probe = m.probe || m.merged() != was || m.draining && emptied // a drained node may be killed before its next heartbeat
-	case Drain:
-		if ev.On && !m.draining {
-			m.empties, m.probe = m.now, true
-		}
-		m.draining = ev.On
-	case Leave:
-		m.leaving = true
-	case Told:
-		m.force.told(m.now)
-		return m.out // the next Tick is early enough for the rest
-	case Forget:
-		m.giveUp(ev.Name)
-	}
-	if !m.leaving {
+	m.handle(ev)
+	_, isTick := ev.(Tick)
+	if (m.hasNews || isTick) && !m.leaving {
+		m.hasNews = false
 		m.decide()
 	}
+	if m.cfg.Store == store.InDatabase {
+		m.keepClaim()
+	}
 	m.tellLease()
-	if m.probe {
-		m.probe, m.out = false, append(m.out, Probe{})
+	if m.mustProbe {
+		m.mustProbe, m.out = false, append(m.out, Probe{})
 	}
 	return m.out
 }
 
-// advance moves the clock. A gap means that the process was paused. Then the silence of other nodes means nothing, and they may have
-// continued without this one.
+// advance moves the clock. A gap means that the process was paused.
 func (m *Machine) advance(now time.Duration) {
-	if !m.begun {
-		m.begun, m.started, m.now, m.changed = true, now, now, now
+	if !m.isBegun {
+		m.isBegun, m.started, m.now, m.ticked, m.installed = true, now, now, now, now
+		m.entry.changed = now
 	}
-	if now-m.now > MaxGap {
-		m.wakeUp(now)
+	wasPaused := now-m.now > MaxGap
+	if m.now = max(m.now, now); wasPaused {
+		m.wakeUp()
 	}
-	m.now = max(m.now, now)
 }
 
-// wakeUp ends a pause. The node does not act until its peers have confirmed its table, and gives silent peers their full time again.
-func (m *Machine) wakeUp(now time.Duration) {
-	for _, p := range m.peers {
-		if !p.linked {
-			p.contact = now
-		}
+func (m *Machine) handle(ev Event) {
+	if heard, ok := ev.(Heard); ok { // most reports say nothing new
+		m.heard(heard)
+		return
 	}
-	m.held = now + pauseHold
-	m.lease.suspect, m.lease.resumed = true, now
-	m.probe = true
+	m.hasNews = true
+	switch ev := ev.(type) {
+	case Tick:
+		m.hasNews = false
+	case Suspended:
+		m.wakeUp()
+		m.dropBacking()
+	case Seen:
+		m.peer(ev.ID).isSeen, m.entry.changed = ev.IsAlive, m.now
+	case LinkUp:
+		m.linkUp(ev)
+	case LinkDown:
+		m.linkDown(ev)
+	case Refused:
+		if p := m.peers[ev.ID]; p != nil && p.state == closed {
+			p.state = refusing
+		}
+	case Received:
+		m.received(ev)
+	case Saved:
+		m.saved()
+	case ClaimResult:
+		m.claimResult(ev)
+	case Filled:
+		m.filled, m.mustProbe = ev, m.mustProbe || !ev.Parts.Empty()
+	case Load:
+		m.entities = ev.Entities
+	case Drain:
+		m.draining, m.mustProbe = ev.On, true
+	case Leave:
+		m.leaving = true
+		m.broadcast(Message{Goodbye: true})
+	case Forget:
+		m.leading.forget(ev.Name, m.now)
+		m.broadcast(Message{Forget: ev.Name})
+	case Recover:
+		m.recoverNow()
+	}
 }
 
-// Wake returns after what time the next Tick is due at the latest. A Tick may come a little later, but at most a second after the last one.
-func (m *Machine) Wake() time.Duration {
-	if m.table.Term == 0 || m.founding() || !m.pending.inPlace && m.pending.settled != "" || m.pending.wanted != m.pending.settled || m.apart > 0 || m.lease.suspect || m.vote.Table != 0 {
-		return fastWake
+func (m *Machine) broadcast(message Message) {
+	for _, p := range m.linked() {
+		m.out = append(m.out, Send{p.id, message})
 	}
-	for _, id := range m.table.Nodes {
-		if p := m.peers[id]; p != nil && !p.linked && id != m.self {
-			return fastWake
-		}
-	}
-	return slowWake
 }
 
-// install replaces the current table by a newer one.
-func (m *Machine) install(t *shard.Table) {
-	before, offer, made := m.table, m.vote.offer, m.vote.draft
-	m.vote = vote{}
-	if offer != nil && offer.Newer(t) {
-		m.vote.offer = offer
-	}
-	if made != nil && made.Hash != t.Hash {
-		made = nil
-	}
-	m.enforce(before, t)
-	m.table, m.installed, m.healed = t, m.now, false
-	m.filled = carryCopies(before, t, &m.filled)
-	m.noteHolders(t)
-	m.pending = pending{}
-	m.judgeForce()
-	m.tokens.learn(t)
-	if m.ahead != nil && !m.ahead.Newer(t) {
-		m.ahead = nil
-	}
-	if !t.Follows(before) {
-		m.switched = t.Term
-		for _, p := range m.peers {
-			p.backed = 0
-		}
-	}
-	m.probe, m.out = true, append(m.out, Install{t, made != nil})
-	for _, id := range t.Nodes {
-		if id == m.self {
-			m.served = true
-			continue
-		}
-		p := m.peer(id)
-		if p.member && indexOf(before.Nodes, id) < 0 {
-			m.returned(p)
-		}
-		p.member = true
-	}
-	for _, miss := range t.Missing {
-		if p := m.peers[miss.ID]; p != nil {
-			p.serves = false // from now on the tables remember it, until an operator gives it up
-		}
-	}
-	if made != nil {
-		m.brought(made)
-	}
+func (m *Machine) notice(kind NoticeKind, partitions int, format string, args ...any) {
+	m.out = append(m.out, Notice{kind, fmt.Sprintf(format, args...), partitions})
+}
+
+func (m *Machine) stop(err error) {
+	m.leaving = true
+	m.out = append(m.out, Stop{err})
 }
 
 func (m *Machine) received(ev Received) {
-	t := ev.Table
-	if !m.believable(t.Term) {
-		m.out = append(m.out, Refuse{ev.From, "impossible term"})
-		return
-	}
-	p := m.peer(ev.From)
-	if pos := PositionOf(t); !m.cfg.Quorum && pos.newer(p.position) {
-		p.position = pos
-	}
+	p := m.peers[ev.From]
 	switch {
-	case t.Hash == m.table.Hash:
-	case m.founds(t):
-		m.agree(t)
-	case m.cfg.Quorum && t.Newer(m.table) && !m.committed(t.Hash):
-		m.vote.offer = t
-	case !t.Newer(m.table):
-		if !m.keepRival(t) {
-			m.out = append(m.out, Refuse{ev.From, "old term"})
-		}
-	case m.takes(t) && (t.Follows(m.table) || !m.Member() || m.fresh(p)):
-		m.install(t)
-	case m.takes(t): // it must be fetched first: see decide
-	default:
-		m.commit(t)
+	case p == nil:
+	case ev.Goodbye:
+		p.state, p.contact, m.links, m.mustProbe = left, m.now, nil, true
+	case p.report == nil:
+	case len(ev.Raft) > 0:
+		m.receivedRaft(p, &ev.Message)
+	case p.report.Cluster != m.table.Cluster:
+	case ev.Forget != "":
+		m.leading.forget(ev.Forget, m.now)
+	case ev.Recover:
+		m.entry.recoverUntil = m.now + recoverFor
 	}
 }
 
-// fresh reports whether this node has just asked the peer for its table. Only such an answer may absorb this node's side of a split.
-// Suppose that this process was paused while a table lay in its socket. That table may no longer be in force, and no node would wait for
-// this node's state.
-func (m *Machine) fresh(p *peer) bool {
-	return p.asked > 0 && m.now-p.asked <= freshMax && (p.asked > m.lease.resumed || m.lease.resumed == 0)
-}
-
-// takes reports whether a newer table may replace the current one. A node that serves accepts only a table that it is in, and that follows
-// its own table or absorbs its side. The other side of a split does not know what was acknowledged on this one.
-func (m *Machine) takes(t *shard.Table) bool {
-	if m.table.Term == 0 || !m.Member() {
-		return true
+func (m *Machine) receivedRaft(p *peer, message *Message) {
+	log := m.logFor(message)
+	// The leader of a new cluster may be heard before its report. Of two processes with copies of one data directory, only one counts.
+	if log == nil || m.isSaveStuck() || log == m.log && m.routeTo(p.report.Member) != p {
+		return
 	}
-	return t.Has(m.self) && (t.Follows(m.table) || slices.Contains(t.Absorbed, m.table.Hash))
+	switch err := log.receive(p.report.Member, message.Raft); {
+	case errors.Is(err, ErrRolledBack):
+		m.stop(err)
+	case err != nil:
+		m.notice(Malformed, 0, "%s: %v", p.id, err)
+	}
 }
 
-// decide does what the current state requires. It is called after each event.
+func (m *Machine) isSaveStuck() bool { return m.saving != nil && m.now-m.saving.since > stuckSave }
+
+// decide does what the present state requires.
 func (m *Machine) decide() {
-	if m.replaced() {
-		return
+	m.watchPeers()
+	m.meetClusters()
+	if m.log != nil && m.now-m.ticked >= tickEvery && !m.isSaveStuck() {
+		m.ticked = max(m.ticked+tickEvery, m.now-tickEvery)
+		m.log.node.Tick()
 	}
-	m.deliberate()
-	if m.founding() && m.stillborn() {
-		m.disband()
+	m.runRaft()
+	if m.log != nil && m.saving == nil && !m.leaving {
+		m.elect()
+		m.runRaft()
+		m.lead()
+		m.runRaft()
 	}
-	behind := m.fetchNewer()
-	m.judgeForce()
-	if behind || m.now < m.held || !m.coordinates() {
-		m.apart = 0
-		return
-	}
-	if m.founding() {
-		m.decideFounding()
-		return
-	}
-	m.fetchRivals()
-	m.propose()
+	m.serve()
 }
 
-// replaced stops this node if the cluster has another life of it. This node must have been in a table, the newest table must contain the
-// other life, and a linked peer must have a link to that life. Without such a witness the other life is an old one that has not been
-// removed yet.
-func (m *Machine) replaced() bool {
-	t := m.table
-	if m.ahead != nil {
-		t = m.ahead
+// runRaft lets Raft work. Its messages and tables wait until the log is on disk.
+func (m *Machine) runRaft() {
+	if m.saving != nil {
+		return
 	}
-	if !m.served || t.Has(m.self) {
-		return false
-	}
-	for _, id := range t.Nodes {
-		if id.Name != m.self.Name {
-			continue
+	if j := m.joining; j != nil {
+		// Until the first table nothing is saved. That is safe: after a crash, the node's id is gone too, or belongs to its old cluster.
+		messages, _ := j.advance()
+		if j.table.Term == 0 {
+			m.sendRaft(j, messages)
+			return
 		}
-		for _, p := range m.linked() {
-			// A peer may not have noticed the end of the other life: if it reports both, or if it has just woken up.
-			if p.reported && p.sees(id) && !p.sees(m.self) && m.now-p.up >= contactMin {
-				m.leaving = true
-				m.out = append(m.out, Replaced{id})
-				return true
-			}
-		}
+		m.log, m.joining = j, nil
+		m.save(messages, true)
+	} else if m.log != nil {
+		m.save(m.log.advance())
 	}
-	return false
 }
 
-// fetchNewer asks the peers that have a newer table for it. It returns true when this node has to wait for that table, or for its
-// coordinator to accept this node as a member.
-func (m *Machine) fetchNewer() (behind bool) {
-	mine := PositionOf(m.table)
-	for _, p := range m.linked() {
-		if m.outranks(p) {
-			p.newer = 0
-			continue
-		}
-		if !p.position.newer(mine) || m.table.Has(m.self) && p.reported && !p.belongs { // a node that is in no table has nothing to follow
-			p.newer = 0
-			continue
-		}
-		if p.newer == 0 {
-			p.newer, p.asked = m.now+1, 0 // plus one, because 0 means never
-		}
-		limit := yieldMax
-		if m.ahead != nil && m.ahead.Hash == p.position.Hash {
-			limit = absorbMax
+func (m *Machine) save(messages []*raftpb.Message, isChanged bool) {
+	if !isChanged {
+		m.sendRaft(m.log, messages)
+		return
+	}
+	m.saving = &pendingSave{m.now, m.log, m.log.table, m.log.applied, messages}
+	if !m.cfg.HasDir {
+		m.saved()
+		return
+	}
+	s := m.log.saved()
+	s.Name, s.Store = m.cfg.Name, m.cfg.Store
+	m.out = append(m.out, Save{envelope.Marshal(s)})
+}
+
+func (m *Machine) saved() {
+	s := m.saving
+	if m.saving = nil; s == nil || s.log != m.log {
+		return
+	}
+	m.mustProbe = m.mustProbe || s.applied != m.applied
+	if m.applied = s.applied; s.table != m.table {
+		m.leading.noteReturns(m.table, s.table, m.now)
+		m.table, m.installed, m.mustProbe, m.hasNews = s.table, m.now, true, true
+	}
+	m.sendRaft(s.log, s.messages)
+}
+
+func (m *Machine) sendRaft(log *raftLog, messages []*raftpb.Message) {
+	for _, message := range messages {
+		if p := m.routeTo(shard.MemberID(message.GetTo())); p != nil {
+			m.out = append(m.out, Send{p.id, Message{Raft: marshal(message), Cluster: log.cluster, Parent: log.parent}})
 		} else {
-			m.fetch(p)
-		}
-		waited := m.now - p.newer
-		behind = behind || waited < limit && (waited < yieldMax || !m.bereft() || m.overtaken()) // a table of an overtaken node would begin a split
-	}
-	return behind
-}
-
-// bereft reports whether a member of the table is gone. That is more urgent than other changes.
-func (m *Machine) bereft() bool { return slices.ContainsFunc(m.table.Nodes, m.gone) }
-
-// fetch asks a peer for its table, but not more often than every fetchRetry.
-func (m *Machine) fetch(p *peer) {
-	if p.asked == 0 || m.now-p.asked >= fetchRetry {
-		p.asked = m.now + 1
-		m.out = append(m.out, Fetch{p.id})
-	}
-}
-
-func (m *Machine) forgetGone() {
-	for id, p := range m.peers {
-		if !p.linked && !p.seen && m.now-p.contact > forget && indexOf(m.table.Nodes, id) < 0 {
-			delete(m.peers, id)
-			delete(m.heldIn, id)
-		}
-	}
-	for id, since := range m.forgotten {
-		if m.now-since > forgetFor {
-			delete(m.forgotten, id)
+			log.node.ReportUnreachable(message.GetTo())
 		}
 	}
 }
 
-// giveUp handles an operator's statement that a node will not come back. It applies to the lives of the node that are known now.
-func (m *Machine) giveUp(name string) {
-	if name == m.self.Name || m.linkedName(name) || len(m.forgotten) >= maxForgotten {
+// election is what this node knows about a missing leader.
+type election struct {
+	since    time.Duration // when it last had a leader, campaigned, or saw a new election term
+	term     uint64
+	attempts int
+}
+
+// Voters campaign one after the other, so that they do not split the votes.
+const (
+	campaignApart = 100 * time.Millisecond
+	campaignAgain = 150 * time.Millisecond
+)
+
+// elect starts an election as soon as the link to the leader is gone. Raft alone would wait two seconds, and players with it. If the leader
+// lives, the other voters refuse, and nothing happens (PreVote).
+func (m *Machine) elect() {
+	status, e := m.log.node.BasicStatus(), &m.election
+	if lead := shard.MemberID(status.Lead); lead != 0 && lead != m.member && (!m.isLinked(lead) || !m.log.isVoter(lead)) {
+		_ = m.log.node.ForgetLeader() // it has no error
+		*e = election{since: m.now, term: status.GetTerm()}
+	} else if lead != 0 {
+		*e = election{since: m.now, term: status.GetTerm()}
 		return
 	}
-	for id := range m.peers {
-		if id.Name == name {
-			m.forgotten[id] = m.now
+	if status.GetTerm() != e.term { // an election is under way
+		*e = election{since: m.now, term: status.GetTerm(), attempts: e.attempts + 1}
+	}
+	if !m.log.isVoter(m.member) || !m.hasMajority() || m.looksForOthers() {
+		e.since, e.attempts = m.now, 0
+		return
+	}
+	wait := campaignAgain * time.Duration(min(e.attempts, 10))
+	for _, voter := range slices.Concat(m.log.voterSets()...) {
+		if id := shard.MemberID(voter); id < m.member && m.isLinked(id) {
+			wait += campaignApart
 		}
 	}
-	for _, miss := range m.table.Missing {
-		if miss.ID.Name == name {
-			m.forgotten[miss.ID] = m.now
-		}
+	if status.RaftState == raft.StatePreCandidate && e.attempts == 1 {
+		wait = min(wait, fastWake) // the others may not have noticed the leader's end yet
+	}
+	if m.now-e.since >= wait {
+		_ = m.log.node.Campaign() // it has no error
+		e.since, e.attempts = m.now, e.attempts+1
 	}
 }
 
-const maxForgotten = 1024
+// leader returns Raft's leader as far as this node knows, or 0.
+func (m *Machine) leader() shard.MemberID {
+	if m.log == nil {
+		return 0
+	}
+	return shard.MemberID(m.log.node.BasicStatus().Lead)
+}
 
-func indexOf(nodes []shard.NodeID, id shard.NodeID) int {
-	for i, n := range nodes {
-		if n == id {
-			return i
+// Wake returns after what time the next Tick is due at the latest.
+func (m *Machine) Wake() time.Duration {
+	isUnsettled := m.leader() == m.member && !m.leading.isAtRest
+	if m.hasNews || isUnsettled || m.leader() == 0 {
+		return fastWake
+	}
+	return tickEvery
+}
+
+// Report returns what this node tells the others about itself.
+func (m *Machine) Report() *Report {
+	t := m.table
+	r := &Report{Member: m.member, Cluster: t.Cluster, Parent: t.Parent, Wants: m.entry.wants, Table: t.Term, Applied: m.applied, Stage: t.Stage,
+		Members: len(t.Members), Imported: t.Imported, HasMajority: m.hasMajority(), Zone: m.cfg.Zone, Draining: m.draining,
+		Started: m.cfg.Started, Lapsed: m.lapsed, Refusing: m.refusing}
+	if t.Term == 0 {
+		r.Imported = m.cfg.Imported
+	}
+	for _, p := range m.linked() {
+		if !p.isDetour {
+			r.Links = append(r.Links, Short(p.id))
 		}
 	}
-	return -1
+	if !m.filled.Parts.Empty() {
+		r.Filled, r.FilledBy = slices.Clone(m.filled.Parts[:]), m.filled.Table
+	}
+	return r
 }

@@ -1,52 +1,44 @@
 package agreement
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"gamed/internal/shard"
 )
 
-// peer is what this node knows about one life of another node.
+// peer is what this node knows about one process of another node.
 type peer struct {
-	id      shard.NodeID
-	seen    bool // gossip says that it is alive
-	lost    bool // gossip says that it is dead
-	linked  bool
-	up      time.Duration // since when it is linked
-	closed  bool          // the other side closed the link
-	detour  bool          // see LinkDown
-	left    bool          // it said that it leaves for good
-	over    bool          // its process has surely ended: it left, its port refuses connections after the link was closed, or another life of it is linked
-	ended   time.Duration // when over was set
-	contact time.Duration // when it was last heard; valid while it is not linked
+	id       shard.NodeID
+	state    peerState
+	isSeen   bool // gossip says that it is alive
+	isDetour bool
+	since    time.Duration // while it is linked: since when
+	contact  time.Duration // while it is not: when it was last heard
+	report   *Report       // nil: none has come over the present link
 
-	reported  bool // a report has come since the link is up
-	position  Position
-	last      uint64 // hash of the table in its last report, also while the link is down
-	belongs   bool   // it is a member of its own table
-	serves    bool   // like belongs, but it stays set when the link ends; see strangers
-	founding  bool   // it has agreed to found a cluster with that table
-	ahead     uint64
-	contested bool
-	inForce   bool
-	spares    shard.PartSet
-	vote      Vote
-	readyAt   time.Duration // quorum: when the leases that it backed have ended, by its last report
-	answered  time.Duration // when we sent the latest heartbeat that it has answered
-	backed    time.Duration // quorum: when we sent the latest heartbeat whose answer backs this node's lease
-	links     []uint64
-	draining  bool
-	drained   bool // it has reported a table that gives it no role, and has no state left
-	merged    bool // see Report
+	owed      uint64 // a table that it did not have at owedSince
+	owedSince time.Duration
 
-	newer, asked time.Duration // when its newer table was first noticed, and when its table was last fetched; 0: never
-
-	member     bool // it was in one of our tables
-	again      bool // it came back into one
-	flaps      bool // it came back twice within a short time
-	readmitted time.Duration
+	backed time.Duration // when this node sent the last heartbeat whose answer backs its lease; 0: none
+	answer answer
 }
+
+type peerState uint8
+
+const (
+	silent   peerState = iota
+	linked             // its link works
+	closed             // the other side has closed its link
+	refusing           // and its port refuses connections since. A firewall can do both, so this is only a good guess that it has ended
+	left               // it has said goodbye
+)
+
+const (
+	lagFor   = 5 * time.Second  // a linked member that does not get a table onto its disk in this time counts as silent
+	leaveFor = 10 * time.Minute // a silent member without vote or partition leaves the table after this time
+)
 
 func (m *Machine) peer(id shard.NodeID) *peer {
 	p := m.peers[id]
@@ -57,186 +49,160 @@ func (m *Machine) peer(id shard.NodeID) *peer {
 	return p
 }
 
-func (m *Machine) see(ev Seen) {
-	p := m.peer(ev.ID)
-	if !p.seen {
-		m.changed = m.now
+func (m *Machine) linkUp(ev LinkUp) {
+	if p := m.peer(ev.ID); p.state != left {
+		p.state, p.since, p.isDetour, p.report, p.owed = linked, m.now, ev.IsDetour, nil, 0
 	}
-	p.seen, p.lost = true, false
-	if !p.reported {
-		p.draining = ev.Draining
-	}
-}
-
-func (m *Machine) linkUp(id shard.NodeID) {
-	p := m.peer(id)
-	p.linked, p.up, p.closed, p.over = true, m.now, false, p.left
-	m.links = nil
-	m.changed = m.now
-	for other, q := range m.peers {
-		if other.Name == id.Name && other != id && !q.linked {
-			m.end(q)
-		}
+	m.links, m.entry.changed, m.mustProbe = nil, m.now, true
+	if m.leaving {
+		m.out = append(m.out, Send{ev.ID, Message{Goodbye: true}})
 	}
 }
 
 func (m *Machine) linkDown(ev LinkDown) {
 	p := m.peer(ev.ID)
-	if p.linked {
-		p.contact = m.now - max(ev.Silent, 0)
-	}
-	m.links = nil
-	p.linked, p.reported, p.links, p.position = false, false, nil, Position{}
-	p.belongs, p.founding, p.ahead, p.inForce, p.vote = false, false, 0, false, Vote{}
-	p.closed, p.detour, p.newer = ev.Closed, ev.Detour, 0
-	m.changed = m.now
-	if m.restarted(ev.ID) {
-		m.end(p)
-	}
-}
-
-// end records that a peer's process has surely ended.
-func (m *Machine) end(p *peer) {
-	if !p.over {
-		p.over, p.ended = true, m.now
-	}
-}
-
-// maxTerm is larger than every term that a real cluster can reach. termsAhead is the largest believable distance between a term and our
-// own.
-const (
-	maxTerm    = 1 << 62
-	termsAhead = 1 << 32
-)
-
-// believable reports whether a term can be real.
-func (m *Machine) believable(term uint64) bool {
-	return term <= maxTerm && (m.table.Term == 0 || term <= m.table.Term+termsAhead)
-}
-
-func (m *Machine) report(ev Report) {
-	p := m.peers[ev.From]
-	if p == nil || !p.linked {
+	if p.state != linked {
 		return
 	}
-	if !m.believable(ev.Position.Term) {
-		m.out = append(m.out, Refuse{ev.From, "impossible term"})
+	p.state, p.contact, p.report = silent, m.now-ev.Silent, nil
+	if ev.Closed { // the other side may guess that this process has ended, and not wait for its lease
+		p.state, p.backed, p.answer = closed, 0, answer{}
+	}
+	m.links, m.entry.changed, m.leading.lastLoss, m.mustProbe = nil, m.now, m.now, true
+}
+
+func (m *Machine) heard(ev Heard) {
+	p, r := m.peers[ev.From], ev.Report
+	if p == nil || p.state != linked || r.Member == 0 {
 		return
 	}
-	if !p.reported {
-		m.changed = m.now
+	if p.report == nil {
+		m.links, m.entry.changed = nil, m.now
 	}
-	p.reported, p.position, p.contested, p.draining = true, ev.Position, ev.Contested, ev.Draining
-	p.last, p.merged, p.spares = ev.Position.Hash, ev.Merged, ev.Spares
-	p.drained = p.draining && p.merged && p.spares.Empty() && (p.drained || p.last == m.table.Hash && holdsNothing(m.table, p.id))
-	m.fill(ev.Position.Hash, &ev.Filled)
-	p.belongs, p.ahead, p.inForce, p.readyAt = ev.Member, ev.Ahead, ev.InForce, m.now+max(ev.Fence, 0)
-	p.vote, p.founding, p.serves = ev.Vote, ev.Founding, ev.Member
-	p.links = append(p.links[:0], ev.Links...)
-	if ev.Sent > p.answered && ev.Sent <= m.now {
-		p.answered = ev.Sent
-	}
-	if m.backs(p) {
-		p.backed = p.answered
-	}
+	m.hasNews = m.hasNews || p.report == nil || p.report.differs(r)
+	p.report = r
+	m.answered(p, ev.Sent)
 }
 
-// gone reports whether a node of the table counts as dead. One of these must be true:
-//
-//   - It left, another life of it is linked, or its link was closed and its port refuses connections.
-//   - It has been silent for 2 s, no other member has a link to it, and gossip or another member says that it is gone.
-//   - It has been silent for 3 s, and no other member has a link to it.
-func (m *Machine) gone(id shard.NodeID) bool {
-	p := m.peers[id]
-	if id == m.self {
-		return false
-	}
-	if p == nil || p.left {
-		return true
-	}
-	if p.linked {
-		return false
-	}
-	if m.surely(id) {
-		return true
-	}
-	silent := m.now - p.contact
-	if silent < contactMin && !p.detour { // this node cannot see the port of a node behind a detour, so the witnesses decide at once
-		return false
-	}
-	vouched, agreed := m.witnesses(id)
-	return !vouched && (p.lost || agreed || silent >= contactMax)
+// differs reports whether a later report says something that cannot wait for the next tick.
+func (r *Report) differs(later *Report) bool {
+	hasMoved := r.Cluster != later.Cluster || r.Wants != later.Wants || r.Draining != later.Draining
+	hasLost := len(r.Links) > len(later.Links) || len(r.Lapsed) != len(later.Lapsed) || len(r.Refusing) != len(later.Refusing)
+	return hasMoved || hasLost
 }
 
-// surely reports whether the process of a node has ended without doubt, or an operator says so.
-func (m *Machine) surely(id shard.NodeID) bool {
-	p := m.peers[id]
-	if id == m.self || p != nil && p.linked && !p.left {
-		return false
+// wakeUp ends a pause. The silence of other nodes means nothing then, and they may have gone on without this one.
+func (m *Machine) wakeUp() {
+	for _, p := range m.peers {
+		p.since, p.contact, p.owed = m.now, m.now, 0
 	}
-	if id.Name == m.self.Name || p != nil && p.over {
-		return true
-	}
-	if _, ok := m.forgotten[id]; ok && !(m.Member() && m.table.Has(id)) { // a node that is in the table must be found gone first
-		return true
-	}
-	return m.restarted(id)
+	m.lease.resumed, m.lease.apartSince, m.entry.strangerSince, m.claim.sameSince = m.now, 0, 0, m.now
+	m.mustProbe, m.hasNews = true, true
 }
 
-// restarted reports whether a later life of a node is linked. Another life that was in our tables before this one is not a later life: it
-// is an earlier one, whose dead link has not been noticed yet.
-func (m *Machine) restarted(id shard.NodeID) bool {
-	for other, q := range m.peers {
-		if other.Name == id.Name && other != id && q.linked && !q.left && !(q.member && m.table.Has(id)) {
-			return true
+// linked returns the peers that have a link and have reported, sorted by name, so that a simulation can be repeated.
+func (m *Machine) linked() []*peer {
+	if m.links == nil {
+		m.links = []*peer{}
+		for _, p := range m.peers {
+			if p.state == linked && p.report != nil {
+				m.links = append(m.links, p)
+			}
+		}
+		slices.SortFunc(m.links, func(a, b *peer) int {
+			return cmp.Or(cmp.Compare(a.id.Name, b.id.Name), cmp.Compare(a.id.Boot, b.id.Boot))
+		})
+	}
+	return m.links
+}
+
+// routeTo returns the linked process of a member, or nil. Of several it prefers the one that the table names.
+func (m *Machine) routeTo(id shard.MemberID) (route *peer) {
+	for _, p := range m.linked() {
+		if p.report.Member == id && (route == nil || m.table.MemberOf(p.id) != nil) {
+			route = p
 		}
 	}
-	return false
+	return route
 }
 
-// witnesses asks what the other members of the table report about a node. vouched: at least one has a link to it. agreed: at least one has
-// none.
-func (m *Machine) witnesses(id shard.NodeID) (vouched, agreed bool) {
-	for _, w := range m.table.Nodes {
-		p := m.peers[w]
-		if p == nil || !p.linked || !p.reported || w == id {
+// isLinked reports whether a member is this node, or has a link to it and takes part in its cluster.
+func (m *Machine) isLinked(id shard.MemberID) bool {
+	if id == m.member {
+		return true
+	}
+	p := m.routeTo(id)
+	return p != nil && m.isKin(p.report)
+}
+
+// isKin reports whether a node belongs to this cluster, or is about to. That is so for a blank node that asks to join. After a recovery it
+// is so for the members that still have the old cluster's id.
+func (m *Machine) isKin(r *Report) bool {
+	t := m.table
+	switch r.Cluster {
+	case 0:
+		return r.Wants != 0 && r.Wants == t.Cluster
+	case t.Parent:
+		return t.Member(r.Member) != nil
+	}
+	return r.Cluster == t.Cluster
+}
+
+// hasMajority reports whether this node is linked with most voters.
+func (m *Machine) hasMajority() bool { return m.log != nil && m.log.hasMajority(m.isLinked) }
+
+// isLagging reports whether a linked peer has not got a table in time.
+func (m *Machine) isLagging(p *peer) bool { return !m.knows(p, p.owed) && m.now-p.owedSince > lagFor }
+
+// knows reports whether a linked peer has a table of this cluster, or a later one.
+func (m *Machine) knows(p *peer, table uint64) bool {
+	return table == 0 || p.report.Cluster == m.table.Cluster && p.report.Table >= table
+}
+
+// isVouchedFor reports whether another node of this cluster has a link to a process. One dead link between two live nodes moves nothing.
+func (m *Machine) isVouchedFor(id shard.NodeID) bool {
+	return slices.ContainsFunc(m.linked(), func(p *peer) bool { return m.isKin(p.report) && slices.Contains(p.report.Links, Short(id)) })
+}
+
+// isRefusing reports whether a process's port refuses connections. If the link to it was a detour, only other nodes can find that out.
+func (m *Machine) isRefusing(p *peer) bool {
+	says := func(o *peer) bool { return m.isKin(o.report) && slices.Contains(o.report.Refusing, Short(p.id)) }
+	return p.state == refusing || p.isDetour && slices.ContainsFunc(m.linked(), says)
+}
+
+// watchPeers updates what depends on time alone.
+func (m *Machine) watchPeers() {
+	for _, p := range m.linked() {
+		if !m.isKin(p.report) || m.table.Member(p.report.Member) == nil {
+			p.owed = 0
+		} else if m.knows(p, p.owed) {
+			p.owed, p.owedSince = m.table.Term, m.now
+		}
+	}
+	var lapsed, refuse []uint32
+	for _, member := range m.table.Members {
+		if member.Node == m.cfg.Self || member.Presence != shard.Up {
 			continue
 		}
-		if p.sees(id) {
-			vouched = true
-		} else {
-			agreed = true
+		if p := m.peer(member.Node); m.silence(p) >= leaseTime {
+			lapsed = append(lapsed, Short(p.id))
+		} else if p.state == refusing {
+			refuse = append(refuse, Short(p.id))
 		}
 	}
-	return vouched, agreed
+	m.mustProbe = m.mustProbe || !slices.Equal(lapsed, m.lapsed) || !slices.Equal(refuse, m.refusing)
+	m.lapsed, m.refusing = lapsed, refuse
+	for id, p := range m.peers {
+		if !p.isSeen && m.silence(p) > leaveFor && m.table.MemberOf(id) == nil {
+			delete(m.peers, id)
+		}
+	}
 }
 
-// admissible reports whether a node that is not in the table may join it.
-func (m *Machine) admissible(p *peer) bool {
-	switch {
-	case !p.linked, !p.reported, p.left, p.id.Name == m.self.Name:
-		return false
-	case p.belongs && p.position.newer(PositionOf(m.table)): // we have to join its table, not it ours
-		return false
-	case m.foreign(p): // it comes with its whole side of a split: see heal.go
-		return false
-	case m.table.Term == 0 && p.founding: // it belongs to another cluster that is being founded
-		return false
+// silence returns for how long a peer has not been heard as a node of this cluster.
+func (m *Machine) silence(p *peer) time.Duration {
+	if p.state == linked {
+		return 0
 	}
-	for _, id := range m.table.Nodes {
-		if id.Name == p.id.Name && id != p.id && !m.gone(id) {
-			return false
-		}
-	}
-	for other, q := range m.peers { // of two lives that are both linked, the older link stays: see mesh
-		if other.Name == p.id.Name && other.Boot < p.id.Boot && q.linked && q.reported && !q.left {
-			return false
-		}
-	}
-	return true
-}
-
-// sees reports whether the peer has a working link to a node.
-func (p *peer) sees(id shard.NodeID) bool {
-	return slices.ContainsFunc(p.links, func(boot uint64) bool { return boot>>32 == id.Boot>>32 })
+	return m.now - p.contact
 }

@@ -2,305 +2,480 @@ package agreement
 
 import (
 	"cmp"
+	"fmt"
+	"maps"
 	"slices"
-	"strconv"
+	"time"
 
 	"gamed/internal/cluster/placement"
 	"gamed/internal/shard"
+	"gamed/internal/store"
 )
 
-// propose makes the next table, if one is due.
-func (m *Machine) propose() {
-	members, removed := m.members()
-	rival := m.rival()
-	if m.cfg.Quorum && m.table.Term > 0 && (!m.majority(m.table.Nodes, m.inReach) || m.outvoted() || m.undecided()) {
-		return
-	}
-	if m.healed && m.now-m.installed < healedMax && !m.spread() || m.wanted(members) == nil {
-		return
-	}
-	if (rival != nil || slices.ContainsFunc(m.linked(), m.outranks)) && m.inDoubt(members) {
-		return // a dead member would win partitions that the other side still has
-	}
-	if m.rise(members, string(m.signature(members, false))) {
-		return
-	}
-	if rival != nil {
-		m.unite(members, rival)
-		return
-	}
-	if m.cfg.Quorum && removed {
-		if members = m.staying(members); m.wanted(members) == nil {
-			return
-		}
-	}
-	contested := m.contested()
-	sig := m.signature(members, contested)
-	w := &m.pending
-	if string(sig) != w.wanted {
-		if w.wanted == w.settled {
-			w.first = m.now
-		}
-		w.wanted, w.last = string(sig), m.now
-	}
-	if string(sig) == w.settled {
-		m.moveOn(members, string(sig))
-		return
-	}
-	if m.table.Term > 0 {
-		switch waited := m.now - w.first; {
-		case removed && (waited < crashDelay || m.inDoubt(members)):
-			return
-		case !removed && (m.now-m.installed < stepEvery || waited < contactMin && m.silentNodeRestarted()):
-			return
-		case !removed && m.now-w.last < joinDelay && waited < joinDelayMax:
-			return
-		}
-	}
-	d := m.plan(members, nil, m.nextTerm(), contested)
-	if d == nil {
-		w.settled, w.inPlace = string(sig), false
-		return
-	}
-	m.bring(d, string(sig))
-}
-
-// silentNodeRestarted reports whether partitions wait for silent nodes, and one of those has been restarted. Its last life may have passed them
-// to nodes that this side has never seen. So the table that would begin them anew waits until such nodes have had time to connect.
-func (m *Machine) silentNodeRestarted() bool {
-	return !m.cfg.Quorum && slices.Contains(m.table.Owner[:], shard.None) &&
-		slices.ContainsFunc(m.table.Missing, func(miss shard.Missing) bool { return !miss.Dead && m.restarted(miss.ID) })
-}
-
-// inDoubt reports whether a member that should stay is silent and no other member has a link to it. Within moments it is either heard again
-// or given up, so the next table waits.
+// This file plans the lines of the next table. A partition moves in four steps, each with a term of its own. Here c should become the owner:
 //
-// Nodes that are lost together must leave in one table. With two tables, the first could give a partition to a copy that is lost as well.
+//	owner a · copies b
+//	owner a · copies b · filling c     c receives the state
+//	owner a · copies b c               a has reported that c has everything
+//	owner c · copies a b               for all others this looks like a crash in which nothing was lost
+//	owner c · copies b                 c and b have that table, so a may go
 //
-// A member whose link is new is in doubt until its first report. It may have a newer table, and a table made here would begin a split.
-// After a pause of this node, old links prove nothing either: their reports may have waited in the socket.
-func (m *Machine) inDoubt(members []shard.NodeID) bool {
-	return slices.ContainsFunc(members, func(id shard.NodeID) bool {
-		if id == m.self {
-			return false
-		}
-		if p := m.peers[id]; p != nil && p.linked {
-			return !p.reported && m.now-p.up < contactMin || p.answered < m.lease.resumed && m.now-m.lease.resumed < contactMax
-		}
-		vouched, _ := m.witnesses(id)
-		return !vouched
-	})
+// After a crash the next table only turns copies into owners, so that players wait as briefly as possible.
+
+const (
+	stepEvery  = 150 * time.Millisecond // the least time between two tables, unless a member has gone
+	crashDelay = 10 * time.Millisecond  // nodes that die together should leave in one table
+	joinDelay  = 100 * time.Millisecond // and those that start together should join in one
+	formFor    = time.Second            // how long a cluster that is forming waits for more than the expected nodes
+	warmWait   = 30 * time.Second       // how long a partition waits for a silent warm holder before it starts from the store
+
+	// Owners change in batches, because players wait while the old owner's workers release the entities.
+	entitiesAtOnce = 6000
+	minMoves       = 16
+)
+
+// draft is the next table in the making.
+type draft struct {
+	*shard.Table
+	m        *Machine
+	reached  map[shard.MemberID]*Report // the members with a link to the leader, and the leader itself
+	members  map[shard.MemberID]*shard.Member
+	targets  *placed // nil: the placement is being computed
+	isUrgent bool    // a member has gone
+	moves    int     // how many more owners may change for balance
+	notices  map[Notice]int
 }
 
-// staying leaves out the nodes that want to join. Under quorum a table that removes nodes must not add any. Then every majority of it
-// shares a node with every majority of the table before.
-func (m *Machine) staying(members []shard.NodeID) (out []shard.NodeID) {
-	for _, id := range members {
-		if m.table.Has(id) {
-			out = append(out, id)
-		}
-	}
-	if len(out) == 0 {
-		return members
-	}
-	return out
+func (m *Machine) newDraft() *draft {
+	t := *m.table
+	t.Term, t.WantCopies, t.Members = t.Term+1, m.cfg.Copies, slices.Clone(t.Members)
+	return &draft{Table: &t, m: m, reached: map[shard.MemberID]*Report{}, notices: map[Notice]int{}}
 }
 
-// unite makes the table that absorbs the other side of a split.
-func (m *Machine) unite(members []shard.NodeID, rival *shard.Table) {
-	for _, id := range m.theirs(rival) {
-		if !slices.ContainsFunc(members, func(o shard.NodeID) bool { return o.Name == id.Name }) {
-			members = append(members, id)
-		}
-	}
-	if m.wanted(members) == nil {
+func (d *draft) notice(kind NoticeKind, text string) { d.notices[Notice{Kind: kind, Text: text}]++ }
+
+// lead proposes the next table, if this node is the leader and one is due.
+func (m *Machine) lead() {
+	l := &m.leading
+	if m.leader() != m.member || m.saving != nil || !m.log.isIdle() {
 		return
 	}
-	m.bring(m.plan(members, rival, m.nextTerm(), true), string(m.signature(members, false)))
-}
-
-// bring installs a table that was made here, or puts it to the vote, and sends it to the others. sig is the signature that it was planned
-// for.
-func (m *Machine) bring(d *draft, sig string) {
-	if m.votes() && !m.lead() {
+	if m.now-l.lastLoss < crashDelay && l.lastLoss > 0 || m.entry.strangerSince != 0 {
+		l.isAtRest = false
 		return
 	}
-	d.sig, m.vote.draft, m.cfg.MinTerm = sig, d, max(m.cfg.MinTerm, d.Term)
-	switch {
-	case m.votes():
-		m.accept(m.vote.Promised, d.Table)
-		m.count()
-	case m.founds(d.Table):
-		m.found(d.Table)
-		m.probe = true
-	default:
-		m.install(d.Table)
+	d := m.newDraft()
+	d.planMembers()
+	d.planVoters()
+	hasOtherMembers := !slices.Equal(d.Members, m.table.Members)
+	if l.isAtRest && !hasOtherMembers && m.table.Settled && l.planned >= m.installed && m.now-l.planned < time.Second {
+		return
 	}
-	m.offer(d.Table)
-}
-
-// brought completes the installation of a table that was made here.
-func (m *Machine) brought(d *draft) {
-	m.pending = pending{wanted: d.sig, settled: d.sig}
-	if !d.repair && d.OwnerTerm == d.Term {
-		m.balanced = m.now
+	l.planned, l.isAtRest = m.now, false
+	isQuiet := m.now-m.installed >= stepEvery && (m.now-m.entry.changed >= joinDelay || m.now-m.installed >= formFor)
+	if d.Stage == shard.Forming {
+		d.form(hasOtherMembers)
+	} else if !d.planLines(isQuiet) {
+		return
 	}
-	if len(d.lost) > 0 {
-		m.out = append(m.out, Emptied{d.emptied, d.lost})
+	if d.isSame() {
+		l.isAtRest = d.Settled
+		return
 	}
-	if d.partial > 0 {
-		m.out = append(m.out, Partial{d.partial, d.partialOf})
-	}
-	for _, id := range d.forgotten {
-		delete(m.forgotten, id)
-		m.out = append(m.out, Forgotten{id})
-	}
-	if d.rival != nil {
-		m.healed, m.apart = true, 0
-		m.out = append(m.out, Absorbed{d.rival})
+	m.log.propose(d.Table)
+	for _, n := range slices.SortedFunc(maps.Keys(d.notices), func(a, b Notice) int { return cmp.Compare(a.Text, b.Text) }) {
+		if n.Partitions = d.notices[n]; n.Kind != Forgotten {
+			n.Text = fmt.Sprintf("%d partitions %s", n.Partitions, n.Text)
+		}
+		m.out = append(m.out, n)
 	}
 }
 
-// members returns the nodes that the next table should have, by seniority: the members that are not gone, then the new nodes by name.
-// removed reports whether a member is gone.
-func (m *Machine) members() (all []shard.NodeID, removed bool) {
-	for _, id := range m.table.Nodes {
-		if m.gone(id) {
-			removed = true
-		} else {
-			all = append(all, id)
-		}
-	}
-	var fresh []shard.NodeID
-	if !m.Member() {
-		fresh = append(fresh, m.self)
-	}
-	for _, p := range m.linked() {
-		if indexOf(m.table.Nodes, p.id) < 0 && m.admissible(p) {
-			fresh = append(fresh, p.id)
-		}
-	}
-	slices.SortFunc(fresh, func(a, b shard.NodeID) int { return cmp.Compare(a.Name, b.Name) })
-	return append(all, fresh...), removed
+func (d *draft) isSame() bool {
+	old := d.m.table
+	isSameHead := d.Stage == old.Stage && d.Settled == old.Settled && d.WantCopies == old.WantCopies
+	return isSameHead && slices.Equal(d.Members, old.Members) && !slices.ContainsFunc(d.Lines[:], func(l shard.Line) bool { return l.Term == d.Term })
 }
 
-// linked returns the peers with a working link, sorted by name, so that a simulation can be repeated.
-func (m *Machine) linked() []*peer {
-	if m.links != nil {
-		return m.links
-	}
-	ps := make([]*peer, 0, len(m.peers))
-	for _, p := range m.peers {
-		if p.linked && !p.left {
-			ps = append(ps, p)
-		}
-	}
-	slices.SortFunc(ps, func(a, b *peer) int {
-		return cmp.Or(cmp.Compare(a.id.Name, b.id.Name), cmp.Compare(a.id.Boot, b.id.Boot))
-	})
-	m.links = ps
-	return ps
+// placed is a placement, with the member of each of its nodes.
+type placed struct {
+	*placement.Assignment
+	members []shard.MemberID
 }
 
-// contested reports whether a node knows a fencing token that contradicts the table, or has another table of the same position. Then all
-// tokens must grow.
-func (m *Machine) contested() bool {
-	mine := PositionOf(m.table)
-	for _, p := range m.linked() {
-		if p.reported && (p.contested && p.position == mine || p.position.conflicts(mine)) {
-			return true
-		}
-	}
-	return m.tokens.contested
-}
-
-func (m *Machine) isDraining(id shard.NodeID) bool {
-	if id == m.self {
-		return m.draining
-	}
-	p := m.peers[id]
-	return p != nil && p.draining
-}
-
-// signature encodes everything that planning depends on. The result is valid until the next call.
-func (m *Machine) signature(members []shard.NodeID, contested bool) []byte {
-	b := m.sig[:0]
-	for _, id := range members {
-		b = append(append(b, id.Name...), '/')
-		b = strconv.AppendUint(b, id.Boot, 16)
-		if m.isDraining(id) {
-			b = append(b, '-')
-		}
-		b = append(b, ' ')
-	}
-	if contested {
-		b = append(b, '!')
-	}
-	for _, miss := range m.table.Missing { // what is known about missing nodes may have changed
-		if _, ok := m.forgotten[miss.ID]; ok {
-			b = append(append(b, " forget "...), miss.ID.Name...)
-		} else if !miss.Dead && m.surely(miss.ID) {
-			b = append(append(b, " dead "...), miss.ID.Name...)
-		}
-	}
-	m.sig = b
-	return b
-}
-
-// wanted computes where partitions should be: on the members that do not drain, or on all members if all of them drain. It returns nil
-// while the placement is being computed.
-func (m *Machine) wanted(members []shard.NodeID) *placement.Assignment {
-	names := make([]string, 0, len(members))
-	for _, id := range members {
-		if !m.isDraining(id) {
-			names = append(names, id.Name)
-		}
-	}
-	if len(names) == 0 {
-		for _, id := range members {
-			names = append(names, id.Name)
-		}
-	}
-	slices.Sort(names)
-	names = slices.Compact(names)
-	if m.target == nil || !slices.Equal(m.target.Names, names) {
-		m.target = m.cfg.Place(names)
-	}
-	return m.target
-}
-
-func (m *Machine) nextTerm() uint64 {
-	term := max(m.table.Term, m.cfg.MinTerm, m.holdings.Floor)
-	for _, p := range m.peers {
-		term = max(term, p.position.Term)
-		if m.table.Term == 0 {
-			term = max(term, p.vote.Promised.Round)
-		}
-	}
-	if m.ahead != nil {
-		term = max(term, m.ahead.Term)
-	}
-	if m.table.Term == 0 {
-		return max(term+1, m.cfg.FirstTerm)
-	}
-	return term + 1
-}
-
-// indexes returns a function that converts an index into names to the index of that name in nodes.
-func indexes(names []string, nodes []shard.NodeID) func(uint16) uint16 {
-	to := make([]uint16, len(names))
-	for i, name := range names {
-		to[i] = shard.None
-		for j, id := range nodes {
-			if id.Name == name {
-				to[i] = uint16(j)
+// place finds out where partitions should be: on the members that are up and do not drain, or on all that are up if all of them drain.
+func (d *draft) place() {
+	d.members = make(map[shard.MemberID]*shard.Member, len(d.Members))
+	var up, staying []placement.Node
+	for i, member := range d.Members {
+		d.members[member.ID] = &d.Members[i]
+		if node := (placement.Node{Name: member.Node.Name, Zone: member.Zone}); member.Presence == shard.Up {
+			if up = append(up, node); !member.Draining {
+				staying = append(staying, node)
 			}
 		}
 	}
-	return func(i uint16) uint16 {
-		if int(i) < len(to) {
-			return to[i]
+	if len(staying) == 0 {
+		staying = up
+	}
+	slices.SortFunc(staying, func(a, b placement.Node) int { return cmp.Compare(a.Name, b.Name) })
+	p := &d.m.leading.place
+	if p.Assignment == nil || !slices.Equal(p.Nodes, staying) {
+		p.Assignment = d.m.cfg.Place(staying, d.WantCopies)
+	}
+	if p.Assignment != nil {
+		d.targets, p.members = p, p.members[:0]
+		for _, node := range p.Nodes {
+			p.members = append(p.members, d.Named(node.Name).ID)
 		}
-		return shard.None
+	}
+}
+
+// targetsOf returns the members that should have a partition, the owner first. It is empty while the placement is being computed.
+func (d *draft) targetsOf(p int) (ids []shard.MemberID) {
+	if d.targets != nil {
+		for _, i := range d.targets.Holders[p] {
+			ids = append(ids, d.targets.members[i])
+		}
+	}
+	return ids
+}
+
+// form gives out the partitions of a new cluster, when the expected nodes have joined and the voters are chosen.
+func (d *draft) form(hasOtherMembers bool) {
+	m := d.m
+	joined := 0
+	for _, member := range d.Members {
+		joined += countOf(d.knows(member.ID, 1))
+	}
+	isComplete := joined == len(d.Members) && joined > len(m.linked()) || m.now-m.installed >= formFor
+	if hasOtherMembers || joined < m.cfg.Expect || !isComplete {
+		return
+	}
+	if d.place(); d.targets == nil {
+		return
+	}
+	if d.Stage = shard.Formed; len(d.Members) == 1 {
+		d.Stage = shard.Alone
+	}
+	if d.Imported != 0 {
+		return // the next table starts them from the founder's files
+	}
+	for p := range d.Lines { // no node has state of its own yet, so every node has all of it
+		line := shard.Line{Term: d.Term, OwnerTerm: d.Term, StartTerm: d.Term}
+		for _, id := range d.targetsOf(p) {
+			line.Seats = append(line.Seats, shard.Seat{Member: id, Role: shard.Copy})
+		}
+		line.Seats[0].Role = shard.Owner
+		d.Lines[p] = line
+	}
+	d.Settled = true
+}
+
+// planLines repairs the partitions or, if none needs that and isQuiet is set, moves them one step on. It reports whether the table is due.
+func (d *draft) planLines(isQuiet bool) (isDue bool) {
+	d.place()
+	d.moves = max(minMoves, entitiesAtOnce/max(d.m.entities, 1))
+	if d.eachLine((*lineDraft).repair) || d.isUrgent {
+		d.Settled = false
+		return true
+	}
+	if !isQuiet || d.targets == nil {
+		return false
+	}
+	d.Settled = true
+	d.eachLine((*lineDraft).move)
+	return true
+}
+
+// lineDraft is one line of a draft.
+type lineDraft struct {
+	*draft
+	part    int
+	old     *shard.Line
+	seats   []shard.Seat
+	wanted  []shard.MemberID
+	isStart bool // the partition starts from the store
+}
+
+// eachLine lets f change each line. A line that differs from the last table gets a new term. It reports whether there was one.
+func (d *draft) eachLine(f func(*lineDraft)) (isChanged bool) {
+	l := &lineDraft{draft: d}
+	for p := range d.Lines {
+		line := &d.Lines[p]
+		*l = lineDraft{draft: d, part: p, old: &d.m.table.Lines[p], seats: append(l.seats[:0], line.Seats...), wanted: d.targetsOf(p)}
+		if f(l); slices.Equal(l.seats, l.old.Seats) && !l.isStart {
+			continue
+		}
+		isChanged, line.Term, line.Seats = true, d.Term, slices.Clone(l.seats)
+		if ownerOf(l.seats) != ownerOf(l.old.Seats) || l.isStart {
+			line.OwnerTerm = d.Term
+		}
+		if l.isStart {
+			line.StartTerm = d.Term
+		}
+	}
+	return isChanged
+}
+
+func ownerOf(seats []shard.Seat) shard.MemberID {
+	if i := slices.IndexFunc(seats, is(shard.Owner)); i >= 0 {
+		return seats[i].Member
+	}
+	return 0
+}
+
+func is(role shard.Role) func(shard.Seat) bool {
+	return func(s shard.Seat) bool { return s.Role == role }
+}
+
+func (l *lineDraft) seat(id shard.MemberID) *shard.Seat {
+	if i := slices.IndexFunc(l.seats, of(id)); i >= 0 {
+		return &l.seats[i]
+	}
+	return nil
+}
+
+// name gives the present process of a member a role.
+func (l *lineDraft) name(id shard.MemberID, role shard.Role) {
+	if l.seat(id) == nil {
+		l.seats = append(l.seats, shard.Seat{Member: id})
+	}
+	s := l.seat(id)
+	if s.Role, s.Cold = role, false; s.IsHolder() {
+		s.HeldUntil = 0
+	}
+}
+
+// setBack takes the seats out that pass a test. Unless there is a database they stay as spares, and so keep what they have (rule 6).
+func (l *lineDraft) setBack(passes func(shard.Seat) bool) {
+	if l.m.cfg.Store == store.InDatabase {
+		l.seats = slices.DeleteFunc(l.seats, passes)
+		return
+	}
+	for i, s := range l.seats {
+		if !passes(s) {
+			continue
+		}
+		if l.seats[i].Role = shard.Spare; s.IsHolder() {
+			l.seats[i].HeldUntil = l.Term
+		}
+	}
+}
+
+func (l *lineDraft) isGone(s shard.Seat) bool {
+	return s.Cold || l.members[s.Member].Presence != shard.Up
+}
+
+// repair keeps rule 3: the next owner is a warm holder, and a copy is taken out only while the owner is reached.
+func (l *lineDraft) repair() {
+	if s := l.seat(ownerOf(l.seats)); s != nil && l.isGone(*s) {
+		s.Role = shard.Copy
+	}
+	if ownerOf(l.seats) == 0 {
+		l.setBack(is(shard.Filling))
+		l.findOwner()
+	}
+	isOwnerReached := l.reached[ownerOf(l.seats)] != nil
+	l.setBack(func(s shard.Seat) bool {
+		return l.isGone(s) && (s.Role == shard.Filling || s.Role == shard.Copy && isOwnerReached)
+	})
+}
+
+func (l *lineDraft) findOwner() {
+	kind := l.m.cfg.Store
+	if !slices.ContainsFunc(l.seats, shard.Seat.IsHolder) {
+		l.fallBack()
+	}
+	if id := l.bestOf(func(s shard.Seat) bool { return s.IsHolder() && !s.Cold }); id != 0 {
+		l.name(id, shard.Owner)
+		return
+	}
+	if slices.ContainsFunc(l.seats, l.mayComeBackWarm) {
+		return
+	}
+	hasHolders := slices.ContainsFunc(l.seats, shard.Seat.IsHolder)
+	id := l.bestOf(shard.Seat.IsHolder)
+	if id == 0 && (kind == store.InDatabase || !hasHolders) {
+		if i := slices.IndexFunc(l.wanted, func(id shard.MemberID) bool { return l.reached[id] != nil }); i >= 0 {
+			id = l.wanted[i]
+		}
+	}
+	if id == 0 {
+		return
+	}
+	l.setBack(shard.Seat.IsHolder)
+	l.name(id, shard.Owner)
+	if l.isStart = true; hasHolders || kind == store.InDatabase {
+		l.notice(FromStore, "start from the store, because no node has them in memory")
+	} else {
+		l.notice(Lost, "begin empty, because all nodes that had them are given up")
+	}
+}
+
+// fallBack makes the spare that was a holder last one again.
+func (l *lineDraft) fallBack() {
+	if len(l.seats) == 0 {
+		return
+	}
+	if last := slices.MaxFunc(l.seats, func(a, b shard.Seat) int { return cmp.Compare(a.HeldUntil, b.HeldUntil) }); last.HeldUntil > 0 {
+		s := l.seat(last.Member)
+		s.Role, s.HeldUntil = shard.Copy, 0
+		l.notice(Partial, "go on from an older state, because their owner and all copies are given up")
+	}
+}
+
+// mayComeBackWarm reports whether a partition should wait for a seat's memory.
+func (l *lineDraft) mayComeBackWarm(s shard.Seat) bool {
+	if !s.IsHolder() || s.Cold {
+		return false
+	}
+	member := l.members[s.Member]
+	p := l.m.peer(member.Node)
+	silence := l.m.silence(p)
+	if p.state == linked { // it lags
+		silence = l.m.now - p.owedSince
+	}
+	return member.Presence == shard.Up || silence < warmWait
+}
+
+// bestOf returns the reached member that should become the owner, of the seats that pass a test. 0: there is none.
+func (l *lineDraft) bestOf(passes func(shard.Seat) bool) shard.MemberID {
+	rank := func(id shard.MemberID) int {
+		at := slices.Index(l.wanted, id)
+		if at < 0 {
+			at = len(l.wanted) + countOf(l.members[id].Draining)
+		}
+		return at
+	}
+	var best shard.MemberID
+	for _, s := range l.seats {
+		if passes(s) && l.reached[s.Member] != nil && (best == 0 || rank(s.Member) < rank(best)) {
+			best = s.Member
+		}
+	}
+	return best
+}
+
+// move takes a partition one step towards its targets (rule 4).
+func (l *lineDraft) move() {
+	owner := ownerOf(l.seats)
+	if owner == 0 {
+		return
+	}
+	isPlaced := owner == l.wanted[0] && len(l.seats) == len(l.wanted) && l.holdsAll()
+	if l.Settled = l.Settled && (isPlaced || l.hasOnlySparesLeft()); isPlaced || l.reached[owner] == nil {
+		return
+	}
+	if l.m.now < l.m.leading.restless && !l.members[owner].Draining {
+		l.wantPresentHolders()
+	}
+	switch filling := slices.IndexFunc(l.seats, is(shard.Filling)); {
+	case filling >= 0 && l.isFilled(owner):
+		l.name(l.seats[filling].Member, shard.Copy)
+	case l.swap(owner):
+		return
+	default:
+		l.dropSurplus()
+	}
+	l.fill()
+	if l.copies() >= l.WantCopies {
+		l.seats = slices.DeleteFunc(l.seats, is(shard.Spare))
+	}
+}
+
+func (l *lineDraft) holds(id shard.MemberID) bool { s := l.seat(id); return s != nil && s.IsHolder() }
+
+func (l *lineDraft) holdsAll() bool {
+	return !slices.ContainsFunc(l.wanted, func(id shard.MemberID) bool { return !l.holds(id) })
+}
+
+// hasOnlySparesLeft reports whether a partition is in its place, but keeps spares because there are too few nodes for its copies.
+func (l *lineDraft) hasOnlySparesLeft() bool {
+	active := len(l.seats) - (&shard.Line{Seats: l.seats}).Count(shard.Spare)
+	return ownerOf(l.seats) == l.wanted[0] && active == len(l.wanted) && l.holdsAll() && len(l.wanted) <= l.WantCopies
+}
+
+// copies returns the number of copies that will stay for now.
+func (l *lineDraft) copies() (n int) {
+	for _, s := range l.seats {
+		n += countOf(s.Role == shard.Copy && !l.members[s.Member].Draining)
+	}
+	return n
+}
+
+// wantPresentHolders makes the holders the targets, and adds others only until there are enough.
+func (l *lineDraft) wantPresentHolders() {
+	wanted := []shard.MemberID{ownerOf(l.seats)}
+	for _, s := range l.seats {
+		if s.Role == shard.Copy && !l.members[s.Member].Draining {
+			wanted = append(wanted, s.Member)
+		}
+	}
+	for _, id := range l.wanted {
+		if len(wanted) <= l.WantCopies && !slices.Contains(wanted, id) {
+			wanted = append(wanted, id)
+		}
+	}
+	l.wanted = wanted
+}
+
+// isFilled reports whether the owner has reported the filling node in the present term.
+func (l *lineDraft) isFilled(owner shard.MemberID) bool {
+	r := l.reached[owner]
+	var filled shard.PartSet
+	copy(filled[:], r.Filled)
+	return r.Cluster == l.Cluster && r.FilledBy >= l.old.Term && filled.Has(uint16(l.part))
+}
+
+// swap lets the owner and a copy change places, if they should. An owner that drains does not wait for the best heir: its worker may be
+// blocked, and could then fill no node.
+func (l *lineDraft) swap(owner shard.MemberID) bool {
+	mustGo := l.members[owner].Draining && !slices.Contains(l.wanted, owner)
+	heir := l.bestOf(func(s shard.Seat) bool {
+		isWanted := s.Member == l.wanted[0] || mustGo && !l.members[s.Member].Draining
+		return s.Role == shard.Copy && isWanted
+	})
+	if heir == 0 {
+		return false
+	}
+	if l.moves > 0 && l.knows(heir, l.old.Term) {
+		l.moves--
+		l.name(owner, shard.Copy)
+		l.name(heir, shard.Owner)
+	}
+	return true
+}
+
+// dropSurplus takes out the copies that are not wanted, as soon as others can do without them. Those must know that they are holders: if the
+// cluster is recovered from their table, a node that takes itself for a filling one would not count.
+func (l *lineDraft) dropSurplus() {
+	isUnaware := func(s shard.Seat) bool {
+		return s.IsHolder() && !l.members[s.Member].Draining && !l.knows(s.Member, l.old.Term)
+	}
+	if slices.ContainsFunc(l.seats, isUnaware) {
+		return
+	}
+	isComplete, copies := l.holdsAll(), l.copies()
+	l.setBack(func(s shard.Seat) bool {
+		switch {
+		case s.Role != shard.Copy || slices.Contains(l.wanted, s.Member):
+			return false
+		case isComplete:
+			return true
+		case l.members[s.Member].Draining:
+			return copies >= l.WantCopies
+		}
+		copies--
+		return copies > l.WantCopies // the targets have changed several times
+	})
+}
+
+// fill names the next target as the filling node. One that is not wanted any more stops.
+func (l *lineDraft) fill() {
+	l.setBack(func(s shard.Seat) bool { return s.Role == shard.Filling && !slices.Contains(l.wanted, s.Member) })
+	next := slices.IndexFunc(l.wanted, func(id shard.MemberID) bool { return !l.holds(id) && l.reached[id] != nil })
+	if next >= 0 && !slices.ContainsFunc(l.seats, is(shard.Filling)) {
+		l.name(l.wanted[next], shard.Filling)
 	}
 }

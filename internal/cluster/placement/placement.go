@@ -1,17 +1,19 @@
 // Package placement computes which node should own each partition and which nodes should hold its copies. The result depends only on the
-// names of the nodes. So every node computes the same answer, without state, clock or network.
+// names and zones of the nodes. So every node computes the same answer, without state, clock or network.
 //
-//	a := placement.Compute([]string{"gamed-1", "gamed-2", "gamed-3"})
-//	owner := a.Names[a.Owner[17]]      // the node that should own partition 17
-//	copy := a.Names[a.Holder(17, 1)] // the node that should have its first copy
+//	a := placement.Compute([]placement.Node{{Name: "gamed-1"}, {Name: "gamed-2"}, {Name: "gamed-3"}}, 1)
+//	owner := a.Nodes[a.Holders[17][0]] // the node that should own partition 17
+//	first := a.Nodes[a.Holders[17][1]] // the node that should have its first copy
 //
 // Owners are chosen by consistent hashing with bounded loads. A node owns at most 1.25 times its share, and a join moves about 1/n of the
 // partitions. The copy of a partition is the node that would own it if the owner were not there. So after a crash the copy is already
-// where the partition has to go. A restarted node keeps its name, so a restart moves nothing.
+// where the partition has to go. A restarted node keeps its name, so a restart moves nothing. With zones, a copy is in another
+// zone than its owner, if there is one.
 package placement
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strconv"
 
@@ -28,42 +30,44 @@ const (
 	load     = 1.25       // the most that a node may own, as a multiple of its equal share
 )
 
-// Assignment names the wanted owner and copy of each partition. It is immutable.
-type Assignment struct {
-	Names []string                 // sorted, without duplicates
-	Owner [shard.Partitions]uint16 // index into Names; shard.None when there are no names
-	Copy  [shard.Partitions]uint16 // index into Names; shard.None when there are fewer than two
+// Node is a node that may get partitions.
+type Node struct {
+	Name string
+	Zone string // nodes of one zone may fail together; "" is a zone like any other
 }
 
-// Compute places the partitions on the named nodes. The order of names does not matter; a name given twice counts once.
-// It takes about 1 ms for 3 names, 10 ms for 12 and 0.26 s for 100.
-func Compute(names []string) *Assignment {
-	a := &Assignment{Names: slices.Compact(slices.Sorted(slices.Values(names)))}
-	for p := range shard.Partitions {
-		a.Owner[p], a.Copy[p] = shard.None, shard.None
-	}
-	if len(a.Names) == 0 {
+// Assignment names the wanted holders of each partition. It is immutable.
+type Assignment struct {
+	Nodes   []Node                     // sorted by name
+	Holders [shard.Partitions][]uint16 // indexes into Nodes: the owner, then the copies
+}
+
+// Compute places the partitions on nodes with different names, in any order. Each partition gets so many copies, or as many as there are
+// other nodes. It takes about 1 ms for 3 nodes, 10 ms for 12 and 0.3 s for 100.
+func Compute(nodes []Node, copies int) *Assignment {
+	a := &Assignment{Nodes: slices.SortedFunc(slices.Values(nodes), func(x, y Node) int { return cmp.Compare(x.Name, y.Name) })}
+	if len(nodes) == 0 {
 		return a
 	}
-	members := make([]consistent.Member, len(a.Names))
-	index := make(map[string]uint16, len(a.Names))
-	for i, n := range a.Names {
-		members[i], index[n] = member(n), uint16(i)
+	members := make([]consistent.Member, len(nodes))
+	index := make(map[string]uint16, len(nodes))
+	for i, n := range a.Nodes {
+		members[i], index[n.Name] = member(n.Name), uint16(i)
 	}
 	ring := consistent.New(members, consistent.Config{
 		Hasher: hasher{}, PartitionCount: shard.Partitions, ReplicationFactor: replicas, Load: load,
 	})
-	for p := range shard.Partitions {
-		a.Owner[p] = index[ring.GetPartitionOwner(p).String()]
+	for p := range a.Holders {
+		a.Holders[p] = []uint16{index[ring.GetPartitionOwner(p).String()]}
 	}
-	if len(a.Names) < 2 {
+	if len(nodes) == 1 {
 		return a
 	}
 	for i, m := range members {
 		ring.Remove(m.String())
-		for p := range shard.Partitions {
-			if a.Owner[p] == uint16(i) {
-				a.Copy[p] = index[ring.GetPartitionOwner(p).String()]
+		for p := range a.Holders {
+			if a.Holders[p][0] == uint16(i) {
+				a.addCopies(p, index[ring.GetPartitionOwner(p).String()], min(copies, len(nodes)-1))
 			}
 		}
 		ring.Add(m)
@@ -71,31 +75,33 @@ func Compute(names []string) *Assignment {
 	return a
 }
 
-// Holder returns the node that should have the partition p, as an index into Names: the owner for n = 0, the nth copy for n > 0. It returns
-// shard.None when there are too few nodes.
+// addCopies chooses the copies of a partition. heir is the node that would own it without its owner. The order of preference:
 //
-// The first copy is Copy. Further copies are chosen among the remaining nodes by rendezvous hashing (Thaler and Ravishankar, 1998).
-func (a *Assignment) Holder(p, n int) uint16 {
-	switch {
-	case n == 0:
-		return a.Owner[p]
-	case n == 1:
-		return a.Copy[p]
-	case n >= len(a.Names):
-		return shard.None
-	}
-	type choice struct {
-		weight uint64
-		i      uint16
-	}
-	var rest []choice
-	for i, name := range a.Names {
-		if i := uint16(i); i != a.Owner[p] && i != a.Copy[p] {
-			rest = append(rest, choice{xxhash.Sum64String(name + "/" + strconv.Itoa(p)), i})
+//  1. nodes in the zone that has the fewest holders so far;
+//  2. the heir;
+//  3. the highest weight, by rendezvous hashing (Thaler and Ravishankar, 1998).
+func (a *Assignment) addCopies(p int, heir uint16, copies int) {
+	for range copies {
+		inZone := map[string]int{}
+		for _, i := range a.Holders[p] {
+			inZone[a.Nodes[i].Zone]++
 		}
+		weight := func(i uint16) uint64 {
+			if i == heir {
+				return math.MaxUint64
+			}
+			return xxhash.Sum64String(a.Nodes[i].Name + "/" + strconv.Itoa(p))
+		}
+		var free []uint16
+		for i := range uint16(len(a.Nodes)) {
+			if !slices.Contains(a.Holders[p], i) {
+				free = append(free, i)
+			}
+		}
+		a.Holders[p] = append(a.Holders[p], slices.MinFunc(free, func(x, y uint16) int {
+			return cmp.Or(cmp.Compare(inZone[a.Nodes[x].Zone], inZone[a.Nodes[y].Zone]), cmp.Compare(weight(y), weight(x)))
+		}))
 	}
-	slices.SortFunc(rest, func(x, y choice) int { return cmp.Or(cmp.Compare(y.weight, x.weight), cmp.Compare(x.i, y.i)) })
-	return rest[n-2].i
 }
 
 type member string

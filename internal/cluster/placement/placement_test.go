@@ -3,6 +3,7 @@ package placement
 import (
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -21,29 +22,34 @@ func names(n int) []string {
 	return s
 }
 
-func ownerName(a *Assignment, p int) string { return a.Names[a.Owner[p]] }
+func ownerName(a *Assignment, p int) string { return a.Nodes[a.Holders[p][0]].Name }
+
+func compute(names []string) *Assignment {
+	var nodes []Node
+	for _, name := range names {
+		nodes = append(nodes, Node{Name: name})
+	}
+	return Compute(nodes, 1)
+}
 
 // Some names are the beginning of others (gamed-1, gamed-11). Older hash rings mixed them up.
 func TestSameForEveryOrder(t *testing.T) {
-	want := Compute(names(12))
+	want := compute(names(12))
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 40 {
 		shuffled := names(12)
 		r.Shuffle(len(shuffled), func(i, j int) { shuffled[i], shuffled[j] = shuffled[j], shuffled[i] })
-		got := Compute(shuffled)
-		if got.Owner != want.Owner || got.Copy != want.Copy || !slices.Equal(got.Names, want.Names) {
+		got := compute(shuffled)
+		if !reflect.DeepEqual(got, want) {
 			t.Fatalf("another assignment for the order %v", shuffled)
 		}
-	}
-	if twice := Compute(append(names(12), "gamed-3")); twice.Owner != want.Owner {
-		t.Error("a name given twice changes the assignment")
 	}
 }
 
 // A join moves partitions only to the new node, except for a few that the bounded load pushes on to others.
 func TestJoinMovesToTheJoiner(t *testing.T) {
 	for n := 2; n <= 12; n++ {
-		before, after := Compute(names(n-1)), Compute(names(n))
+		before, after := compute(names(n-1)), compute(names(n))
 		joiner, others := names(n)[n-1], 0
 		for p := range shard.Partitions {
 			if is := ownerName(after, p); is != ownerName(before, p) && is != joiner {
@@ -62,8 +68,8 @@ func TestJoinMovesItsShare(t *testing.T) {
 		moved := 0
 		all := names(n)
 		for out := range all {
-			before := Compute(slices.Delete(slices.Clone(all), out, out+1))
-			after := Compute(all)
+			before := compute(slices.Delete(slices.Clone(all), out, out+1))
+			after := compute(all)
 			for p := range shard.Partitions {
 				if ownerName(before, p) != ownerName(after, p) {
 					moved++
@@ -81,15 +87,15 @@ func TestJoinMovesItsShare(t *testing.T) {
 func TestCopyIsTheOwnerWithoutTheOwner(t *testing.T) {
 	for _, n := range []int{2, 3, 5, 12} {
 		all := names(n)
-		a := Compute(all)
-		for _, gone := range a.Names {
+		a := compute(all)
+		for _, gone := range all {
 			rest := slices.DeleteFunc(slices.Clone(all), func(s string) bool { return s == gone })
-			without := Compute(rest)
+			without := compute(rest)
 			for p := range shard.Partitions {
 				if ownerName(a, p) != gone {
 					continue
 				}
-				if got, want := a.Names[a.Copy[p]], ownerName(without, p); got != want {
+				if got, want := a.Nodes[a.Holders[p][1]].Name, ownerName(without, p); got != want {
 					t.Fatalf("%d nodes, partition %d of %s: copy %s, heir %s", n, p, gone, got, want)
 				}
 			}
@@ -99,11 +105,11 @@ func TestCopyIsTheOwnerWithoutTheOwner(t *testing.T) {
 
 func TestNobodyOwnsTooMuch(t *testing.T) {
 	for n := 1; n <= 12; n++ {
-		a := Compute(names(n))
+		a := compute(names(n))
 		count := make([]int, n)
 		for p := range shard.Partitions {
-			count[a.Owner[p]]++
-			if n > 1 && a.Owner[p] == a.Copy[p] {
+			count[a.Holders[p][0]]++
+			if n > 1 && a.Holders[p][0] == a.Holders[p][1] {
 				t.Fatalf("partition %d: owner and copy are the same node", p)
 			}
 		}
@@ -117,12 +123,12 @@ func TestNobodyOwnsTooMuch(t *testing.T) {
 }
 
 func TestFew(t *testing.T) {
-	none, one := Compute(nil), Compute([]string{"a"})
+	none, one := compute(nil), compute([]string{"a"})
 	for p := range shard.Partitions {
-		if none.Owner[p] != shard.None || none.Copy[p] != shard.None {
+		if len(none.Holders[p]) > 0 {
 			t.Fatal("somebody owns a partition of no nodes")
 		}
-		if one.Owner[p] != 0 || one.Copy[p] != shard.None {
+		if len(one.Holders[p]) != 1 {
 			t.Fatal("a lone node owns all and has no copy")
 		}
 	}
@@ -130,26 +136,44 @@ func TestFew(t *testing.T) {
 
 // The assignment for three known names must never change, because nodes of different builds have to agree.
 func TestPinned(t *testing.T) {
-	a := Compute(names(3))
+	a := compute(names(3))
 	var sum [3]int
 	for p := range shard.Partitions {
-		sum[a.Owner[p]]++
+		sum[a.Holders[p][0]]++
 	}
-	t.Logf("owned: %v; partitions 0-9 owned by %v, backed by %v", sum, a.Owner[:10], a.Copy[:10])
-	if got := fmt.Sprint(sum, a.Owner[:10], a.Copy[:10]); got != pinned {
+	if got := fmt.Sprint(sum, a.Holders[:10]); got != pinned {
 		t.Errorf("the assignment of gamed-1..3 changed: %s, was %s", got, pinned)
 	}
 }
 
-const pinned = "[375 312 334] [0 2 2 0 1 0 1 2 0 0] [1 0 1 1 0 1 2 0 1 1]"
+const pinned = "[375 312 334] [[0 1] [2 0] [2 1] [0 1] [1 0] [0 1] [1 2] [2 0] [0 1] [0 1]]"
 
 func BenchmarkCompute(b *testing.B) {
 	for _, n := range []int{3, 5, 12, 50} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			all := names(n)
 			for b.Loop() {
-				Compute(all)
+				compute(all)
 			}
 		})
+	}
+}
+
+func TestCopiesAreInOtherZones(t *testing.T) {
+	for zones := 2; zones <= 3; zones++ {
+		var nodes []Node
+		for i, name := range names(7) {
+			nodes = append(nodes, Node{name, fmt.Sprint("zone-", i%zones)})
+		}
+		a := Compute(nodes, 2)
+		for p, holders := range &a.Holders {
+			used := map[string]bool{}
+			for _, i := range holders {
+				used[a.Nodes[i].Zone] = true
+			}
+			if len(used) != zones || len(holders) != 3 {
+				t.Fatalf("%d zones: partition %d has %d holders in %v", zones, p, len(holders), used)
+			}
+		}
 	}
 }

@@ -1,6 +1,6 @@
 // Package replicatest gives tests of an entity a real owner and a real copy, without a network between them.
 //
-//	pair := replicatest.NewPair(key, leave, workers.Committed)
+//	pair := replicatest.NewPair(key, store.InMemory, leave, workers.Committed)
 //	policy := &replica.Policy{Router: router, Parts: pair.Owner}
 //	pair.Mute(true) // the copy confirms nothing, so the entity's answers wait
 package replicatest
@@ -12,6 +12,7 @@ import (
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/state"
+	"gamed/internal/store"
 )
 
 // Pair is the owner of all partitions, and a node with the copy of one key. It works on goroutines that end when nothing is left to do.
@@ -24,15 +25,16 @@ type Pair struct {
 	muted   bool
 }
 
-// NewPair returns a pair. For leave and whole see replica.PartitionsOptions.
-func NewPair(key string, leave func(*envelope.Envelope, shard.NodeID), whole func(string, func(*state.Change))) *Pair {
-	p, t := &Pair{}, &shard.Table{Term: 1, Nodes: []shard.NodeID{{Name: "owner", Boot: 1}, {Name: "copy", Boot: 2}}}
-	for part := range t.PartTerm {
-		t.PartTerm[part] = 1
+// NewPair returns a pair. With a store, the caller runs a replica.Keeper. For leave and whole see replica.PartitionsOptions.
+func NewPair(key string, kind store.Kind, leave func(*envelope.Envelope, shard.NodeID), whole func(string, func(*state.Change))) *Pair {
+	p, t := &Pair{}, shard.TableOf(1, shard.NodeID{Name: "owner", Boot: 1}, shard.NodeID{Name: "copy", Boot: 2})
+	for part := range t.Lines {
+		if line := &t.Lines[part]; part != int(shard.PartitionOf(key)) {
+			line.Seats = line.Seats[:1]
+		}
 	}
-	t.Copies[shard.PartitionOf(key)].Add(1)
 	node := func(self shard.NodeID, other **replica.Partitions) *replica.Partitions {
-		return replica.NewPartitions(replica.PartitionsOptions{Self: self, Leave: leave, Whole: whole,
+		return replica.NewPartitions(replica.PartitionsOptions{Self: self, Store: kind, Leave: leave, Whole: whole,
 			Room: func(shard.NodeID) bool { return true },
 			Wake: func() { p.later(func() { p.Owner.Feed() }) },
 			Send: func(_ shard.NodeID, e *envelope.Envelope) error {
@@ -43,7 +45,7 @@ func NewPair(key string, leave func(*envelope.Envelope, shard.NodeID), whole fun
 			}})
 	}
 	p.Owner, p.Copy = node(t.Nodes[0], &p.Copy), node(t.Nodes[1], &p.Owner)
-	p.Copy.Install(t.Seal())
+	p.Copy.Install(t)
 	p.Owner.Install(t)
 	p.run()
 	return p

@@ -1,0 +1,71 @@
+package cli
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"gamed/internal/admin"
+)
+
+// recoverWait is how long gamed recover waits for the new cluster. A database's claim must have stood still for 15 s first.
+const recoverWait = 45 * time.Second
+
+func newRecover(e *Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "recover",
+		Short: "Go on without a majority, after nodes were lost for good",
+		Long: `A cluster without a majority of its voters serves nobody. Usually you start the missing nodes again, and nothing is lost.
+If their disks are gone, this command makes the nodes that are left go on as a new cluster. It says first what can be lost.
+
+Make sure that the other nodes are switched off, and start all nodes that you still have. A node that was given up can only come back
+with an empty data directory.`,
+		Example: `  gamed recover --admin 10.0.0.2:7303         # shows what would happen, and asks
+  gamed recover --admin 10.0.0.2:7303 --yes`,
+		Args: cobra.NoArgs,
+	}
+	a := addAPI(cmd, e)
+	isSure := cmd.Flags().Bool("yes", false, "do not ask")
+	cmd.RunE = Action(func(*cobra.Command, []string) error {
+		var plan admin.Recovery
+		if err := a.open(); err != nil {
+			return err
+		}
+		if err := a.get("/api/v1/recovery", &plan); err != nil {
+			return err
+		}
+		fmt.Fprintf(e.Stdout, "These nodes go on:      %s\nThese are given up:     %s\nWhat can be lost:       %s\n",
+			Printable(nobody(plan.Staying...)), Printable(nobody(plan.GivenUp...)), Printable(plan.Loss))
+		if !*isSure && !confirms(e) {
+			return Finding(errors.New("nothing was changed: answer yes, or add --yes"))
+		}
+		if err := a.post("/api/v1/recovery"); err != nil {
+			return err
+		}
+		return awaitRecovery(e, a)
+	})
+	return cmd
+}
+
+func confirms(e *Env) bool {
+	fmt.Fprint(e.Stderr, "Are the other nodes switched off for good? Type yes to recover: ")
+	line, _ := bufio.NewReader(e.Stdin).ReadString('\n') // without input, the answer is no
+	return strings.TrimSpace(line) == "yes"
+}
+
+func awaitRecovery(e *Env, a *api) error {
+	fmt.Fprintln(e.Stderr, "waiting for the new cluster")
+	for end := time.Now().Add(recoverWait); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+		var r admin.Readiness
+		isFormed := a.get("/api/v1/recovery", new(admin.Recovery)) != nil // it is refused when there is a majority
+		if isFormed && a.get("/readyz", &r) == nil && r.Ready {
+			fmt.Fprintln(e.Stdout, "✓ recovered; now see gamed check")
+			return nil
+		}
+	}
+	return Finding(fmt.Errorf("the node does not serve after %v: gamed health says what it waits for", recoverWait))
+}

@@ -1,0 +1,198 @@
+package cli
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/internal/store"
+	"gamed/internal/store/files"
+)
+
+// One write of an import contains at most importBatch records and about importBytes of states.
+const (
+	importBatch = 1000
+	importBytes = 8 << 20
+)
+
+// importer writes exported records into a store, as a cluster of its own that has no nodes.
+type importer struct {
+	*storeCommand
+	cluster, term, serial uint64
+
+	present  map[string]bool          // the entities that the store had before
+	imported map[string]store.Version // those that the input has brought so far
+	kept     map[string]bool          // those of the input that stay as they are in the store
+	pending  map[string]store.Write
+	size     int
+}
+
+// restore imports the lines that export has written.
+func (c *storeCommand) restore(ctx context.Context) error {
+	im := &importer{storeCommand: c, present: map[string]bool{}, imported: map[string]store.Version{}, kept: map[string]bool{},
+		pending: map[string]store.Write{}}
+	if err := im.begin(ctx); err != nil {
+		return err
+	}
+	done := counter{w: c.env.Stderr, what: "records imported"}
+	badLine, err := im.readAll(ctx, &done)
+	if err = errors.Join(err, im.flush(ctx)); err == nil {
+		err = im.finish(ctx) // also after a bad line: the records before it count
+	}
+	switch {
+	case err != nil:
+		return Unreachable(err)
+	case badLine != nil:
+		return Finding(badLine)
+	}
+	fmt.Fprintf(c.env.Stdout, "✓ %d records read, %d imported\n", done.n, len(im.imported))
+	if len(im.kept) > 0 {
+		return Finding(fmt.Errorf("%d records are in the store already and stay; --force replaces them", len(im.kept)))
+	}
+	return nil
+}
+
+func (im *importer) begin(ctx context.Context) error {
+	for p := range uint16(shard.Partitions) {
+		if !im.held.Has(p) { // as the beginning of a new cluster, it would lose the other partitions silently
+			return Usage(fmt.Errorf("%s has only a part of its cluster's entities: export all data directories, and import into an empty one",
+				im.dataDir))
+		}
+	}
+	if db, ok := im.store.(store.Database); ok {
+		if err := im.takeClaim(ctx, db); err != nil {
+			return err
+		}
+	}
+	return im.scan(ctx, func(r store.Record, _ error) error {
+		im.present[r.Key] = true
+		return nil
+	})
+}
+
+// takeClaim fences the database's cluster, which must have stopped.
+func (im *importer) takeClaim(ctx context.Context, db store.Database) error {
+	old, err := db.Claim(ctx)
+	if err != nil {
+		return Unreachable(err)
+	}
+	if old.Cluster != 0 && !old.IsReleased {
+		fmt.Fprintf(im.env.Stderr, "cluster %s has not stopped in order: waiting %v for a sign of life\n", Printable(old.Name), store.StillFor)
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(store.StillFor):
+		}
+	}
+	next := store.Claim{Name: old.Name, Cluster: rand.Uint64()>>1 | 1, Counter: old.Counter + 1, IsReleased: true}
+	now, err := db.SwapClaim(ctx, old, next)
+	if err == nil && now != next {
+		return Finding(fmt.Errorf("cluster %s is using the database: stop all its nodes first", Printable(now.Name)))
+	}
+	terms, termsErr := db.Terms(ctx)
+	if err := errors.Join(err, termsErr); err != nil {
+		return Unreachable(err)
+	}
+	im.cluster, im.term = next.Cluster, slices.Max(terms)+1
+	return nil
+}
+
+func (im *importer) readAll(ctx context.Context, done *counter) (badLine, err error) {
+	in := bufio.NewReaderSize(im.env.Stdin, 1<<16)
+	for number := 1; ; number++ {
+		text, end := in.ReadBytes('\n')
+		if len(bytes.TrimSpace(text)) > 0 {
+			w, err := parseLine(text)
+			if err != nil {
+				return fmt.Errorf("line %d is no record of gamed store export; the lines before it are imported: %w", number, err), nil
+			}
+			im.add(w, len(text))
+			done.add()
+		}
+		if len(im.pending) >= importBatch || im.size > importBytes {
+			if err := im.flush(ctx); err != nil {
+				return nil, err
+			}
+		}
+		if errors.Is(end, io.EOF) {
+			return nil, nil
+		} else if end != nil {
+			return end, nil
+		}
+	}
+}
+
+// maxImported bounds terms and counts. They grow after the import.
+const maxImported = 1 << 61
+
+func parseLine(text []byte) (store.Write, error) {
+	var l line
+	if err := json.Unmarshal(text, &l); err != nil {
+		return store.Write{}, err
+	}
+	sections := state.Sections{}
+	encoded, hasFormat := bytes.CutPrefix(l.State, []byte{stateFormat})
+	isPlaced := store.ValidKey(l.Key) && shard.PartitionOf(l.Key) == l.Part && max(l.Term, l.Count) <= maxImported
+	if !isPlaced || !hasFormat || sections.Apply(encoded) != nil {
+		return store.Write{}, errors.New("key, partition, term, count or state is missing or wrong")
+	}
+	version := store.Version{Term: max(l.Term, 1), Count: l.Count} // a database keeps no versions, and zero would equal no other
+	return store.Write{Key: l.Key, Version: version, IsWhole: true, Edits: sections.Change().Edits()}, nil
+}
+
+// add takes a record, unless the input has had a newer one. The holders of a partition export the same entities.
+func (im *importer) add(w store.Write, size int) {
+	switch {
+	case im.present[w.Key] && !im.force:
+		im.kept[w.Key] = true
+	case !w.Version.Before(im.imported[w.Key]):
+		im.imported[w.Key], im.pending[w.Key], im.size = w.Version, w, im.size+size
+	}
+}
+
+func (im *importer) flush(ctx context.Context) error {
+	im.serial++
+	byPart := map[uint16]store.Batch{}
+	for key, w := range im.pending {
+		part := shard.PartitionOf(key)
+		byPart[part] = store.Batch{Part: part, Term: im.term, Serial: im.serial, Writes: append(byPart[part].Writes, w)}
+	}
+	clear(im.pending)
+	im.size = 0
+	refused, err := im.store.Save(ctx, im.cluster, slices.Collect(maps.Values(byPart)))
+	if err == nil && len(refused) > 0 {
+		return store.ErrClaim
+	}
+	return err
+}
+
+// finish makes a data directory the beginning of a new cluster. Directories with the same entities get the same digest.
+func (im *importer) finish(ctx context.Context) error {
+	if im.log == nil {
+		return nil
+	}
+	var mark files.Import
+	digest := xxhash.New()
+	err := im.scan(ctx, func(r store.Record, _ error) error {
+		mark.Term = max(mark.Term, r.Version.Term)
+		_, err := digest.Write(r.Sections.Change().Append([]byte(r.Key)))
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	mark.Digest = digest.Sum64() | 1
+	return im.log.MarkImported(mark)
+}

@@ -1,0 +1,202 @@
+package agreement
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"gamed/internal/shard"
+	"gamed/internal/store"
+)
+
+const (
+	readClaimEvery = time.Second
+	waitClaimEvery = 100 * time.Millisecond // while a node waits for the claim to become its cluster's
+	renewEvery     = 5 * time.Second
+	mismatchFor    = 3 * time.Second // a read may be older than a founding, and a database that went back is repaired within this time
+)
+
+// claimState is what a node knows about its database's claim.
+type claimState struct {
+	last      store.Claim
+	isKnown   bool  // last is the result of the last question
+	err       error // of the last question
+	sameSince time.Duration
+
+	isAsking bool
+	asked    time.Duration
+	renewed  time.Duration
+	taking   shard.ClusterID // the cluster for which this node has tried to take the claim
+
+	highest       uint64        // the highest counter that this node has seen in its own cluster's claim; 0: it has never seen that claim
+	mismatchSince time.Duration // since when the claim is another cluster's; 0: it is not
+}
+
+func (m *Machine) ask(a AskClaim) {
+	m.claim.isAsking, m.claim.asked = true, m.now
+	m.out = append(m.out, a)
+}
+
+// swapTo asks to make the claim that of a cluster.
+func (m *Machine) swapTo(cluster, parent shard.ClusterID, isReleased bool) {
+	c := &m.claim
+	next := store.Claim{Name: m.cfg.Name, Cluster: uint64(cluster), Parent: uint64(parent), Counter: max(c.last.Counter, c.highest) + 1,
+		IsReleased: isReleased, HasDirs: m.cfg.HasDir}
+	m.ask(AskClaim{Old: c.last, Next: next, WithTerms: cluster == c.taking})
+}
+
+// keepClaim reads the claim regularly. The leader renews it, and the last node releases it.
+func (m *Machine) keepClaim() {
+	c, t := &m.claim, m.table
+	every := readClaimEvery
+	if m.log == nil && c.err == nil && m.now-m.started < searchTime {
+		every = waitClaimEvery
+	}
+	renews := c.isKnown && m.leader() == m.member && !m.isLastToLeave()
+	isDue := m.now-c.renewed >= renewEvery || c.last.IsReleased
+	switch {
+	case c.isAsking:
+	case m.mustRelease():
+		m.swapTo(t.Cluster, t.Parent, true)
+	case m.leaving:
+	case renews && (m.hasClaim() && isDue || m.wentBack()):
+		c.renewed = m.now
+		m.swapTo(t.Cluster, t.Parent, false)
+	case c.asked == 0 && !c.isKnown && c.err == nil, m.now-c.asked >= every:
+		m.ask(AskClaim{})
+	}
+}
+
+func (m *Machine) hasClaim() bool {
+	return m.claim.isKnown && m.claim.last.Cluster == uint64(m.table.Cluster) && m.log != nil
+}
+
+// wentBack reports whether the database has an older claim than this node has seen, as after a failover to a standby that lags.
+func (m *Machine) wentBack() bool { return m.claim.last.Counter < m.claim.highest }
+
+// isLastToLeave reports whether all members stop.
+func (m *Machine) isLastToLeave() bool {
+	return m.draining && !slices.ContainsFunc(m.table.Members, func(member shard.Member) bool {
+		p := m.peers[member.Node]
+		stops := p != nil && (p.state == left || p.report != nil && p.report.Draining)
+		return member.ID != m.member && !member.Draining && !stops
+	})
+}
+
+func (m *Machine) mustRelease() bool {
+	return m.leaving && m.hasClaim() && !m.claim.last.IsReleased && m.isLastToLeave()
+}
+
+// mayTakeClaim reports whether a blank node may take the claim.
+func (m *Machine) mayTakeClaim() bool {
+	c := &m.claim
+	isGone := c.last.IsReleased || m.now-c.sameSince >= store.StillFor
+	mayComeBack := c.last.HasDirs && m.entry.recoverUntil <= m.now
+	return c.isKnown && (c.last.Cluster == 0 || isGone && !mayComeBack)
+}
+
+// whyNoClaim explains why a blank node may not take the claim, if it may not.
+func (m *Machine) whyNoClaim() string {
+	switch c := &m.claim; {
+	case m.cfg.Store != store.InDatabase || m.mayTakeClaim():
+		return ""
+	case c.err != nil:
+		return fmt.Sprintf("a cluster can only be founded with its database: %v", c.err)
+	case !c.isKnown:
+		return "waiting for the database"
+	case c.last.HasDirs:
+		return "the database belongs to another cluster of this name, whose nodes have data directories: start those, or see gamed recover"
+	}
+	return fmt.Sprintf("the database belongs to another cluster of this name. Join that with --join, or stop it: after %v without a sign of life "+
+		"this node takes the database over", store.StillFor)
+}
+
+// takeClaim tries to take the claim for a new cluster. A recovery takes it only from its own cluster.
+func (m *Machine) takeClaim() {
+	c := &m.claim
+	if c.isAsking || !c.isKnown || m.log != nil && !m.hasClaim() {
+		return
+	}
+	if c.taking == 0 { // it stays the same, because an attempt that seemed to fail may have worked
+		c.taking = shard.ClusterID(m.newID())
+	}
+	m.swapTo(c.taking, m.table.Cluster, false)
+}
+
+// sharesDatabase reports whether a blank node may join a cluster. While the database is down it may: its writes are refused later if it was
+// the wrong one.
+func (m *Machine) sharesDatabase(cluster shard.ClusterID) bool {
+	c := &m.claim
+	if m.cfg.Store != store.InDatabase || c.err != nil {
+		return true
+	}
+	return c.isKnown && m.judgeClaim(cluster)
+}
+
+// judgeClaim reports whether the claim is that of a cluster. If it stays another one's, this node ends.
+func (m *Machine) judgeClaim(cluster shard.ClusterID) bool {
+	c := &m.claim
+	switch {
+	case c.last.Cluster == uint64(cluster):
+		c.mismatchSince = 0
+		return true
+	case c.mismatchSince == 0:
+		c.mismatchSince = m.now + 1 // plus one, because 0 means never
+	case c.asked-c.mismatchSince > mismatchFor && !c.isAsking:
+		m.stop(fmt.Errorf("the database: %w (id %s) than this node (id %s). Give all nodes of a cluster the same --store, and each cluster its own",
+			ErrOtherCluster, shard.ClusterID(c.last.Cluster), cluster))
+	}
+	return false
+}
+
+func (m *Machine) claimResult(ev ClaimResult) {
+	c := &m.claim
+	c.isAsking, c.err = false, ev.Err
+	if ev.Err != nil || !c.isKnown || ev.Claim != c.last {
+		c.sameSince = m.now
+	}
+	if c.isKnown = ev.Err == nil; !c.isKnown {
+		if errors.Is(ev.Err, store.ErrFormat) {
+			m.stop(ev.Err)
+		}
+		return
+	}
+	switch c.last = ev.Claim; {
+	case c.last.Name != "" && c.last.Name != m.cfg.Name:
+		m.stop(fmt.Errorf("the database: %w, %q, and this node's is %q. Give each cluster its own database", ErrOtherCluster, c.last.Name, m.cfg.Name))
+	case c.taking != 0 && c.last.Cluster == uint64(c.taking):
+		m.tookClaim(ev.Terms)
+	case m.log != nil && !m.wentBack() && m.judgeClaim(m.table.Cluster):
+		c.highest = c.last.Counter
+	}
+}
+
+func (m *Machine) tookClaim(terms []uint64) {
+	c := &m.claim
+	if terms == nil || m.saving != nil {
+		m.ask(AskClaim{WithTerms: true})
+		return
+	}
+	m.begin(c.taking, terms)
+	c.taking, c.highest, c.renewed, c.mismatchSince = 0, c.last.Counter, m.now, 0
+}
+
+// claimWait is how long one question to the database may take.
+const claimWait = 2 * time.Second
+
+// Do asks a database. It blocks, so the shell calls it on another goroutine.
+func (a AskClaim) Do(ctx context.Context, db store.Database) (r ClaimResult) {
+	ctx, cancel := context.WithTimeout(ctx, claimWait)
+	defer cancel()
+	if a.Next.Cluster == 0 {
+		r.Claim, r.Err = db.Claim(ctx)
+	} else {
+		r.Claim, r.Err = db.SwapClaim(ctx, a.Old, a.Next)
+	}
+	if a.WithTerms && r.Err == nil {
+		r.Terms, r.Err = db.Terms(ctx)
+	}
+	return r
+}

@@ -1,0 +1,296 @@
+package agreement
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"math"
+	"slices"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+	"gamed/internal/store"
+)
+
+// raftLog is this node's part in one cluster's Raft group. Its storage is in memory; saved returns what has to be on disk before any of its
+// messages or tables may be used.
+type raftLog struct {
+	cluster, parent shard.ClusterID
+	self            shard.MemberID
+	node            *raft.RawNode
+	storage         *raft.MemoryStorage
+
+	table   *shard.Table // the last one applied; the empty table before the first snapshot
+	encoded []byte       // the same
+	conf    *raftpb.ConfState
+	applied uint64
+}
+
+// Raft's own timers, in calls of tick. They are a last resort: the mesh usually knows sooner that a leader is gone, see Machine.elect.
+const (
+	heartbeatTicks = 3
+	electionTicks  = 20
+	keptEntries    = 8 // applied entries in memory, for followers that are a little behind
+)
+
+func newRaftLog(cluster, parent shard.ClusterID, self shard.MemberID, storage *raft.MemoryStorage) (*raftLog, error) {
+	l := &raftLog{cluster: cluster, parent: parent, self: self, storage: storage, table: shard.Initial(), conf: new(raftpb.ConfState)}
+	if snapshot, _ := storage.Snapshot(); !raft.IsEmptySnap(snapshot) { // a MemoryStorage returns no error here
+		if err := l.adopt(snapshot); err != nil {
+			return nil, err
+		}
+		l.cluster, l.parent = l.table.Cluster, l.table.Parent
+	}
+	var err error
+	l.node, err = raft.NewRawNode(&raft.Config{ID: uint64(self), Storage: storage, Applied: l.applied,
+		ElectionTick: electionTicks, HeartbeatTick: heartbeatTicks, MaxSizePerMsg: 64 << 10, MaxInflightMsgs: keptEntries,
+		PreVote: true, CheckQuorum: true, DisableProposalForwarding: true, StepDownOnRemoval: true,
+		Logger: &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)}})
+	return l, err
+}
+
+// foundLog begins a log with a table whose only voter is this node.
+func foundLog(t *shard.Table, self shard.MemberID) *raftLog {
+	conf := &raftpb.ConfState{Voters: []uint64{uint64(self)}}
+	for _, m := range t.Members {
+		if m.ID != self {
+			conf.Learners = append(conf.Learners, uint64(m.ID))
+		}
+	}
+	storage := raft.NewMemoryStorage()
+	must(storage.ApplySnapshot(&raftpb.Snapshot{Data: encodeTable(t),
+		Metadata: &raftpb.SnapshotMetadata{ConfState: conf, Index: new(uint64(1)), Term: new(uint64(1))}}))
+	must(storage.SetHardState(&raftpb.HardState{Term: new(uint64(1)), Commit: new(uint64(1))}))
+	l, err := newRaftLog(t.Cluster, t.Parent, self, storage)
+	must(err)
+	return l
+}
+
+// must panics for an error that only a mistake in this package can cause.
+func must(err error) {
+	if err != nil {
+		panic(fmt.Sprintf("agreement: %v", err))
+	}
+}
+
+func marshal(m proto.Message) []byte {
+	b, err := proto.Marshal(m)
+	must(err)
+	return b
+}
+
+func (l *raftLog) adopt(s *raftpb.Snapshot) error {
+	t, err := decodeTable(s.GetData())
+	if err == nil {
+		l.table, l.encoded, l.conf, l.applied = t, s.GetData(), s.GetMetadata().GetConfState(), s.GetMetadata().GetIndex()
+	}
+	return err
+}
+
+// savedLog is the log in a data directory. Its byte fields are Raft's own types.
+type savedLog struct {
+	Name      string         `msgpack:"name"` // of the cluster
+	Store     store.Kind     `msgpack:"store"`
+	Member    shard.MemberID `msgpack:"member"`
+	HardState []byte         `msgpack:"hard_state"`
+	Snapshot  []byte         `msgpack:"snapshot"`
+	Entries   [][]byte       `msgpack:"entries"` // after the snapshot
+}
+
+func (l *raftLog) saved() *savedLog {
+	hard, _, _ := l.storage.InitialState()
+	snapshot, _ := l.storage.Snapshot()
+	s := &savedLog{Member: l.self, HardState: marshal(hard), Snapshot: marshal(snapshot)}
+	if last := l.lastIndex(); last > l.applied {
+		entries, err := l.storage.Entries(l.applied+1, last+1, math.MaxUint64)
+		must(err)
+		for _, e := range entries {
+			s.Entries = append(s.Entries, marshal(e))
+		}
+	}
+	return s
+}
+
+func parseLog(b []byte) (*savedLog, *raftLog, error) {
+	var s savedLog
+	hard, snapshot, storage := new(raftpb.HardState), new(raftpb.Snapshot), raft.NewMemoryStorage()
+	err := envelope.Unmarshal(b, &s)
+	err = errors.Join(err, proto.Unmarshal(s.HardState, hard), proto.Unmarshal(s.Snapshot, snapshot))
+	entries := make([]*raftpb.Entry, len(s.Entries))
+	for i := range entries {
+		entries[i] = new(raftpb.Entry)
+		err = errors.Join(err, proto.Unmarshal(s.Entries[i], entries[i]))
+	}
+	if err == nil {
+		err = errors.Join(storage.ApplySnapshot(snapshot), storage.SetHardState(hard), storage.Append(entries))
+	}
+	var l *raftLog
+	if err == nil {
+		l, err = newRaftLog(0, 0, s.Member, storage)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("its Raft log is damaged (%w): empty the directory, and the node joins its cluster again", err)
+	}
+	return &s, l, nil
+}
+
+// ReadLog returns the last table in the log of a data directory, and the directory's member.
+func ReadLog(b []byte) (*shard.Table, shard.MemberID, error) {
+	_, l, err := parseLog(b)
+	if err != nil {
+		return nil, 0, err
+	}
+	return l.table, l.self, nil
+}
+
+func (l *raftLog) lastIndex() uint64 {
+	last, _ := l.storage.LastIndex()
+	return last
+}
+
+func (l *raftLog) isJoint() bool { return len(l.conf.GetVotersOutgoing()) > 0 }
+
+// isIdle reports whether every entry is applied, and no change of voters is under way.
+func (l *raftLog) isIdle() bool {
+	return l.lastIndex() == l.applied && !l.isJoint() && !l.node.HasReady()
+}
+
+// voterSets returns the sets of voters of which each needs a majority: one, or two during a change.
+func (l *raftLog) voterSets() [][]uint64 {
+	if l.isJoint() {
+		return [][]uint64{l.conf.GetVoters(), l.conf.GetVotersOutgoing()}
+	}
+	return [][]uint64{l.conf.GetVoters()}
+}
+
+func (l *raftLog) isVoter(id shard.MemberID) bool {
+	return slices.Contains(l.conf.GetVoters(), uint64(id)) || slices.Contains(l.conf.GetVotersOutgoing(), uint64(id))
+}
+
+// hasMajority reports whether most voters pass a test.
+func (l *raftLog) hasMajority(passes func(shard.MemberID) bool) bool {
+	for _, voters := range l.voterSets() {
+		count := 0
+		for _, id := range voters {
+			count += countOf(passes(shard.MemberID(id)))
+		}
+		if 2*count <= len(voters) {
+			return false
+		}
+	}
+	return true
+}
+
+// propose appends a table to the log. If it has other members or voters than the last one, it travels inside a change of Raft's
+// configuration. So the two can never differ.
+func (l *raftLog) propose(t *shard.Table) {
+	var changes []*raftpb.ConfChangeSingle
+	change := func(kind raftpb.ConfChangeType, id shard.MemberID) {
+		changes = append(changes, &raftpb.ConfChangeSingle{Type: kind.Enum(), NodeId: new(uint64(id))})
+	}
+	for _, m := range t.Members {
+		switch old := l.table.Member(m.ID); {
+		case old != nil && old.Voter == m.Voter:
+		case m.Voter:
+			change(raftpb.ConfChangeAddNode, m.ID)
+		default:
+			change(raftpb.ConfChangeAddLearnerNode, m.ID)
+		}
+	}
+	for _, m := range l.table.Members {
+		if t.Member(m.ID) == nil {
+			change(raftpb.ConfChangeRemoveNode, m.ID)
+		}
+	}
+	// A proposal may be dropped, or become an empty entry. The leader then plans the table again.
+	if len(changes) == 0 {
+		_ = l.node.Propose(encodeTable(t))
+	} else {
+		_ = l.node.ProposeConfChange(&raftpb.ConfChangeV2{Changes: changes, Context: encodeTable(t)})
+	}
+}
+
+// ErrRolledBack says that a node's log is shorter than it has told the leader.
+var ErrRolledBack = errors.New("the data directory is older than what this node has confirmed: was it put back from a copy of the disk? " +
+	"Empty it, and the node is filled again")
+
+var errMessage = errors.New("malformed Raft message")
+
+// receive gives Raft a message that a member has sent.
+func (l *raftLog) receive(from shard.MemberID, b []byte) error {
+	m := new(raftpb.Message)
+	if proto.Unmarshal(b, m) != nil || m.GetFrom() != uint64(from) || m.GetType() == raftpb.MsgProp {
+		return errMessage
+	}
+	if m.GetTo() != uint64(l.self) {
+		return nil // it is for the member that this node was before it became blank
+	}
+	isPresent := m.GetTerm() >= l.node.BasicStatus().GetTerm()
+	if m.GetType() == raftpb.MsgHeartbeat && isPresent && m.GetCommit() > l.lastIndex() { // Raft would panic
+		return ErrRolledBack
+	}
+	if m.GetType() == raftpb.MsgSnap {
+		if t, err := decodeTable(m.GetSnapshot().GetData()); err != nil || t.Cluster != l.cluster {
+			return errMessage
+		}
+	}
+	_ = l.node.Step(m) // it refuses answers of nodes that are no members any more
+	return nil
+}
+
+// advance does all work that Raft has. isChanged says whether the log has to be saved again.
+func (l *raftLog) advance() (messages []*raftpb.Message, isChanged bool) {
+	for l.node.HasReady() {
+		ready, applied := l.node.Ready(), l.applied
+		if !raft.IsEmptySnap(ready.Snapshot) {
+			must(errors.Join(l.storage.ApplySnapshot(ready.Snapshot), l.adopt(ready.Snapshot)))
+		}
+		if !raft.IsEmptyHardState(ready.HardState) {
+			must(l.storage.SetHardState(ready.HardState))
+		}
+		must(l.storage.Append(ready.Entries))
+		for _, e := range ready.CommittedEntries {
+			l.apply(e)
+		}
+		if len(ready.CommittedEntries) > 0 {
+			_, err := l.storage.CreateSnapshot(l.applied, l.conf, l.encoded)
+			must(err)
+			_ = l.storage.Compact(max(l.applied, keptEntries) - keptEntries) // the error says that it is compacted further already
+		}
+		isChanged = isChanged || ready.MustSync || l.applied != applied
+		messages = append(messages, ready.Messages...)
+		l.node.Advance(ready)
+	}
+	for _, m := range messages {
+		if m.GetType() == raftpb.MsgSnap { // if it is lost, Raft finds that out with its next heartbeat
+			l.node.ReportSnapshot(m.GetTo(), raft.SnapshotFinish)
+		}
+	}
+	return messages, isChanged
+}
+
+// apply applies a committed entry. A table that does not follow the last one was planned by a leader that did not know it, and is ignored.
+func (l *raftLog) apply(e *raftpb.Entry) {
+	l.applied = e.GetIndex()
+	encoded, change := e.GetData(), new(raftpb.ConfChangeV2)
+	if e.GetType() == raftpb.EntryConfChangeV2 {
+		if proto.Unmarshal(encoded, change) != nil {
+			return
+		}
+		if encoded = change.GetContext(); change.LeaveJoint() && l.isJoint() {
+			l.conf = l.node.ApplyConfChange(change)
+		}
+	}
+	t, err := decodeTable(encoded)
+	if err != nil || t.Term != l.table.Term+1 || t.Cluster != l.cluster {
+		return
+	}
+	if l.table, l.encoded = t, encoded; len(change.GetChanges()) > 0 {
+		l.conf = l.node.ApplyConfChange(change)
+	}
+}

@@ -1,0 +1,168 @@
+package agreement
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"gamed/internal/shard"
+	"gamed/internal/store"
+)
+
+// world is machines with perfect links and disks. Races are the job of test/sim, which also has the entities.
+type world struct {
+	t        *testing.T
+	cfg      Config
+	database store.Database
+	now      time.Duration
+	nodes    []*node // that run
+	boots    uint64
+	queue    []func()
+}
+
+type node struct {
+	*Machine
+	log   []byte
+	ended error
+}
+
+func newWorld(t *testing.T, cfg Config) *world {
+	cfg.Name, cfg.Search = "test", true
+	return &world{t: t, cfg: cfg}
+}
+
+// start starts a process, and links it with all others.
+func (w *world) start(name, zone string, log []byte) *node {
+	w.t.Helper()
+	w.boots++
+	cfg := w.cfg
+	cfg.Self, cfg.Zone, cfg.Log = shard.NodeID{Name: name, Boot: w.boots << 32}, zone, log
+	m, err := New(cfg)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	n := &node{Machine: m, log: log}
+	w.nodes = append(w.nodes, n)
+	for _, other := range w.nodes[:len(w.nodes)-1] {
+		w.step(n, LinkUp{ID: other.cfg.Self})
+		w.step(other, LinkUp{ID: cfg.Self})
+	}
+	return n
+}
+
+// form starts a node in each zone, and waits until they serve.
+func (w *world) form(zones ...string) []*node {
+	w.t.Helper()
+	w.cfg.Expect = len(zones)
+	for i, zone := range zones {
+		w.start(fmt.Sprint("n", i+1), zone, nil)
+	}
+	w.within(time.Second, "a cluster", w.serves)
+	return slices.Clone(w.nodes)
+}
+
+// kill ends processes at the same moment, as kill -9 does.
+func (w *world) kill(nodes ...*node) {
+	w.nodes = slices.DeleteFunc(w.nodes, func(n *node) bool { return slices.Contains(nodes, n) })
+	for _, other := range w.nodes {
+		for _, n := range nodes {
+			w.step(other, LinkDown{ID: n.cfg.Self, Closed: true})
+			w.step(other, Refused{n.cfg.Self})
+		}
+	}
+}
+
+func (w *world) step(n *node, ev Event) {
+	w.queue = append(w.queue, func() {
+		if !slices.Contains(w.nodes, n) {
+			return
+		}
+		for _, a := range n.Step(w.now, ev) {
+			w.do(n, a)
+		}
+	})
+}
+
+func (w *world) do(n *node, a Action) {
+	switch a := a.(type) {
+	case Send:
+		if i := slices.IndexFunc(w.nodes, func(o *node) bool { return o.cfg.Self == a.To }); i >= 0 {
+			w.step(w.nodes[i], Received{n.cfg.Self, a.Message})
+		}
+	case Probe:
+		w.report(n)
+	case Save:
+		n.log = a.Log
+		w.step(n, Saved{})
+	case AskClaim:
+		w.step(n, a.Do(w.t.Context(), w.database))
+	case Install:
+		filled := Filled{Table: a.Table.Term}
+		for p := range uint16(shard.Partitions) {
+			filled.Parts.Add(p)
+		}
+		w.step(n, filled)
+	case Stop:
+		n.ended = a.Err
+		w.kill(n)
+	}
+}
+
+// report lets all others hear a node, as in an answer to their heartbeats.
+func (w *world) report(n *node) {
+	r := n.Report()
+	for _, other := range w.nodes {
+		if other != n {
+			w.step(other, Heard{From: n.cfg.Self, Report: r, Sent: w.now})
+		}
+	}
+}
+
+// run lets time pass until done is true, at most for limit.
+func (w *world) run(limit time.Duration, done func() bool) bool {
+	for end := w.now + limit; w.now < end; {
+		w.now += fastWake
+		for _, n := range w.nodes {
+			if w.step(n, Tick{}); w.now%(2*tickEvery) == 0 {
+				w.report(n)
+			}
+		}
+		for ; len(w.queue) > 0; w.queue = w.queue[1:] {
+			w.queue[0]()
+		}
+		if done() {
+			return true
+		}
+	}
+	return false
+}
+
+func (w *world) within(limit time.Duration, what string, done func() bool) {
+	w.t.Helper()
+	if w.run(limit, done) {
+		return
+	}
+	for _, n := range w.nodes {
+		w.t.Logf("%s: %+v, %+v", n.cfg.Self, n.table.Members, n.Status())
+	}
+	w.t.Fatalf("waited %v for %s", limit, what)
+}
+
+func (w *world) never(limit time.Duration, what string, happens func() bool) {
+	w.t.Helper()
+	if w.run(limit, happens) {
+		w.t.Fatal(what)
+	}
+}
+
+// serves reports whether all nodes serve by one table, which lists exactly them and has an owner for every partition.
+func (w *world) serves() bool {
+	t := w.nodes[0].table
+	waits := func(n *node) bool { return n.table.Hash() != t.Hash() || n.waiting() != "" }
+	return len(t.Nodes) == len(w.nodes) && !slices.Contains(t.Owner[:], shard.None) && !slices.ContainsFunc(w.nodes, waits)
+}
+
+func (w *world) isSettled() bool { return w.serves() && w.nodes[0].table.Settled }
+
+func (n *node) serves() bool { return n.waiting() == "" }

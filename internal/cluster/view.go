@@ -1,0 +1,251 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"slices"
+
+	"gamed/internal/cluster/agreement"
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+)
+
+// view is the data that Members and Ready return. It is immutable.
+type view struct {
+	members []Member
+	status  agreement.Status
+}
+
+// view returns the list of members by name, including this node.
+func (l *loop) view() []Member {
+	own := Member{Node: l.self, State: l.ownState().String(), Addr: l.meta.Players, Mesh: l.meta.Mesh, Gossip: cmp.Or(l.meta.Gossip, l.c.places.gossip.String()),
+		Admin: l.meta.Admin, Version: l.meta.Version, Since: l.started}
+	latest := make(map[string]*member, len(l.members)) // a restarted node is listed once, without its former lives
+	for _, m := range l.members {
+		rumour := m.state == stateDead && !m.proved && !m.left // it never had a link, so gossip may have invented it
+		if m.unfit != "" || m.state == states || m.id.Name == l.self.Name || rumour || slices.Contains(l.status.Foreign, m.id) {
+			continue
+		}
+		o := latest[m.id.Name]
+		if o == nil || cmp.Or(order(m.linked, o.linked), cmp.Compare(m.meta.Started, o.meta.Started), cmp.Compare(m.id.Boot, o.id.Boot)) > 0 {
+			latest[m.id.Name] = m
+		}
+	}
+	out := append(make([]Member, 0, len(latest)+1), own)
+	for _, m := range latest {
+		if m.state != stateDead || !m.left { // a node that said goodbye is not a failure
+			out = append(out, Member{Node: m.id, State: m.state.String(), Addr: m.meta.Players, Mesh: m.meta.Mesh, Gossip: m.addr,
+				Admin: m.meta.Admin, Version: m.meta.Version, Since: m.since})
+		}
+	}
+	t := l.machine.Table()
+	for _, m := range t.Members { // it went missing before this process started
+		if m.Presence != shard.Up && !slices.ContainsFunc(out, func(o Member) bool { return o.Node.Name == m.Node.Name }) {
+			out = append(out, Member{Node: m.Node, State: stateDead.String(), Since: l.started})
+		}
+	}
+	for i := range out {
+		if m := t.Named(out[i].Node.Name); m != nil {
+			out[i].Role, out[i].Zone = l.roleOf(m), m.Zone
+		}
+	}
+	slices.SortFunc(out, func(a, b Member) int { return cmp.Compare(a.Node.Name, b.Node.Name) })
+	return out
+}
+
+func (l *loop) roleOf(m *shard.Member) string {
+	switch {
+	case m.Node.Name == l.status.Leader:
+		return "leader"
+	case m.Voter:
+		return "voter"
+	}
+	return "learner"
+}
+
+// show publishes a new view.
+func (c *Cluster) show(members []Member, status agreement.Status) {
+	c.shown.Store(&view{members, status})
+	if c.metrics != nil {
+		c.metrics.ready.Set(0)
+		if status.Waiting == "" {
+			c.metrics.ready.Set(1)
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.cuts) > 0 && members != nil {
+		c.recut(members)
+	}
+}
+
+// Self returns the id of this node.
+func (c *Cluster) Self() shard.NodeID { return c.self }
+
+// Table returns the current table, or the empty one before the first. Do not change it.
+func (c *Cluster) Table() *shard.Table { return c.table.Load() }
+
+// Status returns how this node stands in its cluster.
+func (c *Cluster) Status() agreement.Status { return c.shown.Load().status }
+
+// Members returns all known nodes by name: this one, those that are alive, and those that died within the last day.
+func (c *Cluster) Members() []Member {
+	members := slices.Clone(c.shown.Load().members)
+	for _, p := range c.mesh.Peers() {
+		for i := range members {
+			if p.Up && members[i].Node == p.ID {
+				members[i].RTT, members[i].Via = p.RTT, p.Via
+			}
+		}
+	}
+	return members
+}
+
+// Alive reports whether a node is linked, or may be linked again in a moment.
+func (c *Cluster) Alive(id shard.NodeID) bool {
+	return slices.ContainsFunc(c.shown.Load().members, func(m Member) bool { return m.Node == id && m.State != stateDead.String() })
+}
+
+// Ready reports whether the cluster allows this node to serve players. If not, it returns the reasons.
+func (c *Cluster) Ready() (ok bool, reasons []string) {
+	if w := c.shown.Load().status.Waiting; w != "" {
+		return false, []string{w}
+	}
+	return true, nil
+}
+
+// Send queues a copy of e for a node, behind everything sent to it before. It does not block. After mesh.ErrBusy or mesh.ErrNoLink e was
+// not queued.
+func (c *Cluster) Send(to shard.NodeID, e *envelope.Envelope) error { return c.mesh.Send(to, e) }
+
+// Link returns the number of the link to a node, or 0 when there is none. If the number has changed since an envelope was sent, the
+// envelope may be lost.
+func (c *Cluster) Link(to shard.NodeID) uint64 { return c.mesh.Link(to) }
+
+// SendControl is Send on the control lane, where envelopes do not wait behind data. The two lanes can overtake each other.
+func (c *Cluster) SendControl(to shard.NodeID, e *envelope.Envelope) error {
+	return c.mesh.SendControl(to, e)
+}
+
+// Queue is Send for callers that have many envelopes. Call Flush after the last one.
+func (c *Cluster) Queue(to shard.NodeID, e *envelope.Envelope) error { return c.mesh.Queue(to, e) }
+
+// Flush sends what Queue has queued, to all nodes.
+func (c *Cluster) Flush() { c.mesh.Flush() }
+
+// Backlog returns how many bytes for a node wait in this process. It returns false when there is no link.
+func (c *Cluster) Backlog(to shard.NodeID) (bytes int, up bool) { return c.mesh.Backlog(to) }
+
+// MeshAddr returns the address on which this node listens for the mesh, with the real port if port 0 was configured.
+func (c *Cluster) MeshAddr() net.Addr { return c.listen.Addr() }
+
+// GossipAddr returns the address on which this node listens for gossip (TCP and UDP).
+func (c *Cluster) GossipAddr() net.Addr {
+	return &net.TCPAddr{IP: net.ParseIP(c.gossip.conf.BindAddr), Port: c.gossip.conf.BindPort}
+}
+
+// SetDraining says whether this node should give away all its partitions. The other nodes learn it within a heartbeat, and the next tables
+// move its partitions to them.
+func (c *Cluster) SetDraining(on bool) {
+	c.Tell(agreement.Drain{On: on})
+}
+
+// Tell gives an event to the agreement. It does not block.
+func (c *Cluster) Tell(ev agreement.Event) {
+	c.inbox.put(func(in *letters) { in.events = append(in.events, ev) })
+}
+
+// Leave moves this node's partitions to other nodes, which may take up to 3 s, and says goodbye. Then the other nodes need not find out
+// that this one is gone. Afterwards this node takes no further part, and the caller should end Run. Leave returns an error if the
+// goodbye may not have been sent.
+func (c *Cluster) Leave(ctx context.Context) error {
+	c.mu.Lock()
+	running := c.running && !c.ended
+	c.mu.Unlock()
+	if !running {
+		return nil
+	}
+	c.SetDraining(true)
+	handed, cancel := context.WithTimeout(ctx, moveWait)
+	defer cancel()
+	for handed.Err() == nil && !c.Relieved() {
+		pause(handed, pollEvery)
+	}
+	links := map[shard.NodeID]uint64{}
+	for _, p := range c.mesh.Peers() {
+		links[p.ID] = c.Link(p.ID)
+	}
+	c.Tell(agreement.Leave{})
+	said, cancel := context.WithTimeout(ctx, 2*leaveWait)
+	defer cancel()
+	select {
+	case <-c.left:
+		// Gossip is done at once if it knows no live node, as just after a split. The goodbye may then still be in the mesh's queue, and
+		// the others would report a crash. A node that has read the goodbye closes the link.
+		for !c.Status().IsLeft && said.Err() == nil {
+			pause(said, pollEvery)
+		}
+		for id, link := range links {
+			for link != 0 && c.Link(id) == link && said.Err() == nil {
+				pause(said, pollEvery)
+			}
+		}
+		return nil
+	case <-said.Done():
+		return errors.Join(errors.New("leave: the others may not have heard it"), ctx.Err())
+	}
+}
+
+// Relieved reports whether this node, which is draining, may stop. It has no partition and will get none, or there is no other node that
+// could take them.
+func (c *Cluster) Relieved() bool {
+	return !c.Others() || c.Status().IsRelieved
+}
+
+// Others reports whether there are other nodes that will stay. A node whose link has just broken still counts for a moment.
+func (c *Cluster) Others() bool { return c.others.Load() }
+
+// Cut simulates a network split. With on it drops the link and the gossip to all nodes of a name, until it is called with on = false. Call
+// it on both sides: otherwise gossip that the other side sends by TCP still gets through.
+func (c *Cluster) Cut(name string, on bool) {
+	c.mu.Lock()
+	if on {
+		c.cuts[name] = true
+	} else {
+		delete(c.cuts, name)
+	}
+	c.recut(c.shown.Load().members)
+	c.mu.Unlock()
+	c.mesh.Cut(name, on)
+}
+
+// recut tells the gossip transport which nodes are cut off. Cluster.mu must be held.
+func (c *Cluster) recut(members []Member) {
+	set := &cutSet{names: map[string]bool{}, addrs: map[string]bool{}}
+	for name := range c.cuts {
+		set.names[name] = true
+	}
+	for _, m := range members {
+		if c.cuts[m.Node.Name] && m.Gossip != "" {
+			set.addrs[m.Gossip] = true
+		}
+	}
+	c.gossip.wire.cut.Store(set)
+}
+
+// Kill ends this node as a crash would: it closes all sockets and tells no other node. Run returns nil soon after.
+func (c *Cluster) Kill() {
+	c.mu.Lock()
+	running := c.running
+	c.ended = true
+	if c.cancel != nil {
+		c.cancel(errKilled)
+	}
+	c.mu.Unlock()
+	if !running {
+		_ = c.listen.Close()
+		c.gossip.stop()
+	}
+}

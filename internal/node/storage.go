@@ -1,0 +1,125 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"gamed/internal/cluster"
+	"gamed/internal/config"
+	"gamed/internal/replica"
+	"gamed/internal/store"
+	"gamed/internal/store/files"
+	"gamed/internal/store/postgres"
+)
+
+// storage is what a node keeps outside memory. The zero value keeps nothing.
+type storage struct {
+	kind  store.Kind
+	store store.Store
+	log   *files.Log // nil: there is no data directory
+}
+
+// openStorage opens the data directory and the store that the configuration names. It does not wait for a database.
+func openStorage(cfg *config.Config, log *slog.Logger) (s storage, err error) {
+	if cfg.DataDir != "" {
+		if s.log, err = files.OpenLog(cfg.DataDir, false); err != nil {
+			return s, err
+		}
+	}
+	switch {
+	case store.IsDatabase(cfg.Store):
+		err = s.openDatabase(cfg.Store)
+	case s.log != nil:
+		err = s.openFiles(cfg.DataDir, log)
+	}
+	if err != nil {
+		return storage{}, errors.Join(err, s.close())
+	}
+	return s, nil
+}
+
+func (s *storage) openDatabase(url string) error {
+	db, err := postgres.Open(url)
+	if err == nil {
+		s.kind, s.store = store.InDatabase, db
+	}
+	return err
+}
+
+// openFiles refuses entities that nothing accounts for. A blank node would erase them when it joins a cluster.
+func (s *storage) openFiles(dir string, log *slog.Logger) error {
+	entities, err := files.Open(dir, files.Options{Log: log, MustExist: len(s.log.Read()) > 0})
+	if err != nil {
+		return err
+	}
+	s.kind, s.store = store.InFiles, entities
+	if len(s.log.Read()) > 0 || s.log.Import().Digest != 0 {
+		return nil
+	}
+	if isEmpty, err := entities.IsEmpty(); err != nil || isEmpty {
+		return err
+	}
+	return fmt.Errorf("data directory %s has entities, but neither a Raft log nor a finished import: "+
+		"save them with gamed store export, and empty the directory", dir)
+}
+
+// describe tells the cluster of the storage.
+func (s *storage) describe(o *cluster.Options) {
+	if o.Store = s.kind; s.kind == store.InDatabase {
+		o.Database = s.store.(store.Database)
+	}
+	if s.log != nil {
+		o.Dir = s.log
+	}
+	if s.kind == store.InFiles {
+		o.Imported, o.ImportedTerm = s.log.Import().Digest, s.log.Import().Term
+	}
+}
+
+func (s *storage) close() (err error) {
+	if s.store != nil {
+		err = s.store.Close()
+	}
+	if s.log != nil {
+		err = errors.Join(err, s.log.Close())
+	}
+	return err
+}
+
+// storeWait is the least time that a node which stops waits for its store.
+const storeWait = 5 * time.Second
+
+// run runs the keeper, if there is one. The function that it returns stops the keeper and closes the storage.
+func (s *storage) run(keeper *replica.Keeper) (stop func() error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	closed := make(chan error, 1)
+	go func() {
+		if keeper != nil {
+			keeper.Run(ctx)
+		}
+		<-ctx.Done()
+		closed <- s.close()
+	}()
+	return func() error {
+		cancel()
+		select {
+		case err := <-closed:
+			return err
+		case <-time.After(storeWait):
+			return errors.New("the store was not closed in time")
+		}
+	}
+}
+
+// flush waits until the store has all changes.
+func (n *Node) flush() error {
+	if n.core.Keeper == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(n.ctx, max(storeWait, n.opt.Config.DrainTimeout/4))
+	defer cancel()
+	return n.core.Keeper.Flush(ctx)
+}

@@ -1,0 +1,32 @@
+// Package replica keeps the state of every entity on several nodes and in the store, so that no crash loses what was acknowledged. It keeps
+// rules 1, 2, 4 and 6 of docs/ARCHITECTURE.md.
+//
+// [Partitions] is a node's share of all state. It is a step machine without a goroutine: tables, messages and ticks go in, messages and
+// batches for the store come out. [Keeper] does the reads and writes. Each running entity has an [Outbox], which is its way into Partitions:
+//
+//	o.ToNode(gateway, &reply)  // while the entity handles a message: nothing leaves yet
+//	o.Finish(p, key, &change)  // the change goes to the copies and the store; the reply leaves when it is safe
+//
+// # Rounds
+//
+// An owner talks to its followers, the copies and the filling node, in rounds:
+//
+//	owner     check    the entities in my memory, with their versions
+//	follower  wants    those that differ here
+//	owner     listing  with files, to a filling node: the entities on my disk, page by page. The answer is wants again
+//	owner     update   the whole states of the wanted entities, then every change as it is committed
+//	follower  confirm  how far my memory is, and how far my disk is
+//
+// The updates of a round are numbered. A follower that misses one says so, and the owner starts another round. So a broken link, a full
+// queue and a new owner are all handled in the same way.
+//
+// # Positions
+//
+// An owner numbers the changes of a partition. A follower that confirms position 7 has every change up to the seventh. A new owner uses up
+// one position for everything that it has inherited. An entity's version is the owner's term and the position of its last change.
+//
+// # The store
+//
+// With files, each holder writes the changes that it has, and a change is stored when all holders have it on disk. With a database only the
+// owner writes, and only what all copies have. So a new owner never finds a newer state there than its own.
+package replica

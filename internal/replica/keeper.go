@@ -1,0 +1,341 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
+
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/internal/store"
+)
+
+// Keeper does the reads and writes that Partitions asks for, so that a slow store never slows a game down. While the store fails, loads
+// and durable commands are refused at once. Everything else waits in memory. Any goroutine may call its methods.
+type Keeper struct {
+	parts   *Partitions
+	opt     KeeperOptions
+	metrics *keeperMetrics
+
+	writingSince atomic.Pointer[time.Time] // when the first attempt of the present write began; nil: there is none
+
+	mu         sync.Mutex // guards what follows
+	writeError error
+	readError  error
+	damaged    string    // the key of the last entity that could not be read
+	wentBack   time.Time // when the database was last found to lack a write that it had taken
+}
+
+// KeeperOptions configures a Keeper.
+type KeeperOptions struct {
+	Store store.Store
+	// IsNeeded reports whether an entity must be in memory after a start from the store, although no message has come for it.
+	IsNeeded func(s state.Sections) bool
+	// Build builds such an entity from its record. It must not block.
+	Build      func(key string)
+	Log        *slog.Logger
+	Registerer prometheus.Registerer
+}
+
+const (
+	saveEvery   = 400 * time.Millisecond // so that a change is on disk within a second
+	probeEvery  = 250 * time.Millisecond
+	slowWrite   = time.Second     // durable commands are refused while a write takes longer
+	writeWait   = 5 * time.Second // for one attempt, and a second more for each MiB
+	scanWait    = 5 * time.Minute // for one partition
+	readers     = 8
+	restoreRate = 20_000 // entities that one node builds per second, so that players who are back already are served meanwhile
+	reportFor   = 10 * time.Minute
+)
+
+// NewKeeper returns the keeper of partitions that have a store.
+func NewKeeper(parts *Partitions, opt KeeperOptions) *Keeper {
+	k := &Keeper{parts: parts, opt: opt}
+	k.metrics = newKeeperMetrics(k)
+	return k
+}
+
+// Run reads and writes until ctx ends. It may return later, because a disk that hangs cannot be interrupted.
+func (k *Keeper) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for range readers {
+		wg.Go(func() { k.serveReads(ctx) })
+	}
+	wg.Go(func() { every(ctx, probeEvery, k.probe) })
+	wg.Go(func() { every(ctx, probeEvery, func(context.Context) { k.judge() }) })
+	wg.Go(func() { every(ctx, 100*time.Millisecond, k.restore) })
+	tick := time.NewTicker(saveEvery)
+	defer tick.Stop()
+	serial, last := uint64(0), uint16(0)
+	for ctx.Err() == nil {
+		all := false
+		select {
+		case <-ctx.Done():
+		case <-tick.C:
+			all = true
+		case <-k.parts.storing.wake:
+		}
+		if batches := k.parts.takeBatches(all, last); len(batches) > 0 {
+			serial, last = serial+1, batches[len(batches)-1].part
+			k.write(ctx, batches, serial)
+		}
+	}
+}
+
+func every(ctx context.Context, d time.Duration, f func(context.Context)) {
+	tick := time.NewTicker(d)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			f(ctx)
+		}
+	}
+}
+
+// write tries the same batches until the store answers.
+func (k *Keeper) write(ctx context.Context, sealed []*sealedBatch, serial uint64) {
+	batches, records, wait := make([]store.Batch, len(sealed)), 0, writeWait
+	for i, b := range sealed {
+		batches[i], records = b.forStore(serial), records+len(b.records)
+		wait += time.Duration(b.size()) * time.Second >> 20
+	}
+	k.writingSince.Store(new(time.Now()))
+	refused, err := backoff.Retry(ctx, func() ([]store.Refusal, error) {
+		attempt, cancel := context.WithTimeout(ctx, wait)
+		defer cancel()
+		began := time.Now()
+		refused, err := k.opt.Store.Save(attempt, uint64(k.parts.table.Load().Cluster), batches)
+		if k.metrics.observe("write", began, err); err != nil && ctx.Err() == nil {
+			k.note(&k.writeError, err)
+		}
+		return refused, err
+	}, backoff.WithMaxElapsedTime(0), backoff.WithBackOff(&backoff.ExponentialBackOff{
+		InitialInterval: 50 * time.Millisecond, RandomizationFactor: 0.5, Multiplier: 2, MaxInterval: time.Second}))
+	if err != nil {
+		return
+	}
+	k.writingSince.Store(nil)
+	k.note(&k.writeError, nil)
+	k.metrics.written.Add(float64(records))
+	for _, b := range sealed {
+		var refusal *store.Refusal
+		if i := slices.IndexFunc(refused, func(r store.Refusal) bool { return r.Part == b.part }); i >= 0 {
+			refusal = &refused[i]
+			k.refused(refusal)
+		}
+		k.parts.written(b, serial, refusal)
+	}
+}
+
+func (k *Keeper) refused(r *store.Refusal) {
+	if k.metrics.refused.Inc(); !r.WentBack {
+		return
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if time.Since(k.wentBack) > time.Minute {
+		k.opt.Log.Error("the database has lost writes that it had committed: what is in memory is written again", "partition", r.Part)
+	}
+	k.wentBack = time.Now()
+}
+
+func (k *Keeper) serveReads(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case r := <-k.parts.storing.reads:
+			err := k.read(ctx, &r)
+			r.part.mu.Lock()
+			r.done(err)
+			r.part.mu.Unlock()
+		}
+	}
+}
+
+func (k *Keeper) read(ctx context.Context, r *read) error {
+	k.mu.Lock()
+	err := k.readError
+	k.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, readWait)
+	defer cancel()
+	began := time.Now()
+	err = r.run(ctx, k.opt.Store)
+	k.metrics.observe("load", began, err)
+	k.noteDamage(err)
+	return err
+}
+
+func (k *Keeper) noteDamage(err error) {
+	var damage *store.DamagedError
+	if !errors.As(err, &damage) {
+		return
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.damaged != damage.Key {
+		k.damaged = damage.Key
+		k.opt.Log.Error("an entity cannot be read: it is refused until its state is replaced", "key", damage.Key)
+	}
+}
+
+// probe reads from the store, so that an outage is known before a durable command runs into it. It reads the damaged entity, if there is
+// one, to notice its repair.
+func (k *Keeper) probe(outer context.Context) {
+	k.mu.Lock()
+	key := cmp.Or(k.damaged, "probe")
+	k.mu.Unlock()
+	ctx, cancel := context.WithTimeout(outer, readWait)
+	defer cancel()
+	_, err := k.opt.Store.Load(ctx, shard.PartitionOf(key), key, 0)
+	k.mu.Lock()
+	if err == nil && k.damaged == key {
+		k.damaged = ""
+	}
+	k.mu.Unlock()
+	if errors.As(err, new(*store.DamagedError)) {
+		err = nil
+	}
+	if outer.Err() == nil {
+		k.note(&k.readError, err)
+	}
+}
+
+// note sets writeError or readError.
+func (k *Keeper) note(field *error, err error) {
+	k.mu.Lock()
+	*field = err
+	k.mu.Unlock()
+	k.judge()
+}
+
+// judge decides whether the store works, and logs when that changes.
+func (k *Keeper) judge() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	err := cmp.Or(k.writeError, k.readError)
+	if disk, ok := k.opt.Store.(interface{ Failure() error }); ok && err == nil {
+		err = disk.Failure()
+	}
+	if err == nil && k.writeAge() > slowWrite {
+		err = fmt.Errorf("a write takes longer than %v", slowWrite)
+	}
+	switch before := k.parts.StoreFailure(); {
+	case before == nil && err != nil:
+		k.opt.Log.Error("the store does not work: games go on, changes wait in memory, durable commands are refused", "err", err)
+	case before != nil && err == nil:
+		k.opt.Log.Info("the store works again", "unsaved", k.parts.storing.records.Load())
+	case err == nil:
+		return
+	}
+	k.parts.SetStoreFailure(err)
+}
+
+func (k *Keeper) writeAge() time.Duration {
+	if since := k.writingSince.Load(); since != nil {
+		return time.Since(*since)
+	}
+	return 0
+}
+
+// restore reads the partitions that have started from the store, and builds the entities that are needed. Example: a transfer that a power
+// cut has interrupted must not wait until its sender logs in again.
+func (k *Keeper) restore(ctx context.Context) {
+	limit := rate.NewLimiter(restoreRate, 256)
+	began, told, entities := time.Now(), time.Now(), 0
+	for part := range uint16(shard.Partitions) {
+		owner := k.parts.unrestored(part)
+		if owner == nil || k.parts.StoreFailure() != nil {
+			continue
+		}
+		scan, cancel := context.WithTimeout(ctx, scanWait)
+		err := k.opt.Store.Scan(scan, part, func(r store.Record, damage error) error {
+			if k.noteDamage(damage); damage != nil || !k.opt.IsNeeded(r.Sections) {
+				return nil
+			}
+			entities++
+			k.parts.restore(part, owner, &r)
+			k.opt.Build(r.Key)
+			return limit.Wait(scan)
+		})
+		if cancel(); err != nil {
+			k.opt.Log.Debug("a partition is not restored yet", "partition", part, "err", err)
+			continue
+		}
+		k.parts.restore(part, owner, nil)
+		if entities > 0 && time.Since(told) >= time.Second {
+			told = time.Now()
+			k.opt.Log.Info("restoring entities from the store", "entities", entities, "percent", 100*int(part)/shard.Partitions)
+		}
+	}
+	if entities > 0 {
+		k.opt.Log.Info("entities are restored from the store", "entities", entities, "took", time.Since(began).Round(time.Millisecond))
+	}
+}
+
+// Problems returns what is wrong with the store, for operators. A nil Keeper has none.
+func (k *Keeper) Problems() (why []string) {
+	if k == nil {
+		return nil
+	}
+	if err := k.parts.StoreFailure(); err != nil {
+		why = append(why, fmt.Sprintf("the store does not work, %d changed entities wait in memory: %v", k.parts.storing.records.Load(), err))
+	}
+	fenced := 0
+	for p := range k.parts.each {
+		if p.owner != nil && p.saving.isFenced {
+			fenced++
+		}
+	}
+	if fenced > 0 {
+		why = append(why, fmt.Sprintf("the database knows a newer owner of %d partitions: their changes wait in memory", fenced))
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.damaged != "" {
+		why = append(why, (&store.DamagedError{Key: k.damaged}).Error())
+	}
+	if !k.wentBack.IsZero() && time.Since(k.wentBack) < reportFor {
+		why = append(why, "the database has lost committed writes: entities in memory were written again, others may be older than acknowledged")
+	}
+	return why
+}
+
+// Hurry makes every change go to the store at once, from now on. Call it when the node begins to stop.
+func (k *Keeper) Hurry() {
+	k.parts.storing.isStopping.Store(true)
+	for p := range k.parts.each {
+		p.save(p.saving.urgency)
+	}
+}
+
+// Flush waits until the store has everything. Run must still be running. The error says how much was left when ctx ended.
+func (k *Keeper) Flush(ctx context.Context) error {
+	k.Hurry()
+	for k.parts.storing.records.Load() > 0 {
+		select {
+		case <-ctx.Done():
+			why := cmp.Or(k.parts.StoreFailure(), errors.New("a copy or a worker does not answer"))
+			return fmt.Errorf("%d changed entities are not in the store: %w", k.parts.storing.records.Load(), why)
+		case <-time.After(10 * time.Millisecond):
+		}
+	}
+	return nil
+}

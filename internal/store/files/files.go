@@ -1,0 +1,249 @@
+// Package files is a node's data directory. It has two things:
+//
+//	entities/  the partitions that the node holds, in Pebble: see [Store]
+//	raft.db    the node's Raft log, in bbolt: see [Log]. It is a file of its own, so that a table never waits behind entities
+//
+// Only one process at a time can open a directory.
+package files
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"gamed/internal/state"
+	"gamed/internal/store"
+)
+
+// Store implements store.Files. Its keys are:
+//
+//	'v' partition key           → the entity's version
+//	's' partition key NUL name  → one section
+type Store struct {
+	db   *pebble.DB
+	disk *patientFS
+}
+
+const (
+	versionKeys = 'v'
+	sectionKeys = 's'
+)
+
+// Options configures Open.
+type Options struct {
+	ReadOnly  bool         // nothing is created or changed
+	MustExist bool         // a directory that has lost its entities must not pass for a holder
+	Log       *slog.Logger // nil: no log
+	FS        vfs.FS       // nil: that of the machine
+}
+
+// Open opens the entities in a data directory, and creates it if needed.
+func Open(dir string, opt Options) (*Store, error) {
+	if _, err := os.Stat(filepath.Join(dir, "gamed.db")); err == nil {
+		return nil, fmt.Errorf("data directory %s: %w. Export it with that gamed, and import it into an empty directory", dir, store.ErrFormat)
+	}
+	if opt.FS == nil {
+		opt.FS = vfs.Default
+	}
+	if opt.Log == nil {
+		opt.Log = slog.New(slog.DiscardHandler)
+	}
+	s := &Store{disk: newPatientFS(opt.FS)}
+	options := &pebble.Options{FS: s.disk, ReadOnly: opt.ReadOnly, ErrorIfNotExists: opt.MustExist,
+		Logger: logger{opt.Log}, FormatMajorVersion: pebble.FormatNewest,
+		EventListener: &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) {}}} // the read returns the error
+	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
+	var err error
+	if s.db, err = pebble.Open(filepath.Join(dir, "entities"), options); err != nil {
+		return nil, fmt.Errorf("data directory %s cannot be opened (does it exist, and is its node stopped?): %w", dir, err)
+	}
+	s.disk.isPatient.Store(true)
+	return s, nil
+}
+
+// Close implements store.Store. No other call may be running. If the disk fails, the files stay open until the process ends.
+func (s *Store) Close() error {
+	if err := s.Failure(); err != nil {
+		return err
+	}
+	return s.db.Close()
+}
+
+// Failure returns why a write waits, or nil.
+func (s *Store) Failure() error { return s.disk.failure() }
+
+func prefix(kind byte, part uint16, key string) []byte {
+	return append(binary.BigEndian.AppendUint16(append(make([]byte, 0, len(key)+32), kind), part), key...)
+}
+
+const prefixSize = 3
+
+func sectionKey(part uint16, key, name string) []byte {
+	return append(append(prefix(sectionKeys, part, key), 0), name...)
+}
+
+// each calls f for the keys from lower up to, but without, upper. f gets them without their kind and partition, and returns false to stop.
+func each(from pebble.Reader, lower, upper []byte, f func(key, value []byte) bool) error {
+	it, err := from.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	if err != nil {
+		return err
+	}
+	for ok := it.First(); ok; ok = it.Next() {
+		value, err := it.ValueAndErr()
+		if err != nil || !f(it.Key()[prefixSize:], value) {
+			return errors.Join(err, it.Close())
+		}
+	}
+	return it.Close()
+}
+
+func eachSection(from pebble.Reader, part uint16, key string, f func(name string, value []byte)) error {
+	return each(from, sectionKey(part, key, ""), append(prefix(sectionKeys, part, key), 1), func(k, value []byte) bool {
+		f(string(k[len(key)+1:]), value)
+		return true
+	})
+}
+
+// Save implements store.Store. While the disk is full or fails, it waits, whatever ctx says: see Failure.
+func (s *Store) Save(_ context.Context, _ uint64, batches []store.Batch) ([]store.Refusal, error) {
+	out := s.db.NewBatch()
+	defer out.Close()
+	for _, b := range batches {
+		if b.Erase {
+			if err := s.erase(out, b.Part); err != nil {
+				return nil, err
+			}
+		}
+		for i := range b.Writes {
+			if err := s.write(out, b.Part, &b.Writes[i]); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if out.Empty() {
+		return nil, nil
+	}
+	return nil, out.Commit(pebble.Sync)
+}
+
+// erase deletes a partition. A range that was deleted slows reads down until it is compacted, so an empty partition is left alone.
+func (s *Store) erase(out *pebble.Batch, part uint16) error {
+	if first, err := list(s.db, part, "", 1); err == nil && len(first) == 0 {
+		return nil
+	}
+	return errors.Join(
+		out.DeleteRange(prefix(versionKeys, part, ""), prefix(versionKeys, part+1, ""), nil),
+		out.DeleteRange(prefix(sectionKeys, part, ""), prefix(sectionKeys, part+1, ""), nil))
+}
+
+// write adds one entity's changes to a batch. Only the reads can fail: a batch without an index takes everything.
+func (s *Store) write(out *pebble.Batch, part uint16, w *store.Write) error {
+	if w.IsWhole {
+		err := eachSection(s.db, part, w.Key, func(name string, _ []byte) { _ = out.Delete(sectionKey(part, w.Key, name), nil) })
+		if err != nil {
+			return err
+		}
+		if len(w.Edits) == 0 {
+			return out.Delete(prefix(versionKeys, part, w.Key), nil)
+		}
+	}
+	for _, edit := range w.Edits {
+		if edit.Action == state.Deletes {
+			_ = out.Delete(sectionKey(part, w.Key, edit.Name), nil)
+		} else {
+			_ = out.Set(sectionKey(part, w.Key, edit.Name), edit.Value, nil)
+		}
+	}
+	return out.Set(prefix(versionKeys, part, w.Key), binary.AppendUvarint(binary.AppendUvarint(nil, w.Version.Term), w.Version.Count), nil)
+}
+
+func parseVersion(b []byte) (v store.Version) {
+	var n int
+	if v.Term, n = binary.Uvarint(b); n > 0 {
+		v.Count, _ = binary.Uvarint(b[n:])
+	}
+	return v
+}
+
+// Load implements store.Store.
+func (s *Store) Load(_ context.Context, part uint16, key string, _ uint64) (store.Record, error) {
+	snapshot := s.db.NewSnapshot()
+	defer snapshot.Close()
+	return load(snapshot, part, key)
+}
+
+func load(from pebble.Reader, part uint16, key string) (store.Record, error) {
+	r := store.Record{Key: key}
+	version, closer, err := from.Get(prefix(versionKeys, part, key))
+	if err == nil {
+		r.Version, r.Sections = parseVersion(version), state.Sections{}
+		err = errors.Join(closer.Close(), eachSection(from, part, key, func(name string, value []byte) {
+			r.Sections[name] = append([]byte{}, value...)
+		}))
+	}
+	switch {
+	case errors.Is(err, pebble.ErrNotFound):
+		return r, nil
+	case pebble.IsCorruptionError(err):
+		return store.Record{Key: key}, &store.DamagedError{Key: key}
+	}
+	return r, err
+}
+
+// Scan implements store.Store.
+func (s *Store) Scan(ctx context.Context, part uint16, f func(store.Record, error) error) (err error) {
+	snapshot := s.db.NewSnapshot()
+	defer snapshot.Close()
+	listErr := each(snapshot, prefix(versionKeys, part, ""), prefix(versionKeys, part+1, ""), func(key, _ []byte) bool {
+		var r store.Record
+		if r, err = load(snapshot, part, string(key)); err == nil || errors.As(err, new(*store.DamagedError)) {
+			err = errors.Join(f(r, err), ctx.Err())
+		}
+		return err == nil
+	})
+	return errors.Join(err, listErr)
+}
+
+// List implements store.Files.
+func (s *Store) List(_ context.Context, part uint16, after string, limit int) ([]store.Entry, error) {
+	return list(s.db, part, after, limit)
+}
+
+func list(from pebble.Reader, part uint16, after string, limit int) (entries []store.Entry, err error) {
+	err = each(from, append(prefix(versionKeys, part, after), 0), prefix(versionKeys, part+1, ""), func(key, version []byte) bool {
+		entries = append(entries, store.Entry{Key: string(key), Version: parseVersion(version)})
+		return len(entries) < limit
+	})
+	return entries, err
+}
+
+// IsEmpty reports whether there is no entity.
+func (s *Store) IsEmpty() (isEmpty bool, err error) {
+	isEmpty = true
+	err = each(s.db, []byte{versionKeys}, []byte{versionKeys + 1}, func(_, _ []byte) bool {
+		isEmpty = false
+		return false
+	})
+	return isEmpty, err
+}
+
+// logger passes Pebble's errors on.
+type logger struct{ log *slog.Logger }
+
+func (logger) Infof(string, ...any) {}
+
+func (l logger) Errorf(format string, args ...any) {
+	l.log.Warn("the storage engine reports a problem", "detail", string(bytes.TrimSpace(fmt.Appendf(nil, format, args...))))
+}
+
+// Fatalf must not return. Failures of the disk do not get here, see patientFS.
+func (l logger) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }

@@ -1,0 +1,99 @@
+package files
+
+import (
+	"bytes"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"gamed/internal/state"
+	"gamed/internal/store"
+	"gamed/test/testkit"
+)
+
+func open(t *testing.T, dir string, opt Options) *Store {
+	t.Helper()
+	s, err := Open(dir, opt)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
+	return s
+}
+
+func save(t *testing.T, s *Store, key string, value []byte) {
+	t.Helper()
+	write := store.Write{Key: key, Edits: []state.Edit{{Name: "a", Value: value}}}
+	if _, err := s.Save(t.Context(), 1, []store.Batch{{Writes: []store.Write{write}}}); err != nil {
+		t.Error(err)
+	}
+}
+
+// A killed process loses nothing that the kernel has, so only a simulated disk can show a missing sync.
+func TestAPowerCutKeepsWhatWasSaved(t *testing.T) {
+	disk := vfs.NewCrashableMem()
+	s := open(t, "/data", Options{FS: disk})
+	for i := range 20 {
+		value := fmt.Append(nil, i)
+		save(t, s, "player/ann", value)
+		after := open(t, "/data", Options{FS: disk.CrashClone(vfs.CrashCloneCfg{}), MustExist: true})
+		if r, err := after.Load(t.Context(), 0, "player/ann", 0); err != nil || !bytes.Equal(r.Sections["a"], value) {
+			t.Fatalf("saved %s, and found %s: %v", value, r.Sections, err)
+		}
+	}
+}
+
+func TestAWriteWaitsWhileTheDiskIsFull(t *testing.T) {
+	dir := t.TempDir()
+	mountSmall(t, dir)
+	log, err := OpenLog(dir, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	s, ballast := open(t, dir, Options{}), filepath.Join(dir, "ballast")
+	if os.WriteFile(ballast, make([]byte, 4<<20), 0o600) == nil {
+		t.Fatal("the disk is not full")
+	}
+	saved := make(chan struct{})
+	go func() {
+		defer close(saved)
+		save(t, s, "player/ann", make([]byte, 100<<10))
+	}()
+	testkit.Await(t, "the failure", func() bool { return s.Failure() != nil })
+	if err := errors.Join(log.Write(make([]byte, 50<<10)), os.Remove(ballast)); err != nil {
+		t.Errorf("a table has no room: %v", err)
+	}
+	if <-saved; s.Failure() != nil {
+		t.Error(s.Failure())
+	}
+}
+
+func TestDamageIsNamed(t *testing.T) {
+	dir, value := t.TempDir(), make([]byte, 64<<10)
+	s, err := Open(dir, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, _ = rand.Read(value) // it has no error
+	save(t, s, "player/ann", value)
+	save(t, s, "player/bob", []byte("well"))
+	err = errors.Join(s.db.Flush(), s.Close())
+	tables, _ := filepath.Glob(filepath.Join(dir, "entities", "*.sst"))
+	b, readErr := os.ReadFile(tables[0])
+	if err := errors.Join(err, readErr, os.WriteFile(tables[0], bytes.Replace(b, value[100:108], []byte("mouldy!!"), 1), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	s = open(t, dir, Options{})
+	if _, err := s.Load(t.Context(), 0, "player/ann", 0); !errors.As(err, new(*store.DamagedError)) {
+		t.Errorf("the damaged entity: %v", err)
+	}
+	if r, err := s.Load(t.Context(), 0, "player/bob", 0); err != nil || string(r.Sections["a"]) != "well" {
+		t.Errorf("its neighbour has %s: %v", r.Sections, err)
+	}
+}

@@ -1,0 +1,23 @@
+package files
+
+import (
+	"os"
+	"syscall"
+	"testing"
+)
+
+// mountSmall mounts a file system of 3 MiB at dir until the test ends.
+func mountSmall(t *testing.T, dir string) {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("needs root, to mount a small file system")
+	}
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=3m"); err != nil {
+		t.Skipf("needs the right to mount a small file system: %v", err)
+	}
+	t.Cleanup(func() {
+		if err := syscall.Unmount(dir, 0); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -1,0 +1,126 @@
+package files
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// patientFS is a file system whose writes do not fail: they wait until the disk works again. Pebble ends the process when a write to its log
+// fails, but a game must go on from memory while the disk is full. To the rest of gamed such a disk looks like a slow one.
+type patientFS struct {
+	vfs.FS
+	isPatient atomic.Bool  // false while the store is being opened: then errors are returned
+	waiting   atomic.Int64 // operations that wait
+	lastError atomic.Pointer[error]
+}
+
+func newPatientFS(fs vfs.FS) *patientFS { return &patientFS{FS: fs} }
+
+// retryEvery is the pause between two attempts to write.
+const retryEvery = 200 * time.Millisecond
+
+func (fs *patientFS) failure() error {
+	if fs.waiting.Load() == 0 {
+		return nil
+	}
+	return *fs.lastError.Load()
+}
+
+// diskErrors say that the disk is full, read-only, broken or gone. An operator can repair that while the node runs.
+var diskErrors = []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG, syscall.EMFILE, syscall.EROFS, syscall.EACCES, syscall.EPERM,
+	syscall.EIO, syscall.ENOENT}
+
+func isDiskError(err error) bool {
+	return err != nil && slices.ContainsFunc(diskErrors, func(known error) bool { return errors.Is(err, known) })
+}
+
+// retry calls f until it succeeds.
+func (fs *patientFS) retry(f func() error) error {
+	err := f()
+	if !isDiskError(err) || !fs.isPatient.Load() {
+		return err
+	}
+	fs.lastError.Store(new(err))
+	fs.waiting.Add(1)
+	defer fs.waiting.Add(-1)
+	for isDiskError(err) {
+		time.Sleep(retryEvery)
+		err = f()
+	}
+	return err
+}
+
+func (fs *patientFS) open(f func() (vfs.File, error)) (file vfs.File, err error) {
+	err = fs.retry(func() error {
+		file, err = f()
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return patientFile{file, fs}, nil
+}
+
+// Create implements vfs.FS.
+func (fs *patientFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	return fs.open(func() (vfs.File, error) { return fs.FS.Create(name, category) })
+}
+
+// ReuseForWrite implements vfs.FS.
+func (fs *patientFS) ReuseForWrite(oldName, newName string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	return fs.open(func() (vfs.File, error) {
+		if file, err := fs.FS.ReuseForWrite(oldName, newName, category); err == nil {
+			return file, nil
+		}
+		return fs.FS.Create(newName, category) // the failed attempt may have renamed the old file
+	})
+}
+
+// OpenDir implements vfs.FS.
+func (fs *patientFS) OpenDir(name string) (vfs.File, error) {
+	return fs.open(func() (vfs.File, error) { return fs.FS.OpenDir(name) })
+}
+
+// Unwrap implements vfs.FS.
+func (fs *patientFS) Unwrap() vfs.FS { return fs.FS }
+
+type patientFile struct {
+	vfs.File
+	fs *patientFS
+}
+
+func (f patientFile) Write(b []byte) (written int, err error) {
+	err = f.fs.retry(func() error {
+		n, err := f.File.Write(b[written:])
+		written += n
+		return err
+	})
+	return written, err
+}
+
+// Preallocate does nothing. Pebble would reserve megabytes for each log, also on a disk that is nearly full.
+func (patientFile) Preallocate(int64, int64) error { return nil }
+
+func (f patientFile) Sync() error     { return f.synced(f.File.Sync()) }
+func (f patientFile) SyncData() error { return f.synced(f.File.SyncData()) }
+
+func (f patientFile) SyncTo(length int64) (isFull bool, err error) {
+	isFull, err = f.File.SyncTo(length)
+	return isFull, f.synced(err)
+}
+
+// synced never returns after a failed sync. The kernel has dropped the pages then, so a second sync would succeed without writing them.
+func (f patientFile) synced(err error) error {
+	return f.fs.retry(func() error {
+		if err != nil {
+			return fmt.Errorf("%w; repair the disk and start the node again", err)
+		}
+		return nil
+	})
+}

@@ -1,7 +1,0 @@
-//go:build !linux
-
-package store
-
-import "testing"
-
-func mountSmall(t *testing.T, _ string) { t.Skip("needs Linux, to mount a small file system") }

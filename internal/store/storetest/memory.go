@@ -1,0 +1,210 @@
+package storetest
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/internal/store"
+)
+
+// Memory is a store for simulations: files or a database that outlive the processes which use them. It passes the same tests as the real
+// stores. A write takes Delay, and is lost if its context ends before, as in a power cut before a sync.
+type Memory struct {
+	isDatabase bool
+	Delay      time.Duration // set it before the first use
+
+	mu     sync.Mutex // guards what follows
+	isDown bool
+	late   []func() // writes that have failed for their caller, and still arrive
+	parts  [shard.Partitions]partition
+	claim  store.Claim
+}
+
+type partition struct {
+	term, serial uint64
+	records      map[string]store.Record // immutable
+}
+
+// NewFiles returns an empty data directory.
+func NewFiles() *Memory { return new(Memory) }
+
+// NewDatabase returns an empty database.
+func NewDatabase() *Memory { return &Memory{isDatabase: true} }
+
+var errDown = errors.New("the simulated store is down")
+
+// SetDown starts or ends an outage. A database gets the writes that failed meanwhile when it is back.
+func (m *Memory) SetDown(isDown bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.isDown = isDown
+	for _, arrive := range m.late {
+		arrive()
+	}
+	m.late = nil
+}
+
+// Backup returns a function that takes the store back to its present state.
+func (m *Memory) Backup() (restore func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	parts, claim := m.parts, m.claim
+	for p := range parts {
+		parts[p].records = maps.Clone(parts[p].records)
+	}
+	return func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.parts, m.claim = parts, claim
+	}
+}
+
+func (m *Memory) locked(f func() error) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.isDown {
+		return errDown
+	}
+	return f()
+}
+
+// Save implements store.Store.
+func (m *Memory) Save(ctx context.Context, cluster uint64, batches []store.Batch) ([]store.Refusal, error) {
+	select {
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-time.After(m.Delay):
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.isDown {
+		return m.save(cluster, batches)
+	}
+	if m.isDatabase {
+		m.late = append(m.late, func() { _, _ = m.save(cluster, batches) })
+	}
+	return nil, errDown
+}
+
+func (m *Memory) save(cluster uint64, batches []store.Batch) (refused []store.Refusal, err error) {
+	if m.isDatabase && cluster != m.claim.Cluster {
+		return nil, store.ErrClaim
+	}
+	for _, b := range batches {
+		switch p := &m.parts[b.Part]; {
+		case !m.isDatabase:
+			p.apply(&b, false)
+		case b.Term < p.term:
+			refused = append(refused, store.Refusal{Part: b.Part})
+		case b.Term == p.term && b.Serial <= p.serial:
+		case b.After != 0 && b.After != p.serial:
+			refused = append(refused, store.Refusal{Part: b.Part, WentBack: true})
+		default:
+			p.apply(&b, true)
+		}
+	}
+	return refused, nil
+}
+
+func (p *partition) apply(b *store.Batch, isDatabase bool) {
+	if p.term, p.serial = b.Term, b.Serial; b.Erase || p.records == nil {
+		p.records = map[string]store.Record{}
+	}
+	for _, w := range b.Writes {
+		r := store.Record{Key: w.Key, Sections: state.Sections{}}
+		if !isDatabase {
+			r.Version = w.Version
+		}
+		if !w.IsWhole {
+			maps.Copy(r.Sections, p.records[w.Key].Sections)
+		}
+		for _, edit := range w.Edits {
+			if r.Sections[edit.Name] = append([]byte{}, edit.Value...); edit.Action == state.Deletes {
+				delete(r.Sections, edit.Name)
+			}
+		}
+		if p.records[w.Key] = r; len(r.Sections) == 0 {
+			delete(p.records, w.Key)
+		}
+	}
+}
+
+// Load implements store.Store.
+func (m *Memory) Load(_ context.Context, part uint16, key string, term uint64) (r store.Record, err error) {
+	err = m.locked(func() error {
+		if m.isDatabase && m.parts[part].term < term {
+			return store.ErrEarly
+		}
+		r = m.parts[part].records[key]
+		r.Key, r.Sections = key, r.Sections.Change().Sections()
+		return nil
+	})
+	return r, err
+}
+
+// List implements store.Files.
+func (m *Memory) List(_ context.Context, part uint16, after string, limit int) (entries []store.Entry, err error) {
+	err = m.locked(func() error {
+		records := m.parts[part].records
+		for _, key := range slices.Sorted(maps.Keys(records)) {
+			if key > after && len(entries) < limit {
+				entries = append(entries, store.Entry{Key: key, Version: records[key].Version})
+			}
+		}
+		return nil
+	})
+	return entries, err
+}
+
+// Scan implements store.Store.
+func (m *Memory) Scan(ctx context.Context, part uint16, each func(store.Record, error) error) error {
+	entries, err := m.List(ctx, part, "", 1<<30)
+	for i := 0; err == nil && i < len(entries); i++ {
+		var r store.Record
+		if r, err = m.Load(ctx, part, entries[i].Key, 0); err == nil {
+			err = each(r, nil)
+		}
+	}
+	return err
+}
+
+// Claim implements store.Database.
+func (m *Memory) Claim(context.Context) (c store.Claim, err error) {
+	err = m.locked(func() error {
+		c = m.claim
+		return nil
+	})
+	return c, err
+}
+
+// SwapClaim implements store.Database.
+func (m *Memory) SwapClaim(_ context.Context, old, next store.Claim) (c store.Claim, err error) {
+	err = m.locked(func() error {
+		if m.claim == old {
+			m.claim = next
+		}
+		c = m.claim
+		return nil
+	})
+	return c, err
+}
+
+// Terms implements store.Database.
+func (m *Memory) Terms(context.Context) (terms []uint64, err error) {
+	err = m.locked(func() error {
+		for p := range m.parts {
+			terms = append(terms, m.parts[p].term)
+		}
+		return nil
+	})
+	return terms, err
+}
+
+// Close implements store.Store. The data stays.
+func (m *Memory) Close() error { return nil }
