@@ -79,6 +79,11 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: gamed}
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app: gamed}
       containers:
         - name: gamed
           image: gamed:dev
@@ -87,9 +92,12 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: GAMED_ADVERTISE
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            # Kubernetes 1.35 copies this label from the machine to the pod. Without the label, the node has no zone.
+            - name: GAMED_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - {name: GAMED_CLUSTER, value: kubernetes}
             - {name: GAMED_JOIN, value: "dns+gamed-nodes:7302"}
-            # The first cluster is founded when so many nodes have met. Later nodes join it.
+            # The first cluster is founded when so many nodes have met. Later nodes join it. Keep it above half of the replicas.
             - {name: GAMED_EXPECT, value: "3"}
             - {name: GAMED_LISTEN, value: "0.0.0.0:7300"}
             # The address to which apps reconnect: the name of the load balancer.

@@ -28,7 +28,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ $labels.member }} runs, but half of the nodes or more cannot reach it'
-          players: 'The two sides of the cut do not see each other. Players whose owner and copy are both on the other side must wait.'
+          players: 'The majority goes on. Players of this node are sent to other nodes; with `--policy available` they play on, without money.'
           runbook: docs/runbook.md#nodecutoff
 
       - alert: ClusterSplit
@@ -39,8 +39,8 @@ groups:
         for: 15s
         labels: {severity: page}
         annotations:
-          summary: 'There are {{ $value }} clusters instead of one'
-          players: 'With `--policy available` both sides serve: two players may see different results until the network is repaired. With `quorum` players of the smaller side wait.'
+          summary: 'The nodes have {{ $value }} different tables instead of one'
+          players: 'The majority goes on. The other nodes send their players away; with `--policy available` they play on, without money, and their changes are dropped later.'
           runbook: docs/runbook.md#clustersplit
 
       - alert: HalfTheClusterGone
@@ -49,7 +49,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'Half of the nodes or more are gone'
-          players: 'The remaining nodes are overloaded: slower answers, refused logins. Players whose owner and copy died together cannot continue.'
+          players: 'Without a majority of the voters nobody is served. With one, the remaining nodes are overloaded, and players whose owner and copy died together may have to wait.'
           runbook: docs/runbook.md#halftheclustergone
 
       - alert: NoCopies
@@ -120,15 +120,6 @@ groups:
           summary: 'Game code panics on {{ $labels.node }}'
           players: 'Single actions fail with `internal`. Everything else goes on.'
           runbook: docs/runbook.md#handlersfail
-
-      - alert: Conflicts
-        expr: (increase(gamed_conflicts_total[10m]) > 0)
-          * on (instance) group_left (node) gamed_build_info
-        labels: {severity: ticket}
-        annotations:
-          summary: '{{ $labels.node }} found {{ $value }} conflicts after a split'
-          players: 'Some players miss something that they did during the split.'
-          runbook: docs/runbook.md#conflicts
 
       - alert: StoreDown
         expr: (gamed_store_breaker > 0 or gamed_store_oldest_unsaved_seconds > 30)

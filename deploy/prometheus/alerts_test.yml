@@ -388,17 +388,6 @@ tests:
         eval_time: 11m
         exp_samples:
           - {labels: '{alertname="HandlersFail"}', value: 1}
-  - name: "Conflicts"
-    interval: 5s
-    input_series:
-      - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
-      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
-      - {series: 'gamed_conflicts_total{instance="a"}', values: '0x20 3x40'}
-    promql_expr_test:
-      - expr: group by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 3m30s
-        exp_samples:
-          - {labels: '{alertname="Conflicts"}', value: 1}
   - name: "StoreDown"
     interval: 5s
     input_series:

@@ -2,6 +2,10 @@
 cluster: production
 # All nodes can use the same list; a node skips itself.
 join: [10.0.0.1:7302, 10.0.0.2:7302, 10.0.0.3:7302]
+# The cluster is founded when so many nodes have met. It must be more than half of all nodes.
+expect: 3
+# Nodes that may fail together, as in one rack or data centre, get the same zone.
+# zone: a
 listen: 0.0.0.0:7300
 mesh: 0.0.0.0:7301
 gossip: 0.0.0.0:7302
