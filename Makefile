@@ -6,6 +6,7 @@ FUZZTIME ?= 2000x
 MINUTES  ?= 10
 HOURS    ?= 24
 POLICY   ?= quorum
+STORES   ?= files,postgres
 BENCH    ?= .
 RUNS     ?= 3
 N        ?= 10000000
@@ -79,8 +80,8 @@ faults: ## kills, splits, pauses, drains of real processes, in full and with the
 	go test -count=1 -v ./test/conformance -run Proxies -proxies.all
 	go test -count=1 -v -timeout 30m ./loadtest/scenario -loadtest.long
 
-soak: ## MINUTES (10) of faults under load, two at a time, POLICY available or quorum; prints its seed and timeline
-	go test -count=1 -v -timeout 0 ./test/faults -run '^TestSoak$$' -minutes $(MINUTES) -policy $(POLICY)
+soak: ## MINUTES (10) of faults under load, two at a time, POLICY quorum or available, a cluster for each of STORES; prints its seed and timeline
+	go test -count=1 -v -timeout 0 ./test/faults -run '^TestSoak$$' -minutes $(MINUTES) -policy $(POLICY) -stores $(STORES)
 
 bin/gamed-load: build FORCE
 	$(BUILD) -o $@ ./loadtest/cmd/gamed-load

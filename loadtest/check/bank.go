@@ -8,8 +8,7 @@ import (
 // BankRecord is everything that the players saw in a bank scenario.
 type BankRecord struct {
 	Savers []*SaverRecord
-	Forks  bool // both sides of a split may have served players
-	Calm   bool // the test abandoned no session
+	Calm   bool // the test abandoned no session, and no node was cut off
 }
 
 // SaverRecord is what one player deposited, and the answers.
@@ -77,11 +76,11 @@ func JudgeBank(r *BankRecord) []Violation {
 	for _, s := range r.Savers {
 		var due int64
 		for _, d := range s.Deposits {
-			if due += d.Amount; d.Balance != due && !r.Forks {
+			if due += d.Amount; d.Balance != due {
 				f.Add(ReplyWrong, "%s, deposit %s of %d: told %d, want %d", s.Name, d.ID, d.Amount, d.Balance, due)
 			}
 		}
-		if r.Calm && !r.Forks && s.Sessions > 1 {
+		if r.Calm && s.Sessions > 1 {
 			f.Add(SessionLost, "%s had %d sessions", s.Name, s.Sessions)
 		}
 		most := due

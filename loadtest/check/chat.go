@@ -10,7 +10,7 @@ import (
 // ChatRecord is everything that the players saw in a chat scenario.
 type ChatRecord struct {
 	Talkers []*TalkerRecord
-	Forks   []Span // when both sides of a split may have served players
+	Lossy   []Span // when changes that are not durable may be lost
 }
 
 // Span is the time between two moments.
@@ -55,8 +55,8 @@ type word struct {
 	n    int
 }
 
-// JudgeChat lists every promise that was broken in a chat scenario. It uses nothing but the record. Words that were said while both sides
-// of a split served players may be missing, together with their offsets. Nothing else may be missing.
+// JudgeChat lists every promise that was broken in a chat scenario. It uses nothing but the record. Words that were said in a lossy time
+// may be missing, together with their offsets. Nothing else may be missing.
 func JudgeChat(r *ChatRecord) []Violation {
 	j := &chatJudge{ChatRecord: r}
 	rooms := map[string][]*TalkerRecord{}
@@ -80,13 +80,13 @@ type chatJudge struct {
 	Findings
 }
 
-// forked reports whether both sides of a split may have served players at some time between from and to.
-func (j *chatJudge) forked(from, to time.Time) bool {
-	return slices.ContainsFunc(j.Forks, func(s Span) bool { return !from.After(s.To) && !to.Before(s.From) })
+// isLossy reports whether changes may be lost at some time between from and to.
+func (j *chatJudge) isLossy(from, to time.Time) bool {
+	return slices.ContainsFunc(j.Lossy, func(s Span) bool { return !from.After(s.To) && !to.Before(s.From) })
 }
 
 func (j *chatJudge) session(t *TalkerRecord) {
-	if len(j.Forks) == 0 {
+	if len(j.Lossy) == 0 {
 		if t.Sessions > 1 {
 			j.Add(SessionLost, "%s had %d sessions", t.Name, t.Sessions)
 		}
@@ -94,7 +94,7 @@ func (j *chatJudge) session(t *TalkerRecord) {
 			j.Add(SessionLost, "%s was ended: %s", t.Name, why)
 		}
 	}
-	if t.Duplicates > 0 && len(j.Forks) == 0 {
+	if t.Duplicates > 0 && len(j.Lossy) == 0 {
 		j.addN(StreamDoubled, int64(t.Duplicates), "%s got %d pushes twice", t.Name, t.Duplicates)
 	}
 	for _, s := range t.Said {
@@ -107,7 +107,7 @@ func (j *chatJudge) session(t *TalkerRecord) {
 // stream checks the offsets that one player got.
 func (j *chatJudge) stream(t *TalkerRecord) {
 	for _, g := range t.Gaps {
-		if len(j.Forks) == 0 {
+		if len(j.Lossy) == 0 {
 			j.addN(StreamGap, int64(g.To-g.From+1), "%s, %s: the client was not told %d to %d", t.Name, t.Room, g.From, g.To)
 		}
 	}
@@ -121,7 +121,7 @@ func (j *chatJudge) stream(t *TalkerRecord) {
 			known = false
 			continue
 		case !known:
-		case j.forked(t.Heard[max(i-1, 0)].At, h.At):
+		case j.isLossy(t.Heard[max(i-1, 0)].At, h.At):
 		case h.Offset > next:
 			j.addN(StreamGap, int64(h.Offset-next), "%s, %s: %d to %d are missing", t.Name, t.Room, next, h.Offset-1)
 		case h.Offset < next:
@@ -141,7 +141,7 @@ func (j *chatJudge) room(name string, members []*TalkerRecord) {
 	heard := map[word][]uint64{}
 	for _, t := range members {
 		for _, h := range t.Heard {
-			if h.Start || h.Missed || j.forked(h.At, h.At) {
+			if h.Start || h.Missed || j.isLossy(h.At, h.At) {
 				continue
 			}
 			w := word{h.From, h.N}
@@ -158,7 +158,7 @@ func (j *chatJudge) room(name string, members []*TalkerRecord) {
 	for _, t := range members {
 		last := uint64(0)
 		for i, s := range t.Said {
-			if j.forked(s.Sent, s.Done) || !s.Acknowledged && s.Done.IsZero() && j.forked(s.Sent, time.Now()) {
+			if j.isLossy(s.Sent, s.Done) || !s.Acknowledged && s.Done.IsZero() && j.isLossy(s.Sent, time.Now()) {
 				continue
 			}
 			offsets := heard[word{t.Name, s.N}]

@@ -27,7 +27,7 @@ func perfectChat() *ChatRecord {
 func TestJudgeChat(t *testing.T) {
 	split := func(r *ChatRecord) {
 		at := r.Talkers[0].Said[0].Sent
-		r.Forks = []Span{{at.Add(-time.Second), at.Add(time.Second / 2)}}
+		r.Lossy = []Span{{at.Add(-time.Second), at.Add(time.Second / 2)}}
 	}
 	for _, c := range []struct {
 		name  string

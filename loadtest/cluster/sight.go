@@ -16,6 +16,8 @@ type Sight struct {
 	// Degraded reports whether the node warns its players that the cluster is degraded.
 	Degraded bool
 	Linked   []string // members whose links work, including the node itself
+	Leader   string   // Raft's leader; "": the node knows none
+	Voters   []string // with the leader
 	Term     uint64
 	Hash     string   // hash of the node's table
 	Owner    []string // owner of each partition; "": none
@@ -38,7 +40,7 @@ func (n *Nodes) Look(ctx context.Context, names ...string) []Sight {
 func (n *Nodes) look(ctx context.Context, name string) Sight {
 	s := Sight{Node: name}
 	var stats struct{ Degraded bool }
-	var members []struct{ Node, State string }
+	var members []struct{ Node, State, Role string }
 	var table struct {
 		Term       uint64
 		Hash       string
@@ -61,6 +63,12 @@ func (n *Nodes) look(ctx context.Context, name string) Sight {
 		return s
 	}
 	for _, m := range members {
+		if m.Role == "leader" {
+			s.Leader = m.Node
+		}
+		if m.Role == "leader" || m.Role == "voter" {
+			s.Voters = append(s.Voters, m.Node)
+		}
 		if m.State == "alive" || m.State == "draining" {
 			s.Linked = append(s.Linked, m.Node)
 		}

@@ -54,7 +54,7 @@ func PlayBank(ctx context.Context, site Site, breaks time.Duration) (*report.Rep
 		return nil, fmt.Errorf("bank: %w", err)
 	}
 	rec, sum := c.audit(ctx, savers)
-	rec.Calm = breaks == 0
+	rec.Calm = breaks == 0 && len(c.lossy()) == 0
 	r := c.report("bank", check.JudgeBank(rec)...)
 	r.Deposits, r.Savers = sum, rec.Savers
 	return r, nil
@@ -65,7 +65,7 @@ func (c *crowd) audit(ctx context.Context, savers []*saver) (*check.BankRecord, 
 	ctx, stop := context.WithTimeout(ctx, settleLimit)
 	defer stop()
 	each(savers, func(s *saver) { s.readBalance(ctx) })
-	rec, sum := &check.BankRecord{Forks: len(c.cutOff()) > 0}, &report.Deposits{}
+	rec, sum := &check.BankRecord{}, &report.Deposits{}
 	for _, s := range savers {
 		s.rec.Name = s.Name
 		rec.Savers = append(rec.Savers, &s.rec)

@@ -42,8 +42,9 @@ type Site struct {
 	Faults *cluster.Faults
 	// Trouble replaces Faults by a function. Players act until it returns. If it returns an error, the scenario ends.
 	Trouble func(context.Context) error
-	// Splits returns the times in which the trouble may have cut nodes off. It is called at the end. nil: there were none.
-	Splits func() []check.Span
+	// Lossy returns the times in which the trouble may cost changes that are not durable: a node was cut off, or all holders died. It is
+	// called at the end. nil: there were none.
+	Lossy func() []check.Span
 }
 
 // First returns how many players the generators before this one have. Add it to a Visitor's number to get one that no other process has.
@@ -81,7 +82,7 @@ func newCrowd(s Site) (*crowd, error) {
 	}
 	if s.Faults != nil {
 		c.Trouble = func(ctx context.Context) error { return c.runFaults(ctx, func(string, time.Time) {}) }
-		c.Splits = func() []check.Span { return c.splits }
+		c.Lossy = func() []check.Span { return c.splits }
 	}
 	return c, nil
 }
@@ -118,12 +119,12 @@ func (c *crowd) runFaults(ctx context.Context, killed func(node string, at time.
 	return err
 }
 
-// cutOff returns the times in which nodes may have been cut off.
-func (c *crowd) cutOff() []check.Span {
-	if c.Splits == nil {
+// lossy returns the times in which changes that are not durable may be lost.
+func (c *crowd) lossy() []check.Span {
+	if c.Lossy == nil {
 		return nil
 	}
-	return c.Splits()
+	return c.Lossy()
 }
 
 // schedule returns the schedule and the measurements of one of several players. Call it after the players have begun to act. pause is the

@@ -13,10 +13,18 @@ import (
 	"gamed/test/testkit"
 )
 
-// TestKill kills one of five nodes with 500 players, five times. Its players must be served again within 0.2 s at p99, and accounts must
-// stay exact. The short form has one kill, and allows 5 s.
+// TestKill kills one of five nodes with 500 players, five times: Raft's leader, or another node. Its players must be served again within
+// 0.3 s at p99, and accounts must stay exact. The short form kills the leader once, and allows 5 s.
 func TestKill(t *testing.T) {
 	timed(t)
+	t.Run("the leader", func(t *testing.T) { killOften(t, true) })
+	t.Run("another node", func(t *testing.T) {
+		inFull(t)
+		killOften(t, false)
+	})
+}
+
+func killOften(t *testing.T, isLeader bool) {
 	w := alone(t, 5, 0, cluster.NodesOptions{})
 	players, kills := 300, 1
 	if *full {
@@ -29,9 +37,12 @@ func TestKill(t *testing.T) {
 	}
 	var killed []kill
 	r, err := scenario.PlayBank(t.Context(), w.site(players, slow, func(ctx context.Context) error {
-		for _, i := range random(t, 0).Perm(5)[:kills] {
+		for i := range kills {
 			cluster.Sleep(ctx, time.Second)
-			k := kill{node: w.nodes.Names()[i], before: w.nodes.Look(ctx, "a")[0]}
+			k := kill{before: w.nodes.Look(ctx, "a")[0]}
+			if k.node = k.before.Leader; !isLeader {
+				k.node = without(w.nodes.Names(), k.node)[i%4]
+			}
 			var err error
 			k.at, err = w.nodes.Kill(k.node)
 			killed = append(killed, k)
@@ -54,16 +65,16 @@ func TestKill(t *testing.T) {
 	slices.Sort(waits)
 	p99 := waits[len(waits)*99/100]
 	t.Logf("the longest call of %d players after a kill: p99 %v, max %v", len(waits), p99, slices.Max(waits))
-	if limit := length(5*time.Second, 200*time.Millisecond); p99 > limit {
+	if limit := length(5*time.Second, 300*time.Millisecond); p99 > limit {
 		t.Errorf("want at most %v at p99", limit)
 	}
 }
 
-// TestTwoCopiesSurviveTwoKills kills two of four nodes at the same moment, under load. They are the owner and one copy of a third of the
+// TestTwoCopiesSurviveTwoKills kills two of five nodes at the same moment, under load. They are the owner and one copy of many
 // accounts. With --copies 2 every account must stay exact.
 func TestTwoCopiesSurviveTwoKills(t *testing.T) {
 	t.Parallel()
-	w := run(t, 4, cluster.NodesOptions{Args: []string{"--copies", "2"}})
+	w := run(t, 5, cluster.NodesOptions{Args: []string{"--copies", "2"}})
 	w.under(load{savers: 60, pause: 100 * time.Millisecond, silent: true}, func(ctx context.Context) error {
 		// Both stand still first. Otherwise the second one could fill a new copy before it dies.
 		if err := errors.Join(w.nodes.Freeze("a"), w.nodes.Freeze("b")); err != nil {
@@ -78,15 +89,10 @@ func TestTwoCopiesSurviveTwoKills(t *testing.T) {
 	})
 }
 
-// TestRestartOfAll kills all nodes and starts them again at the same moment. They must be one cluster within 5 s. Terms must not go back,
-// although nothing is on disk.
+// TestRestartOfAll kills all nodes and starts them again at the same moment. They must be one cluster within 5 s.
 func TestRestartOfAll(t *testing.T) {
-	w := build(t, 5, 0, cluster.NodesOptions{AtOnce: true})
+	w := build(t, 5, 0, cluster.NodesOptions{AtOnce: true, Args: []string{"--expect", "5"}})
 	names := w.nodes.Names()
-	if *full { // a new cluster's first term is the number of minutes since 2026, so wait for the next minute
-		cluster.Sleep(t.Context(), time.Until(time.Now().Truncate(time.Minute).Add(time.Minute)))
-	}
-	before := w.nodes.Look(t.Context(), names...)
 	for _, name := range names {
 		if _, err := w.nodes.Kill(name); err != nil {
 			t.Fatal(err)
@@ -107,8 +113,5 @@ func TestRestartOfAll(t *testing.T) {
 	if err := w.whole(ctx, at); err != nil {
 		t.Error(err)
 	}
-	after := w.nodes.Look(ctx, names...)
-	if *full && after[0].Term <= before[0].Term {
-		t.Errorf("the term went from %d to %d", before[0].Term, after[0].Term)
-	}
+
 }

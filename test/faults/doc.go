@@ -1,11 +1,13 @@
 // Package faults tests what happens to players when machines and networks fail. It contains only tests. Each starts a cluster of at most
-// five nodes, lets players deposit, trade and talk, breaks one thing, and then checks what the players saw. Each node runs in a network
+// six nodes, lets players deposit, trade and talk, breaks one thing, and then checks what the players saw. Each node runs in a network
 // namespace of its own (see netlab).
 //
-//   - Crashes: TestKill, TestTwoCopiesSurviveTwoKills, TestRestartOfAll, TestKillAtEachStepOfAMove
+//   - Crashes: TestKill, TestTwoCopiesSurviveTwoKills, TestOwnerAndCopyDieTogether, TestKillAtEachStepOfAMove
+//   - Restarts: TestOneNodeRestarts, TestPowerCut, TestOnlyAMajorityComesBack, TestANodeThatIsBehind, TestRecover
 //   - Planned stops: TestDrain, TestRollingRestart, TestMovesStallNobody
-//   - Paused processes: TestPause
-//   - Broken networks: TestSplit, TestThreeSides, TestCuts, TestFlap
+//   - Paused processes: TestPause, TestASilentMachine, TestAZoneFallsSilent
+//   - Broken networks: TestSplit, TestCutOff, TestCuts, TestFlap
+//   - Strangers: TestADiskOfAnotherCluster, TestADiskFromBeforeARestore, TestADatabaseHasOneCluster
 //   - Double names: TestTwoNodesOfOneName, TestARestartElsewhere, TestDoubleLogin
 //   - Everything at random: TestSoak
 //

@@ -21,13 +21,8 @@ func TestLoss(t *testing.T) {
 			}
 			w := build(t, 5, 0, cluster.NodesOptions{})
 			var changes []change
-			w.under(load{savers: 40, pause: slow, forks: percent > 10}, func(ctx context.Context) error {
+			w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
 				stop := w.watch(ctx, "a")
-				w.mu.Lock()
-				if percent > 10 {
-					w.open = time.Now()
-				}
-				w.mu.Unlock()
 				var hosts [][]string
 				for _, name := range w.nodes.Names() {
 					hosts = append(hosts, []string{name})

@@ -3,6 +3,7 @@ package faults
 import (
 	"flag"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -26,6 +27,14 @@ func inFull(t *testing.T) {
 	t.Helper()
 	if !*full {
 		t.Skip("only with -faults.all")
+	}
+}
+
+// alwaysOnly skips a case unless it is one of those that always run, or -faults.all is set.
+func alwaysOnly(t *testing.T, name string, always ...string) {
+	t.Helper()
+	if !slices.Contains(always, name) {
+		inFull(t)
 	}
 }
 

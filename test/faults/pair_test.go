@@ -2,165 +2,109 @@ package faults
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"gamed/client"
 	internal "gamed/internal/cluster"
-	"gamed/internal/entity/part"
 	"gamed/loadtest/cluster"
-	"gamed/loadtest/cluster/netlab"
 	"gamed/protocol"
 )
 
-// TestOwnerAndBackupDieTogether kills two nodes at the same moment, with nothing on disk. State that only these two had is lost; all
-// other players lose nothing. What comes next depends on what the others can know:
+// TestOwnerAndCopyDieTogether kills two of five nodes at the same moment. All other players lose nothing. The accounts that only these two
+// had are never silently empty:
 //
-//   - Only the processes died: they are certainly gone. Their players start again with nothing, and an event says how much was lost.
-//   - The machines are silent: they may come back. Their players get unavailable until an operator gives up both nodes.
-func TestOwnerAndBackupDieTogether(t *testing.T) {
+//   - A database has them.
+//   - Otherwise they are unavailable. They begin empty when an operator has given up both nodes, or, without a store, both are replaced.
+func TestOwnerAndCopyDieTogether(t *testing.T) {
 	t.Parallel()
-	t.Run("processes", func(t *testing.T) { pairDies(t, false) })
-	t.Run("machines", func(t *testing.T) { pairDies(t, true) })
+	for _, name := range []string{"files forgotten", "memory forgotten", "memory replaced", "postgres read"} {
+		t.Run(name, func(t *testing.T) {
+			alwaysOnly(t, name, "files forgotten")
+			kind, end, _ := strings.Cut(name, " ")
+			pairDies(t, kind, end)
+		})
+	}
 }
 
-func pairDies(t *testing.T, machines bool) {
-	const players = 60
-	w := build(t, 5, 0, cluster.NodesOptions{})
-	ctx, stop := context.WithTimeout(t.Context(), 90*time.Second)
-	defer stop()
-	var names, both []string
-	dead := ""
-	for i := range players {
-		names = append(names, fmt.Sprintf("pair-%d", i))
+func pairDies(t *testing.T, kind, end string) {
+	s := withStore(t, kind, 5, 0)
+	s.must(s.wake())
+	holders := func(i int) []string {
+		owner, copyNode, err := s.nodes.Locate(t.Context(), playerKey(sleeper(i)))
+		s.must(err)
+		return []string{owner, copyNode}
 	}
-	each := func(do func(name string) error) {
-		t.Helper()
-		errs := make([]error, players)
-		var all sync.WaitGroup
-		for i, name := range names {
-			all.Go(func() { errs[i] = do(name) })
-		}
-		all.Wait()
-		if err := errors.Join(errs...); err != nil {
-			t.Fatal(err)
-		}
+	dead := holders(0)
+	isLost := make([]bool, sleepers)
+	for i := range isLost {
+		isLost[i] = len(without(holders(i), dead...)) == 0
 	}
-	each(func(name string) error {
-		balance, err := w.once(ctx, name, "deposit", part.NewMap().Int("amount", 7))
-		if err == nil && balance != 7 {
-			err = fmt.Errorf("%s has %d after the first deposit of 7", name, balance)
-		}
-		return err
-	})
-	if _, err := w.nodes.Await(ctx, fullLimit, func(sights []cluster.Sight) error {
-		for _, s := range sights {
-			if s.Err != nil || !s.Full {
-				return errors.Join(s.Err, fmt.Errorf("%s has not heard that every copy has everything", s.Node))
-			}
-		}
-		return nil
-	}, w.nodes.Names()...); err != nil {
-		t.Fatal(err)
-	}
-	on := map[string][]string{} // players by the two nodes that have their state
-	for _, name := range names {
-		owner, copyNode, err := w.nodes.Locate(ctx, "player/"+name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if pair := min(owner, copyNode) + max(owner, copyNode); pair[0] > 'b' { // a and b must survive
-			if on[pair] = append(on[pair], name); len(on[pair]) > len(both) {
-				dead, both = pair, on[pair]
-			}
-		}
-	}
-	if len(both) == 0 {
-		t.Fatalf("no two of c, d, e have a player between them: %v", on)
-	}
-	if machines { // nothing answers any more, not even with "connection refused"
-		if err := w.lab.Cut(netlab.Split(strings.Split(dead, ""), slices.DeleteFunc(w.nodes.Names(), func(name string) bool {
-			return strings.Contains(dead, name)
-		}))...); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, name := range dead {
-		if _, err := w.nodes.Kill(string(name)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	rest := w.nodes.Alive()
-	w.note("%s are killed; they had %d of %d players between them", dead, len(both), players)
-	lost := 0
-	if _, err := w.nodes.Await(ctx, 10*time.Second, func(sights []cluster.Sight) error {
-		for _, s := range sights {
-			switch lost = 0; {
-			case s.Err != nil:
-				return s.Err
-			case slices.ContainsFunc(s.Owner, func(owner string) bool { return owner != "" && strings.Contains(dead, owner) }):
-				return fmt.Errorf("%s has a table with a dead owner", s.Node)
-			case machines && !s.Degraded:
-				return fmt.Errorf("%s does not say that it is degraded", s.Node)
-			}
-			for _, owner := range s.Owner {
-				if owner == "" {
-					lost++
+	// balances checks all accounts. Those that only the pair had must be unavailable, or else empty.
+	balances := func(mayWait bool) error {
+		var all errgroup.Group
+		for i := range sleepers {
+			all.Go(func() error {
+				has, err := s.once(t.Context(), sleeper(i), "balance", nil)
+				code, _ := client.CodeOf(err)
+				switch {
+				case isLost[i] && mayWait && code == protocol.CodeUnavailable:
+				case isLost[i] && !mayWait && has == 0:
+					return err
+				case isLost[i] || has != 1:
+					return fmt.Errorf("%s (lost: %v) has %d: %w", sleeper(i), isLost[i], has, err)
 				}
-			}
+				return nil
+			})
 		}
-		if machines != (lost > 0) {
-			return fmt.Errorf("%d partitions have no owner", lost)
-		}
-		return nil
-	}, rest...); err != nil {
-		t.Fatal(err)
+		return all.Wait()
 	}
-	w.note("%d partitions wait for somebody to come back", lost)
-	each(func(name string) error {
-		balance, err := w.once(ctx, name, "balance", nil)
-		code, _ := client.CodeOf(err)
-		switch pair := slices.Contains(both, name); {
-		case !pair && (err != nil || balance != 7):
-			return fmt.Errorf("%s, of whom a copy is left, has %d: %w", name, balance, err)
-		case pair && machines && code != protocol.CodeUnavailable:
-			return fmt.Errorf("%s, of whom nothing is here, has %d: %w", name, balance, err)
-		case pair && !machines && (err != nil || balance != 0):
-			return fmt.Errorf("%s, of whom nothing is left, has %d: %w", name, balance, err)
-		}
-		return nil
-	})
-	for _, name := range dead {
-		w.must(w.await(func() error { return w.nodes.Forget(ctx, "a", string(name)) })) // gossip takes some seconds to declare a node dead
+	s.must(s.cutPower(dead...))
+	if end == "read" {
+		s.must(s.wake())
+		return
 	}
-	if err := w.nodes.Whole(ctx, fullLimit); err != nil {
-		t.Fatal(err)
+	s.must(balances(true))
+	via := s.nodes.Alive()[0]
+	if !s.nodes.Look(t.Context(), via)[0].Degraded {
+		t.Errorf("%s does not say that it is degraded", via)
 	}
-	w.note("%s are given up", dead)
-	w.undegraded()
-	each(func(name string) error {
-		want := int64(7)
-		if slices.Contains(both, name) {
-			want = 0
+	if end == "replaced" {
+		s.must(s.nodes.StartAll(t.Context(), dead...))
+	} else {
+		s.must(s.forget(via, dead[0]))
+		if *full {
+			s.must(balances(true)) // the other one may still come back
 		}
-		balance, err := w.once(ctx, name, "balance", nil)
-		if err != nil || balance != want {
-			return fmt.Errorf("%s has %d, want %d: %w", name, balance, want, err)
-		}
-		return nil
-	})
-	events, err := w.nodes.Events(ctx, "a") // a made the new table, so it has the event
-	if err != nil {
-		t.Fatal(err)
+		s.must(s.forget(via, dead[1]))
 	}
-	if !slices.ContainsFunc(events, func(e cluster.Event) bool { return e.Kind == internal.EventLost || e.Kind == internal.EventPartial }) {
+	s.must(s.whole(t.Context(), time.Now()))
+	s.undegraded()
+	s.must(balances(false))
+	var events []cluster.Event
+	for _, name := range s.nodes.Alive() {
+		some, err := s.nodes.Events(t.Context(), name)
+		s.must(err)
+		events = append(events, some...)
+	}
+	if !slices.ContainsFunc(events, func(e cluster.Event) bool { return e.Kind == internal.EventLost }) {
 		t.Errorf("no event tells of what is lost: %v", events)
 	}
+}
+
+// forget runs gamed forget, as soon as the cluster has noticed that the node is gone.
+func (w *world) forget(via, node string) error {
+	return w.await(func() error {
+		if out, err := w.nodes.Command(via, "forget", node).CombinedOutput(); err != nil {
+			return fmt.Errorf("gamed forget %s: %w: %s", node, err, out)
+		}
+		return nil
+	})
 }
 
 // once logs a player in at some node, calls the bank once and ends the session. It returns the balance.

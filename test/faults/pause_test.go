@@ -18,11 +18,11 @@ func TestPause(t *testing.T) {
 		policy string
 		always bool
 	}{
-		{"1 s", time.Second, "available", true},
-		{"8 s", 8 * time.Second, "available", true},
-		{"8 s quorum", 8 * time.Second, "quorum", false},
-		{"60 s", time.Minute, "available", false},
-		{"60 s quorum", time.Minute, "quorum", false},
+		{"1 s", time.Second, "quorum", true},
+		{"8 s", 8 * time.Second, "quorum", true},
+		{"8 s available", 8 * time.Second, "available", false},
+		{"60 s", time.Minute, "quorum", false},
+		{"60 s available", time.Minute, "available", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if !c.always {

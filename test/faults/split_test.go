@@ -4,24 +4,29 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
+	"gamed/client"
+	"gamed/internal/entity/part"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/cluster/netlab"
+	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // slow is the pause between a player's deposits in tests that mostly wait.
 const slow = 300 * time.Millisecond
 
-// TestLongSplit splits three nodes while 300 players make ten deposits a second each. Afterwards every account must be exact.
+// TestLongSplit cuts one of three nodes off while 300 players make ten deposits a second each. Afterwards every account must be exact.
 func TestLongSplit(t *testing.T) {
 	inFull(t)
-	for _, lasting := range []time.Duration{10 * time.Second, 2 * time.Minute, 10 * time.Minute} {
+	for _, lasting := range []time.Duration{2 * time.Minute, 10 * time.Minute} {
 		t.Run(lasting.String(), func(t *testing.T) {
-			w := alone(t, 3, 0, cluster.NodesOptions{})
-			w.under(load{savers: 300, pause: 100 * time.Millisecond, forks: true, calm: true, silent: true}, func(ctx context.Context) error {
-				err := w.split(true, []string{"a", "b"}, []string{"c"})
+			w := alone(t, 3, 0, cluster.NodesOptions{Args: []string{"--policy", "available"}})
+			w.under(load{savers: 300, pause: 100 * time.Millisecond, calm: true}, func(ctx context.Context) error {
+				err := w.split("silence", []string{"a", "b"}, []string{"c"})
 				cluster.Sleep(ctx, lasting)
 				return errors.Join(err, w.heal(ctx))
 			})
@@ -29,64 +34,46 @@ func TestLongSplit(t *testing.T) {
 	}
 }
 
-// TestSplit cuts two nodes off from three. With policy available both sides serve players and say that they are degraded. After the heal
-// the accounts contain the deposits that either side acknowledged. With policy quorum the two stop and the three continue, so no answers
-// ever contradict each other.
+// TestSplit cuts five nodes into sides, by silence or by resets. The leader is on the first side. A majority goes on. With policy quorum the
+// others stop, and accounts are linearizable. With policy available they play on and say that they are degraded, and every durable command
+// counts once.
 func TestSplit(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
-		name   string
-		groups [][]string
-		long   time.Duration
-	}{
-		{"three and two", [][]string{{"a", "b", "c"}, {"d", "e"}}, 15 * time.Second},
-		{"two and three", [][]string{{"a", "b"}, {"c", "d", "e"}}, 15 * time.Second},
-	} {
-		for _, policy := range []string{"available", "quorum"} {
-			t.Run(policy+" "+c.name, func(t *testing.T) {
-				if c.name != "three and two" {
-					inFull(t)
-				}
-				splitOnce(t, policy, length(8*time.Second, c.long), c.groups...)
-			})
+	for _, policy := range []string{"quorum", "available"} {
+		for _, how := range []string{"silence", "reset"} {
+			for _, sizes := range [][]int{{2, 3}, {3, 2}, {2, 2, 1}} {
+				name := fmt.Sprint(policy, " ", how, " ", sizes)
+				t.Run(name, func(t *testing.T) {
+					alwaysOnly(t, name, "quorum silence [2 3]", "available reset [2 3]")
+					splitOnce(t, policy, how, sizes)
+				})
+			}
 		}
 	}
 }
 
-// TestThreeSides cuts a cluster into three sides. After the heal they merge one after the other.
-func TestThreeSides(t *testing.T) {
-	inFull(t)
-	for _, policy := range []string{"available", "quorum"} {
-		t.Run(policy, func(t *testing.T) {
-			splitOnce(t, policy, 15*time.Second, []string{"a", "b"}, []string{"c", "d"}, []string{"e"})
-		})
+func splitOnce(t *testing.T, policy, how string, sizes []int) {
+	w := build(t, 5, 0, cluster.NodesOptions{Args: []string{"--policy", policy, "--expect", "5"}, AtOnce: true})
+	leader, others := w.leader()
+	names := append([]string{leader}, others...)
+	var groups [][]string
+	for _, size := range sizes {
+		groups, names = append(groups, names[:size]), names[size:]
 	}
-}
-
-func splitOnce(t *testing.T, policy string, lasting time.Duration, groups ...[]string) {
-	w := build(t, 5, 0, cluster.NodesOptions{Args: []string{"--policy", policy, "--expect", "5"}})
-	forks := policy == "available"
-	w.under(load{savers: 40, pause: slow, forks: forks}, func(ctx context.Context) error {
-		if err := w.split(forks, groups...); err != nil {
-			return err
-		}
-		at := time.Now()
-		var errs []error
+	w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
+		err, at := w.split(how, groups...), time.Now()
 		for _, g := range groups {
-			serves := forks || len(g) >= 3
-			errs = append(errs, w.side(ctx, g, serves, forks))
+			err = errors.Join(err, w.side(ctx, g, len(g) >= 3))
 		}
-		cluster.Sleep(ctx, lasting-time.Since(at))
-		return errors.Join(append(errs, w.heal(ctx))...)
+		cluster.Sleep(ctx, length(6*time.Second, 15*time.Second)-time.Since(at))
+		return errors.Join(err, w.heal(ctx))
 	})
-	if policy == "available" {
-		w.undegraded()
-	}
+	w.undegraded()
 }
 
 // side checks one side of a split, after the time that the nodes may need to notice the split.
-func (w *world) side(ctx context.Context, names []string, serves, degraded bool) error {
-	at := time.Now()
+func (w *world) side(ctx context.Context, names []string, isMajority bool) error {
+	serves, isCutOff := isMajority || w.isAvailable, !isMajority && w.isAvailable
 	took, err := w.nodes.Await(ctx, 8*time.Second, func(sights []cluster.Sight) error {
 		for _, s := range sights {
 			switch {
@@ -96,21 +83,80 @@ func (w *world) side(ctx context.Context, names []string, serves, degraded bool)
 				return fmt.Errorf("node %s does not serve: %s", s.Node, s.Ready)
 			case !serves && s.Ready == "":
 				return fmt.Errorf("node %s goes on serving", s.Node)
-			case serves && s.Hash != sights[0].Hash:
-				return fmt.Errorf("nodes %s and %s have different tables", sights[0].Node, s.Node)
-			case serves && len(s.Linked) > len(names):
+			case len(s.Linked) > len(names):
 				return fmt.Errorf("node %s has not noticed the split", s.Node)
-			case degraded && !s.Degraded:
+			case isMajority && !slices.Contains(names, s.Leader):
+				return fmt.Errorf("node %s takes %q for the leader", s.Node, s.Leader)
+			case isMajority && s.Hash != sights[0].Hash:
+				return fmt.Errorf("nodes %s and %s have different tables", sights[0].Node, s.Node)
+			case isCutOff && !s.Degraded:
 				return fmt.Errorf("node %s does not say that it is degraded", s.Node)
 			}
 		}
 		return nil
 	}, names...)
-	if err != nil {
-		return err
+	w.note("side %v: serves %v, found out after %v", names, serves, took)
+	return err
+}
+
+// TestCutOff cuts one of three nodes off under policy available. Its players chat on, and their durable calls get unavailable. The majority
+// goes on with everything. After the heal the room is one again, and only the majority's deposit counts.
+func TestCutOff(t *testing.T) {
+	t.Parallel()
+	for _, how := range []string{"reset", "silence"} {
+		t.Run(how, func(t *testing.T) {
+			alwaysOnly(t, how, "reset")
+			w := build(t, 3, 0, cluster.NodesOptions{Args: []string{"--policy", "available", "--expect", "3"}, AtOnce: true})
+			room := "chat:" + w.named("hall", "c", "", func(name string) string { return "chat/" + name })
+			ann := w.member(w.named("ann", "c", "", playerKey), "c", room)
+			bob := w.member(w.named("bob", "c", "", playerKey), "c", room)
+			eve := w.member(w.named("eve", "c", "", playerKey), "a", room)
+			five := part.NewMap().Int("amount", 5).Payload()
+			ann.call("bank:", "deposit", five)
+
+			w.must(w.split(how, []string{"a", "b"}, []string{"c"}))
+			w.must(errors.Join(w.side(t.Context(), []string{"c"}, false), w.side(t.Context(), []string{"a", "b"}, true)))
+			ann.says(room, "cut off", bob)
+			eve.call("bank:", "deposit", five)
+			carl, err := client.Dial(t.Context(), []string{"c"}, client.Options{Name: w.named("carl", "c", "", playerKey), Dialer: w.nodes.Dial, NoRetry: true})
+			w.must(err)
+			_, err = carl.Call(t.Context(), "bank:", "deposit", five)
+			if code, _ := client.CodeOf(err); code != protocol.CodeUnavailable {
+				t.Errorf("a deposit on the node that is cut off: %v, want unavailable", err)
+			}
+			carl.Abort()
+
+			w.must(w.heal(t.Context()))
+			w.undegraded()
+			ann.says(room, "healed", bob, eve)
+			eve.says(room, "healed too", ann, bob)
+			for name, want := range map[string]int64{ann.Player(): 5, eve.Player(): 5, carl.Player(): 0} {
+				if has, err := w.once(t.Context(), name, "balance", nil); has != want || err != nil {
+					t.Errorf("%s has %d, want %d: %v", name, has, want, err)
+				}
+			}
+		})
 	}
-	w.note("side %v: serves %v, found out %v after the split (asked for %v)", names, serves, time.Since(at), took)
-	return nil
+}
+
+// member logs a player in at one node and lets it join a room.
+func (w *world) member(name, at, room string) *watcher {
+	w.t.Helper()
+	p := w.watcher(name, at)
+	_, err := p.Join(w.t.Context(), room)
+	w.must(err)
+	return p
+}
+
+// says repeats a text in a room until the listeners have heard it.
+func (p *watcher) says(room, text string, listeners ...*watcher) {
+	p.t.Helper()
+	for _, listener := range listeners {
+		testkit.Await(p.t, fmt.Sprintf("%s hears %q", listener.Player(), text), func() bool {
+			_, err := p.Call(p.t.Context(), room, "say", part.NewMap().Text("text", text))
+			return err == nil && testkit.Within(time.Second, func() bool { return slices.Contains(listener.all(), text) })
+		})
+	}
 }
 
 // undegraded waits until no node says that it is degraded.
@@ -150,13 +196,8 @@ func TestCuts(t *testing.T) {
 			w := build(t, 5, 0, cluster.NodesOptions{})
 			var changes []change
 			detour := name == "one link" || name == "one way of one"
-			w.under(load{savers: 40, pause: slow, forks: !detour}, func(ctx context.Context) error {
+			w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
 				stop := w.watch(ctx, "a")
-				if !detour {
-					w.mu.Lock()
-					w.open = time.Now()
-					w.mu.Unlock()
-				}
 				err := w.lab.Cut(cuts...)
 				w.note("cut %s", name)
 				if detour {
@@ -181,11 +222,8 @@ func TestFlap(t *testing.T) {
 	inFull(t)
 	w := build(t, 5, 0, cluster.NodesOptions{})
 	var changes []change
-	w.under(load{savers: 40, pause: slow, forks: true}, func(ctx context.Context) error {
+	w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
 		stop := w.watch(ctx, "a")
-		w.mu.Lock()
-		w.open = time.Now()
-		w.mu.Unlock()
 		var errs []error
 		r := random(t, 0)
 		for end := time.Now().Add(40 * time.Second); time.Now().Before(end) && ctx.Err() == nil; {

@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"gamed/client"
 	"gamed/internal/admin"
 	"gamed/internal/entity/part"
 	"gamed/internal/store"
@@ -29,23 +31,39 @@ type stored struct {
 	balance int64               // of each sleeper
 }
 
-// withStore starts nodes with "bolt" or "postgres". Idle players leave their memory as soon as possible.
+// withStore starts nodes whose store is "memory" (none), "files", "postgres", or "both": a database, and data directories for Raft's log.
+// Idle players leave their memory as soon as possible.
 func withStore(t *testing.T, kind string, count, spare int, args ...string) *stored {
 	t.Helper()
 	t.Parallel()
 	s := &stored{dir: t.TempDir()}
-	where := []string{"--data-dir", filepath.Join(s.dir, "{node}")}
-	if kind == "postgres" {
-		s.db = storetest.StartPostgres(t)
-		where = []string{"--store", s.db.SocketURL(t)}
+	flags := []string{"--expect", fmt.Sprint(count), "--new-connections-per-address", "off"}
+	if kind != "memory" {
+		flags = append(flags, "--idle", "1s")
 	}
-	s.world = alone(t, count, spare, cluster.NodesOptions{AtOnce: true, Args: slices.Concat(where, args, []string{"--idle", "1s", "--new-connections-per-address", "off"})})
+	if kind == "files" || kind == "both" {
+		flags = append(flags, "--data-dir", filepath.Join(s.dir, "{node}"))
+	}
+	if kind == "postgres" || kind == "both" {
+		s.db = storetest.StartPostgres(t)
+		flags = append(flags, "--store", s.db.SocketURL(t))
+	}
+	s.world = alone(t, count, spare, cluster.NodesOptions{AtOnce: true, Args: append(flags, args...)})
 	return s
+}
+
+// loseDisks deletes the data directories of nodes that do not run.
+func (s *stored) loseDisks(names ...string) (err error) {
+	s.note("the disks of %v are lost", names)
+	for _, name := range names {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, name)))
+	}
+	return err
 }
 
 func bothStores(t *testing.T, f func(t *testing.T, kind string)) {
 	t.Parallel()
-	for _, kind := range []string{"bolt", "postgres"} {
+	for _, kind := range []string{"files", "postgres"} {
 		t.Run(kind, func(t *testing.T) { f(t, kind) })
 	}
 }
@@ -101,6 +119,36 @@ func (w *world) cutPower(names ...string) (err error) {
 	return err
 }
 
+// terminate drains a node with SIGTERM. It must end with exit code 0.
+func (w *world) terminate(name string) error {
+	code, took, err := w.nodes.Terminate(name, 70*time.Second)
+	if err == nil && code != 0 {
+		err = fmt.Errorf("%s ended with exit code %d after %v", name, code, took)
+	}
+	return err
+}
+
+// servesNobody tries for a while to read accounts on these nodes. No call may succeed.
+func (w *world) servesNobody(names ...string) error {
+	ctx, stop := context.WithTimeout(w.t.Context(), length(time.Second, 10*time.Second))
+	defer stop()
+	var tries errgroup.Group
+	for i := range 12 {
+		tries.Go(func() error {
+			c, err := client.Dial(ctx, names, client.Options{Name: sleeper(i), Dialer: w.nodes.Dial, BackoffMax: 200 * time.Millisecond})
+			if err != nil {
+				return nil
+			}
+			defer c.Abort()
+			if has, err := balanceOf(c.Call(ctx, "bank:", "balance", nil)); err == nil {
+				return fmt.Errorf("node %s should serve nobody, but tells %s a balance of %d", c.Node(), sleeper(i), has)
+			}
+			return nil
+		})
+	}
+	return tries.Wait()
+}
+
 func (w *world) powerOn(names ...string) error {
 	at := time.Now()
 	return errors.Join(w.nodes.StartAll(w.t.Context(), names...), w.whole(w.t.Context(), at))
@@ -118,6 +166,8 @@ func (w *world) depositOnce(ctx context.Context, name, id string) (balance int64
 // sleepers are players that come only before and after a fault, so the store alone has their accounts.
 const sleepers = 60
 
+func sleeper(i int) string { return fmt.Sprint("sleeper-", i) }
+
 // wake lets each sleeper deposit, and compares its balance.
 func (s *stored) wake() error {
 	ctx, stop := context.WithTimeout(s.t.Context(), time.Minute)
@@ -127,7 +177,7 @@ func (s *stored) wake() error {
 	var all sync.WaitGroup
 	for i := range errs {
 		all.Go(func() {
-			has, err := s.depositOnce(ctx, fmt.Sprint("sleeper-", i), fmt.Sprint(s.balance))
+			has, err := s.depositOnce(ctx, sleeper(i), fmt.Sprint(s.balance))
 			if errs[i] = err; err == nil && has != s.balance {
 				errs[i] = fmt.Errorf("sleeper-%d has %d, want %d", i, has, s.balance)
 			}
@@ -137,143 +187,25 @@ func (s *stored) wake() error {
 	return errors.Join(errs...)
 }
 
-// TestPowerCut kills all nodes while players deposit and transfer. The database dies with them, or one of the disks is lost for good.
-func TestPowerCut(t *testing.T) {
-	bothStores(t, func(t *testing.T, kind string) {
-		s := withStore(t, kind, 3, 0, "--expect", "3")
-		s.under(load{savers: 40, silent: true, calm: true}, func(ctx context.Context) error {
-			guest := s.logIn(1)[0] // its session is a change that is not durable
-			session := guest.Session()
-			cluster.Sleep(ctx, time.Second)
-			err := errors.Join(s.wake(), s.cutPower("a", "b", "c"), os.RemoveAll(filepath.Join(s.dir, "a")))
-			if s.db != nil {
-				s.db.Kill(t)
-				s.db.Start(t)
-			}
-			err = errors.Join(err, s.powerOn("a", "b", "c"), s.wake())
-			if _, failed := guest.Call(ctx, "echo:", "echo", nil); failed != nil || guest.Session() != session {
-				t.Errorf("a session that was older than a second is lost: %v", failed)
-			}
-			return err
-		})
-	})
-}
-
-// TestIdleAccountsMoveWithTheirPartition replaces all nodes while no account is in memory. Later an old node starts first, with its old file.
+// TestIdleAccountsMoveWithTheirPartition replaces all nodes while no account is in memory. After a power cut the old nodes start first, with
+// their old files.
 func TestIdleAccountsMoveWithTheirPartition(t *testing.T) {
-	s := withStore(t, "bolt", 2, 2, "--policy", "quorum", "--expect", "2") // under quorum no kept command holds an entity in memory
+	s := withStore(t, "files", 2, 2)
 	s.must(s.wake())
 	s.must(s.inMemory(0))
 	s.must(s.powerOn("c", "d"))
-	for _, name := range []string{"a", "b"} {
-		if code, _, err := s.nodes.Terminate(name, time.Minute); code != 0 || err != nil {
-			t.Fatalf("%s ended with %d, %v", name, code, err)
-		}
-	}
+	s.must(errors.Join(s.terminate("a"), s.terminate("b")))
 	s.must(s.wake())
 	s.must(s.cutPower("c", "d"))
-	s.must(s.powerOn("a", "b"))
-	s.must(s.says("wait for node c or d", true))
-	s.must(s.powerOn("d"))
+	s.must(s.nodes.StartAll(t.Context(), "a", "b"))
+	s.must(s.servesNobody("a", "b"))
+	s.must(s.powerOn("c", "d"))
 	s.must(s.wake())
-}
-
-// TestAnOldFileComesBack: a node starts alone with a file that has missed changes, and believes it. The newer files win when they come.
-func TestAnOldFileComesBack(t *testing.T) {
-	inFull(t)
-	s := withStore(t, "bolt", 3, 0)
-	s.must(s.wake())
-	s.must(s.cutPower("a"))
-	s.must(s.wake())
-	s.must(s.cutPower("b", "c"))
-	s.must(s.nodes.Start(t.Context(), "a", cluster.Extra{Args: []string{"--expect", "1"}}))
-	s.must(s.says("wait for node b or c", true))
-	s.must(s.powerOn("b", "c"))
-	s.must(s.says("partitions", false))
-	s.must(s.wake())
-}
-
-// TestForgetALostDisk: two of three disks are lost. Their partitions wait until the operator has given up both.
-func TestForgetALostDisk(t *testing.T) {
-	s := withStore(t, "bolt", 3, 0, "--expect", "3")
-	s.must(s.wake())
-	s.must(errors.Join(s.cutPower("a", "b", "c"), os.RemoveAll(filepath.Join(s.dir, "b")), os.RemoveAll(filepath.Join(s.dir, "c"))))
-	s.must(s.powerOn("a", "b", "c"))
-	s.must(s.says("wait for node b or c", true))
-	s.must(s.says("being read", false))
-	s.must(s.nodes.Forget(t.Context(), "a", "b"))
-	s.must(s.says("wait for node c,", true))
-	s.must(s.nodes.Forget(t.Context(), "a", "c"))
-	s.must(s.says("partitions", false))
-	text := fmt.Sprint(s.wake())
-	if empty := strings.Count(text, "has 1, want 2"); empty == 0 || empty > 2*sleepers/3 || empty != strings.Count(text, "\n")+1 {
-		t.Errorf("about a third of the accounts should begin anew, and all should be served:\n%s", text)
-	}
-}
-
-// TestPowerCutDuringASplit: the old accounts in the file of the node that was cut off must not undo the majority's deposits.
-func TestPowerCutDuringASplit(t *testing.T) {
-	inFull(t)
-	s := withStore(t, "bolt", 3, 0, "--expect", "3")
-	s.must(s.wake())
-	s.must(s.split(true, []string{"a", "b"}, []string{"c"}))
-	cluster.Sleep(t.Context(), 10*time.Second)
-	s.must(errors.Join(s.cutPower("c"), s.wake(), s.cutPower("a", "b"), s.lab.Heal()))
-	s.must(s.powerOn("a", "b", "c"))
-	s.must(s.wake())
-}
-
-// TestACutOffNodeIsKilled: it leaves terms in the store that no table knows. They must neither block the others nor undo their changes.
-func TestACutOffNodeIsKilled(t *testing.T) {
-	inFull(t)
-	bothStores(t, func(t *testing.T, kind string) {
-		s := withStore(t, kind, 3, 0, "--expect", "3")
-		s.must(s.wake())
-		s.must(s.split(true, []string{"a", "b"}, []string{"c"}))
-		cluster.Sleep(t.Context(), 10*time.Second)
-		s.must(errors.Join(s.cutPower("c"), s.lab.Heal()))
-		s.must(s.wake())
-		s.must(s.powerOn("c"))
-		s.must(s.inMemory(0))
-		s.must(s.wake())
-	})
-}
-
-// TestStoreUnderRandomFaults kills and stops any set of nodes, mostly before the cluster has recovered from the last time.
-func TestStoreUnderRandomFaults(t *testing.T) {
-	inFull(t)
-	bothStores(t, func(t *testing.T, kind string) {
-		s, r := withStore(t, kind, 4, 0, "--expect", "4"), random(t, 1)
-		s.under(load{savers: 30, silent: true, pause: slow, calm: true}, func(ctx context.Context) error {
-			err := s.wake()
-			for round := 1; round <= 15 && err == nil; round++ {
-				names := s.nodes.Names()
-				r.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
-				names = names[:1+r.IntN(len(names))]
-				if r.IntN(4) > 0 {
-					err = s.cutPower(names...)
-				} else {
-					s.note("stop of %v", names)
-					var all sync.WaitGroup
-					for _, name := range names {
-						all.Go(func() { _, _, _ = s.nodes.Terminate(name, 70*time.Second) }) // if it still runs, its start fails
-					}
-					all.Wait()
-				}
-				cluster.Sleep(ctx, time.Duration(r.IntN(1500))*time.Millisecond)
-				err = errors.Join(err, s.nodes.StartAll(ctx, names...))
-				if cluster.Sleep(ctx, time.Duration(r.IntN(3000))*time.Millisecond); round%3 == 0 {
-					err = errors.Join(err, s.wake())
-				}
-			}
-			return errors.Join(err, s.whole(ctx, time.Now()))
-		})
-	})
 }
 
 // TestDamagedRecords: the other file repairs them. If both are damaged, the players are refused and get no empty accounts.
 func TestDamagedRecords(t *testing.T) {
-	s := withStore(t, "bolt", 2, 0, "--expect", "2")
+	s := withStore(t, "files", 2, 0)
 	damage := func(names ...string) {
 		s.must(s.cutPower("a", "b"))
 		for _, name := range names {

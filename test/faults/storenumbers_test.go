@@ -102,7 +102,7 @@ func (w *world) logIn(count int) (players []*client.Client) {
 func TestStoreNumbers(t *testing.T) {
 	inFull(t)
 	db := storetest.StartPostgres(t)
-	for kind, arg := range map[string]string{"bolt": "--data-dir=" + filepath.Join(t.TempDir(), "{node}"), "postgres": "--store=" + db.URL(t)} {
+	for kind, arg := range map[string]string{"files": "--data-dir=" + filepath.Join(t.TempDir(), "{node}"), "postgres": "--store=" + db.URL(t)} {
 		t.Run("deposits "+kind, func(t *testing.T) {
 			w := run(t, 3, cluster.NodesOptions{Args: []string{arg}})
 			times := crowd(t.Context(), w.logIn(500), 10*time.Second, 20*time.Millisecond, "bank:", "deposit")
@@ -154,7 +154,7 @@ func TestStoreNumbers(t *testing.T) {
 // heap of a node that runs all the time must not grow with the number of players that it has seen.
 func TestADayOfPlayers(t *testing.T) {
 	inFull(t)
-	s := withStore(t, "bolt", 3, 0, "--expect", "3")
+	s := withStore(t, "files", 3, 0)
 	ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer stop()
 	const waves, each = 6, 5000

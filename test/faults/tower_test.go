@@ -115,7 +115,7 @@ func (w *world) named(prefix, owner, copyNode string, key func(name string) stri
 
 func playerKey(name string) string { return "player/" + name }
 
-// watcher is a client that plays tower.
+// watcher is a client that plays tower or chats.
 type watcher struct {
 	*client.Client
 	t *testing.T
@@ -130,13 +130,15 @@ func (w *world) watcher(name string, at ...string) *watcher {
 	p := &watcher{t: w.t}
 	c, err := client.Dial(w.t.Context(), at, client.Options{Name: name, Dialer: w.nodes.Dial, CallTimeout: 15 * time.Second, BackoffMax: time.Second,
 		OnPush: func(x client.Push) {
-			if x.Event != "down" {
-				return
-			}
 			f := x.Payload.Fields()
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			p.heard = append(p.heard, f.Text("of")+" "+f.Text("reason"))
+			switch x.Event {
+			case "down":
+				p.heard = append(p.heard, f.Text("of")+" "+f.Text("reason"))
+			case "said":
+				p.heard = append(p.heard, f.Text("text"))
+			}
 		}})
 	if err != nil {
 		w.t.Fatalf("%s: %v", name, err)
@@ -166,17 +168,19 @@ func (p *watcher) watch(what, name string) {
 	p.call("tower:", event, part.NewMap().Text(what, name))
 }
 
+// all returns what the player has heard, sorted.
+func (p *watcher) all() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Sorted(slices.Values(p.heard))
+}
+
 // told waits until the player has been told as often as wanted. It fails when the reports differ from want.
 func (p *watcher) told(want ...string) {
 	p.t.Helper()
-	got := func() []string {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		return slices.Sorted(slices.Values(p.heard))
-	}
 	slices.Sort(want)
-	cluster.Within(p.t.Context(), 45*time.Second, func() bool { return len(got()) >= len(want) })
-	if got := got(); !slices.Equal(got, want) {
+	cluster.Within(p.t.Context(), 45*time.Second, func() bool { return len(p.all()) >= len(want) })
+	if got := p.all(); !slices.Equal(got, want) {
 		p.t.Fatalf("%s was told %q, want %q", p.Player(), got, want)
 	}
 }
@@ -254,12 +258,12 @@ func TestMonitorsInASplit(t *testing.T) {
 	for _, policy := range []string{"available", "quorum"} {
 		t.Run(policy, func(t *testing.T) {
 			w := tower(t, 3, cluster.NodesOptions{Args: []string{"--policy", policy, "--expect", "3"}})
-			ann := w.watcher(w.named("ann", "b", "a", playerKey), "b", "c") // both sides may run ann's entity
+			ann := w.watcher(w.named("ann", "b", "a", playerKey), "b", "c")
 			zoe := w.watcher(w.named("zoe", "a", "b", playerKey), "b", "c")
 			zoe.watch("player", ann.Player())
 			zoe.watch("node", "a")
 			zoe.watch("node", "c")
-			if err := w.split(policy == "available", []string{"a"}, []string{"b", "c"}); err != nil {
+			if err := w.split("silence", []string{"a"}, []string{"b", "c"}); err != nil {
 				t.Fatal(err)
 			}
 			want := []string{"a noconnection"}

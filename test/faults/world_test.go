@@ -2,9 +2,11 @@ package faults
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -35,9 +37,10 @@ type world struct {
 	began time.Time
 	logs  string // folder for the logs, or ""
 
-	mu    sync.Mutex // guards the fields below
-	forks []check.Span
-	open  time.Time // start of the present split
+	isAvailable bool // the nodes have --policy available
+
+	mu    sync.Mutex   // guards lossy
+	lossy []check.Span // times in which changes that are not durable may be lost
 }
 
 // build starts a cluster that runs until the test ends. The network has spare hosts for nodes that start later.
@@ -59,6 +62,7 @@ func run(t *testing.T, count int, o cluster.NodesOptions) *world {
 	t.Helper()
 	w := &world{t: t, began: time.Now(), lab: o.Lab}
 	o.Count = count
+	w.isAvailable = slices.Contains(o.Args, "available")
 	if *logs != "" {
 		o.LogDir = filepath.Join(*logs, strings.ReplaceAll(t.Name(), "/", "-"))
 		if err := os.MkdirAll(o.LogDir, 0o755); err != nil {
@@ -97,15 +101,48 @@ func (w *world) note(format string, args ...any) {
 	w.t.Logf("%s %7.2f s  %s", time.Now().Format(clock), time.Since(w.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// split cuts the groups off from each other. forks says that more than one side continues to serve players.
-func (w *world) split(forks bool, groups ...[]string) error {
-	w.note("split %v", groups)
+// mayLose says that changes which are not durable may be lost from now until the cluster is whole again. That includes the changes of the
+// last moments, which no disk has yet.
+func (w *world) mayLose() {
 	w.mu.Lock()
-	if forks {
-		w.open = time.Now()
+	defer w.mu.Unlock()
+	w.lossy = append(w.lossy, check.Span{From: time.Now().Add(-3 * time.Second), To: time.Now().Add(time.Hour)})
+}
+
+// cut replaces the cuts in the network. Under the policy available, a node may then play on in memory.
+func (w *world) cut(cuts ...netlab.Cut) error {
+	if w.isAvailable {
+		w.mayLose()
 	}
-	w.mu.Unlock()
-	return w.lab.Cut(netlab.Split(groups...)...)
+	return w.lab.Cut(cuts...)
+}
+
+// split cuts the groups off from each other. how is "silence" or "reset".
+func (w *world) split(how string, groups ...[]string) error {
+	w.note("split %v by %s", groups, how)
+	if how == "reset" {
+		return w.cut(netlab.Reset(groups...)...)
+	}
+	return w.cut(netlab.Split(groups...)...)
+}
+
+// leader returns Raft's leader, and the other running nodes.
+func (w *world) leader() (leader string, others []string) {
+	w.t.Helper()
+	err := w.await(func() error {
+		s := w.nodes.Look(w.t.Context(), w.nodes.Alive()[0])[0]
+		if leader = s.Leader; !slices.Contains(w.nodes.Alive(), leader) {
+			return errors.Join(s.Err, fmt.Errorf("node %s takes %q for the leader", s.Node, leader))
+		}
+		return nil
+	})
+	w.must(err)
+	return leader, without(w.nodes.Alive(), leader)
+}
+
+// without returns the names except some.
+func without(names []string, some ...string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(some, name) })
 }
 
 // heal removes all cuts. It then waits for everything that is promised after a heal.
@@ -124,16 +161,7 @@ func (w *world) heal(ctx context.Context) error {
 		return fmt.Errorf("one owner each: %w", err)
 	}
 	w.note("one owner each %v after the heal", time.Since(at))
-	if err := w.whole(ctx, at); err != nil {
-		return err
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !w.open.IsZero() {
-		w.forks = append(w.forks, check.Span{From: w.open, To: time.Now()})
-		w.open = time.Time{}
-	}
-	return nil
+	return w.whole(ctx, at)
 }
 
 // whole waits until the cluster is complete again.
@@ -142,13 +170,20 @@ func (w *world) whole(ctx context.Context, since time.Time) error {
 		return err
 	}
 	w.note("whole again %v later", time.Since(since))
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for i, span := range w.lossy {
+		if span.To.After(time.Now()) {
+			w.lossy[i].To = time.Now()
+		}
+	}
 	return nil
 }
 
 func (w *world) spans() []check.Span {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.forks
+	return slices.Clone(w.lossy)
 }
 
 // load says what the players do during a fault.
@@ -157,7 +192,6 @@ type load struct {
 	pause  time.Duration // pause between a player's deposits; 0: a short one
 	calm   bool          // the test breaks no connections
 	silent bool          // nobody talks
-	forks  bool          // the fault may split the cluster, and more than one side may serve players
 }
 
 // under runs trouble while players play. Then it judges their records. Every broken promise fails the test.
@@ -169,12 +203,10 @@ func (w *world) under(l load, trouble func(context.Context) error) (bank *report
 	over := make(chan struct{})
 	site := func(players int, pause time.Duration) scenario.Site {
 		s := w.site(players, pause, until(over))
-		if l.forks {
-			s.Splits = w.spans
-		}
+		s.Lossy = w.spans
 		return s
 	}
-	var chat, trade *report.Report
+	var chat, trade, ledger *report.Report
 	all.Go(func() (err error) {
 		if !l.silent {
 			chat, err = scenario.PlayChat(ctx, site(48, 0), 6, 0)
@@ -183,6 +215,10 @@ func (w *world) under(l load, trouble func(context.Context) error) (bank *report
 	})
 	all.Go(func() (err error) {
 		trade, err = playTrade(ctx, site(8, slow))
+		return err
+	})
+	all.Go(func() (err error) {
+		ledger, err = playLedger(ctx, site(12, slow), w.isAvailable)
 		return err
 	})
 	all.Go(func() (err error) {
@@ -201,7 +237,7 @@ func (w *world) under(l load, trouble func(context.Context) error) (bank *report
 		return err
 	})
 	w.must(all.Wait())
-	for _, r := range []*report.Report{bank, chat, trade} {
+	for _, r := range []*report.Report{bank, chat, trade, ledger} {
 		if r != nil {
 			testkit.Exact(w.t, r, nil)
 		}

@@ -1,0 +1,118 @@
+package faults
+
+import (
+	"bytes"
+	"errors"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/internal/store/storetest"
+	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
+)
+
+// onLoopback returns a cluster without nodes yet. A node joins only the nodes of its own cluster that are running.
+func onLoopback(t *testing.T, args ...string) *stored {
+	return &stored{world: run(t, -1, cluster.NodesOptions{Args: args})}
+}
+
+// grow starts nodes, one after the other.
+func (s *stored) grow(names ...string) {
+	s.t.Helper()
+	for _, name := range names {
+		s.must(s.powerOn(name))
+	}
+}
+
+// TestADiskOfAnotherCluster gives a node of the live cluster the disk of a test cluster, whose accounts have the same names and more money.
+// The node must end and say why. It does not matter whether the two clusters have the same name.
+func TestADiskOfAnotherCluster(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"live", "test"} {
+		t.Run("named "+name, func(t *testing.T) {
+			alwaysOnly(t, name, "live")
+			t.Parallel()
+			disk := t.TempDir()
+			other := onLoopback(t, "--cluster", name, "--data-dir", disk)
+			other.grow("c")
+			other.must(errors.Join(other.wake(), other.wake(), other.wake(), other.terminate("c")))
+			live := onLoopback(t, "--cluster", "live", "--data-dir", filepath.Join(t.TempDir(), "{node}"))
+			live.grow("a", "b")
+			live.must(live.wake())
+			live.refused(live.nodes, "c", cluster.Extra{Args: []string{"--data-dir", disk}}, "another cluster", 0)
+			live.must(live.whole(t.Context(), time.Now()))
+			live.must(live.wake())
+		})
+	}
+}
+
+// TestADiskFromBeforeARestore restores a cluster from an export. That makes a new cluster, so the old disk must be refused.
+func TestADiskFromBeforeARestore(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	s := onLoopback(t, "--data-dir", filepath.Join(dir, "{node}"))
+	s.grow("a")
+	s.must(errors.Join(s.wake(), s.terminate("a")))
+	backup, err := exec.Command(testkit.Gamed(t), "store", "export", "--data-dir", filepath.Join(dir, "a")).Output()
+	s.must(err)
+	s.grow("a")
+	s.must(errors.Join(s.wake(), s.wake(), s.terminate("a")))
+
+	restore := exec.Command(testkit.Gamed(t), "store", "import", "--data-dir", filepath.Join(dir, "b"))
+	restore.Stdin = bytes.NewReader(backup)
+	s.must(restore.Run())
+	s.balance = 1
+	s.grow("b", "c")
+	s.refused(s.nodes, "a", cluster.Extra{}, "another cluster", 0)
+	s.must(s.wake())
+}
+
+// TestADatabaseHasOneCluster: a second cluster must not use the database of a running one, and a node must not bring another database into
+// a cluster.
+func TestADatabaseHasOneCluster(t *testing.T) {
+	t.Parallel()
+	db := storetest.StartPostgres(t)
+	ours, theirs := db.URL(t), db.URL(t)
+	live := onLoopback(t, "--cluster", "live", "--store", ours)
+	live.grow("a", "b")
+	live.must(live.wake())
+
+	test := onLoopback(t, "--cluster", "test", "--store", ours)
+	test.refused(test.nodes, "x", cluster.Extra{}, "another cluster", 0)
+
+	namesake := onLoopback(t, "--cluster", "live", "--store", theirs)
+	namesake.grow("x")
+	live.refused(live.nodes, "c", cluster.Extra{Args: []string{"--store", theirs}}, "another cluster", 0)
+	live.refused(live.nodes, "d", cluster.Extra{Args: []string{"--store", db.URL(t)}}, "database", 0) // an empty one
+
+	namesake.must(namesake.nodes.Start(t.Context(), "y", cluster.Extra{NoJoin: true, Args: []string{"--store", ours}}))
+	namesake.must(namesake.servesNobody("y"))
+	live.must(live.wake())
+}
+
+// TestTakingTheClaimEndsTheOldCluster pauses a whole cluster. After 15 s a new one of the same name may take its database. When the old one
+// wakes up, it must acknowledge nothing, end, and say why.
+func TestTakingTheClaimEndsTheOldCluster(t *testing.T) {
+	inFull(t)
+	t.Parallel()
+	url := storetest.StartPostgres(t).URL(t)
+	old, next := onLoopback(t, "--store", url), onLoopback(t, "--store", url)
+	old.grow("a")
+	old.must(old.wake())
+	next.must(next.nodes.Start(t.Context(), "b", cluster.Extra{}))
+	for range 2 { // longer than it takes to give a claim up
+		next.must(next.servesNobody("b"))
+	}
+	old.must(old.nodes.Freeze("a"))
+	next.balance = old.balance
+	next.must(next.wake())
+	old.must(old.nodes.Thaw("a"))
+	old.must(old.servesNobody("a"))
+	if p := old.nodes.Process("a"); p.IsAlive() || p.ExitCode() <= 0 || !strings.Contains(p.Log(), "another cluster") {
+		t.Error("the old cluster should have ended, and said why")
+	}
+	next.must(next.wake())
+}

@@ -1,0 +1,209 @@
+package faults
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/loadtest/cluster"
+)
+
+// TestOneNodeRestarts kills one node of a cluster of 1, 2, 3 or 5 and starts it again: Raft's leader or another, with or without its disk,
+// with or without --join. Nothing may be lost, as long as another node, a disk or the database has it.
+func TestOneNodeRestarts(t *testing.T) {
+	t.Parallel()
+	for _, count := range []int{1, 2, 3, 5} {
+		for _, kind := range []string{"memory", "files", "lost files", "postgres", "both"} {
+			for _, who := range []string{"leader", "leader without --join", "another"} {
+				isLastHolder := kind == "memory" || kind == "lost files"
+				if count == 1 && (isLastHolder || who != "leader") {
+					continue
+				}
+				name := fmt.Sprint(count, " ", kind, " ", who)
+				t.Run(name, func(t *testing.T) {
+					alwaysOnly(t, name, "2 files leader without --join", "2 memory leader", "3 lost files leader")
+					restartOne(t, count, kind, who)
+				})
+			}
+		}
+	}
+}
+
+func restartOne(t *testing.T, count int, kind, who string) {
+	kind, isDiskLost := strings.CutPrefix(kind, "lost ")
+	s := withStore(t, kind, count, 0)
+	s.must(s.wake())
+	victim, others := s.leader()
+	if who == "another" {
+		victim = others[0]
+	}
+	s.must(s.cutPower(victim))
+	if isDiskLost {
+		s.must(s.loseDisks(victim))
+	}
+	if count > 2 {
+		s.must(s.wake()) // the others go on, so the node comes back with old files
+	}
+	if isOnlyVoter := count == 2 && who != "another"; isOnlyVoter && isDiskLost {
+		s.must(s.recover(others[0]))
+	}
+	var with cluster.Extra
+	if with.NoJoin = strings.HasSuffix(who, "--join"); with.NoJoin {
+		with.Args = []string{"--expect", "0"}
+	}
+	s.must(s.nodes.Start(t.Context(), victim, with))
+	if with.NoJoin && isDiskLost { // it has founded a cluster of its own, and written that to its new disk
+		s.must(s.await(func() error { return s.joinedOrEnded(victim) }))
+	}
+	s.must(s.whole(t.Context(), time.Now()))
+	s.must(s.wake())
+}
+
+// joinedOrEnded returns nil when a node is linked to others, or has ended because it belongs to another cluster.
+func (w *world) joinedOrEnded(name string) error {
+	if p := w.nodes.Process(name); !p.IsAlive() && strings.Contains(p.Log(), "another cluster") {
+		return nil
+	}
+	return cluster.Meshed(w.nodes.Look(w.t.Context(), w.nodes.Names()...))
+}
+
+// TestPowerCut kills two of three nodes or all of them, while players deposit, withdraw and transfer. With all nodes the database dies
+// too, or one of the disks is lost for good.
+func TestPowerCut(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"files", "postgres", "both"} {
+		for _, whom := range []string{"all", "two"} {
+			t.Run(kind+" "+whom, func(t *testing.T) {
+				alwaysOnly(t, kind+" "+whom, "files all", "postgres two")
+				powerCut(t, kind, whom)
+			})
+		}
+	}
+}
+
+func powerCut(t *testing.T, kind, whom string) {
+	s := withStore(t, kind, 3, 0)
+	leader, others := s.leader()
+	victims := append([]string{leader}, others...)
+	if whom == "two" {
+		victims = victims[:2]
+	}
+	guest := s.logIn(1)[0] // its session is a change that is not durable
+	session := guest.Session()
+	s.under(load{savers: 40, calm: true}, func(ctx context.Context) error {
+		err := s.wake()
+		s.mayLose()
+		if err = errors.Join(err, s.cutPower(victims...)); whom == "all" {
+			err = errors.Join(err, s.loseDisks(leader))
+		}
+		if s.db != nil && whom == "all" {
+			s.db.Kill(t)
+			s.db.Start(t)
+		}
+		err = errors.Join(err, s.powerOn(victims...), s.wake())
+		if _, failed := guest.Call(ctx, "echo:", "echo", nil); failed != nil || guest.Session() != session {
+			t.Errorf("a session that was older than a second is lost: %v", failed)
+		}
+		return err
+	})
+}
+
+// TestOnlyAMajorityComesBack cuts the power of three nodes. One alone serves nobody. Two serve everybody, without an operator. The third
+// comes much later, and its files undo nothing.
+func TestOnlyAMajorityComesBack(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"files", "both"} {
+		t.Run(kind, func(t *testing.T) {
+			alwaysOnly(t, kind, "files")
+			s := withStore(t, kind, 3, 0)
+			s.must(s.wake())
+			leader, others := s.leader()
+			s.must(s.cutPower("a", "b", "c"))
+			s.must(s.nodes.StartAll(t.Context(), others[0]))
+			s.must(s.servesNobody(others[0]))
+			s.must(s.powerOn(others[1]))
+			s.must(s.wake())
+			s.must(s.powerOn(leader))
+			s.must(s.wake())
+		})
+	}
+}
+
+// TestANodeThatIsBehind leaves Raft's leader behind: it is paused, cut off, or switched off. The other two go on, and then lose their power.
+// The old leader is back first. Neither its memory nor its files may undo anything.
+func TestANodeThatIsBehind(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"files", "postgres", "both"} {
+		for _, how := range []string{"paused", "cut off", "off"} {
+			t.Run(kind+" "+how, func(t *testing.T) {
+				alwaysOnly(t, kind+" "+how, "files paused", "postgres paused")
+				s := withStore(t, kind, 3, 0, "--idle", "10m") // the node must still have the old accounts in memory
+				s.must(s.wake())
+				behind, others := s.leader()
+				var comeBack func() error
+				switch how {
+				case "paused":
+					s.must(s.nodes.Freeze(behind))
+					comeBack = func() error { return s.nodes.Thaw(behind) }
+				case "cut off":
+					s.must(s.split("silence", []string{behind}, others))
+					comeBack = s.lab.Heal
+				default:
+					s.must(s.cutPower(behind))
+					comeBack = func() error { return s.nodes.StartAll(t.Context(), behind) }
+				}
+				_, err := s.nodes.Await(t.Context(), fullLimit, cluster.Full, others...)
+				s.must(err)
+				s.must(s.wake())
+				s.must(s.cutPower(others...))
+				s.must(comeBack())
+				s.must(s.servesNobody(behind))
+				s.must(s.powerOn(others...))
+				s.must(s.wake())
+			})
+		}
+	}
+}
+
+// recover runs gamed recover on a node, as soon as the node has noticed that it has no majority.
+func (w *world) recover(node string) error {
+	return w.await(func() error {
+		out, err := w.nodes.Command(node, "recover", "--yes").CombinedOutput()
+		if err != nil {
+			return fmt.Errorf("gamed recover: %w: %s", err, out)
+		}
+		w.note("gamed recover: %s", out)
+		return nil
+	})
+}
+
+// TestRecover loses two of three machines for good. The third serves nobody until an operator recovers it. Then it has every account, because
+// it held a copy of each. The old cluster is over: its disks are refused, and empty nodes join.
+func TestRecover(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"files", "both"} {
+		t.Run(kind, func(t *testing.T) {
+			alwaysOnly(t, kind, "files")
+			s := withStore(t, kind, 3, 0, "--copies", "2")
+			s.must(s.wake())
+			if out, err := s.nodes.Command("a", "recover", "--yes").CombinedOutput(); err == nil {
+				t.Fatalf("a cluster with a majority was recovered: %s", out)
+			}
+			s.must(s.cutPower("b", "c"))
+			s.must(s.side(t.Context(), []string{"a"}, false))
+			if out, err := s.nodes.Command("a", "recover").CombinedOutput(); err == nil {
+				t.Errorf("gamed recover did not ask: %s", out)
+			}
+			s.must(s.servesNobody("a"))
+			s.must(s.recover("a"))
+			s.must(s.wake())
+			s.refused(s.nodes, "b", cluster.Extra{}, "another cluster", 0)
+			s.must(s.loseDisks("b", "c"))
+			s.must(s.powerOn("b", "c"))
+			s.must(s.wake())
+		})
+	}
+}

@@ -1,0 +1,66 @@
+package faults
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"gamed/loadtest/cluster"
+)
+
+// TestAZoneFallsSilent runs six nodes in three zones. No zone may have all holders of a partition, or a majority of the voters. So when the
+// leader's zone falls silent, every player is served within 5 s.
+func TestAZoneFallsSilent(t *testing.T) {
+	t.Parallel()
+	s := &stored{world: run(t, -1, cluster.NodesOptions{})}
+	zoneOf := map[string]string{}
+	for i, name := range cluster.HostNames(6) {
+		zoneOf[name] = fmt.Sprint("zone-", i/2)
+		s.must(s.nodes.Start(t.Context(), name, cluster.Extra{Args: []string{"--zone", zoneOf[name]}}))
+	}
+	_, err := s.nodes.Await(t.Context(), fullLimit, func(sights []cluster.Sight) error {
+		if err := cluster.Full(sights); err != nil {
+			return err
+		}
+		return spreadOverZones(sights[0], zoneOf)
+	}, s.nodes.Names()...)
+	s.must(err)
+	var members []struct{ Node, Zone string }
+	s.must(s.nodes.Get(t.Context(), "a", "/api/v1/members", &members))
+	for _, m := range members {
+		if m.Zone != zoneOf[m.Node] {
+			t.Errorf("member %s is shown in zone %q", m.Node, m.Zone)
+		}
+	}
+	s.must(s.wake())
+
+	leader, _ := s.leader()
+	for name, zone := range zoneOf {
+		if zone == zoneOf[leader] {
+			s.must(s.nodes.Freeze(name))
+		}
+	}
+	began := time.Now()
+	s.must(s.wake())
+	if took := time.Since(began); took > length(20*time.Second, 5*time.Second) { // without zones some would wait for ever
+		t.Errorf("the last player was served after %v", took)
+	}
+}
+
+func spreadOverZones(s cluster.Sight, zoneOf map[string]string) error {
+	for p, owner := range s.Owner {
+		if zoneOf[owner] == zoneOf[s.Copy[p]] {
+			return fmt.Errorf("partition %d is on %s and %s, in one zone", p, owner, s.Copy[p])
+		}
+	}
+	votes := map[string]int{}
+	for _, voter := range s.Voters {
+		votes[zoneOf[voter]]++
+	}
+	if len(votes) < 3 || 2*slices.Max(slices.Collect(maps.Values(votes))) > len(s.Voters) {
+		return fmt.Errorf("the voters are %v", s.Voters)
+	}
+	return nil
+}
