@@ -45,7 +45,7 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 		t.Helper()
 		at := time.Now()
 		p.call("bank:", "deposit", part.NewMap().Int("amount", 1))
-		if took := time.Since(at); took > 2*time.Second {
+		if took := time.Since(at); took > atMost(2*time.Second) {
 			t.Errorf("%s waited %v", p.Player(), took)
 		}
 	}
@@ -58,7 +58,7 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 	if err := w.nodes.Start(t.Context(), "d", cluster.Extra{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.nodes.Await(t.Context(), 10*time.Second, func(s []cluster.Sight) error {
+	if _, err := w.nodes.Await(t.Context(), atMost(10*time.Second), func(s []cluster.Sight) error {
 		for _, o := range s[0].Owner {
 			if o == "d" {
 				return nil
@@ -77,9 +77,9 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 	if err := w.nodes.Get(t.Context(), "b", "/api/v1/players", &page); err != nil || len(page.Players) == 0 {
 		t.Errorf("the list of players: %d, %v", len(page.Players), err)
 	}
-	_, took, err := w.nodes.Terminate("b", 2*drain)
+	_, took, err := w.nodes.Terminate("b", time.Minute)
 	w.note("b ended after %v", took)
-	if err != nil || took > drain {
+	if err != nil || took > atMost(drain) {
 		t.Errorf("b ended after %v: %v", took, err)
 	}
 	serves(free)

@@ -14,7 +14,7 @@ import (
 )
 
 // TestKill kills one of five nodes with 500 players, five times: Raft's leader, or another node. Its players must be served again within
-// 0.3 s at p99, and accounts must stay exact. The short form kills the leader once, and allows 5 s.
+// 0.3 s at p99, and accounts must stay exact. The short form kills the leader once.
 func TestKill(t *testing.T) {
 	timed(t)
 	t.Run("the leader", func(t *testing.T) { killOften(t, true) })
@@ -65,7 +65,7 @@ func killOften(t *testing.T, isLeader bool) {
 	slices.Sort(waits)
 	p99 := waits[len(waits)*99/100]
 	t.Logf("the longest call of %d players after a kill: p99 %v, max %v", len(waits), p99, slices.Max(waits))
-	if limit := length(5*time.Second, 300*time.Millisecond); p99 > limit {
+	if limit := atMost(300 * time.Millisecond); p99 > limit {
 		t.Errorf("want at most %v at p99", limit)
 	}
 }
@@ -104,9 +104,9 @@ func TestRestartOfAll(t *testing.T) {
 	}
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
-	_, err := w.nodes.Await(ctx, 10*time.Second, cluster.Single, names...)
+	_, err := w.nodes.Await(ctx, fullLimit, cluster.Single, names...)
 	took := time.Since(at)
-	if err != nil || took > 5*time.Second {
+	if err != nil || took > atMost(5*time.Second) {
 		t.Errorf("one table %v after the start: %v", took, err)
 	}
 	w.note("one table %v after the start", took)

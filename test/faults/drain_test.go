@@ -16,14 +16,14 @@ import (
 )
 
 // TestDrain stops a node with 5,000 players. The node must end within 2 s with exit code 0. Its players must continue on other nodes in
-// the same sessions, and no call of any other player may fail. The short form has 500 players and allows 20 s.
+// the same sessions, and no call of any other player may fail. The short form has 500 players.
 func TestDrain(t *testing.T) {
 	crowd := 500
 	if *full {
 		crowd = 5000
 	}
 	timed(t)
-	limit := length(20*time.Second, 2*time.Second)
+	limit := atMost(2 * time.Second)
 	w := run(t, 5, cluster.NodesOptions{})
 	ctx, stop := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer stop()
@@ -94,28 +94,9 @@ func TestRollingRestart(t *testing.T) {
 }
 
 // TestMovesStallNobody moves partitions: a node joins, and another one is drained. Players whose connections stay must not wait for any
-// call longer than 100 ms. On a busy machine every process may be paused for longer than that, so the short form has a wider limit
-// and three attempts. A delay that the moves themselves cause would appear in each.
+// call longer than 100 ms.
 func TestMovesStallNobody(t *testing.T) {
-	if *full {
-		if late := stalls(t); late != "" {
-			t.Error(late)
-		}
-		return
-	}
-	var late string
-	for try := range 3 {
-		t.Run(fmt.Sprint(try+1), func(t *testing.T) { late = stalls(t) })
-		if late == "" {
-			return
-		}
-		t.Log(late)
-	}
-	t.Error("moves made players wait too long three times: " + late)
-}
-
-// stalls moves partitions under load. It returns which wait was too long, or "".
-func stalls(t *testing.T) (late string) {
+	timed(t)
 	w := alone(t, 4, 1, cluster.NodesOptions{})
 	type window struct {
 		what     string
@@ -154,22 +135,11 @@ func stalls(t *testing.T) (late string) {
 	if !r.OK || len(r.Codes) != 1 || r.Deposits.Connects != int64(r.Players) {
 		t.Errorf("%+v: %+v", *r, *r.Deposits)
 	}
-	var quiet time.Duration
 	for _, win := range windows {
 		p99, longest := longestCalls(r, win.from, win.to)
 		t.Logf("%s: the longest call of each player: p99 %v, max %v", win.what, p99, longest)
-		if win.what == "nothing" {
-			quiet = p99
-			continue
-		}
-		const promised = 100 * time.Millisecond
-		if *full && longest > promised {
-			return fmt.Sprintf("%s: a call took %v, want at most %v", win.what, longest, promised)
-		}
-		// The calls made while nothing moves show how busy this machine is.
-		if limit := 10*quiet + promised; p99 > limit {
-			late = fmt.Sprintf("%s: a player's longest call took %v (p99), want at most %v", win.what, p99, limit)
+		if limit := atMost(100 * time.Millisecond); longest > limit && win.what != "nothing" {
+			t.Errorf("%s: a call took %v, want at most %v", win.what, longest, limit)
 		}
 	}
-	return late
 }

@@ -45,6 +45,9 @@ func timed(t *testing.T) {
 	}
 }
 
+// atMost returns the limit for a promised time. Only a run with -faults.all enforces the promise itself.
+func atMost(promised time.Duration) time.Duration { return testkit.Limit(*full, promised) }
+
 // length returns the first duration in a short run and the second one with -faults.all.
 func length(short, long time.Duration) time.Duration {
 	if *full {

@@ -74,7 +74,7 @@ func splitOnce(t *testing.T, policy, how string, sizes []int) {
 // side checks one side of a split, after the time that the nodes may need to notice the split.
 func (w *world) side(ctx context.Context, names []string, isMajority bool) error {
 	serves, isCutOff := isMajority || w.isAvailable, !isMajority && w.isAvailable
-	took, err := w.nodes.Await(ctx, 8*time.Second, func(sights []cluster.Sight) error {
+	took, err := w.nodes.Await(ctx, atMost(8*time.Second), func(sights []cluster.Sight) error {
 		for _, s := range sights {
 			switch {
 			case s.Err != nil:

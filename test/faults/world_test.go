@@ -153,11 +153,11 @@ func (w *world) heal(ctx context.Context) error {
 	at := time.Now()
 	w.note("healed")
 	names := w.nodes.Alive()
-	if _, err := w.nodes.Await(ctx, meshLimit, cluster.Meshed, names...); err != nil {
+	if _, err := w.nodes.Await(ctx, atMost(meshLimit), cluster.Meshed, names...); err != nil {
 		return fmt.Errorf("full mesh: %w", err)
 	}
 	w.note("full mesh %v after the heal", time.Since(at))
-	if _, err := w.nodes.Await(ctx, singleLimit-time.Since(at), cluster.Single, names...); err != nil {
+	if _, err := w.nodes.Await(ctx, atMost(singleLimit)-time.Since(at), cluster.Single, names...); err != nil {
 		return fmt.Errorf("one owner each: %w", err)
 	}
 	w.note("one owner each %v after the heal", time.Since(at))

@@ -44,7 +44,7 @@ func TestAZoneFallsSilent(t *testing.T) {
 	}
 	began := time.Now()
 	s.must(s.wake())
-	if took := time.Since(began); took > length(20*time.Second, 5*time.Second) { // without zones some would wait for ever
+	if took := time.Since(began); took > atMost(5*time.Second) {
 		t.Errorf("the last player was served after %v", took)
 	}
 }

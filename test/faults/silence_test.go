@@ -48,16 +48,13 @@ func TestASilentMachine(t *testing.T) {
 	all.Wait()
 	slices.Sort(took)
 	w.note("served after %v, %v, %v (p50, p90, max)", took[len(took)/2], took[len(took)*9/10], took[len(took)-1])
-	if slowest := took[len(took)-1]; slowest > length(5*time.Second+busy, 5*time.Second) {
+	if slowest := took[len(took)-1]; slowest > atMost(5*time.Second) {
 		t.Errorf("a player was served after %v", slowest)
 	}
 	if err := w.nodes.Thaw("b"); err != nil {
 		t.Fatal(err)
 	}
 }
-
-// busy is the extra time for a machine that runs other tests at the same time.
-const busy = 2 * time.Second
 
 // TestNodesStoppedTogether stops two of three nodes at the same moment. Both must end within seconds with exit code 0. The third node
 // must then have every account.
@@ -75,7 +72,7 @@ func TestNodesStoppedTogether(t *testing.T) {
 			both.Go(func() {
 				code, took, err := w.nodes.Terminate(name, time.Minute)
 				w.note("%s ended with code %d after %v", name, code, took)
-				if err != nil || code != 0 || took > 8*time.Second {
+				if err != nil || code != 0 || took > atMost(8*time.Second) {
 					t.Errorf("%s ended with code %d after %v: %v", name, code, took, err)
 				}
 			})
