@@ -69,7 +69,8 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	serves(free)
-	for i, from := range []string{"a", "b", "c"} { // one player that moved to d from each node; the blocked worker of b cannot release its players yet
+	// one player that moved to d from each node; the blocked worker of b cannot release its players yet
+	for i, from := range []string{"a", "b", "c"} {
 		serves(w.watcher(on(fmt.Sprint("moved", i), "d", 1), from))
 	}
 	w.note("d has joined and its players are served")
@@ -97,7 +98,8 @@ func towerOnLoopback(t *testing.T, count int, args ...string) *world {
 func TestPoisonousCommand(t *testing.T) {
 	t.Parallel()
 	w := towerOnLoopback(t, 3)
-	ann, err := client.Dial(t.Context(), []string{"a"}, client.Options{Name: w.named("ann", "b", "", playerKey), Dialer: w.nodes.Dial, CallTimeout: time.Minute})
+	ann, err := client.Dial(t.Context(), []string{"a"},
+		client.Options{Name: w.named("ann", "b", "", playerKey), Dialer: w.nodes.Dial, CallTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}

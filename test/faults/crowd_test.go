@@ -27,7 +27,8 @@ func TestManyEntities(t *testing.T) {
 	logins.SetLimit(64)
 	for i := range 150_000 {
 		logins.Go(func() error {
-			c, err := client.Dial(t.Context(), cluster.HostNames(3)[i%3:][:1], client.Options{Name: fmt.Sprint("idle", i), Dialer: w.nodes.Dial})
+			c, err := client.Dial(t.Context(), cluster.HostNames(3)[i%3:][:1],
+				client.Options{Name: fmt.Sprint("idle", i), Dialer: w.nodes.Dial})
 			if err != nil {
 				return err
 			}
@@ -41,7 +42,8 @@ func TestManyEntities(t *testing.T) {
 	}
 	var at []time.Time
 	var drained time.Duration
-	r, err := scenario.PlayBank(t.Context(), scenario.Site{Nodes: w.nodes, At: []string{"a"}, Players: 300, Pause: 100 * time.Millisecond, Seed: *seed,
+	r, err := scenario.PlayBank(t.Context(), scenario.Site{Nodes: w.nodes, At: []string{"a"}, Players: 300,
+		Pause: 100 * time.Millisecond, Seed: *seed,
 		Trouble: func(ctx context.Context) error {
 			cluster.Sleep(ctx, 2*time.Second)
 			for _, do := range []func() error{

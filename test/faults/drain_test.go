@@ -103,7 +103,8 @@ func TestMovesStallNobody(t *testing.T) {
 		from, to time.Time
 	}
 	var windows []window
-	r, err := scenario.PlayBank(t.Context(), scenario.Site{Nodes: w.nodes, At: []string{"a", "b", "c"}, Players: 150, Pause: 50 * time.Millisecond, Duration: time.Second, Seed: *seed,
+	r, err := scenario.PlayBank(t.Context(), scenario.Site{Nodes: w.nodes, At: []string{"a", "b", "c"},
+		Players: 150, Pause: 50 * time.Millisecond, Duration: time.Second, Seed: *seed,
 		Trouble: func(ctx context.Context) error {
 			cluster.Sleep(ctx, 2*time.Second) // all players log in at the same time, which takes longer than any move
 			for _, c := range []struct {

@@ -43,15 +43,16 @@ func (p *twin) play(ctx context.Context, r func(n int64) int64) {
 		gone := make(chan struct{})
 		names := p.w.nodes.Alive()
 		at := r(int64(len(names)))
-		c, err := client.Dial(ctx, append(names[at:], names[:at]...), client.Options{Name: p.name, DialTimeout: 20 * time.Second, CallTimeout: 10 * time.Second,
-			Dialer: func(ctx context.Context, addr string) (net.Conn, error) {
-				if in.Load() {
-					return nil, errors.New("it does not come back")
-				}
-				return p.w.nodes.Dial(ctx, addr)
-			},
-			OnConnect:    func(client.Connected) { in.Store(true) },
-			OnDisconnect: func(error) { close(gone) }})
+		c, err := client.Dial(ctx, append(names[at:], names[:at]...),
+			client.Options{Name: p.name, DialTimeout: 20 * time.Second, CallTimeout: 10 * time.Second,
+				Dialer: func(ctx context.Context, addr string) (net.Conn, error) {
+					if in.Load() {
+						return nil, errors.New("it does not come back")
+					}
+					return p.w.nodes.Dial(ctx, addr)
+				},
+				OnConnect:    func(client.Connected) { in.Store(true) },
+				OnDisconnect: func(error) { close(gone) }})
 		if err != nil {
 			continue
 		}

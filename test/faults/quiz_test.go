@@ -28,7 +28,8 @@ func (w *world) quiz(id, at string, open time.Duration, names ...string) *quiz {
 	q := &quiz{t: w.t, topic: "trivia:" + id, open: open, results: make(chan time.Time, 1)}
 	dial := func(name string, push func(client.Push)) *client.Client {
 		w.t.Helper()
-		c, err := client.Dial(w.t.Context(), []string{at}, client.Options{Name: name, Dialer: w.nodes.Dial, CallTimeout: 10 * time.Second, OnPush: push})
+		c, err := client.Dial(w.t.Context(), []string{at},
+			client.Options{Name: name, Dialer: w.nodes.Dial, CallTimeout: 10 * time.Second, OnPush: push})
 		if err != nil {
 			w.t.Fatal(err)
 		}
@@ -42,7 +43,8 @@ func (w *world) quiz(id, at string, open time.Duration, names ...string) *quiz {
 			q.results <- time.Now()
 		}
 	})
-	q.call(q.host, "open", trivia.Show{Questions: []trivia.Question{{Text: "?", Choices: []string{"yes", "no"}, Seconds: open.Seconds()}}}.Payload())
+	q.call(q.host, "open", trivia.Show{Questions: []trivia.Question{{Text: "?", Choices: []string{"yes", "no"},
+		Seconds: open.Seconds()}}}.Payload())
 	q.call(q.host, "join", part.EmptyMap)
 	for _, name := range names {
 		p := dial(name, nil)

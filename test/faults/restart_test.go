@@ -132,8 +132,8 @@ func TestOnlyAMajorityComesBack(t *testing.T) {
 	}
 }
 
-// TestANodeThatIsBehind leaves Raft's leader behind: it is paused, cut off, or switched off. The other two go on, and then lose their power.
-// The old leader is back first. Neither its memory nor its files may undo anything.
+// TestANodeThatIsBehind leaves Raft's leader behind: it is paused, cut off, or switched off. The other two go on, and then lose their
+// power. The old leader is back first. Neither its memory nor its files may undo anything.
 func TestANodeThatIsBehind(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"files", "postgres", "both"} {
@@ -180,8 +180,8 @@ func (w *world) recover(node string) error {
 	})
 }
 
-// TestRecover loses two of three machines for good. The third serves nobody until an operator recovers it. Then it has every account, because
-// it held a copy of each. The old cluster is over: its disks are refused, and empty nodes join.
+// TestRecover loses two of three machines for good. The third serves nobody until an operator recovers it. Then it has every account,
+// because it held a copy of each. The old cluster is over: its disks are refused, and empty nodes join.
 func TestRecover(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"files", "both"} {

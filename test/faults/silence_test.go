@@ -23,7 +23,8 @@ func TestASilentMachine(t *testing.T) {
 		if i%2 == 1 { // connected to the node that will be paused
 			at = []string{"b", "c", "a"}
 		}
-		c, err := client.Dial(t.Context(), at, client.Options{Name: fmt.Sprint("silent", i), Dialer: w.nodes.Dial, BackoffMax: 200 * time.Millisecond, ConnectTimeout: time.Second, HelloTimeout: 2 * time.Second})
+		c, err := client.Dial(t.Context(), at, client.Options{Name: fmt.Sprint("silent", i), Dialer: w.nodes.Dial,
+			BackoffMax: 200 * time.Millisecond, ConnectTimeout: time.Second, HelloTimeout: 2 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}

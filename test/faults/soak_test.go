@@ -20,7 +20,8 @@ import (
 var (
 	minutes = flag.Float64("minutes", 0, "how long TestSoak runs; 0: not at all, but with -faults.all for one minute")
 	policy  = flag.String("policy", "quorum", "of TestSoak's nodes: quorum or available")
-	stores  = flag.String("stores", "files,postgres", "TestSoak runs a cluster for each of these at the same time: memory, files, postgres, both")
+	stores  = flag.String("stores", "files,postgres",
+		"TestSoak runs a cluster for each of these at the same time: memory, files, postgres, both")
 )
 
 // TestSoak breaks a cluster of five nodes again and again, two faults at a time, while players deposit, withdraw, transfer and talk. Under

@@ -34,9 +34,9 @@ func TestLongSplit(t *testing.T) {
 	}
 }
 
-// TestSplit cuts five nodes into sides, by silence or by resets. The leader is on the first side. A majority goes on. With policy quorum the
-// others stop, and accounts are linearizable. With policy available they play on and say that they are degraded, and every durable command
-// counts once.
+// TestSplit cuts five nodes into sides, by silence or by resets. The leader is on the first side. A majority goes on. With policy quorum
+// the others stop, and accounts are linearizable. With policy available they play on and say that they are degraded, and every durable
+// command counts once.
 func TestSplit(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []string{"quorum", "available"} {
@@ -118,7 +118,8 @@ func TestCutOff(t *testing.T) {
 			w.must(errors.Join(w.side(t.Context(), []string{"c"}, false), w.side(t.Context(), []string{"a", "b"}, true)))
 			ann.says(room, "cut off", bob)
 			eve.call("bank:", "deposit", five)
-			carl, err := client.Dial(t.Context(), []string{"c"}, client.Options{Name: w.named("carl", "c", "", playerKey), Dialer: w.nodes.Dial, NoRetry: true})
+			carl, err := client.Dial(t.Context(), []string{"c"},
+				client.Options{Name: w.named("carl", "c", "", playerKey), Dialer: w.nodes.Dial, NoRetry: true})
 			w.must(err)
 			_, err = carl.Call(t.Context(), "bank:", "deposit", five)
 			if code, _ := client.CodeOf(err); code != protocol.CodeUnavailable {

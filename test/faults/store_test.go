@@ -187,8 +187,8 @@ func (s *stored) wake() error {
 	return errors.Join(errs...)
 }
 
-// TestIdleAccountsMoveWithTheirPartition replaces all nodes while no account is in memory. After a power cut the old nodes start first, with
-// their old files.
+// TestIdleAccountsMoveWithTheirPartition replaces all nodes while no account is in memory. After a power cut the old nodes start first,
+// with their old files.
 func TestIdleAccountsMoveWithTheirPartition(t *testing.T) {
 	s := withStore(t, "files", 2, 2)
 	s.must(s.wake())

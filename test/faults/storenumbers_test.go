@@ -57,7 +57,8 @@ func TestEagerRestore(t *testing.T) {
 		imports.Stdin = &lines
 		w.must(imports.Run())
 
-		s := &stored{balance: 1, world: alone(t, 3, 0, cluster.NodesOptions{AtOnce: true, Args: []string{args, "--restore", "eager", "--expect", "3"}})}
+		s := &stored{balance: 1, world: alone(t, 3, 0,
+			cluster.NodesOptions{AtOnce: true, Args: []string{args, "--restore", "eager", "--expect", "3"}})}
 		s.must(s.inMemory(players))
 		s.note("%d players are in memory", players)
 		s.must(s.wake())
@@ -102,7 +103,8 @@ func (w *world) logIn(count int) (players []*client.Client) {
 func TestStoreNumbers(t *testing.T) {
 	inFull(t)
 	db := storetest.StartPostgres(t)
-	for kind, arg := range map[string]string{"files": "--data-dir=" + filepath.Join(t.TempDir(), "{node}"), "postgres": "--store=" + db.URL(t)} {
+	for kind, arg := range map[string]string{"files": "--data-dir=" + filepath.Join(t.TempDir(), "{node}"),
+		"postgres": "--store=" + db.URL(t)} {
 		t.Run("deposits "+kind, func(t *testing.T) {
 			w := run(t, 3, cluster.NodesOptions{Args: []string{arg}})
 			times := crowd(t.Context(), w.logIn(500), 10*time.Second, 20*time.Millisecond, "bank:", "deposit")

@@ -128,7 +128,8 @@ type watcher struct {
 func (w *world) watcher(name string, at ...string) *watcher {
 	w.t.Helper()
 	p := &watcher{t: w.t}
-	c, err := client.Dial(w.t.Context(), at, client.Options{Name: name, Dialer: w.nodes.Dial, CallTimeout: 15 * time.Second, BackoffMax: time.Second,
+	c, err := client.Dial(w.t.Context(), at, client.Options{Name: name, Dialer: w.nodes.Dial,
+		CallTimeout: 15 * time.Second, BackoffMax: time.Second,
 		OnPush: func(x client.Push) {
 			f := x.Payload.Fields()
 			p.mu.Lock()
@@ -317,12 +318,15 @@ func TestSupervisionOfACluster(t *testing.T) {
 			}
 		}
 	}
-	if code := w.ask("b", &tree, "supervision"); code != 1 || len(tree.Nodes[0].Quarantined) != 1 || tree.Nodes[0].Quarantined[0].Key != playerKey(bad.Player()) ||
-		tree.Nodes[0].Quarantines != 3 || tree.Nodes[0].DeadLetters != 15 || len(tree.Nodes[1].Quarantined)+len(tree.Nodes[2].Quarantined) > 0 {
+	if code := w.ask("b", &tree, "supervision"); code != 1 || len(tree.Nodes[0].Quarantined) != 1 ||
+		tree.Nodes[0].Quarantined[0].Key != playerKey(bad.Player()) ||
+		tree.Nodes[0].Quarantines != 3 || tree.Nodes[0].DeadLetters != 15 ||
+		len(tree.Nodes[1].Quarantined)+len(tree.Nodes[2].Quarantined) > 0 {
 		t.Fatalf("exit code %d: %+v", code, tree)
 	}
 	var letters admin.DeadLettersPage
-	if w.ask("b", &letters, "deadletters"); letters.Total != 15 || letters.DeadLetters[0].Node != "a" || letters.DeadLetters[0].Cause != "meant" || letters.DeadLetters[0].Quarantined == nil {
+	if w.ask("b", &letters, "deadletters"); letters.Total != 15 || letters.DeadLetters[0].Node != "a" ||
+		letters.DeadLetters[0].Cause != "meant" || letters.DeadLetters[0].Quarantined == nil {
 		t.Fatalf("%+v", letters)
 	}
 }

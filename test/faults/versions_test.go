@@ -65,7 +65,8 @@ func TestTwoVersions(t *testing.T) {
 	cluster.Sleep(t.Context(), 2*time.Second)
 	for _, s := range w.nodes.Look(t.Context(), names...) {
 		if s.Err != nil || s.Hash != before.Hash || s.Ready != "" || slices.Contains(s.Linked, "d") {
-			t.Errorf("after one came that speaks none of theirs: %s, table %s, was %s, linked to %v: %v", s.Ready, s.Hash, before.Hash, s.Linked, s.Err)
+			t.Errorf("after one came that speaks none of theirs: %s, table %s, was %s, linked to %v: %v",
+				s.Ready, s.Hash, before.Hash, s.Linked, s.Err)
 		}
 	}
 	for _, name := range []string{"a", "d"} {

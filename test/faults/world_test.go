@@ -261,7 +261,8 @@ func (w *world) record(savers []*check.SaverRecord) {
 		due = 0
 		for _, d := range s.Deposits {
 			due += d.Amount
-			fmt.Fprintf(&b, "  %s sent %s done %s amount %d told %d, all so far %d, at %s\n", d.ID, d.Sent.Format(clock), d.Done.Format(clock), d.Amount, d.Balance, due, d.Node)
+			fmt.Fprintf(&b, "  %s sent %s done %s amount %d told %d, all so far %d, at %s\n", d.ID,
+				d.Sent.Format(clock), d.Done.Format(clock), d.Amount, d.Balance, due, d.Node)
 		}
 	}
 	if w.logs != "" && b.Len() > 0 {
