@@ -99,7 +99,10 @@ func gather(ctx context.Context, s Site, role string) (*crowd, error) {
 	}
 	first := c.newVisitor(0, "first-"+c.run, "")
 	o := first.options()
-	o.DialTimeout, o.OnConnect = 3*time.Second, nil // this login is not measured
+	o.OnConnect = nil // this login is not measured
+	if c.Nodes == nil {
+		o.DialTimeout = 3 * time.Second // the user must not wait long to learn of a typing error
+	}
 	if err := first.login(ctx, o); err != nil {
 		return nil, fmt.Errorf("%w to %s: %w", cluster.ErrConnect, strings.Join(c.Addrs, ", "), err)
 	}

@@ -92,7 +92,10 @@ func TestStoreOutage(t *testing.T) {
 			go func() { woken <- s.wake() }()
 			mend(t)
 			s.must(errors.Join(<-woken, s.says("store", false)))
-			s.must(errors.Join(s.cutPower("a", "b"), s.powerOn("b")))
+			s.must(errors.Join(s.cutPower("a", "b"), s.nodes.StartAll(t.Context(), "b")))
+			if s.db == nil { // b's files alone must have everything
+				s.must(s.recover("b"))
+			}
 			s.must(s.wake())
 		})
 	}

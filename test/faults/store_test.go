@@ -17,7 +17,6 @@ import (
 	"gamed/client"
 	"gamed/internal/admin"
 	"gamed/internal/entity/part"
-	"gamed/internal/store"
 	"gamed/internal/store/storetest"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
@@ -203,26 +202,29 @@ func TestIdleAccountsMoveWithTheirPartition(t *testing.T) {
 	s.must(s.wake())
 }
 
-// TestDamagedRecords: the other file repairs them. If both are damaged, the players are refused and get no empty accounts.
-func TestDamagedRecords(t *testing.T) {
-	s := withStore(t, "files", 2, 0)
-	damage := func(names ...string) {
-		s.must(s.cutPower("a", "b"))
-		for _, name := range names {
-			file := filepath.Join(s.dir, name, store.BoltFile)
-			b, err := os.ReadFile(file)
-			s.must(errors.Join(err, os.WriteFile(file, bytes.ReplaceAll(b, []byte("p/bank"), []byte("p/bonk")), 0o600)))
+// TestDamagedFiles changes a byte in the middle of each file with entities on one node. The node may refuse to start, with a sentence and
+// no stack trace. No account may go back, because the copies have them all.
+func TestDamagedFiles(t *testing.T) {
+	s := withStore(t, "files", 3, 0)
+	s.must(errors.Join(s.wake(), s.wake(), s.cutPower("a", "b", "c")))
+	files, err := filepath.Glob(filepath.Join(s.dir, "a", "entities", "0*"))
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no files to damage: %v", err)
+	}
+	for _, file := range files {
+		b, err := os.ReadFile(file)
+		s.must(err)
+		if used := len(bytes.TrimRight(b, "\x00")); used > 0 {
+			b[used/2] ^= 0xff
+			s.must(os.WriteFile(file, b, 0o600))
 		}
-		s.must(s.powerOn("a", "b"))
+	}
+	s.must(s.nodes.StartAll(t.Context(), "b", "c"))
+	if err := s.nodes.StartAll(t.Context(), "a"); err != nil {
+		if s.note("%v", err); !strings.Contains(err.Error(), "damaged") || strings.Contains(err.Error(), ".go:") {
+			t.Error("the node should say that its files are damaged")
+		}
+		s.must(errors.Join(s.loseDisks("a"), s.nodes.StartAll(t.Context(), "a")))
 	}
 	s.must(s.wake())
-	damage("a")
-	s.must(s.wake())
-	damage("a", "b")
-	s.must(s.says("is damaged", true))
-	ctx, stop := context.WithTimeout(t.Context(), time.Second)
-	defer stop()
-	if has, err := s.depositOnce(ctx, "sleeper-0", "last"); err == nil {
-		t.Errorf("a damaged account is served with %d", has)
-	}
 }
