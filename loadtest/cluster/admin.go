@@ -42,18 +42,27 @@ func (n *Nodes) Events(ctx context.Context, node string) ([]Event, error) {
 	return list, err
 }
 
+// Drain moves everything away from a node, which keeps running. It returns when the node has started to do so.
+func (n *Nodes) Drain(ctx context.Context, via, node string) error {
+	return n.ask(ctx, http.MethodPost, via, "/api/v1/nodes/"+node+"/drain", nil, http.StatusAccepted)
+}
+
 // Get reads a page of a node's admin port into the value into. Any status except 200 is an error. With nil it checks only the status.
 // A *string gets the text; for all other types the page must be JSON.
 func (n *Nodes) Get(ctx context.Context, node, path string, into any) error {
+	return n.ask(ctx, http.MethodGet, node, path, into, http.StatusOK)
+}
+
+func (n *Nodes) ask(ctx context.Context, method, node, path string, into any, status int) error {
 	p := n.Process(node)
 	if p == nil {
 		return fmt.Errorf("there is no node %s", node)
 	}
-	got, body, err := p.Ask(ctx, http.MethodGet, path, "")
+	got, body, err := p.Ask(ctx, method, path, "")
 	if err != nil {
 		return fmt.Errorf("ask node %s: %w", node, err)
 	}
-	if got != http.StatusOK {
+	if got != status {
 		return fmt.Errorf("ask node %s: %s: status %d: %s", node, path, got, bytes.TrimSpace(body))
 	}
 	if into == nil {
