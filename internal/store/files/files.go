@@ -15,6 +15,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -28,9 +29,13 @@ import (
 //
 //	'v' partition key           → the entity's version
 //	's' partition key NUL name  → one section
+//	'z'                         → the number of commits, see counter
 type Store struct {
 	db   *pebble.DB
 	disk *patientFS
+
+	saving  sync.Mutex // guards what follows
+	commits counter
 }
 
 const (
@@ -64,7 +69,15 @@ func Open(dir string, opt Options) (*Store, error) {
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
 	var err error
 	if s.db, err = pebble.Open(filepath.Join(dir, "entities"), options); err != nil {
+		if pebble.IsCorruptionError(err) {
+			return nil, fmt.Errorf("data directory %s: %w", dir, errDamaged)
+		}
 		return nil, fmt.Errorf("data directory %s cannot be opened (does it exist, and is its node stopped?): %w", dir, err)
+	}
+	if !opt.ReadOnly { // what is left can still be exported
+		if s.commits, err = openCounter(s.db, opt.FS, filepath.Join(dir, "entities", "COMMITS")); err != nil {
+			return nil, errors.Join(fmt.Errorf("data directory %s: %w", dir, err), s.db.Close())
+		}
 	}
 	s.disk.isPatient.Store(true)
 	return s, nil
@@ -75,7 +88,7 @@ func (s *Store) Close() error {
 	if err := s.Failure(); err != nil {
 		return err
 	}
-	return s.db.Close()
+	return errors.Join(s.commits.close(), s.db.Close())
 }
 
 // Failure returns why a write waits, or nil.
@@ -115,6 +128,8 @@ func eachSection(from pebble.Reader, part uint16, key string, f func(name string
 
 // Save implements store.Store. While the disk is full or fails, it waits, whatever ctx says: see Failure.
 func (s *Store) Save(_ context.Context, _ uint64, batches []store.Batch) ([]store.Refusal, error) {
+	s.saving.Lock()
+	defer s.saving.Unlock()
 	out := s.db.NewBatch()
 	defer out.Close()
 	for _, b := range batches {
@@ -132,7 +147,7 @@ func (s *Store) Save(_ context.Context, _ uint64, batches []store.Batch) ([]stor
 	if out.Empty() {
 		return nil, nil
 	}
-	return nil, out.Commit(pebble.Sync)
+	return nil, s.commits.commit(out)
 }
 
 // erase deletes a partition. A range that was deleted slows reads down until it is compacted, so an empty partition is left alone.

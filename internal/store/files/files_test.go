@@ -97,3 +97,20 @@ func TestDamageIsNamed(t *testing.T) {
 		t.Errorf("its neighbour has %s: %v", r.Sections, err)
 	}
 }
+
+func TestDamageAtTheEndOfTheLogIsNoTornWrite(t *testing.T) {
+	dir := t.TempDir()
+	s, err := Open(dir, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	save(t, s, "player/ann", []byte("acknowledged"))
+	logs, _ := filepath.Glob(filepath.Join(dir, "entities", "*.log"))
+	b, err := os.ReadFile(logs[0])
+	if err := errors.Join(err, s.Close(), os.WriteFile(logs[0], bytes.Replace(b, []byte("ack"), []byte("nak"), 1), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Open(dir, Options{}); !errors.Is(err, errDamaged) {
+		t.Errorf("a node may start from the state before: %v", err)
+	}
+}
