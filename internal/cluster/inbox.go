@@ -40,6 +40,8 @@ type linked struct {
 	up   bool
 	via  string // the third node, if it came up over a detour
 	down string // why it went down since the last turn; "" if it did not
+
+	last agreement.Heard // the report that was waiting when it went down; zero: none
 }
 
 // refusal is a hello that was refused.
@@ -91,7 +93,9 @@ func (i *inbox) link(id shard.NodeID, up bool, why string) {
 		if up {
 			l.via = why
 		} else {
-			l.down = why
+			if l.down = why; in.reports[id].Report != nil {
+				l.last = in.reports[id]
+			}
 			delete(in.reports, id) // the report came over the link that has ended
 		}
 		keep(in, &in.links, id, l)

@@ -266,12 +266,13 @@ func (l *loop) link(id shard.NodeID, k linked, now time.Time) {
 	m := l.member(id, now)
 	if k.down != "" {
 		m.linked, m.turned = false, now
+		if k.last.Report != nil { // the mesh has answered it, and so may have renewed a lease
+			l.step(k.last)
+		}
 		ev := agreement.LinkDown{ID: id}
 		switch k.down {
 		case mesh.ClosedByPeer.String(), mesh.ClosedReset.String(), mesh.ClosedError.String():
 			ev.Closed = true
-		case mesh.ClosedSilent.String():
-			ev.Silent = 3 * heartbeat
 		}
 		l.step(ev)
 		l.event(EventLinkDown, id, k.down)

@@ -398,7 +398,7 @@ func (e *end) receive() {
 		f.do()
 	}
 	if silent := w.now() - max(e.heard, n.wakes); silent > silence {
-		e.close(agreement.LinkDown{Silent: silent})
+		e.close(agreement.LinkDown{})
 	} else if w.resets && !passes && w.noise.IntN(50) == 0 {
 		e.close(agreement.LinkDown{Closed: true})
 		n.step(agreement.Refused{ID: o.id})

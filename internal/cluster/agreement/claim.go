@@ -27,6 +27,7 @@ type claimState struct {
 
 	isAsking bool
 	asked    time.Duration
+	answered time.Duration // when the last question was asked that has had a result or an error
 	renewed  time.Duration
 	taking   shard.ClusterID // the cluster for which this node has tried to take the claim
 
@@ -71,6 +72,12 @@ func (m *Machine) keepClaim() {
 
 func (m *Machine) hasClaim() bool {
 	return m.claim.isKnown && m.claim.last.Cluster == uint64(m.table.Cluster) && m.log != nil
+}
+
+// doubtsClaim reports whether another cluster may have taken the database, for example while this one was paused.
+func (m *Machine) doubtsClaim() bool {
+	isOld := m.now-max(m.claim.answered, m.started) > store.StillFor/2
+	return m.cfg.Store == store.InDatabase && (isOld || m.claim.mismatchSince != 0)
 }
 
 // wentBack reports whether the database has an older claim than this node has seen, as after a failover to a standby that lags.
@@ -153,7 +160,7 @@ func (m *Machine) judgeClaim(cluster shard.ClusterID) bool {
 
 func (m *Machine) claimResult(ev ClaimResult) {
 	c := &m.claim
-	c.isAsking, c.err = false, ev.Err
+	c.isAsking, c.err, c.answered = false, ev.Err, c.asked
 	if ev.Err != nil || !c.isKnown || ev.Claim != c.last {
 		c.sameSince = m.now
 	}

@@ -66,8 +66,7 @@ type (
 	// LinkDown reports that the link to a node no longer works.
 	LinkDown struct {
 		ID     shard.NodeID
-		Closed bool          // the connection was closed or reset; false: the other side fell silent
-		Silent time.Duration // how long the other side had been silent when the link was given up
+		Closed bool // the connection was closed or reset; false: the other side fell silent
 	}
 	// Refused reports that a node's mesh port refused a connection, so no process listens there.
 	Refused struct{ ID shard.NodeID }

@@ -95,7 +95,7 @@ func (m *Machine) tellLease() {
 	l := &m.lease
 	var until time.Duration
 	switch {
-	case m.leaving, !m.isUp(), m.entry.strangerSince != 0:
+	case m.leaving, !m.isUp(), m.entry.strangerSince != 0, m.doubtsClaim():
 	case m.serving.IsCutOff:
 		until = m.now + MaxGap
 	default:
@@ -186,7 +186,8 @@ func (m *Machine) Status() Status {
 		switch r := p.report; {
 		case m.isForeign(r):
 			s.Foreign = append(s.Foreign, p.id)
-			s.Problems = append(s.Problems, fmt.Sprintf("node %s belongs to another cluster named %q (id %s, here %s): stop it, and empty its data directory",
+			s.Problems = append(s.Problems, fmt.Sprintf("node %s belongs to another cluster named %q (id %s, here %s). Find out which of the "+
+				"two has your players' state; stop the nodes of the other one, and start them with --join and empty data directories",
 				p.id.Name, m.cfg.Name, r.Cluster, m.table.Cluster))
 		case r.Cluster == m.table.Cluster:
 			s.Kin = append(s.Kin, p.id)
@@ -212,6 +213,8 @@ func (m *Machine) waiting() string {
 		return ""
 	case !m.hasMajority():
 		return m.whyNoMajority()
+	case m.doubtsClaim():
+		return "the database may belong to another cluster"
 	case !m.isUp():
 		return fmt.Sprintf("waiting to be taken into the table, which has number %d here", t.Term)
 	}

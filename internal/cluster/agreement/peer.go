@@ -15,7 +15,7 @@ type peer struct {
 	isSeen   bool // gossip says that it is alive
 	isDetour bool
 	since    time.Duration // while it is linked: since when
-	contact  time.Duration // while it is not: when it was last heard
+	contact  time.Duration // when it was last heard
 	report   *Report       // nil: none has come over the present link
 
 	owed      uint64 // a table that it did not have at owedSince
@@ -51,7 +51,8 @@ func (m *Machine) peer(id shard.NodeID) *peer {
 
 func (m *Machine) linkUp(ev LinkUp) {
 	if p := m.peer(ev.ID); p.state != left {
-		p.state, p.since, p.isDetour, p.report, p.owed = linked, m.now, ev.IsDetour, nil, 0
+		p.state, p.isDetour, p.report, p.owed = linked, ev.IsDetour, nil, 0
+		p.since, p.contact = m.now, m.now
 	}
 	m.links, m.entry.changed, m.mustProbe = nil, m.now, true
 	if m.leaving {
@@ -64,7 +65,7 @@ func (m *Machine) linkDown(ev LinkDown) {
 	if p.state != linked {
 		return
 	}
-	p.state, p.contact, p.report = silent, m.now-ev.Silent, nil
+	p.state, p.report = silent, nil
 	if ev.Closed { // the other side may guess that this process has ended, and not wait for its lease
 		p.state, p.backed, p.answer = closed, 0, answer{}
 	}
@@ -73,7 +74,10 @@ func (m *Machine) linkDown(ev LinkDown) {
 
 func (m *Machine) heard(ev Heard) {
 	p, r := m.peers[ev.From], ev.Report
-	if p == nil || p.state != linked || r.Member == 0 {
+	if p == nil {
+		return
+	}
+	if p.contact = m.now; p.state != linked || r.Member == 0 {
 		return
 	}
 	if p.report == nil {
