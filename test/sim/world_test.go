@@ -291,7 +291,7 @@ func (n *node) step(ev agreement.Event) {
 			n.later(func() { n.step(a.Do(context.Background(), n.w.database)) })
 		case agreement.Notice:
 			n.w.logf("%s: %s", n.id.Name, a.Text)
-			n.w.forks = n.w.forks || a.Kind == agreement.FromStore || a.Kind == agreement.Founded && len(n.w.clients) > 0 && !n.w.quiet
+			n.w.forks = n.w.forks || a.Kind == agreement.FromStore || a.Kind == agreement.Founded && n.w.tables > 0
 		case agreement.Stop:
 			if n.w.logf("%s ends: %v", n.id.Name, a.Err); n.w.cfg.HasDir || n.w.database == nil { // otherwise its claim may have been taken
 				n.w.fail("%s ends: %v", n.id.Name, a.Err)
