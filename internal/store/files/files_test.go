@@ -114,3 +114,20 @@ func TestDamageAtTheEndOfTheLogIsNoTornWrite(t *testing.T) {
 		t.Errorf("a node may start from the state before: %v", err)
 	}
 }
+
+func TestAnErasedPartitionFreesItsSpace(t *testing.T) {
+	s, value := open(t, t.TempDir(), Options{}), make([]byte, 1<<20)
+	_, _ = rand.Read(value) // it has no error
+	var kept, erased []store.Batch
+	for part := range uint16(16) {
+		write := store.Write{Key: "player/ann", Edits: []state.Edit{{Name: "a", Value: value}}}
+		if kept = append(kept, store.Batch{Part: part, Writes: []store.Write{write}}); part%4 > 0 {
+			erased = append(erased, store.Batch{Part: part, Erase: true})
+		}
+	}
+	_, err := s.Save(t.Context(), 1, kept)
+	testkit.Must(t, errors.Join(err, s.db.Flush()))
+	_, err = s.Save(t.Context(), 1, erased)
+	testkit.Must(t, err)
+	testkit.Await(t, "the space", func() bool { return s.db.Metrics().Table.Local.LiveSize < 8<<20 })
+}
