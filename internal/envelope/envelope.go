@@ -12,6 +12,7 @@ package envelope
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 	"unsafe"
 
@@ -87,7 +88,7 @@ const (
 	sentinel // one past the last kind
 )
 
-var kindNames = [...]string{Frames: "frames", Hello: "hello", Gone: "gone", Call: "call", Cast: "cast", Reply: "reply", Tallied: "tallied", Seen: "seen",
+var kindNames = [sentinel]string{Frames: "frames", Hello: "hello", Gone: "gone", Call: "call", Cast: "cast", Reply: "reply", Tallied: "tallied", Seen: "seen",
 	Out: "out", Attach: "attach", Detach: "detach", Push: "push", Collect: "collect", Notify: "notify", Moved: "moved", Query: "query", Answer: "answer", Replicate: "replicate", Table: "table", Watch: "watch", Down: "down", Task: "task", WatchWorker: "watch-worker", Deliver: "deliver", Delivered: "delivered", Sync: "sync", Confirm: "confirm"}
 
 func (k Kind) String() string {
@@ -264,8 +265,14 @@ var (
 	ErrKind   = errors.New("envelope: unknown kind")
 )
 
+// Counts of messages from a newer version, for the whole process. During a rolling upgrade they rise on the nodes that are still old.
+var (
+	UnknownKinds  atomic.Uint64 // messages that were skipped
+	UnknownFields atomic.Uint64 // messages that were handled without some of their fields
+)
+
 // Decode reads the envelope that fills b. b may be any bytes. Key and Payload alias b. If Decode returns an error, e must not be used. The
-// error is ErrFormat, ErrKind, or one of protocol.Check.
+// error is ErrFormat, ErrKind, or one of protocol.Check. ErrKind is no damage: the caller skips the message.
 func (e *Envelope) Decode(b []byte) error {
 	if len(b) > MaxSize {
 		return ErrFormat
@@ -276,10 +283,18 @@ func (e *Envelope) Decode(b []byte) error {
 	*e = Envelope{}
 	d := decoder{Cursor: protocol.NewCursor(b)}
 	n, ok := d.Array()
-	if !ok || n < 6 {
+	kind := d.uint(1<<64 - 1)
+	switch {
+	case !ok || d.bad || kind == 0:
 		return ErrFormat
+	case kind >= uint64(sentinel): // its other elements may have any shape
+		UnknownKinds.Add(1)
+		return ErrKind
+	case n < 6:
+		return ErrFormat
+	case n > fields:
+		UnknownFields.Add(1)
 	}
-	kind := d.uint(255)
 	e.Part = uint16(d.uint(1<<16 - 1))
 	e.Term = d.uint(1<<64 - 1)
 	e.Conn = d.uint(1<<64 - 1)
@@ -319,9 +334,6 @@ func (e *Envelope) Decode(b []byte) error {
 	}
 	if d.bad {
 		return ErrFormat
-	}
-	if kind == 0 || kind >= uint64(sentinel) {
-		return ErrKind
 	}
 	e.Kind = Kind(kind)
 	return nil

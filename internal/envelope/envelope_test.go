@@ -120,8 +120,18 @@ func TestFieldsOfLaterVersionsAreIgnored(t *testing.T) {
 	grown = protocol.AppendStr(grown, "new")
 	grown = protocol.AppendMap(grown, 0)
 	var got Envelope
+	before := UnknownFields.Load()
 	if err := got.Decode(grown); err != nil || !same(got, e) {
 		t.Fatalf("%+v, %v", got, err)
+	}
+	var old struct{ List []int }
+	for _, m := range []map[string]any{{"List": []int{1, 2}}, {"List": []int{1, 2}, "new": true}} {
+		if err := Unmarshal(Marshal(m), &old); err != nil || len(old.List) != 2 {
+			t.Fatalf("%v is read as %+v: %v", m, old, err)
+		}
+	}
+	if n := UnknownFields.Load() - before; n != 2 {
+		t.Errorf("%d messages with unknown fields are counted, want 2", n)
 	}
 }
 
@@ -143,9 +153,10 @@ func TestWhatIsNoEnvelopeIsRefused(t *testing.T) {
 		b    []byte
 		want error
 	}{
-		"kind 0":           {base(0, 0), ErrKind},
+		"kind 0":           {base(0, 0), ErrFormat},
 		"kind too large":   {base(int(sentinel), 0), ErrKind},
-		"kind 256":         {base(256, 0), ErrFormat},
+		"kind 256":         {base(256, 0), ErrKind},
+		"another shape":    {[]byte{0x92, 0x7f, 0x80}, ErrKind},
 		"negative kind":    {base(-1, 0), ErrFormat},
 		"text for a kind":  {base("x", 0), ErrFormat},
 		"part too large":   {base(1, 1<<16), ErrFormat},

@@ -2,11 +2,7 @@ package faults
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -81,31 +77,8 @@ func TestTwoVersions(t *testing.T) {
 // speaking builds a gamed that supports other versions of the wire protocol.
 func speaking(t *testing.T, low, high int) string {
 	t.Helper()
-	dir, err := exec.CommandContext(t.Context(), "go", "list", "-f", "{{.Dir}}", "gamed/internal/cluster").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	file := filepath.Join(strings.TrimSpace(string(dir)), "options.go")
-	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := strings.NewReplacer(fmt.Sprintf("WireMin = %d\n", internal.WireMin), fmt.Sprintf("WireMin = %d\n", low),
-		fmt.Sprintf("WireMax = %d\n", internal.WireMax), fmt.Sprintf("WireMax = %d\n", high))
-	to := t.TempDir()
-	changed, overlay := filepath.Join(to, "options.go"), filepath.Join(to, "overlay.json")
-	b, err := json.Marshal(map[string]map[string]string{"Replace": {file: changed}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, b := range map[string][]byte{changed: []byte(r.Replace(string(text))), overlay: b} {
-		if err := os.WriteFile(name, b, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	binary, err := cluster.Build(t.Context(), to, "-overlay", overlay)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return binary
+	return buildEdited(t, []edit{
+		{"internal/cluster/options.go", fmt.Sprintf("WireMin = %d\n", internal.WireMin), fmt.Sprintf("WireMin = %d\n", low)},
+		{"internal/cluster/options.go", fmt.Sprintf("WireMax = %d\n", internal.WireMax), fmt.Sprintf("WireMax = %d\n", high)},
+	})
 }

@@ -20,6 +20,7 @@ const (
 	frameRefuse  = 3 // acceptor → dialer: [reason, text], then it closes
 	framePing    = 4 // either way: [seq, state]
 	framePong    = 5 // either way: [seq of the ping, state]
+	frameUnknown = 6 // this type and higher ones are left to newer versions. They are skipped
 	frameLink    = 0x10
 )
 

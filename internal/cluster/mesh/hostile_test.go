@@ -156,19 +156,17 @@ func TestBadFrames(t *testing.T) {
 	awaitLinks(t, a, z)
 	deep := bytes.Repeat([]byte{0x91}, 60000)
 	bad := map[string][]byte{
-		"garbage":           []byte("\xde\xad\xbe\xef and more of it"),
-		"length zero":       {0, 0, 0, 0},
-		"oversize":          binary.BigEndian.AppendUint32(nil, envelope.MaxSize+1),
-		"a huge length":     {0xff, 0xff, 0xff, 0xff},
-		"a hello again":     greeting(id("m", 9), z.self(), Data, 1).append(nil),
-		"unknown link type": framed([]byte{0x0f, 0x90}),
-		"a bad ping":        framed([]byte{framePing, 0xa1, 'x'}),
-		"an empty ping":     framed([]byte{framePing}),
-		"a bomb":            framed([]byte{0xdd, 0xff, 0xff, 0xff, 0xff}),
-		"a deep bomb":       framed(deep),
-		"no array":          framed([]byte{0xc0}),
-		"unknown kind":      framed([]byte{0x96, 0xcc, 0xff, 0, 0, 0, 0xa0, 0xc4, 0}),
-		"trailing bytes":    framed(append(must(appendEnvelope(nil, text(1, "x")))[header:], 0)),
+		"garbage":        []byte("\xde\xad\xbe\xef and more of it"),
+		"length zero":    {0, 0, 0, 0},
+		"oversize":       binary.BigEndian.AppendUint32(nil, envelope.MaxSize+1),
+		"a huge length":  {0xff, 0xff, 0xff, 0xff},
+		"a hello again":  greeting(id("m", 9), z.self(), Data, 1).append(nil),
+		"a bad ping":     framed([]byte{framePing, 0xa1, 'x'}),
+		"an empty ping":  framed([]byte{framePing}),
+		"a bomb":         framed([]byte{0xdd, 0xff, 0xff, 0xff, 0xff}),
+		"a deep bomb":    framed(deep),
+		"no array":       framed([]byte{0xc0}),
+		"trailing bytes": framed(append(must(appendEnvelope(nil, text(1, "x")))[header:], 0)),
 	}
 	seq := uint64(0)
 	for name, frame := range bad {
@@ -200,6 +198,21 @@ func TestBadFrames(t *testing.T) {
 	}
 	if err := a.Send(z.self(), text(1, "still here")); err != nil {
 		t.Error(err)
+	}
+}
+
+// TestUnknownKindsAreSkipped: messages of a newer version are counted, and the link carries on.
+func TestUnknownKindsAreSkipped(t *testing.T) {
+	z := start(t, id("z", 2), nil)
+	lanes := intruder(t, z, id("m", 9), 1)
+	before := envelope.UnknownKinds.Load()
+	frames := append(framed([]byte{frameUnknown, 0x90}), framed([]byte{0x96, 0xcc, 0xff, 0, 0, 0, 0xa0, 0xc4, 0})...)
+	if _, err := lanes[Data].Write(must(appendEnvelope(frames, text(1, "after")))); err != nil {
+		t.Fatal(err)
+	}
+	await(t, "the message behind them", func() bool { return len(z.messages()) == 1 })
+	if n := envelope.UnknownKinds.Load() - before; n != 2 || z.counted("down") > 0 {
+		t.Errorf("%d are counted, want 2; history: %v", n, z.history())
 	}
 }
 

@@ -2,8 +2,11 @@ package mesh
 
 import (
 	"fmt"
+	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/internal/envelope"
 )
 
 // The results of a dial.
@@ -74,7 +77,15 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		reads:   counter("reads_total", "Reads that brought bytes.", "peer", "lane"),
 		writes:  counter("writes_total", "Writes to the connection.", "peer", "lane"),
 	}
-	for _, c := range []prometheus.Collector{opened, closed, dials, refused, dropped, m.up, m.detour, m.tunnels, m.rtt, m.queue, m.frames, m.bytes, m.reads, m.writes} {
+	unknown := func(what string, count *atomic.Uint64) prometheus.Collector {
+		opts := prometheus.CounterOpts{Name: "gamed_mesh_unknown_total", ConstLabels: prometheus.Labels{"what": what},
+			Help: "Messages of a newer version whose kind, or some of whose fields, this node has skipped."}
+		return prometheus.NewCounterFunc(opts, func() float64 { return float64(count.Load()) })
+	}
+	for _, c := range []prometheus.Collector{
+		opened, closed, dials, refused, dropped, m.up, m.detour, m.tunnels, m.rtt, m.queue, m.frames, m.bytes, m.reads, m.writes,
+		unknown("kind", &envelope.UnknownKinds), unknown("field", &envelope.UnknownFields),
+	} {
 		if err := reg.Register(c); err != nil {
 			return nil, fmt.Errorf("mesh: register metrics: %w", err)
 		}

@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 
@@ -72,6 +73,9 @@ func (r *reader) walk() error {
 		} else if bad = r.e.Decode(body); bad == nil {
 			frames++
 			link.m.opt.Receive(link.id, r.lane.which, &r.e)
+		}
+		if errors.Is(bad, envelope.ErrKind) { // the peer has a newer version
+			bad = nil
 		}
 		if bad != nil {
 			bad = fmt.Errorf("%w: %w", errFrame, bad)
@@ -145,6 +149,10 @@ func (a *lane) linkFrame(body []byte) error {
 			m.opt.OnAnswer(a.link.id, state, m.started.Add(sent))
 		}
 		return nil
+	}
+	if body[0] >= frameUnknown {
+		envelope.UnknownKinds.Add(1)
+		return envelope.ErrKind
 	}
 	return fmt.Errorf("type %d", body[0])
 }
