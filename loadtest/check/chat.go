@@ -139,12 +139,17 @@ func (j *chatJudge) room(name string, members []*TalkerRecord) {
 	}
 	at := map[uint64]place{}
 	heard := map[word][]uint64{}
+	heardLate := map[word]bool{} // said before a lossy time, perhaps, but heard in it
 	for _, t := range members {
 		for _, h := range t.Heard {
-			if h.Start || h.Missed || j.isLossy(h.At, h.At) {
+			if h.Start || h.Missed {
 				continue
 			}
 			w := word{h.From, h.N}
+			if j.isLossy(h.At, h.At) {
+				heardLate[w] = true
+				continue
+			}
 			if seen, known := at[h.Offset]; !known {
 				at[h.Offset] = place{w, t.Name}
 			} else if seen.word != w {
@@ -163,7 +168,7 @@ func (j *chatJudge) room(name string, members []*TalkerRecord) {
 			}
 			offsets := heard[word{t.Name, s.N}]
 			switch {
-			case s.Acknowledged && len(offsets) == 0:
+			case s.Acknowledged && len(offsets) == 0 && !heardLate[word{t.Name, s.N}]:
 				j.Add(SayLost, "%s, %s: %d was acknowledged at offset %d (%s) and heard by nobody", name,
 					t.Name, s.N, s.Offset, s.Done.Format(clock))
 				continue
