@@ -131,6 +131,15 @@ groups:
           players: 'Almost nothing: the game goes on from memory. Only durable commands (purchases) fail, and players who were away for long cannot log in.'
           runbook: docs/runbook.md#storedown
 
+      - alert: StoreWentBack
+        expr: (increase(gamed_store_went_back_total[10m]) > 0)
+          * on (instance) group_left (node) gamed_build_info
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $labels.node }} found that the database has lost committed writes'
+          players: 'Nothing if they are still in memory. Players who have been away for longer may have an older account.'
+          runbook: docs/runbook.md#storewentback
+
       - alert: SlowClients
         expr: (rate(gamed_listener_closed_total{reason="slow_consumer"}[5m]) > 1)
           * on (instance) group_left (node) gamed_build_info

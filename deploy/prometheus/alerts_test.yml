@@ -399,6 +399,17 @@ tests:
         eval_time: 3m30s
         exp_samples:
           - {labels: '{alertname="StoreDown"}', value: 1}
+  - name: "StoreWentBack"
+    interval: 5s
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
+      - {series: 'gamed_store_went_back_total{instance="a"}', values: '0x10 1x140'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="StoreWentBack"}', value: 1}
   - name: "SlowClients"
     interval: 5s
     input_series:

@@ -28,6 +28,7 @@ type storeCommand struct {
 	env          *Env
 	url, dataDir string
 	force        bool
+	roles        []string
 
 	store store.Store
 	log   *files.Log    // nil: the store is a database
@@ -52,27 +53,41 @@ state of each entity, in whatever order the exports come.`,
 	f := cmd.PersistentFlags()
 	f.StringVar(&c.url, "store", "", "`URL` of the database (environment GAMED_STORE)")
 	f.StringVar(&c.dataDir, "data-dir", "", "`DIR` of a stopped node (environment GAMED_DATA_DIR)")
-	sub := func(use, short, long string, run func(context.Context) error) *cobra.Command {
+	sub := func(use, short, long string, needs access, run func(context.Context) error) *cobra.Command {
 		sub := &cobra.Command{Use: use, Short: short, Long: long, Args: cobra.NoArgs}
-		sub.RunE = Action(func(*cobra.Command, []string) error { return c.with(run, use != "import") })
+		sub.RunE = Action(func(*cobra.Command, []string) error { return c.with(run, needs) })
 		cmd.AddCommand(sub)
 		return sub
 	}
 	sub("check", "Read every record and compare its checksum (exit code 1 when some are damaged)",
 		`Reads everything and names what is damaged. The bytes of damaged records stay in the store.
-Replace such an entity from a backup: gamed store import --force.`, c.check)
+Replace such an entity from a backup: gamed store import --force.`, reads, c.check)
 	sub("export", "Write all records to standard output, one JSON object a line",
 		`Each line has key, partition, term, count and state (base64), which import reads, and the
-games' parts in readable form, for people. Progress goes to standard error.`, c.export)
+games' parts in readable form, for people. Progress goes to standard error.`, reads, c.export)
 	sub("import", "Read records from standard input, as export writes them",
 		`An import makes a new cluster, so stop all nodes first. With files, import into one empty data directory, and start
 the other nodes with empty ones: they are filled. An entity that the store has already stays, unless --force is given.`,
-		c.restore).Flags().BoolVar(&c.force, "force", false, "replace entities that the store has already")
+		writes, c.restore).Flags().BoolVar(&c.force, "force", false, "replace entities that the store has already")
+	sub("migrate", "Create the tables in a database, and give the nodes' role its rights",
+		`Run it as the database's owner, if the nodes' role may not create tables. It changes nothing that is there already:
+
+  gamed store migrate --store postgres://owner@db/gamed --grant gamed_nodes`,
+		writesDatabase, c.migrate).Flags().StringArrayVar(&c.roles, "grant", nil, "give this `ROLE` the least rights that a node needs")
 	return cmd
 }
 
+// access says what a command does with the store.
+type access uint8
+
+const (
+	reads access = iota
+	writes
+	writesDatabase
+)
+
 // with opens the store, calls run and closes the store.
-func (c *storeCommand) with(run func(context.Context) error, readOnly bool) (err error) {
+func (c *storeCommand) with(run func(context.Context) error, needs access) (err error) {
 	if c.url == "" && c.dataDir == "" {
 		c.url, c.dataDir = c.env.getenv("GAMED_STORE"), c.env.getenv("GAMED_DATA_DIR")
 	}
@@ -80,10 +95,14 @@ func (c *storeCommand) with(run func(context.Context) error, readOnly bool) (err
 		c.held.Add(p)
 	}
 	switch {
+	case store.IsDatabase(c.url) && needs == reads:
+		c.store, err = postgres.OpenReadOnly(c.url)
 	case store.IsDatabase(c.url):
 		c.store, err = postgres.Open(c.url)
+	case needs == writesDatabase:
+		return Usage(errors.New("which database? give --store postgres://…"))
 	case c.dataDir != "":
-		err = c.openFiles(readOnly) // a command that only reads creates nothing, so a typing error gives no empty backup
+		err = c.openFiles(needs == reads) // a command that only reads creates nothing, so a typing error gives no empty backup
 	default:
 		return Usage(errors.New("which store? give --data-dir DIR of a stopped node, or --store postgres://…"))
 	}
@@ -117,10 +136,23 @@ func (c *storeCommand) openFiles(readOnly bool) (err error) {
 	return err
 }
 
-// scan calls each for all entities of the partitions that the store holds.
+func (c *storeCommand) migrate(ctx context.Context) error {
+	if err := c.store.(*postgres.Store).Migrate(ctx, c.roles); err != nil {
+		return Unreachable(err)
+	}
+	_, err := fmt.Fprintln(c.env.Stdout, "✓ the tables are up to date")
+	return err
+}
+
+// scan calls each for all entities of the partitions that the store holds, as they are at one moment.
 func (c *storeCommand) scan(ctx context.Context, each func(r store.Record, damage error) error) error {
+	now, err := c.store.Snapshot(ctx)
+	if err != nil {
+		return Unreachable(err)
+	}
+	defer now.Close()
 	for p := range c.held.All {
-		if err := c.store.Scan(ctx, p, each); err != nil {
+		if err := now.Scan(ctx, p, each); err != nil {
 			return Unreachable(fmt.Errorf("read partition %d: %w", p, err))
 		}
 	}

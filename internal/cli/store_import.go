@@ -101,11 +101,14 @@ func (im *importer) takeClaim(ctx context.Context, db store.Database) error {
 	if err == nil && now != next {
 		return Finding(fmt.Errorf("cluster %s is using the database: stop all its nodes first", Printable(now.Name)))
 	}
-	terms, termsErr := db.Terms(ctx)
-	if err := errors.Join(err, termsErr); err != nil {
+	last, lastErr := db.LastBatches(ctx)
+	if err := errors.Join(err, lastErr); err != nil {
 		return Unreachable(err)
 	}
-	im.cluster, im.term = next.Cluster, slices.Max(terms)+1
+	im.cluster = next.Cluster
+	for _, v := range last {
+		im.term = max(im.term, v.Term+1)
+	}
 	return nil
 }
 

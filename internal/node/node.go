@@ -408,6 +408,9 @@ func (n *Node) Ready() (bool, []string) {
 		return false, []string{"the node is drained"}
 	}
 	ok, why := n.cluster.Ready()
+	if err := n.core.Keeper.Refusal(); err != nil {
+		return false, append(why, err.Error())
+	}
 	if blocked := n.ops.Blocked(); len(blocked) > 0 {
 		return false, append(why, blocked...)
 	}

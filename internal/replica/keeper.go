@@ -29,11 +29,16 @@ type Keeper struct {
 
 	writingSince atomic.Pointer[time.Time] // when the first attempt of the present write began; nil: there is none
 
-	mu         sync.Mutex // guards what follows
-	writeError error
-	readError  error
-	damaged    string    // the key of the last entity that could not be read
-	wentBack   time.Time // when the database was last found to lack a write that it had taken
+	mu          sync.Mutex // guards what follows
+	writeError  error
+	readError   error
+	rightsError error
+	hasWorked   bool                            // the database has accepted this process once
+	isBehind    bool                            // it has refused a batch because it lacks the one before
+	locked      []*sealedBatch                  // that wait for a locked row
+	lastBatches [shard.Partitions]store.Version // the newest that the database is known to have had
+	damaged     string                          // the key of the last entity that could not be read
+	wentBack    time.Time                       // when the database was last found to lack a write that it had taken
 }
 
 // KeeperOptions configures a Keeper.
@@ -75,6 +80,13 @@ func (k *Keeper) Run(ctx context.Context) {
 	wg.Go(func() { every(ctx, probeEvery, k.probe) })
 	wg.Go(func() { every(ctx, probeEvery, func(context.Context) { k.judge() }) })
 	wg.Go(func() { every(ctx, 100*time.Millisecond, k.restore) })
+	if k.parts.opt.Store == store.InDatabase {
+		wg.Go(func() { every(ctx, probeEvery, k.retryLocked) })
+		wg.Go(func() {
+			k.watchDatabase(ctx)
+			every(ctx, watchEvery, k.watchDatabase)
+		})
+	}
 	tick := time.NewTicker(saveEvery)
 	defer tick.Stop()
 	serial, last := uint64(0), uint16(0)
@@ -88,7 +100,11 @@ func (k *Keeper) Run(ctx context.Context) {
 		}
 		if batches := k.parts.takeBatches(all, last); len(batches) > 0 {
 			serial, last = serial+1, batches[len(batches)-1].part
-			k.write(ctx, batches, serial)
+			now := time.Now()
+			for _, b := range batches {
+				b.serial, b.takenAt = serial, now
+			}
+			k.write(ctx, batches)
 		}
 	}
 }
@@ -107,50 +123,45 @@ func every(ctx context.Context, d time.Duration, f func(context.Context)) {
 }
 
 // write tries the same batches until the store answers.
-func (k *Keeper) write(ctx context.Context, sealed []*sealedBatch, serial uint64) {
-	batches, records, wait := make([]store.Batch, len(sealed)), 0, writeWait
-	for i, b := range sealed {
-		batches[i], records = b.forStore(serial), records+len(b.records)
-		wait += time.Duration(b.size()) * time.Second >> 20
-	}
-	k.writingSince.Store(new(time.Now()))
-	refused, err := backoff.Retry(ctx, func() ([]store.Refusal, error) {
-		attempt, cancel := context.WithTimeout(ctx, wait)
-		defer cancel()
-		began := time.Now()
-		refused, err := k.opt.Store.Save(attempt, uint64(k.parts.table.Load().Cluster), batches)
-		if k.metrics.observe("write", began, err); err != nil && ctx.Err() == nil {
+func (k *Keeper) write(ctx context.Context, sealed []*sealedBatch) {
+	k.writingSince.Store(&sealed[0].takenAt)
+	_, err := backoff.Retry(ctx, func() (struct{}, error) {
+		err := k.attempt(ctx, sealed)
+		if err != nil && ctx.Err() == nil {
 			k.note(&k.writeError, err)
 		}
-		return refused, err
+		return struct{}{}, err
 	}, backoff.WithMaxElapsedTime(0), backoff.WithBackOff(&backoff.ExponentialBackOff{
 		InitialInterval: 50 * time.Millisecond, RandomizationFactor: 0.5, Multiplier: 2, MaxInterval: time.Second}))
-	if err != nil {
-		return
+	if err == nil {
+		k.writingSince.Store(nil)
+		k.note(&k.writeError, nil)
 	}
-	k.writingSince.Store(nil)
-	k.note(&k.writeError, nil)
-	k.metrics.written.Add(float64(records))
+}
+
+// attempt gives batches to the store once. Unless it returns an error, it passes the answers on to the partitions.
+func (k *Keeper) attempt(ctx context.Context, sealed []*sealedBatch) error {
+	batches, wait := make([]store.Batch, len(sealed)), writeWait
+	for i, b := range sealed {
+		batches[i] = b.forStore()
+		wait += time.Duration(b.size()) * time.Second >> 20
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	began := time.Now()
+	refused, err := k.opt.Store.Save(ctx, uint64(k.parts.table.Load().Cluster), batches)
+	if k.metrics.observe("write", began, err); err != nil {
+		return err
+	}
 	for _, b := range sealed {
 		var refusal *store.Refusal
 		if i := slices.IndexFunc(refused, func(r store.Refusal) bool { return r.Part == b.part }); i >= 0 {
 			refusal = &refused[i]
-			k.refused(refusal)
 		}
-		k.parts.written(b, serial, refusal)
+		k.parts.written(b, refusal)
+		k.noteAnswer(b, refusal)
 	}
-}
-
-func (k *Keeper) refused(r *store.Refusal) {
-	if k.metrics.refused.Inc(); !r.WentBack {
-		return
-	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if time.Since(k.wentBack) > time.Minute {
-		k.opt.Log.Error("the database has lost writes that it had committed: what is in memory is written again", "partition", r.Part)
-	}
-	k.wentBack = time.Now()
+	return nil
 }
 
 func (k *Keeper) serveReads(ctx context.Context) {
@@ -218,7 +229,7 @@ func (k *Keeper) probe(outer context.Context) {
 	}
 }
 
-// note sets writeError or readError.
+// note sets one of the errors.
 func (k *Keeper) note(field *error, err error) {
 	k.mu.Lock()
 	*field = err
@@ -230,7 +241,7 @@ func (k *Keeper) note(field *error, err error) {
 func (k *Keeper) judge() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	err := cmp.Or(k.writeError, k.readError)
+	err := cmp.Or(k.writeError, k.readError, k.rightsError)
 	if disk, ok := k.opt.Store.(interface{ Failure() error }); ok && err == nil {
 		err = disk.Failure()
 	}
@@ -298,11 +309,17 @@ func (k *Keeper) Problems() (why []string) {
 	if err := k.parts.StoreFailure(); err != nil {
 		why = append(why, fmt.Sprintf("the store does not work, %d changed entities wait in memory: %v", k.parts.storing.records.Load(), err))
 	}
-	fenced := 0
+	fenced, locked := 0, 0
 	for p := range k.parts.each {
 		if p.owner != nil && p.saving.isFenced {
 			fenced++
 		}
+		if p.saving.isLocked {
+			locked++
+		}
+	}
+	if locked > 0 {
+		why = append(why, fmt.Sprintf("the changes of %d partitions wait for rows that another transaction has locked: see pg_locks", locked))
 	}
 	if fenced > 0 {
 		why = append(why, fmt.Sprintf("the database knows a newer owner of %d partitions: their changes wait in memory", fenced))
@@ -313,7 +330,7 @@ func (k *Keeper) Problems() (why []string) {
 		why = append(why, (&store.DamagedError{Key: k.damaged}).Error())
 	}
 	if !k.wentBack.IsZero() && time.Since(k.wentBack) < reportFor {
-		why = append(why, "the database has lost committed writes: entities in memory were written again, others may be older than acknowledged")
+		why = append(why, "the database went back and lost committed writes: entities in memory were written again, others may be old")
 	}
 	return why
 }

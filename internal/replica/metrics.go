@@ -7,9 +7,9 @@ import (
 )
 
 type keeperMetrics struct {
-	seconds          *prometheus.HistogramVec
-	failures         *prometheus.CounterVec
-	written, refused prometheus.Counter
+	seconds                    *prometheus.HistogramVec
+	failures                   *prometheus.CounterVec
+	written, refused, wentBack prometheus.Counter
 }
 
 func newKeeperMetrics(k *Keeper) *keeperMetrics {
@@ -24,6 +24,7 @@ func newKeeperMetrics(k *Keeper) *keeperMetrics {
 			Help: "Time that one write of a batch, or one load, took.", Buckets: prometheus.ExponentialBuckets(0.0005, 2, 15)}, []string{"op"}),
 		failures: prometheus.NewCounterVec(name("failures_total", "Writes and loads that failed."), []string{"op"}),
 		written:  prometheus.NewCounter(name("written_total", "Entities written.")),
+		wentBack: prometheus.NewCounter(name("went_back_total", "Times that the database lacked writes which it had committed.")),
 		refused:  prometheus.NewCounter(name("late_total", "Batches that the database refused: it knows a newer owner, or has gone back.")),
 	}
 	for _, op := range []string{"write", "load"} {
@@ -31,7 +32,7 @@ func newKeeperMetrics(k *Keeper) *keeperMetrics {
 		m.failures.WithLabelValues(op)
 	}
 	s := &k.parts.storing
-	k.opt.Registerer.MustRegister(m.seconds, m.failures, m.written, m.refused,
+	k.opt.Registerer.MustRegister(m.seconds, m.failures, m.written, m.refused, m.wentBack,
 		gauge("unsaved", "Entities whose last change is not in the store yet.", func() float64 { return float64(s.records.Load()) }),
 		gauge("unsaved_bytes", "Bytes of their changes.", func() float64 { return float64(s.bytes.Load()) }),
 		gauge("oldest_unsaved_seconds", "How long the present write has been tried.", func() float64 { return k.writeAge().Seconds() }),

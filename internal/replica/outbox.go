@@ -267,6 +267,7 @@ func (o *Outbox) Drop(policy *Policy, key string, hasState bool) {
 var (
 	errCutOff    = errors.New("this node is cut off from the majority")
 	errFenced    = errors.New("the database knows a newer owner")
+	errLocked    = errors.New("another transaction has locked a row in the database")
 	errCopysDisk = errors.New("the disk of a copy does not work")
 )
 
@@ -285,6 +286,8 @@ func (p *partition) storable() error {
 		return errCutOff
 	case p.saving.isFenced:
 		return errFenced
+	case p.saving.isLocked:
+		return errLocked
 	case slices.ContainsFunc(o.followers, func(f *follower) bool { return f.standing != filling && f.has.isDiskFailing }):
 		return errCopysDisk
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -65,14 +66,16 @@ func urgencyOf(isDurable bool) urgency {
 
 // saving is what a partition knows about its writes.
 type saving struct {
-	dirty    []*Record // records that have had unsaved set since the last batch
-	sealed   *sealedBatch
-	urgency  urgency
-	erase    bool
-	position uint64 // this node has written everything up to here
-	epoch    uint64 // changes whenever positions get another meaning
-	serial   uint64 // database: that of the last batch which it took in this epoch; 0: none
-	isFenced bool   // database: it knows a higher term. The owner keeps what it has, and waits for a table (rule 2)
+	dirty     []*Record // records that have had unsaved set since the last batch
+	sealed    *sealedBatch
+	urgency   urgency
+	erase     bool
+	position  uint64 // this node has written everything up to here
+	epoch     uint64 // changes whenever positions get another meaning
+	serial    uint64 // database: that of the last batch which it took in this epoch; 0: none
+	isFenced  bool   // database: it knows a higher term. The owner keeps what it has, and waits for a table (rule 2)
+	isLocked  bool   // database: the sealed batch has waited for a locked row for too long
+	isDoubted bool   // database: it may have lost the term, so the next batch is written even without records
 }
 
 // sealedBatch is a batch that takes no further changes.
@@ -83,6 +86,8 @@ type sealedBatch struct {
 	changes    []*unsaved // of these records
 	term       uint64     // set when it is taken
 	after      uint64
+	serial     uint64
+	takenAt    time.Time
 	position   uint64
 	epoch      uint64
 	drops      uint64
@@ -249,7 +254,7 @@ func (p *partition) unseal() {
 		p.all.storing.bytes.Add(-int64(b.changes[i].changes.Len()))
 	}
 	p.all.storing.records.Add(-int64(len(b.records)))
-	p.saving.sealed = nil
+	p.saving.sealed, p.saving.isLocked = nil, false
 }
 
 // mayWrite reports whether a batch may go to the store. A database gets only what all copies have (rule 1), and only in a term in which they
@@ -269,7 +274,8 @@ func (p *partition) mayWrite(b *sealedBatch) bool {
 
 // isNeeded reports whether a batch has to go to the store at all. An owner's first one raises the term in a database, even without writes.
 func (p *partition) isNeeded(b *sealedBatch) bool {
-	return len(b.records) > 0 || b.erase || p.all.opt.Store == store.InDatabase && p.saving.serial == 0
+	needsTerm := p.all.opt.Store == store.InDatabase && (p.saving.serial == 0 || p.saving.isDoubted)
+	return len(b.records) > 0 || b.erase || needsTerm
 }
 
 // One call of Store.Save gets whole partitions, until one of these is reached.
@@ -315,10 +321,12 @@ func (ps *Partitions) takeBatch(part uint16) *sealedBatch {
 	}
 	b := p.saving.sealed
 	switch {
+	case b.isTaken: // it waits for a locked row
 	case !p.isNeeded(b):
 		p.saved()
 	case p.mayWrite(b):
 		b.isTaken, b.term, b.after = true, p.line.Term, p.saving.serial
+		p.saving.isDoubted = false
 		return b
 	}
 	return nil
@@ -332,8 +340,8 @@ func (b *sealedBatch) size() (bytes int) {
 }
 
 // forStore decodes a batch. It needs no lock, because a batch does not change once it is taken.
-func (b *sealedBatch) forStore(serial uint64) store.Batch {
-	out := store.Batch{Part: b.part, Erase: b.erase, Term: b.term, Serial: serial, After: b.after, Writes: make([]store.Write, len(b.records))}
+func (b *sealedBatch) forStore() store.Batch {
+	out := store.Batch{Part: b.part, Erase: b.erase, Term: b.term, Serial: b.serial, After: b.after, Writes: make([]store.Write, len(b.records))}
 	for i, u := range b.changes {
 		w := store.Write{Key: b.records[i].key, Version: u.version, IsWhole: u.kind == allChanges, Edits: u.changes.Edits()}
 		if w.IsWhole {
@@ -345,22 +353,31 @@ func (b *sealedBatch) forStore(serial uint64) store.Batch {
 }
 
 // written takes the store's answer to a batch. refusal is nil if it has the batch now.
-func (ps *Partitions) written(b *sealedBatch, serial uint64, refusal *store.Refusal) {
+func (ps *Partitions) written(b *sealedBatch, refusal *store.Refusal) {
 	p := ps.lock(b.part)
 	defer p.mu.Unlock()
 	s := &p.saving
 	switch {
+	case refusal != nil && refusal.Reason == store.Locked:
+		s.isLocked = time.Since(b.takenAt) > slowWrite
+		return
 	case b.epoch != s.epoch:
 	case refusal == nil:
-		s.serial = serial
+		s.serial = b.serial
 	default:
-		b.isComplete, s.serial, s.isFenced = false, 0, !refusal.WentBack
-		for _, r := range p.records { // a database that went back may lack any of them
-			p.saveWhole(r)
-		}
-		p.save(atOnce)
+		b.isComplete, s.serial, s.isFenced = false, 0, refusal.Reason == store.Fenced
+		p.saveAll()
 	}
 	p.saved()
+}
+
+// saveAll writes all entities in memory again. A database that went back may lack any of them.
+func (p *partition) saveAll() {
+	for _, r := range p.records {
+		p.saveWhole(r)
+	}
+	p.saving.isDoubted = true
+	p.save(atOnce)
 }
 
 // saved ends the present batch, which the store has or does not need.

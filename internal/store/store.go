@@ -80,19 +80,36 @@ type Batch struct {
 
 // Refusal names a batch that a database did not take.
 type Refusal struct {
-	Part     uint16
-	WentBack bool // the database lacks the batch before it. Otherwise it knows a higher term
+	Part   uint16
+	Reason Reason
 }
+
+// Reason says why a database did not take a batch.
+type Reason uint8
+
+// The reasons.
+const (
+	Fenced   Reason = iota // it knows a higher term
+	WentBack               // it lacks the batch before this one
+	Locked                 // another transaction has locked a row. Save the same batch again later
+)
 
 // Store keeps entities. Its methods are safe for concurrent use. Unless they say otherwise, an error means that the store cannot be used at
 // the moment.
 type Store interface {
-	// Save writes batches of different partitions as one transaction, and returns when it is on disk. After an error the transaction
+	// Save writes batches of different partitions, each whole or not at all, and returns when they are on disk. After an error a write
 	// may have happened, or may still happen. Call Save again with the same batches: none is applied twice.
 	Save(ctx context.Context, cluster uint64, batches []Batch) ([]Refusal, error)
 	// Load returns an entity, without sections if there is none. A database returns ErrEarly while its term of the partition is
 	// below term. A *DamagedError concerns only this entity.
 	Load(ctx context.Context, part uint16, key string, term uint64) (Record, error)
+	// Snapshot returns the present state of all entities. Later writes do not change it.
+	Snapshot(ctx context.Context) (Scanner, error)
+	Scanner
+}
+
+// Scanner is a store, or a snapshot of one. A snapshot belongs to one goroutine.
+type Scanner interface {
 	// Scan calls each for all entities of a partition, until it returns an error. damage is nil or a *DamagedError.
 	Scan(ctx context.Context, part uint16, each func(r Record, damage error) error) error
 	Close() error
@@ -117,8 +134,9 @@ type Database interface {
 	Claim(ctx context.Context) (Claim, error)
 	// SwapClaim replaces the claim if it is still old, and returns the claim that holds afterwards.
 	SwapClaim(ctx context.Context, old, next Claim) (Claim, error)
-	// Terms returns the term of each partition.
-	Terms(ctx context.Context) ([]uint64, error)
+	// LastBatches returns for each partition the term of its last batch, and its serial as the count. They never fall, unless the
+	// database has gone back. It returns ErrRefused if the database would not take a write.
+	LastBatches(ctx context.Context) ([]Version, error)
 }
 
 // Claim says which cluster a database belongs to.
@@ -139,6 +157,9 @@ var (
 	ErrClaim  = errors.New("the database belongs to another cluster")
 	ErrEarly  = errors.New("the partition's owner has not taken over in the database yet")
 	ErrFormat = errors.New("another version of gamed has written the store")
+
+	// ErrRefused says that the database answers, but waiting will not help. Examples: a wrong password, a missing right.
+	ErrRefused = errors.New("access is refused")
 )
 
 // DamagedError says that the checksum of an entity does not match. Its bytes stay where they are.

@@ -32,6 +32,7 @@ func TestStores(t *testing.T) {
 	for name, open := range map[string]func(*testing.T) (store.Store, error){
 		"files":              func(t *testing.T) (store.Store, error) { return files.Open(t.TempDir(), files.Options{}) },
 		"database":           func(t *testing.T) (store.Store, error) { return postgres.Open(server.URL(t)) },
+		"behind a pooler":    func(t *testing.T) (store.Store, error) { return postgres.Open(server.Pooled(t, server.URL(t))) },
 		"simulated files":    func(*testing.T) (store.Store, error) { return storetest.NewFiles(), nil },
 		"simulated database": func(*testing.T) (store.Store, error) { return storetest.NewDatabase(), nil },
 	} {
@@ -88,8 +89,15 @@ func (s *subject) keepsSections() {
 	s.want("player/ann", "c:5")
 	s.write("player/bob", true, put("a", "6"))
 	s.write("player/bob", true)
+	before, err := s.Snapshot(s.t.Context())
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer before.Close()
+	s.write("player/cyd", true, put("a", "7"))
+	defer s.write("player/cyd", true)
 	var keys []string
-	err := s.Scan(s.t.Context(), part, func(r store.Record, damage error) error {
+	err = before.Scan(s.t.Context(), part, func(r store.Record, damage error) error {
 		keys = append(keys, r.Key)
 		return damage
 	})
@@ -123,10 +131,10 @@ func (s *subject) refusesOldWrites() {
 	s.save(batchOf(2, 2, 1, "second"))
 	s.save(batchOf(2, 1, 0, "first")) // it had timed out, and arrives now
 	s.save(batchOf(1, 99, 0, "of a paused owner"), store.Refusal{Part: part})
-	s.save(batchOf(2, 9, 8, "after a write that was lost"), store.Refusal{Part: part, WentBack: true})
+	s.save(batchOf(2, 9, 8, "after a write that was lost"), store.Refusal{Part: part, Reason: store.WentBack})
 	s.want("player/ann", "a:second")
-	if terms, err := s.Store.(store.Database).Terms(s.t.Context()); err != nil || terms[part] != 2 {
-		s.t.Errorf("the term is not 2: %v", err)
+	if last, err := s.Store.(store.Database).LastBatches(s.t.Context()); err != nil || last[part] != (store.Version{Term: 2, Count: 2}) {
+		s.t.Errorf("the last batch is not the second of term 2: %v", err)
 	}
 }
 

@@ -133,11 +133,11 @@ func (m *Machine) takeClaim() {
 }
 
 // sharesDatabase reports whether a blank node may join a cluster. While the database is down it may: its writes are refused later if it was
-// the wrong one.
+// the wrong one. A node that the database refuses would take partitions that it cannot serve.
 func (m *Machine) sharesDatabase(cluster shard.ClusterID) bool {
 	c := &m.claim
 	if m.cfg.Store != store.InDatabase || c.err != nil {
-		return true
+		return !errors.Is(c.err, store.ErrRefused)
 	}
 	return c.isKnown && m.judgeClaim(cluster)
 }
@@ -203,7 +203,11 @@ func (a AskClaim) Do(ctx context.Context, db store.Database) (r ClaimResult) {
 		r.Claim, r.Err = db.SwapClaim(ctx, a.Old, a.Next)
 	}
 	if a.WithTerms && r.Err == nil {
-		r.Terms, r.Err = db.Terms(ctx)
+		var last []store.Version
+		last, r.Err = db.LastBatches(ctx)
+		for _, v := range last {
+			r.Terms = append(r.Terms, v.Term)
+		}
 	}
 	return r
 }

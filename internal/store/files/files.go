@@ -217,12 +217,23 @@ func load(from pebble.Reader, part uint16, key string) (store.Record, error) {
 }
 
 // Scan implements store.Store.
-func (s *Store) Scan(ctx context.Context, part uint16, f func(store.Record, error) error) (err error) {
-	snapshot := s.db.NewSnapshot()
-	defer snapshot.Close()
-	listErr := each(snapshot, prefix(versionKeys, part, ""), prefix(versionKeys, part+1, ""), func(key, _ []byte) bool {
+func (s *Store) Scan(ctx context.Context, part uint16, f func(store.Record, error) error) error {
+	now := snapshot{s.db.NewSnapshot()}
+	defer now.Close()
+	return now.Scan(ctx, part, f)
+}
+
+type snapshot struct{ *pebble.Snapshot }
+
+// Snapshot implements store.Store.
+func (s *Store) Snapshot(context.Context) (store.Scanner, error) {
+	return snapshot{s.db.NewSnapshot()}, nil
+}
+
+func (s snapshot) Scan(ctx context.Context, part uint16, f func(store.Record, error) error) (err error) {
+	listErr := each(s, prefix(versionKeys, part, ""), prefix(versionKeys, part+1, ""), func(key, _ []byte) bool {
 		var r store.Record
-		if r, err = load(snapshot, part, string(key)); err == nil || errors.As(err, new(*store.DamagedError)) {
+		if r, err = load(s, part, string(key)); err == nil || errors.As(err, new(*store.DamagedError)) {
 			err = errors.Join(f(r, err), ctx.Err())
 		}
 		return err == nil

@@ -4,20 +4,21 @@
 //	gamed_partitions  for each partition: the cluster, term and serial of the last batch
 //	gamed_sections    for each section of each entity: its bytes and their checksum
 //
-// Every transaction is sent as a whole, in one pipeline. So the server never holds a lock while it waits for a node that has lost power.
+// A write is one call of the function gamed_save. The server has all its arguments before it locks a row. So it holds no lock while it
+// waits for the rest from a node that has lost power. Nothing outlives a transaction, so a pooler may change the connection between two.
 package postgres
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"gamed/internal/state"
@@ -27,34 +28,62 @@ import (
 // Store implements store.Database.
 type Store struct {
 	pool      *pgxpool.Pool
-	name      string      // database and server, for error messages
+	name      string // database and server, for error messages
+	readOnly  bool
 	hasSchema atomic.Bool // the schema was found or created
 }
 
-// How many connections a node opens, and how long it tries to open one.
+// How many connections a node opens, and how long it tries to open one to each host.
 const (
 	connections    = 10
 	connectTimeout = 3 * time.Second
 )
 
-// Open prepares to use a database. It does not connect yet, so a node can start while the database is down. The first use connects and
-// creates the tables. The URL may contain a password; errors do not show it.
-func Open(url string) (*Store, error) {
-	cfg, err := pgxpool.ParseConfig(url)
-	if err != nil { // the error may show the password
-		return nil, errors.New("the database's URL cannot be read: want postgres://USER:PASSWORD@HOST:PORT/DATABASE")
+// Open prepares to use a database. It does not connect yet, so a node can start while the database is down. The first use connects to the
+// host that takes writes, and creates the tables. The URL may contain a password; errors do not show it.
+func Open(url string) (*Store, error) { return open(url, false) }
+
+// OpenReadOnly is Open for a standby, or a role that may only read. A database without gamed's tables is an error.
+func OpenReadOnly(url string) (*Store, error) { return open(url, true) }
+
+func open(url string, readOnly bool) (*Store, error) {
+	cfg, err := parse(url)
+	if err != nil {
+		return nil, err
 	}
+	conn := cfg.ConnConfig
 	if !strings.Contains(url, "pool_max_conns") {
 		cfg.MaxConns = connections
 	}
-	if cfg.ConnConfig.ConnectTimeout == 0 {
-		cfg.ConnConfig.ConnectTimeout = connectTimeout
+	if !strings.Contains(url, "default_query_exec_mode") { // behind a pooler, the next transaction would not find a named statement
+		conn.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
+	}
+	if conn.ConnectTimeout == 0 {
+		conn.ConnectTimeout = connectTimeout
+	}
+	if !readOnly { // a standby may have old accounts, so a node must not even read from it
+		conn.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	}
+	cfg.BeforeConnect = func(_ context.Context, next *pgx.ConnConfig) error { // password files and certificates may have been replaced
+		now, err := parse(url)
+		if err == nil {
+			next.Password, next.TLSConfig, next.Fallbacks = now.ConnConfig.Password, now.ConnConfig.TLSConfig, now.ConnConfig.Fallbacks
+		}
+		return err
 	}
 	pool, err := pgxpool.NewWithConfig(context.Background(), cfg)
 	if err != nil {
 		return nil, fmt.Errorf("database: %w", err)
 	}
-	return &Store{pool: pool, name: fmt.Sprintf("database %s on %s", cfg.ConnConfig.Database, cfg.ConnConfig.Host)}, nil
+	return &Store{pool: pool, name: fmt.Sprintf("database %s on %s", conn.Database, conn.Host), readOnly: readOnly}, nil
+}
+
+func parse(url string) (*pgxpool.Config, error) {
+	cfg, err := pgxpool.ParseConfig(url)
+	if err != nil { // the error may show the password
+		return nil, errors.New("the database's URL, or a file that it names, cannot be read: want postgres://USER:PASSWORD@HOST:PORT/DATABASE")
+	}
+	return cfg, nil
 }
 
 // Close implements store.Store.
@@ -65,14 +94,27 @@ func (s *Store) Close() error {
 
 // send runs statements as one transaction.
 func (s *Store) send(ctx context.Context, statements *pgx.Batch) error {
-	err := s.ensureSchema(ctx)
-	if err == nil {
-		err = s.pool.SendBatch(ctx, statements).Close()
+	return s.explain(s.pool.AcquireFunc(ctx, func(conn *pgxpool.Conn) error {
+		err := s.ensureSchema(ctx, conn)
+		if err == nil {
+			err = conn.SendBatch(ctx, statements).Close()
+		}
+		if isReadOnly(err) || pgconn.Timeout(err) { // the other connections lead to the same server, which was demoted or is silent
+			s.pool.Reset()
+		}
+		return err
+	}))
+}
+
+// explain names the database in an error, and marks the errors that only an operator can end.
+func (s *Store) explain(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case isReadOnly(err) || hasCode(err, refusalCodes...):
+		return fmt.Errorf("%s: %w: %w", s.name, store.ErrRefused, err)
 	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", s.name, err)
-	}
-	return nil
+	return fmt.Errorf("%s: %w", s.name, err)
 }
 
 // checksum covers the key and the name too, so that a row in the place of another one is noticed.
@@ -83,24 +125,6 @@ func checksum(key, name string, value []byte) int64 {
 	_, _ = d.Write(value)
 	return int64(d.Sum64())
 }
-
-// The statements of Save. The second one marks the partitions whose batch is accepted with a random number, the attempt. The statements
-// after it change only marked partitions.
-const (
-	lockPartitions = `SELECT FROM gamed_partitions WHERE part = ANY($1) ORDER BY part FOR UPDATE`
-	acceptBatches  = `UPDATE gamed_partitions p SET term = b.term, serial = b.serial, attempt = $2
-		FROM unnest($3::int[], $4::bigint[], $5::bigint[], $6::bigint[]) AS b(part, term, serial, after)
-		WHERE p.part = b.part AND p.cluster = $1 AND (p.term, p.serial) < (b.term, b.serial) AND b.after IN (0, p.serial)`
-	deleteEntities = `DELETE FROM gamed_sections s USING unnest($2::int[], $3::text[]) AS w(part, key)
-		WHERE s.part = w.part AND s.key = w.key AND w.part IN (SELECT part FROM gamed_partitions WHERE attempt = $1)`
-	deleteSections = `DELETE FROM gamed_sections s USING unnest($2::int[], $3::text[], $4::bytea[]) AS w(part, key, name)
-		WHERE s.part = w.part AND s.key = w.key AND s.name = w.name AND w.part IN (SELECT part FROM gamed_partitions WHERE attempt = $1)`
-	putSections = `INSERT INTO gamed_sections (part, key, name, value, sum)
-		SELECT * FROM unnest($2::int[], $3::text[], $4::bytea[], $5::bytea[], $6::bigint[]) AS w(part, key, name, value, sum)
-		WHERE w.part IN (SELECT part FROM gamed_partitions WHERE attempt = $1)
-		ON CONFLICT (part, key, name) DO UPDATE SET value = excluded.value, sum = excluded.sum`
-	readPartitions = `SELECT part, cluster, term, serial FROM gamed_partitions WHERE part = ANY($1)`
-)
 
 // sectionRows are rows of gamed_sections, by column.
 type sectionRows struct {
@@ -116,8 +140,27 @@ func (r *sectionRows) add(part uint16, key string, edit state.Edit) {
 	r.sums = append(r.sums, checksum(key, edit.Name, edit.Value))
 }
 
-// Save implements store.Store.
-func (s *Store) Save(ctx context.Context, cluster uint64, batches []store.Batch) (refused []store.Refusal, err error) {
+// Save implements store.Store. If a section is locked, it saves each half of the batches by itself, until it has found the partition.
+func (s *Store) Save(ctx context.Context, cluster uint64, batches []store.Batch) ([]store.Refusal, error) {
+	refused, err := s.save(ctx, cluster, batches)
+	switch {
+	case !hasCode(err, lockTimeout):
+		return refused, err
+	case len(batches) == 1:
+		return []store.Refusal{{Part: batches[0].Part, Reason: store.Locked}}, nil
+	case len(batches) == 0:
+		return nil, nil
+	}
+	if refused, err = s.Save(ctx, cluster, batches[:len(batches)/2]); err != nil {
+		return nil, err
+	}
+	more, err := s.Save(ctx, cluster, batches[len(batches)/2:])
+	return append(refused, more...), err
+}
+
+const callSave = `SELECT * FROM gamed_save($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15)`
+
+func (s *Store) save(ctx context.Context, cluster uint64, batches []store.Batch) (refused []store.Refusal, err error) {
 	var parts []int32
 	var terms, serials, afters []uint64
 	byPart := make(map[uint16]*store.Batch, len(batches))
@@ -125,21 +168,25 @@ func (s *Store) Save(ctx context.Context, cluster uint64, batches []store.Batch)
 		parts, terms, serials, afters = append(parts, int32(b.Part)), append(terms, b.Term), append(serials, b.Serial), append(afters, b.After)
 		byPart[b.Part] = &batches[i]
 	}
-	attempt := rand.Int64()
+	wholes, deletes, puts := rowsOf(batches)
 	var statements pgx.Batch
-	statements.Queue(lockPartitions, parts)
-	statements.Queue(acceptBatches, int64(cluster), attempt, parts, terms, serials, afters)
-	queueWrites(&statements, attempt, batches)
-	statements.Queue(readPartitions, parts).Query(func(rows pgx.Rows) error {
+	statements.Queue(callSave, int64(cluster), parts, terms, serials, afters, wholes.parts, wholes.keys,
+		deletes.parts, deletes.keys, deletes.names, puts.parts, puts.keys, puts.names, puts.values, puts.sums).Query(func(rows pgx.Rows) error {
 		var part uint16
 		var claimedBy int64
 		var term, serial uint64
-		_, err := pgx.ForEachRow(rows, []any{&part, &claimedBy, &term, &serial}, func() error {
+		var isLocked bool
+		_, err := pgx.ForEachRow(rows, []any{&part, &claimedBy, &term, &serial, &isLocked}, func() error {
 			switch b := byPart[part]; {
 			case uint64(claimedBy) != cluster:
 				return store.ErrClaim
-			case term != b.Term || serial < b.Serial:
-				refused = append(refused, store.Refusal{Part: part, WentBack: term <= b.Term})
+			case term == b.Term && serial >= b.Serial:
+			case term > b.Term:
+				refused = append(refused, store.Refusal{Part: part, Reason: store.Fenced})
+			case isLocked:
+				refused = append(refused, store.Refusal{Part: part, Reason: store.Locked})
+			default:
+				refused = append(refused, store.Refusal{Part: part, Reason: store.WentBack})
 			}
 			return nil
 		})
@@ -149,8 +196,8 @@ func (s *Store) Save(ctx context.Context, cluster uint64, batches []store.Batch)
 	return refused, err
 }
 
-func queueWrites(statements *pgx.Batch, attempt int64, batches []store.Batch) {
-	var wholes, deletes, puts sectionRows
+// rowsOf returns the entities that batches replace, the sections that they delete, and those that they set.
+func rowsOf(batches []store.Batch) (wholes, deletes, puts sectionRows) {
 	for _, b := range batches {
 		for _, w := range b.Writes {
 			if w.IsWhole {
@@ -165,15 +212,7 @@ func queueWrites(statements *pgx.Batch, attempt int64, batches []store.Batch) {
 			}
 		}
 	}
-	if len(wholes.keys) > 0 {
-		statements.Queue(deleteEntities, attempt, wholes.parts, wholes.keys)
-	}
-	if len(deletes.keys) > 0 {
-		statements.Queue(deleteSections, attempt, deletes.parts, deletes.keys, deletes.names)
-	}
-	if len(puts.keys) > 0 {
-		statements.Queue(putSections, attempt, puts.parts, puts.keys, puts.names, puts.values, puts.sums)
-	}
+	return wholes, deletes, puts
 }
 
 // Load implements store.Store.
@@ -200,10 +239,45 @@ func (s *Store) Load(ctx context.Context, part uint16, key string, term uint64) 
 
 // Scan implements store.Store.
 func (s *Store) Scan(ctx context.Context, part uint16, each func(store.Record, error) error) error {
+	return s.send(ctx, scanning(part, each))
+}
+
+func scanning(part uint16, each func(store.Record, error) error) *pgx.Batch {
 	var statements pgx.Batch
 	statements.Queue(`SELECT key, name, value, sum FROM gamed_sections WHERE part = $1 ORDER BY key`, part).
 		Query(func(rows pgx.Rows) error { return eachRecord(rows, each) })
-	return s.send(ctx, &statements)
+	return &statements
+}
+
+// snapshot is a transaction that only reads. It locks no row.
+type snapshot struct {
+	from *Store
+	tx   pgx.Tx
+}
+
+// Snapshot implements store.Store.
+func (s *Store) Snapshot(ctx context.Context) (store.Scanner, error) {
+	if _, err := s.Claim(ctx); err != nil { // it checks the schema
+		return nil, err
+	}
+	// The first query fixes the moment. The timeout ends the transaction of a node that has fallen silent, so that vacuum can go on.
+	tx, err := s.pool.BeginTx(ctx, pgx.TxOptions{BeginQuery: `BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
+		SELECT set_config('idle_in_transaction_session_timeout', '10min', true)`})
+	if err != nil {
+		return nil, s.explain(err)
+	}
+	return snapshot{s, tx}, nil
+}
+
+func (s snapshot) Scan(ctx context.Context, part uint16, each func(store.Record, error) error) error {
+	return s.from.explain(s.tx.SendBatch(ctx, scanning(part, each)).Close())
+}
+
+func (s snapshot) Close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), connectTimeout)
+	defer cancel()
+	_ = s.tx.Rollback(ctx) // if it fails, the connection is closed, and that ends the transaction too
+	return nil
 }
 
 // eachRecord puts rows together into records. The rows of one entity must follow each other.

@@ -2,59 +2,49 @@ package postgres
 
 import (
 	"context"
+	_ "embed"
 	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"gamed/internal/store"
 )
 
-const schemaVersion = 2
+const schemaVersion = 3
 
 // schema is one transaction. Of several nodes that run it at once, one succeeds.
-const schema = `
-CREATE TABLE gamed_schema (version INT PRIMARY KEY, made TIMESTAMPTZ NOT NULL DEFAULT now());
-INSERT INTO gamed_schema (version) VALUES (2);
-CREATE TABLE gamed_claim (
-	one      BOOLEAN PRIMARY KEY DEFAULT true CHECK (one),
-	name     TEXT    NOT NULL DEFAULT '',
-	cluster  BIGINT  NOT NULL DEFAULT 0,
-	parent   BIGINT  NOT NULL DEFAULT 0,
-	counter  BIGINT  NOT NULL DEFAULT 0,
-	released BOOLEAN NOT NULL DEFAULT false,
-	has_dirs BOOLEAN NOT NULL DEFAULT false);
-INSERT INTO gamed_claim DEFAULT VALUES;
-CREATE TABLE gamed_partitions (
-	part    INT    PRIMARY KEY,
-	cluster BIGINT NOT NULL DEFAULT 0,
-	term    BIGINT NOT NULL DEFAULT 0,
-	serial  BIGINT NOT NULL DEFAULT 0,
-	attempt BIGINT NOT NULL DEFAULT -1);
-INSERT INTO gamed_partitions (part) SELECT generate_series(0, 1020);
-CREATE TABLE gamed_sections (
-	part  INT    NOT NULL,
-	key   TEXT   NOT NULL,
-	name  BYTEA  NOT NULL,
-	value BYTEA  NOT NULL,
-	sum   BIGINT NOT NULL,
-	PRIMARY KEY (part, key, name))`
+//
+//go:embed schema.sql
+var schema string
 
 // Codes of PostgreSQL's errors.
-const noSuchTable = "42P01"
+const (
+	noSuchTable = "42P01"
+	noRight     = "42501"
+	lockTimeout = "55P03"
+	readOnly    = "25006"
+)
 
-var raceCodes = []string{"23505", "42710", "42P07", "40001", "40P01"} // another node did the same at the same time
+var (
+	raceCodes    = []string{"23505", "42710", "42723", "42P07", "40001", "40P01"} // another node did the same at the same time
+	refusalCodes = []string{noRight, "28000", "28P01", "3D000", "08P01"}          // a wrong role, password or database; the last is PgBouncer's
+)
 
 // ensureSchema creates the tables if there are none.
-func (s *Store) ensureSchema(ctx context.Context) error {
-	for !s.hasSchema.Load() {
+func (s *Store) ensureSchema(ctx context.Context, conn *pgxpool.Conn) error {
+	for hasTried := false; !s.hasSchema.Load(); hasTried = true {
 		var version int
-		err := s.pool.QueryRow(ctx, `SELECT coalesce(max(version), 0) FROM gamed_schema`).Scan(&version)
-		switch {
-		case hasCode(err, noSuchTable):
-			if _, err := s.pool.Exec(ctx, schema); err != nil && !hasCode(err, raceCodes...) {
-				return fmt.Errorf("create the tables: %w", err)
+		err := conn.QueryRow(ctx, `SELECT coalesce(max(version), 0) FROM gamed_schema`).Scan(&version)
+		switch isMissing := hasCode(err, noSuchTable); {
+		case isMissing && s.readOnly:
+			return errors.New("it has no tables of gamed: check the name of the database, and the role's search_path")
+		case isMissing && !hasTried:
+			if _, err := conn.Exec(ctx, schema); err != nil && !hasCode(err, raceCodes...) {
+				return fmt.Errorf("the tables cannot be created (the database's owner can, with gamed store migrate): %w", err)
 			}
 		case err != nil:
 			return err
@@ -68,7 +58,28 @@ func (s *Store) ensureSchema(ctx context.Context) error {
 	return nil
 }
 
+// Migrate creates the tables if there are none, and gives roles the rights that a node needs.
+func (s *Store) Migrate(ctx context.Context, roles []string) error {
+	if _, err := s.Claim(ctx); err != nil {
+		return err
+	}
+	for _, role := range roles {
+		_, err := s.pool.Exec(ctx, fmt.Sprintf(`GRANT SELECT ON gamed_schema TO %s;
+			GRANT SELECT, UPDATE ON gamed_claim, gamed_partitions TO %[1]s;
+			GRANT SELECT, INSERT, UPDATE, DELETE ON gamed_sections TO %[1]s;
+			GRANT EXECUTE ON FUNCTION gamed_save TO %[1]s`, pgx.Identifier{role}.Sanitize()))
+		if err != nil {
+			return s.explain(err)
+		}
+	}
+	return nil
+}
+
 func hasCode(err error, codes ...string) bool {
 	var e *pgconn.PgError
 	return errors.As(err, &e) && slices.Contains(codes, e.Code)
+}
+
+func isReadOnly(err error) bool {
+	return hasCode(err, readOnly) || errors.Is(err, errReadOnly) || errors.Is(err, pgconn.ErrReadOnlyConnection)
 }

@@ -104,7 +104,7 @@ func (m *Memory) save(cluster uint64, batches []store.Batch) (refused []store.Re
 			refused = append(refused, store.Refusal{Part: b.Part})
 		case b.Term == p.term && b.Serial <= p.serial:
 		case b.After != 0 && b.After != p.serial:
-			refused = append(refused, store.Refusal{Part: b.Part, WentBack: true})
+			refused = append(refused, store.Refusal{Part: b.Part, Reason: store.WentBack})
 		default:
 			p.apply(&b, true)
 		}
@@ -195,15 +195,26 @@ func (m *Memory) SwapClaim(_ context.Context, old, next store.Claim) (c store.Cl
 	return c, err
 }
 
-// Terms implements store.Database.
-func (m *Memory) Terms(context.Context) (terms []uint64, err error) {
-	err = m.locked(func() error {
+// LastBatches implements store.Database.
+func (m *Memory) LastBatches(context.Context) ([]store.Version, error) {
+	last := make([]store.Version, len(m.parts))
+	return last, m.locked(func() error {
 		for p := range m.parts {
-			terms = append(terms, m.parts[p].term)
+			last[p] = store.Version{Term: m.parts[p].term, Count: m.parts[p].serial}
 		}
 		return nil
 	})
-	return terms, err
+}
+
+// Snapshot implements store.Store.
+func (m *Memory) Snapshot(context.Context) (store.Scanner, error) {
+	now := new(Memory)
+	return now, m.locked(func() error {
+		for p := range m.parts {
+			now.parts[p].records = maps.Clone(m.parts[p].records)
+		}
+		return nil
+	})
 }
 
 // Close implements store.Store. The data stays.

@@ -1,7 +1,7 @@
 // Package storetest starts a real PostgreSQL server for tests, which can stop, pause and kill it:
 //
 //	db := storetest.StartPostgres(t)
-//	s, err := store.Open(ctx, db.URL(t), "")
+//	s, err := postgres.Open(db.URL(t))
 //	db.Pause(t) // a database that hangs
 package storetest
 
@@ -35,6 +35,48 @@ type Postgres struct {
 // StartPostgres starts a server that ends with the test. It fails the test when PostgreSQL is not installed.
 func StartPostgres(t testing.TB) *Postgres {
 	t.Helper()
+	p := newServer(t)
+	p.run(t, "initdb", "--pgdata", p.data(), "--username", "gamed", "--auth", "trust", "--no-sync", "--encoding", "UTF8", "--locale", "C")
+	p.Start(t)
+	return p
+}
+
+// Standby starts a standby that has what the server has now, and gets nothing more. Promote it with SELECT pg_promote().
+func (p *Postgres) Standby(t testing.TB) *Postgres {
+	t.Helper()
+	s := newServer(t)
+	s.run(t, "pg_basebackup", "-h", "127.0.0.1", "-p", strconv.Itoa(p.port), "-U", "gamed", "-D", s.data(), "--no-sync", "--checkpoint", "fast")
+	s.writeFile(t, "data/standby.signal", "")
+	s.Start(t)
+	return s
+}
+
+// Pooled starts a PgBouncer in transaction mode, and returns the URL that leads to a database through it.
+func (p *Postgres) Pooled(t testing.TB, url string) string {
+	t.Helper()
+	b := newServer(t)
+	b.writeFile(t, "users", `"gamed" ""`)
+	b.writeFile(t, "pgbouncer.ini", fmt.Sprintf(`[databases]
+* = host=127.0.0.1 port=%d
+[pgbouncer]
+listen_addr = 127.0.0.1
+listen_port = %d
+unix_socket_dir =
+auth_type = trust
+auth_file = users
+pool_mode = transaction
+server_reset_query_always = 1
+`, p.port, b.port)) // the last line makes every transaction begin as on another connection
+	b.serve(t, b.command(t, "pgbouncer", "pgbouncer.ini"))
+	return strings.Replace(url, p.Addr(), b.Addr(), 1)
+}
+
+// Addr returns HOST:PORT.
+func (p *Postgres) Addr() string { return fmt.Sprintf("127.0.0.1:%d", p.port) }
+
+// newServer prepares the directory and the port of a server.
+func newServer(t testing.TB) *Postgres {
+	t.Helper()
 	dir, err := os.MkdirTemp("", "gamed-postgres-")
 	if err != nil {
 		t.Fatal(err)
@@ -44,23 +86,47 @@ func StartPostgres(t testing.TB) *Postgres {
 		p.Kill(t)
 		_ = os.RemoveAll(dir)
 	})
-	if p.cred != nil {
-		if err := os.Chown(dir, int(p.cred.Uid), int(p.cred.Gid)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	initdb := p.command(t, "initdb", "--pgdata", p.data(), "--username", "gamed", "--auth", "trust", "--no-sync", "--encoding", "UTF8", "--locale", "C")
-	if out, err := initdb.CombinedOutput(); err != nil {
-		t.Fatalf("initdb: %v\n%s", err, out)
-	}
+	p.own(t, dir)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	p.port = l.Addr().(*net.TCPAddr).Port
 	_ = l.Close() // the server takes the port
-	p.Start(t)
 	return p
+}
+
+// own gives a file to the server's user.
+func (p *Postgres) own(t testing.TB, path string) {
+	t.Helper()
+	if p.cred != nil {
+		if err := os.Chown(path, int(p.cred.Uid), int(p.cred.Gid)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func (p *Postgres) writeFile(t testing.TB, name, text string) {
+	t.Helper()
+	if err := os.WriteFile(filepath.Join(p.dir, name), []byte(text+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	p.own(t, filepath.Join(p.dir, name))
+}
+
+// AskPasswords makes all roles but gamed log in with their password.
+func (p *Postgres) AskPasswords(t testing.TB) {
+	t.Helper()
+	p.writeFile(t, "data/pg_hba.conf", "host all gamed all trust\nhost all all all scram-sha-256")
+	p.Stop(t)
+	p.Start(t)
+}
+
+func (p *Postgres) run(t testing.TB, name string, args ...string) {
+	t.Helper()
+	if out, err := p.command(t, name, args...).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", name, err, out)
+	}
 }
 
 func (p *Postgres) data() string { return filepath.Join(p.dir, "data") }
@@ -91,8 +157,11 @@ func (p *Postgres) command(t testing.TB, name string, args ...string) *exec.Cmd 
 	path, err := exec.LookPath(name)
 	if err != nil {
 		found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + name) // the pattern is good
+		if _, err := os.Stat("/usr/sbin/" + name); err == nil {
+			found = append(found, "/usr/sbin/"+name)
+		}
 		if len(found) == 0 {
-			t.Fatalf("%s is not installed: apt-get install postgresql (.ci/run does it)", name)
+			t.Fatalf("%s is not installed: apt-get install postgresql pgbouncer (.ci/run does it)", name)
 		}
 		path = found[len(found)-1]
 	}
@@ -105,7 +174,12 @@ func (p *Postgres) command(t testing.TB, name string, args ...string) *exec.Cmd 
 // Start starts the server again after Stop or Kill, and returns when it takes connections.
 func (p *Postgres) Start(t testing.TB) {
 	t.Helper()
-	p.cmd = p.command(t, "postgres", "-D", p.data(), "-p", strconv.Itoa(p.port), "-k", p.dir, "-c", "listen_addresses=127.0.0.1", "-c", "max_connections=200")
+	p.serve(t, p.command(t, "postgres", "-D", p.data(), "-p", strconv.Itoa(p.port), "-k", p.dir, "-h", "127.0.0.1", "-N", "200"))
+}
+
+func (p *Postgres) serve(t testing.TB, cmd *exec.Cmd) {
+	t.Helper()
+	p.cmd = cmd
 	log, err := os.Create(filepath.Join(os.TempDir(), filepath.Base(p.dir)+".log"))
 	if err != nil {
 		t.Fatal(err)
@@ -153,11 +227,7 @@ func (p *Postgres) SocketURL(t testing.TB) string {
 // MoveTo moves an unused database into an empty directory, for example on a small disk.
 func (p *Postgres) MoveTo(t testing.TB, database, dir string) {
 	t.Helper()
-	if p.cred != nil {
-		if err := os.Chown(dir, int(p.cred.Uid), int(p.cred.Gid)); err != nil {
-			t.Fatal(err)
-		}
-	}
+	p.own(t, dir)
 	name := p.SQL(t, database, "SELECT current_database()")
 	p.SQL(t, "postgres", fmt.Sprintf("CREATE TABLESPACE %s LOCATION '%s'", name, dir))
 	p.SQL(t, "postgres", fmt.Sprintf("ALTER DATABASE %s SET TABLESPACE %[1]s", name))
@@ -173,6 +243,23 @@ func (p *Postgres) SQL(t testing.TB, database, statement string) string {
 		t.Fatalf("%s: %v\n%s", statement, err, out)
 	}
 	return strings.TrimSpace(string(out))
+}
+
+// Lock locks rows, as an operator does who forgets an open transaction. rows is what follows FROM.
+func (p *Postgres) Lock(t testing.TB, url, rows string) (unlock func()) {
+	t.Helper()
+	psql := p.command(t, "psql", url, "-Atq", "-v", "ON_ERROR_STOP=1")
+	in, inErr := psql.StdinPipe()
+	out, outErr := psql.StdoutPipe()
+	if err := errors.Join(inErr, outErr, psql.Start()); err != nil {
+		t.Fatal(err)
+	}
+	fmt.Fprintf(in, "BEGIN; SELECT count(*) FROM (SELECT FROM %s FOR UPDATE) locked;\n", rows)
+	count := 0
+	if _, err := fmt.Fscan(out, &count); count == 0 {
+		t.Fatalf("no row of %s is locked: %v", rows, err)
+	}
+	return func() { _, _ = in.Close(), psql.Wait() }
 }
 
 // signal reaches the server and all processes that it started: one for each connection, which leads a process group of its own.

@@ -1,0 +1,117 @@
+package node
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/internal/config"
+	"gamed/internal/shard"
+	"gamed/internal/store/postgres"
+	"gamed/internal/store/storetest"
+	"gamed/protocol"
+)
+
+// stored returns the checksum of everything that a database has of a player.
+func stored(t *testing.T, db *storetest.Postgres, url, name string) string {
+	return db.SQL(t, url, fmt.Sprintf("SELECT sum(sum) FROM gamed_sections WHERE key = 'player/%s' AND name = 'p/bank:'", name))
+}
+
+func (r *running) reports(text string) bool {
+	return strings.Contains(strings.Join(r.degradedWhy(), "; "), text)
+}
+
+// The primary is demoted while the node's connections are open. The standby that takes over lacks Ann's deposit, and Ann does
+// nothing more.
+func TestAFailoverToAStandbyThatLags(t *testing.T) {
+	t.Parallel()
+	primary := storetest.StartPostgres(t)
+	url := primary.URL(t)
+	s, err := postgres.Open(url)
+	if err != nil || s.Migrate(t.Context(), nil) != nil || s.Close() != nil {
+		t.Fatal("no tables:", err)
+	}
+	standby := primary.Standby(t) // it lacks even the claim
+	n := startCluster(t, 1, func(c *config.Config) {
+		c.Store = strings.Replace(url, primary.Addr(), standby.Addr()+","+primary.Addr(), 1)
+	})[0]
+	dial(t, "ann", n).deposit(5)
+	want := stored(t, primary, url, "ann")
+	bob := rawDial(t, n, protocol.Hello{Name: "bob"})
+	primary.SQL(t, url, "ALTER SYSTEM SET default_transaction_read_only = on")
+	primary.SQL(t, url, "SELECT pg_reload_conf()")
+	eventually(t, 10*time.Second, "the demotion to be reported", func() bool { return n.reports("read") })
+	standby.SQL(t, url, "SELECT pg_promote()")
+	eventually(t, 10*time.Second, "Ann to be written again", func() bool { return want != "" && stored(t, standby, url, "ann") == want })
+	eventually(t, 10*time.Second, "a deposit", func() bool { return bob.deposit(1).Status == protocol.CodeOK })
+	if !n.reports("went back") {
+		t.Errorf("operators are told %q", n.degradedWhy())
+	}
+	dial(t, "cyd", n).deposit(1) // its partition has lost its term, and has no entity in memory
+}
+
+func TestALockedRowStopsOnlyItsPartition(t *testing.T) {
+	t.Parallel()
+	db := storetest.StartPostgres(t)
+	url := db.URL(t)
+	n := startCluster(t, 1, func(c *config.Config) { c.Store = db.Pooled(t, url) })[0]
+	bob := dial(t, "bob", n)
+	for name, rows := range map[string]string{
+		"ann": "gamed_sections WHERE key = 'player/ann'",
+		"cyd": fmt.Sprint("gamed_partitions WHERE part = ", shard.PartitionOf("player/cyd")),
+	} {
+		victim := rawDial(t, n, protocol.Hello{Name: name})
+		victim.deposit(1)
+		unlock := db.Lock(t, url, rows)
+		if got := victim.deposit(2); got.Status != protocol.CodeUnavailable || !n.reports("1 partitions wait for rows") {
+			t.Errorf("a deposit that cannot be written is answered %s; operators are told %q", got.Status, n.degradedWhy())
+		}
+		bob.deposit(1)
+		unlock()
+		eventually(t, 10*time.Second, "the deposit", func() bool { return victim.deposit(2).Status == protocol.CodeOK })
+		if why := n.degradedWhy(); n.reports("database") || n.reports("rows") {
+			t.Errorf("afterwards operators are told %q", why)
+		}
+	}
+}
+
+// A node with an old password is not ready, and takes no partition. It joins when its password file is replaced.
+func TestTheLeastRightsAndANewPassword(t *testing.T) {
+	t.Parallel()
+	db := storetest.StartPostgres(t)
+	owner := db.URL(t)
+	db.SQL(t, owner, "CREATE ROLE app LOGIN PASSWORD 'new'")
+	db.AskPasswords(t)
+	s, err := postgres.Open(owner)
+	if err != nil || s.Migrate(t.Context(), []string{"app"}) != nil || s.Close() != nil {
+		t.Fatal("no tables:", err)
+	}
+	first := startCluster(t, 1, func(c *config.Config) { c.Store = strings.Replace(owner, "gamed@", "app:new@", 1) })[0]
+	dial(t, "ann", first).deposit(1)
+
+	file := filepath.Join(t.TempDir(), "passwords")
+	setPassword := func(password string) {
+		if err := os.WriteFile(file, []byte("*:*:*:app:"+password), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	setPassword("old")
+	second := start(t, "n2", func(c *config.Config) {
+		c.Store, c.Join = strings.Replace(owner, "gamed@", "app@", 1)+"&passfile="+file, []string{first.Addrs().Gossip}
+	})
+	eventually(t, 10*time.Second, "the reason", func() bool {
+		isReady, why := second.Ready()
+		return !isReady && strings.Contains(fmt.Sprint(why), "password authentication failed") && second.owned() == 0
+	})
+	setPassword("new")
+	eventually(t, 20*time.Second, "the node to be ready", func() bool { isReady, _ := second.Ready(); return isReady })
+
+	db.SQL(t, owner, "REVOKE DELETE ON gamed_sections FROM app")
+	eventually(t, 10*time.Second, "a missing right to be reported", func() bool { return first.reports("gamed_sections") })
+	if isReady, why := first.Ready(); !isReady {
+		t.Errorf("games do not go on: %q", why)
+	}
+}
