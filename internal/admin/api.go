@@ -57,6 +57,10 @@ func (s *Server) routes() http.Handler {
 	mux.HandleFunc("POST /api/v1/recovery", s.change("recover", http.StatusAccepted, s.opt.Source.Recover))
 	mux.HandleFunc("POST /api/v1/nodes/{id}/forget", s.change("forget", http.StatusOK, s.opt.Source.Forget))
 	mux.HandleFunc("POST /api/v1/players/{id}/kick", s.change("kick", http.StatusOK, s.opt.Source.Kick))
+	mux.HandleFunc("POST /api/v1/players/{id}/erase", s.change("erase", http.StatusOK, s.opt.Source.Erase))
+	mux.HandleFunc("GET /api/v1/players/{id}/state", s.read(s.playerState))
+	mux.HandleFunc("GET /api/v1/rooms/{id}/state", s.read(s.roomState))
+	mux.HandleFunc("GET /api/v1/backup", s.backup)
 	mux.HandleFunc("POST /api/v1/rooms/{id}/close", s.change("close", http.StatusOK, s.opt.Source.CloseRoom))
 	mux.HandleFunc("/api/", func(w http.ResponseWriter, r *http.Request) {
 		fail(w, http.StatusNotFound, "no such resource, or not with "+r.Method+": "+r.URL.Path, "resources are under /api/v1: members, table, locate, players, supervision, deadletters, events, stats, limits, verdict, history")
@@ -85,8 +89,7 @@ func (s *Server) change(what string, status int, f func(context.Context, string)
 		defer cancel()
 		id := r.PathValue("id")
 		err := f(ctx, id)
-		who := bearer(r.Context())
-		s.audit.Info("admin change", "action", what, "target", id, "by", who.Name, "role", who.Role.String(), "remote", r.RemoteAddr, "err", err)
+		s.logAccess(r, "admin change", what, err)
 		if err != nil {
 			failWith(w, err)
 			return

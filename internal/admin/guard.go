@@ -68,10 +68,10 @@ func (s *Server) judge(r *http.Request) (who Bearer, status int, hint string) {
 
 // needs returns the role that a request needs.
 func needs(r *http.Request) Role {
-	switch {
-	case strings.HasPrefix(r.URL.Path, "/debug/"):
+	switch path := r.URL.Path; {
+	case strings.HasPrefix(path, "/debug/"), path == "/api/v1/backup", !reads(r) && strings.HasSuffix(path, "/erase"):
 		return Admin
-	case reads(r):
+	case reads(r) && !strings.HasSuffix(path, "/state"):
 		return Viewer
 	}
 	return Operator

@@ -12,8 +12,8 @@ type Role uint8
 const (
 	Nobody   Role = iota // no token, or an unknown one
 	Viewer               // read
-	Operator             // also drain nodes, kick players and close rooms
-	Admin                // also take profiles
+	Operator             // also drain nodes, kick players, close rooms, and read what games have stored
+	Admin                // also take profiles and backups, and erase players
 	roles
 )
 

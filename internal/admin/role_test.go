@@ -2,6 +2,9 @@ package admin
 
 import (
 	"bytes"
+	"context"
+	"encoding/json"
+	"io"
 	"log/slog"
 	"net"
 	"strings"
@@ -94,6 +97,39 @@ func TestRoleNames(t *testing.T) {
 	for _, name := range []string{"", "nobody", "root"} {
 		if r, err := ParseRole(name); err == nil || r != Nobody {
 			t.Errorf("%s: %v", name, r)
+		}
+	}
+}
+
+func (f *fake) Backup(context.Context, io.Writer) error { return nil }
+func (f *fake) Erase(context.Context, string) error     { return nil }
+
+func (f *fake) RoomState(context.Context, string) (json.RawMessage, error) { return nil, nil }
+
+func (f *fake) PlayerState(context.Context, string) (map[string]json.RawMessage, error) {
+	return nil, nil
+}
+
+// A viewer needs no token on loopback. Players' data needs one even there, and the log says who has seen it.
+func TestPlayersDataNeedsARole(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	log := &memo{}
+	start(t, &fake{}, func(o *Options) { o.Listener, o.Who, o.Log = ln, crew, slog.New(slog.NewTextHandler(log, nil)) })
+	for _, tc := range []struct{ method, path, refused, allowed, logged string }{
+		{"GET", "players/ann/state", "watch", "operate", "action=state target=ann by=otto"},
+		{"GET", "rooms/chat:a/state", "watch", "operate", "action=state target=chat:a by=otto"},
+		{"POST", "players/ann/erase", "operate", "s3cret", "action=erase target=ann by=ada"},
+		{"GET", "backup", "operate", "s3cret", `action=backup target="" by=ada`},
+	} {
+		url := "http://" + ln.Addr().String() + "/api/v1/" + tc.path
+		without, _ := do(t, tc.method, url)
+		refused, _ := do(t, tc.method, url, "Authorization", "Bearer "+tc.refused)
+		allowed, _ := do(t, tc.method, url, "Authorization", "Bearer "+tc.allowed)
+		if [3]int{without, refused, allowed} != [3]int{401, 403, 200} || !strings.Contains(log.String(), tc.logged) {
+			t.Errorf("%s: %d, %d, %d; the log has:\n%s", tc.path, without, refused, allowed, log)
 		}
 	}
 }

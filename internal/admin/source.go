@@ -2,7 +2,9 @@ package admin
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"io"
 	"time"
 )
 
@@ -43,6 +45,18 @@ type Source interface {
 	Recover(ctx context.Context, _ string) error
 	Kick(ctx context.Context, player string) error
 	CloseRoom(ctx context.Context, topic string) error
+	Data
+}
+
+// Data is the part of Source that gives out or deletes what games have stored.
+type Data interface {
+	// Backup writes a backup of the whole cluster. If it fails after its first write, the backup's last line has the reason.
+	Backup(ctx context.Context, to io.Writer) error
+	// PlayerState returns the state of each of a player's parts, by topic.
+	PlayerState(ctx context.Context, player string) (map[string]json.RawMessage, error)
+	RoomState(ctx context.Context, topic string) (json.RawMessage, error)
+	// Erase deletes a player, and returns when the copies and the store have followed.
+	Erase(ctx context.Context, player string) error
 }
 
 // Errors that a Source may wrap. Each one has its HTTP status. For any other error the status is 500.

@@ -126,17 +126,22 @@ func (a *api) do(ctx context.Context, method, path string, take503 bool) (*http.
 		return res, nil
 	}
 	defer res.Body.Close()
+	return nil, a.failure(res)
+}
+
+// failure returns the error in a response.
+func (a *api) failure(res *http.Response) error {
 	var f admin.Failure
 	b, _ := io.ReadAll(io.LimitReader(res.Body, 64<<10))
 	if json.Unmarshal(b, &f) != nil || f.Error == "" {
 		f = admin.Failure{Error: res.Status, Hint: "is " + a.base + " an admin port of gamed?"}
 	}
-	err = fmt.Errorf("%s (%s)", f.Error, f.Hint)
+	err := fmt.Errorf("%s (%s)", f.Error, f.Hint)
 	switch res.StatusCode {
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusMisdirectedRequest, http.StatusBadRequest:
-		return nil, Usage(err)
+		return Usage(err)
 	}
-	return nil, Finding(err)
+	return Finding(err)
 }
 
 // get reads a resource into v.

@@ -233,10 +233,11 @@ func TestConfigShowsOrigins(t *testing.T) {
 
 // source is the data that the admin port of a small cluster shows.
 type source struct {
-	mu    sync.Mutex
-	ready bool
-	left  int // number of partitions that node b still owns
-	done  []string
+	admin.Data // backup_test.go uses real nodes
+	mu         sync.Mutex
+	ready      bool
+	left       int // number of partitions that node b still owns
+	done       []string
 
 	limits []admin.Limit
 }

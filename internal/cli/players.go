@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/url"
@@ -102,6 +103,46 @@ func newPlayer(e *Env) *cobra.Command {
 func newKick(e *Env) *cobra.Command {
 	return change(e, "kick PLAYER", "End a player's session", "Ends the session: the player leaves all topics, the socket gets GOAWAY kicked.",
 		func(id string) string { return "/api/v1/players/" + url.PathEscape(id) + "/kick" })
+}
+
+func newErase(e *Env) *cobra.Command {
+	return change(e, "erase PLAYER", "Delete a player for good",
+		`Ends the player's session, and deletes the account from memory, copies and store. It needs the role admin, and is logged.
+It is refused while money of the player is on its way. Backups, and what rooms have kept of the player, do not change.`,
+		func(id string) string { return "/api/v1/players/" + url.PathEscape(id) + "/erase" })
+}
+
+func newState(e *Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "state PLAYER|ROOM [TOPIC]",
+		Short: "What the games have stored for a player or a room, as JSON",
+		Long:  "Reads from memory, or from the store if the player is away. It changes nothing. It needs the role operator, and is logged.",
+		Example: `  gamed state ann bank:     # one game
+  gamed state ann           # all games
+  gamed state chat:lobby    # a room`,
+		Args: cobra.RangeArgs(1, 2),
+	}
+	a := addAPI(cmd, e)
+	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+		if err := a.open(); err != nil {
+			return err
+		}
+		kind, topic := "players", ""
+		if strings.Contains(args[0], ":") {
+			kind = "rooms"
+		}
+		if len(args) > 1 {
+			topic = args[1]
+		}
+		var state json.RawMessage
+		if err := a.get("/api/v1/"+kind+"/"+url.PathEscape(args[0])+"/state?topic="+url.QueryEscape(topic), &state); err != nil {
+			return err
+		}
+		out := json.NewEncoder(e.Stdout)
+		out.SetIndent("", "  ")
+		return out.Encode(state)
+	})
+	return cmd
 }
 
 func newClose(e *Env) *cobra.Command {

@@ -9,18 +9,16 @@ import (
 	"io"
 	"io/fs"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"gamed/internal/cluster/agreement"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/archive"
 	"gamed/internal/store/files"
 	"gamed/internal/store/postgres"
-	"gamed/protocol"
 )
 
 // storeCommand is a command that works on a store without a node.
@@ -38,8 +36,9 @@ type storeCommand struct {
 func newStore(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "store",
-		Short: "Check, back up and restore the stored accounts and rooms",
+		Short: "Check, export and import the stored accounts and rooms",
 		Long: `Works on the store itself, without a node: on a data directory while its node is stopped, or on the database.
+For a cluster that runs, see gamed backup.
 
 In a cluster with files, each directory has the partitions that its node owned or copied. Export all of them; import takes the newest
 state of each entity, in whatever order the exports come.`,
@@ -49,10 +48,7 @@ state of each entity, in whatever order the exports come.`,
 		Args: NoSuchCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	c := &storeCommand{env: e}
-	f := cmd.PersistentFlags()
-	f.StringVar(&c.url, "store", "", "`URL` of the database (environment GAMED_STORE)")
-	f.StringVar(&c.dataDir, "data-dir", "", "`DIR` of a stopped node (environment GAMED_DATA_DIR)")
+	c := addStoreFlags(cmd, e)
 	sub := func(use, short, long string, needs access, run func(context.Context) error) *cobra.Command {
 		sub := &cobra.Command{Use: use, Short: short, Long: long, Args: cobra.NoArgs}
 		sub.RunE = Action(func(*cobra.Command, []string) error { return c.with(run, needs) })
@@ -61,14 +57,14 @@ state of each entity, in whatever order the exports come.`,
 	}
 	sub("check", "Read every record and compare its checksum (exit code 1 when some are damaged)",
 		`Reads everything and names what is damaged. The bytes of damaged records stay in the store.
-Replace such an entity from a backup: gamed store import --force.`, reads, c.check)
+In a cluster with files, start that node with an empty directory: the others fill it. Otherwise see docs/operating/state.md.`, reads, c.check)
 	sub("export", "Write all records to standard output, one JSON object a line",
 		`Each line has key, partition, term, count and state (base64), which import reads, and the
 games' parts in readable form, for people. Progress goes to standard error.`, reads, c.export)
 	sub("import", "Read records from standard input, as export writes them",
 		`An import makes a new cluster, so stop all nodes first. With files, import into one empty data directory, and start
 the other nodes with empty ones: they are filled. An entity that the store has already stays, unless --force is given.`,
-		writes, c.restore).Flags().BoolVar(&c.force, "force", false, "replace entities that the store has already")
+		writes, c.importLines).Flags().BoolVar(&c.force, "force", false, "replace entities that the store has already")
 	sub("migrate", "Create the tables in a database, and give the nodes' role its rights",
 		`Run it as the database's owner, if the nodes' role may not create tables. It changes nothing that is there already:
 
@@ -136,6 +132,14 @@ func (c *storeCommand) openFiles(readOnly bool) (err error) {
 	return err
 }
 
+func addStoreFlags(cmd *cobra.Command, e *Env) *storeCommand {
+	c := &storeCommand{env: e}
+	f := cmd.PersistentFlags()
+	f.StringVar(&c.url, "store", "", "`URL` of the database (environment GAMED_STORE)")
+	f.StringVar(&c.dataDir, "data-dir", "", "`DIR` of a stopped node (environment GAMED_DATA_DIR)")
+	return c
+}
+
 func (c *storeCommand) migrate(ctx context.Context) error {
 	if err := c.store.(*postgres.Store).Migrate(ctx, c.roles); err != nil {
 		return Unreachable(err)
@@ -191,25 +195,19 @@ func (c *storeCommand) check(ctx context.Context) error {
 	case err != nil:
 		return err
 	case damaged > 0:
-		return Finding(fmt.Errorf("%d records are damaged, %d are well: replace the damaged ones from a backup with gamed store import --force",
-			damaged, seen.n))
+		return Finding(fmt.Errorf("%d records are damaged, %d are well: %s", damaged, seen.n, c.repairAdvice()))
 	}
 	_, err = fmt.Fprintf(c.env.Stdout, "✓ %d records, %d bytes\n", seen.n, size)
 	return err
 }
 
-// line is a record in the form that export writes.
-type line struct {
-	Key   string `json:"key"`
-	Part  uint16 `json:"partition"`
-	Term  uint64 `json:"term"`
-	Count uint64 `json:"count"`
-	State []byte `json:"state"` // stateFormat, then a state.Change
-
-	Parts map[string]json.RawMessage `json:"parts,omitempty"` // readable form for people; import ignores it
+func (c *storeCommand) repairAdvice() string {
+	if c.log == nil {
+		return "replace the damaged ones from a backup with gamed store import --force"
+	}
+	return "if other nodes have copies, start this one with an empty directory. Otherwise export what is left, and import it into an empty " +
+		"directory, together with the damaged ones from a backup"
 }
-
-const stateFormat = 0
 
 // export writes all records as lines of JSON.
 func (c *storeCommand) export(ctx context.Context) error {
@@ -222,8 +220,9 @@ func (c *storeCommand) export(ctx context.Context) error {
 			return nil
 		}
 		done.add()
-		encoded := r.Sections.Change().Append([]byte{stateFormat})
-		return enc.Encode(line{r.Key, shard.PartitionOf(r.Key), r.Version.Term, r.Version.Count, encoded, readable(r.Sections)})
+		line := archive.LineOf(r)
+		line.Parts = archive.Readable(r.Sections)
+		return enc.Encode(line)
 	})
 	if err := errors.Join(err, out.Flush()); err != nil {
 		return err
@@ -233,29 +232,4 @@ func (c *storeCommand) export(ctx context.Context) error {
 		return Finding(fmt.Errorf("%d damaged records are left out (see gamed store check)", damaged))
 	}
 	return nil
-}
-
-// readable decodes the states of an entity's game parts.
-func readable(sections state.Sections) map[string]json.RawMessage {
-	parts := map[string]json.RawMessage{}
-	for name, b := range sections {
-		topic, isPart := strings.CutPrefix(name, "p/")
-		if !isPart && name != "g" { // the game of a room
-			continue
-		}
-		var list []json.RawMessage
-		for len(b) > 0 {
-			c := protocol.NewCursor(b)
-			value, ok := c.Raw()
-			text, err := protocol.AppendJSON(nil, value)
-			if !ok || err != nil || !json.Valid(text) {
-				break
-			}
-			list, b = append(list, text), c.Rest()
-		}
-		if joined, err := json.Marshal(list); err == nil && len(list) > 0 {
-			parts[topic] = joined
-		}
-	}
-	return parts
 }

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -16,8 +15,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/store/archive"
 	"gamed/internal/store/files"
 )
 
@@ -30,24 +29,29 @@ const (
 // importer writes exported records into a store, as a cluster of its own that has no nodes.
 type importer struct {
 	*storeCommand
-	cluster, term, serial uint64
+	claim        store.Claim
+	term, serial uint64
 
 	present  map[string]bool          // the entities that the store had before
 	imported map[string]store.Version // those that the input has brought so far
 	kept     map[string]bool          // those of the input that stay as they are in the store
 	pending  map[string]store.Write
 	size     int
+	done     counter
 }
 
-// restore imports the lines that export has written.
-func (c *storeCommand) restore(ctx context.Context) error {
-	im := &importer{storeCommand: c, present: map[string]bool{}, imported: map[string]store.Version{}, kept: map[string]bool{},
-		pending: map[string]store.Write{}}
+func (c *storeCommand) newImporter() *importer {
+	return &importer{storeCommand: c, present: map[string]bool{}, imported: map[string]store.Version{}, kept: map[string]bool{},
+		pending: map[string]store.Write{}, done: counter{w: c.env.Stderr, what: "records imported"}}
+}
+
+// importLines imports the lines that export has written.
+func (c *storeCommand) importLines(ctx context.Context) error {
+	im := c.newImporter()
 	if err := im.begin(ctx); err != nil {
 		return err
 	}
-	done := counter{w: c.env.Stderr, what: "records imported"}
-	badLine, err := im.readAll(ctx, &done)
+	badLine, err := im.readAll(ctx)
 	if err = errors.Join(err, im.flush(ctx)); err == nil {
 		err = im.finish(ctx) // also after a bad line: the records before it count
 	}
@@ -57,7 +61,7 @@ func (c *storeCommand) restore(ctx context.Context) error {
 	case badLine != nil:
 		return Finding(badLine)
 	}
-	fmt.Fprintf(c.env.Stdout, "✓ %d records read, %d imported\n", done.n, len(im.imported))
+	fmt.Fprintf(c.env.Stdout, "✓ %d records read, %d imported\n", im.done.n, len(im.imported))
 	if len(im.kept) > 0 {
 		return Finding(fmt.Errorf("%d records are in the store already and stay; --force replaces them", len(im.kept)))
 	}
@@ -96,7 +100,8 @@ func (im *importer) takeClaim(ctx context.Context, db store.Database) error {
 		case <-time.After(store.StillFor):
 		}
 	}
-	next := store.Claim{Name: old.Name, Cluster: rand.Uint64()>>1 | 1, Counter: old.Counter + 1, IsReleased: true}
+	// No node takes a claim with HasDirs by itself. So no cluster begins with half of an import that was interrupted.
+	next := store.Claim{Name: old.Name, Cluster: rand.Uint64()>>1 | 1, Counter: old.Counter + 1, IsReleased: true, HasDirs: true}
 	now, err := db.SwapClaim(ctx, old, next)
 	if err == nil && now != next {
 		return Finding(fmt.Errorf("cluster %s is using the database: stop all its nodes first", Printable(now.Name)))
@@ -105,27 +110,23 @@ func (im *importer) takeClaim(ctx context.Context, db store.Database) error {
 	if err := errors.Join(err, lastErr); err != nil {
 		return Unreachable(err)
 	}
-	im.cluster = next.Cluster
+	im.claim = next
 	for _, v := range last {
 		im.term = max(im.term, v.Term+1)
 	}
 	return nil
 }
 
-func (im *importer) readAll(ctx context.Context, done *counter) (badLine, err error) {
+func (im *importer) readAll(ctx context.Context) (badLine, err error) {
 	in := bufio.NewReaderSize(im.env.Stdin, 1<<16)
 	for number := 1; ; number++ {
 		text, end := in.ReadBytes('\n')
 		if len(bytes.TrimSpace(text)) > 0 {
-			w, err := parseLine(text)
+			w, err := archive.ParseLine(text)
 			if err != nil {
 				return fmt.Errorf("line %d is no record of gamed store export; the lines before it are imported: %w", number, err), nil
 			}
-			im.add(w, len(text))
-			done.add()
-		}
-		if len(im.pending) >= importBatch || im.size > importBytes {
-			if err := im.flush(ctx); err != nil {
+			if err := im.add(ctx, w, len(text)); err != nil {
 				return nil, err
 			}
 		}
@@ -137,32 +138,18 @@ func (im *importer) readAll(ctx context.Context, done *counter) (badLine, err er
 	}
 }
 
-// maxImported bounds terms and counts. They grow after the import.
-const maxImported = 1 << 61
-
-func parseLine(text []byte) (store.Write, error) {
-	var l line
-	if err := json.Unmarshal(text, &l); err != nil {
-		return store.Write{}, err
-	}
-	sections := state.Sections{}
-	encoded, hasFormat := bytes.CutPrefix(l.State, []byte{stateFormat})
-	isPlaced := store.ValidKey(l.Key) && shard.PartitionOf(l.Key) == l.Part && max(l.Term, l.Count) <= maxImported
-	if !isPlaced || !hasFormat || sections.Apply(encoded) != nil {
-		return store.Write{}, errors.New("key, partition, term, count or state is missing or wrong")
-	}
-	version := store.Version{Term: max(l.Term, 1), Count: l.Count} // a database keeps no versions, and zero would equal no other
-	return store.Write{Key: l.Key, Version: version, IsWhole: true, Edits: sections.Change().Edits()}, nil
-}
-
 // add takes a record, unless the input has had a newer one. The holders of a partition export the same entities.
-func (im *importer) add(w store.Write, size int) {
+func (im *importer) add(ctx context.Context, w store.Write, size int) error {
 	switch {
 	case im.present[w.Key] && !im.force:
 		im.kept[w.Key] = true
 	case !w.Version.Before(im.imported[w.Key]):
 		im.imported[w.Key], im.pending[w.Key], im.size = w.Version, w, im.size+size
 	}
+	if im.done.add(); len(im.pending) < importBatch && im.size <= importBytes {
+		return nil
+	}
+	return im.flush(ctx)
 }
 
 func (im *importer) flush(ctx context.Context) error {
@@ -174,17 +161,20 @@ func (im *importer) flush(ctx context.Context) error {
 	}
 	clear(im.pending)
 	im.size = 0
-	refused, err := im.store.Save(ctx, im.cluster, slices.Collect(maps.Values(byPart)))
+	refused, err := im.store.Save(ctx, im.claim.Cluster, slices.Collect(maps.Values(byPart)))
 	if err == nil && len(refused) > 0 {
-		return store.ErrClaim
+		return errors.New("somebody else uses the database: stop all nodes, and end open transactions")
 	}
 	return err
 }
 
-// finish makes a data directory the beginning of a new cluster. Directories with the same entities get the same digest.
+// finish makes the store the beginning of a new cluster. Directories with the same entities get the same digest.
 func (im *importer) finish(ctx context.Context) error {
-	if im.log == nil {
-		return nil
+	if db, ok := im.store.(store.Database); ok {
+		free := im.claim
+		free.Counter, free.HasDirs = free.Counter+1, false
+		_, err := db.SwapClaim(ctx, im.claim, free)
+		return err
 	}
 	var mark files.Import
 	digest := xxhash.New()

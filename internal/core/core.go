@@ -81,6 +81,7 @@ type Core struct {
 	gate     *tally.Gate
 	crashes  crashes
 	ahead    ahead
+	hold     hold
 	feed     chan struct{} // capacity 1: Parts.Feed has work
 	news     chan struct{} // capacity 1: degraded has changed
 	closed   atomic.Bool

@@ -39,7 +39,7 @@ func (c *Core) newEntity(w *shard.Worker, key string) shard.Entity {
 
 // Post implements shard.Local.
 func (l local) Post(e *envelope.Envelope) error {
-	if l.isHeldBack(e) {
+	if l.isHeldBack(e) || l.hold.keeps(e) {
 		return nil
 	}
 	return l.Workers.Post(e)

@@ -258,7 +258,7 @@ func (o *Outbox) Drop(policy *Policy, key string, hasState bool) {
 	case hasState || p.all.opt.Store == store.InMemory:
 		p.evict(r)
 	default:
-		p.end(r)
+		p.end(r, false)
 	}
 	o.record = nil
 }

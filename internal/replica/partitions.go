@@ -122,6 +122,9 @@ func (ps *Partitions) each(yield func(*partition) bool) {
 	}
 }
 
+// Table returns the last table whose installation has begun.
+func (ps *Partitions) Table() *shard.Table { return ps.table.Load() }
+
 // Owns reports whether this node runs the entities of a partition.
 func (ps *Partitions) Owns(part uint16) bool {
 	return int(part) < shard.Partitions && ps.parts[part].isOwned.Load()

@@ -254,6 +254,14 @@ func (w *Worker) With(key string, f func(e Entity)) {
 	}
 }
 
+// Discard drops an entity without asking for its state.
+func (w *Worker) Discard(key string) {
+	if s := w.slots[key]; s != nil {
+		w.guard(s, "discard", func() { s.entity.Moved(w) })
+		w.remove(s)
+	}
+}
+
 // Waiting returns the number of messages in the worker's mailbox.
 func (w *Worker) Waiting() int { return w.box.Len() }
 

@@ -42,6 +42,7 @@ var families = map[string]int{
 	"internal/admin":           9,
 	"internal/gateway":         9,
 	"internal/store/storetest": 7,
+	"internal/store/archive":   7,
 	"internal/core":            10,
 	"internal/node/secrets":    10,
 	"internal/node/memlimit":   10,

@@ -50,6 +50,7 @@ type Service struct {
 	probes   *probes
 	dead     actor.DeadLetters
 	watched  watched
+	shares   shares
 	serving  chan struct{} // one element for each question of another node that is being answered
 	poisoned chan error    // capacity 1
 }

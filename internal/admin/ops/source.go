@@ -256,6 +256,12 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 	case "drain":
 		s.drain(func() {})
 		return nil, nil
+	case "backup-hold", "backup-start", "backup-read", "backup-end":
+		return s.backupStep(ctx, what, arg)
+	case "state":
+		return s.readState(ctx, arg)
+	case "erase":
+		return nil, s.erase(ctx, arg)
 	case "kick":
 		found := false
 		err := s.workers.Do(envelope.PlayerPrefix+arg, queryTimeout, func(w *shard.Worker, e shard.Entity) {

@@ -1,0 +1,57 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+)
+
+// logAccess records who has changed something, or has read players' data.
+func (s *Server) logAccess(r *http.Request, message, action string, err error) {
+	who := bearer(r.Context())
+	s.audit.Info(message, "action", action, "target", r.PathValue("id"),
+		"by", who.Name, "role", who.Role.String(), "remote", r.RemoteAddr, "err", err)
+}
+
+// playerState returns all parts of a player, or the one that ?topic= names.
+func (s *Server) playerState(ctx context.Context, r *http.Request) (any, error) {
+	parts, err := s.opt.Source.PlayerState(ctx, r.PathValue("id"))
+	s.logAccess(r, "admin read", "state", err)
+	topic := r.URL.Query().Get("topic")
+	switch {
+	case err != nil || topic == "":
+		return parts, err
+	case parts[topic] == nil:
+		return nil, hinted{fmt.Errorf("%w: the player has no state for %q", ErrNotFound, topic), "leave the topic out to see all"}
+	}
+	return parts[topic], nil
+}
+
+func (s *Server) roomState(ctx context.Context, r *http.Request) (any, error) {
+	state, err := s.opt.Source.RoomState(ctx, r.PathValue("id"))
+	s.logAccess(r, "admin read", "state", err)
+	return state, err
+}
+
+func (s *Server) backup(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Content-Type", "application/jsonl")
+	w.Header().Set("Cache-Control", "no-store")
+	out := &download{to: w}
+	err := s.opt.Source.Backup(r.Context(), out)
+	if s.logAccess(r, "admin read", "backup", err); err != nil && !out.hasBegun {
+		failWith(w, err)
+	}
+}
+
+// download is a response that may take any time, as long as the client goes on reading.
+type download struct {
+	to       http.ResponseWriter
+	hasBegun bool
+}
+
+func (d *download) Write(b []byte) (int, error) {
+	d.hasBegun = true
+	_ = http.NewResponseController(d.to).SetWriteDeadline(time.Now().Add(answerTimeout)) // if this fails, so does the write
+	return d.to.Write(b)
+}

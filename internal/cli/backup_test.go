@@ -1,0 +1,235 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"flag"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"gamed/client"
+	"gamed/games"
+	"gamed/internal/config"
+	"gamed/internal/entity/part"
+	"gamed/internal/store/storetest"
+)
+
+var backups = flag.Int("backups", 1, "how many backups TestABackupCountsMoneyOnce takes and restores with each store")
+
+// testNode is a real node in the test's process.
+type testNode struct {
+	Server
+	cfg  config.Config
+	kill func()
+}
+
+func runNode(t *testing.T, cfg config.Config) *testNode {
+	t.Helper()
+	s, err := StartNode(NodeOptions{Config: cfg, Program: Program{Games: games.All()}, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() { _ = s.Run(context.Background()) })
+	n := &testNode{s, cfg, sync.OnceFunc(func() { s.Kill(); wg.Wait() })}
+	t.Cleanup(n.kill)
+	return n
+}
+
+// runCluster gives each node a data directory, the first one dir. url may be empty.
+func runCluster(t *testing.T, size int, dir, url string) (nodes []*testNode) {
+	t.Helper()
+	cfg := config.Default()
+	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	cfg.Cluster, cfg.Expect, cfg.DataDir, cfg.Store, cfg.RateLimit = fmt.Sprint("c", rand.Uint32()), size, dir, url, 0
+	for i := range size {
+		cfg.Node = fmt.Sprint("n", i)
+		nodes = append(nodes, runNode(t, cfg))
+		cfg.Join, cfg.DataDir = []string{nodes[0].Addrs().Gossip}, t.TempDir()
+	}
+	nodes[0].awaitWell(t)
+	return nodes
+}
+
+func (n *testNode) awaitWell(t *testing.T) {
+	t.Helper()
+	await(t, "a cluster that is well", func() bool { return newTerminal().run("check", "--admin", n.Addrs().Admin) == exitOK })
+}
+
+func (n *testNode) ask(t *testing.T, code int, args ...string) string {
+	t.Helper()
+	return expect(t, code, append(args, "--admin", n.Addrs().Admin)...)
+}
+
+func expect(t *testing.T, code int, args ...string) string {
+	t.Helper()
+	tm := newTerminal()
+	if got := tm.run(args...); got != code {
+		t.Fatalf("%v: exit code %d, want %d: %s", args, got, code, tm.err.String())
+	}
+	return tm.out.String()
+}
+
+type account struct {
+	*client.Client
+	t *testing.T
+}
+
+func (n *testNode) login(t *testing.T, name string) account {
+	t.Helper()
+	c, err := client.Dial(t.Context(), []string{n.Addrs().Players}, client.Options{Name: name})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	return account{c, t}
+}
+
+// bank makes a call, and returns the balance.
+func (a account) bank(event, to string, amount int64) int64 {
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	answer, err := a.Call(ctx, "bank:", event, part.NewMap().Text("to", to).Int("amount", amount).Payload())
+	if err != nil {
+		a.t.Errorf("%s: %v", event, err)
+	}
+	fields := part.Payload(answer).Fields()
+	return fields.IntOr("balance", 0)
+}
+
+const (
+	traders = 24
+	stake   = 20_000
+	marker  = 1_000_000 // more than all stakes together
+)
+
+func trader(i int) string { return fmt.Sprint("p", i%traders) }
+
+// Players pay each other in a ring, while a backup is taken and a node is killed. Each backup is restored into the other kind of store.
+func TestABackupCountsMoneyOnce(t *testing.T) {
+	db := storetest.StartPostgres(t)
+	for kind, url := range map[string]string{"files": "", "database": db.URL(t)} {
+		t.Run(kind, func(t *testing.T) {
+			nodes := runCluster(t, 3, t.TempDir(), url)
+			trading, stop := context.WithCancel(t.Context())
+			var wg sync.WaitGroup
+			defer wg.Wait()
+			defer stop()
+			for i := range traders {
+				a := nodes[0].login(t, trader(i))
+				a.bank("deposit", "", stake)
+				wg.Go(func() {
+					for trading.Err() == nil && !t.Failed() {
+						a.bank("transfer", trader(i+1), 1)
+					}
+				})
+			}
+			var files []string
+			for i := range *backups {
+				victim, file := nodes[1+i%2], filepath.Join(t.TempDir(), "backup")
+				time.AfterFunc(rand.N(30*time.Millisecond), victim.kill)
+				nodes[0].ask(t, exitOK, "backup", file)
+				victim.kill()
+				nodes[1+i%2], files = runNode(t, victim.cfg), append(files, file)
+				nodes[0].awaitWell(t)
+			}
+			stop()
+			for i, file := range files {
+				t.Run(fmt.Sprint(i), func(t *testing.T) {
+					dir, into := t.TempDir(), ""
+					if url == "" {
+						into = db.URL(t)
+					}
+					expect(t, exitOK, "restore", file, "--data-dir", dir, "--store", into)
+					wantAllMoney(t, runCluster(t, 1+i%2, dir, into)[0])
+				})
+			}
+		})
+	}
+}
+
+// wantAllMoney sends a marker round the ring. When it has arrived, so have all transfers before it.
+func wantAllMoney(t *testing.T, n *testNode) {
+	var accounts []account
+	for i := range traders {
+		a := n.login(t, trader(i))
+		a.bank("deposit", "", marker)
+		a.bank("transfer", trader(i+1), marker)
+		accounts = append(accounts, a)
+	}
+	sum := int64(0)
+	for _, a := range accounts {
+		await(t, "the marker", func() bool { return a.bank("balance", "", 0) >= marker })
+		sum += a.bank("balance", "", 0) - marker
+	}
+	if sum != traders*stake {
+		t.Errorf("%d were deposited, and the backup has %d", traders*stake, sum)
+	}
+}
+
+func TestOnlyAWholeBackupIsRestored(t *testing.T) {
+	n, file := runCluster(t, 1, t.TempDir(), "")[0], filepath.Join(t.TempDir(), "backup")
+	n.login(t, "ann").bank("deposit", "", 5)
+	n.ask(t, exitOK, "backup", file)
+	if got := expect(t, exitOK, "backup", "--check", file); !strings.Contains(got, "1 records of cluster "+n.cfg.Cluster) {
+		t.Errorf("the backup has: %s", got)
+	}
+	good, _ := os.ReadFile(file)
+	lines := bytes.SplitAfter(good, []byte("\n"))
+	dir := filepath.Join(t.TempDir(), "new")
+	for _, bad := range [][]byte{
+		nil, good[:len(good)-1], good[:len(good)-len(lines[2])], bytes.Replace(good, lines[1], nil, 1), bytes.Repeat(good, 2),
+		bytes.Replace(good, []byte(`"count":`), []byte(`"count":1`), 1),
+	} {
+		if err := os.WriteFile(file+".bad", bad, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		expect(t, exitFinding, "restore", file+".bad", "--data-dir", dir)
+		if _, err := os.Stat(dir); err == nil {
+			t.Fatalf("something was written for %q", bad)
+		}
+	}
+	expect(t, exitOK, "restore", file, "--data-dir", dir)
+	expect(t, exitFinding, "restore", file, "--data-dir", dir)
+	runCluster(t, 1, "", "")[0].ask(t, exitFinding, "backup", file)
+	expect(t, exitOK, "backup", "--check", file) // the failure has not destroyed it
+}
+
+func TestSupportLooksAndErases(t *testing.T) {
+	nodes := runCluster(t, 2, t.TempDir(), "")
+	for _, name := range []string{"ann", "bob"} {
+		nodes[0].login(t, name).bank("deposit", "", 4711)
+	}
+	if got := nodes[1].ask(t, exitOK, "state", "ann", "bank:"); !strings.Contains(got, "4711") {
+		t.Errorf("Ann has %s", got)
+	}
+	nodes[0].ask(t, exitFinding, "state", "ann", "chat:lobby")
+	nodes[1].ask(t, exitOK, "erase", "ann")
+	nodes[0].ask(t, exitFinding, "state", "ann")
+	for _, n := range nodes {
+		n.kill()
+	}
+	for _, n := range nodes {
+		if got := expect(t, exitOK, "store", "export", "--data-dir", n.cfg.DataDir); strings.Contains(got, "player/ann") || got == "" {
+			t.Errorf("node %s has: %s", n.cfg.Node, got)
+		}
+	}
+}
+
+func TestAnExportOnlyReadsItsDatabase(t *testing.T) {
+	db := storetest.StartPostgres(t)
+	url := db.URL(t)
+	runStore(t, exitUnreachable, "", "export", "--store", url)
+	runStore(t, exitOK, "", "migrate", "--store", url)
+	runStore(t, exitOK, exportLine("player/ann", 1, 1, storedState("hi")), "import", "--store", url)
+	if got := runStore(t, exitOK, "", "export", "--store", strings.Replace(url, db.Addr(), db.Standby(t).Addr(), 1)); !strings.Contains(got, "player/ann") {
+		t.Errorf("the standby has %q", got)
+	}
+}

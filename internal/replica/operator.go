@@ -1,0 +1,88 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/internal/store"
+)
+
+// This file has what operators do with the state of a running node: look at an entity, erase one, and take a snapshot of all.
+
+var errNotOwner = errors.New("the partition has another owner now")
+
+// await asks isDone under a partition's lock until it returns true. It fails if this node is not the owner, or is cut off.
+func (ps *Partitions) await(ctx context.Context, part uint16, isDone func(*partition) bool) error {
+	for {
+		p := ps.lock(part)
+		isOwner := p.owner != nil && !p.owner.isCutOff
+		done := isOwner && isDone(p)
+		p.mu.Unlock()
+		switch {
+		case done:
+			return nil
+		case !isOwner:
+			return errNotOwner
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("partition %d waits for its store or a copy: %w", part, errors.Join(ps.StoreFailure(), ctx.Err()))
+		case <-time.After(2 * time.Millisecond):
+		}
+	}
+}
+
+// Read returns what the store has of an entity that this node owns, and that is not in memory.
+func (k *Keeper) Read(ctx context.Context, key string) (state.Sections, error) {
+	part := shard.PartitionOf(key)
+	if err := k.parts.await(ctx, part, func(p *partition) bool { return p.reading.isAllowed }); err != nil {
+		return nil, err
+	}
+	r, err := k.opt.Store.Load(ctx, part, key, 0)
+	return r.Sections, err
+}
+
+// Erase deletes the state of an entity as a durable change, and returns the version of that change. It does not read the state, which may
+// be damaged. Call it on the entity's worker, and discard the entity afterwards.
+func (ps *Partitions) Erase(key string) (store.Version, error) {
+	p := ps.lock(shard.PartitionOf(key))
+	defer p.mu.Unlock()
+	if p.owner == nil {
+		return store.Version{}, errNotOwner
+	}
+	if err := p.storable(); err != nil {
+		return store.Version{}, err
+	}
+	r := p.records[key]
+	if r == nil {
+		r = p.add(key)
+	}
+	delete(p.reading.loads, key) // a read that is on its way must not bring the state back
+	p.end(r, true)
+	return r.version, nil
+}
+
+// AwaitStored waits until the store has a change that this node has made as the owner.
+func (ps *Partitions) AwaitStored(ctx context.Context, part uint16, v store.Version) error {
+	return ps.await(ctx, part, func(p *partition) bool { return p.owner.term == v.Term && !p.stored.Before(v) })
+}
+
+// Snapshot returns a snapshot of the store that has every change which this node has made so far in some partitions.
+func (k *Keeper) Snapshot(ctx context.Context, parts shard.PartSet) (store.Scanner, error) {
+	var last [shard.Partitions]uint64
+	for p := range k.parts.each {
+		if last[p.number] = p.last; parts.Has(p.number) && p.saving.position < p.last {
+			p.save(atOnce)
+		}
+	}
+	for part := range parts.All {
+		if err := k.parts.await(ctx, part, func(p *partition) bool { return p.saving.position >= last[part] }); err != nil {
+			return nil, err
+		}
+	}
+	return k.opt.Store.Snapshot(ctx)
+}

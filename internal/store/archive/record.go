@@ -1,0 +1,91 @@
+// Package archive is the form in which entities leave a cluster: lines of JSON. An export has one line for each entity. A backup has the
+// same lines between a header and a checksum:
+//
+//	{"gamed_backup":1,"cluster":"live","time":"2026-03-01T04:00:00Z","version":"1.4.0"}
+//	{"key":"player/ann","partition":17,"term":812,"count":5,"state":"AAGj…"}
+//	{"damaged":"player/bob"}
+//	{"sha256":"9f86…"}
+package archive
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"strings"
+
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/internal/store"
+	"gamed/protocol"
+)
+
+// Line is the line of one entity.
+type Line struct {
+	Key   string `json:"key"`
+	Part  uint16 `json:"partition"`
+	Term  uint64 `json:"term"`
+	Count uint64 `json:"count"`
+	State []byte `json:"state"` // stateFormat, then a state.Change
+
+	Parts map[string]json.RawMessage `json:"parts,omitempty"` // for people, see Readable; ParseLine ignores it
+}
+
+const stateFormat = 0
+
+// LineOf returns the line of a record, without Parts.
+func LineOf(r store.Record) Line {
+	return Line{Key: r.Key, Part: shard.PartitionOf(r.Key), Term: r.Version.Term, Count: r.Version.Count,
+		State: r.Sections.Change().Append([]byte{stateFormat})}
+}
+
+// maxVersion bounds terms and counts. They grow after an import.
+const maxVersion = 1 << 61
+
+// ParseLine returns the write that restores the entity of a line.
+func ParseLine(text []byte) (store.Write, error) {
+	var l Line
+	if err := json.Unmarshal(text, &l); err != nil {
+		return store.Write{}, err
+	}
+	sections := state.Sections{}
+	encoded, hasFormat := bytes.CutPrefix(l.State, []byte{stateFormat})
+	isPlaced := store.ValidKey(l.Key) && shard.PartitionOf(l.Key) == l.Part && max(l.Term, l.Count) <= maxVersion
+	if !isPlaced || !hasFormat || sections.Apply(encoded) != nil {
+		return store.Write{}, errors.New("key, partition, term, count or state is missing or wrong")
+	}
+	version := store.Version{Term: max(l.Term, 1), Count: l.Count} // a database keeps no versions, and zero would equal no other
+	return store.Write{Key: l.Key, Version: version, IsWhole: true, Edits: sections.Change().Edits()}, nil
+}
+
+// RoomPart is the name of a room's only part.
+const RoomPart = "g"
+
+// Readable decodes the states of an entity's game parts. A player's parts are named by their topics.
+func Readable(sections state.Sections) map[string]json.RawMessage {
+	parts := map[string]json.RawMessage{}
+	for name, b := range sections {
+		topic, isPart := strings.CutPrefix(name, "p/")
+		if !isPart && name != RoomPart {
+			continue
+		}
+		var list []json.RawMessage
+		for len(b) > 0 {
+			c := protocol.NewCursor(b)
+			value, ok := c.Raw()
+			text, err := protocol.AppendJSON(nil, value)
+			if !ok || err != nil || !json.Valid(text) {
+				break
+			}
+			list, b = append(list, text), c.Rest()
+		}
+		switch {
+		case len(b) > 0: // a game may use any encoding
+			parts[topic], _ = json.Marshal(map[string][]byte{"base64": sections[name]})
+		case len(list) == 1:
+			parts[topic] = list[0]
+		case len(list) > 1:
+			parts[topic], _ = json.Marshal(list) // each element is valid
+		}
+	}
+	return parts
+}
