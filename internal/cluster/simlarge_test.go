@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"flag"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -19,7 +20,7 @@ func cpuTime(t *testing.T) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// A large cluster forms, idles cheaply, survives a dead link, loses a node and heals.
+// A large cluster forms, idles cheaply, survives a dead link, loses its leader and heals.
 func TestSimLarge(t *testing.T) {
 	simulate(t, func(w *world) {
 		count := *simNodes
@@ -52,9 +53,10 @@ func TestSimLarge(t *testing.T) {
 		}
 		w.part([]int{0}, []int{last}, 0)
 
-		w.fell(count / 2)
+		leader := slices.IndexFunc(w.nodes, func(n *simNode) bool { return n.self.Name == n.Status().Leader })
+		w.fell(leader)
 		t.Logf("table of the rest after %v", w.within(5*time.Second, "table of the rest", w.whole))
-		w.start(count/2, 3, expect)
+		w.start(leader, 3, expect)
 		t.Logf("whole again after %v", w.within(15*time.Second, "one table of all", w.whole))
 		w.checkOrder()
 	})

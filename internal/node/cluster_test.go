@@ -18,7 +18,7 @@ import (
 // gambler is a player: a client that remembers the pushes that it got.
 type gambler struct {
 	*client.Client
-	t *testing.T
+	t testing.TB
 
 	mu     sync.Mutex // guards the fields below
 	pushes []client.Push
@@ -26,7 +26,7 @@ type gambler struct {
 }
 
 // dial connects a player to one of the nodes. It tries them in this order.
-func dial(t *testing.T, name string, nodes ...*running) *gambler {
+func dial(t testing.TB, name string, nodes ...*running) *gambler {
 	t.Helper()
 	p := &gambler{t: t}
 	note := func(format string, args ...any) {

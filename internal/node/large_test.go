@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"runtime"
 	"strings"
@@ -8,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/config"
+	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -115,4 +118,33 @@ func TestARoomOfAHundredThousand(t *testing.T) {
 		t.Logf("%d MiB more at the most, on all nodes together", grown)
 	}
 	ann.wellTreated()
+}
+
+// BenchmarkSaveAMillionMembers reports the longest wait for the worker of a large room, while the room changes and is saved.
+func BenchmarkSaveAMillionMembers(b *testing.B) {
+	n, key := startCluster(b, 1, func(c *config.Config) { c.Store, c.DataDir = "files", b.TempDir() })[0], chatKey("large")
+	loaded := make(chan error, 1)
+	n.core.Parts.Load(shard.PartitionOf(key), key, func(err error) { loaded <- err })
+	visit := func() error { return n.workers.Do(key, time.Minute, func(*shard.Worker, shard.Entity) {}) }
+	if err := errors.Join(<-loaded, n.workers.Restore(key, crowded(1_000_000)), visit()); err != nil {
+		b.Fatal(err)
+	}
+	ann := dial(b, "ann", n)
+	ann.call("chat:large", "join", nil)
+	if err := n.core.Keeper.Flush(b.Context()); err != nil { // from now on every change is saved at once
+		b.Fatal(err)
+	}
+	if f := ann.call("chat:large", "who", nil); f.Int("count") <= 1_000_000 {
+		b.Fatalf("%d members", f.Int("count"))
+	}
+	var longest time.Duration
+	for b.Loop() {
+		ann.call("chat:large", "say", part.NewMap().Text("text", "hi"))
+		began := time.Now()
+		if err := visit(); err != nil {
+			b.Fatal(err)
+		}
+		longest = max(longest, time.Since(began))
+	}
+	b.ReportMetric(longest.Seconds()*1000, "longest-ms")
 }
