@@ -42,9 +42,9 @@ func (w *World) Call(from, to game.Address, event string, payload any) (protocol
 func (w *World) Start(from, to game.Address, event string, payload any) *Pending {
 	w.last++
 	p := &Pending{w: w, deadline: w.Now().Add(part.CallTimeout)}
-	e := envelope.Envelope{Kind: envelope.Call, Key: envelope.KeyOf(to), Topic: to.Topic, Event: event, Payload: w.encode(payload),
-		From: envelope.KeyOf(from), FromTopic: from.Topic, Ref: 1<<63 + w.last, TTL: part.CallTimeout}
-	w.catch[answerTo(&e)] = func(a *envelope.Envelope) { p.code, p.payload = protocol.Code(a.Event), a.Payload }
+	e := envelope.NewCall(envelope.Call, envelope.KeyOf(from), from.Topic, to, event, w.encode(payload))
+	e.Ref, e.TTL = 1<<63+w.last, part.CallTimeout
+	w.catch[answerID{key: e.From, ref: e.Ref}] = func(a *envelope.Envelope) { p.code, p.payload = a.Answer().Code, a.Payload }
 	w.handle(e)
 	w.settle()
 	return p
@@ -58,13 +58,16 @@ func (w *World) Deliver(from, to game.Address, event string, payload any) protoc
 	var change state.Change
 	var out sender
 	key, code := envelope.KeyOf(from), protocol.CodeUnavailable
+	answered := func(m *deliver.Outcomes) {
+		post.Answered(&change, w.Now(), key, m, out, func(_ string, d *part.Delivery) bool { code = d.Code; return true })
+		post.Flush(&change, w.Now(), key, out)
+	}
 	out = func(e *envelope.Envelope) {
-		if len(e.Payload) > 0 {
-			w.catch[answerTo(e)] = func(a *envelope.Envelope) {
-				post.Answered(&change, w.Now(), key, a, out, func(_ string, d *part.Delivery) bool { code = d.Code; return true })
-				post.Flush(&change, w.Now(), key, out)
+		envelope.Open(e, func(b *deliver.Batch) {
+			if b.First() != nil {
+				w.catch[answerID{key: key, receiver: e.Key}] = func(a *envelope.Envelope) { envelope.Open(a, answered) }
 			}
-		}
+		})
 		w.handle(*e)
 	}
 	post.Add(&change, w.Now(), from.Topic, &part.Effect{Address: to, Event: event, Payload: w.encode(payload)})

@@ -69,17 +69,26 @@ type answerID struct {
 	ref           uint64
 }
 
-func answerTo(e *envelope.Envelope) answerID {
-	if e.Kind == envelope.Deliver {
-		return answerID{key: e.From, receiver: e.Key}
+// answerOf returns the answer that a call or a batch asks for, or that a message is.
+func answerOf(e *envelope.Envelope) (id answerID, isAnswer bool) {
+	switch e.Kind {
+	case envelope.Deliver:
+		envelope.Open(e, func(m *deliver.Batch) { id = answerID{key: m.Sender, receiver: e.Key} })
+		return id, false
+	case envelope.Delivered:
+		envelope.Open(e, func(m *deliver.Outcomes) { id = answerID{key: e.Key, receiver: m.Receiver} })
+		return id, true
+	case envelope.Reply:
+		return answerID{key: e.Key, ref: e.Ref}, !e.Flags.Has(envelope.FlagClient)
+	default:
+		return answerID{key: e.From, ref: e.Ref}, false
 	}
-	return answerID{key: e.From, ref: e.Ref}
 }
 
 // pass brings a message to its entity, with the fate that Faults decides.
 func (w *World) pass(e envelope.Envelope) {
-	if e.Kind == envelope.Delivered || e.Kind == envelope.Reply && e.Flags&envelope.FlagClient == 0 {
-		id := answerID{e.Key, e.From, e.Ref}
+	id, isAnswer := answerOf(&e)
+	if isAnswer {
 		if catch := w.catch[id]; catch != nil {
 			delete(w.catch, id)
 			catch(&e)
@@ -90,7 +99,7 @@ func (w *World) pass(e envelope.Envelope) {
 	case Lose:
 		return
 	case LoseAnswer:
-		w.catch[answerTo(&e)] = func(*envelope.Envelope) {}
+		w.catch[id] = func(*envelope.Envelope) {}
 	case Twice:
 		w.handle(e)
 	case Late:
@@ -100,7 +109,7 @@ func (w *World) pass(e envelope.Envelope) {
 	w.handle(e)
 }
 
-func (w *World) fateOf(e *envelope.Envelope) Fate {
+func (w *World) fateOf(e *envelope.Envelope) (fate Fate) {
 	address := func(key, topic string) game.Address {
 		if name, ok := envelope.PlayerOf(key); ok {
 			return game.Address{Player: name, Topic: topic}
@@ -112,9 +121,11 @@ func (w *World) fateOf(e *envelope.Envelope) Fate {
 	case (e.Kind == envelope.Call || e.Kind == envelope.Cast) && e.Flags == 0:
 		return w.fate(Delivery{address(e.From, e.FromTopic), address(e.Key, e.Topic), e.Event})
 	case e.Kind == envelope.Deliver:
-		if m := deliver.First(e); m != nil {
-			return w.fate(Delivery{m.From, address(e.Key, m.Topic), m.Event})
-		}
+		envelope.Open(e, func(b *deliver.Batch) {
+			if m := b.First(); m != nil {
+				fate = w.fate(Delivery{m.From, address(e.Key, m.Topic), m.Event})
+			}
+		})
 	}
-	return Deliver
+	return fate
 }

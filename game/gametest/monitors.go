@@ -27,13 +27,13 @@ func (w *World) addNode(name string) {
 	}
 }
 
-func (w *World) watchWorker(node envelope.NodeID, e *envelope.Envelope) {
-	id := workerID{node.Name, e.Conn}
+func (w *World) watchWorker(node envelope.NodeID, m *monitor.WatchWorker) {
+	id := workerID{node.Name, m.Worker}
 	if w.watched[id] == nil {
 		w.watched[id] = &watchedWorker{}
 	}
-	if a, ok := w.watched[id].watchers.Watched(w.Now(), e, w.watched[id].crashes+1, ""); ok {
-		w.route(&a)
+	if a, ok := w.watched[id].watchers.Watched(w.Now(), &m.Watch, w.watched[id].crashes+1, ""); ok {
+		w.route(envelope.Pack(m.Watch.Watcher, &a))
 	}
 }
 

@@ -5,6 +5,10 @@ import (
 	"strings"
 
 	"gamed/game"
+	"gamed/internal/entity/membership"
+	"gamed/internal/entity/monitor"
+	"gamed/internal/entity/tally"
+	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
@@ -68,7 +72,7 @@ func spoil(b []byte) {
 
 func (w *World) toNode(to envelope.NodeID, e *envelope.Envelope) {
 	switch e.Kind {
-	case envelope.Out:
+	case envelope.Out, envelope.AskSeen, envelope.AskOpen:
 		if p := w.sockets[e.Conn]; p != nil {
 			p.out(e)
 		}
@@ -88,17 +92,28 @@ func (w *World) toNode(to envelope.NodeID, e *envelope.Envelope) {
 	case envelope.Push:
 		only := strings.Fields(e.Receivers())
 		for conn, p := range w.streams[e.Topic] {
-			if p.conn == conn && p.name != e.From && (len(only) == 0 || slices.Contains(only, p.name)) {
+			if p.conn == conn && p.name != e.Member() && (len(only) == 0 || slices.Contains(only, p.name)) {
 				p.read(e.Payload)
 			}
 		}
-	case envelope.Notify:
-		w.notify(e)
+	case envelope.Notice:
+		envelope.Open(e, w.notify)
+	case envelope.Share:
+		envelope.Open(e, func(m *membership.Share) { w.deps.Shares.Put(w.Now(), m) })
+	case envelope.Settle:
+		envelope.Open(e, func(m *tally.Settle) {
+			w.route(envelope.Pack(envelope.RoomKey(m.Attempt.Topic), (*tally.Settled)(&m.Attempt)))
+		})
+	case envelope.Reopen:
+		envelope.Open(e, func(m *tally.Reopen) { w.gate.Begin(w.Now(), m.Topic, m.Round, m.Number) })
 	case envelope.Collect:
-		w.collect(to, e)
-	case envelope.Task:
-		w.task(e)
+		envelope.Open(e, func(m *tally.Collect) { w.collect(to, m) })
+	case envelope.StartTask:
+		envelope.Open(e, w.startTask)
+	case envelope.StopTask:
+		envelope.Open(e, func(m *tasks.Stop) { delete(w.jobs, answerID{key: m.Key, ref: m.Ref}) })
 	case envelope.WatchWorker:
-		w.watchWorker(to, e)
+		envelope.Open(e, func(m *monitor.WatchWorker) { w.watchWorker(to, m) })
+	default: // a World loses no pushes, so it needs no repairs
 	}
 }

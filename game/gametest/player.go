@@ -109,9 +109,9 @@ func (p *Player) send(ref uint64, topic, event string, payload any) error {
 	if err := protocol.CheckPayload(body, 0); err != nil {
 		return err
 	}
-	e := envelope.Envelope{Kind: envelope.Frames, Payload: frame}
+	e := envelope.NewFrames(p.key(), p.conn, frame)
 	if p.lag > 0 {
-		e.Ref = uint64(p.w.Now().Add(-p.lag).UnixMilli())
+		e.Received = uint64(p.w.Now().Add(-p.lag).UnixMilli())
 	}
 	p.post(e)
 	return nil
@@ -121,7 +121,7 @@ func (p *Player) key() string { return envelope.PlayerPrefix + p.name }
 
 // post sends what the gateway of the connection would send to the player's entity.
 func (p *Player) post(e envelope.Envelope) {
-	e.Key, e.Conn, e.Node = p.key(), p.conn, here
+	e.Node = here
 	p.w.route(&e)
 }
 
@@ -151,9 +151,9 @@ func (p *Player) Drop() {
 	p.w.settle()
 }
 
-func (p *Player) disconnect(flags uint16) {
+func (p *Player) disconnect(flags envelope.Flags) {
 	if p.conn != 0 {
-		p.post(envelope.Envelope{Kind: envelope.Gone, Flags: flags})
+		p.post(envelope.NewGone(p.key(), p.conn, flags))
 		delete(p.w.sockets, p.conn)
 		p.conn = 0
 	}
@@ -170,12 +170,13 @@ func (p *Player) Resume() {
 }
 
 func (p *Player) hello() {
-	var h protocol.Hello
+	h := protocol.Hello{Session: p.session}
 	for topic, offset := range p.seen {
 		h.Seen = append(h.Seen, protocol.Seen{Topic: topic, Offset: offset})
 	}
-	p.post(envelope.Envelope{Kind: envelope.Hello, Flags: envelope.FlagText, Session: p.session, Role: p.role,
-		Payload: envelope.HelloPayload(h)})
+	e := envelope.NewHello(p.key(), here, p.conn, p.role, h)
+	e.Flags = envelope.FlagText
+	p.post(e)
 	p.w.settle()
 }
 
@@ -190,13 +191,12 @@ func (p *Player) End() {
 // out handles a message of the player's entity to the connection.
 func (p *Player) out(e *envelope.Envelope) {
 	switch {
-	case e.Event != "": // about open calls, which only a real gateway sends again
-	case e.Flags&envelope.FlagClose != 0:
+	case e.Flags.Has(envelope.FlagClose):
 		p.disconnect(0)
-	case len(e.Payload) == 0 && e.Key != "":
-		p.post(envelope.Envelope{Kind: envelope.Seen, Offset: p.seen[""]})
+	case e.Kind != envelope.Out:
+		p.post(envelope.NewSeen(p.key(), p.conn, p.seen[""], 0))
 	default:
-		if e.Flags&envelope.FlagWelcome != 0 {
+		if e.Flags.Has(envelope.FlagWelcome) {
 			p.seen[""] = e.Offset
 		}
 		p.read(e.Payload)

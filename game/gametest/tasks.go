@@ -18,15 +18,10 @@ type job struct {
 	tries int
 }
 
-// task starts a task, or stops it.
-func (w *World) task(e *envelope.Envelope) {
-	id := answerID{key: e.Key, ref: e.Ref}
-	if e.Event == "" {
-		delete(w.jobs, id)
-		return
-	}
-	name, topicID, _ := protocol.SplitTopic(e.Topic)
-	w.jobs[id] = &job{task: part.TaskOf(w.games[name], topicID, e.Event), arg: e.Payload}
+func (w *World) startTask(m *tasks.Start) {
+	id := answerID{key: m.Key, ref: m.Ref}
+	name, topicID, _ := protocol.SplitTopic(m.Topic)
+	w.jobs[id] = &job{task: part.TaskOf(w.games[name], topicID, m.Name), arg: m.Arg}
 	w.run(id)
 }
 
@@ -39,18 +34,18 @@ func (w *World) run(id answerID) {
 	}
 	out, panicked, err := w.try(j.task, j.arg.Clone())
 	j.tries++
-	code := protocol.CodeOK
+	a := part.Answer{Set: true, Code: protocol.CodeOK, Payload: out}
 	switch pause, again := tasks.Retry(j.task, j.tries); {
 	case panicked:
-		code, out = protocol.CodeInternal, protocol.AppendFailure(nil, "the task failed", -1)
+		a = part.Failed(protocol.CodeInternal, -1, "the task failed")
 	case err != nil && again:
 		w.after(pause, func() { w.run(id) })
 		return
 	case err != nil:
-		code, out = protocol.CodeInternal, protocol.AppendFailure(nil, err.Error(), -1)
+		a = part.Failed(protocol.CodeInternal, -1, err.Error())
 	}
 	delete(w.jobs, id)
-	w.route(&envelope.Envelope{Kind: envelope.Reply, Key: id.key, Ref: id.ref, Event: string(code), Payload: out})
+	w.route(new(envelope.NewReply(id.key, id.ref, a)))
 }
 
 func (w *World) try(t *part.Task, arg game.Payload) (out game.Payload, panicked bool, err error) {

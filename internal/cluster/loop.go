@@ -158,7 +158,7 @@ func (l *loop) act(ev agreement.Event) {
 				l.news = true
 			}
 		case agreement.Send:
-			_ = l.c.mesh.SendControl(a.To, &envelope.Envelope{Kind: envelope.Table, Payload: envelope.Marshal(&a.Message)}) // it may be lost
+			_ = l.c.mesh.SendControl(a.To, envelope.Pack("", &a.Message)) // it may be lost
 		case agreement.Probe:
 			l.probe, l.news = true, true
 		case agreement.Save:

@@ -2,7 +2,6 @@ package core
 
 import (
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,28 +9,14 @@ import (
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
-	"gamed/internal/room"
 	"gamed/internal/shard"
 )
 
 // collect answers a room that collects the tallies of a round. It closes the round for all partitions of this node and sends the sum to
 // the room. It first waits until all members here have received the room's earlier notices, and until the copies have everything that is
 // in the sum.
-//
-// With FlagResume, the room only prepares another attempt. Then players that have moved here since the last attempt may add to the round
-// again.
-func (l local) collect(e *envelope.Envelope) {
-	if e.Flags&envelope.FlagResume != 0 {
-		l.gate.Begin(time.Now(), e.Topic, e.Event, e.Ref)
-		return
-	}
-	if e.Flags&envelope.FlagConfirm != 0 {
-		a := envelope.Envelope{Kind: envelope.Tallied, Flags: envelope.FlagConfirm, Key: strings.Clone(e.Key), Topic: strings.Clone(e.Topic), Event: strings.Clone(e.Event), Ref: e.Ref}
-		now := time.Now()
-		l.settle(&a, now, now.Add(e.TTL))
-		return
-	}
-	c := &collecting{Core: l.Core, key: strings.Clone(e.Key), topic: e.Topic, round: e.Event, ref: e.Ref, heard: e.Offset, until: time.Now().Add(max(collectWait, e.TTL))}
+func (l local) collect(m *tally.Collect) {
+	c := &collecting{Core: l.Core, Attempt: m.Attempt, heard: m.Notice, until: time.Now().Add(max(collectWait, m.Wait))}
 	c.begin()
 }
 
@@ -39,10 +24,10 @@ func (l local) collect(e *envelope.Envelope) {
 const settleEvery = 10 * time.Millisecond
 
 // settle tells the room when this node has no open call for the topic that came before the given moment.
-func (c *Core) settle(a *envelope.Envelope, before, until time.Time) {
+func (c *Core) settle(a tally.Attempt, before, until time.Time) {
 	switch now := time.Now(); {
 	case !c.Gateway.Waits(a.Topic, before):
-		_ = c.Router.Route(a) // if this is lost, the room asks again
+		_ = c.Router.Route(envelope.Pack(envelope.RoomKey(a.Topic), (*tally.Settled)(&a))) // if this is lost, the room asks again
 	case now.Before(until) && !c.closed.Load():
 		time.AfterFunc(settleEvery, func() { c.settle(a, before, until) })
 	}
@@ -52,11 +37,11 @@ func (c *Core) settle(a *envelope.Envelope, before, until time.Time) {
 // meanwhile, the node does not answer, and the room asks again.
 type collecting struct {
 	*Core
-	key, topic, round string
-	ref, heard        uint64
-	until             time.Time
-	table             *shard.Table
-	away              map[uint16]bool // partitions that were still being built at the beginning; the sum does not contain them
+	tally.Attempt
+	heard uint64
+	until time.Time
+	table *shard.Table
+	away  map[uint16]bool // partitions that were still being built at the beginning; the sum does not contain them
 }
 
 // collectWait is how long a node waits for its members and copies, unless the room allows more. After that it does not answer, and the
@@ -83,7 +68,7 @@ func (c *collecting) begin() {
 	var deaf atomic.Bool
 	var once sync.Once
 	c.Workers.EachFree(func(w *shard.Worker) {
-		if !w.Local.(*worker).player.Heard(c.topic, c.heard) {
+		if !w.Local.(*worker).player.Heard(c.Topic, c.heard) {
 			deaf.Store(true)
 		}
 	}, func(blocked []*shard.Worker) {
@@ -95,7 +80,7 @@ func (c *collecting) begin() {
 			case c.over():
 			case deaf.Load():
 				time.AfterFunc(collectEvery, c.begin)
-			case c.gate.Close(time.Now(), c.topic, c.round, c.ref, c.table.OwnerTerm, c.away):
+			case c.gate.Close(time.Now(), c.Topic, c.Round, c.Number, c.table.OwnerTerm, c.away):
 				time.AfterFunc(0, c.sum) // on another goroutine: this one may hold a worker's lock
 			}
 		})
@@ -106,7 +91,7 @@ func (c *collecting) begin() {
 func (c *collecting) awaits(blocked []*shard.Worker) bool {
 	return slices.ContainsFunc(blocked, func(w *shard.Worker) bool {
 		l := w.Local.(*worker)
-		return l.player.Has(c.topic) || l.tallies.Has(c.topic, c.round)
+		return l.player.Has(c.Topic) || l.tallies.Has(c.Topic, c.Round)
 	})
 }
 
@@ -121,11 +106,11 @@ func (c *collecting) sum() {
 	var once sync.Once
 	c.Workers.EachFree(func(w *shard.Worker) {
 		l := w.Local.(*worker)
-		t := l.tallies.Sum(w.Now(), c.topic, c.round)
+		t := l.tallies.Sum(w.Now(), c.Topic, c.Round)
 		mu.Lock()
 		defer mu.Unlock()
 		tally.Merge(&sum, t)
-		safe = safe && l.player.Safe(c.topic)
+		safe = safe && l.player.Safe(c.Topic)
 	}, func(blocked []*shard.Worker) {
 		if c.awaits(blocked) {
 			return
@@ -146,13 +131,12 @@ func (c *collecting) sum() {
 
 // answer sends the sum to the room, with the list of partitions that it contains.
 func (c *collecting) answer(sum *part.Tally) {
-	var have room.Coverage
+	var have tally.Coverage
 	for p := range uint16(shard.Partitions) {
 		if owner, ok := c.table.OwnerOf(p); ok && owner == c.Router.Self() && !c.away[p] {
 			have.Add(p)
 		}
 	}
-	a := envelope.Envelope{Kind: envelope.Tallied, Key: c.key, Topic: c.topic, Event: c.round, Ref: c.ref, Offset: c.table.OwnerTerm,
-		Payload: room.AppendTallied(nil, &have, sum)}
-	time.AfterFunc(0, func() { _ = c.Router.Route(&a) }) // if this is lost, the room asks again
+	e := envelope.Pack(envelope.RoomKey(c.Topic), &tally.Tallied{Attempt: c.Attempt, OwnerTerm: c.table.OwnerTerm, Covers: have, Sum: *sum})
+	time.AfterFunc(0, func() { _ = c.Router.Route(e) }) // if this is lost, the room asks again
 }

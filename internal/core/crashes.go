@@ -44,20 +44,20 @@ func (c *Core) workerDied(number int) {
 }
 
 // workerWatched answers a monitor that wants to watch, or still watches, a worker of this node.
-func (c *Core) workerWatched(e *envelope.Envelope) {
+func (c *Core) workerWatched(m *monitor.WatchWorker) {
 	s := &c.crashes
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w := &crash{} // for a number that no worker has
-	if e.Conn < uint64(c.Workers.Len()) {
-		w = s.worker(e.Conn)
+	if m.Worker < uint64(c.Workers.Len()) {
+		w = s.worker(m.Worker)
 	}
-	a, ok := w.watchers.Watched(time.Now(), e, w.life, "")
+	a, ok := w.watchers.Watched(time.Now(), &m.Watch, w.life, "")
 	if !ok {
 		return
 	}
-	if a.Event == string(part.DownEnded) {
-		a.Event = string(part.DownCrashed)
+	if a.Reason == part.DownEnded {
+		a.Reason = part.DownCrashed
 	}
-	_ = c.Router.Route(&a) // if this is lost, the monitor asks again
+	_ = c.Router.Route(envelope.Pack(m.Watch.Watcher, &a)) // if this is lost, the monitor asks again
 }

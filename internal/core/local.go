@@ -2,10 +2,12 @@ package core
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
 	"gamed/internal/cluster/mesh"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
@@ -93,62 +95,82 @@ func (c *Core) refuse(e *envelope.Envelope, why error) { local{c}.Refused(c.Rout
 func (l local) Node(from envelope.NodeID, e *envelope.Envelope) {
 	switch e.Kind {
 	case envelope.Out:
-		if e.Flags&envelope.FlagState != 0 && !l.Gateway.TakesState(e.Conn, e.Topic) {
+		if e.Flags.Has(envelope.FlagState) && !l.Gateway.TakesState(e.Conn, e.Topic) {
 			return
 		}
 		if e.Topic == "" || len(e.Payload) > 0 {
 			l.Gateway.Write(e)
 		}
 		if e.Topic != "" { // the room's stream was waiting for this answer
-			l.Relays.Opened(e.Conn, e.Topic, e.Ref)
+			l.Relays.Opened(e.Conn, e.Topic, e.Offset)
 		}
-	case envelope.Attach, envelope.Detach, envelope.Push:
+	case envelope.AskSeen, envelope.AskOpen:
+		l.Gateway.Write(e)
+	case envelope.Push, envelope.Position, envelope.Skip, envelope.Attach, envelope.Detach, envelope.RollCall:
 		l.Relays.Handle(e)
-	case envelope.Notify:
-		if e.Flags&envelope.FlagShared != 0 {
-			l.Players.Shares.Put(time.Now(), e)
-			return
-		}
-		l.notify(e)
+	case envelope.Notice:
+		envelope.Open(e, l.notify)
+	case envelope.Share:
+		envelope.Open(e, func(m *membership.Share) { l.Players.Shares.Put(time.Now(), m) })
+	case envelope.Settle:
+		envelope.Open(e, func(m *tally.Settle) { l.settle(m.Attempt, time.Now(), time.Now().Add(m.Wait)) })
+	case envelope.Reopen:
+		envelope.Open(e, func(m *tally.Reopen) { l.gate.Begin(time.Now(), m.Topic, m.Round, m.Number) })
 	case envelope.Collect:
-		l.collect(e)
-	case envelope.Task:
-		l.tasks.Handle(e)
+		envelope.Open(e, l.collect)
+	case envelope.StartTask:
+		envelope.Open(e, l.tasks.Start)
+	case envelope.StopTask:
+		envelope.Open(e, l.tasks.Stop)
 	case envelope.WatchWorker:
-		l.workerWatched(e)
+		envelope.Open(e, l.workerWatched)
+	default: // the other kinds are for entities, or were taken before the router
 	}
 }
 
-// Refused implements shard.Local.
+// Refused implements shard.Local. A closed worker ignores Tell; the entity's next owner repairs what was lost.
 func (l local) Refused(from envelope.NodeID, e *envelope.Envelope, why error) {
-	if e.Kind == envelope.Out && e.Offset != 0 {
-		conn := e.Conn
-		_ = l.Workers.Tell(e.Key, func(w *shard.Worker, ent shard.Entity) { // a closed worker does nothing; the next owner asks the gateway
-			if p, ok := ent.(*player.Entity); ok {
-				p.Refused(w, conn)
-			}
-		})
-		return
-	}
-	if e.Kind == envelope.Attach && e.Flags&envelope.FlagResync != 0 && !errors.Is(why, shard.ErrBusy) {
-		return // the next link begins with a roll call
-	}
-	if e.Kind == envelope.Attach || e.Kind == envelope.Detach || e.Kind == envelope.Push {
-		at := *e
-		if at.Payload = nil; e.Kind == envelope.Attach {
-			at.Payload = append([]byte(nil), e.Payload...)
+	switch e.Kind {
+	case envelope.Out:
+		if conn := e.Conn; e.Flags.Has(envelope.FlagOwnPushes | envelope.FlagWelcome) {
+			_ = l.Workers.Tell(e.Key, func(w *shard.Worker, ent shard.Entity) {
+				if p, ok := ent.(*player.Entity); ok {
+					p.Refused(w, conn)
+				}
+			})
 		}
-		_ = l.Workers.Tell(envelope.RoomKey(e.Topic), func(w *shard.Worker, ent shard.Entity) { // a closed worker does nothing; its rooms have no members any more
-			if h, ok := ent.(*room.Home); ok {
-				h.Refused(w, &at)
-			}
-		})
-		return
+	case envelope.RollCall:
+		if errors.Is(why, shard.ErrBusy) { // otherwise the next link begins with a roll call
+			l.returnToRoom(*e)
+		}
+	case envelope.Push, envelope.Position, envelope.Skip, envelope.Attach, envelope.Detach:
+		l.returnToRoom(*e)
+	case envelope.Gone, envelope.Dropped, envelope.Removed, envelope.NoMember: // these are sent only once, so they must arrive
+		l.Router.Again(e)
+	case envelope.Reply, envelope.Returned:
+		if errors.Is(why, shard.ErrNoLink) || errors.Is(why, shard.ErrNoOwner) { // the caller may have a new owner soon
+			l.Router.Again(e)
+		}
+	default:
+		l.refuseCaller(from, e, why)
 	}
-	if once := e.Kind == envelope.Gone || e.Kind == envelope.Cast && e.Flags&envelope.FlagLeft != 0; once || e.Kind == envelope.Reply && (errors.Is(why, shard.ErrNoLink) || errors.Is(why, shard.ErrNoOwner)) {
-		l.Router.Again(e) // The end of a socket is reported only once, so it must arrive. A caller that waits for a reply may have a new owner that asks again.
-		return
+}
+
+// returnToRoom tells a room that a message to one of its relays could not be sent.
+func (l local) returnToRoom(e envelope.Envelope) {
+	replay := e.Payload
+	if e.Payload = nil; e.Kind == envelope.Attach {
+		e.Payload = slices.Clone(replay)
 	}
+	_ = l.Workers.Tell(envelope.RoomKey(e.Topic), func(w *shard.Worker, ent shard.Entity) {
+		if h, ok := ent.(*room.Home); ok {
+			h.Refused(w, &e)
+		}
+	})
+}
+
+// refuseCaller answers a message that could not be delivered, if its sender waits for an answer.
+func (l local) refuseCaller(from envelope.NodeID, e *envelope.Envelope, why error) {
 	back, toNode, ok := shard.Refuse(e, why)
 	if !ok {
 		return
@@ -164,11 +186,9 @@ func (l local) Refused(from envelope.NodeID, e *envelope.Envelope, why error) {
 }
 
 // notify delivers a room's notice to the members on this node that have not received it yet.
-func (l local) notify(e *envelope.Envelope) {
-	topic, event, seq := e.Topic, e.Event, e.Offset
-	payload := append(part.Payload(nil), e.Payload...)
+func (l local) notify(m *membership.Notice) {
 	l.Workers.Each(func(w *shard.Worker) {
-		w.Local.(*worker).player.Notify(w, topic, event, seq, payload)
+		w.Local.(*worker).player.Notify(w, m.Topic, m.Event, m.Number, m.Payload)
 	}, nil)
 }
 

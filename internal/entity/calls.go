@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"gamed/internal/entity/part"
+	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
@@ -25,8 +26,8 @@ type Call struct {
 
 // Errand is a call that the host makes for itself, such as a player's resume of a room's stream. The Runtime does not save it.
 type Errand interface {
-	// Answered gets the answer with its envelope's Offset, or unavailable when none can come any more.
-	Answered(w *shard.Worker, call *Call, a part.Answer, offset uint64)
+	// Answered gets the answer with its envelope's flags, or unavailable when none can come any more.
+	Answered(w *shard.Worker, call *Call, a part.Answer, flags envelope.Flags)
 	// Retry runs at the time of Runtime.RetryAt.
 	Retry(w *shard.Worker, call *Call)
 }
@@ -65,8 +66,8 @@ func (r *Runtime) EachCall(f func(call *Call, isOpen bool)) {
 }
 
 func (r *Runtime) envelopeOf(kind envelope.Kind, p *Part, effect *part.Effect) *envelope.Envelope {
-	e := &envelope.Envelope{Kind: kind, Key: envelope.KeyOf(effect.Address), Topic: effect.Address.Topic, Event: effect.Event,
-		From: r.Key, FromTopic: p.Topic, TTL: part.CallTimeout, Payload: Plain(effect.Payload)}
+	e := new(envelope.NewCall(kind, r.Key, p.Topic, effect.Address, effect.Event, Plain(effect.Payload)))
+	e.TTL = part.CallTimeout
 	r.host.Address(e)
 	return e
 }
@@ -92,7 +93,7 @@ func (r *Runtime) startTask(w *shard.Worker, call *Call, arg []byte) {
 		r.RetryAt(w.Now(), call)
 		return
 	}
-	r.toPool(&envelope.Envelope{Ref: call.ref, Topic: call.Topic, Event: call.task, Payload: arg})
+	r.toPool(&tasks.Start{Key: r.Key, Ref: call.ref, Topic: call.Topic, Name: call.task, Arg: arg})
 }
 
 // stopTasks ends the tasks that a part began with this tag.
@@ -100,13 +101,12 @@ func (r *Runtime) stopTasks(topic, tag string) {
 	for _, call := range r.openCalls(func(c *Call) bool { return c.task != "" && c.Topic == topic && c.tag == tag }) {
 		r.calls.Take(call.ref)
 		r.dirty |= call.section()
-		r.toPool(&envelope.Envelope{Ref: call.ref})
+		r.toPool(&tasks.Stop{Key: r.Key, Ref: call.ref})
 	}
 }
 
-func (r *Runtime) toPool(e *envelope.Envelope) {
-	e.Kind, e.Key = envelope.Task, r.Key
-	r.Outbox.ToNode(r.deps.Replica.Router.Self(), e)
+func (r *Runtime) toPool(m envelope.Message) {
+	r.Outbox.ToNode(r.deps.Replica.Router.Self(), envelope.Pack("", m))
 }
 
 func (r *Runtime) openCalls(isWanted func(*Call) bool) (list []*Call) {
@@ -119,11 +119,11 @@ func (r *Runtime) openCalls(isWanted func(*Call) bool) (list []*Call) {
 }
 
 // Answered ends an open call. It ignores the answer to a call whose deadline has passed.
-func (r *Runtime) Answered(w *shard.Worker, ref uint64, a part.Answer, offset uint64) {
+func (r *Runtime) Answered(w *shard.Worker, ref uint64, a part.Answer, flags envelope.Flags) {
 	switch call, isOpen := r.calls.Take(ref); {
 	case !isOpen:
 	case call.Errand != nil:
-		call.Errand.Answered(w, call, a, offset)
+		call.Errand.Answered(w, call, a, flags)
 	default:
 		r.reportAnswer(w, call, a)
 	}

@@ -190,7 +190,7 @@ func (r *Runtime) commit(w *shard.Worker, p *Part, out *part.Outcome) {
 
 // MessageOf makes the message that a part gets for a call or cast of another entity.
 func MessageOf(e *envelope.Envelope) part.Message {
-	m := part.Message{Event: e.Event, Payload: e.Payload, Role: e.Role, Client: e.Flags&envelope.FlagClient != 0}
+	m := part.Message{Event: e.Event, Payload: e.Payload, Role: e.Role, Client: e.Flags.Has(envelope.FlagClient)}
 	m.From.Topic = e.FromTopic
 	if name, ok := envelope.PlayerOf(e.From); ok {
 		m.From.Player = name

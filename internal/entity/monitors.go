@@ -16,14 +16,14 @@ func (r *Runtime) EnsureMonitors() *monitor.Set {
 }
 
 // answerWatcher answers an entity that watches this one.
-func (r *Runtime) answerWatcher(w *shard.Worker, e *envelope.Envelope) {
+func (r *Runtime) answerWatcher(w *shard.Worker, m *monitor.Watch) {
 	var down part.DownReason
 	if r.Quarantine.Left(w.Now()) > 0 {
 		down = part.DownQuarantined
 	}
-	life := r.host.Life(e.Flags&envelope.FlagLeft == 0)
-	if answer, ok := r.EnsureMonitors().Watched(w.Now(), e, life, down); ok {
-		r.Outbox.Route(&answer)
+	life := r.host.Life(!m.IsOver)
+	if answer, ok := r.EnsureMonitors().Watched(w.Now(), m, life, down); ok {
+		r.Outbox.Route(envelope.Pack(m.Watcher, &answer))
 	}
 }
 

@@ -3,7 +3,6 @@ package entity
 import (
 	"gamed/internal/entity/deliver"
 	"gamed/internal/entity/part"
-	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -17,11 +16,11 @@ func (r *Runtime) ensurePost() *deliver.Post {
 }
 
 // receive lets the parts execute messages that other entities sent with Deliver.
-func (r *Runtime) receive(w *shard.Worker, e *envelope.Envelope) {
+func (r *Runtime) receive(w *shard.Worker, batch *deliver.Batch) {
 	if r.IsBusy() {
 		return // the senders send them again
 	}
-	r.ensurePost().Receive(&r.local.Change, w.Now(), r.Key, e, &r.Outbox, func(m *deliver.Incoming) part.Answer {
+	r.ensurePost().Receive(&r.local.Change, w.Now(), r.Key, batch, &r.Outbox, func(m *deliver.Incoming) part.Answer {
 		if refusal := r.Quarantined(w); refusal != nil {
 			return *refusal
 		}
@@ -41,8 +40,8 @@ func (r *Runtime) receive(w *shard.Worker, e *envelope.Envelope) {
 }
 
 // reportOutcomes tells the parts the outcomes of the messages that they sent with Deliver.
-func (r *Runtime) reportOutcomes(w *shard.Worker, e *envelope.Envelope) {
-	r.ensurePost().Answered(&r.local.Change, w.Now(), r.Key, e, &r.Outbox, func(topic string, d *part.Delivery) bool {
+func (r *Runtime) reportOutcomes(w *shard.Worker, answer *deliver.Outcomes) {
+	r.ensurePost().Answered(&r.local.Change, w.Now(), r.Key, answer, &r.Outbox, func(topic string, d *part.Delivery) bool {
 		p := r.PartOf(topic)
 		return p != nil && Invoke(r, w, p, func(h part.Deliverer, c *part.Context) { h.Delivered(c, d) })
 	})

@@ -111,15 +111,15 @@ func (r *Runtime) Start() {
 func (r *Runtime) HandleCommon(w *shard.Worker, e *envelope.Envelope) {
 	switch e.Kind { //nolint:exhaustive // the host handles the others
 	case envelope.Reply:
-		r.Answered(w, e.Ref, envelope.AnswerOf(e.Event, e.Payload), e.Offset)
+		r.Answered(w, e.Ref, e.Answer(), e.Flags)
 	case envelope.Watch:
-		r.answerWatcher(w, e)
+		envelope.Open(e, func(m *monitor.Watch) { r.answerWatcher(w, m) })
 	case envelope.Down:
-		r.Monitors.Heard(&r.local.Change, w.Now(), r.deps.Replica.Router, e)
+		envelope.Open(e, func(m *monitor.Down) { r.Monitors.Heard(&r.local.Change, w.Now(), r.deps.Replica.Router, m) })
 	case envelope.Deliver:
-		r.receive(w, e)
+		envelope.Open(e, func(m *deliver.Batch) { r.receive(w, m) })
 	case envelope.Delivered:
-		r.reportOutcomes(w, e)
+		envelope.Open(e, func(m *deliver.Outcomes) { r.reportOutcomes(w, m) })
 	}
 }
 

@@ -7,11 +7,10 @@ import (
 	"gamed/internal/entity/deliver"
 	"gamed/internal/entity/monitor"
 	"gamed/internal/entity/part"
-	"gamed/internal/entity/tasks"
+	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
-	"gamed/protocol"
 )
 
 // dirt tells which sections a message has changed, as far as they are not recorded at once.
@@ -23,10 +22,23 @@ const (
 	dirtyTasks
 )
 
+// Sections that are lists of storedCall.
 const (
-	callsSection = "q"  // topic and tag of each call that a part waits for
+	callsSection = "q"  // each call that a part waits for
+	tasksSection = "gt" // the tasks that the next owner starts again
 	movedSection = "q/" // only for a replacement on the same worker: the calls whose answers can still come
 )
+
+// storedCall is a call or a task of a part.
+type storedCall struct {
+	Topic string `msgpack:"topic"`
+	Tag   string `msgpack:"tag"`
+	Task  string `msgpack:"task"`
+	Arg   []byte `msgpack:"arg"`
+
+	To  envelope.NodeID `msgpack:"to"` // these two only in movedSection
+	Ref uint64          `msgpack:"ref"`
+}
 
 // section returns where a part's call is saved. Tasks that run again have a section of their own, because their arguments are large.
 func (c *Call) section() dirt {
@@ -42,23 +54,19 @@ func (r *Runtime) record(c *state.Change, d dirt) {
 		c.Put(actor.TimersSection, r.local.Scratch)
 	}
 	if d&dirtyCalls != 0 {
-		c.Put(callsSection, r.encodeCalls(dirtyCalls, func(b []byte, call *Call) []byte {
-			return protocol.AppendStr(protocol.AppendStr(b, call.Topic), call.tag)
-		}))
+		c.Put(callsSection, r.encodeCalls(dirtyCalls))
 	}
 	if d&dirtyTasks != 0 {
-		c.Put(tasks.Section, r.encodeCalls(dirtyTasks, func(b []byte, call *Call) []byte {
-			return (&tasks.Kept{Topic: call.Topic, Tag: call.tag, Name: call.task, Arg: call.arg}).Append(b)
-		}))
+		c.Put(tasksSection, r.encodeCalls(dirtyTasks))
 	}
 }
 
 // encodeCalls encodes the parts' calls of one section into the worker's scratch buffer.
-func (r *Runtime) encodeCalls(section dirt, encode func([]byte, *Call) []byte) []byte {
+func (r *Runtime) encodeCalls(section dirt) []byte {
 	b := r.local.Scratch[:0]
 	r.EachCall(func(call *Call, _ bool) {
 		if call.Errand == nil && call.section() == section {
-			b = encode(b, call)
+			b = envelope.AppendItem(b, &storedCall{Topic: call.Topic, Tag: call.tag, Task: call.task, Arg: call.arg})
 		}
 	})
 	r.local.Scratch = b
@@ -78,10 +86,7 @@ func (r *Runtime) Record(c *state.Change) {
 func (r *Runtime) RecordReplacement(c *state.Change) {
 	var b []byte
 	for _, call := range r.openCalls(func(call *Call) bool { return call.Errand == nil && call.task == "" }) {
-		for _, s := range []string{call.Topic, call.tag, call.To.Name} {
-			b = protocol.AppendStr(b, s)
-		}
-		b = protocol.AppendUint(protocol.AppendUint(b, call.To.Boot), call.ref)
+		b = envelope.AppendItem(b, &storedCall{Topic: call.Topic, Tag: call.tag, To: call.To, Ref: call.ref})
 	}
 	if len(b) > 0 {
 		c.Put(movedSection, b)
@@ -99,9 +104,9 @@ func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 		r.deps.Banned(r.Key, r.Quarantine.Until())
 	}
 	r.Timers = actor.ParseTimers(sections[actor.TimersSection], now, r.deps.Clock)
-	r.loadCalls(now, sections[callsSection], parseMoved(sections[movedSection]))
-	for _, k := range tasks.Parse(sections[tasks.Section]) {
-		r.startTask(w, &Call{Topic: k.Topic, tag: k.Tag, task: k.Name}, k.Arg)
+	r.loadCalls(now, r.storedCalls(sections[callsSection]), r.storedCalls(sections[movedSection]))
+	for _, k := range r.storedCalls(sections[tasksSection]) {
+		r.startTask(w, &Call{Topic: k.Topic, tag: k.Tag, task: k.Task}, k.Arg)
 		r.dirty |= dirtyTasks // this version of the game may not run the task again
 	}
 	var damaged int
@@ -117,43 +122,29 @@ func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 
 // loadCalls loads the calls that waited for an answer. Those in moved stay open. The answers to the others may be lost with the old
 // owner, so they fail at once.
-func (r *Runtime) loadCalls(now time.Time, b []byte, moved []*Call) {
-	for c := protocol.NewCursor(b); len(c.Rest()) > 0; {
-		topic, hasTopic := c.Text()
-		tag, hasTag := c.Text()
-		if !hasTopic || !hasTag {
-			r.deps.Log.Error("calls from the copy are damaged and lost", "key", r.Key)
-			return
+func (r *Runtime) loadCalls(now time.Time, stored, moved []storedCall) {
+	for _, s := range stored {
+		i := slices.IndexFunc(moved, func(m storedCall) bool { return m.Topic == s.Topic && m.Tag == s.Tag })
+		if i >= 0 {
+			call := &Call{Topic: s.Topic, tag: s.Tag, To: moved[i].To, ref: moved[i].Ref}
+			if r.calls.Resume(call.ref, call, now.Add(part.CallTimeout)) {
+				moved = slices.Delete(moved, i, i+1)
+				continue
+			}
 		}
-		i := slices.IndexFunc(moved, func(m *Call) bool { return m.Topic == string(topic) && m.tag == string(tag) })
-		if i >= 0 && r.calls.Resume(moved[i].ref, moved[i], now.Add(part.CallTimeout)) {
-			moved = slices.Delete(moved, i, i+1)
-			continue
-		}
-		r.RetryAt(now, &Call{Topic: string(topic), tag: string(tag)})
+		r.RetryAt(now, &Call{Topic: s.Topic, tag: s.Tag})
 	}
 }
 
-// parseMoved reads movedSection, up to the first damage.
-func parseMoved(b []byte) (open []*Call) {
-	for c := protocol.NewCursor(b); len(c.Rest()) > 0; {
-		call, isWhole := &Call{}, true
-		for _, s := range []*string{&call.Topic, &call.tag, &call.To.Name} {
-			v, ok := c.Text()
-			*s, isWhole = string(v), isWhole && ok
-		}
-		boot, hasBoot := c.Uint()
-		ref, hasRef := c.Uint()
-		if !isWhole || !hasBoot || !hasRef {
-			break
-		}
-		call.To.Boot, call.ref = boot, ref
-		open = append(open, call)
+func (r *Runtime) storedCalls(section []byte) []storedCall {
+	list, err := envelope.Items[storedCall](section)
+	if err != nil {
+		r.deps.Log.Error("calls from the copy are damaged and lost", "key", r.Key, "err", err)
 	}
-	return open
+	return list
 }
 
 // HasWork reports whether an entity with this state has something to do although no message comes for it.
 func HasWork(s state.Sections) bool {
-	return len(s[actor.TimersSection]) > 0 || len(s[tasks.Section]) > 0 || deliver.Pending(s)
+	return len(s[actor.TimersSection]) > 0 || len(s[tasksSection]) > 0 || deliver.Pending(s)
 }

@@ -36,8 +36,10 @@ func drawn() *rapid.Generator[Envelope] {
 		e := Envelope{
 			Kind: Kind(rapid.IntRange(1, int(sentinel)-1).Draw(t, "kind")),
 			Part: uint16(number("part", 1<<16-1)), Term: number("term", 1<<64-1), Conn: number("conn", 1<<64-1),
-			Key: text("key"), Flags: uint16(number("flags", 1<<16-1)), Hops: uint8(number("hops", 255)), Ref: number("ref", 1<<64-1),
+			Key: text("key"), Flags: Flags(number("flags", 1<<32-1)), Hops: uint8(number("hops", 255)), Ref: number("ref", 1<<64-1),
 			TTL: time.Duration(number("ttl", 1<<40)) * time.Millisecond, Offset: number("offset", 1<<64-1),
+			Age: time.Duration(number("age", 1<<40)) * time.Millisecond, Received: number("received", 1<<64-1),
+			Notice: number("notice", 1<<64-1), Attempt: uint8(number("attempt", 255)), Class: part.Class(number("class", 255)),
 			Topic: text("topic"), Event: text("event"), From: text("from"), FromTopic: text("fromTopic"), Role: text("role"),
 			Node: NodeID{text("node"), number("boot", 1<<64-1)}, Session: text("session"),
 		}
@@ -113,10 +115,10 @@ func TestTTLIsRoundedUpAndNeverForgotten(t *testing.T) {
 }
 
 func TestFieldsOfLaterVersionsAreIgnored(t *testing.T) {
-	e := Envelope{Kind: Call, Key: "player/ann", Session: "s"}
+	e := Envelope{Kind: Call, Key: "player/ann", Role: "last"}
 	b := e.Append(nil)
 	grown := protocol.AppendArray(nil, fields+2)
-	grown = append(grown, b[3:]...) // the array's head of 19 takes 3 bytes
+	grown = append(grown, b[3:]...) // the array's head takes 3 bytes
 	grown = protocol.AppendStr(grown, "new")
 	grown = protocol.AppendMap(grown, 0)
 	var got Envelope
@@ -188,9 +190,6 @@ func TestEveryKindHasAName(t *testing.T) {
 			t.Errorf("kind %d is called %q, as %d", k, name, old)
 		}
 		seen[name] = k
-		if k.ToEntity() != (k <= Seen || k == Watch || k == Down || k == Deliver || k == Delivered) {
-			t.Errorf("%v: to an entity is %v", k, k.ToEntity())
-		}
 	}
 	if Kind(0).ToEntity() || Kind(0).String() != "kind(0)" || sentinel.String() == "" {
 		t.Error("kind 0 or one past the last is taken for a kind")
@@ -217,7 +216,7 @@ func FuzzDecode(f *testing.F) {
 		if err := again.Decode(wire); err != nil || !same(e, again) {
 			t.Fatalf("%x was decoded to %+v, written as %x, and read as %+v (%v)", b, e, wire, again, err)
 		}
-		if class, key := e.Class(); class > part.ClassLatest || len(key) > part.MaxLatestKey || class != part.ClassKept && (e.Kind != Push || e.Offset != 0) {
+		if class, key := e.PushClass(); class > part.ClassLatest || len(key) > part.MaxLatestKey || class != part.ClassKept && (e.Kind != Push || e.Offset != 0) {
 			t.Fatalf("%+v has class %d with a key of %d bytes", e, class, len(key))
 		}
 	})
@@ -256,5 +255,16 @@ func BenchmarkDecode(b *testing.B) {
 		if err := e.Decode(wire); err != nil {
 			b.Fatal(err)
 		}
+	}
+}
+
+func TestItemsAreReadUpToTheDamage(t *testing.T) {
+	var list []byte
+	for i := range 2 * protocol.MaxValues {
+		list = AppendItem(list, NodeID{"a", uint64(i)})
+	}
+	items, err := Items[NodeID](append(list, 0xc1))
+	if err == nil || len(items) != 2*protocol.MaxValues || items[7] != (NodeID{"a", 7}) {
+		t.Errorf("%d items: %v", len(items), err)
 	}
 }

@@ -44,3 +44,37 @@ func Unmarshal(b []byte, v any) error {
 	UnknownFields.Add(1)
 	return nil
 }
+
+// Message is a control message: a pointer to a struct whose fields have msgpack tags. A tag is on the wire, so it never changes.
+type Message interface{ Kind() Kind }
+
+// Pack returns the envelope of a control message for the entity key. A message for a node needs no key.
+func Pack(key string, m Message) *Envelope {
+	return &Envelope{Kind: m.Kind(), Key: key, Payload: Marshal(m)}
+}
+
+// Open gives the control message in e to handle, which may keep it. If the payload is no such message, Open counts it instead.
+func Open[M any](e *Envelope, handle func(m *M)) {
+	m := new(M)
+	if Unmarshal(e.Payload, m) != nil {
+		UnknownPayloads.Add(1)
+		return
+	}
+	handle(m)
+}
+
+// AppendItem adds a value, usually a tagged struct, to a list in a section of an entity's state. Such a list may have any length. An empty one has no bytes.
+func AppendItem(list []byte, item any) []byte { return protocol.AppendBin(list, Marshal(item)) }
+
+// Items decodes what AppendItem has made. After an error it returns the items before the damage.
+func Items[T any](list []byte) (items []T, err error) {
+	for c := protocol.NewCursor(list); len(c.Rest()) > 0; {
+		var item T
+		b, _ := c.Text() // Unmarshal refuses nil
+		if err := Unmarshal(b, &item); err != nil {
+			return items, err
+		}
+		items = append(items, item)
+	}
+	return items, nil
+}

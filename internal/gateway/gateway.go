@@ -92,7 +92,7 @@ const (
 // Hello begins a connection.
 func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 	key, now := envelope.PlayerPrefix+c.Player(), time.Now()
-	e := envelope.Envelope{Kind: envelope.Hello, Key: key, Conn: c.ID(), Node: g.router.Self(), Role: c.Role(), Session: h.Session, Payload: envelope.HelloPayload(h)}
+	e := envelope.NewHello(key, g.router.Self(), c.ID(), c.Role(), h)
 	if c.Text() {
 		e.Flags |= envelope.FlagText
 	}
@@ -118,7 +118,7 @@ func (g *Gateway) Closed(c Conn) {
 }
 
 // gone reports the end of a socket to the player's owner, once.
-func (g *Gateway) gone(l *socket, flags uint16) {
+func (g *Gateway) gone(l *socket, flags envelope.Flags) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ended {
@@ -126,7 +126,7 @@ func (g *Gateway) gone(l *socket, flags uint16) {
 	}
 	l.ended = true
 	g.send(l, nil, time.Now(), 0) // the last refusals
-	g.sayGone(envelope.Envelope{Kind: envelope.Gone, Key: l.key, Conn: l.id, Flags: flags}, time.Now().Add(goneFor))
+	g.sayGone(envelope.NewGone(l.key, l.id, flags), time.Now().Add(goneFor))
 }
 
 // TableChanged sends what is not answered to the new owners. One goroutine calls it, after each new table.
@@ -175,22 +175,22 @@ func (g *Gateway) sayGone(e envelope.Envelope, until time.Time) {
 	}
 }
 
-// Write handles a message of a player's entity to a connection: frames for the client, or an order to the gateway. The flags say which.
+// Write handles a message of a player's entity to a connection: Out, AskSeen or AskOpen.
 func (g *Gateway) Write(e *envelope.Envelope) {
 	l := g.find(e.Conn)
 	switch {
 	case l == nil:
 		if e.Key != "" { // tell the owner that the socket is gone
-			g.sayGone(envelope.Envelope{Kind: envelope.Gone, Key: strings.Clone(e.Key), Conn: e.Conn}, time.Now())
+			g.sayGone(envelope.NewGone(strings.Clone(e.Key), e.Conn, 0), time.Now())
 		}
-	case e.Flags&envelope.FlagConfirm != 0:
+	case e.Kind == envelope.AskOpen:
 		if e.TTL > 0 {
 			ref := e.Ref // the caller reuses the envelope
 			time.AfterFunc(e.TTL, func() { g.confirm(l, ref) })
 		} else {
 			g.confirm(l, e.Ref)
 		}
-	case e.Flags&envelope.FlagWelcome != 0:
+	case e.Flags.Has(envelope.FlagWelcome):
 		l.mu.Lock()
 		first := l.hello != nil
 		if first {
@@ -201,7 +201,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		if first {
 			l.conn.Welcome(e.Payload)
 		}
-	case e.Flags&envelope.FlagClose != 0:
+	case e.Flags.Has(envelope.FlagClose):
 		l.mu.Lock()
 		l.hello = nil // this answers HELLO too: a client that was sent away must not take over the session again
 		l.mu.Unlock()
@@ -216,10 +216,10 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		frames, gap := e.Payload, false
-		if e.Offset != 0 { // the frames contain pushes of the player's own stream
+		if e.Flags.Has(envelope.FlagOwnPushes) {
 			frames, gap = l.own.take(frames)
 		}
-		byNode := e.Flags&envelope.FlagRefused != 0
+		byNode := e.Flags.Has(envelope.FlagRefused)
 		mayRefuse := l.calls.resent || byNode
 		if frames = l.calls.answered(frames); len(frames) > 0 {
 			l.conn.Send(frames)
@@ -227,7 +227,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		if mayRefuse {
 			l.rememberRetries(frames, byNode)
 		}
-		if gap || len(e.Payload) == 0 { // pushes were lost on the way, or the owner asks what has arrived
+		if gap || e.Kind == envelope.AskSeen { // a gap: pushes were lost on the way
 			_ = g.saySeen(l)
 		}
 	}
@@ -275,6 +275,6 @@ func (g *Gateway) saySeen(l *socket) error {
 	if !l.own.known || l.ended {
 		return nil
 	}
-	e := envelope.Envelope{Kind: envelope.Seen, Key: l.key, Conn: l.conn.ID(), Offset: l.own.at, Ref: uint64(l.conn.Age().Milliseconds())}
+	e := envelope.NewSeen(l.key, l.conn.ID(), l.own.at, l.conn.Age())
 	return g.router.RoutePart(&e, l.part)
 }

@@ -40,12 +40,12 @@ func (g *Gateway) follow(l *socket) {
 }
 
 // sayHello sends HELLO if it has not been answered. The owner recognizes one that it has seen before. The caller holds the socket's mutex.
-func (g *Gateway) sayHello(l *socket, flags uint16, ref uint64) {
+func (g *Gateway) sayHello(l *socket, flags envelope.Flags, ref uint64) {
 	if l.hello == nil || l.ended {
 		return
 	}
 	e := l.hello.Envelope
-	e.Flags, e.Ref, e.Offset = e.Flags|flags, ref, uint64(l.conn.Age().Milliseconds())
+	e.Flags, e.Ref, e.Age = e.Flags|flags, ref, l.conn.Age()
 	if g.router.RoutePart(&e, l.part) != nil {
 		l.sent = route{}
 	}
@@ -69,7 +69,7 @@ func (g *Gateway) Frames(c Conn, frames []byte) {
 }
 
 // send sends frames to the player's entity, with the time at which they were received. The caller holds the socket's mutex.
-func (g *Gateway) send(l *socket, frames []byte, received time.Time, flags uint16) {
+func (g *Gateway) send(l *socket, frames []byte, received time.Time, flags envelope.Flags) {
 	if len(l.refusals) > 0 {
 		frames, l.refusals = append(l.refusals, frames...), nil
 	}
@@ -79,11 +79,11 @@ func (g *Gateway) send(l *socket, frames []byte, received time.Time, flags uint1
 	err := shard.ErrNoOwner
 	if l.sent.term != 0 {
 		e := envelopes.Get().(*envelope.Envelope)
-		e.Kind, e.Key, e.Conn, e.Payload, e.Term = envelope.Frames, l.key, l.id, frames, l.sent.term
-		e.Flags, e.Link = flags, uint32(l.sent.link)+1   //nolint:gosec // only compared
-		e.Ref = uint64(g.clock.Of(received).UnixMilli()) //nolint:gosec // after 1970
+		*e = envelope.NewFrames(l.key, l.id, frames)
+		e.Term, e.Flags, e.Link = l.sent.term, flags, uint32(l.sent.link)+1 //nolint:gosec // only compared
+		e.Received = uint64(g.clock.Of(received).UnixMilli())               //nolint:gosec // after 1970
 		err = g.router.RoutePart(e, l.part)
-		*e = envelope.Envelope{}
+		e.Payload = nil
 		envelopes.Put(e)
 	}
 	if err == nil {

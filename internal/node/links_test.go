@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -45,7 +46,7 @@ func TestWordsWhoseLinkBreaks(t *testing.T) {
 					}
 				}
 				eventually(t, 10*time.Second, "a link", func() bool {
-					return a.router.ToNode(b.router.Self(), &envelope.Envelope{Kind: envelope.Notify, Topic: "chat:nobody"}) == nil
+					return a.router.ToNode(b.router.Self(), envelope.Pack("", &membership.Notice{Topic: "chat:nobody"})) == nil
 				})
 				for _, s := range all {
 					say(s, 2*round+1)

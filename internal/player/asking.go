@@ -19,9 +19,7 @@ type asking struct {
 	first  uint64 // the number of the first question to its gateway
 	frames []byte // the client's calls that came after the HELLO
 
-	session, role string
-	flags         uint16
-	payload       []byte
+	hello *envelope.Envelope // with a payload of its own
 }
 
 const (
@@ -53,19 +51,20 @@ func (p *Entity) ask(w *shard.Worker, e *envelope.Envelope, h *protocol.Hello) b
 		return false
 	}
 	switch i := p.askedOf(e); {
-	case i >= 0 && e.Flags&envelope.FlagConfirm != 0 && e.Ref >= p.asked[i].first:
+	case i >= 0 && e.Flags.Has(envelope.FlagConfirm) && e.Ref >= p.asked[i].first:
 		return false
 	case i < 0: // otherwise the HELLO waits already, and is a repeat: the question or its answer may be lost, so it is asked again below
 		if len(p.asked) == maxAsked {
 			p.asked = slices.Delete(p.asked, 0, 1)
 		}
-		p.asked = append(p.asked, asking{node: p.gateway(e), conn: e.Conn, first: numbered(w), session: e.Session, role: e.Role, flags: e.Flags,
-			payload: slices.Clone(e.Payload)})
+		hello := *e
+		hello.Key, hello.Payload = p.Key, slices.Clone(e.Payload)
+		p.asked = append(p.asked, asking{node: p.gateway(e), conn: e.Conn, first: numbered(w), hello: &hello})
 	}
 	var after time.Duration
 	switch now := w.Now(); {
 	case now.Sub(s.since) >= youngFor:
-	case openedAt(now, e).Before(s.opened): // a packet that the network lost comes with the next retry, or the one after it
+	case openedAt(now, e).Before(s.opened): // its HELLO may be a delayed packet. lateFor covers two retransmissions
 		after = lateFor
 	default:
 		after = endingFor
@@ -76,13 +75,12 @@ func (p *Entity) ask(w *shard.Worker, e *envelope.Envelope, h *protocol.Hello) b
 
 // openedAt returns when the socket of a HELLO was opened, or a little later.
 func openedAt(now time.Time, e *envelope.Envelope) time.Time {
-	return now.Add(-time.Duration(min(e.Offset, uint64(youngFor.Milliseconds()))) * time.Millisecond)
+	return now.Add(-min(e.Age, youngFor))
 }
 
 // question asks a gateway whether a socket will still be open after a time.
 func (p *Entity) question(w *shard.Worker, node envelope.NodeID, conn uint64, after time.Duration) {
-	p.Outbox.ToNode(node, &envelope.Envelope{Kind: envelope.Out, Conn: conn, Key: p.Key, Flags: envelope.FlagConfirm, Ref: numbered(w),
-		TTL: after})
+	p.Outbox.ToNode(node, new(envelope.NewAskOpen(p.Key, conn, numbered(w), after)))
 }
 
 // numbered returns the number of a question that is asked now. Later questions have larger numbers.
@@ -126,6 +124,8 @@ func (p *Entity) tookOver(w *shard.Worker, e *envelope.Envelope) {
 		p.asked = nil
 	}
 	if len(frames) > 0 {
-		p.frames(w, &envelope.Envelope{Kind: envelope.Frames, Key: p.Key, Conn: e.Conn, Node: e.Node, Payload: frames})
+		kept := envelope.NewFrames(p.Key, e.Conn, frames)
+		kept.Node = e.Node
+		p.frames(w, &kept)
 	}
 }

@@ -40,12 +40,12 @@ func (p *Entity) frames(w *shard.Worker, e *envelope.Envelope) {
 			p.sendTo(p.gateway(e), e.Conn, 0, b)
 		}
 		// asks the gateway about the connection. If its client has got WELCOME, the gateway answers, and the method seen closes the connection
-		p.Outbox.ToNode(p.gateway(e), &envelope.Envelope{Kind: envelope.Out, Key: p.Key, Conn: e.Conn})
+		p.Outbox.ToNode(p.gateway(e), new(envelope.NewAskSeen(p.Key, e.Conn)))
 		return
 	}
-	p.local.age, p.local.resent = 0, e.Flags&envelope.FlagAgain != 0
-	if e.Ref > 0 {
-		p.local.age = max(p.deps.Clock.Of(w.Now()).Sub(time.UnixMilli(int64(e.Ref))), 0) // an absurd time only makes the call look old
+	p.local.age, p.local.resent = 0, e.Flags.Has(envelope.FlagAgain)
+	if e.Received > 0 {
+		p.local.age = max(p.deps.Clock.Of(w.Now()).Sub(time.UnixMilli(int64(e.Received))), 0) // an absurd time only makes the call look old
 	}
 	b, calls := e.Payload, uint64(0)
 	p.local.warmed ^= p.session.answers.warm(len(b))
@@ -119,7 +119,7 @@ func (p *Entity) call(w *shard.Worker, c *protocol.Call) {
 func (p *Entity) refuseAtOnce(ref uint64, a *part.Answer) {
 	f := protocol.AppendReplyError(nil, ref, a.Code, a.Text, a.Retry.Milliseconds())
 	// an error means that the gateway is gone, and the socket with it
-	_ = p.deps.Replica.Router.ToNode(p.session.node, &envelope.Envelope{Kind: envelope.Out, Conn: p.session.conn, Payload: f})
+	_ = p.deps.Replica.Router.ToNode(p.session.node, new(envelope.NewOut(p.session.conn, 0, f)))
 	p.deps.Metrics.fail(a.Code)
 }
 

@@ -7,8 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -462,12 +464,11 @@ func TestARoomAsks(t *testing.T) {
 		id := r.hello(1, "").Session
 		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 90, Session: id, FromTopic: "rooms:a", Event: "ok", Flags: envelope.FlagJoined})
 		ask := func(topic string) {
-			r.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, FromTopic: topic, From: envelope.RoomKey(topic),
-				Flags: envelope.FlagConfirm})
+			r.post(*envelope.Pack(ann, &membership.AskMember{Topic: topic}))
 		}
 		ask("rooms:b")
-		if got := r.routed(); len(got) != 1 || got[0].Key != "rooms/b" || got[0].Flags&envelope.FlagLeft == 0 || got[0].From != ann ||
-			got[0].Session != "" {
+		if got := r.routed(); len(got) != 1 || got[0].Key != "rooms/b" ||
+			envelopetest.As[membership.NoMember](&got[0].Envelope) != (membership.NoMember{Player: ann}) {
 			t.Errorf("sent %+v", got)
 		}
 		ask("rooms:a")

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -26,9 +27,9 @@ type resuming struct {
 }
 
 // Answered implements entity.Errand.
-func (r *resuming) Answered(w *shard.Worker, call *entity.Call, a part.Answer, offset uint64) {
+func (r *resuming) Answered(w *shard.Worker, call *entity.Call, a part.Answer, flags envelope.Flags) {
 	if r.isCurrent() {
-		r.player.resumed(w, call, a, offset)
+		r.player.resumed(w, call, a, flags.Has(envelope.FlagMissed))
 	}
 }
 
@@ -69,15 +70,14 @@ func (l *leaving) Retry(w *shard.Worker, call *entity.Call) {
 		return
 	}
 	l.tries++
-	e := envelope.Envelope{Kind: envelope.Call, Key: envelope.RoomKey(call.Topic), Topic: call.Topic, Flags: envelope.FlagLeft,
-		From: p.Key, FromTopic: call.Topic, Session: l.session, TTL: part.CallTimeout}
-	if !p.Send(call, &e, w.Now().Add(e.TTL)) {
+	e := membership.NewCall(p.Key, call.Topic, &membership.Leave{Session: l.session}, part.CallTimeout)
+	if !p.Send(call, e, w.Now().Add(e.TTL)) {
 		p.RetryAt(w.Now().Add(entity.RetryEvery), call)
 	}
 }
 
 // Answered implements entity.Errand.
-func (l *leaving) Answered(w *shard.Worker, call *entity.Call, a part.Answer, _ uint64) {
+func (l *leaving) Answered(w *shard.Worker, call *entity.Call, a part.Answer, _ envelope.Flags) {
 	l.player.dirty |= dirtyLeaves
 	if a.Code.Class() == protocol.ClassRetry && l.tries < leaveTries {
 		l.player.RetryAt(w.Now().Add(entity.RetryEvery), call)
@@ -86,36 +86,32 @@ func (l *leaving) Answered(w *shard.Worker, call *entity.Call, a part.Answer, _ 
 
 // replied handles the answer to a call, of the client or of the entity's own.
 func (p *Entity) replied(w *shard.Worker, e *envelope.Envelope) {
-	a := envelope.AnswerOf(e.Event, e.Payload)
+	a := e.Answer()
 	strayed := false // the player joined or resumed over a socket that has been replaced since
 	switch {
 	case e.Session == "":
 		strayed = p.isLateResume(e)
 	case p.session == nil || p.session.id != e.Session:
-		if e.Flags&envelope.FlagJoined != 0 { // the session ended while its call to join was on the way
+		if e.Flags.Has(envelope.FlagJoined) { // the session ended while its call to join was on the way
 			p.tellLeft(w, e.FromTopic, e.Session)
 		}
-	case e.Flags&envelope.FlagJoined != 0:
+	case e.Flags.Has(envelope.FlagJoined):
 		strayed = e.Conn != 0 && !p.session.in(e.FromTopic) && !p.current(e)
 		// a room can take a player in by any event, which refusesJoin cannot foresee
-		if p.joined(w, e.FromTopic, e.Offset); !p.session.in(e.FromTopic) {
+		if p.joined(w, e.FromTopic, e.Notice); !p.session.in(e.FromTopic) {
 			a = tooManyTopics
 		}
-	case e.Flags&envelope.FlagLeft != 0 && p.session.in(e.FromTopic):
+	case e.Flags.Has(envelope.FlagLeft) && p.session.in(e.FromTopic):
 		p.leave(w.Now(), e.FromTopic)
 		p.notifyLeft(w, e.FromTopic)
 	}
-	if e.Flags&envelope.FlagAttached != 0 && p.session != nil && p.session.id == e.Session {
+	if e.Flags.Has(envelope.FlagAttached) && p.session != nil && p.session.id == e.Session {
 		p.open(e.FromTopic, a.Payload)
 	}
-	if e.Flags&envelope.FlagClient == 0 {
-		p.Answered(w, e.Ref, a, e.Offset)
+	if !e.Flags.Has(envelope.FlagClient) {
+		p.Answered(w, e.Ref, a, e.Flags)
 	} else if p.session != nil && p.session.awaits(e) {
-		if o := &p.session.open[p.session.findOpen(e.Ref)]; e.Flags&envelope.FlagResume != 0 && o.room != nil {
-			p.returned(w, o, e.Offset)
-		} else {
-			p.roomAnswered(w, *o, a, e.Flags&envelope.FlagChanged != 0)
-		}
+		p.roomAnswered(w, p.session.open[p.session.findOpen(e.Ref)], a, e.Flags.Has(envelope.FlagChanged))
 	}
 	if !strayed || !p.session.in(e.FromTopic) {
 		return
@@ -135,7 +131,7 @@ func (p *Entity) replied(w *shard.Worker, e *envelope.Envelope) {
 // socket's resume waited on a paused node. The client would stay connected and hear nothing of the room.
 func (p *Entity) isLateResume(e *envelope.Envelope) bool {
 	s := p.session
-	if e.Conn == 0 || e.Event != string(protocol.CodeOK) || s == nil || s.conn == 0 || p.current(e) || !s.in(e.FromTopic) {
+	if e.Conn == 0 || e.Answer().Code != protocol.CodeOK || s == nil || s.conn == 0 || p.current(e) || !s.in(e.FromTopic) {
 		return false
 	}
 	return s.resume == nil || slices.ContainsFunc(s.resume.missed, func(m protocol.Missed) bool { return m.Topic == e.FromTopic })

@@ -13,7 +13,7 @@ import (
 func (r *rig) helloWith(conn uint64, session string, h protocol.Hello) heard {
 	r.t.Helper()
 	r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Role: part.AnyRole,
-		Payload: envelope.HelloPayload(h)})
+		Payload: helloPayload(h)})
 	got := r.conn(conn)
 	if got.welcome == nil && got.goaway == nil {
 		r.t.Fatalf("no answer to HELLO %+v", h)
@@ -75,7 +75,7 @@ func TestALateHelloReplacesNothing(t *testing.T) {
 		}
 		wantN(t, r.call(3, 1, "solo:", "add", nil), 1)
 		r.post(envelope.Envelope{Kind: envelope.Hello, Conn: 4, Node: far, Session: s,
-			Payload: envelope.HelloPayload(protocol.Hello{Attempt: 4})})
+			Payload: helloPayload(protocol.Hello{Attempt: 4})})
 		if h := r.conn(4); h.welcome == nil || !h.welcome.Resumed {
 			t.Fatalf("a later one need not wait until the end of the one before is known: %+v", h)
 		}

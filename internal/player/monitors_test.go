@@ -9,6 +9,7 @@ import (
 	"gamed/internal/entity/monitor"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
@@ -63,30 +64,40 @@ func (h heard) downs() (out []string) {
 	return out
 }
 
+// sentWatch is a watch, with the key of the watched entity.
+type sentWatch struct {
+	monitor.Watch
+	Key string
+}
+
 // asked returns the watches that were sent since the last look.
-func (r *rig) asked() (out []envelope.Envelope) {
+func (r *rig) asked() (out []sentWatch) {
 	for _, s := range r.routed() {
 		if s.Kind == envelope.Watch {
-			out = append(out, s.Envelope)
+			out = append(out, sentWatch{envelopetest.As[monitor.Watch](&s.Envelope), s.Key})
 		}
 	}
 	return out
 }
 
-func (r *rig) watches(ref uint64, payload *part.Map) envelope.Envelope {
+func watchBy(watcher string, ref, life uint64) envelope.Envelope {
+	return *envelope.Pack("", &monitor.Watch{Watcher: watcher, Ref: ref, Life: life})
+}
+
+func (r *rig) watches(ref uint64, payload *part.Map) sentWatch {
 	r.t.Helper()
 	if re := r.call(1, ref, "warden:", "watch", payload.Payload()); re.Status != protocol.CodeOK {
 		r.t.Fatalf("watch: %s", re.Status)
 	}
 	list := r.asked()
-	if len(list) != 1 || list[0].From != ann {
+	if len(list) != 1 || list[0].Watcher != ann {
 		r.t.Fatalf("asked %+v", list)
 	}
 	return list[0]
 }
 
-func down(of envelope.Envelope, life uint64, why part.DownReason) envelope.Envelope {
-	return envelope.Envelope{Kind: envelope.Down, Ref: of.Ref, Offset: life, Event: string(why)}
+func down(of sentWatch, life uint64, why part.DownReason) envelope.Envelope {
+	return *envelope.Pack(ann, &monitor.Down{Ref: of.Ref, Life: life, Reason: why})
 }
 
 func wantDowns(t *testing.T, got []string, want ...string) {
@@ -111,12 +122,12 @@ func TestTheEndOfWhatIsMonitoredIsToldOnce(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		bob := r.watches(1, part.NewMap().Text("player", "bob"))
-		if bob.Key != "player/bob" || bob.Offset != 0 {
+		if bob.Key != "player/bob" || bob.Life != 0 {
 			t.Fatalf("asked %+v", bob)
 		}
 		r.post(down(bob, 7, ""))
 		time.Sleep(30*time.Second + 500*time.Millisecond)
-		if again := r.asked(); len(again) != 1 || again[0].Offset != 7 {
+		if again := r.asked(); len(again) != 1 || again[0].Life != 7 {
 			t.Fatalf("after half a minute: %+v", again)
 		}
 		r.post(down(bob, 7, ""))
@@ -151,7 +162,7 @@ func TestADemonitoredEntityIsNotHeardOf(t *testing.T) {
 		bob := r.watches(1, part.NewMap().Text("player", "bob"))
 		r.post(down(bob, 7, ""))
 		r.call(1, 2, "warden:", "stop", part.NewMap().Int("ref", int64(bob.Ref)).Payload())
-		if list := r.asked(); len(list) != 1 || list[0].Flags&envelope.FlagLeft == 0 {
+		if list := r.asked(); len(list) != 1 || !list[0].IsOver {
 			t.Errorf("bob is told %+v", list)
 		}
 		r.post(down(bob, 7, part.DownEnded))
@@ -175,7 +186,7 @@ func TestMonitorsGoOnElsewhere(t *testing.T) {
 		next := r.successor(r.copy())
 		defer next.workers.Close()
 		list := next.asked()
-		if len(list) != 1 || list[0].Key != "player/bob" || list[0].Offset != 7 || list[0].Ref != bob.Ref {
+		if len(list) != 1 || list[0].Key != "player/bob" || list[0].Life != 7 || list[0].Ref != bob.Ref {
 			t.Fatalf("the next owner asks %+v", list)
 		}
 		next.hello(1, r.session())
@@ -268,16 +279,17 @@ func TestAnEndWhoseHandlerFailsIsToldAgain(t *testing.T) {
 }
 
 // told returns what those that watch ann were told, as "ref reason".
-func (r *rig) told() (out []part.DownReason, last envelope.Envelope) {
+func (r *rig) told() (out []part.DownReason, last monitor.Down) {
 	for _, s := range r.routed() {
-		if s.Kind == envelope.Down {
-			out, last = append(out, part.DownReason(s.Event)), s.Envelope
+		if s.Kind == envelope.Down && s.Key == "chat/a" {
+			last = envelopetest.As[monitor.Down](&s.Envelope)
+			out = append(out, last.Reason)
 		}
 	}
 	return out, last
 }
 
-func (r *rig) wantTold(want ...part.DownReason) envelope.Envelope {
+func (r *rig) wantTold(want ...part.DownReason) monitor.Down {
 	r.t.Helper()
 	got, last := r.told()
 	if len(got) != len(want) {
@@ -293,13 +305,13 @@ func (r *rig) wantTold(want ...part.DownReason) envelope.Envelope {
 
 func TestAPlayerIsThereWhileHeHasASession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		watch := envelope.Envelope{Kind: envelope.Watch, From: "chat/a", Ref: 5}
+		watch := watchBy("chat/a", 5, 0)
 		r.post(watch)
 		r.wantTold(part.DownNoProc)
 		r.hello(1, "")
 		r.post(watch)
 		first := r.wantTold("")
-		if first.Key != "chat/a" || first.Ref != 5 || first.Offset == 0 {
+		if first.Ref != 5 || first.Life == 0 {
 			t.Fatalf("answered %+v", first)
 		}
 		r.hello(2, r.session()) // the same session
@@ -307,13 +319,13 @@ func TestAPlayerIsThereWhileHeHasASession(t *testing.T) {
 		next := r.successor(r.wholeState()) // a replacement
 		defer next.workers.Close()
 		next.hello(3, "") // another session
-		if told := next.wantTold(part.DownEnded); told.Offset != first.Offset {
-			t.Errorf("the life %d ended, not %d", told.Offset, first.Offset)
+		if told := next.wantTold(part.DownEnded); told.Life != first.Life {
+			t.Errorf("the life %d ended, not %d", told.Life, first.Life)
 		}
-		watch.Offset = first.Offset
+		watch = watchBy("chat/a", 5, first.Life)
 		next.post(watch)
 		next.wantTold(part.DownEnded)
-		watch.Offset = 0
+		watch = watchBy("chat/a", 5, 0)
 		next.post(watch)
 		next.wantTold("")
 		next.entity(func(w *shard.Worker, p *Entity) { p.Kick(w, "out") })
@@ -324,17 +336,17 @@ func TestAPlayerIsThereWhileHeHasASession(t *testing.T) {
 func TestAPlayerInQuarantineIsDown(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.post(envelope.Envelope{Kind: envelope.Watch, From: "chat/a", Ref: 5})
+		r.post(watchBy("chat/a", 5, 0))
 		r.wantTold("")
 		for i := range actor.MaxPanics {
 			r.call(1, uint64(i+1), "warden:", "boom", nil)
 		}
 		r.wantTold(part.DownQuarantined)
-		r.post(envelope.Envelope{Kind: envelope.Watch, From: "chat/a", Ref: 6})
+		r.post(watchBy("chat/a", 6, 0))
 		r.wantTold(part.DownQuarantined)
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		r.post(envelope.Envelope{Kind: envelope.Watch, From: "chat/a", Ref: 7})
+		r.post(watchBy("chat/a", 7, 0))
 		r.wantTold("")
 	})
 }

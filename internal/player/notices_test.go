@@ -15,7 +15,7 @@ func TestANoticeToALargeRoomComesInSlices(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		id := r.hello(1, "").Session
 		r.call(1, 1, "probe:a", "add", nil)
-		r.post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "probe:a", Flags: envelope.FlagJoined, Offset: 3, Event: "ok"})
+		r.post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "probe:a", Flags: envelope.FlagJoined, Notice: 3, Event: "ok"})
 		var member state.Change
 		r.entity(func(_ *shard.Worker, p *Entity) { p.Whole(&member) })
 		const others = 3 * noticeSlice

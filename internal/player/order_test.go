@@ -15,7 +15,7 @@ import (
 // refs returns the refs of the calls and casts that were sent to a room since the last drain.
 func (r *rig) refs(topic string) (refs []uint64) {
 	for _, s := range r.routed() {
-		if s.Key == envelope.RoomKey(topic) && (s.Kind == envelope.Call || s.Kind == envelope.Cast) {
+		if s.Key == envelope.RoomKey(topic) && (s.Kind.IsCall() || s.Kind == envelope.Cast) {
 			refs = append(refs, s.Ref)
 		}
 	}
@@ -143,7 +143,7 @@ func TestAnOwnerKnowsNotHowNewASocketIs(t *testing.T) {
 		defer next.workers.Close()
 		next.post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Role: part.AnyRole})
 		out := next.drain()
-		if !slices.ContainsFunc(out, func(s sent) bool { return s.Conn == 2 && s.Flags&envelope.FlagConfirm != 0 && s.TTL == endingFor }) {
+		if !slices.ContainsFunc(out, func(s sent) bool { return s.Conn == 2 && s.Kind == envelope.AskOpen && s.TTL == endingFor }) {
 			t.Errorf("asked %+v", out)
 		}
 	})
@@ -157,7 +157,7 @@ func TestARefusedCallStaysRefused(t *testing.T) {
 		r.entity(func(_ *shard.Worker, p *Entity) { p.deps.Games[g.Name] = &g })
 		amount := part.NewMap().Int("amount", 100).Payload()
 		calls := frames{}.call(1, "bank:", "withdraw", amount).call(2, "bank:", "deposit", amount)
-		for _, flags := range []uint16{0, envelope.FlagAgain, envelope.FlagAgain} {
+		for _, flags := range []envelope.Flags{0, envelope.FlagAgain, envelope.FlagAgain} {
 			r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 1, Node: far, Flags: flags, Payload: calls})
 			if h := r.conn(1); h.reply(t, 1).Status == protocol.CodeOK {
 				t.Fatal("the withdrawal was executed")
@@ -177,7 +177,7 @@ func TestTheLastAttemptAtARoomCounts(t *testing.T) {
 		time.Sleep(roomSlow + roomEvery)
 		for i, code := range []protocol.Code{protocol.CodeForbidden, protocol.CodeOK} {
 			r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: string(code), Session: session,
-				Flags: envelope.FlagClient | envelope.Attempt(uint16(i+1))})
+				Flags: envelope.FlagClient, Attempt: uint8(i + 1)})
 		}
 		if h := r.conn(1); h.reply(t, 1).Status != protocol.CodeOK {
 			t.Error("the client got the refusal")
@@ -193,9 +193,9 @@ func TestALateRefusalOfTheLastOwnerIsIgnored(t *testing.T) {
 		time.Sleep(roomWait + time.Second)
 		r.entity(func(w *shard.Worker, p *Entity) {
 			term := p.session.open[0].room.term
-			if p.returned(w, &p.session.open[0], term-1); !p.session.isOpen(1) {
+			if p.returned(w, &shard.Returned{Session: p.session.id, Ref: 1, Term: term - 1}); !p.session.isOpen(1) {
 				t.Error("the last owner's refusal has ended the call")
-			} else if p.returned(w, &p.session.open[0], term); p.session.isOpen(1) {
+			} else if p.returned(w, &shard.Returned{Session: p.session.id, Ref: 1, Term: term}); p.session.isOpen(1) {
 				t.Error("the present owner's refusal has not ended the call")
 			}
 		})

@@ -40,7 +40,7 @@ func (p *Entity) live(frames [][]byte) {
 func (p *Entity) askGateway(now time.Time) {
 	s := p.session
 	s.unseen = now.Add(askSeen)
-	p.Outbox.ToNode(s.node, &envelope.Envelope{Kind: envelope.Out, Key: p.Key, Conn: s.conn})
+	p.Outbox.ToNode(s.node, new(envelope.NewAskSeen(p.Key, s.conn)))
 }
 
 // seen handles the gateway's report of how far the socket has received the own stream, and sends the rest. If the history does not have
@@ -54,7 +54,7 @@ func (p *Entity) seen(w *shard.Worker, e *envelope.Envelope) {
 	case s.conn == 0: // the gateway's node was believed to be gone, and is back
 		p.lost(e)
 		return
-	case !p.current(e) && p.deps.Degraded() && w.Now().Sub(s.opened).Milliseconds() > int64(e.Ref): // Ref is the socket's age in ms
+	case !p.current(e) && p.deps.Degraded() && w.Now().Sub(s.opened) > e.Age:
 		p.lost(e) // this state may be from before a split, and the session's socket the older one. So the client may come back
 		return
 	case !p.current(e): // the player has connected elsewhere meanwhile

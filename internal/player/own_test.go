@@ -123,7 +123,7 @@ func TestPushesFollowWelcome(t *testing.T) {
 		session := pushed(t, r, 3)
 		r.drain()
 		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: session,
-			Payload: envelope.HelloPayload(protocol.Hello{Seen: []protocol.Seen{{Topic: "", Offset: 1}}})})
+			Payload: helloPayload(protocol.Hello{Seen: []protocol.Seen{{Topic: "", Offset: 1}}})})
 		var welcomed bool
 		for _, s := range r.drain() {
 			switch {
@@ -132,8 +132,8 @@ func TestPushesFollowWelcome(t *testing.T) {
 				if welcomed = true; s.Offset != 1 {
 					t.Errorf("the stream goes on after %d", s.Offset)
 				}
-			case s.Offset != 3 || !welcomed || s.Key != ann:
-				t.Errorf("pushes up to %d, welcomed %v, key %q", s.Offset, welcomed, s.Key)
+			case !s.Flags.Has(envelope.FlagOwnPushes) || !welcomed || s.Key != ann:
+				t.Errorf("flags %x, welcomed %v, key %q", s.Flags, welcomed, s.Key)
 			}
 		}
 		if !welcomed {
@@ -210,7 +210,7 @@ func TestWhoHasNotHeardANoticeIsKnown(t *testing.T) {
 			t.Fatal("nobody is in the room")
 		}
 		r.call(1, 1, "probe:a", "add", nil)
-		r.post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "probe:a", Flags: envelope.FlagJoined, Offset: 3, Event: "ok"})
+		r.post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "probe:a", Flags: envelope.FlagJoined, Notice: 3, Event: "ok"})
 		if !heard(3) || heard(4) {
 			t.Fatal("she is a member since the third")
 		}
@@ -265,7 +265,7 @@ func TestAnOlderSocketReplacesNobody(t *testing.T) {
 		r.entity(func(_ *shard.Worker, p *Entity) { p.deps.Degraded = func() bool { return true } })
 		time.Sleep(5 * time.Second)
 		for age, want := range map[uint64]protocol.Code{1000: protocol.CodeUnavailable, 9000: protocol.CodeReplaced} {
-			r.post(envelope.Envelope{Kind: envelope.Seen, Conn: 2, Node: far, Ref: age})
+			r.post(envelope.Envelope{Kind: envelope.Seen, Conn: 2, Node: far, Age: time.Duration(age) * time.Millisecond})
 			if h := r.conn(2); h.goaway == nil || h.goaway.Code != want {
 				t.Errorf("a socket of %d ms heard %+v", age, h.goaway)
 			}

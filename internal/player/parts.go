@@ -115,21 +115,12 @@ func (p *Entity) answer(to part.ReplyTo, a part.Answer) {
 			p.settle(to.Ref, &a, false)
 		}
 	default:
-		e := envelope.Envelope{Kind: envelope.Reply, Key: to.Key, Ref: to.Ref, Event: string(a.Code), Payload: envelope.AnswerPayload(a)}
-		p.Outbox.Route(&e)
+		p.Outbox.Route(new(envelope.NewReply(to.Key, to.Ref, a)))
 	}
 }
 
 // called handles a call or cast of another entity to one of the player's parts.
 func (p *Entity) called(w *shard.Worker, e *envelope.Envelope) {
-	if e.Flags&envelope.FlagLeft != 0 {
-		p.leftRoom(w, e)
-		return
-	}
-	if e.Flags&envelope.FlagConfirm != 0 {
-		p.roomAsks(e)
-		return
-	}
 	to := part.ReplyTo{Key: e.From, Ref: e.Ref}
 	if e.Kind == envelope.Cast {
 		to.Ref = 0

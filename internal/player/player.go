@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/entity/tally"
@@ -131,11 +132,18 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 		p.called(w, e)
 	case envelope.Reply:
 		p.replied(w, e)
+	case envelope.Returned:
+		envelope.Open(e, func(m *shard.Returned) { p.returned(w, m) })
+	case envelope.Removed:
+		envelope.Open(e, func(m *membership.Removed) { p.leftRoom(w, m, e.Hops > 0) })
+	case envelope.AskMember:
+		envelope.Open(e, p.roomAsks)
 	default:
 		p.HandleCommon(w, e)
 	}
 	p.finish(w)
-	if (e.Kind == envelope.Call || e.Kind == envelope.Cast) && p.isBlank() { // clients choose the names that games ask about
+	isOfRoom := e.Kind == envelope.Removed || e.Kind == envelope.AskMember
+	if isAsked := e.Kind == envelope.Call || e.Kind == envelope.Cast || isOfRoom; isAsked && p.isBlank() { // clients choose the names that games ask about
 		w.Evict()
 	}
 }
@@ -173,12 +181,9 @@ func (p *Entity) finish(w *shard.Worker) {
 	p.Finish(w)
 	if len(p.local.out)+len(p.local.opened) > 0 && p.session != nil && p.session.conn != 0 {
 		e := &p.local.last
-		e.Kind, e.Conn, e.Payload, e.Key, e.Offset, e.Topic, e.Ref = envelope.Out, p.session.conn, p.local.out, "", 0, p.local.opened, 0
-		if p.local.opened != "" {
-			e.Ref = p.local.at
-		}
-		if p.local.pushed != 0 { // the key names the entity whose method Refused is called if this cannot be sent
-			e.Key, e.Offset = p.Key, p.local.pushed
+		*e = envelope.NewOut(p.session.conn, 0, p.local.out)
+		if p.markOwnPushes(e); p.local.opened != "" {
+			e.OpenTopic(p.local.opened, p.local.at)
 		}
 		p.Outbox.Last(p.deps.Replica, p.session.node, e)
 	}
@@ -199,22 +204,27 @@ func (p *Entity) finish(w *shard.Worker) {
 // flush sends what was written so far. It must leave before the message that closes the connection.
 func (p *Entity) flush() {
 	if len(p.local.out) > 0 && p.session != nil && p.session.conn != 0 {
-		e := envelope.Envelope{Kind: envelope.Out, Conn: p.session.conn, Payload: slices.Clone(p.local.out)}
-		if p.local.pushed != 0 {
-			e.Key, e.Offset = p.Key, p.local.pushed
-		}
+		e := envelope.NewOut(p.session.conn, 0, slices.Clone(p.local.out))
+		p.markOwnPushes(&e)
 		p.Outbox.ToNode(p.session.node, &e)
 		p.local.out, p.local.pushed = p.local.out[:0], 0
 	}
 }
 
+// markOwnPushes marks an Out that has pushes of the own stream. Its key names the entity whose method Refused is called if it is not sent.
+func (p *Entity) markOwnPushes(e *envelope.Envelope) {
+	if p.local.pushed != 0 {
+		e.Key, e.Flags = p.Key, envelope.FlagOwnPushes
+	}
+}
+
 // send sends frames to the client's connection on its gateway.
-func (p *Entity) send(flags uint16, frames []byte) {
+func (p *Entity) send(flags envelope.Flags, frames []byte) {
 	p.sendTo(p.session.node, p.session.conn, flags, frames)
 }
 
-func (p *Entity) sendTo(node envelope.NodeID, conn uint64, flags uint16, frames []byte) {
-	p.Outbox.ToNode(node, &envelope.Envelope{Kind: envelope.Out, Conn: conn, Flags: flags, Payload: frames})
+func (p *Entity) sendTo(node envelope.NodeID, conn uint64, flags envelope.Flags, frames []byte) {
+	p.Outbox.ToNode(node, new(envelope.NewOut(conn, flags, frames)))
 }
 
 // Idle implements shard.Entity: it reports whether the player can leave memory without losing anything.

@@ -131,14 +131,12 @@ func (p *Entity) restoreParts(sections state.Sections) {
 
 // restoreLeaves tells rooms again which sessions have left them.
 func (p *Entity) restoreLeaves(now time.Time, b []byte) {
-	for c := protocol.NewCursor(b); len(c.Rest()) > 0; {
-		topic, hasTopic := c.Text()
-		session, hasSession := c.Text()
-		if !hasTopic || !hasSession {
-			p.deps.Log.Error("leaves from the copy are damaged and lost", "key", p.Key)
-			return
-		}
-		p.RetryAt(now, &entity.Call{Topic: string(topic), Errand: &leaving{player: p, session: string(session)}})
+	leaves, err := envelope.Items[storedLeave](b)
+	if err != nil {
+		p.deps.Log.Error("leaves from the copy are damaged and lost", "key", p.Key, "err", err)
+	}
+	for _, l := range leaves {
+		p.RetryAt(now, &entity.Call{Topic: l.Topic, Errand: &leaving{player: p, session: l.Session}})
 	}
 }
 

@@ -16,10 +16,12 @@ import (
 	"go.uber.org/goleak"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/replica"
 	"gamed/internal/replica/replicatest"
 	"gamed/internal/shard"
@@ -177,11 +179,14 @@ func (r *rig) ToNode(n envelope.NodeID, e *envelope.Envelope) error {
 		return shard.ErrNoLink
 	}
 	r.mu.Unlock()
-	if e.Kind == envelope.Task {
-		r.pool.Handle(e)
-		return nil
+	switch e.Kind {
+	case envelope.StartTask:
+		envelope.Open(e, r.pool.Start)
+	case envelope.StopTask:
+		envelope.Open(e, r.pool.Stop)
+	default:
+		r.note(n, e)
 	}
-	r.note(n, e)
 	return nil
 }
 
@@ -231,7 +236,7 @@ func (r *rig) post(e envelope.Envelope) {
 func (r *rig) hello(conn uint64, session string, seen ...protocol.Seen) protocol.Welcome {
 	r.t.Helper()
 	e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session, Role: part.AnyRole,
-		Payload: envelope.HelloPayload(protocol.Hello{Seen: seen})}
+		Payload: helloPayload(protocol.Hello{Seen: seen})}
 	r.sayHello(e)
 	w := r.conn(conn)
 	if w.welcome == nil {
@@ -240,12 +245,19 @@ func (r *rig) hello(conn uint64, session string, seen ...protocol.Seen) protocol
 	return *w.welcome
 }
 
+func helloPayload(h protocol.Hello) []byte { return envelope.NewHello(ann, far, 0, "", h).Payload }
+
+// leftSession returns the session that a Leave names.
+func leftSession(s sent) string { return envelopetest.As[membership.Leave](&s.Envelope).Session }
+
+func resumeOf(s sent) membership.Resume { return envelopetest.As[membership.Resume](&s.Envelope) }
+
 // sayHello sends a HELLO like a gateway whose socket is open. If the gateway is asked, it confirms that.
 func (r *rig) sayHello(e envelope.Envelope) {
 	r.t.Helper()
 	r.post(e)
 	r.mu.Lock()
-	i := slices.IndexFunc(r.sent, func(s sent) bool { return s.Conn == e.Conn && s.Flags&envelope.FlagConfirm != 0 })
+	i := slices.IndexFunc(r.sent, func(s sent) bool { return s.Conn == e.Conn && s.Kind == envelope.AskOpen })
 	if i >= 0 {
 		e.Ref = r.sent[i].Ref
 		r.sent = slices.Delete(r.sent, i, i+1)
@@ -285,15 +297,14 @@ func (r *rig) conn(conn uint64) heard {
 	var h heard
 	var rest []sent
 	for _, s := range r.drain() {
-		if s.Kind != envelope.Out || s.Conn != conn {
+		if s.Kind.ToEntity() || s.Conn != conn {
 			rest = append(rest, s)
 			continue
 		}
 		switch {
-		case s.Key == "" || len(s.Payload) > 0:
-		case s.Flags&envelope.FlagConfirm != 0:
+		case s.Kind == envelope.AskOpen:
 			h.asked = true
-		default:
+		case s.Kind == envelope.AskSeen:
 			h.probes++
 		}
 		h.parse(r.t, s.Payload)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -22,7 +23,7 @@ type passed struct {
 	owner        envelope.NodeID // the node that the call was sent to
 	term         uint64          // the owner's term for the room; 0: no node has the call, it waits for an owner
 	link         uint64          // the number of the link that the call was sent over, see Deps.Link
-	attempts     uint16          // how often the call was sent
+	attempt      uint8           // counts how often the call was sent; after 255 comes 1
 	again        bool            // the call was sent a second time, because no answer came
 	behind       *protocol.Call  // of part.BriefEvent: the client's call that is executed again after the answer
 }
@@ -46,8 +47,8 @@ func (p *Entity) forward(w *shard.Worker, ref uint64, topic, event string, paylo
 	}
 	if ref == 0 {
 		if !waits { // otherwise the cast is dropped: casts do not wait, and must not overtake the calls that wait
-			e := p.toRoom(topic, event, payload)
-			e.Kind, e.TTL = envelope.Cast, callLimit
+			e := p.toRoom(envelope.Cast, topic, event, payload)
+			e.TTL = callLimit
 			p.Outbox.Route(&e)
 		}
 		return
@@ -125,21 +126,21 @@ func (p *Entity) has(t *shard.Table, r *passed) bool {
 	return r.term != 0 && t.Has(r.owner) && r.link == p.deps.Link(r.owner)
 }
 
-func (p *Entity) toRoom(topic, event string, payload []byte) envelope.Envelope {
-	s, flags := p.session, uint16(envelope.FlagClient)
+func (p *Entity) toRoom(kind envelope.Kind, topic, event string, payload []byte) envelope.Envelope {
+	s, e := p.session, envelope.NewCall(kind, p.Key, topic, part.Address{Topic: topic}, event, payload)
+	e.Flags, e.Role, e.Node, e.Conn, e.Session = envelope.FlagClient, s.role, s.node, s.conn, s.id
 	if len(s.topics) > fewTopics {
-		flags |= envelope.FlagManyTopics
+		e.Flags |= envelope.FlagManyTopics
 	}
-	return envelope.Envelope{Key: envelope.RoomKey(topic), Topic: topic, Event: event, From: p.Key, FromTopic: topic,
-		Flags: flags, Role: s.role, Payload: payload, Conn: s.conn, Node: s.node, Session: s.id}
+	return e
 }
 
 // pass sends a call to its room's owner. It returns false if the room has no owner.
 func (p *Entity) pass(w *shard.Worker, o *openCall) bool {
 	r := o.room
-	e := p.toRoom(r.topic, r.event, r.payload)
-	e.Kind, e.Ref, e.TTL = envelope.Call, o.ref, max(o.deadline.Sub(w.Now()), 1)
-	e.Offset = uint64(max(r.age+w.Now().Sub(o.begun()), 0).Milliseconds()) // the room's part.Context.Age
+	e := p.toRoom(envelope.Call, r.topic, r.event, r.payload)
+	e.Ref, e.TTL = o.ref, max(o.deadline.Sub(w.Now()), 1)
+	e.Age = max(r.age+w.Now().Sub(o.begun()), 0).Truncate(time.Millisecond) // the room's part.Context.Age
 	t, partition := p.deps.Replica.Router.Table(), shard.PartitionOf(e.Key)
 	owner, ok := t.OwnerOf(partition)
 	if r.owner, r.term, r.link = owner, t.PartTerm[partition], p.deps.Link(owner); !ok {
@@ -147,8 +148,8 @@ func (p *Entity) pass(w *shard.Worker, o *openCall) bool {
 		return false
 	}
 	e.Term, e.Link = r.term, uint32(r.link)+1 // if either changes while the call waits for the copies, it must not overtake earlier calls
-	r.attempts++
-	e.Flags |= envelope.Attempt(r.attempts)
+	r.attempt = max(r.attempt+1, 1)
+	e.Attempt = r.attempt
 	if !r.again {
 		p.lookAgain(o.begun().Add(roomSlow))
 	}
@@ -169,10 +170,15 @@ func (p *Entity) lookAgain(at time.Time) {
 	}
 }
 
-// returned handles the message that an open call did not reach its room. term is the owner's term by which the call was sent.
-func (p *Entity) returned(w *shard.Worker, o *openCall, term uint64) {
-	switch {
-	case term < o.room.term: // the call was sent to another owner meanwhile. If it failed now, later calls would overtake it
+// returned handles the message that an open call did not reach its room.
+func (p *Entity) returned(w *shard.Worker, m *shard.Returned) {
+	if p.session == nil || p.session.id != m.Session || !p.session.isOpen(m.Ref) {
+		return
+	}
+	switch o := &p.session.open[p.session.findOpen(m.Ref)]; {
+	case o.room == nil: // an earlier owner of the player sent the call
+		p.fail(o.ref, protocol.CodeUnavailable, 500*time.Millisecond, "the room's owner cannot be reached")
+	case m.Term < o.room.term: // the call was sent to another owner meanwhile. If it failed now, later calls would overtake it
 	case w.Now().Sub(o.begun()) >= roomWait:
 		p.giveUp(o.room.topic, p.session.findOpen(o.ref))
 	default:
@@ -197,8 +203,9 @@ func (s *session) awaits(e *envelope.Envelope) bool {
 	if i < 0 || s.id != e.Session {
 		return false
 	}
-	r, attempt := s.open[i].room, e.Flags&envelope.AttemptBits
-	return r == nil || attempt == 0 || attempt == envelope.Attempt(r.attempts) || e.Flags&envelope.FlagChanged != 0
+	r := s.open[i].room
+	isLast := r == nil || e.Attempt == 0 || e.Attempt == r.attempt
+	return isLast || e.Flags.Has(envelope.FlagChanged)
 }
 
 // PassedTo reports whether a node has calls of the client that are not answered.
@@ -223,7 +230,7 @@ func (p *Entity) handBack() {
 	back := func(node envelope.NodeID, conn uint64, replies []byte) {
 		if len(replies) > 0 {
 			// an error means that the gateway is gone, and the socket with it
-			_ = p.deps.Replica.Router.ToNode(node, &envelope.Envelope{Kind: envelope.Out, Conn: conn, Payload: replies})
+			_ = p.deps.Replica.Router.ToNode(node, new(envelope.NewOut(conn, 0, replies)))
 		}
 	}
 	for _, a := range p.asked {
@@ -282,21 +289,21 @@ const comeAgain = 50 * time.Millisecond
 
 // roomAsks answers a room that does not know whether the player is a member, or where the player's socket is. If the player is a member,
 // the client has to resume. Otherwise the room is told that the player has left.
-func (p *Entity) roomAsks(e *envelope.Envelope) {
-	if !p.session.in(e.Topic) {
-		p.Outbox.Route(&envelope.Envelope{Kind: envelope.Cast, Key: envelope.RoomKey(e.Topic), Topic: e.Topic, Flags: envelope.FlagLeft,
-			From: p.Key, Session: e.Session})
+func (p *Entity) roomAsks(m *membership.AskMember) {
+	if !p.session.in(m.Topic) {
+		p.Outbox.Route(envelope.Pack(envelope.RoomKey(m.Topic), &membership.NoMember{Player: p.Key, Session: m.Session}))
 		return
 	}
-	p.resumeFor(e.Topic)
+	p.resumeFor(m.Topic)
 }
 
 // resumeFor makes the client resume, because a room's stream does not reach its socket. The session keeps the socket until the gateway
 // says that the socket has ended: this message may be lost, and is sent again then.
 func (p *Entity) resumeFor(topic string) {
 	if p.session.conn != 0 && p.session.resume == nil { // otherwise it is resuming already, or will
-		p.Outbox.ToNode(p.session.node, &envelope.Envelope{Kind: envelope.Out, Key: p.Key, Conn: p.session.conn, Flags: envelope.FlagClose,
-			Payload: protocol.AppendGoaway(nil, protocol.Goaway{
-				Code: protocol.CodeMoved, Reason: "topic " + topic + " does not reach this connection: resume", RetryMS: comeAgain.Milliseconds()})})
+		e := envelope.NewOut(p.session.conn, envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{
+			Code: protocol.CodeMoved, Reason: "topic " + topic + " does not reach this connection: resume", RetryMS: comeAgain.Milliseconds()}))
+		e.Key = p.Key
+		p.Outbox.ToNode(p.session.node, &e)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
@@ -100,7 +101,7 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 		p.deps.Metrics.sessions.Add(1)
 	}
 	wasText := s.text
-	s.node, s.conn, s.text, s.role = p.gateway(e), e.Conn, e.Flags&envelope.FlagText != 0, e.Role
+	s.node, s.conn, s.text, s.role = p.gateway(e), e.Conn, e.Flags.Has(envelope.FlagText), e.Role
 	s.expires = time.Time{}
 	if !again {
 		s.open = slices.DeleteFunc(s.open, func(o openCall) bool { return o.state != "" }) // a state for the old socket is too old for this one
@@ -156,29 +157,27 @@ const replayBytes = 10 * stream.MaxBytes
 // askRoom asks a room to continue its stream at the session's present connection.
 func (p *Entity) askRoom(w *shard.Worker, topic string) {
 	s := p.session
-	offset, named := seenOf(s.resume.seen, topic)
-	e := envelope.Envelope{Kind: envelope.Call, Key: envelope.RoomKey(topic), Topic: topic, From: p.Key, FromTopic: topic, TTL: helloWait,
-		Flags: envelope.FlagResume, Offset: offset, Conn: s.conn, Node: s.node, Session: s.id}
-	if named {
-		e.Event = "seen"
+	m := membership.Resume{Session: s.id, Node: s.node, Conn: s.conn}
+	if offset, named := seenOf(s.resume.seen, topic); named {
+		m.Seen = &offset
 	}
 	if n := len(s.topics); n*stream.MaxBytes > replayBytes {
-		e.Payload = protocol.AppendUint(nil, uint64(replayBytes/n))
+		m.MaxReplay = replayBytes / n
 	}
 	errand := &resuming{player: p, resume: s.resume}
 	call := &entity.Call{Topic: topic, Errand: errand}
-	if !p.Send(call, &e, s.resume.until) {
+	if !p.Send(call, membership.NewCall(p.Key, topic, &m, helloWait), s.resume.until) {
 		p.RetryAt(w.Now().Add(resumeEvery), call)
 	}
 	errand.link = p.deps.Link(call.To)
 }
 
-// resumed handles a room's answer to a resume. offset is 1 if the client missed something.
-func (p *Entity) resumed(w *shard.Worker, call *entity.Call, a part.Answer, offset uint64) {
+// resumed handles a room's answer to a resume.
+func (p *Entity) resumed(w *shard.Worker, call *entity.Call, a part.Answer, hasMissed bool) {
 	r := p.session.resume
 	switch {
 	case a.Code == protocol.CodeOK:
-		r.missed = append(r.missed, protocol.Missed{Topic: call.Topic, Missed: offset != 0})
+		r.missed = append(r.missed, protocol.Missed{Topic: call.Topic, Missed: hasMissed})
 	case a.Code == protocol.CodeNotFound: // the room does not have the player as a member any more
 		p.leave(w.Now(), call.Topic)
 		p.notifyLeft(w, call.Topic)
@@ -203,8 +202,7 @@ func (p *Entity) cut(w *shard.Worker) {
 	s := p.session
 	for _, topic := range s.topics {
 		if p.roomHears(topic) {
-			p.Outbox.Route(&envelope.Envelope{Kind: envelope.Gone, Key: envelope.RoomKey(topic), Topic: topic, From: p.Key, Conn: s.conn,
-				Node: s.node, Session: s.id})
+			p.Outbox.Route(envelope.Pack(envelope.RoomKey(topic), &membership.Dropped{Player: p.Key, Session: s.id, Node: s.node, Conn: s.conn}))
 		}
 	}
 	s.conn, s.resume, s.unseen = 0, nil, time.Time{}
@@ -250,8 +248,9 @@ func (p *Entity) welcome(w *shard.Worker, resumed bool) {
 		Missed: all, Degraded: p.deps.Degraded(), HeartbeatMS: p.deps.HeartbeatMS, Limits: p.deps.Limits,
 		Ref: s.answers.highest, SessionMS: p.deps.SessionTTL.Milliseconds()})
 	s.resume = nil
-	p.Outbox.ToNode(s.node, &envelope.Envelope{Kind: envelope.Out, Key: p.Key, Conn: s.conn, Flags: envelope.FlagWelcome, Offset: from,
-		Payload: f})
+	e := envelope.NewOut(s.conn, envelope.FlagWelcome, f)
+	e.Key, e.Offset = p.Key, from
+	p.Outbox.ToNode(s.node, &e)
 	p.live(frames)
 	for _, m := range all {
 		if m.Missed && m.Topic != "" {
@@ -262,15 +261,15 @@ func (p *Entity) welcome(w *shard.Worker, resumed bool) {
 
 // gone handles the end of the client's socket, or the client's BYE.
 func (p *Entity) gone(w *shard.Worker, e *envelope.Envelope) {
-	bye := e.Flags&envelope.FlagBye != 0
+	bye := e.Flags.Has(envelope.FlagBye)
 	if i := p.askedOf(e); i >= 0 {
 		if !bye {
 			p.asked = slices.Delete(p.asked, i, i+1)
 			return
 		}
 		a := &p.asked[i] // a client that says BYE is surely there, so no question to its gateway is needed: the session that ends is its own
-		p.hello(w, &envelope.Envelope{Kind: envelope.Hello, Conn: e.Conn, Node: e.Node, Session: a.session, Role: a.role, Ref: a.first,
-			Flags: a.flags | envelope.FlagConfirm, Payload: a.payload})
+		a.hello.Ref, a.hello.Flags = a.first, a.hello.Flags|envelope.FlagConfirm
+		p.hello(w, a.hello)
 		p.flush() // the answers to the calls before BYE
 	}
 	if bye { // closes the connection after the answers that are on their way

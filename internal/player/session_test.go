@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -29,7 +31,7 @@ func (r *rig) joinRoom(conn, ref uint64, session, topic string) {
 func (r *rig) resume(conn uint64, session string, rooms map[string]bool, seen ...protocol.Seen) (protocol.Welcome, []sent) {
 	r.t.Helper()
 	e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session,
-		Payload: envelope.HelloPayload(protocol.Hello{Seen: seen})}
+		Payload: helloPayload(protocol.Hello{Seen: seen})}
 	r.sayHello(e)
 	asked := r.routed()
 	for _, s := range asked {
@@ -39,7 +41,7 @@ func (r *rig) resume(conn uint64, session string, rooms map[string]bool, seen ..
 		case !known:
 			a.Event = string(protocol.CodeNotFound)
 		case missed:
-			a.Offset = 1
+			a.Flags = envelope.FlagMissed
 		}
 		r.post(a)
 	}
@@ -115,7 +117,7 @@ func TestResumeReplaysTheOwnStream(t *testing.T) {
 		check := func(conn uint64, want []uint64, missed bool, seen ...protocol.Seen) {
 			t.Helper()
 			e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: w.Session,
-				Payload: envelope.HelloPayload(protocol.Hello{Seen: seen})}
+				Payload: helloPayload(protocol.Hello{Seen: seen})}
 			r.sayHello(e)
 			h := r.conn(conn)
 			if h.welcome == nil || !h.welcome.Resumed || h.welcome.Session != w.Session {
@@ -167,7 +169,7 @@ func TestResumeAsksTheRooms(t *testing.T) {
 		}
 		for _, s := range asked {
 			named := s.Topic == "rooms:a"
-			if s.Flags&envelope.FlagResume == 0 || s.Session != w.Session || s.Conn != 2 || (s.Event == "seen") != named || named && s.Offset != 7 {
+			if m := resumeOf(s); m.Session != w.Session || m.Conn != 2 || (m.Seen != nil) != named || named && *m.Seen != 7 {
 				t.Fatalf("asked %+v", s)
 			}
 		}
@@ -228,7 +230,7 @@ func TestASessionOutlivesItsSocketByTheTTL(t *testing.T) {
 			t.Fatal("the session did not end")
 		}
 		left := r.routed()
-		if len(left) != 1 || left[0].Flags&envelope.FlagLeft == 0 || left[0].Key != "probe/a" || left[0].Session != w.Session {
+		if len(left) != 1 || left[0].Key != "probe/a" || leftSession(left[0]) != w.Session {
 			t.Fatalf("the room heard %+v", left)
 		}
 		if v := r.hello(2, w.Session); v.Resumed {
@@ -261,9 +263,8 @@ func TestPartsHearOfTheSocket(t *testing.T) {
 		gone := envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far}
 		r.post(gone)
 		told := r.routed()
-		if len(told) != 1 || told[0].Kind != envelope.Gone || told[0].Key != "watch/a" || told[0].Topic != "watch:a" || told[0].Conn != 1 ||
-			told[0].Node != far ||
-			told[0].Session != w.Session || told[0].From != ann {
+		dropped := membership.Dropped{Player: ann, Session: w.Session, Node: far, Conn: 1}
+		if len(told) != 1 || told[0].Key != "watch/a" || envelopetest.As[membership.Dropped](&told[0].Envelope) != dropped {
 			t.Fatalf("the rooms heard %+v", told)
 		}
 		r.post(gone)
@@ -291,7 +292,7 @@ func TestPartsHearOfTheSocket(t *testing.T) {
 		}
 		left := 0
 		for _, s := range next.routed() {
-			if s.Key == "watch/a" && s.Flags&envelope.FlagLeft != 0 && s.Session == w.Session && s.Ref != 0 {
+			if s.Key == "watch/a" && s.Kind == envelope.Leave && leftSession(s) == w.Session && s.Ref != 0 {
 				left++
 			}
 		}
@@ -395,7 +396,7 @@ func TestARoomHearsThatASessionEnded(t *testing.T) {
 		r.reach("rooms/a", true)
 		time.Sleep(2 * entity.RetryEvery)
 		left := r.routed()
-		if len(left) != 1 || left[0].Session != w.Session {
+		if len(left) != 1 || leftSession(left[0]) != w.Session {
 			t.Fatalf("the room heard %+v", left)
 		}
 		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: left[0].Ref, FromTopic: "rooms:a", Event: "ok"})
@@ -413,14 +414,14 @@ func TestAJoinThatOutlivesItsSession(t *testing.T) {
 		r.drain()
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
 		left := r.routed() // the room is told at once, because the answer to the join may be lost
-		if len(left) != 1 || left[0].Flags&envelope.FlagLeft == 0 || left[0].Session != w.Session {
+		if len(left) != 1 || leftSession(left[0]) != w.Session {
 			t.Fatalf("the room heard %+v", left)
 		}
 		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: left[0].Ref, FromTopic: "rooms:a", Event: "ok"})
 		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Flags: envelope.FlagClient | envelope.FlagJoined, Session: w.Session,
 			FromTopic: "rooms:a", Event: "ok"})
 		left = r.routed() // the room executed the join after that
-		if len(left) != 1 || left[0].Flags&envelope.FlagLeft == 0 || left[0].Session != w.Session {
+		if len(left) != 1 || leftSession(left[0]) != w.Session {
 			t.Fatalf("the room heard %+v", left)
 		}
 	})
@@ -430,13 +431,13 @@ func TestTheRoomEndsTheMembership(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "probe:a")
-		e := envelope.Envelope{Kind: envelope.Cast, Topic: "probe:a", Flags: envelope.FlagLeft, From: "probe/a", Session: "another"}
-		r.post(e)
+		e := membership.Removed{Topic: "probe:a", Session: "another"}
+		r.post(*envelope.Pack(ann, &e))
 		if h := r.conn(1); len(h.pushes) != 0 {
 			t.Fatal("of another session")
 		}
 		e.Session = w.Session
-		r.post(e)
+		r.post(*envelope.Pack(ann, &e))
 		if h := r.conn(1); len(h.pushes) != 1 || string(h.pushes[0].Event) != "left" {
 			t.Fatalf("the part heard %+v", h.pushes)
 		}
@@ -532,7 +533,7 @@ func TestNoticesComeOnce(t *testing.T) {
 		notice(1) // not a member
 		r.send(1, frames{}.call(2, "probe:a", "pass", nil))
 		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 2, Flags: envelope.FlagClient | envelope.FlagJoined, Session: w.Session,
-			FromTopic: "probe:a", Event: "ok", Offset: 4})
+			FromTopic: "probe:a", Event: "ok", Notice: 4})
 		r.conn(1)
 		for _, seq := range []uint64{3, 4, 5, 5, 6, 5} {
 			notice(seq)
@@ -555,7 +556,7 @@ func TestAHelloThatIsSaidAgain(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		hello := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session, Role: part.AnyRole,
-			Payload: envelope.HelloPayload(protocol.Hello{})}
+			Payload: helloPayload(protocol.Hello{})}
 		r.post(hello)
 		if h := r.send(2, frames{}.call(7, "solo:", "get", nil)); !h.asked || len(h.replies) > 0 {
 			t.Fatalf("the first: %+v", h)
@@ -578,10 +579,10 @@ func TestAHelloThatIsSaidAgain(t *testing.T) {
 // confirmation was sent while the old socket was still open, so it must not take the session from the new connection. The client of the
 // closed connection may say hello again.
 func TestTwoHellosAtOnce(t *testing.T) {
-	hello := func(conn uint64, flags uint16) envelope.Envelope {
+	hello := func(conn uint64, flags envelope.Flags) envelope.Envelope {
 		return envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Flags: flags, Ref: uint64(time.Now().UnixMicro()),
 			Role:    part.AnyRole,
-			Payload: envelope.HelloPayload(protocol.Hello{})}
+			Payload: helloPayload(protocol.Hello{})}
 	}
 	gone := func(r *rig, conn uint64) { r.post(envelope.Envelope{Kind: envelope.Gone, Conn: conn, Node: far}) }
 	for _, c := range []struct {
@@ -653,7 +654,7 @@ func TestManyRoomsShareWhatIsReplayed(t *testing.T) {
 			}
 			_, asked := r.resume(1, session, rooms)
 			for _, s := range asked {
-				if share := number(s.Payload); i == 9 && len(s.Payload) > 0 || i == 19 && share != replayBytes/20 {
+				if share := resumeOf(s).MaxReplay; i == 9 && share > 0 || i == 19 && share != replayBytes/20 {
 					t.Fatalf("with %d rooms one may replay %d bytes", i+1, share)
 				}
 			}
@@ -669,16 +670,16 @@ func TestAnEndMayBeBehindItsHello(t *testing.T) {
 		question := func(conn uint64, want time.Duration) {
 			t.Helper()
 			out := r.drain()
-			i := slices.IndexFunc(out, func(s sent) bool { return s.Conn == conn && s.Flags&envelope.FlagConfirm != 0 })
+			i := slices.IndexFunc(out, func(s sent) bool { return s.Conn == conn && s.Kind == envelope.AskOpen })
 			if i < 0 || out[i].TTL != want {
 				t.Errorf("connection %d is to be there after %v: %+v", conn, want, out)
 			}
 		}
 		r.hello(1, "")
-		e := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Payload: envelope.HelloPayload(protocol.Hello{})}
+		e := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Payload: helloPayload(protocol.Hello{})}
 		r.post(e)
 		question(2, endingFor)
-		e.Offset = 1 // its socket was opened 1 ms ago, before that of the present connection
+		e.Age = time.Millisecond // its socket was opened 1 ms ago, before that of the present connection
 		r.post(e)
 		question(2, lateFor)
 		time.Sleep(youngFor)
@@ -733,7 +734,7 @@ func TestAJoinOverASocketThatHasEnded(t *testing.T) {
 				for _, s := range asked {
 					r.post(envelope.Envelope{Kind: envelope.Reply, Ref: s.Ref, FromTopic: s.Topic, Event: "ok"})
 				}
-				if h := r.conn(2); len(asked) != 2 || asked[1].Key != "rooms/a" || asked[1].Event != "seen" || h.welcome == nil ||
+				if h := r.conn(2); len(asked) != 2 || asked[1].Key != "rooms/a" || resumeOf(asked[1]).Seen == nil || h.welcome == nil ||
 					len(h.welcome.Missed) != 3 {
 					t.Errorf("asked %+v, welcome %+v", asked, h.welcome)
 				}

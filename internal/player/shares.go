@@ -1,12 +1,11 @@
 package player
 
 import (
-	"strings"
 	"sync"
 	"time"
 
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
-	"gamed/internal/envelope"
 )
 
 // Shares has the values that rooms share with the players of this node. The zero value is empty. Any goroutine may use it.
@@ -24,16 +23,16 @@ type share struct {
 }
 
 // shareFor is how long a value is kept. A room with members on this node sends it again before then.
-const shareFor = 3 * envelope.ShareEvery
+const shareFor = 3 * membership.ShareEvery
 
-// Put takes a Notify with FlagShared. It copies e.
-func (s *Shares) Put(now time.Time, e *envelope.Envelope) {
+// Put takes a room's value, and keeps it.
+func (s *Shares) Put(now time.Time, m *membership.Share) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if old := s.get(now, e.Topic); old != nil && old.term > e.Ref { // the sender was paused and is not the owner any more
+	if old := s.get(now, m.Topic); old != nil && old.term > m.Term { // the sender was paused and is not the owner any more
 		return
 	}
-	s.values.Store(strings.Clone(e.Topic), &share{part.SharedValue{Payload: part.Payload(e.Payload).Clone()}, e.Ref, now.Add(shareFor)})
+	s.values.Store(m.Topic, &share{part.SharedValue{Payload: m.Value}, m.Term, now.Add(shareFor)})
 	if now.Sub(s.swept) < shareFor {
 		return
 	}

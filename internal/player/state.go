@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"gamed/internal/entity"
+	"gamed/internal/envelope"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -26,9 +27,15 @@ const (
 	answerSection  = "a/" // + ref: order, fingerprint of the call, the REPLY frame
 	openSection    = "w"  // refs of open calls that have changed something
 	noticeSection  = "n/" // + topic: the number of the room's last notice
-	leavesSection  = "l"  // topic and session of each leave that its room has not confirmed
+	leavesSection  = "l"  // a list of storedLeave
 	tallySection   = "y/" // + topic + NUL + round: what was added
 )
+
+// storedLeave is a leave that its room has not confirmed.
+type storedLeave struct {
+	Topic   string `msgpack:"topic"`
+	Session string `msgpack:"session"`
+}
 
 func answerName(ref uint64) string { return answerSection + strconv.FormatUint(ref, 10) }
 
@@ -121,7 +128,7 @@ func (p *Entity) record(c *state.Change, d dirt) {
 		p.local.Scratch = p.local.Scratch[:0]
 		p.EachCall(func(call *entity.Call, _ bool) {
 			if errand, ok := call.Errand.(*leaving); ok {
-				p.local.Scratch = protocol.AppendStr(protocol.AppendStr(p.local.Scratch, call.Topic), errand.session)
+				p.local.Scratch = envelope.AppendItem(p.local.Scratch, &storedLeave{call.Topic, errand.session})
 			}
 		})
 		c.Put(leavesSection, p.local.Scratch)

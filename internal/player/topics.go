@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -134,14 +135,14 @@ func (p *Entity) unindex(topic string) {
 }
 
 // leftRoom handles the room's message that the membership ended without the client having asked for it.
-func (p *Entity) leftRoom(w *shard.Worker, e *envelope.Envelope) {
-	if p.session == nil || p.session.id != e.Session || !p.session.in(e.Topic) {
+func (p *Entity) leftRoom(w *shard.Worker, m *membership.Removed, tookDetour bool) {
+	if p.session == nil || p.session.id != m.Session || !p.session.in(m.Topic) {
 		return
 	}
-	p.leave(w.Now(), e.Topic)
-	p.notifyLeft(w, e.Topic)
-	if e.Hops > 0 { // the message took a detour, and the player may have joined again meanwhile. Telling the room makes both agree
-		p.tellLeft(w, e.Topic, e.Session)
+	p.leave(w.Now(), m.Topic)
+	p.notifyLeft(w, m.Topic)
+	if tookDetour { // the player may have joined again meanwhile. Telling the room makes both agree
+		p.tellLeft(w, m.Topic, m.Session)
 	}
 }
 
@@ -159,10 +160,12 @@ func (p *Entity) tellStaleRefs() {
 	if s.answers.order%staleEvery != 0 {
 		return
 	}
-	except := p.appendOldRefs(nil)
+	if len(s.topics) == 0 { // the hot path of a player without rooms must not allocate
+		return
+	}
+	m := membership.Stale{Player: p.Key, Session: s.id, Except: numbers(p.appendOldRefs(nil)),
+		UpTo: s.answers.dropped, HasManyTopics: len(s.topics) > fewTopics}
 	for _, topic := range s.topics {
-		e := p.toRoom(topic, "", except)
-		e.Kind, e.Offset = envelope.Seen, s.answers.dropped
-		p.Outbox.Route(&e)
+		p.Outbox.Route(envelope.Pack(envelope.RoomKey(topic), &m))
 	}
 }

@@ -36,9 +36,9 @@ func (p *Entity) tellState(topic string, a *part.Answer) {
 	case a.Code == protocol.CodeOK:
 		p.flush()
 		at := offsetOf(a.Payload)
-		p.Outbox.ToNode(p.session.node, &envelope.Envelope{Kind: envelope.Out, Flags: envelope.FlagState, Conn: p.session.conn, Topic: topic,
-			Ref:     at,
-			Payload: protocol.AppendPush(nil, topic, at, stateEvent, entity.Plain(a.Payload))})
+		e := envelope.NewOut(p.session.conn, envelope.FlagState, protocol.AppendPush(nil, topic, at, stateEvent, entity.Plain(a.Payload)))
+		e.OpenTopic(topic, at)
+		p.Outbox.ToNode(p.session.node, &e)
 	case a.Code.Class() == protocol.ClassRetry:
 		p.flush()
 		p.send(envelope.FlagClose, protocol.AppendGoaway(nil,
@@ -65,6 +65,8 @@ func offsetOf(answer part.Payload) uint64 {
 // openNow sends what was written so far and opens its topic, so that another topic can be opened.
 func (p *Entity) openNow() {
 	p.flush()
-	p.Outbox.ToNode(p.session.node, &envelope.Envelope{Kind: envelope.Out, Conn: p.session.conn, Topic: p.local.opened, Ref: p.local.at})
+	e := envelope.NewOut(p.session.conn, 0, nil)
+	e.OpenTopic(p.local.opened, p.local.at)
+	p.Outbox.ToNode(p.session.node, &e)
 	p.local.opened = ""
 }

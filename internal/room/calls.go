@@ -48,7 +48,7 @@ func (h *Home) called(w *shard.Worker, e *envelope.Envelope) {
 
 // execute lets the room handle a call, and executes the effects. flags say whether the caller is a member
 // now, or has ceased to be one.
-func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message) (answer part.Answer, flags uint16, deferred bool) {
+func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message) (answer part.Answer, flags envelope.Flags, deferred bool) {
 	h.beginCall(w, e, m)
 	out := h.Call(w, h.game, false)
 	acted := out.Changed || len(out.Effects) > 0
@@ -70,8 +70,8 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message) (
 		answer.Payload = part.EmptyMap
 	}
 	me := m.From.Player
-	if acted {
-		h.trimIfAlone(e)
+	if acted && e.Flags.Has(envelope.FlagManyTopics) {
+		h.trimIfAlone(e.From, e.Session)
 	}
 	if m.Client && m.Event == "join" && answer.Code == protocol.CodeOK && h.members.Has(me) {
 		answer.Payload = h.withOffset(answer.Payload, me, done.joined == me)
@@ -107,13 +107,13 @@ func (h *Home) beginCall(w *shard.Worker, e *envelope.Envelope, m *part.Message)
 		f.Left = e.TTL
 	}
 	if m.Client {
-		f.Age = time.Duration(e.Offset) * time.Millisecond
+		f.Age = e.Age
 	}
 }
 
-// trimIfAlone shortens the history if e comes from the room's only member, see loneHistory.
-func (h *Home) trimIfAlone(e *envelope.Envelope) {
-	if e.Flags&envelope.FlagManyTopics != 0 && h.members.Len() == 1 && h.member(e.From, e.Session) != nil {
+// trimIfAlone shortens the history if this session is the room's only member, see loneHistory.
+func (h *Home) trimIfAlone(player, session string) {
+	if h.members.Len() == 1 && h.member(player, session) != nil {
 		h.stream.Trim(&h.local.Change, loneHistory)
 	}
 }
@@ -134,7 +134,7 @@ func (h *Home) withOffset(answer part.Payload, player string, isNew bool) part.P
 }
 
 // changed returns FlagChanged for a call, whose answer then says that it changed something. Casts have no answers.
-func changed(e *envelope.Envelope) uint16 {
+func changed(e *envelope.Envelope) envelope.Flags {
 	if e.Kind == envelope.Call {
 		return envelope.FlagChanged
 	}
@@ -143,12 +143,13 @@ func changed(e *envelope.Envelope) uint16 {
 
 // reply answers a call. The answer goes to the player's entity, which knows the client. It also tells the entity whether the player is a
 // member. A cast is answered only if it changed that.
-func (h *Home) reply(e *envelope.Envelope, a part.Answer, flags uint16) {
+func (h *Home) reply(e *envelope.Envelope, a part.Answer, flags envelope.Flags) {
 	if e.Kind != envelope.Call && flags == 0 || e.From == "" {
 		return
 	}
-	r := envelope.Envelope{Kind: envelope.Reply, Key: e.From, Ref: e.Ref, Event: string(a.Code), Payload: envelope.AnswerPayload(a),
-		Flags: e.Flags&(envelope.FlagClient|envelope.AttemptBits) | flags, Session: e.Session, FromTopic: h.topic, Offset: h.notices.last}
+	r := e.Reply(a)
+	r.Flags |= flags
+	r.Attempt, r.FromTopic, r.Notice = e.Attempt, h.topic, h.notices.last
 	m := h.member(e.From, e.Session)
 	h.mark(&r, m)
 	h.Outbox.Route(&r)
@@ -173,9 +174,7 @@ func (h *Home) busy(e *envelope.Envelope) {
 		return
 	}
 	a := part.Failed(protocol.CodeBusy, 200*time.Millisecond, "the copy is behind")
-	_ = h.deps.Replica.Router.Route(&envelope.Envelope{Kind: envelope.Reply, Key: e.From, Ref: e.Ref, Event: string(a.Code),
-		Payload: envelope.AnswerPayload(a),
-		Flags:   e.Flags & envelope.FlagClient, Session: e.Session, FromTopic: h.topic}) // if this is lost, the caller's deadline ends the call
+	_ = h.deps.Replica.Router.Route(new(e.Reply(a))) // if this is lost, the caller's deadline ends the call
 }
 
 // member returns the player's membership in this session, or nil.
@@ -192,8 +191,8 @@ func (h *Home) answerLater(to part.ReplyTo, a part.Answer) {
 	if to.Ref == 0 {
 		return
 	}
-	e := envelope.Envelope{Kind: envelope.Reply, Key: to.Key, Ref: to.Ref, Event: string(a.Code), Payload: envelope.AnswerPayload(a),
-		Session: to.Session, FromTopic: h.topic, Offset: h.notices.last}
+	e := envelope.NewReply(to.Key, to.Ref, a)
+	e.Session, e.FromTopic, e.Notice = to.Session, h.topic, h.notices.last
 	if to.Client {
 		e.Flags |= envelope.FlagClient
 		if h.pay(to, a) {

@@ -10,14 +10,13 @@ import (
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/protocol"
 )
 
 // collect is the collection of one round's sum from all nodes. It is complete when the sum contains every partition exactly once.
 type collect struct {
 	attempt uint64
 	term    uint64 // the OwnerTerm of the table by which all nodes were asked
-	have    Coverage
+	have    tally.Coverage
 	sum     part.Tally
 	answers int
 	begun   time.Time
@@ -36,31 +35,6 @@ const (
 // attemptsApart is the distance between the attempt numbers of a home and those of its successor. The successor may not know the last
 // number of the old home, so it goes on far behind it.
 const attemptsApart = 1 << 32
-
-// Coverage is a set of partitions.
-type Coverage [(shard.Partitions + 7) / 8]byte
-
-// Add adds a partition.
-func (c *Coverage) Add(part uint16) { c[part/8] |= 1 << (part % 8) }
-
-// Overlaps reports whether both sets have a partition in common.
-func (c *Coverage) Overlaps(o *Coverage) bool {
-	for i := range c {
-		if c[i]&o[i] != 0 {
-			return true
-		}
-	}
-	return false
-}
-
-func (c *Coverage) full() bool {
-	for p := range shard.Partitions {
-		if c[p/8]&(1<<(p%8)) == 0 {
-			return false
-		}
-	}
-	return true
-}
 
 func (h *Home) collect(w *shard.Worker, round string) {
 	if h.rounds == nil {
@@ -84,21 +58,24 @@ func (h *Home) settling(w *shard.Worker, round string) {
 	c, t := h.rounds[round], h.deps.Replica.Router.Table()
 	*c = collect{attempt: h.attempt, term: t.OwnerTerm, settle: c.settle, again: earlier(c.settle, w.Now().Add(collectEvery))}
 	for _, n := range t.Nodes {
-		h.Outbox.ToNode(n, &envelope.Envelope{Kind: envelope.Collect, Flags: envelope.FlagConfirm, Key: h.Key, Topic: h.topic, Event: round,
-			Ref: c.attempt, TTL: collectEvery})
+		h.Outbox.ToNode(n, envelope.Pack("", &tally.Settle{Attempt: h.attemptAt(round), Wait: collectEvery}))
 	}
 }
 
+func (h *Home) attemptAt(round string) tally.Attempt {
+	return tally.Attempt{Topic: h.topic, Round: round, Number: h.attempt}
+}
+
 // settled counts the nodes that have no such call.
-func (h *Home) settled(w *shard.Worker, e *envelope.Envelope) {
-	c := h.rounds[e.Event]
-	if c == nil || c.attempt != e.Ref || c.settle.IsZero() {
+func (h *Home) settled(w *shard.Worker, m *tally.Settled) {
+	c := h.rounds[m.Round]
+	if c == nil || c.attempt != m.Number || c.settle.IsZero() {
 		return
 	}
 	if t := h.deps.Replica.Router.Table(); t.OwnerTerm != c.term {
 		c.again = earlier(c.again, w.Now()) // a node has left or joined, so all are asked again
 	} else if c.answers++; c.answers == len(t.Nodes) {
-		h.ask(w, e.Event, collectEvery)
+		h.ask(w, m.Round, collectEvery)
 	}
 }
 
@@ -110,11 +87,11 @@ func (h *Home) ask(w *shard.Worker, round string, wait time.Duration) {
 	*c = collect{attempt: h.attempt, term: t.OwnerTerm, begun: w.Now(), wait: wait, again: w.Now().Add(wait)}
 	hear := h.owners(t)
 	for _, n := range t.Nodes {
-		e := envelope.Envelope{Kind: envelope.Collect, Key: h.Key, Topic: h.topic, Event: round, Ref: c.attempt, TTL: wait - wait/10}
+		m := tally.Collect{Attempt: h.attemptAt(round), Wait: wait - wait/10}
 		if hear[n] {
-			e.Offset = h.notices.last
+			m.Notice = h.notices.last
 		}
-		h.Outbox.ToNode(n, &e)
+		h.Outbox.ToNode(n, envelope.Pack("", &m))
 	}
 }
 
@@ -144,8 +121,7 @@ func (h *Home) askAgain(w *shard.Worker, all bool) {
 			told = true
 		}
 		for _, n := range h.deps.Replica.Router.Table().Nodes {
-			h.Outbox.ToNode(n, &envelope.Envelope{Kind: envelope.Collect, Flags: envelope.FlagResume, Key: h.Key, Topic: h.topic, Event: round,
-				Ref: h.attempt + 1})
+			h.Outbox.ToNode(n, envelope.Pack("", &tally.Reopen{Topic: h.topic, Round: round, Number: h.attempt + 1}))
 		}
 		entity.Invoke(&h.Runtime, w, h.game, func(r part.Reteller, ctx *part.Context) { r.Retell(ctx, round) })
 		wait := max(c.wait, collectEvery)
@@ -156,37 +132,30 @@ func (h *Home) askAgain(w *shard.Worker, all bool) {
 	}
 }
 
-// tallied handles a node's sum. e.Offset is the OwnerTerm of the table by which the node knew what it owns. Only sums by the home's own table
-// count each player exactly once, so others are not used.
-func (h *Home) tallied(w *shard.Worker, e *envelope.Envelope) {
-	if e.Flags&envelope.FlagConfirm != 0 {
-		h.settled(w, e)
+// tallied handles a node's sum. Only sums by the home's own table count each player exactly once, so others are not used.
+func (h *Home) tallied(w *shard.Worker, m *tally.Tallied) {
+	round := m.Attempt.Round
+	c := h.rounds[round]
+	if c == nil || c.attempt != m.Attempt.Number || h.Quarantine.Left(w.Now()) > 0 {
 		return
 	}
-	c := h.rounds[e.Event]
-	if c == nil || c.attempt != e.Ref || h.Quarantine.Left(w.Now()) > 0 {
-		return
-	}
-	var have Coverage
-	var sum part.Tally
-	if e.Offset != c.term || h.deps.Replica.Router.Table().OwnerTerm != c.term {
+	if m.OwnerTerm != c.term || h.deps.Replica.Router.Table().OwnerTerm != c.term {
 		c.again = earlier(c.again, w.Now().Add(collectSoon))
 		return
 	}
-	if !parseTallied(e.Payload, &have, &sum) || c.have.Overlaps(&have) {
+	if len(m.Sum.Names) > part.TallyNames || c.have.Overlaps(&m.Covers) {
 		return
 	}
-	for i := range have {
-		c.have[i] |= have[i]
+	for i := range m.Covers {
+		c.have[i] |= m.Covers[i]
 	}
-	tally.Merge(&c.sum, sum)
-	if c.answers++; !c.have.full() {
+	tally.Merge(&c.sum, m.Sum)
+	if c.answers++; !c.have.IsFull() {
 		if c.answers >= len(h.deps.Replica.Router.Table().Nodes) { // the missing partitions are being moved
 			c.again = earlier(c.again, w.Now().Add(collectSoon))
 		}
 		return
 	}
-	round := e.Event
 	delete(h.rounds, round)
 	h.dirty |= dirtyRounds
 	done := entity.Invoke(&h.Runtime, w, h.game, func(r part.Collected, ctx *part.Context) { r.Collected(ctx, round, c.sum) })
@@ -200,48 +169,4 @@ func earlier(a, b time.Time) time.Time {
 		return b
 	}
 	return a
-}
-
-// AppendTallied encodes a node's answer to Collect: its partitions, the names of the marked players, and the sum of each slot.
-func AppendTallied(dst []byte, have *Coverage, sum *part.Tally) []byte {
-	dst = protocol.AppendArray(dst, 2+part.TallySlots)
-	dst = protocol.AppendBin(dst, have[:])
-	dst = protocol.AppendArray(dst, len(sum.Names))
-	for _, n := range sum.Names {
-		dst = protocol.AppendStr(dst, n)
-	}
-	for _, n := range sum.Slots {
-		dst = protocol.AppendInt(dst, n)
-	}
-	return dst
-}
-
-func parseTallied(b []byte, have *Coverage, sum *part.Tally) bool {
-	c := protocol.NewCursor(b)
-	n, ok := c.Array()
-	if !ok || n != 2+part.TallySlots {
-		return false
-	}
-	parts, ok := c.Text()
-	if !ok || len(parts) != len(have) {
-		return false
-	}
-	copy(have[:], parts)
-	names, ok := c.Array()
-	if !ok || names > part.TallyNames {
-		return false
-	}
-	for range names {
-		name, ok := c.Text()
-		if !ok {
-			return false
-		}
-		sum.Names = append(sum.Names, string(name))
-	}
-	for i := range sum.Slots {
-		if sum.Slots[i], ok = c.Int(); !ok {
-			return false
-		}
-	}
-	return true
 }

@@ -6,14 +6,17 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
+	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
 
 // third returns the third of the partitions that node n owns in these tests.
-func third(n int) (have Coverage) {
+func third(n int) (have tally.Coverage) {
 	for p := range shard.Partitions {
 		if p%3 == n {
 			have.Add(uint16(p))
@@ -23,11 +26,14 @@ func third(n int) (have Coverage) {
 }
 
 // tallied makes a node's answer: n in slot 0, and a name.
-func tallied(asked sent, term uint64, have Coverage, n int64, name string) envelope.Envelope {
+func tallied(asked sent, term uint64, have tally.Coverage, n int64, name string) envelope.Envelope {
 	sum := part.Tally{Names: []string{name}}
 	sum.Slots[0] = n
-	return envelope.Envelope{Kind: envelope.Tallied, Topic: topic, Event: asked.Event, Ref: asked.Ref, Offset: term,
-		Payload: AppendTallied(nil, &have, &sum)}
+	return *envelope.Pack(key, &tally.Tallied{Attempt: collectOf(asked).Attempt, OwnerTerm: term, Covers: have, Sum: sum})
+}
+
+func collectOf(s sent) tally.Collect {
+	return envelopetest.As[tally.Collect](&s.Envelope)
 }
 
 // summed returns the sum that the room told; -1: none yet.
@@ -53,14 +59,13 @@ func (r *rig) askedAgain() (asked []sent) {
 	begun, told := 0, 0
 	for _, s := range r.drain() {
 		switch {
-		case s.Kind == envelope.Notify && s.Event == "retold":
+		case s.Kind == envelope.Notice && envelopetest.As[membership.Notice](&s.Envelope).Event == "retold":
 			if begun == 3 { // otherwise it belongs to an earlier attempt
 				told++
 			}
-		case s.Kind != envelope.Collect:
-		case s.Flags&envelope.FlagResume != 0:
+		case s.Kind == envelope.Reopen:
 			begun++
-		default:
+		case s.Kind == envelope.Collect:
 			if asked = append(asked, s); told == 0 {
 				r.t.Error("asked again before all was told again")
 			}
@@ -75,11 +80,11 @@ func (r *rig) collects() (asked []sent) {
 	r.ok("ann", "join", nil)
 	r.ref++
 	r.post(call("ann", r.ref, "collect", nil))
-	for _, s := range r.of(envelope.Collect) { // no call is on its way
-		r.post(envelope.Envelope{Kind: envelope.Tallied, Flags: envelope.FlagConfirm, Topic: s.Topic, Event: s.Event, Ref: s.Ref})
+	for _, s := range r.of(envelope.Settle) { // no call is on its way
+		r.post(*envelope.Pack(key, new(tally.Settled(envelopetest.As[tally.Settle](&s.Envelope).Attempt))))
 	}
 	asked = r.of(envelope.Collect)
-	if len(asked) != 3 || asked[0].Key != key || asked[0].Event != "r" {
+	if len(asked) != 3 || collectOf(asked[0]).Attempt.Topic != topic || collectOf(asked[0]).Attempt.Round != "r" {
 		r.t.Fatalf("asked %+v", asked)
 	}
 	return asked
@@ -139,7 +144,7 @@ func TestALostAnswerIsAskedForAgain(t *testing.T) {
 		r.post(tallied(first[0], 1, third(1), 10, "b"))
 		time.Sleep(collectEvery + time.Millisecond)
 		again := r.askedAgain()
-		if len(again) != 3 || again[0].Ref == first[0].Ref {
+		if len(again) != 3 || collectOf(again[0]).Attempt.Number == collectOf(first[0]).Attempt.Number {
 			t.Fatalf("asked again %+v", again)
 		}
 		r.post(tallied(first[0], 1, third(2), 100, "c")) // it belongs to the first attempt, whose sums were thrown away
@@ -168,7 +173,7 @@ func TestSumsOfDifferentTablesAreNotMixed(t *testing.T) {
 		r.set(func() { r.table = next })
 		r.home(func(w *shard.Worker, h *Home) { h.Rebase(w, func(envelope.NodeID) bool { return true }) })
 		again := r.askedAgain()
-		if len(again) != 3 || again[0].Ref == first[0].Ref {
+		if len(again) != 3 || collectOf(again[0]).Attempt.Number == collectOf(first[0]).Attempt.Number {
 			t.Fatalf("the new table makes it ask again: %+v", again)
 		}
 		for i := range 3 {
@@ -204,13 +209,13 @@ func TestASuccessorAsksAgain(t *testing.T) {
 		next := r.successor(r.copy())
 		defer next.workers.Close()
 		again := next.askedAgain()
-		if len(again) != 3 || again[0].Ref <= first[0].Ref+1000 {
-			t.Fatalf("asked again %+v after %d", again, first[0].Ref)
+		if len(again) != 3 || collectOf(again[0]).Attempt.Number <= collectOf(first[0]).Attempt.Number+1000 {
+			t.Fatalf("asked again %+v after %d", again, collectOf(first[0]).Attempt.Number)
 		}
 		last := next.successor(next.copy()) // that node dies too, before it has the sum
 		defer last.workers.Close()
-		if asked := last.askedAgain(); len(asked) != 3 || asked[0].Ref <= again[0].Ref+1000 {
-			t.Fatalf("asked a third time %+v after %d", asked, again[0].Ref)
+		if asked := last.askedAgain(); len(asked) != 3 || collectOf(asked[0]).Attempt.Number <= collectOf(again[0]).Attempt.Number+1000 {
+			t.Fatalf("asked a third time %+v after %d", asked, collectOf(again[0]).Attempt.Number)
 		}
 		for i := range 3 {
 			next.post(tallied(first[0], 1, third(i), 7, "a")) // an answer to the old home
@@ -227,14 +232,14 @@ func TestNoticesAreToldAgainWhenTheTableChanges(t *testing.T) {
 		r.ok("ann", "join", nil)
 		r.ok("ann", "news", nil)
 		_, a := r.as("bob", "join", nil)
-		if a.Offset != 1 {
-			t.Fatalf("bob is told that he hears notices after %d", a.Offset)
+		if a.Notice != 1 {
+			t.Fatalf("bob is told that he hears notices after %d", a.Notice)
 		}
 		r.ok("ann", "news", nil)
 		numbers := func(list []sent) (out []uint64) {
 			for _, s := range list {
-				if s.Kind == envelope.Notify {
-					out = append(out, s.Offset)
+				if s.Kind == envelope.Notice {
+					out = append(out, envelopetest.As[membership.Notice](&s.Envelope).Number)
 				}
 			}
 			return out
@@ -279,7 +284,7 @@ func TestWhatIsOnItsWayIsAskedForSoon(t *testing.T) {
 		asked := r.collects()
 		r.post(tallied(asked[0], 1, third(0), 1, "a"))
 		r.post(tallied(asked[0], 1, third(1), 10, "b"))
-		r.post(tallied(asked[0], 1, Coverage{}, 0, "c"))
+		r.post(tallied(asked[0], 1, tally.Coverage{}, 0, "c"))
 		time.Sleep(collectSoon + 2*time.Millisecond)
 		if again := r.askedAgain(); len(again) != 3 {
 			t.Fatalf("asked again %+v", again)
@@ -292,7 +297,7 @@ func TestWhoTakesLongIsGivenLonger(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		asked := r.collects()
 		for want := collectEvery; want <= collectMost; want *= 2 {
-			if got := asked[0].TTL; got != want-want/10 {
+			if got := collectOf(asked[0]).Wait; got != want-want/10 {
 				t.Fatalf("given %v, want a little less than %v", got, want)
 			}
 			if time.Sleep(want / 2); len(r.askedAgain()) > 0 {

@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -125,7 +127,7 @@ func (h *Home) join(now time.Time, name string) {
 		h.forget(old)
 	}
 	if m := h.members.byName[name]; m != nil {
-		hold := uint16(0)
+		hold := envelope.Flags(0)
 		if h.answers {
 			hold = envelope.FlagHold
 		}
@@ -140,8 +142,7 @@ func (h *Home) leave(m *member, tell bool) {
 	h.detach(m)
 	h.forget(m)
 	if tell {
-		h.Outbox.Route(&envelope.Envelope{Kind: envelope.Cast, Key: envelope.PlayerPrefix + m.name, Topic: h.topic, Flags: envelope.FlagLeft,
-			Session: m.session, From: h.Key})
+		h.Outbox.Route(envelope.Pack(envelope.PlayerPrefix+m.name, &membership.Removed{Topic: h.topic, Session: m.session}))
 	}
 }
 
@@ -149,7 +150,7 @@ func (h *Home) broadcast(w *shard.Worker, event string, payload part.Payload) {
 	frame := protocol.AppendPush(nil, h.topic, h.stream.Offset()+1, event, entity.Plain(payload))
 	h.stream.Push(&h.local.Change, frame)
 	h.deps.Metrics.Broadcasts.Inc()
-	h.toNodes(&envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, Offset: h.stream.Offset(), Payload: frame})
+	h.toNodes(new(h.source().Push(h.stream.Offset(), frame)))
 	h.confirmAt(w.Now().Add(confirmAfter))
 }
 
@@ -172,7 +173,7 @@ func (h *Home) toNodes(e *envelope.Envelope) {
 
 // attach tells the relay on the member's gateway to give the stream from here on to the member's socket, after the frames in replay. hold
 // is 0 or envelope.FlagHold.
-func (h *Home) attach(name string, replay [][]byte, hold uint16) {
+func (h *Home) attach(name string, replay [][]byte, hold envelope.Flags) {
 	m := h.members.byName[name]
 	if m == nil || m.conn == 0 {
 		return
@@ -181,7 +182,7 @@ func (h *Home) attach(name string, replay [][]byte, hold uint16) {
 		m.joined, m.since, m.missed = h.stream.Offset(), h.stream.Offset(), false
 	}
 	if m.missed {
-		hold = envelope.FlagHold | envelope.FlagResume
+		hold = envelope.FlagHold | envelope.FlagMissed
 	}
 	if !m.attached {
 		h.countSocket(m)
@@ -190,8 +191,7 @@ func (h *Home) attach(name string, replay [][]byte, hold uint16) {
 	for _, f := range replay {
 		b = append(b, f...)
 	}
-	h.Outbox.ToNode(m.node, &envelope.Envelope{Kind: envelope.Attach, Flags: hold, Term: h.term(), Topic: h.topic, Conn: m.conn, From: m.name,
-		Offset: h.stream.Offset(), Payload: b})
+	h.Outbox.ToNode(m.node, new(h.source().Attach(m.name, m.conn, h.stream.Offset(), b, hold)))
 }
 
 // countSocket notes that a member's socket gets the stream.
@@ -209,26 +209,25 @@ func (h *Home) countSocket(m *member) {
 func (h *Home) Refused(w *shard.Worker, e *envelope.Envelope) {
 	h.deps.Metrics.Lost.Inc()
 	switch e.Kind {
-	case envelope.Push:
+	case envelope.Push, envelope.Position, envelope.Skip:
 		if e.Offset != 0 {
 			h.confirmAt(w.Now().Add(lateEvery))
 		}
-	case envelope.Attach:
-		if e.Flags&envelope.FlagResync != 0 {
-			if l := (late{roll: e.Node}); !slices.Contains(h.late, l) {
-				h.late = append(h.late, l)
-			}
-			break
+	case envelope.RollCall:
+		if l := (late{roll: e.Node}); !slices.Contains(h.late, l) {
+			h.late = append(h.late, l)
 		}
+	case envelope.Attach:
 		replayed := uint64(0)
 		for b := e.Payload; len(b) >= protocol.LengthSize; replayed++ {
 			b = b[min(len(b), protocol.LengthSize+int(binary.BigEndian.Uint32(b))):]
 		}
-		h.late = append(h.late, late{name: e.From, conn: e.Conn, from: e.Offset - min(e.Offset, replayed)})
+		h.late = append(h.late, late{name: e.Member(), conn: e.Conn, from: e.Offset - min(e.Offset, replayed)})
 	case envelope.Detach:
-		if l := (late{name: e.From, conn: e.Conn, left: e.Node}); !slices.Contains(h.late, l) {
+		if l := (late{name: e.Member(), conn: e.Conn, left: e.Node}); !slices.Contains(h.late, l) {
 			h.late = append(h.late, l)
 		}
+	default:
 	}
 	h.arm(w)
 }
@@ -264,9 +263,8 @@ func (h *Home) attachLate(w *shard.Worker) {
 		}
 		frames, missed := h.stream.Since(l.from)
 		if missed { // the history does not reach so far: the client has to resume, and learns that it missed something
-			h.Outbox.ToNode(m.node, &envelope.Envelope{Kind: envelope.Out, Conn: m.conn, Flags: envelope.FlagClose,
-				Payload: protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable,
-					Reason: "pushes of " + h.topic + " were lost on the way", RetryMS: 0})})
+			goaway := protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes of " + h.topic + " were lost on the way"}
+			h.Outbox.ToNode(m.node, new(envelope.NewOut(m.conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))))
 			continue
 		}
 		h.attach(l.name, append([][]byte{}, h.renewed(w, frames, l.from)...), 0)
@@ -285,20 +283,17 @@ func (h *Home) detach(m *member) {
 }
 
 func (h *Home) detachFrom(node envelope.NodeID, name string, conn uint64) {
-	h.Outbox.ToNode(node, &envelope.Envelope{Kind: envelope.Detach, Term: h.term(), Topic: h.topic, Conn: conn, From: name, Node: node})
+	h.Outbox.ToNode(node, new(h.source().Detach(name, node, conn)))
 }
 
-// sessionEnded removes a player whose session has ended. The player's entity repeats the message until it gets the answer.
-func (h *Home) sessionEnded(w *shard.Worker, e *envelope.Envelope) {
-	name, ok := envelope.PlayerOf(e.From)
-	m := h.members.byName[name]
-	if ok && m != nil && m.session == e.Session {
+// sessionEnded removes a player whose session has ended.
+func (h *Home) sessionEnded(w *shard.Worker, player, session string) {
+	if m := h.member(player, session); m != nil {
 		h.members.begin(nil)
 		h.members.drop(m)
 		h.leave(m, false)
 		h.tellLeft(w, m)
 	}
-	h.reply(e, part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap}, 0)
 }
 
 // tellLeft tells the room that a membership ended.
@@ -310,47 +305,48 @@ func (h *Home) tellLeft(w *shard.Worker, m *member) {
 }
 
 // dropped tells the room that a member's socket ended, unless the member has another one by now.
-func (h *Home) dropped(w *shard.Worker, e *envelope.Envelope) {
-	name, _ := envelope.PlayerOf(e.From)
-	m := h.members.byName[name]
-	if m == nil || e.Session == "" || m.session != e.Session || m.away || m.node != e.Node || m.conn != e.Conn && m.conn != 0 {
+func (h *Home) dropped(w *shard.Worker, gone *membership.Dropped) {
+	m := h.member(gone.Player, gone.Session)
+	if m == nil || m.away {
+		return
+	}
+	if m.node != gone.Node || m.conn != gone.Conn && m.conn != 0 {
 		return
 	}
 	told := entity.Invoke(&h.Runtime, w, h.game, func(r part.Dropper, c *part.Context) { r.Dropped(c, m.name) })
-	if h.members.byName[name] == m && told {
+	if h.members.byName[m.name] == m && told {
 		m.away = true
 		h.recordMember(m)
 	}
 }
 
 // resume continues a member's stream at another connection.
-func (h *Home) resume(w *shard.Worker, e *envelope.Envelope) {
-	r := envelope.Envelope{Kind: envelope.Reply, Key: e.From, Ref: e.Ref, FromTopic: h.topic, Event: string(protocol.CodeOK)}
-	m := h.member(e.From, e.Session)
+func (h *Home) resume(w *shard.Worker, e *envelope.Envelope, ask *membership.Resume) {
+	m := h.member(e.From, ask.Session)
 	if m == nil {
-		r.Event = string(protocol.CodeNotFound)
-		h.Outbox.Route(&r)
+		h.Outbox.Route(new(e.Reply(part.Failed(protocol.CodeNotFound, -1, "no member"))))
 		return
 	}
-	r.Conn, r.Node = e.Conn, e.Node // the player may have another socket by now
+	r := e.Reply(part.Answer{Set: true, Code: protocol.CodeOK})
+	r.Conn, r.Node = ask.Conn, ask.Node // the player may have another socket by now
 	// A gateway repeats HELLO until WELCOME comes. The socket keeps its stream then, and the answer stays the same. Otherwise a state
 	// could overtake pushes that are on their way. If the first Attach was lost, the roll call repairs that.
-	if m.attached && m.conn == e.Conn && m.node == e.Node {
+	if m.attached && m.conn == ask.Conn && m.node == ask.Node {
 		if m.missed {
-			r.Offset = 1
+			r.Flags = envelope.FlagMissed
 		}
 		h.Outbox.Route(&r)
 		return
 	}
 	h.detach(m)
 	back := m.away
-	m.node, m.conn, m.since, m.away = e.Node, e.Conn, h.stream.Offset(), false
+	m.node, m.conn, m.since, m.away = ask.Node, ask.Conn, h.stream.Offset(), false
 	replay := [][]byte{} // not nil, because attach takes nil for a join
-	missed := e.Event != "seen"
+	missed := ask.Seen == nil
 	if !missed {
-		from := max(e.Offset, m.joined)
+		from := max(*ask.Seen, m.joined)
 		var frames [][]byte
-		if frames, missed = h.stream.Since(from); tooLong(frames, e.Payload) {
+		if frames, missed = h.stream.Since(from); tooLong(frames, ask.MaxReplay) {
 			frames, missed = nil, true
 		}
 		if !missed {
@@ -359,7 +355,7 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope) {
 		replay = append(replay, h.renewed(w, frames, from)...)
 	}
 	if m.missed = missed; missed { // the player's entity requests the topic's state and sends it
-		r.Offset = 1
+		r.Flags = envelope.FlagMissed
 	}
 	h.recordMember(m)
 	h.attach(m.name, replay, 0)
@@ -369,39 +365,31 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope) {
 	}
 }
 
-// tooLong reports whether frames are longer than the share that each room of a session may replay. most is that share, encoded as a
-// number; empty: no limit.
-func tooLong(frames [][]byte, most []byte) bool {
-	c := protocol.NewCursor(most)
-	left, limited := c.Uint()
+// tooLong reports whether frames have more bytes than a limit; 0: there is no limit.
+func tooLong(frames [][]byte, limit int) bool {
+	size := 0
 	for _, f := range frames {
-		if limited && uint64(len(f)) > left {
-			return true
-		}
-		left -= uint64(len(f))
+		size += len(f)
 	}
-	return false
+	return limit > 0 && size > limit
 }
 
-// resync sends a relay the pushes after e.Offset, as far as the history reaches. If the node has no members' sockets any more, its relay
+// resync sends a relay the pushes after an offset, as far as the history reaches. If the node has no members' sockets any more, its relay
 // has missed that. It is told to forget those that it has.
-func (h *Home) resync(w *shard.Worker, e *envelope.Envelope) {
-	if h.nodes[e.Node] == 0 {
-		h.Outbox.ToNode(e.Node, &envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagResync, Term: h.term(), Topic: h.topic,
-			Offset: h.stream.Offset()})
+func (h *Home) resync(w *shard.Worker, node envelope.NodeID, after uint64) {
+	if h.nodes[node] == 0 {
+		h.Outbox.ToNode(node, h.source().RollCall(node, &stream.RollCall{Offset: h.stream.Offset()}))
 		return
 	}
-	frames, missed := h.stream.Since(e.Offset)
+	frames, missed := h.stream.Since(after)
 	from := h.stream.Offset() - uint64(len(frames))
 	if missed {
 		frames, from = nil, h.stream.Offset()
 	}
 	frames = h.renewed(w, frames, from)
-	p := envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, Flags: envelope.FlagResume, Offset: from}
-	h.Outbox.ToNode(e.Node, &p)
+	h.Outbox.ToNode(node, new(h.source().Skip(from)))
 	for i, f := range frames {
-		p := envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, Offset: from + uint64(i) + 1, Payload: f}
-		h.Outbox.ToNode(e.Node, &p)
+		h.Outbox.ToNode(node, new(h.source().Push(from+uint64(i)+1, f)))
 	}
 }
 

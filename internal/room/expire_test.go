@@ -5,8 +5,10 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/monitor"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/shard/actor"
 )
 
@@ -14,7 +16,7 @@ func TestARoomIsForgottenWhenItSaidSo(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		r.post(call("ann", 50, "after", part.NewMap().Int("ms", 500_000).Payload()))
-		r.post(envelope.Envelope{Kind: envelope.Watch, From: "player/zoe", Ref: 5})
+		r.post(watchBy("player/zoe", 5, 0))
 		r.post(call("ann", 51, "expire", part.NewMap().Int("ms", 1000).Payload()))
 		time.Sleep(900 * time.Millisecond)
 		if _, f := r.ok("bob", "who", nil); f.Int("n") != 1 {
@@ -26,9 +28,9 @@ func TestARoomIsForgottenWhenItSaidSo(t *testing.T) {
 		left, ended := 0, 0
 		for _, s := range r.drain() {
 			switch {
-			case s.Kind == envelope.Cast && s.Flags&envelope.FlagLeft != 0 && s.Key == "player/ann":
+			case s.Kind == envelope.Removed && s.Key == "player/ann":
 				left++
-			case s.Kind == envelope.Down && s.Event == string(part.DownEnded):
+			case s.Kind == envelope.Down && envelopetest.As[monitor.Down](&s.Envelope).Reason == part.DownEnded:
 				ended++
 			}
 		}

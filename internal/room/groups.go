@@ -98,7 +98,7 @@ func (r *roster) audienceOf(group string) []audience {
 func (h *Home) announce(f *part.Effect) {
 	from := len(h.local.frames)
 	h.local.frames = protocol.AppendPush(h.local.frames, h.topic, 0, f.Event, entity.Plain(f.Payload))
-	e := envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, From: f.Name, Payload: h.local.frames[from:]}
+	e := h.source().Announce(h.local.frames[from:], f.Name)
 	e.SetClass(f.Class, f.Key)
 	switch {
 	case f.Address.Player != "":

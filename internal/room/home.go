@@ -16,8 +16,10 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
+	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/room/keyed"
 	"gamed/internal/shard"
@@ -89,24 +91,28 @@ func (h *Home) Handle(w *shard.Worker, e *envelope.Envelope) {
 	h.start()
 	switch e.Kind {
 	case envelope.Call, envelope.Cast:
-		switch {
-		case e.Flags&envelope.FlagResync != 0:
-			h.attachAgain(w, e)
-		case e.Flags&envelope.FlagLeft != 0:
-			h.sessionEnded(w, e)
-		case e.Flags&envelope.FlagResume != 0 && e.From == "":
-			h.resync(w, e)
-		case e.Flags&envelope.FlagResume != 0:
-			h.resume(w, e)
-		default:
-			h.called(w, e)
-		}
-	case envelope.Seen:
-		h.forgetStale(e)
-	case envelope.Gone:
-		h.dropped(w, e)
+		h.called(w, e)
+	case envelope.AskAttach:
+		envelope.Open(e, func(m *stream.AskAttach) { h.attachAgain(w, m) })
+	case envelope.Resend:
+		envelope.Open(e, func(m *stream.Resend) { h.resync(w, m.Node, m.After) })
+	case envelope.Resume:
+		envelope.Open(e, func(m *membership.Resume) { h.resume(w, e, m) })
+	case envelope.Leave:
+		envelope.Open(e, func(m *membership.Leave) {
+			h.sessionEnded(w, e.From, m.Session)
+			h.Outbox.Route(new(e.Reply(part.Answer{Set: true, Code: protocol.CodeOK})))
+		})
+	case envelope.NoMember:
+		envelope.Open(e, func(m *membership.NoMember) { h.sessionEnded(w, m.Player, m.Session) })
+	case envelope.Stale:
+		envelope.Open(e, h.forgetStale)
+	case envelope.Dropped:
+		envelope.Open(e, func(m *membership.Dropped) { h.dropped(w, m) })
+	case envelope.Settled:
+		envelope.Open(e, func(m *tally.Settled) { h.settled(w, m) })
 	case envelope.Tallied:
-		h.tallied(w, e)
+		envelope.Open(e, func(m *tally.Tallied) { h.tallied(w, m) })
 	default:
 		h.HandleCommon(w, e)
 	}
@@ -158,7 +164,7 @@ func (h *Home) Wake(w *shard.Worker) {
 	}
 	if !h.confirm.IsZero() && !h.confirm.After(w.Now()) {
 		h.confirm = time.Time{}
-		h.toNodes(&envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, Flags: envelope.FlagResync, Offset: h.stream.Offset()})
+		h.toNodes(new(h.source().Position(h.stream.Offset())))
 	}
 	if !h.unsure.at.IsZero() && !h.unsure.at.After(w.Now()) {
 		h.askUnsure(w.Now(), h.deps.Replica.Router.Table().Has, h.unsure.after)

@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -84,7 +86,7 @@ func TestAnnouncementsAreMarked(t *testing.T) {
 		} {
 			all, _ := r.ok("ann", tt.event, text(tt.text))
 			p := all[0].Envelope
-			if class, key := p.Class(); p.Kind != envelope.Push || class != tt.class || key != tt.key || p.From != tt.except {
+			if class, key := p.PushClass(); p.Kind != envelope.Push || class != tt.class || key != tt.key || p.From != tt.except {
 				t.Errorf("%s %q: class %d key %q: %+v", tt.event, tt.text, class, key, p)
 			}
 		}
@@ -114,37 +116,35 @@ func TestARoomHearsOfMembersSockets(t *testing.T) {
 				r.t.Fatalf("pushed %v, want %v", got, what)
 			}
 		}
-		gone := envelope.Envelope{Kind: envelope.Gone, Topic: topic, From: "player/ann", Conn: connOf("ann"), Node: far,
+		gone := membership.Dropped{Player: "player/ann", Conn: connOf("ann"), Node: far,
 			Session: "session-of-ann"}
-		for _, other := range []func(e *envelope.Envelope){
-			func(e *envelope.Envelope) { e.Conn = 77 }, func(e *envelope.Envelope) { e.Node = here },
-			func(e *envelope.Envelope) { e.Session = "another" }, func(e *envelope.Envelope) { e.From = "player/eve" },
+		for _, other := range []func(e *membership.Dropped){
+			func(e *membership.Dropped) { e.Conn = 77 }, func(e *membership.Dropped) { e.Node = here },
+			func(e *membership.Dropped) { e.Session = "another" }, func(e *membership.Dropped) { e.Player = "player/eve" },
 		} {
 			e := gone
 			other(&e)
-			r.post(e)
+			r.post(*envelope.Pack(key, &e))
 			want(r)
 		}
-		r.post(gone)
+		r.post(*envelope.Pack(key, &gone))
 		want(r, "dropped ann")
-		r.post(gone)
+		r.post(*envelope.Pack(key, &gone))
 		want(r)
 		next := r.successor(r.copy())
 		defer next.workers.Close()
-		resume := envelope.Envelope{Kind: envelope.Call, Topic: topic, From: "player/ann", Ref: 9, Flags: envelope.FlagResume, Conn: 50,
-			Node: far, Session: "session-of-ann"}
+		resume := resume("ann", 50, nil, 0)
 		next.post(resume)
 		want(next, "resumed ann")
 		next.post(resume) // its answer was lost, so it comes again
-		next.post(gone)
+		next.post(*envelope.Pack(key, &gone))
 		want(next)
 		gone.Conn = 50
-		next.post(gone)
+		next.post(*envelope.Pack(key, &gone))
 		want(next, "dropped ann")
-		next.post(envelope.Envelope{Kind: envelope.Call, Topic: topic, From: "player/ann", Ref: 10, Flags: envelope.FlagLeft,
-			Session: "session-of-ann"})
+		next.post(leave("ann", 10))
 		want(next, "left ann")
-		next.post(gone)
+		next.post(*envelope.Pack(key, &gone))
 		want(next)
 	})
 }
@@ -159,10 +159,10 @@ func TestLeave(t *testing.T) {
 			t.Fatalf("sent %s %+v", got, all)
 		}
 		all, _ = r.ok("ann", "kick", text("bob"))
-		if got := kinds(all); got != "[detach→far cast→player/bob reply→player/ann]" {
+		if got := kinds(all); got != "[detach→far removed→player/bob reply→player/ann]" {
 			t.Fatalf("sent %s", got)
 		}
-		if c := all[1]; c.Flags&envelope.FlagLeft == 0 || c.Session != "session-of-bob" || c.Topic != topic {
+		if c := envelopetest.As[membership.Removed](&all[1].Envelope); c.Session != "session-of-bob" || c.Topic != topic {
 			t.Fatalf("bob is told %+v", c)
 		}
 		if all, _ = r.ok("ann", "say", text("x")); len(all) != 1 {
@@ -200,7 +200,7 @@ func TestANewSessionReplacesAMember(t *testing.T) {
 			t.Fatalf("sent %s", got)
 		}
 		// the leave of the old session
-		r.post(envelope.Envelope{Kind: envelope.Call, Flags: envelope.FlagLeft, From: "player/ann", Session: "session-of-ann", Ref: 3})
+		r.post(leave("ann", 3))
 		if all := r.drain(); kinds(all) != "[reply→player/ann]" {
 			t.Fatalf("the old session's leave: %s", kinds(all))
 		}
@@ -213,7 +213,7 @@ func TestASessionEnds(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		r.ok("bob", "join", nil)
-		e := envelope.Envelope{Kind: envelope.Call, Flags: envelope.FlagLeft, From: "player/ann", Session: "session-of-ann", Ref: 3}
+		e := leave("ann", 3)
 		r.post(e)
 		all := r.drain()
 		if got := kinds(all); got != "[detach→far push→far reply→player/ann]" {
@@ -294,7 +294,7 @@ func TestACallThatComesAgainIsDoneOnce(t *testing.T) {
 			if len(all) != 1 || !bytes.Equal(all[0].Payload, a.Payload) || all[0].Event != a.Event {
 				t.Fatalf("%s again: %+v, was %+v", event, all, a)
 			}
-			if membership := uint16(envelope.FlagJoined | envelope.FlagLeft); all[0].Flags&membership != a.Flags&membership {
+			if membership := envelope.FlagJoined | envelope.FlagLeft; all[0].Flags&membership != a.Flags&membership {
 				t.Fatalf("%s again tells the player another membership: %+v, was %+v", event, all, a)
 			}
 		}
@@ -406,13 +406,7 @@ func TestCloseRoom(t *testing.T) {
 			r.ok(name, "join", nil)
 		}
 		r.home(func(w *shard.Worker, h *Home) { h.CloseRoom(w) })
-		told := 0
-		for _, s := range r.of(envelope.Cast) {
-			if s.Flags&envelope.FlagLeft != 0 {
-				told++
-			}
-		}
-		if told != 2 {
+		if told := len(r.of(envelope.Removed)); told != 2 {
 			t.Fatalf("%d members were told", told)
 		}
 		_, f := r.ok("cyn", "who", nil)

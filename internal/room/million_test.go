@@ -10,6 +10,7 @@ import (
 
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/shard"
 )
 
@@ -176,29 +177,30 @@ func (w *tallyWorld) collect() int64 {
 // handle returns a node's answers to a message of the home.
 func (w *tallyWorld) handle(s sent, mayLag bool) []envelope.Envelope {
 	n := w.nodes[s.node]
-	if n == nil || s.Kind != envelope.Collect {
+	if n == nil || !slices.Contains([]envelope.Kind{envelope.Settle, envelope.Reopen, envelope.Collect}, s.Kind) {
 		return nil
 	}
 	if !mayLag || w.random.IntN(100) > 0 {
 		w.install(s.node)
 	}
-	a := envelope.Envelope{Kind: envelope.Tallied, Flags: s.Flags, Topic: topic, Event: s.Event, Ref: s.Ref, Offset: n.table.Term}
-	switch {
-	case s.Flags&envelope.FlagConfirm != 0:
-		return []envelope.Envelope{a}
-	case s.Flags&envelope.FlagResume != 0:
-		n.gate.Begin(time.Now(), topic, s.Event, s.Ref)
-		return nil
-	case !n.gate.Close(time.Now(), topic, s.Event, s.Ref, n.table.Term, nil):
+	if s.Kind == envelope.Settle {
+		return []envelope.Envelope{*envelope.Pack(key, new(tally.Settled(envelopetest.As[tally.Settle](&s.Envelope).Attempt)))}
+	}
+	if s.Kind == envelope.Reopen {
+		m := envelopetest.As[tally.Reopen](&s.Envelope)
+		n.gate.Begin(time.Now(), topic, m.Round, m.Number)
 		return nil
 	}
-	var have Coverage
+	a := collectOf(s).Attempt
+	if !n.gate.Close(time.Now(), topic, a.Round, a.Number, n.table.Term, nil) {
+		return nil
+	}
+	var have tally.Coverage
 	for p := range uint16(shard.Partitions) {
 		if owner, _ := n.table.OwnerOf(p); owner == s.node {
 			have.Add(p)
 		}
 	}
-	sum := n.set.Sum(time.Now(), topic, s.Event)
-	a.Payload = AppendTallied(nil, &have, &sum)
-	return []envelope.Envelope{a}
+	sum := n.set.Sum(time.Now(), topic, a.Round)
+	return []envelope.Envelope{*envelope.Pack(key, &tally.Tallied{Attempt: a, OwnerTerm: n.table.Term, Covers: have, Sum: sum})}
 }

@@ -4,35 +4,36 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/entity/monitor"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 )
 
-// told returns and removes what those that watch the room were told.
-func (r *rig) told() (out []sent) { return r.of(envelope.Down) }
+func watchBy(watcher string, ref, life uint64) envelope.Envelope {
+	return *envelope.Pack("", &monitor.Watch{Watcher: watcher, Ref: ref, Life: life})
+}
 
-func (r *rig) wantTold(why ...part.DownReason) sent {
+// wantTold checks and removes what zoe, who watches the room, was told. It returns the last message.
+func (r *rig) wantTold(why ...part.DownReason) (last monitor.Down) {
 	r.t.Helper()
-	list := r.told()
+	list := r.of(envelope.Down)
 	if len(list) != len(why) {
 		r.t.Fatalf("told %s, want %q", kinds(list), why)
 	}
-	for i := range why {
-		if list[i].Event != string(why[i]) {
-			r.t.Fatalf("told %q, want %q", list[i].Event, why[i])
+	for i, s := range list {
+		if last = envelopetest.As[monitor.Down](&s.Envelope); last.Reason != why[i] || s.Key != "player/zoe" {
+			r.t.Fatalf("told %s %q, want %q", s.Key, last.Reason, why[i])
 		}
 	}
-	if len(list) == 0 {
-		return sent{}
-	}
-	return list[len(list)-1]
+	return last
 }
 
 func TestARoomIsThereWhileItHasMembersOrState(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		watch := envelope.Envelope{Kind: envelope.Watch, From: "player/zoe", Ref: 5}
+		watch := watchBy("player/zoe", 5, 0)
 		r.post(watch)
 		r.wantTold(part.DownNoProc)
 		r.ok("ann", "join", nil)
@@ -41,7 +42,7 @@ func TestARoomIsThereWhileItHasMembersOrState(t *testing.T) {
 		r.as("ann", "leave", nil)
 		r.post(watch) // the question crosses the message that the room has ended
 		r.wantTold(part.DownNoProc)
-		watch.Offset = first.Offset
+		watch = watchBy("player/zoe", 5, first.Life)
 		r.ok("ann", "join", nil)
 		r.post(watch)
 		r.wantTold(part.DownEnded)
@@ -51,20 +52,20 @@ func TestARoomIsThereWhileItHasMembersOrState(t *testing.T) {
 func TestTheEndOfARoomIsTold(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
-		r.post(envelope.Envelope{Kind: envelope.Watch, From: "player/zoe", Ref: 5})
+		r.post(watchBy("player/zoe", 5, 0))
 		first := r.wantTold("")
 		next := r.successor(r.copy()) // the watchers ask the new home again
 		defer next.workers.Close()
-		next.post(envelope.Envelope{Kind: envelope.Watch, From: "player/zoe", Ref: 5, Offset: first.Offset})
-		if again := next.wantTold(""); again.Offset != first.Offset {
-			t.Fatalf("the life is %d, was %d", again.Offset, first.Offset)
+		next.post(watchBy("player/zoe", 5, first.Life))
+		if again := next.wantTold(""); again.Life != first.Life {
+			t.Fatalf("the life is %d, was %d", again.Life, first.Life)
 		}
 		next.post(call("ann", 50, "leave", nil))
-		if told := next.wantTold(part.DownEnded); told.Key != "player/zoe" || told.Ref != 5 || told.Offset != first.Offset {
+		if told := next.wantTold(part.DownEnded); told.Ref != 5 || told.Life != first.Life {
 			t.Fatalf("told %+v", told)
 		}
 		next.ok("ann", "say", nil) // from now on the room has state
-		next.post(envelope.Envelope{Kind: envelope.Watch, From: "player/zoe", Ref: 6})
+		next.post(watchBy("player/zoe", 6, 0))
 		next.wantTold("")
 		next.home(func(w *shard.Worker, h *Home) { w.With(key, func(shard.Entity) { h.CloseRoom(w) }) })
 		next.wantTold(part.DownClosed)
@@ -74,7 +75,7 @@ func TestTheEndOfARoomIsTold(t *testing.T) {
 func TestARoomInQuarantineIsDown(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
-		r.post(envelope.Envelope{Kind: envelope.Watch, From: "player/zoe", Ref: 5})
+		r.post(watchBy("player/zoe", 5, 0))
 		r.wantTold("")
 		for range actor.MaxPanics - 1 {
 			r.as("ann", "boom", nil)
@@ -90,17 +91,19 @@ func TestARoomIsToldOfEnds(t *testing.T) {
 		r.ok("ann", "join", nil)
 		r.post(call("ann", 50, "watch", part.NewMap().Text("text", "zoe").Payload()))
 		asked := r.of(envelope.Watch)
-		if len(asked) != 1 || asked[0].Key != "player/zoe" || asked[0].From != key {
+		if len(asked) != 1 || asked[0].Key != "player/zoe" {
 			t.Fatalf("asked %+v", asked)
 		}
-		r.post(envelope.Envelope{Kind: envelope.Down, Ref: asked[0].Ref, Offset: 7})
+		watch := envelopetest.As[monitor.Watch](&asked[0].Envelope)
+		r.post(*envelope.Pack(watch.Watcher, &monitor.Down{Ref: watch.Ref, Life: 7}))
 		next := r.successor(r.copy())
 		defer next.workers.Close()
-		if again := next.of(envelope.Watch); len(again) != 1 || again[0].Ref != asked[0].Ref || again[0].Offset != 7 {
+		want := monitor.Watch{Watcher: key, Ref: watch.Ref, Life: 7}
+		if again := next.of(envelope.Watch); len(again) != 1 || envelopetest.As[monitor.Watch](&again[0].Envelope) != want {
 			t.Fatalf("asked again %+v", again)
 		}
 		for range 2 {
-			next.post(envelope.Envelope{Kind: envelope.Down, Ref: asked[0].Ref, Offset: 7, Event: string(part.DownEnded)})
+			next.post(*envelope.Pack(key, &monitor.Down{Ref: watch.Ref, Life: 7, Reason: part.DownEnded}))
 		}
 		time.Sleep(time.Second)
 		var heard []string

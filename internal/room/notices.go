@@ -5,10 +5,11 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/protocol"
+	"gamed/internal/state"
 )
 
 // notices are the messages that the room sent to its members' player parts lately. An owner may die, or a partition move, with a notice on
@@ -21,10 +22,8 @@ type notices struct {
 }
 
 type notice struct {
-	seq   uint64
-	at    time.Time
-	event string
-	body  []byte // the payload
+	membership.Notice
+	at time.Time
 }
 
 // Bounds of the notices that are kept. A notice is sent again for noticeFor.
@@ -40,18 +39,17 @@ func (h *Home) notify(now time.Time, event string, payload part.Payload) {
 	n := &h.notices
 	n.last++
 	h.dirty |= dirtyNotices
-	item := notice{n.last, now, event, append([]byte(nil), entity.Plain(payload)...)}
-	n.add(item, func(old notice) { h.local.Change.Delete(noticeName(old.seq)) })
-	h.local.Scratch = item.append(h.local.Scratch[:0])
-	h.local.Change.Put(noticeName(item.seq), h.local.Scratch)
+	item := notice{membership.Notice{Topic: h.topic, Number: n.last, Event: event, Payload: entity.Plain(payload).Clone()}, now}
+	n.add(item, func(old notice) { h.local.Change.Delete(noticeName(old.Number)) })
+	item.record(&h.local.Change)
 	h.tell(&item)
 }
 
 func (n *notices) add(item notice, drop func(notice)) {
 	n.kept = append(n.kept, item)
-	n.bytes += len(item.body)
+	n.bytes += len(item.Payload)
 	for len(n.kept) > maxNotices || n.bytes > maxNoticeBytes && len(n.kept) > 1 {
-		n.bytes -= len(n.kept[0].body)
+		n.bytes -= len(n.kept[0].Payload)
 		drop(n.kept[0])
 		n.kept = n.kept[1:]
 	}
@@ -59,9 +57,9 @@ func (n *notices) add(item notice, drop func(notice)) {
 
 // tell sends one notice to the owners of the members.
 func (h *Home) tell(item *notice) {
-	e := envelope.Envelope{Kind: envelope.Notify, Topic: h.topic, Event: item.event, Offset: item.seq, Payload: item.body}
+	e := envelope.Pack("", &item.Notice)
 	for n := range h.owners(h.deps.Replica.Router.Table()) {
-		h.Outbox.ToNode(n, &e)
+		h.Outbox.ToNode(n, e)
 	}
 }
 
@@ -80,7 +78,7 @@ func (h *Home) owners(t *shard.Table) map[envelope.NodeID]bool {
 // the last notice. So this one is sent again however old it is.
 func (h *Home) retell(now time.Time) {
 	for i := range h.notices.kept {
-		if item := &h.notices.kept[i]; now.Sub(item.at) < noticeFor || len(h.rounds) > 0 && item.seq == h.notices.last {
+		if item := &h.notices.kept[i]; now.Sub(item.at) < noticeFor || len(h.rounds) > 0 && item.Number == h.notices.last {
 			h.tell(item)
 		}
 	}
@@ -88,6 +86,4 @@ func (h *Home) retell(now time.Time) {
 
 func noticeName(seq uint64) string { return noticeSection + strconv.FormatUint(seq, 10) }
 
-func (n *notice) append(b []byte) []byte {
-	return protocol.AppendBin(protocol.AppendStr(b, n.event), n.body)
-}
+func (n *notice) record(c *state.Change) { c.Put(noticeName(n.Number), envelope.Marshal(&n.Notice)) }

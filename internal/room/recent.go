@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
@@ -79,24 +80,21 @@ const crowdCalls = 4096
 
 // forgetStale deletes the answers that a member cannot ask for any more, because the player's entity answers stale_ref itself. Without
 // this, a client in many rooms would leave recentCalls answers in each.
-func (h *Home) forgetStale(e *envelope.Envelope) {
-	r, m := &h.members, h.member(e.From, e.Session)
+func (h *Home) forgetStale(stale *membership.Stale) {
+	r, m := &h.members, h.member(stale.Player, stale.Session)
 	if m == nil {
 		return
 	}
-	var unanswered []uint64
-	c := protocol.NewCursor(e.Payload)
-	for ref, ok := c.Uint(); ok; ref, ok = c.Uint() {
-		unanswered = append(unanswered, ref)
-	}
 	deleteIfStale := func(k answered) bool {
-		isStale := k.name == m.name && (k.session != m.session || k.ref <= e.Offset && !slices.Contains(unanswered, k.ref))
+		isStale := k.name == m.name && (k.session != m.session || k.ref <= stale.UpTo && !slices.Contains(stale.Except, k.ref))
 		if isStale {
 			h.local.Change.Delete(k.section())
 		}
 		return isStale
 	}
-	h.trimIfAlone(e)
+	if stale.HasManyTopics {
+		h.trimIfAlone(stale.Player, stale.Session)
+	}
 	m.recent = without(m.recent, deleteIfStale)
 	if len(r.turns) < crowdCalls {
 		r.compactTurns()
@@ -109,7 +107,7 @@ func (h *Home) forgetStale(e *envelope.Envelope) {
 // answered returns the first answer to a client's call that came again, or a conflict if its ref was used for another call. It returns
 // false for a new call.
 func (r *roster) answered(name string, e *envelope.Envelope) (part.Answer, bool) {
-	if e.Flags&envelope.FlagClient == 0 || e.Ref == 0 {
+	if !e.Flags.Has(envelope.FlagClient) || e.Ref == 0 {
 		return part.Answer{}, false
 	}
 	if m := r.byName[name]; m != nil && m.session == e.Session {

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
+	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
-	"gamed/protocol"
 )
 
 // Members who talk a lot do not make the room's state grow without bound: the oldest calls of all members are forgotten first.
@@ -57,9 +57,8 @@ func TestAnswersStayUntilTheirRefsAreStale(t *testing.T) {
 		if _, f := r.ok("ann", "who", nil); f.Int("n") != 128 {
 			t.Errorf("128 calls were executed %d times", f.Int("n"))
 		}
-		stale := call("ann", 0, "", protocol.AppendUint(nil, 1005))
-		stale.Kind, stale.Offset = envelope.Seen, 1100
-		r.post(stale)
+		stale := membership.Stale{Player: "player/ann", Session: "session-of-ann", UpTo: 1100, Except: []uint64{1005}}
+		r.post(*envelope.Pack(key, &stale))
 		for ref, want := range map[uint64]bool{1004: false, 1005: true, 1100: false, 1101: true} {
 			k := answered{name: "ann", session: stale.Session, ref: ref}
 			if _, has := r.copy()[k.section()]; has != want {

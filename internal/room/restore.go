@@ -2,8 +2,8 @@ package room
 
 import (
 	"cmp"
+	"errors"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -39,10 +39,7 @@ func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 		h.retell(w.Now())
 	}
 	h.askUnsure(w.Now(), h.deps.Replica.Router.Table().Has, 0)
-	for n := range h.nodes { // relays that are behind ask for the rest
-		h.Outbox.ToNode(n, &envelope.Envelope{Kind: envelope.Push, Term: h.term(), Topic: h.topic, Flags: envelope.FlagResync,
-			Offset: h.stream.Offset()})
-	}
+	h.toNodes(new(h.source().Position(h.stream.Offset()))) // relays that are behind ask for the rest
 	h.shareWithAll(w.Now())
 	h.callRoll(func(envelope.NodeID) bool { return true })
 	if h.stream.Offset() > 0 {
@@ -80,7 +77,7 @@ func (h *Home) resendIfBusy(w *shard.Worker) {
 	}
 	h.inherited = inherited{}
 	for n := range h.nodes {
-		h.resync(w, &envelope.Envelope{Node: n, Offset: h.stream.First() - 1})
+		h.resync(w, n, h.stream.First()-1)
 	}
 }
 
@@ -139,17 +136,14 @@ func (h *Home) restoreNotices(w *shard.Worker, sections state.Sections) {
 		if !ok {
 			continue
 		}
-		c := protocol.NewCursor(b)
-		seq, err := strconv.ParseUint(number, 10, 64)
-		event, ok1 := c.Text()
-		body, ok2 := c.Text()
-		if err != nil || !ok1 || !ok2 {
+		item := notice{at: w.Now()}
+		if envelope.Unmarshal(b, &item.Notice) != nil {
 			h.deps.Log.Error("a notice from the copy is damaged and lost", "key", h.Key, "number", number)
 			continue
 		}
-		list = append(list, notice{seq, w.Now(), string(event), body})
+		list = append(list, item)
 	}
-	slices.SortFunc(list, func(a, b notice) int { return cmp.Compare(a.seq, b.seq) })
+	slices.SortFunc(list, func(a, b notice) int { return cmp.Compare(a.Number, b.Number) })
 	for _, n := range list {
 		h.notices.add(n, func(notice) {})
 	}
@@ -159,18 +153,18 @@ func (h *Home) restoreRounds(b []byte) {
 	if b == nil {
 		return
 	}
-	c := protocol.NewCursor(b)
-	h.attempt, _ = c.Uint()
-	h.attempt += attemptsApart
-	for len(c.Rest()) > 0 {
-		round, ok := c.Text()
-		if !ok {
-			break
-		}
+	var stored storedRounds
+	err := envelope.Unmarshal(b, &stored)
+	rounds, listErr := envelope.Items[string](stored.Rounds)
+	if err = errors.Join(err, listErr); err != nil {
+		h.deps.Log.Error("rounds from the copy are damaged and lost", "key", h.Key, "err", err)
+	}
+	h.attempt = stored.Attempt + attemptsApart
+	for _, round := range rounds {
 		if h.rounds == nil {
 			h.rounds = map[string]*collect{}
 		}
-		h.rounds[string(round)] = &collect{}
+		h.rounds[round] = &collect{}
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
@@ -85,7 +86,7 @@ func newRig(t *testing.T) *rig {
 	r.pool = d.Tasks
 	local := &Local{}
 	refused := func(e *envelope.Envelope, _ error) {
-		if e.Kind != envelope.Push && e.Kind != envelope.Attach && e.Kind != envelope.Detach {
+		if e.Kind < envelope.Push || e.Kind > envelope.RollCall {
 			return
 		}
 		c := *e
@@ -138,11 +139,14 @@ func (r *rig) ToNode(n envelope.NodeID, e *envelope.Envelope) error {
 	if down {
 		return shard.ErrNoLink
 	}
-	if e.Kind == envelope.Task {
-		r.pool.Handle(e)
-		return nil
+	switch e.Kind {
+	case envelope.StartTask:
+		envelope.Open(e, r.pool.Start)
+	case envelope.StopTask:
+		envelope.Open(e, r.pool.Stop)
+	default:
+		r.note(n, e)
 	}
-	r.note(n, e)
 	return nil
 }
 
@@ -193,6 +197,19 @@ func (r *rig) post(e envelope.Envelope) {
 func call(player string, ref uint64, event string, payload part.Payload) envelope.Envelope {
 	return envelope.Envelope{Kind: envelope.Call, Topic: topic, Event: event, From: envelope.PlayerPrefix + player, FromTopic: topic, Ref: ref,
 		Flags: envelope.FlagClient, Payload: payload, Conn: connOf(player), Node: far, Session: "session-of-" + player}
+}
+
+func leave(player string, ref uint64) envelope.Envelope {
+	e := membership.NewCall(envelope.PlayerPrefix+player, topic, &membership.Leave{Session: "session-of-" + player}, 0)
+	e.Ref = ref
+	return *e
+}
+
+func resume(player string, conn uint64, seen *uint64, maxReplay int) envelope.Envelope {
+	m := membership.Resume{Session: "session-of-" + player, Node: far, Conn: conn, Seen: seen, MaxReplay: maxReplay}
+	e := membership.NewCall(envelope.PlayerPrefix+player, topic, &m, 0)
+	e.Ref = 77
+	return *e
 }
 
 func connOf(player string) uint64 { return uint64(player[0]) }

@@ -5,9 +5,10 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/entity/membership"
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/protocol"
 )
 
 // The roll call makes a home and its relays agree on who is a member. They can disagree in two cases:
@@ -17,8 +18,8 @@ import (
 // So the home tells each node with members' sockets who they are. The relay asks for members that it lacks, and removes those that are not
 // named.
 
-// rollPage is the number of members in one envelope.
-const rollPage = 4096
+// rollPage is the number of members in one message. Each takes two of its protocol.MaxValues values.
+const rollPage = 2000
 
 // Linked is called when there is a link to a node again. It calls the roll of that node.
 func (h *Home) Linked(w *shard.Worker, name string) {
@@ -33,8 +34,7 @@ func (h *Home) Linked(w *shard.Worker, name string) {
 	}
 }
 
-// callRoll tells each of the chosen nodes which of its sockets are members', in pages sorted by name. A page covers the names after From,
-// up to and including Event. The last page has no Event, and covers all further names.
+// callRoll tells each of the chosen nodes which of its sockets are members', in pages sorted by name.
 func (h *Home) callRoll(these func(envelope.NodeID) bool) {
 	byNode := map[envelope.NodeID][]*member{}
 	for _, m := range h.members.order {
@@ -46,15 +46,14 @@ func (h *Home) callRoll(these func(envelope.NodeID) bool) {
 		slices.SortFunc(list, func(a, b *member) int { return strings.Compare(a.name, b.name) })
 		after := ""
 		for page := range slices.Chunk(list, rollPage) {
-			e := envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagResync, Term: h.term(), Topic: h.topic, From: after, Node: n}
+			roll := stream.RollCall{After: after, Conns: make(map[string]uint64, len(page))}
 			for _, m := range page {
-				e.Payload = protocol.AppendUint(protocol.AppendStr(e.Payload, m.name), m.conn)
-				after = m.name
+				roll.Conns[m.name], after = m.conn, m.name
 			}
 			if after != list[len(list)-1].name {
-				e.Event = after
+				roll.UpTo = after
 			}
-			h.Outbox.ToNode(n, &e)
+			h.Outbox.ToNode(n, h.source().RollCall(n, &roll))
 		}
 	}
 }
@@ -62,11 +61,12 @@ func (h *Home) callRoll(these func(envelope.NodeID) bool) {
 // term returns the home's fencing token. Relays obey the home with the largest term.
 func (h *Home) term() uint64 { return h.deps.Replica.Router.Table().PartTerm[shard.PartitionOf(h.Key)] }
 
+func (h *Home) source() stream.Source { return stream.Source{Topic: h.topic, Term: h.term()} }
+
 // attachAgain answers a relay that lacks a member: it attaches the socket again, or says that it is no member's.
-func (h *Home) attachAgain(w *shard.Worker, e *envelope.Envelope) {
-	name, _ := envelope.PlayerOf(e.From)
-	if m := h.members.byName[name]; m == nil || m.conn != e.Conn || m.node != e.Node {
-		h.detachFrom(e.Node, name, e.Conn)
+func (h *Home) attachAgain(w *shard.Worker, ask *stream.AskAttach) {
+	if m := h.members.byName[ask.Member]; m == nil || m.conn != ask.Conn || m.node != ask.Node {
+		h.detachFrom(ask.Node, ask.Member, ask.Conn)
 	} else {
 		h.late = append(h.late, late{name: m.name, conn: m.conn, from: m.since})
 		h.attachLate(w)
@@ -102,6 +102,5 @@ func (h *Home) askUnsure(now time.Time, alive func(envelope.NodeID) bool, after 
 
 // askMember asks a player's entity whether the player is a member.
 func (h *Home) askMember(m *member) {
-	h.Outbox.Route(&envelope.Envelope{Kind: envelope.Cast, Key: envelope.PlayerPrefix + m.name, Topic: h.topic, Flags: envelope.FlagConfirm,
-		From: h.Key, Session: m.session})
+	h.Outbox.Route(envelope.Pack(envelope.PlayerPrefix+m.name, &membership.AskMember{Topic: h.topic, Session: m.session}))
 }

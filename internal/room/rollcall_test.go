@@ -2,15 +2,18 @@ package room
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
 
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/shard"
-	"gamed/protocol"
 )
+
+func pageOf(s sent) stream.RollCall { return envelopetest.As[stream.RollCall](&s.Envelope) }
 
 func TestASuccessorCallsTheRoll(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
@@ -22,11 +25,10 @@ func TestASuccessorCallsTheRoll(t *testing.T) {
 		next := r.successor(r.copy())
 		defer next.workers.Close()
 		var rolls []string
-		for _, s := range next.of(envelope.Attach) {
-			for c := protocol.NewCursor(s.Payload); len(c.Rest()) > 0; {
-				name, _ := c.Text()
-				conn, _ := c.Uint()
-				rolls = append(rolls, fmt.Sprintf("%s %s %d %q %q", s.node.Name, name, conn, s.From, s.Event))
+		for _, s := range next.of(envelope.RollCall) {
+			page := pageOf(s)
+			for _, name := range slices.Sorted(maps.Keys(page.Conns)) {
+				rolls = append(rolls, fmt.Sprintf("%s %s %d %q %q", s.node.Name, name, page.Conns[name], page.After, page.UpTo))
 			}
 		}
 		want := []string{fmt.Sprintf(`far ann %d "" ""`, connOf("ann")), fmt.Sprintf(`far bob %d "" ""`, connOf("bob"))}
@@ -34,8 +36,7 @@ func TestASuccessorCallsTheRoll(t *testing.T) {
 			t.Fatalf("called %q, want %q", rolls, want)
 		}
 		ask := func(player string, conn uint64) []sent {
-			next.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, Flags: envelope.FlagResync, From: envelope.PlayerPrefix + player,
-				Conn: conn, Node: far})
+			next.post(*envelope.Pack(key, &stream.AskAttach{Member: player, Conn: conn, Node: far}))
 			return next.drain()
 		}
 		got := ask("bob", connOf("bob"))
@@ -60,19 +61,17 @@ func TestTheRollIsCalledWhenALinkIsBack(t *testing.T) {
 			if err := r.workers.Tell(key, func(w *shard.Worker, e shard.Entity) { e.(*Home).Linked(w, name) }); err != nil {
 				t.Fatal(err)
 			}
-			return r.of(envelope.Attach)
+			return r.of(envelope.RollCall)
 		}
 		if got := linked(copyNode.Name); len(got) > 0 {
 			t.Fatalf("a node without members got %+v", got)
 		}
 		got := linked(far.Name)
-		if len(got) != 1 || got[0].node != far || got[0].Flags&envelope.FlagResync == 0 {
+		if len(got) != 1 || got[0].node != far {
 			t.Fatalf("the relay got %+v", got)
 		}
-		c := protocol.NewCursor(got[0].Payload)
-		name, _ := c.Text()
-		if conn, ok := c.Uint(); !ok || string(name) != "bob" || conn != connOf("bob") {
-			t.Fatalf("called %s at %d", name, conn)
+		if conns := pageOf(got[0]).Conns; conns["bob"] != connOf("bob") {
+			t.Fatalf("called %v", conns)
 		}
 	})
 }
@@ -85,10 +84,10 @@ func TestTheRollComesInPages(t *testing.T) {
 		}
 		next := r.successor(r.copy())
 		defer next.workers.Close()
-		pages := next.of(envelope.Attach)
+		pages := next.of(envelope.RollCall)
 		slices.SortFunc(pages, func(a, b sent) int { return len(b.Payload) - len(a.Payload) })
 		last := fmt.Sprintf("p%05d", rollPage-1)
-		if len(pages) != 2 || pages[0].From != "" || pages[0].Event != last || pages[1].From != last || pages[1].Event != "" {
+		if len(pages) != 2 || pageOf(pages[0]).After != "" || pageOf(pages[0]).UpTo != last || pageOf(pages[1]).After != last || pageOf(pages[1]).UpTo != "" {
 			t.Fatalf("%d pages", len(pages))
 		}
 	})
@@ -114,9 +113,8 @@ func TestWhoHasLeftHearsNothingMore(t *testing.T) {
 		r.set(func() { r.down[far] = false; r.table = tableOf(2, here, copyNode) }) // the node is believed to be gone
 		time.Sleep(time.Minute)
 		r.drain()
-		r.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, Flags: envelope.FlagResume, Node: far})
-		if got := r.drain(); len(got) != 1 || got[0].Kind != envelope.Attach || got[0].Flags&envelope.FlagResync == 0 ||
-			len(got[0].Payload) > 0 || got[0].node != far {
+		r.post(*envelope.Pack(key, &stream.Resend{Node: far}))
+		if got := r.drain(); len(got) != 1 || len(pageOf(got[0]).Conns) > 0 || got[0].node != far {
 			t.Errorf("told %+v", got)
 		}
 	})
@@ -152,7 +150,7 @@ func TestSocketsOfANodeThatIsBackAreAskedFor(t *testing.T) {
 		r.ok("ann", "join", nil)
 		asked := func() (n int) {
 			for _, s := range r.drain() {
-				if s.Key == "player/ann" && s.Flags&envelope.FlagConfirm != 0 {
+				if s.Key == "player/ann" && s.Kind == envelope.AskMember {
 					n++
 				}
 			}
@@ -193,8 +191,8 @@ func TestALateAttachWaitsForTheState(t *testing.T) {
 		defer next.workers.Close()
 		for name, home := range map[string]*rig{"the home": r, "its successor": next} {
 			home.drain()
-			home.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, Flags: envelope.FlagResync, From: "player/bob", Conn: 50, Node: far})
-			if got := home.of(envelope.Attach); len(got) != 1 || got[0].Flags != envelope.FlagHold|envelope.FlagResume {
+			home.post(*envelope.Pack(key, &stream.AskAttach{Member: "bob", Conn: 50, Node: far}))
+			if got := home.of(envelope.Attach); len(got) != 1 || got[0].Flags != envelope.FlagHold|envelope.FlagMissed {
 				t.Errorf("%s does not hold the stream: %+v", name, got)
 			}
 		}
@@ -205,10 +203,10 @@ func TestARollCallThatMetAFullQueueIsRepeated(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("bob", "join", nil)
 		r.home(func(w *shard.Worker, h *Home) { h.Linked(w, far.Name) })
-		first := r.of(envelope.Attach)
+		first := r.of(envelope.RollCall)
 		r.home(func(w *shard.Worker, h *Home) { h.Refused(w, &first[0].Envelope) })
 		time.Sleep(2 * lateEvery)
-		if got := r.of(envelope.Attach); len(got) != 1 || got[0].Flags != envelope.FlagResync {
+		if got := r.of(envelope.RollCall); len(got) != 1 {
 			t.Errorf("sent %+v", got)
 		}
 	})

@@ -69,8 +69,7 @@ func TestStateGoesRound(t *testing.T) {
 				for _, o := range ops {
 					switch o.what {
 					case "end":
-						r.post(envelope.Envelope{Kind: envelope.Call, Flags: envelope.FlagLeft, From: "player/" + o.who, Session: "session-of-" + o.who,
-							Ref: 1})
+						r.post(leave(o.who, 1))
 					case "resume":
 						r.resume(o.who, o.ref, 0)
 					case "ask":

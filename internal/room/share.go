@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 )
@@ -43,9 +44,8 @@ func (h *Home) shareWith(now time.Time, part uint16) {
 		return
 	}
 	if h.sharing.nodes == nil {
-		h.sharing = sharing{map[envelope.NodeID]bool{}, now.Add(envelope.ShareEvery)}
+		h.sharing = sharing{map[envelope.NodeID]bool{}, now.Add(membership.ShareEvery)}
 	}
 	h.sharing.nodes[node] = true
-	h.Outbox.ToNode(node, &envelope.Envelope{Kind: envelope.Notify, Flags: envelope.FlagShared, Ref: h.term(), Topic: h.topic,
-		Payload: value.Value})
+	h.Outbox.ToNode(node, envelope.Pack("", &membership.Share{Topic: h.topic, Term: h.term(), Value: value.Value}))
 }

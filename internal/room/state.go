@@ -25,8 +25,13 @@ const (
 	recentSection = "r/" // + player / session / ref: the answer to a client's call
 	noticeSection = "x/" // + number: a notice
 	lastSection   = "x"  // the number of the last notice
-	roundsSection = "c"  // the last attempt's number, then the rounds that are being collected
+	roundsSection = "c"  // see storedRounds
 )
+
+type storedRounds struct {
+	Attempt uint64 `msgpack:"attempt"` // the number of the last one
+	Rounds  []byte `msgpack:"rounds"`  // the names of those that are being collected, see envelope.Items
+}
 
 func (h *Home) recordMember(m *member) {
 	if h.members.known(m.node) {
@@ -156,12 +161,11 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 // record adds the dirty sections to a change.
 func (h *Home) record(c *state.Change, d dirt) {
 	if d&dirtyRounds != 0 {
-		b := protocol.AppendUint(h.local.Scratch[:0], h.attempt)
+		stored := storedRounds{Attempt: h.attempt}
 		for round := range h.rounds {
-			b = protocol.AppendStr(b, round)
+			stored.Rounds = envelope.AppendItem(stored.Rounds, round)
 		}
-		h.local.Scratch = b
-		c.Put(roundsSection, b)
+		c.Put(roundsSection, envelope.Marshal(&stored))
 	}
 	if d&dirtyNotices != 0 {
 		h.local.Scratch = protocol.AppendUint(h.local.Scratch[:0], h.notices.last)
@@ -190,8 +194,7 @@ func (h *Home) whole(c *state.Change) {
 		c.Put(k.section(), h.local.Scratch)
 	}
 	for i := range h.notices.kept {
-		h.local.Scratch = h.notices.kept[i].append(h.local.Scratch[:0])
-		c.Put(noticeName(h.notices.kept[i].seq), h.local.Scratch)
+		h.notices.kept[i].record(c)
 	}
 	h.stream.Record(c)
 	h.entries.Record(c)

@@ -6,9 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -18,11 +20,9 @@ import (
 // the room's answer, and what the gateway got.
 func (r *rig) resume(player string, conn uint64, seen int64) (answer sent, attach *sent) {
 	r.t.Helper()
-	e := envelope.Envelope{Kind: envelope.Call, Topic: topic, From: envelope.PlayerPrefix + player, FromTopic: topic, Ref: 77,
-		Flags: envelope.FlagResume,
-		Conn:  conn, Node: far, Session: "session-of-" + player}
+	e := resume(player, conn, nil, 0)
 	if seen >= 0 {
-		e.Event, e.Offset = "seen", uint64(seen)
+		e = resume(player, conn, new(uint64(seen)), 0)
 	}
 	r.drain()
 	r.post(e)
@@ -57,20 +57,20 @@ func TestResume(t *testing.T) {
 		} {
 			conn := uint64(40 + i)
 			a, at := r.resume("bob", conn, c.seen)
-			if a.Event != "ok" || (a.Offset == 1) != c.missed || at == nil {
+			if a.Event != "ok" || a.Flags.Has(envelope.FlagMissed) != c.missed || at == nil {
 				t.Fatalf("seen %d: %+v %+v", c.seen, a, at)
 			}
 			if got := offsets(t, at.Payload); !slices.Equal(got, c.want) || at.Conn != conn || at.Offset != 7 {
 				t.Fatalf("seen %d: replayed %v at %d, want %v", c.seen, got, at.Offset, c.want)
 			}
-			if again, at := r.resume("bob", conn, c.seen); again.Offset != a.Offset || at != nil {
+			if again, at := r.resume("bob", conn, c.seen); again.Flags != a.Flags || at != nil {
 				t.Fatalf("seen %d: a repeated resume is answered %+v, and attaches %+v", c.seen, again, at)
 			}
 		}
 		for range 70 {
 			r.ok("ann", "say", text("much"))
 		}
-		if a, at := r.resume("bob", 51, 7); a.Offset != 1 || len(at.Payload) != 0 {
+		if a, at := r.resume("bob", 51, 7); a.Flags != envelope.FlagMissed || len(at.Payload) != 0 {
 			t.Fatal("beyond the history: all or nothing")
 		}
 		if a, at := r.resume("cyn", 52, 7); a.Event != string(protocol.CodeNotFound) || at != nil {
@@ -129,17 +129,17 @@ func TestRelaysAreToldWhereTheStreamIs(t *testing.T) {
 		r.drain()
 		r.set(func() { r.down[far] = false })
 		time.Sleep(time.Second)
-		told := r.of(envelope.Push)
-		if len(told) == 0 || told[0].Flags&envelope.FlagResync == 0 || told[0].Offset != 1 {
+		told := r.of(envelope.Position)
+		if len(told) == 0 || told[0].Offset != 1 {
 			t.Fatalf("told %+v", told)
 		}
-		r.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, Flags: envelope.FlagResume, Offset: 0, Node: far})
-		got := r.of(envelope.Push)
-		if len(got) != 2 || got[0].Flags&envelope.FlagResume == 0 || got[0].Offset != 0 || got[1].Offset != 1 || len(got[1].Payload) == 0 {
+		r.post(*envelope.Pack(key, &stream.Resend{Node: far}))
+		got := r.drain()
+		if len(got) != 2 || got[0].Kind != envelope.Skip || got[0].Offset != 0 || got[1].Offset != 1 || len(got[1].Payload) == 0 {
 			t.Fatalf("the rest: %+v", got)
 		}
 		time.Sleep(5 * time.Second)
-		if told := r.of(envelope.Push); len(told) != 0 {
+		if told := r.of(envelope.Position); len(told) != 0 {
 			t.Fatalf("told for ever: %+v", told)
 		}
 	})
@@ -150,7 +150,7 @@ func TestMembersOnADeadNodeWaitUntilTheyResume(t *testing.T) {
 		r.ok("ann", "join", nil)
 		r.home(func(w *shard.Worker, h *Home) { h.Rebase(w, func(n envelope.NodeID) bool { return n != far }) })
 		all, _ := r.ok("ann", "say", text("x"))
-		if len(all) != 2 || all[1].Flags&envelope.FlagConfirm == 0 || all[1].Session != "session-of-ann" { // ann sends calls, so she has a socket
+		if len(all) != 2 || envelopetest.As[membership.AskMember](&all[1].Envelope).Session != "session-of-ann" { // ann has a socket
 			t.Fatalf("sent %s", kinds(all))
 		}
 		if _, at := r.resume("ann", 9, 0); at == nil || !slices.Equal(offsets(t, at.Payload), []uint64{1}) {
@@ -195,7 +195,7 @@ func TestARoomGoesOnElsewhere(t *testing.T) {
 				}
 				next := r.successor(s)
 				defer next.workers.Close()
-				if got := next.of(envelope.Push); len(got) != 1 || got[0].Flags&envelope.FlagResync == 0 || got[0].Offset != 70 || got[0].node != far {
+				if got := next.of(envelope.Position); len(got) != 1 || got[0].Offset != 70 || got[0].node != far {
 					t.Fatalf("the relays are told %+v", got)
 				}
 				_, f := next.ok("bob", "who", nil)
@@ -244,13 +244,11 @@ func TestAPlayerInManyRoomsMayLimitAReplay(t *testing.T) {
 		}
 		ask := func(conn, most uint64) (missed bool, got []uint64) {
 			r.drain()
-			r.post(envelope.Envelope{Kind: envelope.Call, Topic: topic, From: envelope.PlayerPrefix + "bob", FromTopic: topic, Ref: 77,
-				Flags: envelope.FlagResume,
-				Conn:  conn, Node: far, Session: "session-of-bob", Event: "seen", Payload: protocol.AppendUint(nil, most)})
+			r.post(resume("bob", conn, new(uint64(0)), int(most)))
 			for _, s := range r.drain() {
 				switch s.Kind {
 				case envelope.Reply:
-					missed = s.Offset == 1
+					missed = s.Flags.Has(envelope.FlagMissed)
 				case envelope.Attach:
 					got = offsets(t, s.Payload)
 				}
@@ -295,10 +293,10 @@ func TestARepeatedResumeMissesNothing(t *testing.T) {
 		for range 300 {
 			r.ok("ann", "say", text("more than the history has"))
 		}
-		if a, at := r.resume("bob", 50, 0); a.Event != "ok" || a.Offset != 0 || at != nil {
+		if a, at := r.resume("bob", 50, 0); a.Event != "ok" || a.Flags != 0 || at != nil {
 			t.Errorf("the same socket: %+v %+v", a, at)
 		}
-		if a, _ := r.resume("bob", 51, 0); a.Offset != 1 {
+		if a, _ := r.resume("bob", 51, 0); a.Flags != envelope.FlagMissed {
 			t.Errorf("another socket has missed pushes: %+v", a)
 		}
 	})

@@ -17,7 +17,7 @@ var epoch = time.Now()
 // Pause must be called when a message begins to wait on this node. It turns the TTL of a call from a remaining duration into a deadline, as
 // time since epoch. So the waiting time counts, however long the queue is.
 func Pause(e *envelope.Envelope) {
-	if e.Kind == envelope.Call && e.TTL > 0 {
+	if e.Kind.IsCall() && e.TTL > 0 {
 		e.TTL += time.Since(epoch)
 	}
 }
@@ -25,7 +25,7 @@ func Pause(e *envelope.Envelope) {
 // Resume must be called when a paused message leaves its queue. It turns the deadline back into the remaining duration. It returns false
 // when the deadline has passed.
 func Resume(e *envelope.Envelope) bool {
-	if e.Kind != envelope.Call || e.TTL == 0 {
+	if !e.Kind.IsCall() || e.TTL == 0 {
 		return true
 	}
 	e.TTL -= time.Since(epoch)

@@ -35,20 +35,18 @@ func answerTo(err error) part.Answer {
 // with Route. ok is false when nobody waits for an answer.
 func Refuse(e *envelope.Envelope, why error) (back envelope.Envelope, toNode, ok bool) {
 	a := answerTo(why)
-	switch e.Kind {
-	case envelope.Frames:
+	isUnreached := errors.Is(why, ErrNoOwner) || errors.Is(why, ErrNoLink)
+	switch {
+	case e.Kind == envelope.Frames:
 		frames := RefuseFrames(nil, e.Payload, why)
-		return envelope.Envelope{Kind: envelope.Out, Conn: e.Conn, Flags: envelope.FlagRefused, Payload: frames}, true, len(frames) > 0
-	case envelope.Hello:
+		return envelope.NewOut(e.Conn, envelope.FlagRefused, frames), true, len(frames) > 0
+	case e.Kind == envelope.Hello:
 		f := protocol.AppendGoaway(nil, protocol.Goaway{Code: a.Code, Reason: a.Text, RetryMS: envelope.RetryMS(a)})
-		return envelope.Envelope{Kind: envelope.Out, Conn: e.Conn, Flags: envelope.FlagClose, Payload: f}, true, true
-	case envelope.Call:
-		back = envelope.Envelope{Kind: envelope.Reply, Key: e.From, Ref: e.Ref, Flags: e.Flags & envelope.FlagClient, Session: e.Session,
-			Event: string(a.Code), Payload: envelope.AnswerPayload(a), FromTopic: e.Topic}
-		if back.Flags != 0 && (errors.Is(why, ErrNoOwner) || errors.Is(why, ErrNoLink)) {
-			back.Flags, back.Offset = back.Flags|envelope.FlagResume, e.Term
-		}
-		return back, false, true
+		return envelope.NewOut(e.Conn, envelope.FlagClose, f), true, true
+	case e.Kind == envelope.Call && e.Flags.Has(envelope.FlagClient) && isUnreached:
+		return *envelope.Pack(e.From, &Returned{Session: e.Session, Ref: e.Ref, Term: e.Term}), false, true
+	case e.Kind.IsCall():
+		return e.Reply(a), false, true
 	}
 	return envelope.Envelope{}, false, false
 }

@@ -136,8 +136,7 @@ func (r *Router) Receive(from NodeID, e *envelope.Envelope) {
 		r.local.Refused(from, e, ErrNoOwner)
 	default:
 		e.Hops++
-		back := envelope.Envelope{Kind: envelope.Moved, Term: r.Table().Term, Payload: e.Append(nil)}
-		_ = r.mesh.Send(from, &back) // if the link is gone the message is lost, and the caller's deadline ends the wait
+		_ = r.mesh.Send(from, newMoved(e)) // if the link is gone the message is lost, and the caller's deadline ends the wait
 	}
 }
 
@@ -177,16 +176,17 @@ func (r *Router) Close() { r.retry.close() }
 
 // keptBySender reports whether e has calls of a client. Their sender names the term, and sends them again when it changes.
 func keptBySender(e *envelope.Envelope) bool {
-	return e.Kind == envelope.Frames || e.Kind == envelope.Call && e.Flags&envelope.FlagClient != 0 && e.Ref != 0
+	return e.Kind == envelope.Frames || e.Kind == envelope.Call && e.Flags.Has(envelope.FlagClient) && e.Ref != 0
 }
 
 // reroutable reports whether a message that missed its owner may be sent after it.
 func reroutable(e *envelope.Envelope) bool {
 	switch e.Kind {
-	case envelope.Frames, envelope.Hello:
+	case envelope.Frames, envelope.Hello, envelope.Cast:
 		return false
-	case envelope.Call, envelope.Cast:
-		return e.Flags&^envelope.FlagClient != 0 // it is about a membership, and not from a game
+	case envelope.Call:
+		return keptBySender(e) // it names its term, so it cannot reach a new owner ahead of earlier calls
+	default:
+		return true
 	}
-	return true
 }

@@ -105,7 +105,7 @@ func (w *Worker) refuseWaiting() {
 
 // awaited reports whether the sender of such a message waits for an answer.
 func awaited(k envelope.Kind) bool {
-	return k == envelope.Frames || k == envelope.Hello || k == envelope.Call
+	return k == envelope.Frames || k == envelope.Hello || k.IsCall()
 }
 
 // refuse calls Options.Refuse, and reports a panic in it. It may run on any goroutine.

@@ -140,7 +140,7 @@ func (w *Worker) handle(it *item, n int) {
 // entityMessage lets an entity handle a message. The caller frees the message's memory afterwards.
 func (w *Worker) entityMessage(it *item) {
 	e := &it.env
-	if e.Kind == envelope.Call && e.TTL != 0 {
+	if e.Kind.IsCall() && e.TTL != 0 {
 		w.call = *e // a copy, because the watchdog may be reading the item
 		if e = &w.call; !Resume(e) {
 			w.turnAway(e, ErrLate)

@@ -179,7 +179,7 @@ func (ws *Workers) Post(e *envelope.Envelope) error {
 		if w.refusing.Load() && awaited(e.Kind) {
 			return actor.ErrFull
 		}
-		if e.Kind == envelope.Call && e.Flags&envelope.FlagResume != 0 {
+		if e.Kind == envelope.Resume {
 			// All members of a dead gateway resume at once. Each counts for its player, so that they do not fill the room's share.
 			return w.box.Put(it, xxhash.Sum64String(e.From))
 		}

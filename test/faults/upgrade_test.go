@@ -20,11 +20,9 @@ import (
 func TestRollingUpgrade(t *testing.T) {
 	inFull(t) // builds gamed again
 	next := buildEdited(t, []edit{
-		{"internal/envelope/envelope.go", "\tsentinel //", "\tNovelty\n\tsentinel //"},
-		{"internal/envelope/envelope.go", "const fields = ", "const fields = 1 + "},
-		{"internal/envelope/envelope.go", "n := e.used()", "n := fields"},
-		{"internal/envelope/envelope.go", "i < n; i++ {\n\t\tswitch i {\n",
-			"i < n; i++ {\nswitch i {\ncase fields - 1:\ndst = protocol.AppendStr(dst, `novelty`)\n"},
+		{"internal/envelope/kind.go", "\tsentinel //", "\tNovelty\n\tsentinel //"},
+		{"internal/envelope/envelope.go", "textFields   = ", "textFields = 1 + "},
+		{"internal/envelope/envelope.go", "e.Node.Name, e.Role}", "e.Node.Name, e.Role, `novelty`}"},
 		{"internal/cluster/agreement/event.go", "type Message struct {", "type Message struct {\nNovelty [1]bool `msgpack:\"novelty\"`"},
 		{"internal/cluster/mesh/frame.go", "return end(out, at), true", // the new kind follows every envelope
 			"return end((&envelope.Envelope{Kind: envelope.Novelty}).Append(append(end(out, at), 0, 0, 0, 0)), len(out)), true"},

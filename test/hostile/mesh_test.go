@@ -218,7 +218,7 @@ func TestMeshIntruder(t *testing.T) {
 		"", "/", "player/", "\xff\x00", string(g.noise(300))}
 	texts := []string{"", "chat:other", "join", "say", "owner", "table", "hello", string(g.noise(40))}
 	kinds := 0
-	for kind := envelope.Kind(1); kind < 40; kind++ {
+	for kind := envelope.Kind(1); kind < 100; kind++ {
 		if kind == envelope.Table || kind.String() == fmt.Sprintf("kind(%d)", uint8(kind)) {
 			continue // not sent: nodes trust each other's tables, because only authenticated nodes can link
 		}
@@ -231,7 +231,7 @@ func TestMeshIntruder(t *testing.T) {
 				pick := func() string { return texts[g.IntN(len(texts))] }
 				e := envelope.Envelope{Kind: kind, Key: key, Payload: p, Part: uint16(g.IntN(1021)),
 					Term: g.Uint64N(3), Conn: 1<<40 + g.Uint64N(4),
-					Flags: uint16(g.IntN(1 << 11)), Ref: g.Uint64N(4), Offset: g.Uint64N(4), TTL: time.Second, Topic: pick(), Event: pick(),
+					Flags: envelope.Flags(g.IntN(1 << 17)), Ref: g.Uint64N(4), Offset: g.Uint64N(4), TTL: time.Second, Topic: pick(), Event: pick(),
 					From: keys[g.IntN(len(keys))], Session: pick()}
 				all = append(all, meshFrame(e.Append(nil))...)
 			}

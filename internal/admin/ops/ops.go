@@ -77,9 +77,9 @@ func (s *Service) Run(ctx context.Context) { s.probes.run(ctx) }
 // Receive handles a Query or an Answer of another node. It does not block. e is valid only during the call.
 func (s *Service) Receive(from shard.NodeID, e *envelope.Envelope) {
 	if e.Kind == envelope.Query {
-		s.peers.serve(from, e)
+		envelope.Open(e, func(q *query) { s.peers.serve(from, q) })
 	} else {
-		s.peers.answered(e)
+		envelope.Open(e, s.peers.answered)
 	}
 }
 

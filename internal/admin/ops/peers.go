@@ -13,21 +13,13 @@ import (
 	"gamed/internal/shard"
 )
 
-// peers asks other nodes for what the admin port shows, and answers their questions. Questions and answers are small JSON documents. They
-// are for operators and not on any hot path.
+// peers asks other nodes for what the admin port shows, and answers their questions. It is not on any hot path.
 type peers struct {
 	s *Service
 
 	mu   sync.Mutex // guards the fields below
 	next uint64
 	open map[uint64]chan answer
-}
-
-// answer is the JSON document with which a node answers a question.
-type answer struct {
-	Error string          `json:"error,omitempty"`
-	Kind  string          `json:"kind,omitempty"` // text of one of package admin's errors
-	Body  json.RawMessage `json:"body,omitempty"`
 }
 
 // maxQueries is how many questions of other nodes this node works on at a time. It is also how many of its own questions may be open.
@@ -55,8 +47,7 @@ func (p *peers) ask(ctx context.Context, to shard.NodeID, what string, arg strin
 		delete(p.open, ref)
 		p.mu.Unlock()
 	}()
-	e := envelope.Envelope{Kind: envelope.Query, Ref: ref, Event: what, Payload: []byte(arg)}
-	if err := p.s.router.ToNode(to, &e); err != nil {
+	if err := p.s.router.ToNode(to, envelope.Pack("", &query{ref, what, arg})); err != nil {
 		return fmt.Errorf("%w: node %s: %w", admin.ErrUnavailable, to.Name, err)
 	}
 	select {
@@ -71,8 +62,8 @@ func (p *peers) ask(ctx context.Context, to shard.NodeID, what string, arg strin
 func (p *peers) result(a answer, out any) error {
 	if a.Error != "" {
 		for _, k := range kinds {
-			if k.Error() == a.Kind {
-				return fmt.Errorf("%w: %s", k, strings.TrimPrefix(a.Error, a.Kind+": "))
+			if k.Error() == a.Class {
+				return fmt.Errorf("%w: %s", k, strings.TrimPrefix(a.Error, a.Class+": "))
 			}
 		}
 		return errors.New(a.Error)
@@ -101,15 +92,14 @@ func (p *peers) answer(ctx context.Context, what, arg string) answer {
 	a := answer{Error: err.Error()}
 	for _, k := range kinds {
 		if errors.Is(err, k) {
-			a.Kind = k.Error()
+			a.Class = k.Error()
 		}
 	}
 	return a
 }
 
 // serve answers a question of another node. It is called on the link's goroutine, so it does the work on another one.
-func (p *peers) serve(from envelope.NodeID, e *envelope.Envelope) {
-	ref, what, arg := e.Ref, e.Event, string(e.Payload)
+func (p *peers) serve(from envelope.NodeID, q *query) {
 	select {
 	case p.s.serving <- struct{}{}:
 	default:
@@ -119,26 +109,20 @@ func (p *peers) serve(from envelope.NodeID, e *envelope.Envelope) {
 		defer func() { <-p.s.serving }()
 		ctx, cancel := context.WithTimeout(p.s.ctx, queryTimeout)
 		defer cancel()
-		b, err := json.Marshal(p.answer(ctx, what, arg))
-		if err != nil {
-			return
-		}
-		_ = p.s.router.ToNode(from, &envelope.Envelope{Kind: envelope.Answer, Ref: ref, Payload: b}) // if this fails, the node that asks runs into its timeout
+		a := p.answer(ctx, q.What, q.Arg)
+		a.Ref = q.Ref
+		_ = p.s.router.ToNode(from, envelope.Pack("", &a)) // if this fails, the node that asks runs into its timeout
 	})
 }
 
 // answered gives an answer to the goroutine that waits for it. If it came too late, nobody waits, and it is dropped.
-func (p *peers) answered(e *envelope.Envelope) {
-	var a answer
-	if err := json.Unmarshal(e.Payload, &a); err != nil {
-		a.Error = "malformed answer: " + err.Error()
-	}
+func (p *peers) answered(a *answer) {
 	p.mu.Lock()
-	ch := p.open[e.Ref]
+	ch := p.open[a.Ref]
 	p.mu.Unlock()
 	if ch != nil {
 		select {
-		case ch <- a:
+		case ch <- *a:
 		default:
 		}
 	}

@@ -3,6 +3,7 @@ package agreement
 import (
 	"time"
 
+	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 )
@@ -43,6 +44,9 @@ type Message struct {
 	Recover bool   `msgpack:"recover"` // an operator wants a recovery, and the receiver has the newest table
 	Goodbye bool   `msgpack:"goodbye"` // the sender's process ends
 }
+
+// Kind implements envelope.Message.
+func (*Message) Kind() envelope.Kind { return envelope.Table }
 
 // Event is something that happened to a node. The types below are the only events.
 type Event interface{ event() }

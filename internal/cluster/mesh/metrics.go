@@ -79,12 +79,12 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	}
 	unknown := func(what string, count *atomic.Uint64) prometheus.Collector {
 		opts := prometheus.CounterOpts{Name: "gamed_mesh_unknown_total", ConstLabels: prometheus.Labels{"what": what},
-			Help: "Messages of a newer version whose kind, or some of whose fields, this node has skipped."}
+			Help: "Messages of a newer version of which this node has skipped the kind, some fields, or the payload."}
 		return prometheus.NewCounterFunc(opts, func() float64 { return float64(count.Load()) })
 	}
 	for _, c := range []prometheus.Collector{
 		opened, closed, dials, refused, dropped, m.up, m.detour, m.tunnels, m.rtt, m.queue, m.frames, m.bytes, m.reads, m.writes,
-		unknown("kind", &envelope.UnknownKinds), unknown("field", &envelope.UnknownFields),
+		unknown("kind", &envelope.UnknownKinds), unknown("field", &envelope.UnknownFields), unknown("payload", &envelope.UnknownPayloads),
 	} {
 		if err := reg.Register(c); err != nil {
 			return nil, fmt.Errorf("mesh: register metrics: %w", err)

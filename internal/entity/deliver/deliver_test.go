@@ -10,6 +10,7 @@ import (
 
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -88,7 +89,7 @@ func (w *world) handle(e *entity, m *envelope.Envelope) {
 	e.do(func(c *state.Change, now time.Time) {
 		switch m.Kind {
 		case envelope.Deliver:
-			e.post.Receive(c, now, e.key, m, e, func(in *Incoming) part.Answer {
+			e.post.Receive(c, now, e.key, new(envelopetest.As[Batch](m)), e, func(in *Incoming) part.Answer {
 				if !w.calm && w.r.IntN(10) == 0 {
 					return part.Answer{Set: true, Code: protocol.CodeBusy}
 				}
@@ -100,7 +101,7 @@ func (w *world) handle(e *entity, m *envelope.Envelope) {
 				return part.Answer{Set: true, Code: protocol.CodeOK}
 			})
 		case envelope.Delivered:
-			e.post.Answered(c, now, e.key, m, e, func(topic string, d *part.Delivery) bool {
+			e.post.Answered(c, now, e.key, new(envelopetest.As[Outcomes](m)), e, func(topic string, d *part.Delivery) bool {
 				if !w.calm && w.r.IntN(10) == 0 {
 					return false
 				}

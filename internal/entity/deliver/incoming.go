@@ -1,7 +1,6 @@
 package deliver
 
 import (
-	"strings"
 	"time"
 
 	"gamed/internal/entity/part"
@@ -28,13 +27,6 @@ type chunk struct {
 	list  []outcome // oldest first
 }
 
-type outcome struct {
-	number uint64
-	id     uint64
-	code   protocol.Code
-	text   string
-}
-
 // How much of a history is kept of messages whose outcomes the sender has: so many chunks of chunkSize messages.
 const (
 	chunkSize  = 16
@@ -49,14 +41,13 @@ type Incoming struct {
 	ID           uint64
 }
 
-// Receive executes the messages of an envelope that were not executed before, and sends the outcomes to the sender. If execute returns a
+// Receive executes the messages of a batch that were not executed before, and sends the outcomes to the sender. If execute returns a
 // code of class retry, except internal, it must have changed nothing: the sender sends the message again.
-func (p *Post) Receive(c *state.Change, now time.Time, key string, e *envelope.Envelope, out Outbox,
-	execute func(m *Incoming) part.Answer) {
-	h := p.histories[e.From]
-	if len(e.Payload) == 0 { // without messages: the sender has all outcomes
+func (p *Post) Receive(c *state.Change, now time.Time, key string, b *Batch, out Outbox, execute func(m *Incoming) part.Answer) {
+	h := p.histories[b.Sender]
+	if len(b.Messages) == 0 { // without messages: the sender has all outcomes
 		if h != nil {
-			h.low = max(h.low, e.Offset)
+			h.low = max(h.low, b.AckedBelow)
 		}
 		return
 	}
@@ -64,54 +55,51 @@ func (p *Post) Receive(c *state.Change, now time.Time, key string, e *envelope.E
 		if len(p.histories) >= maxHistories {
 			return // the sender sends it again
 		}
-		h = &history{key: clone(e.From), top: max(p.forgot, clock(now.Add(-fresh)))}
+		h = &history{key: b.Sender, top: max(p.forgot, clock(now.Add(-fresh)))}
 	}
-	reply := envelope.Envelope{Kind: envelope.Delivered, Key: h.key, From: key}
-	for cur := protocol.NewCursor(e.Payload); len(cur.Rest()) > 0; {
-		m, ok := parseMessage(&cur)
-		if !ok {
-			break
-		}
-		k, o := h.find(m.id)
+	reply := Outcomes{Receiver: key}
+	for _, m := range b.Messages {
+		ok := true
+		k, o := h.find(m.ID)
 		switch {
 		case o != nil:
-			if o.number < m.number { // the sender has given it a new number
-				o.number, h.top = m.number, max(h.top, m.number)
+			if o.Number < m.Number { // the sender has given it a new number
+				o.Number, h.top = m.Number, max(h.top, m.Number)
 				k.record(c, h.key)
 			}
-		case m.number <= h.top:
-			if len(reply.Payload) == 0 {
-				reply.Offset = h.top
+		case m.Number <= h.top:
+			if len(reply.List) == 0 {
+				reply.RenumberAbove = h.top
 			}
 			ok = false
 		default:
-			a := execute(incoming(e.From, &m))
-			o = &outcome{number: m.number, id: m.id, code: a.Code, text: a.Text[:min(len(a.Text), maxText)]}
+			a := execute(incoming(b.Sender, &m))
+			o = &outcome{Number: m.Number, ID: m.ID, Code: a.Code, Text: a.Text[:min(len(a.Text), maxText)]}
 			if ok = a.Code.Class() != protocol.ClassRetry || a.Code == protocol.CodeInternal; ok {
 				p.note(c, h, *o)
 			}
 		}
 		if o != nil {
-			reply.Payload = o.append(reply.Payload)
+			reply.List = append(reply.List, *o)
 		}
 		if !ok {
 			break
 		}
 	}
-	h.low = max(h.low, e.Offset)
+	h.low = max(h.low, b.AckedBelow)
 	h.shorten(c)
 	if len(h.chunks) > 0 {
 		h.look, h.asked = now.Add(askAfter), 0
 		p.expectLook(h)
 	}
-	out.Route(&reply)
+	out.Route(envelope.Pack(h.key, &reply))
 }
 
 func incoming(from string, m *message) *Incoming {
-	in := &Incoming{Topic: m.to.Topic, ID: m.id}
-	in.Message = part.Message{Event: m.event, Payload: m.payload, From: part.Address{Topic: m.topic}, Once: true}
+	in := &Incoming{Topic: m.Topic, ID: m.ID}
+	in.Message = part.Message{Event: m.Event, Payload: m.Payload, From: part.Address{Topic: m.FromTopic}, Once: true}
 	if name, ok := envelope.PlayerOf(from); ok {
-		in.From.Player = strings.Clone(name)
+		in.From.Player = name
 	}
 	return in
 }
@@ -119,7 +107,7 @@ func incoming(from string, m *message) *Incoming {
 func (h *history) find(id uint64) (*chunk, *outcome) {
 	for i := len(h.chunks) - 1; i >= 0; i-- {
 		for j := range h.chunks[i].list {
-			if o := &h.chunks[i].list[j]; o.id == id {
+			if o := &h.chunks[i].list[j]; o.ID == id {
 				return h.chunks[i], o
 			}
 		}
@@ -130,7 +118,7 @@ func (h *history) find(id uint64) (*chunk, *outcome) {
 // last returns the largest number in the chunk.
 func (k *chunk) last() (n uint64) {
 	for i := range k.list {
-		n = max(n, k.list[i].number)
+		n = max(n, k.list[i].Number)
 	}
 	return n
 }
@@ -158,7 +146,7 @@ func (h *history) add(o outcome) *chunk {
 	}
 	k := h.chunks[n-1]
 	k.list = append(k.list, o)
-	h.top = max(h.top, o.number)
+	h.top = max(h.top, o.Number)
 	return k
 }
 
@@ -200,15 +188,15 @@ func (p *Post) lookBack(c *state.Change, now time.Time, key string, out Outbox) 
 func (p *Post) lookAt(c *state.Change, h *history, now time.Time, key string, out Outbox) {
 	switch {
 	case h.top >= h.low:
-		reply := envelope.Envelope{Kind: envelope.Delivered, Key: h.key, From: key}
+		reply := Outcomes{Receiver: key}
 		for _, k := range h.chunks {
 			for i := range k.list {
-				if o := &k.list[i]; o.number >= h.low {
-					reply.Payload = o.append(reply.Payload)
+				if o := &k.list[i]; o.Number >= h.low {
+					reply.List = append(reply.List, *o)
 				}
 			}
 		}
-		out.Route(&reply)
+		out.Route(envelope.Pack(h.key, &reply))
 		h.look = now.Add(min(askAfter<<min(h.asked, 8), askMost))
 		h.asked++
 	case h.keep.After(now):
@@ -227,11 +215,10 @@ func (p *Post) lookAt(c *state.Change, h *history, now time.Time, key string, ou
 	}
 }
 
-// First returns the first message in a Deliver envelope, or nil.
-func First(e *envelope.Envelope) *Incoming {
-	cur := protocol.NewCursor(e.Payload)
-	if m, ok := parseMessage(&cur); ok {
-		return incoming(e.From, &m)
+// First returns the first message, or nil.
+func (b *Batch) First() *Incoming {
+	if len(b.Messages) == 0 {
+		return nil
 	}
-	return nil
+	return incoming(b.Sender, &b.Messages[0])
 }

@@ -10,16 +10,6 @@ import (
 	"gamed/protocol"
 )
 
-// message is a sent message that has no outcome yet.
-type message struct {
-	number  uint64
-	id      uint64
-	topic   string // the topic of the part that sent it
-	to      part.Address
-	event   string
-	payload []byte
-}
-
 // queue has the messages to one receiver, oldest first.
 type queue struct {
 	key   string
@@ -31,8 +21,11 @@ type queue struct {
 	asked bool      // an envelope is under way, and has no answer yet
 }
 
-// envelopeBytes limits the payload of one envelope. Only the last message may exceed it.
-const envelopeBytes = 64 << 10
+// Limits of one batch. Only its last message may exceed batchBytes.
+const (
+	batchBytes    = 64 << 10 // of the payloads
+	batchMessages = 256      // so that a batch stays below protocol.MaxValues
+)
 
 // FullFor reports whether a handler's effects would add to a queue that is full. once is set for the handler of a delivered message, which
 // may add four times as much. Otherwise two entities that answer each other with Deliver could wait for each other for ever.
@@ -61,8 +54,8 @@ func (p *Post) Add(c *state.Change, now time.Time, topic string, e *part.Effect)
 	if q == nil {
 		q = p.queue(to)
 	}
-	m := message{number: p.number(now), id: rand.Uint64(), topic: topic, to: e.Address, event: e.Event,
-		payload: append([]byte{}, e.Payload...)}
+	m := message{Number: p.number(now), ID: rand.Uint64(), FromTopic: topic, Player: e.Address.Player, Topic: e.Address.Topic,
+		Event: e.Event, Payload: append([]byte{}, e.Payload...)}
 	p.push(q, m)
 	m.record(c)
 	if !q.asked {
@@ -81,9 +74,9 @@ func (p *Post) queue(to string) *queue {
 
 func (p *Post) push(q *queue, m message) {
 	q.list = append(q.list, m)
-	q.bytes += len(m.payload)
+	q.bytes += len(m.Payload)
 	p.waiting++
-	p.bytes += len(m.payload)
+	p.bytes += len(m.Payload)
 }
 
 // send adds a queue to those that the next Flush sends.
@@ -123,13 +116,11 @@ func (p *Post) expect(q *queue) {
 
 // dispatch sends the oldest messages of a queue in one envelope.
 func (p *Post) dispatch(q *queue, now time.Time, key string, out Outbox) {
-	var b []byte
-	for i := range q.list {
-		if b = q.list[i].append(b); len(b) >= envelopeBytes {
-			break
-		}
+	n := 0
+	for size := 0; n < min(len(q.list), batchMessages) && size < batchBytes; n++ {
+		size += len(q.list[n].Payload)
 	}
-	out.Route(&envelope.Envelope{Kind: envelope.Deliver, Key: q.key, From: key, Offset: q.list[0].number, Payload: b})
+	out.Route(envelope.Pack(q.key, &Batch{Sender: key, Messages: q.list[:n], AckedBelow: q.list[0].Number}))
 	q.asked, q.next = true, now.Add(min(resendFirst<<min(q.tries, 8), resendMost))
 	q.tries++
 	p.expect(q)
@@ -148,38 +139,34 @@ func (p *Post) Rebase() {
 
 // Answered handles the outcomes that a receiver sent. tell delivers one outcome to the part that sent the message. If tell returns
 // false, it is called again later. key is the entity's own key.
-func (p *Post) Answered(c *state.Change, now time.Time, key string, e *envelope.Envelope, out Outbox,
+func (p *Post) Answered(c *state.Change, now time.Time, key string, answer *Outcomes, out Outbox,
 	tell func(topic string, d *part.Delivery) bool) {
-	q := p.queues[e.From]
-	if e.Offset != 0 {
-		p.renumber(c, now, q, e.Offset)
+	q := p.queues[answer.Receiver]
+	if answer.RenumberAbove != 0 {
+		p.renumber(c, now, q, answer.RenumberAbove)
 		return
 	}
 	last, took := uint64(0), false
-	for cur := protocol.NewCursor(e.Payload); len(cur.Rest()) > 0; {
-		o, ok := parseOutcome(&cur)
-		if !ok {
-			return
-		}
-		last = max(last, o.number)
-		if q == nil || len(q.list) == 0 || q.list[0].id != o.id {
+	for _, o := range answer.List {
+		last = max(last, o.Number)
+		if q == nil || len(q.list) == 0 || q.list[0].ID != o.ID {
 			continue // the outcome came before
 		}
-		if took = true; o.code.Class() == protocol.ClassRetry && o.code != protocol.CodeInternal {
+		if took = true; o.Code.Class() == protocol.ClassRetry && o.Code != protocol.CodeInternal {
 			p.pause(q, now)
 			return
 		}
 		m := q.list[0]
-		if !tell(m.topic, &part.Delivery{To: m.to, Event: m.event, Payload: m.payload, Code: o.code, Text: o.text}) {
+		if !tell(m.FromTopic, &part.Delivery{To: m.to(), Event: m.Event, Payload: m.Payload, Code: o.Code, Text: o.Text}) {
 			p.pause(q, now)
 			return
 		}
 		c.Delete(m.section())
 		q.list[0] = message{}
 		q.list = q.list[1:]
-		q.bytes -= len(m.payload)
+		q.bytes -= len(m.Payload)
 		p.waiting--
-		p.bytes -= len(m.payload)
+		p.bytes -= len(m.Payload)
 		q.tries = 0
 	}
 	switch {
@@ -189,10 +176,10 @@ func (p *Post) Answered(c *state.Change, now time.Time, key string, e *envelope.
 			p.send(q)
 		}
 	case last != 0:
-		if delete(p.queues, e.From); len(p.queues) == 0 {
+		if delete(p.queues, answer.Receiver); len(p.queues) == 0 {
 			p.queues, p.ready = nil, nil // most entities send rarely, and should not hold memory for it
 		}
-		out.Route(&envelope.Envelope{Kind: envelope.Deliver, Key: clone(e.From), From: key, Offset: last + 1})
+		out.Route(envelope.Pack(answer.Receiver, &Batch{Sender: key, AckedBelow: last + 1}))
 	}
 }
 
@@ -206,14 +193,14 @@ func (p *Post) pause(q *queue, now time.Time) {
 // renumber gives the messages of a queue new numbers above floor. The receiver asked for it, because it could not tell whether it had
 // executed them long ago.
 func (p *Post) renumber(c *state.Change, now time.Time, q *queue, floor uint64) {
-	if q == nil || len(q.list) == 0 || q.list[0].number > floor {
+	if q == nil || len(q.list) == 0 || q.list[0].Number > floor {
 		return
 	}
 	p.last = max(p.last, floor)
 	for i := range q.list {
 		m := &q.list[i]
 		c.Delete(m.section())
-		m.number = p.number(now)
+		m.Number = p.number(now)
 		m.record(c)
 	}
 	p.send(q)

@@ -19,78 +19,15 @@ const (
 	forgotSection  = "e"  // see Post.forgot
 )
 
-func clone(s string) string { return strings.Clone(s) }
+func (m *message) section() string { return messageSection + strconv.FormatUint(m.Number, 36) }
 
-func (m *message) section() string { return messageSection + strconv.FormatUint(m.number, 36) }
-
-// append encodes the message, for the state and for the way to the receiver.
-func (m *message) append(b []byte) []byte {
-	b = protocol.AppendUint(protocol.AppendUint(b, m.number), m.id)
-	for _, s := range []string{m.topic, m.to.Player, m.to.Topic, m.event} {
-		b = protocol.AppendStr(b, s)
-	}
-	return protocol.AppendBin(b, m.payload)
-}
-
-func (m *message) record(c *state.Change) { c.Put(m.section(), m.append(nil)) }
-
-// reader reads values, and remembers in bad whether any was damaged.
-type reader struct {
-	*protocol.Cursor
-	bad bool
-}
-
-func (r *reader) uint() uint64 {
-	n, ok := r.Uint()
-	r.bad = r.bad || !ok
-	return n
-}
-
-func (r *reader) text() []byte {
-	v, ok := r.Text()
-	r.bad = r.bad || !ok
-	return v
-}
-
-// parseMessage reads a message. Its payload aliases the input.
-func parseMessage(c *protocol.Cursor) (m message, ok bool) {
-	r := reader{Cursor: c}
-	m.number, m.id = r.uint(), r.uint()
-	m.topic, m.to.Player, m.to.Topic, m.event = string(r.text()), string(r.text()), string(r.text()), string(r.text())
-	m.payload = r.text()
-	return m, !r.bad
-}
+func (m *message) record(c *state.Change) { c.Put(m.section(), envelope.Marshal(m)) }
 
 func (k *chunk) section(key string) string {
 	return historySection + key + "\x00" + strconv.FormatUint(k.index, 36)
 }
 
-func (k *chunk) record(c *state.Change, key string) {
-	var b []byte
-	for i := range k.list {
-		b = k.list[i].append(b)
-	}
-	c.Put(k.section(key), b)
-}
-
-// append encodes the outcome, for the state and for the way to the sender. If the message was executed without a refusal, the code takes
-// one byte.
-func (o *outcome) append(b []byte) []byte {
-	b = protocol.AppendUint(protocol.AppendUint(b, o.number), o.id)
-	if o.code == protocol.CodeOK {
-		return protocol.AppendNil(b)
-	}
-	return protocol.AppendStr(protocol.AppendStr(b, string(o.code)), o.text)
-}
-
-func parseOutcome(c *protocol.Cursor) (o outcome, ok bool) {
-	r := reader{Cursor: c}
-	o.number, o.id, o.code = r.uint(), r.uint(), protocol.CodeOK
-	if !c.Nil() {
-		o.code, o.text = protocol.Code(r.text()), string(r.text())
-	}
-	return o, !r.bad
-}
+func (k *chunk) record(c *state.Change, key string) { c.Put(k.section(key), envelope.Marshal(k.list)) }
 
 func (p *Post) recordForgot(c *state.Change) {
 	c.Put(forgotSection, protocol.AppendUint(nil, p.forgot))
@@ -124,29 +61,29 @@ func Load(now time.Time, sections state.Sections) (p *Post, bad int) {
 	loaded.forgot, _ = cur.Uint()
 	var messages []message
 	for name, b := range sections {
-		cur, good := protocol.NewCursor(b), true
+		good := true
 		if strings.HasPrefix(name, messageSection) {
 			var m message
-			if m, good = parseMessage(&cur); good {
+			if good = envelope.Unmarshal(b, &m) == nil; good {
 				messages = append(messages, m)
 			}
 		} else if chunk, ok := strings.CutPrefix(name, historySection); ok {
-			good = loaded.loadChunk(now, chunk, &cur)
+			good = loaded.loadChunk(now, chunk, b)
 		}
 		if !good {
 			bad++
 		}
 	}
-	slices.SortFunc(messages, func(a, b message) int { return cmp.Compare(a.number, b.number) })
+	slices.SortFunc(messages, func(a, b message) int { return cmp.Compare(a.Number, b.Number) })
 	for _, m := range messages {
-		key := envelope.KeyOf(m.to)
+		key := envelope.KeyOf(m.to())
 		q := loaded.queues[key]
 		if q == nil {
 			q = loaded.queue(key)
 			loaded.send(q)
 		}
 		loaded.push(q, m)
-		loaded.last = m.number
+		loaded.last = m.Number
 	}
 	for _, h := range loaded.histories {
 		slices.SortFunc(h.chunks, func(a, b *chunk) int { return cmp.Compare(a.index, b.index) })
@@ -157,26 +94,19 @@ func Load(now time.Time, sections state.Sections) (p *Post, bad int) {
 	return &loaded, bad
 }
 
-func (p *Post) loadChunk(now time.Time, name string, cur *protocol.Cursor) bool {
+func (p *Post) loadChunk(now time.Time, name string, b []byte) bool {
 	key, number, _ := strings.Cut(name, "\x00")
 	n, err := strconv.ParseUint(number, 36, 64)
-	if err != nil {
-		return false
-	}
 	k := &chunk{index: n}
-	for len(cur.Rest()) > 0 {
-		o, ok := parseOutcome(cur)
-		if !ok {
-			return false
-		}
-		k.list = append(k.list, o)
+	if err != nil || envelope.Unmarshal(b, &k.list) != nil {
+		return false
 	}
 	h := p.histories[key]
 	if h == nil {
 		if p.histories == nil {
 			p.histories = map[string]*history{}
 		}
-		h = &history{key: clone(key), look: now.Add(askAfter), keep: now.Add(remember)}
+		h = &history{key: strings.Clone(key), look: now.Add(askAfter), keep: now.Add(remember)}
 		p.histories[h.key] = h
 		p.look = h.look
 	}

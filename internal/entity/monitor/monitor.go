@@ -16,7 +16,6 @@ package monitor
 import (
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"time"
 
 	"gamed/internal/entity/part"
@@ -52,8 +51,8 @@ type watch struct {
 }
 
 type watcher struct {
-	key   string
-	ref   uint64
+	Key   string `msgpack:"key"`
+	Ref   uint64 `msgpack:"ref"`
 	until time.Time
 }
 
@@ -98,7 +97,7 @@ func (s *Set) Unwatch(c *state.Change, key, scope string, ref uint64, out Outbox
 	}
 	if i := s.find(ref); i >= 0 && s.mine[i].scope == scope {
 		if w := s.mine[i]; w.asks() {
-			w.send(key, envelope.FlagLeft, out)
+			w.send(key, true, out)
 		}
 		s.take(c, i)
 	}
@@ -132,14 +131,13 @@ type Outbox interface {
 }
 
 // send asks the watched entity or worker to register key as a watcher.
-func (w *watch) send(key string, flags uint16, out Outbox) {
-	e := envelope.Envelope{Kind: envelope.Watch, Flags: flags, Key: envelope.KeyOf(w.of), From: key, Ref: w.ref, Offset: w.life}
+func (w *watch) send(key string, isOver bool, out Outbox) {
+	m := Watch{Watcher: key, Ref: w.ref, Life: w.life, IsOver: isOver}
 	if w.onWorker {
-		e.Kind, e.Key, e.Conn = envelope.WatchWorker, "", uint64(w.worker)
-		out.ToNode(w.node, &e)
+		out.ToNode(w.node, envelope.Pack("", &WatchWorker{m, uint64(w.worker)}))
 		return
 	}
-	out.Route(&e)
+	out.Route(envelope.Pack(envelope.KeyOf(w.of), &m))
 }
 
 // Tables returns the table in force.
@@ -184,7 +182,7 @@ func (w *watch) ask(c *state.Change, now time.Time, t *shard.Table, key string, 
 	}
 	w.next = now.Add(min(askEvery<<min(w.asked, 8), renewEvery))
 	w.asked++
-	w.send(key, 0, out)
+	w.send(key, false, out)
 }
 
 func (w *watch) over(c *state.Change, why part.DownReason) {
@@ -194,17 +192,17 @@ func (w *watch) over(c *state.Change, why part.DownReason) {
 
 // Heard handles the answer of the watched entity or worker. An entity that is not there, and whose owner is gone, counts as lost with
 // that node (DownNoConnection).
-func (s *Set) Heard(c *state.Change, now time.Time, tables Tables, e *envelope.Envelope) {
+func (s *Set) Heard(c *state.Change, now time.Time, tables Tables, m *Down) {
 	if s == nil {
 		return
 	}
-	i := s.find(e.Ref)
+	i := s.find(m.Ref)
 	if i < 0 || s.mine[i].reason != "" {
 		return
 	}
 	w, t := s.mine[i], tables.Table()
-	switch why := part.DownReason(strings.Clone(e.Event)); {
-	case w.life != 0 && e.Offset != w.life: // the answer is about another life than the watched one
+	switch why := m.Reason; {
+	case w.life != 0 && m.Life != w.life: // the answer is about another life than the watched one
 	case why != "":
 		isOwnerGone := !w.at.IsZero() && !t.Has(w.at)
 		if isOwnerGone && (why == part.DownNoProc || why == part.DownEnded) {
@@ -218,7 +216,7 @@ func (s *Set) Heard(c *state.Change, now time.Time, tables Tables, e *envelope.E
 			w.at, _ = t.OwnerOf(shard.PartitionOf(envelope.KeyOf(w.of)))
 		}
 		if w.life == 0 {
-			w.life = e.Offset
+			w.life = m.Life
 			w.record(c)
 		}
 	}
@@ -291,33 +289,33 @@ func (s *Set) Lives() bool { return s != nil && s.life != 0 }
 
 // Watched handles the question of an entity that watches this one, and returns the answer. life is the present life; 0: the entity is not
 // there. If down is not empty, the entity counts as down for this reason although it is there. ok is false if there is nothing to answer.
-func (s *Set) Watched(now time.Time, e *envelope.Envelope, life uint64, down part.DownReason) (answer envelope.Envelope, ok bool) {
-	i := slices.IndexFunc(s.them, func(w watcher) bool { return w.ref == e.Ref && w.key == e.From })
-	if e.Flags&envelope.FlagLeft != 0 {
+func (s *Set) Watched(now time.Time, m *Watch, life uint64, down part.DownReason) (answer Down, ok bool) {
+	i := slices.IndexFunc(s.them, func(w watcher) bool { return w.Ref == m.Ref && w.Key == m.Watcher })
+	if m.IsOver {
 		if i >= 0 {
 			s.them = slices.Delete(s.them, i, i+1)
 		}
 		return answer, false
 	}
-	answer = envelope.Envelope{Kind: envelope.Down, Key: e.From, Ref: e.Ref, Offset: e.Offset}
+	answer = Down{Ref: m.Ref, Life: m.Life}
 	switch {
-	case e.Offset != 0 && e.Offset != life:
-		answer.Event = string(part.DownEnded)
+	case m.Life != 0 && m.Life != life:
+		answer.Reason = part.DownEnded
 	case life == 0:
-		answer.Event = string(part.DownNoProc)
+		answer.Reason = part.DownNoProc
 	case down != "":
-		answer.Event = string(down)
+		answer.Reason = down
 	case i >= 0:
-		s.them[i].until, answer.Offset = now.Add(keepFor), life
+		s.them[i].until, answer.Life = now.Add(keepFor), life
 	default:
 		if len(s.them) >= maxWatchers {
 			s.them = slices.DeleteFunc(s.them, func(w watcher) bool { return w.until.Before(now) })
 		}
 		if len(s.them) >= maxWatchers {
-			answer.Event = string(part.DownBusy)
+			answer.Reason = part.DownBusy
 			break
 		}
-		s.them, answer.Offset = append(s.them, watcher{e.From, e.Ref, now.Add(keepFor)}), life
+		s.them, answer.Life = append(s.them, watcher{m.Watcher, m.Ref, now.Add(keepFor)}), life
 	}
 	return answer, true
 }
@@ -328,7 +326,7 @@ func (s *Set) Ended(c *state.Change, life uint64, why part.DownReason, send func
 		return
 	}
 	for _, w := range s.them {
-		send(&envelope.Envelope{Kind: envelope.Down, Key: w.key, Ref: w.ref, Offset: life, Event: string(why)})
+		send(envelope.Pack(w.Key, &Down{Ref: w.Ref, Life: life, Reason: why}))
 	}
 	s.them = nil
 	if s.life != 0 {

@@ -9,6 +9,7 @@ import (
 
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 )
@@ -29,11 +30,11 @@ func TestWatchersAreBoundedAndForgotten(t *testing.T) {
 	var s Set
 	now := time.Now()
 	ask := func(i int) part.DownReason {
-		a, ok := s.Watched(now, &envelope.Envelope{Kind: envelope.Watch, From: fmt.Sprint("player/p", i), Ref: 1}, 7, "")
+		a, ok := s.Watched(now, &Watch{Watcher: fmt.Sprint("player/p", i), Ref: 1}, 7, "")
 		if !ok {
 			t.Fatal("no answer")
 		}
-		return part.DownReason(a.Event)
+		return a.Reason
 	}
 	for i := range maxWatchers {
 		if why := ask(i); why != "" {
@@ -89,17 +90,17 @@ func TestAWatchedWorker(t *testing.T) {
 		t.Helper()
 		out = nil
 		s.Ask(&c, now, only{table}, "player/ann", &out)
-		if len(out) != 1 || out[0].Kind != envelope.WatchWorker || out[0].Node != node || out[0].Conn != 2 || out[0].From != "player/ann" ||
-			out[0].Offset != life {
+		want := WatchWorker{Watch{Watcher: "player/ann", Ref: 1, Life: life}, 2}
+		if len(out) != 1 || out[0].Node != node || envelopetest.As[WatchWorker](out[0]) != want {
 			t.Fatalf("asked %+v", out)
 		}
 	}
 	asked(&s, 0)
-	s.Heard(&c, now, only{table}, &envelope.Envelope{Ref: 1, Offset: 4})
+	s.Heard(&c, now, only{table}, &Down{Ref: 1, Life: 4})
 	next, _ := Load(now, c.Sections())
 	next.Rebase(&c, table)
 	asked(next, 4)
-	next.Heard(&c, now, only{table}, &envelope.Envelope{Ref: 1, Offset: 4, Event: string(part.DownCrashed)})
+	next.Heard(&c, now, only{table}, &Down{Ref: 1, Life: 4, Reason: part.DownCrashed})
 	want := part.Down{Ref: 1, Node: "n1", Worker: 2, Reason: part.DownCrashed}
 	scope, d, ok := next.Due(&c, now)
 	if !ok || d != want {
@@ -111,7 +112,7 @@ func TestAWatchedWorker(t *testing.T) {
 		t.Errorf("told again %+v", d)
 	}
 	s.Unwatch(&c, "player/ann", "x:", 1, &out)
-	if stop := out[len(out)-1]; stop.Kind != envelope.WatchWorker || stop.Flags != envelope.FlagLeft || stop.Node != node {
+	if stop := out[len(out)-1]; !envelopetest.As[WatchWorker](stop).Watch.IsOver || stop.Node != node {
 		t.Errorf("unwatched by %+v", stop)
 	}
 	if _, d, _ = last.Due(&c, now); d.Ref != 0 {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/internal/entity/part"
+	"gamed/internal/envelope"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -20,16 +21,20 @@ const (
 
 func sectionOf(ref uint64) string { return watchSection + strconv.FormatUint(ref, 36) }
 
+// storedWatch is the section of a watch.
+type storedWatch struct {
+	Scope    string          `msgpack:"scope"`
+	Player   string          `msgpack:"player"`
+	Topic    string          `msgpack:"topic"`
+	Node     envelope.NodeID `msgpack:"node"`
+	Worker   int             `msgpack:"worker"`
+	OnWorker bool            `msgpack:"on_worker"`
+	Reason   part.DownReason `msgpack:"reason"`
+	Life     uint64          `msgpack:"life"`
+}
+
 func (w *watch) record(c *state.Change) {
-	var b []byte
-	for _, s := range []string{w.scope, w.of.Player, w.of.Topic, w.node.Name, string(w.reason)} {
-		b = protocol.AppendStr(b, s)
-	}
-	b = protocol.AppendUint(protocol.AppendUint(b, w.node.Boot), w.life)
-	if w.onWorker {
-		b = protocol.AppendInt(b, int64(w.worker))
-	}
-	c.Put(sectionOf(w.ref), b)
+	c.Put(sectionOf(w.ref), envelope.Marshal(&storedWatch{w.scope, w.of.Player, w.of.Topic, w.node, w.worker, w.onWorker, w.reason, w.life}))
 }
 
 func (s *Set) recordLife(c *state.Change) {
@@ -57,7 +62,7 @@ func (s *Set) Move(c *state.Change) {
 	}
 	var b []byte
 	for _, w := range s.them {
-		b = protocol.AppendUint(protocol.AppendStr(b, w.key), w.ref)
+		b = envelope.AppendItem(b, &w)
 	}
 	c.Put(watcherSection, b)
 }
@@ -80,13 +85,9 @@ func Load(now time.Time, sections state.Sections) (s *Set, bad int) {
 	slices.SortFunc(loaded.mine, func(a, b *watch) int { return strings.Compare(sectionOf(a.ref), sectionOf(b.ref)) })
 	life := protocol.NewCursor(sections[lifeSection])
 	loaded.life, _ = life.Uint()
-	for c := protocol.NewCursor(sections[watcherSection]); len(c.Rest()) > 0; {
-		key, ok1 := c.Text()
-		ref, ok2 := c.Uint()
-		if !ok1 || !ok2 || len(loaded.them) >= maxWatchers {
-			break
-		}
-		loaded.them = append(loaded.them, watcher{key: string(key), ref: ref, until: now.Add(keepFor)})
+	loaded.them, _ = envelope.Items[watcher](sections[watcherSection]) // a lost watcher asks again
+	for i := range loaded.them {
+		loaded.them[i].until = now.Add(keepFor)
 	}
 	if len(loaded.mine) == 0 && len(loaded.them) == 0 && loaded.life == 0 {
 		return nil, bad
@@ -104,21 +105,8 @@ func refOf(name string) (uint64, bool) {
 }
 
 func parse(ref uint64, b []byte) (*watch, bool) {
-	c := protocol.NewCursor(b)
-	w, good := &watch{ref: ref}, true
-	text := func() string {
-		v, ok := c.Text()
-		good = good && ok
-		return string(v)
-	}
-	w.scope, w.of.Player, w.of.Topic, w.node.Name = text(), text(), text(), text()
-	w.reason = part.DownReason(text())
-	boot, ok1 := c.Uint()
-	life, ok2 := c.Uint()
-	w.node.Boot, w.life = boot, life
-	if w.onWorker = len(c.Rest()) > 0; w.onWorker {
-		n, ok := c.Int()
-		w.worker, good = int(n), good && ok
-	}
-	return w, good && ok1 && ok2
+	var s storedWatch
+	err := envelope.Unmarshal(b, &s)
+	return &watch{ref: ref, scope: s.Scope, of: part.Address{Player: s.Player, Topic: s.Topic}, node: s.Node,
+		worker: s.Worker, onWorker: s.OnWorker, reason: s.Reason, life: s.Life}, err == nil
 }

@@ -46,7 +46,7 @@ func pool(t *testing.T, list map[string]*part.Task, f func(a *asker)) {
 // begin begins a task, and returns its ref.
 func (a *asker) begin(name string) uint64 {
 	a.ref++
-	a.Handle(&envelope.Envelope{Kind: envelope.Task, Key: "player/ann", Ref: a.ref, Topic: "x:", Event: name})
+	a.Start(&Start{Key: "player/ann", Ref: a.ref, Topic: "x:", Name: name})
 	synctest.Wait()
 	return a.ref
 }
@@ -173,7 +173,7 @@ func TestATaskIsEnded(t *testing.T) {
 		runs, waits := a.begin("long"), a.begin("long")
 		other := a.begin("long")
 		for _, ref := range []uint64{runs, waits} {
-			a.Handle(&envelope.Envelope{Kind: envelope.Task, Key: "player/ann", Ref: ref})
+			a.Stop(&Stop{Key: "player/ann", Ref: ref})
 		}
 		if time.Sleep(5 * time.Second); begun.Load() != 2 || ended.Load() != 1 {
 			t.Errorf("%d begun, %d ended", begun.Load(), ended.Load())

@@ -173,20 +173,17 @@ func pause(t *part.Task, try int) time.Duration {
 	return min(min(first, 10*time.Second)<<try, 10*time.Second)
 }
 
-// Handle handles a Task envelope. With an event, it runs the task of this name. Without one, it ends the task with this ref. Handle copies
-// what it keeps.
-func (p *Pool) Handle(e *envelope.Envelope) {
-	if e.Event == "" {
-		p.end(e.Key, func(j *job) bool { return j.ref == e.Ref })
-		return
-	}
-	t := p.find(e.Topic, e.Event)
+// Stop ends a task.
+func (p *Pool) Stop(m *Stop) { p.end(m.Key, func(j *job) bool { return j.ref == m.Ref }) }
+
+// Start queues a task. It keeps m.Arg.
+func (p *Pool) Start(m *Start) {
+	t := p.find(m.Topic, m.Name)
 	if t == nil {
-		p.send(e.Key, e.Ref, part.Failed(protocol.CodeNotFound, -1, "no such task"), 1)
+		p.send(m.Key, m.Ref, part.Failed(protocol.CodeNotFound, -1, "no such task"), 1)
 		return
 	}
-	j := &job{key: strings.Clone(e.Key), ref: e.Ref, what: e.Topic + " " + e.Event, task: t, arg: part.Payload(e.Payload).Clone(),
-		until: time.Now().Add(limit(t))}
+	j := &job{key: m.Key, ref: m.Ref, what: m.Topic + " " + m.Name, task: t, arg: m.Arg, until: time.Now().Add(limit(t))}
 	j.ctx, j.cancel = context.WithCancel(context.Background())
 	p.mu.Lock()
 	if p.full(t) {
@@ -296,8 +293,7 @@ func (p *Pool) try(j *job) (a part.Answer, again bool) {
 // send delivers the result to the entity. If all tries fail, the deadline of the entity's call ends the wait.
 func (p *Pool) send(key string, ref uint64, a part.Answer, tries int) {
 	for {
-		err := p.opt.Answer(&envelope.Envelope{Kind: envelope.Reply, Key: key, Ref: ref, Event: string(a.Code),
-			Payload: envelope.AnswerPayload(a)})
+		err := p.opt.Answer(new(envelope.NewReply(key, ref, a)))
 		if tries--; err == nil || tries <= 0 {
 			return
 		}

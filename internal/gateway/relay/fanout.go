@@ -75,11 +75,11 @@ func (r *writer) writeParallel(rl *relay, g *group, lanes int) {
 // pushToNamed writes a push to the sockets of the members that it names.
 func (r *writer) pushToNamed(rl *relay, e *envelope.Envelope) {
 	marks := r.namedMark[:0]
-	if class, key := e.Class(); class != part.ClassKept {
+	if class, key := e.PushClass(); class != part.ClassKept {
 		marks = append(marks, envelope.Mark{End: len(e.Payload), Class: class, Topic: rl.topic, Key: key})
 	}
 	for name := range strings.SplitSeq(e.Receivers(), " ") {
-		if a := rl.members[name]; a != nil && name != e.From {
+		if a := rl.members[name]; a != nil && name != e.Member() {
 			r.all.pushes.Add(1)
 			a.push(e.Payload, marks)
 		}

@@ -47,7 +47,7 @@ func (r *writer) hold(a *attached, e *envelope.Envelope) {
 		a.from = max(a.from, offset)
 		return
 	}
-	if e.Flags&envelope.FlagHold != 0 {
+	if e.Flags.Has(envelope.FlagHold) {
 		a.held = &held{until: time.Now().Add(holdFor)}
 		r.holds[a] = true
 	}

@@ -12,7 +12,7 @@ func (g *gate) hold(ann *socket, offset uint64, replay []byte) {
 	g.mu.Lock()
 	g.sockets[1] = ann
 	g.mu.Unlock()
-	g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagHold | envelope.FlagResume, Topic: topic, Conn: 1,
+	g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagHold | envelope.FlagMissed, Topic: topic, Conn: 1,
 		From: "ann", Offset: offset,
 		Payload: replay})
 }

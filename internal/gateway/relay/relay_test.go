@@ -15,6 +15,8 @@ import (
 	"go.uber.org/goleak"
 
 	"gamed/internal/entity/part"
+	"gamed/internal/entity/stream"
+	"gamed/internal/envelope/envelopetest"
 
 	"gamed/internal/envelope"
 	"gamed/protocol"
@@ -108,14 +110,17 @@ func (g *gate) Self() envelope.NodeID { return far }
 func (g *gate) Route(e *envelope.Envelope) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if e.Key == key && e.Flags == envelope.FlagResync && e.Node == far {
-		g.absent = append(g.absent, e.From)
-		return nil
+	var node envelope.NodeID
+	if e.Kind == envelope.AskAttach {
+		m := envelopetest.As[stream.AskAttach](e)
+		node, g.absent = m.Node, append(g.absent, envelope.PlayerPrefix+m.Member)
+	} else {
+		m := envelopetest.As[stream.Resend](e)
+		node, g.asked = m.Node, append(g.asked, m.After)
 	}
-	if e.Key != key || e.Flags&envelope.FlagResume == 0 || e.From != "" || e.Node != far {
+	if e.Key != key || node != far {
 		g.t.Errorf("routed %+v", e)
 	}
-	g.asked = append(g.asked, e.Offset)
 	return nil
 }
 
@@ -168,8 +173,8 @@ func (g *gate) push(list ...uint64) {
 	synctest.Wait()
 }
 
-func (g *gate) tell(flags uint16, offset uint64) {
-	g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Flags: flags, Offset: offset})
+func (g *gate) tell(kind envelope.Kind, offset uint64) {
+	g.relays.Handle(&envelope.Envelope{Kind: kind, Topic: topic, Offset: offset})
 	synctest.Wait()
 }
 
@@ -299,7 +304,7 @@ func TestAGapIsFilled(t *testing.T) {
 		if q := g.questions(); len(q) != 3 {
 			t.Fatalf("asked again %v", q)
 		}
-		g.tell(envelope.FlagResume, 1)
+		g.tell(envelope.Skip, 1)
 		g.push(2, 3, 4, 5)
 		ann.want(2, 3, 4, 5)
 		time.Sleep(time.Second)
@@ -313,14 +318,14 @@ func TestALastPushThatWasLost(t *testing.T) {
 	relayed(t, func(t *testing.T, g *gate) {
 		ann := g.attach("ann", 1, 0)
 		g.push(1)
-		g.tell(envelope.FlagResync, 2)
+		g.tell(envelope.Position, 2)
 		if q := g.questions(); !slices.Equal(q, []uint64{1}) {
 			t.Fatalf("asked from %v", q)
 		}
-		g.tell(envelope.FlagResume, 1)
+		g.tell(envelope.Skip, 1)
 		g.push(2)
 		ann.want(1, 2)
-		g.tell(envelope.FlagResync, 2)
+		g.tell(envelope.Position, 2)
 		time.Sleep(time.Second)
 		if q := g.questions(); len(q) != 0 {
 			t.Fatalf("asked for nothing: %v", q)
@@ -333,7 +338,7 @@ func TestWhoMissedWhatIsGoneIsSentAway(t *testing.T) {
 		ann := g.attach("ann", 1, 0)
 		g.push(1, 90)
 		bob := g.attach("bob", 2, 90)
-		g.tell(envelope.FlagResume, 90) // the history does not reach back
+		g.tell(envelope.Skip, 90) // the history does not reach back
 		if ann.away == nil || *ann.away != protocol.CodeUnavailable {
 			t.Fatal("ann goes on with a hole")
 		}
@@ -382,7 +387,7 @@ func TestARelayThatIsFull(t *testing.T) {
 func TestAWriteToNobody(t *testing.T) {
 	relayed(t, func(t *testing.T, g *gate) {
 		g.push(1, 2)
-		g.tell(envelope.FlagResync, 9)
+		g.tell(envelope.Position, 9)
 		g.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Topic: topic, Conn: 1, From: "ann"})
 		g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 77, From: "gone", Offset: 3})
 		if q := g.questions(); len(q) != 0 {
@@ -399,7 +404,7 @@ func TestWhatAConnectionHadIsBounded(t *testing.T) {
 	for i := range 100_000 {
 		e := envelope.Envelope{Topic: fmt.Sprint("club:", i), From: "ann", Conn: 1, Offset: 7}
 		r.attach(&e)
-		r.detach(&e)
+		r.detach(e.Topic, e.Member(), e.Conn)
 		if r.had[1][e.Topic] != 7 {
 			t.Fatalf("%s is forgotten at once", e.Topic)
 		}

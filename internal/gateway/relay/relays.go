@@ -15,6 +15,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
@@ -77,14 +78,14 @@ func (rs *Relays) Close() {
 	rs.wg.Wait()
 }
 
-// Handle handles an Attach, Detach or Push that is addressed to this node. It copies e.
+// Handle handles a message of a room to this node (see stream.Source). It copies e.
 func (rs *Relays) Handle(e *envelope.Envelope) {
 	hash := xxhash.Sum64String(e.Topic)
 	it := relayItem{env: *e}
 	it.env.Key = ""
 	it.env.Payload = append([]byte(nil), e.Payload...)
 	box := rs.boxes[hash%uint64(len(rs.boxes))]
-	if e.Kind != envelope.Push {
+	if e.Kind == envelope.Attach || e.Kind == envelope.Detach || e.Kind == envelope.RollCall {
 		_ = box.PutAlways(it) // there is at most one for each connection and topic; if the mailbox is closed, the connections are closed too
 		return
 	}
@@ -99,8 +100,9 @@ func (rs *Relays) Handle(e *envelope.Envelope) {
 // Opened continues the stream of a topic for a connection that was held back. The client knows the topic's state up to offset.
 func (rs *Relays) Opened(conn uint64, topic string, offset uint64) {
 	box := rs.boxes[xxhash.Sum64String(topic)%uint64(len(rs.boxes))]
-	// if the mailbox is closed, the connections are closed too
-	_ = box.PutAlways(relayItem{opened: conn, env: envelope.Envelope{Topic: strings.Clone(topic), Offset: offset}})
+	it := relayItem{opened: conn}
+	it.env.OpenTopic(strings.Clone(topic), offset)
+	_ = box.PutAlways(it) // if the mailbox is closed, the connections are closed too
 }
 
 // gap tells the relay that a push was lost because its mailbox was full. The relay then asks the home for it, even if no later push shows
@@ -110,7 +112,7 @@ func (rs *Relays) gap(box *actor.Mailbox[relayItem], topic string, offset, term 
 	defer rs.mu.Unlock()
 	if !rs.gaps[topic] {
 		rs.gaps[topic] = true
-		e := envelope.Envelope{Kind: envelope.Push, Topic: topic, Term: term, Flags: envelope.FlagResync, Offset: offset}
+		e := stream.Source{Topic: topic, Term: term}.Position(offset)
 		_ = box.PutAlways(relayItem{env: e}) // if the mailbox is closed, nobody listens any more
 	}
 }
@@ -119,6 +121,13 @@ func (rs *Relays) gapRead(topic string) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	delete(rs.gaps, topic)
+}
+
+// askRoom sends a question to a room. The relay repeats it until the answer has come.
+func (rs *Relays) askRoom(topic string, m envelope.Message) {
+	if err := rs.router.Route(envelope.Pack(envelope.RoomKey(topic), m)); err != nil {
+		rs.lost()
+	}
 }
 
 // Pushes returns the number of pushes that were given to sockets.

@@ -6,8 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/envelope"
-	"gamed/protocol"
+	"gamed/internal/entity/stream"
 )
 
 // A home calls the roll when it and its relays may disagree on who is a member; see package relay.
@@ -19,33 +18,25 @@ type absent struct {
 }
 
 // roll compares a page of the roll call with the members that the relay has.
-func (r *writer) roll(e *envelope.Envelope) {
-	rl, named := r.topics[e.Topic], map[string]uint64{}
-	for c := protocol.NewCursor(e.Payload); len(c.Rest()) > 0; {
-		name, ok1 := c.Text()
-		conn, ok2 := c.Uint()
-		if !ok1 || !ok2 {
-			return
-		}
-		named[string(name)] = conn
-	}
+func (r *writer) roll(topic string, page *stream.RollCall) {
+	rl, named := r.topics[topic], page.Conns
 	// no socket here is a member's, and the home's stream is behind the one that the relay knows
-	if rl != nil && len(named) == 0 && e.Offset < rl.last && e.From == "" {
+	if rl != nil && len(named) == 0 && page.Offset < rl.last && page.After == "" {
 		rl.beganAnew()
 	}
 	if rl != nil {
 		for _, name := range slices.Collect(maps.Keys(rl.members)) {
 			a := rl.members[name]
-			if name <= e.From || e.Event != "" && name > e.Event || named[name] == a.conn {
+			if name <= page.After || page.UpTo != "" && name > page.UpTo || named[name] == a.conn {
 				continue
 			}
 			// the next home may attach it again, and must replay nothing twice
-			r.detach(&envelope.Envelope{Topic: rl.topic, From: name, Conn: a.conn})
+			r.detach(topic, name, a.conn)
 		}
 	}
 	for name, conn := range named {
 		if r.all.lookup(conn) != nil && (rl == nil || rl.members[name] == nil) {
-			r.absent[absent{strings.Clone(e.Topic), name, conn}] = true
+			r.absent[absent{strings.Clone(topic), name, conn}] = true
 		}
 	}
 	r.askedRoll = time.Time{}
@@ -62,11 +53,6 @@ func (r *writer) askForAbsent() {
 			delete(r.absent, a)
 			continue
 		}
-		e := envelope.Envelope{Kind: envelope.Cast, Key: envelope.RoomKey(a.topic), Topic: a.topic, Flags: envelope.FlagResync,
-			From: envelope.PlayerPrefix + a.name,
-			Conn: a.conn, Node: r.all.router.Self()}
-		if err := r.all.router.Route(&e); err != nil {
-			r.all.lost()
-		}
+		r.all.askRoom(a.topic, &stream.AskAttach{Member: a.name, Node: r.all.router.Self(), Conn: a.conn})
 	}
 }

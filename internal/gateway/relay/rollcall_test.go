@@ -6,17 +6,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/protocol"
 )
 
 // roll sends the relay a page of a roll call.
 func (g *gate) roll(term uint64, after, upTo string, members map[string]uint64) {
-	e := envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagResync, Term: term, Topic: topic, From: after, Event: upTo}
-	for name, conn := range members {
-		e.Payload = protocol.AppendUint(protocol.AppendStr(e.Payload, name), conn)
-	}
-	g.relays.Handle(&e)
+	g.relays.Handle(stream.Source{Topic: topic, Term: term}.RollCall(far, &stream.RollCall{After: after, UpTo: upTo, Conns: members}))
 	synctest.Wait()
 }
 
@@ -90,7 +87,7 @@ func TestARelayHeedsTheNewestHome(t *testing.T) {
 		push(1, 8)
 		g.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Term: 1, Topic: topic, Conn: 1, From: "ann"})
 		g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Term: 1, Topic: topic, Conn: 3, From: "bob", Offset: 3})
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: 1, Topic: topic, Flags: envelope.FlagResync, Offset: 9})
+		g.relays.Handle(&envelope.Envelope{Kind: envelope.Position, Term: 1, Topic: topic, Offset: 9})
 		push(2, 6)
 		ann.want(5, 6)
 		if ann.away != nil || len(g.questions()) > 0 {
@@ -111,7 +108,7 @@ func TestARelayAsksWhenALinkIsBack(t *testing.T) {
 		if got := g.questions(); !slices.Equal(got, []uint64{5}) {
 			t.Fatalf("asked for what comes after %v", got)
 		}
-		g.tell(envelope.FlagResume, 5) // no push is missing
+		g.tell(envelope.Skip, 5) // no push is missing
 		ann.want(5)
 		if ann.away != nil {
 			t.Error("sent away for nothing")
@@ -125,7 +122,7 @@ func TestMembersOfARoomThatBeganAnew(t *testing.T) {
 	for offset, away := range map[uint64]bool{4: false, 1: true} {
 		relayed(t, func(t *testing.T, g *gate) {
 			ann := g.attach("ann", 1, 4)
-			g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagResync, Term: 1, Topic: topic, Offset: offset})
+			g.relays.Handle(stream.Source{Topic: topic, Term: 1}.RollCall(far, &stream.RollCall{Offset: offset}))
 			synctest.Wait()
 			ann.mu.Lock()
 			defer ann.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/internal/entity/part"
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
@@ -89,15 +90,23 @@ func (r *writer) handle(items []relayItem) int {
 			}
 		}
 	case r.stale(&it.env):
-	case it.env.Kind == envelope.Attach && it.env.Flags&envelope.FlagResync != 0:
-		r.roll(&it.env)
+	case it.env.Kind == envelope.RollCall:
+		envelope.Open(&it.env, func(page *stream.RollCall) { r.roll(it.env.Topic, page) })
 	case it.env.Kind == envelope.Attach:
 		r.attach(&it.env)
 	case it.env.Kind == envelope.Detach:
-		r.detach(&it.env)
+		r.detach(it.env.Topic, it.env.Member(), it.env.Conn)
+	case it.env.Kind == envelope.Position:
+		r.all.gapRead(it.env.Topic)
+		if rl := r.topics[it.env.Topic]; rl != nil {
+			r.missing(rl, it.env.Offset)
+		}
+	case it.env.Kind == envelope.Skip:
+		if rl := r.topics[it.env.Topic]; rl != nil {
+			r.skip(rl, it.env.Offset)
+		}
 	case it.env.Kind == envelope.Push:
-		for n < len(items) && items[n].gone == 0 && items[n].opened == 0 && items[n].ask == nil && items[n].env.Kind == envelope.Push &&
-			items[n].env.Topic == it.env.Topic {
+		for n < len(items) && items[n].env.Kind == envelope.Push && items[n].env.Topic == it.env.Topic {
 			n++
 		}
 		r.pushes(items[:n])
@@ -113,7 +122,7 @@ func (r *writer) stale(e *envelope.Envelope) bool {
 		return false
 	}
 	if e.Term < rl.term {
-		if e.Kind == envelope.Push && e.Flags&envelope.FlagResync != 0 {
+		if e.Kind == envelope.Position {
 			r.all.gapRead(rl.topic)
 		}
 		return true
@@ -123,7 +132,7 @@ func (r *writer) stale(e *envelope.Envelope) bool {
 }
 
 func (r *writer) attach(e *envelope.Envelope) {
-	delete(r.absent, absent{e.Topic, e.From, e.Conn})
+	delete(r.absent, absent{e.Topic, e.Member(), e.Conn})
 	sink := r.all.lookup(e.Conn)
 	if sink == nil {
 		return
@@ -137,11 +146,11 @@ func (r *writer) attach(e *envelope.Envelope) {
 		rl.beganAnew()
 		rl.last, rl.known = e.Offset, e.Offset
 	}
-	missed := e.Flags&envelope.FlagResume != 0
-	if a := rl.members[e.From]; a != nil && a.conn == e.Conn && a.missed && missed {
+	missed := e.Flags.Has(envelope.FlagMissed)
+	if a := rl.members[e.Member()]; a != nil && a.conn == e.Conn && a.missed && missed {
 		return // the home has answered two questions for an absent member, and the state comes only once
 	}
-	name := strings.Clone(e.From)
+	name := strings.Clone(e.Member())
 	replay := after(e.Payload, max(r.has(rl, name, e), r.early[e.Conn][e.Topic])) // a state that came before the Attach contains pushes too
 	if old := rl.members[name]; old != nil {
 		delete(r.conns[old.conn], rl.topic)
@@ -205,29 +214,29 @@ func after(frames []byte, offset uint64) []byte {
 // maxHad is the number of detached topics, for each connection, whose offset is remembered.
 const maxHad = 256
 
-func (r *writer) detach(e *envelope.Envelope) {
-	delete(r.absent, absent{e.Topic, e.From, e.Conn})
-	rl := r.topics[e.Topic]
+func (r *writer) detach(topic, name string, conn uint64) {
+	delete(r.absent, absent{topic, name, conn})
+	rl := r.topics[topic]
 	if rl == nil {
 		return
 	}
-	if a := rl.members[e.From]; a != nil && a.conn == e.Conn {
-		had := r.had[e.Conn]
+	if a := rl.members[name]; a != nil && a.conn == conn {
+		had := r.had[conn]
 		if had == nil {
 			had = map[string]uint64{}
-			r.had[e.Conn] = had
+			r.had[conn] = had
 		}
-		for topic := range had {
+		for old := range had {
 			if len(had) < maxHad {
 				break
 			}
-			delete(had, topic)
+			delete(had, old)
 		}
 		if a.held == nil { // otherwise the socket has not even got the replay
 			had[rl.topic] = max(a.from, rl.last)
 		}
-		delete(r.conns[e.Conn], e.Topic)
-		r.forget(rl, e.From, e.Conn)
+		delete(r.conns[conn], topic)
+		r.forget(rl, name, conn)
 	}
 }
 
@@ -266,11 +275,6 @@ const maxWrite = 32 << 10
 func (r *writer) pushes(items []relayItem) {
 	rl := r.topics[items[0].env.Topic]
 	if rl == nil {
-		for i := range items {
-			if items[i].env.Flags&envelope.FlagResync != 0 {
-				r.all.gapRead(items[i].env.Topic)
-			}
-		}
 		return
 	}
 	g := &r.group
@@ -280,19 +284,11 @@ func (r *writer) pushes(items []relayItem) {
 		switch {
 		case i > 0 && r.stale(e):
 			continue
-		case e.Flags&envelope.FlagResync != 0:
-			r.all.gapRead(rl.topic)
-			r.missing(rl, e.Offset)
-			continue
 		case e.Receivers() != "":
 			r.write(rl, g)
 			r.pushToNamed(rl, e)
 			continue
 		case e.Offset == 0:
-		case e.Flags&envelope.FlagResume != 0: // the home's history begins here; the pushes before are lost to this node
-			r.write(rl, g)
-			r.skip(rl, e.Offset)
-			continue
 		case e.Offset <= rl.last:
 			continue
 		case e.Offset > rl.last+1:
@@ -304,12 +300,12 @@ func (r *writer) pushes(items []relayItem) {
 				g.first = e.Offset
 			}
 		}
-		p := piece{offset: e.Offset, except: e.From, start: len(g.bytes), end: len(g.bytes) + len(e.Payload)}
-		if p.class, p.key = e.Class(); p.class != part.ClassKept {
+		p := piece{offset: e.Offset, except: e.Member(), start: len(g.bytes), end: len(g.bytes) + len(e.Payload)}
+		if p.class, p.key = e.PushClass(); p.class != part.ClassKept {
 			g.marks = append(g.marks, p.mark(rl.topic, p.start))
 		}
 		g.pieces = append(g.pieces, p)
-		g.excepts = g.excepts || e.From != ""
+		g.excepts = g.excepts || e.Member() != ""
 		g.bytes = append(g.bytes, e.Payload...)
 		if len(g.bytes) > maxWrite {
 			r.write(rl, g)
@@ -392,9 +388,5 @@ func (r *writer) ask(rl *relay) {
 		return
 	}
 	rl.asked = now
-	e := envelope.Envelope{Kind: envelope.Cast, Key: envelope.RoomKey(rl.topic), Topic: rl.topic, Flags: envelope.FlagResume, Offset: rl.last,
-		Node: r.all.router.Self()}
-	if err := r.all.router.Route(&e); err != nil {
-		r.all.lost()
-	}
+	r.all.askRoom(rl.topic, &stream.Resend{Node: r.all.router.Self(), After: rl.last})
 }

@@ -1,0 +1,11 @@
+package entity
+
+import (
+	"testing"
+
+	"gamed/internal/envelope/envelopetest"
+)
+
+func TestFormats(t *testing.T) {
+	envelopetest.Golden(t, &storedCall{})
+}

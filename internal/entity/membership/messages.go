@@ -1,0 +1,110 @@
+// Package membership has the messages by which a room and the entities of its members agree on who is a member, and with which socket.
+// A membership begins with an ordinary call, whose Reply has FlagJoined.
+package membership
+
+import (
+	"time"
+
+	"gamed/internal/envelope"
+)
+
+// NewCall makes the envelope of a Resume or a Leave, which the room answers with a Reply. The caller sets Ref.
+func NewCall(player, topic string, m envelope.Message, ttl time.Duration) *envelope.Envelope {
+	e := envelope.Pack(envelope.RoomKey(topic), m)
+	e.From, e.Topic, e.TTL = player, topic, ttl
+	return e
+}
+
+// Resume asks a room to continue its stream at another socket. The Reply names that socket, and may have FlagMissed.
+type Resume struct {
+	Session   string          `msgpack:"session"`
+	Node      envelope.NodeID `msgpack:"node"`
+	Conn      uint64          `msgpack:"conn"`
+	Seen      *uint64         `msgpack:"seen"`       // the client has the stream up to here; nil: it did not say
+	MaxReplay int             `msgpack:"max_replay"` // bytes; 0: the whole history
+}
+
+// Kind implements envelope.Message.
+func (*Resume) Kind() envelope.Kind { return envelope.Resume }
+
+// Leave tells a room that a session has left it. The player repeats it until the Reply comes.
+type Leave struct {
+	Session string `msgpack:"session"`
+}
+
+// Kind implements envelope.Message.
+func (*Leave) Kind() envelope.Kind { return envelope.Leave }
+
+// Dropped tells a room that a member's socket has ended.
+type Dropped struct {
+	Player  string          `msgpack:"player"` // the key
+	Session string          `msgpack:"session"`
+	Node    envelope.NodeID `msgpack:"node"`
+	Conn    uint64          `msgpack:"conn"`
+}
+
+// Kind implements envelope.Message.
+func (*Dropped) Kind() envelope.Kind { return envelope.Dropped }
+
+// Stale tells a room which answers a member cannot ask for any more.
+type Stale struct {
+	Player        string   `msgpack:"player"` // the key
+	Session       string   `msgpack:"session"`
+	UpTo          uint64   `msgpack:"up_to"`       // the refs up to this one
+	Except        []uint64 `msgpack:"except"`      // but for these, which have no final answer
+	HasManyTopics bool     `msgpack:"many_topics"` // see envelope.FlagManyTopics
+}
+
+// Kind implements envelope.Message.
+func (*Stale) Kind() envelope.Kind { return envelope.Stale }
+
+// Removed tells a player that the room has ended the membership.
+type Removed struct {
+	Topic   string `msgpack:"topic"`
+	Session string `msgpack:"session"`
+}
+
+// Kind implements envelope.Message.
+func (*Removed) Kind() envelope.Kind { return envelope.Removed }
+
+// AskMember asks a player whether it is a member. A member makes its client resume. Others answer NoMember.
+type AskMember struct {
+	Topic   string `msgpack:"topic"`
+	Session string `msgpack:"session"`
+}
+
+// Kind implements envelope.Message.
+func (*AskMember) Kind() envelope.Kind { return envelope.AskMember }
+
+// NoMember answers AskMember.
+type NoMember struct {
+	Player  string `msgpack:"player"` // the key
+	Session string `msgpack:"session"`
+}
+
+// Kind implements envelope.Message.
+func (*NoMember) Kind() envelope.Kind { return envelope.NoMember }
+
+// Notice goes to each node that owns members, for their player parts. The room also keeps its last notices in its state.
+type Notice struct {
+	Topic   string `msgpack:"topic"`
+	Number  uint64 `msgpack:"number"`
+	Event   string `msgpack:"event"`
+	Payload []byte `msgpack:"payload"`
+}
+
+// Kind implements envelope.Message.
+func (*Notice) Kind() envelope.Kind { return envelope.Notice }
+
+// Share goes to each node that owns members, with the value of part.Context.Share.
+type Share struct {
+	Topic string `msgpack:"topic"`
+	Term  uint64 `msgpack:"term"` // of the room's owner
+	Value []byte `msgpack:"value"`
+}
+
+// Kind implements envelope.Message.
+func (*Share) Kind() envelope.Kind { return envelope.Share }
+
+// ShareEvery is how often a room sends its shared value again.
+const ShareEvery = 10 * time.Second

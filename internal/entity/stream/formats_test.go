@@ -1,0 +1,15 @@
+package stream
+
+import (
+	"testing"
+
+	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
+)
+
+func TestFormats(t *testing.T) {
+	s, frame, node := Source{Topic: "chat:a", Term: 3}, []byte("frame"), envelope.NodeID{Name: "a", Boot: 9}
+	envelopetest.Golden(t, &RollCall{}, &Resend{}, &AskAttach{},
+		s.Push(7, frame), s.Announce(frame, "ann"), s.Position(7), s.Skip(7), *s.RollCall(node, &RollCall{}),
+		s.Attach("ann", 5, 7, frame, envelope.FlagHold|envelope.FlagMissed), s.Detach("ann", node, 5))
+}

@@ -1,0 +1,77 @@
+package stream
+
+import "gamed/internal/envelope"
+
+// Source makes the messages of a room to its relays. Each join or push needs one, so they use the envelope's own fields.
+type Source struct {
+	Topic string
+	Term  uint64 // of the room's owner. A relay obeys the owner with the largest term
+}
+
+// Push carries the PUSH frame with this offset.
+func (s Source) Push(offset uint64, frame []byte) envelope.Envelope {
+	return envelope.Envelope{Kind: envelope.Push, Topic: s.Topic, Term: s.Term, Offset: offset, Payload: frame}
+}
+
+// Announce carries a PUSH frame outside the stream, for all members except one. See also SetClass and SetReceivers.
+func (s Source) Announce(frame []byte, except string) envelope.Envelope {
+	return envelope.Envelope{Kind: envelope.Push, Topic: s.Topic, Term: s.Term, From: except, Payload: frame}
+}
+
+// Position says where the stream stands. A relay that has less asks with Resend.
+func (s Source) Position(offset uint64) envelope.Envelope {
+	return envelope.Envelope{Kind: envelope.Position, Topic: s.Topic, Term: s.Term, Offset: offset}
+}
+
+// Skip says that the pushes up to offset cannot be sent again. The stream continues after it.
+func (s Source) Skip(offset uint64) envelope.Envelope {
+	return envelope.Envelope{Kind: envelope.Skip, Topic: s.Topic, Term: s.Term, Offset: offset}
+}
+
+// Attach gives the frames in replay to a member's socket, and then the stream after offset. flags may have FlagHold and FlagMissed.
+func (s Source) Attach(member string, conn, offset uint64, replay []byte, flags envelope.Flags) envelope.Envelope {
+	return envelope.Envelope{Kind: envelope.Attach, Topic: s.Topic, Term: s.Term,
+		From: member, Conn: conn, Offset: offset, Payload: replay, Flags: flags}
+}
+
+// Detach ends the stream to a member's socket.
+func (s Source) Detach(member string, node envelope.NodeID, conn uint64) envelope.Envelope {
+	return envelope.Envelope{Kind: envelope.Detach, Topic: s.Topic, Term: s.Term, From: member, Node: node, Conn: conn}
+}
+
+// RollCall carries a page of the roll call to a node.
+func (s Source) RollCall(node envelope.NodeID, page *RollCall) *envelope.Envelope {
+	e := envelope.Pack("", page)
+	e.Topic, e.Term, e.Node = s.Topic, s.Term, node
+	return e
+}
+
+// RollCall names the members with sockets on one node, in a range of names.
+type RollCall struct {
+	After  string            `msgpack:"after"`
+	UpTo   string            `msgpack:"up_to"`  // the last name of the range; "": it has no end
+	Conns  map[string]uint64 `msgpack:"conns"`  // the socket of each member
+	Offset uint64            `msgpack:"offset"` // where the stream stands, if the node has no members
+}
+
+// Kind implements envelope.Message.
+func (*RollCall) Kind() envelope.Kind { return envelope.RollCall }
+
+// Resend asks a room for the pushes that a relay lacks.
+type Resend struct {
+	Node  envelope.NodeID `msgpack:"node"`
+	After uint64          `msgpack:"after"` // the relay has the stream up to this offset
+}
+
+// Kind implements envelope.Message.
+func (*Resend) Kind() envelope.Kind { return envelope.Resend }
+
+// AskAttach asks a room for a member that the roll call has named and the relay lacks. The answer is Attach or Detach.
+type AskAttach struct {
+	Member string          `msgpack:"member"`
+	Node   envelope.NodeID `msgpack:"node"`
+	Conn   uint64          `msgpack:"conn"`
+}
+
+// Kind implements envelope.Message.
+func (*AskAttach) Kind() envelope.Kind { return envelope.AskAttach }

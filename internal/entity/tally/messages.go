@@ -1,0 +1,87 @@
+package tally
+
+import (
+	"time"
+
+	"gamed/internal/entity/part"
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+)
+
+// A room that collects a round sends Settle to all nodes. When all have answered, it sends Collect. If the sums are not complete in time,
+// it sends Reopen, its notices, and Collect again.
+
+// Attempt identifies one attempt of a room to collect a round.
+type Attempt struct {
+	Topic  string `msgpack:"topic"`
+	Round  string `msgpack:"round"`
+	Number uint64 `msgpack:"number"`
+}
+
+// Settle asks a node to answer Settled when its sockets have no open call for the topic from before now.
+type Settle struct {
+	Attempt Attempt       `msgpack:"attempt"`
+	Wait    time.Duration `msgpack:"wait"` // after this time the room asks again
+}
+
+// Kind implements envelope.Message.
+func (*Settle) Kind() envelope.Kind { return envelope.Settle }
+
+// Settled answers Settle.
+type Settled Attempt
+
+// Kind implements envelope.Message.
+func (*Settled) Kind() envelope.Kind { return envelope.Settled }
+
+// Reopen announces another attempt. Players that have moved to the node since the last one may add to the round again.
+type Reopen Attempt
+
+// Kind implements envelope.Message.
+func (*Reopen) Kind() envelope.Kind { return envelope.Reopen }
+
+// Collect closes the round on a node, and asks for its sum.
+type Collect struct {
+	Attempt Attempt       `msgpack:"attempt"`
+	Wait    time.Duration `msgpack:"wait"`
+	Notice  uint64        `msgpack:"notice"` // the node's members must have heard the notice of this number first
+}
+
+// Kind implements envelope.Message.
+func (*Collect) Kind() envelope.Kind { return envelope.Collect }
+
+// Tallied answers Collect.
+type Tallied struct {
+	Attempt   Attempt    `msgpack:"attempt"`
+	OwnerTerm uint64     `msgpack:"owner_term"` // of the table by which the node knew what it owns
+	Covers    Coverage   `msgpack:"covers"`     // the partitions whose players are in the sum
+	Sum       part.Tally `msgpack:"sum"`
+}
+
+// Kind implements envelope.Message.
+func (*Tallied) Kind() envelope.Kind { return envelope.Tallied }
+
+// Coverage is a set of partitions.
+type Coverage [(shard.Partitions + 7) / 8]byte
+
+// Add adds a partition.
+func (c *Coverage) Add(part uint16) { c[part/8] |= 1 << (part % 8) }
+
+// Overlaps reports whether both sets have a partition in common.
+func (c *Coverage) Overlaps(o *Coverage) bool {
+	for i := range c {
+		if c[i]&o[i] != 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// IsFull reports whether the set has all partitions.
+func (c *Coverage) IsFull() bool {
+	for p := range shard.Partitions {
+		if c[p/8]&(1<<(p%8)) == 0 {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,101 @@
+// Package envelopetest helps the tests of packages that declare messages or stored sections.
+package envelopetest
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"reflect"
+	"strings"
+	"testing"
+
+	"gamed/internal/envelope"
+)
+
+var update = flag.Bool("update-formats", false, "write testdata/formats.golden")
+
+// As returns the control message in e. It panics if e is of another kind, or malformed.
+func As[M any](e *envelope.Envelope) (m M) {
+	if kind := any(&m).(envelope.Message).Kind(); e.Kind != kind {
+		panic(fmt.Sprintf("got a message of kind %v, want %v", e.Kind, kind))
+	}
+	if err := envelope.Unmarshal(e.Payload, &m); err != nil {
+		panic(err)
+	}
+	return m
+}
+
+// Bytes is the encoding of an example of a format that is written by hand.
+type Bytes struct {
+	Name    string
+	Encoded []byte
+}
+
+// Golden compares the formats of a package with its file testdata/formats.golden. A format is Bytes, an Envelope, or a pointer to an empty
+// tagged struct. Golden fills all fields of such a struct, and also checks that they survive the way there and back.
+func Golden(t *testing.T, formats ...any) {
+	t.Helper()
+	var got strings.Builder
+	for _, format := range formats {
+		switch f := format.(type) {
+		case Bytes:
+			fmt.Fprintf(&got, "%s %+q\n", f.Name, f.Encoded)
+		case envelope.Envelope:
+			fmt.Fprintf(&got, "%v %+q\n", f.Kind, f.Append(nil))
+		default:
+			v := reflect.ValueOf(f).Elem()
+			fill(v, "")
+			b, back := envelope.Marshal(f), reflect.New(v.Type()).Interface()
+			if err := envelope.Unmarshal(b, back); err != nil || !reflect.DeepEqual(back, f) {
+				t.Errorf("%+v comes back as %+v: %v", f, back, err)
+			}
+			if m, ok := f.(envelope.Message); ok {
+				fmt.Fprintf(&got, "kind %d ", m.Kind())
+			}
+			fmt.Fprintf(&got, "%s %+q\n", v.Type().Name(), b)
+		}
+	}
+	const file = "testdata/formats.golden"
+	if *update {
+		if err := errors.Join(os.MkdirAll("testdata", 0o755), os.WriteFile(file, []byte(got.String()), 0o644)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want, err := os.ReadFile(file); err != nil || string(want) != got.String() {
+		t.Errorf("a format has changed (%v). Other nodes and stores have the old one, so only additions are safe. "+
+			"Accept one with -update-formats.\ngot:\n%swant:\n%s", err, &got, want)
+	}
+}
+
+// fill gives v a value that is not zero. The value depends only on the name of its field.
+func fill(v reflect.Value, name string) {
+	switch kind := v.Kind(); {
+	case kind == reflect.Struct:
+		for i := range v.NumField() {
+			if field := v.Type().Field(i); field.IsExported() {
+				fill(v.Field(i), field.Name)
+			}
+		}
+	case kind == reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+		fill(v.Elem(), name)
+	case kind == reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+		fill(v.Index(0), name)
+	case kind == reflect.Array:
+		fill(v.Index(0), name)
+	case kind == reflect.Map:
+		key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+		fill(key, name)
+		fill(value, name)
+		v.Set(reflect.MakeMap(v.Type()))
+		v.SetMapIndex(key, value)
+	case kind == reflect.String:
+		v.SetString(strings.ToUpper(name))
+	case kind == reflect.Bool:
+		v.SetBool(true)
+	default:
+		v.Set(reflect.ValueOf(len(name)).Convert(v.Type()))
+	}
+}

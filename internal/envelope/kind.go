@@ -1,0 +1,121 @@
+package envelope
+
+import "fmt"
+
+// Kind says what a message is. The numbers are on the wire: add a new kind at the end, and never use a number again.
+type Kind uint8
+
+// The kinds, by conversation. The comments say where the messages are declared.
+const (
+	_ Kind = iota
+
+	// Between a gateway and a player: messages.go of this package.
+	Frames
+	Hello
+	Gone
+	Seen
+	Out
+	AskSeen
+	AskOpen
+
+	// Calls between entities: messages.go of this package.
+	Call
+	Cast
+	Reply
+
+	// Messages that missed their owner: package shard.
+	Moved
+	Returned
+
+	// Between a room and its relays: package stream.
+	Push
+	Position
+	Skip
+	Attach
+	Detach
+	RollCall
+	Resend
+	AskAttach
+
+	// Between a room and its members: package membership.
+	Resume
+	Leave
+	Dropped
+	Stale
+	Removed
+	AskMember
+	NoMember
+	Notice
+	Share
+
+	// Between a room and the nodes that add up its rounds: package tally.
+	Settle
+	Settled
+	Reopen
+	Collect
+	Tallied
+
+	// Package monitor.
+	Watch
+	WatchWorker
+	Down
+
+	// Package tasks.
+	StartTask
+	StopTask
+
+	// Package deliver.
+	Deliver
+	Delivered
+
+	// Package replica.
+	Replicate
+	Sync
+	Confirm
+
+	// Package agreement.
+	Table
+
+	// Package ops.
+	Query
+	Answer
+
+	sentinel // one past the last kind
+)
+
+// kinds has the name of each kind, and whether it is routed to the entity of its Key. The other kinds are sent to a node.
+var kinds = [sentinel]struct {
+	name       string
+	isToEntity bool
+}{
+	Frames: {"frames", true}, Hello: {"hello", true}, Gone: {"gone", true}, Seen: {"seen", true},
+	Out: {"out", false}, AskSeen: {"ask-seen", false}, AskOpen: {"ask-open", false},
+	Call: {"call", true}, Cast: {"cast", true}, Reply: {"reply", true},
+	Moved: {"moved", false}, Returned: {"returned", true},
+	Push: {"push", false}, Position: {"position", false}, Skip: {"skip", false}, Attach: {"attach", false},
+	Detach: {"detach", false}, RollCall: {"roll-call", false}, Resend: {"resend", true}, AskAttach: {"ask-attach", true},
+	Resume: {"resume", true}, Leave: {"leave", true}, Dropped: {"dropped", true}, Stale: {"stale", true},
+	Removed: {"removed", true}, AskMember: {"ask-member", true}, NoMember: {"no-member", true}, Notice: {"notice", false},
+	Share:  {"share", false},
+	Settle: {"settle", false}, Settled: {"settled", true}, Reopen: {"reopen", false}, Collect: {"collect", false},
+	Tallied: {"tallied", true},
+	Watch:   {"watch", true}, WatchWorker: {"watch-worker", false}, Down: {"down", true},
+	StartTask: {"start-task", false}, StopTask: {"stop-task", false},
+	Deliver: {"deliver", true}, Delivered: {"delivered", true},
+	Replicate: {"replicate", false}, Sync: {"sync", false}, Confirm: {"confirm", false},
+	Table: {"table", false},
+	Query: {"query", false}, Answer: {"answer", false},
+}
+
+func (k Kind) String() string {
+	if k > 0 && k < sentinel {
+		return kinds[k].name
+	}
+	return fmt.Sprintf("kind(%d)", uint8(k))
+}
+
+// ToEntity reports whether envelopes of this kind are routed by Key.
+func (k Kind) ToEntity() bool { return k < sentinel && kinds[k].isToEntity }
+
+// IsCall reports whether the entity From waits for a Reply to Ref, for as long as TTL.
+func (k Kind) IsCall() bool { return k == Call || k == Resume || k == Leave }

@@ -1,0 +1,74 @@
+package envelope
+
+import (
+	"time"
+
+	"gamed/internal/entity/part"
+	"gamed/protocol"
+)
+
+// From a gateway to the entity of a player. The receiving node fills in Node.
+
+// NewFrames carries the CALL frames of one read from a socket. The gateway sets Received.
+func NewFrames(player string, conn uint64, frames []byte) Envelope {
+	return Envelope{Kind: Frames, Key: player, Conn: conn, Payload: frames}
+}
+
+// NewHello says that a client has said HELLO. Payload has those fields of the frame that the envelope has not. The gateway sets Age.
+func NewHello(player string, node NodeID, conn uint64, role string, h protocol.Hello) Envelope {
+	rest := protocol.AppendHello(nil, protocol.Hello{Seen: h.Seen, Ref: h.Ref, Attempt: h.Attempt})[protocol.LengthSize:]
+	return Envelope{Kind: Hello, Key: player, Node: node, Conn: conn, Role: role, Session: h.Session, Payload: rest}
+}
+
+// NewGone says that a socket has ended. flags is 0 or FlagBye.
+func NewGone(player string, conn uint64, flags Flags) Envelope {
+	return Envelope{Kind: Gone, Key: player, Conn: conn, Flags: flags}
+}
+
+// NewSeen says that a socket of this age has the player's own stream up to offset, and wants the rest.
+func NewSeen(player string, conn, offset uint64, age time.Duration) Envelope {
+	return Envelope{Kind: Seen, Key: player, Conn: conn, Offset: offset, Age: age}
+}
+
+// From the entity of a player to a gateway. If Key names the player and the socket has ended, the gateway answers Gone.
+
+// NewOut carries frames for the client.
+func NewOut(conn uint64, flags Flags, frames []byte) Envelope {
+	return Envelope{Kind: Out, Conn: conn, Flags: flags, Payload: frames}
+}
+
+// OpenTopic makes an Out continue a stream that the relay holds back (FlagHold). The client knows the topic's state up to offset.
+func (e *Envelope) OpenTopic(topic string, offset uint64) { e.Topic, e.Offset = topic, offset }
+
+// NewAskSeen asks what a socket has of the player's own stream. The answer is Seen.
+func NewAskSeen(player string, conn uint64) Envelope {
+	return Envelope{Kind: AskSeen, Key: player, Conn: conn}
+}
+
+// NewAskOpen asks whether a socket is still open after a time. If it is, the gateway sends its Hello again, with FlagConfirm and ref.
+func NewAskOpen(player string, conn, ref uint64, after time.Duration) Envelope {
+	return Envelope{Kind: AskOpen, Key: player, Conn: conn, Ref: ref, TTL: after}
+}
+
+// Between entities.
+
+// NewCall makes a Call or a Cast from the part fromTopic of the entity from. The caller sets Ref and TTL. For a player's own room it
+// adds Node, Conn, Session and Role, because the room may make the player a member.
+func NewCall(kind Kind, from, fromTopic string, to part.Address, event string, payload []byte) Envelope {
+	return Envelope{Kind: kind, Key: KeyOf(to), Topic: to.Topic, Event: event, From: from, FromTopic: fromTopic, Payload: payload}
+}
+
+// NewReply answers the call ref of an entity.
+func NewReply(caller string, ref uint64, a part.Answer) Envelope {
+	return Envelope{Kind: Reply, Key: caller, Ref: ref, Event: string(a.Code), Payload: AnswerPayload(a)}
+}
+
+// Reply answers the call e. It repeats the fields by which the caller recognizes the call.
+func (e *Envelope) Reply(a part.Answer) Envelope {
+	r := NewReply(e.From, e.Ref, a)
+	r.Flags, r.Session, r.FromTopic = e.Flags&FlagClient, e.Session, e.Topic
+	return r
+}
+
+// Answer returns the answer in a Reply.
+func (e *Envelope) Answer() part.Answer { return AnswerOf(e.Event, e.Payload) }

@@ -1,0 +1,17 @@
+package replica
+
+import (
+	"testing"
+	"time"
+
+	"gamed/internal/envelope/envelopetest"
+	"gamed/internal/store"
+)
+
+func TestFormats(t *testing.T) {
+	u := update{round: roundID{1, 2}, number: 3, action: whole, version: store.Version{Term: 4, Count: 5}, isDurable: true,
+		idle: time.Second, body: []byte("body"), position: 6, stored: store.Version{Term: 7, Count: 8}}
+	c := confirmation{roundID{1, 2}, 3, 4, 5, 6, true}
+	envelopetest.Golden(t, &syncMessage{},
+		envelopetest.Bytes{Name: "update", Encoded: u.append(nil)}, envelopetest.Bytes{Name: "confirmation", Encoded: c.append(nil)})
+}
