@@ -75,7 +75,7 @@ type Envelope struct {
 	Ref      uint64        // the number of a call or question. Its answer repeats it
 	TTL      time.Duration // the time left for the call. It is relative, so clocks need not agree. Encoded in milliseconds, rounded up
 	Age      time.Duration // of a client's call, or of the socket in Hello and Seen. Encoded in milliseconds, rounded down
-	Received uint64        // when the gateway read Frames, in milliseconds of the cluster's clock
+	Received uint64        // when the gateway read Frames or Hello, in milliseconds of the cluster's clock
 	Offset   uint64        // a position in the stream of Topic; for Topic "" in the player's own stream
 	Notice   uint64        // the number of the room's last notice, in its Reply
 

@@ -14,7 +14,8 @@ func NewFrames(player string, conn uint64, frames []byte) Envelope {
 	return Envelope{Kind: Frames, Key: player, Conn: conn, Payload: frames}
 }
 
-// NewHello says that a client has said HELLO. Payload has those fields of the frame that the envelope has not. The gateway sets Age.
+// NewHello says that a client has said HELLO. Payload has those fields of the frame that the envelope has not.
+// The gateway sets Received and Age.
 func NewHello(player string, node NodeID, conn uint64, role string, h protocol.Hello) Envelope {
 	rest := protocol.AppendHello(nil, protocol.Hello{Seen: h.Seen, Ref: h.Ref, Attempt: h.Attempt})[protocol.LengthSize:]
 	return Envelope{Kind: Hello, Key: player, Node: node, Conn: conn, Role: role, Session: h.Session, Payload: rest}

@@ -93,6 +93,7 @@ const (
 func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 	key, now := envelope.PlayerPrefix+c.Player(), time.Now()
 	e := envelope.NewHello(key, g.router.Self(), c.ID(), c.Role(), h)
+	e.Received = uint64(g.clock.Of(now).UnixMilli()) //nolint:gosec // after 1970
 	if c.Text() {
 		e.Flags |= envelope.FlagText
 	}

@@ -135,3 +135,18 @@ func TestSessionsThatWereNotReplaced(t *testing.T) {
 		isNew("a later session than the one in a backup", older.helloWith(6, later, protocol.Hello{}))
 	})
 }
+
+// A HELLO waits in the link to a paused owner. Its client gives up, logs in again, and later has to resume.
+func TestADelayedHelloIsNoLaterLogin(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		delayed := envelope.NewHello(ann, far, 1, "", protocol.Hello{})
+		delayed.Received = uint64(time.Now().UnixMilli())
+		time.Sleep(5 * time.Second)
+		session := r.hello(2, "").Session
+		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far})
+		r.post(delayed)
+		if h := r.helloWith(3, session, protocol.Hello{}); h.welcome == nil {
+			t.Fatalf("the client is sent away: %+v", h.goaway)
+		}
+	})
+}

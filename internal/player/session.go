@@ -88,7 +88,7 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 		s.conn = 0
 	}
 	if !resumed && !again {
-		id := p.nextSessionID(w, e.Session)
+		id := p.nextSessionID(w, e)
 		if s != nil {
 			p.end(w)
 		}

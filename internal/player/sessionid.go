@@ -1,6 +1,7 @@
 package player
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"encoding/hex"
@@ -21,6 +22,9 @@ const (
 	loginShift  = 16
 	sessionSize = 16
 )
+
+// sameMoment is how far the clocks of two gateways may differ, in milliseconds. Logins that are closer count in the order of their arrival.
+const sameMoment = 100
 
 func newSessionID(key string, login uint64) string {
 	var id [sessionSize]byte
@@ -45,18 +49,22 @@ func loginOf(key, id string) (login uint64, ok bool) {
 	return login, sealed == sealLogin(key, b[:8], login)
 }
 
-// nextSessionID returns the id of the session that a HELLO begins. named is the session that the HELLO asked for.
+// nextSessionID returns the id of the session that a HELLO begins.
 //
 // A resume that comes too late is no new login, so the new session keeps the old time. If its WELCOME is lost, the client names the old
 // session again, and must not be told that it was replaced.
-func (p *Entity) nextSessionID(w *shard.Worker, named string) string {
-	if login, ok := loginOf(p.Key, named); ok {
+//
+// A login counts from when its gateway got it. Example: a HELLO waits in the link to a paused owner, and the client gives up and logs in
+// again. When the first HELLO arrives at last, it must not look like the later login.
+func (p *Entity) nextSessionID(w *shard.Worker, hello *envelope.Envelope) string {
+	if login, ok := loginOf(p.Key, hello.Session); ok {
 		return newSessionID(p.Key, login)
 	}
-	login := uint64(p.deps.Clock.Of(w.Now()).UnixMilli())
-	if p.session != nil { // the clock of the last owner may have been ahead
-		last, _ := loginOf(p.Key, p.session.id)
-		login = max(login, last+1)
+	login := cmp.Or(hello.Received, uint64(p.deps.Clock.Of(w.Now()).UnixMilli()))
+	if p.session != nil {
+		if last, _ := loginOf(p.Key, p.session.id); login+sameMoment > last {
+			login = max(login, last+1)
+		}
 	}
 	return newSessionID(p.Key, login)
 }
