@@ -245,6 +245,19 @@ func (n *Nodes) Names() []string {
 	return names
 }
 
+// Addrs returns the addresses that clients give to Dial. In a lab they are those that the nodes advertise. On loopback they are the nodes'
+// names, because a restarted node has another port.
+func (n *Nodes) Addrs() []string {
+	if n.opt.Lab == nil {
+		return n.Names()
+	}
+	var addrs []string
+	for _, p := range n.list() {
+		addrs = append(addrs, p.Players)
+	}
+	return addrs
+}
+
 // Ports returns the players' addresses by node. n may be nil.
 func (n *Nodes) Ports() map[string]string {
 	ports := map[string]string{}
@@ -270,8 +283,7 @@ func (n *Nodes) Alive() []string {
 	return names
 }
 
-// Dial connects to the players' port of a node. Clients use the node's name as its address, because a restarted node has another port.
-// Any other text counts as a normal address.
+// Dial connects to the players' port of a node, which is given by its name or by its address.
 func (n *Nodes) Dial(ctx context.Context, name string) (net.Conn, error) {
 	addr := name
 	if p := n.Process(name); p != nil {

@@ -78,7 +78,7 @@ func newCrowd(s Site) (*crowd, error) {
 	c.Logger = cmp.Or(s.Logger, slog.New(slog.DiscardHandler))
 	c.meter = cmp.Or(s.Load.Meter, measure.NewMeter(nil))
 	if s.Nodes != nil {
-		c.Addrs = s.Nodes.Names()
+		c.Addrs = s.Nodes.Addrs()
 	}
 	if s.Faults != nil {
 		c.Trouble = func(ctx context.Context) error { return c.runFaults(ctx, func(string, time.Time) {}) }

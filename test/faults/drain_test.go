@@ -65,7 +65,12 @@ func TestDrain(t *testing.T) {
 // TestRollingRestart restarts all five nodes, one after the other. Players may notice nothing but resumes.
 func TestRollingRestart(t *testing.T) {
 	inFull(t)
-	w := build(t, 5, 0, cluster.NodesOptions{})
+	for _, kind := range []string{"memory", "files"} {
+		t.Run(kind, func(t *testing.T) { restartInTurn(t, withStore(t, kind, 5, 0).world) })
+	}
+}
+
+func restartInTurn(t *testing.T, w *world) {
 	bank := w.under(load{savers: 200, pause: 200 * time.Millisecond, calm: true}, func(ctx context.Context) error {
 		for _, name := range w.nodes.Names() {
 			code, took, err := w.nodes.Terminate(name, time.Minute)
