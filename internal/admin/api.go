@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// routes connects the paths with their handlers. guard is in front of all of them.
+// routes connects the paths with their handlers. guard is in front of all of them. docs/openapi.yaml describes them.
 func (s *Server) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", s.live)
@@ -63,7 +63,7 @@ func (s *Server) routes() http.Handler {
 	mux.HandleFunc("GET /api/v1/backup", s.backup)
 	mux.HandleFunc("POST /api/v1/rooms/{id}/close", s.change("close", http.StatusOK, s.opt.Source.CloseRoom))
 	mux.HandleFunc("/api/", func(w http.ResponseWriter, r *http.Request) {
-		fail(w, http.StatusNotFound, "no such resource, or not with "+r.Method+": "+r.URL.Path, "resources are under /api/v1: members, table, locate, players, supervision, deadletters, events, stats, limits, verdict, history")
+		fail(w, http.StatusNotFound, "no such resource, or not with "+r.Method+": "+r.URL.Path, "resources are under /api/v1: members, table, locate, players, supervision, deadletters, events, stats, limits, verdict, history, recovery")
 	})
 	return s.guard(mux)
 }
@@ -82,6 +82,12 @@ func (s *Server) read(f func(context.Context, *http.Request) (any, error)) http.
 	}
 }
 
+// Done is the answer to a request that changes something.
+type Done struct {
+	Action string `json:"action"`
+	Target string `json:"target"` // the node, player or topic
+}
+
 // change returns the handler for a POST request that changes something. The log then says who did it.
 func (s *Server) change(what string, status int, f func(context.Context, string) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -94,7 +100,7 @@ func (s *Server) change(what string, status int, f func(context.Context, string)
 			failWith(w, err)
 			return
 		}
-		answer(w, status, map[string]string{"action": what, "target": id})
+		answer(w, status, Done{Action: what, Target: id})
 	}
 }
 

@@ -1,18 +1,11 @@
 package cli
 
 import (
-	"bufio"
-	"bytes"
-	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -20,15 +13,11 @@ import (
 	"gamed/internal/config"
 )
 
-// apiTimeout is the limit for one request. It is longer than the server's own deadline, so that the server's error arrives.
-const apiTimeout = 12 * time.Second
-
-// api is a client of one node's admin port.
+// api is the client of the admin port that the flags name. It can be used after open.
 type api struct {
+	admin.Client
 	addr, tokenFile string // values of the flags
 	env             *Env
-	base, token     string
-	http            http.Client
 }
 
 // addAPI adds the flags that say which node to ask.
@@ -53,13 +42,13 @@ func (a *api) open() error {
 	if err != nil {
 		return Usage(err)
 	}
-	a.base = base
+	a.URL = base
 	if a.tokenFile != "" {
 		text, err := config.ReadSecret(a.tokenFile)
 		if err != nil {
 			return Usage(fmt.Errorf("--admin-token-file: %w", err))
 		}
-		a.token = ownToken(text)
+		a.Token = ownToken(text)
 	}
 	return nil
 }
@@ -105,98 +94,19 @@ func adminURL(addr string) (string, error) {
 	return scheme + "://" + net.JoinHostPort(host, port), nil
 }
 
-// do sends a request. If err is nil, the caller must close the body. The status is then below 400, or also 503 if take503 is set.
-func (a *api) do(ctx context.Context, method, path string, take503 bool) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, method, a.base+path, nil)
-	if err != nil {
-		return nil, Usage(fmt.Errorf("request %s: %w", path, err))
+// withExitCode gives an error of a command its exit code, if it has none yet.
+func withExitCode(err error) error {
+	if _, hasCode := errors.AsType[*exit](err); hasCode || err == nil {
+		return err
 	}
-	if a.token != "" {
-		req.Header.Set("Authorization", "Bearer "+a.token)
+	if errors.Is(err, admin.ErrUnreachable) {
+		return Unreachable(fmt.Errorf("%w; is gamed running there? Name another node with --admin HOST:PORT or GAMED_SERVER", err))
 	}
-	res, err := a.http.Do(req)
-	if err != nil {
-		var u *url.Error
-		if errors.As(err, &u) {
-			err = u.Err
+	if refusal, ok := errors.AsType[*admin.StatusError](err); ok {
+		switch refusal.Status {
+		case http.StatusUnauthorized, http.StatusForbidden, http.StatusMisdirectedRequest, http.StatusBadRequest:
+			return Usage(err)
 		}
-		return nil, Unreachable(fmt.Errorf("cannot reach the admin port %s: %w; is gamed running there? Name another node with --admin HOST:PORT or GAMED_SERVER", a.base, err))
-	}
-	if res.StatusCode < 400 || take503 && res.StatusCode == http.StatusServiceUnavailable {
-		return res, nil
-	}
-	defer res.Body.Close()
-	return nil, a.failure(res)
-}
-
-// failure returns the error in a response.
-func (a *api) failure(res *http.Response) error {
-	var f admin.Failure
-	b, _ := io.ReadAll(io.LimitReader(res.Body, 64<<10))
-	if json.Unmarshal(b, &f) != nil || f.Error == "" {
-		f = admin.Failure{Error: res.Status, Hint: "is " + a.base + " an admin port of gamed?"}
-	}
-	err := fmt.Errorf("%s (%s)", f.Error, f.Hint)
-	switch res.StatusCode {
-	case http.StatusUnauthorized, http.StatusForbidden, http.StatusMisdirectedRequest, http.StatusBadRequest:
-		return Usage(err)
 	}
 	return Finding(err)
-}
-
-// get reads a resource into v.
-func (a *api) get(path string, v any) error {
-	ctx, cancel := context.WithTimeout(context.Background(), apiTimeout)
-	defer cancel()
-	res, err := a.do(ctx, http.MethodGet, path, path == "/readyz")
-	if err != nil {
-		return err
-	}
-	defer res.Body.Close()
-	if err := json.NewDecoder(io.LimitReader(res.Body, 64<<20)).Decode(v); err != nil {
-		return Unreachable(fmt.Errorf("read answer of %s%s: %w", a.base, path, err))
-	}
-	return nil
-}
-
-// post sends a command.
-func (a *api) post(path string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), apiTimeout)
-	defer cancel()
-	res, err := a.do(ctx, http.MethodPost, path, false)
-	if err != nil {
-		return err
-	}
-	return res.Body.Close()
-}
-
-// stream calls f with each event of a stream. It returns nil when ctx ends or f returns false, and an error when the connection to the
-// node is lost.
-func (a *api) stream(ctx context.Context, path string, f func(data []byte) (more bool, err error)) error {
-	res, err := a.do(ctx, http.MethodGet, path, false)
-	if err != nil {
-		if ctx.Err() != nil {
-			return nil
-		}
-		return err
-	}
-	defer res.Body.Close()
-	lines := bufio.NewScanner(res.Body)
-	lines.Buffer(nil, 1<<20)
-	for lines.Scan() {
-		data, ok := bytes.CutPrefix(lines.Bytes(), []byte("data: "))
-		if !ok {
-			continue
-		}
-		if more, err := f(data); err != nil || !more {
-			return err
-		}
-	}
-	if ctx.Err() != nil {
-		return nil
-	}
-	if err := lines.Err(); err != nil {
-		return Unreachable(fmt.Errorf("the stream of %s broke off: %w", a.base, err))
-	}
-	return Unreachable(fmt.Errorf("the stream of %s ended: the node has stopped, or the token was withdrawn", a.base))
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 	"github.com/spf13/cobra"
 
+	"gamed/internal/admin"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/archive"
@@ -107,19 +108,19 @@ func (a *api) download(ctx context.Context, file *os.File) (s archive.Summary, e
 	defer cancel()
 	silence := time.AfterFunc(backupSilence, cancel)
 	defer silence.Stop()
-	res, err := a.do(ctx, http.MethodGet, "/api/v1/backup", true)
+	body, err := a.Backup(ctx)
+	if refusal, ok := errors.AsType[*admin.StatusError](err); ok && refusal.Status == http.StatusServiceUnavailable {
+		return s, err
+	}
 	if err != nil {
 		return s, backoff.Permanent(err)
 	}
-	defer res.Body.Close()
-	if res.StatusCode != http.StatusOK {
-		return s, a.failure(res)
-	}
+	defer body.Close()
 	if err := file.Truncate(0); err != nil {
 		return s, backoff.Permanent(err)
 	}
 	progress := counter{w: a.env.Stderr, what: "records received"}
-	s, err = archive.Read(io.TeeReader(res.Body, io.NewOffsetWriter(file, 0)), func([]byte) error {
+	s, err = archive.Read(io.TeeReader(body, io.NewOffsetWriter(file, 0)), func([]byte) error {
 		progress.add()
 		silence.Reset(backupSilence)
 		return nil

@@ -20,18 +20,19 @@ player's connection has most data waiting.`,
 		Args: cobra.NoArgs,
 	}
 	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
-	cmd.RunE = Action(func(*cobra.Command, []string) error {
+	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
 		found := false
 		err := w.repeat(e, o, func(out io.Writer) error {
-			var v admin.Verdict
-			var limits []admin.Limit
-			for path, into := range map[string]any{"/api/v1/verdict": &v, "/api/v1/limits": &limits} {
-				if err := a.get(path, into); err != nil {
-					return err
-				}
+			v, err := a.Verdict(cmd.Context())
+			if err != nil {
+				return err
+			}
+			limits, err := a.Limits(cmd.Context())
+			if err != nil {
+				return err
 			}
 			found = v.Level != admin.Well
 			return o.print(out, map[string]any{"ok": !found, "level": v.Level, "title": v.Title, "survives": v.Survives, "findings": v.Findings, "limits": limits}, func(out io.Writer) {
@@ -67,14 +68,14 @@ func newHealth(e *Env) *cobra.Command {
 		Args:  cobra.NoArgs,
 	}
 	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
-	cmd.RunE = Action(func(*cobra.Command, []string) error {
+	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
 		var r admin.Readiness
 		err := w.repeat(e, o, func(out io.Writer) error {
-			r = admin.Readiness{}
-			if err := a.get("/readyz", &r); err != nil {
+			var err error
+			if r, err = a.Ready(cmd.Context()); err != nil {
 				return err
 			}
 			return o.print(out, r, func(out io.Writer) {

@@ -275,14 +275,7 @@ func flagError(cmd *cobra.Command, err error) error {
 
 // Action wraps a command's function. An error without an exit code gets the one for a problem (1).
 func Action(f func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, args []string) error {
-		err := f(cmd, args)
-		var ex *exit
-		if err == nil || errors.As(err, &ex) {
-			return err
-		}
-		return Finding(err)
-	}
+	return func(cmd *cobra.Command, args []string) error { return withExitCode(f(cmd, args)) }
 }
 
 // version returns the version of this program.

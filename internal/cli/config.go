@@ -81,7 +81,7 @@ func newVersion(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "version", Short: "What this program is", Args: cobra.NoArgs}
 	a, o := addAPI(cmd, e), AddOutput(cmd)
 	cmd.Flags().Lookup("admin").Usage = "also what the nodes of a cluster are: admin `HOST:PORT` of any"
-	cmd.RunE = Action(func(*cobra.Command, []string) error {
+	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		if err := o.Check(); err != nil {
 			return err
 		}
@@ -92,7 +92,8 @@ func newVersion(e *Env) *cobra.Command {
 			if err := a.open(); err != nil {
 				return err
 			}
-			if err := a.get("/api/v1/members", &nodes); err != nil {
+			var err error
+			if nodes, err = a.Members(cmd.Context()); err != nil {
 				return err
 			}
 			versions := map[string]string{}

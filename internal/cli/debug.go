@@ -3,19 +3,18 @@ package cli
 import (
 	"archive/tar"
 	"compress/gzip"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
-	"net/url"
+	"net/http"
 	"os"
 	"path"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
-
-	"gamed/internal/admin"
 )
 
 func newDebug(e *Env) *cobra.Command {
@@ -33,7 +32,7 @@ Keys, tokens and passwords are not in it. Names of players and rooms are: look b
 		Args: cobra.MaximumNArgs(1),
 	}
 	a := addAPI(bundle, e)
-	bundle.RunE = Action(func(_ *cobra.Command, args []string) error {
+	bundle.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
@@ -41,7 +40,7 @@ Keys, tokens and passwords are not in it. Names of players and rooms are: look b
 		if len(args) > 0 {
 			file = args[0]
 		}
-		files, missing, err := a.collect()
+		files, missing, err := a.collect(cmd.Context())
 		if err != nil {
 			return err
 		}
@@ -59,15 +58,15 @@ Keys, tokens and passwords are not in it. Names of players and rooms are: look b
 }
 
 // collect asks all nodes for their files. If a node does not answer, its files are missing, and the others are still collected.
-func (a *api) collect() (files map[string][]byte, missing []string, err error) {
+func (a *api) collect(ctx context.Context) (files map[string][]byte, missing []string, err error) {
 	files = map[string][]byte{}
-	var members []admin.Member
-	if err := a.get("/api/v1/members", &members); err != nil {
+	members, err := a.Members(ctx)
+	if err != nil {
 		return nil, nil, err
 	}
 	for _, what := range []string{"members", "verdict", "table", "stats", "history", "limits", "supervision", "deadletters"} {
 		var v json.RawMessage
-		if err := a.get("/api/v1/"+what, &v); err != nil {
+		if err := a.Do(ctx, http.MethodGet, "/api/v1/"+what, &v); err != nil {
 			missing = append(missing, what+": "+err.Error())
 			continue
 		}
@@ -78,8 +77,8 @@ func (a *api) collect() (files map[string][]byte, missing []string, err error) {
 			missing = append(missing, m.Node+": it is dead")
 			continue
 		}
-		var of map[string][]byte
-		if err := a.get("/debug/bundle/"+url.PathEscape(m.Node), &of); err != nil {
+		of, err := a.Debug(ctx, m.Node)
+		if err != nil {
 			missing = append(missing, m.Node+": "+err.Error())
 			continue
 		}

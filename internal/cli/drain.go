@@ -1,8 +1,8 @@
 package cli
 
 import (
+	"context"
 	"fmt"
-	"net/url"
 	"slices"
 	"time"
 
@@ -44,7 +44,7 @@ type progress struct {
 }
 
 func drain(e *Env, a *api, o *Output, node string, timeout time.Duration) error {
-	if err := a.post("/api/v1/nodes/" + url.PathEscape(node) + "/drain"); err != nil {
+	if err := a.Drain(context.Background(), node); err != nil {
 		return err
 	}
 	ctx, cancel := e.UntilSignal()
@@ -54,8 +54,8 @@ func drain(e *Env, a *api, o *Output, node string, timeout time.Duration) error 
 	defer tick.Stop()
 	last := progress{Partitions: -1}
 	for {
-		var members []admin.Member
-		if err := a.get("/api/v1/members", &members); err != nil {
+		members, err := a.Members(context.Background())
+		if err != nil {
 			return err
 		}
 		i := slices.IndexFunc(members, func(m admin.Member) bool { return m.Node == node && m.State != "dead" })
@@ -97,5 +97,5 @@ func newForget(e *Env) *cobra.Command {
 	return change(e, "forget NODE", "Give up a node that is missing", `The cluster stops waiting for the node, and its vote goes to another one. That needs a majority of the voters: without one, see gamed recover.
 A partition that only forgotten nodes had goes on from the database, from an older state, or empty; gamed events says which.
 A node that can be reached cannot be forgotten: drain and stop it.`,
-		func(id string) string { return "/api/v1/nodes/" + url.PathEscape(id) + "/forget" })
+		(*admin.Client).Forget)
 }

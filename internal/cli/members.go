@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"net/url"
 	"sort"
 	"strings"
 
@@ -23,13 +22,13 @@ func newMembers(e *Env) *cobra.Command {
 		Args: cobra.NoArgs,
 	}
 	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
-	cmd.RunE = Action(func(*cobra.Command, []string) error {
+	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
 		return w.repeat(e, o, func(out io.Writer) error {
-			var list []admin.Member
-			if err := a.get("/api/v1/members", &list); err != nil {
+			list, err := a.Members(cmd.Context())
+			if err != nil {
 				return err
 			}
 			return o.print(out, list, func(out io.Writer) { printMembers(out, list) })
@@ -63,13 +62,13 @@ func newTable(e *Env) *cobra.Command {
 	}
 	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
 	all := cmd.Flags().Bool("all", false, "every partition")
-	cmd.RunE = Action(func(*cobra.Command, []string) error {
+	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
 		return w.repeat(e, o, func(out io.Writer) error {
-			var t admin.Table
-			if err := a.get("/api/v1/table", &t); err != nil {
+			t, err := a.Table(cmd.Context())
+			if err != nil {
 				return err
 			}
 			return o.print(out, t, func(out io.Writer) { printTable(out, t, *all) })
@@ -127,13 +126,13 @@ func newLocate(e *Env) *cobra.Command {
 		Args: Exactly,
 	}
 	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
 		return w.repeat(e, o, func(out io.Writer) error {
-			var l admin.Location
-			if err := a.get("/api/v1/locate?key="+url.QueryEscape(args[0]), &l); err != nil {
+			l, err := a.Locate(cmd.Context(), args[0])
+			if err != nil {
 				return err
 			}
 			return o.print(out, l, func(out io.Writer) {

@@ -1,10 +1,10 @@
 package cli
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
-	"net/url"
 	"strconv"
 	"strings"
 
@@ -24,7 +24,7 @@ func newPlayers(e *Env) *cobra.Command {
 	cursor := cmd.Flags().String("cursor", "", "begin after this `CURSOR`, as the last page gave it")
 	limit := cmd.Flags().Int("limit", 100, "rows a page, at most 1000")
 	all := cmd.Flags().Bool("all", false, "all pages")
-	cmd.RunE = Action(func(*cobra.Command, []string) error {
+	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		if *limit < 1 || *limit > 1000 {
 			return Usage(fmt.Errorf("--limit %d: want 1 to 1000", *limit))
 		}
@@ -34,8 +34,8 @@ func newPlayers(e *Env) *cobra.Command {
 		return w.repeat(e, o, func(out io.Writer) error {
 			sum := admin.PlayersPage{Players: []admin.PlayerRow{}, Cursor: *cursor}
 			for more := true; more; more = *all && sum.Cursor != "" {
-				var page admin.PlayersPage
-				if err := a.get("/api/v1/players?limit="+strconv.Itoa(*limit)+"&cursor="+url.QueryEscape(sum.Cursor), &page); err != nil {
+				page, err := a.Players(cmd.Context(), sum.Cursor, *limit)
+				if err != nil {
 					return err
 				}
 				sum.Players, sum.Cursor = append(sum.Players, page.Players...), page.Cursor
@@ -73,13 +73,13 @@ func newPlayer(e *Env) *cobra.Command {
 		Args:  Exactly,
 	}
 	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
 		return w.repeat(e, o, func(out io.Writer) error {
-			var p admin.Player
-			if err := a.get("/api/v1/players/"+url.PathEscape(args[0]), &p); err != nil {
+			p, err := a.Player(cmd.Context(), args[0])
+			if err != nil {
 				return err
 			}
 			return o.print(out, p, func(out io.Writer) {
@@ -102,14 +102,14 @@ func newPlayer(e *Env) *cobra.Command {
 
 func newKick(e *Env) *cobra.Command {
 	return change(e, "kick PLAYER", "End a player's session", "Ends the session: the player leaves all topics, the socket gets GOAWAY kicked.",
-		func(id string) string { return "/api/v1/players/" + url.PathEscape(id) + "/kick" })
+		(*admin.Client).Kick)
 }
 
 func newErase(e *Env) *cobra.Command {
 	return change(e, "erase PLAYER", "Delete a player for good",
 		`Ends the player's session, and deletes the account from memory, copies and store. It needs the role admin, and is logged.
 It is refused while money of the player is on its way. Backups, and what rooms have kept of the player, do not change.`,
-		func(id string) string { return "/api/v1/players/" + url.PathEscape(id) + "/erase" })
+		(*admin.Client).Erase)
 }
 
 func newState(e *Env) *cobra.Command {
@@ -123,19 +123,18 @@ func newState(e *Env) *cobra.Command {
 		Args: cobra.RangeArgs(1, 2),
 	}
 	a := addAPI(cmd, e)
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
-		kind, topic := "players", ""
-		if strings.Contains(args[0], ":") {
-			kind = "rooms"
-		}
-		if len(args) > 1 {
-			topic = args[1]
-		}
 		var state json.RawMessage
-		if err := a.get("/api/v1/"+kind+"/"+url.PathEscape(args[0])+"/state?topic="+url.QueryEscape(topic), &state); err != nil {
+		var err error
+		if strings.Contains(args[0], ":") {
+			state, err = a.RoomState(cmd.Context(), args[0])
+		} else {
+			state, err = a.PlayerState(cmd.Context(), args[0], strings.Join(args[1:], ""))
+		}
+		if err != nil {
 			return err
 		}
 		out := json.NewEncoder(e.Stdout)
@@ -147,18 +146,18 @@ func newState(e *Env) *cobra.Command {
 
 func newClose(e *Env) *cobra.Command {
 	return change(e, "close TOPIC", "Close a room", "Ends a room such as chat:lobby: its members leave it and its state is dropped.",
-		func(id string) string { return "/api/v1/rooms/" + url.PathEscape(id) + "/close" })
+		(*admin.Client).CloseRoom)
 }
 
 // change returns a command that sends one POST request.
-func change(e *Env, use, short, long string, path func(string) string) *cobra.Command {
+func change(e *Env, use, short, long string, send func(*admin.Client, context.Context, string) error) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: Exactly}
 	a := addAPI(cmd, e)
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
-		return a.post(path(args[0]))
+		return send(&a.Client, cmd.Context(), args[0])
 	})
 	return cmd
 }

@@ -2,14 +2,13 @@ package cli
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-
-	"gamed/internal/admin"
 )
 
 // recoverWait is how long gamed recover waits for the new cluster. A database's claim must have stood still for 15 s first.
@@ -30,12 +29,12 @@ with an empty data directory.`,
 	}
 	a := addAPI(cmd, e)
 	isSure := cmd.Flags().Bool("yes", false, "do not ask")
-	cmd.RunE = Action(func(*cobra.Command, []string) error {
-		var plan admin.Recovery
+	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
-		if err := a.get("/api/v1/recovery", &plan); err != nil {
+		plan, err := a.Recovery(cmd.Context())
+		if err != nil {
 			return err
 		}
 		fmt.Fprintf(e.Stdout, "These nodes go on:      %s\nThese are given up:     %s\nWhat can be lost:       %s\n",
@@ -43,10 +42,10 @@ with an empty data directory.`,
 		if !*isSure && !confirms(e) {
 			return Finding(errors.New("nothing was changed: answer yes, or add --yes"))
 		}
-		if err := a.post("/api/v1/recovery"); err != nil {
+		if err := a.Recover(cmd.Context()); err != nil {
 			return err
 		}
-		return awaitRecovery(e, a)
+		return awaitRecovery(cmd.Context(), e, a)
 	})
 	return cmd
 }
@@ -57,12 +56,13 @@ func confirms(e *Env) bool {
 	return strings.TrimSpace(line) == "yes"
 }
 
-func awaitRecovery(e *Env, a *api) error {
+func awaitRecovery(ctx context.Context, e *Env, a *api) error {
 	fmt.Fprintln(e.Stderr, "waiting for the new cluster")
 	for end := time.Now().Add(recoverWait); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		var r admin.Readiness
-		isFormed := a.get("/api/v1/recovery", new(admin.Recovery)) != nil // it is refused when there is a majority
-		if isFormed && a.get("/readyz", &r) == nil && r.Ready {
+		if _, err := a.Recovery(ctx); err == nil { // it is refused when there is a majority
+			continue
+		}
+		if r, err := a.Ready(ctx); err == nil && r.Ready {
 			fmt.Fprintln(e.Stdout, "✓ recovered; now see gamed check")
 			return nil
 		}

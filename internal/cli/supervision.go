@@ -3,8 +3,6 @@ package cli
 import (
 	"fmt"
 	"io"
-	"net/url"
-	"strconv"
 	"strings"
 	"time"
 
@@ -34,14 +32,14 @@ With --dispatch per-player only workers that are something to look at are shown.
 		Args: cobra.NoArgs,
 	}
 	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
-	cmd.RunE = Action(func(*cobra.Command, []string) error {
+	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		if err := a.open(); err != nil {
 			return err
 		}
 		found := false
 		err := w.repeat(e, o, func(out io.Writer) error {
-			var s admin.Supervision
-			if err := a.get("/api/v1/supervision", &s); err != nil {
+			s, err := a.Supervision(cmd.Context())
+			if err != nil {
 				return err
 			}
 			found = troubled(s)
@@ -105,7 +103,7 @@ last committed state. Each node keeps its last 1,000 in memory; -o json has the 
 	}
 	a, o := addAPI(cmd, e), AddOutput(cmd)
 	limit := cmd.Flags().Int("limit", 100, "rows, at most 1000")
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		if err := o.Check(); err != nil {
 			return err
 		}
@@ -115,8 +113,8 @@ last committed state. Each node keeps its last 1,000 in memory; -o json has the 
 		if err := a.open(); err != nil {
 			return err
 		}
-		var page admin.DeadLettersPage
-		if err := a.get("/api/v1/deadletters?limit="+strconv.Itoa(*limit)+"&node="+url.QueryEscape(strings.Join(args, "")), &page); err != nil {
+		page, err := a.DeadLetters(cmd.Context(), strings.Join(args, ""), *limit)
+		if err != nil {
 			return err
 		}
 		return o.print(e.Stdout, page, func(out io.Writer) { printDeadLetters(out, page) })

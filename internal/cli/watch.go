@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
@@ -22,7 +21,7 @@ func newEvents(e *Env) *cobra.Command {
 	a, o := addAPI(cmd, e), AddOutput(cmd)
 	follow := cmd.Flags().BoolP("watch", "w", false, "go on with new events until interrupted")
 	after := cmd.Flags().Uint64("after", 0, "only events with a larger `NUMBER`")
-	cmd.RunE = Action(func(*cobra.Command, []string) error {
+	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		if err := o.Check(); err != nil {
 			return err
 		}
@@ -32,16 +31,12 @@ func newEvents(e *Env) *cobra.Command {
 		if *follow {
 			ctx, cancel := e.UntilSignal()
 			defer cancel()
-			return a.stream(ctx, fmt.Sprintf("/api/v1/events/stream?after=%d", *after), func(data []byte) (bool, error) {
-				var ev admin.Event
-				if err := json.Unmarshal(data, &ev); err != nil {
-					return false, fmt.Errorf("read event: %w", err)
-				}
+			return a.WatchEvents(ctx, *after, func(ev admin.Event) (bool, error) {
 				return true, o.print(e.Stdout, ev, func(out io.Writer) { printEvent(out, ev) })
 			})
 		}
-		var list []admin.Event
-		if err := a.get(fmt.Sprintf("/api/v1/events?after=%d", *after), &list); err != nil {
+		list, err := a.Events(cmd.Context(), *after)
+		if err != nil {
 			return err
 		}
 		return o.print(e.Stdout, list, func(out io.Writer) {
@@ -83,11 +78,7 @@ terminal and with --watch, else once.`,
 		if once {
 			last = 1
 		}
-		return a.stream(ctx, "/api/v1/stats/stream", func(data []byte) (bool, error) {
-			var s admin.Stats
-			if err := json.Unmarshal(data, &s); err != nil {
-				return false, fmt.Errorf("read numbers: %w", err)
-			}
+		return a.WatchStats(ctx, func(s admin.Stats) (bool, error) {
 			if once && o.Format == "text" && before.Time.IsZero() { // rates need two readings
 				before = s
 				return true, nil

@@ -5,12 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"time"
+
+	"gamed/internal/admin"
 )
 
 // startLimit is how long a node may take to bind its ports. endLimit is how long it may take to end after SIGKILL.
@@ -109,24 +110,11 @@ func (p *Process) ExitCode() int {
 // Log returns the end of the node's log, a MiB or more.
 func (p *Process) Log() string { return p.log.String() }
 
-// Ask sends a request to the node's admin port. token may be "". It returns the status and the body of the answer.
-func (p *Process) Ask(ctx context.Context, method, path, token string) (status int, body []byte, err error) {
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+p.Admin+path, http.NoBody)
-	if err != nil {
-		return 0, nil, err
-	}
-	if token != "" {
-		req.Header.Set("Authorization", "Bearer "+token)
-	}
+// Client returns a client of the node's admin port. token may be "".
+func (p *Process) Client(token string) *admin.Client {
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return p.dial(ctx, addr) }
-	admin := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
-	resp, err := admin.Do(req)
-	if err != nil {
-		return 0, nil, err
-	}
-	defer resp.Body.Close()
-	body, err = io.ReadAll(resp.Body)
-	return resp.StatusCode, body, err
+	return &admin.Client{URL: "http://" + p.Admin, Token: token,
+		HTTP: &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}}
 }
 
 // Dial connects over TCP.

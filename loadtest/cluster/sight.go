@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -38,28 +39,19 @@ func (n *Nodes) Look(ctx context.Context, names ...string) []Sight {
 }
 
 func (n *Nodes) look(ctx context.Context, name string) Sight {
-	s := Sight{Node: name}
-	var stats struct{ Degraded bool }
-	var members []struct{ Node, State, Role string }
-	var table struct {
-		Term       uint64
-		Hash       string
-		Full       bool
-		Partitions []struct {
-			Owner           string
-			Copies, Filling []string
-		}
+	s, client := Sight{Node: name}, n.Admin(name)
+	ready, err := client.Ready(ctx)
+	if err != nil {
+		return Sight{Node: name, Ready: err.Error(), Err: fmt.Errorf("ask node %s: %w", name, err)}
 	}
-	if err := n.Get(ctx, name, "/readyz", nil); err != nil {
-		s.Ready = err.Error()
+	if !ready.Ready {
+		s.Ready = "not ready: " + strings.Join(ready.Reasons, "; ")
 	}
-	if s.Err = n.Get(ctx, name, "/api/v1/stats", &stats); s.Err != nil {
-		return s
-	}
-	if s.Err = n.Get(ctx, name, "/api/v1/members", &members); s.Err != nil {
-		return s
-	}
-	if s.Err = n.Get(ctx, name, "/api/v1/table", &table); s.Err != nil {
+	stats, statsErr := client.Stats(ctx)
+	members, membersErr := client.Members(ctx)
+	table, tableErr := client.Table(ctx)
+	if err := cmp.Or(statsErr, membersErr, tableErr); err != nil {
+		s.Err = fmt.Errorf("ask node %s: %w", name, err)
 		return s
 	}
 	for _, m := range members {

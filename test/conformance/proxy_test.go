@@ -128,7 +128,7 @@ func TestProxies(t *testing.T) {
 			var drained string
 			survive("drain", func(node string) error { // the node keeps running, so the proxy can still reach it
 				drained = node
-				return nodes.Drain(t.Context(), node, node)
+				return nodes.Admin(node).Drain(t.Context(), node)
 			})
 			_, _, err = nodes.Terminate(drained, testkit.Patience)
 			testkit.Must(t, err)

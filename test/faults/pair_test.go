@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"gamed/client"
+	"gamed/internal/admin"
 	internal "gamed/internal/cluster"
-	"gamed/loadtest/cluster"
 	"gamed/protocol"
 )
 
@@ -86,13 +86,13 @@ func pairDies(t *testing.T, kind, end string) {
 	s.must(s.whole(t.Context(), time.Now()))
 	s.undegraded()
 	s.must(balances(false))
-	var events []cluster.Event
+	var events []admin.Event
 	for _, name := range s.nodes.Alive() {
-		some, err := s.nodes.Events(t.Context(), name)
+		some, err := s.nodes.Admin(name).Events(t.Context(), 0)
 		s.must(err)
 		events = append(events, some...)
 	}
-	if !slices.ContainsFunc(events, func(e cluster.Event) bool { return e.Kind == internal.EventLost }) {
+	if !slices.ContainsFunc(events, func(e admin.Event) bool { return e.Kind == internal.EventLost }) {
 		t.Errorf("no event tells of what is lost: %v", events)
 	}
 }

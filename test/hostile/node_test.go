@@ -3,6 +3,7 @@ package hostile
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"gamed/internal/admin"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
 )
@@ -61,12 +63,15 @@ func (n *node) checkLog() {
 	}
 }
 
-// post sends a POST with a token to the admin port and returns the status.
+// post sends a POST with a token to the admin port and returns the status. Any success counts as 200.
 func (n *node) post(t testing.TB, path, token string) int {
 	t.Helper()
-	status, _, err := n.Ask(t.Context(), http.MethodPost, path, token)
+	err := n.Client(token).Do(t.Context(), http.MethodPost, path, nil)
+	if refusal, ok := errors.AsType[*admin.StatusError](err); ok {
+		return refusal.Status
+	}
 	testkit.Must(t, err)
-	return status
+	return http.StatusOK
 }
 
 // mustLive fails the test when the process has ended.
@@ -79,11 +84,9 @@ func (n *node) mustLive() {
 
 // get reads a page of the admin port. Any status except 200 is an error.
 func (n *node) get(path string) ([]byte, error) {
-	status, body, err := n.Ask(context.Background(), http.MethodGet, path, "")
-	if err == nil && status != http.StatusOK {
-		err = fmt.Errorf("get %s: status %d: %s", path, status, body)
-	}
-	return body, err
+	var body string
+	err := n.Client("").Do(context.Background(), http.MethodGet, path, &body)
+	return []byte(body), err
 }
 
 // metrics returns the samples of /metrics by name and labels, as they are written there.

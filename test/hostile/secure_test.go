@@ -363,7 +363,7 @@ func TestDrainedNodeTellsWhereToGo(t *testing.T) {
 	})
 	a.forgiven = true // at the end the test kills b first, with everything that a gave to it
 	in, w := mustLogin(t, a.Players, "ann", "")
-	if status := a.post(t, "/api/v1/nodes/a/drain", ""); status != 202 {
+	if status := a.post(t, "/api/v1/nodes/a/drain", ""); status != 200 {
 		t.Fatalf("drain: %d", status)
 	}
 	if g, ok, err := in.last(); err != nil || !ok || g.Code != protocol.CodeDraining {

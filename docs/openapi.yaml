@@ -1,0 +1,464 @@
+openapi: 3.1.0
+info:
+  title: The admin API of gamed
+  version: "1"
+  description: |
+    Any node answers for the whole cluster. Unless an operation says otherwise,
+    GET needs the role viewer, POST the role operator, and everything under /debug the role admin.
+    A node without admin tokens asks for none, and on loopback a viewer needs none. New versions may add fields.
+    The port also serves the console at /, and Go's profiles at /debug/pprof/.
+servers:
+  - url: http://127.0.0.1:7303
+security:
+  - token: []
+  - {}
+paths:
+  /livez:
+    get:
+      summary: "Is the process alive? 503: only a restart helps. Needs no token."
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {type: object, properties: {live: {type: boolean}}}}}}
+        "503": {description: "No", content: {application/json: {schema: {type: object, properties: {live: {type: boolean}}}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /readyz:
+    get:
+      operationId: Ready
+      summary: "Does the node accept players? If not, the status is 503, with the same body. Needs no token."
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Readiness"}}}}
+        "503": {description: "No", content: {application/json: {schema: {$ref: "#/components/schemas/Readiness"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /metrics:
+    get:
+      summary: "The metrics, for Prometheus."
+      responses:
+        "200": {description: OK, content: {text/plain: {}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/members:
+    get:
+      operationId: Members
+      summary: "All known nodes."
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Member"}}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/table:
+    get:
+      operationId: Table
+      summary: "This node's table."
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Table"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/locate:
+    get:
+      operationId: Locate
+      summary: "Where a key belongs. The entity need not exist."
+      parameters:
+        - {name: key, in: query, required: true, schema: {type: string}, description: "Such as player/ann or chat/lobby."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Location"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/players:
+    get:
+      operationId: Players
+      summary: "A page of the list of players."
+      parameters:
+        - {name: cursor, in: query, schema: {type: string}, description: "From the page before."}
+        - {name: limit, in: query, schema: {type: integer, maximum: 1000, default: 100}, description: "The most rows."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/PlayersPage"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/players/{id}:
+    get:
+      operationId: Player
+      summary: "One player."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Player"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/players/{id}/kick:
+    post:
+      operationId: Kick
+      summary: "End a player's session."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/players/{id}/erase:
+    post:
+      operationId: Erase
+      summary: "Delete a player from memory, copies and store. Needs the role admin."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/players/{id}/state:
+    get:
+      operationId: PlayerState
+      summary: "What the games have stored for a player, by topic. Needs the role operator."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
+        - {name: topic, in: query, schema: {type: string}, description: "Return only the state of this part."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/rooms/{id}/state:
+    get:
+      operationId: RoomState
+      summary: "What the game has stored for a room. Needs the role operator."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The topic, such as chat:lobby."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/backup:
+    get:
+      operationId: Backup
+      summary: "A backup of the cluster. If it fails midway, its last line has the reason. Needs the role admin."
+      responses:
+        "200": {description: OK, content: {application/jsonl: {}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/rooms/{id}/close:
+    post:
+      operationId: CloseRoom
+      summary: "End all memberships of a room."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The topic, such as chat:lobby."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/nodes/{id}/drain:
+    post:
+      operationId: Drain
+      summary: "Start to empty a node. Its process keeps running."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The node's name."}
+      responses:
+        "202": {description: Begun, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/nodes/{id}/forget:
+    post:
+      operationId: Forget
+      summary: "Give up a missing node. State that only it had is lost."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The node's name."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/recovery:
+    get:
+      operationId: Recovery
+      summary: "What a recovery would do. 409 while the cluster has a majority."
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Recovery"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+    post:
+      operationId: Recover
+      summary: "Go on as a new cluster with the nodes in reach. 409 while the cluster has a majority."
+      responses:
+        "202": {description: Begun, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/supervision:
+    get:
+      operationId: Supervision
+      summary: "The workers of all nodes, and the entities in quarantine."
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Supervision"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/deadletters:
+    get:
+      operationId: DeadLetters
+      summary: "The newest messages whose handlers failed."
+      parameters:
+        - {name: node, in: query, schema: {type: string}, description: "Only those of this node."}
+        - {name: limit, in: query, schema: {type: integer, maximum: 1000, default: 100}, description: "The most rows."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/DeadLettersPage"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/events:
+    get:
+      operationId: Events
+      summary: "What happened in the cluster, oldest first."
+      parameters:
+        - {name: after, in: query, schema: {type: integer, default: 0}, description: "Only events with a larger seq."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Event"}}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/events/stream:
+    get:
+      operationId: WatchEvents
+      summary: "The stored events, then each new one. Each data line is an Event. Last-Event-ID replaces after."
+      parameters:
+        - {name: after, in: query, schema: {type: integer, default: 0}, description: "Only events with a larger seq."}
+      responses:
+        "200": {description: OK, content: {text/event-stream: {}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/stats:
+    get:
+      operationId: Stats
+      summary: "The present numbers."
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Stats"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/stats/stream:
+    get:
+      operationId: WatchStats
+      summary: "The numbers, once a second. Each data line is a Stats."
+      responses:
+        "200": {description: OK, content: {text/event-stream: {}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/history:
+    get:
+      operationId: History
+      summary: "A few numbers of all nodes, every 5 s for the last hour."
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Sample"}}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/verdict:
+    get:
+      operationId: Verdict
+      summary: "Is everything well?"
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Verdict"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/limits:
+    get:
+      operationId: Limits
+      summary: "This node's limits, and how much of each is used."
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Limit"}}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /debug/bundle/{id}:
+    get:
+      operationId: Debug
+      summary: "A node's files for a bug report, by name."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The node's name."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {type: object, additionalProperties: {type: string, contentEncoding: base64}}}}}
+        default: {$ref: "#/components/responses/Failure"}
+components:
+  securitySchemes:
+    token: {type: http, scheme: bearer}
+  responses:
+    Failure:
+      description: |
+        400: the request is wrong. 401, 403: the token is missing, or its role too low. 404: no such thing. 409: not in this state.
+        421: the Host header is not accepted. 503: try again, or ask another node.
+      content: {application/json: {schema: {$ref: "#/components/schemas/Failure"}}}
+  schemas:
+    Readiness:
+      type: object
+      properties:
+        ready: {type: boolean}
+        reasons: {type: array, items: {type: string}, description: "why the node is not ready"}
+        degraded: {type: array, items: {type: string}, description: "what is wrong although the node is ready"}
+    Member:
+      type: object
+      properties:
+        node: {type: string}
+        boot: {type: string, description: "differs after each start of the node; hexadecimal"}
+        state: {type: string, description: "alive, suspect, draining, dead"}
+        role: {type: string, description: "leader, voter or learner; \"\": the table does not list it"}
+        zone: {type: string}
+        addr: {type: string, description: "where players connect to it"}
+        rtt_ms: {type: number}
+        partitions: {type: integer, description: "number of partitions that it owns"}
+        players: {type: integer, description: "number of sessions that it owns"}
+        version: {type: string}
+        detours: {type: array, items: {type: string}, description: "its links that take a detour, each as \"PEER via NODE\""}
+        error: {type: string, description: "the node did not answer, so its numbers are not known"}
+        findings: {type: array, items: {$ref: "#/components/schemas/Finding"}, description: "problems that only this node can see"}
+    Table:
+      type: object
+      properties:
+        cluster: {type: string, description: "its id; hexadecimal"}
+        term: {type: integer}
+        hash: {type: string, description: "hexadecimal; equal tables have equal hashes"}
+        full: {type: boolean, description: "every partition with an owner is on the nodes that should have it, so no move follows"}
+        partitions: {type: array, items: {$ref: "#/components/schemas/Partition"}}
+    Location:
+      type: object
+      properties:
+        partition: {type: integer}
+        owner: {type: string}
+        copies: {type: array, items: {type: string}}
+        term: {type: integer}
+    PlayersPage:
+      type: object
+      properties:
+        players: {type: array, items: {$ref: "#/components/schemas/PlayerRow"}}
+        cursor: {type: string, description: "for the next page; \"\" on the last one"}
+        errors: {type: array, items: {type: string}, description: "nodes that did not answer; their players are missing"}
+    Player:
+      type: object
+      properties:
+        player: {type: string}
+        owner: {type: string}
+        copies: {type: array, items: {type: string}}
+        gateway: {type: string}
+        session: {type: string, description: "the first 6 characters of its ID"}
+        mailbox: {type: integer, description: "number of messages that wait for the player's worker"}
+        refs: {type: array, items: {type: integer}, description: "refs of the calls that were answered last"}
+        commands: {type: array, items: {type: string},
+          description: "the last calls on this owner that changed something or went to a room, as \"#7 bank: deposit\""}
+        topics: {type: array, items: {type: string}}
+    Done:
+      type: object
+      properties:
+        action: {type: string}
+        target: {type: string, description: "the node, player or topic"}
+    Recovery:
+      type: object
+      properties:
+        staying: {type: array, items: {type: string}}
+        given_up: {type: array, items: {type: string}}
+        orphans: {type: integer, description: "partitions that none of the staying nodes holds"}
+        loss: {type: string, description: "what can be lost, for people"}
+    Supervision:
+      type: object
+      properties:
+        nodes: {type: array, items: {$ref: "#/components/schemas/SupervisedNode"}}
+    DeadLettersPage:
+      type: object
+      properties:
+        dead_letters: {type: array, items: {$ref: "#/components/schemas/DeadLetter"}}
+        total: {type: integer, description: "of all nodes that answered, since their processes started"}
+        errors: {type: array, items: {type: string}}
+    Event:
+      type: object
+      properties:
+        seq: {type: integer, description: "starts at 1 and has no gaps while the process runs"}
+        time: {type: string, format: date-time}
+        kind: {type: string, description: "for example member_joined or table_installed"}
+        node: {type: string, description: "the node that the event is about"}
+        text: {type: string}
+    Stats:
+      type: object
+      properties:
+        time: {type: string, format: date-time}
+        node: {type: string}
+        term: {type: integer}
+        degraded: {type: boolean}
+        connections: {type: integer, description: "players' connections to this node"}
+        sessions: {type: integer, description: "sessions that this node owns"}
+        entities: {type: integer, description: "entities in this node's memory"}
+        calls: {type: integer, description: "counter: calls and casts received from players' connections"}
+        pushes: {type: integer, description: "counter: pushes written to players' connections"}
+        forwarded: {type: integer, description: "counter: messages sent to other nodes"}
+        failed: {type: integer, description: "counter: calls answered with a code other than ok"}
+        nodes: {type: array, items: {$ref: "#/components/schemas/NodeStats"},
+          description: "all known nodes, with the numbers that they reported last"}
+    Sample:
+      type: object
+      properties:
+        time: {type: string, format: date-time}
+        nodes: {type: array, items: {$ref: "#/components/schemas/SampleNode"}}
+    Verdict:
+      type: object
+      properties:
+        level: {type: string, enum: [well, warning, critical]}
+        title: {type: string}
+        nodes: {type: integer, description: "number of nodes that can be reached"}
+        survives: {type: string, description: "which node leads, and what the cluster survives from here on"}
+        findings: {type: array, items: {$ref: "#/components/schemas/Finding"}, description: "the worst first"}
+    Limit:
+      type: object
+      properties:
+        name: {type: string}
+        limit: {type: integer}
+        used: {type: integer}
+        by: {type: string}
+        refusing: {type: string, description: "what to do, if this limit has refused a connection in the last minute"}
+    Failure:
+      type: object
+      properties:
+        error: {type: string}
+        hint: {type: string}
+    Finding:
+      type: object
+      properties:
+        level: {type: string, enum: [well, warning, critical]}
+        text: {type: string}
+        todo: {type: string}
+    Partition:
+      type: object
+      properties:
+        owner: {type: string, description: "\"\" if no node owns it"}
+        copies: {type: array, items: {type: string}, description: "nodes beside the owner that have every acknowledged change"}
+        filling: {type: array, items: {type: string}, description: "nodes that are receiving the state"}
+        term: {type: integer, description: "fencing token"}
+    PlayerRow:
+      type: object
+      properties:
+        player: {type: string}
+        owner: {type: string}
+        gateway: {type: string, description: "the node that the player is connected to; \"\" if there is no connection"}
+        topics: {type: integer}
+    SupervisedNode:
+      type: object
+      properties:
+        node: {type: string}
+        dispatch: {type: string}
+        entities: {type: integer}
+        dead_letters: {type: integer, description: "since the process started"}
+        quarantines: {type: integer, description: "since the process started"}
+        workers: {type: array, items: {$ref: "#/components/schemas/SupervisedWorker"},
+          description: "with --dispatch per-player, only the workers that are not fine"}
+        quarantined: {type: array, items: {$ref: "#/components/schemas/QuarantinedEntity"}}
+        error: {type: string, description: "the node did not answer"}
+    DeadLetter:
+      type: object
+      properties:
+        time: {type: string, format: date-time}
+        node: {type: string}
+        key: {type: string}
+        what: {type: string}
+        bytes: {type: integer, description: "size of the payload"}
+        cause: {type: string}
+        stack: {type: string, description: "only for the newest letters of each node"}
+        quarantined: {type: string, format: date-time, description: "end of the quarantine that the entity got for this panic"}
+    NodeStats:
+      type: object
+      properties:
+        node: {type: string}
+        state: {type: string}
+        version: {type: string}
+        rtt_ms: {type: number}
+        partitions: {type: integer}
+        connections: {type: integer}
+        sessions: {type: integer}
+        calls: {type: integer, description: "counter"}
+        pushes: {type: integer, description: "counter"}
+        failed: {type: integer, description: "counter"}
+        memory: {type: integer, description: "bytes of memory that the process needs"}
+        latency_ms: {type: number, description: "99th percentile of the time until a worker handled a message, over the last minute"}
+        links: {type: array, items: {type: string}, description: "nodes that it is connected to"}
+        error: {type: string, description: "the node did not answer, so its numbers are not known"}
+    SampleNode:
+      type: object
+      properties:
+        node: {type: string}
+        messages: {type: number}
+        failing: {type: number}
+        sessions: {type: integer}
+        latency_ms: {type: number}
+    SupervisedWorker:
+      type: object
+      properties:
+        worker: {type: string}
+        state: {type: string,
+          description: "fine, slow (one message takes 100 ms or more), stuck (1 s), blocked (10 s), or resting (it has died too often)"}
+        entities: {type: integer}
+        mailbox: {type: integer, description: "number of messages that wait"}
+        restarts: {type: integer}
+        key: {type: string, description: "the entity whose message takes so long"}
+        what: {type: string, description: "kind, topic and event of that message"}
+        running_ms: {type: integer, description: "how long it has taken so far"}
+    QuarantinedEntity:
+      type: object
+      properties:
+        key: {type: string}
+        left_ms: {type: integer}

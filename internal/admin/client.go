@@ -1,0 +1,259 @@
+package admin
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// Client asks the admin port of one node. Its methods are named after the operations in docs/openapi.yaml, and may be called from any
+// goroutine. An error is a *StatusError if the node has refused. Otherwise it wraps ErrUnreachable.
+type Client struct {
+	URL   string       // such as http://127.0.0.1:7303
+	Token string       // "": send none
+	HTTP  *http.Client // nil: http.DefaultClient
+}
+
+const (
+	clientTimeout = 12 * time.Second // for one request. It is longer than the server's own deadline, so that the server's error arrives
+	maxAnswer     = 64 << 20         // bytes
+)
+
+// ErrUnreachable means that no whole answer has come.
+var ErrUnreachable = errors.New("cannot reach the admin port")
+
+// StatusError is an answer with an HTTP status of 400 or more.
+type StatusError struct {
+	Status int
+	Body   []byte // usually a Failure
+}
+
+func (e *StatusError) Error() string {
+	var f Failure
+	if json.Unmarshal(e.Body, &f) != nil || f.Error == "" {
+		return fmt.Sprintf("%d %s (is this an admin port of gamed?)", e.Status, http.StatusText(e.Status))
+	}
+	return fmt.Sprintf("%s (%s)", f.Error, f.Hint)
+}
+
+// Ready says whether the node accepts players. It is no error if it does not.
+func (c *Client) Ready(ctx context.Context) (Readiness, error) {
+	r, err := get[Readiness](ctx, c, "/readyz")
+	if refusal, ok := errors.AsType[*StatusError](err); ok && refusal.Status == http.StatusServiceUnavailable {
+		err = c.unreachable(json.Unmarshal(refusal.Body, &r))
+	}
+	return r, err
+}
+
+// Members returns all known nodes.
+func (c *Client) Members(ctx context.Context) ([]Member, error) {
+	return get[[]Member](ctx, c, "/api/v1/members")
+}
+
+// Table returns the node's table.
+func (c *Client) Table(ctx context.Context) (Table, error) {
+	return get[Table](ctx, c, "/api/v1/table")
+}
+
+// Locate returns where a key belongs.
+func (c *Client) Locate(ctx context.Context, key string) (Location, error) {
+	return get[Location](ctx, c, "/api/v1/locate?key="+url.QueryEscape(key))
+}
+
+// Players returns a page of the list of players. The first has the cursor "".
+func (c *Client) Players(ctx context.Context, cursor string, limit int) (PlayersPage, error) {
+	return get[PlayersPage](ctx, c, fmt.Sprintf("/api/v1/players?limit=%d&cursor=%s", limit, url.QueryEscape(cursor)))
+}
+
+// Player describes one player.
+func (c *Client) Player(ctx context.Context, name string) (Player, error) {
+	return get[Player](ctx, c, "/api/v1/players/"+url.PathEscape(name))
+}
+
+// Supervision returns the workers of all nodes.
+func (c *Client) Supervision(ctx context.Context) (Supervision, error) {
+	return get[Supervision](ctx, c, "/api/v1/supervision")
+}
+
+// DeadLetters returns the newest dead letters of a node; "": of all nodes.
+func (c *Client) DeadLetters(ctx context.Context, node string, limit int) (DeadLettersPage, error) {
+	return get[DeadLettersPage](ctx, c, fmt.Sprintf("/api/v1/deadletters?limit=%d&node=%s", limit, url.QueryEscape(node)))
+}
+
+// Events returns the events with a larger number than after, oldest first.
+func (c *Client) Events(ctx context.Context, after uint64) ([]Event, error) {
+	return get[[]Event](ctx, c, fmt.Sprintf("/api/v1/events?after=%d", after))
+}
+
+// Stats returns the present numbers.
+func (c *Client) Stats(ctx context.Context) (Stats, error) {
+	return get[Stats](ctx, c, "/api/v1/stats")
+}
+
+// History returns the numbers of the last hour.
+func (c *Client) History(ctx context.Context) ([]Sample, error) {
+	return get[[]Sample](ctx, c, "/api/v1/history")
+}
+
+// Verdict says whether everything is well.
+func (c *Client) Verdict(ctx context.Context) (Verdict, error) {
+	return get[Verdict](ctx, c, "/api/v1/verdict")
+}
+
+// Limits returns the node's limits.
+func (c *Client) Limits(ctx context.Context) ([]Limit, error) {
+	return get[[]Limit](ctx, c, "/api/v1/limits")
+}
+
+// Recovery says what Recover would do.
+func (c *Client) Recovery(ctx context.Context) (Recovery, error) {
+	return get[Recovery](ctx, c, "/api/v1/recovery")
+}
+
+// Debug returns a node's files for a bug report.
+func (c *Client) Debug(ctx context.Context, node string) (map[string][]byte, error) {
+	return get[map[string][]byte](ctx, c, "/debug/bundle/"+url.PathEscape(node))
+}
+
+// PlayerState returns what the games have stored for a player, by topic. With a topic it returns that part alone.
+func (c *Client) PlayerState(ctx context.Context, name, topic string) (json.RawMessage, error) {
+	return get[json.RawMessage](ctx, c, "/api/v1/players/"+url.PathEscape(name)+"/state?topic="+url.QueryEscape(topic))
+}
+
+// RoomState returns what a game has stored for a room.
+func (c *Client) RoomState(ctx context.Context, topic string) (json.RawMessage, error) {
+	return get[json.RawMessage](ctx, c, "/api/v1/rooms/"+url.PathEscape(topic)+"/state")
+}
+
+// Erase deletes a player for good.
+func (c *Client) Erase(ctx context.Context, player string) error {
+	return c.Do(ctx, http.MethodPost, "/api/v1/players/"+url.PathEscape(player)+"/erase", nil)
+}
+
+// Recover makes the nodes in reach go on as a new cluster.
+func (c *Client) Recover(ctx context.Context) error {
+	return c.Do(ctx, http.MethodPost, "/api/v1/recovery", nil)
+}
+
+// Drain starts to empty a node.
+func (c *Client) Drain(ctx context.Context, node string) error {
+	return c.Do(ctx, http.MethodPost, "/api/v1/nodes/"+url.PathEscape(node)+"/drain", nil)
+}
+
+// Forget gives up a missing node.
+func (c *Client) Forget(ctx context.Context, node string) error {
+	return c.Do(ctx, http.MethodPost, "/api/v1/nodes/"+url.PathEscape(node)+"/forget", nil)
+}
+
+// Kick ends a player's session.
+func (c *Client) Kick(ctx context.Context, player string) error {
+	return c.Do(ctx, http.MethodPost, "/api/v1/players/"+url.PathEscape(player)+"/kick", nil)
+}
+
+// CloseRoom ends all memberships of a room.
+func (c *Client) CloseRoom(ctx context.Context, topic string) error {
+	return c.Do(ctx, http.MethodPost, "/api/v1/rooms/"+url.PathEscape(topic)+"/close", nil)
+}
+
+// Backup begins to download a backup of the cluster. It has no time limit but ctx. The caller must close the result.
+func (c *Client) Backup(ctx context.Context) (io.ReadCloser, error) {
+	return c.open(ctx, http.MethodGet, "/api/v1/backup")
+}
+
+// WatchEvents is Events, and goes on with new ones. It returns nil when ctx ends or each returns false, or the error of each.
+func (c *Client) WatchEvents(ctx context.Context, after uint64, each func(Event) (more bool, err error)) error {
+	return watch(ctx, c, fmt.Sprintf("/api/v1/events/stream?after=%d", after), each)
+}
+
+// WatchStats gives the numbers to each once a second. It ends like WatchEvents.
+func (c *Client) WatchStats(ctx context.Context, each func(Stats) (more bool, err error)) error {
+	return watch(ctx, c, "/api/v1/stats/stream", each)
+}
+
+// Do sends any request. A *string gets the text of the answer, nil gets nothing, and other values get its JSON.
+func (c *Client) Do(ctx context.Context, method, path string, into any) error {
+	ctx, cancel := context.WithTimeout(ctx, clientTimeout)
+	defer cancel()
+	body, err := c.open(ctx, method, path)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	b, err := io.ReadAll(io.LimitReader(body, maxAnswer))
+	if text, isText := into.(*string); isText {
+		*text = string(b)
+	} else if err == nil && into != nil {
+		err = json.Unmarshal(b, into)
+	}
+	return c.unreachable(err)
+}
+
+func get[T any](ctx context.Context, c *Client, path string) (v T, err error) {
+	err = c.Do(ctx, http.MethodGet, path, &v)
+	return v, err
+}
+
+func watch[T any](ctx context.Context, c *Client, path string, each func(T) (bool, error)) (err error) {
+	defer func() {
+		if ctx.Err() != nil {
+			err = nil
+		}
+	}()
+	body, err := c.open(ctx, http.MethodGet, path)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	lines := bufio.NewScanner(body)
+	lines.Buffer(nil, 1<<20)
+	for lines.Scan() {
+		data, ok := bytes.CutPrefix(lines.Bytes(), []byte("data: "))
+		if !ok {
+			continue
+		}
+		var v T
+		if err := json.Unmarshal(data, &v); err != nil {
+			return c.unreachable(err)
+		}
+		if more, err := each(v); err != nil || !more {
+			return err
+		}
+	}
+	return c.unreachable(cmp.Or(lines.Err(), errors.New("the stream ended: the node has stopped, or the token was withdrawn")))
+}
+
+// open sends a request. Without an error, the caller must close the body.
+func (c *Client) open(ctx context.Context, method, path string) (io.ReadCloser, error) {
+	req, err := http.NewRequestWithContext(ctx, method, c.URL+path, http.NoBody)
+	if err != nil {
+		return nil, c.unreachable(err)
+	}
+	if c.Token != "" {
+		req.Header.Set("Authorization", "Bearer "+c.Token)
+	}
+	res, err := cmp.Or(c.HTTP, http.DefaultClient).Do(req)
+	if err != nil {
+		return nil, c.unreachable(cmp.Or(errors.Unwrap(err), err)) // the outer error only repeats the URL
+	}
+	if res.StatusCode < http.StatusBadRequest {
+		return res.Body, nil
+	}
+	defer res.Body.Close()
+	b, _ := io.ReadAll(io.LimitReader(res.Body, 64<<10)) // the status alone says enough
+	return nil, &StatusError{res.StatusCode, b}
+}
+
+func (c *Client) unreachable(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w %s: %w", ErrUnreachable, c.URL, err)
+}
