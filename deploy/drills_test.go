@@ -82,7 +82,7 @@ func TestAlertsInARealPrometheus(t *testing.T) {
 		return err
 	})
 	cut(true)
-	expect("split 2|2", 8, "ClusterSplit", "NodeCutOff")
+	expect("split 2|2", 8, "ClusterSplit", "NodeCutOff", "NodeNotReady") // the side with one voter sends its players away
 	cut(false)
 	expect("healed", 16)
 	stopLast()
@@ -90,7 +90,7 @@ func TestAlertsInARealPrometheus(t *testing.T) {
 	nodes[2].Kill()
 	expect("one of three killed", 4, "NodeDown")
 	nodes[1].Kill()
-	expect("two of three killed", 1, "HalfTheClusterGone", "NoCopies", "NodeDown")
+	expect("two of three killed", 1, "HalfTheClusterGone", "NodeDown", "NodeNotReady")
 }
 
 // checkDashboard checks that Prometheus accepts the query of each panel.
