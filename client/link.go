@@ -39,8 +39,8 @@ type link struct {
 	since     time.Time
 	heartbeat time.Duration
 
-	buf  []byte // buf[r:w] has been read but not handled yet
-	r, w int
+	buf      []byte // buf[r:w] has been read but not handled yet
+	from, to int
 
 	out     []byte // bytes to be written
 	writing bool
@@ -94,14 +94,14 @@ func (c *Client) write(l *link) {
 func (l *link) next() ([]byte, error) {
 	for {
 		need := 4
-		if have := l.buf[l.r:l.w]; len(have) >= 4 {
+		if have := l.buf[l.from:l.to]; len(have) >= 4 {
 			n := binary.BigEndian.Uint32(have)
 			if n == 0 || n > protocol.MaxFrameOut {
 				return nil, fmt.Errorf("read frame: length %d", n)
 			}
 			need = 4 + int(n)
 			if len(have) >= need {
-				l.r += need
+				l.from += need
 				return have[4:need], nil
 			}
 		}
@@ -113,22 +113,22 @@ func (l *link) next() ([]byte, error) {
 
 // fill reads once from the socket. It makes room for a frame of need bytes first.
 func (l *link) fill(need int) error {
-	if l.r == l.w {
-		l.r, l.w = 0, 0
+	if l.from == l.to {
+		l.from, l.to = 0, 0
 		if cap(l.buf) > keepBuf && need <= firstBuf {
 			l.buf = nil
 		}
 	}
-	if l.r+need > len(l.buf) {
+	if l.from+need > len(l.buf) {
 		to := l.buf
 		if need > len(l.buf) {
 			to = make([]byte, max(need, firstBuf))
 		}
-		l.w = copy(to, l.buf[l.r:l.w])
-		l.r, l.buf = 0, to
+		l.to = copy(to, l.buf[l.from:l.to])
+		l.from, l.buf = 0, to
 	}
-	n, err := l.conn.Read(l.buf[l.w:])
-	l.w += n
+	n, err := l.conn.Read(l.buf[l.to:])
+	l.to += n
 	if n > 0 {
 		return nil
 	}

@@ -144,7 +144,7 @@ func (f *Call) Check(body []byte) bool {
 	}
 	i := f.head(body)
 	if i == 0 {
-		c := Cursor{b: body, i: 2}
+		c := Cursor{data: body, at: 2}
 		var ok bool
 		if f.Ref, ok = c.Uint(); !ok {
 			return false
@@ -155,7 +155,7 @@ func (f *Call) Check(body []byte) bool {
 		if f.Event, ok = c.Text(); !ok {
 			return false
 		}
-		i = c.i
+		i = c.at
 	}
 	if body[0] == 0x94 {
 		f.Payload = nilValue

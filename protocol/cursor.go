@@ -15,33 +15,33 @@ import (
 // Each read returns a value and moves on to the next one. If the next value has another type or is cut off, the read returns false and
 // the cursor does not move. This is safe for all bytes, also for unchecked ones. Returned slices alias the bytes.
 type Cursor struct {
-	b []byte
-	i int
+	data []byte
+	at   int
 }
 
 // NewCursor returns a cursor at the beginning of b.
-func NewCursor(b []byte) Cursor { return Cursor{b: b} }
+func NewCursor(b []byte) Cursor { return Cursor{data: b} }
 
 // Peek returns the first byte of the next value. At the end it returns 0xc1, which is not the first byte of any value.
 func (c *Cursor) Peek() byte {
-	if c.i < len(c.b) {
-		return c.b[c.i]
+	if c.at < len(c.data) {
+		return c.data[c.at]
 	}
 	return 0xc1
 }
 
 // Rest returns the bytes that have not been read yet.
-func (c *Cursor) Rest() []byte { return c.b[c.i:] }
+func (c *Cursor) Rest() []byte { return c.data[c.at:] }
 
 // Array enters an array and returns the number of its values. The number is never higher than the number of bytes left, so it is safe to
 // allocate for it.
 func (c *Cursor) Array() (n int, ok bool) {
 	if v := c.Peek(); v&0xf0 == 0x90 {
 		n = int(v & 0x0f)
-		if n >= len(c.b)-c.i {
+		if n >= len(c.data)-c.at {
 			return 0, false
 		}
-		c.i++
+		c.at++
 		return n, true
 	}
 	return c.long(shapeArray, 1)
@@ -51,10 +51,10 @@ func (c *Cursor) Array() (n int, ok bool) {
 func (c *Cursor) Map() (n int, ok bool) {
 	if v := c.Peek(); v&0xf0 == 0x80 {
 		n = int(v & 0x0f)
-		if 2*n >= len(c.b)-c.i {
+		if 2*n >= len(c.data)-c.at {
 			return 0, false
 		}
-		c.i++
+		c.at++
 		return n, true
 	}
 	return c.long(shapeMap, 2)
@@ -67,7 +67,7 @@ func (c *Cursor) long(shape uint8, each uint64) (n int, ok bool) {
 		return 0, false
 	}
 	size := heads[v-0xc0].size
-	rest := c.b[c.i+1:]
+	rest := c.data[c.at+1:]
 	if int(size) > len(rest) {
 		return 0, false
 	}
@@ -75,16 +75,16 @@ func (c *Cursor) long(shape uint8, each uint64) (n int, ok bool) {
 	if count*each > uint64(len(rest)-int(size)) {
 		return 0, false
 	}
-	c.i += 1 + int(size)
+	c.at += 1 + int(size)
 	return int(count), true
 }
 
 // Uint reads an integer that is not negative, in any encoding. It also accepts a float without a fraction, up to 2⁵³, because engines
 // such as Godot write all numbers as floats.
 func (c *Cursor) Uint() (uint64, bool) {
-	if c.i < len(c.b) {
-		if v := c.b[c.i]; v < 0x80 {
-			c.i++
+	if c.at < len(c.data) {
+		if v := c.data[c.at]; v < 0x80 {
+			c.at++
 			return uint64(v), true
 		}
 	}
@@ -95,7 +95,7 @@ func (c *Cursor) Uint() (uint64, bool) {
 	if size == 0 || negative {
 		return 0, false
 	}
-	c.i += size
+	c.at += size
 	return v, true
 }
 
@@ -108,13 +108,13 @@ func (c *Cursor) Int() (int64, bool) {
 	if size == 0 || !negative && v > math.MaxInt64 {
 		return 0, false
 	}
-	c.i += size
+	c.at += size
 	return int64(v), true
 }
 
 // integer returns the next integer in two's complement and the number of bytes it takes. size is 0 when the next value is not an integer.
 func (c *Cursor) integer() (v uint64, negative bool, size int) {
-	rest := c.b[c.i:]
+	rest := c.data[c.at:]
 	if len(rest) == 0 {
 		return 0, false, 0
 	}
@@ -164,18 +164,18 @@ func (c *Cursor) whole() (v uint64, negative bool, size int) {
 	if !ok || f != math.Trunc(f) || math.Abs(f) > maxWhole {
 		return 0, false, 0
 	}
-	return uint64(int64(f)), f < 0, at.i - c.i
+	return uint64(int64(f)), f < 0, at.at - c.at
 }
 
 // Float reads a float of 32 or 64 bits. It does not accept integers.
 func (c *Cursor) Float() (float64, bool) {
-	rest := c.b[c.i:]
+	rest := c.data[c.at:]
 	switch v := c.Peek(); {
 	case v == 0xca && len(rest) >= 5:
-		c.i += 5
+		c.at += 5
 		return float64(math.Float32frombits(binary.BigEndian.Uint32(rest[1:]))), true
 	case v == 0xcb && len(rest) >= 9:
-		c.i += 9
+		c.at += 9
 		return math.Float64frombits(binary.BigEndian.Uint64(rest[1:])), true
 	}
 	return 0, false
@@ -184,7 +184,7 @@ func (c *Cursor) Float() (float64, bool) {
 // Bool reads true or false.
 func (c *Cursor) Bool() (v, ok bool) {
 	if first := c.Peek(); first == 0xc2 || first == 0xc3 {
-		c.i++
+		c.at++
 		return first == 0xc3, true
 	}
 	return false, false
@@ -193,7 +193,7 @@ func (c *Cursor) Bool() (v, ok bool) {
 // Nil reads a nil and reports whether there was one.
 func (c *Cursor) Nil() bool {
 	if c.Peek() == 0xc0 {
-		c.i++
+		c.at++
 		return true
 	}
 	return false
@@ -201,7 +201,7 @@ func (c *Cursor) Nil() bool {
 
 // Text reads a str or bin. Its bytes need not be UTF-8.
 func (c *Cursor) Text() ([]byte, bool) {
-	rest := c.b[c.i:]
+	rest := c.data[c.at:]
 	if len(rest) == 0 {
 		return nil, false
 	}
@@ -211,7 +211,7 @@ func (c *Cursor) Text() ([]byte, bool) {
 		if end > len(rest) {
 			return nil, false
 		}
-		c.i += end
+		c.at += end
 		return rest[1:end:end], true
 	}
 	if first < 0xc4 || first > 0xdb || heads[first-0xc0].shape != shapeText {
@@ -226,27 +226,27 @@ func (c *Cursor) Text() ([]byte, bool) {
 		return nil, false
 	}
 	end := start + int(n)
-	c.i += end
+	c.at += end
 	return rest[start:end:end], true
 }
 
 // Skip skips one value of any type, with everything inside it.
 func (c *Cursor) Skip() bool {
-	i, ok := skip(c.b, c.i)
+	i, ok := skip(c.data, c.at)
 	if ok {
-		c.i = i
+		c.at = i
 	}
 	return ok
 }
 
 // Raw returns the next value as it is encoded.
 func (c *Cursor) Raw() ([]byte, bool) {
-	i, ok := skip(c.b, c.i)
+	i, ok := skip(c.data, c.at)
 	if !ok {
 		return nil, false
 	}
-	v := c.b[c.i:i:i]
-	c.i = i
+	v := c.data[c.at:i:i]
+	c.at = i
 	return v, true
 }
 

@@ -17,7 +17,7 @@ func FrameFromJSON(dst, line []byte) ([]byte, error) {
 	if bytes.IndexByte(line, '\n') >= 0 {
 		return dst, ErrJSON // a newline counts as white space in JSON, but the echo of such a payload would be two lines
 	}
-	r := jsonReader{b: line}
+	r := jsonReader{data: line}
 	if t, err := r.next(); err != nil || t.kind != tokenArray {
 		return dst, orFrame(err)
 	}
@@ -39,7 +39,7 @@ func FrameFromJSON(dst, line []byte) ([]byte, error) {
 
 // CallRefFromJSON is CallRef for a JSON line.
 func CallRefFromJSON(line []byte) (ref uint64, ok bool) {
-	r := jsonReader{b: line}
+	r := jsonReader{data: line}
 	head := AppendArray(nil, 5)
 	if t, err := r.next(); err != nil || t.kind != tokenArray {
 		return 0, false
@@ -87,7 +87,7 @@ func appendCallFromJSON(dst []byte, r *jsonReader) ([]byte, error) {
 			return dst, err
 		}
 		if n == 4 {
-			dst = AppendTaggedJSON(dst, r.b[t.start:end])
+			dst = AppendTaggedJSON(dst, r.data[t.start:end])
 		}
 	}
 	dst[at] = 0x90 | byte(min(n, 5))

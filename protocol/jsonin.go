@@ -14,7 +14,7 @@ import (
 //
 // MaxDepth and MaxValues apply. On an error dst is returned unchanged. The errors are sentinels of this package.
 func AppendFromJSON(dst, json []byte) ([]byte, error) {
-	r := jsonReader{b: json}
+	r := jsonReader{data: json}
 	out, err := appendFromJSON(dst, &r)
 	if err != nil {
 		return dst, err
@@ -38,31 +38,31 @@ func appendFromJSON(dst []byte, r *jsonReader) ([]byte, error) {
 func appendToken(dst []byte, r *jsonReader, t token) ([]byte, error) {
 	var heads [MaxDepth]struct {
 		at    int    // where the head of the array or map is in dst
-		n     uint16 // number of values so far, keys included
+		count uint16 // number of values so far, keys included
 		array bool
 	}
 	depth := 0
 	for {
 		if t.kind != tokenClose && depth > 0 {
-			heads[depth-1].n++
+			heads[depth-1].count++
 		}
 		switch t.kind {
 		case tokenArray, tokenMap:
-			heads[depth].at, heads[depth].n, heads[depth].array = len(dst), 0, t.kind == tokenArray
+			heads[depth].at, heads[depth].count, heads[depth].array = len(dst), 0, t.kind == tokenArray
 			depth++
 			dst = append(dst, 0, 0, 0) // headRoom bytes, for the head that closeHead writes
 		case tokenClose:
 			depth--
 			h := &heads[depth]
 			if h.array {
-				dst = closeHead(dst, h.at, headRoom, headSize(int(h.n)))
-				AppendArray(dst[:h.at], int(h.n))
+				dst = closeHead(dst, h.at, headRoom, headSize(int(h.count)))
+				AppendArray(dst[:h.at], int(h.count))
 			} else {
-				dst = closeHead(dst, h.at, headRoom, headSize(int(h.n/2)))
-				AppendMap(dst[:h.at], int(h.n/2))
+				dst = closeHead(dst, h.at, headRoom, headSize(int(h.count/2)))
+				AppendMap(dst[:h.at], int(h.count/2))
 			}
 		case tokenText:
-			text := r.b[t.start+1 : t.end-1]
+			text := r.data[t.start+1 : t.end-1]
 			if t.escaped {
 				dst = appendUnescaped(dst, text)
 			} else {

@@ -28,7 +28,7 @@ func AppendJSON(dst, msgpack []byte) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
-	if c.i != len(msgpack) {
+	if c.at != len(msgpack) {
 		return dst, ErrTrailing
 	}
 	return out, nil

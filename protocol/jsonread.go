@@ -20,7 +20,7 @@ var (
 // number within 64 bits. Text that passes converts to msgpack without an error. CheckJSON does not recurse. It allocates only for a
 // number that is out of range.
 func CheckJSON(json []byte) error {
-	r := jsonReader{b: json}
+	r := jsonReader{data: json}
 	for {
 		t, err := r.next()
 		if err != nil {
@@ -72,8 +72,8 @@ const (
 // jsonReader splits one JSON value into tokens, strictly by RFC 8259. It applies MaxDepth and MaxValues as Check does. It neither
 // recurses nor allocates.
 type jsonReader struct {
-	b      []byte
-	i      int
+	data   []byte
+	at     int
 	depth  int
 	values int
 	object uint32 // bit d is set if the value open at depth d is an object
@@ -83,23 +83,23 @@ type jsonReader struct {
 // next returns the next token. Do not call it again after an error or tokenEnd.
 func (r *jsonReader) next() (t token, err error) {
 	for {
-		for r.i < len(r.b) && isSpace(r.b[r.i]) {
-			r.i++
+		for r.at < len(r.data) && isSpace(r.data[r.at]) {
+			r.at++
 		}
-		if r.i == len(r.b) {
+		if r.at == len(r.data) {
 			if r.want == wantMore && r.depth == 0 {
-				return token{kind: tokenEnd, start: r.i, end: r.i}, nil
+				return token{kind: tokenEnd, start: r.at, end: r.at}, nil
 			}
 			return t, ErrTruncated
 		}
-		c := r.b[r.i]
+		c := r.data[r.at]
 		switch r.want {
 		case wantMore:
 			switch {
 			case r.depth == 0:
 				return t, ErrTrailing
 			case c == ',':
-				r.i++
+				r.at++
 				r.want = wantValue
 				if r.inObject() {
 					r.want = wantKey
@@ -130,10 +130,10 @@ func (r *jsonReader) close(c byte) (t token, err error) {
 	if r.inObject() != (c == '}') || c != '}' && c != ']' {
 		return t, ErrJSON
 	}
-	r.i++
+	r.at++
 	r.depth--
 	r.want = wantMore
-	return token{kind: tokenClose, start: r.i - 1, end: r.i}, nil
+	return token{kind: tokenClose, start: r.at - 1, end: r.at}, nil
 }
 
 func (r *jsonReader) key(c byte) (t token, err error) {
@@ -143,16 +143,16 @@ func (r *jsonReader) key(c byte) (t token, err error) {
 	if t, err = r.value(c); err != nil {
 		return t, err
 	}
-	for r.i < len(r.b) && isSpace(r.b[r.i]) {
-		r.i++
+	for r.at < len(r.data) && isSpace(r.data[r.at]) {
+		r.at++
 	}
-	if r.i == len(r.b) {
+	if r.at == len(r.data) {
 		return t, ErrTruncated
 	}
-	if r.b[r.i] != ':' {
+	if r.data[r.at] != ':' {
 		return t, ErrJSON
 	}
-	r.i++
+	r.at++
 	r.want = wantValue
 	return t, nil
 }
@@ -161,14 +161,14 @@ func (r *jsonReader) value(c byte) (t token, err error) {
 	if r.values++; r.values > MaxValues {
 		return t, ErrValues
 	}
-	t.start = r.i
+	t.start = r.at
 	r.want = wantMore
 	switch c {
 	case '[', '{':
 		if r.depth == MaxDepth {
 			return t, ErrDepth
 		}
-		r.i++
+		r.at++
 		r.depth++
 		r.object &^= 1 << r.depth
 		t.kind, r.want = tokenArray, wantFirst
@@ -188,26 +188,26 @@ func (r *jsonReader) value(c byte) (t token, err error) {
 	default:
 		err = r.number(&t)
 	}
-	t.end = r.i
+	t.end = r.at
 	return t, err
 }
 
 func (r *jsonReader) word(w string) error {
-	rest := r.b[r.i:]
+	rest := r.data[r.at:]
 	if len(rest) < len(w) || string(rest[:len(w)]) != w {
 		return ErrJSON
 	}
-	r.i += len(w)
+	r.at += len(w)
 	return nil
 }
 
 // text reads a string up to its closing quote.
 func (r *jsonReader) text() (escaped bool, err error) {
-	b, i := r.b, r.i+1
+	b, i := r.data, r.at+1
 	for i < len(b) {
 		switch c := b[i]; {
 		case c == '"':
-			r.i = i + 1
+			r.at = i + 1
 			return escaped, nil
 		case c < ' ':
 			return false, ErrJSON
@@ -264,7 +264,7 @@ func hex4(b []byte) (v rune, ok bool) {
 
 // number reads a number.
 func (r *jsonReader) number(t *token) error {
-	b, i := r.b, r.i
+	b, i := r.data, r.at
 	if b[i] == '-' {
 		t.negative = true
 		i++
@@ -300,7 +300,7 @@ func (r *jsonReader) number(t *token) error {
 			return ErrJSON
 		}
 	}
-	r.i = i
+	r.at = i
 	if whole {
 		t.kind = tokenInt
 		if overflow || t.negative && v > 1<<63 {

@@ -98,5 +98,5 @@ func payloadAt(body []byte) int {
 			return -1
 		}
 	}
-	return c.i
+	return c.at
 }

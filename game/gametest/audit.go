@@ -24,14 +24,14 @@ func (w *World) audit(p *entity.Part, c *part.Context) {
 		committed = p.Impl.Snapshot(nil)
 	}
 	if !out.Changed && !bytes.Equal(state, committed) {
-		w.t.Errorf("gametest: %v changed its state in a function that must only read it, such as that of Read or View", c.Me)
+		w.tb.Errorf("gametest: %v changed its state in a function that must only read it, such as that of Read or View", c.Me)
 		state = bytes.Clone(committed)
 	}
 	if !out.Changed && !p.IsKept {
 		return
 	}
 	if err := p.Impl.Restore(state); err != nil {
-		w.t.Errorf("gametest: %v cannot restore its own state: %v", c.Me, err)
+		w.tb.Errorf("gametest: %v cannot restore its own state: %v", c.Me, err)
 	}
 	spoil(state)
 }

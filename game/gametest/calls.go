@@ -13,7 +13,7 @@ import (
 
 // Pending is a call that was begun with Start.
 type Pending struct {
-	w        *World
+	world    *World
 	deadline time.Time
 	code     protocol.Code // "": there is no answer yet
 	payload  game.Payload
@@ -25,8 +25,8 @@ func (p *Pending) Done() bool { return p.code != "" }
 // Wait returns the answer: CodeOK and the payload, or another code and its failure (protocol.ParseFailure). If needed, it moves the clock
 // forward. It waits no longer than a client (10 s) or a part (5 s) would.
 func (p *Pending) Wait() (protocol.Code, game.Payload) {
-	p.w.t.Helper()
-	if p.w.runUntil(p.deadline, p.Done); !p.Done() {
+	p.world.tb.Helper()
+	if p.world.runUntil(p.deadline, p.Done); !p.Done() {
 		return protocol.CodeUnavailable, protocol.AppendFailure(nil, "no answer within its deadline", -1)
 	}
 	return p.code, p.payload
@@ -34,14 +34,14 @@ func (p *Pending) Wait() (protocol.Code, game.Payload) {
 
 // Call calls an event of a part as another part would, not as a client, and waits for the answer as [Player.Call] does.
 func (w *World) Call(from, to game.Address, event string, payload any) (protocol.Code, game.Payload) {
-	w.t.Helper()
+	w.tb.Helper()
 	return w.Start(from, to, event, payload).Wait()
 }
 
 // Start is Call without waiting for the answer.
 func (w *World) Start(from, to game.Address, event string, payload any) *Pending {
 	w.last++
-	p := &Pending{w: w, deadline: w.Now().Add(part.CallTimeout)}
+	p := &Pending{world: w, deadline: w.Now().Add(part.CallTimeout)}
 	e := envelope.NewCall(envelope.Call, envelope.KeyOf(from), from.Topic, to, event, w.encode(payload))
 	e.Ref, e.TTL = 1<<63+w.last, part.CallTimeout
 	w.catch[answerID{key: e.From, ref: e.Ref}] = func(a *envelope.Envelope) { p.code, p.payload = a.Answer().Code, a.Payload }

@@ -18,7 +18,7 @@ import (
 var here = envelope.NodeID{Name: "here", Boot: 1}
 
 // node is what the entities see of the World: their router and their cluster.
-type node struct{ w *World }
+type node struct{ world *World }
 
 // newPolicy makes the World the owner of all partitions, without copies.
 func (w *World) newPolicy() *replica.Policy {
@@ -32,12 +32,12 @@ func (w *World) newPolicy() *replica.Policy {
 }
 
 func (n node) Self() envelope.NodeID             { return here }
-func (n node) Table() *shard.Table               { return n.w.table }
+func (n node) Table() *shard.Table               { return n.world.table }
 func (n node) Where(game.Address) (string, bool) { return here.Name, true }
 func (n node) Route(e *envelope.Envelope) error  { return n.ToNode(envelope.NodeID{}, e) }
 
 func (n node) ToNode(to envelope.NodeID, e *envelope.Envelope) error {
-	n.w.send(e, to)
+	n.world.send(e, to)
 	return nil
 }
 

@@ -24,9 +24,9 @@ var hi = object{"text": "hi"}
 // unanswered makes calls that the room executes, but whose answers are lost on the way to the player's entity. Answers are lost until
 // the test resets World.leave.
 func (p *Player) unanswered(topic string, events ...string) {
-	p.w.leave = func(e *envelope.Envelope, to envelope.NodeID) {
+	p.world.leave = func(e *envelope.Envelope, to envelope.NodeID) {
 		if e.Kind != envelope.Reply {
-			p.w.send(e, to)
+			p.world.send(e, to)
 		}
 	}
 	for _, event := range events {

@@ -13,7 +13,7 @@ import (
 
 // Player is a player with a client that records every push.
 type Player struct {
-	w       *World
+	world   *World
 	name    string
 	role    string
 	session string              // "": there is none
@@ -38,9 +38,9 @@ func (w *World) Player(name string) *Player {
 		return p
 	}
 	if !protocol.ValidPlayer(name) {
-		w.t.Fatalf("gametest: %q is no player's name", name)
+		w.tb.Fatalf("gametest: %q is no player's name", name)
 	}
-	p := &Player{w: w, name: name, role: part.AnyRole, last: map[string]game.Payload{}, replies: map[string]game.Payload{},
+	p := &Player{world: w, name: name, role: part.AnyRole, last: map[string]game.Payload{}, replies: map[string]game.Payload{},
 		calls: map[uint64]*Pending{}, seen: map[string]uint64{}}
 	w.players[name] = p
 	p.Resume()
@@ -60,7 +60,7 @@ func (p *Player) SetRole(role string) {
 // Call sends a call of the player's client and waits for its answer; see [Pending.Wait]. payload is nil (no payload), a struct, a map
 // or a game.Payload. Use [JSON] for the payload of a JSON client.
 func (p *Player) Call(topic, event string, payload any) (protocol.Code, game.Payload) {
-	p.w.t.Helper()
+	p.world.tb.Helper()
 	code, answer := p.Start(topic, event, payload).Wait()
 	if code == protocol.CodeOK {
 		p.replies[topic+" "+event] = answer.Clone()
@@ -73,27 +73,27 @@ func (p *Player) Call(topic, event string, payload any) (protocol.Code, game.Pay
 
 // Start sends a call and does not wait for the answer. A client without a connection connects first.
 func (p *Player) Start(topic, event string, payload any) *Pending {
-	p.w.t.Helper()
+	p.world.tb.Helper()
 	p.Resume()
 	p.ref++
-	call := &Pending{w: p.w, deadline: p.w.Now().Add(clientTimeout)}
+	call := &Pending{world: p.world, deadline: p.world.Now().Add(clientTimeout)}
 	if err := p.send(p.ref, topic, event, payload); err != nil {
 		call.code, call.payload = protocol.CodeInvalid, protocol.AppendFailure(nil, err.Error(), -1)
 	} else {
 		p.calls[p.ref] = call
 	}
-	p.w.settle()
+	p.world.settle()
 	return call
 }
 
 // Cast sends an event that gets no answer.
 func (p *Player) Cast(topic, event string, payload any) {
-	p.w.t.Helper()
+	p.world.tb.Helper()
 	p.Resume()
 	if err := p.send(0, topic, event, payload); err != nil {
-		p.w.t.Errorf("%s: %s %s: %v", p.name, topic, event, err)
+		p.world.tb.Errorf("%s: %s %s: %v", p.name, topic, event, err)
 	}
-	p.w.settle()
+	p.world.settle()
 }
 
 // SetLag makes the player's next calls look as if a node had received them d ago; see [game.Context.Age].
@@ -101,7 +101,7 @@ func (p *Player) SetLag(d time.Duration) { p.lag = d }
 
 // send queues a call, unless the listener would refuse it.
 func (p *Player) send(ref uint64, topic, event string, payload any) error {
-	body := p.w.encode(payload)
+	body := p.world.encode(payload)
 	frame := protocol.AppendCall(nil, ref, topic, event, body)
 	if n := len(frame) - protocol.LengthSize; n > protocol.MaxFrameIn {
 		return fmt.Errorf("the call has %d bytes, the limit is %d", n, protocol.MaxFrameIn)
@@ -111,7 +111,7 @@ func (p *Player) send(ref uint64, topic, event string, payload any) error {
 	}
 	e := envelope.NewFrames(p.key(), p.conn, frame)
 	if p.lag > 0 {
-		e.Received = uint64(p.w.Now().Add(-p.lag).UnixMilli())
+		e.Received = uint64(p.world.Now().Add(-p.lag).UnixMilli())
 	}
 	p.post(e)
 	return nil
@@ -122,39 +122,39 @@ func (p *Player) key() string { return envelope.PlayerPrefix + p.name }
 // post sends what the gateway of the connection would send to the player's entity.
 func (p *Player) post(e envelope.Envelope) {
 	e.Node = here
-	p.w.route(&e)
+	p.world.route(&e)
 }
 
 // OK is Call, and stops the test when the answer is not ok.
 func (p *Player) OK(topic, event string, payload any) Value {
-	p.w.t.Helper()
+	p.world.tb.Helper()
 	code, answer := p.Call(topic, event, payload)
-	v := Value{p.w.t, answer}
+	v := Value{p.world.tb, answer}
 	if code != protocol.CodeOK {
-		p.w.t.Fatalf("%s: %s %s: %s %s", p.name, topic, event, code, v)
+		p.world.tb.Fatalf("%s: %s %s: %s %s", p.name, topic, event, code, v)
 	}
 	return v
 }
 
 // Refused is Call, and fails the test when the answer does not have this code.
 func (p *Player) Refused(code protocol.Code, topic, event string, payload any) {
-	p.w.t.Helper()
+	p.world.tb.Helper()
 	if got, answer := p.Call(topic, event, payload); got != code {
-		p.w.t.Errorf("%s: %s %s: %s %s, want %s", p.name, topic, event, got, Value{p.w.t, answer}, code)
+		p.world.tb.Errorf("%s: %s %s: %s %s, want %s", p.name, topic, event, got, Value{p.world.tb, answer}, code)
 	}
 }
 
 // Drop breaks the connection of the player's client. The session waits a minute for Resume.
 func (p *Player) Drop() {
-	p.w.settle()
+	p.world.settle()
 	p.disconnect(0)
-	p.w.settle()
+	p.world.settle()
 }
 
 func (p *Player) disconnect(flags envelope.Flags) {
 	if p.conn != 0 {
 		p.post(envelope.NewGone(p.key(), p.conn, flags))
-		delete(p.w.sockets, p.conn)
+		delete(p.world.sockets, p.conn)
 		p.conn = 0
 	}
 }
@@ -163,8 +163,8 @@ func (p *Player) disconnect(flags envelope.Flags) {
 // new one begins.
 func (p *Player) Resume() {
 	if p.conn == 0 {
-		p.w.last++
-		p.conn, p.w.sockets[p.w.last] = p.w.last, p
+		p.world.last++
+		p.conn, p.world.sockets[p.world.last] = p.world.last, p
 		p.hello()
 	}
 }
@@ -177,15 +177,15 @@ func (p *Player) hello() {
 	e := envelope.NewHello(p.key(), here, p.conn, p.role, h)
 	e.Flags = envelope.FlagText
 	p.post(e)
-	p.w.settle()
+	p.world.settle()
 }
 
 // End ends the player's session and memberships, as when the client says BYE. A client without a connection connects first.
 func (p *Player) End() {
 	p.Resume()
-	p.w.settle()
+	p.world.settle()
 	p.disconnect(envelope.FlagBye)
-	p.w.settle()
+	p.world.settle()
 }
 
 // out handles a message of the player's entity to the connection.
@@ -242,12 +242,12 @@ func (p *Player) receive(topic string, offset uint64, event string, payload game
 	payload = payload.Clone()
 	p.seen[topic] = max(p.seen[topic], offset)
 	p.last[topic+" "+event] = payload
-	p.unseen = append(p.unseen, Push{topic, offset, event, Value{p.w.t, payload}})
+	p.unseen = append(p.unseen, Push{topic, offset, event, Value{p.world.tb, payload}})
 }
 
 // Pushes returns the pushes since the last call, in order.
 func (p *Player) Pushes() []Push {
-	p.w.settle()
+	p.world.settle()
 	all := p.unseen
 	p.unseen = nil
 	return all
@@ -255,14 +255,14 @@ func (p *Player) Pushes() []Push {
 
 // Push returns the oldest push of that event that the test has not taken yet. If there is none, it stops the test.
 func (p *Player) Push(event string) Push {
-	p.w.t.Helper()
-	p.w.settle()
+	p.world.tb.Helper()
+	p.world.settle()
 	for i, push := range p.unseen {
 		if push.Event == event {
 			p.unseen = append(p.unseen[:i:i], p.unseen[i+1:]...)
 			return push
 		}
 	}
-	p.w.t.Fatalf("%s: no push %q; there are %v", p.name, event, p.unseen)
+	p.world.tb.Fatalf("%s: no push %q; there are %v", p.name, event, p.unseen)
 	return Push{}
 }

@@ -52,7 +52,7 @@ func (w *World) try(t *part.Task, arg game.Payload) (out game.Payload, panicked 
 	defer func() {
 		if v := recover(); v != nil {
 			w.panics++
-			w.t.Logf("gametest: a task panicked: %v\n%s", v, debug.Stack())
+			w.tb.Logf("gametest: a task panicked: %v\n%s", v, debug.Stack())
 			panicked = true
 		}
 	}()

@@ -82,10 +82,10 @@ func TestALoopOverMembersMayRemoveThem(t *testing.T) {
 		}
 	}))
 	for i := range 100 {
-		ann.w.Player("p"+strconv.Itoa(i)).OK("r:", "join", nil)
+		ann.world.Player("p"+strconv.Itoa(i)).OK("r:", "join", nil)
 	}
-	if ann.OK("r:", "clear", nil); len(ann.w.Members("r:")) > 0 {
-		t.Errorf("%d members are left", len(ann.w.Members("r:")))
+	if ann.OK("r:", "clear", nil); len(ann.world.Members("r:")) > 0 {
+		t.Errorf("%d members are left", len(ann.world.Members("r:")))
 	}
 }
 
@@ -107,7 +107,7 @@ func TestNothingHappensInAClosedRoom(t *testing.T) {
 				c.Deliver(game.Address{Topic: "r:"}, "buy", nil)
 			}))
 		ann.unanswered("r:", by)
-		ann.w.leave = ann.w.send
+		ann.world.leave = ann.world.send
 		if code, _ := ann.resend(ann.ref, "r:", by, hi); code != protocol.CodeOK {
 			t.Errorf("%s: sent again, the call gets %s", by, code)
 		}

@@ -10,7 +10,7 @@ import (
 
 // Value is a payload whose methods fail the test when a key is missing or has another type.
 type Value struct {
-	t       testing.TB
+	tb      testing.TB
 	Payload game.Payload
 }
 
@@ -24,11 +24,11 @@ func (v Value) String() string {
 }
 
 func read[T any](v Value, key string, get func(*part.Fields, string) T) T {
-	v.t.Helper()
+	v.tb.Helper()
 	f := v.Payload.Fields()
 	x := get(&f, key)
 	if err := f.Err(); err != nil {
-		v.t.Errorf("%s in %s", err, v)
+		v.tb.Errorf("%s in %s", err, v)
 	}
 	return x
 }
@@ -37,26 +37,26 @@ func read[T any](v Value, key string, get func(*part.Fields, string) T) T {
 func (v Value) Has(key string) bool { return read(v, key, (*part.Fields).Has) }
 
 // Int reads a whole number.
-func (v Value) Int(key string) int64 { v.t.Helper(); return read(v, key, (*part.Fields).Int) }
+func (v Value) Int(key string) int64 { v.tb.Helper(); return read(v, key, (*part.Fields).Int) }
 
 // Text reads a text.
-func (v Value) Text(key string) string { v.t.Helper(); return read(v, key, (*part.Fields).Text) }
+func (v Value) Text(key string) string { v.tb.Helper(); return read(v, key, (*part.Fields).Text) }
 
 // Bool reads true or false.
-func (v Value) Bool(key string) bool { v.t.Helper(); return read(v, key, (*part.Fields).Bool) }
+func (v Value) Bool(key string) bool { v.tb.Helper(); return read(v, key, (*part.Fields).Bool) }
 
 // Value reads a map inside the map.
-func (v Value) Value(key string) Value { return Value{v.t, read(v, key, (*part.Fields).Raw)} }
+func (v Value) Value(key string) Value { return Value{v.tb, read(v, key, (*part.Fields).Raw)} }
 
 // Ints reads a list of whole numbers.
 func (v Value) Ints(key string) []int64 {
-	v.t.Helper()
+	v.tb.Helper()
 	var out []int64
 	for _, p := range read(v, key, (*part.Fields).List) {
 		cur := protocol.NewCursor(p)
 		n, ok := cur.Int()
 		if !ok {
-			v.t.Errorf("%s: want whole numbers in %s", key, v)
+			v.tb.Errorf("%s: want whole numbers in %s", key, v)
 		}
 		out = append(out, n)
 	}
@@ -65,13 +65,13 @@ func (v Value) Ints(key string) []int64 {
 
 // Texts reads a list of texts.
 func (v Value) Texts(key string) []string {
-	v.t.Helper()
+	v.tb.Helper()
 	var out []string
 	for _, p := range read(v, key, (*part.Fields).List) {
 		cur := protocol.NewCursor(p)
 		s, ok := cur.Text()
 		if !ok {
-			v.t.Errorf("%s: want texts in %s", key, v)
+			v.tb.Errorf("%s: want texts in %s", key, v)
 		}
 		out = append(out, string(s))
 	}
@@ -83,7 +83,7 @@ func JSON(text string) game.Payload { return protocol.AppendTaggedJSON(nil, []by
 
 // encode turns the argument of a test's call into a payload.
 func (w *World) encode(v any) game.Payload {
-	w.t.Helper()
+	w.tb.Helper()
 	if v == nil {
 		return nil
 	}

@@ -9,7 +9,7 @@ import (
 
 // Type sends a line as a person with nc would type it: "join chat:lobby", "bye", or a word of one of the games.
 func (p *Player) Type(line string) (protocol.Code, game.Payload) {
-	p.w.t.Helper()
+	p.world.tb.Helper()
 	word, args, _ := strings.Cut(line, " ")
 	switch word {
 	case "join":
@@ -18,7 +18,7 @@ func (p *Player) Type(line string) (protocol.Code, game.Payload) {
 		p.End()
 		return protocol.CodeOK, nil
 	}
-	for _, g := range p.w.games {
+	for _, g := range p.world.games {
 		for _, wd := range g.Words {
 			if wd.Name != word {
 				continue
@@ -37,18 +37,18 @@ func (p *Player) Type(line string) (protocol.Code, game.Payload) {
 			return p.Call(topic, wd.Event, payload)
 		}
 	}
-	p.w.t.Fatalf("gametest: no game has the word %q", word)
+	p.world.tb.Fatalf("gametest: no game has the word %q", word)
 	return "", nil
 }
 
 // memory is what a word-mode connection remembers.
 type memory struct {
-	p     *Player
-	topic string
+	player *Player
+	topic  string
 }
 
 // Pushed implements game.Memory.
-func (m memory) Pushed(event string) game.Payload { return m.p.last[m.topic+" "+event] }
+func (m memory) Pushed(event string) game.Payload { return m.player.last[m.topic+" "+event] }
 
 // Replied implements game.Memory.
-func (m memory) Replied(event string) game.Payload { return m.p.replies[m.topic+" "+event] }
+func (m memory) Replied(event string) game.Payload { return m.player.replies[m.topic+" "+event] }

@@ -25,7 +25,7 @@ import (
 // World is a node without a network. It has games, players, rooms and a clock that only [World.Advance] moves. It belongs to the goroutine
 // of its test.
 type World struct {
-	t       testing.TB
+	tb      testing.TB
 	games   map[string]*game.Game
 	worker  shard.Stepper
 	table   *shard.Table
@@ -64,7 +64,7 @@ const maxSteps = 5_000_000
 // New creates a world with these games. The test fails when two games have the same name, or one has a name that the server refuses.
 func New(t testing.TB, games ...game.Game) *World {
 	t.Helper()
-	w := &World{t: t, games: map[string]*game.Game{}, gate: tally.NewGate(), players: map[string]*Player{}, sockets: map[uint64]*Player{},
+	w := &World{tb: t, games: map[string]*game.Game{}, gate: tally.NewGate(), players: map[string]*Player{}, sockets: map[uint64]*Player{},
 		streams: map[string]map[uint64]*Player{}, catch: map[answerID]func(*envelope.Envelope){},
 		jobs: map[answerID]*job{}, watched: map[workerID]*watchedWorker{}}
 	for _, g := range games {
@@ -102,11 +102,11 @@ func New(t testing.TB, games ...game.Game) *World {
 // notice.
 func (w *World) died(l actor.DeadLetter) {
 	if l.Stack == "" {
-		w.t.Errorf("gametest: %s: %s", l.What, l.Cause)
+		w.tb.Errorf("gametest: %s: %s", l.What, l.Cause)
 		return
 	}
 	w.panics++
-	w.t.Logf("gametest: %s panicked: %s\n%s", l.What, l.Cause, l.Stack)
+	w.tb.Logf("gametest: %s panicked: %s\n%s", l.What, l.Cause, l.Stack)
 }
 
 // Now is the time on the world's clock.
@@ -120,7 +120,7 @@ func (w *World) Panics() int { return w.panics }
 
 // Advance moves the clock forward by d. Timers fire, rooms tick and calls time out at their times, in order.
 func (w *World) Advance(d time.Duration) {
-	w.t.Helper()
+	w.tb.Helper()
 	end := w.Now().Add(d)
 	w.runUntil(end, func() bool { return false })
 	w.worker.SetNow(end)
@@ -128,7 +128,7 @@ func (w *World) Advance(d time.Duration) {
 
 // runUntil lets everything happen that is due until end. It stops earlier when isDone returns true.
 func (w *World) runUntil(end time.Time, isDone func() bool) {
-	w.t.Helper()
+	w.tb.Helper()
 	for w.settle(); !isDone(); w.settle() {
 		if len(w.events) == 0 || w.events[0].at.After(end) {
 			if !w.worker.WakeNext(end) {
@@ -146,7 +146,7 @@ func (w *World) runUntil(end time.Time, isDone func() bool) {
 func (w *World) settle() {
 	for steps := 0; len(w.queue) > 0 || w.worker.WakeNext(w.Now()); steps++ {
 		if steps > maxSteps {
-			w.t.Fatal("gametest: messages cause each other without end")
+			w.tb.Fatal("gametest: messages cause each other without end")
 		}
 		if len(w.queue) == 0 {
 			continue

@@ -10,10 +10,10 @@ import (
 
 // stream is one response with server-sent events.
 type stream struct {
-	s  *Server
-	w  http.ResponseWriter
-	r  *http.Request
-	rc *http.ResponseController
+	server   *Server
+	response http.ResponseWriter
+	request  *http.Request
+	rc       *http.ResponseController
 }
 
 // open starts a stream. If too many are open, it answers that and returns false. Otherwise the caller must call closeStream.
@@ -28,7 +28,7 @@ func (s *Server) open(w http.ResponseWriter, r *http.Request) (st *stream, ok bo
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(http.StatusOK)
-	return &stream{s: s, w: w, r: r, rc: http.NewResponseController(w)}, true
+	return &stream{server: s, response: w, request: r, rc: http.NewResponseController(w)}, true
 }
 
 func (s *Server) closeStream() {
@@ -38,7 +38,7 @@ func (s *Server) closeStream() {
 
 // allowed reports whether the request would still be allowed. A stream has no end, but its token may have been removed since it began.
 func (st *stream) allowed() bool {
-	_, status, _ := st.s.judge(st.r)
+	_, status, _ := st.server.judge(st.request)
 	return status == 0
 }
 
@@ -56,7 +56,7 @@ func (st *stream) send(id uint64, v any) bool {
 			text = "id: " + strconv.FormatUint(id, 10) + "\n" + text
 		}
 	}
-	if _, err := st.w.Write([]byte(text)); err != nil {
+	if _, err := st.response.Write([]byte(text)); err != nil {
 		return false
 	}
 	return st.rc.Flush() == nil

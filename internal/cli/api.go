@@ -31,11 +31,11 @@ func addAPI(cmd *cobra.Command, e *Env) *api {
 // open decides which node to ask, and reads the token.
 func (a *api) open() error {
 	for _, d := range []struct {
-		v    *string
-		name string
+		value *string
+		name  string
 	}{{&a.addr, "GAMED_SERVER"}, {&a.tokenFile, "GAMED_ADMIN_TOKEN_FILE"}} {
-		if *d.v == "" {
-			*d.v = a.env.getenv(d.name)
+		if *d.value == "" {
+			*d.value = a.env.getenv(d.name)
 		}
 	}
 	base, err := adminURL(a.addr)

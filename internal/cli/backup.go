@@ -119,7 +119,7 @@ func (a *api) download(ctx context.Context, file *os.File) (s archive.Summary, e
 	if err := file.Truncate(0); err != nil {
 		return s, backoff.Permanent(err)
 	}
-	progress := counter{w: a.env.Stderr, what: "records received"}
+	progress := counter{out: a.env.Stderr, what: "records received"}
 	s, err = archive.Read(io.TeeReader(body, io.NewOffsetWriter(file, 0)), func([]byte) error {
 		progress.add()
 		silence.Reset(backupSilence)

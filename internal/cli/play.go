@@ -55,8 +55,8 @@ the input.`,
 
 // player is a person at a terminal.
 type player struct {
-	c     *client.Client
-	words map[string]part.Word
+	client *client.Client
+	words  map[string]part.Word
 
 	mu    sync.Mutex // guards the fields below
 	out   io.Writer
@@ -95,7 +95,7 @@ func play(ctx context.Context, e *Env, addrs []string, opt client.Options, topic
 		return LoginError(addrs, err)
 	}
 	defer c.Close()
-	p.c = c
+	p.client = c
 	if topic != "" {
 		p.do(ctx, "join "+topic)
 	}
@@ -228,7 +228,7 @@ func (p *player) word(ctx context.Context, name, args string) {
 }
 
 func (p *player) call(ctx context.Context, topic, event string, payload part.Payload) {
-	answer, err := p.c.Call(ctx, topic, event, payload)
+	answer, err := p.client.Call(ctx, topic, event, payload)
 	if err != nil {
 		p.say("- %v", err)
 		return
@@ -266,14 +266,14 @@ func (p *player) remember(kind, topic, event string, payload part.Payload) {
 
 // memory gives a game's commands access to what their topic has sent.
 type memory struct {
-	p     *player
-	topic string
+	player *player
+	topic  string
 }
 
 func (m memory) get(kind, event string) part.Payload {
-	m.p.mu.Lock()
-	defer m.p.mu.Unlock()
-	return m.p.mem[kind+" "+m.topic+" "+event]
+	m.player.mu.Lock()
+	defer m.player.mu.Unlock()
+	return m.player.mem[kind+" "+m.topic+" "+event]
 }
 
 func (m memory) Pushed(event string) part.Payload  { return m.get("push", event) }

@@ -165,22 +165,22 @@ func (c *storeCommand) scan(ctx context.Context, each func(r store.Record, damag
 
 // counter shows the progress on standard error, once a second.
 type counter struct {
-	w    io.Writer
-	what string
-	n    int
-	next time.Time
+	out   io.Writer
+	what  string
+	count int
+	next  time.Time
 }
 
 func (c *counter) add() {
-	if c.n++; c.n%256 == 0 && time.Now().After(c.next) {
+	if c.count++; c.count%256 == 0 && time.Now().After(c.next) {
 		c.next = time.Now().Add(time.Second)
-		_, _ = fmt.Fprintf(c.w, "%d %s\n", c.n, c.what) // an error only means that nobody reads it
+		_, _ = fmt.Fprintf(c.out, "%d %s\n", c.count, c.what) // an error only means that nobody reads it
 	}
 }
 
 // check reads all records and reports the damaged ones.
 func (c *storeCommand) check(ctx context.Context) error {
-	seen, damaged, size := counter{w: c.env.Stderr, what: "records read"}, 0, 0
+	seen, damaged, size := counter{out: c.env.Stderr, what: "records read"}, 0, 0
 	err := c.scan(ctx, func(r store.Record, damage error) (err error) {
 		if damage != nil {
 			damaged++
@@ -195,9 +195,9 @@ func (c *storeCommand) check(ctx context.Context) error {
 	case err != nil:
 		return err
 	case damaged > 0:
-		return Finding(fmt.Errorf("%d records are damaged, %d are well: %s", damaged, seen.n, c.repairAdvice()))
+		return Finding(fmt.Errorf("%d records are damaged, %d are well: %s", damaged, seen.count, c.repairAdvice()))
 	}
-	_, err = fmt.Fprintf(c.env.Stdout, "✓ %d records, %d bytes\n", seen.n, size)
+	_, err = fmt.Fprintf(c.env.Stdout, "✓ %d records, %d bytes\n", seen.count, size)
 	return err
 }
 
@@ -213,7 +213,7 @@ func (c *storeCommand) repairAdvice() string {
 func (c *storeCommand) export(ctx context.Context) error {
 	out := bufio.NewWriterSize(c.env.Stdout, 1<<16)
 	enc := json.NewEncoder(out)
-	done, damaged := counter{w: c.env.Stderr, what: "records exported"}, 0
+	done, damaged := counter{out: c.env.Stderr, what: "records exported"}, 0
 	err := c.scan(ctx, func(r store.Record, damage error) error {
 		if damage != nil {
 			damaged++
@@ -227,7 +227,7 @@ func (c *storeCommand) export(ctx context.Context) error {
 	if err := errors.Join(err, out.Flush()); err != nil {
 		return err
 	}
-	fmt.Fprintf(c.env.Stderr, "%d records exported\n", done.n)
+	fmt.Fprintf(c.env.Stderr, "%d records exported\n", done.count)
 	if damaged > 0 {
 		return Finding(fmt.Errorf("%d damaged records are left out (see gamed store check)", damaged))
 	}

@@ -42,7 +42,7 @@ type importer struct {
 
 func (c *storeCommand) newImporter() *importer {
 	return &importer{storeCommand: c, present: map[string]bool{}, imported: map[string]store.Version{}, kept: map[string]bool{},
-		pending: map[string]store.Write{}, done: counter{w: c.env.Stderr, what: "records imported"}}
+		pending: map[string]store.Write{}, done: counter{out: c.env.Stderr, what: "records imported"}}
 }
 
 // importLines imports the lines that export has written.
@@ -61,7 +61,7 @@ func (c *storeCommand) importLines(ctx context.Context) error {
 	case badLine != nil:
 		return Finding(badLine)
 	}
-	fmt.Fprintf(c.env.Stdout, "✓ %d records read, %d imported\n", im.done.n, len(im.imported))
+	fmt.Fprintf(c.env.Stdout, "✓ %d records read, %d imported\n", im.done.count, len(im.imported))
 	if len(im.kept) > 0 {
 		return Finding(fmt.Errorf("%d records are in the store already and stay; --force replaces them", len(im.kept)))
 	}

@@ -54,14 +54,14 @@ give the file to all nodes again.`,
 			return err
 		}
 		for _, d := range []struct {
-			v                *string
+			value            *string
 			variable, absent string
 		}{{&o.file, "GAMED_AUTH_KEY_FILE", ""}, {&o.cluster, "GAMED_CLUSTER", config.Default().Cluster}} {
-			if *d.v == "" {
-				*d.v = e.getenv(d.variable)
+			if *d.value == "" {
+				*d.value = e.getenv(d.variable)
 			}
-			if *d.v == "" {
-				*d.v = d.absent
+			if *d.value == "" {
+				*d.value = d.absent
 			}
 		}
 		switch changes := o.newKey != "" || o.dropKey != ""; {

@@ -116,7 +116,7 @@ func (c *Cluster) machineConfig() agreement.Config {
 	o := &c.opt
 	cfg := agreement.Config{Self: c.self, Started: c.began.UnixMilli(), Name: o.Cluster, Zone: o.Zone, Copies: o.Copies, Expect: o.Expect,
 		Search: len(o.Join) > 0, PlaysOn: o.Policy == Available, Store: o.Store, HasDir: o.Dir != nil,
-		Imported: o.Imported, ImportedTerm: o.ImportedTerm, Place: (&placer{c: c}).place}
+		Imported: o.Imported, ImportedTerm: o.ImportedTerm, Place: (&placer{cluster: c}).place}
 	if o.Dir != nil {
 		cfg.Log = o.Dir.Read()
 	}
@@ -220,7 +220,8 @@ func (c *Cluster) work(ctx context.Context, cancel context.CancelCauseFunc) {
 
 // ending returns the error of Run for the cause that ended its context.
 func ending(cause error) error {
-	if cause == nil || errors.Is(cause, context.Canceled) || errors.Is(cause, context.DeadlineExceeded) || errors.Is(cause, errKilled) {
+	isAskedFor := errors.Is(cause, context.Canceled) || errors.Is(cause, context.DeadlineExceeded)
+	if cause == nil || isAskedFor || errors.Is(cause, errKilled) {
 		return nil
 	}
 	return cause

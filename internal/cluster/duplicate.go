@@ -48,7 +48,8 @@ func (l *loop) held(now time.Time) bool {
 
 // twin reports whether gossip lists m as a live node with this node's name.
 func (l *loop) twin(m *member) bool {
-	return m.id.Name == l.self.Name && m.gossip && !m.left && m.unfit == ""
+	isLive := m.gossip && !m.left && m.unfit == ""
+	return isLive && m.id.Name == l.self.Name
 }
 
 // askTwins asks the nodes with this node's name whether they are alive. It does so only while this node starts.
@@ -57,17 +58,18 @@ func (l *loop) askTwins(now time.Time) {
 		return
 	}
 	for _, m := range l.members {
-		if !l.twin(m) || m.asking || now.Sub(m.asked) < askAgain || l.asking >= askAtOnce {
+		isAsked := m.asking || now.Sub(m.asked) < askAgain
+		if !l.twin(m) || isAsked || l.asking >= askAtOnce {
 			continue
 		}
 		m.asking, m.asked = true, now
 		l.asking++
 		id, addr := m.id, m.meta.Mesh
-		l.c.tasks.Go(func() {
+		l.cluster.tasks.Go(func() {
 			ctx, cancel := context.WithTimeout(l.ctx, askTimeout)
 			defer cancel()
-			alive := l.c.mesh.Namesake(ctx, id, addr)
-			l.c.inbox.put(func(in *letters) { keep(in, &in.twins, id, alive) })
+			alive := l.cluster.mesh.Namesake(ctx, id, addr)
+			l.cluster.inbox.put(func(in *letters) { keep(in, &in.twins, id, alive) })
 		})
 	}
 }
@@ -80,8 +82,8 @@ func (l *loop) answered(id shard.NodeID, alive bool) {
 		return
 	}
 	m.asking, m.silent = false, !alive
-	if alive && l.twin(m) && !l.meta.HasServed && l.yields(&m.meta) {
-		l.c.fatal(fmt.Errorf("%w (%s at %s)", ErrDuplicate, id, m.addr))
+	if hasTwin := alive && l.twin(m); hasTwin && !l.meta.HasServed && l.yields(&m.meta) {
+		l.cluster.fatal(fmt.Errorf("%w (%s at %s)", ErrDuplicate, id, m.addr))
 	}
 }
 
@@ -106,8 +108,8 @@ func (l *loop) nameTaken(by shard.NodeID, now time.Time) {
 	switch {
 	case now.Sub(l.taken) <= takenMax:
 	case !l.meta.HasServed:
-		l.c.fatal(fmt.Errorf("%w (says %s)", ErrDuplicate, by))
+		l.cluster.fatal(fmt.Errorf("%w (says %s)", ErrDuplicate, by))
 	case len(l.status.Kin) == 0:
-		l.c.fatal(fmt.Errorf("%w (says %s)", ErrReplaced, by))
+		l.cluster.fatal(fmt.Errorf("%w (says %s)", ErrReplaced, by))
 	}
 }

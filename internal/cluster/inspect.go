@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/hashicorp/memberlist"
 
@@ -163,7 +164,7 @@ func (i *inspector) message(r io.Reader, labelled bool) ([]byte, error) {
 // usualStream reports whether gamed nodes send such a message on a stream. The number of nodes that it announces must fit into its length.
 func usualStream(b []byte) bool {
 	if len(b) == 0 || b[0] != gossipState {
-		return len(b) > 0 && (b[0] == gossipPing || b[0] == gossipAck || b[0] == gossipError)
+		return len(b) > 0 && slices.Contains([]byte{gossipPing, gossipAck, gossipError}, b[0])
 	}
 	c := protocol.NewCursor(b[1:])
 	fields, ok := c.Map()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"strings"
+	"unicode"
 
 	"gamed/internal/logging"
 )
@@ -55,7 +56,7 @@ func kindOf(text string) string {
 		switch {
 		case r == '"':
 			quoted = !quoted
-		case !quoted && (r < '0' || r > '9') && r < 0x80:
+		case !quoted && !unicode.IsDigit(r) && r < 0x80:
 			b.WriteRune(r)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 
 // loop is the state of the goroutine that makes all decisions. Only that goroutine uses it.
 type loop struct {
-	c       *Cluster
+	cluster *Cluster
 	ctx     context.Context
 	self    shard.NodeID
 	started time.Time
@@ -45,7 +45,7 @@ type loop struct {
 }
 
 func newLoop(ctx context.Context, c *Cluster) *loop {
-	return &loop{c: c, ctx: ctx, self: c.self, started: c.began, meta: c.meta, machine: c.machine,
+	return &loop{cluster: c, ctx: ctx, self: c.self, started: c.began, meta: c.meta, machine: c.machine,
 		members: map[shard.NodeID]*member{}, picked: map[string]shard.NodeID{}}
 }
 
@@ -56,10 +56,10 @@ func (l *loop) run() {
 		select {
 		case <-l.ctx.Done():
 			return
-		case <-l.c.inbox.wake:
+		case <-l.cluster.inbox.wake:
 		case <-timer.C:
 		}
-		l.turn(l.c.inbox.take())
+		l.turn(l.cluster.inbox.take())
 		wake := l.machine.Wake()
 		if l.late {
 			wake = min(wake, publishEvery)
@@ -71,7 +71,7 @@ func (l *loop) run() {
 // turn handles all reports in the inbox, lets the machine decide, and publishes what has changed.
 func (l *loop) turn(in letters) {
 	now := time.Now()
-	l.c.metrics.overflow.Add(float64(in.overflow))
+	l.cluster.metrics.overflow.Add(float64(in.overflow))
 	for _, g := range in.gossip {
 		l.hear(g, now)
 	}
@@ -139,7 +139,7 @@ const publishEvery = 50 * time.Millisecond
 
 // step gives an event to the machine. If the host was suspended, the machine learns that first.
 func (l *loop) step(ev agreement.Event) {
-	lease, now := &l.c.lease, time.Now()
+	lease, now := &l.cluster.lease, time.Now()
 	if lease.wasSuspended(now) {
 		l.act(agreement.Suspended{})
 	}
@@ -154,21 +154,21 @@ func (l *loop) act(ev agreement.Event) {
 		case agreement.Install:
 			l.install(a.Table)
 		case agreement.Lease:
-			if before := l.c.lease.until.Swap(int64(a.Until)); before == 0 || a.Until == 0 {
+			if before := l.cluster.lease.until.Swap(int64(a.Until)); before == 0 || a.Until == 0 {
 				l.news = true
 			}
 		case agreement.Send:
-			_ = l.c.mesh.SendControl(a.To, envelope.Pack("", &a.Message)) // it may be lost
+			_ = l.cluster.mesh.SendControl(a.To, envelope.Pack("", &a.Message)) // it may be lost
 		case agreement.Probe:
 			l.probe, l.news = true, true
 		case agreement.Save:
-			l.c.tasks.Go(func() { l.c.saveLog(l.ctx, a.Log) })
+			l.cluster.tasks.Go(func() { l.cluster.saveLog(l.ctx, a.Log) })
 		case agreement.AskClaim:
-			l.c.tasks.Go(func() { l.c.Tell(a.Do(l.ctx, l.c.opt.Database)) })
+			l.cluster.tasks.Go(func() { l.cluster.Tell(a.Do(l.ctx, l.cluster.opt.Database)) })
 		case agreement.Notice:
 			l.notice(a)
 		case agreement.Stop:
-			l.c.fatal(a.Err)
+			l.cluster.fatal(a.Err)
 		}
 	}
 }
@@ -188,11 +188,11 @@ func (c *Cluster) saveLog(ctx context.Context, log []byte) {
 
 func (l *loop) install(t *shard.Table) {
 	l.news = true
-	l.c.metrics.table(t, l.self)
-	l.c.log.Info("table installed", "cluster", t.Cluster, "term", t.Term, "nodes", len(t.Nodes), "cut_off", t.IsCutOff)
-	l.c.time.follow(t, l.c.table.Load(), l.self)
-	l.c.table.Store(t)
-	l.c.opt.OnTable(t)
+	l.cluster.metrics.table(t, l.self)
+	l.cluster.log.Info("table installed", "cluster", t.Cluster, "term", t.Term, "nodes", len(t.Nodes), "cut_off", t.IsCutOff)
+	l.cluster.time.follow(t, l.cluster.table.Load(), l.self)
+	l.cluster.table.Store(t)
+	l.cluster.opt.OnTable(t)
 	l.event(EventTable, shard.NodeID{Name: l.status.Leader}, fmt.Sprintf("term %d with %d nodes", t.Term, len(t.Nodes)))
 }
 
@@ -201,18 +201,18 @@ func (l *loop) notice(n agreement.Notice) {
 	level := slog.LevelWarn
 	switch n.Kind {
 	case agreement.Malformed:
-		l.c.malformed(shard.NodeID{}, "a message about the table was refused", errors.New(n.Text))
+		l.cluster.malformed(shard.NodeID{}, "a message about the table was refused", errors.New(n.Text))
 		return
 	case agreement.Founded, agreement.FromStore:
 		level = slog.LevelInfo
 	case agreement.Lost:
 		level = slog.LevelError
-		l.c.metrics.lost.Add(float64(n.Partitions))
+		l.cluster.metrics.lost.Add(float64(n.Partitions))
 	case agreement.Partial:
-		l.c.metrics.partial.Add(float64(n.Partitions))
+		l.cluster.metrics.partial.Add(float64(n.Partitions))
 	case agreement.Recovered, agreement.GaveWay, agreement.Forgotten:
 	}
-	l.c.log.Log(l.ctx, level, n.Text, "event", string(n.Kind))
+	l.cluster.log.Log(l.ctx, level, n.Text, "event", string(n.Kind))
 	l.event(string(n.Kind), shard.NodeID{}, n.Text)
 }
 
@@ -241,8 +241,8 @@ func (l *loop) hear(g gossiped, now time.Time) {
 	}
 	if why := g.meta.unfit(&l.meta); !wasKnown || before.Config != g.meta.Config {
 		if m.unfit = why; why != "" {
-			l.c.metrics.refused.Inc()
-			l.c.loud.Warn("refused "+id.Name, "node refused", "node", id.String(), "addr", g.addr, "reason", why)
+			l.cluster.metrics.refused.Inc()
+			l.cluster.loud.Warn("refused "+id.Name, "node refused", "node", id.String(), "addr", g.addr, "reason", why)
 			l.event(EventRefused, id, why)
 		}
 	}
@@ -291,11 +291,11 @@ func (l *loop) goodbye() {
 		return
 	}
 	l.leaving = true
-	l.c.tasks.Go(func() {
-		if err := l.c.gossip.list.Leave(leaveWait); err != nil {
-			l.c.log.Debug("leave gossip", "err", err)
+	l.cluster.tasks.Go(func() {
+		if err := l.cluster.gossip.list.Leave(leaveWait); err != nil {
+			l.cluster.log.Debug("leave gossip", "err", err)
 		}
-		close(l.c.left)
+		close(l.cluster.left)
 	})
 }
 
@@ -304,16 +304,16 @@ func (l *loop) publish(now time.Time) {
 	before := l.status
 	l.status = l.machine.Status()
 	l.meta.HasServed = l.status.HasServed
-	l.c.agreed.Store(l.machine.Table())
-	l.c.foreign.Store(new(l.status.Foreign))
+	l.cluster.agreed.Store(l.machine.Table())
+	l.cluster.foreign.Store(new(l.status.Foreign))
 	if now.Sub(l.surveyed) >= heartbeat || l.status.Waiting != "" || l.status.Leader != before.Leader {
 		l.survey(now)
 	}
 	l.describe()
-	l.c.show(l.listed, l.status)
-	l.c.metrics.leader.Set(float64(max(order(l.status.Leader == l.self.Name, false), 0)))
+	l.cluster.show(l.listed, l.status)
+	l.cluster.metrics.leader.Set(float64(max(order(l.status.Leader == l.self.Name, false), 0)))
 	for _, problem := range l.status.Problems {
-		l.c.loud.Warn(problem, "the cluster needs an operator", "problem", problem)
+		l.cluster.loud.Warn(problem, "the cluster needs an operator", "problem", problem)
 	}
 }
 
@@ -338,29 +338,29 @@ func (l *loop) survey(now time.Time) {
 	}
 	count[l.ownState()]++
 	for s, n := range count {
-		l.c.metrics.members[s].Set(float64(n))
+		l.cluster.metrics.members[s].Set(float64(n))
 	}
 	if peers := l.wanted(now); !slices.Equal(peers, l.peers) && !l.leaving {
 		l.peers = peers
-		l.c.mesh.SetPeers(peers)
+		l.cluster.mesh.SetPeers(peers)
 	}
 	l.expect(now)
-	l.c.seeds.wanted.Store(l.search(now))
-	l.c.others.Store(l.others(now))
+	l.cluster.seeds.wanted.Store(l.search(now))
+	l.cluster.others.Store(l.others(now))
 	l.listed = l.view()
 }
 
 // describe updates what this node tells the others about itself.
 func (l *loop) describe() {
-	l.c.report.Store(new(envelope.Marshal(l.machine.Report())))
+	l.cluster.report.Store(new(envelope.Marshal(l.machine.Report())))
 	if l.probe {
 		l.probe = false
-		l.c.mesh.Probe()
+		l.cluster.mesh.Probe()
 	}
-	if b := l.meta.encode(); !slices.Equal(b, *l.c.gossip.meta.Load()) {
-		l.c.gossip.meta.Store(&b)
+	if b := l.meta.encode(); !slices.Equal(b, *l.cluster.gossip.meta.Load()) {
+		l.cluster.gossip.meta.Store(&b)
 		select {
-		case l.c.announce <- struct{}{}:
+		case l.cluster.announce <- struct{}{}:
 		default:
 		}
 	}
@@ -388,10 +388,10 @@ func (l *loop) changed(m *member, was state) {
 	case m.state == stateDraining:
 		kind = EventDraining
 	}
-	l.c.log.Info("member "+m.state.String(), "node", m.id.String(), "mesh", m.meta.Mesh)
+	l.cluster.log.Info("member "+m.state.String(), "node", m.id.String(), "mesh", m.meta.Mesh)
 	l.event(kind, m.id, m.state.String())
 }
 
 func (l *loop) event(kind string, node shard.NodeID, text string) {
-	l.c.opt.OnEvent(Event{Time: time.Now(), Kind: kind, Node: node.Name, Text: text})
+	l.cluster.opt.OnEvent(Event{Time: time.Now(), Kind: kind, Node: node.Name, Text: text})
 }

@@ -85,14 +85,20 @@ func (l *loop) judge(m *member) state {
 // splitMax is how long a node that drains alone waits for nodes that have fallen silent.
 const splitMax = 20 * time.Second
 
+// mayAnswer reports whether a node is worth dialling: gossip lists it, or did so a short time ago.
+func (m *member) mayAnswer(now time.Time) bool {
+	return m.known && (m.gossip || now.Sub(m.turned) < redialFor)
+}
+
 // others reports whether there are other members that will stay.
 func (l *loop) others(now time.Time) bool {
 	for _, m := range l.members {
+		isListed := l.machine.Table().Has(m.id) || slices.Contains(l.machine.Table().Missing, shard.Missing{ID: m.id})
 		switch s := l.judge(m); {
 		case m.unfit != "" || m.draining || slices.Contains(l.status.Foreign, m.id):
 		case s == stateAlive, s == stateSuspect && now.Sub(m.turned) < suspectMax:
 			return true
-		case now.Sub(m.turned) < splitMax && (l.machine.Table().Has(m.id) || slices.Contains(l.machine.Table().Missing, shard.Missing{ID: m.id})) && !m.left:
+		case now.Sub(m.turned) < splitMax && isListed && !m.left:
 			return true // it may be back in a moment, and can take this node's partitions then
 		}
 	}
@@ -107,7 +113,8 @@ func (l *loop) wanted(now time.Time) []mesh.Peer {
 	}
 	names := map[string][]*member{}
 	for _, m := range l.members {
-		if m.id.Name != l.self.Name && m.unfit == "" && !m.left && (m.linked || m.known && (m.gossip || now.Sub(m.turned) < redialFor)) {
+		isPeer := m.id.Name != l.self.Name && m.unfit == "" && !m.left
+		if isPeer && (m.linked || m.mayAnswer(now)) {
 			names[m.id.Name] = append(names[m.id.Name], m)
 		}
 	}
@@ -137,11 +144,11 @@ func (l *loop) expect(now time.Time) {
 	l.expected = now
 	set := make(map[shard.NodeID]bool, len(l.members))
 	for id, m := range l.members {
-		if m.known && (m.linked || m.gossip || now.Sub(m.turned) < redialFor) {
+		if m.known && m.linked || m.mayAnswer(now) {
 			set[id] = true
 		}
 	}
-	l.c.expected.Store(&set)
+	l.cluster.expected.Store(&set)
 }
 
 // pick chooses one life of a name. The mesh never returns to a life that it has given up. So the choice stays the same while the chosen

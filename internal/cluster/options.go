@@ -144,7 +144,7 @@ func (o *Options) validate() error {
 func (o *Options) validateSeeds() error {
 	for _, s := range o.Join {
 		host, port, err := net.SplitHostPort(strings.TrimPrefix(s, dnsPrefix))
-		if err != nil || host == "" || port == "" || port == "0" {
+		if hasPort := port != "" && port != "0"; err != nil || host == "" || !hasPort {
 			return fmt.Errorf("join address %q: want HOST:PORT of another node's gossip, or dns+NAME:PORT", s)
 		}
 	}

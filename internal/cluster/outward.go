@@ -25,7 +25,7 @@ const lookupShort = 500 * time.Millisecond
 // No packet is sent. Loopback is the last resort. v4 asks for an IPv4 address, as a node that listens on 0.0.0.0 has no other.
 func outward(join []string, v4 bool) netip.Addr {
 	usable := func(a netip.Addr) bool {
-		return a.IsValid() && (a.Is4() || !v4) && !a.IsLoopback() && !a.IsLinkLocalUnicast()
+		return isRoutable(a) && (a.Is4() || !v4)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lookupShort)
 	defer cancel()
@@ -154,7 +154,8 @@ func (p *places) describe(m *meta) {
 func (p *places) playersHost() string {
 	host, err := netip.ParseAddr(p.host)
 	internal := err == nil && host.IsLoopback()
-	if o := p.outside; o.IsValid() && !o.IsLoopback() && (internal || !o.IsPrivate()) {
+	isBetter := internal || !p.outside.IsPrivate()
+	if o := p.outside; o.IsValid() && !o.IsLoopback() && isBetter {
 		return o.String()
 	}
 	return p.host
@@ -182,7 +183,7 @@ func (p *places) settle(locals []netip.Addr) bool {
 		switch s := a.String(); {
 		case s == p.host:
 			return false
-		case better == "" && a.IsValid() && !a.IsLoopback() && !a.IsLinkLocalUnicast():
+		case better == "" && isRoutable(a):
 			better = s
 		}
 	}
@@ -196,12 +197,12 @@ func (p *places) settle(locals []netip.Addr) bool {
 // settleHost tells the others a better address of this node, when a link has shown one.
 func (l *loop) settleHost() {
 	var locals []netip.Addr
-	for _, p := range l.c.mesh.Peers() {
+	for _, p := range l.cluster.mesh.Peers() {
 		if p.Up {
 			locals = append(locals, addrOf(p.Here))
 		}
 	}
-	better := *l.c.places
+	better := *l.cluster.places
 	if !better.settle(locals) {
 		return
 	}
@@ -210,8 +211,8 @@ func (l *loop) settleHost() {
 	if m.check() != nil {
 		return // longer addresses do not fit; New has checked the present ones
 	}
-	*l.c.places, l.meta = better, m
-	l.c.log.Info("address changed: others reach this node at the one that a link uses", "mesh", m.Mesh, "players", m.Players)
+	*l.cluster.places, l.meta = better, m
+	l.cluster.log.Info("address changed: others reach this node at the one that a link uses", "mesh", m.Mesh, "players", m.Players)
 }
 
 // withHost is addr with host in the place of an address to listen on everywhere; other addresses stay as they are.
@@ -222,3 +223,6 @@ func withHost(addr, host string) string {
 	}
 	return net.JoinHostPort(host, port)
 }
+
+// isRoutable reports whether other machines may reach an address.
+func isRoutable(a netip.Addr) bool { return a.IsValid() && !a.IsLoopback() && !a.IsLinkLocalUnicast() }

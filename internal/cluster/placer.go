@@ -9,7 +9,7 @@ import (
 // placer computes placements on a separate goroutine. For 100 nodes that takes 0.26 s, and the loop must stay free to renew its lease.
 // Only the loop uses it.
 type placer struct {
-	c       *Cluster
+	cluster *Cluster
 	known   [2]*placement.Assignment   // the latest first; a node that restarts needs two: without it, and with it
 	running chan *placement.Assignment // gets the result; nil: nothing is being computed
 }
@@ -29,9 +29,9 @@ func (p *placer) place(nodes []placement.Node, copies int) *placement.Assignment
 	if p.running == nil {
 		result := make(chan *placement.Assignment, 1)
 		p.running = result
-		p.c.tasks.Go(func() {
+		p.cluster.tasks.Go(func() {
 			result <- placement.Compute(nodes, copies)
-			p.c.inbox.put(func(*letters) {})
+			p.cluster.inbox.put(func(*letters) {})
 		})
 	}
 	return nil

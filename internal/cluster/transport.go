@@ -137,7 +137,7 @@ func (t *transport) admit() {
 // inspector allows.
 type stream struct {
 	net.Conn
-	t         *transport
+	transport *transport
 	place     *limit.Place // nil: this node opened the stream
 	left      int
 	inspected bool
@@ -151,7 +151,7 @@ func (s *stream) Read(b []byte) (int, error) {
 	if !s.inspected {
 		s.inspected = true
 		var err error
-		if s.first, err = s.t.inspect.message(&limited{s.Conn, &s.left}, s.place != nil); err != nil {
+		if s.first, err = s.transport.inspect.message(&limited{s.Conn, &s.left}, s.place != nil); err != nil {
 			return 0, err
 		}
 	}
@@ -165,15 +165,15 @@ func (s *stream) Read(b []byte) (int, error) {
 
 // limited is io.LimitedReader, but returns an error of its own at the limit.
 type limited struct {
-	r    io.Reader
-	left *int
+	source io.Reader
+	left   *int
 }
 
 func (l *limited) Read(b []byte) (int, error) {
 	if *l.left <= 0 {
 		return 0, errTooLong
 	}
-	n, err := l.r.Read(b[:min(len(b), *l.left)])
+	n, err := l.source.Read(b[:min(len(b), *l.left)])
 	*l.left -= n
 	return n, err
 }
@@ -183,9 +183,9 @@ func (s *stream) Close() error {
 	if s.place != nil {
 		s.place.Release()
 	}
-	s.t.mu.Lock()
-	delete(s.t.conns, s.Conn)
-	s.t.mu.Unlock()
+	s.transport.mu.Lock()
+	delete(s.transport.conns, s.Conn)
+	s.transport.mu.Unlock()
 	return s.Conn.Close()
 }
 
@@ -254,7 +254,7 @@ func (t *transport) isCut(a memberlist.Address) bool {
 
 // track wraps a connection so that Shutdown closes it. place is nil for a connection that this node opened.
 func (t *transport) track(c net.Conn, place *limit.Place) (net.Conn, error) {
-	s := &stream{Conn: c, t: t, place: place, left: maxStreamBytes + maxStreamHead}
+	s := &stream{Conn: c, transport: t, place: place, left: maxStreamBytes + maxStreamHead}
 	t.mu.Lock()
 	stopped := t.ctx.Err() != nil
 	if !stopped {

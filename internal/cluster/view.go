@@ -20,12 +20,13 @@ type view struct {
 
 // view returns the list of members by name, including this node.
 func (l *loop) view() []Member {
-	own := Member{Node: l.self, State: l.ownState().String(), Addr: l.meta.Players, Mesh: l.meta.Mesh, Gossip: cmp.Or(l.meta.Gossip, l.c.places.gossip.String()),
+	own := Member{Node: l.self, State: l.ownState().String(), Addr: l.meta.Players, Mesh: l.meta.Mesh, Gossip: cmp.Or(l.meta.Gossip, l.cluster.places.gossip.String()),
 		Admin: l.meta.Admin, Version: l.meta.Version, Since: l.started}
 	latest := make(map[string]*member, len(l.members)) // a restarted node is listed once, without its former lives
 	for _, m := range l.members {
 		rumour := m.state == stateDead && !m.proved && !m.left // it never had a link, so gossip may have invented it
-		if m.unfit != "" || m.state == states || m.id.Name == l.self.Name || rumour || slices.Contains(l.status.Foreign, m.id) {
+		isPeer := m.unfit == "" && m.id.Name != l.self.Name && !slices.Contains(l.status.Foreign, m.id)
+		if !isPeer || m.state == states || rumour {
 			continue
 		}
 		o := latest[m.id.Name]

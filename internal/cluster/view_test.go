@@ -27,7 +27,7 @@ func TestListedMembers(t *testing.T) {
 		{"invented by gossip", []member{{state: stateDead}}, ""},
 		{"an invented later life", []member{alive, suspect}, "1 alive"},
 	} {
-		l := &loop{self: shard.NodeID{Name: "a"}, c: &Cluster{places: &places{}}, members: map[shard.NodeID]*member{}}
+		l := &loop{self: shard.NodeID{Name: "a"}, cluster: &Cluster{places: &places{}}, members: map[shard.NodeID]*member{}}
 		l.machine, _ = agreement.New(agreement.Config{}) // only a log can be refused
 		for i, m := range tc.lives {
 			m.id, m.meta.Started = shard.NodeID{Name: "b", Boot: uint64(i + 1)}, uint64(i)

@@ -77,36 +77,36 @@ func checkAddresses(c *Config) error {
 
 func checkRanges(c *Config) error {
 	for _, n := range []struct {
-		key            string
-		v, least, most int
+		key                string
+		value, least, most int
 	}{{"expect", c.Expect, 0, 1000}, {"rate-limit", c.RateLimit, 0, 1_000_000}, {"connections-per-address", c.AddressConns, 0, 10_000_000},
 		{"new-connections-per-address", c.AddressRate, 0, 1_000_000}, {"workers", c.Workers, 0, 4096}, {"copies", c.Copies, 1, 3},
 		{"guests-per-address", c.GuestRate, 0, 1_000_000}} {
-		if n.v < n.least || n.v > n.most {
-			return bad(n.key, "%d: want %d to %d", n.v, n.least, n.most)
+		if n.value < n.least || n.value > n.most {
+			return bad(n.key, "%d: want %d to %d", n.value, n.least, n.most)
 		}
 	}
 	for _, d := range []struct {
-		key            string
-		v, least, most time.Duration
+		key                string
+		value, least, most time.Duration
 	}{{"heartbeat", c.Heartbeat, 100 * time.Millisecond, 10 * time.Minute}, {"session-ttl", c.SessionTTL, 100 * time.Millisecond, 24 * time.Hour},
 		{"drain-timeout", c.DrainTimeout, 0, 24 * time.Hour}, {"idle", c.Idle, time.Second, 7 * 24 * time.Hour}} {
-		if d.v < d.least || d.v > d.most {
-			return bad(d.key, "%v: want %v to %v", d.v, d.least, d.most)
+		if d.value < d.least || d.value > d.most {
+			return bad(d.key, "%v: want %v to %v", d.value, d.least, d.most)
 		}
 	}
 	return nil
 }
 
 func checkWords(c *Config) error {
-	for _, w := range []struct{ key, v, words string }{
+	for _, w := range []struct{ key, value, words string }{
 		{"policy", c.Policy, "available quorum"}, {"dispatch", c.Dispatch, "sharded single per-player"},
 		{"restore", c.Restore, "lazy eager"}, {"auth", c.Auth, "none jwt"}, {"log-level", c.LogLevel, "debug info warn error"},
 		{"log-format", c.LogFormat, "text json"},
 	} {
 		list := strings.Fields(w.words)
-		if !slices.Contains(list, w.v) {
-			return bad(w.key, "%q: want %s%s", w.v, strings.Join(list, " or "), didYouMean(w.v, list))
+		if !slices.Contains(list, w.value) {
+			return bad(w.key, "%q: want %s%s", w.value, strings.Join(list, " or "), didYouMean(w.value, list))
 		}
 	}
 	return nil

@@ -41,7 +41,7 @@ func (s *Server) accept(ctx context.Context) error {
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("listener: accept: %w", err)
 		}
-		s.m.acceptErrs.Inc()
+		s.metrics.acceptErrs.Inc()
 		if pause == 0 {
 			s.log.Warn("cannot accept connections for now", "err", err)
 		}
@@ -56,7 +56,7 @@ func (s *Server) accept(ctx context.Context) error {
 
 // admit checks the limits for a new socket and starts its connection.
 func (s *Server) admit(a arrival) {
-	if s.Count() >= s.o.MaxConns {
+	if s.Count() >= s.opt.MaxConns {
 		s.turnAway(a, refuseFull)
 		return
 	}
@@ -98,19 +98,19 @@ func (s *Server) begin(a arrival, behind bool) error {
 	s.early.add(c)
 	s.open.Add(1)
 	var oldest *Conn
-	if s.early.n > s.o.MaxEarly {
+	if s.early.count > s.opt.MaxEarly {
 		oldest = s.early.head
 		s.early.remove(oldest)
-		s.m.early.Dec()
+		s.metrics.early.Dec()
 	}
 	s.mu.Unlock()
-	s.m.accepted.Inc()
-	s.m.conns.Inc()
-	s.m.early.Inc()
+	s.metrics.accepted.Inc()
+	s.metrics.conns.Inc()
+	s.metrics.early.Inc()
 	if oldest != nil {
 		oldest.finishWith(ending{reason: ReasonCrowded})
 	}
-	s.clock.put(c, now+int64(s.o.HelloTimeout))
+	s.clock.put(c, now+int64(s.opt.HelloTimeout))
 	serve()
 	return nil
 }
@@ -120,7 +120,7 @@ func (s *Server) leaveEarly(c *Conn) {
 	s.mu.Lock()
 	if s.early.has(c) {
 		s.early.remove(c)
-		s.m.early.Dec()
+		s.metrics.early.Dec()
 	}
 	s.mu.Unlock()
 }
@@ -128,7 +128,7 @@ func (s *Server) leaveEarly(c *Conn) {
 // leave removes a closed connection from the lists and counters.
 func (s *Server) leave(c *Conn) {
 	s.gate.leave(c.RemoteAddr().Addr())
-	s.m.conns.Dec()
+	s.metrics.conns.Dec()
 	s.mu.Lock()
 	s.all.remove(c)
 	s.mu.Unlock()
@@ -144,7 +144,7 @@ func (s *Server) turnAway(a arrival, why refusal) {
 // setting.
 func (s *Server) refused(from netip.Addr, why refusal) {
 	s.noteRefusal(why, refusalAdvice[why])
-	limits := [refusals]int{refuseFull: s.o.MaxConns, refuseAddr: s.o.PerAddrConns, refuseAddrRate: s.o.PerAddrRate, refuseGuest: s.o.GuestRate}
+	limits := [refusals]int{refuseFull: s.opt.MaxConns, refuseAddr: s.opt.PerAddrConns, refuseAddrRate: s.opt.PerAddrRate, refuseGuest: s.opt.GuestRate}
 	s.rare.Warn("refused "+why.String(), "connections of players are refused: "+refusalAdvice[why],
 		"reason", why.String(), "limit", limits[why], "addr", from.String())
 }
@@ -156,6 +156,6 @@ type lastRefusal struct {
 }
 
 func (s *Server) noteRefusal(why refusal, advice string) {
-	s.m.refused[why].Inc()
+	s.metrics.refused[why].Inc()
 	s.lastRefusals[why].Store(&lastRefusal{advice: advice, until: s.clock.now() + refusalShown})
 }

@@ -77,7 +77,7 @@ func BenchmarkInput(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	c := &Conn{srv: s, t: &sinkhole{}}
+	c := &Conn{srv: s, transport: &sinkhole{}}
 	c.input(helloFrame("ann"))
 	var in []byte
 	for i := range uint64(16) {
@@ -100,7 +100,7 @@ func BenchmarkPush(b *testing.B) {
 	f := protocol.AppendPush(nil, "chat:x", 0, "count", protocol.AppendInt(nil, 1000))
 	for name, marks := range map[string][]envelope.Mark{"plain": nil, "latest": {{End: len(f), Class: part.ClassLatest, Topic: "chat:x", Key: "count"}}} {
 		b.Run(name, func(b *testing.B) {
-			c := &Conn{srv: s, t: &sinkhole{}}
+			c := &Conn{srv: s, transport: &sinkhole{}}
 			c.input(helloFrame("ann"))
 			b.ReportAllocs()
 			for b.Loop() {

@@ -40,13 +40,13 @@ const (
 type Conn struct {
 	// The fields that every message needs come first, in two cache lines.
 
-	srv     *Server
-	mu      sync.Mutex // guards writing, and t, tls, words, out, end
-	t       transport  // never changes
-	tls     *tlsLayer  // nil without TLS, or before its first byte
-	id      uint64     // never changes
-	phase   atomic.Uint32
-	blocked atomic.Bool // bytes wait in the outbox; set with mu held
+	srv       *Server
+	mu        sync.Mutex // guards writing, and t, tls, words, out, end
+	transport transport  // never changes
+	tls       *tlsLayer  // nil without TLS, or before its first byte
+	id        uint64     // never changes
+	phase     atomic.Uint32
+	blocked   atomic.Bool // bytes wait in the outbox; set with mu held
 
 	// The fields down to begun belong to the owner, the goroutine that reads this connection.
 	stage   stage
@@ -157,7 +157,7 @@ func (c *Conn) Push(frames []byte, marks []envelope.Mark) {
 		if c.out == nil {
 			c.out = &outbox{}
 		}
-		if len(c.out.held)+len(frames) > heldOutboxes*c.srv.o.OutboxBytes {
+		if len(c.out.held)+len(frames) > heldOutboxes*c.srv.opt.OutboxBytes {
 			c.endLocked(ending{reason: ReasonSlowConsumer, code: protocol.CodeSlowConsumer, retryMS: retryFor(protocol.CodeSlowConsumer),
 				text: "too much waited for WELCOME"})
 			return
@@ -183,7 +183,7 @@ func (c *Conn) Welcome(frame []byte) {
 		}
 	}
 	c.put(b)
-	c.srv.clock.put(c, c.heard.Load()+min(int64(c.srv.o.Heartbeat), int64(c.srv.o.FrameTimeout)))
+	c.srv.clock.put(c, c.heard.Load()+min(int64(c.srv.opt.Heartbeat), int64(c.srv.opt.FrameTimeout)))
 }
 
 // HungUp reports whether the client has closed the connection, even if earlier input of the client has not been read yet. A client in
@@ -194,7 +194,7 @@ func (c *Conn) HungUp() bool {
 	if c.ending() {
 		return true
 	}
-	ended, gone := c.t.hungUp()
+	ended, gone := c.transport.hungUp()
 	return gone || ended && c.words == nil
 }
 

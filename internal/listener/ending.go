@@ -35,7 +35,7 @@ func (c *Conn) finishWith(e ending) {
 func (c *Conn) endLocked(e ending) {
 	if !c.ending() {
 		c.noteEnd(e)
-		c.t.poke()
+		c.transport.poke()
 	}
 }
 
@@ -62,7 +62,7 @@ func (c *Conn) abandonLocked(r Reason) {
 	c.endLocked(ending{reason: r})
 	if phase(c.phase.Load()) == phaseEnding {
 		c.end.abandon = true
-		c.t.poke()
+		c.transport.poke()
 	}
 }
 
@@ -71,7 +71,7 @@ func (c *Conn) nudge() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if phase(c.phase.Load()) != phaseClosed {
-		c.t.poke()
+		c.transport.poke()
 	}
 }
 
@@ -82,11 +82,11 @@ func (c *Conn) goaway(e ending) protocol.Goaway {
 
 // others returns the addresses of other nodes in the form in which this client connects.
 func (c *Conn) others() []string {
-	if c.srv.o.Addrs == nil {
+	if c.srv.opt.Addrs == nil {
 		return nil
 	}
 	var addrs []string
-	for _, advertised := range c.srv.o.Addrs() {
+	for _, advertised := range c.srv.opt.Addrs() {
 		if addr := c.address(advertised); addr != "" && !slices.Contains(addrs, addr) { // nodes behind one proxy advertise the same URL
 			addrs = append(addrs, addr)
 		}

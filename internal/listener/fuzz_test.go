@@ -116,9 +116,9 @@ func FuzzBytes(f *testing.F) {
 		var calls [2]int
 		for i := range calls {
 			h := &strict{}
-			s.h = h
+			s.handler = h
 			tp := &tape{in: append([]byte(nil), b...), cut: rand.New(rand.NewPCG(seed, uint64(i)))}
-			c := &Conn{id: 1, srv: s, t: tp, remote: compact(netip.MustParseAddrPort("127.0.0.1:1"))}
+			c := &Conn{id: 1, srv: s, transport: tp, remote: compact(netip.MustParseAddrPort("127.0.0.1:1"))}
 			play(c, i == 0)
 			if c.talk == dialectHTTP { // net/http answers on a goroutine of its own
 				return

@@ -42,7 +42,7 @@ func (s *Server) newHTTPServer() *http.Server {
 	server := &http.Server{
 		Handler:        http.MaxBytesHandler(s.site(), maxBody),
 		MaxHeaderBytes: maxRequest,
-		ReadTimeout:    s.o.FrameTimeout,
+		ReadTimeout:    s.opt.FrameTimeout,
 		ErrorLog:       slog.NewLogLogger(s.log.Handler(), slog.LevelWarn),
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return context.WithValue(ctx, exchangeKey{}, c)

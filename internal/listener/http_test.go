@@ -146,7 +146,7 @@ func TestRequestsThatAreNeverCompleted(t *testing.T) {
 	s := start(t, newEcho(), func(o *Options) { o.HelloTimeout, o.FrameTimeout = 500*time.Millisecond, 500*time.Millisecond })
 	dial(t, s).send([]byte("POST /guest HTTP/1.1\r\nHost:"))
 	dial(t, s).send([]byte("POST /guest HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n1"))
-	await(t, "both are closed", func() bool { return value(t, s.m.accepted) == 2 && s.Count() == 0 })
+	await(t, "both are closed", func() bool { return value(t, s.metrics.accepted) == 2 && s.Count() == 0 })
 }
 
 func TestGuests(t *testing.T) {

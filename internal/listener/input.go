@@ -38,7 +38,7 @@ func frameLen(b []byte) int { return int(binary.BigEndian.Uint32(b)) }
 
 // input handles the bytes of one read. It reports whether to read on. Only the owner calls it.
 func (c *Conn) input(b []byte) bool {
-	c.srv.m.bytesIn.Add(float64(len(b)))
+	c.srv.metrics.bytesIn.Add(float64(len(b)))
 	if c.talk == dialectNone {
 		if len(c.begun) > 0 {
 			b = append(c.begun, b...)
@@ -104,13 +104,13 @@ func (c *Conn) settle(in *intake) bool {
 		c.strained(in.strain)
 	}
 	if in.frames > 0 {
-		c.srv.m.framesIn.Add(float64(in.frames))
+		c.srv.metrics.framesIn.Add(float64(in.frames))
 		if phase(c.phase.Load()) == phaseLive {
 			c.heard.Store(in.now)
 		}
 	}
 	if in.own != nil {
-		c.Send(in.own.b)
+		c.Send(in.own.bytes)
 		giveBack(in.own)
 	}
 	if in.stop {
@@ -145,7 +145,7 @@ func (c *Conn) sniff(b []byte) bool {
 	switch {
 	case b[0] == 0x00:
 		c.talk = dialectBinary
-	case b[0] == 0x16 && c.tls == nil && c.srv.o.TLS != nil:
+	case b[0] == 0x16 && c.tls == nil && c.srv.opt.TLS != nil:
 		c.begun = bytes.Clone(b)
 		c.mu.Lock()
 		c.tls = &tlsLayer{}
@@ -174,7 +174,7 @@ func (c *Conn) explainMismatch(b []byte) {
 	case bytes.HasPrefix(b, proxyText), bytes.HasPrefix(b, proxySignature):
 		c.srv.rare.Warn("proxy header", "a connection with a PROXY protocol header is refused: if the address is your load balancer, add it to --proxy-networks",
 			"addr", c.RemoteAddr().String())
-	case c.srv.o.TLS == nil && bytes.HasPrefix(b, []byte{0x16, 3}):
+	case c.srv.opt.TLS == nil && bytes.HasPrefix(b, []byte{0x16, 3}):
 		c.srv.rare.Warn("no certificate", "a connection with TLS is refused: set --tls-cert and --tls-key, or connect without TLS", "addr", c.RemoteAddr().String())
 	}
 }
@@ -201,7 +201,7 @@ func (c *Conn) partBegins(in *intake) {
 	if c.partSince.Load() == 0 {
 		c.partSince.Store(in.now)
 		if phase(c.phase.Load()) == phaseLive {
-			c.srv.clock.put(c, in.now+int64(c.srv.o.FrameTimeout))
+			c.srv.clock.put(c, in.now+int64(c.srv.opt.FrameTimeout))
 		}
 	}
 }
@@ -315,7 +315,7 @@ func (c *Conn) malformed(in *intake, err error, ref uint64, isCall bool) {
 	}
 	if in.strain++; c.charge(in, protocol.KindCall, ref) && ref != 0 {
 		own := in.answers()
-		own.b = protocol.AppendReplyError(own.b, ref, protocol.CodeInvalid, fault, -1)
+		own.bytes = protocol.AppendReplyError(own.bytes, ref, protocol.CodeInvalid, fault, -1)
 	}
 }
 
@@ -350,14 +350,14 @@ func (c *Conn) lines(in *intake, b []byte) {
 			in.refuse(protocol.CodeFrameTooLarge, "a line over the limit")
 		case c.talk == dialectJSON:
 			in.frames++
-			batch.b = c.jsonLine(in, batch.b, line)
+			batch.bytes = c.jsonLine(in, batch.bytes, line)
 		default:
 			in.frames++
-			batch.b = c.wordLine(in, batch.b, line)
+			batch.bytes = c.wordLine(in, batch.bytes, line)
 		}
 	}
-	if len(batch.b) > 0 {
-		c.deliver(batch.b)
+	if len(batch.bytes) > 0 {
+		c.deliver(batch.bytes)
 	}
 	giveBack(batch)
 }

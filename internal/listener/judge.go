@@ -30,7 +30,7 @@ func (c *Conn) judge(in *intake, body []byte) bool {
 			in.refuse(protocol.CodeBadFrame, "PING: a broken element")
 		} else if c.charge(in, kind, 0) {
 			own := in.answers()
-			own.b = protocol.AppendServerPong(own.b, t, time.Now().UnixMilli())
+			own.bytes = protocol.AppendServerPong(own.bytes, t, time.Now().UnixMilli())
 		}
 	case kind == protocol.KindPong:
 		in.strain++
@@ -57,14 +57,14 @@ func (c *Conn) charge(in *intake, kind protocol.Kind, ref uint64) bool {
 	case sustained:
 		in.refuse(protocol.CodeRateLimited, "over the rate for ten seconds")
 	case kind != protocol.KindCall:
-		c.srv.m.dropped[dropPing].Inc()
+		c.srv.metrics.dropped[dropPing].Inc()
 	case ref == 0:
-		c.srv.m.dropped[dropCast].Inc()
+		c.srv.metrics.dropped[dropCast].Inc()
 	default:
-		c.srv.m.limited.Inc()
+		c.srv.metrics.limited.Inc()
 		own := in.answers()
 		ms := (wait + int64(time.Millisecond) - 1) / int64(time.Millisecond)
-		own.b = protocol.AppendReplyError(own.b, ref, protocol.CodeRateLimited, "too many frames a second", ms)
+		own.bytes = protocol.AppendReplyError(own.bytes, ref, protocol.CodeRateLimited, "too many frames a second", ms)
 		if o := c.bucket.over; len(o.refused) < maxRefused {
 			before := o.refused
 			o.refused = protocol.AppendReplyError(before, ref, protocol.CodeRateLimited, "", -1)
@@ -85,6 +85,6 @@ func (c *Conn) tellRefused() {
 	if o := c.bucket.over; o != nil && len(o.refused) > 0 {
 		batch := o.refused
 		o.refused = nil
-		c.srv.h.Frames(c, batch)
+		c.srv.handler.Frames(c, batch)
 	}
 }

@@ -20,7 +20,7 @@ type Limit struct {
 // Limits returns the limits in force. A limit of 0 means none.
 func (s *Server) Limits() []Limit {
 	s.mu.Lock()
-	open, early := int64(s.all.n), int64(s.early.n)
+	open, early := int64(s.all.count), int64(s.early.count)
 	var blocked []*Conn
 	for c := s.all.head; c != nil; c = c.links[inAll].next {
 		if c.blocked.Load() {
@@ -38,24 +38,24 @@ func (s *Server) Limits() []Limit {
 		return int64(limit)
 	}
 	limits := []Limit{
-		{Name: "connections", Limit: int64(s.o.MaxConns), Used: open, Refusing: s.refusing(refuseFull)},
-		{Name: "connections_before_hello", Limit: int64(s.o.MaxEarly), Used: early},
-		{Name: "connections_per_address", Limit: perAddress(s.o.PerAddrConns), Used: conns, By: busiest, Refusing: s.refusing(refuseAddr)},
-		{Name: "new_connections_per_address_per_second", Limit: perAddress(s.o.PerAddrRate), Used: each, Refusing: s.refusing(refuseAddrRate)},
-		{Name: "new_connections_per_second", Limit: int64(s.o.AcceptRate), Used: each},
-		{Name: "frames_per_player_per_second", Limit: int64(s.o.Rate), Used: each},
-		{Name: "frames_per_player_at_once", Limit: int64(s.o.Burst), Used: each},
-		{Name: "outbox_bytes", Limit: int64(s.o.OutboxBytes), Used: waits, By: slow},
-		{Name: "outbox_droppable_bytes", Limit: int64(s.o.droppableBytes()), Used: each},
-		{Name: "hello_milliseconds", Limit: s.o.HelloTimeout.Milliseconds(), Used: each},
-		{Name: "frame_milliseconds", Limit: s.o.FrameTimeout.Milliseconds(), Used: each},
-		{Name: "write_milliseconds", Limit: s.o.WriteTimeout.Milliseconds(), Used: each},
+		{Name: "connections", Limit: int64(s.opt.MaxConns), Used: open, Refusing: s.refusing(refuseFull)},
+		{Name: "connections_before_hello", Limit: int64(s.opt.MaxEarly), Used: early},
+		{Name: "connections_per_address", Limit: perAddress(s.opt.PerAddrConns), Used: conns, By: busiest, Refusing: s.refusing(refuseAddr)},
+		{Name: "new_connections_per_address_per_second", Limit: perAddress(s.opt.PerAddrRate), Used: each, Refusing: s.refusing(refuseAddrRate)},
+		{Name: "new_connections_per_second", Limit: int64(s.opt.AcceptRate), Used: each},
+		{Name: "frames_per_player_per_second", Limit: int64(s.opt.Rate), Used: each},
+		{Name: "frames_per_player_at_once", Limit: int64(s.opt.Burst), Used: each},
+		{Name: "outbox_bytes", Limit: int64(s.opt.OutboxBytes), Used: waits, By: slow},
+		{Name: "outbox_droppable_bytes", Limit: int64(s.opt.droppableBytes()), Used: each},
+		{Name: "hello_milliseconds", Limit: s.opt.HelloTimeout.Milliseconds(), Used: each},
+		{Name: "frame_milliseconds", Limit: s.opt.FrameTimeout.Milliseconds(), Used: each},
+		{Name: "write_milliseconds", Limit: s.opt.WriteTimeout.Milliseconds(), Used: each},
 		{Name: "tls_handshakes", Limit: maxHandshakes, Used: int64(s.shakes.count())},
 		{Name: "http_requests", Limit: maxExchanges, Used: each},
-		{Name: "guests_per_address_per_second", Limit: perAddress(s.o.GuestRate), Used: each, Refusing: s.refusing(refuseGuest)},
+		{Name: "guests_per_address_per_second", Limit: perAddress(s.opt.GuestRate), Used: each, Refusing: s.refusing(refuseGuest)},
 	}
 	if advice := s.refusing(refuseOrigin); advice != "" {
-		limits = append(limits, Limit{Name: "web_origins", Limit: int64(len(s.o.WebOrigins)), Used: each, Refusing: advice})
+		limits = append(limits, Limit{Name: "web_origins", Limit: int64(len(s.opt.WebOrigins)), Used: each, Refusing: advice})
 	}
 	return limits
 }
@@ -89,8 +89,8 @@ func (s *Server) showLimits() error {
 	for _, l := range s.Limits() {
 		vec.WithLabelValues(l.Name).Set(float64(l.Limit))
 	}
-	if s.o.Registerer == nil {
+	if s.opt.Registerer == nil {
 		return nil
 	}
-	return s.o.Registerer.Register(vec)
+	return s.opt.Registerer.Register(vec)
 }

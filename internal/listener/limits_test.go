@@ -273,7 +273,7 @@ func TestRateOnTheWire(t *testing.T) {
 	if ok != 3 || limited != 2 {
 		t.Fatalf("%d ok, %d limited", ok, limited)
 	}
-	if a, b := value(t, s.m.dropped[dropCast]), value(t, s.m.dropped[dropPing]); a != 1 || b != 1 {
+	if a, b := value(t, s.metrics.dropped[dropCast]), value(t, s.metrics.dropped[dropPing]); a != 1 || b != 1 {
 		t.Fatalf("dropped %v casts, %v pings", a, b)
 	}
 	p.send(protocol.AppendBye(nil))
@@ -301,9 +301,9 @@ func TestSlowClientByBytes(t *testing.T) {
 		c.mu.Lock()
 		queued := 0
 		if c.out != nil {
-			queued = cap(c.out.b)
+			queued = cap(c.out.bytes)
 			for p := c.out.queue.head; p != nil; p = p.next {
-				queued += cap(p.b)
+				queued += cap(p.bytes)
 			}
 		}
 		c.mu.Unlock()
@@ -327,7 +327,7 @@ func TestSlowClientByBytes(t *testing.T) {
 	if g, ok := protocol.ParseGoaway(last); !ok || g.Code != protocol.CodeSlowConsumer {
 		t.Fatalf("last frame % x", last)
 	}
-	await(t, "nothing is blocked", func() bool { return value(t, s.m.blocked) == 0 })
+	await(t, "nothing is blocked", func() bool { return value(t, s.metrics.blocked) == 0 })
 }
 
 func TestSlowClientByTime(t *testing.T) {
@@ -376,7 +376,7 @@ func TestOutboxKeepsOrder(t *testing.T) {
 			t.Fatalf("push %d, want %d", f.Offset, i+1)
 		}
 	}
-	await(t, "the drainer is gone", func() bool { return value(t, s.m.blocked) == 0 })
+	await(t, "the drainer is gone", func() bool { return value(t, s.metrics.blocked) == 0 })
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.out != nil || c.blocked.Load() {

@@ -18,7 +18,7 @@ type links struct{ prev, next *Conn }
 type list struct {
 	kind       membership
 	head, tail *Conn
-	n          int
+	count      int
 }
 
 // add appends c, which must not be in another list of this kind.
@@ -31,7 +31,7 @@ func (l *list) add(c *Conn) {
 		l.tail.links[l.kind].next = c
 	}
 	l.tail = c
-	l.n++
+	l.count++
 }
 
 // has reports whether c is in the list. c must not be in another list of this kind.
@@ -51,5 +51,5 @@ func (l *list) remove(c *Conn) {
 		k.next.links[l.kind].prev = k.prev
 	}
 	*k = links{}
-	l.n--
+	l.count--
 }

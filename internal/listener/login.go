@@ -55,7 +55,7 @@ var (
 
 // identify sets the connection's player and role, or returns why HELLO is refused.
 func (c *Conn) identify(h protocol.Hello) (protocol.Code, error) {
-	o := &c.srv.o
+	o := &c.srv.opt
 	hasOnlyToken := h.HasToken && !h.HasName
 	if o.Authenticate == nil || o.AnyName && !hasOnlyToken {
 		if !h.HasName || !protocol.ValidPlayer(h.Name) {
@@ -94,7 +94,7 @@ func (c *Conn) release(held *heldLogin) {
 	in := &intake{now: c.srv.clock.now()}
 	code, err := c.identify(held.hello)
 	if c.login(in, held.hello, code, err); c.handed && len(held.calls) > 0 {
-		c.srv.h.Frames(c, held.calls)
+		c.srv.handler.Frames(c, held.calls)
 	}
 	c.settle(in)
 }
@@ -111,7 +111,7 @@ func (c *Conn) deliver(batch []byte) {
 	switch {
 	case !ok:
 		c.tellRefused()
-		c.srv.h.Frames(c, batch)
+		c.srv.handler.Frames(c, batch)
 	case len(held.calls)+len(batch) > maxHeldCalls:
 		c.refuse(protocol.CodeUnavailable, "too many calls came while the token was being checked")
 	default:
@@ -138,8 +138,8 @@ func (c *Conn) login(in *intake, h protocol.Hello, code protocol.Code, err error
 		c.srv.tabs.open(c, in.now)
 	}
 	c.srv.leaveEarly(c)
-	c.srv.clock.put(c, in.now+int64(c.srv.o.WelcomeTimeout))
-	c.srv.h.Hello(c, h)
+	c.srv.clock.put(c, in.now+int64(c.srv.opt.WelcomeTimeout))
+	c.srv.handler.Hello(c, h)
 }
 
 // enter leaves phaseHello for another phase. It returns false if the connection is ending.
@@ -155,10 +155,10 @@ func (s *Server) turns(h protocol.Hello) (ending, bool) {
 	if turn := s.turning.Load(); turn != nil {
 		return (*turn)(), true
 	}
-	if s.o.Pressure == nil {
+	if s.opt.Pressure == nil {
 		return ending{}, false
 	}
-	if p := s.o.Pressure(); p == PressureNone || p == PressureHigh && h.Session != "" {
+	if p := s.opt.Pressure(); p == PressureNone || p == PressureHigh && h.Session != "" {
 		return ending{}, false
 	}
 	return ending{reason: ReasonShed, code: protocol.CodeUnavailable, text: "the node is short of memory: go on at another one",

@@ -44,7 +44,7 @@ type loop struct {
 
 // ready is a connection that has a turn in this round, with the events that epoll reported for it.
 type ready struct {
-	c      *Conn
+	conn   *Conn
 	events uint32
 }
 
@@ -130,7 +130,7 @@ func (l *loop) work() bool {
 			return over
 		}
 		for _, r := range l.round {
-			l.turn(r.c, r.events)
+			l.turn(r.conn, r.events)
 		}
 		clear(l.round)
 		runtime.Gosched() // let the workers run first: they have just got messages
@@ -223,7 +223,7 @@ func (l *loop) turn(c *Conn, events uint32) {
 // take makes the loop the owner of a connection with this descriptor. It is safe for concurrent use.
 func (l *loop) take(c *Conn, fd int) {
 	c.wire = wire{loop: uint16(l.no), fd: int32(fd)}
-	c.t = (*polled)(c)
+	c.transport = (*polled)(c)
 	l.mu.Lock()
 	if n := len(l.free); n > 0 {
 		c.slot, l.free = l.free[n-1], l.free[:n-1]

@@ -182,7 +182,7 @@ func TestNoFreeDescriptor(t *testing.T) {
 	if err := syscall.Connect(fd, &syscall.SockaddrInet4{Port: to.Port, Addr: [4]byte{127, 0, 0, 1}}); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "accept fails", func() bool { return value(t, s.m.acceptErrs) >= 2 })
+	await(t, "accept fails", func() bool { return value(t, s.metrics.acceptErrs) >= 2 })
 	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &old); err != nil {
 		t.Fatal(err)
 	}

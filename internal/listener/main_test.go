@@ -155,12 +155,12 @@ func (e *echo) Frames(c *Conn, batch []byte) {
 		e.mu.Unlock()
 		switch {
 		case string(call.Event) == "fail":
-			out.b = protocol.AppendReplyError(out.b, call.Ref, protocol.CodeForbidden, "no", -1)
+			out.bytes = protocol.AppendReplyError(out.bytes, call.Ref, protocol.CodeForbidden, "no", -1)
 		case call.Ref > 0:
-			out.b = protocol.AppendReply(out.b, call.Ref, call.Payload)
+			out.bytes = protocol.AppendReply(out.bytes, call.Ref, call.Payload)
 		}
 	}
-	c.Send(out.b)
+	c.Send(out.bytes)
 }
 
 func (e *echo) Bye(c *Conn) {

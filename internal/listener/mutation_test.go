@@ -132,7 +132,7 @@ func breed(seed, lane uint64, fed *atomic.Int64, enough int64, known [4][][]byte
 		}
 		*h = strict{}
 		*p = sink{in: script, piece: 1 + r.IntN(len(script)), wrote: p.wrote[:0]}
-		c := &Conn{id: 1, srv: s, t: p, remote: from}
+		c := &Conn{id: 1, srv: s, transport: p, remote: from}
 		for c.stage == stageOpen && len(p.in) > 0 {
 			c.step(buf, true)
 		}

@@ -131,36 +131,36 @@ func fileLimit() int {
 func (o *Options) complete() error {
 	d := DefaultOptions()
 	for _, f := range []struct {
-		name string
-		v    *time.Duration
-		d    time.Duration
+		name   string
+		value  *time.Duration
+		preset time.Duration
 	}{
 		{"HelloTimeout", &o.HelloTimeout, d.HelloTimeout}, {"WelcomeTimeout", &o.WelcomeTimeout, d.WelcomeTimeout},
 		{"Heartbeat", &o.Heartbeat, d.Heartbeat}, {"WriteTimeout", &o.WriteTimeout, d.WriteTimeout},
 		{"IdleWord", &o.IdleWord, d.IdleWord}, {"FrameTimeout", &o.FrameTimeout, d.FrameTimeout},
 	} {
-		if *f.v < 0 {
-			return fmt.Errorf("listener: %s %v is negative", f.name, *f.v)
+		if *f.value < 0 {
+			return fmt.Errorf("listener: %s %v is negative", f.name, *f.value)
 		}
-		if *f.v == 0 {
-			*f.v = f.d
+		if *f.value == 0 {
+			*f.value = f.preset
 		}
 	}
 	for _, f := range []struct {
-		name string
-		v    *int
-		d    int
+		name   string
+		value  *int
+		preset int
 	}{
 		{"OutboxBytes", &o.OutboxBytes, d.OutboxBytes}, {"MaxConns", &o.MaxConns, d.MaxConns}, {"MaxEarly", &o.MaxEarly, d.MaxEarly},
 		{"PerAddrConns", &o.PerAddrConns, d.PerAddrConns}, {"PerAddrRate", &o.PerAddrRate, d.PerAddrRate},
 		{"AcceptRate", &o.AcceptRate, d.AcceptRate}, {"Rate", &o.Rate, 0}, {"Burst", &o.Burst, 2 * o.Rate},
 		{"GuestRate", &o.GuestRate, d.GuestRate},
 	} {
-		if *f.v < 0 {
-			return fmt.Errorf("listener: %s %d is negative", f.name, *f.v)
+		if *f.value < 0 {
+			return fmt.Errorf("listener: %s %d is negative", f.name, *f.value)
 		}
-		if *f.v == 0 {
-			*f.v = f.d
+		if *f.value == 0 {
+			*f.value = f.preset
 		}
 	}
 	o.MaxEarly = min(o.MaxEarly, max(o.MaxConns/2, 1)) // so that silent sockets never take more than half of all places

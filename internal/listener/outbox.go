@@ -9,18 +9,18 @@ import (
 )
 
 // scratch recycles the buffers for one Send or one read.
-var scratch = sync.Pool{New: func() any { return &buffer{b: make([]byte, 0, 4096)} }}
+var scratch = sync.Pool{New: func() any { return &buffer{bytes: make([]byte, 0, 4096)} }}
 
-type buffer struct{ b []byte }
+type buffer struct{ bytes []byte }
 
 func lend() *buffer {
 	s := scratch.Get().(*buffer)
-	s.b = s.b[:0]
+	s.bytes = s.bytes[:0]
 	return s
 }
 
 func giveBack(s *buffer) {
-	if cap(s.b) <= 256<<10 {
+	if cap(s.bytes) <= 256<<10 {
 		scratch.Put(s)
 	}
 }
@@ -32,9 +32,9 @@ func (c *Conn) put(frames []byte) {
 		return
 	}
 	s := lend()
-	s.b = c.translate(s.b, frames)
-	if len(s.b) > 0 {
-		c.write(s.b, false)
+	s.bytes = c.translate(s.bytes, frames)
+	if len(s.bytes) > 0 {
+		c.write(s.bytes, false)
 	}
 	giveBack(s)
 }
@@ -63,7 +63,7 @@ func (c *Conn) translate(dst, frames []byte) []byte {
 			continue
 		}
 		if err != nil {
-			c.srv.m.dropped[dropForeign].Inc()
+			c.srv.metrics.dropped[dropForeign].Inc()
 			c.srv.log.Warn("a frame does not fit the client's dialect", "conn", c.id, "player", c.player, "err", err)
 			continue
 		}
@@ -89,11 +89,11 @@ func (c *Conn) write(b []byte, last bool) {
 	s := lend()
 	defer giveBack(s)
 	var err error
-	if s.b, err = c.tls.seal(s.b, b); err != nil {
+	if s.bytes, err = c.tls.seal(s.bytes, b); err != nil {
 		c.endLocked(ending{reason: ReasonTLS})
 		return
 	}
-	c.writeRaw(s.b)
+	c.writeRaw(s.bytes)
 }
 
 // writeMarked writes frames of which some are marked, see Push. c.mu is held, and bytes wait in the outbox already.
@@ -108,8 +108,8 @@ func (c *Conn) writeMarked(frames []byte, marks []envelope.Mark) {
 		at = m.End
 		b := frames[m.Start:m.End]
 		if c.talk != dialectBinary {
-			s.b = c.translate(s.b[:0], b)
-			b = s.b
+			s.bytes = c.translate(s.bytes[:0], b)
+			b = s.bytes
 		}
 		if c.ending() {
 			return
@@ -131,14 +131,14 @@ func (c *Conn) enqueue(b []byte, m *envelope.Mark) {
 	case part.ClassLatest:
 		if p = o.queue.latest[latestID{m.Topic, m.Key}]; p != nil {
 			o.mark -= o.queue.remove(p)
-			c.srv.m.dropped[dropConflated].Inc()
+			c.srv.metrics.dropped[dropConflated].Inc()
 		}
 		if !c.makeRoom(n) {
 			return
 		}
 	case part.ClassDroppable:
-		if c.dropFor(n); c.waiting()+n > c.srv.o.droppableBytes() {
-			c.srv.m.dropped[dropDroppable].Inc()
+		if c.dropFor(n); c.waiting()+n > c.srv.opt.droppableBytes() {
+			c.srv.metrics.dropped[dropDroppable].Inc()
 			return
 		}
 	default:
@@ -150,16 +150,16 @@ func (c *Conn) enqueue(b []byte, m *envelope.Mark) {
 
 // dropFor drops all droppable pushes if n more bytes would exceed droppableBytes. c.mu is held.
 func (c *Conn) dropFor(n int) {
-	if o := c.out; o.queue.droppable > 0 && c.waiting()+n > c.srv.o.droppableBytes() {
+	if o := c.out; o.queue.droppable > 0 && c.waiting()+n > c.srv.opt.droppableBytes() {
 		dropped, old := o.queue.drop()
 		o.mark -= old
-		c.srv.m.dropped[dropDroppable].Add(float64(dropped))
+		c.srv.metrics.dropped[dropDroppable].Add(float64(dropped))
 	}
 }
 
 // makeRoom reports whether n more bytes may wait. If not, it closes the connection: the client reads too slowly. c.mu is held.
 func (c *Conn) makeRoom(n int) bool {
-	if c.dropFor(n); c.waiting()+n <= c.srv.o.OutboxBytes {
+	if c.dropFor(n); c.waiting()+n <= c.srv.opt.OutboxBytes {
 		return true
 	}
 	c.endLocked(ending{reason: ReasonSlowConsumer, code: protocol.CodeSlowConsumer, retryMS: retryFor(protocol.CodeSlowConsumer),
@@ -169,12 +169,12 @@ func (c *Conn) makeRoom(n int) bool {
 
 // writeRaw writes bytes as they are, already encrypted if the connection has TLS. c.mu is held.
 func (c *Conn) writeRaw(b []byte) {
-	c.srv.m.bytesOut.Add(float64(len(b)))
+	c.srv.metrics.bytesOut.Add(float64(len(b)))
 	if c.blocked.Load() {
-		c.out.b = append(c.out.b, b...)
+		c.out.bytes = append(c.out.bytes, b...)
 		return
 	}
-	n, err := c.t.write(b)
+	n, err := c.transport.write(b)
 	if err != nil {
 		c.endLocked(ending{reason: ReasonReset})
 		return
@@ -187,7 +187,7 @@ func (c *Conn) writeRaw(b []byte) {
 // outbox contains what waits for the client. A connection has one only while something waits, so most have none.
 type outbox struct {
 	held  []byte // binary frames that wait for WELCOME
-	b     []byte // bytes that are being written, encrypted if there is TLS; the kernel has taken the first part of them
+	bytes []byte // bytes that are being written, encrypted if there is TLS; the kernel has taken the first part of them
 	sent  int    // how many bytes of b the kernel has taken
 	queue queue  // what is written after b
 	bye   bool   // end the TLS stream after everything else
@@ -202,7 +202,7 @@ func (c *Conn) waiting() int {
 	if c.out == nil {
 		return 0
 	}
-	return len(c.out.b) - c.out.sent + c.out.queue.size
+	return len(c.out.bytes) - c.out.sent + c.out.queue.size
 }
 
 // block stores b and waits until the kernel takes it. c.mu is held.
@@ -210,17 +210,17 @@ func (c *Conn) block(b []byte) {
 	if c.out == nil {
 		c.out = &outbox{}
 	}
-	c.out.b, c.out.sent = append([]byte(nil), b...), 0
+	c.out.bytes, c.out.sent = append([]byte(nil), b...), 0
 	c.blocked.Store(true)
-	c.srv.m.blocked.Inc()
+	c.srv.metrics.blocked.Inc()
 	c.await()
-	c.t.awaitWritable()
+	c.transport.awaitWritable()
 }
 
 // await sets a new deadline: everything that waits now must leave within WriteTimeout. c.mu is held.
 func (c *Conn) await() {
 	c.out.queue.turn++
-	c.out.mark, c.out.by = c.waiting(), c.srv.clock.now()+int64(c.srv.o.WriteTimeout)
+	c.out.mark, c.out.by = c.waiting(), c.srv.clock.now()+int64(c.srv.opt.WriteTimeout)
 	c.srv.clock.put(c, c.out.by)
 }
 
@@ -230,7 +230,7 @@ func (c *Conn) unblock() {
 		return
 	}
 	c.blocked.Store(false)
-	c.srv.m.blocked.Dec()
+	c.srv.metrics.blocked.Dec()
 	if c.out.drained != nil {
 		close(c.out.drained)
 	}
@@ -249,7 +249,7 @@ func (c *Conn) drain() bool {
 		return true
 	}
 	for o := c.out; ; {
-		n, err := c.t.write(o.b[o.sent:])
+		n, err := c.transport.write(o.bytes[o.sent:])
 		if err != nil {
 			c.abandonLocked(ReasonReset)
 		}
@@ -257,7 +257,7 @@ func (c *Conn) drain() bool {
 		o.mark -= n
 		switch {
 		case c.ending() && c.end.abandon:
-		case o.sent < len(o.b):
+		case o.sent < len(o.bytes):
 			if o.mark <= 0 && !c.ending() {
 				c.await()
 			}
@@ -267,7 +267,7 @@ func (c *Conn) drain() bool {
 		}
 		c.unblock()
 		if c.ending() {
-			c.t.poke() // the owner waits for the outbox to become empty
+			c.transport.poke() // the owner waits for the outbox to become empty
 		}
 		return true
 	}
@@ -276,10 +276,10 @@ func (c *Conn) drain() bool {
 // refill takes the next part of the queue to be written. False: the queue is empty. c.mu is held.
 func (c *Conn) refill() bool {
 	o := c.out
-	if cap(o.b) > 2*chunk { // it was a long replay: do not keep so much memory
-		o.b = nil
+	if cap(o.bytes) > 2*chunk { // it was a long replay: do not keep so much memory
+		o.bytes = nil
 	}
-	b, cost := o.queue.take(o.b[:0])
+	b, cost := o.queue.take(o.bytes[:0])
 	o.mark -= cost
 	switch {
 	case c.tls == nil:
@@ -292,8 +292,8 @@ func (c *Conn) refill() bool {
 	case o.bye:
 		b, o.bye = c.tls.bye(), false
 	}
-	o.b, o.sent = b, 0
-	c.srv.m.bytesOut.Add(float64(len(b)))
+	o.bytes, o.sent = b, 0
+	c.srv.metrics.bytesOut.Add(float64(len(b)))
 	return len(b) > 0
 }
 

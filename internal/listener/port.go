@@ -48,7 +48,7 @@ func (p stdPort) accept() (arrival, error) {
 // equip sets the options of an accepted socket and gives it a transport. The function that it returns starts to serve the connection.
 func (s *Server) equip(c *Conn, a arrival) (func(), error) {
 	if a.conn == nil {
-		setOptions(a.fd, s.o.SendBuffer)
+		setOptions(a.fd, s.opt.SendBuffer)
 		l := s.loops[c.id%uint64(len(s.loops))]
 		l.take(c, a.fd)
 		return func() { l.watch(c) }, nil
@@ -57,14 +57,14 @@ func (s *Server) equip(c *Conn, a arrival) (func(), error) {
 	if !ok {
 		return nil, fmt.Errorf("listener: a connection that is not TCP but %T", a.conn)
 	}
-	if s.o.SendBuffer > 0 {
-		_ = tcp.SetWriteBuffer(s.o.SendBuffer)
+	if s.opt.SendBuffer > 0 {
+		_ = tcp.SetWriteBuffer(s.opt.SendBuffer)
 	}
 	sock, err := newSocket(c, tcp)
 	if err != nil {
 		return nil, fmt.Errorf("listener: open socket: %w", err)
 	}
-	c.t = sock
+	c.transport = sock
 	return func() { go sock.serve() }, nil
 }
 
@@ -88,7 +88,7 @@ func (s *Server) startLoops() error {
 	if _, std := s.port.(stdPort); std {
 		return nil
 	}
-	for no := range s.o.Loops {
+	for no := range s.opt.Loops {
 		l, err := newLoop(s, no)
 		if err != nil {
 			for _, l := range s.loops {

@@ -102,7 +102,7 @@ func parseProxyLine(b []byte) (n int, from netip.AddrPort, err error) {
 
 // balancer reports whether an address belongs to one of ProxyNetworks.
 func (s *Server) balancer(a netip.Addr) bool {
-	for _, p := range s.o.ProxyNetworks {
+	for _, p := range s.opt.ProxyNetworks {
 		if p.Contains(a) {
 			return true
 		}
@@ -118,7 +118,7 @@ func (c *Conn) unwrap(b []byte) (rest []byte, ok bool) {
 	case err != nil:
 		c.proxy = proxyHTTP
 		_, mayBeRequest := beginsRequest(b)
-		if beginsTLS := b[0] == 0x16 && c.srv.o.TLS != nil; !mayBeRequest && !beginsTLS {
+		if beginsTLS := b[0] == 0x16 && c.srv.opt.TLS != nil; !mayBeRequest && !beginsTLS {
 			return nil, c.refuseProxy()
 		}
 		return b, true
@@ -218,5 +218,5 @@ func (c *Conn) isSecure(r *http.Request) bool {
 // load balancers.
 func (c *Conn) mayBePlain() bool {
 	isNear := c.proxy != direct || c.RemoteAddr().Addr().IsLoopback()
-	return !c.srv.o.TLSOnly || c.tls != nil || isNear
+	return !c.srv.opt.TLSOnly || c.tls != nil || isNear
 }

@@ -125,7 +125,7 @@ func TestProxy(t *testing.T) {
 		p.send(first)
 		p.expectClosed()
 	}
-	await(t, "three closed for want of a header", func() bool { return value(t, s.m.closed[ReasonProxy]) == 3 })
+	await(t, "three closed for want of a header", func() bool { return value(t, s.metrics.closed[ReasonProxy]) == 3 })
 	if len(h.hellos) != 3 {
 		t.Errorf("%d hellos", len(h.hellos))
 	}
@@ -158,7 +158,7 @@ func TestLimitsBehindProxy(t *testing.T) {
 	_ = a.Close()
 	await(t, "the end of the first", func() bool { return s.Count() == 3-1 })
 	login("203.0.113.7:4", "e")
-	if n := value(t, s.m.refused[refuseAddr]); n != 1 {
+	if n := value(t, s.metrics.refused[refuseAddr]); n != 1 {
 		t.Errorf("%v refused", n)
 	}
 	for _, l := range s.Limits() {
@@ -182,7 +182,7 @@ func TestTLSOnly(t *testing.T) {
 				t.Fatal(err)
 			}
 			tp := &tape{in: first, cut: rand.New(rand.NewPCG(1, 2))}
-			c := &Conn{id: 1, srv: s, t: tp, remote: compact(netip.MustParseAddrPort(tc.remote)), proxy: tc.proxy}
+			c := &Conn{id: 1, srv: s, transport: tp, remote: compact(netip.MustParseAddrPort(tc.remote)), proxy: tc.proxy}
 			play(c, true)
 			told := strings.Contains(string(tp.wrote), string(protocol.CodeForbidden))
 			if turned := h.state == 0; turned != tc.turned || told != tc.turned || turned != (c.end.reason == ReasonPlain) {
@@ -201,7 +201,7 @@ func TestMissingSettingsAreExplained(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		(&Conn{id: 1, srv: s, t: &tape{}}).input([]byte(first))
+		(&Conn{id: 1, srv: s, transport: &tape{}}).input([]byte(first))
 		if !strings.Contains(log.String(), setting) {
 			t.Errorf("after %q the log says %q", first, log.String())
 		}

@@ -20,7 +20,7 @@ type queue struct {
 // piece is a part of the queue.
 type piece struct {
 	prev, next *piece
-	b          []byte
+	bytes      []byte
 	id         latestID
 	turn       uint32 // value of queue.turn when the piece was added
 	class      part.Class
@@ -36,19 +36,19 @@ const (
 
 func (p *piece) size() int {
 	if p.class == part.ClassKept {
-		return len(p.b)
+		return len(p.bytes)
 	}
-	return len(p.b) + markCost
+	return len(p.bytes) + markCost
 }
 
 // add appends bytes that cannot be removed again.
 func (q *queue) add(b []byte) {
 	q.size += len(b)
-	if t := q.tail; t != nil && t.class == part.ClassKept && len(t.b)+len(b) <= chunk {
-		t.b = append(t.b, b...)
+	if t := q.tail; t != nil && t.class == part.ClassKept && len(t.bytes)+len(b) <= chunk {
+		t.bytes = append(t.bytes, b...)
 		return
 	}
-	q.link(&piece{b: append([]byte(nil), b...), turn: q.turn})
+	q.link(&piece{bytes: append([]byte(nil), b...), turn: q.turn})
 }
 
 // addMarked appends a marked push. The queue must have no other push with the same topic and key. p is a removed piece to reuse, or nil.
@@ -56,7 +56,7 @@ func (q *queue) addMarked(p *piece, b []byte, m *envelope.Mark) {
 	if p == nil {
 		p = &piece{}
 	}
-	p.b, p.class, p.turn = append(p.b[:0], b...), m.Class, q.turn
+	p.bytes, p.class, p.turn = append(p.bytes[:0], b...), m.Class, q.turn
 	if m.Class == part.ClassDroppable {
 		q.droppable++
 	} else {
@@ -101,8 +101,8 @@ func (q *queue) remove(p *piece) (old int) {
 		next.prev = prev
 	}
 	p.prev, p.next = nil, nil
-	if prev != nil && next != nil && prev.class == part.ClassKept && next.class == part.ClassKept && len(prev.b)+len(next.b) <= chunk {
-		prev.b = append(prev.b, next.b...)
+	if prev != nil && next != nil && prev.class == part.ClassKept && next.class == part.ClassKept && len(prev.bytes)+len(next.bytes) <= chunk {
+		prev.bytes = append(prev.bytes, next.bytes...)
 		if prev.next = next.next; prev.next == nil {
 			q.tail = prev
 		} else {
@@ -131,14 +131,14 @@ func (q *queue) drop() (n, old int) {
 // take moves about chunk bytes from the front of the queue to dst, or one longer piece. cost is the sum of markCost for the marked pieces
 // among them that were waiting when the present deadline was set.
 func (q *queue) take(dst []byte) (b []byte, cost int) {
-	for p := q.head; p != nil && (len(dst) == 0 || len(dst)+len(p.b) <= chunk); p = q.head {
-		if len(dst) == 0 && len(p.b) > chunk/2 {
-			dst = p.b
+	for p := q.head; p != nil && (len(dst) == 0 || len(dst)+len(p.bytes) <= chunk); p = q.head {
+		if len(dst) == 0 && len(p.bytes) > chunk/2 {
+			dst = p.bytes
 		} else {
-			dst = append(dst, p.b...)
+			dst = append(dst, p.bytes...)
 		}
 		if old := q.remove(p); old > 0 {
-			cost += old - len(p.b)
+			cost += old - len(p.bytes)
 		}
 	}
 	return dst, cost

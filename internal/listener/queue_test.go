@@ -33,7 +33,7 @@ func stuck(t testing.TB, outbox int) (*Conn, *valve) {
 		t.Fatal(err)
 	}
 	v := &valve{room: 1 << 20}
-	c := &Conn{srv: s, t: v}
+	c := &Conn{srv: s, transport: v}
 	if !c.input(helloFrame("ann")) || phase(c.phase.Load()) != phaseLive {
 		t.Fatal("no WELCOME")
 	}
@@ -112,7 +112,7 @@ func TestOutboxConflates(t *testing.T) {
 	f = append(protocol.AppendPush(f, "a", 0, "m", protocol.AppendInt(nil, 7)), numbered(6)...)
 	c.Push(f, []envelope.Mark{{Start: 2 * len(numbered(4)), End: len(f) - len(numbered(6)), Class: part.ClassLatest, Topic: "a", Key: "m"}})
 	want(t, v.open(t, c), "1 2 a/n=4 3 b/n=5 a/n=6 4 5 a/m=7 6")
-	if n := value(t, c.srv.m.dropped[dropConflated]); n != 3 {
+	if n := value(t, c.srv.metrics.dropped[dropConflated]); n != 3 {
 		t.Errorf("%v conflated", n)
 	}
 	c.pushed(part.ClassLatest, "a", "n", 8) // nothing waits, so this push is sent at once
@@ -132,12 +132,12 @@ func TestOutboxDropsFirst(t *testing.T) {
 		c.Send(pushOf(filler))
 		c.pushed(part.ClassDroppable, "a", "n", 1)
 		c.pushed(part.ClassDroppable, "a", "n", 2)
-		dropped := value(t, c.srv.m.dropped[dropDroppable])
+		dropped := value(t, c.srv.metrics.dropped[dropDroppable])
 		if dropped != float64(over) || c.waiting() != bound/2+over-over*size {
 			t.Fatalf("%d bytes over half: %v dropped, %d wait", over, dropped, c.waiting())
 		}
 		c.pushed(part.ClassLatest, "a", "n", 3)
-		if n := value(t, c.srv.m.dropped[dropDroppable]); n != 2 {
+		if n := value(t, c.srv.metrics.dropped[dropDroppable]); n != 2 {
 			t.Fatalf("%v dropped for what may not be", n)
 		}
 		c.Send(pushOf(bound - c.waiting()))
@@ -232,7 +232,7 @@ func TestOutboxUnderRandomClients(t *testing.T) {
 				t.Fatalf("seed %d: %s is missing, the newest", seed, what)
 			}
 		}
-		if n := value(t, c.srv.m.dropped[dropConflated]) + value(t, c.srv.m.dropped[dropDroppable]); int(n) != len(sent)-len(got) {
+		if n := value(t, c.srv.metrics.dropped[dropConflated]) + value(t, c.srv.metrics.dropped[dropDroppable]); int(n) != len(sent)-len(got) {
 			t.Fatalf("seed %d: %v counted, of %d sent %d came", seed, n, len(sent), len(got))
 		}
 	}
@@ -250,11 +250,11 @@ func TestOutboxDeadlineIsOfWhatWaited(t *testing.T) {
 	c.mu.Lock()
 	c.await()
 	by := c.out.by
-	left := len(c.out.b) - c.out.sent + size("a", "m") + len(numbered(2))
+	left := len(c.out.bytes) - c.out.sent + size("a", "m") + len(numbered(2))
 	c.mu.Unlock()
 	c.pushed(part.ClassLatest, "a", "n", 4)
-	c.Send(pushOf(c.srv.o.droppableBytes())) // this drops the droppable push
-	clock.Add(int64(c.srv.o.WriteTimeout) / 2)
+	c.Send(pushOf(c.srv.opt.droppableBytes())) // this drops the droppable push
+	clock.Add(int64(c.srv.opt.WriteTimeout) / 2)
 	v.room = left - 1
 	if c.drain() || c.out.by != by {
 		t.Fatal("a byte is missing, and there is a new deadline")
@@ -309,7 +309,7 @@ func TestMarksDoNotAllocate(t *testing.T) {
 		c, v := stuck(t, 1<<16)
 		if reads {
 			v.open(t, c)
-			c.t = &sinkhole{}
+			c.transport = &sinkhole{}
 		}
 		if n := testing.AllocsPerRun(1000, func() { c.Push(f, marks) }); n != 0 || reads != (c.out == nil) {
 			t.Fatalf("reads %v: %v allocations", reads, n)
@@ -337,7 +337,7 @@ func TestSlowClientGetsTheLatest(t *testing.T) {
 		}
 		many := 0
 		var outbox Limit
-		for ; value(t, s.m.dropped[dropConflated]) < 1000 || outbox.By == "" && many < 1e6; many++ { // until the kernel takes no more
+		for ; value(t, s.metrics.dropped[dropConflated]) < 1000 || outbox.By == "" && many < 1e6; many++ { // until the kernel takes no more
 			c.pushed(part.ClassLatest, "a", "count", many)
 			outbox = s.Limits()[7] // read here, because the kernel may empty the outbox at any later moment
 		}
@@ -359,7 +359,7 @@ func TestSlowClientGetsTheLatest(t *testing.T) {
 		if last := got[len(got)-2]; last != newest {
 			t.Fatalf("the last is %s, want %s", last, newest)
 		}
-		if dropped := value(t, s.m.dropped[dropConflated]); int(dropped)+len(got) != n+many+1 {
+		if dropped := value(t, s.metrics.dropped[dropConflated]); int(dropped)+len(got) != n+many+1 {
 			t.Fatalf("%v conflated, of %d sent %d came", dropped, n+many+1, len(got))
 		}
 		if text {

@@ -40,13 +40,13 @@ type Handler interface {
 
 // Server accepts and serves the players' connections.
 type Server struct {
-	o     Options
-	h     Handler
-	port  port
-	loops []*loop // set by Run; empty: each connection has a goroutine
-	m     *metrics
-	log   *slog.Logger
-	rare  logging.Rare // limits log lines that any client can cause
+	opt     Options
+	handler Handler
+	port    port
+	loops   []*loop // set by Run; empty: each connection has a goroutine
+	metrics *metrics
+	log     *slog.Logger
+	rare    logging.Rare // limits log lines that any client can cause
 
 	lastRefusals [refusals]atomic.Pointer[lastRefusal]
 
@@ -90,7 +90,7 @@ func New(o Options, h Handler) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{o: o, h: h, port: p, m: m, log: o.Logger, rare: logging.Rare{To: o.Logger}, clock: newClock(), rate: newRate(o.Rate, o.Burst),
+	s := &Server{opt: o, handler: h, port: p, metrics: m, log: o.Logger, rare: logging.Rare{To: o.Logger}, clock: newClock(), rate: newRate(o.Rate, o.Burst),
 		pace: rate.NewLimiter(rate.Limit(o.AcceptRate), max(o.AcceptRate/acceptParts, 1)), words: wordTable(o.Words)}
 	s.gate.init(o.PerAddrConns, newRate(o.PerAddrRate, o.PerAddrRate))
 	s.guests.init(0, newRate(o.GuestRate, guestBurst*min(o.GuestRate, NoLimit/guestBurst)))
@@ -112,7 +112,7 @@ func (s *Server) Addr() net.Addr { return s.port.Addr() }
 func (s *Server) Count() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.all.n
+	return s.all.count
 }
 
 // Run serves until ctx ends and returns nil, or the error that stopped accepting. When it returns, the port and all connections are
@@ -186,7 +186,7 @@ func (s *Server) stopAccepting() {
 func (s *Server) conns() []*Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := make([]*Conn, 0, s.all.n)
+	out := make([]*Conn, 0, s.all.count)
 	for c := s.all.head; c != nil; c = c.links[inAll].next {
 		out = append(out, c)
 	}
@@ -214,14 +214,14 @@ func (s *Server) lookPhase(c *Conn, now int64) int64 {
 	heard := c.heard.Load()
 	switch phase(c.phase.Load()) {
 	case phaseHello:
-		at := heard + int64(s.o.HelloTimeout)
+		at := heard + int64(s.opt.HelloTimeout)
 		if now >= at {
 			c.refuse(protocol.CodeHelloTimeout, "no whole HELLO came in time")
 			return 0
 		}
 		return at
 	case phaseLogin:
-		at := heard + int64(s.o.WelcomeTimeout)
+		at := heard + int64(s.opt.WelcomeTimeout)
 		if now >= at {
 			c.refuse(protocol.CodeUnavailable, "the player's owner did not answer")
 			return 0
@@ -241,15 +241,15 @@ func (s *Server) lookPhase(c *Conn, now int64) int64 {
 // lookLive enforces the deadlines of a logged-in connection. It sends PING after a time of silence, and closes the connection after twice
 // that time.
 func (s *Server) lookLive(c *Conn, now, heard int64) int64 {
-	next := heard + int64(s.o.IdleWord)
+	next := heard + int64(s.opt.IdleWord)
 	if c.talk != dialectWords {
-		next = heard + 2*int64(s.o.Heartbeat)
+		next = heard + 2*int64(s.opt.Heartbeat)
 	}
 	if now >= next {
 		c.refuse(protocol.CodeIdle, "nothing was heard for too long")
 		return 0
 	}
-	if ping := heard + int64(s.o.Heartbeat); c.talk != dialectWords && c.pinged != uint32(heard) {
+	if ping := heard + int64(s.opt.Heartbeat); c.talk != dialectWords && c.pinged != uint32(heard) {
 		if now >= ping {
 			c.pinged = uint32(heard)
 			c.Send(protocol.AppendPing(nil, protocol.AppendInt(nil, now/int64(time.Millisecond))))
@@ -258,7 +258,7 @@ func (s *Server) lookLive(c *Conn, now, heard int64) int64 {
 		}
 	}
 	if since := c.partSince.Load(); since > 0 {
-		at := since + int64(s.o.FrameTimeout)
+		at := since + int64(s.opt.FrameTimeout)
 		if now >= at {
 			c.refuse(protocol.CodeIdle, "a frame was begun and not completed in time")
 			return 0

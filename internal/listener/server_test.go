@@ -38,7 +38,7 @@ func TestAcceptSurvivesErrors(t *testing.T) {
 	begun := time.Now()
 	p := dial(t, s)
 	p.hello("ann")
-	if n := value(t, s.m.acceptErrs); n != 6 {
+	if n := value(t, s.metrics.acceptErrs); n != 6 {
 		t.Fatalf("%v accept errors", n)
 	}
 	if d := time.Since(begun); d < 5*acceptPauseMin {
@@ -64,7 +64,7 @@ func TestMaxConns(t *testing.T) {
 	a.hello("ann")
 	dial(t, s).hello("bob")
 	dial(t, s).expectClosed()
-	if n := value(t, s.m.refused[refuseFull]); n != 1 {
+	if n := value(t, s.metrics.refused[refuseFull]); n != 1 {
 		t.Fatalf("%v refused", n)
 	}
 	_ = a.Close()
@@ -83,9 +83,9 @@ func TestCrowd(t *testing.T) {
 		crowd = append(crowd, dial(t, s))
 	}
 	dial(t, s).hello("bob")
-	await(t, "the crowd is thinned", func() bool { return value(t, s.m.closed[ReasonCrowded]) == 151 })
+	await(t, "the crowd is thinned", func() bool { return value(t, s.metrics.closed[ReasonCrowded]) == 151 })
 	crowd[0].expectClosed()
-	if n := value(t, s.m.early); n != 49 {
+	if n := value(t, s.metrics.early); n != 49 {
 		t.Fatalf("%v before hello", n)
 	}
 	honest.send(call(1, "still here"))

@@ -35,10 +35,10 @@ func (s *Server) site() http.Handler {
 
 // route serves a request with Options.Routes. Requests without a route get answers that satisfy the default checks of load balancers.
 func (s *Server) route(w http.ResponseWriter, r *http.Request) {
-	_, pattern := s.o.Routes.Handler(r)
+	_, pattern := s.opt.Routes.Handler(r)
 	switch {
 	case pattern != "":
-		s.o.Routes.ServeHTTP(w, r)
+		s.opt.Routes.ServeHTTP(w, r)
 	case strings.HasSuffix(r.URL.Path, "/guest"): // a proxy may pass on only the path of the WebSocket, and what is below it
 		s.guest(w, r)
 	case r.Method == http.MethodOptions:
@@ -46,7 +46,7 @@ func (s *Server) route(w http.ResponseWriter, r *http.Request) {
 	case r.URL.Path == "/" && (r.Method == http.MethodGet || r.Method == http.MethodHead):
 		s.health(w, "This port is for players: connect with WebSocket or TCP. The console is on the admin port.")
 	default:
-		s.o.Routes.ServeHTTP(w, r) // 404 or 405
+		s.opt.Routes.ServeHTTP(w, r) // 404 or 405
 	}
 }
 
@@ -63,7 +63,7 @@ func answerOptions(w http.ResponseWriter, r *http.Request, methods string) {
 // health answers with text if the node takes players. It does not say why not: anybody can ask here.
 func (s *Server) health(w http.ResponseWriter, text string) {
 	w.Header().Set("Cache-Control", "no-store")
-	if s.turning.Load() != nil || s.o.Ready != nil && !s.o.Ready() {
+	if s.turning.Load() != nil || s.opt.Ready != nil && !s.opt.Ready() {
 		http.Error(w, "This node takes no players now.", http.StatusServiceUnavailable)
 		return
 	}
@@ -87,7 +87,7 @@ func (s *Server) guest(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.Method == http.MethodOptions:
 		answerOptions(w, r, methods)
-	case s.o.NewGuest == nil:
+	case s.opt.NewGuest == nil:
 		http.Error(w, "This server takes no guests: start it with --guests.", http.StatusNotFound)
 	case r.Method != http.MethodPost:
 		w.Header().Set("Allow", methods)
@@ -106,7 +106,7 @@ func (s *Server) admitGuest(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "Too many guests come from your address: try again in a second.", http.StatusTooManyRequests)
 		return
 	}
-	guest, err := s.o.NewGuest()
+	guest, err := s.opt.NewGuest()
 	if err != nil {
 		s.rare.Warn("guest", "cannot make a token for a guest", "err", err)
 		http.Error(w, "This node cannot take guests now.", http.StatusServiceUnavailable)

@@ -18,7 +18,7 @@ type file interface {
 
 // socket is the transport that uses Go's poller. Each connection has a goroutine, which is its owner.
 type socket struct {
-	c    *Conn
+	conn *Conn
 	file file
 	raw  syscall.RawConn
 	fd   int // valid until the owner closes the file; callers of write check the phase first
@@ -31,7 +31,7 @@ func newSocket(c *Conn, f file) (*socket, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &socket{c: c, file: f, raw: raw}
+	s := &socket{conn: c, file: f, raw: raw}
 	if err := raw.Control(func(fd uintptr) { s.fd = int(fd) }); err != nil {
 		return nil, err
 	}
@@ -42,14 +42,14 @@ func newSocket(c *Conn, f file) (*socket, error) {
 // reads until the kernel has no more. While serve waits, it holds no buffer.
 func (s *socket) serve() {
 	t := turnWait
-	defer s.c.srv.leave(s.c)
+	defer s.conn.srv.leave(s.conn)
 	for t != turnOver {
 		err := s.raw.Read(func(uintptr) bool {
 			buf := readBuffers.Get().(*[readBuffer]byte)
 			defer readBuffers.Put(buf)
-			t = s.c.step(buf[:], true)
+			t = s.conn.step(buf[:], true)
 			for t == turnAgain {
-				t = s.c.step(buf[:], true)
+				t = s.conn.step(buf[:], true)
 			}
 			return t != turnWait
 		})
@@ -71,7 +71,7 @@ func (s *socket) write(b []byte) (int, error) { return writeFD(s.fd, b) }
 // awaitWritable starts a goroutine that writes the outbox. It ends when everything is written, after an error, or when the file is
 // closed.
 func (s *socket) awaitWritable() {
-	s.c.srv.running.Go(func() { whileWritable(s.raw, s.c.drain) })
+	s.conn.srv.running.Go(func() { whileWritable(s.raw, s.conn.drain) })
 }
 
 func (s *socket) hungUp() (ended, gone bool) { return hungUp(s.fd) }

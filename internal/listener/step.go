@@ -31,7 +31,7 @@ func (c *Conn) step(buf []byte, all bool) turn {
 		}
 		c.strain = 0
 		if !ahead {
-			n, err = c.t.read(room)
+			n, err = c.transport.read(room)
 		}
 		if err == nil {
 			err = c.feed(room[:n])
@@ -115,7 +115,7 @@ func (c *Conn) awaitAnswers() bool {
 	}
 	if c.leaving && !c.asking() && !c.ending() {
 		c.saidBye = true
-		c.srv.h.Bye(c)
+		c.srv.handler.Bye(c)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -124,12 +124,12 @@ func (c *Conn) awaitAnswers() bool {
 		return false
 	case c.saidBye, phase(c.phase.Load()) == phaseHTTP:
 	case c.words != nil && len(c.words.asked) > 0:
-		c.words.quiet = c.t.poke
+		c.words.quiet = c.transport.poke
 	default:
 		return false
 	}
 	c.stage = stageAnswering
-	c.patience(int64(c.srv.o.WriteTimeout))
+	c.patience(int64(c.srv.opt.WriteTimeout))
 	return true
 }
 
@@ -151,7 +151,7 @@ func (c *Conn) conclude(err error, buf []byte) turn {
 	}
 	if c.leaving {
 		if !c.saidBye {
-			c.srv.h.Bye(c)
+			c.srv.handler.Bye(c)
 		}
 		c.finishWith(ending{reason: ReasonBye})
 	}
@@ -178,7 +178,7 @@ func (c *Conn) conclude(err error, buf []byte) turn {
 			c.srv.tabs.close(c, c.srv.clock.now())
 		}
 		c.tellRefused()
-		c.srv.h.Closed(c, e.reason)
+		c.srv.handler.Closed(c, e.reason)
 	}
 	c.begun = nil
 	if c.tls != nil && !c.tls.up {
@@ -208,7 +208,7 @@ func (c *Conn) conclude(err error, buf []byte) turn {
 	}
 	c.mu.Unlock()
 	c.stage = stageFlushing
-	limit := c.srv.o.WriteTimeout
+	limit := c.srv.opt.WriteTimeout
 	if e.reason == ReasonSlowConsumer {
 		limit = min(limit, lingerTime)
 	}
@@ -232,12 +232,12 @@ func (c *Conn) depart(buf []byte) turn {
 		case blocked, !e.reason.lingers():
 			return c.shut()
 		}
-		c.t.halfClose()
+		c.transport.halfClose()
 		c.stage, c.end.left = stageLingering, lingerBytes
 		c.patience(int64(lingerTime))
 	}
 	for c.end.left > 0 && !c.impatient() && !c.abandoned() {
-		n, err := c.t.read(buf)
+		n, err := c.transport.read(buf)
 		if err == errAgain {
 			return turnWait
 		}
@@ -265,8 +265,8 @@ func (c *Conn) shut() turn {
 	c.mu.Unlock()
 	c.stage = stageClosed
 	c.srv.clock.drop(c)
-	c.t.close()
-	c.srv.m.closed[e.reason].Inc()
+	c.transport.close()
+	c.srv.metrics.closed[e.reason].Inc()
 	c.srv.log.Debug("connection closed", "conn", c.id, "player", c.player, "reason", e.reason.String(), "text", e.text)
 	return turnOver
 }

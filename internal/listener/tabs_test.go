@@ -99,5 +99,5 @@ func TestShedding(t *testing.T) {
 		in.send(call(1, "x"))
 		in.expectReply(1, "x")
 	}
-	await(t, "all three are counted", func() bool { return value(t, s.m.closed[ReasonShed]) == 3 })
+	await(t, "all three are counted", func() bool { return value(t, s.metrics.closed[ReasonShed]) == 3 })
 }

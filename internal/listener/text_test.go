@@ -387,7 +387,7 @@ func TestWordsThatWaitAreBounded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &Conn{srv: s, t: &tape{}}
+	c := &Conn{srv: s, transport: &tape{}}
 	c.input([]byte("hello ann\ncall echo: x\n"))
 	for range 2 * maxAsked {
 		c.input([]byte("call x\n"))

@@ -61,10 +61,10 @@ const (
 type handshakes struct {
 	turn chan struct{}
 
-	mu   sync.Mutex // guards the fields below
-	ring [maxHandshakes]*Conn
-	next int
-	n    int
+	mu    sync.Mutex // guards the fields below
+	ring  [maxHandshakes]*Conn
+	next  int
+	count int
 }
 
 func (h *handshakes) init() { h.turn = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)) }
@@ -76,7 +76,7 @@ func (h *handshakes) add(c *Conn) (place int, oldest *Conn) {
 	place = h.next
 	h.next = (h.next + 1) % maxHandshakes
 	if oldest = h.ring[place]; oldest == nil {
-		h.n++
+		h.count++
 	}
 	h.ring[place] = c
 	return place, oldest
@@ -87,14 +87,14 @@ func (h *handshakes) remove(c *Conn, place int) {
 	defer h.mu.Unlock()
 	if h.ring[place] == c {
 		h.ring[place] = nil
-		h.n--
+		h.count--
 	}
 }
 
 func (h *handshakes) count() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.n
+	return h.count
 }
 
 // handshake does the TLS handshake, on a goroutine of its own.
@@ -104,9 +104,9 @@ func (c *Conn) handshake(l *tlsLayer) {
 	if oldest != nil {
 		oldest.finishWith(ending{reason: ReasonCrowded})
 	}
-	w := &handshaker{c: c, tlsLayer: l}
+	w := &handshaker{client: c, tlsLayer: l}
 	w.take()
-	conn := tls.Server(w, c.srv.o.TLS)
+	conn := tls.Server(w, c.srv.opt.TLS)
 	err := conn.Handshake()
 	w.give()
 	h.remove(c, place)
@@ -117,7 +117,7 @@ func (c *Conn) handshake(l *tlsLayer) {
 		c.srv.rare.Warn("tls handshake", "a player's TLS handshake failed. The client needs TLS 1.2 with ECDHE and an AEAD cipher, or TLS 1.3, "+
 			"and must trust the certificate", "addr", c.RemoteAddr().String(), "err", err)
 	}
-	w.c = nil
+	w.client = nil
 	l.mu.Lock()
 	l.conn, l.over, l.err = conn, true, err
 	l.mu.Unlock()
@@ -296,25 +296,25 @@ var errNoInput net.Error = noInput{}
 // both use memory only.
 type handshaker struct {
 	*tlsLayer
-	c     *Conn // nil after the handshake
-	turns bool  // this handshake may compute now
+	client *Conn // nil after the handshake
+	turns  bool  // this handshake may compute now
 }
 
 // take waits until this handshake may compute. give ends its turn, so that another one can.
 func (w *handshaker) take() {
-	w.c.srv.shakes.turn <- struct{}{}
+	w.client.srv.shakes.turn <- struct{}{}
 	w.turns = true
 }
 
 func (w *handshaker) give() {
 	if w.turns {
 		w.turns = false
-		<-w.c.srv.shakes.turn
+		<-w.client.srv.shakes.turn
 	}
 }
 
 func (w *handshaker) Read(b []byte) (int, error) {
-	if w.c == nil {
+	if w.client == nil {
 		if w.whole {
 			return 0, errNoInput
 		}
@@ -341,18 +341,18 @@ func (w *handshaker) Read(b []byte) (int, error) {
 }
 
 func (w *handshaker) Write(b []byte) (int, error) {
-	if w.c == nil {
+	if w.client == nil {
 		w.mu.Lock()
 		w.out = append(w.out, b...)
 		w.mu.Unlock()
 		return len(b), nil
 	}
-	w.c.mu.Lock()
-	defer w.c.mu.Unlock()
-	if w.c.ending() {
+	w.client.mu.Lock()
+	defer w.client.mu.Unlock()
+	if w.client.ending() {
 		return 0, errStopped
 	}
-	w.c.writeRaw(b)
+	w.client.writeRaw(b)
 	return len(b), nil
 }
 

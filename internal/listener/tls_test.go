@@ -172,11 +172,11 @@ func TestTLSRefusals(t *testing.T) {
 	p := dial(t, s)
 	p.send([]byte("\x16garbage that is no handshake"))
 	_ = p.frameOrEnd()
-	await(t, "all failed", func() bool { return value(t, s.m.closed[ReasonTLS]) == 3 })
+	await(t, "all failed", func() bool { return value(t, s.metrics.closed[ReasonTLS]) == 3 })
 	inner, _ := dialTLS(t, s, nil)
 	inner.send([]byte{0x16}) // a TLS handshake inside TLS
 	inner.expectClosed()
-	await(t, "refused", func() bool { return value(t, s.m.closed[ReasonGarbage]) == 1 })
+	await(t, "refused", func() bool { return value(t, s.metrics.closed[ReasonGarbage]) == 1 })
 }
 
 // The time for HELLO includes the TLS handshake.
@@ -266,7 +266,7 @@ func TestTLSHandshakesAreBounded(t *testing.T) {
 	for _, p := range all {
 		p.send(hello[len(hello)-1:])
 	}
-	await(t, "some made room", func() bool { return value(t, s.m.closed[ReasonCrowded]) == 10 })
+	await(t, "some made room", func() bool { return value(t, s.metrics.closed[ReasonCrowded]) == 10 })
 	if n := s.shakes.count(); n != maxHandshakes {
 		t.Fatalf("%d handshakes", n)
 	}

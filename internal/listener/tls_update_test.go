@@ -100,7 +100,7 @@ func TestTLSKeyUpdates(t *testing.T) {
 		b = b[:0]
 	}
 	h.reason(t)
-	await(t, "the end is counted as a fault of TLS", func() bool { return value(t, s.m.closed[ReasonTLS]) == 1 })
+	await(t, "the end is counted as a fault of TLS", func() bool { return value(t, s.metrics.closed[ReasonTLS]) == 1 })
 	l := h.only(t).tls
 	l.mu.Lock()
 	defer l.mu.Unlock()

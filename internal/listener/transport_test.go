@@ -58,7 +58,7 @@ func TestDrainIsByteExact(t *testing.T) {
 	if !bytes.Equal(got, want) {
 		t.Fatal("the bytes differ")
 	}
-	await(t, "nothing is blocked", func() bool { return value(t, s.m.blocked) == 0 })
+	await(t, "nothing is blocked", func() bool { return value(t, s.metrics.blocked) == 0 })
 }
 
 func (c *Conn) backlog() int {
@@ -98,7 +98,7 @@ func TestReset(t *testing.T) {
 		c := h.only(t)
 		if blocked {
 			c.Send(make([]byte, 8<<20))
-			await(t, "the outbox fills", func() bool { return value(t, s.m.blocked) == 1 })
+			await(t, "the outbox fills", func() bool { return value(t, s.metrics.blocked) == 1 })
 		}
 		_ = p.tcp.SetLinger(0)
 		_ = p.tcp.Close()
@@ -106,7 +106,7 @@ func TestReset(t *testing.T) {
 			t.Fatalf("blocked %v: reason %v", blocked, r)
 		}
 		await(t, "closed", func() bool { return s.Count() == 0 })
-		if n := value(t, s.m.blocked); n != 0 {
+		if n := value(t, s.metrics.blocked); n != 0 {
 			t.Fatalf("%v still count as blocked", n)
 		}
 		c.Send(call(1, "to nobody"))

@@ -144,8 +144,8 @@ func (s *Server) acceptsOrigin(origin, host string) bool {
 	switch {
 	case origin == "":
 		return true
-	case len(s.o.WebOrigins) > 0:
-		return slices.ContainsFunc(s.o.WebOrigins, func(o string) bool { return o == "*" || strings.EqualFold(o, origin) })
+	case len(s.opt.WebOrigins) > 0:
+		return slices.ContainsFunc(s.opt.WebOrigins, func(o string) bool { return o == "*" || strings.EqualFold(o, origin) })
 	}
 	page, err := url.Parse(origin)
 	if err != nil || page.Hostname() == "" {
@@ -158,7 +158,7 @@ func (s *Server) acceptsOrigin(origin, host string) bool {
 // refuseOrigin reports that a page was refused, and returns the remedy. A browser does not tell the page why, so the operator must see it.
 func (s *Server) refuseOrigin(origin, host string) string {
 	advice := fmt.Sprintf("pages of %.100q may not connect: add the origin to --web-origins", origin)
-	if len(s.o.WebOrigins) == 0 {
+	if len(s.opt.WebOrigins) == 0 {
 		advice += fmt.Sprintf(". The request was for the host %.100q. If that is a proxy's name for this node, "+
 			"make it pass on the Host header (nginx: proxy_set_header Host $http_host)", host)
 	}

@@ -96,7 +96,7 @@ walk:
 			} else {
 				b = b[size:]
 			}
-			batch.b = c.webFrame(in, batch.b, h, f[head:size])
+			batch.bytes = c.webFrame(in, batch.bytes, h, f[head:size])
 		case len(c.begun) == 0:
 			c.keep(in, b)
 			break walk
@@ -111,8 +111,8 @@ walk:
 			b = b[n:]
 		}
 	}
-	if len(batch.b) > 0 {
-		c.deliver(batch.b)
+	if len(batch.bytes) > 0 {
+		c.deliver(batch.bytes)
 	}
 	giveBack(batch)
 	if len(in.pongs) > 0 {
@@ -155,12 +155,12 @@ func (c *Conn) webFrame(in *intake, dst []byte, h ws.Header, payload []byte) []b
 	s := lend()
 	defer giveBack(s)
 	var err error
-	if s.b, err = inflate(s.b, payload, c.limit()); err != nil {
+	if s.bytes, err = inflate(s.bytes, payload, c.limit()); err != nil {
 		in.refuseWeb("a compressed message is broken")
 		return dst
 	}
-	in.strain += len(s.b) / inflateStrain
-	return c.message(in, dst, s.b)
+	in.strain += len(s.bytes) / inflateStrain
+	return c.message(in, dst, s.bytes)
 }
 
 // message handles a complete WebSocket message. It contains one frame of the protocol: JSON in a text message, msgpack without its length
@@ -246,10 +246,10 @@ func (c *Conn) webMessage(dst, body []byte) ([]byte, error) {
 	s := lend()
 	defer giveBack(s)
 	var err error
-	if s.b, err = protocol.FrameToJSON(s.b, body); err != nil {
+	if s.bytes, err = protocol.FrameToJSON(s.bytes, body); err != nil {
 		return dst, err
 	}
-	return c.pack(dst, ws.OpText, s.b[:len(s.b)-1]), nil
+	return c.pack(dst, ws.OpText, s.bytes[:len(s.bytes)-1]), nil
 }
 
 // pack appends a message. It is compressed if both sides agreed to that and it becomes shorter.

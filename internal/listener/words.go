@@ -90,7 +90,7 @@ func (c *Conn) wordHello(in *intake, dst []byte, args string) []byte {
 		return dst
 	}
 	h := protocol.Hello{V: protocol.Version, Name: args, HasName: true}
-	if c.srv.o.Authenticate != nil {
+	if c.srv.opt.Authenticate != nil {
 		h = protocol.Hello{V: protocol.Version, Token: args, HasToken: true}
 	}
 	c.mu.Lock()
@@ -156,7 +156,7 @@ func (c *Conn) parse(w part.Word, args, topic string) (p part.Payload, err error
 	if w.Parse == nil {
 		return part.EmptyMap, nil
 	}
-	return w.Parse(args, memory{c: c, topic: topic})
+	return w.Parse(args, memory{conn: c, topic: topic})
 }
 
 // wordAsk appends the CALL frame of a command and remembers that an answer is expected.

@@ -186,7 +186,7 @@ func (w *wordState) forget(i int) {
 
 // memory implements part.Memory for the commands of one topic.
 type memory struct {
-	c     *Conn
+	conn  *Conn
 	topic string
 }
 
@@ -197,12 +197,12 @@ func (m memory) Pushed(event string) part.Payload { return m.recall(true, event)
 func (m memory) Replied(event string) part.Payload { return m.recall(false, event) }
 
 func (m memory) recall(push bool, event string) part.Payload {
-	m.c.mu.Lock()
-	defer m.c.mu.Unlock()
-	if m.c.words == nil {
+	m.conn.mu.Lock()
+	defer m.conn.mu.Unlock()
+	if m.conn.words == nil {
 		return nil
 	}
-	for _, o := range m.c.words.memos {
+	for _, o := range m.conn.words.memos {
 		if o.push == push && o.event == event && o.topic == m.topic {
 			return o.payload
 		}

@@ -182,19 +182,19 @@ func (n *Node) compose(games map[string]*part.Game, reg prometheus.Registerer) {
 }
 
 // sockets connects the player port with the gateway. It implements listener.Handler.
-type sockets struct{ n *Node }
+type sockets struct{ node *Node }
 
 // Hello implements listener.Handler.
-func (s sockets) Hello(c *listener.Conn, h protocol.Hello) { s.n.core.Gateway.Hello(c, h) }
+func (s sockets) Hello(c *listener.Conn, h protocol.Hello) { s.node.core.Gateway.Hello(c, h) }
 
 // Frames implements listener.Handler.
-func (s sockets) Frames(c *listener.Conn, batch []byte) { s.n.core.Gateway.Frames(c, batch) }
+func (s sockets) Frames(c *listener.Conn, batch []byte) { s.node.core.Gateway.Frames(c, batch) }
 
 // Bye implements listener.Handler.
-func (s sockets) Bye(c *listener.Conn) { s.n.core.Gateway.Bye(c) }
+func (s sockets) Bye(c *listener.Conn) { s.node.core.Gateway.Bye(c) }
 
 // Closed implements listener.Handler.
-func (s sockets) Closed(c *listener.Conn, _ listener.Reason) { s.n.core.Closed(c) }
+func (s sockets) Closed(c *listener.Conn, _ listener.Reason) { s.node.core.Closed(c) }
 
 // receive handles a message from the mesh. e and its bytes are valid only during the call.
 func (n *Node) receive(from shard.NodeID, e *envelope.Envelope) {

@@ -232,7 +232,8 @@ func (p *partition) needsMark(f *follower, silent time.Duration) bool {
 		return true
 	}
 	mayHaveLostAnswer := f.has.term < p.line.Term || p.all.opt.Store == store.InFiles && f.has.disk < f.told.position
-	return p.all.opt.Store != store.InMemory && silent >= answerIn && (hasNews || mayHaveLostAnswer)
+	isOverdue := p.all.opt.Store != store.InMemory && silent >= answerIn
+	return isOverdue && (hasNews || mayHaveLostAnswer)
 }
 
 // follower returns the follower that a message of the present round came from, or nil.

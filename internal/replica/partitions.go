@@ -152,7 +152,8 @@ func (ps *Partitions) Install(t *shard.Table) (c Change) {
 			p.resign()
 		}
 		// A table that does not list this process may still name its data directory (rule 6).
-		isUnnamed := p.role == shard.Nothing && isListed && (was != shard.Nothing || !wasListed)
+		isNews := was != shard.Nothing || !wasListed
+		isUnnamed := p.role == shard.Nothing && isListed && isNews
 		if startsAnew || isUnnamed {
 			p.dropMemory(isUnnamed)
 		}

@@ -98,7 +98,8 @@ type sealedBatch struct {
 // writes reports whether this node writes the partition.
 func (p *partition) writes() bool {
 	kind := p.all.opt.Store
-	return kind == store.InFiles || kind == store.InDatabase && p.owner != nil && !p.owner.isCutOff
+	isServing := p.owner != nil && !p.owner.isCutOff
+	return kind == store.InFiles || kind == store.InDatabase && isServing
 }
 
 // save asks for a batch.

@@ -24,7 +24,7 @@ func TestClaimsShareABatch(t *testing.T) {
 			batch := make([]item, size)
 			for i := range batch {
 				batch[i].buf = getBuf(16)
-				batch[i].buf.b = append(batch[i].buf.b[:0], byte(i))
+				batch[i].buf.bytes = append(batch[i].buf.bytes[:0], byte(i))
 			}
 			c.begin(batch)
 			c.next()
@@ -49,7 +49,7 @@ func TestClaimsShareABatch(t *testing.T) {
 			}
 			c.stop(at, func(running *item, rest []item) {
 				stops.Add(1)
-				if running != nil && running.buf != nil && len(running.buf.b) != 1 {
+				if running != nil && running.buf != nil && len(running.buf.bytes) != 1 {
 					t.Error("the memory of the item that is handled was reused")
 				}
 				for i := len(rest) / 2; i < len(rest); i++ {

@@ -23,9 +23,9 @@ type retries struct {
 }
 
 type retry struct {
-	e    envelope.Envelope
-	size int
-	due  time.Time
+	message envelope.Envelope
+	size    int
+	due     time.Time
 }
 
 // maxRetries and maxRetryBytes bound the queue. retryDelay is the delay after the first hop; it grows with each hop.
@@ -82,7 +82,7 @@ func (q *retries) fire() {
 		q.queue = q.queue[1:]
 		q.bytes -= r.size
 		q.mu.Unlock()
-		q.send(&r.e)
+		q.send(&r.message)
 	}
 }
 
@@ -97,6 +97,6 @@ func (q *retries) close() {
 	}
 	q.mu.Unlock()
 	for i := range rest {
-		q.refuse(&rest[i].e, ErrNoOwner)
+		q.refuse(&rest[i].message, ErrNoOwner)
 	}
 }

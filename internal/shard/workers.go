@@ -170,11 +170,11 @@ func (ws *Workers) Close() {
 // actor.ErrClosed.
 func (ws *Workers) Post(e *envelope.Envelope) error {
 	b := getBuf(len(e.Payload) + len(e.Key))
-	b.b = append(append(b.b[:0], e.Payload...), e.Key...)
+	b.bytes = append(append(b.bytes[:0], e.Payload...), e.Key...)
 	it := item{env: *e, buf: b}
 	Pause(&it.env)
-	it.env.Payload = b.b[:len(e.Payload):len(e.Payload)]
-	it.env.Key = unsafe.String(unsafe.SliceData(b.b[len(e.Payload):]), len(e.Key))
+	it.env.Payload = b.bytes[:len(e.Payload):len(e.Payload)]
+	it.env.Key = unsafe.String(unsafe.SliceData(b.bytes[len(e.Payload):]), len(e.Key))
 	err := ws.put(e.Key, e.Part, func(w *Worker) error {
 		if w.refusing.Load() && awaited(e.Kind) {
 			return actor.ErrFull
@@ -281,14 +281,14 @@ func (it *item) free() {
 }
 
 // buf is the pooled memory of one mailbox item.
-type buf struct{ b []byte }
+type buf struct{ bytes []byte }
 
-var bufs = sync.Pool{New: func() any { return &buf{b: make([]byte, 0, 512)} }}
+var bufs = sync.Pool{New: func() any { return &buf{bytes: make([]byte, 0, 512)} }}
 
 func getBuf(n int) *buf {
 	b := bufs.Get().(*buf)
-	if cap(b.b) < n {
-		b.b = make([]byte, 0, n+n/4)
+	if cap(b.bytes) < n {
+		b.bytes = make([]byte, 0, n+n/4)
 	}
 	return b
 }
@@ -297,7 +297,7 @@ func getBuf(n int) *buf {
 const maxPooled = 64 << 10
 
 func putBuf(b *buf) {
-	if cap(b.b) <= maxPooled {
+	if cap(b.bytes) <= maxPooled {
 		bufs.Put(b)
 	}
 }

@@ -13,7 +13,7 @@ type Cutter struct {
 
 // Cut returns a cutter with pieces of about size bytes. A piece is longer than that by one section's name and a few bytes at most. The
 // change must be a whole state: it only sets sections.
-func (c *Change) Cut(size int) Cutter { return Cutter{rest: c.b, size: size} }
+func (c *Change) Cut(size int) Cutter { return Cutter{rest: c.pairs, size: size} }
 
 // Pieces returns the number of pieces that are left.
 func (k Cutter) Pieces() (n int) {

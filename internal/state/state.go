@@ -22,51 +22,51 @@ type Sections map[string][]byte
 
 // Change is a list of sections to set, extend or delete. The zero value is empty. It can be used again after Reset.
 type Change struct {
-	n int
-	b []byte // pairs of name and value; nil: delete, an array of one: extend
+	count int
+	pairs []byte // pairs of name and value; nil: delete, an array of one: extend
 }
 
 // Reset empties the change.
 func (c *Change) Reset() {
-	c.n = 0
-	c.b = c.b[:0]
-	if cap(c.b) > 1<<20 {
-		c.b = nil
+	c.count = 0
+	c.pairs = c.pairs[:0]
+	if cap(c.pairs) > 1<<20 {
+		c.pairs = nil
 	}
 }
 
 // Empty reports whether the change changes nothing.
-func (c *Change) Empty() bool { return c.n == 0 }
+func (c *Change) Empty() bool { return c.count == 0 }
 
 // Put sets a section. It copies name and value.
 func (c *Change) Put(name string, value []byte) {
-	c.n++
-	c.b = protocol.AppendBin(protocol.AppendStr(c.b, name), value)
+	c.count++
+	c.pairs = protocol.AppendBin(protocol.AppendStr(c.pairs, name), value)
 }
 
 // Extend appends to a section. One that does not exist counts as empty.
 func (c *Change) Extend(name string, value []byte) {
-	c.n++
-	c.b = protocol.AppendBin(protocol.AppendArray(protocol.AppendStr(c.b, name), 1), value)
+	c.count++
+	c.pairs = protocol.AppendBin(protocol.AppendArray(protocol.AppendStr(c.pairs, name), 1), value)
 }
 
 // Grow makes room for n more bytes, so that the following calls need not allocate.
-func (c *Change) Grow(n int) { c.b = slices.Grow(c.b, n) }
+func (c *Change) Grow(n int) { c.pairs = slices.Grow(c.pairs, n) }
 
 // Delete removes a section.
 func (c *Change) Delete(name string) {
-	c.n++
-	c.b = protocol.AppendNil(protocol.AppendStr(c.b, name))
+	c.count++
+	c.pairs = protocol.AppendNil(protocol.AppendStr(c.pairs, name))
 }
 
 // Len returns the length of the encoded change in bytes, without its first few.
-func (c *Change) Len() int { return len(c.b) }
+func (c *Change) Len() int { return len(c.pairs) }
 
 // AddEncoded adds the edits of an encoded change, which must be well formed.
 func (c *Change) AddEncoded(b []byte) {
 	cur := protocol.NewCursor(b)
 	n, _ := cur.Uint()
-	c.n, c.b = c.n+int(n), append(c.b, cur.Rest()...)
+	c.count, c.pairs = c.count+int(n), append(c.pairs, cur.Rest()...)
 }
 
 // Edit is what a change does to one section.
@@ -78,9 +78,9 @@ type Edit struct {
 
 // Edits returns the net effect of a change that extends nothing: one edit for each section, in the order of their first mention.
 func (c *Change) Edits() []Edit {
-	edits, index := make([]Edit, 0, c.n), make(map[string]int, c.n)
-	cur := protocol.NewCursor(c.b)
-	for range c.n {
+	edits, index := make([]Edit, 0, c.count), make(map[string]int, c.count)
+	cur := protocol.NewCursor(c.pairs)
+	for range c.count {
 		name, value, action, _ := pair(&cur)
 		if i, isKnown := index[string(name)]; isKnown {
 			edits[i].Action, edits[i].Value = action, value
@@ -94,7 +94,7 @@ func (c *Change) Edits() []Edit {
 
 // Append encodes the change.
 func (c *Change) Append(dst []byte) []byte {
-	return append(protocol.AppendUint(dst, uint64(c.n)), c.b...)
+	return append(protocol.AppendUint(dst, uint64(c.count)), c.pairs...)
 }
 
 // Change returns the change that makes s from an empty state. Equal sections make the same change.
@@ -105,7 +105,7 @@ func (s Sections) Change() *Change {
 		size += len(name) + len(value) + 2*longestHead
 	}
 	slices.Sort(names)
-	c := &Change{b: make([]byte, 0, size)}
+	c := &Change{pairs: make([]byte, 0, size)}
 	for _, name := range names {
 		c.Put(name, s[name])
 	}
@@ -117,9 +117,9 @@ const longestHead = 5
 
 // Sections returns the sections that a change sets. They alias the change, so it must not be reset while they are in use.
 func (c *Change) Sections() Sections {
-	s := make(Sections, c.n)
-	cur := protocol.NewCursor(c.b)
-	for range c.n {
+	s := make(Sections, c.count)
+	cur := protocol.NewCursor(c.pairs)
+	for range c.count {
 		if name, value, what, ok := pair(&cur); ok && what == Puts {
 			s[string(name)] = value
 		}

@@ -69,8 +69,8 @@ func TestAChangeIsReused(t *testing.T) {
 		t.Fatal("empty with a put")
 	}
 	c.Reset()
-	if !c.Empty() || cap(c.b) != 0 {
-		t.Fatalf("after Reset: %d bytes are kept", cap(c.b))
+	if !c.Empty() || cap(c.pairs) != 0 {
+		t.Fatalf("after Reset: %d bytes are kept", cap(c.pairs))
 	}
 	c.Delete("x")
 	if c.Empty() {

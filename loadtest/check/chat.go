@@ -51,8 +51,8 @@ type Heard struct {
 
 // word identifies a word by its speaker and number.
 type word struct {
-	from string
-	n    int
+	from   string
+	number int
 }
 
 // JudgeChat lists every promise that was broken in a chat scenario. It uses nothing but the record. Words that were said in a lossy time

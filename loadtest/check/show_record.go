@@ -114,7 +114,7 @@ func (r *ShowRecord) Summary() (questions int, winners, share int64, spread meas
 				spans[v.Offset] = s
 				switch t := decode(v.Event, v.Payload); v.Event {
 				case "result":
-					questions = max(questions, int(t.q))
+					questions = max(questions, int(t.question))
 				case "winners":
 					winners, share = t.count, t.share
 				}

@@ -9,18 +9,18 @@ import (
 
 // told is a decoded push of the room's stream.
 type told struct {
-	event   string
-	q       int64
-	of      int64
-	text    string
-	choices []string
-	answer  int64
-	counts  []int64
-	alive   int64
-	count   int64
-	share   int64
-	names   []string
-	err     error
+	event    string
+	question int64
+	of       int64
+	text     string
+	choices  []string
+	answer   int64
+	counts   []int64
+	alive    int64
+	count    int64
+	share    int64
+	names    []string
+	err      error
 }
 
 func decode(event string, p part.Payload) *told {
@@ -28,13 +28,13 @@ func decode(event string, p part.Payload) *told {
 	t := &told{event: event}
 	switch event {
 	case "question":
-		t.q, t.of, t.text = f.Int("q"), f.Int("of"), f.Text("text")
+		t.question, t.of, t.text = f.Int("q"), f.Int("of"), f.Text("text")
 		t.choices = texts(f.List("choices"))
 		if ms := f.Int("closes_in_ms"); ms < 0 {
 			t.err = fmt.Errorf("closes_in_ms is %d", ms)
 		}
 	case "result":
-		t.q, t.answer, t.alive = f.Int("q"), f.Int("answer"), f.Int("alive")
+		t.question, t.answer, t.alive = f.Int("q"), f.Int("answer"), f.Int("alive")
 		for _, n := range f.List("counts") {
 			r := part.ReadState(n)
 			t.counts = append(t.counts, r.Int())
@@ -121,13 +121,13 @@ func (j *showJudge) events() {
 			j.Add(EventWrong, "%s: %v", t.event, t.err)
 		case j.final != nil:
 			j.Add(EventWrong, "%s after winners", t.event)
-		case t.event == "question" && !open && int(t.q) == q+1 && t.q <= n && t.of == n:
+		case t.event == "question" && !open && int(t.question) == q+1 && t.question <= n && t.of == n:
 			q, open = q+1, true
 			j.results = append(j.results, nil)
 			if s := j.Show.Questions[q-1]; s.Text != t.text || !slices.Equal(s.Choices, t.choices) {
 				j.Add(EventWrong, "question %d is %q with %q", q, t.text, t.choices)
 			}
-		case t.event == "result" && open && int(t.q) == q:
+		case t.event == "result" && open && int(t.question) == q:
 			open = false
 			j.results[q-1] = t
 			if s := j.Show.Questions[q-1]; int64(s.Answer) != t.answer || len(t.counts) != len(s.Choices) {
@@ -137,7 +137,7 @@ func (j *showJudge) events() {
 		case t.event == "winners" && !open:
 			j.final = t
 		default:
-			j.Add(EventWrong, "%s %d out of turn after question %d", t.event, t.q, q)
+			j.Add(EventWrong, "%s %d out of turn after question %d", t.event, t.question, q)
 		}
 	}
 	if open {

@@ -114,8 +114,8 @@ func length(show trivia.Show) (d time.Duration) {
 
 // moment is a push of the room that the test waits for.
 type moment struct {
-	event string
-	q     int
+	event    string
+	question int
 }
 
 // play is a running show: the host, the players of this process, and what is done to the nodes.
@@ -198,7 +198,7 @@ func (p *play) await(ctx context.Context, m moment) error {
 	case <-p.heard[m]:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("%s %d never came", m.event, m.q)
+		return fmt.Errorf("%s %d never came", m.event, m.question)
 	}
 }
 
@@ -230,7 +230,7 @@ func (p *play) hear(m moment) {
 		return // a wrong number: the judge will report it
 	}
 	close(c)
-	p.Logger.Info("heard", "event", m.event, "q", m.q)
+	p.Logger.Info("heard", "event", m.event, "q", m.question)
 }
 
 // record collects everything that the judge may see.

@@ -28,12 +28,15 @@ type pkg struct {
 	imports map[string][]string // import path → files, tests apart
 	symbols map[string]bool     // "Symbol", "Type.Method", "Type.Field"
 	tests   map[string]bool     // test, benchmark, fuzz and example functions
+
+	files     map[string]*ast.File // by path, tests apart
+	positions *token.FileSet
 }
 
 // parse reads all packages below dir. Folders named testdata and hidden ones are skipped.
 func parse(t *testing.T, dir string) map[string]*pkg {
 	t.Helper()
-	pkgs := map[string]*pkg{}
+	pkgs, positions := map[string]*pkg{}, token.NewFileSet()
 	err := filepath.WalkDir(dir, func(file string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -48,14 +51,15 @@ func parse(t *testing.T, dir string) map[string]*pkg {
 		if err != nil {
 			return err
 		}
-		f, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.ParseComments)
+		f, err := parser.ParseFile(positions, file, nil, parser.ParseComments)
 		if err != nil {
 			return err
 		}
 		at := path.Dir(filepath.ToSlash(rel))
 		p := pkgs[at]
 		if p == nil {
-			p = &pkg{path: at, imports: map[string][]string{}, symbols: map[string]bool{}, tests: map[string]bool{}}
+			p = &pkg{path: at, imports: map[string][]string{}, symbols: map[string]bool{}, tests: map[string]bool{},
+				files: map[string]*ast.File{}, positions: positions}
 			pkgs[at] = p
 		}
 		p.add(filepath.ToSlash(rel), f)
@@ -80,7 +84,7 @@ func (p *pkg) add(file string, f *ast.File) {
 	if test {
 		return
 	}
-	p.name = f.Name.Name
+	p.name, p.files[file] = f.Name.Name, f
 	if f.Doc != nil {
 		p.doc = append(p.doc, file)
 	}

@@ -63,11 +63,11 @@ func (o demoOptions) between() time.Duration { return 2 * o.pause }
 func (o demoOptions) check() error {
 	for _, n := range []struct {
 		flag     string
-		v        int
+		value    int
 		min, max int
 	}{{"nodes", o.nodes, 1, 20}, {"bots", o.bots, 0, 1000}, {"questions", o.questions, 1, 100}} {
-		if n.v < n.min || n.v > n.max {
-			return fmt.Errorf("--%s %d: want %d to %d", n.flag, n.v, n.min, n.max)
+		if n.value < n.min || n.value > n.max {
+			return fmt.Errorf("--%s %d: want %d to %d", n.flag, n.value, n.min, n.max)
 		}
 	}
 	if o.answering < 500*time.Millisecond || o.answering > 2*time.Minute {
@@ -100,7 +100,7 @@ type demo struct {
 
 // demoNode is one node of a demo.
 type demoNode struct {
-	n      int // its number at the prompt
+	number int // its number at the prompt
 	addrs  cli.Addrs
 	server cli.Server
 	cancel context.CancelFunc
@@ -215,7 +215,7 @@ func (d *demo) add(expect int) (*demoNode, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start node %d: %w", n, err)
 	}
-	node := &demoNode{n: n, addrs: s.Addrs(), server: s, done: make(chan struct{})}
+	node := &demoNode{number: n, addrs: s.Addrs(), server: s, done: make(chan struct{})}
 	var ctx context.Context
 	ctx, node.cancel = context.WithCancel(context.Background())
 	go func() {

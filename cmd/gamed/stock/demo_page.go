@@ -65,7 +65,7 @@ func (d *demo) pageKill(w http.ResponseWriter, r *http.Request) {
 			continue
 		}
 		select {
-		case d.orders <- fmt.Sprintf("kill %d", n.n):
+		case d.orders <- fmt.Sprintf("kill %d", n.number):
 			w.WriteHeader(http.StatusAccepted)
 		default:
 			http.Error(w, "One node at a time: the last command is not finished.", http.StatusConflict)

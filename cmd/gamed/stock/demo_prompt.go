@@ -177,7 +177,7 @@ func (d *demo) whyNot() string {
 	var b strings.Builder
 	for _, n := range d.running() {
 		if ok, reasons := n.server.Ready(); !ok {
-			fmt.Fprintf(&b, "; node %d: %s", n.n, strings.Join(reasons, ", "))
+			fmt.Fprintf(&b, "; node %d: %s", n.number, strings.Join(reasons, ", "))
 		}
 	}
 	return b.String()

@@ -19,7 +19,7 @@ func (d *demo) status() {
 	rows := make([]string, 0, len(d.nodes))
 	for _, n := range d.nodes {
 		if n.gone != "" {
-			rows = append(rows, cli.Cells("%d\t%s\t-\t-\t-\t-\t-", n.n, n.gone))
+			rows = append(rows, cli.Cells("%d\t%s\t-\t-\t-\t-\t-", n.number, n.gone))
 			continue
 		}
 		state := "ready"
@@ -32,7 +32,7 @@ func (d *demo) status() {
 				bots++
 			}
 		}
-		rows = append(rows, cli.Cells("%d\t%s\t%s\thttp://%s/\t%d\t%d\t%d", n.n, state, n.addrs.Players, n.addrs.Admin, v.Term, v.Owned[n.addrs.Node], bots))
+		rows = append(rows, cli.Cells("%d\t%s\t%s\thttp://%s/\t%d\t%d\t%d", n.number, state, n.addrs.Players, n.addrs.Admin, v.Term, v.Owned[n.addrs.Node], bots))
 	}
 	var page strings.Builder
 	cli.Columns(&page, "NODE\tSTATE\tPLAYERS\tCONSOLE\tTERM\tPARTITIONS\tBOTS", rows)
@@ -65,7 +65,7 @@ func (d *demo) botTotals(out io.Writer) {
 // kill ends a node as kill -9 would, and reports how the others take over.
 func (d *demo) kill(ctx context.Context, n *demoNode) {
 	if len(d.running()) == 1 {
-		d.say("node %d is the last one: quit ends the demo", n.n)
+		d.say("node %d is the last one: quit ends the demo", n.number)
 		return
 	}
 	before := d.picture(ctx, d.running())
@@ -73,7 +73,7 @@ func (d *demo) kill(ctx context.Context, n *demoNode) {
 	bots := d.on(n)
 	n.server.Kill()
 	d.end(n, "killed")
-	d.say("killed node %d: %d partitions, %d of %d bots' sessions, %d bots' connections", n.n, owned, before.held(n.addrs.Node), len(d.bots), bots)
+	d.say("killed node %d: %d partitions, %d of %d bots' sessions, %d bots' connections", n.number, owned, before.held(n.addrs.Node), len(d.bots), bots)
 	start := time.Now()
 	d.without(ctx, n, before, start)
 	_, ok := d.await(ctx, settleTimeout, d.botsBack)
@@ -85,7 +85,7 @@ func (d *demo) kill(ctx context.Context, n *demoNode) {
 // without reports how the cluster changes after a node has ended.
 func (d *demo) without(ctx context.Context, n *demoNode, before picture, start time.Time) {
 	_, ok := d.await(ctx, settleTimeout, d.whole)
-	d.tell(fmt.Sprintf("a table without node %d was in force on all", n.n), time.Since(start), ok)
+	d.tell(fmt.Sprintf("a table without node %d was in force on all", n.number), time.Since(start), ok)
 	if takers := d.picture(ctx, d.running()).takers(before, n.addrs.Node); takers != "" {
 		d.say("  its partitions went to: %s", takers)
 	}
@@ -115,23 +115,23 @@ func (d *demo) outcome(ctx context.Context, before picture) {
 
 func (d *demo) drain(ctx context.Context, n *demoNode) {
 	if len(d.running()) == 1 {
-		d.say("node %d is the last one: quit ends the demo", n.n)
+		d.say("node %d is the last one: quit ends the demo", n.number)
 		return
 	}
 	before := d.picture(ctx, d.running())
 	owned, bots, start := n.server.View().Owned[n.addrs.Node], d.on(n), time.Now()
-	d.say("draining node %d: %d partitions, %d of %d bots' sessions, %d bots' connections", n.n, owned, before.held(n.addrs.Node), len(d.bots), bots)
+	d.say("draining node %d: %d partitions, %d of %d bots' sessions, %d bots' connections", n.number, owned, before.held(n.addrs.Node), len(d.bots), bots)
 	n.cancel()
 	select {
 	case <-n.done:
 	case <-time.After(30 * time.Second):
-		d.say("  NOT within %s: node %d has ended", seconds(time.Since(start)), n.n)
+		d.say("  NOT within %s: node %d has ended", seconds(time.Since(start)), n.number)
 		return
 	case <-ctx.Done():
 		return
 	}
 	d.end(n, "drained")
-	what := fmt.Sprintf("node %d had ended", n.n)
+	what := fmt.Sprintf("node %d had ended", n.number)
 	if n.err != nil {
 		what += fmt.Sprintf(" (%v)", n.err)
 	}
@@ -153,9 +153,9 @@ func (d *demo) grow(ctx context.Context) {
 		d.say("%v", err)
 		return
 	}
-	d.say("started node %d: players %s, console http://%s/", n.n, n.addrs.Players, n.addrs.Admin)
+	d.say("started node %d: players %s, console http://%s/", n.number, n.addrs.Players, n.addrs.Admin)
 	_, ok := d.await(ctx, settleTimeout, d.whole)
-	d.tell(fmt.Sprintf("node %d owned %d partitions, known to all,", n.n, n.server.View().Owned[n.addrs.Node]), time.Since(start), ok)
+	d.tell(fmt.Sprintf("node %d owned %d partitions, known to all,", n.number, n.server.View().Owned[n.addrs.Node]), time.Since(start), ok)
 	_, ok = d.await(ctx, settleTimeout, d.isCopied)
 	d.tell("every partition had a copy", time.Since(start), ok)
 	d.outcome(ctx, before)
@@ -170,10 +170,10 @@ func (d *demo) split(ctx context.Context, groups [][]int) {
 		}
 	}
 	before, start := d.picture(ctx, d.running()), time.Now()
-	d.cut(func(a, b *demoNode) bool { return of[a.n] != of[b.n] })
+	d.cut(func(a, b *demoNode) bool { return of[a.number] != of[b.number] })
 	sides := make([][]*demoNode, len(groups))
 	for _, n := range d.running() {
-		sides[of[n.n]] = append(sides[of[n.n]], n)
+		sides[of[n.number]] = append(sides[of[n.number]], n)
 	}
 	sides = slices.DeleteFunc(sides, func(s []*demoNode) bool { return len(s) == 0 })
 	d.say("cut: %s", describeSides(sides))
@@ -243,7 +243,7 @@ func describeSides(sides [][]*demoNode) string {
 	for i, side := range sides {
 		var names []string
 		for _, n := range side {
-			names = append(names, fmt.Sprint(n.n))
+			names = append(names, fmt.Sprint(n.number))
 		}
 		texts[i] = strings.Join(names, " ")
 	}
@@ -284,7 +284,7 @@ func (d *demo) sayMissing() {
 	missing := d.running()[0].server.View().Missing
 	for _, n := range d.nodes {
 		if slices.Contains(missing, n.addrs.Node) {
-			d.say("  the cluster is degraded while node %d is missing; if it will not come back: forget %d", n.n, n.n)
+			d.say("  the cluster is degraded while node %d is missing; if it will not come back: forget %d", n.number, n.number)
 		}
 	}
 }
@@ -292,7 +292,7 @@ func (d *demo) sayMissing() {
 func (d *demo) forget(ctx context.Context, n *demoNode) {
 	start := time.Now()
 	if n.gone == "" {
-		d.say("node %d runs: drain %d, or kill %d", n.n, n.n, n.n)
+		d.say("node %d runs: drain %d, or kill %d", n.number, n.number, n.number)
 		return
 	}
 	var err error
@@ -307,7 +307,7 @@ func (d *demo) forget(ctx context.Context, n *demoNode) {
 	_, ok := d.await(ctx, settleTimeout, func() bool {
 		return !slices.ContainsFunc(d.running(), func(r *demoNode) bool { return slices.Contains(r.server.View().Missing, n.addrs.Node) })
 	})
-	d.tell(fmt.Sprintf("nobody waited for node %d any more", n.n), time.Since(start), ok)
+	d.tell(fmt.Sprintf("nobody waited for node %d any more", n.number), time.Since(start), ok)
 	d.sayMissing()
 }
 

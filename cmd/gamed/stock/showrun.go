@@ -29,8 +29,8 @@ type host struct {
 
 // news is a message from the client's callbacks to the host's goroutine.
 type news struct {
-	event string // "": the session was lost, and there is a new one
-	p     part.Payload
+	event   string // "": the session was lost, and there is a new one
+	payload part.Payload
 }
 
 // run opens and starts the show and follows it to its end. The host does not play: it enters the room only after the first question has
@@ -89,14 +89,14 @@ func (h *host) run(ctx context.Context) error {
 // happened reports an event. A question is reported only once, although the host sees it again when it joins the room again.
 func (h *host) happened(n news) {
 	if n.event == "question" {
-		f := n.p.Fields()
+		f := n.payload.Fields()
 		q := f.IntOr("q", 0)
 		if q <= h.asked {
 			return
 		}
 		h.asked = q
 	}
-	h.tell(n.event, n.p)
+	h.tell(n.event, n.payload)
 }
 
 func missed(over bool) error {

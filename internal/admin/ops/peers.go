@@ -15,7 +15,7 @@ import (
 
 // peers asks other nodes for what the admin port shows, and answers their questions. It is not on any hot path.
 type peers struct {
-	s *Service
+	service *Service
 
 	mu   sync.Mutex // guards the fields below
 	next uint64
@@ -25,11 +25,11 @@ type peers struct {
 // maxQueries is how many questions of other nodes this node works on at a time. It is also how many of its own questions may be open.
 const maxQueries = 256
 
-func newPeers(s *Service) *peers { return &peers{s: s, open: map[uint64]chan answer{}} }
+func newPeers(s *Service) *peers { return &peers{service: s, open: map[uint64]chan answer{}} }
 
 // ask sends a question to a node, which may be this one, and decodes the answer into out.
 func (p *peers) ask(ctx context.Context, to shard.NodeID, what string, arg string, out any) error {
-	if to == p.s.router.Self() {
+	if to == p.service.router.Self() {
 		return p.result(p.answer(ctx, what, arg), out)
 	}
 	ch := make(chan answer, 1)
@@ -47,7 +47,7 @@ func (p *peers) ask(ctx context.Context, to shard.NodeID, what string, arg strin
 		delete(p.open, ref)
 		p.mu.Unlock()
 	}()
-	if err := p.s.router.ToNode(to, envelope.Pack("", &query{ref, what, arg})); err != nil {
+	if err := p.service.router.ToNode(to, envelope.Pack("", &query{ref, what, arg})); err != nil {
 		return fmt.Errorf("%w: node %s: %w", admin.ErrUnavailable, to.Name, err)
 	}
 	select {
@@ -82,7 +82,7 @@ var kinds = []error{admin.ErrNotFound, admin.ErrInvalid, admin.ErrConflict, admi
 
 // answer answers a question about this node.
 func (p *peers) answer(ctx context.Context, what, arg string) answer {
-	v, err := p.s.query(ctx, what, arg)
+	v, err := p.service.query(ctx, what, arg)
 	if err == nil {
 		var body []byte
 		if body, err = json.Marshal(v); err == nil {
@@ -101,17 +101,17 @@ func (p *peers) answer(ctx context.Context, what, arg string) answer {
 // serve answers a question of another node. It is called on the link's goroutine, so it does the work on another one.
 func (p *peers) serve(from envelope.NodeID, q *query) {
 	select {
-	case p.s.serving <- struct{}{}:
+	case p.service.serving <- struct{}{}:
 	default:
 		return // too many questions: the node that asks runs into its timeout
 	}
-	p.s.opt.Go(func() {
-		defer func() { <-p.s.serving }()
-		ctx, cancel := context.WithTimeout(p.s.ctx, queryTimeout)
+	p.service.opt.Go(func() {
+		defer func() { <-p.service.serving }()
+		ctx, cancel := context.WithTimeout(p.service.ctx, queryTimeout)
 		defer cancel()
 		a := p.answer(ctx, q.What, q.Arg)
 		a.Ref = q.Ref
-		_ = p.s.router.ToNode(from, envelope.Pack("", &a)) // if this fails, the node that asks runs into its timeout
+		_ = p.service.router.ToNode(from, envelope.Pack("", &a)) // if this fails, the node that asks runs into its timeout
 	})
 }
 

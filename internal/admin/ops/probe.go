@@ -19,7 +19,7 @@ import (
 // probes measures the latency of this node with test messages, four times a second. Measuring every call of a player instead would cost a
 // clock reading and a histogram update on the hot path. A test message waits in the same queues as players' messages. See ADR 0024.
 type probes struct {
-	s       *Service
+	service *Service
 	seconds *prometheus.HistogramVec
 
 	mu     sync.Mutex // guards the fields below
@@ -35,7 +35,7 @@ const (
 )
 
 func newProbes(s *Service, reg prometheus.Registerer) *probes {
-	p := &probes{s: s, seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "gamed", Subsystem: "node", Name: "probe_seconds",
+	p := &probes{service: s, seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "gamed", Subsystem: "node", Name: "probe_seconds",
 		Help:    "How long test messages took. worker: until a worker of this node handled one. node: to another node and back, as calls of players on other nodes travel.",
 		Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5}, NativeHistogramBucketFactor: 1.1}, []string{"path"})}
 	for _, path := range []string{"worker", "node"} {
@@ -51,18 +51,18 @@ func (p *probes) run(ctx context.Context) {
 	both.Go(func() {
 		p.repeat(ctx, func() (string, bool) {
 			key := fmt.Sprintf("%s.probe-%d", envelope.PlayerPrefix, rand.Uint32()) // a random key, so that each worker is measured in turn
-			return "worker", p.s.workers.Do(key, probeLimit, func(*shard.Worker, shard.Entity) {}) == nil
+			return "worker", p.service.workers.Do(key, probeLimit, func(*shard.Worker, shard.Entity) {}) == nil
 		})
 	})
 	both.Go(func() {
 		p.repeat(ctx, func() (string, bool) {
-			others := slices.DeleteFunc(p.s.cluster.Members(), func(m cluster.Member) bool { return m.State != "alive" || m.Node == p.s.router.Self() })
+			others := slices.DeleteFunc(p.service.cluster.Members(), func(m cluster.Member) bool { return m.State != "alive" || m.Node == p.service.router.Self() })
 			if len(others) == 0 {
 				return "", false
 			}
 			limited, cancel := context.WithTimeout(ctx, probeLimit)
 			defer cancel()
-			return "node", p.s.peers.ask(limited, others[rand.IntN(len(others))].Node, "ping", "", nil) == nil
+			return "node", p.service.peers.ask(limited, others[rand.IntN(len(others))].Node, "ping", "", nil) == nil
 		})
 	})
 	both.Wait()
@@ -109,7 +109,7 @@ func (p *probes) slowest() time.Duration {
 // conditionMetrics are the metrics that alerts need: the state of the cluster, as this node sees it. They are computed when Prometheus
 // asks.
 type conditionMetrics struct {
-	s                                             *Service
+	service                                       *Service
 	build, ready, draining, member, table, copies *prometheus.Desc
 }
 
@@ -117,7 +117,7 @@ func newConditionMetrics(s *Service) *conditionMetrics {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("gamed_"+name, help, labels, nil)
 	}
-	return &conditionMetrics{s: s,
+	return &conditionMetrics{service: s,
 		build:    desc("build_info", "1. Joins the name of the node and its version to other series.", "node", "version", "goversion"),
 		ready:    desc("node_ready", "1 while this node takes players."),
 		draining: desc("node_draining", "1 while this node gives everything away, or has."),
@@ -145,7 +145,7 @@ func (c *conditionMetrics) Collect(ch chan<- prometheus.Metric) {
 		}
 		return 0
 	}
-	s := c.s
+	s := c.service
 	self, t := s.router.Self(), s.router.Table()
 	ready, _ := s.opt.Ready()
 	gauge(c.build, 1, self.Name, s.opt.Version, runtime.Version())

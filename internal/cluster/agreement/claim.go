@@ -56,13 +56,13 @@ func (m *Machine) keepClaim() {
 		every = waitClaimEvery
 	}
 	renews := c.isKnown && m.leader() == m.member && !m.isLastToLeave()
-	isDue := m.now-c.renewed >= renewEvery || c.last.IsReleased
+	isDue := m.hasClaim() && (m.now-c.renewed >= renewEvery || c.last.IsReleased)
 	switch {
 	case c.isAsking:
 	case m.mustRelease():
 		m.swapTo(t.Cluster, t.Parent, true)
 	case m.leaving:
-	case renews && (m.hasClaim() && isDue || m.wentBack()):
+	case renews && (isDue || m.wentBack()):
 		c.renewed = m.now
 		m.swapTo(t.Cluster, t.Parent, false)
 	case c.asked == 0 && !c.isKnown && c.err == nil, m.now-c.asked >= every:
@@ -87,13 +87,15 @@ func (m *Machine) wentBack() bool { return m.claim.last.Counter < m.claim.highes
 func (m *Machine) isLastToLeave() bool {
 	return m.draining && !slices.ContainsFunc(m.table.Members, func(member shard.Member) bool {
 		p := m.peers[member.Node]
-		stops := p != nil && (p.state == left || p.report != nil && p.report.Draining)
+		drains := p != nil && p.report != nil && p.report.Draining
+		stops := drains || p != nil && p.state == left
 		return member.ID != m.member && !member.Draining && !stops
 	})
 }
 
 func (m *Machine) mustRelease() bool {
-	return m.leaving && m.hasClaim() && !m.claim.last.IsReleased && m.isLastToLeave()
+	isHeld := m.hasClaim() && !m.claim.last.IsReleased
+	return m.leaving && isHeld && m.isLastToLeave()
 }
 
 // mayTakeClaim reports whether a blank node may take the claim.
@@ -101,7 +103,8 @@ func (m *Machine) mayTakeClaim() bool {
 	c := &m.claim
 	isGone := c.last.IsReleased || m.now-c.sameSince >= store.StillFor
 	mayComeBack := c.last.HasDirs && m.entry.recoverUntil <= m.now
-	return c.isKnown && (c.last.Cluster == 0 || isGone && !mayComeBack)
+	isFree := c.last.Cluster == 0 || isGone && !mayComeBack
+	return c.isKnown && isFree
 }
 
 // whyNoClaim explains why a blank node may not take the claim, if it may not.
@@ -123,7 +126,8 @@ func (m *Machine) whyNoClaim() string {
 // takeClaim tries to take the claim for a new cluster. A recovery takes it only from its own cluster.
 func (m *Machine) takeClaim() {
 	c := &m.claim
-	if c.isAsking || !c.isKnown || m.log != nil && !m.hasClaim() {
+	isForeign := m.log != nil && !m.hasClaim()
+	if c.isAsking || !c.isKnown || isForeign {
 		return
 	}
 	if c.taking == 0 { // it stays the same, because an attempt that seemed to fail may have worked

@@ -120,9 +120,11 @@ func (m *Machine) mayFound() bool {
 		return false
 	case m.cfg.Expect > 0:
 		// With --expect 1 the node first looks for its cluster. Otherwise it would found a second one at each restart.
-		return met >= m.cfg.Expect && (met > 1 && m.isSettled() || hasSearched)
+		isAgreed := met > 1 && m.isSettled()
+		return met >= m.cfg.Expect && (isAgreed || hasSearched)
 	}
-	return met > 1 && m.now-m.entry.changed >= settleDelay && (m.isSettled() || hasSearched)
+	isCalm := met > 1 && m.now-m.entry.changed >= settleDelay
+	return isCalm && (m.isSettled() || hasSearched)
 }
 
 // isSettled reports whether all nodes that gossip knows have reported. One of them may know a cluster.
@@ -198,7 +200,7 @@ func (m *Machine) begin(id shard.ClusterID, terms []uint64) {
 }
 
 func (d *draft) foundCluster() {
-	m := d.m
+	m := d.machine
 	d.Stage, d.Imported = shard.Forming, m.cfg.Imported
 	d.Members = []shard.Member{{ID: m.member, Node: m.cfg.Self, Zone: m.cfg.Zone, Voter: true}}
 	for p := 0; d.Imported != 0 && p < shard.Partitions; p++ {
@@ -208,7 +210,7 @@ func (d *draft) foundCluster() {
 
 // recoverCluster gives up all members that are not linked. The next table finds owners for their partitions (rule 3).
 func (d *draft) recoverCluster(terms []uint64) {
-	m := d.m
+	m := d.machine
 	for _, member := range slices.Clone(d.Members) {
 		if p := m.routeTo(member.ID); member.ID != m.member && (p == nil || p.report.Cluster != d.Parent) {
 			d.remove(member.ID)
@@ -279,7 +281,8 @@ func (m *Machine) mayRecover() bool {
 // isForeign reports whether a node is in another cluster than this one, and will stay there.
 func (m *Machine) isForeign(r *Report) bool {
 	isAdopting := m.joining != nil && m.joining.cluster == r.Cluster
-	return m.table.Cluster != 0 && r.Cluster != 0 && !m.isKin(r) && !isAdopting
+	areFormed := m.table.Cluster != 0 && r.Cluster != 0
+	return areFormed && !m.isKin(r) && !isAdopting
 }
 
 // judgeForeign decides what happens when two clusters with one name meet. They never merge (rule 7). A node that has nothing to lose
@@ -296,7 +299,8 @@ func (m *Machine) judgeForeign() {
 			return
 		}
 		isLarger := other.Members > 1 && other.Members >= own.Members || other.Parent == own.Cluster
-		isStranger = isStranger || other.HasMajority && isLarger && (!own.HasMajority || own.Members == 1)
+		yields := other.HasMajority && (!own.HasMajority || own.Members == 1)
+		isStranger = isStranger || yields && isLarger
 		if isStranger && m.entry.strangerSince != 0 && m.now-m.entry.strangerSince > strangerAfter {
 			m.stop(fmt.Errorf("this node's state: %w (id %s) than node %s (id %s). Start the node with an empty data directory",
 				ErrOtherCluster, own.Cluster, p.id.Name, other.Cluster))
@@ -321,7 +325,8 @@ func (m *Machine) givesWay(own, other *Report) bool {
 	}
 	// After a recovery this node may be one of those that go on, and get the first message of their log in a moment.
 	mayBeAdopted := other.Parent == own.Cluster && m.now-m.entry.changed < strangerAfter
-	return !own.HasMajority && other.HasMajority && other.Stage == shard.Formed && !mayBeAdopted
+	isOtherServing := other.HasMajority && other.Stage == shard.Formed
+	return !own.HasMajority && isOtherServing && !mayBeAdopted
 }
 
 func (m *Machine) becomeBlank(because *peer) {

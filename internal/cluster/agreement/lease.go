@@ -39,7 +39,8 @@ func (m *Machine) answered(p *peer, sent time.Duration) {
 	// A process that has never served cannot have been replaced.
 	isSettled := sent >= p.since+settleTime || m.lease.told > m.now || !m.lease.hasServed
 	isValid := sent > p.backed && sent <= m.now && p.report.Cluster == m.table.Cluster
-	if isValid && isSettled && (p.answer.sent == 0 || p.report.Table <= m.table.Term) {
+	mayReplace := p.answer.sent == 0 || p.report.Table <= m.table.Term
+	if isValid && isSettled && mayReplace {
 		p.answer = answer{sent, p.report.Table}
 	}
 }

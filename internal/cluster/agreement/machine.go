@@ -243,7 +243,10 @@ func (m *Machine) received(ev Received) {
 func (m *Machine) receivedRaft(p *peer, message *Message) {
 	log := m.logFor(message)
 	// The leader of a new cluster may be heard before its report. Of two processes with copies of one data directory, only one counts.
-	if log == nil || m.isSaveStuck() || log == m.log && m.routeTo(p.report.Member) != p {
+	if log == nil || m.isSaveStuck() {
+		return
+	}
+	if log == m.log && m.routeTo(p.report.Member) != p {
 		return
 	}
 	switch err := log.receive(p.report.Member, message.Raft); {
@@ -348,7 +351,8 @@ const (
 // lives, the other voters refuse, and nothing happens (PreVote).
 func (m *Machine) elect() {
 	status, e := m.log.node.BasicStatus(), &m.election
-	if lead := shard.MemberID(status.Lead); lead != 0 && lead != m.member && (!m.isLinked(lead) || !m.log.isVoter(lead)) {
+	lead := shard.MemberID(status.Lead)
+	if follows := lead != 0 && lead != m.member; follows && (!m.isLinked(lead) || !m.log.isVoter(lead)) {
 		_ = m.log.node.ForgetLeader() // it has no error
 		*e = election{since: m.now, term: status.GetTerm()}
 	} else if lead != 0 {

@@ -13,7 +13,7 @@ import (
 
 // planMembers takes in the nodes that are linked, marks those that are gone, and removes those that are given up.
 func (d *draft) planMembers() {
-	m := d.m
+	m := d.machine
 	d.take(m.cfg.Self, m.Report())
 	for _, p := range m.linked() {
 		if m.isKin(p.report) && !m.isLagging(p) && m.routeTo(p.report.Member) == p {
@@ -43,7 +43,7 @@ func (d *draft) planMembers() {
 // take makes a linked process a member that is up. A blank process replaces the member with its name.
 func (d *draft) take(node shard.NodeID, r *Report) {
 	if old := d.Named(node.Name); old != nil && old.ID != r.Member {
-		if old.ID == d.m.member || d.hasLastFiles(old.ID) { // only an operator gives those up
+		if old.ID == d.machine.member || d.hasLastFiles(old.ID) { // only an operator gives those up
 			return
 		}
 		d.remove(old.ID)
@@ -66,7 +66,7 @@ func (d *draft) take(node shard.NodeID, r *Report) {
 
 // presenceOf judges a member that is not reached. It stays up while there is doubt.
 func (d *draft) presenceOf(member *shard.Member) shard.Presence {
-	m := d.m
+	m := d.machine
 	p := m.peer(member.Node)
 	isReplaced := slices.ContainsFunc(m.linked(), func(o *peer) bool { return o.id.Name == p.id.Name && o != p })
 	switch {
@@ -91,7 +91,7 @@ func (d *draft) presenceOf(member *shard.Member) shard.Presence {
 
 // mayRemove reports whether a member that is not up leaves the table.
 func (d *draft) mayRemove(member *shard.Member, p *peer) bool {
-	m := d.m
+	m := d.machine
 	if m.leading.isForgotten(member.Node.Name, m.now) {
 		d.notice(Forgotten, "node "+member.Node.Name+" is no longer waited for")
 		return true
@@ -108,7 +108,7 @@ func (d *draft) mayRemove(member *shard.Member, p *peer) bool {
 
 // hasLastFiles reports whether a member's data directory is the only holder of a partition.
 func (d *draft) hasLastFiles(id shard.MemberID) bool {
-	return d.m.cfg.Store == store.InFiles && slices.ContainsFunc(d.Lines[:], func(l shard.Line) bool {
+	return d.machine.cfg.Store == store.InFiles && slices.ContainsFunc(d.Lines[:], func(l shard.Line) bool {
 		holders := l.Count(shard.Owner) + l.Count(shard.Copy)
 		return holders == 1 && slices.ContainsFunc(l.Seats, func(s shard.Seat) bool { return s.Member == id && s.IsHolder() })
 	})
@@ -156,7 +156,7 @@ func (d *draft) planVoters() {
 				countOf(a.Presence != shard.Up)-countOf(b.Presence != shard.Up),
 				inZone[a.Zone]-inZone[b.Zone],
 				countOf(b.Voter)-countOf(a.Voter),
-				countOf(b.ID == d.m.member)-countOf(a.ID == d.m.member))
+				countOf(b.ID == d.machine.member)-countOf(a.ID == d.machine.member))
 		})
 		pool = slices.DeleteFunc(pool, func(m shard.Member) bool { return m.ID == best.ID })
 		chosen[best.ID] = true

@@ -37,7 +37,7 @@ const (
 // draft is the next table in the making.
 type draft struct {
 	*shard.Table
-	m        *Machine
+	machine  *Machine
 	reached  map[shard.MemberID]*Report // the members with a link to the leader, and the leader itself
 	members  map[shard.MemberID]*shard.Member
 	targets  *placed // nil: the placement is being computed
@@ -49,7 +49,7 @@ type draft struct {
 func (m *Machine) newDraft() *draft {
 	t := *m.table
 	t.Term, t.WantCopies, t.Members = t.Term+1, m.cfg.Copies, slices.Clone(t.Members)
-	return &draft{Table: &t, m: m, reached: map[shard.MemberID]*Report{}, notices: map[Notice]int{}}
+	return &draft{Table: &t, machine: m, reached: map[shard.MemberID]*Report{}, notices: map[Notice]int{}}
 }
 
 func (d *draft) notice(kind NoticeKind, text string) { d.notices[Notice{Kind: kind, Text: text}]++ }
@@ -68,7 +68,8 @@ func (m *Machine) lead() {
 	d.planMembers()
 	d.planVoters()
 	hasOtherMembers := !slices.Equal(d.Members, m.table.Members)
-	if l.isAtRest && !hasOtherMembers && m.table.Settled && l.planned >= m.installed && m.now-l.planned < time.Second {
+	isPlanFresh := l.isAtRest && l.planned >= m.installed && m.now-l.planned < time.Second
+	if isPlanFresh && !hasOtherMembers && m.table.Settled {
 		return
 	}
 	l.planned, l.isAtRest = m.now, false
@@ -92,7 +93,7 @@ func (m *Machine) lead() {
 }
 
 func (d *draft) isSame() bool {
-	old := d.m.table
+	old := d.machine.table
 	isSameHead := d.Stage == old.Stage && d.Settled == old.Settled && d.WantCopies == old.WantCopies
 	return isSameHead && slices.Equal(d.Members, old.Members) && !slices.ContainsFunc(d.Lines[:], func(l shard.Line) bool { return l.Term == d.Term })
 }
@@ -119,9 +120,9 @@ func (d *draft) place() {
 		staying = up
 	}
 	slices.SortFunc(staying, func(a, b placement.Node) int { return cmp.Compare(a.Name, b.Name) })
-	p := &d.m.leading.place
+	p := &d.machine.leading.place
 	if p.Assignment == nil || !slices.Equal(p.Nodes, staying) {
-		p.Assignment = d.m.cfg.Place(staying, d.WantCopies)
+		p.Assignment = d.machine.cfg.Place(staying, d.WantCopies)
 	}
 	if p.Assignment != nil {
 		d.targets, p.members = p, p.members[:0]
@@ -143,7 +144,7 @@ func (d *draft) targetsOf(p int) (ids []shard.MemberID) {
 
 // form gives out the partitions of a new cluster, when the expected nodes have joined and the voters are chosen.
 func (d *draft) form(hasOtherMembers bool) {
-	m := d.m
+	m := d.machine
 	joined := 0
 	for _, member := range d.Members {
 		joined += countOf(d.knows(member.ID, 1))
@@ -175,7 +176,7 @@ func (d *draft) form(hasOtherMembers bool) {
 // planLines repairs the partitions or, if none needs that and isQuiet is set, moves them one step on. It reports whether the table is due.
 func (d *draft) planLines(isQuiet bool) (isDue bool) {
 	d.place()
-	d.moves = max(minMoves, entitiesAtOnce/max(d.m.entities, 1))
+	d.moves = max(minMoves, entitiesAtOnce/max(d.machine.entities, 1))
 	if d.eachLine((*lineDraft).repair) || d.isUrgent {
 		d.Settled = false
 		return true
@@ -203,7 +204,7 @@ func (d *draft) eachLine(f func(*lineDraft)) (isChanged bool) {
 	l := &lineDraft{draft: d}
 	for p := range d.Lines {
 		line := &d.Lines[p]
-		*l = lineDraft{draft: d, part: p, old: &d.m.table.Lines[p], seats: append(l.seats[:0], line.Seats...), wanted: d.targetsOf(p)}
+		*l = lineDraft{draft: d, part: p, old: &d.machine.table.Lines[p], seats: append(l.seats[:0], line.Seats...), wanted: d.targetsOf(p)}
 		if f(l); slices.Equal(l.seats, l.old.Seats) && !l.isStart {
 			continue
 		}
@@ -249,7 +250,7 @@ func (l *lineDraft) name(id shard.MemberID, role shard.Role) {
 
 // setBack takes the seats out that pass a test. Unless there is a database they stay as spares, and so keep what they have (rule 6).
 func (l *lineDraft) setBack(passes func(shard.Seat) bool) {
-	if l.m.cfg.Store == store.InDatabase {
+	if l.machine.cfg.Store == store.InDatabase {
 		l.seats = slices.DeleteFunc(l.seats, passes)
 		return
 	}
@@ -278,12 +279,13 @@ func (l *lineDraft) repair() {
 	}
 	isOwnerReached := l.reached[ownerOf(l.seats)] != nil
 	l.setBack(func(s shard.Seat) bool {
-		return l.isGone(s) && (s.Role == shard.Filling || s.Role == shard.Copy && isOwnerReached)
+		isDispensable := s.Role == shard.Filling || s.Role == shard.Copy && isOwnerReached
+		return l.isGone(s) && isDispensable
 	})
 }
 
 func (l *lineDraft) findOwner() {
-	kind := l.m.cfg.Store
+	kind := l.machine.cfg.Store
 	if !slices.ContainsFunc(l.seats, shard.Seat.IsHolder) {
 		l.fallBack()
 	}
@@ -331,10 +333,10 @@ func (l *lineDraft) mayComeBackWarm(s shard.Seat) bool {
 		return false
 	}
 	member := l.members[s.Member]
-	p := l.m.peer(member.Node)
-	silence := l.m.silence(p)
+	p := l.machine.peer(member.Node)
+	silence := l.machine.silence(p)
 	if p.state == linked { // it lags
-		silence = l.m.now - p.owedSince
+		silence = l.machine.now - p.owedSince
 	}
 	return member.Presence == shard.Up || silence < warmWait
 }
@@ -350,7 +352,7 @@ func (l *lineDraft) bestOf(passes func(shard.Seat) bool) shard.MemberID {
 	}
 	var best shard.MemberID
 	for _, s := range l.seats {
-		if passes(s) && l.reached[s.Member] != nil && (best == 0 || rank(s.Member) < rank(best)) {
+		if isFit := passes(s) && l.reached[s.Member] != nil; isFit && (best == 0 || rank(s.Member) < rank(best)) {
 			best = s.Member
 		}
 	}
@@ -367,7 +369,7 @@ func (l *lineDraft) move() {
 	if l.Settled = l.Settled && (isPlaced || l.hasOnlySparesLeft()); isPlaced || l.reached[owner] == nil {
 		return
 	}
-	if l.m.now < l.m.leading.restless && !l.members[owner].Draining {
+	if l.machine.now < l.machine.leading.restless && !l.members[owner].Draining {
 		l.wantPresentHolders()
 	}
 	switch filling := slices.IndexFunc(l.seats, is(shard.Filling)); {
@@ -393,7 +395,8 @@ func (l *lineDraft) holdsAll() bool {
 // hasOnlySparesLeft reports whether a partition is in its place, but keeps spares because there are too few nodes for its copies.
 func (l *lineDraft) hasOnlySparesLeft() bool {
 	active := len(l.seats) - (&shard.Line{Seats: l.seats}).Count(shard.Spare)
-	return ownerOf(l.seats) == l.wanted[0] && active == len(l.wanted) && l.holdsAll() && len(l.wanted) <= l.WantCopies
+	isInPlace := ownerOf(l.seats) == l.wanted[0] && active == len(l.wanted) && l.holdsAll()
+	return isInPlace && len(l.wanted) <= l.WantCopies
 }
 
 // copies returns the number of copies that will stay for now.

@@ -127,7 +127,8 @@ func (r *varints) line(t *shard.Table, line *shard.Line) (ok bool) {
 		m := &t.Members[r.next(uint64(len(t.Members)-1))]
 		seat := shard.Seat{Member: m.ID, Role: shard.Role(r.next(uint64(shard.Owner))), Cold: r.next(1) == 1, HeldUntil: r.next(t.Term)}
 		isActive := seat.Role == shard.Owner || seat.Role == shard.Filling
-		if isActive && (seat.Cold || m.Presence != shard.Up) || slices.ContainsFunc(line.Seats, of(m.ID)) {
+		isUnfit := seat.Cold || m.Presence != shard.Up
+		if isActive && isUnfit || slices.ContainsFunc(line.Seats, of(m.ID)) {
 			return false
 		}
 		line.Seats = append(line.Seats, seat)

@@ -72,7 +72,8 @@ func (m *Mesh) replaces(h *hello, p *peer, cur *link) (reason Refusal, text stri
 func (m *Mesh) claimDial(p *peer, id NodeID, via string) (l *link, seen uint64, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.stopped || p.current != nil || !p.wanted || p.id != id || m.cuts[p.name] {
+	isWanted := p.wanted && p.id == id && !m.cuts[p.name]
+	if m.stopped || p.current != nil || !isWanted {
 		return nil, 0, false
 	}
 	if p.seenOf == id {
@@ -86,7 +87,10 @@ func (m *Mesh) join(h *hello) (*link, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	p := m.peers[h.Node.Name]
-	if p == nil || p.current == nil || p.current.dialed || p.current.id != h.Node || p.current.seq != h.Seq {
+	if p == nil || p.current == nil {
+		return nil, false
+	}
+	if p.current.dialed || p.current.id != h.Node || p.current.seq != h.Seq {
 		return nil, false
 	}
 	return p.current, true
@@ -96,7 +100,7 @@ func (m *Mesh) join(h *hello) (*link, bool) {
 func (m *Mesh) publish(l *link, up bool) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if up && (m.stopped || l.peer.current != l || l.dead()) {
+	if isOver := m.stopped || l.peer.current != l || l.dead(); up && isOver {
 		return false
 	}
 	old := *m.links.Load()

@@ -34,7 +34,7 @@ type route struct {
 // held.
 func (m *Mesh) neighbour(id NodeID) (*link, route) {
 	l := (*m.links.Load())[id]
-	if l == nil || l.via != "" || l.peer.id != id || !l.heardWithin(m.opt.Heartbeat*3/2) {
+	if isDirect := l != nil && l.via == "" && l.peer.id == id; !isDirect || !l.heardWithin(m.opt.Heartbeat*3/2) {
 		return nil, route{}
 	}
 	return l, route{addr: l.peer.addr, timeout: m.opt.Handshake}
@@ -59,7 +59,7 @@ func (m *Mesh) findDetour(to NodeID) (detour route, ok bool) {
 func (l *link) reaches(to NodeID) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.m.opt.Reaches(l.latest, to)
+	return l.mesh.opt.Reaches(l.latest, to)
 }
 
 // connect opens a connection to a node's mesh port.

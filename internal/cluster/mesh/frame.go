@@ -71,9 +71,9 @@ func readFrame(r io.Reader) ([]byte, error) {
 
 // fields reads the elements of a link frame's array. bad becomes true when an element is missing, has the wrong type or is too long.
 type fields struct {
-	c    protocol.Cursor
-	left int
-	bad  bool
+	cursor protocol.Cursor
+	left   int
+	bad    bool
 }
 
 // openFrame starts to read a link frame. Its body must be one well-formed msgpack value.
@@ -81,8 +81,8 @@ func openFrame(body []byte) fields {
 	if protocol.Check(body[1:]) != nil {
 		return fields{bad: true}
 	}
-	f := fields{c: protocol.NewCursor(body[1:])}
-	n, ok := f.c.Array()
+	f := fields{cursor: protocol.NewCursor(body[1:])}
+	n, ok := f.cursor.Array()
 	f.left, f.bad = n, !ok
 	return f
 }
@@ -100,7 +100,7 @@ func (f *fields) uint(limit uint64) uint64 {
 	if !f.next() {
 		return 0
 	}
-	v, ok := f.c.Uint()
+	v, ok := f.cursor.Uint()
 	if !ok || v > limit {
 		f.bad = true
 		return 0
@@ -113,7 +113,7 @@ func (f *fields) bytes(limit int) []byte {
 	if !f.next() {
 		return nil
 	}
-	v, ok := f.c.Text()
+	v, ok := f.cursor.Text()
 	if !ok || len(v) > limit {
 		f.bad = true
 		return nil

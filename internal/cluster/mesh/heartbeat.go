@@ -80,13 +80,13 @@ func (a *lane) dying(now, limit time.Duration) bool {
 
 // beat sends the heartbeats of a link and watches those of the peer, until the link ends.
 func (l *link) beat() {
-	period := l.m.opt.Heartbeat
+	period := l.mesh.opt.Heartbeat
 	limit := missed*period + period/2
 	tick := time.NewTicker(period / 2)
 	defer tick.Stop()
-	last := l.m.now()
+	last := l.mesh.now()
 	for n := 0; ; n++ {
-		now := l.m.now()
+		now := l.mesh.now()
 		if now-last > 2*period { // this process was paused, so it heard nothing; that says nothing about the peer
 			for _, a := range l.lanes {
 				a.pulse.resumed = now
@@ -128,7 +128,7 @@ func (l *link) heardWithin(d time.Duration) bool {
 	if !l.up() {
 		return false
 	}
-	now := l.m.now()
+	now := l.mesh.now()
 	for _, a := range l.lanes {
 		if now-time.Duration(a.heard.Load()) <= d {
 			return true

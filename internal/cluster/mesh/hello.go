@@ -65,7 +65,9 @@ func parseHello(body []byte) (*hello, error) {
 	if f.left > 0 {
 		h.Via, h.Target = f.text(), NodeID{Name: f.text(), Boot: f.uint(maxUint)}
 	}
-	if f.bad || h.Via != "" && !protocol.ValidPlayer(h.Via) || !protocol.ValidPlayer(h.Node.Name) || h.Node.Boot == 0 || h.Seq == 0 {
+	hasNames := protocol.ValidPlayer(h.Node.Name) && (h.Via == "" || protocol.ValidPlayer(h.Via))
+	hasNumbers := h.Node.Boot != 0 && h.Seq != 0
+	if f.bad || !hasNames || !hasNumbers {
 		return nil, fmt.Errorf("%w: hello", errFrame)
 	}
 	return h, nil

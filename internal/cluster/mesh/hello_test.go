@@ -125,7 +125,7 @@ func TestSettling(t *testing.T) {
 		"its next dial":                    {id("a", 1), 7, 0, &link{seq: 6}, true},
 		"its earlier dial, late":           {id("z", 1), 5, 0, &link{seq: 6}, false},
 	} {
-		c.cur.id, c.cur.m = c.peer, m
+		c.cur.id, c.cur.mesh = c.peer, m
 		if _, _, ok := m.replaces(&hello{Node: c.peer, Seq: c.seq, Seen: c.seen}, p, c.cur); ok != c.want {
 			t.Errorf("%s: %v", name, ok)
 		}

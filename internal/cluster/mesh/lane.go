@@ -20,7 +20,7 @@ type lane struct {
 	which Lane
 	conn  net.Conn
 	pulse
-	m         *laneMetrics
+	metrics   *laneMetrics
 	maxBytes  int
 	maxFrames int
 
@@ -45,8 +45,8 @@ const (
 )
 
 func newLane(l *link, which Lane, c net.Conn) *lane {
-	o := &l.m.opt
-	a := &lane{link: l, which: which, conn: c, m: &l.peer.metrics.lanes[which], maxBytes: o.QueueBytes, maxFrames: o.QueueCount}
+	o := &l.mesh.opt
+	a := &lane{link: l, which: which, conn: c, metrics: &l.peer.metrics.lanes[which], maxBytes: o.QueueBytes, maxFrames: o.QueueCount}
 	if which == Control {
 		a.maxBytes, a.maxFrames = o.ControlBytes, o.ControlCount
 	}
@@ -95,7 +95,7 @@ func (a *lane) wake(now bool) {
 // drop counts an envelope that is not sent. It releases lane.mu.
 func (a *lane) drop(why Drop, err error) error {
 	a.mu.Unlock()
-	a.m.dropped[why].Inc()
+	a.metrics.dropped[why].Inc()
 	return err
 }
 
@@ -113,7 +113,7 @@ func (a *lane) write() {
 			return
 		}
 		_, err := a.conn.Write(out)
-		a.m.writes.Inc()
+		a.metrics.writes.Inc()
 		if err != nil {
 			a.link.close(closeOf(err), err)
 			return
@@ -147,9 +147,9 @@ func (a *lane) done() {
 	if len(a.out) == 0 {
 		return
 	}
-	a.m.bytesOut.Add(float64(len(a.out)))
+	a.metrics.bytesOut.Add(float64(len(a.out)))
 	if !a.beating {
-		a.m.framesOut.Add(float64(a.count))
+		a.metrics.framesOut.Add(float64(a.count))
 		a.spare = a.out[:0]
 		if cap(a.out) <= keepBuffer || len(a.out) > keepBuffer {
 			a.lull = 0
@@ -167,14 +167,14 @@ func (a *lane) shut() {
 	a.shutUp, a.buf, a.beats, a.frames = true, nil, nil, 0
 	a.mu.Unlock()
 	a.more.Signal()
-	a.m.dropped[DropLost].Add(float64(lost))
+	a.metrics.dropped[DropLost].Add(float64(lost))
 }
 
 // ping queues a heartbeat.
 func (a *lane) ping(now time.Duration) {
 	var state []byte
 	if a.which == Control {
-		state = a.link.m.state()
+		state = a.link.mesh.state()
 	}
 	seq := a.pulse.ping(now)
 	a.beat(func(b []byte) []byte { return appendPing(b, seq, state) })
@@ -196,8 +196,8 @@ func (a *lane) queuedBytes() int {
 }
 
 func (a *lane) gauge() {
-	a.m.queue.Set(float64(a.queuedBytes()))
-	a.m.rtt.Set(time.Duration(a.rtt.Load()).Seconds())
+	a.metrics.queue.Set(float64(a.queuedBytes()))
+	a.metrics.rtt.Set(time.Duration(a.rtt.Load()).Seconds())
 }
 
 // state returns the state that Options.Hello gives, or nil if it is too long.

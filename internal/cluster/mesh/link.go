@@ -8,7 +8,7 @@ import (
 
 // link is one life of the pair of connections to a peer.
 type link struct {
-	m        *Mesh
+	mesh     *Mesh
 	peer     *peer
 	id       NodeID
 	via      string // name of the third node, if the link takes a detour
@@ -36,7 +36,7 @@ type link struct {
 
 // newLink creates a link and makes it the peer's current one. Mesh.mu must be held.
 func (m *Mesh) newLink(p *peer, id NodeID, dialed bool, seq uint64, via string) *link {
-	l := &link{m: m, peer: p, id: id, dialed: dialed, seq: seq, via: via, number: m.lives.Add(1), prev: p.tail,
+	l := &link{mesh: m, peer: p, id: id, dialed: dialed, seq: seq, via: via, number: m.lives.Add(1), prev: p.tail,
 		ended: make(chan struct{}), gone: make(chan struct{}), paired: make(chan struct{})}
 	p.current, p.tail = l, l.ended
 	m.tasks.Go(l.live)
@@ -78,7 +78,7 @@ func (l *link) close(why Close, cause error) {
 		l.mu.Unlock()
 		return
 	}
-	if l.via != "" && (why == ClosedByPeer || why == ClosedReset || why == ClosedError) {
+	if isBroken := why == ClosedByPeer || why == ClosedReset || why == ClosedError; isBroken && l.via != "" {
 		why = ClosedDetour
 	}
 	l.closed, l.why, l.cause = true, why, cause
@@ -135,7 +135,7 @@ func (l *link) await(timeout time.Duration) bool {
 // live runs the link from its creation until nothing of it is left.
 func (l *link) live() {
 	defer l.finish()
-	t := time.NewTimer(2 * l.m.opt.Handshake) // enough for connecting and for the hellos
+	t := time.NewTimer(2 * l.mesh.opt.Handshake) // enough for connecting and for the hellos
 	defer t.Stop()
 	select {
 	case <-l.paired:
@@ -145,19 +145,19 @@ func (l *link) live() {
 		l.close(ClosedHello, nil)
 		return
 	}
-	now := l.m.now()
+	now := l.mesh.now()
 	for _, a := range l.lanes {
 		a.heard.Store(int64(now))
 	}
 	l.mu.Lock()
 	l.isUp, l.since = !l.closed, time.Now()
 	l.mu.Unlock()
-	if !l.m.publish(l, true) {
+	if !l.mesh.publish(l, true) {
 		l.close(ClosedReplaced, nil)
 		return
 	}
 	l.recheck()
-	l.m.linkUp(l)
+	l.mesh.linkUp(l)
 
 	var tasks sync.WaitGroup
 	for _, a := range l.lanes {
@@ -165,12 +165,12 @@ func (l *link) live() {
 		tasks.Go(a.write)
 	}
 	l.beat()
-	l.m.publish(l, false)
+	l.mesh.publish(l, false)
 	for _, a := range l.lanes {
 		a.shut()
 	}
 	tasks.Wait()
-	l.m.linkDown(l)
+	l.mesh.linkDown(l)
 }
 
 // finish waits for the previous link, so that the ends of links are reported in order. Then the peer may dial again.
@@ -179,7 +179,7 @@ func (l *link) finish() {
 	if l.prev != nil {
 		<-l.prev
 	}
-	l.m.release(l)
+	l.mesh.release(l)
 }
 
 // linkUp reports that the link is up.

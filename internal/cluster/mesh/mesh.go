@@ -148,7 +148,8 @@ func (m *Mesh) SetPeers(want []Peer) {
 		}
 		named[w.ID.Name] = true
 		p := m.peer(w.ID.Name)
-		if l := p.current; l != nil && p.wanted && p.id != w.ID && l.id == p.id {
+		isReplaced := p.wanted && p.id != w.ID
+		if l := p.current; l != nil && isReplaced && l.id == p.id {
 			ended = append(ended, l)
 		}
 		if p.id != w.ID || p.addr != w.Addr {

@@ -103,7 +103,7 @@ func (o *Options) validate() error {
 		return fmt.Errorf("mesh: WireMin %d is above WireMax %d", o.WireMin, o.WireMax)
 	case o.Heartbeat < 0 || o.Handshake < 0:
 		return errors.New("mesh: Heartbeat and Handshake must not be negative")
-	case o.QueueBytes < 0 || o.QueueCount < 0 || o.ControlBytes < 0 || o.ControlCount < 0:
+	case min(o.QueueBytes, o.QueueCount, o.ControlBytes, o.ControlCount) < 0:
 		return errors.New("mesh: queue bounds must not be negative")
 	case o.TLS != nil:
 		return checkTLS(o.TLS())

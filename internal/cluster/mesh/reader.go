@@ -14,13 +14,13 @@ var readBuffers = sync.Pool{New: func() any { b := make([]byte, readBuffer); ret
 
 // reader splits the bytes of one lane into frames. Only the lane's reading goroutine uses it.
 type reader struct {
-	lane   *lane
-	pooled *[]byte
-	buf    []byte
-	from   int // position of the first byte that was not handled yet
-	to     int // position after the last byte that was read
-	lull   int // number of reads in a row that did not need a large buffer
-	e      envelope.Envelope
+	lane    *lane
+	pooled  *[]byte
+	buf     []byte
+	from    int // position of the first byte that was not handled yet
+	to      int // position after the last byte that was read
+	lull    int // number of reads in a row that did not need a large buffer
+	message envelope.Envelope
 }
 
 // read is the lane's reading goroutine. It ends the link when the connection ends or when a frame is malformed.
@@ -32,10 +32,10 @@ func (a *lane) read() {
 		n, err := a.conn.Read(r.buf[r.to:])
 		if n > 0 {
 			r.to += n
-			now := a.link.m.now()
+			now := a.link.mesh.now()
 			a.heard.Store(int64(now))
-			a.m.bytesIn.Add(float64(n))
-			a.m.reads.Inc()
+			a.metrics.bytesIn.Add(float64(n))
+			a.metrics.reads.Inc()
 			a.busy.Store(true)
 			bad := r.walk()
 			a.busy.Store(false)
@@ -70,9 +70,9 @@ func (r *reader) walk() error {
 		need = header
 		if body[0] < frameLink {
 			bad = r.lane.linkFrame(body)
-		} else if bad = r.e.Decode(body); bad == nil {
+		} else if bad = r.message.Decode(body); bad == nil {
 			frames++
-			link.m.opt.Receive(link.id, r.lane.which, &r.e)
+			link.mesh.opt.Receive(link.id, r.lane.which, &r.message)
 		}
 		if errors.Is(bad, envelope.ErrKind) { // the peer has a newer version
 			bad = nil
@@ -82,10 +82,10 @@ func (r *reader) walk() error {
 			break
 		}
 	}
-	r.e = envelope.Envelope{}
+	r.message = envelope.Envelope{}
 	if frames > 0 {
-		r.lane.m.framesIn.Add(float64(frames))
-		link.m.opt.BatchEnd(link.id, r.lane.which)
+		r.lane.metrics.framesIn.Add(float64(frames))
+		link.mesh.opt.BatchEnd(link.id, r.lane.which)
 	}
 	r.room(need)
 	return bad
@@ -117,7 +117,7 @@ func (r *reader) room(need int) {
 // linkFrame handles a ping or a pong.
 func (a *lane) linkFrame(body []byte) error {
 	f := openFrame(body)
-	m := a.link.m
+	m := a.link.mesh
 	switch body[0] {
 	case framePing:
 		seq, state := f.uint(maxUint), f.bytes(MaxState)

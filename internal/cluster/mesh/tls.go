@@ -77,10 +77,10 @@ func (m *Mesh) Recheck() {
 // recheck closes the link if the certificate of a lane is no longer trusted. A link calls it once when it comes up, because the CAs may
 // have changed since its handshakes.
 func (l *link) recheck() {
-	if l.m.opt.TLS == nil {
+	if l.mesh.opt.TLS == nil {
 		return
 	}
-	now := l.m.opt.TLS()
+	now := l.mesh.opt.TLS()
 	for _, a := range l.lanes {
 		if err := vouched(a.conn, now); err != nil {
 			l.close(ClosedCertificate, err)

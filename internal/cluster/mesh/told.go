@@ -4,9 +4,9 @@ import "sync"
 
 // told remembers what was logged, so that a peer that retries for ever is logged only once. When it is full it forgets everything.
 type told struct {
-	mu   sync.Mutex // guards what follows
-	what map[string]map[string]bool
-	n    int
+	mu    sync.Mutex // guards what follows
+	what  map[string]map[string]bool
+	count int
 }
 
 const maxTold = 1024
@@ -15,8 +15,8 @@ const maxTold = 1024
 func (t *told) first(peer, what string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.what == nil || t.n >= maxTold {
-		t.what, t.n = map[string]map[string]bool{}, 0
+	if t.what == nil || t.count >= maxTold {
+		t.what, t.count = map[string]map[string]bool{}, 0
 	}
 	if t.what[peer][what] {
 		return false
@@ -25,7 +25,7 @@ func (t *told) first(peer, what string) bool {
 		t.what[peer] = map[string]bool{}
 	}
 	t.what[peer][what] = true
-	t.n++
+	t.count++
 	return true
 }
 
@@ -33,6 +33,6 @@ func (t *told) first(peer, what string) bool {
 func (t *told) forget(peer string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.n -= len(t.what[peer])
+	t.count -= len(t.what[peer])
 	delete(t.what, peer)
 }

@@ -187,13 +187,13 @@ func (s *Set) loadMesh(cfg *config.Config) error {
 // meshRoots are the CAs of the mesh. After a change, existing links are checked again.
 type meshRoots struct {
 	*auth.Roots
-	s *Set
+	set *Set
 }
 
 // Reload reads the CAs again and ends the links whose certificates they do not accept.
 func (m meshRoots) Reload() error {
 	err := m.Roots.Reload()
-	if changed := m.s.rootsChange.Load(); err == nil && changed != nil {
+	if changed := m.set.rootsChange.Load(); err == nil && changed != nil {
 		(*changed)()
 	}
 	return err

@@ -23,16 +23,16 @@ const (
 // the next one is as short as the first. It is a pure step machine.
 type Quarantine struct {
 	panics [MaxPanics]time.Time // the times of the last panics, as a ring
-	n      int
+	count  int
 	ban    time.Duration
 	until  time.Time
 }
 
 // Panicked records a panic. It reports whether the entity goes into quarantine for it.
 func (q *Quarantine) Panicked(now time.Time) bool {
-	q.panics[q.n%MaxPanics] = now
-	q.n++
-	if oldest := q.panics[q.n%MaxPanics]; q.n < MaxPanics || now.Sub(oldest) > PanicWindow {
+	q.panics[q.count%MaxPanics] = now
+	q.count++
+	if oldest := q.panics[q.count%MaxPanics]; q.count < MaxPanics || now.Sub(oldest) > PanicWindow {
 		return false
 	}
 	switch {
@@ -42,7 +42,7 @@ func (q *Quarantine) Panicked(now time.Time) bool {
 		q.ban = min(2*q.ban, longestBan)
 	}
 	q.until = now.Add(q.ban)
-	q.n = 0
+	q.count = 0
 	return true
 }
 
@@ -77,7 +77,7 @@ func (q *Quarantine) Append(b []byte, now time.Time) []byte {
 		return b
 	}
 	b = protocol.AppendInt(protocol.AppendInt(b, q.ban.Milliseconds()), q.until.Sub(now).Milliseconds())
-	for i := max(0, q.n-MaxPanics); i < q.n; i++ {
+	for i := max(0, q.count-MaxPanics); i < q.count; i++ {
 		b = protocol.AppendInt(b, now.Sub(q.panics[i%MaxPanics]).Milliseconds())
 	}
 	return b
@@ -103,8 +103,8 @@ func ParseQuarantine(b []byte, now time.Time) (q Quarantine) {
 		if !ok {
 			break
 		}
-		q.panics[q.n] = now.Add(-ago)
-		q.n++
+		q.panics[q.count] = now.Add(-ago)
+		q.count++
 	}
 	return q
 }
@@ -232,4 +232,4 @@ func (d *DeadLetters) List() (kept []DeadLetter, total uint64) {
 }
 
 // HasPanicked reports whether any panic is remembered. Then the entity must stay in memory, or it would never reach its quarantine.
-func (q *Quarantine) HasPanicked() bool { return q.n > 0 || !q.until.IsZero() }
+func (q *Quarantine) HasPanicked() bool { return q.count > 0 || !q.until.IsZero() }

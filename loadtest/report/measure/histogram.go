@@ -15,13 +15,13 @@ const longest = 10 * time.Minute
 
 // Histogram counts durations from 1 µs to 10 min, with an error of at most 1 %. It may be used from any goroutine.
 type Histogram struct {
-	mu sync.Mutex // guards h
-	h  *hdrhistogram.Histogram
+	mu     sync.Mutex // guards h
+	values *hdrhistogram.Histogram
 }
 
 // NewHistogram returns an empty histogram.
 func NewHistogram() *Histogram {
-	return &Histogram{h: hdrhistogram.New(1, longest.Microseconds(), 2)}
+	return &Histogram{values: hdrhistogram.New(1, longest.Microseconds(), 2)}
 }
 
 // Add counts a duration.
@@ -33,7 +33,7 @@ func (l *Histogram) add(bins ...Bin) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, b := range bins {
-		_ = l.h.RecordValues(b[0], b[1]) // cannot fail: the value is in range
+		_ = l.values.RecordValues(b[0], b[1]) // cannot fail: the value is in range
 	}
 }
 
@@ -46,16 +46,16 @@ func (l *Histogram) take() Bins { return l.bins(true) }
 func (l *Histogram) bins(reset bool) (bins Bins) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.h.TotalCount() == 0 {
+	if l.values.TotalCount() == 0 {
 		return nil
 	}
-	for _, b := range l.h.Distribution() {
+	for _, b := range l.values.Distribution() {
 		if b.Count > 0 {
 			bins = append(bins, Bin{b.To, b.Count})
 		}
 	}
 	if reset {
-		l.h.Reset()
+		l.values.Reset()
 	}
 	return bins
 }
@@ -98,7 +98,7 @@ type Latency struct {
 func (l *Histogram) Latency() Latency {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return Latency{Count: l.h.TotalCount(), P50: ms(l.h.ValueAtQuantile(50)), P99: ms(l.h.ValueAtQuantile(99)), Max: ms(l.h.Max())}
+	return Latency{Count: l.values.TotalCount(), P50: ms(l.values.ValueAtQuantile(50)), P99: ms(l.values.ValueAtQuantile(99)), Max: ms(l.values.Max())}
 }
 
 // ms converts microseconds to milliseconds with two decimals.
@@ -114,10 +114,10 @@ type Percentile struct {
 func (l *Histogram) Percentiles() (out []Percentile) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.h.TotalCount() == 0 {
+	if l.values.TotalCount() == 0 {
 		return nil
 	}
-	for _, b := range l.h.CumulativeDistribution() {
+	for _, b := range l.values.CumulativeDistribution() {
 		out = append(out, Percentile{b.Quantile, ms(b.ValueAt)})
 	}
 	return out
