@@ -10,10 +10,12 @@ linters:
     - durationcheck
     - errcheck
     - errorlint
+    - exhaustive
     - fatcontext
     - gocheckcompilerdirectives
     - govet
     - ineffassign
+    - lll
     - makezero
     - misspell
     - nolintlint
@@ -37,6 +39,11 @@ linters:
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln
+    exhaustive:
+      default-signifies-exhaustive: true
+      ignore-enum-types: '^(reflect\.Kind|syscall\.Errno)$'
+    lll:
+      line-length: 140
     errorlint:
       comparison: false # errno and io.EOF straight from the call that gave them are compared as they are
     nolintlint:

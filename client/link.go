@@ -39,7 +39,7 @@ type link struct {
 	since     time.Time
 	heartbeat time.Duration
 
-	buf      []byte // buf[r:w] has been read but not handled yet
+	buf      []byte // buf[from:to] has been read but not handled yet
 	from, to int
 
 	out     []byte // bytes to be written
@@ -216,6 +216,7 @@ func (c *Client) handle(l *link, body []byte) error {
 		if f, ok = protocol.ParseGoaway(body); ok {
 			return c.goaway(l, f)
 		}
+	default: // a frame that a later version of the server has added
 	}
 	if !ok {
 		return fmt.Errorf("frame from server: malformed, kind %d", kind)

@@ -84,8 +84,8 @@ func TestLostSessionFailsWhatWasSentAndSendsWhatWasNot(t *testing.T) {
 	}
 }
 
-// The player is in six topics, and the server allows four open calls. After a lost session the client sends the six joins before the call of
-// the app, and never has more than four calls open.
+// The player is in six topics, and the server allows four open calls. After a lost session the client sends the six joins before the call
+// of the app, and never has more than four calls open.
 func TestLostSessionJoinsAgain(t *testing.T) {
 	s := serveTCP(t)
 	lost, states, down := make(chan TopicLost, 9), make(chan string, 9), make(chan error, 9)
@@ -237,7 +237,8 @@ func TestStreamsDropDuplicatesTellGapsAndResume(t *testing.T) {
 	p = s.accept()
 	h := p.welcome("s1", true, protocol.Missed{Topic: ""}, protocol.Missed{Topic: "chat:a"}, protocol.Missed{Topic: "chat:b", Missed: true})
 	slices.SortFunc(h.Seen, func(a, b protocol.Seen) int { return strings.Compare(a.Topic, b.Topic) })
-	if want := []protocol.Seen{{Topic: "", Offset: 3}, {Topic: "chat:a", Offset: 9}, {Topic: "chat:b", Offset: 0}}; !slices.Equal(h.Seen, want) {
+	if want := []protocol.Seen{{Topic: "", Offset: 3}, {Topic: "chat:a", Offset: 9}, {Topic: "chat:b", Offset: 0}}; !slices.Equal(h.Seen,
+		want) {
 		t.Fatalf("seen %v, want %v", h.Seen, want)
 	}
 	p.push("chat:a", 9)

@@ -96,7 +96,7 @@ func (s *stack) makeUp() {
 func (s *stack) removeAtEnd() {
 	s.t.Helper()
 	const script = `cat >/dev/null
-docker-compose -p "$0" --profile more down --volumes --timeout 0 && { docker image rm "$GAMED_IMAGE" || :; } # it is missing if the build failed`
+docker-compose -p "$0" --profile more down --volumes --timeout 0 && { docker image rm "$GAMED_IMAGE" || :; } # missing after a failed build`
 	t, cmd := s.t, exec.Command("sh", "-c", script, s.project)
 	cmd.Env = s.env
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // a signal to the test's process group must not reach the shell

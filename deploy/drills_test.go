@@ -173,10 +173,12 @@ func prometheus(t *testing.T, delay string, targets []string) string {
 	rules = regexp.MustCompile(`for: \w+`).ReplaceAll(rules, []byte("for: "+delay))
 	settings := fmt.Sprintf(`{global: {scrape_interval: 500ms, evaluation_interval: 500ms}, rule_files: [alerts.yml],
   scrape_configs: [{job_name: gamed, static_configs: [{targets: ["%s"]}]}]}`, strings.Join(targets, `", "`))
-	if err := errors.Join(err, os.WriteFile(dir+"/alerts.yml", rules, 0o600), os.WriteFile(dir+"/prometheus.yml", []byte(settings), 0o600)); err != nil {
+	if err := errors.Join(err, os.WriteFile(dir+"/alerts.yml", rules, 0o600),
+		os.WriteFile(dir+"/prometheus.yml", []byte(settings), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), needPrometheus(t, "prometheus"), "--config.file="+dir+"/prometheus.yml", "--storage.tsdb.path="+dir+"/data",
+	cmd := exec.CommandContext(t.Context(), needPrometheus(t, "prometheus"), "--config.file="+dir+"/prometheus.yml",
+		"--storage.tsdb.path="+dir+"/data",
 		"--web.listen-address="+addr, "--log.level=error")
 	cmd.Stderr = os.Stderr
 	if err := cmd.Start(); err != nil {

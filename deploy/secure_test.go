@@ -54,7 +54,8 @@ func TestComposeSecure(t *testing.T) {
 
 func (s *secureStack) testBounds(t *testing.T) {
 	for n := range 3 {
-		got := s.run("docker", "inspect", "--format", "{{.HostConfig.Memory}} {{.HostConfig.PidsLimit}} {{.Config.User}} {{.HostConfig.Privileged}}", s.container(n))
+		got := s.run("docker", "inspect", "--format",
+			"{{.HostConfig.Memory}} {{.HostConfig.PidsLimit}} {{.Config.User}} {{.HostConfig.Privileged}}", s.container(n))
 		f := strings.Fields(got)
 		if len(f) != 4 || f[0] == "0" || f[1] == "0" || strings.HasPrefix(f[2], "0") || f[2] == "root" || f[3] != "false" {
 			t.Errorf("%s: memory, processes, user, privileged: %s", s.node(n), got)
@@ -102,7 +103,8 @@ func (s *secureStack) testMembers(t *testing.T) {
 	if out, err := s.host("members", "--admin", s.admin[0]); err == nil || !strings.Contains(out, "GAMED_ADMIN_TOKEN_FILE") {
 		t.Errorf("without a token: %v %s", err, out)
 	}
-	if out, err := s.host("drain", "gamed-2", "--admin", s.admin[0], "--admin-token-file", s.file("viewer.token")); err == nil || !strings.Contains(out, "operator") {
+	if out, err := s.host("drain", "gamed-2", "--admin", s.admin[0], "--admin-token-file", s.file("viewer.token")); err == nil ||
+		!strings.Contains(out, "operator") {
 		t.Errorf("a viewer drains: %v %s", err, out)
 	}
 }
@@ -137,7 +139,8 @@ func (s *secureStack) testPlayers(t *testing.T) {
 			t.Errorf("balance %d", f.Int("balance"))
 		}
 	}
-	if _, err := client.Dial(t.Context(), s.players[:1], client.Options{Name: "ann", TLS: &tls.Config{RootCAs: pool}, DialTimeout: 5 * time.Second}); err == nil || !strings.Contains(err.Error(), string(protocol.CodeBadToken)) {
+	if _, err := client.Dial(t.Context(), s.players[:1], client.Options{Name: "ann", TLS: &tls.Config{RootCAs: pool},
+		DialTimeout: 5 * time.Second}); err == nil || !strings.Contains(err.Error(), string(protocol.CodeBadToken)) {
 		t.Errorf("with a name only: %v", err)
 	}
 	plain, err := net.Dial("tcp", s.players[0]) // not from the container's own loopback, so TLS is required
@@ -223,7 +226,8 @@ func (s *secureStack) metric(t *testing.T, n int, name string) (float64, error) 
 func (s *secureStack) testPrometheus(t *testing.T) {
 	const config, tokens = "prometheus.secure.yml", "/run/gamed/"
 	service := s.run("docker-compose", "--profile", "metrics", "-p", s.project, "config")
-	for _, want := range []string{"--config.file=/etc/prometheus/" + config, s.file("prometheus") + ":" + strings.TrimSuffix(tokens, "/") + ":ro", "/prometheus:/etc/prometheus:ro"} {
+	for _, want := range []string{"--config.file=/etc/prometheus/" + config,
+		s.file("prometheus") + ":" + strings.TrimSuffix(tokens, "/") + ":ro", "/prometheus:/etc/prometheus:ro"} {
 		if !strings.Contains(service, want) {
 			t.Errorf("the service has no %s:\n%s", want, service)
 		}
@@ -237,7 +241,8 @@ func (s *secureStack) testPrometheus(t *testing.T) {
 		t.Fatalf("%s names no token in %s", config, tokens)
 	}
 	file := filepath.Join(s.file("prometheus"), name)
-	for path, want := range map[string]os.FileMode{file: 0o444, s.file("prometheus"): 0o755, s.dir: 0o700} { // Prometheus runs as the user nobody
+	// Prometheus runs as the user nobody
+	for path, want := range map[string]os.FileMode{file: 0o444, s.file("prometheus"): 0o755, s.dir: 0o700} {
 		if info, err := os.Stat(path); err != nil || info.Mode().Perm() != want {
 			t.Errorf("%s: %v, want mode %v", path, err, want)
 		}
@@ -270,7 +275,8 @@ func (s *secureStack) testPrometheus(t *testing.T) {
 	bearer := strings.TrimSpace(string(token)) // the request that Prometheus sends
 	for n := range 3 {
 		page := "http://" + s.admin[n] + "/metrics"
-		if status, body := ask(http.MethodGet, page, bearer); status != http.StatusOK || !strings.Contains(body, `gamed_node_certificate_not_after_seconds{what="mesh_ca"}`) {
+		if status, body := ask(http.MethodGet, page, bearer); status != http.StatusOK ||
+			!strings.Contains(body, `gamed_node_certificate_not_after_seconds{what="mesh_ca"}`) {
 			t.Errorf("%s: %d", page, status)
 		}
 		if status, _ := ask(http.MethodGet, page, ""); status != http.StatusUnauthorized {

@@ -28,8 +28,8 @@ var (
 // never on the lengths that they claim. So a short frame that claims a billion values costs nothing.
 func Check(b []byte) error { return check(b, 0, 1, MaxDepth) }
 
-// CheckPayload checks that a client can read a REPLY or PUSH with this payload. names is the length of the push's topic and event, in bytes. The
-// error is ErrLength or one of Check.
+// CheckPayload checks that a client can read a REPLY or PUSH with this payload. names is the length of the push's topic and event, in
+// bytes. The error is ErrLength or one of Check.
 func CheckPayload(p []byte, names int) error {
 	const headBytes, headValues = 20, 6 // of a frame, at most
 	p, err := Normalize(p)

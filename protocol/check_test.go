@@ -166,7 +166,8 @@ func sameAsCheck(t interface{ Fatalf(string, ...any) }, body []byte) bool {
 	var got Call
 	ok := got.Check(body)
 	want, isCall := ParseCall(body)
-	if ok && (!isCall || CheckFrame(body) != nil || got.Ref != want.Ref || !bytes.Equal(got.Topic, want.Topic) || !bytes.Equal(got.Event, want.Event) ||
+	if ok && (!isCall || CheckFrame(body) != nil || got.Ref != want.Ref || !bytes.Equal(got.Topic, want.Topic) ||
+		!bytes.Equal(got.Event, want.Event) ||
 		!bytes.Equal(got.Payload, want.Payload)) {
 		t.Fatalf("Call.Check gives %+v; CheckFrame %v, ParseCall %v %+v: % x", got, CheckFrame(body), isCall, want, body)
 	}
@@ -196,7 +197,8 @@ func TestCallCheckIsCheckAndParse(t *testing.T) {
 		}
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		body := AppendCall(nil, rapid.Uint64().Draw(t, "ref"), "a:"+rapid.StringN(0, 60, 60).Draw(t, "topic"), "e", encode(nil, genValue(t, 1, false)))[LengthSize:]
+		body := AppendCall(nil, rapid.Uint64().Draw(t, "ref"), "a:"+rapid.StringN(0, 60, 60).Draw(t, "topic"), "e",
+			encode(nil, genValue(t, 1, false)))[LengthSize:]
 		sameAsCheck(t, body)
 		for range rapid.IntRange(0, 3).Draw(t, "spoiled") {
 			body[rapid.IntRange(0, len(body)-1).Draw(t, "at")] = rapid.Byte().Draw(t, "byte")

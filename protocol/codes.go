@@ -91,7 +91,8 @@ var codeTable = [...]struct {
 	{CodeOut, ClassFix, "the player is eliminated or only watches: stop answering"},
 	{CodeStaleRef, ClassFix, "the ref is older than the answers that are kept: use a higher ref for new calls"},
 	{CodeConflict, ClassFix, "contradicts what is there already, for example another call that had this ref: look at the present state first"},
-	{CodeSessionLost, ClassFix, "the session that the call was sent in is gone, and nobody knows whether the call was done: look at the present state, then use a new ref"},
+	{CodeSessionLost, ClassFix, "the session that the call was sent in is gone, and nobody knows whether the call was done: " +
+		"look at the present state, then use a new ref"},
 
 	{CodeBadFrame, ClassEnd, "the client broke the protocol: mend the client"},
 	{CodeFrameTooLarge, ClassEnd, "a frame is over the limit: mend the client"},

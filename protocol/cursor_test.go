@@ -122,7 +122,8 @@ func TestCursorReadsWhatWasWritten(t *testing.T) {
 func TestCursorStaysWhereItIsOnAMismatch(t *testing.T) {
 	values := map[string][]byte{
 		"array": {0x90}, "map": {0x80}, "text": {0xa1, 'x'}, "bin": {0xc4, 1, 'x'}, "uint": {0x07}, "int": {0xff},
-		"float": AppendFloat(nil, 1), "float32": {0xca, 0x3f, 0x80, 0, 0}, "bool": {0xc3}, "nil": {0xc0}, "ext": AppendTaggedJSON(nil, []byte("1")),
+		"float": AppendFloat(nil, 1), "float32": {0xca, 0x3f, 0x80, 0, 0}, "bool": {0xc3}, "nil": {0xc0},
+		"ext": AppendTaggedJSON(nil, []byte("1")),
 	}
 	reads := map[string]func(c *Cursor) bool{
 		"array": func(c *Cursor) bool { _, ok := c.Array(); return ok },
@@ -204,7 +205,8 @@ func TestIntegersOfAllEncodings(t *testing.T) {
 }
 
 func TestCountsNeverExceedTheBytesLeft(t *testing.T) {
-	for _, b := range [][]byte{{0x92, 0xc0}, {0xdc, 0, 2, 0xc0}, {0xdd, 0xff, 0xff, 0xff, 0xff}, {0x81, 0xc0}, {0xde, 0, 1, 0xc0}, {0xdf, 0xff, 0xff, 0xff, 0xff}} {
+	for _, b := range [][]byte{{0x92, 0xc0}, {0xdc, 0, 2, 0xc0}, {0xdd, 0xff, 0xff, 0xff, 0xff}, {0x81, 0xc0}, {0xde, 0, 1, 0xc0},
+		{0xdf, 0xff, 0xff, 0xff, 0xff}} {
 		c := NewCursor(b)
 		if n, ok := c.Array(); ok {
 			t.Errorf("% x: an array of %d", b, n)

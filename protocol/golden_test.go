@@ -61,7 +61,8 @@ func goldens() []golden {
 		{"hello-token", AppendHello(nil, Hello{V: 1, HasToken: true, Token: "eyJhbGciOiJIUzI1NiJ9.e30.c2ln"}), hello},
 		{"hello-resume", AppendHello(nil, Hello{V: 1, HasName: true, Name: "ann", Session: exampleSession,
 			Seen: []Seen{{"", 3}, {"chat:lobby", 17}}, Ref: 41, Attempt: 2}), hello},
-		{"welcome", AppendWelcome(nil, Welcome{Player: "ann", Session: exampleSession, Node: "gamed-1", HeartbeatMS: 15000, Limits: limits, SessionMS: 60000}), welcome},
+		{"welcome", AppendWelcome(nil,
+			Welcome{Player: "ann", Session: exampleSession, Node: "gamed-1", HeartbeatMS: 15000, Limits: limits, SessionMS: 60000}), welcome},
 		{"welcome-resumed", AppendWelcome(nil, Welcome{Player: "ann", Session: exampleSession, Node: "gamed-2", Resumed: true,
 			Missed: []Missed{{"", false}, {"chat:lobby", true}}, Degraded: true, HeartbeatMS: 15000, Limits: limits,
 			Ref: 41, SessionMS: 60000, Addrs: []string{"10.0.0.1:7300"}}), welcome},
@@ -76,8 +77,14 @@ func goldens() []golden {
 		{"push", AppendPush(nil, "chat:lobby", 18, "said", mustJSON(`{"from":"bob","text":"hi there"}`)), push},
 		{"push-presence", AppendPush(nil, "chat:lobby", 0, "joined", mustJSON(`{"player":"carol"}`)), push},
 		{"push-own", AppendPush(nil, "", 3, "verdict", mustJSON(`{"topic":"trivia:friday","q":2,"correct":true,"alive":true}`)), push},
-		{"ping", AppendPing(nil, AppendInt(nil, 1)), func(body []byte) ([]byte, bool) { t, ok := ParsePing(body); return AppendPing(nil, t), ok }},
-		{"pong", AppendPong(nil, AppendInt(nil, 1)), func(body []byte) ([]byte, bool) { t, ok := ParsePong(body); return AppendPong(nil, t), ok }},
+		{"ping", AppendPing(nil, AppendInt(nil, 1)), func(body []byte) ([]byte, bool) {
+			t, ok := ParsePing(body)
+			return AppendPing(nil, t), ok
+		}},
+		{"pong", AppendPong(nil, AppendInt(nil, 1)), func(body []byte) ([]byte, bool) {
+			t, ok := ParsePong(body)
+			return AppendPong(nil, t), ok
+		}},
 		{"pong-server", AppendServerPong(nil, AppendInt(nil, 1), 1766414400123), func(body []byte) ([]byte, bool) {
 			t, _ := ParsePong(body)
 			ms, ok := PongTime(body)

@@ -117,6 +117,7 @@ func (r *jsonReader) next() (t token, err error) {
 			return r.key(c)
 		case wantKey:
 			return r.key(c)
+		case wantValue:
 		}
 		return r.value(c)
 	}

@@ -7,8 +7,10 @@ import (
 
 func TestPlayerNames(t *testing.T) {
 	for name, want := range map[string]bool{
-		"a": true, "ann": true, "A.b-c_9": true, strings.Repeat("x", 64): true, "-": true, "...": true, ".a": true, "a.": true, ".": false, "..": false,
-		"": false, strings.Repeat("x", 65): false, "a b": false, "a:b": false, "a/b": false, "é": false, "a\x00": false, "a\n": false, "a@b": false,
+		"a": true, "ann": true, "A.b-c_9": true, strings.Repeat("x", 64): true, "-": true, "...": true, ".a": true, "a.": true, ".": false,
+		"..": false,
+		"":   false, strings.Repeat("x", 65): false, "a b": false, "a:b": false, "a/b": false, "é": false, "a\x00": false, "a\n": false,
+		"a@b": false,
 	} {
 		if ValidPlayer(name) != want || ValidPlayer([]byte(name)) != want {
 			t.Errorf("%q: want %v", name, want)

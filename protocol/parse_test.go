@@ -48,7 +48,8 @@ func TestWronglyTypedFieldsAreRefused(t *testing.T) {
 		`[2]`, `[2,{"player":1}]`, `[2,{"resumed":1}]`, `[2,{"missed":[]}]`, `[2,{"missed":{"a:b":1}}]`, `[2,{"limits":5}]`,
 		`[2,{"limits":{"rate":"60"}}]`, `[2,{"heartbeat_ms":"15"}]`, `[2,{"degraded":"no"}]`, `[2,{"session":1}]`, `[2,{"node":1}]`,
 		`[2,{"limits":{"frame":[]}}]`, `[2,{"limits":{"burst":[]}}]`, `[2,{"limits":{"outstanding":[]}}]`,
-		`[3,-1,"a:b","e",0]`, `[3,"1","a:b","e",0]`, `[3,1.5,"a:b","e",0]`, `[3,9007199254740994.0,"a:b","e",0]`, `[3,-1.0,"a:b","e",0]`, `[3,1,7,"e",0]`, `[3,1,"a:b",7,0]`, `[3,1,"a:b",null]`, `[3,1,"a:b"]`,
+		`[3,-1,"a:b","e",0]`, `[3,"1","a:b","e",0]`, `[3,1.5,"a:b","e",0]`, `[3,9007199254740994.0,"a:b","e",0]`, `[3,-1.0,"a:b","e",0]`,
+		`[3,1,7,"e",0]`, `[3,1,"a:b",7,0]`, `[3,1,"a:b",null]`, `[3,1,"a:b"]`,
 		`[4]`, `[4,1]`, `[4,-1,"ok",0]`, `[4,1,0,0]`,
 		`[5]`, `[5,"a:b",1]`, `[5,1,1,"e",0]`, `[5,"a:b","1","e",0]`, `[5,"a:b",-1,"e",0]`, `[5,"a:b",1,1,0]`,
 		`[8]`, `[8,[]]`, `[8,{"code":1}]`, `[8,{"reason":1}]`, `[8,{"retry_ms":"1"}]`, `[8,{"addrs":{}}]`, `[8,{"addrs":[1]}]`,
@@ -186,14 +187,16 @@ func TestFramesReadBackAsWritten(t *testing.T) {
 		if !ok || r.Ref != ref || r.Status != CodeOK || !bytes.Equal(r.Payload, payload) {
 			t.Fatalf("REPLY: %+v, %v", r, ok)
 		}
-		w := Welcome{Player: topic, Session: event, Node: "n", Resumed: true, HeartbeatMS: rapid.Int64().Draw(t, "ms"), Limits: Limits{1, -2, 3, 4}}
+		w := Welcome{Player: topic, Session: event, Node: "n", Resumed: true, HeartbeatMS: rapid.Int64().Draw(t, "ms"),
+			Limits: Limits{1, -2, 3, 4}}
 		for range rapid.IntRange(0, 20).Draw(t, "topics") {
 			w.Missed = append(w.Missed, Missed{text.Draw(t, "topic"), rapid.Bool().Draw(t, "missed")})
 		}
 		if got, ok := ParseWelcome(AppendWelcome(nil, w)[LengthSize:]); !ok || !reflect.DeepEqual(got, w) {
 			t.Fatalf("WELCOME: %+v, %v", got, ok)
 		}
-		h := Hello{V: rapid.Int64().Draw(t, "v"), HasName: true, Name: topic, HasToken: true, Token: event, Session: "s", Seen: []Seen{{topic, ref}}}
+		h := Hello{V: rapid.Int64().Draw(t, "v"), HasName: true, Name: topic, HasToken: true, Token: event, Session: "s",
+			Seen: []Seen{{topic, ref}}}
 		if got, ok := ParseHello(AppendHello(nil, h)[LengthSize:]); !ok || !reflect.DeepEqual(got, h) {
 			t.Fatalf("HELLO: %+v, %v", got, ok)
 		}

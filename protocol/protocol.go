@@ -47,6 +47,7 @@ func (k Kind) FromClient() bool {
 	switch k {
 	case KindHello, KindCall, KindPing, KindPong, KindBye:
 		return true
+	case KindWelcome, KindReply, KindPush, KindGoaway:
 	}
 	return false
 }

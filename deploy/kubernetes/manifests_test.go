@@ -23,7 +23,8 @@ func decode(t *testing.T, text []byte) (kinds map[string]any) {
 		if err := yaml.Unmarshal(doc, &head); err != nil {
 			t.Fatal(err)
 		}
-		v, known := map[string]any{"Service": &corev1.Service{}, "Secret": &corev1.Secret{}, "StatefulSet": &appsv1.StatefulSet{}, "PodDisruptionBudget": &policyv1.PodDisruptionBudget{}}[head.Kind]
+		v, known := map[string]any{"Service": &corev1.Service{}, "Secret": &corev1.Secret{}, "StatefulSet": &appsv1.StatefulSet{},
+			"PodDisruptionBudget": &policyv1.PodDisruptionBudget{}}[head.Kind]
 		if !known {
 			t.Fatalf("kind %q", head.Kind)
 		}
@@ -46,7 +47,8 @@ func TestManifests(t *testing.T) {
 	if len(kinds) != 3 || kinds["PodDisruptionBudget"] == nil {
 		t.Errorf("%d kinds", len(kinds))
 	}
-	for name, labels := range map[string]map[string]string{"stateful set": set.Spec.Selector.MatchLabels, "disruption budget": kinds["PodDisruptionBudget"].(*policyv1.PodDisruptionBudget).Spec.Selector.MatchLabels} {
+	for name, labels := range map[string]map[string]string{"stateful set": set.Spec.Selector.MatchLabels,
+		"disruption budget": kinds["PodDisruptionBudget"].(*policyv1.PodDisruptionBudget).Spec.Selector.MatchLabels} {
 		for k, v := range labels {
 			if set.Spec.Template.Labels[k] != v {
 				t.Errorf("the %s does not select the pods: %s=%s", name, k, v)

@@ -105,6 +105,7 @@ func (w *World) pass(e envelope.Envelope) {
 	case Late:
 		w.after(part.CallTimeout+time.Millisecond, func() { w.handle(e) })
 		return
+	case Deliver:
 	}
 	w.handle(e)
 }

@@ -187,7 +187,8 @@ func TestWhatOpenRefuses(t *testing.T) {
 		h.host.Refused(protocol.CodeInvalid, friday, "open", p)
 	}
 	h.host.Refused(protocol.CodeInvalid, friday, "start", gametest.JSON(`[]`))
-	h.host.OK(friday, "open", gametest.JSON(`{"questions":[{"text":"t","choices":["a","b"],"answer":1,"seconds":0.5,"hint":1}],"prize":0,"more":{}}`))
+	h.host.OK(friday, "open", gametest.JSON(`{"questions":[{"text":"t","choices":["a","b"],"answer":1,"seconds":0.5,"hint":1}],"prize":0,`+
+		`"more":{}}`))
 	h.join("ann")
 	h.start()
 	if got := h.Player("ann").Push("question").Int("closes_in_ms"); got != 500 {

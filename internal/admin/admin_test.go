@@ -42,7 +42,8 @@ func (f *fake) Ready() (bool, []string, []string) {
 	return false, []string{"waiting for 3 nodes, 1 met"}, f.degraded
 }
 func (f *fake) Members(context.Context) []Member {
-	return []Member{{Node: "a", Boot: "1f", State: "alive", Addr: "127.0.0.1:7300", Partitions: 1021, Players: 1}, {Node: "b", State: "dead", Error: "no answer"}}
+	return []Member{{Node: "a", Boot: "1f", State: "alive", Addr: "127.0.0.1:7300", Partitions: 1021, Players: 1},
+		{Node: "b", State: "dead", Error: "no answer"}}
 }
 func (f *fake) Table() Table {
 	return Table{Term: 7, Hash: "ab", Partitions: []Partition{{Owner: "a", Copies: []string{"b"}, Filling: []string{}, Term: 7}}}
@@ -176,16 +177,19 @@ func TestResourcesAreAsDocumented(t *testing.T) {
 	}{
 		{"GET", "/livez", 200, `{"live":true}`},
 		{"GET", "/readyz", 200, `{"ready":true,"reasons":[],"degraded":[]}`},
-		{"GET", "/api/v1/members", 200, `[{"node":"a","boot":"1f","state":"alive","role":"","zone":"","addr":"127.0.0.1:7300","rtt_ms":0,"partitions":1021,"players":1},` +
-			`{"node":"b","boot":"","state":"dead","role":"","zone":"","addr":"","rtt_ms":0,"partitions":0,"players":0,"error":"no answer"}]`},
-		{"GET", "/api/v1/table", 200, `{"cluster":"","term":7,"hash":"ab","full":false,"partitions":[{"owner":"a","copies":["b"],"filling":[],"term":7}]}`},
+		{"GET", "/api/v1/members", 200,
+			`[{"node":"a","boot":"1f","state":"alive","role":"","zone":"","addr":"127.0.0.1:7300","rtt_ms":0,"partitions":1021,"players":1},` +
+				`{"node":"b","boot":"","state":"dead","role":"","zone":"","addr":"","rtt_ms":0,"partitions":0,"players":0,"error":"no answer"}]`},
+		{"GET", "/api/v1/table", 200,
+			`{"cluster":"","term":7,"hash":"ab","full":false,"partitions":[{"owner":"a","copies":["b"],"filling":[],"term":7}]}`},
 		{"GET", "/api/v1/locate?key=player/ann", 200, `{"partition":12,"owner":"a","copies":["b"],"term":7}`},
 		{"GET", "/api/v1/locate?key=ann", 400, `{"error":"key \"ann\": invalid","hint":"check the request"}`},
 		{"GET", "/api/v1/locate", 400, `{"error":"invalid","hint":"the key is missing: locate?key=player/ann"}`},
 		{"GET", "/api/v1/players?limit=5", 200, `{"players":[{"player":"ann","owner":"a","gateway":"","topics":5}],"cursor":"end"}`},
 		{"GET", "/api/v1/players?cursor=end", 200, `{"players":[],"cursor":""}`},
 		{"GET", "/api/v1/players?limit=many", 400, `{"error":"invalid","hint":"limit: want a whole number up to 1000"}`},
-		{"GET", "/api/v1/players/ann", 200, `{"player":"ann","owner":"a","copies":["b"],"gateway":"","session":"0a1b2c","mailbox":0,"refs":[1,2],"topics":["chat:lobby"]}`},
+		{"GET", "/api/v1/players/ann", 200,
+			`{"player":"ann","owner":"a","copies":["b"],"gateway":"","session":"0a1b2c","mailbox":0,"refs":[1,2],"topics":["chat:lobby"]}`},
 		{"GET", "/api/v1/players/bob", 404, `{"error":"player bob: not found","hint":"check the name"}`},
 		{"GET", "/api/v1/events", 200, `[]`},
 		{"POST", "/api/v1/nodes/a/drain", 202, `{"action":"drain","target":"a"}`},
@@ -222,7 +226,8 @@ func TestReadyzTellsWhyNot(t *testing.T) {
 	if status, body := do(t, "GET", url+"/readyz"); status != 503 || !strings.Contains(body, "waiting for 3 nodes") {
 		t.Errorf("%d %s", status, body)
 	}
-	if status, body := do(t, "GET", url+"/readyz", "Accept", "text/plain"); status != 503 || body != "not ready\nwaiting for 3 nodes, 1 met\ndegraded: store is down\n" {
+	if status, body := do(t, "GET", url+"/readyz", "Accept", "text/plain"); status != 503 ||
+		body != "not ready\nwaiting for 3 nodes, 1 met\ndegraded: store is down\n" {
 		t.Errorf("%d %q", status, body)
 	}
 }
@@ -240,7 +245,8 @@ func TestMetricsCountEveryOutcome(t *testing.T) {
 	do(t, "GET", url+"/", "Host", "evil.example")
 	do(t, "GET", url+"/readyz")
 	_, body := do(t, "GET", url+"/metrics", "Accept", "application/openmetrics-text; version=1.0.0")
-	for _, want := range []string{`gamed_admin_requests_total{outcome="request"} 1`, `{outcome="refused"} 1`, `{outcome="failed"} 1`, `{outcome="ok"} 0`, "gamed_admin_streams 0", "# EOF"} {
+	for _, want := range []string{`gamed_admin_requests_total{outcome="request"} 1`, `{outcome="refused"} 1`, `{outcome="failed"} 1`,
+		`{outcome="ok"} 0`, "gamed_admin_streams 0", "# EOF"} {
 		if !strings.Contains(body, want) {
 			t.Errorf("no %s in\n%s", want, body)
 		}

@@ -18,7 +18,8 @@ func (s *Server) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", s.live)
 	mux.HandleFunc("GET /readyz", s.ready)
-	mux.Handle("GET /metrics", promhttp.HandlerFor(s.opt.Gatherer, promhttp.HandlerOpts{EnableOpenMetrics: true, MaxRequestsInFlight: 4, Timeout: answerTimeout - time.Second}))
+	mux.Handle("GET /metrics", promhttp.HandlerFor(s.opt.Gatherer,
+		promhttp.HandlerOpts{EnableOpenMetrics: true, MaxRequestsInFlight: 4, Timeout: answerTimeout - time.Second}))
 	mux.HandleFunc("GET /debug/pprof/", slow(pprof.Index)) // without cmdline, which may contain the password of --store
 	mux.HandleFunc("GET /debug/pprof/profile", slow(pprof.Profile))
 	mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
@@ -63,7 +64,8 @@ func (s *Server) routes() http.Handler {
 	mux.HandleFunc("GET /api/v1/backup", s.backup)
 	mux.HandleFunc("POST /api/v1/rooms/{id}/close", s.change("close", http.StatusOK, s.opt.Source.CloseRoom))
 	mux.HandleFunc("/api/", func(w http.ResponseWriter, r *http.Request) {
-		fail(w, http.StatusNotFound, "no such resource, or not with "+r.Method+": "+r.URL.Path, "resources are under /api/v1: members, table, locate, players, supervision, deadletters, events, stats, limits, verdict, history, recovery")
+		fail(w, http.StatusNotFound, "no such resource, or not with "+r.Method+": "+r.URL.Path, "resources are under /api/v1: "+
+			"members, table, locate, players, supervision, deadletters, events, stats, limits, verdict, history, recovery")
 	})
 	return s.guard(mux)
 }

@@ -22,7 +22,8 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		who, status, hint := s.judge(r)
 		if status != 0 {
 			if !reads(r) && s.refusals.Allow() {
-				s.audit.Warn("admin change refused", "path", r.URL.Path[:min(len(r.URL.Path), 200)], "by", who.Name, "role", who.Role.String(), "remote", r.RemoteAddr, "status", status)
+				s.audit.Warn("admin change refused", "path", r.URL.Path[:min(len(r.URL.Path), 200)], "by", who.Name, "role", who.Role.String(),
+					"remote", r.RemoteAddr, "status", status)
 			}
 			if status == http.StatusUnauthorized {
 				rec.Header().Set("WWW-Authenticate", `Bearer realm="gamed"`)
@@ -42,11 +43,12 @@ func (s *Server) guard(next http.Handler) http.Handler {
 	})
 }
 
-// judge returns the holder of the token and whether the request is allowed. status is 0 if it is. Otherwise status is the HTTP status, and hint says
-// what to do.
+// judge returns the holder of the token and whether the request is allowed. status is 0 if it is. Otherwise status is the HTTP status, and
+// hint says what to do.
 func (s *Server) judge(r *http.Request) (who Bearer, status int, hint string) {
 	if (s.opt.Who == nil || s.loopback) && !plainName(r.Host) {
-		return who, http.StatusMisdirectedRequest, "on loopback, and without admin tokens, this port answers only to an IP address, localhost or a name without dots: use one of them"
+		return who, http.StatusMisdirectedRequest,
+			"on loopback, and without admin tokens, this port answers only to an IP address, localhost or a name without dots: use one of them"
 	}
 	if err := s.cross.Check(r); err != nil {
 		return who, http.StatusForbidden, "another web page may not do this"
@@ -58,12 +60,14 @@ func (s *Server) judge(r *http.Request) (who Bearer, status int, hint string) {
 	}
 	need := needs(r)
 	switch {
-	case known && who.Role >= need, open(r), s.opt.Who == nil, s.loopback && need == Viewer && !sent: // a withdrawn token is refused everywhere
+	case known && who.Role >= need, open(r), s.opt.Who == nil, s.loopback && need == Viewer && !sent:
+		// a withdrawn token is refused everywhere
 		return who, 0, ""
 	case known:
 		return who, http.StatusForbidden, "the token's role is " + who.Role.String() + ", this needs " + need.String()
 	}
-	return who, http.StatusUnauthorized, "send the header Authorization: Bearer TOKEN; commands take it from the file named by GAMED_ADMIN_TOKEN_FILE"
+	return who, http.StatusUnauthorized,
+		"send the header Authorization: Bearer TOKEN; commands take it from the file named by GAMED_ADMIN_TOKEN_FILE"
 }
 
 // needs returns the role that a request needs.

@@ -76,7 +76,8 @@ func TestRebinding(t *testing.T) {
 	start(t, f, func(o *Options) { o.Listener, o.Insecure = beyond{ln}, true })
 	url := "http://" + ln.Addr().String()
 	for host, want := range map[string]int{"10.0.0.1:7303": 202, "[2001:db8::1]:7303": 202, "localhost": 202, "gamed-1:7401": 202,
-		"evil.example:7401": 421, "evil.example": 421, "EVIL.example.": 421, "127.0.0.1.evil.example": 421, "localhost.evil.example:7401": 421, "127.1": 421} {
+		"evil.example:7401": 421, "evil.example": 421, "EVIL.example.": 421,
+		"127.0.0.1.evil.example": 421, "localhost.evil.example:7401": 421, "127.1": 421} {
 		header := []string{"Host", host, "Origin", "http://" + host, "Sec-Fetch-Site", "same-origin"}
 		if got, body := do(t, "POST", url+"/api/v1/nodes/a/drain", header...); got != want {
 			t.Errorf("POST to %s: %d %s, want %d", host, got, body, want)

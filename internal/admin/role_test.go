@@ -59,7 +59,8 @@ func TestRoles(t *testing.T) {
 		for _, ask := range []struct {
 			method, path string
 			want         int
-		}{{"GET", "/api/v1/members", tc.look}, {"POST", "/api/v1/nodes/a/drain", tc.change}, {"GET", "/debug/pprof/symbol", tc.profile}, {"GET", "/livez", tc.health}} {
+		}{{"GET", "/api/v1/members", tc.look}, {"POST", "/api/v1/nodes/a/drain", tc.change}, {"GET", "/debug/pprof/symbol", tc.profile}, {"GET",
+			"/livez", tc.health}} {
 			if got, body := do(t, ask.method, url+ask.path, "Authorization", "Bearer "+tc.token); got != ask.want {
 				t.Errorf("%q %s %s: %d %s, want %d", tc.token, ask.method, ask.path, got, body, ask.want)
 			}
@@ -69,7 +70,8 @@ func TestRoles(t *testing.T) {
 		t.Errorf("done: %v", f.done)
 	}
 	text := log.String()
-	for _, want := range []string{"refused\" audit=true path=/api/v1/nodes/a/drain by=\"\" role=nobody", "refused\" audit=true path=/api/v1/nodes/a/drain by=vera role=viewer",
+	for _, want := range []string{"refused\" audit=true path=/api/v1/nodes/a/drain by=\"\" role=nobody",
+		"refused\" audit=true path=/api/v1/nodes/a/drain by=vera role=viewer",
 		"change\" audit=true action=drain target=a by=otto role=operator", "change\" audit=true action=drain target=a by=ada role=admin"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the log lacks %s", want)

@@ -35,9 +35,10 @@ type Options struct {
 
 // Limits of the admin port.
 const (
-	maxConns      = 128              // open connections; one more closes an idle one
-	maxConnsAddr  = 96               // open connections from one address
-	maxKept       = 80               // connections that are never closed for others while their request is served; the rest is left for health checks
+	maxConns     = 128 // open connections; one more closes an idle one
+	maxConnsAddr = 96  // open connections from one address
+	// connections that are never closed for others while their request is served; the rest is left for health checks
+	maxKept       = 80
 	maxStreams    = 64               // open event streams
 	answerTimeout = 10 * time.Second // for the Source to answer and for writing the response
 	pprofTimeout  = 2 * time.Minute
@@ -81,17 +82,20 @@ func New(opt Options) (*Server, error) {
 	ln := opt.Listener
 	if ln == nil {
 		if !opt.Insecure && opt.Who == nil && !loopbackHost(opt.Addr) {
-			return nil, fmt.Errorf("admin port %s can be reached from other machines: configure a token, listen on 127.0.0.1, or say insecure", opt.Addr)
+			return nil, fmt.Errorf("admin port %s can be reached from other machines: configure a token, listen on 127.0.0.1, or say insecure",
+				opt.Addr)
 		}
 		var err error
 		if ln, err = net.Listen("tcp", opt.Addr); err != nil {
 			return nil, fmt.Errorf("admin port %s cannot be opened (choose another with --admin, or port 0): %w", opt.Addr, err)
 		}
 	}
-	s := &Server{opt: opt, ln: ln, streams: make(chan struct{}, maxStreams), loopback: loopbackHost(ln.Addr().String()), audit: opt.Log.With("audit", true)}
+	s := &Server{opt: opt, ln: ln, streams: make(chan struct{}, maxStreams), loopback: loopbackHost(ln.Addr().String()),
+		audit: opt.Log.With("audit", true)}
 	if !s.loopback && opt.Who == nil && !opt.Insecure {
 		_ = ln.Close()
-		return nil, fmt.Errorf("admin port %s can be reached from other machines: configure a token, listen on 127.0.0.1, or say insecure", ln.Addr())
+		return nil, fmt.Errorf("admin port %s can be reached from other machines: configure a token, listen on 127.0.0.1, or say insecure",
+			ln.Addr())
 	}
 	s.cross = http.NewCrossOriginProtection()
 	s.refusals = rate.NewLimiter(10, 100)

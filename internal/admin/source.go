@@ -135,14 +135,15 @@ type PlayerRow struct {
 
 // Player contains everything that is shown of one player.
 type Player struct {
-	Player   string   `json:"player"`
-	Owner    string   `json:"owner"`
-	Copies   []string `json:"copies"`
-	Gateway  string   `json:"gateway"`
-	Session  string   `json:"session"`            // the first 6 characters of its ID
-	Mailbox  int      `json:"mailbox"`            // number of messages that wait for the player's worker
-	Refs     []uint64 `json:"refs"`               // refs of the calls that were answered last
-	Commands []string `json:"commands,omitempty"` // the last calls on this owner that changed something or went to a room, as "#7 bank: deposit"
+	Player  string   `json:"player"`
+	Owner   string   `json:"owner"`
+	Copies  []string `json:"copies"`
+	Gateway string   `json:"gateway"`
+	Session string   `json:"session"` // the first 6 characters of its ID
+	Mailbox int      `json:"mailbox"` // number of messages that wait for the player's worker
+	Refs    []uint64 `json:"refs"`    // refs of the calls that were answered last
+	// the last calls on this owner that changed something or went to a room, as "#7 bank: deposit"
+	Commands []string `json:"commands,omitempty"`
 	Topics   []string `json:"topics"`
 }
 

@@ -21,7 +21,8 @@ func (s *Server) open(w http.ResponseWriter, r *http.Request) (st *stream, ok bo
 	select {
 	case s.streams <- struct{}{}:
 	default:
-		fail(w, http.StatusServiceUnavailable, "too many streams are open", fmt.Sprintf("at most %d: close some, or ask another node", maxStreams))
+		fail(w, http.StatusServiceUnavailable, "too many streams are open",
+			fmt.Sprintf("at most %d: close some, or ask another node", maxStreams))
 		return nil, false
 	}
 	s.metrics.streams.Inc()

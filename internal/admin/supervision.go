@@ -25,8 +25,9 @@ type SupervisedNode struct {
 
 // SupervisedWorker is the state of a worker, as its watchdog sees it.
 type SupervisedWorker struct {
-	Worker    string `json:"worker"`
-	State     string `json:"state"` // fine, slow (one message takes 100 ms or more), stuck (1 s), blocked (10 s), or resting (it has died too often)
+	Worker string `json:"worker"`
+	// fine, slow (one message takes 100 ms or more), stuck (1 s), blocked (10 s), or resting (it has died too often)
+	State     string `json:"state"`
 	Entities  int    `json:"entities"`
 	Mailbox   int    `json:"mailbox"` // number of messages that wait
 	Restarts  uint64 `json:"restarts"`

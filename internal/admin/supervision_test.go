@@ -9,7 +9,8 @@ import (
 )
 
 func (f *fake) Supervision(context.Context) Supervision {
-	return Supervision{Nodes: []SupervisedNode{{Node: "a", Workers: []SupervisedWorker{{Worker: "0", State: "fine"}}, Quarantined: []QuarantinedEntity{}}}}
+	return Supervision{Nodes: []SupervisedNode{{Node: "a", Workers: []SupervisedWorker{{Worker: "0", State: "fine"}},
+		Quarantined: []QuarantinedEntity{}}}}
 }
 
 func (f *fake) DeadLetters(_ context.Context, node string, limit int) (DeadLettersPage, error) {
@@ -25,7 +26,8 @@ func TestSupervisionAndDeadLetters(t *testing.T) {
 		status int
 		body   string
 	}{
-		"supervision":                 {http.StatusOK, `{"nodes":[{"node":"a","entities":0,"dead_letters":0,"quarantines":0,"workers":[{"worker":"0","state":"fine",`},
+		"supervision": {http.StatusOK,
+			`{"nodes":[{"node":"a","entities":0,"dead_letters":0,"quarantines":0,"workers":[{"worker":"0","state":"fine",`},
 		"deadletters":                 {http.StatusOK, `{"dead_letters":[],"total":100}`},
 		"deadletters?node=a&limit=7":  {http.StatusOK, `"total":7`},
 		"deadletters?node=nobody":     {http.StatusNotFound, "no live node"},
@@ -42,7 +44,8 @@ func TestSupervisionAndDeadLetters(t *testing.T) {
 // The verdict of any node includes the problems that only another node can see.
 func TestVerdictCoversOtherNodes(t *testing.T) {
 	theirs := JudgeNode([]string{"a worker is blocked"}, []string{"the disk is full"},
-		[]Limit{{Name: "connections", Limit: 10, Used: 9}, {Name: "connections_per_address", Limit: 5, Refusing: "raise it"}, {Name: "idle", Limit: 5, Used: -1}})
+		[]Limit{{Name: "connections", Limit: 10, Used: 9}, {Name: "connections_per_address", Limit: 5, Refusing: "raise it"},
+			{Name: "idle", Limit: 5, Used: -1}})
 	members := []Member{{Node: "a", State: "alive"}, {Node: "b", State: "alive", Findings: theirs}}
 	v := Judge(Readiness{Ready: true}, members, Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}, nil)
 	if v.Level != Warning || len(v.Findings) != 4 || v.Findings[3].Text != "node b: the disk is full" {

@@ -42,7 +42,8 @@ const nearlyFull = 85
 
 func (s *Server) verdict(ctx context.Context, _ *http.Request) (any, error) {
 	ok, reasons, degraded := s.opt.Source.Ready()
-	return Judge(Readiness{Ready: ok, Reasons: reasons, Degraded: degraded}, s.opt.Source.Members(ctx), s.opt.Source.Table(), s.opt.Source.Limits()), nil
+	return Judge(Readiness{Ready: ok, Reasons: reasons, Degraded: degraded}, s.opt.Source.Members(ctx), s.opt.Source.Table(),
+		s.opt.Source.Limits()), nil
 }
 
 // Judge checks everything that an operator should know about.
@@ -57,7 +58,8 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 	alive, gone := judgeMembers(members, say)
 	v.Nodes, v.Survives = alive, survives(members, table)
 	if gone > 0 && gone >= alive {
-		say(Critical, "Open the console of a missing node. If it shows the opposite, the network is split: repair it. If it does not open, start the node.",
+		say(Critical, "Open the console of a missing node. If it shows the opposite, the network is split: repair it. "+
+			"If it does not open, start the node.",
 			"%d of %d nodes cannot be reached from here", gone, alive+gone)
 	}
 	judgeMissing(members, say)
@@ -151,7 +153,8 @@ func judgeLimits(limits []Limit) (findings []Finding) {
 		case l.Refusing != "":
 			findings = append(findings, Finding{Warning, fmt.Sprintf("%s (%d) refused players in the last minute", l.Name, l.Limit), l.Refusing})
 		case l.Limit > 0 && l.By == "" && l.Used*100 >= l.Limit*nearlyFull:
-			findings = append(findings, Finding{Warning, fmt.Sprintf("%s: %d of %d are taken", l.Name, l.Used, l.Limit), "Raise the limit or add a node."})
+			findings = append(findings,
+				Finding{Warning, fmt.Sprintf("%s: %d of %d are taken", l.Name, l.Used, l.Limit), "Raise the limit or add a node."})
 		}
 	}
 	return findings
@@ -175,7 +178,8 @@ func judgeMembers(members []Member, say func(Level, string, string, ...any)) (al
 		case m.Error != "":
 			say(Warning, "", "node %s (%s): %s", m.Node, m.State, m.Error)
 		case len(m.Detours) > 0:
-			say(Warning, "Check the network and the firewall between these nodes.", "node %s needs a detour: it reaches %s", m.Node, strings.Join(m.Detours, ", "))
+			say(Warning, "Check the network and the firewall between these nodes.", "node %s needs a detour: it reaches %s", m.Node,
+				strings.Join(m.Detours, ", "))
 		}
 	}
 	return alive, gone
@@ -194,7 +198,8 @@ func judgeMissing(members []Member, say func(Level, string, string, ...any)) {
 	case 1:
 		say(Warning, "Start it again; it joins by itself. If it will never come back: gamed forget "+dead[0], "node %s is dead", dead[0])
 	default:
-		say(Warning, "Start them again; they join by themselves. Give up one that will never come back with gamed forget NODE.", "nodes %s are dead", strings.Join(dead, ", "))
+		say(Warning, "Start them again; they join by themselves. Give up one that will never come back with gamed forget NODE.",
+			"nodes %s are dead", strings.Join(dead, ", "))
 	}
 }
 
@@ -220,7 +225,8 @@ func judgeTable(members []Member, table Table, alive int, say func(Level, string
 		}
 	}
 	if nobody > 0 {
-		say(Critical, "They are served again when a node that has their state is back. If its disk is lost: gamed forget NODE.", "%s without an owner", count(nobody, "partition"))
+		say(Critical, "They are served again when a node that has their state is back. If its disk is lost: gamed forget NODE.",
+			"%s without an owner", count(nobody, "partition"))
 	}
 	for _, node := range slices.Sorted(maps.Keys(strange)) {
 		say(Critical, "Another node takes over within seconds.", "%s owned by %s, which is not alive", count(strange[node], "partition"), node)

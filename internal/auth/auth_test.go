@@ -121,7 +121,8 @@ func TestTokensThatAreRefused(t *testing.T) {
 		"unknown kid":               {signed(t, jwt.SigningMethodHS256, hs.secret, kid("gone"), good(nil)), bad},
 		"no kid among two keys":     {signed(t, jwt.SigningMethodHS256, hs.secret, nil, good(nil)), bad},
 		"kid a number":              {signed(t, jwt.SigningMethodHS256, hs.secret, map[string]any{"kid": 1}, good(nil)), bad},
-		"critical extension":        {signed(t, jwt.SigningMethodHS256, hs.secret, map[string]any{"kid": "hs", "crit": []string{"b64"}}, good(nil)), bad},
+		"critical extension": {signed(t, jwt.SigningMethodHS256, hs.secret, map[string]any{"kid": "hs", "crit": []string{"b64"}},
+			good(nil)), bad},
 		"another cluster":           {mint(map[string]any{"aud": "stage"}), bad},
 		"no aud":                    {mint(map[string]any{"aud": nil}), bad},
 		"several aud":               {mint(map[string]any{"aud": []string{"stage", "show"}}), ""},
@@ -264,8 +265,10 @@ func TestForeignKeysAreLeftOut(t *testing.T) {
 	}
 	foreign := []string{
 		`{"kty":"RSA","kid":"r","use":"sig","alg":"RS256","n":"AQAB","e":"AQAB"}`, `{"kty":"EC","crv":"P-256","x":"AA","y":"AA"}`,
-		`{"kty":"oct","kid":"short","k":"c2hvcnQ"}`, `{"kty":"oct","kid":"e","use":"enc","k":"c2hvcnQ"}`, `{"kty":"OKP","crv":"X25519","kid":"x","x":"AA"}`,
-		`{"kty":"AKP","kid":7,"alg":["ML-DSA-44"],"x":{}}`, `{"kty":"oct","kid":"ops","key_ops":["encrypt"],"k":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY"}`, `null`, `7`,
+		`{"kty":"oct","kid":"short","k":"c2hvcnQ"}`, `{"kty":"oct","kid":"e","use":"enc","k":"c2hvcnQ"}`,
+		`{"kty":"OKP","crv":"X25519","kid":"x","x":"AA"}`,
+		`{"kty":"AKP","kid":7,"alg":["ML-DSA-44"],"x":{}}`,
+		`{"kty":"oct","kid":"ops","key_ops":["encrypt"],"k":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY"}`, `null`, `7`,
 		`{"kty":"RSA","kid":"ours","n":"AQAB","e":"AQAB"}`,
 	}
 	file := filepath.Join(t.TempDir(), "jwks.json")
@@ -346,7 +349,8 @@ func FuzzToken(f *testing.F) {
 // FuzzKeyFile: nothing panics, and what was read can be written and read again.
 func FuzzKeyFile(f *testing.F) {
 	f.Add([]byte(`{"keys":[{"kty":"oct","kid":"a","k":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY"}]}`))
-	f.Add([]byte(`{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"a","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo","d":"nWGxne_9WmC6hEr0kuwsxERJxWl7MmkZcDusAxyuf2A"}]}`))
+	f.Add([]byte(`{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"a","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo",` +
+		`"d":"nWGxne_9WmC6hEr0kuwsxERJxWl7MmkZcDusAxyuf2A"}]}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		keys, err := ParseKeys(b)
 		if err != nil {
@@ -361,7 +365,8 @@ func FuzzKeyFile(f *testing.F) {
 			t.Fatalf("%v %v", again, err)
 		}
 		for i := range keys {
-			if again[i].ID != keys[i].ID || again[i].Alg != keys[i].Alg || string(again[i].secret) != string(keys[i].secret) || !again[i].public.Equal(keys[i].public) {
+			if again[i].ID != keys[i].ID || again[i].Alg != keys[i].Alg || string(again[i].secret) != string(keys[i].secret) ||
+				!again[i].public.Equal(keys[i].public) {
 				t.Fatalf("%v became %v", keys[i], again[i])
 			}
 		}

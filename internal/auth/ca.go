@@ -33,8 +33,9 @@ const clockSlack = time.Hour
 
 // NewCA creates a CA for a cluster. It is valid for the time life.
 func NewCA(cluster string, life time.Duration) (*CA, Pair, error) {
-	tmpl := &x509.Certificate{Subject: pkix.Name{CommonName: "gamed " + cluster}, IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
-		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign}
+	tmpl := &x509.Certificate{Subject: pkix.Name{CommonName: "gamed " + cluster}, IsCA: true, BasicConstraintsValid: true,
+		MaxPathLenZero: true,
+		KeyUsage:       x509.KeyUsageCertSign | x509.KeyUsageCRLSign}
 	a := &CA{}
 	p, err := a.issue(tmpl, life)
 	if err != nil {
@@ -75,7 +76,8 @@ func (a *CA) Node(name string, life time.Duration) (Pair, error) {
 		return Pair{}, err
 	}
 	if err := a.good(p, name); err != nil {
-		return Pair{}, fmt.Errorf("node %q: a certificate cannot be for this name: want the form of a host's name, such as gamed-1: %w", name, err)
+		return Pair{}, fmt.Errorf("node %q: a certificate cannot be for this name: want the form of a host's name, such as gamed-1: %w", name,
+			err)
 	}
 	return p, nil
 }
@@ -112,8 +114,10 @@ func (a *CA) Revoke(file string, serials ...*big.Int) error {
 		keep = append(keep, pem.EncodeToMemory(block)...)
 	}
 	for _, serial := range serials {
-		if !slices.ContainsFunc(list.RevokedCertificateEntries, func(e x509.RevocationListEntry) bool { return e.SerialNumber.Cmp(serial) == 0 }) {
-			list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: serial, RevocationTime: now})
+		if !slices.ContainsFunc(list.RevokedCertificateEntries,
+			func(e x509.RevocationListEntry) bool { return e.SerialNumber.Cmp(serial) == 0 }) {
+			list.RevokedCertificateEntries = append(list.RevokedCertificateEntries,
+				x509.RevocationListEntry{SerialNumber: serial, RevocationTime: now})
 		}
 	}
 	der, err := x509.CreateRevocationList(rand.Reader, list, a.cert, a.key)
@@ -202,7 +206,8 @@ func (a *CA) issue(tmpl *x509.Certificate, life time.Duration) (Pair, error) {
 	if err != nil {
 		return Pair{}, fmt.Errorf("make key: %w", err)
 	}
-	return Pair{pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})}, nil
+	return Pair{pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})}, nil
 }
 
 // Write writes FILE.pem, which everybody may read, and FILE.key, which only its owner may read.
@@ -218,7 +223,8 @@ func (p Pair) Write(file string) error {
 
 // ReadPair reads the two files that Write has written.
 func ReadPair(file string) (p Pair, err error) {
-	if p.Cert, err = textfile.Read(file+".pem", maxBundle); err == nil { // larger than a key file: that of a CA also contains its revocation list
+	// larger than a key file: that of a CA also contains its revocation list
+	if p.Cert, err = textfile.Read(file+".pem", maxBundle); err == nil {
 		p.Key, err = readFile(file + ".key")
 	}
 	return p, err

@@ -120,7 +120,8 @@ func TestNamesThatNoCertificateCanHave(t *testing.T) {
 		}
 	}
 	node(t, dir, ca, "a")
-	if _, err := LoadCertificate(filepath.Join(dir, "a.pem"), filepath.Join(dir, "a.key"), "b"); err == nil || !strings.Contains(err.Error(), "gamed certs node DIR b") {
+	if _, err := LoadCertificate(filepath.Join(dir, "a.pem"), filepath.Join(dir, "a.key"), "b"); err == nil ||
+		!strings.Contains(err.Error(), "gamed certs node DIR b") {
 		t.Errorf("a certificate of another name: %v", err)
 	}
 	for _, file := range []string{"a.key", "ca.key"} {

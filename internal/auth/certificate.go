@@ -39,7 +39,8 @@ func (c *Certificate) Reload() error {
 		return fmt.Errorf("load certificate %s and key %s: %w", c.certFile, c.keyFile, err)
 	}
 	if c.name != "" && !slices.Contains(pair.Leaf.DNSNames, c.name) {
-		return fmt.Errorf("certificate %s is for %q, not for %s: make one with gamed certs node DIR %s", c.certFile, pair.Leaf.DNSNames, c.name, c.name)
+		return fmt.Errorf("certificate %s is for %q, not for %s: make one with gamed certs node DIR %s", c.certFile, pair.Leaf.DNSNames, c.name,
+			c.name)
 	}
 	c.now.Store(&pair)
 	return nil

@@ -265,7 +265,8 @@ func ReadOwnKeys(file string) ([]*Key, error) {
 		ignored = append(ignored, fmt.Errorf("key %v", keys[i]))
 	}
 	if err == nil && len(ignored) > 0 {
-		return nil, fmt.Errorf("key file %s also has keys of other programs, which would be deleted: use a file of its own (%w)", file, ignored[0])
+		return nil, fmt.Errorf("key file %s also has keys of other programs, which would be deleted: use a file of its own (%w)", file,
+			ignored[0])
 	}
 	return keys, err
 }

@@ -229,7 +229,8 @@ func TestAnExportOnlyReadsItsDatabase(t *testing.T) {
 	runStore(t, exitUnreachable, "", "export", "--store", url)
 	runStore(t, exitOK, "", "migrate", "--store", url)
 	runStore(t, exitOK, exportLine("player/ann", 1, 1, storedState("hi")), "import", "--store", url)
-	if got := runStore(t, exitOK, "", "export", "--store", strings.Replace(url, db.Addr(), db.Standby(t).Addr(), 1)); !strings.Contains(got, "player/ann") {
+	if got := runStore(t, exitOK, "", "export", "--store", strings.Replace(url, db.Addr(), db.Standby(t).Addr(), 1)); !strings.Contains(got,
+		"player/ann") {
 		t.Errorf("the standby has %q", got)
 	}
 }

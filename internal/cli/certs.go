@@ -134,8 +134,8 @@ func newCertsNode(e *Env) *cobra.Command {
 
 func newCertsServer(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "server DIR NAME HOST…", Short: "Make a certificate for the player port", Args: cobra.MinimumNArgs(3),
-		Long: `Makes DIR/NAME.pem and DIR/NAME.key for hosts, signed by the CA in DIR: for trying out and for clients that bring ca.pem along. Clients
-of the open world want a certificate of a public CA.`}
+		Long: `Makes DIR/NAME.pem and DIR/NAME.key for hosts, signed by the CA in DIR: for trying out and for clients that bring ca.pem along.
+Clients of the open world want a certificate of a public CA.`}
 	days := cmd.Flags().Int("days", 365, "how many `DAYS` it is good")
 	o := AddOutput(cmd)
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
@@ -159,9 +159,11 @@ of the open world want a certificate of a public CA.`}
 }
 
 func newCertsRevoke(e *Env) *cobra.Command {
-	cmd := &cobra.Command{Use: "revoke DIR CERTIFICATE…", Short: "Revoke nodes' certificates, such as that of a stolen machine", Args: cobra.MinimumNArgs(2),
-		Long: `Adds certificates to the revocation list in DIR/ca.pem. Then give ca.pem to all nodes, as the file of their --mesh-ca. They read it within
-seconds, end their links to nodes that show a revoked certificate, and make no new ones. A revoked certificate never becomes good again:
+	cmd := &cobra.Command{Use: "revoke DIR CERTIFICATE…", Short: "Revoke nodes' certificates, such as that of a stolen machine",
+		Args: cobra.MinimumNArgs(2),
+		Long: `Adds certificates to the revocation list in DIR/ca.pem. Then give ca.pem to all nodes, as the file of their --mesh-ca. They read it
+within seconds, end their links to nodes that show a revoked certificate, and make no new ones.
+A revoked certificate never becomes good again:
 make another one for the node with gamed certs node, after this command, because it replaces the file.
 
 CERTIFICATE is a node's name (its certificate is DIR/NAME.pem), a file, or a serial number, as nodes log it with "mesh link up".
@@ -220,8 +222,8 @@ func serialOf(ca *auth.CA, dir, arg string) (*big.Int, error) {
 
 func newGossipKey(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "gossip-key FILE", Short: "Make or change the key that gossip is encrypted with", Args: Exactly,
-		Long: `Makes FILE with a new key. To change the key of a cluster that runs, do each step, give the file to all nodes, and go on when all have
-read it (gamed_node_secret_reads_total): --add puts a new key behind the one in use, so that all can read it; --use has it send;
+		Long: `Makes FILE with a new key. To change the key of a cluster that runs, do each step, give the file to all nodes, and go on when all
+have read it (gamed_node_secret_reads_total): --add puts a new key behind the one in use, so that all can read it; --use has it send;
 --drop takes the old one out.`}
 	add := cmd.Flags().Bool("add", false, "first step: a new key that opens and does not send")
 	use := cmd.Flags().Bool("use", false, "second step: the other key sends")
@@ -300,7 +302,8 @@ kicks and closes too, an admin takes profiles too. To withdraw a token, delete i
 		if err := auth.WriteFile(args[0], []byte(text)); err != nil {
 			return Usage(err)
 		}
-		return o.print(e.Stdout, map[string]string{"token": token, "role": *role, "name": *name}, func(out io.Writer) { fmt.Fprintln(out, token) })
+		return o.print(e.Stdout, map[string]string{"token": token, "role": *role, "name": *name},
+			func(out io.Writer) { fmt.Fprintln(out, token) })
 	})
 	return cmd
 }

@@ -39,7 +39,8 @@ func TestTokensAndTheirKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	var answer struct{ Token, Kid string }
-	if err := json.Unmarshal([]byte(ok(t, "token", "ann", "--role", "host", "--cluster", "show", "--auth-key-file", sign, "-o", "json")), &answer); err != nil {
+	if err := json.Unmarshal([]byte(ok(t, "token", "ann", "--role", "host", "--cluster", "show", "--auth-key-file", sign, "-o", "json")),
+		&answer); err != nil {
 		t.Fatal(err)
 	}
 	if c, _, err := ring.Check(answer.Token); err != nil || c != (auth.Claims{Player: "ann", Role: "host"}) || answer.Kid != "one" {
@@ -52,7 +53,8 @@ func TestTokensAndTheirKeys(t *testing.T) {
 	if c, _, err := ring.Check(strings.TrimSpace(tm.out.String())); err != nil || c.Player != "bob" {
 		t.Errorf("from the environment: %+v %v", c, err)
 	}
-	if text := ok(t, "token", "--new-key", "EdDSA", "--kid", "two", "--auth-key-file", sign, "--public", check); text != "two EdDSA\none EdDSA\n" {
+	if text := ok(t, "token", "--new-key", "EdDSA", "--kid", "two", "--auth-key-file", sign, "--public",
+		check); text != "two EdDSA\none EdDSA\n" {
 		t.Errorf("two keys: %q", text)
 	}
 	ok(t, "token", "--drop-key", "one", "--auth-key-file", sign, "--public", check)
@@ -166,14 +168,16 @@ func TestPlayersCommandsSpeakTLS(t *testing.T) {
 	if err := os.WriteFile(token, []byte(ok(t, "token", "ann", "--auth-key-file", keys)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p := serveProcess(t, "--auth", "jwt", "--auth-key-file", keys, "--tls-cert", filepath.Join(dir, "players.pem"), "--tls-key", filepath.Join(dir, "players.key"))
+	p := serveProcess(t, "--auth", "jwt", "--auth-key-file", keys, "--tls-cert", filepath.Join(dir, "players.pem"), "--tls-key",
+		filepath.Join(dir, "players.key"))
 	play := func(args ...string) (string, int) {
 		tm := newTerminal()
 		tm.Stdin = strings.NewReader("balance\n")
 		code := tm.run(append([]string{"play", "--addr", p.Players}, args...)...)
 		return tm.out.String() + tm.err.String(), code
 	}
-	if text, code := play("--tls-ca", filepath.Join(dir, "ca.pem"), "--token-file", token); code != exitOK || !strings.Contains(text, `{"balance":0}`) {
+	if text, code := play("--tls-ca", filepath.Join(dir, "ca.pem"), "--token-file", token); code != exitOK ||
+		!strings.Contains(text, `{"balance":0}`) {
 		t.Errorf("exit code %d: %s", code, text)
 	}
 	if text, code := play("--tls", "--token-file", token); code == exitOK || !strings.Contains(text, "certificate") {

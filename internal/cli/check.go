@@ -14,8 +14,8 @@ func newCheck(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Is the cluster well? (exit code 1 when not)",
-		Long: `Asks a node whether everything is well, as the console does. If not, it lists the reasons and what to do: nodes that are dead or cannot
-be reached, partitions without an owner or a copy, limits that are nearly reached. Then it shows the limits of that node, and which
+		Long: `Asks a node whether everything is well, as the console does. If not, it lists the reasons and what to do: nodes that are dead or
+cannot be reached, partitions without an owner or a copy, limits that are nearly reached. Then it shows the limits of that node, and which
 player's connection has most data waiting.`,
 		Args: cobra.NoArgs,
 	}
@@ -35,7 +35,8 @@ player's connection has most data waiting.`,
 				return err
 			}
 			found = v.Level != admin.Well
-			return o.print(out, map[string]any{"ok": !found, "level": v.Level, "title": v.Title, "survives": v.Survives, "findings": v.Findings, "limits": limits}, func(out io.Writer) {
+			return o.print(out, map[string]any{"ok": !found, "level": v.Level, "title": v.Title, "survives": v.Survives, "findings": v.Findings,
+				"limits": limits}, func(out io.Writer) {
 				mark := map[admin.Level]string{admin.Well: "✓", admin.Warning: "!", admin.Critical: "✗"}
 				title := v.Title
 				if v.Level == admin.Well {

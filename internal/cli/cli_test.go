@@ -143,7 +143,8 @@ func TestCannotConnect(t *testing.T) {
 	}
 	addr := ln.Addr().String()
 	ln.Close()
-	for _, args := range []string{"members", "table", "locate player/ann", "players", "player ann", "events", "events --watch", "top", "check", "health", "drain a", "kick ann", "close chat:x"} {
+	for _, args := range []string{"members", "table", "locate player/ann", "players", "player ann", "events", "events --watch", "top", "check",
+		"health", "drain a", "kick ann", "close chat:x"} {
 		tm := newTerminal("GAMED_SERVER=" + addr)
 		if code := tm.run(strings.Fields(args)...); code != exitUnreachable || !strings.Contains(tm.err.String(), "--admin HOST:PORT") {
 			t.Errorf("%s: exit code %d, %q", args, code, tm.err.String())
@@ -181,15 +182,18 @@ func TestHelpTeaches(t *testing.T) {
 func TestCommandsAndFlagsExist(t *testing.T) {
 	tm := newTerminal()
 	root := NewRoot(&tm.Env)
-	for _, name := range strings.Fields("serve play members table locate players player events top check drain config health version completion") {
+	for _, name := range strings.Fields("serve play members table locate players player events top check drain config health version " +
+		"completion") {
 		root.InitDefaultCompletionCmd()
 		if c, _, err := root.Find([]string{name}); err != nil || c == root {
 			t.Errorf("there is no command %s", name)
 		}
 	}
 	serve, _, _ := root.Find([]string{"serve"})
-	for _, name := range strings.Fields(`node cluster listen mesh gossip admin advertise advertise-players join expect rate-limit heartbeat session-ttl drain-timeout
-		data-dir store policy copies dispatch workers restore auth auth-key-file tls-cert tls-key gossip-key-file mesh-ca mesh-cert mesh-key insecure config log-level log-format`) {
+	for _, name := range strings.Fields(`node cluster listen mesh gossip admin advertise advertise-players join
+		expect rate-limit heartbeat session-ttl drain-timeout
+		data-dir store policy copies dispatch workers restore auth auth-key-file tls-cert tls-key
+		gossip-key-file mesh-ca mesh-cert mesh-key insecure config log-level log-format`) {
 		if serve.Flags().Lookup(name) == nil || root.Flags().Lookup(name) == nil {
 			t.Errorf("there is no flag --%s", name)
 		}
@@ -202,10 +206,12 @@ func TestConfigShowsOrigins(t *testing.T) {
 		t.Fatal(err)
 	}
 	tm := newTerminal("GAMED_CONFIG="+file, "GAMED_EXPECT=3")
-	if code := tm.run("config", "--rate-limit", "off", "--insecure", "--join", "10.0.0.1:7302,10.0.0.2:7302", "--join", "10.0.0.3:7302", "-o", "yaml"); code != exitOK {
+	if code := tm.run("config", "--rate-limit", "off", "--insecure", "--join", "10.0.0.1:7302,10.0.0.2:7302", "--join", "10.0.0.3:7302", "-o",
+		"yaml"); code != exitOK {
 		t.Fatal(code, tm.err.String())
 	}
-	for _, want := range []string{"heartbeat: 3s # " + file + ":1\n", "expect: 3 # env GAMED_EXPECT\n", "rate-limit: 0 # flag --rate-limit\n", "insecure: true # flag --insecure\n", "listen: 127.0.0.1:7300 # default\n"} {
+	for _, want := range []string{"heartbeat: 3s # " + file + ":1\n", "expect: 3 # env GAMED_EXPECT\n", "rate-limit: 0 # flag --rate-limit\n",
+		"insecure: true # flag --insecure\n", "listen: 127.0.0.1:7300 # default\n"} {
 		if !strings.Contains(tm.out.String(), want) {
 			t.Errorf("no %q in\n%s", want, tm.out.String())
 		}
@@ -216,7 +222,8 @@ func TestConfigShowsOrigins(t *testing.T) {
 		t.Fatal(err)
 	}
 	var shown [2]string
-	for i, args := range [][]string{{"config", "--rate-limit", "off", "--insecure", "--join", "10.0.0.1:7302,10.0.0.2:7302,10.0.0.3:7302"}, {"config", "--config", again}} {
+	for i, args := range [][]string{{"config", "--rate-limit", "off", "--insecure", "--join", "10.0.0.1:7302,10.0.0.2:7302,10.0.0.3:7302"},
+		{"config", "--config", again}} {
 		tm := newTerminal("GAMED_CONFIG="+file, "GAMED_EXPECT=3")
 		if code := tm.run(args...); code != exitOK {
 			t.Fatal(code, tm.err.String())
@@ -255,10 +262,12 @@ func (s *source) Members(context.Context) []admin.Member {
 	if len(s.done) > 0 && s.left > 0 {
 		s.left--
 	}
-	return []admin.Member{{Node: "a", State: "alive", Addr: "127.0.0.1:7300", Partitions: 2, Players: 1}, {Node: "b", State: "alive", Partitions: s.left}}
+	return []admin.Member{{Node: "a", State: "alive", Addr: "127.0.0.1:7300", Partitions: 2, Players: 1},
+		{Node: "b", State: "alive", Partitions: s.left}}
 }
 func (s *source) Table() admin.Table {
-	t := admin.Table{Term: 4, Hash: "cafe", Partitions: []admin.Partition{{Owner: "a", Copies: []string{"b"}, Filling: []string{}, Term: 4}, {Owner: "b", Copies: []string{"a"}, Filling: []string{}, Term: 3}}}
+	t := admin.Table{Term: 4, Hash: "cafe", Partitions: []admin.Partition{{Owner: "a", Copies: []string{"b"}, Filling: []string{}, Term: 4},
+		{Owner: "b", Copies: []string{"a"}, Filling: []string{}, Term: 3}}}
 	if !s.ready {
 		t.Partitions[1] = admin.Partition{Owner: "c"}
 	}
@@ -315,7 +324,8 @@ func (s *source) CloseRoom(_ context.Context, topic string) error {
 func adminPort(t *testing.T, s *source) string {
 	t.Helper()
 	reg := prometheus.NewRegistry()
-	srv, err := admin.New(admin.Options{Addr: "127.0.0.1:0", Source: s, Gatherer: reg, Registerer: reg, Log: slog.New(slog.DiscardHandler), StatsEvery: time.Millisecond, EventPoll: time.Millisecond})
+	srv, err := admin.New(admin.Options{Addr: "127.0.0.1:0", Source: s, Gatherer: reg, Registerer: reg, Log: slog.New(slog.DiscardHandler),
+		StatsEvery: time.Millisecond, EventPoll: time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -349,7 +359,8 @@ func TestLookAtACluster(t *testing.T) {
 		{"players --all", 0, []string{"bob     b      (away)"}},
 		{"player ann", 0, []string{"chat:lobby"}},
 		{"player bob", 1, []string{"not found"}},
-		{"supervision", 1, []string{"worker 0    blocked      3         7        1         player/ann (call bad: block) for 12.5s", "player/bob  quarantined", "for another 2s", "does not answer: silent"}},
+		{"supervision", 1, []string{"worker 0    blocked      3         7        1         player/ann (call bad: block) for 12.5s",
+			"player/bob  quarantined", "for another 2s", "does not answer: silent"}},
 		{"supervision -o json", 1, []string{`{"nodes":[{"node":"a",`}},
 		{"deadletters", 0, []string{"bad: panic", "for 4s", "3 in all", "incomplete: c: silent"}},
 		{"deadletters b --limit 7 -o json", 0, []string{`"cause":"b 7","stack":"main"`}},
@@ -406,7 +417,8 @@ func TestFindingsOfASickCluster(t *testing.T) {
 	if code := tm.run("check", "--admin", addr); code != exitFinding {
 		t.Errorf("exit code %d", code)
 	}
-	for _, want := range []string{"not ready: 1 of 3 nodes met", "1 partition owned by c, which is not alive", "1 partition without a living copy"} {
+	for _, want := range []string{"not ready: 1 of 3 nodes met", "1 partition owned by c, which is not alive",
+		"1 partition without a living copy"} {
 		if !strings.Contains(tm.out.String(), want) {
 			t.Errorf("no %q in\n%s", want, tm.out.String())
 		}

@@ -25,9 +25,9 @@ func newDev(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run your game, and replace its code whenever you save a file",
-		Long: `Runs a node and watches the Go files in this directory and below. When one is saved, dev builds the package in this directory, lets the
-new program join the old one, and drains the old one. Players resume at the same address and keep their state. If the build fails, or the new
-program does not start, the old one goes on.
+		Long: `Runs a node and watches the Go files in this directory and below. When one is saved, dev builds the package in this directory, lets
+the new program join the old one, and drains the old one. Players resume at the same address and keep their state. If the build fails, or
+the new program does not start, the old one goes on.
 
 It takes the flags of serve. The first line on standard output tells the addresses. The state is kept in memory and ends with dev.`,
 		Example: `  gamed dev
@@ -42,7 +42,8 @@ It takes the flags of serve. The first line on standard output tells the address
 			return err
 		}
 		if l.DataDir != "" || len(l.Join) > 0 {
-			return Usage(errors.New("dev runs a cluster of its own, and two versions cannot share a directory: leave out --data-dir and --join, or use serve"))
+			return Usage(errors.New("dev runs a cluster of its own, and two versions cannot share a directory: " +
+				"leave out --data-dir and --join, or use serve"))
 		}
 		d := &dev{env: e, settings: in}
 		if d.builds, err = os.MkdirTemp("", "gamed-dev-"); err != nil {
@@ -147,7 +148,8 @@ func (d *dev) watch(ctx context.Context, built string) error {
 	}
 }
 
-// sources returns a text that changes when a source file does, and when the last one was saved. Polling works with every editor and file system.
+// sources returns a text that changes when a source file does, and when the last one was saved. Polling works with every editor and file
+// system.
 func sources() (stamp string, saved time.Time) {
 	var all strings.Builder
 	_ = filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error { // a file that vanishes shows at the next look

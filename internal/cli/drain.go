@@ -71,7 +71,8 @@ func drain(e *Env, a *api, o *Output, node string, timeout time.Duration) error 
 			last = p
 		}
 		if time.Since(start) > timeout {
-			return Finding(fmt.Errorf("%s still has %d partitions and %d players after %v: it goes on; look again with gamed members", node, p.Partitions, p.Players, timeout))
+			return Finding(fmt.Errorf("%s still has %d partitions and %d players after %v: it goes on; look again with gamed members", node,
+				p.Partitions, p.Players, timeout))
 		}
 		select {
 		case <-ctx.Done():
@@ -94,7 +95,9 @@ func printProgress(e *Env, o *Output, p progress) error {
 }
 
 func newForget(e *Env) *cobra.Command {
-	return change(e, "forget NODE", "Give up a node that is missing", `The cluster stops waiting for the node, and its vote goes to another one. That needs a majority of the voters: without one, see gamed recover.
+	return change(e, "forget NODE", "Give up a node that is missing",
+		`The cluster stops waiting for the node, and its vote goes to another one.
+That needs a majority of the voters: without one, see gamed recover.
 A partition that only forgotten nodes had goes on from the database, from an older state, or empty; gamed events says which.
 A node that can be reached cannot be forgotten: drain and stop it.`,
 		(*admin.Client).Forget)

@@ -12,7 +12,8 @@ func TestCheckShowsLimits(t *testing.T) {
 		limits []admin.Limit
 		found  bool
 	}{
-		"room":      {[]admin.Limit{{Name: "connections", Limit: 1000, Used: 849}, {Name: "memory_bytes", Limit: 0, Used: 5 << 30}, {Name: "outbox_bytes", Limit: 7, Used: -1}}, false},
+		"room": {[]admin.Limit{{Name: "connections", Limit: 1000, Used: 849}, {Name: "memory_bytes", Limit: 0, Used: 5 << 30},
+			{Name: "outbox_bytes", Limit: 7, Used: -1}}, false},
 		"no room":   {[]admin.Limit{{Name: "connections", Limit: 1000, Used: 850}}, true},
 		"a client":  {[]admin.Limit{{Name: "outbox_bytes", Limit: 100, Used: 99, By: "slow-1"}}, false},
 		"of memory": {[]admin.Limit{{Name: "memory_bytes", Limit: 16 << 30, Used: 15 << 30}}, true},

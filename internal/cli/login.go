@@ -29,10 +29,12 @@ func AddLogin(cmd *cobra.Command, flag, name string) *Login {
 	l := &Login{}
 	cmd.Flags().StringSliceVar(&l.Addrs, "addr", []string{"127.0.0.1:7300"}, "players' `HOST:PORT` of any node; several help when one is down")
 	cmd.Flags().StringVar(&l.name, flag, name, "`NAME` of the player")
-	cmd.Flags().StringVar(&l.token, "token", "", "`TOKEN` where the server asks for one (seen by others in the list of processes: prefer --token-file)")
+	cmd.Flags().StringVar(&l.token, "token", "",
+		"`TOKEN` where the server asks for one (seen by others in the list of processes: prefer --token-file)")
 	cmd.Flags().StringVar(&l.tokenFile, "token-file", "", "`FILE` that holds the token")
 	cmd.Flags().BoolVar(&l.tls, "tls", false, "speak TLS; the node's certificate must be for the host in --addr")
-	cmd.Flags().StringVar(&l.ca, "tls-ca", "", "`FILE` with the CA that the node's certificate comes from, instead of the system's (implies --tls)")
+	cmd.Flags().StringVar(&l.ca, "tls-ca", "",
+		"`FILE` with the CA that the node's certificate comes from, instead of the system's (implies --tls)")
 	cmd.MarkFlagsMutuallyExclusive("token", "token-file")
 	return l
 }
@@ -80,5 +82,6 @@ func LoginError(addrs []string, err error) error {
 		}
 		return Usage(fmt.Errorf("%s does not let you in: %s%s", strings.Join(addrs, ", "), g.Reason, hint))
 	}
-	return Unreachable(fmt.Errorf("cannot log in at %s: %w; is gamed running? name another node with --addr HOST:PORT", strings.Join(addrs, ", "), err))
+	return Unreachable(fmt.Errorf("cannot log in at %s: %w; is gamed running? name another node with --addr HOST:PORT",
+		strings.Join(addrs, ", "), err))
 }

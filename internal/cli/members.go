@@ -57,8 +57,9 @@ func newTable(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "table",
 		Short: "Which nodes own the partitions",
-		Long:  "Shows how many partitions each node owns, of how many it has a copy, and how many it is receiving; with --all every partition with its term.",
-		Args:  cobra.NoArgs,
+		Long: "Shows how many partitions each node owns, of how many it has a copy, and how many it is receiving; " +
+			"with --all every partition with its term.",
+		Args: cobra.NoArgs,
 	}
 	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
 	all := cmd.Flags().Bool("all", false, "every partition")
@@ -136,7 +137,8 @@ func newLocate(e *Env) *cobra.Command {
 				return err
 			}
 			return o.print(out, l, func(out io.Writer) {
-				Columns(out, "PARTITION\tOWNER\tCOPIES\tTERM", []string{Cells("%d\t%s\t%s\t%d", l.Partition, nobody(l.Owner), nobody(l.Copies...), l.Term)})
+				Columns(out, "PARTITION\tOWNER\tCOPIES\tTERM",
+					[]string{Cells("%d\t%s\t%s\t%d", l.Partition, nobody(l.Owner), nobody(l.Copies...), l.Term)})
 			})
 		})
 	})

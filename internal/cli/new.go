@@ -49,7 +49,8 @@ To update gamed, replace that directory.`,
 			}
 		}
 		fmt.Fprintf(e.Stdout, "Your game is in %s. Test it and run it:\n\n  cd %s && go test && go build && ./%s dev\n\n"+
-			"Then play with `nc 127.0.0.1 7300`:\n\n  hello ann\n  join %[3]s:red\n  call %[3]s:red press\n", filepath.Join(dir, "game.go"), dir, name)
+			"Then play with `nc 127.0.0.1 7300`:\n\n  hello ann\n  join %[3]s:red\n  call %[3]s:red press\n", filepath.Join(dir,
+			"game.go"), dir, name)
 		return nil
 	})
 	return cmd

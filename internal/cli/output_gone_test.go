@@ -42,7 +42,8 @@ func TestANodeNeedsNoReaders(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			port := freePort(t)
-			cmd := exec.CommandContext(t.Context(), "gamed", "serve", "--node", "quiet", "--listen", port, "--mesh", "127.0.0.1:0", "--gossip", "127.0.0.1:0", "--admin", "127.0.0.1:0")
+			cmd := exec.CommandContext(t.Context(), "gamed", "serve", "--node", "quiet", "--listen", port, "--mesh", "127.0.0.1:0", "--gossip",
+				"127.0.0.1:0", "--admin", "127.0.0.1:0")
 			cmd.Stdout, cmd.Stderr = file, file
 			if err := cmd.Start(); err != nil {
 				t.Fatal(err)

@@ -46,9 +46,11 @@ func spoil(v reflect.Value) {
 
 // TestHostileTexts: whatever texts a node sends, no command prints one that controls the terminal or adds a false line.
 func TestHostileTexts(t *testing.T) {
-	answers := map[string]any{"/readyz": &admin.Readiness{}, "/api/v1/members": &[]admin.Member{}, "/api/v1/table": &admin.Table{}, "/api/v1/locate": &admin.Location{},
-		"/api/v1/players": &admin.PlayersPage{}, "/api/v1/players/x": &admin.Player{}, "/api/v1/events": &[]admin.Event{}, "/api/v1/events/stream": &admin.Event{},
-		"/api/v1/stats/stream": &admin.Stats{}, "/api/v1/limits": &[]admin.Limit{},
+	answers := map[string]any{"/readyz": &admin.Readiness{}, "/api/v1/members": &[]admin.Member{}, "/api/v1/table": &admin.Table{},
+		"/api/v1/locate":  &admin.Location{},
+		"/api/v1/players": &admin.PlayersPage{}, "/api/v1/players/x": &admin.Player{}, "/api/v1/events": &[]admin.Event{},
+		"/api/v1/events/stream": &admin.Event{},
+		"/api/v1/stats/stream":  &admin.Stats{}, "/api/v1/limits": &[]admin.Limit{},
 		"/api/v1/supervision": &admin.Supervision{}, "/api/v1/deadletters": &admin.DeadLettersPage{}}
 	for _, v := range answers {
 		spoil(reflect.ValueOf(v).Elem())
@@ -69,7 +71,8 @@ func TestHostileTexts(t *testing.T) {
 		_, _ = w.Write(b)
 	}))
 	defer node.Close()
-	for _, line := range []string{"members", "table", "table --all", "locate player/x", "players", "player x", "player none", "events", "events --watch", "top --count 1",
+	for _, line := range []string{"members", "table", "table --all", "locate player/x", "players", "player x", "player none", "events",
+		"events --watch", "top --count 1",
 		"supervision", "deadletters", "check", "health", "version --admin", "kick x"} {
 		for _, form := range []string{"text", "json"} {
 			args := append(strings.Fields(strings.TrimSuffix(line, " --admin")), "--admin", strings.TrimPrefix(node.URL, "http://"))

@@ -41,7 +41,8 @@ func TestPlayInTheTerminal(t *testing.T) {
 	tm.Stdin = r
 	code := make(chan int, 1)
 	go func() { code <- tm.run("play", "--addr", a.Players, "--as", "ann") }()
-	for _, line := range []string{"help", "say hi", "join", "join chat:lobby", "say hi there", "deposit 5", "balance", `call echo: anything {"a":[1,"b"]}`,
+	for _, line := range []string{"help", "say hi", "join", "join chat:lobby", "say hi there", "deposit 5", "balance",
+		`call echo: anything {"a":[1,"b"]}`,
 		"call", "dance", "answer 1"} {
 		say(t, in, line)
 	}

@@ -58,7 +58,8 @@ func Describe(topic, event string, p part.Payload) string {
 
 func describeQuestion(f *part.Fields) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "Question %d of %d (%.1f s): %s", f.Int("q"), f.Int("of"), float64(f.IntOr("closes_in_ms", 0))/1000, Printable(f.Text("text")))
+	fmt.Fprintf(&b, "Question %d of %d (%.1f s): %s", f.Int("q"), f.Int("of"), float64(f.IntOr("closes_in_ms", 0))/1000,
+		Printable(f.Text("text")))
 	for i, c := range f.List("choices") {
 		cur := protocol.NewCursor(c)
 		text, _ := cur.Text()
@@ -74,7 +75,8 @@ func describeResult(f *part.Fields) string {
 		n, _ := cur.Int()
 		counts = append(counts, fmt.Sprintf("%d) %d", i+1, n))
 	}
-	return fmt.Sprintf("Question %d: %d) was right. Answers: %s. Still in: %d", f.Int("q"), f.Int("answer")+1, strings.Join(counts, "  "), f.Int("alive"))
+	return fmt.Sprintf("Question %d: %d) was right. Answers: %s. Still in: %d", f.Int("q"), f.Int("answer")+1, strings.Join(counts, "  "),
+		f.Int("alive"))
 }
 
 func describeWinners(f *part.Fields) string {

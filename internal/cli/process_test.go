@@ -46,7 +46,8 @@ func TestProcessesFormAClusterAndEnd(t *testing.T) {
 		code, out, _ := gamed(t, "check", "--admin", b.Admin)
 		return code == 0 && strings.Contains(out, "2 nodes")
 	})
-	if code, out, errs := gamed(t, "members", "--admin", a.Admin, "-o", "json"); code != 0 || !strings.Contains(out, `"node":"b"`) || !strings.Contains(out, b.Players) {
+	if code, out, errs := gamed(t, "members", "--admin", a.Admin, "-o", "json"); code != 0 || !strings.Contains(out, `"node":"b"`) ||
+		!strings.Contains(out, b.Players) {
 		t.Errorf("members: %d %s %s", code, out, errs)
 	}
 	if code, out, errs := gamed(t, "locate", "player/ann", "--admin", b.Admin); code != 0 || !strings.Contains(out, "PARTITION") {
@@ -57,12 +58,14 @@ func TestProcessesFormAClusterAndEnd(t *testing.T) {
 	if code, out, errs := gamed(t, "debug", "bundle", file, "--admin", b.Admin); code != 0 || strings.Contains(out, "missing") {
 		t.Errorf("debug bundle: %d %s %s", code, out, errs)
 	}
-	if list, err := exec.CommandContext(t.Context(), "tar", "tzf", file).Output(); err != nil || !strings.Contains(string(list), "/a/goroutines.txt") || !strings.Contains(string(list), "/b/metrics.txt") ||
+	if list, err := exec.CommandContext(t.Context(), "tar", "tzf", file).Output(); err != nil ||
+		!strings.Contains(string(list), "/a/goroutines.txt") || !strings.Contains(string(list), "/b/metrics.txt") ||
 		!strings.Contains(string(list), "/cluster/table.json") {
 		t.Errorf("the bundle has %s (%v)", list, err)
 	}
 
-	if code, _, errs := gamed(t, "serve", "--listen", a.Players); code != exitUsage || strings.Count(errs, "\n") != 1 || !strings.Contains(errs, a.Players) {
+	if code, _, errs := gamed(t, "serve", "--listen", a.Players); code != exitUsage || strings.Count(errs, "\n") != 1 ||
+		!strings.Contains(errs, a.Players) {
 		t.Errorf("a taken port: exit code %d, %s", code, errs)
 	}
 	twin := serveProcess(t, "--node", "b", "--join", a.Gossip)

@@ -108,7 +108,9 @@ func TestHowServeEnds(t *testing.T) {
 			tm.signals <- syscall.SIGTERM
 			tm.signals <- syscall.SIGTERM
 		}, exitFinding, "stopped at once"},
-		{"duplicate name", func(p *puppet, tm *terminal) { p.fail <- fmt.Errorf("%w: a is at 127.0.0.1:9", cluster.ErrDuplicate) }, exitUsage, "a is at 127.0.0.1:9"},
+		{"duplicate name", func(p *puppet, tm *terminal) {
+			p.fail <- fmt.Errorf("%w: a is at 127.0.0.1:9", cluster.ErrDuplicate)
+		}, exitUsage, "a is at 127.0.0.1:9"},
 		{"failed", func(p *puppet, tm *terminal) { p.fail <- errors.New("mesh broke") }, exitFinding, "mesh broke"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

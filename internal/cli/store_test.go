@@ -16,7 +16,8 @@ import (
 	"gamed/internal/store/files"
 )
 
-// An operator exports the directory of one node and imports it into another one. Then the operator restores a single account from the backup.
+// An operator exports the directory of one node and imports it into another one. Then the operator restores a single account from the
+// backup.
 func TestStoreCommands(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
 	old := exportLine("player/ann", 5, 1, storedState("from the backup"))
@@ -27,7 +28,8 @@ func TestStoreCommands(t *testing.T) {
 	}
 	runStore(t, exitOK, exportLine("player/ann", 5, 9, storedState("newer")), "import", "--data-dir", to)
 	runStore(t, exitFinding, backup, "import", "--data-dir", to)
-	if got := runStore(t, exitOK, "", "check", "--data-dir", to); !strings.Contains(got, "2 records") || stateOf(t, to, "player/ann") != "newer" {
+	if got := runStore(t, exitOK, "", "check", "--data-dir", to); !strings.Contains(got, "2 records") ||
+		stateOf(t, to, "player/ann") != "newer" {
 		t.Errorf("a record was replaced without --force, or the other is missing: %s", got)
 	}
 	runStore(t, exitOK, old, "import", "--data-dir", to, "--force")

@@ -75,7 +75,8 @@ func printSupervision(out io.Writer, s admin.Supervision) {
 			rows = append(rows, Cells("%s\tdoes not answer: %s", n.Node, n.Error))
 			continue
 		}
-		rows = append(rows, Cells("%s\t%s\t%d\t\t\t%d dead letters, %d quarantines so far", n.Node, n.Dispatch, n.Entities, n.DeadLetters, n.Quarantines))
+		rows = append(rows, Cells("%s\t%s\t%d\t\t\t%d dead letters, %d quarantines so far", n.Node, n.Dispatch, n.Entities, n.DeadLetters,
+			n.Quarantines))
 		for _, w := range n.Workers {
 			with := ""
 			if w.RunningMS > 0 {
@@ -84,7 +85,8 @@ func printSupervision(out io.Writer, s admin.Supervision) {
 			rows = append(rows, Cells("  worker %s\t%s\t%d\t%d\t%d\t%s", w.Worker, w.State, w.Entities, w.Mailbox, w.Restarts, with))
 		}
 		for _, q := range n.Quarantined {
-			rows = append(rows, Cells("  %s\tquarantined\t\t\t\tfor another %v", q.Key, (time.Duration(q.LeftMS)*time.Millisecond).Round(100*time.Millisecond)))
+			rows = append(rows, Cells("  %s\tquarantined\t\t\t\tfor another %v", q.Key,
+				(time.Duration(q.LeftMS)*time.Millisecond).Round(100*time.Millisecond)))
 		}
 	}
 	Columns(out, "NODE\tSTATE\tENTITIES\tMAILBOX\tRESTARTS\tWITH", rows)
@@ -129,7 +131,8 @@ func printDeadLetters(out io.Writer, page admin.DeadLettersPage) {
 		if l.Quarantined != nil {
 			banned = "for " + l.Quarantined.Sub(l.Time).Round(time.Second).String()
 		}
-		rows = append(rows, Cells("%s\t%s\t%s\t%s\t%d\t%s\t%s", l.Time.Local().Format(time.DateTime), l.Node, l.Key, l.What, l.Bytes, banned, l.Cause))
+		rows = append(rows, Cells("%s\t%s\t%s\t%s\t%d\t%s\t%s", l.Time.Local().Format(time.DateTime), l.Node, l.Key, l.What, l.Bytes, banned,
+			l.Cause))
 	}
 	Columns(out, "TIME\tNODE\tKEY\tWHAT\tBYTES\tQUARANTINED\tCAUSE", rows)
 	if page.Total > uint64(len(rows)) {

@@ -24,7 +24,8 @@ func newToken(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "token PLAYER",
 		Short: "Make a player's token, or the keys that sign tokens",
-		Long: `Prints a token (JWT) for a player of a cluster that runs with --auth jwt, signed with the first key of --auth-key-file that can sign.
+		Long: `Prints a token (JWT) for a player of a cluster that runs with --auth jwt, signed with the first key of --auth-key-file
+that can sign.
 
 With --new-key it makes a key and puts it first in the file, which is made when it is not there. Nodes read the file again within
 seconds of a change, or at SIGHUP. EdDSA keys have two halves: with --public FILE the half that only checks is written there, for
@@ -66,7 +67,8 @@ give the file to all nodes again.`,
 		}
 		switch changes := o.newKey != "" || o.dropKey != ""; {
 		case o.file == "":
-			return Usage(errors.New("--auth-key-file FILE is missing: the keys that sign; gamed token --new-key EdDSA --auth-key-file FILE makes one"))
+			return Usage(errors.New("--auth-key-file FILE is missing: the keys that sign; " +
+				"gamed token --new-key EdDSA --auth-key-file FILE makes one"))
 		case changes && len(args) > 0:
 			return Usage(errors.New("--new-key and --drop-key change the keys and make no token: leave PLAYER out"))
 		case changes:
@@ -94,7 +96,8 @@ func (o *tokenOptions) mint(e *Env, out *Output, player string) error {
 	if err != nil {
 		return Usage(err)
 	}
-	v := map[string]any{"token": token, "player": player, "role": o.role, "cluster": o.cluster, "kid": keys[i].ID, "expires": now.Add(o.ttl).UTC().Truncate(time.Second)}
+	v := map[string]any{"token": token, "player": player, "role": o.role, "cluster": o.cluster, "kid": keys[i].ID,
+		"expires": now.Add(o.ttl).UTC().Truncate(time.Second)}
 	return out.print(e.Stdout, v, func(w io.Writer) { fmt.Fprintln(w, token) })
 }
 

@@ -49,7 +49,8 @@ func newEvents(e *Env) *cobra.Command {
 }
 
 func printEvent(out io.Writer, ev admin.Event) {
-	fmt.Fprintf(out, "%6d  %s  %-18s %-12s %s\n", ev.Seq, ev.Time.Local().Format("15:04:05.000"), Printable(ev.Kind), Printable(ev.Node), Printable(ev.Text))
+	fmt.Fprintf(out, "%6d  %s  %-18s %-12s %s\n", ev.Seq, ev.Time.Local().Format("15:04:05.000"), Printable(ev.Kind), Printable(ev.Node),
+		Printable(ev.Text))
 }
 
 func newTop(e *Env) *cobra.Command {
@@ -111,7 +112,8 @@ func printStats(out io.Writer, before, s admin.Stats) {
 		return fmt.Sprintf("%.0f/s", float64(is-was)*float64(time.Second)/float64(took))
 	}
 	fmt.Fprintf(out, "%s  %s  term %d%s\n", s.Time.Local().Format("15:04:05"), Printable(s.Node), s.Term, state)
-	fmt.Fprintf(out, "sockets %d  sessions %d  entities %d  calls %s  pushes %s  forwarded %s  failed %s\n\n", s.Connections, s.Sessions, s.Entities,
+	fmt.Fprintf(out, "sockets %d  sessions %d  entities %d  calls %s  pushes %s  forwarded %s  failed %s\n\n", s.Connections, s.Sessions,
+		s.Entities,
 		rate(before.Calls, s.Calls), rate(before.Pushes, s.Pushes), rate(before.Forwarded, s.Forwarded), rate(before.Failed, s.Failed))
 	rows := make([]string, 0, len(s.Nodes))
 	for _, n := range s.Nodes {

@@ -131,7 +131,8 @@ func (c *Cluster) build() error {
 		return err
 	}
 	c.places = newPlaces(o, addr, c.listen.Addr().(*net.TCPAddr))
-	c.meta = meta{Node: c.self, Version: o.Version, WireMin: WireMin, WireMax: WireMax, Config: o.configHash(), Started: uint64(time.Now().UnixMilli())}
+	c.meta = meta{Node: c.self, Version: o.Version, WireMin: WireMin, WireMax: WireMax, Config: o.configHash(),
+		Started: uint64(time.Now().UnixMilli())}
 	c.places.describe(&c.meta)
 	if err := c.meta.check(); err != nil {
 		return err
@@ -158,7 +159,8 @@ func (c *Cluster) build() error {
 	if err != nil {
 		return fmt.Errorf("make the mesh: %w", err)
 	}
-	c.seeds = &seeds{join: o.Join, links: c.mesh.Peers, self: c.places.own(), metrics: c.metrics, log: o.Log, lookup: net.DefaultResolver.LookupHost,
+	c.seeds = &seeds{join: o.Join, links: c.mesh.Peers, self: c.places.own(), metrics: c.metrics, log: o.Log,
+		lookup:  net.DefaultResolver.LookupHost,
 		contact: func(a string) error { _, err := c.gossip.list.Join([]string{a}); return err }}
 	c.seeds.wanted.Store(&seedView{alone: true})
 	return nil

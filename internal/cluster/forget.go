@@ -57,7 +57,8 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 	c.Tell(agreement.Forget{Name: name})
 	for c.missing(name) || state() == stateDead.String() {
 		if pause(ctx, pollEvery); ctx.Err() != nil {
-			return fmt.Errorf("forget %s: the leader has not done it yet. That needs a majority of the voters: without one, see gamed recover: %w", name, ctx.Err())
+			return fmt.Errorf("forget %s: the leader has not done it yet. That needs a majority of the voters: without one, see gamed recover: %w",
+				name, ctx.Err())
 		}
 	}
 	return nil

@@ -13,7 +13,8 @@ import (
 // FuzzMeta: a process with the gossip key can publish any bytes as a node's metadata. Nothing may panic, and metadata that can be decoded
 // must be encoded to the same bytes.
 func FuzzMeta(f *testing.F) {
-	good := meta{Node: shard.NodeID{Name: "gamed-1", Boot: 7}, Mesh: "10.0.0.1:7301", Players: "10.0.0.1:7300", Admin: "10.0.0.1:7303", Version: "v1",
+	good := meta{Node: shard.NodeID{Name: "gamed-1", Boot: 7}, Mesh: "10.0.0.1:7301", Players: "10.0.0.1:7300", Admin: "10.0.0.1:7303",
+		Version: "v1",
 		WireMin: 1, WireMax: 2, Config: 9, HasServed: true, Draining: true, Started: 5}
 	f.Add(good.encode())
 	f.Add([]byte{0xdd, 0xff, 0xff, 0xff, 0xff})

@@ -55,7 +55,8 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 	if c.Keyring, err = newKeyring(o.GossipKeys); err != nil {
 		return nil, fmt.Errorf("gossip key: %w", err)
 	}
-	c.Delegate, c.Events, c.Alive = g, g, g // no ConflictDelegate: another node that claims this node's name is logged by memberlist and changes nothing
+	// no ConflictDelegate: another node that claims this node's name is logged by memberlist and changes nothing
+	c.Delegate, c.Events, c.Alive = g, g, g
 	strange, err := newStrangers(o.Registerer)
 	if err != nil {
 		return nil, err
@@ -65,8 +66,11 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 		return nil, fmt.Errorf("gossip port %s is taken or not ours (TCP and UDP are needed): %w", o.GossipAddr, err)
 	}
 	c.Transport = g.wire
-	displaced := prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "cluster", Name: "gossip_streams_displaced_total",
-		Help: "Streams of gossip closed because their address, or all together, had too many open."}, func() float64 { return float64(g.wire.places.Evicted()) })
+	displaced := prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "cluster",
+		Name: "gossip_streams_displaced_total",
+		Help: "Streams of gossip closed because their address, or all together, had too many open."}, func() float64 {
+		return float64(g.wire.places.Evicted())
+	})
 	if err := o.Registerer.Register(displaced); err != nil {
 		_ = g.wire.Shutdown()
 		return nil, fmt.Errorf("register metrics: %w", err)

@@ -97,7 +97,8 @@ func newStrangers(reg prometheus.Registerer) (*strangers, error) {
 
 var (
 	wordsOfKey = [][]byte{[]byte("Decrypt packet failed"), []byte("no installed keys could decrypt"),
-		[]byte("encryption is configured but remote state is not encrypted"), []byte("remote state is encrypted and encryption is not configured")}
+		[]byte("encryption is configured but remote state is not encrypted"),
+		[]byte("remote state is encrypted and encryption is not configured")}
 	wordsOfLabel = [][]byte{[]byte("unacceptable label")}
 )
 

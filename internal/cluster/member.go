@@ -152,8 +152,8 @@ func (l *loop) expect(now time.Time) {
 }
 
 // pick chooses one life of a name. The mesh never returns to a life that it has given up. So the choice stays the same while the chosen
-// life may still come up. A life that had a link goes before one that only gossip knows: otherwise an invented twin would keep a broken link
-// down. A node that was really restarted dials this one by itself.
+// life may still come up. A life that had a link goes before one that only gossip knows: otherwise an invented twin would keep a broken
+// link down. A node that was really restarted dials this one by itself.
 func (l *loop) pick(name string, lives []*member, now time.Time) *member {
 	slices.SortFunc(lives, func(a, b *member) int {
 		return cmp.Or(order(b.linked, a.linked), order(b.gossip, a.gossip), order(b.proved, a.proved),

@@ -51,8 +51,8 @@ type storedMeta struct {
 }
 
 func (m *meta) encode() []byte {
-	return envelope.Marshal(&storedMeta{metaFormat, m.Node.Name, m.Node.Boot, m.Mesh, m.Players, m.Admin, m.Version, m.WireMin, m.WireMax, m.Config,
-		m.HasServed, m.Draining, m.Gossip, m.Started})
+	return envelope.Marshal(&storedMeta{metaFormat, m.Node.Name, m.Node.Boot, m.Mesh, m.Players, m.Admin, m.Version, m.WireMin, m.WireMax,
+		m.Config, m.HasServed, m.Draining, m.Gossip, m.Started})
 }
 
 // check reports an error if the metadata is too long.

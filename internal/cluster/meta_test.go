@@ -9,7 +9,8 @@ import (
 )
 
 func TestMetaWire(t *testing.T) {
-	want := meta{Node: shard.NodeID{Name: "gamed-1", Boot: 77}, Mesh: "127.0.0.1:7301", Players: "127.0.0.1:7300", Admin: "127.0.0.1:7303", Version: "v1",
+	want := meta{Node: shard.NodeID{Name: "gamed-1", Boot: 77}, Mesh: "127.0.0.1:7301", Players: "127.0.0.1:7300", Admin: "127.0.0.1:7303",
+		Version: "v1",
 		WireMin: 1, WireMax: 2, Config: 1 << 63, HasServed: true, Draining: true, Started: 1 << 40}
 	b := want.encode()
 	if got, err := parseMeta(b); err != nil || got != want {

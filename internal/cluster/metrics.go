@@ -50,8 +50,9 @@ func newMetrics(reg prometheus.Registerer, stray func() float64) (*metrics, erro
 		malformed: counter("malformed_total", "Tables and states of other nodes that could not be read."),
 		refused:   counter("refused_total", "Nodes refused for another configuration or wire version, as gossip tells."),
 		lost:      counter("partitions_lost_total", "Partitions placed anew by a table of this node, because all nodes that had them are gone."),
-		partial:   counter("partitions_partial_total", "Partitions that continue from an older state by a table of this node, because their owner and all copies are dead."),
-		overflow:  counter("overflow_total", "Messages about nodes that were dropped because there were too many nodes."),
+		partial: counter("partitions_partial_total",
+			"Partitions that continue from an older state by a table of this node, because their owner and all copies are dead."),
+		overflow: counter("overflow_total", "Messages about nodes that were dropped because there were too many nodes."),
 	}
 	tries := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "cluster", Name: "contacts_total",
 		Help: "Attempts to contact nodes that are not members now."}, []string{"result"})

@@ -65,9 +65,10 @@ type Options struct {
 	Log        *slog.Logger
 	Registerer prometheus.Registerer // nil: a registry that nobody reads
 
-	Receive func(from shard.NodeID, e *envelope.Envelope) // gets all envelopes, in order for each peer and lane; e is valid only during the call
-	OnTable func(*shard.Table)                            // gets every new table, in order, on one goroutine
-	OnEvent func(Event)                                   // is called on the same goroutine as OnTable
+	// gets all envelopes, in order for each peer and lane; e is valid only during the call
+	Receive func(from shard.NodeID, e *envelope.Envelope)
+	OnTable func(*shard.Table) // gets every new table, in order, on one goroutine
+	OnEvent func(Event)        // is called on the same goroutine as OnTable
 
 	network network // nil: the real network of this machine
 }
@@ -110,7 +111,8 @@ var (
 
 // ConfigHash returns a hash of the settings that all nodes of a cluster must share. Nodes with different hashes refuse each other.
 func ConfigHash(cluster, policy string, kind store.Kind) uint64 {
-	return xxhash.Sum64String(fmt.Sprintf("partitions=%d hasher=%s cluster=%q policy=%s store=%s", shard.Partitions, placement.Hasher, cluster, policy, kind))
+	return xxhash.Sum64String(fmt.Sprintf("partitions=%d hasher=%s cluster=%q policy=%s store=%s", shard.Partitions, placement.Hasher, cluster,
+		policy, kind))
 }
 
 // configHash returns the ConfigHash of the options.

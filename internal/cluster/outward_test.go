@@ -32,7 +32,8 @@ func TestPlaces(t *testing.T) {
 		t.Errorf("the guess: %+v", m)
 	}
 	lan, other := netip.MustParseAddr("10.0.0.7"), netip.MustParseAddr("10.9.0.7")
-	if p.settle([]netip.Addr{netip.MustParseAddr("127.0.0.1"), {}}) || !p.settle([]netip.Addr{lan, other}) || p.settle([]netip.Addr{other, lan}) {
+	if p.settle([]netip.Addr{netip.MustParseAddr("127.0.0.1"), {}}) || !p.settle([]netip.Addr{lan, other}) ||
+		p.settle([]netip.Addr{other, lan}) {
 		t.Error("loopback counts, a link does not, or the address changes while it works")
 	}
 	if p.describe(&m); m.Mesh != "10.0.0.7:7301" || m.Players != "10.0.0.7:7300" || m.Gossip != "10.0.0.7:7302" {

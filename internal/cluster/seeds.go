@@ -119,7 +119,8 @@ func (s *seeds) failed(addr string, err error) {
 	}
 	s.mu.Unlock()
 	if hung {
-		s.log.Warn("a node hung up when contacted: if this goes on, compare --cluster and the gossip key there and here", "addr", addr, "err", err)
+		s.log.Warn("a node hung up when contacted: if this goes on, compare --cluster and the gossip key there and here", "addr", addr, "err",
+			err)
 		return
 	}
 	s.log.Debug("contact a node", "addr", addr, "err", err)
@@ -171,8 +172,10 @@ func (s *seeds) unreached(addr string, err error) {
 		why = after
 	}
 	for _, known := range []struct{ part, text string }{
-		{"connection refused", "nobody listens there"}, {"no such host", "DNS does not know the name"}, {"i/o timeout", "no answer: a wrong address or a firewall"},
-		{io.EOF.Error(), "it hung up: is that a gossip port (7302)? Compare --cluster and the gossip key"}, {"deadline exceeded", "no answer: a wrong address or a firewall"},
+		{"connection refused", "nobody listens there"}, {"no such host", "DNS does not know the name"},
+		{"i/o timeout", "no answer: a wrong address or a firewall"},
+		{io.EOF.Error(), "it hung up: is that a gossip port (7302)? Compare --cluster and the gossip key"},
+		{"deadline exceeded", "no answer: a wrong address or a firewall"},
 	} {
 		if strings.Contains(why, known.part) {
 			why = known.text

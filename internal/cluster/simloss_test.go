@@ -63,7 +63,8 @@ func (w *world) talk() (stop func()) {
 					if to == n {
 						continue
 					}
-					if err := n.Send(to.self, &envelope.Envelope{Kind: envelope.Cast, Ref: i}); err != nil && err != mesh.ErrNoLink && err != mesh.ErrBusy {
+					if err := n.Send(to.self, &envelope.Envelope{Kind: envelope.Cast, Ref: i}); err != nil && err != mesh.ErrNoLink &&
+						err != mesh.ErrBusy {
 						w.t.Errorf("%s to %s: %v", n.self, to.self, err)
 					}
 				}

@@ -204,7 +204,8 @@ func TestSimCertificateAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 		refused := map[mesh.Refusal]int{}
-		rogue, err := mesh.New(mesh.Options{Self: shard.NodeID{Name: "gamed-9", Boot: 9}, Cluster: "sim", ConfigHash: ConfigHash("sim", Available, ""), WireMin: WireMin,
+		rogue, err := mesh.New(mesh.Options{Self: shard.NodeID{Name: "gamed-9", Boot: 9}, Cluster: "sim",
+			ConfigHash: ConfigHash("sim", Available, ""), WireMin: WireMin,
 			WireMax: WireMax, Listen: listen, Dial: host.dial, TLS: ca.node("gamed-9"), Receive: func(mesh.NodeID, mesh.Lane, *envelope.Envelope) {},
 			OnLink:    func(id mesh.NodeID, _ bool, _ string) { t.Errorf("a link to %s", id) },
 			OnRefused: func(_ mesh.NodeID, _ bool, why mesh.Refusal) { refused[why]++ }})

@@ -90,7 +90,8 @@ func (w *world) close() {
 	if !w.t.Failed() {
 		return
 	}
-	w.t.Logf("seed %d: go test ./internal/cluster -run '^%s$' -sim.seed %d (chances of the scheduler are not replayed)", w.net.seed, w.t.Name(), w.net.seed)
+	w.t.Logf("seed %d: go test ./internal/cluster -run '^%s$' -sim.seed %d (chances of the scheduler are not replayed)", w.net.seed,
+		w.t.Name(), w.net.seed)
 	for _, s := range w.story {
 		w.t.Log(s)
 	}
@@ -266,7 +267,8 @@ func (w *world) state() string {
 				up++
 			}
 		}
-		fmt.Fprintf(&b, "\n  %s: term %d of %s, %d nodes, %d missing, %d links, waiting for %q", n.self, t.Term, t.Cluster, len(t.Nodes), len(t.Missing), up, why)
+		fmt.Fprintf(&b, "\n  %s: term %d of %s, %d nodes, %d missing, %d links, waiting for %q", n.self, t.Term, t.Cluster, len(t.Nodes),
+			len(t.Missing), up, why)
 	}
 	return b.String()
 }

@@ -26,7 +26,8 @@ func TestPortTaken(t *testing.T) {
 }
 
 func TestKillBeforeRun(t *testing.T) {
-	c, err := New(Options{Name: "a", Cluster: "test", MeshAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0", Receive: func(shard.NodeID, *envelope.Envelope) {}})
+	c, err := New(Options{Name: "a", Cluster: "test", MeshAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0",
+		Receive: func(shard.NodeID, *envelope.Envelope) {}})
 	if err != nil {
 		t.Fatal(err)
 	}

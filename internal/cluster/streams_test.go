@@ -41,7 +41,8 @@ func TestStrangersStreams(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = c.Close() })
-		if _, err := c.Write(labelled(binary.BigEndian.AppendUint32([]byte{gossipEncrypted}, size))); err != nil && a.gossip.wire.places.Evicted() == 0 {
+		if _, err := c.Write(labelled(binary.BigEndian.AppendUint32([]byte{gossipEncrypted}, size))); err != nil &&
+			a.gossip.wire.places.Evicted() == 0 {
 			t.Fatal(err)
 		}
 		return c

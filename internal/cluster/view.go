@@ -20,8 +20,9 @@ type view struct {
 
 // view returns the list of members by name, including this node.
 func (l *loop) view() []Member {
-	own := Member{Node: l.self, State: l.ownState().String(), Addr: l.meta.Players, Mesh: l.meta.Mesh, Gossip: cmp.Or(l.meta.Gossip, l.cluster.places.gossip.String()),
-		Admin: l.meta.Admin, Version: l.meta.Version, Since: l.started}
+	own := Member{Node: l.self, State: l.ownState().String(), Addr: l.meta.Players, Mesh: l.meta.Mesh,
+		Gossip: cmp.Or(l.meta.Gossip, l.cluster.places.gossip.String()),
+		Admin:  l.meta.Admin, Version: l.meta.Version, Since: l.started}
 	latest := make(map[string]*member, len(l.members)) // a restarted node is listed once, without its former lives
 	for _, m := range l.members {
 		rumour := m.state == stateDead && !m.proved && !m.left // it never had a link, so gossip may have invented it

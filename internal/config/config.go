@@ -20,6 +20,8 @@ import "time"
 //   - secret: the value is shown redacted, and GAMED_KEY_FILE may name a file that contains it.
 //   - off: the number that the word "off" stands for.
 //   - port: the port that the address may leave out.
+//
+//nolint:lll // a tag cannot be wrapped, and has the help of its flag
 type Config struct {
 	Node             string        `key:"node" arg:"NAME" doc:"name of this node, unique in the cluster (default: the host's name; with another player port than 7300, the name and the port)"`
 	Cluster          string        `key:"cluster" arg:"NAME" default:"gamed" doc:"name of the cluster; nodes of another cluster are refused"`

@@ -153,7 +153,8 @@ func TestRefusals(t *testing.T) {
 
 // Kubernetes and Docker set variables for every service and link. A node must start next to a service with any name.
 func TestVariablesOfServicesAreNoSettings(t *testing.T) {
-	env := []string{"GAMED_NAME=/app/gamed", "GAMED_TLS_NAME=/app/tls", "GAMED_ENV_NODE=x", "GAMED_HOME=/opt", "GAMED_PATH=/opt", "GAMED_BIN=gamed", "GAMED_ID=7", "GAMED_SERVER=127.0.0.1:7303"}
+	env := []string{"GAMED_NAME=/app/gamed", "GAMED_TLS_NAME=/app/tls", "GAMED_ENV_NODE=x", "GAMED_HOME=/opt", "GAMED_PATH=/opt",
+		"GAMED_BIN=gamed", "GAMED_ID=7", "GAMED_SERVER=127.0.0.1:7303"}
 	prefixes := []string{"GAMED"}
 	for _, f := range Fields() { // the most difficult names: those of our own settings, or parts of them
 		prefixes = append(prefixes, f.Env, f.Env[:strings.LastIndexByte(f.Env, '_')])
@@ -187,7 +188,8 @@ func TestInsecureAllowsAllAddresses(t *testing.T) {
 
 // TestEverythingOnAllowsAllAddresses: if all security settings are on, any address is allowed without --insecure.
 func TestEverythingOnAllowsAllAddresses(t *testing.T) {
-	on := []string{"listen=0.0.0.0", "mesh=0.0.0.0", "gossip=0.0.0.0", "admin=0.0.0.0", "auth=jwt", "auth-key-file=a", "tls-cert=c", "tls-key=k",
+	on := []string{"listen=0.0.0.0", "mesh=0.0.0.0", "gossip=0.0.0.0", "admin=0.0.0.0", "auth=jwt", "auth-key-file=a", "tls-cert=c",
+		"tls-key=k",
 		"mesh-ca=c", "mesh-cert=c", "mesh-key=k", "gossip-key-file=g", "admin-token-file=t"}
 	if _, err := Load(flags(on...)); err != nil {
 		t.Fatal(err)
@@ -212,8 +214,10 @@ func write(t *testing.T, text string) string {
 }
 
 func TestLaterSourcesWin(t *testing.T) {
-	path := write(t, "# a node\nnode: from-file\nexpect: 2\nheartbeat: 3s\nrate-limit: off\njoin:\n  - 10.0.0.1:7302\n  - 10.0.0.2:7302\ninsecure: true\n")
-	l, err := Load(Input{File: path, Env: []string{"GAMED_EXPECT=3", "GAMED_HEARTBEAT=4s", "PATH=/bin", "GAMED_LISTEN=", "GAMED_SERVICE_HOST=10.1.1.1"},
+	path := write(t, "# a node\nnode: from-file\nexpect: 2\nheartbeat: 3s\nrate-limit: "+
+		"off\njoin:\n  - 10.0.0.1:7302\n  - 10.0.0.2:7302\ninsecure: true\n")
+	l, err := Load(Input{File: path,
+		Env:   []string{"GAMED_EXPECT=3", "GAMED_HEARTBEAT=4s", "PATH=/bin", "GAMED_LISTEN=", "GAMED_SERVICE_HOST=10.1.1.1"},
 		Flags: map[string][]string{"heartbeat": {"5s"}}})
 	if err != nil {
 		t.Fatal(err)
@@ -224,7 +228,8 @@ func TestLaterSourcesWin(t *testing.T) {
 	if !slices.Equal(l.Join, []string{"10.0.0.1:7302", "10.0.0.2:7302"}) {
 		t.Errorf("join: %v", l.Join)
 	}
-	for key, want := range map[string]string{"node": path + ":2", "expect": "env GAMED_EXPECT", "heartbeat": "flag --heartbeat", "listen": "default"} {
+	for key, want := range map[string]string{"node": path + ":2", "expect": "env GAMED_EXPECT", "heartbeat": "flag --heartbeat",
+		"listen": "default"} {
 		if got := l.Origin(key).String(); got != want {
 			t.Errorf("origin of %s: %q, want %q", key, got, want)
 		}
@@ -318,7 +323,8 @@ func TestSuggest(t *testing.T) {
 }
 
 func TestPasswordsInEveryPlaceOfAURL(t *testing.T) {
-	for _, store := range []string{"postgres://u:hunter2@db/x", "postgres://db/x?password=hunter2", "postgres://u@db/x?sslmode=require&sslpassword=hunter2",
+	for _, store := range []string{"postgres://u:hunter2@db/x", "postgres://db/x?password=hunter2",
+		"postgres://u@db/x?sslmode=require&sslpassword=hunter2",
 		"postgres://db/x?%70assword=hunter2", "postgres://u:1/hunter2@db/x", "postgres://db:x/?password=hunter2"} {
 		for _, f := range Fields() {
 			if shown := f.Show(&Config{Store: store}); strings.Contains(shown, "hunter2") {

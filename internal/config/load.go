@@ -107,7 +107,8 @@ var notSettings = map[string]bool{"GAMED_CONFIG": true, "GAMED_SERVER": true}
 
 // ofPlatform matches the variables that Kubernetes and Docker set for a service or a linked container whose name begins with "gamed". For
 // a service gamed-tls these are GAMED_TLS_SERVICE_HOST, GAMED_TLS_PORT, GAMED_TLS_PORT_7300_TCP_ADDR and others.
-var ofPlatform = regexp.MustCompile(`^GAMED_(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_[0-9]+(_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)?|ENV_.+)$`)
+var ofPlatform = regexp.MustCompile(`^GAMED_(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_[0-9]+(_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)` +
+	`?|ENV_.+)$`)
 
 // fromPlatform reports whether a container platform has set the variable. For a link, Docker also sets GAMED_NAME=/this-container/gamed.
 func fromPlatform(name, value string) bool {

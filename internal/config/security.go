@@ -31,14 +31,17 @@ func checkSecurity(c *Config) error {
 		return nil
 	}
 	if !Loopback(c.Listen) && c.Auth == "none" && !c.HasTokenCheck {
-		return bad("listen", "%s can be reached from other machines and players need not prove who they are: listen on 127.0.0.1, or say --insecure", c.Listen)
+		return bad("listen", "%s can be reached from other machines and players need not prove who they are: "+
+			"listen on 127.0.0.1, or say --insecure", c.Listen)
 	}
 	if !Loopback(c.Listen) && c.TLSCert == "" && len(c.ProxyNetworks) == 0 {
-		return bad("listen", "%s can be reached from other machines and tokens would cross the network in the clear: add --tls-cert and --tls-key, or --proxy-networks of what ends TLS in front; or say --insecure", c.Listen)
+		return bad("listen", "%s can be reached from other machines and tokens would cross the network in the clear: "+
+			"add --tls-cert and --tls-key, or --proxy-networks of what ends TLS in front; or say --insecure", c.Listen)
 	}
 	for _, a := range []struct{ key, addr string }{{"mesh", c.Mesh}, {"gossip", c.Gossip}} {
 		if !Loopback(a.addr) && (c.MeshCA == "" || c.GossipKeyFile == "") {
-			return bad(a.key, "%s can be reached from other machines: beyond loopback nodes need --mesh-ca, --mesh-cert, --mesh-key and --gossip-key-file; or say --insecure", a.addr)
+			return bad(a.key, "%s can be reached from other machines: beyond loopback nodes need --mesh-ca, --mesh-cert, "+
+				"--mesh-key and --gossip-key-file; or say --insecure", a.addr)
 		}
 	}
 	if !Loopback(c.Admin) && c.AdminTokenFile == "" {
@@ -78,7 +81,8 @@ func checkAuth(c *Config) error {
 	if u.Scheme == "https" || u.Scheme == "http" && mayBePlain {
 		return nil
 	}
-	return bad("auth-jwks-url", "%q: whoever changes these keys on their way can log in as anybody: use https, or say --insecure", c.AuthJWKSURL)
+	return bad("auth-jwks-url", "%q: whoever changes these keys on their way can log in as anybody: use https, or say --insecure",
+		c.AuthJWKSURL)
 }
 
 func countSet(values ...string) (n int) {

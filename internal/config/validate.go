@@ -24,7 +24,8 @@ func (e *Error) Error() string {
 		b.WriteString(": ")
 	}
 	b.WriteString(e.Reason)
-	return strings.Join(strings.FieldsFunc(b.String(), func(r rune) bool { return r < ' ' || r == 0x7f }), " ") // one line, whatever a configuration file contains
+	// one line, whatever a configuration file contains
+	return strings.Join(strings.FieldsFunc(b.String(), func(r rune) bool { return r < ' ' || r == 0x7f }), " ")
 }
 
 func bad(key, format string, args ...any) error {
@@ -46,7 +47,8 @@ func checkNames(c *Config) error {
 		if n.name == "" && n.key == "node" {
 			continue
 		}
-		if n.name == "" || n.name == "." || n.name == ".." || len(n.name) > 64 || strings.ContainsFunc(n.name, func(r rune) bool { return r >= 0x80 || !nameByte(byte(r)) }) {
+		if n.name == "" || n.name == "." || n.name == ".." || len(n.name) > 64 ||
+			strings.ContainsFunc(n.name, func(r rune) bool { return r >= 0x80 || !nameByte(byte(r)) }) {
 			return bad(n.key, "%q: want 1 to 64 of A-Z a-z 0-9 _ . -, but not . or ..", n.name)
 		}
 	}
@@ -89,7 +91,8 @@ func checkRanges(c *Config) error {
 	for _, d := range []struct {
 		key                string
 		value, least, most time.Duration
-	}{{"heartbeat", c.Heartbeat, 100 * time.Millisecond, 10 * time.Minute}, {"session-ttl", c.SessionTTL, 100 * time.Millisecond, 24 * time.Hour},
+	}{{"heartbeat", c.Heartbeat, 100 * time.Millisecond, 10 * time.Minute},
+		{"session-ttl", c.SessionTTL, 100 * time.Millisecond, 24 * time.Hour},
 		{"drain-timeout", c.DrainTimeout, 0, 24 * time.Hour}, {"idle", c.Idle, time.Second, 7 * 24 * time.Hour}} {
 		if d.value < d.least || d.value > d.most {
 			return bad(d.key, "%v: want %v to %v", d.value, d.least, d.most)

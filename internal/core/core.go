@@ -116,7 +116,8 @@ func New(opt Options) *Core {
 	c.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(reg)}
 	o := opt.Workers
 	c.Relays = relay.New(min(o.Workers, 4), func(id uint64) relay.Sink { return c.Gateway.Conn(id) }, c.Router, c.rooms.Metrics.Lost.Inc)
-	o.New, o.Local, o.Mine, o.Saved, o.Stray, o.Refuse, o.Died = c.newEntity, c.newWorker, c.Parts.Owns, c.Parts.Take, c.Router.Stray, c.refuse, c.workerDied
+	o.New, o.Local, o.Mine, o.Saved = c.newEntity, c.newWorker, c.Parts.Owns, c.Parts.Take
+	o.Stray, o.Refuse, o.Died = c.Router.Stray, c.refuse, c.workerDied
 	o.Alive = func(id shard.NodeID) bool { return c.Router.Table().Has(id) }
 	if opt.Store != nil {
 		o.Load = c.Parts.Load
@@ -144,7 +145,8 @@ const fillWindow = 256 << 10
 func (c *Core) partitionsOptions() replica.PartitionsOptions {
 	cluster := c.opt.Cluster
 	commits := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "gamed_replica_commit_seconds", NativeHistogramBucketFactor: 1.1,
-		Help: "Time until all copies had confirmed a change. Each partition measures one change a second.", Buckets: prometheus.ExponentialBuckets(.0001, 2, 17)})
+		Help:    "Time until all copies had confirmed a change. Each partition measures one change a second.",
+		Buckets: prometheus.ExponentialBuckets(.0001, 2, 17)})
 	c.opt.Registerer.MustRegister(commits)
 	return replica.PartitionsOptions{Self: cluster.Self(), Store: c.opt.StoreKind, Send: cluster.Send, Leave: c.leave,
 		Filled:    func(table uint64, parts shard.PartSet) { cluster.Tell(agreement.Filled{Table: table, Parts: parts}) },

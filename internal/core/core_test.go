@@ -64,7 +64,8 @@ func (c slowConn) Send(b []byte)    { c.frames <- b }
 // newGateway returns a core with one client, and a first table for it, in which another node owns everything.
 func newGateway(t *testing.T, cluster *fakeCluster) (*Core, slowConn, *shard.Table) {
 	t.Helper()
-	c := New(Options{Cluster: cluster, Clock: clock.New(), Workers: shard.Options{Workers: 1}, Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry()})
+	c := New(Options{Cluster: cluster, Clock: clock.New(), Workers: shard.Options{Workers: 1}, Log: slog.New(slog.DiscardHandler),
+		Registerer: prometheus.NewRegistry()})
 	var running sync.WaitGroup
 	running.Go(func() { c.Run(t.Context()) })
 	t.Cleanup(func() { running.Wait(); c.Close() })
@@ -75,7 +76,8 @@ func newGateway(t *testing.T, cluster *fakeCluster) (*Core, slowConn, *shard.Tab
 	return c, conn, table
 }
 
-// Rule 5: the link is replaced just after the gateway has looked at it. Call 1 may be lost, so call 2 must not be the first on the new link.
+// Rule 5: the link is replaced just after the gateway has looked at it. Call 1 may be lost, so call 2 must not be the first on the new
+// link.
 func TestACallDoesNotOvertakeOnANewLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := &fakeCluster{link: 1, nextLink: 1}

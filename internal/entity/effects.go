@@ -10,7 +10,7 @@ import (
 // Execute carries out what a handler asked for, in order.
 func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 	for i := range out.Effects {
-		switch e := &out.Effects[i]; e.Kind { //nolint:exhaustive // the host executes the others
+		switch e := &out.Effects[i]; e.Kind { // the host executes the others
 		case part.EffectTimer:
 			r.Timers.Set(p.Scope(), e.Name, w.Now().Add(e.After))
 			r.dirty |= dirtyTimers

@@ -109,7 +109,7 @@ func (r *Runtime) Start() {
 
 // HandleCommon handles the kinds of messages that mean the same to all entities. It ignores the others.
 func (r *Runtime) HandleCommon(w *shard.Worker, e *envelope.Envelope) {
-	switch e.Kind { //nolint:exhaustive // the host handles the others
+	switch e.Kind {
 	case envelope.Reply:
 		r.Answered(w, e.Ref, e.Answer(), e.Flags)
 	case envelope.Watch:
@@ -120,6 +120,7 @@ func (r *Runtime) HandleCommon(w *shard.Worker, e *envelope.Envelope) {
 		envelope.Open(e, func(m *deliver.Batch) { r.receive(w, m) })
 	case envelope.Delivered:
 		envelope.Open(e, func(m *deliver.Outcomes) { r.reportOutcomes(w, m) })
+	default: // the host handles the others
 	}
 }
 

@@ -94,7 +94,8 @@ func TestEveryCutIsRefused(t *testing.T) {
 // link.
 func TestLongTextsAreNoDamage(t *testing.T) {
 	long := strings.Repeat("x", protocol.MaxFrameIn)
-	e := Envelope{Kind: Call, Key: "chat/lobby", Topic: long, Event: long, From: long, FromTopic: long, Role: long, Session: long, Node: NodeID{long, 1}}
+	e := Envelope{Kind: Call, Key: "chat/lobby", Topic: long, Event: long, From: long, FromTopic: long, Role: long, Session: long,
+		Node: NodeID{long, 1}}
 	var got Envelope
 	if err := got.Decode(e.Append(nil)); err != nil || !same(got, e) {
 		t.Fatalf("refused: %v", err)
@@ -216,7 +217,8 @@ func FuzzDecode(f *testing.F) {
 		if err := again.Decode(wire); err != nil || !same(e, again) {
 			t.Fatalf("%x was decoded to %+v, written as %x, and read as %+v (%v)", b, e, wire, again, err)
 		}
-		if class, key := e.PushClass(); class > part.ClassLatest || len(key) > part.MaxLatestKey || class != part.ClassKept && (e.Kind != Push || e.Offset != 0) {
+		if class, key := e.PushClass(); class > part.ClassLatest || len(key) > part.MaxLatestKey ||
+			class != part.ClassKept && (e.Kind != Push || e.Offset != 0) {
 			t.Fatalf("%+v has class %d with a key of %d bytes", e, class, len(key))
 		}
 	})

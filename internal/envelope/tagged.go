@@ -63,7 +63,8 @@ func Open[M any](e *Envelope, handle func(m *M)) {
 	handle(m)
 }
 
-// AppendItem adds a value, usually a tagged struct, to a list in a section of an entity's state. Such a list may have any length. An empty one has no bytes.
+// AppendItem adds a value, usually a tagged struct, to a list in a section of an entity's state. Such a list may have any length. An empty
+// one has no bytes.
 func AppendItem(list []byte, item any) []byte { return protocol.AppendBin(list, Marshal(item)) }
 
 // Items decodes what AppendItem has made. After an error it returns the items before the damage.

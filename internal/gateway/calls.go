@@ -195,7 +195,9 @@ func (c *openCalls) waits(topic string, before, now time.Time) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(c.twice, func(k closedCall) bool { return k.topic == topic && k.received.Before(before) && now.Before(k.awaited) })
+	return slices.ContainsFunc(c.twice, func(k closedCall) bool {
+		return k.topic == topic && k.received.Before(before) && now.Before(k.awaited)
+	})
 }
 
 // expire gives up the calls that are older than limit. It reports whether one of the others is suspiciously old, once for each call.

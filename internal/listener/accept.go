@@ -60,7 +60,8 @@ func (s *Server) admit(a arrival) {
 		s.turnAway(a, refuseFull)
 		return
 	}
-	proxied := s.balancer(a.remote.Addr()) // a load balancer's address says nothing: the gate counts the client's address, which comes in the PROXY header
+	// a load balancer's address says nothing: the gate counts the client's address, which comes in the PROXY header
+	proxied := s.balancer(a.remote.Addr())
 	if !proxied {
 		if why, ok := s.gate.enter(a.remote.Addr(), s.clock.now()); !ok {
 			s.turnAway(a, why)
@@ -144,7 +145,8 @@ func (s *Server) turnAway(a arrival, why refusal) {
 // setting.
 func (s *Server) refused(from netip.Addr, why refusal) {
 	s.noteRefusal(why, refusalAdvice[why])
-	limits := [refusals]int{refuseFull: s.opt.MaxConns, refuseAddr: s.opt.PerAddrConns, refuseAddrRate: s.opt.PerAddrRate, refuseGuest: s.opt.GuestRate}
+	limits := [refusals]int{refuseFull: s.opt.MaxConns, refuseAddr: s.opt.PerAddrConns, refuseAddrRate: s.opt.PerAddrRate,
+		refuseGuest: s.opt.GuestRate}
 	s.rare.Warn("refused "+why.String(), "connections of players are refused: "+refusalAdvice[why],
 		"reason", why.String(), "limit", limits[why], "addr", from.String())
 }

@@ -98,7 +98,8 @@ func BenchmarkPush(b *testing.B) {
 		b.Fatal(err)
 	}
 	f := protocol.AppendPush(nil, "chat:x", 0, "count", protocol.AppendInt(nil, 1000))
-	for name, marks := range map[string][]envelope.Mark{"plain": nil, "latest": {{End: len(f), Class: part.ClassLatest, Topic: "chat:x", Key: "count"}}} {
+	for name, marks := range map[string][]envelope.Mark{"plain": nil,
+		"latest": {{End: len(f), Class: part.ClassLatest, Topic: "chat:x", Key: "count"}}} {
 		b.Run(name, func(b *testing.B) {
 			c := &Conn{srv: s, transport: &sinkhole{}}
 			c.input(helloFrame("ann"))

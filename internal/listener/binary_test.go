@@ -26,7 +26,8 @@ func TestEcho(t *testing.T) {
 	p.send(protocol.AppendPing(nil, protocol.AppendStr(nil, "t")))
 	b := p.frame()
 	sent, _ := protocol.ParsePong(b)
-	if at, ok := protocol.PongTime(b); !ok || !bytes.Equal(sent, protocol.AppendStr(nil, "t")) || time.Since(time.UnixMilli(at)).Abs() > patience {
+	if at, ok := protocol.PongTime(b); !ok || !bytes.Equal(sent, protocol.AppendStr(nil, "t")) ||
+		time.Since(time.UnixMilli(at)).Abs() > patience {
 		t.Fatalf("pong % x", b)
 	}
 	c := h.only(t)

@@ -41,7 +41,7 @@ type Conn struct {
 	// The fields that every message needs come first, in two cache lines.
 
 	srv       *Server
-	mu        sync.Mutex // guards writing, and t, tls, words, out, end
+	mu        sync.Mutex // guards writing, and transport, tls, words, out, end
 	transport transport  // never changes
 	tls       *tlsLayer  // nil without TLS, or before its first byte
 	id        uint64     // never changes
@@ -163,6 +163,7 @@ func (c *Conn) Push(frames []byte, marks []envelope.Mark) {
 			return
 		}
 		c.out.held = append(c.out.held, frames...)
+	case phaseHTTP, phaseEnding, phaseClosed:
 	}
 }
 

@@ -94,7 +94,8 @@ func (c *Conn) plainAllowed() bool {
 	if c.talk == dialectNone || c.mayBePlain() {
 		return true
 	}
-	c.finishWith(ending{reason: ReasonPlain, code: protocol.CodeForbidden, text: "TLS only: this port speaks TLS 1.2 and 1.3", retryMS: retryNever})
+	c.finishWith(ending{reason: ReasonPlain, code: protocol.CodeForbidden, text: "TLS only: this port speaks TLS 1.2 and 1.3",
+		retryMS: retryNever})
 	return false
 }
 
@@ -172,10 +173,12 @@ func (c *Conn) sniff(b []byte) bool {
 func (c *Conn) explainMismatch(b []byte) {
 	switch {
 	case bytes.HasPrefix(b, proxyText), bytes.HasPrefix(b, proxySignature):
-		c.srv.rare.Warn("proxy header", "a connection with a PROXY protocol header is refused: if the address is your load balancer, add it to --proxy-networks",
+		c.srv.rare.Warn("proxy header",
+			"a connection with a PROXY protocol header is refused: if the address is your load balancer, add it to --proxy-networks",
 			"addr", c.RemoteAddr().String())
 	case c.srv.opt.TLS == nil && bytes.HasPrefix(b, []byte{0x16, 3}):
-		c.srv.rare.Warn("no certificate", "a connection with TLS is refused: set --tls-cert and --tls-key, or connect without TLS", "addr", c.RemoteAddr().String())
+		c.srv.rare.Warn("no certificate", "a connection with TLS is refused: set --tls-cert and --tls-key, or connect without TLS", "addr",
+			c.RemoteAddr().String())
 	}
 }
 

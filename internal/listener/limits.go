@@ -85,7 +85,8 @@ func slowest(blocked []*Conn) (player string, most int64) {
 
 // showLimits registers the limits as metrics, next to the metrics that they bound.
 func (s *Server) showLimits() error {
-	vec := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "gamed_listener_limit", Help: "Bounds of the player port, each in the unit its name says; 0: none."}, []string{"limit"})
+	vec := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "gamed_listener_limit",
+		Help: "Bounds of the player port, each in the unit its name says; 0: none."}, []string{"limit"})
 	for _, l := range s.Limits() {
 		vec.WithLabelValues(l.Name).Set(float64(l.Limit))
 	}

@@ -80,7 +80,8 @@ func newLoop(s *Server, no int) (*loop, error) {
 		return nil, os.NewSyscallError("epoll_create1", err)
 	}
 	_ = syscall.SetNonblock(ep, true) // otherwise os.NewFile would not register it with Go's poller
-	l := &loop{srv: s, no: no, ep: ep, bell: -1, file: os.NewFile(uintptr(ep), "epoll"), buf: make([]byte, readBuffer), events: make([]syscall.EpollEvent, roundSize)}
+	l := &loop{srv: s, no: no, ep: ep, bell: -1, file: os.NewFile(uintptr(ep), "epoll"), buf: make([]byte, readBuffer),
+		events: make([]syscall.EpollEvent, roundSize)}
 	if l.raw, err = l.file.SyscallConn(); err != nil {
 		return nil, l.fail(err)
 	}
@@ -178,7 +179,8 @@ func (l *loop) note(events []syscall.EpollEvent) {
 		if e.Fd == bellSlot || int(e.Fd) >= len(l.slots) {
 			continue
 		}
-		if c := l.slots[e.Fd]; c != nil && int32(c.id) == e.Pad { // otherwise the event belongs to a socket that is closed, whose slot may be in use again
+		// otherwise the event belongs to a socket that is closed, whose slot may be in use again
+		if c := l.slots[e.Fd]; c != nil && int32(c.id) == e.Pad {
 			l.put(c, e.Events)
 		}
 	}
@@ -217,6 +219,7 @@ func (l *loop) turn(c *Conn, events uint32) {
 	case turnOver:
 		l.forget(c)
 		l.srv.leave(c)
+	case turnWait:
 	}
 }
 
@@ -267,7 +270,8 @@ func (l *loop) ring() {
 	}
 	l.parked = false
 	one := uint64(1)
-	_, _, _ = syscall.RawSyscall(syscall.SYS_WRITE, uintptr(l.bell), uintptr(unsafe.Pointer(&one)), unsafe.Sizeof(one)) // edge-triggered, so nobody needs to read the eventfd
+	// edge-triggered, so nobody needs to read the eventfd
+	_, _, _ = syscall.RawSyscall(syscall.SYS_WRITE, uintptr(l.bell), uintptr(unsafe.Pointer(&one)), unsafe.Sizeof(one))
 }
 
 // polled is the transport of a connection in a loop.
@@ -276,7 +280,8 @@ type polled Conn
 // read and write make the first system call themselves. In a profile, each function on the stack of a system call costs about 0.3 % of
 // an echo, probably because the processor mispredicts its return.
 func (p *polled) read(b []byte) (int, error) {
-	n, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, uintptr(p.fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), 0, 0, 0)
+	n, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, uintptr(p.fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), 0,
+		0, 0)
 	if int(n) > 0 {
 		return int(n), nil
 	}
@@ -287,7 +292,8 @@ func (p *polled) read(b []byte) (int, error) {
 }
 
 func (p *polled) write(b []byte) (int, error) {
-	n, _, _ := syscall.RawSyscall6(syscall.SYS_SENDTO, uintptr(p.fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), syscall.MSG_NOSIGNAL, 0, 0)
+	n, _, _ := syscall.RawSyscall6(syscall.SYS_SENDTO, uintptr(p.fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)),
+		syscall.MSG_NOSIGNAL, 0, 0)
 	done := max(int(n), 0)
 	if done == len(b) {
 		return done, nil
@@ -325,7 +331,8 @@ func (p *polled) poke() {
 
 func epollWait(ep int, events []syscall.EpollEvent) int {
 	for {
-		n, _, errno := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, uintptr(ep), uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), 0, 0, 0)
+		n, _, errno := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, uintptr(ep), uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), 0, 0,
+			0)
 		switch errno {
 		case 0:
 			return int(n)
@@ -337,11 +344,13 @@ func epollWait(ep int, events []syscall.EpollEvent) int {
 }
 
 func read(fd int, b []byte) (int, syscall.Errno) {
-	n, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), 0, 0, 0)
+	n, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), 0, 0,
+		0)
 	return int(n), errno
 }
 
 func write(fd int, b []byte) (int, syscall.Errno) {
-	n, _, errno := syscall.RawSyscall6(syscall.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), syscall.MSG_NOSIGNAL, 0, 0)
+	n, _, errno := syscall.RawSyscall6(syscall.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)),
+		syscall.MSG_NOSIGNAL, 0, 0)
 	return int(n), errno
 }

@@ -41,9 +41,11 @@ func species() [4][][]byte {
 		[]byte(`[3,7,"echo:","e",{"a":[1,2.5,"x",null,true]}]` + "\n"), []byte(`[3,18446744073709551615,"bank:","deposit",{"amount":5}]` + "\n"),
 		[]byte(`[6,1]` + "\n"), []byte(`[9]` + "\n"), []byte(`[3,1,"chat:lobby","say",{"text":"gr\u00fc\u00df \ud83d\ude00"}]` + "\n"),
 	}, {
-		[]byte("call echo: e {\"a\":1}\n"), []byte("ping\n"), []byte("help\r\n"), []byte("bye\n"), []byte("call bank: deposit 5\n"), []byte("again\n"),
+		[]byte("call echo: e {\"a\":1}\n"), []byte("ping\n"), []byte("help\r\n"), []byte("bye\n"), []byte("call bank: deposit 5\n"),
+		[]byte("again\n"),
 	}, {
-		webFrame(webText, `[3,7,"echo:","e",{"a":[1,2.5,"x",null,true]}]`), webFrame(webBinary, body(call(7, "x"))), webFrame(webPing, "x"), webFrame(webClose, "\x03\xe8"),
+		webFrame(webText, `[3,7,"echo:","e",{"a":[1,2.5,"x",null,true]}]`), webFrame(webBinary, body(call(7, "x"))), webFrame(webPing, "x"),
+		webFrame(webClose, "\x03\xe8"),
 		append(webFrame(webBinary&^webFin, body(call(8, "x"))[:5]), webFrame(webFin, body(call(8, "x"))[5:])...),
 		webFrame(webText|webRsv1, small(`[3,9,"echo:","e","`+strings.Repeat("again ", 200)+`"]`)),
 	}}
@@ -53,7 +55,8 @@ var hellos = [4][]byte{helloFrame("ann"), []byte(`[1,{"v":1,"name":"ann"}]` + "\
 	append(webRequest(deflateOffer), webFrame(webText, webHello)...)}
 
 // heavy contains bytes that are difficult for decoders.
-var heavy = []byte{0x00, 0x80, 0x81, 0x8f, 0x90, 0x91, 0x9f, 0xc1, 0xc4, 0xc6, 0xc7, 0xc9, 0xca, 0xcb, 0xcf, 0xd3, 0xd6, 0xd9, 0xdb, 0xdc, 0xdd, 0xde, 0xdf, 0xff,
+var heavy = []byte{0x00, 0x80, 0x81, 0x8f, 0x90, 0x91, 0x9f, 0xc1, 0xc4, 0xc6, 0xc7, 0xc9, 0xca, 0xcb, 0xcf, 0xd3, 0xd6, 0xd9, 0xdb, 0xdc,
+	0xdd, 0xde, 0xdf, 0xff,
 	'[', ']', '{', '"', '\\', ',', '\n', ' ', '0', '-', 'e'}
 
 // spoil damages b, or returns another damaged frame.

@@ -44,7 +44,8 @@ type Options struct {
 	TLSOnly bool
 
 	// ProxyNetworks are the networks of load balancers. A connection from there must begin with a PROXY protocol header (version 1 or 2),
-	// or be HTTP with X-Forwarded-For. The client's address is taken from there. From other addresses the first is refused, the second ignored.
+	// or be HTTP with X-Forwarded-For. The client's address is taken from there. From other addresses the first is refused, the second
+	// ignored.
 	ProxyNetworks []netip.Prefix
 
 	// WebOrigins are the web pages that may connect by WebSocket, in the form that browsers send: https://play.example.com. "*" allows

@@ -188,8 +188,8 @@ func (c *Conn) writeRaw(b []byte) {
 type outbox struct {
 	held  []byte // binary frames that wait for WELCOME
 	bytes []byte // bytes that are being written, encrypted if there is TLS; the kernel has taken the first part of them
-	sent  int    // how many bytes of b the kernel has taken
-	queue queue  // what is written after b
+	sent  int    // how many of them the kernel has taken
+	queue queue  // what is written after them
 	bye   bool   // end the TLS stream after everything else
 	mark  int    // so many of the waiting bytes must have left at the time by; otherwise the client is too slow
 	by    int64  // a time on the clock

@@ -43,8 +43,9 @@ func TestParseProxy(t *testing.T) {
 			t.Errorf("%s: %d %v %v", from, n, got, err)
 		}
 	}
-	for line, want := range map[string]string{"PROXY TCP4 203.0.113.7 10.0.0.1 4711 7300": "203.0.113.7:4711", "PROXY TCP6 2001:db8::1 ::1 4711 7300": "[2001:db8::1]:4711",
-		"PROXY UNKNOWN": "invalid AddrPort", "PROXY UNKNOWN a b c d e f": "invalid AddrPort"} {
+	for line, want := range map[string]string{"PROXY TCP4 203.0.113.7 10.0.0.1 4711 7300": "203.0.113.7:4711",
+		"PROXY TCP6 2001:db8::1 ::1 4711 7300": "[2001:db8::1]:4711",
+		"PROXY UNKNOWN":                        "invalid AddrPort", "PROXY UNKNOWN a b c d e f": "invalid AddrPort"} {
 		h := []byte(line + "\r\n")
 		for n := range len(h) {
 			if k, _, err := parseProxy(h[:n]); k != 0 || err != nil {
@@ -61,9 +62,12 @@ func TestParseProxy(t *testing.T) {
 		b[at] = v
 		return b
 	}
-	for name, b := range map[string][]byte{"another name": []byte("PROXY TCP5 1.1.1.1 2.2.2.2 1 2\r\n"), "no port": []byte("PROXY TCP4 1.1.1.1 2.2.2.2\r\n"),
-		"IPv6 as TCP4": []byte("PROXY TCP4 ::1 ::1 1 2\r\n"), "no end": []byte("PROXY TCP4 "), "another version": with(12, 0x11), "another command": with(12, 0x22),
-		"too long": with(14, 2), "too short for IPv4": with(15, 4), "a frame": helloFrame("ann"), "a zero byte": {0}, "TLS": {0x16, 3, 1}} {
+	for name, b := range map[string][]byte{"another name": []byte("PROXY TCP5 1.1.1.1 2.2.2.2 1 2\r\n"),
+		"no port":      []byte("PROXY TCP4 1.1.1.1 2.2.2.2\r\n"),
+		"IPv6 as TCP4": []byte("PROXY TCP4 ::1 ::1 1 2\r\n"), "no end": []byte("PROXY TCP4 "), "another version": with(12, 0x11),
+		"another command": with(12, 0x22),
+		"too long":        with(14, 2), "too short for IPv4": with(15, 4), "a frame": helloFrame("ann"), "a zero byte": {0}, "TLS": {0x16, 3,
+			1}} {
 		if n, _, err := parseProxy(append(b, make([]byte, 600)...)); err == nil {
 			t.Errorf("%s: taken, %d bytes", name, n)
 		}
@@ -174,7 +178,8 @@ func TestTLSOnly(t *testing.T) {
 		remote string
 		proxy  proxied
 		turned bool
-	}{{"127.0.0.1:1", direct, false}, {"[::1]:1", direct, false}, {"10.0.0.1:1", direct, true}, {"[2001:db8::1]:1", direct, true}, {"10.0.0.1:1", proxyRead, false}} {
+	}{{"127.0.0.1:1", direct, false}, {"[::1]:1", direct, false}, {"10.0.0.1:1", direct, true}, {"[2001:db8::1]:1", direct,
+		true}, {"10.0.0.1:1", proxyRead, false}} {
 		for _, first := range [][]byte{helloFrame("ann"), []byte(`[1,{"v":1,"name":"ann"}]` + "\n"), []byte("hello ann\n")} {
 			h := &strict{}
 			s, err := New(Options{Listener: noListener{}, TLSOnly: true}, h)

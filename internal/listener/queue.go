@@ -88,6 +88,7 @@ func (q *queue) remove(p *piece) (old int) {
 		delete(q.latest, p.id)
 	case part.ClassDroppable:
 		q.droppable--
+	case part.ClassKept:
 	}
 	prev, next := p.prev, p.next
 	if prev == nil {

@@ -291,6 +291,7 @@ func (q *queue) judge(t testing.TB) {
 			if q.latest[p.id] != p {
 				t.Fatalf("%v is not the latest", p.id)
 			}
+		case part.ClassKept:
 		}
 		if p.prev != prev {
 			t.Fatal("a link is wrong")

@@ -110,10 +110,13 @@ var refusalNames = [refusals]string{refuseFull: "max_conns", refuseAddr: "per_ad
 
 // refusalAdvice tells the operator what to do.
 var refusalAdvice = [refusals]string{
-	refuseFull:     "the process may not open more files; raise its limit (ulimit -n, LimitNOFILE) or add a node",
-	refuseAddr:     "too many come from one address. If that is a NAT, a proxy or Docker, raise --connections-per-address or use --proxy-networks",
-	refuseAddrRate: "too many a second come from one address. If that is a NAT, a proxy or Docker, raise --new-connections-per-address or use --proxy-networks",
-	refuseGuest:    "too many guests a second come from one address. If that is a NAT or a proxy, raise --guests-per-address or use --proxy-networks",
+	refuseFull: "the process may not open more files; raise its limit (ulimit -n, LimitNOFILE) or add a node",
+	refuseAddr: "too many come from one address. If that is a NAT, a proxy or Docker, " +
+		"raise --connections-per-address or use --proxy-networks",
+	refuseAddrRate: "too many a second come from one address. If that is a NAT, a proxy or Docker, " +
+		"raise --new-connections-per-address or use --proxy-networks",
+	refuseGuest: "too many guests a second come from one address. If that is a NAT or a proxy, " +
+		"raise --guests-per-address or use --proxy-networks",
 }
 
 func (r refusal) String() string { return refusalNames[r] }

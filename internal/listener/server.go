@@ -90,7 +90,8 @@ func New(o Options, h Handler) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{opt: o, handler: h, port: p, metrics: m, log: o.Logger, rare: logging.Rare{To: o.Logger}, clock: newClock(), rate: newRate(o.Rate, o.Burst),
+	s := &Server{opt: o, handler: h, port: p, metrics: m, log: o.Logger, rare: logging.Rare{To: o.Logger}, clock: newClock(),
+		rate: newRate(o.Rate, o.Burst),
 		pace: rate.NewLimiter(rate.Limit(o.AcceptRate), max(o.AcceptRate/acceptParts, 1)), words: wordTable(o.Words)}
 	s.gate.init(o.PerAddrConns, newRate(o.PerAddrRate, o.PerAddrRate))
 	s.guests.init(0, newRate(o.GuestRate, guestBurst*min(o.GuestRate, NoLimit/guestBurst)))
@@ -234,6 +235,7 @@ func (s *Server) lookPhase(c *Conn, now int64) int64 {
 			return at
 		}
 		c.abandon(ReasonHTTP)
+	case phaseEnding, phaseClosed:
 	}
 	return 0
 }

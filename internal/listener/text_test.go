@@ -107,13 +107,14 @@ var testWords = []part.Word{
 	{Name: "say", Usage: "<text>", Help: "talk", Event: "say", Parse: func(args string, _ part.Memory) (part.Payload, error) {
 		return part.NewMap().Text("text", args).Payload(), nil
 	}},
-	{Name: "deposit", Usage: "<amount>", Help: "put in", Topic: "bank:", Event: "deposit", Parse: func(args string, _ part.Memory) (part.Payload, error) {
-		n, err := strconv.Atoi(args)
-		if err != nil {
-			return nil, errors.New("deposit <amount>")
-		}
-		return part.NewMap().Int("amount", int64(n)).Payload(), nil
-	}},
+	{Name: "deposit", Usage: "<amount>", Help: "put in", Topic: "bank:", Event: "deposit",
+		Parse: func(args string, _ part.Memory) (part.Payload, error) {
+			n, err := strconv.Atoi(args)
+			if err != nil {
+				return nil, errors.New("deposit <amount>")
+			}
+			return part.NewMap().Int("amount", int64(n)).Payload(), nil
+		}},
 	{Name: "again", Help: "repeat", Event: "again", Parse: func(_ string, mem part.Memory) (part.Payload, error) {
 		return part.NewMap().Raw("pushed", mem.Pushed("said")).Raw("replied", mem.Replied("say")).Payload(), nil
 	}},

@@ -51,9 +51,10 @@ const (
 )
 
 const (
-	recordHead     = 5
-	sealCost       = 64  // a TLS record adds 22 bytes, and the first records are short
-	maxIdleRecords = 256 // for one connection: an honest client changes its keys only every 2²⁴ records, and each change costs as much as a hundred calls
+	recordHead = 5
+	sealCost   = 64 // a TLS record adds 22 bytes, and the first records are short
+	// for one connection: an honest client changes its keys only every 2²⁴ records, and each change costs as much as a hundred calls
+	maxIdleRecords = 256
 )
 
 // handshakes limits two things: how many handshakes wait for their clients, and how many compute at the same time. Half of the processors
@@ -61,10 +62,10 @@ const (
 type handshakes struct {
 	turn chan struct{}
 
-	mu    sync.Mutex // guards the fields below
-	ring  [maxHandshakes]*Conn
-	next  int
-	count int
+	mu      sync.Mutex // guards the fields below
+	ring    [maxHandshakes]*Conn
+	next    int
+	running int
 }
 
 func (h *handshakes) init() { h.turn = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)) }
@@ -76,7 +77,7 @@ func (h *handshakes) add(c *Conn) (place int, oldest *Conn) {
 	place = h.next
 	h.next = (h.next + 1) % maxHandshakes
 	if oldest = h.ring[place]; oldest == nil {
-		h.count++
+		h.running++
 	}
 	h.ring[place] = c
 	return place, oldest
@@ -87,14 +88,14 @@ func (h *handshakes) remove(c *Conn, place int) {
 	defer h.mu.Unlock()
 	if h.ring[place] == c {
 		h.ring[place] = nil
-		h.count--
+		h.running--
 	}
 }
 
 func (h *handshakes) count() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.count
+	return h.running
 }
 
 // handshake does the TLS handshake, on a goroutine of its own.

@@ -112,7 +112,8 @@ func TestWebSocket(t *testing.T) {
 		s := start(t, newEcho(), nil)
 		p := browse(t, s)
 		p.webHello()
-		p.send(webFrame(webText, "[3,1,\"echo:\",\"e\",{\"a\":\n1}]"), webFrame(webText, `[3,2,"echo:","e",2.0]`), webFrame(webPing, "are you there"))
+		p.send(webFrame(webText, "[3,1,\"echo:\",\"e\",{\"a\":\n1}]"), webFrame(webText, `[3,2,"echo:","e",2.0]`),
+			webFrame(webPing, "are you there"))
 		p.send(append(webFrame(webPing, "1"), webFrame(webPing, "2")...))
 		p.expectMessage(webText, `[4,1,"ok",{"a": 1}]`)
 		p.expectMessage(webText, `[4,2,"ok",2.0]`)
@@ -216,18 +217,20 @@ func TestWebSocketHostileFrames(t *testing.T) {
 		status ws.StatusCode
 		code   protocol.Code
 	}{
-		"not masked":                {unmasked, ws.StatusProtocolError, protocol.CodeBadFrame},
-		"reserved kind":             {webFrame(0x83, "x"), ws.StatusProtocolError, protocol.CodeBadFrame},
-		"reserved bit":              {webFrame(webText|0x20, "[6]"), ws.StatusProtocolError, protocol.CodeBadFrame},
-		"compressed, not agreed":    {webFrame(webText|webRsv1, "[6]"), ws.StatusProtocolError, protocol.CodeBadFrame},
-		"ping in parts":             {webFrame(webPing&^webFin, "x"), ws.StatusProtocolError, protocol.CodeBadFrame},
-		"long ping":                 {webFrame(webPing, strings.Repeat("x", 126)), ws.StatusProtocolError, protocol.CodeBadFrame},
-		"continues nothing":         {webFrame(webFin, "x"), ws.StatusProtocolError, protocol.CodeBadFrame},
-		"a message inside another":  {append(webFrame(1, "["), webFrame(webText, "[6]")...), ws.StatusProtocolError, protocol.CodeBadFrame},
-		"half a status":             {webFrame(webClose, "\x03"), ws.StatusProtocolError, protocol.CodeBadFrame},
-		"2^64 bytes":                {huge, ws.StatusMessageTooBig, protocol.CodeFrameTooLarge},
-		"one byte too long":         {webFrame(webBinary, strings.Repeat("x", protocol.MaxFrameIn+1)), ws.StatusMessageTooBig, protocol.CodeFrameTooLarge},
-		"too long in parts":         {append(webFrame(2, strings.Repeat("x", 40_000)), webFrame(0, strings.Repeat("x", 40_000))...), ws.StatusMessageTooBig, protocol.CodeFrameTooLarge},
+		"not masked":               {unmasked, ws.StatusProtocolError, protocol.CodeBadFrame},
+		"reserved kind":            {webFrame(0x83, "x"), ws.StatusProtocolError, protocol.CodeBadFrame},
+		"reserved bit":             {webFrame(webText|0x20, "[6]"), ws.StatusProtocolError, protocol.CodeBadFrame},
+		"compressed, not agreed":   {webFrame(webText|webRsv1, "[6]"), ws.StatusProtocolError, protocol.CodeBadFrame},
+		"ping in parts":            {webFrame(webPing&^webFin, "x"), ws.StatusProtocolError, protocol.CodeBadFrame},
+		"long ping":                {webFrame(webPing, strings.Repeat("x", 126)), ws.StatusProtocolError, protocol.CodeBadFrame},
+		"continues nothing":        {webFrame(webFin, "x"), ws.StatusProtocolError, protocol.CodeBadFrame},
+		"a message inside another": {append(webFrame(1, "["), webFrame(webText, "[6]")...), ws.StatusProtocolError, protocol.CodeBadFrame},
+		"half a status":            {webFrame(webClose, "\x03"), ws.StatusProtocolError, protocol.CodeBadFrame},
+		"2^64 bytes":               {huge, ws.StatusMessageTooBig, protocol.CodeFrameTooLarge},
+		"one byte too long": {webFrame(webBinary, strings.Repeat("x", protocol.MaxFrameIn+1)), ws.StatusMessageTooBig,
+			protocol.CodeFrameTooLarge},
+		"too long in parts": {append(webFrame(2, strings.Repeat("x", 40_000)), webFrame(0, strings.Repeat("x", 40_000))...),
+			ws.StatusMessageTooBig, protocol.CodeFrameTooLarge},
 		"no frame of the protocol":  {webFrame(webText, "hi"), ws.StatusInvalidFramePayloadData, protocol.CodeBadFrame},
 		"text that is not UTF-8":    {webFrame(webText, "[6,\"\xff\"]"), ws.StatusInvalidFramePayloadData, protocol.CodeBadFrame},
 		"two frames in one message": {webFrame(webText, "[6]\n[6]"), ws.StatusInvalidFramePayloadData, protocol.CodeBadFrame},

@@ -235,6 +235,7 @@ func (c *Conn) webControl(in *intake, op ws.OpCode, payload []byte) {
 			status = code
 		}
 		in.stop, in.end = true, ending{reason: ReasonPeer, status: status}
+	case ws.OpContinuation, ws.OpText, ws.OpBinary:
 	}
 }
 

@@ -132,6 +132,7 @@ func (w *wordState) show(dst, body []byte) ([]byte, error) {
 			return dst, protocol.ErrFrame
 		}
 		return append(append(dst, failureText(g.Code, g.Reason)...), '\n'), nil
+	default:
 	}
 	return dst, nil // PING and PONG do not exist in word mode
 }

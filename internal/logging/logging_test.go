@@ -99,7 +99,8 @@ func TestRareSaysHowManyItLeftOut(t *testing.T) {
 		r.Warn("b", "other thing")
 		time.Sleep(RareEvery)
 		r.Warn("a", "bad thing")
-		if got := strings.Count(b.String(), "bad thing"); got != 2 || !strings.Contains(b.String(), "left_out=100") || !strings.Contains(b.String(), "other thing") {
+		if got := strings.Count(b.String(), "bad thing"); got != 2 || !strings.Contains(b.String(), "left_out=100") ||
+			!strings.Contains(b.String(), "other thing") {
 			t.Errorf("%d lines:\n%s", got, b.String())
 		}
 		for i := range 10 * rareKinds {

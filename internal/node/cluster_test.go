@@ -89,7 +89,9 @@ func (p *gambler) hears(want []string) {
 			p.wellTreated()
 		}
 	}()
-	eventually(p.t, 20*time.Second, fmt.Sprintf("%s to hear %d texts", p.Player(), len(want)), func() bool { return len(p.said()) >= len(want) })
+	eventually(p.t, 20*time.Second, fmt.Sprintf("%s to hear %d texts", p.Player(), len(want)), func() bool {
+		return len(p.said()) >= len(want)
+	})
 	if got := p.said(); !slices.Equal(got, want) {
 		p.t.Fatalf("%s heard %q, want %q", p.Player(), got, want)
 	}

@@ -102,7 +102,8 @@ func (f *fair) open() {
 // give makes a player, or a room, give coins to another one.
 func (f *fair) give(p *gambler, r *rand.Rand) {
 	topic := func() string { return fmt.Sprint("gifts:", r.IntN(3)) }
-	from, to := part.Address{Player: p.Player(), Topic: topic()}, part.Address{Player: f.players[r.IntN(len(f.players))].Player(), Topic: topic()}
+	from, to := part.Address{Player: p.Player(), Topic: topic()}, part.Address{Player: f.players[r.IntN(len(f.players))].Player(),
+		Topic: topic()}
 	room := int64(r.IntN(2))
 	if room == 1 {
 		from.Player = ""

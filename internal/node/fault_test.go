@@ -8,7 +8,8 @@ func TestAFaultComesOnceAtItsPoint(t *testing.T) {
 	for _, c := range []struct {
 		setting string
 		at      int // how many calls with the point "give" it takes; 0: it never comes
-	}{{"give:3:kill", 3}, {"give:1:kill", 1}, {"", 0}, {"give", 0}, {"give:x:kill", 0}, {"give:0:kill", 0}, {"give:1:sing", 0}, {"sealed:1:kill", 0}} {
+	}{{"give:3:kill", 3}, {"give:1:kill", 1}, {"", 0}, {"give", 0}, {"give:x:kill", 0}, {"give:0:kill", 0}, {"give:1:sing",
+		0}, {"sealed:1:kill", 0}} {
 		kills := 0
 		hook := faultFrom(c.setting, func() { kills++ })
 		if (hook == nil) != (c.at == 0 && c.setting != "sealed:1:kill") {

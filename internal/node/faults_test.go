@@ -83,7 +83,9 @@ func TestDegradedIsToldToAll(t *testing.T) {
 	}
 	nodes[1].Kill()
 	said(true)
-	eventually(t, 20*time.Second, "the dead node to be given up", func() bool { return nodes[0].cluster.Forget(t.Context(), nodes[1].name) == nil })
+	eventually(t, 20*time.Second, "the dead node to be given up", func() bool {
+		return nodes[0].cluster.Forget(t.Context(), nodes[1].name) == nil
+	})
 	said(true, false)
 }
 

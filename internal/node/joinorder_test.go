@@ -78,7 +78,8 @@ func TestAClientNeverSortsAStream(t *testing.T) {
 		ann.until(protocol.KindPush)
 		p := ann.pushes[0]
 		f := part.Payload(p.Payload).Fields()
-		if string(p.Event) != "state" || string(p.Topic) != topic || uint64(f.Int("offset")) != p.Offset || p.Offset < last || int(f.Int("count")) != 1+len(names) {
+		if string(p.Event) != "state" || string(p.Topic) != topic || uint64(f.Int("offset")) != p.Offset || p.Offset < last ||
+			int(f.Int("count")) != 1+len(names) {
 			t.Fatalf("first push %s %s %d %v, seen %d", p.Topic, p.Event, p.Offset, p.Payload, last)
 		}
 		ann.pushes = nil

@@ -68,7 +68,8 @@ func startTelling(t testing.TB, name string, log slog.Handler, change func(*conf
 	if change != nil {
 		change(&cfg)
 	}
-	n, err := New(Options{Config: cfg, Games: append(games.All(), tower(), vigil(), gifts()), Version: "test", Log: slog.New(log).With("node", name)})
+	n, err := New(Options{Config: cfg, Games: append(games.All(), tower(), vigil(), gifts()), Version: "test",
+		Log: slog.New(log).With("node", name)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -121,7 +121,9 @@ func New(opt Options) (*Node, error) {
 	}
 	if opt.LogDropped != nil {
 		reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "log", Name: "dropped_lines_total",
-			Help: "Lines of the log that were lost because nobody read it, or because they could not be written."}, func() float64 { return float64(opt.LogDropped()) }))
+			Help: "Lines of the log that were lost because nobody read it, or because they could not be written."}, func() float64 {
+			return float64(opt.LogDropped())
+		}))
 	}
 	n.memory = memlimit.New(reg)
 	n.ops = ops.New(n.ctx, ops.Options{Config: &n.opt.Config, Version: opt.Version, Log: opt.Log, Registry: reg, Memory: n.memory,
@@ -161,7 +163,8 @@ func New(opt Options) (*Node, error) {
 			return fail(fmt.Errorf("metric of the program: %w", err))
 		}
 	}
-	n.admin, err = admin.New(admin.Options{Addr: cfg.Admin, Who: n.secrets.Who(), Insecure: cfg.Insecure, Source: n.ops, Gatherer: reg, Registerer: reg, Log: opt.Log})
+	n.admin, err = admin.New(admin.Options{Addr: cfg.Admin, Who: n.secrets.Who(), Insecure: cfg.Insecure, Source: n.ops, Gatherer: reg,
+		Registerer: reg, Log: opt.Log})
 	if err != nil {
 		return fail(err)
 	}
@@ -171,9 +174,11 @@ func New(opt Options) (*Node, error) {
 // compose creates the core, which runs the entities.
 func (n *Node) compose(games map[string]*part.Game, reg prometheus.Registerer) {
 	cfg := n.opt.Config
-	o := core.Options{Cluster: n.cluster, Games: games, Clock: n.clock, Store: n.storage.store, StoreKind: n.storage.kind, Eager: cfg.Restore == "eager",
+	o := core.Options{Cluster: n.cluster, Games: games, Clock: n.clock, Store: n.storage.store, StoreKind: n.storage.kind,
+		Eager:      cfg.Restore == "eager",
 		SessionTTL: cfg.SessionTTL, Heartbeat: cfg.Heartbeat,
-		Limits: protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit), Outstanding: player.OpenCalls},
+		Limits: protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit),
+			Outstanding: player.OpenCalls},
 		Banned: n.ops.Banned, Log: n.log, Registerer: reg,
 		Workers: shard.Options{Dispatch: shard.Dispatch(cfg.Dispatch), Workers: cmp.Or(cfg.Workers, runtime.GOMAXPROCS(0)), IdleTimeout: cfg.Idle,
 			Lease: n.cluster.Lease().HeldAt, Panicked: n.ops.Died, Delayed: n.ops.Delayed, Exhausted: n.ops.Exhausted}}
@@ -309,7 +314,8 @@ func (n *Node) leave(limit time.Duration) error {
 	err := n.drain(ctx)
 	n.warnOfLoss()
 	err = errors.Join(err, n.flush(), n.cluster.Leave(ctx)) // a database gets only what the copies have, so the links are still needed
-	n.log.Info("stopped", "players", players, "partitions", partitions, "moved", others && err == nil, "took", time.Since(begun).Round(time.Millisecond))
+	n.log.Info("stopped", "players", players, "partitions", partitions, "moved", others && err == nil, "took",
+		time.Since(begun).Round(time.Millisecond))
 	return err
 }
 
@@ -353,7 +359,8 @@ func (n *Node) drain(ctx context.Context) error {
 	return errors.Join(err, n.listener.Shutdown(ctx, code, reason, spread))
 }
 
-// awaitRelief waits until the other nodes own all partitions and have their state. It stops waiting when no other node stays in the cluster.
+// awaitRelief waits until the other nodes own all partitions and have their state. It stops waiting when no other node stays in the
+// cluster.
 func (n *Node) awaitRelief(ctx context.Context) error {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -364,7 +371,8 @@ func (n *Node) awaitRelief(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			if n.owned() == 0 {
-				return fmt.Errorf("states of this node could not be moved, because their owners or copies do not answer (see gamed check): %w", ctx.Err())
+				return fmt.Errorf("states of this node could not be moved, because their owners or copies do not answer (see gamed check): %w",
+					ctx.Err())
 			}
 			return fmt.Errorf("%d partitions could not be moved: %w", n.owned(), ctx.Err())
 		case <-tick.C:

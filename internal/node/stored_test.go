@@ -179,7 +179,9 @@ func TestANodeWithAnotherStoreIsRefused(t *testing.T) {
 	first := startCluster(t, 1, func(c *config.Config) { c.Store, c.DataDir = "files", t.TempDir() })[0]
 	for name, kind := range map[string]string{"none": "mem", "database": "postgres://127.0.0.1:1/down"} {
 		log := &logWatch{text: "the same kind of store"}
-		n := startTelling(t, name, slog.NewTextHandler(log, nil), func(c *config.Config) { c.Store, c.Join = kind, []string{first.Addrs().Gossip} })
+		n := startTelling(t, name, slog.NewTextHandler(log, nil), func(c *config.Config) {
+			c.Store, c.Join = kind, []string{first.Addrs().Gossip}
+		})
 		eventually(t, 10*time.Second, "advice in the log of "+name, log.seen.Load)
 		if ready, _ := n.Ready(); ready || len(first.cluster.Members()) != 1 {
 			t.Errorf("%s: ready: %t; the members are %v", name, ready, first.cluster.Members())

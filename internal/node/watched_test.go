@@ -26,7 +26,9 @@ func TestAWorkerThatDiesTooOftenDrainsTheNode(t *testing.T) {
 		}
 		_ = nodes[0].workers.Tell(playerKey(name), func(*shard.Worker, shard.Entity) { runtime.Goexit() })
 	}
-	eventually(t, 20*time.Second, "the node drains itself", func() bool { return nodes[0].owned() == 0 && nodes[1].owned() == shard.Partitions && !s.Live() })
+	eventually(t, 20*time.Second, "the node drains itself", func() bool {
+		return nodes[0].owned() == 0 && nodes[1].owned() == shard.Partitions && !s.Live()
+	})
 	if ok, why := nodes[0].Ready(); ok {
 		t.Errorf("ready: %v", why)
 	}
@@ -45,7 +47,8 @@ func TestAWorkerThatDiesTooOftenDrainsTheNode(t *testing.T) {
 		t.Errorf("%d restarts", restarts)
 	}
 	letters, err := nodes[1].ops.DeadLetters(t.Context(), nodes[0].name, 3)
-	if err != nil || letters.Total != actor.MaxPanics || len(letters.DeadLetters) != 3 || !strings.Contains(letters.DeadLetters[0].Stack, "Goexit") {
+	if err != nil || letters.Total != actor.MaxPanics || len(letters.DeadLetters) != 3 ||
+		!strings.Contains(letters.DeadLetters[0].Stack, "Goexit") {
 		t.Errorf("dead letters, asked of the other node: %v %+v", err, letters)
 	}
 }

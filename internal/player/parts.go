@@ -62,7 +62,7 @@ func (h host) Commit(_ *shard.Worker, pt *entity.Part, out *part.Outcome, snapsh
 
 // Execute implements entity.Host.
 func (h host) Execute(_ *shard.Worker, _ *entity.Part, e *part.Effect) bool {
-	switch e.Kind { //nolint:exhaustive // the runtime executes the others, or only rooms have them
+	switch e.Kind { // the runtime executes the others, or only rooms have them
 	case part.EffectPush:
 		h.player.push(e.Event, e.Payload)
 	case part.EffectAnswer:

@@ -143,7 +143,8 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	}
 	p.finish(w)
 	isOfRoom := e.Kind == envelope.Removed || e.Kind == envelope.AskMember
-	if isAsked := e.Kind == envelope.Call || e.Kind == envelope.Cast || isOfRoom; isAsked && p.isBlank() { // clients choose the names that games ask about
+	// clients choose the names that games ask about
+	if isAsked := e.Kind == envelope.Call || e.Kind == envelope.Cast || isOfRoom; isAsked && p.isBlank() {
 		w.Evict()
 	}
 }

@@ -301,10 +301,8 @@ func (r *rig) conn(conn uint64) heard {
 			rest = append(rest, s)
 			continue
 		}
-		switch {
-		case s.Kind == envelope.AskOpen:
-			h.asked = true
-		case s.Kind == envelope.AskSeen:
+		h.asked = h.asked || s.Kind == envelope.AskOpen
+		if s.Kind == envelope.AskSeen {
 			h.probes++
 		}
 		h.parse(r.t, s.Payload)

@@ -60,6 +60,7 @@ func (ps *Partitions) Receive(from envelope.NodeID, e *envelope.Envelope) {
 		if envelope.Unmarshal(e.Payload, &m) == nil {
 			p.sync(from, &m)
 		}
+	default: // the other kinds are not for partitions
 	}
 }
 

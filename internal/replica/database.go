@@ -88,8 +88,9 @@ func (k *Keeper) hasGoneBack(before, now []store.Version) bool {
 	return isBehind
 }
 
-// Refusal returns why the database has refused this process ever since it started, or nil. Such a node must not count as ready, or a rollout
-// would give all nodes the wrong password. A node that is refused later stays ready: all nodes are then, and games go on without a store.
+// Refusal returns why the database has refused this process ever since it started, or nil. Such a node must not count as ready, or a
+// rollout would give all nodes the wrong password. A node that is refused later stays ready: all nodes are then, and games go on without a
+// store.
 func (k *Keeper) Refusal() error {
 	if k == nil {
 		return nil

@@ -60,7 +60,8 @@ func (p *partition) share(r *Record, all *state.Change) {
 }
 
 func (p *partition) wholeUpdate(r *Record) update {
-	return update{action: whole, key: r.key, version: r.version, isDurable: p.stored.Before(r.durable), idle: time.Duration(p.all.now.Load() - r.changed)}
+	return update{action: whole, key: r.key, version: r.version, isDurable: p.stored.Before(r.durable),
+		idle: time.Duration(p.all.now.Load() - r.changed)}
 }
 
 // sendLater notes that a follower needs the whole state of an entity.

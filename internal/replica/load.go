@@ -232,8 +232,8 @@ func endOf(page []store.Entry) string {
 	return page[len(page)-1].Key
 }
 
-// compare answers a listing: it asks for the entities that differ in this node's files, or that the owner does not have. It leaves out those
-// in memory, because the updates of the round take care of them.
+// compare answers a listing: it asks for the entities that differ in this node's files, or that the owner does not have. It leaves out
+// those in memory, because the updates of the round take care of them.
 func (p *partition) compare(id roundID, l *listing) {
 	theirs, ok := parseEntries(l.Entries)
 	if !ok || p.all.opt.Store != store.InFiles {

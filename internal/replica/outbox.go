@@ -306,7 +306,8 @@ func (policy *Policy) PlaceOf(key string) Place {
 	return Place{policy.Router.Table().PartTerm[part], part}
 }
 
-// Elsewhere reports whether the partition was taken over since at was recorded. A call that was sent before may then be lost, or its answer.
+// Elsewhere reports whether the partition was taken over since at was recorded. A call that was sent before may then be lost, or its
+// answer.
 func (policy *Policy) Elsewhere(at Place) bool {
 	return at.term != 0 && policy.Router.Table().PartTerm[at.part] != at.term
 }

@@ -20,7 +20,8 @@ import (
 
 // A simulation of one partition on a few nodes under one seed. Tables come from a leader that keeps the rules; they reach nodes late and
 // one after the other. Links break and lose what is on its way; nodes crash as long as another one that has everything lives. Clients send
-// commands again until they are answered. In the end every acknowledged command took effect exactly once, and every copy has the same state.
+// commands again until they are answered. In the end every acknowledged command took effect exactly once, and every copy has the same
+// state.
 func TestSimPartitions(t *testing.T) {
 	seeds := 100
 	if n, err := strconv.Atoi(os.Getenv("GAMED_SIM_SEEDS")); err == nil {
@@ -33,7 +34,8 @@ func TestSimPartitions(t *testing.T) {
 	for seed := first; seed <= seeds; seed++ {
 		w := newPartWorld(uint64(seed))
 		if why := w.play(); why != "" {
-			t.Fatalf("seed %d (GAMED_SIM_SEED=%d go test -run SimPartitions ./internal/replica): %s\n%s", seed, seed, why, strings.Join(w.trace, "\n"))
+			t.Fatalf("seed %d (GAMED_SIM_SEED=%d go test -run SimPartitions ./internal/replica): %s\n%s", seed, seed, why,
+				strings.Join(w.trace, "\n"))
 		}
 	}
 }
@@ -118,7 +120,8 @@ func newPartWorld(seed uint64) *partWorld {
 	n := 3 + int(seed%3)
 	t := &shard.Table{Cluster: 1}
 	for i := range n {
-		t.Members = append(t.Members, shard.Member{ID: shard.MemberID(i + 1), Node: envelope.NodeID{Name: fmt.Sprint("n", i), Boot: uint64(i + 1)}})
+		t.Members = append(t.Members,
+			shard.Member{ID: shard.MemberID(i + 1), Node: envelope.NodeID{Name: fmt.Sprint("n", i), Boot: uint64(i + 1)}})
 	}
 	w.tables, w.seats = []*shard.Table{t}, seats{owner: none, filling: none}
 	w.write(func(s *seats) { s.owner = 0 })

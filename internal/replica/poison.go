@@ -40,7 +40,8 @@ func (ps *Partitions) Poison(key string, command uint64) {
 func (o *Outbox) Poisonous(command uint64) *part.Answer {
 	for b := o.poisons; len(b) >= 8; b = b[8:] {
 		if binary.BigEndian.Uint64(b) == command {
-			return &part.Answer{Set: true, Code: protocol.CodeInvalid, Retry: -1, Text: "the handler of this command did not return; it is not executed again"}
+			return &part.Answer{Set: true, Code: protocol.CodeInvalid, Retry: -1,
+				Text: "the handler of this command did not return; it is not executed again"}
 		}
 	}
 	return nil

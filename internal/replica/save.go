@@ -11,8 +11,8 @@ import (
 	"gamed/internal/store"
 )
 
-// This file decides what is written to the store. Changes collect in their records. The Keeper seals them into one batch for each partition,
-// and writes it as soon as that is allowed. A partition has one batch at a time, so its batches arrive in order.
+// This file decides what is written to the store. Changes collect in their records. The Keeper seals them into one batch for each
+// partition, and writes it as soon as that is allowed. A partition has one batch at a time, so its batches arrive in order.
 
 // storing is what the partitions of a node share with its Keeper.
 type storing struct {
@@ -258,8 +258,8 @@ func (p *partition) unseal() {
 	p.saving.sealed, p.saving.isLocked = nil, false
 }
 
-// mayWrite reports whether a batch may go to the store. A database gets only what all copies have (rule 1), and only in a term in which they
-// have answered (rule 2). A copy that survives alone can then tell by the database's term whether it has missed something.
+// mayWrite reports whether a batch may go to the store. A database gets only what all copies have (rule 1), and only in a term in which
+// they have answered (rule 2). A copy that survives alone can then tell by the database's term whether it has missed something.
 func (p *partition) mayWrite(b *sealedBatch) bool {
 	if p.all.opt.Store == store.InFiles {
 		return true
@@ -342,7 +342,8 @@ func (b *sealedBatch) size() (bytes int) {
 
 // forStore decodes a batch. It needs no lock, because a batch does not change once it is taken.
 func (b *sealedBatch) forStore() store.Batch {
-	out := store.Batch{Part: b.part, Erase: b.erase, Term: b.term, Serial: b.serial, After: b.after, Writes: make([]store.Write, len(b.records))}
+	out := store.Batch{Part: b.part, Erase: b.erase, Term: b.term, Serial: b.serial, After: b.after,
+		Writes: make([]store.Write, len(b.records))}
 	for i, u := range b.changes {
 		w := store.Write{Key: b.records[i].key, Version: u.version, IsWhole: u.kind == allChanges, Edits: u.changes.Edits()}
 		if w.IsWhole {

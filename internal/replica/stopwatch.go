@@ -6,8 +6,8 @@ import (
 	"gamed/internal/store"
 )
 
-// stopwatch measures how long the copies take to confirm a change. Each partition measures at most one change a second, so that most commits
-// read no clock. The partition's lock guards it.
+// stopwatch measures how long the copies take to confirm a change. Each partition measures at most one change a second, so that most
+// commits read no clock. The partition's lock guards it.
 type stopwatch struct {
 	change store.Version // the change that is being measured; zero: none
 	began  time.Time

@@ -46,7 +46,7 @@ func (o host) Undo() {
 
 // Execute implements entity.Host.
 func (o host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
-	switch h := o.home; e.Kind { //nolint:exhaustive // the runtime executes the others, or only players have them
+	switch h := o.home; e.Kind { // the runtime executes the others, or only players have them
 	case part.EffectJoined:
 		h.join(w.Now(), e.Name)
 		h.moves.joined = e.Name

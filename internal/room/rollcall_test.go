@@ -87,7 +87,8 @@ func TestTheRollComesInPages(t *testing.T) {
 		pages := next.of(envelope.RollCall)
 		slices.SortFunc(pages, func(a, b sent) int { return len(b.Payload) - len(a.Payload) })
 		last := fmt.Sprintf("p%05d", rollPage-1)
-		if len(pages) != 2 || pageOf(pages[0]).After != "" || pageOf(pages[0]).UpTo != last || pageOf(pages[1]).After != last || pageOf(pages[1]).UpTo != "" {
+		if len(pages) != 2 || pageOf(pages[0]).After != "" || pageOf(pages[0]).UpTo != last || pageOf(pages[1]).After != last ||
+			pageOf(pages[1]).UpTo != "" {
 			t.Fatalf("%d pages", len(pages))
 		}
 	})

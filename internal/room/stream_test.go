@@ -32,6 +32,7 @@ func (r *rig) resume(player string, conn uint64, seen int64) (answer sent, attac
 			answer = s
 		case envelope.Attach:
 			attach = &s
+		default:
 		}
 	}
 	return answer, attach
@@ -251,6 +252,7 @@ func TestAPlayerInManyRoomsMayLimitAReplay(t *testing.T) {
 					missed = s.Flags.Has(envelope.FlagMissed)
 				case envelope.Attach:
 					got = offsets(t, s.Payload)
+				default:
 				}
 			}
 			return missed, got

@@ -11,7 +11,8 @@ import (
 // the holder of mu may read the item that is being handled: its memory is not reused before the next claim. The holder may also change the
 // items behind it.
 type claims struct {
-	at    atomic.Uint64 // the bits stopped and idle, the number of the batch, and how many of its items were claimed; no two steps have the same value
+	// the bits stopped and idle, the number of the batch, and how many of its items were claimed; no two steps have the same value
+	at    atomic.Uint64
 	mu    sync.Mutex
 	batch []item // belongs to the worker, and to the holder of mu while the worker is stopped
 	turn  uint64 // number of batches begun; belongs to the worker

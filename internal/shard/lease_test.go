@@ -56,7 +56,8 @@ func (l *leased) grant(d time.Duration) { l.until.Store((time.Since(l.start) + d
 
 func (l *leased) post(key string, ref uint64) {
 	l.t.Helper()
-	if err := l.Post(&envelope.Envelope{Kind: envelope.Cast, Key: key, Part: PartitionOf(key), Ref: ref, Payload: []byte(strconv.FormatUint(ref, 10))}); err != nil {
+	if err := l.Post(&envelope.Envelope{Kind: envelope.Cast, Key: key, Part: PartitionOf(key), Ref: ref,
+		Payload: []byte(strconv.FormatUint(ref, 10))}); err != nil {
 		l.t.Fatal(err)
 	}
 }

@@ -88,7 +88,8 @@ func TestEntitiesAreLoaded(t *testing.T) {
 				t.Errorf("%d loads", n)
 			}
 			post("player/ann", 5)
-			if want := []string{"player/unknown1 4", "player/ann8 1", "player/ann9 2", "player/ann10 3", "player/ann11 5"}; !slices.Equal(got, want) {
+			if want := []string{"player/unknown1 4", "player/ann8 1", "player/ann9 2", "player/ann10 3", "player/ann11 5"}; !slices.Equal(got,
+				want) {
 				t.Errorf("handled %q, want %q", got, want)
 			}
 

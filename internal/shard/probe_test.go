@@ -50,7 +50,8 @@ type refusal struct {
 }
 
 func newTrace() *trace {
-	return &trace{handled: map[string]int{}, made: map[string]int{}, left: map[string]int{}, moved: map[string]int{}, rebased: map[string]int{}}
+	return &trace{handled: map[string]int{}, made: map[string]int{}, left: map[string]int{}, moved: map[string]int{},
+		rebased: map[string]int{}}
 }
 
 func (t *trace) add(m map[string]int, key string) {

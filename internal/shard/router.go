@@ -34,8 +34,8 @@ type Local interface {
 // and do not block.
 //
 // Messages that one goroutine sends to one key arrive in order. A call or cast that reaches a node which no longer owns the key is dropped:
-// on a second way it could fall behind later ones. Callers send their calls again when they get the new table (rule 5). Messages whose order
-// does not matter, such as answers, come back to their sender's node and are routed again.
+// on a second way it could fall behind later ones. Callers send their calls again when they get the new table (rule 5). Messages whose
+// order does not matter, such as answers, come back to their sender's node and are routed again.
 type Router struct {
 	self  NodeID
 	table atomic.Pointer[Table]

@@ -7,7 +7,8 @@ import (
 	"gamed/internal/state"
 )
 
-// Stepper is a worker without a goroutine, a mailbox or a clock. Its caller says what happens and when, so a test of a game needs no waiting.
+// Stepper is a worker without a goroutine, a mailbox or a clock. Its caller says what happens and when, so a test of a game needs no
+// waiting.
 type Stepper struct{ *Worker }
 
 // NewStepper makes a worker whose time is now. Of the options it uses New and Panicked.

@@ -236,8 +236,8 @@ func (t *Table) Short() (short PartSet) {
 // Full reports whether no partition is short of copies.
 func (t *Table) Full() bool { return t.Short() == PartSet{} }
 
-// Degraded reports whether a member is missing, the cluster has too few nodes for its copies, or a holder that was taken out is not replaced
-// yet. A single node is no cluster yet, and a join alone degrades nothing.
+// Degraded reports whether a member is missing, the cluster has too few nodes for its copies, or a holder that was taken out is not
+// replaced yet. A single node is no cluster yet, and a join alone degrades nothing.
 func (t *Table) Degraded() bool {
 	hasTooFewNodes := len(t.Nodes) > 1 && len(t.Nodes) <= t.WantCopies
 	if len(t.Missing) > 0 || hasTooFewNodes {

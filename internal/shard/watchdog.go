@@ -186,7 +186,8 @@ func (d *watchdog) rise(now time.Time, w *Worker, s *sight, at uint64, was actor
 
 func (d *watchdog) tell(w *Worker, s *sight, was actor.Level, lasted time.Duration, stack string) {
 	if f := w.all.opt.Delayed; f != nil {
-		f(Delay{Worker: w.all.nameOf(w), Level: s.level, Was: was, Key: s.key, What: s.what, For: lasted, Stack: stack, Command: w.command.Load()})
+		f(Delay{Worker: w.all.nameOf(w), Level: s.level, Was: was, Key: s.key, What: s.what, For: lasted, Stack: stack,
+			Command: w.command.Load()})
 	}
 }
 
@@ -251,7 +252,8 @@ const maxOwn = 100
 func (ws *Workers) Status() (list []WorkerStatus) {
 	own := 0
 	for i, w := range ws.all() {
-		st := WorkerStatus{Name: ws.nameOf(w), Entities: int(w.count.Load()), Waiting: w.box.Len(), Restarts: w.restarts.Load(), Refusing: w.refusing.Load()}
+		st := WorkerStatus{Name: ws.nameOf(w), Entities: int(w.count.Load()), Waiting: w.box.Len(), Restarts: w.restarts.Load(),
+			Refusing: w.refusing.Load()}
 		ws.dog.mu.Lock()
 		if s := ws.dog.seen[w]; s != nil && s.level > actor.Fine {
 			st.Level, st.Key, st.What, st.For = s.level, s.key, s.what, s.lasted

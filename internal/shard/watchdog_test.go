@@ -56,7 +56,8 @@ func TestABlockedHandlerIsToldOfAndItsCallersAreRefused(t *testing.T) {
 				t.Fatalf("a cast: %v", err)
 			}
 			st := stuck(ws)
-			if st == nil || st.Level != actor.Stuck || st.Key != "player/ann" || st.What != "call bad: block" || !st.Refusing || st.For < time.Second {
+			if st == nil || st.Level != actor.Stuck || st.Key != "player/ann" || st.What != "call bad: block" || !st.Refusing ||
+				st.For < time.Second {
 				t.Fatalf("status %+v", st)
 			}
 			other := asks(keyIn(PartitionOf("player/ann")+1, "bob"), 0)

@@ -253,15 +253,16 @@ func TestRebaseGivesAwayWhatMoved(t *testing.T) {
 		given := map[string]string{}
 		done := make(chan struct{})
 		ws.Each(func(w *Worker) {
-			w.Release(func(part uint16) bool { return part == 1 }, func(NodeID) bool { return true }, func(key string, part uint16, whole *state.Change) {
-				s := state.Sections{}
-				if err := s.Apply(whole.Append(nil)); err != nil || part != 2 {
-					t.Errorf("given %s of %d: %v", key, part, err)
-				}
-				mu.Lock()
-				defer mu.Unlock()
-				given[key] = string(s["count"])
-			})
+			w.Release(func(part uint16) bool { return part == 1 }, func(NodeID) bool { return true },
+				func(key string, part uint16, whole *state.Change) {
+					s := state.Sections{}
+					if err := s.Apply(whole.Append(nil)); err != nil || part != 2 {
+						t.Errorf("given %s of %d: %v", key, part, err)
+					}
+					mu.Lock()
+					defer mu.Unlock()
+					given[key] = string(s["count"])
+				})
 		}, func() { close(done) })
 		<-done
 		if len(given) != 1 || given[goes] != "2" {

@@ -41,7 +41,8 @@ func (Unreadable) Restore([]byte) error { return errors.ErrUnsupported }
 // Timer implements part.Timed. It sets the timer again, so that the repaired version gets it.
 func (Unreadable) Timer(c *part.Context, name string) { c.After(name, 10*time.Second) }
 
-// Delivered implements part.Deliverer. It fails, because the server then keeps the outcome. Otherwise a refused payment would never come back.
+// Delivered implements part.Deliverer. It fails, because the server then keeps the outcome. Otherwise a refused payment would never come
+// back.
 func (Unreadable) Delivered(*part.Context, *part.Delivery) {
 	panic("this version of the game cannot read the saved state")
 }

@@ -61,6 +61,7 @@ func (p plan) attempts(q int, right int64, choices int, open time.Duration, out 
 		return []attempt{{after: open + 300*time.Millisecond + rand64(r, 300*time.Millisecond), choice: right}}
 	case silent:
 		return nil
+	case once:
 	}
 	return []attempt{{after: at, choice: right}}
 }

@@ -91,6 +91,7 @@ func (w *webSocket) part() (more bool, err error) {
 		return false, err
 	case ws.OpPong:
 		return false, nil
+	case ws.OpContinuation, ws.OpText, ws.OpBinary:
 	}
 	if w.message = append(w.message, body...); h.Fin && len(w.message) > 0 {
 		w.frame = append(binary.BigEndian.AppendUint32(nil, uint32(len(w.message))), w.message...)

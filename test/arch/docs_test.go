@@ -114,7 +114,8 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 
 func TestDocumentRulesBite(t *testing.T) {
 	dir := write(t, map[string]string{
-		"shard/a.go":      "package shard\nimport \"net\"\nvar _ net.Conn\ntype Router struct{ Table int }\nfunc (r *Router) Route() {}\nconst None = 1\n",
+		"shard/a.go": "package shard\nimport \"net\"\nvar _ net.Conn\ntype Router struct{ Table int }\nfunc (r *Router) Route() {}\nconst " +
+			"None = 1\n",
 		"shard/a_test.go": "package shard\nimport \"testing\"\nfunc TestRoute(t *testing.T) {}\n",
 	})
 	pkgs := parse(t, dir)

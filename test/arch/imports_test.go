@@ -65,12 +65,14 @@ var only = map[string]struct {
 	allowed []string
 	why     string
 }{
-	"protocol":             {nil, "clients of other programs vendor it alone"},
-	"internal/config":      {[]string{"internal/config/textfile"}, "it is a leaf, so that every command and test can have it"},
-	"game":                 {[]string{"protocol", "internal/entity/part"}, "authors see no server in what they write against"},
-	"games":                {[]string{"game", "protocol"}, "the games in the box are examples and must use nothing that an author does not have"},
-	"client":               {[]string{"game", "protocol"}, "a player's program must not carry the server"},
-	"examples":             {[]string{"game", "protocol", "game/gametest", "games", "client", "."}, "they show what a module of its own can do, which cannot import internal packages"},
+	"protocol":        {nil, "clients of other programs vendor it alone"},
+	"internal/config": {[]string{"internal/config/textfile"}, "it is a leaf, so that every command and test can have it"},
+	"game":            {[]string{"protocol", "internal/entity/part"}, "authors see no server in what they write against"},
+	"games": {[]string{"game", "protocol"},
+		"the games in the box are examples and must use nothing that an author does not have"},
+	"client": {[]string{"game", "protocol"}, "a player's program must not carry the server"},
+	"examples": {[]string{"game", "protocol", "game/gametest", "games", "client", "."},
+		"they show what a module of its own can do, which cannot import internal packages"},
 	"internal/auth":        {[]string{"protocol", "internal/config/textfile"}, "who may play is decided by keys and tokens alone"},
 	"internal/shard/actor": {[]string{"internal/cluster/clock", "internal/envelope", "protocol"}, "it knows no games and no network"},
 	"internal/admin":       {[]string{"internal/config", "internal/limit", "protocol"}, "it is HTTP only and declares the interface it needs"},
@@ -81,19 +83,22 @@ var homes = map[string]struct {
 	allowed []string
 	why     string
 }{
-	"github.com/hashicorp/memberlist":                         {[]string{"internal/cluster"}, "membership may be replaced without touching anything else"},
-	"github.com/buraksezer/consistent":                        {[]string{"internal/cluster"}, "others see the table, not how it was computed"},
-	"github.com/anishathalye/porcupine":                       {[]string{"loadtest"}, "it judges histories, and the server does not need it"},
-	"github.com/golang-jwt/jwt":                               {[]string{"internal/auth"}, "one place decides which tokens are good"},
-	"github.com/go-jose/go-jose":                              {[]string{"internal/auth"}, "one place decides which keys are good"},
-	"github.com/jackc/pgx":                                    {[]string{"internal/store"}, "the store is an interface"},
-	"go.etcd.io/raft":                                         {[]string{"internal/cluster"}, "others see the table, not how it was agreed"},
-	"github.com/cockroachdb/pebble":                           {[]string{"internal/store"}, "the store is an interface"},
-	"go.etcd.io/bbolt":                                        {[]string{"internal/store"}, "the store is an interface"},
-	"github.com/vmihailenco/msgpack":                          {[]string{"internal/entity/part", "internal/envelope", "games"}, "hostile bytes kill it, so they are scanned first"},
-	"github.com/spf13/cobra":                                  {[]string{"internal/cli", "cmd", ".", "loadtest"}, "packages are used by tests and other programs, which have no command line"},
-	"gopkg.in/yaml.v3":                                        {nil, "the YAML library is goccy/go-yaml"},
-	"encoding/gob":                                            {nil, "what travels is msgpack with a hand-written codec"},
+	"github.com/hashicorp/memberlist": {[]string{"internal/cluster"},
+		"membership may be replaced without touching anything else"},
+	"github.com/buraksezer/consistent":  {[]string{"internal/cluster"}, "others see the table, not how it was computed"},
+	"github.com/anishathalye/porcupine": {[]string{"loadtest"}, "it judges histories, and the server does not need it"},
+	"github.com/golang-jwt/jwt":         {[]string{"internal/auth"}, "one place decides which tokens are good"},
+	"github.com/go-jose/go-jose":        {[]string{"internal/auth"}, "one place decides which keys are good"},
+	"github.com/jackc/pgx":              {[]string{"internal/store"}, "the store is an interface"},
+	"go.etcd.io/raft":                   {[]string{"internal/cluster"}, "others see the table, not how it was agreed"},
+	"github.com/cockroachdb/pebble":     {[]string{"internal/store"}, "the store is an interface"},
+	"go.etcd.io/bbolt":                  {[]string{"internal/store"}, "the store is an interface"},
+	"github.com/vmihailenco/msgpack": {[]string{"internal/entity/part", "internal/envelope", "games"},
+		"hostile bytes kill it, so they are scanned first"},
+	"github.com/spf13/cobra": {[]string{"internal/cli", "cmd", ".", "loadtest"},
+		"packages are used by tests and other programs, which have no command line"},
+	"gopkg.in/yaml.v3": {nil, "the YAML library is goccy/go-yaml"},
+	"encoding/gob":     {nil, "what travels is msgpack with a hand-written codec"},
 	"github.com/prometheus/client_golang/prometheus/promauto": {nil, "it registers globally; several nodes share a test process"},
 }
 
@@ -122,7 +127,8 @@ func judgeImports(pkgs map[string]*pkg) (findings []string) {
 		for to, files := range p.imports {
 			at := files[0]
 			if home, ok := familyOf(homes, to); ok && !slices.Contains(homes[home].allowed, family) {
-				findings = append(findings, fmt.Sprintf("%s imports %s: it belongs to %v only, because %s", at, to, homes[home].allowed, homes[home].why))
+				findings = append(findings,
+					fmt.Sprintf("%s imports %s: it belongs to %v only, because %s", at, to, homes[home].allowed, homes[home].why))
 			}
 			target, ours := strings.CutPrefix(to, module+"/")
 			if !ours {
@@ -132,11 +138,13 @@ func judgeImports(pkgs map[string]*pkg) (findings []string) {
 			switch {
 			case !ok || other == family:
 			case families[other] >= families[family]:
-				findings = append(findings, fmt.Sprintf("%s imports %s: imports point down (level %d to %d). Declare a 1-4 method interface where it is needed and let internal/node join the two",
+				findings = append(findings, fmt.Sprintf("%s imports %s: imports point down (level %d to %d). "+
+					"Declare a 1-4 method interface where it is needed and let internal/node join the two",
 					at, to, families[family], families[other]))
 			default:
 				if rule, narrow := only[family]; narrow && !slices.Contains(rule.allowed, other) {
-					findings = append(findings, fmt.Sprintf("%s imports %s: %s may import %v of ours only, because %s", at, to, family, rule.allowed, rule.why))
+					findings = append(findings,
+						fmt.Sprintf("%s imports %s: %s may import %v of ours only, because %s", at, to, family, rule.allowed, rule.why))
 				}
 			}
 		}
@@ -183,7 +191,8 @@ func judgeComments(pkgs map[string]*pkg) (findings []string) {
 			findings = append(findings, p.path+" has no package comment: say what it is, its promises, what blocks")
 		case len(p.doc) > 1:
 			slices.Sort(p.doc)
-			findings = append(findings, fmt.Sprintf("%s has %d package comments (%s): godoc joins them in no order one would want", p.path, len(p.doc), strings.Join(p.doc, ", ")))
+			findings = append(findings, fmt.Sprintf("%s has %d package comments (%s): godoc joins them in no order one would want", p.path,
+				len(p.doc), strings.Join(p.doc, ", ")))
 		}
 	}
 	return findings

@@ -147,8 +147,8 @@ func TestReadmeCommands(t *testing.T) {
 	}
 }
 
-// TestAGameIsShort: a game, its test and a server that plays it take less than 40 lines. README.md shows them as they are in examples/button,
-// where they are tested, and its commands make a module of them.
+// TestAGameIsShort: a game, its test and a server that plays it take less than 40 lines. README.md shows them as they are in
+// examples/button, where they are tested, and its commands make a module of them.
 func TestAGameIsShort(t *testing.T) {
 	readme, lines := read(t, "README.md"), 0
 	for _, file := range []string{"button.go", "button_test.go"} {

@@ -246,7 +246,8 @@ func judge(t *testing.T, guests []*guest) {
 			t.Errorf("%s: %d sessions, %d times the room's state; want 1 and 1", g.name, g.sessions, g.states)
 		}
 		if len(g.heard) != total || !slices.Equal(g.heard, first.heard) {
-			t.Errorf("%s heard %d of %d words, not all of them once and in the order of %s:\n%q\n%q", g.name, len(g.heard), total, first.name, g.heard, first.heard)
+			t.Errorf("%s heard %d of %d words, not all of them once and in the order of %s:\n%q\n%q", g.name, len(g.heard), total, first.name,
+				g.heard, first.heard)
 		}
 		if !slices.Equal(g.show, first.show) {
 			t.Errorf("%s saw another show than %s:\n%s\n%s", g.name, first.name, strings.Join(g.show, "\n"), strings.Join(first.show, "\n"))

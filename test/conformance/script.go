@@ -27,7 +27,8 @@ type Step struct {
 var verbs = map[string]bool{
 	"do": true, "see": true, "many": true, // what the app does and sees
 	"C": true, "S": true, "welcome": true, // frames
-	"at": true, "cut": false, "end": false, "part": true, "drip": true, "garbage": false, "hang": false, "quiet": true, // what the network does
+	// what the network does
+	"at": true, "cut": false, "end": false, "part": true, "drip": true, "garbage": false, "hang": false, "quiet": true,
 }
 
 // Load reads a transcript.

@@ -156,7 +156,8 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 	for i := range 40 {
 		play(t, nodes[i%5].Addrs().Players, fmt.Sprintf("player-%d", i), time.Duration(100+5*i)*time.Millisecond)
 	}
-	await(ctx, t, 10*time.Second, "40 players in the sums", "document.getElementById('sums').textContent.includes('40players') || document.getElementById('sums').textContent.includes('players40')")
+	await(ctx, t, 10*time.Second, "40 players in the sums",
+		"document.getElementById('sums').textContent.includes('40players') || document.getElementById('sums').textContent.includes('players40')")
 	if *screenshots != "" {
 		time.Sleep(25 * time.Second) // time for the charts to get some data
 	}

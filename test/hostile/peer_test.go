@@ -79,6 +79,7 @@ func (p *peer) next(kind protocol.Kind) ([]byte, error) {
 		case protocol.KindGoaway:
 			g, _ := protocol.ParseGoaway(b)
 			return nil, fmt.Errorf("wait for a frame of kind %d: GOAWAY %s: %s", kind, g.Code, g.Reason)
+		default:
 		}
 	}
 }

@@ -100,7 +100,8 @@ func (c *client) logf(format string, args ...any) {
 
 func (c *client) call(topic, event string, payload part.Payload, amount int64, to *client) {
 	c.ref++
-	c.open = append(c.open, &call{ref: c.ref, event: event, frame: protocol.AppendCall(nil, c.ref, topic, event, payload), amount: amount, to: to, made: c.w.now(),
+	c.open = append(c.open, &call{ref: c.ref, event: event, frame: protocol.AppendCall(nil, c.ref, topic, event, payload), amount: amount,
+		to: to, made: c.w.now(),
 		before: c.deposits, due: 1})
 }
 

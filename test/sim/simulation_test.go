@@ -80,7 +80,8 @@ func (w *world) build(nodes, copies int, quorum bool, kind string) {
 		w.start(slot)
 	}
 	for i := range 14 {
-		c := &client{w: w, rnd: rand.New(rand.NewPCG(w.rnd.Uint64(), 3)), name: fmt.Sprint("p", i), heard: map[string]uint64{}, words: map[string]bool{}}
+		c := &client{w: w, rnd: rand.New(rand.NewPCG(w.rnd.Uint64(), 3)), name: fmt.Sprint("p", i), heard: map[string]uint64{},
+			words: map[string]bool{}}
 		c.call("bank:", "deposit", part.NewMap().Int("amount", 1000*transferred).Payload(), 1000*transferred, nil)
 		if c.isVisitor = i >= 8; !c.isVisitor {
 			c.call(lobby, "join", nil, 0, nil)
@@ -148,7 +149,8 @@ func (w *world) wrong() string {
 			return fmt.Sprintf("%s has %d, acknowledged were %d, and %d unknown", c.name, c.balance, c.want, c.unknown)
 		}
 		for _, speaker := range w.clients {
-			if i := slices.IndexFunc(speaker.said, func(word string) bool { return !c.words[word] }); i >= 0 && !c.missed && !w.forks && !c.isVisitor {
+			if i := slices.IndexFunc(speaker.said, func(word string) bool { return !c.words[word] }); i >= 0 && !c.missed && !w.forks &&
+				!c.isVisitor {
 				return fmt.Sprintf("%s has not heard %q", c.name, speaker.said[i])
 			}
 		}

@@ -216,7 +216,8 @@ func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
 			n.w.fail("%v", err)
 		}
 		if *follow != "" && (e.Key == *follow || e.From == *follow || envelope.PlayerPrefix+e.From == *follow) {
-			n.w.logf("  %s to %s: %v %s %s ref %d offset %d flags %x term %d", n.id.Name, to.Name, e.Kind, e.Key, e.Event, e.Ref, e.Offset, e.Flags, e.Term)
+			n.w.logf("  %s to %s: %v %s %s ref %d offset %d flags %x term %d", n.id.Name, to.Name, e.Kind, e.Key, e.Event, e.Ref, e.Offset, e.Flags,
+				e.Term)
 		}
 		o.core.Receive(n.id, &e)
 	})

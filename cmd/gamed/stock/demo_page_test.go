@@ -116,7 +116,8 @@ func (v *visitor) choose(right bool) {
 func (v *visitor) listen() {
 	v.t.Helper()
 	v.do(chromedp.Evaluate[chromedp.Void](`window.notes = [];
-		new MutationObserver(() => notes.push(document.querySelector("#note").innerText)).observe(document.querySelector("#note"), {childList: true})`))
+		new MutationObserver(() => notes.push(document.querySelector("#note").innerText))
+			.observe(document.querySelector("#note"), {childList: true})`))
 }
 
 // hears waits until the page has said something below the choices. The page may show something else by now, because a busy machine looks

@@ -32,7 +32,8 @@ func (d *demo) status() {
 				bots++
 			}
 		}
-		rows = append(rows, cli.Cells("%d\t%s\t%s\thttp://%s/\t%d\t%d\t%d", n.number, state, n.addrs.Players, n.addrs.Admin, v.Term, v.Owned[n.addrs.Node], bots))
+		rows = append(rows, cli.Cells("%d\t%s\t%s\thttp://%s/\t%d\t%d\t%d", n.number, state, n.addrs.Players, n.addrs.Admin, v.Term,
+			v.Owned[n.addrs.Node], bots))
 	}
 	var page strings.Builder
 	cli.Columns(&page, "NODE\tSTATE\tPLAYERS\tCONSOLE\tTERM\tPARTITIONS\tBOTS", rows)
@@ -58,7 +59,8 @@ func (d *demo) botTotals(out io.Writer) {
 		returned += b.returned.Load()
 		lost += b.lost.Load()
 	}
-	fmt.Fprintf(out, "bots: %d of %d connected; answers taken %d, refused %d (out, or too late), without outcome %d; reconnects %d, sessions lost %d\n",
+	fmt.Fprintf(out, "bots: %d of %d connected; answers taken %d, refused %d (out, or too late), without outcome %d; "+
+		"reconnects %d, sessions lost %d\n",
 		up, len(d.bots), answers, refused, failed, returned, lost)
 }
 
@@ -73,7 +75,8 @@ func (d *demo) kill(ctx context.Context, n *demoNode) {
 	bots := d.on(n)
 	n.server.Kill()
 	d.end(n, "killed")
-	d.say("killed node %d: %d partitions, %d of %d bots' sessions, %d bots' connections", n.number, owned, before.held(n.addrs.Node), len(d.bots), bots)
+	d.say("killed node %d: %d partitions, %d of %d bots' sessions, %d bots' connections", n.number, owned, before.held(n.addrs.Node),
+		len(d.bots), bots)
 	start := time.Now()
 	d.without(ctx, n, before, start)
 	_, ok := d.await(ctx, settleTimeout, d.botsBack)
@@ -120,7 +123,8 @@ func (d *demo) drain(ctx context.Context, n *demoNode) {
 	}
 	before := d.picture(ctx, d.running())
 	owned, bots, start := n.server.View().Owned[n.addrs.Node], d.on(n), time.Now()
-	d.say("draining node %d: %d partitions, %d of %d bots' sessions, %d bots' connections", n.number, owned, before.held(n.addrs.Node), len(d.bots), bots)
+	d.say("draining node %d: %d partitions, %d of %d bots' sessions, %d bots' connections", n.number, owned, before.held(n.addrs.Node),
+		len(d.bots), bots)
 	n.cancel()
 	select {
 	case <-n.done:

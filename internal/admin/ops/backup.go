@@ -27,8 +27,8 @@ import (
 //	backup-read   it returns the next lines of its partitions
 //	backup-end
 //
-// Suppose that Bob's share has a transfer from Ann. Then the transfer was sent before any owner started, so Ann's share has it too. The same
-// is true for the outcome on its way back. So a transfer is with Ann, or with Bob, or with both and noted as executed.
+// Suppose that Bob's share has a transfer from Ann. Then the transfer was sent before any owner started, so Ann's share has it too. The
+// same is true for the outcome on its way back. So a transfer is with Ann, or with Bob, or with both and noted as executed.
 
 const (
 	holdFor    = 5 * time.Second  // the longest time for which an owner holds messages back

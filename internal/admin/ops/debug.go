@@ -47,5 +47,6 @@ func (s *Service) debug() (map[string][]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("events: %w", err)
 	}
-	return map[string][]byte{"settings.yaml": settings.Bytes(), "goroutines.txt": stacks.Bytes(), "metrics.txt": metrics.Bytes(), "events.json": events}, nil
+	return map[string][]byte{"settings.yaml": settings.Bytes(), "goroutines.txt": stacks.Bytes(), "metrics.txt": metrics.Bytes(),
+		"events.json": events}, nil
 }

@@ -35,9 +35,12 @@ const (
 )
 
 func newProbes(s *Service, reg prometheus.Registerer) *probes {
-	p := &probes{service: s, seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "gamed", Subsystem: "node", Name: "probe_seconds",
-		Help:    "How long test messages took. worker: until a worker of this node handled one. node: to another node and back, as calls of players on other nodes travel.",
-		Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5}, NativeHistogramBucketFactor: 1.1}, []string{"path"})}
+	p := &probes{service: s, seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "gamed", Subsystem: "node",
+		Name: "probe_seconds",
+		Help: "How long test messages took. worker: until a worker of this node handled one. " +
+			"node: to another node and back, as calls of players on other nodes travel.",
+		Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5}, NativeHistogramBucketFactor: 1.1},
+		[]string{"path"})}
 	for _, path := range []string{"worker", "node"} {
 		p.seconds.WithLabelValues(path)
 	}
@@ -56,7 +59,9 @@ func (p *probes) run(ctx context.Context) {
 	})
 	both.Go(func() {
 		p.repeat(ctx, func() (string, bool) {
-			others := slices.DeleteFunc(p.service.cluster.Members(), func(m cluster.Member) bool { return m.State != "alive" || m.Node == p.service.router.Self() })
+			others := slices.DeleteFunc(p.service.cluster.Members(), func(m cluster.Member) bool {
+				return m.State != "alive" || m.Node == p.service.router.Self()
+			})
 			if len(others) == 0 {
 				return "", false
 			}
@@ -121,9 +126,10 @@ func newConditionMetrics(s *Service) *conditionMetrics {
 		build:    desc("build_info", "1. Joins the name of the node and its version to other series.", "node", "version", "goversion"),
 		ready:    desc("node_ready", "1 while this node takes players."),
 		draining: desc("node_draining", "1 while this node gives everything away, or has."),
-		member:   desc("cluster_member_up", "1 while this node has a link to the member, 0 while it has none. Members that left in order are not listed.", "member"),
-		table:    desc("cluster_table_id", "Differs when the tables of two nodes differ: they are on two sides of a split."),
-		copies:   desc("cluster_partitions_without_copy", "Partitions of this node of which no other node has all acknowledged changes."),
+		member: desc("cluster_member_up",
+			"1 while this node has a link to the member, 0 while it has none. Members that left in order are not listed.", "member"),
+		table:  desc("cluster_table_id", "Differs when the tables of two nodes differ: they are on two sides of a split."),
+		copies: desc("cluster_partitions_without_copy", "Partitions of this node of which no other node has all acknowledged changes."),
 	}
 }
 

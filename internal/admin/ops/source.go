@@ -102,7 +102,8 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 // Table implements admin.Source.
 func (s *Service) Table() admin.Table {
 	t := s.router.Table()
-	out := admin.Table{Term: t.Term, Cluster: t.Cluster.String(), Hash: fmt.Sprintf("%016x", t.Hash()), Full: t.Settled, Partitions: make([]admin.Partition, shard.Partitions)}
+	out := admin.Table{Term: t.Term, Cluster: t.Cluster.String(), Hash: fmt.Sprintf("%016x", t.Hash()), Full: t.Settled,
+		Partitions: make([]admin.Partition, shard.Partitions)}
 	for p := range out.Partitions {
 		owner, _ := t.OwnerOf(uint16(p))
 		copies, filling := copiesOf(t, uint16(p))
@@ -218,12 +219,15 @@ func (s *Service) Events(after uint64) []admin.Event { return s.events.since(aft
 func (s *Service) Stats() admin.Stats {
 	st, t, members := s.stats(), s.router.Table(), s.cluster.Members()
 	out := admin.Stats{Time: time.Now(), Node: s.router.Self().Name, Term: t.Term, Degraded: s.core.Degraded(), Connections: st.Connections,
-		Sessions: st.Sessions, Entities: st.Entities, Calls: st.Calls, Failed: st.Failed, Forwarded: s.core.Sent(), Pushes: s.core.Relays.Pushes()}
+		Sessions: st.Sessions, Entities: st.Entities, Calls: st.Calls, Failed: st.Failed,
+		Forwarded: s.core.Sent(), Pushes: s.core.Relays.Pushes()}
 	owns := partitions(t)
 	for i, o := range s.askAll(s.ctx, members, "") {
 		m := members[i]
-		row := admin.NodeStats{Node: m.Node.Name, State: m.State, Version: m.Version, RTT: float64(m.RTT.Microseconds()) / 1000, Partitions: owns[m.Node],
-			Connections: o.Connections, Sessions: o.Sessions, Calls: o.Calls, Pushes: o.Pushes, Failed: o.Failed, Memory: o.Memory, LatencyMS: o.LatencyMS, Links: append([]string{}, o.Links...)}
+		row := admin.NodeStats{Node: m.Node.Name, State: m.State, Version: m.Version, RTT: float64(m.RTT.Microseconds()) / 1000,
+			Partitions:  owns[m.Node],
+			Connections: o.Connections, Sessions: o.Sessions, Calls: o.Calls, Pushes: o.Pushes,
+			Failed: o.Failed, Memory: o.Memory, LatencyMS: o.LatencyMS, Links: append([]string{}, o.Links...)}
 		if o.err != nil {
 			row.Error = o.err.Error()
 		}
@@ -306,7 +310,8 @@ func (s *Service) stats() nodeStats {
 	entities, _ := s.workers.Entities()
 	links, detours := s.linkedTo()
 	return nodeStats{Connections: s.listener.Count(), Sessions: int(s.core.Players.Metrics.Live()), Entities: entities,
-		Calls: s.core.Players.Metrics.Count(), Failed: s.core.Players.Metrics.Failures(), Pushes: s.core.Relays.Pushes(), Memory: s.opt.Memory.Used(), Version: s.opt.Version,
+		Calls: s.core.Players.Metrics.Count(), Failed: s.core.Players.Metrics.Failures(), Pushes: s.core.Relays.Pushes(),
+		Memory: s.opt.Memory.Used(), Version: s.opt.Version,
 		LatencyMS: float64(s.probes.slowest().Microseconds()) / 1000, Links: links, Detours: detours}
 }
 

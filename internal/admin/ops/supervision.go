@@ -28,8 +28,9 @@ func (s *Service) supervision() admin.SupervisedNode {
 		if w.Refusing && w.For == 0 {
 			state = "resting"
 		}
-		out.Workers = append(out.Workers, admin.SupervisedWorker{Worker: w.Name, State: state, Entities: w.Entities, Mailbox: w.Waiting, Restarts: w.Restarts,
-			Key: w.Key, What: w.What, RunningMS: w.For.Milliseconds()})
+		out.Workers = append(out.Workers,
+			admin.SupervisedWorker{Worker: w.Name, State: state, Entities: w.Entities, Mailbox: w.Waiting, Restarts: w.Restarts,
+				Key: w.Key, What: w.What, RunningMS: w.For.Milliseconds()})
 	}
 	banned, total := s.quarantined(now)
 	out.Quarantines = total
@@ -98,7 +99,8 @@ func (s *Service) Supervision(ctx context.Context) admin.Supervision {
 	for i, m := range members {
 		wg.Go(func() {
 			if err := s.peers.ask(ctx, m.Node, "supervision", "", &out.Nodes[i]); err != nil {
-				out.Nodes[i] = admin.SupervisedNode{Node: m.Node.Name, Workers: []admin.SupervisedWorker{}, Quarantined: []admin.QuarantinedEntity{}, Error: err.Error()}
+				out.Nodes[i] = admin.SupervisedNode{Node: m.Node.Name, Workers: []admin.SupervisedWorker{}, Quarantined: []admin.QuarantinedEntity{},
+					Error: err.Error()}
 			}
 		})
 	}

@@ -36,7 +36,8 @@ func (wd *watched) init(reg prometheus.Registerer, s *Service) {
 	wd.slow = prometheus.NewCounter(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "actor", Name: "slow_handlers_total",
 		Help: "Messages, timers and tasks that took a worker for 100 ms or more, or up to 20 ms less."})
 	count := func(name, help string, value func() uint64) prometheus.Collector {
-		return prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "actor", Name: name, Help: help}, func() float64 { return float64(value()) })
+		return prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "actor", Name: name, Help: help},
+			func() float64 { return float64(value()) })
 	}
 	gauge := func(name, help string, value func() float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "gamed", Subsystem: "actor", Name: name, Help: help}, value)
@@ -57,13 +58,14 @@ func (wd *watched) init(reg prometheus.Registerer, s *Service) {
 			list, _ := s.quarantined(time.Now())
 			return float64(len(list))
 		}),
-		gauge("longest_handler_seconds", "For how long the slowest of what workers are with has been seen to run; 0 below 80 ms.", func() float64 {
-			longest := time.Duration(0)
-			for _, w := range s.workers.Status() {
-				longest = max(longest, w.For)
-			}
-			return longest.Seconds()
-		}))
+		gauge("longest_handler_seconds", "For how long the slowest of what workers are with has been seen to run; 0 below 80 ms.",
+			func() float64 {
+				longest := time.Duration(0)
+				for _, w := range s.workers.Status() {
+					longest = max(longest, w.For)
+				}
+				return longest.Seconds()
+			}))
 }
 
 // Died stores a dead letter and logs it.
@@ -109,12 +111,14 @@ func (s *Service) Delayed(d shard.Delay) {
 	case actor.Stuck:
 		s.opt.Log.Warn("a worker is stuck: its callers are told that it is busy", args...)
 	case actor.Poisoned:
-		if d.Command == 0 || !s.cluster.Others() { // without other nodes, ending would lose all state; without a known command, the next owner would block too
+		// without other nodes, ending would lose all state; without a known command, the next owner would block too
+		if d.Command == 0 || !s.cluster.Others() {
 			return
 		}
 		s.core.Parts.Poison(d.Key, d.Command)
 		select {
-		case s.poisoned <- fmt.Errorf("a handler of %s has not returned for %v: its stack is in the log; fix the game and start the node again", d.Key, actor.PoisonedAfter):
+		case s.poisoned <- fmt.Errorf("a handler of %s has not returned for %v: its stack is in the log; fix the game and start the node again",
+			d.Key, actor.PoisonedAfter):
 		default:
 		}
 	case actor.Blocked:

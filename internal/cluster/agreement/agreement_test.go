@@ -112,7 +112,8 @@ func FuzzTable(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if again, err := decodeTable(encodeTable(table)); err != nil || again.Owner != table.Owner || !slices.Equal(again.Members, table.Members) {
+		if again, err := decodeTable(encodeTable(table)); err != nil || again.Owner != table.Owner ||
+			!slices.Equal(again.Members, table.Members) {
 			t.Fatalf("it has changed: %v", err)
 		}
 	})

@@ -119,7 +119,8 @@ func (m *Machine) whyNoClaim() string {
 	case c.last.HasDirs:
 		return "the database belongs to another cluster of this name, whose nodes have data directories: start those, or see gamed recover"
 	}
-	return fmt.Sprintf("the database belongs to another cluster of this name. Join that with --join, or stop it: after %v without a sign of life "+
+	return fmt.Sprintf("the database belongs to another cluster of this name. Join that with --join, or stop it: "+
+		"after %v without a sign of life "+
 		"this node takes the database over", store.StillFor)
 }
 
@@ -156,7 +157,8 @@ func (m *Machine) judgeClaim(cluster shard.ClusterID) bool {
 	case c.mismatchSince == 0:
 		c.mismatchSince = m.now + 1 // plus one, because 0 means never
 	case c.asked-c.mismatchSince > mismatchFor && !c.isAsking:
-		m.stop(fmt.Errorf("the database: %w (id %s) than this node (id %s). Give all nodes of a cluster the same --store, and each cluster its own",
+		m.stop(fmt.Errorf("the database: %w (id %s) than this node (id %s). Give all nodes of a cluster the same --store, "+
+			"and each cluster its own",
 			ErrOtherCluster, shard.ClusterID(c.last.Cluster), cluster))
 	}
 	return false
@@ -176,7 +178,8 @@ func (m *Machine) claimResult(ev ClaimResult) {
 	}
 	switch c.last = ev.Claim; {
 	case c.last.Name != "" && c.last.Name != m.cfg.Name:
-		m.stop(fmt.Errorf("the database: %w, %q, and this node's is %q. Give each cluster its own database", ErrOtherCluster, c.last.Name, m.cfg.Name))
+		m.stop(fmt.Errorf("the database: %w, %q, and this node's is %q. Give each cluster its own database", ErrOtherCluster, c.last.Name,
+			m.cfg.Name))
 	case c.taking != 0 && c.last.Cluster == uint64(c.taking):
 		m.tookClaim(ev.Terms)
 	case m.log != nil && !m.wentBack() && m.judgeClaim(m.table.Cluster):

@@ -64,7 +64,8 @@ func (m *Machine) seekCluster() {
 			m.found()
 		}
 	case m.cfg.Imported != 0 && best.Imported != m.cfg.Imported:
-		m.stop(fmt.Errorf("data directory: %w. An import makes a new cluster, so stop all nodes of the one that runs, and empty their directories",
+		m.stop(fmt.Errorf("data directory: %w. An import makes a new cluster, so stop all nodes of the one that runs, "+
+			"and empty their directories",
 			ErrOtherCluster))
 	case m.sharesDatabase(best.Cluster):
 		wants = best.Cluster
@@ -254,8 +255,8 @@ func (m *Machine) bestSurvivor() (best *peer) {
 	return best
 }
 
-// mayRecover reports whether this node should found a cluster in place of its own. Without data directories that happens by itself, when the
-// majority is gone for good: every member is linked, or has been replaced by a blank process.
+// mayRecover reports whether this node should found a cluster in place of its own. Without data directories that happens by itself, when
+// the majority is gone for good: every member is linked, or has been replaced by a blank process.
 func (m *Machine) mayRecover() bool {
 	goesOn := func(p *peer) bool {
 		return p.report.Cluster == m.table.Cluster && p.report.HasMajority || p.report.Parent == m.table.Cluster

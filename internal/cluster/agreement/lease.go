@@ -233,8 +233,8 @@ func (m *Machine) whyNoMajority() string {
 		len(m.table.Voters()), missing)
 }
 
-// isRelieved reports whether this node, which drains, may stop. It must have no vote and no partition, and the others must know that. Without
-// a majority nothing can move, so there is no use in waiting if a store keeps the state.
+// isRelieved reports whether this node, which drains, may stop. It must have no vote and no partition, and the others must know that.
+// Without a majority nothing can move, so there is no use in waiting if a store keeps the state.
 func (m *Machine) isRelieved() bool {
 	self := m.table.Member(m.member)
 	switch {

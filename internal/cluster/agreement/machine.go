@@ -113,7 +113,8 @@ func New(cfg Config) (*Machine, error) {
 	case err != nil:
 		return nil, err
 	case saved.Name != cfg.Name:
-		return nil, fmt.Errorf("%w, %q, and this node's is %q: check --cluster, or give the node an empty directory", ErrOtherCluster, saved.Name, cfg.Name)
+		return nil, fmt.Errorf("%w, %q, and this node's is %q: check --cluster, or give the node an empty directory", ErrOtherCluster, saved.Name,
+			cfg.Name)
 	case saved.Store != cfg.Store:
 		return nil, fmt.Errorf("its cluster keeps its state in %s, and this node in %s: see docs/operating/state.md", saved.Store, cfg.Store)
 	}
@@ -401,7 +402,8 @@ func (m *Machine) Wake() time.Duration {
 // Report returns what this node tells the others about itself.
 func (m *Machine) Report() *Report {
 	t := m.table
-	r := &Report{Member: m.member, Cluster: t.Cluster, Parent: t.Parent, Wants: m.entry.wants, Table: t.Term, Applied: m.applied, Stage: t.Stage,
+	r := &Report{Member: m.member, Cluster: t.Cluster, Parent: t.Parent, Wants: m.entry.wants, Table: t.Term, Applied: m.applied,
+		Stage:   t.Stage,
 		Members: len(t.Members), Imported: t.Imported, HasMajority: m.hasMajority(), Zone: m.cfg.Zone, Draining: m.draining,
 		Started: m.cfg.Started, Lapsed: m.lapsed, Refusing: m.refusing}
 	if t.Term == 0 {

@@ -12,7 +12,8 @@ import (
 	"gamed/internal/store"
 )
 
-// This file plans the lines of the next table. A partition moves in four steps, each with a term of its own. Here c should become the owner:
+// This file plans the lines of the next table. A partition moves in four steps, each with a term of its own. Here c should become the
+// owner:
 //
 //	owner a · copies b
 //	owner a · copies b · filling c     c receives the state
@@ -95,7 +96,8 @@ func (m *Machine) lead() {
 func (d *draft) isSame() bool {
 	old := d.machine.table
 	isSameHead := d.Stage == old.Stage && d.Settled == old.Settled && d.WantCopies == old.WantCopies
-	return isSameHead && slices.Equal(d.Members, old.Members) && !slices.ContainsFunc(d.Lines[:], func(l shard.Line) bool { return l.Term == d.Term })
+	return isSameHead && slices.Equal(d.Members, old.Members) &&
+		!slices.ContainsFunc(d.Lines[:], func(l shard.Line) bool { return l.Term == d.Term })
 }
 
 // placed is a placement, with the member of each of its nodes.
@@ -450,8 +452,8 @@ func (l *lineDraft) swap(owner shard.MemberID) bool {
 	return true
 }
 
-// dropSurplus takes out the copies that are not wanted, as soon as others can do without them. Those must know that they are holders: if the
-// cluster is recovered from their table, a node that takes itself for a filling one would not count.
+// dropSurplus takes out the copies that are not wanted, as soon as others can do without them. Those must know that they are holders: if
+// the cluster is recovered from their table, a node that takes itself for a filling one would not count.
 func (l *lineDraft) dropSurplus() {
 	isUnaware := func(s shard.Seat) bool {
 		return s.IsHolder() && !l.members[s.Member].Draining && !l.knows(s.Member, l.old.Term)

@@ -44,7 +44,8 @@ type storedMember struct {
 
 // encodeTable returns about 12 KB.
 func encodeTable(t *shard.Table) []byte {
-	s := storedTable{Cluster: t.Cluster, Parent: t.Parent, Imported: t.Imported, Term: t.Term, Stage: t.Stage, Copies: t.WantCopies, Settled: t.Settled}
+	s := storedTable{Cluster: t.Cluster, Parent: t.Parent, Imported: t.Imported, Term: t.Term, Stage: t.Stage, Copies: t.WantCopies,
+		Settled: t.Settled}
 	index := make(map[shard.MemberID]uint64, len(t.Members))
 	for i, m := range t.Members {
 		index[m.ID] = uint64(i)
@@ -84,7 +85,8 @@ func decodeTable(b []byte) (*shard.Table, error) {
 	if !isNumbered || !isInRange {
 		return nil, errTable
 	}
-	t := &shard.Table{Cluster: s.Cluster, Parent: s.Parent, Imported: s.Imported, Term: s.Term, Stage: s.Stage, WantCopies: s.Copies, Settled: s.Settled}
+	t := &shard.Table{Cluster: s.Cluster, Parent: s.Parent, Imported: s.Imported, Term: s.Term, Stage: s.Stage, WantCopies: s.Copies,
+		Settled: s.Settled}
 	for _, m := range s.Members {
 		isValid := m.ID != 0 && m.Presence <= shard.Ended && protocol.ValidPlayer(m.Name)
 		if !isValid || t.Member(m.ID) != nil || t.Named(m.Name) != nil {

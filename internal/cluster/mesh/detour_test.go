@@ -28,7 +28,8 @@ func checkRoute(t *testing.T, a, b *node, via string) {
 	t.Helper()
 	for n, other := range map[*node]*node{a: b, b: a} {
 		gauge, _ := n.metric("link_detour", other.self().Name)
-		if (gauge == 1) != (via != "") || !slices.ContainsFunc(n.Peers(), func(p PeerState) bool { return p.ID == other.self() && p.Up && p.Via == via }) {
+		if (gauge == 1) != (via != "") ||
+			!slices.ContainsFunc(n.Peers(), func(p PeerState) bool { return p.ID == other.self() && p.Up && p.Via == via }) {
 			t.Fatalf("%s: want a link via %q: gauge %v, %+v", n.self(), via, gauge, n.Peers())
 		}
 	}

@@ -134,7 +134,8 @@ func (o *Options) judge(h *hello) (reason Refusal, text string, ok bool) {
 	case h.Cluster != o.Cluster:
 		return RefusedCluster, fmt.Sprintf("node is of cluster %q, here is %q", h.Cluster, o.Cluster), false
 	case h.Config != o.ConfigHash:
-		return RefusedConfig, fmt.Sprintf("configuration hash %016x, here %016x: store, policy, partitions or hasher differ", h.Config, o.ConfigHash), false
+		return RefusedConfig, fmt.Sprintf("configuration hash %016x, here %016x: store, policy, partitions or hasher differ", h.Config,
+			o.ConfigHash), false
 	case h.Node == o.Self:
 		return RefusedSelf, "the node reached itself: its peer's address is its own", false
 	case h.To != o.Self:

@@ -72,7 +72,8 @@ func FuzzLinkFrames(f *testing.F) {
 }
 
 func TestNamesAreComplete(t *testing.T) {
-	for what, names := range map[string][]string{"lane": laneNames[:], "refusal": refusalNames[:], "close": closeNames[:], "drop": dropNames[:],
+	for what, names := range map[string][]string{"lane": laneNames[:], "refusal": refusalNames[:], "close": closeNames[:],
+		"drop": dropNames[:],
 		"dial": dialNames[:], "refuser": refuserNames[:]} {
 		seen := map[string]bool{}
 		for i, n := range names {

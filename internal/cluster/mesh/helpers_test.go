@@ -155,7 +155,9 @@ func awaitLinks(t testing.TB, nodes ...*node) {
 	for _, a := range nodes {
 		for _, b := range nodes {
 			if a != b {
-				await(t, fmt.Sprintf("%s linked to %s; log:\n%s", a.self(), b.self(), a.logged()), func() bool { return a.up(b.self()) && a.counted("up "+b.self().String()) > 0 })
+				await(t, fmt.Sprintf("%s linked to %s; log:\n%s", a.self(), b.self(), a.logged()), func() bool {
+					return a.up(b.self()) && a.counted("up "+b.self().String()) > 0
+				})
 			}
 		}
 	}

@@ -39,7 +39,9 @@ func TestRefusals(t *testing.T) {
 					t.Fatalf("answer %v, want %s", err, c.want)
 				}
 			} else {
-				await(t, "several refusals of the dialer", func() bool { return m.refusals("peer", c.want) >= 3 && m.wasRefused("true "+c.want.String()) })
+				await(t, "several refusals of the dialer", func() bool {
+					return m.refusals("peer", c.want) >= 3 && m.wasRefused("true "+c.want.String())
+				})
 				if n := strings.Count(m.logged(), "mesh hello refused by the peer"); n != 1 {
 					t.Errorf("the dialer told it %d times:\n%s", n, m.logged())
 				}

@@ -190,7 +190,8 @@ func (m *Mesh) linkUp(l *link) {
 	if l.via != "" {
 		l.peer.metrics.detour.Set(1)
 	}
-	m.log.Info("mesh link up", "peer", l.id.String(), "dialed", l.dialed, "via", l.via, "wire", l.wire, "certificate", serialOf(l.lanes[Control].conn))
+	m.log.Info("mesh link up", "peer", l.id.String(), "dialed", l.dialed, "via", l.via, "wire", l.wire, "certificate",
+		serialOf(l.lanes[Control].conn))
 	m.opt.OnLink(l.id, true, l.via)
 	m.opt.OnHello(l.id, l.state)
 }
@@ -202,6 +203,7 @@ func (m *Mesh) linkDown(l *link) {
 	l.mu.Unlock()
 	m.metrics.closed[why].Inc()
 	l.peer.metrics.down()
-	m.log.Info("mesh link down", "peer", l.id.String(), "reason", why.String(), "cause", cause, "lived", time.Since(l.since).Round(time.Millisecond))
+	m.log.Info("mesh link down", "peer", l.id.String(), "reason", why.String(), "cause", cause, "lived",
+		time.Since(l.since).Round(time.Millisecond))
 	m.opt.OnLink(l.id, false, why.String())
 }

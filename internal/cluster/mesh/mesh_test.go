@@ -35,7 +35,8 @@ func TestTwo(t *testing.T) {
 	}
 	await(t, "state", func() bool { return z.stateOf(a.self()) == "state of a" })
 	await(t, "a round trip", func() bool { return a.Peers()[0].RTT > 0 })
-	if p := a.Peers()[0]; p.ID != z.self() || p.Addr != z.addr || !p.Up || p.Wire != 1 || time.Since(p.Since) > time.Minute || p.DialError != "" {
+	if p := a.Peers()[0]; p.ID != z.self() || p.Addr != z.addr || !p.Up || p.Wire != 1 || time.Since(p.Since) > time.Minute ||
+		p.DialError != "" {
 		t.Errorf("peer %+v", p)
 	}
 	if err := a.Send(id("nobody", 5), text(1, "")); err != ErrNoLink {

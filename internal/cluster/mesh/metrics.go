@@ -66,16 +66,17 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	refused := counter("refused_total", "Hellos refused, by the side that refused and the reason.", "by", "reason")
 	dropped := counter("dropped_total", "Envelopes not carried, by lane and reason.", "lane", "reason")
 	m := &metrics{
-		opened:  opened,
-		up:      gauge("link_up", "1 while the link to the peer is up.", "peer"),
-		detour:  gauge("link_detour", "1 while the link to the peer takes a detour over a third node.", "peer"),
-		tunnels: prometheus.NewGauge(prometheus.GaugeOpts{Name: "gamed_mesh_tunnels", Help: "Connections forwarded for the detours of other nodes."}),
-		rtt:     gauge("rtt_seconds", "Round trip of the last heartbeat.", "peer", "lane"),
-		queue:   gauge("queue_bytes", "Bytes waiting for the peer, at the last heartbeat.", "peer", "lane"),
-		frames:  counter("frames_total", "Envelopes carried.", "peer", "lane", "direction"),
-		bytes:   counter("bytes_total", "Bytes carried.", "peer", "lane", "direction"),
-		reads:   counter("reads_total", "Reads that brought bytes.", "peer", "lane"),
-		writes:  counter("writes_total", "Writes to the connection.", "peer", "lane"),
+		opened: opened,
+		up:     gauge("link_up", "1 while the link to the peer is up.", "peer"),
+		detour: gauge("link_detour", "1 while the link to the peer takes a detour over a third node.", "peer"),
+		tunnels: prometheus.NewGauge(prometheus.GaugeOpts{Name: "gamed_mesh_tunnels",
+			Help: "Connections forwarded for the detours of other nodes."}),
+		rtt:    gauge("rtt_seconds", "Round trip of the last heartbeat.", "peer", "lane"),
+		queue:  gauge("queue_bytes", "Bytes waiting for the peer, at the last heartbeat.", "peer", "lane"),
+		frames: counter("frames_total", "Envelopes carried.", "peer", "lane", "direction"),
+		bytes:  counter("bytes_total", "Bytes carried.", "peer", "lane", "direction"),
+		reads:  counter("reads_total", "Reads that brought bytes.", "peer", "lane"),
+		writes: counter("writes_total", "Writes to the connection.", "peer", "lane"),
 	}
 	unknown := func(what string, count *atomic.Uint64) prometheus.Collector {
 		opts := prometheus.CounterOpts{Name: "gamed_mesh_unknown_total", ConstLabels: prometheus.Labels{"what": what},

@@ -65,6 +65,7 @@ func (r Refusal) routine() bool {
 	switch r {
 	case RefusedSettled, RefusedNoLink, RefusedCut, RefusedStopping, RefusedStranger, RefusedNoRoute:
 		return true
+	default:
 	}
 	return false
 }
@@ -99,7 +100,8 @@ const (
 	closes
 )
 
-var closeNames = [closes]string{ClosedByPeer: "closed", ClosedReset: "reset", ClosedError: "error", ClosedSilent: "silent", ClosedStalled: "stalled",
+var closeNames = [closes]string{ClosedByPeer: "closed", ClosedReset: "reset", ClosedError: "error", ClosedSilent: "silent",
+	ClosedStalled:  "stalled",
 	ClosedBadFrame: "bad_frame", ClosedReplaced: "replaced", ClosedUnwanted: "unwanted", ClosedCut: "cut", ClosedStopped: "stopped",
 	ClosedHello: "hello", ClosedCertificate: "certificate", ClosedDetour: "detour"}
 

@@ -113,6 +113,7 @@ func (w *world) handle(e *entity, m *envelope.Envelope) {
 				w.told[way] = append(w.told[way], string(d.Payload))
 				return true
 			})
+		default:
 		}
 	})
 }

@@ -26,6 +26,7 @@ func (c *Context) Judge() error {
 			if err := protocol.CheckPayload(e.Answer.Payload, 0); err != nil && e.To.Client {
 				return unsendable("the answer", e.Answer.Payload, err)
 			}
+		default: // the others carry nothing to a client
 		}
 	}
 	if c.Entries != nil && c.Entries.Bytes() > MaxEntryBytes {

@@ -70,30 +70,30 @@ func Golden(t *testing.T, formats ...any) {
 
 // fill gives v a value that is not zero. The value depends only on the name of its field.
 func fill(v reflect.Value, name string) {
-	switch kind := v.Kind(); {
-	case kind == reflect.Struct:
+	switch v.Kind() {
+	case reflect.Struct:
 		for i := range v.NumField() {
 			if field := v.Type().Field(i); field.IsExported() {
 				fill(v.Field(i), field.Name)
 			}
 		}
-	case kind == reflect.Pointer:
+	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
 		fill(v.Elem(), name)
-	case kind == reflect.Slice:
+	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
 		fill(v.Index(0), name)
-	case kind == reflect.Array:
+	case reflect.Array:
 		fill(v.Index(0), name)
-	case kind == reflect.Map:
+	case reflect.Map:
 		key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
 		fill(key, name)
 		fill(value, name)
 		v.Set(reflect.MakeMap(v.Type()))
 		v.SetMapIndex(key, value)
-	case kind == reflect.String:
+	case reflect.String:
 		v.SetString(strings.ToUpper(name))
-	case kind == reflect.Bool:
+	case reflect.Bool:
 		v.SetBool(true)
 	default:
 		v.Set(reflect.ValueOf(len(name)).Convert(v.Type()))

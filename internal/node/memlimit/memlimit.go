@@ -23,7 +23,8 @@ import (
 const (
 	memoryHigh = 85
 	memoryFull = 95
-	collectAt  = 90 // Go's own limit, when only the control group sets one: the garbage collector then works harder before the kernel kills the process
+	// Go's own limit, when only the control group sets one: the garbage collector then works harder before the kernel kills the process
+	collectAt  = 90
 	memoryLook = 250 * time.Millisecond
 )
 
@@ -40,15 +41,18 @@ type Watcher struct {
 func New(reg prometheus.Registerer) *Watcher {
 	limit, stat := memoryLimit(debug.SetMemoryLimit(-1), "/sys/fs/cgroup", "/proc/self/cgroup")
 	m := &Watcher{limit: limit, used: func() uint64 { return memoryUsed() + socketMemory(stat) }}
-	if debug.SetMemoryLimit(-1) == math.MaxInt64 && m.limit > 0 { // the group's limit is for the whole process, and Go does not read it by itself
+	// the group's limit is for the whole process, and Go does not read it by itself
+	if debug.SetMemoryLimit(-1) == math.MaxInt64 && m.limit > 0 {
 		debug.SetMemoryLimit(int64(m.limit / 100 * collectAt))
 	}
 	m.look()
 	gauge := func(name, help string, value func() float64) {
 		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "gamed", Subsystem: "node", Name: name, Help: help}, value))
 	}
-	gauge("memory_limit_bytes", "What the process may use, by GOMEMLIMIT or its control group; 0: no limit.", func() float64 { return float64(m.limit) })
-	gauge("memory_used_bytes", "What the process uses of it, garbage apart, and what the kernel holds for its sockets.", func() float64 { return float64(m.now.Load()) })
+	gauge("memory_limit_bytes", "What the process may use, by GOMEMLIMIT or its control group; 0: no limit.",
+		func() float64 { return float64(m.limit) })
+	gauge("memory_used_bytes", "What the process uses of it, garbage apart, and what the kernel holds for its sockets.",
+		func() float64 { return float64(m.now.Load()) })
 	gauge("memory_pressure", "0: none; 1: no new sessions; 2: no logins.", func() float64 { return float64(m.level.Load()) })
 	return m
 }

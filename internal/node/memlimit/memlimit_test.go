@@ -29,15 +29,18 @@ func TestMemoryLimit(t *testing.T) {
 		want  uint64
 		socks uint64
 	}{
-		"nothing":                       {nil, "", math.MaxInt64, 0, 0},
-		"GOMEMLIMIT":                    {nil, "", 1 << 30, 1 << 30, 0},
-		"version 2":                     {map[string]string{"memory.max": "536870912\n", "memory.stat": "anon 9\nsock 4096\nshmem 7\n"}, "", math.MaxInt64, 512 << 20, 4096},
-		"version 2, none":               {map[string]string{"memory.max": "max\n"}, "", math.MaxInt64, 0, 0},
-		"version 2, a group of its own": {map[string]string{"memory.max": "max\n", "a/b/memory.max": "1048576\n"}, "0::/a/b\n", math.MaxInt64, 1 << 20, 0},
-		"the smaller counts":            {map[string]string{"memory.max": "536870912\n"}, "", 1 << 20, 1 << 20, 0},
-		"version 1":                     {map[string]string{"memory/memory.limit_in_bytes": "536870912\n"}, "3:memory:/x\n", math.MaxInt64, 512 << 20, 0},
-		"version 1, none":               {map[string]string{"memory/memory.limit_in_bytes": "9223372036854771712\n"}, "", math.MaxInt64, 0, 0},
-		"garbage":                       {map[string]string{"memory.max": "lots"}, "0::/../../etc\n", math.MaxInt64, 0, 0},
+		"nothing":    {nil, "", math.MaxInt64, 0, 0},
+		"GOMEMLIMIT": {nil, "", 1 << 30, 1 << 30, 0},
+		"version 2": {map[string]string{"memory.max": "536870912\n", "memory.stat": "anon 9\nsock 4096\nshmem 7\n"}, "",
+			math.MaxInt64, 512 << 20, 4096},
+		"version 2, none": {map[string]string{"memory.max": "max\n"}, "", math.MaxInt64, 0, 0},
+		"version 2, a group of its own": {map[string]string{"memory.max": "max\n", "a/b/memory.max": "1048576\n"}, "0::/a/b\n", math.MaxInt64,
+			1 << 20, 0},
+		"the smaller counts": {map[string]string{"memory.max": "536870912\n"}, "", 1 << 20, 1 << 20, 0},
+		"version 1": {map[string]string{"memory/memory.limit_in_bytes": "536870912\n"}, "3:memory:/x\n", math.MaxInt64,
+			512 << 20, 0},
+		"version 1, none": {map[string]string{"memory/memory.limit_in_bytes": "9223372036854771712\n"}, "", math.MaxInt64, 0, 0},
+		"garbage":         {map[string]string{"memory.max": "lots"}, "0::/../../etc\n", math.MaxInt64, 0, 0},
 	} {
 		root := t.TempDir()
 		for file, text := range tc.files {

@@ -59,7 +59,8 @@ const secretsEvery = 5 * time.Second
 func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set, error) {
 	s := &Set{log: log}
 	s.reads = prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "node", Name: "secret_reads_total",
-		Help: "Times that keys, certificates and tokens were read again while the node ran, by what they are and whether they were good."}, []string{"what", "result"})
+		Help: "Times that keys, certificates and tokens were read again while the node ran, by what they are and whether they were good."},
+		[]string{"what", "result"})
 	s.until = prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "gamed", Subsystem: "node", Name: "certificate_not_after_seconds",
 		Help: "When the certificate in use is over, in seconds since 1970."}, []string{"what"})
 	reg.MustRegister(s.reads, s.until)

@@ -24,7 +24,8 @@ func TestFingerprint(t *testing.T) {
 		{`{}`, `null`},
 		{`{"a":{"b":1,"c":[1,2]}}`, `{"a":{"c":[1,2],"b":1}}`},
 	}
-	other := []string{`{"amount":6,"id":"x"}`, `{"amount":5}`, `{"amount":"5","id":"x"}`, `{"amount":5.5,"id":"x"}`, `{"amount":-5,"id":"x"}`, `[]`, `[{}]`, `0`, `false`, `true`,
+	other := []string{`{"amount":6,"id":"x"}`, `{"amount":5}`, `{"amount":"5","id":"x"}`, `{"amount":5.5,"id":"x"}`, `{"amount":-5,"id":"x"}`,
+		`[]`, `[{}]`, `0`, `false`, `true`,
 		`""`, `[null]`, `{"a":{"b":1,"c":[2,1]}}`, `{"a":1,"b":2}`, `{"a":2,"b":1}`, `{"x":5,"id":"amount"}`, `[1,2]`, `[[1],2]`, `[1,[2]]`}
 	seen := map[uint64]string{}
 	for _, group := range same {
@@ -43,7 +44,8 @@ func TestFingerprint(t *testing.T) {
 		}
 		seen[h] = json
 	}
-	if Fingerprint("bank:", "deposit", nil) == Fingerprint("bank:d", "eposit", nil) || Fingerprint("a", "b", nil) == Fingerprint("b", "a", nil) {
+	if Fingerprint("bank:", "deposit", nil) == Fingerprint("bank:d", "eposit", nil) ||
+		Fingerprint("a", "b", nil) == Fingerprint("b", "a", nil) {
 		t.Error("topic and event do not count by themselves")
 	}
 	if Fingerprint("a", "b", []byte{0x92, 0x01}) == 0 {

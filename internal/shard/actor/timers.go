@@ -50,8 +50,8 @@ func (t *Timers) Repeat(due Timer, now time.Time) {
 	}
 }
 
-// Touch postpones the expiry of a scope, because a message has come. It reports whether the timers have to be saved. It adds a sixteenth of the
-// period, so that most messages need no saving.
+// Touch postpones the expiry of a scope, because a message has come. It reports whether the timers have to be saved. It adds a sixteenth of
+// the period, so that most messages need no saving.
 func (t *Timers) Touch(scope string, now time.Time) bool {
 	for i := range t.list {
 		if e := &t.list[i]; e.Name == Expiry && e.Scope == scope && e.At.After(now) && e.At.Sub(now) < e.Period {

@@ -33,6 +33,7 @@ func (l Level) String() string {
 		return "stuck"
 	case Blocked, Poisoned:
 		return "blocked"
+	case Fine:
 	}
 	return "fine"
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// patientFS is a file system whose writes do not fail: they wait until the disk works again. Pebble ends the process when a write to its log
-// fails, but a game must go on from memory while the disk is full. To the rest of gamed such a disk looks like a slow one.
+// patientFS is a file system whose writes do not fail: they wait until the disk works again. Pebble ends the process when a write to its
+// log fails, but a game must go on from memory while the disk is full. To the rest of gamed such a disk looks like a slow one.
 type patientFS struct {
 	vfs.FS
 	isPatient atomic.Bool  // false while the store is being opened: then errors are returned

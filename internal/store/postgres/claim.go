@@ -42,7 +42,8 @@ func (s *Store) claimAfter(ctx context.Context, statements *pgx.Batch) (c store.
 // errReadOnly is returned for a server that was demoted while a connection was open.
 var errReadOnly = errors.New("the server is read-only")
 
-const checkRights = `SELECT current_setting('transaction_read_only')::boolean, coalesce(string_agg(rights.what || ' on ' || rights.name, ', '), '')
+const checkRights = `SELECT current_setting('transaction_read_only')::boolean,
+	coalesce(string_agg(rights.what || ' on ' || rights.name, ', '), '')
 	FROM (VALUES ('UPDATE', 'gamed_claim'), ('UPDATE', 'gamed_partitions'), ('SELECT', 'gamed_sections'), ('INSERT', 'gamed_sections'),
 		('UPDATE', 'gamed_sections'), ('DELETE', 'gamed_sections')) AS rights(what, name)
 	WHERE NOT has_table_privilege(rights.name, rights.what)`

@@ -221,7 +221,8 @@ func (s *Store) Load(ctx context.Context, part uint16, key string, term uint64) 
 	var damage error
 	var statements pgx.Batch
 	statements.Queue(`SELECT term FROM gamed_partitions WHERE part = $1`, part).QueryRow(func(row pgx.Row) error { return row.Scan(&present) })
-	statements.Queue(`SELECT key, name, value, sum FROM gamed_sections WHERE part = $1 AND key = $2`, part, key).Query(func(rows pgx.Rows) error {
+	statements.Queue(`SELECT key, name, value, sum FROM gamed_sections WHERE part = $1 AND key = $2`, part,
+		key).Query(func(rows pgx.Rows) error {
 		return eachRecord(rows, func(found store.Record, err error) error {
 			r, damage = found, err
 			return nil

@@ -30,8 +30,9 @@ const (
 )
 
 var (
-	raceCodes    = []string{"23505", "42710", "42723", "42P07", "40001", "40P01"} // another node did the same at the same time
-	refusalCodes = []string{noRight, "28000", "28P01", "3D000", "08P01"}          // a wrong role, password or database; the last is PgBouncer's
+	raceCodes = []string{"23505", "42710", "42723", "42P07", "40001", "40P01"} // another node did the same at the same time
+	// a wrong role, password or database; the last is PgBouncer's
+	refusalCodes = []string{noRight, "28000", "28P01", "3D000", "08P01"}
 )
 
 // ensureSchema creates the tables if there are none.
@@ -49,7 +50,8 @@ func (s *Store) ensureSchema(ctx context.Context, conn *pgxpool.Conn) error {
 		case err != nil:
 			return err
 		case version != schemaVersion:
-			return fmt.Errorf("%w: its schema has version %d, and this gamed needs %d. Export it with that gamed, and import it into an empty database",
+			return fmt.Errorf("%w: its schema has version %d, and this gamed needs %d. Export it with that gamed, "+
+				"and import it into an empty database",
 				store.ErrFormat, version, schemaVersion)
 		default:
 			s.hasSchema.Store(true)

@@ -45,7 +45,8 @@ func StartPostgres(t testing.TB) *Postgres {
 func (p *Postgres) Standby(t testing.TB) *Postgres {
 	t.Helper()
 	s := newServer(t)
-	s.run(t, "pg_basebackup", "-h", "127.0.0.1", "-p", strconv.Itoa(p.port), "-U", "gamed", "-D", s.data(), "--no-sync", "--checkpoint", "fast")
+	s.run(t, "pg_basebackup", "-h", "127.0.0.1", "-p", strconv.Itoa(p.port), "-U", "gamed", "-D", s.data(), "--no-sync", "--checkpoint",
+		"fast")
 	s.writeFile(t, "data/standby.signal", "")
 	s.Start(t)
 	return s
@@ -238,7 +239,8 @@ func (p *Postgres) SQL(t testing.TB, database, statement string) string {
 	t.Helper()
 	database = database[strings.LastIndexByte(database, '/')+1:]
 	database, _, _ = strings.Cut(database, "?")
-	out, err := p.command(t, "psql", "-h", "127.0.0.1", "-p", strconv.Itoa(p.port), "-U", "gamed", "-d", database, "-Atqc", statement).CombinedOutput()
+	out, err := p.command(t, "psql", "-h", "127.0.0.1", "-p", strconv.Itoa(p.port), "-U", "gamed", "-d", database, "-Atqc",
+		statement).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", statement, err, out)
 	}

@@ -98,7 +98,8 @@ type Latency struct {
 func (l *Histogram) Latency() Latency {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return Latency{Count: l.values.TotalCount(), P50: ms(l.values.ValueAtQuantile(50)), P99: ms(l.values.ValueAtQuantile(99)), Max: ms(l.values.Max())}
+	return Latency{Count: l.values.TotalCount(), P50: ms(l.values.ValueAtQuantile(50)), P99: ms(l.values.ValueAtQuantile(99)),
+		Max: ms(l.values.Max())}
 }
 
 // ms converts microseconds to milliseconds with two decimals.
