@@ -145,8 +145,8 @@ func TestADelayedHelloIsNoLaterLogin(t *testing.T) {
 		session := r.hello(2, "").Session
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far})
 		r.post(delayed)
-		if h := r.helloWith(3, session, protocol.Hello{}); h.welcome == nil {
-			t.Fatalf("the client is sent away: %+v", h.goaway)
+		if h := r.helloWith(3, session, protocol.Hello{}); h.welcome == nil || !h.welcome.Resumed {
+			t.Fatalf("the client has lost its session: %+v", h)
 		}
 	})
 }

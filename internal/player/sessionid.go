@@ -53,33 +53,36 @@ func loginOf(key, id string) (login uint64, ok bool) {
 //
 // A resume that comes too late is no new login, so the new session keeps the old time. If its WELCOME is lost, the client names the old
 // session again, and must not be told that it was replaced.
-//
-// A login counts from when its gateway got it. Example: a HELLO waits in the link to a paused owner, and the client gives up and logs in
-// again. When the first HELLO arrives at last, it must not look like the later login.
 func (p *Entity) nextSessionID(w *shard.Worker, hello *envelope.Envelope) string {
 	if login, ok := loginOf(p.Key, hello.Session); ok {
 		return newSessionID(p.Key, login)
 	}
 	login := cmp.Or(hello.Received, uint64(p.deps.Clock.Of(w.Now()).UnixMilli()))
 	if p.session != nil {
-		if last, _ := loginOf(p.Key, p.session.id); login+sameMoment > last {
-			login = max(login, last+1)
-		}
+		last, _ := loginOf(p.Key, p.session.id)
+		login = max(login, last+1)
 	}
 	return newSessionID(p.Key, login)
 }
 
 // refusesReplaced refuses a HELLO that names a session which a later login has replaced. Example: Ann's laptop sleeps, and she logs in on
 // her phone. When the laptop wakes up, its library reconnects by itself. That must not end the session of the phone.
+//
+// It also refuses a login that its gateway got before the present one. Example: a HELLO waits in the link to a paused owner, and the client
+// gives up and logs in again. When the first HELLO arrives at last, it must not end that session.
 func (p *Entity) refusesReplaced(e *envelope.Envelope) bool {
 	if p.session == nil {
 		return false
 	}
-	named, ok := loginOf(p.Key, e.Session)
-	if present, _ := loginOf(p.Key, p.session.id); !ok || named >= present {
+	present, _ := loginOf(p.Key, p.session.id)
+	goaway := protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player has logged in again since this session began", RetryMS: -1}
+	switch named, isResume := loginOf(p.Key, e.Session); {
+	case isResume && named < present:
+	case !isResume && e.Received != 0 && e.Received+sameMoment <= present:
+		goaway = protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "a later login has overtaken this one", RetryMS: 1000}
+	default:
 		return false
 	}
-	goaway := protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player has logged in again since this session began", RetryMS: -1}
 	p.sendTo(p.gateway(e), e.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))
 	return true
 }
