@@ -100,7 +100,7 @@ func (c *Context) After(name string, d time.Duration) {
 // Cancel stops a timer.
 func (c *Context) Cancel(name string) { c.raw.Cancel(name) }
 
-// Durable makes the answer wait until the change is in the store, if there is one.
+// Durable makes the answer wait until the change is in the store, if there is one. What this handler Delivers is durable too.
 func (c *Context) Durable() { c.raw.Durable() }
 
 // Close deletes the part after this handler, with its timers, tables and memberships.

@@ -152,7 +152,7 @@ func (a *account) transfer(c *game.PlayerContext, in money) (account, error) {
 	}
 	a.Balance -= in.Amount
 	c.Deliver(game.Address{Player: in.To, Topic: "bank:"}, "credit", in)
-	c.Durable() // the answer also waits for the database
+	c.Durable() // the answer also waits for the store, and the credit is as durable as this change
 	return *a, nil
 }
 
@@ -160,7 +160,6 @@ func (a *account) credit(c *game.PlayerContext, in money) error {
 	if a.Balance += in.Amount; a.Balance > 1000 {
 		return errors.New("the account is full")
 	}
-	c.Durable()
 	return nil
 }
 

@@ -70,7 +70,7 @@ func (w *World) Deliver(from, to game.Address, event string, payload any) protoc
 		})
 		w.handle(*e)
 	}
-	post.Add(&change, w.Now(), from.Topic, &part.Effect{Address: to, Event: event, Payload: w.encode(payload)})
+	post.Add(&change, w.Now(), from.Topic, &part.Effect{Address: to, Event: event, Payload: w.encode(payload)}, false)
 	post.Flush(&change, w.Now(), key, out)
 	w.settle()
 	return code

@@ -49,6 +49,7 @@ func (p *purse) Call(c *part.Context, m *part.Message) {
 
 func (p *purse) Timer(c *part.Context, _ string) {
 	c.Deliver(game.Address{Player: "bob", Topic: "gifts:x"}, "take", nil)
+	c.Durable()
 }
 
 func (p *purse) Delivered(c *part.Context, d *part.Delivery) {
@@ -118,4 +119,17 @@ func ExampleWorld_Deliver() {
 	// Output:
 	// ok
 	// invalid
+}
+
+func TestADeliveryIsAsDurableAsItsSender(t *testing.T) {
+	w := New(t, gifts())
+	w.Player("ann").OK("gifts:x", "later", nil)
+	w.StoreDown(true)
+	if w.Advance(time.Minute); w.coins("bob") != 0 {
+		t.Error("bob has taken a prize that cannot be stored")
+	}
+	w.StoreDown(false)
+	if w.Advance(time.Minute); w.coins("bob") != 1 {
+		t.Errorf("bob has %d", w.coins("bob"))
+	}
 }

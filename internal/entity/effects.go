@@ -32,7 +32,7 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 		case part.EffectCast:
 			r.Outbox.Route(r.envelopeOf(envelope.Cast, p, e))
 		case part.EffectDeliver:
-			r.ensurePost().Add(&r.local.Change, w.Now(), p.Topic, e)
+			r.ensurePost().Add(&r.local.Change, w.Now(), p.Topic, e, out.Durable)
 		case part.EffectGo:
 			r.startTask(w, &Call{Topic: p.Topic, tag: e.Name, task: e.Event}, e.Payload)
 		case part.EffectStop:

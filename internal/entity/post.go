@@ -29,7 +29,9 @@ func (r *Runtime) receive(w *shard.Worker, batch *deliver.Batch) {
 			return *refusal
 		}
 		f := r.Begin(w, p)
-		f.Message, f.Delivery = &m.Message, m.ID
+		if f.Message, f.Delivery = &m.Message, m.ID; m.IsDurable { // otherwise the sender could forget what the receiver then loses
+			r.local.Context.Durable()
+		}
 		out := r.Call(w, p, false)
 		if out.Forward {
 			return part.Failed(protocol.CodeInvalid, -1, "a message of another entity was forwarded")

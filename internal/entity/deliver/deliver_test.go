@@ -79,7 +79,7 @@ func (w *world) send(from, to *entity, text string) {
 	name, _ := envelope.PlayerOf(to.key)
 	from.do(func(c *state.Change, now time.Time) {
 		from.post.Add(c, now, "x:", &part.Effect{Kind: part.EffectDeliver, Event: "take", Payload: part.Payload(text),
-			Address: part.Address{Player: name, Topic: "x:"}})
+			Address: part.Address{Player: name, Topic: "x:"}}, false)
 	})
 	way := from.key + "→" + to.key
 	w.sent[way] = append(w.sent[way], text)

@@ -39,6 +39,7 @@ type Incoming struct {
 	part.Message        // From is the sender
 	Topic        string // the topic of the part that has to handle it
 	ID           uint64
+	IsDurable    bool
 }
 
 // Receive executes the messages of a batch that were not executed before, and sends the outcomes to the sender. If execute returns a
@@ -96,7 +97,7 @@ func (p *Post) Receive(c *state.Change, now time.Time, key string, b *Batch, out
 }
 
 func incoming(from string, m *message) *Incoming {
-	in := &Incoming{Topic: m.Topic, ID: m.ID}
+	in := &Incoming{Topic: m.Topic, ID: m.ID, IsDurable: m.IsDurable}
 	in.Message = part.Message{Event: m.Event, Payload: m.Payload, From: part.Address{Topic: m.FromTopic}, Once: true}
 	if name, ok := envelope.PlayerOf(from); ok {
 		in.From.Player = name

@@ -35,6 +35,7 @@ type message struct {
 	Topic     string `msgpack:"topic"`
 	Event     string `msgpack:"event"`
 	Payload   []byte `msgpack:"payload"`
+	IsDurable bool   `msgpack:"durable,omitempty"` // the change that sent it was, so the receiver's must be
 }
 
 func (m *message) to() part.Address { return part.Address{Player: m.Player, Topic: m.Topic} }

@@ -48,14 +48,14 @@ func (p *Post) FullFor(effects []part.Effect, once bool) bool {
 }
 
 // Add adds a message to the queue of its receiver. topic is that of the part that sends it. e is an EffectDeliver.
-func (p *Post) Add(c *state.Change, now time.Time, topic string, e *part.Effect) {
+func (p *Post) Add(c *state.Change, now time.Time, topic string, e *part.Effect, isDurable bool) {
 	to := envelope.KeyOf(e.Address)
 	q := p.queues[to]
 	if q == nil {
 		q = p.queue(to)
 	}
 	m := message{Number: p.number(now), ID: rand.Uint64(), FromTopic: topic, Player: e.Address.Player, Topic: e.Address.Topic,
-		Event: e.Event, Payload: append([]byte{}, e.Payload...)}
+		Event: e.Event, Payload: append([]byte{}, e.Payload...), IsDurable: isDurable}
 	p.push(q, m)
 	m.record(c)
 	if !q.asked {
