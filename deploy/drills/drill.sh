@@ -8,6 +8,7 @@
 #   deploy/drills/drill.sh upgrade    every node is replaced, one after the other
 #   deploy/drills/drill.sh outage     a node cannot write to its disk (needs root)
 #   deploy/drills/drill.sh powercut   all nodes are killed at once and started again
+#   deploy/drills/drill.sh backup     a backup is taken, restored into a scratch directory, and served from there
 #   deploy/drills/drill.sh all
 #
 # Each drill prints "right" or "WRONG" and why. Every account must be exact, and the cluster must be well again. In a drain and an upgrade no
@@ -32,6 +33,7 @@ drain() { fault "drain gamed-2" "start gamed-2" --max-errors 0%; }
 upgrade() { during deploy/upgrade.sh --max-errors 0%; }
 outage() { during break_disk; }
 powercut() { during cut_power; }
+backup() { during try_backup --max-errors 0%; }
 
 containers() { docker ps --quiet --filter "label=com.docker.compose.project=${COMPOSE_PROJECT_NAME:-deploy}" --filter expose=7300 "$@"; }
 cut_power() {
@@ -45,6 +47,17 @@ break_disk() (
 	reported() { [[ $(bin/gamed check 2>&1) == *store* ]]; }
 	trap 'limit unlimited' EXIT
 	limit 0 && await 20 reported && sleep 5
+)
+# The node that serves the backup has a cluster name and ports of its own, so it cannot meet the real cluster.
+try_backup() (
+	dir=$(mktemp -d)
+	trap 'kill $(jobs -p) 2>/dev/null; wait; rm -rf "$dir"' EXIT
+	sleep 3 && bin/gamed backup "$dir/backup" && bin/gamed restore "$dir/backup" --data-dir "$dir/data" || exit
+	bin/gamed serve --cluster drill --data-dir "$dir/data" --{listen,mesh,gossip,admin}=127.0.0.1:0 >"$dir/ready" 2>/dev/null &
+	await 20 grep -q '"admin"' "$dir/ready" || exit
+	admin=$(grep -o '"admin":"[^"]*' "$dir/ready" | cut -d'"' -f4)
+	player=$(bin/gamed players --limit 1 -o json | grep -o '"player": *"[^"]*' | cut -d'"' -f4)
+	await 20 bin/gamed check --admin "$admin" && await 20 bin/gamed state "$player" bank: --admin "$admin"
 )
 
 # during COMMAND [FLAG…] lets players play while a command runs.
@@ -103,10 +116,10 @@ drill() {
 }
 
 case ${1:-} in
-crash | silent | split | drain | upgrade | outage | powercut) drills=$1 ;;
-all) drills="crash silent split drain upgrade outage powercut" ;;
+crash | silent | split | drain | upgrade | outage | powercut | backup) drills=$1 ;;
+all) drills="crash silent split drain upgrade outage powercut backup" ;;
 *)
-	sed -n '2,18s/^# \{0,1\}//p' "$self"
+	sed -n '2,19s/^# \{0,1\}//p' "$self"
 	exit 2
 	;;
 esac

@@ -46,6 +46,13 @@ func (c *Core) Install(t *shard.Table) {
 	}
 }
 
+// Clear is replica.Partitions.Clear, between two tables.
+func (c *Core) Clear(files func() error) (isCleared bool, err error) {
+	c.installing.Lock()
+	defer c.installing.Unlock()
+	return c.Parts.Clear(files)
+}
+
 // release makes the workers drop the entities that this node does not own any more, and tell the others of the new table.
 func (c *Core) release(t *shard.Table, lost []uint16) {
 	c.given.Add(float64(len(lost)))

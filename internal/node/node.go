@@ -38,6 +38,7 @@ import (
 	"gamed/internal/player"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
+	"gamed/internal/store/files"
 	"gamed/protocol"
 )
 
@@ -239,6 +240,9 @@ func (n *Node) Run(ctx context.Context) error {
 	run("admin", n.admin.Run)
 	stopStorage := n.storage.run(n.core.Keeper) // it stops last, so that it can write what the drain changes
 	n.wg.Go(func() { n.core.Run(inner) })
+	if disk, ok := n.storage.store.(*files.Store); ok {
+		n.wg.Go(func() { n.watchDisk(inner, disk) })
+	}
 	n.wg.Go(func() { n.secrets.Watch(inner) })
 	n.wg.Go(func() { n.memory.Watch(inner) })
 	n.wg.Go(func() { n.ops.Run(inner) })

@@ -328,6 +328,8 @@ func (k *Keeper) Problems() (why []string) {
 	defer k.mu.Unlock()
 	if k.damaged != "" {
 		why = append(why, (&store.DamagedError{Key: k.damaged}).Error())
+	} else if files, ok := k.opt.Store.(interface{ IsDamaged() bool }); ok && files.IsDamaged() {
+		why = append(why, "a block of the store's files is damaged: see gamed store check")
 	}
 	if !k.wentBack.IsZero() && time.Since(k.wentBack) < reportFor {
 		why = append(why, "the database went back and lost committed writes: entities in memory were written again, others may be old")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"gamed/internal/shard"
@@ -85,4 +86,20 @@ func (k *Keeper) Snapshot(ctx context.Context, parts shard.PartSet) (store.Scann
 		}
 	}
 	return k.opt.Store.Snapshot(ctx)
+}
+
+// Clear empties the files with the given function, and forgets all entities in memory. A later round would otherwise take them for saved. It
+// does nothing, and returns false, unless this node has only spare seats. No table may be installed meanwhile.
+func (ps *Partitions) Clear(files func() error) (isCleared bool, err error) {
+	t := ps.Table()
+	self := t.MemberOf(ps.opt.Self)
+	counts := func(s shard.Seat) bool { return self == nil || s.Member == self.ID && s.Role != shard.Spare }
+	if t.IsCutOff || slices.ContainsFunc(t.Lines[:], func(l shard.Line) bool { return slices.ContainsFunc(l.Seats, counts) }) {
+		return false, nil
+	}
+	err = files()
+	for p := range ps.each {
+		p.dropMemory(true) // a batch that was on its way may still arrive, so the partition is erased after it
+	}
+	return err == nil, err
 }

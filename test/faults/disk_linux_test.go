@@ -91,7 +91,8 @@ func TestStoreOutage(t *testing.T) {
 			woken := make(chan error, 1)
 			go func() { woken <- s.wake() }()
 			mend(t)
-			s.must(errors.Join(<-woken, s.says("store", false)))
+			s.must(errors.Join(<-woken, s.says("store", false), s.says("draining", false)))
+			s.undegraded() // b has given its partitions away, and is filled again
 			s.must(errors.Join(s.cutPower("a", "b"), s.nodes.StartAll(t.Context(), "b")))
 			if s.db == nil { // b's files alone must have everything
 				s.must(s.recover("b"))

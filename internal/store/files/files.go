@@ -8,6 +8,7 @@ package files
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -16,6 +17,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -34,6 +36,10 @@ import (
 type Store struct {
 	db   *pebble.DB
 	disk *patientFS
+
+	counterPath string
+	counterFile os.FileInfo // as it was opened; nil: it is not watched
+	isDamaged   atomic.Bool
 
 	saving  sync.Mutex // guards what follows
 	commits counter
@@ -63,12 +69,14 @@ func Open(dir string, opt Options) (*Store, error) {
 	if opt.Log == nil {
 		opt.Log = slog.New(slog.DiscardHandler)
 	}
-	s := &Store{disk: newPatientFS(opt.FS)}
+	s := &Store{disk: newPatientFS(opt.FS), counterPath: filepath.Join(dir, "entities", "COMMITS")}
 	options := &pebble.Options{FS: s.disk, ReadOnly: opt.ReadOnly, ErrorIfNotExists: opt.MustExist,
 		Logger: logger{opt.Log}, FormatMajorVersion: pebble.FormatNewest,
-		EventListener: &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) {}}} // the read returns the error
+		EventListener: &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) { s.isDamaged.Store(true) }}}
 	options.FlushDelayDeleteRange = time.Second // otherwise an idle node would keep the space of partitions that have moved away
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
+	// A bad page costs all entities in the blocks that it touches. The other levels inherit these sizes.
+	options.Levels[0].BlockSize, options.Levels[0].IndexBlockSize = 1<<10, 16<<10
 	var err error
 	if s.db, err = pebble.Open(filepath.Join(dir, "entities"), options); err != nil {
 		if pebble.IsCorruptionError(err) {
@@ -77,9 +85,10 @@ func Open(dir string, opt Options) (*Store, error) {
 		return nil, fmt.Errorf("data directory %s cannot be opened (does it exist, and is its node stopped?): %w", dir, err)
 	}
 	if !opt.ReadOnly { // what is left can still be exported
-		if s.commits, err = openCounter(s.db, opt.FS, filepath.Join(dir, "entities", "COMMITS")); err != nil {
+		if s.commits, err = openCounter(s.db, opt.FS, s.counterPath); err != nil {
 			return nil, errors.Join(fmt.Errorf("data directory %s: %w", dir, err), s.db.Close())
 		}
+		s.counterFile, _ = os.Stat(s.counterPath) // a simulated disk does not have it
 	}
 	s.disk.isPatient.Store(true)
 	return s, nil
@@ -87,14 +96,46 @@ func Open(dir string, opt Options) (*Store, error) {
 
 // Close implements store.Store. No other call may be running. If the disk fails, the files stay open until the process ends.
 func (s *Store) Close() error {
-	if err := s.Failure(); err != nil {
+	if err := s.disk.failure(); err != nil {
 		return err
 	}
-	return errors.Join(s.commits.close(), s.db.Close())
+	err := s.checkDirectory()
+	if err == nil && s.commits.file != nil { // a bad page costs a few entities in a table, but everything behind it in Pebble's log
+		err = s.db.Flush()
+	}
+	return errors.Join(err, s.commits.close(), s.db.Close())
 }
 
-// Failure returns why a write waits, or nil.
-func (s *Store) Failure() error { return s.disk.failure() }
+// Failure returns why writes wait or fail, or nil.
+func (s *Store) Failure() error { return cmp.Or(s.checkDirectory(), s.disk.failure()) }
+
+// checkDirectory notices that the files were deleted. Writes to them still succeed, and end with the process.
+func (s *Store) checkDirectory() error {
+	if s.counterFile == nil {
+		return nil
+	}
+	if now, err := os.Stat(s.counterPath); errors.Is(err, os.ErrNotExist) || err == nil && !os.SameFile(now, s.counterFile) {
+		return fmt.Errorf("the files in %s were deleted or replaced. When other nodes have taken over, start this one with an empty directory",
+			filepath.Dir(s.counterPath))
+	}
+	return nil
+}
+
+// IsDamaged reports whether a read or a compaction has found a damaged block since the last Clear.
+func (s *Store) IsDamaged() bool { return s.isDamaged.Load() }
+
+// Clear deletes all entities. It removes the files without reading them, so it also gets rid of damaged blocks.
+func (s *Store) Clear(ctx context.Context) error {
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	if err := s.db.Excise(ctx, pebble.KeyRange{Start: []byte{0}, End: []byte{0xff}}); err != nil {
+		return err
+	}
+	s.isDamaged.Store(false)
+	empty := s.db.NewBatch()
+	defer empty.Close()
+	return s.commits.commit(empty) // the counter was deleted too
+}
 
 func prefix(kind byte, part uint16, key string) []byte {
 	return append(binary.BigEndian.AppendUint16(append(make([]byte, 0, len(key)+32), kind), part), key...)
@@ -105,6 +146,9 @@ const prefixSize = 3
 func sectionKey(part uint16, key, name string) []byte {
 	return append(append(prefix(sectionKeys, part, key), 0), name...)
 }
+
+// afterSections returns the first key behind the sections of an entity.
+func afterSections(part uint16, key string) []byte { return append(prefix(sectionKeys, part, key), 1) }
 
 // each calls f for the keys from lower up to, but without, upper. f gets them without their kind and partition, and returns false to stop.
 func each(from pebble.Reader, lower, upper []byte, f func(key, value []byte) bool) error {
@@ -122,7 +166,7 @@ func each(from pebble.Reader, lower, upper []byte, f func(key, value []byte) boo
 }
 
 func eachSection(from pebble.Reader, part uint16, key string, f func(name string, value []byte)) error {
-	return each(from, sectionKey(part, key, ""), append(prefix(sectionKeys, part, key), 1), func(k, value []byte) bool {
+	return each(from, sectionKey(part, key, ""), afterSections(part, key), func(k, value []byte) bool {
 		f(string(k[len(key)+1:]), value)
 		return true
 	})
@@ -132,6 +176,9 @@ func eachSection(from pebble.Reader, part uint16, key string, f func(name string
 func (s *Store) Save(_ context.Context, _ uint64, batches []store.Batch) ([]store.Refusal, error) {
 	s.saving.Lock()
 	defer s.saving.Unlock()
+	if err := s.checkDirectory(); err != nil {
+		return nil, err
+	}
 	out := s.db.NewBatch()
 	defer out.Close()
 	for _, b := range batches {
@@ -149,7 +196,7 @@ func (s *Store) Save(_ context.Context, _ uint64, batches []store.Batch) ([]stor
 	if out.Empty() {
 		return nil, nil
 	}
-	return nil, s.commits.commit(out)
+	return nil, errors.Join(s.commits.commit(out), s.checkDirectory())
 }
 
 // erase deletes a partition. A range that was deleted slows reads down until it is compacted, so an empty partition is left alone.
@@ -166,6 +213,9 @@ func (s *Store) erase(out *pebble.Batch, part uint16) error {
 func (s *Store) write(out *pebble.Batch, part uint16, w *store.Write) error {
 	if w.IsWhole {
 		err := eachSection(s.db, part, w.Key, func(name string, _ []byte) { _ = out.Delete(sectionKey(part, w.Key, name), nil) })
+		if pebble.IsCorruptionError(err) { // one damaged entity must not stop all writes
+			err = out.DeleteRange(sectionKey(part, w.Key, ""), afterSections(part, w.Key), nil)
+		}
 		if err != nil {
 			return err
 		}
@@ -198,19 +248,21 @@ func (s *Store) Load(_ context.Context, part uint16, key string, _ uint64) (stor
 	return load(snapshot, part, key)
 }
 
+// load reads an entity. If only its version is damaged, it gets the zero version.
 func load(from pebble.Reader, part uint16, key string) (store.Record, error) {
 	r := store.Record{Key: key}
-	version, closer, err := from.Get(prefix(versionKeys, part, key))
-	if err == nil {
-		r.Version, r.Sections = parseVersion(version), state.Sections{}
-		err = errors.Join(closer.Close(), eachSection(from, part, key, func(name string, value []byte) {
-			r.Sections[name] = append([]byte{}, value...)
-		}))
-	}
-	switch {
+	switch version, closer, err := from.Get(prefix(versionKeys, part, key)); {
+	case err == nil:
+		r.Version = parseVersion(version)
+		_ = closer.Close() // it only frees memory
 	case errors.Is(err, pebble.ErrNotFound):
 		return r, nil
-	case pebble.IsCorruptionError(err):
+	case !pebble.IsCorruptionError(err):
+		return r, err
+	}
+	r.Sections = state.Sections{}
+	err := eachSection(from, part, key, func(name string, value []byte) { r.Sections[name] = append([]byte{}, value...) })
+	if pebble.IsCorruptionError(err) {
 		return store.Record{Key: key}, &store.DamagedError{Key: key}
 	}
 	return r, err
@@ -230,14 +282,27 @@ func (s *Store) Snapshot(context.Context) (store.Scanner, error) {
 	return snapshot{s.db.NewSnapshot()}, nil
 }
 
+// Scan finds the entities by their versions. Where those are damaged, it finds them by their sections.
 func (s snapshot) Scan(ctx context.Context, part uint16, f func(store.Record, error) error) (err error) {
-	listErr := each(s, prefix(versionKeys, part, ""), prefix(versionKeys, part+1, ""), func(key, _ []byte) bool {
-		var r store.Record
-		if r, err = load(s, part, string(key)); err == nil || errors.As(err, new(*store.DamagedError)) {
-			err = errors.Join(f(r, err), ctx.Err())
+	last := ""
+	visit := func(found, _ []byte) bool {
+		if key, _, _ := bytes.Cut(found, []byte{0}); string(key) != last {
+			last = string(key)
+			var r store.Record
+			if r, err = load(s, part, last); err == nil || errors.As(err, new(*store.DamagedError)) {
+				err = errors.Join(f(r, err), ctx.Err())
+			}
 		}
 		return err == nil
-	})
+	}
+	listErr := each(s, prefix(versionKeys, part, ""), prefix(versionKeys, part+1, ""), visit)
+	if err == nil && pebble.IsCorruptionError(listErr) {
+		listErr = each(s, afterSections(part, last), prefix(sectionKeys, part+1, ""), visit)
+	}
+	if err == nil && pebble.IsCorruptionError(listErr) {
+		rest := fmt.Sprintf("partition %d behind %q", part, last)
+		return f(store.Record{Key: rest}, &store.DamagedError{Key: rest})
+	}
 	return errors.Join(err, listErr)
 }
 

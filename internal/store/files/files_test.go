@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -107,7 +108,7 @@ func TestDamageAtTheEndOfTheLogIsNoTornWrite(t *testing.T) {
 	save(t, s, "player/ann", []byte("acknowledged"))
 	logs, _ := filepath.Glob(filepath.Join(dir, "entities", "*.log"))
 	b, err := os.ReadFile(logs[0])
-	if err := errors.Join(err, s.Close(), os.WriteFile(logs[0], bytes.Replace(b, []byte("ack"), []byte("nak"), 1), 0o600)); err != nil {
+	if err := errors.Join(err, s.commits.close(), s.db.Close(), os.WriteFile(logs[0], bytes.Replace(b, []byte("ack"), []byte("nak"), 1), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(dir, Options{}); !errors.Is(err, errDamaged) {
@@ -130,4 +131,44 @@ func TestAnErasedPartitionFreesItsSpace(t *testing.T) {
 	_, err = s.Save(t.Context(), 1, erased)
 	testkit.Must(t, err)
 	testkit.Await(t, "the space", func() bool { return s.db.Metrics().Table.Local.LiveSize < 8<<20 })
+}
+
+// Whichever of the first pages is lost, a scan gives most entities, and names all others.
+func TestABadPageCostsFewEntities(t *testing.T) {
+	const entities, page = 2000, 4096
+	dir, batch := t.TempDir(), store.Batch{}
+	for range entities {
+		batch.Writes = append(batch.Writes, store.Write{Key: "player/" + rand.Text(), Edits: []state.Edit{{Name: "a", Value: []byte(rand.Text())}}})
+	}
+	s, err := Open(dir, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = s.Save(t.Context(), 1, []store.Batch{batch})
+	err = errors.Join(err, s.Close())
+	tables, _ := filepath.Glob(filepath.Join(dir, "entities", "*.sst"))
+	good, readErr := os.ReadFile(tables[0])
+	if err := errors.Join(err, readErr); err != nil {
+		t.Fatal(err)
+	}
+	for at := 0; at < len(good)*9/10; at += 3 * page { // the index comes last
+		bad := bytes.Clone(good)
+		clear(bad[at : at+page])
+		if err := os.WriteFile(tables[0], bad, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if s, err = Open(dir, Options{ReadOnly: true}); err != nil {
+			t.Fatal(err)
+		}
+		counts, hasRange := map[bool]int{}, false
+		err := s.Scan(t.Context(), 0, func(r store.Record, damage error) error {
+			counts[damage == nil && len(r.Sections) == 1]++
+			hasRange = hasRange || strings.HasPrefix(r.Key, "partition 0 behind") // the page had sections and their versions
+			return nil
+		})
+		areNamed := hasRange || counts[true]+counts[false] == entities
+		if err := errors.Join(err, s.Close()); err != nil || counts[true] < entities*9/10 || !areNamed {
+			t.Errorf("byte %d: %d entities are well, %d damaged: %v", at, counts[true], counts[false], err)
+		}
+	}
 }

@@ -1,0 +1,74 @@
+package cli
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"gamed/internal/store/files"
+)
+
+// eachTrader logs all traders in, and calls f for them at the same time.
+func eachTrader(t *testing.T, n *testNode, f func(a account)) {
+	var wg sync.WaitGroup
+	for i := range traders {
+		a := n.login(t, trader(i))
+		wg.Go(func() {
+			f(a)
+			_ = a.Close()
+		})
+	}
+	wg.Wait()
+}
+
+func (n *testNode) says(text string) bool {
+	tm := newTerminal()
+	return tm.run("check", "--admin", n.Addrs().Admin) == exitFinding && strings.Contains(tm.out.String(), text)
+}
+
+func TestADeletedDirectoryStopsNoDeposit(t *testing.T) {
+	nodes := runCluster(t, 2, t.TempDir(), "")
+	if err := os.RemoveAll(nodes[0].cfg.DataDir); err != nil {
+		t.Fatal(err)
+	}
+	await(t, "the report", func() bool { return nodes[1].says("were deleted") })
+	eachTrader(t, nodes[1], func(a account) { a.bank("deposit", "", 5) })
+	await(t, "the last move", func() bool { return nodes[1].View().Owned["n0"] == 0 })
+}
+
+// All nodes restart, and one has lost the first block of its table. Nobody helps.
+func TestADamagedNodeIsFilledAgain(t *testing.T) {
+	nodes := runCluster(t, 2, t.TempDir(), "")
+	eachTrader(t, nodes[0], func(a account) { a.bank("deposit", "", 5) })
+	nodes[0].kill()
+	nodes[1].kill()
+	dir := nodes[1].cfg.DataDir
+	s, err := files.Open(dir, files.Options{})
+	if err != nil || s.Close() != nil { // now everything is in tables
+		t.Fatal(err)
+	}
+	tables, _ := filepath.Glob(filepath.Join(dir, "entities", "*.sst"))
+	table, err := os.OpenFile(tables[0], os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := table.WriteAt([]byte("mould"), 100); errors.Join(err, table.Close()) != nil {
+		t.Fatal(err)
+	}
+	expect(t, exitFinding, "store", "check", "--data-dir", dir)
+
+	first := runNode(t, nodes[0].cfg)
+	nodes[1].cfg.Join = []string{first.Addrs().Gossip}
+	second := runNode(t, nodes[1].cfg)
+	await(t, "the report", func() bool { return first.says("damaged") })
+	first.awaitWell(t)
+	await(t, "the copies", func() bool { return first.View().Copied == len(first.View().Owner) })
+	first.kill()
+	second.kill()
+	if got := expect(t, exitOK, "store", "export", "--data-dir", dir); strings.Count(got, `"bank:"`) != traders {
+		t.Errorf("the node that was damaged has: %s", got)
+	}
+}

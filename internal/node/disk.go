@@ -1,0 +1,61 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"gamed/internal/store/files"
+)
+
+// diskPatience is how long a disk must fail before the node gives its partitions away, and how long it must work before it takes them back.
+const diskPatience = 2 * time.Second
+
+var errDamagedFiles = errors.New("a block of its files is damaged")
+
+// watchDisk lets a node whose files are damaged, gone or failing give its partitions to the others. A durable change waits for the disks of
+// all holders, so one bad disk would stop it. The node keeps its sockets, and is filled again when its files work.
+func (n *Node) watchDisk(ctx context.Context, disk *files.Store) {
+	tick := time.NewTicker(100 * time.Millisecond)
+	defer tick.Stop()
+	isAside, fitted := false, time.Now() // fitted: when isAside last matched the state of the disk
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		trouble := disk.Failure()
+		if trouble == nil && disk.IsDamaged() {
+			if trouble = errDamagedFiles; isAside {
+				n.clearFiles(ctx, disk)
+			}
+		}
+		switch {
+		case isAside == (trouble != nil):
+			fitted = time.Now()
+		case time.Since(fitted) < diskPatience:
+		case isAside:
+			isAside, fitted = false, time.Now()
+			n.log.Info("the node's files work again: it is filled")
+			n.cluster.SetDraining(false)
+			if n.draining.Load() { // checked afterwards, because a drain may begin at any moment
+				n.cluster.SetDraining(true)
+			}
+		case n.cluster.Others():
+			isAside, fitted = true, time.Now()
+			n.log.Error("the node gives its partitions to the others until its files work again", "err", trouble)
+			n.cluster.SetDraining(true)
+		}
+	}
+}
+
+// clearFiles deletes damaged files, when other nodes hold all partitions.
+func (n *Node) clearFiles(ctx context.Context, disk *files.Store) {
+	switch isCleared, err := n.core.Clear(func() error { return disk.Clear(ctx) }); {
+	case err != nil:
+		n.log.Error("the damaged files cannot be deleted: start this node with an empty directory", "err", err)
+	case isCleared:
+		n.log.Warn("the damaged files are deleted, because other nodes hold all partitions")
+	}
+}
