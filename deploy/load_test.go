@@ -9,14 +9,15 @@ import (
 	"gamed/test/testkit"
 )
 
-// testLoadWithFaults lets the load tool find the containers, pause one and kill one, while players deposit.
+// testLoadWithFaults lets the load tool find the containers, kill one and pause one, while players deposit.
 func (s *stack) testLoadWithFaults(t *testing.T) {
 	c, err := cluster.FindCompose(t.Context(), s.project)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	faults, err := cluster.ParseFaults("0s:stop n3 300ms; 1s:kill n2")
+	// The kill comes first. On a busy machine the pause may last seconds, and then n2 would die as the only holder of its partitions.
+	faults, err := cluster.ParseFaults("500ms:kill n2; 1500ms:stop n3 300ms")
 	if err == nil {
 		faults.Nodes, err = c, faults.Check(c.Names())
 	}
