@@ -88,8 +88,8 @@ func (k *Keeper) Snapshot(ctx context.Context, parts shard.PartSet) (store.Scann
 	return k.opt.Store.Snapshot(ctx)
 }
 
-// Clear empties the files with the given function, and forgets all entities in memory. A later round would otherwise take them for saved. It
-// does nothing, and returns false, unless this node has only spare seats. No table may be installed meanwhile.
+// Clear empties the files with the given function, and forgets all entities in memory. A later round would otherwise take them for saved.
+// It does nothing, and returns false, unless this node has only spare seats. No table may be installed meanwhile.
 func (ps *Partitions) Clear(files func() error) (isCleared bool, err error) {
 	t := ps.Table()
 	self := t.MemberOf(ps.opt.Self)

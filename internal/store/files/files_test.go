@@ -108,7 +108,8 @@ func TestDamageAtTheEndOfTheLogIsNoTornWrite(t *testing.T) {
 	save(t, s, "player/ann", []byte("acknowledged"))
 	logs, _ := filepath.Glob(filepath.Join(dir, "entities", "*.log"))
 	b, err := os.ReadFile(logs[0])
-	if err := errors.Join(err, s.commits.close(), s.db.Close(), os.WriteFile(logs[0], bytes.Replace(b, []byte("ack"), []byte("nak"), 1), 0o600)); err != nil {
+	b = bytes.Replace(b, []byte("ack"), []byte("nak"), 1)
+	if err := errors.Join(err, s.commits.close(), s.db.Close(), os.WriteFile(logs[0], b, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(dir, Options{}); !errors.Is(err, errDamaged) {
@@ -138,7 +139,8 @@ func TestABadPageCostsFewEntities(t *testing.T) {
 	const entities, page = 2000, 4096
 	dir, batch := t.TempDir(), store.Batch{}
 	for range entities {
-		batch.Writes = append(batch.Writes, store.Write{Key: "player/" + rand.Text(), Edits: []state.Edit{{Name: "a", Value: []byte(rand.Text())}}})
+		edits := []state.Edit{{Name: "a", Value: []byte(rand.Text())}}
+		batch.Writes = append(batch.Writes, store.Write{Key: "player/" + rand.Text(), Edits: edits})
 	}
 	s, err := Open(dir, Options{})
 	if err != nil {
