@@ -20,8 +20,8 @@ import (
 	"gamed/loadtest/cluster"
 )
 
-// maxImage is the largest allowed size of the container image, in bytes.
-const maxImage = 32 << 20
+// maxImage is the largest allowed size of the container image, in bytes. The binary has about 36 MB since it contains Pebble and Raft.
+const maxImage = 40 << 20
 
 // needDocker skips the test where Docker is missing. With GAMED_REQUIRE_DOCKER=1 the test fails instead.
 func needDocker(t *testing.T) {
