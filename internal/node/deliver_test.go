@@ -232,3 +232,21 @@ func TestGiftsSurviveARestartOfAll(t *testing.T) {
 	f.more(100)
 	f.close(nodes)
 }
+
+// A backup relies on this: while a node holds messages back, none is executed, and none is lost.
+func TestHeldDeliversWait(t *testing.T) {
+	n := startCluster(t, 1, nil)[0]
+	ann, bob := dial(t, "ann", n), dial(t, "bob", n)
+	balance := func() int64 {
+		fields := bob.call("bank:", "balance", nil)
+		return fields.Int("balance")
+	}
+	ann.deposit(5)
+	release := n.core.HoldDelivers()
+	ann.call("bank:", "transfer", part.NewMap().Text("to", "bob").Int("amount", 5))
+	if ann.deposit(1); balance() != 0 { // after Ann's next call, the transfer has been sent
+		t.Error("a transfer has arrived while it should wait")
+	}
+	release()
+	eventually(t, 10*time.Second, "the transfer", func() bool { return balance() == 5 })
+}
