@@ -41,7 +41,7 @@ linters:
         - fmt.Fprintln
     exhaustive:
       default-signifies-exhaustive: true
-      ignore-enum-types: '^(reflect\.Kind|syscall\.Errno)$'
+      ignore-types: '^(reflect\.Kind|syscall\.Errno)$'
     lll:
       line-length: 140
     errorlint:
