@@ -242,8 +242,8 @@ func TestBlockedHandler(t *testing.T) {
 		t.Errorf("not ready after %v: %v", time.Since(began), err)
 	}
 	testkit.Await(t, "the node is not ready", func() bool {
-		_, err := n.get("/readyz")
-		return err != nil && strings.Contains(err.Error(), "worker 0 has been blocked by player/blocks-")
+		r, _ := n.Client("").Ready(t.Context())
+		return !r.Ready && strings.Contains(strings.Join(r.Reasons, " "), "worker 0 has been blocked by player/blocks-")
 	})
 	if d := time.Since(began); d < 10*time.Second || d > atMost(12*time.Second) {
 		t.Errorf("not ready after %v", d)

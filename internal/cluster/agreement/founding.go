@@ -302,7 +302,9 @@ func (m *Machine) judgeForeign() {
 		isLarger := other.Members > 1 && other.Members >= own.Members || other.Parent == own.Cluster
 		yields := other.HasMajority && (!own.HasMajority || own.Members == 1)
 		isNewcomer := own.Stage == shard.Alone && other.Stage == shard.Formed // it has never had a second node, and the other one has
-		isStranger = isStranger || yields && (isLarger || isNewcomer)
+		if yields && (isLarger || isNewcomer) {
+			isStranger = true
+		}
 		if isStranger && m.entry.strangerSince != 0 && m.now-m.entry.strangerSince > strangerAfter {
 			m.stop(fmt.Errorf("this node's state: %w (id %s) than node %s (id %s). Start the node with an empty data directory",
 				ErrOtherCluster, own.Cluster, p.id.Name, other.Cluster))
