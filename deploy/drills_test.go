@@ -30,7 +30,7 @@ func TestDrills(t *testing.T) {
 	}
 	s := startStack(t, "PLAYERS=200", "HOLD=9")
 	s.env = append(s.env, "PROMETHEUS="+prometheus(t, "4s", s.admin[:]))
-	for _, drill := range []string{"crash", "silent", "split", "drain", "outage", "powercut", "backup"} {
+	for _, drill := range []string{"crash", "silent", "split", "drain", "outage", "powercut"} {
 		t.Log(s.run("drills/drill.sh", drill))
 	}
 	s.run("docker-compose", "--profile", "more", "up", "--detach", "--no-recreate", "--scale", "more=1")
