@@ -21,6 +21,7 @@ type Context struct {
 	raw      *part.Context
 	declared map[hook]bool // the handlers of this part
 	player   string
+	scope    part.Scope // what a function of Sync has learnt about its member
 }
 
 // RoomContext is what the handlers of a room can do.
@@ -58,7 +59,10 @@ func (c *Context) need(kind, name string) {
 }
 
 // Player is who sent the event or left; "" in a room's timer. In a player part it is that player.
-func (c *Context) Player() string { return c.player }
+func (c *Context) Player() string {
+	c.scope = part.ScopeMember
+	return c.player
+}
 
 // From is the part that sent the message, if there is one.
 func (c *Context) From() Address {
@@ -161,7 +165,7 @@ func (c *RoomContext) Broadcast(event string, v any, options ...Option) {
 	c.raw.Broadcast(event, v, appendOptions(make([]part.Option, 0, 4), options)...)
 }
 
-// Send pushes to one member, outside the stream. Show the same in [View].
+// Send pushes to one member, outside the stream. A member who may have missed it gets the [View] after reconnecting.
 func (c *RoomContext) Send(player, event string, v any, options ...Option) {
 	c.raw.Send(player, event, v, appendOptions(make([]part.Option, 0, 4), options)...)
 }

@@ -156,6 +156,9 @@ type handlers[S any, C AnyContext] struct {
 	brief                      func(*S, C) notice
 	seating                    func(S) Seating
 	open                       func(*S, C, Labels) error // nil: the game has no lobby
+
+	sync     func(dst []byte, s *S, c C) []byte
+	syncType reflect.Type
 }
 
 func newHandlers[S any, C AnyContext](list []Handler[S, C]) *handlers[S, C] {

@@ -5,6 +5,7 @@ import (
 
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/protocol/delta"
 )
 
 // PlayerOf makes the player part, whose state is S. A client's events that it has no handler for go to the room. It panics like [RoomOf].
@@ -70,6 +71,9 @@ func (p *typedPlayer[S]) callOfPart(ctx *PlayerContext, m *part.Message) {
 	}
 }
 
+// SeesView implements part.Joiner.
+func (p *typedPlayer[S]) SeesView() bool { return p.view != nil }
+
 // Joined implements part.Joiner.
 func (p *typedPlayer[S]) Joined(c *part.Context, view Payload) {
 	if p.view == nil {
@@ -77,7 +81,7 @@ func (p *typedPlayer[S]) Joined(c *part.Context, view Payload) {
 	}
 	if p.call(p.context(c), view, p.view) {
 		fields, answer := view.Fields(), &c.Outcome().Answer
-		answer.Payload = answer.Payload.WithOffset(uint64(fields.Int("offset"))) // the room wrote it
+		answer.Payload = completeView(answer.Payload, uint64(fields.Int("offset")), fields.Has(delta.Marker)) // the room wrote it
 	}
 }
 

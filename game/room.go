@@ -3,12 +3,16 @@ package game
 import (
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/protocol/delta"
 )
 
 // RoomOf makes the room part. Its state S begins as the zero value, with its maps made. It panics if two handlers have the same event, or
 // a type cannot be encoded.
 func RoomOf[S any](list ...Handler[S, *RoomContext]) func(id string) Room {
 	l := newHandlers(list)
+	if l.sync != nil && l.events[delta.Event] != nil {
+		panic("game: a room with Sync has the event sync already: choose another name")
+	}
 	return func(id string) Room {
 		r := &typedRoom[S]{newPart(l)}
 		switch {
@@ -31,7 +35,7 @@ type typedRoom[S any] struct {
 
 func (r *typedRoom[S]) context(c *part.Context, player string) *RoomContext {
 	ctx := &contextsOf(c).room
-	*ctx = RoomContext{Context{c, r.declared, player}, r}
+	*ctx = RoomContext{Context{raw: c, declared: r.declared, player: player}, r}
 	return ctx
 }
 
@@ -112,11 +116,7 @@ func (r *typedRoom[S]) admit(ctx *RoomContext, payload Payload) {
 		refuse(c, Refuse(protocol.CodeForbidden, "only a player's client can join"), false)
 		return
 	}
-	var view Payload
-	if r.view != nil {
-		view, _, _ = r.view.call(&r.state, ctx, nil) // View has no error
-	}
-	c.Outcome().Answer = part.Answer{Set: true, Code: protocol.CodeOK, Payload: view.WithOffset(c.StreamOffset())}
+	c.Outcome().Answer = part.Answer{Set: true, Code: protocol.CodeOK, Payload: r.View(c, ctx.player)}
 }
 
 // dismiss handles the event leave.

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/protocol"
+	"gamed/protocol/delta"
 )
 
 // Player is a player with a client that records every push.
@@ -21,9 +22,10 @@ type Player struct {
 	calls   map[uint64]*Pending // by ref
 	seen    map[string]uint64   // by topic: the offset of the last push
 	unseen  []Push
-	last    map[string]game.Payload // the last push, by topic and event
-	replies map[string]game.Payload // the last ok answer, by topic and event
-	joined  string                  // the topic joined last
+	mirrors map[string]*delta.Mirror // by topic
+	last    map[string]game.Payload  // the last push, by topic and event
+	replies map[string]game.Payload  // the last ok answer, by topic and event
+	joined  string                   // the topic joined last
 	lag     time.Duration
 	ref     uint64 // of the last call
 }
@@ -41,7 +43,7 @@ func (w *World) Player(name string) *Player {
 		w.tb.Fatalf("gametest: %q is no player's name", name)
 	}
 	p := &Player{world: w, name: name, role: part.AnyRole, last: map[string]game.Payload{}, replies: map[string]game.Payload{},
-		calls: map[uint64]*Pending{}, seen: map[string]uint64{}}
+		calls: map[uint64]*Pending{}, seen: map[string]uint64{}, mirrors: map[string]*delta.Mirror{}}
 	w.players[name] = p
 	p.Resume()
 	return p
@@ -243,6 +245,26 @@ func (p *Player) receive(topic string, offset uint64, event string, payload game
 	p.seen[topic] = max(p.seen[topic], offset)
 	p.last[topic+" "+event] = payload
 	p.unseen = append(p.unseen, Push{topic, offset, event, Value{p.world.tb, payload}})
+	if event != delta.Event {
+		return
+	}
+	if p.mirrors[topic] == nil {
+		p.mirrors[topic] = new(delta.Mirror)
+	}
+	if _, err := p.mirrors[topic].Take(payload); err != nil {
+		p.world.tb.Errorf("gametest: %s in %s: %v", p.name, topic, err)
+	}
+}
+
+// State returns what the client has of a room with [game.Sync]: room.state in the client libraries. A view of more than 32 KiB comes in
+// steps, so advance the clock first.
+func (p *Player) State(topic string) Value {
+	p.world.tb.Helper()
+	p.world.settle()
+	if m := p.mirrors[topic]; m == nil || !m.HasView() {
+		p.world.tb.Fatalf("%s has no synchronized state of %s", p.name, topic)
+	}
+	return Value{p.world.tb, p.mirrors[topic].View()}
 }
 
 // Pushes returns the pushes since the last call, in order.

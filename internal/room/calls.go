@@ -10,6 +10,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
+	"gamed/protocol/delta"
 )
 
 // loneHistory limits the history, in bytes, of a room whose only member is also in many other rooms. If that client misses more, it
@@ -41,7 +42,15 @@ func (h *Home) called(w *shard.Worker, e *envelope.Envelope) {
 		h.busy(e)
 		return
 	}
-	if answer, flags, deferred := h.execute(w, e, m); !deferred {
+	if h.views.isSynced && m.Client && m.Event == delta.Event {
+		h.reply(e, h.askedForView(e), 0)
+		return
+	}
+	answer, flags, deferred := h.execute(w, e, m)
+	if !flags.Has(envelope.FlagJoined) { // so that the caller usually has the change before the answer
+		h.sendViews(w)
+	}
+	if !deferred {
 		h.reply(e, answer, flags)
 	}
 }
@@ -75,6 +84,9 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message) (
 	}
 	if m.Client && m.Event == "join" && answer.Code == protocol.CodeOK && h.members.Has(me) {
 		answer.Payload = h.withOffset(answer.Payload, me, done.joined == me)
+		if done.joined != me {
+			h.forgetView(h.members.byName[me])
+		}
 	}
 	if me != "" && (done.joined == me || done.left == me) {
 		if flags = envelope.FlagLeft; h.members.Has(me) {

@@ -80,6 +80,7 @@ func (host) Address(*envelope.Envelope) {}
 // Deleted implements entity.Host. Only the position of the stream stays.
 func (o host) Deleted(w *shard.Worker, _ *entity.Part) {
 	h := o.home
+	h.sendViews(w) // the members see how it ended
 	h.entries.Clear(&h.local.Change)
 	h.putOut(w.Now())
 	h.commitAt, h.rounds = time.Time{}, nil
@@ -141,6 +142,7 @@ func (h *Home) join(now time.Time, name string) {
 func (h *Home) leave(m *member, tell bool) {
 	h.detach(m)
 	h.forget(m)
+	h.views.hasChanged = h.views.isSynced
 	if tell {
 		h.Outbox.Route(envelope.Pack(envelope.PlayerPrefix+m.name, &membership.Removed{Topic: h.topic, Session: m.session}))
 	}
@@ -187,6 +189,9 @@ func (h *Home) attach(name string, replay [][]byte, hold envelope.Flags) {
 	if !m.attached {
 		h.countSocket(m)
 	}
+	if h.forgetView(m); replay != nil && m.isNamed && !m.missed {
+		h.views.resumed = append(h.views.resumed, m)
+	}
 	var b []byte
 	for _, f := range replay {
 		b = append(b, f...)
@@ -212,6 +217,8 @@ func (h *Home) Refused(w *shard.Worker, e *envelope.Envelope) {
 	case envelope.Push, envelope.Position, envelope.Skip:
 		if e.Offset != 0 {
 			h.confirmAt(w.Now().Add(lateEvery))
+		} else if e.Class == part.ClassKept {
+			h.pauseViews(w.Now(), e.Receivers())
 		}
 	case envelope.RollCall:
 		if l := (late{roll: e.Node}); !slices.Contains(h.late, l) {
@@ -342,7 +349,7 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope, ask *membership.Res
 	back := m.away
 	m.node, m.conn, m.since, m.away = ask.Node, ask.Conn, h.stream.Offset(), false
 	replay := [][]byte{} // not nil, because attach takes nil for a join
-	missed := ask.Seen == nil
+	missed := ask.Seen == nil || m.isNamed && h.isViewFiltered()
 	if !missed {
 		from := max(*ask.Seen, m.joined)
 		var frames [][]byte
@@ -363,6 +370,16 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope, ask *membership.Res
 	if back {
 		entity.Invoke(&h.Runtime, w, h.game, func(r part.Resumer, c *part.Context) { r.Resumed(c, m.name) })
 	}
+}
+
+// isViewFiltered reports whether the game's player part has a word in the answer to join. Then the room cannot push "state" by itself.
+func (h *Home) isViewFiltered() bool {
+	_, id, _ := protocol.SplitTopic(h.topic)
+	if create := h.game.Game().Player; create != nil {
+		joiner, ok := create(id).(part.Joiner)
+		return ok && joiner.SeesView()
+	}
+	return false
 }
 
 // tooLong reports whether frames have more bytes than a limit; 0: there is no limit.

@@ -15,8 +15,9 @@ import (
 
 // audience is some members of a group whose sockets are on one node.
 type audience struct {
-	node  envelope.NodeID
-	names string // separated by spaces
+	node    envelope.NodeID
+	members []*member
+	names   string // theirs, separated by spaces
 }
 
 // audiencePage is the number of names in one envelope.
@@ -76,22 +77,37 @@ func (r *roster) audienceOf(group string) []audience {
 	if cached || r.groups[group] == 0 {
 		return list
 	}
-	byNode := map[envelope.NodeID][]string{}
-	for _, m := range r.order {
-		if m != nil && m.group == group {
-			byNode[m.node] = append(byNode[m.node], m.name)
-		}
-	}
-	for node, names := range byNode {
-		for page := range slices.Chunk(names, audiencePage) {
-			list = append(list, audience{node, strings.Join(page, " ")})
-		}
-	}
+	list = audiencesOf(slices.DeleteFunc(slices.Clone(r.order), func(m *member) bool { return m == nil || m.group != group }))
 	if r.audiences == nil {
 		r.audiences = map[string][]audience{}
 	}
 	r.audiences[group] = list
 	return list
+}
+
+func audiencesOf(members []*member) (list []audience) {
+	byNode := map[envelope.NodeID][]*member{}
+	for _, m := range members {
+		byNode[m.node] = append(byNode[m.node], m)
+	}
+	for node, members := range byNode {
+		for page := range slices.Chunk(members, audiencePage) {
+			names := make([]string, len(page))
+			for i, m := range page {
+				names[i] = m.name
+			}
+			list = append(list, audience{node, page, strings.Join(names, " ")})
+		}
+	}
+	return list
+}
+
+// noteNamed notes that a member was sent a push that no resume replays. The room never learns whether it has arrived.
+func (h *Home) noteNamed(m *member) {
+	if !m.isNamed && h.members.byName[m.name] == m {
+		m.isNamed = true
+		h.recordMember(m)
+	}
 }
 
 // announce sends a push outside the stream.
@@ -106,12 +122,18 @@ func (h *Home) announce(f *part.Effect) {
 		if i := slices.IndexFunc(h.members.left, func(m *member) bool { return m.name == f.Address.Player }); i >= 0 {
 			m = h.members.left[i] // the handler removes the member after this push
 		}
-		if m != nil && m.attached && (f.Group == "" || f.Group == m.group) {
+		if m == nil || f.Group != "" && f.Group != m.group {
+			return
+		}
+		if h.noteNamed(m); m.attached {
 			e.SetReceivers(m.name)
 			h.Outbox.ToNode(m.node, &e)
 		}
 	case f.Group != "":
 		for _, a := range h.members.audienceOf(f.Group) {
+			for _, m := range a.members {
+				h.noteNamed(m)
+			}
 			if h.nodes[a.node] > 0 {
 				e.SetReceivers(a.names)
 				h.Outbox.ToNode(a.node, &e)

@@ -24,6 +24,7 @@ import (
 	"gamed/internal/room/keyed"
 	"gamed/internal/shard"
 	"gamed/protocol"
+	"gamed/protocol/delta"
 )
 
 // Deps is shared by all homes of a node. It is immutable.
@@ -36,6 +37,8 @@ type Deps struct {
 type Local struct {
 	entity.Local
 	frames []byte // the pushes outside the stream that the present message sends
+	view   []byte // the view that was computed last
+	differ delta.Differ
 }
 
 // Home is the entity of one room.
@@ -55,6 +58,7 @@ type Home struct {
 
 	members    roster
 	stream     stream.Stream
+	views      views
 	nodes      map[envelope.NodeID]int // the number of members' sockets on each gateway
 	rounds     map[string]*collect
 	attempt    uint64
@@ -82,6 +86,8 @@ func New(d *Deps, l *Local, key string) *Home {
 	}
 	if g.HasTopic == nil || g.HasTopic(id) {
 		h.game = entity.NewRoomPart(g, h.topic)
+		viewer, ok := h.game.Impl.(part.Viewer)
+		h.views.isSynced = ok && viewer.IsSynced()
 	}
 	return h
 }
@@ -95,7 +101,11 @@ func (h *Home) Handle(w *shard.Worker, e *envelope.Envelope) {
 	case envelope.AskAttach:
 		envelope.Open(e, func(m *stream.AskAttach) { h.attachAgain(w, m) })
 	case envelope.Resend:
-		envelope.Open(e, func(m *stream.Resend) { h.resync(w, m.Node, m.After) })
+		envelope.Open(e, func(m *stream.Resend) {
+			if h.resync(w, m.Node, m.After); m.HasLostNamed {
+				h.forgetViewsOn(func(n envelope.NodeID) bool { return n == m.Node })
+			}
+		})
 	case envelope.Resume:
 		envelope.Open(e, func(m *membership.Resume) { h.resume(w, e, m) })
 	case envelope.Leave:
@@ -129,6 +139,7 @@ func (h *Home) start() {
 
 func (h *Home) finish(w *shard.Worker) {
 	h.CloseIfAsked(w)
+	h.sendViews(w)
 	h.resendIfBusy(w)
 	if h.dirty != 0 {
 		h.record(&h.local.Change, h.dirty)
@@ -176,6 +187,9 @@ func (h *Home) Wake(w *shard.Worker) {
 func (h *Home) arm(w *shard.Worker) {
 	for _, c := range h.rounds {
 		w.WakeAt(c.again)
+	}
+	for _, t := range h.views.transfers {
+		w.WakeAt(t.next)
 	}
 	for _, at := range [...]time.Time{h.confirm, h.unsure.at, h.commitAt, h.sharing.again} {
 		if !at.IsZero() {

@@ -42,6 +42,7 @@ func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 	h.toNodes(new(h.source().Position(h.stream.Offset()))) // relays that are behind ask for the rest
 	h.shareWithAll(w.Now())
 	h.callRoll(func(envelope.NodeID) bool { return true })
+	h.views.hasChanged = h.views.isSynced
 	if h.stream.Offset() > 0 {
 		h.inherited = inherited{h.stream.Offset(), w.Now()}
 		h.confirmAt(w.Now().Add(confirmAfter))

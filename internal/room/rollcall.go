@@ -29,6 +29,7 @@ func (h *Home) Linked(w *shard.Worker, name string) {
 			h.start()
 			defer h.finish(w)
 			h.callRoll(there)
+			h.forgetViewsOn(there)
 			return
 		}
 	}

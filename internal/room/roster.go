@@ -8,6 +8,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
+	"gamed/protocol/delta"
 )
 
 // member is one player in a room.
@@ -26,9 +27,12 @@ type member struct {
 	away     bool            // the game was told that the member's socket ended
 	missed   bool            // conn resumed too late for the history, so its stream begins with the topic's state
 	size     int             // bytes of the member's state
-	joinRef  uint64          // of the call with which the player joined; 0: another owner has executed it
-	joinSum  uint64          // its fingerprint
-	recent   []answered      // the last client calls that changed something
+	isNamed  bool            // the member was sent a push by name or group. Such a push is not replayed, so a resume ends with "state"
+	view     *delta.View     // what the client has when transfer is over; nil: nothing that the room can rely on
+	transfer *transfer
+	joinRef  uint64     // of the call with which the player joined; 0: another owner has executed it
+	joinSum  uint64     // its fingerprint
+	recent   []answered // the last client calls that changed something
 }
 
 // roster is the list of a room's members, in the order in which they joined. It implements part.Roster for the message that is being

@@ -104,6 +104,9 @@ func (m *member) append(b []byte, nodes []envelope.NodeID) []byte {
 	if m.missed {
 		flags |= memberMissed
 	}
+	if m.isNamed {
+		flags |= memberNamed
+	}
 	if m.since != m.joined || flags != 0 {
 		b = protocol.AppendUint(b, m.since)
 	}
@@ -120,6 +123,7 @@ func (m *member) append(b []byte, nodes []envelope.NodeID) []byte {
 const (
 	memberAway = 1 << iota
 	memberMissed
+	memberNamed
 )
 
 func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool) {
@@ -152,7 +156,8 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 		m.since = since
 	}
 	flags, _ := c.Uint()
-	if m.away, m.missed = flags&memberAway != 0, flags&memberMissed != 0; len(c.Rest()) > 0 {
+	m.away, m.missed, m.isNamed = flags&memberAway != 0, flags&memberMissed != 0, flags&memberNamed != 0
+	if len(c.Rest()) > 0 {
 		m.group = string(text())
 	}
 	return m, good

@@ -31,6 +31,7 @@ func (h *Home) counts(out *part.Outcome) bool {
 // Commit implements entity.Host.
 func (o host) Commit(w *shard.Worker, game *entity.Part, out *part.Outcome, snapshot []byte) {
 	h := o.home
+	h.noteChange(out)
 	if out.Changed && h.mayCommitLater() && !h.counts(out) {
 		h.commitLater(w.Now(), snapshot)
 		out.Changed = false

@@ -118,7 +118,16 @@ type (
 	}
 	// Joiner (player part) sees the room's answer to the client's join. If it answers, the client gets that instead.
 	Joiner interface {
+		SeesView() bool // false: Joined does nothing
 		Joined(c *Context, view Payload)
+	}
+	// Viewer (room part) shows a member the room's state. Its methods must not change the state, and actions on c have no effect.
+	Viewer interface {
+		// View returns the answer to join.
+		View(c *Context, player string) Payload
+		// IsSynced reports whether the room has synchronized state, which AppendSync encodes.
+		IsSynced() bool
+		AppendSync(dst []byte, c *Context, player string) ([]byte, Scope)
 	}
 	// Greeter (player part of the topic without an id) learns that a session has begun or ended.
 	Greeter interface {
@@ -187,6 +196,16 @@ type (
 	Collected interface {
 		Collected(c *Context, round string, t Tally)
 	}
+)
+
+// Scope says which members are sure to have the same view as the one for whom it was made.
+type Scope uint8
+
+// The scopes, from wide to narrow.
+const (
+	ScopeRoom Scope = iota
+	ScopeGroup
+	ScopeMember
 )
 
 // Address names a part. With Player it is that player's part for Topic; without, it is the room of Topic.

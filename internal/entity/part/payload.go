@@ -34,13 +34,17 @@ func (p Payload) Decode(v any) error {
 	if len(b) == 0 {
 		b = protocol.AppendNil(nil)
 	}
-	if err := protocol.Check(b); err != nil {
-		return fmt.Errorf("payload: %w", err)
+	malformed := protocol.Check(b)
+	if malformed != nil && !errors.Is(malformed, protocol.ErrValues) { // a synchronized state may have more values than a frame
+		return fmt.Errorf("payload: %w", malformed)
 	}
 	if to := reflect.ValueOf(v); to.Kind() == reflect.Pointer && !to.IsNil() {
 		if c, err := codec.For(to.Type().Elem(), codec.Message); err == nil && c.Reads() {
 			return codec.ReadAny(c, b, to)
 		}
+	}
+	if malformed != nil {
+		return fmt.Errorf("payload: %w: decode it into a struct", malformed)
 	}
 	if err := msgpack.Unmarshal(b, v); err != nil { // into any, which has no type that a codec could be made for
 		return fmt.Errorf("payload: %w", err)
@@ -310,14 +314,19 @@ func (m *Map) Payload() Payload {
 
 // WithOffset adds the key offset to a map that lacks it. From the offset in the answer to join, a client knows where to resume.
 func (p Payload) WithOffset(offset uint64) Payload {
+	return p.With("offset", protocol.AppendUint(make([]byte, 0, 9), offset))
+}
+
+// With adds a key to a map that lacks it.
+func (p Payload) With(key string, value Payload) Payload {
 	cur := protocol.NewCursor(p)
 	n, isMap := cur.Map()
-	if fields := (Fields{encoded: p}); !isMap && len(p) > 0 || fields.Has("offset") {
+	if fields := (Fields{encoded: p}); !isMap && len(p) > 0 || fields.Has(key) {
 		return p
 	}
 	b := protocol.AppendMap(make([]byte, 0, len(p)+20), n+1)
 	b = append(b, cur.Rest()...)
-	return protocol.AppendUint(protocol.AppendStr(b, "offset"), offset)
+	return append(protocol.AppendStr(b, key), value...)
 }
 
 // EmptyMap is the payload {}.

@@ -61,6 +61,8 @@ func (*RollCall) Kind() envelope.Kind { return envelope.RollCall }
 type Resend struct {
 	Node  envelope.NodeID `msgpack:"node"`
 	After uint64          `msgpack:"after"` // the relay has the stream up to this offset
+
+	HasLostNamed bool `msgpack:"lost_named"` // the relay has also lost a push that named its receivers, such as a sync
 }
 
 // Kind implements envelope.Message.

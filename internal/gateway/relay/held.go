@@ -20,7 +20,7 @@ type held struct {
 
 const (
 	holdFor = 3 * time.Second // after this time the answer was probably lost with a node. The client will ask again, and the stream continues
-	maxHeld = 64 << 10        // bytes of one stream, for one client
+	maxHeld = 192 << 10       // bytes of one stream, for one client: the first 150 ms of a large view, and less than a socket's queue
 )
 
 // push sends frames to the member's socket, or keeps them while the stream is held back.

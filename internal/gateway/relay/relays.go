@@ -15,6 +15,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
@@ -45,8 +46,8 @@ type Relays struct {
 	boxes  []*actor.Mailbox[relayItem]
 	wg     sync.WaitGroup
 
-	mu   sync.Mutex // guards gaps
-	gaps map[string]bool
+	mu   sync.Mutex      // guards gaps
+	gaps map[string]bool // by topic; true: one of the lost pushes named its receivers
 }
 
 type relayItem struct {
@@ -91,8 +92,8 @@ func (rs *Relays) Handle(e *envelope.Envelope) {
 	}
 	if err := box.Put(it, hash); err != nil {
 		rs.lost()
-		if e.Offset != 0 {
-			rs.gap(box, strings.Clone(e.Topic), e.Offset, e.Term)
+		if isNamed := e.Kind == envelope.Push && e.Receivers() != "" && e.Class == part.ClassKept; isNamed || e.Offset != 0 {
+			rs.gap(box, strings.Clone(e.Topic), e.Offset, e.Term, isNamed)
 		}
 	}
 }
@@ -107,20 +108,25 @@ func (rs *Relays) Opened(conn uint64, topic string, offset uint64) {
 
 // gap tells the relay that a push was lost because its mailbox was full. The relay then asks the home for it, even if no later push shows
 // the gap. There is one such message for each topic until the relay has read it.
-func (rs *Relays) gap(box *actor.Mailbox[relayItem], topic string, offset, term uint64) {
+func (rs *Relays) gap(box *actor.Mailbox[relayItem], topic string, offset, term uint64, isNamed bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if !rs.gaps[topic] {
-		rs.gaps[topic] = true
+	wasNamed, isQueued := rs.gaps[topic]
+	if rs.gaps[topic] = wasNamed || isNamed; !isQueued {
 		e := stream.Source{Topic: topic, Term: term}.Position(offset)
 		_ = box.PutAlways(relayItem{env: e}) // if the mailbox is closed, nobody listens any more
 	}
 }
 
-func (rs *Relays) gapRead(topic string) {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
-	delete(rs.gaps, topic)
+// gapRead is called for each Position. The loss of a push that names its receivers shows in no offset, so the home is told.
+func (r *writer) gapRead(topic string) {
+	r.all.mu.Lock()
+	hasLostNamed := r.all.gaps[topic]
+	delete(r.all.gaps, topic)
+	r.all.mu.Unlock()
+	if rl := r.topics[topic]; rl != nil && hasLostNamed {
+		r.all.askRoom(topic, &stream.Resend{Node: r.all.router.Self(), After: rl.last, HasLostNamed: true})
+	}
 }
 
 // askRoom sends a question to a room. The relay repeats it until the answer has come.

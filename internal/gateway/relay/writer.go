@@ -97,7 +97,7 @@ func (r *writer) handle(items []relayItem) int {
 	case it.env.Kind == envelope.Detach:
 		r.detach(it.env.Topic, it.env.Member(), it.env.Conn)
 	case it.env.Kind == envelope.Position:
-		r.all.gapRead(it.env.Topic)
+		r.gapRead(it.env.Topic)
 		if rl := r.topics[it.env.Topic]; rl != nil {
 			r.missing(rl, it.env.Offset)
 		}
@@ -123,7 +123,7 @@ func (r *writer) stale(e *envelope.Envelope) bool {
 	}
 	if e.Term < rl.term {
 		if e.Kind == envelope.Position {
-			r.all.gapRead(rl.topic)
+			r.gapRead(rl.topic)
 		}
 		return true
 	}

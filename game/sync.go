@@ -1,0 +1,56 @@
+package game
+
+import (
+	"reflect"
+
+	"gamed/internal/entity/part"
+	"gamed/internal/entity/part/codec"
+	"gamed/protocol/delta"
+)
+
+// Sync keeps room.state in each member's client equal to the result of f, a struct or map of at most 4 MiB. After each handler the
+// server sends what has changed, and after a gap the whole. f must change nothing. It runs once for each member if it calls Player, once
+// for each group if it calls only OwnGroup, and otherwise once.
+func Sync[S, Out any](f func(S, *RoomContext) Out) Handler[S, *RoomContext] {
+	if k := reflect.TypeFor[Out]().Kind(); k != reflect.Struct && k != reflect.Map {
+		panic("game: Sync must return a struct or a map, because room.state is one in the client libraries")
+	}
+	out := encoderOf[Out]("Sync", codec.Message)
+	return Handler[S, *RoomContext]{hook{kind: "Sync"}, func(l *handlers[S, *RoomContext]) {
+		l.syncType = reflect.TypeFor[Out]()
+		l.sync = func(dst []byte, s *S, c *RoomContext) []byte { return codec.Append(out, dst, new(f(*s, c))) }
+	}}
+}
+
+// OwnGroup is the group of Player.
+func (c *RoomContext) OwnGroup() string {
+	c.scope = max(c.scope, part.ScopeGroup)
+	return c.Group(c.player)
+}
+
+// IsSynced implements part.Viewer.
+func (r *typedRoom[S]) IsSynced() bool { return r.sync != nil }
+
+// AppendSync implements part.Viewer.
+func (r *typedRoom[S]) AppendSync(dst []byte, c *part.Context, player string) ([]byte, part.Scope) {
+	ctx := r.context(c, player)
+	dst = r.sync(dst, &r.state, ctx)
+	return dst, ctx.scope
+}
+
+// View implements part.Viewer.
+func (r *typedRoom[S]) View(c *part.Context, player string) Payload {
+	var view Payload
+	if r.view != nil {
+		view, _, _ = r.view.call(&r.state, r.context(c, player), nil) // View has no error
+	}
+	return completeView(view, c.StreamOffset(), r.sync != nil)
+}
+
+// completeView adds the server's keys to the answer to join.
+func completeView(view Payload, offset uint64, isSynced bool) Payload {
+	if isSynced {
+		view = view.With(delta.Marker, Encode(true))
+	}
+	return view.WithOffset(offset)
+}

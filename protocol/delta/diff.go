@@ -1,0 +1,365 @@
+// Package delta makes and reads the payloads of the push "sync", which keep a client's copy of a room's view up to date.
+// docs/PROTOCOL.md describes them.
+//
+//	parts, err := differ.Diff(old, view) // in the room; old is nil for a client that has nothing
+//	changed, err := mirror.Take(part)    // in the client, for each part
+package delta
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"math"
+	"slices"
+	"unicode/utf8"
+
+	"gamed/protocol"
+)
+
+// Event is the event of the push, and of the call with which a client asks for the whole view. Marker is the key by which the answer to
+// join says that such pushes follow.
+const (
+	Event  = "sync"
+	Marker = ".sync"
+)
+
+const (
+	maxView    = 4 << 20                  // bytes
+	partBytes  = 16 << 10                 // of the changes in one push, unless one text is longer
+	partValues = protocol.MaxValues - 100 // the rest is for the frame and the payload's other keys
+	many       = 16                       // a list or map with more entries gets rows; see Differ.addRow
+	tableRows  = 128
+	rowBytes   = 128 // of the values in one row
+	rowValues  = 16
+)
+
+// View is an encoded value. Its bytes never change.
+type View struct {
+	Bytes []byte
+	// Version is a checksum, not a counter. So two owners of a room need not agree on numbers, and members with equal views share pushes.
+	Version uint32
+}
+
+// VersionOf returns the version of a view with these bytes.
+func VersionOf(b []byte) uint32 { return crc32.ChecksumIEEE(b) }
+
+// Differ compares views. It keeps its memory for the next comparison. The zero value is ready.
+type Differ struct {
+	path    path
+	changes []byte
+	ends    []changeEnd
+	entries []entry // a stack: the entries of the lists and maps that are being compared
+	row     row
+}
+
+// path is the encoded keys and indexes that lead to a value.
+type path struct {
+	steps []byte
+	count int
+}
+
+func (p path) to(e entry, index int) path {
+	if e.key == nil {
+		return path{protocol.AppendUint(p.steps, uint64(index)), p.count + 1}
+	}
+	return path{protocol.AppendStr(p.steps, e.key), p.count + 1}
+}
+
+func (p path) append(b []byte) []byte { return append(protocol.AppendArray(b, p.count), p.steps...) }
+
+// changeEnd says where a change ends in Differ.changes, and how many values it has.
+type changeEnd struct{ at, values int }
+
+// entry is an element of a list, whose key is nil, or a pair of a map.
+type entry struct{ key, value []byte }
+
+// compareKeys is the order in which rows count the keys of a map: short keys first.
+func compareKeys[T string | []byte](a, b T) int {
+	return cmp.Or(cmp.Compare(len(a), len(b)), bytes.Compare([]byte(a), []byte(b)))
+}
+
+// Diff returns the payloads that turn the view old into now. If old is nil, they have the whole view.
+func (d *Differ) Diff(old, now *View) (parts [][]byte, err error) {
+	if len(now.Bytes) > maxView {
+		return nil, fmt.Errorf("the view has %d bytes, the limit is %d: show a member only what is near", len(now.Bytes), maxView)
+	}
+	d.changes, d.ends = d.changes[:0], d.ends[:0]
+	if old == nil {
+		d.set(now.Bytes)
+	} else {
+		d.compare(old.Bytes, now.Bytes)
+	}
+	clear(d.entries[:cap(d.entries)]) // they would keep old views in memory
+	for start, ends := 0, d.ends; len(ends) > 0 || parts == nil; {
+		n, end := fitting(ends, start)
+		part := append(protocol.AppendArray(head(old, now, len(parts), n < len(ends)), n), d.changes[start:end]...)
+		if err := protocol.CheckPayload(part, protocol.MaxGame+1+protocol.MaxID+len(Event)); err != nil {
+			return nil, fmt.Errorf("the view may have 12 levels, and texts of 120 KiB: %w", err)
+		}
+		parts, start, ends = append(parts, part), end, ends[n:]
+	}
+	return parts, nil
+}
+
+// fitting returns how many changes go into the next push, and where they end.
+func fitting(ends []changeEnd, start int) (n, end int) {
+	end = start
+	for values := 0; n < len(ends); n++ {
+		if values += ends[n].values; n > 0 && (values > partValues || ends[n].at-start > partBytes) {
+			break
+		}
+		end = ends[n].at
+	}
+	return n, end
+}
+
+// head returns a payload up to the value of its last key, changes.
+func head(old, now *View, part int, hasMore bool) []byte {
+	b := append(make([]byte, 0, 128), 0x82) // a short map has the number of its keys in its first byte
+	key := func(name string) []byte {
+		b[0]++
+		return protocol.AppendStr(b, name)
+	}
+	if old != nil {
+		b = protocol.AppendUint(key("from"), uint64(old.Version))
+	}
+	b = protocol.AppendUint(protocol.AppendStr(b, "to"), uint64(now.Version))
+	if part > 0 {
+		b = protocol.AppendUint(key("part"), uint64(part))
+	}
+	if hasMore {
+		b = protocol.AppendBool(key("more"), true)
+	}
+	return protocol.AppendStr(b, "changes")
+}
+
+// begin starts a change with so many elements, of which the first is the present path. end finishes it.
+func (d *Differ) begin(elements int) {
+	d.changes = d.path.append(protocol.AppendArray(d.changes, elements))
+}
+
+func (d *Differ) end(values int) {
+	d.ends = append(d.ends, changeEnd{len(d.changes), 2 + d.path.count + values})
+}
+
+// open pushes the entries of a list or map on the stack. ok is false for other values, and for a map whose keys are not all texts.
+func (d *Differ) open(value []byte) (entries []entry, isMap, ok bool) {
+	c, first := protocol.NewCursor(value), len(d.entries)
+	n, isMap := c.Map()
+	if ok = isMap; !isMap {
+		n, ok = c.Array()
+	}
+	for ; n > 0 && ok; n-- {
+		var e entry
+		if isMap {
+			e.key, ok = c.Text()
+		}
+		e.value, _ = c.Raw()
+		d.entries = append(d.entries, e)
+	}
+	if entries = d.entries[first:]; isMap {
+		slices.SortFunc(entries, func(a, b entry) int { return compareKeys(a.key, b.key) })
+	}
+	return entries, isMap, ok
+}
+
+// openBoth opens two values. ok is true if both are lists, or both are maps.
+func (d *Differ) openBoth(old, now []byte) (before, after []entry, isMap, ok bool) {
+	before, wasMap, wasOpened := d.open(old)
+	after, isMap, isOpened := d.open(now)
+	return before, after, isMap, wasOpened && isOpened && wasMap == isMap
+}
+
+// restore returns to a path and a height of the stack.
+func (d *Differ) restore(at path, height int) { d.path, d.entries = at, d.entries[:height] }
+
+// set sends a value as it is. A list or map that is too large for one push is sent empty, and then entry by entry.
+func (d *Differ) set(value []byte) {
+	at, start := d.path, len(d.changes)
+	defer d.restore(at, len(d.entries))
+	d.begin(2)
+	var values int
+	d.changes, values = appendShort(d.changes, value)
+	if values+at.count < partValues && len(value) <= partBytes {
+		d.end(values)
+		return
+	}
+	entries, isMap, ok := d.open(value)
+	if !ok {
+		d.end(values)
+		return
+	}
+	d.changes = d.changes[:start]
+	if isMap {
+		d.set([]byte{0x80})
+	} else {
+		d.set([]byte{0x90})
+	}
+	for i, e := range entries {
+		d.path = at.to(e, i)
+		d.set(e.value)
+	}
+}
+
+// appendShort copies a value and counts the values in it. A float gets 32 bits if that is exact.
+func appendShort(b, value []byte) (_ []byte, values int) {
+	for c := protocol.NewCursor(value); len(c.Rest()) > 0; values++ {
+		rest := c.Rest()
+		f, isFloat := c.Float()
+		if isFloat && float64(float32(f)) == f {
+			b = binary.BigEndian.AppendUint32(append(b, 0xca), math.Float32bits(float32(f)))
+			continue
+		}
+		if !isFloat && !enter(&c) {
+			return append(b, rest...), values // malformed: Diff's check reports it
+		}
+		b = append(b, rest[:len(rest)-len(c.Rest())]...)
+	}
+	return b, values
+}
+
+// enter moves behind the head of a list or map, or behind any other value.
+func enter(c *protocol.Cursor) bool {
+	if _, ok := c.Map(); ok {
+		return true
+	}
+	_, ok := c.Array()
+	return ok || c.Skip()
+}
+
+// compare adds the changes between two values at the present path.
+func (d *Differ) compare(old, now []byte) {
+	if bytes.Equal(old, now) {
+		return
+	}
+	at, start, count := d.path, len(d.changes), len(d.ends)
+	defer d.restore(at, len(d.entries))
+	before, after, isMap, ok := d.openBoth(old, now)
+	if ok {
+		d.compareEntries(d.align(before, after, isMap), after)
+	}
+	if !ok || len(d.ends)-count > many && len(d.changes)-start > len(now) {
+		d.path, d.changes, d.ends = at, d.changes[:start], d.ends[:count]
+		d.set(now)
+	}
+}
+
+// align deletes the entries that are gone. It returns the old entry for each one in after, with a nil value if that is new.
+func (d *Differ) align(before, after []entry, isMap bool) []entry {
+	at, first := d.path, len(d.entries)
+	remove := func(e entry, index int) {
+		d.path = at.to(e, index)
+		d.begin(1)
+		d.end(0)
+		d.path = at
+	}
+	if gone := len(before) - len(after); gone > 0 && !isMap { // an equal end moves up, so that it need not be sent
+		end := len(after)
+		for end > 0 && bytes.Equal(before[end-1+gone].value, after[end-1].value) {
+			end--
+		}
+		for range gone {
+			remove(entry{}, end)
+		}
+		return slices.Delete(before, end, end+gone)
+	}
+	for _, e := range after { // in a list all keys are equal
+		for len(before) > 0 && compareKeys(before[0].key, e.key) < 0 {
+			remove(before[0], 0)
+			before = before[1:]
+		}
+		if len(before) > 0 && bytes.Equal(before[0].key, e.key) {
+			d.entries, before = append(d.entries, before[0]), before[1:]
+		} else {
+			d.entries = append(d.entries, entry{})
+		}
+	}
+	for _, e := range before {
+		remove(e, 0)
+	}
+	return d.entries[first:]
+}
+
+// compareEntries compares aligned entries. The tables come last, because their rows count the new entries too.
+func (d *Differ) compareEntries(before, after []entry) {
+	at := d.path
+	// Languages sort other characters than ASCII in different ways.
+	hasRows := len(after) > many && !slices.ContainsFunc(after, func(e entry) bool {
+		return slices.ContainsFunc(e.key, func(c byte) bool { return c >= utf8.RuneSelf })
+	})
+	var tables []table
+	for i, e := range after {
+		if bytes.Equal(before[i].value, e.value) {
+			continue
+		}
+		d.row = row{fields: d.row.fields[:0], values: d.row.values[:0], path: d.row.path}
+		if hasRows && d.fillRow(before[i].value, e.value, path{d.row.path[:0], 0}) {
+			tables = d.addRow(tables, i)
+			continue
+		}
+		d.path = at.to(e, i)
+		d.compare(before[i].value, e.value)
+	}
+	d.path = at
+	for _, t := range tables {
+		d.begin(3)
+		d.changes = append(protocol.AppendArray(d.changes, t.count), t.fields...)
+		d.changes = append(protocol.AppendArray(d.changes, t.rows*(1+t.count)), t.values...)
+		d.end(2 + len(t.fields) + t.rows*(1+t.count))
+	}
+}
+
+// row is the small values that differ in one entry.
+type row struct {
+	fields []byte // their paths from the entry
+	values []byte
+	count  int
+	path   []byte // memory for fillRow
+}
+
+// table is rows with the same fields. It names the fields once, so an object that moves costs one byte more than its coordinates.
+type table struct {
+	row
+	rows, last int // last is the place of the last row's entry
+}
+
+// fillRow puts the differences into d.row. It returns false unless they are a few small values that have replaced others.
+func (d *Differ) fillRow(old, now []byte, at path) bool {
+	if bytes.Equal(old, now) {
+		return true
+	}
+	defer d.restore(d.path, len(d.entries))
+	before, after, _, ok := d.openBoth(old, now)
+	if r := &d.row; !ok {
+		var values int
+		r.values, values = appendShort(r.values, now)
+		r.fields, r.path = at.append(r.fields), at.steps
+		r.count++
+		isSmall := values == 1 && r.count <= rowValues && len(r.values) <= rowBytes
+		return old != nil && isSmall && len(r.fields) <= rowBytes
+	}
+	if !slices.EqualFunc(before, after, func(a, b entry) bool { return bytes.Equal(a.key, b.key) }) {
+		return false
+	}
+	for i, e := range after {
+		if !d.fillRow(before[i].value, e.value, at.to(e, i)) {
+			return false
+		}
+	}
+	return true
+}
+
+// addRow adds d.row to a table with its fields. It looks only at the last tables, or rows that all differ would take quadratic time.
+func (d *Differ) addRow(tables []table, place int) []table {
+	first := max(len(tables)-many, 0)
+	i := slices.IndexFunc(tables[first:], func(t table) bool { return t.rows < tableRows && bytes.Equal(t.fields, d.row.fields) })
+	if i < 0 {
+		i, tables = len(tables)-first, append(tables, table{row: row{fields: bytes.Clone(d.row.fields), count: d.row.count}})
+	}
+	t := &tables[first+i]
+	t.values = append(protocol.AppendUint(t.values, uint64(place-t.last)), d.row.values...)
+	t.rows, t.last = t.rows+1, place
+	return tables
+}
