@@ -23,8 +23,11 @@ func (c *Conn) step(buf []byte, all bool) turn {
 		if c.endBy.Load() > 0 && c.rests() {
 			return turnWait
 		}
+		isBusy, ahead := c.shaking() // ahead: the handshake has just ended, so first handle the input that has been read already
+		if isBusy {
+			return turnWait
+		}
 		n, err := 0, error(nil)
-		ahead := c.shaken() // the handshake has just ended: first handle the input that has been read already
 		room := buf
 		if c.strain >= strainMax {
 			room = buf[:min(len(buf), strainedRead)]

@@ -26,6 +26,7 @@ type tlsLayer struct {
 	out   []byte        // encrypted bytes to write; reading adds to them too (key updates)
 	in    []byte        // bytes read and not decrypted yet; used by the owner alone once up is set
 	more  chan struct{} // wakes the handshake; nil before it starts
+	busy  bool          // the handshake works on input; the owner reads no more until it asks for more or ends
 	over  bool          // the handshake has ended
 	err   error         // why the handshake failed
 	quits bool          // the handshake must end
@@ -45,9 +46,8 @@ var playerCiphers = []uint16{
 
 // Limits for handshakes.
 const (
-	maxClientHello = 6 << 10  // longest first message, in bytes; those of browsers have about 2,000
-	maxHandshake   = 64 << 10 // longest input that may wait for the handshake, in bytes
-	maxHandshakes  = 512      // handshakes that wait for the client's answer; one more ends the oldest
+	maxClientHello = 6 << 10 // longest first message, in bytes; those of browsers have about 2,000
+	maxHandshakes  = 512     // handshakes that wait for the client's answer; one more ends the oldest
 )
 
 const (
@@ -120,7 +120,8 @@ func (c *Conn) handshake(l *tlsLayer) {
 	}
 	w.client = nil
 	l.mu.Lock()
-	l.conn, l.over, l.err = conn, true, err
+	l.conn, l.err = conn, err
+	l.busy, l.over = false, true
 	l.mu.Unlock()
 	c.nudge()
 }
@@ -162,12 +163,11 @@ func (c *Conn) shake(b []byte) error {
 	over, err := l.over, l.err
 	switch {
 	case over:
-	case len(l.in) > maxHandshake:
-		over, err = true, errHandshake
 	case l.more != nil:
+		l.busy = true
 		l.wake()
 	case wholeRecord(l.in):
-		l.more = make(chan struct{}, 1)
+		l.busy, l.more = true, make(chan struct{}, 1)
 		c.srv.running.Go(func() { c.handshake(l) })
 	}
 	l.mu.Unlock()
@@ -184,7 +184,6 @@ func (c *Conn) shake(b []byte) error {
 }
 
 var (
-	errHandshake   = errors.New("too much at once for a TLS handshake")
 	errUnfinished  = errors.New("the connection ended before the handshake did")
 	errIdleRecords = errors.New("too many TLS records without data")
 )
@@ -197,15 +196,19 @@ func (l *tlsLayer) wake() {
 	}
 }
 
-// shaken reports whether the handshake has ended and the owner has not noticed yet. Only the owner calls it.
-func (c *Conn) shaken() bool {
+// shaking reports whether the handshake works on its input, and whether it has ended without the owner having noticed. Only the owner
+// calls it.
+//
+// A client of TLS 1.3 sends its data, and may close, right after its last handshake message. All that stays in the kernel while the
+// handshake is busy. So the input that waits here is at most one read and one record.
+func (c *Conn) shaking() (isBusy, isOver bool) {
 	l := c.tls
 	if l == nil || l.up {
-		return false
+		return false, false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.over
+	return l.busy, l.over
 }
 
 // quit ends a handshake that may still be running.
@@ -328,6 +331,7 @@ func (w *handshaker) Read(b []byte) (int, error) {
 	for {
 		w.mu.Lock()
 		n := w.next(b)
+		w.busy = n > 0
 		quits := w.quits
 		w.mu.Unlock()
 		switch {
@@ -337,6 +341,7 @@ func (w *handshaker) Read(b []byte) (int, error) {
 			return n, nil
 		}
 		w.give() // do not hold the turn while waiting for the client; little is left to compute after its answer
+		w.client.nudge()
 		<-w.more
 	}
 }

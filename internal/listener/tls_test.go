@@ -10,9 +10,12 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"errors"
+	"fmt"
+	"io"
 	"log/slog"
 	"math/big"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -291,4 +294,38 @@ func clientHello(t *testing.T) []byte {
 	}
 	_, _ = here.Close(), there.Close()
 	return b[:n]
+}
+
+// In TLS 1.3 the client's handshake ends first. What it sends then waits for the server's, however much it is, and so does its end.
+func TestInputThatOvertakesTheHandshake(t *testing.T) {
+	plainOnly(t) // it has a server with TLS of its own
+	held, release := make(chan struct{}), make(chan struct{})
+	s, _ := startTLS(t, newEcho(), func(o *Options) {
+		withRoute("POST /", func(w http.ResponseWriter, r *http.Request) {
+			n, _ := io.Copy(io.Discard, r.Body)
+			_, _ = fmt.Fprint(w, n)
+		})(o)
+		o.TLS.ClientAuth = tls.RequestClientCert // the server then verifies after the client's last message
+		o.TLS.VerifyConnection = func(tls.ConnectionState) error {
+			close(held)
+			<-release
+			return nil
+		}
+	})
+	p, conn := dialTLS(t, s, nil)
+	<-held
+	p.send(fmt.Appendf(nil, "POST / HTTP/1.0\r\nContent-Length: %d\r\n\r\n%s", maxBody, strings.Repeat("x", maxBody)))
+	if err := errors.Join(conn.CloseWrite(), conn.NetConn().(*net.TCPConn).CloseWrite()); err != nil {
+		t.Fatal(err)
+	}
+	for range 20 { // gives the loop time to read what it should not
+		other := dial(t, s)
+		other.send([]byte{0xff})
+		_, _ = io.Copy(io.Discard, other.r)
+		_ = other.Close()
+	}
+	close(release)
+	if _, got := p.answer("POST"); got != fmt.Sprint(maxBody) {
+		t.Fatalf("the handler got %s bytes", got)
+	}
 }
