@@ -32,6 +32,7 @@ type Conn interface {
 	Text() bool
 	Age() time.Duration
 	HungUp() bool
+	Silence() time.Duration
 	Welcome(frame []byte)
 	Send(frames []byte)
 	Push(frames []byte, marks []envelope.Mark)
@@ -93,7 +94,8 @@ const (
 func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 	key, now := envelope.PlayerPrefix+c.Player(), time.Now()
 	e := envelope.NewHello(key, g.router.Self(), c.ID(), c.Role(), h)
-	e.Received = uint64(g.clock.Of(now).UnixMilli()) //nolint:gosec // after 1970
+	// If this process was paused, the HELLO has waited in the kernel, and its client may have logged in elsewhere since. That login is later.
+	e.Received = uint64(g.clock.Of(now.Add(-c.Silence())).UnixMilli()) //nolint:gosec // after 1970
 	if c.Text() {
 		e.Flags |= envelope.FlagText
 	}

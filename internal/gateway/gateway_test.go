@@ -20,15 +20,19 @@ type rig struct {
 	g    *Gateway
 	link uint64   // 0: the mesh takes nothing
 	log  []string // what was sent, to nodes and to the client
+
+	paused   time.Duration // how long the client's bytes have waited in the kernel
+	received uint64        // the time in the last HELLO
 }
 
-func (*rig) ID() uint64         { return 1 }
-func (*rig) Player() string     { return "ann" }
-func (*rig) Role() string       { return "" }
-func (*rig) Text() bool         { return false }
-func (*rig) Age() time.Duration { return 0 }
-func (*rig) Welcome([]byte)     {}
-func (r *rig) Send(b []byte)    { r.note("client", b) }
+func (*rig) ID() uint64               { return 1 }
+func (*rig) Player() string           { return "ann" }
+func (*rig) Role() string             { return "" }
+func (*rig) Text() bool               { return false }
+func (*rig) Age() time.Duration       { return 0 }
+func (r *rig) Silence() time.Duration { return r.paused }
+func (*rig) Welcome([]byte)           {}
+func (r *rig) Send(b []byte)          { r.note("client", b) }
 
 func (r *rig) note(to string, frames []byte) {
 	for f, rest := cut(frames); f != nil; f, rest = cut(rest) {
@@ -47,7 +51,7 @@ func (r rigMesh) Send(to shard.NodeID, e *envelope.Envelope) error {
 	case r.link == 0:
 		return shard.ErrNoLink
 	case e.Kind == envelope.Hello:
-		r.log = append(r.log, to.Name+":hello")
+		r.log, r.received = append(r.log, to.Name+":hello"), e.Received
 	default:
 		r.note(to.Name, e.Payload)
 	}
@@ -148,4 +152,15 @@ func TestYoungerCallsFailWithTheOldest(t *testing.T) {
 	r.want("before the limit", "")
 	r.g.Sweep(now.Add(time.Millisecond))
 	r.want("after it", "client:1=unavailable client:2=unavailable")
+}
+
+// A client gave up on a paused gateway, and logged in elsewhere. Its first HELLO must not pass for the later login.
+func TestALoginCountsFromItsArrival(t *testing.T) {
+	r := &rig{t: t, link: 1, paused: time.Hour}
+	r.g = New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
+	r.owner(ownerA)
+	r.g.Hello(r, protocol.Hello{})
+	if age := time.Since(time.UnixMilli(int64(r.received))); age < time.Hour || age > 2*time.Hour {
+		t.Errorf("the login is %v old", age)
+	}
 }

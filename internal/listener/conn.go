@@ -195,8 +195,19 @@ func (c *Conn) HungUp() bool {
 	if c.ending() {
 		return true
 	}
-	ended, gone := c.transport.hungUp()
-	return gone || ended && c.words == nil
+	view := c.transport.inspect()
+	return view.isGone || view.hasEnded && c.words == nil
+}
+
+// Silence returns how long ago the client's last bytes reached this machine. After a pause of the process, that is long before they were
+// read. It returns 0 if that is unknown.
+func (c *Conn) Silence() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.ending() {
+		return 0
+	}
+	return c.transport.inspect().silence
 }
 
 // Goaway ends the connection. The outbox and then a GOAWAY are written, for at most WriteTimeout. The client gets a moment to read them,

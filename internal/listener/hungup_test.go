@@ -1,6 +1,9 @@
 package listener
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 // TestHungUp: the listener knows that a client has closed the connection even before it has read the client's last input. Otherwise a
 // late HELLO could take over the session from the client's next connection.
@@ -40,5 +43,22 @@ func TestHungUp(t *testing.T) {
 			seen <- true
 			<-seen
 		})
+	}
+}
+
+// A login counts from the moment at which it reached the machine, also if the process reads it much later.
+func TestSilence(t *testing.T) {
+	if loopsByDefault() < 1 {
+		t.Skip("NOT TESTED: only Linux tells when bytes arrived")
+	}
+	const wait = 50 * time.Millisecond
+	h := newEcho()
+	p := dial(t, start(t, h, nil))
+	began := time.Now()
+	p.hello("ann")
+	conn := h.only(t)
+	await(t, "the silence grows", func() bool { return conn.Silence() >= wait })
+	if silence := conn.Silence(); silence > time.Since(began)+wait {
+		t.Errorf("silent for %v after %v", silence, time.Since(began))
 	}
 }

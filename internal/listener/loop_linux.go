@@ -302,9 +302,9 @@ func (p *polled) write(b []byte) (int, error) {
 	return done + rest, err
 }
 
-func (p *polled) hungUp() (ended, gone bool) { return hungUp(int(p.fd)) }
-func (p *polled) halfClose()                 { _ = syscall.Shutdown(int(p.fd), syscall.SHUT_WR) }
-func (p *polled) close()                     { _ = syscall.Close(int(p.fd)) }
+func (p *polled) inspect() kernelView { return inspect(int(p.fd)) }
+func (p *polled) halfClose()          { _ = syscall.Shutdown(int(p.fd), syscall.SHUT_WR) }
+func (p *polled) close()              { _ = syscall.Close(int(p.fd)) }
 
 // awaitWritable registers for the event again. So the kernel reports it even if the socket became writable just before.
 func (p *polled) awaitWritable() { _ = p.control(syscall.EPOLL_CTL_MOD, edges|syscall.EPOLLOUT) }

@@ -28,7 +28,7 @@ func (l *loop) take(*Conn, int)  {}
 func (l *loop) watch(*Conn)      {}
 func setOptions(fd, sendBuf int) {}
 
-func hungUp(fd int) (ended, gone bool) { return false, false }
+func inspect(int) kernelView { return kernelView{} }
 
 func result(n int, err error) (int, syscall.Errno) {
 	var errno syscall.Errno

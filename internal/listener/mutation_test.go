@@ -104,7 +104,7 @@ func (p *sink) read(b []byte) (int, error) {
 func (p *sink) write(b []byte) (int, error) { p.wrote = append(p.wrote, b...); return len(b), nil }
 func (p *sink) awaitWritable()              {}
 func (p *sink) poke()                       {}
-func (p *sink) hungUp() (ended, gone bool)  { return false, false }
+func (p *sink) inspect() kernelView         { return kernelView{} }
 func (p *sink) halfClose()                  {}
 func (p *sink) close()                      { p.over = true }
 

@@ -9,6 +9,9 @@ import (
 	"os"
 	"sync/atomic"
 	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // rawPort accepts plain file descriptors, so that Go's poller does not need an entry for each connection.
@@ -85,10 +88,12 @@ func setOptions(fd, sendBuffer int) {
 	}
 }
 
-// hungUp asks the kernel whether the client has closed its sending side (ended), and whether the connection is gone altogether.
-func hungUp(fd int) (ended, gone bool) {
-	const established, closed = 1, 7 // from include/net/tcp_states.h
-	info, err := syscall.GetsockoptInt(fd, syscall.IPPROTO_TCP, syscall.TCP_INFO)
-	state := info & 0xff // the first byte of struct tcp_info
-	return err == nil && state != established, err == nil && state == closed
+// inspect asks the kernel about a connection.
+func inspect(fd int) kernelView {
+	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+	if err != nil {
+		return kernelView{}
+	}
+	return kernelView{hasEnded: info.State != unix.BPF_TCP_ESTABLISHED, isGone: info.State == unix.BPF_TCP_CLOSE,
+		silence: time.Duration(info.Last_data_recv) * time.Millisecond}
 }

@@ -74,7 +74,7 @@ func (s *socket) awaitWritable() {
 	s.conn.srv.running.Go(func() { whileWritable(s.raw, s.conn.drain) })
 }
 
-func (s *socket) hungUp() (ended, gone bool) { return hungUp(s.fd) }
+func (s *socket) inspect() kernelView { return inspect(s.fd) }
 
 func (s *socket) halfClose() { halfCloseFD(s.fd) }
 

@@ -6,7 +6,7 @@ import (
 )
 
 // transport reads and writes the bytes of one connection. The owner, which runs Conn.step, calls read, halfClose and close. write,
-// awaitWritable, hungUp and poke may be called from any goroutine that holds Conn.mu, and only before close.
+// awaitWritable, inspect and poke may be called from any goroutine that holds Conn.mu, and only before close.
 type transport interface {
 	// read returns what has arrived. errAgain: nothing now. io.EOF: the client will send no more.
 	read(b []byte) (int, error)
@@ -16,12 +16,18 @@ type transport interface {
 	awaitWritable()
 	// poke makes the owner call step soon.
 	poke()
-	// hungUp reports, before all input has been read, whether the client has closed its sending side (ended) and whether the connection
-	// is gone altogether.
-	hungUp() (ended, gone bool)
+	// inspect returns what the kernel knows about the connection.
+	inspect() kernelView
 	// halfClose tells the client that nothing more will be sent.
 	halfClose()
 	close()
+}
+
+// kernelView is what the kernel knows about a connection, also before all input has been read. It is zero on systems other than Linux.
+type kernelView struct {
+	hasEnded bool          // the client has closed its sending side
+	isGone   bool          // the connection is gone altogether
+	silence  time.Duration // since the client's last bytes arrived
 }
 
 var (

@@ -54,8 +54,8 @@ func (p *Entity) seen(w *shard.Worker, e *envelope.Envelope) {
 	case s.conn == 0: // the gateway's node was believed to be gone, and is back
 		p.lost(e)
 		return
-	case !p.current(e) && p.deps.Degraded() && w.Now().Sub(s.opened) > e.Age:
-		p.lost(e) // this state may be from before a split, and the session's socket the older one. So the client may come back
+	case !p.current(e) && w.Now().Sub(s.opened) > e.Age:
+		p.lost(e) // an older socket has not replaced this one: a node that was cut off has welcomed it. The client may come back
 		return
 	case !p.current(e): // the player has connected elsewhere meanwhile
 		f := protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player said hello on another connection",

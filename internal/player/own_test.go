@@ -258,11 +258,11 @@ func TestTheEndOfASocketWhoseLinkBroke(t *testing.T) {
 	})
 }
 
-// The client logged in on the other side of a split. This side still knows an older socket, which has not replaced the newer one.
+// The client logged in on the other side of a split. This side still knows an older socket, which has not replaced the newer one. By
+// the time the gateway asks, the split has healed, and this node need not be degraded any more.
 func TestAnOlderSocketReplacesNobody(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.entity(func(_ *shard.Worker, p *Entity) { p.deps.Degraded = func() bool { return true } })
 		time.Sleep(5 * time.Second)
 		for age, want := range map[uint64]protocol.Code{1000: protocol.CodeUnavailable, 9000: protocol.CodeReplaced} {
 			r.post(envelope.Envelope{Kind: envelope.Seen, Conn: 2, Node: far, Age: time.Duration(age) * time.Millisecond})
