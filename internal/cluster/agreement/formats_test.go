@@ -3,9 +3,19 @@ package agreement
 import (
 	"testing"
 
+	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
+	"gamed/internal/shard"
 )
 
 func TestFormats(t *testing.T) {
-	envelopetest.Golden(t, &Message{}, &Report{})
+	table := &shard.Table{Term: 9, Members: []shard.Member{{ID: 5}, {ID: 6}}}
+	table.Lines[0] = shard.Line{Term: 8, OwnerTerm: 7, StartTerm: 6,
+		Seats: []shard.Seat{{Member: 6, Role: shard.Owner}, {Member: 5, Role: shard.Spare, Cold: true, HeldUntil: 4}}}
+	var stored storedTable
+	if err := envelope.Unmarshal(encodeTable(table), &stored); err != nil {
+		t.Fatal(err)
+	}
+	envelopetest.Golden(t, &Message{}, &Report{}, &storedTable{}, &savedLog{},
+		envelopetest.Bytes{Name: "the first two lines", Encoded: stored.Lines[:16]})
 }

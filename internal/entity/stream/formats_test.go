@@ -5,11 +5,16 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
+	"gamed/internal/state"
 )
 
 func TestFormats(t *testing.T) {
 	s, frame, node := Source{Topic: "chat:a", Term: 3}, []byte("frame"), envelope.NodeID{Name: "a", Boot: 9}
+	var stream Stream
+	var sections state.Change
+	stream.Push(&sections, frame)
 	envelopetest.Golden(t, &RollCall{}, &Resend{}, &AskAttach{},
 		s.Push(7, frame), s.Announce(frame, "ann"), s.Position(7), s.Skip(7), *s.RollCall(node, &RollCall{}),
-		s.Attach("ann", 5, 7, frame, envelope.FlagHold|envelope.FlagMissed), s.Detach("ann", node, 5))
+		s.Attach("ann", 5, 7, frame, envelope.FlagHold|envelope.FlagMissed), s.Detach("ann", node, 5),
+		envelopetest.Bytes{Name: "sections", Encoded: sections.Append(nil)})
 }
