@@ -10,7 +10,7 @@ import (
 
 // Notify sends a notice to the [OnNotice] of all members' player parts. After a crash a part may miss a notice, but has the newest
 // before Collect or Peek counts. So send the whole state, not a step.
-func (e Event[T]) Notify(c *RoomContext, v T) { c.raw.Notify(string(e), e.encode(v)) }
+func (e Event[T]) Notify(c *RoomContext, v T) { c.raw.Notify(string(e), e.encodeOwn(v)) }
 
 // OnNotice gets a notice of the room.
 func OnNotice[S, T any](event Event[T], f func(*S, *PlayerContext, T)) Handler[S, *PlayerContext] {
@@ -30,7 +30,7 @@ type notice struct {
 // notice twice, or after a newer one.
 func Brief[S, T any](event Event[T], f func(S, *RoomContext) T) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{hook{kind: "Brief"}, func(l *handlers[S, *RoomContext]) {
-		l.brief = func(s *S, c *RoomContext) notice { return notice{string(event), event.encode(f(*s, c))} }
+		l.brief = func(s *S, c *RoomContext) notice { return notice{string(event), event.encodeOwn(f(*s, c))} }
 	}}
 }
 

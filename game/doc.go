@@ -27,10 +27,12 @@
 //
 // # Payloads
 //
-// A struct is a map with its exported fields in snake case: RetryMS becomes retry_ms. Times and durations are milliseconds. A missing key
-// is zero. The state also keeps unexported fields. A payload that breaks a tag is answered invalid:
+// A struct is a map with its fields in snake case: RetryMS becomes retry_ms. Times and durations are milliseconds. A client's payload that
+// lacks a key or breaks a limit is answered invalid. Other tags than these are errors, and so are unexported fields that a client would get:
 //
-//	Bid  int    `limit:"1..100"`           // a number; the bytes of a text; the length of a list
-//	Seat int    `msgpack:"place,required"` // another name; the key must be there
-//	Gift *item  `msgpack:",omitempty"`     // not sent when nil
+//	Bid  int    `limit:"1..100"`          // a number; the bytes of a text; the length of a list
+//	Seat int    `msgpack:"place,optional"` // another key; it may be missing, like that of a pointer
+//	Gift *item  `msgpack:",omitempty"`    // not sent when nil
+//	Hand []card `json:"-"`                // hidden from clients; saved, and sent to other parts
+//	Gold int    `was:"coins"`             // renamed; the tag stays for ever
 package game

@@ -16,6 +16,9 @@ type Name[T any] interface{ string | Event[T] }
 
 func (e Event[T]) encode(v T) Payload { return encode(encoderOf[T](string(e), codec.Message), &v) }
 
+// encodeOwn is encode for another part.
+func (e Event[T]) encodeOwn(v T) Payload { return encode(encoderOf[T](string(e), codec.Own), &v) }
+
 // Broadcast is [RoomContext.Broadcast].
 func (e Event[T]) Broadcast(c *RoomContext, v T, options ...Option) {
 	c.Broadcast(string(e), e.encode(v), options...)
@@ -31,11 +34,11 @@ func (e Event[T]) Push(c *PlayerContext, v T) { c.Push(string(e), e.encode(v)) }
 
 // Deliver is [Context.Deliver].
 func (e Event[T]) Deliver(c AnyContext, to Address, v T) {
-	c.common().Deliver(to, string(e), e.encode(v))
+	c.common().Deliver(to, string(e), e.encodeOwn(v))
 }
 
 // Ask is [Context.Ask].
-func (e Event[T]) Ask(c AnyContext, to Address, v T) { c.common().Ask(to, string(e), e.encode(v)) }
+func (e Event[T]) Ask(c AnyContext, to Address, v T) { c.common().Ask(to, string(e), e.encodeOwn(v)) }
 
 // OnReplay updates a broadcast that a reconnecting member gets late, such as the seconds left. It must change nothing.
 func OnReplay[S, T any](event Event[T], f func(s S, c *RoomContext, old T, isNewest bool) T) Handler[S, *RoomContext] {

@@ -38,7 +38,7 @@ type Memory = part.Memory
 // Payload is a value that is still encoded. Its method Decode(&v) reads it.
 type Payload = part.Payload
 
-// Encode makes a payload of a value. It panics if the value contains a channel or a function.
+// Encode makes a payload of a value. It panics if clients cannot get the value, such as a channel.
 func Encode(v any) Payload { return part.PayloadOf(v) }
 
 // None is the payload of an event that needs none, and an empty answer.

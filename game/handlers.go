@@ -37,12 +37,12 @@ func Role(name string) Rule { return Rule(rolePrefix + name) }
 
 // On handles an event of clients. The result is the answer.
 func On[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(*S, C, In) (Out, error), who ...Rule) Handler[S, C] {
-	return clientHandler(newCallee(string(event), f), who)
+	return clientHandler(newCallee(string(event), fromClients, f), who)
 }
 
 // Read is On for a function that changes nothing, not even in the state's maps and slices. It is faster, and spectators may use it.
 func Read[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(S, C, In) (Out, error), who ...Rule) Handler[S, C] {
-	return clientHandler(newReader(string(event), f), who)
+	return clientHandler(newReader(string(event), fromClients, f), who)
 }
 
 func clientHandler[S any, C AnyContext](h *callee[S, C], who []Rule) Handler[S, C] {
@@ -81,21 +81,21 @@ func OnSession[S any](f func(s *S, c *PlayerContext, isOnline bool)) Handler[S, 
 
 // OnJoin runs when a player has become a member. An error keeps the player out. Every room has the events "join" and "leave".
 func OnJoin[S, In any](f func(*S, *RoomContext, In) error) Handler[S, *RoomContext] {
-	h := newCallee(joinEvent, func(s *S, c *RoomContext, in In) (None, error) { return None{}, f(s, c, in) })
+	h := newCallee(joinEvent, fromClients, func(s *S, c *RoomContext, in In) (None, error) { return None{}, f(s, c, in) })
 	return Handler[S, *RoomContext]{hook{kind: "OnJoin"}, func(l *handlers[S, *RoomContext]) { l.join = h }}
 }
 
 // View makes the answer to "join", and the push "state" for a client that missed too much. The server adds the key offset.
 func View[S, Out any](f func(S, *RoomContext) Out) Handler[S, *RoomContext] {
 	mustBeMap[Out]("View")
-	h := newReader("View", func(s S, c *RoomContext, _ None) (Out, error) { return f(s, c), nil })
+	h := newReader("View", fromClients, func(s S, c *RoomContext, _ None) (Out, error) { return f(s, c), nil })
 	return Handler[S, *RoomContext]{hook{kind: "View"}, func(l *handlers[S, *RoomContext]) { l.view = h }}
 }
 
 // OnView lets the player part see the room's [View] first. The client gets the result instead.
 func OnView[S, In, Out any](f func(*S, *PlayerContext, In) Out) Handler[S, *PlayerContext] {
 	mustBeMap[Out]("OnView")
-	h := newCallee("OnView", func(s *S, c *PlayerContext, in In) (Out, error) { return f(s, c, in), nil })
+	h := newCallee("OnView", fromView, func(s *S, c *PlayerContext, in In) (Out, error) { return f(s, c, in), nil })
 	return Handler[S, *PlayerContext]{hook{kind: "OnView"}, func(l *handlers[S, *PlayerContext]) { l.view = h }}
 }
 
@@ -196,11 +196,24 @@ type callee[S any, C AnyContext] struct {
 	isReader bool
 }
 
-func newCallee[S any, C AnyContext, In, Out any](event string, f func(*S, C, In) (Out, error)) *callee[S, C] {
-	in, out := codecOf[In](event, codec.Message), encoderOf[Out](event, codec.Message)
+// source says where the payloads of a callee come from.
+type source struct {
+	use  codec.Use
+	mode codec.Mode
+}
+
+// Another part may run an older version of the game, whose payloads lack the newest keys.
+var (
+	fromClients = source{codec.Message, codec.Strict}
+	fromView    = source{codec.Message, codec.Lenient}
+	fromParts   = source{codec.Own, codec.Lenient}
+)
+
+func newCallee[S any, C AnyContext, In, Out any](event string, from source, f func(*S, C, In) (Out, error)) *callee[S, C] {
+	in, out := codecOf[In](event, from.use), encoderOf[Out](event, from.use)
 	return &callee[S, C]{event: event, call: func(s *S, c C, p Payload) (answer Payload, invalid, refused error) {
 		var v In
-		if err := read(in, p, &v); err != nil {
+		if _, err := read(in, p, &v, from.mode); err != nil {
 			return nil, err, nil
 		}
 		result, err := f(s, c, v)
@@ -211,8 +224,8 @@ func newCallee[S any, C AnyContext, In, Out any](event string, f func(*S, C, In)
 	}}
 }
 
-func newReader[S any, C AnyContext, In, Out any](event string, f func(S, C, In) (Out, error)) *callee[S, C] {
-	h := newCallee(event, func(s *S, c C, in In) (Out, error) { return f(*s, c, in) })
+func newReader[S any, C AnyContext, In, Out any](event string, from source, f func(S, C, In) (Out, error)) *callee[S, C] {
+	h := newCallee(event, from, func(s *S, c C, in In) (Out, error) { return f(*s, c, in) })
 	h.isReader = true
 	return h
 }
@@ -220,12 +233,12 @@ func newReader[S any, C AnyContext, In, Out any](event string, f func(S, C, In) 
 func encode[T any](c *codec.Codec, v *T) Payload { return codec.Append(c, make([]byte, 0, 64), v) }
 
 // read decodes a payload, which may be JSON.
-func read[T any](c *codec.Codec, p Payload, v *T) error {
+func read[T any](c *codec.Codec, p Payload, v *T, mode codec.Mode) (unknown int, err error) {
 	b, err := protocol.Normalize(p)
 	if err != nil {
-		return fmt.Errorf("payload: %w", err)
+		return 0, fmt.Errorf("payload: %w", err)
 	}
-	return codec.Read(c, b, v)
+	return codec.Read(c, b, v, mode)
 }
 
 // ownReader returns a function that decodes what the game itself has encoded. That fails only if the type has changed since, and panics
@@ -233,7 +246,7 @@ func read[T any](c *codec.Codec, p Payload, v *T) error {
 func ownReader[T any](event string) func(Payload) T {
 	c := codecOf[T](event, codec.Own)
 	return func(p Payload) (v T) {
-		if err := read(c, p, &v); err != nil {
+		if _, err := read(c, p, &v, codec.Unchecked); err != nil {
 			panic(fmt.Sprintf("game: %s was sent with another type than %T: %v", event, v, err))
 		}
 		return v

@@ -14,7 +14,7 @@ func (c *Context) Deliver(to Address, event string, v any) { c.raw.Deliver(to, e
 
 // Receive handles a message of Deliver, which clients cannot send. An error refuses it; after busy or unavailable it comes again.
 func Receive[S any, C AnyContext, In any, E Name[In]](event E, f func(*S, C, In) error) Handler[S, C] {
-	h := newCallee(string(event), func(s *S, c C, in In) (None, error) { return None{}, f(s, c, in) })
+	h := newCallee(string(event), fromParts, func(s *S, c C, in In) (None, error) { return None{}, f(s, c, in) })
 	return Handler[S, C]{hook{"Receive", h.event}, func(l *handlers[S, C]) { l.received[h.event] = h }}
 }
 
@@ -29,28 +29,28 @@ func Delivered[S any, C AnyContext, In any, E Name[In]](event E, f func(s *S, c 
 // Ask sends a question to an [OnAsk] of another part. [OnAnswer] gets the answer, or unavailable after 5 s.
 func (c *Context) Ask(to Address, event string, v any) {
 	c.need("OnAnswer", event)
-	p := part.PayloadOf(v)
+	p := part.OwnPayloadOf(v)
 	c.raw.Call(to, event, p, tagOf(hook{"OnAnswer", event}, p))
 }
 
 // OnAsk answers a question of Ask, which clients cannot send. It must change nothing.
 func OnAsk[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(S, C, In) (Out, error)) Handler[S, C] {
-	h := newReader(string(event), f)
+	h := newReader(string(event), fromParts, f)
 	return Handler[S, C]{hook{"OnAsk", h.event}, func(l *handlers[S, C]) { l.questions[h.event] = h }}
 }
 
 // OnAnswer gets the answer to Ask. err is nil or a [*Refusal].
 func OnAnswer[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(s *S, c C, asked In, answer Out, err error)) Handler[S, C] {
-	return answerHandler(hook{"OnAnswer", string(event)}, codec.Message, f)
+	return answerHandler(hook{"OnAnswer", string(event)}, codec.Lenient, f)
 }
 
 // answerHandler makes the handler for the answer to a question, or for the result of a task.
-func answerHandler[S any, C AnyContext, In, Out any](key hook, use codec.Use, f func(*S, C, In, Out, error)) Handler[S, C] {
-	decode, out := ownReader[In](key.name), codecOf[Out](key.name, use)
+func answerHandler[S any, C AnyContext, In, Out any](key hook, mode codec.Mode, f func(*S, C, In, Out, error)) Handler[S, C] {
+	decode, out := ownReader[In](key.name), codecOf[Out](key.name, codec.Own)
 	handle := func(s *S, c C, sent, p Payload, err error) {
 		var answer Out
 		if err == nil {
-			if bad := read(out, p, &answer); bad != nil {
+			if _, bad := read(out, p, &answer, mode); bad != nil {
 				err = Refuse(protocol.CodeInvalid, "answer to %s: %v", key.name, bad)
 			}
 		}

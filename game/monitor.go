@@ -53,7 +53,7 @@ func (c *Context) Find(player string) {
 
 // OnFound gets the answer to Find. err is not_found without a session, or unavailable after 5 s.
 func OnFound[S any, C AnyContext](f func(s *S, c C, player string, isConnected bool, err error)) Handler[S, C] {
-	return answerHandler(hook{kind: "OnFound"}, codec.Own, func(s *S, c C, player string, found struct{ Socket bool }, err error) {
+	return answerHandler(hook{kind: "OnFound"}, codec.Unchecked, func(s *S, c C, player string, found struct{ Socket bool }, err error) {
 		f(s, c, player, found.Socket, err)
 	})
 }

@@ -44,7 +44,7 @@ func (p *typedPart[S, C]) Snapshot(dst []byte) []byte {
 func (p *typedPart[S, C]) Restore(b []byte) error {
 	var s S
 	codec.Init(p.stateCodec, &s)
-	if err := codec.Read(p.stateCodec, b, &s); err != nil {
+	if _, err := codec.Read(p.stateCodec, b, &s, codec.Unchecked); err != nil {
 		return err
 	}
 	p.state, p.sum, p.encoded, p.isCreated = s, sum(b), nil, true

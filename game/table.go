@@ -45,7 +45,7 @@ func (t Table[V]) decode(e part.Entry) (v V) {
 	if len(e.Value) == 0 {
 		return v
 	}
-	if err := codec.Read(t.codec, e.Value, &v); err != nil {
+	if _, err := codec.Read(t.codec, e.Value, &v, codec.Unchecked); err != nil {
 		panic(fmt.Sprintf("game: table %s, key %q was saved with another type: %v", t.name, e.Key, err))
 	}
 	return v

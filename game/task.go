@@ -22,7 +22,7 @@ type Task[In, Out any] struct {
 
 // Start runs the task when the handler's change is safe. It fails with busy if the queue is full, and with invalid above 16 KiB.
 func (t *Task[In, Out]) Start(c AnyContext, in In) error {
-	ctx, arg := c.common(), Event[In](t.Name).encode(in)
+	ctx, arg := c.common(), Event[In](t.Name).encodeOwn(in)
 	ctx.need("OnResult", t.Name)
 	switch err := ctx.raw.Go(taskName(c, t.Name), arg, tagOf(hook{"OnResult", t.Name}, arg)); err {
 	case nil:
@@ -36,7 +36,7 @@ func (t *Task[In, Out]) Start(c AnyContext, in In) error {
 
 // Stop ends this part's tasks with this argument, without a result.
 func (t *Task[In, Out]) Stop(c AnyContext, in In) {
-	c.common().raw.StopTask(tagOf(hook{"OnResult", t.Name}, Event[In](t.Name).encode(in)))
+	c.common().raw.StopTask(tagOf(hook{"OnResult", t.Name}, Event[In](t.Name).encodeOwn(in)))
 }
 
 // OnResult gets the result of a task. err is nil or a [*Refusal]: internal if Run failed, unavailable after a timeout or a crash.
@@ -50,7 +50,7 @@ func OnResult[S any, C AnyContext, In, Out any](t *Task[In, Out], f func(s *S, c
 		}
 		return encode(out, &result), nil
 	}
-	h := answerHandler(hook{"OnResult", t.Name}, codec.Own, f)
+	h := answerHandler(hook{"OnResult", t.Name}, codec.Unchecked, f)
 	return Handler[S, C]{h.hook, func(l *handlers[S, C]) {
 		var kind C
 		l.tasks[taskName(kind, t.Name)] = raw

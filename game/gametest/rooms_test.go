@@ -19,7 +19,9 @@ type den struct {
 	Log       []string
 }
 
-type order struct{ What, Who string }
+type order struct {
+	What, Who string `msgpack:",optional"`
+}
 
 type object = map[string]any
 

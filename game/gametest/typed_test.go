@@ -41,14 +41,20 @@ func (r table) total(*game.RoomContext, game.None) (sum bet, _ error) {
 	return sum, nil
 }
 
-func (r *table) open(c *game.RoomContext, in struct{ For time.Duration }) (game.None, error) {
+func (r *table) open(c *game.RoomContext, in struct {
+	For time.Duration `msgpack:",optional"`
+}) (game.None, error) {
 	c.After("close", in.For)
 	return game.None{}, nil
 }
 
 func (r *table) close(c *game.RoomContext) { r.Closed = true; c.Broadcast("closed", nil) }
 
-func (r *table) joined(c *game.RoomContext, in struct{ Password string }) error {
+type login struct {
+	Password string `msgpack:",optional"`
+}
+
+func (r *table) joined(c *game.RoomContext, in login) error {
 	r.Last = c.Player()
 	if in.Password == "wrong" {
 		return errors.New("password: wrong")

@@ -96,7 +96,7 @@ const (
 // amount is the payload of deposit, withdraw and credit.
 type amount struct {
 	Amount int64  `limit:"1..9007199254740992"` // Max
-	ID     string `limit:"..64"`
+	ID     string `limit:"..64" msgpack:",optional"`
 }
 
 // transfer is an amount and the player who gets it.

@@ -138,7 +138,7 @@ type view struct {
 func (m match) view(c *game.RoomContext) view { return view{c.Group(c.Player()), m.Score, size, reach} }
 
 type direction struct {
-	DX, DY int `limit:"-1..1"`
+	DX, DY int `limit:"-1..1" msgpack:",optional"`
 }
 
 type moved struct{ Moves int }

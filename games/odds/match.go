@@ -13,8 +13,8 @@ import (
 type Event struct {
 	Seq    int    `limit:"1.."` // grows within a match. An event with an old number is ignored, so the feed may repeat itself
 	Kind   string // "clock", "goal" or "end"
-	Team   int    `limit:"0..1"` // of a goal: 0 home, 1 away
-	Minute int    `limit:"0..130"`
+	Team   int    `limit:"0..1" msgpack:",optional"` // of a goal: 0 home, 1 away
+	Minute int    `limit:"0..130" msgpack:",optional"`
 }
 
 // Quote is the state of a match with its odds.

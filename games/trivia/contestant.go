@@ -23,7 +23,7 @@ type contestant struct {
 }
 
 type choice struct {
-	Q, Choice int `msgpack:",required"`
+	Q, Choice int
 }
 
 type verdict struct {

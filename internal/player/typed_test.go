@@ -48,7 +48,7 @@ type typedAccount struct{ Balance, Deposits int64 }
 
 type deposit struct {
 	Amount int64  `limit:"1..1000"`
-	Note   string `limit:"..20"`
+	Note   string `limit:"..20" msgpack:",optional"`
 }
 
 func (a *typedAccount) deposit(_ *game.PlayerContext, in deposit) (typedAccount, error) {

@@ -152,7 +152,7 @@ const (
 // command that would add one is answered busy, and all its changes are undone. Deliver panics when the payload is longer than
 // MaxDelivery.
 func (c *Context) Deliver(to Address, event string, v any) {
-	p := PayloadOf(v)
+	p := OwnPayloadOf(v)
 	if len(p) > MaxDelivery {
 		panic(fmt.Sprintf("game: Deliver of %s: %d bytes, the limit is %d", event, len(p), MaxDelivery))
 	}

@@ -39,8 +39,9 @@ func (p Payload) Decode(v any) error {
 		return fmt.Errorf("payload: %w", malformed)
 	}
 	if to := reflect.ValueOf(v); to.Kind() == reflect.Pointer && !to.IsNil() {
-		if c, err := codec.For(to.Type().Elem(), codec.Message); err == nil && c.Reads() {
-			return codec.ReadAny(c, b, to)
+		if c, err := codec.For(to.Type().Elem(), codec.Own); err == nil && c.Reads() {
+			_, err = codec.ReadAny(c, b, to, codec.Public)
+			return err
 		}
 	}
 	if malformed != nil {
@@ -332,24 +333,29 @@ func (p Payload) With(key string, value Payload) Payload {
 // EmptyMap is the payload {}.
 var EmptyMap = Payload{0x80}
 
-// Encode makes a payload of any value. A struct becomes a map with the names of its exported fields in snake case: RetryMS becomes
-// retry_ms. The tag `msgpack:"name"` sets another name. Encode panics on values that cannot be encoded, such as a channel or a function.
-// That is a bug in the game, and the message that is being handled fails.
-func Encode(v any) Payload {
-	if t := reflect.TypeOf(v); t != nil {
-		if c, err := codec.For(t, codec.Message); err == nil {
-			return codec.AppendAny(c, make([]byte, 0, 64), reflect.ValueOf(v))
-		}
+// Encode makes a payload for a client. A struct becomes a map with the names of its fields in snake case: RetryMS becomes retry_ms. Encode
+// panics on values that cannot be encoded, such as a channel or a function. That is a bug in the game, and the message that is being
+// handled fails.
+func Encode(v any) Payload { return encode(v, codec.Message) }
+
+func encode(v any, use codec.Use) Payload {
+	if v == nil {
+		return protocol.AppendNil(nil)
 	}
-	b, err := msgpack.Marshal(v) // types with an encoder of their own
+	c, err := codec.For(reflect.TypeOf(v), use)
 	if err != nil {
 		panic(fmt.Sprintf("game: encode %T: %v", v, err))
 	}
-	return b
+	return codec.AppendAny(c, make([]byte, 0, 64), reflect.ValueOf(v))
 }
 
 // PayloadOf is Encode, but takes a Payload or a *Map as it is, and makes an empty map of nil.
-func PayloadOf(v any) Payload {
+func PayloadOf(v any) Payload { return payloadOf(v, codec.Message) }
+
+// OwnPayloadOf is PayloadOf for another part, which also gets the fields that are hidden from clients.
+func OwnPayloadOf(v any) Payload { return payloadOf(v, codec.Own) }
+
+func payloadOf(v any, use codec.Use) Payload {
 	switch v := v.(type) {
 	case Payload:
 		return v
@@ -358,6 +364,6 @@ func PayloadOf(v any) Payload {
 	case nil:
 		return EmptyMap
 	default:
-		return Encode(v)
+		return encode(v, use)
 	}
 }

@@ -17,11 +17,9 @@ type Use uint8
 const (
 	// State is what the server saves. It has all fields: a forgotten one would be lost at the next crash.
 	State Use = iota
-	// Message is what clients and other parts get and send. It has the exported fields only, as with encoding/json, and no text that is not
-	// UTF-8. The tag `limit:"1..100"` limits a field.
+	// Message is what clients get and send. It lacks the fields with the tag `json:"-"`, and has no text that is not UTF-8.
 	Message
-	// Own is a Message that the game itself has written. As with State, nothing is checked: a payment that its receiver refuses for a limit
-	// must still come back to its sender.
+	// Own is what the parts of games send each other. It has all fields.
 	Own
 )
 
@@ -29,12 +27,12 @@ const (
 type Codec struct {
 	typ   reflect.Type
 	add   func(b []byte, p unsafe.Pointer, depth int) []byte
-	read  func(c *protocol.Cursor, p unsafe.Pointer) error
+	read  func(c *reader, p unsafe.Pointer) error
 	init  func(p unsafe.Pointer)       // makes the maps inside a zero value; nil: there are none
 	check func(p unsafe.Pointer) error // compares a value with the limits inside it; nil: there are none
 	blind bool                         // there is an interface inside, which can be written but not read
 
-	ifAbsent error // the error for an empty payload: a struct has required fields
+	fields []field // of a struct
 }
 
 type key struct {
@@ -93,28 +91,54 @@ func (c *Codec) deeper(depth int) int {
 // Reads reports whether the codec can also read. It cannot when there is an interface inside.
 func (c *Codec) Reads() bool { return !c.blind }
 
-// Read decodes one value into *v, which must be zero, and checks its limits. An error names the field and what is expected there.
-func Read[T any](c *Codec, b []byte, v *T) error { return c.readAll(b, unsafe.Pointer(v)) }
+// Mode says what Read demands of a value.
+type Mode uint8
+
+const (
+	// Unchecked demands only the right types. It is for what the game itself has written: a payment that its receiver refuses for a limit
+	// must still come back to its sender.
+	Unchecked Mode = iota
+	// Lenient checks the limits, and that the keys are there whose fields have the option required. The sender may be an older version.
+	Lenient
+	// Public is Lenient for a value that may come from a client. It does not read hidden and unexported fields.
+	Public
+	// Strict is Lenient that demands all keys, except those of pointers and of fields with the option optional.
+	Strict
+)
+
+// reader reads one value.
+type reader struct {
+	protocol.Cursor
+	mode    Mode
+	unknown int // keys without a field so far
+}
+
+// Read decodes one value into *v, which must be zero. An error names the field and what is expected there. unknown counts the keys that
+// have no field. Outside a State, those with a zero value do not count: nothing is lost with them.
+func Read[T any](c *Codec, b []byte, v *T, mode Mode) (unknown int, err error) {
+	return c.readAll(b, unsafe.Pointer(v), mode)
+}
 
 // ReadAny is Read into what v points to.
-func ReadAny(c *Codec, b []byte, v reflect.Value) error { return c.readAll(b, v.UnsafePointer()) }
+func ReadAny(c *Codec, b []byte, v reflect.Value, mode Mode) (unknown int, err error) {
+	return c.readAll(b, v.UnsafePointer(), mode)
+}
 
-func (c *Codec) readAll(b []byte, p unsafe.Pointer) error {
-	cur := protocol.NewCursor(b)
+func (c *Codec) readAll(b []byte, p unsafe.Pointer, mode Mode) (unknown int, err error) {
+	cur := reader{Cursor: protocol.NewCursor(b), mode: mode}
 	if len(b) > 0 && !cur.Nil() {
-		if err := c.read(&cur, p); err != nil {
-			return err
-		}
-	} else if c.ifAbsent != nil {
-		return c.ifAbsent
+		err = c.read(&cur, p)
+	} else {
+		err = c.missing(mode, nil)
 	}
-	if len(cur.Rest()) > 0 {
-		return protocol.ErrTrailing
+	switch {
+	case err != nil:
+	case len(cur.Rest()) > 0:
+		err = protocol.ErrTrailing
+	case c.check != nil && mode != Unchecked:
+		err = c.check(p)
 	}
-	if c.check != nil {
-		return c.check(p)
-	}
-	return nil
+	return cur.unknown, err
 }
 
 // Init makes the maps inside a zero value, so that a handler can write to them at once.

@@ -40,8 +40,7 @@ type all struct {
 	At       time.Time
 	Left     time.Duration
 	RetryMS  int `msgpack:"retry"`
-	secret   int
-	Ignored  chan int `msgpack:"-"`
+	secret   int `json:"-"`
 	item
 }
 
@@ -92,7 +91,7 @@ func TestStateComesBackAsItWas(t *testing.T) {
 		b := Append(c, nil, &v)
 		var got all
 		Init(c, &got)
-		if err := Read(c, b, &got); err != nil {
+		if err := read(c, b, &got); err != nil {
 			t.Fatal(err)
 		}
 		if v.Bytes == nil {
@@ -109,7 +108,7 @@ func TestNamesOnTheWire(t *testing.T) {
 		By      string
 		RetryMS int
 		HTTPGet bool
-		hidden  int
+		hidden  int `json:"-"`
 		Any     any
 	}
 	v := out{By: "ann", RetryMS: 5, hidden: 1, Any: []item{{"a", 1}}}
@@ -161,21 +160,21 @@ func TestWhatIsWrongIsNamed(t *testing.T) {
 		}
 		var v in
 		got := ""
-		if err := Read(c, b, &v); err != nil {
+		if err := read(c, b, &v); err != nil {
 			got = err.Error()
 		}
 		if got != why {
 			t.Errorf("%s: %q, want %q", json, got, why)
 		}
 	}
-	if Read(forType[map[string]int](t, Message), []byte("\x81\xa1\xff\x01"), new(map[string]int)) == nil {
+	if read(forType[map[string]int](t, Message), []byte("\x81\xa1\xff\x01"), new(map[string]int)) == nil {
 		t.Error("took a key that is not UTF-8")
 	}
-	if Read(forType[float64](t, Message), protocol.AppendFloat(nil, math.Inf(1)), new(float64)) == nil {
+	if read(forType[float64](t, Message), protocol.AppendFloat(nil, math.Inf(1)), new(float64)) == nil {
 		t.Error("took infinity")
 	}
 	bad := protocol.AppendStr(protocol.AppendStr(protocol.AppendMap(nil, 1), "note"), "\xff")
-	if err := Read(c, bad, new(in)); err == nil || err.Error() != "note: want text in UTF-8" {
+	if err := read(c, bad, new(in)); err == nil || err.Error() != "note: want text in UTF-8" {
 		t.Error(err)
 	}
 }
@@ -191,11 +190,11 @@ func TestAStateMayGetNewFields(t *testing.T) {
 	var v after
 	c := forType[after](t, State)
 	Init(c, &v)
-	if err := Read(c, b, &v); err != nil || v.Stays != 2 || v.New == nil {
+	if err := read(c, b, &v); err != nil || v.Stays != 2 || v.New == nil {
 		t.Errorf("%+v, %v", v, err)
 	}
 	var list []after
-	if err := Read(forType[[]after](t, State), append(protocol.AppendArray(nil, 1), b...), &list); err != nil || list[0].New == nil {
+	if err := read(forType[[]after](t, State), append(protocol.AppendArray(nil, 1), b...), &list); err != nil || list[0].New == nil {
 		t.Errorf("in a list: %+v, %v", list, err)
 	}
 }
@@ -232,7 +231,7 @@ func FuzzRead(f *testing.F) {
 	f.Add(Append(c, nil, &v))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var v all
-		if protocol.Check(b) == nil && Read(c, b, &v) == nil {
+		if protocol.Check(b) == nil && read(c, b, &v) == nil {
 			Append(c, nil, &v)
 		}
 	})
@@ -249,14 +248,19 @@ func TestRequiredAndOmittedFields(t *testing.T) {
 	}
 	for want, v := range map[string]order{`{"n":0}`: {}, `{"note":"a","n":1}`: {new("a"), 1}} {
 		b := Append(c, nil, &v)
-		if text, _ := protocol.AppendJSON(nil, b); string(text) != want || Read(c, b, new(order)) != nil {
+		if text, _ := protocol.AppendJSON(nil, b); string(text) != want || read(c, b, new(order)) != nil {
 			t.Errorf("%s, want %s, and that it can be read", text, want)
 		}
 	}
 	for _, text := range []string{`null`, `{}`, `{"note":"a"}`, `{"n":null}`} {
 		b, _ := protocol.AppendFromJSON(nil, []byte(text))
-		if err := Read(c, b, new(order)); err == nil || err.Error() != "n: want a value" {
+		if err := read(c, b, new(order)); err == nil || err.Error() != "n: want a value" {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
+}
+
+func read[T any](c *Codec, b []byte, v *T) error {
+	_, err := Read(c, b, v, Lenient)
+	return err
 }

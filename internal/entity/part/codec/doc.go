@@ -2,15 +2,13 @@
 //
 //	c, err := codec.For(reflect.TypeFor[account](), codec.State)  // once, when the server starts
 //	b := codec.Append(c, nil, &acc)                               // for each message
-//	err = codec.Read(c, b, &acc)
+//	_, err = codec.Read(c, b, &acc, codec.Unchecked)
 //
 // A codec is compiled once for each type. After that it reads and writes fields by their place in memory, without reflection.
 // Reflection per message would take longer than most handlers. Maps are the exception: Go can access them only by reflection.
 //
-// A struct is a map whose keys are the fields' names in snake case: RetryMS becomes retry_ms. The tag `msgpack:"name"` sets another name,
-// and `msgpack:"-"` leaves a field out. `msgpack:",omitempty"` leaves out a nil pointer, and `msgpack:",required"` refuses a message
-// without the key. Unknown keys are ignored, and a field without a key is zero. So a field can be added to a state that players already
-// have.
+// A struct is a map whose keys are the fields' names in snake case: RetryMS becomes retry_ms. Package game describes the tags. [Use] says
+// which fields there are, and [Mode] which of their keys a value must have.
 //
 // Equal values always have the same bytes, because the keys of maps are sorted. By that the server notices whether a handler changed
 // something.

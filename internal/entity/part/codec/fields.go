@@ -1,6 +1,8 @@
 package codec
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"reflect"
 	"strings"
@@ -15,34 +17,32 @@ type field struct {
 	*Codec
 	name   string
 	key    []byte // the name as it is encoded
+	alias  string // another key that is read as this field; "": none
 	offset uintptr
 	limit  limit
 
-	isRequired bool // a message without the key is refused
-	isOptional bool // a pointer that is left out when it is nil
+	demandedFrom Mode // a value without the key is refused in this mode and in stricter ones
+	isOmitEmpty  bool // a pointer that is left out when it is nil
+	isHidden     bool // from clients
 }
 
+// never is the field.demandedFrom of an optional field.
+const never = Strict + 1
+
 func (f *field) isOmitted(p unsafe.Pointer) bool {
-	return f.isOptional && *(*unsafe.Pointer)(unsafe.Add(p, f.offset)) == nil
+	return f.isOmitEmpty && *(*unsafe.Pointer)(unsafe.Add(p, f.offset)) == nil
 }
 
 func (m *compiler) fields(c *Codec, t reflect.Type) error {
-	list, err := m.list(t, 0)
+	list, err := m.list(t, 0, false)
 	if err != nil {
 		return err
 	}
-	var required uint64 // bit i: list[i] is required
 	var optional []*field
 	for i, f := range list {
 		c.blind = c.blind || f.blind
-		if f.isOptional {
+		if f.isOmitEmpty {
 			optional = append(optional, &list[i])
-		}
-		if f.isRequired {
-			if i >= 64 {
-				return fmt.Errorf("%s.%s: only the first 64 fields can be required", t, f.name)
-			}
-			required |= 1 << i
 		}
 		for _, other := range list[:i] {
 			if other.name == f.name {
@@ -65,8 +65,8 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 		}
 		return b
 	}
-	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error { return readFields(list, required, cur, p) }
-	c.ifAbsent = missing(list, required)
+	c.fields = list
+	c.read = func(cur *reader, p unsafe.Pointer) error { return c.readFields(cur, p, m.use) }
 	c.check = func(p unsafe.Pointer) error {
 		for i := range list {
 			if err := list[i].checkAt(unsafe.Add(p, list[i].offset)); err != nil {
@@ -104,84 +104,124 @@ func (c *Codec) trim(list []field) {
 }
 
 // list returns the fields to encode. Those of an embedded struct count as fields of the struct around it, as in Go.
-func (m *compiler) list(t reflect.Type, offset uintptr) (list []field, err error) {
-	for i := range t.NumField() {
-		f := t.Field(i)
-		tag, option, _ := strings.Cut(f.Tag.Get("msgpack"), ",")
-		if tag == "-" || f.Name == "_" {
+func (m *compiler) list(t reflect.Type, offset uintptr, isHidden bool) (list []field, err error) {
+	for f := range t.Fields() {
+		tag := tagsOf(f)
+		if m.use != Own { // the result of a task may have tags for the service that it comes from
+			if err := tag.check(f); err != nil {
+				return nil, fmt.Errorf("%s.%s: %w", t, f.Name, err)
+			}
+		}
+		if tag.isHidden = tag.isHidden || isHidden; f.Name == "_" || tag.isHidden && m.use == Message {
 			continue
 		}
-		if hasFields := f.Type.Kind() == reflect.Struct && f.Type != timeType; hasFields && f.Anonymous && tag == "" {
-			inner, err := m.list(f.Type, offset+f.Offset)
+		if hasFields := f.Type.Kind() == reflect.Struct && f.Type != timeType; hasFields && f.Anonymous && f.Tag.Get("msgpack") == "" {
+			inner, err := m.list(f.Type, offset+f.Offset, tag.isHidden)
 			if err != nil {
 				return nil, err
 			}
 			list = append(list, inner...)
 			continue
 		}
-		if !f.IsExported() && m.use != State {
-			continue
-		}
-		if tag == "" {
-			tag = snake(f.Name)
-		}
-		e, err := m.compile(f.Type)
+		next, err := m.field(f, tag)
 		if err != nil {
 			return nil, fmt.Errorf("%s.%s: %w", t, f.Name, err)
 		}
-		next := field{Codec: e, name: tag, key: protocol.AppendStr(nil, tag), offset: offset + f.Offset}
-		next.isRequired = option == "required" && m.use == Message
-		next.isOptional = option == "omitempty" && f.Type.Kind() == reflect.Pointer
-		if text, ok := f.Tag.Lookup("limit"); ok && m.use == Message {
-			if next.limit, err = parseLimit(text, f.Type); err != nil {
-				return nil, fmt.Errorf("%s.%s: %w", t, f.Name, err)
-			}
-		}
+		next.offset = offset + f.Offset
 		list = append(list, next)
 	}
 	return list, nil
 }
 
-// readFields reads a map. Most clients send the keys in the order of the fields, so the search for a field begins behind the last one.
-func readFields(list []field, required uint64, cur *protocol.Cursor, p unsafe.Pointer) error {
+var errUnexported = errors.New(`clients cannot get or send an unexported field: export it, or hide it with json:"-"`)
+
+func (m *compiler) field(f reflect.StructField, tag tags) (next field, err error) {
+	if !f.IsExported() && m.use == Message {
+		return next, errUnexported
+	}
+	next = field{name: tag.name, alias: tag.was, demandedFrom: Strict, isHidden: tag.isHidden || !f.IsExported()}
+	if m.use == State { // a renamed field is saved under its first name, so that all versions of the game share it
+		next.name, next.alias = cmp.Or(tag.was, tag.name), ""
+	}
+	isPointer := f.Type.Kind() == reflect.Pointer
+	next.key, next.isOmitEmpty = protocol.AppendStr(nil, next.name), isPointer && tag.option == "omitempty"
+	if tag.option == "required" {
+		next.demandedFrom = Lenient
+	} else if isPointer || tag.option == "optional" {
+		next.demandedFrom = never
+	}
+	if text, ok := f.Tag.Lookup("limit"); ok && m.use != State {
+		if next.limit, err = parseLimit(text, f.Type); err != nil {
+			return next, err
+		}
+	}
+	next.Codec, err = m.compile(f.Type)
+	return next, err
+}
+
+// readFields reads a map into a struct.
+func (c *Codec) readFields(cur *reader, p unsafe.Pointer, use Use) error {
 	n, ok := cur.Map()
 	if !ok {
 		return want("a map")
 	}
+	isRead := append(make([]bool, 0, 64), make([]bool, len(c.fields))...)
 	next := 0
 	for range n {
 		key, isText := cur.Text()
 		if !isText && !cur.Skip() {
 			return protocol.ErrTruncated
 		}
-		var f *field
-		for i := range list {
-			if at := (next + i) % len(list); isText && string(key) == list[at].name {
-				f, next = &list[at], at+1
-				break
-			}
-		}
-		switch {
-		case f == nil:
-			if !cur.Skip() {
+		i := c.find(key, next)
+		if i < 0 || c.fields[i].isHidden && cur.mode == Public {
+			value, ok := cur.Raw()
+			if !ok {
 				return protocol.ErrTruncated
 			}
-		case cur.Nil(): // a client may send nil for a value that it does not have
-		default:
-			if err := f.read(cur, unsafe.Add(p, f.offset)); err != nil {
-				return at(f.name, err)
+			if use == State || !isZero(value) {
+				cur.unknown++
 			}
-			required &^= 1 << (next - 1)
+			continue
 		}
+		f := &c.fields[i]
+		if next = i + 1; cur.Nil() {
+			isRead[i] = f.demandedFrom != Lenient && f.mayBeNil()
+			continue
+		}
+		if err := f.read(cur, unsafe.Add(p, f.offset)); err != nil {
+			return at(f.name, err)
+		}
+		isRead[i] = true
 	}
-	return missing(list, required)
+	return c.missing(cur.mode, isRead)
 }
 
-// missing returns the error for the first of the fields in a set, or nil if the set is empty.
-func missing(list []field, set uint64) error {
-	for i := 0; set != 0; i, set = i+1, set>>1 {
-		if set&1 != 0 {
-			return at(list[i].name, want("a value"))
+// find returns the index of a key's field, or -1. Most clients send the keys in the order of the fields, so the search begins at next.
+func (c *Codec) find(key []byte, next int) int {
+	for i := range c.fields {
+		at := (next + i) % len(c.fields)
+		if f := &c.fields[at]; string(key) == f.name || f.alias != "" && string(key) == f.alias {
+			return at
+		}
+	}
+	return -1
+}
+
+// isZero reports whether an encoded value is nil, false, 0 or empty.
+func isZero(value []byte) bool {
+	return len(value) == 1 && strings.IndexByte("\xc0\xc2\x00\xa0\x90\x80", value[0]) >= 0
+}
+
+// mayBeNil reports whether nil is a value of the type, and not the lack of one.
+func (c *Codec) mayBeNil() bool {
+	return c.typ.Kind() == reflect.Slice || c.typ.Kind() == reflect.Map || c.typ == timeType
+}
+
+// missing returns the error for the first field that the mode demands and that was not read. isRead is nil if none was.
+func (c *Codec) missing(mode Mode, isRead []bool) error {
+	for i := range c.fields {
+		if f := &c.fields[i]; mode >= f.demandedFrom && (isRead == nil || !isRead[i]) {
+			return at(f.name, want("a value"))
 		}
 	}
 	return nil

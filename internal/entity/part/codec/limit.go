@@ -10,8 +10,7 @@ import (
 )
 
 // limit compares a field with its tag `limit:"1..100"`. The tag limits a number, the bytes of a text, or the length of a list or map.
-// Either end may be missing. A field that the client did not send is zero and is checked too, so a lower end above 0 makes the field
-// required.
+// Either end may be missing. A field without a key is zero and is checked too.
 type limit func(p unsafe.Pointer) error
 
 func parseLimit(tag string, t reflect.Type) (limit, error) {

@@ -33,7 +33,7 @@ func (m *compiler) slice(c *Codec, t reflect.Type) error {
 		}
 		return b
 	}
-	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
+	c.read = func(cur *reader, p unsafe.Pointer) error {
 		n, ok := cur.Array()
 		if !ok {
 			return want("a list")
@@ -61,7 +61,7 @@ func (m *compiler) array(c *Codec, t reflect.Type) error {
 		}
 		return b
 	}
-	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
+	c.read = func(cur *reader, p unsafe.Pointer) error {
 		if got, ok := cur.Array(); !ok || got != n {
 			return want("a list of " + strconv.Itoa(n))
 		}
@@ -79,7 +79,7 @@ func (m *compiler) array(c *Codec, t reflect.Type) error {
 }
 
 // readEach reads n values that stand one behind the other.
-func (c *Codec) readEach(cur *protocol.Cursor, p unsafe.Pointer, n int, size uintptr) error {
+func (c *Codec) readEach(cur *reader, p unsafe.Pointer, n int, size uintptr) error {
 	for i := range n {
 		if c.init != nil { // the value may be older than one of its maps
 			c.init(unsafe.Add(p, uintptr(i)*size))
@@ -121,7 +121,7 @@ func (m *compiler) pointer(c *Codec, t reflect.Type) error {
 		}
 		return protocol.AppendNil(b)
 	}
-	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
+	c.read = func(cur *reader, p unsafe.Pointer) error {
 		to := reflect.New(t.Elem()).UnsafePointer()
 		*(*unsafe.Pointer)(p) = to
 		if e.init != nil {
@@ -149,13 +149,13 @@ func (m *compiler) dynamic(c *Codec, t reflect.Type) error {
 		if v.IsNil() {
 			return protocol.AppendNil(b)
 		}
-		e, err := For(v.Elem().Type(), Message)
+		e, err := For(v.Elem().Type(), m.use)
 		if err != nil {
 			panic("game: " + err.Error())
 		}
 		return e.addValue(b, v.Elem(), depth)
 	}
-	c.read = func(*protocol.Cursor, unsafe.Pointer) error {
+	c.read = func(*reader, unsafe.Pointer) error {
 		return want("nothing: the server cannot read " + t.String())
 	}
 	return nil
@@ -175,7 +175,7 @@ func (m *compiler) mapping(c *Codec, t reflect.Type) error {
 	c.add = func(b []byte, p unsafe.Pointer, depth int) []byte {
 		return appendMap(b, reflect.NewAt(t, p).Elem(), e, c.deeper(depth))
 	}
-	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
+	c.read = func(cur *reader, p unsafe.Pointer) error {
 		n, ok := cur.Map()
 		if !ok {
 			return want("a map")

@@ -17,7 +17,7 @@ var (
 
 func (c *Codec) bool() {
 	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendBool(b, *(*bool)(p)) }
-	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
+	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Bool()
 		if !ok {
 			return want("true or false")
@@ -69,7 +69,7 @@ func set(p unsafe.Pointer, size uintptr, v uint64) {
 func (c *Codec) int(t reflect.Type) {
 	size := t.Size()
 	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendInt(b, signed(p, size)) }
-	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
+	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Int()
 		if !ok {
 			return want("a whole number")
@@ -84,7 +84,7 @@ func (c *Codec) int(t reflect.Type) {
 func (c *Codec) uint(t reflect.Type) {
 	size := t.Size()
 	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendUint(b, unsigned(p, size)) }
-	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
+	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Uint()
 		if !ok {
 			return want("a whole number that is not negative")
@@ -108,7 +108,7 @@ func (c *Codec) float(t reflect.Type, use Use) {
 		}
 		return protocol.AppendFloat(b, *(*float64)(p))
 	}
-	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
+	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Float()
 		if !ok {
 			n, whole := cur.Int()
@@ -130,7 +130,7 @@ func (c *Codec) float(t reflect.Type, use Use) {
 
 func (c *Codec) text(use Use) {
 	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendStr(b, *(*string)(p)) }
-	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
+	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Text()
 		if !ok {
 			return want("text")
@@ -145,7 +145,7 @@ func (c *Codec) text(use Use) {
 
 func (c *Codec) bytes() {
 	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendBin(b, *(*[]byte)(p)) }
-	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
+	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Text()
 		if !ok {
 			return want("bytes")
@@ -163,7 +163,7 @@ func (c *Codec) raw() {
 		}
 		return protocol.AppendNil(b)
 	}
-	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
+	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Raw()
 		if !ok {
 			return protocol.ErrTruncated
@@ -181,7 +181,7 @@ func (c *Codec) time(use Use) {
 		}
 		return protocol.AppendNil(b)
 	}
-	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
+	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, rest, ok := readMillis(cur, use)
 		if !ok {
 			return want("a time in milliseconds since 1970")
@@ -195,7 +195,7 @@ func (c *Codec) duration(use Use) {
 	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte {
 		return appendMillis(b, use, (*time.Duration)(p).Milliseconds(), *(*time.Duration)(p))
 	}
-	c.read = func(cur *protocol.Cursor, p unsafe.Pointer) error {
+	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, rest, ok := readMillis(cur, use)
 		if !ok || v > math.MaxInt64/1_000_000 || v < math.MinInt64/1_000_000 {
 			return want("a duration in milliseconds")
@@ -214,7 +214,7 @@ func appendMillis(b []byte, use Use, ms int64, exact time.Duration) []byte {
 	return protocol.AppendInt(b, ms)
 }
 
-func readMillis(cur *protocol.Cursor, use Use) (ms int64, rest time.Duration, ok bool) {
+func readMillis(cur *reader, use Use) (ms int64, rest time.Duration, ok bool) {
 	if ms, ok = cur.Int(); ok || use != State {
 		return ms, 0, ok
 	}

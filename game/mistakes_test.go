@@ -1,0 +1,85 @@
+package game_test
+
+import (
+	"fmt"
+	"math/big"
+	"strings"
+	"testing"
+
+	"gamed/game"
+	"gamed/game/gametest"
+	"gamed/protocol"
+)
+
+func TestAHiddenFieldIsSavedAndReachesOtherPartsButNoClient(t *testing.T) {
+	type hand struct {
+		Count int
+		Cards []int `json:"-"`
+	}
+	var passed []int
+	w := gametest.New(t, game.Game{Name: "deck", Room: game.RoomOf(
+		game.On("deal", func(h *hand, c *game.RoomContext, in hand) (hand, error) {
+			*h = hand{2, append(in.Cards, 7, 8)}
+			c.Broadcast("dealt", map[string]any{"hand": h})
+			return *h, nil
+		}),
+		game.On("pass", func(h *hand, c *game.RoomContext, _ game.None) (game.None, error) {
+			c.Deliver(game.Address{Topic: "deck:other"}, "passed", *h)
+			return game.None{}, nil
+		}),
+		game.Receive("passed", func(_ *hand, _ *game.RoomContext, in hand) error { passed = in.Cards; return nil }))})
+	ann := w.Player("ann")
+	ann.OK("deck:", "join", nil)
+	if seen := fmt.Sprint(ann.OK("deck:", "deal", gametest.JSON(`{"count":0,"cards":[1]}`)), ann.Pushes()); strings.Contains(seen, "cards") {
+		t.Errorf("the client saw %s", seen)
+	}
+	w.Crash(game.Address{Topic: "deck:"})
+	if ann.OK("deck:", "pass", nil); fmt.Sprint(passed) != "[7 8]" {
+		t.Errorf("the other room got %v", passed)
+	}
+}
+
+// mistakeIn returns why a handler with this payload cannot be made.
+func mistakeIn[T any]() (why string) {
+	defer func() { why = fmt.Sprint(recover()) }()
+	game.On("x", func(*game.None, *game.RoomContext, T) (game.None, error) { return game.None{}, nil })
+	return ""
+}
+
+func TestIgnoredTagsAndFieldsThatCannotBeSentAreErrors(t *testing.T) {
+	for want, got := range map[string]string{
+		`json:"-"`: mistakeIn[struct {
+			Hand int `msgpack:"-"`
+		}](),
+		`json:"id" would be ignored`: mistakeIn[struct {
+			Card int `json:"id"`
+		}](),
+		`limits:"1..2" would be ignored`: mistakeIn[struct {
+			Card int `limits:"1..2"`
+		}](),
+		`"omitempty" would be ignored`: mistakeIn[struct {
+			Card int `msgpack:",omitempty"`
+		}](),
+		"card: clients cannot": mistakeIn[struct{ card int }](),
+		"big.Int":              mistakeIn[struct{ Coins big.Int }](),
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%s, want %s in it", got, want)
+		}
+	}
+}
+
+func TestAMissingKeyIsInvalid(t *testing.T) {
+	type move struct {
+		Card int
+		To   []struct{ Seat int }
+		Bet  *int
+		Note string `msgpack:",optional"`
+	}
+	play := game.On("play", func(*game.None, *game.PlayerContext, move) (game.None, error) { return game.None{}, nil })
+	ann := gametest.New(t, game.Game{Name: "deck", Player: game.PlayerOf(play)}).Player("ann")
+	ann.OK("deck:", "play", gametest.JSON(`{"card":0,"to":null,"newer":1}`))
+	for _, text := range []string{`{"crad":7,"to":[]}`, `{"card":null,"to":[]}`, `{"card":7,"to":[{}]}`, `{"card":7}`, `null`} {
+		ann.Refused(protocol.CodeInvalid, "deck:", "play", gametest.JSON(text))
+	}
+}

@@ -1,0 +1,49 @@
+package codec
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"reflect"
+	"regexp"
+	"strings"
+)
+
+// tags are the tags of a struct's field.
+type tags struct {
+	name     string // on the wire
+	option   string // behind the comma of the tag msgpack
+	was      string // the name before the field was renamed; "": it never was
+	isHidden bool
+}
+
+func tagsOf(f reflect.StructField) tags {
+	name, option, _ := strings.Cut(f.Tag.Get("msgpack"), ",")
+	return tags{name: cmp.Or(name, snake(f.Name)), option: option, was: snake(f.Tag.Get("was")), isHidden: f.Tag.Get("json") == "-"}
+}
+
+var knownTags = regexp.MustCompile(`(^| )(msgpack|json|limit|was):"[^"]*"`)
+
+// check returns an error for a tag that would have no effect. Its author relies on it, for example to keep a hand of cards secret.
+func (t tags) check(f reflect.StructField) error {
+	if rest := strings.TrimSpace(knownTags.ReplaceAllString(string(f.Tag), "")); rest != "" {
+		return fmt.Errorf("the tag %s would be ignored: there are msgpack, limit, was and json:\"-\"", rest)
+	}
+	switch json, hasJSON := f.Tag.Lookup("json"); {
+	case t.name == "-":
+		return errors.New(`msgpack:"-" would lose the field in a crash: hide it from clients with json:"-"`)
+	case hasJSON && !t.isHidden && json != t.name:
+		return fmt.Errorf(`json:%q would be ignored: clients see the key %s; choose another one with msgpack:"name"`, json, t.name)
+	case strings.Contains(t.was, ","):
+		return fmt.Errorf("was:%q: name only the field's first name", t.was)
+	}
+	switch t.option {
+	case "", "optional", "required":
+		return nil
+	case "omitempty":
+		if f.Type.Kind() == reflect.Pointer {
+			return nil
+		}
+	}
+	return fmt.Errorf("the option %q would be ignored: there are optional, required, and omitempty for a pointer", t.option)
+}
