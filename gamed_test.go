@@ -31,9 +31,9 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-func start(t *testing.T, opt gamed.Options) gamed.Addrs {
+func start(t *testing.T, opt gamed.Options, flags ...string) gamed.Addrs {
 	t.Helper()
-	node, err := gamed.New(opt, freePorts...)
+	node, err := gamed.New(opt, append(flags, freePorts...)...)
 	testkit.Must(t, err)
 	done := make(chan error)
 	go func() { done <- node.Run(t.Context()) }()

@@ -170,12 +170,30 @@ paths:
   /api/v1/deadletters:
     get:
       operationId: DeadLetters
-      summary: "The newest messages whose handlers failed."
+      summary: "Messages of Deliver that were refused or wait, and the newest messages whose handlers failed."
       parameters:
         - {name: node, in: query, schema: {type: string}, description: "Only those of this node."}
         - {name: limit, in: query, schema: {type: integer, maximum: 1000, default: 100}, description: "The most rows."}
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/DeadLettersPage"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/deadletters/{id}/retry:
+    post:
+      operationId: RetryLetter
+      summary: "Send a dead letter again."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The letter's id."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/deadletters/{id}/drop:
+    post:
+      operationId: DropLetter
+      summary: "Delete a dead letter, or have a waiting message refused. Needs the role admin."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The letter's id."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/events:
     get:
@@ -412,6 +430,8 @@ components:
     DeadLetter:
       type: object
       properties:
+        id: {type: string, description: "only for a message of Deliver, which its sender keeps"}
+        waiting: {type: boolean, description: "it waits for another version of a game"}
         time: {type: string, format: date-time}
         node: {type: string}
         key: {type: string}

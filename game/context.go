@@ -107,7 +107,7 @@ func (c *Context) Cancel(name string) { c.raw.Cancel(name) }
 // Durable makes the answer wait until the change is in the store, if there is one. What this handler Delivers is durable too.
 func (c *Context) Durable() { c.raw.Durable() }
 
-// Close deletes the part after this handler, with its timers, tables and memberships.
+// Close deletes the part after this handler, with its timers, tables and memberships. It first waits for each [Delivered] that is due.
 func (c *Context) Close() { c.raw.Close() }
 
 // ExpireAfter closes the part when no message has come for d. With 0, the default, it stays for ever.

@@ -137,11 +137,14 @@ type handlers[S any, C AnyContext] struct {
 	stateCodec  *codec.Codec
 	blank       uint64 // the sum of a new part's state, see typedPart.sum
 	isStateless bool
+	version     int                   // of the state
+	upgrades    map[int]upgrade[S, C] // by the version that they read
 
 	events    map[string]*callee[S, C] // of clients
 	received  map[string]*callee[S, C]
 	questions map[string]*callee[S, C]
 	outcomes  map[hook]func(s *S, c C, sent, answer Payload, err error) // of Deliver, Ask and tasks
+	readers   map[hook]reader                                           // of Receive and Delivered
 	notices   map[string]func(*S, C, Payload)
 	replays   map[string]func(s *S, c C, old Payload, isNewest bool) Payload
 	timers    map[string]func(*S, C)
@@ -166,6 +169,9 @@ func newHandlers[S any, C AnyContext](list []Handler[S, C]) *handlers[S, C] {
 		declared:    map[hook]bool{},
 		stateCodec:  codecOf[S]("state", codec.State),
 		isStateless: reflect.TypeFor[S]().Size() == 0,
+		version:     1,
+		upgrades:    map[int]upgrade[S, C]{},
+		readers:     map[hook]reader{},
 		events:      map[string]*callee[S, C]{},
 		received:    map[string]*callee[S, C]{},
 		questions:   map[string]*callee[S, C]{},
@@ -182,9 +188,8 @@ func newHandlers[S any, C AnyContext](list []Handler[S, C]) *handlers[S, C] {
 		l.declared[h.hook] = true
 		h.add(l)
 	}
-	var s S
-	codec.Init(l.stateCodec, &s)
-	l.blank = sum(codec.Append(l.stateCodec, nil, &s))
+	blank := newPart(l)
+	l.blank = sum(blank.appendState(nil))
 	return l
 }
 

@@ -1,6 +1,7 @@
 package game
 
 import (
+	"strings"
 	"time"
 
 	"gamed/internal/entity/part"
@@ -36,6 +37,7 @@ func (l Labels) has(wanted Labels) bool {
 //	find {labels?} → {topic}                                   // reserves a seat for 10 s; once in 2 s
 //
 // If no room has a seat, find opens one and runs open there, which may refuse. That room closes when its last player has left.
+// One that has had a Receive or was Durable may hold money, and closes only if it has [OnClose].
 func Lobby[S any](open func(*S, *RoomContext, Labels) error) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{hook{kind: "Lobby"}, func(l *handlers[S, *RoomContext]) { l.open = open }}
 }
@@ -125,9 +127,10 @@ func (r *typedRoom[S]) reserve(c *RoomContext, p Payload) error {
 // report tells the lobby if a handler has changed the room's listing.
 func (c *RoomContext) report() {
 	e, ok := c.raw.Entries.Get(listingEvent, "")
-	if !ok || c.raw.Outcome().Undo {
+	if out := c.raw.Outcome(); !ok || out.Undo || out.IsUnknown {
 		return
 	}
+	mayHoldMoney := c.noteMoney()
 	players, free := c.seated(), max(c.freeSeats(), 0)
 	if c.room.seats().InviteOnly {
 		free = 0
@@ -149,7 +152,20 @@ func (c *RoomContext) report() {
 		return
 	}
 	c.listings().Delete("")
-	if own.ByLobby {
+	if own.ByLobby && (!mayHoldMoney || c.declared[hook{kind: "OnClose"}]) {
 		c.Close()
 	}
+}
+
+// noteMoney reports whether this handler or an earlier one was durable, or has executed a message of Deliver.
+func (c *RoomContext) noteMoney() bool {
+	const key = "money"
+	_, isNoted := c.raw.Entries.Get(listingEvent, key)
+	m := c.raw.Message
+	isPayment := m != nil && m.Once && !strings.HasPrefix(m.Event, ".")
+	if !isNoted && (isPayment || c.raw.Outcome().Durable) {
+		c.raw.Entries.Put(listingEvent, part.Entry{Key: key})
+		return true
+	}
+	return isNoted
 }

@@ -15,13 +15,23 @@ func (c *Context) Deliver(to Address, event string, v any) { c.raw.Deliver(to, e
 // Receive handles a message of Deliver, which clients cannot send. An error refuses it; after busy or unavailable it comes again.
 func Receive[S any, C AnyContext, In any, E Name[In]](event E, f func(*S, C, In) error) Handler[S, C] {
 	h := newCallee(string(event), fromParts, func(s *S, c C, in In) (None, error) { return None{}, f(s, c, in) })
-	return Handler[S, C]{hook{"Receive", h.event}, func(l *handlers[S, C]) { l.received[h.event] = h }}
+	key := hook{"Receive", h.event}
+	return Handler[S, C]{key, func(l *handlers[S, C]) { l.received[h.event], l.readers[key] = h, readerOf[In](h.event) }}
 }
 
-// Delivered tells the sender the outcome of Deliver, once. After a refusal, take the money back.
+// reader tries to read a payload, and counts the keys that it would lose.
+type reader func(Payload, codec.Mode) (ignored int, err error)
+
+func readerOf[T any](event string) reader {
+	c := codecOf[T](event, codec.Own)
+	return func(p Payload, mode codec.Mode) (int, error) { return read(c, p, new(T), mode) }
+}
+
+// Delivered tells the sender the outcome of Deliver, once. After a refusal, take the money back. Without it a refusal is a dead letter.
 func Delivered[S any, C AnyContext, In any, E Name[In]](event E, f func(s *S, c C, sent In, refused error)) Handler[S, C] {
 	key, decode := hook{"Delivered", string(event)}, ownReader[In](string(event))
 	return Handler[S, C]{key, func(l *handlers[S, C]) {
+		l.readers[key] = readerOf[In](key.name)
 		l.outcomes[key] = func(s *S, c C, sent, _ Payload, err error) { f(s, c, decode(sent), err) }
 	}}
 }

@@ -17,7 +17,8 @@ type typedPart[S any, C AnyContext] struct {
 	// sum is a hash of the state that the runtime has. The part compares it after each handler. A copy of the state would double the
 	// memory of each player.
 	sum       uint64
-	encoded   []byte // the state as commit encoded it, for the Snapshot that follows; otherwise nil
+	encoded   []byte          // the state as commit encoded it, for the Snapshot that follows; otherwise nil
+	heritage  *heritage[S, C] // usually nil
 	isCreated bool
 }
 
@@ -37,28 +38,31 @@ func (p *typedPart[S, C]) Snapshot(dst []byte) []byte {
 		p.encoded = nil
 		return append(dst, b...)
 	}
-	return codec.Append(p.stateCodec, dst, &p.state)
+	return p.appendState(dst)
 }
 
 // Restore implements part.Stater.
 func (p *typedPart[S, C]) Restore(b []byte) error {
-	var s S
-	codec.Init(p.stateCodec, &s)
-	if _, err := codec.Read(p.stateCodec, b, &s, codec.Unchecked); err != nil {
-		return err
+	s, inherited, err := p.decodeState(b)
+	if err == nil {
+		p.state, p.heritage, p.sum, p.encoded, p.isCreated = s, inherited, sum(b), nil, true
 	}
-	p.state, p.sum, p.encoded, p.isCreated = s, sum(b), nil, true
-	return nil
+	return err
 }
 
 // Task implements part.Tasker.
 func (p *typedPart[S, C]) Task(name string) *part.Task { return p.tasks[name] }
 
-// ensure runs OnCreate if the part is new. It comes before each of the author's functions.
+// ensure runs OnCreate if the part is new, and Upgrade if its state is old. It comes before each of the author's functions.
 func (p *typedPart[S, C]) ensure(ctx C) {
 	if p.create != nil && !p.isCreated {
 		p.isCreated = true
 		p.create(&p.state, ctx)
+		ctx.common().raw.Changed()
+	}
+	if h := p.heritage; h != nil && h.convert != nil {
+		h.convert(&p.state, ctx)
+		h.convert = nil
 		ctx.common().raw.Changed()
 	}
 }
@@ -69,7 +73,7 @@ func (p *typedPart[S, C]) commit(c *part.Context) {
 		return
 	}
 	all := contextsOf(c)
-	all.scratch = codec.Append(p.stateCodec, all.scratch[:0], &p.state)
+	all.scratch = p.appendState(all.scratch[:0])
 	if now := sum(all.scratch); now != p.sum || c.Outcome().Changed {
 		p.sum, p.encoded = now, all.scratch
 		c.Changed()
@@ -119,7 +123,36 @@ func (p *typedPart[S, C]) receive(ctx C, m *part.Message) {
 		return
 	}
 	c := ctx.common()
+	c.raw.Outcome().IsUnknown = true
 	c.raw.Fail(protocol.CodeNotFound, "%s has no event %q that other parts may send", c.Topic(), m.Event)
+}
+
+// Receives implements part.Reader.
+func (p *typedPart[S, C]) Receives(event string, payload Payload, isStrict bool) (ignored int, err error) {
+	switch read := p.readers[hook{"Receive", event}]; {
+	case read != nil && isStrict:
+		return read(payload, codec.Strict)
+	case read != nil:
+		return read(payload, codec.Lenient)
+	case strings.HasPrefix(event, "."): // the server's own
+		return 0, nil
+	}
+	return 0, part.ErrNoEvent
+}
+
+// Hears implements part.Reader.
+func (p *typedPart[S, C]) Hears(event string, sent Payload) (ignored int, ok bool) {
+	read := p.readers[hook{"Delivered", event}]
+	if read != nil {
+		ignored, _ = read(sent, codec.Unchecked) // the handler panics with the error
+	}
+	return ignored, read != nil
+}
+
+// runKnown is run for something that a handler has asked for. If this version lacks the function, the runtime keeps it for another one.
+func (p *typedPart[S, C]) runKnown(ctx C, f func(*S, C)) {
+	ctx.common().raw.Outcome().IsUnknown = f == nil
+	p.run(ctx, f)
 }
 
 func (p *typedPart[S, C]) onDelivered(ctx C, d *part.Delivery) {
@@ -141,9 +174,11 @@ func (p *typedPart[S, C]) onOutcome(ctx C, handler hook, sent Payload, a part.An
 	if a.Code != protocol.CodeOK {
 		err = &Refusal{a.Code, a.Text}
 	}
+	var handle func(*S, C)
 	if f := p.outcomes[handler]; f != nil {
-		p.run(ctx, func(s *S, c C) { f(s, c, sent, a.Payload, err) })
+		handle = func(s *S, c C) { f(s, c, sent, a.Payload, err) }
 	}
+	p.runKnown(ctx, handle)
 }
 
 func (p *typedPart[S, C]) onDown(ctx C, d part.Down) {

@@ -108,7 +108,9 @@ func (p *typedPlayer[S]) Answered(c *part.Context, tag string, status protocol.C
 }
 
 // Timer implements part.Timed.
-func (p *typedPlayer[S]) Timer(c *part.Context, name string) { p.run(p.context(c), p.timers[name]) }
+func (p *typedPlayer[S]) Timer(c *part.Context, name string) {
+	p.runKnown(p.context(c), p.timers[name])
+}
 
 // Delivered implements part.Deliverer.
 func (p *typedPlayer[S]) Delivered(c *part.Context, d *part.Delivery) { p.onDelivered(p.context(c), d) }

@@ -150,8 +150,9 @@ func (r *typedRoom[S]) Timer(c *part.Context, name string) {
 	ctx := r.context(c, "")
 	if name == invitations {
 		ctx.expireInvitations()
+	} else {
+		r.runKnown(ctx, r.timers[name])
 	}
-	r.run(ctx, r.timers[name])
 	ctx.report()
 }
 

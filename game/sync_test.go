@@ -29,7 +29,9 @@ type sight struct {
 // boards is a game whose view has the secret of the key that keyOf returns.
 func boards(keyOf func(*game.RoomContext) string, more ...game.Handler[board, *game.RoomContext]) game.Game {
 	return game.Game{Name: "board", Room: game.RoomOf(append(more,
-		game.Sync(func(b board, c *game.RoomContext) sight { return sight{b.Round, c.Len(), b.Secrets[keyOf(c)], b.Filler} }),
+		game.Sync(func(b board, c *game.RoomContext) sight {
+			return sight{b.Round, c.Len(), b.Secrets[keyOf(c)], b.Filler}
+		}),
 		game.On("hide", func(b *board, _ *game.RoomContext, in secret) (game.None, error) {
 			b.Secrets[in.For] = in.Text
 			return game.None{}, nil

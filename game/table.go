@@ -40,22 +40,32 @@ func (t Table[V]) Get(key string) (V, bool) {
 	return t.decode(e), ok
 }
 
-func (t Table[V]) decode(e part.Entry) (v V) {
-	codec.Init(t.codec, &v)
-	if len(e.Value) == 0 {
-		return v
-	}
-	if _, err := codec.Read(t.codec, e.Value, &v, codec.Unchecked); err != nil {
-		panic(fmt.Sprintf("game: table %s, key %q was saved with another type: %v", t.name, e.Key, err))
-	}
+func (t Table[V]) decode(e part.Entry) V {
+	v, _ := t.read(e)
 	return v
+}
+
+// read also reports whether the entry has fields that V lacks.
+func (t Table[V]) read(e part.Entry) (v V, hasUnknown bool) {
+	codec.Init(t.codec, &v)
+	unknown, err := codec.Read(t.codec, e.Value, &v, codec.Unchecked)
+	if err != nil {
+		panic(part.Unreadable(fmt.Sprintf("table %s, key %q was saved with another type: %v", t.name, e.Key, err)))
+	}
+	return v, unknown > 0
 }
 
 // Put sets the value of a key.
 func (t Table[V]) Put(key string, v V) { t.put(key, 0, v) }
 
 func (t Table[V]) put(key string, score int64, v V) {
-	t.entries.Put(t.name, part.Entry{Key: key, Score: score, Value: codec.Append(t.codec, nil, &v)})
+	value := codec.Append(t.codec, nil, &v)
+	if e, ok := t.entries.Get(t.name, key); ok {
+		if old, hasUnknown := t.read(e); hasUnknown {
+			value = codec.Merge(nil, e.Value, codec.Append(t.codec, nil, &old), value)
+		}
+	}
+	t.entries.Put(t.name, part.Entry{Key: key, Score: score, Value: value})
 }
 
 // Delete removes a key, if the table has it.

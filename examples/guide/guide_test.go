@@ -415,3 +415,25 @@ func TestBonus(t *testing.T) {
 		t.Errorf("%d coins after the first login", coins)
 	}
 }
+
+type oldHero struct{ Coins, Level int }
+
+type hero struct {
+	Gold  int `was:"coins"`
+	Level string
+}
+
+var heroes = game.Game{Name: "hero", Player: game.PlayerOf(
+	game.Upgrade(1, func(h *hero, _ *game.PlayerContext, old struct{ Level int }) { h.Level = "L" + strconv.Itoa(old.Level) }),
+	game.Read("show", func(h hero, _ *game.PlayerContext, _ game.None) (hero, error) { return h, nil }),
+)}
+
+func TestUpgrade(t *testing.T) {
+	play := func(h *oldHero, _ *game.PlayerContext, _ game.None) (oldHero, error) { *h = oldHero{500, 3}; return *h, nil }
+	w := gametest.New(t, game.Game{Name: "hero", Player: game.PlayerOf(game.On("play", play))})
+	w.Player("ann").OK("hero:", "play", nil)
+	w.Restart(heroes)
+	if h := w.Player("ann").OK("hero:", "show", nil); h.Int("gold") != 500 || h.Text("level") != "L3" {
+		t.Errorf("ann has %s", h)
+	}
+}

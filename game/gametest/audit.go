@@ -19,10 +19,12 @@ func (w *World) audit(p *entity.Part, c *part.Context) {
 			w.addNode(e.Name)
 		}
 	}
-	state, committed := p.Impl.Snapshot(nil), p.Snapshot
-	if p.Impl = p.Blank(); !p.IsKept {
-		committed = p.Impl.Snapshot(nil)
+	state, before := p.Impl.Snapshot(nil), p.Blank()
+	if p.IsKept && !out.Changed {
+		_ = before.Restore(p.Snapshot) // it was read before. Another version may have written it, with other bytes
 	}
+	committed := before.Snapshot(nil)
+	p.Impl = p.Blank()
 	if !out.Changed && !bytes.Equal(state, committed) {
 		w.tb.Errorf("gametest: %v changed its state in a function that must only read it, such as that of Read or View", c.Me)
 		state = bytes.Clone(committed)

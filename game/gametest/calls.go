@@ -59,7 +59,7 @@ func (w *World) Deliver(from, to game.Address, event string, payload any) protoc
 	var out sender
 	key, code := envelope.KeyOf(from), protocol.CodeUnavailable
 	answered := func(m *deliver.Outcomes) {
-		post.Answered(&change, w.Now(), key, m, out, func(_ string, d *part.Delivery) bool { code = d.Code; return true })
+		post.Answered(&change, w.Now(), key, m, out, func(d *deliver.Sent) deliver.Verdict { code = d.Code; return deliver.Settled })
 		post.Flush(&change, w.Now(), key, out)
 	}
 	out = func(e *envelope.Envelope) {
@@ -70,7 +70,7 @@ func (w *World) Deliver(from, to game.Address, event string, payload any) protoc
 		})
 		w.handle(*e)
 	}
-	post.Add(&change, w.Now(), from.Topic, &part.Effect{Address: to, Event: event, Payload: w.encode(payload)}, false)
+	post.Add(&change, w.Now(), from.Topic, &part.Effect{Address: to, Event: event, Payload: w.encode(payload)}, deliver.Terms{})
 	post.Flush(&change, w.Now(), key, out)
 	w.settle()
 	return code

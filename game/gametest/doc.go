@@ -21,12 +21,14 @@
 // A real server moves parts between nodes and restores them after crashes. So after every message the World drops the part and creates it
 // again from its last committed state. The first test that looks then finds data that is kept outside the state.
 //
-// The test fails at once when a function that must not change the state does, and when a push or answer is too large for clients.
+// The test fails at once when a function that must not change the state does, and when a push or answer is too large for clients. It
+// also fails when a handler blocks, when nobody receives the event of a Deliver, and when no handler takes a refusal.
 // The World overwrites a payload when its handler returns, so a test also finds bytes that were kept too long. When a handler panics, the
 // caller gets "internal", and all its changes are undone.
 //
 // # Promises
 //
 // Messages are handled one at a time, in the order of sending. A World belongs to one test goroutine.
-// Faults happen only when the test asks for them: [World.Faults], [World.StoreDown], [World.LoseNotices], [World.Crash].
+// Faults happen only when the test asks for them: [World.Faults], [World.StoreDown], [World.LoseNotices], [World.Crash],
+// [World.Restart].
 package gametest

@@ -3,12 +3,14 @@ package gametest
 import (
 	"errors"
 	"maps"
+	"slices"
 	"time"
 
 	"gamed/game"
 	"gamed/internal/entity/deliver"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/shard"
 )
 
 // Delivery is a call, a cast or a message of Deliver from one part to another.
@@ -60,6 +62,24 @@ func (w *World) Crash(who game.Address) {
 	key := envelope.KeyOf(who)
 	maps.DeleteFunc(w.jobs, func(id answerID, _ *job) bool { return id.key == key })
 	w.worker.Restart(key)
+	w.settle()
+}
+
+// Restart replaces the server by one with these games, as an upgrade or a rollback does. All players and rooms [World.Crash], and the new
+// code continues from their states. Clients stay connected. Without games the code stays the same.
+func (w *World) Restart(games ...game.Game) {
+	w.tb.Helper()
+	if w.settle(); len(games) > 0 {
+		w.setGames(games)
+		w.local.GamesChanged()
+	}
+	var keys []string
+	w.worker.EachEntity(func(key string, _ shard.Entity) bool { keys = append(keys, key); return true })
+	slices.Sort(keys)
+	clear(w.jobs)
+	for _, key := range keys {
+		w.worker.Restart(key)
+	}
 	w.settle()
 }
 

@@ -124,6 +124,7 @@ func TestTimersAndOutcomesWaitForAVersionThatCanReadTheState(t *testing.T) {
 			c.After("end", time.Second)
 			c.Deliver(game.Address{Topic: "r:other"}, "pay", nil)
 		}),
+		game.Receive("pay", func(*int, *game.RoomContext, game.None) error { return nil }),
 		game.OnTimer("end", func(*int, *game.RoomContext) { rings++ }),
 		game.Delivered("pay", func(*int, *game.RoomContext, game.None, error) { outcomes++ }))
 	w := lenient(t, game.Game{Name: "r", Room: good})

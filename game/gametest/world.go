@@ -67,16 +67,11 @@ func New(t testing.TB, games ...game.Game) *World {
 	w := &World{tb: t, games: map[string]*game.Game{}, gate: tally.NewGate(), players: map[string]*Player{}, sockets: map[uint64]*Player{},
 		streams: map[string]map[uint64]*Player{}, catch: map[answerID]func(*envelope.Envelope){},
 		jobs: map[answerID]*job{}, watched: map[workerID]*watchedWorker{}}
-	for _, g := range games {
-		if !protocol.ValidGame(g.Name) || g.Name == "player" || w.games[g.Name] != nil {
-			t.Fatalf("gametest: game %q needs a name of its own: 1–32 of a-z, 0-9 and -, and not player", g.Name)
-		}
-		w.games[g.Name] = &g
-	}
+	w.setGames(games)
 	policy, log, metrics := w.newPolicy(), slog.New(slog.DiscardHandler), prometheus.NewRegistry()
 	pool := tasks.New(tasks.Options{Games: w.games}) // it only knows the tasks' limits: the World runs them, on its own clock
 	common := entity.Deps{Replica: policy, Games: w.games, Tasks: pool, Cluster: node{w}, Dead: w.died, Banned: func(string, time.Time) {},
-		Log: log, Audit: w.audit}
+		Log: log, Audit: w.audit, Watch: newWatchdog(t).watch, Mistake: func(text string) { t.Errorf("gametest: %s", text) }}
 	w.deps = &player.Deps{Deps: common, SessionTTL: time.Minute, Metrics: player.NewMetrics(metrics),
 		Degraded: func() bool { return false }, Link: func(envelope.NodeID) uint64 { return 0 }}
 	w.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(metrics)}
@@ -98,6 +93,17 @@ func New(t testing.TB, games ...game.Game) *World {
 	return w
 }
 
+func (w *World) setGames(games []game.Game) {
+	w.tb.Helper()
+	clear(w.games)
+	for _, g := range games {
+		if !protocol.ValidGame(g.Name) || g.Name == "player" || w.games[g.Name] != nil {
+			w.tb.Fatalf("gametest: game %q needs a name of its own: 1–32 of a-z, 0-9 and -, and not player", g.Name)
+		}
+		w.games[g.Name] = &g
+	}
+}
+
 // died gets the handlers that the server has undone. One that passed a limit fails the test, because in a timer or tick nobody else would
 // notice.
 func (w *World) died(l actor.DeadLetter) {
@@ -106,7 +112,7 @@ func (w *World) died(l actor.DeadLetter) {
 		return
 	}
 	w.panics++
-	w.tb.Logf("gametest: %s panicked: %s\n%s", l.What, l.Cause, l.Stack)
+	w.tb.Logf("gametest: %s panicked: %s\n%s", l.What, l.Cause, authorsLines(l.Stack))
 }
 
 // Now is the time on the world's clock.

@@ -93,6 +93,10 @@ func (f *fake) note(what, id string) error {
 func (f *fake) Forget(_ context.Context, node string) error { return f.note("forget", node) }
 func (f *fake) Drain(_ context.Context, node string) error  { return f.note("drain", node) }
 func (f *fake) Kick(_ context.Context, p string) error      { return f.note("kick", p) }
+func (f *fake) RetryLetter(context.Context, string) error   { return nil }
+
+func (f *fake) DropLetter(context.Context, string) error { return nil }
+
 func (f *fake) CloseRoom(_ context.Context, t string) error {
 	if t == "chat:broken" {
 		return errors.New("wrong")

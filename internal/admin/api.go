@@ -43,6 +43,8 @@ func (s *Server) routes() http.Handler {
 		return s.opt.Source.Supervision(ctx), nil
 	}))
 	mux.HandleFunc("GET /api/v1/deadletters", s.read(s.deadLetters))
+	mux.HandleFunc("POST /api/v1/deadletters/{id}/retry", s.change("retry", http.StatusOK, s.opt.Source.RetryLetter))
+	mux.HandleFunc("POST /api/v1/deadletters/{id}/drop", s.change("drop", http.StatusOK, s.opt.Source.DropLetter))
 	mux.HandleFunc("GET /api/v1/events", s.read(func(_ context.Context, r *http.Request) (any, error) {
 		after, err := number(r, "after", 0, 1<<63)
 		return list(s.opt.Source.Events(after)), err

@@ -158,6 +158,16 @@ func (c *Client) Kick(ctx context.Context, player string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/players/"+url.PathEscape(player)+"/kick", nil)
 }
 
+// RetryLetter sends a dead letter again.
+func (c *Client) RetryLetter(ctx context.Context, id string) error {
+	return c.Do(ctx, http.MethodPost, "/api/v1/deadletters/"+url.PathEscape(id)+"/retry", nil)
+}
+
+// DropLetter gives up a letter.
+func (c *Client) DropLetter(ctx context.Context, id string) error {
+	return c.Do(ctx, http.MethodPost, "/api/v1/deadletters/"+url.PathEscape(id)+"/drop", nil)
+}
+
 // CloseRoom ends all memberships of a room.
 func (c *Client) CloseRoom(ctx context.Context, topic string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/rooms/"+url.PathEscape(topic)+"/close", nil)

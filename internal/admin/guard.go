@@ -73,7 +73,7 @@ func (s *Server) judge(r *http.Request) (who Bearer, status int, hint string) {
 // needs returns the role that a request needs.
 func needs(r *http.Request) Role {
 	switch path := r.URL.Path; {
-	case strings.HasPrefix(path, "/debug/"), path == "/api/v1/backup", !reads(r) && strings.HasSuffix(path, "/erase"):
+	case strings.HasPrefix(path, "/debug/"), path == "/api/v1/backup", !reads(r) && (strings.HasSuffix(path, "/erase") || strings.HasSuffix(path, "/drop")):
 		return Admin
 	case reads(r) && !strings.HasSuffix(path, "/state"):
 		return Viewer

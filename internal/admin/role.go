@@ -13,7 +13,7 @@ const (
 	Nobody   Role = iota // no token, or an unknown one
 	Viewer               // read
 	Operator             // also drain nodes, kick players, close rooms, and read what games have stored
-	Admin                // also take profiles and backups, and erase players
+	Admin                // also take profiles and backups, erase players, and drop dead letters
 	roles
 )
 

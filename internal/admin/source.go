@@ -28,6 +28,9 @@ type Source interface {
 	Supervision(ctx context.Context) Supervision
 	// DeadLetters returns at most limit letters of a node, or of all nodes if node is "".
 	DeadLetters(ctx context.Context, node string, limit int) (DeadLettersPage, error)
+	// RetryLetter sends a dead letter again. DropLetter deletes one; a message that waits for another version is refused instead.
+	RetryLetter(ctx context.Context, id string) error
+	DropLetter(ctx context.Context, id string) error
 	// Events returns the stored events whose Seq is larger than after, oldest first.
 	Events(after uint64) []Event
 	Stats() Stats

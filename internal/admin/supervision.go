@@ -42,15 +42,18 @@ type QuarantinedEntity struct {
 	LeftMS int64  `json:"left_ms"`
 }
 
-// DeadLettersPage contains the newest dead letters, newest first.
+// DeadLettersPage contains the letters of Deliver and then the panics, newest first.
 type DeadLettersPage struct {
 	DeadLetters []DeadLetter `json:"dead_letters"`
 	Total       uint64       `json:"total"` // of all nodes that answered, since their processes started
 	Errors      []string     `json:"errors,omitempty"`
 }
 
-// DeadLetter is a message whose handler panicked. The payload is not kept, only its size.
+// DeadLetter is a message whose handler panicked, or a message of Deliver that does not get on by itself. Only the latter has an id, and is
+// kept with its payload in the state of its sender.
 type DeadLetter struct {
+	ID          string     `json:"id,omitempty"`
+	IsWaiting   bool       `json:"waiting,omitempty"` // for another version of a game. Otherwise a letter with an id was refused
 	Time        time.Time  `json:"time"`
 	Node        string     `json:"node"`
 	Key         string     `json:"key"`

@@ -315,6 +315,10 @@ func (s *source) Kick(_ context.Context, player string) error {
 	s.done = append(s.done, "kick "+player)
 	return nil
 }
+func (s *source) RetryLetter(context.Context, string) error { return nil }
+
+func (s *source) DropLetter(context.Context, string) error { return nil }
+
 func (s *source) CloseRoom(_ context.Context, topic string) error {
 	s.done = append(s.done, "close "+topic)
 	return nil

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -95,16 +96,25 @@ func printSupervision(out io.Writer, s admin.Supervision) {
 func newDeadLetters(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "deadletters [NODE]",
-		Short: "Messages whose handler panicked",
-		Long: `Lists messages whose handler panicked, the newest first, of one node or of all: the entity, kind, topic and event, the size of the
-payload (its bytes are not kept: they may hold secrets), and the panic. A failed message changed nothing; its entity went on from its
-last committed state. Each node keeps its last 1,000 in memory; -o json has the stacks of the newest.`,
+		Short: "Messages that were refused, wait for an upgrade, or made a handler panic",
+		Long: `Lists messages that have failed, of one node or of all, with the size of the payload (it may hold secrets).
+
+Those with an id were sent with Deliver, and are kept in their sender's state. Either the receiver has refused them and no handler took
+the refusal: mend the cause, then retry them. Or they wait for another version of a game, and go on by themselves after the upgrade.
+
+The others made a handler panic, and changed nothing. Each node keeps its last 1,000 in memory; -o json has the stacks of the newest.`,
 		Example: `  gamed deadletters                             # of all nodes
-  gamed deadletters gamed-2 --limit 5 -o json   # of one, with stacks`,
+  gamed deadletters gamed-2 --limit 5 -o json   # of one, with stacks
+  gamed deadletters retry player/ann@2kq0x7     # send one again`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	a, o := addAPI(cmd, e), AddOutput(cmd)
 	limit := cmd.Flags().Int("limit", 100, "rows, at most 1000")
+	cmd.AddCommand(
+		change(e, "retry ID", "Send a dead letter again", "If the receiver refuses it again, it is listed with a new id.",
+			(*admin.Client).RetryLetter),
+		change(e, "drop ID", "Give up a letter", `A dead letter is deleted for good, with the money in it. It needs the role admin, and is logged.
+A message that waits is refused instead: it returns to its sender's handler, or becomes a dead letter.`, (*admin.Client).DropLetter))
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		if err := o.Check(); err != nil {
 			return err
@@ -131,10 +141,13 @@ func printDeadLetters(out io.Writer, page admin.DeadLettersPage) {
 		if l.Quarantined != nil {
 			banned = "for " + l.Quarantined.Sub(l.Time).Round(time.Second).String()
 		}
-		rows = append(rows, Cells("%s\t%s\t%s\t%s\t%d\t%s\t%s", l.Time.Local().Format(time.DateTime), l.Node, l.Key, l.What, l.Bytes, banned,
-			l.Cause))
+		if l.IsWaiting {
+			l.Cause = "waits: " + l.Cause
+		}
+		rows = append(rows, Cells("%s\t%s\t%s\t%s\t%d\t%s\t%s", l.Time.Local().Format(time.DateTime), l.Node, cmp.Or(l.ID, l.Key), l.What,
+			l.Bytes, banned, l.Cause))
 	}
-	Columns(out, "TIME\tNODE\tKEY\tWHAT\tBYTES\tQUARANTINED\tCAUSE", rows)
+	Columns(out, "TIME\tNODE\tKEY OR ID\tWHAT\tBYTES\tQUARANTINED\tCAUSE", rows)
 	if page.Total > uint64(len(rows)) {
 		fmt.Fprintf(out, "%d in all\n", page.Total)
 	}

@@ -67,13 +67,14 @@ type Options struct {
 
 // Core is the running shell. Any goroutine may call its methods, unless their comments say otherwise.
 type Core struct {
-	Router  *shard.Router
-	Workers *shard.Workers
-	Parts   *replica.Partitions
-	Keeper  *replica.Keeper // nil without a store. The caller runs it, and stops it last
-	Gateway *gateway.Gateway
-	Relays  *relay.Relays
-	Players *player.Deps
+	Router   *shard.Router
+	Workers  *shard.Workers
+	Parts    *replica.Partitions
+	Keeper   *replica.Keeper // nil without a store. The caller runs it, and stops it last
+	Gateway  *gateway.Gateway
+	Relays   *relay.Relays
+	Players  *player.Deps
+	Troubles entity.Troubles
 
 	opt      Options
 	rooms    *room.Deps
@@ -110,7 +111,7 @@ func New(opt Options) *Core {
 	policy := &replica.Policy{Router: c.Router, Parts: c.Parts}
 	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, Dead: dead, Log: opt.Log, Registerer: reg})
 	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: places{c.Router},
-		Dead: dead, Banned: opt.Banned, Log: opt.Log}
+		Dead: dead, Banned: opt.Banned, Log: opt.Log, Troubles: &c.Troubles}
 	c.Players = &player.Deps{Deps: common, Link: opt.Cluster.Link, Metrics: player.NewMetrics(reg),
 		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.Degraded}
 	c.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(reg)}

@@ -38,6 +38,9 @@ type retry struct {
 	call *Call
 }
 
+// untilUpgrade is the pause of a call whose handler this version of the game lacks. The next owner does not wait for its end.
+const untilUpgrade = 24 * time.Hour
+
 var (
 	timedOut = part.Failed(protocol.CodeUnavailable, -1, "no answer within its deadline")
 	nodeGone = part.Failed(protocol.CodeUnavailable, 100*time.Millisecond, "the node that had to answer is gone")
@@ -137,9 +140,11 @@ func (r *Runtime) reportAnswer(w *shard.Worker, call *Call, a part.Answer) {
 		r.RetryAt(w.Now().Add(left), call)
 		return
 	}
-	Invoke(r, w, r.PartOf(call.Topic), func(h part.Answered, c *part.Context) {
-		h.Answered(c, call.tag, a.Code, envelope.AnswerPayload(a))
-	})
+	p := r.PartOf(call.Topic)
+	tell := func(h part.Answered, c *part.Context) { h.Answered(c, call.tag, a.Code, envelope.AnswerPayload(a)) }
+	if p == nil || invoke(r, w, p, tell) == unknown {
+		r.RetryAt(w.Now().Add(untilUpgrade), call)
+	}
 }
 
 // expireCalls fails the calls whose deadline has passed, and runs the retries that are due.

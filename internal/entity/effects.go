@@ -32,7 +32,7 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 		case part.EffectCast:
 			r.Outbox.Route(r.envelopeOf(envelope.Cast, p, e))
 		case part.EffectDeliver:
-			r.ensurePost().Add(&r.local.Change, w.Now(), p.Topic, e, out.Durable)
+			r.deliver(w, p, e, out.Durable)
 		case part.EffectGo:
 			r.startTask(w, &Call{Topic: p.Topic, tag: e.Name, task: e.Event}, e.Payload)
 		case part.EffectStop:
@@ -49,7 +49,8 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 	}
 }
 
-// runTimers calls the handlers of the timers that are due. If a handler fails, its timer fires again later.
+// runTimers calls the handlers of the timers that are due. If a handler fails, its timer fires again later. A timer that this
+// version of the game does not know waits for another version.
 func (r *Runtime) runTimers(w *shard.Worker) {
 	for {
 		r.CloseIfAsked(w)
@@ -63,12 +64,24 @@ func (r *Runtime) runTimers(w *shard.Worker) {
 			continue
 		}
 		r.dirty |= dirtyTimers
+		result := failed
 		switch {
 		case p == nil:
+			result = unknown
+		case t.Name == actor.Closing:
+			r.deleteIfSettled(w, p)
+			continue
 		case t.Name == actor.Expiry:
-			r.deletePart(w, p)
-		case r.post.Full() || !Invoke(r, w, p, func(h part.Timed, c *part.Context) { h.Timer(c, t.Name) }):
+			result = r.closePart(w, p)
+		case !r.post.Full():
+			result = invoke(r, w, p, func(h part.Timed, c *part.Context) { h.Timer(c, t.Name) })
+		}
+		switch result {
+		case unknown:
+			r.Timers.Hold(t)
+		case failed:
 			r.Timers.Set(t.Scope, t.Name, r.retryAt(w))
+		case done:
 		}
 	}
 }

@@ -49,6 +49,9 @@ func (r *Runtime) Call(w *shard.Worker, p *Part, isReplay bool) *part.Outcome {
 	if refusal := r.Quarantined(w); refusal != nil {
 		return r.failed(refusal)
 	}
+	if r.isClosing(p) {
+		return r.failed(&beingDeleted)
+	}
 	if r.Timers.Len() > 0 && r.Timers.Touch(p.Scope(), w.Now()) {
 		r.dirty |= dirtyTimers
 	}
@@ -77,6 +80,7 @@ var (
 	noStore = part.Failed(protocol.CodeUnavailable, time.Second,
 		"the store is not available, and this change must be in it; nothing was changed")
 	receiverFull = part.Failed(protocol.CodeBusy, time.Second, "too many messages wait for a player or room that cannot be reached")
+	beingDeleted = part.Failed(protocol.CodeBusy, 100*time.Millisecond, "it was closed, and waits until its last messages have arrived")
 	interrupted  = part.Failed(protocol.CodeBusy, 0, "the call was interrupted: send it again")
 )
 
@@ -98,28 +102,52 @@ func (r *Runtime) veto(out *part.Outcome, isReplay bool) *part.Answer {
 	return nil
 }
 
+// result says how a handler without a caller has ended. Unless it is done, nothing was changed.
+type result uint8
+
+const (
+	done    result = iota
+	failed         // it panicked, or the entity is in quarantine
+	unknown        // this version of the game lacks the handler, or cannot read the state
+)
+
 // Invoke runs a handler of the interface T, for example part.Timed, and carries out its effects. It returns false if the handler failed
-// or the entity is in quarantine; nothing was changed then. It returns true if p is nil or does not implement T.
+// or cannot run; nothing was changed then. It returns true if p is nil, has been closed, or does not implement T.
 func Invoke[T any](r *Runtime, w *shard.Worker, p *Part, handle func(T, *part.Context)) bool {
+	return invoke(r, w, p, handle) == done
+}
+
+func invoke[T any](r *Runtime, w *shard.Worker, p *Part, handle func(T, *part.Context)) result {
 	if p == nil {
-		return true
+		return done
 	}
-	r.CloseIfAsked(w)
+	if r.CloseIfAsked(w); r.isClosing(p) { // OnClose has paid out. A member who leaves now must not be paid again
+		return done
+	}
+	return invokeEvenIfClosing(r, w, p, handle)
+}
+
+func invokeEvenIfClosing[T any](r *Runtime, w *shard.Worker, p *Part, handle func(T, *part.Context)) result {
 	impl, ok := p.Impl.(T)
-	if !ok {
-		return true
-	}
-	if r.Quarantine.Left(w.Now()) > 0 {
-		return false
+	switch {
+	case p.isUnreadable:
+		return unknown
+	case !ok:
+		return done
+	case r.Quarantine.Left(w.Now()) > 0:
+		return failed
 	}
 	r.Begin(w, p)
 	if r.Run(w, p, func(c *part.Context) { handle(impl, c) }) != nil {
-		return false
+		return failed
 	}
 	out := r.local.Context.Outcome()
+	if out.IsUnknown {
+		return unknown
+	}
 	r.commit(w, p, out)
 	r.Execute(w, p, out)
-	return true
+	return done
 }
 
 // PartOf returns the part of a topic or scope, and makes it if it is not in memory; nil: there can be none.
@@ -134,6 +162,13 @@ func (r *Runtime) Run(w *shard.Worker, p *Part, handle func(c *part.Context)) (f
 	c := &r.local.Context
 	if a := r.Outbox.Poisonous(w.Handling(&c.Frame)); a != nil {
 		return a
+	}
+	if p.isUnreadable {
+		return &cannotRead
+	}
+	if r.deps.Watch != nil {
+		r.deps.Watch(true)
+		defer r.deps.Watch(false)
 	}
 	failure = &HandlerFailed
 	defer func() {
@@ -165,6 +200,9 @@ func (r *Runtime) reportPanic(w *shard.Worker, p *Part, cause any) {
 	letter := actor.DeadLetter{At: w.Now(), Key: r.Key, What: p.Topic, Cause: fmt.Sprint(cause), Stack: string(debug.Stack())}
 	if m := r.local.Context.Message; m != nil {
 		letter.What, letter.Size = p.Topic+" "+m.Event, len(m.Payload)
+	}
+	if why, ok := cause.(part.Unreadable); ok {
+		r.reportUnreadable(p, string(why))
 	}
 	if r.Quarantine.Panicked(w.Now()) {
 		letter.Banned = r.Quarantine.Until()

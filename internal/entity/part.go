@@ -1,6 +1,8 @@
 package entity
 
 import (
+	"fmt"
+
 	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -15,8 +17,9 @@ type Part struct {
 	Snapshot []byte      // the committed state, if IsKept
 	IsKept   bool
 
-	isRoom bool
-	game   *part.Game
+	isRoom       bool
+	isUnreadable bool // this version of the game cannot read the snapshot, or lacks the part. No handler runs, and nothing is deleted
+	game         *part.Game
 
 	// Only players use these.
 	Noticed  uint64 // the number of the room's last notice that the part has heard
@@ -36,6 +39,18 @@ func NewRoomPart(g *part.Game, topic string) *Part {
 	p.Impl = p.Blank()
 	return p
 }
+
+// NewStandIn makes the part for a saved state whose game or topic this version lacks. It keeps the state for a version that has them.
+func NewStandIn(topic string, isRoom bool) *Part {
+	return &Part{Topic: topic, Impl: standIn{}, game: &part.Game{}, isRoom: isRoom, isUnreadable: true}
+}
+
+// standIn is the code of a part that is unreadable.
+type standIn struct{ part.Stateless }
+
+func (standIn) Call(*part.Context, *part.Message) {}
+
+var cannotRead = part.Failed(protocol.CodeUnavailable, -1, "this version of the game cannot read the saved state")
 
 // Game returns the part's game.
 func (p *Part) Game() *part.Game { return p.game }
@@ -75,6 +90,12 @@ func (p *Part) Keep(snapshot []byte) {
 	p.Snapshot, p.IsKept = append(p.Snapshot[:0], snapshot...), true
 }
 
+// Commit makes a copy of snapshot the committed state, and adds it to a change. The copies get only what differs.
+func (p *Part) Commit(c *state.Change, snapshot []byte) {
+	c.Replace(p.section(), p.Snapshot, snapshot)
+	p.Keep(snapshot)
+}
+
 // Record adds the part's committed state to a change, if it has one.
 func (p *Part) Record(c *state.Change) {
 	if p.IsKept {
@@ -85,11 +106,20 @@ func (p *Part) Record(c *state.Change) {
 // RestorePart gives a blank part its saved state, and keeps snapshot. If the game cannot read it, the part refuses all calls, and the
 // state stays as it is.
 func (r *Runtime) RestorePart(p *Part, snapshot []byte) {
-	var err error
-	if p.Impl, err = state.Restore(p.Impl, snapshot); err != nil {
-		r.deps.Log.Error("state cannot be restored", "key", r.Key, "topic", p.Topic, "err", err)
+	if err := restore(p.Impl, snapshot); err != nil {
+		p.Impl, p.isUnreadable = standIn{}, true
+		r.reportUnreadable(p, err.Error())
 	}
 	p.Snapshot, p.IsKept = snapshot, true
+}
+
+func restore(impl part.Stater, snapshot []byte) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("panic: %v", cause)
+		}
+	}()
+	return impl.Restore(snapshot)
 }
 
 // Inspect returns a copy of a part's state, nil if it has none, and the names of its timers. Only tests use it.
@@ -107,24 +137,37 @@ func (r *Runtime) Inspect(topic string) (snapshot []byte, timers []string) {
 // CloseIfAsked deletes the part that the last handler has closed. It must run before the next handler, or an auction would take a bid
 // after the sale. It cannot run among the effects, because the part's last handler needs the context that they are in.
 func (r *Runtime) CloseIfAsked(w *shard.Worker) {
-	if r.closing != nil {
-		r.deletePart(w, r.closing)
+	if p := r.closing; p != nil && r.closePart(w, p) != done {
+		r.Timers.Set(p.Scope(), actor.Expiry, r.retryAt(w))
 	}
 }
 
-// deletePart resets a part, as if it had never been used. If the part's last handler fails, the part stays, and is deleted later.
+// closePart runs the part's last handler, and then deletes it. If that handler fails, the part stays, and the caller tries again later.
 // Otherwise a bug in that handler would destroy what it had to pay out.
-func (r *Runtime) deletePart(w *shard.Worker, p *Part) {
+func (r *Runtime) closePart(w *shard.Worker, p *Part) result {
 	r.closing = nil // or the last handler would come back here
 	r.dirty |= dirtyTimers
-	if !Invoke(r, w, p, part.Expirer.Expiring) {
-		r.Timers.Set(p.Scope(), actor.Expiry, r.retryAt(w))
+	result := invoke(r, w, p, part.Expirer.Expiring)
+	if r.closing = nil; result == done {
+		r.deleteIfSettled(w, p)
+	}
+	return result
+}
+
+// isClosing reports whether the part has run its last handler, and only waits for outcomes.
+func (r *Runtime) isClosing(p *Part) bool {
+	return r.Timers.Len() > 0 && r.Timers.Has(p.Scope(), actor.Closing)
+}
+
+// deleteIfSettled resets a closed part, as if it had never been used. While a handler waits for the outcome of a Deliver, the part keeps its
+// state. Otherwise a refused prize would come back to a room that knows nothing of it.
+func (r *Runtime) deleteIfSettled(w *shard.Worker, p *Part) {
+	if r.Timers.CancelAll(p.Scope()); r.post.Awaits(p.Topic) || p.isUnreadable {
+		r.Timers.Hold(actor.Timer{Scope: p.Scope(), Name: actor.Closing, At: w.Now()})
 		return
 	}
-	r.closing = nil
 	r.host.Deleted(w, p)
 	p.Impl, p.IsKept, p.Snapshot = p.Blank(), false, nil
 	r.local.Change.Delete(p.section())
-	r.Timers.CancelAll(p.Scope())
 	r.Monitors.Forget(&r.local.Change, r.Key, p.Scope(), &r.Outbox)
 }

@@ -31,15 +31,20 @@ import (
 
 // Deps is shared by all entities of a node. It does not change.
 type Deps struct {
-	Replica *replica.Policy
-	Clock   *clock.Clock // the time that games see; nil: the machine's clock
-	Games   map[string]*part.Game
-	Tasks   *tasks.Pool
-	Cluster part.Cluster
-	Dead    func(actor.DeadLetter)
-	Banned  func(key string, until time.Time) // reports a restored entity that is in quarantine
-	Log     *slog.Logger
-	Audit   func(p *Part, c *part.Context) // gametest checks the part after each handler that returned; nil on a server
+	Replica  *replica.Policy
+	Clock    *clock.Clock // the time that games see; nil: the machine's clock
+	Games    map[string]*part.Game
+	Tasks    *tasks.Pool
+	Cluster  part.Cluster
+	Dead     func(actor.DeadLetter)
+	Banned   func(key string, until time.Time) // reports a restored entity that is in quarantine
+	Log      *slog.Logger
+	Troubles *Troubles
+
+	// These are nil on a server.
+	Audit   func(p *Part, c *part.Context) // gametest checks the part after each handler that returned
+	Watch   func(isRunning bool)           // gametest watches each handler while it runs
+	Mistake func(text string)              // fails the test
 }
 
 // Local is shared by entities of one worker. The zero value is ready.
@@ -127,6 +132,7 @@ func (r *Runtime) HandleCommon(w *shard.Worker, e *envelope.Envelope) {
 // RunDue does everything whose time has come.
 func (r *Runtime) RunDue(w *shard.Worker) {
 	r.runTimers(w)
+	r.tellPostponed(w)
 	r.expireCalls(w)
 	r.reportDown(w)
 }
@@ -144,9 +150,7 @@ func (r *Runtime) Finish(w *shard.Worker) {
 		w.WakeAt(at)
 	}
 	if r.post != nil {
-		if at, ok := r.post.Flush(change, w.Now(), r.Key, &r.Outbox); ok {
-			w.WakeAt(at)
-		}
+		r.flushPost(w)
 	}
 	r.Outbox.Finish(r.deps.Replica, r.Key, change)
 	if at, ok := r.Timers.Next(); ok {
@@ -199,6 +203,7 @@ func (r *Runtime) TableChanged(w *shard.Worker, alive func(envelope.NodeID) bool
 
 // Moved implements shard.Entity: another entity continues from this one's state, and starts the tasks again that ask for it.
 func (r *Runtime) Moved(*shard.Worker) {
+	r.deps.Troubles.update(r.Key, func(t *Trouble) { *t = Trouble{} })
 	if r.calls.Len() > 0 {
 		r.deps.Tasks.Cancel(r.Key)
 	}

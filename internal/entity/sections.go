@@ -106,6 +106,10 @@ func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 	r.Timers = actor.ParseTimers(sections[actor.TimersSection], now, r.deps.Clock)
 	r.loadCalls(now, r.storedCalls(sections[callsSection]), r.storedCalls(sections[movedSection]))
 	for _, k := range r.storedCalls(sections[tasksSection]) {
+		if isUnknown := r.deps.Tasks.Limit(k.Topic, k.Task) == 0; isUnknown {
+			r.RetryAt(now.Add(untilUpgrade), &Call{Topic: k.Topic, tag: k.Tag, task: k.Task, arg: k.Arg})
+			continue
+		}
 		r.startTask(w, &Call{Topic: k.Topic, tag: k.Tag, task: k.Task}, k.Arg)
 		r.dirty |= dirtyTasks // this version of the game may not run the task again
 	}

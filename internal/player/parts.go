@@ -48,8 +48,7 @@ func (h host) Undo() {
 func (h host) Commit(_ *shard.Worker, pt *entity.Part, out *part.Outcome, snapshot []byte) {
 	p := h.player
 	if out.Changed {
-		pt.Keep(snapshot)
-		pt.Record(&p.local.Change)
+		pt.Commit(&p.local.Change, snapshot)
 	}
 	if out.Changed || len(out.Effects) > 0 {
 		p.dirty |= dirtyState

@@ -76,6 +76,9 @@ func NewLocal(tallies *tally.Set) *Local {
 	return &Local{Tallies: tallies, topics: map[string]map[*Entity]struct{}{}, names: map[string]string{}, unsafe: map[*Entity]string{}}
 }
 
+// GamesChanged forgets what the worker knows of Deps.Games. Only gametest changes them.
+func (l *Local) GamesChanged() { l.greeters = nil }
+
 // Bounds of one player.
 const (
 	maxParts = 256 // game parts in memory, each for one topic
@@ -269,4 +272,11 @@ func (p *Entity) Banned(w *shard.Worker) {
 	p.start()
 	p.ReportQuarantine()
 	p.finish(w)
+}
+
+// EndLetter is entity.Runtime.EndLetter as a message of its own.
+func (p *Entity) EndLetter(w *shard.Worker, id uint64, isRetry bool) error {
+	p.start()
+	defer p.finish(w)
+	return p.Runtime.EndLetter(w, id, isRetry)
 }

@@ -107,16 +107,12 @@ func (p *Entity) restoreParts(sections state.Sections) {
 		if !ok {
 			continue
 		}
-		pt, refusal := host{p}.Part(topic)
-		if pt != nil {
-			p.RestorePart(pt, snap)
-			continue
+		pt := p.PartOf(topic)
+		if pt == nil {
+			pt = entity.NewStandIn(topic, false)
+			p.parts = append(p.parts, pt)
 		}
-		p.deps.Log.Error("state of a part that no game has", "key", p.Key, "topic", topic, "err", refusal.Text)
-		// The next save must not erase the state: an operator may bring the game back.
-		pt = entity.NewPlayerPart(&part.Game{Player: func(string) part.Player { return state.Unreadable(snap) }}, topic)
-		pt.Keep(snap)
-		p.addPart(pt)
+		p.RestorePart(pt, snap)
 	}
 	if p.session == nil {
 		return

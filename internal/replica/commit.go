@@ -36,8 +36,13 @@ func (p *partition) commit(r *Record, c *state.Change, a action, isDurable bool)
 		if len(o.followers) > 0 {
 			o.watch.start(p.all, r.version)
 		}
-		p.spread(&update{action: a, key: r.key, version: r.version, isDurable: isDurable || a == whole && p.stored.Before(r.durable), body: *buf})
-		p.saveChange(r, *buf, a == whole)
+		body, end := *buf, len(*buf)
+		if a == edit && c.HasPatches() {
+			*buf = c.AppendShort(*buf)
+			body = (*buf)[end:]
+		}
+		p.spread(&update{action: a, key: r.key, version: r.version, isDurable: isDurable || a == whole && p.stored.Before(r.durable), body: body})
+		p.saveChange(r, (*buf)[:end], a == whole)
 		buffers.Put(buf)
 	}
 	p.raise()

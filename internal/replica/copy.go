@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"errors"
 	"strings"
 	"time"
 
@@ -221,7 +222,13 @@ func (p *partition) edit(r *Record, u *update) bool {
 	if r.sections == nil {
 		r.sections = state.Sections{}
 	}
-	if r.sections.Apply(u.body) != nil {
+	err := r.sections.Apply(u.body)
+	if errors.Is(err, state.ErrPatches) {
+		if u.body, err = r.sections.Resolve(u.body); err == nil {
+			err = r.sections.Apply(u.body)
+		}
+	}
+	if err != nil {
 		return false
 	}
 	p.changed(r, u)

@@ -54,7 +54,7 @@ type Home struct {
 	commitAt  time.Time // when the copies get the snapshot; zero: they have it
 	changedAt time.Time // when the room last changed or was restored; zero: never
 
-	isUnreadable bool // this version cannot read the saved state. Leaving memory would delete it, and an operator may still roll back
+	recorded []byte // while commitAt is set: the snapshot that the copies have; nil: it is not known
 
 	members    roster
 	stream     stream.Stream
@@ -242,3 +242,10 @@ func (h *Home) Banned(w *shard.Worker) {
 
 // Members returns the members in the order in which they joined.
 func (h *Home) Members() []string { return slices.Collect(h.members.Each) }
+
+// EndLetter is entity.Runtime.EndLetter as a message of its own.
+func (h *Home) EndLetter(w *shard.Worker, id uint64, isRetry bool) error {
+	h.start()
+	defer h.finish(w)
+	return h.Runtime.EndLetter(w, id, isRetry)
+}

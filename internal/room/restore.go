@@ -19,9 +19,7 @@ import (
 func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 	h.start()
 	if h.game == nil {
-		h.isUnreadable = true
-		h.deps.Log.Error("state of a room that no game has", "key", h.Key)
-		return
+		h.game = entity.NewStandIn(h.topic, true)
 	}
 	if snap := sections[entity.RoomSection]; snap != nil {
 		h.RestorePart(h.game, snap)

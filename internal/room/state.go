@@ -182,6 +182,7 @@ func (h *Home) record(c *state.Change, d dirt) {
 func (h *Home) whole(c *state.Change) {
 	if h.game != nil {
 		h.game.Record(c)
+		h.recorded = nil // a node that is being filled gets a later snapshot than the copies have
 	}
 	if len(h.members.nodes) > 0 {
 		h.local.Scratch = h.members.appendNodes(h.local.Scratch[:0])

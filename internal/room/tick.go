@@ -36,10 +36,13 @@ func (o host) Commit(w *shard.Worker, game *entity.Part, out *part.Outcome, snap
 		h.commitLater(w.Now(), snapshot)
 		out.Changed = false
 	}
-	if out.Changed {
+	switch {
+	case out.Changed && h.commitAt.IsZero():
+		game.Commit(&h.local.Change, snapshot)
+	case out.Changed:
 		game.Keep(snapshot)
-	}
-	if out.Changed || !h.commitAt.IsZero() && h.counts(out) {
+		h.recordSnapshot()
+	case !h.commitAt.IsZero() && h.counts(out):
 		h.recordSnapshot()
 	}
 	h.entries.Commit(&h.local.Change)
@@ -57,12 +60,13 @@ func (h *Home) commitLater(now time.Time, snapshot []byte) {
 	if bytes.Equal(h.game.Snapshot, snapshot) {
 		return
 	}
-	if h.game.Keep(snapshot); h.commitAt.IsZero() {
-		h.commitAt = now.Add(commitEvery)
+	if h.commitAt.IsZero() {
+		h.commitAt, h.recorded = now.Add(commitEvery), append(h.recorded[:0], h.game.Snapshot...)
 	}
+	h.game.Keep(snapshot)
 }
 
 func (h *Home) recordSnapshot() {
-	h.game.Record(&h.local.Change)
+	h.local.Change.Replace(entity.RoomSection, h.recorded, h.game.Snapshot)
 	h.commitAt = time.Time{}
 }

@@ -15,7 +15,7 @@ const vacantFor = 10 * time.Second
 func (h *Home) evictIfVacant(w *shard.Worker) {
 	switch {
 	case h.members.Len() > 0 || h.hasState():
-	case h.isUnreadable || h.Quarantine.HasPanicked():
+	case h.Quarantine.HasPanicked():
 	case h.changedAt.IsZero() && h.empty():
 		w.Evict()
 	case w.Now().Before(h.changedAt.Add(vacantFor)):

@@ -24,14 +24,17 @@ type Sections map[string][]byte
 type Change struct {
 	count int
 	pairs []byte // pairs of name and value; nil: delete, an array of one: extend
+
+	short   []byte // the first shortOf bytes of pairs, with patches in the place of values; see Replace
+	shortOf int
 }
 
 // Reset empties the change.
 func (c *Change) Reset() {
-	c.count = 0
-	c.pairs = c.pairs[:0]
+	c.count, c.shortOf = 0, 0
+	c.pairs, c.short = c.pairs[:0], c.short[:0]
 	if cap(c.pairs) > 1<<20 {
-		c.pairs = nil
+		c.pairs, c.short = nil, nil
 	}
 }
 
@@ -143,8 +146,12 @@ func (s Sections) Grow(b []byte) (grown int, err error) { return s.grow(b, false
 func (s Sections) Adopt(b []byte) (grown int, err error) { return s.grow(b, true) }
 
 func (s Sections) grow(b []byte, adopt bool) (grown int, err error) {
-	if err := walk(b, func([]byte, []byte, Action) {}); err != nil {
+	hasPatches := false
+	if err := walk(b, func(_, _ []byte, what Action) { hasPatches = hasPatches || what == patches }); err != nil {
 		return 0, err
+	}
+	if hasPatches {
+		return 0, ErrPatches
 	}
 	err = walk(b, func(name, value []byte, what Action) {
 		old, had := s[string(name)]
@@ -178,6 +185,7 @@ const (
 	Puts Action = iota
 	Deletes
 	Extends // appends to it
+	patches // only between an owner and its followers; see Change.Replace
 )
 
 func walk(b []byte, each func(name, value []byte, what Action)) error {
@@ -208,7 +216,9 @@ func pair(c *protocol.Cursor) (name, value []byte, what Action, ok bool) {
 		return name, nil, Deletes, true
 	}
 	if n, piece := c.Array(); piece {
-		if what = Extends; n != 1 {
+		if what = Extends; n == 2 && c.Nil() {
+			what = patches
+		} else if n != 1 {
 			return nil, nil, 0, false
 		}
 	}

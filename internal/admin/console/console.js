@@ -254,7 +254,9 @@ async function looks() {
     for (const w of n.workers || []) if (w.running_ms > 100) row(`${n.node}: a handler has run for ${short(w.running_ms / 1000)} s`, [w.key, w.what].filter(Boolean).join(" · "));
     for (const q of n.quarantined || []) row(`${q.key} is in quarantine: its handlers failed again and again`, "on " + n.node);
   }
-  for (const l of letters.dead_letters) row(`A handler failed: ${l.key} ${l.what}`, l.cause);
+  for (const l of letters.dead_letters) {
+    row(`${l.waiting ? "A message waits" : l.id ? "A message was refused" : "A handler failed"}: ${l.key} ${l.what}`, l.cause);
+  }
   $("looks").replaceChildren(...rows.length ? rows : [el("li", {}, "Nothing: no failed messages, no slow handlers.")]);
 }
 

@@ -22,7 +22,7 @@ func (s *Service) findings() []admin.Finding {
 
 // ownFindings returns the findings of the node's other parts.
 func (s *Service) ownFindings() []admin.Finding {
-	findings := s.opt.Findings()
+	findings := append(s.opt.Findings(), s.gameFindings()...)
 	for _, problem := range s.cluster.Status().Problems {
 		findings = append(findings, admin.Finding{Level: admin.Critical, Text: problem})
 	}

@@ -257,6 +257,8 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 		return s.supervision(), nil
 	case "deadletters":
 		return s.deadLetters(arg)
+	case "letter-retry", "letter-drop":
+		return nil, s.endLetter(arg, what == "letter-retry")
 	case "drain":
 		s.drain(func() {})
 		return nil, nil

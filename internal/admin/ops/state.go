@@ -83,7 +83,8 @@ func (s *Service) erase(ctx context.Context, key string) error {
 			sections = committed(p)
 		}
 		if deliver.Pending(sections) { // its receiver would never get it
-			refusal = fmt.Errorf("%w: a message of this player, such as a transfer, is on its way: try again", admin.ErrConflict)
+			refusal = fmt.Errorf("%w: a message of this player, such as a transfer, is on its way or a dead letter: "+
+				"try again, or see gamed deadletters", admin.ErrConflict)
 		} else if version, refusal = s.core.Parts.Erase(key); refusal != nil {
 			refusal = fmt.Errorf("%w: %w", admin.ErrUnavailable, refusal)
 		} else {

@@ -58,14 +58,23 @@ func (s *Service) Banned(key string, until time.Time) { s.dead.Ban(key, time.Now
 // these letters.
 const maxLetterBytes = 256 << 10
 
-// deadLetters answers the question "deadletters". arg is the largest number of letters. The newest come first.
+// maxKeptListed bounds the letters of Deliver in one node's answer. Each has at most 900 bytes.
+const maxKeptListed = 250
+
+// byUrgency sorts the letters of Deliver before the panics, and the newest first.
+func byUrgency(a, b admin.DeadLetter) int {
+	return cmp.Or(min(len(b.ID), 1)-min(len(a.ID), 1), b.Time.Compare(a.Time), strings.Compare(a.Node, b.Node))
+}
+
+// deadLetters answers the question "deadletters". arg is the largest number of letters.
 func (s *Service) deadLetters(arg string) (admin.DeadLettersPage, error) {
 	limit, err := strconv.Atoi(arg)
 	if err != nil || limit < 1 {
 		return admin.DeadLettersPage{}, fmt.Errorf("%w: limit", admin.ErrInvalid)
 	}
 	kept, total := s.dead.List()
-	page := admin.DeadLettersPage{DeadLetters: []admin.DeadLetter{}, Total: total}
+	letters := slices.SortedFunc(slices.Values(s.keptLetters()), byUrgency)
+	page := admin.DeadLettersPage{DeadLetters: letters[:min(len(letters), limit, maxKeptListed)], Total: total + uint64(len(letters))}
 	bytes := 0
 	for _, l := range slices.Backward(kept) {
 		row := admin.DeadLetter{Time: l.At, Node: s.router.Self().Name, Key: l.Key, What: l.What, Bytes: l.Size, Cause: l.Cause}
@@ -136,9 +145,7 @@ func (s *Service) DeadLetters(ctx context.Context, node string, limit int) (admi
 		out.Total += p.Total
 		out.Errors = append(out.Errors, p.Errors...)
 	}
-	slices.SortStableFunc(out.DeadLetters, func(a, b admin.DeadLetter) int {
-		return cmp.Or(b.Time.Compare(a.Time), strings.Compare(a.Node, b.Node))
-	})
+	slices.SortStableFunc(out.DeadLetters, byUrgency)
 	out.DeadLetters = out.DeadLetters[:min(len(out.DeadLetters), limit)]
 	return out, nil
 }

@@ -19,6 +19,16 @@
 //
 // A message has a random id, by which the receiver recognizes it when it comes again.
 //
+// # Two versions of a game
+//
+// During an upgrade the receiver may run a version that does not know the message, or a key in it. The message then waits in its sender,
+// and later messages to that receiver wait behind it. It waits only if the version that sent it could have executed it: see [Terms]. A
+// misspelt message is refused at once.
+//
+// # Dead letters
+//
+// A refusal that no handler takes stays in the sender's state, until an operator sends it again or drops it: see [Letter].
+//
 // # Forgetting
 //
 // A message also has a number: microseconds by its sender's clock, larger than the number before. A receiver forgets a sender two minutes
@@ -48,6 +58,14 @@ type Post struct {
 	waiting int               // messages in all queues
 	bytes   int               // bytes of their payloads
 	last    uint64            // the largest number that a message got
+
+	letters map[uint64]*letter // by the id of their message. They count in waiting and bytes
+	hasNews bool               // the result of Letters has changed
+
+	// IsClosing says that a part of the entity waits for outcomes, to be deleted then. Receivers learn it, see Incoming.IsFromClosing.
+	IsClosing bool
+	// TellAt is when the entity calls TellAgain; zero: it need not.
+	TellAt time.Time
 
 	histories map[string]*history // what was executed for each sender, by its key
 	look      time.Time           // the earliest time at which a history has to be checked
@@ -80,7 +98,7 @@ const (
 type Outbox interface{ Route(e *envelope.Envelope) }
 
 // Empty reports whether nothing would be lost if the entity left memory.
-func (p *Post) Empty() bool { return p == nil || len(p.queues) == 0 && len(p.histories) == 0 }
+func (p *Post) Empty() bool { return p == nil || len(p.queues)+len(p.histories)+len(p.letters) == 0 }
 
 // Full reports whether so many messages wait that the entity should accept no more commands.
 func (p *Post) Full() bool { return p != nil && (p.waiting >= maxWaiting || p.bytes >= maxBytes) }
@@ -106,7 +124,7 @@ func (p *Post) Flush(c *state.Change, now time.Time, key string, out Outbox) (ne
 	default:
 		next = p.look
 	}
-	return next, !p.Empty()
+	return next, len(p.queues)+len(p.histories) > 0
 }
 
 // number returns the number for the next message.

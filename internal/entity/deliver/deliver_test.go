@@ -79,7 +79,7 @@ func (w *world) send(from, to *entity, text string) {
 	name, _ := envelope.PlayerOf(to.key)
 	from.do(func(c *state.Change, now time.Time) {
 		from.post.Add(c, now, "x:", &part.Effect{Kind: part.EffectDeliver, Event: "take", Payload: part.Payload(text),
-			Address: part.Address{Player: name, Topic: "x:"}}, false)
+			Address: part.Address{Player: name, Topic: "x:"}}, Terms{})
 	})
 	way := from.key + "→" + to.key
 	w.sent[way] = append(w.sent[way], text)
@@ -101,17 +101,17 @@ func (w *world) handle(e *entity, m *envelope.Envelope) {
 				return part.Answer{Set: true, Code: protocol.CodeOK}
 			})
 		case envelope.Delivered:
-			e.post.Answered(c, now, e.key, new(envelopetest.As[Outcomes](m)), e, func(topic string, d *part.Delivery) bool {
+			e.post.Answered(c, now, e.key, new(envelopetest.As[Outcomes](m)), e, func(d *Sent) Verdict {
 				if !w.calm && w.r.IntN(10) == 0 {
-					return false
+					return NotNow
 				}
-				if refused := len(d.Payload)%3 == 0; topic != "x:" || d.Event != "take" ||
+				if refused := len(d.Payload)%3 == 0; d.Topic != "x:" || d.Event != "take" ||
 					refused != (d.Code == protocol.CodeInvalid && d.Text == "no") {
 					w.t.Errorf("told %+v", d)
 				}
 				way := e.key + "→" + envelope.KeyOf(d.To)
 				w.told[way] = append(w.told[way], string(d.Payload))
-				return true
+				return Settled
 			})
 		default:
 		}

@@ -39,11 +39,15 @@ type Incoming struct {
 	part.Message        // From is the sender
 	Topic        string // the topic of the part that has to handle it
 	ID           uint64
-	IsDurable    bool
+	Terms
+
+	// IsFromClosing says that the sender may wait for this outcome, to be deleted then. If the receiver is being deleted too, it must refuse
+	// the message. Otherwise two rooms that pay each other when they close would wait for each other for ever.
+	IsFromClosing bool
 }
 
-// Receive executes the messages of a batch that were not executed before, and sends the outcomes to the sender. If execute returns a
-// code of class retry, except internal, it must have changed nothing: the sender sends the message again.
+// Receive executes the messages of a batch that were not executed before, and sends the outcomes to the sender. If execute returns
+// CodeUnknown or a code of class retry, except internal, it must have changed nothing: the sender sends the message again.
 func (p *Post) Receive(c *state.Change, now time.Time, key string, b *Batch, out Outbox, execute func(m *Incoming) part.Answer) {
 	h := p.histories[b.Sender]
 	if len(b.Messages) == 0 { // without messages: the sender has all outcomes
@@ -74,9 +78,12 @@ func (p *Post) Receive(c *state.Change, now time.Time, key string, b *Batch, out
 			}
 			ok = false
 		default:
-			a := execute(incoming(b.Sender, &m))
+			a := recalled
+			if !m.IsRecalled {
+				a = execute(b.incoming(&m))
+			}
 			o = &outcome{Number: m.Number, ID: m.ID, Code: a.Code, Text: a.Text[:min(len(a.Text), maxText)]}
-			if ok = a.Code.Class() != protocol.ClassRetry || a.Code == protocol.CodeInternal; ok {
+			if ok = o.isFinal(); ok {
 				p.note(c, h, *o)
 			}
 		}
@@ -96,10 +103,12 @@ func (p *Post) Receive(c *state.Change, now time.Time, key string, b *Batch, out
 	out.Route(envelope.Pack(h.key, &reply))
 }
 
-func incoming(from string, m *message) *Incoming {
-	in := &Incoming{Topic: m.Topic, ID: m.ID, IsDurable: m.IsDurable}
+var recalled = part.Failed(protocol.CodeNotFound, -1, "an operator has ended the wait for the receiver")
+
+func (b *Batch) incoming(m *message) *Incoming {
+	in := &Incoming{Topic: m.Topic, ID: m.ID, Terms: m.Terms, IsFromClosing: b.IsClosing}
 	in.Message = part.Message{Event: m.Event, Payload: m.Payload, From: part.Address{Topic: m.FromTopic}, Once: true}
-	if name, ok := envelope.PlayerOf(from); ok {
+	if name, ok := envelope.PlayerOf(b.Sender); ok {
 		in.From.Player = name
 	}
 	return in
@@ -221,5 +230,5 @@ func (b *Batch) First() *Incoming {
 	if len(b.Messages) == 0 {
 		return nil
 	}
-	return incoming(b.Sender, &b.Messages[0])
+	return b.incoming(&b.Messages[0])
 }

@@ -10,7 +10,8 @@ import (
 type Batch struct {
 	Sender     string    `msgpack:"sender"` // its key
 	Messages   []message `msgpack:"messages"`
-	AckedBelow uint64    `msgpack:"acked_below"` // the receiver may forget outcomes with lower numbers
+	AckedBelow uint64    `msgpack:"acked_below"`       // the receiver may forget outcomes with lower numbers
+	IsClosing  bool      `msgpack:"closing,omitempty"` // see Post.IsClosing
 }
 
 // Kind implements envelope.Message.
@@ -35,7 +36,27 @@ type message struct {
 	Topic     string `msgpack:"topic"`
 	Event     string `msgpack:"event"`
 	Payload   []byte `msgpack:"payload"`
-	IsDurable bool   `msgpack:"durable,omitempty"` // the change that sent it was, so the receiver's must be
+	Terms
+
+	IsRecalled bool `msgpack:"recalled,omitempty"` // an operator has given it up: the receiver refuses it, unless it was executed already
+}
+
+// Terms say what the version of the game that sent a message expected of it. Another version may have to handle the message or its outcome.
+type Terms struct {
+	IsDurable bool `msgpack:"durable,omitempty"`  // the change that sent it was, so those that execute it and hear its outcome must be
+	MayWait   bool `msgpack:"may_wait,omitempty"` // that version has a handler that can read the message
+	IsUnheard bool `msgpack:"unheard,omitempty"`  // it has no handler for the outcome
+
+	// The keys of the payload that these two handlers ignore. A version that ignores more of them would lose something.
+	ReceiverIgnores int `msgpack:"receiver_ignores,omitempty"`
+	SenderIgnores   int `msgpack:"sender_ignores,omitempty"`
+}
+
+// letter is a message whose outcome no handler has taken. It is a section of the sender's state.
+type letter struct {
+	Message message       `msgpack:"message"`
+	Code    protocol.Code `msgpack:"code"`
+	Text    string        `msgpack:"text"`
 }
 
 func (m *message) to() part.Address { return part.Address{Player: m.Player, Topic: m.Topic} }
@@ -46,4 +67,12 @@ type outcome struct {
 	ID     uint64        `msgpack:"id"`
 	Code   protocol.Code `msgpack:"code"`
 	Text   string        `msgpack:"text"`
+}
+
+// CodeUnknown is the outcome of a message that has to wait for another version of its receiver. Only senders see it.
+const CodeUnknown protocol.Code = "unknown"
+
+// isFinal reports whether the message has ended. Otherwise nothing was changed, and the sender tries again.
+func (o *outcome) isFinal() bool {
+	return o.Code == protocol.CodeInternal || o.Code != CodeUnknown && o.Code.Class() != protocol.ClassRetry
 }

@@ -7,7 +7,6 @@ import (
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/state"
-	"gamed/protocol"
 )
 
 // queue has the messages to one receiver, oldest first.
@@ -19,12 +18,14 @@ type queue struct {
 	tries int       // tries since the last outcome
 	ready bool      // the queue is in Post.ready
 	asked bool      // an envelope is under way, and has no answer yet
+
+	unknown string // why the receiver's version cannot execute the first message; "": it has not said so
 }
 
 // Limits of one batch. Only its last message may exceed batchBytes.
 const (
 	batchBytes    = 64 << 10 // of the payloads
-	batchMessages = 256      // so that a batch stays below protocol.MaxValues
+	batchMessages = 128      // so that a batch stays below protocol.MaxValues
 )
 
 // FullFor reports whether a handler's effects would add to a queue that is full. once is set for the handler of a delivered message, which
@@ -48,14 +49,14 @@ func (p *Post) FullFor(effects []part.Effect, once bool) bool {
 }
 
 // Add adds a message to the queue of its receiver. topic is that of the part that sends it. e is an EffectDeliver.
-func (p *Post) Add(c *state.Change, now time.Time, topic string, e *part.Effect, isDurable bool) {
+func (p *Post) Add(c *state.Change, now time.Time, topic string, e *part.Effect, terms Terms) {
 	to := envelope.KeyOf(e.Address)
 	q := p.queues[to]
 	if q == nil {
 		q = p.queue(to)
 	}
 	m := message{Number: p.number(now), ID: rand.Uint64(), FromTopic: topic, Player: e.Address.Player, Topic: e.Address.Topic,
-		Event: e.Event, Payload: append([]byte{}, e.Payload...), IsDurable: isDurable}
+		Event: e.Event, Payload: append([]byte{}, e.Payload...), Terms: terms}
 	p.push(q, m)
 	m.record(c)
 	if !q.asked {
@@ -120,7 +121,7 @@ func (p *Post) dispatch(q *queue, now time.Time, key string, out Outbox) {
 	for size := 0; n < min(len(q.list), batchMessages) && size < batchBytes; n++ {
 		size += len(q.list[n].Payload)
 	}
-	out.Route(envelope.Pack(q.key, &Batch{Sender: key, Messages: q.list[:n], AckedBelow: q.list[0].Number}))
+	out.Route(envelope.Pack(q.key, &Batch{Sender: key, Messages: q.list[:n], AckedBelow: q.list[0].Number, IsClosing: p.IsClosing}))
 	q.asked, q.next = true, now.Add(min(resendFirst<<min(q.tries, 8), resendMost))
 	q.tries++
 	p.expect(q)
@@ -137,10 +138,31 @@ func (p *Post) Rebase() {
 	}
 }
 
-// Answered handles the outcomes that a receiver sent. tell delivers one outcome to the part that sent the message. If tell returns
-// false, it is called again later. key is the entity's own key.
-func (p *Post) Answered(c *state.Change, now time.Time, key string, answer *Outcomes, out Outbox,
-	tell func(topic string, d *part.Delivery) bool) {
+// Sent is a message with its outcome.
+type Sent struct {
+	part.Delivery
+	Topic string // of the part that sent it
+	Terms
+}
+
+func (l *letter) sent() *Sent {
+	m := &l.Message
+	return &Sent{part.Delivery{To: m.to(), Event: m.Event, Payload: m.Payload, Code: l.Code, Text: l.Text}, m.FromTopic, m.Terms}
+}
+
+// Verdict says what the sender has done with an outcome.
+type Verdict uint8
+
+// The verdicts.
+const (
+	Settled   Verdict = iota // the message has ended
+	NotNow                   // the handler cannot run now, or has failed. It gets the outcome again soon
+	Postponed                // this version of the game cannot handle the outcome. The next one gets it, see Post.TellAgain
+	Dead                     // the message is a dead letter
+)
+
+// Answered handles the outcomes that a receiver sent. tell gives one outcome to the part that sent the message. key is the entity's own key.
+func (p *Post) Answered(c *state.Change, now time.Time, key string, answer *Outcomes, out Outbox, tell func(*Sent) Verdict) {
 	q := p.queues[answer.Receiver]
 	if answer.RenumberAbove != 0 {
 		p.renumber(c, now, q, answer.RenumberAbove)
@@ -152,14 +174,17 @@ func (p *Post) Answered(c *state.Change, now time.Time, key string, answer *Outc
 		if q == nil || len(q.list) == 0 || q.list[0].ID != o.ID {
 			continue // the outcome came before
 		}
-		if took = true; o.Code.Class() == protocol.ClassRetry && o.Code != protocol.CodeInternal {
+		m, verdict := q.list[0], NotNow
+		l := letter{m, o.Code, o.Text}
+		if p.noteUnknown(q, &o); o.isFinal() {
+			verdict = tell(l.sent())
+		}
+		if took = true; verdict == NotNow {
 			p.pause(q, now)
 			return
 		}
-		m := q.list[0]
-		if !tell(m.FromTopic, &part.Delivery{To: m.to(), Event: m.Event, Payload: m.Payload, Code: o.Code, Text: o.Text}) {
-			p.pause(q, now)
-			return
+		if verdict != Settled {
+			p.keep(c, l, verdict)
 		}
 		c.Delete(m.section())
 		q.list[0] = message{}

@@ -14,14 +14,19 @@ import (
 
 // The sections of an entity's state.
 const (
-	messageSection = "d/" // + number: a message without an outcome
-	historySection = "e/" // + sender's key, NUL, number: a chunk of executed messages
-	forgotSection  = "e"  // see Post.forgot
+	messageSection = "d/"  // + number: a message without an outcome
+	historySection = "e/"  // + sender's key, NUL, number: a chunk of executed messages
+	letterSection  = "dl/" // + id: a letter
+	forgotSection  = "e"   // see Post.forgot
 )
 
 func (m *message) section() string { return messageSection + strconv.FormatUint(m.Number, 36) }
 
 func (m *message) record(c *state.Change) { c.Put(m.section(), envelope.Marshal(m)) }
+
+func (l *letter) section() string { return letterSection + strconv.FormatUint(l.Message.ID, 36) }
+
+func (l *letter) record(c *state.Change) { c.Put(l.section(), envelope.Marshal(l)) }
 
 func (k *chunk) section(key string) string {
 	return historySection + key + "\x00" + strconv.FormatUint(k.index, 36)
@@ -42,6 +47,9 @@ func (p *Post) Record(c *state.Change) {
 		for i := range q.list {
 			q.list[i].record(c)
 		}
+	}
+	for _, l := range p.letters {
+		l.record(c)
 	}
 	if p.forgot != 0 {
 		p.recordForgot(c)
@@ -66,6 +74,12 @@ func Load(now time.Time, sections state.Sections) (p *Post, bad int) {
 			var m message
 			if good = envelope.Unmarshal(b, &m) == nil; good {
 				messages = append(messages, m)
+			}
+		} else if strings.HasPrefix(name, letterSection) {
+			l := new(letter)
+			if good = envelope.Unmarshal(b, l) == nil; good {
+				loaded.addLetter(l)
+				loaded.TellAt = now
 			}
 		} else if chunk, ok := strings.CutPrefix(name, historySection); ok {
 			good = loaded.loadChunk(now, chunk, b)
@@ -115,10 +129,10 @@ func (p *Post) loadChunk(now time.Time, name string, b []byte) bool {
 	return true
 }
 
-// Pending reports whether a state has messages without an outcome.
+// Pending reports whether a state has messages without an outcome, or letters.
 func Pending(s state.Sections) bool {
 	for name := range s {
-		if strings.HasPrefix(name, messageSection) {
+		if strings.HasPrefix(name, messageSection) || strings.HasPrefix(name, letterSection) {
 			return true
 		}
 	}

@@ -207,7 +207,7 @@ func (c *Context) Again() *Frame {
 		clear(o.Effects)
 		o.Effects = o.Effects[:0]
 	}
-	o.Answer = Answer{}
+	o.Answer, o.IsUnknown = Answer{}, false
 	o.Deferred, o.Forward, o.CatchUp, o.Changed, o.Durable, o.Undo, o.HasDelivered = false, false, false, false, false, false, false
 	c.broadcasted = 0
 	return &c.Frame

@@ -79,6 +79,7 @@ type Outcome struct {
 	Changed      bool
 	Durable      bool
 	Undo         bool // the answer refuses the message, and everything that the handler did has to be undone
+	IsUnknown    bool // this version of the game has no handler for the message, timer or answer
 	HasDelivered bool // an effect is EffectDeliver
 	Effects      []Effect
 }
@@ -144,9 +145,11 @@ const (
 // happens next depends on the code:
 //
 //   - busy or unavailable (class retry): the server delivers the message again a little later.
+//   - The receiver's version of the game does not know the message, but the sender's does: the message waits for an upgrade.
 //   - Any other code is a refusal. A panic counts as a refusal with [protocol.CodeInternal].
 //
-// A sender that is a [Deliverer] learns whether the message was executed or refused. After a refusal it can take the money back.
+// A sender that is a [Deliverer] learns whether the message was executed or refused. After a refusal it can take the money back. For
+// other senders a refusal becomes a dead letter.
 //
 // Messages to an unreachable receiver are limited, so that they do not fill the memory. When MaxDeliveries messages wait for it, a
 // command that would add one is answered busy, and all its changes are undone. Deliver panics when the payload is longer than

@@ -2,6 +2,7 @@ package part
 
 import (
 	"context"
+	"errors"
 	"io/fs"
 	"time"
 
@@ -108,9 +109,16 @@ type (
 		Answered(c *Context, tag string, status protocol.Code, p Payload)
 	}
 	// Deliverer learns the outcome of each message that the part sent with Context.Deliver: once per message, and for one receiver in the
-	// order of sending. A part without this method sends and forgets. When Delivered panics, the server calls it again a little later.
+	// order of sending. Without this method a refusal is a dead letter. When Delivered panics, the server calls it again a little later.
 	Deliverer interface {
 		Delivered(c *Context, d *Delivery)
+	}
+	// Reader says how this version of a part reads the payloads of Context.Deliver. ignored counts the keys whose values it would lose.
+	Reader interface {
+		// Receives is about a message to the part. The error is ErrNoEvent, or names a wrong value; if isStrict, also a missing key.
+		Receives(event string, p Payload, isStrict bool) (ignored int, err error)
+		// Hears is about the outcome of a message from the part. ok says that the part has a handler for it.
+		Hears(event string, sent Payload) (ignored int, ok bool)
 	}
 	// Tasker has the tasks that the part starts with Context.Go. A name must always give the same pointer, and nil if it is unknown.
 	Tasker interface {
@@ -207,6 +215,12 @@ const (
 	ScopeGroup
 	ScopeMember
 )
+
+// ErrNoEvent is an error of Reader.Receives.
+var ErrNoEvent = errors.New("the receiver has no handler for it")
+
+// Unreadable is the value of a handler's panic when this version of the game cannot read something that was saved.
+type Unreadable string
 
 // Address names a part. With Player it is that player's part for Topic; without, it is the room of Topic.
 type Address struct {

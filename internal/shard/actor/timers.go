@@ -3,6 +3,7 @@ package actor
 import (
 	"slices"
 	"time"
+	"unicode/utf8"
 
 	"gamed/internal/cluster/clock"
 	"gamed/protocol"
@@ -17,18 +18,21 @@ type Timer struct {
 	Scope, Name string // Scope: the topic of the part it belongs to
 	At          time.Time
 	Period      time.Duration // of Expiry and Tick
+
+	isHeld bool // see Hold
 }
 
 // The names of the runtime's own timers. Games cannot use them, because their names are valid text.
 const (
-	Expiry = "\xff" // ends a part's state when the part has been idle for its period
-	Tick   = "\xfe" // rings once in each period
+	Expiry  = "\xff" // ends a part's state when the part has been idle for its period
+	Tick    = "\xfe" // rings once in each period
+	Closing = "\xfd" // the part has been closed, and is deleted when it has the outcomes of its messages
 )
 
 // SetPeriod sets a timer that rings after a period, and remembers the period. If that is 0 or less, it cancels the timer.
 func (t *Timers) SetPeriod(scope, name string, now time.Time, period time.Duration) {
 	if t.Cancel(scope, name); period > 0 {
-		t.list = append(t.list, Timer{scope, name, now.Add(period), period})
+		t.list = append(t.list, Timer{Scope: scope, Name: name, At: now.Add(period), Period: period})
 	}
 }
 
@@ -71,11 +75,30 @@ func (t *Timers) CancelAll(scope string) {
 func (t *Timers) Set(scope, name string, at time.Time) {
 	for i := range t.list {
 		if t.list[i].Scope == scope && t.list[i].Name == name {
-			t.list[i].At = at
+			t.list[i].At, t.list[i].isHeld = at, false
 			return
 		}
 	}
-	t.list = append(t.list, Timer{scope, name, at, 0})
+	t.list = append(t.list, Timer{Scope: scope, Name: name, At: at})
+}
+
+// Hold puts back a timer that Due returned, because nobody can handle it now. It is saved like the others, but is not due again until
+// Release, or until the entity is restored. Another version of the game may know the timer then.
+func (t *Timers) Hold(due Timer) {
+	due.isHeld = true
+	t.list = append(t.list, due)
+}
+
+// Release ends Hold for the timers with this name.
+func (t *Timers) Release(name string) {
+	for i := range t.list {
+		t.list[i].isHeld = t.list[i].isHeld && t.list[i].Name != name
+	}
+}
+
+// Has reports whether a timer is set.
+func (t *Timers) Has(scope, name string) bool {
+	return slices.ContainsFunc(t.list, func(e Timer) bool { return e.Name == name && e.Scope == scope })
 }
 
 // Cancel removes a timer.
@@ -124,7 +147,7 @@ func (t *Timers) InScope(scope string) bool {
 func (t *Timers) first() int {
 	best := -1
 	for i := range t.list {
-		if best < 0 || t.list[i].At.Before(t.list[best].At) {
+		if !t.list[i].isHeld && (best < 0 || t.list[i].At.Before(t.list[best].At)) {
 			best = i
 		}
 	}
@@ -158,7 +181,7 @@ func ParseTimers(b []byte, now time.Time, by *clock.Clock) (t Timers) {
 		}
 		in := time.UnixMilli(at).Sub(by.Of(now).Round(0)) // the difference saturates at ±292 years
 		period, _ := c.Int()                              // most timers have none
-		t.list = append(t.list, Timer{string(scope), string(name), now.Add(in), time.Duration(period)})
+		t.list = append(t.list, Timer{Scope: string(scope), Name: string(name), At: now.Add(in), Period: time.Duration(period)})
 	}
 	return t
 }
@@ -173,7 +196,7 @@ func (t *Timers) Each(f func(Timer)) {
 // Names returns the names of the game's timers in a scope, sorted.
 func (t *Timers) Names(scope string) (names []string) {
 	for _, e := range t.list {
-		if e.Scope == scope && e.Name != Expiry && e.Name != Tick {
+		if e.Scope == scope && utf8.ValidString(e.Name) {
 			names = append(names, e.Name)
 		}
 	}

@@ -256,20 +256,20 @@ func appendMap(b []byte, v reflect.Value, e *Codec, depth int) []byte {
 		return b
 	}
 	key, value, first := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()), len(b)
-	type pair struct{ start, end int }
-	pairs := make([]pair, 0, v.Len())
+	type span struct{ start, end int }
+	pairs := make([]span, 0, v.Len())
 	for i := v.MapRange(); i.Next(); {
 		key.SetIterKey(i)
 		value.Elem().SetIterValue(i)
 		start := len(b)
 		b = e.add(appendKey(b, key), value.UnsafePointer(), depth)
-		pairs = append(pairs, pair{start - first, len(b) - first})
+		pairs = append(pairs, span{start - first, len(b) - first})
 	}
 	if len(pairs) == 1 {
 		return b
 	}
 	unsorted := bytes.Clone(b[first:])
-	slices.SortFunc(pairs, func(a, b pair) int { return bytes.Compare(unsorted[a.start:a.end], unsorted[b.start:b.end]) })
+	slices.SortFunc(pairs, func(a, b span) int { return bytes.Compare(unsorted[a.start:a.end], unsorted[b.start:b.end]) })
 	b = b[:first]
 	for _, p := range pairs {
 		b = append(b, unsorted[p.start:p.end]...)

@@ -1,0 +1,354 @@
+package game_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/game/gametest"
+	"gamed/protocol"
+)
+
+type (
+	player = *game.PlayerContext
+	room   = *game.RoomContext
+)
+
+// doing makes a handler that answers with the state.
+func doing[S any, C game.AnyContext](event string, f func(*S, C)) game.Handler[S, C] {
+	return game.On(event, func(s *S, c C, _ game.None) (S, error) { f(s, c); return *s, nil }, game.Anyone)
+}
+
+func shop[S any](handlers ...game.Handler[S, player]) game.Game {
+	return game.Game{Name: "shop", Player: game.PlayerOf(append(handlers, doing("get", func(*S, player) {}))...)}
+}
+
+func hall[S any](handlers ...game.Handler[S, room]) game.Game {
+	return game.Game{Name: "hall", Room: game.RoomOf(append(handlers, doing("get", func(*S, room) {}))...)}
+}
+
+// expect fails the test unless the answer to a call is this JSON.
+func expect(t *testing.T, p *gametest.Player, topic, event, want string) {
+	t.Helper()
+	if got := p.OK(topic, event, nil).String(); got != want {
+		t.Errorf("%s %s of %s: %s, want %s", topic, event, p.Name(), got, want)
+	}
+}
+
+// recorder is a test that only notes its failures and its log.
+type recorder struct {
+	testing.TB
+	failures, log string
+}
+
+func (r *recorder) Errorf(format string, args ...any) {
+	r.failures += fmt.Sprintf(format, args...) + "\n"
+}
+func (r *recorder) Logf(format string, args ...any) { r.log += fmt.Sprintf(format, args...) + "\n" }
+
+type coins struct{ Coins int }
+
+type coinsAndGems struct{ Coins, Gems int }
+
+var bobsShop = game.Address{Player: "bob", Topic: "shop:"}
+
+func loseAll(gametest.Delivery) gametest.Fate { return gametest.Lose }
+
+func TestARollbackKeepsFieldsAtAnyDepth(t *testing.T) {
+	type item struct {
+		Name string
+		Wear int
+	}
+	type magicItem struct {
+		item
+		Magic int
+	}
+	type one struct {
+		Coins int
+		Bag   []item
+		Worn  map[string]*item
+	}
+	type two struct {
+		Coins, Gems int
+		Bag         []magicItem
+		Worn        map[string]*magicItem
+	}
+	v1 := shop(doing("play", func(s *one, _ player) {
+		s.Coins++
+		s.Bag = []item{{"stick", 0}, s.Bag[2], {s.Bag[1].Name, 9}} // the axe is sold
+		s.Worn["head"].Wear++
+		delete(s.Worn, "feet")
+	}))
+	v2 := shop(doing("buy", func(s *two, _ player) {
+		s.Gems, s.Bag = 100, []magicItem{{item{"axe", 0}, 1}, {item{"bow", 0}, 2}, {item{"cup", 0}, 3}}
+		s.Worn["head"], s.Worn["feet"] = &magicItem{item{"hat", 0}, 4}, &magicItem{item{"boots", 0}, 5}
+	}))
+	w := gametest.New(t, v2)
+	ann := w.Player("ann")
+	ann.OK("shop:", "buy", nil)
+	w.Restart(v1)
+	ann.OK("shop:", "play", nil)
+	w.Restart(shop(doing("touch", func(_ *game.None, c player) { c.Durable() })))
+	ann.OK("shop:", "touch", nil)
+	w.Restart(v2)
+	expect(t, ann, "shop:", "get", `{"coins":1,"gems":100,"bag":[{"name":"stick","wear":0,"magic":0},{"name":"cup","wear":0,"magic":3},`+
+		`{"name":"bow","wear":9,"magic":2}],"worn":{"head":{"name":"hat","wear":1,"magic":4}}}`)
+}
+
+func TestARenamedFieldIsSharedByBothVersions(t *testing.T) {
+	type two struct {
+		Gold int `was:"coins"`
+	}
+	v1, v2 := shop(doing("earn", func(s *coins, _ player) { s.Coins += 500 })), shop(doing("earn", func(s *two, _ player) { s.Gold++ }))
+	w := gametest.New(t, v1)
+	ann := w.Player("ann")
+	ann.OK("shop:", "earn", nil)
+	w.Restart(v2)
+	expect(t, ann, "shop:", "earn", `{"gold":501}`)
+	w.Restart(v1)
+	expect(t, ann, "shop:", "earn", `{"coins":1001}`)
+	w.Restart(v2)
+	expect(t, ann, "shop:", "get", `{"gold":1001}`)
+}
+
+func TestUpgradeConvertsAStateOnce(t *testing.T) {
+	type one struct{ Coins, Level, Keys int }
+	type two struct {
+		Coins int
+		Level string
+	}
+	v1 := shop(doing("play", func(s *one, _ player) { *s = one{5, 3, 2} }))
+	v2 := shop(game.Upgrade(1, func(s *two, _ player, old one) { s.Level, s.Coins = fmt.Sprint("L", old.Level), s.Coins+10*old.Keys }))
+	w := gametest.New(t, v1)
+	ann, bob := w.Player("ann"), w.Player("bob")
+	ann.OK("shop:", "play", nil)
+	bob.OK("shop:", "play", nil)
+	w.Restart(v2)
+	expect(t, ann, "shop:", "get", `{"coins":25,"level":"L3"}`)
+	expect(t, w.Player("cat"), "shop:", "get", `{"coins":0,"level":""}`)
+	w.Restart(v1)
+	ann.Refused(protocol.CodeUnavailable, "shop:", "play", nil)
+	expect(t, bob, "shop:", "get", `{"coins":5,"level":3,"keys":2}`)
+	w.Restart(v2)
+	expect(t, ann, "shop:", "get", `{"coins":25,"level":"L3"}`)
+	if saved := string(w.State(game.Address{Player: "ann", Topic: "shop:"})); strings.Contains(saved, "keys") {
+		t.Errorf("the state still has the old field: %q", saved)
+	}
+}
+
+func TestTimersTablesAndTasksWaitForAVersionThatKnowsThem(t *testing.T) {
+	type log struct{ Rings, Results int }
+	task := &game.Task[int, int]{Name: "slow", Again: true, Tries: 2, Pause: 5 * time.Second}
+	isUp := false
+	task.Run = func(_ context.Context, n int) (int, error) {
+		if !isUp {
+			return 0, errors.New("down")
+		}
+		return n, nil
+	}
+	v2 := hall(
+		doing("begin", func(_ *log, c room) {
+			c.After("bonus", time.Minute)
+			game.TableOf[coinsAndGems](c, "purses").Put("ann", coinsAndGems{1, 100})
+			game.TableOf[int](c, "new").Put("ann", 7)
+			_ = task.Start(c, 42)
+		}),
+		game.OnTimer("bonus", func(s *log, _ room) { s.Rings++ }),
+		game.OnResult(task, func(s *log, _ room, _, n int, _ error) { s.Results += n }),
+		game.Read("tables", func(_ log, c room, _ game.None) ([]any, error) {
+			purse, _ := game.TableOf[coinsAndGems](c, "purses").Get("ann")
+			n, _ := game.TableOf[int](c, "new").Get("ann")
+			return []any{purse, n}, nil
+		}, game.Anyone))
+	v1 := hall(doing("earn", func(_ *game.None, c room) { game.TableOf[coins](c, "purses").Put("ann", coins{2}) }))
+	w := gametest.New(t, v2)
+	ann := w.Player("ann")
+	ann.OK("hall:", "begin", nil)
+	w.Restart(v1)
+	ann.OK("hall:", "earn", nil)
+	w.Advance(48 * time.Hour)
+	w.Restart(shop[coins]()) // a version without the whole game
+	w.Advance(time.Hour)
+	isUp = true
+	w.Restart(v2)
+	w.Advance(time.Second)
+	expect(t, ann, "hall:", "get", `{"rings":1,"results":42}`)
+	expect(t, ann, "hall:", "tables", `[{"coins":2,"gems":100},7]`)
+}
+
+func TestUnreadableStateIsNeitherOverwrittenNorExpired(t *testing.T) {
+	good := hall(doing("begin", func(s *coins, c room) {
+		s.Coins = 500
+		c.ExpireAfter(time.Hour)
+		game.TableOf[int](c, "t").Put("ann", 1)
+	}), game.OnClose(func(s *coins, c room) { c.Deliver(bobsShop, "gift", *s) }))
+	w := gametest.New(t, good, gifts)
+	ann := w.Player("ann")
+	ann.OK("hall:", "begin", nil)
+	w.Restart(hall(doing("put", func(_ *coins, c room) { game.TableOf[string](c, "t").Put("ann", "x") })), gifts)
+	ann.Refused(protocol.CodeInternal, "hall:", "put", nil)
+	w.Restart(hall[struct{ Coins string }](), gifts)
+	ann.Refused(protocol.CodeUnavailable, "hall:", "get", nil)
+	w.Advance(2 * time.Hour)
+	w.Restart(good, gifts)
+	expect(t, w.Player("bob"), "shop:", "get", `{"coins":500}`)
+}
+
+// gifts takes gifts of up to 500 coins.
+var gifts = shop(game.Receive("gift", func(s *coins, _ player, in coins) error {
+	if s.Coins += in.Coins; in.Coins > 500 {
+		return errors.New("too much")
+	}
+	return nil
+}))
+
+func TestAMessageWaitsForAVersionThatKnowsItAndItsKeys(t *testing.T) {
+	take := game.Receive("gift", func(s *coinsAndGems, _ player, in coinsAndGems) error { *s = in; return nil })
+	v2 := shop(take, doing("give", func(_ *coinsAndGems, c player) { c.Deliver(bobsShop, "gift", coinsAndGems{1, 2}) }))
+	w := gametest.New(t, v2)
+	w.Faults(loseAll)
+	w.Player("ann").OK("shop:", "give", nil)
+	for _, old := range []game.Game{hall[coins](), shop[coins](), gifts} {
+		w.Restart(old)
+		w.Faults(nil)
+		w.Advance(time.Hour)
+	}
+	expect(t, w.Player("bob"), "shop:", "get", `{"coins":0}`)
+	w.Restart(v2)
+	expect(t, w.Player("bob"), "shop:", "get", `{"coins":1,"gems":2}`)
+}
+
+func TestAMessageMayHaveKeysForItsSenderAndLackNewOnes(t *testing.T) {
+	type prize struct{ Coins, Round int }
+	giver := hall(doing("give", func(_ *game.None, c room) { c.Deliver(bobsShop, "gift", prize{5, 1}) }))
+	w := gametest.New(t, giver, gifts)
+	w.Player("ann").OK("hall:", "give", nil)
+	w.Faults(loseAll)
+	w.Player("ann").OK("hall:", "give", nil)
+	w.Faults(nil)
+	w.Restart(giver, shop(game.Receive("gift", func(s *coins, _ player, in coinsAndGems) error { s.Coins += in.Coins; return nil })))
+	expect(t, w.Player("bob"), "shop:", "get", `{"coins":10}`)
+}
+
+func TestAnOutcomeWaitsForTheVersionThatHandlesIt(t *testing.T) {
+	v2 := hall(doing("give", func(s *coins, c room) { s.Coins -= 600; c.Deliver(bobsShop, "gift", coins{600}) }),
+		game.Delivered("gift", func(s *coins, _ room, sent coins, _ error) { s.Coins += sent.Coins }))
+	w := gametest.New(t, v2, gifts)
+	w.Faults(loseAll)
+	w.Player("ann").OK("hall:", "give", nil)
+	w.Faults(nil)
+	w.Restart(hall[coins](), gifts)
+	w.Advance(time.Hour)
+	for range 2 {
+		w.Restart(v2, gifts)
+		expect(t, w.Player("ann"), "hall:", "get", `{"coins":0}`)
+	}
+}
+
+func TestARoomThatIsPlayedAgainPaysEachPrize(t *testing.T) {
+	heard := 0
+	w := gametest.New(t, gifts, hall(doing("win", func(_ *game.None, c room) { c.Deliver(bobsShop, "gift", coins{100}); c.Close() }),
+		game.Delivered("gift", func(*game.None, room, coins, error) { heard++ })))
+	for _, pause := range []time.Duration{0, 20 * time.Second, time.Hour} {
+		w.Advance(pause)
+		w.Player("ann").OK("hall:", "win", nil)
+	}
+	if expect(t, w.Player("bob"), "shop:", "get", `{"coins":300}`); heard != 3 {
+		t.Errorf("the room heard %d outcomes", heard)
+	}
+}
+
+func TestAClosedRoomWaitsForWhatItOwes(t *testing.T) {
+	type pot struct {
+		Coins  int
+		Second string
+	}
+	w := gametest.New(t, gifts, hall(
+		doing("end", func(s *pot, c room) { *s = pot{600, "cat"}; c.Close() }),
+		game.OnClose(func(s *pot, c room) { c.Deliver(bobsShop, "gift", coins{s.Coins}) }),
+		game.OnLeave(func(*pot, room) { t.Error("OnLeave ran after OnClose") }),
+		game.Delivered("gift", func(s *pot, c room, _ coins, refused error) {
+			if refused != nil {
+				c.Deliver(game.Address{Player: s.Second, Topic: "shop:"}, "gift", coins{s.Coins - 100})
+			}
+		})))
+	ann := w.Player("ann")
+	ann.OK("hall:", "join", nil)
+	w.Faults(loseAll)
+	ann.OK("hall:", "end", nil)
+	w.Restart()
+	ann.Refused(protocol.CodeBusy, "hall:", "end", nil)
+	ann.End()
+	w.Faults(nil)
+	w.Advance(time.Minute)
+	expect(t, w.Player("cat"), "shop:", "get", `{"coins":500}`)
+	expect(t, ann, "hall:", "get", `{"coins":0,"second":""}`)
+}
+
+func TestRoomsThatPayEachOtherWhenTheyCloseAreDeleted(t *testing.T) {
+	w := gametest.New(t, hall(
+		doing("end", func(s *coins, c room) {
+			s.Coins = 1
+			c.Deliver(game.Address{Topic: map[string]string{"a": "hall:b", "b": "hall:a"}[c.ID()]}, "gift", *s)
+			c.Close()
+		}),
+		game.Receive("gift", func(*coins, room, coins) error { return nil }), game.Delivered("gift", func(*coins, room, coins, error) {})))
+	w.Faults(loseAll)
+	w.Player("ann").OK("hall:a", "end", nil)
+	w.Player("ann").OK("hall:b", "end", nil)
+	w.Faults(nil)
+	w.Advance(time.Minute)
+	expect(t, w.Player("ann"), "hall:a", "get", `{"coins":0}`)
+	expect(t, w.Player("ann"), "hall:b", "get", `{"coins":0}`)
+}
+
+func TestALobbysRoomIsNotDeletedWithItsPot(t *testing.T) {
+	w := gametest.New(t, hall(game.Lobby(func(*coins, room, game.Labels) error { return nil }),
+		game.Receive("stake", func(s *coins, _ room, in coins) error { s.Coins += in.Coins; return nil })))
+	ann := w.Player("ann")
+	topic := ann.OK("hall:", "find", nil).Text("topic")
+	ann.OK(topic, "join", nil)
+	w.Deliver(bobsShop, game.Address{Topic: topic}, "stake", coins{50})
+	ann.OK(topic, "leave", nil)
+	w.Advance(time.Hour)
+	expect(t, ann, topic, "get", `{"coins":50}`)
+	expect(t, ann, "hall:", "list", `{"rooms":[]}`)
+}
+
+func TestGametestFailsForMessagesThatNobodyTakes(t *testing.T) {
+	for want, send := range map[string]func(room){
+		`"gfit" to {bob shop:}: the receiver has no handler`: func(c room) { c.Deliver(bobsShop, "gfit", coins{1}) },
+		"(too much), and hall: has no game.Delivered":        func(c room) { c.Deliver(bobsShop, "gift", coins{501}) },
+		"coins: want a value":                                func(c room) { c.Deliver(bobsShop, "gift", struct{ Cions int }{1}) },
+	} {
+		r := &recorder{TB: t}
+		gametest.New(r, gifts, hall(doing("give", func(_ *game.None, c room) { send(c) }))).Player("ann").OK("hall:", "give", nil)
+		if !strings.Contains(r.failures, want) {
+			t.Errorf("failures: %q, want %q in them", r.failures, want)
+		}
+	}
+}
+
+func TestGametestShowsTheAuthorsLinesOfAPanic(t *testing.T) {
+	r := &recorder{TB: t}
+	gametest.New(r, hall(doing("fail", func(_ *game.None, c room) { c.After("never", 0) }))).Player("ann").Call("hall:", "fail", nil)
+	if !strings.Contains(r.log, "releases_test.go:") || strings.Contains(r.log, "/internal/") || strings.Contains(r.log, "context.go") {
+		t.Error(r.log)
+	}
+}
+
+// The handler sleeps for longer each time, because a busy machine may not run the watchdog during a short sleep.
+func TestGametestFailsForAHandlerThatBlocks(t *testing.T) {
+	r, pause := &recorder{TB: t}, 20*time.Millisecond
+	ann := gametest.New(r, hall(doing("sleep", func(*game.None, room) { time.Sleep(pause) }))).Player("ann")
+	for ; r.failures == "" && pause < 8*time.Second; pause *= 2 {
+		ann.OK("hall:", "sleep", nil)
+	}
+	if !strings.Contains(r.failures, "a handler blocks") || !strings.Contains(r.failures, "releases_test.go:") {
+		t.Errorf("failures: %q", r.failures)
+	}
+}

@@ -1,0 +1,78 @@
+package game
+
+import (
+	"bytes"
+	"fmt"
+	"reflect"
+	"strconv"
+
+	"gamed/internal/entity/part/codec"
+)
+
+// Upgrade converts a state of an older version before its next handler. The first version is 1, and the present one is that after the
+// highest Upgrade. Old has the fields that are gone or had another type; s has the others already. Older code cannot read the result.
+func Upgrade[S any, C AnyContext, Old any](version int, f func(s *S, c C, old Old)) Handler[S, C] {
+	if version < 1 || reflect.TypeFor[S]().Kind() != reflect.Struct || reflect.TypeFor[Old]().Kind() != reflect.Struct {
+		panic("game: Upgrade needs a version from 1 on, and converts a struct into a struct")
+	}
+	oldCodec := codecOf[Old]("Upgrade", codec.State)
+	return Handler[S, C]{hook{"Upgrade", strconv.Itoa(version)}, func(l *handlers[S, C]) {
+		l.version = max(l.version, version+1)
+		l.upgrades[version] = func(saved []byte) (rest []byte, convert func(*S, C), err error) {
+			var old Old
+			codec.Init(oldCodec, &old)
+			_, err = codec.Read(oldCodec, saved, &old, codec.Unchecked)
+			return l.stateCodec.WithoutChanged(saved, oldCodec), func(s *S, c C) { f(s, c, old) }, err
+		}
+	}}
+}
+
+// upgrade reads an old state. rest is what the present version can read of it, and convert adds the other fields.
+type upgrade[S any, C AnyContext] func(saved []byte) (rest []byte, convert func(*S, C), err error)
+
+// heritage is what a part has to remember of a state that another version of the game has saved.
+type heritage[S any, C AnyContext] struct {
+	saved, known []byte // see codec.Merge
+
+	convert func(*S, C) // the Upgrade that has not run yet; nil: there is none
+	old     []byte      // until then: the state as it is saved
+}
+
+// decodeState reads a saved state. The heritage is nil if this version has written it.
+func (l *handlers[S, C]) decodeState(b []byte) (s S, h *heritage[S, C], err error) {
+	rest, version := l.stateCodec.CutVersion(b)
+	var convert func(*S, C)
+	if up := l.upgrades[version]; up != nil {
+		rest, convert, err = up(rest)
+	} else if version != l.version {
+		err = fmt.Errorf("the state has the version %d, and the game has the version %d and no Upgrade for it", version, l.version)
+	}
+	if err != nil {
+		return s, nil, err
+	}
+	codec.Init(l.stateCodec, &s)
+	unknown, err := codec.Read(l.stateCodec, rest, &s, codec.Unchecked)
+	if unknown > 0 || convert != nil {
+		h = &heritage[S, C]{bytes.Clone(rest), codec.Append(l.stateCodec, nil, &s), convert, bytes.Clone(b)}
+	}
+	return s, h, err
+}
+
+// appendState encodes the state, with all that this version does not know of it.
+func (p *typedPart[S, C]) appendState(dst []byte) []byte {
+	h, start := p.heritage, len(dst)
+	if h != nil && h.convert != nil {
+		return append(dst, h.old...)
+	}
+	if dst = codec.Append(p.stateCodec, dst, &p.state); h != nil {
+		next := bytes.Clone(dst[start:])
+		*h = heritage[S, C]{saved: codec.Merge(nil, h.saved, h.known, next), known: next}
+		if dst = append(dst[:start], h.saved...); bytes.Equal(h.saved, next) {
+			p.heritage = nil
+		}
+	}
+	if p.version > 1 {
+		dst = append(dst[:start], codec.WithVersion(dst[start:], p.version)...)
+	}
+	return dst
+}

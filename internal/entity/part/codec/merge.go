@@ -1,0 +1,184 @@
+package codec
+
+import (
+	"bytes"
+	"reflect"
+	"slices"
+
+	"gamed/protocol"
+)
+
+// Merge carries the keys that this version of a game does not know from a saved value over to the next one.
+//
+//	saved  as another version wrote it
+//	known  what this version writes for saved
+//	next   what it writes after its handler
+//
+// A key that saved has and known lacks is unknown. It stays in its struct for as long as the struct is there, however deep that lies.
+func Merge(dst, saved, known, next []byte) []byte {
+	switch {
+	case bytes.Equal(known, next):
+		return append(dst, saved...)
+	case bytes.Equal(saved, known):
+		return append(dst, next...)
+	}
+	if ofSaved, ofKnown, ofNext := pairsOf(saved), pairsOf(known), pairsOf(next); ofSaved != nil && ofKnown != nil && ofNext != nil {
+		return mergePairs(dst, ofSaved, ofKnown, ofNext)
+	}
+	if ofSaved, ofKnown, ofNext := itemsOf(saved), itemsOf(known), itemsOf(next); ofNext != nil && len(ofSaved) == len(ofKnown) {
+		dst = protocol.AppendArray(dst, len(ofNext))
+		for i, from := range origins(ofKnown, ofNext) {
+			if from < 0 {
+				dst = append(dst, ofNext[i]...)
+			} else {
+				dst = Merge(dst, ofSaved[from], ofKnown[from], ofNext[i])
+			}
+		}
+		return dst
+	}
+	return append(dst, next...)
+}
+
+// pair is a key of a map and its encoded value.
+type pair struct {
+	key   string
+	value []byte
+}
+
+// pairsOf returns nil if b is not a map.
+func pairsOf(b []byte) []pair {
+	c := protocol.NewCursor(b)
+	n, ok := c.Map()
+	if !ok {
+		return nil
+	}
+	pairs := make([]pair, n)
+	for i := range pairs {
+		key, _ := c.Text()
+		pairs[i].key = string(key)
+		pairs[i].value, _ = c.Raw()
+	}
+	return pairs
+}
+
+func appendPairs(dst []byte, pairs []pair) []byte {
+	dst = protocol.AppendMap(dst, len(pairs))
+	for _, p := range pairs {
+		dst = append(protocol.AppendStr(dst, p.key), p.value...)
+	}
+	return dst
+}
+
+// itemsOf returns nil if b is not a list.
+func itemsOf(b []byte) (items [][]byte) {
+	c := protocol.NewCursor(b)
+	n, ok := c.Array()
+	if ok {
+		items = make([][]byte, n)
+	}
+	for i := range items {
+		items[i], _ = c.Raw()
+	}
+	return items
+}
+
+func byKey(pairs []pair) map[string][]byte {
+	values := make(map[string][]byte, len(pairs))
+	for _, p := range pairs {
+		values[p.key] = p.value
+	}
+	return values
+}
+
+func mergePairs(dst []byte, saved, known, next []pair) []byte {
+	inSaved, inKnown, inNext := byKey(saved), byKey(known), byKey(next)
+	for i, p := range next {
+		if inSaved[p.key] != nil && inKnown[p.key] != nil {
+			next[i].value = Merge(nil, inSaved[p.key], inKnown[p.key], p.value)
+		}
+	}
+	for _, p := range saved {
+		if inKnown[p.key] == nil && inNext[p.key] == nil {
+			next = append(next, p)
+		}
+	}
+	return appendPairs(dst, next)
+}
+
+// origins returns for each item of a list its index before the handler, or -1 for a new item. The handler may have sorted the list, or
+// removed items from it. An item is recognized, in this order:
+//
+//  1. if it has not changed,
+//  2. by its first field, which usually is its name or id,
+//  3. by its place, unless that field is a text. Then it is another item.
+func origins(before, after [][]byte) []int {
+	from, isTaken := slices.Repeat([]int{-1}, len(after)), make([]bool, len(before))
+	for _, identity := range []func([]byte) []byte{func(item []byte) []byte { return item }, firstField} {
+		free := map[string][]int{}
+		for i, item := range before {
+			if id := string(identity(item)); !isTaken[i] && id != "" {
+				free[id] = append(free[id], i)
+			}
+		}
+		for _, isMoved := range []bool{false, true} { // of two equal items, one that has kept its place is itself
+			for i, item := range after {
+				id := string(identity(item))
+				at, isThere := slices.BinarySearch(free[id], i)
+				if isMoved {
+					at, isThere = 0, len(free[id]) > 0
+				}
+				if from[i] < 0 && isThere {
+					from[i], isTaken[free[id][at]] = free[id][at], true
+					free[id] = slices.Delete(free[id], at, at+1)
+				}
+			}
+		}
+	}
+	for i := range min(len(before), len(after)) {
+		if from[i] < 0 && !isTaken[i] && looksSame(before[i], after[i]) {
+			from[i] = i
+		}
+	}
+	return from
+}
+
+func firstField(item []byte) []byte {
+	if pairs := pairsOf(item); len(pairs) > 0 {
+		return pairs[0].value
+	}
+	return nil
+}
+
+// looksSame reports whether an item may be the one that had its place before.
+func looksSame(before, after []byte) bool {
+	first := protocol.NewCursor(firstField(after))
+	_, isText := first.Text()
+	return !isText || bytes.Equal(firstField(before), firstField(after))
+}
+
+// versionKey begins the saved state of a struct from its second version on. No field can have this name by accident.
+const versionKey = ".version"
+
+// WithVersion adds the number of its version to a saved struct.
+func WithVersion(b []byte, version int) []byte {
+	return appendPairs(nil, slices.Insert(pairsOf(b), 0, pair{versionKey, protocol.AppendInt(nil, int64(version))}))
+}
+
+// CutVersion undoes WithVersion. A value without a number has the version 1.
+func (c *Codec) CutVersion(b []byte) (rest []byte, version int) {
+	cur := protocol.NewCursor(b)
+	_, isMap := cur.Map()
+	if key, _ := cur.Text(); !isMap || string(key) != versionKey || c.typ.Kind() != reflect.Struct {
+		return b, 1
+	}
+	n, _ := cur.Int()
+	return appendPairs(nil, pairsOf(b)[1:]), int(n)
+}
+
+// WithoutChanged removes the keys of those fields of old from a saved struct that c lacks, or has with another type.
+func (c *Codec) WithoutChanged(b []byte, old *Codec) []byte {
+	return appendPairs(nil, slices.DeleteFunc(pairsOf(b), func(p pair) bool {
+		before, now := old.find([]byte(p.key), 0), c.find([]byte(p.key), 0)
+		return before >= 0 && (now < 0 || c.fields[now].typ != old.fields[before].typ)
+	}))
+}

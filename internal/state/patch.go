@@ -1,0 +1,142 @@
+package state
+
+import (
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"math/bits"
+
+	"gamed/protocol"
+)
+
+// A patch makes a section's new value from its old one. It is the checksum of the new value, and then a list of steps. Each step is some
+// new bytes, and then the offset and the length of a range of the old value.
+
+const (
+	minPatched = 512 // a shorter value is sent whole
+	block      = 16  // the shortest range that a step takes from the old value
+)
+
+// Replace is Put for a section whose value is old on the followers. If the new value is similar, AppendShort has only a patch for it. The
+// store always gets the whole value.
+func (c *Change) Replace(name string, old, value []byte) {
+	start := len(c.pairs)
+	if c.Put(name, value); len(old) < minPatched || len(value) < minPatched {
+		return
+	}
+	// The free space behind the pairs takes the patch, so that nothing is allocated.
+	both := appendPatch(c.pairs, old, value)
+	patch := both[len(c.pairs):]
+	if c.pairs = both[:len(c.pairs)]; len(patch) < len(value)/2 {
+		c.short = append(c.short, c.pairs[c.shortOf:start]...)
+		c.short = protocol.AppendBin(protocol.AppendNil(protocol.AppendArray(protocol.AppendStr(c.short, name), 2)), patch)
+		c.shortOf = len(c.pairs)
+	}
+}
+
+// HasPatches reports whether AppendShort differs from Append.
+func (c *Change) HasPatches() bool { return c.shortOf > 0 }
+
+// AppendShort encodes the change with patches. Its receiver needs [Sections.Resolve].
+func (c *Change) AppendShort(dst []byte) []byte {
+	return append(append(protocol.AppendUint(dst, uint64(c.count)), c.short...), c.pairs[c.shortOf:]...)
+}
+
+func appendPatch(dst, old, value []byte) []byte {
+	var index [1 << indexBits]int32 // by the hash of a block: where the old value has one
+	for at := 0; at+block <= len(old); at += block {
+		index[hashBlock(old[at:])] = int32(at) //nolint:gosec // a state has at most 1 GiB
+	}
+	dst = binary.BigEndian.AppendUint32(dst, crc32.ChecksumIEEE(value))
+	covered, shift := 0, 0
+	for i := 0; i+block <= len(value); {
+		// A range most likely continues the last one, behind a number that may have grown or shrunk. Or it ends where the value ends.
+		from, n := 0, 0
+		for _, at := range [...]int{i + shift, i + shift - 1, i + shift + 1, i + len(old) - len(value), int(index[hashBlock(value[i:])])} {
+			if at < 0 || at >= len(old) {
+				continue
+			}
+			if length := commonPrefix(old[at:], value[i:]); length > n {
+				from, n = at, length
+			}
+		}
+		if n < block {
+			i++
+			continue
+		}
+		for i > covered && from > 0 && value[i-1] == old[from-1] { // the index finds a range only at its first whole block
+			i, from, n = i-1, from-1, n+1
+		}
+		dst = protocol.AppendInt(protocol.AppendInt(protocol.AppendBin(dst, value[covered:i]), int64(from)), int64(n))
+		shift, covered, i = from-i, i+n, i+n
+	}
+	return protocol.AppendInt(protocol.AppendInt(protocol.AppendBin(dst, value[covered:]), 0), 0)
+}
+
+const indexBits = 12
+
+func hashBlock(b []byte) uint64 {
+	const odd = 0x9e3779b97f4a7c15
+	return (bits.RotateLeft64(binary.LittleEndian.Uint64(b)*odd, 31) ^ binary.LittleEndian.Uint64(b[8:])) * odd >> (64 - indexBits)
+}
+
+func commonPrefix(a, b []byte) (n int) {
+	end := min(len(a), len(b))
+	for n+8 <= end && binary.LittleEndian.Uint64(a[n:]) == binary.LittleEndian.Uint64(b[n:]) {
+		n += 8
+	}
+	for n < end && a[n] == b[n] {
+		n++
+	}
+	return n
+}
+
+// ErrPatches says that a change cannot be applied before [Sections.Resolve] has replaced its patches.
+var ErrPatches = errors.New("state: the change has patches")
+
+// maxResolved limits the bytes that the patches of one change make. A few bytes of a hostile patch could ask for terabytes.
+const maxResolved = 1 << 30
+
+// Resolve returns an encoded change with whole values in the place of its patches. It fails if a patch was made for another old value.
+func (s Sections) Resolve(b []byte) ([]byte, error) {
+	var whole Change
+	changed, isGood := Sections{}, true // one message may change a section several times
+	err := walk(b, func(name, value []byte, what Action) {
+		old, isChanged := changed[string(name)]
+		if !isChanged {
+			old = s[string(name)]
+		}
+		if what == patches && isGood {
+			value, isGood = applyPatch(old, value, maxResolved-whole.Len())
+		}
+		if changed[string(name)] = value; what == Deletes {
+			whole.Delete(string(name))
+		} else {
+			whole.Put(string(name), value)
+		}
+		isGood = isGood && what != Extends
+	})
+	if err != nil || !isGood {
+		return nil, ErrFormat
+	}
+	return whole.Append(nil), nil
+}
+
+func applyPatch(old, patch []byte, limit int) (value []byte, ok bool) {
+	if len(patch) < crc32.Size {
+		return nil, false
+	}
+	value = make([]byte, 0, len(old)+len(patch))
+	for c := protocol.NewCursor(patch[crc32.Size:]); len(c.Rest()) > 0; {
+		fresh, hasFresh := c.Text()
+		from, hasFrom := c.Uint()
+		n, hasLength := c.Uint()
+		isWellFormed := hasFresh && hasFrom && hasLength
+		isInside := from <= uint64(len(old)) && n <= uint64(len(old))-from
+		if !isWellFormed || !isInside || len(value) > limit {
+			return nil, false
+		}
+		value = append(append(value, fresh...), old[from:from+n]...)
+	}
+	return value, crc32.ChecksumIEEE(value) == binary.BigEndian.Uint32(patch)
+}

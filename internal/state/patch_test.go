@@ -1,0 +1,72 @@
+package state
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+// follow applies a change as a follower does.
+func follow(s Sections, c *Change) error {
+	b := c.AppendShort(nil)
+	err := s.Apply(b)
+	if errors.Is(err, ErrPatches) {
+		if b, err = s.Resolve(b); err == nil {
+			err = s.Apply(b)
+		}
+	}
+	return err
+}
+
+func TestPatchesGiveTheFollowerTheSameState(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		value := bytes.Repeat(rapid.SliceOfN(rapid.Byte(), 8, 100).Draw(t, "pattern"), 100)
+		s := Sections{"g": value, "gone": {1}}
+		var c Change
+		for range rapid.IntRange(1, 4).Draw(t, "handlers") {
+			from := rapid.IntRange(0, len(value)).Draw(t, "from")
+			to := rapid.IntRange(from, min(from+50, len(value))).Draw(t, "to")
+			next := slices.Concat(value[:from], rapid.SliceOf(rapid.Byte()).Draw(t, "new"), value[to:])
+			c.Delete("gone")
+			c.Replace("g", value, next)
+			value = next
+		}
+		if err := follow(s, &c); err != nil || !bytes.Equal(s["g"], value) || len(s) != 1 || !bytes.Equal(c.Sections()["g"], value) {
+			t.Fatalf("%v: %q, want %q", err, s, value)
+		}
+	})
+}
+
+func things(moved int) (b []byte) {
+	for i := range 500 {
+		x := i * 7919 % 1000
+		if i%10 == 0 && i < 10*moved {
+			x += 1000 // and its length changes
+		}
+		b = fmt.Appendf(b, "{name:thing-%d,x:%d,y:0,health:100,ok:1}", i, x)
+	}
+	return b
+}
+
+func TestAPatchCostsWhatChanged(t *testing.T) {
+	for moved, limit := range map[int]int{1: 50, 50: 800} {
+		var c Change
+		if c.Replace("g", things(0), things(moved)); len(c.AppendShort(nil)) > limit {
+			t.Errorf("%d of 500 things in %d bytes have moved: %d bytes", moved, len(things(0)), len(c.AppendShort(nil)))
+		}
+	}
+}
+
+func TestAPatchForAnotherValueIsRefused(t *testing.T) {
+	var c Change
+	c.Replace("g", things(0), things(1))
+	for _, other := range [][]byte{nil, things(2)} {
+		if s := (Sections{"g": other}); follow(s, &c) == nil || !bytes.Equal(s["g"], other) {
+			t.Errorf("applied to %d other bytes", len(other))
+		}
+	}
+}

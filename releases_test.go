@@ -1,0 +1,178 @@
+package gamed_test
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"gamed"
+	"gamed/client"
+	"gamed/game"
+	"gamed/internal/admin"
+	"gamed/test/testkit"
+)
+
+// pair is a cluster of two nodes, a and b, which may run different versions of the game "shop".
+type pair struct {
+	*admin.Client // of a
+	t             *testing.T
+	addrs         gamed.Addrs
+}
+
+func startPair(t *testing.T, onA, onB game.Game) *pair {
+	t.Helper()
+	p := &pair{t: t, addrs: start(t, gamed.Options{Games: []game.Game{onA}}, "--node=a", "--rate-limit=off")}
+	p.Client = &admin.Client{URL: "http://" + p.addrs.Admin, HTTP: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
+	if onB.Name != "" {
+		p.join(onB)
+	}
+	return p
+}
+
+func (p *pair) join(g game.Game) {
+	start(p.t, gamed.Options{Games: []game.Game{g}}, "--node=b", "--join="+p.addrs.Gossip)
+	testkit.Await(p.t, "b has its partitions", func() bool {
+		table, err := p.Table(p.t.Context())
+		isAlone := func(line admin.Partition) bool { return len(line.Copies) != 1 || len(line.Filling) > 0 }
+		isOfB := func(line admin.Partition) bool { return line.Owner == "b" }
+		return err == nil && table.Full && !slices.ContainsFunc(table.Partitions, isAlone) && slices.ContainsFunc(table.Partitions, isOfB)
+	})
+}
+
+// playerOn returns the name of a player whom a node owns.
+func (p *pair) playerOn(node string) string {
+	for i := 0; ; i++ {
+		place, err := p.Locate(p.t.Context(), fmt.Sprint("player/p", i))
+		if testkit.Must(p.t, err); place.Owner == node {
+			return fmt.Sprint("p", i)
+		}
+	}
+}
+
+func (p *pair) dial(name string) (call func(event string, payload any) (coins int)) {
+	c, err := client.Dial(p.t.Context(), []string{p.addrs.Players}, client.Options{Name: name})
+	testkit.Must(p.t, err)
+	p.t.Cleanup(func() { c.Close() })
+	return func(event string, payload any) int {
+		var out purse
+		answer, err := c.Call(p.t.Context(), "shop:", event, payload)
+		testkit.Must(p.t, errors.Join(err, answer.Decode(&out)))
+		return out.Coins
+	}
+}
+
+// letter waits until there is exactly one letter, which is not the old one.
+func (p *pair) letter(old string) (l admin.DeadLetter) {
+	testkit.Await(p.t, "a letter", func() bool {
+		page, _ := p.DeadLetters(p.t.Context(), "", 10)
+		if len(page.DeadLetters) == 1 {
+			l = page.DeadLetters[0]
+		}
+		return l.ID != "" && l.ID+fmt.Sprint(l.IsWaiting) != old
+	})
+	return l
+}
+
+func (p *pair) findings() string {
+	verdict, err := p.Verdict(p.t.Context())
+	testkit.Must(p.t, err)
+	return fmt.Sprint(verdict.Findings)
+}
+
+type purse struct{ Coins int }
+
+func shop[S any](handlers ...game.Handler[S, *game.PlayerContext]) game.Game {
+	return game.Game{Name: "shop", Player: game.PlayerOf(handlers...)}
+}
+
+var getPurse = game.On("get", func(s *purse, c *game.PlayerContext, _ game.None) (purse, error) { c.Durable(); return *s, nil })
+
+func TestAnOperatorSeesLettersAndSendsThemAgain(t *testing.T) {
+	var isOpen atomic.Bool
+	p := startPair(t, shop(getPurse,
+		game.On("give", func(s *purse, c *game.PlayerContext, in struct{ To string }) (purse, error) {
+			c.Deliver(game.Address{Player: in.To, Topic: "shop:"}, "gift", purse{5})
+			return *s, nil
+		}),
+		game.Receive("gift", func(s *purse, _ *game.PlayerContext, in purse) error {
+			if s.Coins += in.Coins; !isOpen.Load() {
+				return errors.New("closed today")
+			}
+			return nil
+		})), shop(getPurse))
+	giver := p.playerOn("a")
+	call := p.dial(giver)
+
+	call("give", struct{ To string }{p.playerOn("b")})
+	waiting := p.letter("")
+	if !waiting.IsWaiting || p.RetryLetter(t.Context(), waiting.ID) == nil || strings.Contains(p.findings(), "deadletters") {
+		t.Fatalf("a gift to the old version: %+v; findings: %s", waiting, p.findings())
+	}
+	testkit.Must(t, p.DropLetter(t.Context(), waiting.ID))
+	testkit.Must(t, p.DropLetter(t.Context(), p.letter(waiting.ID+"true").ID))
+
+	call("give", struct{ To string }{giver})
+	dead := p.letter("")
+	if dead.IsWaiting || !strings.Contains(dead.Cause, "closed today") || !strings.Contains(p.findings(), "dead letters: 1") {
+		t.Fatalf("a refused gift: %+v; findings: %s", dead, p.findings())
+	}
+	isOpen.Store(true)
+	testkit.Must(t, p.RetryLetter(t.Context(), dead.ID))
+	if p.RetryLetter(t.Context(), dead.ID) == nil {
+		t.Error("one letter was sent again twice")
+	}
+	testkit.Await(t, "the gift", func() bool { return call("get", nil) == 5 })
+	if findings := p.findings(); strings.Contains(findings, "dead letters") {
+		t.Error(findings)
+	}
+}
+
+func TestUnreadableStateTurnsCheckRed(t *testing.T) {
+	p := startPair(t, shop(getPurse), game.Game{})
+	for i := range 30 {
+		p.dial(fmt.Sprint("p", i))("get", nil)
+	}
+	p.join(shop[struct{ Coins string }]())
+	testkit.Await(t, "a finding", func() bool { return strings.Contains(p.findings(), "critical node b: saved states that this version") })
+}
+
+func TestOneFieldOfALargeStateCostsTheCopyLittle(t *testing.T) {
+	type hoard struct {
+		Coins int
+		Items []string
+		Steps int
+	}
+	g := shop(game.On("step", func(s *hoard, _ *game.PlayerContext, _ game.None) (purse, error) {
+		for len(s.Items) < 2000 {
+			s.Items = append(s.Items, fmt.Sprint("item-", 1000+len(s.Items)))
+		}
+		s.Coins, s.Steps = s.Coins+100, s.Steps+1
+		return purse{s.Coins}, nil
+	}))
+	p := startPair(t, g, g)
+	sent := func() (sum float64) {
+		series := regexp.MustCompile(`gamed_mesh_bytes_total\{direction="out".*\} (.*)`)
+		for _, match := range series.FindAllStringSubmatch(get(t, p.URL+"/metrics"), -1) {
+			n, _ := strconv.ParseFloat(match[1], 64)
+			sum += n
+		}
+		return sum
+	}
+	call := p.dial(p.playerOn("a"))
+	call("step", nil)
+	const calls = 300
+	before := sent()
+	for range calls {
+		call("step", nil)
+	}
+	perCall := (sent() - before) / calls
+	if t.Logf("%.0f bytes for each change of a state of 20 KB", perCall); perCall == 0 || perCall > 1000 {
+		t.Error("want at most 1,000")
+	}
+}
