@@ -28,7 +28,7 @@
 // # Payloads
 //
 // A struct is a map with its fields in snake case: RetryMS becomes retry_ms. Times and durations are milliseconds. A client's payload that
-// lacks a key or breaks a limit is answered invalid. Other tags than these are errors, and so are unexported fields that a client would get:
+// lacks a key or breaks a limit is answered invalid. Other tags than these are errors, as are unexported fields that a client would get:
 //
 //	Bid  int    `limit:"1..100"`          // a number; the bytes of a text; the length of a list
 //	Seat int    `msgpack:"place,optional"` // another key; it may be missing, like that of a pointer

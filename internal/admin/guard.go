@@ -72,8 +72,9 @@ func (s *Server) judge(r *http.Request) (who Bearer, status int, hint string) {
 
 // needs returns the role that a request needs.
 func needs(r *http.Request) Role {
+	deletes := strings.HasSuffix(r.URL.Path, "/erase") || strings.HasSuffix(r.URL.Path, "/drop")
 	switch path := r.URL.Path; {
-	case strings.HasPrefix(path, "/debug/"), path == "/api/v1/backup", !reads(r) && (strings.HasSuffix(path, "/erase") || strings.HasSuffix(path, "/drop")):
+	case strings.HasPrefix(path, "/debug/"), path == "/api/v1/backup", !reads(r) && deletes:
 		return Admin
 	case reads(r) && !strings.HasSuffix(path, "/state"):
 		return Viewer

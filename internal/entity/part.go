@@ -159,7 +159,7 @@ func (r *Runtime) isClosing(p *Part) bool {
 	return r.Timers.Len() > 0 && r.Timers.Has(p.Scope(), actor.Closing)
 }
 
-// deleteIfSettled resets a closed part, as if it had never been used. While a handler waits for the outcome of a Deliver, the part keeps its
+// deleteIfSettled resets a closed part, as if it had never been used. While a handler waits for an outcome, the part keeps its
 // state. Otherwise a refused prize would come back to a room that knows nothing of it.
 func (r *Runtime) deleteIfSettled(w *shard.Worker, p *Part) {
 	if r.Timers.CancelAll(p.Scope()); r.post.Awaits(p.Topic) || p.isUnreadable {

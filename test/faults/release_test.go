@@ -3,6 +3,8 @@ package faults
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -57,7 +59,7 @@ func TestTwoVersionsOfAGame(t *testing.T) {
 	call := func(number int, event string, payload any) (answer map[string]int, err error) {
 		ctx, cancel := context.WithTimeout(ctx, time.Minute)
 		defer cancel()
-		c, err := client.Dial(ctx, w.nodes.Addrs(), client.Options{Name: fmt.Sprint("p", number)})
+		c, err := client.Dial(ctx, slices.Collect(maps.Values(w.nodes.Ports())), client.Options{Name: fmt.Sprint("p", number)})
 		if err != nil {
 			return nil, err
 		}

@@ -161,7 +161,7 @@ const (
 	Dead                     // the message is a dead letter
 )
 
-// Answered handles the outcomes that a receiver sent. tell gives one outcome to the part that sent the message. key is the entity's own key.
+// Answered handles the outcomes that a receiver sent. tell gives one outcome to the part that sent the message. key is the entity's.
 func (p *Post) Answered(c *state.Change, now time.Time, key string, answer *Outcomes, out Outbox, tell func(*Sent) Verdict) {
 	q := p.queues[answer.Receiver]
 	if answer.RenumberAbove != 0 {
