@@ -9,6 +9,7 @@ import (
 
 	"gamed/game"
 	"gamed/protocol"
+	"gamed/protocol/delta"
 )
 
 const (
@@ -90,8 +91,14 @@ func (c *Client) Start(ctx context.Context, topic, event string, payload any) *P
 
 // Join calls the event join. From the answer's offset on, the client gets the topic's pushes. To join with a payload, use Call with that
 // event. If the session is lost later, the client repeats the join with its payload, and OnPush gets the new answer as the event "state".
+//
+// If the game synchronizes its state, Join also waits until [Client.State] has it.
 func (c *Client) Join(ctx context.Context, topic string) (game.Payload, error) {
-	return c.Call(ctx, topic, "join", nil)
+	answer, err := c.Call(ctx, topic, "join", nil)
+	if fields := answer.Fields(); fields.Has(delta.Marker) {
+		_, err = c.State(ctx, topic)
+	}
+	return answer, err
 }
 
 // Cast sends an event that gets no answer. It keeps its place among the calls, and is lost if the connection breaks. The server executes

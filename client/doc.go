@@ -11,7 +11,8 @@
 //	_, err = c.Join(ctx, "button:red")                      // from now on the room's pushes come to OnPush
 //	answer, err := c.Call(ctx, "button:red", "press", nil) // sends an event and waits for the answer
 //
-// [Client.Cast] sends an event that gets no answer. [Client.Start] begins a call without waiting.
+// [Client.Cast] sends an event that gets no answer. [Client.Start] begins a call without waiting. If a game synchronizes its state,
+// [Client.State] returns it, and [Options.OnSync] reports its changes.
 //
 // The client reconnects by itself. When the connection breaks or the node dies, it tries the addresses given to Dial, then those
 // that the server named, and resumes the session. Then it sends the open calls again with the same numbers (refs), so the server

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"gamed/protocol"
+	"gamed/protocol/delta"
 )
 
 const (
@@ -228,7 +229,7 @@ func (c *Client) pushed(f *protocol.Push) {
 	c.mu.Lock()
 	topic, fresh, missing := c.seen.accept(f.Topic, f.Offset)
 	c.mu.Unlock()
-	if !fresh {
+	if !fresh && string(f.Event) != "state" { // a state may have the offset of the last push
 		c.stats.duplicates.Add(1)
 		return
 	}
@@ -239,5 +240,8 @@ func (c *Client) pushed(f *protocol.Push) {
 	if c.opts.OnPush != nil {
 		payload := append([]byte(nil), f.Payload...)
 		c.notes.push(c.ctx, &Push{Topic: topic, Offset: f.Offset, Event: string(f.Event), Payload: payload})
+	}
+	if string(f.Event) == delta.Event {
+		c.synced(topic, f.Payload)
 	}
 }

@@ -35,6 +35,7 @@ type notes struct {
 // note is one waiting callback. Exactly one field is set.
 type note struct {
 	push      *Push
+	sync      *Sync
 	connected *Connected
 	gap       *Gap
 	topic     *TopicLost
@@ -44,10 +45,14 @@ type note struct {
 
 // push queues a push. When the queue is full, it waits until there is room, ctx ends or the client is closed.
 func (n *notes) push(ctx context.Context, p *Push) {
-	if n.opts.OnPush == nil {
-		return
+	if n.opts.OnPush != nil {
+		n.await(ctx, note{push: p})
 	}
-	for !n.tryPush(p) {
+}
+
+// await is push for a push or a sync.
+func (n *notes) await(ctx context.Context, t note) {
+	for !n.tryPush(t) {
 		select {
 		case <-n.space:
 		case <-n.over:
@@ -57,7 +62,7 @@ func (n *notes) push(ctx context.Context, p *Push) {
 	}
 }
 
-func (n *notes) tryPush(p *Push) bool {
+func (n *notes) tryPush(t note) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
@@ -71,7 +76,7 @@ func (n *notes) tryPush(p *Push) bool {
 		return false
 	}
 	n.pushes++
-	n.add(note{push: p})
+	n.add(t)
 	return true
 }
 
@@ -118,12 +123,12 @@ func (n *notes) run() {
 // call runs one callback, unless the client has been closed.
 func (n *notes) call(t *note) {
 	n.mu.Lock()
-	closed := n.closed
-	if t.push != nil {
+	closed, isPush := n.closed, t.push != nil || t.sync != nil
+	if isPush {
 		n.pushes--
 	}
 	n.mu.Unlock()
-	if t.push != nil {
+	if isPush {
 		n.wake()
 	}
 	if closed {
@@ -155,6 +160,8 @@ func (t *note) deliver(o *Options) {
 		o.OnError(t.failure)
 	case t.push != nil:
 		o.OnPush(*t.push)
+	case t.sync != nil:
+		o.OnSync(*t.sync)
 	case t.connected != nil && o.OnConnect != nil:
 		o.OnConnect(*t.connected)
 	case t.gap != nil && o.OnGap != nil:

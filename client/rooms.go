@@ -6,6 +6,7 @@ import (
 
 	"gamed/game"
 	"gamed/protocol"
+	"gamed/protocol/delta"
 )
 
 // room is a topic that the player has joined, or is joining or leaving. The client's mutex guards it.
@@ -13,6 +14,10 @@ type room struct {
 	isWanted bool   // the app's last word was join, not leave
 	isMember bool   // as far as the server has answered
 	join     []byte // the payload of the join that the server accepted, to be repeated in a new session
+
+	mirror  delta.Mirror
+	asking  *Pending      // the last call for the whole view
+	hasView chan struct{} // closed when the mirror has a view
 }
 
 // noteWish notes a join or leave when the app asks for it. So the app's newest wish counts, whichever answers are still on their way.
@@ -22,7 +27,7 @@ func (c *Client) noteWish(k *Pending, hasPayload bool) {
 		return
 	}
 	if isJoin && c.rooms[k.topic] == nil {
-		c.rooms[k.topic] = &room{}
+		c.rooms[k.topic] = &room{hasView: make(chan struct{})}
 	}
 	if k.room = c.rooms[k.topic]; k.room == nil {
 		return

@@ -162,6 +162,9 @@ type handlers[S any, C AnyContext] struct {
 
 	sync     func(dst []byte, s *S, c C) []byte
 	syncType reflect.Type
+
+	matchmaker *matchmaker
+	begin      func(*S, C, []ticket) error
 }
 
 func newHandlers[S any, C AnyContext](list []Handler[S, C]) *handlers[S, C] {

@@ -10,10 +10,13 @@ import (
 )
 
 // lobby is the room that lists the other rooms of a game; see [Lobby]. It only proposes a room. The room itself gives the seat, because
-// players may also join without the lobby.
+// players may also join without the lobby. The lobby also has the tickets of a [Matchmaker].
 type lobby struct {
 	seats int   // of a new room
 	last  int64 // the id of the room that was opened last
+
+	hasListings bool        // the game has Lobby
+	matchmaker  *matchmaker // nil: the game has none
 }
 
 // listed is a room in the lobby's table.
@@ -44,6 +47,25 @@ func putListed(c *part.Context, topic string, room listed) {
 
 // Call implements part.Room.
 func (l *lobby) Call(c *part.Context, m *part.Message) {
+	var err error
+	switch hasTickets := l.matchmaker != nil && m.Client; {
+	case hasTickets && (m.Event == queueEvent || m.Event == wishEvent):
+		err = l.queue(c, m)
+	case hasTickets && m.Event == "cancel":
+		if !l.cancel(c, m.From.Player) {
+			err = Refuse(protocol.CodeTooLate, "you have no ticket, or it has been matched")
+		}
+	case l.hasListings:
+		err = l.callOfListings(c, m)
+	default:
+		err = Refuse(protocol.CodeNotFound, "%s is a matchmaker: call queue or cancel", c.Me.Topic)
+	}
+	if err != nil {
+		c.Outcome().Answer = refusal(err)
+	}
+}
+
+func (l *lobby) callOfListings(c *part.Context, m *part.Message) error {
 	var in struct{ Labels Labels }
 	err := m.Payload.Decode(&in)
 	if err == nil {
@@ -60,9 +82,7 @@ func (l *lobby) Call(c *part.Context, m *part.Message) {
 	default:
 		err = Refuse(protocol.CodeNotFound, "%s is a lobby: call list or find", c.Me.Topic)
 	}
-	if err != nil {
-		c.Outcome().Answer = refusal(err)
-	}
+	return err
 }
 
 func (l *lobby) update(c *part.Context, m *part.Message) error {
@@ -123,9 +143,7 @@ func (l *lobby) propose(c *part.Context, r reservation) {
 		}
 	}
 	if r.IsNew = topic == ""; r.IsNew {
-		l.last = max(l.last+1, c.Now().UnixMicro()) // with the clock, a lobby that lost its state does not open an old room
-		c.Changed()
-		topic = c.Me.Topic + strconv.FormatInt(l.last, 36)
+		topic = l.newTopic(c)
 	}
 	room.Sent++
 	r.Ticket = room.Sent
@@ -133,8 +151,20 @@ func (l *lobby) propose(c *part.Context, r reservation) {
 	c.Deliver(Address{Topic: topic}, reserveEvent, r)
 }
 
-// Delivered implements part.Deliverer: a room has given a seat, or has refused it.
+func (l *lobby) newTopic(c *part.Context) string {
+	l.last = max(l.last+1, c.Now().UnixMicro()) // with the clock, a lobby that lost its state does not open an old room
+	c.Changed()
+	return c.Me.Topic + strconv.FormatInt(l.last, 36)
+}
+
+// Delivered implements part.Deliverer: a room has given seats, or has refused them.
 func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
+	if d.Event == matchEvent && d.Code != protocol.CodeOK {
+		matchRefused(c, d)
+	}
+	if d.Event != reserveEvent {
+		return
+	}
 	var r reservation
 	if err := d.Payload.Decode(&r); err != nil {
 		return // never: the lobby has encoded it
@@ -157,8 +187,12 @@ func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
 }
 
 // Timer implements part.Timed.
-func (l *lobby) Timer(c *part.Context, _ string) {
-	c.Entries.Each(finders, func(e part.Entry) bool { c.Entries.Delete(finders, e.Key); return true })
+func (l *lobby) Timer(c *part.Context, name string) {
+	if name == finders {
+		c.Entries.Each(finders, func(e part.Entry) bool { c.Entries.Delete(finders, e.Key); return true })
+	} else if l.matchmaker != nil {
+		l.makeMatches(c)
+	}
 }
 
 // Snapshot implements part.Stater.

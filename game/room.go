@@ -16,8 +16,8 @@ func RoomOf[S any](list ...Handler[S, *RoomContext]) func(id string) Room {
 	return func(id string) Room {
 		r := &typedRoom[S]{newPart(l)}
 		switch {
-		case id == "" && l.open != nil:
-			return &lobby{seats: r.seats().capacity()}
+		case id == "" && (l.open != nil || l.matchmaker != nil):
+			return &lobby{seats: r.seats().capacity(), hasListings: l.open != nil, matchmaker: l.matchmaker}
 		case l.connection != nil:
 			return connectionRoom[S]{r}
 		}
@@ -53,6 +53,12 @@ func (r *typedRoom[S]) Call(c *part.Context, m *part.Message) {
 	case m.Once && m.Event == reserveEvent && r.open != nil:
 		r.ensure(ctx)
 		if err := r.reserve(ctx, m.Payload); err != nil {
+			refuse(c, err, true)
+		}
+		r.commit(c)
+	case m.Once && m.Event == matchEvent && r.matchmaker != nil:
+		r.ensure(ctx)
+		if err := r.beginMatch(ctx, readMatch(m.Payload)); err != nil {
 			refuse(c, err, true)
 		}
 		r.commit(c)

@@ -96,10 +96,11 @@ func (c *RoomContext) seat(isSpectator bool) error {
 		return nil
 	}
 	_, isInvited := c.raw.Entries.Get(invitations, c.Player())
-	switch {
+	_, isMatched := c.raw.Entries.Get(matchedTable, c.Player()) // such a player may come back, also in another session
+	switch isClosed := seats.InviteOnly || c.raw.Entries.Len(matchedTable) > 0; {
 	case isInvited:
 		c.raw.Entries.Delete(invitations, c.Player())
-	case seats.InviteOnly:
+	case isClosed && !isMatched:
 		return Refuse(protocol.CodeForbidden, "you need an invitation")
 	case c.freeSeats() < 0:
 		return errNoSeat

@@ -6,6 +6,7 @@ import (
 
 	"gamed/game"
 	"gamed/games/bank"
+	"gamed/games/cards"
 	"gamed/games/chat"
 	"gamed/games/duel"
 	"gamed/games/echo"
@@ -15,7 +16,7 @@ import (
 
 // All returns the games that every server has.
 func All() []game.Game {
-	return []game.Game{bank.Game(), chat.Game(), duel.Game(), echo.Game(), odds.Game(), trivia.Game()}
+	return []game.Game{bank.Game(), cards.Game(), chat.Game(), duel.Game(), echo.Game(), odds.Game(), trivia.Game()}
 }
 
 // With returns your games together with the built-in ones. A game of yours replaces a built-in one of the same name.

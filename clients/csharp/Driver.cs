@@ -66,7 +66,7 @@ sealed class Driver {
             case "connect": Connect((Map)c[1]); break;
             case "call": Answer(c[1], client.Call((string)c[2], (string)c[3], (Map)c[4])); break;
             case "cast": client.Cast((string)c[1], (string)c[2], (Map)c[3]); break;
-            case "join": Answer(c[1], client.Join((string)c[2], Handler((string)c[2]), (Map)c.ElementAtOrDefault(3))); break;
+            case "join": Answer(c[1], Join((string)c[2], (Map)c.ElementAtOrDefault(3))); break;
             case "clock": Report("clock", Math.Round((client.ServerTime - DateTime.UtcNow).TotalSeconds)); break;
             case "close": client.Close(); break;
             case "throw": throw new PlannedException();
@@ -76,6 +76,11 @@ sealed class Driver {
                 Report("planned");
                 break;
         }
+    }
+
+    async Task<Map> Join(string topic, Map payload) {
+        var answer = await client.Join(topic, Handler(topic), payload);
+        return answer.Flag(".sync") ? client.StateOf(topic) : answer;
     }
 
     Action<string, Map> Handler(string topic) => (e, payload) => {

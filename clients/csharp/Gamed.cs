@@ -64,6 +64,7 @@ namespace Gamed {
             public bool IsSent, IsCast, IsOutdated;
             public GamedException Refusal;           // the last answer that may be retried
             public Room Room;                        // of a join or leave
+            public Map Joined;                       // the answer to a join that waits for the room's first view
             public TaskCompletionSource<Map> Answer; // null for casts and for the client's own joins
         }
 
@@ -73,6 +74,9 @@ namespace Gamed {
             public bool IsWanted; // the app's last word was join, not leave
             public bool IsMember; // as far as the server has answered
             public byte[] Join;   // the join that the server accepted, to be repeated in a new session
+            public Map State;
+            public Pending Asking; // the last call for the whole view
+            public readonly Mirror Mirror = new Mirror();
         }
 
         // One connection. The times are those of Now; 0: not yet.
@@ -126,6 +130,7 @@ namespace Gamed {
         readonly Pace pace = new Pace();
         readonly Random random = new Random(Guid.NewGuid().GetHashCode());
         readonly List<Pending> calls = new List<Pending>(); // calls without a final answer and casts that wait, in the app's order
+        readonly List<Pending> joins = new List<Pending>(); // those that are answered, and wait for the room's first view
         readonly Dictionary<string, long> seen = new Dictionary<string, long>(); // topic → offset of the last push
         readonly Dictionary<string, Room> rooms = new Dictionary<string, Room>();
         readonly Queue<Action> callbacks = new Queue<Action>(); // the app's code runs only when the client's state is in order
@@ -172,12 +177,18 @@ namespace Gamed {
 
         /// <summary>Joins a topic. The handler gets each event and its payload. The event "state" has the topic's whole state:
         /// after the join, and again whenever pushes were missed. When the session was lost, the client repeats the join with its
-        /// payload. The event "lost" says that the topic refused that.</summary>
+        /// payload. The event "lost" says that the topic refused that.
+        /// If the game synchronizes its state, StateOf follows it. After each change comes the event "sync" with the keys "state" and
+        /// "changes". A change is the path to a value that was set or deleted; an empty one is the whole state.</summary>
         public Task<Map> Join(string topic, Action<string, Map> handler, Map payload = null) {
             var answer = Call(topic, "join", payload);
             if (!answer.IsFaulted) rooms[topic].Handler = handler;
             return answer;
         }
+
+        /// <summary>A joined topic's synchronized state, which Poll changes in place. In other games: what the last "state" event
+        /// said. It is null before the join has ended.</summary>
+        public Map StateOf(string topic) => rooms.TryGetValue(topic, out var room) ? room.State : null;
 
         /// <summary>Leaves a topic.</summary>
         public Task<Map> Leave(string topic) => Call(topic, "leave");
@@ -324,6 +335,7 @@ namespace Gamed {
             State = state;
             HangUp();
             rooms.Clear();
+            EndJoins(_ => true, why);
             foreach (var call in calls) callbacks.Enqueue(() => call.Answer?.SetException(why));
             calls.Clear();
             if (state == State.Lost) Raise(Lost, handler => handler(why));
@@ -332,6 +344,7 @@ namespace Gamed {
         // ---- time ----
 
         void ExpireCalls() {
+            if (joins.Count > 0) EndJoins(join => join.Deadline <= Now, new GamedException("timeout", "the room's state did not come"));
             for (Pending call; (call = calls.Find(c => c.Deadline <= Now)) != null;) {
                 string why = LastError == null ? "" : "; the last connection failed: " + LastError.Message;
                 var timeout = new GamedException("timeout", "no answer to " + call.Topic + " " + call.Event + why, LastError);
@@ -453,10 +466,37 @@ namespace Gamed {
             }
             Raise(Pushed, handler => handler(topic, name, payload));
             // The player's own stream has the topic "". Its payload says which topic it is about.
-            if (rooms.TryGetValue(topic != "" ? topic : payload.Text("topic"), out var room)) Deliver(room, name, payload);
+            if (!rooms.TryGetValue(topic != "" ? topic : payload.Text("topic"), out var room)) return;
+            if (topic != "" && name == "sync" && payload.ContainsKey("changes") && payload.ContainsKey("to")) Sync(room, payload);
+            else Deliver(room, name, payload);
         }
 
-        void Deliver(Room room, string name, Map payload) => Raise(room.Handler, handler => handler(name, payload));
+        void Deliver(Room room, string name, Map payload) {
+            if (name == "state" && payload.Flag(".sync")) return; // the whole view follows
+            if (name == "state") room.State = payload;
+            Raise(room.Handler, handler => handler(name, payload));
+        }
+
+        void Sync(Room room, Map push) {
+            if (!room.IsWanted) return;
+            if (!room.Mirror.Fits(push)) {
+                if (!calls.Contains(room.Asking)) calls.Add(room.Asking = Prepare(room.Topic, "sync", null));
+                return;
+            }
+            var changes = room.Mirror.Take(push);
+            if (changes == null) return;
+            room.State = room.Mirror.View;
+            if (!push.ContainsKey("from")) Deliver(room, "state", room.State);
+            Deliver(room, "sync", new Map { { "state", room.State }, { "changes", changes } });
+            EndJoins(join => join.Room == room, null);
+        }
+
+        void EndJoins(Predicate<Pending> these, GamedException error) {
+            foreach (var join in joins.FindAll(these)) {
+                joins.Remove(join);
+                Finish(join, error, join.Joined);
+            }
+        }
 
         // ---- calls ----
 
@@ -516,6 +556,16 @@ namespace Gamed {
         void Settle(Pending call, GamedException error, Map answer = null) {
             calls.Remove(call);
             if (call.Room != null) NoteOutcome(call, error, answer);
+            bool awaitsView = error == null && call.Room != null && call.Room.IsWanted && answer.Flag(".sync");
+            if (awaitsView && call.Room.Mirror.View == null) {
+                call.Joined = answer;
+                joins.Add(call);
+            } else {
+                Finish(call, error, answer);
+            }
+        }
+
+        void Finish(Pending call, GamedException error, Map answer) {
             if (error != null) callbacks.Enqueue(() => call.Answer?.SetException(error));
             else callbacks.Enqueue(() => call.Answer?.SetResult(answer));
         }
@@ -543,6 +593,7 @@ namespace Gamed {
                 if (room.IsWanted) Deliver(room, "state", answer);
             } else if (!room.IsMember && !calls.Exists(other => other.Room == room)) {
                 rooms.Remove(room.Topic);
+                EndJoins(join => join.Room == room, error);
                 if (call.Answer == null) Deliver(room, "lost", new Map { { "code", error.Code } });
             }
         }
@@ -580,6 +631,71 @@ namespace Gamed {
         public List<object> List(string key) => Get(key) as List<object> ?? new List<object>();
         public Map Sub(string key) => Get(key) as Map ?? new Map();
         internal static Map Of(object v) => v as Map ?? new Map { { "value", v } }; // a payload that is no map
+    }
+
+    // The client's copy of a room's view. docs/PROTOCOL.md describes the pushes.
+    sealed class Mirror {
+        readonly List<Map> parts = new List<Map>(); // the pushes of a sync whose last part has not come yet
+        long version = -1;
+
+        public Map View { get; private set; }
+
+        public bool Fits(Map push) {
+            if (push.Int("part") > 0) {
+                return push.Int("part") == parts.Count && push.Int("to") == parts[0].Int("to") && push.Int("from") == parts[0].Int("from");
+            }
+            parts.Clear();
+            return !push.ContainsKey("from") || push.Int("from") == version;
+        }
+
+        // Takes a push that fits. Returns the paths of the values that have changed, or null if more parts have to come.
+        public List<object> Take(Map push) {
+            parts.Add(push);
+            if (push.Flag("more")) return null;
+            var paths = new List<object>();
+            foreach (List<object> change in parts.SelectMany(part => part.List("changes"))) {
+                var path = (List<object>)change[0];
+                if (change.Count == 3) PutRows(path, (List<object>)change[1], (List<object>)change[2], paths);
+                else if (change.Count == 2) Put(path, change[1]);
+                else Delete(path);
+                if (change.Count < 3) paths.Add(path);
+            }
+            parts.Clear();
+            version = push.Int("to");
+            return push.ContainsKey("from") ? paths : new List<object> { new List<object>() };
+        }
+
+        object At(IEnumerable<object> path) =>
+            path.Aggregate((object)View, (value, step) => step is string key ? ((Map)value)[key] : ((List<object>)value)[Index(step)]);
+
+        static int Index(object step) => (int)(long)step;
+
+        void Put(List<object> path, object value) {
+            object parent = At(path.Take(path.Count - 1)), step = path.LastOrDefault();
+            if (step == null) View = (Map)value;
+            else if (parent is Map map) map[(string)step] = value;
+            else if (Index(step) == ((List<object>)parent).Count) ((List<object>)parent).Add(value);
+            else ((List<object>)parent)[Index(step)] = value;
+        }
+
+        void Delete(List<object> path) {
+            var parent = At(path.Take(path.Count - 1));
+            if (parent is Map map) map.Remove((string)path.Last());
+            else ((List<object>)parent).RemoveAt(Index(path.Last()));
+        }
+
+        void PutRows(List<object> path, List<object> fields, List<object> rows, List<object> paths) {
+            var keys = (At(path) as Map)?.Keys.OrderBy(key => key.Length).ThenBy(key => key, StringComparer.Ordinal).ToList();
+            for (int i = 0, place = 0; i < rows.Count;) {
+                place += Index(rows[i++]);
+                foreach (List<object> field in fields) {
+                    var full = new List<object>(path) { keys != null ? keys[place] : (object)(long)place };
+                    full.AddRange(field);
+                    Put(full, rows[i++]);
+                    paths.Add(full);
+                }
+            }
+        }
     }
 
     static class Kind {

@@ -59,6 +59,8 @@ export class Client {
 export interface Handlers {
   /** The topic's whole state: after the join, and again whenever pushes were missed. */
   state?: (state: Payload) => void;
+  /** The synchronized state has changed. Each change is the path to a value that was set or deleted; [] is the whole state. */
+  sync?: (update: { state: Payload; changes: (string | number)[][] }) => void;
   /** The session was lost, and the topic does not let the player in again. */
   lost?: (error: GamedError) => void;
   [event: string]: ((payload: Payload) => void) | undefined;
@@ -67,7 +69,7 @@ export interface Handlers {
 export class Room {
   private constructor();
   readonly topic: string;
-  /** What the last `state` event said. */
+  /** The synchronized state, which the client changes in place. In other games: what the last `state` event said. */
   readonly state: Payload;
   call(event: string, payload?: Payload): Promise<Payload>;
   cast(event: string, payload?: Payload): boolean;

@@ -9,6 +9,7 @@
 
 const [HELLO, WELCOME, CALL, REPLY, PUSH, PING, PONG, GOAWAY, BYE] = [1, 2, 3, 4, 5, 6, 7, 8, 9];
 
+const TIMEOUT_MS = 30000; // for a call, unless the app says otherwise
 const CONNECT_MS = 8000; // from dialling to WELCOME; the server may need 5 s of it while a node fails
 const LEARNED_MS = 3000; // to open a socket to an address that the server named; a firewall may drop the attempt
 const SILENCE_MS = 2000; // a server that is silent for so long while a call is open gets a PING …
@@ -112,12 +113,13 @@ export class Client {
   }
 
   /** Joins a topic. `handlers` has a function for each event of the topic. `state` is called with the topic's whole state: after
-   * the join, and again whenever pushes were missed. When the session was lost, the client repeats the join with its payload. */
+   * the join, and again whenever pushes were missed. When the session was lost, the client repeats the join with its payload.
+   * If the game synchronizes its state, `room.state` follows it, and `sync` is called with { state, changes } after each change. */
   async join(topic, handlers, payload) {
     const answer = this.call(topic, "join", payload);
     const room = this._rooms.get(topic);
     if (room) room._handlers = handlers || {};
-    await answer;
+    if (isSynced(await answer)) await room._awaitView(this._options.timeout || TIMEOUT_MS);
     return room;
   }
 
@@ -221,6 +223,7 @@ export class Client {
     clearTimeout(this._dialTimer);
     clearTimeout(this._flushTimer);
     this._hangUp();
+    for (const room of this._rooms.values()) room._endWaits(error);
     this._rooms.clear();
     for (const call of this._calls.splice(0)) call.reject(error);
     if (state === "lost") this._emit("lost", error);
@@ -359,7 +362,8 @@ export class Client {
     this._emit("push", { topic, event, payload });
     // The player's own stream has the topic "". Its payload says which topic it is about.
     const room = this._rooms.get(topic || (payload && payload.topic));
-    if (room) room._deliver(event, payload);
+    if (room && topic && isSyncPush(event, payload)) room._sync(payload);
+    else if (room) room._deliver(event, payload);
   }
 
   _emit(event, detail) {
@@ -368,7 +372,7 @@ export class Client {
 
   // ---- calls ----
 
-  _prepare(topic, event, payload = {}, timeout = this._options.timeout || 30000) {
+  _prepare(topic, event, payload = {}, timeout = this._options.timeout || TIMEOUT_MS) {
     if (this._hasEnded()) throw new GamedError("closed", "the client has ended");
     // The server ends the session of a client that sends such frames.
     if (typeof topic !== "string" || typeof event !== "string") throw new GamedError("invalid", "topic and event must be strings");
@@ -460,6 +464,7 @@ export class Client {
       if (room._isWanted) room._deliver("state", answer);
     } else if (!room._isMember && !this._calls.some((other) => other.room === room)) {
       this._rooms.delete(room.topic);
+      room._endWaits(error);
       if (call.isRejoin) room._deliver("lost", error);
     }
   }
@@ -487,12 +492,15 @@ export class Client {
 export class Room {
   constructor(client, topic) {
     this.topic = topic;
-    this.state = null; // what join or the last `state` event said
+    this.state = null; // the synchronized state; in other games what join or the last `state` event said
     this._client = client;
     this._handlers = {};
     this._isWanted = true; // the app's last word was join, not leave
     this._isMember = false; // as far as the server has answered
     this._join = null; // the join that the server accepted, to be repeated in a new session
+    this._mirror = new Mirror();
+    this._isAsking = false; // for the whole view
+    this._waits = []; // of joins, for the first view
   }
 
   call(event, payload) {
@@ -508,8 +516,100 @@ export class Room {
   }
 
   _deliver(event, payload) {
+    if (event === "state" && isSynced(payload)) return; // the whole view follows
     if (event === "state") this.state = payload;
     if (this._handlers[event]) guard((value) => this._handlers[event](value), payload);
+  }
+
+  _sync(push) {
+    if (!this._isWanted) return;
+    if (!this._mirror.fits(push)) return this._askForView();
+    const changes = this._mirror.take(push);
+    if (!changes) return;
+    this.state = this._mirror.view;
+    this._endWaits();
+    if (push.from === undefined) this._deliver("state", this.state);
+    this._deliver("sync", { state: this.state, changes });
+  }
+
+  _askForView() {
+    if (this._isAsking) return;
+    this._isAsking = true;
+    const done = () => (this._isAsking = false);
+    this.call("sync").then(done, done);
+  }
+
+  _awaitView(timeout) {
+    if (this._mirror.view || !this._isWanted) return undefined;
+    return new Promise((resolve, reject) => {
+      const timer = setTimeout(() => reject(new GamedError("timeout", `the state of ${this.topic} did not come`)), timeout);
+      this._waits.push((error) => {
+        clearTimeout(timer);
+        if (error) reject(error);
+        else resolve();
+      });
+    });
+  }
+
+  _endWaits(error) {
+    for (const end of this._waits.splice(0)) end(error);
+  }
+}
+
+// ---- synchronized state: see docs/PROTOCOL.md ----
+
+const isSynced = (answer) => Boolean(answer && answer[".sync"]);
+const isSyncPush = (event, payload) => event === "sync" && payload && Array.isArray(payload.changes) && "to" in payload;
+
+// The client's copy of a room's view.
+class Mirror {
+  constructor() {
+    this.view = null;
+    this._version = null;
+    this._parts = []; // the pushes of a sync whose last part has not come yet
+  }
+
+  fits({ from, to, part }) {
+    if (part) return part === this._parts.length && to === this._parts[0].to && from === this._parts[0].from;
+    this._parts = [];
+    return from === undefined || from === this._version;
+  }
+
+  // Takes a push that fits. Returns the paths of the values that have changed, or null if more parts have to come.
+  take(push) {
+    this._parts.push(push);
+    if (push.more) return null;
+    const changes = this._parts.splice(0).flatMap((part) => part.changes);
+    const paths = changes.flatMap((change) => (change.length === 3 ? this._putRows(...change) : [this._put(...change)]));
+    this._version = push.to;
+    return push.from === undefined ? [[]] : paths;
+  }
+
+  _at(path) {
+    return path.reduce((value, step) => value[step], this.view);
+  }
+
+  // Sets a value, or deletes it if there is none.
+  _put(path, value) {
+    const parent = this._at(path.slice(0, -1));
+    const step = path[path.length - 1];
+    if (!path.length) this.view = value;
+    else if (value === undefined && Array.isArray(parent)) parent.splice(step, 1);
+    else if (value === undefined) delete parent[step];
+    // An assignment would not do: a player may have the name __proto__.
+    else Object.defineProperty(parent, step, { value, writable: true, enumerable: true, configurable: true });
+    return path;
+  }
+
+  _putRows(path, fields, rows) {
+    const parent = this._at(path);
+    const keys = Array.isArray(parent) ? null : Object.keys(parent).sort((a, b) => a.length - b.length || (a < b ? -1 : 1));
+    const paths = [];
+    for (let i = 0, place = 0; i < rows.length; ) {
+      place += rows[i++];
+      for (const field of fields) paths.push(this._put([...path, keys ? keys[place] : place, ...field], rows[i++]));
+    }
+    return paths;
   }
 }
 

@@ -156,10 +156,14 @@ class Client:
 
         The event "state" carries the topic's whole state: after the join, and again whenever pushes were missed. When the session
         was lost, the client repeats the join with its payload. The event "lost" says that the topic refused that.
+
+        If the game synchronizes its state, `room.state` follows it. After each change comes the event "sync" with
+        {"state": …, "changes": […]}. A change is the path to a value that was set or deleted; [] is the whole state.
         """
         call = self._begin(topic, "join", payload, None)
         call.room._on_event = on_event
-        await self._outcome(call)
+        if _field(await self._outcome(call), ".sync"):
+            await call.room._await_view(self._timeout)
         return call.room
 
     # ---- connection ----
@@ -263,6 +267,8 @@ class Client:
         self._hang_up()
         for task in self._tasks:
             task.cancel()
+        for room in self._rooms.values():
+            room._end_waits(error)
         self._rooms.clear()
         calls, self._calls = self._calls, []
         for call in calls:
@@ -411,7 +417,9 @@ class Client:
         _guard(self._on_push, topic, event, payload)
         # The player's own stream has the topic "". Its payload says which topic it is about.
         room = self._rooms.get(topic or str(_field(payload, "topic")))
-        if room:
+        if room and topic and event == "sync" and isinstance(_field(payload, "changes"), list) and "to" in payload:
+            room._sync(payload)
+        elif room:
             room._deliver(event, payload)
 
     # ---- calls ----
@@ -534,6 +542,7 @@ class Client:
                 room._deliver("state", answer)
         elif not room._is_member and not any(other.room is room for other in self._calls):
             self._rooms.pop(room.topic, None)
+            room._end_waits(error)
             if not call.answer:  # the client's own join
                 room._deliver("lost", error)
 
@@ -561,7 +570,7 @@ class Client:
 
 
 class Room:
-    """A topic that the player has joined. `state` is what join or the last "state" event said."""
+    """A topic that the player has joined. `state` is the synchronized state, or else what the last "state" event said."""
 
     def __init__(self, client, topic):
         self.topic = topic
@@ -571,6 +580,10 @@ class Room:
         self._is_wanted = True  # the app's last word was join, not leave
         self._is_member = False  # as far as the server has answered
         self._join = None  # the join that the server accepted, to be repeated in a new session
+        self._mirror = _Mirror()
+        self._asking = None  # the last call for the whole view
+        self._has_view = asyncio.Event()  # also set when no view will come any more
+        self._failure = None  # why none will come
 
     async def call(self, event, payload=None, timeout=None):
         return await self._client.call(self.topic, event, payload, timeout)
@@ -583,8 +596,96 @@ class Room:
 
     def _deliver(self, event, payload):
         if event == "state":
+            if _field(payload, ".sync"):
+                return  # the whole view follows
             self.state = payload
         _guard(self._on_event, event, payload)
+
+    def _sync(self, push):
+        if not self._is_wanted:
+            return
+        if not self._mirror.fits(push):
+            if self._asking not in self._client._calls:
+                self._asking = self._client._prepare(self.topic, "sync")
+                self._client._calls.append(self._asking)
+                self._client._flush()
+            return
+        changes = self._mirror.take(push)
+        if changes is None:
+            return
+        self.state = self._mirror.view
+        self._has_view.set()
+        if "from" not in push:
+            self._deliver("state", self.state)
+        self._deliver("sync", {"state": self.state, "changes": changes})
+
+    async def _await_view(self, timeout):
+        try:
+            if self._is_wanted:
+                await asyncio.wait_for(self._has_view.wait(), timeout)
+        except asyncio.TimeoutError:
+            raise GamedError("timeout", f"the state of {self.topic} did not come") from None
+        if self._failure:
+            raise self._failure
+
+    def _end_waits(self, error):
+        if not self._has_view.is_set():
+            self._failure = error
+            self._has_view.set()
+
+
+class _Mirror:
+    """The client's copy of a room's view. docs/PROTOCOL.md describes the pushes."""
+
+    def __init__(self):
+        self.view = self._version = None
+        self._parts = []  # the pushes of a sync whose last part has not come yet
+
+    def fits(self, push):
+        if push.get("part"):
+            return push["part"] == len(self._parts) and all(push.get(key) == self._parts[0].get(key) for key in ("from", "to"))
+        self._parts = []
+        return "from" not in push or push["from"] == self._version
+
+    def take(self, push):
+        """Takes a push that fits. Returns the paths of the values that have changed, or None if more parts have to come."""
+        self._parts.append(push)
+        if push.get("more"):
+            return None
+        paths = []
+        for change in (change for part in self._parts for change in part["changes"]):
+            paths += self._put_rows(*change) if len(change) == 3 else [self._put(*change)]
+        self._parts, self._version = [], push["to"]
+        return paths if "from" in push else [[]]
+
+    def _at(self, path):
+        value = self.view
+        for step in path:
+            value = value[step]
+        return value
+
+    def _put(self, path, *value):
+        """Sets a value, or deletes it if there is none."""
+        parent = self._at(path[:-1])
+        if not path:
+            self.view = value[0]
+        elif not value:
+            del parent[path[-1]]
+        elif path[-1] == len(parent):
+            parent.append(value[0])
+        else:
+            parent[path[-1]] = value[0]
+        return path
+
+    def _put_rows(self, path, fields, rows):
+        parent = self._at(path)
+        steps = range(len(parent)) if isinstance(parent, list) else sorted(parent, key=lambda key: (len(key), key))
+        paths, place = [], 0
+        for start in range(0, len(rows), 1 + len(fields)):
+            place += rows[start]
+            for i, field in enumerate(fields, start + 1):
+                paths.append(self._put([*path, steps[place], *field], rows[i]))
+        return paths
 
 
 class _Call:

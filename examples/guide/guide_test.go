@@ -275,6 +275,41 @@ func TestThePageShowsTheseExamples(t *testing.T) {
 	}
 }
 
+type pond struct {
+	Fish  map[string]fish   // by id
+	Baits map[string]string // by player: a secret
+}
+
+type fish struct{ X, Y float32 }
+
+type sight struct {
+	Fish map[string]fish
+	Bait string
+}
+
+func (p pond) sight(c *game.RoomContext) sight { return sight{p.Fish, p.Baits[c.Player()]} }
+
+func (p *pond) cast(c *game.RoomContext, in struct{ Bait string }) (game.None, error) {
+	p.Baits[c.Player()] = in.Bait
+	p.Fish["carp"] = fish{X: p.Fish["carp"].X + 1}
+	return game.None{}, nil
+}
+
+var ponds = game.Game{Name: "pond", Room: game.RoomOf(game.Sync(pond.sight), game.On("cast", (*pond).cast))}
+
+func TestPond(t *testing.T) {
+	w := gametest.New(t, ponds)
+	ann, bob := w.Player("ann"), w.Player("bob")
+	ann.OK("pond:a", "join", nil)
+	bob.OK("pond:a", "join", nil)
+	bob.Drop()
+	ann.OK("pond:a", "cast", gametest.JSON(`{"bait":"worm"}`))
+	bob.Resume()
+	if got := bob.State("pond:a").String(); got != `{"bait":"","fish":{"carp":{"x":1.0,"y":0.0}}}` {
+		t.Errorf("bob sees %s", got)
+	}
+}
+
 const emoted game.Event[emote] = "emoted"
 
 type emote struct {
@@ -285,6 +320,39 @@ type emote struct {
 func show(_ *game.None, c *game.RoomContext, in emote) (game.None, error) {
 	emoted.Broadcast(c, emote{c.Player(), in.Face})
 	return game.None{}, nil
+}
+
+type entry struct {
+	Track string `limit:"1..20"`
+}
+
+// fours fills races of four on each track. After ten seconds two players are enough.
+func fours(waiting []game.Ticket[entry]) (matches [][]game.Ticket[entry]) {
+	forming, players := map[string][]game.Ticket[entry]{}, map[string]int{}
+	for _, t := range waiting {
+		track := t.Wishes[0].Track
+		if players[track]+len(t.Players) > 4 {
+			continue
+		}
+		forming[track], players[track] = append(forming[track], t), players[track]+len(t.Players)
+		if players[track] == 4 || players[track] >= 2 && t.Waited > 10*time.Second {
+			matches = append(matches, forming[track])
+			forming[track], players[track] = nil, 0
+		}
+	}
+	return matches
+}
+
+var karts = game.Game{Name: "kart", Room: game.RoomOf(game.Matchmaker[game.None](fours, nil))}
+
+func TestKarts(t *testing.T) {
+	w := gametest.New(t, karts)
+	w.Player("ann").OK("kart:", "queue", gametest.JSON(`{"track":"beach","party":["bob"]}`))
+	w.Player("bob").OK("kart:", "queue", gametest.JSON(`{"track":"beach","party":["ann"]}`))
+	w.Player("cat").OK("kart:", "queue", entry{"beach"})
+	w.Player("dan").OK("kart:", "queue", entry{"beach"})
+	w.Advance(time.Second)
+	w.Player("dan").OK(w.Player("dan").Push("matched").Text("topic"), "join", nil)
 }
 
 const opened game.Event[motion] = "opened"

@@ -6,9 +6,8 @@
 //	strike           → {hit}    hits the nearest enemy within reach, twice a second at most
 //	invite {player}             reserves a seat for a friend
 //
-// Twenty times a second each team gets the push "tick" with its own positions. Enemies' positions never leave the server, so a changed
-// client cannot show them. A fighter only senses how near the closest enemy is. Everybody gets "hit" and "won". top on "duel:ranks"
-// lists the best players.
+// room.state has the score and the own team; the push "tick" has the team too. Enemies' positions never leave the server: a fighter only
+// senses how near the closest one is. Everybody gets "hit" and "won". top on "duel:ranks" lists the best players.
 package duel
 
 import (
@@ -59,6 +58,7 @@ func Game() game.Game {
 		game.OnJoin((*match).join),
 		game.OnLeave((*match).leave),
 		game.View(match.view),
+		game.Sync(match.view),
 		game.OnTick((*match).tick),
 		game.On("move", (*match).move),
 		game.On("strike", (*match).strike),
@@ -80,12 +80,13 @@ type match struct {
 	Fighters []fighter
 }
 
+// fighter is a player in a match. Near says within how many reaches the nearest enemy is; 0: there is none.
 type fighter struct {
 	Name         string
-	Team         int
-	X, Y, DX, DY int
-	Moves        int // how many the server has executed; a client that predicts its position needs that
-	Ready        int // the tick from which the fighter can strike
+	X, Y, Near   int
+	Team, DX, DY int `json:"-"`
+	Moves        int `json:"-"` // how many the server has executed; a client that predicts its position needs that
+	Ready        int `json:"-"` // the tick from which the fighter can strike
 }
 
 // maxLabels is the most bytes that the names and values of a match's labels may have. Clients choose them, and can open 128 matches each.
@@ -133,9 +134,16 @@ type view struct {
 	Team        string
 	Score       [2]int
 	Size, Reach int
+	Mates       []fighter
 }
 
-func (m match) view(c *game.RoomContext) view { return view{c.Group(c.Player()), m.Score, size, reach} }
+func (m match) view(c *game.RoomContext) view {
+	return view{c.OwnGroup(), m.Score, size, reach, m.mates(c.OwnGroup())}
+}
+
+func (m match) mates(team string) []fighter {
+	return slices.DeleteFunc(slices.Clone(m.Fighters), func(f fighter) bool { return teams[f.Team] != team })
+}
 
 type direction struct {
 	DX, DY int `limit:"-1..1" msgpack:",optional"`
@@ -154,14 +162,7 @@ func (m *match) move(c *game.RoomContext, in direction) (moved, error) {
 type Tick struct {
 	Tick  int
 	AtUS  int64 // the server's time, in microseconds
-	Mates []Mate
-}
-
-// Mate is what a team knows of one of its fighters.
-type Mate struct {
-	Name string
-	X, Y int
-	Near int // the nearest enemy is within so many reaches; 0: there is none
+	Mates []fighter
 }
 
 func (m *match) tick(c *game.RoomContext) {
@@ -170,19 +171,15 @@ func (m *match) tick(c *game.RoomContext) {
 		f := &m.Fighters[i]
 		f.X, f.Y = min(max(f.X+f.DX*speed, 0), size), min(max(f.Y+f.DY*speed, 0), size)
 	}
-	for team, group := range teams {
-		push := Tick{m.Tick, c.Now().UnixMicro(), make([]Mate, 0, seats/2)}
-		for _, f := range m.Fighters {
-			if f.Team == team {
-				_, near := m.nearest(&f)
-				push.Mates = append(push.Mates, Mate{f.Name, f.X, f.Y, near})
-			}
-		}
-		tickEvent.Broadcast(c, push, game.To(group), game.Latest("tick"))
+	for i := range m.Fighters {
+		_, m.Fighters[i].Near = m.nearest(&m.Fighters[i])
+	}
+	for _, team := range teams {
+		tickEvent.Broadcast(c, Tick{m.Tick, c.Now().UnixMicro(), m.mates(team)}, game.To(team), game.Latest("tick"))
 	}
 }
 
-// nearest returns the nearest enemy, and its distance as in Mate.Near.
+// nearest returns the nearest enemy, and its distance as in fighter.Near.
 func (m *match) nearest(f *fighter) (enemy *fighter, near int) {
 	least := math.Inf(1)
 	for i, other := range m.Fighters {
@@ -226,10 +223,8 @@ func (m *match) strike(c *game.RoomContext, _ game.None) (struck, error) {
 
 func (m *match) win(c *game.RoomContext, team int) {
 	v := victory{Team: teams[team]}
-	for _, f := range m.Fighters {
-		if f.Team == team {
-			v.Players = append(v.Players, f.Name)
-		}
+	for _, f := range m.mates(v.Team) {
+		v.Players = append(v.Players, f.Name)
 	}
 	wonEvent.Broadcast(c, v)
 	wonEvent.Deliver(c, game.Address{Topic: Ranks}, v)

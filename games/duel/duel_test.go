@@ -3,6 +3,8 @@ package duel
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -47,13 +49,17 @@ func TestTenPlayAndEachSeesOnlyTheOwnTeam(t *testing.T) {
 		if len(got) != 20 || len(got[19].Mates) != 5 {
 			t.Fatalf("%s got %v", name, got)
 		}
+		var state view
+		if err := w.Player(name).State(topic).Payload.Decode(&state); err != nil || !slices.Equal(state.Mates, got[19].Mates) {
+			t.Errorf("%s has the state %v after the tick %v: %v", name, state, got[19], err)
+		}
 		for _, mate := range got[19].Mates {
 			if teamOf[mate.Name] != team {
 				t.Errorf("%s sees the enemy %s", name, mate.Name)
 			}
 		}
 	}
-	if got := late.Pushes(); len(got) > 0 {
+	if got := fmt.Sprint(late.Pushes()); strings.Contains(got, "name") || strings.Contains(got, "tick") {
 		t.Errorf("the spectator sees %v", got)
 	}
 }

@@ -3,6 +3,7 @@ package player
 import (
 	"encoding/binary"
 	"slices"
+	"strings"
 	"time"
 
 	"gamed/internal/entity"
@@ -168,7 +169,7 @@ func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
 		return
 	}
 	if pt == nil {
-		if g.Room == nil {
+		if g.Room == nil || strings.HasPrefix(event, ".") { // such events come only from player parts
 			p.fail(ref, protocol.CodeNotFound, -1, "no such event")
 			return
 		}
@@ -185,6 +186,8 @@ func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
 		p.fail(ref, protocol.CodeNotFound, -1, "no such event")
 	case out.CatchUp:
 		p.catchUp(w, c)
+	case out.Rewritten != nil:
+		p.forwardAs(w, c, out.Rewritten.Event, out.Rewritten.Payload)
 	case out.Forward:
 		p.forward(w, ref, pt.Topic, event, c.Payload)
 	case out.Deferred:
@@ -240,7 +243,9 @@ func (p *Entity) target(topic []byte) (pt *entity.Part, g *part.Game, fail *part
 	if !ok {
 		return nil, nil, &noTopic
 	}
-	g = p.deps.Games[string(name)]
+	if g = p.deps.Games[string(name)]; string(topic) == part.PushTopic {
+		g = &pushGame
+	}
 	if g == nil {
 		return nil, nil, &noGame
 	}

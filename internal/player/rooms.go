@@ -67,12 +67,20 @@ func (p *Entity) forward(w *shard.Worker, ref uint64, topic, event string, paylo
 	p.opened(ref, o)
 }
 
+// forwardAs forwards something else under the ref of a client's call. It returns the open call; nil: there is none.
+func (p *Entity) forwardAs(w *shard.Worker, c *protocol.Call, event string, payload []byte) *openCall {
+	p.forward(w, c.Ref, string(c.Topic), event, payload)
+	i := p.session.findOpen(c.Ref)
+	if i < 0 {
+		return nil
+	}
+	p.session.open[i].sum = fingerprint(c) // by which the client's call is recognized when it comes again
+	return &p.session.open[i]
+}
+
 // catchUp asks the room for its brief under the ref of a client's call, see part.Context.CatchUp.
 func (p *Entity) catchUp(w *shard.Worker, c *protocol.Call) {
-	p.forward(w, c.Ref, string(c.Topic), part.BriefEvent, c.Payload) // with the payload, so that maxPassed bounds it
-	if i := p.session.findOpen(c.Ref); i >= 0 {
-		o := &p.session.open[i]
-		o.sum = fingerprint(c)
+	if o := p.forwardAs(w, c, part.BriefEvent, c.Payload); o != nil { // with the payload, so that maxPassed bounds it
 		o.room.behind = &protocol.Call{Ref: c.Ref, Topic: slices.Clone(c.Topic), Event: slices.Clone(c.Event), Payload: o.room.payload}
 	}
 }

@@ -97,7 +97,8 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message) (
 		}
 	}
 	// If a join is sent again, the player is a member already and nothing changes. So its answer, which may be long, need not be kept.
-	if did && !out.Deferred && answer.Code.Class() != protocol.ClassRetry && flags&envelope.FlagJoined == 0 {
+	isJoin := flags.Has(envelope.FlagJoined) && (m.Event == part.JoinEvent || done.left == me)
+	if did && !out.Deferred && answer.Code.Class() != protocol.ClassRetry && !isJoin {
 		h.keep(w.Now(), me, e, answer)
 	}
 	if did && !out.Deferred && flags&envelope.FlagJoined != 0 {

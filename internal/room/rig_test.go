@@ -49,7 +49,8 @@ type rig struct {
 	workers *shard.Workers
 	pair    *replicatest.Pair
 	pool    *tasks.Pool
-	ref     uint64 // the ref of the last call that the method as made
+	games   map[string]*part.Game // a test may change them before its first message
+	ref     uint64                // the ref of the last call that the method as made
 
 	mu     sync.Mutex // guards what follows
 	table  *shard.Table
@@ -83,7 +84,7 @@ func newRig(t *testing.T) *rig {
 	d.Games[g.Name] = &g
 	d.Tasks = tasks.New(tasks.Options{Games: d.Games, Answer: func(e *envelope.Envelope) error { return r.workers.Post(e) }, Dead: d.Dead,
 		Log: d.Log})
-	r.pool = d.Tasks
+	r.pool, r.games = d.Tasks, d.Games
 	local := &Local{}
 	refused := func(e *envelope.Envelope, _ error) {
 		if e.Kind < envelope.Push || e.Kind > envelope.RollCall {

@@ -170,10 +170,12 @@ func (h *Home) syncMembers(w *shard.Worker, members []*member, compute func(*mem
 		if now == nil {
 			scope := compute(m)
 			now = intern(byVersion, h.local.view, m.view)
-			if scope == part.ScopeRoom {
+			switch scope {
+			case part.ScopeRoom:
 				common = now
-			} else if scope == part.ScopeGroup {
+			case part.ScopeGroup:
 				byGroup[m.group] = now
+			case part.ScopeMember:
 			}
 		}
 		if m.view != nil && bytes.Equal(m.view.Bytes, now.Bytes) {

@@ -54,7 +54,9 @@ func follow(t *testing.T, d *Differ, m *Mirror, old, now *View) (parts [][]byte,
 }
 
 func TestChanges(t *testing.T) {
-	things := func(first, last string) string { return "[" + first + strings.Repeat(`,{"x":0,"y":0}`, many) + "," + last + "]" }
+	things := func(first, last string) string {
+		return "[" + first + strings.Repeat(`,{"x":0,"y":0}`, many) + "," + last + "]"
+	}
 	for _, c := range []struct{ old, now, changes, paths string }{
 		{`{"a":1,"b":2}`, `{"a":1,"b":null}`, `[[["b"],null]]`, `[[b]]`},
 		{`{"a":1,"b":2}`, `{"b":2,"c":{"d":1}}`, `[[["a"]],[["c"],{"d":1}]]`, `[[a] [c]]`},
@@ -99,7 +101,9 @@ func randomValue(r *rand.Rand, depth int) any {
 	return protocol.AppendInt(nil, r.Int64N(1000))
 }
 
-func randomKey(r *rand.Rand) string { return []string{"", "é", fmt.Sprint(r.IntN(999))}[min(r.IntN(200), 2)] }
+func randomKey(r *rand.Rand) string {
+	return []string{"", "é", fmt.Sprint(r.IntN(999))}[min(r.IntN(200), 2)]
+}
 
 func mutate(r *rand.Rand, v any, depth int) any {
 	switch v := v.(type) {

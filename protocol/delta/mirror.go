@@ -20,7 +20,7 @@ type Mirror struct {
 	root    any // map[string]any, []any, or []byte: any other value, encoded
 	version string
 	parts   [][]any // the changes of a sync whose last part has not come yet
-	coming  string  // the version that they lead to
+	coming  string  // the versions that they lead from and to
 }
 
 // HasView reports whether the whole view has come once.
@@ -39,12 +39,12 @@ func (m *Mirror) Take(payload []byte) (changed []Path, err error) {
 		return nil, nil
 	}
 	part := max(number(p["part"]), 0)
-	if part == 0 {
-		m.parts, m.coming = nil, string(to)
-	}
 	from, isDifference := p["from"].([]byte)
-	if part != len(m.parts) || m.coming != string(to) || isDifference && string(from) != m.version {
-		m.parts = nil
+	coming := string(from) + string(to)
+	if part == 0 {
+		m.parts, m.coming = nil, coming
+	}
+	if part != len(m.parts) || m.coming != coming || isDifference && string(from) != m.version {
 		return nil, ErrGap
 	}
 	if m.parts = append(m.parts, changes); p["more"] != nil {
@@ -69,6 +69,9 @@ func (m *Mirror) apply(changed []Path, change []any) ([]Path, error) {
 		return nil, ErrGap
 	}
 	at := pathOf(change[0])
+	if len(change) == 1 && len(at) == 0 { // the view itself cannot be deleted
+		return nil, ErrGap
+	}
 	if len(change) < 3 {
 		var value any
 		if len(change) == 2 {

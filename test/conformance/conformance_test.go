@@ -106,7 +106,7 @@ const blocking = "blocked"
 // dialectsFor returns the plays of a transcript by their names. Transcripts about bytes are played in all dialects of the library.
 func (lib library) dialectsFor(script string) map[string]Dialect {
 	plays := map[string]Dialect{script: {Prefix: lib.prefix}}
-	if lib.name == "own" || !slices.Contains([]string{"values", "slow", "part", "garbage", "guest", "login", "heavy"}, script) {
+	if lib.name == "own" || !slices.Contains([]string{"values", "slow", "part", "garbage", "guest", "login", "heavy", "sync"}, script) {
 		return plays
 	}
 	plays[script+"-msgpack"] = Dialect{Prefix: lib.prefix, Msgpack: true}

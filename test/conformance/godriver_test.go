@@ -16,6 +16,7 @@ import (
 	"gamed/client"
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/protocol/delta"
 )
 
 // goDriver runs the driver of the Go client inside the test.
@@ -185,7 +186,7 @@ func (g *goClient) connect(c command) {
 			return *token, nil
 		}
 	}
-	opt.OnPush = g.pushed
+	opt.OnPush, opt.OnSync = g.pushed, g.synced
 	opt.OnConnect = func(c client.Connected) { g.see("connected", map[string]any{"resumed": c.Resumed, "node": c.Node}) }
 	opt.OnTopicLost = func(lost client.TopicLost) { g.see("left", lost.Topic, codeOf(lost.Err)) }
 	opt.OnError = func(err error) {
@@ -215,6 +216,9 @@ func (g *goClient) connect(c command) {
 // pushed reports a push. Pushes come in callbacks, and the answer to join comes in the call. This app waits for the answer to its first
 // join before it looks at the pushes.
 func (g *goClient) pushed(p client.Push) {
+	if fields := p.Payload.Fields(); fields.Has(delta.Marker) || p.Event == delta.Event && fields.Has("changes") {
+		return // synced reports them
+	}
 	if p.Event == "state" {
 		g.mu.Lock()
 		g.isOutdated[p.Topic] = true
@@ -229,6 +233,13 @@ func (g *goClient) pushed(p client.Push) {
 		g.mu.Unlock()
 	}
 	g.see("push", p.Topic, p.Event, p.Payload)
+}
+
+func (g *goClient) synced(s client.Sync) {
+	if len(s.Changes[0]) == 0 {
+		g.see("state", s.Topic, s.State)
+	}
+	g.see("push", s.Topic, "sync", part.NewMap().Raw("state", s.State).Raw("changes", part.Encode(s.Changes)).Payload())
 }
 
 // answer starts a call, and reports its outcome in the background.
@@ -252,7 +263,11 @@ func (g *goClient) answer(number json.RawMessage, topic, event string, payload a
 		isState := event == "join" && !g.isOutdated[topic]
 		g.mu.Unlock()
 		if isState {
-			g.report(g.name, "state", topic, p)
+			if fields := p.Fields(); fields.Has(delta.Marker) {
+				p, _ = g.c.State(context.Background(), topic) // without a state the transcript fails
+			} else {
+				g.report(g.name, "state", topic, p)
+			}
 			g.mu.Lock()
 			g.rooms = append(g.rooms, topic)
 			g.mu.Unlock()

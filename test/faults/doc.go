@@ -9,6 +9,7 @@
 //   - Broken networks: TestSplit, TestCutOff, TestCuts, TestFlap
 //   - Strangers: TestADiskOfAnotherCluster, TestADiskFromBeforeARestore, TestADatabaseHasOneCluster
 //   - Double names: TestTwoNodesOfOneName, TestARestartElsewhere, TestDoubleLogin
+//   - A game with stakes through kills, a power cut, an upgrade and a rollback: TestCards
 //   - Everything at random: TestSoak
 //
 // # Running

@@ -55,3 +55,35 @@ func TestThePagesOfDuelAndOdds(t *testing.T) {
 	v.do(chromedp.Navigate(pages + "odds/"))
 	shows("Minute ")
 }
+
+func TestThePageOfCards(t *testing.T) {
+	out := background(t, t.TempDir(), "gamed", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
+	pages, players := printed(t, out, `(http\S+/)cards/`), printed(t, out, `"players":"(.*?)"`)
+	v := visit(t, pages+"cards/", 390, 700)
+	shows := func(text string) {
+		t.Helper()
+		v.until(fmt.Sprintf("document.body.innerText.includes(%q)", text))
+	}
+	shows("1000 coins")
+	v.shot("lobby")
+	v.do(chromedp.Click(`[data-stake="50"]`))
+	shows("Looking for an opponent")
+	v.do(chromedp.Evaluate[chromedp.Void](`(async () => {
+		const bob = (await import("../gamed.js")).connect("ws://` + players + `", {name: "bob"});
+		const play = (topic, {playable, move}) => playable.length && bob.call(topic, "play", {card: playable[0], move});
+		bob.on("push", ({event, payload: {topic}}) => event === "matched" && bob.join(topic, {sync: ({state}) => play(topic, state)}));
+		bob.call("cards:", "queue", {stake: 50});
+	})()`))
+	for left := 5; left > 0; left-- {
+		v.until(fmt.Sprintf("document.querySelectorAll('button.card').length === %d && !!document.querySelector('button.card:enabled')", left))
+		if left == 3 {
+			v.shot("turn")
+		}
+		v.do(chromedp.Evaluate[chromedp.Void]("document.querySelector('button.card:enabled').click()"))
+	}
+	shows("100 coins.")
+	v.until("/rating (1516|1484)/.test(document.body.innerText)")
+	v.shot("over")
+	v.do(chromedp.Navigate(pages + "cards/?watch=cards:invented"))
+	shows("spectators")
+}

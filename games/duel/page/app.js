@@ -11,27 +11,13 @@ let view, me;
 
 const { topic } = await client.call("duel:", "find");
 const room = await client.join(topic, {
-  state(state) {
-    view = state;
-    showScore(state.score);
-    say(`You are ${client.player} in team ${state.team}.`);
-  },
-  tick: ({ mates }) => draw(mates),
-  hit({ by, victim, score }) {
-    showScore(score);
-    say(`${by} hit ${victim}.`);
-  },
-  won({ team }) {
-    showScore([0, 0]);
-    say(`Team ${team} has won. The next round begins.`);
-  },
+  state: ({ team }) => say(`You are ${client.player} in team ${team}.`),
+  sync: ({ state }) => draw((view = state)),
+  hit: ({ by, victim }) => say(`${by} hit ${victim}.`),
+  won: ({ team }) => say(`Team ${team} has won. The next round begins.`),
   lost: () => say("The match is over. Reload the page for another one."),
 });
 addEventListener("pagehide", () => client.close());
-
-function showScore(score) {
-  [$("#red").textContent, $("#blue").textContent] = score;
-}
 
 function circle({ x, y }, radius) {
   const path = new Path2D();
@@ -39,7 +25,8 @@ function circle({ x, y }, radius) {
   return path;
 }
 
-function draw(mates) {
+function draw({ mates, score }) {
+  [$("#red").textContent, $("#blue").textContent] = score;
   me = mates.find((mate) => mate.name === client.player);
   canvas.ariaLabel = `You are at ${me.x}, ${me.y}. ${me.near === 1 ? "An enemy is within reach." : ""}`;
   pen.clearRect(0, 0, view.size, view.size);

@@ -169,6 +169,11 @@ func (c *Context) FailTo(to ReplyTo, code protocol.Code, text string) {
 // the call once, but this handler may run again if a node fails before the answer. So do not take a fee here: use Deliver for that.
 func (c *Context) Forward() { c.out.Forward = true }
 
+// ForwardAs is Forward with another event and payload.
+func (c *Context) ForwardAs(event string, p Payload) {
+	c.out.Forward, c.out.Rewritten = true, &Message{Event: event, Payload: p}
+}
+
 // BriefEvent is the event with which CatchUp asks the room, and the tag with which Answered gets the answer.
 const BriefEvent = ".brief"
 
@@ -207,7 +212,7 @@ func (c *Context) Again() *Frame {
 		clear(o.Effects)
 		o.Effects = o.Effects[:0]
 	}
-	o.Answer, o.IsUnknown = Answer{}, false
+	o.Answer, o.IsUnknown, o.Rewritten = Answer{}, false, nil
 	o.Deferred, o.Forward, o.CatchUp, o.Changed, o.Durable, o.Undo, o.HasDelivered = false, false, false, false, false, false, false
 	c.broadcasted = 0
 	return &c.Frame

@@ -75,7 +75,8 @@ type Outcome struct {
 	Answer       Answer
 	Deferred     bool
 	Forward      bool
-	CatchUp      bool // with Forward: the room gets BriefEvent instead of the call
+	CatchUp      bool     // with Forward: the room gets BriefEvent instead of the call
+	Rewritten    *Message // with Forward: the room gets this event and payload; nil: those of the call
 	Changed      bool
 	Durable      bool
 	Undo         bool // the answer refuses the message, and everything that the handler did has to be undone

@@ -150,5 +150,8 @@ const JoinEvent = "join"
 // InviteEvent is the event of the message that game.RoomContext.Invite sends. The player's entity pushes it to the client.
 const InviteEvent = ".invited"
 
+// PushTopic is the topic of a part that every player has. It pushes each message of Deliver to the player's own stream.
+const PushTopic = "player:"
+
 // Close deletes the part right after this handler.
 func (c *Context) Close() { c.add(Effect{Kind: EffectClose}) }

@@ -103,6 +103,8 @@ type gate struct {
 	sockets map[uint64]*socket
 	asked   []uint64 // the offsets from which the relay asked the home for pushes
 	absent  []string // the absent members that the relay asked for
+
+	hasLostNamed bool // so said the last question
 }
 
 func (g *gate) Self() envelope.NodeID { return far }
@@ -116,7 +118,7 @@ func (g *gate) Route(e *envelope.Envelope) error {
 		node, g.absent = m.Node, append(g.absent, envelope.PlayerPrefix+m.Member)
 	} else {
 		m := envelopetest.As[stream.Resend](e)
-		node, g.asked = m.Node, append(g.asked, m.After)
+		node, g.asked, g.hasLostNamed = m.Node, append(g.asked, m.After), m.HasLostNamed
 	}
 	if e.Key != key || node != far {
 		g.t.Errorf("routed %+v", e)
@@ -380,6 +382,23 @@ func TestARelayThatIsFull(t *testing.T) {
 		}
 		if q := g.questions(); !slices.Equal(q, []uint64{uint64(len(got))}) {
 			t.Fatalf("asked from %v, after %d", q, len(got))
+		}
+	})
+}
+
+func TestAFullRelayReportsALostPushThatHasNoOffset(t *testing.T) {
+	relayed(t, func(t *testing.T, g *gate) {
+		g.attach("ann", 1, 0)
+		e := stream.Source{Topic: topic}.Announce(protocol.AppendPush(nil, topic, 0, "sync", nil), "")
+		e.SetReceivers("ann")
+		g.mu.Lock() // the relay's goroutine waits in its next look-up
+		g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 9, From: "eve"})
+		for range 20_000 {
+			g.relays.Handle(&e)
+		}
+		g.mu.Unlock()
+		if q := g.questions(); len(q) != 1 || !g.hasLostNamed {
+			t.Fatalf("asked from %v, for views: %t", q, g.hasLostNamed)
 		}
 	})
 }

@@ -23,6 +23,7 @@ type Pair struct {
 	mu      sync.Mutex // guards what follows
 	steps   []func()
 	muted   bool
+	bytes   int
 }
 
 // NewPair returns a pair. With a store, the caller runs a replica.Keeper. For leave and whole see replica.PartitionsOptions.
@@ -39,7 +40,11 @@ func NewPair(key string, kind store.Kind, leave func(*envelope.Envelope, shard.N
 			Wake: func() { p.later(func() { p.Owner.Feed() }) },
 			Send: func(_ shard.NodeID, e *envelope.Envelope) error {
 				var sent envelope.Envelope
-				err := sent.Decode(e.Append(nil))
+				encoded := e.Append(nil)
+				p.mu.Lock()
+				p.bytes += len(encoded)
+				p.mu.Unlock()
+				err := sent.Decode(encoded)
 				p.later(func() { (*other).Receive(self, &sent) })
 				return err
 			}})
@@ -49,6 +54,13 @@ func NewPair(key string, kind store.Kind, leave func(*envelope.Envelope, shard.N
 	p.Owner.Install(t)
 	p.run()
 	return p
+}
+
+// Bytes is how much the two have sent each other.
+func (p *Pair) Bytes() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.bytes
 }
 
 // Mute holds back all messages between the two, or lets them pass again.

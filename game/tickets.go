@@ -1,0 +1,265 @@
+package game
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"gamed/internal/entity/part"
+	"gamed/internal/entity/part/codec"
+	"gamed/protocol"
+)
+
+// Ticket is a player or a party that waits for a match.
+type Ticket[T any] struct {
+	Players []string
+	Wishes  []T // one for each player
+	Waited  time.Duration
+}
+
+// Matchmaker lets clients call queue {party?, …} and cancel on the topic without an id. The other keys are the wish, a T. A party waits
+// when all its players have named each other. Twice a second rule gets the tickets, oldest first, and returns matches. The server opens
+// a room for each and runs begin there, which may refuse or be nil. It reserves the seats for 30 s and pushes "matched" {topic}, or else
+// "unmatched" {topic, reason}. The room closes like one of a [Lobby]. A ticket ends with the session of any of its players.
+func Matchmaker[S, T any](
+	rule func(waiting []Ticket[T]) [][]Ticket[T], begin func(*S, *RoomContext, []Ticket[T]) error,
+) Handler[S, *RoomContext] {
+	mustBeWish[T]()
+	m, decode := newMatchmaker(rule), ownReader[T](queueEvent)
+	return Handler[S, *RoomContext]{hook{kind: "Matchmaker"}, func(l *handlers[S, *RoomContext]) {
+		if l.matchmaker = m; begin != nil {
+			l.begin = func(s *S, c *RoomContext, match []ticket) error { return begin(s, c, typedTickets(match, decode)) }
+		}
+	}}
+}
+
+// OnQueue lets the player part turn a client's call of queue into the wish. Add there what a client must not choose, such as its rating.
+func OnQueue[S, In, T any](f func(S, *PlayerContext, In) (T, error)) Handler[S, *PlayerContext] {
+	mustBeWish[T]()
+	wish := encoderOf[T](queueEvent, codec.Own)
+	return Read(queueEvent, func(s S, c *PlayerContext, in In) (None, error) {
+		v, err := f(s, c, in)
+		if err != nil {
+			return None{}, err
+		}
+		payload := encode(wish, &v)
+		if fields := c.raw.Message.Payload.Fields(); fields.Has("party") {
+			payload = payload.With("party", fields.Raw("party"))
+		}
+		c.raw.ForwardAs(wishEvent, payload)
+		return None{}, nil
+	})
+}
+
+func mustBeWish[T any]() {
+	var wish T
+	fields := encode(codecOf[T](queueEvent, codec.Own), &wish).Fields()
+	if fields.Err() != nil || fields.Raw("party") != nil {
+		panic(fmt.Sprintf("game: the wish of a ticket must be a struct without a field Party, not %T", wish))
+	}
+}
+
+const (
+	queueEvent   = "queue"
+	wishEvent    = ".queue"   // queue, after OnQueue
+	matchEvent   = ".match"   // a Deliver of a match, to its new room
+	seekersTable = ".seekers" // in the lobby, by player; also the timer of the rule. The score is the negative time of queue in milliseconds
+	matchedTable = ".matched" // in a match's room: its players
+)
+
+const (
+	matchEvery   = 500 * time.Millisecond
+	matchSeatFor = 30 * time.Second // long enough for a player whose node dies just now
+	maxSeekers   = 10_000
+	maxParty     = 16
+	maxWish      = 256 // bytes
+	maxMatches   = 500 // at a time; the others come with the next run of the rule
+)
+
+// seeker is a player who waits. The player is a member of the lobby meanwhile, so the lobby learns when the session ends.
+type seeker struct {
+	Party []string // sorted, with the player
+	Wish  Payload
+	Since time.Time
+}
+
+func seekers(c *part.Context) Table[seeker] { return tableOf[seeker](c, seekersTable) }
+
+// ticket is a Ticket whose wishes are encoded.
+type ticket = Ticket[Payload]
+
+// match is the payload of matchEvent.
+type match struct{ Tickets []ticket }
+
+func (m match) players() (all []string) {
+	for _, t := range m.Tickets {
+		all = append(all, t.Players...)
+	}
+	return all
+}
+
+// matchmaker is the lobby's side of Matchmaker, without the type of the wishes.
+type matchmaker struct {
+	readWish map[string]func(Payload) (Payload, error) // by event
+	rule     func(waiting []ticket) []match
+}
+
+func newMatchmaker[T any](rule func([]Ticket[T]) [][]Ticket[T]) *matchmaker {
+	own, decode := codecOf[T](queueEvent, codec.Own), ownReader[T](queueEvent)
+	reader := func(from source) func(Payload) (Payload, error) {
+		in := codecOf[T](queueEvent, from.use)
+		return func(p Payload) (Payload, error) {
+			var wish T
+			_, err := read(in, p, &wish, from.mode)
+			return encode(own, &wish), err
+		}
+	}
+	return &matchmaker{
+		readWish: map[string]func(Payload) (Payload, error){queueEvent: reader(fromClients), wishEvent: reader(fromParts)},
+		rule:     func(waiting []ticket) []match { return matchesOf(rule(typedTickets(waiting, decode)), waiting) },
+	}
+}
+
+func typedTickets[T any](list []ticket, decode func(Payload) T) []Ticket[T] {
+	typed := make([]Ticket[T], len(list))
+	for i, t := range list {
+		typed[i] = Ticket[T]{Players: slices.Clone(t.Players), Waited: t.Waited}
+		for _, wish := range t.Wishes {
+			typed[i].Wishes = append(typed[i].Wishes, decode(wish))
+		}
+	}
+	return typed
+}
+
+// matchesOf checks the result of a rule.
+func matchesOf[T any](result [][]Ticket[T], waiting []ticket) []match {
+	free := make(map[string]ticket, len(waiting))
+	for _, t := range waiting {
+		free[t.Players[0]] = t
+	}
+	matches := make([]match, min(len(result), maxMatches))
+	for i := range matches {
+		for _, t := range result[i] {
+			if len(t.Players) == 0 || !slices.Equal(t.Players, free[t.Players[0]].Players) {
+				panic(fmt.Sprintf("game: Matchmaker: the rule has changed the ticket of %v, or has put it into two matches", t.Players))
+			}
+			matches[i].Tickets = append(matches[i].Tickets, free[t.Players[0]])
+			delete(free, t.Players[0])
+		}
+	}
+	return slices.DeleteFunc(matches, func(m match) bool { return len(m.Tickets) == 0 })
+}
+
+// queue gives a player a ticket. A player who has one changes it, and keeps the place in the queue.
+func (l *lobby) queue(c *part.Context, m *part.Message) error {
+	var in struct{ Party []string }
+	wish, err := l.matchmaker.readWish[m.Event](m.Payload)
+	if err = cmp.Or(err, m.Payload.Decode(&in)); err != nil {
+		return err
+	}
+	party := append(in.Party, m.From.Player)
+	slices.Sort(party)
+	party = slices.Compact(party)
+	old, isWaiting := seekers(c).Get(m.From.Player)
+	switch {
+	case len(party) > maxParty || slices.ContainsFunc(party, func(name string) bool { return !protocol.ValidPlayer(name) }):
+		return fmt.Errorf("party: want at most %d names of players", maxParty)
+	case len(wish) > maxWish:
+		return fmt.Errorf("the wish has %d bytes, the limit is %d", len(wish), maxWish)
+	case !isWaiting && seekers(c).Len() >= maxSeekers:
+		return Refuse(protocol.CodeBusy, "%d players wait already", maxSeekers)
+	case c.Join() || !isWaiting:
+		old.Since = c.Now()
+	}
+	if seekers(c).Len() == 0 {
+		c.After(seekersTable, matchEvery)
+	}
+	seekers(c).put(m.From.Player, -old.Since.UnixMilli(), seeker{party, wish, old.Since})
+	return nil
+}
+
+// cancel ends a player's ticket, and tells the others of the party. It returns false if there is none.
+func (l *lobby) cancel(c *part.Context, player string) bool {
+	own, isWaiting := seekers(c).Get(player)
+	for _, name := range own.Party {
+		if other, _ := seekers(c).Get(name); !slices.Equal(other.Party, own.Party) {
+			continue
+		}
+		if dismissSeeker(c, name); name != player {
+			pushTo(c, name, "unmatched", part.NewMap().Text("topic", c.Me.Topic).Text("reason", player+" has left the party"))
+		}
+	}
+	return isWaiting
+}
+
+func dismissSeeker(c *part.Context, player string) {
+	seekers(c).Delete(player)
+	c.Leave(player)
+}
+
+// pushTo pushes to a player's own stream, exactly once.
+func pushTo(c *part.Context, player, event string, payload *part.Map) {
+	c.Deliver(Address{Player: player, Topic: part.PushTopic}, event, payload)
+}
+
+// Left implements part.Leaver.
+func (l *lobby) Left(c *part.Context, player string) { l.cancel(c, player) }
+
+// waiting returns the tickets whose parties are complete, oldest first.
+func waiting(c *part.Context) (tickets []ticket) {
+	earlier := map[string]seeker{}
+	for name, last := range seekers(c).All() {
+		earlier[name] = last
+		t := ticket{Players: last.Party, Waited: c.Now().Sub(last.Since)}
+		for _, mate := range last.Party {
+			if slices.Equal(earlier[mate].Party, last.Party) {
+				t.Wishes = append(t.Wishes, earlier[mate].Wish)
+			}
+		}
+		if len(t.Wishes) == len(t.Players) {
+			tickets = append(tickets, t)
+		}
+	}
+	return tickets
+}
+
+// makeMatches runs the rule, and sends each match to a new room.
+func (l *lobby) makeMatches(c *part.Context) {
+	for _, m := range l.matchmaker.rule(waiting(c)) {
+		for _, player := range m.players() {
+			dismissSeeker(c, player)
+		}
+		c.Deliver(Address{Topic: l.newTopic(c)}, matchEvent, m)
+	}
+	if seekers(c).Len() > 0 {
+		c.After(seekersTable, matchEvery)
+	}
+}
+
+var readMatch = ownReader[match](matchEvent)
+
+// matchRefused tells the players of a match that its room has not taken them.
+func matchRefused(c *part.Context, d *part.Delivery) {
+	for _, player := range readMatch(d.Payload).players() {
+		pushTo(c, player, "unmatched", part.NewMap().Text("topic", c.Me.Topic).Text("reason", d.Text))
+	}
+}
+
+// beginMatch makes a new room that of a match.
+func (r *typedRoom[S]) beginMatch(c *RoomContext, m match) error {
+	c.listings().Put("", ownListing{ByLobby: true, IsSent: true})
+	if r.begin != nil {
+		if err := r.begin(&r.state, c, m.Tickets); err != nil {
+			return err
+		}
+	}
+	for _, player := range m.players() {
+		if err := c.reserve(player, matchSeatFor); err != nil {
+			return err
+		}
+		c.raw.Entries.Put(matchedTable, part.Entry{Key: player})
+		pushTo(c.raw, player, "matched", part.NewMap().Text("topic", c.Topic()))
+	}
+	return nil
+}

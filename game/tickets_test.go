@@ -1,0 +1,138 @@
+package game_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/game/gametest"
+	"gamed/protocol"
+)
+
+type mode struct {
+	Mode string `limit:"1..8"`
+}
+
+type partyWish struct {
+	Mode  string
+	Party []string
+}
+
+type race struct{ Tickets string }
+
+// threes makes a match of the oldest tickets that have three players together.
+func threes(waiting []game.Ticket[mode]) [][]game.Ticket[mode] {
+	players := 0
+	for i, t := range waiting {
+		if players += len(t.Players); players >= 3 {
+			return [][]game.Ticket[mode]{waiting[:i+1]}
+		}
+	}
+	return nil
+}
+
+func races(rule func([]game.Ticket[mode]) [][]game.Ticket[mode]) game.Game {
+	return game.Game{Name: "race", Room: game.RoomOf(
+		game.Matchmaker(rule, func(r *race, _ *game.RoomContext, match []game.Ticket[mode]) error {
+			if r.Tickets = fmt.Sprint(match); match[0].Wishes[0].Mode == "wrong" {
+				return errors.New("no such mode")
+			}
+			return nil
+		}),
+		game.Lobby(func(*race, *game.RoomContext, game.Labels) error { return nil }),
+		game.View(func(r race, _ *game.RoomContext) race { return r }),
+	)}
+}
+
+const raceLobby = "race:"
+
+func queue(w *gametest.World, wish partyWish, names ...string) {
+	for _, name := range names {
+		w.Player(name).OK(raceLobby, "queue", wish)
+		w.Advance(100 * time.Millisecond)
+	}
+}
+
+func TestTicketsBecomeAMatchThroughCrashes(t *testing.T) {
+	w := gametest.New(t, races(threes))
+	ann, eve := w.Player("ann"), w.Player("eve")
+	ann.Refused(protocol.CodeInvalid, raceLobby, "queue", mode{"much too long"})
+	ann.Refused(protocol.CodeNotFound, raceLobby, ".queue", mode{"a"})
+	ann.Refused(protocol.CodeNotFound, "player:", "matched", nil)
+	queue(w, partyWish{"a", []string{"ann", "bob"}}, "bob")
+	queue(w, partyWish{"b", nil}, "cat")
+	queue(w, partyWish{"c", []string{"cat"}}, "eve") // cat has not agreed
+	w.Crash(game.Address{Topic: raceLobby})
+	queue(w, partyWish{"d", []string{"bob"}}, "ann")
+	ann.Drop()
+	lost := 0
+	w.Faults(func(gametest.Delivery) gametest.Fate {
+		lost++
+		return []gametest.Fate{gametest.Twice, gametest.LoseAnswer, gametest.Lose}[lost%3]
+	})
+	w.Advance(20 * time.Second)
+	ann.Resume()
+	topic := ann.Push("matched").Text("topic")
+	eve.Refused(protocol.CodeForbidden, topic, "join", nil)
+	for _, name := range []string{"ann", "bob", "cat"} {
+		p := w.Player(name)
+		if got := p.Pushes(); name != "ann" && len(got) != 1 || name == "ann" && len(got) > 0 {
+			t.Errorf("%s gets %v", name, got)
+		}
+		if got := p.OK(topic, "join", nil).Text("tickets"); got != "[{[cat] [{b}] 400ms} {[ann bob] [{d} {a}] 200ms}]" {
+			t.Error(got)
+		}
+		p.Refused(protocol.CodeTooLate, raceLobby, "cancel", nil)
+	}
+	w.Faults(nil)
+	eve.OK(eve.OK(raceLobby, "find", nil).Text("topic"), "join", nil)
+	for _, name := range []string{"ann", "bob", "cat"} {
+		w.Player(name).OK(topic, "leave", nil)
+	}
+	if w.Advance(time.Minute); w.State(game.Address{Topic: topic}) != nil {
+		t.Error("the empty room stays")
+	}
+}
+
+func TestATicketEndsWithASessionOrByCancel(t *testing.T) {
+	for name, end := range map[string]func(*gametest.World, *gametest.Player){
+		"bye":     func(_ *gametest.World, p *gametest.Player) { p.End() },
+		"silence": func(w *gametest.World, p *gametest.Player) { p.Drop(); w.Advance(2 * time.Minute) },
+		"cancel":  func(_ *gametest.World, p *gametest.Player) { p.OK(raceLobby, "cancel", nil) },
+	} {
+		w := gametest.New(t, races(threes))
+		queue(w, partyWish{"a", []string{"ann", "bob"}}, "ann", "bob")
+		w.Player("bob").Drop()
+		w.Player("bob").Resume()
+		end(w, w.Player("ann"))
+		if got := w.Player("bob").Push("unmatched").Text("reason"); got != "ann has left the party" {
+			t.Errorf("%s: %s", name, got)
+		}
+		w.Advance(time.Second)
+		if members, timers := w.Members(raceLobby), w.Timers(game.Address{Topic: raceLobby}); len(members)+len(timers) > 0 {
+			t.Errorf("%s: the lobby has %v and %v", name, members, timers)
+		}
+	}
+}
+
+func TestPlayersHearOfAMatchThatItsRoomRefuses(t *testing.T) {
+	w := gametest.New(t, races(threes))
+	queue(w, partyWish{Mode: "wrong"}, "ann", "bob", "cat")
+	w.Advance(time.Second)
+	if got := fmt.Sprint(w.Player("cat").Pushes()); got != `[- unmatched {"topic":"race:","reason":"no such mode"}]` {
+		t.Error(got)
+	}
+}
+
+func TestARuleCannotMatchATicketTwice(t *testing.T) {
+	w := gametest.New(t, races(func(waiting []game.Ticket[mode]) [][]game.Ticket[mode] {
+		return slices.Repeat([][]game.Ticket[mode]{waiting}, 2)
+	}))
+	queue(w, partyWish{Mode: "a"}, "ann")
+	if w.Advance(time.Second); w.Panics() == 0 || len(w.Player("ann").Pushes()) > 0 {
+		t.Errorf("%d panics", w.Panics())
+	}
+}

@@ -1,0 +1,248 @@
+// Package cards is a card game for two. It shows synchronized state with hidden hands, a turn timer, stakes, spectators and matching by
+// rating. Each player gets five cards. Follow suit if you can; the highest card of the first suit takes the trick. Most tricks win.
+//
+//	on "cards:"   wallet → {coins, rating, table}; queue {stake, party?}; cancel. The push "matched" {topic} names the table
+//	on the table  join, also with {spectator: true}; play {card, move}. All else is in room.state, a [Sight]
+package cards
+
+import (
+	"cmp"
+	"embed"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"gamed/game"
+	"gamed/protocol"
+)
+
+// Lobby is the topic of the wallets and the queue.
+const Lobby = "cards:"
+
+const (
+	handSize = 5
+	turnFor  = 15 * time.Second
+
+	stakeEvent  game.Event[payment] = "stake" // from a table to a wallet
+	payoutEvent game.Event[payment] = "payout"
+)
+
+type payment struct {
+	Player        string
+	Coins, Points int
+}
+
+//go:embed page
+var page embed.FS
+
+// Game returns the game cards for the server.
+func Game() game.Game {
+	return game.Game{Name: "cards", Page: page, Player: game.PlayerOf(
+		game.OnCreate(func(w *Wallet, _ *game.PlayerContext) { w.Coins, w.Rating = 1000, 1500 }),
+		game.Read("wallet", func(w Wallet, _ *game.PlayerContext, _ game.None) (Wallet, error) { return w, nil }),
+		game.OnQueue(Wallet.queue),
+		game.Receive(stakeEvent, (*Wallet).stake),
+		game.Receive(payoutEvent, (*Wallet).payout),
+	), Room: game.RoomOf(
+		game.Matchmaker(pair, (*Table).begin),
+		game.Seats(func(t Table) game.Seating { return game.Seating{Spectators: 50 * len(t.Seats), InviteOnly: true} }),
+		game.Sync(Table.sight),
+		game.Delivered(stakeEvent, (*Table).staked),
+		game.On("play", (*Table).play),
+		game.OnTimer("turn", func(t *Table, c *game.RoomContext) { t.put(c, t.playable(t.Turn)[0]) }),
+		game.OnClose((*Table).callOff),
+	)}
+}
+
+// Wallet is what a player has. Table is the topic of the game in which the player has a stake, or "".
+type Wallet struct {
+	Coins, Rating int
+	Table         string
+}
+
+type ticket = game.Ticket[wish]
+
+type wish struct {
+	Stake  int `limit:"1..1000"`
+	Rating int `json:"-"` // clients cannot send it
+}
+
+func (w Wallet) queue(_ *game.PlayerContext, in wish) (wish, error) {
+	return wish{in.Stake, w.Rating}, w.afford(in.Stake)
+}
+
+func (w Wallet) afford(stake int) error {
+	if stake > w.Coins {
+		return errors.New("stake: you do not have so many coins")
+	}
+	return nil
+}
+
+func (w *Wallet) stake(c *game.PlayerContext, p payment) error {
+	err := w.afford(p.Coins) // an error undoes the change
+	w.Coins, w.Table = w.Coins-p.Coins, c.From().Topic
+	return err
+}
+
+func (w *Wallet) payout(c *game.PlayerContext, p payment) error {
+	if w.Coins, w.Rating = w.Coins+p.Coins, w.Rating+p.Points; w.Table == c.From().Topic {
+		w.Table = ""
+	}
+	return nil
+}
+
+// pair matches neighbours in rating who offer the same stake. The two players of a party play each other.
+func pair(waiting []ticket) (matches [][]ticket) {
+	slices.SortStableFunc(waiting, func(a, b ticket) int {
+		return cmp.Or(len(a.Players)-len(b.Players), a.Wishes[0].Stake-b.Wishes[0].Stake, a.Wishes[0].Rating-b.Wishes[0].Rating)
+	})
+	for ; len(waiting) > 0; waiting = waiting[1:] {
+		if len(waiting[0].Players) > 1 {
+			matches = append(matches, waiting[:1])
+		} else if len(waiting) > 1 && fits(waiting[0], waiting[1]) {
+			matches, waiting = append(matches, waiting[:2]), waiting[1:]
+		}
+	}
+	return matches
+}
+
+func fits(a, b ticket) bool {
+	reach := 100 + 50*int(min(a.Waited, b.Waited).Seconds()) // the longer both wait, the more their ratings may differ
+	return len(b.Players) == 1 && a.Wishes[0].Stake == b.Wishes[0].Stake && b.Wishes[0].Rating-a.Wishes[0].Rating <= reach
+}
+
+// Table is one game. A card is a number below 32: its suit is card/8, its rank card%8.
+type Table struct {
+	Phase      string // staking, playing, over or called off
+	Seats      []Seat
+	Turn, Move int       // the seat that has to play; how many cards were played
+	Until      time.Time // the end of the turn
+	Trick      []int     // the card that was led, or both cards of the last trick
+}
+
+// Seat is a player at a table. Pot is the player's stake while the table has it.
+type Seat struct {
+	Name                     string
+	Rating, Pot, Won, Tricks int
+	Hand                     []int `json:"-"`
+}
+
+// Sight is what a member sees: the table, and only the own hand.
+type Sight struct {
+	Table
+	Hand, Playable []int
+}
+
+func (t Table) sight(c *game.RoomContext) Sight {
+	s := Sight{Table: t}
+	for i, seat := range t.Seats {
+		if c.OwnGroup() != game.Spectators && seat.Name == c.Player() {
+			s.Hand, s.Playable = seat.Hand, t.playable(i)
+		}
+	}
+	return s
+}
+
+func (t *Table) playable(seat int) []int {
+	if t.Phase != "playing" || t.Turn != seat {
+		return nil
+	}
+	hand, isOffSuit := t.Seats[seat].Hand, func(card int) bool { return t.Move%2 == 0 || card/8 != t.Trick[0]/8 }
+	if following := slices.DeleteFunc(slices.Clone(hand), isOffSuit); len(following) > 0 {
+		return following
+	}
+	return hand
+}
+
+func (t *Table) begin(c *game.RoomContext, match []ticket) error {
+	for _, ticket := range match {
+		for i, name := range ticket.Players {
+			t.Seats = append(t.Seats, Seat{Name: name, Rating: ticket.Wishes[i].Rating})
+			stakeEvent.Deliver(c, game.Address{Player: name, Topic: Lobby}, payment{Player: name, Coins: ticket.Wishes[i].Stake})
+		}
+	}
+	if wishes := match[0].Wishes; len(t.Seats) != 2 || wishes[0].Stake != wishes[len(wishes)-1].Stake {
+		return errors.New("a party needs two players with the same stake")
+	}
+	t.Phase = "staking"
+	c.Durable() // the wallets' changes are then durable too
+	return nil
+}
+
+func (t *Table) staked(c *game.RoomContext, p payment, refused error) {
+	switch c.Durable(); {
+	case refused != nil:
+		t.callOff(c)
+	case t.Phase != "staking":
+		payoutEvent.Deliver(c, game.Address{Player: p.Player, Topic: Lobby}, p)
+	default:
+		t.Seats[slices.IndexFunc(t.Seats, func(s Seat) bool { return s.Name == p.Player })].Pot = p.Coins
+	}
+	if t.Phase == "staking" && t.Seats[0].Pot == t.Seats[1].Pot {
+		deck := c.Rand().Perm(32)
+		for i := range t.Seats {
+			t.Seats[i].Hand = slices.Sorted(slices.Values(deck[i*handSize:][:handSize]))
+		}
+		t.Phase = "playing"
+		t.beginTurn(c, c.Rand().IntN(2))
+	}
+}
+
+func (t *Table) beginTurn(c *game.RoomContext, seat int) {
+	t.Turn, t.Until = seat, c.Now().Add(turnFor)
+	c.After("turn", turnFor)
+}
+
+// play has the number of the move, so that a card which comes just too late does not count for the next turn.
+func (t *Table) play(c *game.RoomContext, in struct{ Card, Move int }) (game.None, error) {
+	if t.Phase != "playing" || in.Move != t.Move || t.Seats[t.Turn].Name != c.Player() {
+		return game.None{}, game.Refuse(protocol.CodeTooLate, "move %d is not yours now", in.Move)
+	}
+	if !slices.Contains(t.playable(t.Turn), in.Card) {
+		return game.None{}, errors.New("card: want one of yours, and follow suit if you can")
+	}
+	t.put(c, in.Card)
+	return game.None{}, nil
+}
+
+func (t *Table) put(c *game.RoomContext, card int) {
+	c.Durable() // a card that the other player has seen must not come back after a power cut
+	seat, next := &t.Seats[t.Turn], 1-t.Turn
+	seat.Hand = slices.DeleteFunc(seat.Hand, func(own int) bool { return own == card })
+	if t.Move++; t.Move%2 == 1 {
+		t.Trick = []int{card}
+	} else {
+		if t.Trick = append(t.Trick, card); card/8 == t.Trick[0]/8 && card > t.Trick[0] {
+			next = t.Turn
+		}
+		t.Seats[next].Tricks++
+	}
+	if t.beginTurn(c, next); t.Move == 2*handSize {
+		t.finish(c)
+	}
+}
+
+// finish gives the winner the pot, and points by Elo's formula.
+func (t *Table) finish(c *game.RoomContext) {
+	winner, loser := &t.Seats[0], &t.Seats[1]
+	if loser.Tricks > winner.Tricks {
+		winner, loser = loser, winner
+	}
+	points := int(math.Round(32 / (1 + math.Pow(10, float64(winner.Rating-loser.Rating)/400))))
+	winner.Won, winner.Pot, loser.Pot, t.Phase = winner.Pot+loser.Pot, 0, 0, "over"
+	payoutEvent.Deliver(c, game.Address{Player: winner.Name, Topic: Lobby}, payment{Coins: winner.Won, Points: points})
+	payoutEvent.Deliver(c, game.Address{Player: loser.Name, Topic: Lobby}, payment{Points: -points})
+	c.Cancel("turn")
+}
+
+// callOff gives the stakes back: a player cannot pay, or both have left before the end.
+func (t *Table) callOff(c *game.RoomContext) {
+	for i, seat := range t.Seats {
+		if seat.Pot > 0 {
+			payoutEvent.Deliver(c, game.Address{Player: seat.Name, Topic: Lobby}, payment{Coins: seat.Pot})
+		}
+		t.Seats[i].Pot, t.Phase = 0, "called off"
+	}
+	c.Durable()
+}

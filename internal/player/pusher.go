@@ -1,0 +1,24 @@
+package player
+
+import (
+	"gamed/internal/entity/part"
+	"gamed/protocol"
+)
+
+// pushGame has the part of part.PushTopic. No game of an author may have its name.
+var pushGame = part.Game{Name: "player", Player: func(string) part.Player { return pusher{} }}
+
+// pusher pushes messages of Deliver to the player's client. So a room can tell a player something although the game has no player part.
+type pusher struct{ part.Stateless }
+
+// Call implements part.Player.
+func (pusher) Call(c *part.Context, m *part.Message) {
+	if !m.Once {
+		c.Fail(protocol.CodeNotFound, "no such game")
+		return
+	}
+	if c.HasSession {
+		c.Push(m.Event, m.Payload)
+	}
+	c.Close() // a durable message would leave an empty state behind
+}

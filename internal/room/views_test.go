@@ -1,0 +1,139 @@
+package room
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/internal/entity/stream"
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+	"gamed/protocol"
+	"gamed/protocol/delta"
+)
+
+type thing struct {
+	Kind string
+	X, Y float32
+}
+
+// world has its things in a list or in a map.
+type world struct {
+	Tick int
+	List []thing
+	Map  map[string]thing
+}
+
+// worldOf is a room in which 50 of count things move at each tick.
+func worldOf(count int, isMap bool) func(string) game.Room {
+	random := rand.New(rand.NewPCG(1, 1))
+	place := func(w *world, i int) {
+		if t := (thing{"tree", 1000 * random.Float32(), 1000 * random.Float32()}); isMap {
+			w.Map[fmt.Sprint("thing-", i)] = t
+		} else {
+			w.List[i] = t
+		}
+	}
+	moving := random.Perm(count)[:50]
+	return game.RoomOf(
+		game.OnCreate(func(w *world, c *game.RoomContext) {
+			if !isMap {
+				w.List = make([]thing, count)
+			}
+			for i := range count {
+				place(w, i)
+			}
+		}),
+		game.On("start", func(_ *world, c *game.RoomContext, _ game.None) (game.None, error) {
+			c.Every(50 * time.Millisecond)
+			return game.None{}, nil
+		}),
+		game.OnTick(func(w *world, _ *game.RoomContext) {
+			w.Tick++
+			for _, i := range moving {
+				place(w, i)
+			}
+		}),
+		game.On("step", func(w *world, _ *game.RoomContext, _ game.None) (game.None, error) {
+			w.Tick++
+			return game.None{}, nil
+		}),
+		game.Sync(func(w world, _ *game.RoomContext) world { return w }),
+	)
+}
+
+// tickCosts returns the bytes of a tick: the most that a client gets, and what the room sends to the gateway and the copy on average.
+func tickCosts(t *testing.T, count int, isMap bool) (client, gateway, copied int) {
+	const ticks = 40
+	run(t, func(t *testing.T, r *rig) {
+		r.games["club"].Room = worldOf(count, isMap)
+		r.ok("ann", "join", nil)
+		r.ok("ann", "start", nil)
+		time.Sleep(time.Second + time.Millisecond)
+		r.drain()
+		copied = -r.pair.Bytes()
+		time.Sleep(ticks * 50 * time.Millisecond)
+		pushes := r.drain()
+		for _, e := range pushes {
+			client, gateway = max(client, len(e.Payload)), gateway+len(e.Append(nil))
+		}
+		if copied += r.pair.Bytes(); len(pushes) != ticks {
+			t.Errorf("%d ticks send %s", ticks, kinds(pushes))
+		}
+	})
+	return client, gateway / ticks, copied / ticks
+}
+
+func TestATickCostsWhatHasMoved(t *testing.T) {
+	for _, isMap := range []bool{false, true} {
+		client, gateway, copied := tickCosts(t, 500, isMap)
+		_, moreGateway, moreCopied := tickCosts(t, 2000, isMap)
+		t.Logf("map: %t; bytes of a tick: %d to a client; of 500 and 2,000 things %d and %d to the gateway, %d and %d to the copy",
+			isMap, client, gateway, moreGateway, copied, moreCopied)
+		if client > 650 {
+			t.Errorf("a tick costs a client %d bytes", client)
+		}
+		// Only the distances between the moving things need longer numbers.
+		if moreGateway+moreCopied > gateway+copied+25 {
+			t.Error("the mesh pays for things that do not move")
+		}
+	}
+}
+
+func TestAfterALossTheWholeViewComes(t *testing.T) {
+	step := func(r *rig) { r.ok("ann", "step", nil) }
+	for name, lose := range map[string]func(r *rig){
+		"the link is full": func(r *rig) {
+			r.set(func() { r.down[far] = true })
+			step(r)
+			r.set(func() { r.down[far] = false })
+		},
+		"the link breaks": func(r *rig) {
+			step(r)
+			r.home(func(w *shard.Worker, h *Home) { h.Linked(w, far.Name) })
+		},
+		"the relay is full": func(r *rig) {
+			step(r)
+			r.post(*envelope.Pack(key, &stream.Resend{Node: far, HasLostNamed: true}))
+		},
+	} {
+		run(t, func(t *testing.T, r *rig) {
+			r.games["club"].Room = worldOf(50, false)
+			r.ok("ann", "join", nil)
+			lose(r)
+			time.Sleep(time.Second)
+			var mirror delta.Mirror
+			for _, e := range r.of(envelope.Push) {
+				push, _ := protocol.ParsePush(e.Payload[protocol.LengthSize:])
+				if _, err := mirror.Take(push.Payload); err != nil || e.Receivers() != "ann" {
+					t.Errorf("%s: to %q: %v", name, e.Receivers(), err)
+				}
+			}
+			if view := game.Payload(mirror.View()).Fields(); view.Int("tick") != 1 {
+				t.Errorf("%s: %v", name, view.Err())
+			}
+		})
+	}
+}
