@@ -107,11 +107,26 @@ paths:
   /api/v1/rooms/{id}/state:
     get:
       operationId: RoomState
-      summary: "What the game has stored for a room. Needs the role operator."
+      summary: "What the game has stored for a room, with the first 100 rows of each table. Needs the role operator."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The topic, such as chat:lobby."}
+        - {name: key, in: query, schema: {type: string}, description: "Return only the rows with this key."}
       responses:
-        "200": {description: OK, content: {application/json: {schema: {}}}}
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/RoomState"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/deliver:
+    post:
+      operationId: Deliver
+      summary: "Run a handler of game.Receive in a player or room, exactly once for each key. Needs the role backend or admin."
+      description: |
+        The change is durable. The same key gets the same outcome for 14 days, from any node. After 503, or without an answer, send the same
+        request again. 409: the key was used for another message.
+      parameters:
+        - {name: Idempotency-Key, in: header, required: true, schema: {type: string, maxLength: 255}, description: "Such as the id of a payment."}
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Message"}}}}
+      responses:
+        "200": {description: "It was executed.", content: {application/json: {schema: {$ref: "#/components/schemas/Outcome"}}}}
+        "422": {description: "It was refused for good.", content: {application/json: {schema: {$ref: "#/components/schemas/Outcome"}}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/backup:
     get:
@@ -273,6 +288,39 @@ components:
         ready: {type: boolean}
         reasons: {type: array, items: {type: string}, description: "why the node is not ready"}
         degraded: {type: array, items: {type: string}, description: "what is wrong although the node is ready"}
+    Message:
+      type: object
+      required: [topic, event]
+      properties:
+        player: {type: string, description: "without it, the message is for the room of the topic"}
+        topic: {type: string, description: "such as shop:"}
+        event: {type: string, description: "the name of the game.Receive"}
+        payload: {description: "the handler's argument. The whole body may have 64 KiB"}
+    Outcome:
+      type: object
+      properties:
+        status: {type: string, description: "ok, or the code with which it was refused"}
+        reason: {type: string, description: "of a refusal, for people"}
+    RoomState:
+      type: object
+      properties:
+        state: {description: "the game decides its shape"}
+        tables:
+          type: object
+          description: "and boards, by name. A name with a dot in front is the server's own"
+          additionalProperties: {$ref: "#/components/schemas/StoredTable"}
+    StoredTable:
+      type: object
+      properties:
+        len: {type: integer, description: "the number of all its rows"}
+        rows: {type: array, items: {$ref: "#/components/schemas/Row"}}
+    Row:
+      type: object
+      properties:
+        rank: {type: integer}
+        key: {type: string}
+        score: {type: integer}
+        value: {description: "the game decides its shape"}
     Member:
       type: object
       properties:

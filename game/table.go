@@ -18,7 +18,7 @@ func checkTableName(name string) string {
 }
 
 // Table is a room's map whose entries are saved one by one. Use it beyond some hundred entries. It is valid only during the handler.
-// A room's tables and boards may have 32 MiB.
+// A room's tables and boards may have 128 MiB.
 type Table[V any] struct {
 	entries part.Entries
 	name    string
@@ -128,13 +128,29 @@ func (b Board) Place(name string) Place {
 }
 
 // Top returns the first n places, or all if there are fewer.
-func (b Board) Top(n int) []Place {
-	top := make([]Place, 0, max(min(n, b.Len()), 0))
-	b.entries.Each(b.name, func(e part.Entry) bool {
-		if len(top) < n {
-			top = append(top, Place{len(top) + 1, e.Key, e.Score})
+func (b Board) Top(n int) []Place { return b.Range(1, n) }
+
+// Range returns n places from a rank on, or fewer at the end of the board.
+func (b Board) Range(rank, n int) []Place {
+	places := []Place{}
+	if rank = max(rank, 1); n > 0 {
+		for i, e := range b.entries.Range(b.name, rank, n) {
+			places = append(places, Place{rank + i, e.Key, e.Score})
 		}
-		return len(top) < n
-	})
-	return top
+	}
+	return places
 }
+
+// Around returns the place of a name with up to n places above it and n below; none if the name is not on the board.
+func (b Board) Around(name string, n int) []Place {
+	rank := b.entries.Rank(b.name, name)
+	if rank == 0 {
+		return []Place{}
+	}
+	n = min(max(n, 0), b.Len())
+	above := min(n, rank-1)
+	return b.Range(rank-above, above+1+n)
+}
+
+// Clear removes all names, for example at the end of a season.
+func (b Board) Clear() { b.entries.Clear(b.name) }

@@ -56,7 +56,8 @@ try_backup() (
 	bin/gamed serve --cluster drill --data-dir "$dir/data" --{listen,mesh,gossip,admin}=127.0.0.1:0 >"$dir/ready" 2>/dev/null &
 	await 20 grep -q '"admin"' "$dir/ready" || exit
 	admin=$(grep -o '"admin":"[^"]*' "$dir/ready" | cut -d'"' -f4)
-	player=$(bin/gamed players --limit 1 -o json | grep -o '"player": *"[^"]*' | cut -d'"' -f4)
+	# gamed-load also logs in a player "first-…", who has no account.
+	player=$(bin/gamed players --cursor saver --limit 1 -o json | grep -o '"player": *"[^"]*' | cut -d'"' -f4)
 	await 20 bin/gamed check --admin "$admin" && await 20 bin/gamed state "$player" bank: --admin "$admin"
 )
 
@@ -72,11 +73,11 @@ during() {
 }
 playing() { (($(bin/gamed top -o json | grep -o '"connections":[0-9]*' | tail -n +2 | awk -F: '{n += $2} END {print n + 0}') >= players)); }
 
-# await SECONDS COMMAND… repeats a command until it succeeds.
+# await SECONDS COMMAND… repeats a command until it succeeds. If it never does, await prints what it said last.
 await() {
-	local end=$((SECONDS + $1))
-	until "${@:2}" >/dev/null 2>&1; do
-		((SECONDS < end)) || return 1
+	local end=$((SECONDS + $1)) said
+	until said=$("${@:2}" 2>&1); do
+		((SECONDS < end)) || { echo "waited $1 s for ${*:2}: $said"; return 1; }
 		sleep 0.2
 	done
 }

@@ -1,9 +1,12 @@
 package guide
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
+	"log"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -13,9 +16,12 @@ import (
 	"testing"
 	"time"
 
+	"gamed"
 	"gamed/game"
 	"gamed/game/gametest"
+	"gamed/internal/admin"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 type auction struct {
@@ -107,10 +113,18 @@ func top(_ game.None, c *game.RoomContext, _ game.None) ([]game.Place, error) {
 	return c.Board("season").Top(10), nil
 }
 
+func rivals(_ game.None, c *game.RoomContext, _ game.None) ([]game.Place, error) {
+	return c.Board("season").Around(c.Player(), 2), nil
+}
+
 var races = game.Game{
 	Name:     "race",
 	HasTopic: func(id string) bool { return id == "" },
-	Room:     game.RoomOf(game.On("finish", finish, game.Anyone), game.Read("top", top, game.Anyone)),
+	Room: game.RoomOf(
+		game.On("finish", finish, game.Anyone),
+		game.Read("top", top, game.Anyone),
+		game.Read("rivals", rivals, game.Anyone),
+	),
 }
 
 type word struct {
@@ -237,6 +251,7 @@ func TestRace(t *testing.T) {
 	ann := gametest.New(t, races).Player("ann")
 	ann.OK("race:", "finish", lap{Points: 25})
 	want(t, ann.OK("race:", "top", nil), `[{"rank":1,"name":"ann","score":25}]`)
+	want(t, ann.OK("race:", "rivals", nil), `[{"rank":1,"name":"ann","score":25}]`)
 }
 
 func TestRiddle(t *testing.T) {
@@ -497,11 +512,67 @@ var heroes = game.Game{Name: "hero", Player: game.PlayerOf(
 )}
 
 func TestUpgrade(t *testing.T) {
-	play := func(h *oldHero, _ *game.PlayerContext, _ game.None) (oldHero, error) { *h = oldHero{500, 3}; return *h, nil }
+	play := func(h *oldHero, _ *game.PlayerContext, _ game.None) (oldHero, error) {
+		*h = oldHero{500, 3}
+		return *h, nil
+	}
 	w := gametest.New(t, game.Game{Name: "hero", Player: game.PlayerOf(game.On("play", play))})
 	w.Player("ann").OK("hero:", "play", nil)
 	w.Restart(heroes)
 	if h := w.Player("ann").OK("hero:", "show", nil); h.Int("gold") != 500 || h.Text("level") != "L3" {
 		t.Errorf("ann has %s", h)
+	}
+}
+
+type backpack struct{ Items []string }
+
+type purchase struct {
+	Item string `limit:"1..40"`
+}
+
+func (b *backpack) grant(c *game.PlayerContext, in purchase) error {
+	if len(b.Items) >= 100 {
+		return errors.New("the backpack is full")
+	}
+	b.Items = append(b.Items, in.Item)
+	c.Push("granted", in)
+	return nil
+}
+
+var shop = game.Game{Name: "shop", Player: game.PlayerOf(game.Receive("grant", (*backpack).grant))}
+
+// paid returns the status for the payment service, which repeats its webhook until it gets 200.
+func paid(ctx context.Context, adminURL, token, orderID, player, item string) int {
+	body, _ := json.Marshal(map[string]any{"player": player, "topic": "shop:", "event": "grant", "payload": map[string]any{"item": item}})
+	req, _ := http.NewRequestWithContext(ctx, http.MethodPost, adminURL+"/api/v1/deliver", bytes.NewReader(body))
+	req.Header.Set("Authorization", "Bearer "+token)
+	req.Header.Set("Idempotency-Key", orderID)
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return http.StatusServiceUnavailable
+	}
+	defer res.Body.Close()
+	if res.StatusCode == http.StatusUnprocessableEntity {
+		log.Printf("order %s was refused: refund it", orderID)
+		return http.StatusOK
+	}
+	return res.StatusCode
+}
+
+func TestPurchase(t *testing.T) {
+	node, err := gamed.New(gamed.Options{Games: []game.Game{shop}},
+		"--listen=127.0.0.1:0", "--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0", "--log-level=error")
+	testkit.Must(t, err)
+	done := make(chan error)
+	go func() { done <- node.Run(t.Context()) }()
+	t.Cleanup(func() { <-done })
+	testkit.Must(t, node.WaitReady(t.Context()))
+	url := "http://" + node.Addrs().Admin
+	for _, order := range [][2]string{{"1", "sword"}, {"1", "sword"}, {"2", ""}} {
+		testkit.Await(t, "the answer", func() bool { return paid(t.Context(), url, "", order[0], "ann", order[1]) == http.StatusOK })
+	}
+	state, err := (&admin.Client{URL: url}).PlayerState(t.Context(), "ann", "shop:")
+	if err != nil || !strings.Contains(string(state), `["sword"]`) {
+		t.Errorf("Ann has %s: %v", state, err)
 	}
 }

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -110,6 +112,37 @@ func TestBoardsAndGroupsAreUndoneSavedAndDeleted(t *testing.T) {
 	ann.SetLag(time.Second)
 	if got := ann.OK("den:a", "do", nil); got.Text("seen") != "[] 0[]" || got.Int("age") != 1000 {
 		t.Error(got)
+	}
+}
+
+func TestPagesOfABoard(t *testing.T) {
+	type page struct {
+		Name    string
+		Rank, N int
+	}
+	ann := New(t, game.Game{Name: "rank", Room: game.RoomOf(
+		game.OnJoin(func(_ *game.None, c *game.RoomContext, _ game.None) error {
+			for i, name := range strings.Fields("a b c d e") {
+				c.Board("all").Set(name, int64(9-i))
+			}
+			return nil
+		}),
+		game.Read("page", func(_ game.None, c *game.RoomContext, in page) (string, error) {
+			if in.Name != "" {
+				return fmt.Sprint(c.Board("all").Around(in.Name, in.N)), nil
+			}
+			return fmt.Sprint(c.Board("all").Range(in.Rank, in.N)), nil
+		}),
+	)}).Player("ann")
+	ann.OK("rank:", "join", nil)
+	for in, want := range map[page]string{
+		{"", 2, 2}: "[{2 b 8} {3 c 7}]", {"", 5, math.MaxInt}: "[{5 e 5}]", {"", math.MaxInt, 1}: "[]", {"", -1, 1}: "[{1 a 9}]", {"", 1, -1}: "[]",
+		{"c", 0, 1}: "[{2 b 8} {3 c 7} {4 d 6}]", {"a", 0, 1}: "[{1 a 9} {2 b 8}]", {"e", 0, -1}: "[{5 e 5}]", {"x", 0, 1}: "[]",
+		{"d", 0, math.MaxInt}: "[{1 a 9} {2 b 8} {3 c 7} {4 d 6} {5 e 5}]",
+	} {
+		if got := ann.OK("rank:", "page", in).String(); got != `"`+want+`"` {
+			t.Errorf("%v: %s, want %s", in, got, want)
+		}
 	}
 }
 

@@ -64,6 +64,7 @@ func (s *Server) routes() http.Handler {
 	mux.HandleFunc("GET /api/v1/players/{id}/state", s.read(s.playerState))
 	mux.HandleFunc("GET /api/v1/rooms/{id}/state", s.read(s.roomState))
 	mux.HandleFunc("GET /api/v1/backup", s.backup)
+	mux.HandleFunc("POST /api/v1/deliver", s.deliver)
 	mux.HandleFunc("POST /api/v1/rooms/{id}/close", s.change("close", http.StatusOK, s.opt.Source.CloseRoom))
 	mux.HandleFunc("/api/", func(w http.ResponseWriter, r *http.Request) {
 		fail(w, http.StatusNotFound, "no such resource, or not with "+r.Method+": "+r.URL.Path, "resources are under /api/v1: "+

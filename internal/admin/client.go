@@ -128,14 +128,28 @@ func (c *Client) PlayerState(ctx context.Context, name, topic string) (json.RawM
 	return get[json.RawMessage](ctx, c, "/api/v1/players/"+url.PathEscape(name)+"/state?topic="+url.QueryEscape(topic))
 }
 
-// RoomState returns what a game has stored for a room.
-func (c *Client) RoomState(ctx context.Context, topic string) (json.RawMessage, error) {
-	return get[json.RawMessage](ctx, c, "/api/v1/rooms/"+url.PathEscape(topic)+"/state")
+// RoomState returns what a game has stored for a room. With a key it returns only those rows of the tables.
+func (c *Client) RoomState(ctx context.Context, topic, key string) (RoomState, error) {
+	return get[RoomState](ctx, c, "/api/v1/rooms/"+url.PathEscape(topic)+"/state?key="+url.QueryEscape(key))
 }
 
 // Erase deletes a player for good.
 func (c *Client) Erase(ctx context.Context, player string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/players/"+url.PathEscape(player)+"/erase", nil)
+}
+
+// Deliver runs a handler of game.Receive once for each key, and returns its outcome, which may be a refusal. After ErrUnreachable or
+// the status 503, call it again with the same key.
+func (c *Client) Deliver(ctx context.Context, key string, m Message) (out Outcome, err error) {
+	body, err := json.Marshal(m)
+	if err != nil {
+		return out, err
+	}
+	err = c.send(ctx, request{http.MethodPost, deliverPath, key, body}, &out)
+	if refusal, ok := errors.AsType[*StatusError](err); ok && refusal.Status == http.StatusUnprocessableEntity {
+		err = c.unreachable(json.Unmarshal(refusal.Body, &out))
+	}
+	return out, err
 }
 
 // Recover makes the nodes in reach go on as a new cluster.
@@ -175,7 +189,7 @@ func (c *Client) CloseRoom(ctx context.Context, topic string) error {
 
 // Backup begins to download a backup of the cluster. It has no time limit but ctx. The caller must close the result.
 func (c *Client) Backup(ctx context.Context) (io.ReadCloser, error) {
-	return c.open(ctx, http.MethodGet, "/api/v1/backup")
+	return c.open(ctx, request{method: http.MethodGet, path: "/api/v1/backup"})
 }
 
 // WatchEvents is Events, and goes on with new ones. It returns nil when ctx ends or each returns false, or the error of each.
@@ -190,9 +204,19 @@ func (c *Client) WatchStats(ctx context.Context, each func(Stats) (more bool, er
 
 // Do sends any request. A *string gets the text of the answer, nil gets nothing, and other values get its JSON.
 func (c *Client) Do(ctx context.Context, method, path string, into any) error {
+	return c.send(ctx, request{method: method, path: path}, into)
+}
+
+type request struct {
+	method, path string
+	key          string // for the header Idempotency-Key
+	body         []byte
+}
+
+func (c *Client) send(ctx context.Context, r request, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, clientTimeout)
 	defer cancel()
-	body, err := c.open(ctx, method, path)
+	body, err := c.open(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -217,7 +241,7 @@ func watch[T any](ctx context.Context, c *Client, path string, each func(T) (boo
 			err = nil
 		}
 	}()
-	body, err := c.open(ctx, http.MethodGet, path)
+	body, err := c.open(ctx, request{method: http.MethodGet, path: path})
 	if err != nil {
 		return err
 	}
@@ -241,10 +265,14 @@ func watch[T any](ctx context.Context, c *Client, path string, each func(T) (boo
 }
 
 // open sends a request. Without an error, the caller must close the body.
-func (c *Client) open(ctx context.Context, method, path string) (io.ReadCloser, error) {
-	req, err := http.NewRequestWithContext(ctx, method, c.URL+path, http.NoBody)
+func (c *Client) open(ctx context.Context, r request) (io.ReadCloser, error) {
+	req, err := http.NewRequestWithContext(ctx, r.method, c.URL+r.path, bytes.NewReader(r.body))
 	if err != nil {
 		return nil, c.unreachable(err)
+	}
+	if r.body != nil {
+		req.Header.Set("Content-Type", "application/json")
+		req.Header.Set(keyHeader, r.key)
 	}
 	if c.Token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.Token)

@@ -8,9 +8,9 @@ import (
 )
 
 // logAccess records who has changed something, or has read players' data.
-func (s *Server) logAccess(r *http.Request, message, action string, err error) {
+func (s *Server) logAccess(r *http.Request, message, action string, err error, details ...any) {
 	who := bearer(r.Context())
-	s.audit.Info(message, "action", action, "target", r.PathValue("id"),
+	s.audit.With(details...).Info(message, "action", action, "target", r.PathValue("id"),
 		"by", who.Name, "role", who.Role.String(), "remote", r.RemoteAddr, "err", err)
 }
 
@@ -29,7 +29,7 @@ func (s *Server) playerState(ctx context.Context, r *http.Request) (any, error) 
 }
 
 func (s *Server) roomState(ctx context.Context, r *http.Request) (any, error) {
-	state, err := s.opt.Source.RoomState(ctx, r.PathValue("id"))
+	state, err := s.opt.Source.RoomState(ctx, r.PathValue("id"), r.URL.Query().Get("key"))
 	s.logAccess(r, "admin read", "state", err)
 	return state, err
 }

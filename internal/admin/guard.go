@@ -60,7 +60,7 @@ func (s *Server) judge(r *http.Request) (who Bearer, status int, hint string) {
 	}
 	need := needs(r)
 	switch {
-	case known && who.Role >= need, open(r), s.opt.Who == nil, s.loopback && need == Viewer && !sent:
+	case known && who.Role.includes(need), open(r), s.opt.Who == nil, s.loopback && need == Viewer && !sent:
 		// a withdrawn token is refused everywhere
 		return who, 0, ""
 	case known:
@@ -76,6 +76,8 @@ func needs(r *http.Request) Role {
 	switch path := r.URL.Path; {
 	case strings.HasPrefix(path, "/debug/"), path == "/api/v1/backup", !reads(r) && deletes:
 		return Admin
+	case path == deliverPath:
+		return Backend
 	case reads(r) && !strings.HasSuffix(path, "/state"):
 		return Viewer
 	}

@@ -111,6 +111,7 @@ func TestClientFollowsOpenAPI(t *testing.T) {
 			}
 		}
 	}
+	doc.compare(t, "Message", doc.Components.Schemas["Message"], reflect.TypeFor[Message]())
 	doc.compare(t, "Failure", doc.Components.Schemas["Failure"], reflect.TypeFor[Failure]())
 }
 

@@ -14,7 +14,8 @@ import (
 
 // crew returns the holders of the tests' tokens.
 func crew(token string) (Bearer, bool) {
-	b, ok := map[string]Bearer{"watch": {"vera", Viewer}, "operate": {"otto", Operator}, "s3cret": {"ada", Admin}}[token]
+	b, ok := map[string]Bearer{"watch": {"vera", Viewer}, "operate": {"otto", Operator}, "s3cret": {"ada", Admin},
+		"shop": {"bea", Backend}}[token]
 	return b, ok
 }
 
@@ -47,20 +48,21 @@ func TestRoles(t *testing.T) {
 	start(t, f, func(o *Options) { o.Listener, o.Who, o.Log = beyond{ln}, crew, slog.New(slog.NewTextHandler(log, nil)) })
 	url := "http://" + ln.Addr().String()
 	for _, tc := range []struct {
-		token                         string
-		look, change, profile, health int
+		token                                  string
+		look, change, profile, health, deliver int
 	}{
-		{"", 401, 401, 401, 200},
-		{"wrong", 401, 401, 401, 200},
-		{"watch", 200, 403, 403, 200},
-		{"operate", 200, 202, 403, 200},
-		{"s3cret", 200, 202, 200, 200},
+		{"", 401, 401, 401, 200, 401},
+		{"wrong", 401, 401, 401, 200, 401},
+		{"watch", 200, 403, 403, 200, 403},
+		{"operate", 200, 202, 403, 200, 403},
+		{"s3cret", 200, 202, 200, 200, 400}, // the request has no key
+		{"shop", 403, 403, 403, 200, 400},
 	} {
 		for _, ask := range []struct {
 			method, path string
 			want         int
 		}{{"GET", "/api/v1/members", tc.look}, {"POST", "/api/v1/nodes/a/drain", tc.change}, {"GET", "/debug/pprof/symbol", tc.profile}, {"GET",
-			"/livez", tc.health}} {
+			"/livez", tc.health}, {"POST", "/api/v1/deliver", tc.deliver}} {
 			if got, body := do(t, ask.method, url+ask.path, "Authorization", "Bearer "+tc.token); got != ask.want {
 				t.Errorf("%q %s %s: %d %s, want %d", tc.token, ask.method, ask.path, got, body, ask.want)
 			}
@@ -91,7 +93,7 @@ func TestRoles(t *testing.T) {
 }
 
 func TestRoleNames(t *testing.T) {
-	for _, name := range []string{"viewer", "operator", "admin"} {
+	for _, name := range []string{"viewer", "operator", "admin", "backend"} {
 		if r, err := ParseRole(name); err != nil || r.String() != name {
 			t.Errorf("%s: %v %v", name, r, err)
 		}
@@ -106,7 +108,9 @@ func TestRoleNames(t *testing.T) {
 func (f *fake) Backup(context.Context, io.Writer) error { return nil }
 func (f *fake) Erase(context.Context, string) error     { return nil }
 
-func (f *fake) RoomState(context.Context, string) (json.RawMessage, error) { return nil, nil }
+func (f *fake) RoomState(context.Context, string, string) (RoomState, error) {
+	return RoomState{}, nil
+}
 
 func (f *fake) PlayerState(context.Context, string) (map[string]json.RawMessage, error) {
 	return nil, nil
@@ -135,3 +139,5 @@ func TestPlayersDataNeedsARole(t *testing.T) {
 		}
 	}
 }
+
+func (f *fake) Deliver(context.Context, string, Message) (Outcome, error) { return Outcome{}, nil }

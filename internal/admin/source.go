@@ -51,15 +51,38 @@ type Source interface {
 	Data
 }
 
-// Data is the part of Source that gives out or deletes what games have stored.
+// Data is the part of Source that gives out or changes what games have stored.
 type Data interface {
 	// Backup writes a backup of the whole cluster. If it fails after its first write, the backup's last line has the reason.
 	Backup(ctx context.Context, to io.Writer) error
 	// PlayerState returns the state of each of a player's parts, by topic.
 	PlayerState(ctx context.Context, player string) (map[string]json.RawMessage, error)
-	RoomState(ctx context.Context, topic string) (json.RawMessage, error)
+	// RoomState returns a room's state with the first rows of its tables. If key is not "", it has the rows with that key instead.
+	RoomState(ctx context.Context, topic, key string) (RoomState, error)
 	// Erase deletes a player, and returns when the copies and the store have followed.
 	Erase(ctx context.Context, player string) error
+	// Deliver executes a message once for each key, and returns its outcome. It returns ErrConflict if the key had another message.
+	Deliver(ctx context.Context, key string, m Message) (Outcome, error)
+}
+
+// RoomState is what a game has stored for a room.
+type RoomState struct {
+	State  json.RawMessage        `json:"state,omitempty"`
+	Tables map[string]StoredTable `json:"tables"` // and boards, by name. A name with a dot in front is the server's own
+}
+
+// StoredTable is a part of a room's table or board.
+type StoredTable struct {
+	Len  int   `json:"len"` // the number of all its rows
+	Rows []Row `json:"rows"`
+}
+
+// Row is one entry of a table or board.
+type Row struct {
+	Rank  int             `json:"rank"`
+	Key   string          `json:"key"`
+	Score int64           `json:"score"`
+	Value json.RawMessage `json:"value,omitempty"`
 }
 
 // Errors that a Source may wrap. Each one has its HTTP status. For any other error the status is 500.

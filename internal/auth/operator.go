@@ -11,9 +11,9 @@ import (
 	"strings"
 )
 
-// OperatorRoles are the roles of admin tokens. Each one includes the ones before it. A viewer reads. An operator also acts on players,
-// rooms and nodes. An admin also takes profiles and changes the node itself.
-var OperatorRoles = []string{"viewer", "operator", "admin"}
+// OperatorRoles are the roles of admin tokens. A viewer reads. An operator also acts on players, rooms and nodes. A backend only
+// sends messages to games. An admin may do everything.
+var OperatorRoles = []string{"viewer", "operator", "admin", "backend"}
 
 // Operator is the holder of an admin token. Only the hash of the token is kept.
 type Operator struct {

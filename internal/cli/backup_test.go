@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -32,7 +33,7 @@ type testNode struct {
 
 func runNode(t *testing.T, cfg config.Config) *testNode {
 	t.Helper()
-	s, err := StartNode(NodeOptions{Config: cfg, Program: Program{Games: games.All()}, Log: slog.New(slog.DiscardHandler)})
+	s, err := StartNode(NodeOptions{Config: cfg, Program: Program{Games: append(games.All(), shop, league)}, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -233,4 +234,26 @@ func TestAnExportOnlyReadsItsDatabase(t *testing.T) {
 		"player/ann") {
 		t.Errorf("the standby has %q", got)
 	}
+}
+
+// A room's disk has got a join that the player's disk has not. No session can end, so the room must ask.
+func TestAMemberWithoutASessionLosesTheSeat(t *testing.T) {
+	old, file := runCluster(t, 1, t.TempDir(), "")[0], filepath.Join(t.TempDir(), "backup")
+	if _, err := old.login(t, "ann").Call(t.Context(), "duel:", "find", nil); err != nil {
+		t.Fatal(err)
+	}
+	rooms := func(n *testNode) string { return n.ask(t, exitOK, "state", "duel:") }
+	topic := regexp.MustCompile(`duel:\w+`).FindString(rooms(old))
+	if _, err := old.login(t, "ann").Call(t.Context(), topic, "join", nil); err != nil {
+		t.Fatal(err)
+	}
+	old.ask(t, exitOK, "backup", file)
+	old.kill()
+	backup, _ := os.ReadFile(file)
+	cfg := old.cfg
+	cfg.DataDir, cfg.SessionTTL = t.TempDir(), 100*time.Millisecond
+	runStore(t, exitOK, string(bytes.Join(regexp.MustCompile(`\{"key":"duel/.*\n`).FindAll(backup, -1), nil)), "import", "--data-dir", cfg.DataDir)
+	n := runNode(t, cfg)
+	n.awaitWell(t)
+	await(t, "a lobby without the match", func() bool { return !strings.Contains(rooms(n), topic) })
 }

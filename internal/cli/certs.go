@@ -278,8 +278,9 @@ func newAdminToken(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "admin-token FILE", Short: "Make an operator's token for the admin port", Args: Exactly,
 		Long: `Prints a new token and adds its line to FILE, which --admin-token-file of the nodes names. FILE has the token's hash only. Commands
 take the token from the file named by their --admin-token-file or GAMED_ADMIN_TOKEN_FILE. Roles: a viewer looks, an operator drains,
-kicks and closes too, an admin takes profiles too. To withdraw a token, delete its line.`}
-	role := cmd.Flags().String("role", "viewer", "what the bearer may do: viewer, operator or admin (`ROLE`)")
+kicks and closes too, a backend only sends messages to games (POST /api/v1/deliver), and an admin may do everything.
+To withdraw a token, delete its line.`}
+	role := cmd.Flags().String("role", "viewer", "what the bearer may do: viewer, operator, admin or backend (`ROLE`)")
 	name := cmd.Flags().String("name", "", "`NAME` of the bearer, for the audit log")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(auth.OperatorRoles, cobra.ShellCompDirectiveNoFileComp))
 	o := AddOutput(cmd)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"gamed/internal/shard"
 	"gamed/internal/store/files"
 )
 
@@ -39,13 +40,9 @@ func TestADeletedDirectoryStopsNoDeposit(t *testing.T) {
 	await(t, "the last move", func() bool { return nodes[1].View().Owned["n0"] == 0 })
 }
 
-// All nodes restart, and one has lost the first block of its table. Nobody helps.
-func TestADamagedNodeIsFilledAgain(t *testing.T) {
-	nodes := runCluster(t, 2, t.TempDir(), "")
-	eachTrader(t, nodes[0], func(a account) { a.bank("deposit", "", 5) })
-	nodes[0].kill()
-	nodes[1].kill()
-	dir := nodes[1].cfg.DataDir
+// damage destroys the first block of the entities in the directory of a stopped node.
+func damage(t *testing.T, dir string) {
+	t.Helper()
 	s, err := files.Open(dir, files.Options{})
 	if err != nil || s.Close() != nil { // now everything is in tables
 		t.Fatal(err)
@@ -59,6 +56,17 @@ func TestADamagedNodeIsFilledAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect(t, exitFinding, "store", "check", "--data-dir", dir)
+}
+
+// All nodes restart, and one has lost the first block of its table. Nobody helps.
+func TestADamagedNodeIsFilledAgain(t *testing.T) {
+	t.Parallel()
+	nodes := runCluster(t, 2, t.TempDir(), "")
+	eachTrader(t, nodes[0], func(a account) { a.bank("deposit", "", 5) })
+	nodes[0].kill()
+	nodes[1].kill()
+	dir := nodes[1].cfg.DataDir
+	damage(t, dir)
 
 	first := runNode(t, nodes[0].cfg)
 	nodes[1].cfg.Join = []string{first.Addrs().Gossip}
@@ -71,4 +79,37 @@ func TestADamagedNodeIsFilledAgain(t *testing.T) {
 	if got := expect(t, exitOK, "store", "export", "--data-dir", dir); strings.Count(got, `"bank:"`) != traders {
 		t.Errorf("the node that was damaged has: %s", got)
 	}
+}
+
+// A node that is alone loses a block, and then gets company. All partitions move, and the lost accounts are refused there too.
+func TestADamagedEntityDoesNotHoldItsPartitionBack(t *testing.T) {
+	t.Parallel()
+	first := runCluster(t, 1, t.TempDir(), "")[0]
+	eachTrader(t, first, func(a account) { a.bank("deposit", "", 5) })
+	first.kill()
+	damage(t, first.cfg.DataDir)
+	first = runNode(t, first.cfg)
+	cfg := first.cfg
+	cfg.Node, cfg.DataDir, cfg.Join = "n1", t.TempDir(), []string{first.Addrs().Gossip}
+	second := runNode(t, cfg)
+	await(t, "the copies of the marks", func() bool {
+		view := second.View()
+		return view.Copied == shard.Partitions && first.says("node n0: the stored state") && second.says("node n1: the stored state")
+	})
+
+	lost := 0
+	for i := range traders {
+		tm := newTerminal()
+		if tm.run("state", trader(i), "bank:", "--admin", second.Addrs().Admin) == exitOK {
+			continue
+		}
+		if lost++; !strings.Contains(tm.err.String(), "damaged") {
+			t.Errorf("%s is missing, but not refused: %s", trader(i), tm.err.String())
+		}
+		second.ask(t, exitOK, "erase", trader(i))
+	}
+	if lost == 0 || lost > traders/2 {
+		t.Errorf("one block has cost %d of %d accounts", lost, traders)
+	}
+	second.awaitWell(t)
 }

@@ -114,12 +114,13 @@ It is refused while money of the player is on its way. Backups, and what rooms h
 
 func newState(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "state PLAYER|ROOM [TOPIC]",
+		Use:   "state PLAYER [TOPIC] | ROOM [KEY]",
 		Short: "What the games have stored for a player or a room, as JSON",
 		Long:  "Reads from memory, or from the store if the player is away. It changes nothing. It needs the role operator, and is logged.",
 		Example: `  gamed state ann bank:     # one game
   gamed state ann           # all games
-  gamed state chat:lobby    # a room`,
+  gamed state chat:lobby    # a room, with the first 100 rows of each table and board
+  gamed state race: ann     # a room, with Ann's rows`,
 		Args: cobra.RangeArgs(1, 2),
 	}
 	a := addAPI(cmd, e)
@@ -127,10 +128,10 @@ func newState(e *Env) *cobra.Command {
 		if err := a.open(); err != nil {
 			return err
 		}
-		var state json.RawMessage
+		var state any
 		var err error
 		if strings.Contains(args[0], ":") {
-			state, err = a.RoomState(cmd.Context(), args[0])
+			state, err = a.RoomState(cmd.Context(), args[0], strings.Join(args[1:], ""))
 		} else {
 			state, err = a.PlayerState(cmd.Context(), args[0], strings.Join(args[1:], ""))
 		}

@@ -50,19 +50,20 @@ type Cluster interface {
 
 // Options are what New needs. Only Store may be nil, if StoreKind is store.InMemory.
 type Options struct {
-	Cluster    Cluster
-	Store      store.Store
-	StoreKind  store.Kind
-	Eager      bool // after a start from the store all entities are built, not only those with work
-	Games      map[string]*part.Game
-	Clock      *clock.Clock
-	Workers    shard.Options // New sets the functions that create, find and refuse entities
-	SessionTTL time.Duration
-	Heartbeat  time.Duration
-	Limits     protocol.Limits
-	Banned     func(key string, until time.Time)
-	Log        *slog.Logger
-	Registerer prometheus.Registerer
+	Cluster     Cluster
+	Store       store.Store
+	StoreKind   store.Kind
+	Eager       bool // after a start from the store all entities are built, not only those with work
+	PlaysCutOff bool // see player.Deps
+	Games       map[string]*part.Game
+	Clock       *clock.Clock
+	Workers     shard.Options // New sets the functions that create, find and refuse entities
+	SessionTTL  time.Duration
+	Heartbeat   time.Duration
+	Limits      protocol.Limits
+	Banned      func(key string, until time.Time)
+	Log         *slog.Logger
+	Registerer  prometheus.Registerer
 }
 
 // Core is the running shell. Any goroutine may call its methods, unless their comments say otherwise.
@@ -113,8 +114,9 @@ func New(opt Options) *Core {
 	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: places{c.Router},
 		Dead: dead, Banned: opt.Banned, Log: opt.Log, Troubles: &c.Troubles}
 	c.Players = &player.Deps{Deps: common, Link: opt.Cluster.Link, Metrics: player.NewMetrics(reg),
-		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.Degraded}
-	c.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(reg)}
+		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.Degraded,
+		PlaysCutOff: opt.PlaysCutOff}
+	c.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(reg), SessionTTL: opt.SessionTTL}
 	o := opt.Workers
 	c.Relays = relay.New(min(o.Workers, 4), func(id uint64) relay.Sink { return c.Gateway.Conn(id) }, c.Router, c.rooms.Metrics.Lost.Inc)
 	o.New, o.Local, o.Mine, o.Saved = c.newEntity, c.newWorker, c.Parts.Owns, c.Parts.Take
@@ -123,11 +125,19 @@ func New(opt Options) *Core {
 	if opt.Store != nil {
 		o.Load = c.Parts.Load
 		c.Keeper = replica.NewKeeper(c.Parts, replica.KeeperOptions{Store: opt.Store, Log: opt.Log, Registerer: reg,
-			IsNeeded: func(s state.Sections) bool { return opt.Eager || entity.HasWork(s) || player.HasSession(s) },
+			IsNeeded: func(key string, s state.Sections) bool { return opt.Eager || hasDeadline(key, s) },
 			Build:    func(key string) { c.Workers.Awaken([]string{key}, func() {}) }})
 	}
 	c.Workers = shard.NewWorkers(o)
 	return c
+}
+
+// hasDeadline reports whether something must happen to a stored entity although no message comes for it.
+func hasDeadline(key string, s state.Sections) bool {
+	if _, isPlayer := envelope.PlayerOf(key); isPlayer {
+		return player.HasSession(s) || entity.HasWork(s)
+	}
+	return room.IsActive(s) || entity.HasWork(s)
 }
 
 func (c *Core) register(reg prometheus.Registerer) {

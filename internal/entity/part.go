@@ -122,7 +122,7 @@ func restore(impl part.Stater, snapshot []byte) (err error) {
 	return impl.Restore(snapshot)
 }
 
-// Inspect returns a copy of a part's state, nil if it has none, and the names of its timers. Only tests use it.
+// Inspect returns a copy of a part's state, nil if it has none, and the names of its timers. It is for tests and operators.
 func (r *Runtime) Inspect(topic string) (snapshot []byte, timers []string) {
 	p, _ := r.host.Part(topic)
 	if p == nil {

@@ -150,5 +150,6 @@ func (r *Runtime) storedCalls(section []byte) []storedCall {
 
 // HasWork reports whether an entity with this state has something to do although no message comes for it.
 func HasWork(s state.Sections) bool {
-	return len(s[actor.TimersSection]) > 0 || len(s[tasksSection]) > 0 || deliver.Pending(s)
+	waiting := len(s[actor.TimersSection]) + len(s[tasksSection]) + len(s[callsSection])
+	return waiting > 0 || deliver.Pending(s) || monitor.Watches(s)
 }

@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"runtime"
@@ -175,8 +176,10 @@ func New(opt Options) (*Node, error) {
 // compose creates the core, which runs the entities.
 func (n *Node) compose(games map[string]*part.Game, reg prometheus.Registerer) {
 	cfg := n.opt.Config
+	games = maps.Clone(games)
+	games[ops.Door.Name] = &ops.Door
 	o := core.Options{Cluster: n.cluster, Games: games, Clock: n.clock, Store: n.storage.store, StoreKind: n.storage.kind,
-		Eager:      cfg.Restore == "eager",
+		Eager: cfg.Restore == "eager", PlaysCutOff: cfg.Policy != cluster.Quorum,
 		SessionTTL: cfg.SessionTTL, Heartbeat: cfg.Heartbeat,
 		Limits: protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit),
 			Outstanding: player.OpenCalls},

@@ -32,6 +32,7 @@ type Deps struct {
 	HeartbeatMS int64
 	Limits      protocol.Limits
 	Degraded    func() bool
+	PlaysCutOff bool // a node without a majority keeps its sockets: the policy is available
 	// the number of the link to a node. If the number changed, messages that were sent before may be lost
 	Link    func(envelope.NodeID) uint64
 	Metrics *Metrics

@@ -68,7 +68,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 	p.session, s.since = s, now
 	p.deps.Metrics.sessions.Add(1)
 	if s.conn == 0 {
-		s.expires = now.Add(p.deps.SessionTTL)
+		s.expires = now.Add(p.timeLeft(now, s))
 	}
 	kept := make([]answer, 0, min(len(sections), keptAnswers))
 	for name, b := range sections {
@@ -99,6 +99,17 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 		a.begun(ref)
 		a.forgetRetry(ref)
 	}
+}
+
+// timeLeft returns how long a restored session without a socket still waits. A move does not start its time again. But the client could
+// not resume while the player had no owner, so it gets at least a quarter of the time.
+func (p *Entity) timeLeft(now time.Time, s *session) time.Duration {
+	ttl := p.deps.SessionTTL
+	if s.dropped == 0 {
+		return ttl
+	}
+	away := p.deps.Clock.Of(now).Sub(time.UnixMilli(s.dropped))
+	return max(ttl-max(away, 0), ttl/4)
 }
 
 func (p *Entity) restoreParts(sections state.Sections) {

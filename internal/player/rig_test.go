@@ -94,7 +94,7 @@ func newRigWith(t *testing.T, kind store.Kind) *rig {
 		log = slog.Default()
 	}
 	r.metrics = NewMetrics(prometheus.NewRegistry())
-	d := &Deps{SessionTTL: time.Minute, Link: r.link, HeartbeatMS: 15000, Degraded: r.split.Load,
+	d := &Deps{SessionTTL: time.Minute, Link: r.link, HeartbeatMS: 15000, Degraded: r.split.Load, PlaysCutOff: true,
 		Limits: protocol.Limits{Outstanding: OpenCalls}, Metrics: r.metrics}
 	d.Deps = entity.Deps{Games: map[string]*part.Game{}, Log: log,
 		Dead: func(l actor.DeadLetter) { r.dead = append(r.dead, l) }, Banned: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}

@@ -27,6 +27,7 @@ type session struct {
 	since   time.Time // when the HELLO of conn came, as far as this node knows
 	opened  time.Time // when the socket of conn was opened
 	expires time.Time
+	dropped int64 // when the last socket ended, in Unix milliseconds of the cluster's clock; 0: unknown
 	answers answers
 	open    []openCall
 	trail   trail
@@ -206,7 +207,7 @@ func (p *Entity) cut(w *shard.Worker) {
 		}
 	}
 	s.conn, s.resume, s.unseen = 0, nil, time.Time{}
-	s.expires = w.Now().Add(p.deps.SessionTTL)
+	s.expires, s.dropped = w.Now().Add(p.deps.SessionTTL), p.deps.Clock.Of(w.Now()).UnixMilli()
 	p.dirty |= dirtySession
 	tellSocket(p, w, part.Dropper.Dropped)
 }
@@ -407,10 +408,10 @@ func (p *Entity) expire(w *shard.Worker) {
 	}
 }
 
-// outOfSight reports whether a gateway cannot be reached but may be alive on the other side of a split. The client's socket may still be
-// open there, so the session must not expire until the gateway is back, or known to be dead.
+// outOfSight reports whether a gateway cannot be reached but may be playing on, on the other side of a split. The client's socket may still
+// be open there, so the session must not expire until the gateway is back, or known to be dead.
 func (p *Entity) outOfSight(gateway envelope.NodeID) bool {
-	return slices.ContainsFunc(p.deps.Replica.Router.Table().Missing, func(m shard.Missing) bool { return m.ID == gateway && !m.Dead })
+	return p.deps.PlaysCutOff && slices.Contains(p.deps.Replica.Router.Table().Missing, shard.Missing{ID: gateway})
 }
 
 func (p *Entity) sessionDeadline() (at time.Time, ok bool) {

@@ -361,6 +361,44 @@ func TestASessionOfASilentGatewayOutlivesASplit(t *testing.T) {
 	})
 }
 
+// A rolling restart moves a player several times. That must not keep the seat of a client that is gone.
+func TestAMoveDoesNotStartTheTimeOfASessionAgain(t *testing.T) {
+	for away, left := range map[time.Duration]time.Duration{20 * time.Second: 40 * time.Second, time.Hour: 15 * time.Second} {
+		run(t, func(t *testing.T, r *rig) {
+			r.hello(1, "")
+			r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+			saved := r.copy()
+			time.Sleep(away)
+			next := r.successor(saved)
+			defer next.workers.Close()
+			time.Sleep(left - time.Second)
+			before := next.metrics.Live()
+			if time.Sleep(2 * time.Second); before != 1 || next.metrics.Live() != 0 {
+				t.Errorf("after %v away, the session does not end %v after the move", away, left)
+			}
+		})
+	}
+}
+
+// With the policy quorum a silent gateway has sent its clients away. It may be a machine that never comes back.
+func TestASessionOfASilentGatewayEndsUnderQuorum(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(1, "")
+		next := tableOf(here, copyNode)
+		next.Term, next.Missing = r.Table().Term+1, []shard.Missing{{ID: far}}
+		r.mu.Lock()
+		r.table = next
+		r.mu.Unlock()
+		r.entity(func(w *shard.Worker, p *Entity) {
+			p.deps.PlaysCutOff = false
+			p.Rebase(w, func(n envelope.NodeID) bool { return n != far })
+		})
+		if time.Sleep(time.Minute + time.Second); r.metrics.Live() != 0 {
+			t.Error("the session did not end")
+		}
+	})
+}
+
 func TestByeEndsTheSession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")

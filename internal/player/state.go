@@ -198,6 +198,9 @@ func (s *session) append(b []byte) []byte {
 	for _, t := range s.topics {
 		b = protocol.AppendStr(b, t)
 	}
+	if s.conn == 0 {
+		b = protocol.AppendInt(b, s.dropped)
+	}
 	return b
 }
 
@@ -226,8 +229,10 @@ func parseSession(b []byte) (*session, bool) {
 	for range n {
 		s.topics = append(s.topics, text())
 	}
+	s.dropped, _ = c.Int() // a session with a socket has none
 	return s, good && len(s.id) >= 6 && !slices.Contains(s.topics, "")
 }
 
-// HasSession reports whether a player's state has a session. It must end in time, also if its client never comes back.
-func HasSession(s state.Sections) bool { return s[sessionSection] != nil }
+// HasSession reports whether a player's state has a session, or one whose rooms do not know yet that it has ended. It must end in time,
+// also if its client never comes back.
+func HasSession(s state.Sections) bool { return s[sessionSection] != nil || len(s[leavesSection]) > 0 }

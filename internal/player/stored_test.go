@@ -33,7 +33,7 @@ func runStored(t *testing.T, stored state.Sections, f func(t *testing.T, r *rig,
 		if err := errors.Join(claimErr, err); err != nil {
 			t.Fatal(err)
 		}
-		go replica.NewKeeper(r.pair.Owner, replica.KeeperOptions{Store: db, IsNeeded: func(state.Sections) bool { return false },
+		go replica.NewKeeper(r.pair.Owner, replica.KeeperOptions{Store: db, IsNeeded: func(string, state.Sections) bool { return false },
 			Log: r.deps.Log, Registerer: prometheus.NewRegistry()}).Run(t.Context())
 		time.Sleep(time.Second)
 		f(t, r, db)

@@ -175,7 +175,9 @@ func (p *partition) request(f *follower, key string) (arrived func(all *state.Ch
 		case !isMissing:
 		case all != nil && f.transfer == nil:
 			p.give(f, p.records[key], all)
-		case err == nil:
+		case p.mayMark(err) && f.transfer == nil && p.records[key] == nil:
+			p.giveMark(f, key)
+		case err == nil || p.mayMark(err):
 			f.todo = append(f.todo, key)
 		default:
 			f.progress = lost // the store does not work, so the next round can wait for a tick

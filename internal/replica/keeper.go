@@ -37,7 +37,7 @@ type Keeper struct {
 	isBehind    bool                            // it has refused a batch because it lacks the one before
 	locked      []*sealedBatch                  // that wait for a locked row
 	lastBatches [shard.Partitions]store.Version // the newest that the database is known to have had
-	damaged     string                          // the key of the last entity that could not be read
+	damaged     []string                        // the keys of entities that could not be read, at most maxDamaged
 	wentBack    time.Time                       // when the database was last found to lack a write that it had taken
 }
 
@@ -45,7 +45,7 @@ type Keeper struct {
 type KeeperOptions struct {
 	Store store.Store
 	// IsNeeded reports whether an entity must be in memory after a start from the store, although no message has come for it.
-	IsNeeded func(s state.Sections) bool
+	IsNeeded func(key string, s state.Sections) bool
 	// Build builds such an entity from its record. It must not block.
 	Build      func(key string)
 	Log        *slog.Logger
@@ -53,14 +53,15 @@ type KeeperOptions struct {
 }
 
 const (
-	saveEvery   = 400 * time.Millisecond // so that a change is on disk within a second
-	probeEvery  = 250 * time.Millisecond
-	slowWrite   = time.Second     // durable commands are refused while a write takes longer
-	writeWait   = 5 * time.Second // for one attempt, and a second more for each MiB
-	scanWait    = 5 * time.Minute // for one partition
-	readers     = 8
-	restoreRate = 20_000 // entities that one node builds per second, so that players who are back already are served meanwhile
-	reportFor   = 10 * time.Minute
+	saveEvery     = 400 * time.Millisecond // so that a change is on disk within a second
+	probeEvery    = 250 * time.Millisecond
+	slowWrite     = time.Second     // durable commands are refused while a write takes longer
+	writeWait     = 5 * time.Second // for one attempt, and a second more for each MiB
+	scanWait      = 5 * time.Minute // for one partition
+	largeReadWait = time.Minute     // for one entity that has taken longer than readWait
+	readers       = 8
+	restoreRate   = 20_000 // entities that one node builds per second, so that players who are back already are served meanwhile
+	reportFor     = 10 * time.Minute
 )
 
 // NewKeeper returns the keeper of partitions that have a store.
@@ -77,7 +78,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	for range readers {
 		wg.Go(func() { k.serveReads(ctx) })
 	}
-	wg.Go(func() { every(ctx, probeEvery, k.probe) })
+	wg.Go(func() { every(ctx, probeEvery, func(ctx context.Context) { k.probe(ctx) }) })
 	wg.Go(func() { every(ctx, probeEvery, func(context.Context) { k.judge() }) })
 	wg.Go(func() { every(ctx, 100*time.Millisecond, k.restore) })
 	if k.parts.opt.Store == store.InDatabase {
@@ -161,6 +162,7 @@ func (k *Keeper) attempt(ctx context.Context, sealed []*sealedBatch) error {
 		k.parts.written(b, refusal)
 		k.noteAnswer(b, refusal)
 	}
+	k.noteMarks(batches)
 	return nil
 }
 
@@ -185,48 +187,36 @@ func (k *Keeper) read(ctx context.Context, r *read) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, readWait)
-	defer cancel()
+	try := func(wait time.Duration) error {
+		ctx, cancel := context.WithTimeout(ctx, wait)
+		defer cancel()
+		return r.run(ctx, k.opt.Store)
+	}
 	began := time.Now()
-	err = r.run(ctx, k.opt.Store)
+	if err = try(readWait); errors.Is(err, context.DeadlineExceeded) && k.probe(ctx) {
+		err = try(largeReadWait) // the store works, so the entity is large. Example: a room with a board of a million rows
+	}
 	k.metrics.observe("load", began, err)
 	k.noteDamage(err)
 	return err
 }
 
-func (k *Keeper) noteDamage(err error) {
-	var damage *store.DamagedError
-	if !errors.As(err, &damage) {
-		return
-	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.damaged != damage.Key {
-		k.damaged = damage.Key
-		k.opt.Log.Error("an entity cannot be read: it is refused until its state is replaced", "key", damage.Key)
-	}
-}
-
-// probe reads from the store, so that an outage is known before a durable command runs into it. It reads the damaged entity, if there is
-// one, to notice its repair.
-func (k *Keeper) probe(outer context.Context) {
-	k.mu.Lock()
-	key := cmp.Or(k.damaged, "probe")
-	k.mu.Unlock()
+// probe reads from the store, so that an outage is known before a durable command runs into it. It reads one of the damaged entities, if
+// there are any, to notice its repair.
+func (k *Keeper) probe(outer context.Context) (works bool) {
+	key := cmp.Or(k.nextDamaged(), "probe")
 	ctx, cancel := context.WithTimeout(outer, readWait)
 	defer cancel()
 	_, err := k.opt.Store.Load(ctx, shard.PartitionOf(key), key, 0)
-	k.mu.Lock()
-	if err == nil && k.damaged == key {
-		k.damaged = ""
-	}
-	k.mu.Unlock()
-	if errors.As(err, new(*store.DamagedError)) {
+	if err == nil {
+		k.noteRepair(key)
+	} else if errors.As(err, new(*store.DamagedError)) {
 		err = nil
 	}
 	if outer.Err() == nil {
 		k.note(&k.readError, err)
 	}
+	return err == nil
 }
 
 // note sets one of the errors.
@@ -278,7 +268,7 @@ func (k *Keeper) restore(ctx context.Context) {
 		}
 		scan, cancel := context.WithTimeout(ctx, scanWait)
 		err := k.opt.Store.Scan(scan, part, func(r store.Record, damage error) error {
-			if k.noteDamage(damage); damage != nil || !k.opt.IsNeeded(r.Sections) {
+			if k.noteDamage(damage); damage != nil || !k.opt.IsNeeded(r.Key, r.Sections) {
 				return nil
 			}
 			entities++
@@ -326,8 +316,9 @@ func (k *Keeper) Problems() (why []string) {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.damaged != "" {
-		why = append(why, (&store.DamagedError{Key: k.damaged}).Error())
+	if len(k.damaged) > 0 {
+		why = append(why, fmt.Sprintf("the stored state of at least %d entities is damaged, and they are refused; one is %s. "+
+			"gamed backup names them all", len(k.damaged), slices.Min(k.damaged)))
 	} else if files, ok := k.opt.Store.(interface{ IsDamaged() bool }); ok && files.IsDamaged() {
 		why = append(why, "a block of the store's files is damaged: see gamed store check")
 	}

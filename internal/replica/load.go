@@ -105,6 +105,10 @@ func (ps *Partitions) Load(part uint16, key string, done func(error)) (isBegun b
 	if r := p.records[key]; r != nil && r.phase == running { // its entity ended in a panic
 		p.abandon(r)
 	}
+	if r := p.records[key]; r != nil && r.isDamaged() {
+		done(&store.DamagedError{Key: key})
+		return true
+	}
 	if p.reserve(key) || p.owner == nil {
 		return false
 	}

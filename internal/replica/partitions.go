@@ -194,7 +194,7 @@ func (ps *Partitions) Take(key string, part uint16) (s state.Sections, idle time
 	p := ps.lock(part)
 	defer p.mu.Unlock()
 	r := p.records[key]
-	if r == nil || p.owner == nil {
+	if r == nil || p.owner == nil || r.isDamaged() {
 		return nil, 0
 	}
 	if r.phase == running { // its entity ended in a panic

@@ -81,7 +81,7 @@ func (host) Address(*envelope.Envelope) {}
 func (o host) Deleted(w *shard.Worker, _ *entity.Part) {
 	h := o.home
 	h.sendViews(w) // the members see how it ended
-	h.entries.Clear(&h.local.Change)
+	h.entries.Reset(&h.local.Change)
 	h.putOut(w.Now())
 	h.commitAt, h.rounds = time.Time{}, nil
 	h.dirty |= dirtyRounds

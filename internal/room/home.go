@@ -30,7 +30,8 @@ import (
 // Deps is shared by all homes of a node. It is immutable.
 type Deps struct {
 	entity.Deps
-	Metrics *Metrics
+	Metrics    *Metrics
+	SessionTTL time.Duration // 0: a room does not look for members whose sessions were lost
 }
 
 // Local is shared by the homes of one worker. Only that worker uses it.
@@ -68,6 +69,7 @@ type Home struct {
 	lateAt     time.Time
 	confirm    time.Time // when to tell the relays the stream's position; zero: they know it
 	unsure     question
+	absentAt   time.Time // when to ask for the members whose gateway is gone; zero: there are none
 	inherited  inherited
 	moves      moves // of the call being handled
 	dirty      dirt
@@ -180,6 +182,9 @@ func (h *Home) Wake(w *shard.Worker) {
 	if !h.unsure.at.IsZero() && !h.unsure.at.After(w.Now()) {
 		h.askUnsure(w.Now(), h.deps.Replica.Router.Table().Has, h.unsure.after)
 	}
+	if !h.absentAt.IsZero() && !h.absentAt.After(w.Now()) {
+		h.askAbsent(w.Now())
+	}
 	h.finish(w)
 	h.evictIfVacant(w)
 }
@@ -191,7 +196,7 @@ func (h *Home) arm(w *shard.Worker) {
 	for _, t := range h.views.transfers {
 		w.WakeAt(t.next)
 	}
-	for _, at := range [...]time.Time{h.confirm, h.unsure.at, h.commitAt, h.sharing.again} {
+	for _, at := range [...]time.Time{h.confirm, h.unsure.at, h.absentAt, h.commitAt, h.sharing.again} {
 		if !at.IsZero() {
 			w.WakeAt(at)
 		}
@@ -249,3 +254,6 @@ func (h *Home) EndLetter(w *shard.Worker, id uint64, isRetry bool) error {
 	defer h.finish(w)
 	return h.Runtime.EndLetter(w, id, isRetry)
 }
+
+// Tables returns the room's tables and boards. The caller must not change them.
+func (h *Home) Tables() *keyed.Set { return &h.entries }

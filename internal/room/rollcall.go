@@ -93,10 +93,33 @@ type question struct {
 func (h *Home) askUnsure(now time.Time, alive func(envelope.NodeID) bool, after time.Duration) {
 	h.unsure = question{}
 	for _, m := range h.members.order {
-		if m != nil && m.conn == 0 && alive(m.node) {
+		switch {
+		case m == nil || m.conn != 0:
+		case alive(m.node):
 			h.askMember(m)
 			next := min(max(unsureFirst, 2*after), unsureMost)
 			h.unsure = question{now.Add(next), next}
+		case h.absentAt.IsZero():
+			h.expectAbsent(now)
+		}
+	}
+}
+
+// expectAbsent gives the members whose gateway is gone the time to resume, or to leave when their sessions end.
+func (h *Home) expectAbsent(now time.Time) {
+	if ttl := h.deps.SessionTTL; ttl > 0 {
+		h.absentAt = now.Add(ttl + ttl/4)
+	}
+}
+
+// askAbsent asks the entities of the members that have done neither. Example: before a power cut, the room's disk got Ann's join, and the
+// disk of her entity did not. She has no session that could end, and would keep her seat for ever.
+func (h *Home) askAbsent(now time.Time) {
+	h.absentAt = time.Time{}
+	for _, m := range h.members.order {
+		if m != nil && m.conn == 0 {
+			h.askMember(m)
+			h.expectAbsent(now)
 		}
 	}
 }

@@ -234,3 +234,10 @@ func (h *Home) Committed(c *state.Change) bool {
 	h.whole(c)
 	return true
 }
+
+// IsActive reports whether a room's state has members, or a round that is being collected. Such a room must run without a message.
+func IsActive(s state.Sections) bool {
+	var stored storedRounds
+	hasRounds := s[roundsSection] != nil && envelope.Unmarshal(s[roundsSection], &stored) == nil && len(stored.Rounds) > 0
+	return hasRounds || s.HasPrefix(memberSection)
+}

@@ -12,6 +12,7 @@ package state
 import (
 	"errors"
 	"slices"
+	"strings"
 	"unsafe"
 
 	"gamed/protocol"
@@ -19,6 +20,16 @@ import (
 
 // Sections is an entity's whole state: values by name.
 type Sections map[string][]byte
+
+// HasPrefix reports whether the name of a section begins with prefix.
+func (s Sections) HasPrefix(prefix string) bool {
+	for name := range s {
+		if strings.HasPrefix(name, prefix) {
+			return true
+		}
+	}
+	return false
+}
 
 // Change is a list of sections to set, extend or delete. The zero value is empty. It can be used again after Reset.
 type Change struct {

@@ -163,7 +163,14 @@ var (
 )
 
 // DamagedError says that the checksum of an entity does not match. Its bytes stay where they are.
-type DamagedError struct{ Key string }
+type DamagedError struct {
+	Key      string
+	IsMarked bool // these files are well: they have DamagedSection in the place of the entity
+}
+
+// DamagedSection is the only section of an entity that was damaged when a node got its partition. Without it, that node would take the
+// entity for a new one, and serve an empty account.
+const DamagedSection = "!damaged"
 
 func (e *DamagedError) Error() string {
 	return fmt.Sprintf("the stored state of %s is damaged: see gamed store check", e.Key)

@@ -163,6 +163,8 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 	}
 	run(ctx, t, chromedp.SendKeys("#key", "player-1\r"))
 	await(ctx, t, 5*time.Second, "one player's life", "document.getElementById('found').textContent.includes('chat:lobby')")
+	await(ctx, t, 5*time.Second, "the button for the state", "(document.querySelector('#found pre').previousSibling.click(), true)")
+	await(ctx, t, 5*time.Second, "the player's account", "document.querySelector('#found pre').textContent.includes('balance')")
 	look(ctx, t, "well")
 
 	// New numbers must not take the focus from a person who uses the keyboard.

@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"gamed/client"
 	"gamed/loadtest/cluster"
+	"gamed/protocol"
 )
 
 // TestOneNodeRestarts kills one node of a cluster of 1, 2, 3 or 5 and starts it again: Raft's leader or another, with or without its disk,
@@ -108,6 +111,43 @@ func powerCut(t *testing.T, kind, whom string) {
 			t.Errorf("a session that was older than a second is lost: %v", failed)
 		}
 		return err
+	})
+}
+
+// TestPlayersDoNotComeBack cuts the power of all nodes, and one machine stays silent. The players of a chat and of a match never return.
+// Their sessions must end, and the rooms must learn it.
+func TestPlayersDoNotComeBack(t *testing.T) {
+	inFull(t)
+	bothStores(t, func(t *testing.T, kind string) {
+		s := withStore(t, strings.Replace(kind, "postgres", "both", 1), 3, 0, "--session-ttl", "2s")
+		call := func(c *client.Client, topic, event string) string {
+			answer, err := c.Call(t.Context(), topic, event, nil)
+			s.must(err)
+			text, err := protocol.AppendJSON(nil, answer)
+			s.must(err)
+			return string(text)
+		}
+		ghosts := s.logIn(15)
+		for _, c := range ghosts {
+			call(c, regexp.MustCompile(`duel:\w+`).FindString(call(c, "duel:", "find")), "join")
+			call(c, "chat:lobby", "join")
+		}
+		s.must(errors.Join(s.wake(), s.cutPower("a", "b", "c"), s.split("silence", []string{"a", "b"}, []string{"c"})))
+		for _, c := range ghosts {
+			c.Abort()
+		}
+		s.must(errors.Join(s.nodes.StartAll(t.Context(), "a", "b"), s.wake()))
+		ann, err := client.Dial(t.Context(), s.nodes.Alive(), client.Options{Name: "ann", Dialer: s.nodes.Dial})
+		s.must(err)
+		defer ann.Abort()
+		call(ann, "chat:lobby", "join")
+		s.must(s.await(func() error {
+			who, matches := call(ann, "chat:lobby", "who"), call(ann, "duel:", "list")
+			if strings.Contains(who, `"p`) || strings.Contains(matches, "duel:") {
+				return fmt.Errorf("the chat has %s, and the lobby %s", who, matches)
+			}
+			return nil
+		}))
 	})
 }
 

@@ -5,8 +5,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -19,50 +21,140 @@ import (
 	"gamed/client"
 	"gamed/internal/entity/part"
 	"gamed/internal/shard"
+	"gamed/internal/store/archive"
 	"gamed/internal/store/storetest"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
 )
 
-// TestEagerRestore imports copies of one exported account into a new store. All must come into memory without a message.
+// importSleepers imports copies of one exported account into a new store. It returns the flag with which nodes use that store.
+func importSleepers(t *testing.T, kind string, players int) (arg string) {
+	dir := t.TempDir()
+	into, arg := "--data-dir="+filepath.Join(dir, "a"), "--data-dir="+filepath.Join(dir, "{node}")
+	if kind == "postgres" {
+		inFull(t)
+		into = "--store=" + storetest.StartPostgres(t).SocketURL(t)
+		arg = into
+	}
+	from := "--data-dir=" + t.TempDir()
+	w := run(t, 1, cluster.NodesOptions{Args: []string{from}})
+	ctx, stop := context.WithTimeout(t.Context(), 15*time.Minute)
+	defer stop()
+	_, err := w.depositOnce(ctx, "ann", "1")
+	_, _, stopped := w.nodes.Terminate("a", time.Minute)
+	binary := testkit.Gamed(t)
+	out, exported := exec.CommandContext(ctx, binary, "store", "export", from).Output()
+	var line archive.Line
+	w.must(errors.Join(err, stopped, exported, json.Unmarshal(out, &line)))
+	var lines bytes.Buffer
+	for i := range players {
+		line.Key, line.Parts = "player/"+sleeper(i), nil
+		line.Part = shard.PartitionOf(line.Key)
+		w.must(json.NewEncoder(&lines).Encode(line))
+	}
+	imports := exec.CommandContext(ctx, binary, "store", "import", into)
+	imports.Stdin = &lines
+	w.must(imports.Run())
+	return arg
+}
+
+// TestEagerRestore starts from a store with many accounts. All must come into memory without a message.
 func TestEagerRestore(t *testing.T) {
 	bothStores(t, func(t *testing.T, kind string) {
-		players, dir := 500, t.TempDir()
+		players := 500
 		if *full {
 			players = 100_000
 		}
-		into, args := "--data-dir="+filepath.Join(dir, "a"), "--data-dir="+filepath.Join(dir, "{node}")
-		if kind == "postgres" {
-			inFull(t)
-			into = "--store=" + storetest.StartPostgres(t).SocketURL(t)
-			args = into
-		}
-		from := "--data-dir=" + t.TempDir()
-		w := run(t, 1, cluster.NodesOptions{Args: []string{from}})
-		ctx, stop := context.WithTimeout(t.Context(), 5*time.Minute)
-		defer stop()
-		_, err := w.depositOnce(ctx, "ann", "1")
-		_, _, stopped := w.nodes.Terminate("a", time.Minute)
-		binary := testkit.Gamed(t)
-		out, exported := exec.CommandContext(ctx, binary, "store", "export", from).Output()
-		var line map[string]any
-		w.must(errors.Join(err, stopped, exported, json.Unmarshal(out, &line)))
-		var lines bytes.Buffer
-		for i := range players {
-			key := fmt.Sprint("player/sleeper-", i)
-			line["key"], line["partition"] = key, shard.PartitionOf(key)
-			w.must(json.NewEncoder(&lines).Encode(line))
-		}
-		imports := exec.CommandContext(ctx, binary, "store", "import", into)
-		imports.Stdin = &lines
-		w.must(imports.Run())
-
 		s := &stored{balance: 1, world: alone(t, 3, 0,
-			cluster.NodesOptions{AtOnce: true, Args: []string{args, "--restore", "eager", "--expect", "3"}})}
+			cluster.NodesOptions{AtOnce: true, Args: []string{importSleepers(t, kind, players), "--restore", "eager", "--expect", "3"}})}
 		s.must(s.inMemory(players))
 		s.note("%d players are in memory", players)
 		s.must(s.wake())
 	})
+}
+
+var accounts = flag.Int("faults.accounts", 1_000_000, "in the backup of TestBackupNumbers")
+
+// TestBackupNumbers takes a backup of three nodes, while 100 players make 500 deposits a second.
+func TestBackupNumbers(t *testing.T) {
+	inFull(t)
+	for _, kind := range []string{"files", "postgres"} {
+		t.Run(kind, func(t *testing.T) {
+			w := run(t, 1, cluster.NodesOptions{Args: []string{importSleepers(t, kind, *accounts)}})
+			w.must(errors.Join(w.nodes.StartAll(t.Context(), "b", "c"), w.nodes.Whole(t.Context(), 10*time.Minute)))
+			w.note("filled")
+			players := w.logIn(100)
+			p99 := func(ctx context.Context, d time.Duration) time.Duration {
+				times := crowd(ctx, players, d, 200*time.Millisecond, "bank:", "deposit")
+				return times[len(times)*99/100]
+			}
+			p99(t.Context(), 10*time.Second) // the stores calm down, and the heaps grow to their size
+			before := p99(t.Context(), 15*time.Second)
+
+			var during time.Duration
+			grown := make([]int, 3)
+			ctx, stop := context.WithCancel(t.Context())
+			var watchers sync.WaitGroup
+			watchers.Go(func() { during = p99(ctx, time.Hour) })
+			for i, name := range w.nodes.Alive() {
+				watchers.Go(func() { grown[i] = growth(ctx, w.nodes.Process(name).Pid()) })
+			}
+			began := time.Now()
+			out, err := w.nodes.Command("a", "backup", filepath.Join(t.TempDir(), "backup")).Output()
+			took := time.Since(began)
+			stop()
+			watchers.Wait()
+			w.must(err)
+			w.note("%s%v; the nodes grew by %d MB; p99 of deposits %v, before %v", out, took, grown, during, before)
+			if took > time.Minute || slices.Max(grown) > 100 || during > 2*before {
+				t.Error("want at most 60 s, 100 MB, and twice the p99")
+			}
+		})
+	}
+}
+
+// growth returns by how many MB the resident memory of a process grows at most, until ctx ends.
+func growth(ctx context.Context, pid int) int {
+	resident := func() (pages int) {
+		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid)) // without it, the answer is 0
+		_, _ = fmt.Sscan(string(text), new(int), &pages)
+		return pages
+	}
+	first, most := resident(), 0
+	for cluster.Sleep(ctx, 50*time.Millisecond) {
+		most = max(most, resident()-first)
+	}
+	return most * os.Getpagesize() / 1e6
+}
+
+// TestDurableCallsAreBackInTime measures how long 60 players need for a deposit after a fault, while 30 others keep the nodes writing.
+func TestDurableCallsAreBackInTime(t *testing.T) {
+	inFull(t)
+	primary := storetest.StartPostgres(t)
+	url, standby := primary.URL(t), primary.Standby(t)
+	s := &stored{world: run(t, 3,
+		cluster.NodesOptions{Args: []string{"--store", strings.Replace(url, primary.Addr(), primary.Addr()+","+standby.Addr(), 1)}})}
+	ctx, stop := context.WithCancel(t.Context())
+	var busy sync.WaitGroup
+	defer busy.Wait()
+	defer stop()
+	players := s.logIn(30)
+	busy.Go(func() { crowd(ctx, players, time.Hour, 50*time.Millisecond, "bank:", "deposit") })
+	measure := func(what string, fault func()) {
+		s.must(s.wake())
+		began := time.Now()
+		fault()
+		s.must(s.wake())
+		if s.note("%s: all have deposited after %v", what, time.Since(began)); time.Since(began) > 10*time.Second {
+			t.Error("want at most 10 s")
+		}
+	}
+	measure("a demotion", func() {
+		primary.SQL(t, url, "ALTER SYSTEM SET default_transaction_read_only = on")
+		primary.SQL(t, url, "SELECT pg_reload_conf()")
+		standby.SQL(t, url, "SELECT pg_promote()")
+	})
+	measure("a silent node", func() { s.must(s.nodes.Freeze("c")) })
 }
 
 // crowd lets players call with a mean pause. It returns the sorted times of the calls that succeeded.

@@ -265,7 +265,11 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 	case "backup-hold", "backup-start", "backup-read", "backup-end":
 		return s.backupStep(ctx, what, arg)
 	case "state":
-		return s.readState(ctx, arg)
+		return s.readPlayer(ctx, arg)
+	case "room-state":
+		return s.readRoom(ctx, arg)
+	case "deliver":
+		return s.deliver(ctx, arg)
 	case "erase":
 		return nil, s.erase(ctx, arg)
 	case "kick":

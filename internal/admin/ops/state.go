@@ -4,11 +4,15 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
+	"strings"
 
 	"gamed/internal/admin"
 	"gamed/internal/entity/deliver"
 	"gamed/internal/envelope"
 	"gamed/internal/player"
+	"gamed/internal/room"
+	"gamed/internal/room/keyed"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -24,25 +28,25 @@ func (s *Service) PlayerState(ctx context.Context, name string) (parts map[strin
 }
 
 // RoomState implements admin.Source.
-func (s *Service) RoomState(ctx context.Context, topic string) (json.RawMessage, error) {
+func (s *Service) RoomState(ctx context.Context, topic, row string) (out admin.RoomState, err error) {
 	if !protocol.ValidTopic(topic) {
-		return nil, fmt.Errorf("%w: topic %q", admin.ErrInvalid, topic)
+		return out, fmt.Errorf("%w: topic %q", admin.ErrInvalid, topic)
 	}
-	var parts map[string]json.RawMessage
 	key := envelope.RoomKey(topic)
-	err := s.onOwner(ctx, key, "state", key, &parts)
-	return parts[archive.RoomPart], err
+	err = s.onOwner(ctx, key, "room-state", key+" "+row, &out)
+	return out, err
 }
 
-// readState answers the query "state". It does not build the entity, because that would run its timers.
-func (s *Service) readState(ctx context.Context, key string) (map[string]json.RawMessage, error) {
+// look calls ifRunning on the worker of an entity that runs. For another one it returns the state. It does not build the entity, because
+// that would run its timers.
+func (s *Service) look(ctx context.Context, key string, ifRunning func(shard.Entity)) (state.Sections, error) {
 	var sections state.Sections
-	isInMemory := false
+	isInMemory := true
 	err := s.workers.Do(key, queryTimeout, func(_ *shard.Worker, e shard.Entity) {
 		if e == nil {
 			sections, isInMemory = s.core.Parts.Peek(key)
 		} else {
-			sections, isInMemory = committed(e), true
+			ifRunning(e)
 		}
 	})
 	if err == nil && !isInMemory && s.core.Keeper != nil {
@@ -51,11 +55,77 @@ func (s *Service) readState(ctx context.Context, key string) (map[string]json.Ra
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
 	}
-	parts := archive.Readable(sections)
-	if len(parts) == 0 {
-		return nil, fmt.Errorf("%w: no game has stored anything for %s", admin.ErrNotFound, key)
+	return sections, nil
+}
+
+func nothingStored(key string) error {
+	return fmt.Errorf("%w: no game has stored anything for %s", admin.ErrNotFound, key)
+}
+
+// readPlayer answers the query "state".
+func (s *Service) readPlayer(ctx context.Context, key string) (map[string]json.RawMessage, error) {
+	var running state.Sections
+	sections, err := s.look(ctx, key, func(e shard.Entity) { running = committed(e) })
+	if err != nil {
+		return nil, err
 	}
-	return parts, nil
+	if sections == nil {
+		sections = running
+	}
+	if parts := archive.Readable(sections); len(parts) > 0 {
+		return parts, nil
+	}
+	return nil, nothingStored(key)
+}
+
+// readRoom answers the query "room-state". arg is the room's key and, after a space, the key of the rows to show.
+func (s *Service) readRoom(ctx context.Context, arg string) (*admin.RoomState, error) {
+	key, row, _ := strings.Cut(arg, " ")
+	var out *admin.RoomState
+	sections, err := s.look(ctx, key, func(e shard.Entity) {
+		if h, ok := e.(*room.Home); ok {
+			snapshot, _ := h.Inspect("")
+			out = showRoom(snapshot, h.Tables(), row)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	if out == nil {
+		var tables keyed.Set
+		tables.Load(sections)
+		out = showRoom(sections[archive.RoomPart], &tables, row)
+	}
+	if out.State == nil && len(out.Tables) == 0 {
+		return nil, nothingStored(key)
+	}
+	return out, nil
+}
+
+// The rows that are shown of a room must fit into one message between nodes.
+const (
+	shownRows  = 100     // of each table
+	shownBytes = 1 << 18 // of all rows
+)
+
+// showRoom shows the first rows of each table. If key is not "", it shows the rows with that key instead.
+func showRoom(snapshot []byte, tables *keyed.Set, key string) *admin.RoomState {
+	out, bytes := &admin.RoomState{State: archive.Decode(snapshot), Tables: map[string]admin.StoredTable{}}, 0
+	for _, name := range slices.Sorted(tables.Names()) {
+		table, rank, n := admin.StoredTable{Len: tables.Len(name), Rows: []admin.Row{}}, 1, shownRows
+		if key != "" {
+			rank, n = tables.Rank(name, key), 1
+		}
+		if rank > 0 && bytes < shownBytes {
+			for i, e := range tables.Range(name, rank, n) {
+				if bytes += len(e.Key) + len(e.Value) + 32; bytes < shownBytes {
+					table.Rows = append(table.Rows, admin.Row{Rank: rank + i, Key: e.Key, Score: e.Score, Value: archive.Decode(e.Value)})
+				}
+			}
+		}
+		out.Tables[name] = table
+	}
+	return out
 }
 
 func committed(e shard.Entity) state.Sections {

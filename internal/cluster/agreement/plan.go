@@ -477,10 +477,19 @@ func (l *lineDraft) dropSurplus() {
 }
 
 // fill names the next target as the filling node. One that is not wanted any more stops.
+//
+// If the owner drains, former holders come first. The owner's files may be damaged, and a node that has the same state need not get it.
 func (l *lineDraft) fill() {
-	l.setBack(func(s shard.Seat) bool { return s.Role == shard.Filling && !slices.Contains(l.wanted, s.Member) })
-	next := slices.IndexFunc(l.wanted, func(id shard.MemberID) bool { return !l.holds(id) && l.reached[id] != nil })
+	candidates := l.wanted
+	former := slices.IndexFunc(l.seats, func(s shard.Seat) bool {
+		return s.HeldUntil > 0 && slices.Contains(l.wanted, s.Member) && l.reached[s.Member] != nil
+	})
+	if former >= 0 && l.members[ownerOf(l.seats)].Draining {
+		candidates = []shard.MemberID{l.seats[former].Member}
+	}
+	l.setBack(func(s shard.Seat) bool { return s.Role == shard.Filling && !slices.Contains(candidates, s.Member) })
+	next := slices.IndexFunc(candidates, func(id shard.MemberID) bool { return !l.holds(id) && l.reached[id] != nil })
 	if next >= 0 && !slices.ContainsFunc(l.seats, is(shard.Filling)) {
-		l.name(l.wanted[next], shard.Filling)
+		l.name(candidates[next], shard.Filling)
 	}
 }

@@ -110,3 +110,6 @@ func parse(ref uint64, b []byte) (*watch, bool) {
 	return &watch{ref: ref, scope: s.Scope, of: part.Address{Player: s.Player, Topic: s.Topic}, node: s.Node,
 		worker: s.Worker, onWorker: s.OnWorker, reason: s.Reason, life: s.Life}, err == nil
 }
+
+// Watches reports whether an entity with this state watches something.
+func Watches(s state.Sections) bool { return s.HasPrefix(watchSection) }

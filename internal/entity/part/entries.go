@@ -2,7 +2,9 @@ package part
 
 // MaxEntryBytes limits all tables and boards of one room together. An entry counts with its key, its value, the table's name and 16 bytes.
 // A handler that passes the limit is undone, and its caller gets invalid.
-const MaxEntryBytes = 32 << 20
+//
+// That is enough for a board of a million players with the longest names.
+const MaxEntryBytes = 128 << 20
 
 // Entry is one row of a table or board.
 type Entry struct {
@@ -17,9 +19,13 @@ type Entries interface {
 	Get(table, key string) (Entry, bool)
 	Put(table string, e Entry)
 	Delete(table, key string)
+	// Clear deletes all entries of a table.
+	Clear(table string)
 	Len(table string) int
 	// Each calls f until it returns false: with the highest score first, and with equal scores in the order of their keys.
 	Each(table string, f func(Entry) bool)
+	// Range returns at most n entries in that order, from a rank on. Both must be at least 1.
+	Range(table string, rank, n int) []Entry
 	// Rank is the place of a key in that order, from 1. It is 0 if there is no such entry.
 	Rank(table, key string) int
 	// Bytes is the size of all tables; see MaxEntryBytes.

@@ -7,6 +7,8 @@
 package keyed
 
 import (
+	"iter"
+	"maps"
 	"slices"
 	"strings"
 
@@ -25,10 +27,11 @@ type Set struct {
 	bytes  int
 }
 
-// edit remembers how to undo a Put or Delete.
+// edit remembers how to undo a Put, a Delete or a Clear.
 type edit struct {
 	table, key string
 	old        *part.Entry // nil: there was none
+	cleared    *table
 }
 
 // Get implements part.Entries.
@@ -44,15 +47,34 @@ func (s *Set) Get(name, key string) (part.Entry, bool) {
 // Put implements part.Entries.
 func (s *Set) Put(name string, e part.Entry) {
 	e.Key = strings.Clone(e.Key) // a player's name may be part of a message's buffer
-	s.edits = append(s.edits, edit{name, e.Key, s.replace(name, e.Key, &e)})
+	s.edits = append(s.edits, edit{table: name, key: e.Key, old: s.replace(name, e.Key, &e)})
 }
 
 // Delete implements part.Entries.
 func (s *Set) Delete(name, key string) {
 	if old := s.replace(name, key, nil); old != nil {
-		s.edits = append(s.edits, edit{name, old.Key, old})
+		s.edits = append(s.edits, edit{table: name, key: old.Key, old: old})
 	}
 }
+
+// Clear implements part.Entries.
+func (s *Set) Clear(name string) {
+	if t := s.tables[name]; t != nil {
+		delete(s.tables, name)
+		s.edits, s.bytes = append(s.edits, edit{table: name, cleared: t}), s.bytes-t.bytes
+	}
+}
+
+// Range implements part.Entries.
+func (s *Set) Range(name string, rank, n int) []part.Entry {
+	if t := s.tables[name]; t != nil {
+		return t.slice(rank-1, n)
+	}
+	return nil
+}
+
+// Names returns the names of the tables that have entries.
+func (s *Set) Names() iter.Seq[string] { return maps.Keys(s.tables) }
 
 // Len implements part.Entries.
 func (s *Set) Len(name string) int {
@@ -99,15 +121,16 @@ func (s *Set) replace(name, key string, e *part.Entry) (old *part.Entry) {
 		t = &table{byKey: map[string]*part.Entry{}}
 		s.tables[name] = t
 	}
+	s.bytes -= t.bytes
 	if old = t.byKey[key]; old != nil {
 		t.remove(old)
-		s.bytes -= size(name, old)
+		t.bytes -= size(name, old)
 	}
 	if e != nil {
 		t.insert(e)
-		s.bytes += size(name, e)
+		t.bytes += size(name, e)
 	}
-	if len(t.byKey) == 0 {
+	if s.bytes += t.bytes; len(t.byKey) == 0 {
 		delete(s.tables, name)
 	}
 	return old
@@ -122,7 +145,11 @@ func (s *Set) Edited() bool { return len(s.edits) > 0 }
 // Undo returns to the entries of the last Commit.
 func (s *Set) Undo() {
 	for _, e := range slices.Backward(s.edits) {
-		s.replace(e.table, e.key, e.old)
+		if e.cleared != nil { // the later edits are undone, so the table is empty again
+			s.tables[e.table], s.bytes = e.cleared, s.bytes+e.cleared.bytes
+		} else {
+			s.replace(e.table, e.key, e.old)
+		}
 	}
 	s.edits = nil
 }
@@ -130,7 +157,9 @@ func (s *Set) Undo() {
 // Commit adds the entries that were put or deleted to a change.
 func (s *Set) Commit(c *state.Change) {
 	for _, edit := range s.edits {
-		if e, ok := s.Get(edit.table, edit.key); ok {
+		if edit.cleared != nil { // what was put afterwards has an edit of its own
+			deleteAll(c, edit.table, edit.cleared)
+		} else if e, ok := s.Get(edit.table, edit.key); ok {
 			record(c, edit.table, &e)
 		} else {
 			c.Delete(sectionOf(edit.table, edit.key))
@@ -139,14 +168,18 @@ func (s *Set) Commit(c *state.Change) {
 	s.edits = nil
 }
 
-// Clear deletes all entries, also on the copies.
-func (s *Set) Clear(c *state.Change) {
+// Reset deletes all tables, also on the copies.
+func (s *Set) Reset(c *state.Change) {
 	for name, t := range s.tables {
-		for key := range t.byKey {
-			c.Delete(sectionOf(name, key))
-		}
+		deleteAll(c, name, t)
 	}
 	*s = Set{}
+}
+
+func deleteAll(c *state.Change, name string, t *table) {
+	for key := range t.byKey {
+		c.Delete(sectionOf(name, key))
+	}
 }
 
 // Record adds all entries to a change.

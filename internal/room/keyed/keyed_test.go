@@ -16,7 +16,11 @@ func TestASetAndItsCopyEqualASortedMap(t *testing.T) {
 	random, model, copied := rand.New(rand.NewPCG(1, 2)), map[string]*part.Entry{}, state.Sections{}
 	for round := range 60 {
 		next := maps.Clone(model)
-		for range 500 {
+		for step := range 500 {
+			if round%7 == 5 && step%200 == 100 {
+				s.Clear("t")
+				clear(next)
+			}
 			e := part.Entry{Key: strconv.Itoa(random.IntN(3000)), Score: random.Int64N(50) + int64(round), Value: []byte{byte(round)}}
 			if random.IntN(50) < round { // the table grows, then it shrinks
 				s.Delete("t", e.Key)
@@ -47,6 +51,11 @@ func TestASetAndItsCopyEqualASortedMap(t *testing.T) {
 				n++
 				return true
 			})
+			rank, most := 1+random.IntN(n+9), 1+random.IntN(2*pageSize)
+			isSame := func(a part.Entry, b *part.Entry) bool { return compare(&a, b) == 0 }
+			if !slices.EqualFunc(set.Range("t", rank, most), want[min(rank-1, n):min(rank-1+most, n)], isSame) {
+				t.Fatalf("round %d: the %d entries from rank %d on are wrong", round, most, rank)
+			}
 			if n != len(want) || set.Len("t") != n {
 				t.Fatalf("round %d: %d entries, want %d", round, n, len(want))
 			}

@@ -13,6 +13,7 @@ import (
 type table struct {
 	byKey map[string]*part.Entry
 	pages [][]*part.Entry // none is empty
+	bytes int
 }
 
 // pageSize is the number of entries at which a page is split.
@@ -56,6 +57,23 @@ func (t *table) remove(e *part.Entry) {
 	if len(p) == 0 {
 		t.pages = slices.Delete(t.pages, page, page+1)
 	}
+}
+
+// slice returns at most n entries, without the first skip ones.
+func (t *table) slice(skip, n int) []part.Entry {
+	entries := make([]part.Entry, 0, max(min(n, len(t.byKey)-skip), 0))
+	for _, p := range t.pages {
+		if len(entries) == cap(entries) {
+			break
+		}
+		for _, e := range p[min(skip, len(p)):] {
+			if len(entries) < cap(entries) {
+				entries = append(entries, *e)
+			}
+		}
+		skip = max(skip-len(p), 0)
+	}
+	return entries
 }
 
 // after returns the entry that follows e, or the first one if e is nil. It returns nil at the end.

@@ -68,24 +68,31 @@ func Readable(sections state.Sections) map[string]json.RawMessage {
 		if !isPart && name != RoomPart {
 			continue
 		}
-		var list []json.RawMessage
-		for len(b) > 0 {
-			c := protocol.NewCursor(b)
-			value, ok := c.Raw()
-			text, err := protocol.AppendJSON(nil, value)
-			if !ok || err != nil || !json.Valid(text) {
-				break
-			}
-			list, b = append(list, text), c.Rest()
-		}
-		switch {
-		case len(b) > 0: // a game may use any encoding
-			parts[topic], _ = json.Marshal(map[string][]byte{"base64": sections[name]})
-		case len(list) == 1:
-			parts[topic] = list[0]
-		case len(list) > 1:
-			parts[topic], _ = json.Marshal(list) // each element is valid
+		if text := Decode(b); text != nil {
+			parts[topic] = text
 		}
 	}
 	return parts
+}
+
+// Decode returns what a game has stored as JSON; nil if it is empty.
+func Decode(stored []byte) (text json.RawMessage) {
+	var list []json.RawMessage
+	for b := stored; len(b) > 0; {
+		c := protocol.NewCursor(b)
+		value, ok := c.Raw()
+		text, err := protocol.AppendJSON(nil, value)
+		if !ok || err != nil || !json.Valid(text) { // a game may use any encoding
+			text, _ = json.Marshal(map[string][]byte{"base64": stored})
+			return text
+		}
+		list, b = append(list, text), c.Rest()
+	}
+	switch {
+	case len(list) == 1:
+		text = list[0]
+	case len(list) > 1:
+		text, _ = json.Marshal(list) // each element is valid
+	}
+	return text
 }

@@ -201,7 +201,7 @@ func (s *Store) Save(_ context.Context, _ uint64, batches []store.Batch) ([]stor
 
 // erase deletes a partition. A range that was deleted slows reads down until it is compacted, so an empty partition is left alone.
 func (s *Store) erase(out *pebble.Batch, part uint16) error {
-	if first, err := list(s.db, part, "", 1); err == nil && len(first) == 0 {
+	if first, err := s.List(context.Background(), part, "", 1); err == nil && len(first) == 0 {
 		return nil
 	}
 	return errors.Join(
@@ -262,8 +262,8 @@ func load(from pebble.Reader, part uint16, key string) (store.Record, error) {
 	}
 	r.Sections = state.Sections{}
 	err := eachSection(from, part, key, func(name string, value []byte) { r.Sections[name] = append([]byte{}, value...) })
-	if pebble.IsCorruptionError(err) {
-		return store.Record{Key: key}, &store.DamagedError{Key: key}
+	if _, isMarked := r.Sections[store.DamagedSection]; isMarked || pebble.IsCorruptionError(err) {
+		return store.Record{Key: key}, &store.DamagedError{Key: key, IsMarked: isMarked}
 	}
 	return r, err
 }
@@ -282,23 +282,17 @@ func (s *Store) Snapshot(context.Context) (store.Scanner, error) {
 	return snapshot{s.db.NewSnapshot()}, nil
 }
 
-// Scan finds the entities by their versions. Where those are damaged, it finds them by their sections.
+// Scan implements store.Scanner.
 func (s snapshot) Scan(ctx context.Context, part uint16, f func(store.Record, error) error) (err error) {
 	last := ""
-	visit := func(found, _ []byte) bool {
-		if key, _, _ := bytes.Cut(found, []byte{0}); string(key) != last {
-			last = string(key)
-			var r store.Record
-			if r, err = load(s, part, last); err == nil || errors.As(err, new(*store.DamagedError)) {
-				err = errors.Join(f(r, err), ctx.Err())
-			}
+	listErr := eachEntity(s, part, "", func(e store.Entry) bool {
+		var r store.Record
+		if r, err = load(s, part, e.Key); err == nil || errors.As(err, new(*store.DamagedError)) {
+			err = errors.Join(f(r, err), ctx.Err())
 		}
+		last = e.Key
 		return err == nil
-	}
-	listErr := each(s, prefix(versionKeys, part, ""), prefix(versionKeys, part+1, ""), visit)
-	if err == nil && pebble.IsCorruptionError(listErr) {
-		listErr = each(s, afterSections(part, last), prefix(sectionKeys, part+1, ""), visit)
-	}
+	})
 	if err == nil && pebble.IsCorruptionError(listErr) {
 		rest := fmt.Sprintf("partition %d behind %q", part, last)
 		return f(store.Record{Key: rest}, &store.DamagedError{Key: rest})
@@ -306,14 +300,33 @@ func (s snapshot) Scan(ctx context.Context, part uint16, f func(store.Record, er
 	return errors.Join(err, listErr)
 }
 
-// List implements store.Files.
-func (s *Store) List(_ context.Context, part uint16, after string, limit int) ([]store.Entry, error) {
-	return list(s.db, part, after, limit)
+// eachEntity calls f for the entities behind a key, until it returns false. It finds them by their versions. Where those are damaged, it
+// finds them by their sections, and gives them the zero version.
+func eachEntity(from pebble.Reader, part uint16, after string, f func(store.Entry) bool) error {
+	wantsMore := true
+	visit := func(key []byte, v store.Version) bool {
+		if string(key) != after {
+			after = string(key)
+			wantsMore = f(store.Entry{Key: after, Version: v})
+		}
+		return wantsMore
+	}
+	err := each(from, append(prefix(versionKeys, part, after), 0), prefix(versionKeys, part+1, ""), func(key, version []byte) bool {
+		return visit(key, parseVersion(version))
+	})
+	if !wantsMore || !pebble.IsCorruptionError(err) {
+		return err
+	}
+	return each(from, afterSections(part, after), prefix(sectionKeys, part+1, ""), func(section, _ []byte) bool {
+		key, _, _ := bytes.Cut(section, []byte{0})
+		return visit(key, store.Version{})
+	})
 }
 
-func list(from pebble.Reader, part uint16, after string, limit int) (entries []store.Entry, err error) {
-	err = each(from, append(prefix(versionKeys, part, after), 0), prefix(versionKeys, part+1, ""), func(key, version []byte) bool {
-		entries = append(entries, store.Entry{Key: string(key), Version: parseVersion(version)})
+// List implements store.Files.
+func (s *Store) List(_ context.Context, part uint16, after string, limit int) (entries []store.Entry, err error) {
+	err = eachEntity(s.db, part, after, func(e store.Entry) bool {
+		entries = append(entries, e)
 		return len(entries) < limit
 	})
 	return entries, err

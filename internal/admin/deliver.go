@@ -1,0 +1,93 @@
+package admin
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"gamed/protocol"
+)
+
+// Message is what a studio's backend sends to a handler of game.Receive.
+type Message struct {
+	Player  string          `json:"player,omitempty"` // "": the message is for the room of the topic
+	Topic   string          `json:"topic"`
+	Event   string          `json:"event"`
+	Payload json.RawMessage `json:"payload,omitempty"`
+}
+
+// Outcome is what the handler did with a Message.
+type Outcome struct {
+	Status string `json:"status"`           // "ok", or the code with which it was refused
+	Reason string `json:"reason,omitempty"` // of a refusal, for people
+}
+
+const (
+	deliverPath = "/api/v1/deliver"
+	keyHeader   = "Idempotency-Key"
+	maxName     = 255 // bytes of an idempotency key, and of an event
+)
+
+// deliver answers a refusal with 422, so that a backend which only looks at the status does not take it for a success.
+func (s *Server) deliver(w http.ResponseWriter, r *http.Request) {
+	key := strings.Trim(r.Header.Get(keyHeader), `"`)
+	m, err := readMessage(r, key)
+	if err != nil {
+		failWith(w, hinted{fmt.Errorf("%w: %w", ErrInvalid, err), `send the header Idempotency-Key, and {"player", "topic", "event", "payload"}`})
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), answerTimeout-time.Second)
+	defer cancel()
+	out, err := s.opt.Source.Deliver(ctx, key, m)
+	r.SetPathValue("id", strings.TrimSpace(m.Player+" "+m.Topic))
+	s.logAccess(r, "admin change", "deliver", err, "event", m.Event, "key", key, "status", out.Status)
+	switch {
+	case errors.Is(err, ErrConflict):
+		failWith(w, hinted{err, "give each message a key of its own"})
+	case errors.Is(err, ErrUnavailable):
+		failWith(w, hinted{err, "send the same request again, with the same key, to any node"})
+	case err != nil:
+		failWith(w, err)
+	case out.Status == string(protocol.CodeOK):
+		answer(w, http.StatusOK, out)
+	default:
+		answer(w, http.StatusUnprocessableEntity, out)
+	}
+}
+
+func readMessage(r *http.Request, key string) (m Message, err error) {
+	in := json.NewDecoder(r.Body)
+	in.DisallowUnknownFields() // with a misspelt "player", the message would go to the room
+	err = in.Decode(&m)
+	switch {
+	case key == "" || len(key) > maxName:
+		return m, fmt.Errorf("the header %s must have 1 to %d bytes", keyHeader, maxName)
+	case err != nil:
+		return m, fmt.Errorf("the body: %w", err)
+	case m.Player != "" && !protocol.ValidPlayer(m.Player):
+		return m, fmt.Errorf("player %.80q is not a player's name", m.Player)
+	case m.Topic == "" || !protocol.ValidTopic(m.Topic):
+		return m, fmt.Errorf("topic %.80q: want GAME:ID, such as shop:", m.Topic)
+	case m.Event == "" || len(m.Event) > maxName || m.Event[0] == '.': // those with a dot are the server's own
+		return m, fmt.Errorf("event %.80q: want the name of a game.Receive", m.Event)
+	case len(m.Payload) > 0:
+		m.Payload, err = sortKeys(m.Payload)
+	}
+	return m, err
+}
+
+// sortKeys makes equal values equal texts. Many backends write the keys of a map in another order each time.
+func sortKeys(text []byte) ([]byte, error) {
+	var value any
+	in := json.NewDecoder(bytes.NewReader(text))
+	in.UseNumber()
+	if err := in.Decode(&value); err != nil {
+		return nil, err
+	}
+	return json.Marshal(value)
+}

@@ -1,0 +1,88 @@
+package cli
+
+import (
+	"flag"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/internal/admin"
+	"gamed/internal/store/storetest"
+)
+
+var boardSize = flag.Int("board", 300, "how many names TestABoardInTheStore puts on its board")
+
+type names struct{ From, To int }
+
+func racer(i int) string { return fmt.Sprintf("racer-%030d", i) } // as long as a UUID
+
+var league = game.Game{Name: "league", Room: game.RoomOf(
+	game.Receive("score", func(_ *game.None, c *game.RoomContext, in names) error {
+		for i := in.From; i < in.To; i++ {
+			c.Board("season").Add(racer(i), int64(i))
+		}
+		return nil
+	}),
+	game.Receive("clear", func(_ *game.None, c *game.RoomContext, _ game.None) error {
+		c.Board("season").Clear()
+		c.Board("season").Set("ann", 1)
+		return nil
+	}),
+)}
+
+// A score writes one row, however large the board is. The board comes back from the store, and can be cleared.
+func TestABoardInTheStore(t *testing.T) {
+	db := storetest.StartPostgres(t)
+	for kind, url := range map[string]string{"files": "", "database": db.URL(t)} {
+		t.Run(kind, func(t *testing.T) {
+			n, size, sent, began := runCluster(t, 1, t.TempDir(), url)[0], *boardSize, 0, time.Now()
+			took := func(what string) {
+				t.Logf("%s: %v", what, time.Since(began).Round(time.Millisecond))
+				began = time.Now()
+			}
+			send := func(event string, from, to int) {
+				t.Helper()
+				m := admin.Message{Topic: "league:", Event: event, Payload: fmt.Appendf(nil, `{"from":%d,"to":%d}`, from, to)}
+				if sent++; n.deliver(t, fmt.Sprint(sent), m) != "ok" {
+					t.Fatal(event, " has failed")
+				}
+			}
+			wantRows := func(key string, texts ...string) {
+				t.Helper()
+				got := strings.Join(strings.Fields(n.ask(t, exitOK, "state", "league:", key)), "")
+				for _, text := range texts {
+					if !strings.Contains(got, text) {
+						t.Errorf("the room lacks %s: %.300s", text, got)
+					}
+				}
+			}
+			for from := 0; from < size; from += 10_000 {
+				send("score", from, min(from+10_000, size))
+			}
+			took(fmt.Sprint(size, " names"))
+			if url != "" {
+				const rows = "FROM gamed_sections WHERE key = 'league/'"
+				last := db.SQL(t, url, "SELECT max(xmin::text::bigint) "+rows)
+				send("score", 1, 2)
+				if got := db.SQL(t, url, "SELECT count(*) "+rows+" AND position('k/' IN name) = 1 AND xmin::text::bigint > "+last); got != "1" {
+					t.Errorf("a score has written %s rows of the board", got)
+				}
+			}
+			n.kill()
+			took("one score")
+			n = runNode(t, n.cfg)
+			send("score", size-1, size)
+			took("a restart, and the first score")
+			wantRows(racer(size-1), fmt.Sprintf(`"len":%d,"rows":[{"rank":1,`, size), fmt.Sprintf(`"score":%d}]`, 2*size-2))
+			wantRows("", `"rank":100,`)
+			send("clear", 0, 0)
+			took("Clear")
+			n.kill()
+			n = runNode(t, n.cfg)
+			n.awaitWell(t)
+			wantRows("", `"len":1,`)
+		})
+	}
+}
