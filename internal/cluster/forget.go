@@ -91,7 +91,7 @@ type Recovery struct {
 // Recovery returns what Recover would do now, or ErrMajority.
 func (c *Cluster) Recovery() (Recovery, error) {
 	t, status := c.agreed.Load(), c.Status()
-	if t.Term != 0 && status.HasMajority {
+	if t.Term != 0 && status.CanGoOn {
 		return Recovery{}, ErrMajority
 	}
 	r := Recovery{Staying: []string{c.self.Name}, Store: c.opt.Store}

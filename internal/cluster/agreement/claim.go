@@ -25,11 +25,16 @@ type claimState struct {
 	err       error // of the last question
 	sameSince time.Duration
 
-	isAsking bool
-	asked    time.Duration
-	answered time.Duration // when the last question was asked that has had a result or an error
-	renewed  time.Duration
-	taking   shard.ClusterID // the cluster for which this node has tried to take the claim
+	isAsking  bool
+	asked     time.Duration
+	answered  time.Duration // when the last question was asked that has had a result or an error
+	renewed   time.Duration
+	taking    shard.ClusterID // the cluster for which this node has tried to take the claim
+	takenFrom uint64          // the cluster that had it before
+
+	isRenewalDue   bool          // a node has come, and must see a renewal
+	hasSeenRenewal bool          // so this node's database is the one of its cluster
+	lackingSince   time.Duration // see lacksRenewal; 0: it does not
 
 	highest       uint64        // the highest counter that this node has seen in its own cluster's claim; 0: it has never seen that claim
 	mismatchSince time.Duration // since when the claim is another cluster's; 0: it is not
@@ -52,18 +57,22 @@ func (m *Machine) swapTo(cluster, parent shard.ClusterID, isReleased bool) {
 func (m *Machine) keepClaim() {
 	c, t := &m.claim, m.table
 	every := readClaimEvery
-	if m.log == nil && c.err == nil && m.now-m.started < searchTime {
+	m.watchRenewals()
+	isStarting := m.log == nil && c.err == nil && m.now-m.started < searchTime
+	if isStarting || c.lackingSince != 0 {
 		every = waitClaimEvery
 	}
-	renews := c.isKnown && m.leader() == m.member && !m.isLastToLeave()
-	isDue := m.hasClaim() && (m.now-c.renewed >= renewEvery || c.last.IsReleased)
+	isLeading := m.leader() == m.member && !m.isLastToLeave()
+	renews := c.isKnown && isLeading && c.lackingSince == 0
+	isOld := m.now-c.renewed >= renewEvery || c.isRenewalDue
+	isDue := m.hasClaim() && (isOld || c.last.IsReleased)
 	switch {
 	case c.isAsking:
 	case m.mustRelease():
 		m.swapTo(t.Cluster, t.Parent, true)
 	case m.leaving:
 	case renews && (isDue || m.wentBack()):
-		c.renewed = m.now
+		c.renewed, c.isRenewalDue = m.now, false
 		m.swapTo(t.Cluster, t.Parent, false)
 	case c.asked == 0 && !c.isKnown && c.err == nil, m.now-c.asked >= every:
 		m.ask(AskClaim{})
@@ -77,11 +86,43 @@ func (m *Machine) hasClaim() bool {
 // doubtsClaim reports whether another cluster may have taken the database, for example while this one was paused.
 func (m *Machine) doubtsClaim() bool {
 	isOld := m.now-max(m.claim.answered, m.started) > store.StillFor/2
-	return m.cfg.Store == store.InDatabase && (isOld || m.claim.mismatchSince != 0)
+	isOther := m.claim.mismatchSince != 0 || m.lacksRenewal()
+	return m.cfg.Store == store.InDatabase && (isOld || isOther)
+}
+
+// lacksRenewal reports whether another node of the cluster has read a later claim than this one, which has never seen a renewal.
+//
+// Example: a node is started with the URL of a copy of the database. The copy has the right claim, and old accounts. But the leader renews
+// the claim when the node's link comes up, and the copy never shows that.
+func (m *Machine) lacksRenewal() bool {
+	c := &m.claim
+	isAhead := func(p *peer) bool {
+		return uint64(p.report.Cluster) == c.last.Cluster && p.report.Counter > c.last.Counter
+	}
+	return c.isKnown && !c.hasSeenRenewal && slices.ContainsFunc(m.linked(), isAhead)
+}
+
+// watchRenewals ends a node whose database does not show the renewals of its cluster.
+func (m *Machine) watchRenewals() {
+	switch c := &m.claim; {
+	case m.leaving || !m.lacksRenewal():
+		c.lackingSince = 0
+	case c.lackingSince == 0:
+		c.lackingSince = m.now + 1 // plus one, because 0 means never
+	case c.answered-c.lackingSince > mismatchFor:
+		m.stop(fmt.Errorf("the database: %w, or is a copy: it does not show what the other nodes write. Give all nodes the same --store",
+			ErrOtherCluster))
+	}
 }
 
 // wentBack reports whether the database has an older claim than this node has seen, as after a failover to a standby that lags.
-func (m *Machine) wentBack() bool { return m.claim.last.Counter < m.claim.highest }
+//
+// A database that was restored from a backup has a low counter too, but the claim of a cluster that came after this one.
+func (m *Machine) wentBack() bool {
+	c := &m.claim
+	earlier := []uint64{0, c.takenFrom, uint64(m.table.Parent), uint64(m.table.Cluster)}
+	return c.last.Counter < c.highest && slices.Contains(earlier, c.last.Cluster)
+}
 
 // isLastToLeave reports whether all members stop.
 func (m *Machine) isLastToLeave() bool {
@@ -134,6 +175,9 @@ func (m *Machine) takeClaim() {
 	if c.taking == 0 { // it stays the same, because an attempt that seemed to fail may have worked
 		c.taking = shard.ClusterID(m.newID())
 	}
+	if c.last.Cluster != uint64(c.taking) {
+		c.takenFrom = c.last.Cluster
+	}
 	m.swapTo(c.taking, m.table.Cluster, false)
 }
 
@@ -144,7 +188,7 @@ func (m *Machine) sharesDatabase(cluster shard.ClusterID) bool {
 	if m.cfg.Store != store.InDatabase || c.err != nil {
 		return !errors.Is(c.err, store.ErrRefused)
 	}
-	return c.isKnown && m.judgeClaim(cluster)
+	return c.isKnown && m.judgeClaim(cluster) && !m.lacksRenewal()
 }
 
 // judgeClaim reports whether the claim is that of a cluster. If it stays another one's, this node ends.
@@ -176,6 +220,8 @@ func (m *Machine) claimResult(ev ClaimResult) {
 		}
 		return
 	}
+	isRenewed := c.last.Cluster != 0 && ev.Claim.Counter > c.last.Counter
+	c.hasSeenRenewal, m.mustProbe = c.hasSeenRenewal || isRenewed, m.mustProbe || isRenewed && m.leader() == m.member
 	switch c.last = ev.Claim; {
 	case c.last.Name != "" && c.last.Name != m.cfg.Name:
 		m.stop(fmt.Errorf("the database: %w, %q, and this node's is %q. Give each cluster its own database", ErrOtherCluster, c.last.Name,

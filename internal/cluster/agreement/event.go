@@ -23,6 +23,7 @@ type Report struct {
 	Zone        string          `msgpack:"zone"`
 	Draining    bool            `msgpack:"draining"`
 	Started     int64           `msgpack:"started"` // see Config.Started
+	Counter     uint64          `msgpack:"counter"` // of the claim in its database; 0: it does not know
 
 	Links    []uint32 `msgpack:"links"`    // the processes to which it has direct links, see Short
 	Lapsed   []uint32 `msgpack:"lapsed"`   // members that it has not heard for as long as a lease lasts

@@ -43,6 +43,7 @@ func (m *Machine) meetClusters() {
 		m.seekCluster()
 		return
 	}
+	m.judgeTwins()
 	m.judgeForeign()
 	if m.log != nil && m.joining == nil && m.mayRecover() {
 		m.found()
@@ -152,8 +153,7 @@ func (m *Machine) looksForOthers() bool {
 	if !m.cfg.Search || len(m.cfg.Log) == 0 || m.lease.hasServed {
 		return false
 	}
-	hasMetKin := slices.ContainsFunc(m.linked(), func(p *peer) bool { return m.isKin(p.report) })
-	return !hasMetKin && m.now-m.started < searchTime
+	return !m.hasKin() && m.now-m.started < searchTime
 }
 
 // whyBlank explains why this node is in no cluster.
@@ -161,8 +161,8 @@ func (m *Machine) whyBlank() string {
 	met := len(m.linked()) + 1
 	switch why := m.whyNoClaim(); {
 	case m.entry.wants != 0:
-		return fmt.Sprintf("waiting to be taken into cluster %s. That needs a majority of its voters; and if this node's last data directory "+
-			"had the only copy of a partition, it needs gamed forget %s", m.entry.wants, m.cfg.Self.Name)
+		return fmt.Sprintf("waiting to be taken into cluster %s. That needs a majority of its voters; and if a partition in this node's last data "+
+			"directory has no owner, it needs that directory, another holder, or gamed forget %s", m.entry.wants, m.cfg.Self.Name)
 	case why != "":
 		return why
 	case m.cfg.Expect > 0:
@@ -255,13 +255,22 @@ func (m *Machine) bestSurvivor() (best *peer) {
 	return best
 }
 
+// canGoOn reports whether the cluster has a majority, by the newest table in reach. A node that is behind may be linked with most voters of
+// its old table, but they will never elect it.
+func (m *Machine) canGoOn() bool {
+	if p := m.bestSurvivor(); p != nil && p.report.Table > m.table.Term {
+		return p.report.HasMajority
+	}
+	return m.hasMajority()
+}
+
 // mayRecover reports whether this node should found a cluster in place of its own. Without data directories that happens by itself, when
 // the majority is gone for good: every member is linked, or has been replaced by a blank process.
 func (m *Machine) mayRecover() bool {
 	goesOn := func(p *peer) bool {
-		return p.report.Cluster == m.table.Cluster && p.report.HasMajority || p.report.Parent == m.table.Cluster
+		return m.knows(p, m.table.Term) && p.report.HasMajority || p.report.Parent == m.table.Cluster
 	}
-	if m.hasMajority() || slices.ContainsFunc(m.linked(), goesOn) {
+	if m.canGoOn() || slices.ContainsFunc(m.linked(), goesOn) {
 		m.entry.recoverUntil = 0
 		return false
 	}
@@ -299,15 +308,10 @@ func (m *Machine) judgeForeign() {
 			m.becomeBlank(p)
 			return
 		}
-		isLarger := other.Members > 1 && other.Members >= own.Members || other.Parent == own.Cluster
-		yields := other.HasMajority && (!own.HasMajority || own.Members == 1)
-		isNewcomer := own.Stage == shard.Alone && other.Stage == shard.Formed // it has never had a second node, and the other one has
-		if yields && (isLarger || isNewcomer) {
-			isStranger = true
-		}
+		isStranger = isStranger || m.isStrangerTo(own, other)
 		if isStranger && m.entry.strangerSince != 0 && m.now-m.entry.strangerSince > strangerAfter {
-			m.stop(fmt.Errorf("this node's state: %w (id %s) than node %s (id %s). Start the node with an empty data directory",
-				ErrOtherCluster, own.Cluster, p.id.Name, other.Cluster))
+			m.stop(fmt.Errorf("this node's state: %w (id %s) than node %s (id %s). If that one has your players' state, "+
+				"start this node with an empty data directory", ErrOtherCluster, own.Cluster, p.id.Name, other.Cluster))
 			return
 		}
 	}
@@ -316,6 +320,36 @@ func (m *Machine) judgeForeign() {
 	} else if m.entry.strangerSince == 0 {
 		m.entry.strangerSince = m.now + 1 // plus one, because 0 means never
 	}
+}
+
+// isStrangerTo reports whether this node is clearly in the wrong one of two clusters.
+func (m *Machine) isStrangerTo(own, other *Report) bool {
+	switch {
+	case other.Cluster == own.Parent || !other.HasMajority:
+		return false
+	case other.Parent == own.Cluster: // a recovery has given this node up, even if it is the only voter of its old table
+		return !own.HasMajority || !m.lease.hasServed || !m.hasKin()
+	case own.HasMajority && (own.Members > 1 || own.Started < other.Started): // a disk that turns up must not end a node that was serving
+		return false
+	}
+	isLarger := other.Members > 1 && other.Members >= own.Members
+	isNewcomer := own.Stage == shard.Alone && other.Stage == shard.Formed // it has never had a second node, and the other one has
+	return isLarger || isNewcomer
+}
+
+// judgeTwins ends a starting node whose data directory is a copy of a running node's, as after cloning a machine. Both would be the same
+// member, with the same vote.
+func (m *Machine) judgeTwins() {
+	for _, p := range m.linked() {
+		if m.isTwin(p) && !m.lease.hasServed {
+			m.stop(fmt.Errorf("the data directory is a copy of that of node %s, which runs: start a new node with an empty one", p.id.Name))
+			return
+		}
+	}
+}
+
+func (m *Machine) isTwin(p *peer) bool {
+	return p.report.Member == m.member && p.id.Name != m.cfg.Self.Name
 }
 
 func (m *Machine) givesWay(own, other *Report) bool {

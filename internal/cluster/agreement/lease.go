@@ -166,6 +166,7 @@ type Status struct {
 	Leader      string // the name of Raft's leader; "": there is none, as far as this node knows
 	HasServed   bool
 	HasMajority bool // it is linked with most voters
+	CanGoOn     bool // so is the node with the newest table in reach: there is nothing to recover
 	IsMinority  bool // it was in a cluster, and serves nothing because no majority is in reach
 	IsRelieved  bool // it drains, and may stop now
 	IsLeft      bool // it has done everything that Leave asks for
@@ -178,7 +179,7 @@ type Status struct {
 // Status returns how this node stands in its cluster.
 func (m *Machine) Status() Status {
 	s := Status{Waiting: m.waiting(), HasServed: m.lease.hasServed, IsRelieved: m.isRelieved(), HasMajority: m.hasMajority(),
-		IsLeft: m.leaving && !m.mustRelease()}
+		CanGoOn: m.canGoOn(), IsLeft: m.leaving && !m.mustRelease()}
 	if leader := m.table.Member(m.leader()); leader != nil {
 		s.Leader = leader.Node.Name
 	}
@@ -190,6 +191,8 @@ func (m *Machine) Status() Status {
 			s.Problems = append(s.Problems, fmt.Sprintf("node %s belongs to another cluster named %q (id %s, here %s). Find out which of the "+
 				"two has your players' state; stop the nodes of the other one, and start them with --join and empty data directories",
 				p.id.Name, m.cfg.Name, r.Cluster, m.table.Cluster))
+		case m.isTwin(p):
+			s.Problems = append(s.Problems, fmt.Sprintf("node %s runs on a copy of this node's data directory: stop one of the two", p.id.Name))
 		case r.Cluster == m.table.Cluster:
 			s.Kin = append(s.Kin, p.id)
 		}

@@ -11,7 +11,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"gamed/internal/cluster/placement"
-	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 )
@@ -309,7 +308,7 @@ func (m *Machine) save(messages []*raftpb.Message, isChanged bool) {
 	}
 	s := m.log.saved()
 	s.Name, s.Store = m.cfg.Name, m.cfg.Store
-	m.out = append(m.out, Save{envelope.Marshal(s)})
+	m.out = append(m.out, Save{s.encode()})
 }
 
 func (m *Machine) saved() {
@@ -406,6 +405,9 @@ func (m *Machine) Report() *Report {
 		Stage:   t.Stage,
 		Members: len(t.Members), Imported: t.Imported, HasMajority: m.hasMajority(), Zone: m.cfg.Zone, Draining: m.draining,
 		Started: m.cfg.Started, Lapsed: m.lapsed, Refusing: m.refusing}
+	if m.claim.isKnown {
+		r.Counter = m.claim.last.Counter
+	}
 	if t.Term == 0 {
 		r.Imported = m.cfg.Imported
 	}

@@ -14,11 +14,16 @@ import (
 // planMembers takes in the nodes that are linked, marks those that are gone, and removes those that are given up.
 func (d *draft) planMembers() {
 	m := d.machine
-	d.take(m.cfg.Self, m.Report())
+	present := []*peer{{id: m.cfg.Self, report: m.Report()}}
 	for _, p := range m.linked() {
-		if m.isKin(p.report) && !m.isLagging(p) && m.routeTo(p.report.Member) == p {
-			d.take(p.id, p.report)
+		isItsMember := m.routeTo(p.report.Member) == p && p.report.Member != m.member
+		if m.isKin(p.report) && !m.isLagging(p) && isItsMember {
+			present = append(present, p)
 		}
+	}
+	d.exchangeNames(present)
+	for _, p := range present {
+		d.take(p.id, p.report)
 	}
 	for _, member := range slices.Clone(d.Members) {
 		if d.reached[member.ID] != nil {
@@ -40,10 +45,36 @@ func (d *draft) planMembers() {
 	}
 }
 
+// exchangeNames renames the members that have come back under each other's names, for example because two volumes were mixed up. A member
+// is a data directory, whatever its name. So none of them replaces another.
+func (d *draft) exchangeNames(present []*peer) {
+	names := map[shard.MemberID]string{}
+	for _, p := range present {
+		if member := d.Member(p.report.Member); member != nil && member.Node.Name != p.id.Name {
+			names[member.ID] = p.id.Name
+		}
+	}
+	if len(names) < 2 {
+		return
+	}
+	renamed, isTaken := slices.Clone(d.Members), map[string]bool{}
+	for i := range renamed {
+		name := cmp.Or(names[renamed[i].ID], renamed[i].Node.Name)
+		if isTaken[name] {
+			return
+		}
+		renamed[i].Node.Name, isTaken[name] = name, true
+	}
+	d.Members = renamed
+}
+
 // take makes a linked process a member that is up. A blank process replaces the member with its name.
+//
+// With files, it waits until that member is no holder any more, which needs an owner for each of its partitions. Until then the member's
+// directory may be the last one that is left, and may only not be mounted. Only an operator gives that up (rule 3).
 func (d *draft) take(node shard.NodeID, r *Report) {
 	if old := d.Named(node.Name); old != nil && old.ID != r.Member {
-		if old.ID == d.machine.member || d.hasLastFiles(old.ID) { // only an operator gives those up
+		if old.ID == d.machine.member || d.machine.cfg.Store == store.InFiles && holdsAny(d.Table, old.ID) {
 			return
 		}
 		d.remove(old.ID)
@@ -104,14 +135,6 @@ func (d *draft) mayRemove(member *shard.Member, p *peer) bool {
 	}
 	hasSeat := func(l shard.Line) bool { return slices.ContainsFunc(l.Seats, of(member.ID)) }
 	return m.silence(p) > leaveFor && !slices.ContainsFunc(d.Lines[:], hasSeat)
-}
-
-// hasLastFiles reports whether a member's data directory is the only holder of a partition.
-func (d *draft) hasLastFiles(id shard.MemberID) bool {
-	return d.machine.cfg.Store == store.InFiles && slices.ContainsFunc(d.Lines[:], func(l shard.Line) bool {
-		holders := l.Count(shard.Owner) + l.Count(shard.Copy)
-		return holders == 1 && slices.ContainsFunc(l.Seats, func(s shard.Seat) bool { return s.Member == id && s.IsHolder() })
-	})
 }
 
 // cool marks the seats of a member whose process has ended.

@@ -55,6 +55,7 @@ func (m *Machine) linkUp(ev LinkUp) {
 		p.since, p.contact = m.now, m.now
 	}
 	m.links, m.entry.changed, m.mustProbe = nil, m.now, true
+	m.claim.isRenewalDue = true // see lacksRenewal
 	if m.leaving {
 		m.out = append(m.out, Send{ev.ID, Message{Goodbye: true}})
 	}
@@ -92,7 +93,7 @@ func (m *Machine) heard(ev Heard) {
 func (r *Report) differs(later *Report) bool {
 	hasMoved := r.Cluster != later.Cluster || r.Wants != later.Wants || r.Draining != later.Draining
 	hasLost := len(r.Links) > len(later.Links) || len(r.Lapsed) != len(later.Lapsed) || len(r.Refusing) != len(later.Refusing)
-	return hasMoved || hasLost
+	return hasMoved || hasLost || r.Counter != later.Counter
 }
 
 // wakeUp ends a pause. The silence of other nodes means nothing then, and they may have gone on without this one.
@@ -150,6 +151,11 @@ func (m *Machine) isKin(r *Report) bool {
 		return t.Member(r.Member) != nil
 	}
 	return r.Cluster == t.Cluster
+}
+
+// hasKin reports whether another node of this cluster is linked.
+func (m *Machine) hasKin() bool {
+	return slices.ContainsFunc(m.linked(), func(p *peer) bool { return m.isKin(p.report) })
 }
 
 // hasMajority reports whether this node is linked with most voters.

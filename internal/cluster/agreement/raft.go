@@ -1,6 +1,7 @@
 package agreement
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -8,6 +9,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/cespare/xxhash/v2"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
@@ -116,10 +118,26 @@ func (l *raftLog) saved() *savedLog {
 	return s
 }
 
+const checksumSize = 8
+
+// encode adds a checksum. Without one, a block of zeros would read as partitions that nobody holds, and their files would be erased.
+func (s *savedLog) encode() []byte {
+	b := envelope.Marshal(s)
+	return binary.BigEndian.AppendUint64(b, xxhash.Sum64(b))
+}
+
+func (s *savedLog) decode(b []byte) error {
+	end := len(b) - checksumSize
+	if end < 0 || binary.BigEndian.Uint64(b[end:]) != xxhash.Sum64(b[:end]) {
+		return errors.New("wrong checksum")
+	}
+	return envelope.Unmarshal(b[:end], s)
+}
+
 func parseLog(b []byte) (*savedLog, *raftLog, error) {
 	var s savedLog
 	hard, snapshot, storage := new(raftpb.HardState), new(raftpb.Snapshot), raft.NewMemoryStorage()
-	err := envelope.Unmarshal(b, &s)
+	err := s.decode(b)
 	err = errors.Join(err, proto.Unmarshal(s.HardState, hard), proto.Unmarshal(s.Snapshot, snapshot))
 	entries := make([]*raftpb.Entry, len(s.Entries))
 	for i := range entries {
@@ -134,7 +152,8 @@ func parseLog(b []byte) (*savedLog, *raftLog, error) {
 		l, err = newRaftLog(0, 0, s.Member, storage)
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("its Raft log is damaged (%w): empty the directory, and the node joins its cluster again", err)
+		return nil, nil, fmt.Errorf("its Raft log is damaged (%w). If other nodes run, start this one with an empty directory. "+
+			"Otherwise move raft.db away, save the entities with gamed store export, and import them into an empty one", err)
 	}
 	return &s, l, nil
 }

@@ -23,8 +23,9 @@ type world struct {
 
 type node struct {
 	*Machine
-	log   []byte
-	ended error
+	log      []byte
+	database store.Database
+	ended    error
 }
 
 func newWorld(t *testing.T, cfg Config) *world {
@@ -38,11 +39,12 @@ func (w *world) start(name, zone string, log []byte) *node {
 	w.boots++
 	cfg := w.cfg
 	cfg.Self, cfg.Zone, cfg.Log = shard.NodeID{Name: name, Boot: w.boots << 32}, zone, log
+	cfg.Started = int64(w.now)
 	m, err := New(cfg)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	n := &node{Machine: m, log: log}
+	n := &node{Machine: m, log: log, database: w.database}
 	w.nodes = append(w.nodes, n)
 	for _, other := range w.nodes[:len(w.nodes)-1] {
 		w.step(n, LinkUp{ID: other.cfg.Self})
@@ -58,7 +60,7 @@ func (w *world) form(zones ...string) []*node {
 	for i, zone := range zones {
 		w.start(fmt.Sprint("n", i+1), zone, nil)
 	}
-	w.within(time.Second, "a cluster", w.serves)
+	w.within(time.Second+searchTime*time.Duration(countOf(len(zones) == 1)), "a cluster", w.serves)
 	return slices.Clone(w.nodes)
 }
 
@@ -96,7 +98,7 @@ func (w *world) do(n *node, a Action) {
 		n.log = a.Log
 		w.step(n, Saved{})
 	case AskClaim:
-		w.step(n, a.Do(w.t.Context(), w.database))
+		w.step(n, a.Do(w.t.Context(), n.database))
 	case Install:
 		filled := Filled{Table: a.Table.Term}
 		for p := range uint16(shard.Partitions) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"time"
 
 	bolt "go.etcd.io/bbolt"
@@ -33,7 +34,14 @@ var (
 const reserve = 1 << 20
 
 // OpenLog opens the log of a data directory, and creates both if needed.
-func OpenLog(dir string, readOnly bool) (*Log, error) {
+func OpenLog(dir string, readOnly bool) (l *Log, err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() { // bbolt panics when it meets a damaged page
+		if r := recover(); r != nil {
+			l, err = nil, fmt.Errorf("data directory %s: raft.db is damaged (%v). If other nodes run, start this one with an empty directory. "+
+				"Otherwise move raft.db away, and save the entities with gamed store export", dir, r)
+		}
+	}()
 	if !readOnly {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, fmt.Errorf("data directory: %w", err)
@@ -46,8 +54,8 @@ func OpenLog(dir string, readOnly bool) (*Log, error) {
 	case err != nil:
 		return nil, fmt.Errorf("data directory %s: %w", dir, err)
 	}
-	l := &Log{db}
-	if readOnly || len(l.Read()) > 0 {
+	l = &Log{db}
+	if len(l.Read()) > 0 || readOnly {
 		return l, nil
 	}
 	if err := errors.Join(l.put(reserveKey, make([]byte, reserve)), l.put(reserveKey, nil), syncDir(dir)); err != nil {
