@@ -136,7 +136,8 @@ func TestPagesOfABoard(t *testing.T) {
 	)}).Player("ann")
 	ann.OK("rank:", "join", nil)
 	for in, want := range map[page]string{
-		{"", 2, 2}: "[{2 b 8} {3 c 7}]", {"", 5, math.MaxInt}: "[{5 e 5}]", {"", math.MaxInt, 1}: "[]", {"", -1, 1}: "[{1 a 9}]", {"", 1, -1}: "[]",
+		{"", 2, 2}: "[{2 b 8} {3 c 7}]", {"", 5, math.MaxInt}: "[{5 e 5}]", {"", math.MaxInt, 1}: "[]",
+		{"", -1, 1}: "[{1 a 9}]", {"", 1, -1}: "[]",
 		{"c", 0, 1}: "[{2 b 8} {3 c 7} {4 d 6}]", {"a", 0, 1}: "[{1 a 9} {2 b 8}]", {"e", 0, -1}: "[{5 e 5}]", {"x", 0, 1}: "[]",
 		{"d", 0, math.MaxInt}: "[{1 a 9} {2 b 8} {3 c 7} {4 d 6} {5 e 5}]",
 	} {

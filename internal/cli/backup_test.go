@@ -33,7 +33,8 @@ type testNode struct {
 
 func runNode(t *testing.T, cfg config.Config) *testNode {
 	t.Helper()
-	s, err := StartNode(NodeOptions{Config: cfg, Program: Program{Games: append(games.All(), shop, league)}, Log: slog.New(slog.DiscardHandler)})
+	s, err := StartNode(NodeOptions{Config: cfg, Program: Program{Games: append(games.All(), shop, league)},
+		Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -252,7 +253,8 @@ func TestAMemberWithoutASessionLosesTheSeat(t *testing.T) {
 	backup, _ := os.ReadFile(file)
 	cfg := old.cfg
 	cfg.DataDir, cfg.SessionTTL = t.TempDir(), 100*time.Millisecond
-	runStore(t, exitOK, string(bytes.Join(regexp.MustCompile(`\{"key":"duel/.*\n`).FindAll(backup, -1), nil)), "import", "--data-dir", cfg.DataDir)
+	runStore(t, exitOK, string(bytes.Join(regexp.MustCompile(`\{"key":"duel/.*\n`).FindAll(backup, -1), nil)),
+		"import", "--data-dir", cfg.DataDir)
 	n := runNode(t, cfg)
 	n.awaitWell(t)
 	await(t, "a lobby without the match", func() bool { return !strings.Contains(rooms(n), topic) })

@@ -159,7 +159,7 @@ func (s *Service) deliver(ctx context.Context, request string) (out admin.Outcom
 	key := envelope.RoomKey(r.topic())
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout/2)
 	defer cancel()
-	err = s.router.Route(&envelope.Envelope{Kind: envelope.Cast, Key: key, Topic: r.topic(), Payload: []byte(request)})
+	err = s.router.Route(new(envelope.NewCall(envelope.Cast, "", "", part.Address{Topic: r.topic()}, "", []byte(request))))
 	for pause := time.Millisecond; err == nil && ctx.Err() == nil; pause = min(2*pause, 20*time.Millisecond) {
 		time.Sleep(pause)
 		entry, isKnown, lookErr := s.storedKey(key, r.Key)

@@ -161,8 +161,8 @@ func (m *Machine) whyBlank() string {
 	met := len(m.linked()) + 1
 	switch why := m.whyNoClaim(); {
 	case m.entry.wants != 0:
-		return fmt.Sprintf("waiting to be taken into cluster %s. That needs a majority of its voters; and if a partition in this node's last data "+
-			"directory has no owner, it needs that directory, another holder, or gamed forget %s", m.entry.wants, m.cfg.Self.Name)
+		return fmt.Sprintf("waiting to be taken into cluster %s. That needs a majority of its voters; and if a partition in this node's "+
+			"last data directory has no owner, it needs that directory, another holder, or gamed forget %s", m.entry.wants, m.cfg.Self.Name)
 	case why != "":
 		return why
 	case m.cfg.Expect > 0:
