@@ -17,6 +17,7 @@ import (
 //	Player                        // from PlayerOf
 //	Words    []Word               // commands for people who play with nc
 //	Page     fs.FS                // a web page, with page/index.html
+//	Pushes   Pushes               // for typed clients
 type Game = part.Game
 
 // Room is one room. To have rooms of several kinds, choose among the results of [RoomOf] by the id.

@@ -202,6 +202,8 @@ type callee[S any, C AnyContext] struct {
 	call     func(s *S, c C, p Payload) (answer Payload, invalid, refused error)
 	rule     Rule
 	isReader bool
+
+	signature part.Signature
 }
 
 // source says where the payloads of a callee come from.
@@ -219,7 +221,8 @@ var (
 
 func newCallee[S any, C AnyContext, In, Out any](event string, from source, f func(*S, C, In) (Out, error)) *callee[S, C] {
 	in, out := codecOf[In](event, from.use), encoderOf[Out](event, from.use)
-	return &callee[S, C]{event: event, call: func(s *S, c C, p Payload) (answer Payload, invalid, refused error) {
+	signature := part.Signature{In: reflect.TypeFor[In](), Out: reflect.TypeFor[Out]()}
+	return &callee[S, C]{event: event, signature: signature, call: func(s *S, c C, p Payload) (answer Payload, invalid, refused error) {
 		var v In
 		if _, err := read(in, p, &v, from.mode); err != nil {
 			return nil, err, nil

@@ -36,6 +36,7 @@ func Game() game.Game {
 	return game.Game{
 		Name:     "chat",
 		HasTopic: func(id string) bool { return id != "" },
+		Pushes:   game.Pushes{said, joined, left, counted},
 		Room: game.RoomOf(
 			game.OnJoin((*room).join),
 			game.OnLeave((*room).leave),

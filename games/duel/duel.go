@@ -65,7 +65,7 @@ func Game() game.Game {
 		game.On("invite", (*match).invite),
 	)
 	ranks := game.RoomOf(game.Receive(wonEvent, addWin), game.Read("top", top, game.Anyone))
-	return game.Game{Name: "duel", Page: page, Room: func(id string) game.Room {
+	return game.Game{Name: "duel", Page: page, Pushes: game.Pushes{tickEvent, hitEvent, wonEvent}, Room: func(id string) game.Room {
 		if Lobby+id == Ranks {
 			return ranks(id)
 		}

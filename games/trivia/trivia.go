@@ -30,6 +30,7 @@ func Game() game.Game {
 	return game.Game{
 		Name:     "trivia",
 		HasTopic: func(id string) bool { return id != "" },
+		Pushes:   game.Pushes{questionPush, resultPush, winnersPush},
 		Room: game.RoomOf(
 			game.On("open", (*room).open, game.Role("host")),
 			game.On("start", (*room).start, game.Role("host")),

@@ -207,7 +207,7 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
 		&cobra.Group{ID: "look", Title: "Look at a cluster:"}, &cobra.Group{ID: "act", Title: "Change a cluster:"})
 	group(root, "serve", serve, newConfig(e), newToken(e), newCerts(e), newBackup(e), newRestore(e), newStore(e), newVersion(e))
 	group(root, "play", newPlay(e))
-	group(root, "write", newNew(e), newDev(e))
+	group(root, "write", newNew(e), newDev(e), newTypes(e))
 	group(root, "look", newMembers(e), newTable(e), newLocate(e), newPlayers(e), newPlayer(e), newState(e), newEvents(e), newSupervision(e),
 		newDeadLetters(e), newTop(e), newCheck(e), newHealth(e), newDebug(e))
 	group(root, "act", newDrain(e), newForget(e), newRecover(e), newKick(e), newErase(e), newClose(e))

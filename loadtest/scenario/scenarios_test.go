@@ -96,6 +96,7 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 			if *long {
 				site.Players, o.Questions, o.Seconds = 1000, 8, 4
 			}
+			site.Seed = seedWithLateAnswers(site.Players, time.Duration(o.Seconds*float64(time.Second)))
 			r, err := PlayShow(t.Context(), site, o)
 			testkit.Exact(t, r, err)
 			if len(r.Killed) != 1 || r.Killed[0].Home != (c.whom == "home") || len(site.Nodes.Alive()) != 2 ||
@@ -230,4 +231,20 @@ func TestANodeThatEndsByItselfIsReported(t *testing.T) {
 	if err != nil || len(r.Violations) != 1 || r.Violations[0].Kind != check.NodeDied {
 		t.Errorf("%+v, %v", r, err)
 	}
+}
+
+// seedWithLateAnswers returns a seed with which several bots answer the first question between its end and its result. With any seed,
+// one short show in twenty would have no such answer.
+func seedWithLateAnswers(bots int, open time.Duration) (seed uint64) {
+	for late := 0; late < 7; {
+		seed, late = seed+1, 0
+		for bot := range uint64(bots) {
+			for _, a := range (plan{seed, bot}).attempts(1, 0, 4, open, false) {
+				if a.after > open+20*time.Millisecond && a.after < open+150*time.Millisecond {
+					late++
+				}
+			}
+		}
+	}
+	return seed
 }

@@ -25,6 +25,8 @@ type Game struct {
 	Words []Word
 	// Page has the files of a web page that plays the game, with index.html in a directory named page. The commands dev and demo serve it.
 	Page fs.FS
+	// Pushes are the events that the room pushes to clients. Only the command types reads them.
+	Pushes []Push
 }
 
 // TaskOf returns the task of this name that one of the game's parts can start, or nil.

@@ -26,6 +26,23 @@ type field struct {
 	isHidden     bool // from clients
 }
 
+// Field describes a key that clients see.
+type Field struct {
+	Name       string
+	Type       reflect.Type
+	IsOptional bool
+}
+
+// Fields returns the keys of a struct in messages for clients; none if the struct cannot be sent.
+func Fields(t reflect.Type) (list []Field) {
+	if c, err := For(t, Message); err == nil {
+		for _, f := range c.fields {
+			list = append(list, Field{f.name, f.typ, f.demandedFrom == never})
+		}
+	}
+	return list
+}
+
 // never is the field.demandedFrom of an optional field.
 const never = Strict + 1
 

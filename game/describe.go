@@ -1,0 +1,49 @@
+package game
+
+import (
+	"reflect"
+
+	"gamed/internal/entity/part"
+)
+
+// Pushes lists a room's events, such as Pushes{pressed, won}, for the command types.
+type Pushes = []part.Push
+
+// Declared returns the name and the type.
+func (e Event[T]) Declared() (string, reflect.Type) { return string(e), reflect.TypeFor[T]() }
+
+// Describe implements part.Describer.
+func (p *typedPart[S, C]) Describe(api *part.API) {
+	for event, h := range p.events {
+		api.Calls[event] = h.signature
+	}
+	if p.join != nil {
+		api.Join = p.join.signature.In
+	}
+	if p.view != nil {
+		api.View = p.view.signature.Out
+	}
+	if p.syncType != nil {
+		api.Sync = p.syncType
+	}
+	api.IsOpen = api.IsOpen || p.other != nil
+}
+
+// Describe implements part.Describer.
+func (l *lobby) Describe(api *part.API) {
+	type wish struct {
+		Labels Labels `msgpack:",optional"`
+	}
+	type listedRoom struct {
+		Topic         string
+		Labels        Labels
+		Players, Free int
+	}
+	if l.hasListings {
+		api.Calls["list"] = part.Signature{In: reflect.TypeFor[wish](), Out: reflect.TypeFor[struct{ Rooms []listedRoom }]()}
+		api.Calls["find"] = part.Signature{In: reflect.TypeFor[wish](), Out: reflect.TypeFor[struct{ Topic string }]()}
+	}
+	if l.matchmaker != nil {
+		api.Calls[queueEvent], api.Calls["cancel"] = part.Signature{In: reflect.TypeFor[Payload]()}, part.Signature{}
+	}
+}

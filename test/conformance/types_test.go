@@ -1,0 +1,57 @@
+package conformance
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"gamed/test/testkit"
+)
+
+// generate writes the types of the games in the box, and a program that uses them, into a new directory.
+func generate(t *testing.T, file, program string, flags ...string) (dir string) {
+	dir = t.TempDir()
+	text, err := exec.CommandContext(t.Context(), testkit.Gamed(t), append([]string{"types", "duel:ranks"}, flags...)...).Output()
+	testkit.Must(t, err)
+	source, err := os.ReadFile(filepath.Join("testdata", program))
+	testkit.Must(t, err)
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, file), text, 0o600))
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, program), source, 0o600))
+	return dir
+}
+
+func runIn(t *testing.T, dir, program string, args ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), program, args...)
+	cmd.Dir = dir
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", program, err, out)
+	}
+	return string(out)
+}
+
+// The program contains mistakes that the generated types must find.
+func TestGeneratedTypeScript(t *testing.T) {
+	t.Parallel()
+	tsc := need(t, "tsc", "node-typescript")
+	library, err := os.ReadFile("../../clients/js/gamed.d.ts")
+	testkit.Must(t, err)
+	dir := generate(t, "games.d.ts", "typed.ts", "--ts", "--import", "./gamed")
+	testkit.Must(t, os.WriteFile(filepath.Join(dir, "gamed.d.ts"), library, 0o600))
+	runIn(t, dir, tsc, "--noEmit", "--strict", "--target", "es2018", "--moduleResolution", "node", "--lib", "es2018", "typed.ts")
+}
+
+func TestGeneratedCSharp(t *testing.T) {
+	t.Parallel()
+	mcs, mono := need(t, "mcs", "mono-mcs"), need(t, "mono", "mono-runtime")
+	library, err := filepath.Abs("../../clients/csharp/Gamed.cs")
+	testkit.Must(t, err)
+	dir := generate(t, "Games.cs", "Typed.cs", "--csharp")
+	runIn(t, dir, mcs, "-langversion:7", "-warnaserror", "Typed.cs", "Games.cs", library)
+	node := testkit.Serve(t, exec.CommandContext(t.Context(), testkit.Gamed(t)))
+	if got := runIn(t, dir, mono, "Typed.exe", node.Players); got != "member ann\nann said hello\n" {
+		t.Errorf("it printed %q", got)
+	}
+}
