@@ -72,7 +72,7 @@ func readMessage(r *http.Request, key string) (m Message, err error) {
 	case m.Player != "" && !protocol.ValidPlayer(m.Player):
 		return m, fmt.Errorf("player %.80q is not a player's name", m.Player)
 	case m.Topic == "" || !protocol.ValidTopic(m.Topic):
-		return m, fmt.Errorf("topic %.80q: want GAME:ID, such as shop:", m.Topic)
+		return m, fmt.Errorf("topic %.80q: want GAME:ID, such as shop:main", m.Topic)
 	case m.Event == "" || len(m.Event) > maxName || m.Event[0] == '.': // those with a dot are the server's own
 		return m, fmt.Errorf("event %.80q: want the name of a game.Receive", m.Event)
 	case len(m.Payload) > 0:

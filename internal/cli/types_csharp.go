@@ -23,7 +23,8 @@ namespace Games {
     public interface IWire { Map ToWire(); }
 
     static class Wire {
-        public static List<T> List<T>(object from, Func<object, T> read) => (from as List<object> ?? new List<object>()).Select(read).ToList();
+        public static List<T> List<T>(object from, Func<object, T> read) =>
+            (from as List<object> ?? new List<object>()).Select(read).ToList();
         public static Dictionary<string, T> Dictionary<T>(object from, Func<object, T> read) =>
             (from as Map ?? new Map()).ToDictionary(pair => pair.Key, pair => read(pair.Value));
         public static object At(object from, string key) => from is Map map && map.TryGetValue(key, out var value) ? value : null;
