@@ -131,7 +131,9 @@ func growth(ctx context.Context, pid int) int {
 func TestDurableCallsAreBackInTime(t *testing.T) {
 	inFull(t)
 	primary := storetest.StartPostgres(t)
-	url, standby := primary.URL(t), primary.Standby(t)
+	url := primary.URL(t)
+	testkit.Must(t, exec.CommandContext(t.Context(), testkit.Gamed(t), "store", "migrate", "--store", url).Run())
+	standby := primary.Standby(t) // it has the tables, and lacks all that follows
 	s := &stored{world: run(t, 3,
 		cluster.NodesOptions{Args: []string{"--store", strings.Replace(url, primary.Addr(), primary.Addr()+","+standby.Addr(), 1)}})}
 	ctx, stop := context.WithCancel(t.Context())
