@@ -98,15 +98,18 @@ func TestADamagedEntityDoesNotHoldItsPartitionBack(t *testing.T) {
 	})
 
 	lost := 0
-	for i := range traders {
-		tm := newTerminal()
-		if tm.run("state", trader(i), "bank:", "--admin", second.Addrs().Admin) == exitOK {
-			continue
+	for i := range traders { // owners may still change, and a command is refused at that moment
+		isDamaged := false
+		await(t, trader(i)+" to be shown, or refused as damaged", func() bool {
+			tm := newTerminal()
+			code := tm.run("state", trader(i), "bank:", "--admin", second.Addrs().Admin)
+			isDamaged = strings.Contains(tm.err.String(), "damaged")
+			return code == exitOK || isDamaged
+		})
+		if isDamaged {
+			lost++
+			await(t, "the erasure", func() bool { return newTerminal().run("erase", trader(i), "--admin", second.Addrs().Admin) == exitOK })
 		}
-		if lost++; !strings.Contains(tm.err.String(), "damaged") {
-			t.Errorf("%s is missing, but not refused: %s", trader(i), tm.err.String())
-		}
-		second.ask(t, exitOK, "erase", trader(i))
 	}
 	if lost == 0 || lost > traders/2 {
 		t.Errorf("one block has cost %d of %d accounts", lost, traders)
