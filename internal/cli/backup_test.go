@@ -225,6 +225,19 @@ func TestSupportLooksAndErases(t *testing.T) {
 	}
 }
 
+func TestOperatorsFollowAPartitionThatMoves(t *testing.T) {
+	nodes := runCluster(t, 3, t.TempDir(), "")
+	for i := range traders {
+		nodes[0].login(t, trader(i)).bank("deposit", "", 4711)
+	}
+	nodes[2].kill()
+	for i := range traders {
+		if got := nodes[0].ask(t, exitOK, "state", trader(i), "bank:"); !strings.Contains(got, "4711") {
+			t.Errorf("%s has %s", trader(i), got)
+		}
+	}
+}
+
 func TestAnExportOnlyReadsItsDatabase(t *testing.T) {
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)

@@ -133,21 +133,8 @@ func (s *Service) Deliver(ctx context.Context, key string, m admin.Message) (out
 	request, _ := json.Marshal(&r) // it has only strings and bytes
 	ctx, cancel := context.WithTimeout(ctx, doorWait)
 	defer cancel()
-	for reason := error(admin.ErrUnavailable); ; {
-		asking, stop := context.WithTimeout(ctx, queryTimeout)
-		err := s.onOwner(asking, envelope.RoomKey(r.topic()), "deliver", string(request), &out)
-		if stop(); !errors.Is(err, admin.ErrUnavailable) {
-			return out, err
-		}
-		if ctx.Err() == nil {
-			reason = err
-		}
-		select {
-		case <-ctx.Done():
-			return out, reason
-		case <-time.After(50 * time.Millisecond): // the room may be getting a new owner
-		}
-	}
+	err = s.onOwner(ctx, envelope.RoomKey(r.topic()), "deliver", string(request), &out)
+	return out, err
 }
 
 // deliver answers the query "deliver". The room does not reply, because replies go to entities. So deliver looks at its tables.

@@ -85,19 +85,16 @@ func (s *Service) endLetter(id string, isRetry bool) error {
 		EndLetter(w *shard.Worker, id uint64, isRetry bool) error
 	}
 	refusal := entity.ErrNoLetter
-	err = s.workers.Do(key, queryTimeout, func(w *shard.Worker, e shard.Entity) {
+	err = s.onEntity(key, func(w *shard.Worker, e shard.Entity) {
 		if from, ok := e.(sender); ok {
 			refusal = from.EndLetter(w, number, isRetry)
 		}
 	})
-	if err == nil {
-		err = refusal
-	}
 	switch {
-	case errors.Is(err, entity.ErrNoLetter), errors.Is(err, entity.ErrNotDead):
-		return fmt.Errorf("%w: %w", admin.ErrNotFound, err)
 	case err != nil:
-		return fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
+		return err
+	case errors.Is(refusal, entity.ErrNoLetter), errors.Is(refusal, entity.ErrNotDead):
+		return fmt.Errorf("%w: %w", admin.ErrNotFound, refusal)
 	}
-	return nil
+	return unavailable(refusal)
 }

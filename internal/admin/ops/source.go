@@ -200,16 +200,54 @@ func (s *Service) Drain(ctx context.Context, node string) error {
 	return fmt.Errorf("%w: no live node is called %q", admin.ErrNotFound, node)
 }
 
-// onOwner sends a question to the node that owns key.
+// onOwner sends a question to the node that owns key. While the answer is "unavailable", it asks again until ctx ends, because the
+// partition may be getting a new owner. So it must do no harm to ask a question twice.
 func (s *Service) onOwner(ctx context.Context, key, what, arg string, out any) error {
 	if _, err := s.Locate(key); err != nil {
 		return err
 	}
-	owner, ok := s.router.Table().OwnerOf(shard.PartitionOf(key))
-	if !ok {
-		return fmt.Errorf("%w: nobody owns the partition", admin.ErrUnavailable)
+	for reason := error(nil); ; {
+		err := fmt.Errorf("%w: nobody owns the partition", admin.ErrUnavailable)
+		if owner, ok := s.router.Table().OwnerOf(shard.PartitionOf(key)); ok {
+			asking, stop := context.WithTimeout(ctx, queryTimeout+queryTimeout/8) // the owner's reason for a timeout must still arrive
+			err = s.peers.ask(asking, owner, what, arg, out)
+			stop()
+		}
+		if !errors.Is(err, admin.ErrUnavailable) {
+			return err
+		}
+		if ctx.Err() == nil || reason == nil {
+			reason = err
+		}
+		select {
+		case <-ctx.Done():
+			return reason
+		case <-time.After(50 * time.Millisecond):
+		}
 	}
-	return s.peers.ask(ctx, owner, what, arg, out)
+}
+
+// onEntity calls f on the worker of key, with the entity or nil. It fails unless this node is the owner: another node would report an
+// entity that has moved as not found.
+func (s *Service) onEntity(key string, f func(*shard.Worker, shard.Entity)) error {
+	isOwner := false
+	err := s.workers.Do(key, queryTimeout, func(w *shard.Worker, e shard.Entity) {
+		if isOwner = s.core.Parts.Owns(shard.PartitionOf(key)); isOwner {
+			f(w, e)
+		}
+	})
+	if err == nil && !isOwner {
+		err = errMoved
+	}
+	return unavailable(err)
+}
+
+// unavailable marks an error, which may be nil, as one that can pass.
+func unavailable(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
 }
 
 // Events implements admin.Source.
@@ -274,7 +312,7 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 		return nil, s.erase(ctx, arg)
 	case "kick":
 		found := false
-		err := s.workers.Do(envelope.PlayerPrefix+arg, queryTimeout, func(w *shard.Worker, e shard.Entity) {
+		err := s.onEntity(envelope.PlayerPrefix+arg, func(w *shard.Worker, e shard.Entity) {
 			if p, ok := e.(*player.Entity); ok {
 				found = p.Kick(w, "kicked by an operator")
 			}
@@ -285,7 +323,7 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 		return nil, err
 	case "close":
 		found := false
-		err := s.workers.Do(envelope.RoomKey(arg), queryTimeout, func(w *shard.Worker, e shard.Entity) {
+		err := s.onEntity(envelope.RoomKey(arg), func(w *shard.Worker, e shard.Entity) {
 			if h, ok := e.(*room.Home); ok {
 				found = true
 				h.CloseRoom(w)
@@ -370,12 +408,12 @@ func (s *Service) playersPage(arg string) (admin.PlayersPage, error) {
 }
 
 // playerDetails answers the query "player".
-func (s *Service) playerDetails(name string) (admin.Player, error) {
+func (s *Service) playerDetails(name string) (*admin.Player, error) {
 	out := admin.Player{Player: name, Owner: s.router.Self().Name, Topics: []string{}, Refs: []uint64{}}
 	t := s.router.Table()
 	out.Copies, _ = copiesOf(t, shard.PartitionOf(envelope.PlayerPrefix+name))
 	found := false
-	err := s.workers.Do(envelope.PlayerPrefix+name, queryTimeout, func(w *shard.Worker, e shard.Entity) {
+	err := s.onEntity(envelope.PlayerPrefix+name, func(w *shard.Worker, e shard.Entity) {
 		p, ok := e.(*player.Entity)
 		if !ok {
 			return
@@ -390,7 +428,7 @@ func (s *Service) playerDetails(name string) (admin.Player, error) {
 	if err == nil && !found {
 		err = fmt.Errorf("%w: player %s is not in memory", admin.ErrNotFound, name)
 	}
-	return out, err
+	return &out, err
 }
 
 // degradedWhy returns the reasons why the node is degraded, for operators.
@@ -426,10 +464,8 @@ func (s *Service) Forget(ctx context.Context, node string) error {
 		return fmt.Errorf("%w: %w", admin.ErrNotFound, err)
 	case errors.Is(err, cluster.ErrLive):
 		return fmt.Errorf("%w: %w", admin.ErrConflict, err)
-	case err != nil:
-		return fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
 	}
-	return nil
+	return unavailable(err)
 }
 
 // Recovery implements admin.Source.

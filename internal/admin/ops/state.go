@@ -42,20 +42,20 @@ func (s *Service) RoomState(ctx context.Context, topic, row string) (out admin.R
 func (s *Service) look(ctx context.Context, key string, ifRunning func(shard.Entity)) (state.Sections, error) {
 	var sections state.Sections
 	isInMemory := true
-	err := s.workers.Do(key, queryTimeout, func(_ *shard.Worker, e shard.Entity) {
+	err := s.onEntity(key, func(_ *shard.Worker, e shard.Entity) {
 		if e == nil {
 			sections, isInMemory = s.core.Parts.Peek(key)
 		} else {
 			ifRunning(e)
 		}
 	})
-	if err == nil && !isInMemory && s.core.Keeper != nil {
+	if err != nil {
+		return nil, err
+	}
+	if !isInMemory && s.core.Keeper != nil {
 		sections, err = s.core.Keeper.Read(ctx, key)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
-	}
-	return sections, nil
+	return sections, unavailable(err)
 }
 
 func nothingStored(key string) error {
@@ -146,7 +146,7 @@ func (s *Service) Erase(ctx context.Context, name string) error {
 func (s *Service) erase(ctx context.Context, key string) error {
 	var version store.Version
 	var refusal error
-	err := s.workers.Do(key, queryTimeout, func(w *shard.Worker, e shard.Entity) {
+	err := s.onEntity(key, func(w *shard.Worker, e shard.Entity) {
 		sections, _ := s.core.Parts.Peek(key)
 		if p, ok := e.(*player.Entity); ok {
 			p.Kick(w, "the account was erased")
@@ -156,18 +156,18 @@ func (s *Service) erase(ctx context.Context, key string) error {
 			refusal = fmt.Errorf("%w: a message of this player, such as a transfer, is on its way or a dead letter: "+
 				"try again, or see gamed deadletters", admin.ErrConflict)
 		} else if version, refusal = s.core.Parts.Erase(key); refusal != nil {
-			refusal = fmt.Errorf("%w: %w", admin.ErrUnavailable, refusal)
+			refusal = unavailable(refusal)
 		} else {
 			w.Discard(key)
 		}
 	})
-	if err == nil && refusal != nil {
+	if err != nil {
+		return err
+	}
+	if refusal != nil {
 		return refusal
 	}
-	if err == nil {
-		err = s.core.Parts.AwaitStored(ctx, shard.PartitionOf(key), version)
-	}
-	if err != nil {
+	if err := s.core.Parts.AwaitStored(ctx, shard.PartitionOf(key), version); err != nil {
 		return fmt.Errorf("%w: the player may not be erased everywhere: %w", admin.ErrUnavailable, err)
 	}
 	return nil
