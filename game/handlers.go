@@ -70,6 +70,7 @@ func OnCreate[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
 }
 
 // OnClose runs before Close or ExpireAfter deletes the part. It may Deliver what the part still owes. If it panics, the deletion waits.
+// Each [Delivered] of an earlier message runs before it.
 func OnClose[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
 	return Handler[S, C]{hook{kind: "OnClose"}, func(l *handlers[S, C]) { l.close = f }}
 }

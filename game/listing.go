@@ -1,6 +1,7 @@
 package game
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -37,7 +38,7 @@ func (l Labels) has(wanted Labels) bool {
 //	find {labels?} → {topic}                                   // reserves a seat for 10 s; once in 2 s
 //
 // If no room has a seat, find opens one and runs open there, which may refuse. That room closes when its last player has left.
-// One that has had a Receive or was Durable may hold money, and closes only if it has [OnClose].
+// One that has had a Receive, has awaited a Delivered or was Durable may hold money, and closes only if it has [OnClose].
 func Lobby[S any](open func(*S, *RoomContext, Labels) error) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{hook{kind: "Lobby"}, func(l *handlers[S, *RoomContext]) { l.open = open }}
 }
@@ -157,13 +158,18 @@ func (c *RoomContext) report() {
 	}
 }
 
-// noteMoney reports whether this handler or an earlier one was durable, or has executed a message of Deliver.
+// noteMoney reports whether this handler or an earlier one was durable, has executed a message of Deliver, or has sent one whose
+// outcome it hears.
 func (c *RoomContext) noteMoney() bool {
 	const key = "money"
 	_, isNoted := c.raw.Entries.Get(listingEvent, key)
 	m := c.raw.Message
 	isPayment := m != nil && m.Once && !strings.HasPrefix(m.Event, ".")
-	if !isNoted && (isPayment || c.raw.Outcome().Durable) {
+	out := c.raw.Outcome()
+	isPayment = isPayment || slices.ContainsFunc(out.Effects, func(e part.Effect) bool {
+		return e.Kind == part.EffectDeliver && c.declared[hook{"Delivered", e.Event}]
+	})
+	if !isNoted && (isPayment || out.Durable) {
 		c.raw.Entries.Put(listingEvent, part.Entry{Key: key})
 		return true
 	}

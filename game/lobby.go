@@ -188,10 +188,13 @@ func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
 
 // Timer implements part.Timed.
 func (l *lobby) Timer(c *part.Context, name string) {
-	if name == finders {
+	switch {
+	case name == finders:
 		c.Entries.Each(finders, func(e part.Entry) bool { c.Entries.Delete(finders, e.Key); return true })
-	} else if l.matchmaker != nil {
+	case name == seekersTable && l.matchmaker != nil:
 		l.makeMatches(c)
+	default:
+		c.Outcome().IsUnknown = true
 	}
 }
 

@@ -74,12 +74,16 @@ func TestAMissingKeyIsInvalid(t *testing.T) {
 		Card int
 		To   []struct{ Seat int }
 		Bet  *int
-		Note string `msgpack:",optional"`
+		Note string         `msgpack:",optional"`
+		Bets map[string]int `msgpack:",optional"`
+		Gaps []*int         `msgpack:",optional"`
 	}
 	play := game.On("play", func(*game.None, *game.PlayerContext, move) (game.None, error) { return game.None{}, nil })
 	ann := gametest.New(t, game.Game{Name: "deck", Player: game.PlayerOf(play)}).Player("ann")
 	ann.OK("deck:", "play", gametest.JSON(`{"card":0,"to":null,"newer":1}`))
-	for _, text := range []string{`{"crad":7,"to":[]}`, `{"card":null,"to":[]}`, `{"card":7,"to":[{}]}`, `{"card":7}`, `null`} {
+	ann.OK("deck:", "play", gametest.JSON(`{"card":0,"to":[],"bets":{"a":1},"gaps":[null]}`))
+	for _, text := range []string{`{"crad":7,"to":[]}`, `{"card":null,"to":[]}`, `{"card":7,"to":[{}]}`, `{"card":7}`, `null`,
+		`{"card":7,"to":[null]}`, `{"card":7,"to":[],"bets":{"a":null}}`} {
 		ann.Refused(protocol.CodeInvalid, "deck:", "play", gametest.JSON(text))
 	}
 }

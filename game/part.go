@@ -3,6 +3,7 @@ package game
 import (
 	"cmp"
 	"hash/maphash"
+	"math"
 	"strings"
 
 	"gamed/internal/entity/part"
@@ -56,7 +57,7 @@ func (p *typedPart[S, C]) Task(name string) *part.Task { return p.tasks[name] }
 // ensure runs OnCreate if the part is new, and Upgrade if its state is old. It comes before each of the author's functions.
 func (p *typedPart[S, C]) ensure(ctx C) {
 	if p.create != nil && !p.isCreated {
-		p.isCreated = true
+		p.isCreated, p.sum = true, 0 // not each caller commits, and the next handler may return to the zero state
 		p.create(&p.state, ctx)
 		ctx.common().raw.Changed()
 	}
@@ -143,11 +144,18 @@ func (p *typedPart[S, C]) Receives(event string, payload Payload, isStrict bool)
 // Hears implements part.Reader.
 func (p *typedPart[S, C]) Hears(event string, sent Payload) (ignored int, ok bool) {
 	read := p.readers[hook{"Delivered", event}]
-	if read != nil {
-		ignored, _ = read(sent, codec.Unchecked) // the handler panics with the error
+	if read == nil {
+		return 0, false
 	}
-	return ignored, read != nil
+	ignored, err := read(sent, codec.Unchecked)
+	if err != nil { // all is lost. In the version that sent it, the handler runs and panics with the error
+		ignored = math.MaxInt32
+	}
+	return ignored, true
 }
+
+// HasOnClose implements part.Expirer.
+func (p *typedPart[S, C]) HasOnClose() bool { return p.close != nil }
 
 // runKnown is run for something that a handler has asked for. If this version lacks the function, the runtime keeps it for another one.
 func (p *typedPart[S, C]) runKnown(ctx C, f func(*S, C)) {
@@ -182,7 +190,9 @@ func (p *typedPart[S, C]) onOutcome(ctx C, handler hook, sent Payload, a part.An
 }
 
 func (p *typedPart[S, C]) onDown(ctx C, d part.Down) {
+	var handle func(*S, C)
 	if p.down != nil {
-		p.run(ctx, func(s *S, c C) { p.down(s, c, Down{d.Ref, d.Of, d.Node, d.Worker, string(d.Reason)}) })
+		handle = func(s *S, c C) { p.down(s, c, Down{d.Ref, d.Of, d.Node, d.Worker, string(d.Reason)}) }
 	}
+	p.runKnown(ctx, handle)
 }

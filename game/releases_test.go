@@ -352,3 +352,170 @@ func TestGametestFailsForAHandlerThatBlocks(t *testing.T) {
 		t.Errorf("failures: %q", r.failures)
 	}
 }
+
+// The stake is on its way when the room closes. OnClose must see it, or it would be deleted with the room.
+func TestOnCloseWaitsForEarlierOutcomes(t *testing.T) {
+	isBroken := true
+	end := doing("end", func(_ *coins, c room) { c.Deliver(bobsShop, "gift", coins{-50}); c.Close() })
+	staked := game.Delivered("gift", func(s *coins, c room, sent coins, _ error) { s.Coins -= sent.Coins; c.Close() })
+	v2 := hall(end, staked, game.OnClose(func(s *coins, c room) {
+		if isBroken {
+			panic("a bug")
+		}
+		c.Deliver(game.Address{Player: "cat", Topic: "shop:"}, "gift", *s)
+	}))
+	w := gametest.New(t, gifts, v2)
+	w.Faults(loseAll)
+	w.Player("ann").OK("hall:", "end", nil)
+	w.Restart(gifts, hall(end, staked)) // it has no OnClose, and must not delete the room
+	w.Faults(nil)
+	w.Advance(time.Minute)
+	w.Restart(gifts, v2)
+	w.Advance(time.Second)
+	w.Player("ann").Refused(protocol.CodeBusy, "hall:", "get", nil)
+	isBroken = false
+	w.Advance(time.Minute)
+	expect(t, w.Player("bob"), "shop:", "get", `{"coins":-50}`)
+	expect(t, w.Player("cat"), "shop:", "get", `{"coins":50}`)
+	expect(t, w.Player("ann"), "hall:", "get", `{"coins":0}`)
+}
+
+func TestAnExpiryWaitsForTheVersionThatPaysOut(t *testing.T) {
+	v1, v2 := hall[coins](), hall(doing("begin", func(s *coins, c room) { s.Coins = 500; c.ExpireAfter(time.Hour) }),
+		doing("stay", func(_ *coins, c room) { c.ExpireAfter(0) }),
+		game.OnClose(func(s *coins, c room) { c.Deliver(bobsShop, "gift", *s) }))
+	w := gametest.New(t, v2, gifts)
+	ann, bob := w.Player("ann"), w.Player("bob")
+	for _, topic := range []string{"hall:idle", "hall:used"} {
+		ann.OK(topic, "begin", nil)
+	}
+	w.Restart(v1, gifts)
+	w.Advance(2 * time.Hour)
+	expect(t, ann, "hall:used", "get", `{"coins":500}`)
+	w.Restart(v2, gifts)
+	expect(t, bob, "shop:", "get", `{"coins":500}`)
+	w.Advance(2 * time.Hour)
+	expect(t, bob, "shop:", "get", `{"coins":1000}`)
+
+	ann.OK("hall:kept", "begin", nil)
+	ann.OK("hall:kept", "stay", nil)
+	w.Restart(hall(doing("begin", func(_ *coins, c room) { c.ExpireAfter(time.Hour) })), gifts)
+	ann.OK("hall:kept", "begin", nil)
+	w.Advance(2 * time.Hour)
+	expect(t, ann, "hall:kept", "get", `{"coins":0}`)
+}
+
+func TestALobbysRoomIsNotDeletedWithTheStakesThatItFetched(t *testing.T) {
+	w := gametest.New(t, gifts, hall(game.Lobby(func(*coins, room, game.Labels) error { return nil }),
+		game.OnJoin(func(_ *coins, c room, _ game.None) error { c.Deliver(bobsShop, "gift", coins{-50}); return nil }),
+		game.Delivered("gift", func(s *coins, _ room, sent coins, _ error) { s.Coins -= sent.Coins })))
+	ann := w.Player("ann")
+	topic := ann.OK("hall:", "find", nil).Text("topic")
+	ann.OK(topic, "join", nil)
+	ann.OK(topic, "leave", nil)
+	w.Advance(time.Hour)
+	expect(t, ann, topic, "get", `{"coins":50}`)
+}
+
+func TestAnOutcomeWaitsForAVersionThatCanReadWhatWasSent(t *testing.T) {
+	v2 := hall(doing("give", func(s *coins, c room) { s.Coins -= 600; c.Deliver(bobsShop, "gift", coins{600}) }),
+		game.Delivered("gift", func(s *coins, _ room, sent coins, _ error) { s.Coins += sent.Coins }))
+	w := gametest.New(t, v2, gifts)
+	w.Faults(loseAll)
+	w.Player("ann").OK("hall:", "give", nil)
+	w.Faults(nil)
+	w.Restart(hall(game.Delivered("gift", func(*coins, room, struct{ Coins string }, error) {})), gifts)
+	if w.Advance(time.Minute); w.Panics() > 0 {
+		t.Errorf("the old version panicked %d times", w.Panics())
+	}
+	w.Restart(v2, gifts)
+	expect(t, w.Player("ann"), "hall:", "get", `{"coins":0}`)
+}
+
+func TestMembersSeeAnUpgradedState(t *testing.T) {
+	type two struct{ Coins string }
+	v1 := hall(doing("earn", func(s *coins, _ room) { s.Coins = 5 }), game.Sync(func(s coins, _ room) coins { return s }))
+	v2 := hall(game.Upgrade(1, func(s *two, _ room, old coins) { s.Coins = fmt.Sprint(old.Coins, " coins") }),
+		game.Sync(func(s two, _ room) two { return s }))
+	w := gametest.New(t, v1)
+	ann := w.Player("ann")
+	ann.OK("hall:", "join", nil)
+	ann.OK("hall:", "earn", nil)
+	if w.Restart(v2); ann.State("hall:").String() != `{"coins":"5 coins"}` {
+		t.Errorf("ann sees %s", ann.State("hall:"))
+	}
+}
+
+func TestARoomWorksForPlayersWhosePartTheVersionLacks(t *testing.T) {
+	v1, v2 := hall[coins](), hall[coins]()
+	v2.Player = game.PlayerOf(doing("earn", func(s *coins, _ player) { s.Coins++ }))
+	w := gametest.New(t, v2)
+	ann := w.Player("ann")
+	ann.OK("hall:", "earn", nil)
+	w.Restart(v1)
+	ann.OK("hall:", "join", nil)
+	ann.OK("hall:", "leave", nil)
+	w.Restart(v2)
+	expect(t, ann, "hall:", "earn", `{"coins":2}`)
+}
+
+func TestTicketsWaitForAVersionWithAMatchmaker(t *testing.T) {
+	lobby := game.Lobby(func(*coins, room, game.Labels) error { return nil })
+	v2 := hall(lobby, game.Matchmaker[coins](func(waiting []game.Ticket[game.None]) [][]game.Ticket[game.None] {
+		return [][]game.Ticket[game.None]{waiting}
+	}, nil))
+	w := gametest.New(t, v2)
+	w.Player("ann").OK("hall:", "queue", nil)
+	w.Restart(hall(lobby))
+	w.Advance(time.Second)
+	w.Restart(v2)
+	w.Player("ann").Push("matched")
+}
+
+func TestADownWaitsForTheVersionThatHandlesIt(t *testing.T) {
+	v2 := hall(doing("watch", func(_ *coins, c room) { _, _ = c.Monitor(bobsShop) }),
+		game.OnDown(func(s *coins, _ room, _ game.Down) { s.Coins++ }))
+	w := gametest.New(t, v2)
+	bob := w.Player("bob")
+	w.Player("ann").OK("hall:", "watch", nil)
+	w.Restart(hall[coins]())
+	bob.End()
+	w.Advance(time.Minute)
+	w.Restart(v2)
+	expect(t, w.Player("ann"), "hall:", "get", `{"coins":1}`)
+}
+
+func TestAnItemWithAnIDKeepsOnlyItsOwnFields(t *testing.T) {
+	type quest struct {
+		Phase string
+		ID    int
+	}
+	type richQuest struct {
+		quest
+		Prize int
+	}
+	type pet struct{ PetID, Age int }
+	type richPet struct {
+		pet
+		Prize int
+	}
+	type one struct {
+		Quests []quest
+		Pets   []pet
+	}
+	type two struct {
+		Quests []richQuest
+		Pets   []richPet
+	}
+	v2 := shop(doing("begin", func(s *two, _ player) {
+		*s = two{[]richQuest{{quest{"open", 1}, 10}, {quest{"open", 2}, 20}}, []richPet{{pet{1, 0}, 30}}}
+	}))
+	w := gametest.New(t, v2)
+	ann := w.Player("ann")
+	ann.OK("shop:", "begin", nil)
+	w.Restart(shop(doing("play", func(s *one, _ player) { *s = one{[]quest{{"done", 1}, {"open", 3}}, []pet{{2, 0}}} })))
+	ann.OK("shop:", "play", nil)
+	w.Restart(v2)
+	expect(t, ann, "shop:", "get", `{"quests":[{"phase":"done","id":1,"prize":10},{"phase":"open","id":3,"prize":0}],`+
+		`"pets":[{"pet_id":2,"age":0,"prize":0}]}`)
+}

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"strconv"
 
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/part/codec"
 )
 
@@ -25,6 +26,15 @@ func Upgrade[S any, C AnyContext, Old any](version int, f func(s *S, c C, old Ol
 			return l.stateCodec.WithoutChanged(saved, oldCodec), func(s *S, c C) { f(s, c, old) }, err
 		}
 	}}
+}
+
+// Upgrade implements part.Upgrader.
+func (r *typedRoom[S]) Upgrade(c *part.Context) {
+	if r.heritage != nil && r.heritage.convert != nil {
+		ctx := r.context(c, "")
+		r.run(ctx, func(*S, *RoomContext) {})
+		ctx.report()
+	}
 }
 
 // upgrade reads an old state. rest is what the present version can read of it, and convert adds the other fields.

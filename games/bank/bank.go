@@ -9,7 +9,7 @@
 //	balance                     → {balance}
 //
 // With an id an operation happens only once, even if the client repeats it in another session: the repeat gets the first answer. A
-// refused operation does not use up its id.
+// refused operation does not use up its id. An account remembers its last 128 ids. An older id counts as a new operation.
 //
 // Games pay prizes with credit {amount}. Only other parts may send it, with [game.Context.Deliver]. A transfer uses it, too: the sender's
 // part takes the amount off the account and delivers a credit in the same change. If the receiver's balance would pass its limit, the

@@ -242,7 +242,9 @@ func (t *Table) callOff(c *game.RoomContext) {
 		if seat.Pot > 0 {
 			payoutEvent.Deliver(c, game.Address{Player: seat.Name, Topic: Lobby}, payment{Coins: seat.Pot})
 		}
-		t.Seats[i].Pot, t.Phase = 0, "called off"
+		if t.Phase != "over" {
+			t.Seats[i].Pot, t.Phase = 0, "called off"
+		}
 	}
 	c.Durable()
 }

@@ -75,6 +75,10 @@ func TestAGameThroughCrashes(t *testing.T) {
 		if got := walletOf(t, players[i]); got != want {
 			t.Errorf("%v has %v, want %v", seat, got, want)
 		}
+		players[i].OK(topic, "leave", nil)
+	}
+	if phase := eve.State(topic).Text("phase"); phase != "over" {
+		t.Errorf("the spectator is left with a game that is %s", phase)
 	}
 }
 

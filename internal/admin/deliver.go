@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"gamed/protocol"
 )
@@ -65,8 +66,8 @@ func readMessage(r *http.Request, key string) (m Message, err error) {
 	in.DisallowUnknownFields() // with a misspelt "player", the message would go to the room
 	err = in.Decode(&m)
 	switch {
-	case key == "" || len(key) > maxName:
-		return m, fmt.Errorf("the header %s must have 1 to %d bytes", keyHeader, maxName)
+	case key == "" || len(key) > maxName || !utf8.ValidString(key): // as JSON, two keys that are not UTF-8 would become one
+		return m, fmt.Errorf("the header %s must have 1 to %d bytes of UTF-8", keyHeader, maxName)
 	case err != nil:
 		return m, fmt.Errorf("the body: %w", err)
 	case m.Player != "" && !protocol.ValidPlayer(m.Player):

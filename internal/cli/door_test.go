@@ -85,6 +85,7 @@ func TestTheDoorAnswersWithTheOutcome(t *testing.T) {
 		{"h", with(func(m *admin.Message) { m.Event = ".reserve" }), "400"},
 		{"i", gems("no name", 5), "400"},
 		{"", gems("ann", 5), "400"},
+		{"caf\xe9", gems("ann", 5), "400"},
 	} {
 		if got := n.deliver(t, c.key, c.m); !strings.HasPrefix(got, c.want) {
 			t.Errorf("key %q, %s %s %s: %s, want %s", c.key, c.m.Topic, c.m.Event, c.m.Payload, got, c.want)

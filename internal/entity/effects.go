@@ -47,6 +47,9 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 			}
 		}
 	}
+	if r.Timers.Len() > 0 {
+		r.notePayout(w, p)
+	}
 }
 
 // runTimers calls the handlers of the timers that are due. If a handler fails, its timer fires again later. A timer that this
@@ -68,20 +71,22 @@ func (r *Runtime) runTimers(w *shard.Worker) {
 		switch {
 		case p == nil:
 			result = unknown
-		case t.Name == actor.Closing:
+		case t.Name == actor.Closing && t.Period == 0:
 			r.deleteIfSettled(w, p)
 			continue
-		case t.Name == actor.Expiry:
-			result = r.closePart(w, p)
+		case t.Name == actor.Closing || t.Name == actor.Expiry:
+			result = unknown
+			if needsOnClose := t.Name == actor.Closing || r.Timers.Has(t.Scope, actor.Payout); !needsOnClose || hasOnClose(p) {
+				result = r.closePart(w, p)
+			}
 		case !r.post.Full():
 			result = invoke(r, w, p, func(h part.Timed, c *part.Context) { h.Timer(c, t.Name) })
 		}
-		switch result {
-		case unknown:
+		if result != done {
 			r.Timers.Hold(t)
-		case failed:
+		}
+		if result == failed { // the timer keeps its period
 			r.Timers.Set(t.Scope, t.Name, r.retryAt(w))
-		case done:
 		}
 	}
 }

@@ -121,7 +121,7 @@ func invoke[T any](r *Runtime, w *shard.Worker, p *Part, handle func(T, *part.Co
 	if p == nil {
 		return done
 	}
-	if r.CloseIfAsked(w); r.isClosing(p) { // OnClose has paid out. A member who leaves now must not be paid again
+	if r.CloseIfAsked(w); r.isClosing(p) { // OnClose pays out. A member who leaves now must not be paid again
 		return done
 	}
 	return invokeEvenIfClosing(r, w, p, handle)

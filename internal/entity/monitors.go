@@ -45,8 +45,12 @@ func (r *Runtime) reportDown(w *shard.Worker) {
 		if !ok {
 			return
 		}
-		if !Invoke(r, w, r.PartOf(scope), func(h part.Downed, c *part.Context) { h.Down(c, d) }) {
+		switch invoke(r, w, r.PartOf(scope), func(h part.Downed, c *part.Context) { h.Down(c, d) }) {
+		case failed:
 			r.Monitors.Again(&r.local.Change, scope, d, r.retryAt(w))
+		case unknown:
+			r.Monitors.Again(&r.local.Change, scope, d, w.Now().Add(untilUpgrade))
+		case done:
 		}
 	}
 }

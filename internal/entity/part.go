@@ -2,6 +2,7 @@ package entity
 
 import (
 	"fmt"
+	"time"
 
 	"gamed/internal/entity/part"
 	"gamed/internal/shard"
@@ -144,9 +145,19 @@ func (r *Runtime) CloseIfAsked(w *shard.Worker) {
 
 // closePart runs the part's last handler, and then deletes it. If that handler fails, the part stays, and the caller tries again later.
 // Otherwise a bug in that handler would destroy what it had to pay out.
+//
+// OnClose waits for the outcomes of earlier messages. Otherwise a stake that is on its way would arrive after the pot was paid out.
 func (r *Runtime) closePart(w *shard.Worker, p *Part) result {
 	r.closing = nil // or the last handler would come back here
 	r.dirty |= dirtyTimers
+	switch {
+	case r.isClosing(p):
+		return done
+	case hasOnClose(p) && r.post.Awaits(p.Topic):
+		r.Timers.CancelAll(p.Scope())
+		r.Timers.Hold(actor.Timer{Scope: p.Scope(), Name: actor.Closing, At: w.Now(), Period: RetryEvery})
+		return done
+	}
 	result := invoke(r, w, p, part.Expirer.Expiring)
 	if r.closing = nil; result == done {
 		r.deleteIfSettled(w, p)
@@ -154,7 +165,25 @@ func (r *Runtime) closePart(w *shard.Worker, p *Part) result {
 	return result
 }
 
-// isClosing reports whether the part has run its last handler, and only waits for outcomes.
+func hasOnClose(p *Part) bool {
+	last, ok := p.Impl.(part.Expirer)
+	return ok && last.HasOnClose()
+}
+
+// notePayout keeps the timer actor.Payout up to date. Without it a rollback would let a pot expire that the newer version pays out.
+func (r *Runtime) notePayout(w *shard.Worker, p *Part) {
+	const never = 100 * 365 * 24 * time.Hour
+	switch expires, isNoted := r.Timers.Has(p.Scope(), actor.Expiry), r.Timers.Has(p.Scope(), actor.Payout); {
+	case expires && !isNoted && hasOnClose(p):
+		r.Timers.Set(p.Scope(), actor.Payout, w.Now().Add(never))
+		r.dirty |= dirtyTimers
+	case isNoted && !expires:
+		r.Timers.Cancel(p.Scope(), actor.Payout)
+		r.dirty |= dirtyTimers
+	}
+}
+
+// isClosing reports whether the part has been closed. It runs no other handlers than those of outcomes, and OnClose.
 func (r *Runtime) isClosing(p *Part) bool {
 	return r.Timers.Len() > 0 && r.Timers.Has(p.Scope(), actor.Closing)
 }

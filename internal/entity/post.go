@@ -173,7 +173,7 @@ func (r *Runtime) runDelivered(w *shard.Worker, m *deliver.Sent) deliver.Verdict
 	if ignored, ok := hears(p, m.Event, m.Payload); !ok || ignored > m.SenderIgnores {
 		return deliver.Postponed
 	}
-	wasClosing := r.isClosing(p)
+	hasPaidOut := r.isClosing(p) && r.Timers.Period(p.Scope(), actor.Closing) == 0
 	result := invokeEvenIfClosing(r, w, p, func(h part.Deliverer, c *part.Context) {
 		if m.IsDurable {
 			c.Durable()
@@ -184,7 +184,7 @@ func (r *Runtime) runDelivered(w *shard.Worker, m *deliver.Sent) deliver.Verdict
 	switch {
 	case result != done:
 		return deliver.NotNow
-	case wasClosing && isTakenBack: // into a state that is about to be deleted
+	case hasPaidOut && isTakenBack: // into a state that is about to be deleted
 		return deliver.Dead
 	}
 	return deliver.Settled

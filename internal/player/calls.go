@@ -235,7 +235,7 @@ var (
 // nil, or the answer that refuses the call.
 func (p *Entity) target(topic []byte) (pt *entity.Part, g *part.Game, fail *part.Answer) {
 	for _, pt := range p.parts {
-		if pt.Topic == string(topic) {
+		if pt.Topic == string(topic) && pt.Game().Player != nil { // see find
 			return pt, pt.Game(), nil
 		}
 	}
@@ -285,9 +285,10 @@ func (p *Entity) waits(topic string) (waits bool) {
 	return waits || p.session != nil && slices.ContainsFunc(p.session.open, isForwarded)
 }
 
+// find returns the part of a topic, or nil. It skips a stand-in, which only keeps a state and must not hide the room from the player.
 func (p *Entity) find(topic string) *entity.Part {
 	for _, pt := range p.parts {
-		if pt.Topic == topic {
+		if pt.Topic == topic && pt.Game().Player != nil {
 			return pt
 		}
 	}

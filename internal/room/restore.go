@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -40,7 +41,9 @@ func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 	h.toNodes(new(h.source().Position(h.stream.Offset()))) // relays that are behind ask for the rest
 	h.shareWithAll(w.Now())
 	h.callRoll(func(envelope.NodeID) bool { return true })
-	h.views.hasChanged = h.views.isSynced
+	if h.views.hasChanged = h.views.isSynced; h.members.Len() > 0 {
+		entity.Invoke(&h.Runtime, w, h.game, part.Upgrader.Upgrade)
+	}
 	if h.stream.Offset() > 0 {
 		h.inherited = inherited{h.stream.Offset(), w.Now()}
 		h.confirmAt(w.Now().Add(confirmAfter))

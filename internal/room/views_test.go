@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/entity"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -136,4 +137,21 @@ func TestAfterALossTheWholeViewComes(t *testing.T) {
 			}
 		})
 	}
+}
+
+// gametest cannot show this, because it builds a part anew after each handler.
+func TestAChangeBackToTheZeroStateIsSaved(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.games["club"].Room = game.RoomOf(
+			game.OnCreate(func(lives *int, _ *game.RoomContext) { *lives = 1 }),
+			game.On("hit", func(lives *int, _ *game.RoomContext, _ game.None) (game.None, error) {
+				*lives--
+				return game.None{}, nil
+			}))
+		r.ok("ann", "join", nil)
+		r.ok("ann", "hit", nil)
+		if saved := r.copy()[entity.RoomSection]; string(saved) != "\x00" {
+			t.Errorf("the copy has %x lives", saved)
+		}
+	})
 }

@@ -153,7 +153,12 @@ type (
 	}
 	// Expirer can send last messages before Context.Close or Context.ExpireAfter deletes the part. If it fails, the deletion waits.
 	Expirer interface {
+		HasOnClose() bool // false: Expiring runs no code of the game's author
 		Expiring(c *Context)
+	}
+	// Upgrader (room part) converts a state of an older version at once. Other handlers do that by themselves, but views cannot.
+	Upgrader interface {
+		Upgrade(c *Context)
 	}
 	// Downed learns that something that the part monitors is down: see Context.Monitor, Context.MonitorNode and Context.MonitorWorker. It
 	// is called once per monitor. After a split, the state that does not continue may have had its call too.

@@ -17,7 +17,7 @@ type Timers struct{ list []Timer }
 type Timer struct {
 	Scope, Name string // Scope: the topic of the part it belongs to
 	At          time.Time
-	Period      time.Duration // of Expiry and Tick
+	Period      time.Duration // of Expiry and Tick. Closing has one until the part's last handler has run
 
 	isHeld bool // see Hold
 }
@@ -27,6 +27,7 @@ const (
 	Expiry  = "\xff" // ends a part's state when the part has been idle for its period
 	Tick    = "\xfe" // rings once in each period
 	Closing = "\xfd" // the part has been closed, and is deleted when it has the outcomes of its messages
+	Payout  = "\xfc" // never rings. It notes that only a version of the game with OnClose may let the part expire
 )
 
 // SetPeriod sets a timer that rings after a period, and remembers the period. If that is 0 or less, it cancels the timer.
@@ -58,8 +59,12 @@ func (t *Timers) Repeat(due Timer, now time.Time) {
 // the period, so that most messages need no saving.
 func (t *Timers) Touch(scope string, now time.Time) bool {
 	for i := range t.list {
-		if e := &t.list[i]; e.Name == Expiry && e.Scope == scope && e.At.After(now) && e.At.Sub(now) < e.Period {
-			e.At = now.Add(e.Period).Add(e.Period / 16)
+		e := &t.list[i]
+		if e.Name != Expiry || e.Scope != scope {
+			continue
+		}
+		if isAhead := e.At.After(now) || e.isHeld; isAhead && e.Period > max(e.At.Sub(now), 0) {
+			e.At, e.isHeld = now.Add(e.Period).Add(e.Period/16), false
 			return true
 		}
 	}

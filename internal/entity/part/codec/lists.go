@@ -84,12 +84,20 @@ func (c *Codec) readEach(cur *reader, p unsafe.Pointer, n int, size uintptr) err
 		if c.init != nil { // the value may be older than one of its maps
 			c.init(unsafe.Add(p, uintptr(i)*size))
 		}
-		if cur.Nil() {
-			continue
-		}
-		if err := c.read(cur, unsafe.Add(p, uintptr(i)*size)); err != nil {
+		if err := c.readItem(cur, unsafe.Add(p, uintptr(i)*size)); err != nil {
 			return at("["+strconv.Itoa(i)+"]", err)
 		}
+	}
+	return nil
+}
+
+// readItem reads a value of a list or map. JavaScript sends null for a misspelt variable there, which must not arrive as 0.
+func (c *Codec) readItem(cur *reader, p unsafe.Pointer) error {
+	if !cur.Nil() {
+		return c.read(cur, p)
+	}
+	if cur.mode == Strict && c.typ.Kind() != reflect.Pointer && !c.mayBeNil() {
+		return want("a value")
 	}
 	return nil
 }
@@ -191,10 +199,8 @@ func (m *compiler) mapping(c *Codec, t reflect.Type) error {
 			if e.init != nil {
 				e.init(value.UnsafePointer())
 			}
-			if !cur.Nil() {
-				if err := e.read(cur, value.UnsafePointer()); err != nil {
-					return at(string(name), err)
-				}
+			if err := e.readItem(cur, value.UnsafePointer()); err != nil {
+				return at(string(name), err)
 			}
 			v.SetMapIndex(key, value.Elem())
 		}

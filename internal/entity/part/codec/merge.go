@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"reflect"
 	"slices"
+	"strings"
 
 	"gamed/protocol"
 )
@@ -109,11 +110,11 @@ func mergePairs(dst []byte, saved, known, next []pair) []byte {
 // removed items from it. An item is recognized, in this order:
 //
 //  1. if it has not changed,
-//  2. by its first field, which usually is its name or id,
-//  3. by its place, unless that field is a text. Then it is another item.
+//  2. by its field id, or else by its first field,
+//  3. by its place, unless that field is an id or a text. Then it is another item.
 func origins(before, after [][]byte) []int {
 	from, isTaken := slices.Repeat([]int{-1}, len(after)), make([]bool, len(before))
-	for _, identity := range []func([]byte) []byte{func(item []byte) []byte { return item }, firstField} {
+	for _, identity := range []func([]byte) []byte{func(item []byte) []byte { return item }, labelValue} {
 		free := map[string][]int{}
 		for i, item := range before {
 			if id := string(identity(item)); !isTaken[i] && id != "" {
@@ -142,18 +143,20 @@ func origins(before, after [][]byte) []int {
 	return from
 }
 
-func firstField(item []byte) []byte {
-	if pairs := pairsOf(item); len(pairs) > 0 {
-		return pairs[0].value
-	}
-	return nil
+// labelOf returns the field by which an item is recognized; the zero pair if it has no fields.
+func labelOf(item []byte) pair {
+	pairs := append(pairsOf(item), pair{})
+	return pairs[max(slices.IndexFunc(pairs, func(p pair) bool { return p.key == "id" }), 0)]
 }
+
+func labelValue(item []byte) []byte { return labelOf(item).value }
 
 // looksSame reports whether an item may be the one that had its place before.
 func looksSame(before, after []byte) bool {
-	first := protocol.NewCursor(firstField(after))
-	_, isText := first.Text()
-	return !isText || bytes.Equal(firstField(before), firstField(after))
+	label := labelOf(after)
+	_, isText := new(protocol.NewCursor(label.value)).Text()
+	isName := isText || strings.HasSuffix("_"+label.key, "_id")
+	return !isName || bytes.Equal(labelValue(before), label.value)
 }
 
 // versionKey begins the saved state of a struct from its second version on. No field can have this name by accident.
