@@ -98,6 +98,16 @@ func TestSyncShowsEachMemberTheOwnViewThroughCrashesAndResumes(t *testing.T) {
 	}
 }
 
+// The last push of the old owner may have died with it.
+func TestTheWholeViewComesAfterATakeOver(t *testing.T) {
+	w := gametest.New(t, boards((*game.RoomContext).Player))
+	ann := atBoard(w, "ann")[0]
+	ann.Pushes()
+	if w.Crash(game.Address{Topic: boardTopic}); ann.Push("sync").Has("from") {
+		t.Error("ann gets a difference")
+	}
+}
+
 func TestSyncComputesAViewOnceForThoseWhoShareIt(t *testing.T) {
 	for want, keyOf := range map[int]func(*game.RoomContext) string{
 		1: func(*game.RoomContext) string { return "" },

@@ -9,9 +9,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/game"
 	"gamed/internal/entity"
+	"gamed/internal/entity/deliver"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -89,6 +92,49 @@ func TestStateOfAnUnknownGameStaysInTheStore(t *testing.T) {
 		}
 		if s := r.evicted(db); !bytes.Equal(s[entity.PlayerSection+"newer:"], gold) {
 			t.Errorf("the store has %q", s)
+		}
+	})
+}
+
+type outbox func(*envelope.Envelope)
+
+func (o outbox) Route(e *envelope.Envelope) { o(e) }
+
+// The receiver forgets an outcome that the sender confirms. If a power cut then brought the message back, it would be executed again.
+func TestTheEndOfADurableMessageIsStoredBeforeItIsConfirmed(t *testing.T) {
+	runStored(t, state.Sections{}, func(t *testing.T, r *rig, db store.Database) {
+		r.deps.Games["gift"] = &part.Game{Name: "gift", Player: game.PlayerOf(
+			game.On("give", func(_ *game.None, c *game.PlayerContext, _ game.None) (game.None, error) {
+				c.Deliver(game.Address{Player: "bob", Topic: "gift:"}, "take", nil)
+				c.Durable()
+				return game.None{}, nil
+			}))}
+		nextBatch := func() deliver.Batch {
+			for range 1000 {
+				for _, s := range r.drain() {
+					if s.Kind == envelope.Deliver {
+						return envelopetest.As[deliver.Batch](&s.Envelope)
+					}
+				}
+				time.Sleep(time.Millisecond)
+			}
+			t.Fatal("ann sends no batch")
+			return deliver.Batch{}
+		}
+		isPending := func() bool {
+			found, err := db.Load(t.Context(), shard.PartitionOf(ann), ann, 0)
+			return err != nil || deliver.Pending(found.Sections)
+		}
+		r.hello(1, "")
+		r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 1, Node: far, Payload: frames{}.call(1, "gift:", "give", nil)})
+		message := nextBatch()
+		if !isPending() {
+			t.Fatal("the message has left before it was stored")
+		}
+		new(deliver.Post).Receive(new(state.Change), time.Now(), envelope.PlayerPrefix+"bob", &message,
+			outbox(func(e *envelope.Envelope) { r.post(*e) }), func(*deliver.Incoming) part.Answer { return part.Answer{Code: protocol.CodeOK} })
+		if confirmation := nextBatch(); confirmation.First() != nil || isPending() {
+			t.Errorf("ann sends %v, and the store still has the message: %t", confirmation, isPending())
 		}
 	})
 }

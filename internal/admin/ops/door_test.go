@@ -1,0 +1,32 @@
+package ops
+
+import (
+	"encoding/json"
+	"testing"
+	"time"
+
+	"gamed/internal/entity/part"
+	"gamed/internal/room/keyed"
+	"gamed/protocol"
+)
+
+// If a power cut took back the key but not the purchase, the backend's next request would grant the item again.
+func TestTheDoorNotesAKeyAndItsOutcomeDurably(t *testing.T) {
+	r := doorRequest{Key: "order-1", To: part.Address{Player: "ann", Topic: "shop:"}, Event: "grant", Payload: part.EmptyMap}
+	request, _ := json.Marshal(&r)
+	var c part.Context
+	var tables keyed.Set
+	begin := func() *part.Context {
+		frame := c.Begin()
+		frame.At, frame.Entries = time.Unix(1, 0), &tables
+		return &c
+	}
+	doorRoom{}.Call(begin(), &part.Message{Payload: request})
+	if out := c.Outcome(); !out.Durable || !out.HasDelivered {
+		t.Errorf("the request: %+v", out)
+	}
+	doorRoom{}.Delivered(begin(), &part.Delivery{To: r.To, Event: r.Event, Payload: r.Payload, Code: protocol.CodeOK})
+	if entry, _ := findKey(&tables, r.Key); !c.Outcome().Durable || entry.Status != protocol.CodeOK {
+		t.Errorf("the outcome: %+v, %+v", c.Outcome(), entry)
+	}
+}
