@@ -519,3 +519,20 @@ func TestAnItemWithAnIDKeepsOnlyItsOwnFields(t *testing.T) {
 	expect(t, ann, "shop:", "get", `{"quests":[{"phase":"done","id":1,"prize":10},{"phase":"open","id":3,"prize":0}],`+
 		`"pets":[{"pet_id":2,"age":0,"prize":0}]}`)
 }
+
+// Otherwise messages to such a player would wait for ever, and fill the lobby or the show that sends them.
+func TestAPlayerWhoHasUsedUpAllTopicsStillGetsGifts(t *testing.T) {
+	w := gametest.New(t, gifts, game.Game{Name: "note", Player: game.PlayerOf(doing("add", func(s *coins, _ player) { s.Coins++ }))})
+	bob := w.Player("bob")
+	for i := range 256 {
+		bob.OK(fmt.Sprint("note:", i), "add", nil)
+	}
+	if code := w.Deliver(game.Address{Topic: "hall:"}, bobsShop, "gift", coins{5}); code != protocol.CodeOK {
+		t.Fatal(code)
+	}
+	w.Restart()
+	for i := range 256 {
+		expect(t, bob, fmt.Sprint("note:", i), "add", `{"coins":2}`)
+	}
+	bob.Refused(protocol.CodeBusy, "note:more", "add", nil)
+}

@@ -263,14 +263,16 @@ func (p *Entity) target(topic []byte) (pt *entity.Part, g *part.Game, fail *part
 }
 
 // addPart adds a part. If there are maxParts, it replaces one that has no state and waits for nothing. So a client cannot fill the memory
-// by naming topics.
+// by naming topics. Topics without an id do not count: each game has only one, and a Deliver to "bank:" must not wait for ever.
 func (p *Entity) addPart(pt *entity.Part) bool {
-	if len(p.parts) < maxParts {
+	isFixed := func(pt *entity.Part) bool { return strings.IndexByte(pt.Topic, ':') == len(pt.Topic)-1 }
+	if len(p.parts) < maxParts || isFixed(pt) || len(slices.DeleteFunc(slices.Clone(p.parts), isFixed)) < maxParts {
 		p.parts = append(slices.Grow(p.parts, 1), pt)
 		return true
 	}
 	for i, old := range p.parts {
-		if isBlank := !old.IsKept && !p.Timers.InScope(old.Topic); isBlank && !p.session.in(old.Topic) && !p.waits(old.Topic) {
+		isBlank := !old.IsKept && !isFixed(old) && !p.Timers.InScope(old.Topic)
+		if isBlank && !p.session.in(old.Topic) && !p.waits(old.Topic) {
 			p.parts[i] = pt
 			return true
 		}
