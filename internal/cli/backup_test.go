@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -19,6 +20,9 @@ import (
 	"gamed/games"
 	"gamed/internal/config"
 	"gamed/internal/entity/part"
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/internal/store"
 	"gamed/internal/store/storetest"
 )
 
@@ -202,6 +206,34 @@ func TestOnlyAWholeBackupIsRestored(t *testing.T) {
 	expect(t, exitFinding, "restore", file, "--data-dir", dir)
 	runCluster(t, 1, "", "")[0].ask(t, exitFinding, "backup", file)
 	expect(t, exitOK, "backup", "--check", file) // the failure has not destroyed it
+}
+
+// The directory has been that of a node before, which had no players. The restore ends after its first batch.
+func TestNoNodeStartsFromHalfARestore(t *testing.T) {
+	n := runCluster(t, 1, t.TempDir(), "")[0]
+	n.kill()
+	c := &storeCommand{env: &newTerminal().Env, dataDir: n.cfg.DataDir}
+	err := c.with(func(ctx context.Context) error {
+		im, write := c.newImporter(), store.Write{Key: "player/ann", IsWhole: true, Edits: []state.Edit{{Name: "g", Value: []byte{1}}}}
+		return errors.Join(im.begin(ctx), im.add(ctx, write, 1), im.flush(ctx))
+	}, writes)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = StartNode(NodeOptions{Config: n.cfg, Program: Program{Games: games.All()}, Log: slog.New(slog.DiscardHandler)})
+	if err == nil || !strings.Contains(err.Error(), "finished import") {
+		t.Errorf("the start: %v", err)
+	}
+}
+
+func TestDamageThatABackupMeetsIsReported(t *testing.T) {
+	db := storetest.StartPostgres(t)
+	url := db.URL(t)
+	n := runCluster(t, 1, t.TempDir(), url)[0]
+	n.ask(t, exitOK, "erase", "ann") // it waits for the scan at the start, which would meet the damage too
+	db.SQL(t, url, fmt.Sprintf("INSERT INTO gamed_sections VALUES (%d, 'player/ann', 'g', 'mould', 0)", shard.PartitionOf("player/ann")))
+	n.ask(t, exitFinding, "backup", filepath.Join(t.TempDir(), "backup"))
+	await(t, "the report", func() bool { return n.says("player/ann") })
 }
 
 func TestSupportLooksAndErases(t *testing.T) {

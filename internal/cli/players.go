@@ -119,7 +119,7 @@ func newState(e *Env) *cobra.Command {
 		Long:  "Reads from memory, or from the store if the player is away. It changes nothing. It needs the role operator, and is logged.",
 		Example: `  gamed state ann bank:     # one game
   gamed state ann           # all games
-  gamed state chat:lobby    # a room, with the first 100 rows of each table and board
+  gamed state duel:         # a room, with the first 100 rows of each table and board
   gamed state race: ann     # a room, with Ann's rows`,
 		Args: cobra.RangeArgs(1, 2),
 	}

@@ -75,10 +75,14 @@ func (im *importer) begin(ctx context.Context) error {
 				im.dataDir))
 		}
 	}
+	var err error
 	if db, ok := im.store.(store.Database); ok {
-		if err := im.takeClaim(ctx, db); err != nil {
-			return err
-		}
+		err = im.takeClaim(ctx, db)
+	} else { // with the Raft log or the mark of an earlier cluster, a node would serve half of an import that was interrupted
+		err = im.log.MarkImported(files.Import{})
+	}
+	if err != nil {
+		return err
 	}
 	return im.scan(ctx, func(r store.Record, _ error) error {
 		im.present[r.Key] = true

@@ -9,7 +9,8 @@ import (
 )
 
 // diskPatience is how long a disk must fail before the node gives its partitions away, and how long it must work before it takes them back.
-const diskPatience = 2 * time.Second
+// It is counted in ticks of 100 ms. A process that was paused during a write sees a disk that hangs, but only for one tick.
+const diskPatience = 20
 
 var errDamagedFiles = errors.New("a block of its files is damaged")
 
@@ -18,7 +19,7 @@ var errDamagedFiles = errors.New("a block of its files is damaged")
 func (n *Node) watchDisk(ctx context.Context, disk *files.Store) {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
-	isAside, fitted := false, time.Now() // fitted: when isAside last matched the state of the disk
+	isAside, ticks := false, 0 // ticks: since isAside last matched the state of the disk
 	for {
 		select {
 		case <-ctx.Done():
@@ -31,19 +32,19 @@ func (n *Node) watchDisk(ctx context.Context, disk *files.Store) {
 				n.clearFiles(ctx, disk)
 			}
 		}
-		switch {
+		switch ticks++; {
 		case isAside == (trouble != nil):
-			fitted = time.Now()
-		case time.Since(fitted) < diskPatience:
+			ticks = 0
+		case ticks < diskPatience:
 		case isAside:
-			isAside, fitted = false, time.Now()
+			isAside, ticks = false, 0
 			n.log.Info("the node's files work again: it is filled")
 			n.cluster.SetDraining(false)
 			if n.draining.Load() { // checked afterwards, because a drain may begin at any moment
 				n.cluster.SetDraining(true)
 			}
 		case n.cluster.Others():
-			isAside, fitted = true, time.Now()
+			isAside, ticks = true, 0
 			n.log.Error("the node gives its partitions to the others until its files work again", "err", trouble)
 			n.cluster.SetDraining(true)
 		}

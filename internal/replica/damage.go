@@ -32,7 +32,8 @@ func (r *Record) isDamaged() bool { return r.sections[store.DamagedSection] != n
 // maxDamaged bounds the damaged entities that a Keeper remembers. It learns of the others again when somebody asks for them.
 const maxDamaged = 1000
 
-func (k *Keeper) noteDamage(err error) {
+// NoteDamage reports the entity of a *store.DamagedError to operators. It ignores other errors.
+func (k *Keeper) NoteDamage(err error) {
 	damage, isDamage := errors.AsType[*store.DamagedError](err)
 	if !isDamage {
 		return
@@ -50,7 +51,7 @@ func (k *Keeper) noteMarks(batches []store.Batch) {
 	for _, b := range batches {
 		for _, w := range b.Writes {
 			if len(w.Edits) == 1 && w.Edits[0].Name == store.DamagedSection {
-				k.noteDamage(&store.DamagedError{Key: w.Key})
+				k.NoteDamage(&store.DamagedError{Key: w.Key})
 			}
 		}
 	}

@@ -13,6 +13,8 @@ import (
 
 const watchEvery = time.Second
 
+var errWentBack = errors.New("the database went back")
+
 // noteAnswer records the store's answer to a batch. refusal is nil if it has the batch now.
 func (k *Keeper) noteAnswer(b *sealedBatch, refusal *store.Refusal) {
 	k.mu.Lock()
@@ -49,7 +51,9 @@ func (k *Keeper) retryLocked(ctx context.Context) {
 
 // watchDatabase compares the database with what it had before. After a failover to a standby that lags, a partition that writes nothing
 // would never be refused, and its lost changes would end with this process.
-func (k *Keeper) watchDatabase(outer context.Context) {
+func (k *Keeper) watchDatabase(outer context.Context) error {
+	k.watching.Lock()
+	defer k.watching.Unlock()
 	k.mu.Lock()
 	before := k.lastBatches // copied first: a write that ends during the question may be missing in the answer
 	k.mu.Unlock()
@@ -60,15 +64,18 @@ func (k *Keeper) watchDatabase(outer context.Context) {
 		k.note(&k.rightsError, err)
 	}
 	if err != nil || !k.hasGoneBack(before[:], now) {
-		return
+		return err
 	}
 	k.metrics.wentBack.Inc()
 	k.opt.Log.Error("the database went back: it has lost writes that it had committed. What is in memory is written again")
 	for p := range k.parts.each {
+		p.stored = store.Version{} // also on a copy: the owner may die before it has written everything again
 		if p.writes() {
+			p.saving.position = 0
 			p.saveAll()
 		}
 	}
+	return errWentBack
 }
 
 // hasGoneBack takes the database's answer, and reports whether it lacks something that it had before.

@@ -28,6 +28,7 @@ type Keeper struct {
 	metrics *keeperMetrics
 
 	writingSince atomic.Pointer[time.Time] // when the first attempt of the present write began; nil: there is none
+	watching     sync.Mutex                // held by watchDatabase, so that it counts each loss once
 
 	mu          sync.Mutex // guards what follows
 	writeError  error
@@ -84,8 +85,9 @@ func (k *Keeper) Run(ctx context.Context) {
 	if k.parts.opt.Store == store.InDatabase {
 		wg.Go(func() { every(ctx, probeEvery, k.retryLocked) })
 		wg.Go(func() {
-			k.watchDatabase(ctx)
-			every(ctx, watchEvery, k.watchDatabase)
+			watch := func(ctx context.Context) { _ = k.watchDatabase(ctx) } // Problems reports what it finds
+			watch(ctx)
+			every(ctx, watchEvery, watch)
 		})
 	}
 	tick := time.NewTicker(saveEvery)
@@ -197,7 +199,7 @@ func (k *Keeper) read(ctx context.Context, r *read) error {
 		err = try(largeReadWait) // the store works, so the entity is large. Example: a room with a board of a million rows
 	}
 	k.metrics.observe("load", began, err)
-	k.noteDamage(err)
+	k.NoteDamage(err)
 	return err
 }
 
@@ -268,7 +270,7 @@ func (k *Keeper) restore(ctx context.Context) {
 		}
 		scan, cancel := context.WithTimeout(ctx, scanWait)
 		err := k.opt.Store.Scan(scan, part, func(r store.Record, damage error) error {
-			if k.noteDamage(damage); damage != nil || !k.opt.IsNeeded(r.Key, r.Sections) {
+			if k.NoteDamage(damage); damage != nil || !k.opt.IsNeeded(r.Key, r.Sections) {
 				return nil
 			}
 			entities++

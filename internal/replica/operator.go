@@ -44,6 +44,7 @@ func (k *Keeper) Read(ctx context.Context, key string) (state.Sections, error) {
 		return nil, err
 	}
 	r, err := k.opt.Store.Load(ctx, part, key, 0)
+	k.NoteDamage(err)
 	return r.Sections, err
 }
 
@@ -67,6 +68,11 @@ func (ps *Partitions) Erase(key string) (store.Version, error) {
 	return r.version, nil
 }
 
+// AwaitRestored waits until all entities of a partition that have unfinished work are in memory.
+func (ps *Partitions) AwaitRestored(ctx context.Context, part uint16) error {
+	return ps.await(ctx, part, func(p *partition) bool { return p.isRestored || ps.opt.Store == store.InMemory })
+}
+
 // AwaitStored waits until the store has a change that this node has made as the owner.
 func (ps *Partitions) AwaitStored(ctx context.Context, part uint16, v store.Version) error {
 	return ps.await(ctx, part, func(p *partition) bool { return p.owner.term == v.Term && !p.stored.Before(v) })
@@ -74,6 +80,7 @@ func (ps *Partitions) AwaitStored(ctx context.Context, part uint16, v store.Vers
 
 // Snapshot returns a snapshot of the store that has every change which this node has made so far in some partitions.
 func (k *Keeper) Snapshot(ctx context.Context, parts shard.PartSet) (store.Scanner, error) {
+	began := time.Now()
 	var last [shard.Partitions]uint64
 	for p := range k.parts.each {
 		if last[p.number] = p.last; parts.Has(p.number) && p.saving.position < p.last {
@@ -85,7 +92,21 @@ func (k *Keeper) Snapshot(ctx context.Context, parts shard.PartSet) (store.Scann
 			return nil, err
 		}
 	}
-	return k.opt.Store.Snapshot(ctx)
+	snapshot, err := k.opt.Store.Snapshot(ctx)
+	if err != nil || k.parts.opt.Store != store.InDatabase {
+		return snapshot, err
+	}
+	// The snapshot may be that of a standby which has just been promoted, and lacks acknowledged changes.
+	err = k.watchDatabase(ctx)
+	k.mu.Lock()
+	if k.wentBack.After(began) {
+		err = errWentBack
+	}
+	k.mu.Unlock()
+	if err != nil {
+		return nil, errors.Join(err, snapshot.Close())
+	}
+	return snapshot, nil
 }
 
 // Clear empties the files with the given function, and forgets all entities in memory. A later round would otherwise take them for saved.

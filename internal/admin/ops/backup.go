@@ -171,7 +171,7 @@ func (s *Service) beginShare(id string) error {
 	s.opt.Go(func() {
 		snapshot, parts, err := s.takeSnapshot(sh, id)
 		if release(); err == nil {
-			err = errors.Join(sh.write(snapshot, parts), snapshot.Close())
+			err = errors.Join(sh.write(snapshot, parts, s.core.Keeper.NoteDamage), snapshot.Close())
 		}
 		if err != nil {
 			sh.end(err)
@@ -217,13 +217,13 @@ func (s *Service) takeSnapshot(sh *share, id string) (snapshot store.Scanner, pa
 }
 
 // write turns a snapshot into pages, as fast as they are read.
-func (sh *share) write(snapshot store.Scanner, parts shard.PartSet) error {
+func (sh *share) write(snapshot store.Scanner, parts shard.PartSet, noteDamage func(error)) error {
 	var lines bytes.Buffer
 	encoder := json.NewEncoder(&lines)
 	for part := range parts.All {
 		err := snapshot.Scan(sh.ctx, part, func(r store.Record, damage error) error {
 			var line any = archive.Note{Damaged: r.Key}
-			if damage == nil {
+			if noteDamage(damage); damage == nil {
 				line = archive.LineOf(r)
 			}
 			if err := encoder.Encode(line); err != nil || lines.Len() < backupPage/2 {

@@ -144,6 +144,10 @@ func (s *Service) Erase(ctx context.Context, name string) error {
 
 // erase answers the query "erase".
 func (s *Service) erase(ctx context.Context, key string) error {
+	// After a restart, a transfer that is on its way is only in the store at first.
+	if err := s.core.Parts.AwaitRestored(ctx, shard.PartitionOf(key)); err != nil {
+		return fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
+	}
 	var version store.Version
 	var refusal error
 	err := s.onEntity(key, func(w *shard.Worker, e shard.Entity) {

@@ -257,3 +257,27 @@ func FuzzTable(f *testing.F) {
 		}
 	})
 }
+
+// After a power cut the owner finds damage in its files, and drains. Its copy was set back, and still has the lost entities. A fill of any
+// other node would wait for ever, because the owner can neither read these entities nor mark them as lost.
+func TestAnOwnerThatDrainsFillsAFormerHolderFirst(t *testing.T) {
+	const owner, former, stranger = 1, 2, 3
+	for _, c := range []struct {
+		name              string
+		drains, isReached bool
+		want              shard.MemberID
+	}{{"the owner drains", true, true, former}, {"the owner stays", false, true, stranger}, {"the holder is away", true, false, stranger}} {
+		l := &lineDraft{wanted: []shard.MemberID{stranger, former}, draft: &draft{machine: &Machine{cfg: withFiles},
+			members: map[shard.MemberID]*shard.Member{owner: {Draining: c.drains}},
+			reached: map[shard.MemberID]*Report{owner: {}, stranger: {}}},
+			seats: []shard.Seat{{Member: owner, Role: shard.Owner}, {Member: former, Role: shard.Spare, HeldUntil: 7},
+				{Member: stranger, Role: shard.Filling}}}
+		if c.isReached {
+			l.reached[former] = &Report{}
+		}
+		l.fill()
+		if (&shard.Line{Seats: l.seats}).Count(shard.Filling) != 1 || l.seat(c.want).Role != shard.Filling {
+			t.Errorf("%s: the seats are %+v", c.name, l.seats)
+		}
+	}
+}

@@ -158,7 +158,8 @@ func (m *Machine) whyNoClaim() string {
 	case !c.isKnown:
 		return "waiting for the database"
 	case c.last.HasDirs:
-		return "the database belongs to another cluster of this name, whose nodes have data directories: start those, or see gamed recover"
+		return "the database belongs to another cluster of this name, whose nodes have data directories: start those, or see gamed recover. " +
+			"If a restore or an import was interrupted, repeat that instead"
 	}
 	return fmt.Sprintf("the database belongs to another cluster of this name. Join that with --join, or stop it: "+
 		"after %v without a sign of life "+

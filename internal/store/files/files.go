@@ -17,7 +17,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -39,7 +38,6 @@ type Store struct {
 
 	counterPath string
 	counterFile os.FileInfo // as it was opened; nil: it is not watched
-	isDamaged   atomic.Bool
 
 	saving  sync.Mutex // guards what follows
 	commits counter
@@ -72,7 +70,7 @@ func Open(dir string, opt Options) (*Store, error) {
 	s := &Store{disk: newPatientFS(opt.FS), counterPath: filepath.Join(dir, "entities", "COMMITS")}
 	options := &pebble.Options{FS: s.disk, ReadOnly: opt.ReadOnly, ErrorIfNotExists: opt.MustExist,
 		Logger: logger{opt.Log}, FormatMajorVersion: pebble.FormatNewest,
-		EventListener: &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) { s.isDamaged.Store(true) }}}
+		EventListener: &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) { s.disk.isDamaged.Store(true) }}}
 	options.FlushDelayDeleteRange = time.Second // otherwise an idle node would keep the space of partitions that have moved away
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
 	// A bad page costs all entities in the blocks that it touches. The other levels inherit these sizes.
@@ -122,7 +120,7 @@ func (s *Store) checkDirectory() error {
 }
 
 // IsDamaged reports whether a read or a compaction has found a damaged block since the last Clear.
-func (s *Store) IsDamaged() bool { return s.isDamaged.Load() }
+func (s *Store) IsDamaged() bool { return s.disk.isDamaged.Load() }
 
 // Clear deletes all entities. It removes the files without reading them, so it also gets rid of damaged blocks.
 func (s *Store) Clear(ctx context.Context) error {
@@ -131,7 +129,7 @@ func (s *Store) Clear(ctx context.Context) error {
 	if err := s.db.Excise(ctx, pebble.KeyRange{Start: []byte{0}, End: []byte{0xff}}); err != nil {
 		return err
 	}
-	s.isDamaged.Store(false)
+	s.disk.isDamaged.Store(false)
 	empty := s.db.NewBatch()
 	defer empty.Close()
 	return s.commits.commit(empty) // the counter was deleted too
@@ -209,15 +207,12 @@ func (s *Store) erase(out *pebble.Batch, part uint16) error {
 		out.DeleteRange(prefix(sectionKeys, part, ""), prefix(sectionKeys, part+1, ""), nil))
 }
 
-// write adds one entity's changes to a batch. Only the reads can fail: a batch without an index takes everything.
+// write adds one entity's changes to a batch. A batch without an index takes everything.
 func (s *Store) write(out *pebble.Batch, part uint16, w *store.Write) error {
 	if w.IsWhole {
 		err := eachSection(s.db, part, w.Key, func(name string, _ []byte) { _ = out.Delete(sectionKey(part, w.Key, name), nil) })
-		if pebble.IsCorruptionError(err) { // one damaged entity must not stop all writes
-			err = out.DeleteRange(sectionKey(part, w.Key, ""), afterSections(part, w.Key), nil)
-		}
-		if err != nil {
-			return err
+		if err != nil { // one entity that cannot be read must not stop all writes
+			_ = out.DeleteRange(sectionKey(part, w.Key, ""), afterSections(part, w.Key), nil)
 		}
 		if len(w.Edits) == 0 {
 			return out.Delete(prefix(versionKeys, part, w.Key), nil)

@@ -8,9 +8,14 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -173,4 +178,87 @@ func TestABadPageCostsFewEntities(t *testing.T) {
 			t.Errorf("byte %d: %d entities are well, %d damaged: %v", at, counts[true], counts[false], err)
 		}
 	}
+}
+
+// flushed returns a closed directory whose only table has some entities.
+func flushed(t *testing.T, entities int) (dir, table string) {
+	t.Helper()
+	dir, batch := t.TempDir(), store.Batch{}
+	for i := range entities {
+		batch.Writes = append(batch.Writes, store.Write{Key: fmt.Sprintf("player/%04d", i), Version: store.Version{Term: 1, Count: uint64(i)},
+			Edits: []state.Edit{{Name: "a", Value: fmt.Append(nil, i)}}})
+	}
+	s, err := Open(dir, Options{})
+	testkit.Must(t, err)
+	_, err = s.Save(t.Context(), 1, []store.Batch{batch})
+	testkit.Must(t, errors.Join(err, s.Close()))
+	tables, _ := filepath.Glob(filepath.Join(dir, "entities", "*.sst"))
+	return dir, tables[0]
+}
+
+// An owner lists its entities for a filling node. If that failed, the partition would never leave the damaged disk.
+func TestAListGoesOnBehindDamagedVersions(t *testing.T) {
+	const entities = 2000
+	dir, table := flushed(t, entities)
+	b, err := os.ReadFile(table)
+	testkit.Must(t, err)
+	b[len(b)*3/4] ^= 1 // the versions follow the sections
+	testkit.Must(t, os.WriteFile(table, b, 0o600))
+	s, listed, withoutVersion := open(t, dir, Options{}), 0, 0
+	for after := ""; listed < entities; {
+		page, err := s.List(t.Context(), 0, after, 300)
+		if err != nil || len(page) == 0 {
+			t.Fatalf("the list ends behind %q: %v", after, err)
+		}
+		for _, e := range page {
+			if e.Key != fmt.Sprintf("player/%04d", listed) {
+				t.Fatalf("%s follows %s", e.Key, after)
+			}
+			if after, listed = e.Key, listed+1; e.Version.IsZero() {
+				withoutVersion++
+			}
+		}
+	}
+	if withoutVersion == 0 {
+		t.Error("no version was damaged")
+	}
+}
+
+func TestABadSectorIsDamageAndStopsNoWrite(t *testing.T) {
+	dir, _ := flushed(t, 2000)
+	var isBad atomic.Bool
+	s := open(t, dir, Options{FS: errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if isBad.Load() && op.Kind == errorfs.OpFileReadAt {
+			return syscall.EIO
+		}
+		return nil
+	}))})
+	isBad.Store(true)
+	if _, err := s.Load(t.Context(), 0, "player/1000", 0); !errors.Is(err, syscall.EIO) || !s.IsDamaged() {
+		t.Errorf("the node would go on as a holder: %v", err)
+	}
+	if _, err := s.Save(t.Context(), 1, []store.Batch{{Writes: []store.Write{{Key: "player/1000", IsWhole: true}}}}); err != nil {
+		t.Errorf("one entity stops all writes: %v", err)
+	}
+}
+
+func TestADiskThatHangsFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		answer := make(chan struct{})
+		disk := newPatientFS(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpFileSync {
+				<-answer
+			}
+			return nil
+		})))
+		file, err := disk.Create("log", vfs.WriteCategoryUnspecified)
+		testkit.Must(t, err)
+		go func() { _ = file.Sync() }()
+		if time.Sleep(hangsAfter + time.Millisecond); !errors.Is(disk.failure(), errHangs) {
+			t.Errorf("the failure is %v", disk.failure())
+		}
+		close(answer)
+		synctest.Wait()
+		testkit.Must(t, disk.failure())
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -18,15 +19,20 @@ type patientFS struct {
 	isPatient atomic.Bool  // false while the store is being opened: then errors are returned
 	waiting   atomic.Int64 // operations that wait
 	lastError atomic.Pointer[error]
+	isDamaged atomic.Bool // a block could not be read, or its checksum was wrong
 }
 
 func newPatientFS(fs vfs.FS) *patientFS { return &patientFS{FS: fs} }
 
-// retryEvery is the pause between two attempts to write.
-const retryEvery = 200 * time.Millisecond
+const (
+	retryEvery = 200 * time.Millisecond // the pause between two attempts to write
+	hangsAfter = 5 * time.Second        // an operation that takes so long counts as a failure of the disk
+)
+
+var errHangs = fmt.Errorf("the disk has not answered for %v", hangsAfter)
 
 func (fs *patientFS) failure() error {
-	if fs.waiting.Load() == 0 {
+	if fs.waiting.Load() <= 0 {
 		return nil
 	}
 	return *fs.lastError.Load()
@@ -40,14 +46,22 @@ func isDiskError(err error) bool {
 	return err != nil && slices.ContainsFunc(diskErrors, func(known error) bool { return errors.Is(err, known) })
 }
 
+func (fs *patientFS) beginWaiting(why error) {
+	fs.lastError.Store(&why)
+	fs.waiting.Add(1)
+}
+
 // retry calls f until it succeeds.
 func (fs *patientFS) retry(f func() error) error {
+	hangs := time.AfterFunc(hangsAfter, func() { fs.beginWaiting(errHangs) })
 	err := f()
+	if !hangs.Stop() {
+		fs.waiting.Add(-1) // the timer's function may still be running, so the count can be negative for a moment
+	}
 	if !isDiskError(err) || !fs.isPatient.Load() {
 		return err
 	}
-	fs.lastError.Store(new(err))
-	fs.waiting.Add(1)
+	fs.beginWaiting(err)
 	defer fs.waiting.Add(-1)
 	for isDiskError(err) {
 		time.Sleep(retryEvery)
@@ -87,6 +101,15 @@ func (fs *patientFS) OpenDir(name string) (vfs.File, error) {
 	return fs.open(func() (vfs.File, error) { return fs.FS.OpenDir(name) })
 }
 
+// Open implements vfs.FS.
+func (fs *patientFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	file, err := fs.FS.Open(name, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return patientFile{file, fs}, nil
+}
+
 // Unwrap implements vfs.FS.
 func (fs *patientFS) Unwrap() vfs.FS { return fs.FS }
 
@@ -104,21 +127,34 @@ func (f patientFile) Write(b []byte) (written int, err error) {
 	return written, err
 }
 
+// ReadAt notices a bad sector. The error stays what it is: the next read may work, so no entity is marked as lost for it.
+func (f patientFile) ReadAt(b []byte, offset int64) (int, error) {
+	n, err := f.File.ReadAt(b, offset)
+	if errors.Is(err, syscall.EIO) {
+		f.fs.isDamaged.Store(true)
+	}
+	return n, err
+}
+
 // Preallocate does nothing. Pebble would reserve megabytes for each log, also on a disk that is nearly full.
 func (patientFile) Preallocate(int64, int64) error { return nil }
 
-func (f patientFile) Sync() error     { return f.synced(f.File.Sync()) }
-func (f patientFile) SyncData() error { return f.synced(f.File.SyncData()) }
+func (f patientFile) Sync() error     { return f.synced(f.File.Sync) }
+func (f patientFile) SyncData() error { return f.synced(f.File.SyncData) }
 
 func (f patientFile) SyncTo(length int64) (isFull bool, err error) {
-	isFull, err = f.File.SyncTo(length)
-	return isFull, f.synced(err)
+	err = f.synced(func() (err error) {
+		isFull, err = f.File.SyncTo(length)
+		return err
+	})
+	return isFull, err
 }
 
 // synced never returns after a failed sync. The kernel has dropped the pages then, so a second sync would succeed without writing them.
-func (f patientFile) synced(err error) error {
+func (f patientFile) synced(flush func() error) error {
+	once := sync.OnceValue(flush)
 	return f.fs.retry(func() error {
-		if err != nil {
+		if err := once(); err != nil {
 			return fmt.Errorf("%w; repair the disk and start the node again", err)
 		}
 		return nil

@@ -1,0 +1,111 @@
+package replica
+
+import (
+	"errors"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/internal/store"
+	"gamed/internal/store/storetest"
+)
+
+var firstOwner, heir = envelope.NodeID{Name: "owner", Boot: 1}, envelope.NodeID{Name: "heir", Boot: 2}
+
+func claimedDatabase(t *testing.T) *storetest.Memory {
+	db := storetest.NewDatabase()
+	db.Delay = 10 * time.Millisecond
+	if _, err := db.SwapClaim(t.Context(), store.Claim{}, store.Claim{Cluster: 1}); err != nil {
+		t.Fatal(err)
+	}
+	return db
+}
+
+// runKeeper runs the keeper of a node that hears no other node. Call it in a bubble of synctest.
+func runKeeper(t *testing.T, db store.Store, self envelope.NodeID, table *shard.Table) *Keeper {
+	parts := NewPartitions(PartitionsOptions{Self: self, Store: store.InDatabase, Wake: func() {},
+		Send: func(envelope.NodeID, *envelope.Envelope) error { return nil }})
+	parts.Install(table)
+	k := NewKeeper(parts, KeeperOptions{Store: db, Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+		IsNeeded: func(string, state.Sections) bool { return true }, Build: func(string) {}})
+	done := make(chan struct{})
+	go func() { defer close(done); k.Run(t.Context()) }()
+	t.Cleanup(func() { <-done })
+	return k
+}
+
+// deposit gives simKeys[0] a state, as a durable change.
+func (k *Keeper) deposit() {
+	p := k.parts.lock(simPart)
+	defer p.mu.Unlock()
+	r := p.add(simKeys[0])
+	r.sections = state.Sections{"coins": {5}}
+	p.commit(r, r.sections.Change(), whole, true)
+}
+
+func hasDeposit(t *testing.T, s store.Scanner) (isFound bool) {
+	if err := s.Scan(t.Context(), simPart, func(store.Record, error) error { isFound = true; return nil }); err != nil {
+		t.Fatal(err)
+	}
+	return isFound
+}
+
+func TestNoSnapshotLacksWhatTheDatabaseHasLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := claimedDatabase(t)
+		k, goBack := runKeeper(t, db, firstOwner, shard.TableOf(1, firstOwner)), db.Backup()
+		k.deposit()
+		time.Sleep(watchEvery / 3)
+		goBack()
+		var parts shard.PartSet
+		parts.Add(simPart)
+		s, err := k.Snapshot(t.Context(), parts)
+		for try := 0; errors.Is(err, errWentBack) && try < 5; try++ { // as gamed backup does
+			s, err = k.Snapshot(t.Context(), parts)
+		}
+		if err != nil || !hasDeposit(t, s) {
+			t.Errorf("the snapshot lacks the deposit: %v", err)
+		}
+	})
+}
+
+// The database and an owner fail together. The standby is there before the copy takes over.
+func TestAnHeirWritesWhatTheDatabaseHasLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db, version := claimedDatabase(t), store.Version{Term: 1, Count: 2}
+		k, goBack := runKeeper(t, db, heir, shard.TableOf(1, firstOwner, heir)), db.Backup()
+		if _, err := db.Save(t.Context(), 1, []store.Batch{{Part: simPart, Term: 1, Serial: 1}}); err != nil {
+			t.Fatal(err)
+		}
+		p := k.parts.lock(simPart)
+		r := p.add(simKeys[0])
+		r.sections, r.version, p.stored = state.Sections{"coins": {5}}, version, version
+		p.mu.Unlock()
+		time.Sleep(2 * watchEvery)
+		goBack()
+		time.Sleep(2 * watchEvery)
+		k.parts.Install(shard.TableOf(2, heir))
+		if time.Sleep(time.Second); !hasDeposit(t, db) {
+			t.Error("the heir takes the deposit for stored")
+		}
+	})
+}
+
+// An erasure looks for unsent transfers in memory. After a restart they are only in the store at first.
+func TestAwaitRestored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db, write := claimedDatabase(t), store.Write{Key: simKeys[0], Edits: []state.Edit{{Name: "d/1", Value: []byte{1}}}}
+		_, saveErr := db.Save(t.Context(), 1, []store.Batch{{Part: simPart, Term: 1, Serial: 1, Writes: []store.Write{write}}})
+		k := runKeeper(t, db, firstOwner, shard.TableOf(2, firstOwner))
+		err := errors.Join(saveErr, k.parts.AwaitRestored(t.Context(), simPart))
+		if s, _ := k.parts.Peek(simKeys[0]); err != nil || len(s) == 0 {
+			t.Errorf("the entity is not in memory: %v", err)
+		}
+	})
+}
