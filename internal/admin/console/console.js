@@ -262,15 +262,17 @@ async function looks() {
 
 $("find").onsubmit = async (e) => {
   e.preventDefault();
-  const key = $("key").value.trim(), room = key.includes("/") && !key.startsWith("player/"), name = key.replace(/^player\//, "");
+  const key = $("key").value.trim().replace(/^([^/:]*):/, "$1/"), room = key.includes("/") && !key.startsWith("player/"), name = key.replace(/^player\//, "");
   const list = (rows) => el("dl", {}, ...rows.flatMap(([k, v]) => [el("dt", {}, k), el("dd", {}, v)]));
   const tags = (all) => all.length ? el("span", {}, ...all.map((t) => el("span", { className: "tag" }, String(t)))) : "none";
   const place = (node) => el("span", {}, node ? el("i", { className: "dot", style: "--mine:" + colourOf(node) }) : null, " " + (node || "not connected"));
   // Reading a state is logged and needs a role, so it waits for a click.
-  const stored = el("pre", { style: "overflow:auto;max-height:20em" });
+  const stored = el("pre", {});
   const statePath = room ? "rooms/" + encodeURIComponent(key.replace("/", ":")) : "players/" + encodeURIComponent(name);
+  const exact = (_, v, raw) => typeof v === "number" && JSON.rawJSON ? JSON.rawJSON(raw.source) : v; // JavaScript would round 64-bit numbers
   const showState = async () => {
-    stored.textContent = await get(`api/v1/${statePath}/state`).then((state) => JSON.stringify(state, null, 2), (err) => err.message);
+    stored.textContent = await api(`api/v1/${statePath}/state`, { signal: AbortSignal.timeout(4000) }).then((r) => r.text())
+      .then((text) => JSON.stringify(JSON.parse(text, exact), null, 2), (err) => err.message);
   };
   try {
     const at = await get("api/v1/locate?key=" + encodeURIComponent(room ? key : "player/" + name));
@@ -281,7 +283,7 @@ $("find").onsubmit = async (e) => {
     const p = await get("api/v1/players/" + encodeURIComponent(name));
     $("found").replaceChildren(list([["lives on", place(p.owner)], ["connected to", place(p.gateway)], ["copies", tags(p.copies)], ["waiting messages", p.mailbox], ["topics", tags(p.topics)], ["last commands", tags(p.commands || p.refs)]]),
       el("button", { onclick: async () => { await post("api/v1/players/" + encodeURIComponent(name) + "/kick", `End the session of ${name}?`); $("find").requestSubmit(); } }, "Kick"));
-  } catch (err) { $("found").textContent = err.message; } finally { $("found").append(el("button", { onclick: showState }, "Stored state"), stored); }
+  } catch (err) { $("found").replaceChildren(el("p", {}, err.message)); } finally { $("found").append(el("button", { onclick: showState }, "Stored state"), stored); }
 };
 
 const root = document.documentElement;
