@@ -10,6 +10,7 @@ STORES   ?= files,postgres
 BENCH    ?= .
 RUNS     ?= 3
 N        ?= 10000000
+SEED     ?= $(shell date +%s)
 TARGETS  ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
 LINT     := v2.15.0
 GOBIN    := $(shell go env GOPATH)/bin
@@ -31,7 +32,8 @@ help: ## list the targets
 # Profile-guided optimization saves 2 to 4 % of the CPU time per message. The file is not named default.pgo, because then every test that
 # builds gamed would compile all packages a second time.
 PGO ?= loadtest/bench/cpu.pgo
-BUILD := CGO_ENABLED=0 go build -trimpath -pgo $(PGO)
+RELEASE_FLAGS ?= -trimpath -pgo $(PGO)
+BUILD := CGO_ENABLED=0 go build $(RELEASE_FLAGS)
 
 build: ## the static binary bin/gamed
 	$(BUILD) -ldflags '-s -w -X main.version=$(VERSION)' -o bin/gamed ./cmd/gamed
@@ -65,7 +67,7 @@ test: ## all tests but the container test
 # Without the simulations: most use a single goroutine, so they have no races. Those of whole clusters in one synctest bubble crashed the
 # race detector's runtime (Go 1.26.8). The packages agreement and placement start no goroutine.
 race: ## the same under the race detector (needs gcc), without the simulations and the tests that only watch other processes
-	CGO_ENABLED=1 go test -p 4 -race -short -skip '^TestSim' $(filter-out %/scenario %/gamed-load %/faults %/hostile %/console %/arch %/conformance %/agreement %/placement,$(PACKAGES))
+	CGO_ENABLED=1 go test -p 4 -race -vet=off -tags pebblegozstd -short -skip '^TestSim' $(filter-out %/scenario %/gamed-load %/faults %/hostile %/console %/arch %/conformance %/agreement %/placement,$(PACKAGES))
 
 seeds: ## the simulations that take seeds, GAMED_SIM_SEEDS of them
 	go test -count=1 -timeout 0 -run Sim ./test/sim ./internal/replica
@@ -74,14 +76,16 @@ sim: ## the simulations (tests named Sim…), run anew; a failure prints its see
 	go test -count=1 -run Sim $(PACKAGES)
 
 faults: ## kills, splits, pauses, drains of real processes, in full and with the promised times; needs an idle machine, root, iproute2, nftables
-	go test -count=1 -v -timeout 60m ./test/faults -faults.all
-	go test -count=1 -v -timeout 30m ./test/hostile -hostile.all
+	go test -count=1 -v -timeout 60m ./test/faults -faults.all -faults.seed $(SEED)
+	go test -count=1 -v -timeout 30m ./test/hostile -hostile.all -hostile.seed $(SEED)
+	go test -count=1 -v -parallel 1 -timeout 30m ./internal/node -node.all
+	go test -count=1 -v ./cmd/gamed/stock -run NewGame -stock.all
 	go test -count=1 -v ./test/console -console.all
 	go test -count=1 -v ./test/conformance -run Proxies -proxies.all
 	go test -count=1 -v -timeout 30m ./loadtest/scenario -loadtest.long
 
 soak: ## MINUTES (10) of faults under load, two at a time, POLICY quorum or available, a cluster for each of STORES; prints its seed and timeline
-	go test -count=1 -v -timeout 0 ./test/faults -run '^TestSoak$$' -minutes $(MINUTES) -policy $(POLICY) -stores $(STORES)
+	go test -count=1 -v -timeout 0 ./test/faults -run '^TestSoak$$' -minutes $(MINUTES) -policy $(POLICY) -stores $(STORES) -faults.seed $(SEED)
 
 bin/gamed-load: build FORCE
 	$(BUILD) -o $@ ./loadtest/cmd/gamed-load
@@ -122,7 +126,7 @@ fuzz: ## every fuzz target, FUZZTIME inputs (2000x), or guided by coverage for s
 	bash .ci/fuzz $(FUZZTIME)
 
 mutations: ## N (ten million) spoiled player frames through whole connections; some 15 s of CPU for each ten million
-	go test -count=1 -timeout 0 -run TestMutations -v ./internal/listener -mutations $(N)
+	go test -count=1 -timeout 0 -run TestMutations -v ./internal/listener -mutations $(N) -mutations.seed $(SEED)
 
 bench: build ## gamed next to C and Erlang, into docs/PERFORMANCE.md: 3 minutes, or 12 with FULL=1; needs gcc and Python 3
 	$(MAKE) -s -C loadtest/bench

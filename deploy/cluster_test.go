@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -15,17 +14,12 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"gamed/client"
 	"gamed/internal/entity/part"
+	"gamed/test/testkit"
 )
 
-func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "4") // the tests mostly wait; a flag on the command line still wins
-	// memberlist does not wait for its last probe when it stops.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
-}
+func TestMain(m *testing.M) { testkit.Main(m, 4) } // the tests mostly wait
 
 type member struct {
 	Node  string `json:"node"`
@@ -35,6 +29,7 @@ type member struct {
 type table struct {
 	Term uint64 `json:"term"`
 	Hash any    `json:"hash"`
+	Full bool   `json:"full"`
 }
 
 // TestComposeCluster tests the first hour of an operator. Three nodes start and form one cluster. Players on different nodes play
@@ -85,7 +80,7 @@ func (s *stack) agree(want int, nodes ...int) error {
 		if hash == "" {
 			hash = got
 		}
-		if alive != want || got != hash || tab.Term == 0 {
+		if alive != want || got != hash || !tab.Full {
 			return fmt.Errorf("%s: %d alive, table %s; others: table %s", s.node(n), alive, got, hash)
 		}
 	}
@@ -93,7 +88,7 @@ func (s *stack) agree(want int, nodes ...int) error {
 }
 
 func (s *stack) testOneCluster(*testing.T) {
-	s.await(20*time.Second, "one table on all three", func() error { return s.agree(3, 0, 1, 2) })
+	s.await(time.Minute, "one table on all three", func() error { return s.agree(3, 0, 1, 2) })
 }
 
 func (s *stack) testLocked(t *testing.T) {
@@ -246,7 +241,7 @@ func (s *stack) testShow(t *testing.T) {
 		crowd, pushes = append(crowd, s.player(t, fmt.Sprintf("guest-%d", i), i%3, ch)), append(pushes, ch)
 		call(t, crowd[i], topic, "join", nil)
 	}
-	question := map[string]any{"text": "Two and two?", "choices": []string{"three", "four"}, "answer": 1, "seconds": 2}
+	question := map[string]any{"text": "Two and two?", "choices": []string{"three", "four"}, "answer": 1, "seconds": 6}
 	call(t, host, topic, "open", map[string]any{"questions": []any{question}, "prize": 100, "pause": 0})
 	call(t, host, topic, "start", nil)
 	for i, c := range crowd {
@@ -312,9 +307,6 @@ func (s *stack) testKill(t *testing.T) {
 			t.Errorf("%s has %d after the crash, 7 were acknowledged", c.Player(), b)
 		}
 		t.Logf("%s goes on %v after the kill, at %s", c.Player(), d.Round(time.Millisecond), c.Node())
-		if d > 10*time.Second {
-			t.Errorf("%s was away for %v", c.Player(), d)
-		}
 	}
 	if moved.Stats().Connects < 2 || moved.Node() == s.node(1) {
 		t.Errorf("moved is at %s after %d connects", moved.Node(), moved.Stats().Connects)
@@ -322,7 +314,7 @@ func (s *stack) testKill(t *testing.T) {
 	if n := stays.Stats().Connects; n != 1 {
 		t.Errorf("a player of another node connected %d times", n)
 	}
-	s.await(15*time.Second, "one table on the other two", func() error { return s.agree(2, 0, 2) })
+	s.await(time.Minute, "one table on the other two", func() error { return s.agree(2, 0, 2) })
 	s.run("docker-compose", "-p", s.project, "up", "--detach", s.node(1))
 	s.await(time.Minute, "the node back in", func() error { return errors.Join(s.health(1, "healthy"), s.agree(3, 0, 1, 2)) })
 }

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"strconv"
@@ -18,6 +17,7 @@ import (
 	"time"
 
 	"gamed/loadtest/cluster"
+	"gamed/test/testkit/port"
 )
 
 // maxImage is the largest allowed size of the container image, in bytes. The binary has about 36 MB since it contains Pebble and Raft.
@@ -62,14 +62,15 @@ func startStack(t *testing.T, env ...string) *stack {
 	s := &stack{t: t, project: "gamedtest" + strconv.FormatInt(time.Now().UnixNano(), 36)}
 	s.image = "gamed:" + s.project
 	s.env = append(append(os.Environ(), "GAMED_IMAGE="+s.image, "COMPOSE_PROJECT_NAME="+s.project), env...)
-	for i, addr := range freeAddrs(t, 6) {
-		_, port, _ := net.SplitHostPort(addr)
+	for i := range 6 {
+		free := strconv.Itoa(port.Free(t))
+		addr := "127.0.0.1:" + free
 		if i < 3 {
 			s.players[i] = addr
-			s.env = append(s.env, fmt.Sprintf("GAMED_PORT_%d=%s", i+1, port))
+			s.env = append(s.env, fmt.Sprintf("GAMED_PORT_%d=%s", i+1, free))
 		} else {
 			s.admin[i-3] = addr
-			s.env = append(s.env, fmt.Sprintf("GAMED_ADMIN_PORT_%d=%s", i-2, port))
+			s.env = append(s.env, fmt.Sprintf("GAMED_ADMIN_PORT_%d=%s", i-2, free))
 		}
 	}
 	s.removeAtEnd()
@@ -125,21 +126,6 @@ docker-compose -p "$0" --profile more down --volumes --timeout 0 && { docker ima
 		}
 		_ = said.Close()
 	})
-}
-
-// freeAddrs returns addresses with free loopback ports. The ports are released just before they are used.
-func freeAddrs(t *testing.T, n int) []string {
-	t.Helper()
-	addrs := make([]string, n)
-	for i := range addrs {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close() // keep all ports until the last one is found, so that none is returned twice
-		addrs[i] = l.Addr().String()
-	}
-	return addrs
 }
 
 // node returns the name of a container. The test counts nodes from 0, the names count from 1.

@@ -19,6 +19,7 @@ import (
 
 	"gamed/internal/config"
 	"gamed/internal/node"
+	"gamed/test/testkit/port"
 )
 
 var drills = flag.Bool("drills", false, "run the drills in containers: a minute and a half")
@@ -168,7 +169,7 @@ func needPrometheus(t *testing.T, program string) string {
 // prometheus starts a Prometheus and returns its URL. It has the real rules, but each fires after delay. TestAlerts covers the real delays.
 func prometheus(t *testing.T, delay string, targets []string) string {
 	t.Helper()
-	dir, addr := t.TempDir(), freeAddrs(t, 1)[0]
+	dir, addr := t.TempDir(), fmt.Sprint("127.0.0.1:", port.Free(t))
 	rules, err := os.ReadFile("prometheus/alerts.yml")
 	rules = regexp.MustCompile(`for: \w+`).ReplaceAll(rules, []byte("for: "+delay))
 	settings := fmt.Sprintf(`{global: {scrape_interval: 500ms, evaluation_interval: 500ms}, rule_files: [alerts.yml],

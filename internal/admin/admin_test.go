@@ -430,13 +430,14 @@ func TestStreamsAreBoundedAndGivenBack(t *testing.T) {
 	})
 }
 
+// await is testkit.Await, which imports this package.
 func await(t *testing.T, what string, cond func() bool) {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.Now().Add(5 * time.Second); !cond(); <-tick.C {
+	for deadline := time.Now().Add(time.Minute); !cond(); <-tick.C {
 		if time.Now().After(deadline) {
-			t.Fatal("waited 5 s for " + what)
+			t.Fatal("waited a minute for " + what)
 		}
 	}
 }
@@ -449,7 +450,7 @@ func TestRunEndsOpenStreams(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
-	stop(stopTimeout - 500*time.Millisecond)
+	stop(time.Minute)
 	if _, err := io.ReadAll(res.Body); err != nil {
 		t.Errorf("the stream broke off instead of ending: %v", err)
 	}

@@ -24,6 +24,7 @@ import (
 	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"
+	"gamed/test/testkit"
 )
 
 var backups = flag.Int("backups", 1, "how many backups TestABackupCountsMoneyOnce takes and restores with each store")
@@ -66,7 +67,7 @@ func runCluster(t *testing.T, size int, dir, url string) (nodes []*testNode) {
 
 func (n *testNode) awaitWell(t *testing.T) {
 	t.Helper()
-	await(t, "a cluster that is well", func() bool { return newTerminal().run("check", "--admin", n.Addrs().Admin) == exitOK })
+	testkit.Await(t, "a cluster that is well", func() bool { return newTerminal().run("check", "--admin", n.Addrs().Admin) == exitOK })
 }
 
 func (n *testNode) ask(t *testing.T, code int, args ...string) string {
@@ -172,7 +173,7 @@ func wantAllMoney(t *testing.T, n *testNode) {
 	}
 	sum := int64(0)
 	for _, a := range accounts {
-		await(t, "the marker", func() bool { return a.bank("balance", "", 0) >= marker })
+		testkit.Await(t, "the marker", func() bool { return a.bank("balance", "", 0) >= marker })
 		sum += a.bank("balance", "", 0) - marker
 	}
 	if sum != traders*stake {
@@ -302,5 +303,5 @@ func TestAMemberWithoutASessionLosesTheSeat(t *testing.T) {
 		"import", "--data-dir", cfg.DataDir)
 	n := runNode(t, cfg)
 	n.awaitWell(t)
-	await(t, "a lobby without the match", func() bool { return !strings.Contains(rooms(n), topic) })
+	testkit.Await(t, "a lobby without the match", func() bool { return !strings.Contains(rooms(n), topic) })
 }

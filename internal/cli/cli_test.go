@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,10 +18,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rogpeppe/go-internal/testscript"
-	"go.uber.org/goleak"
 
 	"gamed/games"
 	"gamed/internal/admin"
+	"gamed/test/testkit"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -38,12 +37,7 @@ type leakChecked struct{ *testing.M }
 
 func (m leakChecked) Run() int {
 	_ = flag.Set("test.parallel", "8") // the parallel tests mostly wait; a flag on the command line still wins
-	code := m.M.Run()
-	if err := goleak.Find(); err != nil && code == 0 {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	return code
+	return testkit.Run(m.M)
 }
 
 // buffer is an io.Writer that may be read while it is written.
@@ -81,17 +75,6 @@ func newTerminal(environ ...string) *terminal {
 func noNode(NodeOptions) (Server, error) { return nil, errors.New("players' port is taken") }
 
 func (t *terminal) run(args ...string) int { return Run(args, &t.Env) }
-
-func await(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(20 * time.Second); !cond(); <-tick.C {
-		if time.Now().After(deadline) {
-			t.Fatal("waited 20 s for " + what)
-		}
-	}
-}
 
 // After a mistake in the arguments there is one line that says what to do, and exit code 2.
 func TestUsageErrors(t *testing.T) {
@@ -137,12 +120,7 @@ func TestUsageErrors(t *testing.T) {
 }
 
 func TestCannotConnect(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := ln.Addr().String()
-	ln.Close()
+	const addr = "127.0.0.1:1"
 	for _, args := range []string{"members", "table", "locate player/ann", "players", "player ann", "events", "events --watch", "top", "check",
 		"health", "drain a", "kick ann", "close chat:x"} {
 		tm := newTerminal("GAMED_SERVER=" + addr)
@@ -407,7 +385,7 @@ func TestWatch(t *testing.T) {
 			watch = "--watch" // these commands have their own interval
 		}
 		go func() { done <- tm.run(append(strings.Fields(args), "-o", "json", watch)...) }()
-		await(t, args+" to be shown twice", func() bool { return strings.Count(tm.out.String(), "\n") >= 2 })
+		testkit.Await(t, args+" to be shown twice", func() bool { return strings.Count(tm.out.String(), "\n") >= 2 })
 		tm.signals <- os.Interrupt
 		if code := <-done; code != exitOK {
 			t.Errorf("%s: exit code %d: %s", args, code, tm.err.String())
@@ -467,7 +445,7 @@ func TestWatchRepeatsUntilInterrupted(t *testing.T) {
 	tm := newTerminal("GAMED_SERVER=" + addr)
 	done := make(chan int)
 	go func() { done <- tm.run("members", "--watch=100ms", "-o", "json") }()
-	await(t, "two answers", func() bool { return strings.Count(tm.out.String(), "\n") >= 2 })
+	testkit.Await(t, "two answers", func() bool { return strings.Count(tm.out.String(), "\n") >= 2 })
 	tm.signals <- syscall.SIGINT
 	if code := <-done; code != exitOK {
 		t.Error(code, tm.err.String())

@@ -10,6 +10,7 @@ import (
 
 	"gamed/internal/shard"
 	"gamed/internal/store/files"
+	"gamed/test/testkit"
 )
 
 // eachTrader logs all traders in, and calls f for them at the same time.
@@ -35,9 +36,9 @@ func TestADeletedDirectoryStopsNoDeposit(t *testing.T) {
 	if err := os.RemoveAll(nodes[0].cfg.DataDir); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "the report", func() bool { return nodes[1].says("were deleted") })
+	testkit.Await(t, "the report", func() bool { return nodes[1].says("were deleted") })
 	eachTrader(t, nodes[1], func(a account) { a.bank("deposit", "", 5) })
-	await(t, "the last move", func() bool { return nodes[1].View().Owned["n0"] == 0 })
+	testkit.Await(t, "the last move", func() bool { return nodes[1].View().Owned["n0"] == 0 })
 }
 
 // damage destroys the first block of the entities in the directory of a stopped node.
@@ -71,9 +72,9 @@ func TestADamagedNodeIsFilledAgain(t *testing.T) {
 	first := runNode(t, nodes[0].cfg)
 	nodes[1].cfg.Join = []string{first.Addrs().Gossip}
 	second := runNode(t, nodes[1].cfg)
-	await(t, "the report", func() bool { return first.says("damaged") })
+	testkit.Await(t, "the report", func() bool { return first.says("damaged") })
 	first.awaitWell(t)
-	await(t, "the copies", func() bool { return first.View().Copied == len(first.View().Owner) })
+	testkit.Await(t, "the copies", func() bool { return first.View().Copied == len(first.View().Owner) })
 	first.kill()
 	second.kill()
 	if got := expect(t, exitOK, "store", "export", "--data-dir", dir); strings.Count(got, `"bank:"`) != traders {
@@ -92,24 +93,21 @@ func TestADamagedEntityDoesNotHoldItsPartitionBack(t *testing.T) {
 	cfg := first.cfg
 	cfg.Node, cfg.DataDir, cfg.Join = "n1", t.TempDir(), []string{first.Addrs().Gossip}
 	second := runNode(t, cfg)
-	await(t, "the copies of the marks", func() bool {
+	testkit.Await(t, "the copies of the marks", func() bool {
 		view := second.View()
 		return view.Copied == shard.Partitions && first.says("node n0: the stored state") && second.says("node n1: the stored state")
 	})
 
 	lost := 0
-	for i := range traders { // owners may still change, and a command is refused at that moment
-		isDamaged := false
-		await(t, trader(i)+" to be shown, or refused as damaged", func() bool {
-			tm := newTerminal()
-			code := tm.run("state", trader(i), "bank:", "--admin", second.Addrs().Admin)
-			isDamaged = strings.Contains(tm.err.String(), "damaged")
-			return code == exitOK || isDamaged
-		})
-		if isDamaged {
-			lost++
-			await(t, "the erasure", func() bool { return newTerminal().run("erase", trader(i), "--admin", second.Addrs().Admin) == exitOK })
+	for i := range traders {
+		tm := newTerminal()
+		if tm.run("state", trader(i), "bank:", "--admin", second.Addrs().Admin) == exitOK {
+			continue
 		}
+		if lost++; !strings.Contains(tm.err.String(), "damaged") {
+			t.Fatalf("%s is neither shown nor refused as damaged: %s", trader(i), &tm.err)
+		}
+		second.ask(t, exitOK, "erase", trader(i))
 	}
 	if lost == 0 || lost > traders/2 {
 		t.Errorf("one block has cost %d of %d accounts", lost, traders)

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"gamed/test/testkit"
 )
 
 // Whatever happens to the programs that read its output, a node continues, accepts players and ends with exit code 0.
@@ -50,7 +52,7 @@ func TestANodeNeedsNoReaders(t *testing.T) {
 			}
 			_ = file.Close()
 			answer := make([]byte, 1024)
-			await(t, "a login", func() bool {
+			testkit.Await(t, "a login", func() bool {
 				c, err := net.DialTimeout("tcp", port, time.Second)
 				if err != nil {
 					return false

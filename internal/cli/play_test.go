@@ -8,6 +8,7 @@ import (
 
 	"gamed/games"
 	"gamed/internal/config"
+	"gamed/test/testkit"
 )
 
 // oneNode runs a node in this process until the test ends.
@@ -30,7 +31,7 @@ func oneNode(t *testing.T) Addrs {
 			t.Error(err)
 		}
 	})
-	await(t, "the node", func() bool { ok, _ := s.Ready(); return ok })
+	testkit.Await(t, "the node", func() bool { ok, _ := s.Ready(); return ok })
 	return s.Addrs()
 }
 
@@ -46,7 +47,7 @@ func TestPlayInTheTerminal(t *testing.T) {
 		"call", "dance", "answer 1"} {
 		say(t, in, line)
 	}
-	await(t, "the own push", tm.has("[chat:lobby] ann: hi there"))
+	testkit.Await(t, "the own push", tm.has("[chat:lobby] ann: hi there"))
 	say(t, in, "bye")
 	if c := <-code; c != exitOK {
 		t.Fatalf("exit code %d: %s", c, tm.err.String())
@@ -63,11 +64,14 @@ func TestPlayInTheTerminal(t *testing.T) {
 
 func TestPlayFromAScriptSeesItsPushes(t *testing.T) {
 	a := oneNode(t)
-	tm := newTerminal()
-	tm.Stdin = strings.NewReader("join chat:lobby\nsay hi\n")
-	if code := tm.run("play", "--addr", a.Players, "--as", "bob"); code != exitOK || !tm.has("[chat:lobby] bob: hi")() {
-		t.Errorf("exit code %d: %s%s", code, tm.out.String(), tm.err.String())
-	}
+	testkit.Await(t, "a push that comes while play lingers", func() bool {
+		tm := newTerminal()
+		tm.Stdin = strings.NewReader("join chat:lobby\nsay hi\n")
+		if code := tm.run("play", "--addr", a.Players, "--as", "bob"); code != exitOK {
+			t.Fatalf("exit code %d: %s%s", code, tm.out.String(), tm.err.String())
+		}
+		return tm.has("[chat:lobby] bob: hi")()
+	})
 }
 
 func TestPlayCannotConnect(t *testing.T) {

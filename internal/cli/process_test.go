@@ -40,9 +40,9 @@ func TestProcessesFormAClusterAndEnd(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	a := serveProcess(t, "--node", "a")
-	await(t, "the first node to be ready", func() bool { code, _, _ := gamed(t, "health", "--admin", a.Admin); return code == 0 })
+	testkit.Await(t, "the first node to be ready", func() bool { code, _, _ := gamed(t, "health", "--admin", a.Admin); return code == 0 })
 	b := serveProcess(t, "--node", "b", "--join", a.Gossip)
-	await(t, "both to be well", func() bool {
+	testkit.Await(t, "both to be well", func() bool {
 		code, out, _ := gamed(t, "check", "--admin", b.Admin)
 		return code == 0 && strings.Contains(out, "2 nodes")
 	})

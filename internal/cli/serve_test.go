@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"gamed/internal/cluster"
+	"gamed/test/testkit"
 )
 
 // puppet is a server that does what the test says.
@@ -61,7 +62,7 @@ func serving(t *testing.T, p *puppet, args ...string) (tm *terminal, code chan i
 	tm.start = p.start
 	code = make(chan int, 1)
 	go func() { code <- tm.run(args...) }()
-	await(t, "the ready line", func() bool { return strings.Contains(tm.out.String(), "\n") })
+	testkit.Await(t, "the ready line", func() bool { return strings.Contains(tm.out.String(), "\n") })
 	return tm, code
 }
 
@@ -139,11 +140,11 @@ func TestHangupReadsTheLogLevelAgain(t *testing.T) {
 	p.opt.Log.Info("before")
 	write("log-level: debug\nheartbeat: 5s\n")
 	tm.signals <- syscall.SIGHUP
-	await(t, "the new level", func() bool { return strings.Contains(tm.err.String(), "settings read again") })
+	testkit.Await(t, "the new level", func() bool { return strings.Contains(tm.err.String(), "settings read again") })
 	p.opt.Log.Debug("after")
 	write("log-lvel: debug\n")
 	tm.signals <- syscall.SIGHUP
-	await(t, "the refusal", func() bool { return strings.Contains(tm.err.String(), "did you mean log-level?") })
+	testkit.Await(t, "the refusal", func() bool { return strings.Contains(tm.err.String(), "did you mean log-level?") })
 	tm.signals <- syscall.SIGTERM
 	if c := <-code; c != exitOK {
 		t.Errorf("exit code %d", c)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"gamed/internal/shard"
+	"gamed/test/testkit"
 )
 
 func (n *node) happened(kind string) bool {
@@ -42,30 +43,30 @@ func TestForgetAndRecover(t *testing.T) {
 	t.Parallel()
 	nodes := startN(t, 4, nil)
 	first, ctx := nodes[0], context.Background()
-	await(t, "table", func() bool { return agreed(nodes...) && placedOn(first.Table(), 4) && first.Table().Settled })
+	testkit.Await(t, "table", func() bool { return agreed(nodes...) && placedOn(first.Table(), 4) && first.Table().Settled })
 	for name, want := range map[string]error{"gamed-2": ErrLive, "gamed-9": ErrUnknown} {
 		if err := first.Forget(ctx, name); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", name, err, want)
 		}
 	}
 	nodes[3].Kill()
-	await(t, "table of three", func() bool { return agreed(nodes[:3]...) })
+	testkit.Await(t, "table of three", func() bool { return agreed(nodes[:3]...) })
 	if err := nodes[1].Forget(ctx, "gamed-4"); err != nil {
 		t.Error(err)
 	}
-	await(t, "all copies", func() bool { return !first.Table().Degraded() && first.Table().Settled })
+	testkit.Await(t, "all copies", func() bool { return !first.Table().Degraded() && first.Table().Settled })
 	if err := first.Recover(); !errors.Is(err, ErrMajority) {
 		t.Errorf("a recovery with a majority: %v", err)
 	}
 	cutOff(first, nodes[1:3], true)
-	await(t, "a minority", func() bool { return first.Status().IsMinority })
+	testkit.Await(t, "a minority", func() bool { return first.Status().IsMinority })
 	if plan, err := first.Recovery(); err != nil || len(plan.GivenUp) != 2 || plan.Orphans < 200 {
 		t.Errorf("the plan: %+v, %v", plan, err)
 	}
 	if err := first.Recover(); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "owners", func() bool { return agreed(first) && unowned(first.Table()) == 0 })
+	testkit.Await(t, "owners", func() bool { return agreed(first) && unowned(first.Table()) == 0 })
 	if !first.happened(EventLost) || !strings.Contains(first.logs.String(), "level=ERROR") {
 		t.Error("nothing says what is lost")
 	}
@@ -73,9 +74,9 @@ func TestForgetAndRecover(t *testing.T) {
 
 func TestLeaseRunsOutByItself(t *testing.T) {
 	n := start(t, "gamed-1", nil)
-	await(t, "lease", n.Lease().Held)
+	testkit.Await(t, "lease", n.Lease().Held)
 	n.stop()
-	await(t, "end", n.over)
+	testkit.Await(t, "end", n.over)
 	if n.Lease().Held() || n.Lease().Left() != 0 {
 		t.Error("a node that has ended may act")
 	}

@@ -10,6 +10,7 @@ import (
 	"gamed/internal/cluster/agreement"
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
+	"gamed/test/testkit"
 )
 
 func TestGossipLinesOfOneKind(t *testing.T) {
@@ -30,7 +31,7 @@ func TestGossipLinesOfOneKind(t *testing.T) {
 // An endless stream of bytes that are not gossip costs a few lines in the log, and nothing else.
 func TestGossipGarbage(t *testing.T) {
 	n := start(t, "gamed-1", nil)
-	await(t, "table", func() bool { return agreed(n) })
+	testkit.Await(t, "table", func() bool { return agreed(n) })
 	conn, err := net.Dial("udp", n.GossipAddr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -53,11 +54,12 @@ func TestGossipGarbage(t *testing.T) {
 			time.Sleep(time.Millisecond) // a faster sender would overflow the kernel's buffer
 		}
 	}
-	await(t, "complaint", func() bool { return strings.Contains(n.logs.String(), "msg=gossip ") })
+	testkit.Await(t, "complaint", func() bool { return strings.Contains(n.logs.String(), "msg=gossip ") })
 	if lines := strings.Count(n.logs.String(), "\n") - before; lines > 40 {
 		t.Errorf("%d lines of log for 5,000 packets of garbage", lines)
 	}
-	if !agreed(n) || n.Table().Term != term {
+	testkit.Await(t, "a node that is ready", func() bool { return agreed(n) })
+	if n.Table().Term != term {
 		t.Error("garbage changed the table")
 	}
 }
@@ -65,7 +67,7 @@ func TestGossipGarbage(t *testing.T) {
 // A member of the cluster sends impossible messages. They are refused, counted, logged once, and change nothing.
 func TestForgedFramesChangeNothing(t *testing.T) {
 	nodes := startN(t, 2, nil)
-	await(t, "table", func() bool { return agreed(nodes...) && placedOn(nodes[0].Table(), 2) })
+	testkit.Await(t, "table", func() bool { return agreed(nodes...) && placedOn(nodes[0].Table(), 2) && nodes[0].Table().Settled })
 	victim, from := nodes[0].Cluster, mesh.NodeID(nodes[1].Self())
 	was := victim.Table()
 	frames := [][]byte{nil, []byte("\xc1garbage"), envelope.Marshal(&agreement.Message{Forget: "no name"}),
@@ -78,10 +80,11 @@ func TestForgedFramesChangeNothing(t *testing.T) {
 		}
 		victim.hello(from, []byte{1, 2, 3})
 	}
-	await(t, "refusals", func() bool { return strings.Contains(nodes[0].logs.String(), "malformed Raft message") })
+	testkit.Await(t, "refusals", func() bool { return strings.Contains(nodes[0].logs.String(), "malformed Raft message") })
 	begin := time.Now()
-	await(t, "a second", func() bool { return time.Since(begin) > time.Second })
-	if !agreed(nodes...) || victim.Table().Hash() != was.Hash() {
+	testkit.Await(t, "a second", func() bool { return time.Since(begin) > time.Second })
+	testkit.Await(t, "nodes that are ready", func() bool { return agreed(nodes...) })
+	if victim.Table().Hash() != was.Hash() {
 		t.Errorf("the table is %+v", victim.Table().Nodes)
 	}
 	for _, what := range []string{"about the table could not be read", "a state could not be read", "malformed Raft message"} {

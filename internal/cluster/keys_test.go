@@ -5,9 +5,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/test/testkit"
 )
 
 func key(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
@@ -56,7 +57,7 @@ func TestKeyRotation(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	a := start(t, "gamed-1", func(o *Options) { o.GossipKeys, o.Registerer = [][]byte{old}, reg })
 	b := start(t, "gamed-2", func(o *Options) { joining(a)(o); o.GossipKeys = [][]byte{old} })
-	took(t, "one table", 3*time.Second, func() bool { return agreed(a, b) })
+	testkit.Await(t, "one table", func() bool { return agreed(a, b) })
 	for _, keys := range [][][]byte{{old, fresh}, {fresh, old}, {fresh}} {
 		for _, n := range []*node{a, b} {
 			if err := n.SetGossipKeys(keys); err != nil {
@@ -65,18 +66,16 @@ func TestKeyRotation(t *testing.T) {
 		}
 	}
 	c := start(t, "gamed-3", func(o *Options) { joining(a)(o); o.GossipKeys = [][]byte{fresh} })
-	took(t, "the one with the new key is in", 5*time.Second, func() bool { return agreed(a, b, c) })
+	testkit.Await(t, "the one with the new key is in", func() bool { return agreed(a, b, c) })
 	late := start(t, "gamed-4", func(o *Options) { joining(a)(o); o.GossipKeys = [][]byte{old} })
 	keyless := start(t, "gamed-6", joining(a))
-	await(t, "the one without a key stays outside", keyless.lost)
-	await(t, "the one with the old key stays outside", late.lost)
-	await(t, "it is counted", func() bool { return refused(t, reg, "key") > 0 })
+	testkit.Await(t, "the one without a key stays outside", keyless.lost)
+	testkit.Await(t, "the one with the old key stays outside", late.lost)
+	testkit.Await(t, "it is counted", func() bool { return refused(t, reg, "key") > 0 })
 	other := start(t, "gamed-5", func(o *Options) { joining(a)(o); o.GossipKeys, o.Cluster = [][]byte{fresh}, "other" })
-	await(t, "the one of another cluster stays outside", other.lost)
-	await(t, "it is counted", func() bool { return refused(t, reg, "cluster") > 0 })
-	if !agreed(a, b, c) {
-		t.Error("a stranger came in")
-	}
+	testkit.Await(t, "the one of another cluster stays outside", other.lost)
+	testkit.Await(t, "it is counted", func() bool { return refused(t, reg, "cluster") > 0 })
+	testkit.Await(t, "a table without strangers", func() bool { return agreed(a, b, c) })
 }
 
 func refused(t *testing.T, reg *prometheus.Registry, reason string) float64 {

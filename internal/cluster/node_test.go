@@ -12,31 +12,14 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"go.uber.org/goleak"
 
 	"gamed/internal/cluster/agreement"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/test/testkit"
 )
 
-// A probe of memberlist ends only at its own deadline, which may be later than goleak's.
-func TestMain(m *testing.M) {
-	code := m.Run()
-	if code == 0 {
-		err := goleak.Find()
-		for range 20 {
-			if err == nil {
-				break
-			}
-			err = goleak.Find()
-		}
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			code = 1
-		}
-	}
-	os.Exit(code)
-}
+func TestMain(m *testing.M) { os.Exit(testkit.Run(m)) }
 
 // node is a Cluster that runs.
 type node struct {
@@ -109,7 +92,7 @@ func start(t *testing.T, name string, change func(*Options)) *node {
 	}()
 	t.Cleanup(func() {
 		cancel()
-		n.await("end", func() bool { return n.over() })
+		testkit.Await(t, "end", n.over)
 		if t.Failed() && testing.Verbose() {
 			t.Logf("---- %s\n%s", name, n.logs)
 		}
@@ -135,24 +118,6 @@ func (n *node) over() bool {
 	}
 }
 
-func (n *node) await(what string, ok func() bool) { n.t.Helper(); await(n.t, what, ok) }
-
-// await waits up to 15 s for a condition.
-func await(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	limit := time.NewTimer(15 * time.Second)
-	defer limit.Stop()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-limit.C:
-			t.Fatalf("no %s within 15 s", what)
-		}
-	}
-}
-
 // agreed reports whether all nodes are ready and have one table that contains exactly them.
 func agreed(nodes ...*node) bool {
 	first := nodes[0].Table()
@@ -164,23 +129,10 @@ func agreed(nodes ...*node) bool {
 	return len(first.Nodes) == len(nodes)
 }
 
-// took checks that a condition becomes true within a limit. Under the race detector the limit is three times as long.
-func took(t *testing.T, what string, limit time.Duration, ok func() bool) {
-	t.Helper()
-	limit *= slowness
-	begin := time.Now()
-	await(t, what, ok)
-	if d := time.Since(begin); d > limit {
-		t.Errorf("%s took %v, want at most %v", what, d, limit)
-	} else {
-		t.Logf("%s took %v", what, d.Round(time.Millisecond))
-	}
-}
-
 // checkPlaced checks that every partition has an owner and a copy among the nodes, and that no node owns much more than its share.
 func checkPlaced(t *testing.T, nodes ...*node) {
 	t.Helper()
-	await(t, "the end of all moves", func() bool { return nodes[0].Table().Settled })
+	testkit.Await(t, "the end of all moves", func() bool { return nodes[0].Table().Settled })
 	table := nodes[0].Table()
 	owned := map[string]int{}
 	for p := range uint16(shard.Partitions) {

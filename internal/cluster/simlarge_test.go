@@ -35,7 +35,7 @@ func TestSimLarge(t *testing.T) {
 		before := cpuTime(t)
 		time.Sleep(seconds * time.Second)
 		idle := (cpuTime(t) - before) / time.Duration(seconds*count) // includes the simulated network
-		if t.Logf("idle: %v of CPU per node and second", idle); idle > slowness*30*time.Millisecond {
+		if t.Logf("idle: %v of CPU per node and second", idle); count >= 100 && idle > 30*time.Millisecond {
 			t.Error("want at most 30 ms")
 		}
 

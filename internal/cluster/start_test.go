@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"strings"
 	"testing"
@@ -11,6 +12,8 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/test/testkit"
+	"gamed/test/testkit/port"
 )
 
 func TestPortTaken(t *testing.T) {
@@ -26,7 +29,7 @@ func TestPortTaken(t *testing.T) {
 }
 
 func TestKillBeforeRun(t *testing.T) {
-	c, err := New(Options{Name: "a", Cluster: "test", MeshAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0",
+	c, err := New(Options{Name: "a", Cluster: "test", MeshAddr: fmt.Sprint("127.0.0.1:", port.Free(t)), GossipAddr: "127.0.0.1:0",
 		Receive: func(shard.NodeID, *envelope.Envelope) {}})
 	if err != nil {
 		t.Fatal(err)
@@ -70,7 +73,7 @@ func TestOptions(t *testing.T) {
 func TestMetrics(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	a := start(t, "gamed-1", func(o *Options) { o.Registerer = reg })
-	await(t, "table", func() bool { return agreed(a) })
+	testkit.Await(t, "table", func() bool { return agreed(a) })
 	families, err := reg.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -91,7 +94,7 @@ func TestMetrics(t *testing.T) {
 		t.Fatalf("no metric %s", name)
 		return 0
 	}
-	await(t, "readiness", func() bool { return gauge("gamed_cluster_ready") == 1 })
+	testkit.Await(t, "readiness", func() bool { return gauge("gamed_cluster_ready") == 1 })
 	if n := gauge("gamed_cluster_partitions_owned"); n != shard.Partitions {
 		t.Errorf("%v partitions owned", n)
 	}

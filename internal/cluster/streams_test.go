@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 func keyed(o *Options) { o.GossipKeys = [][]byte{simGossipKey} }
@@ -34,7 +35,7 @@ func labelled(b []byte) []byte {
 // the memory that memberlist would use for a stream. Meanwhile a node can join.
 func TestStrangersStreams(t *testing.T) {
 	a := start(t, "gamed-1", keyed)
-	await(t, "table", func() bool { return agreed(a) })
+	testkit.Await(t, "table", func() bool { return agreed(a) })
 	announce := func(size uint32) net.Conn { // of an encrypted message that never comes
 		c, err := net.Dial("tcp", a.GossipAddr().String())
 		if err != nil {
@@ -57,7 +58,7 @@ func TestStrangersStreams(t *testing.T) {
 		announce(maxStreamBytes / 2) // an allowed size, so that only the number of streams can close them
 	}
 	b := start(t, "gamed-2", func(o *Options) { keyed(o); joining(a)(o) })
-	took(t, "a node among strangers", 1500*time.Millisecond, func() bool {
+	testkit.Await(t, "a node among strangers", func() bool {
 		if open := a.gossip.wire.places.Open(); open > maxStreamsPerAddr {
 			t.Fatalf("%d streams of one address are open", open)
 		}
@@ -153,7 +154,7 @@ func TestGossipBombs(t *testing.T) {
 // beside it check what refuses these. This one fails if the node does not ask it.
 func TestGossipGuards(t *testing.T) {
 	a := start(t, "gamed-1", keyed)
-	await(t, "table", func() bool { return agreed(a) })
+	testkit.Await(t, "table", func() bool { return agreed(a) })
 	dial := func(network string) net.Conn {
 		c, err := net.Dial(network, a.GossipAddr().String())
 		if err != nil {

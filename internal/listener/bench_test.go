@@ -11,6 +11,7 @@ import (
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // noListener is a listener that never accepts a connection.
@@ -150,6 +151,6 @@ func BenchmarkIdle(b *testing.B) {
 		for _, c := range conns {
 			_ = c.Close()
 		}
-		await(b, "all closed", func() bool { return s.Count() == 0 })
+		testkit.Await(b, "all closed", func() bool { return s.Count() == 0 })
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 func TestEcho(t *testing.T) {
@@ -149,7 +150,7 @@ func TestRefusals(t *testing.T) {
 					t.Fatalf("reason %v", r)
 				}
 			}
-			await(t, "closed", func() bool { return s.Count() == 0 })
+			testkit.Await(t, "closed", func() bool { return s.Count() == 0 })
 			if len(h.hellos) > 0 != tc.login {
 				t.Fatalf("the handler heard %d hellos", len(h.hellos))
 			}
@@ -164,7 +165,7 @@ func TestNoDialect(t *testing.T) {
 			p := dial(t, s)
 			p.send([]byte(first))
 			p.expectClosed()
-			await(t, "closed", func() bool { return s.Count() == 0 })
+			testkit.Await(t, "closed", func() bool { return s.Count() == 0 })
 		})
 	}
 }
@@ -224,7 +225,7 @@ func TestHeldBeforeWelcome(t *testing.T) {
 	p := dial(t, s)
 	p.send(helloFrame("ann"), call(1, "early"))
 	c := h.only(t)
-	await(t, "the early call", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.calls) == 1 })
+	testkit.Await(t, "the early call", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.calls) == 1 })
 	c.Send(protocol.AppendPush(nil, "chat:x", 1, "said", nil))
 	c.Send(protocol.AppendPush(nil, "chat:x", 2, "said", nil))
 	c.Welcome(welcomeFrame("ann"))

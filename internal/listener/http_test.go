@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // ask sends one HTTP request on a new connection and returns the answer with its body. headers are further lines.
@@ -70,7 +71,7 @@ func TestPlainHTTP(t *testing.T) {
 			t.Errorf("%s: %s %q, want %d", request, r.Status, text, want)
 		}
 	}
-	await(t, "all are closed", func() bool { return s.Count() == 0 })
+	testkit.Await(t, "all are closed", func() bool { return s.Count() == 0 })
 }
 
 func TestRequestBodies(t *testing.T) {
@@ -102,18 +103,16 @@ func TestRequestBodies(t *testing.T) {
 func TestLongAnswers(t *testing.T) {
 	long := bytes.Repeat([]byte("0123456789abcdef"), 1<<20)
 	results := make(chan error, 2)
-	s := start(t, newEcho(), func(o *Options) {
-		o.WriteTimeout = time.Second
-		withRoute("/", func(w http.ResponseWriter, _ *http.Request) {
-			_, err := w.Write(long)
-			results <- err
-		})(o)
+	route := withRoute("/", func(w http.ResponseWriter, _ *http.Request) {
+		_, err := w.Write(long)
+		results <- err
 	})
-	if _, got := ask(t, s, "GET", "/"); got != string(long) || <-results != nil {
+	if _, got := ask(t, start(t, newEcho(), route), "GET", "/"); got != string(long) || <-results != nil {
 		t.Fatalf("%d of %d bytes", len(got), len(long))
 	}
+	s := start(t, newEcho(), func(o *Options) { route(o); o.WriteTimeout = short })
 	dial(t, s).send([]byte("GET / HTTP/1.0\r\n\r\n"))
-	await(t, "the handler has ended", func() bool { return len(results) == 1 })
+	testkit.Await(t, "the handler has ended", func() bool { return len(results) == 1 })
 	if <-results == nil {
 		t.Fatal("16 MiB were taken for a client that does not read")
 	}
@@ -132,10 +131,10 @@ func TestSlowHTTPClients(t *testing.T) {
 	for i := range int64(maxExchanges + 20) {
 		dial(t, s).send([]byte("GET /slow HTTP/1.0\r\n\r\n"))
 		if i == 20 || i == maxExchanges+19 {
-			await(t, "the handlers have begun", func() bool { return begun.Load() == i+1 })
+			testkit.Await(t, "the handlers have begun", func() bool { return begun.Load() == i+1 })
 		}
 	}
-	await(t, "the oldest made room", func() bool { return running.Load() == maxExchanges })
+	testkit.Await(t, "the oldest made room", func() bool { return running.Load() == maxExchanges })
 	if r, _ := ask(t, s, "GET", "/healthz"); r.StatusCode != http.StatusOK {
 		t.Fatal(r.Status)
 	}
@@ -143,10 +142,11 @@ func TestSlowHTTPClients(t *testing.T) {
 }
 
 func TestRequestsThatAreNeverCompleted(t *testing.T) {
-	s := start(t, newEcho(), func(o *Options) { o.HelloTimeout, o.FrameTimeout = 500*time.Millisecond, 500*time.Millisecond })
+	t.Parallel()
+	s := start(t, newEcho(), func(o *Options) { o.HelloTimeout, o.FrameTimeout = roomy, roomy })
 	dial(t, s).send([]byte("POST /guest HTTP/1.1\r\nHost:"))
 	dial(t, s).send([]byte("POST /guest HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n1"))
-	await(t, "both are closed", func() bool { return value(t, s.metrics.accepted) == 2 && s.Count() == 0 })
+	testkit.Await(t, "both are closed", func() bool { return value(t, s.metrics.accepted) == 2 && s.Count() == 0 })
 }
 
 func TestGuests(t *testing.T) {

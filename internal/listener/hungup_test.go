@@ -3,6 +3,8 @@ package listener
 import (
 	"testing"
 	"time"
+
+	"gamed/test/testkit"
 )
 
 // TestHungUp: the listener knows that a client has closed the connection even before it has read the client's last input. Otherwise a
@@ -22,14 +24,15 @@ func TestHungUp(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			plainOnly(t)
 			h := newEcho()
-			seen := make(chan bool, 1)
+			seen := make(chan bool)
 			h.mute = func(conn *Conn) bool { // this runs on the owner's goroutine, so nothing is read meanwhile
 				if conn.HungUp() {
 					t.Error("over before it ended")
 				}
+				seen <- true
 				<-seen
 				if c.want {
-					await(t, "the end is known", conn.HungUp)
+					testkit.Await(t, "the end is known", conn.HungUp)
 				} else if conn.HungUp() {
 					t.Error("over, and it waits for its answers")
 				}
@@ -38,7 +41,7 @@ func TestHungUp(t *testing.T) {
 			}
 			p := dial(t, start(t, h, nil))
 			p.send(c.hello)
-			h.only(t)
+			<-seen
 			c.end(p)
 			seen <- true
 			<-seen
@@ -57,7 +60,7 @@ func TestSilence(t *testing.T) {
 	began := time.Now()
 	p.hello("ann")
 	conn := h.only(t)
-	await(t, "the silence grows", func() bool { return conn.Silence() >= wait })
+	testkit.Await(t, "the silence grows", func() bool { return conn.Silence() >= wait })
 	if silence := conn.Silence(); silence > time.Since(began)+wait {
 		t.Errorf("silent for %v after %v", silence, time.Since(began))
 	}

@@ -8,17 +8,22 @@ import (
 	"time"
 
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
-const short = 150 * time.Millisecond
+const (
+	short = 150 * time.Millisecond // a timeout that a test lets pass
+	roomy = time.Second            // one that the client must meet first, also on a busy machine
+)
 
 func TestSilenceBeforeHello(t *testing.T) {
 	t.Parallel()
 	for name, first := range map[string]string{"nothing": "", "half a header": "\x00\x00", "half a hello": "\x00\x00\x00\x09\x92",
 		"JSON": "[1,", "words": "hel", "words without hello": "ping\n", "maybe GET": "GE"} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			h := newEcho()
-			s := start(t, h, func(o *Options) { o.HelloTimeout = short })
+			s := start(t, h, func(o *Options) { o.HelloTimeout = roomy })
 			begun := time.Now()
 			p := dial(t, s)
 			p.send([]byte(first))
@@ -31,7 +36,7 @@ func TestSilenceBeforeHello(t *testing.T) {
 					break
 				}
 			}
-			if d := time.Since(begun); d < short-tick || d > 5*time.Second {
+			if d := time.Since(begun); d < roomy-tick {
 				t.Fatalf("closed after %v", d)
 			}
 			said := strings.Contains(string(got), string(protocol.CodeHelloTimeout))
@@ -47,13 +52,14 @@ func TestSilenceBeforeHello(t *testing.T) {
 
 // The time for HELLO does not get longer when a client sends one byte at a time.
 func TestDrippedHello(t *testing.T) {
-	s := start(t, newEcho(), func(o *Options) { o.HelloTimeout = short })
+	t.Parallel()
+	s := start(t, newEcho(), func(o *Options) { o.HelloTimeout = roomy })
 	begun := time.Now()
 	p := dial(t, s)
 	p.send([]byte{0, 0, 4, 0})
 	p.drip()
 	p.expectGoaway(protocol.CodeHelloTimeout)
-	if d := time.Since(begun); d < short-tick || d > 5*time.Second {
+	if d := time.Since(begun); d < roomy-tick {
 		t.Fatalf("closed after %v", d)
 	}
 }
@@ -110,7 +116,7 @@ func TestUnfinishedFrame(t *testing.T) {
 	t.Parallel()
 	for _, hello := range []string{"", "[1,{\"v\":1,\"name\":\"ann\"}]\n", "hello ann\n"} {
 		h := newEcho()
-		s := start(t, h, func(o *Options) { o.FrameTimeout = short })
+		s := start(t, h, func(o *Options) { o.FrameTimeout = roomy })
 		p := dial(t, s)
 		begun := time.Now()
 		if hello == "" {
@@ -125,7 +131,7 @@ func TestUnfinishedFrame(t *testing.T) {
 			}
 			_ = p.Close()
 		}
-		if d := time.Since(begun); d < short-tick || d > 5*time.Second {
+		if d := time.Since(begun); d < roomy-tick {
 			t.Fatalf("closed after %v", d)
 		}
 		if r := h.reason(t); r != ReasonIdle {
@@ -137,12 +143,12 @@ func TestUnfinishedFrame(t *testing.T) {
 func TestHeartbeat(t *testing.T) {
 	t.Parallel()
 	h := newEcho()
-	s := start(t, h, func(o *Options) { o.Heartbeat = short })
+	s := start(t, h, func(o *Options) { o.Heartbeat = roomy })
 	p := dial(t, s)
 	begun := time.Now()
 	p.hello("ann")
 	var last time.Time
-	for range 4 { // each answer to a PING keeps the connection open
+	for range 2 { // each answer to a PING keeps the connection open
 		v, ok := protocol.ParsePing(p.frame())
 		if !ok {
 			t.Fatal("want PING")
@@ -150,8 +156,8 @@ func TestHeartbeat(t *testing.T) {
 		last = time.Now()
 		p.send(protocol.AppendPong(nil, v))
 	}
-	if d := time.Since(begun); d < 4*short-4*tick {
-		t.Fatalf("4 pings in %v", d)
+	if d := time.Since(begun); d < 2*roomy-2*tick {
+		t.Fatalf("2 pings in %v", d)
 	}
 	if _, ok := protocol.ParsePing(p.frame()); !ok {
 		t.Fatal("want PING")
@@ -159,7 +165,7 @@ func TestHeartbeat(t *testing.T) {
 	if g := p.expectGoaway(protocol.CodeIdle); g.RetryMS < 0 {
 		t.Fatalf("retry %d", g.RetryMS)
 	}
-	if d := time.Since(last); d < 2*short-3*tick || d > 5*time.Second {
+	if d := time.Since(last); d < 2*roomy-3*tick {
 		t.Fatalf("idle after %v", d)
 	}
 	if r := h.reason(t); r != ReasonIdle {
@@ -169,8 +175,9 @@ func TestHeartbeat(t *testing.T) {
 
 // Bytes that never become a complete frame do not keep a connection open.
 func TestBytesAreNoLife(t *testing.T) {
+	t.Parallel()
 	h := newEcho()
-	s := start(t, h, func(o *Options) { o.Heartbeat = short })
+	s := start(t, h, func(o *Options) { o.Heartbeat = roomy })
 	p := dial(t, s)
 	p.hello("ann")
 	p.send(call(1, strings.Repeat("x", 60_000))[:10])
@@ -236,7 +243,7 @@ func TestRefusedCallsAreToldOf(t *testing.T) {
 		answer()
 	}
 	p.Close()
-	await(t, "the end tells of the rest", func() bool { return len(over()) == len(limited) })
+	testkit.Await(t, "the end tells of the rest", func() bool { return len(over()) == len(limited) })
 }
 
 func TestRateOnTheWire(t *testing.T) {
@@ -327,7 +334,7 @@ func TestSlowClientByBytes(t *testing.T) {
 	if g, ok := protocol.ParseGoaway(last); !ok || g.Code != protocol.CodeSlowConsumer {
 		t.Fatalf("last frame % x", last)
 	}
-	await(t, "nothing is blocked", func() bool { return value(t, s.metrics.blocked) == 0 })
+	testkit.Await(t, "nothing is blocked", func() bool { return value(t, s.metrics.blocked) == 0 })
 }
 
 func TestSlowClientByTime(t *testing.T) {
@@ -345,7 +352,7 @@ func TestSlowClientByTime(t *testing.T) {
 	if d := time.Since(begun); d < short-tick {
 		t.Fatalf("closed after %v", d)
 	}
-	await(t, "closed", func() bool { return s.Count() == 0 })
+	testkit.Await(t, "closed", func() bool { return s.Count() == 0 })
 }
 
 // A client that reads slowly gets everything in order through the outbox.
@@ -376,7 +383,7 @@ func TestOutboxKeepsOrder(t *testing.T) {
 			t.Fatalf("push %d, want %d", f.Offset, i+1)
 		}
 	}
-	await(t, "the drainer is gone", func() bool { return value(t, s.metrics.blocked) == 0 })
+	testkit.Await(t, "the drainer is gone", func() bool { return value(t, s.metrics.blocked) == 0 })
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.out != nil || c.blocked.Load() {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // undecided is a token whose key the test has not fetched yet.
@@ -30,7 +31,7 @@ func TestAHelloWaitsForNewKeys(t *testing.T) {
 	login := func(more ...byte) (*peer, func()) {
 		p := dial(t, s)
 		p.send(append(protocol.AppendHello(nil, protocol.Hello{V: 1, Token: "t", HasToken: true}), more...))
-		await(t, "the HELLO waits", func() bool { return len(waiting) == 1 })
+		testkit.Await(t, "the HELLO waits", func() bool { return len(waiting) == 1 })
 		return p, <-waiting
 	}
 	forged, decided := login(call(1, "x")...)

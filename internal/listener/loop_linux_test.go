@@ -14,6 +14,7 @@ import (
 	"unsafe"
 
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 func needLoops(t *testing.T) {
@@ -89,11 +90,11 @@ func TestFloodStarvesNobody(t *testing.T) {
 	frame := call(1, strings.Repeat("x", 1000))
 	const much = 150
 	flood.send([]byte(strings.Repeat(string(frame), much)))
-	await(t, "the flood is there", func() bool { return unread(conn["flood"]) == much*len(frame) })
+	testkit.Await(t, "the flood is there", func() bool { return unread(conn["flood"]) == much*len(frame) })
 	small.send(call(1, "me too"))
-	await(t, "the small one is there", func() bool { return unread(conn["small"]) > 0 })
+	testkit.Await(t, "the small one is there", func() bool { return unread(conn["small"]) > 0 })
 	close(h.open)
-	await(t, "all calls were handled", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.order) == much+2 })
+	testkit.Await(t, "all calls were handled", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.order) == much+2 })
 	at := 0
 	for h.order[at] != "small" {
 		at++
@@ -133,14 +134,14 @@ func TestPlayersGoBeforeOthers(t *testing.T) {
 			return n == 0
 		}
 	}
-	await(t, "the crowd is there", there(crowd))
+	testkit.Await(t, "the crowd is there", there(crowd))
 	small.send(call(1, "me too"))
-	await(t, "the small one is there", there(crowd+1))
+	testkit.Await(t, "the small one is there", there(crowd+1))
 	h.mu.Lock()
 	h.order = nil
 	h.mu.Unlock()
 	close(h.open)
-	await(t, "all were handled", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.order) == crowd+len(players) })
+	testkit.Await(t, "all were handled", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.order) == crowd+len(players) })
 	if at := slices.Index(h.order, "small"); at > 16 {
 		t.Errorf("%d were handled before it", at)
 	}
@@ -183,7 +184,7 @@ func TestNoFreeDescriptor(t *testing.T) {
 	if err := syscall.Connect(fd, &syscall.SockaddrInet4{Port: to.Port, Addr: [4]byte{127, 0, 0, 1}}); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "accept fails", func() bool { return value(t, s.metrics.acceptErrs) >= 2 })
+	testkit.Await(t, "accept fails", func() bool { return value(t, s.metrics.acceptErrs) >= 2 })
 	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &old); err != nil {
 		t.Fatal(err)
 	}

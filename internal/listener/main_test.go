@@ -17,10 +17,9 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"gamed/internal/auth"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // Options.Loops and Options.TLS of the servers under test. With TLS, dial does the handshake.
@@ -51,12 +50,8 @@ func TestMain(m *testing.M) {
 	for _, tr := range transports {
 		loops, underTest = tr.loops, tr.tls
 		fmt.Printf("transport: %d loops, TLS %v\n", max(loops, 0), underTest != nil)
-		if code := m.Run(); code != 0 {
+		if code := testkit.Run(m); code != 0 {
 			os.Exit(code)
-		}
-		if err := goleak.Find(); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
 		}
 	}
 }
@@ -83,25 +78,9 @@ func plainOnly(t testing.TB) {
 	}
 }
 
-const patience = 10 * time.Second
+const patience = testkit.Patience
 
 var noDeadline time.Time
-
-// await checks cond again and again until it is true.
-func await(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	deadline := time.NewTimer(patience)
-	defer deadline.Stop()
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for !cond() {
-		select {
-		case <-deadline.C:
-			t.Fatalf("still not: %s", what)
-		case <-tick.C:
-		}
-	}
-}
 
 // echo is a handler that answers every call with its payload and records what happens.
 type echo struct {
@@ -180,7 +159,7 @@ func (e *echo) Closed(c *Conn, r Reason) {
 // only returns the one connection that has said HELLO.
 func (e *echo) only(t testing.TB) *Conn {
 	t.Helper()
-	await(t, "one connection said HELLO", func() bool { e.mu.Lock(); defer e.mu.Unlock(); return len(e.conns) == 1 })
+	testkit.Await(t, "one connection said HELLO", func() bool { e.mu.Lock(); defer e.mu.Unlock(); return len(e.conns) == 1 })
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, c := range e.conns {
@@ -192,7 +171,7 @@ func (e *echo) only(t testing.TB) *Conn {
 // reason waits until the one connection has ended, and returns why.
 func (e *echo) reason(t testing.TB) (r Reason) {
 	t.Helper()
-	await(t, "the connection ended", func() bool { e.mu.Lock(); defer e.mu.Unlock(); return len(e.closed) == 1 })
+	testkit.Await(t, "the connection ended", func() bool { e.mu.Lock(); defer e.mu.Unlock(); return len(e.closed) == 1 })
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, r = range e.closed {

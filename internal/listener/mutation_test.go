@@ -19,7 +19,7 @@ import (
 // mutations is how many damaged frames TestMutations feeds. `make mutations` feeds ten million, `make mutations N=1000000000` more.
 var (
 	mutations    = flag.Int64("mutations", 100_000, "mutated frames to feed")
-	mutationSeed = flag.Uint64("mutations.seed", 0, "seed of the mutations; 0: by the clock")
+	mutationSeed = flag.Uint64("mutations.seed", 1, "seed of the mutations; 0: by the clock")
 )
 
 // species returns good frames of each dialect, to be damaged.

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // proxyHeader returns what a load balancer sends before the bytes of a client with this address.
@@ -111,7 +112,7 @@ func TestProxy(t *testing.T) {
 		for _, b := range append(proxyHeader("203.0.113.7:4711"), first...) { // one byte at a time
 			p.send([]byte{b})
 		}
-		await(t, "hello", func() bool {
+		testkit.Await(t, "hello", func() bool {
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			for _, c := range h.conns {
@@ -122,14 +123,14 @@ func TestProxy(t *testing.T) {
 			return len(h.conns) == i+1
 		})
 		_ = p.Close()
-		await(t, "the end", func() bool { return s.Count() == 0 })
+		testkit.Await(t, "the end", func() bool { return s.Count() == 0 })
 	}
 	for _, first := range [][]byte{helloFrame("ann"), []byte("hello ann\n"), {0x16, 3, 1}} {
 		p := dial(t, s)
 		p.send(first)
 		p.expectClosed()
 	}
-	await(t, "three closed for want of a header", func() bool { return value(t, s.metrics.closed[ReasonProxy]) == 3 })
+	testkit.Await(t, "three closed for want of a header", func() bool { return value(t, s.metrics.closed[ReasonProxy]) == 3 })
 	if len(h.hellos) != 3 {
 		t.Errorf("%d hellos", len(h.hellos))
 	}
@@ -160,7 +161,7 @@ func TestLimitsBehindProxy(t *testing.T) {
 	third.expectClosed()
 	login("203.0.113.8:1", "d")
 	_ = a.Close()
-	await(t, "the end of the first", func() bool { return s.Count() == 3-1 })
+	testkit.Await(t, "the end of the first", func() bool { return s.Count() == 3-1 })
 	login("203.0.113.7:4", "e")
 	if n := value(t, s.metrics.refused[refuseAddr]); n != 1 {
 		t.Errorf("%v refused", n)

@@ -8,7 +8,8 @@ import (
 
 // A client that sends many useless frames is sometimes not read for a moment. That must not extend its deadlines.
 func TestStrainStopsNoClock(t *testing.T) {
-	s := start(t, newEcho(), func(o *Options) { o.HelloTimeout, o.Rate, o.Burst = short, 50, 3 })
+	t.Parallel()
+	s := start(t, newEcho(), func(o *Options) { o.HelloTimeout, o.Rate, o.Burst = roomy, 50, 3 })
 	p := dial(t, s)
 	begun := time.Now()
 	p.send([]byte("ping\n"))
@@ -16,7 +17,7 @@ func TestStrainStopsNoClock(t *testing.T) {
 		if _, err := p.Write(bytes.Repeat([]byte("\n"), 2*strainMax)); err != nil {
 			break
 		}
-		if time.Since(begun) > patience/2 {
+		if time.Since(begun) > patience {
 			t.Fatal("blank lines keep a socket that does not say hello open")
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // starved is a listener whose accept fails for a while, as it does when no file descriptor is free.
@@ -34,8 +35,8 @@ func TestAcceptSurvivesErrors(t *testing.T) {
 	}
 	l := &starved{Listener: inner, errs: []error{syscall.EMFILE, syscall.ENFILE, syscall.ECONNABORTED, errors.New("odd")}}
 	l.left.Store(6)
-	s := start(t, newEcho(), func(o *Options) { o.Addr, o.Listener = "", l })
 	begun := time.Now()
+	s := start(t, newEcho(), func(o *Options) { o.Addr, o.Listener = "", l })
 	p := dial(t, s)
 	p.hello("ann")
 	if n := value(t, s.metrics.acceptErrs); n != 6 {
@@ -68,7 +69,7 @@ func TestMaxConns(t *testing.T) {
 		t.Fatalf("%v refused", n)
 	}
 	_ = a.Close()
-	await(t, "one left", func() bool { return s.Count() == 1 })
+	testkit.Await(t, "one left", func() bool { return s.Count() == 1 })
 	dial(t, s).hello("cid")
 }
 
@@ -83,7 +84,7 @@ func TestCrowd(t *testing.T) {
 		crowd = append(crowd, dial(t, s))
 	}
 	dial(t, s).hello("bob")
-	await(t, "the crowd is thinned", func() bool { return value(t, s.metrics.closed[ReasonCrowded]) == 151 })
+	testkit.Await(t, "the crowd is thinned", func() bool { return value(t, s.metrics.closed[ReasonCrowded]) == 151 })
 	crowd[0].expectClosed()
 	if n := value(t, s.metrics.early); n != 49 {
 		t.Fatalf("%v before hello", n)
@@ -198,7 +199,7 @@ func TestEverythingAtOnce(t *testing.T) {
 		})
 	}
 	clients.Wait()
-	await(t, "all are gone", func() bool { return s.Count() == 0 })
+	testkit.Await(t, "all are gone", func() bool { return s.Count() == 0 })
 	close(stop)
 	others.Wait()
 	h.mu.Lock()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // TestConnectingAnewGivesNothingBack: the rate belongs to the player. A client gets no more by using several connections, one after the
@@ -22,7 +23,7 @@ func TestConnectingAnewGivesNothingBack(t *testing.T) {
 				p.hello("ann")
 				if last != nil && !closes {
 					_ = last.Close()
-					await(t, "the older one's end", func() bool { return s.Count() == 1 })
+					testkit.Await(t, "the older one's end", func() bool { return s.Count() == 1 })
 				}
 				for ref := range uint64(10) {
 					p.send(call(ref+1, "x"))
@@ -33,7 +34,7 @@ func TestConnectingAnewGivesNothingBack(t *testing.T) {
 				last = p
 				if closes {
 					_ = p.Close()
-					await(t, "its end", func() bool { return s.Count() == 0 })
+					testkit.Await(t, "its end", func() bool { return s.Count() == 0 })
 				}
 			}
 			if most := 11 + int(time.Since(begun)/time.Second); passed < 10 || passed > most {
@@ -58,7 +59,7 @@ func TestTabsAreForgotten(t *testing.T) {
 		p.expectReply(1, "x")
 		_ = p.Close()
 	}
-	await(t, "nothing is left", func() bool {
+	testkit.Await(t, "nothing is left", func() bool {
 		s.tabs.mu.Lock()
 		defer s.tabs.mu.Unlock()
 		s.tabs.sweep(s.clock.now())
@@ -99,5 +100,5 @@ func TestShedding(t *testing.T) {
 		in.send(call(1, "x"))
 		in.expectReply(1, "x")
 	}
-	await(t, "all three are counted", func() bool { return value(t, s.metrics.closed[ReasonShed]) == 3 })
+	testkit.Await(t, "all three are counted", func() bool { return value(t, s.metrics.closed[ReasonShed]) == 3 })
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // sealer writes a TLS client's records itself, so that it can send what crypto/tls does not send: requests for new keys.
@@ -100,7 +101,7 @@ func TestTLSKeyUpdates(t *testing.T) {
 		b = b[:0]
 	}
 	h.reason(t)
-	await(t, "the end is counted as a fault of TLS", func() bool { return value(t, s.metrics.closed[ReasonTLS]) == 1 })
+	testkit.Await(t, "the end is counted as a fault of TLS", func() bool { return value(t, s.metrics.closed[ReasonTLS]) == 1 })
 	l := h.only(t).tls
 	l.mu.Lock()
 	defer l.mu.Unlock()

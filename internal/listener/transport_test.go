@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // A slow client reads exactly the bytes that were sent, however the kernel cuts them.
@@ -45,7 +46,7 @@ func TestDrainIsByteExact(t *testing.T) {
 			}
 		}
 	}()
-	await(t, "the outbox is in use", func() bool { return c.backlog() > 0 })
+	testkit.Await(t, "the outbox is in use", func() bool { return c.backlog() > 0 })
 	got := make([]byte, len(want))
 	for at := 0; at < len(got); {
 		n, err := p.r.Read(got[at:min(at+1+r.IntN(9000), len(got))])
@@ -58,7 +59,7 @@ func TestDrainIsByteExact(t *testing.T) {
 	if !bytes.Equal(got, want) {
 		t.Fatal("the bytes differ")
 	}
-	await(t, "nothing is blocked", func() bool { return value(t, s.metrics.blocked) == 0 })
+	testkit.Await(t, "nothing is blocked", func() bool { return value(t, s.metrics.blocked) == 0 })
 }
 
 func (c *Conn) backlog() int {
@@ -98,14 +99,14 @@ func TestReset(t *testing.T) {
 		c := h.only(t)
 		if blocked {
 			c.Send(make([]byte, 8<<20))
-			await(t, "the outbox fills", func() bool { return value(t, s.metrics.blocked) == 1 })
+			testkit.Await(t, "the outbox fills", func() bool { return value(t, s.metrics.blocked) == 1 })
 		}
 		_ = p.tcp.SetLinger(0)
 		_ = p.tcp.Close()
 		if r := h.reason(t); r != ReasonReset {
 			t.Fatalf("blocked %v: reason %v", blocked, r)
 		}
-		await(t, "closed", func() bool { return s.Count() == 0 })
+		testkit.Await(t, "closed", func() bool { return s.Count() == 0 })
 		if n := value(t, s.metrics.blocked); n != 0 {
 			t.Fatalf("%v still count as blocked", n)
 		}
@@ -159,7 +160,7 @@ func TestChurn(t *testing.T) {
 	clients.Wait()
 	close(stop)
 	pushers.Wait()
-	await(t, "all are gone", func() bool { return s.Count() == 0 })
+	testkit.Await(t, "all are gone", func() bool { return s.Count() == 0 })
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.ends != 16*60 || len(h.conns) != 16*60 {
@@ -221,7 +222,7 @@ func TestShutdownOfThousands(t *testing.T) {
 		}
 		conns[i] = conn
 	}
-	await(t, "all are welcome", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.hellos) == n })
+	testkit.Await(t, "all are welcome", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.hellos) == n })
 	if g := runtime.NumGoroutine() - before; (g > 100) != (len(s.loops) == 0) {
 		t.Fatalf("%d goroutines more with %d connections and %d loops", g, n, len(s.loops))
 	}

@@ -13,6 +13,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // gambler is a player: a client that remembers the pushes that it got.
@@ -89,7 +90,7 @@ func (p *gambler) hears(want []string) {
 			p.wellTreated()
 		}
 	}()
-	eventually(p.t, 20*time.Second, fmt.Sprintf("%s to hear %d texts", p.Player(), len(want)), func() bool {
+	testkit.Await(p.t, fmt.Sprintf("%s to hear %d texts", p.Player(), len(want)), func() bool {
 		return len(p.said()) >= len(want)
 	})
 	if got := p.said(); !slices.Equal(got, want) {

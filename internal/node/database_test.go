@@ -6,13 +6,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"gamed/internal/config"
 	"gamed/internal/shard"
 	"gamed/internal/store/postgres"
 	"gamed/internal/store/storetest"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // stored returns the checksum of everything that a database has of a player.
@@ -43,10 +43,10 @@ func TestAFailoverToAStandbyThatLags(t *testing.T) {
 	bob := rawDial(t, n, protocol.Hello{Name: "bob"})
 	primary.SQL(t, url, "ALTER SYSTEM SET default_transaction_read_only = on")
 	primary.SQL(t, url, "SELECT pg_reload_conf()")
-	eventually(t, 10*time.Second, "the demotion to be reported", func() bool { return n.reports("read") })
+	testkit.Await(t, "the demotion to be reported", func() bool { return n.reports("read") })
 	standby.SQL(t, url, "SELECT pg_promote()")
-	eventually(t, 10*time.Second, "Ann to be written again", func() bool { return want != "" && stored(t, standby, url, "ann") == want })
-	eventually(t, 10*time.Second, "a deposit", func() bool { return bob.deposit(1).Status == protocol.CodeOK })
+	testkit.Await(t, "Ann to be written again", func() bool { return want != "" && stored(t, standby, url, "ann") == want })
+	testkit.Await(t, "a deposit", func() bool { return bob.deposit(1).Status == protocol.CodeOK })
 	if !n.reports("went back") {
 		t.Errorf("operators are told %q", n.degradedWhy())
 	}
@@ -64,17 +64,16 @@ func TestALockedRowStopsOnlyItsPartition(t *testing.T) {
 		"cyd": fmt.Sprint("gamed_partitions WHERE part = ", shard.PartitionOf("player/cyd")),
 	} {
 		victim := rawDial(t, n, protocol.Hello{Name: name})
-		victim.deposit(1)
+		testkit.Await(t, "the first deposit", func() bool { return victim.deposit(1).Status == protocol.CodeOK })
 		unlock := db.Lock(t, url, rows)
-		if got := victim.deposit(2); got.Status != protocol.CodeUnavailable || !n.reports("1 partitions wait for rows") {
-			t.Errorf("a deposit that cannot be written is answered %s; operators are told %q", got.Status, n.degradedWhy())
+		if got := victim.deposit(2); got.Status != protocol.CodeUnavailable {
+			t.Errorf("a deposit that cannot be written is answered %s", got.Status)
 		}
+		testkit.Await(t, "the lock to be reported", func() bool { return n.reports("1 partitions wait for rows") })
 		bob.deposit(1)
 		unlock()
-		eventually(t, 10*time.Second, "the deposit", func() bool { return victim.deposit(2).Status == protocol.CodeOK })
-		if why := n.degradedWhy(); n.reports("database") || n.reports("rows") {
-			t.Errorf("afterwards operators are told %q", why)
-		}
+		testkit.Await(t, "the deposit", func() bool { return victim.deposit(2).Status == protocol.CodeOK })
+		testkit.Await(t, "the report to end", func() bool { return !n.reports("database") && !n.reports("rows") })
 	}
 }
 
@@ -102,15 +101,15 @@ func TestTheLeastRightsAndANewPassword(t *testing.T) {
 	second := start(t, "n2", func(c *config.Config) {
 		c.Store, c.Join = strings.Replace(owner, "gamed@", "app@", 1)+"&passfile="+file, []string{first.Addrs().Gossip}
 	})
-	eventually(t, 10*time.Second, "the reason", func() bool {
+	testkit.Await(t, "the reason", func() bool {
 		isReady, why := second.Ready()
 		return !isReady && strings.Contains(fmt.Sprint(why), "password authentication failed") && second.owned() == 0
 	})
 	setPassword("new")
-	eventually(t, 20*time.Second, "the node to be ready", func() bool { isReady, _ := second.Ready(); return isReady })
+	testkit.Await(t, "the node to be ready", func() bool { isReady, _ := second.Ready(); return isReady })
 
 	db.SQL(t, owner, "REVOKE DELETE ON gamed_sections FROM app")
-	eventually(t, 10*time.Second, "a missing right to be reported", func() bool { return first.reports("gamed_sections") })
+	testkit.Await(t, "a missing right to be reported", func() bool { return first.reports("gamed_sections") })
 	if isReady, why := first.Ready(); !isReady {
 		t.Errorf("games do not go on: %q", why)
 	}

@@ -14,6 +14,7 @@ import (
 	"gamed/internal/config"
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 var giftsFor = flag.Duration("gifts", 0, "how long TestGiftsArriveOnce kills, drains and starts nodes at random; 0: once each")
@@ -128,7 +129,7 @@ func (f *fair) more(n int) {
 	f.t.Helper()
 	given := func() int { f.mu.Lock(); defer f.mu.Unlock(); return f.gifts }
 	start := given()
-	eventually(f.t, 30*time.Second, fmt.Sprint(n, " more gifts"), func() bool { return given() >= start+n })
+	testkit.Await(f.t, fmt.Sprint(n, " more gifts"), func() bool { return given() >= start+n })
 }
 
 // close ends the fair and checks that everybody has exactly the coins that they were given.
@@ -248,5 +249,5 @@ func TestHeldDeliversWait(t *testing.T) {
 		t.Error("a transfer has arrived while it should wait")
 	}
 	release()
-	eventually(t, 10*time.Second, "the transfer", func() bool { return balance() == 5 })
+	testkit.Await(t, "the transfer", func() bool { return balance() == 5 })
 }

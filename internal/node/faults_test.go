@@ -11,12 +11,13 @@ import (
 	"gamed/internal/config"
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // leftWith waits until the remaining nodes have a table without the lost one and all copies are complete.
 func leftWith(t *testing.T, left []*running) {
 	t.Helper()
-	eventually(t, 20*time.Second, "a table of those who are left", func() bool { return agreed(left, len(left)) })
+	testkit.Await(t, "a table of those who are left", func() bool { return agreed(left, len(left)) })
 }
 
 func TestAKilledOwner(t *testing.T) {
@@ -67,7 +68,7 @@ func TestDegradedIsToldToAll(t *testing.T) {
 	said := func(want ...bool) {
 		t.Helper()
 		for i, p := range players {
-			eventually(t, 20*time.Second, fmt.Sprintf("degraded %v to be told to the player of node %d", want, i), func() bool {
+			testkit.Await(t, fmt.Sprintf("degraded %v to be told to the player of node %d", want, i), func() bool {
 				p.mu.Lock()
 				defer p.mu.Unlock()
 				var got []bool
@@ -83,7 +84,7 @@ func TestDegradedIsToldToAll(t *testing.T) {
 	}
 	nodes[1].Kill()
 	said(true)
-	eventually(t, 20*time.Second, "the dead node to be given up", func() bool {
+	testkit.Await(t, "the dead node to be given up", func() bool {
 		return nodes[0].cluster.Forget(t.Context(), nodes[1].name) == nil
 	})
 	said(true, false)
@@ -101,7 +102,7 @@ func TestAKilledGateway(t *testing.T) {
 	ann.hears([]string{"1"})
 	nodes[0].Kill()
 	bob.say(room, "2")
-	eventually(t, 15*time.Second, "ann to come back", func() bool { return ann.Stats().Connects > 1 })
+	testkit.Await(t, "ann to come back", func() bool { return ann.Stats().Connects > 1 })
 	bob.say(room, "3")
 	ann.hears([]string{"1", "2", "3"})
 	if ann.Session() != session {
@@ -121,7 +122,7 @@ func TestASessionWhoseSocketDiedWithItsOwnerEnds(t *testing.T) {
 	ann.call(1, "chat:a", "join", nil)
 	bob.call("chat:a", "join", nil)
 	nodes[1].Kill()
-	eventually(t, 20*time.Second, "the membership to end", func() bool {
+	testkit.Await(t, "the membership to end", func() bool {
 		f := bob.call("chat:a", "who", nil)
 		return f.Int("count") == 1
 	})
@@ -179,7 +180,7 @@ func (l *load) more(n int64) {
 	for i := range start {
 		start[i] = l.acked[i].Load()
 	}
-	eventually(l.t, 30*time.Second, "deposits of all", func() bool {
+	testkit.Await(l.t, "deposits of all", func() bool {
 		if len(l.errs) > 0 {
 			l.t.Fatal(<-l.errs)
 		}
@@ -217,7 +218,7 @@ func TestANodeJoinsUnderLoad(t *testing.T) {
 	l.more(20)
 	late := start(t, "n3", func(c *config.Config) { c.Join = []string{nodes[0].Addrs().Gossip} })
 	nodes = append(nodes, late)
-	eventually(t, 20*time.Second, "the new node to own something", func() bool { return agreed(nodes, 3) && late.owns() > 200 })
+	testkit.Await(t, "the new node to own something", func() bool { return agreed(nodes, 3) && late.owns() > 200 })
 	l.more(20)
 	l.judge()
 	if late.core.Players.Metrics.Live() == 0 {
@@ -246,7 +247,7 @@ func TestANodeLeavesUnderLoad(t *testing.T) {
 		if err != nil {
 			t.Fatalf("it ended with %v", err)
 		}
-	case <-time.After(20 * time.Second):
+	case <-time.After(testkit.Patience):
 		t.Fatal("it does not end")
 	}
 	leftWith(t, []*running{nodes[0], nodes[2]})
@@ -306,20 +307,20 @@ func TestComingsAndGoings(t *testing.T) {
 	owning := func(n *running, min int) func() bool { return func() bool { return n.owns() >= min } }
 
 	four := add("n4")
-	eventually(t, 20*time.Second, "n4 to be given something", owning(four, 1))
+	testkit.Await(t, "n4 to be given something", owning(four, 1))
 	four.Kill() // it is taking over partitions at this moment
 	drop(four)
 	settled()
 
 	five := add("n5")
-	eventually(t, 20*time.Second, "n5 to be given something", owning(five, 1))
+	testkit.Await(t, "n5 to be given something", owning(five, 1))
 	two := nodes[1]
 	two.Kill() // it is giving partitions away at this moment
 	drop(two)
 	settled()
 
 	six := add("n6")
-	eventually(t, 20*time.Second, "n6 to be given something", owning(six, 1))
+	testkit.Await(t, "n6 to be given something", owning(six, 1))
 	three := nodes[1]
 	three.stop() // it leaves while others join
 	drop(three)
@@ -328,7 +329,7 @@ func TestComingsAndGoings(t *testing.T) {
 		t.Fatalf("n3 ended with %v", err)
 	}
 	seven := add("n7")
-	eventually(t, 20*time.Second, "n7 to be given something", owning(seven, 1))
+	testkit.Await(t, "n7 to be given something", owning(seven, 1))
 	five.stop()
 	drop(five)
 	settled()

@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"gamed/game"
 	"gamed/games"
@@ -15,6 +14,7 @@ import (
 	"gamed/internal/config"
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // startWith runs one node that also has these games.
@@ -30,7 +30,7 @@ func startWith(t *testing.T, extra ...part.Game) *running {
 	r := &running{Node: n, name: cfg.Node, done: make(chan error, 1)}
 	go func() { r.done <- n.Run(context.Background()) }()
 	t.Cleanup(func() { n.Kill(); <-r.done })
-	eventually(t, 20*time.Second, "ready", func() bool { ok, _ := n.Ready(); return ok })
+	testkit.Await(t, "ready", func() bool { ok, _ := n.Ready(); return ok })
 	return r
 }
 
@@ -171,7 +171,7 @@ func TestInventedNamesLeaveLittleBehind(t *testing.T) {
 		bad.want(protocol.CodeForbidden, "chat:"+name, "who", nil)
 		bad.want(protocol.CodeOK, "bank:", "transfer", part.NewMap().Text("to", name).Int("amount", 1).Payload())
 	}
-	eventually(t, 10*time.Second, "the money is back and the entities are gone", func() bool {
+	testkit.Await(t, "the money is back and the entities are gone", func() bool {
 		entities, _ := n.workers.Entities()
 		return entities < 2*bank.MaxOpened && bad.want(protocol.CodeOK, "bank:", "balance", nil).Int("balance") > names-2*bank.MaxOpened
 	})

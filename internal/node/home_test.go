@@ -3,9 +3,9 @@ package node
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // TestSpeakersOutliveTheRoomsHome: players talk in a room when a node is killed. It is the room's home, the players' owner, or both. The
@@ -28,7 +28,7 @@ func TestSpeakersOutliveTheRoomsHome(t *testing.T) {
 			mouth.call(1, room, "join", nil)
 			done := make(chan error, 1)
 			go func() { done <- mouth.speak(room, texts) }()
-			eventually(t, 20*time.Second, "talk", func() bool { return len(ear.said()) > texts/4 })
+			testkit.Await(t, "talk", func() bool { return len(ear.said()) > texts/4 })
 			nodes[1].Kill()
 			if err := <-done; err != nil {
 				t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // crowded returns the state of a chat room with many members whose sockets are all gone.
@@ -102,7 +103,7 @@ func TestARoomOfAHundredThousand(t *testing.T) {
 	}
 	began = time.Now()
 	heir.cluster.SetDraining(true)
-	eventually(t, 20*time.Second, "the room to be given away", func() bool {
+	testkit.Await(t, "the room to be given away", func() bool {
 		o, ok := heir.router.Table().OwnerOf(part)
 		return ok && o != heir.router.Self()
 	})

@@ -5,13 +5,13 @@ import (
 	"slices"
 	"strconv"
 	"testing"
-	"time"
 
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // TestWordsWhoseLinkBreaks: players talk in a room while the link between two nodes breaks. Everybody hears each text once, and in the
@@ -45,7 +45,7 @@ func TestWordsWhoseLinkBreaks(t *testing.T) {
 						a.Cluster().Cut(b.name, false)
 					}
 				}
-				eventually(t, 10*time.Second, "a link", func() bool {
+				testkit.Await(t, "a link", func() bool {
 					return a.router.ToNode(b.router.Self(), envelope.Pack("", &membership.Notice{Topic: "chat:nobody"})) == nil
 				})
 				for _, s := range all {
@@ -59,7 +59,7 @@ func TestWordsWhoseLinkBreaks(t *testing.T) {
 					}
 				}
 			}
-			eventually(t, 20*time.Second, "all to be heard", func() bool { return len(ear.said()) >= 2*rounds*speakers })
+			testkit.Await(t, "all to be heard", func() bool { return len(ear.said()) >= 2*rounds*speakers })
 			heard := map[string][]int64{}
 			for _, x := range ear.pushes {
 				if f := x.Payload.Fields(); x.Event == "said" {

@@ -12,29 +12,18 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"gamed/games"
 	"gamed/internal/config"
 	"gamed/internal/shard"
+	"gamed/test/testkit"
 )
 
-// TestMain checks that no goroutine is left. Those of memberlist may take some seconds, because a probe ends only with its own timeout.
-func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "4") // the parallel tests mostly wait; a flag on the command line still wins
-	code := m.Run()
-	var leak error
-	for until := time.Now().Add(10 * time.Second); code == 0 && time.Now().Before(until); {
-		if leak = goleak.Find(); leak == nil {
-			break
-		}
-	}
-	if leak != nil {
-		fmt.Fprintln(os.Stderr, leak)
-		code = 1
-	}
-	os.Exit(code)
-}
+var isStrict = flag.Bool("node.all", false, "enforce the promised times; needs an idle machine")
+
+// atMost returns the limit for a promised time. Only a run with -node.all enforces the promise itself.
+func atMost(promised time.Duration) time.Duration { return testkit.Limit(*isStrict, promised) }
+
+func TestMain(m *testing.M) { testkit.Main(m, 4) } // the parallel tests mostly wait
 
 // running is a node in a test.
 type running struct {
@@ -64,7 +53,7 @@ func startTelling(t testing.TB, name string, log slog.Handler, change func(*conf
 	cfg.Cluster = fmt.Sprintf("test-%x", crc32.ChecksumIEEE([]byte(test)))
 	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	cfg.RateLimit = 0
-	cfg.DrainTimeout = 10 * time.Second
+	cfg.DrainTimeout = testkit.Patience / 2
 	if change != nil {
 		change(&cfg)
 	}
@@ -81,7 +70,7 @@ func startTelling(t testing.TB, name string, log slog.Handler, change func(*conf
 		cancel()
 		select {
 		case <-r.done:
-		case <-time.After(20 * time.Second):
+		case <-time.After(testkit.Patience):
 			t.Errorf("node %s did not end", name)
 		}
 	})
@@ -103,7 +92,7 @@ func startCluster(t testing.TB, n int, change func(*config.Config)) []*running {
 			}
 		}))
 	}
-	eventually(t, 10*time.Second, "one table of all nodes", func() bool { return agreed(nodes, n) })
+	testkit.Await(t, "one table of all nodes", func() bool { return agreed(nodes, n) })
 	return nodes
 }
 
@@ -116,18 +105,6 @@ func agreed(nodes []*running, members int) bool {
 		}
 	}
 	return true
-}
-
-// eventually waits until ok returns true.
-func eventually(t testing.TB, limit time.Duration, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(limit)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited %v for %s", limit, what)
-		}
-		<-time.After(5 * time.Millisecond)
-	}
 }
 
 func firstCopy(t *shard.Table, part uint16) (id shard.NodeID, ok bool) {

@@ -6,6 +6,7 @@ import (
 
 	"gamed/internal/config"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 func TestPlayersAreSentAwayOnce(t *testing.T) {
@@ -39,12 +40,17 @@ func TestUnderQuorumTheMajorityKeepsItsPlayers(t *testing.T) {
 	mouth := rawDial(t, nodes[2], protocol.Hello{Name: named(t, playerKey, nodes[0], nodes[2])})
 	mouth.call(1, room, "join", nil)
 	done := make(chan error, 1)
-	go func() { done <- mouth.speak(room, 3000) }()
-	eventually(t, 20*time.Second, "talk", func() bool { return len(ear.said()) > 700 })
+	var allowed []protocol.Code
+	if !*isStrict { // the lease lasts 3 s and a call waits for 4 s, so a busy machine may take over too late
+		allowed = append(allowed, protocol.CodeUnavailable)
+	}
+	go func() { done <- mouth.speak(room, 3000, allowed...) }()
+	testkit.Await(t, "talk", func() bool { return len(ear.said()) > 700 })
 	cut(true, nodes[1:2], []*running{nodes[0], nodes[2]})
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
+	ear.say(room, "still here")
 }
 
 // TestUnderQuorumTheMinorityStops: the smaller side acknowledges nothing, is not ready and sends its players away. After the split has

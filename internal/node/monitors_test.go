@@ -12,6 +12,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // tower is a game whose players and rooms monitor others and report what they hear.
@@ -91,7 +92,7 @@ func (p *gambler) downs() (out []string) {
 func (p *gambler) told(want ...string) {
 	p.t.Helper()
 	slices.Sort(want)
-	eventually(p.t, 30*time.Second, p.Player()+" to be told", func() bool { return len(p.downs()) >= len(want) })
+	testkit.Await(p.t, p.Player()+" to be told", func() bool { return len(p.downs()) >= len(want) })
 	if got := p.downs(); !slices.Equal(got, want) {
 		p.t.Fatalf("%s was told %q, want %q", p.Player(), got, want)
 	}
@@ -166,7 +167,9 @@ func TestMonitorsOfWorkers(t *testing.T) {
 	soon := func(ends ...string) { // before the monitor would ask again by itself
 		t.Helper()
 		want = append(want, ends...)
-		eventually(t, renewed, "the end to be told", func() bool { return len(zoe.downs()) >= len(want) })
+		if !testkit.Within(renewed, func() bool { return len(zoe.downs()) >= len(want) }) {
+			t.Fatalf("after %v Zoe was told %q, want %q", renewed, zoe.downs(), want)
+		}
 		zoe.told(want...)
 	}
 	watch(there, 0)
@@ -205,7 +208,7 @@ func TestMonitorsOfWorkers(t *testing.T) {
 const renewed = 25 * time.Second
 
 func TestWhatDiesWithItsCopyIsDown(t *testing.T) {
-	nodes := startCluster(t, 4, nil)
+	nodes := startCluster(t, 5, nil) // all five vote, so any three are a majority
 	filled(t, nodes)
 	ann := dial(t, named(t, playerKey, nodes[2], nodes[3]), nodes[0])
 	zoe := dial(t, named(t, playerKey, nodes[0], nodes[1]), nodes[0])
@@ -237,7 +240,7 @@ func TestFind(t *testing.T) {
 	bob := dial(t, named(t, playerKey, nodes[1], nil), nodes[1])
 	ann.call("tower:", "find", part.NewMap().Text("player", bob.Player()))
 	ann.call("tower:", "find", part.NewMap().Text("player", "nobody"))
-	eventually(t, 10*time.Second, "the answers", func() bool { return len(ann.done()) == 2 })
+	testkit.Await(t, "the answers", func() bool { return len(ann.done()) == 2 })
 	if got := ann.done(); !slices.Equal(got, []string{"nobody not_found", bob.Player() + " ok"}) {
 		t.Errorf("told %q", got)
 	}

@@ -2,12 +2,13 @@ package node
 
 import (
 	"fmt"
+	"slices"
 	"testing"
-	"time"
 
 	"gamed/internal/config"
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // TestOrderHoldsWhileEverythingMoves: players talk without waiting for answers while partitions move to a new node and back.
@@ -30,7 +31,7 @@ func TestOrderHoldsWhileEverythingMoves(t *testing.T) {
 		go func() { done <- s.speak(fmt.Sprint("chat:", i), perRoom) }()
 	}
 	late := start(t, "n3", func(c *config.Config) { c.Join = []string{nodes[0].Addrs().Gossip} })
-	eventually(t, 20*time.Second, "the new node to own something", func() bool { return late.owns() > 0 })
+	testkit.Await(t, "the new node to own something", func() bool { return late.owns() > 0 })
 	late.stop()
 	for range rooms {
 		if err := <-done; err != nil {
@@ -46,8 +47,8 @@ func TestOrderHoldsWhileEverythingMoves(t *testing.T) {
 	}
 }
 
-// speak says the numbers up to n. At most 16 of them have no answer at a time. If the server asks to repeat one, that is an error.
-func (r *raw) speak(topic string, n int) error {
+// speak says the numbers up to n. At most 16 of them have no answer at a time. A status other than ok and allowed is an error.
+func (r *raw) speak(topic string, n int, allowed ...protocol.Code) error {
 	open, next := 0, 0
 	for next < n || open > 0 {
 		for next < n && open < 16 {
@@ -63,7 +64,7 @@ func (r *raw) speak(topic string, n int) error {
 			return fmt.Errorf("after %d: %w", next, err)
 		}
 		if p, ok := protocol.ParseReply(body); ok {
-			if p.Status != protocol.CodeOK {
+			if p.Status != protocol.CodeOK && !slices.Contains(allowed, p.Status) {
 				return fmt.Errorf("say %d: %s %s", p.Ref-100, p.Status, p.Payload)
 			}
 			open--

@@ -16,6 +16,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
+	"gamed/test/testkit"
 )
 
 // panics makes handlers panic on a node's only worker. It returns for how long each one delayed the next message, sorted.
@@ -38,7 +39,7 @@ func panics(t testing.TB, n *running, times int) (kept []time.Duration) {
 		if took := (<-next).Sub(began); n.deadLetters() > before {
 			kept = append(kept, took)
 		} else { // the node cannot serve at this moment
-			eventually(t, 10*time.Second, "the panic", func() bool { return n.deadLetters() > before })
+			testkit.Await(t, "the panic", func() bool { return n.deadLetters() > before })
 		}
 	}
 	slices.Sort(kept)
@@ -48,13 +49,16 @@ func panics(t testing.TB, n *running, times int) (kept []time.Duration) {
 func oneWorker(t testing.TB) *running {
 	t.Helper()
 	n := startTelling(t, "a", slog.NewTextHandler(io.Discard, nil), func(c *config.Config) { c.Workers = 1 })
-	eventually(t, 10*time.Second, "a table", func() bool { return n.owned() == shard.Partitions })
+	testkit.Await(t, "a table", func() bool { return n.owned() == shard.Partitions })
 	return n
 }
 
 // TestAPanicCostsOthersLittle: a handler panics. The next message waits less than a millisecond for it, although a dead letter is stored
 // and logged.
 func TestAPanicCostsOthersLittle(t *testing.T) {
+	if !*isStrict {
+		t.Skip("only with -node.all")
+	}
 	n := oneWorker(t)
 	median := time.Hour
 	for range 10 { // at least one of them should run undisturbed
@@ -89,7 +93,7 @@ func TestAStormOfPanicsIsToldInShort(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	eventually(t, 10*time.Second, "1,000 dead letters", func() bool { return n.deadLetters() == 1000 })
+	testkit.Await(t, "1,000 dead letters", func() bool { return n.deadLetters() == 1000 })
 	n.Kill()
 	<-n.done
 	if lines := strings.Count(log.String(), "a handler panicked"); lines == 0 || lines > 30 || log.Len() > lines*5000 {

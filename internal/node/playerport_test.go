@@ -23,6 +23,7 @@ import (
 	"gamed/internal/config"
 	"gamed/internal/listener"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // loginWith says HELLO with a token and returns the server's first line.
@@ -141,7 +142,7 @@ func TestPagesAndAdvertisedAddresses(t *testing.T) {
 		t.Errorf("players are told %q", addrs)
 	}
 	for _, path := range []string{"/healthz", "/gamed.js", "/duel/", "/config.json"} {
-		eventually(t, 10*time.Second, path, func() bool {
+		testkit.Await(t, path, func() bool {
 			status, body := fetch(t, nodes[0], "GET", path)
 			return status == http.StatusOK && len(body) > 0
 		})

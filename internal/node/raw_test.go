@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // raw is a connection that sends and receives frames directly, to do what package client never does.
@@ -18,23 +19,27 @@ type raw struct {
 	pushes  []protocol.Push
 }
 
-// rawDial connects to a node and says HELLO.
-func rawDial(t testing.TB, n *running, h protocol.Hello) *raw {
+// rawDial connects to a node and says HELLO. Like a client it tries again after "unavailable": a store may be slow for a moment.
+func rawDial(t testing.TB, n *running, h protocol.Hello) (r *raw) {
 	t.Helper()
-	c, err := net.DialTimeout("tcp", n.Addrs().Players, 5*time.Second)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
-	r := &raw{t: t, c: c}
 	h.V, h.HasName = protocol.Version, true
-	r.write(protocol.AppendHello(nil, h))
-	body := r.until(protocol.KindWelcome)
-	w, ok := protocol.ParseWelcome(body)
-	if !ok {
-		t.Fatalf("no welcome: %x", body)
-	}
-	r.welcome = w
+	testkit.Await(t, "a welcome", func() bool {
+		c, err := net.DialTimeout("tcp", n.Addrs().Players, testkit.Patience)
+		testkit.Must(t, err)
+		t.Cleanup(func() { _ = c.Close() })
+		r = &raw{t: t, c: c}
+		r.write(protocol.AppendHello(nil, h))
+		body, err := r.read()
+		testkit.Must(t, err)
+		if g, ok := protocol.ParseGoaway(body); ok && g.Code == protocol.CodeUnavailable {
+			return false
+		}
+		var ok bool
+		if r.welcome, ok = protocol.ParseWelcome(body); !ok {
+			t.Fatalf("no welcome: %q", body)
+		}
+		return true
+	})
 	return r
 }
 
@@ -47,7 +52,7 @@ func (r *raw) write(b []byte) {
 
 // read returns the body of the next frame.
 func (r *raw) read() ([]byte, error) {
-	_ = r.c.SetReadDeadline(time.Now().Add(15 * time.Second))
+	_ = r.c.SetReadDeadline(time.Now().Add(testkit.Patience))
 	var head [protocol.LengthSize]byte
 	if _, err := io.ReadFull(r.c, head[:]); err != nil {
 		return nil, err

@@ -2,11 +2,11 @@ package node
 
 import (
 	"testing"
-	"time"
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // deposit deposits 1 and returns the answer.
@@ -27,19 +27,19 @@ func TestACallRefusedAtTheGatewayIsNeverStale(t *testing.T) {
 				t.Fatal(err)
 			}
 			fill := envelope.Envelope{Kind: envelope.Cast, Key: playerKey("ann"), Part: shard.PartitionOf(playerKey("ann")), Topic: "echo:"}
-			eventually(t, 20*time.Second, "the mailbox is full", func() bool { return n.workers.Post(&fill) != nil })
+			testkit.Await(t, "the mailbox is full", func() bool { return n.workers.Post(&fill) != nil })
 			for ref := uint64(1); ref <= 3; ref++ {
 				if got := r.deposit(ref); got.Status != protocol.CodeBusy {
 					t.Fatalf("while it is full: %+v", got)
 				}
 			}
 			close(release)
-			eventually(t, 20*time.Second, "it is served again", func() bool { return n.workers.Post(&fill) == nil })
+			testkit.Await(t, "it is served again", func() bool { return n.workers.Post(&fill) == nil })
 		},
 	} {
 		t.Run(story, func(t *testing.T) {
 			n := start(t, "a", nil)
-			eventually(t, 20*time.Second, "ready", func() bool { ok, _ := n.Ready(); return ok })
+			testkit.Await(t, "ready", func() bool { ok, _ := n.Ready(); return ok })
 			r := rawDial(t, n, protocol.Hello{Name: "ann"})
 			refuse(t, n, r)
 			for ref := uint64(10); ref < 300; ref++ {

@@ -85,7 +85,7 @@ func TestHelloWhoseLinkBreaks(t *testing.T) {
 			}
 			welcome(m)
 		}
-		if took := time.Since(at); took > 5*time.Second {
+		if took := time.Since(at); took > atMost(5*time.Second) {
 			t.Fatalf("round %d: the last welcome after %v", round, took)
 		}
 		speaker.say(topic, "heard")

@@ -10,6 +10,7 @@ import (
 	"gamed/games/trivia"
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // TestAShowAcrossASplit: a quiz show runs when the network splits. Both sides may continue it, or none if partitions are out of reach.
@@ -39,7 +40,7 @@ func TestAShowAcrossASplit(t *testing.T) {
 				<-time.After(split)
 				cut(false, one, rest)
 				whole(t, nodes)
-				eventually(t, 20*time.Second, "the end of the show", func() bool {
+				testkit.Await(t, "the end of the show", func() bool {
 					f := players[0].call("trivia:split", "join", nil)
 					return f.Text("phase") == "over"
 				})

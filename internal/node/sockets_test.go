@@ -3,10 +3,10 @@ package node
 import (
 	"slices"
 	"testing"
-	"time"
 
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // vigil is a game that reports what it hears about sockets. A room hears of all its members, a player's own part of the player.
@@ -60,7 +60,7 @@ func TestTheEndOfASocketIsTold(t *testing.T) {
 			}
 			return out
 		}
-		eventually(t, 20*time.Second, "the room to tell", func() bool { return len(texts()) >= len(want) })
+		testkit.Await(t, "the room to tell", func() bool { return len(texts()) >= len(want) })
 		if got := texts(); !slices.Equal(got, want) {
 			t.Fatalf("the room told %q, want %q", got, want)
 		}

@@ -8,6 +8,7 @@ import (
 	"gamed/internal/config"
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // cut cuts all links between two sides, or restores them.
@@ -25,7 +26,7 @@ func playsOn(c *config.Config) { c.Policy = "available" }
 // filled waits until all nodes know that all copies are complete.
 func filled(t *testing.T, nodes []*running) {
 	t.Helper()
-	eventually(t, 20*time.Second, "copies that have everything", func() bool {
+	testkit.Await(t, "copies that have everything", func() bool {
 		for _, n := range nodes {
 			if !n.router.Table().Settled {
 				return false
@@ -40,7 +41,7 @@ func apart(t *testing.T, sides ...[]*running) {
 	t.Helper()
 	defer dumpIfFailed(t, slices.Concat(sides...))
 	for _, side := range sides {
-		eventually(t, 30*time.Second, "a table of one side alone", func() bool { return agreed(side, len(side)) })
+		testkit.Await(t, "a table of one side alone", func() bool { return agreed(side, len(side)) })
 	}
 }
 
@@ -56,7 +57,7 @@ func dumpIfFailed(t *testing.T, nodes []*running) {
 func whole(t *testing.T, nodes []*running) {
 	t.Helper()
 	defer dumpIfFailed(t, nodes)
-	eventually(t, 30*time.Second, "one table of all, not degraded", func() bool {
+	testkit.Await(t, "one table of all, not degraded", func() bool {
 		if !agreed(nodes, len(nodes)) || nodes[0].router.Table().Degraded() {
 			return false
 		}

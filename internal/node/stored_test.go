@@ -16,6 +16,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store/storetest"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // end waits until a node has ended.
@@ -23,7 +24,7 @@ func (r *running) end(t *testing.T) {
 	t.Helper()
 	select {
 	case <-r.done: // when nodes stop together, some miss the others' goodbye and report that
-	case <-time.After(20 * time.Second):
+	case <-time.After(testkit.Patience):
 		t.Fatalf("node %s did not end", r.name)
 	}
 }
@@ -35,7 +36,7 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
 	n := start(t, "n1", func(c *config.Config) { c.Store, c.Idle = url, time.Second })
-	eventually(t, 10*time.Second, "a table", func() bool { return n.router.Table().Term > 0 })
+	testkit.Await(t, "a table", func() bool { return n.router.Table().Term > 0 })
 	dan := dial(t, "dan", n)
 	dan.deposit(7)
 	_ = dan.Close()
@@ -45,9 +46,7 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 		f := part.Payload(r.Payload).Fields()
 		return r.Status, f.IntOr("balance", -1)
 	}
-	if code, balance := deposit(1); code != protocol.CodeOK || balance != 5 {
-		t.Fatalf("%s, %d", code, balance)
-	}
+	testkit.Await(t, "the first deposit", func() bool { _, balance := deposit(1); return balance == 5 })
 	if got := db.SQL(t, url, "SELECT count(DISTINCT key) FROM gamed_sections WHERE key = 'player/ann'"); got != "1" {
 		t.Errorf("the deposit was acknowledged, and the database has %s records of it", got)
 	}
@@ -55,14 +54,14 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 
 	db.Pause(t)
 	began := time.Now()
-	if code, _ := deposit(2); code != protocol.CodeUnavailable || time.Since(began) > 8*time.Second {
+	if code, _ := deposit(2); code != protocol.CodeUnavailable || time.Since(began) > atMost(8*time.Second) {
 		t.Errorf("a deposit in doubt is answered %s after %v", code, time.Since(began))
 	}
 	if code, _ := deposit(2); code != protocol.CodeUnavailable {
 		t.Errorf("sent again it is answered %s, and the database does not have it", code)
 	}
 	began = time.Now()
-	if code, _ := deposit(3); code != protocol.CodeUnavailable || time.Since(began) > time.Second {
+	if code, _ := deposit(3); code != protocol.CodeUnavailable || time.Since(began) > atMost(time.Second) {
 		t.Errorf("a deposit while the database hangs is answered %s after %v", code, time.Since(began))
 	}
 	for ref := range uint64(100) {
@@ -70,7 +69,7 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 			t.Fatalf("echo: %s", r.Status)
 		}
 	}
-	if took := time.Since(began); took > 2*time.Second {
+	if took := time.Since(began); took > atMost(2*time.Second) {
 		t.Errorf("100 echoes took %v while the database hangs", took)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
@@ -79,15 +78,15 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 		_ = c.Close()
 		t.Error("a player whose account cannot be read was given a new one")
 	}
-	eventually(t, 10*time.Second, "the node to be degraded", n.core.Degraded)
+	testkit.Await(t, "the node to be degraded", n.core.Degraded)
 	if len(n.degradedWhy()) == 0 {
 		t.Error("operators are not told")
 	}
 
 	db.Resume(t)
-	eventually(t, 20*time.Second, "the database to be used again", func() bool { return len(n.core.Keeper.Problems()) == 0 })
+	testkit.Await(t, "the database to be used again", func() bool { return len(n.core.Keeper.Problems()) == 0 })
 	for ref := range map[uint64]bool{2: true, 3: true} {
-		eventually(t, 10*time.Second, "the deposit", func() bool { code, _ := deposit(ref); return code == protocol.CodeOK })
+		testkit.Await(t, "the deposit", func() bool { code, _ := deposit(ref); return code == protocol.CodeOK })
 	}
 	if r, _ := ann.call(9, "bank:", "balance", nil); true {
 		if f := part.Payload(r.Payload).Fields(); f.Int("balance") != 15 {
@@ -96,9 +95,9 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 	}
 
 	// An idle player leaves memory. When the player comes back, the account is there.
-	eventually(t, 30*time.Second, "an idle player to leave memory", func() bool {
+	testkit.Await(t, "an idle player to leave memory", func() bool {
 		there := true
-		if err := n.workers.Do(playerKey("dan"), time.Second, func(_ *shard.Worker, e shard.Entity) { there = e != nil }); err != nil {
+		if err := n.workers.Do(playerKey("dan"), testkit.Patience, func(_ *shard.Worker, e shard.Entity) { there = e != nil }); err != nil {
 			t.Fatal(err)
 		}
 		return !there
@@ -120,7 +119,7 @@ func TestTheNextOwnerWaitsForTheStore(t *testing.T) {
 		f := part.Payload(r.Payload).Fields()
 		return r.Status, f.IntOr("balance", -1)
 	}
-	eventually(t, 20*time.Second, "the first deposit", func() bool { _, balance := deposit(1); return balance == 5 })
+	testkit.Await(t, "the first deposit", func() bool { _, balance := deposit(1); return balance == 5 })
 	db.Pause(t)
 	deposit(2)
 	nodes[1].Kill()
@@ -128,14 +127,14 @@ func TestTheNextOwnerWaitsForTheStore(t *testing.T) {
 		t.Errorf("a deposit that the database does not have is answered %s", code)
 	}
 	db.Resume(t)
-	eventually(t, 20*time.Second, "the deposit to count once", func() bool { _, balance := deposit(2); return balance == 10 })
+	testkit.Await(t, "the deposit to count once", func() bool { _, balance := deposit(2); return balance == 10 })
 }
 
 // The warning counts players who are away, too, and no rooms.
 func TestTheLastNodeWarnsOfWhatIsLost(t *testing.T) {
 	var log bytes.Buffer // slog's handler locks it
 	n := startTelling(t, "a", slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}), nil)
-	eventually(t, 10*time.Second, "a table", func() bool { return n.owned() == shard.Partitions })
+	testkit.Await(t, "a table", func() bool { return n.owned() == shard.Partitions })
 	ann, bob := dial(t, "ann", n), dial(t, "bob", n)
 	ann.deposit(1)
 	_ = ann.Close()
@@ -164,10 +163,10 @@ func TestADrainThatTimesOutWarnsOfWhatIsLost(t *testing.T) {
 	log := &logWatch{text: `(--data-dir keeps it)" node=a players=1 `}
 	a := startTelling(t, "a", slog.NewTextHandler(log, nil), func(c *config.Config) { c.Expect, c.DrainTimeout = 2, 200*time.Millisecond })
 	b := start(t, "b", func(c *config.Config) { c.Expect, c.Join = 2, []string{a.Addrs().Gossip} })
-	eventually(t, 10*time.Second, "one table", func() bool { return agreed([]*running{a, b}, 2) })
+	testkit.Await(t, "one table", func() bool { return agreed([]*running{a, b}, 2) })
 	a.cluster.Cut("b", true)
 	b.cluster.Cut("a", true)
-	eventually(t, 20*time.Second, "a to go on alone", func() bool { return a.owned() == shard.Partitions })
+	testkit.Await(t, "a to go on alone", func() bool { return a.owned() == shard.Partitions })
 	dial(t, "ann", a).deposit(1)
 	a.stop()
 	if err := <-a.done; !strings.Contains(fmt.Sprint(err), "could not be moved") || !log.seen.Load() {
@@ -182,7 +181,7 @@ func TestANodeWithAnotherStoreIsRefused(t *testing.T) {
 		n := startTelling(t, name, slog.NewTextHandler(log, nil), func(c *config.Config) {
 			c.Store, c.Join = kind, []string{first.Addrs().Gossip}
 		})
-		eventually(t, 10*time.Second, "advice in the log of "+name, log.seen.Load)
+		testkit.Await(t, "advice in the log of "+name, log.seen.Load)
 		if ready, _ := n.Ready(); ready || len(first.cluster.Members()) != 1 {
 			t.Errorf("%s: ready: %t; the members are %v", name, ready, first.cluster.Members())
 		}

@@ -10,6 +10,7 @@ import (
 
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // waiting counts the tasks that a test has started on all nodes and that wait, and lets them end.
@@ -69,15 +70,15 @@ func TestTasksWhenTheirNodeIsKilled(t *testing.T) {
 	filled(t, nodes)
 	ann := dial(t, named(t, playerKey, nodes[1], nodes[2]), nodes[0])
 	ann.call("tower:", "quick", nil)
-	eventually(t, 5*time.Second, "the task", func() bool { return slices.Equal(ann.done(), []string{"quick ok"}) })
+	testkit.Await(t, "the task", func() bool { return slices.Equal(ann.done(), []string{"quick ok"}) })
 	ann.call("tower:", "once", nil)
 	ann.call("tower:", "surely", nil)
-	eventually(t, 5*time.Second, "the tasks to begin", func() bool { return w.begun.Load() >= 2 })
+	testkit.Await(t, "the tasks to begin", func() bool { return w.begun.Load() >= 2 })
 	nodes[1].Kill()
-	eventually(t, 10*time.Second, "one to begin again", func() bool { return w.begun.Load() >= 3 })
+	testkit.Await(t, "one to begin again", func() bool { return w.begun.Load() >= 3 })
 	close(w.release)
 	want := []string{"once unavailable", "quick ok", "surely ok"}
-	eventually(t, 10*time.Second, "what became of them", func() bool { return len(ann.done()) >= len(want) })
+	testkit.Await(t, "what became of them", func() bool { return len(ann.done()) >= len(want) })
 	if got := ann.done(); !slices.Equal(got, want) {
 		t.Fatalf("told %q, want %q", got, want)
 	}
@@ -94,14 +95,14 @@ func TestTasksAcrossASplit(t *testing.T) {
 	filled(t, nodes)
 	cut(true, one, rest)
 	apart(t, one, rest)
-	eventually(t, 20*time.Second, "both sides to run it", func() bool { return w.begun.Load() >= 2 })
+	testkit.Await(t, "both sides to run it", func() bool { return w.begun.Load() >= 2 })
 	cut(false, one, rest)
 	whole(t, nodes)
 	close(w.release)
 	want := []string{"quick ok", "surely ok"}
-	eventually(t, 20*time.Second, "what became of it", func() bool { return len(ann.done()) >= 1 })
+	testkit.Await(t, "what became of it", func() bool { return len(ann.done()) >= 1 })
 	ann.call("tower:", "quick", nil)
-	eventually(t, 20*time.Second, "another", func() bool { return slices.Contains(ann.done(), "quick ok") })
+	testkit.Await(t, "another", func() bool { return slices.Contains(ann.done(), "quick ok") })
 	if got := ann.done(); !slices.Equal(got, want) {
 		t.Fatalf("told %q, want %q; begun %d times", got, want, w.begun.Load())
 	}

@@ -10,6 +10,7 @@ import (
 
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
+	"gamed/test/testkit"
 )
 
 // TestAWorkerThatDiesTooOftenDrainsTheNode: the other nodes take over what it had, nothing acknowledged is lost, and only a restart makes
@@ -26,7 +27,7 @@ func TestAWorkerThatDiesTooOftenDrainsTheNode(t *testing.T) {
 		}
 		_ = nodes[0].workers.Tell(playerKey(name), func(*shard.Worker, shard.Entity) { runtime.Goexit() })
 	}
-	eventually(t, 20*time.Second, "the node drains itself", func() bool {
+	testkit.Await(t, "the node drains itself", func() bool {
 		return nodes[0].owned() == 0 && nodes[1].owned() == shard.Partitions && !s.Live()
 	})
 	if ok, why := nodes[0].Ready(); ok {
@@ -56,7 +57,7 @@ func TestAWorkerThatDiesTooOftenDrainsTheNode(t *testing.T) {
 // TestBlockedWorkersTakeTheNodeOutOfReadiness: when the workers continue, the node becomes ready again.
 func TestBlockedWorkersTakeTheNodeOutOfReadiness(t *testing.T) {
 	n := start(t, "a", nil)
-	eventually(t, 20*time.Second, "ready", func() bool { ok, _ := n.Ready(); return ok })
+	testkit.Await(t, "ready", func() bool { ok, _ := n.Ready(); return ok })
 	d := shard.Delay{Worker: "1", Level: actor.Blocked, Was: actor.Stuck, Key: "player/ann", For: 10 * time.Second}
 	n.ops.Delayed(d)
 	if ok, why := n.Ready(); ok || len(why) != 1 || why[0] != "worker 1 has been blocked by player/ann for 10s" {
@@ -86,7 +87,7 @@ func TestDeadLettersAnswerIsBounded(t *testing.T) {
 	for range 2000 {
 		n.ops.Died(actor.DeadLetter{At: time.Now(), Key: "player/ann", Cause: strings.Repeat("c", 2<<10), Stack: strings.Repeat("s", 20<<10)})
 	}
-	eventually(t, 10*time.Second, "the node to answer", func() bool { return n.deadLetters() > 0 })
+	testkit.Await(t, "the node to answer", func() bool { return n.deadLetters() > 0 })
 	page, err := n.ops.DeadLetters(t.Context(), "a", 1000)
 	if err != nil || page.Total != 2000 || len(page.DeadLetters) < 50 || page.DeadLetters[0].Stack == "" {
 		t.Fatalf("%v: %d of %d", err, len(page.DeadLetters), page.Total)

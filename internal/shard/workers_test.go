@@ -13,6 +13,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
+	"gamed/test/testkit"
 )
 
 const waitFor = 20 * time.Second
@@ -136,7 +137,7 @@ func TestCloseDrainsAndRefuses(t *testing.T) {
 		}
 		closed := make(chan struct{})
 		go func() { ws.Close(); close(closed) }()
-		eventually(t, "Close refuses", func() bool { return errors.Is(ws.Post(message("player/new")), actor.ErrClosed) })
+		testkit.Await(t, "Close refuses", func() bool { return errors.Is(ws.Post(message("player/new")), actor.ErrClosed) })
 		select {
 		case <-closed:
 			t.Fatal("Close did not wait for what waited")

@@ -63,7 +63,7 @@ type Nodes struct {
 // Build compiles gamed into dir and returns the path of the binary. It needs the Go tool and must run inside the module's tree.
 func Build(ctx context.Context, dir string, flags ...string) (string, error) {
 	to := filepath.Join(dir, "gamed")
-	cmd := exec.CommandContext(ctx, "go", append(append([]string{"build"}, flags...), "-o", to, "gamed/cmd/gamed")...)
+	cmd := exec.CommandContext(ctx, "go", append(append([]string{"build", "-ldflags=-w"}, flags...), "-o", to, "gamed/cmd/gamed")...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build gamed: %w\n%s", err, out)
 	}

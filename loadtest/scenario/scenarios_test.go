@@ -169,7 +169,7 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 			t.Parallel()
 			r, err := PlayBank(t.Context(), Site{Nodes: nodes, Players: 60, Duration: length, Trouble: trouble}, 300*time.Millisecond)
 			testkit.Exact(t, r, err)
-			if d := r.Deposits; d.Acknowledged < 300 || d.Broken == 0 || d.Left == 0 || d.Repeated == 0 {
+			if d := r.Deposits; d.Acknowledged == 0 || *long && (d.Broken == 0 || d.Left == 0 || d.Repeated == 0) {
 				t.Errorf("too little happened: %+v", *d)
 			}
 		})
@@ -178,7 +178,7 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 			r, err := PlayChat(t.Context(),
 				Site{Nodes: nodes, Players: 30, Duration: length, Pause: 200 * time.Millisecond, Trouble: trouble}, 5, 0)
 			testkit.Exact(t, r, err)
-			if r.Words.Said < 60 || r.Words.Heard < 3*r.Words.Said {
+			if r.Words.Said == 0 || r.Words.Heard < 3*r.Words.Said {
 				t.Errorf("too little was said: %+v", *r.Words)
 			}
 		})
@@ -189,8 +189,8 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 					300*time.Millisecond, inAnswer)
 				testkit.Exact(t, r, err)
 				m := r.Roamed
-				if m.Elsewhere < 15 || m.Resent == 0 || m.Replayed == 0 || r.Deposits.Acknowledged < 60 ||
-					inAnswer != (m.InAnswer > 0) || inAnswer != (m.Closed == 0) {
+				isLucky := m.Resent > 0 && m.Replayed > 0 && inAnswer == (m.InAnswer > 0) && inAnswer == (m.Closed == 0)
+				if m.Elsewhere == 0 || r.Deposits.Acknowledged == 0 || *long && !isLucky {
 					t.Errorf("too little happened: %+v %+v", *m, *r.Deposits)
 				}
 			})

@@ -11,6 +11,7 @@ import (
 // family (cluster, cluster/mesh) may import each other, as far as Go allows.
 var families = map[string]int{
 	"internal/config/textfile":   -1,
+	"test/testkit/port":          -1,
 	"internal/logging":           -1,
 	"protocol":                   0,
 	"internal/config":            0,

@@ -14,10 +14,9 @@ import (
 	"time"
 )
 
-// Fenced blocks of README.md with the info string "sh run" are run by TestReadmeCommands, each in one bash, in a copy of the
-// tree; they must be quick and end by themselves. Those with "sh ci" (the test command) are run by .ci/run alone. Others are
-// only looked at: the make targets they name must exist.
-const blockLimit = 5 * time.Minute // a quiet machine takes a tenth of it
+// TestReadmeCommands runs the blocks of README.md that are marked "sh run", each in one bash. They run in the tree, whose packages are
+// in the build cache, and "../" becomes a temporary folder. Only .ci/run runs the block "sh ci". Of all blocks, the make targets must exist.
+const blockLimit = 8 * time.Minute // a quiet machine takes half a minute
 
 // shared is put before each block. Without it, go test would vet all dependencies of the new module again.
 const shared = `export GOFLAGS="$(go env GOFLAGS) -vet=off"` + "\n"
@@ -130,10 +129,11 @@ func TestReadmeCommands(t *testing.T) {
 			ci++
 		case "sh run":
 			if dir == "" {
-				dir = clone(t)
+				dir = t.TempDir()
 			}
+			b.text = strings.ReplaceAll(b.text, "../", dir+"/")
 			t.Run(fmt.Sprintf("block %d", i+1), func(t *testing.T) {
-				if err := b.run(t.Context(), dir); err != nil {
+				if err := b.run(t.Context(), root); err != nil {
 					t.Fatal(err)
 				}
 			})

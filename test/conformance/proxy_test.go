@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"flag"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -21,6 +20,7 @@ import (
 	"gamed/internal/auth"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
+	"gamed/test/testkit/port"
 )
 
 var isStrict = flag.Bool("proxies.all", false, "enforce the promised times; needs an idle machine")
@@ -42,10 +42,7 @@ var proxies = []proxy{
 // start runs the proxy with the file as it is shipped, but for addresses and certificates. It returns the proxy's address.
 func (p proxy) start(t *testing.T, nodes *cluster.Nodes) string {
 	t.Helper()
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	testkit.Must(t, err)
-	addr, dir := free.Addr().String(), t.TempDir()
-	testkit.Must(t, free.Close())
+	addr, dir := fmt.Sprint("127.0.0.1:", port.Free(t)), t.TempDir()
 	ca, _, err := auth.NewCA("test", time.Hour)
 	testkit.Must(t, err)
 	cert, err := ca.Server(time.Hour, "127.0.0.1")

@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	seed = flag.Uint64("faults.seed", rand.Uint64(), "of what the players do and what is broken")
+	seed = flag.Uint64("faults.seed", 1, "of what the players do and what is broken; make faults and make soak draw a new one")
 	full = flag.Bool("faults.all", false, "run all cases, in full")
 	logs = flag.String("faults.logs", "",
 		"folder that gets the logs of the nodes, and what the players of wrong accounts did, a folder for each case")

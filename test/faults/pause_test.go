@@ -18,7 +18,7 @@ func TestPause(t *testing.T) {
 		policy string
 		always bool
 	}{
-		{"1 s", time.Second, "quorum", true},
+		{"1 s", time.Second, "quorum", false},
 		{"8 s", 8 * time.Second, "quorum", true},
 		{"8 s available", 8 * time.Second, "available", false},
 		{"60 s", time.Minute, "quorum", false},

@@ -77,7 +77,7 @@ func (q *quiz) answer() {
 // result waits for the result. It must contain all answers, and come soon after the question has closed.
 func (q *quiz) result() {
 	q.t.Helper()
-	const later = 3 * time.Second
+	later := atMost(3 * time.Second)
 	select {
 	case at := <-q.results:
 		if took := at.Sub(q.asked); took < q.open || took > q.open+later {
@@ -107,7 +107,7 @@ func TestClocksThatAreWrong(t *testing.T) {
 	var shows []*quiz
 	for _, heir := range []string{"b", "c"} { // heir has the copy of the room and of the player, and takes over both
 		id := w.named("show", "a", heir, func(name string) string { return "trivia/" + name })
-		shows = append(shows, w.quiz(id, heir, 4*time.Second, w.named("ann", "a", heir, playerKey)))
+		shows = append(shows, w.quiz(id, heir, 8*time.Second, w.named("ann", "a", heir, playerKey)))
 	}
 	for _, q := range shows {
 		q.ask()

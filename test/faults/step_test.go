@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
 )
 
 // TestKillAtEachStepOfAMove lets a node join, so that partitions move. One process dies at a chosen step of these moves: a node that
@@ -55,14 +56,10 @@ func TestKillAtEachStepOfAMove(t *testing.T) {
 				if err := w.nodes.Start(ctx, "d", fault("d")); err != nil {
 					return err
 				}
-				ended, err := w.nodes.Expect(c.who)
-				if err != nil && c.who == "d" {
-					return err // it has died already
-				}
-				if err == nil {
+				if ended, err := w.nodes.Expect(c.who); err == nil { // otherwise it has died already
 					select {
 					case <-ended:
-					case <-time.After(20 * time.Second):
+					case <-time.After(testkit.Patience):
 						return fmt.Errorf("%s did not come to %s %d", c.who, c.point, c.times)
 					}
 				}

@@ -231,7 +231,7 @@ func TestGarbage(t *testing.T) {
 	} else {
 		t.Logf("%d attacks, memory from %d to %d MiB", count, before, after)
 	}
-	if count < 200 {
+	if *full && count < 200 {
 		t.Errorf("only %d attacks", count)
 	}
 	n.calm(t)

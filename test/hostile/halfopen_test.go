@@ -20,6 +20,7 @@ func TestHalfOpenClient(t *testing.T) {
 	n := start(t, "--heartbeat", heartbeat.String())
 	w := hire(t, n, 1, "chat:lobby")
 
+	last := time.Now()
 	p, wel := mustLogin(t, n.Players, "gone", "")
 	if wel.HeartbeatMS != heartbeat.Milliseconds() {
 		t.Errorf("heartbeat_ms %d", wel.HeartbeatMS)
@@ -38,7 +39,6 @@ func TestHalfOpenClient(t *testing.T) {
 	if _, err := lines.Write([]byte(`[1,{"v":1,"name":"lines"}]` + "\n")); err != nil {
 		t.Fatal(err)
 	}
-	last := time.Now()
 	check := func(who string) {
 		if d := time.Since(last); d < 2*heartbeat-200*time.Millisecond || d > atMost(2*heartbeat+2*time.Second) {
 			t.Errorf("%s: closed after %v", who, d)

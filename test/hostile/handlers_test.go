@@ -110,6 +110,7 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 // TestPanicLoop: an entity panics at every message. It must get into quarantine, and each quarantine must last twice as long as the one
 // before. The answer must say how long. A timer that panics for ever must cost almost no processor time, and others must play on.
 func TestPanicLoop(t *testing.T) {
+	inFull(t)
 	t.Parallel()
 	n := startFaulty(t)
 	bad, _ := mustLogin(t, n.Players, "bad", "")

@@ -3,11 +3,13 @@ package hostile
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"gamed/client"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // loginLimit is how long an honest login may take during an attack.
@@ -19,6 +21,7 @@ type logins struct {
 	stops []func()
 	in    chan login
 	done  chan struct{} // closed when the fields below are complete
+	begun atomic.Bool
 	ended bool
 	took  []time.Duration // time from connecting until the answer, also for failed logins
 	good  int             // number of logins within loginLimit
@@ -38,6 +41,7 @@ func newLogins(t testing.TB, n *node, visit func(n *node, name string) error) *l
 		number := 0
 		l.stops = append(l.stops, every(t, 100*time.Millisecond, func() bool {
 			number++
+			l.begun.Store(true)
 			began := time.Now()
 			err := visit(n, fmt.Sprintf("visitor-%d-%d", lane, number))
 			l.in <- login{time.Since(began), err}
@@ -54,7 +58,7 @@ func (l *logins) collect() {
 		switch {
 		case r.err != nil:
 			l.bad = append(l.bad, r.err.Error())
-		case r.took <= loginLimit:
+		case r.took <= atMost(loginLimit):
 			l.good++
 		}
 	}
@@ -73,11 +77,12 @@ func (l *logins) stop() {
 	<-l.done
 }
 
-// judge ends the logins. There must be atLeast of them, and 99 of 100 must have worked within two seconds.
+// judge ends the logins. In the long run there must be atLeast of them. 99 of 100 must have worked within two seconds.
 func (l *logins) judge(atLeast int) {
 	l.t.Helper()
+	testkit.Await(l.t, "a login", l.begun.Load)
 	l.stop()
-	if len(l.took) < atLeast {
+	if *full && len(l.took) < atLeast {
 		l.t.Fatalf("only %d logins, want %d: %q", len(l.took), atLeast, l.bad)
 	}
 	if l.good*100 < len(l.took)*99 {

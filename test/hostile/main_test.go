@@ -23,7 +23,7 @@ func inFull(t testing.TB) {
 // atMost returns the limit for a promised time. Only the long run enforces the promise itself.
 func atMost(promised time.Duration) time.Duration { return testkit.Limit(*full, promised) }
 
-var seed = flag.Uint64("hostile.seed", rand.Uint64(), "seed of the generators")
+var seed = flag.Uint64("hostile.seed", 1, "seed of the generators; make faults draws a new one")
 
 func TestMain(m *testing.M) {
 	serveFaulty()

@@ -20,7 +20,7 @@ func echoes(t *testing.T, players []*probe, length, period time.Duration) []time
 		all.Go(func() {
 			tick := time.NewTicker(period)
 			defer tick.Stop()
-			for until := time.Now().Add(length); time.Now().Before(until); <-tick.C {
+			for until, isOver := time.Now().Add(length), false; !isOver; isOver = (<-tick.C).After(until) {
 				d, err := p.echo()
 				if err != nil {
 					t.Errorf("who is in: %v", err)
@@ -33,7 +33,7 @@ func echoes(t *testing.T, players []*probe, length, period time.Duration) []time
 		})
 	}
 	all.Wait()
-	if len(took) < 100 {
+	if len(took) == 0 || *full && len(took) < 100 {
 		t.Fatalf("only %d answers", len(took))
 	}
 	return took

@@ -34,16 +34,16 @@ import (
 	"gamed/loadtest/report"
 )
 
-// Patience limits every wait that has no limit of its own.
-const Patience = 15 * time.Second
+// Patience limits every wait that has no limit of its own. Only a test that fails waits so long.
+const Patience = time.Minute
 
 // Limit returns the limit for a time that gamed promises. isStrict says that the machine is idle, as for `make faults`. Otherwise other
-// work may delay any process, so the limit is wider by Patience. It then finds only what hangs.
+// work may delay any process, so the limit is wider by 15 s. It then finds only what hangs.
 func Limit(isStrict bool, promised time.Duration) time.Duration {
 	if isStrict {
 		return promised
 	}
-	return promised + Patience
+	return promised + 15*time.Second
 }
 
 // folder has the binary that all tests of this process use. Only Main sets it.
@@ -60,10 +60,22 @@ func Main(m *testing.M, parallel int) {
 	if err != nil {
 		log.Fatal(err)
 	}
-	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
-		_ = os.RemoveAll(folder) // the system removes what is left
-		os.Exit(code)
-	}))
+	code := Run(m)
+	_ = os.RemoveAll(folder) // the system removes what is left
+	os.Exit(code)
+}
+
+// Run runs the tests of a package, and fails them if they leave a goroutine behind. It waits for goroutines to end, because a probe of
+// memberlist ends only with its own timeout.
+func Run(m *testing.M) (exitCode int) {
+	if code := m.Run(); code != 0 {
+		return code
+	}
+	if err := cluster.Poll(context.Background(), Patience, func() error { return goleak.Find() }); err != nil {
+		log.Print(err)
+		return 1
+	}
+	return 0
 }
 
 // TakeTurn waits until no other test process of this user has the turn, and takes it. The turn ends with the process, even if that

@@ -16,6 +16,8 @@ import (
 	"gamed/internal/cli"
 
 	"github.com/chromedp/chromedp"
+
+	"gamed/test/testkit"
 )
 
 // visitor is a person at the quiz page: a headless Chromium with the size of a phone.
@@ -145,7 +147,7 @@ func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 			t.Logf("the demo:\n%s", tm.out.String())
 		}
 	})
-	await(t, "the page's address", tm.has("in your browser: http"))
+	testkit.Await(t, "the page's address", tm.has("in your browser: http"))
 	v := visit(t, regexp.MustCompile(`in your browser: (\S+)`).FindStringSubmatch(tm.out.String())[1], 390, 844)
 	v.listen()
 	v.until("document.fonts.status == 'loaded' && document.querySelector('#rivals').innerText == '24'")

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"gamed/test/testkit"
 )
 
 // demoing runs `gamed demo`. Lines that are written to in are commands at its prompt.
@@ -31,30 +33,30 @@ func TestDemoPlaysOnThroughKillAddAndDrain(t *testing.T) {
 			t.Logf("output:\n%s\nlog:\n%s", tm.out.String(), tm.err.String())
 		}
 	}()
-	await(t, "the nodes", tm.has("3 nodes ready"))
-	await(t, "a question", tm.has("Question 1 of 3"))
-	await(t, "a result", tm.has("Still in:"))
+	testkit.Await(t, "the nodes", tm.has("3 nodes ready"))
+	testkit.Await(t, "a question", tm.has("Question 1 of 3"))
+	testkit.Await(t, "a result", tm.has("Still in:"))
 	say(t, in, "kill 2")
-	await(t, "who took over", tm.has("its partitions went to: demo-1 "))
-	await(t, "bots back after the kill", tm.has("all bots were connected again after"))
-	await(t, "the outcome", tm.has("are connected to another, 0 lost their session"))
+	testkit.Await(t, "who took over", tm.has("its partitions went to: demo-1 "))
+	testkit.Await(t, "bots back after the kill", tm.has("all bots were connected again after"))
+	testkit.Await(t, "the outcome", tm.has("are connected to another, 0 lost their session"))
 	say(t, in, "kill 2")
-	await(t, "the refusal", tm.has("node 2 is killed already"))
-	await(t, "what is degraded", tm.has("the cluster is degraded while node 2 is missing"))
+	testkit.Await(t, "the refusal", tm.has("node 2 is killed already"))
+	testkit.Await(t, "what is degraded", tm.has("the cluster is degraded while node 2 is missing"))
 	say(t, in, "forget 2")
-	await(t, "the forgotten node", tm.has("nobody waited for node 2 any more after"))
+	testkit.Await(t, "the forgotten node", tm.has("nobody waited for node 2 any more after"))
 	say(t, in, "forget 1")
-	await(t, "the refusal", tm.has("node 1 runs: drain 1, or kill 1"))
+	testkit.Await(t, "the refusal", tm.has("node 1 runs: drain 1, or kill 1"))
 	say(t, in, "add")
-	await(t, "a fourth node", tm.has("node 4 owned"))
+	testkit.Await(t, "a fourth node", tm.has("node 4 owned"))
 	say(t, in, "drain 3")
-	await(t, "bots back after the drain", tm.has("all bots were connected elsewhere after"))
+	testkit.Await(t, "bots back after the drain", tm.has("all bots were connected elsewhere after"))
 	say(t, in, "status")
-	await(t, "the status", tm.has("bots: 12 of 12 connected"))
+	testkit.Await(t, "the status", tm.has("bots: 12 of 12 connected"))
 	say(t, in, "nonsense")
-	await(t, "help", tm.has("help lists them"))
+	testkit.Await(t, "help", tm.has("help lists them"))
 	shows := strings.Count(tm.out.String(), "The show is over")
-	await(t, "another show", func() bool { return strings.Count(tm.out.String(), "The show is over") > shows })
+	testkit.Await(t, "another show", func() bool { return strings.Count(tm.out.String(), "The show is over") > shows })
 	say(t, in, "quit")
 	if c := <-code; c != exitOK {
 		t.Errorf("exit code %d", c)
@@ -73,16 +75,16 @@ func TestDemoSplitsAndHeals(t *testing.T) {
 			t.Logf("output:\n%s\nlog:\n%s", tm.out.String(), tm.err.String())
 		}
 	}()
-	await(t, "the nodes", tm.has("3 nodes ready"))
+	testkit.Await(t, "the nodes", tm.has("3 nodes ready"))
 	say(t, in, "split 1|23")
-	await(t, "a table of each side", tm.has("2 3 had a table of its own after"))
-	await(t, "what the sides serve", func() bool {
+	testkit.Await(t, "a table of each side", tm.has("2 3 had a table of its own after"))
+	testkit.Await(t, "what the sides serve", func() bool {
 		return strings.Count(tm.out.String(), "taken over from copies") == 2 && strings.Count(tm.out.String(), "it says that it is degraded") == 2
 	})
 	say(t, in, "heal")
-	await(t, "who is away", tm.has("every partition had a copy, no running node was missing after"))
-	await(t, "one table", tm.has("one table was in force on all, one owner for each partition after"))
-	await(t, "the outcome", tm.has("in all: "))
+	testkit.Await(t, "who is away", tm.has("every partition had a copy, no running node was missing after"))
+	testkit.Await(t, "one table", tm.has("one table was in force on all, one owner for each partition after"))
+	testkit.Await(t, "the outcome", tm.has("in all: "))
 	say(t, in, "quit")
 	if c := <-code; c != exitOK {
 		t.Errorf("exit code %d", c)

@@ -2,6 +2,7 @@ package stock
 
 import (
 	"bytes"
+	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +15,8 @@ import (
 	"gamed/client"
 	"gamed/test/testkit"
 )
+
+var isStrict = flag.Bool("stock.all", false, "enforce the promised times; needs an idle machine")
 
 // background runs a program until the test ends, and returns its output.
 func background(t *testing.T, dir, program string, args ...string) *buffer {
@@ -37,11 +40,14 @@ func background(t *testing.T, dir, program string, args ...string) *buffer {
 func printed(t *testing.T, out *buffer, pattern string) string {
 	t.Helper()
 	re := regexp.MustCompile(pattern)
-	await(t, pattern, func() bool { return re.MatchString(out.String()) })
+	testkit.Await(t, pattern, func() bool { return re.MatchString(out.String()) })
 	return re.FindStringSubmatch(out.String())[1]
 }
 
 func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it only watches other processes")
+	}
 	dir := filepath.Join(t.TempDir(), "duel")
 	for _, want := range []int{exitOK, exitUsage} { // the second time it must not overwrite
 		if code, _, errs := gamed(t, "new", dir, "--source", "../../.."); code != want {
@@ -62,7 +68,8 @@ func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
 		os.WriteFile(filepath.Join(dir, "game.go"), bytes.Replace(b, []byte(old), []byte(text), 1), 0o644)
 	}
 	edit("toWin = 10", "toWin = 20_000")
-	for _, args := range [][]string{{"test", "-vet=off"}, {"build", "-ldflags=-w"}} {
+	// The build cache has the checkout's packages. README's commands build the copy.
+	for _, args := range [][]string{{"mod", "edit", "-replace", "gamed=" + checkout}, {"test", "-vet=off"}, {"build", "-ldflags=-w"}} {
 		cmd := exec.CommandContext(t.Context(), "go", args...)
 		cmd.Dir = dir
 		if out, err := cmd.CombinedOutput(); err != nil {
@@ -100,7 +107,7 @@ func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
 	if got := pressUntil("the new code runs"); got != "new code" || ann.Stats().Sessions != 1 {
 		t.Errorf("answered %q in session %d", got, ann.Stats().Sessions)
 	}
-	if longest > 2500*time.Millisecond { // a second, and a margin for a busy machine. A lost call is sent again after 3 s, and must not pass
+	if longest > testkit.Limit(*isStrict, 2500*time.Millisecond) { // the compiler runs meanwhile. A lost call is sent again after 3 s
 		t.Errorf("a press waited %v: players should resume within a second", longest)
 	}
 	t.Logf("the longest of %d presses took %v\n%s", presses, longest, out)

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"gamed/test/testkit"
 )
 
 func TestShowFiles(t *testing.T) {
@@ -59,8 +61,8 @@ func TestShowRunHostsAShow(t *testing.T) {
 	t.Parallel()
 	a := oneNode(t)
 	file := filepath.Join(t.TempDir(), "show.json")
-	if err := os.WriteFile(file, []byte(`{"questions":[{"text":"First?","choices":["yes","no"],"answer":0,"seconds":1},
-		{"text":"Second?","choices":["yes","no"],"answer":1,"seconds":1}],"prize":10,"pause":0.1}`), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(`{"questions":[{"text":"First?","choices":["yes","no"],"answer":0,"seconds":5},
+		{"text":"Second?","choices":["yes","no"],"answer":1,"seconds":5}],"prize":10,"pause":0.1}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	ann := newTerminal()
@@ -74,15 +76,15 @@ func TestShowRunHostsAShow(t *testing.T) {
 	go func() {
 		hosted <- host.run("show", "run", "--addr", a.Players, "friday", file, "--wait-players", "1", "--prize", "100", "-o", "json")
 	}()
-	await(t, "the first question", ann.has("First?"))
+	testkit.Await(t, "the first question", ann.has("First?"))
 	say(t, in, "answer 1")
-	await(t, "the second question", ann.has("Second?"))
+	testkit.Await(t, "the second question", ann.has("Second?"))
 	say(t, in, "answer 2")
 	if code := <-hosted; code != exitOK {
 		t.Errorf("show run: exit code %d: %s", code, host.err.String())
 	}
 	say(t, in, "balance")
-	await(t, "the prize", ann.has(`{"balance":100}`))
+	testkit.Await(t, "the prize", ann.has(`{"balance":100}`))
 	say(t, in, "bye")
 	if code := <-played; code != exitOK {
 		t.Errorf("play: exit code %d: %s", code, ann.err.String())

@@ -1,6 +1,7 @@
 package stock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -162,7 +163,7 @@ func (h *host) lobby(ctx context.Context) error {
 	for h.wait > 0 {
 		p, err := c.Join(ctx, h.topic)
 		if err != nil {
-			return fmt.Errorf("look into the lobby of %s: %w", h.topic, err)
+			return fmt.Errorf("look into the lobby of %s: %w", h.topic, cmp.Or(context.Cause(ctx), err))
 		}
 		f := p.Fields()
 		players := f.Int("players") - 1 // without the host itself

@@ -3,7 +3,6 @@ package stock
 import (
 	"bytes"
 	"flag"
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -12,8 +11,6 @@ import (
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
-
-	"go.uber.org/goleak"
 
 	"gamed/internal/cli"
 	"gamed/loadtest/cluster"
@@ -45,13 +42,11 @@ func newTerminal() *terminal {
 
 func (t *terminal) run(args ...string) int { return cli.Run(args, &t.Env) }
 
-func await(t *testing.T, what string, cond func() bool) { t.Helper(); testkit.Await(t, what, cond) }
-
 // oneNode runs a node until the test ends.
 func oneNode(t *testing.T) *cluster.Process {
 	t.Helper()
 	p := testkit.Serve(t, exec.Command("gamed"))
-	await(t, "the node", func() bool { return newTerminal().run("health", "--admin", p.Admin) == exitOK })
+	testkit.Await(t, "the node", func() bool { return newTerminal().run("health", "--admin", p.Admin) == exitOK })
 	return p
 }
 
@@ -85,12 +80,7 @@ type leakChecked struct{ *testing.M }
 
 func (m leakChecked) Run() int {
 	_ = flag.Set("test.parallel", "8") // the parallel tests mostly wait; a flag on the command line still wins
-	code := m.M.Run()
-	if err := goleak.Find(); err != nil && code == 0 {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	return code
+	return testkit.Run(m.M)
 }
 
 // buffer is an io.Writer that may be read while it is written.

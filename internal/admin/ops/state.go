@@ -3,6 +3,7 @@ package ops
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -54,6 +55,9 @@ func (s *Service) look(ctx context.Context, key string, ifRunning func(shard.Ent
 	}
 	if !isInMemory && s.core.Keeper != nil {
 		sections, err = s.core.Keeper.Read(ctx, key)
+	}
+	if errors.As(err, new(*store.DamagedError)) {
+		return nil, fmt.Errorf("%w: %w", admin.ErrConflict, err)
 	}
 	return sections, unavailable(err)
 }

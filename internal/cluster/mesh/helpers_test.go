@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"gamed/internal/envelope"
+	"gamed/test/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -128,18 +129,6 @@ func know(nodes ...*node) {
 	}
 }
 
-// await waits until cond is true, or fails.
-func await(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(15 * time.Second)
-	for !cond() {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited too long: %s", what)
-		}
-		<-time.After(2 * time.Millisecond)
-	}
-}
-
 func (n *node) up(peer NodeID) bool {
 	for _, p := range n.Peers() {
 		if p.ID == peer {
@@ -155,7 +144,7 @@ func awaitLinks(t testing.TB, nodes ...*node) {
 	for _, a := range nodes {
 		for _, b := range nodes {
 			if a != b {
-				await(t, fmt.Sprintf("%s linked to %s; log:\n%s", a.self(), b.self(), a.logged()), func() bool {
+				testkit.Await(t, fmt.Sprintf("%s linked to %s; log:\n%s", a.self(), b.self(), a.logged()), func() bool {
 					return a.up(b.self()) && a.counted("up "+b.self().String()) > 0
 				})
 			}

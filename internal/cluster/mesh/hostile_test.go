@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/test/testkit"
 )
 
 // TestRefusals: every kind of refusal names its reason, and is counted and reported once on each side. Other links are not affected.
@@ -39,17 +40,15 @@ func TestRefusals(t *testing.T) {
 					t.Fatalf("answer %v, want %s", err, c.want)
 				}
 			} else {
-				await(t, "several refusals of the dialer", func() bool {
+				testkit.Await(t, "several refusals of the dialer", func() bool {
 					return m.refusals("peer", c.want) >= 3 && m.wasRefused("true "+c.want.String())
 				})
 				if n := strings.Count(m.logged(), "mesh hello refused by the peer"); n != 1 {
 					t.Errorf("the dialer told it %d times:\n%s", n, m.logged())
 				}
-				if p := m.Peers()[0]; p.Up || !strings.Contains(p.DialError, c.want.String()) {
-					t.Errorf("peer %+v", p)
-				}
+				testkit.Await(t, "the reason", func() bool { p := m.Peers()[0]; return !p.Up && strings.Contains(p.DialError, c.want.String()) })
 			}
-			await(t, "refusal told by the acceptor", func() bool { return z.wasRefused("false " + c.want.String()) })
+			testkit.Await(t, "refusal told by the acceptor", func() bool { return z.wasRefused("false " + c.want.String()) })
 			if n := strings.Count(z.logged(), "mesh hello refused"); n != 1 {
 				t.Errorf("the acceptor told it %d times:\n%s", n, z.logged())
 			}
@@ -147,9 +146,12 @@ func intruder(t *testing.T, n *node, self NodeID, seq uint64) (lanes [2]net.Conn
 		}
 		lanes[lane] = c
 	}
-	await(t, "link", func() bool { return n.up(self) })
+	testkit.Await(t, "link", func() bool { return n.up(self) })
 	return lanes
 }
+
+// patient keeps the link of an intruder, which answers no pings.
+func patient(o *Options) { o.Heartbeat = time.Minute }
 
 // TestBadFrames: a malformed frame immediately ends the link that it came on, and nothing else.
 func TestBadFrames(t *testing.T) {
@@ -181,7 +183,7 @@ func TestBadFrames(t *testing.T) {
 			if _, err := lanes[lane].Write(append(good, frame...)); err != nil {
 				t.Fatal(err)
 			}
-			await(t, name+" ends the link", func() bool { return z.counted("down") == downs+1 })
+			testkit.Await(t, name+" ends the link", func() bool { return z.counted("down") == downs+1 })
 			if h := z.history(); h[len(h)-1] != "down "+self.String()+" bad_frame" {
 				t.Errorf("%s on %s: %s", name, lane, h[len(h)-1])
 			}
@@ -205,14 +207,14 @@ func TestBadFrames(t *testing.T) {
 
 // TestUnknownKindsAreSkipped: messages of a newer version are counted, and the link carries on.
 func TestUnknownKindsAreSkipped(t *testing.T) {
-	z := start(t, id("z", 2), nil)
+	z := start(t, id("z", 2), patient)
 	lanes := intruder(t, z, id("m", 9), 1)
 	before := envelope.UnknownKinds.Load()
 	frames := append(framed([]byte{frameUnknown, 0x90}), framed([]byte{0x96, 0xcc, 0xff, 0, 0, 0, 0xa0, 0xc4, 0})...)
 	if _, err := lanes[Data].Write(must(appendEnvelope(frames, text(1, "after")))); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "the message behind them", func() bool { return len(z.messages()) == 1 })
+	testkit.Await(t, "the message behind them", func() bool { return len(z.messages()) == 1 })
 	if n := envelope.UnknownKinds.Load() - before; n != 2 || z.counted("down") > 0 {
 		t.Errorf("%d are counted, want 2; history: %v", n, z.history())
 	}
@@ -220,14 +222,14 @@ func TestUnknownKindsAreSkipped(t *testing.T) {
 
 // TestTruncated: a frame that is never completed is not delivered.
 func TestTruncated(t *testing.T) {
-	z := start(t, id("z", 2), nil)
+	z := start(t, id("z", 2), patient)
 	lanes := intruder(t, z, id("m", 9), 1)
 	frame := must(appendEnvelope(nil, text(1, strings.Repeat("x", 1000))))
 	if _, err := lanes[Data].Write(frame[:len(frame)-1]); err != nil {
 		t.Fatal(err)
 	}
 	_ = lanes[Data].Close()
-	await(t, "end", func() bool { return z.counted("down "+id("m", 9).String()) == 1 })
+	testkit.Await(t, "end", func() bool { return z.counted("down "+id("m", 9).String()) == 1 })
 	if len(z.messages()) != 0 {
 		t.Errorf("delivered %v", z.messages())
 	}
@@ -235,7 +237,7 @@ func TestTruncated(t *testing.T) {
 
 // TestLengthAloneTakesNoMemory announces a frame of the largest length a thousand times, and sends no bytes after it.
 func TestLengthAloneTakesNoMemory(t *testing.T) {
-	z := start(t, id("z", 2), nil)
+	z := start(t, id("z", 2), patient)
 	lanes := intruder(t, z, id("m", 9), 1)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -243,7 +245,7 @@ func TestLengthAloneTakesNoMemory(t *testing.T) {
 	if _, err := lanes[Data].Write(binary.BigEndian.AppendUint32(nil, envelope.MaxSize)); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "read", func() bool { v, _ := z.metric("reads_total", "m", "data"); return v > v0 })
+	testkit.Await(t, "read", func() bool { v, _ := z.metric("reads_total", "m", "data"); return v > v0 })
 	runtime.ReadMemStats(&after)
 	if grew := after.TotalAlloc - before.TotalAlloc; grew > envelope.MaxSize/2 {
 		t.Errorf("%d bytes allocated for a length", grew)
@@ -252,7 +254,7 @@ func TestLengthAloneTakesNoMemory(t *testing.T) {
 
 // TestSplitFrames: frames may arrive in pieces of any size.
 func TestSplitFrames(t *testing.T) {
-	z := start(t, id("z", 2), nil)
+	z := start(t, id("z", 2), patient)
 	lanes := intruder(t, z, id("m", 9), 1)
 	var stream []byte
 	sizes := []int{0, 1, 100, 60000, 65536, 200000, 3, 1 << 20, 5}
@@ -266,7 +268,7 @@ func TestSplitFrames(t *testing.T) {
 		}
 		stream = stream[n:]
 	}
-	await(t, "all", func() bool { return len(z.messages()) == len(sizes) })
+	testkit.Await(t, "all", func() bool { return len(z.messages()) == len(sizes) })
 	for i, m := range z.messages() {
 		if m.ref != uint64(i+1) || m.text != strings.Repeat(fmt.Sprint(i), sizes[i]) {
 			t.Errorf("message %d: ref %d, %d bytes", i, m.ref, len(m.text))
@@ -288,7 +290,7 @@ func TestCrowd(t *testing.T) {
 	know(a, z)
 	awaitLinks(t, a, z)
 	for _, n := range []*node{a, z} {
-		await(t, "the oldest make room", func() bool { return n.refusals("us", RefusedCrowded) >= maxGreets+20-maxGreetsPerAddr })
+		testkit.Await(t, "the oldest make room", func() bool { return n.refusals("us", RefusedCrowded) >= maxGreets+20-maxGreetsPerAddr })
 	}
 }
 
@@ -300,12 +302,12 @@ func TestRebirth(t *testing.T) {
 	awaitLinks(t, a, old)
 	reborn := start(t, id("z", 3), nil)
 	reborn.SetPeers([]Peer{a.peerOf()})
-	await(t, "refused while the first lives", func() bool { return reborn.wasRefused("true name_taken") })
+	testkit.Await(t, "refused while the first lives", func() bool { return reborn.wasRefused("true name_taken") })
 	if !a.up(old.self()) || a.counted("down") > 0 {
 		t.Fatalf("the living node was thrown out: %v", a.history())
 	}
 	a.SetPeers([]Peer{reborn.peerOf()})
-	await(t, "replaced", func() bool { return a.up(reborn.self()) && a.counted("up "+reborn.self().String()) == 1 })
+	testkit.Await(t, "replaced", func() bool { return a.up(reborn.self()) && a.counted("up "+reborn.self().String()) == 1 })
 	if h := a.history(); h[1] != "down "+old.self().String()+" replaced" {
 		t.Errorf("history %v", h)
 	}
@@ -316,5 +318,5 @@ func TestRebirth(t *testing.T) {
 	reborn.stop()
 	third := start(t, id("z", 4), nil)
 	third.SetPeers([]Peer{a.peerOf()})
-	await(t, "the third life is linked although nobody told", func() bool { return a.up(third.self()) })
+	testkit.Await(t, "the third life is linked although nobody told", func() bool { return a.up(third.self()) })
 }

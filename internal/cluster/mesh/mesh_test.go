@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/test/testkit"
 )
 
 func greeting(self, to NodeID, lane Lane, seq uint64) *hello {
@@ -26,15 +27,15 @@ func TestTwo(t *testing.T) {
 	if err := z.SendControl(a.self(), text(2, "control")); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "messages", func() bool { return len(a.messages()) == 1 && len(z.messages()) == 1 })
+	testkit.Await(t, "messages", func() bool { return len(a.messages()) == 1 && len(z.messages()) == 1 })
 	if got, want := z.messages()[0], (message{a.self(), Data, 1, "data"}); got != want {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	if got, want := a.messages()[0], (message{z.self(), Control, 2, "control"}); got != want {
 		t.Errorf("got %v, want %v", got, want)
 	}
-	await(t, "state", func() bool { return z.stateOf(a.self()) == "state of a" })
-	await(t, "a round trip", func() bool { return a.Peers()[0].RTT > 0 })
+	testkit.Await(t, "state", func() bool { return z.stateOf(a.self()) == "state of a" })
+	testkit.Await(t, "a round trip", func() bool { return a.Peers()[0].RTT > 0 })
 	if p := a.Peers()[0]; p.ID != z.self() || p.Addr != z.addr || !p.Up || p.Wire != 1 || time.Since(p.Since) > time.Minute ||
 		p.DialError != "" {
 		t.Errorf("peer %+v", p)
@@ -51,9 +52,9 @@ func TestTwo(t *testing.T) {
 	if err := a.Send(z.self(), text(3, strings.Repeat("x", envelope.MaxSize-1000))); err != nil {
 		t.Errorf("Send of the most: %v", err)
 	}
-	await(t, "the largest message", func() bool { return len(z.messages()) == 2 })
+	testkit.Await(t, "the largest message", func() bool { return len(z.messages()) == 2 })
 	z.stop()
-	await(t, "the end", func() bool { return a.counted("down") == 1 })
+	testkit.Await(t, "the end", func() bool { return a.counted("down") == 1 })
 	if v, _ := a.metric("link_up", "z"); v != 0 {
 		t.Error("link_up is 1 after the end")
 	}
@@ -67,10 +68,10 @@ func TestThreeAndLeaving(t *testing.T) {
 		t.Error("no series for a peer")
 	}
 	a.SetPeers([]Peer{b.peerOf()})
-	await(t, "unwanted link ended", func() bool { return a.counted("down "+c.self().String()+" unwanted") == 1 })
-	await(t, "c comes again by itself", func() bool { return a.counted("up "+c.self().String()) == 2 })
+	testkit.Await(t, "unwanted link ended", func() bool { return a.counted("down "+c.self().String()+" unwanted") == 1 })
+	testkit.Await(t, "c comes again by itself", func() bool { return a.counted("up "+c.self().String()) == 2 })
 	c.stop()
-	await(t, "c is gone", func() bool { return len(a.Peers()) == 1 })
+	testkit.Await(t, "c is gone", func() bool { return len(a.Peers()) == 1 })
 	if _, found := a.metric("frames_total", "c"); found {
 		t.Error("series of a peer that is gone")
 	}
@@ -107,7 +108,7 @@ func TestDialStorm(t *testing.T) {
 			}
 		}
 		for _, n := range nodes {
-			await(t, "a message of each", func() bool { return len(n.messages()) == len(nodes)-1 })
+			testkit.Await(t, "a message of each", func() bool { return len(n.messages()) == len(nodes)-1 })
 			if n.counted("up") != len(nodes)-1 || n.counted("down") != 0 {
 				t.Errorf("round %d, %s flapped: %v\n%s", round, n.self(), n.history(), n.logged())
 			}
@@ -135,7 +136,7 @@ func TestOrder(t *testing.T) {
 			}
 			for i := range each {
 				e := text(uint64(i+1), fmt.Sprint(s))
-				await(t, "room in the queue", func() bool {
+				testkit.Await(t, "room in the queue", func() bool {
 					err := send(z.self(), e)
 					if err != nil && err != ErrBusy {
 						t.Error(err)
@@ -147,7 +148,7 @@ func TestOrder(t *testing.T) {
 		})
 	}
 	tasks.Wait()
-	await(t, "all", func() bool { return len(z.messages()) == senders*each })
+	testkit.Await(t, "all", func() bool { return len(z.messages()) == senders*each })
 	last := map[string]uint64{}
 	for _, m := range z.messages() {
 		if m.ref != last[m.text]+1 {
@@ -155,12 +156,11 @@ func TestOrder(t *testing.T) {
 		}
 		last[m.text] = m.ref
 	}
-	if v, _ := z.metric("frames_total", "a", "in"); v != senders*each {
-		t.Errorf("frames_total in: %v", v)
-	}
-	if v, _ := a.metric("frames_total", "z", "out"); v != senders*each {
-		t.Errorf("frames_total out: %v", v)
-	}
+	testkit.Await(t, "all frames to be counted on both sides", func() bool {
+		in, _ := z.metric("frames_total", "a", "in")
+		out, _ := a.metric("frames_total", "z", "out")
+		return in == senders*each && out == senders*each
+	})
 }
 
 // TestRelink: links end again and again under load. Envelopes must never arrive out of order or twice, whatever link they used. They must
@@ -191,9 +191,9 @@ func TestRelink(t *testing.T) {
 	a := start(t, id("a", 1), nil)
 	know(a, z)
 	awaitFor := func() { // waits for an envelope of the new link: those of the old one may still be read
-		await(t, "link", func() bool { return a.up(z.self()) && z.up(a.self()) })
+		testkit.Await(t, "link", func() bool { return a.up(z.self()) && z.up(a.self()) })
 		before := count2(&mu, &count)
-		await(t, "traffic", func() bool { return count2(&mu, &count) > before+1000 })
+		testkit.Await(t, "traffic", func() bool { return count2(&mu, &count) > before+1000 })
 	}
 	done := make(chan struct{})
 	var tasks sync.WaitGroup
@@ -226,7 +226,7 @@ func TestRelink(t *testing.T) {
 	awaitFor()
 	close(done)
 	tasks.Wait()
-	await(t, "all links to be counted", func() bool { // the last link is counted a moment after it is up
+	testkit.Await(t, "all links to be counted", func() bool { // the last link is counted a moment after it is up
 		v, _ := a.metric("links_opened_total")
 		return v >= 10
 	})
@@ -290,11 +290,11 @@ func TestQueueFull(t *testing.T) {
 	if err := a.SendControl(z.self(), text(1, "control")); err != nil {
 		t.Errorf("control lane: %v", err)
 	}
-	await(t, "control overtakes", func() bool { return len(z.messages()) == 1 })
+	testkit.Await(t, "control overtakes", func() bool { return len(z.messages()) == 1 })
 	for range sent {
 		hold <- struct{}{}
 	}
-	await(t, "all", func() bool { mu.Lock(); defer mu.Unlock(); return len(got) == sent })
+	testkit.Await(t, "all", func() bool { mu.Lock(); defer mu.Unlock(); return len(got) == sent })
 	if !slices.IsSorted(got) {
 		t.Error("out of order")
 	}
@@ -323,7 +323,7 @@ func TestBatchEnd(t *testing.T) {
 		}
 	}
 	a.Flush()
-	await(t, "all", func() bool { mu.Lock(); defer mu.Unlock(); return frames == 1000 && open == 0 })
+	testkit.Await(t, "all", func() bool { mu.Lock(); defer mu.Unlock(); return frames == 1000 && open == 0 })
 	if ends == 0 || ends > 500 {
 		t.Errorf("%d batches for 1,000 frames sent at once", ends)
 	}
@@ -334,11 +334,11 @@ func TestCut(t *testing.T) {
 	know(a, z)
 	awaitLinks(t, a, z)
 	a.Cut("z", true)
-	await(t, "ended on both sides", func() bool { return a.counted("down") == 1 && z.counted("down") == 1 })
+	testkit.Await(t, "ended on both sides", func() bool { return a.counted("down") == 1 && z.counted("down") == 1 })
 	if !slices.Contains(a.history(), "down "+z.self().String()+" cut") {
 		t.Errorf("history %v", a.history())
 	}
-	await(t, "z is refused", func() bool { return a.refusals("us", RefusedCut) > 0 })
+	testkit.Await(t, "z is refused", func() bool { return a.refusals("us", RefusedCut) > 0 })
 	if a.counted("up") != 1 {
 		t.Errorf("linked while cut: %v", a.history())
 	}

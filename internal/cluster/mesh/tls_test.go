@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"gamed/test/testkit"
 )
 
 // authority is a CA for a test.
@@ -73,16 +75,16 @@ func TestTLS(t *testing.T) {
 	awaitLinks(t, a, z)
 	const n = 2000
 	for i := range n {
-		await(t, "room", func() bool { return a.Send(z.self(), text(uint64(i+1), "x")) == nil })
+		testkit.Await(t, "room", func() bool { return a.Send(z.self(), text(uint64(i+1), "x")) == nil })
 	}
-	await(t, "all", func() bool { return len(z.messages()) == n })
+	testkit.Await(t, "all", func() bool { return len(z.messages()) == n })
 	for i, m := range z.messages() {
 		if m.ref != uint64(i+1) {
 			t.Fatalf("message %d has ref %d", i, m.ref)
 		}
 	}
 	z.stop()
-	await(t, "end", func() bool { return a.counted("down") == 1 })
+	testkit.Await(t, "end", func() bool { return a.counted("down") == 1 })
 }
 
 // TestRogues: a process without a certificate of our CA for its name gets no link, whichever side dials.
@@ -111,17 +113,15 @@ func TestRogues(t *testing.T) {
 		m := start(t, id("m", 9), rogue)
 		m.SetPeers([]Peer{z.peerOf()})
 		z.SetPeers([]Peer{m.peerOf()})
-		await(t, name+" is refused: "+m.logged(), func() bool { return z.refusals("us", RefusedCertificate) >= before+2 })
+		testkit.Await(t, name+" is refused: "+m.logged(), func() bool { return z.refusals("us", RefusedCertificate) >= before+2 })
 		if z.counted("up") > 0 || m.counted("up") > 0 {
 			t.Errorf("%s: linked", name)
 		}
-		if p := m.Peers(); len(p) != 1 || p[0].DialError == "" {
-			t.Errorf("%s: peers %+v", name, p)
-		}
+		testkit.Await(t, name+" knows why", func() bool { p := m.Peers(); return len(p) == 1 && p[0].DialError != "" })
 		z.SetPeers(nil)
 		m.stop()
 	}
-	await(t, "peers to go", func() bool { return len(z.Peers()) == 0 })
+	testkit.Await(t, "peers to go", func() bool { return len(z.Peers()) == 0 })
 	if !strings.Contains(z.logged(), "certificate") {
 		t.Errorf("log %s", z.logged())
 	}
@@ -176,11 +176,11 @@ func TestAnotherCA(t *testing.T) {
 		all[i].Recheck()
 	}
 	a, m, z := all[0], all[1], all[2]
-	await(t, "a and m have a new link, without z", func() bool {
+	testkit.Await(t, "a and m have a new link, without z", func() bool {
 		return a.up(m.self()) && m.up(a.self()) && !a.up(z.self()) && !m.up(z.self()) && !z.up(a.self()) && a.counted("up") >= 3
 	})
 	refused := a.refusals("us", RefusedCertificate)
-	await(t, "z tries again", func() bool { return a.refusals("us", RefusedCertificate) > refused })
+	testkit.Await(t, "z tries again", func() bool { return a.refusals("us", RefusedCertificate) > refused })
 	if a.up(z.self()) || !strings.Contains(a.logged(), "reason=certificate") {
 		t.Errorf("log %s", a.logged())
 	}

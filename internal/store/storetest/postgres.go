@@ -8,7 +8,6 @@ package storetest
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/url"
 	"os"
 	"os/exec"
@@ -20,6 +19,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"gamed/test/testkit/port"
 )
 
 // Postgres is a server of its own, in a temporary directory, on a loopback port.
@@ -82,18 +83,12 @@ func newServer(t testing.TB) *Postgres {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &Postgres{dir: dir, cred: unprivileged(t)}
+	p := &Postgres{dir: dir, cred: unprivileged(t), port: port.Free(t)}
 	t.Cleanup(func() {
 		p.Kill(t)
 		_ = os.RemoveAll(dir)
 	})
 	p.own(t, dir)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.port = l.Addr().(*net.TCPAddr).Port
-	_ = l.Close() // the server takes the port
 	return p
 }
 

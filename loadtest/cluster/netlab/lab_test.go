@@ -63,7 +63,7 @@ func answering(t *testing.T, l *Lab, host string) string {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	})
-	limit, tick := time.After(5*time.Second), time.NewTicker(10*time.Millisecond)
+	limit, tick := time.After(time.Minute), time.NewTicker(10*time.Millisecond)
 	defer tick.Stop()
 	for greeted(t.Context(), l, host, addr, time.Second) != nil {
 		select {
@@ -137,8 +137,11 @@ func TestCuts(t *testing.T) {
 				if from == to {
 					continue
 				}
-				err := greeted(t.Context(), l, from, addr, 150*time.Millisecond)
-				if dead := strings.Contains(c.dead, from+to); dead != (err != nil) {
+				dead, limit := strings.Contains(c.dead, from+to), time.Minute
+				if dead && !c.cuts[0].IsReset {
+					limit = 150 * time.Millisecond
+				}
+				if err := greeted(t.Context(), l, from, addr, limit); dead != (err != nil) {
 					t.Errorf("%s: from %s to %s: %v", name, from, to, err)
 				} else if dead && errors.Is(err, syscall.ECONNREFUSED) != c.cuts[0].IsReset {
 					t.Errorf("%s: from %s to %s: the wrong kind of failure: %v", name, from, to, err)
@@ -149,7 +152,7 @@ func TestCuts(t *testing.T) {
 	if err := l.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	if err := greeted(t.Context(), l, "a", at["b"], time.Second); err != nil {
+	if err := greeted(t.Context(), l, "a", at["b"], time.Minute); err != nil {
 		t.Errorf("after the heal: %v", err)
 	}
 }
