@@ -135,6 +135,7 @@ bench: build ## gamed next to C and Erlang, into docs/PERFORMANCE.md: 3 minutes,
 
 bench-check: build ## RUNS (3) times five rounds of each figure, compared with its limit; fails when one is missed; 7 minutes
 	$(MAKE) -s -C loadtest/bench
+	go test -count=1 -v ./internal/player -run CostsLittle -player.all
 	loadtest/bench/performance.py --gamed bin/gamed --check $(RUNS)
 
 .PHONY: pgo

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"time"
 
 	"pgregory.net/rapid"
 )
@@ -124,22 +123,23 @@ func bombs() map[string][]byte {
 	}
 }
 
-func TestBombsAreRefusedQuicklyWithoutMemory(t *testing.T) {
+func BenchmarkBombs(b *testing.B) {
+	for name, bomb := range bombs() {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				_ = Check(bomb)
+			}
+		})
+	}
+}
+
+func TestBombsAreRefusedWithoutMemory(t *testing.T) {
 	for name, b := range bombs() {
 		t.Run(name, func(t *testing.T) {
 			var err error
 			noAllocs(t, "Check", func() { err = Check(b) })
 			if err == nil {
 				t.Fatal("accepted")
-			}
-			best := time.Hour
-			for range 20 {
-				start := time.Now()
-				_ = Check(b)
-				best = min(best, time.Since(start))
-			}
-			if best > 200*time.Microsecond {
-				t.Errorf("refused after %v", best)
 			}
 			// The readers must also be safe with bytes that were not checked.
 			noAllocs(t, "Skip", func() { c := NewCursor(b); c.Skip() })

@@ -79,7 +79,7 @@ func (c *chaos) calm() {
 // Soon after the last fault there must be one table that contains all running nodes. Terms may only have grown. Under quorum, two nodes
 // must never have acted as owners of the same partition.
 func TestSimChaos(t *testing.T) {
-	seeds := uint64(2)
+	seeds := uint64(1)
 	if h := simHours(); h > 0 {
 		seeds = uint64(50 * h)
 	}

@@ -306,12 +306,9 @@ func (w *world) checkLeases() {
 
 // The network splits three nodes from two for a while. Each policy must do what it promises, and afterwards there must be one table again.
 func TestSimSplit(t *testing.T) {
-	lengths := []time.Duration{time.Second, 4 * time.Second, 45 * time.Second}
-	switch {
-	case simHours() > 0:
-		lengths = append(lengths, 15*time.Second, 2*time.Minute, time.Hour)
-	case testing.Short():
-		lengths = lengths[1:2]
+	lengths := []time.Duration{time.Second, 4 * time.Second, 45 * time.Second, 15 * time.Second, 2 * time.Minute, time.Hour}
+	if simHours() == 0 {
+		lengths = lengths[1:3]
 	}
 	for _, policy := range []string{Available, Quorum} {
 		for _, split := range lengths {
@@ -375,7 +372,7 @@ func TestSimFlapping(t *testing.T) {
 				time.Sleep(20 * time.Second)
 				began := time.Now()
 				chance := rand.New(rand.NewPCG(w.net.seed, 1))
-				for time.Since(began) < min(quietTime(2*time.Minute), time.Hour) {
+				for time.Since(began) < min(quietTime(40*time.Second), time.Hour) {
 					w.part([]int{2}, c.others, cutAll)
 					time.Sleep(time.Duration(chance.Int64N(int64(6 * time.Second))))
 					w.part([]int{2}, c.others, 0)

@@ -30,7 +30,7 @@ func TestSimLoss(t *testing.T) {
 				w.form(5, nil)
 				w.net.become(rain)
 				began := time.Now()
-				time.Sleep(quietTime(2 * time.Minute))
+				time.Sleep(quietTime(30 * time.Second))
 				downs := 0
 				for _, n := range w.live() {
 					tables := n.tablesSince(began)

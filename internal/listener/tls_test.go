@@ -191,7 +191,7 @@ func TestTLSSilence(t *testing.T) {
 	s, _ := startTLS(t, newEcho(), func(o *Options) { o.HelloTimeout = roomy })
 	begun := time.Now()
 	p := dial(t, s)
-	p.send([]byte{0x16, 3, 1, 0, 100})
+	p.send([]byte{0x16, 3, 1, 0x3f, 0})
 	p.drip()
 	_ = p.frameOrEnd()
 	if d := time.Since(begun); d < roomy-tick {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"gamed/client"
 	"gamed/internal/entity/part"
@@ -39,7 +38,7 @@ func dial(t testing.TB, name string, nodes ...*running) *gambler {
 	for _, n := range nodes {
 		addrs = append(addrs, n.Addrs().Players)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience)
 	defer cancel()
 	first := true
 	c, err := client.Dial(ctx, addrs, client.Options{Name: name,
@@ -110,7 +109,7 @@ func (p *gambler) wellTreated() {
 
 // try makes a call and repeats it after errors that allow that.
 func (p *gambler) try(topic, event string, payload any) (part.Fields, error) {
-	ctx, cancel := context.WithTimeout(p.t.Context(), 25*time.Second)
+	ctx, cancel := context.WithTimeout(p.t.Context(), testkit.Patience)
 	defer cancel()
 	b, err := p.Call(ctx, topic, event, payload)
 	return b.Fields(), err

@@ -1,6 +1,7 @@
 package player
 
 import (
+	"flag"
 	"testing"
 	"time"
 
@@ -79,11 +80,13 @@ func BenchmarkAPI(b *testing.B) {
 	}
 }
 
+var isStrict = flag.Bool("player.all", false, "enforce the promised times; needs an idle machine")
+
 // TestATypedCallCostsLittle: a call of the typed API takes at most 30 % longer than one of the raw API. Other programs disturb the clock,
 // so the fastest of many short rounds count, and the test ends as soon as they are close enough.
 func TestATypedCallCostsLittle(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short is for the race detector, which slows the two down differently")
+	if !*isStrict {
+		t.Skip("only with -player.all")
 	}
 	raw, typed := depositor(t, rawGame), depositor(t, typedGame)
 	fastest := func(r *reader, before time.Duration) time.Duration {

@@ -118,7 +118,7 @@ func TestPoisonousCommand(t *testing.T) {
 	}
 	select {
 	case <-ended:
-	case <-time.After(15 * time.Second):
+	case <-time.After(testkit.Patience):
 		t.Error("b has not ended")
 	}
 }
