@@ -94,12 +94,13 @@ bin/gamed-load: build FORCE
 FORCE:
 
 # The limits are for two cores that the nodes, the players and other work share. They find a cluster that stalls, not one that got 10 % slower.
+# LOAD_FLAGS overrides them.
 LOAD := bin/gamed-load
 loadtest: bin/gamed-load ## quick load tests with limits: a show with a kill, deposits with a kill, chat, logins; half a minute
-	$(LOAD) show --gamed bin/gamed --players 500 --generators 2 --questions 4 --fault '2s:kill n2' --max-p99 1s --max-errors 0.1%
-	$(LOAD) bank --gamed bin/gamed --stages '1s:0-1000, 4s:1000' --fault '2s:kill n2' --max-p99 1s --max-errors 0.1%
-	$(LOAD) chat --gamed bin/gamed --stages 4s:200 --max-p99 250ms --max-errors 0.1%
-	$(LOAD) connect-storm --gamed bin/gamed --players 1000 --stages 2s:500 --max-p99 500ms --max-errors 0.1%
+	$(LOAD) show --gamed bin/gamed --players 500 --generators 2 --questions 4 --fault '2s:kill n2' --max-p99 1s --max-errors 0.1% $(LOAD_FLAGS)
+	$(LOAD) bank --gamed bin/gamed --stages '1s:0-1000, 4s:1000' --fault '2s:kill n2' --max-p99 1s --max-errors 0.1% $(LOAD_FLAGS)
+	$(LOAD) chat --gamed bin/gamed --stages 4s:200 --max-p99 250ms --max-errors 0.1% $(LOAD_FLAGS)
+	$(LOAD) connect-storm --gamed bin/gamed --players 1000 --stages 2s:500 --max-p99 500ms --max-errors 0.1% $(LOAD_FLAGS)
 
 sim-large: ## 100 simulated nodes form, lose a link and a node, and heal; checks their idle CPU time
 	go test -count=1 -timeout 30m -run SimLarge ./internal/cluster -sim.nodes 100 -v

@@ -234,7 +234,7 @@ func TestDamageThatABackupMeetsIsReported(t *testing.T) {
 	n.ask(t, exitOK, "erase", "ann") // it waits for the scan at the start, which would meet the damage too
 	db.SQL(t, url, fmt.Sprintf("INSERT INTO gamed_sections VALUES (%d, 'player/ann', 'g', 'mould', 0)", shard.PartitionOf("player/ann")))
 	n.ask(t, exitFinding, "backup", filepath.Join(t.TempDir(), "backup"))
-	await(t, "the report", func() bool { return n.says("player/ann") })
+	testkit.Await(t, "the report", func() bool { return n.says("player/ann") })
 }
 
 func TestSupportLooksAndErases(t *testing.T) {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"sync/atomic"
 	"testing"
 
 	"gamed/internal/envelope"
@@ -22,12 +23,14 @@ func TestACallRefusedAtTheGatewayIsNeverStale(t *testing.T) {
 	t.Parallel()
 	for story, refuse := range map[string]func(t *testing.T, n *running, r *raw){
 		"its player's worker is busy": func(t *testing.T, n *running, r *raw) {
-			release := make(chan struct{})
-			if err := n.workers.Tell(playerKey("ann"), func(*shard.Worker, shard.Entity) { <-release }); err != nil {
+			release, isWaiting := make(chan struct{}), new(atomic.Bool)
+			if err := n.workers.Tell(playerKey("ann"), func(*shard.Worker, shard.Entity) { isWaiting.Store(true); <-release }); err != nil {
 				t.Fatal(err)
 			}
 			fill := envelope.Envelope{Kind: envelope.Cast, Key: playerKey("ann"), Part: shard.PartitionOf(playerKey("ann")), Topic: "echo:"}
-			testkit.Await(t, "the mailbox is full", func() bool { return n.workers.Post(&fill) != nil })
+			testkit.Await(t, "the worker to wait", isWaiting.Load)
+			for n.workers.Post(&fill) == nil { // until the mailbox is full
+			}
 			for ref := uint64(1); ref <= 3; ref++ {
 				if got := r.deposit(ref); got.Status != protocol.CodeBusy {
 					t.Fatalf("while it is full: %+v", got)

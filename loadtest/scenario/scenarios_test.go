@@ -89,9 +89,9 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 			}
 			t.Parallel()
 			site := Site{Nodes: startNodes(t, 3, c.args...), Players: 200}
-			o := ShowOptions{Questions: 2, Seconds: 1.5, trouble: killInShow(c.whom, c.atResult)}
+			o := ShowOptions{Questions: 2, Seconds: 3, trouble: killInShow(c.whom, c.atResult)}
 			if c.atResult {
-				o.Questions, o.Seconds = 1, 0.7
+				o.Questions, o.Seconds = 1, 3
 			}
 			if *long {
 				site.Players, o.Questions, o.Seconds = 1000, 8, 4

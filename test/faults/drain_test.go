@@ -101,7 +101,7 @@ func restartInTurn(t *testing.T, w *world) {
 // TestMovesStallNobody moves partitions: a node joins, and another one is drained. Players whose connections stay must not wait for any
 // call longer than 100 ms.
 func TestMovesStallNobody(t *testing.T) {
-	timed(t)
+	inFull(t)
 	w := alone(t, 4, 1, cluster.NodesOptions{})
 	type window struct {
 		what     string

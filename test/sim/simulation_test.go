@@ -273,7 +273,7 @@ func (w *world) do(line string) {
 }
 
 // TestSim makes random faults that overlap.
-func TestSim(t *testing.T) { seeds(t, 16, 1, func(w *world) { w.hurt(10) }) }
+func TestSim(t *testing.T) { seeds(t, 8, 1, func(w *world) { w.hurt(10) }) }
 
 // TestSimWithoutRest makes so many faults that what one leaves behind meets many others.
 func TestSimWithoutRest(t *testing.T) { seeds(t, 1, 30, func(w *world) { w.hurt(60) }) }

@@ -110,9 +110,16 @@ func Must(t testing.TB, err error) {
 	}
 }
 
-// Within polls until a condition holds. It returns false when the limit has passed.
+// Within polls until a condition holds. It returns false when the limit has passed. A cheap condition is checked often, so that a test
+// can act in the middle of a move. An expensive one leaves the processors to the nodes.
 func Within(limit time.Duration, isTrue func() bool) bool {
-	return cluster.Within(context.Background(), limit, isTrue)
+	for end := time.Now().Add(limit); ; {
+		began := time.Now()
+		if ok := isTrue(); ok || began.After(end) {
+			return ok
+		}
+		time.Sleep(min(2*time.Millisecond+10*time.Since(began), 100*time.Millisecond))
+	}
 }
 
 // Await polls until a condition holds. It ends the test after Patience.

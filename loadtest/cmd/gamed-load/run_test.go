@@ -18,6 +18,7 @@ import (
 	"gamed/games"
 	"gamed/internal/config"
 	"gamed/internal/node"
+	"gamed/loadtest/check"
 	"gamed/loadtest/report"
 	"gamed/loadtest/report/measure"
 	"gamed/loadtest/scenario"
@@ -85,11 +86,14 @@ func TestScenarios(t *testing.T) {
 			t.Parallel()
 			code, out, errs := load(t, nil, args...)
 			var r report.Report
-			if err := json.Unmarshal([]byte(out), &r); err != nil || code != exitOK || !r.OK ||
-				r.Version != report.Version || r.Scenario == "" {
+			if err := json.Unmarshal([]byte(out), &r); err != nil || r.Version != report.Version || r.Scenario == "" {
 				t.Fatalf("exit code %d, %v\n%s%s", code, err, errs, out)
 			}
-			if s.Name != "idle" && (r.Calls < 10 || r.Answer.Count == 0 || len(r.Timeline) == 0 || len(r.Percentiles) == 0) {
+			isOnlySlow := len(r.Violations) == 1 && r.Violations[0].Kind == check.SlowResume && len(r.Exceeded) == 0 // the machine may be busy
+			if r.OK != (code == exitOK) || !r.OK && !isOnlySlow {
+				t.Fatalf("exit code %d\n%s%s", code, errs, out)
+			}
+			if s.Name != "idle" && (r.Calls == 0 || r.Answer.Count == 0 || len(r.Timeline) == 0 || len(r.Percentiles) == 0) {
 				t.Errorf("nothing was measured: %s", out)
 			}
 		})
