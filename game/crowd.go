@@ -2,6 +2,7 @@ package game
 
 import (
 	"fmt"
+	"time"
 
 	"gamed/internal/entity/part"
 )
@@ -60,21 +61,38 @@ func Shared[T any](c *PlayerContext) (v T, ok bool) {
 
 // Tally is the exact sum of what player parts added to a round.
 type Tally struct {
-	Round   string
-	Slots   [32]int64
-	Names   []string // the first 20 of TallyName
-	IsFinal bool     // from Collect, not from Peek
+	Round     string
+	Slots     [32]int64
+	Best      []Scored // the highest 100 of TallyScore; equal ones by player
+	Ranking   Ranking
+	Uncounted Uncounted // see OnPartialTally
+	IsFinal   bool      // from Collect, not from Peek
 }
+
+type (
+	// Scored is {Player, Label string; Score int32}.
+	Scored = part.Scored
+	// Ranking has Len(), the players with a score, and Above(score). That is exact for the highest 12,000 different scores.
+	Ranking = part.Ranking
+	// Uncounted has Players, the number of members that a sum lacks.
+	Uncounted = part.Uncounted
+)
 
 // Tally adds n to a slot (0 to 31) of a round. It returns false if the round is closed. Rounds last 10 min after their last use.
 func (c *PlayerContext) Tally(round string, slot int, n int64) bool {
 	return c.raw.Tally(checkRound(round), checkSlot(slot), n)
 }
 
-// TallyName is Tally of 1 that also records the player's name.
-func (c *PlayerContext) TallyName(round string, slot int) bool {
-	return c.raw.TallyName(checkRound(round), checkSlot(slot))
+// TallyScore replaces the player's score in a round; a negative one removes it. The label has at most 128 bytes.
+func (c *PlayerContext) TallyScore(round string, score int32, label string) bool {
+	if len(label) > part.MaxTallyLabel {
+		panic(fmt.Sprintf("game: the label of a score has %d bytes: want at most %d", len(label), part.MaxTallyLabel))
+	}
+	return c.raw.Tallies.Score(c.Topic(), checkRound(round), Scored{Player: c.Player(), Label: label, Score: score})
 }
+
+// IsAmong reports whether a sum lacks this player.
+func (c *PlayerContext) IsAmong(u Uncounted) bool { return c.raw.Tallies.IsAmong(u) }
 
 // Collect closes a round on all nodes, and gives the sum to [OnTally], even if nodes crash.
 func (c *RoomContext) Collect(round string) {
@@ -90,7 +108,12 @@ func (c *RoomContext) Peek(round string) {
 
 // OnTally gets the result of Collect and Peek.
 func OnTally[S any](f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
-	return Handler[S, *RoomContext]{hook{kind: "OnTally"}, func(l *handlers[S, *RoomContext]) { l.tally = f }}
+	return OnPartialTally(0, f)
+}
+
+// OnPartialTally is OnTally that waits only so long for players whose owner and copies are all down.
+func OnPartialTally[S any](wait time.Duration, f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
+	return Handler[S, *RoomContext]{hook{kind: "OnTally"}, func(l *handlers[S, *RoomContext]) { l.tally, l.patience = f, wait }}
 }
 
 func checkRound(round string) string {

@@ -32,7 +32,7 @@
 //
 //	Bid  int    `limit:"1..100"`          // a number; the bytes of a text; the length of a list
 //	Seat int    `msgpack:"place,optional"` // another key; it may be missing, like that of a pointer
-//	Gift *item  `msgpack:",omitempty"`    // not sent when nil
+//	Gift *item  `msgpack:",omitempty"`    // not sent when nil, zero or empty
 //	Hand []card `json:"-"`                // hidden from clients; saved, and sent to other parts
 //	Gold int    `was:"coins"`             // renamed; the tag stays for ever
 package game

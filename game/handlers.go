@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
+	"time"
 
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/part/codec"
@@ -157,6 +158,7 @@ type handlers[S any, C AnyContext] struct {
 	other                      func(*S, C, string, Payload) (Payload, error)
 	down                       func(*S, C, Down)
 	tally                      func(*S, C, Tally)
+	patience                   time.Duration // of OnPartialTally
 	brief                      func(*S, C) notice
 	seating                    func(S) Seating
 	open                       func(*S, C, Labels) error // nil: the game has no lobby

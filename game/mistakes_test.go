@@ -58,7 +58,7 @@ func TestIgnoredTagsAndFieldsThatCannotBeSentAreErrors(t *testing.T) {
 			Card int `limits:"1..2"`
 		}](),
 		`"omitempty" would be ignored`: mistakeIn[struct {
-			Card int `msgpack:",omitempty"`
+			Card struct{} `msgpack:",omitempty"`
 		}](),
 		"card: clients cannot": mistakeIn[struct{ card int }](),
 		"big.Int":              mistakeIn[struct{ Coins big.Int }](),

@@ -1,6 +1,8 @@
 package game
 
 import (
+	"time"
+
 	"gamed/internal/entity/part"
 	"gamed/protocol"
 	"gamed/protocol/delta"
@@ -191,15 +193,20 @@ func (r *typedRoom[S]) Down(c *part.Context, d part.Down) {
 }
 
 // Collected implements part.Collected.
-func (r *typedRoom[S]) Collected(c *part.Context, name string, t part.Tally) {
+func (r *typedRoom[S]) Collected(c *part.Context, name string, t part.Tally, missing Uncounted) {
 	if r.tally == nil { // the code has changed since the round was collected
 		return
 	}
 	ctx := r.context(c, "")
 	round, isPeek := part.Peeked(name)
-	r.run(ctx, func(s *S, ctx *RoomContext) { r.tally(s, ctx, Tally{round, t.Slots, t.Names, !isPeek}) })
+	r.run(ctx, func(s *S, ctx *RoomContext) {
+		r.tally(s, ctx, Tally{round, t.Slots, t.Best, t.Ranking, missing, !isPeek})
+	})
 	ctx.report()
 }
+
+// Patience implements part.Impatient.
+func (r *typedRoom[S]) Patience() time.Duration { return r.patience }
 
 // Retell implements part.Reteller. A part that came from a dead node may have heard the last notice while the round was closed for it.
 // A peek closes nothing, and needs no new notice.

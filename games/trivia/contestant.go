@@ -2,8 +2,12 @@ package trivia
 
 import (
 	"errors"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"gamed/game"
 	"gamed/protocol"
@@ -11,19 +15,59 @@ import (
 
 // contestant is one player's side of a show.
 type contestant struct {
+	Nick       string
 	Run        int64
+	Seq        int // of the last standing
 	Phase      phase
 	Q, Choices int
 	Closes     time.Time // the time counts from when this part heard of the question
 	Chosen     []byte    // by question: the choice + 1; 0: no answer
 	Judged     int       // questions with a result
-	IsOut      bool      // eliminated, or only watching
-	HasWon     bool
-	IsOwed     bool // a winner who does not know the share yet
+	Role       role
+	Ranked     int    // the Seq for which the round "in" has this player's score; 0: it has none
+	Sheet      *sheet `msgpack:",omitempty"` // nil in a show without any of the Rules
+}
+
+// role is what a player is in a run.
+type role int
+
+const (
+	playing    role = iota
+	eliminated      // a correction may undo it
+	watching        // came too late, or forfeited
+	banned
+	finalist // counted in the round "win", and waits for the payout
+	placed   // was a finalist, and has not won
+	winner
+)
+
+var roleNames = [...]string{"playing", "eliminated", "watching", "banned", "finalist", "placed", "winner"}
+
+func (r role) isIn() bool { return r == playing || r >= finalist }
+
+// sheet is what a show with rules keeps beside the choices.
+type sheet struct {
+	Rules
+	Of     int
+	Opened time.Time // the last question, for a player without delay
+	Span   time.Duration
+	Marks  []mark // by question, like Chosen
+
+	Points      int32
+	LivesLeft   int
+	IsUncounted bool // in the last result
+	Prize       int64
+}
+
+type mark struct {
+	MS      int32 // the time for the answer
+	Worth   int32 // the points for it, if it is right
+	IsRight bool  // and counts
 }
 
 type choice struct {
 	Q, Choice int
+	Delay     time.Duration `msgpack:"delay_ms,omitempty"` // by which the client held the question back
 }
 
 type verdict struct {
@@ -34,61 +78,188 @@ type verdict struct {
 
 type credit struct{ Amount, Run int64 }
 
-func (p *contestant) chosen(q int) (choice int, ok bool) {
+func (p contestant) chosen(q int) (choice int, ok bool) {
 	if q < 1 || q > len(p.Chosen) || p.Chosen[q-1] == 0 {
 		return 0, false
 	}
 	return int(p.Chosen[q-1]) - 1, true
 }
 
+func (p contestant) points() int32 {
+	if p.Sheet == nil {
+		return 0
+	}
+	return p.Sheet.Points
+}
+
+func (p contestant) isStrict() bool { return p.Sheet == nil || p.Sheet.isStrict() }
+
 func (p *contestant) answer(c *game.PlayerContext, in choice) (choice, error) {
-	mayBeAhead := p.Phase == over || !p.IsOut && in.Q == p.Q+1 // a push can reach the client before the notice reaches this part
+	mayBeAhead := p.Phase == over || p.Role == playing && in.Q > p.Q // a push can reach the client before the notice reaches this part
 	if mayBeAhead && c.CatchUp() {
 		return in, nil
 	}
-	isOpen := p.Q > p.Judged && c.Now().Add(-c.Age()).Before(p.Closes)
+	arrived := c.Now().Add(-c.Age())
+	isOpen := p.Q > p.Judged && p.Phase < judging && arrived.Before(p.Closes)
 	switch first, isRepeat := p.chosen(in.Q); {
 	case isOpen && (in.Choice < 0 || in.Choice >= p.Choices):
 		return in, errors.New("choice: the open question has no such choice")
 	case isRepeat:
-		return choice{in.Q, first}, nil
-	case p.IsOut:
+		return choice{Q: in.Q, Choice: first}, nil
+	case !p.Role.isIn():
 		return in, game.Refuse(protocol.CodeOut, "you are watching")
 	case !isOpen || in.Q != p.Q || !c.Tally(round(p.Run, strconv.Itoa(p.Q)), in.Choice, 1):
 		return in, game.Refuse(protocol.CodeTooLate, "this question is not open")
 	}
 	p.Chosen = append(p.Chosen, make([]byte, p.Q-len(p.Chosen))...)
 	p.Chosen[p.Q-1] = byte(in.Choice + 1)
-	return in, nil
+	if p.Sheet != nil {
+		p.Sheet.note(p.Q, arrived, in.Delay)
+	}
+	return choice{Q: in.Q, Choice: in.Choice}, nil
 }
 
+func (s *sheet) note(q int, arrived time.Time, delay time.Duration) {
+	took := arrived.Sub(s.Opened) - min(max(delay, 0), seconds(s.Delay))
+	took = min(max(took, 0), s.Span)
+	s.Marks = append(s.Marks, make([]mark, q-len(s.Marks))...)
+	s.Marks[q-1].MS = int32(took.Milliseconds())
+	if s.Kind == Points {
+		s.Marks[q-1].Worth = int32(1000 - 500*took/s.Span)
+	}
+}
+
+// hear takes the room's standing. It may come twice, or after a newer one.
 func (p *contestant) hear(c *game.PlayerContext, s standing) {
 	if s.Run < p.Run || s.Run == 0 {
 		return
 	}
 	if s.Run > p.Run {
-		*p = contestant{Run: s.Run, IsOut: len(s.Answers) > 0}
+		p.settle(c, s.Payouts)
+		p.begin(s)
 	}
-	p.IsOut = p.IsOut || s.IsLate && len(p.Chosen) == 0
-	for ; p.Judged < len(s.Answers); p.Judged++ {
-		if given, ok := p.chosen(p.Judged + 1); !p.IsOut {
-			p.IsOut = !ok || given != s.Answers[p.Judged]
-			verdictPush.Push(c, verdict{c.Topic(), p.Judged + 1, !p.IsOut, !p.IsOut})
-		}
+	if s.IsLate && len(p.Chosen) == 0 && p.Role == playing {
+		p.Role = watching
 	}
-	if s.Q > p.Q {
-		p.Q, p.Choices, p.Closes = s.Q, s.Choices, c.Now().Add(s.Left)
+	if s.Seq < p.Seq {
+		return
 	}
-	p.Phase = s.Phase
-	if isFinalist := s.Phase == judging && !p.IsOut; isFinalist && !p.HasWon && c.TallyName(round(p.Run, "win"), 0) {
-		p.HasWon, p.IsOwed = true, true
+	before := p.Phase
+	p.Seq, p.Phase = s.Seq, s.Phase
+	p.setClock(c.Now(), s)
+	if p.Role <= watching && s.Banned.has(c.Player()) {
+		p.Role = banned
+	}
+	p.judge(c, s)
+	if s.Phase == ranking {
+		p.rank(c, p.Role == playing)
+	}
+	if s.Phase == judging && p.Role == playing && c.TallyScore(round(p.Run, "win"), p.points(), p.Nick) {
+		p.Role = finalist
 		c.Tally(round(p.Run, "owed"), 0, 1)
 	}
-	if p.IsOwed && s.Phase >= paying {
-		if p.IsOwed = false; s.Share > 0 {
-			creditMessage.Deliver(c, game.Address{Player: c.Player(), Topic: "bank:"}, credit{s.Share, s.Run})
+	p.settle(c, s.Payouts)
+	if isNews := before < paying && before != s.Phase; isNews && s.Phase >= approving {
+		p.report(c)
+	}
+}
+
+// begin makes this the part of another run.
+func (p *contestant) begin(s standing) {
+	*p = contestant{Nick: p.Nick, Run: s.Run, Phase: s.Phase, Judged: len(s.Keys)}
+	if s.Phase >= judging || s.isStrict() && p.Judged > 0 {
+		p.Role = watching
+	}
+	if s.Rules != (Rules{}) {
+		p.Sheet = &sheet{Rules: s.Rules, Of: s.Of}
+	}
+}
+
+func (p *contestant) setClock(now time.Time, s standing) {
+	closes := now.Add(s.Left)
+	if s.Q > p.Q {
+		p.Q, p.Choices, p.Closes = s.Q, s.Choices, closes
+		if p.Sheet != nil {
+			p.Sheet.Opened, p.Sheet.Span = closes.Add(-s.Span-seconds(s.Delay)), s.Span
+		}
+	} else if closes.Before(p.Closes) { // the host has closed the question early
+		p.Closes = closes
+	}
+}
+
+// judge goes through all results from the first, because the host may have corrected one.
+func (p *contestant) judge(c *game.PlayerContext, s standing) {
+	lives, points, isUncounted := s.Lives, int32(0), false
+	last := verdict{Topic: c.Topic()}
+	for i, key := range s.Keys {
+		q := i + 1
+		given, hasAnswered := p.chosen(q)
+		isUncounted = slices.ContainsFunc(s.Gaps, func(g gap) bool { return g.Q == q && c.IsAmong(g.Uncounted) })
+		counts := key != 0 && !isUncounted && lives >= 0
+		isRight := counts && hasAnswered && key&(1<<given) != 0
+		if p.Sheet != nil && hasAnswered {
+			if p.Sheet.Marks[i].IsRight = isRight; isRight {
+				points += p.Sheet.Marks[i].Worth
+			}
+		}
+		if counts && !isRight && s.Kind != Points {
+			lives--
+		}
+		last.Q, last.Correct, last.Alive = q, isRight, lives >= 0
+		if counts && q > p.Judged && p.Role <= eliminated {
+			verdictPush.Push(c, last)
 		}
 	}
+	if p.Role <= eliminated {
+		before := p.Role
+		if p.Role = playing; lives < 0 {
+			p.Role = eliminated
+		}
+		if isCorrected := p.Role != before && p.Judged == len(s.Keys); isCorrected {
+			verdictPush.Push(c, last)
+		}
+	}
+	p.Judged = len(s.Keys)
+	if p.Sheet != nil {
+		p.Sheet.Points, p.Sheet.LivesLeft, p.Sheet.IsUncounted = points, max(lives, 0), isUncounted
+	}
+}
+
+// rank puts the player's score into the round "in", or takes it out.
+func (p *contestant) rank(c *game.PlayerContext, isIn bool) {
+	if isIn {
+		p.Ranked = p.Seq
+		c.TallyScore(round(p.Run, "in"), p.points(), p.Nick)
+	} else if p.Ranked > 0 {
+		p.Ranked = 0
+		c.TallyScore(round(p.Run, "in"), -1, "")
+	}
+}
+
+// settle pays a finalist who has won.
+func (p *contestant) settle(c *game.PlayerContext, payouts []payout) {
+	i := slices.IndexFunc(payouts, func(pay payout) bool { return pay.Run == p.Run })
+	if i < 0 || p.Role != finalist {
+		return
+	}
+	switch pay := payouts[i]; {
+	case pay.Banned.has(c.Player()):
+		p.Role = banned
+	case p.points() < pay.Cutoff || c.IsAmong(pay.Uncounted):
+		p.Role = placed
+	case !pay.IsApproved:
+		return
+	default:
+		p.Role = winner
+		if p.Sheet != nil {
+			p.Sheet.Prize = pay.Share
+		}
+		if pay.Share > 0 {
+			creditMessage.Deliver(c, game.Address{Player: c.Player(), Topic: "bank:"}, credit{pay.Share, p.Run})
+			return
+		}
+	}
+	c.Tally(round(p.Run, "owed"), 0, -1)
 }
 
 // credited learns that the account has the prize. A full account refuses it; that settles the prize, too.
@@ -103,34 +274,112 @@ type welcome struct {
 	Offset   uint64
 	Question *asked `msgpack:",omitempty"`
 	Answer   *int   `msgpack:",omitempty"`
+	Stage    *stage `msgpack:",omitempty"`
 }
 
 func (p *contestant) joined(c *game.PlayerContext, v view) welcome {
 	p.hear(c, v.Standing)
 	c.ExpireAfter(0)
-	w := welcome{phaseNames[v.Standing.Phase], v.Players, !p.IsOut, v.Offset, v.Question, nil}
+	w := welcome{phaseNames[v.Standing.Phase], v.Players, p.Role.isIn(), v.Offset, v.Question, nil, v.Stage}
 	if given, ok := p.chosen(p.Q); ok && v.Question != nil {
 		w.Answer = &given
 	}
 	return w
 }
 
-// leave forfeits a show that has begun.
+// leave forfeits a strict show that has begun. In another show the player is not ranked while away.
 func (p *contestant) leave(c *game.PlayerContext) {
-	if given, ok := p.chosen(p.Q); ok && !p.IsOut && p.Q > p.Judged {
-		c.Tally(round(p.Run, strconv.Itoa(p.Q)), given+MaxChoices, 1)
+	if hasForfeited := p.isStrict() && p.Q > 0; hasForfeited && p.Role <= eliminated {
+		if given, ok := p.chosen(p.Q); ok && p.Q > p.Judged {
+			c.Tally(round(p.Run, strconv.Itoa(p.Q)), given+MaxChoices, 1)
+		}
+		p.Role = watching
 	}
-	p.IsOut = p.IsOut || p.Q > 0
+	if p.Q > 0 && p.Phase < approving {
+		p.rank(c, false)
+		p.report(c)
+	}
 	p.claim(c)
 }
 
-// claim asks for the share of a winner who has left, and so gets no notices.
+// claim asks for the share of a finalist who has left, and so gets no notices.
 func (p *contestant) claim(c *game.PlayerContext) {
 	if c.IsMember() {
 		return
 	}
-	if c.ExpireAfter(forgetPart); p.IsOwed {
+	if c.ExpireAfter(forgetPart); !p.isStrict() {
+		c.ExpireAfter(forgetSheet)
+	}
+	if p.Role == finalist {
 		c.CatchUp()
 		c.After("claim", claimEvery)
 	}
+}
+
+type nickname struct {
+	Nick string `limit:"1..120"` // bytes
+}
+
+const maxNick = 30 // code points. A name in Devanagari needs two or three for each letter that people see
+
+// rename sets what others see of this player. Namesakes are different players.
+func (p *contestant) rename(_ *game.PlayerContext, in nickname) (nickname, error) {
+	in.Nick = strings.Join(strings.Fields(in.Nick), " ")
+	isVisible := func(r rune) bool { return unicode.In(r, unicode.L, unicode.N, unicode.So) }
+	isHarmful := func(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Bidi_Control) || r == utf8.RuneError }
+	switch {
+	case utf8.RuneCountInString(in.Nick) > maxNick:
+		return in, errors.New("nick: want at most 30 characters")
+	case !strings.ContainsFunc(in.Nick, isVisible) || strings.ContainsFunc(in.Nick, isHarmful):
+		return in, errors.New("nick: want a letter, a digit or an emoji, and no control characters")
+	case p.Nick != "" && len(p.Chosen) > 0 && p.Phase < over: // the host may be looking for this name, to ban it
+		return nickname{p.Nick}, nil
+	}
+	p.Nick = in.Nick
+	return in, nil
+}
+
+// self is what a player may know about their own part.
+type self struct {
+	Nick, Role     string
+	Q              int  // the question that the player answered last, and the choice
+	Answer         *int `msgpack:",omitempty"`
+	Points, Gained int32
+	Lives          int
+	Rank, Ranked   int  // Rank is 0 until the board has reached this node
+	IsUncounted    bool `msgpack:"uncounted"`
+	Prize          int64
+}
+
+func (p contestant) me(c *game.PlayerContext, _ game.None) (self, error) {
+	me := self{Nick: p.Nick, Role: roleNames[p.Role], Q: len(p.Chosen)}
+	if given, ok := p.chosen(me.Q); ok {
+		me.Answer = &given
+	}
+	s := p.Sheet
+	if s == nil {
+		return me, nil
+	}
+	me.Points, me.Lives, me.IsUncounted, me.Prize = s.Points, s.LivesLeft, s.IsUncounted, s.Prize
+	if me.Q > 0 && s.Marks[me.Q-1].IsRight {
+		me.Gained = s.Marks[me.Q-1].Worth
+	}
+	if b := p.board(c); b.Seq >= max(p.Ranked, 1) && p.Role.isIn() {
+		me.Rank = b.Ranking.Above(s.Points) + 1
+		me.Ranked = max(me.Rank, b.Ranking.Len())
+	}
+	return me, nil
+}
+
+func (p contestant) board(c *game.PlayerContext) board {
+	if b, _ := game.Shared[board](c); b.Run == p.Run {
+		return b
+	}
+	return board{}
+}
+
+// best answers with the best 100 of a show with points.
+func (p contestant) best(c *game.PlayerContext, _ game.None) (out struct{ Best []entry }, _ error) {
+	out.Best = p.board(c).entries("")
+	return out, nil
 }

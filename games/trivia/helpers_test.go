@@ -101,7 +101,7 @@ func (h hall) joinSees(player, want string) {
 	}
 }
 
-func reply(q, chosen int64) choice { return choice{int(q), int(chosen)} }
+func reply(q, chosen int64) choice { return choice{Q: int(q), Choice: int(chosen)} }
 
 func part0(player string) game.Address { return game.Address{Player: player, Topic: friday} }
 

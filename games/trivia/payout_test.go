@@ -245,7 +245,7 @@ func TestWinnersOfADeadNodeAreCountedInTheNextAttempt(t *testing.T) {
 	})
 	h.pause()
 	h.Advance(5 * time.Second)
-	if got := h.winners(); got != `{"count":3,"share":33,"names":["ann","cat","bob"]}` {
+	if got := h.winners(); got != `{"count":3,"share":33,"names":["ann","bob","cat"]}` {
 		t.Error(got)
 	}
 	for _, name := range []string{"ann", "bob", "cat"} {

@@ -1,165 +1,281 @@
 package trivia
 
 import (
+	"math"
+	"slices"
 	"strconv"
 	"time"
 
 	"gamed/game"
-	"gamed/protocol"
 )
 
 type phase int
 
 const (
-	lobby    phase = iota
-	asking         // a question is open
-	counting       // its tally is being collected
-	showing        // its result is announced
-	judging        // the winners are being counted
+	lobby     phase = iota
+	asking          // a question is open
+	counting        // its tally is being collected
+	ranking         // the parts know its key, and their scores are being collected
+	showing         // its result is announced
+	judging         // the finalists are being counted
+	approving       // the host looks at the winners
 	paying
 	over
 )
 
-// phaseNames are the phases as clients see them.
-var phaseNames = [...]string{"lobby", "question", "question", "result", "result", "result", "over"}
-
 type room struct {
-	Run         int64 // identifies a show from open to winners; 0: none was opened
-	Phase       phase
-	Q, Of       int // the question asked last, from 1, and the number of questions
-	Question    Question
-	Closes      time.Time
-	Answers     []int
-	Alive       int64
+	Run   int64 // identifies a show from open to winners; 0: none was opened
+	Seq   int
+	Title string
+	Rules
 	Prize       int64
-	Winners     winners
 	Pause, Poll time.Duration
+
+	Phase    phase
+	IsPaused bool
+	Q, Of    int // the question asked or skipped last, from 1, and the number of questions
+
+	Asked       asked // the question asked last
+	Key         byte  // its answer key
+	Span        time.Duration
+	Closes      time.Time // for a player without delay
+	IsSpreading bool      // in a large show: not all parts have the question yet
+	Answered    int64
+
+	Keys    []byte
+	Gaps    []gap
+	Result  result
+	Top     []entry // the best ten
+	Banned  banList
+	Winners winners
+	Payouts []payout // of this run, and of earlier ones with winners that could not be reached
+
+	HasUnpaid bool // some winners of this run could not be reached
 }
 
-type asked struct {
-	Q, Of   int
-	Text    string
-	Choices []string
-	Left    time.Duration `msgpack:"closes_in_ms"`
+// board is the outcome of the round "in" or "win". Parts read their ranks from it.
+type board struct {
+	Run       int64
+	Seq       int
+	Best      []game.Scored
+	Ranking   game.Ranking
+	Uncounted game.Uncounted
 }
 
-type result struct {
-	Q, Answer int
-	Counts    []int64
-	Alive     int64
-}
-
-type winners struct {
-	Count, Share int64
-	Names        []string
-}
-
-// questions is a table, so that a join does not encode the whole show.
+// The questions and the board are in tables, so that a join does not encode them.
 func questions(c *game.RoomContext) game.Table[Question] {
 	return game.TableOf[Question](c, "questions")
 }
 
+func boards(c *game.RoomContext) game.Table[board] { return game.TableOf[board](c, "board") }
+
 func (r room) isRunning() bool { return r.Phase != lobby && r.Phase != over }
 
-func (r *room) open(c *game.RoomContext, in game.Payload) (out struct{ Questions int }, err error) {
-	show, err := ReadShow(in)
-	if err != nil {
-		return out, err
-	}
-	if r.isRunning() {
-		return out, game.Refuse(protocol.CodeConflict, "a show is under way")
-	}
-	*r = room{Run: max(r.Run+1, c.Now().UnixNano()), Of: len(show.Questions), Prize: show.Prize, Pause: seconds(show.Pause), Poll: payPoll}
-	for i, q := range show.Questions {
-		questions(c).Put(strconv.Itoa(i+1), q)
-	}
-	r.enter(c, lobby)
-	out.Questions = r.Of
-	return out, nil
-}
+func (r room) round(name string) string { return round(r.Run, name) }
 
-func (r *room) start(c *game.RoomContext, _ game.None) (game.None, error) {
-	if r.Phase != lobby || r.Run == 0 {
-		return game.None{}, game.Refuse(protocol.CodeConflict, "there is no show in the lobby: open one")
-	}
-	r.ask(c)
-	return game.None{}, nil
-}
+func (r room) questionRound() string { return r.round(strconv.Itoa(r.Asked.Q)) }
 
-// enter begins a phase and tells the player parts.
+// enter begins a phase, and tells the player parts and the pages.
 func (r *room) enter(c *game.RoomContext, p phase) {
 	r.Phase = p
+	r.Seq++
 	standingNotice.Notify(c, r.standing(c))
+	r.announce(c)
 	r.setExpiry(c)
 }
 
 func (r *room) ask(c *game.RoomContext) {
 	r.Q++
-	r.Question, _ = questions(c).Get(strconv.Itoa(r.Q))
-	open := seconds(r.Question.Seconds)
-	r.Closes = c.Now().Add(open)
+	q, _ := questions(c).Get(strconv.Itoa(r.Q))
+	r.Asked = asked{Q: r.Q, Of: r.Of, Text: q.Text, Choices: q.Choices, Picture: q.Picture, IsPoll: q.IsPoll, At: r.stamp(c)}
+	r.Key, _ = keyOf(q.Right(), len(q.Choices)) // open has checked it
+	r.Span, r.Answered = seconds(q.Seconds), 0
+	r.Closes = c.Now().Add(r.Span)
 	r.enter(c, asking)
 	questionPush.Broadcast(c, r.asked(c))
-	if c.Len() >= largeShow { // busy nodes need longer than grace. The result of Peek shows when all parts have the question
-		c.Peek(round(r.Run, strconv.Itoa(r.Q)))
+	open := r.Span
+	if r.IsSpreading = c.Len() >= largeShow; r.IsSpreading { // busy nodes need longer than grace. Peek shows when all parts have the question
 		open += maxDelay
 	}
-	c.After("close", open+grace)
+	if r.IsSpreading || r.HasPages {
+		c.Peek(r.questionRound())
+	}
+	r.closeAfter(c, open)
+}
+
+func (r *room) closeAfter(c *game.RoomContext, d time.Duration) {
+	c.After("close", d+seconds(r.Delay)+grace)
 }
 
 func (r *room) close(c *game.RoomContext) {
 	r.Phase = counting
-	c.Collect(round(r.Run, strconv.Itoa(r.Q)))
+	c.Collect(r.questionRound())
+}
+
+func (r *room) poll(c *game.RoomContext) {
+	if r.Phase == asking {
+		c.Peek(r.questionRound())
+	} else if r.Phase == approving || r.Phase == paying {
+		c.Peek(r.round("owed"))
+	}
+}
+
+// tallied ignores a sum that comes in another phase than its own: the host has aborted the show, or a peek was slow.
+func (r *room) tallied(c *game.RoomContext, t game.Tally) {
+	is := func(p phase, round string) bool { return r.Phase == p && t.Round == round }
+	switch {
+	case is(asking, r.questionRound()):
+		r.peeked(c, t)
+	case is(counting, r.questionRound()) && t.IsFinal:
+		r.counted(c, t)
+	case is(ranking, r.round("in")):
+		r.keepBoard(c, t)
+		r.Result.Alive = int64(t.Ranking.Len())
+		r.reveal(c)
+		r.announce(c) // the parts know all of it already
+	case is(judging, r.round("win")):
+		r.keepBoard(c, t)
+		r.decide(c, !r.NeedsApproval)
+	case is(approving, r.round("owed")): // the nodes forget a round that nobody uses
+		c.After("poll", time.Minute)
+	case is(paying, r.round("owed")):
+		r.awaitPayments(c, t.Slots[0] > 0, t.Uncounted)
+	}
+}
+
+func (r *room) peeked(c *game.RoomContext, t game.Tally) {
+	r.Answered = total(t.Slots[:MaxChoices])
+	if r.IsSpreading { // the question's time counts from now
+		r.IsSpreading = false
+		r.closeAfter(c, min(r.Span, r.Closes.Sub(c.Now())+maxDelay))
+	}
+	if r.HasPages {
+		c.After("poll", peekEvery)
+	}
+}
+
+func (r *room) counted(c *game.RoomContext, t game.Tally) {
+	q, _ := questions(c).Get(strconv.Itoa(r.Q))
+	r.Keys, r.Answered = append(r.Keys, r.Key), total(t.Slots[:MaxChoices])
+	r.Result = result{Q: r.Q, Counts: t.Slots[:len(q.Choices)], Explanation: q.Explanation, Uncounted: t.Uncounted.Players}
+	if t.Uncounted.Partitions != nil {
+		r.Gaps = append(r.Gaps, gap{r.Q, t.Uncounted})
+	}
+	if mayOthersBeIn := !r.isStrict() || r.Key == 0; mayOthersBeIn || r.Banned != "" {
+		r.rank(c)
+		return
+	}
+	for _, right := range choicesOf(r.Key) { // exactly those with a right answer are in, which saves a round
+		r.Result.Alive += t.Slots[right] - t.Slots[right+MaxChoices]
+	}
+	r.reveal(c)
+	r.enter(c, showing)
+}
+
+// rank tells the parts the keys, and asks for their scores.
+func (r *room) rank(c *game.RoomContext) {
+	c.Cancel("next")
+	r.enter(c, ranking)
+	c.Peek(r.round("in"))
+}
+
+func (r *room) keepBoard(c *game.RoomContext, t game.Tally) {
+	b := board{r.Run, r.Seq, t.Best, t.Ranking, t.Uncounted}
+	boards(c).Put("", b)
+	if r.Kind == Points {
+		c.Share(b)
+	}
+	r.Top = first(10, b.entries(r.Banned))
+}
+
+// reveal pushes the result of the question asked last.
+func (r *room) reveal(c *game.RoomContext) {
+	r.Phase = showing
+	resultPush.Broadcast(c, r.result(c))
+	r.schedule(c)
+}
+
+func (r *room) schedule(c *game.RoomContext) {
+	if r.Phase == showing && !r.IsManual && !r.IsPaused {
+		c.After("next", r.Pause)
+	}
 }
 
 func (r *room) next(c *game.RoomContext) {
-	if r.Alive > 0 && r.Q < r.Of {
+	c.Cancel("next")
+	r.IsPaused = false
+	if mayBeIn := r.Result.Alive > 0 || r.Result.Uncounted > 0 || r.Kind == Points; mayBeIn && r.Q < r.Of {
 		r.ask(c)
 		return
 	}
 	r.enter(c, judging)
-	c.Collect(round(r.Run, "win"))
+	c.Collect(r.round("win"))
 }
 
-func (r *room) poll(c *game.RoomContext) { c.Peek(round(r.Run, "owed")) }
-
-func (r *room) tallied(c *game.RoomContext, t game.Tally) {
-	switch {
-	case t.Round == round(r.Run, "win"):
-		r.Winners = winners{Count: t.Slots[0], Names: t.Names}
-		if r.Winners.Count > 0 {
-			r.Winners.Share = r.Prize / r.Winners.Count
+// decide finds the winners on the board. Without a prize there is nothing to approve.
+func (r *room) decide(c *game.RoomContext, isApproved bool) {
+	b, _ := boards(c).Get("")
+	best, cutoff := b.entries(r.Banned), int32(0)
+	if r.Kind == Points {
+		cutoff = math.MaxInt32
+		if placed := first(max(r.Places, 1), best); len(placed) > 0 {
+			cutoff = max(1, placed[len(placed)-1].Points)
 		}
-		r.enter(c, paying)
-		r.awaitPayments(c, r.Winners.Share > 0)
-	case t.Round == round(r.Run, "owed"):
-		r.awaitPayments(c, t.Slots[0] > 0)
-	case t.IsFinal:
-		right := r.Question.Answer
-		r.Answers, r.Alive = append(r.Answers, right), t.Slots[right]-t.Slots[right+MaxChoices]
-		resultPush.Broadcast(c, result{r.Q, right, t.Slots[:len(r.Question.Choices)], r.Alive})
-		r.enter(c, showing)
-		c.After("next", r.Pause)
-	case r.Phase == asking && t.Round == round(r.Run, strconv.Itoa(r.Q)): // the question's time counts from now
-		c.After("close", min(seconds(r.Question.Seconds), r.Closes.Sub(c.Now())+maxDelay)+grace)
 	}
+	r.Top, r.Winners = first(10, best), winners{Count: int64(b.Ranking.Above(cutoff - 1)), Uncounted: b.Uncounted.Players}
+	for _, s := range b.Best {
+		switch {
+		case s.Score < cutoff:
+		case r.Banned.has(s.Player):
+			r.Winners.Count--
+		case len(r.Winners.Names) < 20:
+			r.Winners.Names = append(r.Winners.Names, s.Player)
+		}
+	}
+	if r.Winners.Count > 0 {
+		r.Winners.Share = r.Prize / r.Winners.Count
+	}
+	if isApproved || r.Prize == 0 || r.Winners.Count == 0 {
+		r.pay(c, payout{r.Run, r.Winners.Share, cutoff, true, r.Banned, b.Uncounted})
+		return
+	}
+	r.setPayout(payout{Run: r.Run, Cutoff: b.Best[len(b.Best)-1].Score}) // bans may promote any of the best
+	r.enter(c, approving)
+	c.After("poll", time.Minute)
 }
 
-// awaitPayments announces the winners when their accounts have the prize.
-func (r *room) awaitPayments(c *game.RoomContext, isOwed bool) {
+func (r *room) setPayout(p payout) {
+	r.forgetPayout()
+	r.Payouts = append(r.Payouts, p)
+}
+
+func (r *room) forgetPayout() {
+	r.Payouts = slices.DeleteFunc(r.Payouts, func(p payout) bool { return p.Run == r.Run })
+}
+
+func (r *room) pay(c *game.RoomContext, p payout) {
+	r.setPayout(p)
+	r.enter(c, paying)
+	r.Poll = payPoll
+	r.awaitPayments(c, p.Share > 0 || r.HasPages || r.HasExport, game.Uncounted{})
+}
+
+// awaitPayments announces the winners when their accounts have the prize, and the ledgers have all rows.
+func (r *room) awaitPayments(c *game.RoomContext, isOwed bool, unreached game.Uncounted) {
 	if isOwed {
 		c.After("poll", r.Poll)
 		r.Poll = min(2*r.Poll, payPollMax)
 		return
 	}
+	r.Winners.At, r.HasUnpaid = r.stamp(c), unreached.Partitions != nil
 	winnersPush.Broadcast(c, r.Winners)
 	r.enter(c, over)
 }
 
-// join puts a player who comes after the start into the group of this run's latecomers.
+// join puts a player who comes after the start of a strict show into the group of this run's latecomers.
 func (r *room) join(c *game.RoomContext, _ game.None) error {
-	if r.Q > 0 {
-		c.SetGroup(c.Player(), round(r.Run, "late"))
+	if r.Q > 0 && r.isStrict() {
+		c.SetGroup(c.Player(), r.round("late"))
 	}
 	r.setExpiry(c)
 	return nil
@@ -176,36 +292,20 @@ func (r *room) setExpiry(c *game.RoomContext) {
 	}
 }
 
-// view is what the room tells the part of a player who joins.
-type view struct {
-	Standing standing
-	Players  int
-	Question *asked
-	Offset   uint64
-}
-
-func (r room) view(c *game.RoomContext) view {
-	v := view{Standing: r.standing(c), Players: c.Len(), Offset: c.Offset()}
-	if r.Phase == asking {
-		v.Question = new(r.asked(c))
-	}
-	return v
-}
-
 func (r room) standing(c *game.RoomContext) standing {
-	left, isLate := max(r.Closes.Sub(c.Now()), 0), c.Group(c.Player()) == round(r.Run, "late")
-	return standing{r.Run, r.Phase, r.Q, len(r.Question.Choices), left, r.Answers, r.Winners.Share, isLate}
-}
-
-func (r room) asked(c *game.RoomContext) asked {
-	return asked{r.Q, r.Of, r.Question.Text, r.Question.Choices, max(r.Closes.Sub(c.Now()), 0)}
-}
-
-// replay gives a reconnecting client the time that is left now. Only the newest push can be an open question.
-func (r room) replay(c *game.RoomContext, old asked, isNewest bool) asked {
-	if isNewest {
-		return r.asked(c)
+	return standing{
+		Run: r.Run, Seq: r.Seq, Phase: r.Phase, Q: r.Q, Of: r.Of, Choices: len(r.Asked.Choices),
+		Span: r.Span, Left: max(r.Closes.Add(seconds(r.Delay)).Sub(c.Now()), 0),
+		Keys: r.Keys, Gaps: r.Gaps, Banned: r.Banned, Payouts: r.Payouts, Rules: r.Rules,
+		IsLate: c.Group(c.Player()) == r.round("late"),
 	}
-	old.Left = 0
-	return old
 }
+
+func total(counts []int64) (sum int64) {
+	for _, n := range counts {
+		sum += n
+	}
+	return sum
+}
+
+func first[T any](n int, list []T) []T { return list[:min(n, len(list))] }

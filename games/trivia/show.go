@@ -1,6 +1,7 @@
 package trivia
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -16,12 +17,23 @@ const (
 	MaxPrize     = 1 << 53
 )
 
+// The kinds of show.
+const (
+	Elimination = "elimination" // a wrong or missing answer costs a life, and the last players share the prize
+	Points      = "points"      // a right answer gives 1,000 points at once, and 500 in the last moment
+)
+
 // Question is one question of a show.
 type Question struct {
 	Text    string   `msgpack:",required"`
 	Choices []string `limit:"2..8"`
-	Answer  int      `msgpack:",required"` // index of the right choice, from 0
+	Answer  int      `msgpack:",optional"` // index of the right choice, from 0
 	Seconds float64  `limit:"0.5..120"`    // how long it is open
+
+	Answers     []int  `msgpack:",omitempty"`                // instead of Answer: each of these choices is right
+	IsPoll      bool   `msgpack:"poll,omitempty"`            // no choice is right or wrong
+	Picture     string `msgpack:",omitempty" limit:"..2000"` // a URL
+	Explanation string `msgpack:",omitempty" limit:"..2000"` // shown with the result
 }
 
 // Show is what a host sends with open.
@@ -29,7 +41,25 @@ type Show struct {
 	Questions []Question `limit:"1.."`
 	Prize     int64      `msgpack:",required" limit:"0..9007199254740992"` // the winners share it
 	Pause     float64    `limit:"0..60"`                                   // seconds between a result and the next question
+	Title     string     `msgpack:",omitempty" limit:"..200"`
+	Rules
 }
+
+// Rules are the options of a show. The zero value is an elimination without extra lives.
+type Rules struct {
+	Kind   string  `msgpack:",omitempty"`               // "" is Elimination
+	Lives  int     `msgpack:",omitempty" limit:"0..99"` // in an elimination: so many mistakes are forgiven
+	Places int     `msgpack:",omitempty" limit:"0..50"` // with points: the best so many share the prize; 0 is 1
+	Delay  float64 `msgpack:",omitempty" limit:"0..60"` // seconds by which a player's video may be late
+
+	IsManual      bool `msgpack:"manual,omitempty"`   // the host calls next after each result
+	NeedsApproval bool `msgpack:"approval,omitempty"` // the prize is paid when the host has called approve
+	HasPages      bool `msgpack:"pages,omitempty"`    // the room pushes stage, which the web pages need
+	HasExport     bool `msgpack:"export,omitempty"`   // the players' answers are kept for export
+}
+
+// isStrict reports whether a player must be there from the start to the end. Otherwise only the missed questions count against a player.
+func (r Rules) isStrict() bool { return r.Kind != Points && r.Lives == 0 && !r.HasPages }
 
 // Payload returns the show as the payload of open.
 func (s Show) Payload() game.Payload { return game.Encode(s) }
@@ -39,16 +69,58 @@ func ReadShow(p game.Payload) (Show, error) {
 	var list struct{ Questions []game.Payload }
 	_ = p.Decode(&list) // the second Decode reports the error
 	for i, raw := range list.Questions {
-		var q Question
-		if err := raw.Decode(&q); err != nil {
+		if err := CheckQuestion(raw); err != nil {
 			return Show{}, fmt.Errorf("question %d: %w", i+1, err)
-		} else if q.Answer < 0 || q.Answer >= len(q.Choices) {
-			return Show{}, fmt.Errorf("question %d: answer: want the index of a choice, from 0", i+1)
 		}
 	}
 	s := Show{Pause: DefaultPause}
-	err := p.Decode(&s)
-	return s, err
+	switch err := p.Decode(&s); {
+	case err != nil:
+		return s, err
+	case s.Kind != "" && s.Kind != Elimination && s.Kind != Points:
+		return s, fmt.Errorf("kind %.20q: want %s or %s", s.Kind, Elimination, Points)
+	case s.Kind == Points && s.Lives > 0:
+		return s, errors.New("lives: a show with points eliminates nobody")
+	case s.Kind != Points && s.Places > 0:
+		return s, errors.New("places: only a show with points has them")
+	}
+	return s, nil
+}
+
+// CheckQuestion says what is wrong with an encoded question.
+func CheckQuestion(raw game.Payload) error {
+	var q Question
+	var given struct{ Answer *int }
+	if err := errors.Join(raw.Decode(&q), raw.Decode(&given)); err != nil {
+		return err
+	}
+	if given.Answer == nil && len(q.Answers) == 0 && !q.IsPoll {
+		return errors.New("answer is missing: the index of the right choice, from 0")
+	}
+	_, err := keyOf(q.Right(), len(q.Choices))
+	return err
+}
+
+// Right returns the right choices.
+func (q Question) Right() []int {
+	switch {
+	case q.IsPoll:
+		return nil
+	case len(q.Answers) > 0:
+		return q.Answers
+	}
+	return []int{q.Answer}
+}
+
+// keyOf returns an answer key: a bit for each right choice. A question with the key 0 counts for nobody.
+func keyOf(right []int, choices int) (key byte, err error) {
+	for _, choice := range right {
+		if choice < 0 || choice >= choices {
+			return 0, errors.New("answer: want the index of a choice, from 0")
+		}
+		key |= 1 << choice
+	}
+	return key, nil
 }
 
 func seconds(s float64) time.Duration { return time.Duration(math.Round(s*1000)) * time.Millisecond }

@@ -1,12 +1,15 @@
-// Package trivia is a live quiz show: a host asks, everybody answers at the same time, and the last players share the prize. A player
-// whose answer is wrong or missing is out. docs/PROTOCOL.md has the events of the topic "trivia:<show>".
+// Package trivia is a live quiz show: a host asks, and everybody answers at the same time. The last players, or those with the most points,
+// share the prize. docs/shows.md explains it to hosts, and docs/PROTOCOL.md has the events of the topic "trivia:<show>".
 //
 // An answer never travels to the room. The player's own part (contestant.go) checks it and adds it to a tally. The room (room.go) asks the
 // questions, tells the parts its standing, and collects the tallies. So a million answers are a million small messages on all nodes.
+// Ranks come from tallies too, and the rows of the export go to rooms of their own (ledger.go).
 package trivia
 
 import (
+	"embed"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,42 +18,73 @@ import (
 )
 
 const (
-	grace      = 200 * time.Millisecond // players get a question a little later than the room sends it, so the count waits this long
-	largeShow  = 2000                   // from so many members on, the room measures how long a question takes to reach them
-	maxDelay   = 5 * time.Second        // the longest time by which that delays the count
-	payPoll    = 200 * time.Millisecond // until the room checks whether the winners have their prize; it doubles up to payPollMax
-	payPollMax = 2 * time.Second
-	claimEvery = 5 * time.Second
-	forgetPart = 10 * time.Minute // after the player has left
-	forgetRoom = 7 * 24 * time.Hour
+	grace       = 200 * time.Millisecond // players get a question a little later than the room sends it, so the count waits this long
+	largeShow   = 2000                   // from so many members on, the room measures how long a question takes to reach them
+	maxDelay    = 5 * time.Second        // the longest time by which that delays the count
+	payPoll     = 200 * time.Millisecond // until the room checks whether the winners have their prize; it doubles up to payPollMax
+	payPollMax  = 2 * time.Second
+	claimEvery  = 5 * time.Second
+	patience    = 12 * time.Second       // how long a count waits for players whose owner and copies are all down
+	peekEvery   = 500 * time.Millisecond // for the number of answers on the pages
+	forgetPart  = 10 * time.Minute       // after the player has left a strict show
+	forgetSheet = 3 * time.Hour          // after the player has left another show, and may come back
+	forgetRoom  = 7 * 24 * time.Hour
 )
+
+//go:embed page
+var page embed.FS
 
 // Game returns the game trivia for the server. It pays prizes into accounts of the game bank, so the server must have that, too.
 func Game() game.Game {
+	host := game.Role("host")
+	show := game.RoomOf(
+		game.On("open", (*room).open, host),
+		game.On("start", (*room).start, host),
+		game.On("next", (*room).goOn, host),
+		game.On("pause", (*room).pause, host),
+		game.On("resume", (*room).resume, host),
+		game.On("close", (*room).closeEarly, host),
+		game.On("skip", (*room).skip, host),
+		game.On("correct", (*room).correct, host),
+		game.On("ban", (*room).ban, host),
+		game.On("approve", (*room).approve, host),
+		game.On("abort", (*room).abort, host),
+		game.Read("status", room.status, host),
+		game.On("export", (*room).export, host),
+		game.OnAnswer(rowsQuestion, (*room).exported),
+		game.Read("stage", room.look, game.Anyone),
+		game.OnJoin((*room).join),
+		game.OnLeave((*room).setExpiry),
+		game.View(room.view),
+		game.Brief(standingNotice, room.standing),
+		game.OnReplay(questionPush, room.replay),
+		game.OnTimer("close", (*room).close),
+		game.OnTimer("next", (*room).next),
+		game.OnTimer("poll", (*room).poll),
+		game.OnPartialTally(patience, (*room).tallied),
+	)
 	return game.Game{
 		Name:     "trivia",
 		HasTopic: func(id string) bool { return id != "" },
-		Pushes:   game.Pushes{questionPush, resultPush, winnersPush},
-		Room: game.RoomOf(
-			game.On("open", (*room).open, game.Role("host")),
-			game.On("start", (*room).start, game.Role("host")),
-			game.OnJoin((*room).join),
-			game.OnLeave((*room).setExpiry),
-			game.View(room.view),
-			game.Brief(standingNotice, room.standing),
-			game.OnReplay(questionPush, room.replay),
-			game.OnTimer("close", (*room).close),
-			game.OnTimer("next", (*room).next),
-			game.OnTimer("poll", (*room).poll),
-			game.OnTally((*room).tallied),
-		),
+		Page:     page,
+		Pushes:   game.Pushes{questionPush, resultPush, winnersPush, stagePush},
+		Room: func(id string) game.Room {
+			if strings.HasPrefix(id, ledgerPrefix) {
+				return ledgerRoom(id)
+			}
+			return show(id)
+		},
 		Player: game.PlayerOf(
 			game.On("answer", (*contestant).answer, game.Members),
+			game.On("nick", (*contestant).rename, game.Members),
+			game.Read("me", contestant.me, game.Members),
+			game.Read("best", contestant.best, game.Members),
 			game.OnView((*contestant).joined),
 			game.OnLeave((*contestant).leave),
 			game.OnNotice(standingNotice, (*contestant).hear),
 			game.OnTimer("claim", (*contestant).claim),
 			game.Delivered(creditMessage, (*contestant).credited),
+			game.Delivered(rowMessage, (*contestant).reported),
 		),
 		Words: []game.Word{{Name: "answer", Usage: "<n>", Help: "the n-th choice of the open question, counted from 1",
 			Event: "answer", Parse: parseAnswer}},
@@ -61,26 +95,59 @@ const (
 	questionPush   game.Event[asked]    = "question"
 	resultPush     game.Event[result]   = "result"
 	winnersPush    game.Event[winners]  = "winners"
+	stagePush      game.Event[stage]    = "stage"
 	verdictPush    game.Event[verdict]  = "verdict"
 	standingNotice game.Event[standing] = "standing"
 	creditMessage  game.Event[credit]   = "credit"
+	rowMessage     game.Event[row]      = "row"
+	rowsQuestion   game.Event[rowsFrom] = "rows"
 )
 
 // standing is what the player parts must know about the room.
 type standing struct {
-	Run        int64
-	Phase      phase
-	Q, Choices int
-	Left       time.Duration // until question Q closes
-	Answers    []int         // the right choices of the questions that have a result
-	Share      int64
-	IsLate     bool // only in an answer to one part: its player joined after the start
+	Run            int64
+	Seq            int // counts the standings of a run
+	Phase          phase
+	Q, Of, Choices int
+	Span           time.Duration // the whole time of question Q
+	Left           time.Duration // until it closes for a player with the largest delay
+	Keys           []byte        // of the questions that have a result, see keyOf
+	Gaps           []gap         `msgpack:",omitempty"`
+	Banned         banList       `msgpack:",omitempty"`
+	Payouts        []payout      `msgpack:",omitempty"`
+	IsLate         bool          `msgpack:",omitempty"` // only in an answer to one part: its player joined a strict show after the start
+	Rules
 }
 
+// gap names the players that the count of a question lacks. For them the question is void.
+type gap struct {
+	Q         int
+	Uncounted game.Uncounted
+}
+
+// payout says which finalists of a run have won.
+type payout struct {
+	Run, Share int64
+	Cutoff     int32 // the lowest score that wins. Before the approval: that may still win
+	IsApproved bool
+	Banned     banList
+	Uncounted  game.Uncounted // they have no share, because the prize was divided without them
+}
+
+// banList has names, each followed by a space. Every part decodes it with every notice, which is cheaper for one text than for a list.
+type banList string
+
+const maxBans = 100
+
+func (b banList) has(player string) bool { return b != "" && slices.Contains(b.names(), player) }
+
+func (b banList) names() []string { return strings.Fields(string(b)) }
+
 // A run has these tally rounds:
-//   - One for each question. The slot is the choice. A player who answers and then leaves also counts in the slot choice+MaxChoices.
-//   - "win" counts the players who are still in at the end.
-//   - "owed" counts the winners whose account does not have the prize yet.
+//   - One for each question. The slot is the choice. A player who answers and then forfeits also counts in the slot choice+MaxChoices.
+//   - "in" has the scores of the members who are still in. Without points all scores are 0.
+//   - "win" has the same at the end.
+//   - "owed" counts the finalists whose prize is not settled, and the rows on their way to a ledger.
 func round(run int64, name string) string { return strconv.FormatInt(run, 36) + "/" + name }
 
 func parseAnswer(args string, mem game.Memory) (game.Payload, error) {
@@ -93,5 +160,5 @@ func parseAnswer(args string, mem game.Memory) (game.Payload, error) {
 	if err != nil || seen.Question.Q == 0 {
 		return nil, errors.New("no question was asked yet")
 	}
-	return game.Encode(choice{seen.Question.Q, n - 1}), nil
+	return game.Encode(choice{Q: seen.Question.Q, Choice: n - 1}), nil
 }

@@ -75,8 +75,11 @@ func describeResult(f *part.Fields) string {
 		n, _ := cur.Int()
 		counts = append(counts, fmt.Sprintf("%d) %d", i+1, n))
 	}
-	return fmt.Sprintf("Question %d: %d) was right. Answers: %s. Still in: %d", f.Int("q"), f.Int("answer")+1, strings.Join(counts, "  "),
-		f.Int("alive"))
+	right := fmt.Sprintf("%d) was right", f.Int("answer")+1)
+	if f.Int("answer") < 0 {
+		right = "it counts for nobody"
+	}
+	return fmt.Sprintf("Question %d: %s. Answers: %s. Still in: %d", f.Int("q"), right, strings.Join(counts, "  "), f.Int("alive"))
 }
 
 func describeWinners(f *part.Fields) string {

@@ -83,7 +83,7 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 			return nil, fmt.Errorf("advertise host %q: %w", o.AdvertiseHost, err)
 		}
 	case net.ParseIP(ip).IsUnspecified():
-		c.AdvertiseAddr = outward(o.Join, ip == "0.0.0.0").String()
+		c.AdvertiseAddr = Outward(o.Join, ip == "0.0.0.0").String()
 	}
 	c.AdvertisePort = c.BindPort
 	g.conf = c

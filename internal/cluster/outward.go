@@ -10,20 +10,20 @@ import (
 )
 
 // A node that listens on every address (0.0.0.0 or [::]) must still tell the others one at which they can reach it. A machine has many:
-// loopback, Docker's bridges, a private and a public network. The node begins with the best guess, see outward. As soon as a link to
+// loopback, Docker's bridges, a private and a public network. The node begins with the best guess, see Outward. As soon as a link to
 // another node works, the local address of that link replaces the guess, see places.settle.
 
 // lookupShort is how long the guess may wait for the name of a node to join. The start of a node must not hang on a slow resolver.
 const lookupShort = 500 * time.Millisecond
 
-// outward guesses the address of this machine that other machines can reach. It tries in this order:
+// Outward guesses the address of this machine that other machines can reach. It tries in this order:
 //
 //  1. the address from which a packet to one of the join addresses would be sent;
 //  2. the same for the default route;
 //  3. the address of an interface, those of containers' bridges last.
 //
 // No packet is sent. Loopback is the last resort. v4 asks for an IPv4 address, as a node that listens on 0.0.0.0 has no other.
-func outward(join []string, v4 bool) netip.Addr {
+func Outward(join []string, v4 bool) netip.Addr {
 	usable := func(a netip.Addr) bool {
 		return isRoutable(a) && (a.Is4() || !v4)
 	}
@@ -135,7 +135,7 @@ func newPlaces(o *Options, gossip, mesh *net.TCPAddr) *places {
 	}
 	if withHost(p.players, "") != p.players {
 		host, _, _ := net.SplitHostPort(p.players)
-		p.outside = outward(nil, host == "0.0.0.0")
+		p.outside = Outward(nil, host == "0.0.0.0")
 	}
 	return p
 }

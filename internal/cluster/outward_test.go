@@ -14,10 +14,10 @@ func TestOutwardIsNoLoopback(t *testing.T) {
 		ok := !a.IsLoopback() && !a.IsLinkLocalUnicast()
 		others, v4 = others || ok, v4 || ok && a.Is4()
 	}
-	if a := outward([]string{"127.0.0.1:7302"}, false); !a.IsValid() || others && a.IsLoopback() || a.IsUnspecified() {
+	if a := Outward([]string{"127.0.0.1:7302"}, false); !a.IsValid() || others && a.IsLoopback() || a.IsUnspecified() {
 		t.Errorf("%v, and there are other addresses: %v", a, others)
 	}
-	if a := outward(nil, true); !a.Is4() || v4 && a.IsLoopback() {
+	if a := Outward(nil, true); !a.Is4() || v4 && a.IsLoopback() {
 		t.Errorf("IPv4: %v, and there are others: %v", a, v4)
 	}
 }

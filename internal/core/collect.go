@@ -109,7 +109,7 @@ func (c *collecting) sum() {
 		t := l.tallies.Sum(w.Now(), c.Topic, c.Round)
 		mu.Lock()
 		defer mu.Unlock()
-		tally.Merge(&sum, t)
+		sum.Merge(t)
 		safe = safe && l.player.Safe(c.Topic)
 	}, func(blocked []*shard.Worker) {
 		if c.awaits(blocked) {
@@ -131,7 +131,7 @@ func (c *collecting) sum() {
 
 // answer sends the sum to the room, with the list of partitions that it contains.
 func (c *collecting) answer(sum *part.Tally) {
-	var have tally.Coverage
+	var have shard.PartSet
 	for p := range uint16(shard.Partitions) {
 		if owner, ok := c.table.OwnerOf(p); ok && owner == c.Router.Self() && !c.away[p] {
 			have.Add(p)

@@ -119,7 +119,8 @@ func (p *probe) Call(c *part.Context, m *part.Message) {
 	case "after":
 		c.After("alarm", time.Duration(f.Int("ms"))*time.Millisecond)
 	case "tally":
-		c.Reply(part.NewMap().Bool("ok", c.Tally(f.Text("round"), int(f.Int("slot")), 1) && c.TallyName(f.Text("round"), 0)))
+		c.Reply(part.NewMap().Bool("ok", c.Tally(f.Text("round"), int(f.Int("slot")), 1) && c.Tally(f.Text("round"), 0, 1) &&
+			c.Tallies.Score(c.Me.Topic, f.Text("round"), part.Scored{Player: c.Me.Player, Label: "nick", Score: 7})))
 		c.Changed()
 	case "role":
 		c.Reply(part.NewMap().Text("role", m.Role).Bool("client", m.Client))

@@ -253,7 +253,7 @@ func (p *Entity) hasParts() bool {
 func (p *Entity) Left(w *shard.Worker) {
 	for _, g := range p.given {
 		if p.hasParts() && p.local.Tallies.Has(g.topic, g.round) { // it is added again when the player comes back from the store
-			p.local.Tallies.Remove(w.Now(), g.topic, g.round, g.sum[:part.TallySlots], p.Name())
+			p.local.Tallies.Remove(w.Now(), g.topic, g.round, g.Contribution)
 		}
 	}
 	delete(p.local.unsafe, p)

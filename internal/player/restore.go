@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"gamed/internal/entity"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -172,6 +171,6 @@ func (p *Entity) Moved(w *shard.Worker) {
 	}
 	for _, g := range p.given {
 		delete(p.local.unsafe, p)
-		p.local.Tallies.Remove(w.Now(), g.topic, g.round, g.sum[:part.TallySlots], p.Name())
+		p.local.Tallies.Remove(w.Now(), g.topic, g.round, g.Contribution)
 	}
 }

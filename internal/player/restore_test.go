@@ -247,11 +247,9 @@ func TestStateGoesRound(t *testing.T) {
 					tallied = 0
 					for name, b := range s {
 						if strings.HasPrefix(name, tallySection) {
-							c := protocol.NewCursor(b)
-							c.Array()
-							c.Int()
-							n, _ := c.Int()
-							tallied += n
+							var g gave
+							g.read(b, "ann")
+							tallied += g.Slots[1]
 						}
 					}
 				}

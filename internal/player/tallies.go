@@ -19,13 +19,13 @@ type contribution struct {
 	given
 	slot   int
 	amount int64
-	name   bool
+	score  *part.Scored // nil: the amount goes into the slot
 }
 
 // gave is everything that the player added to one round.
 type gave struct {
 	given
-	sum   []int64
+	tally.Contribution
 	order uint64 // counts up; the round that was used last has the largest
 }
 
@@ -39,14 +39,32 @@ type tallies struct {
 }
 
 // Add implements part.Tallies.
-func (t *tallies) Add(topic, round string, slot int, n int64, name string) bool {
-	partition := shard.PartitionOf(t.player.Key)
-	from := tally.Place{Part: partition, Term: t.player.deps.Replica.Router.Table().PartTerm[partition]}
-	if !t.player.local.Tallies.Add(t.now, from, topic, round, slot, n, name) {
+func (t *tallies) Add(topic, round string, slot int, n int64) bool {
+	if !t.player.local.Tallies.Add(t.now, t.place(), topic, round, slot, n) {
 		return false
 	}
-	t.player.local.added = append(t.player.local.added, contribution{given{topic, round}, slot, n, name != ""})
+	t.player.local.added = append(t.player.local.added, contribution{given{topic, round}, slot, n, nil})
 	return true
+}
+
+// Score implements part.Tallies.
+func (t *tallies) Score(topic, round string, s part.Scored) bool {
+	if !t.player.local.Tallies.Score(t.now, t.place(), topic, round, s) {
+		return false
+	}
+	t.player.local.added = append(t.player.local.added, contribution{given: given{topic, round}, score: &s})
+	return true
+}
+
+// IsAmong implements part.Tallies.
+func (t *tallies) IsAmong(u part.Uncounted) bool {
+	var set shard.PartSet
+	return copy(set[:], u.Partitions) > 0 && set.Has(t.place().Part)
+}
+
+func (t *tallies) place() tally.Place {
+	partition := shard.PartitionOf(t.player.Key)
+	return tally.Place{Part: partition, Term: t.player.deps.Replica.Router.Table().PartTerm[partition]}
 }
 
 // beginTallies marks the point that a failed handler returns to.
@@ -60,9 +78,11 @@ func (p *Entity) beginTallies() {
 func (p *Entity) commitTallies() {
 	for _, c := range p.local.added {
 		g := p.gave(c.given)
-		g.sum[c.slot] += c.amount
-		if c.name {
-			g.sum[part.TallySlots]++
+		if c.score != nil {
+			g.Score = c.score
+		} else {
+			g.Slots = append(g.Slots, make([]int64, max(0, c.slot+1-len(g.Slots)))...)
+			g.Slots[c.slot] += c.amount
 		}
 		p.local.Change.Put(g.section(), p.appendGave(g))
 		p.dirty |= dirtyState
@@ -152,7 +172,7 @@ func (p *Entity) gave(k given) *gave {
 			p.local.Change.Delete(p.given[0].section())
 			p.given = slices.Delete(p.given, 0, 1)
 		}
-		g = &gave{given: given{strings.Clone(k.topic), strings.Clone(k.round)}, sum: make([]int64, part.TallySlots+1)}
+		g = &gave{given: given{strings.Clone(k.topic), strings.Clone(k.round)}}
 	}
 	g.order = 1
 	if n := len(p.given); n > 0 {
@@ -162,35 +182,59 @@ func (p *Entity) gave(k given) *gave {
 	return g
 }
 
+// Contribution returns what the player has added to a round.
+func (p *Entity) Contribution(topic, round string) tally.Contribution {
+	if i := slices.IndexFunc(p.given, func(g *gave) bool { return g.given == given{topic, round} }); i >= 0 {
+		return p.given[i].Contribution
+	}
+	return tally.Contribution{}
+}
+
 func (g *gave) section() string { return tallySection + g.topic + "\x00" + g.round }
 
-// appendGave encodes the sums and the order into the worker's scratch buffer.
+// appendGave encodes into the worker's scratch buffer: the order, the list of slots, and the score with its label if there is one.
 func (p *Entity) appendGave(g *gave) []byte {
-	b := protocol.AppendArray(p.local.Scratch[:0], len(g.sum)+1)
-	for _, n := range g.sum {
+	b := protocol.AppendArray(protocol.AppendUint(p.local.Scratch[:0], g.order), len(g.Slots))
+	for _, n := range g.Slots {
 		b = protocol.AppendInt(b, n)
 	}
-	p.local.Scratch = protocol.AppendUint(b, g.order)
-	return p.local.Scratch
+	if g.Score != nil {
+		b = protocol.AppendStr(protocol.AppendInt(b, int64(g.Score.Score)), g.Score.Label)
+	}
+	p.local.Scratch = b
+	return b
 }
 
 // restoreTally loads what the player added to one round, and adds it to this worker's tallies.
 func (p *Entity) restoreTally(now time.Time, key string, b []byte) {
-	topic, round, ok := strings.Cut(key, "\x00")
-	c := protocol.NewCursor(b)
-	n, isArray := c.Array()
-	if !ok || !isArray || n != part.TallySlots+2 {
+	topic, round, hasRound := strings.Cut(key, "\x00")
+	g := &gave{given: given{topic, round}}
+	if !hasRound || !g.read(b, p.Name()) {
 		p.deps.Log.Error("what a player added to a tally is damaged and lost", "key", p.Key, "topic", topic, "round", round)
 		return
 	}
-	g := &gave{given: given{topic, round}, sum: make([]int64, part.TallySlots+1)}
-	for i := range g.sum {
-		g.sum[i], ok = c.Int()
-		if !ok {
-			return
+	p.given = append(p.given, g)
+	p.local.Tallies.Restore(now, topic, round, g.Contribution)
+}
+
+func (g *gave) read(b []byte, player string) (ok bool) {
+	c := protocol.NewCursor(b)
+	if g.order, ok = c.Uint(); !ok {
+		return false
+	}
+	n, ok := c.Array()
+	if !ok || n > part.TallySlots {
+		return false
+	}
+	g.Slots = make([]int64, n)
+	for i := range g.Slots {
+		if g.Slots[i], ok = c.Int(); !ok {
+			return false
 		}
 	}
-	g.order, _ = c.Uint()
-	p.given = append(p.given, g)
-	p.local.Tallies.Restore(now, topic, round, g.sum[:part.TallySlots], p.Name(), g.sum[part.TallySlots] > 0)
+	if score, hasScore := c.Int(); hasScore {
+		label, _ := c.Text()
+		g.Score = &part.Scored{Player: player, Label: string(label), Score: int32(score)}
+	}
+	return true
 }

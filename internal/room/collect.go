@@ -16,8 +16,9 @@ import (
 type collect struct {
 	attempt uint64
 	term    uint64 // the OwnerTerm of the table by which all nodes were asked
-	have    tally.Coverage
+	have    shard.PartSet
 	sum     part.Tally
+	missing part.Uncounted
 	answers int
 	begun   time.Time
 	wait    time.Duration // the time that the nodes have for their answers
@@ -143,25 +144,61 @@ func (h *Home) tallied(w *shard.Worker, m *tally.Tallied) {
 		c.again = earlier(c.again, w.Now().Add(collectSoon))
 		return
 	}
-	if len(m.Sum.Names) > part.TallyNames || c.have.Overlaps(&m.Covers) {
+	if c.have.Overlaps(&m.Covers) {
 		return
 	}
-	for i := range m.Covers {
-		c.have[i] |= m.Covers[i]
-	}
-	tally.Merge(&c.sum, m.Sum)
-	if c.answers++; !c.have.IsFull() {
-		if c.answers >= len(h.deps.Replica.Router.Table().Nodes) { // the missing partitions are being moved
+	c.have.AddAll(&m.Covers)
+	c.sum.Merge(m.Sum)
+	if c.answers++; !h.isComplete(w.Now(), c) {
+		if c.answers >= len(h.deps.Replica.Router.Table().Nodes) { // the missing partitions are being moved, or have no owner
 			c.again = earlier(c.again, w.Now().Add(collectSoon))
 		}
 		return
 	}
 	delete(h.rounds, round)
 	h.dirty |= dirtyRounds
-	done := entity.Invoke(&h.Runtime, w, h.game, func(r part.Collected, ctx *part.Context) { r.Collected(ctx, round, c.sum) })
+	done := entity.Invoke(&h.Runtime, w, h.game, func(r part.Collected, ctx *part.Context) { r.Collected(ctx, round, c.sum, c.missing) })
 	if !done { // the game has not heard the sum, so another attempt may replace it
 		h.rounds[round] = &collect{again: w.Now().Add(entity.RetryEvery)}
 	}
+}
+
+// isComplete reports whether the game gets the sum now. It does if the sum has all partitions. An impatient game also gets a sum that lacks
+// only partitions without an owner, and learns who was not counted. A node that is merely slow is always waited for.
+func (h *Home) isComplete(now time.Time, c *collect) bool {
+	var silent shard.PartSet
+	members := 0
+	for p := range uint16(shard.Partitions) {
+		if c.have.Has(p) {
+			continue
+		}
+		if _, hasOwner := h.deps.Replica.Router.Table().OwnerOf(p); hasOwner {
+			return false
+		}
+		silent.Add(p)
+		members += h.members.parts[p]
+	}
+	if silent.Empty() {
+		h.silentSince = time.Time{}
+		return true
+	}
+	if h.silentSince.IsZero() {
+		h.silentSince = now
+	}
+	if patience := h.patience(); patience == 0 || now.Sub(h.silentSince) < patience {
+		return false
+	}
+	c.missing = part.Uncounted{Players: members, Partitions: silent[:]}
+	return true
+}
+
+func (h *Home) patience() time.Duration {
+	if h.game != nil {
+		if r, ok := h.game.Impl.(part.Impatient); ok {
+			return r.Patience()
+		}
+	}
+	return 0
 }
 
 func earlier(a, b time.Time) time.Time {

@@ -16,7 +16,7 @@ import (
 )
 
 // third returns the third of the partitions that node n owns in these tests.
-func third(n int) (have tally.Coverage) {
+func third(n int) (have shard.PartSet) {
 	for p := range shard.Partitions {
 		if p%3 == n {
 			have.Add(uint16(p))
@@ -26,8 +26,8 @@ func third(n int) (have tally.Coverage) {
 }
 
 // tallied makes a node's answer: n in slot 0, and a name.
-func tallied(asked sent, term uint64, have tally.Coverage, n int64, name string) envelope.Envelope {
-	sum := part.Tally{Names: []string{name}}
+func tallied(asked sent, term uint64, have shard.PartSet, n int64, name string) envelope.Envelope {
+	sum := part.Tally{Best: []part.Scored{{Player: name}}}
 	sum.Slots[0] = n
 	return *envelope.Pack(key, &tally.Tallied{Attempt: collectOf(asked).Attempt, OwnerTerm: term, Covers: have, Sum: sum})
 }
@@ -284,7 +284,7 @@ func TestWhatIsOnItsWayIsAskedForSoon(t *testing.T) {
 		asked := r.collects()
 		r.post(tallied(asked[0], 1, third(0), 1, "a"))
 		r.post(tallied(asked[0], 1, third(1), 10, "b"))
-		r.post(tallied(asked[0], 1, tally.Coverage{}, 0, "c"))
+		r.post(tallied(asked[0], 1, shard.PartSet{}, 0, "c"))
 		time.Sleep(collectSoon + 2*time.Millisecond)
 		if again := r.askedAgain(); len(again) != 3 {
 			t.Fatalf("asked again %+v", again)

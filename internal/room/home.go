@@ -57,22 +57,23 @@ type Home struct {
 
 	recorded []byte // while commitAt is set: the snapshot that the copies have; nil: it is not known
 
-	members    roster
-	stream     stream.Stream
-	views      views
-	nodes      map[envelope.NodeID]int // the number of members' sockets on each gateway
-	rounds     map[string]*collect
-	attempt    uint64
-	notices    notices
-	remembered uint64 // the number of calls that the room has remembered so far
-	late       []late
-	lateAt     time.Time
-	confirm    time.Time // when to tell the relays the stream's position; zero: they know it
-	unsure     question
-	absentAt   time.Time // when to ask for the members whose gateway is gone; zero: there are none
-	inherited  inherited
-	moves      moves // of the call being handled
-	dirty      dirt
+	members     roster
+	stream      stream.Stream
+	views       views
+	nodes       map[envelope.NodeID]int // the number of members' sockets on each gateway
+	rounds      map[string]*collect
+	silentSince time.Time // since when sums lack partitions without an owner. It spans rounds, so nobody waits for them twice
+	attempt     uint64
+	notices     notices
+	remembered  uint64 // the number of calls that the room has remembered so far
+	late        []late
+	lateAt      time.Time
+	confirm     time.Time // when to tell the relays the stream's position; zero: they know it
+	unsure      question
+	absentAt    time.Time // when to ask for the members whose gateway is gone; zero: there are none
+	inherited   inherited
+	moves       moves // of the call being handled
+	dirty       dirt
 	// the client's call that is being handled gets its answer at once. If the player joins with it, the stream waits for the answer, see held
 	answers bool
 }

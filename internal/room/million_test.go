@@ -195,7 +195,7 @@ func (w *tallyWorld) handle(s sent, mayLag bool) []envelope.Envelope {
 	if !n.gate.Close(time.Now(), topic, a.Round, a.Number, n.table.Term, nil) {
 		return nil
 	}
-	var have tally.Coverage
+	var have shard.PartSet
 	for p := range uint16(shard.Partitions) {
 		if owner, _ := n.table.OwnerOf(p); owner == s.node {
 			have.Add(p)

@@ -437,11 +437,11 @@ func (r *club) Retell(c *part.Context, round string) {
 	c.Notify("retold", part.NewMap().Text("round", round))
 }
 
-func (r *club) Collected(c *part.Context, round string, t part.Tally) {
+func (r *club) Collected(c *part.Context, round string, t part.Tally, missing part.Uncounted) {
 	if t.Slots[0] == 13 && r.n == 0 {
 		panic("not now")
 	}
-	c.Broadcast("sum", part.NewMap().Ints("slots", t.Slots[:]).Texts("names", t.Names))
+	c.Broadcast("sum", part.NewMap().Ints("slots", t.Slots[:]).Int("uncounted", int64(missing.Players)))
 }
 
 func (r *club) Snapshot(dst []byte) []byte {

@@ -42,3 +42,13 @@ func (s *PartSet) All(yield func(part uint16) bool) {
 		}
 	}
 }
+
+// Overlaps reports whether both sets have a partition in common.
+func (s *PartSet) Overlaps(o *PartSet) bool {
+	for i := range s {
+		if s[i]&o[i] != 0 {
+			return true
+		}
+	}
+	return false
+}

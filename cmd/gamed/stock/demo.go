@@ -152,9 +152,10 @@ func (d *demo) run(ctx context.Context) error {
 		return err
 	}
 	d.say("\nplay along in your browser: %s", url)
+	d.say("watch on a big screen: %strivia/screen.html?show=demo", url)
 	d.say("or here: gamed play --addr %s --as you --join %s", d.nodes[0].addrs.Players, demoTopic)
 	for _, g := range d.env.Games {
-		if g.Page != nil {
+		if g.Page != nil && g.Name != "trivia" {
 			d.say("another game to try: %s%s/", url, g.Name)
 		}
 	}
@@ -207,6 +208,7 @@ func (d *demo) add(expect int) (*demoNode, error) {
 	cfg := config.Default()
 	cfg.Node, cfg.Cluster, cfg.Expect, cfg.DrainTimeout = fmt.Sprintf("demo-%d", n), "demo", expect, 20*time.Second
 	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	cfg.Guests = true
 	cfg.Policy = "available" // so that both sides of a split have something to show
 	for _, other := range d.running() {
 		cfg.Join = append(cfg.Join, other.addrs.Gossip)

@@ -178,6 +178,7 @@ func (d *demo) pick() trivia.Show {
 	all := demoQuestions()
 	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	show := trivia.Show{Questions: all[:min(d.opt.questions, len(all))], Prize: 1000, Pause: d.opt.pause.Seconds()}
+	show.HasPages = true
 	for i := range show.Questions {
 		show.Questions[i].Seconds = d.opt.answering.Seconds()
 	}

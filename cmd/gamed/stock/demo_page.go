@@ -2,10 +2,8 @@ package stock
 
 import (
 	"context"
-	"embed"
 	"encoding/json"
 	"fmt"
-	"io/fs"
 	"net"
 	"net/http"
 	"time"
@@ -13,24 +11,16 @@ import (
 	"gamed/internal/node"
 )
 
-// quizPage is the web page on which a visitor plays along. It consists of plain files and uses the JavaScript client.
-//
-//go:embed quizpage
-var quizPage embed.FS
-
-// servePage serves the quiz page on a free port of this machine until ctx ends, and returns its address. It has a server of its own,
+// servePage serves the pages of the games on a free port of this machine until ctx ends, and returns its address. It has a server of its own,
 // because visitors kill the nodes.
 func (d *demo) servePage(ctx context.Context) (url string, err error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", fmt.Errorf("serve the quiz page: %w", err)
 	}
-	files, err := fs.Sub(quizPage, "quizpage")
-	if err != nil {
-		return "", err
-	}
 	mux := http.NewServeMux()
-	mux.Handle("GET /", http.FileServerFS(files))
+	mux.Handle("GET /{$}", http.RedirectHandler("/trivia/?show=demo", http.StatusFound))
+	mux.HandleFunc("GET /qr.png", serveCode)
 	node.MountPages(mux, d.env.Games)
 	mux.HandleFunc("GET /config.json", d.pageConfig)
 	mux.HandleFunc("POST /kill", d.pageKill)
@@ -46,7 +36,7 @@ func (d *demo) servePage(ctx context.Context) (url string, err error) {
 	return "http://" + l.Addr().String() + "/", nil
 }
 
-// pageConfig tells the page where to connect and what to show.
+// pageConfig tells the page where to connect, and to show the button that kills a node.
 func (d *demo) pageConfig(w http.ResponseWriter, _ *http.Request) {
 	var nodes []string
 	for _, addr := range d.addresses(0) {
@@ -54,8 +44,7 @@ func (d *demo) pageConfig(w http.ResponseWriter, _ *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
-	_ = json.NewEncoder(w).Encode(map[string]any{"nodes": nodes, "topic": demoTopic, "bots": d.opt.bots,
-		"between": d.opt.between().Milliseconds()})
+	_ = json.NewEncoder(w).Encode(map[string]any{"nodes": nodes, "demo": true})
 }
 
 // pageKill does the same as the command "kill N". Then it starts another node, so that there is always one to connect to.

@@ -1,6 +1,7 @@
 package stock
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/cmd/gamed/stock/showfile"
 	"gamed/games/trivia"
 	"gamed/internal/cli"
 	"gamed/internal/entity/part"
@@ -20,31 +22,68 @@ func newShow(e *cli.Env) *cobra.Command {
 		Short: "Host a quiz show",
 		Args:  cli.NoSuchCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Usage(fmt.Errorf("say what to do: gamed show run TOPIC FILE (see %s --help)", cmd.CommandPath()))
+			return cli.Usage(fmt.Errorf("say what to do: gamed show start FILE (see %s --help)", cmd.CommandPath()))
 		},
 	}
-	cmd.AddCommand(newShowRun(e))
+	cmd.AddCommand(newShowStart(e), newShowExport(e), newShowRun(e))
 	return cmd
+}
+
+// addShowFlags adds the flags that replace what a file of questions says, and returns the function that reads such a file. A show that is
+// led on the pages has other defaults than one that runs by itself.
+func addShowFlags(cmd *cobra.Command, e *cli.Env, isLed bool) func(path string) (trivia.Show, error) {
+	f, kindHelp, pauseHelp := cmd.Flags(), trivia.Elimination, "the file's, or 3s"
+	if isLed {
+		kindHelp, pauseHelp = trivia.Points, "when the host says so"
+	}
+	title := f.String("title", "", "`TEXT` at the top of the pages")
+	kind := f.String("kind", "", "points or elimination (default: the file's, or "+kindHelp+")")
+	lives := f.Int("lives", 0, "forgive `N` mistakes; implies --kind elimination")
+	places := f.Int("places", 0, "with points: the best `N` share the prize (default 1)")
+	prize := f.Int64("prize", 0, "what the winners share (default: the file's)")
+	pause := f.Duration("pause", 0, "go on so long after a result (default: "+pauseHelp+")")
+	delay := f.Duration("delay", 0, "the most by which a player's video may be late")
+	return func(path string) (trivia.Show, error) {
+		s, err := showfile.Read(path, e.Stdin)
+		if err != nil {
+			return s, cli.Usage(err)
+		}
+		s.Title, s.Kind, s.Delay = cmp.Or(*title, s.Title), cmp.Or(*kind, s.Kind), cmp.Or(delay.Seconds(), s.Delay)
+		s.Lives, s.Places = cmp.Or(*lives, s.Lives), cmp.Or(*places, s.Places)
+		if f.Changed("prize") {
+			s.Prize = *prize
+		}
+		if f.Changed("pause") {
+			s.Pause = pause.Seconds()
+		}
+		if isLed {
+			s.HasPages, s.HasExport, s.NeedsApproval, s.IsManual = true, true, true, !f.Changed("pause")
+			s.Kind = cmp.Or(s.Kind, map[bool]string{false: trivia.Points, true: trivia.Elimination}[s.Lives > 0])
+		}
+		if err := showfile.Check(s); err != nil {
+			return s, cli.Usage(fmt.Errorf("--%w", err)) // the file was right, so it is a flag
+		}
+		return s, nil
+	}
 }
 
 func newShowRun(e *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run TOPIC FILE",
-		Short: "Open a show, start it and follow it to its end",
+		Short: "Run a show without pages and without a host, and follow it to its end",
 		Long: `Hosts a show in the room trivia:TOPIC with the questions of a JSON file (- for standard input):
 
   {"questions": [{"text": "Which is the largest ocean?", "choices": ["Atlantic", "Pacific", "Indian"], "answer": 1, "seconds": 10}],
    "prize": 1000, "pause": 3}
 
 or only the list of questions. answer is the index of the right choice, from 0; seconds 0.5 to 120 (10 when left out). Prints questions,
-results and winners as they come. The host only watches.`,
+results and winners as they come. It also reads the formats of "gamed show start".`,
 		Example: `  gamed show run friday questions.json --wait-players 2 --prize 1000
   gamed show run --addr 10.0.0.1:7300,10.0.0.2:7300 --token-file host.token friday questions.json -o json`,
 		Args: cli.Exactly,
 	}
 	l, o := cli.AddLogin(cmd, "as", "host"), cli.AddOutput(cmd)
-	prize := cmd.Flags().Int64("prize", 0, "what the winners share (default: the file's)")
-	pause := cmd.Flags().Duration("pause", 0, "between a result and what follows it (default: the file's, or 3s)")
+	readShow := addShowFlags(cmd, e, false)
 	wait := cmd.Flags().Int("wait-players", 0, "start when `N` players have joined")
 	timeout := cmd.Flags().Duration("wait-timeout", 0, "give up waiting for players after this (0: never)")
 	cmd.RunE = cli.Action(func(cmd *cobra.Command, args []string) error {
@@ -59,20 +98,11 @@ results and winners as they come. The host only watches.`,
 		if !protocol.ValidTopic(topic) || *wait < 0 {
 			return cli.Usage(fmt.Errorf("topic %q: want a name of A-Z a-z 0-9 _ . - such as friday, and --wait-players from 0", args[0]))
 		}
-		show, err := readShow(args[1], e.Stdin)
+		show, err := readShow(args[1])
 		if err != nil {
-			return cli.Usage(err)
+			return err
 		}
-		if cmd.Flags().Changed("prize") {
-			show.Prize = *prize
-		}
-		if cmd.Flags().Changed("pause") {
-			show.Pause = pause.Seconds()
-		}
-		if show.Prize < 0 || show.Prize > trivia.MaxPrize || show.Pause < 0 || show.Pause > trivia.MaxPause {
-			return cli.Usage(fmt.Errorf("--prize %d, --pause %vs: want 0 to %d and 0 to %ds", show.Prize, show.Pause, int64(trivia.MaxPrize),
-				trivia.MaxPause))
-		}
+		show.IsManual, show.NeedsApproval = false, false // nobody is there to do that
 		ctx, cancel := e.UntilSignal()
 		defer cancel()
 		h := &host{addrs: l.Addrs, opt: opt, topic: topic, show: show, wait: *wait, waitLimit: *timeout,

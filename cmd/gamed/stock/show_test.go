@@ -2,7 +2,6 @@ package stock
 
 import (
 	"encoding/json"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -11,51 +10,6 @@ import (
 
 	"gamed/test/testkit"
 )
-
-func TestShowFiles(t *testing.T) {
-	const good = `{"text":"x?","choices":["a","b"],"answer":1,"seconds":2.5}`
-	for text, want := range map[string]string{
-		`{"questions":[` + good + `],"prize":7,"pause":0}`: "{[{x? [a b] 1 2.5}] 7 0}",
-		`[` + good + `]`: "{[{x? [a b] 1 2.5}] 0 3}",
-		`[{"text":"x?","choices":["a","b"],"answer":0}]`: "{[{x? [a b] 0 10}] 0 3}",
-	} {
-		if s, err := parseShow([]byte(text)); err != nil || fmt.Sprint(s) != want {
-			t.Errorf("%s: %v, %v, want %s", text, s, err, want)
-		}
-	}
-	for text, want := range map[string]string{
-		``:                   "ends too early",
-		`{"questions":[`:     "ends too early",
-		"{\n\"questions\":x": "line 2",
-		`{"questions":[]}`:   "questions",
-		`{"questoins":[]}`:   `unknown field "questoins"`,
-		"[\n{\"text\":5}]":   "line 2: text: want string, not number",
-		`[` + good + `] []`:  "more follows",
-		`[` + good + `,{"text":"","choices":["a","b"],"answer":0}]`:                      "question 2: text is missing",
-		`[{"text":"x","choices":["a","b"]}]`:                                             "question 1: answer is missing",
-		`[{"text":"x","choices":["a"],"answer":0}]`:                                      "question 1: choices: want 2 to 8",
-		`[{"text":"x","choices":["a","b"],"answer":2}]`:                                  "question 1: answer",
-		`[{"text":"x","choices":["a","b"],"answer":0,"seconds":121}]`:                    "question 1: seconds",
-		`{"questions":[` + good + `],"prize":-1}`:                                        "prize",
-		`{"questions":[` + good + `],"pause":61}`:                                        "pause",
-		`[` + strings.Repeat(good+",", 2000) + good + `]`:                                "take fewer questions",
-		`[{"text":"` + strings.Repeat("x", 70000) + `","choices":["a","b"],"answer":0}]`: "take fewer questions",
-	} {
-		if s, err := parseShow([]byte(text)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
-			t.Errorf("%.80s: %.80v, %v, want %q", text, s, err, want)
-		}
-	}
-	file := filepath.Join(t.TempDir(), "show.json")
-	if err := os.WriteFile(file, []byte(`[`), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := readShow(file, nil); err == nil || !strings.HasPrefix(err.Error(), file+": ") {
-		t.Errorf("the error does not name the file: %v", err)
-	}
-	if s, err := readShow("-", strings.NewReader(`[`+good+`]`)); err != nil || len(s.Questions) != 1 {
-		t.Errorf("from standard input: %v, %v", s, err)
-	}
-}
 
 func TestShowRunHostsAShow(t *testing.T) {
 	t.Parallel()

@@ -118,7 +118,7 @@ func (h *host) dial(ctx context.Context, pushes chan news) (*client.Client, erro
 	}
 	if pushes != nil {
 		opt.OnPush = func(p client.Push) {
-			if p.Topic == h.topic && p.Offset > 0 {
+			if p.Topic == h.topic && p.Offset > 0 && p.Event != "stage" {
 				send(news{p.Event, p.Payload})
 			}
 		}
@@ -197,4 +197,13 @@ func (h *host) join(ctx context.Context, c *client.Client) (over bool, err error
 		h.happened(news{"question", f.Raw("question")})
 	}
 	return f.Text("phase") == "over", f.Err()
+}
+
+// longest returns the longest time without any event in a running show. If a node fails, it can be some seconds more.
+func longest(s trivia.Show) time.Duration {
+	var most float64
+	for _, q := range s.Questions {
+		most = max(most, q.Seconds)
+	}
+	return time.Duration((s.Pause+most+s.Delay)*float64(time.Second)) + 10*time.Second
 }

@@ -3,6 +3,8 @@
 package stock
 
 import (
+	"net/http"
+
 	"github.com/spf13/cobra"
 
 	"gamed/games"
@@ -10,10 +12,13 @@ import (
 )
 
 // Program returns the stock server.
-func Program() cli.Program { return cli.Program{Games: games.All(), Extend: addCommands} }
+func Program() cli.Program {
+	return cli.Program{Games: games.All(), Extend: addCommands, Routes: map[string]http.Handler{"GET /qr.png": http.HandlerFunc(serveCode)}}
+}
 
 func addCommands(root *cobra.Command, e *cli.Env) {
-	root.Example = "  gamed demo                                   # see a cluster of three play, kill a node, split it\n" + root.Example
+	root.Example = "  gamed demo                                   # see a cluster of three play, kill a node, split it\n" +
+		"  gamed show start questions.csv               # host a quiz show tonight\n" + root.Example
 	for _, cmd := range []*cobra.Command{newDemo(e), newShow(e), newIngest(e)} {
 		cmd.GroupID = "play"
 		root.AddCommand(cmd)

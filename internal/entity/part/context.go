@@ -57,7 +57,9 @@ type Roster interface {
 
 // Tallies adds up what player parts count. If the handler panics, the runtime undoes what it added.
 type Tallies interface {
-	Add(topic, round string, slot int, n int64, name string) bool
+	Add(topic, round string, slot int, n int64) bool
+	Score(topic, round string, s Scored) bool // a negative score removes the player's
+	IsAmong(u Uncounted) bool
 }
 
 // CallLimit is how long a call made by this handler waits for its answer. It is never longer than the handler's own caller waits.

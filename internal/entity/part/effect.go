@@ -173,12 +173,7 @@ func (c *Context) Notify(event string, v any) {
 // Tally (player part) adds n to a counter of the topic's round. slot is 0 to TallySlots-1. It returns false when the round is already
 // closed for this player. The part must then treat the player as too late.
 func (c *Context) Tally(round string, slot int, n int64) bool {
-	return c.Tallies.Add(c.Me.Topic, round, slot, n, "")
-}
-
-// TallyName is Tally of 1, and also records the player's name. A tally keeps the first TallyNames names.
-func (c *Context) TallyName(round string, slot int) bool {
-	return c.Tallies.Add(c.Me.Topic, round, slot, 1, c.Me.Player)
+	return c.Tallies.Add(c.Me.Topic, round, slot, n)
 }
 
 // Collect (room part) closes a round on every partition, adds up the counters and brings the sum to Collected.

@@ -209,7 +209,12 @@ type (
 	// Collected (room part) gets the result of Context.Collect: the exact sum over all partitions. When it panics, the server calls it
 	// again with the same result.
 	Collected interface {
-		Collected(c *Context, round string, t Tally)
+		Collected(c *Context, round string, t Tally, missing Uncounted)
+	}
+	// Impatient (room part) accepts a sum that lacks the partitions without an owner, once they have been missing for Patience. With 0
+	// it waits for ever.
+	Impatient interface {
+		Patience() time.Duration
 	}
 )
 
@@ -295,18 +300,6 @@ const (
 	DownNoConnection DownReason = "noconnection"
 	DownBusy         DownReason = "busy"
 	DownCrashed      DownReason = "crashed"
-)
-
-// Tally is the sum of everything that player parts counted in one round.
-type Tally struct {
-	Slots [TallySlots]int64
-	Names []string // names recorded with TallyName, at most TallyNames, in no particular order
-}
-
-// Limits of a tally.
-const (
-	TallySlots = 32
-	TallyNames = 20
 )
 
 // Word is a command of word mode, such as "deposit 5". Word mode lets people play with nc and plain text.

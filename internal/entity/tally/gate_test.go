@@ -109,17 +109,18 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 			return list
 		}
 		one := func(label string) *clusterNode { return rapid.SampledFrom(living()).Draw(t, label) }
-		slots := []int64{1}
+		given := func(m *member) Contribution { return Contribution{[]int64{1}, &part.Scored{Player: m.name}} }
 		add := func(m *member) bool {
-			if m.node == nil || m.gave || !m.node.set.Add(start, m.place, "t", "win", 0, 1, m.name) {
+			if m.node == nil || m.gave || !m.node.set.Add(start, m.place, "t", "win", 0, 1) {
 				return false
 			}
+			m.node.set.Score(start, m.place, "t", "win", *given(m).Score)
 			m.gave = true
 			return true
 		}
 		arrive := func(m *member, n *clusterNode) {
 			if m.node, m.to = n, nil; m.gave {
-				n.set.Restore(start, "t", "win", slots, m.name, true)
+				n.set.Restore(start, "t", "win", given(m))
 			}
 		}
 		var done *part.Tally
@@ -136,7 +137,7 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 				}
 				table++
 				if m.gave {
-					m.node.set.Remove(start, "t", "win", slots, m.name)
+					m.node.set.Remove(start, "t", "win", given(m))
 				}
 				m.node, m.to, m.place.Term = nil, to, table
 			},
@@ -185,7 +186,7 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 						}
 					}
 					n.gate.Close(start, "t", "win", attempt, table, away)
-					Merge(&sum, n.set.Sum(start, "t", "win"))
+					sum.Merge(n.set.Sum(start, "t", "win"))
 				}
 				if complete {
 					done = &sum
@@ -202,7 +203,11 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 					}
 					names = append(names, m.name)
 				}
-				got := slices.Sorted(slices.Values(done.Names))
+				var got []string
+				for _, s := range done.Best {
+					got = append(got, s.Player)
+				}
+				slices.Sort(names)
 				if done.Slots[0] != int64(len(names)) || !slices.Equal(got, names) {
 					t.Fatalf("%d of %v, want %v", done.Slots[0], got, names)
 				}

@@ -51,37 +51,11 @@ func (*Collect) Kind() envelope.Kind { return envelope.Collect }
 
 // Tallied answers Collect.
 type Tallied struct {
-	Attempt   Attempt    `msgpack:"attempt"`
-	OwnerTerm uint64     `msgpack:"owner_term"` // of the table by which the node knew what it owns
-	Covers    Coverage   `msgpack:"covers"`     // the partitions whose players are in the sum
-	Sum       part.Tally `msgpack:"sum"`
+	Attempt   Attempt       `msgpack:"attempt"`
+	OwnerTerm uint64        `msgpack:"owner_term"` // of the table by which the node knew what it owns
+	Covers    shard.PartSet `msgpack:"covers"`     // the partitions whose players are in the sum
+	Sum       part.Tally    `msgpack:"sum"`
 }
 
 // Kind implements envelope.Message.
 func (*Tallied) Kind() envelope.Kind { return envelope.Tallied }
-
-// Coverage is a set of partitions.
-type Coverage [(shard.Partitions + 7) / 8]byte
-
-// Add adds a partition.
-func (c *Coverage) Add(part uint16) { c[part/8] |= 1 << (part % 8) }
-
-// Overlaps reports whether both sets have a partition in common.
-func (c *Coverage) Overlaps(o *Coverage) bool {
-	for i := range c {
-		if c[i]&o[i] != 0 {
-			return true
-		}
-	}
-	return false
-}
-
-// IsFull reports whether the set has all partitions.
-func (c *Coverage) IsFull() bool {
-	for p := range shard.Partitions {
-		if c[p/8]&(1<<(p%8)) == 0 {
-			return false
-		}
-	}
-	return true
-}

@@ -1,6 +1,6 @@
 // Package tally counts exactly what many players add to a topic's round, for example the answers to a quiz question.
 //
-//	set.Add(now, place, "trivia:friday", "q1", 2, 1, "ann")   // Ann chose answer 2; false when the round is closed
+//	set.Add(now, place, "trivia:friday", "q1", 2, 1)          // Ann chose answer 2; false when the round is closed
 //	gate.Close(now, "trivia:friday", "q1", attempt, term, away) // nothing more counts on this node
 //	sum := set.Sum(now, "trivia:friday", "q1")
 //
@@ -12,6 +12,7 @@
 package tally
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -31,17 +32,29 @@ type Set struct {
 type id struct{ topic, round string }
 
 type round struct {
-	sum   part.Tally
-	used  time.Time
-	added time.Time // time of the last Add. Unlike used, it does not change when a player moves
+	sum     part.Tally
+	scores  map[string]part.Scored // by player
+	isStale bool                   // sum lacks the last changes of scores
+	used    time.Time
+	added   time.Time // time of the last Add. Unlike used, it does not change when a player moves
 }
 
+// change is what Undo needs: an amount that was added to a slot, or the score that a player had before.
 type change struct {
 	round  *round
 	slot   int
 	amount int64
-	named  bool
+	before part.Scored
 }
+
+// Contribution is everything that one player has added to a round.
+type Contribution struct {
+	Slots []int64      // up to the last slot that was used
+	Score *part.Scored // nil: none
+}
+
+// NoScore is the score that removes a player from the ranking.
+const NoScore = -1
 
 // keep is how long a round is remembered after its last use. No collector asks again after so long. Old rounds are removed at most once in
 // sweepEvery.
@@ -58,61 +71,76 @@ func (s *Set) Begin() { s.undo = s.undo[:0] }
 
 // Undo reverts what was added since Begin. Restore and Remove must not be called in between.
 func (s *Set) Undo() {
-	for _, c := range s.undo {
+	for _, c := range slices.Backward(s.undo) {
 		c.round.sum.Slots[c.slot] -= c.amount
-		if c.named {
-			c.round.sum.Names = c.round.sum.Names[:len(c.round.sum.Names)-1]
+		if c.before.Player != "" {
+			c.round.setScore(c.before)
 		}
 	}
 	s.undo = s.undo[:0]
 }
 
-// Add adds n to a slot of a round. It also marks the player by name, unless the name is empty, is marked already, or part.TallyNames are
-// marked. It returns false if the round is closed for the player's partition, or the slot is out of range. Then nothing was added.
-func (s *Set) Add(now time.Time, from Place, topic, name string, slot int, n int64, player string) bool {
+// Add adds n to a slot of a round. It returns false if the round is closed for the player's partition, or the slot is out of range. Then
+// nothing was added.
+func (s *Set) Add(now time.Time, from Place, topic, name string, slot int, n int64) bool {
 	if slot < 0 || slot >= part.TallySlots || !s.gate.Takes(topic, name, from) {
 		return false
 	}
 	r := s.round(now, topic, name)
 	r.added = now
-	c := change{round: r, slot: slot, amount: n}
 	r.sum.Slots[slot] += n
-	c.named = player != "" && r.mark(player)
-	s.undo = append(s.undo, c)
+	s.undo = append(s.undo, change{round: r, slot: slot, amount: n})
 	return true
 }
 
-func (r *round) mark(player string) bool {
-	if len(r.sum.Names) >= part.TallyNames || slices.Contains(r.sum.Names, player) {
+// Score replaces a player's score in a round. It returns false if the round is closed for the player's partition.
+func (s *Set) Score(now time.Time, from Place, topic, name string, score part.Scored) bool {
+	if !s.gate.Takes(topic, name, from) {
 		return false
 	}
-	r.sum.Names = append(r.sum.Names, player)
+	r := s.round(now, topic, name)
+	r.added = now
+	s.undo = append(s.undo, change{round: r, before: r.setScore(score)})
 	return true
+}
+
+func (r *round) setScore(s part.Scored) (before part.Scored) {
+	before, ok := r.scores[s.Player]
+	if !ok {
+		before = part.Scored{Player: s.Player, Score: NoScore}
+	}
+	if r.scores == nil {
+		r.scores = map[string]part.Scored{}
+	}
+	if r.scores[s.Player], r.isStale = s, true; s.Score < 0 {
+		delete(r.scores, s.Player)
+	}
+	return before
 }
 
 // Restore adds what a player had added to a round on the node that owned the player before. It does so even if the round is closed.
-func (s *Set) Restore(now time.Time, topic, name string, slots []int64, player string, named bool) {
+func (s *Set) Restore(now time.Time, topic, name string, c Contribution) {
 	r := s.round(now, topic, name)
-	for i, n := range slots[:min(len(slots), part.TallySlots)] {
+	for i, n := range c.Slots[:min(len(c.Slots), part.TallySlots)] {
 		r.sum.Slots[i] += n
 	}
-	if named {
-		r.mark(player)
+	if c.Score != nil {
+		r.setScore(*c.Score)
 	}
 }
 
 // Remove subtracts what a player added, because another node owns the player now.
-func (s *Set) Remove(now time.Time, topic, name string, slots []int64, player string) {
+func (s *Set) Remove(now time.Time, topic, name string, c Contribution) {
 	r := s.round(now, topic, name)
-	for i, n := range slots[:min(len(slots), part.TallySlots)] {
+	for i, n := range c.Slots[:min(len(c.Slots), part.TallySlots)] {
 		r.sum.Slots[i] -= n
 	}
-	if i := slices.Index(r.sum.Names, player); i >= 0 {
-		r.sum.Names = slices.Delete(r.sum.Names, i, i+1)
+	if c.Score != nil {
+		r.setScore(part.Scored{Player: c.Score.Player, Score: NoScore})
 	}
 }
 
-// Sum returns a copy of a round's sum. After the round was closed, the sum changes only when players move to this node or away.
+// Sum returns a round's sum; do not change its slices. After the round was closed, the sum changes only when players move here or away.
 // The name may have part.PeekPrefix. The Gate takes such a name for another round, so the real one stays open.
 func (s *Set) Sum(now time.Time, topic, name string) part.Tally {
 	name, _ = part.Peeked(name)
@@ -121,9 +149,11 @@ func (s *Set) Sum(now time.Time, topic, name string) part.Tally {
 		return part.Tally{}
 	}
 	r.used = now
-	sum := r.sum
-	sum.Names = slices.Clone(sum.Names)
-	return sum
+	if r.isStale {
+		r.sum.SetScores(slices.AppendSeq(make([]part.Scored, 0, len(r.scores)), maps.Values(r.scores)))
+		r.isStale = false
+	}
+	return r.sum
 }
 
 // IsOver reports whether no collector will ask for a round any more. It judges for a player that has been idle for the given time.
@@ -166,13 +196,4 @@ func (s *Set) expire(now time.Time) {
 			delete(s.rounds, k)
 		}
 	}
-}
-
-// Merge adds b to a, with as many of b's names as a has room for.
-func Merge(a *part.Tally, b part.Tally) {
-	for i, n := range b.Slots {
-		a.Slots[i] += n
-	}
-	room := max(0, part.TallyNames-len(a.Names))
-	a.Names = append(a.Names, b.Names[:min(room, len(b.Names))]...)
 }

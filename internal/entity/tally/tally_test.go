@@ -1,6 +1,7 @@
 package tally
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"testing"
@@ -29,39 +30,38 @@ func (s *Set) collect(now time.Time, topic, name string) part.Tally {
 
 func TestAddCloseAddIsRefused(t *testing.T) {
 	s := newSet()
-	if !s.Add(start, here, "trivia:friday", "1", 2, 3, "ann") || !s.Add(start, here, "trivia:friday", "1", 2, 1, "") {
+	if !s.Add(start, here, "trivia:friday", "1", 2, 3) || !s.Add(start, here, "trivia:friday", "1", 2, 1) {
 		t.Fatal("refused")
 	}
 	for _, slot := range []int{-1, part.TallySlots, 1 << 40} {
-		if s.Add(start, here, "trivia:friday", "1", slot, 1, "bob") {
+		if s.Add(start, here, "trivia:friday", "1", slot, 1) {
 			t.Fatalf("slot %d was taken", slot)
 		}
 	}
 	sum := s.collect(start, "trivia:friday", "1")
-	if sum.Slots[2] != 4 || !slices.Equal(sum.Names, []string{"ann"}) {
+	if sum.Slots[2] != 4 {
 		t.Fatalf("sum %+v", sum)
 	}
-	sum.Names[0] = "mallory" // Sum returned a copy
-	if s.Add(start, here, "trivia:friday", "1", 2, 1, "late") {
+	if s.Add(start, here, "trivia:friday", "1", 2, 1) {
 		t.Fatal("a closed round took more")
 	}
-	if !s.Add(start, here, "trivia:friday", "2", 2, 1, "") || !s.Add(start, here, "trivia:monday", "1", 2, 1, "") {
+	if !s.Add(start, here, "trivia:friday", "2", 2, 1) || !s.Add(start, here, "trivia:monday", "1", 2, 1) {
 		t.Fatal("another round suffers")
 	}
-	if again := s.collect(start, "trivia:friday", "1"); again.Slots != sum.Slots || !slices.Equal(again.Names, []string{"ann"}) {
+	if again := s.collect(start, "trivia:friday", "1"); again.Slots != sum.Slots {
 		t.Fatalf("closed again: %+v", again)
 	}
 }
 
 func TestCloseBeforeTheFirstAdd(t *testing.T) {
 	s := newSet()
-	if sum := s.collect(start, "t", "1"); sum.Slots != [part.TallySlots]int64{} || len(sum.Names) != 0 {
+	if sum := s.collect(start, "t", "1"); sum.Slots != [part.TallySlots]int64{} {
 		t.Fatalf("sum %+v", sum)
 	}
-	if s.Add(start, here, "t", "1", 0, 1, "") {
+	if s.Add(start, here, "t", "1", 0, 1) {
 		t.Fatal("added to what was collected")
 	}
-	if later := NewSet(s.gate); later.Add(start, here, "t", "1", 0, 1, "") { // a worker that began after the round was closed
+	if later := NewSet(s.gate); later.Add(start, here, "t", "1", 0, 1) { // a worker that began after the round was closed
 		t.Fatal("a worker added to what was collected")
 	}
 }
@@ -71,7 +71,7 @@ func TestOldRoundsAreForgotten(t *testing.T) {
 	now := start
 	for i := range 10000 { // one round each second
 		now = now.Add(time.Second)
-		if !s.Add(now, here, "t", strconv.Itoa(i), 0, 1, "") {
+		if !s.Add(now, here, "t", strconv.Itoa(i), 0, 1) {
 			t.Fatal("refused")
 		}
 	}
@@ -87,51 +87,55 @@ func TestARoundInUseIsKept(t *testing.T) {
 	s := newSet()
 	now := start
 	for range 100 {
-		if !s.Add(now, here, "t", "long", 0, 1, "") {
+		if !s.Add(now, here, "t", "long", 0, 1) {
 			t.Fatal("refused")
 		}
 		now = now.Add(keep - time.Second)
-		s.Add(now, here, "t", now.String(), 0, 1, "")
+		s.Add(now, here, "t", now.String(), 0, 1)
 	}
 	if sum := s.collect(now, "t", "long"); sum.Slots[0] != 100 {
 		t.Fatalf("sum %d", sum.Slots[0])
 	}
 }
 
-func TestNamesAreBoundedAndOnce(t *testing.T) {
-	s := newSet()
-	for i := range 50 {
-		for range 2 {
-			s.Begin()
-			s.Add(start, here, "t", "1", 0, 1, "p"+strconv.Itoa(i))
+// Each of several workers has some of the scores. Their merged ranking gives every player the rank that a sorted list would.
+func TestRanksAreExact(t *testing.T) {
+	for _, different := range []int{1, 7, 3 * part.MaxRanked} {
+		sets, scores := []*Set{newSet(), newSet(), newSet()}, []int32{}
+		for i := range 40_000 {
+			scores = append(scores, int32(i*7919%different))
+			sets[i%11%3].Score(start, here, "t", "1", part.Scored{Player: strconv.Itoa(i), Score: scores[i]})
+		}
+		var all part.Tally
+		for _, s := range sets {
+			all.Merge(s.collect(start, "t", "1"))
+		}
+		slices.Sort(scores)
+		slices.Reverse(scores)
+		if len(all.Best) != part.TallyBest || all.Best[99].Score != scores[99] || all.Ranking.Len() != len(scores) {
+			t.Fatalf("%d scores: %d best, %d ranked", different, len(all.Best), all.Ranking.Len())
+		}
+		for i, steps := 0, 0; i < len(scores) && steps < part.MaxRanked; i++ {
+			if i > 0 && scores[i] == scores[i-1] {
+				continue
+			}
+			if steps++; all.Ranking.Above(scores[i]) != i {
+				t.Fatalf("%d scores: %d are above %d, want %d", different, all.Ranking.Above(scores[i]), scores[i], i)
+			}
+		}
+		if len(all.Ranking) > 8*part.MaxRanked {
+			t.Fatalf("a ranking of %d bytes", len(all.Ranking))
 		}
 	}
-	sum := s.collect(start, "t", "1")
-	if len(sum.Names) != part.TallyNames || sum.Slots[0] != 100 {
-		t.Fatalf("%d names, %d added", len(sum.Names), sum.Slots[0])
-	}
-	if slices.Sort(sum.Names); len(slices.Compact(sum.Names)) != part.TallyNames {
-		t.Fatal("a name twice")
-	}
-	var all part.Tally
-	for range 3 {
-		Merge(&all, sum)
-	}
-	if len(all.Names) != part.TallyNames || all.Slots[0] != 300 {
-		t.Fatalf("merged: %d names, %d", len(all.Names), all.Slots[0])
-	}
-	full := part.Tally{Names: make([]string, part.TallyNames+5)} // a node may send more names than allowed
-	Merge(&full, sum)
 }
 
 func TestMoreSlotsThanThereAreDoNoHarm(t *testing.T) {
 	s := newSet()
-	many := make([]int64, part.TallySlots+1)
-	many[part.TallySlots] = 1
-	s.Restore(start, "t", "1", many, "ann", true)
-	s.Remove(start, "t", "1", many, "ann")
-	s.Restore(start, "t", "1", []int64{1}, "ann", false)
-	if sum := s.collect(start, "t", "1"); sum.Slots[0] != 1 || len(sum.Names) != 0 {
+	many := Contribution{Slots: make([]int64, part.TallySlots+1)}
+	many.Slots[part.TallySlots] = 1
+	s.Restore(start, "t", "1", many)
+	s.Remove(start, "t", "1", many)
+	if sum := s.collect(start, "t", "1"); sum.Slots != [part.TallySlots]int64{} {
 		t.Fatalf("sum %+v", sum)
 	}
 }
@@ -142,14 +146,14 @@ func TestSumsAreExact(t *testing.T) {
 	type player struct {
 		node  int
 		given map[string][]int64
-		named map[string]bool
+		score map[string]*part.Scored
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := []*Set{newSet(), newSet()}
 		closed := []map[string]bool{{}, {}}
 		players := map[string]*player{}
 		for i := range 5 {
-			players["p"+strconv.Itoa(i)] = &player{node: i % 2, given: map[string][]int64{}, named: map[string]bool{}}
+			players["p"+strconv.Itoa(i)] = &player{node: i % 2, given: map[string][]int64{}, score: map[string]*part.Scored{}}
 		}
 		names := rapid.SampledFrom([]string{"p0", "p1", "p2", "p3", "p4"})
 		rounds := rapid.SampledFrom([]string{"1", "2"})
@@ -165,17 +169,17 @@ func TestSumsAreExact(t *testing.T) {
 					round string
 					slot  int
 					n     int64
-					named bool
+					score *part.Scored
 				}
 				var added []addition
 				for range rapid.IntRange(0, 3).Draw(t, "adds") {
 					a := addition{rounds.Draw(t, "round"), rapid.IntRange(0, 3).Draw(t, "slot"), rapid.Int64Range(1, 5).Draw(t, "n"),
-						rapid.Bool().Draw(t, "named")}
-					mark := ""
-					if a.named {
-						mark = name
+						nil}
+					ok := s.Add(now, here, "t", a.round, a.slot, a.n)
+					if rapid.Bool().Draw(t, "scores") {
+						a.score = &part.Scored{Player: name, Score: rapid.Int32Range(NoScore, 3).Draw(t, "score")}
+						ok = s.Score(now, here, "t", a.round, *a.score)
 					}
-					ok := s.Add(now, here, "t", a.round, a.slot, a.n, mark)
 					if ok == closed[p.node][a.round] {
 						t.Fatalf("round %s: closed %v, added %v", a.round, closed[p.node][a.round], ok)
 					}
@@ -193,15 +197,15 @@ func TestSumsAreExact(t *testing.T) {
 						p.given[a.round] = make([]int64, part.TallySlots)
 					}
 					p.given[a.round][a.slot] += a.n
-					p.named[a.round] = p.named[a.round] || a.named
+					p.score[a.round] = cmp.Or(a.score, p.score[a.round])
 				}
 			},
 			"move": func(t *rapid.T) {
 				name := names.Draw(t, "player")
 				p := players[name]
 				for round, slots := range p.given {
-					nodes[p.node].Remove(now, "t", round, slots, name)
-					nodes[1-p.node].Restore(now, "t", round, slots, name, p.named[round])
+					nodes[p.node].Remove(now, "t", round, Contribution{slots, p.score[round]})
+					nodes[1-p.node].Restore(now, "t", round, Contribution{slots, p.score[round]})
 				}
 				p.node = 1 - p.node
 			},
@@ -214,24 +218,19 @@ func TestSumsAreExact(t *testing.T) {
 				for _, round := range []string{"1", "2"} {
 					var got, want part.Tally
 					for _, s := range nodes {
-						r := s.rounds[id{"t", round}]
-						if r == nil {
-							continue
-						}
-						Merge(&got, r.sum)
+						got.Merge(s.Sum(now, "t", round))
 					}
-					for name, p := range players {
+					for _, p := range players {
 						for i, v := range p.given[round] {
 							want.Slots[i] += v
 						}
-						if p.named[round] {
-							want.Names = append(want.Names, name)
+						if s := p.score[round]; s != nil && s.Score >= 0 {
+							want.Best = append(want.Best, *s)
 						}
 					}
-					slices.Sort(got.Names)
-					slices.Sort(want.Names)
-					if got.Slots != want.Slots || !slices.Equal(got.Names, want.Names) {
-						t.Fatalf("round %s: %v %v, want %v %v", round, got.Slots[:4], got.Names, want.Slots[:4], want.Names)
+					want.SetScores(want.Best)
+					if got.Slots != want.Slots || !slices.Equal(got.Best, want.Best) || !slices.Equal(got.Ranking, want.Ranking) {
+						t.Fatalf("round %s: %v %v, want %v %v", round, got.Slots[:4], got.Best, want.Slots[:4], want.Best)
 					}
 				}
 			},

@@ -21,9 +21,9 @@ type field struct {
 	offset uintptr
 	limit  limit
 
-	demandedFrom Mode // a value without the key is refused in this mode and in stricter ones
-	isOmitEmpty  bool // a pointer that is left out when it is nil
-	isHidden     bool // from clients
+	demandedFrom Mode                      // a value without the key is refused in this mode and in stricter ones
+	isEmpty      func(unsafe.Pointer) bool // of a field with omitempty; else nil
+	isHidden     bool                      // from clients
 }
 
 // Field describes a key that clients see.
@@ -47,7 +47,21 @@ func Fields(t reflect.Type) (list []Field) {
 const never = Strict + 1
 
 func (f *field) isOmitted(p unsafe.Pointer) bool {
-	return f.isOmitEmpty && *(*unsafe.Pointer)(unsafe.Add(p, f.offset)) == nil
+	return f.isEmpty != nil && f.isEmpty(unsafe.Add(p, f.offset))
+}
+
+// emptyTest returns the test of omitempty for a type, or nil if the type has none.
+func emptyTest(t reflect.Type) func(unsafe.Pointer) bool {
+	switch kind := t.Kind(); {
+	case kind == reflect.String:
+		return func(p unsafe.Pointer) bool { return *(*string)(p) == "" }
+	case kind == reflect.Slice:
+		return func(p unsafe.Pointer) bool { return len(*(*[]byte)(p)) == 0 }
+	case kind == reflect.Pointer, kind <= reflect.Float64: // also bool and the integers
+		zero := make([]byte, t.Size())
+		return func(p unsafe.Pointer) bool { return string(unsafe.Slice((*byte)(p), len(zero))) == string(zero) }
+	}
+	return nil
 }
 
 func (m *compiler) fields(c *Codec, t reflect.Type) error {
@@ -58,7 +72,7 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 	var optional []*field
 	for i, f := range list {
 		c.blind = c.blind || f.blind
-		if f.isOmitEmpty {
+		if f.isEmpty != nil {
 			optional = append(optional, &list[i])
 		}
 		for _, other := range list[:i] {
@@ -161,10 +175,13 @@ func (m *compiler) field(f reflect.StructField, tag tags) (next field, err error
 		next.name, next.alias = cmp.Or(tag.was, tag.name), ""
 	}
 	isPointer := f.Type.Kind() == reflect.Pointer
-	next.key, next.isOmitEmpty = protocol.AppendStr(nil, next.name), isPointer && tag.option == "omitempty"
+	next.key = protocol.AppendStr(nil, next.name)
+	if tag.option == "omitempty" && (isPointer || m.use != State) { // Merge would take a saved 0 for the field of another version
+		next.isEmpty = emptyTest(f.Type)
+	}
 	if tag.option == "required" {
 		next.demandedFrom = Lenient
-	} else if isPointer || tag.option == "optional" {
+	} else if isPointer || tag.option != "" {
 		next.demandedFrom = never
 	}
 	if text, ok := f.Tag.Lookup("limit"); ok && m.use != State {

@@ -1,6 +1,7 @@
 package codec
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"reflect"
@@ -73,7 +74,7 @@ func between[T int64 | uint64 | float64](tag, unit string, least, most T, parse 
 		text = "at most " + high + unit
 	}
 	return func(p unsafe.Pointer) error {
-		if v := get(p); v < from || v > to {
+		if v := get(p); cmp.Less(v, from) || v > to { // NaN is less than any number
 			return want(fmt.Sprintf("%s, got %v", text, v))
 		}
 		return nil

@@ -41,9 +41,9 @@ func (t tags) check(f reflect.StructField) error {
 	case "", "optional", "required":
 		return nil
 	case "omitempty":
-		if f.Type.Kind() == reflect.Pointer {
+		if emptyTest(f.Type) != nil {
 			return nil
 		}
 	}
-	return fmt.Errorf("the option %q would be ignored: there are optional, required, and omitempty for a pointer", t.option)
+	return fmt.Errorf("the option %q would be ignored: there are optional, required, and omitempty (not for maps and structs)", t.option)
 }

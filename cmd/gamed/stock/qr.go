@@ -1,0 +1,43 @@
+package stock
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+
+	"rsc.io/qr"
+)
+
+// printCode prints a QR code, black on white whatever the terminal's colours. A character is two modules high.
+func printCode(out io.Writer, text string) error {
+	code, err := qr.Encode(text, qr.L)
+	if err != nil {
+		return fmt.Errorf("the QR code of %s: %w", text, err)
+	}
+	const margin = 3
+	bit := map[bool]int{true: 1}
+	var b strings.Builder
+	for y := -margin; y < code.Size+margin; y += 2 {
+		b.WriteString("\n  \x1b[30;107m")
+		for x := -margin; x < code.Size+margin; x++ {
+			b.WriteRune([]rune(" ▀▄█")[bit[code.Black(x, y)]+2*bit[code.Black(x, y+1)]])
+		}
+		b.WriteString("\x1b[0m")
+	}
+	_, err = fmt.Fprint(out, b.String(), "\n\n")
+	return err
+}
+
+// serveCode draws the QR code for the big screen. Anybody may ask, so the text is short.
+func serveCode(w http.ResponseWriter, r *http.Request) {
+	text := r.URL.Query().Get("text")
+	if len(text) <= 300 {
+		if code, err := qr.Encode(text, qr.M); err == nil {
+			w.Header().Set("Content-Type", "image/png")
+			_, _ = w.Write(code.PNG())
+			return
+		}
+	}
+	http.Error(w, "text: want at most 300 bytes", http.StatusBadRequest)
+}

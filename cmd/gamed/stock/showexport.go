@@ -1,0 +1,78 @@
+package stock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"gamed/client"
+	"gamed/game"
+	"gamed/internal/cli"
+)
+
+func newShowExport(e *cli.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "export",
+		Short: "Write every player's answers, times, points and prize as CSV",
+		Long: `Reads the results of a show that is over, or waits for the host's approval, from the running nodes. They keep them for a week, or
+until the next show of that name is opened. There is one row for each player, and four columns for each question.
+
+On a cluster, use a token of another player than the host's page has: a second login replaces the first.`,
+		Example: `  gamed show export > results.csv
+  gamed show export --name friday --addr play.example.com:443 --tls --token-file host.token --file results.csv`,
+		Args: cli.Exactly,
+	}
+	v := addVenue(cmd)
+	file := cmd.Flags().String("file", "", "write to `FILE`, marked as UTF-8 for Excel (default: standard output)")
+	cmd.RunE = cli.Action(func(*cobra.Command, []string) error {
+		ctx, cancel := e.UntilSignal()
+		defer cancel()
+		c, _, err := v.dial(ctx)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		if *file != "" {
+			return exportFile(ctx, c, v.topic(), *file)
+		}
+		return export(ctx, c, v.topic(), e.Stdout)
+	})
+	return cmd
+}
+
+func export(ctx context.Context, c *client.Client, topic string, out io.Writer) error {
+	for next := game.Encode(game.None{}); len(next) > 0; {
+		var page struct {
+			CSV  string
+			Next game.Payload
+		}
+		answer, err := c.Call(ctx, topic, "export", next)
+		if err != nil {
+			return err
+		} else if err := answer.Decode(&page); err != nil {
+			return fmt.Errorf("export %s: %w", topic, err)
+		} else if _, err := io.WriteString(out, page.CSV); err != nil {
+			return fmt.Errorf("write the results: %w", err)
+		}
+		next = page.Next
+	}
+	return nil
+}
+
+// exportFile gives the file its name only when it is whole.
+func exportFile(ctx context.Context, c *client.Client, topic, name string) error {
+	f, err := os.OpenFile(name+".part", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name())
+	_, err = f.WriteString("\ufeff")
+	if err = errors.Join(err, export(ctx, c, topic, f), f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), name)
+}

@@ -1,0 +1,118 @@
+// Package showfile reads the questions of a show from the files that hosts have: gamed's own JSON, CSV and XLSX with Kahoot's columns,
+// the JSON of Open Trivia DB, and Moodle's GIFT and Aiken. docs/shows.md shows each. An error names the line or row.
+package showfile
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+
+	"gamed/game"
+	"gamed/games/trivia"
+	"gamed/internal/config/textfile"
+	"gamed/protocol"
+)
+
+const (
+	maxFile = 16 << 20                  // a spreadsheet may have pictures
+	maxShow = protocol.MaxFrameIn - 512 // the payload of the call "open". The rest of the frame needs little more
+
+	defaultSeconds = 20 // in the formats of others. Our JSON has always had 10
+)
+
+// Read reads and checks a file; "-" is stdin. Unless its name ends in .csv, .tsv, .gift or .json, the content decides the format.
+func Read(path string, stdin io.Reader) (trivia.Show, error) {
+	name, in := "standard input", stdin
+	if path != "-" {
+		f, err := os.Open(path)
+		if err != nil {
+			return trivia.Show{}, fmt.Errorf("read show: %w", err)
+		}
+		defer f.Close()
+		name, in = path, f
+	}
+	b, err := io.ReadAll(io.LimitReader(in, maxFile+1))
+	if err != nil {
+		return trivia.Show{}, fmt.Errorf("read show: %w", err)
+	} else if len(b) > maxFile {
+		return trivia.Show{}, fmt.Errorf("%s is larger than 16 MiB: take its pictures out", name)
+	}
+	s, err := Parse(b, strings.ToLower(filepath.Ext(path)))
+	if err != nil {
+		return s, fmt.Errorf("%s: %w", name, err)
+	}
+	return s, nil
+}
+
+var (
+	aikenMark = regexp.MustCompile(`(?m)^\s*ANSWER:`)
+	giftMark  = regexp.MustCompile(`\{\s*([=~#]|[TF](RUE|ALSE)?\s*[#}])`)
+)
+
+// Parse is Read for the content of a file. ext, such as ".csv", may be empty.
+func Parse(b []byte, ext string) (s trivia.Show, err error) {
+	s.Pause = trivia.DefaultPause
+	text := textfile.Decode(b)
+	trimmed, isTable := bytes.TrimSpace(text), ext == ".csv" || ext == ".tsv"
+	switch {
+	case bytes.HasPrefix(b, []byte("PK\x03\x04")):
+		s.Questions, err = parseXLSX(b)
+	case !utf8.Valid(text):
+		valid := bytes.IndexRune(text, utf8.RuneError)
+		err = fmt.Errorf(`line %d: this is not UTF-8: save the file as "CSV UTF-8" or as XLSX`, lineAt(text, int64(valid)))
+	case isTable:
+		s.Questions, err = parseCSV(text)
+	case ext == ".gift" || giftMark.Match(text) && ext != ".json":
+		s.Questions, err = parseGIFT(string(text))
+	case ext == ".json" || len(trimmed) == 0 || bytes.IndexAny(trimmed, "[{") == 0:
+		s, err = parseJSON(text)
+	case aikenMark.Match(text):
+		s.Questions, err = parseAiken(string(text))
+	default:
+		s.Questions, err = parseCSV(text)
+	}
+	if err != nil {
+		return s, err
+	}
+	return s, Check(s)
+}
+
+// Check applies the server's rules to a show, and refuses one that is too large for one message.
+func Check(s trivia.Show) error {
+	p := s.Payload()
+	if len(p) > maxShow || protocol.Check(p) != nil {
+		return fmt.Errorf("%d questions in %d bytes are too many for one message: take fewer questions", len(s.Questions), len(p))
+	}
+	_, err := trivia.ReadShow(p)
+	return err
+}
+
+func check(q trivia.Question) error {
+	if strings.TrimSpace(q.Text) == "" {
+		return errors.New("text is missing")
+	}
+	return trivia.CheckQuestion(game.Encode(q))
+}
+
+// setRight sets the right choices of a question, and checks it.
+func setRight(q *trivia.Question, right []int) error {
+	switch {
+	case len(right) == 1:
+		q.Answer = right[0]
+	case len(right) > 1:
+		q.Answers = right
+	case !q.IsPoll:
+		return errors.New("no answer is marked as the right one")
+	}
+	return check(*q)
+}
+
+func lineAt(b []byte, offset int64) int {
+	return 1 + bytes.Count(b[:min(max(offset, 0), int64(len(b)))], []byte("\n"))
+}

@@ -1,0 +1,263 @@
+package stock
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"gamed/client"
+	"gamed/games/trivia"
+	"gamed/internal/auth"
+	"gamed/internal/cli"
+	"gamed/internal/cluster"
+	"gamed/protocol"
+)
+
+// venue is where the commands start and export find a show: on the node of "gamed show start", or with --addr on a cluster.
+type venue struct {
+	cmd           *cobra.Command
+	login         *cli.Login
+	name, dataDir string
+}
+
+const (
+	showCluster = "show"
+	defaultShow = "show" // the pages take it when their address names none
+	hostLife    = 7 * 24 * time.Hour
+)
+
+func addVenue(cmd *cobra.Command) *venue {
+	v := &venue{cmd: cmd, login: cli.AddLogin(cmd, "as", "host")}
+	cmd.Flags().StringVar(&v.name, "name", defaultShow, "`NAME` of the show; its topic is trivia:NAME")
+	cmd.Flags().StringVar(&v.dataDir, "data-dir", "gamed-show", "`DIR` with the key and the state of a show on this machine")
+	return v
+}
+
+func (v *venue) topic() string { return "trivia:" + v.name }
+
+func (v *venue) keyFile() string { return filepath.Join(v.dataDir, "keys.json") }
+
+// token makes a token of the role host for the node on this machine.
+func (v *venue) token(player string) (string, error) {
+	keys, err := auth.ReadOwnKeys(v.keyFile())
+	if err != nil {
+		return "", err
+	}
+	return auth.Mint(keys[0], showCluster, auth.Claims{Player: player, Role: "host"}, time.Now(), time.Now().Add(hostLife))
+}
+
+// dial logs in as a host. With the key of a node on this machine it takes another name than the host's page, which a login would replace.
+func (v *venue) dial(ctx context.Context) (*client.Client, client.Options, error) {
+	opt, err := v.login.Options()
+	if err != nil {
+		return nil, opt, err
+	}
+	isOwn := !v.cmd.Flags().Changed("addr") || v.cmd.Flags().Changed("data-dir")
+	if token, err := v.token("host-terminal"); err == nil && isOwn && opt.Token == "" {
+		opt.Name, opt.Token = "", token
+	}
+	c, err := client.Dial(ctx, v.login.Addrs, opt)
+	if err != nil {
+		return nil, opt, cli.LoginError(v.login.Addrs, err)
+	}
+	return c, opt, nil
+}
+
+func newShowStart(e *cli.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "start FILE",
+		Short: "Host a show: prints a QR code for the players and a link for you",
+		Long: `Opens a show with the questions of FILE, and serves three pages: for the players' phones, for a big screen, and for the host.
+You lead the show on the host's page. Players need no account.
+
+FILE is CSV or XLSX with Kahoot's columns, GIFT, Aiken, JSON of Open Trivia DB, or the JSON of "gamed show run". The shortest is:
+
+  Question,Answer 1,Answer 2,Answer 3,Answer 4,Time limit,Correct answer
+  Which is the largest ocean?,Atlantic,Pacific,Indian,Arctic,20,2
+
+Without --addr this starts a node for your local network, without TLS, and runs until Ctrl-C. After a crash the same command continues the
+show. With --addr it opens the show on that cluster, whose nodes serve the pages, and ends. The cluster needs --guests.`,
+		Example: `  gamed show start questions.csv
+  gamed show start questions.xlsx --kind elimination --lives 1 --prize 1000 --pause 5s
+  gamed show start questions.csv --name friday --addr play.example.com:443 --tls --token-file host.token`,
+		Args: cli.Exactly,
+	}
+	v, readShow := addVenue(cmd), addShowFlags(cmd, e, true)
+	listen := cmd.Flags().String("listen", "0.0.0.0:7300", "`HOST:PORT` of the node on this machine")
+	site := cmd.Flags().String("url", "", "`URL` under which players reach the node, such as https://play.example.com (default: its address)")
+	cmd.MarkFlagsMutuallyExclusive("addr", "listen")
+	cmd.RunE = cli.Action(func(cmd *cobra.Command, args []string) error {
+		show, err := readShow(args[0])
+		if err != nil {
+			return err
+		} else if !protocol.ValidTopic(v.topic()) || v.name == "" {
+			return cli.Usage(fmt.Errorf("--name %q: want a name of A-Z a-z 0-9 _ . - such as friday", v.name))
+		}
+		pictures, err := readPictures(&show, filepath.Dir(args[0]))
+		if err != nil {
+			return cli.Usage(err)
+		}
+		ctx, cancel := e.UntilSignal()
+		defer cancel()
+		if !cmd.Flags().Changed("addr") {
+			return v.serve(ctx, e, show, *listen, *site, pictures)
+		} else if len(pictures) > 0 {
+			return cli.Usage(errors.New("a cluster does not serve files of this machine: give each picture as an https:// address"))
+		}
+		opt, err := v.open(ctx, e.Stdout, show)
+		if err != nil {
+			return err
+		}
+		if opt.TLS != nil {
+			return v.invite(e.Stdout, cmp.Or(*site, "https://"+strings.TrimSuffix(v.login.Addrs[0], ":443")), opt.Token)
+		}
+		return v.invite(e.Stdout, cmp.Or(*site, "http://"+v.login.Addrs[0]), opt.Token)
+	})
+	return cmd
+}
+
+// readPictures returns routes for the pictures that are files beside the questions, and puts their paths into the show. A path is the
+// hash of the picture, so nobody can look at one before its question.
+func readPictures(show *trivia.Show, dir string) (map[string]http.Handler, error) {
+	routes := map[string]http.Handler{}
+	for i, q := range show.Questions {
+		if q.Picture == "" || strings.Contains(q.Picture, "://") || strings.HasPrefix(q.Picture, "data:") {
+			continue
+		}
+		b, err := os.ReadFile(filepath.Join(dir, q.Picture))
+		if err != nil {
+			return nil, fmt.Errorf("the picture of question %d: %w", i+1, err)
+		}
+		kind := http.DetectContentType(b)
+		if !strings.HasPrefix(kind, "image/") { // a quiz from somebody else must not publish the host's other files
+			return nil, fmt.Errorf("the picture of question %d: %s is %s: want PNG, JPEG, GIF or WebP", i+1, q.Picture, kind)
+		}
+		path := fmt.Sprintf("/pictures/%x", sha256.Sum256(b))
+		routes["GET "+path] = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(b) })
+		show.Questions[i].Picture = ".." + path
+	}
+	return routes, nil
+}
+
+// serve runs the show on a node of its own until ctx ends.
+func (v *venue) serve(ctx context.Context, e *cli.Env, show trivia.Show, listen, site string, routes map[string]http.Handler) error {
+	if err := v.makeKey(); err != nil {
+		return fmt.Errorf("make a key in --data-dir: %w", err)
+	}
+	program := e.Program
+	maps.Copy(routes, program.Routes)
+	program.Routes = routes
+	settings, err := program.ParseFlags([]string{
+		"--node=show", "--cluster=" + showCluster, "--data-dir=" + filepath.Join(v.dataDir, "node"), "--listen=" + listen, "--insecure",
+		"--auth=jwt", "--auth-key-file=" + v.keyFile(), "--guests", "--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0",
+	})
+	if err != nil {
+		return cli.Usage(err)
+	}
+	node, err := cli.StartNode(cli.NodeOptions{Config: settings, Program: program, Log: cli.NewLogger(e.Stderr, "text", cli.LogLevel("error"))})
+	if err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	ended := make(chan error, 1)
+	go func() { ended <- node.Run(ctx) }()
+	if err = v.openHere(ctx, e.Stdout, show, node.Addrs(), site); err != nil {
+		stop()
+	}
+	return errors.Join(err, <-ended)
+}
+
+func (v *venue) makeKey() error {
+	if _, err := os.Stat(v.keyFile()); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	key, err := auth.NewKey(auth.HS256, "")
+	if err = errors.Join(err, os.MkdirAll(v.dataDir, 0o700)); err != nil {
+		return err
+	}
+	return auth.WriteKeys(v.keyFile(), []*auth.Key{key})
+}
+
+func (v *venue) openHere(ctx context.Context, out io.Writer, show trivia.Show, addrs cli.Addrs, site string) error {
+	host, port, _ := net.SplitHostPort(addrs.Players)
+	if net.ParseIP(host).IsUnspecified() {
+		host = cluster.Outward(nil, true).String()
+	}
+	v.login.Addrs = []string{net.JoinHostPort(host, port)}
+	if _, err := v.open(ctx, out, show); err != nil {
+		return err
+	}
+	token, err := v.token("host")
+	if err = errors.Join(err, v.invite(out, cmp.Or(site, "http://"+v.login.Addrs[0]), token)); err == nil {
+		fmt.Fprintf(out, "The console is at http://%s. Ctrl-C stops the node; %s keeps the show.\n", addrs.Admin, v.dataDir)
+	}
+	return err
+}
+
+// open opens the show, unless one is running. A new show replaces the results of the last one, so those are saved first.
+func (v *venue) open(ctx context.Context, out io.Writer, show trivia.Show) (client.Options, error) {
+	c, opt, err := v.dial(ctx)
+	if err != nil {
+		return opt, err
+	}
+	defer c.Close()
+	var old struct {
+		Export bool
+		Stage  struct {
+			Phase    string
+			OpenedAt time.Time
+		}
+	}
+	status, err := c.Call(ctx, v.topic(), "status", nil)
+	if err = errors.Join(err, status.Decode(&old)); err != nil {
+		return opt, fmt.Errorf("%w; the token needs the role host (gamed token --role host)", err)
+	}
+	if old.Stage.Phase != "lobby" && old.Stage.Phase != "over" {
+		fmt.Fprintln(out, "A show is under way, and goes on with its own questions. To begin another one, abort it on the host's page.")
+		return opt, nil
+	}
+	if old.Stage.Phase == "over" && old.Export {
+		file := v.name + old.Stage.OpenedAt.Local().Format("-2006-01-02-150405") + ".csv"
+		if err := exportFile(ctx, c, v.topic(), file); err != nil {
+			return opt, fmt.Errorf("save the results of the last show: %w", err)
+		}
+		fmt.Fprintf(out, "The results of the last show are in %s.\n", file)
+	}
+	if _, err := c.Call(ctx, v.topic(), "open", show.Payload()); err != nil {
+		return opt, fmt.Errorf("open %s: %w", v.topic(), err)
+	}
+	fmt.Fprintf(out, "The show is open: %s, %s.\n", cli.Plural(int64(len(show.Questions)), "question"), show.Kind)
+	return opt, nil
+}
+
+// invite prints the addresses of the three pages.
+func (v *venue) invite(out io.Writer, site, token string) error {
+	pages, query := strings.TrimSuffix(site, "/")+"/trivia/", ""
+	if v.name != defaultShow {
+		query = "?show=" + v.name
+	}
+	if err := printCode(out, pages+query); err != nil {
+		return err
+	}
+	fmt.Fprintf(out, "  Players     %s\n  Big screen  %s\n", pages+query, pages+"screen.html"+query)
+	fmt.Fprintf(out, "  Host        %s\n\n", strings.TrimSuffix(pages+"host.html"+query+"#"+token, "#"))
+	fmt.Fprintln(out, "Keep the host's link secret: it shows the solutions and leads the show.")
+	if !strings.HasPrefix(site, "https:") {
+		fmt.Fprintln(out, "This is without TLS: others in the same network can read along, and could take the host's link.")
+	}
+	return nil
+}

@@ -1,0 +1,208 @@
+package trivia
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"strconv"
+
+	"gamed/game"
+	"gamed/protocol"
+)
+
+// This file has the host's events. They need only a token with the role host, and everything that they change is in the room. So a host
+// can go on from any device.
+
+// maxUnpaid is the number of earlier runs whose unreached winners are still paid when they come back.
+const maxUnpaid = 8
+
+// step is the payload of an event that depends on where the show is. With Q, a second press on a slow line cannot skip a question.
+type step struct{ Q *int }
+
+func (r room) expect(in step, p phase, text string) error {
+	if in.Q != nil && *in.Q != r.Q {
+		return game.Refuse(protocol.CodeConflict, "the show is at question %d now", r.Q)
+	} else if r.Phase != p {
+		return game.Refuse(protocol.CodeConflict, "%s", text)
+	}
+	return nil
+}
+
+func (r *room) open(c *game.RoomContext, in game.Payload) (out struct{ Questions int }, err error) {
+	show, err := ReadShow(in)
+	if err != nil {
+		return out, err
+	}
+	if r.isRunning() {
+		return out, game.Refuse(protocol.CodeConflict, "a show is under way")
+	}
+	if !r.HasUnpaid {
+		r.forgetPayout()
+	}
+	*r = room{
+		Run: max(r.Run+1, c.Now().UnixNano()), Title: show.Title, Rules: show.Rules, Of: len(show.Questions),
+		Prize: show.Prize, Pause: seconds(show.Pause), Payouts: r.Payouts[max(0, len(r.Payouts)-maxUnpaid):],
+	}
+	for i, q := range show.Questions {
+		questions(c).Put(strconv.Itoa(i+1), q)
+	}
+	boards(c).Delete("")
+	r.enter(c, lobby)
+	out.Questions = r.Of
+	return out, nil
+}
+
+func (r *room) start(c *game.RoomContext, _ game.None) (none game.None, _ error) {
+	if r.Phase != lobby || r.Run == 0 {
+		return none, game.Refuse(protocol.CodeConflict, "there is no show in the lobby: open one")
+	}
+	r.ask(c)
+	return none, nil
+}
+
+func (r *room) goOn(c *game.RoomContext, in step) (none game.None, err error) {
+	if err = r.expect(in, showing, "next follows a result"); err == nil {
+		r.next(c)
+	}
+	return none, err
+}
+
+// pause holds the show at the next result. An open question keeps its time: a stopped clock would let players look the answer up.
+func (r *room) pause(c *game.RoomContext, _ game.None) (game.None, error) {
+	return r.setPaused(c, true)
+}
+
+func (r *room) resume(c *game.RoomContext, _ game.None) (game.None, error) {
+	return r.setPaused(c, false)
+}
+
+func (r *room) setPaused(c *game.RoomContext, isPaused bool) (none game.None, _ error) {
+	if r.Phase == lobby || r.Phase >= judging {
+		return none, game.Refuse(protocol.CodeConflict, "no question is being played")
+	}
+	r.IsPaused = isPaused
+	c.Cancel("next")
+	r.schedule(c)
+	r.announce(c)
+	return none, nil
+}
+
+// closeEarly ends the open question now. Players with a late video may answer until they see that.
+func (r *room) closeEarly(c *game.RoomContext, in step) (none game.None, err error) {
+	if err = r.expect(in, asking, "no question is open"); err != nil || c.Now().After(r.Closes) {
+		return none, err
+	}
+	r.Closes, r.IsSpreading = c.Now(), false
+	r.enter(c, asking)
+	r.closeAfter(c, 0)
+	return none, nil
+}
+
+// skip voids the open question and closes it. After a result it leaves the next question out.
+func (r *room) skip(c *game.RoomContext, in step) (none game.None, err error) {
+	if r.Phase == asking {
+		r.Key = 0
+		return r.closeEarly(c, in)
+	}
+	if err = r.expect(in, showing, "skip is for an open question, or follows a result"); err != nil {
+		return none, err
+	} else if r.Q == r.Of {
+		return none, game.Refuse(protocol.CodeConflict, "there is no further question")
+	}
+	r.Q, r.Keys = r.Q+1, append(r.Keys, 0)
+	r.enter(c, showing)
+	return none, nil
+}
+
+type correction struct {
+	Q       int
+	Answers []int // none: the question is void
+}
+
+// correct replaces the right choices of a question, and all players are judged again. An elimination can only correct its last result:
+// the players that an earlier one put out have not answered since.
+func (r *room) correct(c *game.RoomContext, in correction) (none game.None, err error) {
+	if err = r.expect(step{}, showing, "correct follows a result"); err != nil {
+		return none, err
+	}
+	if in.Q < 1 || in.Q > len(r.Keys) {
+		return none, fmt.Errorf("q: question %d has no result", in.Q)
+	} else if r.Kind != Points && in.Q != r.Result.Q {
+		return none, game.Refuse(protocol.CodeTooLate, "an elimination can only correct its last result")
+	}
+	q, _ := questions(c).Get(strconv.Itoa(in.Q))
+	if r.Keys[in.Q-1], err = keyOf(in.Answers, len(q.Choices)); err == nil {
+		r.rank(c)
+	}
+	return none, err
+}
+
+// ban takes a player out of this run.
+func (r *room) ban(c *game.RoomContext, in struct{ Player string }) (none game.None, _ error) {
+	switch {
+	case !protocol.ValidPlayer(in.Player):
+		return none, fmt.Errorf("player %.70q: want the name from the leaderboard or the export, not the nickname", in.Player)
+	case r.Run == 0 || r.Phase >= paying:
+		return none, game.Refuse(protocol.CodeConflict, "there is no show, or its prize has been paid")
+	case r.Banned.has(in.Player):
+		return none, nil
+	case len(r.Banned.names()) == maxBans:
+		return none, game.Refuse(protocol.CodeConflict, "a show can ban %d players", maxBans)
+	}
+	r.Banned += banList(in.Player + " ")
+	switch r.Phase {
+	case showing:
+		r.rank(c)
+	case approving:
+		r.decide(c, false)
+	case lobby, asking, counting, ranking, judging, paying, over:
+		r.enter(c, r.Phase)
+	}
+	return none, nil
+}
+
+type approval struct {
+	Prize int64 `msgpack:",optional" limit:"0..9007199254740992"` // if given, it replaces the show's: the share may be too small
+}
+
+func (r *room) approve(c *game.RoomContext, in approval) (none game.None, err error) {
+	if err = r.expect(step{}, approving, "no winners wait for approval"); err != nil {
+		return none, err
+	}
+	r.Prize = cmp.Or(in.Prize, r.Prize)
+	r.decide(c, true)
+	return none, nil
+}
+
+// abort ends the show without winners.
+func (r *room) abort(c *game.RoomContext, _ game.None) (none game.None, _ error) {
+	if r.Run == 0 || r.Phase >= paying {
+		return none, game.Refuse(protocol.CodeConflict, "there is no show, or its prize has been paid")
+	}
+	c.Cancel("close")
+	c.Cancel("next")
+	r.Winners, r.Top, r.IsPaused = winners{IsAborted: true}, nil, false
+	r.pay(c, payout{Run: r.Run, Cutoff: math.MaxInt32, IsApproved: true})
+	return none, nil
+}
+
+// status is the stage with what only the host may know.
+type status struct {
+	Stage     stage
+	Right     []int     // of the question asked last
+	Next      *Question `msgpack:",omitempty"`
+	Best      []entry
+	Banned    []string
+	Winners   winners // before the approval: as they would be
+	HasExport bool    `msgpack:"export"`
+}
+
+func (r room) status(c *game.RoomContext, _ game.None) (status, error) {
+	b, _ := boards(c).Get("")
+	s := status{r.stage(c), choicesOf(r.Key), nil, b.entries(r.Banned), r.Banned.names(), r.Winners, r.HasExport}
+	if r.Q < r.Of && r.Phase < judging {
+		next, _ := questions(c).Get(strconv.Itoa(r.Q + 1))
+		s.Next = &next
+	}
+	return s, nil
+}

@@ -1,0 +1,163 @@
+package trivia
+
+import (
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"strconv"
+	"strings"
+
+	"gamed/game"
+	"gamed/protocol"
+)
+
+// This file has the export. Each player part writes its own row of CSV and delivers it to one of the run's ledgers: at the end, and when the
+// player leaves. So no room gets a message from every player. The host reads the ledgers through the show's room, a page at a time.
+
+const (
+	ledgers      = 32
+	ledgerPrefix = "ledger.."
+	pageBytes    = 96 << 10 // an answer may have 128 KiB
+	pageRows     = 2000
+)
+
+func ledgerOf(show string, run int64, n uint32) game.Address {
+	return game.Address{Topic: fmt.Sprintf("trivia:%s%x.%x.%d", ledgerPrefix, crc32.ChecksumIEEE([]byte(show)), run, n)}
+}
+
+type row struct {
+	Run int64
+	CSV string
+}
+
+// report delivers the player's row. It replaces an earlier one.
+func (p *contestant) report(c *game.PlayerContext) {
+	s := p.Sheet
+	if s == nil || !s.HasExport {
+		return
+	}
+	cells := []string{asText(c.Player()), asText(p.Nick), roleNames[p.Role], fmt.Sprint(s.Points), fmt.Sprint(s.Prize)}
+	for q := 1; q <= s.Of; q++ {
+		switch given, ok := p.chosen(q); {
+		case !ok:
+			cells = append(cells, "", "", "", "")
+		case s.Marks[q-1].IsRight:
+			cells = append(cells, string(rune('A'+given)), "1", fmt.Sprint(s.Marks[q-1].MS), fmt.Sprint(s.Marks[q-1].Worth))
+		default:
+			cells = append(cells, string(rune('A'+given)), "0", fmt.Sprint(s.Marks[q-1].MS), "0")
+		}
+	}
+	rowMessage.Deliver(c, ledgerOf(c.Topic(), p.Run, crc32.ChecksumIEEE([]byte(c.Player()))%ledgers), row{p.Run, csvLine(cells)})
+	c.Tally(round(p.Run, "owed"), 0, 1)
+}
+
+func (*contestant) reported(c *game.PlayerContext, sent row, _ error) {
+	c.Tally(round(sent.Run, "owed"), 0, -1)
+}
+
+func header(questions int) string {
+	cells := []string{"player", "nickname", "role", "points", "prize"}
+	for q := 1; q <= questions; q++ {
+		for _, name := range []string{"answer", "right", "ms", "points"} {
+			cells = append(cells, "q"+strconv.Itoa(q)+"_"+name)
+		}
+	}
+	return csvLine(cells)
+}
+
+func csvLine(cells []string) string {
+	var b strings.Builder
+	_ = csv.NewWriter(&b).WriteAll([][]string{cells}) // a Builder cannot fail
+	return b.String()
+}
+
+// asText keeps a spreadsheet from running a player's name as a formula.
+func asText(cell string) string {
+	if strings.IndexAny(cell, "=+-@") == 0 {
+		return "'" + cell
+	}
+	return cell
+}
+
+// ledger has the rows in a table, and their order on a board.
+type ledger struct{}
+
+var ledgerRoom = game.RoomOf(
+	game.Receive(rowMessage, (*ledger).add),
+	game.OnAsk(rowsQuestion, ledger.rows),
+	game.OnJoin(func(*ledger, *game.RoomContext, game.None) error {
+		return game.Refuse(protocol.CodeForbidden, "this is no show")
+	}),
+)
+
+func (*ledger) add(c *game.RoomContext, in row) error {
+	rows, player := game.TableOf[string](c, "rows"), c.From().Player
+	if _, isKnown := rows.Get(player); !isKnown {
+		c.Board("order").Set(player, -int64(rows.Len())) // new rows go to the end, so that a running export has none twice
+	}
+	rows.Put(player, in.CSV)
+	c.ExpireAfter(forgetRoom)
+	return nil
+}
+
+// cursor is a place in the export. The zero value is the beginning.
+type cursor struct {
+	Ledger uint32 `msgpack:",optional" limit:"0..31"`
+	Row    int    `msgpack:",optional" limit:"0.."`
+	Run    string `msgpack:",optional"`
+}
+
+// rowsFrom asks a ledger for a page.
+type rowsFrom struct {
+	cursor
+	Caller game.Caller
+	Header string
+}
+
+type csvPage struct {
+	CSV  string
+	Next *cursor `msgpack:",omitempty"` // the payload for the next page; nil after the last
+}
+
+func (ledger) rows(c *game.RoomContext, in rowsFrom) (csvPage, error) {
+	var text strings.Builder
+	text.WriteString(in.Header)
+	rows, next := game.TableOf[string](c, "rows"), in.cursor
+	for _, place := range c.Board("order").Range(in.Row+1, pageRows) {
+		if text.Len() > pageBytes {
+			break
+		}
+		line, _ := rows.Get(place.Name)
+		text.WriteString(line)
+		next.Row++
+	}
+	if next.Row >= rows.Len() {
+		next.Ledger, next.Row = next.Ledger+1, 0
+	}
+	if next.Ledger == ledgers {
+		return csvPage{CSV: text.String()}, nil
+	}
+	return csvPage{text.String(), &next}, nil
+}
+
+func (r *room) export(c *game.RoomContext, in cursor) (csvPage, error) {
+	from, run := rowsFrom{cursor: in}, strconv.FormatInt(r.Run, 36)
+	switch {
+	case !r.HasExport:
+		return csvPage{}, game.Refuse(protocol.CodeConflict, "there is no show that was opened with export")
+	case r.Phase != approving && r.Phase != over:
+		return csvPage{}, game.Refuse(protocol.CodeConflict, "the show is not over yet")
+	case in == cursor{}:
+		from.Header, from.Run = header(r.Of), run
+	case in.Run != run:
+		return csvPage{}, errors.New("run: another show was opened during the export")
+	}
+	from.Caller = c.Defer()
+	rowsQuestion.Ask(c, ledgerOf(c.Topic(), r.Run, in.Ledger), from)
+	return csvPage{}, nil
+}
+
+func (*room) exported(c *game.RoomContext, asked rowsFrom, page csvPage, err error) {
+	c.Answer(asked.Caller, page, err)
+}

@@ -1,0 +1,227 @@
+// What the three pages share. Each draws the room's stage, which has all that the audience may know (docs/PROTOCOL.md, trivia). So a page
+// keeps nothing that a reload could lose.
+import { connect } from "../gamed.js";
+import { languages } from "./texts.js";
+
+export const $ = (id) => document.getElementById(id);
+export const body = document.body;
+export const params = new URLSearchParams(location.search);
+export const config = await (await fetch("../config.json")).json();
+export const name = params.get("show") || "show";
+export const topic = `trivia:${name}`;
+export const letters = "ABCDEFGH";
+const isQuiet = matchMedia("(prefers-reduced-motion: reduce)").matches;
+
+// ---- texts ----
+
+const wanted = [params.get("lang") || "", ...navigator.languages].flatMap((tag) => [tag, tag.split("-")[0]]);
+const language = wanted.find((tag) => Object.hasOwn(languages, tag)) || "en";
+const texts = { ...languages.en, ...languages[language] };
+const plurals = new Intl.PluralRules(language);
+
+export function t(key, values = {}) {
+  const text = typeof texts[key] === "string" ? texts[key] : texts[key][plurals.select(values.n)] || texts[key].other;
+  // The marks around a name keep a script that runs from right to left from reordering the sentence.
+  const format = (value) => (typeof value === "number" ? value.toLocaleString(language) : /^[ -~]*$/.test(value) ? value : `\u2068${value}\u2069`);
+  return text.replace(/\{(\w+)\}/g, (_, key) => format(values[key]));
+}
+
+document.documentElement.lang = language;
+for (const e of document.querySelectorAll("[data-text]")) e.textContent = t(e.dataset.text);
+
+// ---- the connection ----
+
+/** Returns the address of one of this show's pages. */
+export const pageOf = (file) => new URL(name === "show" ? `./${file}` : `./${file}?show=${encodeURIComponent(name)}`, location.href).href;
+
+/**
+ * Connects with the token behind the # of the address, with the one that the store has from earlier, or as a new guest. The token leaves
+ * the address bar, because the address may be projected.
+ */
+export async function login(store, key, { mayBeGuest = true } = {}) {
+  if (location.hash.length > 1) {
+    store[key] = JSON.stringify({ token: location.hash.slice(1) });
+    history.replaceState(null, "", location.pathname + location.search);
+  }
+  const who = store[key] ? JSON.parse(store[key]) : mayBeGuest ? await newGuest() : { name: "host" };
+  if (mayBeGuest) store[key] = JSON.stringify(who);
+  const game = connect(config.nodes, { ...who, session: "last" });
+  game.on("connected", () => signal(true)).on("reconnecting", () => signal(false));
+  game.on("lost", (error) => {
+    const isExpired = error.code.endsWith("_token");
+    if (isExpired) delete store[key];
+    stop(isExpired && !mayBeGuest ? t("notHost") : error.code === "replaced" ? t("replaced") : t("refused", { reason: error.message }));
+  });
+  return game;
+}
+
+async function newGuest() {
+  for (let i = 0; ; i++) {
+    const node = config.nodes[i % config.nodes.length].replace(/^ws/, "http");
+    const answer = await fetch(`${node}/guest`, { method: "POST" }).catch(() => null);
+    if (answer?.ok) return { token: (await answer.json()).token };
+    if (answer?.status === 404) return { name: `guest-${Math.random().toString(36).slice(2)}` }; // a server without authentication
+    signal(false);
+    await sleep(500 + 1000 * Math.random());
+  }
+}
+
+function signal(isConnected) {
+  body.classList.toggle("away", !isConnected);
+  $("where").textContent = t(isConnected ? "connected" : "reconnecting");
+}
+
+/** Shows why the page cannot go on. */
+export function stop(why) {
+  $("why").textContent = why;
+  $("back").onclick = () => location.reload();
+  clock(null);
+  show("lost", "night");
+}
+
+export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+
+/** Asks the room again and again. The host and the screen do that instead of joining, because a member would count as a player. */
+export async function follow(game, event, draw) {
+  while (game.state !== "lost") {
+    try {
+      draw(await game.call(topic, event));
+    } catch (error) {
+      if (!error.code) throw error;
+      if (error.code === "forbidden") return stop(t("notHost"));
+    }
+    await sleep(200);
+  }
+}
+
+// ---- drawing ----
+
+export function show(view, sky) {
+  Object.assign(body.dataset, { view, sky });
+  for (const section of document.querySelectorAll("section")) section.classList.toggle("on", section.dataset.on === view);
+}
+
+export function element(tag, text, className = "") {
+  return Object.assign(document.createElement(tag), { textContent: text, className, dir: "auto" });
+}
+
+/** Sets a text only if it is new: a screen reader would say it again. */
+export function write(id, ...parts) {
+  const text = parts.filter(Boolean).join(" ");
+  if ($(id).textContent !== text) $(id).textContent = text;
+}
+
+const drawn = new Map();
+
+/** Reports whether a part of the page has other values than the last time. */
+export function isNew(part, ...values) {
+  const text = JSON.stringify(values);
+  return drawn.get(part) !== text && Boolean(drawn.set(part, text));
+}
+
+export const rightOf = (result) => result.answers || (result.answer < 0 ? [] : [result.answer]);
+export const stepOf = (question) => t(question.poll ? "stepOfPoll" : "step", question);
+export const dotted = (...parts) => parts.filter(Boolean).join(" · ");
+
+export function prizeOf({ count, share }) {
+  return count ? dotted(t("winners", { n: count }), share && t("share", { n: share })) : "";
+}
+
+export function drawTitle(stage) {
+  write("title", (document.title = stage?.title || t("title")));
+}
+
+/** Draws the question, and the bars of its result. Returns the buttons of the choices. */
+export function drawChoices({ opened_at, question, result }) {
+  if (isNew("choices", opened_at, question.q)) {
+    $("choices").replaceChildren(
+      ...question.choices.map((text, i) => {
+        const button = element("button", "");
+        button.dir = "ltr";
+        button.style.setProperty("--i", i);
+        button.append(element("b", letters[i]), element("span", text), element("small", ""));
+        return button;
+      })
+    );
+    if ($("picture")) {
+      $("picture").hidden = !question.picture;
+      if (question.picture) $("picture").src = question.picture;
+    }
+  }
+  write("question", question.text);
+  body.classList.toggle("told", Boolean(result));
+  const all = Math.max(1, ...(result?.counts || []));
+  const buttons = [...$("choices").children];
+  buttons.forEach((button, i) => {
+    const isRight = Boolean(result) && rightOf(result).includes(i);
+    button.classList.toggle("right", isRight);
+    button.style.setProperty("--share", result ? result.counts[i] / all : 0);
+    button.firstChild.textContent = isRight ? "✓" : letters[i];
+    button.firstChild.ariaLabel = isRight ? t("rightChoice") : letters[i];
+    button.lastChild.textContent = result ? result.counts[i].toLocaleString(language) : "";
+  });
+  return buttons;
+}
+
+export function drawBoard(id, entries, { hasPoints, me }) {
+  if (!isNew(id, entries, me)) return false;
+  $(id).replaceChildren(
+    ...entries.map(({ rank, player, nick, points }, i) => {
+      const line = element("li", "", player === me ? "me" : "");
+      line.dir = "ltr";
+      line.style.setProperty("--i", i);
+      line.append(element("b", hasPoints ? rank : ""), element("span", nick), element("small", hasPoints ? points.toLocaleString(language) : ""));
+      return line;
+    })
+  );
+  return true;
+}
+
+/** Makes the text smaller until nothing has to be scrolled: a choice below the edge would cost its reader time. */
+export function fit() {
+  const main = document.querySelector("main");
+  const section = document.querySelector("section.on");
+  for (let scale = 100; scale >= 50 && section; scale -= 4) {
+    main.style.setProperty("--fit", scale / 100);
+    if (section.offsetHeight <= main.clientHeight) return;
+  }
+}
+
+if ($("picture")) {
+  addEventListener("resize", fit);
+  document.fonts.addEventListener("loadingdone", fit);
+}
+
+// ---- the sun is the clock ----
+
+let sunset = [];
+let ticking;
+
+/** Lets the sun set within so many ms, and then calls onEnd. null stops it. */
+export function clock(ms, onEnd = () => {}) {
+  sunset.splice(0).forEach((animation) => animation.cancel());
+  clearTimeout(ticking);
+  if (ms === null) return;
+  const closes = performance.now() + ms;
+  const time = { duration: Math.max(ms, 1), fill: "forwards" };
+  if (!isQuiet) sunset.push(document.querySelector(".sun").animate([{ transform: "translateY(0%)" }, { transform: "translateY(118%)" }], time));
+  sunset.push(document.querySelector(".dusk").animate([{ opacity: 0 }, { opacity: 0.25, offset: 0.45 }, { opacity: 1 }], time));
+  const tick = () => {
+    const left = Math.max(0, closes - performance.now());
+    write("clock", String(Math.ceil(left / 1000)));
+    ticking = left ? setTimeout(tick, Math.min(left, 100)) : setTimeout(onEnd);
+  };
+  tick();
+}
+
+export function confetti() {
+  const colours = ["#ffc94a", "#ff6f59", "#2fd0a0", "#fff4dd", "#7cc7de"];
+  for (let i = 0; i < (isQuiet ? 0 : 70); i++) {
+    const piece = element("i", "", "paper");
+    Object.assign(piece.style, { left: `${Math.random() * 100}vw`, background: colours[i % colours.length] });
+    body.append(piece);
+    const fall = { transform: `translate(${Math.random() * 160 - 80}px, 110vh) rotate(${Math.random() * 1400}deg)` };
+    const time = { duration: 2200 + Math.random() * 2200, delay: Math.random() * 700, easing: "cubic-bezier(.3,.1,.7,1)" };
+    piece.animate([{ transform: "rotate(0)" }, fall], time).onfinish = () => piece.remove();
+  }
+}

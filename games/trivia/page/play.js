@@ -1,0 +1,191 @@
+// The players' page. It draws the stage that the room pushes, and what the player's own part answers to "me".
+import {
+  $, body, clock, config, confetti, dotted, drawBoard, drawChoices, drawTitle, fit, isNew, letters, login, params, prizeOf, rightOf, show, sleep,
+  stepOf, stop, t, topic, write,
+} from "./common.js";
+
+let stage = null; // the one that is shown
+let me = null;
+let pick = null; // {opened_at, q, choice, note}: what this player has pressed
+let delay = Number(params.get("delay") ?? localStorage.delay ?? Infinity); // seconds by which this player's video is late
+let shown = Promise.resolve(); // when all stages so far have been shown
+
+const game = await login(localStorage, "player");
+game.join(topic, { state: joined, stage: (next) => hold(next, next.at) }).catch((error) => {
+  if (game.state !== "lost") stop(t("refused", { reason: error.message }));
+});
+
+// ---- news ----
+
+// After the join, and after the page has missed pushes.
+function joined({ stage: now }) {
+  if (now?.phase === "question" && !stage) hold({ ...now, phase: "waiting", question: null }, 0);
+  hold(now || null, now?.phase === "question" ? now.question.at : 0);
+}
+
+const delayOf = (stage) => Math.round(Math.min(Math.max(delay * 1000, 0) || 0, stage?.delay_ms || 0));
+
+// Shows a stage when this player's video has reached its time.
+function hold(next, at) {
+  shown = shown.then(async () => {
+    if (delayOf(next)) await sleep(Math.min(at + delayOf(next) - game.serverTime(), delayOf(next)));
+    if (!me || next?.phase !== "question" || next.opened_at !== stage?.opened_at) await refresh();
+    stage = next;
+    draw();
+    if (stage?.kind === "points" && stage.best && !me.rank) setTimeout(() => refresh().then(draw), 1000);
+  }).catch(console.error);
+}
+
+async function refresh() {
+  me = await game.call(topic, "me").catch(() => me);
+}
+
+// ---- drawing ----
+
+const isIn = () => !["eliminated", "watching", "banned"].includes(me.role);
+const isPicked = () => pick?.opened_at === stage.opened_at && pick.q === stage.question.q;
+const myChoice = () => (me.q === stage.question.q ? me.answer : isPicked() ? pick.choice : undefined);
+const timeLeft = () => stage.closes_at + delayOf(stage) - game.serverTime();
+
+function draw() {
+  if (game.state === "lost" || !me) return;
+  drawTitle(stage);
+  const hasPoints = stage?.kind === "points";
+  write("score", me.nick && dotted(me.nick, hasPoints && t("points", { n: me.points }), me.lives > 0 && t("lives", { n: me.lives })));
+  if (isNew("clock", stage?.question?.at, stage?.closes_at)) clock(stage?.closes_at ? timeLeft() : null, draw);
+  if (!me.nick) drawJoin();
+  else if (stage?.question) drawQuestion();
+  else if (stage?.winners) drawEnd(hasPoints);
+  else drawWait();
+  fit();
+  if (isNew("focus", body.dataset.view, stage?.question?.q)) document.querySelector("section.on [tabindex]")?.focus({ preventScroll: true });
+}
+
+function drawJoin() {
+  write("rules", stage && t(stage.kind === "points" ? "rulesOfPoints" : "rulesOfElimination"));
+  show("join", "dawn");
+}
+
+function drawWait() {
+  write("hello", t("hello", me));
+  const text = { lobby: "soon", waiting: "waitForQuestion" }[stage?.phase] || "finding";
+  write("soon", t(me.role === "banned" ? "banned" : stage ? text : "noShow"));
+  $("late").hidden = !stage?.delay_ms;
+  Object.assign($("delay"), { max: Math.ceil((stage?.delay_ms || 0) / 1000), value: delayOf(stage) / 1000 });
+  write("lateness", t("lateness", { n: delayOf(stage) / 1000 }));
+  show("wait", "dawn");
+}
+
+function drawQuestion() {
+  const { question, result } = stage;
+  const choice = myChoice();
+  const isOpen = stage.phase === "question" && timeLeft() > 50;
+  drawChoices(stage).forEach((button, i) => {
+    button.classList.toggle("mine", i === choice);
+    button.ariaPressed = i === choice;
+    button.ariaDisabled = !isOpen || choice !== undefined; // a disabled button would lose the focus
+    button.onclick = () => button.ariaDisabled === "false" && choose(i);
+  });
+  body.classList.toggle("chosen", choice !== undefined || !isOpen);
+  body.classList.toggle("counts", Boolean(result) && result.answer >= 0);
+  write("step", dotted(stepOf(question), !isIn() && !result && t("watching"), stage.paused && t("paused")));
+  write("explanation", result?.explanation);
+  if (result) return drawResult(choice);
+  write("note", isPicked() ? pick.note : choice !== undefined ? t("sent") : !isOpen && t("timeIsUp"));
+  $("note").className = "";
+  show("ask", "noon");
+}
+
+function drawResult(choice) {
+  const { question, result, kind } = stage;
+  const right = rightOf(result);
+  const isRight = right.includes(choice);
+  const solution = t("wrong", { answer: right.map((i) => letters[i]).join(", ") });
+  const verdict = isRight ? t("right") : choice === undefined ? t("noAnswer") : solution;
+  if (me.role === "banned" || me.uncounted) write("note", t(me.uncounted ? "notCounted" : "banned"));
+  else if (!right.length) write("note", !question.poll && t("voided"));
+  else if (kind === "points") {
+    write("note", verdict, me.q === question.q && me.gained && t("gained", { n: me.gained }), me.rank && t("rank", { rank: me.rank, of: me.ranked }));
+  } else write("note", verdict, me.role === "eliminated" && t("out"), t("stillIn", { n: result.alive }));
+  $("note").className = isRight ? "good" : right.length ? "bad" : "";
+  show("ask", isRight || !right.length ? "morning" : "night");
+}
+
+function drawEnd(hasPoints) {
+  const { winners, best = [] } = stage;
+  const hasWon = me.role === "winner";
+  const other = winners.aborted ? t("aborted") : me.rank ? t("rank", { rank: me.rank, of: me.ranked }) : t(winners.count ? "lost" : "noWinner");
+  write("prize", prizeOf(winners));
+  write("outcome", !hasWon ? other : me.prize ? t("wonCoins", { n: me.prize }) : t("won"));
+  drawBoard("best", best.slice(0, 5), { hasPoints, me: game.player });
+  show("end", winners.count ? "morning" : "night");
+  if (hasWon && isNew("confetti", stage.opened_at)) confetti();
+}
+
+// ---- what the player does ----
+
+$("hint").hidden = $("kill").hidden = !config.demo;
+
+$("enter").onsubmit = async (event) => {
+  event.preventDefault();
+  try {
+    await game.call(topic, "nick", { nick: $("name").value });
+    await refresh();
+    draw();
+  } catch (error) {
+    write("refused", error.code === "invalid" ? t("badName") : t("refused", { reason: error.message }));
+  }
+};
+
+async function choose(choice) {
+  const mine = (pick = { opened_at: stage.opened_at, q: stage.question.q, choice, note: t(isIn() ? "sending" : "guess") });
+  draw();
+  if (!isIn()) return;
+  try {
+    mine.choice = (await game.call(topic, "answer", { q: mine.q, choice, delay_ms: delayOf(stage) })).choice;
+    mine.note = t("sent");
+  } catch (error) {
+    mine.choice = undefined; // the result must not praise an answer that did not count
+    mine.note = error.code === "too_late" ? t("tooLate") : t("refused", { reason: error.message });
+  }
+  draw();
+}
+
+addEventListener("keydown", ({ key, ctrlKey, metaKey, altKey }) => {
+  if (body.dataset.view !== "ask" || key.length > 1 || ctrlKey || metaKey || altKey) return;
+  $("choices").children[Math.max(letters.indexOf(key.toUpperCase()), "12345678".indexOf(key))]?.click();
+});
+
+$("delay").oninput = () => {
+  localStorage.delay = delay = $("delay").valueAsNumber;
+  draw();
+};
+
+// A page that embeds this one beside its video can say how late the video is.
+addEventListener("message", ({ source, data }) => {
+  if (source === parent && typeof data?.delay === "number") delay = data.delay;
+});
+
+// ---- the demo's button that ends a node ----
+
+if (config.demo) {
+  let old = "";
+  const toast = (text) => {
+    write("toast", text);
+    $("toast").classList.add("up");
+    setTimeout(() => $("toast").classList.remove("up"), 5000);
+  };
+  const arrived = ({ node }) => {
+    write("where", t("node", { node }));
+    $("kill").disabled = false;
+    if (old && old !== node) toast(t("moved", { old, node }));
+    old = node;
+  };
+  game.on("connected", arrived);
+  arrived(game);
+  $("kill").onclick = async () => {
+    $("kill").disabled = true;
+    const answer = await fetch(`../kill?node=${encodeURIComponent(game.node)}`, { method: "POST" });
+    if (!answer.ok) toast(await answer.text());
+  };
+}

@@ -1,0 +1,54 @@
+// The big screen of a hall or a stream. It knows nothing that the players do not know.
+import {
+  $, clock, confetti, dotted, drawBoard, drawChoices, drawTitle, element, fit, follow, isNew, login, pageOf, prizeOf, show, stepOf, t, write,
+} from "./common.js";
+
+const maxFaces = 240;
+const game = await login(sessionStorage, "screen");
+const address = pageOf("");
+
+write("address", address.replace(/^https?:\/\/|\/$/g, ""));
+$("code").onerror = () => ($("code").hidden = true); // only the stock server draws codes
+$("code").src = `../qr.png?text=${encodeURIComponent(address)}`;
+
+follow(game, "stage", (stage) => {
+  if (!isNew("stage", { ...stage, at: 0, question: stage.question?.q, result: { ...stage.result, at: 0 } })) return;
+  drawTitle(stage);
+  write("crowd", dotted(stage.phase === "question" && t("answered", { n: stage.answered }), stage.q && t("crowd", { n: stage.players })));
+  if (isNew("clock", stage.closes_at)) clock(stage.closes_at ? stage.closes_at - game.serverTime() : null);
+  if (stage.question) drawQuestion(stage);
+  else if (stage.phase === "lobby") drawLobby(stage);
+  else drawEnd(stage);
+  fit();
+});
+
+function drawLobby({ of, players }) {
+  write("hello", t(of ? "scan" : "noShow"));
+  write("count", t("crowd", { n: players }));
+  const faces = $("faces");
+  while (faces.children.length > players) faces.lastChild.remove();
+  while (faces.children.length < Math.min(players, maxFaces)) faces.append(element("i", ""));
+  show("wait", "dawn");
+}
+
+function drawQuestion(stage) {
+  const { question, result, best = [] } = stage;
+  const hasPoints = stage.kind === "points";
+  for (const button of drawChoices(stage)) button.disabled = true;
+  write("step", dotted(stepOf(question), stage.paused && t("paused")));
+  write("explanation", result?.explanation);
+  write("note", result?.answer < 0 && !question.poll && t("voided"), result && !hasPoints && t("stillIn", { n: result.alive }),
+    result?.uncounted && t("uncounted", { n: result.uncounted }));
+  drawBoard("leaders", hasPoints ? best.filter((entry) => entry.points).slice(0, 5) : [], { hasPoints });
+  show("ask", result ? "morning" : "noon");
+}
+
+function drawEnd({ opened_at, kind, winners, best = [] }) {
+  const hasPoints = kind === "points";
+  write("outcome", t(!winners ? "finding" : winners.aborted ? "aborted" : winners.count ? "congratulations" : "noWinner"));
+  write("prize", winners && prizeOf(winners));
+  drawBoard("podium", hasPoints ? best.slice(0, 3) : [], { hasPoints });
+  drawBoard("names", hasPoints ? best.slice(3) : best, { hasPoints });
+  show("end", winners?.count ? "morning" : "night");
+  if (winners?.count && isNew("confetti", opened_at)) confetti();
+}

@@ -1,0 +1,172 @@
+package trivia
+
+import (
+	"cmp"
+	"time"
+
+	"gamed/game"
+)
+
+// This file has what clients see of the room. At is the server's time in ms at which a client without delay shows a push. It is sent only
+// in shows with pages or a delay.
+
+type asked struct {
+	Q, Of   int
+	Text    string
+	Choices []string
+	Left    time.Duration `msgpack:"closes_in_ms"`
+	Picture string        `msgpack:",omitempty"`
+	IsPoll  bool          `msgpack:"poll,omitempty"`
+	At      int64         `msgpack:",omitempty"`
+}
+
+type result struct {
+	Q, Answer   int // the first right choice; -1: there is none
+	Counts      []int64
+	Alive       int64
+	Answers     []int  `msgpack:",omitempty"` // if several are right
+	Explanation string `msgpack:",omitempty"`
+	Uncounted   int    `msgpack:",omitempty"` // members
+	At          int64  `msgpack:",omitempty"`
+}
+
+type winners struct {
+	Count, Share int64
+	Names        []string
+	Uncounted    int   `msgpack:",omitempty"`
+	IsAborted    bool  `msgpack:"aborted,omitempty"`
+	At           int64 `msgpack:",omitempty"`
+}
+
+// entry is a line of the leaderboard. Players with equal points have the same rank.
+type entry struct {
+	Rank         int
+	Player, Nick string
+	Points       int32
+}
+
+// stage is all that the audience may know now. A page needs nothing else to draw itself.
+type stage struct {
+	Run                int64 `msgpack:"opened_at"`
+	At                 int64
+	Title, Kind, Phase string
+	Q, Of, Players     int
+	Answered, Prize    int64
+	Delay              time.Duration `msgpack:"delay_ms"`
+	IsPaused           bool          `msgpack:"paused"`
+	IsManual           bool          `msgpack:"manual"`
+	Question           *asked        `msgpack:",omitempty"`
+	ClosesAt           int64         `msgpack:",omitempty"`
+	Result             *result       `msgpack:",omitempty"`
+	Best               []entry       `msgpack:",omitempty"`
+	Winners            *winners      `msgpack:",omitempty"`
+}
+
+// The phases as the answer to join names them, and as a stage does.
+var (
+	phaseNames = [...]string{"lobby", "question", "question", "question", "result", "result", "result", "result", "over"}
+	stageNames = [...]string{"lobby", "question", "counting", "counting", "result", "judging", "approval", "paying", "over"}
+)
+
+func (r room) stamp(c *game.RoomContext) int64 {
+	if r.HasPages || r.Delay > 0 {
+		return c.Now().UnixMilli()
+	}
+	return 0
+}
+
+func (r room) asked(c *game.RoomContext) asked {
+	r.Asked.Left = max(r.Closes.Sub(c.Now()), 0)
+	return r.Asked
+}
+
+// replay gives a reconnecting client the time that is left now. Only a stage can follow the push of an open question.
+func (r room) replay(c *game.RoomContext, old asked, isNewest bool) asked {
+	if isNewest || old.At != 0 && old.At == r.Asked.At {
+		return r.asked(c)
+	}
+	old.Left = 0
+	return old
+}
+
+func (r room) result(c *game.RoomContext) result {
+	out := r.Result
+	out.Answer, out.At = -1, r.stamp(c)
+	if right := choicesOf(r.Keys[out.Q-1]); len(right) == 1 {
+		out.Answer = right[0]
+	} else if len(right) > 1 {
+		out.Answer, out.Answers = right[0], right
+	}
+	return out
+}
+
+func choicesOf(key byte) (right []int) {
+	for choice := range MaxChoices {
+		if key&(1<<choice) != 0 {
+			right = append(right, choice)
+		}
+	}
+	return right
+}
+
+func (b board) entries(banned banList) (list []entry) {
+	for _, s := range b.Best {
+		if banned.has(s.Player) {
+			continue
+		}
+		e := entry{len(list) + 1, s.Player, cmp.Or(s.Label, s.Player), s.Score}
+		if n := len(list); n > 0 && list[n-1].Points == e.Points {
+			e.Rank = list[n-1].Rank
+		}
+		list = append(list, e)
+	}
+	return list
+}
+
+func (r room) stage(c *game.RoomContext) stage {
+	s := stage{
+		Run: time.Unix(0, r.Run).UnixMilli(), At: c.Now().UnixMilli(), Title: r.Title, Kind: cmp.Or(r.Kind, Elimination),
+		Phase: stageNames[r.Phase], Q: r.Q, Of: r.Of, Players: c.Len(), Answered: r.Answered, Prize: r.Prize,
+		Delay: seconds(r.Delay), IsPaused: r.IsPaused, IsManual: r.IsManual,
+	}
+	switch r.Phase {
+	case asking, counting, ranking:
+		s.Question, s.ClosesAt = new(r.asked(c)), r.Closes.UnixMilli()
+	case showing:
+		s.Question, s.Result, s.Best = new(r.asked(c)), new(r.result(c)), r.Top
+	case over:
+		s.Winners, s.Best = &r.Winners, r.Top
+	case lobby, judging, approving, paying:
+	}
+	return s
+}
+
+// look answers the event stage, with which the big screen follows a show without being a member.
+func (r room) look(c *game.RoomContext, _ game.None) (stage, error) { return r.stage(c), nil }
+
+// announce pushes the stage. While the scores are collected, a page has nothing new to show.
+func (r room) announce(c *game.RoomContext) {
+	if r.HasPages && r.Phase != ranking {
+		stagePush.Broadcast(c, r.stage(c))
+	}
+}
+
+// view is what the room tells the part of a player who joins.
+type view struct {
+	Standing standing
+	Players  int
+	Question *asked
+	Stage    *stage `msgpack:",omitempty"`
+	Offset   uint64
+}
+
+func (r room) view(c *game.RoomContext) view {
+	v := view{Standing: r.standing(c), Players: c.Len(), Offset: c.Offset()}
+	if r.Phase == asking {
+		v.Question = new(r.asked(c))
+	}
+	if r.HasPages {
+		v.Stage = new(r.stage(c))
+	}
+	return v
+}

@@ -1,0 +1,108 @@
+package part
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+	"sort"
+)
+
+// Limits of a tally.
+const (
+	TallySlots    = 32
+	TallyBest     = 100
+	MaxTallyLabel = 128    // bytes
+	MaxRanked     = 12_000 // different scores. A Ranking and the best then fit into one shared value
+)
+
+// Tally is the sum of everything that player parts counted in one round.
+type Tally struct {
+	Slots   [TallySlots]int64
+	Best    []Scored // the first TallyBest, by CompareScored
+	Ranking Ranking
+}
+
+// Scored is a player's score in a round.
+type Scored struct {
+	Player, Label string
+	Score         int32
+}
+
+// CompareScored orders by score, the highest first, and equal scores by player.
+func CompareScored(a, b Scored) int {
+	if a.Score != b.Score {
+		return cmp.Compare(b.Score, a.Score)
+	}
+	return cmp.Compare(a.Player, b.Player)
+}
+
+// Uncounted are the members that a sum lacks.
+type Uncounted struct {
+	Players    int
+	Partitions []byte // a bit for each partition; nil: the sum is whole
+}
+
+// Ranking says how many players have which score. It is a list of steps, the highest score first. A step is a score and the number of
+// players who have at least that score, 4 bytes each, big-endian. Beyond MaxRanked steps, the last step has all the lower scores.
+type Ranking []byte
+
+const stepSize = 8
+
+func (r Ranking) steps() int { return len(r) / stepSize }
+
+func (r Ranking) score(step int) int32 { return int32(binary.BigEndian.Uint32(r[step*stepSize:])) }
+
+// players returns the number of players in the first steps.
+func (r Ranking) players(steps int) int {
+	if steps == 0 {
+		return 0
+	}
+	return int(binary.BigEndian.Uint32(r[steps*stepSize-4:]))
+}
+
+// with adds a score that is not above the last one.
+func (r Ranking) with(score int32, atLeast int) Ranking {
+	if n := r.steps(); n == MaxRanked || n > 0 && r.score(n-1) == score {
+		r = r[:len(r)-stepSize]
+	}
+	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(r, uint32(score)), uint32(atLeast))
+}
+
+// Len is the number of players with a score.
+func (r Ranking) Len() int { return r.players(r.steps()) }
+
+// Above is the number of players with a higher score.
+func (r Ranking) Above(score int32) int {
+	return r.players(sort.Search(r.steps(), func(i int) bool { return r.score(i) <= score }))
+}
+
+// SetScores fills Best and Ranking. It sorts the list, and does not keep it.
+func (t *Tally) SetScores(all []Scored) {
+	slices.SortFunc(all, CompareScored)
+	t.Best, t.Ranking = slices.Clone(all[:min(len(all), TallyBest)]), nil
+	for i, s := range all {
+		t.Ranking = t.Ranking.with(s.Score, i+1)
+	}
+}
+
+// Merge adds the sum of other players. It changes no slice of either sum.
+func (t *Tally) Merge(o Tally) {
+	for i, n := range o.Slots {
+		t.Slots[i] += n
+	}
+	t.Best = slices.Concat(t.Best, o.Best)
+	slices.SortFunc(t.Best, CompareScored)
+	t.Best = t.Best[:min(len(t.Best), TallyBest)]
+
+	a, b := t.Ranking, o.Ranking
+	t.Ranking = nil
+	for i, j := 0, 0; i < a.steps() || j < b.steps(); {
+		var score int32
+		if j == b.steps() || i < a.steps() && a.score(i) >= b.score(j) {
+			score, i = a.score(i), i+1
+		} else {
+			score, j = b.score(j), j+1
+		}
+		t.Ranking = t.Ranking.with(score, a.players(i)+b.players(j))
+	}
+}

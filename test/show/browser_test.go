@@ -1,0 +1,251 @@
+package show
+
+import (
+	"context"
+	"encoding/csv"
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
+)
+
+// device is a browser window with storage of its own.
+type device struct {
+	t    *testing.T
+	ctx  context.Context
+	name string
+}
+
+func startBrowser(t *testing.T) context.Context {
+	t.Helper()
+	path, err := exec.LookPath("chromium")
+	if err != nil {
+		t.Fatal("chromium is missing: apt-get install chromium")
+	}
+	ctx, cancel := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path),
+		chromedp.NoSandbox, chromedp.IgnoreCertErrors, chromedp.Flag("force-prefers-reduced-motion", true))...)
+	t.Cleanup(cancel)
+	ctx, cancel = chromedp.NewContext(ctx)
+	t.Cleanup(cancel)
+	testkit.Must(t, chromedp.Do(ctx))
+	return ctx
+}
+
+func visit(browser context.Context, t *testing.T, name, url string, width, height int64) *device {
+	t.Helper()
+	ctx, cancel := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())
+	t.Cleanup(cancel)
+	testkit.Must(t, chromedp.Do(ctx, chromedp.EmulateViewport(width, height)))
+	messages := chromedp.Console(ctx)
+	go func() {
+		for m, err := range messages {
+			if err == nil && ctx.Err() == nil {
+				log.Printf("%s: %s", name, m.Text)
+			}
+		}
+	}()
+	testkit.Must(t, chromedp.Do(ctx, chromedp.Navigate(url)))
+	return &device{t, ctx, name}
+}
+
+func (d *device) do(steps ...chromedp.Action[chromedp.Void]) {
+	d.t.Helper()
+	ctx, cancel := context.WithTimeout(d.ctx, testkit.Patience)
+	defer cancel()
+	if err := chromedp.Do(ctx, steps...); err != nil {
+		d.t.Fatalf("%s: %v; it shows:\n%s", d.name, err, d.text("document.body.innerText"))
+	}
+}
+
+func (d *device) text(expression string) string {
+	text, _ := chromedp.Run(d.ctx, chromedp.Evaluate[string]("String("+expression+")")) // it fails while the page loads
+	return text
+}
+
+func (d *device) press(selector string) { d.t.Helper(); d.do(chromedp.Click(selector, chromedp.NodeVisible)) }
+
+func (d *device) choose(n int) { d.t.Helper(); d.press(fmt.Sprintf("#choices button:nth-child(%d)", n)) }
+
+// shows waits until the page has all these texts.
+func (d *device) shows(texts ...string) {
+	d.t.Helper()
+	var page string
+	if !testkit.Within(testkit.Patience, func() bool {
+		page = d.text("document.body.innerText")
+		return !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(page, text) })
+	}) {
+		d.t.Fatalf("%s does not show %q, but:\n%s", d.name, texts, page)
+	}
+}
+
+// look checks that nothing of a player's page or of the screen is out of sight, and takes a picture.
+func look(phase string, devices ...*device) {
+	for _, d := range devices {
+		d.t.Helper()
+		hidden := d.text(`(main => main.scrollHeight - main.clientHeight + main.scrollWidth - main.clientWidth)(document.querySelector("main"))`)
+		if hidden != "0" && !strings.HasPrefix(d.name, "host") {
+			d.t.Errorf("%s, %s: %s pixels are out of sight", d.name, phase, hidden)
+		}
+		if *screenshots != "" {
+			png, err := chromedp.Run(d.ctx, chromedp.CaptureScreenshot())
+			testkit.Must(d.t, err)
+			testkit.Must(d.t, os.WriteFile(filepath.Join(*screenshots, d.name+"-"+phase+".png"), png, 0o644))
+		}
+	}
+}
+
+// secured starts three nodes with tokens, TLS for players, and certificates and keys between them. dir gets ca.pem and two tokens.
+func secured(t *testing.T, dir string) *cluster.Nodes {
+	t.Helper()
+	for _, line := range []string{"certs ca .", "certs node . a b c d", "certs server . players 127.0.0.1", "certs gossip-key gossip.key",
+		"token --new-key EdDSA --auth-key-file keys.json"} {
+		gamed(t, dir, strings.Fields(line)...)
+	}
+	for _, name := range []string{"host", "producer"} {
+		write(t, dir, name+".token", gamed(t, dir, "token", "--auth-key-file", "keys.json", "--role", "host", name))
+	}
+	flags := `--auth jwt --guests --auth-key-file @keys.json --tls-cert @players.pem --tls-key @players.key --gossip-key-file @gossip.key
+		--mesh-ca @ca.pem --mesh-cert @{node}.pem --mesh-key @{node}.key --data-dir @data-{node}`
+	return testkit.StartNodes(t, cluster.NodesOptions{Args: strings.Fields(strings.ReplaceAll(flags, "@", dir+"/"))})
+}
+
+// The second question is as long as Kahoot allows: 120 characters, and 75 for a choice.
+var questions = "Question,Answer 1,Answer 2,Answer 3,Answer 4,Time limit,Correct answer,Explanation,Picture\n" +
+	"Which planet has the shortest day?,Mercury,Earth,Jupiter,Neptune,120,3,Jupiter turns once in less than ten hours.,\n" +
+	"Which of these four statements about the long journey of the Arctic tern between its two summers is the one that's true?," +
+	"It flies from the Arctic to the Antarctic and back again in every year,It stays in Greenland and Iceland through the whole of the dark winter," +
+	"It crosses the Sahara only by night and rests near the oases in the daytime,It rides on ships for the greater part of the way along the coast of Africa," +
+	"120,2,,\n" +
+	"Do you like this sun?,Yes,No,,,120,poll,,\"data:image/svg+xml,<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 4 2'>" +
+	"<rect width='4' height='2' fill='skyblue'/><circle cx='2' cy='1' r='.6' fill='gold'/></svg>\"\n"
+
+// A host, a screen and three phones play a show on a secured cluster. The host's node is killed during the first question, and a player's
+// node during the second. The host goes on from another device.
+func TestAShowInBrowsers(t *testing.T) {
+	long(t)
+	dir := t.TempDir()
+	nodes := secured(t, dir)
+	write(t, dir, "questions.csv", questions)
+	addr := func(node string) string { return nodes.Process(node).Players }
+	out := gamed(t, dir, "show", "start", "questions.csv", "--title", "Friday quiz", "--prize", "100",
+		"--addr", addr("a"), "--tls-ca", "ca.pem", "--token-file", "host.token")
+	link := func(label, node string) string {
+		return strings.Replace(regexp.MustCompile(label+` +(\S+)`).FindStringSubmatch(out)[1], addr("a"), addr(node), 1)
+	}
+	browser := startBrowser(t)
+	host, screen := visit(browser, t, "host", link("Host", "a"), 390, 664), visit(browser, t, "screen", link("Big screen", "c"), 1920, 1080)
+	phone := func(name, nick, node string) *device {
+		d := visit(browser, t, name, link("Players", node), 390, 664)
+		d.shows("Your name")
+		look("0-join", d)
+		d.do(chromedp.SendKeys("#name", nick+"\r"))
+		d.shows("You are in", nick)
+		return d
+	}
+	ann, twin, anu := phone("ann", "Ann", "b"), phone("twin", "Ann", "c"), phone("anu", "अनुष्का", "c")
+	kill := func(node string) {
+		testkit.Must(t, nodes.Whole(t.Context(), testkit.Patience))
+		_, err := nodes.Kill(node)
+		testkit.Must(t, err)
+	}
+	screen.shows("3 players")
+	testkit.Await(t, "the QR code", func() bool { return screen.text("code.naturalWidth > 0") == "true" })
+	host.shows("3 players", "Which planet")
+	look("1-lobby", host, screen, ann)
+
+	host.press("#start")
+	ann.shows("Question 1 of 3")
+	look("2-question", ann)
+	ann.choose(3)
+	ann.shows("Your answer is in")
+	kill("a")
+	twin.shows("Question 1 of 3")
+	twin.do(chromedp.KeyEvent("c"))
+	anu.choose(1)
+	host.shows("3 of 3 have answered")
+	anu.do(chromedp.Reload())
+	anu.shows("Your answer is in")
+	screen.shows("3 answered")
+	look("3-answered", host, screen, anu)
+	host.press("#close")
+	ann.shows("Right!", "number 1 of 3", "less than ten hours")
+	anu.do(chromedp.Reload())
+	anu.shows("It was C", "number 3 of 3")
+	screen.shows("less than ten hours")
+	host.shows("Next question")
+	look("4-result", host, screen, ann, anu)
+
+	testkit.Must(t, nodes.Start(t.Context(), "d", cluster.Extra{}))
+	laptop := visit(browser, t, "hostwide", link("Host", "c"), 1920, 1080)
+	host.shows("another window")
+	laptop.press("#next")
+	for _, d := range []*device{ann, twin, anu, screen, laptop} {
+		d.shows("Question 2 of 3")
+	}
+	look("5-long", laptop, screen, ann)
+	kill("b")
+	for d, choice := range map[*device]int{ann: 1, twin: 3, anu: 1} {
+		d.choose(choice)
+		d.shows("Your answer is in")
+	}
+	laptop.press("#close")
+	anu.shows("It was B")
+	laptop.shows("To correct it")
+	laptop.choose(1)
+	laptop.choose(2)
+	laptop.press("#correct")
+	anu.shows("Right!")
+	screen.shows("अनुष्का")
+	look("6-corrected", laptop, screen, anu)
+
+	laptop.press("#next")
+	anu.shows("Poll")
+	anu.choose(2)
+	anu.shows("Your answer is in")
+	look("7-poll", screen, anu)
+	laptop.press("#close")
+	laptop.press("#next")
+	laptop.shows("Check the winners", "1 winner")
+	anu.shows("winners are being found")
+	look("8-approval", laptop, screen, anu)
+	laptop.press("#approve")
+	twin.shows("1 winner · 100 coins each", "You are number")
+	twin.do(chromedp.Reload())
+	twin.shows("1 winner · 100 coins each", "You are number")
+	ann.shows("You won 100 coins")
+	screen.shows("Congratulations")
+	laptop.shows("The show is over")
+	look("9-end", laptop, screen, ann, twin)
+
+	file := gamed(t, dir, "show", "export", "--addr", addr("d"), "--tls-ca", "ca.pem", "--token-file", "producer.token")
+	checkExport(t, file)
+	laptop.text(`URL.createObjectURL = (blob) => { blob.text().then((text) => window.saved = text); return "#" }`)
+	laptop.press("#export")
+	testkit.Await(t, "the same file from the host's page", func() bool { return laptop.text("window.saved") == file })
+}
+
+func checkExport(t *testing.T, file string) {
+	t.Helper()
+	rows, err := csv.NewReader(strings.NewReader(file)).ReadAll()
+	testkit.Must(t, err)
+	var got []string
+	for _, r := range rows {
+		got = append(got, strings.Join([]string{r[1], r[2], r[4], r[5], r[6], r[9], r[10], r[13]}, " "))
+	}
+	slices.Sort(got)
+	want := []string{"Ann placed 0 C 1 C 0 ", "Ann winner 100 C 1 A 1 ", "nickname role prize q1_answer q1_right q2_answer q2_right q3_answer",
+		"अनुष्का placed 0 A 0 A 1 B"}
+	if !slices.Equal(got, want) {
+		t.Errorf("the export has %q:\n%s", got, file)
+	}
+}
