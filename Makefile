@@ -81,6 +81,7 @@ faults: ## kills, splits, pauses, drains of real processes, in full and with the
 	go test -count=1 -v -parallel 1 -timeout 30m ./internal/node -node.all
 	go test -count=1 -v ./cmd/gamed/stock -run NewGame -stock.all
 	go test -count=1 -v ./test/console -console.all
+	go test -count=1 -v -timeout 30m ./test/show -show.all
 	go test -count=1 -v ./test/conformance -run Proxies -proxies.all
 	go test -count=1 -v -timeout 30m ./loadtest/scenario -loadtest.long
 

@@ -99,7 +99,7 @@ func (w *tallyWorld) answer(player int) {
 	part, value := uint16(player%shard.Partitions), 1+w.random.Int64N(1<<30)
 	id, _ := w.table.OwnerOf(part)
 	n := w.install(id)
-	if n.set.Begin(); !n.set.Add(time.Now(), tally.Place{Part: part, Term: n.table.PartTerm[part]}, topic, "r", 0, value, "") {
+	if n.set.Begin(); !n.set.Add(time.Now(), tally.Place{Part: part, Term: n.table.PartTerm[part]}, topic, "r", 0, value) {
 		w.refused++
 		return
 	}
@@ -132,7 +132,7 @@ func (w *tallyWorld) install(id envelope.NodeID) *simNode {
 			continue
 		}
 		for player := p; player < simPlayers; player += shard.Partitions {
-			n.set.Restore(time.Now(), topic, "r", w.accepted[player:player+1], "", false)
+			n.set.Restore(time.Now(), topic, "r", tally.Contribution{Slots: w.accepted[player : player+1]})
 		}
 	}
 	n.table = w.table

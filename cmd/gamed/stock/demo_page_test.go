@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/client"
 	"gamed/games/quizzes"
 	"gamed/internal/cli"
 
@@ -65,8 +66,7 @@ func (v *visitor) until(condition string) {
 	defer cancel()
 	if _, err := chromedp.Run(ctx, chromedp.Poll[bool](condition, chromedp.WithPollingInterval(20*time.Millisecond))); err != nil {
 		v.shot("failed")
-		said, _ := chromedp.Run(v.ctx, chromedp.Evaluate[string]("JSON.stringify(window.notes)"))
-		v.t.Fatalf("%s: %v; the page said %s and shows: %s", condition, err, said, v.text("body"))
+		v.t.Fatalf("%s: %v; the page shows: %s", condition, err, v.text("body"))
 	}
 }
 
@@ -107,38 +107,24 @@ func (v *visitor) choose(right bool) {
 			if !right {
 				i = (i + 1) % len(q.Choices)
 			}
-			v.do(chromedp.Evaluate[chromedp.Void]("notes.length = 0"), chromedp.Click(fmt.Sprintf("#choices button:nth-child(%d)", i+1)))
+			v.do(chromedp.Click(fmt.Sprintf("#choices button:nth-child(%d)", i+1)))
 			return
 		}
 	}
 	v.t.Fatalf("the page asks %q", text)
 }
 
-// listen records what the page says below the choices.
-func (v *visitor) listen() {
-	v.t.Helper()
-	v.do(chromedp.Evaluate[chromedp.Void](`window.notes = [];
-		new MutationObserver(() => notes.push(document.querySelector("#note").innerText))
-			.observe(document.querySelector("#note"), {childList: true})`))
-}
-
-// hears waits until the page has said something below the choices. The page may show something else by now, because a busy machine looks
-// late.
+// hears waits until the page says something below the choices.
 func (v *visitor) hears(text string) {
 	v.t.Helper()
-	v.until(fmt.Sprintf("notes.some((note) => note.startsWith(%q))", text))
-	v.t.Logf("the page said: %s", v.text("#note"))
+	v.until(fmt.Sprintf("document.querySelector('#note')?.innerText.startsWith(%q)", text))
 }
 
 // A visitor plays a whole show in a browser and reloads the page in the middle. While the second question is open, the visitor kills the
 // node to which the page is connected, and then answers. The answer counts, and the visitor wins.
 func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 	t.Parallel()
-	seconds := "5s"
-	if os.Getenv("GAMED_SCREENSHOTS") != "" {
-		seconds = "14s" // because a screenshot takes a second or more
-	}
-	tm, in, code := demoing(t, "--questions", "2", "--seconds", seconds, "--pause", "1s")
+	tm, in, code := demoing(t, "--questions", "2", "--seconds", "2m", "--pause", "1m") // the test moves the show on, not the clock
 	t.Cleanup(func() {
 		say(t, in, "quit")
 		<-code
@@ -147,32 +133,39 @@ func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 			t.Logf("the demo:\n%s", tm.out.String())
 		}
 	})
-	testkit.Await(t, "the page's address", tm.has("in your browser: http"))
+	testkit.Await(t, "the first question", tm.has("Question 1 of 2"))
+	addr := regexp.MustCompile(`--addr (\S+)`).FindStringSubmatch(tm.out.String())[1]
+	director, err := client.Dial(t.Context(), []string{addr}, client.Options{Name: "director"})
+	testkit.Must(t, err)
+	defer director.Close()
+	order := func(event string) {
+		t.Helper()
+		_, err := director.Call(t.Context(), demoTopic, event, nil)
+		testkit.Must(t, err)
+	}
 	v := visit(t, regexp.MustCompile(`in your browser: (\S+)`).FindStringSubmatch(tm.out.String())[1], 390, 844)
 	v.until("document.body.dataset.view == 'join'")
-	v.listen()
 	v.shot("join")
 	v.do(chromedp.SendKeys("#name", "ann"), chromedp.Click("#enter button"))
-	v.until("document.body.dataset.view != 'join'")
-	v.shot("in")
-	// if the show were already running, the page would say "you are watching"
 	v.until("document.querySelector('#step').innerText == 'Question 1 of 2'")
 	v.shot("asked")
 	v.choose(true)
 	v.hears("Your answer is in")
 	v.shot("answered")
+	order("close")
 	v.hears("Right!")
+	order("next")
 	v.do(chromedp.Reload()) // the page finds the session again, and the player is still in the show
-	v.listen()
 	v.until("document.querySelector('#step').innerText == 'Question 2 of 2'")
 	before := v.text("#where")
 	v.do(chromedp.Click("#kill"))
 	v.choose(true)
 	v.hears("Your answer is in")
+	v.until(fmt.Sprintf("(where => where != %q && where.startsWith('You play on demo-'))(document.querySelector('#where').innerText)", before))
 	v.shot("killed")
-	if after := v.text("#where"); after == before || !strings.HasPrefix(after, "You play on demo-") {
-		t.Errorf("before the kill: %s, after it: %s", before, after)
-	}
+	order("close")
+	v.hears("Right!")
+	order("next")
 	v.until("document.body.dataset.view == 'end'")
 	v.shot("winners")
 	if won := v.text("#outcome"); !strings.HasPrefix(won, "You won ") {
@@ -181,7 +174,7 @@ func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 }
 
 func TestQuizPageRefusesOtherHostNames(t *testing.T) {
-	url, err := (&demo{env: &cli.Env{}}).servePage(t.Context())
+	url, err := (&demo{env: &cli.Env{Program: Program()}}).servePage(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -174,7 +174,12 @@ func (v *venue) serve(ctx context.Context, e *cli.Env, show trivia.Show, listen,
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	ended := make(chan error, 1)
-	go func() { ended <- node.Run(ctx) }()
+	go func() { ended <- node.Run(ctx); stop() }()
+	for isReady := false; !isReady; isReady, _ = node.Ready() {
+		if !cli.Pause(ctx, 10*time.Millisecond) {
+			return <-ended
+		}
+	}
 	if err = v.openHere(ctx, e.Stdout, show, node.Addrs(), site); err != nil {
 		stop()
 	}

@@ -67,9 +67,9 @@ function drawJoin() {
 }
 
 function drawWait() {
-  write("hello", t("hello", me));
-  const text = { lobby: "soon", waiting: "waitForQuestion" }[stage?.phase] || "finding";
-  write("soon", t(me.role === "banned" ? "banned" : stage ? text : "noShow"));
+  const text = stage ? { lobby: "soon", waiting: "waitForQuestion" }[stage.phase] : "noShow";
+  write("hello", text ? t("hello", me) : t("finding"));
+  write("soon", me.role === "banned" ? t("banned") : text && t(text));
   $("late").hidden = !stage?.delay_ms;
   Object.assign($("delay"), { max: Math.ceil((stage?.delay_ms || 0) / 1000), value: delayOf(stage) / 1000 });
   write("lateness", t("lateness", { n: delayOf(stage) / 1000 }));

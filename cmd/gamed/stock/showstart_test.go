@@ -1,0 +1,120 @@
+package stock
+
+import (
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"gamed/client"
+	"gamed/internal/cli"
+	"gamed/test/testkit"
+)
+
+// evening is a run of "gamed show start".
+type evening struct {
+	*terminal
+	addr, hostToken string
+	stop            func()
+}
+
+func startShow(t *testing.T) evening {
+	t.Helper()
+	tm, signals, code := newTerminal(), make(chan os.Signal, 1), make(chan int, 1)
+	tm.Signals = signals
+	go func() { code <- tm.run("show", "start", "quiz.csv", "--listen", "127.0.0.1:0", "--prize", "10") }()
+	testkit.Await(t, "the links", func() bool { return tm.has("Ctrl-C")() || len(code) > 0 })
+	link := regexp.MustCompile(`Host +http://(\S+)/trivia/host.html#(\S+)`).FindStringSubmatch(tm.out.String())
+	if link == nil || !tm.has("without TLS")() || !tm.has("█")() {
+		t.Fatalf("%s%s", tm.out.String(), tm.err.String())
+	}
+	return evening{tm, link[1], link[2], func() { signals <- os.Interrupt; <-code }}
+}
+
+// join returns a function that calls the show.
+func (e evening) join(t *testing.T, opt client.Options) (*client.Client, func(event string, payload any) string) {
+	t.Helper()
+	c, err := client.Dial(t.Context(), []string{e.addr}, opt)
+	testkit.Must(t, err)
+	t.Cleanup(func() { c.Close() })
+	return c, func(event string, payload any) string {
+		t.Helper()
+		answer, err := c.Call(t.Context(), "trivia:show", event, payload)
+		testkit.Must(t, err)
+		text := cli.JSONOf(answer)
+		return string(text)
+	}
+}
+
+// The node is stopped between a result and the winners. The same command continues the show, and the old link still leads it.
+func TestShowStart(t *testing.T) {
+	t.Chdir(t.TempDir())
+	testkit.Must(t, os.WriteFile("quiz.csv", []byte("Question,Answer 1,Answer 2,Time,Correct,Picture\nRound?,yes,no,120,1,sun.gif"), 0o600))
+	testkit.Must(t, os.WriteFile("sun.gif", []byte("GIF89a sun"), 0o600))
+	first := startShow(t)
+	hostClient, host := first.join(t, client.Options{Token: first.hostToken})
+	guest, play := first.join(t, client.Options{Guest: true})
+	awaitPhase := func(phase string) {
+		t.Helper()
+		testkit.Await(t, phase, func() bool { return strings.Contains(host("status", nil), `"phase":"`+phase) })
+	}
+	play("join", nil)
+	play("nick", map[string]string{"nick": "李"})
+	if _, err := guest.Call(t.Context(), "trivia:show", "start", nil); !strings.Contains(err.Error(), "forbidden") {
+		t.Errorf("a guest starts the show: %v", err)
+	}
+	host("start", nil)
+	picture := regexp.MustCompile(`/pictures/\w+`).FindString(play("stage", nil))
+	for path, want := range map[string]string{picture: "GIF89a sun", "/trivia/": "play.js", "/qr.png?text=x": "PNG"} {
+		if got := get(t, "http://"+first.addr+path); !strings.Contains(got, want) {
+			t.Errorf("%s: %.100q", path, got)
+		}
+	}
+	play("answer", map[string]int{"q": 1, "choice": 0})
+	host("close", nil)
+	awaitPhase("result")
+	guest.Close()
+	hostClient.Close()
+	first.stop()
+
+	second := startShow(t)
+	if !second.has("A show is under way")() {
+		t.Error(second.out.String())
+	}
+	hostClient, host = second.join(t, client.Options{Token: first.hostToken})
+	guest, play = second.join(t, client.Options{Token: guest.Token()})
+	play("join", nil)
+	host("next", nil)
+	awaitPhase("approval")
+	host("approve", nil)
+	awaitPhase("over")
+	tm, row := newTerminal(), regexp.MustCompile(`\nguest-\w+,李,winner,\d+,10,A,1,`)
+	if code := tm.run("show", "export", "--addr", second.addr, "--data-dir", "gamed-show"); code != exitOK || !row.MatchString(tm.out.String()) {
+		t.Errorf("export: %d: %s%s", code, tm.out.String(), tm.err.String())
+	}
+	guest.Close()
+	hostClient.Close()
+	second.stop()
+
+	startShow(t).stop()
+	saved, _ := filepath.Glob("show-*.csv")
+	if text, err := os.ReadFile(strings.Join(saved, "")); err != nil || !row.Match(text) {
+		t.Errorf("the results were not saved before the next show: %v, %v", saved, err)
+	}
+}
+
+func get(t *testing.T, url string) string {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, http.NoBody)
+	testkit.Must(t, err)
+	req.Close = true
+	res, err := http.DefaultClient.Do(req)
+	testkit.Must(t, err)
+	defer res.Body.Close()
+	b, err := io.ReadAll(res.Body)
+	testkit.Must(t, err)
+	return string(b)
+}

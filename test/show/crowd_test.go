@@ -1,0 +1,210 @@
+package show
+
+import (
+	"bufio"
+	"encoding/csv"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"slices"
+	"sort"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"gamed/client"
+	"gamed/games/trivia"
+	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
+)
+
+var crowdSize = flag.Int("players", 40_000, "the size of the crowd in TestACrowd")
+
+const (
+	crowdQuestions = 3
+	crowdSeconds   = 20
+)
+
+// card is what one player of the crowd has seen.
+type card struct {
+	Name         string
+	Answers      [crowdQuestions]string // the acknowledged choices, as letters
+	Took         []time.Duration
+	Points, Rank int
+}
+
+// A crowd on four nodes plays for points, and everybody writes in a chat once a minute. Counts, ranks and the export must be what the
+// players have seen. The players are in four processes, because one may not have so many sockets.
+func TestACrowd(t *testing.T) {
+	long(t)
+	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: 4,
+		Args: []string{"--connections-per-address=off", "--new-connections-per-address=off", "--heartbeat=60s"}})
+	host := dial(t, nodes.Addrs()[0], "host")
+	question := trivia.Question{Text: "Which is it?", Choices: []string{"this", "that", "both", "neither"}, Seconds: crowdSeconds}
+	host.call("open", trivia.Show{Questions: slices.Repeat([]trivia.Question{question}, crowdQuestions), Prize: 1e6,
+		Rules: trivia.Rules{Kind: trivia.Points, Places: 3, IsManual: true, HasPages: true, HasExport: true}}.Payload(), nil)
+	var blocks []*bufio.Scanner
+	for i, addr := range nodes.Addrs() {
+		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestABlockOfTheCrowd$", fmt.Sprint("-players=", *crowdSize/4))
+		cmd.Env, cmd.Stderr = append(os.Environ(), fmt.Sprint("GAMED_BLOCK=", i, " ", addr)), os.Stderr
+		out, err := cmd.StdoutPipe()
+		testkit.Must(t, err)
+		testkit.Must(t, cmd.Start())
+		t.Cleanup(func() { _ = cmd.Wait() }) // it has been killed
+		blocks = append(blocks, bufio.NewScanner(out))
+	}
+	for _, b := range blocks {
+		if b.Scan(); b.Text() != "joined" {
+			t.Fatalf("a block of players says: %s", b.Text())
+		}
+	}
+	var results []result
+	for q := range crowdQuestions {
+		host.call(map[bool]string{true: "start", false: "next"}[q == 0], nil, nil)
+		begun := time.Now()
+		results = append(results, host.await("result").Stage.Result)
+		t.Logf("result %d came %v after the question's end", q+1, time.Since(begun)-crowdSeconds*time.Second)
+		time.Sleep(5 * time.Second) // the pace of a host; the test does not wait for anything
+	}
+	begun := time.Now()
+	host.call("next", nil, nil)
+	end := host.await("over")
+	t.Logf("the winners came after %v", time.Since(begun))
+	cards := map[string]card{}
+	for _, b := range blocks {
+		for range *crowdSize / 4 {
+			var c card
+			if b.Scan(); json.Unmarshal(b.Bytes(), &c) != nil {
+				t.Fatalf("a block of players says: %s", b.Text())
+			}
+			cards[c.Name] = c
+		}
+	}
+	begun = time.Now()
+	file := gamed(t, "", "show", "export", "--addr", nodes.Addrs()[1], "--as", "producer")
+	if t.Logf("the export of %d bytes took %v", len(file), time.Since(begun)); time.Since(begun) > 10*time.Second {
+		t.Error("the export may take 10 s")
+	}
+	judge(t, cards, results, end, file)
+}
+
+func judge(t *testing.T, cards map[string]card, results []result, end status, file string) {
+	t.Helper()
+	rows, err := csv.NewReader(strings.NewReader(file)).ReadAll()
+	if err != nil || len(rows) != len(cards)+1 {
+		t.Fatalf("%d rows for %d players: %v", len(rows), len(cards), err)
+	}
+	var points []int
+	var took []time.Duration
+	for _, c := range cards {
+		points, took = append(points, -c.Points), append(took, c.Took...)
+	}
+	slices.Sort(points)
+	slices.Sort(took)
+	paid := 0
+	for _, row := range rows[1:] {
+		c, sum := cards[row[0]], 0
+		for q, letter := range c.Answers {
+			worth, _ := strconv.Atoi(row[8+4*q])
+			if sum += worth; row[5+4*q] != letter || (worth >= 500) != (letter == "A") {
+				t.Fatalf("%+v has the row %v", c, row)
+			} else if letter != "" {
+				results[q].Counts[letter[0]-'A']--
+			}
+		}
+		if rank := sort.SearchInts(points, -c.Points) + 1; sum != c.Points || rank != c.Rank {
+			t.Fatalf("%+v should have %d points and rank %d", c, sum, rank)
+		}
+		prize, _ := strconv.Atoi(row[4])
+		paid += prize
+	}
+	for q, r := range results {
+		if !slices.Equal(r.Counts, make([]int64, 4)) {
+			t.Errorf("question %d: the counts less the acknowledged answers are %v", q+1, r.Counts)
+		}
+	}
+	if len(end.Best) != 100 || end.Best[99].Points != -points[99] || int64(paid) != end.Winners.Count*end.Winners.Share {
+		t.Errorf("%d were paid; the end is %+v", paid, end)
+	}
+	p99 := took[len(took)*99/100]
+	t.Logf("%d of %d answers were in time; median %v, p99 %v", len(took), crowdQuestions*len(cards), took[len(took)/2], p99)
+	if p99 > 500*time.Millisecond || len(took) < crowdQuestions*len(cards) {
+		t.Error("all answers should be in time, with a p99 of at most 500 ms")
+	}
+}
+
+// TestABlockOfTheCrowd is a process of TestACrowd. It prints "joined", and a card for each player at the end.
+func TestABlockOfTheCrowd(t *testing.T) {
+	block, addr, isChild := strings.Cut(os.Getenv("GAMED_BLOCK"), " ")
+	if !isChild {
+		return
+	}
+	var logins errgroup.Group
+	logins.SetLimit(50)
+	var printing sync.Mutex
+	for i := range *crowdSize {
+		logins.Go(func() error {
+			pushes := make(chan client.Push, 2*crowdQuestions+1)
+			mine := card{Name: fmt.Sprint("p", block, "-", i)}
+			c, err := client.Dial(t.Context(), []string{addr}, client.Options{Name: mine.Name, OnPush: func(p client.Push) {
+				if p.Topic == topic && p.Event != "stage" {
+					pushes <- p
+				}
+			}})
+			if err != nil {
+				return err
+			}
+			go func() {
+				mine.play(member{c, t}, pushes)
+				printing.Lock()
+				defer printing.Unlock()
+				_ = json.NewEncoder(os.Stdout).Encode(mine) // the parent notices a missing card
+			}()
+			if _, err = c.Join(t.Context(), topic); err == nil {
+				_, err = c.Join(t.Context(), "chat:show")
+			}
+			return err
+		})
+	}
+	testkit.Must(t, logins.Wait())
+	fmt.Println("joined")
+	select {} // until the parent ends this process
+}
+
+// play does what the players' page does, and chats.
+func (mine *card) play(m member, pushes <-chan client.Push) {
+	ctx, q := m.t.Context(), 0
+	for p := range pushes {
+		if p.Event != "question" {
+			for mine.Rank = 0; mine.Rank == 0; {
+				time.Sleep(rand.N(2 * time.Second))
+				if me, err := m.Call(ctx, topic, "me", nil); err == nil {
+					_ = me.Decode(mine) // a failure leaves the rank at 0
+				}
+			}
+			if p.Event == "winners" {
+				return
+			}
+			continue
+		}
+		if q++; q == 1 {
+			go func() {
+				for time.Sleep(rand.N(time.Minute)); ; time.Sleep(time.Minute) {
+					_, _ = m.Call(ctx, "chat:show", "say", map[string]string{"text": "What a question! I never knew that."}) // it may be sampled
+				}
+			}()
+		}
+		time.Sleep(rand.N(crowdSeconds * time.Second * 3 / 4))
+		choice, begun := max(0, rand.N(7)-3), time.Now()
+		if _, err := m.Call(ctx, topic, "answer", map[string]int{"q": q, "choice": choice}); err == nil {
+			mine.Answers[q-1], mine.Took = string(rune('A'+choice)), append(mine.Took, time.Since(begun))
+		}
+	}
+}

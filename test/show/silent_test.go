@@ -1,0 +1,121 @@
+package show
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/client"
+	"gamed/games/trivia"
+	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
+)
+
+const topic = "trivia:show"
+
+type result struct {
+	Counts           []int64
+	Alive, Uncounted int64
+}
+
+// status is what the tests read of the answer to the host's status.
+type status struct {
+	Stage struct {
+		Phase      string
+		Q, Players int
+		Result     result
+	}
+	Best []struct {
+		Rank, Points int
+		Player       string
+	}
+	Winners struct{ Count, Share int64 }
+}
+
+// member is a client in a test.
+type member struct {
+	*client.Client
+	t *testing.T
+}
+
+func dial(t *testing.T, addr, name string) member {
+	t.Helper()
+	c, err := client.Dial(t.Context(), []string{addr}, client.Options{Name: name, CallTimeout: 2 * time.Minute})
+	testkit.Must(t, err)
+	t.Cleanup(func() { c.Close() })
+	return member{c, t}
+}
+
+func (m member) call(event string, payload, answer any) {
+	m.t.Helper()
+	p, err := m.Call(m.t.Context(), topic, event, payload)
+	testkit.Must(m.t, err)
+	if answer != nil {
+		testkit.Must(m.t, p.Decode(answer))
+	}
+}
+
+func (m member) await(phase string) (s status) {
+	m.t.Helper()
+	if !testkit.Within(3*time.Minute, func() bool { m.call("status", nil, &s); return s.Stage.Phase == phase }) {
+		m.t.Fatalf("no phase %s: %+v", phase, s.Stage)
+	}
+	return s
+}
+
+// FAULTS row 35, without zones. Two of six nodes fall silent during a question, and have the owner and the copy of some players.
+func TestAShowBesideSilentMachines(t *testing.T) {
+	long(t)
+	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: 6})
+	holders := func(key string) (names []string) {
+		out := gamed(t, "", "locate", key, "--admin", nodes.Process("a").Admin, "-o", "json")
+		return slices.DeleteFunc(nodes.Names(), func(name string) bool { return !strings.Contains(out, `"`+name+`"`) })
+	}
+	needed := slices.Concat(holders("trivia/show"), holders("player/host"))
+	silent := slices.DeleteFunc(nodes.Names(), func(name string) bool { return slices.Contains(needed, name) })[:2]
+	gateway := nodes.Process(needed[0]).Players
+	var fans []member
+	lost := int64(0)
+	for i := 0; lost < 3; i++ {
+		name := fmt.Sprint("p", i)
+		if slices.Equal(holders("player/"+name), silent) {
+			lost++
+		}
+		fans = append(fans, dial(t, gateway, name))
+		fans[i].call("join", nil, nil)
+	}
+	host, all := dial(t, gateway, "host"), int64(len(fans))
+	question := trivia.Question{Text: "?", Choices: []string{"yes", "no"}, Seconds: 120}
+	host.call("open", trivia.Show{Questions: []trivia.Question{question, question}, Prize: 1000 * all, Rules: trivia.Rules{IsManual: true}}.Payload(), nil)
+	answerAll := func(q int) {
+		for _, fan := range fans {
+			fan.call("answer", map[string]int{"q": q, "choice": 0}, nil)
+		}
+	}
+	host.call("start", nil, nil)
+	answerAll(1)
+	for _, name := range silent {
+		testkit.Must(t, nodes.Freeze(name))
+	}
+	begun := time.Now()
+	host.call("close", nil, nil)
+	got := host.await("result").Stage.Result
+	if took := time.Since(begun); got.Counts[0] != all-lost || got.Uncounted != lost || took > 30*time.Second {
+		t.Errorf("%d players, %d of them silent: after %v the result is %+v", all, lost, took, got)
+	}
+	t.Logf("%d of %d players were not counted; the result came after %v", lost, all, time.Since(begun))
+	for _, name := range silent {
+		testkit.Must(t, nodes.Thaw(name))
+	}
+	testkit.Must(t, nodes.Whole(t.Context(), testkit.Patience))
+	host.call("next", nil, nil)
+	answerAll(2)
+	host.call("close", nil, nil)
+	host.await("result")
+	host.call("next", nil, nil)
+	if won := host.await("over").Winners; won.Count != all || won.Share != 1000 {
+		t.Errorf("all %d players should have won: %+v", all, won)
+	}
+}
