@@ -34,7 +34,7 @@ type role int
 const (
 	playing    role = iota
 	eliminated      // a correction may undo it
-	watching        // came too late, or forfeited
+	watching        // came too late, forfeited, or was not there at the end
 	banned
 	finalist // counted in the round "win", and waits for the payout
 	placed   // was a finalist, and has not won
@@ -154,13 +154,23 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 	if s.Phase == ranking {
 		p.rank(c, p.Role == playing)
 	}
-	if s.Phase == judging && p.Role == playing && c.TallyScore(round(p.Run, "win"), p.points(), p.Nick) {
-		p.Role = finalist
-		c.Tally(round(p.Run, "owed"), 0, 1)
+	if s.Phase >= judging && p.Role == playing {
+		p.enterFinal(c)
 	}
 	p.settle(c, s.Payouts)
 	if isNews := before < paying && before != s.Phase; isNews && s.Phase >= approving {
 		p.report(c)
+	}
+}
+
+// enterFinal makes the player a finalist. If the round is closed, the room may open it again for this part: then the notice comes again.
+func (p *contestant) enterFinal(c *game.PlayerContext) {
+	switch isIdle := len(p.Chosen) == 0 && !p.isStrict(); { // with enough lives a forgotten window would win
+	case p.Phase > judging || isIdle:
+		p.Role = watching
+	case c.TallyScore(round(p.Run, "win"), p.points(), p.Nick):
+		p.Role = finalist
+		c.Tally(round(p.Run, "owed"), prizeSlot, 1)
 	}
 }
 
@@ -221,7 +231,7 @@ func (p *contestant) judge(c *game.PlayerContext, s standing) {
 	}
 	p.Judged = len(s.Keys)
 	if p.Sheet != nil {
-		p.Sheet.Points, p.Sheet.LivesLeft, p.Sheet.IsUncounted = points, max(lives, 0), isUncounted
+		p.Sheet.Points, p.Sheet.LivesLeft, p.Sheet.IsUncounted = points, max(lives, 0), isUncounted && lives >= 0
 	}
 }
 
@@ -259,12 +269,12 @@ func (p *contestant) settle(c *game.PlayerContext, payouts []payout) {
 			return
 		}
 	}
-	c.Tally(round(p.Run, "owed"), 0, -1)
+	c.Tally(round(p.Run, "owed"), prizeSlot, -1)
 }
 
 // credited learns that the account has the prize. A full account refuses it; that settles the prize, too.
 func (*contestant) credited(c *game.PlayerContext, sent credit, _ error) {
-	c.Tally(round(sent.Run, "owed"), 0, -1)
+	c.Tally(round(sent.Run, "owed"), prizeSlot, -1)
 }
 
 type welcome struct {
@@ -365,8 +375,7 @@ func (p contestant) me(c *game.PlayerContext, _ game.None) (self, error) {
 		me.Gained = s.Marks[me.Q-1].Worth
 	}
 	if b := p.board(c); b.Seq >= max(p.Ranked, 1) && p.Role.isIn() {
-		me.Rank = b.Ranking.Above(s.Points) + 1
-		me.Ranked = max(me.Rank, b.Ranking.Len())
+		me.Rank, me.Ranked = b.rank(s.Points)
 	}
 	return me, nil
 }
@@ -380,6 +389,6 @@ func (p contestant) board(c *game.PlayerContext) board {
 
 // best answers with the best 100 of a show with points.
 func (p contestant) best(c *game.PlayerContext, _ game.None) (out struct{ Best []entry }, _ error) {
-	out.Best = p.board(c).entries("")
+	out.Best = p.board(c).entries()
 	return out, nil
 }

@@ -98,16 +98,14 @@ func (r *room) closeEarly(c *game.RoomContext, in step) (none game.None, err err
 	return none, nil
 }
 
-// skip voids the open question and closes it. After a result it leaves the next question out.
-func (r *room) skip(c *game.RoomContext, in step) (none game.None, err error) {
-	if r.Phase == asking {
+// skip voids and closes question Q if it is open, and leaves it out if it comes next.
+func (r *room) skip(c *game.RoomContext, in struct{ Q int }) (none game.None, err error) {
+	if r.Phase == asking && in.Q == r.Q {
 		r.Key = 0
-		return r.closeEarly(c, in)
+		return r.closeEarly(c, step{})
 	}
-	if err = r.expect(in, showing, "skip is for an open question, or follows a result"); err != nil {
-		return none, err
-	} else if r.Q == r.Of {
-		return none, game.Refuse(protocol.CodeConflict, "there is no further question")
+	if isNext := r.Phase == showing && in.Q == r.Q+1; !isNext || in.Q > r.Of {
+		return none, game.Refuse(protocol.CodeConflict, "question %d is neither open nor the next", in.Q)
 	}
 	r.Q, r.Keys = r.Q+1, append(r.Keys, 0)
 	r.enter(c, showing)
@@ -146,6 +144,8 @@ func (r *room) ban(c *game.RoomContext, in struct{ Player string }) (none game.N
 		return none, game.Refuse(protocol.CodeConflict, "there is no show, or its prize has been paid")
 	case r.Banned.has(in.Player):
 		return none, nil
+	case r.Phase == ranking || r.Phase == judging: // some nodes may have counted the player already
+		return none, game.Refuse(protocol.CodeBusy, "the scores are being counted")
 	case len(r.Banned.names()) == maxBans:
 		return none, game.Refuse(protocol.CodeConflict, "a show can ban %d players", maxBans)
 	}
@@ -154,6 +154,9 @@ func (r *room) ban(c *game.RoomContext, in struct{ Player string }) (none game.N
 	case showing:
 		r.rank(c)
 	case approving:
+		b, _ := boards(c).Get("")
+		b.Banned = r.Banned
+		r.keepBoard(c, b)
 		r.decide(c, false)
 	case lobby, asking, counting, ranking, judging, paying, over:
 		r.enter(c, r.Phase)
@@ -200,7 +203,8 @@ type status struct {
 
 func (r room) status(c *game.RoomContext, _ game.None) (status, error) {
 	b, _ := boards(c).Get("")
-	s := status{r.stage(c), choicesOf(r.Key), nil, b.entries(r.Banned), r.Banned.names(), r.Winners, r.HasExport}
+	b.Banned = r.Banned
+	s := status{r.stage(c), choicesOf(r.Key), nil, b.entries(), r.Banned.names(), r.Winners, r.HasExport}
 	if r.Q < r.Of && r.Phase < judging {
 		next, _ := questions(c).Get(strconv.Itoa(r.Q + 1))
 		s.Next = &next

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -42,6 +43,8 @@ func (p *contestant) report(c *game.PlayerContext) {
 		switch given, ok := p.chosen(q); {
 		case !ok:
 			cells = append(cells, "", "", "", "")
+		case q > p.Judged: // the player has left before the result
+			cells = append(cells, string(rune('A'+given)), "", fmt.Sprint(s.Marks[q-1].MS), "")
 		case s.Marks[q-1].IsRight:
 			cells = append(cells, string(rune('A'+given)), "1", fmt.Sprint(s.Marks[q-1].MS), fmt.Sprint(s.Marks[q-1].Worth))
 		default:
@@ -49,11 +52,11 @@ func (p *contestant) report(c *game.PlayerContext) {
 		}
 	}
 	rowMessage.Deliver(c, ledgerOf(c.Topic(), p.Run, crc32.ChecksumIEEE([]byte(c.Player()))%ledgers), row{p.Run, csvLine(cells)})
-	c.Tally(round(p.Run, "owed"), 0, 1)
+	c.Tally(round(p.Run, "owed"), rowSlot, 1)
 }
 
 func (*contestant) reported(c *game.PlayerContext, sent row, _ error) {
-	c.Tally(round(sent.Run, "owed"), 0, -1)
+	c.Tally(round(sent.Run, "owed"), rowSlot, -1)
 }
 
 func header(questions int) string {
@@ -72,13 +75,11 @@ func csvLine(cells []string) string {
 	return b.String()
 }
 
+// formula matches where a spreadsheet would begin one. In some countries it also begins a cell at each semicolon.
+var formula = regexp.MustCompile(`(^|;)([ "]*[=+@-])`)
+
 // asText keeps a spreadsheet from running a player's name as a formula.
-func asText(cell string) string {
-	if strings.IndexAny(cell, "=+-@") == 0 {
-		return "'" + cell
-	}
-	return cell
-}
+func asText(cell string) string { return formula.ReplaceAllString(cell, "$1'$2") }
 
 // ledger has the rows in a table, and their order on a board.
 type ledger struct{}
@@ -148,6 +149,8 @@ func (r *room) export(c *game.RoomContext, in cursor) (csvPage, error) {
 		return csvPage{}, game.Refuse(protocol.CodeConflict, "there is no show that was opened with export")
 	case r.Phase != approving && r.Phase != over:
 		return csvPage{}, game.Refuse(protocol.CodeConflict, "the show is not over yet")
+	case r.LacksRows:
+		return csvPage{}, game.Refuse(protocol.CodeBusy, "not all results have come in yet; if nodes are down, wait for them")
 	case in == cursor{}:
 		from.Header, from.Run = header(r.Of), run
 	case in.Run != run:

@@ -50,7 +50,8 @@ type room struct {
 	Winners winners
 	Payouts []payout // of this run, and of earlier ones with winners that could not be reached
 
-	HasUnpaid bool // some winners of this run could not be reached
+	HasUnpaid bool // some winners of this run may not have their prize yet
+	LacksRows bool // the ledgers may not have all rows yet
 }
 
 // board is the outcome of the round "in" or "win". Parts read their ranks from it.
@@ -60,6 +61,7 @@ type board struct {
 	Best      []game.Scored
 	Ranking   game.Ranking
 	Uncounted game.Uncounted
+	Banned    banList // since the count
 }
 
 // The questions and the board are in tables, so that a join does not encode them.
@@ -79,7 +81,9 @@ func (r room) questionRound() string { return r.round(strconv.Itoa(r.Asked.Q)) }
 func (r *room) enter(c *game.RoomContext, p phase) {
 	r.Phase = p
 	r.Seq++
-	standingNotice.Notify(c, r.standing(c))
+	all := r.standing(c)
+	all.IsLate = false // that would be about the host
+	standingNotice.Notify(c, all)
 	r.announce(c)
 	r.setExpiry(c)
 }
@@ -115,7 +119,7 @@ func (r *room) close(c *game.RoomContext) {
 func (r *room) poll(c *game.RoomContext) {
 	if r.Phase == asking {
 		c.Peek(r.questionRound())
-	} else if r.Phase == approving || r.Phase == paying {
+	} else if r.Phase >= approving {
 		c.Peek(r.round("owed"))
 	}
 }
@@ -129,17 +133,15 @@ func (r *room) tallied(c *game.RoomContext, t game.Tally) {
 	case is(counting, r.questionRound()) && t.IsFinal:
 		r.counted(c, t)
 	case is(ranking, r.round("in")):
-		r.keepBoard(c, t)
-		r.Result.Alive = int64(t.Ranking.Len())
+		r.keepBoard(c, board{r.Run, r.Seq, t.Best, t.Ranking, t.Uncounted, ""})
+		r.Result.Alive, r.Result.Uncounted = int64(t.Ranking.Len()), max(r.Result.Uncounted, t.Uncounted.Players)
 		r.reveal(c)
 		r.announce(c) // the parts know all of it already
 	case is(judging, r.round("win")):
-		r.keepBoard(c, t)
+		r.keepBoard(c, board{r.Run, r.Seq, t.Best, t.Ranking, t.Uncounted, ""})
 		r.decide(c, !r.NeedsApproval)
-	case is(approving, r.round("owed")): // the nodes forget a round that nobody uses
-		c.After("poll", time.Minute)
-	case is(paying, r.round("owed")):
-		r.awaitPayments(c, t.Slots[0] > 0, t.Uncounted)
+	case r.Phase >= approving && t.Round == r.round("owed"):
+		r.checkOwed(c, t)
 	}
 }
 
@@ -179,19 +181,18 @@ func (r *room) rank(c *game.RoomContext) {
 	c.Peek(r.round("in"))
 }
 
-func (r *room) keepBoard(c *game.RoomContext, t game.Tally) {
-	b := board{r.Run, r.Seq, t.Best, t.Ranking, t.Uncounted}
+func (r *room) keepBoard(c *game.RoomContext, b board) {
 	boards(c).Put("", b)
 	if r.Kind == Points {
 		c.Share(b)
 	}
-	r.Top = first(10, b.entries(r.Banned))
+	r.Top = first(10, b.entries())
 }
 
 // reveal pushes the result of the question asked last.
 func (r *room) reveal(c *game.RoomContext) {
-	r.Phase = showing
-	resultPush.Broadcast(c, r.result(c))
+	r.Phase, r.Result.At = showing, r.stamp(c)
+	resultPush.Broadcast(c, r.result())
 	r.schedule(c)
 }
 
@@ -215,14 +216,14 @@ func (r *room) next(c *game.RoomContext) {
 // decide finds the winners on the board. Without a prize there is nothing to approve.
 func (r *room) decide(c *game.RoomContext, isApproved bool) {
 	b, _ := boards(c).Get("")
-	best, cutoff := b.entries(r.Banned), int32(0)
+	best, cutoff := b.entries(), int32(0)
 	if r.Kind == Points {
 		cutoff = math.MaxInt32
 		if placed := first(max(r.Places, 1), best); len(placed) > 0 {
 			cutoff = max(1, placed[len(placed)-1].Points)
 		}
 	}
-	r.Top, r.Winners = first(10, best), winners{Count: int64(b.Ranking.Above(cutoff - 1)), Uncounted: b.Uncounted.Players}
+	r.Winners = winners{Count: int64(b.Ranking.Above(cutoff - 1)), Uncounted: b.Uncounted.Players}
 	for _, s := range b.Best {
 		switch {
 		case s.Score < cutoff:
@@ -241,7 +242,7 @@ func (r *room) decide(c *game.RoomContext, isApproved bool) {
 	}
 	r.setPayout(payout{Run: r.Run, Cutoff: b.Best[len(b.Best)-1].Score}) // bans may promote any of the best
 	r.enter(c, approving)
-	c.After("poll", time.Minute)
+	r.expectOwed(c)
 }
 
 func (r *room) setPayout(p payout) {
@@ -256,18 +257,36 @@ func (r *room) forgetPayout() {
 func (r *room) pay(c *game.RoomContext, p payout) {
 	r.setPayout(p)
 	r.enter(c, paying)
-	r.Poll = payPoll
-	r.awaitPayments(c, p.Share > 0 || r.HasPages || r.HasExport, game.Uncounted{})
+	if p.Share > 0 || r.HasPages || r.HasExport {
+		r.expectOwed(c)
+	} else {
+		r.finish(c)
+	}
 }
 
-// awaitPayments announces the winners when their accounts have the prize, and the ledgers have all rows.
-func (r *room) awaitPayments(c *game.RoomContext, isOwed bool, unreached game.Uncounted) {
-	if isOwed {
-		c.After("poll", r.Poll)
-		r.Poll = min(2*r.Poll, payPollMax)
-		return
+func (r *room) expectOwed(c *game.RoomContext) {
+	r.HasUnpaid, r.LacksRows, r.Poll = true, true, payPoll
+	c.After("poll", r.Poll)
+}
+
+// checkOwed announces the winners when their accounts have the prize, and the ledgers have all rows. If partitions are silent, it waits
+// only for the prizes of the others. It goes on checking then: that makes the room repeat its last notice for the parts that come back.
+func (r *room) checkOwed(c *game.RoomContext, t game.Tally) {
+	isWhole := t.Uncounted.Partitions == nil
+	r.HasUnpaid, r.LacksRows = !isWhole || t.Slots[prizeSlot] > 0, !isWhole || t.Slots[rowSlot] > 0
+	if mayEnd := !isWhole || !r.LacksRows; mayEnd && r.Phase == paying && t.Slots[prizeSlot] <= 0 {
+		r.finish(c)
 	}
-	r.Winners.At, r.HasUnpaid = r.stamp(c), unreached.Partitions != nil
+	switch r.Poll = min(2*r.Poll, payPollMax); {
+	case r.Phase == approving && !r.LacksRows:
+		c.After("poll", time.Minute) // the nodes forget a round that nobody uses
+	case r.HasUnpaid || r.LacksRows:
+		c.After("poll", r.Poll)
+	}
+}
+
+func (r *room) finish(c *game.RoomContext) {
+	r.Winners.At = r.stamp(c)
 	winnersPush.Broadcast(c, r.Winners)
 	r.enter(c, over)
 }

@@ -75,7 +75,7 @@ func (h hall) exported() map[string]string {
 func TestPointsRanksAndExport(t *testing.T) {
 	h := open(t, with(Rules{Kind: Points, Places: 2, HasExport: true}), "ann", "bob", "cat", "dan")
 	h.Player("ann").OK(friday, "nick", nickname{" अनुष्का  शर्मा "})
-	h.Player("bob").OK(friday, "nick", nickname{`=cmd("a",1)`})
+	h.Player("bob").OK(friday, "nick", nickname{`=cmd("a",1);+1`})
 	h.start()
 	h.answer("ann", 1, 1)
 	h.Advance(5 * time.Second)
@@ -108,7 +108,7 @@ func TestPointsRanksAndExport(t *testing.T) {
 	rows := h.exported()
 	for player, want := range map[string]string{
 		"ann":  "अनुष्का शर्मा,placed,1000,0,B,1,0,1000,,,,,,,,",
-		"bob":  `'=cmd("a",1),winner,1750,50,B,1,5000,750,A,1,0,1000,,,,`,
+		"bob":  `'=cmd("a",1);'+1,winner,1750,50,B,1,5000,750,A,1,0,1000,,,,`,
 		"cat":  ",placed,1000,0,A,0,5000,0,A,1,0,1000,,,,",
 		"dan":  ",playing,750,0,B,1,5000,750,,,,,,,,",
 		"late": ",winner,1900,50,,,,,A,1,0,1000,C,1,2000,900",
@@ -185,13 +185,14 @@ func TestTheHostLeads(t *testing.T) {
 	h.me("ann", `"role":"eliminated"`)
 	h.does("correct", `{"q":1,"answers":[]}`)
 	h.has(h.last("bob", "result"), `"answer":-1,"counts":[1,1,0],"alive":2`)
-	h.does("skip", `{"q":1}`)
-	h.host.Refused(protocol.CodeConflict, friday, "skip", gametest.JSON(`{"q":1}`)) // a second press
+	h.host.Refused(protocol.CodeConflict, friday, "skip", gametest.JSON(`{"q":1}`)) // a late press
+	h.does("skip", `{"q":2}`)
+	h.host.Refused(protocol.CodeConflict, friday, "skip", gametest.JSON(`{"q":2}`)) // a second press
 	h.Crash(room0)
 	h.does("next", `{"q":2}`)
 	h.has(h.last("bob", "question"), `"q":3`)
 	h.answer("ann", 3, 0)
-	h.does("skip", "{}")
+	h.does("skip", `{"q":3}`)
 	h.refused(protocol.CodeTooLate, "bob", 3, 2)
 	h.Advance(grace)
 	h.host.Refused(protocol.CodeTooLate, friday, "correct", gametest.JSON(`{"q":1,"answers":[1]}`))
@@ -211,7 +212,7 @@ func TestPauseAndAbort(t *testing.T) {
 	h.does("resume", "{}")
 	h.pause()
 	h.does("abort", "{}")
-	h.refused(protocol.CodeTooLate, "ann", 2, 0)
+	h.refused(protocol.CodeOut, "ann", 2, 0)
 	h.Advance(time.Hour)
 	h.has(h.last("ann", "winners"), `{"count":0,"share":0,"names":[],"aborted":true}`)
 	h.holds("ann", 0)
@@ -234,6 +235,7 @@ func TestAPrizeWaitsForTheHost(t *testing.T) {
 	h.status(`"phase":"approval"`, `"names":["cheat"]`)
 	h.holds("cheat", 0)
 	h.does("ban", `{"player":"cheat"}`)
+	h.me("bob", `"rank":2,"ranked":2`)
 	h.does("approve", `{"prize":120}`)
 	h.Advance(claimEvery + payPollMax)
 	h.has(h.last("bob", "winners"), `{"count":1,"share":120,"names":["ann"]}`)
@@ -306,6 +308,49 @@ func TestAWinnerWhoCannotBeReachedIsPaidAfterTheNextShow(t *testing.T) {
 	h.start()
 	h.holds("gone", 50)
 	h.holds("ann", 50)
+}
+
+func TestSilentLedgersDoNotHoldTheWinnersBack(t *testing.T) {
+	h := open(t, Show{Questions: three.Questions[:1], Prize: 100, Rules: Rules{NeedsApproval: true, HasExport: true}}, "ann", "gone")
+	h.Faults(func(d gametest.Delivery) gametest.Fate {
+		return map[bool]gametest.Fate{true: gametest.Lose, false: gametest.Deliver}[d.Event == "row"]
+	})
+	h.start()
+	h.answer("ann", 1, 1)
+	h.answer("gone", 1, 1)
+	h.Advance(time.Minute)
+	h.host.Refused(protocol.CodeBusy, friday, "export", nil)
+	h.Silence("gone")
+	h.does("approve", "{}")
+	h.Advance(10 * time.Minute)
+	h.has(h.last("ann", "winners"), `"count":2`)
+	h.host.Refused(protocol.CodeBusy, friday, "export", nil)
+	h.Silence()
+	h.Faults(nil)
+	h.Advance(time.Minute)
+	h.holds("gone", 50)
+	if row := h.exported()["gone"]; !strings.HasPrefix(row, ",winner,0,50,") {
+		t.Error(row)
+	}
+}
+
+func TestAHostWhoJoinsLateMakesNobodyElseLate(t *testing.T) {
+	h := open(t, three, "ann")
+	h.start()
+	h.host.OK(friday, "join", nil)
+	h.does("ban", `{"player":"troll"}`)
+	h.answer("ann", 1, 1)
+}
+
+func TestALeaderWhoMissesTheEndHasNoRank(t *testing.T) {
+	h := open(t, Show{Questions: three.Questions[:1], Pause: 3, Rules: Rules{Kind: Points}}, "ann", "idle")
+	h.start()
+	h.answer("ann", 1, 1)
+	h.result()
+	h.Player("ann").End()
+	h.Advance(time.Minute)
+	h.join("ann")
+	h.me("ann", `"role":"watching"`, `"rank":0`)
 }
 
 func TestNicknames(t *testing.T) {

@@ -150,6 +150,12 @@ func (b banList) names() []string { return strings.Fields(string(b)) }
 //   - "owed" counts the finalists whose prize is not settled, and the rows on their way to a ledger.
 func round(run int64, name string) string { return strconv.FormatInt(run, 36) + "/" + name }
 
+// The slots of the round "owed".
+const (
+	prizeSlot = iota
+	rowSlot
+)
+
 func parseAnswer(args string, mem game.Memory) (game.Payload, error) {
 	n, err := strconv.Atoi(strings.TrimSpace(args))
 	if err != nil || n < 1 {

@@ -89,9 +89,9 @@ func (r room) replay(c *game.RoomContext, old asked, isNewest bool) asked {
 	return old
 }
 
-func (r room) result(c *game.RoomContext) result {
+func (r room) result() result {
 	out := r.Result
-	out.Answer, out.At = -1, r.stamp(c)
+	out.Answer = -1
 	if right := choicesOf(r.Keys[out.Q-1]); len(right) == 1 {
 		out.Answer = right[0]
 	} else if len(right) > 1 {
@@ -109,9 +109,9 @@ func choicesOf(key byte) (right []int) {
 	return right
 }
 
-func (b board) entries(banned banList) (list []entry) {
+func (b board) entries() (list []entry) {
 	for _, s := range b.Best {
-		if banned.has(s.Player) {
+		if b.Banned.has(s.Player) {
 			continue
 		}
 		e := entry{len(list) + 1, s.Player, cmp.Or(s.Label, s.Player), s.Score}
@@ -121,6 +121,19 @@ func (b board) entries(banned banList) (list []entry) {
 		list = append(list, e)
 	}
 	return list
+}
+
+// rank returns the rank of a score, and the number of ranked players.
+func (b board) rank(score int32) (rank, of int) {
+	rank, of = b.Ranking.Above(score)+1, b.Ranking.Len()
+	for _, s := range b.Best {
+		if b.Banned.has(s.Player) {
+			if of--; s.Score > score {
+				rank--
+			}
+		}
+	}
+	return rank, max(rank, of)
 }
 
 func (r room) stage(c *game.RoomContext) stage {
@@ -133,7 +146,7 @@ func (r room) stage(c *game.RoomContext) stage {
 	case asking, counting, ranking:
 		s.Question, s.ClosesAt = new(r.asked(c)), r.Closes.UnixMilli()
 	case showing:
-		s.Question, s.Result, s.Best = new(r.asked(c)), new(r.result(c)), r.Top
+		s.Question, s.Result, s.Best = new(r.asked(c)), new(r.result()), r.Top
 	case over:
 		s.Winners, s.Best = &r.Winners, r.Top
 	case lobby, judging, approving, paying:

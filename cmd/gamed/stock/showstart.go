@@ -137,12 +137,12 @@ func readPictures(show *trivia.Show, dir string) (map[string]http.Handler, error
 		if q.Picture == "" || strings.Contains(q.Picture, "://") || strings.HasPrefix(q.Picture, "data:") {
 			continue
 		}
-		b, err := os.ReadFile(filepath.Join(dir, q.Picture))
+		b, err := readBelow(dir, q.Picture)
 		if err != nil {
 			return nil, fmt.Errorf("the picture of question %d: %w", i+1, err)
 		}
 		kind := http.DetectContentType(b)
-		if !strings.HasPrefix(kind, "image/") { // a quiz from somebody else must not publish the host's other files
+		if !strings.HasPrefix(kind, "image/") {
 			return nil, fmt.Errorf("the picture of question %d: %s is %s: want PNG, JPEG, GIF or WebP", i+1, q.Picture, kind)
 		}
 		path := fmt.Sprintf("/pictures/%x", sha256.Sum256(b))
@@ -150,6 +150,16 @@ func readPictures(show *trivia.Show, dir string) (map[string]http.Handler, error
 		show.Questions[i].Picture = ".." + path
 	}
 	return routes, nil
+}
+
+// readBelow refuses a path that leaves the folder: a quiz from somebody else must not publish the host's other files.
+func readBelow(dir, path string) ([]byte, error) {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	return root.ReadFile(path)
 }
 
 // serve runs the show on a node of its own until ctx ends.

@@ -68,7 +68,7 @@ async function newGuest() {
 
 function signal(isConnected) {
   body.classList.toggle("away", !isConnected);
-  $("where").textContent = t(isConnected ? "connected" : "reconnecting");
+  write("where", t(isConnected ? "connected" : "reconnecting"));
 }
 
 /** Shows why the page cannot go on. */
@@ -85,10 +85,12 @@ export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 export async function follow(game, event, draw) {
   while (game.state !== "lost") {
     try {
-      draw(await game.call(topic, event));
+      draw(await game.call(topic, event, {}, 3000));
+      signal(true);
     } catch (error) {
       if (!error.code) throw error;
       if (error.code === "forbidden") return stop(t("notHost"));
+      signal(false);
     }
     await sleep(200);
   }

@@ -84,6 +84,7 @@ function drawControls({ phase, q, of, result, paused }) {
     resume: isPlaying && paused,
     skip: phase === "question" || (phase === "result" && q < of),
     void: result?.answer >= 0,
+    banByName: phase === "approval",
     abort: isPlaying || phase === "approval",
   };
   for (const [id, isOffered] of Object.entries(offered)) $(id).hidden = !isOffered;
@@ -113,7 +114,12 @@ async function attempt(action) {
 const order = (event, payload) => attempt(() => game.call(topic, event, payload));
 
 for (const event of ["start", "pause", "resume"]) $(event).onclick = () => order(event);
-for (const event of ["close", "next", "skip"]) $(event).onclick = () => order(event, { q: status.stage.q });
+for (const event of ["close", "next"]) $(event).onclick = () => order(event, { q: status.stage.q });
+$("skip").onclick = () => order("skip", { q: status.stage.q + (status.stage.result ? 1 : 0) });
+$("banByName").onclick = () => {
+  const player = prompt(t("banByName"))?.trim();
+  if (player) order("ban", { player });
+};
 $("correct").onclick = () => order("correct", { q: status.stage.result.q, answers: [...marked] });
 $("void").onclick = () => order("correct", { q: status.stage.result.q, answers: [] });
 $("approve").onclick = () => order("approve", { prize: $("amount").valueAsNumber || 0 });

@@ -19,8 +19,9 @@ game.join(topic, { state: joined, stage: (next) => hold(next, next.at) }).catch(
 
 // After the join, and after the page has missed pushes.
 function joined({ stage: now }) {
-  if (now?.phase === "question" && !stage) hold({ ...now, phase: "waiting", question: null }, 0);
-  hold(now || null, now?.phase === "question" ? now.question.at : 0);
+  if (now?.delay_ms && now.q && !stage) hold({ ...now, phase: "waiting", question: null, winners: null }, 0);
+  shown = shown.then(refresh);
+  hold(now || null, (now?.result || now?.winners || now?.question)?.at || 0);
 }
 
 const delayOf = (stage) => Math.round(Math.min(Math.max(delay * 1000, 0) || 0, stage?.delay_ms || 0));

@@ -36,7 +36,7 @@ export const languages = {
     badName: "Choose a name of up to 30 letters.",
     hello: "You are in, {nick}.",
     soon: "The show is about to start.",
-    waitForQuestion: "The next question is coming.",
+    waitForQuestion: "The show goes on when your video is there.",
     lateness: "My video is {n} s late",
     watching: "you are watching, guess along",
     guess: "Just a guess: you play again in the next show.",
@@ -100,6 +100,7 @@ export const languages = {
     abort: "Abort",
     confirmAbort: "End the show without winners?",
     ban: "Ban",
+    banByName: "Ban by the name in the results",
     confirmBan: "Take {nick} out of this show?",
   },
 };

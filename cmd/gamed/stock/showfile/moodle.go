@@ -62,6 +62,8 @@ func parseGIFT(text string) (list []trivia.Question, _ error) {
 	for i, line := range strings.Split(text+"\n", "\n") {
 		switch line = strings.TrimSpace(line); {
 		case strings.HasPrefix(line, "//") || strings.HasPrefix(line, "$CATEGORY:"):
+		case len(block) > maxShow:
+			return nil, fmt.Errorf("line %d: want an empty line after each question", begin)
 		case line != "":
 			if block == "" {
 				begin = i + 1

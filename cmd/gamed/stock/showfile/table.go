@@ -45,6 +45,9 @@ func separator(b []byte) rune {
 	return slices.MaxFunc([]rune{',', ';', '\t'}, func(a, b rune) int { return count(a) - count(b) })
 }
 
+// A tiny file can have a million rows, each with a cell in column 16,384.
+const maxRows, maxColumns = 5000, 64
+
 // parseXLSX reads the first sheet.
 func parseXLSX(b []byte) ([]trivia.Question, error) {
 	f, err := excelize.OpenReader(bytes.NewReader(b), excelize.Options{UnzipSizeLimit: 8 * maxFile})
@@ -52,13 +55,21 @@ func parseXLSX(b []byte) ([]trivia.Question, error) {
 		return nil, fmt.Errorf("this is no XLSX file: %w", err)
 	}
 	defer f.Close()
-	rows, err := f.GetRows(f.GetSheetName(0))
+	rows, err := f.Rows(f.GetSheetName(0))
 	if err != nil {
 		return nil, fmt.Errorf("the first sheet: %w", err)
 	}
+	defer rows.Close()
 	var records []record
-	for i, cells := range rows {
-		records = append(records, record{fmt.Sprint("row ", i+1), cells})
+	for i := 1; rows.Next(); i++ {
+		cells, err := rows.Columns()
+		if err != nil {
+			return nil, fmt.Errorf("row %d: %w", i, err)
+		} else if len(records) == maxRows {
+			return nil, fmt.Errorf("row %d: the sheet has too many rows: take fewer questions", i)
+		} else if len(cells) > 0 {
+			records = append(records, record{fmt.Sprint("row ", i), slices.Clone(cells[:min(len(cells), maxColumns)])})
+		}
 	}
 	return parseTable(records)
 }
