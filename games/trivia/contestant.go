@@ -134,6 +134,7 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 	if s.Run < p.Run || s.Run == 0 {
 		return
 	}
+	run, role := p.Run, p.Role
 	if s.Run > p.Run {
 		p.settle(c, s.Payouts)
 		p.begin(s)
@@ -160,6 +161,9 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 	p.settle(c, s.Payouts)
 	if isNews := before < paying && before != s.Phase; isNews && s.Phase >= approving {
 		p.report(c)
+	}
+	if isSame := run == p.Run && role == p.Role; isSame && !role.isIn() { // the next standing tells all this again
+		c.SaveLater()
 	}
 }
 

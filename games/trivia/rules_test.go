@@ -365,3 +365,24 @@ func TestNicknames(t *testing.T) {
 	h.answer("ann", 1, 1)
 	h.has(h.Player("ann").OK(friday, "nick", nickname{"other"}), "Ann")
 }
+
+// Most members of a large elimination only watch. Their parts send nothing to the copies for a question, and lose nothing by that.
+func TestAWatcherIsSavedLater(t *testing.T) {
+	h := open(t, three, "ann", "out")
+	h.start()
+	h.answer("ann", 1, 1)
+	h.result()
+	h.pause()
+	h.answer("ann", 2, 0)
+	h.result()
+	h.Crash(part0("out"))
+	h.forget("out")
+	h.does("correct", `{"q":2,"answers":[0,1]}`)
+	h.pause()
+	h.refused(protocol.CodeOut, "out", 3, 2)
+	for _, p := range h.Player("out").Pushes() {
+		if p.Event == "verdict" {
+			t.Errorf("a second verdict: %s", p)
+		}
+	}
+}

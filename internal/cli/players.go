@@ -146,7 +146,7 @@ func newState(e *Env) *cobra.Command {
 }
 
 func newClose(e *Env) *cobra.Command {
-	return change(e, "close TOPIC", "Close a room", "Ends a room such as chat:lobby: its members leave it and its state is dropped.",
+	return change(e, "close TOPIC", "Close a room", "Ends a room such as chat:lobby: its members leave it. Its state and timers stay, so a show runs on: abort it on the host's page.",
 		(*admin.Client).CloseRoom)
 }
 

@@ -19,6 +19,7 @@ type Part struct {
 	IsKept   bool
 
 	isRoom       bool
+	isUnsent     bool // the copies have an older snapshot
 	isUnreadable bool // this version of the game cannot read the snapshot, or lacks the part. No handler runs, and nothing is deleted
 	game         *part.Game
 
@@ -93,8 +94,19 @@ func (p *Part) Keep(snapshot []byte) {
 
 // Commit makes a copy of snapshot the committed state, and adds it to a change. The copies get only what differs.
 func (p *Part) Commit(c *state.Change, snapshot []byte) {
-	c.Replace(p.section(), p.Snapshot, snapshot)
+	if p.isUnsent {
+		c.Put(p.section(), snapshot)
+	} else {
+		c.Replace(p.section(), p.Snapshot, snapshot)
+	}
 	p.Keep(snapshot)
+	p.isUnsent = false
+}
+
+// CommitLazily is Commit that leaves the snapshot to the part's next change.
+func (p *Part) CommitLazily(snapshot []byte) {
+	p.Keep(snapshot)
+	p.isUnsent = true
 }
 
 // Record adds the part's committed state to a change, if it has one.

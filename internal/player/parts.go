@@ -47,6 +47,11 @@ func (h host) Undo() {
 // call is not executed again.
 func (h host) Commit(_ *shard.Worker, pt *entity.Part, out *part.Outcome, snapshot []byte) {
 	p := h.player
+	isUnseen := len(out.Effects)+len(p.local.added) == 0 && p.local.Context.Message == nil
+	if isLazy := out.IsLazy && out.Changed && !out.Durable; isLazy && isUnseen && pt.IsKept {
+		pt.CommitLazily(snapshot)
+		return
+	}
 	if out.Changed {
 		pt.Commit(&p.local.Change, snapshot)
 	}

@@ -57,11 +57,11 @@ func (m *Mesh) greet(raw net.Conn, place *limit.Place) {
 	release := context.AfterFunc(m.ctx, func() { _ = raw.Close() })
 	defer release()
 	_ = raw.SetDeadline(time.Now().Add(m.opt.Handshake))
-	c := raw
+	c := withRawCalls(raw)
 	var conf *tls.Config
 	if m.opt.TLS != nil {
 		conf = serverTLS(m.opt.TLS())
-		t := tls.Server(raw, conf)
+		t := tls.Server(c, conf)
 		if err := t.Handshake(); err != nil {
 			_ = raw.Close()
 			if place.Evicted() {

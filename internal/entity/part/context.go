@@ -214,7 +214,7 @@ func (c *Context) Again() *Frame {
 		clear(o.Effects)
 		o.Effects = o.Effects[:0]
 	}
-	o.Answer, o.IsUnknown, o.Rewritten = Answer{}, false, nil
+	o.Answer, o.IsUnknown, o.IsLazy, o.Rewritten = Answer{}, false, false, nil
 	o.Deferred, o.Forward, o.CatchUp, o.Changed, o.Durable, o.Undo, o.HasDelivered = false, false, false, false, false, false, false
 	c.broadcasted = 0
 	return &c.Frame

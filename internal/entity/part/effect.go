@@ -79,6 +79,7 @@ type Outcome struct {
 	Rewritten    *Message // with Forward: the room gets this event and payload; nil: those of the call
 	Changed      bool
 	Durable      bool
+	IsLazy       bool // the change need not reach the copies before the next one
 	Undo         bool // the answer refuses the message, and everything that the handler did has to be undone
 	IsUnknown    bool // this version of the game has no handler for the message, timer or answer
 	HasDelivered bool // an effect is EffectDeliver

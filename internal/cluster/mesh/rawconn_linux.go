@@ -1,0 +1,77 @@
+//go:build !race
+
+package mesh
+
+import (
+	"io"
+	"net"
+	"os"
+	"syscall"
+	"unsafe"
+)
+
+// rawConn is a TCP connection whose system calls bypass Go's scheduler. They never block. An ordinary Read or Write wakes the runtime's
+// monitor thread on a quiet node, which then costs more than the message. Deadlines and Close work as usual.
+//
+// One goroutine may read while another writes.
+type rawConn struct {
+	*net.TCPConn
+	socket  syscall.RawConn
+	in, out transfer
+}
+
+// transfer is a Read or Write that is under way.
+type transfer struct {
+	bytes []byte
+	done  int
+	errno syscall.Errno
+	step  func(fd uintptr) (isOver bool) // made once, because a method value allocates
+}
+
+// withRawCalls returns other connections than TCP as they are.
+func withRawCalls(c net.Conn) net.Conn {
+	tcp, ok := c.(*net.TCPConn)
+	if !ok {
+		return c
+	}
+	socket, err := tcp.SyscallConn()
+	if err != nil {
+		return c
+	}
+	r := &rawConn{TCPConn: tcp, socket: socket}
+	r.in.step = func(fd uintptr) bool { return r.in.call(syscall.SYS_RECVFROM, fd) != syscall.EAGAIN }
+	r.out.step = func(fd uintptr) bool {
+		for r.out.call(syscall.SYS_SENDTO, fd) == 0 && r.out.done < len(r.out.bytes) {
+		}
+		return r.out.errno != syscall.EAGAIN
+	}
+	return r
+}
+
+func (t *transfer) call(trap, fd uintptr) syscall.Errno {
+	rest := t.bytes[t.done:]
+	for t.errno = syscall.EINTR; t.errno == syscall.EINTR; {
+		var n uintptr
+		n, _, t.errno = syscall.RawSyscall6(trap, fd, uintptr(unsafe.Pointer(&rest[0])), uintptr(len(rest)), syscall.MSG_NOSIGNAL, 0, 0)
+		t.done += max(int(n), 0)
+	}
+	return t.errno
+}
+
+func (t *transfer) run(name string, b []byte, poll func(func(uintptr) bool) error) (int, error) {
+	if len(b) == 0 {
+		return 0, nil
+	}
+	t.bytes, t.done, t.errno = b, 0, 0
+	err := poll(t.step)
+	if t.bytes = nil; err == nil && t.errno != 0 {
+		err = os.NewSyscallError(name, t.errno)
+	} else if err == nil && t.done == 0 {
+		err = io.EOF
+	}
+	return t.done, err
+}
+
+func (r *rawConn) Read(b []byte) (int, error) { return r.in.run("read", b, r.socket.Read) }
+
+func (r *rawConn) Write(b []byte) (int, error) { return r.out.run("write", b, r.socket.Write) }

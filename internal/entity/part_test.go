@@ -1,0 +1,24 @@
+package entity
+
+import (
+	"bytes"
+	"testing"
+
+	"gamed/internal/state"
+)
+
+// A copy gets differences, so it must not get one to a snapshot that it has never seen.
+func TestACopyCatchesUpAfterALazyCommit(t *testing.T) {
+	p, copied, snapshot := &Part{Topic: "a:b"}, state.Sections{}, make([]byte, 4000)
+	for i, isLazy := range []bool{false, true, true, false, false} {
+		if snapshot[i*500] = 1; isLazy {
+			p.CommitLazily(snapshot)
+			continue
+		}
+		var c state.Change
+		p.Commit(&c, snapshot)
+		if err := copied.Apply(c.Append(nil)); err != nil || !bytes.Equal(copied[p.section()], snapshot) {
+			t.Fatalf("commit %d: the copy differs: %v", i, err)
+		}
+	}
+}
