@@ -1,15 +1,19 @@
 // Package chat is the game of chat rooms: players join a room, topic "chat:<room>", and everybody in it sees what is said.
 //
-//	join        → {members, count, offset}
-//	say {text}  → {offset}, and every member gets the push said {from, text}
-//	who         → the same as join
-//	leave       → {}
+//	join          → {members, count, offset}
+//	say {text}    → {offset}, and every member gets the push said {from, text}; above the room's budget {offset: 0, dropped: true}
+//	react {kind}  → {}, and at most once per second the members get the push reactions {counts}
+//	who           → the same as join
+//	leave         → {}
+//
+// The role host may also use
+//
+//	rules {lines, bytes, slow_seconds, words, reactions}
+//	mute {player, seconds}
 //
 // Members also learn who comes and goes, by announcements outside the stream. In rooms of up to 1,000 members these are joined and left
 // with the player's name. In larger rooms it is count {count}, at most once per second: thousands of players who come at the same moment
 // would otherwise cause millions of messages.
-//
-// The game has a room part only, because everything in it is shared.
 package chat
 
 import (
@@ -27,8 +31,9 @@ const (
 )
 
 const (
-	countEvery = time.Second // a large room announces its count at most this often
-	forget     = time.Minute // how long a room is kept after the last member has left
+	countEvery = time.Second    // a room announces its count and its reactions at most this often
+	forget     = time.Minute    // how long a room is kept after the last member has left
+	keepRules  = 24 * time.Hour // the same for a room with a host
 )
 
 // Game returns the game chat for the server.
@@ -36,7 +41,8 @@ func Game() game.Game {
 	return game.Game{
 		Name:     "chat",
 		HasTopic: func(id string) bool { return id != "" },
-		Pushes:   game.Pushes{said, joined, left, counted},
+		Pushes:   game.Pushes{said, joined, left, counted, reacted},
+		Player:   game.PlayerOf(game.On("react", react, game.Members)),
 		Room: game.RoomOf(
 			game.OnJoin((*room).join),
 			game.OnLeave((*room).leave),
@@ -44,6 +50,10 @@ func Game() game.Game {
 			game.Read("who", room.who),
 			game.On("say", (*room).say),
 			game.OnTimer("count", (*room).count),
+			game.On("rules", (*room).setRules, game.Role("host")),
+			game.On("mute", (*room).mute, game.Role("host")),
+			game.OnTimer("poll", (*room).poll),
+			game.OnTally((*room).polled),
 		),
 		Words: []game.Word{
 			{Name: "say", Usage: "<text>", Help: "say something in the room joined last", Event: "say", Parse: parseSay},
@@ -66,6 +76,7 @@ const (
 	joined  game.Event[presence] = "joined"
 	left    game.Event[presence] = "left"
 	counted game.Event[count]    = "count"
+	reacted game.Event[totals]   = "reactions"
 )
 
 type line struct {
@@ -74,7 +85,10 @@ type line struct {
 
 type message struct{ From, Text string }
 
-type position struct{ Offset uint64 }
+type position struct {
+	Offset  uint64
+	Dropped *bool `msgpack:",omitempty"` // the line was above the budget, and nobody gets it
+}
 
 type presence struct{ Player string }
 
@@ -87,15 +101,19 @@ type listing struct {
 	Offset  uint64
 }
 
-// room is one chat room. The server keeps its members and its stream, so a small room has no state at all.
+// room is one chat room. The server keeps its members and its stream, so a small room without a host has no state at all.
 type room struct {
-	IsCounting bool // a new count will be announced
-	WasLarge   bool // the room has a state, which must expire
+	IsCounting bool     // a new count will be announced
+	WasLarge   bool     // the room has a state, which must expire
+	Rules      *rules   // nil: no host has been here
+	Polling    *polling // nil: reactions are off
+	Window     window
 }
 
 func (r *room) join(c *game.RoomContext, _ game.None) error {
-	if r.WasLarge && c.Len() == 1 {
+	if c.Len() == 1 && (r.WasLarge || r.Rules != nil) {
 		c.ExpireAfter(0)
+		r.poll(c)
 	}
 	r.announce(c, joined)
 	return nil
@@ -103,7 +121,15 @@ func (r *room) join(c *game.RoomContext, _ game.None) error {
 
 func (r *room) leave(c *game.RoomContext) {
 	r.announce(c, left)
-	if r.WasLarge && c.Len() == 0 {
+	r.expireIfEmpty(c)
+}
+
+func (r *room) expireIfEmpty(c *game.RoomContext) {
+	switch {
+	case c.Len() > 0:
+	case r.Rules != nil:
+		c.ExpireAfter(keepRules)
+	case r.WasLarge:
 		c.ExpireAfter(forget)
 	}
 }
@@ -125,9 +151,20 @@ func (r *room) count(c *game.RoomContext) {
 	counted.Broadcast(c, count{c.Len()}, game.Latest("count"))
 }
 
-func (*room) say(c *game.RoomContext, in line) (position, error) {
+func (r *room) say(c *game.RoomContext, in line) (position, error) {
+	if r.Rules != nil {
+		if err := r.Rules.check(c, in.Text); err != nil {
+			return position{}, err
+		}
+	}
+	if !r.spend(c, len(in.Text)) {
+		return position{Dropped: new(true)}, nil
+	}
+	if r.Rules != nil && r.Rules.SlowSeconds > 0 {
+		silence(c, c.Player(), r.Rules.SlowSeconds)
+	}
 	said.Broadcast(c, message{c.Player(), in.Text})
-	return position{c.Offset()}, nil
+	return position{Offset: c.Offset()}, nil
 }
 
 func (r room) who(c *game.RoomContext, _ game.None) (listing, error) { return r.view(c), nil }

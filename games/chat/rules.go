@@ -1,0 +1,133 @@
+package chat
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"gamed/game"
+	"gamed/protocol"
+)
+
+// A room with more than MaxUnsampled members has this budget, unless its host sets another. Without one, 40,000 members who write once a
+// minute would cause 27 million pushes a second.
+const (
+	MaxUnsampled = 10_000
+	defaultLines = 10
+	defaultBytes = 4000
+)
+
+const maxWord = 64 // bytes of an entry of the word filter
+
+// rules are what a host sets. The zero value is a room without a host.
+type rules struct {
+	Lines       int      `msgpack:",optional" limit:"0.."` // in a second
+	Bytes       int      `msgpack:",optional" limit:"0.."` // of text, in a second
+	SlowSeconds int      `msgpack:",optional" limit:"0..3600"`
+	Words       []string `msgpack:",optional" limit:"..200"`
+	Reactions   bool     `msgpack:",optional"`
+}
+
+type muting struct {
+	Player  string `limit:"1..64"`
+	Seconds int    `limit:"0..86400"`
+}
+
+// window is what a room has used of its budget.
+type window struct {
+	UntilMS      int64
+	Lines, Bytes int
+}
+
+func (r *room) setRules(c *game.RoomContext, in rules) (game.None, error) {
+	for i, word := range in.Words {
+		if in.Words[i] = fold(word); len(word) > maxWord || strings.TrimSpace(in.Words[i]) == "" {
+			return game.None{}, fmt.Errorf("words: entry %d needs a letter or symbol, and at most %d bytes", i, maxWord)
+		}
+	}
+	r.Rules = &in
+	r.switchReactions(c, in.Reactions)
+	r.expireIfEmpty(c)
+	return game.None{}, nil
+}
+
+func (r *room) mute(c *game.RoomContext, in muting) (game.None, error) {
+	r.Rules = cmp.Or(r.Rules, &rules{})
+	silence(c, in.Player, in.Seconds)
+	r.expireIfEmpty(c)
+	return game.None{}, nil
+}
+
+// silenced is the board of those who must not write, because of mute or slow mode. A score is the end of that, in Unix milliseconds. Entries
+// outlive a membership, or a player would only have to join again.
+func silenced(c *game.RoomContext) game.Board { return c.Board("silenced") }
+
+// silence also deletes up to two entries that are over, so that the board does not grow with everybody who has ever written.
+func silence(c *game.RoomContext, player string, seconds int) {
+	board, now := silenced(c), c.Now()
+	for _, oldest := range board.Range(board.Len()-1, 2) {
+		if oldest.Score <= now.UnixMilli() {
+			board.Delete(oldest.Name)
+		}
+	}
+	board.Set(player, now.Add(time.Duration(seconds)*time.Second).UnixMilli())
+}
+
+// check refuses a line that breaks a rule. It avoids the code rate_limited: a client would hold back all later calls, also those of a show.
+func (r *rules) check(c *game.RoomContext, text string) error {
+	if waitMS := silenced(c).Place(c.Player()).Score - c.Now().UnixMilli(); waitMS > 0 {
+		return game.Refuse(protocol.CodeForbidden, "you may write again in %d s", (waitMS+999)/1000)
+	}
+	folded := " " + fold(text) + " "
+	if slices.ContainsFunc(r.Words, func(word string) bool { return strings.Contains(folded, word) }) {
+		return game.Refuse(protocol.CodeInvalid, "text: it has a word that the host does not allow")
+	}
+	return nil
+}
+
+// fold returns a text in lower case, without invisible characters, and with spaces for punctuation.
+func fold(text string) string {
+	return strings.Map(func(r rune) rune {
+		switch {
+		case unicode.IsSpace(r) || unicode.IsPunct(r):
+			return ' '
+		case unicode.Is(unicode.Cf, r):
+			return -1
+		}
+		return unicode.ToLower(r)
+	}, text)
+}
+
+// budget returns the lines and bytes that a room may push in a window; math.MaxInt: no limit.
+func (r *room) budget(members int) (lines, bytes int) {
+	lines, bytes = math.MaxInt, math.MaxInt
+	if members > MaxUnsampled {
+		lines, bytes = defaultLines, defaultBytes
+	}
+	if r.Rules != nil {
+		return cmp.Or(r.Rules.Lines, lines), cmp.Or(r.Rules.Bytes, bytes)
+	}
+	return lines, bytes
+}
+
+// spend reports whether a line fits into the budget, and counts it if so. The sample is the first lines of each window. So they reach a
+// socket in one or two writes, and a dropped line changes nothing that the copy must get.
+func (r *room) spend(c *game.RoomContext, bytes int) bool {
+	maxLines, maxBytes := r.budget(c.Len())
+	if min(maxLines, maxBytes) == math.MaxInt {
+		return true
+	}
+	w := r.Window
+	if now := c.Now().UnixMilli(); now >= w.UntilMS {
+		w = window{UntilMS: now + 1000 + c.Rand().Int64N(100)} // random, so that a script cannot aim at the next window
+	}
+	if w.Lines >= maxLines || w.Bytes+bytes > maxBytes {
+		return false
+	}
+	r.Window = window{w.UntilMS, w.Lines + 1, w.Bytes + bytes}
+	return true
+}
