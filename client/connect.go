@@ -50,7 +50,9 @@ func (c *Client) run() {
 			c.end(final)
 			return
 		}
-		if time.Since(l.since) > c.opts.BackoffMax {
+		// One busy topic can end a slow connection every few seconds. Growing pauses would delay all other topics.
+		g, isGoaway := errors.AsType[*GoawayError](err)
+		if isGoaway && g.Code == protocol.CodeSlowConsumer || time.Since(l.since) > c.opts.BackoffMax {
 			pause.step = 0
 		}
 		if err := c.sleep(max(pause.next(), hint(err))); err != nil {

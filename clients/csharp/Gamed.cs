@@ -305,7 +305,7 @@ namespace Gamed {
             var ended = link;
             HangUp();
             if (ended.Welcomed > 0) {
-                if (Now - ended.Welcomed > StableMs) failures = 0;
+                if (Now - ended.Welcomed > StableMs || reason.Code == "slow_consumer") failures = 0;
                 book.StartOver(ended.Address, isSilent);
             } else if (book.Peek() != ended.Address) {
                 wait = 0; // a node that refuses a login speaks only for itself

@@ -193,7 +193,7 @@ export class Client {
     const { address, welcomed } = this._link;
     this._hangUp();
     if (welcomed) {
-      if (now() - welcomed > STABLE_MS) this._failures = 0;
+      if (now() - welcomed > STABLE_MS || reason.code === "slow_consumer") this._failures = 0;
       this._book.startOver(address, isSilent);
     } else if (this._book.peek() !== address) {
       wait = 0; // a node that refuses a login speaks only for itself

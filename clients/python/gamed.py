@@ -236,7 +236,7 @@ class Client:
         link = self._link
         self._hang_up()
         if link.welcomed:
-            if _now() - link.welcomed > STABLE:
+            if _now() - link.welcomed > STABLE or reason.code == "slow_consumer":
                 self._failures = 0
             self._book.start_over(link.address, is_silent)
         elif self._book.peek() != link.address:

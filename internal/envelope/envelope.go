@@ -54,6 +54,7 @@ const (
 	FlagAttached                     // Reply: the call attached the socket to the room's stream, which waits until this answer has passed
 	FlagMissed                       // Reply to Resume, Attach: the client missed more than the room's history has, and gets the state
 	FlagHold                         // Attach: hold the stream back until an Out opens the topic
+	FlagInterleave                   // Out: the session is in several rooms, which must not delay each other on a slow socket
 )
 
 // Has reports whether any of these flags is set.

@@ -26,7 +26,7 @@ func TestFormats(t *testing.T) {
 	for _, f := range []envelope.Flags{
 		envelope.FlagText, envelope.FlagConfirm, envelope.FlagBye, envelope.FlagAgain, envelope.FlagWelcome, envelope.FlagClose,
 		envelope.FlagOwnPushes, envelope.FlagRefused, envelope.FlagState, envelope.FlagClient, envelope.FlagManyTopics, envelope.FlagJoined,
-		envelope.FlagLeft, envelope.FlagChanged, envelope.FlagAttached, envelope.FlagMissed, envelope.FlagHold,
+		envelope.FlagLeft, envelope.FlagChanged, envelope.FlagAttached, envelope.FlagMissed, envelope.FlagHold, envelope.FlagInterleave,
 	} {
 		flags = fmt.Appendf(flags, "%x ", f)
 	}

@@ -5,11 +5,11 @@ import (
 )
 
 // Mark marks some bytes among frames as one push outside a stream. If the client does not read, its gateway may drop or replace such a
-// push, according to its class.
+// push, according to its class. A mark of part.ClassKept names the topic of an answer.
 type Mark struct {
 	Start, End int // the bytes
 	Class      part.Class
-	Topic, Key string // set for part.ClassLatest: a newer push with the same topic and key replaces this one
+	Topic, Key string // of part.ClassLatest: a newer push with the same topic and key replaces this one
 }
 
 // SetClass sets the class of a Push outside the stream.

@@ -33,6 +33,8 @@ type Conn interface {
 	Age() time.Duration
 	HungUp() bool
 	Silence() time.Duration
+	IsBlocked() bool
+	Interleave()
 	Welcome(frame []byte)
 	Send(frames []byte)
 	Push(frames []byte, marks []envelope.Mark)
@@ -61,6 +63,7 @@ type socket struct {
 	mu       sync.Mutex // guards the fields below
 	isBusy   bool       // it is in Gateway.busy
 	ended    bool
+	hasLanes bool          // see Conn.Interleave
 	hello    *pendingHello // nil once HELLO has been answered
 	calls    openCalls
 	sent     route  // the route by which hello and calls were sent; zero: they have to be sent
@@ -200,9 +203,13 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 			l.hello = nil
 			l.own.begin(e.Offset)
 		}
+		l.hasLanes = l.hasLanes || e.Flags.Has(envelope.FlagInterleave)
 		l.mu.Unlock()
 		if first {
 			l.conn.Welcome(e.Payload)
+		}
+		if e.Flags.Has(envelope.FlagInterleave) { // after the replay, which would otherwise fill the outbox
+			l.conn.Interleave()
 		}
 	case e.Flags.Has(envelope.FlagClose):
 		l.mu.Lock()
@@ -224,7 +231,13 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		}
 		byNode := e.Flags.Has(envelope.FlagRefused)
 		mayRefuse := l.calls.resent || byNode
-		if frames = l.calls.answered(frames); len(frames) > 0 {
+		if e.Flags.Has(envelope.FlagInterleave) && !l.hasLanes {
+			l.hasLanes = true
+			l.conn.Interleave()
+		}
+		if l.hasLanes && l.conn.IsBlocked() {
+			frames = l.answerInLanes(frames)
+		} else if frames = l.calls.answered(frames); len(frames) > 0 {
 			l.conn.Send(frames)
 		}
 		if mayRefuse {
@@ -234,6 +247,26 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 			_ = g.saySeen(l)
 		}
 	}
+}
+
+// answerInLanes names the topic of each answer, so that it waits behind the pushes of this topic and of no other. It returns the frames
+// that were sent. The caller holds the socket's mutex.
+func (l *socket) answerInLanes(frames []byte) []byte {
+	topics := map[uint64]string{}
+	for i := range l.calls.open {
+		call, _ := protocol.ParseCall(l.calls.frame(&l.calls.open[i])[protocol.LengthSize:])
+		topics[call.Ref] = string(call.Topic)
+	}
+	frames = l.calls.answered(frames)
+	var marks []envelope.Mark
+	for frame, rest := cut(frames); frame != nil; frame, rest = cut(rest) {
+		ref, isReply := protocol.Ref(frame[protocol.LengthSize:], protocol.KindReply)
+		if end := len(frames) - len(rest); isReply && topics[ref] != "" {
+			marks = append(marks, envelope.Mark{Start: end - len(frame), End: end, Topic: topics[ref]})
+		}
+	}
+	l.conn.Push(frames, marks)
+	return frames
 }
 
 // TakesState reports whether a connection is to get the state of a topic. That is true only once. Each repeated HELLO causes another

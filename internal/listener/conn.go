@@ -124,8 +124,8 @@ func (c *Conn) Attach(v any) { c.attached = v }
 // Attached returns the value that Attach stored, or nil. The handler may call it in Frames, Bye and Closed.
 func (c *Conn) Attached() any { return c.attached }
 
-// heldOutboxes says how much may wait for WELCOME, as a multiple of OutboxBytes. When a client resumes, all its topics replay what it
-// missed before WELCOME is sent. If that did not fit, every new attempt to resume would fail too.
+// heldOutboxes says how much may wait for WELCOME, or in all lanes together, as a multiple of OutboxBytes. When a client resumes, all its
+// topics replay what it missed. If that did not fit, every new attempt to resume would fail too.
 const heldOutboxes = 3
 
 // Send sends complete binary frames. It copies what it cannot write at once, so the caller may reuse frames. Frames sent before WELCOME
@@ -138,8 +138,8 @@ func (c *Conn) Send(frames []byte) { c.Push(frames, nil) }
 //   - part.ClassLatest: a newer push of the same topic and key replaces the one that waits. It goes to the end of the queue.
 //   - part.ClassDroppable: these pushes are dropped when more than half of OutboxBytes would wait.
 //
-// Bytes that are already on their way cannot be replaced or dropped. These are the rest of an earlier Send or Push, and up to 16 KiB
-// after it.
+// Bytes that are already on their way cannot be replaced or dropped. These are the rest of an earlier Send or Push, and up to 8 KiB
+// after it. A mark of part.ClassKept only names the topic of an answer, see Interleave.
 func (c *Conn) Push(frames []byte, marks []envelope.Mark) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -148,8 +148,8 @@ func (c *Conn) Push(frames []byte, marks []envelope.Mark) {
 		switch blocked := c.blocked.Load(); {
 		case !blocked && c.talk == dialectBinary && c.tls == nil: // keeps the stack short, see polled.read
 			c.writeRaw(frames)
-		case blocked && len(marks) > 0:
-			c.writeMarked(frames, marks)
+		case blocked:
+			c.enqueueFrames(frames, marks)
 		default:
 			c.put(frames)
 		}
@@ -166,6 +166,20 @@ func (c *Conn) Push(frames []byte, marks []envelope.Mark) {
 	case phaseHTTP, phaseEnding, phaseClosed:
 	}
 }
+
+// Interleave keeps one topic from delaying another when the client reads slowly. From now on the kernel takes only a few unsent bytes.
+// The rest waits in the outbox, where the topics take turns. Frames without a topic go first. Word mode stays in order.
+func (c *Conn) Interleave() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.ending() && c.talk != dialectWords {
+		c.isInterleaved = true
+		c.transport.limitUnsent()
+	}
+}
+
+// IsBlocked reports whether bytes wait for the client.
+func (c *Conn) IsBlocked() bool { return c.blocked.Load() }
 
 // Welcome sends the WELCOME frame, with the addresses of other nodes, and then everything that waited for it. Only the first call has an
 // effect, and only while the connection is open.

@@ -17,7 +17,7 @@
 // Output: frames leave in the order of the Send calls. Frames that are sent before WELCOME wait and follow it. [Conn.Send] never blocks.
 // It writes what the kernel takes and puts the rest into the connection's outbox. The outbox is bounded in bytes and time; a client that
 // exceeds a bound is closed (slow_consumer). Only marked pushes ([Conn.Push]) may be dropped from the outbox, or replaced by a newer
-// push.
+// push. After [Conn.Interleave] only the frames of one topic keep their order.
 //
 // A slow or hostile client hurts only itself. Every length is checked before memory is allocated for it. Every phase has a deadline: the
 // whole HELLO, one frame, silence, blocked writes. Every count has a limit. A connection ends once, with a [Reason]. If the client can

@@ -35,6 +35,7 @@ func (p *tape) read(b []byte) (int, error) {
 
 func (p *tape) write(b []byte) (int, error) { p.wrote = append(p.wrote, b...); return len(b), nil }
 func (p *tape) awaitWritable()              {}
+func (p *tape) limitUnsent()                {}
 func (p *tape) poke()                       {}
 func (p *tape) inspect() kernelView         { return kernelView{} }
 func (p *tape) halfClose()                  {}

@@ -309,7 +309,7 @@ func TestSlowClientByBytes(t *testing.T) {
 		queued := 0
 		if c.out != nil {
 			queued = cap(c.out.bytes)
-			for p := c.out.queue.head; p != nil; p = p.next {
+			for p := c.out.queue.common.head; p != nil; p = p.next {
 				queued += cap(p.bytes)
 			}
 		}

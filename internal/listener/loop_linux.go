@@ -52,12 +52,14 @@ type ready struct {
 type wire struct {
 	fd      int32
 	slot    int32
-	loop    uint16 // index in Server.loops
 	late    uint16 // used by the loop alone: the events while the connection is in loop.others, which all fit in 16 bits; 0: it is not there
+	loop    uint8  // index in Server.loops
 	hungUp  bool   // used by the loop alone: the client has closed its sending side
 	gone    bool   // used by the loop alone: the connection is closed
 	isAgain bool   // used by the loop alone: the connection is in loop.again
 	isPoked bool   // guarded by loop.mu: the connection is in loop.poked
+
+	isInterleaved bool // guarded by Conn.mu, see Conn.Interleave; it is here because Conn has no other free byte
 }
 
 const (
@@ -225,7 +227,7 @@ func (l *loop) turn(c *Conn, events uint32) {
 
 // take makes the loop the owner of a connection with this descriptor. It is safe for concurrent use.
 func (l *loop) take(c *Conn, fd int) {
-	c.wire = wire{loop: uint16(l.no), fd: int32(fd)}
+	c.wire = wire{loop: uint8(l.no), fd: int32(fd)}
 	c.transport = (*polled)(c)
 	l.mu.Lock()
 	if n := len(l.free); n > 0 {
@@ -292,8 +294,12 @@ func (p *polled) read(b []byte) (int, error) {
 }
 
 func (p *polled) write(b []byte) (int, error) {
+	flags := uintptr(syscall.MSG_NOSIGNAL)
+	if p.isInterleaved {
+		flags |= syscall.MSG_EOR // otherwise the kernel ignores limitUnsent until its last segment has 64 KiB
+	}
 	n, _, _ := syscall.RawSyscall6(syscall.SYS_SENDTO, uintptr(p.fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)),
-		syscall.MSG_NOSIGNAL, 0, 0)
+		flags, 0, 0)
 	done := max(int(n), 0)
 	if done == len(b) {
 		return done, nil
@@ -303,6 +309,7 @@ func (p *polled) write(b []byte) (int, error) {
 }
 
 func (p *polled) inspect() kernelView { return inspect(int(p.fd)) }
+func (p *polled) limitUnsent()        { limitUnsent(int(p.fd)) }
 func (p *polled) halfClose()          { _ = syscall.Shutdown(int(p.fd), syscall.SHUT_WR) }
 func (p *polled) close()              { _ = syscall.Close(int(p.fd)) }
 

@@ -12,7 +12,7 @@ import (
 type loop struct{}
 
 // wire is a connection's place in a loop.
-type wire struct{}
+type wire struct{ isInterleaved bool }
 
 var errNoEpoll = errors.New("listener: there is no epoll on this system")
 
@@ -27,6 +27,7 @@ func (l *loop) release()         {}
 func (l *loop) take(*Conn, int)  {}
 func (l *loop) watch(*Conn)      {}
 func setOptions(fd, sendBuf int) {}
+func limitUnsent(int)            {}
 
 func inspect(int) kernelView { return kernelView{} }
 

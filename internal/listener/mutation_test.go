@@ -103,6 +103,7 @@ func (p *sink) read(b []byte) (int, error) {
 }
 func (p *sink) write(b []byte) (int, error) { p.wrote = append(p.wrote, b...); return len(b), nil }
 func (p *sink) awaitWritable()              {}
+func (p *sink) limitUnsent()                {}
 func (p *sink) poke()                       {}
 func (p *sink) inspect() kernelView         { return kernelView{} }
 func (p *sink) halfClose()                  {}

@@ -77,7 +77,7 @@ type Options struct {
 	IdleWord       time.Duration // how long a client in word mode may be silent
 	FrameTimeout   time.Duration // from the first byte of a frame to its last
 
-	OutboxBytes int // limit of a connection's outbox; a marked push counts 256 bytes more than its length
+	OutboxBytes int // limit of a connection's outbox, or of one lane in it; a marked push counts 256 bytes more than its length
 	SendBuffer  int // size of the kernel's send buffer for each socket, in bytes; negative: the kernel decides
 
 	Rate, Burst int // frames per second and at once for each player, over all connections; 0: no limit

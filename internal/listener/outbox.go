@@ -76,10 +76,11 @@ func (c *Conn) translate(dst, frames []byte) []byte {
 // outbox's limit: one into an empty outbox, because a replay can be long, and the connection's last one. c.mu is held.
 func (c *Conn) write(b []byte, last bool) {
 	if c.blocked.Load() {
-		if !last && !c.makeRoom(len(b)) {
-			return
+		if o := c.out; last {
+			o.last = append(o.last, b...)
+		} else {
+			c.enqueue(&o.queue.common, b, &envelope.Mark{})
 		}
-		c.out.queue.add(b)
 		return
 	}
 	if c.tls == nil {
@@ -96,35 +97,38 @@ func (c *Conn) write(b []byte, last bool) {
 	c.writeRaw(s.bytes)
 }
 
-// writeMarked writes frames of which some are marked, see Push. c.mu is held, and bytes wait in the outbox already.
-func (c *Conn) writeMarked(frames []byte, marks []envelope.Mark) {
-	s, at := lend(), 0
+// enqueueFrames puts frames into the outbox, each into its lane and with its mark; see Push. c.mu is held, and bytes wait already.
+func (c *Conn) enqueueFrames(frames []byte, marks []envelope.Mark) {
+	s, q := lend(), &c.out.queue
 	defer giveBack(s)
-	for i := range marks {
-		m := &marks[i]
-		if m.Start > at {
-			c.put(frames[at:m.Start])
+	for at := 0; at < len(frames) && !c.ending(); {
+		m, hasTopic := envelope.Mark{End: len(frames)}, false
+		switch {
+		case len(marks) > 0 && marks[0].Start == at:
+			m, marks, hasTopic = marks[0], marks[1:], true
+		case c.isInterleaved && at+protocol.LengthSize <= len(frames):
+			m.End = min(at+protocol.LengthSize+frameLen(frames[at:]), len(frames))
+			push, isPush := protocol.ParsePush(frames[at+protocol.LengthSize : m.End])
+			m.Topic, hasTopic = string(push.Topic), isPush
+		case len(marks) > 0:
+			m.End = marks[0].Start
 		}
-		at = m.End
-		b := frames[m.Start:m.End]
+		b, l := frames[at:m.End], &q.common
+		if at = m.End; hasTopic && c.isInterleaved {
+			l = q.laneOf(m.Topic)
+		}
 		if c.talk != dialectBinary {
 			s.bytes = c.translate(s.bytes[:0], b)
 			b = s.bytes
 		}
-		if c.ending() {
-			return
-		}
 		if len(b) > 0 {
-			c.enqueue(b, m)
+			c.enqueue(l, b, &m)
 		}
-	}
-	if at < len(frames) && !c.ending() {
-		c.put(frames[at:])
 	}
 }
 
-// enqueue puts one marked push into the outbox. c.mu is held.
-func (c *Conn) enqueue(b []byte, m *envelope.Mark) {
+// enqueue puts bytes in the client's dialect into a lane. c.mu is held.
+func (c *Conn) enqueue(l *lane, b []byte, m *envelope.Mark) {
 	var p *piece
 	o, n := c.out, len(b)+markCost
 	switch m.Class {
@@ -133,7 +137,7 @@ func (c *Conn) enqueue(b []byte, m *envelope.Mark) {
 			o.mark -= o.queue.remove(p)
 			c.srv.metrics.dropped[dropConflated].Inc()
 		}
-		if !c.makeRoom(n) {
+		if !c.makeRoom(l, n) {
 			return
 		}
 	case part.ClassDroppable:
@@ -142,10 +146,12 @@ func (c *Conn) enqueue(b []byte, m *envelope.Mark) {
 			return
 		}
 	default:
-		c.write(b, false)
+		if c.makeRoom(l, len(b)) {
+			o.queue.add(l, b)
+		}
 		return
 	}
-	o.queue.addMarked(p, b, m)
+	o.queue.addMarked(l, p, b, m)
 }
 
 // dropFor drops all droppable pushes if n more bytes would exceed droppableBytes. c.mu is held.
@@ -157,13 +163,19 @@ func (c *Conn) dropFor(n int) {
 	}
 }
 
-// makeRoom reports whether n more bytes may wait. If not, it closes the connection: the client reads too slowly. c.mu is held.
-func (c *Conn) makeRoom(n int) bool {
-	if c.dropFor(n); c.waiting()+n <= c.srv.opt.OutboxBytes {
+// makeRoom reports whether n more bytes may wait in a lane. If not, it closes the connection: the client reads too slowly. c.mu is held.
+func (c *Conn) makeRoom(l *lane, n int) bool {
+	c.dropFor(n)
+	q, all, limit := &c.out.queue, c.waiting()+n, c.srv.opt.OutboxBytes
+	if inOtherLanes := q.size - l.size; all-inOtherLanes <= limit && all <= heldOutboxes*limit {
 		return true
 	}
-	c.endLocked(ending{reason: ReasonSlowConsumer, code: protocol.CodeSlowConsumer, retryMS: retryFor(protocol.CodeSlowConsumer),
-		text: "you do not read what is sent"})
+	retryMS := retryFor(protocol.CodeSlowConsumer)
+	if c.isInterleaved { // the quiet topics wait until the client has resumed, so neither the backlog nor a pause may delay that
+		q.cutBacklogs()
+		retryMS = 0
+	}
+	c.endLocked(ending{reason: ReasonSlowConsumer, code: protocol.CodeSlowConsumer, retryMS: retryMS, text: "you do not read what is sent"})
 	return false
 }
 
@@ -190,6 +202,7 @@ type outbox struct {
 	bytes []byte // bytes that are being written, encrypted if there is TLS; the kernel has taken the first part of them
 	sent  int    // how many of them the kernel has taken
 	queue queue  // what is written after them
+	last  []byte // GOAWAY and the Close frame, which are written after all lanes
 	bye   bool   // end the TLS stream after everything else
 	mark  int    // so many of the waiting bytes must have left at the time by; otherwise the client is too slow
 	by    int64  // a time on the clock
@@ -202,7 +215,7 @@ func (c *Conn) waiting() int {
 	if c.out == nil {
 		return 0
 	}
-	return len(c.out.bytes) - c.out.sent + c.out.queue.size
+	return len(c.out.bytes) - c.out.sent + c.out.queue.size + len(c.out.last)
 }
 
 // block stores b and waits until the kernel takes it. c.mu is held.
@@ -280,7 +293,9 @@ func (c *Conn) refill() bool {
 		o.bytes = nil
 	}
 	b, cost := o.queue.take(o.bytes[:0])
-	o.mark -= cost
+	if o.mark -= cost; len(b) == 0 {
+		b, o.last = o.last, nil
+	}
 	switch {
 	case c.tls == nil:
 	case len(b) > 0:

@@ -88,6 +88,11 @@ func setOptions(fd, sendBuffer int) {
 	}
 }
 
+// limitUnsent shortens the kernel's queue, and not its buffer: bytes that wait for their ACK do not count, so a fast link stays fast.
+func limitUnsent(fd int) {
+	_ = syscall.SetsockoptInt(fd, syscall.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, chunk)
+}
+
 // inspect asks the kernel about a connection.
 func inspect(fd int) kernelView {
 	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)

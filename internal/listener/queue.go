@@ -1,6 +1,8 @@
 package listener
 
 import (
+	"slices"
+
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 )
@@ -10,15 +12,24 @@ import (
 //
 // A marked push is a piece of its own, so that it can be removed again. Everything else is joined into pieces of about chunk bytes.
 type queue struct {
+	common    lane    // bytes without a topic. They leave first, because an answer to join among them must precede the topic's pushes
+	lanes     []*lane // one for each topic, in the order of their turns; only after Conn.Interleave
+	size      int     // number of bytes, plus markCost for each marked piece
+	droppable int     // number of droppable pieces
+	latest    map[latestID]*piece
+	turn      uint32 // number of the present deadline, see Conn.await: pieces with another number were waiting when it was set
+}
+
+// lane is a list of pieces that keep their order.
+type lane struct {
+	topic      string
 	head, tail *piece
-	size       int // number of bytes, plus markCost for each marked piece
-	droppable  int // number of droppable pieces
-	latest     map[latestID]*piece
-	turn       uint32 // number of the present deadline, see Conn.await: pieces with another number were waiting when it was set
+	size       int
 }
 
 // piece is a part of the queue.
 type piece struct {
+	lane       *lane
 	prev, next *piece
 	bytes      []byte
 	id         latestID
@@ -30,8 +41,9 @@ type piece struct {
 type latestID struct{ topic, key string }
 
 const (
-	chunk    = 16 << 10
-	markCost = 256 // about how much memory a piece of its own costs, in bytes
+	chunk    = 8 << 10 // one turn of a lane: an eighth of a second at 512 kbit/s
+	maxLanes = 256     // bounds the search in laneOf; further topics use the common lane
+	markCost = 256     // about how much memory a piece of its own costs, in bytes
 )
 
 func (p *piece) size() int {
@@ -41,18 +53,42 @@ func (p *piece) size() int {
 	return len(p.bytes) + markCost
 }
 
-// add appends bytes that cannot be removed again.
-func (q *queue) add(b []byte) {
-	q.size += len(b)
-	if t := q.tail; t != nil && t.class == part.ClassKept && len(t.bytes)+len(b) <= chunk {
-		t.bytes = append(t.bytes, b...)
+// laneOf returns the lane of a topic. A new lane has the next turn.
+func (q *queue) laneOf(topic string) *lane {
+	if i := slices.IndexFunc(q.lanes, func(l *lane) bool { return l.topic == topic }); i >= 0 {
+		return q.lanes[i]
+	}
+	if len(q.lanes) == maxLanes {
+		return &q.common
+	}
+	q.lanes = slices.Insert(q.lanes, 0, &lane{topic: topic})
+	return q.lanes[0]
+}
+
+// nextLane returns the lane whose turn it is. An empty lane is removed only at its turn. Otherwise a topic that sends exactly as fast as
+// the client reads would always be new, and always first.
+func (q *queue) nextLane() *lane {
+	for q.common.head == nil && len(q.lanes) > 0 {
+		l := q.lanes[0]
+		if q.lanes = slices.Delete(q.lanes, 0, 1); l.head != nil {
+			q.lanes = append(q.lanes, l)
+			return l
+		}
+	}
+	return &q.common
+}
+
+// add appends bytes that are not replaced or dropped.
+func (q *queue) add(l *lane, b []byte) {
+	if t := l.tail; t != nil && t.class == part.ClassKept && len(t.bytes)+len(b) <= chunk {
+		t.bytes, l.size, q.size = append(t.bytes, b...), l.size+len(b), q.size+len(b)
 		return
 	}
-	q.link(&piece{bytes: append([]byte(nil), b...), turn: q.turn})
+	q.link(l, &piece{bytes: append([]byte(nil), b...), turn: q.turn})
 }
 
 // addMarked appends a marked push. The queue must have no other push with the same topic and key. p is a removed piece to reuse, or nil.
-func (q *queue) addMarked(p *piece, b []byte, m *envelope.Mark) {
+func (q *queue) addMarked(l *lane, p *piece, b []byte, m *envelope.Mark) {
 	if p == nil {
 		p = &piece{}
 	}
@@ -66,23 +102,23 @@ func (q *queue) addMarked(p *piece, b []byte, m *envelope.Mark) {
 		}
 		q.latest[p.id] = p
 	}
-	q.size += p.size()
-	q.link(p)
+	q.link(l, p)
 }
 
-func (q *queue) link(p *piece) {
-	if p.prev = q.tail; p.prev == nil {
-		q.head = p
+func (q *queue) link(l *lane, p *piece) {
+	if p.lane, p.prev = l, l.tail; p.prev == nil {
+		l.head = p
 	} else {
 		p.prev.next = p
 	}
-	q.tail = p
+	l.tail, l.size, q.size = p, l.size+p.size(), q.size+p.size()
 }
 
 // remove removes a piece and joins its neighbours if possible. old is its size if it was waiting when the present deadline was set,
 // otherwise 0.
 func (q *queue) remove(p *piece) (old int) {
-	q.size -= p.size()
+	l := p.lane
+	l.size, q.size = l.size-p.size(), q.size-p.size()
 	switch p.class {
 	case part.ClassLatest:
 		delete(q.latest, p.id)
@@ -92,12 +128,12 @@ func (q *queue) remove(p *piece) (old int) {
 	}
 	prev, next := p.prev, p.next
 	if prev == nil {
-		q.head = next
+		l.head = next
 	} else {
 		prev.next = next
 	}
 	if next == nil {
-		q.tail = prev
+		l.tail = prev
 	} else {
 		next.prev = prev
 	}
@@ -105,7 +141,7 @@ func (q *queue) remove(p *piece) (old int) {
 	if prev != nil && next != nil && prev.class == part.ClassKept && next.class == part.ClassKept && len(prev.bytes)+len(next.bytes) <= chunk {
 		prev.bytes = append(prev.bytes, next.bytes...)
 		if prev.next = next.next; prev.next == nil {
-			q.tail = prev
+			l.tail = prev
 		} else {
 			prev.next.prev = prev
 		}
@@ -118,21 +154,33 @@ func (q *queue) remove(p *piece) (old int) {
 
 // drop removes all droppable pieces. It returns their number, and the size of those that were waiting when the present deadline was set.
 func (q *queue) drop() (n, old int) {
-	for p := q.head; p != nil && q.droppable > 0; {
-		next := p.next
-		if p.class == part.ClassDroppable {
-			old += q.remove(p)
-			n++
+	for _, l := range append([]*lane{&q.common}, q.lanes...) {
+		for p := l.head; p != nil && q.droppable > 0; {
+			next := p.next
+			if p.class == part.ClassDroppable {
+				old += q.remove(p)
+				n++
+			}
+			p = next
 		}
-		p = next
 	}
 	return n, old
 }
 
-// take moves about chunk bytes from the front of the queue to dst, or one longer piece. cost is the sum of markCost for the marked pieces
-// among them that were waiting when the present deadline was set.
+// cutBacklogs empties the topics' lanes that need more than one turn. Nothing may be added afterwards: the client would see a gap.
+func (q *queue) cutBacklogs() {
+	for _, l := range q.lanes {
+		for isLong := l.size > chunk; isLong && l.head != nil; {
+			q.remove(l.head)
+		}
+	}
+}
+
+// take moves about chunk bytes from the front of the next lane to dst, or one longer piece. cost is the sum of markCost for the marked
+// pieces among them that were waiting when the present deadline was set.
 func (q *queue) take(dst []byte) (b []byte, cost int) {
-	for p := q.head; p != nil && (len(dst) == 0 || len(dst)+len(p.bytes) <= chunk); p = q.head {
+	l := q.nextLane()
+	for p := l.head; p != nil && (len(dst) == 0 || len(dst)+len(p.bytes) <= chunk); p = l.head {
 		if len(dst) == 0 && len(p.bytes) > chunk/2 {
 			dst = p.bytes
 		} else {

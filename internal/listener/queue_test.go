@@ -280,24 +280,30 @@ func size(topic, key string) int {
 func (q *queue) judge(t testing.TB) {
 	t.Helper()
 	size, droppable, latest := 0, 0, 0
-	var prev *piece
-	for p := q.head; p != nil; prev, p = p, p.next {
-		size += p.size()
-		switch p.class {
-		case part.ClassDroppable:
-			droppable++
-		case part.ClassLatest:
-			latest++
-			if q.latest[p.id] != p {
-				t.Fatalf("%v is not the latest", p.id)
+	for _, l := range append([]*lane{&q.common}, q.lanes...) {
+		var prev *piece
+		before := size
+		for p := l.head; p != nil; prev, p = p, p.next {
+			size += p.size()
+			switch p.class {
+			case part.ClassDroppable:
+				droppable++
+			case part.ClassLatest:
+				latest++
+				if q.latest[p.id] != p {
+					t.Fatalf("%v is not the latest", p.id)
+				}
+			case part.ClassKept:
 			}
-		case part.ClassKept:
+			if p.prev != prev || p.lane != l {
+				t.Fatal("a link is wrong")
+			}
 		}
-		if p.prev != prev {
-			t.Fatal("a link is wrong")
+		if l.tail != prev || l.size != size-before {
+			t.Fatalf("the lane %q has the size %d, want %d, or a wrong tail", l.topic, l.size, size-before)
 		}
 	}
-	if q.tail != prev || size != q.size || droppable != q.droppable || latest != len(q.latest) {
+	if size != q.size || droppable != q.droppable || latest != len(q.latest) {
 		t.Fatalf("size %d droppable %d latest %d, want %d %d %d", q.size, q.droppable, len(q.latest), size, droppable, latest)
 	}
 }

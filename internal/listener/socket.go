@@ -76,6 +76,8 @@ func (s *socket) awaitWritable() {
 
 func (s *socket) inspect() kernelView { return inspect(s.fd) }
 
+func (s *socket) limitUnsent() { limitUnsent(s.fd) }
+
 func (s *socket) halfClose() { halfCloseFD(s.fd) }
 
 func (s *socket) close() {} // serve closes the file, because Go's poller still uses it here

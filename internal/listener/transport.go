@@ -6,7 +6,7 @@ import (
 )
 
 // transport reads and writes the bytes of one connection. The owner, which runs Conn.step, calls read, halfClose and close. write,
-// awaitWritable, inspect and poke may be called from any goroutine that holds Conn.mu, and only before close.
+// awaitWritable, limitUnsent, inspect and poke may be called from any goroutine that holds Conn.mu, and only before close.
 type transport interface {
 	// read returns what has arrived. errAgain: nothing now. io.EOF: the client will send no more.
 	read(b []byte) (int, error)
@@ -14,6 +14,8 @@ type transport interface {
 	write(b []byte) (int, error)
 	// awaitWritable makes somebody call Conn.drain soon, and again each time the kernel can take more, until drain returns true.
 	awaitWritable()
+	// limitUnsent makes the kernel refuse writes while it has a chunk that it could not send yet. Only Linux does that.
+	limitUnsent()
 	// poke makes the owner call step soon.
 	poke()
 	// inspect returns what the kernel knows about the connection.

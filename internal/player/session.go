@@ -249,7 +249,7 @@ func (p *Entity) welcome(w *shard.Worker, resumed bool) {
 		Missed: all, Degraded: p.deps.Degraded(), HeartbeatMS: p.deps.HeartbeatMS, Limits: p.deps.Limits,
 		Ref: s.answers.highest, SessionMS: p.deps.SessionTTL.Milliseconds()})
 	s.resume = nil
-	e := envelope.NewOut(s.conn, envelope.FlagWelcome, f)
+	e := envelope.NewOut(s.conn, envelope.FlagWelcome|s.interleaving(), f)
 	e.Key, e.Offset = p.Key, from
 	p.Outbox.ToNode(s.node, &e)
 	p.live(frames)

@@ -4,6 +4,7 @@
 //
 //   - Slow clients: TestSlowClientCostsOnlyItself, TestSlowClientIsClosedByTime
 //   - Pushes that the server may drop for slow clients: TestDeafMembersGetTheLatest
+//   - A slow client in a flooded room and in a show: TestAFloodedChatBesideAShow
 //   - Memory and delay that one hostile client can cause: TestOneBadClient
 //   - A long absence from busy rooms: TestResumeIntoBusyRooms
 //   - Half-open connections: TestHalfOpenClient

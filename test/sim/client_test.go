@@ -74,6 +74,8 @@ func (k *conn) Text() bool                       { return false }
 func (k *conn) Age() time.Duration               { return k.c.w.now() - k.opened }
 func (k *conn) HungUp() bool                     { return k.closed.Load() }
 func (k *conn) Silence() time.Duration           { return 0 }
+func (k *conn) IsBlocked() bool                  { return false }
+func (k *conn) Interleave()                      {}
 func (k *conn) Close()                           { k.closed.Store(true) }
 func (k *conn) Push(b []byte, _ []envelope.Mark) { k.Send(b) }
 func (k *conn) Send(b []byte)                    { k.write(&k.frames, b) }

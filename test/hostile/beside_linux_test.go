@@ -1,0 +1,117 @@
+package hostile
+
+import (
+	"context"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"gamed/client"
+	"gamed/game"
+	"gamed/internal/entity/part"
+	"gamed/test/testkit"
+)
+
+// throttled is a connection that reads 512 kbit/s.
+type throttled struct {
+	net.Conn
+	due time.Time
+}
+
+func (c *throttled) Read(b []byte) (int, error) {
+	const perByte, jitter = time.Second / 64_000, 20 * time.Millisecond
+	n, err := c.Conn.Read(b[:min(len(b), 1000)])
+	if earliest := time.Now().Add(-jitter); c.due.Before(earliest) {
+		c.due = earliest
+	}
+	c.due = c.due.Add(time.Duration(n) * perByte)
+	time.Sleep(time.Until(c.due))
+	return n, err
+}
+
+// dialThrottled gives the socket a small buffer, which stands for the queue of a slow link.
+func dialThrottled(ctx context.Context, addr string) (net.Conn, error) {
+	dialer := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
+		return raw.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 8<<10) })
+	}}
+	conn, err := dialer.DialContext(ctx, "tcp", addr)
+	return &throttled{Conn: conn}, err
+}
+
+// TestAFloodedChatBesideAShow: one member says as much as the limits allow, which is twice what a player with 512 kbit/s can read. That
+// player must get each question at most a second after a fast one, and must win.
+func TestAFloodedChatBesideAShow(t *testing.T) {
+	inFull(t)
+	const chat, show, questions = "chat:hall", "trivia:hall", 15
+	n, ctx := start(t), t.Context()
+	var (
+		mu      sync.Mutex
+		came    = map[string][]time.Time{}
+		winners atomic.Int64
+		answers sync.WaitGroup
+	)
+	login := func(o client.Options, topics ...string) *client.Client {
+		var me atomic.Pointer[client.Client]
+		o.OnGap = func(g client.Gap) { t.Errorf("%s misses %+v", o.Name, g) }
+		o.OnPush = func(p client.Push) {
+			switch f := p.Payload.Fields(); p.Event {
+			case "question":
+				mu.Lock()
+				defer mu.Unlock()
+				came[o.Name] = append(came[o.Name], time.Now())
+				answer := part.NewMap().Int("q", f.Int("q")).Int("choice", 0)
+				answers.Go(func() {
+					if _, err := me.Load().Call(ctx, show, "answer", answer); err != nil {
+						t.Errorf("%s answers: %v", o.Name, err)
+					}
+				})
+			case "winners":
+				winners.Store(1 + f.Int("count"))
+			}
+		}
+		c, err := client.Dial(ctx, []string{n.Players}, o)
+		testkit.Must(t, err)
+		t.Cleanup(func() { _ = c.Close() })
+		me.Store(c)
+		for _, topic := range topics {
+			_, err := c.Join(ctx, topic)
+			testkit.Must(t, err)
+		}
+		return c
+	}
+	flooder, fast := login(client.Options{Name: "flooder"}, chat), login(client.Options{Name: "fast"}, chat, show)
+	slow := login(client.Options{Name: "slow", Dialer: dialThrottled}, chat, show)
+	stop := every(t, time.Second/55, func() bool {
+		_, err := flooder.Call(ctx, chat, "say", part.NewMap().Text("text", strings.Repeat("x", 2000)))
+		return err == nil
+	})
+	question := map[string]any{"text": "Which?", "choices": []string{"this", "that"}, "answer": 0, "seconds": 2}
+	_, err := fast.Call(ctx, show, "open", game.Encode(map[string]any{"questions": slices.Repeat([]any{question}, questions), "prize": 10,
+		"pause": 0}))
+	testkit.Must(t, err)
+	_, err = fast.Call(ctx, show, "start", nil)
+	testkit.Must(t, err)
+	if !testkit.Within(questions*4*time.Second, func() bool { return winners.Load() > 0 }) {
+		t.Error("the show does not end")
+	}
+	stop()
+	answers.Wait()
+	mu.Lock()
+	defer mu.Unlock()
+	if len(came["slow"]) != questions || len(came["fast"]) != questions || winners.Load()-1 != 2 {
+		t.Fatalf("the players got %d and %d questions, and %d won", len(came["fast"]), len(came["slow"]), winners.Load()-1)
+	}
+	var late []time.Duration
+	for i, at := range came["slow"] {
+		late = append(late, at.Sub(came["fast"][i]).Round(time.Millisecond))
+	}
+	t.Logf("%d connections; the questions came later by %v", slow.Stats().Connects, late)
+	if slices.Max(late) > time.Second {
+		t.Errorf("a question came %v later", slices.Max(late))
+	}
+}
