@@ -63,13 +63,13 @@ const quick = 2 * time.Second
 func TestBombs(t *testing.T) {
 	t.Parallel()
 	n := startAs(t, exec.Command("sh", "-c", `ulimit -v 3145728 && exec "$0" "$@"`, testkit.Gamed(t)))
-	before := n.memory()
+	before, logins := n.memory(), 0
 	for name, bomb := range bombs() {
 		for place, frame := range places(bomb) {
 			for _, logged := range []bool{false, true} {
 				p := dial(t, n.Players)
-				if logged {
-					if _, err := p.login("bomber", ""); err != nil {
+				if logins++; logged { // a name for each: on a busy machine, a login can seem older than the one just before it
+					if _, err := p.login(fmt.Sprint("bomber-", logins), ""); err != nil {
 						t.Fatal(err)
 					}
 				}
