@@ -5,11 +5,7 @@
 //	react {kind}  → {}, and at most once per second the members get the push reactions {counts}
 //	who           → the same as join
 //	leave         → {}
-//
-// The role host may also use
-//
-//	rules {lines, bytes, slow_seconds, words, reactions}
-//	mute {player, seconds}
+//	rules, mute   → {}; only for the role host, see docs/PROTOCOL.md
 //
 // Members also learn who comes and goes, by announcements outside the stream. In rooms of up to 1,000 members these are joined and left
 // with the player's name. In larger rooms it is count {count}, at most once per second: thousands of players who come at the same moment
@@ -103,10 +99,11 @@ type listing struct {
 
 // room is one chat room. The server keeps its members and its stream, so a small room without a host has no state at all.
 type room struct {
-	IsCounting bool     // a new count will be announced
-	WasLarge   bool     // the room has a state, which must expire
-	Rules      *rules   // nil: no host has been here
-	Polling    *polling // nil: reactions are off
+	IsCounting bool    // a new count will be announced
+	WasLarge   bool    // the room has a state, which must expire
+	Rules      *rules  // nil: no host has been here
+	Round      string  // of the tally of reactions; "": they are off
+	Counts     []int64 // of reactions, as they were pushed last
 	Window     window
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -21,7 +22,10 @@ const (
 	defaultBytes = 4000
 )
 
-const maxWord = 64 // bytes of an entry of the word filter
+const (
+	maxWord = 64 // bytes of an entry of the word filter
+	kinds   = 8  // of reactions
+)
 
 // rules are what a host sets. The zero value is a room without a host.
 type rules struct {
@@ -130,4 +134,46 @@ func (r *room) spend(c *game.RoomContext, bytes int) bool {
 	}
 	r.Window = window{w.UntilMS, w.Lines + 1, w.Bytes + bytes}
 	return true
+}
+
+// Reactions do not pass the room. Each player's part adds them to a tally, and the room peeks at the sum once a second. All go into one
+// round: a player remembers only its last 16 rounds, and a new one each second would push out those of a show.
+
+type reaction struct {
+	Kind int `limit:"0..7"`
+}
+
+type totals struct{ Counts []int64 }
+
+// react is the only handler of the player part. The room shares the name of the round; "": reactions are off.
+func react(_ *game.None, c *game.PlayerContext, in reaction) (game.None, error) {
+	if round, _ := game.Shared[string](c); round == "" || !c.Tally(round, in.Kind, 1) {
+		return game.None{}, game.Refuse(protocol.CodeForbidden, "the host has not switched reactions on")
+	}
+	return game.None{}, nil
+}
+
+func (r *room) switchReactions(c *game.RoomContext, isOn bool) {
+	if !isOn {
+		r.Round, r.Counts = "", nil
+	} else if r.Round == "" {
+		r.Round, r.Counts = strconv.FormatInt(c.Now().UnixMilli(), 36), make([]int64, kinds)
+		c.After("poll", countEvery)
+	}
+	c.Share(r.Round)
+}
+
+// poll asks for the sum. In an empty room the polling ends, and join begins it again.
+func (r *room) poll(c *game.RoomContext) {
+	if r.Round != "" && c.Len() > 0 {
+		c.Peek(r.Round)
+	}
+}
+
+func (r *room) polled(c *game.RoomContext, t game.Tally) {
+	if t.Round == r.Round && !slices.Equal(r.Counts, t.Slots[:kinds]) {
+		r.Counts = slices.Clone(t.Slots[:kinds])
+		reacted.Broadcast(c, totals{r.Counts}, game.Latest("reactions"))
+	}
+	c.After("poll", countEvery)
 }

@@ -77,15 +77,6 @@ func (r *Keyring) Reload() error {
 
 func (r *Keyring) use(keys []*Key) { r.keys.Store(&keys) }
 
-// IDs returns the kids of the key file's keys, for operators.
-func (r *Keyring) IDs() []string {
-	var ids []string
-	for _, k := range *r.keys.Load() {
-		ids = append(ids, k.ID)
-	}
-	return ids
-}
-
 // claims is the content of a token.
 type claims struct {
 	Role any `json:"role,omitempty"` // login services also use lists

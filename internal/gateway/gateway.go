@@ -203,7 +203,6 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 			l.hello = nil
 			l.own.begin(e.Offset)
 		}
-		l.hasLanes = l.hasLanes || e.Flags.Has(envelope.FlagInterleave)
 		l.mu.Unlock()
 		if first {
 			l.conn.Welcome(e.Payload)

@@ -190,7 +190,9 @@ func (p *Entity) finish(w *shard.Worker) {
 		if p.markOwnPushes(e); p.local.opened != "" {
 			e.OpenTopic(p.local.opened, p.local.at)
 		}
-		e.Flags |= p.session.interleaving()
+		if len(p.session.topics) > 1 {
+			e.Flags |= envelope.FlagInterleave
+		}
 		p.Outbox.Last(p.deps.Replica, p.session.node, e)
 	}
 	if p.added != "" || len(p.local.unsafe) > 0 {
@@ -215,14 +217,6 @@ func (p *Entity) flush() {
 		p.Outbox.ToNode(p.session.node, &e)
 		p.local.out, p.local.pushed = p.local.out[:0], 0
 	}
-}
-
-// interleaving returns the flag that tells the gateway of a session in several rooms, or 0.
-func (s *session) interleaving() envelope.Flags {
-	if len(s.topics) > 1 {
-		return envelope.FlagInterleave
-	}
-	return 0
 }
 
 // markOwnPushes marks an Out that has pushes of the own stream. Its key names the entity whose method Refused is called if it is not sent.

@@ -249,8 +249,10 @@ func (p *Entity) welcome(w *shard.Worker, resumed bool) {
 		Missed: all, Degraded: p.deps.Degraded(), HeartbeatMS: p.deps.HeartbeatMS, Limits: p.deps.Limits,
 		Ref: s.answers.highest, SessionMS: p.deps.SessionTTL.Milliseconds()})
 	s.resume = nil
-	e := envelope.NewOut(s.conn, envelope.FlagWelcome|s.interleaving(), f)
-	e.Key, e.Offset = p.Key, from
+	e := envelope.NewOut(s.conn, envelope.FlagWelcome, f)
+	if e.Key, e.Offset = p.Key, from; len(s.topics) > 1 {
+		e.Flags |= envelope.FlagInterleave
+	}
 	p.Outbox.ToNode(s.node, &e)
 	p.live(frames)
 	for _, m := range all {

@@ -147,14 +147,6 @@ func (f *Fields) Float(key string) float64 {
 	return 0
 }
 
-// FloatOr is Float, but returns absent when the key is missing or nil.
-func (f *Fields) FloatOr(key string, absent float64) float64 {
-	if !f.Has(key) {
-		return absent
-	}
-	return f.Float(key)
-}
-
 // Text reads a msgpack str or bin.
 func (f *Fields) Text(key string) string {
 	v, ok := f.find(key)
