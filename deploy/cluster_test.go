@@ -130,7 +130,7 @@ func (s *stack) testMetrics(t *testing.T) {
 			t.Errorf("%s: %v", f, err)
 		}
 	}
-	ctx, stop := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, stop := context.WithTimeout(t.Context(), testkit.Patience)
 	defer stop()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.admin[0]+"/metrics", http.NoBody)
 	if err != nil {

@@ -59,7 +59,7 @@ func TestANodeNeedsNoReaders(t *testing.T) {
 				}
 				defer c.Close()
 				_ = cmd.Process.Signal(syscall.SIGHUP) // makes the node write to its log
-				_ = c.SetDeadline(time.Now().Add(5 * time.Second))
+				_ = c.SetDeadline(time.Now().Add(testkit.Patience))
 				if _, err := c.Write([]byte(`[1,{"v":1,"name":"ann"}]` + "\n")); err != nil {
 					return false
 				}

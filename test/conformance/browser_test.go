@@ -11,6 +11,8 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/gobwas/ws"
 	"github.com/gobwas/ws/wsutil"
+
+	"gamed/test/testkit"
 )
 
 // browserPage runs the JavaScript driver in a web page. A WebSocket carries commands and reports between the page and the test.
@@ -40,7 +42,8 @@ func browser(t *testing.T) *Driver {
 	server := httptest.NewServer(files)
 	t.Cleanup(server.Close)
 	ctx, cancel := chromedp.NewContext(t.Context(),
-		chromedp.WithAllocatorOptions(chromedp.ExecPath(chromium), chromedp.NoSandbox, chromedp.DisableGPU))
+		chromedp.WithAllocatorOptions(chromedp.ExecPath(chromium), chromedp.NoSandbox, chromedp.DisableGPU,
+			chromedp.WSURLReadTimeout(testkit.Patience)))
 	t.Cleanup(cancel)
 	if err := chromedp.Do(ctx, chromedp.Navigate(server.URL+"/page")); err != nil {
 		t.Fatal(err)
@@ -61,7 +64,7 @@ func browser(t *testing.T) *Driver {
 		d := NewDriver(pageInput{conn}, out, func() error { return nil })
 		t.Cleanup(func() { d.Close() })
 		return d
-	case <-time.After(30 * time.Second):
+	case <-time.After(testkit.Patience):
 		t.Fatal("the page does not load in Chromium")
 		return nil
 	}

@@ -96,7 +96,8 @@ func TestProxies(t *testing.T) {
 			nodes := testkit.StartNodes(t, cluster.NodesOptions{Args: args})
 			addr := p.start(t, nodes)
 			page, cancel := chromedp.NewContext(t.Context(), chromedp.WithAllocatorOptions(
-				chromedp.ExecPath(need(t, "chromium", "chromium")), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.IgnoreCertErrors))
+				chromedp.ExecPath(need(t, "chromium", "chromium")), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.IgnoreCertErrors,
+				chromedp.WSURLReadTimeout(testkit.Patience)))
 			defer cancel()
 			testkit.Must(t, chromedp.Do(page, chromedp.Navigate("https://"+addr+"/")))
 			evaluate[bool](page, t, visit)

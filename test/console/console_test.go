@@ -79,7 +79,8 @@ func browser(t *testing.T, admin string) context.Context {
 		t.Skip("NOT TESTED: chromium is not installed (apt install chromium)")
 	}
 	ctx, cancel := chromedp.NewExecAllocator(t.Context(),
-		append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath("chromium"), chromedp.NoSandbox)...)
+		append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath("chromium"), chromedp.NoSandbox,
+			chromedp.WSURLReadTimeout(testkit.Patience))...)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
 	t.Cleanup(cancel)

@@ -33,13 +33,15 @@ func visit(t *testing.T, url string, width, height int64) *visitor {
 	t.Helper()
 	path, err := exec.LookPath("chromium")
 	switch {
+	case testing.Short():
+		t.Skip("runs a browser")
 	case err != nil && os.Getenv("CI") == "true":
 		t.Fatal("chromium is missing: apt-get install chromium")
 	case err != nil:
 		t.Skip("chromium is missing: apt-get install chromium")
 	}
 	ctx, cancel := chromedp.NewContext(t.Context(), chromedp.WithAllocatorOptions(chromedp.ExecPath(path), chromedp.NoSandbox,
-		chromedp.DisableGPU))
+		chromedp.DisableGPU, chromedp.WSURLReadTimeout(testkit.Patience)))
 	t.Cleanup(cancel)
 	if err := chromedp.Do(ctx); err != nil { // starts the browser, which lives as long as the context of this first call
 		t.Fatal(err)
@@ -51,7 +53,7 @@ func visit(t *testing.T, url string, width, height int64) *visitor {
 
 func (v *visitor) do(steps ...chromedp.Action[chromedp.Void]) {
 	v.t.Helper()
-	ctx, cancel := context.WithTimeout(v.ctx, 40*time.Second)
+	ctx, cancel := context.WithTimeout(v.ctx, testkit.Patience)
 	defer cancel()
 	if err := chromedp.Do(ctx, steps...); err != nil {
 		v.shot("failed")
@@ -62,9 +64,10 @@ func (v *visitor) do(steps ...chromedp.Action[chromedp.Void]) {
 // until waits until a condition holds in the page.
 func (v *visitor) until(condition string) {
 	v.t.Helper()
-	ctx, cancel := context.WithTimeout(v.ctx, 40*time.Second)
+	ctx, cancel := context.WithTimeout(v.ctx, testkit.Patience)
 	defer cancel()
-	if _, err := chromedp.Run(ctx, chromedp.Poll[bool](condition, chromedp.WithPollingInterval(20*time.Millisecond))); err != nil {
+	poll := chromedp.Poll[bool](condition, chromedp.WithPollingInterval(20*time.Millisecond), chromedp.WithPollingTimeout(testkit.Patience))
+	if _, err := chromedp.Run(ctx, poll); err != nil {
 		v.shot("failed")
 		v.t.Fatalf("%s: %v; the page shows: %s", condition, err, v.text("body"))
 	}
@@ -72,7 +75,7 @@ func (v *visitor) until(condition string) {
 
 func (v *visitor) text(selector string) string {
 	v.t.Helper()
-	ctx, cancel := context.WithTimeout(v.ctx, 10*time.Second)
+	ctx, cancel := context.WithTimeout(v.ctx, testkit.Patience)
 	defer cancel()
 	s, err := chromedp.Run(ctx, chromedp.Evaluate[string](fmt.Sprintf("document.querySelector(%q).innerText", selector)))
 	if err != nil {

@@ -101,7 +101,7 @@ func TestDemoWithoutInputShowsOneShow(t *testing.T) {
 		if c != exitOK || strings.Count(tm.out.String(), "The show is over") != 1 {
 			t.Errorf("exit code %d:\n%s\n%s", c, tm.out.String(), tm.err.String())
 		}
-	case <-time.After(40 * time.Second):
+	case <-time.After(testkit.Patience):
 		t.Fatalf("does not end:\n%s", tm.out.String())
 	}
 }
