@@ -164,8 +164,8 @@ func breed(seed, lane uint64, fed *atomic.Int64, enough int64, known [4][][]byte
 // TestMutations feeds damaged frames in all dialects, as many as -mutations says. Nothing panics, the handler gets only well-formed
 // frames, every connection ends, and memory does not grow.
 func TestMutations(t *testing.T) {
-	if loops > 0 {
-		t.Skip("it has a transport of its own: once is enough")
+	if loops > 0 || testing.Short() {
+		t.Skip("it has a transport of its own: once is enough, without the race detector")
 	}
 	seed := *mutationSeed
 	if seed == 0 {

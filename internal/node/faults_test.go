@@ -276,7 +276,6 @@ func TestAGatewayLeavesUnderLoad(t *testing.T) {
 
 // TestComingsAndGoings kills nodes while partitions are moving, one fault after the other.
 func TestComingsAndGoings(t *testing.T) {
-	t.Parallel()
 	nodes := startCluster(t, 3, nil)
 	steady := nodes[0]
 	l := startLoad(t, 30, steady)

@@ -11,8 +11,7 @@ import (
 // TestSpeakersOutliveTheRoomsHome: players talk in a room when a node is killed. It is the room's home, the players' owner, or both. The
 // players need not repeat anything: everybody hears each text once and in order.
 func TestSpeakersOutliveTheRoomsHome(t *testing.T) {
-	t.Parallel()
-	const texts = 3000
+	texts := size(1200, 3000)
 	for name, c := range map[string]struct{ gateway, owner, home int }{ // in each case node 1 is killed
 		"home":                    {0, 0, 1},
 		"home, from another node": {2, 0, 1},

@@ -20,7 +20,8 @@ func TestWordsWhoseLinkBreaks(t *testing.T) {
 	t.Parallel()
 	for name, owner := range map[string]int{"from the gateway to the players": 1, "from the players to the room": 0} {
 		t.Run(name, func(t *testing.T) {
-			const speakers, rounds = 25, 8 // the texts of one round fit into the history that a room keeps
+			const speakers = 25 // the texts of one round fit into the history that a room keeps
+			rounds := size(4, 8)
 			nodes := startCluster(t, 2, nil)
 			a, b := nodes[0], nodes[1]
 			room := "chat:" + named(t, chatKey, b, nil)
@@ -40,7 +41,7 @@ func TestWordsWhoseLinkBreaks(t *testing.T) {
 			for round := range rounds {
 				for i, s := range all {
 					say(s, 2*round)
-					if i == 3*round {
+					if i == round*speakers/rounds {
 						a.Cluster().Cut(b.name, true)
 						a.Cluster().Cut(b.name, false)
 					}

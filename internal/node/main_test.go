@@ -23,6 +23,14 @@ var isStrict = flag.Bool("node.all", false, "enforce the promised times; needs a
 // atMost returns the limit for a promised time. Only a run with -node.all enforces the promise itself.
 func atMost(promised time.Duration) time.Duration { return testkit.Limit(*isStrict, promised) }
 
+// size returns the first number, or the second with -node.all.
+func size(usual, full int) int {
+	if *isStrict {
+		return full
+	}
+	return usual
+}
+
 func TestMain(m *testing.M) { testkit.Main(m, 4) } // the parallel tests mostly wait
 
 // running is a node in a test.

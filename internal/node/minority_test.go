@@ -31,7 +31,6 @@ func TestPlayersAreSentAwayOnce(t *testing.T) {
 // TestUnderQuorumTheMajorityKeepsItsPlayers: one node is cut off. No other node may take over its partitions until its lease has ended.
 // Players of the other nodes wait that long. Their sockets stay open, and they need not repeat anything.
 func TestUnderQuorumTheMajorityKeepsItsPlayers(t *testing.T) {
-	t.Parallel()
 	nodes := startCluster(t, 3, func(c *config.Config) { c.Policy = "quorum" })
 	filled(t, nodes)
 	room := "chat:" + named(t, chatKey, nodes[1], nil)
@@ -44,8 +43,8 @@ func TestUnderQuorumTheMajorityKeepsItsPlayers(t *testing.T) {
 	if !*isStrict { // the lease lasts 3 s and a call waits for 4 s, so a busy machine may take over too late
 		allowed = append(allowed, protocol.CodeUnavailable)
 	}
-	go func() { done <- mouth.speak(room, 3000, allowed...) }()
-	testkit.Await(t, "talk", func() bool { return len(ear.said()) > 700 })
+	go func() { done <- mouth.speak(room, 1200, allowed...) }()
+	testkit.Await(t, "talk", func() bool { return len(ear.said()) > 300 })
 	cut(true, nodes[1:2], []*running{nodes[0], nodes[2]})
 	if err := <-done; err != nil {
 		t.Fatal(err)

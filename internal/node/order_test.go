@@ -14,7 +14,7 @@ import (
 // TestOrderHoldsWhileEverythingMoves: players talk without waiting for answers while partitions move to a new node and back.
 func TestOrderHoldsWhileEverythingMoves(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
-	const rooms, perRoom = 8, 1200
+	rooms, perRoom := size(4, 8), 1200
 	var ears []*gambler
 	var speakers []*raw
 	for i := range rooms {

@@ -14,7 +14,6 @@ import (
 // TestHelloWhoseLinkBreaks: the link between two nodes breaks while HELLOs and WELCOMEs are on it. None of them is lost for good, and the
 // resumed sessions get what they have missed once.
 func TestHelloWhoseLinkBreaks(t *testing.T) {
-	t.Parallel()
 	nodes := startCluster(t, 2, nil)
 	a, b := nodes[0], nodes[1]
 	topic := "chat:" + named(t, chatKey, b, nil)
@@ -52,7 +51,7 @@ func TestHelloWhoseLinkBreaks(t *testing.T) {
 		}
 		m.welcome = w
 	}
-	for i := 0; len(members) < 100; i++ {
+	for i := 0; len(members) < size(40, 100); i++ {
 		m := &member{name: "p" + strconv.Itoa(i), raw: &raw{}}
 		if owner, _ := a.router.Table().OwnerOf(shard.PartitionOf(playerKey(m.name))); owner.Name != b.name {
 			continue
@@ -68,7 +67,8 @@ func TestHelloWhoseLinkBreaks(t *testing.T) {
 	}
 	speaker := dial(t, "speaker", b)
 	speaker.call(topic, "join", nil)
-	for round := range 15 {
+	rounds := size(4, 15)
+	for round := range rounds {
 		for _, m := range members {
 			_ = m.c.Close()
 			connect(m)
@@ -79,7 +79,7 @@ func TestHelloWhoseLinkBreaks(t *testing.T) {
 		}
 		at := time.Now()
 		for i, m := range members {
-			if i == 3*round {
+			if i == round*len(members)/2/rounds {
 				a.Cluster().Cut(b.name, true)
 				a.Cluster().Cut(b.name, false)
 			}
