@@ -22,6 +22,7 @@ import (
 	"gamed/game"
 	"gamed/internal/cli"
 	"gamed/internal/listener"
+	"gamed/internal/node"
 	"gamed/protocol"
 )
 
@@ -108,7 +109,7 @@ func (o Options) checkToken(ctx context.Context, token string) (listener.Identit
 }
 
 // Node is a gamed node inside this process. A process may have several. Its methods may be called from any goroutine.
-type Node struct{ server cli.Server }
+type Node struct{ server *node.Node }
 
 // Addrs are a node's name and the addresses that it listens on, each as HOST:PORT.
 type Addrs struct{ Node, Players, Mesh, Gossip, Admin string }
@@ -136,10 +137,7 @@ func New(opt Options, flags ...string) (*Node, error) {
 func (n *Node) Run(ctx context.Context) error { return n.server.Run(ctx) }
 
 // Addrs returns the addresses, with the ports that were chosen.
-func (n *Node) Addrs() Addrs {
-	a := n.server.Addrs()
-	return Addrs{a.Node, a.Players, a.Mesh, a.Gossip, a.Admin}
-}
+func (n *Node) Addrs() Addrs { return Addrs(n.server.Addrs()) }
 
 // WaitReady blocks until the running node takes players. If ctx ends first, the error says what is missing.
 func (n *Node) WaitReady(ctx context.Context) error {

@@ -13,6 +13,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"gamed/internal/listener/wsclient"
 )
 
 // maxLearned is how many addresses the client takes from one WELCOME or GOAWAY.
@@ -137,7 +139,7 @@ func (c *Client) open(addr string) (net.Conn, error) {
 	if err != nil || u.Scheme != "ws" && u.Scheme != "wss" {
 		return conn, err
 	}
-	return upgrade(ctx, conn, u)
+	return wsclient.Upgrade(ctx, conn, u)
 }
 
 // fetchGuest asks the node at addr for the token of a new guest.

@@ -202,8 +202,4 @@ func (l *lobby) Timer(c *part.Context, name string) {
 func (l *lobby) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, l.last) }
 
 // Restore implements part.Stater.
-func (l *lobby) Restore(b []byte) error {
-	r := part.ReadState(b)
-	l.last = r.Int()
-	return r.Err()
-}
+func (l *lobby) Restore(b []byte) error { return Payload(b).Decode(&l.last) }

@@ -20,9 +20,7 @@ type purse struct{ coins int64 }
 func (p *purse) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, p.coins) }
 
 func (p *purse) Restore(b []byte) error {
-	r := part.ReadState(b)
-	p.coins = r.Int()
-	return r.Err()
+	return part.Payload(b).Decode(&p.coins)
 }
 
 func (p *purse) Call(c *part.Context, m *part.Message) {
@@ -59,9 +57,9 @@ func (p *purse) Delivered(c *part.Context, d *part.Delivery) {
 	}
 }
 
-func (w *World) coins(player string) int64 {
-	r := part.ReadState(w.State(game.Address{Player: player, Topic: "gifts:x"}))
-	return r.Int()
+func (w *World) coins(player string) (n int64) {
+	_ = part.Payload(w.State(game.Address{Player: player, Topic: "gifts:x"})).Decode(&n) // without a state: 0
+	return n
 }
 
 func TestADeliveryIsExecutedOnceOrComesBack(t *testing.T) {

@@ -26,9 +26,7 @@ func (p *probe) Call(c *part.Context, m *part.Message) { p.call(p, c, m) }
 func (p *probe) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, p.n) }
 
 func (p *probe) Restore(b []byte) error {
-	r := part.ReadState(b)
-	p.n = r.Int()
-	return r.Err()
+	return part.Payload(b).Decode(&p.n)
 }
 
 // hearing is a probe with all optional interfaces of a player part.

@@ -12,10 +12,14 @@ import (
 // attentive is a room that tells its members when another member's connection breaks or comes back.
 type attentive struct{ part.Stateless }
 
-func (attentive) Call(c *part.Context, _ *part.Message)  { c.Join() }
-func (attentive) Dropped(c *part.Context, player string) { c.Announce("dropped", nil, player) }
-func (attentive) Resumed(c *part.Context, player string) { c.Announce("resumed", nil, player) }
-func (attentive) Left(c *part.Context, player string)    { c.Announce("left", nil, player) }
+func (attentive) Call(c *part.Context, _ *part.Message) { c.Join() }
+func (attentive) Dropped(c *part.Context, player string) {
+	c.Broadcast("dropped", nil, part.Except(player))
+}
+func (attentive) Resumed(c *part.Context, player string) {
+	c.Broadcast("resumed", nil, part.Except(player))
+}
+func (attentive) Left(c *part.Context, player string) { c.Broadcast("left", nil, part.Except(player)) }
 
 func TestSockets(t *testing.T) {
 	w := New(t, game.Game{Name: "probe", Room: func(string) game.Room { return attentive{} }})

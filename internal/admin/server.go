@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,12 +74,7 @@ func New(opt Options) (*Server, error) {
 	case opt.Source == nil, opt.Gatherer == nil, opt.Registerer == nil, opt.Log == nil:
 		return nil, errors.New("admin: Source, Gatherer, Registerer and Log must be set")
 	}
-	if opt.EventPoll == 0 {
-		opt.EventPoll = 250 * time.Millisecond
-	}
-	if opt.StatsEvery == 0 {
-		opt.StatsEvery = time.Second
-	}
+	opt.EventPoll, opt.StatsEvery = cmp.Or(opt.EventPoll, 250*time.Millisecond), cmp.Or(opt.StatsEvery, time.Second)
 	ln := opt.Listener
 	if ln == nil {
 		if !opt.Insecure && opt.Who == nil && !loopbackHost(opt.Addr) {
@@ -149,11 +145,11 @@ func (s *Server) Run(ctx context.Context) error {
 	recorder.Go(func() { s.recordHistory(s.base) })
 	select {
 	case err := <-failed:
-		s.close()
+		s.Close()
 		return fmt.Errorf("admin port %s: %w", s.ln.Addr(), err)
 	case <-ctx.Done():
 	}
-	s.close()
+	s.Close()
 	if err := <-failed; !errors.Is(err, http.ErrServerClosed) {
 		s.opt.Log.Warn("admin port ended", "err", err)
 	}
@@ -161,10 +157,7 @@ func (s *Server) Run(ctx context.Context) error {
 }
 
 // Close stops a Server, whether Run was called or not. It may be called several times.
-func (s *Server) Close() { s.close() }
-
-// close does the work of Close and of the end of Run, once.
-func (s *Server) close() {
+func (s *Server) Close() {
 	s.stopOnce.Do(func() {
 		s.stop() // ends the streams and cancels requests that are still being answered
 		ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)

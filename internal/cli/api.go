@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -20,8 +21,15 @@ type api struct {
 	env             *Env
 }
 
-// addAPI adds the flags that say which node to ask.
+// addAPI adds the flags that say which node to ask. The client is open when the command runs.
 func addAPI(cmd *cobra.Command, e *Env) *api {
+	a := addClosedAPI(cmd, e)
+	before(cmd, a.open)
+	return a
+}
+
+// addClosedAPI is addAPI for a command that does not always ask a node. It calls open itself.
+func addClosedAPI(cmd *cobra.Command, e *Env) *api {
 	a := &api{env: e}
 	cmd.Flags().StringVar(&a.addr, "admin", "", "admin `HOST:PORT` of any node (environment GAMED_SERVER; default 127.0.0.1:7303)")
 	cmd.Flags().StringVar(&a.tokenFile, "admin-token-file", "", "`FILE` with the admin port's token (environment GAMED_ADMIN_TOKEN_FILE)")
@@ -30,15 +38,8 @@ func addAPI(cmd *cobra.Command, e *Env) *api {
 
 // open decides which node to ask, and reads the token.
 func (a *api) open() error {
-	for _, d := range []struct {
-		value *string
-		name  string
-	}{{&a.addr, "GAMED_SERVER"}, {&a.tokenFile, "GAMED_ADMIN_TOKEN_FILE"}} {
-		if *d.value == "" {
-			*d.value = a.env.getenv(d.name)
-		}
-	}
-	base, err := adminURL(a.addr)
+	a.tokenFile = cmp.Or(a.tokenFile, a.env.getenv("GAMED_ADMIN_TOKEN_FILE"))
+	base, err := adminURL(cmp.Or(a.addr, a.env.getenv("GAMED_SERVER")))
 	if err != nil {
 		return Usage(err)
 	}

@@ -39,7 +39,7 @@ FILE appears only when it is complete and its checksum is right. It has the play
   gamed backup --check monday.gamed`,
 		Args: Exactly,
 	}
-	a := addAPI(cmd, e)
+	a := addClosedAPI(cmd, e)
 	isCheck := cmd.Flags().Bool("check", false, "ask no node: read FILE, and say what is in it")
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
 		get := a.backup

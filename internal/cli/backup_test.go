@@ -20,6 +20,7 @@ import (
 	"gamed/games"
 	"gamed/internal/config"
 	"gamed/internal/entity/part"
+	"gamed/internal/node"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -31,7 +32,7 @@ var backups = flag.Int("backups", 1, "how many backups TestABackupCountsMoneyOnc
 
 // testNode is a real node in the test's process.
 type testNode struct {
-	Server
+	*node.Node
 	cfg  config.Config
 	kill func()
 }

@@ -53,9 +53,6 @@ func newCertsCA(e *Env) *cobra.Command {
 	cluster := cmd.Flags().String("cluster", config.Default().Cluster, "`NAME` of the cluster, for people")
 	o := AddOutput(cmd)
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
-		if err := o.Check(); err != nil {
-			return err
-		}
 		file := filepath.Join(args[0], "ca")
 		if _, err := os.Stat(file + ".key"); err == nil {
 			return Usage(fmt.Errorf("%s.key is there already: certificates of two CAs do not know each other; take another directory", file))
@@ -109,9 +106,6 @@ func newCertsNode(e *Env) *cobra.Command {
 	days := cmd.Flags().Int("days", 365, "how many `DAYS` they are good")
 	o := AddOutput(cmd)
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
-		if err := o.Check(); err != nil {
-			return err
-		}
 		ca, err := openCA(args[0])
 		if err != nil {
 			return err
@@ -139,9 +133,6 @@ Clients of the open world want a certificate of a public CA.`}
 	days := cmd.Flags().Int("days", 365, "how many `DAYS` it is good")
 	o := AddOutput(cmd)
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
-		if err := o.Check(); err != nil {
-			return err
-		}
 		ca, err := openCA(args[0])
 		if err != nil {
 			return err
@@ -172,9 +163,6 @@ The holder of a certificate may know the gossip key too: change it with gamed ce
   gamed certs revoke certs 5f0c9a7714e0b2d1a39c55d0e6f1a2b3`}
 	o := AddOutput(cmd)
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
-		if err := o.Check(); err != nil {
-			return err
-		}
 		ca, err := openCA(args[0])
 		if err != nil {
 			return err
@@ -231,9 +219,6 @@ have read it (gamed_node_secret_reads_total): --add puts a new key behind the on
 	cmd.MarkFlagsMutuallyExclusive("add", "use", "drop")
 	o := AddOutput(cmd)
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
-		if err := o.Check(); err != nil {
-			return err
-		}
 		keys, err := changedKeys(args[0], *add, *use, *drop)
 		if err != nil {
 			return Usage(err)
@@ -285,9 +270,6 @@ To withdraw a token, delete its line.`}
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(auth.OperatorRoles, cobra.ShellCompDirectiveNoFileComp))
 	o := AddOutput(cmd)
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
-		if err := o.Check(); err != nil {
-			return err
-		}
 		if !protocol.ValidPlayer(*name) {
 			return Usage(errors.New("--name NAME is missing, or not 1 to 64 of A-Z a-z 0-9 _ . -"))
 		}

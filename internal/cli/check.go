@@ -21,9 +21,6 @@ player's connection has most data waiting.`,
 	}
 	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
 	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
-		if err := a.open(); err != nil {
-			return err
-		}
 		found := false
 		err := w.repeat(e, o, func(out io.Writer) error {
 			v, err := a.Verdict(cmd.Context())
@@ -70,9 +67,6 @@ func newHealth(e *Env) *cobra.Command {
 	}
 	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
 	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
-		if err := a.open(); err != nil {
-			return err
-		}
 		var r admin.Readiness
 		err := w.repeat(e, o, func(out io.Writer) error {
 			var err error

@@ -152,7 +152,7 @@ func Run(args []string, e *Env) int {
 		ex = &exit{exitUsage, fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())}
 	}
 	if ex.err != nil {
-		fmt.Fprintln(e.Stderr, e.name()+": "+Printable(oneLine(ex.err.Error())))
+		fmt.Fprintln(e.Stderr, e.name()+": "+Printable(strings.Join(strings.Fields(ex.err.Error()), " ")))
 	}
 	return ex.code
 }
@@ -171,10 +171,6 @@ func JoinWatch(args []string) []string {
 		out = append(out, args[i])
 	}
 	return out
-}
-
-func oneLine(s string) string {
-	return strings.Join(strings.Fields(s), " ")
 }
 
 // NewRoot returns the tree of all commands.
@@ -278,6 +274,17 @@ func flagError(cmd *cobra.Command, err error) error {
 // Action wraps a command's function. An error without an exit code gets the one for a problem (1).
 func Action(f func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error { return withExitCode(f(cmd, args)) }
+}
+
+// before adds a check that must pass before the command runs.
+func before(cmd *cobra.Command, check func() error) {
+	earlier := cmd.PreRunE
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		if err := check(); err != nil || earlier == nil {
+			return err
+		}
+		return earlier(cmd, args)
+	}
 }
 
 // version returns the version of this program.

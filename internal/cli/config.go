@@ -35,9 +35,6 @@ hidden. With -o yaml the answer can be used as --config FILE. Later sources win:
 	addConfigFlags(cmd)
 	o := AddOutput(cmd, "yaml")
 	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
-		if err := o.Check(); err != nil {
-			return err
-		}
 		_, l, err := loadConfig(cmd, e)
 		if err != nil {
 			return err
@@ -79,12 +76,9 @@ func printYAML(out io.Writer, list []setting) error {
 
 func newVersion(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "version", Short: "What this program is", Args: cobra.NoArgs}
-	a, o := addAPI(cmd, e), AddOutput(cmd)
+	a, o := addClosedAPI(cmd, e), AddOutput(cmd)
 	cmd.Flags().Lookup("admin").Usage = "also what the nodes of a cluster are: admin `HOST:PORT` of any"
 	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
-		if err := o.Check(); err != nil {
-			return err
-		}
 		v := map[string]any{"version": version(), "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,
 			"protocol": protocol.Version, "wire_min": cluster.WireMin, "wire_max": cluster.WireMax}
 		var nodes []admin.Member

@@ -38,7 +38,7 @@ func TestADeletedDirectoryStopsNoDeposit(t *testing.T) {
 	}
 	testkit.Await(t, "the report", func() bool { return nodes[1].says("were deleted") })
 	eachTrader(t, nodes[1], func(a account) { a.bank("deposit", "", 5) })
-	testkit.Await(t, "the last move", func() bool { return nodes[1].View().Owned["n0"] == 0 })
+	testkit.Await(t, "the last move", func() bool { return nodes[1].countParts(isOwnedByN0) == 0 })
 }
 
 // damage destroys the first block of the entities in the directory of a stopped node.
@@ -74,7 +74,7 @@ func TestADamagedNodeIsFilledAgain(t *testing.T) {
 	second := runNode(t, nodes[1].cfg)
 	testkit.Await(t, "the report", func() bool { return first.says("damaged") })
 	first.awaitWell(t)
-	testkit.Await(t, "the copies", func() bool { return first.View().Copied == len(first.View().Owner) })
+	testkit.Await(t, "the copies", func() bool { return first.countParts(hasCopy) == shard.Partitions })
 	first.kill()
 	second.kill()
 	if got := expect(t, exitOK, "store", "export", "--data-dir", dir); strings.Count(got, `"bank:"`) != traders {
@@ -94,8 +94,8 @@ func TestADamagedEntityDoesNotHoldItsPartitionBack(t *testing.T) {
 	cfg.Node, cfg.DataDir, cfg.Join = "n1", t.TempDir(), []string{first.Addrs().Gossip}
 	second := runNode(t, cfg)
 	testkit.Await(t, "the copies of the marks", func() bool {
-		view := second.View()
-		return view.Copied == shard.Partitions && first.says("node n0: the stored state") && second.says("node n1: the stored state")
+		isCopied := second.countParts(hasCopy) == shard.Partitions
+		return isCopied && first.says("node n0: the stored state") && second.says("node n1: the stored state")
 	})
 
 	lost := 0
@@ -113,4 +113,22 @@ func TestADamagedEntityDoesNotHoldItsPartitionBack(t *testing.T) {
 		t.Errorf("one block has cost %d of %d accounts", lost, traders)
 	}
 	second.awaitWell(t)
+}
+
+// countParts counts partitions of the node's table.
+func (n *testNode) countParts(isWanted func(*shard.Table, uint16) bool) (count int) {
+	t := n.Cluster().Table()
+	for part := range uint16(shard.Partitions) {
+		if isWanted(t, part) {
+			count++
+		}
+	}
+	return count
+}
+
+func hasCopy(t *shard.Table, part uint16) bool { return len(t.CopiesOf(part)) > 0 }
+
+func isOwnedByN0(t *shard.Table, part uint16) bool {
+	owner, _ := t.OwnerOf(part)
+	return owner.Name == "n0"
 }

@@ -33,9 +33,6 @@ Keys, tokens and passwords are not in it. Names of players and rooms are: look b
 	}
 	a := addAPI(bundle, e)
 	bundle.RunE = Action(func(cmd *cobra.Command, args []string) error {
-		if err := a.open(); err != nil {
-			return err
-		}
 		file := "gamed-debug-" + time.Now().UTC().Format("20060102-150405") + ".tar.gz"
 		if len(args) > 0 {
 			file = args[0]

@@ -99,7 +99,7 @@ func (d *dev) run(ctx context.Context, playersAddr, adminAddr, pagesAddr string)
 	defer func() { d.node.Load().stop() }()
 	go forward(players, func() string { return d.node.Load().Players })
 	go forward(admin, func() string { return d.node.Load().Admin })
-	shown := first.Addrs
+	shown := first.firstLine
 	shown.Players, shown.Admin = d.players, admin.Addr().String()
 	if err := PrintJSON(d.env.Stdout, shown); err != nil {
 		return err

@@ -18,7 +18,7 @@ import (
 
 // devNode is one version of the game, as a process.
 type devNode struct {
-	Addrs
+	firstLine
 	cmd   *exec.Cmd
 	ended chan struct{}
 }
@@ -80,7 +80,7 @@ func (d *dev) arguments() []string {
 func (n *devNode) readOutput(out *bufio.Reader, rest io.Writer, bound chan<- struct{}) {
 	for {
 		line, err := out.ReadBytes('\n')
-		if json.Unmarshal(line, &n.Addrs) == nil && n.Ready {
+		if json.Unmarshal(line, &n.firstLine) == nil && n.Ready {
 			break
 		}
 		if _, _ = rest.Write(line); err != nil {

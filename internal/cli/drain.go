@@ -23,12 +23,6 @@ stays, empty; stop it then. Waits and shows progress; exit code 1 when it is not
 	a, o := addAPI(cmd, e), AddOutput(cmd)
 	timeout := cmd.Flags().Duration("timeout", 2*time.Minute, "how long to wait")
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
-		if err := o.Check(); err != nil {
-			return err
-		}
-		if err := a.open(); err != nil {
-			return err
-		}
 		return drain(e, a, o, args[0], *timeout)
 	})
 	return cmd
@@ -50,8 +44,6 @@ func drain(e *Env, a *api, o *Output, node string, timeout time.Duration) error 
 	ctx, cancel := e.UntilSignal()
 	defer cancel()
 	start := time.Now()
-	tick := time.NewTicker(250 * time.Millisecond)
-	defer tick.Stop()
 	last := progress{Partitions: -1}
 	for {
 		members, err := a.Members(context.Background())
@@ -74,10 +66,8 @@ func drain(e *Env, a *api, o *Output, node string, timeout time.Duration) error 
 			return Finding(fmt.Errorf("%s still has %d partitions and %d players after %v: it goes on; look again with gamed members", node,
 				p.Partitions, p.Players, timeout))
 		}
-		select {
-		case <-ctx.Done():
+		if !Pause(ctx, 250*time.Millisecond) {
 			return Finding(fmt.Errorf("interrupted: the drain of %s goes on", node))
-		case <-tick.C:
 		}
 	}
 }

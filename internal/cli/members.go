@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"sort"
@@ -21,20 +22,7 @@ func newMembers(e *Env) *cobra.Command {
   gamed members --admin 10.0.0.2:7303 -o json`,
 		Args: cobra.NoArgs,
 	}
-	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
-	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
-		if err := a.open(); err != nil {
-			return err
-		}
-		return w.repeat(e, o, func(out io.Writer) error {
-			list, err := a.Members(cmd.Context())
-			if err != nil {
-				return err
-			}
-			return o.print(out, list, func(out io.Writer) { printMembers(out, list) })
-		})
-	})
-	return cmd
+	return looking(e, cmd, func(a *api, ctx context.Context, _ string) ([]admin.Member, error) { return a.Members(ctx) }, printMembers)
 }
 
 func printMembers(out io.Writer, list []admin.Member) {
@@ -61,21 +49,9 @@ func newTable(e *Env) *cobra.Command {
 			"with --all every partition with its term.",
 		Args: cobra.NoArgs,
 	}
-	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
 	all := cmd.Flags().Bool("all", false, "every partition")
-	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
-		if err := a.open(); err != nil {
-			return err
-		}
-		return w.repeat(e, o, func(out io.Writer) error {
-			t, err := a.Table(cmd.Context())
-			if err != nil {
-				return err
-			}
-			return o.print(out, t, func(out io.Writer) { printTable(out, t, *all) })
-		})
-	})
-	return cmd
+	ask := func(a *api, ctx context.Context, _ string) (admin.Table, error) { return a.Table(ctx) }
+	return looking(e, cmd, ask, func(out io.Writer, t admin.Table) { printTable(out, t, *all) })
 }
 
 func printTable(out io.Writer, t admin.Table, all bool) {
@@ -126,21 +102,8 @@ func newLocate(e *Env) *cobra.Command {
   gamed locate chat/lobby -o json`,
 		Args: Exactly,
 	}
-	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
-	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
-		if err := a.open(); err != nil {
-			return err
-		}
-		return w.repeat(e, o, func(out io.Writer) error {
-			l, err := a.Locate(cmd.Context(), args[0])
-			if err != nil {
-				return err
-			}
-			return o.print(out, l, func(out io.Writer) {
-				Columns(out, "PARTITION\tOWNER\tCOPIES\tTERM",
-					[]string{Cells("%d\t%s\t%s\t%d", l.Partition, nobody(l.Owner), nobody(l.Copies...), l.Term)})
-			})
-		})
+	return looking(e, cmd, (*api).Locate, func(out io.Writer, l admin.Location) {
+		Columns(out, "PARTITION\tOWNER\tCOPIES\tTERM",
+			[]string{Cells("%d\t%s\t%s\t%d", l.Partition, nobody(l.Owner), nobody(l.Copies...), l.Term)})
 	})
-	return cmd
 }

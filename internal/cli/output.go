@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -29,15 +30,13 @@ func AddOutput(cmd *cobra.Command, forms ...string) *Output {
 	o := &Output{forms: append([]string{"text", "json"}, forms...)}
 	cmd.Flags().StringVarP(&o.Format, "output", "o", "text", "form of the answer: `"+strings.Join(o.forms, "|")+"`")
 	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(o.forms, cobra.ShellCompDirectiveNoFileComp))
+	before(cmd, func() error {
+		if !slices.Contains(o.forms, o.Format) {
+			return Usage(fmt.Errorf("--output %q: want %s", o.Format, strings.Join(o.forms, " or ")))
+		}
+		return nil
+	})
 	return o
-}
-
-// Check refuses a format that the command does not support.
-func (o *Output) Check() error {
-	if !slices.Contains(o.forms, o.Format) {
-		return Usage(fmt.Errorf("--output %q: want %s", o.Format, strings.Join(o.forms, " or ")))
-	}
-	return nil
 }
 
 // print writes v as JSON, or calls text to write it for people.
@@ -149,9 +148,6 @@ func addWatch(cmd *cobra.Command) *watching {
 
 // repeat calls f once, or with --watch again and again until the first signal. f writes to out. A terminal is cleared before each time.
 func (w *watching) repeat(e *Env, o *Output, f func(out io.Writer) error) error {
-	if err := o.Check(); err != nil {
-		return err
-	}
 	if w.every == 0 {
 		return f(e.Stdout)
 	}
@@ -179,6 +175,24 @@ func (w *watching) repeat(e *Env, o *Output, f func(out io.Writer) error) error 
 		case <-tick.C:
 		}
 	}
+}
+
+// question asks a node. arg is the argument of the command, if it has one.
+type question[T any] func(a *api, ctx context.Context, arg string) (T, error)
+
+// looking makes cmd a command that asks a node and shows the answer, with the flags --admin, --output and --watch.
+func looking[T any](e *Env, cmd *cobra.Command, ask question[T], text func(io.Writer, T)) *cobra.Command {
+	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
+	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
+		return w.repeat(e, o, func(out io.Writer) error {
+			v, err := ask(a, cmd.Context(), strings.Join(args, ""))
+			if err != nil {
+				return err
+			}
+			return o.print(out, v, func(out io.Writer) { text(out, v) })
+		})
+	})
+	return cmd
 }
 
 const clearScreen = "\x1b[H\x1b[2J"

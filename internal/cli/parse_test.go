@@ -23,7 +23,7 @@ func TestPushesInWords(t *testing.T) {
 		{"trivia:x", "question", part.NewMap().Int("q", 1).Int("of", 5).Text("text", "Why?\x1b[2J").Raw("choices",
 			list("so", "not")).Int("closes_in_ms", 2500),
 			"Question 1 of 5 (2.5 s): Why? [2J\n   1) so\n   2) not"},
-		{"trivia:x", "result", part.NewMap().Int("q", 1).Int("answer", 1).Ints("counts", []int64{3, 4}).Int("alive", 4),
+		{"trivia:x", "result", part.NewMap().Int("q", 1).Int("answer", 1).Raw("counts", part.PayloadOf([]int64{3, 4})).Int("alive", 4),
 			"Question 1: 2) was right. Answers: 1) 3  2) 4. Still in: 4"},
 		{"trivia:x", "winners", part.NewMap().Int("count", 2).Int("share", 50).Raw("names", list("ann", "bob")),
 			"The show is over: 2 winners, 50 each: ann, bob"},

@@ -8,11 +8,12 @@ import (
 
 	"gamed/games"
 	"gamed/internal/config"
+	"gamed/internal/node"
 	"gamed/test/testkit"
 )
 
 // oneNode runs a node in this process until the test ends.
-func oneNode(t *testing.T) Addrs {
+func oneNode(t *testing.T) node.Addrs {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("runs a node in real time")

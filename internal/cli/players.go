@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -20,41 +21,31 @@ func newPlayers(e *Env) *cobra.Command {
 		Long:  "Lists players of all nodes, a page at a time; --cursor continues where the last page ended, --all takes all pages.",
 		Args:  cobra.NoArgs,
 	}
-	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
 	cursor := cmd.Flags().String("cursor", "", "begin after this `CURSOR`, as the last page gave it")
 	limit := cmd.Flags().Int("limit", 100, "rows a page, at most 1000")
 	all := cmd.Flags().Bool("all", false, "all pages")
-	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
+	ask := func(a *api, ctx context.Context, _ string) (admin.PlayersPage, error) {
+		sum := admin.PlayersPage{Players: []admin.PlayerRow{}, Cursor: *cursor}
 		if *limit < 1 || *limit > 1000 {
-			return Usage(fmt.Errorf("--limit %d: want 1 to 1000", *limit))
+			return sum, Usage(fmt.Errorf("--limit %d: want 1 to 1000", *limit))
 		}
-		if err := a.open(); err != nil {
-			return err
-		}
-		return w.repeat(e, o, func(out io.Writer) error {
-			sum := admin.PlayersPage{Players: []admin.PlayerRow{}, Cursor: *cursor}
-			for more := true; more; more = *all && sum.Cursor != "" {
-				page, err := a.Players(cmd.Context(), sum.Cursor, *limit)
-				if err != nil {
-					return err
-				}
-				sum.Players, sum.Cursor = append(sum.Players, page.Players...), page.Cursor
-				sum.Errors = append(sum.Errors, page.Errors...)
+		for more := true; more; more = *all && sum.Cursor != "" {
+			page, err := a.Players(ctx, sum.Cursor, *limit)
+			if err != nil {
+				return sum, err
 			}
-			return o.print(out, sum, func(out io.Writer) { printPlayers(out, sum) })
-		})
-	})
-	return cmd
+			sum.Players, sum.Cursor = append(sum.Players, page.Players...), page.Cursor
+			sum.Errors = append(sum.Errors, page.Errors...)
+		}
+		return sum, nil
+	}
+	return looking(e, cmd, ask, printPlayers)
 }
 
 func printPlayers(out io.Writer, page admin.PlayersPage) {
 	rows := make([]string, 0, len(page.Players))
 	for _, p := range page.Players {
-		gateway := p.Gateway
-		if gateway == "" {
-			gateway = "(away)"
-		}
-		rows = append(rows, Cells("%s\t%s\t%s\t%d", p.Player, p.Owner, gateway, p.Topics))
+		rows = append(rows, Cells("%s\t%s\t%s\t%d", p.Player, p.Owner, cmp.Or(p.Gateway, "(away)"), p.Topics))
 	}
 	Columns(out, "PLAYER\tOWNER\tGATEWAY\tTOPICS", rows)
 	for _, e := range page.Errors {
@@ -72,32 +63,19 @@ func newPlayer(e *Env) *cobra.Command {
 		Long:  "Shows where a player lives and is connected, what waits in the mailbox, the last refs and the topics.",
 		Args:  Exactly,
 	}
-	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
-	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
-		if err := a.open(); err != nil {
-			return err
+	return looking(e, cmd, (*api).Player, func(out io.Writer, p admin.Player) {
+		refs := make([]string, len(p.Refs))
+		for i, r := range p.Refs {
+			refs[i] = strconv.FormatUint(r, 10)
 		}
-		return w.repeat(e, o, func(out io.Writer) error {
-			p, err := a.Player(cmd.Context(), args[0])
-			if err != nil {
-				return err
-			}
-			return o.print(out, p, func(out io.Writer) {
-				refs := make([]string, len(p.Refs))
-				for i, r := range p.Refs {
-					refs[i] = strconv.FormatUint(r, 10)
-				}
-				rows := []string{Cells("owner\t%s", nobody(p.Owner)), Cells("copies\t%s", nobody(p.Copies...)),
-					Cells("gateway\t%s", p.Gateway), Cells("session\t%s…", p.Session), Cells("mailbox\t%d", p.Mailbox),
-					Cells("last refs\t%s", strings.Join(refs, " ")), Cells("topics\t%s", strings.Join(p.Topics, " "))}
-				for _, command := range p.Commands {
-					rows = append(rows, Cells("command\t%s", command))
-				}
-				Columns(out, Cells("player\t%s", p.Player), rows)
-			})
-		})
+		rows := []string{Cells("owner\t%s", nobody(p.Owner)), Cells("copies\t%s", nobody(p.Copies...)),
+			Cells("gateway\t%s", p.Gateway), Cells("session\t%s…", p.Session), Cells("mailbox\t%d", p.Mailbox),
+			Cells("last refs\t%s", strings.Join(refs, " ")), Cells("topics\t%s", strings.Join(p.Topics, " "))}
+		for _, command := range p.Commands {
+			rows = append(rows, Cells("command\t%s", command))
+		}
+		Columns(out, Cells("player\t%s", p.Player), rows)
 	})
-	return cmd
 }
 
 func newKick(e *Env) *cobra.Command {
@@ -125,9 +103,6 @@ func newState(e *Env) *cobra.Command {
 	}
 	a := addAPI(cmd, e)
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
-		if err := a.open(); err != nil {
-			return err
-		}
 		var state any
 		var err error
 		if strings.Contains(args[0], ":") {
@@ -155,9 +130,6 @@ func change(e *Env, use, short, long string, send func(*admin.Client, context.Co
 	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: Exactly}
 	a := addAPI(cmd, e)
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
-		if err := a.open(); err != nil {
-			return err
-		}
 		return send(&a.Client, cmd.Context(), args[0])
 	})
 	return cmd

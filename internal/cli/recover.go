@@ -30,9 +30,6 @@ with an empty data directory.`,
 	a := addAPI(cmd, e)
 	isSure := cmd.Flags().Bool("yes", false, "do not ask")
 	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
-		if err := a.open(); err != nil {
-			return err
-		}
 		plan, err := a.Recovery(cmd.Context())
 		if err != nil {
 			return err

@@ -62,16 +62,14 @@ func serve(e *Env, in config.Input, l *config.Loaded) error {
 	level.Set(LogLevel(cfg.LogLevel))
 	log := NewLogger(e.Stderr, cfg.LogFormat, level)
 	if e.start == nil {
-		e.start = StartNode
+		e.start = func(o NodeOptions) (Server, error) { return StartNode(o) }
 	}
 	n, err := e.start(NodeOptions{Config: cfg, Program: e.Program, Log: log, LogDropped: errs.Dropped})
 	if err != nil {
 		return Usage(err)
 	}
 	logLimits(log)
-	a := n.Addrs()
-	a.Ready = true
-	if err := PrintJSON(out, a); err != nil {
+	if err := PrintJSON(out, firstLine{true, n.Addrs()}); err != nil {
 		n.Kill()
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"gamed/internal/cluster"
+	"gamed/internal/node"
 	"gamed/test/testkit"
 )
 
@@ -34,15 +35,10 @@ func newPuppet() *puppet {
 
 func (p *puppet) start(o NodeOptions) (Server, error) { p.opt = o; return p, nil }
 func (p *puppet) Kill()                               { p.once.Do(func() { close(p.killed) }) }
-func (p *puppet) Ready() (bool, []string)             { return true, nil }
-func (p *puppet) Addrs() Addrs {
-	return Addrs{Node: p.opt.Config.Node, Players: "127.0.0.1:1", Mesh: "127.0.0.1:2", Gossip: "127.0.0.1:3", Admin: "127.0.0.1:4"}
+func (p *puppet) Addrs() node.Addrs {
+	return node.Addrs{Node: p.opt.Config.Node, Players: "127.0.0.1:1", Mesh: "127.0.0.1:2", Gossip: "127.0.0.1:3", Admin: "127.0.0.1:4"}
 }
-func (p *puppet) Reload() error    { p.reloads.Add(1); return nil }
-func (p *puppet) Cut(string, bool) {}
-func (p *puppet) View() View       { return View{} }
-
-func (p *puppet) Forget(context.Context, string) error { return nil }
+func (p *puppet) Reload() error { p.reloads.Add(1); return nil }
 
 func (p *puppet) Run(ctx context.Context) error {
 	select {

@@ -34,9 +34,6 @@ With --dispatch per-player only workers that are something to look at are shown.
 	}
 	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
 	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
-		if err := a.open(); err != nil {
-			return err
-		}
 		found := false
 		err := w.repeat(e, o, func(out io.Writer) error {
 			s, err := a.Supervision(cmd.Context())
@@ -116,14 +113,8 @@ The others made a handler panic, and changed nothing. Each node keeps its last 1
 		change(e, "drop ID", "Give up a letter", `A dead letter is deleted for good, with the money in it. It needs the role admin, and is logged.
 A message that waits is refused instead: it returns to its sender's handler, or becomes a dead letter.`, (*admin.Client).DropLetter))
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
-		if err := o.Check(); err != nil {
-			return err
-		}
 		if *limit < 1 || *limit > 1000 {
 			return Usage(fmt.Errorf("--limit %d: want 1 to 1000", *limit))
-		}
-		if err := a.open(); err != nil {
-			return err
 		}
 		page, err := a.DeadLetters(cmd.Context(), strings.Join(args, ""), *limit)
 		if err != nil {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -51,20 +52,8 @@ give the file to all nodes again.`,
 	_ = cmd.RegisterFlagCompletionFunc("new-key", cobra.FixedCompletions([]string{auth.HS256, auth.EdDSA}, cobra.ShellCompDirectiveNoFileComp))
 	out := AddOutput(cmd)
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
-		if err := out.Check(); err != nil {
-			return err
-		}
-		for _, d := range []struct {
-			value            *string
-			variable, absent string
-		}{{&o.file, "GAMED_AUTH_KEY_FILE", ""}, {&o.cluster, "GAMED_CLUSTER", config.Default().Cluster}} {
-			if *d.value == "" {
-				*d.value = e.getenv(d.variable)
-			}
-			if *d.value == "" {
-				*d.value = d.absent
-			}
-		}
+		o.file = cmp.Or(o.file, e.getenv("GAMED_AUTH_KEY_FILE"))
+		o.cluster = cmp.Or(o.cluster, e.getenv("GAMED_CLUSTER"), config.Default().Cluster)
 		switch changes := o.newKey != "" || o.dropKey != ""; {
 		case o.file == "":
 			return Usage(errors.New("--auth-key-file FILE is missing: the keys that sign; " +

@@ -22,12 +22,6 @@ func newEvents(e *Env) *cobra.Command {
 	follow := cmd.Flags().BoolP("watch", "w", false, "go on with new events until interrupted")
 	after := cmd.Flags().Uint64("after", 0, "only events with a larger `NUMBER`")
 	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
-		if err := o.Check(); err != nil {
-			return err
-		}
-		if err := a.open(); err != nil {
-			return err
-		}
 		if *follow {
 			ctx, cancel := e.UntilSignal()
 			defer cancel()
@@ -65,12 +59,6 @@ terminal and with --watch, else once.`,
 	count := cmd.Flags().Int("count", 0, "end after `N` times")
 	follow := cmd.Flags().BoolP("watch", "w", false, "go on until interrupted (on a terminal always)")
 	cmd.RunE = Action(func(*cobra.Command, []string) error {
-		if err := o.Check(); err != nil {
-			return err
-		}
-		if err := a.open(); err != nil {
-			return err
-		}
 		ctx, cancel := e.UntilSignal()
 		defer cancel()
 		var before admin.Stats

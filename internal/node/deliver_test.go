@@ -29,14 +29,12 @@ type purse struct{ coins int64 }
 func (p *purse) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, p.coins) }
 
 func (p *purse) Restore(b []byte) error {
-	r := part.ReadState(b)
-	p.coins = r.Int()
-	return r.Err()
+	return part.Payload(b).Decode(&p.coins)
 }
 
 func (p *purse) Call(c *part.Context, m *part.Message) {
 	f := m.Payload.Fields()
-	if f.IntOr("room", 0) == 1 && c.Self().Player != "" {
+	if f.IntOr("room", 0) == 1 && c.Me.Player != "" {
 		c.Forward()
 		return
 	}

@@ -68,12 +68,12 @@ func (n *naive) Call(c *part.Context, m *part.Message) {
 	n.calls++
 	c.Changed()
 	push := c.Push
-	if c.Self().Player == "" {
+	if c.Me.Player == "" {
 		push = func(event string, v any) { c.Broadcast(event, v) }
 	}
-	switch tiles := part.NewMap().Ints("tiles", make([]int64, 64*64)); m.Event {
+	switch tiles := part.NewMap().Raw("tiles", part.PayloadOf(make([]int64, 64*64))); m.Event {
 	case "join":
-		c.Roster.Join()
+		c.Join()
 	case "push tiles":
 		push("board", tiles)
 	case "push text":
@@ -92,7 +92,7 @@ func (n *naive) Call(c *part.Context, m *part.Message) {
 }
 
 func (n *naive) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, n.calls) }
-func (n *naive) Restore(b []byte) error     { n.calls = part.ReadState(b).Int(); return nil }
+func (n *naive) Restore(b []byte) error     { return part.Payload(b).Decode(&n.calls) }
 
 func TestTheMistakesOfAGameDoNotReachItsClients(t *testing.T) {
 	n := startWith(t, part.Game{Name: "room", Room: func(string) part.Room { return &naive{} }},
@@ -137,7 +137,7 @@ func TestPushesAndSharedValuesReachOnlyTheirReceivers(t *testing.T) {
 	players := map[string]*caller{}
 	for name, colour := range map[string]string{"ann": "red", "bob": "red", "cat": "blue"} {
 		players[name] = &caller{raw: rawDial(t, n, protocol.Hello{Name: name})}
-		players[name].want(protocol.CodeOK, "teams:", "join", part.Encode(team{colour}))
+		players[name].want(protocol.CodeOK, "teams:", "join", part.PayloadOf(team{colour}))
 	}
 	players["ann"].want(protocol.CodeOK, "teams:", "go", nil)
 	for name, want := range map[string]string{"ann": "first red last", "bob": "first red mates last", "cat": "first whisper last"} {

@@ -35,7 +35,7 @@ func (l *lookout) Call(c *part.Context, m *part.Message) {
 	case "worker":
 		_, err = c.MonitorWorker(f.Text("node"), int(f.Int("worker")))
 	case "join", "leave":
-		if c.Self().Player != "" {
+		if c.Me.Player != "" {
 			c.Forward()
 		} else if m.Event == "join" {
 			c.Join()
@@ -69,9 +69,7 @@ func (l *lookout) Down(c *part.Context, d part.Down) {
 func (l *lookout) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, l.heard) }
 
 func (l *lookout) Restore(b []byte) error {
-	r := part.ReadState(b)
-	l.heard = r.Int()
-	return r.Err()
+	return part.Payload(b).Decode(&l.heard)
 }
 
 // downs returns the ends that the player has heard of so far, sorted.

@@ -17,7 +17,7 @@ func vigil() part.Game {
 type sentry struct{ part.Stateless }
 
 func (sentry) Call(c *part.Context, _ *part.Message) {
-	if c.Self().Player != "" {
+	if c.Me.Player != "" {
 		c.Forward()
 	} else {
 		c.Join()
@@ -26,10 +26,10 @@ func (sentry) Call(c *part.Context, _ *part.Message) {
 
 func (s sentry) tell(c *part.Context, what, player string) {
 	v := part.NewMap().Text("what", what+" "+player)
-	if c.Self().Player != "" {
+	if c.Me.Player != "" {
 		c.Push("heard", v)
 	} else {
-		c.Announce("heard", v, "")
+		c.Broadcast("heard", v, part.Except(""))
 	}
 }
 

@@ -45,9 +45,7 @@ func (p *watcher) Left(c *part.Context, player string)    { p.hears(c, "left", p
 func (p *watcher) Snapshot(dst []byte) []byte { return protocol.AppendStr(dst, p.heard) }
 
 func (p *watcher) Restore(b []byte) error {
-	s := part.ReadState(b)
-	p.heard = s.Text()
-	return s.Err()
+	return part.Payload(b).Decode(&p.heard)
 }
 
 // sensitive is a room that wants to be told when sockets end.
@@ -93,7 +91,7 @@ func (p *probe) Call(c *part.Context, m *part.Message) {
 		c.Tally("r", 1, 1)
 		runtime.Goexit()
 	case "busy":
-		c.FailRetry(protocol.CodeBusy, time.Second, "later")
+		c.Outcome().Answer = part.Failed(protocol.CodeBusy, time.Second, "later")
 	case "defer":
 		p.waiting = append(p.waiting, c.Defer())
 		p.done(c)
@@ -112,7 +110,7 @@ func (p *probe) Call(c *part.Context, m *part.Message) {
 			c.Call(part.Address{Topic: "rooms:far"}, "question", nil, "tag")
 		}
 	case "join":
-		c.Call(part.Address{Topic: c.Self().Topic}, "join", nil, "join")
+		c.Call(part.Address{Topic: c.Me.Topic}, "join", nil, "join")
 	case "expire":
 		p.done(c)
 		c.ExpireAfter(time.Duration(f.Int("ms")) * time.Millisecond)
@@ -168,13 +166,18 @@ func (p *probe) Restore(b []byte) error {
 	if string(b) == "\xc1panic" {
 		panic("a bug in Restore")
 	}
-	s := part.ReadState(b)
-	p.n, p.waiting = s.Int(), nil
-	for range s.Len(100) {
-		p.waiting = append(p.waiting, part.ReplyTo{Key: s.Text(), Session: s.Text(), Ref: uint64(s.Int()), Client: s.Bool()})
+	cur := protocol.NewCursor(b)
+	p.n, _ = cur.Int()
+	count, ok := cur.Array()
+	if p.waiting = nil; !ok {
+		return fmt.Errorf("probe: malformed state %q", b)
 	}
-	if err := s.Err(); err != nil {
-		return fmt.Errorf("probe: %w", err)
+	for range count {
+		key, _ := cur.Text()
+		session, _ := cur.Text()
+		ref, _ := cur.Int()
+		isClient, _ := cur.Bool()
+		p.waiting = append(p.waiting, part.ReplyTo{Key: string(key), Session: string(session), Ref: uint64(ref), Client: isClient})
 	}
 	return nil
 }

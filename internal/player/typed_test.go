@@ -40,9 +40,9 @@ func (a *rawAccount) Snapshot(dst []byte) []byte {
 }
 
 func (a *rawAccount) Restore(b []byte) error {
-	r := part.ReadState(b)
-	a.balance, a.deposits = r.Int(), r.Int()
-	return r.Err()
+	cur := protocol.NewCursor(b)
+	a.balance, _ = cur.Int()
+	return part.Payload(cur.Rest()).Decode(&a.deposits)
 }
 
 type typedAccount struct{ Balance, Deposits int64 }

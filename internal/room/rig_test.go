@@ -3,6 +3,7 @@ package room
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -321,7 +322,7 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 	case "join":
 		fresh := c.Join()
 		if fresh {
-			c.Announce("joined", part.NewMap().Text("player", me), me)
+			c.Broadcast("joined", part.NewMap().Text("player", me), part.Except(me))
 		}
 		c.Reply(r.state(c).Bool("fresh", fresh))
 	case "leave":
@@ -356,9 +357,9 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 		r.n++
 		c.Changed()
 	case "latest":
-		c.AnnounceLatest(f.Text("text"), "at", nil, "")
+		c.Broadcast("at", nil, part.Latest(f.Text("text")))
 	case "droppable":
-		c.AnnounceDroppable("tick", nil, me)
+		c.Broadcast("tick", nil, part.Droppable(), part.Except(me))
 	case "news":
 		c.Notify("news", nil)
 	case "collect":
@@ -403,19 +404,19 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 func (r *club) state(c *part.Context) *part.Map {
 	var names []string
 	c.Roster.Each(func(p string) bool { names = append(names, p); return len(names) < 1000 })
-	return part.NewMap().Int("n", r.n).Texts("members", names).Int("offset", int64(c.StreamOffset()))
+	return part.NewMap().Int("n", r.n).Raw("members", part.PayloadOf(names)).Int("offset", int64(c.StreamOffset()))
 }
 
 func (r *club) Left(c *part.Context, player string) {
-	c.Announce("left", part.NewMap().Text("player", player), player)
+	c.Broadcast("left", part.NewMap().Text("player", player), part.Except(player))
 }
 
 func (r *club) Dropped(c *part.Context, player string) {
-	c.Announce("dropped", part.NewMap().Text("player", player), player)
+	c.Broadcast("dropped", part.NewMap().Text("player", player), part.Except(player))
 }
 
 func (r *club) Resumed(c *part.Context, player string) {
-	c.Announce("resumed", part.NewMap().Text("player", player), player)
+	c.Broadcast("resumed", part.NewMap().Text("player", player), part.Except(player))
 }
 
 func (r *club) Answered(c *part.Context, _ string, status protocol.Code, _ part.Payload) {
@@ -441,7 +442,7 @@ func (r *club) Collected(c *part.Context, round string, t part.Tally, missing pa
 	if t.Slots[0] == 13 && r.n == 0 {
 		panic("not now")
 	}
-	c.Broadcast("sum", part.NewMap().Ints("slots", t.Slots[:]).Int("uncounted", int64(missing.Players)))
+	c.Broadcast("sum", part.NewMap().Raw("slots", part.PayloadOf(t.Slots[:])).Int("uncounted", int64(missing.Players)))
 }
 
 func (r *club) Snapshot(dst []byte) []byte {
@@ -450,8 +451,13 @@ func (r *club) Snapshot(dst []byte) []byte {
 }
 
 func (r *club) Restore(b []byte) error {
-	s := part.ReadState(b)
-	r.n = s.Int()
-	r.owes = part.ReplyTo{Ref: uint64(s.Int()), Client: true, Key: s.Text(), Session: s.Text()}
-	return s.Err()
+	cur := protocol.NewCursor(b)
+	r.n, _ = cur.Int()
+	ref, _ := cur.Int()
+	key, _ := cur.Text()
+	session, ok := cur.Text()
+	if r.owes = (part.ReplyTo{Ref: uint64(ref), Client: true, Key: string(key), Session: string(session)}); !ok {
+		return errors.New("club: malformed state")
+	}
+	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/protocol"
 )
 
 // Tick counts, and announces the 30th tick in the stream.
@@ -21,7 +22,8 @@ func TestTicksAreCommittedOnceASecondOrWhenTheyCount(t *testing.T) {
 		want := func(r *rig, here, copied int64) {
 			t.Helper()
 			_, f := r.ok("ann", "who", nil)
-			if n := part.ReadState(r.copy()[entity.RoomSection]).Int(); f.Int("n") != here || n != copied {
+			cur := protocol.NewCursor(r.copy()[entity.RoomSection])
+			if n, _ := cur.Int(); f.Int("n") != here || n != copied {
 				t.Errorf("the room is at %d and its copy at %d, want %d and %d", f.Int("n"), n, here, copied)
 			}
 		}

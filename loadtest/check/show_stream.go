@@ -2,6 +2,7 @@ package check
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"gamed/internal/entity/part"
@@ -29,18 +30,16 @@ func decode(event string, p part.Payload) *told {
 	switch event {
 	case "question":
 		t.question, t.of, t.text = f.Int("q"), f.Int("of"), f.Text("text")
-		t.choices = texts(f.List("choices"))
+		t.err = f.Raw("choices").Decode(&t.choices)
 		if ms := f.Int("closes_in_ms"); ms < 0 {
 			t.err = fmt.Errorf("closes_in_ms is %d", ms)
 		}
 	case "result":
 		t.question, t.answer, t.alive = f.Int("q"), f.Int("answer"), f.Int("alive")
-		for _, n := range f.List("counts") {
-			r := part.ReadState(n)
-			t.counts = append(t.counts, r.Int())
-		}
+		t.err = f.Raw("counts").Decode(&t.counts)
 	case "winners":
-		t.count, t.share, t.names = f.Int("count"), f.Int("share"), texts(f.List("names"))
+		t.count, t.share = f.Int("count"), f.Int("share")
+		t.err = f.Raw("names").Decode(&t.names)
 	default:
 		t.err = fmt.Errorf("unknown event %q", event)
 	}
@@ -48,14 +47,6 @@ func decode(event string, p part.Payload) *told {
 		t.err = f.Err()
 	}
 	return t
-}
-
-func texts(list []part.Payload) (out []string) {
-	for _, p := range list {
-		r := part.ReadState(p)
-		out = append(out, r.Text())
-	}
-	return out
 }
 
 // streams checks the offsets in each player's streams, and that all players got the same pushes. From that it builds the room's stream.
@@ -95,11 +86,7 @@ func (j *showJudge) streams() {
 			}
 		}
 	}
-	offsets := make([]uint64, 0, len(room))
-	for o := range room {
-		offsets = append(offsets, o)
-	}
-	slices.Sort(offsets)
+	offsets := slices.Sorted(maps.Keys(room))
 	for _, o := range offsets {
 		j.stream = append(j.stream, room[o].told)
 	}

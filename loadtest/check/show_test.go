@@ -35,8 +35,8 @@ func perfectShow() *ShowRecord {
 	in := []bool{true, true, true, true, true}
 	for q := 1; q <= 2; q++ {
 		question, counts, alive := s.Questions[q-1], make([]int64, len(s.Questions[q-1].Choices)), int64(0)
-		f.tell("question", part.NewMap().Int("q", int64(q)).Int("of", 2).Text("text", question.Text).Texts("choices",
-			question.Choices).Int("closes_in_ms", 2000))
+		f.tell("question", part.NewMap().Int("q", int64(q)).Int("of", 2).Text("text", question.Text).Raw("choices",
+			part.PayloadOf(question.Choices)).Int("closes_in_ms", 2000))
 		for i, b := range f.r.Bots {
 			if c := forged[i][q-1]; c != none {
 				b.Answers = append(b.Answers,
@@ -50,7 +50,7 @@ func perfectShow() *ShowRecord {
 				alive++
 			}
 		}
-		f.tell("result", part.NewMap().Int("q", int64(q)).Int("answer", int64(question.Answer)).Ints("counts", counts).Int("alive", alive))
+		f.tell("result", part.NewMap().Int("q", int64(q)).Int("answer", int64(question.Answer)).Raw("counts", part.PayloadOf(counts)).Int("alive", alive))
 		for i, b := range f.r.Bots {
 			if in[i] {
 				in[i] = forged[i][q-1] == int64(question.Answer)
@@ -58,7 +58,7 @@ func perfectShow() *ShowRecord {
 			}
 		}
 	}
-	f.tell("winners", part.NewMap().Int("count", 2).Int("share", 50).Texts("names", []string{"ann", "bob"}))
+	f.tell("winners", part.NewMap().Int("count", 2).Int("share", 50).Raw("names", part.PayloadOf([]string{"ann", "bob"})))
 	f.r.Bots[0].Balance, f.r.Bots[1].Balance = 50, 50
 	return f.r
 }
@@ -100,11 +100,11 @@ func everywhere(r *ShowRecord, event string, n int, m *part.Map) {
 func cut(b *BotRecord, i int) { b.Pushes = append(b.Pushes[:i:i], b.Pushes[i+1:]...) }
 
 func counts(q, answer int64, alive int64, counts ...int64) *part.Map {
-	return part.NewMap().Int("q", q).Int("answer", answer).Ints("counts", counts).Int("alive", alive)
+	return part.NewMap().Int("q", q).Int("answer", answer).Raw("counts", part.PayloadOf(counts)).Int("alive", alive)
 }
 
 func winners(count, share int64, names ...string) *part.Map {
-	return part.NewMap().Int("count", count).Int("share", share).Texts("names", names)
+	return part.NewMap().Int("count", count).Int("share", share).Raw("names", part.PayloadOf(names))
 }
 
 func TestJudgeShow(t *testing.T) {
@@ -159,7 +159,7 @@ func TestJudgeShow(t *testing.T) {
 		}, []Kind{StreamDiffers}},
 		{"a question without its text", func(_, _, _ *BotRecord, r *ShowRecord) {
 			everywhere(r, "question", 0, part.NewMap().Int("q", 1).Int("of", 2).Text("text",
-				"other?").Texts("choices", []string{"a", "b"}).Int("closes_in_ms", 2000))
+				"other?").Raw("choices", part.PayloadOf([]string{"a", "b"})).Int("closes_in_ms", 2000))
 		}, []Kind{EventWrong}},
 		{"wrong number of winners", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "winners", 0, winners(3, 33, "ann", "bob")) },
 			[]Kind{WinnersWrong}},

@@ -4,8 +4,10 @@ import (
 	"context"
 	"crypto/tls"
 	"net"
+	"net/url"
 	"strings"
 
+	"gamed/internal/listener/wsclient"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report/measure"
 )
@@ -55,7 +57,7 @@ func (c *crowd) open(ctx context.Context, addr string) (net.Conn, error) {
 		conn = secure
 	}
 	if c.Load.WebSocket {
-		return upgrade(ctx, conn, addr)
+		return wsclient.Upgrade(ctx, conn, &url.URL{Scheme: "ws", Host: addr, Path: "/"})
 	}
 	return conn, nil
 }

@@ -216,7 +216,7 @@ func host(t *testing.T, addresses []string) {
 	defer c.Close()
 	question := map[string]any{"text": "?", "choices": []string{"no", "yes"}, "answer": rightOne, "seconds": 2.5}
 	show := map[string]any{"questions": []any{question, question, question}, "prize": 1000, "pause": 0.2}
-	if _, err := c.Call(t.Context(), chaosShow, "open", part.Encode(show)); err != nil {
+	if _, err := c.Call(t.Context(), chaosShow, "open", part.PayloadOf(show)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.Call(t.Context(), chaosShow, "start", nil); err != nil {

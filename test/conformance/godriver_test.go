@@ -239,7 +239,7 @@ func (g *goClient) synced(s client.Sync) {
 	if len(s.Changes[0]) == 0 {
 		g.see("state", s.Topic, s.State)
 	}
-	g.see("push", s.Topic, "sync", part.NewMap().Raw("state", s.State).Raw("changes", part.Encode(s.Changes)).Payload())
+	g.see("push", s.Topic, "sync", part.NewMap().Raw("state", s.State).Raw("changes", part.PayloadOf(s.Changes)).Payload())
 }
 
 // answer starts a call, and reports its outcome in the background.

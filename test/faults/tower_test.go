@@ -43,7 +43,7 @@ func (l *lookout) Call(c *part.Context, m *part.Message) {
 	case "node":
 		_, err = c.MonitorNode(f.Text("node"))
 	case "join", "leave":
-		if c.Self().Player != "" {
+		if c.Me.Player != "" {
 			c.Forward()
 		} else if m.Event == "join" {
 			c.Join()
@@ -72,9 +72,7 @@ func (l *lookout) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, l
 
 // Restore implements part.Stater.
 func (l *lookout) Restore(b []byte) error {
-	r := part.ReadState(b)
-	l.heard = r.Int()
-	return r.Err()
+	return part.Payload(b).Decode(&l.heard)
 }
 
 // tower starts a cluster that has the game tower.

@@ -64,7 +64,5 @@ func (f *faulty) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, f.
 
 // Restore implements part.Stater.
 func (f *faulty) Restore(b []byte) error {
-	r := part.ReadState(b)
-	f.n = r.Int()
-	return r.Err()
+	return part.Payload(b).Decode(&f.n)
 }

@@ -34,9 +34,9 @@ func (r *pulse) Call(c *part.Context, m *part.Message) {
 		pad := strings.Repeat("x", 2000)
 		c.Broadcast("said", part.NewMap().Text("from", m.From.Player).Text("text", f.Text("text")))
 		for _, key := range []string{"here", "there"} {
-			c.AnnounceLatest(key, "at", part.NewMap().Text("key", key).Int("n", r.n).Text("pad", pad), "")
+			c.Broadcast("at", part.NewMap().Text("key", key).Int("n", r.n).Text("pad", pad), part.Latest(key))
 		}
-		c.AnnounceDroppable("tick", part.NewMap().Int("n", r.n).Text("pad", pad), "")
+		c.Broadcast("tick", part.NewMap().Int("n", r.n).Text("pad", pad), part.Droppable(), part.Except(""))
 		c.Reply(part.NewMap().Int("n", r.n))
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"gamed/internal/cli"
 	"gamed/internal/config"
 	"gamed/internal/entity/part"
+	"gamed/internal/node"
 )
 
 // demoTopic is the room in which the bots play.
@@ -101,8 +102,8 @@ type demo struct {
 // demoNode is one node of a demo.
 type demoNode struct {
 	number int // its number at the prompt
-	addrs  cli.Addrs
-	server cli.Server
+	addrs  node.Addrs
+	server *node.Node
 	cancel context.CancelFunc
 	done   chan struct{} // closed after Run has returned
 	err    error         // returned by Run; read it only after done is closed

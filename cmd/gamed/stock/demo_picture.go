@@ -1,7 +1,6 @@
 package stock
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,10 +17,10 @@ type picture struct {
 }
 
 // picture describes the cluster by the table of the first of these nodes.
-func (d *demo) picture(ctx context.Context, by []*demoNode) picture {
+func (d *demo) picture(by []*demoNode) picture {
 	p := picture{bots: map[string]string{}, up: map[string]string{}}
 	if len(by) > 0 {
-		p.owner = by[0].server.View().Owner
+		p.owner = by[0].view().Owner
 	}
 	for _, b := range d.bots {
 		if part := int(shard.PartitionOf("player/" + b.name)); part < len(p.owner) {
@@ -108,4 +107,33 @@ func both(sides []picture) (n int) {
 		}
 	}
 	return n
+}
+
+// view is a summary of a node's table. Equal tables have equal hashes.
+type view struct {
+	Term     uint64
+	Hash     uint64
+	Owned    map[string]int // number of partitions of each node
+	Owner    []string       // owner of each partition; "" if there is none
+	Copied   int            // number of partitions with a copy
+	Degraded bool
+	Missing  []string // nodes that were in the table and are neither drained nor forgotten
+}
+
+func (n *demoNode) view() view {
+	t := n.server.Cluster().Table()
+	v := view{Term: t.Term, Hash: t.Hash(), Owned: map[string]int{}, Owner: make([]string, len(t.Owner)), Degraded: t.Degraded()}
+	for _, m := range t.Missing {
+		v.Missing = append(v.Missing, m.ID.Name)
+	}
+	for part := range t.Owner {
+		if owner, ok := t.OwnerOf(uint16(part)); ok {
+			v.Owned[owner.Name]++
+			v.Owner[part] = owner.Name
+		}
+		if len(t.CopiesOf(uint16(part))) > 0 {
+			v.Copied++
+		}
+	}
+	return v
 }

@@ -112,11 +112,14 @@ func (d *demo) prompt(ctx context.Context, line string) (quit bool) {
 		d.forget(ctx, d.nodes[o.node-1])
 	case "kill", "drain":
 		node := d.nodes[o.node-1]
-		if node.gone != "" {
+		switch {
+		case node.gone != "":
 			d.say("node %d is %s already", o.node, node.gone)
-		} else if o.verb == "kill" {
+		case len(d.running()) == 1:
+			d.say("node %d is the last one: quit ends the demo", o.node)
+		case o.verb == "kill":
 			d.kill(ctx, node)
-		} else {
+		default:
 			d.drain(ctx, node)
 		}
 	case "split":
@@ -133,15 +136,8 @@ const settleTimeout = 20 * time.Second
 // await checks ok every 10 ms until it returns true. took is the time that this needed.
 func (d *demo) await(ctx context.Context, limit time.Duration, ok func() bool) (took time.Duration, done bool) {
 	start := time.Now()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
 	for !ok() {
-		select {
-		case <-ctx.Done():
-			return time.Since(start), false
-		case <-tick.C:
-		}
-		if time.Since(start) > limit {
+		if !cli.Pause(ctx, 10*time.Millisecond) || time.Since(start) > limit {
 			return time.Since(start), false
 		}
 	}
@@ -155,7 +151,7 @@ func (d *demo) whole() bool { return together(d.running()) }
 func together(nodes []*demoNode) bool {
 	var hash uint64
 	for i, n := range nodes {
-		v := n.server.View()
+		v := n.view()
 		if ok, _ := n.server.Ready(); !ok || i > 0 && v.Hash != hash {
 			return false
 		}
@@ -199,4 +195,10 @@ func (d *demo) tell(what string, took time.Duration, ok bool) {
 	} else {
 		d.say("  NOT within %s: %s", seconds(took), what)
 	}
+}
+
+// expect waits until something is true, and prints how long after start that was.
+func (d *demo) expect(ctx context.Context, start time.Time, what string, isTrue func() bool) {
+	_, ok := d.await(ctx, settleTimeout, isTrue)
+	d.tell(what, time.Since(start), ok)
 }

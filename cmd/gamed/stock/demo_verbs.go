@@ -26,12 +26,7 @@ func (d *demo) status() {
 		if ok, reasons := n.server.Ready(); !ok {
 			state = "not ready: " + strings.Join(reasons, "; ")
 		}
-		v, bots := n.server.View(), 0
-		for _, b := range d.bots {
-			if b.where() == n.addrs.Node {
-				bots++
-			}
-		}
+		v, bots := n.view(), d.on(n)
 		rows = append(rows, cli.Cells("%d\t%s\t%s\thttp://%s/\t%d\t%d\t%d", n.number, state, n.addrs.Players, n.addrs.Admin, v.Term,
 			v.Owned[n.addrs.Node], bots))
 	}
@@ -66,12 +61,8 @@ func (d *demo) botTotals(out io.Writer) {
 
 // kill ends a node as kill -9 would, and reports how the others take over.
 func (d *demo) kill(ctx context.Context, n *demoNode) {
-	if len(d.running()) == 1 {
-		d.say("node %d is the last one: quit ends the demo", n.number)
-		return
-	}
-	before := d.picture(ctx, d.running())
-	owned := n.server.View().Owned[n.addrs.Node]
+	before := d.picture(d.running())
+	owned := n.view().Owned[n.addrs.Node]
 	bots := d.on(n)
 	n.server.Kill()
 	d.end(n, "killed")
@@ -79,29 +70,26 @@ func (d *demo) kill(ctx context.Context, n *demoNode) {
 		len(d.bots), bots)
 	start := time.Now()
 	d.without(ctx, n, before, start)
-	_, ok := d.await(ctx, settleTimeout, d.botsBack)
-	d.tell("all bots were connected again", time.Since(start), ok)
+	d.expect(ctx, start, "all bots were connected again", d.botsBack)
 	d.sayMissing()
-	d.outcome(ctx, before)
+	d.outcome(before)
 }
 
 // without reports how the cluster changes after a node has ended.
 func (d *demo) without(ctx context.Context, n *demoNode, before picture, start time.Time) {
-	_, ok := d.await(ctx, settleTimeout, d.whole)
-	d.tell(fmt.Sprintf("a table without node %d was in force on all", n.number), time.Since(start), ok)
-	if takers := d.picture(ctx, d.running()).takers(before, n.addrs.Node); takers != "" {
+	d.expect(ctx, start, fmt.Sprintf("a table without node %d was in force on all", n.number), d.whole)
+	if takers := d.picture(d.running()).takers(before, n.addrs.Node); takers != "" {
 		d.say("  its partitions went to: %s", takers)
 	}
 	if len(d.running()) > 1 {
-		_, ok = d.await(ctx, settleTimeout, d.isCopied)
-		d.tell("every partition had a copy again", time.Since(start), ok)
+		d.expect(ctx, start, "every partition had a copy again", d.isCopied)
 	}
 }
 
 // isCopied reports whether every partition has an owner and a copy.
 func (d *demo) isCopied() bool {
 	for _, n := range d.running() {
-		if v := n.server.View(); v.Copied < len(v.Owner) || slices.Contains(v.Owner, "") {
+		if v := n.view(); v.Copied < len(v.Owner) || slices.Contains(v.Owner, "") {
 			return false
 		}
 	}
@@ -109,20 +97,16 @@ func (d *demo) isCopied() bool {
 }
 
 // outcome prints what has changed for partitions and sessions.
-func (d *demo) outcome(ctx context.Context, before picture) {
-	after := d.picture(ctx, d.running())
+func (d *demo) outcome(before picture) {
+	after := d.picture(d.running())
 	partitions, sessions, sockets := after.since(before)
 	d.say("  in all: %d partitions have another owner; of %d bots %d live on another node, %d are connected to another, %d lost their session",
 		partitions, len(d.bots), sessions, sockets, after.lost-before.lost)
 }
 
 func (d *demo) drain(ctx context.Context, n *demoNode) {
-	if len(d.running()) == 1 {
-		d.say("node %d is the last one: quit ends the demo", n.number)
-		return
-	}
-	before := d.picture(ctx, d.running())
-	owned, bots, start := n.server.View().Owned[n.addrs.Node], d.on(n), time.Now()
+	before := d.picture(d.running())
+	owned, bots, start := n.view().Owned[n.addrs.Node], d.on(n), time.Now()
 	d.say("draining node %d: %d partitions, %d of %d bots' sessions, %d bots' connections", n.number, owned, before.held(n.addrs.Node),
 		len(d.bots), bots)
 	n.cancel()
@@ -141,9 +125,8 @@ func (d *demo) drain(ctx context.Context, n *demoNode) {
 	}
 	d.tell(what, time.Since(start), true)
 	d.without(ctx, n, before, start)
-	_, ok := d.await(ctx, settleTimeout, d.botsBack)
-	d.tell("all bots were connected elsewhere", time.Since(start), ok)
-	d.outcome(ctx, before)
+	d.expect(ctx, start, "all bots were connected elsewhere", d.botsBack)
+	d.outcome(before)
 }
 
 func (d *demo) grow(ctx context.Context) {
@@ -151,7 +134,7 @@ func (d *demo) grow(ctx context.Context) {
 		d.say("20 nodes are enough for one process")
 		return
 	}
-	before, start := d.picture(ctx, d.running()), time.Now()
+	before, start := d.picture(d.running()), time.Now()
 	n, err := d.add(0)
 	if err != nil {
 		d.say("%v", err)
@@ -159,10 +142,9 @@ func (d *demo) grow(ctx context.Context) {
 	}
 	d.say("started node %d: players %s, console http://%s/", n.number, n.addrs.Players, n.addrs.Admin)
 	_, ok := d.await(ctx, settleTimeout, d.whole)
-	d.tell(fmt.Sprintf("node %d owned %d partitions, known to all,", n.number, n.server.View().Owned[n.addrs.Node]), time.Since(start), ok)
-	_, ok = d.await(ctx, settleTimeout, d.isCopied)
-	d.tell("every partition had a copy", time.Since(start), ok)
-	d.outcome(ctx, before)
+	d.tell(fmt.Sprintf("node %d owned %d partitions, known to all,", n.number, n.view().Owned[n.addrs.Node]), time.Since(start), ok)
+	d.expect(ctx, start, "every partition had a copy", d.isCopied)
+	d.outcome(before)
 }
 
 // split cuts all links between the groups and restores all links inside them.
@@ -173,7 +155,7 @@ func (d *demo) split(ctx context.Context, groups [][]int) {
 			of[n] = i
 		}
 	}
-	before, start := d.picture(ctx, d.running()), time.Now()
+	before, start := d.picture(d.running()), time.Now()
 	d.cut(func(a, b *demoNode) bool { return of[a.number] != of[b.number] })
 	sides := make([][]*demoNode, len(groups))
 	for _, n := range d.running() {
@@ -183,9 +165,8 @@ func (d *demo) split(ctx context.Context, groups [][]int) {
 	d.say("cut: %s", describeSides(sides))
 	d.sides = sides
 	for _, side := range sides {
-		_, ok := d.await(ctx, settleTimeout, func() bool { return apart(side, len(sides) > 1) })
-		d.tell(describeSides([][]*demoNode{side})+" had a table of its own", time.Since(start), ok)
-		d.describe(ctx, side, before)
+		d.expect(ctx, start, describeSides([][]*demoNode{side})+" had a table of its own", func() bool { return apart(side, len(sides) > 1) })
+		d.describe(side, before)
 	}
 }
 
@@ -194,7 +175,7 @@ func (d *demo) split(ctx context.Context, groups [][]int) {
 func apart(side []*demoNode, missing bool) bool {
 	var hash uint64
 	for i, n := range side {
-		v := n.server.View()
+		v := n.view()
 		if i > 0 && v.Hash != hash || v.Degraded != missing {
 			return false
 		}
@@ -209,8 +190,8 @@ func apart(side []*demoNode, missing bool) bool {
 }
 
 // describe prints what one side of a split serves.
-func (d *demo) describe(ctx context.Context, side []*demoNode, before picture) {
-	p, own, bots, here := d.picture(ctx, side), 0, 0, 0
+func (d *demo) describe(side []*demoNode, before picture) {
+	p, own, bots, here := d.picture(side), 0, 0, 0
 	for part, owner := range p.owner {
 		if owner != "" && owner == before.owner[part] {
 			own++
@@ -225,7 +206,7 @@ func (d *demo) describe(ctx context.Context, side []*demoNode, before picture) {
 		here += d.on(n)
 	}
 	state := ""
-	if side[0].server.View().Degraded {
+	if side[0].view().Degraded {
 		state = "; it says that it is degraded"
 	}
 	d.say("    serves %d of %d partitions: %d as before, %d taken over from copies; %d cannot be served here%s", p.served(), len(p.owner), own,
@@ -256,36 +237,33 @@ func describeSides(sides [][]*demoNode) string {
 
 // heal restores all links, and reports what becomes of the partitions that both sides served.
 func (d *demo) heal(ctx context.Context) {
-	before := d.picture(ctx, d.running())
+	before := d.picture(d.running())
 	var sides []picture
 	for _, side := range d.sides {
 		if side = slices.DeleteFunc(slices.Clone(side), func(n *demoNode) bool { return n.gone != "" }); len(side) > 0 {
-			sides = append(sides, d.picture(ctx, side))
+			sides = append(sides, d.picture(side))
 		}
 	}
 	d.sides = nil
 	start, twice := time.Now(), both(sides)
 	d.cut(func(a, b *demoNode) bool { return false })
 	d.say("healed all links: %d partitions were served by more than one side; what nodes without a majority did is dropped", twice)
-	_, ok := d.await(ctx, settleTimeout, d.whole)
-	d.tell("one table was in force on all, one owner for each partition", time.Since(start), ok)
-	_, ok = d.await(ctx, settleTimeout, func() bool { return d.isCopied() && d.nobodyAway() })
-	d.tell("every partition had a copy, no running node was missing", time.Since(start), ok)
+	d.expect(ctx, start, "one table was in force on all, one owner for each partition", d.whole)
+	d.expect(ctx, start, "every partition had a copy, no running node was missing", func() bool { return d.isCopied() && d.nobodyAway() })
 	d.sayMissing()
-	_, ok = d.await(ctx, settleTimeout, d.botsBack)
-	d.tell("all bots were connected", time.Since(start), ok)
-	d.outcome(ctx, before)
+	d.expect(ctx, start, "all bots were connected", d.botsBack)
+	d.outcome(before)
 }
 
 // nobodyAway reports whether the only missing nodes are those that have ended.
 func (d *demo) nobodyAway() bool {
-	missing := d.running()[0].server.View().Missing
+	missing := d.running()[0].view().Missing
 	return !slices.ContainsFunc(d.running(), func(n *demoNode) bool { return slices.Contains(missing, n.addrs.Node) })
 }
 
 // sayMissing names the nodes whose absence keeps the cluster degraded, and says what to do.
 func (d *demo) sayMissing() {
-	missing := d.running()[0].server.View().Missing
+	missing := d.running()[0].view().Missing
 	for _, n := range d.nodes {
 		if slices.Contains(missing, n.addrs.Node) {
 			d.say("  the cluster is degraded while node %d is missing; if it will not come back: forget %d", n.number, n.number)
@@ -301,17 +279,16 @@ func (d *demo) forget(ctx context.Context, n *demoNode) {
 	}
 	var err error
 	d.await(ctx, settleTimeout, func() bool { // gossip needs some seconds until it declares a node dead
-		err = d.running()[0].server.Forget(ctx, n.addrs.Node)
+		err = d.running()[0].server.Cluster().Forget(ctx, n.addrs.Node)
 		return err == nil || !errors.Is(err, cluster.ErrLive)
 	})
 	if err != nil {
 		d.say("%v", err)
 		return
 	}
-	_, ok := d.await(ctx, settleTimeout, func() bool {
-		return !slices.ContainsFunc(d.running(), func(r *demoNode) bool { return slices.Contains(r.server.View().Missing, n.addrs.Node) })
+	d.expect(ctx, start, fmt.Sprintf("nobody waited for node %d any more", n.number), func() bool {
+		return !slices.ContainsFunc(d.running(), func(r *demoNode) bool { return slices.Contains(r.view().Missing, n.addrs.Node) })
 	})
-	d.tell(fmt.Sprintf("nobody waited for node %d any more", n.number), time.Since(start), ok)
 	d.sayMissing()
 }
 
@@ -321,7 +298,7 @@ func (d *demo) cut(wanted func(a, b *demoNode) bool) {
 	for _, a := range nodes {
 		for _, b := range nodes {
 			if a != b {
-				a.server.Cut(b.addrs.Node, wanted(a, b))
+				a.server.Cluster().Cut(b.addrs.Node, wanted(a, b))
 			}
 		}
 	}

@@ -3,7 +3,6 @@ package stock
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -88,7 +87,7 @@ results and winners as they come. It also reads the formats of "gamed show start
 	timeout := cmd.Flags().Duration("wait-timeout", 0, "give up waiting for players after this (0: never)")
 	cmd.RunE = cli.Action(func(cmd *cobra.Command, args []string) error {
 		opt, err := l.Options()
-		if err = errors.Join(o.Check(), err); err != nil {
+		if err != nil {
 			return err
 		}
 		topic := args[0]

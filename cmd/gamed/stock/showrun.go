@@ -49,9 +49,8 @@ func (h *host) run(ctx context.Context) error {
 	if _, err := c.Call(ctx, h.topic, "start", nil); err != nil {
 		return fmt.Errorf("start %s: %w", h.topic, err)
 	}
-	over, err := h.join(ctx, c)
-	if err != nil || over {
-		return errors.Join(err, missed(over))
+	if err := h.join(ctx, c); err != nil {
+		return err
 	}
 	patience, silent := time.NewTimer(longest(h.show)), false
 	defer patience.Stop()
@@ -61,8 +60,8 @@ func (h *host) run(ctx context.Context) error {
 			patience.Reset(longest(h.show))
 			silent = false
 			if n.event == "" {
-				if over, err := h.join(ctx, c); err != nil || over {
-					return errors.Join(err, missed(over))
+				if err := h.join(ctx, c); err != nil {
+					return err
 				}
 				continue
 			}
@@ -76,8 +75,8 @@ func (h *host) run(ctx context.Context) error {
 			}
 			silent = true
 			patience.Reset(longest(h.show))
-			if over, err := h.join(ctx, c); err != nil || over {
-				return errors.Join(err, missed(over))
+			if err := h.join(ctx, c); err != nil {
+				return err
 			}
 		case <-c.Done():
 			return fmt.Errorf("the server ended the host's session: %w", c.Err())
@@ -98,13 +97,6 @@ func (h *host) happened(n news) {
 		h.asked = q
 	}
 	h.tell(n.event, n.payload)
-}
-
-func missed(over bool) error {
-	if over {
-		return errors.New("the show went on to its end while the host was away; see the bank for the prizes")
-	}
-	return nil
 }
 
 // dial logs in. pushes gets the events of the show, and an empty news for each new session after the first.
@@ -158,8 +150,6 @@ func (h *host) lobby(ctx context.Context) error {
 		defer cancel()
 	}
 	told := int64(-1)
-	tick := time.NewTicker(300 * time.Millisecond)
-	defer tick.Stop()
 	for h.wait > 0 {
 		p, err := c.Join(ctx, h.topic)
 		if err != nil {
@@ -177,9 +167,7 @@ func (h *host) lobby(ctx context.Context) error {
 		if players >= int64(h.wait) {
 			return nil
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !cli.Pause(ctx, 300*time.Millisecond) {
 			return fmt.Errorf("wait for players: %w", context.Cause(ctx))
 		}
 	}
@@ -187,16 +175,19 @@ func (h *host) lobby(ctx context.Context) error {
 }
 
 // join enters the room and reports the question that is open now, if there is one.
-func (h *host) join(ctx context.Context, c *client.Client) (over bool, err error) {
+func (h *host) join(ctx context.Context, c *client.Client) error {
 	p, err := c.Join(ctx, h.topic)
 	if err != nil {
-		return false, fmt.Errorf("join %s: %w", h.topic, err)
+		return fmt.Errorf("join %s: %w", h.topic, err)
 	}
 	f := p.Fields()
 	if f.Has("question") {
 		h.happened(news{"question", f.Raw("question")})
 	}
-	return f.Text("phase") == "over", f.Err()
+	if f.Text("phase") == "over" {
+		return errors.New("the show went on to its end while the host was away; see the bank for the prizes")
+	}
+	return f.Err()
 }
 
 // longest returns the longest time without any event in a running show. If a node fails, it can be some seconds more.

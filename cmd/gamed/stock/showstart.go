@@ -23,6 +23,7 @@ import (
 	"gamed/internal/auth"
 	"gamed/internal/cli"
 	"gamed/internal/cluster"
+	"gamed/internal/node"
 	"gamed/protocol"
 )
 
@@ -207,7 +208,7 @@ func (v *venue) makeKey() error {
 	return auth.WriteKeys(v.keyFile(), []*auth.Key{key})
 }
 
-func (v *venue) openHere(ctx context.Context, out io.Writer, show trivia.Show, addrs cli.Addrs, site string) error {
+func (v *venue) openHere(ctx context.Context, out io.Writer, show trivia.Show, addrs node.Addrs, site string) error {
 	host, port, _ := net.SplitHostPort(addrs.Players)
 	if net.ParseIP(host).IsUnspecified() {
 		host = cluster.Outward(nil, true).String()

@@ -9,19 +9,13 @@ import (
 
 	"github.com/prometheus/common/expfmt"
 
-	"gamed/internal/admin"
 	"gamed/internal/config"
 )
 
 // Debug implements admin.Source.
-func (s *Service) Debug(ctx context.Context, node string) (map[string][]byte, error) {
-	for _, m := range s.cluster.Members() {
-		if m.Node.Name == node && m.State != "dead" {
-			var out map[string][]byte
-			return out, s.peers.ask(ctx, m.Node, "debug", "", &out)
-		}
-	}
-	return nil, fmt.Errorf("%w: no live node is called %q", admin.ErrNotFound, node)
+func (s *Service) Debug(ctx context.Context, node string) (files map[string][]byte, err error) {
+	err = s.askNamed(ctx, node, "debug", &files)
+	return files, err
 }
 
 // debug collects what a bug report needs to know of this node, by file name. Only the settings hide their secrets; the other files

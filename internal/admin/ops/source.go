@@ -51,6 +51,23 @@ type asked struct {
 	err error
 }
 
+// askEach asks the nodes at the same time, and returns their answers in the same order. failed makes the answer of one that gave none.
+func askEach[T any](ctx context.Context, s *Service, nodes []shard.NodeID, what, arg string, failed func(node string, err error) T) []T {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	out := make([]T, len(nodes))
+	var wg sync.WaitGroup
+	for i, node := range nodes {
+		wg.Go(func() {
+			if err := s.peers.ask(ctx, node, what, arg, &out[i]); err != nil {
+				out[i] = failed(node.Name, err)
+			}
+		})
+	}
+	wg.Wait()
+	return out
+}
+
 // askAll asks all nodes that are not dead for their numbers, at the same time.
 func (s *Service) askAll(ctx context.Context, members []cluster.Member, detail string) []asked {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
@@ -142,19 +159,10 @@ func (s *Service) Players(ctx context.Context, cursor string, limit int) (admin.
 	if cursor != "" && !protocol.ValidPlayer(cursor) {
 		return admin.PlayersPage{}, fmt.Errorf("%w: cursor", admin.ErrInvalid)
 	}
-	nodes := s.router.Table().Nodes
-	pages := make([]admin.PlayersPage, len(nodes))
-	var wg sync.WaitGroup
-	for i, n := range nodes {
-		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-			defer cancel()
-			if err := s.peers.ask(ctx, n, "players", strconv.Itoa(limit)+" "+cursor, &pages[i]); err != nil {
-				pages[i].Errors = []string{n.Name + ": " + err.Error()}
-			}
-		})
-	}
-	wg.Wait()
+	arg := strconv.Itoa(limit) + " " + cursor
+	pages := askEach(ctx, s, s.router.Table().Nodes, "players", arg, func(node string, err error) admin.PlayersPage {
+		return admin.PlayersPage{Errors: []string{node + ": " + err.Error()}}
+	})
 	out := admin.PlayersPage{Players: []admin.PlayerRow{}}
 	for _, p := range pages {
 		out.Players = append(out.Players, p.Players...)
@@ -169,12 +177,9 @@ func (s *Service) Players(ctx context.Context, cursor string, limit int) (admin.
 }
 
 // Player implements admin.Source.
-func (s *Service) Player(ctx context.Context, id string) (admin.Player, error) {
-	var out admin.Player
-	if err := s.onOwner(ctx, envelope.PlayerPrefix+id, "player", id, &out); err != nil {
-		return admin.Player{}, err
-	}
-	return out, nil
+func (s *Service) Player(ctx context.Context, id string) (out admin.Player, err error) {
+	err = s.onOwner(ctx, envelope.PlayerPrefix+id, "player", id, &out)
+	return out, err
 }
 
 // Kick implements admin.Source.
@@ -192,12 +197,16 @@ func (s *Service) CloseRoom(ctx context.Context, topic string) error {
 
 // Drain implements admin.Source.
 func (s *Service) Drain(ctx context.Context, node string) error {
-	for _, m := range s.cluster.Members() {
-		if m.Node.Name == node && m.State != "dead" {
-			return s.peers.ask(ctx, m.Node, "drain", "", nil)
-		}
+	return s.askNamed(ctx, node, "drain", nil)
+}
+
+// askNamed sends a question to the live node of this name.
+func (s *Service) askNamed(ctx context.Context, node, what string, out any) error {
+	nodes, err := s.living(node)
+	if err != nil {
+		return err
 	}
-	return fmt.Errorf("%w: no live node is called %q", admin.ErrNotFound, node)
+	return s.peers.ask(ctx, nodes[0], what, "", out)
 }
 
 // onOwner sends a question to the node that owns key. While the answer is "unavailable", it asks again until ctx ends, because the

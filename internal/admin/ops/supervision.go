@@ -7,11 +7,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"gamed/internal/admin"
-	"gamed/internal/cluster"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 )
@@ -93,52 +91,38 @@ func (s *Service) deadLetters(arg string) (admin.DeadLettersPage, error) {
 	return page, nil
 }
 
-// living returns the members that can be asked.
-func (s *Service) living() []cluster.Member {
-	return slices.DeleteFunc(slices.Clone(s.cluster.Members()), func(m cluster.Member) bool { return m.State == "dead" })
+// living returns the nodes that can be asked: those of this name, or all if it is "".
+func (s *Service) living(name string) (nodes []shard.NodeID, err error) {
+	for _, m := range s.cluster.Members() {
+		if m.State != "dead" && (name == "" || m.Node.Name == name) {
+			nodes = append(nodes, m.Node)
+		}
+	}
+	if len(nodes) == 0 {
+		return nil, fmt.Errorf("%w: no live node is called %q", admin.ErrNotFound, name)
+	}
+	return nodes, nil
 }
 
 // Supervision implements admin.Source.
-func (s *Service) Supervision(ctx context.Context) admin.Supervision {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	members := s.living()
-	out := admin.Supervision{Nodes: make([]admin.SupervisedNode, len(members))}
-	var wg sync.WaitGroup
-	for i, m := range members {
-		wg.Go(func() {
-			if err := s.peers.ask(ctx, m.Node, "supervision", "", &out.Nodes[i]); err != nil {
-				out.Nodes[i] = admin.SupervisedNode{Node: m.Node.Name, Workers: []admin.SupervisedWorker{}, Quarantined: []admin.QuarantinedEntity{},
-					Error: err.Error()}
-			}
-		})
-	}
-	wg.Wait()
+func (s *Service) Supervision(ctx context.Context) (out admin.Supervision) {
+	nodes, _ := s.living("") // this node is one of them
+	out.Nodes = askEach(ctx, s, nodes, "supervision", "", func(node string, err error) admin.SupervisedNode {
+		return admin.SupervisedNode{Node: node, Workers: []admin.SupervisedWorker{}, Quarantined: []admin.QuarantinedEntity{}, Error: err.Error()}
+	})
 	slices.SortFunc(out.Nodes, func(a, b admin.SupervisedNode) int { return strings.Compare(a.Node, b.Node) })
 	return out
 }
 
 // DeadLetters implements admin.Source.
 func (s *Service) DeadLetters(ctx context.Context, node string, limit int) (admin.DeadLettersPage, error) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	members := s.living()
-	if node != "" {
-		members = slices.DeleteFunc(members, func(m cluster.Member) bool { return m.Node.Name != node })
-		if len(members) == 0 {
-			return admin.DeadLettersPage{}, fmt.Errorf("%w: no live node is called %q", admin.ErrNotFound, node)
-		}
+	nodes, err := s.living(node)
+	if err != nil {
+		return admin.DeadLettersPage{}, err
 	}
-	pages := make([]admin.DeadLettersPage, len(members))
-	var wg sync.WaitGroup
-	for i, m := range members {
-		wg.Go(func() {
-			if err := s.peers.ask(ctx, m.Node, "deadletters", strconv.Itoa(limit), &pages[i]); err != nil {
-				pages[i].Errors = []string{m.Node.Name + ": " + err.Error()}
-			}
-		})
-	}
-	wg.Wait()
+	pages := askEach(ctx, s, nodes, "deadletters", strconv.Itoa(limit), func(node string, err error) admin.DeadLettersPage {
+		return admin.DeadLettersPage{Errors: []string{node + ": " + err.Error()}}
+	})
 	var out admin.DeadLettersPage
 	for _, p := range pages {
 		out.DeadLetters = append(out.DeadLetters, p.DeadLetters...)

@@ -14,7 +14,6 @@ import (
 // of them happens.
 type Context struct {
 	Frame
-	Roster      Roster // rooms: the members
 	out         Outcome
 	broadcasted uint64
 	Typed       any // belongs to package game, which keeps its own contexts here between messages
@@ -108,9 +107,6 @@ func (c *Context) Now() time.Time { return c.At }
 // time of the call.
 func (c *Context) Age() time.Duration { return c.Frame.Age }
 
-// Self is the address of the part that handles the message.
-func (c *Context) Self() Address { return c.Me }
-
 // Reply answers the message. v is a [Payload], a [*Map], or anything msgpack can encode (by reflection: not for hot paths).
 // Only the first answer counts.
 func (c *Context) Reply(v any) {
@@ -131,13 +127,8 @@ func (c *Context) Fail(code protocol.Code, format string, args ...any) {
 	if len(args) > 0 {
 		text = fmt.Sprintf(format, args...)
 	}
-	c.FailRetry(code, -1, text)
-}
-
-// FailRetry is Fail with a hint when the client should try again. With a negative retry the handler gives no hint.
-func (c *Context) FailRetry(code protocol.Code, retry time.Duration, text string) {
 	if a := c.unanswered(); a != nil {
-		*a = Answer{Set: true, Code: code, Text: text, Retry: retry}
+		*a = Failed(code, -1, text)
 	}
 }
 
@@ -203,7 +194,7 @@ func (c *Context) Durable() { c.out.Changed, c.out.Durable = true, true }
 // Begin resets the context for one message and returns its frame, which the runtime fills in.
 func (c *Context) Begin() *Frame {
 	c.Again()
-	c.Frame, c.Roster = Frame{}, (*members)(c)
+	c.Frame = Frame{}
 	return &c.Frame
 }
 

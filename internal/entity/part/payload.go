@@ -242,13 +242,6 @@ func (m *Map) Int(k string, v int64) *Map {
 	return m
 }
 
-// Float adds a number.
-func (m *Map) Float(k string, v float64) *Map {
-	m.key(k)
-	m.encoded = protocol.AppendFloat(m.encoded, v)
-	return m
-}
-
 // Text adds a str.
 func (m *Map) Text(k, v string) *Map {
 	m.key(k)
@@ -260,26 +253,6 @@ func (m *Map) Text(k, v string) *Map {
 func (m *Map) Bool(k string, v bool) *Map {
 	m.key(k)
 	m.encoded = protocol.AppendBool(m.encoded, v)
-	return m
-}
-
-// Texts adds a list of str.
-func (m *Map) Texts(k string, v []string) *Map {
-	m.key(k)
-	m.encoded = protocol.AppendArray(m.encoded, len(v))
-	for _, s := range v {
-		m.encoded = protocol.AppendStr(m.encoded, s)
-	}
-	return m
-}
-
-// Ints adds a list of whole numbers.
-func (m *Map) Ints(k string, v []int64) *Map {
-	m.key(k)
-	m.encoded = protocol.AppendArray(m.encoded, len(v))
-	for _, n := range v {
-		m.encoded = protocol.AppendInt(m.encoded, n)
-	}
 	return m
 }
 
@@ -325,15 +298,7 @@ func (p Payload) With(key string, value Payload) Payload {
 // EmptyMap is the payload {}.
 var EmptyMap = Payload{0x80}
 
-// Encode makes a payload for a client. A struct becomes a map with the names of its fields in snake case: RetryMS becomes retry_ms. Encode
-// panics on values that cannot be encoded, such as a channel or a function. That is a bug in the game, and the message that is being
-// handled fails.
-func Encode(v any) Payload { return encode(v, codec.Message) }
-
 func encode(v any, use codec.Use) Payload {
-	if v == nil {
-		return protocol.AppendNil(nil)
-	}
 	c, err := codec.For(reflect.TypeOf(v), use)
 	if err != nil {
 		panic(fmt.Sprintf("game: encode %T: %v", v, err))
@@ -341,7 +306,9 @@ func encode(v any, use codec.Use) Payload {
 	return codec.AppendAny(c, make([]byte, 0, 64), reflect.ValueOf(v))
 }
 
-// PayloadOf is Encode, but takes a Payload or a *Map as it is, and makes an empty map of nil.
+// PayloadOf makes a payload for a client. It takes a Payload or a *Map as it is, and makes an empty map of nil. A struct becomes a map
+// with the names of its fields in snake case. PayloadOf panics on values that cannot be encoded, such as a channel or a function. That
+// is a bug in the game, and the message that is being handled fails.
 func PayloadOf(v any) Payload { return payloadOf(v, codec.Message) }
 
 // OwnPayloadOf is PayloadOf for another part, which also gets the fields that are hidden from clients.

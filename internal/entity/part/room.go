@@ -5,15 +5,6 @@ import (
 	"time"
 )
 
-// members is Context.Roster. Its Join and Remove go through the context, because a member also needs the effect that attaches its socket.
-type members Context
-
-func (m *members) Len() int                        { return m.Frame.Roster.Len() }
-func (m *members) Has(player string) bool          { return m.Frame.Roster.Has(player) }
-func (m *members) Each(f func(player string) bool) { m.Frame.Roster.Each(f) }
-func (m *members) Join() bool                      { return (*Context)(m).Join() }
-func (m *members) Remove(player string) bool       { return (*Context)(m).Leave(player) }
-
 // Groups knows the group of each member of a room.
 type Groups interface {
 	Group(player string) string
@@ -25,7 +16,7 @@ type Groups interface {
 // Join (room part) makes the sender a member. Its client gets all pushes of the room's stream from now on. Join returns false when the
 // sender was a member already.
 func (c *Context) Join() bool {
-	if !c.Frame.Roster.Join() {
+	if !c.Roster.Join() {
 		return false
 	}
 	c.add(Effect{Kind: EffectJoined, Name: c.Message.From.Player})
@@ -34,7 +25,7 @@ func (c *Context) Join() bool {
 
 // Leave (room part) ends a player's membership. It returns false when the player was not a member.
 func (c *Context) Leave(player string) bool {
-	if !c.Frame.Roster.Remove(player) {
+	if !c.Roster.Remove(player) {
 		return false
 	}
 	c.add(Effect{Kind: EffectLeft, Name: player})
@@ -99,19 +90,6 @@ func (c *Context) announce(player, event string, v any, options []Option) {
 	c.add(e)
 }
 
-// Announce (room part) is short for Broadcast with Except.
-func (c *Context) Announce(event string, v any, except string) { c.Broadcast(event, v, Except(except)) }
-
-// AnnounceLatest is short for Broadcast with Latest and Except.
-func (c *Context) AnnounceLatest(key, event string, v any, except string) {
-	c.Broadcast(event, v, Latest(key), Except(except))
-}
-
-// AnnounceDroppable is short for Broadcast with Droppable and Except.
-func (c *Context) AnnounceDroppable(event string, v any, except string) {
-	c.Broadcast(event, v, Droppable(), Except(except))
-}
-
 // SetGroup (room part) puts a member into a group, for example a team. A member is in one group at most; "" is none. For a player who is
 // not a member it does nothing.
 func (c *Context) SetGroup(player, group string) {
@@ -126,7 +104,7 @@ func (c *Context) Group(player string) string { return c.groups().Group(player) 
 // GroupLen (room part) is the number of members in a group.
 func (c *Context) GroupLen(group string) int { return c.groups().GroupLen(group) }
 
-func (c *Context) groups() Groups { return c.Frame.Roster.(Groups) }
+func (c *Context) groups() Groups { return c.Roster.(Groups) }
 
 // MinTick is the shortest time between two ticks.
 const MinTick = 5 * time.Millisecond

@@ -1,4 +1,5 @@
-package client
+// Package wsclient is the client's side of a WebSocket, for package client and the load tool.
+package wsclient
 
 import (
 	"bytes"
@@ -25,9 +26,12 @@ type webSocket struct {
 	ready   bytes.Buffer
 }
 
-// upgrade makes a WebSocket of conn. After an error conn is closed.
-func upgrade(ctx context.Context, conn net.Conn, u *url.URL) (net.Conn, error) {
-	defer closeOn(ctx, conn)()
+// readSize is the least room for one read from the socket, in bytes.
+const readSize = 2 << 10
+
+// Upgrade makes a WebSocket of conn. After an error conn is closed.
+func Upgrade(ctx context.Context, conn net.Conn, u *url.URL) (net.Conn, error) {
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	early, _, err := ws.Dialer{}.Upgrade(conn, u)
 	if err != nil {
 		conn.Close()
@@ -40,11 +44,14 @@ func upgrade(ctx context.Context, conn net.Conn, u *url.URL) (net.Conn, error) {
 	return w, nil
 }
 
-// Write sends whole frames, each as one message.
+// Write sends whole frames, each as one message. It drops a frame that is cut off.
 func (w *webSocket) Write(frames []byte) (int, error) {
 	var out bytes.Buffer
-	for rest := frames; len(rest) > 0; {
+	for rest := frames; len(rest) >= protocol.LengthSize; {
 		end := protocol.LengthSize + int(binary.BigEndian.Uint32(rest))
+		if end > len(rest) {
+			break
+		}
 		_ = ws.WriteFrame(&out, ws.MaskFrame(ws.NewBinaryFrame(rest[protocol.LengthSize:end]))) // a bytes.Buffer does not fail
 		rest = rest[end:]
 	}
@@ -63,7 +70,7 @@ func (w *webSocket) Read(b []byte) (int, error) {
 		if hasFrame {
 			continue
 		}
-		w.input = slices.Grow(w.input, firstBuf)
+		w.input = slices.Grow(w.input, readSize)
 		n, err := w.Conn.Read(w.input[len(w.input):cap(w.input)])
 		if w.input = w.input[:len(w.input)+n]; n == 0 {
 			return 0, err
