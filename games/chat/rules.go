@@ -66,8 +66,7 @@ func (r *room) mute(c *game.RoomContext, in muting) (game.None, error) {
 	return game.None{}, nil
 }
 
-// silenced is the board of those who must not write, because of mute or slow mode. A score is the end of that, in Unix milliseconds. Entries
-// outlive a membership, or a player would only have to join again.
+// silenced has the end of each mute and of each wait in slow mode, in Unix milliseconds. To leave and join again does not end them.
 func silenced(c *game.RoomContext) game.Board { return c.Board("silenced") }
 
 // silence also deletes up to two entries that are over, so that the board does not grow with everybody who has ever written.
