@@ -13,8 +13,8 @@ import (
 	"gamed/protocol"
 )
 
-// This file has the export. Each player part writes its own row of CSV and delivers it to one of the run's ledgers: at the end, and when the
-// player leaves. So no room gets a message from every player. The host reads the ledgers through the show's room, a page at a time.
+// This file has the export. Each player part writes its own row of CSV and delivers it to one of the run's ledgers: at the end, and when
+// the player leaves. So no room gets a message from every player. The host reads the ledgers through the show's room, a page at a time.
 
 const (
 	ledgers      = 32

@@ -95,7 +95,8 @@ func TestPointsRanksAndExport(t *testing.T) {
 	h.Crash(part0("bob"))
 	h.Crash(room0)
 	h.result()
-	h.has(h.Player("cat").OK(friday, "best", nil), `{"rank":1,"player":"bob"`, `{"rank":2,"player":"ann","nick":"अनुष्का शर्मा","points":1000}`,
+	h.has(h.Player("cat").OK(friday, "best", nil), `{"rank":1,"player":"bob"`,
+		`{"rank":2,"player":"ann","nick":"अनुष्का शर्मा","points":1000}`,
 		`{"rank":2,"player":"late"`)
 	h.host.Refused(protocol.CodeConflict, friday, "export", nil)
 	h.pause()

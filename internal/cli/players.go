@@ -121,7 +121,8 @@ func newState(e *Env) *cobra.Command {
 }
 
 func newClose(e *Env) *cobra.Command {
-	return change(e, "close TOPIC", "Close a room", "Ends a room such as chat:lobby: its members leave it. Its state and timers stay, so a show runs on: abort it on the host's page.",
+	return change(e, "close TOPIC", "Close a room",
+		"Ends a room such as chat:lobby: its members leave it. Its state and timers stay: end a show on the host's page.",
 		(*admin.Client).CloseRoom)
 }
 

@@ -47,7 +47,10 @@ func TestFiveExpected(t *testing.T) {
 	}
 	testkit.Await(t, "four members", func() bool { return len(first.Members()) == 4 })
 	for _, n := range nodes {
-		testkit.Await(t, "a node that has begun", func() bool { _, why := n.Ready(); return len(why) == 1 && strings.HasPrefix(why[0], "forming") })
+		testkit.Await(t, "a node that has begun", func() bool {
+			_, why := n.Ready()
+			return len(why) == 1 && strings.HasPrefix(why[0], "forming")
+		})
 		if n.Table().Term != 0 {
 			t.Errorf("%s: term %d before five nodes are there", n.Self().Name, n.Table().Term)
 		}

@@ -15,7 +15,7 @@ import (
 )
 
 // TestReadmeCommands runs the blocks of README.md that are marked "sh run", each in one bash. They run in the tree, whose packages are
-// in the build cache, and "../" becomes a temporary folder. Only .ci/run runs the block "sh ci". Of all blocks, the make targets must exist.
+// in the build cache, and "../" becomes a temporary folder. Only .ci/run runs the block "sh ci". All make targets must exist.
 const blockLimit = 8 * time.Minute // a quiet machine takes half a minute
 
 // shared is put before each block. Without it, go test would vet all dependencies of the new module again.

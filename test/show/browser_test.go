@@ -72,9 +72,15 @@ func (d *device) text(expression string) string {
 	return text
 }
 
-func (d *device) press(selector string) { d.t.Helper(); d.do(chromedp.Click(selector, chromedp.NodeVisible)) }
+func (d *device) press(selector string) {
+	d.t.Helper()
+	d.do(chromedp.Click(selector, chromedp.NodeVisible))
+}
 
-func (d *device) choose(n int) { d.t.Helper(); d.press(fmt.Sprintf("#choices button:nth-child(%d)", n)) }
+func (d *device) choose(n int) {
+	d.t.Helper()
+	d.press(fmt.Sprintf("#choices button:nth-child(%d)", n))
+}
 
 // shows waits until the page has all these texts.
 func (d *device) shows(texts ...string) {
@@ -123,8 +129,10 @@ func secured(t *testing.T, dir string) *cluster.Nodes {
 var questions = "Question,Answer 1,Answer 2,Answer 3,Answer 4,Time limit,Correct answer,Explanation,Picture\n" +
 	"Which planet has the shortest day?,Mercury,Earth,Jupiter,Neptune,120,3,Jupiter turns once in less than ten hours.,\n" +
 	"Which of these four statements about the long journey of the Arctic tern between its two summers is the one that's true?," +
-	"It flies from the Arctic to the Antarctic and back again in every year,It stays in Greenland and Iceland through the whole of the dark winter," +
-	"It crosses the Sahara only by night and rests near the oases in the daytime,It rides on ships for the greater part of the way along the coast of Africa," +
+	"It flies from the Arctic to the Antarctic and back again in every year," +
+	"It stays in Greenland and Iceland through the whole of the dark winter," +
+	"It crosses the Sahara only by night and rests near the oases in the daytime," +
+	"It rides on ships for the greater part of the way along the coast of Africa," +
 	"120,2,,\n" +
 	"Do you like this sun?,Yes,No,,,120,poll,,\"data:image/svg+xml,<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 4 2'>" +
 	"<rect width='4' height='2' fill='skyblue'/><circle cx='2' cy='1' r='.6' fill='gold'/></svg>\"\n"
@@ -140,7 +148,7 @@ func TestAShowInBrowsers(t *testing.T) {
 	out := gamed(t, dir, "show", "start", "questions.csv", "--title", "Friday quiz", "--prize", "100",
 		"--addr", addr("a"), "--tls-ca", "ca.pem", "--token-file", "host.token")
 	link := func(label, node string) string {
-		return strings.Replace(regexp.MustCompile(label+` +(\S+)`).FindStringSubmatch(out)[1], addr("a"), addr(node), 1)
+		return strings.Replace(regexp.MustCompile(label + ` +(\S+)`).FindStringSubmatch(out)[1], addr("a"), addr(node), 1)
 	}
 	browser := startBrowser(t)
 	host, screen := visit(browser, t, "host", link("Host", "a"), 390, 664), visit(browser, t, "screen", link("Big screen", "c"), 1920, 1080)

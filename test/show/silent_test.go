@@ -88,7 +88,8 @@ func TestAShowBesideSilentMachines(t *testing.T) {
 	}
 	host, all := dial(t, gateway, "host"), int64(len(fans))
 	question := trivia.Question{Text: "?", Choices: []string{"yes", "no"}, Seconds: 120}
-	host.call("open", trivia.Show{Questions: []trivia.Question{question, question}, Prize: 1000 * all, Rules: trivia.Rules{IsManual: true}}.Payload(), nil)
+	host.call("open", trivia.Show{Questions: []trivia.Question{question, question}, Prize: 1000 * all,
+		Rules: trivia.Rules{IsManual: true}}.Payload(), nil)
 	answerAll := func(q int) {
 		for _, fan := range fans {
 			fan.call("answer", map[string]int{"q": q, "choice": 0}, nil)

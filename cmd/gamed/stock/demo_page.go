@@ -11,7 +11,7 @@ import (
 	"gamed/internal/node"
 )
 
-// servePage serves the pages of the games on a free port of this machine until ctx ends, and returns its address. It has a server of its own,
+// servePage serves the pages of the games on a free port of this machine until ctx ends, and returns its address. It has its own server,
 // because visitors kill the nodes.
 func (d *demo) servePage(ctx context.Context) (url string, err error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")

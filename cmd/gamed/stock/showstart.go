@@ -178,7 +178,8 @@ func (v *venue) serve(ctx context.Context, e *cli.Env, show trivia.Show, listen,
 	if err != nil {
 		return cli.Usage(err)
 	}
-	node, err := cli.StartNode(cli.NodeOptions{Config: settings, Program: program, Log: cli.NewLogger(e.Stderr, "text", cli.LogLevel("error"))})
+	log := cli.NewLogger(e.Stderr, "text", cli.LogLevel("error"))
+	node, err := cli.StartNode(cli.NodeOptions{Config: settings, Program: program, Log: log})
 	if err != nil {
 		return err
 	}

@@ -92,7 +92,8 @@ func TestShowStart(t *testing.T) {
 	host("approve", nil)
 	awaitPhase("over")
 	tm, row := newTerminal(), regexp.MustCompile(`\nguest-\w+,李,winner,\d+,10,A,1,`)
-	if code := tm.run("show", "export", "--addr", second.addr, "--data-dir", "gamed-show"); code != exitOK || !row.MatchString(tm.out.String()) {
+	code := tm.run("show", "export", "--addr", second.addr, "--data-dir", "gamed-show")
+	if code != exitOK || !row.MatchString(tm.out.String()) {
 		t.Errorf("export: %d: %s%s", code, tm.out.String(), tm.err.String())
 	}
 	guest.Close()

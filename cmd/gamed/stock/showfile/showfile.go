@@ -52,7 +52,7 @@ func Read(path string, stdin io.Reader) (trivia.Show, error) {
 
 var (
 	aikenMark = regexp.MustCompile(`(?m)^\s*ANSWER:`)
-	giftMark  = regexp.MustCompile(`\{\s*([=~#]|[TF](RUE|ALSE)?\s*[#}])`)
+	giftMark  = regexp.MustCompile(`\{\s*([=~#]|(T|F|TRUE|FALSE)\s*[#}])`)
 )
 
 // Parse is Read for the content of a file. ext, such as ".csv", may be empty.

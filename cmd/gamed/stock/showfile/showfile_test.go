@@ -15,7 +15,8 @@ import (
 func summary(s trivia.Show) string {
 	var lines []string
 	for _, q := range s.Questions {
-		lines = append(lines, strings.TrimSpace(fmt.Sprintf("%s %q %v %v %s%s", q.Text, q.Choices, q.Right(), q.Seconds, q.Picture, q.Explanation)))
+		line := fmt.Sprintf("%s %q %v %v %s%s", q.Text, q.Choices, q.Right(), q.Seconds, q.Picture, q.Explanation)
+		lines = append(lines, strings.TrimSpace(line))
 	}
 	return strings.Join(lines, "\n")
 }
@@ -26,17 +27,19 @@ const (
 )
 
 var formats = map[string]string{
-	`{"questions":[` + good + `],"prize":7,"pause":0,"kind":"points"}`:                                 `x? ["a" "b"] [1] 2.5`,
-	`[{"text":"x?","choices":["a","b"],"answers":[0,1]},{"text":"y","choices":["a","b"],"poll":true}]`: "x? [\"a\" \"b\"] [0 1] 10\ny [\"a\" \"b\"] [] 10",
+	`{"questions":[` + good + `],"prize":7,"pause":0,"kind":"points"}`: `x? ["a" "b"] [1] 2.5`,
+	`[{"text":"x?","choices":["a","b"],"answers":[0,1]}]`:              `x? ["a" "b"] [0 1] 10`,
+	`[{"text":"y","choices":["a","b"],"poll":true}]`:                   `y ["a" "b"] [] 10`,
 
-	"\ufeff" + header + "\"One, \"\"two\"\"?\",a,,c,d,5,\"1,4\"\r\n,,,\nLike it?,yes,no,,,,Poll\n": `One, "two"? ["a" "c" "d"] [0 2] 5` + "\n" +
-		`Like it? ["yes" "no"] [] 20`,
+	"\ufeff" + header + "\"One, \"\"two\"\"?\",a,,c,d,5,\"1,4\"\r\n,,,\nLike it?,yes,no,,,,Poll\n": `One, "two"? ["a" "c" "d"] [0 2] 5` +
+		"\n" + `Like it? ["yes" "no"] [] 20`,
 	"Question;Answer 1;Answer 2;Correct;Picture;Explanation\nपानी?;1,5;2;b;x.png;so\n": `पानी? ["1,5" "2"] [1] 20 x.pngso`,
 
 	`{"response_code":0,"results":[{"type":"boolean","category":"x","question":"It&#039;s &quot;so&quot;?","correct_answer":"False",
 	"incorrect_answers":["True"]}]}`: `It's "so"? ["True" "False"] [1] 20`,
 
-	"A. Lincoln was?\nA. tall\nB) short\nANSWER: A\n\r\nNext?\nA. x\nB. y\nANSWER: B": "A. Lincoln was? [\"tall\" \"short\"] [0] 20\nNext? [\"x\" \"y\"] [1] 20",
+	"A. Lincoln was?\nA. tall\nB) short\nANSWER: A\n\r\nNext?\nA. x\nB. y\nANSWER: B": `A. Lincoln was? ["tall" "short"] [0] 20` +
+		"\nNext? [\"x\" \"y\"] [1] 20",
 
 	"// note\n$CATEGORY: a\n\n::Q1:: 1\\=1? {T}\n\n::Q2::[html]<p>Even &amp; small?</p>{\n~%50%2 #yes\n~%-100%3\n~%50%4\n####both}\n\n" +
 		"The sun {~sets =rises} in the east.": "1=1? [\"True\" \"False\"] [0] 20\nEven & small? [\"2\" \"3\" \"4\"] [0 2] 20 both\n" +
@@ -54,9 +57,10 @@ func TestFormats(t *testing.T) {
 func TestKahootsTemplate(t *testing.T) {
 	f := excelize.NewFile()
 	for row, cells := range map[int][]any{
-		2:  {"", "Quiz template"},
-		3:  {"", "Questions have a limit of 120 characters"},
-		8:  {"", "Question - max 120 characters", "Answer 1 - max 75 characters", "Answer 2", "Answer 3", "Answer 4", "Time limit (sec)", "Correct answer(s)"},
+		2: {"", "Quiz template"},
+		3: {"", "Questions have a limit of 120 characters"},
+		8: {"", "Question - max 120 characters", "Answer 1 - max 75 characters", "Answer 2", "Answer 3", "Answer 4",
+			"Time limit (sec)", "Correct answer(s)"},
 		9:  {1, "Seven times six?", 42, 48, nil, nil, 30, 1},
 		10: {2},
 	} {
