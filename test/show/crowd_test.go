@@ -46,14 +46,15 @@ func TestACrowd(t *testing.T) {
 	long(t)
 	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: 4,
 		Args: []string{"--connections-per-address=off", "--new-connections-per-address=off", "--heartbeat=60s"}})
-	host := dial(t, nodes.Addrs()[0], "host")
+	host := dial(t, nodes.Process("a").Players, "host")
 	question := trivia.Question{Text: "Which is it?", Choices: []string{"this", "that", "both", "neither"}, Seconds: crowdSeconds}
 	host.call("open", trivia.Show{Questions: slices.Repeat([]trivia.Question{question}, crowdQuestions), Prize: 1e6,
 		Rules: trivia.Rules{Kind: trivia.Points, Places: 3, IsManual: true, HasPages: true, HasExport: true}}.Payload(), nil)
 	var blocks []*bufio.Scanner
-	for i, addr := range nodes.Addrs() {
+	for i, node := range nodes.Names() {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestABlockOfTheCrowd$", fmt.Sprint("-players=", *crowdSize/4))
-		cmd.Env, cmd.Stderr = append(os.Environ(), fmt.Sprint("GAMED_BLOCK=", i, " ", addr)), os.Stderr
+		cmd.Stderr = os.Stderr
+		cmd.Env = append(os.Environ(), fmt.Sprint("GAMED_BLOCK=", i, " ", nodes.Process(node).Players))
 		out, err := cmd.StdoutPipe()
 		testkit.Must(t, err)
 		testkit.Must(t, cmd.Start())
@@ -62,6 +63,7 @@ func TestACrowd(t *testing.T) {
 	}
 	for _, b := range blocks {
 		if b.Scan(); b.Text() != "joined" {
+			b.Scan() // the first line only names the test that has failed
 			t.Fatalf("a block of players says: %s", b.Text())
 		}
 	}
@@ -88,7 +90,7 @@ func TestACrowd(t *testing.T) {
 		}
 	}
 	begun = time.Now()
-	file := gamed(t, "", "show", "export", "--addr", nodes.Addrs()[1], "--as", "producer")
+	file := gamed(t, "", "show", "export", "--addr", nodes.Process("b").Players, "--as", "producer")
 	if t.Logf("the export of %d bytes took %v", len(file), time.Since(begun)); time.Since(begun) > 10*time.Second {
 		t.Error("the export may take 10 s")
 	}
