@@ -29,8 +29,8 @@ const (
 
 // rules are what a host sets. The zero value is a room without a host.
 type rules struct {
-	Lines       int      `msgpack:",optional" limit:"0.."` // in a second
-	Bytes       int      `msgpack:",optional" limit:"0.."` // of text, in a second
+	Lines       int      `msgpack:",optional" limit:"0.."` // in a window
+	Bytes       int      `msgpack:",optional" limit:"0.."` // of text, in a window
 	SlowSeconds int      `msgpack:",optional" limit:"0..3600"`
 	Words       []string `msgpack:",optional" limit:"..200"`
 	Reactions   bool     `msgpack:",optional"`
@@ -117,6 +117,9 @@ func (r *room) budget(members int) (lines, bytes int) {
 	return lines, bytes
 }
 
+// windowMS is how long a budget lasts. Each window costs a write to every socket, so a crowd gets longer ones.
+func windowMS(members int) int64 { return int64(min(max(members/8, 1000), 5000)) }
+
 // spend reports whether a line fits into the budget, and counts it if so. The sample is the first lines of each window. So they reach a
 // socket in one or two writes, and a dropped line changes nothing that the copy must get.
 func (r *room) spend(c *game.RoomContext, bytes int) bool {
@@ -126,7 +129,7 @@ func (r *room) spend(c *game.RoomContext, bytes int) bool {
 	}
 	w := r.Window
 	if now := c.Now().UnixMilli(); now >= w.UntilMS {
-		w = window{UntilMS: now + 1000 + c.Rand().Int64N(100)} // random, so that a script cannot aim at the next window
+		w = window{UntilMS: now + windowMS(c.Len()) + c.Rand().Int64N(100)} // random, so that a script cannot aim at the next window
 	}
 	if w.Lines >= maxLines || w.Bytes+bytes > maxBytes {
 		return false
