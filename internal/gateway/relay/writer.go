@@ -56,6 +56,10 @@ func (r *writer) run(box *actor.Mailbox[relayItem]) {
 		if batch, ok = box.Take(batch, alarm.C); !ok {
 			return
 		}
+		if len(batch) > 0 && r.isForCrowd(&batch[len(batch)-1].env) {
+			time.Sleep(linger)
+			batch = append(batch, box.Remove(func(*relayItem) bool { return true })...)
+		}
 		for i := 0; i < len(batch); {
 			i += r.handle(batch[i:])
 		}
@@ -68,6 +72,18 @@ func (r *writer) run(box *actor.Mailbox[relayItem]) {
 			alarm.Reset(askEvery)
 		}
 	}
+}
+
+// A push to a crowd waits a moment for the pushes that its handler sent after it. Each of them would cost another write to every socket,
+// and writing to so many takes 50 ms or more.
+const (
+	crowd  = 4096 // members on this node
+	linger = time.Millisecond
+)
+
+func (r *writer) isForCrowd(e *envelope.Envelope) bool {
+	rl, isForAll := r.topics[e.Topic], e.Kind == envelope.Push && e.Receivers() == ""
+	return isForAll && rl != nil && len(rl.members) >= crowd
 }
 
 // handle handles the first item, together with the pushes of the same topic that follow it. It returns the number of items handled.
