@@ -337,6 +337,7 @@ components:
         detours: {type: array, items: {type: string}, description: "its links that take a detour, each as \"PEER via NODE\""}
         error: {type: string, description: "the node did not answer, so its numbers are not known"}
         findings: {type: array, items: {$ref: "#/components/schemas/Finding"}, description: "problems that only this node can see"}
+        rooms: {type: array, items: {$ref: "#/components/schemas/Room"}, description: "at most five: those whose count waits, then the largest"}
     Table:
       type: object
       properties:
@@ -430,6 +431,16 @@ components:
         nodes: {type: integer, description: "number of nodes that can be reached"}
         survives: {type: string, description: "which node leads, and what the cluster survives from here on"}
         findings: {type: array, items: {$ref: "#/components/schemas/Finding"}, description: "the worst first"}
+        rooms: {type: array, items: {$ref: "#/components/schemas/Room"}, description: "at most five: those whose count waits, then the largest"}
+    Room:
+      type: object
+      description: a room with 100 members or more, or one whose count has to be repeated
+      properties:
+        topic: {type: string}
+        node: {type: string}
+        members: {type: integer}
+        waiting_seconds: {type: integer}
+        waits_for: {type: string, description: "nodes, or partitions without an owner"}
     Limit:
       type: object
       properties:

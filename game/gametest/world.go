@@ -74,7 +74,7 @@ func New(t testing.TB, games ...game.Game) *World {
 		Log: log, Audit: w.audit, Watch: newWatchdog(t).watch, Mistake: func(text string) { t.Errorf("gametest: %s", text) }}
 	w.deps = &player.Deps{Deps: common, SessionTTL: time.Minute, Metrics: player.NewMetrics(metrics),
 		Degraded: func() bool { return false }, Link: func(envelope.NodeID) uint64 { return 0 }}
-	w.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(metrics), SessionTTL: w.deps.SessionTTL}
+	w.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(metrics), SessionTTL: w.deps.SessionTTL, Watchlist: &room.Watchlist{}}
 	w.local = player.NewLocal(tally.NewSet(w.gate))
 	w.random = rand.NewPCG(1, 1)
 	w.local.Rand = rand.New(w.random) // tests want the same numbers each time

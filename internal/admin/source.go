@@ -109,6 +109,16 @@ type Member struct {
 	Error      string   `json:"error,omitempty"`   // the node did not answer, so its numbers are not known
 
 	Findings []Finding `json:"findings,omitempty"` // problems that only this node can see; see JudgeNode
+	Rooms    []Room    `json:"rooms,omitempty"`    // those that it owns, as NotableRooms chooses them
+}
+
+// Room is a room with 100 members or more, or one whose count has to be repeated.
+type Room struct {
+	Topic          string `json:"topic"`
+	Node           string `json:"node"`
+	Members        int    `json:"members"`
+	WaitingSeconds int    `json:"waiting_seconds,omitempty"`
+	WaitsFor       string `json:"waits_for,omitempty"` // nodes, or partitions without an owner
 }
 
 // Recovery says what a recovery would do.

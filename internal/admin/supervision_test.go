@@ -52,3 +52,18 @@ func TestVerdictCoversOtherNodes(t *testing.T) {
 		t.Errorf("%+v", v)
 	}
 }
+
+// A large room is shown and is no trouble. A count that has waited for long is one.
+func TestVerdictNamesRooms(t *testing.T) {
+	table := Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}
+	members := []Member{{Node: "a", State: "alive", Rooms: []Room{{Topic: "chat:x", Members: 40000}}},
+		{Node: "b", State: "alive", Rooms: []Room{{Topic: "trivia:x", Members: 3, WaitingSeconds: longCount - 1, WaitsFor: "node a"}}}}
+	if v := Judge(Readiness{Ready: true}, members, table, nil); v.Level != Well || len(v.Rooms) != 2 || v.Rooms[0].Topic != "trivia:x" {
+		t.Errorf("%+v", v)
+	}
+	members[1].Rooms[0].WaitingSeconds++
+	v := Judge(Readiness{Ready: true}, members, table, nil)
+	if v.Level != Warning || v.Findings[0].Text != "the count of trivia:x (3 members) has waited 10 s for node a" {
+		t.Errorf("%+v", v)
+	}
+}

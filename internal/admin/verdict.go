@@ -27,6 +27,7 @@ type Verdict struct {
 	Nodes    int       `json:"nodes"`    // number of nodes that can be reached
 	Survives string    `json:"survives"` // which node leads, and what the cluster survives from here on
 	Findings []Finding `json:"findings"` // the worst first
+	Rooms    []Room    `json:"rooms,omitempty"`
 }
 
 // Finding is one thing that is wrong, and what to do about it.
@@ -39,6 +40,17 @@ type Finding struct {
 // nearlyFull is the part of a limit, in percent, that may be used before it becomes a finding. At this level of memory the node starts to
 // refuse new sessions.
 const nearlyFull = 85
+
+// longCount is how many seconds a room's count may wait before it becomes a finding. A silent node is replaced sooner.
+const longCount = 10
+
+// NotableRooms sorts rooms, and returns the five that have waited longest or are largest.
+func NotableRooms(rooms []Room) []Room {
+	slices.SortFunc(rooms, func(a, b Room) int {
+		return cmp.Or(b.WaitingSeconds-a.WaitingSeconds, b.Members-a.Members, strings.Compare(a.Topic, b.Topic))
+	})
+	return rooms[:min(len(rooms), 5)]
+}
 
 func (s *Server) verdict(ctx context.Context, _ *http.Request) (any, error) {
 	ok, reasons, degraded := s.opt.Source.Ready()
@@ -73,6 +85,13 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 	for _, m := range members {
 		for _, f := range m.Findings {
 			say(f.Level, f.Todo, "node %s: %s", m.Node, f.Text)
+		}
+		v.Rooms = NotableRooms(append(v.Rooms, m.Rooms...))
+	}
+	for _, r := range v.Rooms {
+		if r.WaitingSeconds >= longCount {
+			say(Warning, "Its players wait for a result. Start the missing nodes; for a slow one see gamed supervision.",
+				"the count of %s (%s) has waited %d s for %s", r.Topic, count(r.Members, "member"), r.WaitingSeconds, r.WaitsFor)
 		}
 	}
 	rank := map[Level]int{Critical: 0, Warning: 1}

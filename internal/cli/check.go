@@ -15,8 +15,8 @@ func newCheck(e *Env) *cobra.Command {
 		Use:   "check",
 		Short: "Is the cluster well? (exit code 1 when not)",
 		Long: `Asks a node whether everything is well, as the console does. If not, it lists the reasons and what to do: nodes that are dead or
-cannot be reached, partitions without an owner or a copy, limits that are nearly reached. Then it shows the limits of that node, and which
-player's connection has most data waiting.`,
+cannot be reached, partitions without an owner or a copy, limits that are nearly reached, a show whose count waits. Then it shows the
+largest rooms, the limits of that node, and which player's connection has most data waiting.`,
 		Args: cobra.NoArgs,
 	}
 	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
@@ -33,7 +33,7 @@ player's connection has most data waiting.`,
 			}
 			found = v.Level != admin.Well
 			return o.print(out, map[string]any{"ok": !found, "level": v.Level, "title": v.Title, "survives": v.Survives, "findings": v.Findings,
-				"limits": limits}, func(out io.Writer) {
+				"limits": limits, "rooms": v.Rooms}, func(out io.Writer) {
 				mark := map[admin.Level]string{admin.Well: "✓", admin.Warning: "!", admin.Critical: "✗"}
 				title := v.Title
 				if v.Level == admin.Well {
@@ -46,7 +46,11 @@ player's connection has most data waiting.`,
 						fmt.Fprintln(out, "     ", Printable(f.Todo))
 					}
 				}
-				fmt.Fprintf(out, "  %s\n\n", Printable(v.Survives))
+				fmt.Fprintf(out, "  %s\n", Printable(v.Survives))
+				for _, r := range v.Rooms {
+					fmt.Fprintf(out, "  %s: %s, on %s\n", Printable(r.Topic), Plural(int64(r.Members), "member"), Printable(r.Node))
+				}
+				fmt.Fprintln(out)
 				showLimits(out, limits)
 			})
 		})

@@ -68,14 +68,15 @@ type Options struct {
 
 // Core is the running shell. Any goroutine may call its methods, unless their comments say otherwise.
 type Core struct {
-	Router   *shard.Router
-	Workers  *shard.Workers
-	Parts    *replica.Partitions
-	Keeper   *replica.Keeper // nil without a store. The caller runs it, and stops it last
-	Gateway  *gateway.Gateway
-	Relays   *relay.Relays
-	Players  *player.Deps
-	Troubles entity.Troubles
+	Router    *shard.Router
+	Workers   *shard.Workers
+	Parts     *replica.Partitions
+	Keeper    *replica.Keeper // nil without a store. The caller runs it, and stops it last
+	Gateway   *gateway.Gateway
+	Relays    *relay.Relays
+	Players   *player.Deps
+	Troubles  entity.Troubles
+	Watchlist room.Watchlist
 
 	opt      Options
 	rooms    *room.Deps
@@ -116,7 +117,7 @@ func New(opt Options) *Core {
 	c.Players = &player.Deps{Deps: common, Link: opt.Cluster.Link, Metrics: player.NewMetrics(reg),
 		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.Degraded,
 		PlaysCutOff: opt.PlaysCutOff}
-	c.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(reg), SessionTTL: opt.SessionTTL}
+	c.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(reg), SessionTTL: opt.SessionTTL, Watchlist: &c.Watchlist}
 	o := opt.Workers
 	c.Relays = relay.New(min(o.Workers, 4), func(id uint64) relay.Sink { return c.Gateway.Conn(id) }, c.Router, c.rooms.Metrics.Lost.Inc)
 	o.New, o.Local, o.Mine, o.Saved = c.newEntity, c.newWorker, c.Parts.Owns, c.Parts.Take

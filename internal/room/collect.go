@@ -1,6 +1,7 @@
 package room
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -24,6 +25,9 @@ type collect struct {
 	wait    time.Duration // the time that the nodes have for their answers
 	again   time.Time     // when to ask all nodes again, unless the sum is complete
 	settle  time.Time     // until then the home waits for calls that are on their way; zero: it does not wait any more
+
+	failedAt time.Time // see Status; both fields outlive an attempt
+	lacked   string
 }
 
 // How long a home waits for the nodes' sums before it asks again.
@@ -85,7 +89,8 @@ func (h *Home) settled(w *shard.Worker, m *tally.Settled) {
 func (h *Home) ask(w *shard.Worker, round string, wait time.Duration) {
 	h.attempt++
 	c, t := h.rounds[round], h.deps.Replica.Router.Table()
-	*c = collect{attempt: h.attempt, term: t.OwnerTerm, begun: w.Now(), wait: wait, again: w.Now().Add(wait)}
+	*c = collect{attempt: h.attempt, term: t.OwnerTerm, begun: w.Now(), wait: wait, again: w.Now().Add(wait), failedAt: c.failedAt,
+		lacked: c.lacked}
 	hear := h.owners(t)
 	for _, n := range t.Nodes {
 		m := tally.Collect{Attempt: h.attemptAt(round), Wait: wait - wait/10}
@@ -116,6 +121,9 @@ func (h *Home) askAgain(w *shard.Worker, all bool) {
 		if !c.settle.IsZero() { // no node was asked for a sum yet
 			h.ask(w, round, collectEvery)
 			continue
+		}
+		if c.wait > 0 { // otherwise this home has not asked yet
+			c.failedAt, c.lacked = cmp.Or(c.failedAt, w.Now()), lacks(&c.have, h.deps.Replica.Router.Table())
 		}
 		if !told {
 			h.retell(w.Now())

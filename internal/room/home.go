@@ -32,6 +32,7 @@ type Deps struct {
 	entity.Deps
 	Metrics    *Metrics
 	SessionTTL time.Duration // 0: a room does not look for members whose sessions were lost
+	Watchlist  *Watchlist
 }
 
 // Local is shared by the homes of one worker. Only that worker uses it.
@@ -72,7 +73,8 @@ type Home struct {
 	unsure      question
 	absentAt    time.Time // when to ask for the members whose gateway is gone; zero: there are none
 	inherited   inherited
-	moves       moves // of the call being handled
+	listed      *Status // what Deps.Watchlist has; nil: nothing
+	moves       moves   // of the call being handled
 	dirty       dirt
 	// the client's call that is being handled gets its answer at once. If the player joins with it, the stream waits for the answer, see held
 	answers bool
@@ -158,6 +160,7 @@ func (h *Home) finish(w *shard.Worker) {
 		h.stream.Forget(&h.local.Change)
 	}
 	h.Finish(w)
+	h.list(h.status())
 	h.arm(w)
 }
 
@@ -229,6 +232,12 @@ func (h *Home) empty() bool { return !h.active() && !h.hasState() }
 // Left implements shard.Entity.
 func (h *Home) Left(*shard.Worker) {
 	h.Outbox.Drop(h.deps.Replica, h.Key, h.hasState())
+}
+
+// Moved implements shard.Entity.
+func (h *Home) Moved(w *shard.Worker) {
+	h.list(Status{})
+	h.Runtime.Moved(w)
 }
 
 // hasState reports whether the game has committed state.

@@ -45,6 +45,8 @@ const (
 
 // rig is a home without sockets. It has one worker, a router that notes what is sent, and a copy that acknowledges.
 type rig struct {
+	watchlist *Watchlist
+
 	t       *testing.T
 	self    envelope.NodeID
 	workers *shard.Workers
@@ -78,7 +80,8 @@ func run(t *testing.T, f func(t *testing.T, r *rig)) {
 
 func newRig(t *testing.T) *rig {
 	r := &rig{t: t, self: here, down: map[envelope.NodeID]bool{}, table: tableOf(1, here, copyNode, far)}
-	d := &Deps{Metrics: NewMetrics(prometheus.NewRegistry())}
+	d := &Deps{Metrics: NewMetrics(prometheus.NewRegistry()), Watchlist: &Watchlist{}}
+	r.watchlist = d.Watchlist
 	d.Deps = entity.Deps{Games: map[string]*part.Game{}, Log: slog.New(slog.DiscardHandler),
 		Dead: func(l actor.DeadLetter) { r.dead = append(r.dead, l) }, Banned: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}
 	g := part.Game{Name: "club", Room: func(string) part.Room { return &club{} }}

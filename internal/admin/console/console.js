@@ -88,7 +88,8 @@ const size = (b) => b ? (b >= 2 ** 30 ? (b / 2 ** 30).toFixed(1) + " GB" : Math.
 const signs = { well: "✓", warning: "!", critical: "✕", asking: "…" };
 let lastVerdict = "";
 function verdict(v) {
-  if (lastVerdict === (lastVerdict = JSON.stringify(v))) return; // a screen reader would read it again, and selected text would be lost
+  $("rooms").textContent = (v.rooms ?? []).map((r) => `${r.topic}: ${r.members.toLocaleString("en")} members, on ${r.node}`).join(" · ");
+  if (lastVerdict === (lastVerdict = JSON.stringify({ ...v, rooms: null }))) return; // a screen reader would read it again, and selected text would be lost
   document.body.dataset.level = v.level;
   $("sign").textContent = signs[v.level];
   $("title").textContent = v.title;

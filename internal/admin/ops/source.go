@@ -43,6 +43,7 @@ type nodeStats struct {
 	LatencyMS                       float64
 	Links, Detours                  []string
 	Findings                        []admin.Finding // only if the detail "health" was asked for
+	Rooms                           []admin.Room    // the same
 }
 
 // asked is a node's report, or the reason why there is none.
@@ -102,7 +103,8 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 		m := members[i]
 		out[i] = admin.Member{Node: m.Node.Name, Boot: strconv.FormatUint(m.Node.Boot, 16), State: m.State, Addr: m.Addr,
 			Role: m.Role, Zone: m.Zone,
-			RTT: float64(m.RTT.Microseconds()) / 1000, Version: m.Version, Partitions: owns[m.Node], Players: st.Sessions, Detours: st.Detours}
+			RTT: float64(m.RTT.Microseconds()) / 1000, Version: m.Version, Partitions: owns[m.Node], Players: st.Sessions, Detours: st.Detours,
+			Rooms: st.Rooms}
 		if out[i].Findings = st.Findings; m.Node == s.router.Self() { // the verdict looks at this node's readiness and limits directly
 			out[i].Findings = append(admin.JudgeNode(nil, s.core.Keeper.Problems(), nil), s.ownFindings()...)
 		}
@@ -114,6 +116,18 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 		return cmp.Or(strings.Compare(a.Node, b.Node), strings.Compare(a.Boot, b.Boot))
 	})
 	return out
+}
+
+// rooms returns the notable rooms of this node.
+func (s *Service) rooms() (rooms []admin.Room) {
+	for topic, status := range s.core.Watchlist.All {
+		r := admin.Room{Topic: topic, Node: s.router.Self().Name, Members: status.Members, WaitsFor: status.WaitsFor}
+		if !status.WaitingSince.IsZero() {
+			r.WaitingSeconds = int(time.Since(status.WaitingSince).Seconds())
+		}
+		rooms = append(rooms, r)
+	}
+	return admin.NotableRooms(rooms)
 }
 
 // Table implements admin.Source.
@@ -293,7 +307,7 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 	case "stats":
 		st := s.stats()
 		if arg == "health" {
-			st.Findings = s.findings()
+			st.Findings, st.Rooms = s.findings(), s.rooms()
 		}
 		return st, nil
 	case "players":

@@ -1,0 +1,52 @@
+package room
+
+import (
+	"maps"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"gamed/internal/shard"
+)
+
+func (r *rig) watched() map[string]Status {
+	synctest.Wait()
+	return maps.Collect(r.watchlist.All)
+}
+
+func TestALargeRoomIsListedUntilItMoves(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		for i := range largeRoom {
+			if all := r.watched(); len(all) > 0 {
+				t.Fatalf("with %d members: %v", i, all)
+			}
+			r.ok("p"+strconv.Itoa(i), "join", nil)
+		}
+		if got := r.watched()[topic]; got != (Status{Members: largeRoom}) {
+			t.Fatalf("%+v", got)
+		}
+		r.home(func(w *shard.Worker, h *Home) { h.Moved(w) })
+		if all := r.watched(); len(all) > 0 {
+			t.Fatalf("after the move: %v", all)
+		}
+	})
+}
+
+func TestACountThatWaitsSaysForWhat(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		asked, began := r.collects(), time.Now()
+		r.post(tallied(asked[0], 1, third(0), 1, "a"))
+		time.Sleep(4 * collectEvery) // two attempts fail
+		if got := r.watched()[topic]; got.WaitsFor != "node here" || !got.WaitingSince.Equal(began.Add(collectEvery)) {
+			t.Fatalf("%+v", got)
+		}
+		asked = r.askedAgain()
+		for n := range 3 {
+			r.post(tallied(asked[len(asked)-1], 1, third(n), 1, strconv.Itoa(n)))
+		}
+		if all := r.watched(); len(all) > 0 {
+			t.Fatalf("after the count: %v", all)
+		}
+	})
+}
