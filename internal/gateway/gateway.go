@@ -93,12 +93,22 @@ const (
 	retryEvery = 50 * time.Millisecond // pause between two attempts to tell an owner about a socket
 )
 
+// lastHeard returns when the client's last bytes came. A stall between reading the clock and asking the kernel would make that too early.
+func lastHeard(c Conn) time.Time {
+	for {
+		now := time.Now()
+		if silence := c.Silence(); time.Since(now) < 10*time.Millisecond {
+			return now.Add(-silence)
+		}
+	}
+}
+
 // Hello begins a connection.
 func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 	key, now := envelope.PlayerPrefix+c.Player(), time.Now()
 	e := envelope.NewHello(key, g.router.Self(), c.ID(), c.Role(), h)
 	// If this process was paused, the HELLO has waited in the kernel, and its client may have logged in elsewhere since. That login is later.
-	e.Received = uint64(g.clock.Of(now.Add(-c.Silence())).UnixMilli()) //nolint:gosec // after 1970
+	e.Received = uint64(g.clock.Of(lastHeard(c)).UnixMilli()) //nolint:gosec // after 1970
 	if c.Text() {
 		e.Flags |= envelope.FlagText
 	}
