@@ -23,6 +23,7 @@ import (
 	"gamed/internal/cli"
 	"gamed/internal/listener"
 	"gamed/internal/node"
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -146,7 +147,7 @@ func (n *Node) WaitReady(ctx context.Context) error {
 		if isReady {
 			return nil
 		}
-		if !cli.Pause(ctx, 10*time.Millisecond) {
+		if !wait.Sleep(ctx, 10*time.Millisecond) {
 			return fmt.Errorf("the node is not ready (%s): %w", strings.Join(reasons, "; "), ctx.Err())
 		}
 	}

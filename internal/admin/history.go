@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"gamed/internal/wait"
 )
 
 // An operator often opens the console after something has happened. So each node keeps a few numbers of all nodes for the last hour. 720
@@ -37,15 +39,8 @@ type history struct {
 
 // recordHistory stores one sample after the other until ctx ends.
 func (s *Server) recordHistory(ctx context.Context) {
-	tick := time.NewTicker(historyEvery)
-	defer tick.Stop()
 	before := s.opt.Source.Stats()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range wait.Ticks(ctx, historyEvery) {
 		now := s.opt.Source.Stats()
 		s.history.add(between(before, now))
 		before = now

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"gamed/internal/config"
 	"gamed/internal/limit"
 )
 
@@ -77,7 +78,7 @@ func New(opt Options) (*Server, error) {
 	opt.EventPoll, opt.StatsEvery = cmp.Or(opt.EventPoll, 250*time.Millisecond), cmp.Or(opt.StatsEvery, time.Second)
 	ln := opt.Listener
 	if ln == nil {
-		if !opt.Insecure && opt.Who == nil && !loopbackHost(opt.Addr) {
+		if !opt.Insecure && opt.Who == nil && !config.Loopback(opt.Addr) {
 			return nil, fmt.Errorf("admin port %s can be reached from other machines: configure a token, listen on 127.0.0.1, or say insecure",
 				opt.Addr)
 		}
@@ -86,7 +87,7 @@ func New(opt Options) (*Server, error) {
 			return nil, fmt.Errorf("admin port %s cannot be opened (choose another with --admin, or port 0): %w", opt.Addr, err)
 		}
 	}
-	s := &Server{opt: opt, ln: ln, streams: make(chan struct{}, maxStreams), loopback: loopbackHost(ln.Addr().String()),
+	s := &Server{opt: opt, ln: ln, streams: make(chan struct{}, maxStreams), loopback: config.Loopback(ln.Addr().String()),
 		audit: opt.Log.With("audit", true)}
 	if !s.loopback && opt.Who == nil && !opt.Insecure {
 		_ = ln.Close()
@@ -167,13 +168,4 @@ func (s *Server) Close() {
 		}
 		_ = s.ln.Close() // Shutdown does not close a listener on which Serve was never called
 	})
-}
-
-func loopbackHost(addr string) bool {
-	host, _, err := net.SplitHostPort(addr)
-	if err != nil {
-		return false
-	}
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
 }

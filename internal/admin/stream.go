@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"gamed/internal/wait"
 )
 
 // stream is one response with server-sent events.
@@ -18,9 +20,7 @@ type stream struct {
 
 // open starts a stream. If too many are open, it answers that and returns false. Otherwise the caller must call closeStream.
 func (s *Server) open(w http.ResponseWriter, r *http.Request) (st *stream, ok bool) {
-	select {
-	case s.streams <- struct{}{}:
-	default:
+	if !wait.Offer(s.streams) {
 		fail(w, http.StatusServiceUnavailable, "too many streams are open",
 			fmt.Sprintf("at most %d: close some, or ask another node", maxStreams))
 		return nil, false
@@ -78,8 +78,6 @@ func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer s.closeStream()
-	tick := time.NewTicker(s.opt.EventPoll)
-	defer tick.Stop()
 	last := time.Now()
 	if !st.send(0, nil) {
 		return
@@ -97,10 +95,8 @@ func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request) {
 			}
 			last = time.Now()
 		}
-		select {
-		case <-r.Context().Done():
+		if !wait.Sleep(r.Context(), s.opt.EventPoll) {
 			return
-		case <-tick.C:
 		}
 	}
 }
@@ -112,13 +108,9 @@ func (s *Server) streamStats(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer s.closeStream()
-	tick := time.NewTicker(s.opt.StatsEvery)
-	defer tick.Stop()
 	for st.allowed() && st.send(0, s.opt.Source.Stats()) {
-		select {
-		case <-r.Context().Done():
+		if !wait.Sleep(r.Context(), s.opt.StatsEvery) {
 			return
-		case <-tick.C:
 		}
 	}
 }

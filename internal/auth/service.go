@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -75,10 +76,7 @@ func (e *KeyUnknown) Await(decided func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.waiting = append(s.waiting, decided)
-	select {
-	case s.wanted <- struct{}{}:
-	default: // a fetch has been asked for already
-	}
+	wait.Offer(s.wanted) // a fetch has been asked for already
 }
 
 // Follow fetches the keys of the login service until ctx ends: at once, every minute, and for tokens with an unknown key. It calls report

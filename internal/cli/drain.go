@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/internal/wait"
 )
 
 func newDrain(e *Env) *cobra.Command {
@@ -66,7 +67,7 @@ func drain(e *Env, a *api, o *Output, node string, timeout time.Duration) error 
 			return Finding(fmt.Errorf("%s still has %d partitions and %d players after %v: it goes on; look again with gamed members", node,
 				p.Partitions, p.Players, timeout))
 		}
-		if !Pause(ctx, 250*time.Millisecond) {
+		if !wait.Sleep(ctx, 250*time.Millisecond) {
 			return Finding(fmt.Errorf("interrupted: the drain of %s goes on", node))
 		}
 	}

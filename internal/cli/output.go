@@ -17,6 +17,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+
+	"gamed/internal/wait"
 )
 
 // Output is the flag -o of a command.
@@ -156,8 +158,6 @@ func (w *watching) repeat(e *Env, o *Output, f func(out io.Writer) error) error 
 	}
 	ctx, cancel := e.UntilSignal()
 	defer cancel()
-	tick := time.NewTicker(w.every)
-	defer tick.Stop()
 	for {
 		var page strings.Builder
 		if o.Format == "text" && isTerminal(e.Stdout) {
@@ -169,10 +169,8 @@ func (w *watching) repeat(e *Env, o *Output, f func(out io.Writer) error) error 
 		if _, err := io.WriteString(e.Stdout, page.String()); err != nil {
 			return fmt.Errorf("write answer: %w", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, w.every) {
 			return nil
-		case <-tick.C:
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/entity/part"
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -104,7 +105,7 @@ func play(ctx context.Context, e *Env, addrs []string, opt client.Options, topic
 		select {
 		case line, ok := <-lines:
 			if !ok {
-				Pause(ctx, lingering)
+				wait.Sleep(ctx, lingering)
 				return nil
 			}
 			if !p.do(ctx, line) {
@@ -278,15 +279,3 @@ func (m memory) get(kind, event string) part.Payload {
 
 func (m memory) Pushed(event string) part.Payload  { return m.get("push", event) }
 func (m memory) Replied(event string) part.Payload { return m.get("reply", event) }
-
-// Pause waits. It returns false if ctx ended first.
-func Pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

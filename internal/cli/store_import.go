@@ -10,7 +10,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"time"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -18,6 +17,7 @@ import (
 	"gamed/internal/store"
 	"gamed/internal/store/archive"
 	"gamed/internal/store/files"
+	"gamed/internal/wait"
 )
 
 // One write of an import contains at most importBatch records and about importBytes of states.
@@ -98,10 +98,8 @@ func (im *importer) takeClaim(ctx context.Context, db store.Database) error {
 	}
 	if old.Cluster != 0 && !old.IsReleased {
 		fmt.Fprintf(im.env.Stderr, "cluster %s has not stopped in order: waiting %v for a sign of life\n", Printable(old.Name), store.StillFor)
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, store.StillFor) {
 			return context.Cause(ctx)
-		case <-time.After(store.StillFor):
 		}
 	}
 	// No node takes a claim with HasDirs by itself. So no cluster begins with half of an import that was interrupted.

@@ -19,6 +19,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/logging"
 	"gamed/internal/shard"
+	"gamed/internal/wait"
 )
 
 const (
@@ -139,9 +140,7 @@ func (c *Cluster) build() error {
 	}
 	encoded := c.meta.encode()
 	c.gossip.meta.Store(&encoded)
-	if c.metrics, err = newMetrics(o.Registerer, func() float64 { return float64(c.gossip.stray.Load()) }); err != nil {
-		return err
-	}
+	c.metrics = newMetrics(o.Registerer, c.gossip.stray.Load)
 	report := envelope.Marshal(c.machine.Report())
 	c.report.Store(&report)
 	c.mesh, err = mesh.New(mesh.Options{Self: c.self, Cluster: o.Cluster, ConfigHash: c.meta.Config, WireMin: WireMin, WireMax: WireMax,
@@ -250,7 +249,7 @@ func (c *Cluster) announcer(ctx context.Context) {
 		case <-c.announce:
 		}
 		_ = c.gossip.list.UpdateNode(announceWait) // its only error is the timeout
-		pause(ctx, announceEvery)
+		wait.Sleep(ctx, announceEvery)
 	}
 }
 
@@ -308,13 +307,4 @@ func (c *Cluster) receiveReport(from mesh.NodeID, b []byte, sent time.Duration) 
 		return
 	}
 	c.inbox.report(from, agreement.Heard{From: from, Report: r, Sent: sent})
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
 }

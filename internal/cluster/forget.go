@@ -10,6 +10,7 @@ import (
 	"gamed/internal/cluster/agreement"
 	"gamed/internal/shard"
 	"gamed/internal/store"
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -44,7 +45,7 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, forgetWait)
 	defer cancel()
 	for state() == stateSuspect.String() && ctx.Err() == nil { // it may have been killed a moment ago: gossip needs seconds to notice
-		pause(ctx, pollEvery)
+		wait.Sleep(ctx, pollEvery)
 	}
 	now := state()
 	dead := now == stateDead.String()
@@ -56,7 +57,7 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 	}
 	c.Tell(agreement.Forget{Name: name})
 	for c.missing(name) || state() == stateDead.String() {
-		if pause(ctx, pollEvery); ctx.Err() != nil {
+		if wait.Sleep(ctx, pollEvery); ctx.Err() != nil {
 			return fmt.Errorf("forget %s: the leader has not done it yet. That needs a majority of the voters: without one, see gamed recover: %w",
 				name, ctx.Err())
 		}

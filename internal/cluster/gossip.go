@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
-	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/internal/cluster/agreement"
 	"gamed/internal/logging"
+	"gamed/internal/logging/metric"
 	"gamed/internal/shard"
 )
 
@@ -57,24 +57,13 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 	}
 	// no ConflictDelegate: another node that claims this node's name is logged by memberlist and changes nothing
 	c.Delegate, c.Events, c.Alive = g, g, g
-	strange, err := newStrangers(o.Registerer)
-	if err != nil {
-		return nil, err
-	}
-	c.Logger = log.New(&logWriter{log: logging.Rare{To: o.Log}, strange: strange}, "", 0)
+	c.Logger = log.New(&logWriter{log: logging.Rare{To: o.Log}, strange: newStrangers(o.Registerer)}, "", 0)
 	if g.wire, err = newTransport(o.network, ip, port, inspector{c.Keyring, c.Label}, c.Logger); err != nil {
 		return nil, fmt.Errorf("gossip port %s is taken or not ours (TCP and UDP are needed): %w", o.GossipAddr, err)
 	}
 	c.Transport = g.wire
-	displaced := prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "cluster",
-		Name: "gossip_streams_displaced_total",
-		Help: "Streams of gossip closed because their address, or all together, had too many open."}, func() float64 {
-		return float64(g.wire.places.Evicted())
-	})
-	if err := o.Registerer.Register(displaced); err != nil {
-		_ = g.wire.Shutdown()
-		return nil, fmt.Errorf("register metrics: %w", err)
-	}
+	metric.Of(o.Registerer, "cluster").CounterFunc("gossip_streams_displaced_total",
+		"Streams of gossip closed because their address, or all together, had too many open.", g.wire.places.Evicted)
 	c.BindPort = g.wire.GetAutoBindPort()
 	switch {
 	case o.AdvertiseHost != "":

@@ -5,6 +5,7 @@ import (
 
 	"gamed/internal/cluster/agreement"
 	"gamed/internal/shard"
+	"gamed/internal/wait"
 )
 
 // inbox collects what other goroutines report to the loop. It keeps only the latest report of each kind for each node. So a report never
@@ -60,10 +61,7 @@ func (i *inbox) put(f func(*letters)) {
 	i.mu.Lock()
 	f(&i.in)
 	i.mu.Unlock()
-	select {
-	case i.wake <- struct{}{}:
-	default:
-	}
+	wait.Offer(i.wake)
 }
 
 func (i *inbox) take() letters {

@@ -7,6 +7,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/internal/logging/metric"
 )
 
 // maxKeys is the largest number of gossip keys at the same time. memberlist can remove a key without a race only if it is the last one in
@@ -86,13 +88,10 @@ func exchange(ring *memberlist.Keyring, keys [][]byte) error {
 type strangers struct{ key, label prometheus.Counter }
 
 // newStrangers registers the counters.
-func newStrangers(reg prometheus.Registerer) (*strangers, error) {
-	vec := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "cluster", Name: "gossip_refused_total",
-		Help: "Packets and streams of gossip refused: not encrypted with a key of ours, or of another cluster."}, []string{"reason"})
-	if err := reg.Register(vec); err != nil {
-		return nil, fmt.Errorf("register metrics: %w", err)
-	}
-	return &strangers{key: vec.WithLabelValues("key"), label: vec.WithLabelValues("cluster")}, nil
+func newStrangers(reg prometheus.Registerer) *strangers {
+	vec := metric.Of(reg, "cluster").Counters("gossip_refused_total",
+		"Packets and streams of gossip refused: not encrypted with a key of ours, or of another cluster.", "reason")
+	return &strangers{key: vec.WithLabelValues("key"), label: vec.WithLabelValues("cluster")}
 }
 
 var (

@@ -12,6 +12,7 @@ import (
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/wait"
 )
 
 // loop is the state of the goroutine that makes all decisions. Only that goroutine uses it.
@@ -182,7 +183,7 @@ func (c *Cluster) saveLog(ctx context.Context, log []byte) {
 			return
 		}
 		c.loud.Warn("log", "the table cannot be written to the data directory", "err", err)
-		pause(ctx, heartbeat)
+		wait.Sleep(ctx, heartbeat)
 	}
 }
 
@@ -359,10 +360,7 @@ func (l *loop) describe() {
 	}
 	if b := l.meta.encode(); !slices.Equal(b, *l.cluster.gossip.meta.Load()) {
 		l.cluster.gossip.meta.Store(&b)
-		select {
-		case l.cluster.announce <- struct{}{}:
-		default:
-		}
+		wait.Offer(l.cluster.announce)
 	}
 }
 

@@ -1,10 +1,9 @@
 package cluster
 
 import (
-	"fmt"
-
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/logging/metric"
 	"gamed/internal/shard"
 )
 
@@ -27,49 +26,32 @@ type metrics struct {
 	partial        prometheus.Counter
 }
 
-func newMetrics(reg prometheus.Registerer, stray func() float64) (*metrics, error) {
-	var all []prometheus.Collector
-	gauge := func(name, help string) prometheus.Gauge {
-		g := prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "gamed", Subsystem: "cluster", Name: name, Help: help})
-		all = append(all, g)
-		return g
-	}
-	counter := func(name, help string) prometheus.Counter {
-		c := prometheus.NewCounter(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "cluster", Name: name, Help: help})
-		all = append(all, c)
-		return c
-	}
+func newMetrics(reg prometheus.Registerer, stray func() uint64) *metrics {
+	group := metric.Of(reg, "cluster")
 	m := &metrics{
-		term:      gauge("table_term", "Term of the table installed."),
-		nodes:     gauge("table_nodes", "Nodes in the table installed."),
-		owned:     gauge("partitions_owned", "Partitions that this node owns."),
-		backed:    gauge("partitions_backed", "Partitions whose copy this node holds."),
-		leader:    gauge("leader", "1 while this node is Raft's leader."),
-		ready:     gauge("ready", "1 when this node is in the table."),
-		installed: counter("tables_installed_total", "Tables installed."),
-		malformed: counter("malformed_total", "Tables and states of other nodes that could not be read."),
-		refused:   counter("refused_total", "Nodes refused for another configuration or wire version, as gossip tells."),
-		lost:      counter("partitions_lost_total", "Partitions placed anew by a table of this node, because all nodes that had them are gone."),
-		partial: counter("partitions_partial_total",
+		term:      group.Gauge("table_term", "Term of the table installed."),
+		nodes:     group.Gauge("table_nodes", "Nodes in the table installed."),
+		owned:     group.Gauge("partitions_owned", "Partitions that this node owns."),
+		backed:    group.Gauge("partitions_backed", "Partitions whose copy this node holds."),
+		leader:    group.Gauge("leader", "1 while this node is Raft's leader."),
+		ready:     group.Gauge("ready", "1 when this node is in the table."),
+		installed: group.Counter("tables_installed_total", "Tables installed."),
+		malformed: group.Counter("malformed_total", "Tables and states of other nodes that could not be read."),
+		refused:   group.Counter("refused_total", "Nodes refused for another configuration or wire version, as gossip tells."),
+		lost: group.Counter("partitions_lost_total",
+			"Partitions placed anew by a table of this node, because all nodes that had them are gone."),
+		partial: group.Counter("partitions_partial_total",
 			"Partitions that continue from an older state by a table of this node, because their owner and all copies are dead."),
-		overflow: counter("overflow_total", "Messages about nodes that were dropped because there were too many nodes."),
+		overflow: group.Counter("overflow_total", "Messages about nodes that were dropped because there were too many nodes."),
 	}
-	tries := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "cluster", Name: "contacts_total",
-		Help: "Attempts to contact nodes that are not members now."}, []string{"result"})
+	tries := group.Counters("contacts_total", "Attempts to contact nodes that are not members now.", "result")
 	m.contactsMade, m.contactsFailed = tries.WithLabelValues("ok"), tries.WithLabelValues("failed")
-	members := prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "gamed", Subsystem: "cluster", Name: "members",
-		Help: "Members known, by state."}, []string{"state"})
+	members := group.Gauges("members", "Members known, by state.", "state")
 	for s := range states {
 		m.members[s] = members.WithLabelValues(s.String())
 	}
-	strays := prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "cluster", Name: "stray_metadata_total",
-		Help: "Gossip messages about nodes whose metadata could not be read."}, stray)
-	for _, c := range append(all, tries, members, strays) {
-		if err := reg.Register(c); err != nil {
-			return nil, fmt.Errorf("register metrics: %w", err)
-		}
-	}
-	return m, nil
+	group.CounterFunc("stray_metadata_total", "Gossip messages about nodes whose metadata could not be read.", stray)
+	return m
 }
 
 // table updates the metrics for a new table.

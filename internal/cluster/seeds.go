@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"gamed/internal/cluster/mesh"
+	"gamed/internal/wait"
 )
 
 // seeds is the loop that always looks for other nodes. memberlist never contacts a node again that it considers dead. Without this loop, a
@@ -60,14 +61,12 @@ func (s *seeds) run(ctx context.Context) {
 	for {
 		s.round(ctx)
 		s.report(time.Now())
-		wait := rejoinEvery + rand.N(rejoinEvery)
+		pause := rejoinEvery + rand.N(rejoinEvery)
 		if s.wanted.Load().alone && time.Since(begun) < eagerFor {
-			wait = eagerEvery/2 + rand.N(eagerEvery)
+			pause = eagerEvery/2 + rand.N(eagerEvery)
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pause) {
 			return
-		case <-time.After(wait):
 		}
 	}
 }

@@ -25,10 +25,7 @@ type contacted struct {
 
 func newSeeds(t *testing.T, join ...string) (*seeds, *contacted) {
 	t.Helper()
-	m, err := newMetrics(prometheus.NewRegistry(), func() float64 { return 0 })
-	if err != nil {
-		t.Fatal(err)
-	}
+	m := newMetrics(prometheus.NewRegistry(), func() uint64 { return 0 })
 	c := &contacted{}
 	s := &seeds{join: join, self: []string{"10.0.0.1:7302"}, metrics: m, log: slog.New(slog.DiscardHandler),
 		lookup: func(_ context.Context, host string) ([]string, error) {

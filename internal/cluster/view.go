@@ -10,6 +10,7 @@ import (
 	"gamed/internal/cluster/agreement"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/wait"
 )
 
 // view is the data that Members and Ready return. It is immutable.
@@ -105,11 +106,6 @@ func (c *Cluster) Members() []Member {
 	return members
 }
 
-// Alive reports whether a node is linked, or may be linked again in a moment.
-func (c *Cluster) Alive(id shard.NodeID) bool {
-	return slices.ContainsFunc(c.shown.Load().members, func(m Member) bool { return m.Node == id && m.State != stateDead.String() })
-}
-
 // Ready reports whether the cluster allows this node to serve players. If not, it returns the reasons.
 func (c *Cluster) Ready() (ok bool, reasons []string) {
 	if w := c.shown.Load().status.Waiting; w != "" {
@@ -125,17 +121,6 @@ func (c *Cluster) Send(to shard.NodeID, e *envelope.Envelope) error { return c.m
 // Link returns the number of the link to a node, or 0 when there is none. If the number has changed since an envelope was sent, the
 // envelope may be lost.
 func (c *Cluster) Link(to shard.NodeID) uint64 { return c.mesh.Link(to) }
-
-// SendControl is Send on the control lane, where envelopes do not wait behind data. The two lanes can overtake each other.
-func (c *Cluster) SendControl(to shard.NodeID, e *envelope.Envelope) error {
-	return c.mesh.SendControl(to, e)
-}
-
-// Queue is Send for callers that have many envelopes. Call Flush after the last one.
-func (c *Cluster) Queue(to shard.NodeID, e *envelope.Envelope) error { return c.mesh.Queue(to, e) }
-
-// Flush sends what Queue has queued, to all nodes.
-func (c *Cluster) Flush() { c.mesh.Flush() }
 
 // Backlog returns how many bytes for a node wait in this process. It returns false when there is no link.
 func (c *Cluster) Backlog(to shard.NodeID) (bytes int, up bool) { return c.mesh.Backlog(to) }
@@ -173,7 +158,7 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	handed, cancel := context.WithTimeout(ctx, moveWait)
 	defer cancel()
 	for handed.Err() == nil && !c.Relieved() {
-		pause(handed, pollEvery)
+		wait.Sleep(handed, pollEvery)
 	}
 	links := map[shard.NodeID]uint64{}
 	for _, p := range c.mesh.Peers() {
@@ -187,11 +172,11 @@ func (c *Cluster) Leave(ctx context.Context) error {
 		// Gossip is done at once if it knows no live node, as just after a split. The goodbye may then still be in the mesh's queue, and
 		// the others would report a crash. A node that has read the goodbye closes the link.
 		for !c.Status().IsLeft && said.Err() == nil {
-			pause(said, pollEvery)
+			wait.Sleep(said, pollEvery)
 		}
 		for id, link := range links {
 			for link != 0 && c.Link(id) == link && said.Err() == nil {
-				pause(said, pollEvery)
+				wait.Sleep(said, pollEvery)
 			}
 		}
 		return nil

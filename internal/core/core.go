@@ -30,12 +30,14 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/gateway"
 	"gamed/internal/gateway/relay"
+	"gamed/internal/logging/metric"
 	"gamed/internal/player"
 	"gamed/internal/replica"
 	"gamed/internal/room"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -142,13 +144,9 @@ func hasDeadline(key string, s state.Sections) bool {
 }
 
 func (c *Core) register(reg prometheus.Registerer) {
-	counter := func(name, help string) prometheus.Counter {
-		x := prometheus.NewCounter(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "ownership", Name: name, Help: help})
-		reg.MustRegister(x)
-		return x
-	}
-	c.taken = counter("partitions_taken_total", "Partitions of which this node became the owner.")
-	c.given = counter("partitions_given_total", "Partitions of which this node stopped being the owner.")
+	group := metric.Of(reg, "ownership")
+	c.taken = group.Counter("partitions_taken_total", "Partitions of which this node became the owner.")
+	c.given = group.Counter("partitions_given_total", "Partitions of which this node stopped being the owner.")
 }
 
 // fillWindow is how many bytes may wait for a node before the next states are sent to it. Players' messages queue up behind these states.
@@ -168,12 +166,7 @@ func (c *Core) partitionsOptions() replica.PartitionsOptions {
 			waits, up := cluster.Backlog(to)
 			return up && waits < fillWindow
 		},
-		Wake: func() {
-			select {
-			case c.feed <- struct{}{}:
-			default:
-			}
-		},
+		Wake: func() { wait.Offer(c.feed) },
 	}
 }
 

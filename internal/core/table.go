@@ -13,6 +13,7 @@ import (
 	"gamed/internal/room"
 	"gamed/internal/shard"
 	"gamed/internal/state"
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -134,10 +135,7 @@ func (c *Core) tick(now time.Time) {
 // setDegraded changes the state, and wakes announce.
 func (c *Core) setDegraded(on bool) {
 	if c.degraded.Swap(on) != on {
-		select {
-		case c.news <- struct{}{}:
-		default:
-		}
+		wait.Offer(c.news)
 	}
 }
 

@@ -1,6 +1,7 @@
 package envelope
 
 import (
+	"encoding/binary"
 	"time"
 
 	"gamed/internal/entity/part"
@@ -73,3 +74,15 @@ func (e *Envelope) Reply(a part.Answer) Envelope {
 
 // Answer returns the answer in a Reply.
 func (e *Envelope) Answer() part.Answer { return AnswerOf(e.Event, e.Payload) }
+
+// CutFrame returns the first frame of a batch, with its length, and the rest. frame is nil if there is none, or only a part of one.
+func CutFrame(batch []byte) (frame, rest []byte) {
+	if len(batch) < protocol.LengthSize {
+		return nil, nil
+	}
+	n := protocol.LengthSize + int(binary.BigEndian.Uint32(batch))
+	if n > len(batch) {
+		return nil, nil
+	}
+	return batch[:n], batch[n:]
+}

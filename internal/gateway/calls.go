@@ -1,13 +1,13 @@
 package gateway
 
 import (
-	"encoding/binary"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
+	"gamed/internal/envelope"
 	"gamed/protocol"
 )
 
@@ -121,7 +121,7 @@ func (c *openCalls) keep(now time.Time, batch []byte, refuse func([]byte)) []byt
 	}
 	since := c.reach(now)
 	at := 0
-	for frame, rest := cut(batch); frame != nil; frame, rest = cut(rest) {
+	for frame, rest := envelope.CutFrame(batch); frame != nil; frame, rest = envelope.CutFrame(rest) {
 		from := at
 		at += len(frame)
 		ref, _ := protocol.Ref(frame[protocol.LengthSize:], protocol.KindCall)
@@ -234,7 +234,7 @@ func (c *openCalls) answered(frames []byte) []byte {
 	}
 	var out []byte // nil until a frame is left out
 	at := 0
-	for frame, rest := cut(frames); frame != nil; frame, rest = cut(rest) {
+	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
 		drop, inDoubt := false, false
 		ref, ok := protocol.Ref(frame[protocol.LengthSize:], protocol.KindReply)
 		if ok && len(c.open) > 1 && c.open[0].ref == ref && !c.open[0].again { // the usual case, without the search of settle
@@ -296,22 +296,10 @@ func (c *openCalls) settle(ref uint64) bool {
 	return false
 }
 
-// cut returns the first frame of a batch, and the rest. frame is nil if there is none, or only a part of one.
-func cut(batch []byte) (frame, rest []byte) {
-	if len(batch) < protocol.LengthSize {
-		return nil, nil
-	}
-	n := protocol.LengthSize + int(binary.BigEndian.Uint32(batch))
-	if n > len(batch) {
-		return nil, nil
-	}
-	return batch[:n], batch[n:]
-}
-
 // without removes the call with this ref from a batch.
 func without(batch []byte, ref uint64) []byte {
 	out := batch[:0]
-	for frame, rest := cut(batch); frame != nil; frame, rest = cut(rest) {
+	for frame, rest := envelope.CutFrame(batch); frame != nil; frame, rest = envelope.CutFrame(rest) {
 		if r, _ := protocol.Ref(frame[protocol.LengthSize:], protocol.KindCall); r != ref {
 			out = append(out, frame...)
 		}

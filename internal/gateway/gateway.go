@@ -268,7 +268,7 @@ func (l *socket) answerInLanes(frames []byte) []byte {
 	}
 	frames = l.calls.answered(frames)
 	var marks []envelope.Mark
-	for frame, rest := cut(frames); frame != nil; frame, rest = cut(rest) {
+	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
 		ref, isReply := protocol.Ref(frame[protocol.LengthSize:], protocol.KindReply)
 		if end := len(frames) - len(rest); isReply && topics[ref] != "" {
 			marks = append(marks, envelope.Mark{Start: end - len(frame), End: end, Topic: topics[ref]})

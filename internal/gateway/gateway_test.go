@@ -35,7 +35,7 @@ func (*rig) Welcome([]byte)           {}
 func (r *rig) Send(b []byte)          { r.note("client", b) }
 
 func (r *rig) note(to string, frames []byte) {
-	for f, rest := cut(frames); f != nil; f, rest = cut(rest) {
+	for f, rest := envelope.CutFrame(frames); f != nil; f, rest = envelope.CutFrame(rest) {
 		if reply, ok := protocol.ParseReply(f[4:]); ok {
 			r.log = append(r.log, fmt.Sprint(to, ":", reply.Ref, "=", reply.Status))
 		} else if ref, ok := protocol.CallRef(f[4:]); ok {

@@ -167,7 +167,7 @@ func (l *socket) remember(replies []byte) {
 // A refusal by the owner's node is not kept if the call was sent twice, because it may have overtaken the first attempt. That attempt could
 // answer the client's retry with "not enough money", and the entity would execute the retry all the same.
 func (l *socket) rememberRetries(frames []byte, byNode bool) {
-	for frame, rest := cut(frames); frame != nil; frame, rest = cut(rest) {
+	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
 		r, ok := protocol.ParseReply(frame[protocol.LengthSize:])
 		if ok && r.Status.Class() == protocol.ClassRetry && (!byNode || l.calls.closed(r.Ref) < 0) {
 			l.remember(frame)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -116,12 +117,10 @@ func (g *Gateway) SendAll(ctx context.Context, frames []byte) {
 	for l := range g.all {
 		l.conn.Send(frames)
 		if sent++; sent%250 == 0 {
-			select {
-			case <-ctx.Done():
+			if !wait.Sleep(ctx, min(4*time.Since(began), time.Second)) {
 				return
-			case <-time.After(min(4*time.Since(began), time.Second)):
-				began = time.Now()
 			}
+			began = time.Now()
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"gamed/internal/limit"
+	"gamed/internal/wait"
 )
 
 // This file serves HTTP requests that do not start a WebSocket. The socket stays with its owner, so all bounds of the port hold for it.
@@ -76,10 +77,7 @@ func (e *exchange) receive(b []byte) {
 		return
 	}
 	e.input = append(e.input, b...)
-	select {
-	case e.wake <- struct{}{}:
-	default: // pump has been woken already
-	}
+	wait.Offer(e.wake) // pump has been woken already
 }
 
 // pump passes the input on to net/http until the connection ends. Closing the pipe then cancels the request's context.

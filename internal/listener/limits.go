@@ -3,7 +3,7 @@ package listener
 import (
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
+	"gamed/internal/logging/metric"
 )
 
 // Limit is a limit of the player port and how much of it is used. The name contains the unit. Used is -1 if the limit counts for each
@@ -84,14 +84,10 @@ func slowest(blocked []*Conn) (player string, most int64) {
 }
 
 // showLimits registers the limits as metrics, next to the metrics that they bound.
-func (s *Server) showLimits() error {
-	vec := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "gamed_listener_limit",
-		Help: "Bounds of the player port, each in the unit its name says; 0: none."}, []string{"limit"})
+func (s *Server) showLimits() {
+	vec := metric.Of(s.opt.Registerer, "listener").Gauges("limit",
+		"Bounds of the player port, each in the unit its name says; 0: none.", "limit")
 	for _, l := range s.Limits() {
 		vec.WithLabelValues(l.Name).Set(float64(l.Limit))
 	}
-	if s.opt.Registerer == nil {
-		return nil
-	}
-	return s.opt.Registerer.Register(vec)
 }

@@ -1,6 +1,10 @@
 package listener
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/internal/logging/metric"
+)
 
 // metrics are the listener's metrics. All label values exist from the start, with the value 0, so that rates are right from the first
 // event on.
@@ -15,30 +19,22 @@ type metrics struct {
 	dropped               [drops]prometheus.Counter
 }
 
-func newMetrics(reg prometheus.Registerer) (*metrics, error) {
-	gauge := func(name, help string) prometheus.Gauge {
-		return prometheus.NewGauge(prometheus.GaugeOpts{Name: "gamed_listener_" + name, Help: help})
-	}
-	counter := func(name, help string) prometheus.Counter {
-		return prometheus.NewCounter(prometheus.CounterOpts{Name: "gamed_listener_" + name, Help: help})
-	}
-	vec := func(name, help string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: "gamed_listener_" + name, Help: help}, []string{"reason"})
-	}
+func newMetrics(reg prometheus.Registerer) *metrics {
+	group := metric.Of(reg, "listener")
 	m := &metrics{
-		conns:      gauge("connections", "Open player connections."),
-		early:      gauge("connections_before_hello", "Open connections whose HELLO is not complete."),
-		blocked:    gauge("connections_blocked", "Connections whose client does not read fast enough: bytes wait in the outbox."),
-		accepted:   counter("accepted_total", "Connections accepted."),
-		acceptErrs: counter("accept_errors_total", "Failed accepts, for example because no file descriptor was free."),
-		framesIn:   counter("frames_received_total", "Frames received from clients."),
-		bytesIn:    counter("received_bytes_total", "Bytes received from clients, inside TLS."),
-		bytesOut:   counter("sent_bytes_total", "Bytes written to the sockets or next to be, TLS included."),
-		limited:    counter("calls_rate_limited_total", "Calls answered rate_limited."),
+		conns:      group.Gauge("connections", "Open player connections."),
+		early:      group.Gauge("connections_before_hello", "Open connections whose HELLO is not complete."),
+		blocked:    group.Gauge("connections_blocked", "Connections whose client does not read fast enough: bytes wait in the outbox."),
+		accepted:   group.Counter("accepted_total", "Connections accepted."),
+		acceptErrs: group.Counter("accept_errors_total", "Failed accepts, for example because no file descriptor was free."),
+		framesIn:   group.Counter("frames_received_total", "Frames received from clients."),
+		bytesIn:    group.Counter("received_bytes_total", "Bytes received from clients, inside TLS."),
+		bytesOut:   group.Counter("sent_bytes_total", "Bytes written to the sockets or next to be, TLS included."),
+		limited:    group.Counter("calls_rate_limited_total", "Calls answered rate_limited."),
 	}
-	refused := vec("refused_total", "Connections closed at once after accept, and refused origins and guests.")
-	closed := vec("closed_total", "Connections ended.")
-	dropped := vec("dropped_total", "Frames thrown away while the connection lived on.")
+	refused := group.Counters("refused_total", "Connections closed at once after accept, and refused origins and guests.", "reason")
+	closed := group.Counters("closed_total", "Connections ended.", "reason")
+	dropped := group.Counters("dropped_total", "Frames thrown away while the connection lived on.", "reason")
 	for i := range m.refused {
 		m.refused[i] = refused.WithLabelValues(refusal(i).String())
 	}
@@ -48,14 +44,5 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	for i := range m.dropped {
 		m.dropped[i] = dropped.WithLabelValues(drop(i).String())
 	}
-	if reg == nil {
-		return m, nil
-	}
-	for _, c := range []prometheus.Collector{m.conns, m.early, m.blocked, m.accepted, m.acceptErrs, m.framesIn, m.bytesIn,
-		m.bytesOut, m.limited, refused, closed, dropped} {
-		if err := reg.Register(c); err != nil {
-			return nil, err
-		}
-	}
-	return m, nil
+	return m
 }

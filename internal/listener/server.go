@@ -82,15 +82,11 @@ func New(o Options, h Handler) (*Server, error) {
 	if err := o.complete(); err != nil {
 		return nil, err
 	}
-	m, err := newMetrics(o.Registerer)
-	if err != nil {
-		return nil, fmt.Errorf("listener: register metrics: %w", err)
-	}
 	p, err := bind(o)
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{opt: o, handler: h, port: p, metrics: m, log: o.Logger, rare: logging.Rare{To: o.Logger}, clock: newClock(),
+	s := &Server{opt: o, handler: h, port: p, log: o.Logger, rare: logging.Rare{To: o.Logger}, clock: newClock(),
 		rate: newRate(o.Rate, o.Burst),
 		pace: rate.NewLimiter(rate.Limit(o.AcceptRate), max(o.AcceptRate/acceptParts, 1)), words: wordTable(o.Words)}
 	s.gate.init(o.PerAddrConns, newRate(o.PerAddrRate, o.PerAddrRate))
@@ -99,10 +95,8 @@ func New(o Options, h Handler) (*Server, error) {
 	s.tabs.init()
 	s.shakes.init()
 	s.all.kind, s.early.kind = inAll, inEarly
-	if err := s.showLimits(); err != nil {
-		_ = p.Close()
-		return nil, fmt.Errorf("listener: register metrics: %w", err)
-	}
+	s.metrics = newMetrics(o.Registerer)
+	s.showLimits()
 	return s, nil
 }
 

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"gamed/internal/wait"
 )
 
 // tlsLayer encrypts and decrypts the bytes of a connection. crypto/tls expects a connection that blocks, but the owner must never block.
@@ -190,10 +192,7 @@ var (
 
 // wake makes the handshake look for input again. l.mu is held.
 func (l *tlsLayer) wake() {
-	select {
-	case l.more <- struct{}{}:
-	default: // it has been woken already
-	}
+	wait.Offer(l.more) // it has been woken already
 }
 
 // shaking reports whether the handshake works on its input, and whether it has ended without the owner having noticed. Only the owner

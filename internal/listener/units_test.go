@@ -190,9 +190,7 @@ func TestGate(t *testing.T) {
 
 func TestEnumsAndMetricsAgree(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
-	if _, err := newMetrics(reg); err != nil {
-		t.Fatal(err)
-	}
+	newMetrics(reg)
 	families, err := reg.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -227,9 +225,6 @@ func TestEnumsAndMetricsAgree(t *testing.T) {
 		if c.Class() == protocol.ClassEnd && r == ReasonOther {
 			t.Errorf("code %s ends connections and has no reason", c)
 		}
-	}
-	if _, err := newMetrics(reg); err == nil {
-		t.Error("registering twice must be an error")
 	}
 }
 

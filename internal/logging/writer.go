@@ -12,6 +12,8 @@ import (
 	"io"
 	"sync"
 	"time"
+
+	"gamed/internal/wait"
 )
 
 // queueBytes is how much text may wait for the reader. A node under load logs some 10 KiB a second, so that a reader may pause for
@@ -54,10 +56,7 @@ func (w *Writer) Write(p []byte) (int, error) {
 		w.gap = 0
 	}
 	w.queue = append(w.queue, p...)
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
+	wait.Offer(w.wake)
 	return len(p), nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/internal/store/files"
+	"gamed/internal/wait"
 )
 
 // diskPatience is how long a disk must fail before the node gives its partitions away, and how long it must work before it takes them back.
@@ -17,15 +18,8 @@ var errDamagedFiles = errors.New("a block of its files is damaged")
 // watchDisk lets a node whose files are damaged, gone or failing give its partitions to the others. A durable change waits for the disks of
 // all holders, so one bad disk would stop it. The node keeps its sockets, and is filled again when its files work.
 func (n *Node) watchDisk(ctx context.Context, disk *files.Store) {
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
 	isAside, ticks := false, 0 // ticks: since isAside last matched the state of the disk
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range wait.Ticks(ctx, 100*time.Millisecond) {
 		trouble := disk.Failure()
 		if trouble == nil && disk.IsDamaged() {
 			if trouble = errDamagedFiles; isAside {

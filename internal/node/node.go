@@ -34,12 +34,14 @@ import (
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/listener"
+	"gamed/internal/logging/metric"
 	"gamed/internal/node/memlimit"
 	"gamed/internal/node/secrets"
 	"gamed/internal/player"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/store/files"
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -122,10 +124,8 @@ func New(opt Options) (*Node, error) {
 		return nil, err
 	}
 	if opt.LogDropped != nil {
-		reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "log", Name: "dropped_lines_total",
-			Help: "Lines of the log that were lost because nobody read it, or because they could not be written."}, func() float64 {
-			return float64(opt.LogDropped())
-		}))
+		metric.Of(reg, "log").CounterFunc("dropped_lines_total",
+			"Lines of the log that were lost because nobody read it, or because they could not be written.", opt.LogDropped)
 	}
 	n.memory = memlimit.New(reg)
 	n.ops = ops.New(n.ctx, ops.Options{Config: &n.opt.Config, Version: opt.Version, Log: opt.Log, Registry: reg, Memory: n.memory,
@@ -160,8 +160,8 @@ func New(opt Options) (*Node, error) {
 	n.compose(games, reg)
 	n.ops.Attach(n.cluster, n.core, n.listener)
 	undo = append(undo, n.core.Close)
-	for _, metric := range opt.Metrics {
-		if err := reg.Register(metric); err != nil {
+	for _, own := range opt.Metrics {
+		if err := reg.Register(own); err != nil {
 			return fail(fmt.Errorf("metric of the program: %w", err))
 		}
 	}
@@ -250,15 +250,8 @@ func (n *Node) Run(ctx context.Context) error {
 	n.wg.Go(func() { n.memory.Watch(inner) })
 	n.wg.Go(func() { n.ops.Run(inner) })
 	n.wg.Go(func() {
-		tick := time.NewTicker(100 * time.Millisecond)
-		defer tick.Stop()
-		for {
-			select {
-			case <-inner.Done():
-				return
-			case now := <-tick.C:
-				n.lookForMajority(now)
-			}
+		for now := range wait.Ticks(inner, 100*time.Millisecond) {
+			n.lookForMajority(now)
 		}
 	})
 	var err error
@@ -369,35 +362,23 @@ func (n *Node) drain(ctx context.Context) error {
 // awaitRelief waits until the other nodes own all partitions and have their state. It stops waiting when no other node stays in the
 // cluster.
 func (n *Node) awaitRelief(ctx context.Context) error {
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
 	for !n.cluster.Relieved() {
 		if !n.cluster.Others() {
 			return nil // all others leave too, so there is no node to move to
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, 20*time.Millisecond) {
 			if n.owned() == 0 {
 				return fmt.Errorf("states of this node could not be moved, because their owners or copies do not answer (see gamed check): %w",
 					ctx.Err())
 			}
 			return fmt.Errorf("%d partitions could not be moved: %w", n.owned(), ctx.Err())
-		case <-tick.C:
 		}
 	}
 	return nil
 }
 
 // owned returns how many partitions this node owns.
-func (n *Node) owned() (count int) {
-	t := n.router.Table()
-	for p := range uint16(shard.Partitions) {
-		if o, ok := t.OwnerOf(p); ok && o == n.router.Self() {
-			count++
-		}
-	}
-	return count
-}
+func (n *Node) owned() int { return n.router.Table().OwnedBy(n.router.Self()).Len() }
 
 func (n *Node) stopListener(code protocol.Code, reason string) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)

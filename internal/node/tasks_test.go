@@ -28,7 +28,7 @@ func newWaiting() *waiting {
 	return w
 }
 
-func wait(ctx context.Context, _ part.Payload) (part.Payload, error) {
+func waitFor(ctx context.Context, _ part.Payload) (part.Payload, error) {
 	w := waits.Load()
 	w.begun.Add(1)
 	select {
@@ -41,8 +41,8 @@ func wait(ctx context.Context, _ part.Payload) (part.Payload, error) {
 
 var towerTasks = map[string]*part.Task{
 	"quick":  {Run: func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }},
-	"once":   {Run: wait, Timeout: time.Minute},
-	"surely": {Run: wait, Timeout: time.Minute, Again: true},
+	"once":   {Run: waitFor, Timeout: time.Minute},
+	"surely": {Run: waitFor, Timeout: time.Minute, Again: true},
 }
 
 // Answered reports the outcome of a task.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/listener"
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -69,9 +70,7 @@ func (unchecked) Error() string { return errCheckLater.Error() }
 // Await implements listener.Undecided.
 func (u unchecked) Await(decided func()) {
 	c := u.checker
-	select {
-	case c.running <- struct{}{}:
-	default:
+	if !wait.Offer(c.running) {
 		decided()
 		return
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/logging/metric"
 	"gamed/protocol"
 )
 
@@ -37,29 +38,21 @@ func (m *Metrics) fail(code protocol.Code) {
 
 // NewMetrics makes the metrics and registers them.
 func NewMetrics(r prometheus.Registerer) *Metrics {
-	counter := func(name, help string) prometheus.Counter {
-		c := prometheus.NewCounter(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "player", Name: name, Help: help})
-		r.MustRegister(c)
-		return c
-	}
+	group := metric.Of(r, "player")
 	m := &Metrics{
-		Reads:     counter("reads_total", "Reads of clients' sockets handled."),
-		Again:     counter("calls_again_total", "Calls that came again with the same ref and got the answer kept."),
-		OutLost:   counter("out_lost_total", "Writes to clients lost because their gateway could not be reached."),
-		CastsLost: counter("casts_lost_total", "Casts and answers between entities lost because the owner could not be reached."),
+		Reads:     group.Counter("reads_total", "Reads of clients' sockets handled."),
+		Again:     group.Counter("calls_again_total", "Calls that came again with the same ref and got the answer kept."),
+		OutLost:   group.Counter("out_lost_total", "Writes to clients lost because their gateway could not be reached."),
+		CastsLost: group.Counter("casts_lost_total", "Casts and answers between entities lost because the owner could not be reached."),
 	}
-	byCode := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "player", Name: "calls_failed_total",
-		Help: "Calls answered with a code other than ok."}, []string{"code"})
+	byCode := group.Counters("calls_failed_total", "Calls answered with a code other than ok.", "code")
 	m.failures = map[protocol.Code]prometheus.Counter{}
 	for _, c := range protocol.Codes() {
 		m.failures[c] = byCode.WithLabelValues(string(c))
 	}
 	m.failures[""] = byCode.WithLabelValues("other") // a game's own code
-	r.MustRegister(
-		prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "player", Name: "calls_total",
-			Help: "Calls and casts of clients begun."}, func() float64 { return float64(m.calls.Load()) }),
-		byCode,
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "gamed", Subsystem: "player", Name: "sessions",
-			Help: "Sessions of players owned by this node, with or without a socket."}, func() float64 { return float64(m.sessions.Load()) }))
+	group.CounterFunc("calls_total", "Calls and casts of clients begun.", m.Count)
+	group.GaugeFunc("sessions", "Sessions of players owned by this node, with or without a socket.",
+		func() float64 { return float64(m.Live()) })
 	return m
 }

@@ -18,6 +18,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/wait"
 )
 
 // Keeper does the reads and writes that Partitions asks for, so that a slow store never slows a game down. While the store fails, loads
@@ -113,15 +114,8 @@ func (k *Keeper) Run(ctx context.Context) {
 }
 
 func every(ctx context.Context, d time.Duration, f func(context.Context)) {
-	tick := time.NewTicker(d)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			f(ctx)
-		}
+	for range wait.Ticks(ctx, d) {
+		f(ctx)
 	}
 }
 
@@ -342,11 +336,9 @@ func (k *Keeper) Hurry() {
 func (k *Keeper) Flush(ctx context.Context) error {
 	k.Hurry()
 	for k.parts.storing.records.Load() > 0 {
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, 10*time.Millisecond) {
 			why := cmp.Or(k.parts.StoreFailure(), errors.New("a copy or a worker does not answer"))
 			return fmt.Errorf("%d changed entities are not in the store: %w", k.parts.storing.records.Load(), why)
-		case <-time.After(10 * time.Millisecond):
 		}
 	}
 	return nil

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/internal/logging/metric"
 )
 
 type keeperMetrics struct {
@@ -13,35 +15,30 @@ type keeperMetrics struct {
 }
 
 func newKeeperMetrics(k *Keeper) *keeperMetrics {
-	name := func(name, help string) prometheus.CounterOpts {
-		return prometheus.CounterOpts{Namespace: "gamed", Subsystem: "store", Name: name, Help: help}
-	}
-	gauge := func(n, help string, f func() float64) prometheus.Collector {
-		return prometheus.NewGaugeFunc(prometheus.GaugeOpts(name(n, help)), f)
-	}
+	group := metric.Of(k.opt.Registerer, "store")
 	m := &keeperMetrics{
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "gamed", Subsystem: "store", Name: "seconds",
 			Help: "Time that one write of a batch, or one load, took.", Buckets: prometheus.ExponentialBuckets(0.0005, 2, 15)}, []string{"op"}),
-		failures: prometheus.NewCounterVec(name("failures_total", "Writes and loads that failed."), []string{"op"}),
-		written:  prometheus.NewCounter(name("written_total", "Entities written.")),
-		wentBack: prometheus.NewCounter(name("went_back_total", "Times that the database lacked writes which it had committed.")),
-		refused:  prometheus.NewCounter(name("late_total", "Batches that the database refused: it knows a newer owner, or has gone back.")),
+		failures: group.Counters("failures_total", "Writes and loads that failed.", "op"),
+		written:  group.Counter("written_total", "Entities written."),
+		wentBack: group.Counter("went_back_total", "Times that the database lacked writes which it had committed."),
+		refused:  group.Counter("late_total", "Batches that the database refused: it knows a newer owner, or has gone back."),
 	}
 	for _, op := range []string{"write", "load"} {
 		m.seconds.WithLabelValues(op)
 		m.failures.WithLabelValues(op)
 	}
 	s := &k.parts.storing
-	k.opt.Registerer.MustRegister(m.seconds, m.failures, m.written, m.refused, m.wentBack,
-		gauge("unsaved", "Entities whose last change is not in the store yet.", func() float64 { return float64(s.records.Load()) }),
-		gauge("unsaved_bytes", "Bytes of their changes.", func() float64 { return float64(s.bytes.Load()) }),
-		gauge("oldest_unsaved_seconds", "How long the present write has been tried.", func() float64 { return k.writeAge().Seconds() }),
-		gauge("breaker", "0: the store works; 2: it does not, and durable commands are refused.", func() float64 {
-			if k.parts.StoreFailure() != nil {
-				return 2
-			}
-			return 0
-		}))
+	k.opt.Registerer.MustRegister(m.seconds)
+	group.GaugeFunc("unsaved", "Entities whose last change is not in the store yet.", func() float64 { return float64(s.records.Load()) })
+	group.GaugeFunc("unsaved_bytes", "Bytes of their changes.", func() float64 { return float64(s.bytes.Load()) })
+	group.GaugeFunc("oldest_unsaved_seconds", "How long the present write has been tried.", func() float64 { return k.writeAge().Seconds() })
+	group.GaugeFunc("breaker", "0: the store works; 2: it does not, and durable commands are refused.", func() float64 {
+		if k.parts.StoreFailure() != nil {
+			return 2
+		}
+		return 0
+	})
 	return m
 }
 

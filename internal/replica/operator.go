@@ -10,6 +10,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/wait"
 )
 
 // This file has what operators do with the state of a running node: look at an entity, erase one, and take a snapshot of all.
@@ -29,10 +30,8 @@ func (ps *Partitions) await(ctx context.Context, part uint16, isDone func(*parti
 		case !isOwner:
 			return errNotOwner
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, 2*time.Millisecond) {
 			return fmt.Errorf("partition %d waits for its store or a copy: %w", part, errors.Join(ps.StoreFailure(), ctx.Err()))
-		case <-time.After(2 * time.Millisecond):
 		}
 	}
 }

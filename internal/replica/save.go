@@ -9,6 +9,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/wait"
 )
 
 // This file decides what is written to the store. Changes collect in their records. The Keeper seals them into one batch for each
@@ -119,10 +120,7 @@ func (ps *Partitions) wakeKeeper(part uint16, u urgency) {
 	defer s.mu.Unlock()
 	if s.due.Add(part); u == atOnce {
 		s.urgent.Add(part)
-		select {
-		case s.wake <- struct{}{}:
-		default:
-		}
+		wait.Offer(s.wake)
 	}
 }
 

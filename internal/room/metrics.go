@@ -1,6 +1,10 @@
 package room
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/internal/logging/metric"
+)
 
 // Metrics counts what all rooms of a node do.
 type Metrics struct {
@@ -9,12 +13,9 @@ type Metrics struct {
 
 // NewMetrics makes the metrics and registers them.
 func NewMetrics(r prometheus.Registerer) *Metrics {
-	m := &Metrics{
-		Broadcasts: prometheus.NewCounter(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "room", Name: "broadcasts_total",
-			Help: "Pushes to rooms' streams, each counted once whatever the number of members."}),
-		Lost: prometheus.NewCounter(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "room", Name: "messages_lost_total",
-			Help: "Messages of rooms that could not be sent; relays ask for missing pushes again."}),
+	group := metric.Of(r, "room")
+	return &Metrics{
+		Broadcasts: group.Counter("broadcasts_total", "Pushes to rooms' streams, each counted once whatever the number of members."),
+		Lost:       group.Counter("messages_lost_total", "Messages of rooms that could not be sent; relays ask for missing pushes again."),
 	}
-	r.MustRegister(m.Broadcasts, m.Lost)
-	return m
 }

@@ -158,9 +158,7 @@ func (w *Worker) unparkLate() {
 const roomCallFor = 10 * time.Second
 
 func (w *Worker) refuse(it *item, why error) {
-	if f := w.all.opt.Refuse; f != nil {
-		w.task(func(*Worker) { f(&it.env, why) })
-	}
+	w.turnAway(&it.env, why)
 	it.free()
 }
 

@@ -3,6 +3,7 @@ package shard
 import (
 	"encoding/binary"
 	"math/bits"
+	"slices"
 )
 
 // PartSet is a set of partitions, as a bitmap. The zero value is the empty set.
@@ -28,6 +29,9 @@ func (s *PartSet) AddAll(o *PartSet) (grew bool) {
 	}
 	return grew
 }
+
+// Len returns the number of partitions in the set.
+func (s PartSet) Len() int { return len(slices.Collect(s.All)) }
 
 // Empty reports whether the set is empty.
 func (s *PartSet) Empty() bool { return *s == PartSet{} }

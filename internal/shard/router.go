@@ -62,16 +62,10 @@ func (r *Router) Table() *Table { return r.table.Load() }
 // Install replaces the current table.
 func (r *Router) Install(t *Table) { r.table.Store(t) }
 
-// Mine reports whether this node owns the partition of key.
-func (r *Router) Mine(key string) bool { return r.Owns(PartitionOf(key)) }
-
 // Route sends e to the entity that e.Key names. It sets e.Part and e.Term.
 func (r *Router) Route(e *envelope.Envelope) error {
-	return r.route(e, PartitionOf(e.Key))
+	return r.RoutePart(e, PartitionOf(e.Key))
 }
-
-// RoutePart is Route for a caller that already knows the partition of e.Key. That saves a hash on the hot path.
-func (r *Router) RoutePart(e *envelope.Envelope, part uint16) error { return r.route(e, part) }
 
 func (r *Router) sendAgain(e *envelope.Envelope) {
 	if err := r.Route(e); err != nil {
@@ -79,7 +73,8 @@ func (r *Router) sendAgain(e *envelope.Envelope) {
 	}
 }
 
-func (r *Router) route(e *envelope.Envelope, part uint16) error {
+// RoutePart is Route for a caller that already knows the partition of e.Key. That saves a hash on the hot path.
+func (r *Router) RoutePart(e *envelope.Envelope, part uint16) error {
 	t := r.table.Load()
 	if e.Term != 0 && e.Term != t.PartTerm[part] && keptBySender(e) {
 		return nil // the sender's earlier calls went to the old owner. It sends all of them again, in order

@@ -158,7 +158,8 @@ func TestMineIsDeliveredElseOneHop(t *testing.T) {
 	d[0].router.Install(tab)
 	d[1].router.Install(tab)
 	mine, theirs := keyIn(0, "x"), keyIn(1, "x")
-	if !d[0].router.Mine(mine) || d[0].router.Mine(theirs) || !d[0].router.Owns(0) || d[0].router.Owns(Partitions) {
+	if !d[0].router.Owns(PartitionOf(mine)) || d[0].router.Owns(PartitionOf(theirs)) ||
+		!d[0].router.Owns(0) || d[0].router.Owns(Partitions) {
 		t.Fatal("who owns what")
 	}
 	if err := errors.Join(d[0].router.Route(cast(mine, 1)), d[0].router.Route(cast(theirs, 2))); err != nil {

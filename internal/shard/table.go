@@ -144,6 +144,16 @@ func (t *Table) OwnerOf(part uint16) (NodeID, bool) {
 	return t.Nodes[t.Owner[part]], true
 }
 
+// OwnedBy returns the partitions that a process owns.
+func (t *Table) OwnedBy(node NodeID) (parts PartSet) {
+	for p := range uint16(Partitions) {
+		if owner, ok := t.OwnerOf(p); ok && owner == node {
+			parts.Add(p)
+		}
+	}
+	return parts
+}
+
 // Has reports whether a process is a member and up. Another process of the same node does not count.
 func (t *Table) Has(id NodeID) bool { return slices.Contains(t.Nodes, id) }
 

@@ -14,12 +14,7 @@ import (
 // Each runs f once on every worker, after everything that this goroutine posted to that worker before. If done is not nil, the worker that
 // runs the last f calls it, so it must not block. Workers that have ended are skipped. After Close that is all of them.
 func (ws *Workers) Each(f func(w *Worker), done func()) {
-	ws.mu.RLock()
-	targets := append([]*Worker(nil), ws.workers...)
-	for _, w := range ws.own {
-		targets = append(targets, w)
-	}
-	ws.mu.RUnlock()
+	targets := ws.all()
 	var left atomic.Int64
 	left.Store(int64(len(targets)))
 	finish := func() {
@@ -127,19 +122,6 @@ func (l *surveys) pass(w *Worker) {
 	for _, s := range list {
 		s.stuck(w)
 	}
-}
-
-// Parts returns the partitions whose entities the worker runs. It may be called from any goroutine.
-func (w *Worker) Parts() (parts PartSet) {
-	if w.ownKey != "" {
-		parts.Add(PartitionOf(w.ownKey))
-		return parts
-	}
-	n := len(w.all.workers)
-	for p := slices.Index(w.all.workers, w); p < Partitions; p += n {
-		parts.Add(uint16(p))
-	}
-	return parts
 }
 
 // Later runs f on this worker after the messages that wait now. Use it to do long work in slices. A worker that is closed does not run f.

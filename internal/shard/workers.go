@@ -253,13 +253,7 @@ func (ws *Workers) Len() int { return len(ws.workers) }
 
 // Entities returns how many entities are in memory, and how many messages wait for them.
 func (ws *Workers) Entities() (entities, waiting int) {
-	ws.mu.RLock()
-	defer ws.mu.RUnlock()
-	for _, w := range ws.workers {
-		entities += int(w.count.Load())
-		waiting += w.box.Len()
-	}
-	for _, w := range ws.own {
+	for _, w := range ws.all() {
 		entities += int(w.count.Load())
 		waiting += w.box.Len()
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster/netlab"
 )
 
@@ -169,7 +170,7 @@ func (f *Faults) Run(ctx context.Context, killed func(node string, at time.Time)
 	}
 	began := time.Now()
 	for _, s := range f.steps {
-		if !Sleep(ctx, time.Until(began.Add(s.at))) {
+		if !wait.Sleep(ctx, time.Until(began.Add(s.at))) {
 			return ctx.Err()
 		}
 		f.Note(s.text())

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"gamed/internal/wait"
 )
 
 // Poll calls try until it returns nil. When the limit has passed or ctx has ended, Poll returns the last error. The pause between two calls
@@ -16,7 +18,7 @@ func Poll(ctx context.Context, limit time.Duration, try func() error) error {
 		if err == nil || time.Now().After(end) {
 			return err
 		}
-		if !Sleep(ctx, max(pause, min(time.Since(began), time.Second))) {
+		if !wait.Sleep(ctx, max(pause, min(time.Since(began), time.Second))) {
 			return err
 		}
 	}
@@ -36,13 +38,4 @@ func Within(ctx context.Context, limit time.Duration, isTrue func() bool) bool {
 }
 
 // Sleep waits for a time. It returns false when ctx ended first.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
+func Sleep(ctx context.Context, d time.Duration) bool { return wait.Sleep(ctx, d) }

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"gamed/internal/entity/part"
+	"gamed/internal/wait"
 	"gamed/loadtest/check"
-	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
 	"gamed/protocol"
 )
@@ -145,7 +145,7 @@ func (s *saver) deposit(ctx context.Context, d *check.Deposit, due time.Time) bo
 		if s.breaks > 0 && s.Random.IntN(leaving) == 0 {
 			s.left++
 			c, after := s.Client, rand64(s.Random, 3*time.Millisecond)
-			s.side.Go(func() { cluster.Sleep(ctx, after); c.Abort() })
+			s.side.Go(func() { wait.Sleep(ctx, after); c.Abort() })
 		}
 		what := part.NewMap().Int("amount", d.Amount)
 		if !s.withoutID {
@@ -179,7 +179,7 @@ func (s *saver) deposit(ctx context.Context, d *check.Deposit, due time.Time) bo
 // breakConnections closes the newest connection now and then. The client does not know that the test did it.
 func (s *saver) breakConnections(ctx context.Context) {
 	r := s.crowd.random(1<<32 | uint64(s.Number))
-	for cluster.Sleep(ctx, time.Duration(r.ExpFloat64()*float64(s.breaks))) {
+	for wait.Sleep(ctx, time.Duration(r.ExpFloat64()*float64(s.breaks))) {
 		s.line.end(endClosed)
 	}
 }

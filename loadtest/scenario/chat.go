@@ -14,6 +14,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/entity/part"
+	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
@@ -136,14 +137,6 @@ func (t *talker) enter(ctx context.Context) {
 	}
 }
 
-// mustJoin notes that the player's session is not in the room.
-func (t *talker) mustJoin() {
-	select {
-	case t.fresh <- struct{}{}:
-	default:
-	}
-}
-
 // join joins the room and stores the offset of its stream.
 func (t *talker) join(ctx context.Context) bool {
 	p, err := t.Join(ctx, t.rec.Room)
@@ -208,7 +201,7 @@ func (t *talker) connected(w client.Connected) {
 		t.rec.Heard = append(t.rec.Heard, check.Heard{Missed: true, At: time.Now()})
 	}
 	if !w.Resumed && len(t.connections) > 1 {
-		t.mustJoin()
+		wait.Offer(t.fresh)
 	}
 }
 
@@ -251,9 +244,9 @@ func (t *talker) say(ctx context.Context, n int, due time.Time) bool {
 			return true
 		}
 		if outcome(err) == string(protocol.CodeForbidden) { // the player is not in the room: this is a new session
-			t.mustJoin()
+			wait.Offer(t.fresh)
 		}
-		cluster.Sleep(ctx, 20*time.Millisecond) // a short pause is enough, because the client has waited or retried already
+		wait.Sleep(ctx, 20*time.Millisecond) // a short pause is enough, because the client has waited or retried already
 		s.Repeated = true
 	}
 	t.mu.Lock()
@@ -276,8 +269,8 @@ func (t *talker) present(ctx context.Context) bool {
 	select {
 	case <-t.fresh:
 		if !t.join(ctx) {
-			t.mustJoin()
-			cluster.Sleep(ctx, 50*time.Millisecond)
+			wait.Offer(t.fresh)
+			wait.Sleep(ctx, 50*time.Millisecond)
 			return false
 		}
 	default:

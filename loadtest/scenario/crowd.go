@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
@@ -162,7 +163,7 @@ type work func(ctx context.Context, stop <-chan struct{})
 func (c *crowd) play(ctx context.Context, players []work, after func(context.Context)) error {
 	seen, giveUp := context.WithCancel(ctx) // seen limits how long players may finish what they have begun
 	defer giveUp()
-	working, stop := c.Load.untilStopped(seen)
+	working, stop := wait.UntilClosed(seen, c.Load.Stop)
 	defer stop()
 	c.Load.generator.barrier(ctx)
 	defer c.meter.Start()()
@@ -180,7 +181,7 @@ func (c *crowd) play(ctx context.Context, players []work, after func(context.Con
 		err = nil // the test was ended early, and that ended the trouble
 	}
 	if err == nil {
-		cluster.Sleep(working, time.Until(end))
+		wait.Sleep(working, time.Until(end))
 	} else {
 		giveUp()
 	}

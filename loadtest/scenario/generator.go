@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
@@ -77,10 +78,7 @@ func (g *Generator) listen() {
 		case err != nil:
 			return
 		case o.Go:
-			select {
-			case g.passed <- struct{}{}:
-			default: // an interrupted show has not waited for the last one
-			}
+			wait.Offer(g.passed) // an interrupted show has not waited for the last one
 		case o.Ports != nil:
 			g.ports.Store(&o.Ports)
 		case o.Fault != nil && o.Fault.Text != "":

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
@@ -58,7 +59,7 @@ func Lead(ctx context.Context, site Site, conns []net.Conn, args []string, watch
 	if err := l.assign(site.Players, args); err != nil {
 		return nil, err
 	}
-	running, stop := l.Load.untilStopped(ctx)
+	running, stop := wait.UntilClosed(ctx, l.Load.Stop)
 	defer stop()
 	side.Go(func() { <-running.Done(); l.tellAll(order{Stop: true}) })
 	l.disturb = sync.OnceFunc(func() {

@@ -61,16 +61,3 @@ func (c *crowd) open(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	return conn, nil
 }
-
-// untilStopped returns a context that also ends when the load test is to end early.
-func (l *Load) untilStopped(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(ctx)
-	go func() {
-		select {
-		case <-l.Stop:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	return ctx, cancel
-}

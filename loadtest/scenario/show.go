@@ -14,6 +14,7 @@ import (
 
 	"gamed/games/quizzes"
 	"gamed/games/trivia"
+	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
@@ -148,7 +149,7 @@ func (p *play) total() int {
 }
 
 func (p *play) play(ctx context.Context) error {
-	ctx, stop := p.Load.untilStopped(ctx)
+	ctx, stop := wait.UntilClosed(ctx, p.Load.Stop)
 	defer stop()
 	if err := p.host(ctx, "open", p.show.Payload()); err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 var families = map[string]int{
 	"internal/config/textfile":   -1,
 	"test/testkit/port":          -1,
+	"internal/wait":              -2,
 	"internal/logging":           -1,
 	"protocol":                   0,
 	"internal/config":            0,
@@ -75,9 +76,11 @@ var only = map[string]struct {
 	"client": {[]string{"game", "protocol", "internal/listener/wsclient"}, "a player's program must not carry the server"},
 	"examples": {[]string{"game", "protocol", "game/gametest", "games", "client", "."},
 		"they show what a module of its own can do, which cannot import internal packages"},
-	"internal/auth":        {[]string{"protocol", "internal/config/textfile"}, "who may play is decided by keys and tokens alone"},
+	"internal/auth": {[]string{"protocol", "internal/config/textfile", "internal/wait"},
+		"who may play is decided by keys and tokens alone"},
 	"internal/shard/actor": {[]string{"internal/cluster/clock", "internal/envelope", "protocol"}, "it knows no games and no network"},
-	"internal/admin":       {[]string{"internal/config", "internal/limit", "protocol"}, "it is HTTP only and declares the interface it needs"},
+	"internal/admin": {[]string{"internal/config", "internal/limit", "internal/logging", "internal/wait", "protocol"},
+		"it is HTTP only and declares the interface it needs"},
 }
 
 // homes keeps the types of a library inside the packages named.

@@ -13,8 +13,8 @@ import (
 	"gamed/client"
 	"gamed/games/quizzes"
 	"gamed/games/trivia"
-	"gamed/internal/cli"
 	"gamed/internal/entity/part"
+	"gamed/internal/wait"
 )
 
 // bot is a player that thinks for a while and is sometimes wrong.
@@ -78,10 +78,7 @@ func (b *bot) run(ctx context.Context) {
 			if !first {
 				b.lost.Add(1)
 			}
-			select {
-			case fresh <- struct{}{}:
-			default:
-			}
+			wait.Offer(fresh)
 		}
 		first = false
 	}
@@ -102,7 +99,8 @@ func (b *bot) run(ctx context.Context) {
 			p, err := c.Join(ctx, demoTopic)
 			if err != nil {
 				b.failed.Add(1)
-				again(ctx, fresh)
+				wait.Sleep(ctx, 500*time.Millisecond)
+				wait.Offer(fresh)
 				continue
 			}
 			f := p.Fields()
@@ -115,22 +113,13 @@ func (b *bot) run(ctx context.Context) {
 	}
 }
 
-// again waits a little and then requests another attempt to join.
-func again(ctx context.Context, fresh chan<- struct{}) {
-	cli.Pause(ctx, 500*time.Millisecond)
-	select {
-	case fresh <- struct{}{}:
-	default:
-	}
-}
-
 func (b *bot) login(ctx context.Context, opt client.Options) *client.Client {
 	for ctx.Err() == nil {
 		if c, err := client.Dial(ctx, b.addrs, opt); err == nil {
 			return c
 		}
 		b.failed.Add(1)
-		cli.Pause(ctx, time.Second)
+		wait.Sleep(ctx, time.Second)
 	}
 	return nil
 }
@@ -148,7 +137,7 @@ func (b *bot) answer(ctx context.Context, c *client.Client, q part.Payload) {
 	}
 	// Most bots think for about a third of the time. A few are so slow that their answers may come too late.
 	think := time.Duration(float64(closes)*min(0.1+0.25*rand.ExpFloat64(), 0.97)) * time.Millisecond
-	if !cli.Pause(ctx, think) {
+	if !wait.Sleep(ctx, think) {
 		return
 	}
 	_, err := c.Call(ctx, demoTopic, "answer", part.NewMap().Int("q", number).Int("choice", choice))

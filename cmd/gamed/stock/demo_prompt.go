@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"gamed/internal/cli"
+	"gamed/internal/wait"
 )
 
 // order is one command at the demo's prompt.
@@ -137,7 +138,7 @@ const settleTimeout = 20 * time.Second
 func (d *demo) await(ctx context.Context, limit time.Duration, ok func() bool) (took time.Duration, done bool) {
 	start := time.Now()
 	for !ok() {
-		if !cli.Pause(ctx, 10*time.Millisecond) || time.Since(start) > limit {
+		if !wait.Sleep(ctx, 10*time.Millisecond) || time.Since(start) > limit {
 			return time.Since(start), false
 		}
 	}

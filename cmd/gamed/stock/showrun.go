@@ -11,6 +11,7 @@ import (
 	"gamed/games/trivia"
 	"gamed/internal/cli"
 	"gamed/internal/entity/part"
+	"gamed/internal/wait"
 )
 
 // host runs one show, like a quizmaster.
@@ -167,7 +168,7 @@ func (h *host) lobby(ctx context.Context) error {
 		if players >= int64(h.wait) {
 			return nil
 		}
-		if !cli.Pause(ctx, 300*time.Millisecond) {
+		if !wait.Sleep(ctx, 300*time.Millisecond) {
 			return fmt.Errorf("wait for players: %w", context.Cause(ctx))
 		}
 	}

@@ -24,6 +24,7 @@ import (
 	"gamed/internal/cli"
 	"gamed/internal/cluster"
 	"gamed/internal/node"
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -188,7 +189,7 @@ func (v *venue) serve(ctx context.Context, e *cli.Env, show trivia.Show, listen,
 	ended := make(chan error, 1)
 	go func() { ended <- node.Run(ctx); stop() }()
 	for isReady := false; !isReady; isReady, _ = node.Ready() {
-		if !cli.Pause(ctx, 10*time.Millisecond) {
+		if !wait.Sleep(ctx, 10*time.Millisecond) {
 			return <-ended
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/archive"
+	"gamed/internal/wait"
 )
 
 // A backup is made of one share from each owner. The node that an operator asks takes all owners through these steps:
@@ -137,10 +138,7 @@ func (s *Service) backupStep(ctx context.Context, step, id string) (any, error) 
 		s.endShare(id)
 		return nil, nil
 	case step == "backup-start":
-		select {
-		case sh.start <- struct{}{}:
-		default:
-		}
+		wait.Offer(sh.start)
 		return nil, nil
 	}
 	sh.idle.Reset(shareIdle)
@@ -202,11 +200,7 @@ func (s *Service) takeSnapshot(sh *share, id string) (snapshot store.Scanner, pa
 		return nil, parts, errors.New("the backup was not started in time")
 	}
 	t := s.router.Table()
-	for part := range uint16(shard.Partitions) {
-		if owner, _ := t.OwnerOf(part); owner == s.router.Self() {
-			parts.Add(part)
-		}
-	}
+	parts = t.OwnedBy(s.router.Self())
 	if snapshot, err = s.core.Keeper.Snapshot(ctx, parts); err != nil {
 		return nil, parts, err
 	}

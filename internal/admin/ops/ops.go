@@ -61,7 +61,6 @@ func New(ctx context.Context, opt Options) *Service {
 	s := &Service{opt: opt, ctx: ctx, serving: make(chan struct{}, maxQueries), poisoned: make(chan error, 1)}
 	s.peers, s.probes = newPeers(s), newProbes(s, reg)
 	s.watched.init(reg, s)
-	s.showDegraded(reg)
 	reg.MustRegister(newConditionMetrics(s))
 	return s
 }

@@ -11,6 +11,7 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/wait"
 )
 
 // peers asks other nodes for what the admin port shows, and answers their questions. It is not on any hot path.
@@ -100,9 +101,7 @@ func (p *peers) answer(ctx context.Context, what, arg string) answer {
 
 // serve answers a question of another node. It is called on the link's goroutine, so it does the work on another one.
 func (p *peers) serve(from envelope.NodeID, q *query) {
-	select {
-	case p.service.serving <- struct{}{}:
-	default:
+	if !wait.Offer(p.service.serving) {
 		return // too many questions: the node that asks runs into its timeout
 	}
 	p.service.opt.Go(func() {

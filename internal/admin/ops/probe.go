@@ -14,6 +14,7 @@ import (
 	"gamed/internal/cluster"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/wait"
 )
 
 // probes measures the latency of this node with test messages, four times a second. Measuring every call of a player instead would cost a
@@ -75,14 +76,7 @@ func (p *probes) run(ctx context.Context) {
 
 // repeat sends a probe every 250 ms and records how long it took.
 func (p *probes) repeat(ctx context.Context, probe func() (path string, ok bool)) {
-	tick := time.NewTicker(probeEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range wait.Ticks(ctx, probeEvery) {
 		begun := time.Now()
 		path, ok := probe()
 		took := time.Since(begun)
@@ -114,8 +108,8 @@ func (p *probes) slowest() time.Duration {
 // conditionMetrics are the metrics that alerts need: the state of the cluster, as this node sees it. They are computed when Prometheus
 // asks.
 type conditionMetrics struct {
-	service                                       *Service
-	build, ready, draining, member, table, copies *prometheus.Desc
+	service                                                 *Service
+	build, ready, degraded, draining, member, table, copies *prometheus.Desc
 }
 
 func newConditionMetrics(s *Service) *conditionMetrics {
@@ -125,6 +119,7 @@ func newConditionMetrics(s *Service) *conditionMetrics {
 	return &conditionMetrics{service: s,
 		build:    desc("build_info", "1. Joins the name of the node and its version to other series.", "node", "version", "goversion"),
 		ready:    desc("node_ready", "1 while this node takes players."),
+		degraded: desc("node_degraded", "1 while this node says that it is degraded: a node is missing, or copies are."),
 		draining: desc("node_draining", "1 while this node gives everything away, or has."),
 		member: desc("cluster_member_up",
 			"1 while this node has a link to the member, 0 while it has none. Members that left in order are not listed.", "member"),
@@ -135,7 +130,7 @@ func newConditionMetrics(s *Service) *conditionMetrics {
 
 // Describe implements prometheus.Collector.
 func (c *conditionMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.build, c.ready, c.draining, c.member, c.table, c.copies} {
+	for _, d := range []*prometheus.Desc{c.build, c.ready, c.degraded, c.draining, c.member, c.table, c.copies} {
 		ch <- d
 	}
 }
@@ -156,17 +151,16 @@ func (c *conditionMetrics) Collect(ch chan<- prometheus.Metric) {
 	ready, _ := s.opt.Ready()
 	gauge(c.build, 1, self.Name, s.opt.Version, runtime.Version())
 	gauge(c.ready, is(ready))
+	gauge(c.degraded, is(s.core.Degraded()))
 	gauge(c.draining, is(s.opt.Draining()))
 	for _, m := range s.cluster.Members() {
 		gauge(c.member, is(m.State == "alive" || m.State == "draining"), m.Node.Name)
 	}
 	gauge(c.table, float64(t.Hash()>>16)) // the upper 48 bits: a float64 holds them exactly
-	without, short := 0, t.Short()
-	for p := range uint16(shard.Partitions) {
-		if o, ok := t.OwnerOf(p); ok && o == self {
-			if t.Lines[p].Count(shard.Copy) == 0 || short.Has(p) {
-				without++
-			}
+	without, short, owned := 0, t.Short(), t.OwnedBy(self)
+	for p := range owned.All {
+		if t.Lines[p].Count(shard.Copy) == 0 || short.Has(p) {
+			without++
 		}
 	}
 	gauge(c.copies, float64(without))

@@ -11,8 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"gamed/internal/admin"
 	"gamed/internal/cluster"
 	"gamed/internal/envelope"
@@ -20,6 +18,7 @@ import (
 	"gamed/internal/room"
 	"gamed/internal/shard"
 	"gamed/internal/store"
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -87,9 +86,9 @@ func (s *Service) askAll(ctx context.Context, members []cluster.Member, detail s
 // partitions returns how many partitions each node owns.
 func partitions(t *shard.Table) map[shard.NodeID]int {
 	count := map[shard.NodeID]int{}
-	for p := range uint16(shard.Partitions) {
-		if o, ok := t.OwnerOf(p); ok {
-			count[o]++
+	for _, node := range t.Nodes {
+		if n := t.OwnedBy(node).Len(); n > 0 {
+			count[node] = n
 		}
 	}
 	return count
@@ -242,10 +241,8 @@ func (s *Service) onOwner(ctx context.Context, key, what, arg string, out any) e
 		if ctx.Err() == nil || reason == nil {
 			reason = err
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, 50*time.Millisecond) {
 			return reason
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }
@@ -467,16 +464,6 @@ func (s *Service) degradedWhy() (why []string) {
 		}
 	}
 	return why
-}
-
-func (s *Service) showDegraded(reg prometheus.Registerer) {
-	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "gamed", Subsystem: "node", Name: "degraded",
-		Help: "1 while this node says that it is degraded: a node is missing, or copies are."}, func() float64 {
-		if s.core.Degraded() {
-			return 1
-		}
-		return 0
-	}))
 }
 
 // Forget implements admin.Source.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/logging/metric"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 )
@@ -33,39 +34,31 @@ type long struct {
 
 func (wd *watched) init(reg prometheus.Registerer, s *Service) {
 	wd.long = map[string]long{}
-	wd.slow = prometheus.NewCounter(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "actor", Name: "slow_handlers_total",
-		Help: "Messages, timers and tasks that took a worker for 100 ms or more, or up to 20 ms less."})
-	count := func(name, help string, value func() uint64) prometheus.Collector {
-		return prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "actor", Name: name, Help: help},
-			func() float64 { return float64(value()) })
-	}
-	gauge := func(name, help string, value func() float64) prometheus.Collector {
-		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "gamed", Subsystem: "actor", Name: name, Help: help}, value)
-	}
-	reg.MustRegister(wd.slow,
-		count("dead_letters_total", "Messages whose handler panicked.", s.dead.Total),
-		count("quarantines_total", "How often an entity was put into quarantine because it kept panicking.", func() uint64 {
-			_, total := s.dead.Quarantined(time.Now())
-			return total
-		}),
-		count("worker_restarts_total", "Workers that died outside of a handler and went on with their entities.", func() (sum uint64) {
+	group := metric.Of(reg, "actor")
+	wd.slow = group.Counter("slow_handlers_total", "Messages, timers and tasks that took a worker for 100 ms or more, or up to 20 ms less.")
+	group.CounterFunc("dead_letters_total", "Messages whose handler panicked.", s.dead.Total)
+	group.CounterFunc("quarantines_total", "How often an entity was put into quarantine because it kept panicking.", func() uint64 {
+		_, total := s.dead.Quarantined(time.Now())
+		return total
+	})
+	group.CounterFunc("worker_restarts_total", "Workers that died outside of a handler and went on with their entities.", func() (sum uint64) {
+		for _, w := range s.workers.Status() {
+			sum += w.Restarts
+		}
+		return sum
+	})
+	group.GaugeFunc("quarantined", "Entities in quarantine.", func() float64 {
+		list, _ := s.quarantined(time.Now())
+		return float64(len(list))
+	})
+	group.GaugeFunc("longest_handler_seconds", "For how long the slowest of what workers are with has been seen to run; 0 below 80 ms.",
+		func() float64 {
+			longest := time.Duration(0)
 			for _, w := range s.workers.Status() {
-				sum += w.Restarts
+				longest = max(longest, w.For)
 			}
-			return sum
-		}),
-		gauge("quarantined", "Entities in quarantine.", func() float64 {
-			list, _ := s.quarantined(time.Now())
-			return float64(len(list))
-		}),
-		gauge("longest_handler_seconds", "For how long the slowest of what workers are with has been seen to run; 0 below 80 ms.",
-			func() float64 {
-				longest := time.Duration(0)
-				for _, w := range s.workers.Status() {
-					longest = max(longest, w.For)
-				}
-				return longest.Seconds()
-			}))
+			return longest.Seconds()
+		})
 }
 
 // Died stores a dead letter and logs it.

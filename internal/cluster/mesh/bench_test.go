@@ -24,30 +24,21 @@ func hot() *envelope.Envelope {
 // The result is the processor time of one envelope there and back, on both nodes together.
 func BenchmarkRoundTrip(b *testing.B) {
 	for _, n := range []int{1, 16, 256} {
-		for _, how := range []string{"send", "queue"} {
-			b.Run(fmt.Sprintf("%s/%d", how, n), func(b *testing.B) { roundTrip(b, n, how) })
-		}
+		b.Run(fmt.Sprint("send/", n), func(b *testing.B) { roundTrip(b, n) })
 	}
 }
 
-func roundTrip(b *testing.B, n int, how string) {
+func roundTrip(b *testing.B, n int) {
 	var a, z *node
 	var back atomic.Int64
 	done := make(chan struct{}, 1)
 	put := func(m *Mesh, to NodeID, e *envelope.Envelope) {
-		var err error
-		if how == "queue" {
-			err = m.Queue(to, e)
-		} else {
-			err = m.Send(to, e)
-		}
-		if err != nil {
+		if err := m.Send(to, e); err != nil {
 			b.Error(err)
 		}
 	}
 	z = start(b, id("z", 2), func(o *Options) {
 		o.Receive = func(from NodeID, _ Lane, e *envelope.Envelope) { put(z.Mesh, from, e) }
-		o.BatchEnd = func(NodeID, Lane) { z.Flush() }
 	})
 	a = start(b, id("a", 1), func(o *Options) {
 		o.Receive = func(NodeID, Lane, *envelope.Envelope) {
@@ -66,7 +57,6 @@ func roundTrip(b *testing.B, n int, how string) {
 		for range n {
 			put(a.Mesh, z.self(), e)
 		}
-		a.Flush()
 		<-done
 	}
 	b.ReportMetric(float64(cpu()-began)/float64(b.N), "cpu-ns/op")

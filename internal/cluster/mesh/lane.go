@@ -54,8 +54,8 @@ func newLane(l *link, which Lane, c net.Conn) *lane {
 	return a
 }
 
-// send appends a frame. With flush it is written immediately, otherwise it may wait for further frames.
-func (a *lane) send(e *envelope.Envelope, flush bool) error {
+// send appends a frame.
+func (a *lane) send(e *envelope.Envelope) error {
 	a.mu.Lock()
 	if a.shutUp {
 		return a.drop(DropNoLink, ErrNoLink)
@@ -76,18 +76,16 @@ func (a *lane) send(e *envelope.Envelope, flush bool) error {
 	}
 	a.buf = buf
 	a.frames++
-	a.wake(flush)
+	a.wake()
 	return nil
 }
 
-// wake releases lane.mu. With now it also wakes the writer, if that is idle.
-func (a *lane) wake(now bool) {
-	now = now && a.idle
-	if now {
-		a.idle = false
-	}
+// wake releases lane.mu, and wakes the writer if that is idle.
+func (a *lane) wake() {
+	wasIdle := a.idle
+	a.idle = false
 	a.mu.Unlock()
-	if now {
+	if wasIdle {
 		a.more.Signal()
 	}
 }
@@ -97,12 +95,6 @@ func (a *lane) drop(why Drop, err error) error {
 	a.mu.Unlock()
 	a.metrics.dropped[why].Inc()
 	return err
-}
-
-// flush makes the writer write the waiting frames now.
-func (a *lane) flush() {
-	a.mu.Lock()
-	a.wake(len(a.buf) > 0)
 }
 
 // write is the lane's writing goroutine. It ends the link when the connection fails. It returns after shut.
@@ -186,7 +178,7 @@ func (a *lane) beat(add func([]byte) []byte) {
 	if !a.shutUp && len(a.beats) < maxBeats {
 		a.beats = add(a.beats)
 	}
-	a.wake(true)
+	a.wake()
 }
 
 func (a *lane) queuedBytes() int {

@@ -12,6 +12,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/limit"
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -84,10 +85,7 @@ func New(opt Options) (*Mesh, error) {
 		peers: map[string]*peer{}, cuts: map[string]bool{}}
 	m.links.Store(&map[NodeID]*link{})
 	m.ctx, m.stop = context.WithCancel(context.Background())
-	var err error
-	if m.metrics, err = newMetrics(opt.Registerer); err != nil {
-		return nil, err
-	}
+	m.metrics = newMetrics(opt.Registerer)
 	return m, nil
 }
 
@@ -183,31 +181,18 @@ func (m *Mesh) SetPeers(want []Peer) {
 }
 
 // Send queues a copy of e on the data lane to a peer. It does not block. After ErrBusy, ErrNoLink or ErrTooLarge e was not queued.
-func (m *Mesh) Send(to NodeID, e *envelope.Envelope) error { return m.send(to, Data, e, true) }
+func (m *Mesh) Send(to NodeID, e *envelope.Envelope) error { return m.send(to, Data, e) }
 
 // SendControl is Send on the control lane.
-func (m *Mesh) SendControl(to NodeID, e *envelope.Envelope) error {
-	return m.send(to, Control, e, true)
-}
+func (m *Mesh) SendControl(to NodeID, e *envelope.Envelope) error { return m.send(to, Control, e) }
 
-// Queue is Send for a caller that has more to send. The envelope may wait until the next Send or Flush. One Flush for a batch costs one
-// write, where several calls of Send might cost several writes.
-func (m *Mesh) Queue(to NodeID, e *envelope.Envelope) error { return m.send(to, Data, e, false) }
-
-// Flush makes all peers' data lanes write what Queue has queued.
-func (m *Mesh) Flush() {
-	for _, l := range *m.links.Load() {
-		l.lanes[Data].flush()
-	}
-}
-
-func (m *Mesh) send(to NodeID, which Lane, e *envelope.Envelope, flush bool) error {
+func (m *Mesh) send(to NodeID, which Lane, e *envelope.Envelope) error {
 	l := (*m.links.Load())[to]
 	if l == nil {
 		m.metrics.dropped[which][DropNoLink].Inc()
 		return ErrNoLink
 	}
-	return l.lanes[which].send(e, flush)
+	return l.lanes[which].send(e)
 }
 
 // Link returns the number of the current link to a peer, or 0 when there is none. Each link has a new number. So if the number has changed
@@ -299,8 +284,5 @@ func (m *Mesh) forget(p *peer) {
 }
 
 func (p *peer) wake() {
-	select {
-	case p.kick <- struct{}{}:
-	default:
-	}
+	wait.Offer(p.kick)
 }

@@ -300,35 +300,6 @@ func TestQueueFull(t *testing.T) {
 	}
 }
 
-func TestBatchEnd(t *testing.T) {
-	var mu sync.Mutex
-	open, ends, frames := 0, 0, 0
-	z := start(t, id("z", 2), func(o *Options) {
-		o.Receive = func(NodeID, Lane, *envelope.Envelope) { mu.Lock(); open++; frames++; mu.Unlock() }
-		o.BatchEnd = func(from NodeID, lane Lane) {
-			mu.Lock()
-			defer mu.Unlock()
-			if open == 0 || from != id("a", 1) || lane != Data {
-				t.Errorf("BatchEnd of %s %s after %d frames", from, lane, open)
-			}
-			open, ends = 0, ends+1
-		}
-	})
-	a := start(t, id("a", 1), nil)
-	know(a, z)
-	awaitLinks(t, a, z)
-	for i := range 1000 {
-		if err := a.Queue(z.self(), text(uint64(i+1), "x")); err != nil {
-			t.Fatal(err)
-		}
-	}
-	a.Flush()
-	testkit.Await(t, "all", func() bool { mu.Lock(); defer mu.Unlock(); return frames == 1000 && open == 0 })
-	if ends == 0 || ends > 500 {
-		t.Errorf("%d batches for 1,000 frames sent at once", ends)
-	}
-}
-
 func TestCut(t *testing.T) {
 	a, z := start(t, id("a", 1), nil), start(t, id("z", 2), nil)
 	know(a, z)

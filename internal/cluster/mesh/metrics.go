@@ -1,12 +1,12 @@
 package mesh
 
 import (
-	"fmt"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/internal/envelope"
+	"gamed/internal/logging/metric"
 )
 
 // The results of a dial.
@@ -53,44 +53,31 @@ type laneMetrics struct {
 	dropped                                               *[drops]prometheus.Counter
 }
 
-func newMetrics(reg prometheus.Registerer) (*metrics, error) {
-	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: "gamed_mesh_" + name, Help: help}, labels)
-	}
-	gauge := func(name, help string, labels ...string) *prometheus.GaugeVec {
-		return prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "gamed_mesh_" + name, Help: help}, labels)
-	}
-	opened := prometheus.NewCounter(prometheus.CounterOpts{Name: "gamed_mesh_links_opened_total", Help: "Links that came up."})
-	closed := counter("links_closed_total", "Links that ended, by reason.", "reason")
-	dials := counter("dials_total", "Attempts to link to a peer, by result.", "result")
-	refused := counter("refused_total", "Hellos refused, by the side that refused and the reason.", "by", "reason")
-	dropped := counter("dropped_total", "Envelopes not carried, by lane and reason.", "lane", "reason")
+func newMetrics(reg prometheus.Registerer) *metrics {
+	group := metric.Of(reg, "mesh")
+	closed := group.Counters("links_closed_total", "Links that ended, by reason.", "reason")
+	dials := group.Counters("dials_total", "Attempts to link to a peer, by result.", "result")
+	refused := group.Counters("refused_total", "Hellos refused, by the side that refused and the reason.", "by", "reason")
+	dropped := group.Counters("dropped_total", "Envelopes not carried, by lane and reason.", "lane", "reason")
 	m := &metrics{
-		opened: opened,
-		up:     gauge("link_up", "1 while the link to the peer is up.", "peer"),
-		detour: gauge("link_detour", "1 while the link to the peer takes a detour over a third node.", "peer"),
-		tunnels: prometheus.NewGauge(prometheus.GaugeOpts{Name: "gamed_mesh_tunnels",
-			Help: "Connections forwarded for the detours of other nodes."}),
-		rtt:    gauge("rtt_seconds", "Round trip of the last heartbeat.", "peer", "lane"),
-		queue:  gauge("queue_bytes", "Bytes waiting for the peer, at the last heartbeat.", "peer", "lane"),
-		frames: counter("frames_total", "Envelopes carried.", "peer", "lane", "direction"),
-		bytes:  counter("bytes_total", "Bytes carried.", "peer", "lane", "direction"),
-		reads:  counter("reads_total", "Reads that brought bytes.", "peer", "lane"),
-		writes: counter("writes_total", "Writes to the connection.", "peer", "lane"),
+		opened:  group.Counter("links_opened_total", "Links that came up."),
+		up:      group.Gauges("link_up", "1 while the link to the peer is up.", "peer"),
+		detour:  group.Gauges("link_detour", "1 while the link to the peer takes a detour over a third node.", "peer"),
+		tunnels: group.Gauge("tunnels", "Connections forwarded for the detours of other nodes."),
+		rtt:     group.Gauges("rtt_seconds", "Round trip of the last heartbeat.", "peer", "lane"),
+		queue:   group.Gauges("queue_bytes", "Bytes waiting for the peer, at the last heartbeat.", "peer", "lane"),
+		frames:  group.Counters("frames_total", "Envelopes carried.", "peer", "lane", "direction"),
+		bytes:   group.Counters("bytes_total", "Bytes carried.", "peer", "lane", "direction"),
+		reads:   group.Counters("reads_total", "Reads that brought bytes.", "peer", "lane"),
+		writes:  group.Counters("writes_total", "Writes to the connection.", "peer", "lane"),
 	}
 	unknown := func(what string, count *atomic.Uint64) prometheus.Collector {
 		opts := prometheus.CounterOpts{Name: "gamed_mesh_unknown_total", ConstLabels: prometheus.Labels{"what": what},
 			Help: "Messages of a newer version of which this node has skipped the kind, some fields, or the payload."}
 		return prometheus.NewCounterFunc(opts, func() float64 { return float64(count.Load()) })
 	}
-	for _, c := range []prometheus.Collector{
-		opened, closed, dials, refused, dropped, m.up, m.detour, m.tunnels, m.rtt, m.queue, m.frames, m.bytes, m.reads, m.writes,
-		unknown("kind", &envelope.UnknownKinds), unknown("field", &envelope.UnknownFields), unknown("payload", &envelope.UnknownPayloads),
-	} {
-		if err := reg.Register(c); err != nil {
-			return nil, fmt.Errorf("mesh: register metrics: %w", err)
-		}
-	}
+	reg.MustRegister(unknown("kind", &envelope.UnknownKinds), unknown("field", &envelope.UnknownFields),
+		unknown("payload", &envelope.UnknownPayloads))
 	for i := range m.closed {
 		m.closed[i] = closed.WithLabelValues(Close(i).String())
 	}
@@ -107,7 +94,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 			m.dropped[a][i] = dropped.WithLabelValues(Lane(a).String(), Drop(i).String())
 		}
 	}
-	return m, nil
+	return m
 }
 
 // peer creates the metrics of a peer.

@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -49,8 +50,6 @@ type Options struct {
 	// Receive gets every envelope, in order for each peer and lane. It is called only between OnLink "up" and OnLink "down" of the
 	// link. The two lanes of a peer may call it at the same time. The envelope and its bytes are valid only during the call.
 	Receive func(from NodeID, lane Lane, e *envelope.Envelope)
-	// BatchEnd, if not nil, is called after the Receive calls for the envelopes of one read.
-	BatchEnd func(from NodeID, lane Lane)
 	// OnLink reports that a link came up or ended. why is the name of a Close, if it ended. If it came up, why is the name of
 	// the third node of its detour, or "". For each name, up and down alternate.
 	OnLink func(peer NodeID, up bool, why string)
@@ -119,21 +118,9 @@ func (o *Options) defaults() {
 		var d net.Dialer
 		o.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
 	}
-	if o.Heartbeat == 0 {
-		o.Heartbeat = 500 * time.Millisecond
-	}
-	if o.Handshake == 0 {
-		o.Handshake = 2 * time.Second
-	}
-	def := func(v *int, d int) {
-		if *v == 0 {
-			*v = d
-		}
-	}
-	def(&o.QueueBytes, 8<<20)
-	def(&o.QueueCount, 65536)
-	def(&o.ControlBytes, 1<<20)
-	def(&o.ControlCount, 8192)
+	o.Heartbeat, o.Handshake = cmp.Or(o.Heartbeat, 500*time.Millisecond), cmp.Or(o.Handshake, 2*time.Second)
+	o.QueueBytes, o.QueueCount = cmp.Or(o.QueueBytes, 8<<20), cmp.Or(o.QueueCount, 65536)
+	o.ControlBytes, o.ControlCount = cmp.Or(o.ControlBytes, 1<<20), cmp.Or(o.ControlCount, 8192)
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
@@ -145,9 +132,6 @@ func (o *Options) defaults() {
 	}
 	if o.Reaches == nil {
 		o.Reaches = func([]byte, NodeID) bool { return false }
-	}
-	if o.BatchEnd == nil {
-		o.BatchEnd = func(NodeID, Lane) {}
 	}
 	if o.OnLink == nil {
 		o.OnLink = func(NodeID, bool, string) {}

@@ -85,7 +85,6 @@ func (r *reader) walk() error {
 	r.message = envelope.Envelope{}
 	if frames > 0 {
 		r.lane.metrics.framesIn.Add(float64(frames))
-		link.mesh.opt.BatchEnd(link.id, r.lane.which)
 	}
 	r.room(need)
 	return bad

@@ -22,6 +22,7 @@ import (
 
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/logging/metric"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )
@@ -84,24 +85,16 @@ type job struct {
 // New makes a pool.
 func New(opt Options) *Pool {
 	p := &Pool{opt: opt, jobs: map[string]map[*job]struct{}{}, turns: map[*part.Task]time.Time{}}
-	if opt.Registerer != nil {
-		name := func(name, help string) prometheus.Opts {
-			return prometheus.Opts{Namespace: "gamed", Subsystem: "task", Name: name, Help: help}
-		}
-		opt.Registerer.MustRegister(
-			prometheus.NewGaugeFunc(prometheus.GaugeOpts(name("waiting", "Tasks of games that wait for their turn or their next try.")),
-				func() float64 { n, _, _ := p.load(); return float64(n) }),
-			prometheus.NewGaugeFunc(prometheus.GaugeOpts(name("running", "Tasks of games that run.")),
-				func() float64 { _, n, _ := p.load(); return float64(n) }),
-			prometheus.NewGaugeFunc(prometheus.GaugeOpts(name("left_behind",
-				"Tasks of games that have not returned although their time was over.")), func() float64 {
-				p.mu.Lock()
-				defer p.mu.Unlock()
-				return float64(p.left)
-			}),
-			prometheus.NewCounterFunc(prometheus.CounterOpts(name("ended_total", "Tasks of games that ended, well or not.")),
-				func() float64 { _, _, n := p.load(); return float64(n) }))
-	}
+	group := metric.Of(opt.Registerer, "task")
+	group.GaugeFunc("waiting", "Tasks of games that wait for their turn or their next try.",
+		func() float64 { n, _, _ := p.load(); return float64(n) })
+	group.GaugeFunc("running", "Tasks of games that run.", func() float64 { _, n, _ := p.load(); return float64(n) })
+	group.GaugeFunc("left_behind", "Tasks of games that have not returned although their time was over.", func() float64 {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return float64(p.left)
+	})
+	group.CounterFunc("ended_total", "Tasks of games that ended, well or not.", func() uint64 { _, _, n := p.load(); return n })
 	return p
 }
 

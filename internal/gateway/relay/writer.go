@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"encoding/binary"
 	"strings"
 	"time"
 
@@ -211,16 +210,12 @@ func (r *writer) has(rl *relay, name string, e *envelope.Envelope) uint64 {
 // after returns the frames behind an offset, of frames of one stream. Pushes without an offset stay if they follow the last push that is
 // cut off. The room may have sent them after its answer to join.
 func after(frames []byte, offset uint64) []byte {
-	for rest := frames; offset > 0 && len(rest) >= protocol.LengthSize; {
-		n := protocol.LengthSize + int(binary.BigEndian.Uint32(rest))
-		if n > len(rest) {
-			break
-		}
-		f, ok := protocol.ParsePush(rest[protocol.LengthSize:n])
+	for frame, rest := envelope.CutFrame(frames); offset > 0 && frame != nil; frame, rest = envelope.CutFrame(rest) {
+		f, ok := protocol.ParsePush(frame[protocol.LengthSize:])
 		if !ok || f.Offset > offset {
 			break
 		}
-		if rest = rest[n:]; f.Offset > 0 {
+		if f.Offset > 0 {
 			frames = rest
 		}
 	}

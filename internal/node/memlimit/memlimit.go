@@ -16,6 +16,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/internal/listener"
+	"gamed/internal/logging/metric"
+	"gamed/internal/wait"
 )
 
 // Thresholds, in percent of the memory limit. From memoryHigh on, the node accepts no new sessions; from memoryFull on, it accepts no
@@ -46,9 +48,7 @@ func New(reg prometheus.Registerer) *Watcher {
 		debug.SetMemoryLimit(int64(m.limit / 100 * collectAt))
 	}
 	m.look()
-	gauge := func(name, help string, value func() float64) {
-		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "gamed", Subsystem: "node", Name: name, Help: help}, value))
-	}
+	gauge := metric.Of(reg, "node").GaugeFunc
 	gauge("memory_limit_bytes", "What the process may use, by GOMEMLIMIT or its control group; 0: no limit.",
 		func() float64 { return float64(m.limit) })
 	gauge("memory_used_bytes", "What the process uses of it, garbage apart, and what the kernel holds for its sockets.",
@@ -91,15 +91,8 @@ func (m *Watcher) Watch(ctx context.Context) {
 	if m.limit == 0 {
 		return
 	}
-	tick := time.NewTicker(memoryLook)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			m.look()
-		}
+	for range wait.Ticks(ctx, memoryLook) {
+		m.look()
 	}
 }
 

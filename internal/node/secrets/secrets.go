@@ -20,6 +20,8 @@ import (
 	"gamed/internal/config"
 	"gamed/internal/listener"
 	"gamed/internal/logging"
+	"gamed/internal/logging/metric"
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -58,12 +60,11 @@ const secretsEvery = 5 * time.Second
 // Load reads the files that the configuration names. It refuses a mesh certificate that is not for this node's name.
 func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set, error) {
 	s := &Set{log: log}
-	s.reads = prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "gamed", Subsystem: "node", Name: "secret_reads_total",
-		Help: "Times that keys, certificates and tokens were read again while the node ran, by what they are and whether they were good."},
-		[]string{"what", "result"})
-	s.until = prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "gamed", Subsystem: "node", Name: "certificate_not_after_seconds",
-		Help: "When the certificate in use is over, in seconds since 1970."}, []string{"what"})
-	reg.MustRegister(s.reads, s.until)
+	group := metric.Of(reg, "node")
+	s.reads = group.Counters("secret_reads_total",
+		"Times that keys, certificates and tokens were read again while the node ran, by what they are and whether they were good.",
+		"what", "result")
+	s.until = group.Gauges("certificate_not_after_seconds", "When the certificate in use is over, in seconds since 1970.", "what")
 	for _, part := range []struct {
 		key    string
 		wanted bool
@@ -270,15 +271,8 @@ func (s *Set) Watch(ctx context.Context) {
 	if len(s.files) == 0 {
 		return
 	}
-	tick := time.NewTicker(secretsEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			_ = s.reload(false) // the error has been logged and counted
-		}
+	for range wait.Ticks(ctx, secretsEvery) {
+		_ = s.reload(false) // the error has been logged and counted
 	}
 }
 

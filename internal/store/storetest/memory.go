@@ -11,6 +11,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/wait"
 )
 
 // Memory is a store for simulations: files or a database that outlive the processes which use them. It passes the same tests as the real
@@ -76,10 +77,8 @@ func (m *Memory) locked(f func() error) error {
 
 // Save implements store.Store.
 func (m *Memory) Save(ctx context.Context, cluster uint64, batches []store.Batch) ([]store.Refusal, error) {
-	select {
-	case <-ctx.Done():
+	if !wait.Sleep(ctx, m.Delay) {
 		return nil, ctx.Err()
-	case <-time.After(m.Delay):
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 )
 
@@ -48,7 +49,7 @@ at the paths of that command line. The connection is not encrypted: use a privat
 			return fmt.Errorf("--listen: %w", err)
 		}
 		fmt.Fprintln(stdout, "agent listens at", l.Addr())
-		ctx, cancel := untilClosed(cmd.Context(), stop)
+		ctx, cancel := wait.UntilClosed(cmd.Context(), stop)
 		defer cancel()
 		return serveAgent(ctx, l, key, stderr)
 	}

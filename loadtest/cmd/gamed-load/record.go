@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/scenario/recording"
 )
@@ -30,7 +30,7 @@ func newRecord(stop <-chan struct{}, stdout io.Writer) *cobra.Command {
 			return err
 		}
 		fmt.Fprintln(stdout, "recording until Ctrl-C; connect your clients to", l.Addr())
-		ctx, cancel := untilClosed(cmd.Context(), stop)
+		ctx, cancel := wait.UntilClosed(cmd.Context(), stop)
 		defer cancel()
 		err = recording.Record(ctx, l, *addr, file)
 		if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Op == "dial" {
@@ -39,17 +39,4 @@ func newRecord(stop <-chan struct{}, stdout io.Writer) *cobra.Command {
 		return errors.Join(err, file.Close())
 	}
 	return cmd
-}
-
-// untilClosed returns a context that also ends when stop is closed.
-func untilClosed(ctx context.Context, stop <-chan struct{}) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(ctx)
-	go func() {
-		select {
-		case <-stop:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	return ctx, cancel
 }
