@@ -46,7 +46,8 @@ func TestWhatIsInvalid(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	ann.OK(Topic, "deposit", amountOf(10))
-	for _, bad := range []any{nil, part.NewMap().Text("amount", "5"), part.NewMap().Raw("amount", part.PayloadOf(5.5)), amountOf(0), amountOf(-1),
+	for _, bad := range []any{nil, part.NewMap().Text("amount", "5"), part.NewMap().Raw("amount", part.PayloadOf(5.5)),
+		amountOf(0), amountOf(-1),
 		amountOf(Max + 1), amountOf(-1 << 63), gametest.JSON(`{"amount":5.5}`), gametest.JSON(`{"amount":18446744073709551615}`),
 		gametest.JSON(`[5]`), amountOf(5).Int("id", 7), amountOf(5).Text("id", strings.Repeat("x", 65))} {
 		for _, event := range []string{"deposit", "withdraw"} {

@@ -50,7 +50,8 @@ func perfectShow() *ShowRecord {
 				alive++
 			}
 		}
-		f.tell("result", part.NewMap().Int("q", int64(q)).Int("answer", int64(question.Answer)).Raw("counts", part.PayloadOf(counts)).Int("alive", alive))
+		f.tell("result", part.NewMap().Int("q", int64(q)).Int("answer", int64(question.Answer)).
+			Raw("counts", part.PayloadOf(counts)).Int("alive", alive))
 		for i, b := range f.r.Bots {
 			if in[i] {
 				in[i] = forged[i][q-1] == int64(question.Answer)

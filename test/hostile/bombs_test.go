@@ -159,7 +159,8 @@ func nasty() map[string]part.Payload {
 		for _, key := range []string{"amount", "text", "to", "questions"} {
 			m[key+" "+name] = part.NewMap().Raw(key, v).Payload()
 		}
-		question := part.NewMap().Text("text", "?").Raw("choices", part.PayloadOf([]string{"a", "b"})).Int("answer", 0).Raw("seconds", v).Payload()
+		question := part.NewMap().Text("text", "?").Raw("choices", part.PayloadOf([]string{"a", "b"})).
+			Int("answer", 0).Raw("seconds", v).Payload()
 		if len(v) > 1000 {
 			question = part.NewMap().Raw("text", v).Raw("choices", []byte{0x90}).Int("answer", 0).Payload()
 		}
@@ -169,7 +170,8 @@ func nasty() map[string]part.Payload {
 			m["a show that lasts "+name] = part.NewMap().Raw("questions", show).Int("prize", 1).Payload()
 		}
 	}
-	good := part.NewMap().Text("text", "?").Raw("choices", part.PayloadOf([]string{"a", "b"})).Int("answer", 0).Raw("seconds", part.PayloadOf(0.5)).Payload()
+	good := part.NewMap().Text("text", "?").Raw("choices", part.PayloadOf([]string{"a", "b"})).
+		Int("answer", 0).Raw("seconds", part.PayloadOf(0.5)).Payload()
 	m["a good show"] = part.NewMap().Raw("questions", append(protocol.AppendArray(nil, 1), good...)).Int("prize", 1).Payload()
 	for name, p := range m {
 		if protocol.Check(p) != nil || len(p) > 65_000 {

@@ -67,7 +67,8 @@ func TestTokensAtTheDoor(t *testing.T) {
 	if w, g := v.enter(guest, v.token("bob"), ""); w.Player != "bob" {
 		t.Fatalf("a good token: %+v %+v", w, g)
 	}
-	question := part.NewMap().Text("text", "?").Raw("choices", part.PayloadOf([]string{"a", "b"})).Int("answer", 0).Raw("seconds", part.PayloadOf(1)).Payload()
+	question := part.NewMap().Text("text", "?").Raw("choices", part.PayloadOf([]string{"a", "b"})).
+		Int("answer", 0).Raw("seconds", part.PayloadOf(1)).Payload()
 	show := part.NewMap().Raw("questions", append(protocol.AppendArray(nil, 1), question...)).Int("prize", 1).Payload()
 	if r, err := guest.call(1, "trivia:x", "open", show); err != nil || r.Status != protocol.CodeForbidden {
 		t.Errorf("a guest opens a show: %+v %v", r, err)
