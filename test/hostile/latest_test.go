@@ -101,6 +101,7 @@ func (d *deaf) again() (values, ticks int, err error) {
 // Later the deaf members read again. They must get the whole stream and the newest values. The metrics must count what they did not get,
 // and "gamed check" must name one of them while they do not read.
 func TestDeafMembersGetTheLatest(t *testing.T) {
+	testkit.Gamed(t) // built now: during the check, the build could outlast the time for which the server waits for deaf members
 	n := startFaulty(t)
 	n.panics, n.forgiven = false, false
 	w := hire(t, n, 8, "pulse:busy")
