@@ -33,7 +33,7 @@ largest rooms, the limits of that node, and which player's connection has most d
 			}
 			found = v.Level != admin.Well
 			return o.print(out, map[string]any{"ok": !found, "level": v.Level, "title": v.Title, "survives": v.Survives, "findings": v.Findings,
-				"limits": limits, "rooms": v.Rooms}, func(out io.Writer) {
+				"limits": limits, "rooms": append([]admin.Room{}, v.Rooms...)}, func(out io.Writer) {
 				mark := map[admin.Level]string{admin.Well: "✓", admin.Warning: "!", admin.Critical: "✗"}
 				title := v.Title
 				if v.Level == admin.Well {
