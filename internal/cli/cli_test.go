@@ -353,7 +353,8 @@ func TestLookAtACluster(t *testing.T) {
 		{"top", 0, []string{"term 4", "/s"}}, // once, because the output is not a terminal
 		{"top -o json", 0, []string{`"node":"a"`}},
 		{"check", 0, []string{"✓ 2 nodes"}},
-		{"check -o json", 0, []string{`{"findings":[],"level":"well","limits":[],"ok":true,"rooms":[],"survives":"2 nodes`, `"title":"All is well"}`}},
+		{"check -o json", 0, []string{`{"findings":[],"level":"well","limits":[],"ok":true,"rooms":[],"survives":"2 nodes`,
+			`"title":"All is well"}`}},
 		{"health", 0, []string{"ready"}},
 		{"version", 0, []string{"gamed ", "wire versions 2 to"}},
 		{"version -o json", 0, []string{`"version":`}},
