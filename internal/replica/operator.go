@@ -36,6 +36,9 @@ func (ps *Partitions) await(ctx context.Context, part uint16, isDone func(*parti
 	}
 }
 
+// IsShared reports whether all nodes use this store.
+func (k *Keeper) IsShared() bool { return k.parts.opt.Store == store.InDatabase }
+
 // Read returns what the store has of an entity that this node owns, and that is not in memory.
 func (k *Keeper) Read(ctx context.Context, key string) (state.Sections, error) {
 	part := shard.PartitionOf(key)

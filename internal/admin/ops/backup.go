@@ -169,7 +169,7 @@ func (s *Service) beginShare(id string) error {
 	s.opt.Go(func() {
 		snapshot, parts, err := s.takeSnapshot(sh, id)
 		if release(); err == nil {
-			err = errors.Join(sh.write(snapshot, parts, s.core.Keeper.NoteDamage), snapshot.Close())
+			err = errors.Join(sh.write(snapshot, parts, s.restFactor(), s.core.Keeper.NoteDamage), snapshot.Close())
 		}
 		if err != nil {
 			sh.end(err)
@@ -210,10 +210,18 @@ func (s *Service) takeSnapshot(sh *share, id string) (snapshot store.Scanner, pa
 	return snapshot, parts, nil
 }
 
-// write turns a snapshot into pages, as fast as they are read.
-func (sh *share) write(snapshot store.Scanner, parts shard.PartSet, noteDamage func(error)) error {
+// restFactor makes all nodes together keep a database busy for half of the time, because the players need it too.
+func (s *Service) restFactor() time.Duration {
+	if !s.core.Keeper.IsShared() {
+		return 0
+	}
+	return time.Duration(2*len(s.router.Table().Nodes) - 1)
+}
+
+// write turns a snapshot into pages. After each it rests for a multiple of the time that the page took.
+func (sh *share) write(snapshot store.Scanner, parts shard.PartSet, rest time.Duration, noteDamage func(error)) error {
 	var lines bytes.Buffer
-	encoder := json.NewEncoder(&lines)
+	encoder, began := json.NewEncoder(&lines), time.Now()
 	for part := range parts.All {
 		err := snapshot.Scan(sh.ctx, part, func(r store.Record, damage error) error {
 			var line any = archive.Note{Damaged: r.Key}
@@ -223,7 +231,10 @@ func (sh *share) write(snapshot store.Scanner, parts shard.PartSet, noteDamage f
 			if err := encoder.Encode(line); err != nil || lines.Len() < backupPage/2 {
 				return err
 			}
-			return sh.send(&lines)
+			wait.Sleep(sh.ctx, min(time.Since(began)*rest, time.Second))
+			err := sh.send(&lines)
+			began = time.Now()
+			return err
 		})
 		if err != nil {
 			return err

@@ -55,8 +55,8 @@ func (r *writer) run(box *actor.Mailbox[relayItem]) {
 		if batch, ok = box.Take(batch, alarm.C); !ok {
 			return
 		}
-		if len(batch) == 1 && r.linger(&batch[0].env) > 0 { // several have come together, or while the last ones were written
-			time.Sleep(r.linger(&batch[0].env))
+		if len(batch) > 0 && r.isForCrowd(&batch[len(batch)-1].env) {
+			time.Sleep(linger)
 			batch = append(batch, box.Remove(func(*relayItem) bool { return true })...)
 		}
 		for i := 0; i < len(batch); {
@@ -73,20 +73,16 @@ func (r *writer) run(box *actor.Mailbox[relayItem]) {
 	}
 }
 
-// A push to a crowd waits a moment for those that follow it, such as the other pushes of its handler. Each of them would cost another write
-// to every socket, and one write takes several times lingerEach.
+// A push to a crowd waits a moment for the pushes that its handler sent after it. Each of them would cost another write to every socket,
+// and writing to so many takes 50 ms or more.
 const (
-	crowd      = 4096 // members on this node
-	lingerEach = 3 * time.Microsecond
+	crowd  = 4096 // members on this node
+	linger = time.Millisecond
 )
 
-// linger returns how long a message waits.
-func (r *writer) linger(e *envelope.Envelope) time.Duration {
+func (r *writer) isForCrowd(e *envelope.Envelope) bool {
 	rl, isForAll := r.topics[e.Topic], e.Kind == envelope.Push && e.Receivers() == ""
-	if isForAll && rl != nil && len(rl.members) >= crowd {
-		return time.Duration(len(rl.members)) * lingerEach
-	}
-	return 0
+	return isForAll && rl != nil && len(rl.members) >= crowd
 }
 
 // handle handles the first item, together with the pushes of the same topic that follow it. It returns the number of items handled.
