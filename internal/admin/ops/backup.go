@@ -211,15 +211,15 @@ func (s *Service) takeSnapshot(sh *share, id string) (snapshot store.Scanner, pa
 }
 
 // restFactor makes all nodes together keep a database busy for half of the time, because the players need it too.
-func (s *Service) restFactor() time.Duration {
+func (s *Service) restFactor() int {
 	if !s.core.Keeper.IsShared() {
 		return 0
 	}
-	return time.Duration(2*len(s.router.Table().Nodes) - 1)
+	return 2*len(s.router.Table().Nodes) - 1
 }
 
 // write turns a snapshot into pages. After each it rests for a multiple of the time that the page took.
-func (sh *share) write(snapshot store.Scanner, parts shard.PartSet, rest time.Duration, noteDamage func(error)) error {
+func (sh *share) write(snapshot store.Scanner, parts shard.PartSet, rest int, noteDamage func(error)) error {
 	var lines bytes.Buffer
 	encoder, began := json.NewEncoder(&lines), time.Now()
 	for part := range parts.All {
@@ -231,7 +231,7 @@ func (sh *share) write(snapshot store.Scanner, parts shard.PartSet, rest time.Du
 			if err := encoder.Encode(line); err != nil || lines.Len() < backupPage/2 {
 				return err
 			}
-			wait.Sleep(sh.ctx, min(time.Since(began)*rest, time.Second))
+			wait.Sleep(sh.ctx, min(time.Since(began)*time.Duration(rest), time.Second))
 			err := sh.send(&lines)
 			began = time.Now()
 			return err
