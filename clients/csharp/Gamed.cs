@@ -791,6 +791,7 @@ namespace Gamed {
         readonly SemaphoreSlim space = new SemaphoreSlim(MaxUnread);
         Task writing = Task.CompletedTask;
         volatile bool isClosed;
+        bool isLingering;
 
         protected abstract Task<byte[]> ReadFrame();
         protected abstract Task WriteFrame(byte[] frame);
@@ -862,11 +863,17 @@ namespace Gamed {
             }
         }
 
-        public void AwaitWrites(int ms) => writing.Wait(ms);
+        // Writes need the thread pool. If that is busy for longer, Close leaves the connection open for them, or the BYE would be lost.
+        public void AwaitWrites(int ms) => isLingering = !writing.Wait(ms);
 
         public void Close() {
             isClosed = true;
             space.Release();
+            if (isLingering) Task.WhenAny(writing, Task.Delay(10000)).ContinueWith(_ => DisposeQuietly(), TaskScheduler.Default);
+            else DisposeQuietly();
+        }
+
+        void DisposeQuietly() {
             try {
                 Dispose();
             } catch (IOException) {
