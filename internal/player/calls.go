@@ -145,6 +145,8 @@ func (p *Entity) handleUsedRef(c *protocol.Call) bool {
 		p.refuse(ref, staleRef)
 	case differs(k.sum, c):
 		p.refuse(ref, usedRef)
+	case s.mayJoinAgain(c, k):
+		return false
 	default:
 		if a := p.Refusal(); a != nil && a.Code == protocol.CodeUnavailable { // its answer waits for a store that does not work
 			p.refuseAtOnce(ref, a)
@@ -372,7 +374,11 @@ func (p *Entity) settle(ref uint64, a *part.Answer, inRoom bool) {
 		o.sum = fingerprint(&p.local.in) // the call is answered at once, so it is still in p.local.in
 	}
 	// The copies get a room's answer too. When the client asks the next owner for it, the room may have forgotten the call.
-	p.recordAnswer(s.answers.keep(ref, o.sum, p.local.out[from:]))
+	frame := p.local.out[from:]
+	if isJoin := o.room != nil && o.room.event == joinEvent; isJoin && code == protocol.CodeOK {
+		frame = shortenJoin(frame, ref, a.Payload)
+	}
+	p.recordAnswer(s.answers.keep(ref, o.sum, frame))
 	p.tellStaleRefs()
 }
 

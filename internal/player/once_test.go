@@ -1,6 +1,8 @@
 package player
 
 import (
+	"bytes"
+	"strings"
 	"testing"
 
 	"gamed/internal/entity/part"
@@ -29,6 +31,33 @@ func TestTheNextOwnerSendsNoAnsweredCallToARoom(t *testing.T) {
 			if got := next.call(2, ref, "rooms:a", "say", nil).Status; got != want {
 				t.Errorf("ref %d: %s, want %s", ref, got, want)
 			}
+		}
+	})
+}
+
+func TestALongAnswerToJoinIsNotKept(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		session, join := r.hello(1, "").Session, frames{}.call(1, "rooms:a", "join", nil)
+		long := part.NewMap().Text("members", strings.Repeat("ann ", 1000)).Int("offset", 7).Payload()
+		for _, flags := range []envelope.Flags{envelope.FlagChanged, 0} { // the second time the room tells its state to a member
+			r.send(1, join)
+			if asked := r.routed(); len(asked) != 1 || asked[0].Event != "join" {
+				t.Fatalf("the room heard %+v", asked)
+			}
+			r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: "ok", Payload: long, Session: session, FromTopic: "rooms:a",
+				Flags: envelope.FlagClient | envelope.FlagJoined | flags})
+			if got := r.conn(1).reply(t, 1).Payload; !bytes.Equal(got, long) {
+				t.Fatalf("the client got %q", got)
+			}
+		}
+		if n := r.copy().Change().Len(); n > maxKeptJoin {
+			t.Errorf("the copy has %d bytes", n)
+		}
+		r.send(1, frames{}.call(2, "rooms:a", "leave", nil))
+		r.routed()
+		again := r.send(1, join).reply(t, 1)
+		if asked := r.routed(); len(asked) > 0 || offsetOf(again.Payload) != 7 {
+			t.Errorf("behind a leave the room heard %+v, and the client got %+v", asked, again)
 		}
 	})
 }

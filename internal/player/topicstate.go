@@ -1,6 +1,8 @@
 package player
 
 import (
+	"slices"
+
 	"gamed/internal/entity"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
@@ -46,6 +48,32 @@ func (p *Entity) tellState(topic string, a *part.Answer) {
 	default: // a game without join has no state to tell
 		p.open(topic, nil)
 	}
+}
+
+const (
+	maxKeptJoin = 1 << 10  // bytes
+	shortKey    = ".short" // marks an answer to join of which only the offset was kept
+)
+
+// shortenJoin returns the frame to keep of an answer to join. Of a long answer that is only the offset. Otherwise each member of a large
+// chat would keep a thousand names, here, on the copies and in the store.
+func shortenJoin(frame []byte, ref uint64, answer part.Payload) []byte {
+	if len(frame) <= maxKeptJoin {
+		return frame
+	}
+	return protocol.AppendReply(nil, ref, part.EmptyMap.WithOffset(offsetOf(answer)).With(shortKey, protocol.AppendBool(nil, true)))
+}
+
+// mayJoinAgain reports whether a call that came again is a join whose answer was shortened, and the game can tell its state again. That
+// changes nothing only for a member. A player who has left would be a member again.
+func (s *session) mayJoinAgain(c *protocol.Call, kept answer) bool {
+	if string(c.Event) != joinEvent || !s.in(string(c.Topic)) {
+		return false
+	}
+	reply, _ := protocol.ParseReply(kept.frame[protocol.LengthSize:])
+	fields := part.Payload(reply.Payload).Fields()
+	_, leaving := s.changingTopics()
+	return fields.Has(shortKey) && !slices.Contains(leaving, string(c.Topic))
 }
 
 // open lets the gateway continue a topic's stream after it has sent this message's frames. told is the answer to join; its

@@ -167,7 +167,7 @@ func (p *partition) abandon(r *Record) {
 
 // end deletes the state of an entity. Its record stays until the store has followed, or a load would bring the state back.
 func (p *partition) end(r *Record, isDurable bool) {
-	r.phase, r.sections = resting, nil
+	r.phase, r.sections = resting, state.Packed{}
 	p.commit(r, new(state.Change), whole, isDurable)
 	p.owner.ended = append(p.owner.ended, r)
 }

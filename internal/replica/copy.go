@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"bytes"
 	"errors"
 	"strings"
 	"time"
@@ -28,7 +27,7 @@ type copyState struct {
 // growingState is a large state of which only some pieces have come.
 type growingState struct {
 	key      string
-	sections state.Sections
+	sections state.Packed
 	size     int
 }
 
@@ -200,7 +199,7 @@ func (p *partition) apply(u *update) bool {
 	_, isAwaited := c.awaited[u.key]
 	switch u.action {
 	case whole:
-		return p.grow(&growingState{key: strings.Clone(u.key), sections: state.Sections{}}, u)
+		return p.grow(&growingState{key: strings.Clone(u.key)}, u)
 	case piece:
 		return c.growing != nil && c.growing.key == u.key && p.grow(c.growing, u)
 	case evict:
@@ -219,12 +218,9 @@ func (p *partition) apply(u *update) bool {
 }
 
 func (p *partition) edit(r *Record, u *update) bool {
-	if r.sections == nil {
-		r.sections = state.Sections{}
-	}
 	err := r.sections.Apply(u.body)
 	if errors.Is(err, state.ErrPatches) {
-		if u.body, err = r.sections.Resolve(u.body); err == nil {
+		if u.body, err = r.sections.Sections().Resolve(u.body); err == nil {
 			err = r.sections.Apply(u.body)
 		}
 	}
@@ -238,8 +234,7 @@ func (p *partition) edit(r *Record, u *update) bool {
 
 // grow adds a piece to a whole state. When the last piece has come, that state replaces the present one.
 func (p *partition) grow(g *growingState, u *update) bool {
-	n, err := g.sections.Adopt(bytes.Clone(u.body))
-	if g.size += n; err != nil || g.size > maxWhole {
+	if g.size += len(u.body); g.size > maxWhole || g.sections.Apply(u.body) != nil {
 		return false
 	}
 	if u.hasMore {

@@ -27,7 +27,7 @@ func (p *partition) giveMark(f *follower, key string) {
 }
 
 // isDamaged reports whether a record is only the mark of a damaged entity.
-func (r *Record) isDamaged() bool { return r.sections[store.DamagedSection] != nil }
+func (r *Record) isDamaged() bool { return r.sections.Get(store.DamagedSection) != nil }
 
 // maxDamaged bounds the damaged entities that a Keeper remembers. It learns of the others again when somebody asks for them.
 const maxDamaged = 1000

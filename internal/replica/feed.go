@@ -154,7 +154,7 @@ func (p *partition) supply(f *follower, key string) (cost int) {
 		arrived := p.request(f, key)
 		p.askWorker(r, func(all *state.Change) { arrived(all, nil) })
 	default:
-		all := r.sections.Change()
+		all := r.whole()
 		p.give(f, r, all)
 		return all.Len() + 64
 	}

@@ -45,8 +45,8 @@ func (k *Keeper) deposit() {
 	p := k.parts.lock(simPart)
 	defer p.mu.Unlock()
 	r := p.add(simKeys[0])
-	r.sections = state.Sections{"coins": {5}}
-	p.commit(r, r.sections.Change(), whole, true)
+	r.sections = state.Pack(state.Sections{"coins": {5}})
+	p.commit(r, r.whole(), whole, true)
 }
 
 func hasDeposit(t *testing.T, s store.Scanner) (isFound bool) {
@@ -85,7 +85,7 @@ func TestAnHeirWritesWhatTheDatabaseHasLost(t *testing.T) {
 		}
 		p := k.parts.lock(simPart)
 		r := p.add(simKeys[0])
-		r.sections, r.version, p.stored = state.Sections{"coins": {5}}, version, version
+		r.sections, r.version, p.stored = state.Pack(state.Sections{"coins": {5}}), version, version
 		p.mu.Unlock()
 		time.Sleep(2 * watchEvery)
 		goBack()

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/protocol"
 )
@@ -168,7 +169,7 @@ func (p *partition) adopt(found *store.Record) {
 	}
 	delete(p.reading.loads, found.Key)
 	r := p.add(found.Key)
-	r.sections, r.version, r.base = found.Sections, found.Version, storedOnly
+	r.sections, r.version, r.base = state.Pack(found.Sections), found.Version, storedOnly
 	if r.version.IsZero() {
 		if r.version = p.presentVersion(); r.isEmpty() {
 			r.base = nowhere
@@ -200,7 +201,7 @@ func (ps *Partitions) restore(part uint16, owner *ownerState, found *store.Recor
 	default:
 		p.adopt(found)
 		if r := p.records[found.Key]; r.base == storedOnly {
-			p.share(r, r.sections.Change())
+			p.share(r, r.whole())
 		}
 	}
 }

@@ -216,7 +216,7 @@ func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole fu
 		return
 	}
 	isOwnState := r.phase == building // otherwise the entity replaces one that has panicked, and may have changed something before
-	o.record, r.phase, r.sections, r.poisons = r, running, nil, o.poisons
+	o.record, r.phase, r.sections, r.poisons = r, running, state.Packed{}, o.poisons
 	if isOwnState && (r.base == shared || p.owner == nil) {
 		return
 	}

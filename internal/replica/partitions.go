@@ -204,7 +204,7 @@ func (ps *Partitions) Take(key string, part uint16) (s state.Sections, idle time
 	if r.phase = building; r.isEmpty() {
 		return nil, 0
 	}
-	return r.sections, time.Duration(ps.now.Load() - r.changed)
+	return r.sections.Sections(), time.Duration(ps.now.Load() - r.changed)
 }
 
 // Put stores the state of an entity that no longer runs here.
@@ -212,7 +212,7 @@ func (ps *Partitions) Put(key string, part uint16, s state.Sections) {
 	p := ps.lock(part)
 	defer p.mu.Unlock()
 	if r := p.records[key]; r != nil && r.phase == running {
-		r.phase, r.sections = resting, s
+		r.phase, r.sections = resting, state.Pack(s)
 	}
 }
 
@@ -240,7 +240,7 @@ func (ps *Partitions) Peek(key string) (s state.Sections, ok bool) {
 	if r == nil || r.phase == running {
 		return nil, false
 	}
-	return r.sections.Change().Sections(), true
+	return r.whole().Sections(), true
 }
 
 // Count returns how many entities this node owns whose key begins with prefix, in the chosen partitions. It looks at all of them.

@@ -12,11 +12,11 @@ import (
 // Record is the committed state of one entity. Its partition's lock guards it.
 type Record struct {
 	key      string
-	version  store.Version  // zero: no other node knows this state, because it was made while cut off, or after this node was replaced
-	durable  store.Version  // that of its last durable change
-	changed  int64          // when it last changed, see Partitions.now
-	sections state.Sections // the state, unless the phase is running
-	poisons  []byte         // see poisonSection
+	version  store.Version // zero: no other node knows this state, because it was made while cut off, or after this node was replaced
+	durable  store.Version // that of its last durable change
+	changed  int64         // when it last changed, see Partitions.now
+	sections state.Packed  // the state, unless the phase is running
+	poisons  []byte        // see poisonSection
 	phase    phase
 	base     base
 
@@ -52,7 +52,10 @@ const (
 var endless = store.Version{Term: math.MaxUint64}
 
 // isEmpty reports whether the record stands for an entity without state.
-func (r *Record) isEmpty() bool { return r.phase != running && len(r.sections) == 0 }
+func (r *Record) isEmpty() bool { return r.phase != running && r.sections.IsEmpty() }
+
+// whole returns the state of a record that does not run, as the change that makes it.
+func (r *Record) whole() *state.Change { return r.sections.Sections().Change() }
 
 // add makes the record of a key.
 func (p *partition) add(key string) *Record {

@@ -231,7 +231,7 @@ func (p *partition) completeUnsaved(r *Record) bool {
 	case u.kind <= allChanges:
 		return true
 	case r.phase != running:
-		p.setWhole(r, r.sections.Change())
+		p.setWhole(r, r.whole())
 		return true
 	case u.kind == needsWhole:
 		u.kind = askedWhole

@@ -22,20 +22,13 @@ func TestPiecesMakeTheState(t *testing.T) {
 		}
 		size := rapid.OneOf(rapid.IntRange(1, 100), rapid.IntRange(1000, 6000)).Draw(t, "size")
 		cut := c.Cut(size)
-		own := rapid.Bool().Draw(t, "own")
-		n, got, grown := cut.Pieces(), Sections{}, 0
+		n, got := cut.Pieces(), Packed{}
 		for i, more := 0, true; more; i++ {
 			var b []byte
 			b, more = cut.Next([]byte("before"))
-			add := got.Grow
-			if own {
-				add = got.Adopt
-			}
-			g, err := add(b[len("before"):])
-			if err != nil {
+			if err := got.Apply(b[len("before"):]); err != nil {
 				t.Fatal(err)
 			}
-			grown += g
 			if len(b) > size+64 {
 				t.Fatalf("a piece of %d bytes, asked for %d", len(b), size)
 			}
@@ -43,31 +36,13 @@ func TestPiecesMakeTheState(t *testing.T) {
 				t.Fatalf("piece %d of %d: more %v", i, n, more)
 			}
 		}
-		if !maps.EqualFunc(got, want, bytes.Equal) {
+		if !maps.EqualFunc(got.Sections(), want, bytes.Equal) {
 			t.Fatalf("made %v of %v", got, want)
 		}
 		if !maps.EqualFunc(c.Sections(), want, bytes.Equal) {
 			t.Fatal("the sections of a change are others")
 		}
-		sum := 0
-		for name, v := range want {
-			sum += len(name) + len(v)
-		}
-		if grown != sum {
-			t.Fatalf("grown by %d, it is %d", grown, sum)
-		}
 	})
-}
-
-func TestGrowCountsWhatGoes(t *testing.T) {
-	s := Sections{"a": []byte("12345"), "b": []byte("1")}
-	var c Change
-	c.Delete("a")
-	c.Delete("none")
-	c.Put("b", []byte("123"))
-	if n, err := s.Grow(c.Append(nil)); err != nil || n != -6+2 {
-		t.Fatalf("grown by %d, %v", n, err)
-	}
 }
 
 // A later piece does not overwrite the memory of an earlier state.

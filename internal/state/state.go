@@ -4,7 +4,7 @@
 //	c.Put("g", snapshot)                  // on the owner, while it handles a message
 //	c.Delete("m/ann")
 //	b := c.Append(nil)
-//	grown, err := sections.Grow(b)        // on the node with the copy
+//	err := packed.Apply(b)                // on the node with the copy
 //
 // All that one message changed is one [Change]. A copy applies it whole or not at all, so it never has half of a message.
 package state
@@ -13,7 +13,6 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"unsafe"
 
 	"gamed/protocol"
 )
@@ -146,46 +145,23 @@ var ErrFormat = errors.New("state: malformed change")
 
 // Apply applies an encoded change. If it returns an error, s has not changed.
 func (s Sections) Apply(b []byte) error {
-	_, err := s.Grow(b)
-	return err
-}
-
-// Grow is Apply. It also returns by how many bytes the sections have grown, names included.
-func (s Sections) Grow(b []byte) (grown int, err error) { return s.grow(b, false) }
-
-// Adopt is Grow without copying: s keeps b, so the caller must not change b any more.
-func (s Sections) Adopt(b []byte) (grown int, err error) { return s.grow(b, true) }
-
-func (s Sections) grow(b []byte, adopt bool) (grown int, err error) {
 	hasPatches := false
 	if err := walk(b, func(_, _ []byte, what Action) { hasPatches = hasPatches || what == patches }); err != nil {
-		return 0, err
+		return err
 	}
 	if hasPatches {
-		return 0, ErrPatches
+		return ErrPatches
 	}
-	err = walk(b, func(name, value []byte, what Action) {
-		old, had := s[string(name)]
-		if had {
-			grown -= len(name) + len(old)
-		}
-		switch {
-		case what == Deletes:
+	return walk(b, func(name, value []byte, what Action) {
+		switch what {
+		case Deletes:
 			delete(s, string(name))
-			return
-		case what == Extends: // append may write behind the old value, but never changes it
-			value = append(old, value...)
-		case !adopt:
-			value = append([]byte{}, value...)
+		case Extends: // append may write behind the old value, but never changes it
+			s[string(name)] = append(s[string(name)], value...)
+		default:
+			s[string(name)] = append([]byte{}, value...)
 		}
-		if adopt && len(name) > 0 {
-			s[unsafe.String(&name[0], len(name))] = value
-		} else {
-			s[string(name)] = value
-		}
-		grown += len(name) + len(value)
 	})
-	return grown, err
 }
 
 // Action is what a change does to a section.

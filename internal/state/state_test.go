@@ -19,6 +19,7 @@ func TestChangesModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		got, want := Sections{}, Sections{}
 		var c Change
+		var packed Packed
 		t.Repeat(map[string]func(*rapid.T){
 			"message": func(t *rapid.T) {
 				c.Reset()
@@ -26,6 +27,7 @@ func TestChangesModel(t *testing.T) {
 					name := rapid.SampledFrom([]string{"", "a", "p/bank:", "y/t\x00r"}).Draw(t, "name")
 					if rapid.Bool().Draw(t, "put") {
 						v := rapid.SliceOf(rapid.Byte()).Draw(t, "value")
+						v = bytes.Repeat(v, rapid.SampledFrom([]int{1, 1, 1, 200}).Draw(t, "times")) // some states outgrow maxPacked
 						c.Put(name, v)
 						want[name] = append([]byte{}, v...)
 						clear(v)
@@ -34,7 +36,7 @@ func TestChangesModel(t *testing.T) {
 						delete(want, name)
 					}
 				}
-				if err := got.Apply(c.Append(nil)); err != nil {
+				if err := errors.Join(got.Apply(c.Append(nil)), packed.Apply(c.Append(nil))); err != nil {
 					t.Fatal(err)
 				}
 			},
@@ -43,20 +45,34 @@ func TestChangesModel(t *testing.T) {
 				if err := anew.Apply(got.Change().Append(nil)); err != nil {
 					t.Fatal(err)
 				}
-				got = anew
+				got, packed = anew, Pack(maps.Clone(anew))
 			},
 			"": func(t *rapid.T) {
 				if !maps.EqualFunc(got, want, bytes.Equal) {
 					t.Fatalf("got %v, want %v", got, want)
 				}
+				if !maps.EqualFunc(packed.Sections(), want, bytes.Equal) || packed.IsEmpty() != (len(want) == 0) {
+					t.Fatalf("packed %v, want %v", packed.Sections(), want)
+				}
 				for name, v := range got {
-					if v == nil {
+					if v == nil || packed.Get(name) == nil {
 						t.Fatalf("section %q is nil: it looks as if it were not there", name)
 					}
 				}
 			},
 		})
 	})
+}
+
+func TestACopyChangesInPlace(t *testing.T) {
+	var c Change
+	c.Put("p/trivia:friday", make([]byte, 60))
+	c.Delete("a/1")
+	c.Put("a/2", make([]byte, 30))
+	b, packed := c.Append(nil), Pack(Sections{"s": make([]byte, 80), "a/1": {1}})
+	if n := testing.AllocsPerRun(100, func() { _ = packed.Apply(b) }); n != 0 || packed.large != nil {
+		t.Fatalf("%v allocations, %d sections in a map", n, len(packed.large))
+	}
 }
 
 func TestAChangeIsReused(t *testing.T) {
