@@ -56,6 +56,7 @@ type KeeperOptions struct {
 
 const (
 	saveEvery     = 400 * time.Millisecond // so that a change is on disk within a second
+	maxGather     = 5 * time.Millisecond   // see Run
 	probeEvery    = 250 * time.Millisecond
 	slowWrite     = time.Second     // durable commands are refused while a write takes longer
 	writeWait     = 5 * time.Second // for one attempt, and a second more for each MiB
@@ -74,6 +75,9 @@ func NewKeeper(parts *Partitions, opt KeeperOptions) *Keeper {
 }
 
 // Run reads and writes until ctx ends. It may return later, because a disk that hangs cannot be interrupted.
+//
+// A sync costs as much CPU as dozens of changes. So under load, writes begin up to maxGather apart, and more changes share one. A lone
+// client never waits for that.
 func (k *Keeper) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -109,6 +113,9 @@ func (k *Keeper) Run(ctx context.Context) {
 				b.serial, b.takenAt = serial, now
 			}
 			k.write(ctx, batches)
+			if pause := min(time.Duration(len(batches)-1)*time.Millisecond, maxGather) - time.Since(now); pause > 0 {
+				wait.Sleep(ctx, pause)
+			}
 		}
 	}
 }

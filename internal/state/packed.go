@@ -9,8 +9,8 @@ import (
 
 // Packed is a whole state that is kept for long, and seldom read: a copy. The zero value is empty.
 //
-// A small state is one run of bytes, because a map would take three times the memory of a player's sections. A large state is a map, so that
-// a change costs only what it changes. Example: a room has a section for each member.
+// A small state is one run of bytes, because a map would take three times the memory of a player's sections. A large state is a map,
+// so that a change costs only what it changes. Example: a room has a section for each member.
 type Packed struct {
 	pairs []byte   // as in a Change that only sets sections, each at most once
 	large Sections // nil: the state is in pairs

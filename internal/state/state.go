@@ -13,6 +13,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"unsafe"
 
 	"gamed/protocol"
 )
@@ -82,27 +83,23 @@ func (c *Change) AddEncoded(b []byte) {
 	c.count, c.pairs = c.count+int(n), append(c.pairs, cur.Rest()...)
 }
 
-// Edit is what a change does to one section.
+// Edit is what a change does to one section. Its name and value alias the change.
 type Edit struct {
 	Name   string
 	Action Action
-	Value  []byte // aliases the change
+	Value  []byte
 }
 
-// Edits returns the net effect of a change that extends nothing: one edit for each section, in the order of their first mention.
+// Edits returns the net effect of a change that extends nothing: the last edit of each section, sorted by name.
 func (c *Change) Edits() []Edit {
-	edits, index := make([]Edit, 0, c.count), make(map[string]int, c.count)
+	edits := make([]Edit, c.count)
 	cur := protocol.NewCursor(c.pairs)
-	for range c.count {
+	for i := range edits {
 		name, value, action, _ := pair(&cur)
-		if i, isKnown := index[string(name)]; isKnown {
-			edits[i].Action, edits[i].Value = action, value
-			continue
-		}
-		edits = append(edits, Edit{string(name), action, value})
-		index[edits[len(edits)-1].Name] = len(edits) - 1
+		edits[len(edits)-1-i] = Edit{unsafe.String(unsafe.SliceData(name), len(name)), action, value}
 	}
-	return edits
+	slices.SortStableFunc(edits, func(a, b Edit) int { return strings.Compare(a.Name, b.Name) })
+	return slices.CompactFunc(edits, func(a, b Edit) bool { return a.Name == b.Name })
 }
 
 // Append encodes the change.

@@ -75,6 +75,8 @@ func Open(dir string, opt Options) (*Store, error) {
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
 	// A bad page costs all entities in the blocks that it touches. The other levels inherit these sizes.
 	options.Levels[0].BlockSize, options.Levels[0].IndexBlockSize = 1<<10, 16<<10
+	// A show writes the same keys at every question. Most of these writes should meet in memory, and never reach a table.
+	options.MemTableSize = 16 << 20
 	var err error
 	if s.db, err = pebble.Open(filepath.Join(dir, "entities"), options); err != nil {
 		if pebble.IsCorruptionError(err) {
@@ -136,7 +138,7 @@ func (s *Store) Clear(ctx context.Context) error {
 }
 
 func prefix(kind byte, part uint16, key string) []byte {
-	return append(binary.BigEndian.AppendUint16(append(make([]byte, 0, len(key)+32), kind), part), key...)
+	return append(binary.BigEndian.AppendUint16(append(make([]byte, 0, len(key)+48), kind), part), key...)
 }
 
 const prefixSize = 3
@@ -177,55 +179,83 @@ func (s *Store) Save(_ context.Context, _ uint64, batches []store.Batch) ([]stor
 	if err := s.checkDirectory(); err != nil {
 		return nil, err
 	}
+	shares := divide(batches)
+	errs := make([]error, len(shares))
+	var wg sync.WaitGroup
+	for i := 1; i < len(shares); i++ {
+		wg.Go(func() { // the sync of the first share covers this one, because it comes later in the same log
+			out := s.db.NewBatch()
+			defer out.Close()
+			s.fill(out, shares[i])
+			errs[i] = out.Commit(pebble.NoSync)
+		})
+	}
 	out := s.db.NewBatch()
 	defer out.Close()
-	for _, b := range batches {
-		if b.Erase {
-			if err := s.erase(out, b.Part); err != nil {
-				return nil, err
-			}
-		}
-		for i := range b.Writes {
-			if err := s.write(out, b.Part, &b.Writes[i]); err != nil {
-				return nil, err
-			}
-		}
-	}
-	if out.Empty() {
-		return nil, nil
+	s.fill(out, shares[0])
+	wg.Wait()
+	if err := errors.Join(errs...); err != nil || out.Empty() && len(shares) == 1 {
+		return nil, err
 	}
 	return nil, errors.Join(s.commits.commit(out), s.checkDirectory())
 }
 
-// erase deletes a partition. A range that was deleted slows reads down until it is compacted, so an empty partition is left alone.
-func (s *Store) erase(out *pebble.Batch, part uint16) error {
-	if first, err := s.List(context.Background(), part, "", 1); err == nil && len(first) == 0 {
-		return nil
+// shareWrites is the number of writes that are worth a goroutine.
+const shareWrites = 256
+
+// divide cuts batches into at least one share. Pebble inserts keys on the goroutine that commits them, so one share uses one core.
+func divide(batches []store.Batch) (shares [][]store.Batch) {
+	from, writes := 0, 0
+	for i, b := range batches {
+		if writes >= shareWrites {
+			shares, from, writes = append(shares, batches[from:i]), i, 0
+		}
+		writes += len(b.Writes)
 	}
-	return errors.Join(
-		out.DeleteRange(prefix(versionKeys, part, ""), prefix(versionKeys, part+1, ""), nil),
-		out.DeleteRange(prefix(sectionKeys, part, ""), prefix(sectionKeys, part+1, ""), nil))
+	return append(shares, batches[from:])
 }
 
-// write adds one entity's changes to a batch. A batch without an index takes everything.
-func (s *Store) write(out *pebble.Batch, part uint16, w *store.Write) error {
+// fill adds batches to one of Pebble's. That has no index, so it takes everything without an error.
+func (s *Store) fill(out *pebble.Batch, batches []store.Batch) {
+	for _, b := range batches {
+		if b.Erase {
+			s.erase(out, b.Part)
+		}
+		for i := range b.Writes {
+			s.write(out, b.Part, &b.Writes[i])
+		}
+	}
+}
+
+// erase deletes a partition. A range that was deleted slows reads down until it is compacted, so an empty partition is left alone.
+func (s *Store) erase(out *pebble.Batch, part uint16) {
+	if first, err := s.List(context.Background(), part, "", 1); err != nil || len(first) > 0 {
+		_ = out.DeleteRange(prefix(versionKeys, part, ""), prefix(versionKeys, part+1, ""), nil)
+		_ = out.DeleteRange(prefix(sectionKeys, part, ""), prefix(sectionKeys, part+1, ""), nil)
+	}
+}
+
+// write adds one entity's changes to a batch.
+func (s *Store) write(out *pebble.Batch, part uint16, w *store.Write) {
+	entity := sectionKey(part, w.Key, "") // its spare capacity takes each name in turn
 	if w.IsWhole {
-		err := eachSection(s.db, part, w.Key, func(name string, _ []byte) { _ = out.Delete(sectionKey(part, w.Key, name), nil) })
+		err := eachSection(s.db, part, w.Key, func(name string, _ []byte) { _ = out.Delete(append(entity, name...), nil) })
 		if err != nil { // one entity that cannot be read must not stop all writes
-			_ = out.DeleteRange(sectionKey(part, w.Key, ""), afterSections(part, w.Key), nil)
+			_ = out.DeleteRange(entity, afterSections(part, w.Key), nil)
 		}
 		if len(w.Edits) == 0 {
-			return out.Delete(prefix(versionKeys, part, w.Key), nil)
+			_ = out.Delete(prefix(versionKeys, part, w.Key), nil)
+			return
 		}
 	}
 	for _, edit := range w.Edits {
 		if edit.Action == state.Deletes {
-			_ = out.Delete(sectionKey(part, w.Key, edit.Name), nil)
+			_ = out.Delete(append(entity, edit.Name...), nil)
 		} else {
-			_ = out.Set(sectionKey(part, w.Key, edit.Name), edit.Value, nil)
+			_ = out.Set(append(entity, edit.Name...), edit.Value, nil)
 		}
 	}
-	return out.Set(prefix(versionKeys, part, w.Key), binary.AppendUvarint(binary.AppendUvarint(nil, w.Version.Term), w.Version.Count), nil)
+	_ = out.Set(prefix(versionKeys, part, w.Key), binary.AppendUvarint(binary.AppendUvarint(nil, w.Version.Term), w.Version.Count), nil)
 }
 
 func parseVersion(b []byte) (v store.Version) {

@@ -54,6 +54,25 @@ func TestAPowerCutKeepsWhatWasSaved(t *testing.T) {
 	}
 }
 
+func TestAPowerCutKeepsAllSharesOfALargeWrite(t *testing.T) {
+	disk, batches := vfs.NewCrashableMem(), make([]store.Batch, 8)
+	for part := range uint16(len(batches)) {
+		batches[part].Part = part
+		for i := range shareWrites * int(part) { // the first share is the quickest
+			batches[part].Writes = append(batches[part].Writes, store.Write{Key: fmt.Sprint("player/", i), Edits: []state.Edit{{Name: "a"}}})
+		}
+	}
+	if _, err := open(t, "/data", Options{FS: disk}).Save(t.Context(), 1, batches); err != nil {
+		t.Fatal(err)
+	}
+	after := open(t, "/data", Options{FS: disk.CrashClone(vfs.CrashCloneCfg{}), MustExist: true})
+	for _, b := range batches {
+		if found, err := after.List(t.Context(), b.Part, "", 1<<20); err != nil || len(found) != len(b.Writes) {
+			t.Errorf("partition %d has %d of %d entities: %v", b.Part, len(found), len(b.Writes), err)
+		}
+	}
+}
+
 func TestAWriteWaitsWhileTheDiskIsFull(t *testing.T) {
 	dir := t.TempDir()
 	mountSmall(t, dir)
