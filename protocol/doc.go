@@ -18,14 +18,14 @@
 //  2. [CheckFrame] checks the structure of the body: depth, number of values, lengths.
 //  3. A Parse function returns the fields. They alias the body.
 //
-// The codecs are written by hand, without reflection, recursion or values of type any. So no input can make them panic, recurse deeply or
-// allocate more than its own size.
+// The codecs are written by hand, without reflection, and enter at most MaxDepth levels. So no input can make them panic, recurse deeply
+// or allocate much more than its own size.
 //
 // A payload stays encoded until its receiver reads it, with a [Cursor] or by decoding it.
 //
 // JSON clients send the same arrays as lines of text. [FrameFromJSON] and [FrameToJSON] convert whole frames. The payload of a JSON
-// client's CALL stays JSON inside the cluster (see [AppendTaggedJSON]). Before such a frame goes to a client of the binary protocol,
-// [NormalizeFrame] must convert it; [FrameTagged] reports whether that is needed.
+// client's CALL stays JSON inside the cluster (see [AppendTaggedJSON]). Before it goes to a client of the binary protocol,
+// [Normalize] must convert it.
 //
 // All functions are safe for concurrent use. A Cursor is not. Append functions grow dst like the built-in append and do not keep it.
 package protocol

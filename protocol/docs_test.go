@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -102,7 +103,7 @@ func plainFrame(t *testing.T, line string) []byte {
 	if err != nil {
 		t.Fatalf("%s: %v", line, err)
 	}
-	if frame, err = NormalizeFrame(nil, frame[LengthSize:]); err != nil {
+	if frame, err = normalized(frame[LengthSize:]); err != nil {
 		t.Fatalf("%s: %v", line, err)
 	}
 	return frame
@@ -204,7 +205,7 @@ func TestDocsSessions(t *testing.T) {
 				t.Errorf("%s: not a %s", l.text, kind)
 			}
 			beat := kind == KindPing || kind == KindPong
-			if kind.FromClient() != (l.who == "C") && !beat {
+			if slices.Contains([]Kind{KindHello, KindCall, KindBye}, kind) != (l.who == "C") && !beat {
 				t.Errorf("%s %s: the wrong side", l.who, l.text)
 			}
 			checkReplies(t, l.text, body, called, offsets)
@@ -271,7 +272,7 @@ func checkWords(t *testing.T, l sessionLine) {
 		t.Errorf("%s: not an answer, not a push", text)
 		return
 	}
-	if err := CheckJSON([]byte(payload)); err != nil {
+	if _, err := AppendFromJSON(nil, []byte(payload)); err != nil {
 		t.Errorf("%s: %v", text, err)
 	}
 }

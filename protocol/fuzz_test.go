@@ -99,11 +99,6 @@ func FuzzParse(f *testing.F) {
 			}
 		}
 		ParseFailure(b)
-		ParseSeen(b)
-		FrameTagged(b)
-		if out, err := NormalizeFrame(nil, b); err == nil && !bytes.Equal(out, framed(out[LengthSize:])) {
-			t.Fatal("wrong length")
-		}
 		if line, err := FrameToJSON(nil, b); err == nil && checked && (!json.Valid(line) || bytes.Count(line, []byte("\n")) != 1) {
 			t.Fatalf("not one line: %q", line)
 		}
@@ -142,9 +137,6 @@ func FuzzJSON(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		b, err := AppendFromJSON(nil, text)
-		if checked := CheckJSON(text); checked != err {
-			t.Fatalf("CheckJSON %v, conversion %v", checked, err)
-		}
 		valid := json.Valid(text)
 		if err == nil {
 			if !valid || !utf8.Valid(text) {
@@ -171,7 +163,7 @@ func FuzzJSON(f *testing.F) {
 		if !valid {
 			t.Fatal("a frame from what is not JSON")
 		}
-		plain, err := NormalizeFrame(nil, frame[LengthSize:])
+		plain, err := normalized(frame[LengthSize:])
 		if err != nil {
 			t.Fatalf("a checked payload does not convert: %v", err)
 		}

@@ -93,7 +93,7 @@ func goldens() []golden {
 		{"goaway", AppendGoaway(nil, Goaway{Code: CodeDraining, Reason: "this node is being emptied", RetryMS: 400,
 			Addrs: []string{"10.0.0.2:7300", "10.0.0.3:7300"}}), goaway},
 		{"goaway-end", AppendGoaway(nil, Goaway{Code: CodeBadFrame, Reason: "bytes after the frame", RetryMS: -1}), goaway},
-		{"bye", AppendBye(nil), func(body []byte) ([]byte, bool) { return AppendBye(nil), ParseBye(body) }},
+		{"bye", AppendBye(nil), func(body []byte) ([]byte, bool) { return AppendBye(nil), isBye(body) }},
 	}
 }
 
@@ -172,7 +172,7 @@ func TestGolden(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if back, err = NormalizeFrame(nil, back[LengthSize:]); err != nil || !bytes.Equal(back, frame) {
+			if back, err = normalized(back[LengthSize:]); err != nil || !bytes.Equal(back, frame) {
 				t.Fatalf("FrameFromJSON: %v\n%swant\n%s", err, hexLines(back), dump)
 			}
 		})

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -45,10 +46,10 @@ func TestJSONToMsgpack(t *testing.T) {
 		{`-`, nil, ErrJSON},
 		{`1e`, nil, ErrJSON},
 		{`1e+`, nil, ErrJSON},
-		{`0x10`, nil, ErrTrailing},
+		{`0x10`, nil, ErrJSON},
 		{`NaN`, nil, ErrJSON},
 		{`nul`, nil, ErrJSON},
-		{`truex`, nil, ErrTrailing},
+		{`truex`, nil, ErrJSON},
 		{`""`, []byte{0xa0}, nil},
 		{`"a\"\\\/\b\f\n\r\t"`, AppendStr(nil, "a\"\\/\b\f\n\r\t"), nil},
 		{`"\u00e9\u20AC"`, AppendStr(nil, "é€"), nil},
@@ -63,8 +64,8 @@ func TestJSONToMsgpack(t *testing.T) {
 		{`"\x"`, nil, ErrJSON},
 		{`"\u12g4"`, nil, ErrJSON},
 		{`"\u12`, nil, ErrJSON},
-		{`"\`, nil, ErrTruncated},
-		{`"abc`, nil, ErrTruncated},
+		{`"\`, nil, ErrJSON},
+		{`"abc`, nil, ErrJSON},
 		{"\"a\tb\"", nil, ErrJSON},
 		{"\"a\nb\"", nil, ErrJSON},
 		{"\"\xff\"", nil, ErrUTF8},
@@ -86,19 +87,20 @@ func TestJSONToMsgpack(t *testing.T) {
 		{`{1:2}`, nil, ErrJSON},
 		{`{"a":1,}`, nil, ErrJSON},
 		{`{"a":}`, nil, ErrJSON},
-		{`{"a"`, nil, ErrTruncated},
-		{`[`, nil, ErrTruncated},
-		{`[1,`, nil, ErrTruncated},
-		{``, nil, ErrTruncated},
-		{`  `, nil, ErrTruncated},
-		{`1 2`, nil, ErrTrailing},
-		{`[] []`, nil, ErrTrailing},
+		{`{"a"`, nil, ErrJSON},
+		{`[`, nil, ErrJSON},
+		{`[1,`, nil, ErrJSON},
+		{``, nil, ErrJSON},
+		{`  `, nil, ErrJSON},
+		{`1 2`, nil, ErrJSON},
+		{`[] []`, nil, ErrJSON},
 		{`]`, nil, ErrJSON},
 		{strings.Repeat("[", 16) + strings.Repeat("]", 16), nested(16), nil},
 		{strings.Repeat("[", 17) + strings.Repeat("]", 17), nil, ErrDepth},
 		{strings.Repeat("[", 1<<20), nil, ErrDepth},
-		{strings.Repeat(`{"a":`, 16) + "1", nil, ErrTruncated},
-		{strings.Repeat(`{"a":`, 17), nil, ErrDepth},
+		{strings.Repeat(`{"a":`, 16) + "1", nil, ErrJSON},
+		{strings.Repeat(`{"a":`, 17) + "1" + strings.Repeat("}", 17), nil, ErrDepth},
+		{strings.Repeat("[", 20_000) + strings.Repeat("]", 20_000), nil, ErrDepth},
 		{"[" + strings.Repeat("null,", 4094) + "null]", wide(4096), nil},
 		{"[" + strings.Repeat("null,", 4095) + "null]", nil, ErrValues},
 		{"{" + strings.Repeat(`"":0,`, 2047) + `"":0}`, nil, ErrValues},
@@ -112,9 +114,6 @@ func TestJSONToMsgpack(t *testing.T) {
 		}
 		if !bytes.HasPrefix(got, prefix) || !bytes.Equal(got[len(prefix):], tc.want) {
 			t.Errorf("%s: % .40x, want % .40x", name, got, tc.want)
-		}
-		if checked := CheckJSON([]byte(tc.json)); checked != err {
-			t.Errorf("%s: CheckJSON says %v, the conversion %v", name, checked, err)
 		}
 		if err == nil && Check(got[len(prefix):]) != nil {
 			t.Errorf("%s: becomes msgpack that Check refuses", name)
@@ -237,8 +236,8 @@ func TestFrameFromJSON(t *testing.T) {
 		{`[3,1,"echo:","x",1e400]`, ``, ErrNumber},
 		{"[3,1,\"echo:\",\"x\",\"\xff\"]", ``, ErrUTF8},
 		{`[3,1,"echo:","x",{]`, ``, ErrJSON},
-		{`[3,1,"echo:","x",{}`, ``, ErrTruncated},
-		{`[3,1,"echo:","x",{}] 1`, ``, ErrTrailing},
+		{`[3,1,"echo:","x",{}`, ``, ErrJSON},
+		{`[3,1,"echo:","x",{}] 1`, ``, ErrJSON},
 		{`[3,1,"echo:","x",` + strings.Repeat("[", 15) + strings.Repeat("]", 15) + `]`, strings.Repeat("[", 15) + strings.Repeat("]", 15), nil},
 		{`[3,1,"echo:","x",` + strings.Repeat("[", 16) + strings.Repeat("]", 16) + `]`, ``, ErrDepth},
 		{`[3,1,"echo:","x",[` + strings.Repeat("0,", 4089) + `0]]`, `[` + strings.Repeat("0,", 4089) + `0]`, nil},
@@ -251,8 +250,8 @@ func TestFrameFromJSON(t *testing.T) {
 		{`[3.5,1,"echo:","x"]`, ``, ErrFrame},
 		{`[[3]]`, ``, ErrFrame},
 		{`3`, ``, ErrFrame},
-		{``, ``, ErrTruncated},
-		{`[9] x`, ``, ErrTrailing},
+		{``, ``, ErrJSON},
+		{`[9] x`, ``, ErrJSON},
 		{`[6,{"a":18446744073709551616}]`, ``, ErrNumber},
 	} {
 		name := tc.line[:min(len(tc.line), 60)]
@@ -273,9 +272,6 @@ func TestFrameFromJSON(t *testing.T) {
 		if !ok || !tagged || string(text) != tc.payload || call.Ref != 1 || string(call.Topic) != "echo:" || string(call.Event) != "x" {
 			t.Errorf("%s: %+v %q", name, call, text)
 		}
-		if !FrameTagged(got[LengthSize:]) {
-			t.Errorf("%s: not seen as tagged", name)
-		}
 		// An echo must return the same bytes.
 		reply := AppendReply(nil, call.Ref, call.Payload)
 		line, err := FrameToJSON(nil, reply[LengthSize:])
@@ -283,13 +279,13 @@ func TestFrameFromJSON(t *testing.T) {
 			t.Errorf("%s: echoed as %s, %v", name, line, err)
 		}
 		// A client of the binary dialect must get the same value.
-		plain, err := NormalizeFrame(nil, reply[LengthSize:])
-		if err != nil || CheckFrame(plain[LengthSize:]) != nil || FrameTagged(plain[LengthSize:]) {
+		plain, err := Normalize(call.Payload)
+		if err != nil || Check(plain) != nil {
 			t.Errorf("%s: % x, %v", name, plain, err)
 		}
 		want, _ := AppendFromJSON(nil, []byte(tc.payload))
-		if r, ok := ParseReply(plain[LengthSize:]); !ok || !bytes.Equal(r.Payload, want) {
-			t.Errorf("%s: normalized to % x", name, r.Payload)
+		if !bytes.Equal(plain, want) {
+			t.Errorf("%s: normalized to % x", name, plain)
 		}
 	}
 }
@@ -363,16 +359,6 @@ func TestTaggedJSON(t *testing.T) {
 	if _, err := Normalize(AppendTaggedJSON(nil, []byte(`{`))); err == nil {
 		t.Error("broken text is converted")
 	}
-	frame := AppendReply(nil, 1, AppendTaggedJSON(nil, []byte(`{`)))
-	if out, err := NormalizeFrame([]byte("before"), frame[LengthSize:]); err == nil || string(out) != "before" {
-		t.Error("a frame with broken text is converted")
-	}
-	for _, g := range goldens() {
-		body := g.frame[LengthSize:]
-		if out, err := NormalizeFrame(nil, body); err != nil || !bytes.Equal(out, g.frame) || FrameTagged(body) {
-			t.Errorf("%s: a plain frame is changed", g.name)
-		}
-	}
 }
 
 // TestFloatsReadBack compares with strconv. It uses special values that a random generator seldom finds.
@@ -389,4 +375,14 @@ func TestFloatsReadBack(t *testing.T) {
 			t.Errorf("%s does not come back as a float", text)
 		}
 	}
+}
+
+// normalized returns a frame whose payload is plain msgpack, as a client of the binary dialect would send it.
+func normalized(body []byte) ([]byte, error) {
+	call, _ := ParseCall(body)
+	if _, isTagged := TaggedJSON(call.Payload); !isTagged {
+		return framed(body), nil
+	}
+	plain, err := Normalize(call.Payload)
+	return framed(slices.Concat(bytes.TrimSuffix(body, call.Payload), plain)), err
 }

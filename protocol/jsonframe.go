@@ -2,7 +2,7 @@ package protocol
 
 import (
 	"bytes"
-	"math"
+	"encoding/json"
 )
 
 // FrameFromJSON appends one JSON line (with or without its newline) as a binary frame, length included. The payload of a CALL becomes
@@ -11,102 +11,46 @@ import (
 // The result needs no CheckFrame, and would not pass it if the payload is tagged. An error means bad_frame, and dst is returned
 // unchanged.
 func FrameFromJSON(dst, line []byte) ([]byte, error) {
-	if n := len(line); n > 0 && line[n-1] == '\n' {
-		line = line[:n-1]
-	}
+	line = bytes.TrimSuffix(line, []byte("\n"))
 	if bytes.IndexByte(line, '\n') >= 0 {
 		return dst, ErrJSON // a newline counts as white space in JSON, but the echo of such a payload would be two lines
 	}
-	r := jsonReader{data: line}
-	if t, err := r.next(); err != nil || t.kind != tokenArray {
-		return dst, orFrame(err)
-	}
-	kind, err := r.next()
-	if err != nil || kind.kind != tokenInt && (kind.kind != tokenFloat || kind.float != math.Trunc(kind.float)) {
-		return dst, orFrame(err)
-	}
+	var r jsonReader
 	out, at := begin(dst)
-	if kind.uint == uint64(KindCall) || kind.float == float64(KindCall) {
-		out, err = appendCallFromJSON(out, &r)
-	} else {
-		out, err = AppendFromJSON(out, line)
-	}
+	out, err := r.convert(out, line)
 	if err != nil {
 		return dst, err
+	}
+	body := out[at+LengthSize:]
+	if _, ok := FrameKind(body); !ok {
+		return dst, ErrFrame
+	}
+	if c, n, isCall := enter(body, KindCall, 4); isCall {
+		from := c.at
+		for range 3 { // ref, topic and event
+			c.Skip()
+		}
+		out = append(append(out[:at+LengthSize], 0x90|byte(min(n, 5)), byte(KindCall)), body[from:c.at]...)
+		if n > 4 {
+			out = AppendTaggedJSON(out, r.payload)
+		}
 	}
 	return end(out, at), nil
 }
 
 // CallRefFromJSON is CallRef for a JSON line.
 func CallRefFromJSON(line []byte) (ref uint64, ok bool) {
-	r := jsonReader{data: line}
-	head := AppendArray(nil, 5)
-	if t, err := r.next(); err != nil || t.kind != tokenArray {
+	tokens := json.NewDecoder(bytes.NewReader(line))
+	if first, _ := tokens.Token(); first != json.Delim('[') {
 		return 0, false
 	}
+	head := AppendArray(nil, 5)
 	for range 4 {
-		t, err := r.next()
-		if err != nil || t.kind == tokenArray || t.kind == tokenMap || t.kind == tokenClose {
-			return 0, false
-		}
-		if head, err = appendToken(head, &r, t); err != nil {
-			return 0, false
-		}
+		var element json.RawMessage
+		_ = tokens.Decode(&element)             // after an error it is empty, which is no JSON
+		head, _ = AppendFromJSON(head, element) // after an error an element is missing, which CallRef notices
 	}
 	return CallRef(head)
-}
-
-func orFrame(err error) error {
-	if err == nil {
-		err = ErrFrame
-	}
-	return err
-}
-
-// appendCallFromJSON appends a CALL. r has already read the kind.
-func appendCallFromJSON(dst []byte, r *jsonReader) ([]byte, error) {
-	at := len(dst)
-	dst = append(dst, 0, byte(KindCall))
-	n := 1
-	for ; ; n++ {
-		t, err := r.next()
-		if err != nil {
-			return dst, err
-		}
-		if t.kind == tokenClose {
-			break
-		}
-		if n < 4 {
-			if dst, err = appendToken(dst, r, t); err != nil {
-				return dst, err
-			}
-			continue
-		}
-		end, err := endOf(r, t)
-		if err != nil {
-			return dst, err
-		}
-		if n == 4 {
-			dst = AppendTaggedJSON(dst, r.data[t.start:end])
-		}
-	}
-	dst[at] = 0x90 | byte(min(n, 5))
-	_, err := r.next()
-	return dst, err
-}
-
-// endOf returns the end of the value that begins with t.
-func endOf(r *jsonReader, t token) (int, error) {
-	if t.kind != tokenArray && t.kind != tokenMap {
-		return t.end, nil
-	}
-	for depth := r.depth - 1; r.depth > depth; {
-		var err error
-		if t, err = r.next(); err != nil {
-			return 0, err
-		}
-	}
-	return t.end, nil
 }
 
 // FrameToJSON appends a frame's body as one JSON line, newline included. Some msgpack payloads have no JSON form. A REPLY with such a

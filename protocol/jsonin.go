@@ -1,9 +1,22 @@
 package protocol
 
 import (
-	"math"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
+)
+
+// Errors of JSON text, besides ErrDepth and ErrValues. The server answers ErrNumber in a call's payload with invalid, and the others with
+// bad_frame.
+var (
+	ErrJSON   = errors.New("protocol: not JSON")
+	ErrUTF8   = errors.New("protocol: JSON text is not UTF-8")
+	ErrNumber = errors.New("protocol: a number fits neither 64-bit integers nor floats")
 )
 
 // AppendFromJSON converts one JSON value to msgpack and appends it:
@@ -13,160 +26,153 @@ import (
 //   - A key that comes twice stays twice.
 //
 // MaxDepth and MaxValues apply. On an error dst is returned unchanged. The errors are sentinels of this package.
-func AppendFromJSON(dst, json []byte) ([]byte, error) {
-	r := jsonReader{data: json}
-	out, err := appendFromJSON(dst, &r)
-	if err != nil {
-		return dst, err
+func AppendFromJSON(dst, text []byte) ([]byte, error) { return new(jsonReader).convert(dst, text) }
+
+// jsonReader converts JSON. It leaves the grammar to encoding/json, so most of its methods need valid text.
+type jsonReader struct {
+	rest    []byte
+	values  int
+	payload []byte // the text of the fifth element of the outermost array
+}
+
+func (r *jsonReader) convert(dst, text []byte) ([]byte, error) {
+	if !json.Valid(text) {
+		if bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) > MaxValues { // json.Valid gives up at 10,000 levels
+			return dst, ErrDepth
+		}
+		return dst, ErrJSON
 	}
-	if _, err := r.next(); err != nil {
+	if !utf8.Valid(text) {
+		return dst, ErrUTF8
+	}
+	r.rest = text
+	out, err := r.appendValue(dst, 0)
+	if err != nil {
 		return dst, err
 	}
 	return out, nil
 }
 
-// appendFromJSON converts the next value of r.
-func appendFromJSON(dst []byte, r *jsonReader) ([]byte, error) {
-	t, err := r.next()
+// peek moves to the next value or closing bracket, and returns its first byte.
+func (r *jsonReader) peek() byte {
+	for r.rest[0] <= ' ' || r.rest[0] == ',' || r.rest[0] == ':' {
+		r.rest = r.rest[1:]
+	}
+	return r.rest[0]
+}
+
+func (r *jsonReader) take(n int) (taken []byte) {
+	taken, r.rest = r.rest[:n], r.rest[n:]
+	return taken
+}
+
+// appendValue converts the next value, which is inside so many arrays and objects.
+func (r *jsonReader) appendValue(dst []byte, depth int) ([]byte, error) {
+	if r.values++; r.values > MaxValues {
+		return nil, ErrValues
+	}
+	switch r.peek() {
+	case '[', '{':
+		return r.appendElements(dst, depth)
+	case '"':
+		return r.appendText(dst), nil
+	case 't':
+		r.take(len("true"))
+		return AppendBool(dst, true), nil
+	case 'f':
+		r.take(len("false"))
+		return AppendBool(dst, false), nil
+	case 'n':
+		r.take(len("null"))
+		return AppendNil(dst), nil
+	}
+	return r.appendNumber(dst)
+}
+
+// appendElements converts an array or object. Its head comes first, but is known last. Most heads have one byte.
+func (r *jsonReader) appendElements(dst []byte, depth int) (_ []byte, err error) {
+	if depth == MaxDepth {
+		return nil, ErrDepth
+	}
+	isObject, at, n := r.take(1)[0] == '{', len(dst), 0
+	for dst = append(dst, 0); r.peek() != ']' && r.peek() != '}'; n++ {
+		from := r.rest
+		if dst, err = r.appendValue(dst, depth+1); err != nil {
+			return nil, err
+		}
+		if depth == 0 && n == 4 {
+			r.payload = from[:len(from)-len(r.rest)]
+		}
+	}
+	r.take(1)
+	var head [5]byte
+	if isObject {
+		return slices.Replace(dst, at, at+1, AppendMap(head[:0], n/2)...), nil
+	}
+	return slices.Replace(dst, at, at+1, AppendArray(head[:0], n)...), nil
+}
+
+func (r *jsonReader) appendNumber(dst []byte) ([]byte, error) {
+	n := 1
+	for n < len(r.rest) && strings.IndexByte("0123456789.eE+-", r.rest[n]) >= 0 {
+		n++
+	}
+	var err error
+	switch text := string(r.take(n)); {
+	case strings.ContainsAny(text, ".eE"):
+		v, failed := strconv.ParseFloat(text, 64)
+		dst, err = AppendFloat(dst, v), failed
+	case text[0] == '-':
+		v, failed := strconv.ParseInt(text, 10, 64)
+		dst, err = AppendInt(dst, v), failed
+	default:
+		v, failed := strconv.ParseUint(text, 10, 64)
+		dst, err = AppendUint(dst, v), failed
+	}
 	if err != nil {
-		return dst, err
+		return nil, ErrNumber
 	}
-	return appendToken(dst, r, t)
+	return dst, nil
 }
 
-// appendToken converts the value that begins with t.
-func appendToken(dst []byte, r *jsonReader, t token) ([]byte, error) {
-	var heads [MaxDepth]struct {
-		at    int    // where the head of the array or map is in dst
-		count uint16 // number of values so far, keys included
-		array bool
-	}
-	depth := 0
-	for {
-		if t.kind != tokenClose && depth > 0 {
-			heads[depth-1].count++
-		}
-		switch t.kind {
-		case tokenArray, tokenMap:
-			heads[depth].at, heads[depth].count, heads[depth].array = len(dst), 0, t.kind == tokenArray
-			depth++
-			dst = append(dst, 0, 0, 0) // headRoom bytes, for the head that closeHead writes
-		case tokenClose:
-			depth--
-			h := &heads[depth]
-			if h.array {
-				dst = closeHead(dst, h.at, headRoom, headSize(int(h.count)))
-				AppendArray(dst[:h.at], int(h.count))
-			} else {
-				dst = closeHead(dst, h.at, headRoom, headSize(int(h.count/2)))
-				AppendMap(dst[:h.at], int(h.count/2))
-			}
-		case tokenText:
-			text := r.data[t.start+1 : t.end-1]
-			if t.escaped {
-				dst = appendUnescaped(dst, text)
-			} else {
-				dst = AppendStr(dst, text)
-			}
-		case tokenInt:
-			if t.negative {
-				dst = AppendInt(dst, int64(t.uint))
-			} else {
-				dst = AppendUint(dst, t.uint)
-			}
-		case tokenFloat:
-			dst = AppendFloat(dst, t.float)
-		case tokenTrue, tokenFalse:
-			dst = AppendBool(dst, t.kind == tokenTrue)
-		case tokenNull:
-			dst = AppendNil(dst)
-		default:
-			return dst, ErrTruncated
-		}
-		if depth == 0 {
-			return dst, nil
-		}
-		var err error
-		if t, err = r.next(); err != nil {
-			return dst, err
-		}
-	}
-}
-
-// headRoom is the size of the longest array or map head that MaxValues allows, in bytes.
-const headRoom = 3
-
-func headSize(n int) int {
-	if n < 16 {
-		return 1
-	}
-	return headRoom
-}
-
-// closeHead shrinks or grows the head at at from have to want bytes.
-func closeHead(dst []byte, at, have, want int) []byte {
-	if want == have {
-		return dst
-	}
-	copy(dst[at+want:], dst[at+have:])
-	return dst[:len(dst)-have+want]
-}
-
-// appendUnescaped appends a str. text is the inside of a JSON string that was checked.
-func appendUnescaped(dst, text []byte) []byte {
-	const room = 5
+// appendText converts a string. It does not use json.Unmarshal, which would allocate for each of the 4,096 strings of a hostile frame.
+func (r *jsonReader) appendText(dst []byte) []byte {
 	at := len(dst)
-	dst = append(dst, 0, 0, 0, 0, 0)
-	for i := 0; i < len(text); {
-		c := text[i]
-		if c != '\\' {
-			dst = append(dst, c)
-			i++
-			continue
-		}
-		i += 2
-		switch c = text[i-1]; c {
-		case 'b':
-			dst = append(dst, '\b')
-		case 'f':
-			dst = append(dst, '\f')
-		case 'n':
-			dst = append(dst, '\n')
-		case 'r':
-			dst = append(dst, '\r')
-		case 't':
-			dst = append(dst, '\t')
-		case 'u':
-			v, _ := hex4(text[i:])
-			i += 4
-			if utf16.IsSurrogate(v) {
-				low := rune(0)
-				if i+6 <= len(text) && text[i] == '\\' && text[i+1] == 'u' {
-					low, _ = hex4(text[i+2:])
-				}
-				if v = utf16.DecodeRune(v, low); v != utf8.RuneError {
-					i += 6
-				}
-			}
-			dst = utf8.AppendRune(dst, v)
-		default: // ", \ and /
+	dst = append(dst, 0)
+	for r.take(1); r.rest[0] != '"'; {
+		if c := r.take(1)[0]; c == '\\' {
+			dst = utf8.AppendRune(dst, r.escaped())
+		} else {
 			dst = append(dst, c)
 		}
 	}
-	n := len(dst) - at - room
-	dst = closeHead(dst, at, room, strHeadSize(n))
-	appendStrHead(dst[:at], n)
-	return dst
+	r.take(1)
+	var head [5]byte
+	return slices.Replace(dst, at, at+1, appendStrHead(head[:0], len(dst)-at-1)...)
 }
 
-func strHeadSize(n int) int {
-	switch {
-	case n < 32:
-		return 1
-	case n <= math.MaxUint8:
-		return 2
-	case n <= math.MaxUint16:
-		return 3
+// The characters that JSON writes with a backslash and one more character, and those further characters.
+const (
+	escapedChars  = "\"\\\b\f\n\r\t/"
+	escapeLetters = `"\bfnrt/`
+)
+
+// escaped reads what follows a backslash. A lone surrogate stays as it is: utf8.AppendRune replaces it.
+func (r *jsonReader) escaped() rune {
+	if c := r.take(1)[0]; c != 'u' {
+		return rune(escapedChars[strings.IndexByte(escapeLetters, c)])
 	}
-	return 5
+	first := hexRune(r.take(4))
+	if bytes.HasPrefix(r.rest, []byte(`\u`)) {
+		if pair := utf16.DecodeRune(first, hexRune(r.rest[2:6])); pair != utf8.RuneError {
+			r.take(6)
+			return pair
+		}
+	}
+	return first
+}
+
+func hexRune(digits []byte) rune {
+	v, _ := strconv.ParseUint(string(digits), 16, 16) // json.Valid has checked them
+	return rune(v)
 }

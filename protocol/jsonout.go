@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -24,7 +25,7 @@ var ErrKey = errors.New("protocol: a map key that JSON cannot have")
 // ErrDepth, ErrExt, ErrTruncated, ErrTrailing and ErrCode.
 func AppendJSON(dst, msgpack []byte) ([]byte, error) {
 	c := NewCursor(msgpack)
-	out, err := appendJSON(dst, &c)
+	out, err := appendJSON(dst, &c, 0, false)
 	if err != nil {
 		return dst, err
 	}
@@ -34,70 +35,36 @@ func AppendJSON(dst, msgpack []byte) ([]byte, error) {
 	return out, nil
 }
 
-// level is an array or map that is not finished yet.
-type level struct {
-	left  int // values still to come, keys included
-	isMap bool
-	begun bool
-}
-
-// appendJSON writes the next value of c.
-func appendJSON(dst []byte, c *Cursor) ([]byte, error) {
-	var levels [MaxDepth]level
-	depth := 0
-	for {
-		isKey := false
-		if depth > 0 {
-			l := &levels[depth-1]
-			isKey = l.isMap && l.left%2 == 0
-			switch {
-			case l.isMap && !isKey:
-				dst = append(dst, ':')
-			case l.begun:
-				dst = append(dst, ',')
-			}
-			l.begun = true
-			l.left--
+// appendJSON writes the next value of c, which is inside so many arrays and maps.
+func appendJSON(dst []byte, c *Cursor, depth int, isKey bool) (_ []byte, err error) {
+	brackets := "[]"
+	n, isArray := c.Array()
+	if !isArray {
+		pairs, isMap := c.Map()
+		if !isMap {
+			return appendScalar(dst, c, isKey)
 		}
-		n, isArray := c.Array()
-		isMap := false
-		if !isArray {
-			if n, isMap = c.Map(); isMap {
-				n *= 2
-			}
+		n, brackets = pairs, "{}"
+	}
+	switch {
+	case isKey:
+		return dst, ErrKey
+	case depth == MaxDepth:
+		return dst, ErrDepth
+	}
+	dst = append(dst, brackets[0])
+	for i := range n {
+		if i > 0 {
+			dst = append(dst, ',')
 		}
-		switch {
-		case (isArray || isMap) && isKey:
-			return dst, ErrKey
-		case isArray || isMap:
-			if depth == MaxDepth {
-				return dst, ErrDepth
-			}
-			levels[depth] = level{left: n, isMap: isMap}
-			depth++
-			if isMap {
-				dst = append(dst, '{')
-			} else {
-				dst = append(dst, '[')
-			}
-		default:
-			var err error
-			if dst, err = appendScalar(dst, c, isKey); err != nil {
-				return dst, err
-			}
+		if dst, err = appendJSON(dst, c, depth+1, !isArray); err == nil && !isArray {
+			dst, err = appendJSON(append(dst, ':'), c, depth+1, false)
 		}
-		for depth > 0 && levels[depth-1].left == 0 {
-			depth--
-			if levels[depth].isMap {
-				dst = append(dst, '}')
-			} else {
-				dst = append(dst, ']')
-			}
-		}
-		if depth == 0 {
-			return dst, nil
+		if err != nil {
+			return dst, err
 		}
 	}
+	return append(dst, brackets[1]), nil
 }
 
 // appendScalar writes the next value of c. It is not an array or a map.
@@ -196,20 +163,9 @@ func appendString(dst, text []byte) []byte {
 			continue
 		}
 		dst = append(dst, text[plain:i]...)
-		switch c {
-		case '"', '\\':
-			dst = append(dst, '\\', c)
-		case '\b':
-			dst = append(dst, '\\', 'b')
-		case '\f':
-			dst = append(dst, '\\', 'f')
-		case '\n':
-			dst = append(dst, '\\', 'n')
-		case '\r':
-			dst = append(dst, '\\', 'r')
-		case '\t':
-			dst = append(dst, '\\', 't')
-		default:
+		if short := strings.IndexByte(escapedChars, c); short >= 0 {
+			dst = append(dst, '\\', escapeLetters[short])
+		} else {
 			dst = append(dst, '\\', 'u', '0', '0', hexDigits[c>>4], hexDigits[c&15])
 		}
 		i++

@@ -94,9 +94,5 @@ func TestKinds(t *testing.T) {
 		if known := k >= KindHello && k <= KindBye; known == (k.String() == "unknown") {
 			t.Errorf("kind %d is %q", k, k)
 		}
-		want := strings.Contains(" HELLO CALL PING PONG BYE ", " "+k.String()+" ")
-		if k.FromClient() != want {
-			t.Errorf("%s from a client: %v", k, k.FromClient())
-		}
 	}
 }

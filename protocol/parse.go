@@ -197,12 +197,6 @@ func parseBeat(body []byte, kind Kind) (t []byte, ok bool) {
 	return c.Raw()
 }
 
-// ParseBye reports whether the body is a BYE.
-func ParseBye(body []byte) bool {
-	_, _, ok := enter(body, KindBye, 1)
-	return ok
-}
-
 // ParseHello reads a HELLO. Missing fields are zero. The caller must check version, name and token.
 func ParseHello(body []byte) (f Hello, ok bool) {
 	c, _, ok := enter(body, KindHello, 2)
@@ -238,12 +232,6 @@ func ParseHello(body []byte) (f Hello, ok bool) {
 	return f, true
 }
 
-// ParseSeen reads the map {topic: offset} of the key "seen" of HELLO.
-func ParseSeen(b []byte) (seen []Seen, ok bool) {
-	c := NewCursor(b)
-	return readSeen(&c)
-}
-
 func readSeen(c *Cursor) (seen []Seen, ok bool) {
 	n, ok := c.Map()
 	if !ok {
@@ -263,99 +251,58 @@ func readSeen(c *Cursor) (seen []Seen, ok bool) {
 // ParseWelcome reads a WELCOME. Missing fields are zero.
 func ParseWelcome(body []byte) (f Welcome, ok bool) {
 	c, _, ok := enter(body, KindWelcome, 2)
-	if !ok {
-		return Welcome{}, false
-	}
-	ok = eachField(&c, func(key string, c *Cursor) bool {
-		switch key {
-		case "player":
-			return readText(c, &f.Player)
-		case "session":
-			return readText(c, &f.Session)
-		case "node":
-			return readText(c, &f.Node)
-		case "resumed":
-			return readBool(c, &f.Resumed)
-		case "degraded":
-			return readBool(c, &f.Degraded)
-		case "heartbeat_ms":
-			return readInt(c, &f.HeartbeatMS)
-		case "missed":
-			f.Missed = nil
-			return readMissed(c, &f.Missed)
-		case "ref":
-			return readUint(c, &f.Ref)
-		case "session_ms":
-			return readInt(c, &f.SessionMS)
-		case "addrs":
-			f.Addrs = nil
-			return readTexts(c, &f.Addrs)
-		case "limits":
-			f.Limits = Limits{}
-			return eachField(c, func(key string, c *Cursor) bool {
-				switch key {
-				case "frame":
-					return readInt(c, &f.Limits.Frame)
-				case "rate":
-					return readInt(c, &f.Limits.Rate)
-				case "burst":
-					return readInt(c, &f.Limits.Burst)
-				case "outstanding":
-					return readInt(c, &f.Limits.Outstanding)
-				}
-				return c.Skip()
-			})
-		}
-		return c.Skip()
-	})
-	if !ok {
+	limits := fields{"frame": &f.Limits.Frame, "rate": &f.Limits.Rate, "burst": &f.Limits.Burst, "outstanding": &f.Limits.Outstanding}
+	if !ok || !readInto(&c, fields{
+		"player": &f.Player, "session": &f.Session, "node": &f.Node, "resumed": &f.Resumed, "missed": &f.Missed, "degraded": &f.Degraded,
+		"heartbeat_ms": &f.HeartbeatMS, "limits": limits, "ref": &f.Ref, "session_ms": &f.SessionMS, "addrs": &f.Addrs,
+	}) {
 		return Welcome{}, false
 	}
 	return f, true
-}
-
-func readMissed(c *Cursor, missed *[]Missed) bool {
-	n, ok := c.Map()
-	if !ok {
-		return false
-	}
-	for range n {
-		topic, isText := c.Text()
-		was, isBool := c.Bool()
-		if !isText || !isBool {
-			return false
-		}
-		*missed = append(*missed, Missed{Topic: string(topic), Missed: was})
-	}
-	return true
 }
 
 // ParseGoaway reads a GOAWAY. Missing fields are zero.
 func ParseGoaway(body []byte) (f Goaway, ok bool) {
 	c, _, ok := enter(body, KindGoaway, 2)
-	if !ok {
-		return Goaway{}, false
-	}
-	ok = eachField(&c, func(key string, c *Cursor) bool {
-		switch key {
-		case "code":
-			code, isText := c.Text()
-			f.Code = codeOf(code)
-			return isText
-		case "reason":
-			return readText(c, &f.Reason)
-		case "retry_ms":
-			return readInt(c, &f.RetryMS)
-		case "addrs":
-			f.Addrs = nil
-			return readTexts(c, &f.Addrs)
-		}
-		return c.Skip()
-	})
-	if !ok {
+	if !ok || !readInto(&c, fields{"code": (*string)(&f.Code), "reason": &f.Reason, "retry_ms": &f.RetryMS, "addrs": &f.Addrs}) {
 		return Goaway{}, false
 	}
 	return f, true
+}
+
+// fields has the variable for each key of a map. It is for frames that only clients read, and rarely.
+type fields map[string]any
+
+// readInto reads the next value into a variable. It skips the value if into is nil.
+func readInto(c *Cursor, into any) (ok bool) {
+	var n int
+	switch v := into.(type) {
+	case fields:
+		return eachField(c, func(key string, c *Cursor) bool { return readInto(c, v[key]) })
+	case *string:
+		return readText(c, v)
+	case *int64:
+		*v, ok = c.Int()
+	case *uint64:
+		*v, ok = c.Uint()
+	case *bool:
+		*v, ok = c.Bool()
+	case *[]string:
+		n, ok = c.Array()
+		*v = append([]string(nil), make([]string, n)...)
+		for i := range *v {
+			ok = ok && readText(c, &(*v)[i])
+		}
+	case *[]Missed:
+		n, ok = c.Map()
+		*v = append([]Missed(nil), make([]Missed, n)...)
+		for i := range *v {
+			ok = ok && readText(c, &(*v)[i].Topic) && readInto(c, &(*v)[i].Missed)
+		}
+	default:
+		return c.Skip()
+	}
+	return ok
 }
 
 // ParseFailure reads the payload of a REPLY whose status is not ok.
@@ -408,16 +355,6 @@ func readText(c *Cursor, v *string) bool {
 	return ok
 }
 
-func readTexts(c *Cursor, v *[]string) bool {
-	n, ok := c.Array()
-	for i := 0; ok && i < n; i++ {
-		var s string
-		ok = readText(c, &s)
-		*v = append(*v, s)
-	}
-	return ok
-}
-
 func readInt(c *Cursor, v *int64) (ok bool) {
 	*v, ok = c.Int()
 	return ok
@@ -437,10 +374,5 @@ func readVersion(c *Cursor, v *int64) bool {
 	*c = before
 	*v = math.MaxInt64
 	_, ok := c.Uint()
-	return ok
-}
-
-func readBool(c *Cursor, v *bool) (ok bool) {
-	*v, ok = c.Bool()
 	return ok
 }

@@ -19,7 +19,7 @@ var parsers = map[Kind]func(body []byte) (any, bool){
 	KindPing:    func(b []byte) (any, bool) { v, ok := ParsePing(b); return v, ok },
 	KindPong:    func(b []byte) (any, bool) { v, ok := ParsePong(b); return v, ok },
 	KindGoaway:  func(b []byte) (any, bool) { v, ok := ParseGoaway(b); return v, ok },
-	KindBye:     func(b []byte) (any, bool) { return nil, ParseBye(b) },
+	KindBye:     func(b []byte) (any, bool) { return nil, isBye(b) },
 }
 
 func TestParsersTakeTheirKindOnly(t *testing.T) {
@@ -145,14 +145,16 @@ func TestAbsentAndEmptyDiffer(t *testing.T) {
 	}
 }
 
+func isBye(body []byte) bool {
+	kind, _ := FrameKind(body)
+	return kind == KindBye
+}
+
 func TestSeen(t *testing.T) {
 	want := []Seen{{"", 3}, {"chat:lobby", 1 << 63}}
-	got, ok := ParseSeen(AppendSeen(nil, want))
-	if !ok || !reflect.DeepEqual(got, want) {
+	got, ok := ParseHello(AppendHello(nil, Hello{Seen: want})[LengthSize:])
+	if !ok || !reflect.DeepEqual(got.Seen, want) {
 		t.Errorf("%+v, %v", got, ok)
-	}
-	if _, ok := ParseSeen(nil); ok {
-		t.Error("nothing is read as a map")
 	}
 }
 

@@ -42,16 +42,6 @@ func (k Kind) String() string {
 	return kindNames[0]
 }
 
-// FromClient reports whether a client may send frames of this kind.
-func (k Kind) FromClient() bool {
-	switch k {
-	case KindHello, KindCall, KindPing, KindPong, KindBye:
-		return true
-	case KindWelcome, KindReply, KindPush, KindGoaway:
-	}
-	return false
-}
-
 // FrameKind returns the kind of a frame's body. k is 0 for a number that this version does not know; a later version may use it. ok is
 // false when the body is not an array that begins with an integer.
 func FrameKind(body []byte) (k Kind, ok bool) {

@@ -71,10 +71,6 @@ type Server struct {
 
 // New checks the options and binds the port. Its errors say what to do.
 func New(opt Options) (*Server, error) {
-	switch {
-	case opt.Source == nil, opt.Gatherer == nil, opt.Registerer == nil, opt.Log == nil:
-		return nil, errors.New("admin: Source, Gatherer, Registerer and Log must be set")
-	}
 	opt.EventPoll, opt.StatsEvery = cmp.Or(opt.EventPoll, 250*time.Millisecond), cmp.Or(opt.StatsEvery, time.Second)
 	ln := opt.Listener
 	if ln == nil {

@@ -228,7 +228,7 @@ func TestKeyFiles(t *testing.T) {
 		`{"keys":[{"kty":"oct"}]}`:  "kid",
 		`{"keys":[{"kid":"a"}]}`:    "kty",
 		`{"keys":[{"kid":"a b"}]}`:  "kid",
-		`{"keys":[]} {}`:            "follows",
+		`{"keys":[]} {}`:            "want a JSON Web Key Set",
 		`["` + secret + `"]`:        "JSON Web Key Set",
 		strings.Repeat(" ", 70_000): "at most",
 		`{"keys":[{"kty":"oct","kid":"a","k":"c2hvcnQ"}]}`:                                                     "32 to 512 bytes",

@@ -1,10 +1,12 @@
 package auth
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
@@ -47,24 +49,14 @@ func NewCA(cluster string, life time.Duration) (*CA, Pair, error) {
 
 // ParseCA reads a CA with its private key.
 func ParseCA(p Pair) (*CA, error) {
-	c, _ := pem.Decode(p.Cert)
-	k, _ := pem.Decode(p.Key)
-	if c == nil || k == nil {
-		return nil, errors.New("CA: want a certificate and a key in PEM form")
-	}
-	cert, err := x509.ParseCertificate(c.Bytes)
+	pair, err := tls.X509KeyPair(p.Cert, p.Key)
 	if err != nil {
-		return nil, fmt.Errorf("CA certificate: %w", err)
+		return nil, fmt.Errorf("CA: want a certificate and its key in PEM form: %w", err)
 	}
-	key, err := x509.ParsePKCS8PrivateKey(k.Bytes)
-	if err != nil {
-		return nil, errors.New("CA key: want PKCS #8") // without the parser's error, which might contain a part of the key
+	if !pair.Leaf.IsCA {
+		return nil, errors.New("CA: the certificate is none of a CA")
 	}
-	signer, ok := key.(crypto.Signer)
-	if !ok || !cert.IsCA {
-		return nil, errors.New("CA: the certificate is none of a CA, or its key cannot sign")
-	}
-	return &CA{cert, signer}, nil
+	return &CA{pair.Leaf, pair.PrivateKey.(crypto.Signer)}, nil
 }
 
 // Node creates the certificate that a node uses in the mesh, as client and as server. It is valid for the node's name.
@@ -95,11 +87,7 @@ func (a *CA) Revoke(file string, serials ...*big.Int) error {
 	now := time.Now()
 	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: now, NextUpdate: a.cert.NotAfter}
 	var keep []byte
-	for {
-		var block *pem.Block
-		if block, text = pem.Decode(text); block == nil {
-			break
-		}
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == revocationList {
 			old, err := x509.ParseRevocationList(block.Bytes)
 			if err != nil {
@@ -187,9 +175,6 @@ func (a *CA) issue(tmpl *x509.Certificate, life time.Duration) (Pair, error) {
 	if err != nil {
 		return Pair{}, fmt.Errorf("make key: %w", err)
 	}
-	if tmpl.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127)); err != nil {
-		return Pair{}, fmt.Errorf("make serial number: %w", err)
-	}
 	now := time.Now()
 	tmpl.NotBefore, tmpl.NotAfter = now.Add(-clockSlack), now.Add(life)
 	parent, signer := a.cert, a.key
@@ -221,11 +206,12 @@ func (p Pair) Write(file string) error {
 	return nil
 }
 
-// ReadPair reads the two files that Write has written.
-func ReadPair(file string) (p Pair, err error) {
-	// larger than a key file: that of a CA also contains its revocation list
-	if p.Cert, err = textfile.Read(file+".pem", maxBundle); err == nil {
-		p.Key, err = readFile(file + ".key")
+// ReadCA reads the two files that Write has written for a CA.
+func ReadCA(file string) (*CA, error) {
+	cert, certErr := textfile.Read(file+".pem", maxBundle) // larger than a key file: it also contains the revocation list
+	key, keyErr := readFile(file + ".key")
+	if err := cmp.Or(certErr, keyErr); err != nil {
+		return nil, err
 	}
-	return p, err
+	return ParseCA(Pair{cert, key})
 }

@@ -129,18 +129,14 @@ func TestNamesThatNoCertificateCanHave(t *testing.T) {
 			t.Errorf("%s: %v %v", file, info.Mode(), err)
 		}
 	}
-	again, err := ReadPair(filepath.Join(dir, "ca"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := ParseCA(again); err != nil {
+	if _, err := ReadCA(filepath.Join(dir, "ca")); err != nil {
 		t.Error(err)
 	}
-	plain, err := ReadPair(filepath.Join(dir, "a"))
-	if err != nil {
-		t.Fatal(err)
+	if _, err := ReadCA(filepath.Join(dir, "a")); err == nil {
+		t.Error("a node's certificate passes as a CA")
 	}
-	for what, p := range map[string]Pair{"a node's": plain, "nothing": {}, "no key": {Cert: again.Cert, Key: again.Cert}} {
+	_, good, _ := NewCA("test", time.Hour)
+	for what, p := range map[string]Pair{"nothing": {}, "no key": {Cert: good.Cert, Key: good.Cert}} {
 		if _, err := ParseCA(p); err == nil {
 			t.Errorf("%s passes as a CA", what)
 		}

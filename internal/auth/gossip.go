@@ -60,10 +60,16 @@ func (g GossipKeys) Text() string {
 // ReadText reads a file of keys or tokens. It may have at most 64 KiB.
 func ReadText(file string) (string, error) {
 	b, err := readFile(file)
+	return string(b), err
+}
+
+// ReadGossipKeys is ParseGossipKeys for a file.
+func ReadGossipKeys(file string) (GossipKeys, error) {
+	text, err := ReadText(file)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	return string(b), nil
+	return ParseGossipKeys(text)
 }
 
 // readFile reads a file of at most 64 KiB. A byte order mark is removed.

@@ -12,7 +12,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -139,12 +138,8 @@ func parseKeySet(text []byte) (keys []*Key, ignored []error, err error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"` // decoded one by one, because a key of another kind may use the same names for other types
 	}
-	dec := json.NewDecoder(bytes.NewReader(text))
-	if err := dec.Decode(&set); err != nil { // not wrapped: this error may contain a part of the file
+	if err := json.Unmarshal(text, &set); err != nil { // not wrapped: this error may contain a part of the file
 		return nil, nil, errors.New(`want a JSON Web Key Set: {"keys":[{"kty":…,"kid":…}]}; gamed token --new-key makes one`)
-	}
-	if _, err := dec.Token(); err != io.EOF {
-		return nil, nil, errors.New("something follows the JSON Web Key Set")
 	}
 	seen := map[string]bool{}
 	for i, raw := range set.Keys {

@@ -263,13 +263,20 @@ func Mint(k *Key, cluster string, c Claims, now, expiry time.Time) (string, erro
 	if c.Role != "" {
 		body.Role = c.Role
 	}
-	var t *jwt.Token
 	var with any = k.secret
 	if k.Alg == EdDSA {
-		t, with = jwt.NewWithClaims(jwt.SigningMethodEdDSA, body), ed25519.NewKeyFromSeed(k.secret)
-	} else {
-		t = jwt.NewWithClaims(jwt.SigningMethodHS256, body)
+		with = ed25519.NewKeyFromSeed(k.secret)
 	}
+	t := jwt.NewWithClaims(jwt.GetSigningMethod(k.Alg), body)
 	t.Header["kid"] = k.ID
 	return t.SignedString(with)
+}
+
+// SubjectOf returns the player's name in a token. It does not check the signature.
+func SubjectOf(token string) (string, error) {
+	var claims jwt.RegisteredClaims
+	if _, _, err := jwt.NewParser().ParseUnverified(token, &claims); err != nil || claims.Subject == "" {
+		return "", errors.Join(errors.New("this is no token (JWT) that names a player"), err)
+	}
+	return claims.Subject, nil
 }

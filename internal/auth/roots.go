@@ -68,11 +68,7 @@ func parseRoots(text []byte) (*rootSet, error) {
 	set := &rootSet{pool: x509.NewCertPool(), revoked: map[string]bool{}}
 	var cas []*x509.Certificate
 	var lists []*x509.RevocationList
-	for {
-		var block *pem.Block
-		if block, text = pem.Decode(text); block == nil {
-			break
-		}
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		switch block.Type {
 		case "CERTIFICATE":
 			cert, err := x509.ParseCertificate(block.Bytes)

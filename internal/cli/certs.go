@@ -90,14 +90,11 @@ func written(e *Env, o *Output, pairs map[string]auth.Pair) error {
 }
 
 func openCA(dir string) (*auth.CA, error) {
-	p, err := auth.ReadPair(filepath.Join(dir, "ca"))
-	if err == nil {
-		var ca *auth.CA
-		if ca, err = auth.ParseCA(p); err == nil {
-			return ca, nil
-		}
+	ca, err := auth.ReadCA(filepath.Join(dir, "ca"))
+	if err != nil {
+		return nil, Usage(fmt.Errorf("%w (gamed certs ca %s makes one)", err, dir))
 	}
-	return nil, Usage(fmt.Errorf("%w (gamed certs ca %s makes one)", err, dir))
+	return ca, nil
 }
 
 func newCertsNode(e *Env) *cobra.Command {
@@ -241,11 +238,7 @@ func changedKeys(file string, add, use, drop bool) (auth.GossipKeys, error) {
 		}
 		return auth.GossipKeys{auth.NewGossipKey()}, nil
 	}
-	text, err := auth.ReadText(file)
-	if err != nil {
-		return nil, err
-	}
-	keys, err := auth.ParseGossipKeys(text)
+	keys, err := auth.ReadGossipKeys(file)
 	switch {
 	case err != nil:
 		return nil, err

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
@@ -19,47 +21,45 @@ cannot be reached, partitions without an owner or a copy, limits that are nearly
 largest rooms, the limits of that node, and which player's connection has most data waiting.`,
 		Args: cobra.NoArgs,
 	}
-	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
-	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
-		found := false
-		err := w.repeat(e, o, func(out io.Writer) error {
-			v, err := a.Verdict(cmd.Context())
-			if err != nil {
-				return err
-			}
-			limits, err := a.Limits(cmd.Context())
-			if err != nil {
-				return err
-			}
-			found = v.Level != admin.Well
-			return o.print(out, map[string]any{"ok": !found, "level": v.Level, "title": v.Title, "survives": v.Survives, "findings": v.Findings,
-				"limits": limits, "rooms": append([]admin.Room{}, v.Rooms...)}, func(out io.Writer) {
-				mark := map[admin.Level]string{admin.Well: "✓", admin.Warning: "!", admin.Critical: "✗"}
-				title := v.Title
-				if v.Level == admin.Well {
-					title = Plural(int64(v.Nodes), "node") + ", all is well"
-				}
-				fmt.Fprintln(out, mark[v.Level], title)
-				for _, f := range v.Findings {
-					fmt.Fprintln(out, " ", mark[f.Level], Printable(f.Text))
-					if f.Todo != "" {
-						fmt.Fprintln(out, "     ", Printable(f.Todo))
-					}
-				}
-				fmt.Fprintf(out, "  %s\n", Printable(v.Survives))
-				for _, r := range v.Rooms {
-					fmt.Fprintf(out, "  %s: %s, on %s\n", Printable(r.Topic), Plural(int64(r.Members), "member"), Printable(r.Node))
-				}
-				fmt.Fprintln(out)
-				showLimits(out, limits)
-			})
-		})
-		if err == nil && found {
-			err = Finding(nil)
+	return judging(e, cmd, (*api).check, printCheck, func(c checked) bool { return c.Level != admin.Well })
+}
+
+// checked is the answer of gamed check. Scripts may search its JSON as text, so the keys keep their order.
+type checked struct {
+	admin.Verdict
+	limits []admin.Limit
+}
+
+func (c checked) MarshalJSON() ([]byte, error) {
+	return json.Marshal(map[string]any{"ok": c.Level == admin.Well, "level": c.Level, "title": c.Title, "survives": c.Survives,
+		"findings": c.Findings, "limits": c.limits, "rooms": append([]admin.Room{}, c.Rooms...)})
+}
+
+func (a *api) check(ctx context.Context, _ string) (c checked, err error) {
+	if c.Verdict, err = a.Verdict(ctx); err == nil {
+		c.limits, err = a.Limits(ctx)
+	}
+	return c, err
+}
+
+func printCheck(out io.Writer, c checked) {
+	mark := map[admin.Level]string{admin.Well: "✓", admin.Warning: "!", admin.Critical: "✗"}
+	if c.Level == admin.Well {
+		c.Title = Plural(int64(c.Nodes), "node") + ", all is well"
+	}
+	fmt.Fprintln(out, mark[c.Level], c.Title)
+	for _, f := range c.Findings {
+		fmt.Fprintln(out, " ", mark[f.Level], Printable(f.Text))
+		if f.Todo != "" {
+			fmt.Fprintln(out, "     ", Printable(f.Todo))
 		}
-		return err
-	})
-	return cmd
+	}
+	fmt.Fprintf(out, "  %s\n", Printable(c.Survives))
+	for _, r := range c.Rooms {
+		fmt.Fprintf(out, "  %s: %s, on %s\n", Printable(r.Topic), Plural(int64(r.Members), "member"), Printable(r.Node))
+	}
+	fmt.Fprintln(out)
+	showLimits(out, c.limits)
 }
 
 func newHealth(e *Env) *cobra.Command {
@@ -69,29 +69,17 @@ func newHealth(e *Env) *cobra.Command {
 		Long:  "Asks /readyz: exit code 0 when the node takes players, 1 with the reasons when not, 3 when it does not answer.",
 		Args:  cobra.NoArgs,
 	}
-	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
-	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
-		var r admin.Readiness
-		err := w.repeat(e, o, func(out io.Writer) error {
-			var err error
-			if r, err = a.Ready(cmd.Context()); err != nil {
-				return err
-			}
-			return o.print(out, r, func(out io.Writer) {
-				if r.Ready {
-					fmt.Fprintln(out, "ready")
-				} else {
-					fmt.Fprintln(out, "not ready:", Printable(strings.Join(r.Reasons, "; ")))
-				}
-				for _, d := range r.Degraded {
-					fmt.Fprintln(out, "degraded:", Printable(d))
-				}
-			})
-		})
-		if err == nil && !r.Ready {
-			err = Finding(nil)
-		}
-		return err
-	})
-	return cmd
+	ask := func(a *api, ctx context.Context, _ string) (admin.Readiness, error) { return a.Ready(ctx) }
+	return judging(e, cmd, ask, printHealth, func(r admin.Readiness) bool { return !r.Ready })
+}
+
+func printHealth(out io.Writer, r admin.Readiness) {
+	if r.Ready {
+		fmt.Fprintln(out, "ready")
+	} else {
+		fmt.Fprintln(out, "not ready:", Printable(strings.Join(r.Reasons, "; ")))
+	}
+	for _, d := range r.Degraded {
+		fmt.Fprintln(out, "degraded:", Printable(d))
+	}
 }

@@ -24,6 +24,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"gamed/internal/config"
 	"gamed/internal/entity/part"
@@ -264,7 +265,9 @@ func Exactly(cmd *cobra.Command, args []string) error {
 func flagError(cmd *cobra.Command, err error) error {
 	hint := ""
 	if name, ok := strings.CutPrefix(err.Error(), "unknown flag: --"); ok {
-		if s := config.Suggest(name, flagNames(cmd)); s != "" {
+		var names []string
+		cmd.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
+		if s := config.Suggest(name, names); s != "" {
 			hint = "; did you mean --" + s + "?"
 		}
 	}

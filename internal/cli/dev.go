@@ -127,15 +127,13 @@ func (d *dev) servePages(l net.Listener) {
 
 // watch replaces the node whenever the sources differ from those that were built.
 func (d *dev) watch(ctx context.Context, built string) error {
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
 	for before := built; ; {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-d.node.Load().ended:
 			return Finding(errors.New("the node has ended: its log is above"))
-		case <-tick.C:
+		case <-time.After(100 * time.Millisecond):
 		}
 		now, _ := sources()
 		if now != built && now == before { // an editor saves in several steps, so the files must have been quiet for a moment

@@ -39,17 +39,6 @@ func addConfigFlags(cmd *cobra.Command) {
 	}
 }
 
-// flagNames returns the names of all flags that cmd accepts.
-func flagNames(cmd *cobra.Command) []string {
-	var names []string
-	for line := range strings.Lines(cmd.Flags().FlagUsages()) {
-		if _, rest, ok := strings.Cut(line, "--"); ok {
-			names = append(names, rest[:strings.IndexAny(rest+" ", " [=\n")])
-		}
-	}
-	return names
-}
-
 // loadConfig reads the configuration from the flags, the environment and the configuration file.
 func loadConfig(cmd *cobra.Command, e *Env) (config.Input, *config.Loaded, error) {
 	in := config.Input{Env: e.Environ, Flags: map[string][]string{}, File: e.getenv("GAMED_CONFIG"),

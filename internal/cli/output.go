@@ -180,15 +180,24 @@ type question[T any] func(a *api, ctx context.Context, arg string) (T, error)
 
 // looking makes cmd a command that asks a node and shows the answer, with the flags --admin, --output and --watch.
 func looking[T any](e *Env, cmd *cobra.Command, ask question[T], text func(io.Writer, T)) *cobra.Command {
+	return judging(e, cmd, ask, text, func(T) bool { return false })
+}
+
+// judging is looking with the exit code 1 if the last answer was bad.
+func judging[T any](e *Env, cmd *cobra.Command, ask question[T], text func(io.Writer, T), isBad func(T) bool) *cobra.Command {
 	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
-		return w.repeat(e, o, func(out io.Writer) error {
-			v, err := ask(a, cmd.Context(), strings.Join(args, ""))
-			if err != nil {
+		var v T
+		err := w.repeat(e, o, func(out io.Writer) (err error) {
+			if v, err = ask(a, cmd.Context(), strings.Join(args, "")); err != nil {
 				return err
 			}
 			return o.print(out, v, func(out io.Writer) { text(out, v) })
 		})
+		if err == nil && isBad(v) {
+			return Finding(nil)
+		}
+		return err
 	})
 	return cmd
 }

@@ -60,19 +60,15 @@ func describeQuestion(f *part.Fields) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Question %d of %d (%.1f s): %s", f.Int("q"), f.Int("of"), float64(f.IntOr("closes_in_ms", 0))/1000,
 		Printable(f.Text("text")))
-	for i, c := range f.List("choices") {
-		cur := protocol.NewCursor(c)
-		text, _ := cur.Text()
-		fmt.Fprintf(&b, "\n   %d) %s", i+1, Printable(string(text)))
+	for i, choice := range listOf[string](f, "choices") {
+		fmt.Fprintf(&b, "\n   %d) %s", i+1, Printable(choice))
 	}
 	return b.String()
 }
 
 func describeResult(f *part.Fields) string {
 	var counts []string
-	for i, c := range f.List("counts") {
-		cur := protocol.NewCursor(c)
-		n, _ := cur.Int()
+	for i, n := range listOf[int64](f, "counts") {
 		counts = append(counts, fmt.Sprintf("%d) %d", i+1, n))
 	}
 	right := fmt.Sprintf("%d) was right", f.Int("answer")+1)
@@ -84,19 +80,14 @@ func describeResult(f *part.Fields) string {
 
 func describeWinners(f *part.Fields) string {
 	count, share := f.Int("count"), f.Int("share")
-	var names []string
-	for _, n := range f.List("names") {
-		cur := protocol.NewCursor(n)
-		text, _ := cur.Text()
-		names = append(names, Printable(string(text)))
-	}
+	names := listOf[string](f, "names")
 	switch {
 	case count == 0:
 		return "The show is over: nobody won"
 	case int64(len(names)) < count:
 		names = append(names, "…")
 	}
-	return fmt.Sprintf("The show is over: %s, %d each: %s", Plural(count, "winner"), share, strings.Join(names, ", "))
+	return fmt.Sprintf("The show is over: %s, %d each: %s", Plural(count, "winner"), share, Printable(strings.Join(names, ", ")))
 }
 
 func describeVerdict(f *part.Fields) string {
@@ -115,4 +106,9 @@ func Plural(n int64, what string) string {
 		return "1 " + what
 	}
 	return fmt.Sprintf("%d %ss", n, what)
+}
+
+func listOf[T any](f *part.Fields, key string) (list []T) {
+	_ = f.Raw(key).Decode(&list) // the other keys show whether the push is the one that its name suggests
+	return list
 }

@@ -16,6 +16,7 @@ import (
 
 	"gamed/internal/cluster"
 	"gamed/internal/config"
+	"gamed/internal/listener"
 	"gamed/internal/logging"
 )
 
@@ -68,7 +69,9 @@ func serve(e *Env, in config.Input, l *config.Loaded) error {
 	if err != nil {
 		return Usage(err)
 	}
-	logLimits(log)
+	if n := listener.MaxFiles(); n > 0 { // each player's connection needs one
+		log.Info("limits", "open_files", n, "pid", os.Getpid())
+	}
 	if err := PrintJSON(out, firstLine{true, n.Addrs()}); err != nil {
 		n.Kill()
 		return err
@@ -141,11 +144,4 @@ func NewLogger(w io.Writer, format string, level slog.Leveler) *slog.Logger {
 		return slog.New(slog.NewJSONHandler(w, opts))
 	}
 	return slog.New(slog.NewTextHandler(w, opts))
-}
-
-// logLimits logs how many files the process may open, because each player's connection needs one.
-func logLimits(log *slog.Logger) {
-	if n, ok := openFiles(); ok {
-		log.Info("limits", "open_files", n, "pid", os.Getpid())
-	}
 }

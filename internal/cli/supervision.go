@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -32,23 +33,8 @@ With --dispatch per-player only workers that are something to look at are shown.
   gamed deadletters                 # which messages failed, and why`,
 		Args: cobra.NoArgs,
 	}
-	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
-	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
-		found := false
-		err := w.repeat(e, o, func(out io.Writer) error {
-			s, err := a.Supervision(cmd.Context())
-			if err != nil {
-				return err
-			}
-			found = troubled(s)
-			return o.print(out, s, func(out io.Writer) { printSupervision(out, s) })
-		})
-		if err == nil && found && w.every == 0 {
-			return Finding(nil)
-		}
-		return err
-	})
-	return cmd
+	ask := func(a *api, ctx context.Context, _ string) (admin.Supervision, error) { return a.Supervision(ctx) }
+	return judging(e, cmd, ask, printSupervision, func(s admin.Supervision) bool { return troubled(s) && !cmd.Flags().Changed("watch") })
 }
 
 // troubled reports whether a worker is stuck, an entity is in quarantine, or a node does not answer.

@@ -1,12 +1,12 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"sync"
@@ -79,9 +79,7 @@ func New(o Options) (*Cluster, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	if o.Boot == 0 {
-		o.Boot = newBoot()
-	}
+	o.Boot = cmp.Or(o.Boot, rand.Uint64(), 1)
 	c := &Cluster{opt: o, log: o.Log, self: shard.NodeID{Name: o.Name, Boot: o.Boot}, inbox: newInbox(), cuts: map[string]bool{},
 		announce: make(chan struct{}, 1), left: make(chan struct{})}
 	c.began = time.Now()
@@ -163,16 +161,6 @@ func (c *Cluster) build() error {
 		contact: func(a string) error { _, err := c.gossip.list.Join([]string{a}); return err }}
 	c.seeds.wanted.Store(&seedView{alone: true})
 	return nil
-}
-
-func newBoot() uint64 {
-	var b [8]byte
-	for {
-		_, _ = rand.Read(b[:]) // never fails
-		if v := binary.BigEndian.Uint64(b[:]); v != 0 {
-			return v
-		}
-	}
 }
 
 // Run keeps this node in the cluster until ctx ends. Then it closes all sockets. It says goodbye only if Leave was called before. It

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"regexp"
 
 	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus"
@@ -94,28 +95,16 @@ func newStrangers(reg prometheus.Registerer) *strangers {
 	return &strangers{key: vec.WithLabelValues("key"), label: vec.WithLabelValues("cluster")}
 }
 
-var (
-	wordsOfKey = [][]byte{[]byte("Decrypt packet failed"), []byte("no installed keys could decrypt"),
-		[]byte("encryption is configured but remote state is not encrypted"),
-		[]byte("remote state is encrypted and encryption is not configured")}
-	wordsOfLabel = [][]byte{[]byte("unacceptable label")}
-)
+var wordsOfKey = regexp.MustCompile("Decrypt packet failed|no installed keys could decrypt|" +
+	"encryption is configured but remote state is not encrypted|remote state is encrypted and encryption is not configured")
 
 // count checks whether a line of memberlist's log reports a stranger. A nil strangers counts nothing.
 func (s *strangers) count(line []byte) {
-	if s == nil {
-		return
-	}
-	for _, w := range wordsOfLabel {
-		if bytes.Contains(line, w) {
-			s.label.Inc()
-			return
-		}
-	}
-	for _, w := range wordsOfKey {
-		if bytes.Contains(line, w) {
-			s.key.Inc()
-			return
-		}
+	switch {
+	case s == nil:
+	case bytes.Contains(line, []byte("unacceptable label")):
+		s.label.Inc()
+	case wordsOfKey.Match(line):
+		s.key.Inc()
 	}
 }

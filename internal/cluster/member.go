@@ -16,13 +16,10 @@ type Member struct {
 	Role    string // leader, voter or learner; "": the table does not list it
 	Zone    string
 	Addr    string // address for players
-	Mesh    string
 	Gossip  string
-	Admin   string
 	Version string
 	Via     string        // name of the third node, while the link to it takes a detour
 	RTT     time.Duration // round trip over the mesh; 0: unknown
-	Since   time.Time     // when it entered its present state
 }
 
 // state of a member. The names are those of the admin API.

@@ -1,12 +1,11 @@
 package cluster
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
-	"strings"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -18,7 +17,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/store"
-	"gamed/protocol"
 )
 
 // The versions of the protocol between nodes that this build supports.
@@ -63,7 +61,7 @@ type Options struct {
 
 	Clock      *clock.Clock // it follows the clock of the table's first node; nil: a new one
 	Log        *slog.Logger
-	Registerer prometheus.Registerer // nil: a registry that nobody reads
+	Registerer prometheus.Registerer // nil: the metrics are not registered
 
 	// gets all envelopes, in order for each peer and lane; e is valid only during the call
 	Receive func(from shard.NodeID, e *envelope.Envelope)
@@ -118,51 +116,19 @@ func ConfigHash(cluster, policy string, kind store.Kind) uint64 {
 // configHash returns the ConfigHash of the options.
 func (o *Options) configHash() uint64 { return ConfigHash(o.Cluster, o.Policy, o.Store) }
 
+// validate checks what package config does not.
 func (o *Options) validate() error {
 	switch {
-	case !protocol.ValidPlayer(o.Name):
-		return fmt.Errorf("node name %q: want 1 to 64 of A-Z a-z 0-9 _ . -", o.Name)
-	case o.Cluster == "" || len(o.Cluster) > 64:
-		return fmt.Errorf("cluster name %q: want 1 to 64 bytes", o.Cluster)
-	case o.Receive == nil:
-		return errors.New("cluster: Options.Receive is nil")
-	case o.Copies < 0 || o.Copies > shard.MaxCopies:
-		return fmt.Errorf("copies %d: want 1 to %d", o.Copies, shard.MaxCopies)
-	case o.Expect < 0:
-		return fmt.Errorf("expect %d nodes: must not be negative", o.Expect)
-	case o.Policy != Available && o.Policy != Quorum:
-		return fmt.Errorf("policy %q: want %s or %s", o.Policy, Available, Quorum)
 	case len(o.Zone) > 64:
 		return errors.New("zone: want at most 64 bytes")
 	case len(o.Version) > 64:
 		return errors.New("version: want at most 64 bytes")
 	}
-	if err := checkKeys(o.GossipKeys); err != nil {
-		return err
-	}
-	return o.validateSeeds()
-}
-
-func (o *Options) validateSeeds() error {
-	for _, s := range o.Join {
-		host, port, err := net.SplitHostPort(strings.TrimPrefix(s, dnsPrefix))
-		if hasPort := port != "" && port != "0"; err != nil || host == "" || !hasPort {
-			return fmt.Errorf("join address %q: want HOST:PORT of another node's gossip, or dns+NAME:PORT", s)
-		}
-	}
-	return nil
+	return checkKeys(o.GossipKeys)
 }
 
 func (o *Options) defaults() {
-	if o.Policy == "" {
-		o.Policy = Quorum
-	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
-	if o.Registerer == nil {
-		o.Registerer = prometheus.NewRegistry()
-	}
+	o.Policy, o.Log = cmp.Or(o.Policy, Quorum), cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.OnTable == nil {
 		o.OnTable = func(*shard.Table) {}
 	}

@@ -132,7 +132,7 @@ func (s *seeds) resolve(ctx context.Context) []string {
 		name, all := strings.CutPrefix(j, dnsPrefix)
 		host, port, err := net.SplitHostPort(name)
 		if err != nil {
-			continue // impossible, because Options.validate has refused such an address
+			continue // impossible, because package config has refused such an address
 		}
 		if net.ParseIP(host) != nil {
 			out = append(out, net.JoinHostPort(host, port))

@@ -54,13 +54,8 @@ func TestOptions(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, change := range map[string]func(*Options){
-		"node name":    func(o *Options) { o.Name = "a b" },
-		"cluster name": func(o *Options) { o.Cluster = "" },
-		"Receive":      func(o *Options) { o.Receive = nil },
-		"expect":       func(o *Options) { o.Expect = -1 },
-		"policy":       func(o *Options) { o.Policy = "majority" },
-		"gossip key":   func(o *Options) { o.GossipKeys = [][]byte{[]byte("short")} },
-		"join address": func(o *Options) { o.Join = []string{"host"} },
+		"zone":       func(o *Options) { o.Zone = strings.Repeat("z", 65) },
+		"gossip key": func(o *Options) { o.GossipKeys = [][]byte{[]byte("short")} },
 	} {
 		bad := good
 		change(&bad)

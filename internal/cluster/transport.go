@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -40,8 +41,6 @@ type transport struct {
 	cut    atomic.Pointer[cutSet]
 	routes sync.Map // maps a name in gossip to an address, for nodes that first announced a wrong one
 
-	mu    sync.Mutex // guards what follows
-	conns map[net.Conn]bool
 }
 
 // cutSet contains the nodes that are cut off: their names, and the gossip addresses that are known for them.
@@ -68,7 +67,7 @@ func newTransport(n network, ip string, port int, inspect inspector, logger *log
 		return nil, err
 	}
 	t := &transport{gossipPort: inner, network: n, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
-		places: limit.NewPlaces(maxStreams, maxStreamsPerAddr), inspect: inspect, ended: make(chan struct{}), conns: map[net.Conn]bool{}}
+		places: limit.NewPlaces(maxStreams, maxStreamsPerAddr), inspect: inspect, ended: make(chan struct{})}
 	t.ctx, t.stop = context.WithCancel(context.Background())
 	t.cut.Store(&cutSet{})
 	t.done.Go(t.filter)
@@ -118,10 +117,7 @@ func (t *transport) admit() {
 	for {
 		select {
 		case c := <-t.gossipPort.StreamCh():
-			s, err := t.track(c, t.places.Take(c))
-			if err != nil {
-				continue // the transport is stopping
-			}
+			s := t.track(c, t.places.Take(c))
 			select {
 			case t.streams <- s:
 			case <-t.ctx.Done():
@@ -139,9 +135,9 @@ type stream struct {
 	net.Conn
 	transport *transport
 	place     *limit.Place // nil: this node opened the stream
-	left      int
+	in        io.Reader    // the connection, up to the limit
+	untrack   func() bool
 	inspected bool
-	first     []byte // bytes that the inspector has read, but memberlist has not
 }
 
 var errTooLong = fmt.Errorf("a stream of gossip brings at most %d bytes", maxStreamBytes)
@@ -150,32 +146,13 @@ var errTooLong = fmt.Errorf("a stream of gossip brings at most %d bytes", maxStr
 func (s *stream) Read(b []byte) (int, error) {
 	if !s.inspected {
 		s.inspected = true
-		var err error
-		if s.first, err = s.transport.inspect.message(&limited{s.Conn, &s.left}, s.place != nil); err != nil {
+		first, err := s.transport.inspect.message(s.in, s.place != nil)
+		if err != nil {
 			return 0, err
 		}
+		s.in = io.MultiReader(bytes.NewReader(first), s.in)
 	}
-	if len(s.first) > 0 {
-		n := copy(b, s.first)
-		s.first = s.first[n:]
-		return n, nil
-	}
-	return (&limited{s.Conn, &s.left}).Read(b)
-}
-
-// limited is io.LimitedReader, but returns an error of its own at the limit.
-type limited struct {
-	source io.Reader
-	left   *int
-}
-
-func (l *limited) Read(b []byte) (int, error) {
-	if *l.left <= 0 {
-		return 0, errTooLong
-	}
-	n, err := l.source.Read(b[:min(len(b), *l.left)])
-	*l.left -= n
-	return n, err
+	return s.in.Read(b)
 }
 
 // Close implements net.Conn.
@@ -183,9 +160,7 @@ func (s *stream) Close() error {
 	if s.place != nil {
 		s.place.Release()
 	}
-	s.transport.mu.Lock()
-	delete(s.transport.conns, s.Conn)
-	s.transport.mu.Unlock()
+	s.untrack()
 	return s.Conn.Close()
 }
 
@@ -243,7 +218,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	if err != nil {
 		return nil, err
 	}
-	return t.track(c, nil)
+	return t.track(c, nil), nil
 }
 
 func (t *transport) isCut(a memberlist.Address) bool {
@@ -253,19 +228,9 @@ func (t *transport) isCut(a memberlist.Address) bool {
 }
 
 // track wraps a connection so that Shutdown closes it. place is nil for a connection that this node opened.
-func (t *transport) track(c net.Conn, place *limit.Place) (net.Conn, error) {
-	s := &stream{Conn: c, transport: t, place: place, left: maxStreamBytes + maxStreamHead}
-	t.mu.Lock()
-	stopped := t.ctx.Err() != nil
-	if !stopped {
-		t.conns[c] = true
-	}
-	t.mu.Unlock()
-	if stopped {
-		_ = s.Close()
-		return nil, net.ErrClosed
-	}
-	return s, nil
+func (t *transport) track(c net.Conn, place *limit.Place) net.Conn {
+	untrack := context.AfterFunc(t.ctx, func() { _ = c.Close() })
+	return &stream{Conn: c, transport: t, place: place, in: io.LimitReader(c, maxStreamBytes+maxStreamHead), untrack: untrack}
 }
 
 // Shutdown implements memberlist.Transport. It may be called more than once.
@@ -273,11 +238,6 @@ func (t *transport) Shutdown() error {
 	var err error
 	t.once.Do(func() {
 		t.stop()
-		t.mu.Lock()
-		for c := range t.conns {
-			_ = c.Close()
-		}
-		t.mu.Unlock()
 		err = t.gossipPort.Shutdown()
 		close(t.ended)
 		t.done.Wait()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"slices"
 
@@ -21,9 +22,8 @@ type view struct {
 
 // view returns the list of members by name, including this node.
 func (l *loop) view() []Member {
-	own := Member{Node: l.self, State: l.ownState().String(), Addr: l.meta.Players, Mesh: l.meta.Mesh,
-		Gossip: cmp.Or(l.meta.Gossip, l.cluster.places.gossip.String()),
-		Admin:  l.meta.Admin, Version: l.meta.Version, Since: l.started}
+	own := Member{Node: l.self, State: l.ownState().String(), Addr: l.meta.Players, Version: l.meta.Version,
+		Gossip: cmp.Or(l.meta.Gossip, l.cluster.places.gossip.String())}
 	latest := make(map[string]*member, len(l.members)) // a restarted node is listed once, without its former lives
 	for _, m := range l.members {
 		rumour := m.state == stateDead && !m.proved && !m.left // it never had a link, so gossip may have invented it
@@ -39,14 +39,13 @@ func (l *loop) view() []Member {
 	out := append(make([]Member, 0, len(latest)+1), own)
 	for _, m := range latest {
 		if m.state != stateDead || !m.left { // a node that said goodbye is not a failure
-			out = append(out, Member{Node: m.id, State: m.state.String(), Addr: m.meta.Players, Mesh: m.meta.Mesh, Gossip: m.addr,
-				Admin: m.meta.Admin, Version: m.meta.Version, Since: m.since})
+			out = append(out, Member{Node: m.id, State: m.state.String(), Addr: m.meta.Players, Gossip: m.addr, Version: m.meta.Version})
 		}
 	}
 	t := l.machine.Table()
 	for _, m := range t.Members { // it went missing before this process started
 		if m.Presence != shard.Up && !slices.ContainsFunc(out, func(o Member) bool { return o.Node.Name == m.Node.Name }) {
-			out = append(out, Member{Node: m.Node, State: stateDead.String(), Since: l.started})
+			out = append(out, Member{Node: m.Node, State: stateDead.String()})
 		}
 	}
 	for i := range out {
@@ -210,10 +209,7 @@ func (c *Cluster) Cut(name string, on bool) {
 
 // recut tells the gossip transport which nodes are cut off. Cluster.mu must be held.
 func (c *Cluster) recut(members []Member) {
-	set := &cutSet{names: map[string]bool{}, addrs: map[string]bool{}}
-	for name := range c.cuts {
-		set.names[name] = true
-	}
+	set := &cutSet{names: maps.Clone(c.cuts), addrs: map[string]bool{}}
 	for _, m := range members {
 		if c.cuts[m.Node.Name] && m.Gossip != "" {
 			set.addrs[m.Gossip] = true

@@ -84,9 +84,7 @@ func (f Field) Value(c *Config) any {
 	switch v := f.value(c).Interface().(type) {
 	case []string:
 		return append([]string{}, v...)
-	case int:
-		return v
-	case bool:
+	case int, bool:
 		return v
 	default:
 		return f.Show(c)
@@ -97,23 +95,14 @@ func (f Field) value(c *Config) reflect.Value { return reflect.ValueOf(c).Elem()
 
 // text returns the setting's value in c as text, with secrets in it.
 func (f Field) text(c *Config) string {
-	switch v := f.value(c).Interface().(type) {
-	case string:
-		return v
-	case int:
-		if f.off != "" && strconv.Itoa(v) == f.off {
-			return "off"
-		}
-		return strconv.Itoa(v)
-	case bool:
-		return strconv.FormatBool(v)
-	case time.Duration:
-		return v.String()
-	case []string:
-		return strings.Join(v, ",")
-	default:
-		panic(fmt.Sprintf("config: %s has a type without a text form: %T", f.Key, v))
+	if list, ok := f.value(c).Interface().([]string); ok {
+		return strings.Join(list, ",")
 	}
+	text := fmt.Sprint(f.value(c).Interface())
+	if f.off != "" && text == f.off {
+		return "off"
+	}
+	return text
 }
 
 // set parses a value and stores it in c. Only lists use all of values; for other settings the last one counts.

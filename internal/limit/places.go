@@ -19,6 +19,7 @@ package limit
 import (
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -100,15 +101,11 @@ func (p *Places) oldest(a netip.Addr) *Place {
 
 // drop forgets a place, if it is still taken. Places.mu must be held.
 func (p *Places) drop(n *Place) {
-	for i, other := range p.taken {
-		if other != n {
-			continue
-		}
-		p.taken = append(p.taken[:i], p.taken[i+1:]...)
+	if i := slices.Index(p.taken, n); i >= 0 {
+		p.taken = slices.Delete(p.taken, i, i+1)
 		if p.count[n.addr]--; p.count[n.addr] == 0 {
 			delete(p.count, n.addr)
 		}
-		return
 	}
 }
 
@@ -146,17 +143,14 @@ func (n *Place) Evicted() bool { return n.evicted.Load() }
 
 // addrOf is the remote address as it counts: an IPv6 client owns a whole /64.
 func addrOf(c net.Conn) netip.Addr {
-	from, err := netip.ParseAddrPort(c.RemoteAddr().String())
-	if err != nil {
-		return netip.Addr{}
+	from, _ := netip.ParseAddrPort(c.RemoteAddr().String()) // all connections without an address count as one
+	return Subject(from.Addr().Unmap())
+}
+
+// Subject returns the address that limits count: an IPv6 client owns a whole /64.
+func Subject(a netip.Addr) netip.Addr {
+	if p, err := a.Prefix(64); err == nil { // an IPv4 address has fewer bits
+		return p.Addr()
 	}
-	a := from.Addr().Unmap().WithZone("")
-	if a.Is4() {
-		return a
-	}
-	p, err := a.Prefix(64)
-	if err != nil {
-		return a
-	}
-	return p.Addr()
+	return a
 }

@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"runtime"
 	"time"
+
+	"gamed/internal/wait"
 )
 
 // errClosing refuses a connection that arrives while the server is stopping.
@@ -46,10 +48,8 @@ func (s *Server) accept(ctx context.Context) error {
 			s.log.Warn("cannot accept connections for now", "err", err)
 		}
 		pause = min(max(2*pause, acceptPauseMin), acceptPauseMax)
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pause) {
 			return nil
-		case <-time.After(pause):
 		}
 	}
 }

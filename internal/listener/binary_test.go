@@ -146,7 +146,7 @@ func TestRefusals(t *testing.T) {
 				t.Fatalf("goaway %+v", g)
 			}
 			if tc.login {
-				if r := h.reason(t); r.String() != string(tc.code) {
+				if r := h.reason(t); string(r) != string(tc.code) {
 					t.Fatalf("reason %v", r)
 				}
 			}
@@ -269,7 +269,7 @@ func TestGoawayAndClose(t *testing.T) {
 	if g := p.expectGoaway(protocol.CodeReplaced); g.Reason != "elsewhere" {
 		t.Fatalf("%+v", g)
 	}
-	if r := h.reason(t); r != ReasonReplaced {
+	if r := h.reason(t); r != Reason(protocol.CodeReplaced) {
 		t.Fatalf("reason %v", r)
 	}
 	c.Send(call(1, "dropped too"))

@@ -57,7 +57,7 @@ type Conn struct {
 	proxy   proxied // whether the connection came through a load balancer; does not change after its first bytes were read
 	strain  uint16  // how many useless frames the last read had: dropped, refused, or free of charge; see strainMax
 	wire
-	attached any    // the handler's value, unchanged after Handler.Hello; before that nil, a *heldLogin or an *exchange
+	attached any    // nil, a *heldLogin or an *exchange
 	begun    []byte // the beginning of a frame whose rest has not come yet
 
 	heard  atomic.Int64 // when the last complete frame came
@@ -117,12 +117,6 @@ func (c *Conn) RemoteAddr() netip.AddrPort {
 
 // Age returns the time since the connection was accepted.
 func (c *Conn) Age() time.Duration { return time.Duration(c.srv.clock.now() - c.opened) }
-
-// Attach stores a value of the handler with the connection. Only Handler.Hello may call it.
-func (c *Conn) Attach(v any) { c.attached = v }
-
-// Attached returns the value that Attach stored, or nil. The handler may call it in Frames, Bye and Closed.
-func (c *Conn) Attached() any { return c.attached }
 
 // heldOutboxes says how much may wait for WELCOME, or in all lanes together, as a multiple of OutboxBytes. When a client resumes, all its
 // topics replay what it missed. If that did not fit, every new attempt to resume would fail too.

@@ -3,6 +3,8 @@ package listener
 import (
 	"net/netip"
 	"sync"
+
+	"gamed/internal/limit"
 )
 
 // gate limits the open connections and the new connections per second of each address. Loopback has no limit. For IPv6 the address is the
@@ -28,18 +30,6 @@ func (g *gate) init(maxConns int, rate rateLimit) {
 }
 
 func exempt(a netip.Addr) bool { return a.IsLoopback() || !a.IsValid() }
-
-// subject returns the address that limits count: for IPv6 the /64 network.
-func subject(a netip.Addr) netip.Addr {
-	if a.Is4() {
-		return a
-	}
-	p, err := a.WithZone("").Prefix(64)
-	if err != nil {
-		return a
-	}
-	return p.Addr()
-}
 
 // enter counts a new connection. If a limit is reached, it returns false and which limit.
 func (g *gate) enter(a netip.Addr, now int64) (refusal, bool) {
@@ -70,7 +60,7 @@ func (g *gate) allows(a netip.Addr, now int64) bool {
 // visitor returns the entry of an address, and makes it if there is none. g.mu is held.
 func (g *gate) visitor(a netip.Addr, now int64) *visitor {
 	g.sweep(now)
-	a = subject(a)
+	a = limit.Subject(a)
 	v := g.addrs[a]
 	if v == nil {
 		v = &visitor{}
@@ -86,7 +76,7 @@ func (g *gate) leave(a netip.Addr) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if v := g.addrs[subject(a)]; v != nil && v.conns > 0 {
+	if v := g.addrs[limit.Subject(a)]; v != nil && v.conns > 0 {
 		v.conns--
 	}
 }

@@ -160,7 +160,7 @@ func (c *Conn) sniff(b []byte) bool {
 	case b[0] >= ' ' && b[0] <= '~':
 		c.talk = dialectWords
 		c.mu.Lock()
-		c.words = newWordState()
+		c.words = &wordState{}
 		c.mu.Unlock()
 	default:
 		c.finishWith(ending{reason: ReasonGarbage})

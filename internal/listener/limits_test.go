@@ -107,7 +107,7 @@ func TestNoWelcome(t *testing.T) {
 	if g := p.expectGoaway(protocol.CodeUnavailable); g.RetryMS < retrySoon || g.RetryMS >= 2*retrySoon {
 		t.Fatalf("retry %d", g.RetryMS)
 	}
-	if r := h.reason(t); r != ReasonUnavailable {
+	if r := h.reason(t); r != Reason(protocol.CodeUnavailable) {
 		t.Fatalf("reason %v", r)
 	}
 }
@@ -134,7 +134,7 @@ func TestUnfinishedFrame(t *testing.T) {
 		if d := time.Since(begun); d < roomy-tick {
 			t.Fatalf("closed after %v", d)
 		}
-		if r := h.reason(t); r != ReasonIdle {
+		if r := h.reason(t); r != Reason(protocol.CodeIdle) {
 			t.Fatalf("reason %v", r)
 		}
 	}
@@ -168,7 +168,7 @@ func TestHeartbeat(t *testing.T) {
 	if d := time.Since(last); d < 2*roomy-3*tick {
 		t.Fatalf("idle after %v", d)
 	}
-	if r := h.reason(t); r != ReasonIdle {
+	if r := h.reason(t); r != Reason(protocol.CodeIdle) {
 		t.Fatalf("reason %v", r)
 	}
 }
@@ -182,7 +182,7 @@ func TestBytesAreNoLife(t *testing.T) {
 	p.hello("ann")
 	p.send(call(1, strings.Repeat("x", 60_000))[:10])
 	p.drip()
-	if r := h.reason(t); r != ReasonIdle {
+	if r := h.reason(t); r != Reason(protocol.CodeIdle) {
 		t.Fatalf("reason %v", r)
 	}
 }

@@ -15,7 +15,7 @@ type metrics struct {
 	bytesIn, bytesOut     prometheus.Counter
 	limited               prometheus.Counter
 	refused               [refusals]prometheus.Counter
-	closed                [reasons]prometheus.Counter
+	closed                map[Reason]prometheus.Counter
 	dropped               [drops]prometheus.Counter
 }
 
@@ -38,8 +38,9 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	for i := range m.refused {
 		m.refused[i] = refused.WithLabelValues(refusal(i).String())
 	}
-	for i := range m.closed {
-		m.closed[i] = closed.WithLabelValues(Reason(i).String())
+	m.closed = map[Reason]prometheus.Counter{}
+	for _, r := range reasons {
+		m.closed[r] = closed.WithLabelValues(string(r))
 	}
 	for i := range m.dropped {
 		m.dropped[i] = dropped.WithLabelValues(drop(i).String())

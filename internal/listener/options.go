@@ -1,8 +1,8 @@
 package listener
 
 import (
+	"cmp"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -121,65 +121,26 @@ const filesKept = 640
 
 // fileLimit returns how many sockets the limit of open files allows after filesKept are reserved.
 func fileLimit() int {
-	n := maxFiles()
+	n := MaxFiles()
 	if n == 0 {
 		return 1 << 20
 	}
 	return max(n-min(n/3, filesKept), 1)
 }
 
-// complete fills in the defaults. The error names the first field that is wrong.
+// complete fills in the defaults. Package config has checked the numbers.
 func (o *Options) complete() error {
 	d := DefaultOptions()
-	for _, f := range []struct {
-		name   string
-		value  *time.Duration
-		preset time.Duration
-	}{
-		{"HelloTimeout", &o.HelloTimeout, d.HelloTimeout}, {"WelcomeTimeout", &o.WelcomeTimeout, d.WelcomeTimeout},
-		{"Heartbeat", &o.Heartbeat, d.Heartbeat}, {"WriteTimeout", &o.WriteTimeout, d.WriteTimeout},
-		{"IdleWord", &o.IdleWord, d.IdleWord}, {"FrameTimeout", &o.FrameTimeout, d.FrameTimeout},
-	} {
-		if *f.value < 0 {
-			return fmt.Errorf("listener: %s %v is negative", f.name, *f.value)
-		}
-		if *f.value == 0 {
-			*f.value = f.preset
-		}
-	}
-	for _, f := range []struct {
-		name   string
-		value  *int
-		preset int
-	}{
-		{"OutboxBytes", &o.OutboxBytes, d.OutboxBytes}, {"MaxConns", &o.MaxConns, d.MaxConns}, {"MaxEarly", &o.MaxEarly, d.MaxEarly},
-		{"PerAddrConns", &o.PerAddrConns, d.PerAddrConns}, {"PerAddrRate", &o.PerAddrRate, d.PerAddrRate},
-		{"AcceptRate", &o.AcceptRate, d.AcceptRate}, {"Rate", &o.Rate, 0}, {"Burst", &o.Burst, 2 * o.Rate},
-		{"GuestRate", &o.GuestRate, d.GuestRate},
-	} {
-		if *f.value < 0 {
-			return fmt.Errorf("listener: %s %d is negative", f.name, *f.value)
-		}
-		if *f.value == 0 {
-			*f.value = f.preset
-		}
-	}
+	o.HelloTimeout, o.WelcomeTimeout = cmp.Or(o.HelloTimeout, d.HelloTimeout), cmp.Or(o.WelcomeTimeout, d.WelcomeTimeout)
+	o.WriteTimeout, o.FrameTimeout = cmp.Or(o.WriteTimeout, d.WriteTimeout), cmp.Or(o.FrameTimeout, d.FrameTimeout)
+	o.Heartbeat, o.IdleWord = cmp.Or(o.Heartbeat, d.Heartbeat), cmp.Or(o.IdleWord, d.IdleWord)
+	o.OutboxBytes, o.SendBuffer = cmp.Or(o.OutboxBytes, d.OutboxBytes), cmp.Or(o.SendBuffer, d.SendBuffer)
+	o.PerAddrConns, o.PerAddrRate = cmp.Or(o.PerAddrConns, d.PerAddrConns), cmp.Or(o.PerAddrRate, d.PerAddrRate)
+	o.AcceptRate, o.GuestRate = cmp.Or(o.AcceptRate, d.AcceptRate), cmp.Or(o.GuestRate, d.GuestRate)
+	o.Burst, o.Loops = cmp.Or(o.Burst, 2*o.Rate), min(cmp.Or(o.Loops, d.Loops), 256)
+	o.MaxConns, o.MaxEarly = cmp.Or(o.MaxConns, d.MaxConns), cmp.Or(o.MaxEarly, d.MaxEarly)
 	o.MaxEarly = min(o.MaxEarly, max(o.MaxConns/2, 1)) // so that silent sockets never take more than half of all places
-	if o.Loops = min(o.Loops, 256); o.Loops == 0 {
-		o.Loops = d.Loops
-	}
-	if o.SendBuffer == 0 {
-		o.SendBuffer = d.SendBuffer
-	}
-	if o.Addr == "" && o.Listener == nil {
-		return errors.New("listener: neither Addr nor Listener is set")
-	}
-	if o.Routes == nil {
-		o.Routes = http.NewServeMux()
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Routes, o.Logger = cmp.Or(o.Routes, http.NewServeMux()), cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.TLS != nil {
 		o.TLS = o.TLS.Clone()
 		o.TLS.MinVersion, o.TLS.CipherSuites = tls.VersionTLS12, playerCiphers

@@ -1,64 +1,38 @@
 package listener
 
-import "gamed/protocol"
+import (
+	"slices"
 
-// Reason says why a connection ended. String returns its label in the metrics.
-type Reason uint8
-
-// The reasons. From ReasonBadFrame on, the client gets a GOAWAY with the code of the same name.
-const (
-	ReasonPeer    Reason = iota // the client closed the connection
-	ReasonReset                 // reading or writing failed
-	ReasonBye                   // the client said BYE
-	ReasonClosed                // Conn.Close was called
-	ReasonStopped               // the server stopped without waiting
-	ReasonGarbage               // the first byte belongs to no dialect
-	ReasonUpgrade               // an HTTP request was refused, for example because of its origin
-	ReasonHTTP                  // a plain HTTP request was answered, or took too long
-	ReasonTLS                   // the TLS handshake or stream failed
-	ReasonProxy                 // a load balancer did not send a PROXY header
-	ReasonPlain                 // the client must use TLS and does not; it gets GOAWAY forbidden
-	ReasonShed                  // refused because memory is short; the client gets GOAWAY unavailable
-	ReasonCrowded               // too many connections had not said HELLO, and this was the oldest
-	ReasonBadFrame
-	ReasonFrameTooLarge
-	ReasonBadVersion
-	ReasonBadName
-	ReasonBadToken
-	ReasonExpiredToken
-	ReasonHelloRequired
-	ReasonHelloTimeout
-	ReasonIdle
-	ReasonRateLimited
-	ReasonSlowConsumer
-	ReasonReplaced
-	ReasonKicked
-	ReasonDraining
-	ReasonShutdown
-	ReasonUnavailable
-	ReasonOther // a GOAWAY with any other code
-	reasons     // number of reasons
+	"gamed/protocol"
 )
 
-var reasonNames = [reasons]string{
-	ReasonPeer: "peer", ReasonReset: "reset", ReasonBye: "bye", ReasonClosed: "closed", ReasonStopped: "stopped",
-	ReasonGarbage: "garbage", ReasonUpgrade: "upgrade", ReasonHTTP: "http", ReasonTLS: "tls", ReasonProxy: "proxy",
-	ReasonPlain: "plain", ReasonShed: "shed", ReasonCrowded: "crowded",
-	ReasonBadFrame: string(protocol.CodeBadFrame), ReasonFrameTooLarge: string(protocol.CodeFrameTooLarge),
-	ReasonBadVersion: string(protocol.CodeBadVersion), ReasonBadName: string(protocol.CodeBadName),
-	ReasonBadToken: string(protocol.CodeBadToken), ReasonExpiredToken: string(protocol.CodeExpiredToken),
-	ReasonHelloRequired: string(protocol.CodeHelloRequired), ReasonHelloTimeout: string(protocol.CodeHelloTimeout),
-	ReasonIdle: string(protocol.CodeIdle), ReasonRateLimited: string(protocol.CodeRateLimited),
-	ReasonSlowConsumer: string(protocol.CodeSlowConsumer), ReasonReplaced: string(protocol.CodeReplaced),
-	ReasonKicked: string(protocol.CodeKicked), ReasonDraining: string(protocol.CodeDraining),
-	ReasonShutdown: string(protocol.CodeShutdown), ReasonUnavailable: string(protocol.CodeUnavailable), ReasonOther: "other",
-}
+// Reason says why a connection ended. It is a label in the metrics.
+type Reason string
 
-func (r Reason) String() string {
-	if r < reasons {
-		return reasonNames[r]
-	}
-	return "unknown"
+// The reasons. The usual codes of GOAWAY are reasons too.
+const (
+	ReasonPeer         Reason = "peer"          // the client closed the connection
+	ReasonReset        Reason = "reset"         // reading or writing failed
+	ReasonBye          Reason = "bye"           // the client said BYE
+	ReasonClosed       Reason = "closed"        // Conn.Close was called
+	ReasonStopped      Reason = "stopped"       // the server stopped without waiting
+	ReasonGarbage      Reason = "garbage"       // the first byte belongs to no dialect
+	ReasonUpgrade      Reason = "upgrade"       // an HTTP request was refused, for example because of its origin
+	ReasonHTTP         Reason = "http"          // a plain HTTP request was answered, or took too long
+	ReasonTLS          Reason = "tls"           // the TLS handshake or stream failed
+	ReasonProxy        Reason = "proxy"         // a load balancer did not send a PROXY header
+	ReasonPlain        Reason = "plain"         // the client must use TLS and does not; it gets GOAWAY forbidden
+	ReasonShed         Reason = "shed"          // refused because memory is short; the client gets GOAWAY unavailable
+	ReasonCrowded      Reason = "crowded"       // too many connections had not said HELLO, and this was the oldest
+	ReasonSlowConsumer Reason = "slow_consumer" // the client did not read; it gets a GOAWAY with this code
+	ReasonOther        Reason = "other"         // a GOAWAY whose code is not among the reasons
+)
+
+var reasons = []Reason{
+	ReasonPeer, ReasonReset, ReasonBye, ReasonClosed, ReasonStopped, ReasonGarbage, ReasonUpgrade, ReasonHTTP, ReasonTLS, ReasonProxy,
+	ReasonPlain, ReasonShed, ReasonCrowded, ReasonSlowConsumer, ReasonOther,
+	"bad_frame", "frame_too_large", "bad_version", "bad_name", "bad_token", "expired_token", "hello_required", "hello_timeout", "idle",
+	"rate_limited", "replaced", "kicked", "draining", "shutdown", "unavailable",
 }
 
 // lingers reports whether the client may still be reading, so that it gets time for that before the socket closes.
@@ -68,10 +42,8 @@ func (r Reason) lingers() bool {
 
 // reasonOf returns the reason that belongs to a GOAWAY with this code.
 func reasonOf(code protocol.Code) Reason {
-	for r := ReasonBadFrame; r < ReasonOther; r++ {
-		if reasonNames[r] == string(code) {
-			return r
-		}
+	if slices.Contains(reasons, Reason(code)) {
+		return Reason(code)
 	}
 	return ReasonOther
 }

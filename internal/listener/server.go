@@ -15,6 +15,7 @@ import (
 
 	"gamed/internal/limit"
 	"gamed/internal/logging"
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -154,17 +155,13 @@ func (s *Server) Shutdown(ctx context.Context, code protocol.Code, reason string
 		}
 	}
 	isOver := func(p phase) bool { return p == phaseClosed || p == phaseHTTP } // a slow download must not delay a drain
-	t := time.NewTicker(10 * time.Millisecond)
-	defer t.Stop()
 	for {
 		conns = slices.DeleteFunc(conns, func(c *Conn) bool { return isOver(phase(c.phase.Load())) })
 		if len(conns) == 0 {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, 10*time.Millisecond) {
 			return fmt.Errorf("listener: %d connections still open: %w", len(conns), ctx.Err())
-		case <-t.C:
 		}
 	}
 }

@@ -123,7 +123,7 @@ func TestShutdown(t *testing.T) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, r := range h.closed {
-		if r != ReasonDraining {
+		if r != Reason(protocol.CodeDraining) {
 			t.Fatalf("reason %v", r)
 		}
 	}

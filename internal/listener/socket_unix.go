@@ -15,8 +15,8 @@ func whileWritable(raw syscall.RawConn, flush func() bool) {
 	_ = raw.Write(func(uintptr) bool { return flush() }) // flush has handled the error
 }
 
-// maxFiles returns how many files the process may open, or 0 if there is no limit.
-func maxFiles() int {
+// MaxFiles returns how many files the process may open, or 0 if there is no limit.
+func MaxFiles() int {
 	var l syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil || l.Cur > 1<<30 {
 		return 0

@@ -54,5 +54,5 @@ func whileWritable(raw syscall.RawConn, flush func() bool) {
 	}
 }
 
-// maxFiles returns 0: Windows has no limit of open files.
-func maxFiles() int { return 0 }
+// MaxFiles returns 0: Windows has no limit of open files.
+func MaxFiles() int { return 0 }

@@ -270,6 +270,6 @@ func (c *Conn) shut() turn {
 	c.srv.clock.drop(c)
 	c.transport.close()
 	c.srv.metrics.closed[e.reason].Inc()
-	c.srv.log.Debug("connection closed", "conn", c.id, "player", c.player, "reason", e.reason.String(), "text", e.text)
+	c.srv.log.Debug("connection closed", "conn", c.id, "player", c.player, "reason", e.reason, "text", e.text)
 	return turnOver
 }

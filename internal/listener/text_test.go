@@ -326,7 +326,7 @@ func (h *collector) Frames(_ *Conn, batch []byte) {
 }
 
 func TestWordMemoryIsBounded(t *testing.T) {
-	w := newWordState()
+	w := &wordState{}
 	big := make(part.Payload, memoBytes/4)
 	for i := range 1000 {
 		w.remember(memo{push: true, topic: strconv.Itoa(i), event: "e", payload: big})
@@ -354,7 +354,7 @@ func TestWordsAreChecked(t *testing.T) {
 
 // TestWordAnswersThatWaitAreBounded: one command has no answer yet. The answers to later commands wait behind it, but only up to a limit.
 func TestWordAnswersThatWaitAreBounded(t *testing.T) {
-	w := newWordState()
+	w := &wordState{}
 	for ref := range uint64(maxAsked) {
 		w.asked = append(w.asked, question{ref: ref + 1})
 	}

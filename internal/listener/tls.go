@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"runtime"
 	"slices"
 	"sync"
@@ -286,14 +287,8 @@ func (l *tlsLayer) take() []byte {
 	return b
 }
 
-// noInput tells crypto/tls that there is nothing to read now, and that it may try again.
-type noInput struct{}
-
-func (noInput) Error() string   { return "no input" }
-func (noInput) Timeout() bool   { return true }
-func (noInput) Temporary() bool { return true }
-
-var errNoInput net.Error = noInput{}
+// errNoInput tells crypto/tls that there is nothing to read now. It is a temporary error, so crypto/tls may try again.
+var errNoInput = os.ErrDeadlineExceeded
 
 // handshaker is the connection that crypto/tls sees. During the handshake, Read waits for the owner and Write writes to the socket. Later
 // both use memory only.

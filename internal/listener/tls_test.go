@@ -104,7 +104,7 @@ func TestTLS(t *testing.T) {
 	}
 	p.send(raw(0xc0))
 	p.expectGoaway(protocol.CodeBadFrame) // then comes close_notify, so the client sees a clean end
-	if r := h.reason(t); r != ReasonBadFrame {
+	if r := h.reason(t); r != Reason(protocol.CodeBadFrame) {
 		t.Fatalf("reason %v", r)
 	}
 

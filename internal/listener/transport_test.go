@@ -247,29 +247,3 @@ func TestShutdownOfThousands(t *testing.T) {
 		t.Fatal(err)
 	}
 }
-
-// attacher attaches a value and checks that it gets it back.
-type attacher struct{ echo }
-
-func (h *attacher) Hello(c *Conn, hello protocol.Hello) {
-	c.Attach(c.Player())
-	h.echo.Hello(c, hello)
-}
-
-func (h *attacher) Frames(c *Conn, batch []byte) {
-	if c.Attached() != any(c.Player()) {
-		panic("another connection's value")
-	}
-	h.echo.Frames(c, batch)
-}
-
-func TestAttach(t *testing.T) {
-	h := &attacher{echo: echo{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}}}
-	s := start(t, h, nil)
-	for _, name := range []string{"ann", "bob"} {
-		p := dial(t, s)
-		p.hello(name)
-		p.send(call(1, "x"))
-		p.expectReply(1, "x")
-	}
-}

@@ -119,7 +119,7 @@ func (c *Conn) wordCall(in *intake, dst []byte, args string) []byte {
 	}
 	payload := part.EmptyMap
 	if text = strings.TrimSpace(text); text != "" {
-		if err := protocol.CheckJSON([]byte(text)); err != nil {
+		if _, err := protocol.AppendFromJSON(nil, []byte(text)); err != nil {
 			return c.misused(in, dst, "call <topic> <event> [json]: that is no JSON")
 		}
 		payload = protocol.AppendTaggedJSON(nil, []byte(text))

@@ -44,8 +44,6 @@ type memo struct {
 	payload      part.Payload
 }
 
-func newWordState() *wordState { return &wordState{} }
-
 // say answers a command that makes no call, after the answers to earlier commands.
 func (c *Conn) say(text string) {
 	c.mu.Lock()

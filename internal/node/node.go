@@ -117,8 +117,8 @@ func New(opt Options) (*Node, error) {
 
 	var undo []func()
 	fail := func(err error) (*Node, error) {
-		for i := len(undo) - 1; i >= 0; i-- {
-			undo[i]()
+		for _, f := range slices.Backward(undo) {
+			f()
 		}
 		n.cancel()
 		return nil, err

@@ -33,26 +33,6 @@ type Deposit struct {
 	Node    string // the node of the player's connection when the answer came
 }
 
-// NodeAt returns the node that gave the player its last answer before a time.
-func (s *SaverRecord) NodeAt(then time.Time) (node string) {
-	for _, d := range s.Deposits {
-		if d.Done.Before(then) {
-			node = d.Node
-		}
-	}
-	return node
-}
-
-// Stall returns the longest time that a deposit took, of those that were running between two times.
-func (s *SaverRecord) Stall(from, to time.Time) (longest time.Duration) {
-	for _, d := range s.Deposits {
-		if d.Done.After(from) && d.Sent.Before(to) {
-			longest = max(longest, d.Done.Sub(d.Sent))
-		}
-	}
-	return longest
-}
-
 // exactUntil helps to find an error. It names the last answer with the right balance, and the next answer.
 func (s *SaverRecord) exactUntil() string {
 	var due int64

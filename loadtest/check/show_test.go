@@ -261,16 +261,6 @@ func TestJudgeShowThatEndsTooSoon(t *testing.T) {
 	}
 }
 
-func TestEveryKindHasAName(t *testing.T) {
-	seen := map[string]bool{}
-	for k := range kindCount {
-		if name := k.String(); name == "" || seen[name] {
-			t.Errorf("kind %d is named %q", k, name)
-		}
-		seen[k.String()] = true
-	}
-}
-
 func TestHistoryTellsAPlayersStoryInOrder(t *testing.T) {
 	r := perfectShow()
 	r.Kill = &Killed{Node: "b", At: time.Unix(1000, 0).Add(time.Millisecond)}

@@ -6,42 +6,41 @@ import (
 	"slices"
 )
 
-// Kind is a kind of broken promise.
-type Kind uint8
+// Kind is a kind of broken promise, by its name in reports.
+type Kind string
 
-// The kinds. The table kinds has their names for reports.
+// The kinds.
 const (
-	LoginFailed     Kind = iota // a player could not log in or join
-	NodeDied                    // a node ended although the test did not kill it
-	Stalled                     // the scenario did not reach its end
-	SessionLost                 // a session was lost
-	CallUnanswered              // the outcome of a call is unknown
-	CallRefused                 // a call was refused with a wrong code
-	RefusedEarly                // an answer got too_late before the question closed
-	WrongAccept                 // an answer was accepted that must be refused
-	AnswerChanged               // two ok replies to the same player and question contain different choices
-	CountLost                   // a result counts fewer answers than were accepted
-	CountExtra                  // a result counts more answers than were accepted
-	VerdictLost                 // a player who was in got no verdict
-	VerdictDoubled              // … got more than one verdict
-	VerdictWrong                // … got a verdict that does not fit the accepted answer
-	VerdictStray                // a player who was out got a verdict
-	AliveWrong                  // a result contains a wrong number of players who are still in
-	EventWrong                  // a question, a result or the winners with wrong content or in the wrong order
-	WinnersWrong                // wrong number, share or names of the winners
-	MoneyLost                   // an account has less than was acknowledged
-	MoneyExtra                  // … has more
-	ReplyWrong                  // the answer to a deposit contains a wrong balance
-	StreamGap                   // a push of a stream is missing
-	StreamDoubled               // … came twice
-	StreamDiffers               // two players got different pushes with the same offset
-	SayLost                     // nobody heard a word that was acknowledged
-	SayDoubled                  // … it is in the stream twice
-	SayReordered                // … it is in the stream before an earlier word of the same speaker
-	SlowRecovery                // a player had to wait too long after a kill
-	SlowResume                  // a session took too long to resume on another connection
-	NotLinearizable             // no order of the operations on an account fits their answers
-	kindCount
+	LoginFailed     Kind = "login_failed"     // a player could not log in or join
+	NodeDied        Kind = "node_died"        // a node ended although the test did not kill it
+	Stalled         Kind = "stalled"          // the scenario did not reach its end
+	SessionLost     Kind = "session_lost"     // a session was lost
+	CallUnanswered  Kind = "call_unanswered"  // the outcome of a call is unknown
+	CallRefused     Kind = "call_refused"     // a call was refused with a wrong code
+	RefusedEarly    Kind = "refused_early"    // an answer got too_late before the question closed
+	WrongAccept     Kind = "wrong_accept"     // an answer was accepted that must be refused
+	AnswerChanged   Kind = "answer_changed"   // two ok replies to the same player and question contain different choices
+	CountLost       Kind = "count_lost"       // a result counts fewer answers than were accepted
+	CountExtra      Kind = "count_extra"      // a result counts more answers than were accepted
+	VerdictLost     Kind = "verdict_lost"     // a player who was in got no verdict
+	VerdictDoubled  Kind = "verdict_doubled"  // … got more than one verdict
+	VerdictWrong    Kind = "verdict_wrong"    // … got a verdict that does not fit the accepted answer
+	VerdictStray    Kind = "verdict_stray"    // a player who was out got a verdict
+	AliveWrong      Kind = "alive_wrong"      // a result contains a wrong number of players who are still in
+	EventWrong      Kind = "event_wrong"      // a question, a result or the winners with wrong content or in the wrong order
+	WinnersWrong    Kind = "winners_wrong"    // wrong number, share or names of the winners
+	MoneyLost       Kind = "money_lost"       // an account has less than was acknowledged
+	MoneyExtra      Kind = "money_extra"      // … has more
+	ReplyWrong      Kind = "reply_wrong"      // the answer to a deposit contains a wrong balance
+	StreamGap       Kind = "stream_gap"       // a push of a stream is missing
+	StreamDoubled   Kind = "stream_doubled"   // … came twice
+	StreamDiffers   Kind = "stream_differs"   // two players got different pushes with the same offset
+	SayLost         Kind = "say_lost"         // nobody heard a word that was acknowledged
+	SayDoubled      Kind = "say_doubled"      // … it is in the stream twice
+	SayReordered    Kind = "say_reordered"    // … it is in the stream before an earlier word of the same speaker
+	SlowRecovery    Kind = "slow_recovery"    // a player had to wait too long after a kill
+	SlowResume      Kind = "slow_resume"      // a session took too long to resume on another connection
+	NotLinearizable Kind = "not_linearizable" // no order of the operations on an account fits their answers
 )
 
 // Class groups the kinds by their effect: something was lost, doubled or wrong, or the scenario failed.
@@ -55,41 +54,18 @@ const (
 	Wrong
 )
 
-var kinds = [kindCount]struct {
-	name  string
-	class Class
-}{
-	LoginFailed: {"login_failed", Failed}, NodeDied: {"node_died", Failed}, Stalled: {"stalled", Failed},
-	SessionLost: {"session_lost", Lost}, CallUnanswered: {"call_unanswered", Lost}, CallRefused: {"call_refused", Wrong},
-	RefusedEarly: {"refused_early", Wrong}, WrongAccept: {"wrong_accept", Wrong}, AnswerChanged: {"answer_changed", Wrong},
-	CountLost: {"count_lost", Lost}, CountExtra: {"count_extra", Doubled}, VerdictLost: {"verdict_lost", Lost},
-	VerdictDoubled: {"verdict_doubled", Doubled}, VerdictWrong: {"verdict_wrong", Wrong}, VerdictStray: {"verdict_stray", Wrong},
-	AliveWrong: {"alive_wrong", Wrong}, EventWrong: {"event_wrong", Wrong}, WinnersWrong: {"winners_wrong", Wrong},
-	MoneyLost: {"money_lost", Lost}, MoneyExtra: {"money_extra", Doubled}, ReplyWrong: {"reply_wrong", Wrong},
-	StreamGap: {"stream_gap", Lost}, StreamDoubled: {"stream_doubled", Doubled}, StreamDiffers: {"stream_differs", Wrong},
-	SayLost: {"say_lost", Lost}, SayDoubled: {"say_doubled", Doubled}, SayReordered: {"say_reordered", Wrong},
-	SlowRecovery: {"slow_recovery", Failed}, SlowResume: {"slow_resume", Failed},
-	NotLinearizable: {"not_linearizable", Wrong},
-}
-
 // Class returns the effect of the kind.
-func (k Kind) Class() Class { return kinds[k].class }
-
-// String returns the kind's name in reports.
-func (k Kind) String() string { return kinds[k].name }
-
-// MarshalText uses the same name in JSON.
-func (k Kind) MarshalText() ([]byte, error) { return []byte(k.String()), nil }
-
-// UnmarshalText reads a kind from a report.
-func (k *Kind) UnmarshalText(name []byte) error {
-	for i := range kinds {
-		if kinds[i].name == string(name) {
-			*k = Kind(i)
-			return nil
-		}
+func (k Kind) Class() Class {
+	switch k {
+	case LoginFailed, NodeDied, Stalled, SlowRecovery, SlowResume:
+		return Failed
+	case SessionLost, CallUnanswered, CountLost, VerdictLost, MoneyLost, StreamGap, SayLost:
+		return Lost
+	case CountExtra, VerdictDoubled, MoneyExtra, StreamDoubled, SayDoubled:
+		return Doubled
+	default:
+		return Wrong
 	}
-	return fmt.Errorf("unknown kind of violation %q", name)
 }
 
 // maxExamples is how many cases of a kind are described in full.
@@ -103,26 +79,24 @@ type Violation struct {
 }
 
 // Findings collects violations. Only one goroutine may use it.
-type Findings struct{ found [kindCount]Violation }
+type Findings struct{ found []Violation }
 
 // Add adds one case.
 func (f *Findings) Add(k Kind, format string, args ...any) { f.addN(k, 1, format, args...) }
 
 // addN adds n cases with one example.
 func (f *Findings) addN(k Kind, n int64, format string, args ...any) {
-	v := &f.found[k]
-	v.Kind = k
-	v.Count += n
-	if len(v.Examples) < maxExamples {
-		v.Examples = append(v.Examples, fmt.Sprintf(format, args...))
-	}
+	f.Take(Violation{k, n, []string{fmt.Sprintf(format, args...)}})
 }
 
 // Take adds the findings of another judge.
 func (f *Findings) Take(list ...Violation) {
 	for _, found := range list {
-		v := &f.found[found.Kind]
-		v.Kind = found.Kind
+		i := slices.IndexFunc(f.found, func(v Violation) bool { return v.Kind == found.Kind })
+		if i < 0 {
+			i, f.found = len(f.found), append(f.found, Violation{Kind: found.Kind})
+		}
+		v := &f.found[i]
 		v.Count += found.Count
 		v.Examples = append(v.Examples, found.Examples[:min(len(found.Examples), maxExamples-len(v.Examples))]...)
 	}
@@ -131,20 +105,15 @@ func (f *Findings) Take(list ...Violation) {
 // List returns the violations. The most frequent kind comes last, because a rare cause often has many effects, and the cause should stand
 // first.
 func (f *Findings) List() []Violation {
-	out := []Violation{}
-	for _, v := range f.found {
-		if v.Count > 0 {
-			out = append(out, v)
-		}
-	}
-	slices.SortStableFunc(out, func(a, b Violation) int { return cmp.Compare(a.Count, b.Count) })
+	out := append([]Violation{}, f.found...)
+	slices.SortFunc(out, func(a, b Violation) int { return cmp.Or(cmp.Compare(a.Count, b.Count), cmp.Compare(a.Kind, b.Kind)) })
 	return out
 }
 
 // Sum counts the cases of a class.
 func Sum(list []Violation, c Class) (n int64) {
 	for _, v := range list {
-		if kinds[v.Kind].class == c {
+		if v.Kind.Class() == c {
 			n += v.Count
 		}
 	}

@@ -82,15 +82,7 @@ func HostNames(count int) []string {
 // StartNodes starts the processes. It waits until they are one cluster and every partition has its copy. After an error no process is
 // left.
 func StartNodes(ctx context.Context, o NodesOptions) (*Nodes, error) {
-	if o.Count == 0 {
-		o.Count = 3
-	}
-	if o.Count < 0 {
-		o.Count = 0
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Count, o.Logger = max(cmp.Or(o.Count, 3), 0), cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Binary == "" || o.Count > 26 || o.AtOnce && o.Lab == nil {
 		return nil, errors.New("start nodes: want a binary and at most 26 nodes; all at once needs a lab")
 	}
@@ -367,11 +359,7 @@ func (n *Nodes) pause(name string, stop bool) error {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if stop {
-		n.frozen[name] = true
-	} else {
-		delete(n.frozen, name)
-	}
+	n.frozen[name] = stop
 	if err := p.Signal(sig); err != nil {
 		return fmt.Errorf("pause %s: %w", name, err)
 	}

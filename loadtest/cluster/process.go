@@ -1,10 +1,12 @@
 package cluster
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -46,12 +48,22 @@ func (e *ExitError) Error() string { return fmt.Sprintf("it ended with code %d:\
 // error no process is left.
 func Serve(ctx context.Context, cmd *exec.Cmd) (*Process, error) {
 	p := &Process{cmd: cmd, log: &tail{copyTo: cmd.Stderr}, done: make(chan struct{}), dial: Dial}
-	first := &firstLine{got: make(chan []byte, 1)}
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = first, p.log, time.Second
+	cmd.Stderr, cmd.WaitDelay = p.log, time.Second
 	DieWithUs(cmd)
-	if err := cmd.Start(); err != nil {
+	out, err := cmd.StdoutPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
 		return nil, err
 	}
+	first := make(chan []byte, 1)
+	go func() {
+		if line, err := bufio.NewReader(out).ReadBytes('\n'); err == nil {
+			first <- line
+			_, _ = io.Copy(io.Discard, out) // until Wait closes the pipe
+		}
+	}()
 	go func() {
 		_ = cmd.Wait() // ExitCode and the log say how it ended
 		close(p.done)
@@ -59,7 +71,7 @@ func Serve(ctx context.Context, cmd *exec.Cmd) (*Process, error) {
 	ctx, stop := context.WithTimeout(ctx, startLimit)
 	defer stop()
 	select {
-	case line := <-first.got:
+	case line := <-first:
 		if err := json.Unmarshal(line, p); err != nil || p.Admin == "" {
 			return nil, errors.Join(fmt.Errorf("its first line is %q", line), err, p.Kill())
 		}

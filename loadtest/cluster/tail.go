@@ -30,18 +30,13 @@ func (t *tail) Write(p []byte) (int, error) {
 	if t.kept = append(t.kept, p...); len(t.kept) > 2*tailBytes {
 		t.kept = append(t.kept[:0], t.kept[len(t.kept)-tailBytes:]...)
 	}
-	t.line = append(t.line, p...)
-	for {
-		i := bytes.IndexByte(t.line, '\n')
-		if i < 0 {
-			break
-		}
-		if bytes.Contains(t.line[:i], []byte("level=ERROR")) || bytes.HasPrefix(t.line, []byte("panic:")) {
+	lines := bytes.Split(append(t.line, p...), []byte("\n"))
+	for _, line := range lines[:len(lines)-1] {
+		if bytes.Contains(line, []byte("level=ERROR")) || bytes.HasPrefix(line, []byte("panic:")) {
 			t.errors++
 		}
-		t.line = t.line[i+1:]
 	}
-	if len(t.line) > tailBytes {
+	if t.line = lines[len(lines)-1]; len(t.line) > tailBytes {
 		t.line = nil
 	}
 	return len(p), nil
@@ -63,24 +58,4 @@ func (t *tail) errorLines() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.errors
-}
-
-// firstLine sends the first line that is written to it to got, and drops the rest.
-type firstLine struct {
-	got  chan []byte // has room for one line
-	line []byte
-	done bool
-}
-
-// Write implements io.Writer.
-func (f *firstLine) Write(p []byte) (int, error) {
-	if f.done {
-		return len(p), nil
-	}
-	f.line = append(f.line, p...)
-	if i := bytes.IndexByte(f.line, '\n'); i >= 0 {
-		f.done = true
-		f.got <- f.line[:i]
-	}
-	return len(p), nil
 }

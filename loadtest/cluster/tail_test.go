@@ -33,15 +33,3 @@ func TestTailKeepsTheEndAndCountsErrors(t *testing.T) {
 		t.Errorf("%d bytes kept, %d lines copied", len(log.kept), strings.Count(all.String(), "\n"))
 	}
 }
-
-func TestFirstLine(t *testing.T) {
-	f := &firstLine{got: make(chan []byte, 1)}
-	for _, piece := range []string{`{"ready"`, ":true}\nmore\n", "and more\n"} {
-		if _, err := f.Write([]byte(piece)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if got := string(<-f.got); got != `{"ready":true}` {
-		t.Errorf("first line %q", got)
-	}
-}

@@ -36,6 +36,3 @@ func Within(ctx context.Context, limit time.Duration, isTrue func() bool) bool {
 		return errNotYet
 	}) == nil
 }
-
-// Sleep waits for a time. It returns false when ctx ended first.
-func Sleep(ctx context.Context, d time.Duration) bool { return wait.Sleep(ctx, d) }

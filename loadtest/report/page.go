@@ -1,7 +1,8 @@
 package report
 
 import (
-	"embed"
+	_ "embed" // for the page
+	"errors"
 	"fmt"
 	"html/template"
 	"io"
@@ -10,26 +11,25 @@ import (
 	"gamed/internal/admin"
 )
 
-//go:embed report.html report.css report.js
-var files embed.FS
+var (
+	//go:embed report.html
+	pageText string
+	//go:embed report.css
+	style string
+	//go:embed report.js
+	script string
 
-var page = template.Must(template.ParseFS(files, "report.html"))
+	page = template.Must(template.New("report").Parse(pageText))
+)
 
 // WritePage writes the report as one HTML file with charts. The file needs nothing else: no server and no network.
 func (r *Report) WritePage(w io.Writer) error {
-	read := func(name string) string {
-		b, err := files.ReadFile(name)
-		if err != nil {
-			panic(err) // the file is part of the binary
-		}
-		return string(b)
-	}
 	uplot, uplotStyle, licence := admin.Charts()
 	err := page.Execute(w, map[string]any{
 		"Report": r, "Verdict": r.Verdict(),
 		"Licence": template.HTML("<!-- uPlot:\n" + licence + "-->"), // a template drops comments of its own
-		"Style":   template.CSS(uplotStyle + read("report.css")),
-		"Charts":  template.JS(uplot), "Script": template.JS(read("report.js")),
+		"Style":   template.CSS(uplotStyle + style),
+		"Charts":  template.JS(uplot), "Script": template.JS(script),
 	})
 	if err != nil {
 		return fmt.Errorf("write page: %w", err)
@@ -43,9 +43,5 @@ func (r *Report) WritePageFile(name string) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	if err := r.WritePage(f); err != nil {
-		return err
-	}
-	return f.Close()
+	return errors.Join(r.WritePage(f), f.Close())
 }

@@ -24,7 +24,7 @@ func example() *Report {
 		for range 1000 {
 			h.Add(time.Duration(r.ExpFloat64() * float64(5*time.Millisecond)))
 		}
-		s.Took = h.Bins()
+		s.Took = h.Take()
 		if at == 10 {
 			s.Faults, s.Codes["busy"] = []string{"kill b"}, 30
 		}

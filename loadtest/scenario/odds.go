@@ -128,7 +128,7 @@ func (b *betting) audit(ctx context.Context, v *Visitor) (check.Kind, string) {
 	case !p.quote.IsOver || p.quote.Goals != [2]int{1, 0}:
 		return check.EventWrong, fmt.Sprintf("the match ended 1:0, but the last odds are %+v", p.quote)
 	case p.isUnsure || slip.Chips == want:
-		return 0, ""
+		return "", ""
 	case slip.Chips < want:
 		return check.MoneyLost, chips
 	default:

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
@@ -34,7 +35,7 @@ func killInShow(whom string, atResult bool) func(context.Context, *play) error {
 		if atResult {
 			err = errors.Join(err, p.await(ctx, moment{"result", 1}))
 		} else {
-			cluster.Sleep(ctx, time.Duration(0.4*p.show.Questions[0].Seconds*float64(time.Second)))
+			wait.Sleep(ctx, time.Duration(0.4*p.show.Questions[0].Seconds*float64(time.Second)))
 		}
 		at, failed := p.Nodes.Kill(nodes[whom])
 		p.killed(ctx, check.Killed{Node: nodes[whom], Question: 1, At: at, Home: whom == "home"})
@@ -46,12 +47,12 @@ func killInShow(whom string, atResult bool) func(context.Context, *play) error {
 func pauseInShow(whom []string) func(context.Context, *play) error {
 	return func(ctx context.Context, p *play) error {
 		nodes, err := p.holders(ctx)
-		cluster.Sleep(ctx, 3600*time.Millisecond)
+		wait.Sleep(ctx, 3600*time.Millisecond)
 		for _, role := range whom {
 			p.stopped = append(p.stopped, nodes[role])
 			err = errors.Join(err, p.Nodes.Freeze(nodes[role]))
 		}
-		cluster.Sleep(ctx, 4*time.Second)
+		wait.Sleep(ctx, 4*time.Second)
 		for _, name := range p.stopped {
 			err = errors.Join(err, p.Nodes.Thaw(name))
 		}

@@ -1,12 +1,14 @@
 package scenario
 
 import (
+	"context"
 	"encoding/json"
 	"net"
 	"sync"
 	"time"
 
 	"gamed/client"
+	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/report"
 	"gamed/loadtest/report/measure"
@@ -71,21 +73,15 @@ type wire struct {
 	conn  net.Conn
 	in    *json.Decoder
 	mu    sync.Mutex // held while a message is written
-	quit  chan struct{}
 	close func()
 }
 
 func newWire(conn net.Conn) *wire {
-	w := &wire{conn: conn, in: json.NewDecoder(conn), quit: make(chan struct{})}
-	w.close = sync.OnceFunc(func() { close(w.quit); conn.Close() })
+	open, stop := context.WithCancel(context.Background())
+	w := &wire{conn: conn, in: json.NewDecoder(conn), close: func() { stop(); conn.Close() }}
 	go func() {
-		for {
-			select {
-			case <-time.After(wireHeartbeat):
-				w.send(struct{}{})
-			case <-w.quit:
-				return
-			}
+		for range wait.Ticks(open, wireHeartbeat) {
+			w.send(struct{}{})
 		}
 	}()
 	return w
@@ -109,14 +105,8 @@ func (w *wire) receive(message any) error {
 // packedShow is a ShowRecord that has each distinct push once. Written out for 100,000 players, the pushes would be 300 MB.
 type packedShow struct {
 	Record *check.ShowRecord // without pushes
-	Pushes []packedPush
+	Pushes []client.Push
 	Heard  [][][2]int64 // by bot: the index in Pushes, and the time of arrival in Unix microseconds
-}
-
-type packedPush struct {
-	Topic, Event string
-	Offset       uint64
-	Payload      []byte
 }
 
 // pack moves the pushes out of the record.
@@ -131,7 +121,7 @@ func pack(r *check.ShowRecord) *packedShow {
 			k := key{v.Topic, v.Event, string(v.Payload), v.Offset}
 			if _, known := index[k]; !known {
 				index[k] = int64(len(p.Pushes))
-				p.Pushes = append(p.Pushes, packedPush{v.Topic, v.Event, v.Offset, v.Payload})
+				p.Pushes = append(p.Pushes, v.Push)
 			}
 			p.Heard[i] = append(p.Heard[i], [2]int64{index[k], v.At.UnixMicro()})
 		}
@@ -144,9 +134,7 @@ func pack(r *check.ShowRecord) *packedShow {
 func (p *packedShow) unpack(ahead time.Duration) *check.ShowRecord {
 	for i, b := range p.Record.Bots {
 		for _, h := range p.Heard[i] {
-			v := p.Pushes[h[0]]
-			push := client.Push{Topic: v.Topic, Offset: v.Offset, Event: v.Event, Payload: v.Payload}
-			b.Pushes = append(b.Pushes, check.Received{Push: push, At: time.UnixMicro(h[1]).Add(-ahead)})
+			b.Pushes = append(b.Pushes, check.Received{Push: p.Pushes[h[0]], At: time.UnixMicro(h[1]).Add(-ahead)})
 		}
 		for n, a := range b.Answers {
 			b.Answers[n].Sent, b.Answers[n].Done = a.Sent.Add(-ahead), a.Done.Add(-ahead)

@@ -9,10 +9,10 @@
 // All libraries play the same transcripts, each in its own dialect. Like a real node, the server recognizes msgpack frames, JSON lines
 // and WebSocket by their first bytes.
 //
-//	script, err := conformance.Load("transcripts/resume.txt")
-//	server, err := conformance.Listen()
+//	script, err := Load("transcripts/resume.txt")
+//	server, err := Listen()
 //	err = server.Play(ctx, script, app, "") // nil: the library did everything right
 //
-// An [App] is the library under test. Usually it is a driver program that reads commands and writes reports; [Run] starts it. README.md
+// An App is the library under test. Usually it is a driver program that reads commands and writes reports; Run starts it. README.md
 // describes transcripts and drivers for authors of further libraries.
 package conformance

@@ -13,6 +13,7 @@ import (
 	"gamed/client"
 	"gamed/games/cards"
 	"gamed/internal/entity/part"
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/protocol"
 )
@@ -116,7 +117,7 @@ type cardBot struct {
 // run finds the bot's table in its wallet, as a page does after a reload. Calls that fail are made again in the next round.
 func (b *cardBot) run(ctx context.Context) {
 	var queued time.Time
-	for cluster.Sleep(ctx, 200*time.Millisecond) {
+	for wait.Sleep(ctx, 200*time.Millisecond) {
 		switch w, err := walletOf(ctx, b.client); {
 		case err != nil:
 		case w.Table != "":
@@ -140,7 +141,7 @@ func (b *cardBot) sit(ctx context.Context, topic string) {
 	}
 	played, changed := -1, time.Now()
 	var s cards.Sight
-	for last := -1; cluster.Sleep(ctx, time.Duration(b.random.IntN(200))*time.Millisecond); last = s.Move {
+	for last := -1; wait.Sleep(ctx, time.Duration(b.random.IntN(200))*time.Millisecond); last = s.Move {
 		state, err := b.client.State(ctx, topic)
 		if s = (cards.Sight{}); err != nil || state.Decode(&s) != nil {
 			return // the session was lost, and the table is gone

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"gamed/internal/shard"
+	"gamed/internal/wait"
+	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/scenario"
 	"gamed/test/testkit"
@@ -38,7 +40,7 @@ func killOften(t *testing.T, isLeader bool) {
 	var killed []kill
 	r, err := scenario.PlayBank(t.Context(), w.site(players, slow, func(ctx context.Context) error {
 		for i := range kills {
-			cluster.Sleep(ctx, time.Second)
+			wait.Sleep(ctx, time.Second)
 			k := kill{before: w.nodes.Look(ctx, "a")[0]}
 			if k.node = k.before.Leader; !isLeader {
 				k.node = without(w.nodes.Names(), k.node)[i%4]
@@ -46,7 +48,7 @@ func killOften(t *testing.T, isLeader bool) {
 			var err error
 			k.at, err = w.nodes.Kill(k.node)
 			killed = append(killed, k)
-			cluster.Sleep(ctx, 2*time.Second)
+			wait.Sleep(ctx, 2*time.Second)
 			if err = errors.Join(err, k.before.Err, w.powerOn(k.node)); err != nil {
 				return err
 			}
@@ -57,8 +59,8 @@ func killOften(t *testing.T, isLeader bool) {
 	var waits []time.Duration
 	for _, k := range killed {
 		for _, s := range r.Savers { // the players of other nodes must not improve the percentile
-			if k.before.Owner[shard.PartitionOf(playerKey(s.Name))] == k.node || s.NodeAt(k.at) == k.node {
-				waits = append(waits, s.Stall(k.at, k.at.Add(time.Second)))
+			if k.before.Owner[shard.PartitionOf(playerKey(s.Name))] == k.node || nodeAt(s, k.at) == k.node {
+				waits = append(waits, longestDeposit(s, k.at, k.at.Add(time.Second)))
 			}
 		}
 	}
@@ -114,4 +116,24 @@ func TestRestartOfAll(t *testing.T) {
 		t.Error(err)
 	}
 
+}
+
+// nodeAt returns the node that gave the player its last answer before a time.
+func nodeAt(s *check.SaverRecord, then time.Time) (node string) {
+	for _, d := range s.Deposits {
+		if d.Done.Before(then) {
+			node = d.Node
+		}
+	}
+	return node
+}
+
+// longestDeposit returns the longest time that a deposit took, of those that were running between two times.
+func longestDeposit(s *check.SaverRecord, from, to time.Time) (longest time.Duration) {
+	for _, d := range s.Deposits {
+		if d.Done.After(from) && d.Sent.Before(to) {
+			longest = max(longest, d.Done.Sub(d.Sent))
+		}
+	}
+	return longest
 }

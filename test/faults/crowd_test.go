@@ -12,6 +12,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/entity/part"
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
 	"gamed/loadtest/scenario"
@@ -45,7 +46,7 @@ func TestManyEntities(t *testing.T) {
 	r, err := scenario.PlayBank(t.Context(), scenario.Site{Nodes: w.nodes, At: []string{"a"}, Players: 300,
 		Pause: 100 * time.Millisecond, Seed: *seed,
 		Trouble: func(ctx context.Context) error {
-			cluster.Sleep(ctx, 2*time.Second)
+			wait.Sleep(ctx, 2*time.Second)
 			for _, do := range []func() error{
 				func() error { _, err := w.nodes.Kill("b"); return err },
 				func() error { return w.nodes.Start(ctx, "b", cluster.Extra{}) },
@@ -75,7 +76,7 @@ func TestManyEntities(t *testing.T) {
 func longestCalls(r *report.Report, from, to time.Time) (p99, longest time.Duration) {
 	var stalls []time.Duration
 	for _, s := range r.Savers {
-		stalls = append(stalls, s.Stall(from, to))
+		stalls = append(stalls, longestDeposit(s, from, to))
 	}
 	slices.Sort(stalls)
 	return stalls[len(stalls)*99/100], slices.Max(stalls)

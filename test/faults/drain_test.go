@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
@@ -31,7 +32,7 @@ func TestDrain(t *testing.T) {
 	idle := scenario.Site{Nodes: w.nodes, At: []string{"a"}, Players: crowd, Pause: 5 * time.Second, Duration: time.Second, Seed: *seed,
 		Trouble: func(ctx context.Context) error {
 			defer close(over)
-			cluster.Sleep(ctx, time.Second) // all players have logged in; they begin to deposit
+			wait.Sleep(ctx, time.Second) // all players have logged in; they begin to deposit
 			w.note("%d players are on a", crowd)
 			code, took, err := w.nodes.Terminate("a", time.Minute)
 			w.note("a has ended with code %d after %v", code, took)
@@ -111,7 +112,7 @@ func TestMovesStallNobody(t *testing.T) {
 	r, err := scenario.PlayBank(t.Context(), scenario.Site{Nodes: w.nodes, At: []string{"a", "b", "c"},
 		Players: 150, Pause: 50 * time.Millisecond, Duration: time.Second, Seed: *seed,
 		Trouble: func(ctx context.Context) error {
-			cluster.Sleep(ctx, 2*time.Second) // all players log in at the same time, which takes longer than any move
+			wait.Sleep(ctx, 2*time.Second) // all players log in at the same time, which takes longer than any move
 			for _, c := range []struct {
 				what string
 				do   func() error
@@ -127,7 +128,7 @@ func TestMovesStallNobody(t *testing.T) {
 				if err := c.do(); err != nil {
 					return err
 				}
-				cluster.Sleep(ctx, 2*time.Second) // do not poll the nodes meanwhile: that costs them more than the move does
+				wait.Sleep(ctx, 2*time.Second) // do not poll the nodes meanwhile: that costs them more than the move does
 				windows = append(windows, window{c.what, from, time.Now()})
 				if err := w.whole(ctx, from); err != nil {
 					return err

@@ -25,7 +25,7 @@ type teller struct {
 	durableOnly bool // a node that is cut off may answer reads and refusals from old state, so they are not recorded
 
 	mu      sync.Mutex // guards the fields below
-	history []check.Operation
+	history []Operation
 	doubts  int // changes that are in doubt
 }
 
@@ -70,7 +70,7 @@ func (t *teller) operate(ctx context.Context, amount int64, id string) error {
 	t.mu.Lock()
 	mayDoubt := t.doubts < maxDoubts
 	t.mu.Unlock()
-	o := check.Operation{Amount: amount, Sent: time.Now()}
+	o := Operation{Amount: amount, Sent: time.Now()}
 	size := max(amount, -amount)
 	var err error
 	switch payload := part.NewMap().Int("amount", size); {
@@ -91,17 +91,17 @@ func (t *teller) operate(ctx context.Context, amount int64, id string) error {
 	return err
 }
 
-func (t *teller) record(o check.Operation, err error) {
+func (t *teller) record(o Operation, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	o.Done = time.Now()
 	if code, _ := client.CodeOf(err); code == protocol.CodeInvalid {
-		o.Outcome = check.Refused
+		o.Outcome = Refused
 	} else if err != nil {
-		o.Outcome = check.InDoubt
+		o.Outcome = InDoubt
 	}
-	isChange := o.Amount != 0 && o.Outcome != check.Refused
-	if isChange && o.Outcome == check.InDoubt {
+	isChange := o.Amount != 0 && o.Outcome != Refused
+	if isChange && o.Outcome == InDoubt {
 		t.doubts++
 	}
 	if isChange || !t.durableOnly {
@@ -118,7 +118,7 @@ func (t *teller) judge(ctx context.Context) {
 	if err := errors.Join(t.Return(ctx), t.operate(ctx, 0, "")); err != nil {
 		t.Wrong(check.CallUnanswered, "the last balance: %v", err)
 	}
-	for _, v := range check.JudgeAccount("account", t.history) {
+	for _, v := range JudgeAccount("account", t.history) {
 		t.Wrong(v.Kind, "%s", v.Examples[0])
 	}
 }

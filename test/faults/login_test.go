@@ -13,6 +13,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/entity/part"
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/protocol"
 )
@@ -68,11 +69,11 @@ func (p *twin) play(ctx context.Context, r func(n int64) int64) {
 			}
 			p.acked++
 			v.acks = append(v.acks, visitAck{sent, time.Now()})
-			cluster.Sleep(ctx, time.Duration(r(int64(20*time.Millisecond))))
+			wait.Sleep(ctx, time.Duration(r(int64(20*time.Millisecond))))
 		}
 		_ = c.Close()
 		p.visits = append(p.visits, v)
-		cluster.Sleep(ctx, time.Duration(r(int64(300*time.Millisecond))))
+		wait.Sleep(ctx, time.Duration(r(int64(300*time.Millisecond))))
 	}
 }
 
@@ -106,7 +107,7 @@ func TestDoubleLogin(t *testing.T) {
 		}
 	}
 	trouble := func() error {
-		cluster.Sleep(ctx, time.Second)
+		wait.Sleep(ctx, time.Second)
 		at := time.Now()
 		if err := w.nodes.Start(ctx, "e", cluster.Extra{}); err != nil {
 			return err
@@ -130,7 +131,7 @@ func TestDoubleLogin(t *testing.T) {
 	if err := trouble(); err != nil {
 		t.Error(err)
 	}
-	cluster.Sleep(ctx, time.Second)
+	wait.Sleep(ctx, time.Second)
 	end()
 	all.Wait()
 	visits := 0

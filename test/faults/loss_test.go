@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/cluster/netlab"
 )
@@ -35,7 +36,7 @@ func TestLoss(t *testing.T) {
 					return err
 				}
 				w.note("%d percent of the packets are lost", percent)
-				cluster.Sleep(ctx, length(8*time.Second, time.Minute))
+				wait.Sleep(ctx, length(8*time.Second, time.Minute))
 				changes = stop()
 				return w.heal(ctx)
 			})

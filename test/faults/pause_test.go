@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 )
 
@@ -36,7 +37,7 @@ func TestPause(t *testing.T) {
 					return err
 				}
 				w.note("b is stopped")
-				cluster.Sleep(ctx, c.lasts)
+				wait.Sleep(ctx, c.lasts)
 				if err := w.nodes.Thaw("b"); err != nil {
 					return err
 				}

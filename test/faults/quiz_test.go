@@ -7,6 +7,7 @@ import (
 	"gamed/client"
 	"gamed/games/trivia"
 	"gamed/internal/entity/part"
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 )
 
@@ -115,7 +116,7 @@ func TestClocksThatAreWrong(t *testing.T) {
 	if _, err := w.nodes.Kill("a"); err != nil {
 		t.Fatal(err)
 	}
-	cluster.Sleep(t.Context(), time.Until(shows[0].asked.Add(3*time.Second)))
+	wait.Sleep(t.Context(), time.Until(shows[0].asked.Add(3*time.Second)))
 	for _, q := range shows {
 		q.answer()
 	}

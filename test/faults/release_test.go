@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
 )
@@ -103,7 +104,7 @@ func TestTwoVersionsOfAGame(t *testing.T) {
 	}
 	_, err := w.nodes.Kill("c")
 	testkit.Must(t, err)
-	cluster.Sleep(ctx, 9*time.Second) // the timers become due on the old version
+	wait.Sleep(ctx, 9*time.Second) // the timers become due on the old version
 	start("c", one)
 	for _, name := range []string{"a", "b", "c"} {
 		if verdict, err := w.nodes.Admin(name).Verdict(ctx); err != nil || strings.Contains(fmt.Sprint(verdict), "letters") {

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/cluster/netlab"
 )
@@ -94,7 +95,7 @@ func (s *soak) run(ctx context.Context) error {
 		if err := s.wake(); err != nil {
 			return err
 		}
-		cluster.Sleep(ctx, s.some(time.Second, 4*time.Second))
+		wait.Sleep(ctx, s.some(time.Second, 4*time.Second))
 	}
 	return ctx.Err()
 }
@@ -118,7 +119,7 @@ func (s *soak) breakTwice(ctx context.Context) error {
 		if err := f.do(ctx, names); err != nil {
 			return fmt.Errorf("%s: %w", f.name, err)
 		}
-		cluster.Sleep(ctx, s.some(0, 8*time.Second))
+		wait.Sleep(ctx, s.some(0, 8*time.Second))
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/entity/part"
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/cluster/netlab"
 	"gamed/protocol"
@@ -27,7 +28,7 @@ func TestLongSplit(t *testing.T) {
 			w := alone(t, 3, 0, cluster.NodesOptions{Args: []string{"--policy", "available"}})
 			w.under(load{savers: 300, pause: 100 * time.Millisecond, calm: true}, func(ctx context.Context) error {
 				err := w.split("silence", []string{"a", "b"}, []string{"c"})
-				cluster.Sleep(ctx, lasting)
+				wait.Sleep(ctx, lasting)
 				return errors.Join(err, w.heal(ctx))
 			})
 		})
@@ -65,7 +66,7 @@ func splitOnce(t *testing.T, policy, how string, sizes []int) {
 		for _, g := range groups {
 			err = errors.Join(err, w.side(ctx, g, len(g) >= 3))
 		}
-		cluster.Sleep(ctx, length(6*time.Second, 15*time.Second)-time.Since(at))
+		wait.Sleep(ctx, length(6*time.Second, 15*time.Second)-time.Since(at))
 		return errors.Join(err, w.heal(ctx))
 	})
 	w.undegraded()
@@ -204,7 +205,7 @@ func TestCuts(t *testing.T) {
 				if detour {
 					err = errors.Join(err, w.servedOverDetour(ctx), w.lab.Heal(), w.awaitDetour(ctx, false))
 				} else {
-					cluster.Sleep(ctx, 20*time.Second)
+					wait.Sleep(ctx, 20*time.Second)
 				}
 				changes = stop()
 				return errors.Join(err, w.heal(ctx))
@@ -230,9 +231,9 @@ func TestFlap(t *testing.T) {
 		r := random(t, 0)
 		for end := time.Now().Add(40 * time.Second); time.Now().Before(end) && ctx.Err() == nil; {
 			errs = append(errs, w.lab.Cut(netlab.Link("b", "c", netlab.All)...))
-			cluster.Sleep(ctx, 500*time.Millisecond+time.Duration(r.Int64N(int64(3*time.Second))))
+			wait.Sleep(ctx, 500*time.Millisecond+time.Duration(r.Int64N(int64(3*time.Second))))
 			errs = append(errs, w.lab.Heal())
-			cluster.Sleep(ctx, 500*time.Millisecond+time.Duration(r.Int64N(int64(2*time.Second))))
+			wait.Sleep(ctx, 500*time.Millisecond+time.Duration(r.Int64N(int64(2*time.Second))))
 		}
 		changes = stop()
 		return errors.Join(append(errs, w.heal(ctx))...)

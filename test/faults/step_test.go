@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
 )
@@ -68,7 +69,7 @@ func TestKillAtEachStepOfAMove(t *testing.T) {
 				if err := w.whole(ctx, at); err != nil {
 					return err
 				}
-				cluster.Sleep(ctx, time.Second)
+				wait.Sleep(ctx, time.Second)
 				at = time.Now()
 				return errors.Join(w.nodes.Start(ctx, c.who, cluster.Extra{}), w.whole(ctx, at))
 			})

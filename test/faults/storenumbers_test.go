@@ -23,6 +23,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store/archive"
 	"gamed/internal/store/storetest"
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
 )
@@ -121,7 +122,7 @@ func growth(ctx context.Context, pid int) int {
 		return pages
 	}
 	first, most := resident(), 0
-	for cluster.Sleep(ctx, 50*time.Millisecond) {
+	for wait.Sleep(ctx, 50*time.Millisecond) {
 		most = max(most, resident()-first)
 	}
 	return most * os.Getpagesize() / 1e6
@@ -168,7 +169,7 @@ func crowd(ctx context.Context, players []*client.Client, d, pause time.Duration
 	payload := part.NewMap().Int("amount", 1).Payload()
 	for _, c := range players {
 		all.Go(func() {
-			for cluster.Sleep(ctx, pause/2+rand.N(pause)) { // with equal pauses all would call at the same moment, and wait for each other
+			for wait.Sleep(ctx, pause/2+rand.N(pause)) { // with equal pauses all would call at the same moment, and wait for each other
 				began := time.Now()
 				if _, err := c.Call(ctx, topic, event, payload); err == nil {
 					mu.Lock()
@@ -212,9 +213,9 @@ func TestStoreNumbers(t *testing.T) {
 		brake.Go(func() {
 			for slowed.Load() {
 				db.Pause(t)
-				cluster.Sleep(t.Context(), 500*time.Millisecond)
+				wait.Sleep(t.Context(), 500*time.Millisecond)
 				db.Resume(t)
-				cluster.Sleep(t.Context(), 5*time.Millisecond)
+				wait.Sleep(t.Context(), 5*time.Millisecond)
 			}
 		})
 	}

@@ -17,6 +17,7 @@ import (
 	"gamed/internal/cli"
 	"gamed/internal/entity/part"
 	"gamed/internal/shard"
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/protocol"
 )
@@ -211,7 +212,7 @@ func TestMonitors(t *testing.T) {
 		if err := w.nodes.Freeze("b"); err != nil {
 			t.Fatal(err)
 		}
-		cluster.Sleep(t.Context(), stop)
+		wait.Sleep(t.Context(), stop)
 		if err := w.nodes.Thaw("b"); err != nil {
 			t.Fatal(err)
 		}

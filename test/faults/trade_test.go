@@ -8,6 +8,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/entity/part"
+	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
@@ -57,7 +58,7 @@ func (t *trade) insist(ctx context.Context, v *scenario.Visitor, event string, o
 		if code, known := client.CodeOf(err); err == nil || known && !report.IsError(string(code)) {
 			return err
 		}
-		if !cluster.Sleep(ctx, 20*time.Millisecond) {
+		if !wait.Sleep(ctx, 20*time.Millisecond) {
 			return err
 		}
 		if closed(v.Done()) {

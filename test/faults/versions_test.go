@@ -9,6 +9,7 @@ import (
 	"time"
 
 	internal "gamed/internal/cluster"
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 )
 
@@ -58,7 +59,7 @@ func TestTwoVersions(t *testing.T) {
 	}, "a"); err != nil {
 		t.Fatal(err)
 	}
-	cluster.Sleep(t.Context(), 2*time.Second)
+	wait.Sleep(t.Context(), 2*time.Second)
 	for _, s := range w.nodes.Look(t.Context(), names...) {
 		if s.Err != nil || s.Hash != before.Hash || s.Ready != "" || slices.Contains(s.Linked, "d") {
 			t.Errorf("after one came that speaks none of theirs: %s, table %s, was %s, linked to %v: %v",

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"gamed/loadtest/cluster"
+	"gamed/internal/wait"
 )
 
 // change says that a partition got another owner, as one node saw it.
@@ -24,7 +24,7 @@ func (w *world) watch(ctx context.Context, node string) (stop func() []change) {
 	var done sync.WaitGroup
 	done.Go(func() {
 		var owner []string
-		for cluster.Sleep(ctx, 100*time.Millisecond) {
+		for wait.Sleep(ctx, 100*time.Millisecond) {
 			s := w.nodes.Look(ctx, node)[0]
 			if s.Err != nil {
 				continue

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/cluster/netlab"
@@ -228,9 +229,9 @@ func (w *world) under(l load, trouble func(context.Context) error) (bank *report
 		}
 		savers.Trouble = func(ctx context.Context) error {
 			defer close(over)
-			cluster.Sleep(ctx, time.Second)
+			wait.Sleep(ctx, time.Second)
 			err := trouble(ctx)
-			cluster.Sleep(ctx, time.Second)
+			wait.Sleep(ctx, time.Second)
 			return err
 		}
 		bank, err = scenario.PlayBank(ctx, savers, breaks)

@@ -74,15 +74,7 @@ func ownership(t *shard.Table) string {
 }
 
 func (s *Service) askOwners(ctx context.Context, owners []shard.NodeID, step, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	errs := make([]error, len(owners))
-	var wg sync.WaitGroup
-	for i, owner := range owners {
-		wg.Go(func() { errs[i] = s.peers.ask(ctx, owner, step, id, nil) })
-	}
-	wg.Wait()
-	return errors.Join(errs...)
+	return errors.Join(askEach(ctx, s, owners, step, id, func(_ string, err error) error { return err })...)
 }
 
 // page is the answer to backup-read. It is empty if no line is ready yet.

@@ -61,13 +61,13 @@ func New(ctx context.Context, opt Options) *Service {
 	s := &Service{opt: opt, ctx: ctx, serving: make(chan struct{}, maxQueries), poisoned: make(chan error, 1)}
 	s.peers, s.probes = newPeers(s), newProbes(s, reg)
 	s.watched.init(reg, s)
-	reg.MustRegister(newConditionMetrics(s))
 	return s
 }
 
 // Attach gives the service the parts of its node. They are created later, because they report to it.
 func (s *Service) Attach(cl *cluster.Cluster, c *core.Core, l *listener.Server) {
 	s.cluster, s.core, s.router, s.workers, s.listener = cl, c, c.Router, c.Workers, l
+	s.opt.Registry.MustRegister(prometheus.CollectorFunc(s.collect))
 }
 
 // Run measures latency until ctx ends.
@@ -80,11 +80,6 @@ func (s *Service) Receive(from shard.NodeID, e *envelope.Envelope) {
 	} else {
 		envelope.Open(e, s.peers.answered)
 	}
-}
-
-// Ask sends a question to a node, which may be this one, and decodes the JSON answer into out. It waits until ctx ends.
-func (s *Service) Ask(ctx context.Context, to shard.NodeID, what, arg string, out any) error {
-	return s.peers.ask(ctx, to, what, arg, out)
 }
 
 // Record adds an event about a node to the time line that operators see.

@@ -105,38 +105,24 @@ func (p *probes) slowest() time.Duration {
 	return kept[(len(kept)-1)*99/100]
 }
 
-// conditionMetrics are the metrics that alerts need: the state of the cluster, as this node sees it. They are computed when Prometheus
-// asks.
-type conditionMetrics struct {
-	service                                                 *Service
-	build, ready, degraded, draining, member, table, copies *prometheus.Desc
+// The metrics that alerts need: the state of the cluster, as this node sees it.
+var (
+	buildInfo    = describe("build_info", "1. Joins the name of the node and its version to other series.", "node", "version", "goversion")
+	nodeReady    = describe("node_ready", "1 while this node takes players.")
+	nodeDegraded = describe("node_degraded", "1 while this node says that it is degraded: a node is missing, or copies are.")
+	nodeDraining = describe("node_draining", "1 while this node gives everything away, or has.")
+	memberUp     = describe("cluster_member_up",
+		"1 while this node has a link to the member, 0 while it has none. Members that left in order are not listed.", "member")
+	tableID     = describe("cluster_table_id", "Differs when the tables of two nodes differ: they are on two sides of a split.")
+	withoutCopy = describe("cluster_partitions_without_copy", "Partitions of this node of which no other node has all acknowledged changes.")
+)
+
+func describe(name, help string, labels ...string) *prometheus.Desc {
+	return prometheus.NewDesc("gamed_"+name, help, labels, nil)
 }
 
-func newConditionMetrics(s *Service) *conditionMetrics {
-	desc := func(name, help string, labels ...string) *prometheus.Desc {
-		return prometheus.NewDesc("gamed_"+name, help, labels, nil)
-	}
-	return &conditionMetrics{service: s,
-		build:    desc("build_info", "1. Joins the name of the node and its version to other series.", "node", "version", "goversion"),
-		ready:    desc("node_ready", "1 while this node takes players."),
-		degraded: desc("node_degraded", "1 while this node says that it is degraded: a node is missing, or copies are."),
-		draining: desc("node_draining", "1 while this node gives everything away, or has."),
-		member: desc("cluster_member_up",
-			"1 while this node has a link to the member, 0 while it has none. Members that left in order are not listed.", "member"),
-		table:  desc("cluster_table_id", "Differs when the tables of two nodes differ: they are on two sides of a split."),
-		copies: desc("cluster_partitions_without_copy", "Partitions of this node of which no other node has all acknowledged changes."),
-	}
-}
-
-// Describe implements prometheus.Collector.
-func (c *conditionMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.build, c.ready, c.degraded, c.draining, c.member, c.table, c.copies} {
-		ch <- d
-	}
-}
-
-// Collect implements prometheus.Collector.
-func (c *conditionMetrics) Collect(ch chan<- prometheus.Metric) {
+// collect computes them when Prometheus asks.
+func (s *Service) collect(ch chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
@@ -146,22 +132,21 @@ func (c *conditionMetrics) Collect(ch chan<- prometheus.Metric) {
 		}
 		return 0
 	}
-	s := c.service
 	self, t := s.router.Self(), s.router.Table()
 	ready, _ := s.opt.Ready()
-	gauge(c.build, 1, self.Name, s.opt.Version, runtime.Version())
-	gauge(c.ready, is(ready))
-	gauge(c.degraded, is(s.core.Degraded()))
-	gauge(c.draining, is(s.opt.Draining()))
+	gauge(buildInfo, 1, self.Name, s.opt.Version, runtime.Version())
+	gauge(nodeReady, is(ready))
+	gauge(nodeDegraded, is(s.core.Degraded()))
+	gauge(nodeDraining, is(s.opt.Draining()))
 	for _, m := range s.cluster.Members() {
-		gauge(c.member, is(m.State == "alive" || m.State == "draining"), m.Node.Name)
+		gauge(memberUp, is(m.State == "alive" || m.State == "draining"), m.Node.Name)
 	}
-	gauge(c.table, float64(t.Hash()>>16)) // the upper 48 bits: a float64 holds them exactly
+	gauge(tableID, float64(t.Hash()>>16)) // the upper 48 bits: a float64 holds them exactly
 	without, short, owned := 0, t.Short(), t.OwnedBy(self)
 	for p := range owned.All {
 		if t.Lines[p].Count(shard.Copy) == 0 || short.Has(p) {
 			without++
 		}
 	}
-	gauge(c.copies, float64(without))
+	gauge(withoutCopy, float64(without))
 }

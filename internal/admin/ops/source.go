@@ -38,7 +38,6 @@ func (s *Service) Ready() (ok bool, reasons, degraded []string) {
 type nodeStats struct {
 	Connections, Sessions, Entities int
 	Calls, Failed, Pushes, Memory   uint64
-	Version                         string
 	LatencyMS                       float64
 	Links, Detours                  []string
 	Findings                        []admin.Finding // only if the detail "health" was asked for
@@ -375,7 +374,7 @@ func (s *Service) stats() nodeStats {
 	links, detours := s.linkedTo()
 	return nodeStats{Connections: s.listener.Count(), Sessions: int(s.core.Players.Metrics.Live()), Entities: entities,
 		Calls: s.core.Players.Metrics.Count(), Failed: s.core.Players.Metrics.Failures(), Pushes: s.core.Relays.Pushes(),
-		Memory: s.opt.Memory.Used(), Version: s.opt.Version,
+		Memory:    s.opt.Memory.Used(),
 		LatencyMS: float64(s.probes.slowest().Microseconds()) / 1000, Links: links, Detours: detours}
 }
 

@@ -2,6 +2,7 @@ package ops
 
 import (
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/logging"
 	"gamed/internal/logging/metric"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -17,13 +19,12 @@ import (
 // watched stores what the watchdog and the supervisor have reported about the workers.
 type watched struct {
 	slow      prometheus.Counter
-	exhausted atomic.Bool // a worker has died too often, so the node drains itself
-	emptied   atomic.Bool // that drain has finished
-	lines     logLimit
+	exhausted atomic.Bool  // a worker has died too often, so the node drains itself
+	emptied   atomic.Bool  // that drain has finished
+	rare      logging.Rare // a bug in a game may cause a line with every message
 
-	mu     sync.Mutex // guards the fields below
-	long   map[string]long
-	panics logLimit
+	mu   sync.Mutex // guards the fields below
+	long map[string]long
 }
 
 // long is a worker that is blocked.
@@ -33,7 +34,7 @@ type long struct {
 }
 
 func (wd *watched) init(reg prometheus.Registerer, s *Service) {
-	wd.long = map[string]long{}
+	wd.long, wd.rare.To = map[string]long{}, s.opt.Log
 	group := metric.Of(reg, "actor")
 	wd.slow = group.Counter("slow_handlers_total", "Messages, timers and tasks that took a worker for 100 ms or more, or up to 20 ms less.")
 	group.CounterFunc("dead_letters_total", "Messages whose handler panicked.", s.dead.Total)
@@ -64,18 +65,11 @@ func (wd *watched) init(reg prometheus.Registerer, s *Service) {
 // Died stores a dead letter and logs it.
 func (s *Service) Died(l actor.DeadLetter) {
 	l = s.dead.Add(l)
-	wd := &s.watched
-	wd.mu.Lock()
-	left, ok := wd.panics.take(time.Now())
-	wd.mu.Unlock()
-	if !ok { // a bug in a game may cause a dead letter with every message, so the log is limited
-		return
-	}
-	args := []any{"key", l.Key, "what", l.What, "bytes", l.Size, "cause", l.Cause, "untold", left, "stack", l.Stack}
+	args := []any{"key", l.Key, "what", l.What, "bytes", l.Size, "cause", l.Cause, "stack", l.Stack}
 	if !l.Banned.IsZero() {
 		args = append(args, "quarantined", l.Banned.Sub(l.At).Round(time.Second))
 	}
-	s.opt.Log.Error("a handler panicked", args...)
+	s.watched.rare.Log(slog.LevelError, "panic "+l.What, "a handler panicked", args...)
 }
 
 // Delayed handles a report of the watchdog: a message occupies its worker for long. While one blocks its worker, the node is not ready.
@@ -98,9 +92,7 @@ func (s *Service) Delayed(d shard.Delay) {
 			s.opt.Log.Info("a worker goes on", args...)
 		}
 	case actor.Slow:
-		if left, ok := wd.lines.take(time.Now()); ok {
-			s.opt.Log.Warn("a handler is slow", append(args, "untold", left, "stack", d.Stack)...)
-		}
+		wd.rare.Warn("slow "+d.Key+" "+d.What, "a handler is slow", append(args, "stack", d.Stack)...)
 	case actor.Stuck:
 		s.opt.Log.Warn("a worker is stuck: its callers are told that it is busy", args...)
 	case actor.Poisoned:
@@ -142,25 +134,4 @@ func (s *Service) Exhausted(worker string, until time.Time) {
 	}
 	s.events.add("worker_exhausted", s.router.Self().Name, "worker "+worker+" died too often: the node drains itself")
 	s.drain(func() { s.watched.emptied.Store(true) })
-}
-
-// logLimit lets ten log lines pass each second. It must be used by one goroutine at a time.
-type logLimit struct {
-	since  time.Time
-	passed int
-	untold int
-}
-
-// take reports whether a line may be logged now. untold is the number of lines that were suppressed before it.
-func (l *logLimit) take(now time.Time) (untold int, ok bool) {
-	if now.Sub(l.since) >= time.Second {
-		l.since, l.passed = now, 0
-	}
-	if l.passed == 10 {
-		l.untold++
-		return 0, false
-	}
-	l.passed++
-	untold, l.untold = l.untold, 0
-	return untold, true
 }

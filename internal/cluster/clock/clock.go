@@ -9,7 +9,6 @@
 //	c := clock.New()
 //	c.Follow(theirs, rtt, now, true) // a node that has just joined takes over the cluster's time
 //	at := c.Of(time.Now())           // this moment in cluster time; the nodes agree to a few milliseconds
-//	here := c.Here(at)               // the same moment by the clock of this process
 package clock
 
 import (
@@ -48,14 +47,6 @@ func (c *Clock) Of(here time.Time) time.Time {
 		return here
 	}
 	return c.began.Add(here.Sub(c.began) + time.Duration(c.offset.Load()))
-}
-
-// Here converts cluster time to the time of this process. It is the reverse of Of.
-func (c *Clock) Here(at time.Time) time.Time {
-	if c == nil {
-		return at
-	}
-	return c.began.Add(at.Sub(c.began.Round(0)) - time.Duration(c.offset.Load()))
 }
 
 // slew limits how fast the clock is corrected backwards: by 1/slew of the time that has passed. So the clock runs slower for a while, but

@@ -26,9 +26,6 @@ func TestFollow(t *testing.T) {
 			if got := clock.Of(now).Sub(before); got != c.want {
 				t.Errorf("the clock went by %v, want %v", got, c.want)
 			}
-			if back := clock.Here(clock.Of(now)); !back.Equal(now) {
-				t.Errorf("there and back is %v later", back.Sub(now))
-			}
 		})
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"gamed/internal/limit"
+	"gamed/internal/wait"
 )
 
 // accept accepts connections until the mesh stops. It returns an error only if something else has closed the listener. After other errors,
@@ -28,13 +29,8 @@ func (m *Mesh) accept() error {
 			if m.told.first("", "accept") {
 				m.log.Error("mesh accept failed, trying again until it works", "err", err)
 			}
-			t := time.NewTimer(pause)
+			wait.Sleep(m.ctx, pause)
 			pause = min(2*pause, time.Second)
-			select {
-			case <-t.C:
-			case <-m.ctx.Done():
-			}
-			t.Stop()
 			continue
 		}
 		pause = 5 * time.Millisecond
@@ -191,10 +187,8 @@ func (m *Mesh) refused(h *hello, raw net.Conn, reason Refusal, text string) {
 	if h != nil {
 		id, who = h.Node, h.Node.Name
 	}
-	if reason.routine() {
-		m.log.Debug("mesh hello refused", "peer", id.String(), "addr", addr, "reason", reason.String(), "text", text)
-	} else if m.told.first(who, "refused: "+reason.String()) {
-		m.log.Warn("mesh hello refused", "peer", id.String(), "addr", addr, "reason", reason.String(), "text", text)
+	if m.told.first(who, "refused: "+reason.String()) {
+		m.log.Log(m.ctx, reason.level(), "mesh hello refused", "peer", id.String(), "addr", addr, "reason", reason.String(), "text", text)
 	}
 	m.opt.OnRefused(id, false, reason)
 }

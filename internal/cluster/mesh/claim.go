@@ -2,6 +2,7 @@ package mesh
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 )
 
@@ -107,10 +108,7 @@ func (m *Mesh) publish(l *link, up bool) bool {
 	if !up && old[l.id] != l {
 		return false
 	}
-	links := make(map[NodeID]*link, len(old)+1)
-	for id, o := range old {
-		links[id] = o
-	}
+	links := maps.Clone(old)
 	if up {
 		links[l.id] = l
 	} else {

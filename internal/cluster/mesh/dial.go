@@ -237,10 +237,8 @@ func (m *Mesh) dialFailed(ctx context.Context, p *peer, id NodeID, err error) {
 	if errors.As(err, &no) {
 		m.metrics.dials[dialRefused].Inc()
 		m.metrics.refused[refusedByPeer][no.Reason].Inc()
-		if no.Reason.routine() {
-			m.log.Debug("mesh hello refused by the peer", "peer", id.String(), "reason", no.Reason.String(), "text", no.Text)
-		} else if m.told.first(id.Name, "refused us: "+no.Reason.String()) {
-			m.log.Warn("mesh hello refused by the peer", "peer", id.String(), "reason", no.Reason.String(), "text", no.Text)
+		if m.told.first(id.Name, "refused us: "+no.Reason.String()) {
+			m.log.Log(ctx, no.Reason.level(), "mesh hello refused by the peer", "peer", id.String(), "reason", no.Reason.String(), "text", no.Text)
 		}
 		m.opt.OnRefused(id, true, no.Reason)
 		return

@@ -33,11 +33,17 @@ const (
 
 var errFrame = errors.New("malformed frame")
 
-// begin starts a frame of the link at the end of dst, and end completes it. at is the position where the frame starts.
-func begin(dst []byte, kind byte) (buf []byte, at int) {
-	return append(dst, 0, 0, 0, 0, kind), len(dst)
+// appendFrame appends a frame of the link. Its elements are texts, unsigned numbers and bytes.
+func appendFrame(dst []byte, kind byte, elements ...any) []byte {
+	for i, e := range elements {
+		if b, isBytes := e.([]byte); isBytes && b == nil {
+			elements[i] = []byte{} // a reader refuses nil
+		}
+	}
+	return end(append(append(dst, 0, 0, 0, 0, kind), envelope.Marshal(elements)...), len(dst))
 }
 
+// end completes the frame that starts at at.
 func end(buf []byte, at int) []byte {
 	binary.BigEndian.PutUint32(buf[at:], uint32(len(buf)-at-header))
 	return buf
@@ -124,19 +130,11 @@ func (f *fields) bytes(limit int) []byte {
 func (f *fields) text() string { return string(f.bytes(maxText)) }
 
 func appendPing(dst []byte, seq uint64, state []byte) []byte {
-	dst, at := begin(dst, framePing)
-	dst = protocol.AppendArray(dst, 2)
-	dst = protocol.AppendUint(dst, seq)
-	dst = protocol.AppendBin(dst, state)
-	return end(dst, at)
+	return appendFrame(dst, framePing, seq, state)
 }
 
 func appendPong(dst []byte, seq uint64, state []byte) []byte {
-	dst, at := begin(dst, framePong)
-	dst = protocol.AppendArray(dst, 2)
-	dst = protocol.AppendUint(dst, seq)
-	dst = protocol.AppendBin(dst, state)
-	return end(dst, at)
+	return appendFrame(dst, framePong, seq, state)
 }
 
 // appendEnvelope appends e as a frame. If e is too large it returns false and leaves dst as it was.

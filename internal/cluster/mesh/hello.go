@@ -25,25 +25,8 @@ type hello struct {
 const maxUint = 1<<64 - 1
 
 func (h *hello) append(dst []byte) []byte {
-	dst, at := begin(dst, frameHello)
-	dst = protocol.AppendArray(dst, 16)
-	dst = protocol.AppendStr(dst, magic)
-	dst = protocol.AppendUint(dst, uint64(h.WireMin))
-	dst = protocol.AppendUint(dst, uint64(h.WireMax))
-	dst = protocol.AppendStr(dst, h.Cluster)
-	dst = protocol.AppendUint(dst, h.Config)
-	dst = protocol.AppendStr(dst, h.Node.Name)
-	dst = protocol.AppendUint(dst, h.Node.Boot)
-	dst = protocol.AppendUint(dst, uint64(h.Lane))
-	dst = protocol.AppendStr(dst, h.To.Name)
-	dst = protocol.AppendUint(dst, h.To.Boot)
-	dst = protocol.AppendUint(dst, h.Seq)
-	dst = protocol.AppendUint(dst, h.Seen)
-	dst = protocol.AppendBin(dst, h.State)
-	dst = protocol.AppendStr(dst, h.Via)
-	dst = protocol.AppendStr(dst, h.Target.Name)
-	dst = protocol.AppendUint(dst, h.Target.Boot)
-	return end(dst, at)
+	return appendFrame(dst, frameHello, magic, h.WireMin, h.WireMax, h.Cluster, h.Config, h.Node.Name, h.Node.Boot, uint8(h.Lane),
+		h.To.Name, h.To.Boot, h.Seq, h.Seen, h.State, h.Via, h.Target.Name, h.Target.Boot)
 }
 
 func parseHello(body []byte) (*hello, error) {
@@ -81,13 +64,7 @@ type welcome struct {
 }
 
 func (w *welcome) append(dst []byte) []byte {
-	dst, at := begin(dst, frameWelcome)
-	dst = protocol.AppendArray(dst, 4)
-	dst = protocol.AppendStr(dst, w.Node.Name)
-	dst = protocol.AppendUint(dst, w.Node.Boot)
-	dst = protocol.AppendUint(dst, uint64(w.Wire))
-	dst = protocol.AppendBin(dst, w.State)
-	return end(dst, at)
+	return appendFrame(dst, frameWelcome, w.Node.Name, w.Node.Boot, w.Wire, w.State)
 }
 
 // RefusedError is a refusal by the peer.
@@ -119,11 +96,7 @@ func parseAnswer(body []byte) (*welcome, error) {
 }
 
 func appendRefusal(dst []byte, reason Refusal, text string) []byte {
-	dst, at := begin(dst, frameRefuse)
-	dst = protocol.AppendArray(dst, 2)
-	dst = protocol.AppendStr(dst, reason.String())
-	dst = protocol.AppendStr(dst, text[:min(len(text), maxText)])
-	return end(dst, at)
+	return appendFrame(dst, frameRefuse, reason.String(), text[:min(len(text), maxText)])
 }
 
 // judge makes the part of the decision on a hello that depends only on the options. The text is for the operators of both nodes.

@@ -121,13 +121,11 @@ func (l *link) await(timeout time.Duration) bool {
 	if l.prev == nil {
 		return !l.dead()
 	}
-	t := time.NewTimer(timeout)
-	defer t.Stop()
 	select {
 	case <-l.prev:
 		return !l.dead()
 	case <-l.gone:
-	case <-t.C:
+	case <-time.After(timeout):
 	}
 	return false
 }
@@ -135,13 +133,11 @@ func (l *link) await(timeout time.Duration) bool {
 // live runs the link from its creation until nothing of it is left.
 func (l *link) live() {
 	defer l.finish()
-	t := time.NewTimer(2 * l.mesh.opt.Handshake) // enough for connecting and for the hellos
-	defer t.Stop()
 	select {
 	case <-l.paired:
 	case <-l.gone:
 		return
-	case <-t.C:
+	case <-time.After(2 * l.mesh.opt.Handshake): // enough for connecting and for the hellos
 		l.close(ClosedHello, nil)
 		return
 	}

@@ -77,11 +77,14 @@ type PeerState struct {
 
 // New returns a mesh. It accepts no connections before Run.
 func New(opt Options) (*Mesh, error) {
-	if err := opt.validate(); err != nil {
-		return nil, err
+	if opt.TLS != nil {
+		if err := checkTLS(opt.TLS()); err != nil {
+			return nil, err
+		}
 	}
 	opt.defaults()
-	m := &Mesh{opt: opt, log: opt.Log, started: time.Now(), greets: limit.NewPlaces(maxGreets, maxGreetsPerAddr),
+	m := &Mesh{opt: opt, log: opt.Log,
+		started: time.Now(), greets: limit.NewPlaces(maxGreets, maxGreetsPerAddr),
 		peers: map[string]*peer{}, cuts: map[string]bool{}}
 	m.links.Store(&map[NodeID]*link{})
 	m.ctx, m.stop = context.WithCancel(context.Background())

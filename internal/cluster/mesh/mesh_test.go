@@ -337,19 +337,3 @@ func TestAllocations(t *testing.T) {
 		t.Errorf("%v allocations for one envelope", allocs)
 	}
 }
-
-func TestNewRefusesBadOptions(t *testing.T) {
-	z := start(t, id("z", 2), nil)
-	for field, spoil := range map[string]func(*Options){
-		"Self.Name": func(o *Options) { o.Self.Name = "no spaces" }, "Self.Boot": func(o *Options) { o.Self.Boot = 0 },
-		"Cluster": func(o *Options) { o.Cluster = "" }, "Listen": func(o *Options) { o.Listen = nil },
-		"Receive": func(o *Options) { o.Receive = nil }, "WireMin": func(o *Options) { o.WireMin, o.WireMax = 3, 2 },
-		"Heartbeat": func(o *Options) { o.Heartbeat = -1 }, "queue": func(o *Options) { o.QueueBytes = -1 },
-	} {
-		o := z.opt
-		spoil(&o)
-		if _, err := New(o); err == nil || !strings.Contains(err.Error(), field) {
-			t.Errorf("%s: %v", field, err)
-		}
-	}
-}

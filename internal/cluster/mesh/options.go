@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"time"
@@ -13,7 +11,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/internal/envelope"
-	"gamed/protocol"
 )
 
 // NodeID identifies one life of a node: its name and a boot id that is new at each start.
@@ -85,30 +82,6 @@ const (
 	maxGreets        = 128
 	maxGreetsPerAddr = 64
 )
-
-func (o *Options) validate() error {
-	switch {
-	case !protocol.ValidPlayer(o.Self.Name):
-		return fmt.Errorf("mesh: Self.Name %q: want 1 to 64 of A-Z a-z 0-9 _ . -", o.Self.Name)
-	case o.Self.Boot == 0:
-		return errors.New("mesh: Self.Boot is 0")
-	case o.Cluster == "" || len(o.Cluster) > maxText:
-		return fmt.Errorf("mesh: Cluster: want 1 to %d bytes", maxText)
-	case o.Listen == nil:
-		return errors.New("mesh: Listen is nil")
-	case o.Receive == nil:
-		return errors.New("mesh: Receive is nil")
-	case o.WireMin > o.WireMax:
-		return fmt.Errorf("mesh: WireMin %d is above WireMax %d", o.WireMin, o.WireMax)
-	case o.Heartbeat < 0 || o.Handshake < 0:
-		return errors.New("mesh: Heartbeat and Handshake must not be negative")
-	case min(o.QueueBytes, o.QueueCount, o.ControlBytes, o.ControlCount) < 0:
-		return errors.New("mesh: queue bounds must not be negative")
-	case o.TLS != nil:
-		return checkTLS(o.TLS())
-	}
-	return nil
-}
 
 func (o *Options) defaults() {
 	if o.WireMax == 0 {

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
+	"slices"
 	"syscall"
 )
 
@@ -60,23 +62,18 @@ var refusalNames = [refusals]string{RefusedOther: "other", RefusedBadHello: "bad
 
 func (r Refusal) String() string { return name(refusalNames[:], int(r)) }
 
-// routine reports whether a refusal is part of normal operation, so that operators need not see it.
-func (r Refusal) routine() bool {
+// level is low for a refusal that is part of normal operation, so that operators need not see it.
+func (r Refusal) level() slog.Level {
 	switch r {
 	case RefusedSettled, RefusedNoLink, RefusedCut, RefusedStopping, RefusedStranger, RefusedNoRoute:
-		return true
+		return slog.LevelDebug
 	default:
+		return slog.LevelWarn
 	}
-	return false
 }
 
 func refusalNamed(s string) Refusal {
-	for i, n := range refusalNames {
-		if n == s {
-			return Refusal(i)
-		}
-	}
-	return RefusedOther
+	return Refusal(max(slices.Index(refusalNames[:], s), int(RefusedOther)))
 }
 
 // Close says why a link ended.

@@ -1,12 +1,14 @@
 package mesh
 
-import "sync"
+import (
+	"maps"
+	"sync"
+)
 
 // told remembers what was logged, so that a peer that retries for ever is logged only once. When it is full it forgets everything.
 type told struct {
-	mu    sync.Mutex // guards what follows
-	what  map[string]map[string]bool
-	count int
+	mu   sync.Mutex         // guards what follows
+	what map[[2]string]bool // by peer and subject
 }
 
 const maxTold = 1024
@@ -15,24 +17,17 @@ const maxTold = 1024
 func (t *told) first(peer, what string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.what == nil || t.count >= maxTold {
-		t.what, t.count = map[string]map[string]bool{}, 0
+	if t.what == nil || len(t.what) >= maxTold {
+		t.what = map[[2]string]bool{}
 	}
-	if t.what[peer][what] {
-		return false
-	}
-	if t.what[peer] == nil {
-		t.what[peer] = map[string]bool{}
-	}
-	t.what[peer][what] = true
-	t.count++
-	return true
+	wasTold := t.what[[2]string{peer, what}]
+	t.what[[2]string{peer, what}] = true
+	return !wasTold
 }
 
 // forget allows everything about a peer to be logged again.
 func (t *told) forget(peer string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.count -= len(t.what[peer])
-	delete(t.what, peer)
+	maps.DeleteFunc(t.what, func(key [2]string, _ bool) bool { return key[0] == peer })
 }

@@ -3,7 +3,6 @@ package part
 import (
 	"errors"
 	"fmt"
-	"math"
 	"reflect"
 
 	"github.com/vmihailenco/msgpack/v5"
@@ -17,12 +16,7 @@ import (
 type Payload []byte
 
 // Clone returns a copy. Use it to keep a payload after the handler has returned.
-func (p Payload) Clone() Payload {
-	if p == nil {
-		return nil
-	}
-	return append(Payload(nil), p...)
-}
+func (p Payload) Clone() Payload { return append(Payload(nil), p...) }
 
 // Decode reads the payload into what v points to. The keys of a map are the names of a struct's fields in snake case, as package game
 // describes. A field without a key keeps its value.
@@ -78,48 +72,36 @@ type Fields struct {
 // Err is the first error: a missing key, a wrong type, or a payload that is not a map.
 func (f *Fields) Err() error { return f.err }
 
-func (f *Fields) fail(key, want string) {
-	if f.err == nil {
-		f.err = fmt.Errorf("%s: want %s", key, want)
-	}
-}
-
 // Has reports whether the key exists and is not nil.
 func (f *Fields) Has(key string) bool {
-	v, ok := f.find(key)
-	return ok && (len(v) != 1 || v[0] != 0xc0)
+	v := f.Raw(key)
+	return len(v) > 0 && v[0] != 0xc0
 }
 
-func (f *Fields) find(key string) (val []byte, found bool) {
+// Raw returns the value as it is encoded, nil when the key is missing.
+func (f *Fields) Raw(key string) (value Payload) {
 	cur := protocol.NewCursor(f.encoded)
-	n, ok := cur.Map()
-	for i := 0; ok && i < n; i++ {
-		var k, v []byte
-		var isText bool
-		if k, isText = cur.Text(); !isText && !cur.Skip() {
-			return val, found
+	for n, _ := cur.Map(); n > 0; n-- {
+		k, isText := cur.Text()
+		if !isText {
+			cur.Skip()
 		}
-		if v, ok = cur.Raw(); !ok {
-			return val, found
-		}
-		if isText && string(k) == key {
-			val, found = v, true
+		if v, ok := cur.Raw(); ok && isText && string(k) == key {
+			value = v
 		}
 	}
-	return val, found
+	return value
 }
 
 // Int reads a whole number. It also accepts a float without a fraction, up to 2⁵³, because some engines write all numbers as floats.
-func (f *Fields) Int(key string) int64 {
-	v, ok := f.find(key)
-	if ok {
-		cur := protocol.NewCursor(v)
-		if n, isInt := cur.Int(); isInt {
-			return n
-		}
+func (f *Fields) Int(key string) int64 { return read(f, key, "a whole number", (*protocol.Cursor).Int) }
+
+func read[T any](f *Fields, key, want string, next func(*protocol.Cursor) (T, bool)) T {
+	v, ok := next(new(protocol.NewCursor(f.Raw(key))))
+	if !ok && f.err == nil {
+		f.err = fmt.Errorf("%s: want %s", key, want)
 	}
-	f.fail(key, "a whole number")
-	return 0
+	return v
 }
 
 // IntOr is Int, but returns absent when the key is missing or nil.
@@ -130,34 +112,9 @@ func (f *Fields) IntOr(key string, absent int64) int64 {
 	return f.Int(key)
 }
 
-// Float reads any number.
-func (f *Fields) Float(key string) float64 {
-	v, ok := f.find(key)
-	if ok {
-		cur := protocol.NewCursor(v)
-		if n, isInt := cur.Int(); isInt {
-			return float64(n)
-		}
-		cur = protocol.NewCursor(v)
-		if n, isFloat := cur.Float(); isFloat && !math.IsNaN(n) {
-			return n
-		}
-	}
-	f.fail(key, "a number")
-	return 0
-}
-
 // Text reads a msgpack str or bin.
 func (f *Fields) Text(key string) string {
-	v, ok := f.find(key)
-	if ok {
-		cur := protocol.NewCursor(v)
-		if s, isText := cur.Text(); isText {
-			return string(s)
-		}
-	}
-	f.fail(key, "text")
-	return ""
+	return string(read(f, key, "text", (*protocol.Cursor).Text))
 }
 
 // TextOr is Text, but returns absent when the key is missing or nil.
@@ -169,43 +126,14 @@ func (f *Fields) TextOr(key, absent string) string {
 }
 
 // Bool reads true or false.
-func (f *Fields) Bool(key string) bool {
-	v, ok := f.find(key)
-	if ok {
-		cur := protocol.NewCursor(v)
-		if b, isBool := cur.Bool(); isBool {
-			return b
-		}
-	}
-	f.fail(key, "true or false")
-	return false
-}
-
-// Raw returns the value as it is encoded, nil when the key is missing.
-func (f *Fields) Raw(key string) Payload {
-	v, _ := f.find(key)
-	return v
-}
+func (f *Fields) Bool(key string) bool { return read(f, key, "true or false", (*protocol.Cursor).Bool) }
 
 // List returns the values of an array as they are encoded.
 func (f *Fields) List(key string) []Payload {
-	v, ok := f.find(key)
-	if ok {
-		cur := protocol.NewCursor(v)
-		if n, isArray := cur.Array(); isArray {
-			out := make([]Payload, 0, n)
-			for range n {
-				e, ok := cur.Raw()
-				if !ok {
-					break
-				}
-				out = append(out, e)
-			}
-			return out
-		}
-	}
-	f.fail(key, "a list")
-	return nil
+	return read(f, key, "a list", func(*protocol.Cursor) (list []Payload, ok bool) {
+		err := f.Raw(key).Decode(&list)
+		return list, err == nil && f.Has(key)
+	})
 }
 
 // Map builds a payload that is a map. The keys have the order of the calls:

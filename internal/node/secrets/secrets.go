@@ -202,18 +202,10 @@ func (m meshRoots) Reload() error {
 }
 
 // loadGossip reads the gossip keys. When the file changes, the cluster gets the new keys while it runs.
-func (s *Set) loadGossip(cfg *config.Config) error {
-	read := func() (auth.GossipKeys, error) {
-		text, err := auth.ReadText(cfg.GossipKeyFile)
-		if err != nil {
-			return nil, err
-		}
-		return auth.ParseGossipKeys(text)
-	}
-	var err error
-	s.gossip, err = read()
+func (s *Set) loadGossip(cfg *config.Config) (err error) {
+	s.gossip, err = auth.ReadGossipKeys(cfg.GossipKeyFile)
 	s.keep("gossip_keys", func() error {
-		keys, err := read()
+		keys, err := auth.ReadGossipKeys(cfg.GossipKeyFile)
 		if change := s.gossipChange.Load(); err == nil && change != nil {
 			err = (*change)(keys)
 		}

@@ -78,34 +78,24 @@ func (l *Lab) build(ctx context.Context, hosts []string) error {
 	if len(hosts) > 200 {
 		return errors.New("want at most 200 hosts")
 	}
-	ns := l.prefix + bridge
-	if err := run(ctx, "", "ip", "netns", "add", ns); err != nil {
-		return err
-	}
-	if err := run(ctx, "", "ip", "-n", ns, "link", "add", "br0", "up", "type", "bridge", "mcast_snooping", "0"); err != nil {
-		return err
-	}
+	// One run of ip for each namespace. A run for each command would cost more CPU time than a short test.
+	var spaces, ports strings.Builder
+	fmt.Fprintln(&spaces, "netns add", l.prefix+bridge)
+	fmt.Fprintln(&ports, "link add br0 up type bridge mcast_snooping 0")
 	for i, h := range append(slices.Clone(hosts), Outside) {
 		if l.addrs[h] != "" || h == bridge || h == "" || strings.ContainsAny(h, "/ -") {
 			return fmt.Errorf("host %q: want different names without dash, slash or blank", h)
 		}
-		addr, port, host := fmt.Sprintf("10.77.0.%d", i+1), "p"+strconv.Itoa(i), l.prefix+h
-		l.addrs[h] = addr
-		l.order = append(l.order, h)
-		for _, args := range [][]string{
-			{"netns", "add", host},
-			{"-n", ns, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", host},
-			{"-n", ns, "link", "set", port, "master", "br0", "up"},
-			{"-n", host, "link", "set", "lo", "up"},
-			{"-n", host, "address", "add", addr + "/24", "dev", "eth0"},
-			{"-n", host, "link", "set", "eth0", "up"},
-		} {
-			if err := run(ctx, "", "ip", args...); err != nil {
-				return err
-			}
-		}
+		l.addrs[h], l.order = fmt.Sprintf("10.77.0.%d", i+1), append(l.order, h)
+		fmt.Fprintln(&spaces, "netns add", l.prefix+h)
+		fmt.Fprintf(&ports, "link add p%d type veth peer name eth0 netns %s\nlink set p%[1]d master br0 up\n", i, l.prefix+h)
 	}
-	return nil
+	err := errors.Join(run(ctx, spaces.String(), "ip", "-batch", "-"), run(ctx, ports.String(), "ip", "-n", l.prefix+bridge, "-batch", "-"))
+	for h, addr := range l.addrs {
+		commands := "link set lo up\naddress add " + addr + "/24 dev eth0\nlink set eth0 up\n"
+		err = errors.Join(err, run(ctx, commands, "ip", "-n", l.prefix+h, "-batch", "-"))
+	}
+	return err
 }
 
 // Addr returns the address of a host, "" if the host does not exist.

@@ -2,9 +2,6 @@ package main
 
 import (
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -46,14 +43,11 @@ func (o *accessOptions) apply(l *scenario.Load, players int) error {
 		l.TLS = &tls.Config{}
 	}
 	if o.caFile != "" {
-		pem, err := os.ReadFile(o.caFile)
+		roots, err := auth.LoadRoots(o.caFile, nil)
 		if err != nil {
 			return fmt.Errorf("--ca: %w", err)
 		}
-		l.TLS.RootCAs = x509.NewCertPool()
-		if !l.TLS.RootCAs.AppendCertsFromPEM(pem) {
-			return fmt.Errorf("--ca: %s contains no certificate in PEM", o.caFile)
-		}
+		l.TLS.RootCAs = roots.Pool()
 	}
 	switch {
 	case o.keyFile != "" && o.tokenFile != "":
@@ -99,7 +93,7 @@ func (o *accessOptions) read(l *scenario.Load, players int) error {
 	}
 	names := make([]string, len(tokens))
 	for i, token := range tokens {
-		if names[i], err = subject(token); err != nil {
+		if names[i], err = auth.SubjectOf(token); err != nil {
 			return fmt.Errorf("--token-file: line %d of %s: %w", i+1, o.tokenFile, err)
 		}
 	}
@@ -110,21 +104,4 @@ func (o *accessOptions) read(l *scenario.Load, players int) error {
 		return names[number], tokens[number]
 	}
 	return nil
-}
-
-// subject returns the player's name in a token. The cluster checks the signature, so this function does not.
-func subject(token string) (string, error) {
-	parts := strings.Split(token, ".")
-	if len(parts) != 3 {
-		return "", errors.New("this is no token (JWT)")
-	}
-	body, err := base64.RawURLEncoding.DecodeString(parts[1])
-	if err != nil {
-		return "", fmt.Errorf("this is no token (JWT): %w", err)
-	}
-	var claims struct{ Sub string }
-	if err := json.Unmarshal(body, &claims); err != nil || claims.Sub == "" {
-		return "", errors.Join(errors.New("the token names no player"), err)
-	}
-	return claims.Sub, nil
 }

@@ -37,13 +37,8 @@ func (l *Histogram) add(bins ...Bin) {
 	}
 }
 
-// Bins returns the counts.
-func (l *Histogram) Bins() Bins { return l.bins(false) }
-
-// take returns the counts and begins anew.
-func (l *Histogram) take() Bins { return l.bins(true) }
-
-func (l *Histogram) bins(reset bool) (bins Bins) {
+// Take returns the counts and begins anew.
+func (l *Histogram) Take() (bins Bins) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.values.TotalCount() == 0 {
@@ -54,9 +49,7 @@ func (l *Histogram) bins(reset bool) (bins Bins) {
 			bins = append(bins, Bin{b.To, b.Count})
 		}
 	}
-	if reset {
-		l.values.Reset()
-	}
+	l.values.Reset()
 	return bins
 }
 

@@ -60,7 +60,7 @@ func (m *Meter) Start() (stop func()) {
 func (m *Meter) turn() {
 	m.mu.Lock()
 	s := m.now
-	s.Took, s.Late, s.Logins, s.Resumes = m.took.take(), m.late.take(), m.logins.take(), m.resumes.take()
+	s.Took, s.Late, s.Logins, s.Resumes = m.took.Take(), m.late.Take(), m.logins.Take(), m.resumes.Take()
 	m.now = Second{At: s.At + 1, Players: s.Players}
 	m.timeline.Add(s)
 	m.mu.Unlock()
@@ -114,7 +114,7 @@ func (m *Meter) Waits() []Bins {
 				h.Add(p.waits[i])
 			}
 		}
-		out[i] = h.take()
+		out[i] = h.Take()
 	}
 	return out
 }

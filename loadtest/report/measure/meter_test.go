@@ -29,7 +29,7 @@ func TestAStallCountsForEveryCall(t *testing.T) {
 		}
 		stop()
 		took := m.Timeline().All(Took).Latency()
-		if slow := m.Timeline().All(Took).Bins().Over(time.Second).Count(); took.Count < 900 || slow < 70 ||
+		if slow := m.Timeline().All(Took).Take().Over(time.Second).Count(); took.Count < 900 || slow < 70 ||
 			took.P99 < 1500 || took.P50 > 1 {
 			t.Errorf("%v; %d calls took longer than a second", took, slow)
 		}

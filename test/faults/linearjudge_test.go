@@ -1,4 +1,4 @@
-package check
+package faults
 
 import (
 	"fmt"
@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"gamed/loadtest/check"
 )
 
 // during returns an operation between two times in seconds.
@@ -43,13 +45,13 @@ func TestJudgeAccount(t *testing.T) {
 			[]Operation{hundred, during(2, 3, -60, InDoubt, 0), during(4, 5, -60, Refused, 0), read(6, 100)}},
 		"in doubt, more than the balance": {false, []Operation{hundred, during(2, 3, -150, InDoubt, 0), during(4, 5, 60, Accepted, 10)}},
 	} {
-		var want []Kind
+		var want []check.Kind
 		if !c.isLegal {
-			want = []Kind{NotLinearizable}
+			want = []check.Kind{check.NotLinearizable}
 		}
 		judged(t, name, JudgeAccount("ann", c.history), want)
 	}
-	judged(t, "too many doubts", JudgeAccount("ann", slices.Repeat([]Operation{lostAnswer}, MaxInDoubt+1)), []Kind{CallUnanswered})
+	judged(t, "too many doubts", JudgeAccount("ann", slices.Repeat([]Operation{lostAnswer}, MaxInDoubt+1)), []check.Kind{check.CallUnanswered})
 }
 
 // TestADoctoredHistoryIsFound takes a long history with overlapping calls and lost answers, and leaves out one acknowledged deposit.
@@ -74,8 +76,15 @@ func TestADoctoredHistoryIsFound(t *testing.T) {
 		history[i].Balance -= history[lost].Amount
 	}
 	found := JudgeAccount("ann", history)
-	judged(t, "the doctored history", found, []Kind{NotLinearizable})
+	judged(t, "the doctored history", found, []check.Kind{check.NotLinearizable})
 	if text := fmt.Sprint(found); !strings.Contains(text, history[lost].String()) {
 		t.Errorf("the report does not name the lost deposit, %v: %s", history[lost], text)
+	}
+}
+
+func judged(t *testing.T, name string, got []check.Violation, want []check.Kind) {
+	t.Helper()
+	if !slices.EqualFunc(got, want, func(v check.Violation, k check.Kind) bool { return v.Kind == k }) {
+		t.Errorf("%s: found %+v, want %v", name, got, want)
 	}
 }

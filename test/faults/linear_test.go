@@ -1,10 +1,12 @@
-package check
+package faults
 
 import (
 	"cmp"
 	"fmt"
 	"slices"
 	"time"
+
+	"gamed/loadtest/check"
 
 	"github.com/anishathalye/porcupine"
 )
@@ -41,8 +43,8 @@ const searchLimit = time.Minute
 // JudgeAccount checks that the history of an account is linearizable: each operation takes effect at one moment between its call and its
 // answer, and every answer fits that order. The account begins empty. Use amounts whose sums rarely coincide, so that a lost deposit cannot
 // pass for one that is in doubt.
-func JudgeAccount(name string, history []Operation) []Violation {
-	var found Findings
+func JudgeAccount(name string, history []Operation) []check.Violation {
+	var found check.Findings
 	var operations []porcupine.Operation
 	doubts := 0
 	for _, o := range history {
@@ -51,48 +53,48 @@ func JudgeAccount(name string, history []Operation) []Violation {
 			continue // a read without an answer says nothing
 		}
 		if o.Outcome == InDoubt {
-			one.Return = one.Call // see ledger
+			one.Return = one.Call // see accountState
 			doubts++
 		}
 		operations = append(operations, one)
 	}
 	if doubts > MaxInDoubt {
-		found.Add(CallUnanswered, "%s: %d changes are in doubt, and at most %d can be judged", name, doubts, MaxInDoubt)
+		found.Add(check.CallUnanswered, "%s: %d changes are in doubt, and at most %d can be judged", name, doubts, MaxInDoubt)
 		return found.List()
 	}
 	switch result, info := porcupine.CheckOperationsVerbose(accountModel.ToModel(), operations, searchLimit); result {
 	case porcupine.Ok:
 	case porcupine.Unknown:
-		found.Add(Stalled, "%s: the judge found no order of %d operations in %v", name, len(operations), searchLimit)
+		found.Add(check.Stalled, "%s: the judge found no order of %d operations in %v", name, len(operations), searchLimit)
 	case porcupine.Illegal:
-		found.Add(NotLinearizable, "%s: %s", name, explain(operations, info))
+		found.Add(check.NotLinearizable, "%s: %s", name, explain(operations, info))
 	}
 	return found.List()
 }
 
-// ledger is a state that an account may be in.
+// accountState is a state that an account may be in.
 //
 // Usually an operation in doubt is given an answer at the end of time. The search then tries it again before every later operation, and a
 // soak of minutes does not fit into memory. Here it ends at once and only becomes pending. A later answer may show that it took effect.
-type ledger struct {
+type accountState struct {
 	balance int64
 	pending []int64 // amounts of operations in doubt that have not taken effect, sorted
 }
 
 var accountModel = porcupine.NondeterministicModel{
-	Init: func() []any { return []any{ledger{}} },
-	Step: func(state, input, _ any) []any { return state.(ledger).step(input.(Operation)) },
+	Init: func() []any { return []any{accountState{}} },
+	Step: func(state, input, _ any) []any { return state.(accountState).step(input.(Operation)) },
 	Equal: func(a, b any) bool {
-		return a.(ledger).balance == b.(ledger).balance && slices.Equal(a.(ledger).pending, b.(ledger).pending)
+		return a.(accountState).balance == b.(accountState).balance && slices.Equal(a.(accountState).pending, b.(accountState).pending)
 	},
 }
 
 // step returns the states after an operation. There are none if the answer is impossible.
-func (l ledger) step(o Operation) (next []any) {
+func (l accountState) step(o Operation) (next []any) {
 	if o.Outcome == InDoubt {
 		pending := append(slices.Clone(l.pending), o.Amount)
 		slices.Sort(pending)
-		return []any{ledger{l.balance, pending}}
+		return []any{accountState{l.balance, pending}}
 	}
 	for subset := range 1 << len(l.pending) {
 		before := l.after(subset)
@@ -102,15 +104,15 @@ func (l ledger) step(o Operation) (next []any) {
 		case o.Outcome == Refused && !isCovered:
 			next = append(next, before)
 		case o.Outcome == Accepted && isCovered && before.balance+o.Amount == o.Balance:
-			next = append(next, ledger{o.Balance, before.pending})
+			next = append(next, accountState{o.Balance, before.pending})
 		}
 	}
 	return next
 }
 
 // after returns the state after the pending operations whose bits are set in subset.
-func (l ledger) after(subset int) ledger {
-	next := ledger{balance: l.balance}
+func (l accountState) after(subset int) accountState {
+	next := accountState{balance: l.balance}
 	for i, amount := range l.pending {
 		if subset>>i&1 == 1 {
 			next.balance += amount
