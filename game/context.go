@@ -89,7 +89,7 @@ func (c *Context) ID() string {
 // Now is the cluster's time. Use it instead of time.Now.
 func (c *Context) Now() time.Time { return c.raw.At }
 
-// Age is how long ago the client's call reached a node: seconds after a crash. Judge deadlines by Now minus Age.
+// Age is how long ago the client's call reached a node, or a repeated notice was first sent. Judge deadlines by Now minus Age.
 func (c *Context) Age() time.Duration { return c.raw.Age() }
 
 // Rand returns a generator that players cannot predict. In gametest it has a fixed seed.

@@ -17,11 +17,12 @@ func (w *World) notify(m *membership.Notice) {
 		if w.isSilent(envelope.PlayerPrefix+name) || w.loseNotice != nil && w.loseNotice(name, m.Event) {
 			continue
 		}
-		payload := slices.Clone(m.Payload)
+		own := *m
+		own.Payload = slices.Clone(m.Payload)
 		w.worker.With(envelope.PlayerPrefix+name, func(p shard.Entity) {
-			p.(*player.Entity).Notice(w.worker.Worker, m.Topic, m.Event, m.Number, payload)
+			p.(*player.Entity).Notice(w.worker.Worker, &own)
 		})
-		spoil(payload)
+		spoil(own.Payload)
 	}
 }
 

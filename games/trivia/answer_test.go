@@ -214,6 +214,30 @@ func TestAnAnswerAheadOfTheNotice(t *testing.T) {
 	}
 }
 
+// A part saves the opening of a question only with the answer. After a crash it learns of the question again, from the room's repeated
+// notice or from its brief. That neither refuses a timely answer, nor gives more points or more time.
+func TestAForgottenQuestionKeepsItsClock(t *testing.T) {
+	for _, isRepeated := range []bool{true, false} {
+		h := open(t, with(Rules{Kind: Points}), "ann", "bob", "cat", "dan")
+		h.LoseNotices(func(string, string) bool { return true }) // as a crash undoes it
+		h.start()
+		h.Advance(5 * time.Second)
+		if isRepeated {
+			h.LoseNotices(func(player, _ string) bool { return player == "dan" })
+			h.Crash(room0)
+		}
+		h.answer("ann", 1, 1)
+		h.Advance(5*time.Second + grace/2) // bob got the question later than the room sent it
+		h.answer("bob", 1, 1)
+		h.Advance(grace) // the round stays open, because the count waits for the part of dan
+		h.refused(protocol.CodeTooLate, "cat", 1, 1)
+		h.LoseNotices(nil)
+		h.Advance(2 * time.Second)
+		h.me("ann", `"points":750`)
+		h.me("bob", `"points":500`)
+	}
+}
+
 // A client repeats join when the answer was lost. That neither makes a player late, nor lets a latecomer in.
 func TestASecondJoinChangesNothing(t *testing.T) {
 	h := open(t, three, "ann", "bob", "cat")

@@ -134,7 +134,7 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 	if s.Run < p.Run || s.Run == 0 {
 		return
 	}
-	run, role := p.Run, p.Role
+	run, role, q := p.Run, p.Role, p.Q
 	if s.Run > p.Run {
 		p.settle(c, s.Payouts)
 		p.begin(s)
@@ -147,7 +147,7 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 	}
 	before := p.Phase
 	p.Seq, p.Phase = s.Seq, s.Phase
-	p.setClock(c.Now(), s)
+	p.setClock(c, s)
 	if p.Role <= watching && s.Banned.has(c.Player()) {
 		p.Role = banned
 	}
@@ -162,7 +162,9 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 	if isNews := before < paying && before != s.Phase; isNews && s.Phase >= approving {
 		p.report(c)
 	}
-	if isSame := run == p.Run && role == p.Role; isSame && !role.isIn() { // the next standing tells all this again
+	// If a crash undoes this, the next standing tells a watcher all of it again. An answer to a forgotten question asks for the brief.
+	isOpening := s.Phase == asking && s.Q > q
+	if isSame := run == p.Run && role == p.Role; isSame && (isOpening || !role.isIn()) {
 		c.SaveLater()
 	}
 }
@@ -189,12 +191,18 @@ func (p *contestant) begin(s standing) {
 	}
 }
 
-func (p *contestant) setClock(now time.Time, s standing) {
-	closes := now.Add(s.Left)
+// setClock starts the question's time when the part hears of it, which is about when the player sees it. A brief or a repeated notice does
+// not tell when that was. Then points go by the room's clock, and answers are accepted for as long as the room waits.
+func (p *contestant) setClock(c *game.PlayerContext, s standing) {
+	closes := c.Now().Add(s.Left - c.Age())
+	opened := closes.Add(-s.Span - seconds(s.Delay))
+	if s.IsBrief || c.Age() > 0 {
+		closes = closes.Add(s.Slack)
+	}
 	if s.Q > p.Q {
 		p.Q, p.Choices, p.Closes = s.Q, s.Choices, closes
 		if p.Sheet != nil {
-			p.Sheet.Opened, p.Sheet.Span = closes.Add(-s.Span-seconds(s.Delay)), s.Span
+			p.Sheet.Opened, p.Sheet.Span = opened, s.Span
 		}
 	} else if closes.Before(p.Closes) { // the host has closed the question early
 		p.Closes = closes

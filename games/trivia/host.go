@@ -92,7 +92,7 @@ func (r *room) closeEarly(c *game.RoomContext, in step) (none game.None, err err
 	if err = r.expect(in, asking, "no question is open"); err != nil || c.Now().After(r.Closes) {
 		return none, err
 	}
-	r.Closes, r.IsSpreading = c.Now(), false
+	r.Closes, r.IsSpreading, r.Spread = c.Now(), false, 0
 	r.enter(c, asking)
 	r.closeAfter(c, 0)
 	return none, nil

@@ -38,8 +38,9 @@ type room struct {
 	Asked       asked // the question asked last
 	Key         byte  // its answer key
 	Span        time.Duration
-	Closes      time.Time // for a player without delay
-	IsSpreading bool      // in a large show: not all parts have the question yet
+	Closes      time.Time     // for a player without delay
+	IsSpreading bool          // in a large show: not all parts have the question yet
+	Spread      time.Duration // how long that took; maxDelay until it is known
 	Answered    int64
 
 	Keys    []byte
@@ -93,18 +94,17 @@ func (r *room) ask(c *game.RoomContext) {
 	q, _ := questions(c).Get(strconv.Itoa(r.Q))
 	r.Asked = asked{Q: r.Q, Of: r.Of, Text: q.Text, Choices: q.Choices, Picture: q.Picture, IsPoll: q.IsPoll, At: r.stamp(c)}
 	r.Key, _ = keyOf(q.Right(), len(q.Choices)) // open has checked it
-	r.Span, r.Answered = seconds(q.Seconds), 0
+	r.Span, r.Answered, r.Spread = seconds(q.Seconds), 0, 0
 	r.Closes = c.Now().Add(r.Span)
+	if r.IsSpreading = c.Len() >= largeShow; r.IsSpreading { // busy nodes need longer than grace. Peek shows when all parts have the question
+		r.Spread = maxDelay
+	}
 	r.enter(c, asking)
 	questionPush.Broadcast(c, r.asked(c))
-	open := r.Span
-	if r.IsSpreading = c.Len() >= largeShow; r.IsSpreading { // busy nodes need longer than grace. Peek shows when all parts have the question
-		open += maxDelay
-	}
 	if r.IsSpreading || r.HasPages {
 		c.Peek(r.questionRound())
 	}
-	r.closeAfter(c, open)
+	r.closeAfter(c, r.Span+r.Spread)
 }
 
 func (r *room) closeAfter(c *game.RoomContext, d time.Duration) {
@@ -148,8 +148,9 @@ func (r *room) tallied(c *game.RoomContext, t game.Tally) {
 func (r *room) peeked(c *game.RoomContext, t game.Tally) {
 	r.Answered = total(t.Slots[:MaxChoices])
 	if r.IsSpreading { // the question's time counts from now
-		r.IsSpreading = false
-		r.closeAfter(c, min(r.Span, r.Closes.Sub(c.Now())+maxDelay))
+		left := r.Closes.Sub(c.Now())
+		r.IsSpreading, r.Spread = false, min(r.Span-left, maxDelay)
+		r.closeAfter(c, left+r.Spread)
 	}
 	if r.HasPages {
 		c.After("poll", peekEvery)
@@ -311,10 +312,16 @@ func (r *room) setExpiry(c *game.RoomContext) {
 	}
 }
 
+func (r room) brief(c *game.RoomContext) standing {
+	s := r.standing(c)
+	s.IsBrief = true
+	return s
+}
+
 func (r room) standing(c *game.RoomContext) standing {
 	return standing{
 		Run: r.Run, Seq: r.Seq, Phase: r.Phase, Q: r.Q, Of: r.Of, Choices: len(r.Asked.Choices),
-		Span: r.Span, Left: max(r.Closes.Add(seconds(r.Delay)).Sub(c.Now()), 0),
+		Span: r.Span, Left: max(r.Closes.Add(seconds(r.Delay)).Sub(c.Now()), -time.Hour), Slack: r.Spread + grace,
 		Keys: r.Keys, Gaps: r.Gaps, Banned: r.Banned, Payouts: r.Payouts, Rules: r.Rules,
 		IsLate: c.Group(c.Player()) == r.round("late"),
 	}

@@ -56,7 +56,7 @@ func Game() game.Game {
 		game.OnJoin((*room).join),
 		game.OnLeave((*room).setExpiry),
 		game.View(room.view),
-		game.Brief(standingNotice, room.standing),
+		game.Brief(standingNotice, room.brief),
 		game.OnReplay(questionPush, room.replay),
 		game.OnTimer("close", (*room).close),
 		game.OnTimer("next", (*room).next),
@@ -110,7 +110,9 @@ type standing struct {
 	Phase          phase
 	Q, Of, Choices int
 	Span           time.Duration // the whole time of question Q
-	Left           time.Duration // until it closes for a player with the largest delay
+	Left           time.Duration // until it closes for a player with the largest delay; negative when it has closed
+	Slack          time.Duration // how much longer the room waits, at most, for players who got the question late
+	IsBrief        bool          `msgpack:",omitempty"`
 	Keys           []byte        // of the questions that have a result, see keyOf
 	Gaps           []gap         `msgpack:",omitempty"`
 	Banned         banList       `msgpack:",omitempty"`

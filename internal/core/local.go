@@ -188,7 +188,7 @@ func (l local) refuseCaller(from envelope.NodeID, e *envelope.Envelope, why erro
 // notify delivers a room's notice to the members on this node that have not received it yet.
 func (l local) notify(m *membership.Notice) {
 	l.Workers.Each(func(w *shard.Worker) {
-		w.Local.(*worker).player.Notify(w, m.Topic, m.Event, m.Number, m.Payload)
+		w.Local.(*worker).player.Notify(w, m)
 	}, nil)
 }
 

@@ -105,6 +105,8 @@ func (p *probe) Call(c *part.Context, m *part.Message) {
 		c.Changed()
 	case "pass":
 		c.Forward()
+	case "catch up":
+		c.CatchUp()
 	case "ask":
 		for range f.IntOr("times", 1) {
 			c.Call(part.Address{Topic: "rooms:far"}, "question", nil, "tag")

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/entity/membership"
 	"gamed/internal/shard"
 )
 
@@ -15,23 +15,21 @@ const (
 
 // pendingNotice is a room's notice that some members on this worker have not heard yet.
 type pendingNotice struct {
-	topic, event string
-	seq          uint64
-	payload      part.Payload
-	members      map[*Entity]struct{}
+	*membership.Notice
+	members map[*Entity]struct{}
 }
 
 // Notify gives a room's notice to this worker's members of the topic, a slice at a time. In one piece, a notice to 80,000 members would
-// keep all other players of the worker waiting for most of a second. Notify runs on the worker and keeps payload.
-func (l *Local) Notify(w *shard.Worker, topic, event string, seq uint64, payload part.Payload) {
-	if len(l.topics[topic]) == 0 {
+// keep all other players of the worker waiting for most of a second. Notify runs on the worker and keeps m.
+func (l *Local) Notify(w *shard.Worker, m *membership.Notice) {
+	if len(l.topics[m.Topic]) == 0 {
 		return
 	}
 	for len(l.notices) >= maxNotices {
 		l.notifySlice(w)
 	}
-	l.notices = append(l.notices, &pendingNotice{topic, event, seq, payload, maps.Clone(l.topics[topic])})
-	if len(l.topics[topic]) <= noticeSlice { // a small room does not wait behind a large one
+	l.notices = append(l.notices, &pendingNotice{m, maps.Clone(l.topics[m.Topic])})
+	if len(l.topics[m.Topic]) <= noticeSlice { // a small room does not wait behind a large one
 		for p := range l.notices[len(l.notices)-1].members {
 			l.hear(w, p)
 		}
@@ -74,7 +72,7 @@ func (l *Local) hear(w *shard.Worker, p *Entity) {
 		}
 		delete(n.members, p)
 		w.With(p.Key, func(e shard.Entity) { // by key: the entity may have left, or was replaced after a panic
-			e.(*Entity).Notice(w, n.topic, n.event, n.seq, n.payload)
+			e.(*Entity).Notice(w, n.Notice)
 		})
 	}
 }

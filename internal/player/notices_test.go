@@ -5,10 +5,32 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"gamed/internal/entity/membership"
+	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
+	"gamed/protocol"
 )
+
+func news(number uint64) *membership.Notice {
+	return &membership.Notice{Topic: "probe:a", Event: "news", Number: number}
+}
+
+// After a take-over many parts ask for the brief at once, and the room may be busy. The client's retry comes within the second.
+func TestARefusedBriefIsAskedForAgain(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(1, "")
+		for range 2 {
+			r.send(1, frames(protocol.AppendCall(nil, 1, "probe:a", "catch up", part.EmptyMap)))
+			asked := r.routed()
+			if len(asked) != 1 || asked[0].Event != part.BriefEvent {
+				t.Fatalf("the room got %+v", asked)
+			}
+			r.post(asked[0].Reply(part.Failed(protocol.CodeBusy, 0, "the mailbox is full")))
+		}
+	})
+}
 
 // A notice to a large room lets other work pass, but no message to a member overtakes it.
 func TestANoticeToALargeRoomComesInSlices(t *testing.T) {
@@ -31,8 +53,8 @@ func TestANoticeToALargeRoomComesInSlices(t *testing.T) {
 			}
 		}
 		r.entity(func(w *shard.Worker, p *Entity) {
-			r.local.Notify(w, "probe:a", "news", 4, nil)
-			r.local.Notify(w, "probe:a", "news", 5, nil)
+			r.local.Notify(w, news(4))
+			r.local.Notify(w, news(5))
 			p.Handle(w, &envelope.Envelope{Kind: envelope.Gone, Conn: 99})
 			want(5, others)
 			w.Later(func(*shard.Worker) { want(4, others-noticeSlice) })

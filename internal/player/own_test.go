@@ -221,7 +221,7 @@ func TestWhoHasNotHeardANoticeIsKnown(t *testing.T) {
 		if len(deaf(3)) != 0 || len(deaf(4)) != 1 || len(deaf(0)) != 1 {
 			t.Fatal("she is to be told the fourth, and what has no number")
 		}
-		r.entity(func(w *shard.Worker, p *Entity) { p.Notice(w, "probe:a", "news", 4, nil) })
+		r.entity(func(w *shard.Worker, p *Entity) { p.Notice(w, news(4)) })
 		if !heard(4) || heard(5) || len(deaf(4)) != 0 {
 			t.Fatal("she has heard the fourth")
 		}

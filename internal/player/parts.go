@@ -4,8 +4,10 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"errors"
+	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -169,15 +171,19 @@ func (p *Entity) found() part.Answer {
 	return part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.NewMap().Bool("socket", p.session.conn != 0).Payload()}
 }
 
-// Notice tells the player part what a room told its members. A part hears each notice once: seq is the room's number of it, 0 when it has
-// none.
-func (p *Entity) Notice(w *shard.Worker, topic, event string, seq uint64, payload part.Payload) {
-	pt := p.find(topic)
-	if pt == nil || !p.session.in(topic) || seq != 0 && seq <= pt.Noticed {
+// Notice tells the player part what a room told its members. A part hears each notice once, unless its number is 0.
+func (p *Entity) Notice(w *shard.Worker, m *membership.Notice) {
+	pt, seq := p.find(m.Topic), m.Number
+	if pt == nil || !p.session.in(m.Topic) || seq != 0 && seq <= pt.Noticed {
 		return
 	}
 	p.start()
-	done := entity.Invoke(&p.Runtime, w, pt, func(h part.Noticed, c *part.Context) { h.Notice(c, event, payload) })
+	done := entity.Invoke(&p.Runtime, w, pt, func(h part.Noticed, c *part.Context) {
+		if m.FirstSent != 0 {
+			c.Frame.Age = max(c.At.Sub(time.UnixMilli(m.FirstSent)), time.Nanosecond)
+		}
+		h.Notice(c, m.Event, m.Payload)
+	})
 	if seq != 0 {
 		pt.Noticed = seq
 		// otherwise the notice changed nothing, or its handler failed, and the part may hear it again on another node

@@ -103,6 +103,9 @@ func (p *Entity) roomAnswered(w *shard.Worker, o openCall, a part.Answer, hasCha
 			p.do(w, &p.local.in)
 			return
 		}
+		if a.Code.Class() == protocol.ClassRetry { // the client retries soon, and the part must not judge that call by what it knew before
+			pt.CaughtUp = 0
+		}
 	case o.room.event == joinEvent && a.Code == protocol.CodeOK:
 		a = p.completeJoin(w, pt, a)
 	}

@@ -564,7 +564,7 @@ func TestNoticesComeOnce(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		notice := func(seq uint64) {
-			r.entity(func(w *shard.Worker, p *Entity) { p.Notice(w, "probe:a", "news", seq, nil) })
+			r.entity(func(w *shard.Worker, p *Entity) { p.Notice(w, news(seq)) })
 		}
 		notice(1)
 		r.send(1, frames{}.call(1, "probe:a", "get", nil))
@@ -580,7 +580,7 @@ func TestNoticesComeOnce(t *testing.T) {
 			t.Fatalf("heard %d notices, want 5 and 6", len(h.pushes))
 		}
 		next := r.successor(r.copy())
-		next.entity(func(w *shard.Worker, p *Entity) { p.Notice(w, "probe:a", "news", 6, nil) })
+		next.entity(func(w *shard.Worker, p *Entity) { p.Notice(w, news(6)) })
 		if h := next.conn(1); len(h.pushes) != 0 {
 			t.Fatal("heard again on another node")
 		}

@@ -40,9 +40,10 @@ func (h *Home) notify(now time.Time, event string, payload part.Payload) {
 	n.last++
 	h.dirty |= dirtyNotices
 	item := notice{membership.Notice{Topic: h.topic, Number: n.last, Event: event, Payload: entity.Plain(payload).Clone()}, now}
+	h.tell(&item)
+	item.FirstSent = h.deps.Clock.Of(now).UnixMilli()
 	n.add(item, func(old notice) { h.local.Change.Delete(noticeName(old.Number)) })
 	item.record(&h.local.Change)
-	h.tell(&item)
 }
 
 func (n *notices) add(item notice, drop func(notice)) {

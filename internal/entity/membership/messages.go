@@ -91,6 +91,8 @@ type Notice struct {
 	Number  uint64 `msgpack:"number"`
 	Event   string `msgpack:"event"`
 	Payload []byte `msgpack:"payload"`
+	// in a notice that is sent again: when it was sent first, in milliseconds of the cluster's clock
+	FirstSent int64 `msgpack:"first_sent,omitempty"`
 }
 
 // Kind implements envelope.Message.

@@ -104,7 +104,7 @@ func (c *Context) Now() time.Time { return c.At }
 
 // Age is how long ago a node first received the client's call. Usually that is a few milliseconds. It is longer when the player's owner
 // was paused or died, and the call was sent again. A game that judges by time, such as a quiz with a deadline, takes Now minus Age as the
-// time of the call.
+// time of the call. For a notice it is 0, unless the room has sent it again: then it counts from the first time.
 func (c *Context) Age() time.Duration { return c.Frame.Age }
 
 // Reply answers the message. v is a [Payload], a [*Map], or anything msgpack can encode (by reflection: not for hot paths).
