@@ -32,6 +32,7 @@ type Deps struct {
 	entity.Deps
 	Metrics    *Metrics
 	SessionTTL time.Duration // 0: a room does not look for members whose sessions were lost
+	RushWait   time.Duration // the longest time that a join waits for others, see rush; 0: none waits
 	Watchlist  *Watchlist
 }
 
@@ -59,6 +60,7 @@ type Home struct {
 	recorded []byte // while commitAt is set: the snapshot that the copies have; nil: it is not known
 
 	members     roster
+	rush        rush
 	stream      stream.Stream
 	views       views
 	nodes       map[envelope.NodeID]int // the number of members' sockets on each gateway
@@ -99,6 +101,10 @@ func New(d *Deps, l *Local, key string) *Home {
 
 // Handle implements shard.Entity.
 func (h *Home) Handle(w *shard.Worker, e *envelope.Envelope) {
+	if h.joinsLater(w, e) {
+		return
+	}
+	h.executeJoins(w)
 	h.start()
 	switch e.Kind {
 	case envelope.Call, envelope.Cast:
@@ -166,6 +172,7 @@ func (h *Home) finish(w *shard.Worker) {
 
 // Wake implements shard.Entity: it does everything whose time has come.
 func (h *Home) Wake(w *shard.Worker) {
+	h.executeJoins(w)
 	h.start()
 	h.RunDue(w)
 	if !h.commitAt.IsZero() && !h.commitAt.After(w.Now()) {

@@ -1,0 +1,65 @@
+package room
+
+import (
+	"bytes"
+	"time"
+
+	"gamed/internal/entity/part"
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+)
+
+// rush collects the joins of a crowd, so that they are one change for the copies and their answers share writes. A join that waits here
+// is as safe as one in the mailbox: the player's entity keeps it until it is answered.
+type rush struct {
+	joins []envelope.Envelope // paused, see shard.Pause
+	since time.Time           // when the first of them came
+	calm  time.Time           // until then no join waits
+}
+
+const (
+	rushMembers = 128 // a smaller room lets no join wait
+	rushJoins   = 32  // so many are executed together
+	// If fewer came in Deps.RushWait, there is no rush, or the next players wait for these answers. Then no join waits for so long.
+	calmFor = time.Second
+)
+
+// joinsLater takes a client's join that is to wait for others.
+func (h *Home) joinsLater(w *shard.Worker, e *envelope.Envelope) bool {
+	isJoin := e.Kind == envelope.Call && e.Event == part.JoinEvent && e.Flags.Has(envelope.FlagClient)
+	isCrowd := h.deps.RushWait > 0 && h.members.Len() >= rushMembers
+	r := &h.rush
+	if !isJoin || !isCrowd || w.Now().Before(r.calm) {
+		return false
+	}
+	join := *e
+	join.Key, join.Payload = h.Key, bytes.Clone(e.Payload)
+	shard.Pause(&join)
+	switch r.joins = append(r.joins, join); len(r.joins) {
+	case 1:
+		r.since = w.Now()
+		w.WakeAt(r.since.Add(h.deps.RushWait))
+	case rushJoins:
+		h.executeJoins(w)
+	}
+	return true
+}
+
+// executeJoins executes the joins that wait. It runs before anything else, so that no later call of a player overtakes its join.
+func (h *Home) executeJoins(w *shard.Worker) {
+	joins := h.rush.joins
+	if len(joins) == 0 {
+		return
+	}
+	if h.rush.joins = nil; w.Now().Sub(h.rush.since) >= h.deps.RushWait {
+		h.rush.calm = w.Now().Add(calmFor)
+	}
+	h.start()
+	for i := range joins {
+		if shard.Resume(&joins[i]) { // otherwise the player's entity has given it up
+			h.called(w, &joins[i])
+			h.CloseIfAsked(w)
+		}
+	}
+	h.finish(w)
+}
