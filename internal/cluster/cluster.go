@@ -144,7 +144,8 @@ func (c *Cluster) build() error {
 	c.mesh, err = mesh.New(mesh.Options{Self: c.self, Cluster: o.Cluster, ConfigHash: c.meta.Config, WireMin: WireMin, WireMax: WireMax,
 		Listen: c.listen, Dial: o.network.dial, TLS: o.TLS, Heartbeat: heartbeat, Log: o.Log, Registerer: o.Registerer,
 		Receive: c.receive, OnLink: c.inbox.link, OnHello: c.hello, Hello: func() []byte { return c.time.append(*c.report.Load()) },
-		OnAnswer: c.answer, Reaches: reaches, Expected: func(id mesh.NodeID) bool { return o.TLS == nil || (*c.expected.Load())[id] },
+		OnAnswer: c.answer, Reaches: reaches, Strand: strand,
+		Expected: func(id mesh.NodeID) bool { return o.TLS == nil || (*c.expected.Load())[id] },
 		OnRefused: func(peer mesh.NodeID, byPeer bool, why mesh.Refusal) {
 			c.inbox.put(func(in *letters) { keep(in, &in.refusals, refusal{peer, byPeer, why.String()}, true) })
 		},
@@ -255,6 +256,20 @@ func (c *Cluster) receive(from mesh.NodeID, _ mesh.Lane, e *envelope.Envelope) {
 		return
 	}
 	c.inbox.message(m)
+}
+
+// strand names the partition or socket that a message is for. Two of these may as well be on different nodes, so nothing can depend on the
+// order between them. A message for a whole node, such as a room's notice or push, stays in order with all others.
+func strand(e *envelope.Envelope) (strand uint64, ok bool) {
+	switch {
+	case e.Kind == envelope.Out:
+		return e.Conn, true
+	case e.Kind == envelope.Replicate, e.Kind == envelope.Confirm:
+		return uint64(e.Part), true
+	case e.Kind.ToEntity():
+		return uint64(shard.PartitionOf(e.Key)), true
+	}
+	return 0, false
 }
 
 // malformed counts and logs data of another node that could not be decoded. The data was ignored.

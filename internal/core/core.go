@@ -179,7 +179,7 @@ func (c *Core) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { c.announce(ctx) })
-	tick := time.NewTicker(tickEvery)
+	tick := time.NewTimer(tickEvery)
 	defer tick.Stop()
 	var more <-chan time.Time
 	for {
@@ -187,6 +187,7 @@ func (c *Core) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
+			tick.Reset(wait.OnBeat(tickEvery))
 			c.tick(time.Now())
 			continue
 		case <-c.feed:

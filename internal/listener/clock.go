@@ -4,6 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"gamed/internal/wait"
 )
 
 // The length of a tick and the number of slots in the wheel.
@@ -82,7 +84,7 @@ func (k *clock) advance(now time.Duration, due []*Conn) []*Conn {
 // run ticks until stop is closed. For each connection whose time has come it calls look, which returns the next time to look, or 0 for
 // never.
 func (k *clock) run(stop <-chan struct{}, look func(*Conn, int64) int64) {
-	t := time.NewTicker(tick)
+	t := time.NewTimer(tick)
 	defer t.Stop()
 	var due []*Conn
 	for {
@@ -90,6 +92,7 @@ func (k *clock) run(stop <-chan struct{}, look func(*Conn, int64) int64) {
 		case <-stop:
 			return
 		case <-t.C:
+			t.Reset(wait.OnBeat(tick))
 		}
 		due = k.advance(time.Since(k.start), due[:0])
 		now := k.now()

@@ -127,16 +127,18 @@ func (l *loop) run() {
 
 // work does rounds until there is nothing to do. It returns true when the loop has ended for good.
 func (l *loop) work() bool {
-	for {
+	for isFirst := true; ; isFirst = false {
 		over, idle := l.gather()
 		if idle {
 			return over
+		}
+		if !isFirst { // the workers have just got messages, and run first. Not after the last round: yielding wakes another thread
+			runtime.Gosched()
 		}
 		for _, r := range l.round {
 			l.turn(r.conn, r.events)
 		}
 		clear(l.round)
-		runtime.Gosched() // let the workers run first: they have just got messages
 	}
 }
 

@@ -4,17 +4,21 @@ package listener
 
 import (
 	"fmt"
+	"math/bits"
 	"net"
 	"net/netip"
 	"os"
 	"sync/atomic"
 	"syscall"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
 
 // rawPort accepts plain file descriptors, so that Go's poller does not need an entry for each connection.
+//
+// The system calls in this file never block, and bypass Go's scheduler. An ordinary one wakes the runtime's monitor thread on a quiet node.
 type rawPort struct {
 	file *os.File
 	raw  syscall.RawConn
@@ -47,15 +51,17 @@ func (p *rawPort) Close() error {
 // accept accepts the next connection without blocking a thread: Go's poller waits for it.
 func (p *rawPort) accept() (arrival, error) {
 	var (
-		fd   int
-		from syscall.Sockaddr
-		err  error
+		fd    uintptr
+		from  syscall.RawSockaddrInet6 // large enough for IPv4 too
+		errno syscall.Errno
 	)
 	waited := p.raw.Read(func(ln uintptr) bool {
 		for {
-			fd, from, err = syscall.Accept4(int(ln), syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC)
-			if err != syscall.EINTR && err != syscall.ECONNABORTED { // these two errors concern one client and not the port
-				return err != syscall.EAGAIN
+			size := uint32(unsafe.Sizeof(from))
+			fd, _, errno = syscall.RawSyscall6(syscall.SYS_ACCEPT4, ln, uintptr(unsafe.Pointer(&from)), uintptr(unsafe.Pointer(&size)),
+				syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0, 0)
+			if errno != syscall.EINTR && errno != syscall.ECONNABORTED { // these two errors concern one client and not the port
+				return errno != syscall.EAGAIN
 			}
 		}
 	})
@@ -64,39 +70,45 @@ func (p *rawPort) accept() (arrival, error) {
 		return arrival{}, net.ErrClosed
 	case waited != nil:
 		return arrival{}, waited
-	case err != nil:
-		return arrival{}, os.NewSyscallError("accept4", err)
+	case errno != 0:
+		return arrival{}, os.NewSyscallError("accept4", errno)
 	}
-	return arrival{fd: fd, remote: addrPort(from)}, nil
+	return arrival{fd: int(fd), remote: addrPort(&from)}, nil
 }
 
-func addrPort(sa syscall.Sockaddr) netip.AddrPort {
-	switch sa := sa.(type) {
-	case *syscall.SockaddrInet4:
-		return netip.AddrPortFrom(netip.AddrFrom4(sa.Addr), uint16(sa.Port))
-	case *syscall.SockaddrInet6:
-		return netip.AddrPortFrom(netip.AddrFrom16(sa.Addr).Unmap(), uint16(sa.Port))
+func addrPort(sa *syscall.RawSockaddrInet6) netip.AddrPort {
+	addr := netip.AddrFrom16(sa.Addr).Unmap()
+	if sa.Family == syscall.AF_INET {
+		addr = netip.AddrFrom4((*syscall.RawSockaddrInet4)(unsafe.Pointer(sa)).Addr)
 	}
-	return netip.AddrPort{}
+	return netip.AddrPortFrom(addr, bits.ReverseBytes16(sa.Port)) // amd64 and arm64 are little-endian
+}
+
+func setOption(fd, level, name, value int) {
+	v := int32(value)
+	_, _, _ = syscall.RawSyscall6(syscall.SYS_SETSOCKOPT, uintptr(fd), uintptr(level), uintptr(name), uintptr(unsafe.Pointer(&v)), 4, 0)
 }
 
 // setOptions sets the socket options that the standard library sets for its connections. Errors are ignored: they only cost speed.
 func setOptions(fd, sendBuffer int) {
-	_ = syscall.SetsockoptInt(fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1)
+	setOption(fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1)
 	if sendBuffer > 0 {
-		_ = syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_SNDBUF, sendBuffer)
+		setOption(fd, syscall.SOL_SOCKET, syscall.SO_SNDBUF, sendBuffer)
 	}
 }
 
 // limitUnsent shortens the kernel's queue, and not its buffer: bytes that wait for their ACK do not count, so a fast link stays fast.
 func limitUnsent(fd int) {
-	_ = syscall.SetsockoptInt(fd, syscall.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, chunk)
+	setOption(fd, syscall.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, chunk)
 }
 
 // inspect asks the kernel about a connection.
 func inspect(fd int) kernelView {
-	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
-	if err != nil {
+	var info unix.TCPInfo
+	size := uint32(unsafe.Sizeof(info))
+	_, _, errno := syscall.RawSyscall6(syscall.SYS_GETSOCKOPT, uintptr(fd), unix.IPPROTO_TCP, unix.TCP_INFO, uintptr(unsafe.Pointer(&info)),
+		uintptr(unsafe.Pointer(&size)), 0)
+	if errno != 0 {
 		return kernelView{}
 	}
 	return kernelView{hasEnded: info.State != unix.BPF_TCP_ESTABLISHED, isGone: info.State == unix.BPF_TCP_CLOSE,

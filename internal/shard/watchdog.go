@@ -16,6 +16,7 @@ import (
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
+	"gamed/internal/wait"
 )
 
 // Delay reports a message that occupies its worker for long.
@@ -99,7 +100,7 @@ func (d *watchdog) watch(ws *Workers) {
 		maps.DeleteFunc(d.seen, func(_ *Worker, s *sight) bool { return s.round != d.round }) // the worker has ended
 		d.mu.Unlock()
 		every = watchEvery * time.Duration(1+len(all)/lookAt)
-		timer.Reset(every)
+		timer.Reset(wait.OnBeat(every))
 	}
 }
 

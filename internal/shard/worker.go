@@ -90,16 +90,40 @@ func (w *Worker) sweepPause() time.Duration {
 func (w *Worker) run() {
 	alarm := time.NewTimer(sweepEvery)
 	defer alarm.Stop()
+	var bell *actor.Bell
+	if w.all.opt.Dozes && w.ownKey == "" {
+		bell = actor.NewBell()
+	}
+	if bell != nil {
+		defer bell.Close()
+	}
+	var ringsAt, rested time.Time
 	for ok := true; ok; {
 		w.now = time.Now()
 		if w.round() {
 			return
 		}
-		alarm.Reset(w.due())
+		// Setting a timer may wake another thread. An alarm that rings too early costs only an empty round.
+		if due := w.due(); !ringsAt.After(w.now) || w.now.Add(due).Before(ringsAt) {
+			ringsAt = w.now.Add(due)
+			if alarm.Reset(due); bell != nil {
+				_ = bell.SetReadDeadline(ringsAt) // without the poller Doze does not wait either
+			}
+		}
 		w.claims.rest()
+		slept := w.now.Sub(rested)
+		if rested = time.Now(); bell != nil && isQuiet(slept, rested.Sub(w.now)) {
+			w.box.Doze(bell)
+		}
 		w.batch, ok = w.box.Take(w.batch, alarm.C)
 		w.done = 0
 	}
+}
+
+// isQuiet reports whether a worker should wait at its bell. A busy worker should not: the poller is asked only when a thread has nothing
+// to do. Neither should one with slow handlers, because no other thread reads the sockets meanwhile.
+func isQuiet(slept, worked time.Duration) bool {
+	return slept > 2*worked && worked < 300*time.Microsecond
 }
 
 // round handles everything that is due now. It returns true when the worker served a single entity and has ended with it.

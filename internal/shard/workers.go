@@ -53,7 +53,8 @@ type Entity interface {
 // Options of Workers.
 type Options struct {
 	Dispatch Dispatch
-	Workers  int // for Sharded
+	Workers  int  // for Sharded
+	Dozes    bool // a quiet worker waits at an actor.Bell, which needs a file descriptor and real time
 	// New creates the entity of a key when its first message arrives. It may keep key.
 	New func(w *Worker, key string) Entity
 	// Local creates the value that the entities of one worker share (Worker.Local).

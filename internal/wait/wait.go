@@ -17,17 +17,28 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
+// Beat is the grid for regular work. Timers that ring together wake an idle process only once.
+const Beat = 25 * time.Millisecond
+
+// OnBeat shortens a time by less than Beat, so that it ends on the grid. It leaves times alone that are no multiple of Beat.
+func OnBeat(d time.Duration) time.Duration {
+	if d%Beat != 0 {
+		return d
+	}
+	return d - time.Duration(time.Now().UnixNano())%Beat
+}
+
 // Ticks yields the time every d, until ctx ends. A loop that is slow misses ticks.
 func Ticks(ctx context.Context, d time.Duration) iter.Seq[time.Time] {
 	return func(yield func(time.Time) bool) {
-		tick := time.NewTicker(d)
+		tick := time.NewTimer(OnBeat(d))
 		defer tick.Stop()
 		for {
 			select {
 			case <-ctx.Done():
 				return
 			case now := <-tick.C:
-				if !yield(now) {
+				if tick.Reset(OnBeat(d)); !yield(now) {
 					return
 				}
 			}

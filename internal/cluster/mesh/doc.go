@@ -13,7 +13,7 @@
 // # Promises
 //
 //   - Order: what one goroutine sends to one peer on one lane arrives in that order while the link lives. The two lanes can overtake each
-//     other.
+//     other, and so can envelopes of different strands ([Options.Strand]).
 //   - At most once: envelopes that were queued when a link died are lost and counted. Without a link [Mesh.Send] returns [ErrNoLink].
 //   - No late messages: after OnLink has reported the end of a link, nothing of that link is delivered. So old messages never follow the
 //     first one of the next link.
@@ -43,8 +43,8 @@
 //
 // Run starts and ends all goroutines: the accept loop, one dial loop for each wanted peer and, for each link, one goroutine for its
 // heartbeats and its life. Each lane also has a reader and a writer. Callbacks run on these goroutines and must not block. Receive
-// and OnHello (control lane) run on the reader of their lane, OnLink runs on the link's goroutine. While a reader is inside a
-// callback, the silence of its peer does not count.
+// and OnHello (control lane) run on the reader of their lane, OnLink runs on the link's goroutine. A reader shares a large read with
+// short-lived goroutines, and waits for them. While a reader is inside a callback, the silence of its peer does not count.
 //
 // # Debugging
 //

@@ -4,6 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"gamed/internal/wait"
 )
 
 // missed is the number of heartbeats that may stay without an answer.
@@ -82,7 +84,7 @@ func (a *lane) dying(now, limit time.Duration) bool {
 func (l *link) beat() {
 	period := l.mesh.opt.Heartbeat
 	limit := missed*period + period/2
-	tick := time.NewTicker(period / 2)
+	tick := time.NewTimer(period / 2)
 	defer tick.Stop()
 	last := l.mesh.now()
 	for n := 0; ; n++ {
@@ -111,6 +113,7 @@ func (l *link) beat() {
 		case <-l.gone:
 			return
 		case <-tick.C:
+			tick.Reset(wait.OnBeat(period / 2))
 		}
 	}
 }

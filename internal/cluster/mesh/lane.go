@@ -1,8 +1,11 @@
 package mesh
 
 import (
+	"crypto/tls"
+	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"gamed/internal/envelope"
@@ -13,12 +16,12 @@ import (
 // Senders append frames to buf under the lock. The lane's writer takes the whole buffer and writes it at once, while senders fill the other
 // buffer. So frames leave in the order in which they were appended, and under load many frames share one write.
 //
-// The alternative was measured: a sender that writes by itself when nobody else does. It was never cheaper, and in batches it cost five to
-// fifteen times as much.
+// On a quiet node the sender writes by itself, because waking the writer costs more than the write. See load.
 type lane struct {
 	link  *link
 	which Lane
 	conn  net.Conn
+	hasty hastyConn // conn, or the connection below its TLS; nil: only the writer may write
 	pulse
 	metrics   *laneMetrics
 	maxBytes  int
@@ -26,7 +29,8 @@ type lane struct {
 
 	mu      sync.Mutex // guards what follows
 	more    sync.Cond  // the writer waits for it while there is nothing to write
-	idle    bool       // the writer is waiting
+	idle    bool       // the writer is waiting, and no sender writes in its place
+	hasRest bool       // the kernel has not taken all that a sender wrote
 	shutUp  bool       // the link has ended
 	buf     []byte     // frames that wait
 	frames  int        // number of envelopes in buf
@@ -37,6 +41,31 @@ type lane struct {
 	beating bool       // out contains pings and pongs
 	lull    int        // number of batches in a row that did not need a large buffer
 }
+
+// hastyConn is a connection that can be written without waiting.
+type hastyConn interface {
+	// writeAtOnce writes through this connection, or through TLS on top of it. Its next Write sends what the kernel did not take.
+	writeAtOnce(through net.Conn, b []byte) (isWhole bool, err error)
+	io.Writer
+}
+
+// load tells whether a node is quiet. A busy one leaves all writing to the lanes' writers: a write for each frame would cost it five to
+// fifteen times as much. Each frame counts as frameTime of work, and the load is the time when that work ends.
+type load struct{ until atomic.Int64 }
+
+const (
+	frameTime  = 100 * time.Microsecond // so a node is quiet below 10,000 frames a second
+	quietBurst = 4 * frameTime
+	maxLoad    = 5 * time.Millisecond // so soon after a burst the node is quiet again
+)
+
+// add counts frames. Two calls at the same moment may count as one, which does no harm.
+func (l *load) add(now time.Duration, frames int) {
+	until := max(time.Duration(l.until.Load()), now) + time.Duration(frames)*frameTime
+	l.until.Store(int64(min(until, now+maxLoad)))
+}
+
+func (l *load) isQuiet(now time.Duration) bool { return time.Duration(l.until.Load()) < now+quietBurst }
 
 const (
 	keepBuffer = 256 << 10 // a buffer that has grown beyond this many bytes is freed after maxLull small batches
@@ -51,6 +80,10 @@ func newLane(l *link, which Lane, c net.Conn) *lane {
 		a.maxBytes, a.maxFrames = o.ControlBytes, o.ControlCount
 	}
 	a.more.L = &a.mu
+	if secure, ok := c.(*tls.Conn); ok {
+		c = secure.NetConn()
+	}
+	a.hasty, _ = c.(hastyConn)
 	return a
 }
 
@@ -80,14 +113,33 @@ func (a *lane) send(e *envelope.Envelope) error {
 	return nil
 }
 
-// wake releases lane.mu, and wakes the writer if that is idle.
+// wake releases lane.mu, and makes sure that the waiting frames are written.
 func (a *lane) wake() {
-	wasIdle := a.idle
+	wasIdle, m := a.idle, a.link.mesh
 	a.idle = false
+	if wasIdle && a.hasty != nil && m.load.isQuiet(m.now()) {
+		a.sendInPlace()
+	}
+	needsWriter := wasIdle && !a.idle
 	a.mu.Unlock()
-	if wasIdle {
+	if needsWriter {
 		a.more.Signal()
 	}
+}
+
+// sendInPlace does one write in place of the writer, and leaves the lane idle if nothing remains. It releases lane.mu meanwhile.
+func (a *lane) sendInPlace() {
+	out := a.take()
+	if out == nil {
+		return
+	}
+	a.mu.Unlock()
+	isWhole, err := a.hasty.writeAtOnce(a.conn, out)
+	a.wrote(err)
+	a.mu.Lock()
+	a.done()
+	a.hasRest = !isWhole
+	a.idle = isWhole && len(a.buf)+len(a.beats) == 0
 }
 
 // drop counts an envelope that is not sent. It releases lane.mu.
@@ -100,38 +152,54 @@ func (a *lane) drop(why Drop, err error) error {
 // write is the lane's writing goroutine. It ends the link when the connection fails. It returns after shut.
 func (a *lane) write() {
 	for {
-		out := a.next()
-		if out == nil {
+		to, out := a.next()
+		if to == nil {
 			return
 		}
-		_, err := a.conn.Write(out)
-		a.metrics.writes.Inc()
-		if err != nil {
-			a.link.close(closeOf(err), err)
+		_, err := to.Write(out)
+		if a.wrote(err); err != nil {
 			return
 		}
 	}
 }
 
-// next returns the buffer that was written and waits for the next one. It returns nil when the link has ended.
-func (a *lane) next() []byte {
+func (a *lane) wrote(err error) {
+	a.metrics.writes.Inc()
+	if err != nil {
+		a.link.close(closeOf(err), err)
+	}
+}
+
+// next returns the buffer that was written and waits for the next write. It returns nil when the link has ended.
+func (a *lane) next() (to io.Writer, out []byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.done()
 	for !a.shutUp {
-		switch {
-		case len(a.beats) > 0:
-			a.out, a.count, a.beating, a.beats = a.beats, 0, true, nil
-			return a.out
-		case len(a.buf) > 0:
-			a.out, a.count, a.beating = a.buf, a.frames, false
-			a.buf, a.frames, a.spare = a.spare, 0, nil
-			return a.out
+		if a.hasRest {
+			a.hasRest = false
+			return a.hasty, nil
+		}
+		if out = a.take(); out != nil {
+			return a.conn, out
 		}
 		a.idle = true
 		a.more.Wait()
 	}
-	return nil
+	return nil, nil
+}
+
+// take returns the next buffer to write, or nil. lane.mu must be held.
+func (a *lane) take() []byte {
+	switch {
+	case len(a.beats) > 0:
+		a.out, a.count, a.beating, a.beats = a.beats, 0, true, nil
+	case len(a.buf) > 0:
+		a.out, a.count, a.beating = a.buf, a.frames, false
+		a.buf, a.frames, a.spare = a.spare, 0, nil
+		a.link.mesh.load.add(a.link.mesh.now(), a.count)
+	}
+	return a.out
 }
 
 // done counts what was written and keeps its buffer for reuse. lane.mu must be held.

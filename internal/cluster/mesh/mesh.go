@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -27,6 +28,8 @@ type Mesh struct {
 	greets  *limit.Places                    // bounds the connections that are still in their hello
 	links   atomic.Pointer[map[NodeID]*link] // the links that are up; the map is replaced, never changed
 	told    told
+	load    load
+	cores   int
 	seq     atomic.Uint64 // counts the dials
 	lives   atomic.Uint64 // counts the links
 	tunnels atomic.Int32  // number of connections that this node forwards
@@ -83,9 +86,8 @@ func New(opt Options) (*Mesh, error) {
 		}
 	}
 	opt.defaults()
-	m := &Mesh{opt: opt, log: opt.Log,
-		started: time.Now(), greets: limit.NewPlaces(maxGreets, maxGreetsPerAddr),
-		peers: map[string]*peer{}, cuts: map[string]bool{}}
+	m := &Mesh{opt: opt, log: opt.Log, started: time.Now(), greets: limit.NewPlaces(maxGreets, maxGreetsPerAddr),
+		cores: runtime.GOMAXPROCS(0), peers: map[string]*peer{}, cuts: map[string]bool{}}
 	m.links.Store(&map[NodeID]*link{})
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	m.metrics = newMetrics(opt.Registerer)

@@ -47,6 +47,9 @@ type Options struct {
 	// Receive gets every envelope, in order for each peer and lane. It is called only between OnLink "up" and OnLink "down" of the
 	// link. The two lanes of a peer may call it at the same time. The envelope and its bytes are valid only during the call.
 	Receive func(from NodeID, lane Lane, e *envelope.Envelope)
+	// Strand relaxes that order: envelopes of different strands may be received at the same time, and overtake each other. An envelope
+	// without a strand (ok is false) neither overtakes nor is overtaken. Default: none has a strand.
+	Strand func(e *envelope.Envelope) (strand uint64, ok bool)
 	// OnLink reports that a link came up or ended. why is the name of a Close, if it ended. If it came up, why is the name of
 	// the third node of its detour, or "". For each name, up and down alternate.
 	OnLink func(peer NodeID, up bool, why string)
@@ -105,6 +108,9 @@ func (o *Options) defaults() {
 	}
 	if o.Reaches == nil {
 		o.Reaches = func([]byte, NodeID) bool { return false }
+	}
+	if o.Strand == nil {
+		o.Strand = func(*envelope.Envelope) (uint64, bool) { return 0, false }
 	}
 	if o.OnLink == nil {
 		o.OnLink = func(NodeID, bool, string) {}

@@ -6,6 +6,8 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"unsafe"
 )
@@ -18,6 +20,10 @@ type rawConn struct {
 	*net.TCPConn
 	socket  syscall.RawConn
 	in, out transfer
+
+	isHasty atomic.Bool // Write must not wait
+	mu      sync.Mutex  // guards out and backlog. TLS may write an alert on the reading goroutine
+	backlog []byte      // what the kernel did not take from a hasty Write
 }
 
 // transfer is a Read or Write that is under way.
@@ -42,6 +48,10 @@ func withRawCalls(c net.Conn) net.Conn {
 	r.in.step = func(fd uintptr) bool { return r.in.call(syscall.SYS_RECVFROM, fd) != syscall.EAGAIN }
 	r.out.step = func(fd uintptr) bool {
 		for r.out.call(syscall.SYS_SENDTO, fd) == 0 && r.out.done < len(r.out.bytes) {
+		}
+		if r.out.errno == syscall.EAGAIN && r.isHasty.Load() {
+			r.backlog = append(r.backlog, r.out.bytes[r.out.done:]...)
+			r.out.done, r.out.errno = len(r.out.bytes), 0
 		}
 		return r.out.errno != syscall.EAGAIN
 	}
@@ -74,4 +84,27 @@ func (t *transfer) run(name string, b []byte, poll func(func(uintptr) bool) erro
 
 func (r *rawConn) Read(b []byte) (int, error) { return r.in.run("read", b, r.socket.Read) }
 
-func (r *rawConn) Write(b []byte) (int, error) { return r.out.run("write", b, r.socket.Write) }
+func (r *rawConn) Write(b []byte) (int, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	backlog := r.backlog
+	r.backlog = nil
+	if _, err := r.out.run("write", backlog, r.socket.Write); err != nil {
+		return 0, err
+	}
+	if len(r.backlog) > 0 {
+		r.backlog = append(r.backlog, b...)
+		return len(b), nil
+	}
+	return r.out.run("write", b, r.socket.Write)
+}
+
+// writeAtOnce implements hastyConn.
+func (r *rawConn) writeAtOnce(through net.Conn, b []byte) (isWhole bool, err error) {
+	r.isHasty.Store(true)
+	_, err = through.Write(b)
+	r.isHasty.Store(false)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.backlog) == 0, err
+}

@@ -21,7 +21,19 @@ type reader struct {
 	to      int // position after the last byte that was read
 	lull    int // number of reads in a row that did not need a large buffer
 	message envelope.Envelope
+	run     []stranded // the last envelopes of a large read, which have a strand and are not delivered yet
 }
+
+type stranded struct {
+	envelope.Envelope
+	strand uint64
+}
+
+const (
+	largeRead = 512 // bytes
+	minShare  = 4   // envelopes that are worth a goroutine
+	maxRun    = 512
+)
 
 // read is the lane's reading goroutine. It ends the link when the connection ends or when a frame is malformed.
 func (a *lane) read() {
@@ -55,6 +67,7 @@ func (a *lane) read() {
 func (r *reader) walk() error {
 	link := r.lane.link
 	frames, need := 0, header
+	isLarge := r.to-r.from >= largeRead
 	var bad error
 	for r.to-r.from >= header && !link.dead() {
 		n, err := frameLen(r.buf[r.from:], envelope.MaxSize)
@@ -72,7 +85,7 @@ func (r *reader) walk() error {
 			bad = r.lane.linkFrame(body)
 		} else if bad = r.message.Decode(body); bad == nil {
 			frames++
-			link.mesh.opt.Receive(link.id, r.lane.which, &r.message)
+			r.take(isLarge)
 		}
 		if errors.Is(bad, envelope.ErrKind) { // the peer has a newer version
 			bad = nil
@@ -82,12 +95,55 @@ func (r *reader) walk() error {
 			break
 		}
 	}
+	r.deliverRun()
 	r.message = envelope.Envelope{}
 	if frames > 0 {
 		r.lane.metrics.framesIn.Add(float64(frames))
 	}
 	r.room(need)
 	return bad
+}
+
+// take delivers the envelope that was just decoded, or adds it to the run.
+func (r *reader) take(mayWait bool) {
+	if mayWait {
+		if strand, ok := r.lane.link.mesh.opt.Strand(&r.message); ok {
+			if r.run = append(r.run, stranded{r.message, strand}); len(r.run) == maxRun {
+				r.deliverRun()
+			}
+			return
+		}
+	}
+	r.deliverRun()
+	r.deliver(&r.message)
+}
+
+func (r *reader) deliver(e *envelope.Envelope) {
+	r.lane.link.mesh.opt.Receive(r.lane.link.id, r.lane.which, e)
+}
+
+// deliverRun spreads a long run over the cores, and waits for them. Receiving includes applying changes and writing to players' sockets.
+// If the reader did all that, a node with two peers could use only a few cores.
+func (r *reader) deliverRun() {
+	if shares := uint64(min(r.lane.link.mesh.cores, len(r.run)/minShare)); shares > 1 {
+		var all sync.WaitGroup
+		for share := range shares {
+			all.Go(func() { r.deliverShare(share, shares) })
+		}
+		all.Wait()
+	} else {
+		r.deliverShare(0, 1)
+	}
+	clear(r.run)
+	r.run = r.run[:0]
+}
+
+func (r *reader) deliverShare(share, shares uint64) {
+	for i := range r.run {
+		if s := &r.run[i]; s.strand%shares == share {
+			r.deliver(&s.Envelope)
+		}
+	}
 }
 
 // room makes space for a frame of need bytes. The buffer only doubles as bytes arrive. So a peer cannot make this node allocate memory just

@@ -14,6 +14,7 @@ package actor
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -39,7 +40,8 @@ const uncounted = ^uint16(0)
 // Mailbox is a queue from many goroutines to one. It keeps the order of each sender, and hands out a batch at a time. Use NewMailbox; the
 // zero value does not work.
 type Mailbox[T any] struct {
-	ready chan struct{} // has one token while items wait
+	ready chan struct{}        // has one token while items wait
+	bell  atomic.Pointer[Bell] // set during Doze
 
 	mu      sync.Mutex // guards what follows
 	items   []T
@@ -105,9 +107,25 @@ func (m *Mailbox[T]) PutAlways(item T) error {
 }
 
 func (m *Mailbox[T]) wake() {
+	if b := m.bell.Load(); b != nil {
+		b.ring()
+	}
 	select {
 	case m.ready <- struct{}{}:
 	default:
+	}
+}
+
+// Doze waits at a bell until there are items, the mailbox is closed, or the bell's read deadline has passed. It may return earlier. Only
+// the goroutine that calls Take may call it.
+func (m *Mailbox[T]) Doze(b *Bell) {
+	m.bell.Store(b)
+	defer m.bell.Store(nil)
+	m.mu.Lock()
+	isEmpty := len(m.items) == 0 && !m.closed
+	m.mu.Unlock()
+	if isEmpty {
+		b.wait()
 	}
 }
 

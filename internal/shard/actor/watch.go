@@ -23,7 +23,7 @@ const (
 )
 
 // LookEvery is the time between two looks at a worker.
-const LookEvery = 20 * time.Millisecond
+const LookEvery = 25 * time.Millisecond
 
 func (l Level) String() string {
 	switch l {

@@ -16,11 +16,11 @@ func TestWatchRisesWhileNothingMoves(t *testing.T) {
 		before, after Level
 	}{
 		{0, 1, true, 0, Fine, Fine},
-		{20 * time.Millisecond, 2, false, 0, Fine, Fine},
-		{99 * time.Millisecond, 2, false, 79 * time.Millisecond, Fine, Fine},
-		{100 * time.Millisecond, 2, false, 80 * time.Millisecond, Fine, Slow},
-		{140 * time.Millisecond, 2, false, 120 * time.Millisecond, Slow, Slow},
-		{160 * time.Millisecond, 3, false, 140 * time.Millisecond, Slow, Fine}, // the next message
+		{25 * time.Millisecond, 2, false, 0, Fine, Fine},
+		{99 * time.Millisecond, 2, false, 74 * time.Millisecond, Fine, Fine},
+		{100 * time.Millisecond, 2, false, 75 * time.Millisecond, Fine, Slow},
+		{140 * time.Millisecond, 2, false, 115 * time.Millisecond, Slow, Slow},
+		{160 * time.Millisecond, 3, false, 135 * time.Millisecond, Slow, Fine}, // the next message
 		{2 * time.Second, 3, false, 1840 * time.Millisecond, Fine, Stuck},
 		{20 * time.Second, 3, false, 19840 * time.Millisecond, Stuck, Blocked},
 		{21 * time.Second, 4, true, 20840 * time.Millisecond, Blocked, Fine},

@@ -1,0 +1,50 @@
+//go:build !race
+
+package mesh
+
+import (
+	"strings"
+	"testing"
+
+	"gamed/internal/envelope"
+	"gamed/test/testkit"
+)
+
+// The sender on a quiet node writes by itself. It must not wait for a peer that does not read, and the rest must follow in order.
+func TestASenderThatWritesDoesNotWait(t *testing.T) {
+	for _, ca := range []*authority{nil, newAuthority(t)} {
+		reads, got := make(chan struct{}), make(chan int, 8)
+		set := func(o *Options) {
+			o.QueueBytes = 64 << 20
+			o.Receive = func(_ NodeID, _ Lane, e *envelope.Envelope) {
+				<-reads
+				got <- int(e.Ref) + strings.Count(string(e.Payload), "x")
+			}
+			if ca != nil {
+				o.TLS = ca.config(o.Self.Name)
+			}
+		}
+		a, b := start(t, id("a", 1), set), start(t, id("b", 2), set)
+		know(a, b)
+		awaitLinks(t, a, b)
+		lane := (*a.links.Load())[b.self()].lanes[Data]
+		if lane.hasty == nil {
+			t.Fatalf("TLS %v: the link does not use raw system calls", ca != nil)
+		}
+		testkit.Must(t, lane.hasty.(*rawConn).SetWriteBuffer(4096))
+		large := []byte(strings.Repeat("x", 1<<20))
+		for i, payload := range [][]byte{nil, large, nil} {
+			testkit.Await(t, "a quiet lane", func() bool {
+				lane.mu.Lock()
+				defer lane.mu.Unlock()
+				return i == 2 || lane.idle && a.load.isQuiet(a.now())
+			})
+			testkit.Must(t, a.Send(b.self(), &envelope.Envelope{Kind: envelope.Cast, Ref: uint64(i), Payload: payload}))
+		}
+		testkit.Must(t, lane.hasty.(*rawConn).SetWriteBuffer(1<<20))
+		close(reads)
+		if all := [...]int{<-got, <-got, <-got}; all != [...]int{0, 1 + len(large), 2} {
+			t.Errorf("TLS %v: got %v", ca != nil, all)
+		}
+	}
+}
