@@ -60,7 +60,9 @@ func (s *session) closeCall(ref uint64) (o openCall, ok bool) {
 		return o, false
 	}
 	o = s.open[i]
-	s.open = slices.Delete(s.open, i, i+1)
+	if s.open = slices.Delete(s.open, i, i+1); len(s.open) == 0 {
+		s.open = nil // most sessions have no open call for most of their time
+	}
 	return o, true
 }
 

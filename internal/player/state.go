@@ -42,8 +42,12 @@ func answerName(ref uint64) string { return answerSection + strconv.FormatUint(r
 // recordAnswer adds the kept answer at at to the message's change.
 func (p *Entity) recordAnswer(at uint32) {
 	p.forgetAnswers()
-	p.putAnswer(&p.local.Change, p.session.answers.at(at))
-	p.recordRefs(&p.local.Change)
+	a := &p.session.answers
+	kept := a.at(at)
+	p.putAnswer(&p.local.Change, kept)
+	if a.dropped > 0 || a.highest > kept.ref { // otherwise the refs follow from the answers, and the store has one key less to write
+		p.recordRefs(&p.local.Change)
+	}
 }
 
 func (p *Entity) putAnswer(c *state.Change, a answer) {

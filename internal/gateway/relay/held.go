@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -55,8 +56,8 @@ func (r *writer) hold(a *attached, e *envelope.Envelope) {
 
 // opened ends the holding back of a stream: the client knows everything up to offset.
 func (r *writer) opened(conn uint64, topic string, offset uint64) {
-	name, attached := r.conns[conn][topic]
-	if !attached {
+	i := slices.IndexFunc(r.conns[conn], func(s seat) bool { return s.topic == topic })
+	if i < 0 {
 		if r.all.lookup(conn) == nil {
 			return
 		}
@@ -68,7 +69,7 @@ func (r *writer) opened(conn uint64, topic string, offset uint64) {
 		}
 		return
 	}
-	if a := r.topics[topic].members[name]; a != nil && a.held != nil {
+	if a := r.topics[topic].members[r.conns[conn][i].name]; a != nil && a.held != nil {
 		r.open(a, offset)
 	}
 }

@@ -419,7 +419,7 @@ func TestAWriteToNobody(t *testing.T) {
 // them.
 func TestWhatAConnectionHadIsBounded(t *testing.T) {
 	rs := &Relays{lookup: func(uint64) Sink { return &socket{t: t} }}
-	r := &writer{all: rs, topics: map[string]*relay{}, conns: map[uint64]map[string]string{}, had: map[uint64]map[string]uint64{}}
+	r := &writer{all: rs, topics: map[string]*relay{}, conns: map[uint64][]seat{}, had: map[uint64]map[string]uint64{}}
 	for i := range 100_000 {
 		e := envelope.Envelope{Topic: fmt.Sprint("club:", i), From: "ann", Conn: 1, Offset: 7}
 		r.attach(&e)

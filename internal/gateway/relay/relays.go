@@ -63,7 +63,7 @@ func New(n int, lookup func(conn uint64) Sink, router Router, lost func()) *Rela
 	for range max(n, 1) {
 		box := actor.NewMailbox[relayItem]()
 		rs.boxes = append(rs.boxes, box)
-		r := &writer{all: rs, topics: map[string]*relay{}, conns: map[uint64]map[string]string{}, had: map[uint64]map[string]uint64{},
+		r := &writer{all: rs, topics: map[string]*relay{}, conns: map[uint64][]seat{}, had: map[uint64]map[string]uint64{},
 			behind: map[*relay]bool{}, absent: map[absent]bool{},
 			holds: map[*attached]bool{}, early: map[uint64]map[string]uint64{}}
 		rs.wg.Go(func() { r.run(box) })

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -15,7 +16,7 @@ import (
 type writer struct {
 	all    *Relays
 	topics map[string]*relay
-	conns  map[uint64]map[string]string // by connection: topic → player
+	conns  map[uint64][]seat            // by connection. A map for each would take 300 bytes
 	had    map[uint64]map[string]uint64 // by connection and topic: the offset that the connection had when it was detached
 	holds  map[*attached]bool           // members whose stream is held back, see held
 	early  map[uint64]map[string]uint64 // by connection and topic: the offset in an answer that passed before the Attach came
@@ -90,8 +91,8 @@ func (r *writer) handle(items []relayItem) int {
 	it, n := &items[0], 1
 	switch {
 	case it.gone != 0:
-		for topic, name := range r.conns[it.gone] {
-			r.forget(r.topics[topic], name, it.gone)
+		for _, s := range r.conns[it.gone] {
+			r.forget(r.topics[s.topic], s.name, it.gone)
 		}
 		delete(r.conns, it.gone)
 		delete(r.had, it.gone)
@@ -168,18 +169,13 @@ func (r *writer) attach(e *envelope.Envelope) {
 	name := strings.Clone(e.Member())
 	replay := after(e.Payload, max(r.has(rl, name, e), r.early[e.Conn][e.Topic])) // a state that came before the Attach contains pushes too
 	if old := rl.members[name]; old != nil {
-		delete(r.conns[old.conn], rl.topic)
+		r.unseat(old.conn, rl.topic)
 		delete(r.holds, old)
 	}
 	a := &attached{conn: e.Conn, sink: sink, from: e.Offset, missed: missed}
 	rl.members[name] = a
 	r.hold(a, e)
-	of := r.conns[e.Conn]
-	if of == nil {
-		of = map[string]string{}
-		r.conns[e.Conn] = of
-	}
-	of[rl.topic] = name
+	r.conns[e.Conn] = append(r.conns[e.Conn], seat{rl.topic, name})
 	if len(replay) > 0 {
 		a.push(replay, nil)
 	}
@@ -246,9 +242,16 @@ func (r *writer) detach(topic, name string, conn uint64) {
 		if a.held == nil { // otherwise the socket has not even got the replay
 			had[rl.topic] = max(a.from, rl.last)
 		}
-		delete(r.conns[conn], topic)
+		r.unseat(conn, topic)
 		r.forget(rl, name, conn)
 	}
+}
+
+// seat says under which name a connection gets the stream of a topic.
+type seat struct{ topic, name string }
+
+func (r *writer) unseat(conn uint64, topic string) {
+	r.conns[conn] = slices.DeleteFunc(r.conns[conn], func(s seat) bool { return s.topic == topic })
 }
 
 func (r *writer) forget(rl *relay, name string, conn uint64) {

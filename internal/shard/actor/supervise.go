@@ -22,17 +22,15 @@ const (
 // Quarantine decides whether an entity that panics may go on. The zero value is a healthy entity. After five minutes without quarantine
 // the next one is as short as the first. It is a pure step machine.
 type Quarantine struct {
-	panics [MaxPanics]time.Time // the times of the last panics, as a ring
-	count  int
+	panics []time.Time // the last MaxPanics since the last quarantine, oldest first
 	ban    time.Duration
 	until  time.Time
 }
 
 // Panicked records a panic. It reports whether the entity goes into quarantine for it.
 func (q *Quarantine) Panicked(now time.Time) bool {
-	q.panics[q.count%MaxPanics] = now
-	q.count++
-	if oldest := q.panics[q.count%MaxPanics]; q.count < MaxPanics || now.Sub(oldest) > PanicWindow {
+	q.panics = append(q.panics[max(0, len(q.panics)+1-MaxPanics):], now)
+	if len(q.panics) < MaxPanics || now.Sub(q.panics[0]) > PanicWindow {
 		return false
 	}
 	switch {
@@ -41,8 +39,7 @@ func (q *Quarantine) Panicked(now time.Time) bool {
 	default:
 		q.ban = min(2*q.ban, longestBan)
 	}
-	q.until = now.Add(q.ban)
-	q.count = 0
+	q.until, q.panics = now.Add(q.ban), nil
 	return true
 }
 
@@ -77,8 +74,8 @@ func (q *Quarantine) Append(b []byte, now time.Time) []byte {
 		return b
 	}
 	b = protocol.AppendInt(protocol.AppendInt(b, q.ban.Milliseconds()), q.until.Sub(now).Milliseconds())
-	for i := max(0, q.count-MaxPanics); i < q.count; i++ {
-		b = protocol.AppendInt(b, now.Sub(q.panics[i%MaxPanics]).Milliseconds())
+	for _, at := range q.panics {
+		b = protocol.AppendInt(b, now.Sub(at).Milliseconds())
 	}
 	return b
 }
@@ -103,8 +100,7 @@ func ParseQuarantine(b []byte, now time.Time) (q Quarantine) {
 		if !ok {
 			break
 		}
-		q.panics[q.count] = now.Add(-ago)
-		q.count++
+		q.panics = append(q.panics, now.Add(-ago))
 	}
 	return q
 }
@@ -232,4 +228,4 @@ func (d *DeadLetters) List() (kept []DeadLetter, total uint64) {
 }
 
 // HasPanicked reports whether any panic is remembered. Then the entity must stay in memory, or it would never reach its quarantine.
-func (q *Quarantine) HasPanicked() bool { return q.count > 0 || !q.until.IsZero() }
+func (q *Quarantine) HasPanicked() bool { return len(q.panics) > 0 || !q.until.IsZero() }

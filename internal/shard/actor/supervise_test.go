@@ -116,7 +116,7 @@ func TestAQuarantineTravels(t *testing.T) {
 		t.Errorf("until %v for %v", q.Until(), q.ban)
 	}
 	for _, b := range [][]byte{{}, {1}, {1, 2, 3, 0xc1}, {0xff, 0xff, 0xff}, bytes.Repeat([]byte{1}, 50)} {
-		if got := ParseQuarantine(b, now); got.count > MaxPanics {
+		if got := ParseQuarantine(b, now); len(got.panics) > MaxPanics {
 			t.Errorf("%x: %+v", b, got)
 		}
 	}
