@@ -29,10 +29,17 @@ type book struct {
 	last    string   // the address of the last connection; "" before the first one
 }
 
-// learn stores the addresses that the node at from has named. A client that came by TLS wants TLS there, too.
-func (b *book) learn(addrs []string, from string) {
-	var named []string
-	for _, addr := range addrs[:min(len(addrs), maxLearned)] {
+// learn stores the addresses that the node at from has named. The player's owner comes first: a call through it saves two hops.
+func (b *book) learn(addrs []string, owner, from string) {
+	named := usable(addrs[:min(len(addrs), maxLearned)], from)
+	if half := (len(named) + 1) / 2; half > 0 { // when all nodes are restarted one after the other, the first half was restarted already
+		b.learned = slices.Concat(usable(strings.Fields(owner), from), shuffled(named[:half]), shuffled(named[half:]))
+	}
+}
+
+// usable returns the addresses for a client that came by from. One that came by TLS wants TLS there, too.
+func usable(addrs []string, from string) (named []string) {
+	for _, addr := range addrs {
 		if strings.HasPrefix(from, "tls://") && !strings.Contains(addr, "://") {
 			addr = "tls://" + addr
 		}
@@ -40,9 +47,7 @@ func (b *book) learn(addrs []string, from string) {
 			named = append(named, addr)
 		}
 	}
-	if half := (len(named) + 1) / 2; half > 0 { // when all nodes are restarted one after the other, the first half was restarted already
-		b.learned = append(shuffled(named[:half]), shuffled(named[half:])...)
-	}
+	return named
 }
 
 func (b *book) connected(addr string) { b.last, b.tried = addr, []string{addr} }

@@ -246,7 +246,7 @@ func (c *Client) welcomed(l *link, w protocol.Welcome) error {
 	c.pace.setLimits(w.Limits)
 	c.ping(l) // for the clock
 	c.book.connected(l.addr)
-	c.book.learn(w.Addrs, l.addr) // now, because a node that crashes cannot send them in a GOAWAY
+	c.book.learn(w.Addrs, w.Owner, l.addr) // now, because a node that crashes cannot send them in a GOAWAY
 	if first {
 		close(c.ready)
 	}
@@ -277,7 +277,7 @@ func (c *Client) disconnected(l *link, cause error) error {
 
 // goaway turns a GOAWAY into an error and remembers the other nodes that it names.
 func (c *Client) goaway(l *link, f protocol.Goaway) error {
-	c.book.learn(f.Addrs, l.addr)
+	c.book.learn(f.Addrs, "", l.addr)
 	retry := time.Duration(min(max(f.RetryMS, -1), maxRetry.Milliseconds())) * time.Millisecond
 	return &GoawayError{Code: f.Code, Reason: f.Reason, Retry: retry, Addrs: f.Addrs}
 }

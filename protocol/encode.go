@@ -177,19 +177,28 @@ func AppendWelcome(dst []byte, w Welcome) []byte {
 	dst = appendNumber(dst, "outstanding", w.Limits.Outstanding)
 	dst = AppendUint(AppendStr(dst, "ref"), w.Ref)
 	dst = appendNumber(dst, "session_ms", w.SessionMS)
-	return end(appendAddrs(dst, w.Addrs), at) // must be the last key: AppendWelcomeAddrs replaces it
+	return end(appendRoutes(dst, at, w.Addrs, w.Owner), at) // must be last: AppendWelcomeAddrs replaces them
 }
 
 // AppendWelcomeAddrs copies a WELCOME frame that AppendWelcome wrote without addresses, and adds addresses. The player's owner writes the
 // WELCOME, but only the gateway knows how its client can reach the other nodes.
-func AppendWelcomeAddrs(dst, frame []byte, addrs []string) []byte {
+func AppendWelcomeAddrs(dst, frame []byte, addrs []string, owner string) []byte {
 	none := appendAddrs(nil, nil)
 	if len(addrs) == 0 || !bytes.HasSuffix(frame, none) {
 		return append(dst, frame...)
 	}
 	at := len(dst)
 	dst = append(dst, frame[:len(frame)-len(none)]...)
-	return end(appendAddrs(dst, addrs), at)
+	return end(appendRoutes(dst, at, addrs, owner), at)
+}
+
+// appendRoutes appends the last keys of the WELCOME frame that begins at dst[at].
+func appendRoutes(dst []byte, at int, addrs []string, owner string) []byte {
+	if dst = appendAddrs(dst, addrs); owner != "" {
+		dst[at+LengthSize+2]++ // the number of keys, behind the array's header and the kind. It fits: a short map has up to 15
+		dst = appendText(dst, "owner", owner)
+	}
+	return dst
 }
 
 func appendAddrs(dst []byte, addrs []string) []byte {

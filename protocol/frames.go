@@ -32,7 +32,8 @@ type Welcome struct {
 	Limits                Limits
 	Ref                   uint64   // the highest ref that the server has received in this session
 	SessionMS             int64    // how long the session lives without a connection, in milliseconds
-	Addrs                 []string // the players' addresses of the other nodes
+	Addrs                 []string // the players' addresses of some other nodes
+	Owner                 string   // the address of the node that runs the player; "": it is this node, or not known
 }
 
 // Missed says whether a client lost pushes of a topic while it was away. It did if the server's history does not reach back to the

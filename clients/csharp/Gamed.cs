@@ -437,7 +437,7 @@ namespace Gamed {
             link.Outstanding = limits.Int("outstanding") > 0 ? limits.Int("outstanding") : 64;
             lastRef = Math.Max(lastRef, welcome.Int("ref"));
             pace.SetLimits(limits.Int("rate"), limits.Int("burst"));
-            book.Learn(welcome.List("addrs"), link.Address);
+            book.Learn(welcome.List("addrs"), link.Address, welcome.Text("owner"));
             foreach (var topic in seen.Keys.ToList()) {
                 if (!isResumed || !missed.ContainsKey(topic) || missed.Flag(topic)) seen.Remove(topic); // it goes on at another offset
             }
@@ -720,13 +720,20 @@ namespace Gamed {
 
         public bool IsGiven(string address) => given.Contains(address);
 
-        // from is the address of the node that names the others. A client that came by TLS wants TLS there, too.
-        public void Learn(List<object> addresses, string from) {
+        // from is the address of the node that names the others. The player's owner comes first: a call through it saves two hops.
+        public void Learn(List<object> addresses, string from, string owner = null) {
+            var named = Usable(addresses, from);
+            int half = (named.Count + 1) / 2; // when all nodes are restarted one after the other, the first half was restarted already
+            if (named.Count > 0) learned = Shuffled(named.Take(half)).Concat(Shuffled(named.Skip(half))).ToList();
+            if (!string.IsNullOrEmpty(owner)) learned.InsertRange(0, Usable(new List<object> { owner }, from));
+        }
+
+        // A client that came by TLS wants TLS at other nodes, too.
+        static List<string> Usable(List<object> addresses, string from) {
             string scheme = from.StartsWith("tls://") ? "tls://" : "";
             var named = addresses.OfType<string>().Select(a => a.Contains("://") ? a : scheme + a).ToList();
             named.RemoveAll(a => from.StartsWith("wss://") && !a.StartsWith("wss://"));
-            int half = (named.Count + 1) / 2; // when all nodes are restarted one after the other, the first half was restarted already
-            if (named.Count > 0) learned = Shuffled(named.Take(half)).Concat(Shuffled(named.Skip(half))).ToList();
+            return named;
         }
 
         // Begins a round after a connection to last has ended. A node that went silent would only cost another timeout.

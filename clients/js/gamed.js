@@ -332,7 +332,7 @@ export class Client {
     this._ref = Math.max(this._ref, welcome.ref || 0);
     this._failure = null;
     this._pace.setLimits(limits);
-    this._book.learn(welcome.addrs, link.address);
+    this._book.learn(welcome.addrs, link.address, welcome.owner);
     for (const room of [...this._rooms.values()].reverse()) this._restore(room, resumed, room.topic in missed);
     this.state = "connected";
     this._ping();
@@ -629,12 +629,14 @@ class AddressBook {
   }
 
   // `from` is the address of the node that names the others. A client that came by TLS wants TLS there, too.
-  learn(addresses, from) {
+  // The player's owner comes first: a call through it saves two hops.
+  learn(addresses, from, owner) {
     const scheme = from.startsWith("tls://") ? "tls://" : "";
-    const named = (addresses || []).map((a) => (a.includes("://") ? a : scheme + a)).filter((a) => isSecure(a) || !isSecure(from));
+    const usable = (list) => list.map((a) => (a.includes("://") ? a : scheme + a)).filter((a) => isSecure(a) || !isSecure(from));
+    const named = usable(addresses || []);
     // When all nodes are restarted one after the other, the first half was restarted already.
     const half = Math.ceil(named.length / 2);
-    if (named.length) this._learned = [...shuffle(named.slice(0, half)), ...shuffle(named.slice(half))];
+    if (named.length) this._learned = [...usable(owner ? [owner] : []), ...shuffle(named.slice(0, half)), ...shuffle(named.slice(half))];
   }
 
   // Begins a round after a connection to `last` has ended. A node that went silent would only cost another timeout.

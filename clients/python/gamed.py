@@ -382,7 +382,7 @@ class Client:
         self._ref = max(self._ref, welcome.get("ref", 0))
         self._failure = None
         self._pace.set_limits(limits.get("rate"), limits.get("burst"))
-        self._book.learn(welcome.get("addrs"), link.address)
+        self._book.learn(welcome.get("addrs"), link.address, welcome.get("owner"))
         # The streams of the other topics go on at another offset.
         self._seen = {topic: offset for topic, offset in self._seen.items() if resumed and missed.get(topic) is False}
         for room in reversed(list(self._rooms.values())):
@@ -734,13 +734,18 @@ class _AddressBook:
     def is_given(self, address):
         return address in self._given
 
-    def learn(self, addresses, source):
-        """`source` is the address of the node that names the others. A client that came by TLS wants TLS there, too."""
-        scheme = "tls://" if source.startswith("tls://") else ""
-        named = [address if "://" in address else scheme + address for address in addresses or []]
-        named = [address for address in named if _is_secure(address) or not _is_secure(source)]
+    def learn(self, addresses, source, owner=None):
+        """`source` is the address of the node that names the others. The player's owner comes first: a call through it saves two hops."""
+        named = self._usable(addresses or [], source)
         half = (len(named) + 1) // 2  # when all nodes are restarted one after the other, the first half was restarted already
-        self._learned = _shuffled(named[:half]) + _shuffled(named[half:]) or self._learned
+        self._learned = self._usable([owner] if owner else [], source) + _shuffled(named[:half]) + _shuffled(named[half:]) or self._learned
+
+    @staticmethod
+    def _usable(addresses, source):
+        """A client that came by TLS wants TLS at other nodes, too."""
+        scheme = "tls://" if source.startswith("tls://") else ""
+        named = [address if "://" in address else scheme + address for address in addresses]
+        return [address for address in named if _is_secure(address) or not _is_secure(source)]
 
     def start_over(self, last, is_silent):
         """Begins a round after a connection to `last` has ended. A node that went silent would only cost another timeout."""

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"sync"
 
 	"gamed/internal/cluster/agreement"
 	"gamed/internal/envelope"
@@ -18,6 +19,9 @@ import (
 type view struct {
 	members []Member
 	status  agreement.Status
+
+	sorted sync.Once // each login asks for addrs
+	addrs  []string
 }
 
 // view returns the list of members by name, including this node.
@@ -69,7 +73,7 @@ func (l *loop) roleOf(m *shard.Member) string {
 
 // show publishes a new view.
 func (c *Cluster) show(members []Member, status agreement.Status) {
-	c.shown.Store(&view{members, status})
+	c.shown.Store(&view{members: members, status: status})
 	if c.metrics != nil {
 		c.metrics.ready.Set(0)
 		if status.Waiting == "" {
@@ -103,6 +107,40 @@ func (c *Cluster) Members() []Member {
 		}
 	}
 	return members
+}
+
+// PlayersAddrs returns the player addresses of the other nodes, the newest member first. Those of healthy nodes are preferred; the others
+// are returned only if there is no healthy one. The caller must not change the list.
+func (c *Cluster) PlayersAddrs() []string {
+	v := c.shown.Load()
+	v.sorted.Do(func() {
+		members, order := slices.Clone(v.members), c.table.Load().Nodes // the node that has been in the table longest comes first
+		slices.SortStableFunc(members, func(a, b Member) int { return cmp.Compare(slices.Index(order, b.Node), slices.Index(order, a.Node)) })
+		var others []string
+		for _, m := range members {
+			switch {
+			case m.Node == c.self || m.Addr == "" || m.State == stateDead.String():
+			case m.State == stateAlive.String():
+				v.addrs = append(v.addrs, m.Addr)
+			default:
+				others = append(others, m.Addr)
+			}
+		}
+		if len(v.addrs) == 0 { // an address that may not answer is better for the client than none
+			v.addrs = others
+		}
+	})
+	return v.addrs
+}
+
+// PlayersAddr returns the player address of another node that is healthy, or "".
+func (c *Cluster) PlayersAddr(node shard.NodeID) string {
+	for _, m := range c.shown.Load().members {
+		if m.Node == node && node != c.self && m.State == stateAlive.String() {
+			return m.Addr
+		}
+	}
+	return ""
 }
 
 // Ready reports whether the cluster allows this node to serve players. If not, it returns the reasons.

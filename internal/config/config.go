@@ -37,6 +37,7 @@ type Config struct {
 	RateLimit        int           `key:"rate-limit" arg:"N|off" default:"60" off:"0" doc:"frames a second each player may send; burst is twice that"`
 	AddressConns     int           `key:"connections-per-address" arg:"N|off" default:"1000" off:"0" doc:"connections that players may have open from one IP address (IPv6: one /64); raise it when many share one, as behind a NAT or Docker's port forwarding. Loopback has no limit"`
 	AddressRate      int           `key:"new-connections-per-address" arg:"N|off" default:"200" off:"0" doc:"connections that players may open from one IP address each second"`
+	AcceptRate       int           `key:"new-connections" arg:"N" default:"0" doc:"connections that the node accepts each second; others wait in the kernel's queue. 0: 2,500 for each processor, at least 10,000"`
 	Heartbeat        time.Duration `key:"heartbeat" arg:"TIME" default:"15s" doc:"ping a silent player after this, close after twice this"`
 	SessionTTL       time.Duration `key:"session-ttl" arg:"TIME" default:"60s" doc:"how long a session outlives its socket"`
 	DrainTimeout     time.Duration `key:"drain-timeout" arg:"TIME" default:"60s" doc:"how long SIGTERM waits for players to be moved"`

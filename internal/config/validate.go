@@ -83,7 +83,7 @@ func checkRanges(c *Config) error {
 		value, least, most int
 	}{{"expect", c.Expect, 0, 1000}, {"rate-limit", c.RateLimit, 0, 1_000_000}, {"connections-per-address", c.AddressConns, 0, 10_000_000},
 		{"new-connections-per-address", c.AddressRate, 0, 1_000_000}, {"workers", c.Workers, 0, 4096}, {"copies", c.Copies, 1, 3},
-		{"guests-per-address", c.GuestRate, 0, 1_000_000}} {
+		{"guests-per-address", c.GuestRate, 0, 1_000_000}, {"new-connections", c.AcceptRate, 0, 10_000_000}} {
 		if n.value < n.least || n.value > n.most {
 			return bad(n.key, "%d: want %d to %d", n.value, n.least, n.most)
 		}

@@ -184,7 +184,11 @@ func (c *Conn) Welcome(frame []byte) {
 		return
 	}
 	c.phase.Store(uint32(phaseLive))
-	b := protocol.AppendWelcomeAddrs(nil, frame, c.others())
+	owner := ""
+	if o := c.srv.opt.Owner; o != nil {
+		owner = o(c.player)
+	}
+	b := protocol.AppendWelcomeAddrs(make([]byte, 0, 2*len(frame)), frame, c.others(), c.address(owner))
 	if o := c.out; o != nil {
 		b = append(b, o.held...)
 		if o.held = nil; !c.blocked.Load() {

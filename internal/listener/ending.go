@@ -80,14 +80,21 @@ func (c *Conn) goaway(e ending) protocol.Goaway {
 	return protocol.Goaway{Code: e.code, Reason: e.text, RetryMS: e.retryMS, Addrs: c.others()}
 }
 
-// others returns the addresses of other nodes in the form in which this client connects.
+// maxAddrs is how many other nodes a client is told.
+const maxAddrs = 8
+
+// others returns the addresses of other nodes in the form in which this client connects. In a large cluster each client gets another
+// sample, in the same order, so that the players of a node that dies spread over all others.
 func (c *Conn) others() []string {
 	if c.srv.opt.Addrs == nil {
 		return nil
 	}
-	var addrs []string
-	for _, advertised := range c.srv.opt.Addrs() {
-		if addr := c.address(advertised); addr != "" && !slices.Contains(addrs, addr) { // nodes behind one proxy advertise the same URL
+	all := c.srv.opt.Addrs()
+	n, shift := min(len(all), maxAddrs), rand.IntN(max(len(all), 1))
+	addrs := make([]string, 0, n)
+	for i := range n {
+		addr := c.address(all[(i*len(all)+shift)/n])
+		if addr != "" && !slices.Contains(addrs, addr) { // nodes behind one proxy advertise the same URL
 			addrs = append(addrs, addr)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"runtime"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -92,8 +93,9 @@ type Options struct {
 	// negative, on other systems, and if Listener is not a *net.TCPListener, each connection has a goroutine instead.
 	Loops int
 
-	Words []part.Word     // a game's commands for word mode, besides the built-in ones
-	Addrs func() []string // returns the player addresses of other nodes, for WELCOME and GOAWAY; nil: none
+	Words []part.Word                // a game's commands for word mode, besides the built-in ones
+	Addrs func() []string            // returns the player addresses of other nodes, for WELCOME and GOAWAY; nil: none
+	Owner func(player string) string // returns the address of a player's owner, for WELCOME; "" or nil: none
 
 	Logger     *slog.Logger          // nil: no log
 	Registerer prometheus.Registerer // nil: metrics are counted but not registered
@@ -110,8 +112,8 @@ func DefaultOptions() Options {
 	return Options{
 		HelloTimeout: 5 * time.Second, WelcomeTimeout: 10 * time.Second, Heartbeat: 15 * time.Second, WriteTimeout: 5 * time.Second,
 		IdleWord: 10 * time.Minute, FrameTimeout: 10 * time.Second, OutboxBytes: 256 << 10, SendBuffer: 256 << 10, Rate: 60, Burst: 120,
-		MaxConns: fileLimit(), MaxEarly: 8192, PerAddrConns: 1000, PerAddrRate: 200, AcceptRate: 10_000, Loops: loopsByDefault(),
-		GuestRate: 10,
+		MaxConns: fileLimit(), MaxEarly: 8192, PerAddrConns: 1000, PerAddrRate: 200, Loops: loopsByDefault(),
+		AcceptRate: max(10_000, 2500*runtime.GOMAXPROCS(0)), GuestRate: 10,
 	}
 }
 

@@ -171,7 +171,7 @@ func (s *Server) refuseOrigin(origin, host string) string {
 // is of no use to a client without WebSocket.
 func (c *Conn) address(addr string) string {
 	switch isURL := strings.Contains(addr, "://"); {
-	case c.web == nil && isURL:
+	case addr == "", c.web == nil && isURL:
 		return ""
 	case c.web == nil || isURL:
 		return addr

@@ -417,32 +417,6 @@ func (n *Node) Ready() (bool, []string) {
 // Cluster returns the node's cluster part, for tools and tests that cut links.
 func (n *Node) Cluster() *cluster.Cluster { return n.cluster }
 
-// otherPlayersAddrs returns the player addresses of the other nodes, for GOAWAY and WELCOME. Healthy nodes are preferred; the others are
-// returned only when no healthy one is known.
-func (n *Node) otherPlayersAddrs() []string {
-	if n.cluster == nil {
-		return nil
-	}
-	members, order := n.cluster.Members(), n.router.Table().Nodes // the node that has been in the table longest comes first
-	slices.SortStableFunc(members, func(a, b cluster.Member) int {
-		return cmp.Compare(slices.Index(order, b.Node), slices.Index(order, a.Node))
-	})
-	var alive, others []string
-	for _, m := range members {
-		switch {
-		case m.Node == n.cluster.Self() || m.Addr == "" || m.State == "dead":
-		case m.State == "alive":
-			alive = append(alive, m.Addr)
-		default:
-			others = append(others, m.Addr)
-		}
-	}
-	if len(alive) == 0 { // an address that may not answer is better for the client than none
-		return others
-	}
-	return alive
-}
-
 // happened handles an event of the cluster. Over a new link, lost messages are sent again.
 func (n *Node) happened(e cluster.Event) {
 	if e.Kind == cluster.EventLinkUp {

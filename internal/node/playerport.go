@@ -12,7 +12,9 @@ import (
 	"gamed/clients/js"
 	"gamed/internal/config"
 	"gamed/internal/entity/part"
+	"gamed/internal/envelope"
 	"gamed/internal/listener"
+	"gamed/internal/shard"
 )
 
 // listen opens the player port.
@@ -21,7 +23,8 @@ func (n *Node) listen(words []part.Word, reg prometheus.Registerer) (*listener.S
 	o := listener.DefaultOptions()
 	o.Addr, o.Rate, o.Burst, o.Heartbeat = cfg.Listen, cfg.RateLimit, 2*cfg.RateLimit, cfg.Heartbeat
 	o.PerAddrConns, o.PerAddrRate = cmp.Or(cfg.AddressConns, listener.NoLimit), cmp.Or(cfg.AddressRate, listener.NoLimit)
-	o.Words, o.Logger, o.Registerer, o.Addrs = words, n.log, reg, n.otherPlayersAddrs
+	o.Words, o.Logger, o.Registerer, o.Addrs, o.Owner = words, n.log, reg, n.otherPlayersAddrs, n.ownersAddr
+	o.AcceptRate = cfg.AcceptRate
 	o.TLS, o.Authenticate = n.secrets.PlayersTLS(), n.secrets.Authenticate()
 	if n.opt.CheckToken != nil {
 		o.Authenticate = newTokenChecker(n, o.Authenticate).authenticate
@@ -78,6 +81,20 @@ func MountPages(mux *http.ServeMux, games []part.Game) (paths []string) {
 		}
 	}
 	return paths
+}
+
+// otherPlayersAddrs returns the player addresses of the other nodes, for GOAWAY and WELCOME.
+func (n *Node) otherPlayersAddrs() []string {
+	if n.cluster == nil {
+		return nil
+	}
+	return n.cluster.PlayersAddrs()
+}
+
+// ownersAddr returns the player address of a player's owner, if that is another node.
+func (n *Node) ownersAddr(player string) string {
+	owner, _ := n.router.Table().OwnerOf(shard.PartitionOf(envelope.PlayerPrefix + player))
+	return n.cluster.PlayersAddr(owner)
 }
 
 // playersAddr returns the address that other nodes tell their players; "": none.
