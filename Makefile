@@ -83,6 +83,7 @@ faults: ## kills, splits, pauses, drains of real processes, in full and with the
 	go test -count=1 -v ./cmd/gamed/stock -run NewGame -stock.all
 	go test -count=1 -v ./test/console -console.all
 	go test -count=1 -v -timeout 30m ./test/show -show.all
+	go test -count=1 -v -timeout 30m ./games/trivia -run 'SimIslands|TheLead' -islands.all
 	go test -count=1 -v ./test/conformance -run Proxies -proxies.all
 	go test -count=1 -v -timeout 30m ./loadtest/scenario -loadtest.long
 
@@ -100,6 +101,7 @@ FORCE:
 LOAD := bin/gamed-load
 loadtest: bin/gamed-load ## quick load tests with limits: a show with a kill, deposits with a kill, chat, logins; half a minute
 	$(LOAD) show --gamed bin/gamed --players 500 --generators 2 --questions 4 --fault '2s:kill n2' --max-p99 1s --max-errors 0.1% $(LOAD_FLAGS)
+	$(LOAD) show --gamed bin/gamed --players 300 --islands 2 --branches 4 --questions 2 --fault '1s:kill n2' --max-errors 0.1% $(LOAD_FLAGS)
 	$(LOAD) bank --gamed bin/gamed --stages '1s:0-1000, 4s:1000' --fault '2s:kill n2' --max-p99 1s --max-errors 0.1% $(LOAD_FLAGS)
 	$(LOAD) chat --gamed bin/gamed --stages 4s:200 --max-p99 250ms --max-errors 0.1% $(LOAD_FLAGS)
 	$(LOAD) connect-storm --gamed bin/gamed --players 1000 --stages 2s:500 --max-p99 500ms --max-errors 0.1% $(LOAD_FLAGS)

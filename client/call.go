@@ -1,9 +1,11 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"time"
 
@@ -99,6 +101,18 @@ func (c *Client) Join(ctx context.Context, topic string) (game.Payload, error) {
 		_, err = c.State(ctx, topic)
 	}
 	return answer, err
+}
+
+var branchedTopic = regexp.MustCompile(`\.\.[1-9][0-9]?$`)
+
+// Branch asks for the topic that this player joins in a room with branches, such as "trivia:friday..8". Other topics stay as they are.
+func (c *Client) Branch(ctx context.Context, topic string) (string, error) {
+	if !branchedTopic.MatchString(topic) {
+		return topic, nil
+	}
+	answer, err := c.Call(ctx, topic, "branch", nil)
+	fields := answer.Fields()
+	return fields.Text("topic"), cmp.Or(err, fields.Err())
 }
 
 // Cast sends an event that gets no answer. It keeps its place among the calls, and is lost if the connection breaks. The server executes

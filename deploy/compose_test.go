@@ -58,6 +58,19 @@ type stack struct {
 // everything is removed, also after a failure.
 func startStack(t *testing.T, env ...string) *stack {
 	t.Helper()
+	s := newStack(t, env...)
+	s.makeUp()
+	if size, err := strconv.Atoi(s.run("docker", "image", "inspect", "--format", "{{.Size}}", s.image)); err != nil || size > maxImage {
+		t.Errorf("the image has %d bytes, the limit is %d (%v)", size, maxImage, err)
+	}
+	for n := range 3 {
+		s.await(time.Minute, s.node(n)+" healthy", func() error { return s.health(n, "healthy") })
+	}
+	return s
+}
+
+func newStack(t *testing.T, env ...string) *stack {
+	t.Helper()
 	needDocker(t)
 	s := &stack{t: t, project: "gamedtest" + strconv.FormatInt(time.Now().UnixNano(), 36)}
 	s.image = "gamed:" + s.project
@@ -74,13 +87,6 @@ func startStack(t *testing.T, env ...string) *stack {
 		}
 	}
 	s.removeAtEnd()
-	s.makeUp()
-	if size, err := strconv.Atoi(s.run("docker", "image", "inspect", "--format", "{{.Size}}", s.image)); err != nil || size > maxImage {
-		t.Errorf("the image has %d bytes, the limit is %d (%v)", size, maxImage, err)
-	}
-	for n := range 3 {
-		s.await(time.Minute, s.node(n)+" healthy", func() error { return s.health(n, "healthy") })
-	}
 	return s
 }
 

@@ -434,13 +434,23 @@ components:
         rooms: {type: array, items: {$ref: "#/components/schemas/Room"}, description: "at most five: those whose count waits, then the largest"}
     Room:
       type: object
-      description: a room with 100 members or more, or one whose count has to be repeated
+      description: a room with 100 members or more or with islands, or one whose count has to be repeated
       properties:
         topic: {type: string}
         node: {type: string}
         members: {type: integer}
         waiting_seconds: {type: integer}
-        waits_for: {type: string, description: "nodes, or partitions without an owner"}
+        waits_for: {type: string, description: "nodes, partitions without an owner, branches or islands"}
+        islands: {type: array, items: {$ref: "#/components/schemas/Island"}}
+    Island:
+      type: object
+      description: a cluster that plays in a room of this one
+      properties:
+        name: {type: string}
+        players: {type: integer}
+        delay_ms: {type: integer, description: "of its last sum"}
+        connected: {type: boolean}
+        counted: {type: boolean}
     Limit:
       type: object
       properties:

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/entity/part"
+	"gamed/internal/entity/part/branch"
 )
 
 // This file has the messages between a room and the player parts of all its members. The room sends or gets one for each node.
@@ -77,7 +78,7 @@ type (
 	Scored = part.Scored
 	// Ranking has Len(), the players with a score, and Above(score). That is exact for the highest 12,000 different scores.
 	Ranking = part.Ranking
-	// Uncounted has Players, the number of members that a sum lacks.
+	// Uncounted has Players, the number of members that a sum lacks, and Islands, the names of those that it has.
 	Uncounted = part.Uncounted
 )
 
@@ -95,7 +96,9 @@ func (c *PlayerContext) TallyScore(round string, score int32, label string) bool
 }
 
 // IsAmong reports whether a sum lacks this player.
-func (c *PlayerContext) IsAmong(u Uncounted) bool { return c.raw.Tallies.IsAmong(u) }
+func (c *PlayerContext) IsAmong(u Uncounted) bool {
+	return c.raw.Tallies.IsAmong(u) || branch.Lacks(c.raw, u)
+}
 
 // Collect closes a round on all nodes, and gives the sum to [OnTally], even if nodes crash.
 func (c *RoomContext) Collect(round string) {

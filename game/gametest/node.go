@@ -34,6 +34,7 @@ func (w *World) newPolicy() *replica.Policy {
 func (n node) Self() envelope.NodeID             { return here }
 func (n node) Table() *shard.Table               { return n.world.table }
 func (n node) Where(game.Address) (string, bool) { return here.Name, true }
+func (n node) Island() (string, bool)            { return n.world.cluster, true }
 func (n node) Route(e *envelope.Envelope) error  { return n.ToNode(envelope.NodeID{}, e) }
 
 func (n node) ToNode(to envelope.NodeID, e *envelope.Envelope) error {
@@ -94,6 +95,12 @@ func (w *World) toNode(to envelope.NodeID, e *envelope.Envelope) {
 		for conn, p := range w.streams[e.Topic] {
 			if p.conn == conn && p.name != e.Member() && (len(only) == 0 || slices.Contains(only, p.name)) {
 				p.read(e.Payload)
+			}
+		}
+	case envelope.Skip:
+		for _, p := range w.streams[e.Topic] {
+			if p.seen[e.Topic] < e.Offset {
+				w.after(0, func() { p.Drop(); p.Resume() })
 			}
 		}
 	case envelope.Notice:

@@ -26,6 +26,7 @@ import (
 // of its test.
 type World struct {
 	tb      testing.TB
+	cluster string
 	games   map[string]*game.Game
 	worker  shard.Stepper
 	table   *shard.Table
@@ -64,8 +65,8 @@ const maxSteps = 5_000_000
 // New creates a world with these games. The test fails when two games have the same name, or one has a name that the server refuses.
 func New(t testing.TB, games ...game.Game) *World {
 	t.Helper()
-	w := &World{tb: t, games: map[string]*game.Game{}, gate: tally.NewGate(), players: map[string]*Player{}, sockets: map[uint64]*Player{},
-		streams: map[string]map[uint64]*Player{}, catch: map[answerID]func(*envelope.Envelope){},
+	w := &World{tb: t, cluster: "gamed", games: map[string]*game.Game{}, gate: tally.NewGate(), players: map[string]*Player{},
+		sockets: map[uint64]*Player{}, streams: map[string]map[uint64]*Player{}, catch: map[answerID]func(*envelope.Envelope){},
 		jobs: map[answerID]*job{}, watched: map[workerID]*watchedWorker{}}
 	w.setGames(games)
 	policy, log, metrics := w.newPolicy(), slog.New(slog.DiscardHandler), prometheus.NewRegistry()
@@ -120,6 +121,9 @@ func (w *World) Now() time.Time { return w.worker.Now() }
 
 // Seed starts [game.Context.Rand] anew. The same seed gives the same numbers; a new World has the seed 1.
 func (w *World) Seed(seed uint64) { w.random.Seed(seed, seed) }
+
+// SetCluster gives the World the name that --cluster gives a server. Islands need different ones.
+func (w *World) SetCluster(name string) { w.cluster = name }
 
 // Panics is the number of handlers that have panicked.
 func (w *World) Panics() int { return w.panics }

@@ -24,6 +24,8 @@ type contestant struct {
 	Chosen     []byte    // by question: the choice + 1; 0: no answer
 	Judged     int       // questions with a result
 	Role       role
+	IsAway     bool   `msgpack:",omitempty"` // the player has left, so the count of the finalists lacks this part
+	IsCutOff   bool   `msgpack:",omitempty"` // a count of this run lacked the player's island
 	Ranked     int    // the Seq for which the round "in" has this player's score; 0: it has none
 	Sheet      *sheet `msgpack:",omitempty"` // nil in a show without any of the Rules
 }
@@ -74,6 +76,7 @@ type verdict struct {
 	Topic          string
 	Q              int
 	Correct, Alive bool
+	IsUncounted    bool `msgpack:"uncounted,omitempty"`
 }
 
 type credit struct{ Amount, Run int64 }
@@ -151,6 +154,9 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 	if p.Role <= watching && s.Banned.has(c.Player()) {
 		p.Role = banned
 	}
+	if !p.IsCutOff && c.IsAmong(game.Uncounted{Islands: s.Islands}) {
+		p.cutOff(c)
+	}
 	p.judge(c, s)
 	if s.Phase == ranking {
 		p.rank(c, p.Role == playing)
@@ -166,6 +172,16 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 	isOpening := s.Phase == asking && s.Q > q
 	if isSame := run == p.Run && role == p.Role; isSame && (isOpening || !role.isIn()) {
 		c.SaveLater()
+	}
+}
+
+// cutOff tells a player whose island was not counted. A finalist learns from the payout that there is no share.
+func (p *contestant) cutOff(c *game.PlayerContext) {
+	if p.IsCutOff = true; p.Role.isIn() {
+		verdictPush.Push(c, verdict{Topic: c.Topic(), Q: p.Q, IsUncounted: true})
+	}
+	if p.Role <= eliminated {
+		p.Role = watching
 	}
 }
 
@@ -204,7 +220,7 @@ func (p *contestant) setClock(c *game.PlayerContext, s standing) {
 		if p.Sheet != nil {
 			p.Sheet.Opened, p.Sheet.Span = opened, s.Span
 		}
-	} else if closes.Before(p.Closes) { // the host has closed the question early
+	} else if s.IsClosedEarly && closes.Before(p.Closes) {
 		p.Closes = closes
 	}
 }
@@ -300,6 +316,10 @@ type welcome struct {
 }
 
 func (p *contestant) joined(c *game.PlayerContext, v view) welcome {
+	if p.IsAway && p.Role == playing && v.Standing.Phase >= judging { // a node that is new or has restarted would find the round open
+		p.Role = watching
+	}
+	p.IsAway = false
 	p.hear(c, v.Standing)
 	c.ExpireAfter(0)
 	w := welcome{phaseNames[v.Standing.Phase], v.Players, p.Role.isIn(), v.Offset, v.Question, nil, v.Stage}
@@ -321,6 +341,7 @@ func (p *contestant) leave(c *game.PlayerContext) {
 		p.rank(c, false)
 		p.report(c)
 	}
+	p.IsAway = true
 	p.claim(c)
 }
 
@@ -333,6 +354,7 @@ func (p *contestant) claim(c *game.PlayerContext) {
 		c.ExpireAfter(forgetSheet)
 	}
 	if p.Role == finalist {
+		c.ExpireAfter(forgetRoom) // the cluster may be down for longer than forgetPart
 		c.CatchUp()
 		c.After("claim", claimEvery)
 	}
@@ -374,7 +396,7 @@ type self struct {
 }
 
 func (p contestant) me(c *game.PlayerContext, _ game.None) (self, error) {
-	me := self{Nick: p.Nick, Role: roleNames[p.Role], Q: len(p.Chosen)}
+	me := self{Nick: p.Nick, Role: roleNames[p.Role], Q: len(p.Chosen), IsUncounted: p.IsCutOff}
 	if given, ok := p.chosen(me.Q); ok {
 		me.Answer = &given
 	}
@@ -382,7 +404,7 @@ func (p contestant) me(c *game.PlayerContext, _ game.None) (self, error) {
 	if s == nil {
 		return me, nil
 	}
-	me.Points, me.Lives, me.IsUncounted, me.Prize = s.Points, s.LivesLeft, s.IsUncounted, s.Prize
+	me.Points, me.Lives, me.IsUncounted, me.Prize = s.Points, s.LivesLeft, s.IsUncounted || p.IsCutOff, s.Prize
 	if me.Q > 0 && s.Marks[me.Q-1].IsRight {
 		me.Gained = s.Marks[me.Q-1].Worth
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"time"
 
 	"gamed/game"
 	"gamed/protocol"
@@ -47,6 +48,7 @@ func (r *room) open(c *game.RoomContext, in game.Payload) (out struct{ Questions
 		questions(c).Put(strconv.Itoa(i+1), q)
 	}
 	boards(c).Delete("")
+	countConnected(c)
 	r.enter(c, lobby)
 	out.Questions = r.Of
 	return out, nil
@@ -56,7 +58,25 @@ func (r *room) start(c *game.RoomContext, _ game.None) (none game.None, _ error)
 	if r.Phase != lobby || r.Run == 0 {
 		return none, game.Refuse(protocol.CodeConflict, "there is no show in the lobby: open one")
 	}
+	countConnected(c)
 	r.ask(c)
+	return none, nil
+}
+
+// countConnected gives the islands that were lost in an earlier show, or in the lobby, a new chance.
+func countConnected(c *game.RoomContext) {
+	for _, island := range c.Islands() {
+		if island.IsConnected(c.Now()) {
+			c.CountIsland(island.Name, true)
+		}
+	}
+}
+
+// giveUp lets the show go on without an island. If half of them cannot be reached, the show waits for that.
+func (*room) giveUp(c *game.RoomContext, in struct{ Island string }) (none game.None, _ error) {
+	if !c.CountIsland(in.Island, false) {
+		return none, game.Refuse(protocol.CodeNotFound, "the show has no island %.70q", in.Island)
+	}
 	return none, nil
 }
 
@@ -91,8 +111,10 @@ func (r *room) setPaused(c *game.RoomContext, isPaused bool) (none game.None, _ 
 func (r *room) closeEarly(c *game.RoomContext, in step) (none game.None, err error) {
 	if err = r.expect(in, asking, "no question is open"); err != nil || c.Now().After(r.Closes) {
 		return none, err
+	} else if r.IsSpreading && hasBranches(c) && r.Key != 0 { // an island would get the question and its end at once
+		return none, game.Refuse(protocol.CodeBusy, "not all players have the question yet")
 	}
-	r.Closes, r.IsSpreading, r.Spread = c.Now(), false, 0
+	r.Closes, r.IsSpreading, r.Spread, r.IsClosedEarly = c.Now(), false, 0, true
 	r.enter(c, asking)
 	r.closeAfter(c, 0)
 	return none, nil
@@ -197,14 +219,26 @@ type status struct {
 	Next      *Question `msgpack:",omitempty"`
 	Best      []entry
 	Banned    []string
-	Winners   winners // before the approval: as they would be
-	HasExport bool    `msgpack:"export"`
+	Winners   winners  // before the approval: as they would be
+	HasExport bool     `msgpack:"export"`
+	Islands   []island `msgpack:",omitempty"` // with branches: the hub, and then the others
+}
+
+type island struct {
+	Name        string
+	Players     int
+	Delay       time.Duration `msgpack:"delay_ms"`
+	IsConnected bool          `msgpack:"connected"`
+	IsCounted   bool          `msgpack:"counted"`
 }
 
 func (r room) status(c *game.RoomContext, _ game.None) (status, error) {
 	b, _ := boards(c).Get("")
 	b.Banned = r.Banned
-	s := status{r.stage(c), choicesOf(r.Key), nil, b.entries(), r.Banned.names(), r.Winners, r.HasExport}
+	s := status{r.stage(c), choicesOf(r.Key), nil, b.entries(), r.Banned.names(), r.Winners, r.HasExport, nil}
+	for _, i := range c.Islands() {
+		s.Islands = append(s.Islands, island{i.Name, i.Players, i.Delay, i.IsConnected(c.Now()), i.IsCounted})
+	}
 	if r.Q < r.Of && r.Phase < judging {
 		next, _ := questions(c).Get(strconv.Itoa(r.Q + 1))
 		s.Next = &next

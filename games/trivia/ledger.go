@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -24,6 +25,7 @@ const (
 )
 
 func ledgerOf(show string, run int64, n uint32) game.Address {
+	show, _, _ = strings.Cut(show, "..") // all branches of a cluster use the same ledgers
 	return game.Address{Topic: fmt.Sprintf("trivia:%s%x.%x.%d", ledgerPrefix, crc32.ChecksumIEEE([]byte(show)), run, n)}
 }
 
@@ -107,6 +109,7 @@ type cursor struct {
 	Ledger uint32 `msgpack:",optional" limit:"0..31"`
 	Row    int    `msgpack:",optional" limit:"0.."`
 	Run    string `msgpack:",optional"`
+	Island string `msgpack:",omitempty"` // "": the hub
 }
 
 // rowsFrom asks a ledger for a page.
@@ -156,11 +159,30 @@ func (r *room) export(c *game.RoomContext, in cursor) (csvPage, error) {
 	case in.Run != run:
 		return csvPage{}, errors.New("run: another show was opened during the export")
 	}
+	isLost := func(i game.Island) bool { return i.Name == in.Island && !i.IsCounted && !i.IsConnected(c.Now()) }
+	if slices.ContainsFunc(c.Islands(), isLost) {
+		cells := make([]string, 5+4*r.Of)
+		cells[0], cells[2] = "(island "+in.Island+")", "unreachable"
+		return csvPage{csvLine(cells), nextIsland(c, in)}, nil
+	}
 	from.Caller = c.Defer()
-	rowsQuestion.Ask(c, ledgerOf(c.Topic(), r.Run, in.Ledger), from)
+	c.AskIsland(in.Island, ledgerOf(c.Topic(), r.Run, in.Ledger), string(rowsQuestion), from)
 	return csvPage{}, nil
 }
 
 func (*room) exported(c *game.RoomContext, asked rowsFrom, page csvPage, err error) {
+	if page.Next == nil {
+		page.Next = nextIsland(c, asked.cursor)
+	}
 	c.Answer(asked.Caller, page, err)
+}
+
+// nextIsland returns the beginning of the next island's rows; nil after the last.
+func nextIsland(c *game.RoomContext, after cursor) *cursor {
+	for i, island := range c.Islands() {
+		if i > 0 && island.Name > after.Island {
+			return &cursor{Run: after.Run, Island: island.Name}
+		}
+	}
+	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"gamed/game"
@@ -35,21 +36,24 @@ type room struct {
 	IsPaused bool
 	Q, Of    int // the question asked or skipped last, from 1, and the number of questions
 
-	Asked       asked // the question asked last
-	Key         byte  // its answer key
-	Span        time.Duration
-	Closes      time.Time     // for a player without delay
-	IsSpreading bool          // in a large show: not all parts have the question yet
-	Spread      time.Duration // how long that took; maxDelay until it is known
-	Answered    int64
+	Asked         asked // the question asked last
+	Key           byte  // its answer key
+	Span          time.Duration
+	Closes        time.Time     // for a player without delay
+	IsSpreading   bool          // in a large show: not all parts have the question yet
+	Spread        time.Duration // how long that took; maxDelay until it is known
+	Answered      int64
+	IsClosedEarly bool
 
-	Keys    []byte
-	Gaps    []gap
-	Result  result
-	Top     []entry // the best ten
-	Banned  banList
-	Winners winners
-	Payouts []payout // of this run, and of earlier ones with winners that could not be reached
+	Keys     []byte
+	Gaps     []gap
+	Islands  string // see standing
+	HasHoles bool   // the last result lacks players who may still be in
+	Result   result
+	Top      []entry // the best ten
+	Banned   banList
+	Winners  winners
+	Payouts  []payout // of this run, and of earlier ones with winners that could not be reached
 
 	HasUnpaid bool // some winners of this run may not have their prize yet
 	LacksRows bool // the ledgers may not have all rows yet
@@ -95,17 +99,21 @@ func (r *room) ask(c *game.RoomContext) {
 	r.Asked = asked{Q: r.Q, Of: r.Of, Text: q.Text, Choices: q.Choices, Picture: q.Picture, IsPoll: q.IsPoll, At: r.stamp(c)}
 	r.Key, _ = keyOf(q.Right(), len(q.Choices)) // open has checked it
 	r.Span, r.Answered, r.Spread = seconds(q.Seconds), 0, 0
-	r.Closes = c.Now().Add(r.Span)
-	if r.IsSpreading = c.Len() >= largeShow; r.IsSpreading { // busy nodes need longer than grace. Peek shows when all parts have the question
+	r.Closes, r.IsClosedEarly, r.HasHoles = c.Now().Add(r.Span), false, false
+	if r.IsSpreading = hasBranches(c) || c.Len() >= largeShow; r.IsSpreading { // busy nodes need longer than grace
 		r.Spread = maxDelay
 	}
 	r.enter(c, asking)
 	questionPush.Broadcast(c, r.asked(c))
 	if r.IsSpreading || r.HasPages {
-		c.Peek(r.questionRound())
+		c.Peek(r.questionRound()) // its result shows that all parts have the question
 	}
-	r.closeAfter(c, r.Span+r.Spread)
+	if !hasBranches(c) { // an island that is late gets the whole time, or is not counted
+		r.closeAfter(c, r.Span+r.Spread)
+	}
 }
+
+func hasBranches(c *game.RoomContext) bool { return c.Islands() != nil }
 
 func (r *room) closeAfter(c *game.RoomContext, d time.Duration) {
 	c.After("close", d+seconds(r.Delay)+grace)
@@ -135,10 +143,12 @@ func (r *room) tallied(c *game.RoomContext, t game.Tally) {
 	case is(ranking, r.round("in")):
 		r.keepBoard(c, board{r.Run, r.Seq, t.Best, t.Ranking, t.Uncounted, ""})
 		r.Result.Alive, r.Result.Uncounted = int64(t.Ranking.Len()), max(r.Result.Uncounted, t.Uncounted.Players)
+		r.Islands, r.HasHoles = t.Uncounted.Islands, r.HasHoles || t.Uncounted.HasHoles()
 		r.reveal(c)
 		r.announce(c) // the parts know all of it already
 	case is(judging, r.round("win")):
 		r.keepBoard(c, board{r.Run, r.Seq, t.Best, t.Ranking, t.Uncounted, ""})
+		r.Islands = t.Uncounted.Islands
 		r.decide(c, !r.NeedsApproval)
 	case r.Phase >= approving && t.Round == r.round("owed"):
 		r.checkOwed(c, t)
@@ -149,7 +159,10 @@ func (r *room) peeked(c *game.RoomContext, t game.Tally) {
 	r.Answered = total(t.Slots[:MaxChoices])
 	if r.IsSpreading { // the question's time counts from now
 		left := r.Closes.Sub(c.Now())
-		r.IsSpreading, r.Spread = false, min(r.Span-left, maxDelay)
+		if r.IsSpreading, r.Spread = false, r.Span-left; !hasBranches(c) {
+			r.Spread = min(r.Spread, maxDelay)
+		}
+		r.noteGap(t) // a branch that comes back later would have less time
 		r.closeAfter(c, left+r.Spread)
 	}
 	if r.HasPages {
@@ -161,10 +174,10 @@ func (r *room) counted(c *game.RoomContext, t game.Tally) {
 	q, _ := questions(c).Get(strconv.Itoa(r.Q))
 	r.Keys, r.Answered = append(r.Keys, r.Key), total(t.Slots[:MaxChoices])
 	r.Result = result{Q: r.Q, Counts: t.Slots[:len(q.Choices)], Explanation: q.Explanation, Uncounted: t.Uncounted.Players}
-	if t.Uncounted.Partitions != nil {
-		r.Gaps = append(r.Gaps, gap{r.Q, t.Uncounted})
-	}
-	if mayOthersBeIn := !r.isStrict() || r.Key == 0; mayOthersBeIn || r.Banned != "" {
+	r.Islands = t.Uncounted.Islands
+	r.Result.Islands = r.islands()
+	mayOthersBeIn := !r.isStrict() || r.Key == 0 || r.HasHoles
+	if r.noteGap(t); mayOthersBeIn || r.Banned != "" {
 		r.rank(c)
 		return
 	}
@@ -173,6 +186,21 @@ func (r *room) counted(c *game.RoomContext, t game.Tally) {
 	}
 	r.reveal(c)
 	r.enter(c, showing)
+}
+
+// noteGap makes the open question void for the players that a sum lacks, unless their whole island is lost.
+func (r *room) noteGap(t game.Tally) {
+	if t.Uncounted.HasHoles() {
+		r.Gaps, r.HasHoles = append(r.Gaps, gap{r.Q, t.Uncounted}), true
+	}
+}
+
+// islands returns the clusters that the last count had, if there are several.
+func (r room) islands() []string {
+	if !strings.Contains(r.Islands, " ") {
+		return nil
+	}
+	return strings.Fields(r.Islands)
 }
 
 // rank tells the parts the keys, and asks for their scores.
@@ -206,7 +234,8 @@ func (r *room) schedule(c *game.RoomContext) {
 func (r *room) next(c *game.RoomContext) {
 	c.Cancel("next")
 	r.IsPaused = false
-	if mayBeIn := r.Result.Alive > 0 || r.Result.Uncounted > 0 || r.Kind == Points; mayBeIn && r.Q < r.Of {
+	mayBeIn := r.Result.Alive > 0 || r.HasHoles || r.Kind == Points
+	if mayBeIn && r.Q < r.Of {
 		r.ask(c)
 		return
 	}
@@ -224,7 +253,7 @@ func (r *room) decide(c *game.RoomContext, isApproved bool) {
 			cutoff = max(1, placed[len(placed)-1].Points)
 		}
 	}
-	r.Winners = winners{Count: int64(b.Ranking.Above(cutoff - 1)), Uncounted: b.Uncounted.Players}
+	r.Winners = winners{Count: int64(b.Ranking.Above(cutoff - 1)), Uncounted: b.Uncounted.Players, Islands: r.islands()}
 	for _, s := range b.Best {
 		switch {
 		case s.Score < cutoff:
@@ -256,6 +285,9 @@ func (r *room) forgetPayout() {
 }
 
 func (r *room) pay(c *game.RoomContext, p payout) {
+	if p.Share > 0 && len(c.Islands()) > 1 { // or after a power cut the hub could divide the prize again, among other islands
+		c.Durable()
+	}
 	r.setPayout(p)
 	r.enter(c, paying)
 	if p.Share > 0 || r.HasPages || r.HasExport {
@@ -273,15 +305,18 @@ func (r *room) expectOwed(c *game.RoomContext) {
 // checkOwed announces the winners when their accounts have the prize, and the ledgers have all rows. If partitions are silent, it waits
 // only for the prizes of the others. It goes on checking then: that makes the room repeat its last notice for the parts that come back.
 func (r *room) checkOwed(c *game.RoomContext, t game.Tally) {
-	isWhole := t.Uncounted.Partitions == nil
-	r.HasUnpaid, r.LacksRows = !isWhole || t.Slots[prizeSlot] > 0, !isWhole || t.Slots[rowSlot] > 0
-	if mayEnd := !isWhole || !r.LacksRows; mayEnd && r.Phase == paying && t.Slots[prizeSlot] <= 0 {
+	hasHoles := t.Uncounted.HasHoles()
+	isOwed := hasHoles || t.Slots[prizeSlot] > 0
+	r.HasUnpaid = isOwed || t.Uncounted.Islands != r.Islands // an island that comes back finds its payout in the standing
+	r.LacksRows = hasHoles || t.Slots[rowSlot] > 0
+	isSettled := t.Slots[prizeSlot] <= 0 && (hasHoles || !r.LacksRows)
+	if isSettled && r.Phase == paying {
 		r.finish(c)
 	}
 	switch r.Poll = min(2*r.Poll, payPollMax); {
 	case r.Phase == approving && !r.LacksRows:
 		c.After("poll", time.Minute) // the nodes forget a round that nobody uses
-	case r.HasUnpaid || r.LacksRows:
+	case isOwed || r.LacksRows:
 		c.After("poll", r.Poll)
 	}
 }
@@ -305,7 +340,7 @@ func (r *room) join(c *game.RoomContext, _ game.None) error {
 func (r *room) setExpiry(c *game.RoomContext) {
 	switch {
 	case r.Run == 0: // there is no state to forget
-	case c.Len() == 0 && !r.isRunning():
+	case c.Len() == 0 && !r.isRunning(), hasBranches(c): // a lead does not hear when members leave
 		c.ExpireAfter(forgetRoom)
 	case c.Len() <= 1:
 		c.ExpireAfter(0)
@@ -323,6 +358,7 @@ func (r room) standing(c *game.RoomContext) standing {
 		Run: r.Run, Seq: r.Seq, Phase: r.Phase, Q: r.Q, Of: r.Of, Choices: len(r.Asked.Choices),
 		Span: r.Span, Left: max(r.Closes.Add(seconds(r.Delay)).Sub(c.Now()), -time.Hour), Slack: r.Spread + grace,
 		Keys: r.Keys, Gaps: r.Gaps, Banned: r.Banned, Payouts: r.Payouts, Rules: r.Rules,
+		Islands: r.Islands, IsClosedEarly: r.IsClosedEarly,
 		IsLate: c.Group(c.Player()) == r.round("late"),
 	}
 }

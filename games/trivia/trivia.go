@@ -24,7 +24,7 @@ const (
 	payPoll     = 200 * time.Millisecond // until the room checks whether the winners have their prize; it doubles up to payPollMax
 	payPollMax  = 2 * time.Second
 	claimEvery  = 5 * time.Second
-	patience    = 12 * time.Second       // how long a count waits for players whose owner and copies are all down
+	patience    = 12 * time.Second       // how long a count waits for an island, or for players whose owner and copies are all down
 	peekEvery   = 500 * time.Millisecond // for the number of answers on the pages
 	forgetPart  = 10 * time.Minute       // after the player has left a strict show
 	forgetSheet = 3 * time.Hour          // after the player has left another show, and may come back
@@ -49,6 +49,7 @@ func Game() game.Game {
 		game.On("ban", (*room).ban, host),
 		game.On("approve", (*room).approve, host),
 		game.On("abort", (*room).abort, host),
+		game.On("give_up", (*room).giveUp, host),
 		game.Read("status", room.status, host),
 		game.On("export", (*room).export, host),
 		game.OnAnswer(rowsQuestion, (*room).exported),
@@ -58,12 +59,13 @@ func Game() game.Game {
 		game.View(room.view),
 		game.Brief(standingNotice, room.brief),
 		game.OnReplay(questionPush, room.replay),
+		game.OnReplay(stagePush, room.replayStage),
 		game.OnTimer("close", (*room).close),
 		game.OnTimer("next", (*room).next),
 		game.OnTimer("poll", (*room).poll),
 		game.OnPartialTally(patience, (*room).tallied),
 	)
-	return game.Game{
+	return game.Branched(game.Game{
 		Name:     "trivia",
 		HasTopic: func(id string) bool { return id != "" },
 		Page:     page,
@@ -88,7 +90,7 @@ func Game() game.Game {
 		),
 		Words: []game.Word{{Name: "answer", Usage: "<n>", Help: "the n-th choice of the open question, counted from 1",
 			Event: "answer", Parse: parseAnswer}},
-	}
+	})
 }
 
 const (
@@ -117,6 +119,8 @@ type standing struct {
 	Gaps           []gap         `msgpack:",omitempty"`
 	Banned         banList       `msgpack:",omitempty"`
 	Payouts        []payout      `msgpack:",omitempty"`
+	Islands        string        `msgpack:",omitempty"` // those that the last count had; the players of the others are out
+	IsClosedEarly  bool          `msgpack:",omitempty"`
 	IsLate         bool          `msgpack:",omitempty"` // only in an answer to one part: its player joined a strict show after the start
 	Rules
 }

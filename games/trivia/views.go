@@ -24,18 +24,20 @@ type result struct {
 	Q, Answer   int // the first right choice; -1: there is none
 	Counts      []int64
 	Alive       int64
-	Answers     []int  `msgpack:",omitempty"` // if several are right
-	Explanation string `msgpack:",omitempty"`
-	Uncounted   int    `msgpack:",omitempty"` // members
-	At          int64  `msgpack:",omitempty"`
+	Answers     []int    `msgpack:",omitempty"` // if several are right
+	Explanation string   `msgpack:",omitempty"`
+	Uncounted   int      `msgpack:",omitempty"` // members
+	Islands     []string `msgpack:",omitempty"` // the clusters that were counted, if there are several
+	At          int64    `msgpack:",omitempty"`
 }
 
 type winners struct {
 	Count, Share int64
 	Names        []string
-	Uncounted    int   `msgpack:",omitempty"`
-	IsAborted    bool  `msgpack:"aborted,omitempty"`
-	At           int64 `msgpack:",omitempty"`
+	Uncounted    int      `msgpack:",omitempty"`
+	Islands      []string `msgpack:",omitempty"`
+	IsAborted    bool     `msgpack:"aborted,omitempty"`
+	At           int64    `msgpack:",omitempty"`
 }
 
 // entry is a line of the leaderboard. Players with equal points have the same rank.
@@ -53,6 +55,7 @@ type stage struct {
 	Q, Of, Players     int
 	Answered, Prize    int64
 	Delay              time.Duration `msgpack:"delay_ms"`
+	Lag                time.Duration `msgpack:"lag_ms,omitempty"` // on an island: add it to all times
 	IsPaused           bool          `msgpack:"paused"`
 	IsManual           bool          `msgpack:"manual"`
 	Question           *asked        `msgpack:",omitempty"`
@@ -86,6 +89,11 @@ func (r room) replay(c *game.RoomContext, old asked, isNewest bool) asked {
 		return r.asked(c)
 	}
 	old.Left = 0
+	return old
+}
+
+func (room) replayStage(c *game.RoomContext, old stage, _ bool) stage {
+	old.Lag = c.Lag()
 	return old
 }
 
@@ -140,7 +148,7 @@ func (r room) stage(c *game.RoomContext) stage {
 	s := stage{
 		Run: time.Unix(0, r.Run).UnixMilli(), At: c.Now().UnixMilli(), Title: r.Title, Kind: cmp.Or(r.Kind, Elimination),
 		Phase: stageNames[r.Phase], Q: r.Q, Of: r.Of, Players: c.Len(), Answered: r.Answered, Prize: r.Prize,
-		Delay: seconds(r.Delay), IsPaused: r.IsPaused, IsManual: r.IsManual,
+		Delay: seconds(r.Delay), Lag: c.Lag(), IsPaused: r.IsPaused, IsManual: r.IsManual,
 	}
 	switch r.Phase {
 	case asking, counting, ranking:

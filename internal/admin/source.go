@@ -112,13 +112,23 @@ type Member struct {
 	Rooms    []Room    `json:"rooms,omitempty"`    // those that it owns, as NotableRooms chooses them
 }
 
-// Room is a room with 100 members or more, or one whose count has to be repeated.
+// Room is a room with 100 members or more or with islands, or one whose count has to be repeated.
 type Room struct {
-	Topic          string `json:"topic"`
-	Node           string `json:"node"`
-	Members        int    `json:"members"`
-	WaitingSeconds int    `json:"waiting_seconds,omitempty"`
-	WaitsFor       string `json:"waits_for,omitempty"` // nodes, or partitions without an owner
+	Topic          string   `json:"topic"`
+	Node           string   `json:"node"`
+	Members        int      `json:"members"`
+	WaitingSeconds int      `json:"waiting_seconds,omitempty"`
+	WaitsFor       string   `json:"waits_for,omitempty"` // nodes, partitions without an owner, branches or islands
+	Islands        []Island `json:"islands,omitempty"`
+}
+
+// Island is a cluster that plays in a room of this one.
+type Island struct {
+	Name        string `json:"name"`
+	Players     int    `json:"players"`
+	DelayMS     int64  `json:"delay_ms"` // of its last sum
+	IsConnected bool   `json:"connected"`
+	IsCounted   bool   `json:"counted"`
 }
 
 // Recovery says what a recovery would do.

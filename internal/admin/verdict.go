@@ -90,7 +90,7 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 	}
 	for _, r := range v.Rooms {
 		if r.WaitingSeconds >= longCount {
-			say(Warning, "Its players wait for a result. Start the missing nodes; for a slow one see gamed supervision.",
+			say(Warning, "Its players wait for a result. Start the missing nodes or bridges; for a slow one see gamed supervision.",
 				"the count of %s (%s) has waited %d s for %s", r.Topic, count(r.Members, "member"), r.WaitingSeconds, r.WaitsFor)
 		}
 	}

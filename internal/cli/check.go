@@ -57,6 +57,10 @@ func printCheck(out io.Writer, c checked) {
 	fmt.Fprintf(out, "  %s\n", Printable(c.Survives))
 	for _, r := range c.Rooms {
 		fmt.Fprintf(out, "  %s: %s, on %s\n", Printable(r.Topic), Plural(int64(r.Members), "member"), Printable(r.Node))
+		for _, i := range r.Islands {
+			fmt.Fprintf(out, "    island %s: %s, %d ms, connected: %t, counted: %t\n", Printable(i.Name), Plural(int64(i.Players), "player"),
+				i.DelayMS, i.IsConnected, i.IsCounted)
+		}
 	}
 	fmt.Fprintln(out)
 	showLimits(out, c.limits)

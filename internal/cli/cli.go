@@ -202,7 +202,7 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
 	root.AddGroup(&cobra.Group{ID: "serve", Title: "Serve:"}, &cobra.Group{ID: "play", Title: "Play:"},
 		&cobra.Group{ID: "write", Title: "Write a game:"},
 		&cobra.Group{ID: "look", Title: "Look at a cluster:"}, &cobra.Group{ID: "act", Title: "Change a cluster:"})
-	group(root, "serve", serve, newConfig(e), newToken(e), newCerts(e), newBackup(e), newRestore(e), newStore(e), newVersion(e))
+	group(root, "serve", serve, newBridge(e), newConfig(e), newToken(e), newCerts(e), newBackup(e), newRestore(e), newStore(e), newVersion(e))
 	group(root, "play", newPlay(e))
 	group(root, "write", newNew(e), newDev(e), newTypes(e))
 	group(root, "look", newMembers(e), newTable(e), newLocate(e), newPlayers(e), newPlayer(e), newState(e), newEvents(e), newSupervision(e),

@@ -26,16 +26,22 @@ type Login struct {
 
 // AddLogin adds the flags. flag is the one for the player's name, and name is its default.
 func AddLogin(cmd *cobra.Command, flag, name string) *Login {
-	l := &Login{}
-	cmd.Flags().StringSliceVar(&l.Addrs, "addr", []string{"127.0.0.1:7300"}, "players' `HOST:PORT` of any node; several help when one is down")
+	l := addLogin(cmd, "")
 	cmd.Flags().StringVar(&l.name, flag, name, "`NAME` of the player")
-	cmd.Flags().StringVar(&l.token, "token", "",
-		"`TOKEN` where the server asks for one (seen by others in the list of processes: prefer --token-file)")
-	cmd.Flags().StringVar(&l.tokenFile, "token-file", "", "`FILE` that holds the token")
-	cmd.Flags().BoolVar(&l.tls, "tls", false, "speak TLS; the node's certificate must be for the host in --addr")
-	cmd.Flags().StringVar(&l.ca, "tls-ca", "",
-		"`FILE` with the CA that the node's certificate comes from, instead of the system's (implies --tls)")
-	cmd.MarkFlagsMutuallyExclusive("token", "token-file")
+	return l
+}
+
+// addLogin adds all flags but that for the name. The prefix tells those of a second cluster apart.
+func addLogin(cmd *cobra.Command, prefix string) *Login {
+	l, f := &Login{}, cmd.Flags()
+	f.StringSliceVar(&l.Addrs, prefix+"addr", []string{"127.0.0.1:7300"}, "players' `HOST:PORT` of any node; several help when one is down")
+	f.StringVar(&l.token, prefix+"token", "",
+		"`TOKEN` where the server asks for one (seen by others in the list of processes: prefer --"+prefix+"token-file)")
+	f.StringVar(&l.tokenFile, prefix+"token-file", "", "`FILE` that holds the token")
+	f.BoolVar(&l.tls, prefix+"tls", false, "speak TLS; the node's certificate must be for the host in --"+prefix+"addr")
+	f.StringVar(&l.ca, prefix+"tls-ca", "",
+		"`FILE` with the CA that the node's certificate comes from, instead of the system's (implies --"+prefix+"tls)")
+	cmd.MarkFlagsMutuallyExclusive(prefix+"token", prefix+"token-file")
 	return l
 }
 

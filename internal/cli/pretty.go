@@ -75,7 +75,11 @@ func describeResult(f *part.Fields) string {
 	if f.Int("answer") < 0 {
 		right = "it counts for nobody"
 	}
-	return fmt.Sprintf("Question %d: %s. Answers: %s. Still in: %d", f.Int("q"), right, strings.Join(counts, "  "), f.Int("alive"))
+	text := fmt.Sprintf("Question %d: %s. Answers: %s. Still in: %d", f.Int("q"), right, strings.Join(counts, "  "), f.Int("alive"))
+	if n := f.IntOr("uncounted", 0); n > 0 {
+		text += fmt.Sprint(". Not counted: ", n)
+	}
+	return text
 }
 
 func describeWinners(f *part.Fields) string {

@@ -52,6 +52,7 @@ type Cluster interface {
 
 // Options are what New needs. Only Store may be nil, if StoreKind is store.InMemory.
 type Options struct {
+	Name        string // of the cluster
 	Cluster     Cluster
 	Store       store.Store
 	StoreKind   store.Kind
@@ -114,7 +115,7 @@ func New(opt Options) *Core {
 	c.Parts = replica.NewPartitions(c.partitionsOptions())
 	policy := &replica.Policy{Router: c.Router, Parts: c.Parts}
 	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, Dead: dead, Log: opt.Log, Registerer: reg})
-	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: places{c.Router},
+	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: places{c.Router, &c.opt},
 		Dead: dead, Banned: opt.Banned, Log: opt.Log, Troubles: &c.Troubles}
 	c.Players = &player.Deps{Deps: common, Link: opt.Cluster.Link, Metrics: player.NewMetrics(reg),
 		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.Degraded,

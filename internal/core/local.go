@@ -193,7 +193,13 @@ func (l local) notify(m *membership.Notice) {
 }
 
 // places tells game code which node an entity is on. It implements part.Cluster.
-type places struct{ router *shard.Router }
+type places struct {
+	router *shard.Router
+	opt    *Options
+}
+
+// Island implements part.Cluster.
+func (p places) Island() (name string, hasQuorum bool) { return p.opt.Name, !p.opt.PlaysCutOff }
 
 // Where implements part.Cluster.
 func (p places) Where(a part.Address) (node string, here bool) {

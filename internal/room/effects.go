@@ -54,6 +54,10 @@ func (o host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 		h.remove(w.Now(), e.Name)
 	case part.EffectBroadcast:
 		h.broadcast(w, e.Event, e.Payload)
+	case part.EffectSkip:
+		h.stream.Skip(&h.local.Change)
+		h.toNodes(new(h.source().Skip(h.stream.Offset())))
+		h.confirmAt(w.Now().Add(confirmAfter))
 	case part.EffectAnnounce:
 		h.announce(e)
 	case part.EffectGroup:

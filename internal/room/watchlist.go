@@ -6,17 +6,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
+	"gamed/internal/entity/part"
 	"gamed/internal/shard"
 )
 
-// Status is what operators see of a room that is large, or whose count waits.
-type Status struct {
-	Members      int
-	WaitingSince time.Time // when an attempt to count first failed; zero: none has
-	WaitsFor     string    // what the last attempt lacked, for people
-}
+// Status is what operators see of a room.
+type Status = part.Status
 
 // largeRoom is the number of members from which a room is on the Watchlist.
 const largeRoom = 100
@@ -30,22 +26,29 @@ func (l *Watchlist) All(yield func(string, Status) bool) {
 	l.byTopic.Range(func(topic, s any) bool { return yield(topic.(string), *s.(*Status)) })
 }
 
-// status returns the zero Status for a room that need not be watched.
 func (h *Home) status() (s Status) {
+	if h.game != nil {
+		if game, ok := h.game.Impl.(part.Watched); ok {
+			s = game.Status()
+		}
+	}
 	for _, c := range h.rounds {
 		if !c.failedAt.IsZero() && (s.WaitingSince.IsZero() || c.failedAt.Before(s.WaitingSince)) {
 			s.WaitingSince, s.WaitsFor = c.failedAt, c.lacked
 		}
 	}
-	if h.members.Len() >= largeRoom || !s.WaitingSince.IsZero() {
-		s.Members = h.members.Len()
-	}
+	s.Members += h.members.Len()
 	return s
 }
 
+func isSame(a, b *Status) bool {
+	waitsAlike := a.WaitingSince.Equal(b.WaitingSince) && a.WaitsFor == b.WaitsFor
+	return waitsAlike && a.Members == b.Members && slices.Equal(a.Islands, b.Islands)
+}
+
 func (h *Home) list(s Status) {
-	switch isWatched := s != (Status{}); {
-	case isWatched && (h.listed == nil || *h.listed != s):
+	switch isWatched := s.Members >= largeRoom || !s.WaitingSince.IsZero() || len(s.Islands) > 0; {
+	case isWatched && (h.listed == nil || !isSame(h.listed, &s)):
 		h.listed = new(s)
 		h.deps.Watchlist.byTopic.Store(h.topic, h.listed)
 	case !isWatched && h.listed != nil:

@@ -23,7 +23,7 @@ func TestALargeRoomIsListedUntilItMoves(t *testing.T) {
 			}
 			r.ok("p"+strconv.Itoa(i), "join", nil)
 		}
-		if got := r.watched()[topic]; got != (Status{Members: largeRoom}) {
+		if got := r.watched()[topic]; !isSame(&got, &Status{Members: largeRoom}) {
 			t.Fatalf("%+v", got)
 		}
 		r.home(func(w *shard.Worker, h *Home) { h.Moved(w) })

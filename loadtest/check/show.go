@@ -3,6 +3,7 @@ package check
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"gamed/protocol"
@@ -108,7 +109,7 @@ func (j *showJudge) book(p *player) {
 	}
 	for _, v := range p.Pushes {
 		f := v.Payload.Fields()
-		if v.Topic != "" || v.Event != "verdict" || f.Text("topic") != j.Topic {
+		if v.Topic != "" || v.Event != "verdict" || !strings.HasPrefix(f.Text("topic"), j.Topic) {
 			continue
 		}
 		q, correct, alive := f.Int("q"), f.Bool("correct"), f.Bool("alive")

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
@@ -52,6 +53,8 @@ type Extra struct {
 type Nodes struct {
 	opt NodesOptions
 	log *slog.Logger
+
+	islands []*Nodes // see AddIsland
 
 	mu     sync.Mutex // guards the fields below
 	procs  []*Process // by number; a process that has ended stays here until it is started again
@@ -257,6 +260,9 @@ func (n *Nodes) Ports() map[string]string {
 		for _, p := range n.list() {
 			ports[p.Node] = p.Players
 		}
+		for _, island := range n.islands {
+			maps.Copy(ports, island.Ports())
+		}
 	}
 	return ports
 }
@@ -277,10 +283,7 @@ func (n *Nodes) Alive() []string {
 
 // Dial connects to the players' port of a node, which is given by its name or by its address.
 func (n *Nodes) Dial(ctx context.Context, name string) (net.Conn, error) {
-	addr := name
-	if p := n.Process(name); p != nil {
-		addr = p.Players
-	}
+	addr := cmp.Or(n.Ports()[name], name)
 	if n.opt.Lab != nil {
 		return n.opt.Lab.Dial(ctx, netlab.Outside, addr)
 	}
@@ -393,6 +396,9 @@ func (n *Nodes) Logs(lines int) (text string, errorLines int) {
 // Close kills the nodes that are still running. It may be called more than once.
 func (n *Nodes) Close() error {
 	var errs []error
+	for _, island := range n.islands {
+		errs = append(errs, island.Close())
+	}
 	for _, p := range n.list() {
 		if p.IsAlive() {
 			_, err := n.Kill(p.Node)

@@ -28,8 +28,9 @@ type Scenario struct {
 	Flags func(*pflag.FlagSet)                                // adds the scenario's own flags; nil: it has none
 	Play  func(context.Context, Site) (*report.Report, error) // with several generators, each calls it for its share of the players
 
-	Read func(file string) (players int, err error) // reads the argument FILE, and returns the default of --players; nil: no argument
-	Done func(*report.Report) error                 // gets the report of all generators together; may be nil
+	Prepare func(context.Context, *Site) error         // runs once, when the nodes have started; may be nil
+	Read    func(file string) (players int, err error) // reads the argument FILE, and returns the default of --players; nil: no argument
+	Done    func(*report.Report) error                 // gets the report of all generators together; may be nil
 }
 
 // All returns the scenarios in the order of the help.

@@ -14,6 +14,7 @@ import (
 
 	"gamed/games/quizzes"
 	"gamed/games/trivia"
+	"gamed/internal/entity/part/branch"
 	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"
@@ -32,8 +33,11 @@ func Show() Scenario {
 			f.Float64Var(&o.Seconds, "seconds", 1.5, "how long each question is open")
 			f.Float64Var(&o.Pause, "pause", 0.1, "seconds between a result and the next question")
 			f.Int64Var(&o.Prize, "prize", 1_000_000, "what the winners share")
+			f.IntVar(&o.Branches, "branches", 0, "spread the room over so many branches in each cluster, up to 64")
+			f.IntVar(&o.Islands, "islands", 0, "start so many more clusters with bridges, and let the players play there; --fault hits the hub")
 			f.StringVar(&history, "history", "", "write what happened to each player to this `FILE`")
 		},
+		Prepare: func(ctx context.Context, s *Site) error { return o.startIslands(ctx, s.Nodes) },
 		Play: func(ctx context.Context, s Site) (*report.Report, error) {
 			return PlayShow(ctx, s, o)
 		},
@@ -57,9 +61,38 @@ type ShowOptions struct {
 	Seconds   float64 // how long each question is open, default 1.5
 	Pause     float64 // pause after a result, default 0.1 s; below 0: none
 	Prize     int64   // default 1,000,000
+	Branches  int     // default none, or 1 with islands
+	Islands   int     // the site must have them, see Scenario.Prepare
 
 	// trouble replaces the site's faults by a function that follows the show. Both begin with the first question.
 	trouble func(context.Context, *play) error
+}
+
+// topic returns the show's topic. Bridges must know it before the run has a name.
+func (o ShowOptions) topic(run string) string {
+	switch {
+	case o.Islands > 0:
+		return fmt.Sprint("trivia:load..", max(o.Branches, 1))
+	case o.Branches > 0:
+		return fmt.Sprint("trivia:load-", run, "..", o.Branches)
+	}
+	return "trivia:load-" + run
+}
+
+func (o ShowOptions) startIslands(ctx context.Context, hub *cluster.Nodes) error {
+	if o.Branches > branch.Max || o.Islands > 0 && hub == nil {
+		return errors.New("want at most 64 --branches, and --islands only with nodes that the tool starts")
+	}
+	for range o.Islands {
+		island, err := hub.AddIsland(ctx)
+		if err == nil {
+			_, err = hub.Bridge(ctx, island, o.topic(""))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // questions returns the show that the host opens.
@@ -93,7 +126,10 @@ func PlayShow(ctx context.Context, site Site, o ShowOptions) (*report.Report, er
 	if g := c.Load.generator; g != nil {
 		c.run = g.Run // all generators play in one room
 	}
-	p := &play{crowd: c, trouble: o.trouble, show: show, topic: "trivia:load-" + c.run, heard: map[moment]chan struct{}{}}
+	p := &play{crowd: c, trouble: o.trouble, show: show, topic: o.topic(c.run), heard: map[moment]chan struct{}{}}
+	for i := 0; o.Islands > 0 && i < len(c.all); i++ {
+		c.all[i].island = cluster.IslandName(1 + (c.First()+i)%o.Islands)
+	}
 	for q := range show.Questions {
 		p.heard[moment{"question", q + 1}], p.heard[moment{"result", q + 1}] = make(chan struct{}), make(chan struct{})
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,6 +20,7 @@ type bot struct {
 	*Visitor
 	show  trivia.Show
 	topic string
+	own   string // the topic of the bot's branch; without branches the same
 	plan  plan
 	heard func(event string, q int) // called for each question and result
 	over  chan struct{}             // closed when the winners are known, or the bot cannot continue
@@ -41,7 +43,11 @@ func (b *bot) join(ctx context.Context) {
 		b.fail("log in: %v", err)
 		return
 	}
-	p, err := b.Join(ctx, b.topic)
+	var p part.Payload
+	var err error
+	if b.own, err = b.Branch(ctx, b.topic); err == nil {
+		p, err = b.Join(ctx, b.own)
+	}
 	f := p.Fields()
 	if err == nil && (!f.Bool("alive") || f.Text("phase") != "lobby") {
 		err = fmt.Errorf("phase %q, alive %v", f.Text("phase"), f.Bool("alive"))
@@ -82,6 +88,9 @@ func (b *bot) finish() {
 // pushed is the client's callback. It runs for one push at a time.
 func (b *bot) pushed(ctx context.Context, p client.Push) {
 	at := time.Now()
+	if strings.HasPrefix(p.Topic, b.topic) { // all branches must have the same stream
+		p.Topic = b.topic
+	}
 	b.mu.Lock()
 	b.rec.Pushes = append(b.rec.Pushes, check.Received{Push: p, At: at})
 	b.mu.Unlock()
@@ -149,7 +158,7 @@ func (b *bot) answer(ctx context.Context, q int, asked time.Time, attempts []att
 // try sends one answer, which was due at a time, and records the result.
 func (b *bot) try(ctx context.Context, q int, choice int64, due time.Time) {
 	a := check.Answer{Q: q, Choice: choice, Sent: time.Now()}
-	p, err := b.Call(ctx, b.topic, "answer", part.NewMap().Int("q", int64(q)).Int("choice", choice))
+	p, err := b.Call(ctx, b.own, "answer", part.NewMap().Int("q", int64(q)).Int("choice", choice))
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return // the test was interrupted, which is no error of the cluster
 	}

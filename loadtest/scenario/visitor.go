@@ -42,10 +42,11 @@ type Visitor struct {
 	Number int
 	Random *rand.Rand // only for Enter and Turn
 
-	crowd *crowd
-	token string
-	line  *line
-	turns *measure.Player
+	crowd  *crowd
+	token  string
+	island string // "": the player is on the site's own cluster
+	line   *line
+	turns  *measure.Player
 
 	mu          sync.Mutex // guards the fields below, and the record of the scenario's player
 	found       check.Findings
@@ -83,7 +84,11 @@ func (v *Visitor) connected(w client.Connected) {
 func (v *Visitor) login(ctx context.Context, o client.Options) error {
 	first := v.crowd.At
 	others := slices.DeleteFunc(slices.Clone(v.crowd.Addrs), func(addr string) bool { return slices.Contains(first, addr) })
-	c, err := client.Dial(ctx, append(mixed(v.Random, first), mixed(v.Random, others)...), o)
+	addrs := append(mixed(v.Random, first), mixed(v.Random, others)...)
+	for i := range addrs {
+		addrs[i] = v.island + addrs[i]
+	}
+	c, err := client.Dial(ctx, addrs, o)
 	if err == nil {
 		v.Client = c
 	}

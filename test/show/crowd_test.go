@@ -164,7 +164,7 @@ func TestABlockOfTheCrowd(t *testing.T) {
 				return err
 			}
 			go func() {
-				mine.play(member{c, t}, pushes)
+				mine.play(member{c, t, topic}, pushes)
 				printing.Lock()
 				defer printing.Unlock()
 				_ = json.NewEncoder(os.Stdout).Encode(mine) // the parent notices a missing card

@@ -18,6 +18,7 @@ const topic = "trivia:show"
 type result struct {
 	Counts           []int64
 	Alive, Uncounted int64
+	Islands          []string
 }
 
 // status is what the tests read of the answer to the host's status.
@@ -37,7 +38,8 @@ type status struct {
 // member is a client in a test.
 type member struct {
 	*client.Client
-	t *testing.T
+	t     *testing.T
+	topic string
 }
 
 func dial(t *testing.T, addr, name string) member {
@@ -45,12 +47,12 @@ func dial(t *testing.T, addr, name string) member {
 	c, err := client.Dial(t.Context(), []string{addr}, client.Options{Name: name, CallTimeout: 2 * time.Minute})
 	testkit.Must(t, err)
 	t.Cleanup(func() { c.Close() })
-	return member{c, t}
+	return member{c, t, topic}
 }
 
 func (m member) call(event string, payload, answer any) {
 	m.t.Helper()
-	p, err := m.Call(m.t.Context(), topic, event, payload)
+	p, err := m.Call(m.t.Context(), m.topic, event, payload)
 	testkit.Must(m.t, err)
 	if answer != nil {
 		testkit.Must(m.t, p.Decode(answer))

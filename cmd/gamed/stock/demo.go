@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,8 +17,16 @@ import (
 	"gamed/internal/node"
 )
 
-// demoTopic is the room in which the bots play.
-const demoTopic = "trivia:demo"
+// topic returns the room in which the bots play. Islands need one with branches.
+func (d *demo) topic() string {
+	if d.opt.islands > 0 {
+		return "trivia:demo..2"
+	}
+	return "trivia:demo"
+}
+
+// show returns the name that the pages need.
+func (d *demo) show() string { return strings.TrimPrefix(d.topic(), "trivia:") }
 
 func newDemo(e *cli.Env) *cobra.Command {
 	opt := demoOptions{}
@@ -29,6 +39,8 @@ prompt to disturb them: kill 2, split 1|23, heal, add, drain 2, status, quit. Ea
 Play along in your browser, at the address that the demo prints. The page has a button that kills the node you are on. In a terminal
 you play with: gamed play --addr ADDRESS --as you --join trivia:demo.
 
+With --islands these nodes are the hub of one show over several clusters, each with its own bots. "cut 2" cuts one off.
+
 Commands are read from standard input also when that is no terminal. At its end the demo finishes the running show and quits, so
 "gamed demo < /dev/null" shows one show.`,
 		Example: `  gamed demo
@@ -36,6 +48,7 @@ Commands are read from standard input also when that is no terminal. At its end 
 		Args: cobra.NoArgs,
 	}
 	cmd.Flags().IntVar(&opt.nodes, "nodes", 3, "how many nodes to begin with")
+	cmd.Flags().IntVar(&opt.islands, "islands", 0, "how many more clusters play in the same show")
 	cmd.Flags().IntVar(&opt.bots, "bots", 24, "how many bots play")
 	cmd.Flags().IntVar(&opt.questions, "questions", 5, "questions a show")
 	cmd.Flags().DurationVar(&opt.answering, "seconds", 8*time.Second, "time to answer a question")
@@ -53,9 +66,9 @@ Commands are read from standard input also when that is no terminal. At its end 
 }
 
 type demoOptions struct {
-	nodes, bots, questions int
-	answering, pause       time.Duration
-	logLevel               string
+	nodes, islands, bots, questions int
+	answering, pause                time.Duration
+	logLevel                        string
 }
 
 // between returns the time between two shows. It is long enough to read who has won.
@@ -66,7 +79,7 @@ func (o demoOptions) check() error {
 		flag     string
 		value    int
 		min, max int
-	}{{"nodes", o.nodes, 1, 20}, {"bots", o.bots, 0, 1000}, {"questions", o.questions, 1, 100}} {
+	}{{"nodes", o.nodes, 1, 20}, {"islands", o.islands, 0, 9}, {"bots", o.bots, 0, 1000}, {"questions", o.questions, 1, 100}} {
 		if n.value < n.min || n.value > n.max {
 			return fmt.Errorf("--%s %d: want %d to %d", n.flag, n.value, n.min, n.max)
 		}
@@ -82,11 +95,12 @@ func (o demoOptions) check() error {
 
 // demo is a cluster in this process. Only the prompt's goroutine starts and stops nodes.
 type demo struct {
-	env   *cli.Env
-	opt   demoOptions
-	log   *slog.Logger
-	bots  []*bot
-	right map[string]int // index of the right answer, by the question's text
+	env     *cli.Env
+	opt     demoOptions
+	log     *slog.Logger
+	bots    []*bot // of the hub
+	islands []*island
+	right   map[string]int // index of the right answer, by the question's text
 
 	sides [][]*demoNode // the groups of the present split; used by the prompt's goroutine alone
 
@@ -148,13 +162,21 @@ func (d *demo) run(ctx context.Context) error {
 	}
 	d.say("%s ready in %s", cli.Plural(int64(d.opt.nodes), "node"), seconds(time.Since(start)))
 	d.status()
+	if err := d.startIslands(ctx); err != nil {
+		return err
+	}
 	url, err := d.servePage(ctx)
 	if err != nil {
 		return err
 	}
 	d.say("\nplay along in your browser: %s", url)
-	d.say("watch on a big screen: %strivia/screen.html?show=demo", url)
-	d.say("or here: gamed play --addr %s --as you --join %s", d.nodes[0].addrs.Players, demoTopic)
+	d.say("watch on a big screen: %strivia/screen.html?show=%s", url, d.show())
+	if len(d.islands) == 0 {
+		d.say("or here: gamed play --addr %s --as you --join %s", d.nodes[0].addrs.Players, d.topic())
+	}
+	for i, it := range d.islands {
+		d.say("or on island %d: http://%s/trivia/?show=%s · cut %d · mend %d", i+1, it.addrs.Players, d.show(), i+1, i+1)
+	}
 	for _, g := range d.env.Games {
 		if g.Page != nil && g.Name != "trivia" {
 			d.say("another game to try: %s%s/", url, g.Name)
@@ -169,6 +191,11 @@ func (d *demo) run(ctx context.Context) error {
 		b := d.newBot(i)
 		d.bots = append(d.bots, b)
 		playing.Go(func() { b.run(ctx) })
+		for n, it := range d.islands {
+			b := d.newBot((n+1)*d.opt.bots + i)
+			b.addrs, b.dial = []string{it.addrs.Players}, nil
+			playing.Go(func() { b.run(ctx) })
+		}
 	}
 	last := make(chan struct{})  // closed when no further show may start
 	shows := make(chan struct{}) // closed when the last show is over
@@ -205,41 +232,56 @@ func (d *demo) run(ctx context.Context) error {
 
 // add starts a node. expect is the number of nodes that a new cluster waits for.
 func (d *demo) add(expect int) (*demoNode, error) {
-	n := len(d.nodes) + 1
-	cfg := config.Default()
-	cfg.Node, cfg.Cluster, cfg.Expect, cfg.DrainTimeout = fmt.Sprintf("demo-%d", n), "demo", expect, 20*time.Second
-	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	cfg.Guests = true
-	cfg.Policy = "available" // so that both sides of a split have something to show
+	var join []string
 	for _, other := range d.running() {
-		cfg.Join = append(cfg.Join, other.addrs.Gossip)
+		join = append(join, other.addrs.Gossip)
 	}
-	s, err := cli.StartNode(cli.NodeOptions{Config: cfg, Program: d.env.Program, Log: d.log.With("node", cfg.Node)})
+	node, err := d.start("demo", fmt.Sprint("demo-", len(d.nodes)+1), expect, join)
 	if err != nil {
-		return nil, fmt.Errorf("start node %d: %w", n, err)
+		return nil, err
 	}
-	node := &demoNode{number: n, addrs: s.Addrs(), server: s, done: make(chan struct{})}
-	var ctx context.Context
-	ctx, node.cancel = context.WithCancel(context.Background())
-	go func() {
-		defer close(node.done)
-		node.err = s.Run(ctx)
-	}()
+	node.number = len(d.nodes) + 1
 	d.mu.Lock()
 	d.nodes = append(d.nodes, node)
 	d.mu.Unlock()
 	return node, nil
 }
 
+func (d *demo) start(cluster, name string, expect int, join []string) (*demoNode, error) {
+	cfg := config.Default()
+	cfg.Node, cfg.Cluster, cfg.Expect, cfg.DrainTimeout = name, cluster, expect, 20*time.Second
+	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	cfg.Guests, cfg.Join = true, join
+	if d.opt.islands == 0 {
+		cfg.Policy = "available" // so that both sides of a split have something to show
+	}
+	s, err := cli.StartNode(cli.NodeOptions{Config: cfg, Program: d.env.Program, Log: d.log.With("node", cfg.Node)})
+	if err != nil {
+		return nil, fmt.Errorf("start node %s: %w", name, err)
+	}
+	node := &demoNode{addrs: s.Addrs(), server: s, done: make(chan struct{})}
+	var ctx context.Context
+	ctx, node.cancel = context.WithCancel(context.Background())
+	go func() {
+		defer close(node.done)
+		node.err = s.Run(ctx)
+	}()
+	return node, nil
+}
+
 // stop kills all nodes that still run. There is no node left to which players could move.
 func (d *demo) stop() {
-	for _, n := range d.nodes {
+	all := slices.Clone(d.nodes)
+	for _, it := range d.islands {
+		all = append(all, it.demoNode)
+	}
+	for _, n := range all {
 		if n.gone == "" {
 			n.server.Kill()
 		}
 		n.cancel()
 	}
-	for _, n := range d.nodes {
+	for _, n := range all {
 		select {
 		case <-n.done:
 		case <-time.After(5 * time.Second):
@@ -276,8 +318,8 @@ func (d *demo) shows(ctx context.Context, last <-chan struct{}) {
 	for i := 0; ; i++ {
 		show := d.pick()
 		d.say("— show %d: %s, prize %d", i+1, cli.Plural(int64(len(show.Questions)), "question"), show.Prize)
-		h := &host{addrs: d.addresses(i), topic: demoTopic, show: show, wait: min(d.opt.bots, 1), waitLimit: 10 * time.Second,
-			note: func(string, ...any) {}, tell: func(event string, p part.Payload) { d.say("%s", cli.Describe(demoTopic, event, p)) }}
+		h := &host{addrs: d.addresses(i), topic: d.topic(), show: show, wait: min(d.opt.bots, 1), waitLimit: 10 * time.Second,
+			note: func(string, ...any) {}, tell: func(event string, p part.Payload) { d.say("%s", cli.Describe(d.topic(), event, p)) }}
 		h.opt.Name, h.opt.Dialer = "host", d.dial
 		if err := h.run(ctx); err != nil && ctx.Err() == nil {
 			d.say("the show broke off: %v", err)

@@ -20,6 +20,7 @@ import (
 // bot is a player that thinks for a while and is sometimes wrong.
 type bot struct {
 	name  string
+	topic string // of the show
 	addrs []string
 	dial  func(ctx context.Context, addr string) (net.Conn, error)
 	skill float64        // probability that it knows the answer
@@ -38,7 +39,7 @@ func (d *demo) newBot(i int) *bot {
 	name := fmt.Sprintf("bot-%02d", i+1)
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(name))
-	b := &bot{name: name, addrs: d.addresses(i), dial: d.dial, right: d.right, skill: 0.75 + float64(h.Sum32()%25)/100}
+	b := &bot{name: name, topic: d.topic(), addrs: d.addresses(i), dial: d.dial, right: d.right, skill: 0.75 + float64(h.Sum32()%25)/100}
 	b.node.Store("")
 	return b
 }
@@ -63,7 +64,7 @@ func (b *bot) run(ctx context.Context) {
 	}
 	opt := client.Options{Name: b.name, BackoffMax: time.Second, CallTimeout: 15 * time.Second, Dialer: b.dial}
 	opt.OnPush = func(p client.Push) {
-		if p.Topic == demoTopic && p.Event == "question" {
+		if p.Event == "question" {
 			offer(p.Payload)
 		}
 	}
@@ -88,6 +89,9 @@ func (b *bot) run(ctx context.Context) {
 		return
 	}
 	defer c.Close()
+	if own, err := c.Branch(ctx, b.topic); err == nil { // otherwise the join fails, and is counted
+		b.topic = own
+	}
 	for {
 		select {
 		case <-ctx.Done():
@@ -96,7 +100,7 @@ func (b *bot) run(ctx context.Context) {
 			b.up.Store(false)
 			return
 		case <-fresh:
-			p, err := c.Join(ctx, demoTopic)
+			p, err := c.Join(ctx, b.topic)
 			if err != nil {
 				b.failed.Add(1)
 				wait.Sleep(ctx, 500*time.Millisecond)
@@ -140,7 +144,7 @@ func (b *bot) answer(ctx context.Context, c *client.Client, q part.Payload) {
 	if !wait.Sleep(ctx, think) {
 		return
 	}
-	_, err := c.Call(ctx, demoTopic, "answer", part.NewMap().Int("q", number).Int("choice", choice))
+	_, err := c.Call(ctx, b.topic, "answer", part.NewMap().Int("q", number).Int("choice", choice))
 	switch _, refused := client.CodeOf(err); {
 	case err == nil:
 		b.answers.Add(1)

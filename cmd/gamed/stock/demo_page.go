@@ -19,7 +19,7 @@ func (d *demo) servePage(ctx context.Context) (url string, err error) {
 		return "", fmt.Errorf("serve the quiz page: %w", err)
 	}
 	mux := http.NewServeMux()
-	mux.Handle("GET /{$}", http.RedirectHandler("/trivia/?show=demo", http.StatusFound))
+	mux.Handle("GET /{$}", http.RedirectHandler("/trivia/?show="+d.show(), http.StatusFound))
 	mux.HandleFunc("GET /qr.png", serveCode)
 	node.MountPages(mux, d.env.Games)
 	mux.HandleFunc("GET /config.json", d.pageConfig)

@@ -143,7 +143,7 @@ func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 	defer director.Close()
 	order := func(event string) {
 		t.Helper()
-		_, err := director.Call(t.Context(), demoTopic, event, nil)
+		_, err := director.Call(t.Context(), "trivia:demo", event, nil)
 		testkit.Must(t, err)
 	}
 	v := visit(t, regexp.MustCompile(`in your browser: (\S+)`).FindStringSubmatch(tm.out.String())[1], 390, 844)

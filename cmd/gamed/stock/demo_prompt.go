@@ -16,7 +16,7 @@ import (
 // order is one command at the demo's prompt.
 type order struct {
 	verb   string
-	node   int     // for kill, drain and forget
+	node   int     // for kill, drain and forget; for cut and mend: the island
 	groups [][]int // for split
 }
 
@@ -26,6 +26,7 @@ forget N     wait no more for node N, which was killed
 add          start another node
 split 1|23   cut all links between the groups (from 10 nodes on: split 1,2|3,10)
 heal         undo all cuts
+cut N        with --islands: cut island N off; mend N undoes it
 status       nodes, partitions, bots
 quit         stop everything`
 
@@ -39,6 +40,9 @@ func parseOrder(line string, n int) (order, error) {
 		if args != "" {
 			return o, fmt.Errorf("%s stands alone", o.verb)
 		}
+		return o, nil
+	case "cut", "mend":
+		o.node, _ = strconv.Atoi(args) // 0 is no island
 		return o, nil
 	case "exit", "bye":
 		return order{verb: "quit"}, nil
@@ -107,6 +111,8 @@ func (d *demo) prompt(ctx context.Context, line string) (quit bool) {
 		d.say("%s", demoHelp)
 	case "status":
 		d.status()
+	case "cut", "mend":
+		d.cutIsland(ctx, o.node, o.verb == "cut")
 	case "add":
 		d.grow(ctx)
 	case "forget":

@@ -3,6 +3,7 @@ package stock
 import (
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -90,6 +91,21 @@ func TestDemoSplitsAndHeals(t *testing.T) {
 		t.Errorf("exit code %d", c)
 	}
 	in.Close()
+}
+
+func TestDemoWithIslands(t *testing.T) {
+	t.Parallel()
+	tm, in, code := demoing(t, "--nodes", "1", "--islands", "2", "--bots", "2", "--questions", "1", "--seconds", "500ms", "--pause", "100ms")
+	defer in.Close()
+	testkit.Await(t, "the islands", tm.has("or on island 2: http://"))
+	say(t, in, "cut 2")
+	testkit.Await(t, "the cut", tm.has("island 2 is cut off"))
+	say(t, in, "mend 2")
+	testkit.Await(t, "the bridge", tm.has("island 2 has its bridge again"))
+	testkit.Await(t, "a winner on an island", func() bool { return regexp.MustCompile(`is over: .*bot-0[3-6]`).MatchString(tm.out.String()) })
+	if say(t, in, "quit"); <-code != exitOK {
+		t.Errorf("output:\n%s\nlog:\n%s", tm.out.String(), tm.err.String())
+	}
 }
 
 func TestDemoWithoutInputShowsOneShow(t *testing.T) {

@@ -212,7 +212,7 @@ func (d *demo) describe(side []*demoNode, before picture) {
 	d.say("    serves %d of %d partitions: %d as before, %d taken over from copies; %d cannot be served here%s", p.served(), len(p.owner), own,
 		p.served()-own, len(p.owner)-p.served(), state)
 	d.say("    %d of %d bots' sessions can be served here, %d bots are connected here", bots, len(d.bots), here)
-	home := p.owner[shard.PartitionOf("trivia/demo")]
+	home := p.owner[shard.PartitionOf("trivia/"+d.show())]
 	switch {
 	case home == "":
 		d.say("    the show cannot be served here")

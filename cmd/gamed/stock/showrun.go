@@ -5,6 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"gamed/client"
@@ -111,14 +114,14 @@ func (h *host) dial(ctx context.Context, pushes chan news) (*client.Client, erro
 	}
 	if pushes != nil {
 		opt.OnPush = func(p client.Push) {
-			if p.Topic == h.topic && p.Offset > 0 && p.Event != "stage" {
+			if strings.HasPrefix(p.Topic, h.topic) && p.Offset > 0 && p.Event != "stage" {
 				send(news{p.Event, p.Payload})
 			}
 		}
 		opt.OnConnect = func(w client.Connected) {
 			if !first {
 				h.note("connected again, to %s", w.Node)
-				if !w.Resumed || w.Missed[h.topic] {
+				if !w.Resumed || slices.Contains(slices.Collect(maps.Values(w.Missed)), true) {
 					send(news{})
 				}
 			}
@@ -152,7 +155,7 @@ func (h *host) lobby(ctx context.Context) error {
 	}
 	told := int64(-1)
 	for h.wait > 0 {
-		p, err := c.Join(ctx, h.topic)
+		p, err := h.enter(ctx, c)
 		if err != nil {
 			return fmt.Errorf("look into the lobby of %s: %w", h.topic, cmp.Or(context.Cause(ctx), err))
 		}
@@ -175,9 +178,17 @@ func (h *host) lobby(ctx context.Context) error {
 	return nil
 }
 
+func (h *host) enter(ctx context.Context, c *client.Client) (part.Payload, error) {
+	topic, err := c.Branch(ctx, h.topic)
+	if err != nil {
+		return nil, err
+	}
+	return c.Join(ctx, topic)
+}
+
 // join enters the room and reports the question that is open now, if there is one.
 func (h *host) join(ctx context.Context, c *client.Client) error {
-	p, err := c.Join(ctx, h.topic)
+	p, err := h.enter(ctx, c)
 	if err != nil {
 		return fmt.Errorf("join %s: %w", h.topic, err)
 	}

@@ -43,7 +43,7 @@ const (
 
 func addVenue(cmd *cobra.Command) *venue {
 	v := &venue{cmd: cmd, login: cli.AddLogin(cmd, "as", "host")}
-	cmd.Flags().StringVar(&v.name, "name", defaultShow, "`NAME` of the show; its topic is trivia:NAME")
+	cmd.Flags().StringVar(&v.name, "name", defaultShow, "`NAME` of the show; its topic is trivia:NAME. friday..8 has 8 branches, for a crowd")
 	cmd.Flags().StringVar(&v.dataDir, "data-dir", "gamed-show", "`DIR` with the key and the state of a show on this machine")
 	return v
 }

@@ -121,6 +121,8 @@ export function isNew(part, ...values) {
   return drawn.get(part) !== text && Boolean(drawn.set(part, text));
 }
 
+/** On an island the times of a stage are those of the hub, and this much too early. */
+export const lagOf = (stage) => stage?.lag_ms || 0;
 export const rightOf = (result) => result.answers || (result.answer < 0 ? [] : [result.answer]);
 export const stepOf = (question) => t(question.poll ? "stepOfPoll" : "step", question);
 export const dotted = (...parts) => parts.filter(Boolean).join(" · ");

@@ -22,6 +22,7 @@ function draw(now) {
   if (stage.question) drawQuestion(stage);
   else drawSummary(stage);
   drawControls(stage);
+  drawIslands(status.islands || []);
   $("coming").hidden = !next;
   if (next) {
     const right = next.poll ? [] : next.answers || [next.answer];
@@ -88,9 +89,30 @@ function drawControls({ phase, q, of, result, paused }) {
     abort: isPlaying || phase === "approval",
   };
   for (const [id, isOffered] of Object.entries(offered)) $(id).hidden = !isOffered;
-  const mayBeIn = result?.alive || result?.uncounted || status.stage.kind === "points";
+  const mayBeIn = result?.alive || (result?.uncounted && !result.islands) || status.stage.kind === "points";
   write("next", t(q < of && mayBeIn ? "next" : "finish"));
   write("skip", t(phase === "question" ? "skipThis" : "skipNext"));
+}
+
+// The first one is the hub.
+function drawIslands(islands) {
+  $("archipelago").hidden = islands.length < 2;
+  if (isNew("islands", islands.map(({ name }) => name))) $("islands").replaceChildren(...islands.map(islandLine));
+  islands.forEach(({ players, delay_ms, connected, counted }, i) => {
+    const [, facts, button] = $("islands").children[i].children;
+    const link = connected ? t("islandDelay", { n: delay_ms }) : t("islandSilent");
+    facts.textContent = dotted(t("crowd", { n: players }), link, t(counted ? "islandCounted" : "islandOut"));
+    facts.className = connected && counted ? "" : "danger";
+    button.hidden = i === 0 || !counted;
+  });
+}
+
+function islandLine({ name }) {
+  const button = element("button", t("giveUp"), "danger");
+  button.onclick = () => confirm(t("confirmGiveUp", { name })) && order("give_up", { island: name });
+  const line = element("li", "");
+  line.append(element("span", name), element("small", ""), button);
+  return line;
 }
 
 function addBan({ player, nick }, i) {

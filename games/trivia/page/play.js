@@ -1,7 +1,7 @@
 // The players' page. It draws the stage that the room pushes, and what the player's own part answers to "me".
 import {
-  $, body, clock, config, confetti, dotted, drawBoard, drawChoices, drawTitle, fit, isNew, letters, login, params, prizeOf, rightOf, show, sleep,
-  stepOf, stop, t, topic, write,
+  $, body, clock, config, confetti, dotted, drawBoard, drawChoices, drawTitle, fit, isNew, lagOf, letters, login, params, prizeOf, rightOf, show, sleep,
+  stepOf, stop, t, topic as room, write,
 } from "./common.js";
 
 let stage = null; // the one that is shown
@@ -11,9 +11,16 @@ let delay = Number(params.get("delay") ?? localStorage.delay ?? Infinity); // se
 let shown = Promise.resolve(); // when all stages so far have been shown
 
 const game = await login(localStorage, "player");
+const topic = await ownBranch();
 game.join(topic, { state: joined, stage: (next) => hold(next, next.at) }).catch((error) => {
   if (game.state !== "lost") stop(t("refused", { reason: error.message }));
 });
+
+// A show such as friday..8 has branches, and each player belongs to one.
+async function ownBranch() {
+  if (!/\.\.[1-9]\d?$/.test(room)) return room;
+  return (await game.call(room, "branch").catch(() => ({ topic: room }))).topic; // the join then shows what is wrong
+}
 
 // ---- news ----
 
@@ -29,7 +36,8 @@ const delayOf = (stage) => Math.round(Math.min(Math.max(delay * 1000, 0) || 0, s
 // Shows a stage when this player's video has reached its time.
 function hold(next, at) {
   shown = shown.then(async () => {
-    if (delayOf(next)) await sleep(Math.min(at + delayOf(next) - game.serverTime(), delayOf(next)));
+    if (next?.question && next.question.at === stage?.question?.at) next.lag_ms = stage.lag_ms; // it keeps its time
+    if (delayOf(next)) await sleep(Math.min(at + lagOf(next) + delayOf(next) - game.serverTime(), delayOf(next)));
     if (!me || next?.phase !== "question" || next.opened_at !== stage?.opened_at) await refresh();
     stage = next;
     draw();
@@ -46,7 +54,7 @@ async function refresh() {
 const isIn = () => !["eliminated", "watching", "banned"].includes(me.role);
 const isPicked = () => pick?.opened_at === stage.opened_at && pick.q === stage.question.q;
 const myChoice = () => (me.q === stage.question.q ? me.answer : isPicked() ? pick.choice : undefined);
-const timeLeft = () => stage.closes_at + delayOf(stage) - game.serverTime();
+const timeLeft = () => stage.closes_at + lagOf(stage) + delayOf(stage) - game.serverTime();
 
 function draw() {
   if (game.state === "lost" || !me) return;
@@ -103,7 +111,7 @@ function drawResult(choice) {
   const isRight = right.includes(choice);
   const solution = t("wrong", { answer: right.map((i) => letters[i]).join(", ") });
   const verdict = isRight ? t("right") : choice === undefined ? t("noAnswer") : solution;
-  if (me.role === "banned" || me.uncounted) write("note", t(me.uncounted ? "notCounted" : "banned"));
+  if (me.role === "banned" || me.uncounted) write("note", t(!me.uncounted ? "banned" : isIn() ? "notCounted" : "cutOff"));
   else if (!right.length) write("note", !question.poll && t("voided"));
   else if (kind === "points") {
     write("note", verdict, me.q === question.q && me.gained && t("gained", { n: me.gained }), me.rank && t("rank", { rank: me.rank, of: me.ranked }));
@@ -115,7 +123,7 @@ function drawResult(choice) {
 function drawEnd(hasPoints) {
   const { winners, best = [] } = stage;
   const hasWon = me.role === "winner";
-  const other = winners.aborted ? t("aborted") : me.rank ? t("rank", { rank: me.rank, of: me.ranked }) : t(winners.count ? "lost" : "noWinner");
+  const other = winners.aborted ? t("aborted") : me.uncounted && winners.islands ? t("cutOff") : me.rank ? t("rank", { rank: me.rank, of: me.ranked }) : t(winners.count ? "lost" : "noWinner");
   write("prize", prizeOf(winners));
   write("outcome", !hasWon ? other : me.prize ? t("wonCoins", { n: me.prize }) : t("won"));
   drawBoard("best", best.slice(0, 5), { hasPoints, me: game.player });

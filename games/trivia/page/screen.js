@@ -1,6 +1,6 @@
 // The big screen of a hall or a stream. It knows nothing that the players do not know.
 import {
-  $, clock, confetti, dotted, drawBoard, drawChoices, drawTitle, element, fit, follow, isNew, login, pageOf, prizeOf, show, stepOf, t, write,
+  $, clock, confetti, dotted, drawBoard, drawChoices, drawTitle, element, fit, follow, isNew, lagOf, login, pageOf, prizeOf, show, stepOf, t, write,
 } from "./common.js";
 
 const maxFaces = 240;
@@ -15,7 +15,7 @@ follow(game, "stage", (stage) => {
   if (!isNew("stage", { ...stage, at: 0, question: stage.question?.q, result: { ...stage.result, at: 0 } })) return;
   drawTitle(stage);
   write("crowd", dotted(stage.phase === "question" && t("answered", { n: stage.answered }), stage.q && t("crowd", { n: stage.players })));
-  if (isNew("clock", stage.closes_at)) clock(stage.closes_at ? stage.closes_at - game.serverTime() : null);
+  if (isNew("clock", stage.closes_at)) clock(stage.closes_at ? stage.closes_at + lagOf(stage) - game.serverTime() : null);
   if (stage.question) drawQuestion(stage);
   else if (stage.phase === "lobby") drawLobby(stage);
   else drawEnd(stage);

@@ -88,7 +88,7 @@ const size = (b) => b ? (b >= 2 ** 30 ? (b / 2 ** 30).toFixed(1) + " GB" : Math.
 const signs = { well: "✓", warning: "!", critical: "✕", asking: "…" };
 let lastVerdict = "";
 function verdict(v) {
-  $("rooms").textContent = (v.rooms ?? []).map((r) => `${r.topic}: ${r.members.toLocaleString("en")} members, on ${r.node}`).join(" · ");
+  $("rooms").textContent = (v.rooms ?? []).map((r) => `${r.topic}: ${r.members.toLocaleString("en")} members, on ${r.node}${islandsOf(r)}`).join(" · ");
   if (lastVerdict === (lastVerdict = JSON.stringify({ ...v, rooms: null }))) return; // a screen reader would read it again, and selected text would be lost
   document.body.dataset.level = v.level;
   $("sign").textContent = signs[v.level];
@@ -316,3 +316,9 @@ every(5000, looks);
   stream("api/v1/stats/stream", stats);
   stream("api/v1/events/stream", event);
 })();
+
+function islandsOf(room) {
+  const line = (i) => `\n  island ${i.name}: ${i.players.toLocaleString("en")} players, ` +
+    `${i.connected ? `${i.delay_ms} ms` : "not connected"}, ${i.counted ? "counted" : "not counted"}`;
+  return (room.islands ?? []).map(line).join("");
+}

@@ -123,6 +123,10 @@ func (s *Service) rooms() (rooms []admin.Room) {
 		if !status.WaitingSince.IsZero() {
 			r.WaitingSeconds = int(time.Since(status.WaitingSince).Seconds())
 		}
+		for _, i := range status.Islands {
+			r.Islands = append(r.Islands, admin.Island{Name: i.Name, Players: i.Players, DelayMS: i.Delay.Milliseconds(),
+				IsConnected: i.IsConnected(time.Now()), IsCounted: i.IsCounted})
+		}
 		rooms = append(rooms, r)
 	}
 	return admin.NotableRooms(rooms)

@@ -73,6 +73,8 @@ func (f *Frame) CallLimit() time.Duration {
 type Cluster interface {
 	// Where returns the name of the owner, or "" when the entity has none now, and whether the owner is this node.
 	Where(a Address) (node string, here bool)
+	// Island returns the cluster's name, and whether its policy is quorum.
+	Island() (name string, hasQuorum bool)
 }
 
 // Tasks runs the tasks that handlers start with Context.Go.

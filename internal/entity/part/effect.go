@@ -17,7 +17,7 @@ type EffectKind uint8
 const (
 	EffectAnswer        EffectKind = iota + 1 // To, Answer: answer a deferred message
 	EffectPush                                // Event, Payload: push to the player's own stream
-	EffectCall                                // Address, Event, Payload, Name (tag)
+	EffectCall                                // Address, Event, Payload, Name (tag), Island
 	EffectCast                                // Address, Event, Payload
 	EffectBroadcast                           // Event, Payload: push to the room's stream
 	EffectAnnounce                            // Event, Payload, Name (except), Class, Key, Group, Address (only receiver): push with offset 0
@@ -38,6 +38,7 @@ const (
 	EffectEvery                               // After; 0 or less: no ticks
 	EffectShare                               // Payload
 	EffectClose                               // delete the part after this handler
+	EffectSkip                                // leave a gap in the room's stream
 )
 
 // Class says what may happen to a push outside the stream while its client does not read.
@@ -68,6 +69,7 @@ type Effect struct {
 	Group   string
 	Ref     uint64
 	Worker  int
+	Island  string
 }
 
 // Outcome is everything that a handler asked for.

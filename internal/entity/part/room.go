@@ -133,3 +133,32 @@ const PushTopic = "player:"
 
 // Close deletes the part right after this handler.
 func (c *Context) Close() { c.add(Effect{Kind: EffectClose}) }
+
+// SkipPushes (room part) tells the members that they have missed pushes. Their clients resume, and get the room's state.
+func (c *Context) SkipPushes() {
+	c.broadcasted++
+	c.add(Effect{Kind: EffectSkip})
+}
+
+// Island is a cluster that plays in a room with branches.
+type Island struct {
+	Name      string
+	Players   int
+	Delay     time.Duration // from the last request for a sum until its answer
+	Seen      time.Time     // when a bridge last came from there
+	IsCounted bool
+}
+
+// IsConnected reports whether a bridge has come lately. One that works comes every second.
+func (i Island) IsConnected(now time.Time) bool { return now.Sub(i.Seen) < 3*time.Second }
+
+// Status is what operators see of a room that is large, has islands, or whose count waits.
+type Status struct {
+	Members      int
+	WaitingSince time.Time // when an attempt to count first failed; zero: none has
+	WaitsFor     string    // what the last attempt lacked, for people
+	Islands      []Island
+}
+
+// Watched is a room part that knows more of its Status than the runtime.
+type Watched interface{ Status() Status }

@@ -39,7 +39,22 @@ func CompareScored(a, b Scored) int {
 // Uncounted are the members that a sum lacks.
 type Uncounted struct {
 	Players    int
-	Partitions []byte // a bit for each partition; nil: the sum is whole
+	Partitions []byte // in a room without branches: a bit for each partition that had no owner; nil: none
+
+	// Islands names the clusters that were counted, with spaces between them; "": the room has no branches. A list of the others could
+	// not name an island that the room does not know yet.
+	Islands string `msgpack:",omitempty"`
+	Holes   []Hole `msgpack:",omitempty"`
+}
+
+// HasHoles reports whether the sum lacks players of a cluster that was counted.
+func (u Uncounted) HasHoles() bool { return len(u.Partitions)+len(u.Holes) > 0 }
+
+// Hole is what a sum over branches lacks of one cluster.
+type Hole struct {
+	Island     string
+	Branches   []int
+	Partitions []byte
 }
 
 // Ranking says how many players have which score. It is a list of steps, the highest score first. A step is a score and the number of

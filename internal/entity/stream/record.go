@@ -51,6 +51,13 @@ func (s *Stream) Forget(c Change) {
 	s.frames, s.bytes = nil, 0
 }
 
+// Skip counts a push that nobody can get.
+func (s *Stream) Skip(c Change) {
+	s.Forget(c)
+	s.offset++
+	c.Put(OffsetSection, protocol.AppendUint(nil, s.offset))
+}
+
 // Trim drops the oldest pushes until the history has at most so many bytes.
 func (s *Stream) Trim(c Change, bytes int) {
 	for s.bytes > bytes {

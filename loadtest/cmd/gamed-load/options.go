@@ -115,6 +115,11 @@ func (o *options) run(ctx context.Context, args []string, stop <-chan struct{}) 
 	if err := o.nodes.open(ctx, &site); err != nil {
 		return err
 	}
+	if o.scenario.Prepare != nil {
+		if err := o.scenario.Prepare(ctx, &site); err != nil {
+			return err
+		}
+	}
 	r, err := o.play(ctx, site, args)
 	if err == nil && o.scenario.Done != nil {
 		err = o.scenario.Done(r)

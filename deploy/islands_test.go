@@ -1,0 +1,57 @@
+package deploy
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/client"
+	"gamed/test/testkit"
+)
+
+// The commands at the top of docker-compose.islands.yml work: a player on each island wins half of the prize.
+func TestComposeIslands(t *testing.T) {
+	t.Parallel()
+	s := newStack(t, "COMPOSE_FILE=docker-compose.islands.yml")
+	building.Lock()
+	_, err := s.try("make", "--no-print-directory", "-C", "..", "image", "IMAGE="+s.image)
+	building.Unlock()
+	testkit.Must(t, err)
+	s.run("docker-compose", "up", "--detach")
+	s.await(time.Minute, "five healthy containers", func() error {
+		if got := s.run("docker", "ps", "--quiet", "--filter", "health=healthy", "--filter", "name="+s.project); len(strings.Fields(got)) != 5 {
+			return fmt.Errorf("healthy are %q", got)
+		}
+		return nil
+	})
+	for _, addr := range s.players[1:] {
+		asked := make(chan struct{}, 1)
+		c, err := client.Dial(t.Context(), []string{addr}, client.Options{Name: "ann", OnPush: func(p client.Push) {
+			if p.Event == "question" {
+				asked <- struct{}{}
+			}
+		}})
+		testkit.Must(t, err)
+		defer c.Close()
+		topic, err := c.Branch(t.Context(), "trivia:friday..4")
+		testkit.Must(t, err)
+		_, err = c.Join(t.Context(), topic)
+		testkit.Must(t, err)
+		go func() {
+			select {
+			case <-asked:
+				_, _ = c.Call(t.Context(), topic, "answer", map[string]int{"q": 1, "choice": 0}) // a failure shows in the winners
+			case <-t.Context().Done():
+			}
+		}()
+	}
+	file := filepath.Join(t.TempDir(), "show.json")
+	testkit.Must(t, os.WriteFile(file, []byte(`[{"text":"?","choices":["a","b"],"answer":0,"seconds":5}]`), 0o600))
+	out := s.run(testkit.Gamed(t), "show", "run", "friday..4", file, "--addr", s.players[0], "--prize=100", "--pause=0s", "--wait-players=2")
+	if !strings.Contains(out, "2 winners, 50 each") {
+		t.Errorf("the host saw:\n%s", out)
+	}
+}

@@ -1,0 +1,66 @@
+package game
+
+import (
+	"time"
+
+	"gamed/internal/entity/part"
+	"gamed/internal/entity/part/branch"
+)
+
+// Branched lets a game's rooms have millions of members. An id such as "friday..8" then spreads the room over 8 branches (1 to 64) in each
+// cluster. A client calls "branch" there for the topic that it joins. Only calls to "friday..8" itself may change the room, and its state
+// should stay below 32 KiB. docs/islands.md has the rules.
+func Branched(g Game) Game {
+	room, player := g.Room, g.Player
+	if player == nil {
+		player = PlayerOf[None]()
+	}
+	g.Room = func(id string) Room {
+		if place, ok := branch.PlaceOf(g.Name + ":" + id); ok {
+			return branch.NewRoom(place, room(id).(branch.RoomPart))
+		}
+		return room(id)
+	}
+	g.Player = func(id string) part.Player {
+		if place, ok := branch.PlaceOf(g.Name + ":" + id); ok {
+			return &branch.Player{PlayerPart: player(id).(branch.PlayerPart), Place: place}
+		}
+		return player(id)
+	}
+	return g
+}
+
+// Island is a cluster that plays in a room: {Name, Players, Delay, Seen, IsCounted}.
+type Island = part.Island
+
+// Islands returns the room's own cluster, and then those with a bridge. A room without branches has none.
+func (c *RoomContext) Islands() []Island {
+	if all, ok := c.raw.Roster.(*branch.Audience); ok {
+		return all.Islands(c.Now())
+	}
+	return nil
+}
+
+// CountIsland gives an island up, or counts it again. It returns false if there is none of that name.
+func (c *RoomContext) CountIsland(name string, isCounted bool) bool {
+	all, ok := c.raw.Roster.(*branch.Audience)
+	if ok = ok && all.Count(name, isCounted); ok {
+		c.raw.Changed()
+	}
+	return ok
+}
+
+// AskIsland is Ask for a part in one of the Islands.
+func (c *RoomContext) AskIsland(island string, to Address, event string, v any) {
+	c.Ask(to, event, v)
+	effects := c.raw.Outcome().Effects
+	effects[len(effects)-1].Island = island
+}
+
+// Lag is how far Now is behind the clock that clients see, in a branch that got the last notice late.
+func (c *RoomContext) Lag() time.Duration {
+	if all, ok := c.raw.Roster.(*branch.Audience); ok {
+		return all.Lag()
+	}
+	return 0
+}

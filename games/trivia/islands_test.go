@@ -1,0 +1,646 @@
+package trivia
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/game/gametest"
+	"gamed/games/bank"
+	"gamed/protocol"
+)
+
+// archipelago is a hub and its islands, each a World, with the bridges between them.
+type archipelago struct {
+	t       *testing.T
+	topic   string
+	games   []game.Game
+	hub     *gametest.World
+	host    *gametest.Player
+	islands []*shore
+	random  *rand.Rand
+	trouble int // percentage of the bridges' messages that are lost, and of those that are doubled, and delayed
+	seeds   uint64
+}
+
+type shore struct {
+	*gametest.World
+	name    string
+	isCut   bool
+	pumps   []*pump
+	refusal string // the last one that its bridges got
+}
+
+// pump is one direction of a bridge.
+type pump struct {
+	ends    [2]*gametest.Player // on the island, and on the hub
+	events  [2]string
+	side    int
+	pending *gametest.Pending
+	message game.Payload
+	due     time.Time
+	old     [2]game.Payload // for doubles that come late
+}
+
+func newArchipelago(t *testing.T, branches, islands int, games ...game.Game) *archipelago {
+	if games == nil {
+		games = []game.Game{Game(), bank.Game()}
+	}
+	a := &archipelago{t: t, topic: fmt.Sprint(games[0].Name, ":friday..", branches), games: games, random: rand.New(rand.NewPCG(1, 1))}
+	a.newHub()
+	for i := range islands {
+		a.addIsland(string(rune('a' + i)))
+	}
+	return a
+}
+
+func (a *archipelago) newWorld(name string) *gametest.World {
+	w := gametest.New(a.t, a.games...)
+	a.seeds++
+	w.Seed(a.seeds)
+	w.SetCluster(name)
+	w.Advance(time.Duration(a.seeds%5) * time.Hour) // no two clocks need to agree
+	return w
+}
+
+func (a *archipelago) newHub() {
+	a.hub = a.newWorld("hub")
+	a.host = a.hub.Player("host")
+	for _, s := range a.islands {
+		s.pumps = nil
+		a.addBridge(s)
+	}
+}
+
+func (a *archipelago) addIsland(name string) *shore {
+	s := &shore{World: a.newWorld(name), name: name}
+	a.islands = append(a.islands, s)
+	a.addBridge(s)
+	return s
+}
+
+func (a *archipelago) addBridge(s *shore) {
+	a.seeds++
+	name := fmt.Sprint("bridge-", a.seeds)
+	ends := [2]*gametest.Player{s.Player(name), a.hub.Player(name)}
+	s.pumps = append(s.pumps, &pump{ends: ends, events: [2]string{"bridge_take_cues", "bridge_get_cues"}},
+		&pump{ends: ends, events: [2]string{"bridge_get_reports", "bridge_take_reports"}})
+}
+
+const tick = 50 * time.Millisecond
+
+// pass lets time go by in all Worlds.
+func (a *archipelago) pass(d time.Duration) {
+	for ; d > 0; d -= tick {
+		a.hub.Advance(tick)
+		for _, s := range a.islands {
+			s.Advance(tick)
+		}
+		for range 4 {
+			for _, s := range a.islands {
+				for _, p := range s.pumps {
+					a.turn(s, p)
+				}
+			}
+		}
+	}
+}
+
+func (a *archipelago) turn(s *shore, p *pump) {
+	happens := func() bool { return a.random.IntN(100) < a.trouble }
+	if p.pending != nil && p.pending.Done() {
+		code, answer := p.pending.Wait()
+		p.pending, p.message, p.side = nil, answer, 1-p.side
+		if code != protocol.CodeOK {
+			s.refusal = gametest.Value{Payload: answer}.String()
+		}
+		if code != protocol.CodeOK || s.isCut || happens() {
+			p.message, p.side, p.due = nil, 0, a.hub.Now().Add(2*tick)
+		} else if happens() {
+			p.due = a.hub.Now().Add(time.Duration(a.random.IntN(10)) * tick)
+		}
+	}
+	if p.pending != nil || s.isCut || p.due.After(a.hub.Now()) {
+		return
+	}
+	if old := p.old[p.side]; old != nil && happens() {
+		p.ends[p.side].Start(a.topic, p.events[p.side], old)
+	}
+	if p.old[p.side] == nil || happens() {
+		p.old[p.side] = p.message
+	}
+	p.pending = p.ends[p.side].Start(a.topic, p.events[p.side], p.message)
+}
+
+func (a *archipelago) does(event, payload string) gametest.Value {
+	a.t.Helper()
+	return a.host.OK(a.topic, event, gametest.JSON(payload))
+}
+
+func (a *archipelago) stage() gametest.Value { a.t.Helper(); return a.does("stage", "{}") }
+
+// await lets time pass until the show is in a phase, and returns how long that took.
+func (a *archipelago) await(phase string) (took time.Duration) {
+	a.t.Helper()
+	for ; a.stage().Text("phase") != phase; took += tick {
+		if a.pass(tick); took > 2*time.Minute {
+			a.t.Fatalf("no phase %s: %s", phase, a.does("status", "{}"))
+		}
+	}
+	a.pass(2 * tick)
+	return took
+}
+
+func (a *archipelago) has(v fmt.Stringer, parts ...string) {
+	a.t.Helper()
+	hall{t: a.t}.has(v, parts...)
+}
+
+// fan is a player in a branch.
+type fan struct {
+	*gametest.Player
+	topic string
+}
+
+func (a *archipelago) join(w *gametest.World, name string) fan {
+	a.t.Helper()
+	f := fan{Player: w.Player(name)}
+	f.SetRole("")
+	f.topic = f.OK(a.topic, "branch", nil).Text("topic")
+	f.OK(f.topic, "join", nil)
+	return f
+}
+
+func (f fan) answer(q, choice int64) { f.OK(f.topic, "answer", reply(q, choice)) }
+func (f fan) me() gametest.Value     { return f.OK(f.topic, "me", nil) }
+func (f fan) balance() int64         { return f.OK("bank:", "balance", nil).Int("balance") }
+
+// begin opens a show that is led by hand, and starts it with four fans on each island.
+func (a *archipelago) begin(rules Rules) (fans [][]fan) {
+	a.t.Helper()
+	rules.IsManual = true
+	a.pass(time.Second)
+	a.host.OK(a.topic, "open", with(rules).Payload())
+	a.pass(time.Second)
+	for _, s := range a.islands {
+		var here []fan
+		for i := range 4 {
+			here = append(here, a.join(s.World, fmt.Sprint(s.name, i)))
+		}
+		fans = append(fans, here)
+	}
+	a.pass(3 * time.Second)
+	a.has(a.stage(), fmt.Sprintf(`"players":%d`, 4*len(a.islands)))
+	a.ask("start")
+	return fans
+}
+
+func (a *archipelago) ask(event string) { a.t.Helper(); a.does(event, "{}"); a.pass(3 * tick) }
+
+func answerAll(q, choice int64, fans ...[]fan) {
+	for _, here := range fans {
+		for _, f := range here {
+			f.answer(q, choice)
+		}
+	}
+}
+
+// playOn answers the second and the third question right, and waits for the result of the last.
+func (a *archipelago) playOn(fans ...[]fan) {
+	a.t.Helper()
+	for q, right := range []int64{0, 2} {
+		a.ask("next")
+		answerAll(int64(q+2), right, fans...)
+		if took := a.await("result"); took > 11*time.Second {
+			a.t.Errorf("question %d took %v: nobody may be waited for twice", q+2, took)
+		}
+	}
+}
+
+func (a *archipelago) exported() string {
+	a.t.Helper()
+	var text strings.Builder
+	for next := game.Encode(game.None{}); len(next) > 0; {
+		pending := a.host.Start(a.topic, "export", next)
+		for !pending.Done() {
+			a.pass(tick)
+		}
+		var page struct {
+			CSV  string
+			Next game.Payload
+		}
+		if code, p := pending.Wait(); code != protocol.CodeOK || p.Decode(&page) != nil {
+			a.t.Fatalf("export: %s %s", code, gametest.Value{Payload: p})
+		}
+		text.WriteString(page.CSV)
+		next = page.Next
+	}
+	return text.String()
+}
+
+func TestOneShowOnIslands(t *testing.T) {
+	a := newArchipelago(t, 2, 2)
+	a.addBridge(a.islands[0])
+	fans := a.begin(Rules{Kind: Points, Places: 2, HasPages: true, HasExport: true, NeedsApproval: true})
+	onHub := a.join(a.hub, "hubert")
+	fans[1][3].answer(1, 1)
+	a.pass(time.Second)
+	onHub.answer(1, 1)
+	a.pass(time.Second)
+	answerAll(1, 1, fans[0])
+	answerAll(1, 0, fans[1][:3])
+	a.await("result")
+	a.has(fans[0][0].Push("result"), `"counts":[3,6,0]`, `"islands":["hub","a","b"]`)
+	a.has(fans[1][3].me(), `"rank":1,"ranked":9`)
+	a.has(fans[0][2].me(), `"rank":3,"ranked":9`)
+	a.islands[0].pumps = a.islands[0].pumps[2:] // one of two bridges dies
+	a.playOn(fans[1][3:])
+	a.does("ban", `{"player":"hubert"}`)
+	a.await("result")
+	a.does("next", "{}")
+	a.await("approval")
+	a.has(a.does("status", "{}"), `"count":5,"share":20`, `{"name":"b","players":4,"delay_ms":`)
+	a.does("approve", "{}")
+	a.await("over")
+	if got := [...]int64{fans[1][3].balance(), fans[0][1].balance(), fans[1][0].balance(), onHub.balance()}; got != [...]int64{20, 20, 0, 0} {
+		t.Errorf("balances: %v", got)
+	}
+	if file := a.exported(); strings.Count(file, "\n") != 10 || !strings.Contains(file, "\nb3,,winner,") {
+		t.Errorf("the export:\n%s", file)
+	}
+}
+
+func TestAPlayerHasOneBranch(t *testing.T) {
+	a := newArchipelago(t, 2, 0)
+	a.host.OK(a.topic, "open", three.Payload())
+	ann := a.join(a.hub, "ann")
+	a.ask("start")
+	for _, topic := range []string{a.topic, a.topic + ".0", a.topic + ".1"} {
+		if topic != ann.topic {
+			ann.Refused(protocol.CodeForbidden, topic, "join", nil)
+		}
+	}
+	ann.Refused(protocol.CodeForbidden, a.topic, "bridge_get_cues", nil)
+	ann.Refused(protocol.CodeForbidden, a.topic, ".brief", nil)
+	ann.SetRole("host")
+	ann.Refused(protocol.CodeForbidden, ann.topic, "abort", nil) // it would change the branch's copy of the state
+	ann.answer(1, 1)
+	a.await("result")
+	a.has(ann.Push("result"), `"counts":[0,1,0],"alive":1}`)
+}
+
+func TestAnIslandThatIsLateGetsItsWholeTime(t *testing.T) {
+	a := newArchipelago(t, 2, 3)
+	fans := a.begin(Rules{HasPages: true})
+	answerAll(1, 1, fans...)
+	a.await("result")
+	late := a.islands[2]
+	late.isCut = true
+	a.ask("next")
+	answerAll(2, 0, fans[:2]...)
+	a.host.Refused(protocol.CodeBusy, a.topic, "close", nil)
+	a.pass(8 * time.Second)
+	fans[2][0].Pushes()
+	late.isCut = false
+	a.pass(4 * tick)
+	a.has(fans[2][0].Push("question"), `"q":2`, `"closes_in_ms":10000`)
+	if stage := fans[2][0].Push("stage"); stage.Int("closes_at")+stage.Int("lag_ms")-late.Now().UnixMilli() < 9800 {
+		t.Errorf("the page has less than the whole time: %s", stage)
+	}
+	a.does("ban", `{"player":"nobody"}`) // its notice is on time, and must not shorten the question
+	a.pass(9500 * time.Millisecond)
+	answerAll(2, 0, fans[2])
+	a.await("result")
+	a.has(a.stage(), `"counts":[12,0],"alive":12`)
+}
+
+func TestTheShowGoesOnWithoutAnIsland(t *testing.T) {
+	for _, hasPages := range []bool{false, true} { // pages need so many cues that the island comes back after a gap
+		a := newArchipelago(t, 2, 3)
+		fans := a.begin(Rules{HasPages: hasPages, HasExport: true})
+		answerAll(1, 1, fans...)
+		lost := a.islands[1]
+		lost.isCut = true
+		if took := a.await("result"); took < patience || took > patience+12*time.Second {
+			t.Errorf("the result came after %v", took)
+		}
+		a.has(a.stage(), `"counts":[0,8,0],"alive":8,"uncounted":4,"islands":["hub","a","c"]`)
+		a.playOn(fans[0], fans[2])
+		a.does("next", "{}")
+		a.await("over")
+		if file := a.exported(); !strings.Contains(file, "(island b),,unreachable") || strings.Count(file, "winner") != 8 {
+			t.Errorf("the export:\n%s", file)
+		}
+		lost.isCut = false
+		a.pass(time.Second)
+		a.has(fans[1][0].me(), `"role":"watching"`, `"uncounted":true`)
+		pushes := fmt.Sprint(fans[1][0].Pushes())
+		if !strings.Contains(pushes, `"alive":false,"uncounted":true`) || strings.Contains(pushes, " state ") != hasPages {
+			t.Errorf("the player was told: %s", pushes)
+		}
+		if fans[1][0].balance() != 0 || fans[0][0].balance() != 12 {
+			t.Errorf("balances: %d and %d", fans[1][0].balance(), fans[0][0].balance())
+		}
+		a.host.OK(a.topic, "open", three.Payload())
+		a.ask("start")
+		answerAll(1, 1, fans...)
+		a.await("result")
+		a.has(a.stage(), `"counts":[0,12,0]`)
+	}
+}
+
+func TestWinnersOfALostIslandArePaidOnce(t *testing.T) {
+	a := newArchipelago(t, 1, 3)
+	fans := a.begin(Rules{NeedsApproval: true})
+	answerAll(1, 1, fans...)
+	a.await("result")
+	a.playOn(fans...)
+	a.does("next", "{}")
+	a.await("approval")
+	a.islands[0].isCut = true
+	a.does("approve", "{}")
+	a.await("over")
+	fans[0][0].End()
+	a.islands[0].Advance(time.Hour)
+	for range 2 { // the next shows remember what is owed
+		a.host.OK(a.topic, "open", three.Payload())
+		a.does("abort", "{}")
+	}
+	for range 100 {
+		a.host.OK(a.topic, "open", three.Payload())
+	}
+	a.islands[0].isCut = false
+	a.pass(2 * claimEvery)
+	for _, here := range fans {
+		for _, f := range here {
+			if got := f.balance(); got != 100/12 {
+				t.Errorf("%s has %d", f.Name(), got)
+			}
+		}
+	}
+}
+
+func TestTheShowPausesWithoutHalfOfItsIslands(t *testing.T) {
+	for _, isHubs := range []bool{false, true} {
+		a := newArchipelago(t, 1, 4)
+		fans := a.begin(Rules{})
+		answerAll(1, 1, fans...)
+		a.islands[0].isCut = true
+		if isHubs { // a majority has reported, and then nobody reaches the hub
+			a.pass(12 * time.Second)
+			a.islands[2].isCut, a.islands[3].isCut = true, true
+		}
+		a.islands[1].isCut = true
+		a.pass(40 * time.Second)
+		a.has(a.stage(), `"phase":"counting"`)
+		if isHubs {
+			for _, s := range a.islands {
+				s.isCut = false
+			}
+			a.await("result")
+			a.has(a.stage(), `"alive":16`)
+			continue
+		}
+		a.does("give_up", `{"island":"a"}`)
+		a.does("give_up", `{"island":"b"}`)
+		a.await("result")
+		a.has(a.stage(), `"alive":8,"uncounted":8`)
+	}
+}
+
+func TestAShowEndsWithItsHub(t *testing.T) {
+	a := newArchipelago(t, 2, 1)
+	fans := a.begin(Rules{HasPages: true})[0]
+	answerAll(1, 1, fans)
+	fans[0].Pushes()
+	a.newHub()
+	a.pass(3 * time.Second)
+	if state := fans[0].Push("state"); state.Has("stage") || state.Text("phase") != "lobby" || fans[0].balance() != 0 {
+		t.Errorf("the player was told %s", state)
+	}
+	a.host.OK(a.topic, "open", three.Payload())
+	a.ask("start")
+	answerAll(1, 1, fans)
+	a.await("result")
+	a.has(a.stage(), `"alive":4`, `"players":4`)
+}
+
+// Players tell by their cluster's name whether they were counted, so two clusters of one name must never both follow the show.
+func TestIslandsOfOneName(t *testing.T) {
+	a := newArchipelago(t, 1, 3)
+	fans := a.begin(Rules{})
+	twin, namesake := a.addIsland("a"), a.addIsland("hub")
+	a.pass(time.Second)
+	if !strings.Contains(twin.refusal, "another island is called a") || !strings.Contains(namesake.refusal, "both called hub") {
+		t.Errorf("refusals: %q, %q", twin.refusal, namesake.refusal)
+	}
+	answerAll(1, 1, fans...)
+	a.islands[0].isCut = true
+	a.await("result")
+	a.has(a.stage(), `"alive":8`, `"islands":["hub","b","c"]`)
+	a.islands[0].isCut = false
+	if a.pass(time.Second); !strings.Contains(a.islands[0].refusal, "has replaced this island") {
+		t.Errorf("refusal: %q", a.islands[0].refusal)
+	}
+}
+
+func TestABranchWithoutAnOwnerIsVoid(t *testing.T) {
+	a := newArchipelago(t, 3, 0)
+	a.host.OK(a.topic, "open", with(Rules{IsManual: true}).Payload())
+	var fans []fan
+	for i := range 12 {
+		fans = append(fans, a.join(a.hub, fmt.Sprint("p", i)))
+	}
+	a.ask("start")
+	answerAll(1, 1, fans[1:])
+	a.hub.Faults(func(d gametest.Delivery) gametest.Fate {
+		if d.To.Topic == fans[0].topic {
+			return gametest.Lose
+		}
+		return gametest.Deliver
+	})
+	a.await("result")
+	a.hub.Faults(nil)
+	a.pass(6 * time.Second)
+	result := a.stage().Value("result")
+	if result.Int("uncounted") == 0 || result.Int("uncounted")+result.Ints("counts")[1] != 12 {
+		t.Errorf("result: %s", result)
+	}
+	a.has(fans[0].me(), `"role":"playing"`) // although without an answer
+	a.ask("next")
+	answerAll(2, 0, fans)
+	a.await("result")
+	a.has(a.stage(), `"alive":12`)
+}
+
+// A branch that is back before the count has not had the question's time.
+func TestABranchThatComesBackLate(t *testing.T) {
+	a := newArchipelago(t, 3, 1)
+	fans := a.begin(Rules{})[0]
+	answerAll(1, 1, fans)
+	a.await("result")
+	a.islands[0].Faults(func(d gametest.Delivery) gametest.Fate {
+		return map[bool]gametest.Fate{true: gametest.Lose}[d.To.Topic == fans[0].topic]
+	})
+	a.ask("next")
+	a.pass(patience + 4*time.Second)
+	a.islands[0].Faults(nil)
+	a.await("result")
+	a.has(a.stage(), `"islands":["hub","a"]`)
+	a.has(fans[0].me(), `"role":"playing"`)
+}
+
+// The others' nodes open a closed round again when they restart. A player who was away during the count must not get in then.
+func TestAPlayerWhoWasAwayIsNoFinalist(t *testing.T) {
+	a := newArchipelago(t, 1, 3)
+	fans := a.begin(Rules{HasPages: true})
+	answerAll(1, 1, fans...)
+	a.await("result")
+	a.playOn(fans...)
+	away := fans[0][0]
+	away.End()
+	a.islands[1].isCut = true // so the count waits
+	a.does("next", "{}")
+	a.pass(time.Second)
+	a.islands[0].isCut, a.islands[1].isCut = true, false
+	a.await("over")
+	a.islands[0].Advance(11 * time.Minute)
+	a.islands[0].Player("other").OK("trivia:other", "open", three.Payload()) // its count makes the World forget old rounds
+	a.islands[0].Player("other").OK("trivia:other", "start", nil)
+	a.islands[0].Advance(time.Minute)
+	a.join(a.islands[0].World, away.Name())
+	a.islands[0].isCut = false
+	if a.pass(claimEvery + time.Second); away.balance() != 0 || fans[1][0].balance() != 100/11 {
+		t.Errorf("the player who was away has %d, a winner %d", away.balance(), fans[1][0].balance())
+	}
+}
+
+func TestAnswersOutliveALongPause(t *testing.T) {
+	a := newArchipelago(t, 1, 1)
+	fans, island := a.begin(Rules{})[0], a.islands[0]
+	answerAll(1, 1, fans)
+	island.isCut = true
+	island.Advance(20 * time.Minute)
+	other := island.Player("other") // its answer makes the World forget old rounds
+	other.OK("trivia:other", "open", three.Payload())
+	other.OK("trivia:other", "join", nil)
+	other.OK("trivia:other", "start", nil)
+	other.OK("trivia:other", "answer", reply(1, 1))
+	island.isCut = false
+	a.await("result")
+	a.has(a.stage(), `"counts":[0,4,0]`)
+}
+
+func TestALateIslandWatches(t *testing.T) {
+	a := newArchipelago(t, 1, 1)
+	answerAll(1, 1, a.begin(Rules{})...)
+	late := a.addIsland("z")
+	zoe := a.join(late.World, "zoe")
+	a.await("result")
+	a.has(a.stage(), `"islands":["hub","a"]`)
+	a.has(zoe.me(), `"role":"watching"`, `"uncounted":true`)
+}
+
+// The hub's store is down when the prize is divided. That must not look like an island that does not report.
+func TestAnIslandIsNotBlamedForTheHubsStore(t *testing.T) {
+	a := newArchipelago(t, 1, 3)
+	fans := a.begin(Rules{})
+	answerAll(1, 1, fans...)
+	a.await("result")
+	a.playOn(fans...)
+	a.hub.StoreDown(true)
+	a.does("next", "{}")
+	a.pass(4 * patience)
+	a.hub.StoreDown(false)
+	a.await("over")
+	a.has(a.stage(), `"count":12`)
+}
+
+func TestABranchReadsTheStateOfAnotherVersion(t *testing.T) {
+	type older struct{ N int }
+	type newer struct{ N, M int }
+	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
+		game.On("add", func(s *older, _ *game.RoomContext, _ game.None) (game.None, error) { s.N++; return game.None{}, nil }, game.Anyone))}))
+	a.islands[0].Restart(game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
+		game.OnJoin(func(*newer, *game.RoomContext, game.None) error { return nil }),
+		game.View(func(s newer, _ *game.RoomContext) newer { return s }))}))
+	a.does("add", "{}")
+	a.pass(time.Second)
+	ann := a.join(a.islands[0].World, "ann")
+	a.has(ann.OK(ann.topic, "join", nil), `"n":1,"m":0`)
+}
+
+func TestTheLeadDoesNothingForAPlayer(t *testing.T) {
+	messages := func(players int) (n int) {
+		a := newArchipelago(t, 4, 0)
+		a.hub.Faults(func(d gametest.Delivery) gametest.Fate {
+			if d.To == (game.Address{Topic: a.topic}) {
+				n++
+			}
+			return gametest.Deliver
+		})
+		a.host.OK(a.topic, "open", with(Rules{Kind: Points, HasPages: true}).Payload())
+		var fans []fan
+		for i := range players {
+			fans = append(fans, a.join(a.hub, fmt.Sprint("p", i)))
+		}
+		a.ask("start")
+		answerAll(1, 1, fans)
+		a.await("result")
+		a.has(a.stage(), fmt.Sprintf(`"counts":[0,%d,0]`, players))
+		return n
+	}
+	small, large := 40, 400
+	if *isFull {
+		small, large = 300, 30_000
+	}
+	few, many := messages(small), messages(large)
+	if t.Logf("the lead got %d messages", many); few != many {
+		t.Errorf("the lead got %d messages for a few players, and %d for %d", few, many, large)
+	}
+}
+
+func TestLettersReachTheLeadOnce(t *testing.T) {
+	const posted game.Event[string] = "post"
+	type notes struct{ All []string }
+	wall := game.Branched(game.Game{Name: "wall",
+		Room: game.RoomOf(
+			game.On("open", func(*notes, *game.RoomContext, game.None) (game.None, error) { return game.None{}, nil }, game.Role("host")),
+			game.Read("read", func(s notes, _ *game.RoomContext, _ game.None) (notes, error) { return s, nil }, game.Anyone),
+			game.Receive(posted, func(s *notes, c *game.RoomContext, text string) error {
+				s.All = append(s.All, c.From().Player+text[:2])
+				c.Share(struct{ Text string }{strings.Repeat(text, 4)}) // three chunks
+				return nil
+			})),
+		Player: game.PlayerOf(
+			game.On("post", func(_ *game.None, c *game.PlayerContext, in struct{ Text string }) (game.None, error) {
+				posted.Deliver(c, game.Address{Topic: c.Topic()}, in.Text+strings.Repeat(".", 30_000))
+				return game.None{}, nil
+			}),
+			game.Read("last", func(_ game.None, c *game.PlayerContext, _ game.None) (struct{ Text string }, error) {
+				last, _ := game.Shared[struct{ Text string }](c)
+				return last, nil
+			})),
+	})
+	a := newArchipelago(t, 2, 1, wall)
+	a.trouble = 20
+	a.pass(time.Second)
+	ann, want := a.join(a.islands[0].World, "ann"), []string{}
+	for i := 10; i < 30; i++ {
+		ann.OK(ann.topic, "post", map[string]string{"text": fmt.Sprint(i)})
+		want = append(want, fmt.Sprint("ann", i))
+		a.pass(tick)
+	}
+	a.pass(time.Minute)
+	for _, got := range []gametest.Value{a.does("read", "{}"), ann.OK(ann.topic, "read", nil)} {
+		if fmt.Sprint(got.Texts("all")) != fmt.Sprint(want) {
+			t.Errorf("the notes are %s", got)
+		}
+	}
+	if last := ann.OK(ann.topic, "last", nil).Text("text"); len(last) != 120_008 || last[:2] != "29" {
+		t.Errorf("the shared value has %d bytes", len(last))
+	}
+}

@@ -1,0 +1,195 @@
+package trivia
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/games/bank"
+	"gamed/internal/entity/part"
+	"gamed/internal/entity/part/branch"
+	"gamed/protocol"
+)
+
+var (
+	isFull  = flag.Bool("islands.all", false, "play with 25 million answers, and with 30,000 players")
+	simSeed = flag.Uint64("islands.seed", 1, "the first seed of TestSimIslands")
+	simRuns = flag.Int("islands.runs", 1, "how many seeds it plays")
+)
+
+// stand is the player part of one member who answers for a whole stand of a stadium. Each answer is one addition to a real tally.
+type stand struct{}
+
+type roar struct {
+	Round string
+	Seed  uint64
+	Size  int
+}
+
+func (*stand) roar(c *game.PlayerContext, in roar) (out struct{ Counts [2]int64 }, _ error) {
+	random := rand.New(rand.NewPCG(in.Seed, 0))
+	for range in.Size {
+		choice := random.IntN(2)
+		if !c.Tally(in.Round, choice, 1) {
+			return out, game.Refuse(protocol.CodeTooLate, "closed")
+		}
+		out.Counts[choice]++
+	}
+	return out, nil
+}
+
+// Ten islands play while their bridges lose, double and delay cues and sums, rooms crash, and islands are cut off. The lead, the heads, the
+// branches and the tallies are the real ones. Most answers come from stands; a few real contestants on each island play for the prize.
+func TestSimIslands(t *testing.T) {
+	for seed := *simSeed; seed < *simSeed+uint64(*simRuns); seed++ {
+		t.Run(fmt.Sprint("-islands.seed=", seed), func(t *testing.T) {
+			if *isFull {
+				simulate(t, seed, 50, 50_000)
+			} else {
+				simulate(t, seed, 2, 100)
+			}
+		})
+	}
+}
+
+// withStands returns trivia with the event roar.
+func withStands() game.Game {
+	g := Game()
+	stands := game.Branched(game.Game{Name: g.Name, Room: g.Room, Player: game.PlayerOf(game.On("roar", (*stand).roar))})
+	contestants := g.Player
+	g.Player = func(id string) part.Player { return &either{contestants(id).(branch.PlayerPart), stands.Player(id)} }
+	return g
+}
+
+// answers are those that an island has acknowledged, and how many of them came after the solution.
+type answers struct {
+	counts [2]int64
+	late   int
+}
+
+func simulate(t *testing.T, seed uint64, branches, size int) {
+	a := newArchipelago(t, branches, 10, withStands(), bank.Game())
+	a.random, a.trouble = rand.New(rand.NewPCG(seed, 1)), 5
+	a.addBridge(a.islands[0])
+	question := Question{Text: "?", Choices: []string{"a", "b", "right"}, Answer: 2, Seconds: 2}
+	const prize = 1_000_003
+	a.pass(3 * time.Second)
+	a.host.OK(a.topic, "open", Show{Questions: slices.Repeat([]Question{question}, 3), Prize: prize, Rules: Rules{IsManual: true}}.Payload())
+	a.pass(3 * time.Second)
+	fans, stands := map[*shore][]fan{}, map[*shore]map[string]fan{}
+	for _, s := range a.islands {
+		fans[s], stands[s] = []fan{a.join(s.World, "ann"), a.join(s.World, "bob")}, map[string]fan{}
+		for i := 0; len(stands[s]) < branches; i++ {
+			p := s.Player(fmt.Sprint("stand", i))
+			topic := p.OK(a.topic, "branch", nil).Text("topic")
+			stands[s][topic] = fan{p, topic}
+		}
+	}
+	var lead struct{ Game []byte }
+	var state room
+	if game.Payload(a.hub.State(game.Address{Topic: a.topic})).Decode(&lead) != nil || game.Payload(lead.Game).Decode(&state) != nil {
+		t.Fatal("the lead's state cannot be read")
+	}
+	given := map[int64]map[string]*answers{1: {}, 2: {}, 3: {}}
+	results, total := map[int64]result{}, int64(0)
+	play := func() {
+		if a.pass(tick); a.stage().Has("result") {
+			var r result
+			_ = a.stage().Value("result").Payload.Decode(&r) // a result without islands fails below
+			results[int64(r.Q)] = r
+		}
+		for i, s := range a.islands {
+			if isQuiet := seed%2 == 1 && len(results) == 0; !isQuiet && a.random.IntN(map[bool]int{false: 1500, true: 300}[s.isCut]) == 0 {
+				s.isCut = !s.isCut
+			}
+			if a.random.IntN(100) == 0 {
+				s.Crash(game.Address{Topic: []string{a.topic, a.topic + ".0"}[i%2]})
+				a.hub.Crash(game.Address{Topic: a.topic})
+			}
+			for _, p := range fans[s][0].Pushes() {
+				if p.Event != "question" {
+					continue
+				}
+				q, mine := p.Int("q"), &answers{}
+				given[q][s.name] = mine
+				for _, f := range fans[s] {
+					f.Call(f.topic, "answer", reply(q, 2))
+				}
+				for topic, f := range stands[s] {
+					var out struct{ Counts [2]int64 }
+					code, p := f.Call(topic, "roar", roar{round(state.Run, strconv.FormatInt(q, 10)), seed + uint64(i), size})
+					if code == protocol.CodeOK && p.Decode(&out) == nil {
+						mine.counts[0], mine.counts[1] = mine.counts[0]+out.Counts[0], mine.counts[1]+out.Counts[1]
+						if _, isSolved := results[q]; isSolved {
+							mine.late++
+						}
+					}
+				}
+			}
+		}
+	}
+	for _, event := range []string{"start", "next", "next", "next"} {
+		a.does(event, "{}")
+		for i := 0; !slices.Contains([]string{"result", "over"}, a.stage().Text("phase")); i++ {
+			if play(); i > 3000 {
+				t.Fatalf("the show stands still: %s", a.does("status", "{}"))
+			}
+		}
+	}
+	for _, s := range a.islands {
+		s.isCut = false
+	}
+	for range 200 {
+		a.trouble = 0
+		play()
+		for _, s := range a.islands {
+			s.isCut = false
+		}
+	}
+	for q, r := range results {
+		var want [2]int64
+		for _, name := range r.Islands[min(1, len(r.Islands)):] {
+			mine := given[q][name]
+			want[0], want[1] = want[0]+mine.counts[0], want[1]+mine.counts[1]
+			if mine.late > 0 || mine.counts[0]+mine.counts[1] != int64(branches*size) {
+				t.Errorf("question %d: island %s was counted with %+v", q, name, *mine)
+			}
+		}
+		if total = max(total, want[0]+want[1]); [2]int64(r.Counts[:2]) != want || r.Counts[2] != int64(2*len(r.Islands)-2) {
+			t.Errorf("question %d: the islands %v gave %v, the result has %v", q, r.Islands, want, r.Counts)
+		}
+	}
+	var won winners
+	_ = a.stage().Value("winners").Payload.Decode(&won) // without a share nothing adds up below
+	paid := int64(0)
+	for s, here := range fans {
+		for _, f := range here {
+			if paid += f.balance(); (f.balance() == won.Share) != slices.Contains(won.Islands, s.name) {
+				t.Errorf("%s on island %s has %d; the winners are %+v", f.Name(), s.name, f.balance(), won)
+			}
+		}
+	}
+	if len(results) != 3 || paid > prize || paid != won.Count*won.Share {
+		t.Errorf("%d results; %d were paid to %+v", len(results), paid, won)
+	}
+	t.Logf("the largest result has %d answers of stands; the winners are on %v", total, won.Islands)
+}
+
+// either is a contestant, but lets a stand handle the event roar.
+type either struct {
+	branch.PlayerPart
+	stand part.Player
+}
+
+func (e *either) Call(c *part.Context, m *part.Message) {
+	if m.Event == "roar" {
+		e.stand.Call(c, m)
+	} else {
+		e.PlayerPart.Call(c, m)
+	}
+}

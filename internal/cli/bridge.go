@@ -1,0 +1,174 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+
+	"gamed/client"
+	"gamed/internal/admin"
+	"gamed/internal/entity/part"
+	"gamed/internal/entity/part/branch"
+	"gamed/internal/wait"
+)
+
+func newBridge(e *Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "bridge TOPIC",
+		Short: "Let the players of another cluster take part in a show",
+		Long: `Connects an island to the hub, for one topic with branches such as trivia:friday..8. The hub is the cluster on which the host leads
+the show. An island is any other cluster, with its own --cluster name. Its players use the same topic and pages.
+
+A bridge has no state, and runs until Ctrl-C. Run two for each island, on different machines. Each needs a token for the hub and one for
+the island, of a player that nobody else uses: gamed token --role bridge east-1.`,
+		Example: `  gamed bridge trivia:friday..8 --hub-addr 10.0.0.1:7300,10.0.0.2:7300 --addr 10.1.0.1:7300,10.1.0.2:7300 --admin 127.0.0.1:7304
+  gamed bridge trivia:friday..8 --hub-addr hub:443 --hub-tls --hub-token-file hub.token --addr east:443 --tls --token-file east.token`,
+		Args: Exactly,
+	}
+	name := fmt.Sprintf("bridge-%x", part.NewRand().Uint32())
+	hub, island := addLogin(cmd, "hub-"), addLogin(cmd, "")
+	hub.name, island.name = name, name
+	listen := cmd.Flags().String("admin", "", "serve /healthz and /metrics at `HOST:PORT`")
+	_ = cmd.MarkFlagRequired("hub-addr") // the flag exists
+	cmd.RunE = Action(func(_ *cobra.Command, args []string) (err error) {
+		if place, ok := branch.PlaceOf(args[0]); !ok || place.Lead != args[0] {
+			return Usage(fmt.Errorf("topic %q: want one with 1 to %d branches, such as trivia:friday..8", args[0], branch.Max))
+		}
+		b := &Bridge{Topic: args[0], Hub: Shore{Addrs: hub.Addrs}, Island: Shore{Addrs: island.Addrs},
+			Log: NewLogger(e.Stderr, "text", slog.LevelInfo), Metrics: prometheus.NewRegistry()}
+		if b.Hub.Options, err = hub.Options(); err != nil {
+			return err
+		} else if b.Island.Options, err = island.Options(); err != nil {
+			return err
+		}
+		if *listen != "" {
+			l, err := net.Listen("tcp", *listen)
+			if err != nil {
+				return Usage(fmt.Errorf("--admin: %w", err))
+			}
+			server := &http.Server{Handler: b.routes(), ReadHeaderTimeout: 5 * time.Second}
+			defer server.Close()
+			go func() { _ = server.Serve(l) }() // it ends with Close
+			b.Log.Info("serving health and metrics", "admin", l.Addr())
+		}
+		ctx, cancel := e.UntilSignal()
+		defer cancel()
+		return b.Run(ctx)
+	})
+	return cmd
+}
+
+// Bridge carries cues from a hub to an island, and reports back. It does not look into them; see package branch.
+type Bridge struct {
+	Topic       string
+	Hub, Island Shore
+	Log         *slog.Logger
+	Metrics     *prometheus.Registry
+
+	carried [2]atomic.Int64 // when each direction last made a whole turn, in Unix milliseconds
+}
+
+// Shore is one of a bridge's two clusters.
+type Shore struct {
+	Addrs   []string
+	Options client.Options
+}
+
+// Run works until ctx ends, or a cluster ends the bridge's session for good. It waits for a cluster that cannot be reached.
+func (b *Bridge) Run(ctx context.Context) error {
+	hub, err := b.dial(ctx, b.Hub)
+	if hub == nil {
+		return err
+	}
+	defer hub.Close()
+	island, err := b.dial(ctx, b.Island)
+	if island == nil {
+		return err
+	}
+	defer island.Close()
+	counter := func(name, help string) *prometheus.CounterVec {
+		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{"direction"})
+	}
+	bytes, errs := counter("gamed_bridge_bytes_total", "Bytes carried."), counter("gamed_bridge_errors_total", "Calls that failed.")
+	silence := prometheus.GaugeOpts{Name: "gamed_bridge_silence_seconds", Help: "Time since both directions last worked."}
+	b.Metrics.MustRegister(bytes, errs, prometheus.NewGaugeFunc(silence, func() float64 { return b.silence().Seconds() }))
+	both, ctx := errgroup.WithContext(ctx)
+	for i, events := range [][2]string{{branch.TakeCues, branch.GetCues}, {branch.GetReports, branch.TakeReports}} {
+		direction := [...]string{"down", "up"}[i]
+		both.Go(func() error {
+			var message part.Payload
+			for last := errNoTurn; ctx.Err() == nil; {
+				var err error
+				if message, err = island.Call(ctx, b.Topic, events[0], message); err == nil {
+					bytes.WithLabelValues(direction).Add(float64(len(message)))
+					message, err = hub.Call(ctx, b.Topic, events[1], message)
+					bytes.WithLabelValues(direction).Add(float64(len(message)))
+				}
+				if ended := errors.Join(hub.Err(), island.Err()); ended != nil {
+					return ended
+				}
+				if fmt.Sprint(err) != fmt.Sprint(last) && ctx.Err() == nil {
+					b.Log.Info(map[bool]string{true: "carrying", false: "not carrying"}[err == nil], "direction", direction, "error", err)
+				}
+				if last = err; err == nil {
+					b.carried[i].Store(time.Now().UnixMilli())
+					continue
+				}
+				errs.WithLabelValues(direction).Inc()
+				message = nil
+				wait.Sleep(ctx, 250*time.Millisecond)
+			}
+			return nil
+		})
+	}
+	return both.Wait()
+}
+
+var errNoTurn = errors.New("not begun")
+
+// dial returns nil if ctx ends first.
+func (b *Bridge) dial(ctx context.Context, s Shore) (*client.Client, error) {
+	s.Options.BackoffMax, s.Options.CallTimeout = 250*time.Millisecond, 4*time.Second
+	for ctx.Err() == nil {
+		c, err := client.Dial(ctx, s.Addrs, s.Options)
+		if refusal, ok := errors.AsType[*client.GoawayError](err); ok && refusal.Final() {
+			return nil, LoginError(s.Addrs, err)
+		} else if err == nil {
+			return c, nil
+		}
+		b.Log.Warn("cannot log in yet", "addr", strings.Join(s.Addrs, ","), "error", err)
+	}
+	return nil, nil
+}
+
+func (b *Bridge) silence() time.Duration {
+	return time.Since(time.UnixMilli(min(b.carried[0].Load(), b.carried[1].Load())))
+}
+
+func (b *Bridge) routes() http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", promhttp.HandlerFor(b.Metrics, promhttp.HandlerOpts{}))
+	health := func(w http.ResponseWriter, _ *http.Request) {
+		answer := admin.Readiness{Ready: b.silence() < 5*time.Second}
+		if !answer.Ready {
+			answer.Reasons = []string{"the hub or the island does not answer, or refuses the bridge: see its log"}
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+		_ = json.NewEncoder(w).Encode(answer) // the client has gone
+	}
+	mux.HandleFunc("GET /healthz", health)
+	mux.HandleFunc("GET /readyz", health) // for gamed health
+	return mux
+}

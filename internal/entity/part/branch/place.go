@@ -1,0 +1,104 @@
+// Package branch spreads one room over many, so that no entity's work or state grows with the audience. docs/adr/0077 has the reasons.
+//
+//	hub       lead      quiz:friday..8    runs the game's room part, once. It has no members
+//	           ↕ bridge                   a client of both clusters, without state
+//	island    head      quiz:friday..8    passes cues on, and adds up its branches
+//	          branches  quiz:friday..8.0  ordinary rooms with members, a stream and tallies
+//
+// The lead is also the head of its own cluster's branches, so one cluster needs no bridge. Heads and branches are followers.
+//
+// A cue is what one of the lead's handlers asked for, and its state afterwards. A branch carries the cue out for its own members, and
+// answers them from that state. Reports go the other way: sums, the number of members, messages for the lead. Both travel through a feed,
+// whose reader takes a chunk only after the one before. So any call may be lost, doubled or delayed.
+//
+// [Room] and [Player] wrap a game's parts. Like those they only handle messages, on the worker of their entity.
+package branch
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+
+	"gamed/internal/entity/part"
+	"gamed/protocol"
+)
+
+// Max is the largest number of branches in one cluster.
+const Max = 64
+
+// Place is where a topic is in a room with branches.
+type Place struct {
+	Lead     string // the topic of the lead, and of the heads
+	Branches int
+	Branch   int // from 0; -1: the topic is Lead
+}
+
+var pattern = regexp.MustCompile(`^([^:]+:.{1,57}\.\.([1-9][0-9]?))(?:\.(0|[1-9][0-9]?))?$`)
+
+// PlaceOf reads a topic such as "quiz:friday..8" or "quiz:friday..8.3". ok is false for the topic of an ordinary room.
+func PlaceOf(topic string) (p Place, ok bool) {
+	if !strings.Contains(topic, "..") {
+		return p, false
+	}
+	m := pattern.FindStringSubmatch(topic)
+	if m == nil {
+		return p, false
+	}
+	p.Lead, p.Branch = m[1], -1
+	p.Branches, _ = strconv.Atoi(m[2]) // the pattern has only digits there
+	if m[3] != "" {
+		p.Branch, _ = strconv.Atoi(m[3])
+	}
+	return p, p.Branches <= Max && p.Branch < p.Branches
+}
+
+func (p Place) isBranch() bool { return p.Branch >= 0 }
+
+func (p Place) topic(branch int) string { return p.Lead + "." + strconv.Itoa(branch) }
+
+func (p Place) branchOf(player string) int {
+	return int(xxhash.Sum64String(player) % uint64(p.Branches))
+}
+
+// askEvent is the event with which a client asks for the topic of its branch.
+const askEvent = "branch"
+
+// PlayerPart is what a Player needs of the game's player part.
+type PlayerPart interface {
+	part.Player
+	part.Reader
+	part.Tasker
+	part.Joiner
+	part.Noticed
+	part.Answered
+	part.Timed
+	part.Deliverer
+	part.Downed
+	part.Leaver
+	part.Expirer
+	part.Describer
+}
+
+// Player runs the game's player part only in the player's own branch. Otherwise a player would have one try in each.
+type Player struct {
+	PlayerPart
+	Place Place
+}
+
+// Call implements part.Player.
+func (p *Player) Call(c *part.Context, m *part.Message) {
+	own := p.Place.branchOf(c.Me.Player)
+	isForLead := m.Client && !p.Place.isBranch() && m.Event != part.JoinEvent
+	switch {
+	case m.Client && m.Event == askEvent:
+		c.Reply(part.NewMap().Text("topic", p.Place.topic(own)))
+	case own == p.Place.Branch:
+		p.PlayerPart.Call(c, m)
+	case isForLead && !strings.HasPrefix(m.Event, "."):
+		c.Forward()
+	default:
+		c.Fail(protocol.CodeForbidden, "this room has branches: your topic is %s, as the event %s tells", p.Place.topic(own), askEvent)
+	}
+}

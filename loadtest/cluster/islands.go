@@ -1,0 +1,48 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+)
+
+// IslandName returns the name of an island, counted from 1. Its nodes have the names of the hub's, with this before them.
+func IslandName(n int) string { return fmt.Sprint("i", n) }
+
+// AddIsland starts one more cluster like this one, without a bridge. Dial and Ports know its nodes, and Close ends them.
+func (n *Nodes) AddIsland(ctx context.Context) (*Nodes, error) {
+	if n.opt.Lab != nil {
+		return nil, errors.New("islands run on loopback, where no fault can split them")
+	}
+	o, name := n.opt, IslandName(len(n.islands)+1)
+	o.Names, o.Args = n.Names(), append(slices.Clone(o.Args), "--cluster="+name)
+	for i := range o.Names {
+		o.Names[i] = name + o.Names[i]
+	}
+	island, err := StartNodes(ctx, o)
+	if err == nil {
+		n.islands = append(n.islands, island)
+	}
+	return island, err
+}
+
+// Bridge starts gamed bridge between these nodes and an island. It ends with ctx.
+func (n *Nodes) Bridge(ctx context.Context, island *Nodes, topic string, flags ...string) (*exec.Cmd, error) {
+	addrs := func(of *Nodes) (list []string) {
+		for _, p := range of.list() {
+			list = append(list, p.Players)
+		}
+		return list
+	}
+	cmd := exec.CommandContext(ctx, n.opt.Binary, append([]string{"bridge", topic, "--hub-addr", strings.Join(addrs(n), ","),
+		"--addr", strings.Join(addrs(island), ",")}, flags...)...)
+	DieWithUs(cmd)
+	if err := cmd.Start(); err != nil {
+		return nil, fmt.Errorf("start a bridge: %w", err)
+	}
+	go func() { _ = cmd.Wait() }() // a bridge that has ended shows in the results
+	return cmd, nil
+}

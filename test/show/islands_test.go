@@ -1,0 +1,343 @@
+package show
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"gamed/client"
+	"gamed/games/trivia"
+	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
+	"gamed/test/testkit/port"
+)
+
+var islanders = flag.Int("islanders", 30_000, "the number of players in TestIslands")
+
+const (
+	lead            = "trivia:show..8"
+	islandQuestions = 6
+	islandSeconds   = 10
+)
+
+// ticket is what one player on an island has seen. Choice 0 is always right.
+type ticket struct {
+	Answers     [islandQuestions]reply
+	Solved      [islandQuestions]time.Time
+	IsUncounted bool
+	Balance     int64
+}
+
+type reply struct {
+	Choice int
+	Sent   time.Time // zero: the player was out
+	Err    string
+}
+
+func players(of *cluster.Nodes) (addrs []string) {
+	for _, name := range of.Names() {
+		addrs = append(addrs, of.Process(name).Players)
+	}
+	return addrs
+}
+
+// FAULTS row 41. A hub and three islands of three nodes play an elimination, with a fault in each question and one at the payout.
+func TestIslands(t *testing.T) {
+	long(t)
+	hub := testkit.StartNodes(t, cluster.NodesOptions{
+		Args: []string{"--connections-per-address=off", "--new-connections-per-address=off", "--heartbeat=60s"}})
+	var islands [3]*cluster.Nodes
+	var bridges [3][]*exec.Cmd
+	for i := range islands {
+		var err error
+		islands[i], err = hub.AddIsland(t.Context())
+		testkit.Must(t, err)
+		for range 2 {
+			b, err := hub.Bridge(t.Context(), islands[i], lead)
+			testkit.Must(t, err)
+			bridges[i] = append(bridges[i], b)
+		}
+	}
+	signal := func(s syscall.Signal, which ...int) {
+		for _, i := range which {
+			for _, b := range bridges[i] {
+				testkit.Must(t, b.Process.Signal(s))
+			}
+		}
+	}
+	killOwner := func(nodes *cluster.Nodes, key string) {
+		owner, _, err := nodes.Locate(t.Context(), key)
+		testkit.Must(t, err)
+		_, err = nodes.Kill(owner)
+		testkit.Must(t, err)
+	}
+	c, err := client.Dial(t.Context(), players(hub), client.Options{Name: "host", CallTimeout: 2 * time.Minute})
+	testkit.Must(t, err)
+	defer c.Close()
+	host := member{c, t, lead}
+	question := trivia.Question{Text: "Which is it?", Choices: []string{"this", "that"}, Seconds: islandSeconds}
+	const prize = 100_000_007
+	host.call("open", trivia.Show{Questions: slices.Repeat([]trivia.Question{question}, islandQuestions), Prize: prize,
+		Rules: trivia.Rules{IsManual: true, HasPages: true, NeedsApproval: true, HasExport: true}}.Payload(), nil)
+	finish := startIslanders(t, islands[:])
+
+	// The sleeps are the lengths of the faults, and their places in a question.
+	after := func(d time.Duration, fault func()) { time.Sleep(d); fault() }
+	faults := [islandQuestions]struct {
+		name           string
+		before, during func()
+	}{
+		{"the lead's node dies", nil, func() { after(3*time.Second, func() { killOwner(hub, "trivia/show..8") }) }},
+		{"nodes of a head and a branch die", nil, func() {
+			after(3*time.Second, func() { killOwner(islands[0], "trivia/show..8"); killOwner(islands[1], "trivia/show..8.3") })
+		}},
+		{"one bridge dies", nil, func() {
+			after(9*time.Second, func() { testkit.Must(t, bridges[0][1].Process.Kill()); bridges[0] = bridges[0][:1] })
+		}},
+		{"an island gets the question late", func() { signal(syscall.SIGSTOP, 2) }, func() {
+			after(6*time.Second, func() { signal(syscall.SIGCONT, 2) })
+		}},
+		{"nobody reaches the hub", nil, func() {
+			after(5*time.Second, func() { signal(syscall.SIGSTOP, 0, 1, 2) })
+			after(25*time.Second, func() { signal(syscall.SIGCONT, 0, 1, 2) })
+		}},
+		{"an island is cut off for long", nil, func() { after(5*time.Second, func() { signal(syscall.SIGSTOP, 2) }) }},
+	}
+	var results []result
+	for q, fault := range faults {
+		if fault.before != nil {
+			fault.before()
+		}
+		host.call(map[bool]string{true: "start", false: "next"}[q == 0], nil, nil)
+		begun := time.Now()
+		fault.during()
+		results = append(results, host.await("result").Stage.Result)
+		t.Logf("%s: after %.1f s %+v", fault.name, time.Since(begun).Seconds(), results[q])
+		if want := 4 - q/5; len(results[q].Islands) != want {
+			t.Fatalf("%d clusters should have been counted", want)
+		}
+		time.Sleep(3 * time.Second) // the pace of a host
+	}
+	signal(syscall.SIGCONT, 2)
+	host.call("next", nil, nil)
+	host.await("approval")
+	signal(syscall.SIGSTOP, 1) // its winners are counted
+	host.call("approve", nil, nil)
+	host.call("give_up", map[string]string{"island": "i2"}, nil) // it is half of those that are left
+	won := host.await("over").Winners
+	signal(syscall.SIGCONT, 1)
+	var file string
+	if !testkit.Within(time.Minute, func() bool {
+		file = gamed(t, "", "show", "export", "--name", "show..8", "--addr", strings.Join(players(hub), ","), "--as", "producer")
+		return strings.Count(file, ",winner,") == int(won.Count) && strings.Count(file, "\n") == *islanders+1
+	}) {
+		t.Errorf("the export has %d lines and %d winners: %+v", strings.Count(file, "\n"), strings.Count(file, ",winner,"), won)
+	}
+	for _, name := range hub.Alive() { // the accounts do not need the hub
+		_, err := hub.Kill(name)
+		testkit.Must(t, err)
+	}
+	judgeIslands(t, finish(), results, won.Count, won.Share, prize)
+}
+
+func judgeIslands(t *testing.T, tickets [][]ticket, results []result, winners, share, prize int64) {
+	t.Helper()
+	for q, r := range results {
+		var counts [2]int64
+		var last, solved time.Time
+		for i, island := range tickets {
+			for _, p := range island {
+				a := p.Answers[q]
+				if at := p.Solved[q]; !at.IsZero() && (solved.IsZero() || at.Before(solved)) {
+					solved = at
+				}
+				if a.Sent.IsZero() || !slices.Contains(r.Islands, cluster.IslandName(i+1)) {
+					continue
+				} else if a.Err != "" {
+					t.Fatalf("question %d: an answer in time on island %d: %s", q+1, i+1, a.Err)
+				}
+				if counts[a.Choice]++; a.Sent.After(last) {
+					last = a.Sent
+				}
+			}
+		}
+		if !slices.Equal(counts[:], r.Counts) || r.Alive != counts[0] || !last.Before(solved) {
+			t.Errorf("question %d: acknowledged were %v, the last at %v; the result %+v came at %v", q+1, counts, last, r, solved)
+		}
+	}
+	paid := int64(0)
+	for i, island := range tickets {
+		for _, p := range island {
+			isRight := !p.Answers[islandQuestions-1].Sent.IsZero() && p.Answers[islandQuestions-1].Choice == 0
+			if paid += p.Balance; p.Balance != map[bool]int64{true: share}[isRight && i < 2] || p.IsUncounted != (i == 2) {
+				t.Fatalf("the share is %d; a player on island %d: %+v", share, i+1, p)
+			}
+		}
+	}
+	if t.Logf("%d winners got %d of %d", winners, paid, prize); paid != winners*share || paid > prize || winners == 0 {
+		t.Error("the payments do not add up")
+	}
+}
+
+// startIslanders returns when all have joined. finish returns their tickets, by island.
+func startIslanders(t *testing.T, islands []*cluster.Nodes) (finish func() [][]ticket) {
+	var blocks []*bufio.Scanner
+	var orders []io.Closer
+	for _, island := range islands {
+		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestThePlayersOfAnIsland$", fmt.Sprint("-islanders=", *islanders/3))
+		cmd.Stderr, cmd.Env = os.Stderr, append(os.Environ(), "GAMED_ISLAND="+strings.Join(players(island), ","))
+		in, err := cmd.StdinPipe()
+		testkit.Must(t, err)
+		out, err := cmd.StdoutPipe()
+		testkit.Must(t, err)
+		testkit.Must(t, cmd.Start())
+		t.Cleanup(func() { _ = cmd.Wait() }) // it has been killed
+		blocks, orders = append(blocks, bufio.NewScanner(out)), append(orders, in)
+	}
+	for _, b := range blocks {
+		if b.Scan(); b.Text() != "joined" {
+			b.Scan() // the first line only names the test that has failed
+			t.Fatalf("the players of an island say: %s", b.Text())
+		}
+	}
+	return func() (all [][]ticket) {
+		for i, b := range blocks {
+			testkit.Must(t, orders[i].Close())
+			all = append(all, make([]ticket, *islanders/3))
+			for n := range all[i] {
+				if b.Scan(); json.Unmarshal(b.Bytes(), &all[i][n]) != nil {
+					b.Scan()
+					t.Fatalf("the players of an island say: %s", b.Text())
+				}
+			}
+		}
+		return all
+	}
+}
+
+// TestThePlayersOfAnIsland is a process of TestIslands. It prints "joined", and the tickets when its input ends.
+func TestThePlayersOfAnIsland(t *testing.T) {
+	addrs := strings.Split(os.Getenv("GAMED_ISLAND"), ",")
+	if addrs[0] == "" {
+		return
+	}
+	var mu sync.Mutex
+	tickets, clients, topics := make([]ticket, *islanders), make([]*client.Client, *islanders), make([]string, *islanders)
+	ctx := t.Context()
+	forAll := func(f func(i int) error) {
+		var all errgroup.Group
+		all.SetLimit(50)
+		for i := range tickets {
+			all.Go(func() error { return f(i) })
+		}
+		testkit.Must(t, all.Wait())
+	}
+	answer := func(i, q int) {
+		a := reply{Choice: rand.N(11) / 10, Sent: time.Now()}
+		if _, err := clients[i].Call(ctx, topics[i], "answer", map[string]int{"q": q, "choice": a.Choice}); err != nil {
+			a.Err = err.Error()
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		tickets[i].Answers[q-1] = a
+	}
+	forAll(func(i int) (err error) {
+		o := client.Options{Name: fmt.Sprint("p", i), BackoffMax: 500 * time.Millisecond, OnPush: func(p client.Push) {
+			mu.Lock()
+			defer mu.Unlock()
+			fields := p.Payload.Fields()
+			switch q := int(fields.IntOr("q", 0)); {
+			case p.Event == "result":
+				tickets[i].Solved[q-1] = time.Now()
+			case p.Event == "question" && (q == 1 || !tickets[i].Answers[q-2].Sent.IsZero() && tickets[i].Answers[q-2].Choice == 0):
+				time.AfterFunc(rand.N(time.Duration(fields.Int("closes_in_ms")+1)*time.Millisecond*3/4), func() { answer(i, q) })
+			}
+		}}
+		if clients[i], err = client.Dial(ctx, slices.Concat(addrs[i%3:], addrs[:i%3]), o); err != nil {
+			return err
+		} else if topics[i], err = clients[i].Branch(ctx, lead); err != nil {
+			return err
+		}
+		_, err = clients[i].Join(ctx, topics[i])
+		return err
+	})
+	fmt.Println("joined")
+	_, _ = io.Copy(io.Discard, os.Stdin) // an error ends the wait too
+	forAll(func(i int) error {
+		me, err := clients[i].Call(ctx, topics[i], "me", nil)
+		if err != nil {
+			return err
+		}
+		account, err := clients[i].Call(ctx, "bank:", "balance", nil)
+		own, balance := me.Fields(), account.Fields()
+		mu.Lock()
+		defer mu.Unlock()
+		tickets[i].IsUncounted, tickets[i].Balance = own.Bool("uncounted"), balance.Int("balance")
+		return err
+	})
+	for _, p := range tickets {
+		testkit.Must(t, json.NewEncoder(os.Stdout).Encode(p))
+	}
+	select {} // until the parent ends this process
+}
+
+// A bridge between two clusters with tokens and TLS: only the right role gets through, and operators see the island.
+func TestASecuredBridge(t *testing.T) {
+	dir := t.TempDir()
+	for _, line := range []string{"certs ca .", "certs server . players 127.0.0.1", "token --new-key EdDSA --auth-key-file keys.json"} {
+		gamed(t, dir, strings.Fields(line)...)
+	}
+	flags := func(text string) []string { return strings.Fields(strings.ReplaceAll(text, "@", dir+"/")) }
+	hub := testkit.StartNodes(t, cluster.NodesOptions{Count: 1,
+		Args: flags("--auth jwt --auth-key-file @keys.json --tls-cert @players.pem --tls-key @players.key")})
+	island, err := hub.AddIsland(t.Context())
+	testkit.Must(t, err)
+	start := func(ctx context.Context, role string) (page func(string) string) {
+		for file, name := range map[string]string{"hub": "gamed", "island": "i1"} {
+			write(t, dir, file+role, gamed(t, dir, "token", "--auth-key-file", "keys.json", "--cluster", name, "--role", role, "as-"+role))
+		}
+		admin := fmt.Sprint("127.0.0.1:", port.Free(t))
+		_, err := hub.Bridge(ctx, island, lead,
+			flags("--hub-tls-ca @ca.pem --tls-ca @ca.pem --hub-token-file @hub"+role+" --token-file @island"+role+" --admin "+admin)...)
+		testkit.Must(t, err)
+		return func(path string) string {
+			answer, err := http.Get("http://" + admin + path)
+			if err != nil {
+				return err.Error()
+			}
+			defer answer.Body.Close()
+			body, _ := io.ReadAll(answer.Body) // a short one fails the check
+			return answer.Status + " " + string(body)
+		}
+	}
+	shows := func(page func(string) string, path, want string) {
+		t.Helper()
+		if !testkit.Within(testkit.Patience, func() bool { return strings.Contains(page(path), want) }) {
+			t.Fatalf("%s lacks %q: %s", path, want, page(path))
+		}
+	}
+	impostor, bridge := start(t.Context(), "host"), start(t.Context(), "bridge")
+	shows(bridge, "/healthz", "200 OK")
+	shows(bridge, "/metrics", `gamed_bridge_bytes_total{direction="up"}`)
+	shows(impostor, "/metrics", `gamed_bridge_errors_total{direction="down"}`)
+	shows(impostor, "/healthz", "503")
+	shows(func(string) string {
+		out, _ := hub.Command("a", "check").Output() // a single node is a finding
+		return string(out)
+	}, "gamed check", "island i1: 0 players, 0 ms, connected: true, counted: true")
+}
