@@ -109,8 +109,11 @@ loadtest: bin/gamed-load ## quick load tests with limits: a show with a kill, de
 sim-large: ## 100 simulated nodes form, lose a link and a node, and heal; checks their idle CPU time
 	go test -count=1 -timeout 30m -run SimLarge ./internal/cluster -sim.nodes 100 -v
 
-big-show: bin/gamed-load ## 100,000 players on 8 nodes, one killed during a question; writes bin/big-show.html; needs an idle machine
-	$(LOAD) show --gamed bin/gamed --players 100000 --nodes 8 --node-arg=--heartbeat=60s --questions 2 --seconds 45 --pause 5 --fault '15s:kill n2' --max-errors 0% --html bin/big-show.html
+big-show: bin/gamed-load ## 100,000 players on 8 nodes with data directories, one killed during a question; writes bin/big-show.html; needs an idle machine
+	rm -rf bin/big-show
+	$(LOAD) show --gamed bin/gamed --players 100000 --nodes 8 --node-arg=--heartbeat=60s --node-arg='--data-dir=bin/big-show/{node}' \
+		--questions 2 --seconds 20 --pause 5 --fault '7s:kill n2' --max-errors 0% --html bin/big-show.html $(LOAD_FLAGS)
+	rm -rf bin/big-show
 
 sim-long: ## HOURS (24) of five nodes over a bad network in memory, with real memberlist; half an hour or more
 	GAMED_SIM_HOURS=$(HOURS) go test -count=1 -timeout 0 -run Sim ./internal/cluster -v
@@ -133,12 +136,12 @@ fuzz: ## every fuzz target, FUZZTIME inputs (2000x), or guided by coverage for s
 mutations: ## N (ten million) spoiled player frames through whole connections; some 15 s of CPU for each ten million
 	go test -count=1 -timeout 0 -run TestMutations -v ./internal/listener -mutations $(N) -mutations.seed $(SEED)
 
-bench: build ## gamed next to C and Erlang, into docs/PERFORMANCE.md: 3 minutes, or 12 with FULL=1; needs gcc and Python 3
+bench: build ## a show, a deposit and messages next to C, Redis, PostgreSQL and Erlang, into docs/PERFORMANCE.md: 8 minutes, or 25 with FULL=1; needs gcc and Python 3
 	$(MAKE) -s -C loadtest/bench
 	$(BUILD) -o bin/faulty ./loadtest/bench/faulty
-	loadtest/bench/performance.py --gamed bin/gamed --faulty bin/faulty --out docs/PERFORMANCE.md $(if $(FULL),--full)
+	loadtest/bench/performance.py --gamed bin/gamed --faulty bin/faulty --docs docs $(if $(FULL),--full)
 
-bench-check: build ## RUNS (3) times five rounds of each figure, compared with its limit; fails when one is missed; 7 minutes
+bench-check: build ## the counts of a show, and RUNS (3) duels of each kind with C; fails when a limit is missed; 12 minutes, or 4 with RUNS=0
 	$(MAKE) -s -C loadtest/bench
 	go test -count=1 -v ./internal/player -run CostsLittle -player.all
 	loadtest/bench/performance.py --gamed bin/gamed --check $(RUNS)

@@ -1,10 +1,11 @@
 #!/usr/bin/env -S python3 -B
-"""performance: measures gamed next to C and Erlang and writes docs/PERFORMANCE.md.
+"""performance: measures gamed next to C, Erlang, Redis and PostgreSQL, and writes the pages about that.
 
-  performance.py --gamed bin/gamed --faulty bin/faulty --out docs/PERFORMANCE.md           under 3 minutes
-  performance.py ... --full                                                                about 12 minutes
-  performance.py ... --only duels,dispatch,connections,nodes,profile,crowd --out /dev/stdout     some parts
-  performance.py --gamed bin/gamed --check 3         three runs of 5 rounds: 7 minutes; nothing is written
+  performance.py --gamed bin/gamed --faulty bin/faulty --docs docs       8 minutes; writes PERFORMANCE.md
+  performance.py ... --full                                              25 minutes; more runs, and MEASUREMENTS.md too
+  performance.py ... --only job,duels,dispatch,connections,nodes,profile,crowd     prints these parts
+  performance.py --gamed bin/gamed --check 3         the counts of the job, then three runs of each duel; nothing is written
+  performance.py --gamed bin/gamed --check 0         only the counts, which hold on a busy machine too: 4 minutes
 
 Exit: 0 fine, 1 a figure is over its must, 2 usage, 3 no valid figure.
 """
@@ -19,26 +20,46 @@ import time
 import urllib.request
 from types import SimpleNamespace
 
+import deposit
 import duel
 import idle
 import kit
+import show
+
+KB = 1024
+# The main job: measurement, name of its figure, description, unit, must, aim. A ratio has the unit '×'. All others are counts.
+JOB = [
+    (show.floor, 'question', 'a question of a show ÷ C with the same sockets and one copy', '×', 3.3, 2),
+    (show.floor, 'login', 'login and join ÷ the same', '×', 3.5, 2.5),
+    (show.counts, 'system_calls', 'system calls for a question', '', 30, 18),
+    (show.counts, 'question_messages', 'messages between nodes for a question', '', 6.5, 4),
+    (show.watchers, 'watcher_messages', 'the same for a player who only watches', '', .5, .2),
+    (show.counts, 'login_messages', 'the same for login and join', '', 9, 6),
+    (show.files, 'files', 'a question with `--data-dir` ÷ without', '×', 1.15, 1.05),
+    (show.files, 'file_bytes', 'written to files for a question, by owner and copy', 'KB', 2, 1),
+    (deposit.deposit, 'redis', 'a durable deposit ÷ Redis with fsync and a replica', '×', 4, 2),
+    (deposit.deposit, 'postgres', 'the same ÷ PostgreSQL with a synchronous standby', '×', .5, .25),
+    (show.counts, 'join_heap', 'live heap after a join, with the copy', 'KB', 5, 3.5),
+    (show.counts, 'question_heap', 'more for each question', 'KB', .6, .3),
+    (idle.member, 'member', 'RSS for a member of a large chat, on WebSocket', 'KB', 6, 4),
+]
 
 # What is measured: mode, description, Erlang servers to compare with, required ratio, desired ratio.
 MODES = [
-    ('echo1', 'echo through a player\'s entity, 1 call outstanding', ['erl_1to1', 'erl_ntom'], 1.6, 1.25),
-    ('echo16', 'the same, 16 outstanding', ['erl_1to1', 'erl_ntom'], 2.0, 1.4),
-    ('routed1', 'routed from node to node and back, 1 outstanding', ['erl_routed'], 2.6, 2.0),
-    ('routed16', 'the same, 16 outstanding', ['erl_routed'], 4.5, 3.2),
-    ('fan1000', 'a push to 1,000 members of a room, per delivery', ['erl_fan'], 1.4, 1.15),
+    ('echo1', 'echo through a player\'s entity, 1 call outstanding', ['erl_1to1', 'erl_ntom'], 1.5, 1.1),
+    ('echo16', 'the same, 16 outstanding', ['erl_1to1', 'erl_ntom'], 1.7, 1.2),
+    ('routed1', 'routed from node to node and back, 1 outstanding', ['erl_routed'], 1.8, 1.3),
+    ('routed16', 'the same, 16 outstanding', ['erl_routed'], 2.2, 1.5),
+    ('fan1000', 'a push to 1,000 members of a room, per delivery', ['erl_fan'], 1.25, 1.0),
+    ('fanws', 'to 5,000 on WebSocket', [], 1.3, 1.1),
     ('fan9000', 'to 9,000', ['erl_fan'], 1.5, 1.2),
 ]
-IDLE = ('memory of an idle player who is logged in', ['erl_1to1', 'erl_hib'], 6144, 2048)
+IDLE = ('memory of an idle player who is logged in', ['erl_1to1', 'erl_hib'], 3.5 * KB, 1.5 * KB)
 DISPATCH = ['single', 'sharded', 'per-player']
 BOTH = ','.join(map(str, sorted({kit.SERVER_CPU, kit.LG_CPU})))
 OPEN_RATE = 5000  # calls per second when they are sent at a fixed rate
-
-
 BY_HAND = '<!-- What follows is written by hand; make bench keeps it. -->'
+
 
 def say(text):
     print(text, file=sys.stderr, flush=True)
@@ -65,11 +86,31 @@ def rss_kb(procs):
     return idle.rss_kb(SimpleNamespace(procs=procs))
 
 
+def measure_job(gamed, rows, runs):
+    """Yields (row, its figures in its unit). A measurement that fails, or lacks a tool, gives no figure."""
+    results = {}
+    for row in rows:
+        measurement, name, _, unit, _, _ = row
+        if measurement not in results:
+            results[measurement] = []
+            for _ in range(runs):
+                try:
+                    kit.guard(300)
+                    results[measurement].append(measurement(gamed))
+                    say('%s %s' % (measurement.__name__, results[measurement][-1]))
+                except kit.Failed as e:
+                    say('%s FAILED: %s' % (measurement.__name__, e))
+        yield row, [r[name] / (KB if unit == 'KB' else 1) for r in results[measurement] if r.get(name) is not None]
+
+
 # ---- --check ----
 def check(a):
-    """Every run must hold every limit: by the median of its rounds."""
+    """Every run must hold every limit: a duel by the median of its rounds."""
     args, idle_args = (SimpleNamespace(gamed=a.gamed, config=kit.HERE + '/gamed.json', server='gamed', rounds=5, seconds=2.5) for _ in range(2))
     figures, invalid = {}, 0
+    for (_, name, _, _, must, _), each in measure_job(a.gamed, [row for row in JOB if row[3] != '×'], 1):
+        figures[name] = (must, each)
+        invalid += not each
     for run in range(a.check):
         for mode, words, _, must, _ in [*MODES, ('idle', *IDLE)]:
             try:
@@ -88,7 +129,7 @@ def check(a):
     for mode, (must, each) in figures.items():
         over = sum(v > must for v in each)
         missed += over
-        print('%-8s %s, must %s%s' % (mode, '  '.join(map(figure, each)), figure(must), '  MISSED %d of %d' % (over, len(each)) if over else ''))
+        print('%-17s %s, must %s%s' % (mode, '  '.join(map(figure, each)) or 'NO FIGURE', figure(must), '  MISSED %d of %d' % (over, len(each)) if over else ''))
     return 1 if missed else 3 if invalid else 0
 
 
@@ -97,6 +138,15 @@ def figure(v):
 
 
 # ---- the parts; each gives Markdown ----
+def job(a):
+    out = ['| | gamed | must | aim | |', '|---|---|---|---|---|']
+    for (_, _, words, unit, must, aim), each in measure_job(a.gamed, JOB, 3 if a.full else 1):
+        unit = ' KB' if unit == 'KB' else ''
+        got = '**%.3g%s**' % (statistics.median(each), unit) if each else 'no valid figure'
+        out.append('| %s | %s | %g%s | %g%s | %s |' % (words, got, must, unit, aim, unit, 'missed' if each and statistics.median(each) > must else ''))
+    return out
+
+
 def duels(a):
     def one(mode, server):
         args = SimpleNamespace(gamed=a.gamed, config=kit.HERE + '/gamed.json', server=server, rounds=a.rounds, seconds=a.seconds)
@@ -123,6 +173,8 @@ def duels(a):
     names = dict(erl_1to1='a process each', erl_ntom='n processes for m', erl_routed='distribution', erl_fan='pg', erl_hib='hibernating')
 
     def erlang(servers, measure, show):
+        if not servers:
+            return ''
         if not a.erlang:
             return 'not installed here'
         got = [(s, measure(s)) for s in servers]
@@ -268,9 +320,10 @@ def count(x):
 
 
 PARTS = [
-    ('duels', 'Next to C and Erlang', duels, """CPU per message as a ratio to a C epoll server, both on one core in one run, in turns of 150 ms (see
-[the kit](../loadtest/bench/README.md)); 1.00 is the C limit, the reference of the routed rows is a *local* C echo. One worker, 1,000
-players, payloads of 64 bytes, every answer checked."""),
+    ('job', 'The main job', job, """CPU time, counts and memory for one player, summed over all nodes. A show has 6,000 players on four nodes, without TLS and tokens.
+A question includes its answers, result and verdicts. For the deposits 100 clients keep three nodes busy."""),
+    ('duels', 'Next to C and Erlang', duels, """CPU per message as a ratio to a C epoll server, both on one core in one run, in turns of 150 ms. The reference of the routed rows is
+a *local* C echo. One worker, 1,000 players, payloads of 64 bytes, every answer checked."""),
     ('dispatch', 'One worker, n workers, a goroutine each', dispatch, """The same load under the three settings of `--dispatch`; the server may use both cores, the load generator fills one of them
 besides."""),
     ('connections', 'From 100 to 19,000 connections', connections, """One node with one worker on one core."""),
@@ -279,51 +332,65 @@ more nodes on more machines add cores."""),
     ('profile', 'Where the time goes', profile, """A processor profile of the node in `echo16` for 3 s. `Syscall6` is the kernel: reads, writes and epoll. Nothing is allocated for a
 call, here or routed (`TestCallsOverSocketsTakeNoMemory`)."""),
     ('crowd', '150,000 connections on one machine', crowd, """A cluster of ten processes, 15,000 players at each, most of whom are owned by another one: session, entity and the
-copy are in the memory. Each has made one call. Part of `FULL=1` only."""),
+copy are in the memory. Each has made one call."""),
 ]
+
+
+# File, title, and the parts of each page. The second one needs --full.
+PAGES = [('PERFORMANCE.md', 'What gamed costs', ['job', 'duels', 'dispatch']),
+         ('MEASUREMENTS.md', 'More measurements', ['connections', 'nodes', 'profile', 'crowd'])]
+
+
+def measure_parts(a, names):
+    lines = []
+    for name, title, part, text in PARTS:
+        if name in names:
+            since = time.monotonic()
+            kit.guard(900)
+            lines += ['', '## ' + title, '', text, '', *part(a)]
+            say('%s: %.0f s' % (name, time.monotonic() - since))
+    return lines
+
+
+def write_page(a, path, title, lines):
+    version = subprocess.run([a.gamed, 'version'], capture_output=True, text=True).stdout.split('\n')[0]
+    with open(path) as f:
+        by_hand = ''.join(f.read().partition(BY_HAND)[1:])
+    origin = ['`make bench%s` measured this: %s, Linux %s, %d cores, of which other work took %.1f.' % (
+        ' FULL=1' if a.full else '', version, os.uname().release, os.cpu_count(), statistics.median(a.other or [0])),
+        'Counts hold on other machines, and ratios roughly. Times and rates do not. [The kit](../loadtest/bench/README.md) says how it measures.']
+    with open(path, 'w') as f:
+        f.write('\n'.join(['# ' + title, '', *origin, *lines, '', by_hand]))
 
 
 def main():
     ap = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     ap.add_argument('--gamed', required=True)
     ap.add_argument('--faulty', help='the binary of ./faulty')
-    ap.add_argument('--out', metavar='FILE')
-    ap.add_argument('--check', type=int, metavar='RUNS', help='only compare with what must be held')
     ap.add_argument('--full', action='store_true')
-    ap.add_argument('--only', help='default: all, crowd with --full only', metavar='PART,…')
+    what = ap.add_mutually_exclusive_group(required=True)
+    what.add_argument('--docs', metavar='FOLDER')
+    what.add_argument('--only', metavar='PART,…')
+    what.add_argument('--check', type=int, metavar='RUNS', help='only compare with what must be held')
     a = ap.parse_args()
-    if a.check:
-        kit.own_session()
+    if not a.faulty and (a.docs or 'dispatch' in (a.only or '')):
+        ap.error('--faulty is needed')
+    kit.own_session()
+    if a.check is not None:
         return check(a)
-    if not a.faulty or not a.out:
-        ap.error('--faulty and --out are needed, or --check')
     a.rounds, a.seconds, a.other = (5, 2.5, []) if a.full else (3, 1.5, [])
-    a.only = a.only or ','.join(p[0] for p in PARTS if a.full or p[0] != 'crowd')
     a.erlang = bool(shutil.which('erl')) and os.path.exists(kit.BIN + '/pk.beam')
     if not a.erlang:
         say('Erlang is not installed (Debian: erlang-base): its column stays empty')
-    kit.own_session()
-    begin, sections = time.monotonic(), []
     try:
-        kit.guard(1800 if a.full else 600)
-        for name, title, part, text in PARTS:
-            if name in a.only.split(','):
-                since = time.monotonic()
-                sections += ['', '## ' + title, '', text, '', *part(a)]
-                say('%s: %.0f s' % (name, time.monotonic() - since))
+        if a.only:
+            print('\n'.join(measure_parts(a, a.only.split(','))))
+            return 0
+        for file, title, names in PAGES if a.full else PAGES[:1]:
+            write_page(a, os.path.join(a.docs, file), title, measure_parts(a, names))
     except kit.Failed as e:
         say('performance FAILED: %s' % e)
         return 3
-    version = subprocess.run([a.gamed, 'version'], capture_output=True, text=True).stdout.split('\n')[0]
-    by_hand = ''  # text below this mark is written by hand, so it is kept
-    if os.path.isfile(a.out):
-        with open(a.out) as f:
-            by_hand = ''.join(f.read().partition(BY_HAND)[1:])
-    with open(a.out, 'w') as f:
-        f.write('\n'.join(['# What gamed costs', '', '`make bench` measured this in %.0f s and wrote it%s: %s, Linux %s, a machine of %d cores.' % (
-            time.monotonic() - begin, ' (`FULL=1`)' if a.full else ' (quick, and the last part of `FULL=1`)' if 'crowd' in a.only else '', version, os.uname().release, os.cpu_count()),
-            'Ratios and percentages hold elsewhere; times and rates are of that machine, whose other work took %.1f cores meanwhile' % statistics.median(a.other or [0]),
-            '(median of the runs; it makes latencies longer and rates smaller). `make bench FULL=1` measures longer and more steps.', *sections]) + '\n' + (by_hand and '\n' + by_hand))
     return 0
 
 

@@ -18,7 +18,7 @@
 //	make faults                 # all cases in full (-faults.all)
 //	make soak                   # TestSoak for a number of minutes (-minutes N)
 //
-// With -faults.all the tests enforce the times of docs/PERFORMANCE.md, so the machine must be idle. The short forms allow for a busy one.
+// With -faults.all the tests enforce the times of docs/MEASUREMENTS.md, so the machine must be idle. The short forms allow for a busy one.
 //
 // The tests need Linux, root, iproute2 and nftables. Where one of these is missing they are skipped with a message that names it.
 //

@@ -172,7 +172,7 @@ func (o *nodeOptions) flags(f *pflag.FlagSet) {
 	f.StringVar(&o.demo, "demo", "", "play on the gamed demo that has its quiz page at this `URL`")
 	f.StringVar(&o.binary, "gamed", "", "start nodes from this `FILE` (default: build it from the tree)")
 	f.IntVar(&o.count, "nodes", 3, "how many nodes to start; they are named n1, n2, …")
-	f.StringArrayVar(&o.args, "node-arg", nil, "further `FLAG` of each node, such as --copies=2; repeat for more")
+	f.StringArrayVar(&o.args, "node-arg", nil, "further `FLAG` of each node, such as --data-dir=data/{node}; repeat for more")
 	f.StringVar(&o.logDir, "log-dir", "", "keep the nodes' logs in this `FOLDER`")
 }
 

@@ -1,0 +1,230 @@
+#!/usr/bin/env -S python3 -B
+"""show: what one player of a quiz show costs four nodes.
+
+  show.py floor files counts watchers --gamed ./gamed
+
+floor     CPU next to cshow.c, which plays the same show at the same time
+files     CPU with data directories next to the same show without them, and the bytes that go to files
+counts    messages between nodes, live heap, and system calls (those need perf, and the right to use tracepoints)
+watchers  messages between nodes when nearly all players are out
+
+A question is everything from its push to the next one: the answers, the count, the result and the verdicts. The CPU time of idle nodes is
+subtracted. Their messages and system calls are not.
+"""
+import argparse
+import collections
+import concurrent.futures
+import random
+import select
+import shutil
+import signal
+import subprocess
+import sys
+import time
+
+import kit
+import wire
+
+NODES, PLAYERS, LOGINS_PER_S = 4, 6000, 1000
+OPEN_S, PAUSE_S, PATIENCE_S = 6.0, 1.5, 20
+TOPIC = 'trivia:bench'
+ASK, REVEAL = 33, 34  # orders to cshow
+QUESTION = dict(text='Which of these planets takes the longest to turn once on its axis?', choices=['Venus', 'Mars', 'Saturn'], answer=0,
+                seconds=OPEN_S)
+
+
+class Audience:
+    """The players' sockets. It counts what they receive, and fails if a call is refused."""
+
+    def __init__(self):
+        self.poller, self.sockets, self.unread, self.last_call = select.epoll(), {}, {}, {}
+        self.got, self.retries = collections.Counter(), collections.deque()
+
+    def login(self, port, name):
+        s = wire.dial(port)
+        self.sockets[s.fileno()] = s
+        self.poller.register(s, select.EPOLLIN)
+        s.send(wire.hello(name))
+
+    def call(self, fd, frame):
+        self.last_call[fd] = frame
+        self.sockets[fd].send(frame)
+
+    def receive(self, fd, body):
+        kind = body[1]
+        if kind == wire.WELCOME:
+            self.call(fd, wire.call(1, TOPIC, 'join'))
+        elif kind == wire.PING:
+            self.sockets[fd].send(wire.framed(bytes([body[0], wire.PONG]) + body[2:]))
+        elif kind == wire.PUSH:
+            self.got.update(event for event in ('question', 'result') if wire.msgpack(event) in body[:32])
+        elif kind == wire.REPLY and body[3:6] == wire.OK:
+            self.got['ok'] += 1
+        elif kind == wire.REPLY and b'retry_ms' in body:
+            self.retries.append((time.monotonic() + .2, fd))
+        else:
+            raise kit.Failed('a player got %r' % body)
+
+    def listen(self, seconds):
+        for fd, _ in self.poller.poll(max(seconds, 0)):
+            data = self.sockets[fd].recv(1 << 16) or kit.die('a node closed the socket of a player')
+            bodies, self.unread[fd] = wire.split(self.unread.get(fd, b'') + data)
+            for body in bodies:
+                self.receive(fd, body)
+        while self.retries and self.retries[0][0] < time.monotonic():
+            _, fd = self.retries.popleft()
+            self.call(fd, self.last_call[fd])
+
+    def wait_until(self, moment):
+        while (left := moment - time.monotonic()) > 0:
+            self.listen(min(left, .05))
+
+    def expect(self, what, count):
+        end = time.monotonic() + PATIENCE_S
+        while self.got[what] < count:
+            if time.monotonic() > end:
+                raise kit.Failed('the players got "%s" %d times, not %d' % (what, self.got[what], count))
+            self.listen(.05)
+
+    def spread(self, items, seconds):
+        """Yields the items at random moments, as people would act."""
+        begin = time.monotonic()
+        for offset, item in sorted((random.uniform(0, seconds), item) for item in items):
+            self.wait_until(begin + offset)
+            yield item
+
+
+class Meter:
+    """Reads the totals of all nodes."""
+
+    def __init__(self, server, with_heap):
+        self.server, self.with_heap, self.admins = server, with_heap, [kit.Admin(port) for port in server.admins]
+
+    def read(self):
+        pids = [p.pid for p in self.server.procs]
+        total = collections.Counter(seconds=time.monotonic(), cpu=kit.cpu_seconds(pids), written=kit.written_bytes(pids))
+        for admin in self.admins:
+            for _ in range(2 if self.with_heap else 0):  # pools survive one collection
+                admin.get('/debug/pprof/heap?gc=1')
+            for line in admin.get('/metrics')[1].splitlines():
+                if line.startswith('gamed_mesh_frames_total') and 'direction="out"' in line:
+                    total['messages'] += float(line.split()[-1])
+                elif line.startswith('go_memstats_heap_alloc_bytes '):
+                    total['heap'] += float(line.split()[-1])
+        return total
+
+
+class SystemCalls:
+    """Counts the system calls of a server from now on."""
+
+    def __init__(self, fleet, server):
+        cmd = ['perf', 'stat', '-x', ';', '-e', 'raw_syscalls:sys_enter', '-p', server.pids]
+        self.perf = fleet.spawn(cmd, None, stderr=subprocess.PIPE, text=True) if shutil.which('perf') else None
+
+    def stop(self):
+        """The count, or None if this machine cannot tell."""
+        if self.perf:
+            self.perf.send_signal(signal.SIGINT)
+            for line in self.perf.stderr:
+                if line.split(';')[0].isdigit():
+                    return int(line.split(';')[0])
+        return None
+
+
+def start_floor(fleet):
+    ports = kit.free_ports(NODES)
+    procs = [fleet.spawn([kit.BIN + '/cshow', str(port), str(ports[i - 1])], None) for i, port in enumerate(ports)]
+    for port, p in zip(ports, procs):
+        kit.wait_port(port, fleet, p)
+    return kit.Cluster(ports, procs, [])
+
+
+def play(gamed, begin, questions=3, with_files=False, with_counts=False, answering=PLAYERS):
+    """Plays a show on gamed, or on the floor if that is None. Returns what a player costs in (login and join, a question)."""
+    wire.allow_many_sockets()
+    with kit.Fleet() as fleet:
+        server = kit.start_cluster(fleet, gamed, NODES, with_files) if gamed else start_floor(fleet)
+        audience, meter = Audience(), Meter(server, with_counts)
+        audience.wait_until(max(begin, time.monotonic() + 1))
+        before = meter.read()
+        time.sleep(2)
+        empty = meter.read()
+        idle_cores = (empty['cpu'] - before['cpu']) / (empty['seconds'] - before['seconds'])
+
+        def cost(first, last, times):
+            used = {key: last[key] - first[key] for key in last}
+            used['cpu'] -= idle_cores * used['seconds']
+            return {key: v / times / PLAYERS for key, v in used.items()}
+
+        for i in audience.spread(range(PLAYERS), PLAYERS / LOGINS_PER_S):
+            audience.login(server.ports[i % NODES], 'fan%d' % i)
+        audience.expect('ok', PLAYERS)
+        audience.wait_until(time.monotonic() + .7)  # for the files
+        joined = meter.read()
+
+        hosts = [wire.dial(port) for port in (server.ports[:1] if gamed else server.ports)]
+
+        def order_floor(kind):
+            for host in [] if gamed else hosts:
+                host.send(wire.framed(wire.msgpack([kind])))
+
+        if gamed:  # one more question than is played, so that no prize is paid
+            hosts[0].send(wire.hello('host') + wire.call(1, TOPIC, 'open', questions=[QUESTION] * (questions + 1), prize=1000, pause=PAUSE_S))
+        audience.wait_until(time.monotonic() + 1)
+        first, measured = meter.read(), questions
+        calls = SystemCalls(fleet, server) if with_counts else None
+        audience.wait_until(time.monotonic() + .3)
+        if gamed:
+            hosts[0].send(wire.call(2, TOPIC, 'start'))
+        for q in range(1, questions + 1):
+            order_floor(ASK)
+            audience.expect('question', (q - 1) * PLAYERS + 1)
+            asked, answer = time.monotonic(), wire.call(1 + q, TOPIC, 'answer', q=q, choice=0)
+            audience.wait_until(asked + 1)
+            for fd in audience.spread(list(audience.sockets)[:answering], OPEN_S - 2):
+                audience.call(fd, answer)
+            audience.wait_until(asked + OPEN_S)
+            order_floor(REVEAL)
+            audience.expect('result', (q - 1) * PLAYERS + 1)
+            audience.wait_until(time.monotonic() + PAUSE_S - (.5 if gamed else 0))
+            audience.expect('result', q * PLAYERS)
+            if q == 1 and answering < PLAYERS:  # the silent players are watchers only from now on
+                first, measured = meter.read(), questions - 1
+        audience.expect('ok', PLAYERS + questions * answering)
+        count = calls and calls.stop()
+        question = cost(first, meter.read(), measured)
+        return cost(empty, joined, 1), dict(question, calls=count and count / questions / PLAYERS)
+
+
+def together(*shows):
+    """Plays shows at the same time, so that the machine's other work hits all alike."""
+    with concurrent.futures.ProcessPoolExecutor(len(shows), initializer=kit.die_with_parent, initargs=[signal.SIGKILL]) as pool:
+        begin = time.monotonic() + 5
+        return [job.result() for job in [pool.submit(play, begin=begin, **show) for show in shows]]
+
+
+def floor(gamed):
+    (login, question), (c_login, c_question) = together(dict(gamed=gamed), dict(gamed=None))
+    return dict(question=question['cpu'] / c_question['cpu'], login=login['cpu'] / c_login['cpu'])
+
+
+def files(gamed):
+    """So many questions that Pebble writes tables and compacts them, as it would in a real show."""
+    (_, without), (_, question) = together(dict(gamed=gamed, questions=10), dict(gamed=gamed, questions=10, with_files=True))
+    return dict(files=question['cpu'] / without['cpu'], file_bytes=question['written'] - without['written'])
+
+
+def counts(gamed):
+    (login, question), = together(dict(gamed=gamed, questions=4, with_counts=True))
+    return dict(system_calls=question['calls'], question_messages=question['messages'], login_messages=login['messages'],
+                join_heap=login['heap'], question_heap=question['heap'])
+
+
+def watchers(gamed):
+    (_, question), = together(dict(gamed=gamed, answering=PLAYERS // 50))
+    return dict(watcher_messages=question['messages'])
+
+
+if __name__ == '__main__':
+    ap = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    sys.exit(kit.print_figures(ap, [floor, files, counts, watchers]))
