@@ -178,6 +178,10 @@ func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
 		p.forward(w, ref, string(c.Topic), event, c.Payload)
 		return
 	}
+	if len(s.open) > 0 && ref != 0 && p.awaitsBrief(pt.Topic) {
+		p.catchUp(w, c)
+		return
+	}
 	f := p.beginCall(w, pt) // the frame is large, so its fields are set in place instead of copied
 	m := &p.local.msg
 	m.Event, m.Payload, m.From.Player, m.From.Topic, m.Client, m.Role = event, c.Payload, p.Name(), pt.Topic, true, s.role

@@ -32,6 +32,22 @@ func TestARefusedBriefIsAskedForAgain(t *testing.T) {
 	})
 }
 
+func TestNoCallOvertakesOneThatWaitsForTheBrief(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(1, "")
+		both := protocol.AppendCall(protocol.AppendCall(nil, 1, "probe:a", "catch up", part.EmptyMap), 2, "probe:a", "add", part.EmptyMap)
+		if got := r.send(1, frames(both)).replies; len(got) > 0 {
+			t.Fatalf("before the brief: %+v", got)
+		}
+		for _, asked := range r.routed() {
+			r.post(asked.Reply(part.Answer{Set: true, Code: protocol.CodeOK}))
+		}
+		if got := r.conn(1).replies; len(got) != 2 || got[0].Ref != 1 || got[1].Status != protocol.CodeOK {
+			t.Errorf("after the brief: %+v", got)
+		}
+	})
+}
+
 // A notice to a large room lets other work pass, but no message to a member overtakes it.
 func TestANoticeToALargeRoomComesInSlices(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {

@@ -85,6 +85,15 @@ func (p *Entity) catchUp(w *shard.Worker, c *protocol.Call) {
 	}
 }
 
+// awaitsBrief reports whether a new call of the client has to follow an earlier one that waits for the room's brief. Example: after a
+// crash the gateway sends two answers to a question again. The second must neither overtake the first, nor meet a part that is behind.
+func (p *Entity) awaitsBrief(topic string) bool {
+	isNew := !p.local.hasCaughtUp && !p.local.replay && p.local.telling == ""
+	return isNew && slices.ContainsFunc(p.session.open, func(o openCall) bool {
+		return o.room != nil && o.room.behind != nil && o.room.topic == topic
+	})
+}
+
 // roomAnswered handles the room's answer to an open call of the client. The player part may have a word before the client gets it.
 func (p *Entity) roomAnswered(w *shard.Worker, o openCall, a part.Answer, hasChanged bool) {
 	var pt *entity.Part
