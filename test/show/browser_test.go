@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -256,4 +257,51 @@ func checkExport(t *testing.T, file string) {
 	if !slices.Equal(got, want) {
 		t.Errorf("the export has %q:\n%s", got, file)
 	}
+}
+
+// The host leads from the hub, and sees both islands. One is cut off, which is half of them, so the show waits until the host gives it up.
+func TestIslandsInBrowsers(t *testing.T) {
+	long(t)
+	dir, browser := t.TempDir(), startBrowser(t)
+	hub := testkit.StartNodes(t, cluster.NodesOptions{Count: 1, Args: []string{"--guests"}})
+	write(t, dir, "questions.csv", questions)
+	page := func(nodes *cluster.Nodes, file string) string { return "http://" + players(nodes)[0] + "/trivia/" + file + "?show=show..8" }
+	var phones []*device
+	var bridge *exec.Cmd
+	var screen *device
+	for _, name := range []string{"ann", "bob"} {
+		island, err := hub.AddIsland(t.Context())
+		testkit.Must(t, err)
+		bridge, err = hub.Bridge(t.Context(), island, lead)
+		testkit.Must(t, err)
+		d := visit(browser, t, name, page(island, ""), 390, 664)
+		d.shows("Your name")
+		d.do(chromedp.SendKeys("#name", name+"\r"))
+		if phones = append(phones, d); screen == nil {
+			screen = visit(browser, t, "screen", page(island, "screen.html"), 1920, 1080)
+		}
+	}
+	gamed(t, dir, "show", "start", "questions.csv", "--name", "show..8", "--addr", players(hub)[0], "--as", "producer")
+	host, ann, bob := visit(browser, t, "host", page(hub, "host.html"), 390, 664), phones[0], phones[1]
+	console := visit(browser, t, "hostconsole", "http://"+hub.Process("a").Admin, 1280, 720)
+	host.shows("2 players", "i1", "i2")
+	screen.shows("2 players")
+	host.press("#start")
+	for _, d := range phones {
+		d.shows("Question 1 of 3")
+		d.choose(3)
+	}
+	host.shows("2 of 2 have answered")
+	testkit.Must(t, bridge.Process.Signal(syscall.SIGSTOP))
+	host.press("#close")
+	host.shows("not connected")
+	console.shows("island i1: 1 players", "island i2: 1 players, not connected, counted")
+	look("islands-waiting", host, console)
+	host.text("confirm = () => true")
+	host.press("#islands li:nth-child(3) button")
+	ann.shows("Right!", "number 1 of 1")
+	testkit.Must(t, bridge.Process.Signal(syscall.SIGCONT))
+	bob.shows("could not be counted. You can watch")
+	host.shows("not counted")
+	look("islands-result", host, screen, bob)
 }

@@ -108,7 +108,7 @@ function drawQuestion() {
 function drawResult(choice) {
   const { question, result, kind } = stage;
   const right = rightOf(result);
-  const isRight = right.includes(choice);
+  const isRight = right.includes(choice) && !me.uncounted;
   const solution = t("wrong", { answer: right.map((i) => letters[i]).join(", ") });
   const verdict = isRight ? t("right") : choice === undefined ? t("noAnswer") : solution;
   if (me.role === "banned" || me.uncounted) write("note", t(!me.uncounted ? "banned" : isIn() ? "notCounted" : "cutOff"));
