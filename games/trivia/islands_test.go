@@ -534,6 +534,20 @@ func TestAnswersOutliveALongPause(t *testing.T) {
 	a.has(a.stage(), `"counts":[0,4,0]`)
 }
 
+// While an island's reports are held up, the lead asks again, and the island reports its sum again.
+func TestASumCountsOnce(t *testing.T) {
+	a := newArchipelago(t, 1, 2)
+	answerAll(1, 1, a.begin(Rules{})...)
+	slow, all := a.islands[0], a.islands[0].pumps
+	slow.pumps, a.islands[1].isCut = all[:1], true
+	a.pass(20 * time.Second)
+	slow.pumps = all
+	a.pass(time.Second)
+	a.islands[1].isCut = false
+	a.await("result")
+	a.has(a.stage(), `"counts":[0,8,0]`)
+}
+
 func TestALateIslandWatches(t *testing.T) {
 	a := newArchipelago(t, 1, 1)
 	answerAll(1, 1, a.begin(Rules{})...)
@@ -564,11 +578,11 @@ func TestABranchReadsTheStateOfAnotherVersion(t *testing.T) {
 	type newer struct{ N, M int }
 	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
 		game.On("add", func(s *older, _ *game.RoomContext, _ game.None) (game.None, error) { s.N++; return game.None{}, nil }, game.Anyone))}))
+	a.does("add", "{}")
+	a.pass(time.Second)
 	a.islands[0].Restart(game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
 		game.OnJoin(func(*newer, *game.RoomContext, game.None) error { return nil }),
 		game.View(func(s newer, _ *game.RoomContext) newer { return s }))}))
-	a.does("add", "{}")
-	a.pass(time.Second)
 	ann := a.join(a.islands[0].World, "ann")
 	a.has(ann.OK(ann.topic, "join", nil), `"n":1,"m":0`)
 }
