@@ -22,7 +22,7 @@ func OnNotice[S, T any](event Event[T], f func(*S, *PlayerContext, T)) Handler[S
 	}}
 }
 
-// SaveLater lets the change of an OnNotice wait for the part's next one, unless the handler does anything else. A crash may undo it.
+// SaveLater lets the change of an OnNotice wait for the next one, unless the handler does anything else. A crash or move may undo it.
 func (c *PlayerContext) SaveLater() { c.raw.Outcome().IsLazy = true }
 
 // notice is an encoded result of Brief.

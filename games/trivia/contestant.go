@@ -169,7 +169,7 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 		p.report(c)
 	}
 	// If a crash undoes this, the next standing tells a watcher all of it again. An answer to a forgotten question asks for the brief.
-	isOpening := s.Phase == asking && s.Q > q
+	isOpening := s.Phase == asking && s.Q > q && s.Slack > 0 // an older room has no slack, and repeats notices without their age
 	if isSame := run == p.Run && role == p.Role; isSame && (isOpening || !role.isIn()) {
 		c.SaveLater()
 	}
@@ -211,8 +211,11 @@ func (p *contestant) begin(s standing) {
 // not tell when that was. Then points go by the room's clock, and answers are accepted for as long as the room waits.
 func (p *contestant) setClock(c *game.PlayerContext, s standing) {
 	closes := c.Now().Add(s.Left - c.Age())
+	if s.BriefedAt != 0 { // it may have waited for the room's copies
+		closes = time.UnixMilli(s.BriefedAt).Add(s.Left)
+	}
 	opened := closes.Add(-s.Span - seconds(s.Delay))
-	if s.IsBrief || c.Age() > 0 {
+	if s.BriefedAt != 0 || c.Age() > 0 {
 		closes = closes.Add(s.Slack)
 	}
 	if s.Q > p.Q {
@@ -318,6 +321,9 @@ type welcome struct {
 func (p *contestant) joined(c *game.PlayerContext, v view) welcome {
 	if p.IsAway && p.Role == playing && v.Standing.Phase >= judging { // a node that is new or has restarted would find the round open
 		p.Role = watching
+	}
+	if wasMember := p.Run == v.Standing.Run && !p.IsAway; wasMember { // a crash may have made this part forget the open question
+		v.Standing.BriefedAt = c.Now().UnixMilli()
 	}
 	p.IsAway = false
 	p.hear(c, v.Standing)

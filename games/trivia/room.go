@@ -349,7 +349,7 @@ func (r *room) setExpiry(c *game.RoomContext) {
 
 func (r room) brief(c *game.RoomContext) standing {
 	s := r.standing(c)
-	s.IsBrief = true
+	s.BriefedAt = c.Now().Add(c.Lag()).UnixMilli()
 	return s
 }
 

@@ -114,7 +114,7 @@ type standing struct {
 	Span           time.Duration // the whole time of question Q
 	Left           time.Duration // until it closes for a player with the largest delay; negative when it has closed
 	Slack          time.Duration // how much longer the room waits, at most, for players who got the question late
-	IsBrief        bool          `msgpack:",omitempty"`
+	BriefedAt      int64         `msgpack:",omitempty"` // only in a brief: when it was made, in Unix milliseconds of this cluster
 	Keys           []byte        // of the questions that have a result, see keyOf
 	Gaps           []gap         `msgpack:",omitempty"`
 	Banned         banList       `msgpack:",omitempty"`

@@ -140,16 +140,16 @@ func TestWelcomeNamesTheOwner(t *testing.T) {
 	t.Parallel()
 	nodes := startCluster(t, 3, nil)
 	for _, name := range []string{"ann", "bob", "cyd", "dan", "eve", "fay"} {
-		c, err := net.Dial("tcp", nodes[0].Addrs().Players)
-		testkit.Must(t, err)
-		_, _ = fmt.Fprintf(c, "[1,{\"v\":1,\"name\":%q}]\n", name)
-		var welcome struct{ Owner string }
-		testkit.Must(t, errors.Join(json.NewDecoder(c).Decode(&[]any{nil, &welcome}), c.Close()))
-		owner, _ := nodes[0].router.Table().OwnerOf(shard.PartitionOf(envelope.PlayerPrefix + name))
-		want := map[string]string{"n2": nodes[1].Addrs().Players, "n3": nodes[2].Addrs().Players}[owner.Name]
-		if welcome.Owner != want {
-			t.Errorf("%s on %s: owner %q, want %q", name, owner.Name, welcome.Owner, want)
-		}
+		testkit.Await(t, "a WELCOME with the owner of "+name, func() bool { // a partition may move between WELCOME and the check
+			c, err := net.Dial("tcp", nodes[0].Addrs().Players)
+			testkit.Must(t, err)
+			_, _ = fmt.Fprintf(c, "[1,{\"v\":1,\"name\":%q}]\n", name)
+			var welcome struct{ Owner string }
+			testkit.Must(t, errors.Join(json.NewDecoder(c).Decode(&[]any{nil, &welcome}), c.Close()))
+			owner, _ := nodes[0].router.Table().OwnerOf(shard.PartitionOf(envelope.PlayerPrefix + name))
+			want := map[string]string{"n2": nodes[1].Addrs().Players, "n3": nodes[2].Addrs().Players}[owner.Name]
+			return welcome.Owner == want
+		})
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/part"
@@ -17,17 +18,19 @@ func news(number uint64) *membership.Notice {
 	return &membership.Notice{Topic: "probe:a", Event: "news", Number: number}
 }
 
-// After a take-over many parts ask for the brief at once, and the room may be busy. The client's retry comes within the second.
+// After a take-over many parts ask for the brief at once, and the room may be busy. The call must keep the time of its arrival.
 func TestARefusedBriefIsAskedForAgain(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		for range 2 {
-			r.send(1, frames(protocol.AppendCall(nil, 1, "probe:a", "catch up", part.EmptyMap)))
+		r.send(1, frames(protocol.AppendCall(nil, 1, "probe:a", "catch up", part.EmptyMap)))
+		for i := range time.Duration(3) {
 			asked := r.routed()
-			if len(asked) != 1 || asked[0].Event != part.BriefEvent {
+			if len(asked) != 1 || asked[0].Event != part.BriefEvent || asked[0].Age != i*roomEvery {
 				t.Fatalf("the room got %+v", asked)
 			}
 			r.post(asked[0].Reply(part.Failed(protocol.CodeBusy, 0, "the mailbox is full")))
+			time.Sleep(roomEvery)
+			synctest.Wait()
 		}
 	})
 }

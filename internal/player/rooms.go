@@ -102,6 +102,9 @@ func (p *Entity) roomAnswered(w *shard.Worker, o openCall, a part.Answer, hasCha
 	}
 	switch {
 	case pt == nil:
+	case o.room.behind != nil && a.Code == protocol.CodeBusy && w.Now().Sub(o.begun()) < roomWait:
+		p.unreached(w, o.room) // if the client had to call again, its call would be that much later, and perhaps too late
+		return
 	case o.room.behind != nil:
 		entity.Invoke(&p.Runtime, w, pt, func(h part.Answered, c *part.Context) {
 			h.Answered(c, part.BriefEvent, a.Code, envelope.AnswerPayload(a))

@@ -104,9 +104,9 @@ func (w *Worker) run() {
 			return
 		}
 		// Setting a timer may wake another thread. An alarm that rings too early costs only an empty round.
-		if due := w.due(); !ringsAt.After(w.now) || w.now.Add(due).Before(ringsAt) {
-			ringsAt = w.now.Add(due)
-			if alarm.Reset(due); bell != nil {
+		if at := w.now.Add(w.due()); !ringsAt.After(w.now) || at.Before(ringsAt) {
+			ringsAt = at
+			if alarm.Reset(time.Until(at)); bell != nil {
 				_ = bell.SetReadDeadline(ringsAt) // without the poller Doze does not wait either
 			}
 		}

@@ -66,10 +66,11 @@ func (wd *watched) init(reg prometheus.Registerer, s *Service) {
 func (s *Service) Died(l actor.DeadLetter) {
 	l = s.dead.Add(l)
 	args := []any{"key", l.Key, "what", l.What, "bytes", l.Size, "cause", l.Cause, "stack", l.Stack}
-	if !l.Banned.IsZero() {
-		args = append(args, "quarantined", l.Banned.Sub(l.At).Round(time.Second))
+	kind := "panic "
+	if !l.Banned.IsZero() { // it follows other panics, whose limit would hide it
+		kind, args = "quarantine ", append(args, "quarantined", l.Banned.Sub(l.At).Round(time.Second))
 	}
-	s.watched.rare.Log(slog.LevelError, "panic "+l.What, "a handler panicked", args...)
+	s.watched.rare.Log(slog.LevelError, kind+l.What, "a handler panicked", args...)
 }
 
 // Delayed handles a report of the watchdog: a message occupies its worker for long. While one blocks its worker, the node is not ready.

@@ -5,6 +5,7 @@ package mesh
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"gamed/internal/envelope"
 	"gamed/test/testkit"
@@ -15,7 +16,7 @@ func TestASenderThatWritesDoesNotWait(t *testing.T) {
 	for _, ca := range []*authority{nil, newAuthority(t)} {
 		reads, got := make(chan struct{}), make(chan int, 8)
 		set := func(o *Options) {
-			o.QueueBytes = 64 << 20
+			o.QueueBytes, o.Heartbeat = 64<<20, time.Hour // the blocked reader answers no ping
 			o.Receive = func(_ NodeID, _ Lane, e *envelope.Envelope) {
 				<-reads
 				got <- int(e.Ref) + strings.Count(string(e.Payload), "x")

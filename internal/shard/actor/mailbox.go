@@ -122,6 +122,7 @@ func (m *Mailbox[T]) Doze(b *Bell) {
 	m.bell.Store(b)
 	defer m.bell.Store(nil)
 	m.mu.Lock()
+	m.release()
 	isEmpty := len(m.items) == 0 && !m.closed
 	m.mu.Unlock()
 	if isEmpty {
@@ -137,14 +138,7 @@ const maxSpare = 8192
 // and empty. Only one goroutine may call Take.
 func (m *Mailbox[T]) Take(spare []T, alarm <-chan time.Time) (batch []T, ok bool) {
 	m.mu.Lock()
-	for _, b := range m.taken {
-		if b != uncounted {
-			m.waiting[b]--
-		}
-	}
-	if m.taken = m.taken[:0]; cap(m.taken) > maxSpare {
-		m.taken = nil
-	}
+	m.release()
 	if len(m.items) == 0 && !m.closed {
 		m.mu.Unlock()
 		select {
@@ -162,6 +156,18 @@ func (m *Mailbox[T]) Take(spare []T, alarm <-chan time.Time) (batch []T, ok bool
 	ok = len(batch) > 0 || !m.closed
 	m.mu.Unlock()
 	return batch, ok
+}
+
+// release stops counting the last batch for its receivers. The caller holds the lock.
+func (m *Mailbox[T]) release() {
+	for _, b := range m.taken {
+		if b != uncounted {
+			m.waiting[b]--
+		}
+	}
+	if m.taken = m.taken[:0]; cap(m.taken) > maxSpare {
+		m.taken = nil
+	}
 }
 
 // Remove removes the waiting items that pick selects, and returns them in their order. They no longer count for their receivers. pick is
