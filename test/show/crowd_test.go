@@ -2,11 +2,14 @@ package show
 
 import (
 	"bufio"
+	"context"
+	"encoding/binary"
 	"encoding/csv"
 	"encoding/json"
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"os"
 	"os/exec"
 	"slices"
@@ -22,6 +25,7 @@ import (
 	"gamed/client"
 	"gamed/games/trivia"
 	"gamed/loadtest/cluster"
+	"gamed/protocol"
 	"gamed/test/testkit"
 )
 
@@ -155,7 +159,7 @@ func TestABlockOfTheCrowd(t *testing.T) {
 		logins.Go(func() error {
 			pushes := make(chan client.Push, 2*crowdQuestions+1)
 			mine := card{Name: fmt.Sprint("p", block, "-", i)}
-			c, err := client.Dial(t.Context(), []string{addr}, client.Options{Name: mine.Name, OnPush: func(p client.Push) {
+			c, err := client.Dial(t.Context(), []string{addr}, client.Options{Name: mine.Name, Dialer: dialSkimming, OnPush: func(p client.Push) {
 				if p.Topic == topic && p.Event != "stage" {
 					pushes <- p
 				}
@@ -180,6 +184,45 @@ func TestABlockOfTheCrowd(t *testing.T) {
 	select {} // until the parent ends this process
 }
 
+// skimming is a connection that reads the chat's lines from the socket, but does not pass them to the client library. Real players have a
+// phone each. Here, ten callbacks for each of them took the two cores for a second, and the answers' acknowledgements waited behind them.
+type skimming struct {
+	net.Conn
+	in   *bufio.Reader
+	left int // bytes of the present frame that are still to be passed on
+}
+
+func dialSkimming(ctx context.Context, addr string) (net.Conn, error) {
+	c, err := (&net.Dialer{KeepAlive: -1}).DialContext(ctx, "tcp", addr)
+	return &skimming{Conn: c, in: bufio.NewReaderSize(c, 2048)}, err
+}
+
+func (s *skimming) Read(b []byte) (int, error) {
+	for s.left == 0 {
+		head, err := s.in.Peek(protocol.LengthSize)
+		if err != nil {
+			return 0, err
+		}
+		s.left = protocol.LengthSize + int(binary.BigEndian.Uint32(head))
+		if s.left <= s.in.Buffered() {
+			frame, _ := s.in.Peek(s.left)
+			if push, ok := protocol.ParsePush(frame[protocol.LengthSize:]); ok && string(push.Topic) == "chat:show" {
+				_, _ = s.in.Discard(s.left) // it is in the buffer
+				s.left = 0
+			}
+		}
+	}
+	n, err := s.in.Read(b[:min(len(b), s.left)])
+	s.left -= n
+	return n, err
+}
+
+// chat writes a line now, and once a minute. The line may be sampled.
+func (m member) chat() {
+	_, _ = m.Call(m.t.Context(), "chat:show", "say", map[string]string{"text": "What a question! I never knew that."})
+	time.AfterFunc(time.Minute, m.chat)
+}
+
 // play does what the players' page does, and chats.
 func (mine *card) play(m member, pushes <-chan client.Push) {
 	ctx, q := m.t.Context(), 0
@@ -197,11 +240,7 @@ func (mine *card) play(m member, pushes <-chan client.Push) {
 			continue
 		}
 		if q++; q == 1 {
-			go func() {
-				for time.Sleep(rand.N(time.Minute)); ; time.Sleep(time.Minute) {
-					_, _ = m.Call(ctx, "chat:show", "say", map[string]string{"text": "What a question! I never knew that."}) // it may be sampled
-				}
-			}()
+			time.AfterFunc(rand.N(time.Minute), m.chat)
 		}
 		time.Sleep(rand.N(crowdSeconds * time.Second * 3 / 4))
 		choice, begun := max(0, rand.N(7)-3), time.Now()

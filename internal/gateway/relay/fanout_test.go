@@ -4,10 +4,38 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"gamed/internal/envelope"
 	"gamed/protocol"
 )
+
+func TestACrowdGetsOneWriteAndLeavesACoreFree(t *testing.T) {
+	relayed(t, func(t *testing.T, g *gate) {
+		g.relays.cores = 3
+		var all []*socket
+		slow := make(chan struct{})
+		for i := range uint64(crowd) {
+			all = append(all, g.attach(fmt.Sprint("p", i), i+1, 0))
+			all[i].pause = slow
+		}
+		g.push(1)
+		time.Sleep(20 * time.Millisecond)
+		g.push(2)
+		time.Sleep(linger)
+		writing := 0
+		for _, s := range all {
+			if s.paused.Load() {
+				writing++
+			}
+		}
+		close(slow)
+		synctest.Wait()
+		if all[0].want(1, 2); writing != 2 || all[0].writes != 1 {
+			t.Errorf("%d writes at a time, and %d to one socket; want 2 and 1", writing, all[0].writes)
+		}
+	})
+}
 
 // While one socket's write takes long, other cores serve the rest of a large room. No push overtakes another.
 func TestALargeRoomIsWrittenBySeveralCores(t *testing.T) {
