@@ -265,7 +265,9 @@ func TestIslandsInBrowsers(t *testing.T) {
 	dir, browser := t.TempDir(), startBrowser(t)
 	hub := testkit.StartNodes(t, cluster.NodesOptions{Count: 1, Args: []string{"--guests"}})
 	write(t, dir, "questions.csv", questions)
-	page := func(nodes *cluster.Nodes, file string) string { return "http://" + players(nodes)[0] + "/trivia/" + file + "?show=show..8" }
+	page := func(nodes *cluster.Nodes, file string) string {
+		return "http://" + players(nodes)[0] + "/trivia/" + file + "?show=show..8"
+	}
 	var phones []*device
 	var bridge *exec.Cmd
 	var screen *device

@@ -31,9 +31,10 @@ func TestACrowdGetsOneWriteAndLeavesACoreFree(t *testing.T) {
 		}
 		close(slow)
 		synctest.Wait()
-		if all[0].want(1, 2); writing != 2 || all[0].writes != 1 {
+		if writing != 2 || all[0].writes != 1 {
 			t.Errorf("%d writes at a time, and %d to one socket; want 2 and 1", writing, all[0].writes)
 		}
+		all[0].want(1, 2)
 	})
 }
 
