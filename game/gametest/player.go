@@ -1,7 +1,6 @@
 package gametest
 
 import (
-	"encoding/binary"
 	"fmt"
 	"time"
 
@@ -207,10 +206,8 @@ func (p *Player) out(e *envelope.Envelope) {
 
 // read takes frames from the server.
 func (p *Player) read(frames []byte) {
-	for len(frames) > 0 {
-		end := protocol.LengthSize + int(binary.BigEndian.Uint32(frames))
-		body := frames[protocol.LengthSize:end]
-		frames = frames[end:]
+	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
+		body := frame[protocol.LengthSize:]
 		if push, ok := protocol.ParsePush(body); ok {
 			p.receive(string(push.Topic), push.Offset, string(push.Event), push.Payload)
 		} else if r, ok := protocol.ParseReply(body); ok && p.calls[r.Ref] != nil {

@@ -33,10 +33,7 @@ func console(w http.ResponseWriter, r *http.Request) {
 // Charts returns the chart library of the console, for other pages with charts: its script, its style and its licence.
 func Charts() (script, style, licence string) {
 	read := func(name string) string {
-		b, err := consoleFiles.ReadFile("console/" + name)
-		if err != nil {
-			panic(err) // the file is part of the binary
-		}
+		b, _ := consoleFiles.ReadFile("console/" + name) // the file is part of the binary
 		return string(b)
 	}
 	return read("uPlot.iife.min.js"), read("uPlot.min.css"), read("uPlot.LICENSE")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -72,11 +73,7 @@ func (c *Cluster) missing(name string) bool {
 
 // unlist removes a dead node that an operator has given up from the members.
 func (l *loop) unlist(name string) {
-	for id, m := range l.members {
-		if id.Name == name && m.state == stateDead {
-			delete(l.members, id)
-		}
-	}
+	maps.DeleteFunc(l.members, func(id shard.NodeID, m *member) bool { return id.Name == name && m.state == stateDead })
 }
 
 // ErrMajority refuses a recovery.

@@ -30,7 +30,7 @@ type seeds struct {
 	log     *slog.Logger
 
 	mu     sync.Mutex // guards what follows
-	warned map[string]bool
+	warned []string
 	errs   map[string]string // for each address that the last round could not reach: the reason
 	told   time.Time         // when report last wrote to the log
 }
@@ -109,20 +109,11 @@ func (s *seeds) round(ctx context.Context) {
 func (s *seeds) failed(addr string, err error) {
 	s.unreached(addr, err)
 	s.mu.Lock()
-	hung := strings.Contains(err.Error(), io.EOF.Error()) && !s.warned[addr]
-	if hung && len(s.warned) < maxTargets {
-		if s.warned == nil {
-			s.warned = map[string]bool{}
-		}
-		s.warned[addr] = true
+	defer s.mu.Unlock()
+	if strings.Contains(err.Error(), io.EOF.Error()) && !slices.Contains(s.warned, addr) && len(s.warned) < maxTargets {
+		s.warned = append(s.warned, addr)
+		s.log.Warn("a node hung up when contacted: if this goes on, compare --cluster and the gossip key there and here", "addr", addr, "err", err)
 	}
-	s.mu.Unlock()
-	if hung {
-		s.log.Warn("a node hung up when contacted: if this goes on, compare --cluster and the gossip key there and here", "addr", addr, "err",
-			err)
-		return
-	}
-	s.log.Debug("contact a node", "addr", addr, "err", err)
 }
 
 // resolve returns the configured addresses as ip:port. Names that cannot be resolved now are tried again in the next round.

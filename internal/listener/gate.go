@@ -1,6 +1,7 @@
 package listener
 
 import (
+	"maps"
 	"net/netip"
 	"sync"
 
@@ -100,9 +101,5 @@ func (g *gate) sweep(now int64) {
 		return
 	}
 	g.swept = now
-	for a, v := range g.addrs {
-		if v.conns == 0 && v.bucket.used <= now {
-			delete(g.addrs, a)
-		}
-	}
+	maps.DeleteFunc(g.addrs, func(_ netip.Addr, v *visitor) bool { return v.conns == 0 && v.bucket.used <= now })
 }

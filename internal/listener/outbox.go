@@ -41,13 +41,8 @@ func (c *Conn) put(frames []byte) {
 
 // translate appends binary frames in the client's dialect. A frame that the dialect cannot express is dropped and counted. c.mu is held.
 func (c *Conn) translate(dst, frames []byte) []byte {
-	for len(frames) >= 4 {
-		n := frameLen(frames)
-		if n > len(frames)-4 {
-			break
-		}
-		body := frames[4 : 4+n]
-		frames = frames[4+n:]
+	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
+		body := frame[protocol.LengthSize:]
 		var (
 			next []byte
 			err  error

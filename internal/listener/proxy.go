@@ -102,12 +102,7 @@ func parseProxyLine(b []byte) (n int, from netip.AddrPort, err error) {
 
 // balancer reports whether an address belongs to one of ProxyNetworks.
 func (s *Server) balancer(a netip.Addr) bool {
-	for _, p := range s.opt.ProxyNetworks {
-		if p.Contains(a) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(s.opt.ProxyNetworks, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
 // unwrap removes the PROXY header from the first bytes. From then on the limits for each address count the client's address. If ok is

@@ -1,6 +1,9 @@
 package listener
 
-import "sync"
+import (
+	"maps"
+	"sync"
+)
 
 // tabs remember how much of the rate a player has used, from one connection to the next. Otherwise a client could reconnect to get a new
 // allowance. Each node counts for itself.
@@ -51,11 +54,7 @@ func (t *tabs) sweep(now int64) {
 		return
 	}
 	t.swept = now
-	for player, until := range t.owed {
-		if until <= now {
-			delete(t.owed, player)
-		}
-	}
+	maps.DeleteFunc(t.owed, func(_ string, until int64) bool { return until <= now })
 }
 
 // owe charges c for what another connection of the player has used. It takes effect with the next frame.

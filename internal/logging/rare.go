@@ -3,6 +3,7 @@ package logging
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"sync"
 	"time"
 )
@@ -51,11 +52,7 @@ func (r *Rare) due(kind string) (skipped int, ok bool) {
 	now := time.Now()
 	k := r.kinds[kind]
 	if k == nil && len(r.kinds) >= rareKinds {
-		for name, old := range r.kinds {
-			if now.Sub(old.at) >= RareEvery {
-				delete(r.kinds, name)
-			}
-		}
+		maps.DeleteFunc(r.kinds, func(_ string, old *rareKind) bool { return now.Sub(old.at) >= RareEvery })
 		if len(r.kinds) >= rareKinds {
 			kind = restKind
 			k = r.kinds[kind]

@@ -291,13 +291,11 @@ func (n *Node) close(within time.Duration) {
 		n.wg.Wait()
 		n.core.Close()
 	}()
-	tick := time.NewTicker(closeLeast)
-	defer tick.Stop()
 	for waited := closeLeast; ; waited += closeLeast {
 		select {
 		case <-closed:
 			return
-		case <-tick.C:
+		case <-time.After(closeLeast):
 		}
 		if blocked := n.ops.Blocked(); len(blocked) > 0 || waited >= min(within, closeMost) {
 			n.log.Error("a handler does not return: it ends with the process", "blocked", blocked)

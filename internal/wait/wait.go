@@ -68,3 +68,13 @@ func UntilClosed(ctx context.Context, stop <-chan struct{}) (context.Context, co
 	}()
 	return ctx, cancel
 }
+
+// IsClosed reports whether a channel is closed. Nothing may be sent on it.
+func IsClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

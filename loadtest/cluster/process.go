@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"gamed/internal/admin"
+	"gamed/internal/wait"
 )
 
 // startLimit is how long a node may take to bind its ports. endLimit is how long it may take to end after SIGKILL.
@@ -104,14 +105,7 @@ func (p *Process) Kill() error {
 func (p *Process) Done() <-chan struct{} { return p.done }
 
 // IsAlive reports whether the process has not ended yet.
-func (p *Process) IsAlive() bool {
-	select {
-	case <-p.done:
-		return false
-	default:
-		return true
-	}
-}
+func (p *Process) IsAlive() bool { return !wait.IsClosed(p.done) }
 
 // ExitCode waits for the end of the process and returns its exit code, or -1 if a signal ended it.
 func (p *Process) ExitCode() int {

@@ -257,14 +257,14 @@ func (t *talker) say(ctx context.Context, n int, due time.Time) bool {
 
 // present makes sure that the player has a session and is in the room.
 func (t *talker) present(ctx context.Context) bool {
-	if t.Client == nil || closed(t.Done()) {
+	if t.Client == nil || wait.IsClosed(t.Done()) {
 		t.mu.Lock()
 		if t.Client != nil && t.Err() != nil {
 			t.rec.Ended = append(t.rec.Ended, t.Err().Error())
 		}
 		t.mu.Unlock()
 		t.enter(ctx)
-		return t.Client != nil && !closed(t.Done())
+		return t.Client != nil && !wait.IsClosed(t.Done())
 	}
 	select {
 	case <-t.fresh:

@@ -211,15 +211,6 @@ func each[T any](all []T, do func(T)) {
 	doing.Wait()
 }
 
-func closed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
 // report returns the report with the measurements, and with what the players and the scenario's judge have found.
 func (c *crowd) report(scenario string, judged ...check.Violation) *report.Report {
 	var found check.Findings
@@ -239,6 +230,6 @@ func (c *crowd) report(scenario string, judged ...check.Violation) *report.Repor
 	}
 	r.Judged(found.List()...)
 	r.Measured(c.meter.Timeline(), c.meter.Waits())
-	r.Seconds, r.Interrupted = time.Since(c.began).Seconds(), closed(c.Load.Stop)
+	r.Seconds, r.Interrupted = time.Since(c.began).Seconds(), wait.IsClosed(c.Load.Stop)
 	return r
 }

@@ -135,7 +135,7 @@ func PlayShow(ctx context.Context, site Site, o ShowOptions) (*report.Report, er
 	}
 	ctx, stop := context.WithTimeout(ctx, 90*time.Second+5*p.slack()+2*length(show)) // for logins, a fail-over and leaving
 	defer stop()
-	if err := p.play(ctx); err != nil && !closed(c.Load.Stop) {
+	if err := p.play(ctx); err != nil && !wait.IsClosed(c.Load.Stop) {
 		return nil, fmt.Errorf("show: %w", err)
 	}
 	return p.report(), nil
@@ -263,7 +263,7 @@ func (p *play) hear(m moment) {
 	p.once.Lock()
 	defer p.once.Unlock()
 	c, known := p.heard[m]
-	if !known || closed(c) {
+	if !known || wait.IsClosed(c) {
 		return // a wrong number: the judge will report it
 	}
 	close(c)

@@ -15,6 +15,7 @@ import (
 	"gamed/internal/config"
 	"gamed/internal/entity/part"
 	"gamed/internal/node"
+	"gamed/internal/wait"
 )
 
 // topic returns the room in which the bots play. Islands need one with branches.
@@ -331,10 +332,8 @@ func (d *demo) shows(ctx context.Context, last <-chan struct{}) {
 			return
 		case <-time.After(d.opt.between()):
 		}
-		select {
-		case <-last: // it may have been closed at the same moment
+		if wait.IsClosed(last) { // it may have been closed at the same moment
 			return
-		default:
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"sort"
 	"sync"
 	"time"
 
@@ -32,10 +33,6 @@ func (ev *events) add(kind, node, text string) {
 func (ev *events) since(after uint64) []admin.Event {
 	ev.mu.Lock()
 	defer ev.mu.Unlock()
-	first := ev.seq - uint64(len(ev.kept)) // number of the last event that is not kept any more
-	skip := 0
-	if after > first {
-		skip = int(min(after-first, uint64(len(ev.kept))))
-	}
+	skip := sort.Search(len(ev.kept), func(i int) bool { return ev.kept[i].Seq > after })
 	return append([]admin.Event{}, ev.kept[skip:]...)
 }

@@ -119,10 +119,8 @@ func (p *peers) answered(a *answer) {
 	p.mu.Lock()
 	ch := p.open[a.Ref]
 	p.mu.Unlock()
-	if ch != nil {
-		select {
-		case ch <- *a:
-		default:
-		}
+	select {
+	case ch <- *a: // never, if ch is nil
+	default:
 	}
 }

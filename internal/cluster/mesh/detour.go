@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"net"
 	"time"
+
+	"gamed/internal/wait"
 )
 
 const (
@@ -141,10 +143,8 @@ func (m *Mesh) awaitDirect(ctx context.Context, l *link, checks int) bool {
 	defer cancel()
 	m.tasks.Go(func() { <-l.gone; cancel() }) // a check that hangs must not delay the next dial
 	for good := 0; good < checks; {
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, checkEvery) {
 			return false
-		case <-time.After(checkEvery):
 		}
 		m.mu.Lock()
 		addr := l.peer.addr

@@ -70,15 +70,14 @@ func (m *Mesh) dialLoop(ctx context.Context, p *peer) {
 				continue
 			}
 		}
-		pause := time.NewTimer(backoff/2 + rand.N(backoff/2))
+		pause := time.After(backoff/2 + rand.N(backoff/2))
 		backoff = min(2*backoff, backoffMax)
 		select {
-		case <-pause.C:
+		case <-pause:
 		case <-p.kick:
 			backoff = backoffMin
 		case <-ctx.Done():
 		}
-		pause.Stop()
 	}
 }
 

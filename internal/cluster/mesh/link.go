@@ -4,6 +4,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"gamed/internal/wait"
 )
 
 // link is one life of the pair of connections to a peer.
@@ -90,14 +92,7 @@ func (l *link) close(why Close, cause error) {
 	}
 }
 
-func (l *link) dead() bool {
-	select {
-	case <-l.gone:
-		return true
-	default:
-		return false
-	}
-}
+func (l *link) dead() bool { return wait.IsClosed(l.gone) }
 
 // up reports whether the link carries envelopes.
 func (l *link) up() bool {

@@ -277,12 +277,8 @@ func (m *Mesh) forget(p *peer) {
 	if p.wanted || p.current != nil || m.peers[p.name] != p {
 		return
 	}
-	if p.tail != nil {
-		select {
-		case <-p.tail:
-		default:
-			return // its last link is still ending, and calls forget again then
-		}
+	if p.tail != nil && !wait.IsClosed(p.tail) {
+		return // its last link is still ending, and calls forget again then
 	}
 	delete(m.peers, p.name)
 	m.metrics.forget(p.name)

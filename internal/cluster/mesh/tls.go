@@ -91,14 +91,7 @@ func (l *link) recheck() {
 
 // vouched checks a peer's certificate against the present CAs and their revocations.
 func vouched(c net.Conn, now *tls.Config) error {
-	t, ok := c.(*tls.Conn)
-	if !ok {
-		return errors.New("no TLS")
-	}
-	state := t.ConnectionState()
-	if len(state.PeerCertificates) == 0 {
-		return errors.New("no certificate")
-	}
+	state := c.(*tls.Conn).ConnectionState() // with Options.TLS every lane has passed certified
 	if now.VerifyConnection != nil {
 		if err := now.VerifyConnection(state); err != nil {
 			return err

@@ -344,11 +344,9 @@ func (p *Pool) Close() {
 		p.wg.Wait()
 		close(ended)
 	}()
-	timer := time.NewTimer(closeWait)
-	defer timer.Stop()
 	select {
 	case <-ended:
-	case <-timer.C:
+	case <-time.After(closeWait):
 		p.opt.Log.Warn("tasks do not end, and are left behind")
 	}
 }

@@ -29,19 +29,14 @@ const MaxCalls = 4096
 
 // Add registers a call and returns its reference, which is never 0. ok is false if too many calls are open.
 func (c *Calls[T]) Add(what T, deadline time.Time) (ref uint64, ok bool) {
-	if len(c.open) >= MaxCalls {
-		return 0, false
-	}
-	if c.open == nil {
-		c.open = make(map[uint64]call[T])
-	}
 	if c.next == 0 {
 		c.next = rand.Uint64N(1 << 62)
 	}
 	for c.next++; c.open[c.next].used(); c.next++ {
 	}
-	c.open[c.next] = call[T]{what, deadline}
-	c.expect(deadline)
+	if !c.Resume(c.next, what, deadline) {
+		return 0, false
+	}
 	return c.next, true
 }
 

@@ -216,15 +216,8 @@ func (d *DeadLetters) Total() uint64 {
 func (d *DeadLetters) List() (kept []DeadLetter, total uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	kept = make([]DeadLetter, 0, len(d.ring))
-	start := uint64(0)
-	if d.total > keptLetters {
-		start = d.total % keptLetters
-	}
-	for i := range uint64(len(d.ring)) {
-		kept = append(kept, d.ring[(start+i)%uint64(len(d.ring))])
-	}
-	return kept, d.total
+	oldest := d.total % keptLetters // the length of the ring, until that is full
+	return slices.Concat(d.ring[oldest:], d.ring[:oldest]), d.total
 }
 
 // HasPanicked reports whether any panic is remembered. Then the entity must stay in memory, or it would never reach its quarantine.

@@ -39,12 +39,14 @@ func (t *Timers) SetPeriod(scope, name string, now time.Time, period time.Durati
 
 // Period returns the period of a timer; 0: it has none, or is not set.
 func (t *Timers) Period(scope, name string) time.Duration {
-	for i := range t.list {
-		if t.list[i].Scope == scope && t.list[i].Name == name {
-			return t.list[i].Period
-		}
+	if i := t.find(scope, name); i >= 0 {
+		return t.list[i].Period
 	}
 	return 0
+}
+
+func (t *Timers) find(scope, name string) int {
+	return slices.IndexFunc(t.list, func(e Timer) bool { return e.Scope == scope && e.Name == name })
 }
 
 // Repeat sets a timer that Due returned to its next time after now. The timer keeps its rhythm, however late it was handled.
@@ -78,11 +80,9 @@ func (t *Timers) CancelAll(scope string) {
 
 // Set sets or replaces a timer.
 func (t *Timers) Set(scope, name string, at time.Time) {
-	for i := range t.list {
-		if t.list[i].Scope == scope && t.list[i].Name == name {
-			t.list[i].At, t.list[i].isHeld = at, false
-			return
-		}
+	if i := t.find(scope, name); i >= 0 {
+		t.list[i].At, t.list[i].isHeld = at, false
+		return
 	}
 	t.list = append(t.list, Timer{Scope: scope, Name: name, At: at})
 }
@@ -102,17 +102,12 @@ func (t *Timers) Release(name string) {
 }
 
 // Has reports whether a timer is set.
-func (t *Timers) Has(scope, name string) bool {
-	return slices.ContainsFunc(t.list, func(e Timer) bool { return e.Name == name && e.Scope == scope })
-}
+func (t *Timers) Has(scope, name string) bool { return t.find(scope, name) >= 0 }
 
 // Cancel removes a timer.
 func (t *Timers) Cancel(scope, name string) {
-	for i := range t.list {
-		if t.list[i].Scope == scope && t.list[i].Name == name {
-			t.list = append(t.list[:i], t.list[i+1:]...)
-			return
-		}
+	if i := t.find(scope, name); i >= 0 {
+		t.list = slices.Delete(t.list, i, i+1)
 	}
 }
 
@@ -141,12 +136,7 @@ func (t *Timers) Len() int { return len(t.list) }
 
 // InScope reports whether a timer of this scope is set.
 func (t *Timers) InScope(scope string) bool {
-	for i := range t.list {
-		if t.list[i].Scope == scope {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(t.list, func(e Timer) bool { return e.Scope == scope })
 }
 
 func (t *Timers) first() int {

@@ -11,9 +11,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"gamed/client"
@@ -21,6 +21,7 @@ import (
 	"gamed/games/echo"
 	"gamed/internal/cli"
 	"gamed/internal/entity/part"
+	"gamed/loadtest/report/measure"
 )
 
 const (
@@ -57,50 +58,50 @@ func (faultyPart) Call(c *part.Context, m *part.Message) {
 	c.Reply(part.EmptyMap)
 }
 
-// seen is what one player saw.
-type seen struct {
-	took   []time.Duration
-	failed int
-}
-
 // probe runs the players and prints what they saw.
 func probe(addr, event string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), lasts+10*time.Second)
 	defer cancel()
-	all := make([]seen, players)
 	var clients []*client.Client
-	defer func() {
-		for _, c := range clients {
-			_ = c.Close() // the measurement is complete, so an error does not matter
-		}
-	}()
 	for i := range players + 1 {
 		c, err := client.Dial(ctx, []string{addr}, client.Options{Name: "probe" + strconv.Itoa(i)})
 		if err != nil {
 			return err
 		}
+		defer c.Close()
 		clients = append(clients, c)
 	}
 	var wg sync.WaitGroup
-	for i := range all {
-		wg.Go(func() { all[i].play(ctx, clients[i], time.Duration(i)*every/players) })
+	all := seen{took: measure.NewHistogram()}
+	for i := range players {
+		wg.Go(func() { all.play(ctx, clients[i], time.Duration(i)*every/players) })
 	}
 	if event != "none" {
 		wg.Go(func() { trouble(ctx, clients[players], event) })
 	}
 	wg.Wait()
-	return tell(all)
+	took := all.took.Latency()
+	return json.NewEncoder(os.Stdout).Encode(map[string]any{"calls": took.Count, "failed": all.failed.Load(), "players": players,
+		"hit": all.hit.Load(), "p50_ms": took.P50, "p99_ms": took.P99, "max_ms": took.Max})
+}
+
+// seen is what the players saw.
+type seen struct {
+	took        *measure.Histogram
+	failed, hit atomic.Int64 // calls, and players who noticed a delay
 }
 
 // play calls at a steady rate. The time of a call counts from when it was due, so a late call counts as slow.
 func (s *seen) play(ctx context.Context, c *client.Client, shift time.Duration) {
-	begin := time.Now().Add(shift)
+	begin, hit := time.Now().Add(shift), sync.OnceFunc(func() { s.hit.Add(1) })
 	for due := begin; due.Before(begin.Add(lasts)); due = due.Add(every) {
 		time.Sleep(time.Until(due))
 		if _, err := c.Call(ctx, echo.Topic, "e", part.EmptyMap); err != nil {
-			s.failed++
+			s.failed.Add(1)
 		}
-		s.took = append(s.took, time.Since(due))
+		if s.took.Add(time.Since(due)); time.Since(due) > noticed {
+			hit()
+		}
 	}
 }
 
@@ -117,20 +118,4 @@ func trouble(ctx context.Context, c *client.Client, event string) {
 		time.Sleep(time.Second / 5)
 		call()
 	}
-}
-
-func tell(all []seen) error {
-	var took []time.Duration
-	hit, failed := 0, 0
-	for _, s := range all {
-		took = append(took, s.took...)
-		failed += s.failed
-		if slices.Max(s.took) > noticed {
-			hit++
-		}
-	}
-	slices.Sort(took)
-	at := func(q float64) float64 { return took[int(q*float64(len(took)-1))].Seconds() * 1000 }
-	return json.NewEncoder(os.Stdout).Encode(map[string]any{"calls": len(took), "failed": failed, "players": len(all), "hit": hit,
-		"p50_ms": at(.5), "p99_ms": at(.99), "max_ms": at(1)})
 }

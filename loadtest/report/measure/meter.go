@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"gamed/internal/wait"
 )
 
 // Unsent is the code of a call that was due but never sent, because the player was still waiting for earlier answers at the end.
@@ -158,23 +160,16 @@ func (p *Player) At(due time.Time, f func()) *time.Timer {
 // Wait waits until a call is due, and notes how late the generator woke up. It returns false when ctx ends or stop is closed. Any
 // goroutine may call it.
 func (p *Player) Wait(ctx context.Context, stop <-chan struct{}, due time.Time) bool {
-	if wait := time.Until(due); wait > 0 {
-		t := time.NewTimer(wait)
-		defer t.Stop()
+	if left := time.Until(due); left > 0 {
 		select {
-		case <-t.C:
+		case <-time.After(left):
 			p.meter.late.Add(time.Since(due))
 			return true
 		case <-stop:
 		case <-ctx.Done():
 		}
 	}
-	select {
-	case <-stop:
-		return false
-	default:
-		return ctx.Err() == nil
-	}
+	return !wait.IsClosed(stop) && ctx.Err() == nil
 }
 
 // unsent counts the calls that were due long ago, but the player was still waiting for earlier answers.
