@@ -124,7 +124,7 @@ all) drills="crash silent split drain upgrade outage powercut backup" ;;
 	exit 2
 	;;
 esac
-CGO_ENABLED=0 go build -trimpath -pgo loadtest/bench/cpu.pgo -o bin/gamed-load ./loadtest/cmd/gamed-load
+make --silent --old-file=build bin/gamed-load
 report=$(mktemp)
 trap 'rm -f "$report"' EXIT
 failed=0

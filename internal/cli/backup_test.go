@@ -122,6 +122,7 @@ func trader(i int) string { return fmt.Sprint("p", i%traders) }
 
 // Players pay each other in a ring, while a backup is taken and a node is killed. Each backup is restored into the other kind of store.
 func TestABackupCountsMoneyOnce(t *testing.T) {
+	t.Parallel()
 	db := storetest.StartPostgres(t)
 	for kind, url := range map[string]string{"files": "", "database": db.URL(t)} {
 		t.Run(kind, func(t *testing.T) {
@@ -229,6 +230,7 @@ func TestNoNodeStartsFromHalfARestore(t *testing.T) {
 }
 
 func TestDamageThatABackupMeetsIsReported(t *testing.T) {
+	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
 	n := runCluster(t, 1, t.TempDir(), url)[0]
@@ -273,6 +275,7 @@ func TestOperatorsFollowAPartitionThatMoves(t *testing.T) {
 }
 
 func TestAnExportOnlyReadsItsDatabase(t *testing.T) {
+	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
 	runStore(t, exitUnreachable, "", "export", "--store", url)

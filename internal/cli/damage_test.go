@@ -32,6 +32,7 @@ func (n *testNode) says(text string) bool {
 }
 
 func TestADeletedDirectoryStopsNoDeposit(t *testing.T) {
+	t.Parallel()
 	nodes := runCluster(t, 2, t.TempDir(), "")
 	if err := os.RemoveAll(nodes[0].cfg.DataDir); err != nil {
 		t.Fatal(err)

@@ -100,6 +100,7 @@ func TestTheDoorAnswersWithTheOutcome(t *testing.T) {
 
 // Each purchase goes to two nodes at once while the third dies, and once more after a power cut.
 func TestTheDoorExecutesAMessageOnce(t *testing.T) {
+	t.Parallel()
 	const purchases = 20
 	nodes := runCluster(t, 3, t.TempDir(), "")
 	buyAll := func(meanwhile func()) {

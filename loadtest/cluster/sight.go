@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -132,6 +133,9 @@ func Full(sights []Sight) error {
 func owned(sights []Sight, withCopies bool) error {
 	here := func(name string) bool {
 		return slices.ContainsFunc(sights, func(s Sight) bool { return s.Node == name })
+	}
+	if len(sights) == 0 {
+		return errors.New("no node is running")
 	}
 	t := sights[0]
 	if len(t.Owner) == 0 {

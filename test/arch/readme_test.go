@@ -21,6 +21,19 @@ const blockLimit = 8 * time.Minute // a quiet machine takes half a minute
 // shared is put before each block. Without it, go test would vet all dependencies of the new module again.
 const shared = `export GOFLAGS="$(go env GOFLAGS) -vet=off"` + "\n"
 
+// The module that README makes has a copy of gamed, which takes a minute to compile. A workspace above it names the tree instead.
+// sameAsTheTree then checks that this made no difference: the copy gives the compiler the same packages, from the same files.
+const (
+	workspace     = "go %s\nuse ./mygame\nreplace " + module + " => %q\n"
+	sameAsTheTree = `files='{{.ImportPath}} {{.GoFiles}} {{.SFiles}} {{.EmbedFiles}} {{with .Module}}{{.GoVersion}}{{end}}'
+		with=$(go list -deps -test -f "$files")
+		without=$(GOWORK=off go list -deps -test -f "$files")
+		diff <(echo "$with") <(echo "$without")
+		tree=$(go list -m -f '{{.Dir}}' ` + module + `)
+		cd third_party/gamed
+		find . -type f | while read -r file; do cmp "$file" "$tree/$file"; done`
+)
+
 var block = regexp.MustCompile("(?ms)^```(sh[^\n]*)\n(.*?)^```$")
 
 type shell struct {
@@ -118,6 +131,20 @@ func copyFile(from, to string) error {
 	return out.Close()
 }
 
+// newWorkspace returns a temporary folder with the file for workspace.
+func newWorkspace(t *testing.T) string {
+	t.Helper()
+	tree, err := filepath.Abs(root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir, version := t.TempDir(), regexp.MustCompile(`(?m)^go (\S+)`).FindStringSubmatch(read(t, "go.mod"))[1]
+	if err := os.WriteFile(filepath.Join(dir, "go.work"), fmt.Appendf(nil, workspace, version, tree), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
 func TestReadmeCommands(t *testing.T) {
 	readme := read(t, "README.md")
 	report(t, judgeTargets(readme, read(t, "Makefile")))
@@ -129,7 +156,7 @@ func TestReadmeCommands(t *testing.T) {
 			ci++
 		case "sh run":
 			if dir == "" {
-				dir = t.TempDir()
+				dir = newWorkspace(t)
 			}
 			b.text = strings.ReplaceAll(b.text, "../", dir+"/")
 			t.Run(fmt.Sprintf("block %d", i+1), func(t *testing.T) {
@@ -141,6 +168,8 @@ func TestReadmeCommands(t *testing.T) {
 	}
 	if dir == "" {
 		t.Error("README.md has no block marked ```sh run: its commands are not tested")
+	} else if err := (shell{text: sameAsTheTree}).run(t.Context(), filepath.Join(dir, "mygame")); err != nil {
+		t.Error(err)
 	}
 	if ci == 0 {
 		t.Error("README.md has no block marked ```sh ci: the test command is not tested")

@@ -20,7 +20,7 @@ var (
 func TestMain(m *testing.M) {
 	serveTower()
 	testkit.TakeTurn()
-	testkit.Main(m, 4) // the tests mostly wait for timeouts of the nodes
+	testkit.Main(m, 8) // the tests mostly wait for timeouts of the nodes
 }
 
 // inFull skips a case that only runs with -faults.all.

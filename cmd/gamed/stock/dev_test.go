@@ -68,7 +68,7 @@ func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
 		os.WriteFile(filepath.Join(dir, "game.go"), bytes.Replace(b, []byte(old), []byte(text), 1), 0o644)
 	}
 	edit("toWin = 10", "toWin = 20_000")
-	// The build cache has the checkout's packages. README's commands build the copy.
+	// The build cache has the checkout's packages. TestReadmeCommands checks that the copy is the same.
 	for _, args := range [][]string{{"mod", "edit", "-replace", "gamed=" + checkout}, {"test", "-vet=off"}, {"build", "-ldflags=-w"}} {
 		cmd := exec.CommandContext(t.Context(), "go", args...)
 		cmd.Dir = dir
