@@ -112,7 +112,8 @@ func (s *seeds) failed(addr string, err error) {
 	defer s.mu.Unlock()
 	if strings.Contains(err.Error(), io.EOF.Error()) && !slices.Contains(s.warned, addr) && len(s.warned) < maxTargets {
 		s.warned = append(s.warned, addr)
-		s.log.Warn("a node hung up when contacted: if this goes on, compare --cluster and the gossip key there and here", "addr", addr, "err", err)
+		s.log.Warn("a node hung up when contacted: if this goes on, compare --cluster and the gossip key there and here",
+			"addr", addr, "err", err)
 	}
 }
 
