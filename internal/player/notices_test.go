@@ -23,9 +23,9 @@ func TestARefusedBriefIsAskedForAgain(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.send(1, frames(protocol.AppendCall(nil, 1, "probe:a", "catch up", part.EmptyMap)))
-		for i := range time.Duration(3) {
+		for i := range 3 {
 			asked := r.routed()
-			if len(asked) != 1 || asked[0].Event != part.BriefEvent || asked[0].Age != i*roomEvery {
+			if len(asked) != 1 || asked[0].Event != part.BriefEvent || asked[0].Age != time.Duration(i)*roomEvery {
 				t.Fatalf("the room got %+v", asked)
 			}
 			r.post(asked[0].Reply(part.Failed(protocol.CodeBusy, 0, "the mailbox is full")))
