@@ -658,3 +658,25 @@ func TestLettersReachTheLeadOnce(t *testing.T) {
 		t.Errorf("the shared value has %d bytes", len(last))
 	}
 }
+
+// A bridge is trusted, but may be broken. Nothing that it sends makes a room panic.
+func TestGarbageOfABridge(t *testing.T) {
+	a := newArchipelago(t, 1, 1)
+	answerAll(1, 1, a.begin(Rules{Kind: Points})...)
+	island := a.islands[0]
+	for range 250 {
+		a.pass(tick)
+		for _, p := range island.pumps {
+			for spoilt := 0; spoilt < 5 && len(p.message) > 0; spoilt++ {
+				message := p.message.Clone()
+				message[a.random.IntN(len(message))] = byte(a.random.IntN(256))
+				if protocol.Check(message) == nil { // the listener refuses the others
+					p.ends[p.side].Start(a.topic, p.events[p.side], message)
+				}
+			}
+		}
+	}
+	if n := a.hub.Panics() + island.Panics(); n > 0 {
+		t.Errorf("%d handlers panicked", n)
+	}
+}

@@ -94,7 +94,7 @@ func TestIslands(t *testing.T) {
 	const prize = 100_000_007
 	host.call("open", trivia.Show{Questions: slices.Repeat([]trivia.Question{question}, islandQuestions), Prize: prize,
 		Rules: trivia.Rules{IsManual: true, HasPages: true, NeedsApproval: true, HasExport: true}}.Payload(), nil)
-	finish := startIslanders(t, islands[:])
+	finish := startIslanders(t, islands[:], *islanders/3)
 
 	// The sleeps are the lengths of the faults, and their places in a question.
 	after := func(d time.Duration, fault func()) { time.Sleep(d); fault() }
@@ -195,12 +195,13 @@ func judgeIslands(t *testing.T, tickets [][]ticket, results []result, winners, s
 }
 
 // startIslanders returns when all have joined. finish returns their tickets, by island.
-func startIslanders(t *testing.T, islands []*cluster.Nodes) (finish func() [][]ticket) {
+func startIslanders(t *testing.T, islands []*cluster.Nodes, each int) (finish func() [][]ticket) {
 	var blocks []*bufio.Scanner
 	var orders []io.Closer
-	for _, island := range islands {
-		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestThePlayersOfAnIsland$", fmt.Sprint("-islanders=", *islanders/3))
-		cmd.Stderr, cmd.Env = os.Stderr, append(os.Environ(), "GAMED_ISLAND="+strings.Join(players(island), ","))
+	for i, island := range islands {
+		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestThePlayersOfAnIsland$", fmt.Sprint("-islanders=", each))
+		cmd.Stderr, cmd.Env = os.Stderr, append(os.Environ(), "GAMED_ISLAND="+strings.Join(players(island), ","),
+			fmt.Sprint("GAMED_BLOCK=", i))
 		in, err := cmd.StdinPipe()
 		testkit.Must(t, err)
 		out, err := cmd.StdoutPipe()
@@ -218,7 +219,7 @@ func startIslanders(t *testing.T, islands []*cluster.Nodes) (finish func() [][]t
 	return func() (all [][]ticket) {
 		for i, b := range blocks {
 			testkit.Must(t, orders[i].Close())
-			all = append(all, make([]ticket, *islanders/3))
+			all = append(all, make([]ticket, each))
 			for n := range all[i] {
 				if b.Scan(); json.Unmarshal(b.Bytes(), &all[i][n]) != nil {
 					b.Scan()
@@ -257,7 +258,7 @@ func TestThePlayersOfAnIsland(t *testing.T) {
 		tickets[i].Answers[q-1] = a
 	}
 	forAll(func(i int) (err error) {
-		o := client.Options{Name: fmt.Sprint("p", i), BackoffMax: 500 * time.Millisecond, OnPush: func(p client.Push) {
+		o := client.Options{Name: fmt.Sprint("p", os.Getenv("GAMED_BLOCK"), "-", i), BackoffMax: 500 * time.Millisecond, OnPush: func(p client.Push) {
 			mu.Lock()
 			defer mu.Unlock()
 			fields := p.Payload.Fields()
@@ -268,7 +269,7 @@ func TestThePlayersOfAnIsland(t *testing.T) {
 				time.AfterFunc(rand.N(time.Duration(fields.Int("closes_in_ms")+1)*time.Millisecond*3/4), func() { answer(i, q) })
 			}
 		}}
-		if clients[i], err = client.Dial(ctx, slices.Concat(addrs[i%3:], addrs[:i%3]), o); err != nil {
+		if clients[i], err = client.Dial(ctx, slices.Concat(addrs[i%len(addrs):], addrs[:i%len(addrs)]), o); err != nil {
 			return err
 		} else if topics[i], err = clients[i].Branch(ctx, lead); err != nil {
 			return err
@@ -294,6 +295,54 @@ func TestThePlayersOfAnIsland(t *testing.T) {
 		testkit.Must(t, json.NewEncoder(os.Stdout).Encode(p))
 	}
 	select {} // until the parent ends this process
+}
+
+// 100,000 players are in the branches of one cluster. The node of the lead is killed, and then that of a branch. Each room must be served
+// again within a second, while the killed node's players come back.
+func TestEveryRoomIsServedAgain(t *testing.T) {
+	long(t)
+	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: 8,
+		Args: []string{"--connections-per-address=off", "--new-connections-per-address=off", "--heartbeat=60s"}})
+	host := dial(t, players(nodes)[0], "host")
+	host.topic = lead
+	host.call("open", trivia.Show{Questions: []trivia.Question{{Text: "?", Choices: []string{"a", "b"}, Seconds: 10}}}.Payload(), nil)
+	startIslanders(t, slices.Repeat([]*cluster.Nodes{nodes}, 10), 10_000)
+	ownerOf := func(key string) string {
+		owner, _, err := nodes.Locate(t.Context(), strings.Replace(key, ":", "/", 1))
+		testkit.Must(t, err)
+		return owner
+	}
+	for _, room := range []string{lead, lead + ".0"} {
+		testkit.Must(t, nodes.Whole(t.Context(), 2*time.Minute))
+		victim := ownerOf(room)
+		gateway := slices.DeleteFunc(nodes.Alive(), func(name string) bool { return name == victim })[0]
+		probes := map[string]member{} // by room. Their own entities and sockets are on other nodes
+		for i := 0; len(probes) < 9; i++ {
+			if name := fmt.Sprint("probe-", victim, i); ownerOf("player/"+name) != victim {
+				probe := dial(t, nodes.Process(gateway).Players, name)
+				own, err := probe.Branch(t.Context(), lead)
+				testkit.Must(t, err)
+				probes[own], probes[lead] = probe, probe
+			}
+		}
+		owners := map[string]string{}
+		for topic := range probes {
+			owners[topic] = ownerOf(topic)
+		}
+		killed, err := nodes.Kill(victim)
+		testkit.Must(t, err)
+		var all sync.WaitGroup
+		for topic, probe := range probes {
+			all.Go(func() {
+				_, err := probe.Call(t.Context(), topic, "stage", nil)
+				took := time.Since(killed)
+				if t.Logf("%s was killed: %s, on %s, answered after %v", victim, topic, owners[topic], took); err != nil || took > time.Second {
+					t.Errorf("%s should answer within a second: %v", topic, err)
+				}
+			})
+		}
+		all.Wait()
+	}
 }
 
 // A bridge between two clusters with tokens and TLS: only the right role gets through, and operators see the island.
