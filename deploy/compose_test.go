@@ -74,7 +74,8 @@ func newStack(t *testing.T, env ...string) *stack {
 	needDocker(t)
 	s := &stack{t: t, project: "gamedtest" + strconv.FormatInt(time.Now().UnixNano(), 36)}
 	s.image = "gamed:" + s.project
-	s.env = append(append(os.Environ(), "GAMED_IMAGE="+s.image, "COMPOSE_PROJECT_NAME="+s.project), env...)
+	s.env = append(os.Environ(), "GAMED_IMAGE="+s.image, "COMPOSE_PROJECT_NAME="+s.project)
+	s.env = append(append(s.env, "RELEASE_FLAGS="), env...) // with those flags all packages would be compiled again
 	for i := range 6 {
 		free := strconv.Itoa(port.Free(t))
 		addr := "127.0.0.1:" + free
