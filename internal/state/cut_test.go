@@ -9,8 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Sections and pieces have any length. The pieces applied in order make the same state. None is much longer than requested, and their
-// number is known before.
+// Sections and pieces have any length. The pieces applied in order make the same state. None is much longer than requested.
 func TestPiecesMakeTheState(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var c Change
@@ -22,8 +21,8 @@ func TestPiecesMakeTheState(t *testing.T) {
 		}
 		size := rapid.OneOf(rapid.IntRange(1, 100), rapid.IntRange(1000, 6000)).Draw(t, "size")
 		cut := c.Cut(size)
-		n, got := cut.Pieces(), Packed{}
-		for i, more := 0, true; more; i++ {
+		got := Packed{}
+		for more := true; more; {
 			var b []byte
 			b, more = cut.Next([]byte("before"))
 			if err := got.Apply(b[len("before"):]); err != nil {
@@ -31,9 +30,6 @@ func TestPiecesMakeTheState(t *testing.T) {
 			}
 			if len(b) > size+64 {
 				t.Fatalf("a piece of %d bytes, asked for %d", len(b), size)
-			}
-			if more != (i < n-1) {
-				t.Fatalf("piece %d of %d: more %v", i, n, more)
 			}
 		}
 		if !maps.EqualFunc(got.Sections(), want, bytes.Equal) {

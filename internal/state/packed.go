@@ -79,9 +79,6 @@ func (p *Packed) Apply(b []byte) error {
 	if p.large != nil {
 		return p.large.Apply(b)
 	}
-	if p.pairs == nil {
-		p.pairs = slices.Grow(p.pairs, len(b))
-	}
 	c := protocol.NewCursor(b)
 	for c.Uint(); len(c.Rest()) > 0; {
 		rest := c.Rest()
@@ -92,7 +89,7 @@ func (p *Packed) Apply(b []byte) error {
 		}
 		from, to, _ := p.find(string(name))
 		if size := len(p.pairs) - (to - from) + len(encoded); size > cap(p.pairs) { // append would leave up to half of the memory unused
-			p.pairs = append(slices.Grow([]byte(nil), size), p.pairs...)
+			p.pairs = append(slices.Grow([]byte(nil), max(size, len(b))), p.pairs...)
 		}
 		p.pairs = slices.Replace(p.pairs, from, to, encoded...)
 	}
