@@ -127,12 +127,13 @@ func (l *loop) run() {
 
 // work does rounds until there is nothing to do. It returns true when the loop has ended for good.
 func (l *loop) work() bool {
-	for isFirst := true; ; isFirst = false {
-		over, idle := l.gather()
+	for rounds := 0; ; rounds++ {
+		isQuiet := rounds == 1 && len(l.round) == 1 // then there is rarely another event. If there is, Go's poller reports it
+		over, idle := l.gather(!isQuiet)
 		if idle {
 			return over
 		}
-		if !isFirst { // the workers have just got messages, and run first. Not after the last round: yielding wakes another thread
+		if rounds > 0 { // the workers have just got messages, and run first. Not after the last round: yielding wakes another thread
 			runtime.Gosched()
 		}
 		for _, r := range l.round {
@@ -144,9 +145,9 @@ func (l *loop) work() bool {
 
 // gather collects the connections of the next round: all players that have events, were poked or may have more to read, then a few of the
 // others. If there are none, the loop counts as parked from then on.
-func (l *loop) gather() (over, idle bool) {
+func (l *loop) gather(asksKernel bool) (over, idle bool) {
 	l.round = l.round[:0]
-	for more := true; more && len(l.round) < roundSize; { // continue, because players may come after many others in epoll's list
+	for more := asksKernel; more && len(l.round) < roundSize; { // continue, because players may come after many others in epoll's list
 		n := epollWait(l.ep, l.events)
 		l.note(l.events[:n])
 		more = n == roundSize

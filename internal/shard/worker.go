@@ -112,7 +112,7 @@ func (w *Worker) run() {
 		}
 		w.claims.rest()
 		slept := w.now.Sub(rested)
-		if rested = time.Now(); bell != nil && isQuiet(slept, rested.Sub(w.now)) {
+		if rested = time.Now(); bell != nil && isQuiet(len(w.batch), slept, rested.Sub(w.now)) {
 			w.box.Doze(bell)
 		}
 		w.batch, ok = w.box.Take(w.batch, alarm.C)
@@ -122,8 +122,8 @@ func (w *Worker) run() {
 
 // isQuiet reports whether a worker should wait at its bell. A busy worker should not: the poller is asked only when a thread has nothing
 // to do. Neither should one with slow handlers, because no other thread reads the sockets meanwhile.
-func isQuiet(slept, worked time.Duration) bool {
-	return slept > 2*worked && worked < 300*time.Microsecond
+func isQuiet(messages int, slept, worked time.Duration) bool {
+	return messages <= 1 && slept > 2*worked && worked < 300*time.Microsecond
 }
 
 // round handles everything that is due now. It returns true when the worker served a single entity and has ended with it.

@@ -29,7 +29,7 @@ type Mesh struct {
 	links   atomic.Pointer[map[NodeID]*link] // the links that are up; the map is replaced, never changed
 	told    told
 	load    load
-	cores   int
+	cores   int           // that one reader may use. Half of all: where there are only two, sharing a read costs a tenth and gains nothing
 	seq     atomic.Uint64 // counts the dials
 	lives   atomic.Uint64 // counts the links
 	tunnels atomic.Int32  // number of connections that this node forwards
@@ -87,7 +87,7 @@ func New(opt Options) (*Mesh, error) {
 	}
 	opt.defaults()
 	m := &Mesh{opt: opt, log: opt.Log, started: time.Now(), greets: limit.NewPlaces(maxGreets, maxGreetsPerAddr),
-		cores: runtime.GOMAXPROCS(0), peers: map[string]*peer{}, cuts: map[string]bool{}}
+		cores: runtime.GOMAXPROCS(0) / 2, peers: map[string]*peer{}, cuts: map[string]bool{}}
 	m.links.Store(&map[NodeID]*link{})
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	m.metrics = newMetrics(opt.Registerer)

@@ -67,7 +67,7 @@ func (a *lane) read() {
 func (r *reader) walk() error {
 	link := r.lane.link
 	frames, need := 0, header
-	isLarge := r.to-r.from >= largeRead
+	isLarge := r.to-r.from >= largeRead && link.mesh.cores > 1
 	var bad error
 	for r.to-r.from >= header && !link.dead() {
 		n, err := frameLen(r.buf[r.from:], envelope.MaxSize)
