@@ -90,7 +90,7 @@ func (c *Context) ID() string {
 func (c *Context) Now() time.Time { return c.raw.At }
 
 // Age is how long ago the client's call reached a node, or a repeated notice was first sent. Judge deadlines by Now minus Age.
-func (c *Context) Age() time.Duration { return c.raw.Age() }
+func (c *Context) Age() time.Duration { return c.raw.Age }
 
 // Rand returns a generator that players cannot predict. In gametest it has a fixed seed.
 func (c *Context) Rand() *rand.Rand { return c.raw.Rand }
@@ -139,35 +139,28 @@ func (c *Context) Answer(caller Caller, v any, err error) {
 }
 
 // Option takes a push out of the stream: a member whose connection is broken misses it.
-type Option struct{ raw part.Option }
+type Option = part.Option
 
 // Latest lets a slow client get only the newest push of each key (64 bytes at most).
-func Latest(key string) Option { return Option{part.Latest(key)} }
+func Latest(key string) Option { return part.Latest(key) }
 
 // Droppable lets a slow client miss the push.
-func Droppable() Option { return Option{part.Droppable()} }
+func Droppable() Option { return part.Droppable() }
 
 // To sends only to one group.
-func To(group string) Option { return Option{part.To(group)} }
+func To(group string) Option { return part.To(group) }
 
 // Except leaves one member out.
-func Except(player string) Option { return Option{part.Except(player)} }
-
-func appendOptions(dst []part.Option, options []Option) []part.Option {
-	for _, o := range options {
-		dst = append(dst, o.raw)
-	}
-	return dst
-}
+func Except(player string) Option { return part.Except(player) }
 
 // Broadcast pushes to all members, in order; those who reconnect get what they missed. A push or answer may have 128 KiB.
 func (c *RoomContext) Broadcast(event string, v any, options ...Option) {
-	c.raw.Broadcast(event, v, appendOptions(make([]part.Option, 0, 4), options)...)
+	c.raw.Broadcast(event, v, options...)
 }
 
 // Send pushes to one member, outside the stream. A member who may have missed it gets the [View] after reconnecting.
 func (c *RoomContext) Send(player, event string, v any, options ...Option) {
-	c.raw.Send(player, event, v, appendOptions(make([]part.Option, 0, 4), options)...)
+	c.raw.Send(player, event, v, options...)
 }
 
 // Offset is the number of the last push in the stream.
@@ -195,10 +188,10 @@ func (c *RoomContext) Remove(player string) bool { return c.raw.Leave(player) }
 func (c *RoomContext) SetGroup(player, group string) { c.raw.SetGroup(player, group) }
 
 // Group returns a member's group, also in OnLeave.
-func (c *RoomContext) Group(player string) string { return c.raw.Group(player) }
+func (c *RoomContext) Group(player string) string { return c.raw.Roster.Group(player) }
 
 // GroupLen is the number of members in a group.
-func (c *RoomContext) GroupLen(group string) int { return c.raw.GroupLen(group) }
+func (c *RoomContext) GroupLen(group string) int { return c.raw.Roster.GroupLen(group) }
 
 // HasSession reports whether the player is logged in.
 func (c *PlayerContext) HasSession() bool { return c.raw.HasSession }

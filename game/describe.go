@@ -34,11 +34,6 @@ func (l *lobby) Describe(api *part.API) {
 	type wish struct {
 		Labels Labels `msgpack:",optional"`
 	}
-	type listedRoom struct {
-		Topic         string
-		Labels        Labels
-		Players, Free int
-	}
 	if l.hasListings {
 		api.Calls["list"] = part.Signature{In: reflect.TypeFor[wish](), Out: reflect.TypeFor[struct{ Rooms []listedRoom }]()}
 		api.Calls["find"] = part.Signature{In: reflect.TypeFor[wish](), Out: reflect.TypeFor[struct{ Topic string }]()}

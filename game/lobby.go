@@ -100,16 +100,18 @@ func (l *lobby) update(c *part.Context, m *part.Message) error {
 	return nil
 }
 
+// listedRoom is a room in the answer to list.
+type listedRoom struct {
+	Topic         string
+	Labels        Labels
+	Players, Free int
+}
+
 func (l *lobby) list(c *part.Context, wanted Labels) {
-	type row struct {
-		Topic         string
-		Labels        Labels
-		Players, Free int
-	}
-	var out struct{ Rooms []row }
+	var out struct{ Rooms []listedRoom }
 	for topic, room := range listedRooms(c).All() {
 		if room.Labels.has(wanted) {
-			out.Rooms = append(out.Rooms, row{topic, room.Labels, room.Players, room.free()})
+			out.Rooms = append(out.Rooms, listedRoom{topic, room.Labels, room.Players, room.free()})
 		}
 		if len(out.Rooms) == maxListed {
 			break

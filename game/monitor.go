@@ -41,7 +41,7 @@ func (c *Context) Demonitor(monitor uint64) { c.raw.Demonitor(monitor) }
 
 // Where names the node that runs a part now; "" during a take-over.
 func (c *Context) Where(a Address) string {
-	node, _ := c.raw.Where(a)
+	node, _ := c.raw.Cluster.Where(a)
 	return node
 }
 

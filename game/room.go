@@ -234,16 +234,11 @@ func (r *typedRoom[S]) Expiring(c *part.Context) {
 }
 
 // connectionRoom is a room with OnConnection. It is a type of its own, because the runtime sends a message for each broken connection to
-// every room that has these methods.
+// every room that has this method.
 type connectionRoom[S any] struct{ *typedRoom[S] }
 
-// Dropped implements part.Dropper.
-func (r connectionRoom[S]) Dropped(c *part.Context, player string) { r.connected(c, player, false) }
-
-// Resumed implements part.Resumer.
-func (r connectionRoom[S]) Resumed(c *part.Context, player string) { r.connected(c, player, true) }
-
-func (r connectionRoom[S]) connected(c *part.Context, player string, isConnected bool) {
+// Connected implements part.Connected.
+func (r connectionRoom[S]) Connected(c *part.Context, player string, isConnected bool) {
 	if ctx := r.context(c, player); ctx.Group(player) != Spectators {
 		r.run(ctx, func(s *S, ctx *RoomContext) { r.connection(s, ctx, isConnected) })
 		ctx.report()

@@ -18,10 +18,9 @@ func lenient(t testing.TB, g game.Game) *World {
 }
 
 // arena ticks in the raw API.
-type arena struct {
-	probe
-	pushes [3]part.Map
-}
+type arena struct{ probe }
+
+var arenaPush = part.NewMap().Int("n", 1)
 
 func (a *arena) Call(c *part.Context, m *part.Message) {
 	c.Join()
@@ -31,9 +30,9 @@ func (a *arena) Call(c *part.Context, m *part.Message) {
 
 func (a *arena) Tick(c *part.Context) {
 	a.n++
-	c.Broadcast("at", a.pushes[0].Reset().Int("x", a.n), part.To("red"), part.Latest("at"))
-	c.Broadcast("clock", a.pushes[1].Reset().Int("n", a.n), part.Droppable())
-	c.Send("p1", "you", a.pushes[2].Reset().Int("n", a.n))
+	c.Broadcast("at", arenaPush, part.To("red"), part.Latest("at"))
+	c.Broadcast("clock", arenaPush, part.Droppable())
+	c.Send("p1", "you", arenaPush)
 }
 
 // The measure ends where the pushes leave the room's outbox.

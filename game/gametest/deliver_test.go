@@ -30,7 +30,7 @@ func (p *purse) Call(c *part.Context, m *part.Message) {
 	case "give": // to a player or to the room
 		p.coins -= n
 		c.Changed()
-		c.Deliver(game.Address{Player: f.TextOr("to", ""), Topic: "gifts:x"}, "take", part.NewMap().Int("n", n))
+		c.Deliver(game.Address{Player: f.Text("to"), Topic: "gifts:x"}, "take", part.NewMap().Int("n", n))
 	case "later":
 		c.After("prize", time.Second)
 	case "take":

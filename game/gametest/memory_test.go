@@ -118,7 +118,7 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 					bad.unseen = nil // what the client keeps does not count
 					clear(bad.last)
 					clear(bad.seen)
-					return f.TextOr("topic", "")
+					return f.Text("topic")
 				}, "n"+strconv.Itoa(i))
 			}
 			grown := heap() - before

@@ -1,6 +1,7 @@
 package gametest
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -229,13 +230,7 @@ type Push struct {
 }
 
 // String returns the push as word mode prints it.
-func (p Push) String() string {
-	topic := p.Topic
-	if topic == "" {
-		topic = "-"
-	}
-	return topic + " " + p.Event + " " + p.Value.String()
-}
+func (p Push) String() string { return cmp.Or(p.Topic, "-") + " " + p.Event + " " + p.Value.String() }
 
 func (p *Player) receive(topic string, offset uint64, event string, payload game.Payload) {
 	payload = payload.Clone()

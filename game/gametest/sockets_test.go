@@ -13,11 +13,8 @@ import (
 type attentive struct{ part.Stateless }
 
 func (attentive) Call(c *part.Context, _ *part.Message) { c.Join() }
-func (attentive) Dropped(c *part.Context, player string) {
-	c.Broadcast("dropped", nil, part.Except(player))
-}
-func (attentive) Resumed(c *part.Context, player string) {
-	c.Broadcast("resumed", nil, part.Except(player))
+func (attentive) Connected(c *part.Context, player string, isConnected bool) {
+	c.Broadcast(map[bool]string{false: "dropped", true: "resumed"}[isConnected], nil, part.Except(player))
 }
 func (attentive) Left(c *part.Context, player string) { c.Broadcast("left", nil, part.Except(player)) }
 

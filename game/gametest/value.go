@@ -51,31 +51,25 @@ func (v Value) Value(key string) Value { return Value{v.tb, read(v, key, (*part.
 // Ints reads a list of whole numbers.
 func (v Value) Ints(key string) []int64 {
 	v.tb.Helper()
-	var out []int64
-	for _, p := range read(v, key, (*part.Fields).List) {
-		cur := protocol.NewCursor(p)
-		n, ok := cur.Int()
-		if !ok {
-			v.tb.Errorf("%s: want whole numbers in %s", key, v)
-		}
-		out = append(out, n)
-	}
-	return out
+	return readList(v, key, "whole numbers", (*protocol.Cursor).Int)
 }
 
 // Texts reads a list of texts.
 func (v Value) Texts(key string) []string {
 	v.tb.Helper()
-	var out []string
+	return readList(v, key, "texts", func(c *protocol.Cursor) (string, bool) { s, ok := c.Text(); return string(s), ok })
+}
+
+func readList[T any](v Value, key, want string, next func(*protocol.Cursor) (T, bool)) (list []T) {
+	v.tb.Helper()
 	for _, p := range read(v, key, (*part.Fields).List) {
-		cur := protocol.NewCursor(p)
-		s, ok := cur.Text()
+		item, ok := next(new(protocol.NewCursor(p)))
 		if !ok {
-			v.tb.Errorf("%s: want texts in %s", key, v)
+			v.tb.Errorf("%s: want %s in %s", key, want, v)
 		}
-		out = append(out, string(s))
+		list = append(list, item)
 	}
-	return out
+	return list
 }
 
 // JSON returns a payload as a JSON client sends it.

@@ -1,6 +1,7 @@
 package gametest
 
 import (
+	"cmp"
 	"strings"
 
 	"gamed/game"
@@ -23,10 +24,7 @@ func (p *Player) Type(line string) (protocol.Code, game.Payload) {
 			if wd.Name != word {
 				continue
 			}
-			topic := wd.Topic
-			if topic == "" {
-				topic = p.joined
-			}
+			topic := cmp.Or(wd.Topic, p.joined)
 			var payload game.Payload
 			if wd.Parse != nil {
 				var err error

@@ -45,7 +45,7 @@ func (l *lookout) Call(c *part.Context, m *part.Message) {
 	case "boom":
 		panic("boom")
 	case "where":
-		node, here := c.Where(part.Address{Player: f.Text("player")})
+		node, here := c.Cluster.Where(part.Address{Player: f.Text("player")})
 		c.Reply(part.NewMap().Text("node", node).Bool("here", here))
 	case "find":
 		c.Find(f.Text("player"), f.Text("player"))

@@ -9,7 +9,7 @@ import (
 	"gamed/test/testkit"
 )
 
-// vigil is a game that reports what it hears about sockets. A room hears of all its members, a player's own part of the player.
+// vigil is a game that reports what its rooms hear about their members' sockets.
 func vigil() part.Game {
 	return part.Game{Name: "vigil", Player: func(string) part.Player { return sentry{} }, Room: func(string) part.Room { return sentry{} }}
 }
@@ -25,20 +25,19 @@ func (sentry) Call(c *part.Context, _ *part.Message) {
 }
 
 func (s sentry) tell(c *part.Context, what, player string) {
-	v := part.NewMap().Text("what", what+" "+player)
-	if c.Me.Player != "" {
-		c.Push("heard", v)
-	} else {
-		c.Broadcast("heard", v, part.Except(""))
+	if c.Me.Player == "" {
+		c.Broadcast("heard", part.NewMap().Text("what", what+" "+player), part.Except(""))
 	}
 }
 
-func (s sentry) Dropped(c *part.Context, player string) { s.tell(c, "dropped", player) }
-func (s sentry) Resumed(c *part.Context, player string) { s.tell(c, "resumed", player) }
-func (s sentry) Left(c *part.Context, player string)    { s.tell(c, "left", player) }
+func (s sentry) Connected(c *part.Context, player string, isConnected bool) {
+	s.tell(c, map[bool]string{false: "dropped", true: "resumed"}[isConnected], player)
+}
+
+func (s sentry) Left(c *part.Context, player string) { s.tell(c, "left", player) }
 
 // TestTheEndOfASocketIsTold: a socket ends. Then the room's home dies, and then the player's owner. The client comes back through another
-// node and says goodbye. The room and the player's part hear of each event once, and in this order.
+// node and says goodbye. The room hears of each event once, and in this order.
 func TestTheEndOfASocketIsTold(t *testing.T) {
 	t.Parallel()
 	nodes := startCluster(t, 4, nil)
@@ -82,16 +81,6 @@ func TestTheEndOfASocketIsTold(t *testing.T) {
 	}
 	heard("dropped "+name, "resumed "+name)
 	back.call(2, room, "join", nil)
-	var own []string
-	for _, p := range back.pushes {
-		if p.Offset > 0 && len(p.Topic) == 0 {
-			f := part.Payload(p.Payload).Fields()
-			own = append(own, f.Text("what"))
-		}
-	}
-	if want := []string{"dropped " + name, "resumed " + name}; !slices.Equal(own, want) {
-		t.Errorf("the part told %q, want %q", own, want)
-	}
 	back.write(protocol.AppendBye(nil))
 	heard("dropped "+name, "resumed "+name, "left "+name)
 }

@@ -32,15 +32,11 @@ func (p *watcher) Call(c *part.Context, m *part.Message) {
 	c.Reply(part.NewMap().Text("heard", p.heard))
 }
 
-func (p *watcher) hears(c *part.Context, what, player string) {
-	p.heard += what + " " + player + ";"
+func (p *watcher) Left(c *part.Context, player string) {
+	p.heard += "left " + player + ";"
 	c.Changed()
-	c.Push("heard", part.NewMap().Text("what", what))
+	c.Push("heard", part.NewMap().Text("what", "left"))
 }
-
-func (p *watcher) Dropped(c *part.Context, player string) { p.hears(c, "dropped", player) }
-func (p *watcher) Resumed(c *part.Context, player string) { p.hears(c, "resumed", player) }
-func (p *watcher) Left(c *part.Context, player string)    { p.hears(c, "left", player) }
 
 func (p *watcher) Snapshot(dst []byte) []byte { return protocol.AppendStr(dst, p.heard) }
 
@@ -51,8 +47,8 @@ func (p *watcher) Restore(b []byte) error {
 // sensitive is a room that wants to be told when sockets end.
 type sensitive struct{ part.Stateless }
 
-func (sensitive) Call(*part.Context, *part.Message) {}
-func (sensitive) Dropped(*part.Context, string)     {}
+func (sensitive) Call(*part.Context, *part.Message)     {}
+func (sensitive) Connected(*part.Context, string, bool) {}
 
 // probe does what the event says.
 type probe struct {

@@ -48,10 +48,7 @@ func (p *Entity) askGateway(now time.Time) {
 func (p *Entity) seen(w *shard.Worker, e *envelope.Envelope) {
 	s := p.session
 	switch {
-	case s == nil:
-		p.lost(e)
-		return
-	case s.conn == 0: // the gateway's node was believed to be gone, and is back
+	case s == nil || s.conn == 0: // without a socket: the gateway's node was believed to be gone, and is back
 		p.lost(e)
 		return
 	case !p.current(e) && w.Now().Sub(s.opened) > e.Age:

@@ -180,7 +180,7 @@ func (p *Entity) Notice(w *shard.Worker, m *membership.Notice) {
 	p.start()
 	done := entity.Invoke(&p.Runtime, w, pt, func(h part.Noticed, c *part.Context) {
 		if m.FirstSent != 0 {
-			c.Frame.Age = max(c.At.Sub(time.UnixMilli(m.FirstSent)), time.Nanosecond)
+			c.Age = max(c.At.Sub(time.UnixMilli(m.FirstSent)), time.Nanosecond)
 		}
 		h.Notice(c, m.Event, m.Payload)
 	})

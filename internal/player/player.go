@@ -62,7 +62,7 @@ type Local struct {
 	name        string                          // the name that intern returned last
 	resent      bool                            // the gateway may have sent the calls being handled before
 	replay      bool                            // the call being handled ran before, and changed nothing then
-	age         time.Duration                   // of the calls being handled, see part.Context.Age
+	age         time.Duration                   // of the calls being handled, see part.Frame.Age
 	called      *entity.Part                    // the part whose frame is in ctx, for the calls of one read; nil: ctx has another frame
 	// the envelope that leaves at the end of a message, kept to avoid an allocation; unused fields are zero
 	last    envelope.Envelope

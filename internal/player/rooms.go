@@ -163,7 +163,7 @@ func (p *Entity) pass(w *shard.Worker, o *openCall) bool {
 	r := o.room
 	e := p.toRoom(envelope.Call, r.topic, r.event, r.payload)
 	e.Ref, e.TTL = o.ref, max(o.deadline.Sub(w.Now()), 1)
-	e.Age = max(r.age+w.Now().Sub(o.begun()), 0).Truncate(time.Millisecond) // the room's part.Context.Age
+	e.Age = max(r.age+w.Now().Sub(o.begun()), 0).Truncate(time.Millisecond) // the room's part.Frame.Age
 	t, partition := p.deps.Replica.Router.Table(), shard.PartitionOf(e.Key)
 	owner, ok := t.OwnerOf(partition)
 	if r.owner, r.term, r.link = owner, t.PartTerm[partition], p.deps.Link(owner); !ok {
@@ -268,7 +268,7 @@ func (p *Entity) handBack() {
 			return false
 		}
 		p.session.answers.keepOpen(o.ref)
-		replies = appendMovedReply(replies, o.ref)
+		replies = protocol.AppendReplyError(replies, o.ref, protocol.CodeMoved, "another node owns the player now: ask again", 100)
 		return true
 	})
 	back(p.session.node, p.session.conn, replies)
@@ -301,10 +301,6 @@ func (p *Entity) passAgain(w *shard.Worker) {
 		p.giveUp(r.topic, i)
 		i-- // the call has left s.open
 	}
-}
-
-func appendMovedReply(dst []byte, ref uint64) []byte {
-	return protocol.AppendReplyError(dst, ref, protocol.CodeMoved, "another node owns the player now: ask again", 100)
 }
 
 // comeAgain is the pause after which a client should reconnect if its socket does not get a topic's stream.

@@ -84,7 +84,6 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 		defer p.tookOver(w, e)
 	}
 	resumed := s != nil && (e.Session == s.id || e.Session == protocol.LastSession)
-	back := resumed && s.conn == 0
 	if s != nil && s.conn != 0 && !again {
 		p.send(envelope.FlagClose, protocol.AppendGoaway(nil,
 			protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player said hello on another connection", RetryMS: -1}))
@@ -93,7 +92,7 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 	if !resumed && !again {
 		id := p.nextSessionID(w, e)
 		if s != nil {
-			p.end(w)
+			p.end(w, part.DownEnded)
 		}
 		s = &session{id: id, began: p.own.Offset()}
 		if e.Session != protocol.LastSession { // the client asks for the last session when it was restarted. Then it sends no old calls again
@@ -119,9 +118,6 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 	}
 	s.unseen = time.Time{}
 	s.resume = &resume{seen: h.Seen, from: s.began, until: w.Now().Add(helloWait)}
-	if back {
-		tellSocket(p, w, part.Resumer.Resumed)
-	}
 	if !resumed {
 		p.welcome(w, false)
 		if !again {
@@ -200,7 +196,7 @@ func (p *Entity) resumed(w *shard.Worker, call *entity.Call, a part.Answer, hasM
 	}
 }
 
-// cut notes that the session has no socket any more. It tells the rooms and game parts that want to know.
+// cut notes that the session has no socket any more. It tells the rooms that want to know.
 func (p *Entity) cut(w *shard.Worker) {
 	s := p.session
 	for _, topic := range s.topics {
@@ -211,7 +207,6 @@ func (p *Entity) cut(w *shard.Worker) {
 	s.conn, s.resume, s.unseen = 0, nil, time.Time{}
 	s.expires, s.dropped = w.Now().Add(p.deps.SessionTTL), p.deps.Clock.Of(w.Now()).UnixMilli()
 	p.dirty |= dirtySession
-	tellSocket(p, w, part.Dropper.Dropped)
 }
 
 // roomHears reports whether the room of a topic wants to know when members' sockets end or come back.
@@ -221,18 +216,8 @@ func (p *Entity) roomHears(topic string) bool {
 	if g == nil || g.Room == nil {
 		return false
 	}
-	r := g.Room(id)
-	_, drops := r.(part.Dropper)
-	_, resumes := r.(part.Resumer)
-	return drops || resumes
-}
-
-// tellSocket tells the game parts of the session's topics that the socket ended, or that there is a new one. Only parts that implement A
-// are told.
-func tellSocket[A any](p *Entity, w *shard.Worker, tell func(a A, c *part.Context, player string)) {
-	for _, topic := range p.session.topics {
-		entity.Invoke(&p.Runtime, w, p.find(topic), func(a A, c *part.Context) { tell(a, c, p.Name()) })
-	}
+	_, hears := g.Room(id).(part.Connected)
+	return hears
 }
 
 // welcome sends WELCOME to the session's connection, and then the pushes of the own stream that the client missed. If the client missed
@@ -292,14 +277,11 @@ func (p *Entity) gone(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 	s.conn = 0
-	p.end(w)
+	p.end(w, part.DownEnded)
 }
 
-// end ends the session and leaves its topics.
-func (p *Entity) end(w *shard.Worker) { p.endFor(w, part.DownEnded) }
-
-// endFor is end with a reason, which the player's watchers get.
-func (p *Entity) endFor(w *shard.Worker, why part.DownReason) {
+// end ends the session and leaves its topics. The player's watchers get the reason.
+func (p *Entity) end(w *shard.Worker, why part.DownReason) {
 	s := p.session
 	p.ReportEnd(why)
 	topics := s.topics
@@ -382,7 +364,7 @@ func (p *Entity) Kick(w *shard.Worker, reason string) bool {
 		p.send(envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeKicked, Reason: reason, RetryMS: -1}))
 	}
 	p.session.conn = 0
-	p.endFor(w, part.DownClosed)
+	p.end(w, part.DownClosed)
 	p.finish(w)
 	return true
 }
@@ -408,7 +390,7 @@ func (p *Entity) expire(w *shard.Worker) {
 			s.expires = now.Add(p.deps.SessionTTL)
 			return
 		}
-		p.end(w)
+		p.end(w, part.DownEnded)
 	}
 }
 

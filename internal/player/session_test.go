@@ -252,13 +252,13 @@ func (r *rig) wantHeard(conn, ref uint64, want string) {
 	}
 }
 
-// A part is told that the socket ended and that the client is back, each once and in order. The room is told the end if it wants to know.
+// A room is told once that the socket ended, if it wants to know.
 // A minute without a socket ends the session, even if another node owns the player meanwhile.
-func TestPartsHearOfTheSocket(t *testing.T) {
+func TestRoomsHearOfTheSocket(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "watch:a")
-		r.joinRoom(1, 2, w.Session, "probe:a") // neither its room nor its player part wants to know
+		r.joinRoom(1, 2, w.Session, "probe:a") // its room does not want to know
 		r.wantHeard(1, 3, "")
 		gone := envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far}
 		r.post(gone)
@@ -277,11 +277,11 @@ func TestPartsHearOfTheSocket(t *testing.T) {
 		if !v.Resumed {
 			t.Fatal("not resumed")
 		}
-		r.wantHeard(2, 4, "dropped ann;resumed ann;")
+		r.wantHeard(2, 4, "")
 		r.resume(3, w.Session, rooms) // the old socket still looks open
-		r.wantHeard(3, 5, "dropped ann;resumed ann;")
+		r.wantHeard(3, 5, "")
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far}) // now the old socket ends, and it does not matter any more
-		r.wantHeard(3, 6, "dropped ann;resumed ann;")
+		r.wantHeard(3, 6, "")
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 3, Node: far})
 		time.Sleep(30 * time.Second)
 		next := r.successor(r.wholeState())
@@ -299,11 +299,11 @@ func TestPartsHearOfTheSocket(t *testing.T) {
 		if left == 0 {
 			t.Fatal("the room did not hear that the session ended")
 		}
-		next.wantHeard(0, 0, "dropped ann;resumed ann;dropped ann;left ann;")
+		next.wantHeard(0, 0, "left ann;")
 	})
 }
 
-// However a session ends, its parts are told once. A client that said BYE was not dropped.
+// However a session ends, its parts are told once.
 func TestPartsHearOfEveryEnd(t *testing.T) {
 	for name, tt := range map[string]struct {
 		end  func(r *rig)
@@ -315,13 +315,13 @@ func TestPartsHearOfEveryEnd(t *testing.T) {
 		"expired": {func(r *rig) {
 			r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 			time.Sleep(time.Minute + time.Second)
-		}, "dropped ann;left ann;"},
+		}, "left ann;"},
 		"kicked":   {func(r *rig) { r.entity(func(w *shard.Worker, p *Entity) { p.Kick(w, "") }) }, "left ann;"},
 		"replaced": {func(*rig) {}, "left ann;"}, // the session that asks in wantHeard replaces it
 		"its gateway died": {func(r *rig) {
 			r.entity(func(w *shard.Worker, p *Entity) { p.Rebase(w, func(n envelope.NodeID) bool { return n != far }) })
 			time.Sleep(time.Minute + time.Second)
-		}, "dropped ann;left ann;"},
+		}, "left ann;"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(t *testing.T, r *rig) {

@@ -20,7 +20,10 @@ func (a *rawAccount) Call(c *part.Context, m *part.Message) {
 		return
 	}
 	f := m.Payload.Fields()
-	amount, note := f.Int("amount"), f.TextOr("note", "")
+	amount, note := f.Int("amount"), ""
+	if f.Has("note") {
+		note = f.Text("note")
+	}
 	if err := f.Err(); err != nil {
 		c.Fail(protocol.CodeInvalid, "%v", err)
 		return

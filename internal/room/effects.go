@@ -324,7 +324,7 @@ func (h *Home) dropped(w *shard.Worker, gone *membership.Dropped) {
 	if m.node != gone.Node || m.conn != gone.Conn && m.conn != 0 {
 		return
 	}
-	told := entity.Invoke(&h.Runtime, w, h.game, func(r part.Dropper, c *part.Context) { r.Dropped(c, m.name) })
+	told := entity.Invoke(&h.Runtime, w, h.game, func(r part.Connected, c *part.Context) { r.Connected(c, m.name, false) })
 	if h.members.byName[m.name] == m && told {
 		m.away = true
 		h.recordMember(m)
@@ -357,7 +357,7 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope, ask *membership.Res
 	if !missed {
 		from := max(*ask.Seen, m.joined)
 		var frames [][]byte
-		if frames, missed = h.stream.Since(from); tooLong(frames, ask.MaxReplay) {
+		if frames, missed = h.stream.Since(from); ask.MaxReplay > 0 && bytesOf(frames) > ask.MaxReplay {
 			frames, missed = nil, true
 		}
 		if !missed {
@@ -372,7 +372,7 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope, ask *membership.Res
 	h.attach(m.name, replay, 0)
 	h.Outbox.Route(&r)
 	if back {
-		entity.Invoke(&h.Runtime, w, h.game, func(r part.Resumer, c *part.Context) { r.Resumed(c, m.name) })
+		entity.Invoke(&h.Runtime, w, h.game, func(r part.Connected, c *part.Context) { r.Connected(c, m.name, true) })
 	}
 }
 
@@ -386,13 +386,11 @@ func (h *Home) isViewFiltered() bool {
 	return false
 }
 
-// tooLong reports whether frames have more bytes than a limit; 0: there is no limit.
-func tooLong(frames [][]byte, limit int) bool {
-	size := 0
+func bytesOf(frames [][]byte) (size int) {
 	for _, f := range frames {
 		size += len(f)
 	}
-	return limit > 0 && size > limit
+	return size
 }
 
 // resync sends a relay the pushes after an offset, as far as the history reaches. If the node has no members' sockets any more, its relay

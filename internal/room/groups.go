@@ -23,7 +23,7 @@ type audience struct {
 // audiencePage is the number of names in one envelope.
 const audiencePage = 1024
 
-// Group implements part.Groups.
+// Group implements part.Roster.
 func (r *roster) Group(player string) string {
 	if m := r.byName[player]; m != nil {
 		return m.group
@@ -36,10 +36,10 @@ func (r *roster) Group(player string) string {
 	return ""
 }
 
-// GroupLen implements part.Groups.
+// GroupLen implements part.Roster.
 func (r *roster) GroupLen(group string) int { return r.groups[group] }
 
-// SetGroup implements part.Groups.
+// SetGroup implements part.Roster.
 func (r *roster) SetGroup(player, group string) bool {
 	m := r.byName[player]
 	if m == nil || m.group == group {

@@ -154,8 +154,7 @@ func (h *Home) keep(now time.Time, name string, e *envelope.Envelope, a part.Ans
 	default:
 		return
 	}
-	h.local.Scratch = k.append(h.local.Scratch[:0])
-	h.local.Change.Put(k.section(), h.local.Scratch)
+	h.putAnswered(&h.local.Change, &k)
 }
 
 // keepPast remembers a call of a player who is not a member.
@@ -186,7 +185,7 @@ func (h *Home) keepJoinOf(now time.Time, m *member) {
 	k := answered{m.name, m.session, m.joinRef, h.remembered, m.joinSum,
 		part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap.WithOffset(m.joined)}}
 	h.keepPast(now, k)
-	h.putAnswered(&h.local.Change, []answered{k})
+	h.putAnswered(&h.local.Change, &k)
 }
 
 // owed marks a call that was executed and whose answer is deferred.
@@ -223,8 +222,7 @@ func (h *Home) settle(k *answered, a part.Answer) bool {
 	}
 	k.answer = a
 	k.answer.Payload = a.Payload.Clone()
-	h.local.Scratch = k.append(h.local.Scratch[:0])
-	h.local.Change.Put(k.section(), h.local.Scratch)
+	h.putAnswered(&h.local.Change, k)
 	return true
 }
 

@@ -70,11 +70,7 @@ func (h *Home) resendIfBusy(w *shard.Worker) {
 		return
 	}
 	frames, _ := h.stream.Since(h.inherited.offset)
-	size := 0
-	for _, f := range frames {
-		size += len(f)
-	}
-	if len(frames) < stream.MaxPushes/4 && size < stream.MaxBytes/4 {
+	if len(frames) < stream.MaxPushes/4 && bytesOf(frames) < stream.MaxBytes/4 {
 		return
 	}
 	h.inherited = inherited{}

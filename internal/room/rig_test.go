@@ -392,7 +392,7 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 		r.owes = c.Defer()
 		c.Changed()
 	case "pay":
-		if code := f.TextOr("text", ""); code != "" {
+		if code := f.Text("text"); code != "" {
 			c.FailTo(r.owes, protocol.Code(code), "no")
 		} else {
 			c.ReplyTo(r.owes, part.NewMap().Int("n", r.n))
@@ -414,12 +414,9 @@ func (r *club) Left(c *part.Context, player string) {
 	c.Broadcast("left", part.NewMap().Text("player", player), part.Except(player))
 }
 
-func (r *club) Dropped(c *part.Context, player string) {
-	c.Broadcast("dropped", part.NewMap().Text("player", player), part.Except(player))
-}
-
-func (r *club) Resumed(c *part.Context, player string) {
-	c.Broadcast("resumed", part.NewMap().Text("player", player), part.Except(player))
+func (r *club) Connected(c *part.Context, player string, isConnected bool) {
+	event := map[bool]string{false: "dropped", true: "resumed"}[isConnected]
+	c.Broadcast(event, part.NewMap().Text("player", player), part.Except(player))
 }
 
 func (r *club) Answered(c *part.Context, _ string, status protocol.Code, _ part.Payload) {

@@ -169,9 +169,7 @@ func (r *roster) readd(m *member) {
 	r.add(m)
 	r.compact()
 	slices.SortFunc(r.order, func(a, b *member) int { return cmp.Compare(a.seq, b.seq) })
-	for i, o := range r.order {
-		o.place = i
-	}
+	r.renumber()
 }
 
 func (r *roster) drop(m *member) {
@@ -186,15 +184,14 @@ func (r *roster) drop(m *member) {
 
 // compact removes the nil places from the order.
 func (r *roster) compact() {
-	dense := r.order[:0]
-	for _, o := range r.order {
-		if o != nil {
-			o.place = len(dense)
-			dense = append(dense, o)
-		}
+	r.order = slices.DeleteFunc(r.order, func(m *member) bool { return m == nil })
+	r.renumber()
+}
+
+func (r *roster) renumber() {
+	for i, m := range r.order {
+		m.place = i
 	}
-	clear(r.order[len(dense):])
-	r.order = dense
 }
 
 // gone returns the member of this name that the present message removed; nil: it removed none.

@@ -192,12 +192,13 @@ func (h *Home) whole(c *state.Change) {
 		if m != nil {
 			h.local.Scratch = m.append(h.local.Scratch[:0], h.members.nodes)
 			c.Put(memberSection+m.name, h.local.Scratch)
-			h.putAnswered(c, m.recent)
+			for i := range m.recent {
+				h.putAnswered(c, &m.recent[i])
+			}
 		}
 	}
 	for _, k := range h.members.past.byID {
-		h.local.Scratch = k.append(h.local.Scratch[:0])
-		c.Put(k.section(), h.local.Scratch)
+		h.putAnswered(c, k)
 	}
 	for i := range h.notices.kept {
 		h.notices.kept[i].record(c)
@@ -208,11 +209,9 @@ func (h *Home) whole(c *state.Change) {
 	h.Record(c)
 }
 
-func (h *Home) putAnswered(c *state.Change, list []answered) {
-	for i := range list {
-		h.local.Scratch = list[i].append(h.local.Scratch[:0])
-		c.Put(list[i].section(), h.local.Scratch)
-	}
+func (h *Home) putAnswered(c *state.Change, k *answered) {
+	h.local.Scratch = k.append(h.local.Scratch[:0])
+	c.Put(k.section(), h.local.Scratch)
 }
 
 // Whole implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic.

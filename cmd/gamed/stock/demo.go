@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/games/quizzes"
 	"gamed/internal/cli"
 	"gamed/internal/config"
 	"gamed/internal/entity/part"
@@ -72,9 +73,6 @@ type demoOptions struct {
 	logLevel                        string
 }
 
-// between returns the time between two shows. It is long enough to read who has won.
-func (o demoOptions) between() time.Duration { return 2 * o.pause }
-
 func (o demoOptions) check() error {
 	for _, n := range []struct {
 		flag     string
@@ -129,7 +127,7 @@ type demoNode struct {
 func newDemoRun(e *cli.Env, opt demoOptions) *demo {
 	d := &demo{env: e, opt: opt, log: slog.New(slog.DiscardHandler), right: map[string]int{}, orders: make(chan string),
 		commands: make(chan string)}
-	for _, q := range demoQuestions() {
+	for _, q := range quizzes.General() {
 		d.right[q.Text] = q.Answer
 	}
 	if opt.logLevel != "off" {
@@ -158,7 +156,7 @@ func (d *demo) run(ctx context.Context) error {
 			return err
 		}
 	}
-	if took, ok := d.await(ctx, readyTimeout, func() bool { return d.whole() }); !ok {
+	if took, ok := d.await(ctx, readyTimeout, d.whole); !ok {
 		return cli.Finding(fmt.Errorf("the nodes did not become one cluster within %v%s", took, d.whyNot()))
 	}
 	d.say("%s ready in %s", cli.Plural(int64(d.opt.nodes), "node"), seconds(time.Since(start)))
@@ -330,7 +328,7 @@ func (d *demo) shows(ctx context.Context, last <-chan struct{}) {
 			return
 		case <-last:
 			return
-		case <-time.After(d.opt.between()):
+		case <-time.After(2 * d.opt.pause): // long enough to read who has won
 		}
 		if wait.IsClosed(last) { // it may have been closed at the same moment
 			return

@@ -26,8 +26,7 @@ type bot struct {
 	skill float64        // probability that it knows the answer
 	right map[string]int // index of the right answer, by the question's text
 
-	up       atomic.Bool   // connected
-	node     atomic.Value  // string: the node that it is connected to
+	node     atomic.Value  // string: see where
 	answers  atomic.Uint64 // answers that were accepted
 	refused  atomic.Uint64 // answers that were refused, for example because they came too late
 	failed   atomic.Uint64 // calls without an answer of the server
@@ -45,12 +44,7 @@ func (d *demo) newBot(i int) *bot {
 }
 
 // where returns the node that the bot is connected to, or "".
-func (b *bot) where() string {
-	if !b.up.Load() {
-		return ""
-	}
-	return b.node.Load().(string)
-}
+func (b *bot) where() string { return b.node.Load().(string) }
 
 // run plays until ctx ends.
 func (b *bot) run(ctx context.Context) {
@@ -71,7 +65,6 @@ func (b *bot) run(ctx context.Context) {
 	first := true
 	opt.OnConnect = func(w client.Connected) {
 		b.node.Store(w.Node)
-		b.up.Store(true)
 		if !first {
 			b.returned.Add(1)
 		}
@@ -83,7 +76,7 @@ func (b *bot) run(ctx context.Context) {
 		}
 		first = false
 	}
-	opt.OnDisconnect = func(error) { b.up.Store(false) }
+	opt.OnDisconnect = func(error) { b.node.Store("") }
 	c := b.login(ctx, opt)
 	if c == nil {
 		return
@@ -97,7 +90,7 @@ func (b *bot) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-c.Done():
-			b.up.Store(false)
+			b.node.Store("")
 			return
 		case <-fresh:
 			p, err := c.Join(ctx, b.topic)
@@ -168,7 +161,7 @@ func (d *demo) dial(ctx context.Context, addr string) (net.Conn, error) {
 
 // pick returns the next show, with random questions.
 func (d *demo) pick() trivia.Show {
-	all := demoQuestions()
+	all := quizzes.General()
 	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	show := trivia.Show{Questions: all[:min(d.opt.questions, len(all))], Prize: 1000, Pause: d.opt.pause.Seconds()}
 	show.HasPages = true
@@ -177,6 +170,3 @@ func (d *demo) pick() trivia.Show {
 	}
 	return show
 }
-
-// demoQuestions returns a copy of the questions in package trivia.
-func demoQuestions() []trivia.Question { return slices.Clone(quizzes.General()) }

@@ -45,7 +45,7 @@ func (d *demo) botTotals(out io.Writer) {
 	var up int
 	var answers, refused, failed, returned, lost uint64
 	for _, b := range d.bots {
-		if b.up.Load() {
+		if b.where() != "" {
 			up++
 		}
 		answers += b.answers.Load()

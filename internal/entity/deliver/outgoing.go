@@ -50,11 +50,7 @@ func (p *Post) FullFor(effects []part.Effect, once bool) bool {
 
 // Add adds a message to the queue of its receiver. topic is that of the part that sends it. e is an EffectDeliver.
 func (p *Post) Add(c *state.Change, now time.Time, topic string, e *part.Effect, terms Terms) {
-	to := envelope.KeyOf(e.Address)
-	q := p.queues[to]
-	if q == nil {
-		q = p.queue(to)
-	}
+	q := p.queue(envelope.KeyOf(e.Address))
 	m := message{Number: p.number(now), ID: rand.Uint64(), FromTopic: topic, Player: e.Address.Player, Topic: e.Address.Topic,
 		Event: e.Event, Payload: append([]byte{}, e.Payload...), Terms: terms}
 	p.push(q, m)
@@ -64,13 +60,15 @@ func (p *Post) Add(c *state.Change, now time.Time, topic string, e *part.Effect,
 	}
 }
 
+// queue returns the queue to a receiver, and makes it if there is none.
 func (p *Post) queue(to string) *queue {
 	if p.queues == nil {
 		p.queues = map[string]*queue{}
 	}
-	q := &queue{key: to}
-	p.queues[to] = q
-	return q
+	if p.queues[to] == nil {
+		p.queues[to] = &queue{key: to}
+	}
+	return p.queues[to]
 }
 
 func (p *Post) push(q *queue, m message) {

@@ -90,12 +90,8 @@ func Load(now time.Time, sections state.Sections) (p *Post, bad int) {
 	}
 	slices.SortFunc(messages, func(a, b message) int { return cmp.Compare(a.Number, b.Number) })
 	for _, m := range messages {
-		key := envelope.KeyOf(m.to())
-		q := loaded.queues[key]
-		if q == nil {
-			q = loaded.queue(key)
-			loaded.send(q)
-		}
+		q := loaded.queue(envelope.KeyOf(m.to()))
+		loaded.send(q)
 		loaded.push(q, m)
 		loaded.last = m.Number
 	}
@@ -130,11 +126,4 @@ func (p *Post) loadChunk(now time.Time, name string, b []byte) bool {
 }
 
 // Pending reports whether a state has messages without an outcome, or letters.
-func Pending(s state.Sections) bool {
-	for name := range s {
-		if strings.HasPrefix(name, messageSection) || strings.HasPrefix(name, letterSection) {
-			return true
-		}
-	}
-	return false
-}
+func Pending(s state.Sections) bool { return s.HasPrefix(messageSection) || s.HasPrefix(letterSection) }

@@ -22,13 +22,13 @@ type Context struct {
 // Frame is the runtime's part of a Context: what the server knows about the message that is being handled.
 type Frame struct {
 	At         time.Time     // now, on the entity's clock
-	Age        time.Duration // how long ago a node received the client's call
+	Age        time.Duration // since a node first received the client's call, or a repeated notice was first sent
 	Me         Address
 	Message    *Message   // nil when the handler is not Call
 	To         ReplyTo    // the caller that gets the answer
 	Wants      bool       // the sender waits for an answer
 	Offset     uint64     // rooms: the stream's position before the message
-	Roster     Roster     // rooms: the members; it also implements Groups
+	Roster     Roster     // rooms: the members
 	Entries    Entries    // rooms
 	Tallies    Tallies    // player parts
 	Membership Membership // player parts
@@ -52,6 +52,11 @@ type Roster interface {
 	Join() bool
 	// Remove ends a membership. It returns false when the player was not a member.
 	Remove(player string) bool
+	// Group returns the group of a member, or of the player who is just leaving.
+	Group(player string) string
+	GroupLen(group string) int
+	// SetGroup returns false when nothing changed.
+	SetGroup(player, group string) bool
 }
 
 // Tallies adds up what player parts count. If the handler panics, the runtime undoes what it added.
@@ -103,11 +108,6 @@ type Answer struct {
 // Now is the time on the cluster's clock. Use it instead of time.Now. The clocks of two machines may differ by seconds, so a deadline
 // taken from time.Now would be wrong after a move to another node. In tests the clock is a fake one.
 func (c *Context) Now() time.Time { return c.At }
-
-// Age is how long ago a node first received the client's call. Usually that is a few milliseconds. It is longer when the player's owner
-// was paused or died, and the call was sent again. A game that judges by time, such as a quiz with a deadline, takes Now minus Age as the
-// time of the call. For a notice it is 0, unless the room has sent it again: then it counts from the first time.
-func (c *Context) Age() time.Duration { return c.Frame.Age }
 
 // Reply answers the message. v is a [Payload], a [*Map], or anything msgpack can encode (by reflection: not for hot paths).
 // Only the first answer counts.

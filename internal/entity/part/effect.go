@@ -109,10 +109,6 @@ func (c *Context) Push(event string, v any) {
 	c.add(Effect{Kind: EffectPush, Event: event, Payload: PayloadOf(v)})
 }
 
-// Where returns the name of the node that owns the entity of an address, or "" when no node has it now. here reports whether it is this
-// node. The entity may move to another node at any time.
-func (c *Context) Where(a Address) (node string, here bool) { return c.Cluster.Where(a) }
-
 // Find asks whether a player is online, on any node. The result comes to Answered with the tag, like the answer to a call. It is
 // {socket}, which says whether the player's client is connected now, or CodeNotFound when the player has no session. Find works for
 // players only. To learn about a room, call it with an event of its game.

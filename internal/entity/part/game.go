@@ -179,18 +179,13 @@ type (
 	Leaver interface {
 		Left(c *Context, player string)
 	}
-	// Dropper learns that a member's connection broke while the session continues. Both the room and the player's part are told, as with
-	// Leaver.
+	// Connected (room part) learns that a member's connection broke while the session continues, and later that the client is back.
 	//
 	// Use it for what other members see, such as a grey name, not for what counts: the player is still a member. A room is not told when
 	// the message is lost with a dying node, or when the client came back first. Left still comes when the session ends. A client that
 	// reconnects while its old connection still looks open was not dropped.
-	Dropper interface {
-		Dropped(c *Context, player string)
-	}
-	// Resumer learns, after Dropper, that the member's client has reconnected.
-	Resumer interface {
-		Resumed(c *Context, player string)
+	Connected interface {
+		Connected(c *Context, player string, isConnected bool)
 	}
 	// Replayer (room part) updates old pushes for a member that reconnects. The server calls Replay for each push that it sends to the
 	// member again. Replay returns the payload to send, or p itself when it is still right. Example: a question of a quiz gets the

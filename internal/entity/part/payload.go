@@ -117,14 +117,6 @@ func (f *Fields) Text(key string) string {
 	return string(read(f, key, "text", (*protocol.Cursor).Text))
 }
 
-// TextOr is Text, but returns absent when the key is missing or nil.
-func (f *Fields) TextOr(key, absent string) string {
-	if !f.Has(key) {
-		return absent
-	}
-	return f.Text(key)
-}
-
 // Bool reads true or false.
 func (f *Fields) Bool(key string) bool { return read(f, key, "true or false", (*protocol.Cursor).Bool) }
 
@@ -147,13 +139,6 @@ type Map struct {
 
 // NewMap starts an empty map.
 func NewMap() *Map { return &Map{encoded: make([]byte, 3, 64)} }
-
-// Reset empties the map and keeps its memory, so that a tick allocates nothing. It destroys the payload that the map was sent as: use one
-// map for each push of a handler. It also prepares a zero Map.
-func (m *Map) Reset() *Map {
-	*m = Map{encoded: append(m.encoded[:0], 0, 0, 0)}
-	return m
-}
 
 func (m *Map) key(k string) {
 	if m.isSent { // the number of keys stands in the first bytes, and must not change in the payload

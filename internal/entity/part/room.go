@@ -5,14 +5,6 @@ import (
 	"time"
 )
 
-// Groups knows the group of each member of a room.
-type Groups interface {
-	Group(player string) string
-	GroupLen(group string) int
-	// SetGroup returns false when nothing changed.
-	SetGroup(player, group string) bool
-}
-
 // Join (room part) makes the sender a member. Its client gets all pushes of the room's stream from now on. Join returns false when the
 // sender was a member already.
 func (c *Context) Join() bool {
@@ -93,18 +85,10 @@ func (c *Context) announce(player, event string, v any, options []Option) {
 // SetGroup (room part) puts a member into a group, for example a team. A member is in one group at most; "" is none. For a player who is
 // not a member it does nothing.
 func (c *Context) SetGroup(player, group string) {
-	if c.groups().SetGroup(player, group) {
+	if c.Roster.SetGroup(player, group) {
 		c.add(Effect{Kind: EffectGroup, Name: player})
 	}
 }
-
-// Group (room part) returns the group of a member, or of the player who is just leaving.
-func (c *Context) Group(player string) string { return c.groups().Group(player) }
-
-// GroupLen (room part) is the number of members in a group.
-func (c *Context) GroupLen(group string) int { return c.groups().GroupLen(group) }
-
-func (c *Context) groups() Groups { return c.Roster.(Groups) }
 
 // MinTick is the shortest time between two ticks.
 const MinTick = 5 * time.Millisecond

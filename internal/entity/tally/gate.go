@@ -1,6 +1,7 @@
 package tally
 
 import (
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -86,9 +87,5 @@ func (g *Gate) expire(now time.Time) {
 		return
 	}
 	g.swept = now
-	for k, c := range g.rounds {
-		if now.Sub(c.used) > keep {
-			delete(g.rounds, k)
-		}
-	}
+	maps.DeleteFunc(g.rounds, func(_ id, c *closing) bool { return now.Sub(c.used) > keep })
 }

@@ -191,9 +191,5 @@ func (s *Set) expire(now time.Time) {
 	s.swept = now
 	s.keys.Lock()
 	defer s.keys.Unlock()
-	for k, r := range s.rounds {
-		if now.Sub(r.used) > keep {
-			delete(s.rounds, k)
-		}
-	}
+	maps.DeleteFunc(s.rounds, func(_ id, r *round) bool { return now.Sub(r.used) > keep })
 }

@@ -93,13 +93,6 @@ func Check(s trivia.Show) error {
 	return err
 }
 
-func check(q trivia.Question) error {
-	if strings.TrimSpace(q.Text) == "" {
-		return errors.New("text is missing")
-	}
-	return trivia.CheckQuestion(game.Encode(q))
-}
-
 // setRight sets the right choices of a question, and checks it.
 func setRight(q *trivia.Question, right []int) error {
 	switch {
@@ -110,7 +103,10 @@ func setRight(q *trivia.Question, right []int) error {
 	case !q.IsPoll:
 		return errors.New("no answer is marked as the right one")
 	}
-	return check(*q)
+	if strings.TrimSpace(q.Text) == "" {
+		return errors.New("text is missing")
+	}
+	return trivia.CheckQuestion(game.Encode(*q))
 }
 
 func lineAt(b []byte, offset int64) int {

@@ -90,7 +90,6 @@ func (r *Room) expireQuestions(c *part.Context) {
 // Audience is the roster that the game sees. It counts the members of all branches, and has only those of this room.
 type Audience struct {
 	part.Roster
-	part.Groups
 	room    *Room
 	cluster part.Cluster
 }

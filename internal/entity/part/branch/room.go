@@ -161,7 +161,7 @@ func refuse(c *part.Context, err error) {
 // look lets the game see the whole audience, and on a follower the lead's time.
 func (r *Room) look(c *part.Context, handle func()) {
 	roster, now := c.Roster, c.At
-	c.Roster, c.At = &Audience{roster, roster.(part.Groups), r, c.Cluster}, now.Add(-r.Lag)
+	c.Roster, c.At = &Audience{roster, r, c.Cluster}, now.Add(-r.Lag)
 	defer func() { c.Roster, c.At = roster, now }()
 	handle()
 }

@@ -229,20 +229,16 @@ func parseKey(key reflect.Value, s string) bool {
 	switch {
 	case key.Kind() == reflect.String:
 		key.SetString(s)
+		return true
 	case key.CanInt():
-		n, err := strconv.ParseInt(s, 10, 64)
-		if err != nil || key.OverflowInt(n) {
-			return false
-		}
+		n, err := strconv.ParseInt(s, 10, key.Type().Bits())
 		key.SetInt(n)
+		return err == nil
 	default:
-		n, err := strconv.ParseUint(s, 10, 64)
-		if err != nil || key.OverflowUint(n) {
-			return false
-		}
+		n, err := strconv.ParseUint(s, 10, key.Type().Bits())
 		key.SetUint(n)
+		return err == nil
 	}
-	return true
 }
 
 func appendKey(b []byte, key reflect.Value) []byte {

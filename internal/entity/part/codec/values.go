@@ -1,6 +1,7 @@
 package codec
 
 import (
+	"fmt"
 	"math"
 	"reflect"
 	"time"
@@ -75,7 +76,7 @@ func (c *Codec) int(t reflect.Type) {
 			return want("a whole number")
 		}
 		if set(p, size, uint64(v)); signed(p, size) != v {
-			return want("a whole number of " + bits(size))
+			return want(fmt.Sprintf("a whole number of %d bits", t.Bits()))
 		}
 		return nil
 	}
@@ -90,14 +91,10 @@ func (c *Codec) uint(t reflect.Type) {
 			return want("a whole number that is not negative")
 		}
 		if set(p, size, v); unsigned(p, size) != v {
-			return want("a whole number of " + bits(size))
+			return want(fmt.Sprintf("a whole number of %d bits", t.Bits()))
 		}
 		return nil
 	}
-}
-
-func bits(size uintptr) string {
-	return map[uintptr]string{1: "8 bits", 2: "16 bits", 4: "32 bits", 8: "64 bits"}[size]
 }
 
 func (c *Codec) float(t reflect.Type, use Use) {
