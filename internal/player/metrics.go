@@ -11,10 +11,10 @@ import (
 
 // Metrics counts what all players of a node do.
 type Metrics struct {
-	Reads, Again, OutLost, CastsLost prometheus.Counter
-	calls, failed                    atomic.Uint64
-	failures                         map[protocol.Code]prometheus.Counter
-	sessions                         atomic.Int64
+	Reads, Again  prometheus.Counter
+	calls, failed atomic.Uint64
+	failures      map[protocol.Code]prometheus.Counter
+	sessions      atomic.Int64
 }
 
 // Count returns how many calls and casts were begun.
@@ -40,10 +40,8 @@ func (m *Metrics) fail(code protocol.Code) {
 func NewMetrics(r prometheus.Registerer) *Metrics {
 	group := metric.Of(r, "player")
 	m := &Metrics{
-		Reads:     group.Counter("reads_total", "Reads of clients' sockets handled."),
-		Again:     group.Counter("calls_again_total", "Calls that came again with the same ref and got the answer kept."),
-		OutLost:   group.Counter("out_lost_total", "Writes to clients lost because their gateway could not be reached."),
-		CastsLost: group.Counter("casts_lost_total", "Casts and answers between entities lost because the owner could not be reached."),
+		Reads: group.Counter("reads_total", "Reads of clients' sockets handled."),
+		Again: group.Counter("calls_again_total", "Calls that came again with the same ref and got the answer kept."),
 	}
 	byCode := group.Counters("calls_failed_total", "Calls answered with a code other than ok.", "code")
 	m.failures = map[protocol.Code]prometheus.Counter{}
