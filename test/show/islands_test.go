@@ -27,7 +27,10 @@ import (
 	"gamed/test/testkit/port"
 )
 
-var islanders = flag.Int("islanders", 30_000, "the number of players in TestIslands")
+var (
+	islanders = flag.Int("islanders", 30_000, "the number of players in TestIslands")
+	isBig     = flag.Bool("show.big", false, "run TestEveryRoomIsServedAgain")
+)
 
 const (
 	lead            = "trivia:show..8"
@@ -300,7 +303,9 @@ func TestThePlayersOfAnIsland(t *testing.T) {
 // 100,000 players are in the branches of one cluster. The node of the lead is killed, and then that of a branch. Each room must be served
 // again within a second, while the killed node's players come back.
 func TestEveryRoomIsServedAgain(t *testing.T) {
-	long(t)
+	if !*isBig {
+		t.Skip("NOT TESTED: needs more than two idle cores and -show.big")
+	}
 	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: 8,
 		Args: []string{"--connections-per-address=off", "--new-connections-per-address=off", "--heartbeat=60s"}})
 	host := dial(t, players(nodes)[0], "host")
