@@ -261,7 +261,8 @@ func TestThePlayersOfAnIsland(t *testing.T) {
 		tickets[i].Answers[q-1] = a
 	}
 	forAll(func(i int) (err error) {
-		o := client.Options{Name: fmt.Sprint("p", os.Getenv("GAMED_BLOCK"), "-", i), BackoffMax: 500 * time.Millisecond, OnPush: func(p client.Push) {
+		name := fmt.Sprint("p", os.Getenv("GAMED_BLOCK"), "-", i)
+		o := client.Options{Name: name, BackoffMax: 500 * time.Millisecond, OnPush: func(p client.Push) {
 			mu.Lock()
 			defer mu.Unlock()
 			fields := p.Payload.Fields()
