@@ -548,6 +548,20 @@ func TestASumCountsOnce(t *testing.T) {
 	a.has(a.stage(), `"counts":[0,8,0]`)
 }
 
+// An island that has been slow is not given up for a short cut.
+func TestASlowIslandHasTheWholeWait(t *testing.T) {
+	a := newArchipelago(t, 1, 3)
+	answerAll(1, 1, a.begin(Rules{})...)
+	slow, all := a.islands[0], a.islands[0].pumps
+	slow.pumps = all[1:] // it is connected, and gets no cues
+	a.pass(10*time.Second + patience + 3*time.Second)
+	slow.isCut = true
+	a.pass(patience / 2)
+	slow.isCut, slow.pumps = false, all
+	a.await("result")
+	a.has(a.stage(), `"alive":12`)
+}
+
 func TestALateIslandWatches(t *testing.T) {
 	a := newArchipelago(t, 1, 1)
 	answerAll(1, 1, a.begin(Rules{})...)

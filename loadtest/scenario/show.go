@@ -92,7 +92,16 @@ func (o ShowOptions) startIslands(ctx context.Context, hub *cluster.Nodes) error
 			return err
 		}
 	}
-	return nil
+	if o.Islands == 0 {
+		return nil
+	}
+	return cluster.Poll(ctx, time.Minute, func() error { // an island that comes after the start only watches
+		v, err := hub.Admin(hub.Names()[0]).Verdict(ctx)
+		if err == nil && (len(v.Rooms) == 0 || len(v.Rooms[0].Islands) < o.Islands) {
+			err = errors.New("not all bridges have connected")
+		}
+		return err
+	})
 }
 
 // questions returns the show that the host opens.

@@ -156,13 +156,7 @@ func (r *Room) reviewCounts(c *part.Context) {
 	eachCount(c, func(n *count) {
 		if n.Beats++; r.lacksMinority(c, n) {
 			n.Waited++
-		}
-		for _, name := range r.awaited(n) {
-			p, patience := r.Followers[name], r.Patience()
-			if island(name, p).IsConnected(c.At) { // it may be waiting for silent partitions, and then for a branch
-				patience *= 3
-			}
-			p.IsOut = patience > 0 && time.Duration(n.Waited)*beat > patience
+			r.giveUp(c, r.awaited(n), time.Duration(n.Waited)*beat)
 		}
 		if r.finishIfWhole(c, n) || n.Beats < repeatEvery {
 			return
@@ -173,6 +167,17 @@ func (r *Room) reviewCounts(c *part.Context) {
 			r.cue(c, cue{Steps: []step{{Count: &n.Request}}})
 		}
 	})
+}
+
+// giveUp stops waiting for the followers whose time is up.
+func (r *Room) giveUp(c *part.Context, names []string, waited time.Duration) {
+	for _, name := range names {
+		p, patience := r.Followers[name], r.Patience()
+		if c.At.Sub(p.Seen) <= patience { // this island may be waiting for silent partitions, and then for a branch
+			patience *= 3
+		}
+		p.IsOut = patience > 0 && waited > patience
+	}
 }
 
 // finishIfWhole finishes a count that waits for nobody, and names the followers that it lacks. Otherwise it saves the count.
