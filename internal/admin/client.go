@@ -98,6 +98,11 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 	return get[Stats](ctx, c, "/api/v1/stats")
 }
 
+// History returns the numbers of the last hour.
+func (c *Client) History(ctx context.Context) ([]Sample, error) {
+	return get[[]Sample](ctx, c, "/api/v1/history")
+}
+
 // Verdict says whether everything is well.
 func (c *Client) Verdict(ctx context.Context) (Verdict, error) {
 	return get[Verdict](ctx, c, "/api/v1/verdict")
