@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"regexp"
 	"slices"
 	"time"
 
@@ -103,11 +102,9 @@ func (c *Client) Join(ctx context.Context, topic string) (game.Payload, error) {
 	return answer, err
 }
 
-var branchedTopic = regexp.MustCompile(`\.\.[1-9][0-9]?$`)
-
 // Branch asks for the topic that this player joins in a room with branches, such as "trivia:friday..8". Other topics stay as they are.
 func (c *Client) Branch(ctx context.Context, topic string) (string, error) {
-	if !branchedTopic.MatchString(topic) {
+	if room, _, _, ok := protocol.SplitBranch(topic); !ok || room != topic {
 		return topic, nil
 	}
 	answer, err := c.Call(ctx, topic, "branch", nil)

@@ -1,5 +1,12 @@
 package protocol
 
+import (
+	"cmp"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
 // Maximum lengths of names, in bytes.
 const (
 	MaxPlayer = 64 // a player's name
@@ -65,4 +72,24 @@ func SplitTopic[T ~string | ~[]byte](t T) (game, id T, ok bool) {
 		}
 	}
 	return game, id, false
+}
+
+// MaxBranches is the largest number of branches that a room has in one cluster.
+const MaxBranches = 64
+
+var branched = regexp.MustCompile(`^([^:]+:.{1,57}\.\.([1-9][0-9]?))(?:\.(0|[1-9][0-9]?))?$`)
+
+// SplitBranch reads the topic of a room with branches, such as "quiz:friday..8", or of one of its branches, such as "quiz:friday..8.3".
+// room is the first form, for which branch is -1. ok is false for the topic of an ordinary room.
+func SplitBranch(topic string) (room string, branches, branch int, ok bool) {
+	if !strings.Contains(topic, "..") {
+		return "", 0, 0, false
+	}
+	m := branched.FindStringSubmatch(topic)
+	if m == nil {
+		return "", 0, 0, false
+	}
+	branches, _ = strconv.Atoi(m[2]) // the pattern has only digits there
+	branch, _ = strconv.Atoi(cmp.Or(m[3], "-1"))
+	return m[1], branches, branch, branches <= MaxBranches && branch < branches
 }

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -93,6 +94,21 @@ func TestKinds(t *testing.T) {
 	for k := Kind(0); k < 12; k++ {
 		if known := k >= KindHello && k <= KindBye; known == (k.String() == "unknown") {
 			t.Errorf("kind %d is %q", k, k)
+		}
+	}
+}
+
+func TestSplitBranch(t *testing.T) {
+	for topic, want := range map[string]string{
+		"q:a..1": "q:a..1 1 -1", "q:a..64": "q:a..64 64 -1", "q:a..8.0": "q:a..8 8 0", "q:a..8.7": "q:a..8 8 7",
+		"q:a": "", "q:..8": "", "q:a..0": "", "q:a..08": "", "q:a..65": "", "q:a..99": "", "q:a..8.8": "",
+	} {
+		got := ""
+		if room, branches, branch, ok := SplitBranch(topic); ok {
+			got = fmt.Sprint(room, " ", branches, branch)
+		}
+		if got != want {
+			t.Errorf("%s: %q, want %q", topic, got, want)
 		}
 	}
 }

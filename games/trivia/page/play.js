@@ -18,7 +18,7 @@ game.join(topic, { state: joined, stage: (next) => hold(next, next.at) }).catch(
 
 // A show such as friday..8 has branches, and each player belongs to one.
 async function ownBranch() {
-  if (!/\.\.[1-9]\d?$/.test(room)) return room;
+  if (!/^[^:]+:.{1,57}\.\.([1-9]|[1-5]\d|6[0-4])$/.test(room)) return room; // as protocol.SplitBranch
   return (await game.call(room, "branch").catch(() => ({ topic: room }))).topic; // the join then shows what is wrong
 }
 

@@ -15,7 +15,6 @@
 package branch
 
 import (
-	"regexp"
 	"strconv"
 	"strings"
 
@@ -26,7 +25,7 @@ import (
 )
 
 // Max is the largest number of branches in one cluster.
-const Max = 64
+const Max = protocol.MaxBranches
 
 // Place is where a topic is in a room with branches.
 type Place struct {
@@ -35,23 +34,10 @@ type Place struct {
 	Branch   int // from 0; -1: the topic is Lead
 }
 
-var pattern = regexp.MustCompile(`^([^:]+:.{1,57}\.\.([1-9][0-9]?))(?:\.(0|[1-9][0-9]?))?$`)
-
 // PlaceOf reads a topic such as "quiz:friday..8" or "quiz:friday..8.3". ok is false for the topic of an ordinary room.
 func PlaceOf(topic string) (p Place, ok bool) {
-	if !strings.Contains(topic, "..") {
-		return p, false
-	}
-	m := pattern.FindStringSubmatch(topic)
-	if m == nil {
-		return p, false
-	}
-	p.Lead, p.Branch = m[1], -1
-	p.Branches, _ = strconv.Atoi(m[2]) // the pattern has only digits there
-	if m[3] != "" {
-		p.Branch, _ = strconv.Atoi(m[3])
-	}
-	return p, p.Branches <= Max && p.Branch < p.Branches
+	p.Lead, p.Branches, p.Branch, ok = protocol.SplitBranch(topic)
+	return p, ok
 }
 
 func (p Place) isBranch() bool { return p.Branch >= 0 }
