@@ -228,3 +228,42 @@ func TestALateCopyIsNotExecuted(t *testing.T) {
 		t.Fatalf("executed %v", got)
 	}
 }
+
+// The sender gives a message a new number, and the receiver executes it under the old one. The copy with the new number arrives when
+// the receiver has forgotten the sender.
+func TestALateCopyWithANewNumberIsNotExecuted(t *testing.T) {
+	w := &world{t: t, r: rand.New(rand.NewPCG(1, 1)), now: time.Unix(1_700_000_000, 0), calm: true, entities: map[string]*entity{},
+		sent: map[string][]string{}, executed: map[string][]string{}, told: map[string][]string{}}
+	for _, name := range []string{"ann", "bob"} {
+		e := &entity{w: w, key: envelope.PlayerPrefix + name, post: &Post{}, sections: state.Sections{}}
+		w.entities[e.key] = e
+	}
+	ann, bob := w.entities["player/ann"], w.entities["player/bob"]
+	take := func() *envelope.Envelope {
+		m := w.wire[0]
+		w.wire = w.wire[1:]
+		return &m
+	}
+	w.send(ann, bob, "c0")
+	first := take()
+	bob.skew = time.Hour
+	w.handle(bob, first) // the number is too old for this clock
+	w.handle(ann, take())
+	renumbered := take()
+	bob.skew = 0
+	w.handle(bob, first)
+	for range 4 {
+		for len(w.wire) > 0 {
+			m := take()
+			w.handle(w.entities[m.Key], m)
+		}
+		w.now = w.now.Add(remember)
+		ann.do(func(*state.Change, time.Time) {})
+		bob.do(func(*state.Change, time.Time) {})
+	}
+	w.handle(bob, renumbered)
+	const way = "player/ann→player/bob"
+	if len(w.executed[way]) != 1 || len(w.told[way]) != 1 {
+		t.Fatalf("executed %v, told of %v", w.executed[way], w.told[way])
+	}
+}

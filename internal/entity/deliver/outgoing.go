@@ -172,6 +172,10 @@ func (p *Post) Answered(c *state.Change, now time.Time, key string, answer *Outc
 		if q == nil || len(q.list) == 0 || q.list[0].ID != o.ID {
 			continue // the outcome came before
 		}
+		// The receiver must first see the message's new number. Otherwise it may forget the message, and execute a late copy with that number.
+		if o.Number < q.list[0].Number {
+			continue
+		}
 		m, verdict := q.list[0], NotNow
 		l := letter{m, o.Code, o.Text}
 		if p.noteUnknown(q, &o); o.isFinal() {
