@@ -2,7 +2,6 @@ package gametest
 
 import (
 	"context"
-	"runtime/debug"
 
 	"gamed/game"
 	"gamed/internal/entity/part"
@@ -32,30 +31,15 @@ func (w *World) run(id answerID) {
 	if j == nil {
 		return
 	}
-	out, panicked, err := w.try(j.task, j.arg.Clone())
+	a, mayRetry := tasks.Try(context.Background(), j.task, j.arg.Clone(), func(cause, stack string) {
+		w.panics++
+		w.tb.Logf("gametest: a task panicked: %s\n%s", cause, stack)
+	})
 	j.tries++
-	a := part.Answer{Set: true, Code: protocol.CodeOK, Payload: out}
-	switch pause, again := tasks.Retry(j.task, j.tries); {
-	case panicked:
-		a = part.Failed(protocol.CodeInternal, -1, "the task failed")
-	case err != nil && again:
+	if pause, again := tasks.Retry(j.task, j.tries); mayRetry && again {
 		w.after(pause, func() { w.run(id) })
 		return
-	case err != nil:
-		a = part.Failed(protocol.CodeInternal, -1, err.Error())
 	}
 	delete(w.jobs, id)
 	w.route(new(envelope.NewReply(id.key, id.ref, a)))
-}
-
-func (w *World) try(t *part.Task, arg game.Payload) (out game.Payload, panicked bool, err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			w.panics++
-			w.tb.Logf("gametest: a task panicked: %v\n%s", v, debug.Stack())
-			panicked = true
-		}
-	}()
-	out, err = t.Run(context.Background(), arg)
-	return out, false, err
 }

@@ -124,15 +124,15 @@ func TestTasksThatNeverReturn(t *testing.T) {
 		if a.answer(1) != protocol.CodeUnavailable || a.answer(late) != protocol.CodeOK || a.dead.Load() != maxRunning {
 			t.Errorf("after their timeout: %q, of another %q, %d dead letters", a.answer(1), a.answer(late), a.dead.Load())
 		}
-		if _, running, ended := a.load(); running != 0 || ended != maxRunning+1 {
-			t.Errorf("%d run, %d have ended", running, ended)
+		if l := a.load(); l.running != 0 || l.done != maxRunning+1 {
+			t.Errorf("%v run, %d have ended", l.running, l.done)
 		}
 		close(end)
 		if synctest.Wait(); a.answer(1) != protocol.CodeUnavailable {
 			t.Error("answered twice")
 		}
-		if _, running, ended := a.load(); running != 0 || ended != maxRunning+1 {
-			t.Errorf("when they returned after all: %d run, %d have ended", running, ended)
+		if l := a.load(); l.running != 0 || l.done != maxRunning+1 {
+			t.Errorf("when they returned after all: %v run, %d have ended", l.running, l.done)
 		}
 	})
 }
@@ -149,13 +149,13 @@ func TestTasksLeftBehindAreBounded(t *testing.T) {
 			}
 			time.Sleep(time.Second + lateness)
 		}
-		if _, running, _ := a.load(); running != maxRunning {
-			t.Errorf("%d run", running)
+		if running := a.load().running; running != maxRunning {
+			t.Errorf("%v run", running)
 		}
 		close(end)
 		synctest.Wait()
-		if _, running, _ := a.load(); running != 0 {
-			t.Errorf("%d run at the end", running)
+		if running := a.load().running; running != 0 {
+			t.Errorf("%v run at the end", running)
 		}
 	})
 }

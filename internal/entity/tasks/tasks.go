@@ -8,12 +8,14 @@
 package tasks
 
 import (
-	"container/heap"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"runtime/debug"
+	"slices"
+	"sort"
 	"strings"
 	"sync"
 	"time"
@@ -55,46 +57,36 @@ type Pool struct {
 	opt Options
 	wg  sync.WaitGroup
 
-	mu      sync.Mutex // guards what follows
-	waiting queue
-	jobs    map[string]map[*job]struct{} // all jobs by entity, except those left behind
-	turns   map[*part.Task]time.Time     // for tasks with a rate limit: the earliest time of the next start
-	running int
-	left    int // the number of tasks that are left behind: they still run, and nobody waits for them
+	mu      sync.Mutex               // guards what follows
+	waiting []*job                   // the earliest first
+	running []*job                   // without those that are left behind
+	turns   map[*part.Task]time.Time // for tasks with a rate limit: the earliest time of the next start
+	left    int                      // the number of tasks that are left behind: they still run, and nobody waits for them
 	done    uint64
 	timer   *time.Timer // runs pump when the next job is due; nil: not needed yet
 	closed  bool
 }
 
 type job struct {
-	key    string
-	ref    uint64
-	what   string // topic and name, for log entries and dead letters
+	*Start
 	task   *part.Task
-	arg    part.Payload
-	try    int
+	failed int       // tries so far
 	until  time.Time // after this time nobody waits for the result
 	at     time.Time
 	turn   bool // at is the turn that the task's rate limit has assigned
-	left   bool // the job is left behind
-	place  int  // the place in the queue; below 0: the job runs
 	ctx    context.Context
 	cancel context.CancelFunc
 }
 
 // New makes a pool.
 func New(opt Options) *Pool {
-	p := &Pool{opt: opt, jobs: map[string]map[*job]struct{}{}, turns: map[*part.Task]time.Time{}}
+	p := &Pool{opt: opt, turns: map[*part.Task]time.Time{}}
 	group := metric.Of(opt.Registerer, "task")
-	group.GaugeFunc("waiting", "Tasks of games that wait for their turn or their next try.",
-		func() float64 { n, _, _ := p.load(); return float64(n) })
-	group.GaugeFunc("running", "Tasks of games that run.", func() float64 { _, n, _ := p.load(); return float64(n) })
-	group.GaugeFunc("left_behind", "Tasks of games that have not returned although their time was over.", func() float64 {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		return float64(p.left)
-	})
-	group.CounterFunc("ended_total", "Tasks of games that ended, well or not.", func() uint64 { _, _, n := p.load(); return n })
+	group.GaugeFunc("waiting", "Tasks of games that wait for their turn or their next try.", func() float64 { return p.load().waiting })
+	group.GaugeFunc("running", "Tasks of games that run.", func() float64 { return p.load().running })
+	group.GaugeFunc("left_behind", "Tasks of games that have not returned although their time was over.",
+		func() float64 { return p.load().left })
+	group.CounterFunc("ended_total", "Tasks of games that ended, well or not.", func() uint64 { return p.load().done })
 	return p
 }
 
@@ -131,10 +123,6 @@ func (p *Pool) Limit(topic, name string) time.Duration {
 	if t == nil {
 		return 0
 	}
-	return limit(t)
-}
-
-func limit(t *part.Task) time.Duration {
 	d := maxWait
 	for try := range tries(t) {
 		d += timeout(t) + pause(t, try)
@@ -151,178 +139,199 @@ func (p *Pool) Again(topic, name string) bool {
 func tries(t *part.Task) int { return min(max(t.Tries, 1), 10) }
 
 func timeout(t *part.Task) time.Duration {
-	if t.Timeout <= 0 {
-		return 10 * time.Second
-	}
-	return min(t.Timeout, time.Minute)
+	return min(cmp.Or(max(t.Timeout, 0), 10*time.Second), time.Minute)
 }
 
 // pause returns the pause after a failed try.
 func pause(t *part.Task, try int) time.Duration {
-	first := t.Pause
-	if first <= 0 {
-		first = 200 * time.Millisecond
-	}
+	first := cmp.Or(max(t.Pause, 0), 200*time.Millisecond)
 	return min(min(first, 10*time.Second)<<try, 10*time.Second)
 }
 
-// Stop ends a task.
-func (p *Pool) Stop(m *Stop) { p.end(m.Key, func(j *job) bool { return j.ref == m.Ref }) }
-
-// Start queues a task. It keeps m.Arg.
+// Start queues a task. It keeps m.
 func (p *Pool) Start(m *Start) {
-	t := p.find(m.Topic, m.Name)
-	if t == nil {
-		p.send(m.Key, m.Ref, part.Failed(protocol.CodeNotFound, -1, "no such task"), 1)
-		return
+	j := &job{Start: m, task: p.find(m.Topic, m.Name), until: time.Now().Add(p.Limit(m.Topic, m.Name))}
+	switch {
+	case j.task == nil:
+		p.send(m, part.Failed(protocol.CodeNotFound, -1, "no such task"), 1)
+	case !p.admit(j):
+		p.send(m, part.Failed(protocol.CodeBusy, -1, part.ErrTasks.Error()), 1)
 	}
-	j := &job{key: m.Key, ref: m.Ref, what: m.Topic + " " + m.Name, task: t, arg: m.Arg, until: time.Now().Add(limit(t))}
+}
+
+func (p *Pool) admit(j *job) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.full(j.task) {
+		return false
+	}
 	j.ctx, j.cancel = context.WithCancel(context.Background())
-	p.mu.Lock()
-	if p.full(t) {
-		p.mu.Unlock()
-		j.cancel()
-		p.send(j.key, j.ref, part.Failed(protocol.CodeBusy, -1, part.ErrTasks.Error()), 1)
-		return
-	}
-	if p.jobs[j.key] == nil {
-		p.jobs[j.key] = map[*job]struct{}{}
-	}
-	p.jobs[j.key][j] = struct{}{}
 	p.enqueue(j, time.Now())
-	p.mu.Unlock()
-}
-
-// run does one try of a job, and then retries the job or sends its result.
-func (p *Pool) run(j *job) {
-	try := j.try
-	overdue := time.AfterFunc(timeout(j.task)+lateness, func() { p.leave(j, try) })
-	a, again := p.try(j)
-	overdue.Stop()
-	p.mu.Lock()
-	if j.left {
-		p.left--
-		p.mu.Unlock()
-		return
-	}
-	p.running--
-	j.try++
-	isWanted := j.ctx.Err() == nil && !p.closed
-	if again = again && isWanted && j.try < tries(j.task); again {
-		p.enqueue(j, time.Now().Add(pause(j.task, j.try-1)))
-	} else {
-		p.forget(j)
-		p.pump()
-	}
-	over := j.ctx.Err() != nil
-	p.mu.Unlock()
-	if again {
-		return
-	}
-	j.cancel()
-	if !over {
-		p.send(j.key, j.ref, a, sendTries)
-	}
-}
-
-// leave gives up a job whose attempt does not return, and frees its place for others.
-func (p *Pool) leave(j *job, try int) {
-	p.mu.Lock()
-	if j.try != try || p.closed || p.left >= maxLeft {
-		p.mu.Unlock()
-		return
-	}
-	j.left = true
-	p.left++
-	p.running--
-	p.forget(j)
 	p.pump()
-	over := j.ctx.Err() != nil
-	p.mu.Unlock()
-	p.opt.Dead(actor.DeadLetter{At: time.Now(), Key: j.key, What: "task " + j.what, Size: len(j.arg),
-		Cause: "it does not return, and is left behind"})
-	if j.cancel(); !over {
-		p.send(j.key, j.ref, part.Failed(protocol.CodeUnavailable, -1, "the task took too long"), sendTries)
+	return true
+}
+
+// enqueue makes a job wait until this time, behind the others of that time. mu is held.
+func (p *Pool) enqueue(j *job, at time.Time) {
+	j.at = at
+	p.waiting = slices.Insert(p.waiting, sort.Search(len(p.waiting), func(i int) bool { return p.waiting[i].at.After(at) }), j)
+}
+
+// pump starts the jobs that are due, and sets the timer for the next one. mu is held.
+func (p *Pool) pump() {
+	now := time.Now()
+	for len(p.waiting) > 0 && len(p.running) < maxRunning && !p.waiting[0].at.After(now) {
+		j := p.waiting[0]
+		p.waiting = slices.Delete(p.waiting, 0, 1)
+		switch {
+		case now.After(j.until):
+			j.cancel()
+			p.done++
+		case j.task.PerSecond > 0 && !j.turn:
+			at := now.Add(max(p.turns[j.task].Sub(now), 0))
+			p.turns[j.task], j.turn = at.Add(time.Duration(float64(time.Second)/j.task.PerSecond)), true
+			p.enqueue(j, at)
+		default:
+			p.running = append(p.running, j)
+			p.wg.Go(func() { p.run(j) })
+		}
+	}
+	if len(p.waiting) == 0 || len(p.running) >= maxRunning {
+		return
+	}
+	if in := p.waiting[0].at.Sub(now); p.timer == nil {
+		p.timer = time.AfterFunc(in, func() {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.pump()
+		})
+	} else {
+		p.timer.Reset(in)
 	}
 }
 
-// forget removes a job from the list of its entity. mu is held.
-func (p *Pool) forget(j *job) {
-	p.done++
-	delete(p.jobs[j.key], j)
-	if len(p.jobs[j.key]) == 0 {
-		delete(p.jobs, j.key)
+// run does one try of a job. If the try does not return in time, run leaves it behind, and frees its place for others.
+func (p *Pool) run(j *job) {
+	dead := func(cause, stack string) {
+		p.opt.Dead(actor.DeadLetter{At: time.Now(), Key: j.Key, What: "task " + j.Topic + " " + j.Name, Size: len(j.Arg), Cause: cause,
+			Stack: stack})
 	}
-}
-
-// try calls the game's function. If the function panics, the task becomes a dead letter and is not retried.
-func (p *Pool) try(j *job) (a part.Answer, again bool) {
+	a, mayRetry, returned := broken, false, make(chan struct{})
 	ctx, cancel := context.WithTimeout(j.ctx, timeout(j.task))
 	defer cancel()
-	returned := false
-	defer func() {
-		if returned {
+	go func() {
+		defer close(returned)
+		a, mayRetry = Try(ctx, j.task, j.Arg, dead)
+	}()
+	select {
+	case <-returned:
+	case <-time.After(timeout(j.task) + lateness):
+		if p.leaveBehind(1) {
+			defer p.leaveBehind(-1)
+			dead("it does not return, and is left behind", "")
+			p.finish(j, tooLong, false)
+			<-returned
 			return
 		}
-		cause := recover()
-		if cause == nil {
-			cause = "the task ended its goroutine"
+		<-returned
+	}
+	p.finish(j, a, mayRetry)
+}
+
+// leaveBehind changes the number of tasks that are left behind, unless it would pass maxLeft.
+func (p *Pool) leaveBehind(change int) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.left+change > maxLeft {
+		return false
+	}
+	p.left += change
+	return true
+}
+
+// finish ends a try. It retries the job or sends its result, unless nobody wants that any more.
+func (p *Pool) finish(j *job, a part.Answer, mayRetry bool) {
+	p.mu.Lock()
+	p.running = slices.DeleteFunc(p.running, func(other *job) bool { return other == j })
+	j.failed, j.turn = j.failed+1, false
+	after, again := Retry(j.task, j.failed)
+	isWanted := j.ctx.Err() == nil
+	if again = again && mayRetry && isWanted; again {
+		p.enqueue(j, time.Now().Add(after))
+	} else {
+		j.cancel()
+		p.done++
+	}
+	p.pump()
+	p.mu.Unlock()
+	if isWanted && !again {
+		p.send(j.Start, a, sendTries)
+	}
+}
+
+var (
+	broken  = part.Failed(protocol.CodeInternal, -1, "the task failed")
+	tooLong = part.Failed(protocol.CodeUnavailable, -1, "the task took too long")
+)
+
+// Try calls the game's function once. If the function panics, Try reports that to dead, and the task must not be retried.
+func Try(ctx context.Context, t *part.Task, arg part.Payload, dead func(cause, stack string)) (a part.Answer, mayRetry bool) {
+	defer func() {
+		if !a.Set {
+			a = broken
+			dead(fmt.Sprint(cmp.Or[any](recover(), "the task ended its goroutine")), string(debug.Stack()))
 		}
-		p.opt.Dead(actor.DeadLetter{At: time.Now(), Key: j.key, What: "task " + j.what, Size: len(j.arg), Cause: fmt.Sprint(cause),
-			Stack: string(debug.Stack())})
-		a, again = part.Failed(protocol.CodeInternal, -1, "the task failed"), false
 	}()
-	out, err := j.task.Run(ctx, j.arg)
-	returned = true
+	out, err := t.Run(ctx, arg)
 	switch {
 	case err == nil:
 		return part.Answer{Set: true, Code: protocol.CodeOK, Payload: out}, false
 	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
-		return part.Failed(protocol.CodeUnavailable, -1, "the task took too long"), true
+		return tooLong, true
 	}
 	return part.Failed(protocol.CodeInternal, -1, err.Error()), true
 }
 
 // send delivers the result to the entity. If all tries fail, the deadline of the entity's call ends the wait.
-func (p *Pool) send(key string, ref uint64, a part.Answer, tries int) {
-	for {
-		err := p.opt.Answer(new(envelope.NewReply(key, ref, a)))
-		if tries--; err == nil || tries <= 0 {
+func (p *Pool) send(m *Start, a part.Answer, tries int) {
+	for p.opt.Answer(new(envelope.NewReply(m.Key, m.Ref, a))) != nil {
+		if tries--; tries <= 0 || p.load().isClosed {
 			return
 		}
-		p.mu.Lock()
-		closed := p.closed
-		p.mu.Unlock()
-		if closed {
-			return
-		}
-		<-time.After(sendPause)
+		time.Sleep(sendPause)
 	}
 }
+
+// Stop ends a task.
+func (p *Pool) Stop(m *Stop) { p.end(func(j *job) bool { return j.Key == m.Key && j.Ref == m.Ref }) }
 
 // Cancel ends all tasks of an entity. The entity gets no answers for them.
-func (p *Pool) Cancel(key string) { p.end(key, func(*job) bool { return true }) }
+func (p *Pool) Cancel(key string) { p.end(func(j *job) bool { return j.Key == key }) }
 
-func (p *Pool) end(key string, these func(j *job) bool) {
+func (p *Pool) end(these func(j *job) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for j := range p.jobs[key] {
-		if !these(j) {
-			continue
-		}
-		j.cancel()
-		if j.place >= 0 {
-			heap.Remove(&p.waiting, j.place)
-			p.forget(j)
+	for _, j := range slices.Concat(p.waiting, p.running) {
+		if these(j) {
+			j.cancel()
 		}
 	}
+	before := len(p.waiting)
+	p.waiting = slices.DeleteFunc(p.waiting, these)
+	p.done += uint64(before - len(p.waiting))
 }
 
-// load returns how many tasks wait, how many run, and how many have ended so far.
-func (p *Pool) load() (waiting, running int, done uint64) {
+// load is the state of a pool at one moment.
+type load struct {
+	waiting, running, left float64
+	done                   uint64
+	isClosed               bool
+}
+
+func (p *Pool) load() load {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.waiting), p.running, p.done
+	return load{float64(len(p.waiting)), float64(len(p.running)), float64(p.left), p.done, p.closed}
 }
 
 // Close ends all tasks. It waits for them for 5 s at most.
@@ -332,13 +341,8 @@ func (p *Pool) Close() {
 	if p.timer != nil {
 		p.timer.Stop()
 	}
-	for _, jobs := range p.jobs {
-		for j := range jobs {
-			j.cancel()
-		}
-	}
-	p.waiting, p.jobs = nil, map[string]map[*job]struct{}{}
 	p.mu.Unlock()
+	p.end(func(*job) bool { return true })
 	ended := make(chan struct{})
 	go func() {
 		p.wg.Wait()
