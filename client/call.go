@@ -239,9 +239,9 @@ func (c *Client) transmit(k *Pending, now time.Time) {
 		c.ref++
 		k.ref, k.before = c.ref, c.seen.position(k.topic)
 	case k.refusal != nil:
-		c.stats.retries.Add(1)
+		c.stats.Retries++
 	default:
-		c.stats.resent.Add(1)
+		c.stats.Resent++
 	}
 	c.pace.charge(now)
 	c.send(l, func(dst []byte) []byte { return protocol.AppendCall(dst, k.ref, k.topic, k.event, k.payload) })
@@ -273,9 +273,9 @@ func (c *Client) replied(l *link, ref uint64, status protocol.Code, payload []by
 	c.flush()
 	hasRejoined := k.origin == byRejoin && status == protocol.CodeOK && k.room.isWanted
 	c.mu.Unlock()
-	if hasRejoined { // before the reader gets to the topic's pushes
+	if hasRejoined && c.opts.OnPush != nil { // before the reader gets to the topic's pushes
 		offset, _ := offsetOf(payload)
-		c.notes.push(c.ctx, &Push{Topic: k.topic, Offset: offset, Event: "state", Payload: payload})
+		c.notes.push(c.ctx, noteOf(c.opts.OnPush, Push{Topic: k.topic, Offset: offset, Event: "state", Payload: payload}))
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"gamed/protocol"
@@ -19,7 +18,6 @@ const byeTimeout = time.Second
 type Client struct {
 	opts   Options
 	notes  notes
-	stats  counters
 	ctx    context.Context // ends when the client must stop at once
 	cancel context.CancelFunc
 	ready  chan struct{}  // closed by the first WELCOME
@@ -44,6 +42,7 @@ type Client struct {
 	wakeAt  time.Time   // zero: the timer is not set
 	seen    streams
 	clock   clock
+	stats   Stats
 	closing bool  // Close was called
 	err     error // why the client ended
 }
@@ -67,11 +66,11 @@ func Dial(ctx context.Context, addrs []string, o Options) (*Client, error) {
 	}
 	c.wake = time.AfterFunc(time.Hour, c.woken)
 	c.wake.Stop()
-	c.notes = notes{opts: &c.opts, stats: &c.stats, space: make(chan struct{}, 1), over: make(chan struct{})}
+	c.notes = notes{opts: &c.opts, space: make(chan struct{}, 1)}
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	ctx, stop := context.WithTimeout(ctx, o.DialTimeout)
 	defer stop()
-	go c.run()
+	go func() { c.end(c.run()) }()
 	select {
 	case <-c.ready:
 		return c, nil
@@ -174,17 +173,14 @@ type Stats struct {
 	Dropped    uint64 // connects, disconnects, errors and gaps that were not reported, because a callback was too slow
 }
 
-type counters struct {
-	connects, sessions, retries, resent, duplicates, gaps, dropped atomic.Uint64
-}
-
 // Stats returns the counters. It may be called at any time.
 func (c *Client) Stats() Stats {
-	s := &c.stats
-	return Stats{
-		Connects: s.connects.Load(), Sessions: s.sessions.Load(), Retries: s.retries.Load(), Resent: s.resent.Load(),
-		Duplicates: s.duplicates.Load(), Gaps: s.gaps.Load(), Dropped: s.dropped.Load(),
-	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.notes.mu.Lock()
+	defer c.notes.mu.Unlock()
+	c.stats.Dropped = c.notes.dropped
+	return c.stats
 }
 
 // end ends the client because of cause, and fails all waiting calls.

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
+
 	"gamed/protocol"
 )
 
@@ -19,52 +21,36 @@ const (
 	heartbeat   = 15 * time.Second
 )
 
-// backoff is a pause that doubles after each failure. Its upper half is random, so that clients do not all reconnect at the same moment.
-type backoff struct {
-	min, max time.Duration
-	step     int
-}
-
-func (b *backoff) next() time.Duration {
-	d := b.max
-	if b.step < 20 {
-		d = min(b.min<<b.step, b.max)
-		b.step++
-	}
-	return d/2 + rand.N(d/2+1)
-}
-
-// run is the client's main loop: connect, serve until the connection ends, pause, repeat.
-func (c *Client) run() {
-	pause := backoff{min: c.opts.BackoffMin, max: c.opts.BackoffMax}
+// run is the client's main loop: connect, serve until the connection ends, pause, repeat. It returns why the client ends.
+func (c *Client) run() error {
+	// The pause doubles after each failure. Its upper half is random, so that clients do not all reconnect at the same moment.
+	middle := func(d time.Duration) time.Duration { return d - d/4 }
+	pause := &backoff.ExponentialBackOff{InitialInterval: middle(c.opts.BackoffMin), MaxInterval: middle(c.opts.BackoffMax),
+		Multiplier: 2, RandomizationFactor: 1.0 / 3}
 	wasSilent := false
 	for {
-		l, err := c.connect(&pause, wasSilent)
+		l, err := c.connect(pause, wasSilent)
 		if err != nil {
-			c.end(err)
-			return
+			return err
 		}
 		err = c.serve(l)
 		wasSilent = errors.Is(err, errSilent)
 		if final := c.disconnected(l, err); final != nil {
-			c.end(final)
-			return
+			return final
 		}
 		// One busy topic can end a slow connection every few seconds. Growing pauses would delay all other topics.
-		g, isGoaway := errors.AsType[*GoawayError](err)
-		if isGoaway && g.Code == protocol.CodeSlowConsumer || time.Since(l.since) > c.opts.BackoffMax {
-			pause.step = 0
+		if code, _ := CodeOf(err); code == protocol.CodeSlowConsumer || time.Since(l.since) > c.opts.BackoffMax {
+			pause.Reset()
 		}
-		if err := c.sleep(max(pause.next(), hint(err))); err != nil {
-			c.end(err)
-			return
+		if !c.sleep(max(pause.NextBackOff(), hint(err))) {
+			return ErrClosed
 		}
 	}
 }
 
 // connect tries a round of addresses, then pauses and tries again, until a node accepts the player. It returns an error only when trying
 // again is useless. wasSilent says that the last connection ended because its node did not answer.
-func (c *Client) connect(pause *backoff, wasSilent bool) (*link, error) {
+func (c *Client) connect(pause backoff.BackOff, wasSilent bool) (*link, error) {
 	for ; ; wasSilent = false {
 		var wait time.Duration
 		for addr := range c.book.round(wasSilent) {
@@ -83,10 +69,10 @@ func (c *Client) connect(pause *backoff, wasSilent bool) (*link, error) {
 			c.mu.Lock()
 			c.failure = err
 			c.mu.Unlock()
-			c.notes.tell(note{failure: err})
+			c.notes.tell(note{deliver: noteOf(c.opts.OnError, err).deliver, isError: true})
 		}
-		if err := c.sleep(max(pause.next(), wait)); err != nil {
-			return nil, err
+		if !c.sleep(max(pause.NextBackOff(), wait)) {
+			return nil, ErrClosed
 		}
 	}
 }
@@ -100,14 +86,13 @@ func hint(err error) time.Duration {
 	return g.Retry + rand.N(g.Retry/4+1)
 }
 
-func (c *Client) sleep(d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
+// sleep returns false if the client ends first.
+func (c *Client) sleep(d time.Duration) bool {
 	select {
-	case <-t.C:
-		return nil
+	case <-time.After(d):
+		return true
 	case <-c.ctx.Done():
-		return ErrClosed
+		return false
 	}
 }
 
@@ -196,7 +181,7 @@ func (c *Client) hello(token string) []byte {
 	c.token = token
 	h := protocol.Hello{V: protocol.Version, Name: c.opts.Name, HasName: c.opts.Name != "", Token: token, HasToken: token != "",
 		Ref: c.ref, Attempt: c.tries}
-	if c.stats.connects.Load() > 0 {
+	if c.stats.Connects > 0 {
 		h.Session = c.welcome.Session
 		h.Seen = c.seen.list(len(h.Name) + len(h.Token) + len(h.Session))
 	} else if c.opts.Resume {
@@ -233,12 +218,13 @@ func (c *Client) welcomed(l *link, w protocol.Welcome) error {
 	if l.outstanding = outstanding; w.Limits.Outstanding > 0 {
 		l.outstanding = int(min(w.Limits.Outstanding, 1<<16))
 	}
-	first := c.stats.connects.Add(1) == 1
+	c.stats.Connects++
+	first := c.stats.Connects == 1
 	resumed := w.Resumed && !first
 	if resumed {
 		c.seen.resumed(missed)
 	} else {
-		c.stats.sessions.Add(1)
+		c.stats.Sessions++
 		clear(c.seen)
 	}
 	c.ref = max(c.ref, w.Ref) // an app that was restarted may get a session in which higher refs were used
@@ -251,7 +237,8 @@ func (c *Client) welcomed(l *link, w protocol.Welcome) error {
 		close(c.ready)
 	}
 	c.opts.Logger.Debug("logged in", "addr", l.addr, "node", w.Node, "player", w.Player, "resumed", resumed)
-	c.notes.tell(note{connected: &Connected{Node: w.Node, Addr: l.addr, Resumed: w.Resumed, Degraded: w.Degraded, Missed: maps.Clone(missed)}})
+	c.notes.tell(noteOf(c.opts.OnConnect,
+		Connected{Node: w.Node, Addr: l.addr, Resumed: w.Resumed, Degraded: w.Degraded, Missed: maps.Clone(missed)}))
 	c.restoreRooms(resumed, missed)
 	c.flush()
 	return nil
@@ -268,7 +255,7 @@ func (c *Client) disconnected(l *link, cause error) error {
 		return ErrClosed
 	}
 	c.opts.Logger.Debug("connection ended", "addr", l.addr, "err", cause)
-	c.notes.tell(note{lost: cause})
+	c.notes.tell(noteOf(c.opts.OnDisconnect, cause))
 	if g, ok := errors.AsType[*GoawayError](cause); ok && g.Final() {
 		return g
 	}

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -40,8 +42,7 @@ type link struct {
 	since     time.Time
 	heartbeat time.Duration
 
-	buf      []byte // buf[from:to] has been read but not handled yet
-	from, to int
+	in bytes.Buffer // has been read but not handled yet
 
 	out     []byte // bytes to be written
 	writing bool
@@ -55,15 +56,13 @@ func (c *Client) send(l *link, appendTo func([]byte) []byte) {
 	l.out = appendTo(l.out)
 	if !l.writing {
 		l.writing = true
-		c.tasks.Add(1)
-		go c.write(l)
+		c.tasks.Go(func() { c.write(l) })
 	}
 }
 
 // write writes until nothing is left. Frames that are added during a write go out together in the next one. If a write fails, it closes
 // the connection, and the reader notices that.
 func (c *Client) write(l *link) {
-	defer c.tasks.Done()
 	var spare []byte
 	for {
 		c.mu.Lock()
@@ -95,15 +94,14 @@ func (c *Client) write(l *link) {
 func (l *link) next() ([]byte, error) {
 	for {
 		need := 4
-		if have := l.buf[l.from:l.to]; len(have) >= 4 {
+		if have := l.in.Bytes(); len(have) >= 4 {
 			n := binary.BigEndian.Uint32(have)
 			if n == 0 || n > protocol.MaxFrameOut {
 				return nil, fmt.Errorf("read frame: length %d", n)
 			}
 			need = 4 + int(n)
 			if len(have) >= need {
-				l.from += need
-				return have[4:need], nil
+				return l.in.Next(need)[4:], nil
 			}
 		}
 		if err := l.fill(need); err != nil {
@@ -114,29 +112,17 @@ func (l *link) next() ([]byte, error) {
 
 // fill reads once from the socket. It makes room for a frame of need bytes first.
 func (l *link) fill(need int) error {
-	if l.from == l.to {
-		l.from, l.to = 0, 0
-		if cap(l.buf) > keepBuf && need <= firstBuf {
-			l.buf = nil
-		}
+	if l.in.Len() == 0 && l.in.Cap() > keepBuf {
+		l.in = bytes.Buffer{}
 	}
-	if l.from+need > len(l.buf) {
-		to := l.buf
-		if need > len(l.buf) {
-			to = make([]byte, max(need, firstBuf))
-		}
-		l.to = copy(to, l.buf[l.from:l.to])
-		l.from, l.buf = 0, to
+	l.in.Grow(max(need, firstBuf) - l.in.Len())
+	room := l.in.AvailableBuffer()
+	n, err := l.conn.Read(room[:cap(room)])
+	if n == 0 {
+		return fmt.Errorf("read frame: %w", cmp.Or(err, io.ErrNoProgress))
 	}
-	n, err := l.conn.Read(l.buf[l.to:])
-	l.to += n
-	if n > 0 {
-		return nil
-	}
-	if err == nil {
-		err = io.ErrNoProgress
-	}
-	return fmt.Errorf("read frame: %w", err)
+	l.in.Write(room[:n])
+	return nil
 }
 
 // serve handles the server's frames until the connection ends. The error says why it ended.
@@ -151,30 +137,26 @@ func (c *Client) serve(l *link) error {
 		}
 		c.mu.Unlock()
 		body, err := l.next()
-		switch {
-		case err == nil:
-			pinged = false
-			if err := c.handle(l, body); err != nil {
-				return err
-			}
-		case errors.Is(err, os.ErrDeadlineExceeded) && !c.isClosing():
-			if pinged {
-				return errSilent
-			}
-			pinged = true
-			c.mu.Lock()
-			c.ping(l)
-			c.mu.Unlock()
-		default:
+		if err == nil {
+			pinged, err = false, c.handle(l, body)
+		} else if errors.Is(err, os.ErrDeadlineExceeded) {
+			pinged, err = true, c.silent(l, pinged)
+		}
+		if err != nil {
 			return err
 		}
 	}
 }
 
-func (c *Client) isClosing() bool {
+// silent answers a silence of the server with a PING, unless the connection has to end.
+func (c *Client) silent(l *link, hasPinged bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.closing
+	if hasPinged || c.closing {
+		return errSilent
+	}
+	c.ping(l)
+	return nil
 }
 
 // handle handles one frame. It ignores unknown kinds, so that later versions of the server can add some.
@@ -228,18 +210,20 @@ func (c *Client) handle(l *link, body []byte) error {
 func (c *Client) pushed(f *protocol.Push) {
 	c.mu.Lock()
 	topic, fresh, missing := c.seen.accept(f.Topic, f.Offset)
-	c.mu.Unlock()
-	if !fresh && string(f.Event) != "state" { // a state may have the offset of the last push
-		c.stats.duplicates.Add(1)
-		return
+	isDuplicate := !fresh && string(f.Event) != "state" // a state may have the offset of the last push
+	if isDuplicate {
+		c.stats.Duplicates++
+	} else if missing > 0 {
+		c.stats.Gaps++
+		c.notes.tell(noteOf(c.opts.OnGap, Gap{Topic: topic, From: missing, To: f.Offset - 1}))
 	}
-	if missing > 0 {
-		c.stats.gaps.Add(1)
-		c.notes.tell(note{gap: &Gap{Topic: topic, From: missing, To: f.Offset - 1}})
+	c.mu.Unlock()
+	if isDuplicate {
+		return
 	}
 	if c.opts.OnPush != nil {
 		payload := append([]byte(nil), f.Payload...)
-		c.notes.push(c.ctx, &Push{Topic: topic, Offset: f.Offset, Event: string(f.Event), Payload: payload})
+		c.notes.push(c.ctx, noteOf(c.opts.OnPush, Push{Topic: topic, Offset: f.Offset, Event: string(f.Event), Payload: payload}))
 	}
 	if string(f.Event) == delta.Event {
 		c.synced(topic, f.Payload)

@@ -20,42 +20,39 @@ const (
 // notes runs the callbacks one at a time, in order. Its goroutine exists only while callbacks are waiting.
 type notes struct {
 	opts  *Options
-	stats *counters
-	space chan struct{} // signalled when there may be room for another push
-	over  chan struct{} // closed when the client is closed
+	space chan struct{} // signalled when there may be room for another push, and when the client is closed
 
 	mu      sync.Mutex // guards the fields below; no callback runs while it is held
 	queue   []note
 	pushes  int
-	calls   int // number of open calls
+	dropped uint64 // see Stats.Dropped
+	calls   int    // number of open calls
 	running bool
 	closed  bool
 }
 
-// note is one waiting callback. Exactly one field is set.
+// note is one waiting callback.
 type note struct {
-	push      *Push
-	sync      *Sync
-	connected *Connected
-	gap       *Gap
-	topic     *TopicLost
-	lost      error
-	failure   error
+	deliver func()
+	isPush  bool // it counts towards Options.PushQueue
+	isError bool // the callback is OnError
 }
 
-// push queues a push. When the queue is full, it waits until there is room, ctx ends or the client is closed.
-func (n *notes) push(ctx context.Context, p *Push) {
-	if n.opts.OnPush != nil {
-		n.await(ctx, note{push: p})
-	}
+// noteOf returns the note that gives v to a callback, which may be nil.
+func noteOf[T any](callback func(T), v T) note {
+	return note{deliver: func() {
+		if callback != nil {
+			callback(v)
+		}
+	}}
 }
 
-// await is push for a push or a sync.
-func (n *notes) await(ctx context.Context, t note) {
+// push queues a push or a sync. When the queue is full, it waits until there is room, ctx ends or the client is closed.
+func (n *notes) push(ctx context.Context, t note) {
+	t.isPush = true
 	for !n.tryPush(t) {
 		select {
 		case <-n.space:
-		case <-n.over:
 		case <-ctx.Done():
 			return
 		}
@@ -88,7 +85,7 @@ func (n *notes) tell(t note) {
 		return
 	}
 	if len(n.queue)-n.pushes >= maxTidings {
-		n.stats.dropped.Add(1)
+		n.dropped++
 		return
 	}
 	n.add(t)
@@ -123,19 +120,17 @@ func (n *notes) run() {
 // call runs one callback, unless the client has been closed.
 func (n *notes) call(t *note) {
 	n.mu.Lock()
-	closed, isPush := n.closed, t.push != nil || t.sync != nil
-	if isPush {
+	closed := n.closed
+	if t.isPush {
 		n.pushes--
-	}
-	n.mu.Unlock()
-	if isPush {
 		n.wake()
 	}
+	n.mu.Unlock()
 	if closed {
 		return
 	}
-	err := guard(func() { t.deliver(n.opts) })
-	if err != nil && n.opts.OnError != nil && t.failure == nil {
+	err := guard(t.deliver)
+	if err != nil && n.opts.OnError != nil && !t.isError {
 		err = guard(func() { n.opts.OnError(err) })
 	}
 	if err != nil {
@@ -154,33 +149,12 @@ func guard(f func()) (err error) {
 	return nil
 }
 
-func (t *note) deliver(o *Options) {
-	switch {
-	case t.failure != nil && o.OnError != nil:
-		o.OnError(t.failure)
-	case t.push != nil:
-		o.OnPush(*t.push)
-	case t.sync != nil:
-		o.OnSync(*t.sync)
-	case t.connected != nil && o.OnConnect != nil:
-		o.OnConnect(*t.connected)
-	case t.gap != nil && o.OnGap != nil:
-		o.OnGap(*t.gap)
-	case t.topic != nil && o.OnTopicLost != nil:
-		o.OnTopicLost(*t.topic)
-	case t.lost != nil && o.OnDisconnect != nil:
-		o.OnDisconnect(t.lost)
-	}
-}
-
 // close drops the waiting callbacks. No callback starts after it.
 func (n *notes) close() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if !n.closed {
-		n.closed = true
-		close(n.over)
-	}
+	n.closed = true
+	n.wake()
 }
 
 // open changes the number of open calls.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -98,28 +99,21 @@ func (o Options) withDefaults() (Options, error) {
 	case o.Name != "" && !protocol.ValidPlayer(o.Name):
 		return o, errors.New("client: Name: want 1-64 of A-Za-z0-9_.-")
 	}
-	for _, d := range []struct {
-		field *time.Duration
-		value time.Duration
-	}{
-		{&o.DialTimeout, 15 * time.Second}, {&o.ConnectTimeout, 3 * time.Second}, {&o.HelloTimeout, 10 * time.Second},
-		{&o.CallTimeout, 30 * time.Second}, {&o.WriteTimeout, 5 * time.Second},
-		{&o.BackoffMin, 50 * time.Millisecond}, {&o.BackoffMax, 5 * time.Second},
-	} {
-		if *d.field <= 0 {
-			*d.field = d.value
-		}
-	}
+	orDefault(&o.DialTimeout, 15*time.Second)
+	orDefault(&o.ConnectTimeout, 3*time.Second)
+	orDefault(&o.HelloTimeout, 10*time.Second)
+	orDefault(&o.CallTimeout, 30*time.Second)
+	orDefault(&o.WriteTimeout, 5*time.Second)
+	orDefault(&o.BackoffMin, 50*time.Millisecond)
+	orDefault(&o.BackoffMax, 5*time.Second)
+	orDefault(&o.PushQueue, 1024)
 	o.BackoffMax = max(o.BackoffMax, o.BackoffMin)
-	if o.PushQueue <= 0 {
-		o.PushQueue = 1024
-	}
 	if o.Dialer == nil {
 		d := &net.Dialer{KeepAlive: -1} // no TCP keep-alive: the protocol has its own heartbeat
 		o.Dialer = func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
 	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	return o, nil
 }
+
+func orDefault[T ~int | ~int64](field *T, value T) { *field = cmp.Or(max(*field, 0), value) }

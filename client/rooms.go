@@ -62,7 +62,7 @@ func (c *Client) noteOutcome(k *Pending, answer []byte, err error) {
 	if !c.isChanging(r) {
 		delete(c.rooms, k.topic)
 		if k.origin == byRejoin && c.ctx.Err() == nil {
-			c.notes.tell(note{topic: &TopicLost{Topic: k.topic, Err: err}})
+			c.notes.tell(noteOf(c.opts.OnTopicLost, TopicLost{Topic: k.topic, Err: err}))
 		}
 	}
 }

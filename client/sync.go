@@ -42,7 +42,7 @@ func (c *Client) State(ctx context.Context, topic string) (game.Payload, error) 
 // synced handles a push "sync".
 func (c *Client) synced(topic string, payload []byte) {
 	if s := c.takeSync(topic, payload); s != nil {
-		c.notes.await(c.ctx, note{sync: s})
+		c.notes.push(c.ctx, noteOf(c.opts.OnSync, *s))
 	}
 }
 
