@@ -145,14 +145,7 @@ func (f *Call) Check(body []byte) bool {
 	i := f.head(body)
 	if i == 0 {
 		c := Cursor{data: body, at: 2}
-		var ok bool
-		if f.Ref, ok = c.Uint(); !ok {
-			return false
-		}
-		if f.Topic, ok = c.Text(); !ok {
-			return false
-		}
-		if f.Event, ok = c.Text(); !ok {
+		if !f.readHead(&c) {
 			return false
 		}
 		i = c.at

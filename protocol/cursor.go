@@ -232,10 +232,7 @@ func (c *Cursor) Text() ([]byte, bool) {
 
 // Skip skips one value of any type, with everything inside it.
 func (c *Cursor) Skip() bool {
-	i, ok := skip(c.data, c.at)
-	if ok {
-		c.at = i
-	}
+	_, ok := c.Raw()
 	return ok
 }
 

@@ -56,18 +56,11 @@ func AppendReplyError(dst []byte, ref uint64, code Code, message string, retryMS
 
 // AppendFailure appends the payload of a REPLY to a call that failed. With retryMS below 0 it contains no retry_ms.
 func AppendFailure(dst []byte, message string, retryMS int64) []byte {
-	n := 1
-	if retryMS >= 0 {
-		n = 2
+	if retryMS < 0 {
+		return appendText(AppendMap(dst, 1), "message", message)
 	}
-	dst = AppendMap(dst, n)
-	dst = AppendStr(dst, "message")
-	dst = AppendStr(dst, message)
-	if retryMS >= 0 {
-		dst = AppendStr(dst, "retry_ms")
-		dst = AppendInt(dst, retryMS)
-	}
-	return dst
+	dst = appendText(AppendMap(dst, 2), "message", message)
+	return appendNumber(dst, "retry_ms", retryMS)
 }
 
 // AppendPush appends a PUSH frame. payload is one encoded value; an empty payload becomes nil.

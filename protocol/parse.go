@@ -41,24 +41,28 @@ func (f *Call) Parse(body []byte) (ok bool) {
 		return true
 	}
 	c, n, ok := enter(body, KindCall, 4)
-	if !ok {
+	if !ok || !f.readHead(&c) {
 		return false
 	}
-	if f.Ref, ok = c.Uint(); !ok {
-		return false
-	}
-	if f.Topic, ok = c.Text(); !ok {
-		return false
-	}
-	if f.Event, ok = c.Text(); !ok {
-		return false
-	}
-	if n == 4 {
-		f.Payload = nilValue
-		return true
-	}
-	f.Payload, ok = c.Raw()
+	f.Payload, ok = c.optional(n > 4)
 	return ok
+}
+
+// readHead reads ref, topic and event in any encoding.
+func (f *Call) readHead(c *Cursor) bool {
+	var isUint, isTopic, isEvent bool
+	f.Ref, isUint = c.Uint()
+	f.Topic, isTopic = c.Text()
+	f.Event, isEvent = c.Text()
+	return isUint && isTopic && isEvent
+}
+
+// optional reads the last element of a frame as it is encoded. If the frame lacks it, it is nil.
+func (c *Cursor) optional(isThere bool) ([]byte, bool) {
+	if !isThere {
+		return nilValue, true
+	}
+	return c.Raw()
 }
 
 // head is the fast path for a usual CALL: it reads everything but the payload in one go. The frame must have four or five elements, and
@@ -105,16 +109,11 @@ func ParseReply(body []byte) (f Reply, ok bool) {
 	}
 	ref, isUint := c.Uint()
 	status, isText := c.Text()
-	if !isUint || !isText {
+	payload, ok := c.optional(n > 3)
+	if !isUint || !isText || !ok {
 		return Reply{}, false
 	}
-	f = Reply{Ref: ref, Status: codeOf(status), Payload: nilValue}
-	if n > 3 {
-		if f.Payload, ok = c.Raw(); !ok {
-			return Reply{}, false
-		}
-	}
-	return f, true
+	return Reply{Ref: ref, Status: codeOf(status), Payload: payload}, true
 }
 
 // CallRef reads only the ref of a CALL. The payload may break the limits of CheckFrame, so the server can still name the call in its
@@ -124,10 +123,9 @@ func CallRef(body []byte) (ref uint64, ok bool) {
 	if !ok {
 		return 0, false
 	}
-	ref, isUint := c.Uint()
-	_, isTopic := c.Text()
-	_, isEvent := c.Text()
-	return ref, isUint && isTopic && isEvent
+	var f Call
+	ok = f.readHead(&c)
+	return f.Ref, ok
 }
 
 // Ref reads the ref of a CALL or a REPLY, and does not check what follows it. ok is false for a frame of another kind.
@@ -159,14 +157,9 @@ func ParsePush(body []byte) (f Push, ok bool) {
 	f.Topic, isTopic = c.Text()
 	f.Offset, isUint = c.Uint()
 	f.Event, isEvent = c.Text()
-	if !isTopic || !isUint || !isEvent {
+	f.Payload, ok = c.optional(n > 4)
+	if !isTopic || !isUint || !isEvent || !ok {
 		return Push{}, false
-	}
-	f.Payload = nilValue
-	if n > 4 {
-		if f.Payload, ok = c.Raw(); !ok {
-			return Push{}, false
-		}
 	}
 	return f, true
 }
@@ -179,8 +172,8 @@ func ParsePong(body []byte) (t []byte, ok bool) { return parseBeat(body, KindPon
 
 // PongTime reads the server's time in a PONG, in milliseconds since 1970. ok is false when the PONG has none, as that of a client.
 func PongTime(body []byte) (ms int64, ok bool) {
-	c, n, ok := enter(body, KindPong, 3)
-	if !ok || n < 3 || !c.Skip() {
+	c, _, ok := enter(body, KindPong, 3)
+	if !ok || !c.Skip() {
 		return 0, false
 	}
 	return c.Int()
@@ -191,61 +184,19 @@ func parseBeat(body []byte, kind Kind) (t []byte, ok bool) {
 	if !ok {
 		return nil, false
 	}
-	if n < 2 {
-		return nilValue, true
-	}
-	return c.Raw()
+	return c.optional(n > 1)
 }
 
 // ParseHello reads a HELLO. Missing fields are zero. The caller must check version, name and token.
 func ParseHello(body []byte) (f Hello, ok bool) {
 	c, _, ok := enter(body, KindHello, 2)
-	if !ok {
-		return Hello{}, false
-	}
-	ok = eachField(&c, func(key string, c *Cursor) bool {
-		switch key {
-		case "v":
-			return readVersion(c, &f.V)
-		case "name":
-			f.HasName = true
-			return readText(c, &f.Name)
-		case "token":
-			f.HasToken = true
-			return readText(c, &f.Token)
-		case "session":
-			return readText(c, &f.Session)
-		case "seen":
-			seen, isSeen := readSeen(c)
-			f.Seen = seen
-			return isSeen
-		case "ref":
-			return readUint(c, &f.Ref)
-		case "attempt":
-			return readUint(c, &f.Attempt)
-		}
-		return c.Skip()
-	})
-	if !ok {
+	if !ok || !readInto(&c, fields{
+		"v": (*version)(&f.V), "name": noted{&f.Name, &f.HasName}, "token": noted{&f.Token, &f.HasToken},
+		"session": &f.Session, "seen": &f.Seen, "ref": &f.Ref, "attempt": &f.Attempt,
+	}) {
 		return Hello{}, false
 	}
 	return f, true
-}
-
-func readSeen(c *Cursor) (seen []Seen, ok bool) {
-	n, ok := c.Map()
-	if !ok {
-		return nil, false
-	}
-	for range n {
-		topic, isText := c.Text()
-		offset, isUint := c.Uint()
-		if !isText || !isUint {
-			return nil, false
-		}
-		seen = append(seen, Seen{Topic: string(topic), Offset: offset})
-	}
-	return seen, true
 }
 
 // ParseWelcome reads a WELCOME. Missing fields are zero.
@@ -271,15 +222,45 @@ func ParseGoaway(body []byte) (f Goaway, ok bool) {
 	return f, true
 }
 
-// fields has the variable for each key of a map. It is for frames that only clients read, and rarely.
-type fields map[string]any
+// ParseFailure reads the payload of a REPLY whose status is not ok.
+func ParseFailure(payload []byte) (f Failure, ok bool) {
+	c := NewCursor(payload)
+	if !readInto(&c, fields{"message": &f.Message, "retry_ms": noted{&f.RetryMS, &f.HasRetry}}) {
+		return Failure{}, false
+	}
+	return f, true
+}
+
+// What readInto takes besides pointers.
+type (
+	// fields has the variable for each key of a map. Other keys, and those with the value nil, are skipped.
+	fields map[string]any
+	// noted is a variable with a flag that says whether it was read.
+	noted struct {
+		into    any
+		wasRead *bool
+	}
+	// version is a number that is only compared. One that is too large for an int64 becomes the largest int64.
+	version int64
+)
 
 // readInto reads the next value into a variable. It skips the value if into is nil.
 func readInto(c *Cursor, into any) (ok bool) {
 	var n int
 	switch v := into.(type) {
 	case fields:
-		return eachField(c, func(key string, c *Cursor) bool { return readInto(c, v[key]) })
+		for n, ok = c.Map(); ok && n > 0; n-- {
+			key, isText := c.Text()
+			ok = (isText || c.Skip()) && (c.Nil() || readInto(c, v[string(key)]))
+		}
+	case noted:
+		*v.wasRead = true
+		return readInto(c, v.into)
+	case *version:
+		if ok = readInto(c, (*int64)(v)); !ok {
+			*v = math.MaxInt64
+			_, ok = c.Uint()
+		}
 	case *string:
 		return readText(c, v)
 	case *int64:
@@ -300,80 +281,21 @@ func readInto(c *Cursor, into any) (ok bool) {
 		for i := range *v {
 			ok = ok && readText(c, &(*v)[i].Topic) && readInto(c, &(*v)[i].Missed)
 		}
+	case *[]Seen:
+		*v = nil
+		for n, ok = c.Map(); ok && n > 0; n-- {
+			var s Seen
+			ok = readText(c, &s.Topic) && readInto(c, &s.Offset)
+			*v = append(*v, s)
+		}
 	default:
 		return c.Skip()
 	}
 	return ok
 }
 
-// ParseFailure reads the payload of a REPLY whose status is not ok.
-func ParseFailure(payload []byte) (f Failure, ok bool) {
-	c := NewCursor(payload)
-	ok = eachField(&c, func(key string, c *Cursor) bool {
-		switch key {
-		case "message":
-			return readText(c, &f.Message)
-		case "retry_ms":
-			f.HasRetry = true
-			return readInt(c, &f.RetryMS)
-		}
-		return c.Skip()
-	})
-	if !ok {
-		return Failure{}, false
-	}
-	return f, true
-}
-
-// eachField reads a map. It calls read for each key that is text and has a value that is not nil; read must move the cursor past the
-// value. eachField returns false when there is no map, or when read returns false.
-func eachField(c *Cursor, read func(key string, c *Cursor) bool) bool {
-	n, ok := c.Map()
-	if !ok {
-		return false
-	}
-	for range n {
-		key, isText := c.Text()
-		if !isText {
-			if !c.Skip() || !c.Skip() {
-				return false
-			}
-			continue
-		}
-		if c.Nil() {
-			continue
-		}
-		if !read(string(key), c) {
-			return false
-		}
-	}
-	return true
-}
-
 func readText(c *Cursor, v *string) bool {
 	b, ok := c.Text()
 	*v = string(b)
-	return ok
-}
-
-func readInt(c *Cursor, v *int64) (ok bool) {
-	*v, ok = c.Int()
-	return ok
-}
-
-func readUint(c *Cursor, v *uint64) (ok bool) {
-	*v, ok = c.Uint()
-	return ok
-}
-
-// readVersion is readInt for a number that is only compared. A number too large for an int64 becomes the largest int64.
-func readVersion(c *Cursor, v *int64) bool {
-	before := *c
-	if readInt(c, v) {
-		return true
-	}
-	*c = before
-	*v = math.MaxInt64
-	_, ok := c.Uint()
 	return ok
 }
