@@ -32,7 +32,6 @@ type Places struct {
 
 	mu    sync.Mutex // guards what follows, and kept of all places
 	taken []*Place   // the oldest first
-	count map[netip.Addr]int
 }
 
 // Place is the slot of one connection.
@@ -46,27 +45,13 @@ type Place struct {
 
 // NewPlaces makes total places, of which one address gets perAddr.
 func NewPlaces(total, perAddr int) *Places {
-	return &Places{total: total, perAddr: perAddr, count: map[netip.Addr]int{}}
+	return &Places{total: total, perAddr: perAddr}
 }
 
 // Take gives a connection a place, and closes another one if there are too many. If all others are kept, it closes c.
 func (p *Places) Take(c net.Conn) *Place {
 	n := &Place{of: p, conn: c, addr: addrOf(c)}
-	p.mu.Lock()
-	p.taken = append(p.taken, n)
-	p.count[n.addr]++
-	var out *Place
-	switch {
-	case p.count[n.addr] > p.perAddr:
-		out = p.oldest(n.addr)
-	case len(p.taken) > p.total:
-		out = p.oldest(p.crowded())
-	}
-	if out != nil {
-		p.drop(out)
-	}
-	p.mu.Unlock()
-	if out != nil {
+	if out := p.add(n); out != nil {
 		p.evicted.Add(1)
 		out.evicted.Store(true)
 		_ = out.conn.Close()
@@ -74,39 +59,33 @@ func (p *Places) Take(c net.Conn) *Place {
 	return n
 }
 
-// crowded is the address with the most connections that may be closed. Places.mu must be held.
-func (p *Places) crowded() (most netip.Addr) {
-	free := map[netip.Addr]int{}
-	for _, n := range p.taken {
-		if n.kept > 0 {
+// add adds a place. If there are too many then, it removes one and returns it.
+func (p *Places) add(n *Place) *Place {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.taken = append(p.taken, n)
+	var crowded netip.Addr // the address with the most connections that may be closed
+	own, closable := 0, map[netip.Addr]int{}
+	for _, other := range p.taken {
+		if other.addr == n.addr {
+			own++
+		}
+		if other.kept > 0 {
 			continue
 		}
-		if free[n.addr]++; free[n.addr] > free[most] {
-			most = n.addr
+		if closable[other.addr]++; closable[other.addr] > closable[crowded] {
+			crowded = other.addr
 		}
 	}
-	return most
-}
-
-// oldest is the oldest connection of an address that may be closed. The newest place of all is never kept, so there is one. Places.mu
-// must be held.
-func (p *Places) oldest(a netip.Addr) *Place {
-	for _, n := range p.taken {
-		if n.addr == a && n.kept == 0 {
-			return n
-		}
+	if own > p.perAddr {
+		crowded = n.addr
+	} else if len(p.taken) <= p.total {
+		return nil
 	}
-	return p.taken[len(p.taken)-1]
-}
-
-// drop forgets a place, if it is still taken. Places.mu must be held.
-func (p *Places) drop(n *Place) {
-	if i := slices.Index(p.taken, n); i >= 0 {
-		p.taken = slices.Delete(p.taken, i, i+1)
-		if p.count[n.addr]--; p.count[n.addr] == 0 {
-			delete(p.count, n.addr)
-		}
-	}
+	i := slices.IndexFunc(p.taken, func(o *Place) bool { return o.addr == crowded && o.kept == 0 }) // there is one: n is not kept
+	oldest := p.taken[i]
+	p.taken = slices.Delete(p.taken, i, i+1)
+	return oldest
 }
 
 // Open is how many places are taken.
@@ -123,7 +102,7 @@ func (p *Places) Evicted() uint64 { return p.evicted.Load() }
 func (n *Place) Release() {
 	n.of.mu.Lock()
 	defer n.of.mu.Unlock()
-	n.of.drop(n)
+	n.of.taken = slices.DeleteFunc(n.of.taken, func(other *Place) bool { return other == n })
 }
 
 // Keep protects the connection from being closed for others, until it is called with false. Use it while an authenticated client is
