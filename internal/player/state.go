@@ -181,7 +181,7 @@ func (p *Entity) Whole(c *state.Change) bool {
 	return true
 }
 
-// Committed returns the state that the copies of the player have, see shard.Committed.
+// Committed implements shard.Entity: it returns the state that the copies of the player have.
 func (p *Entity) Committed(c *state.Change) bool {
 	p.whole(c)
 	return true

@@ -225,7 +225,7 @@ func (h *Home) Whole(c *state.Change) bool {
 	return true
 }
 
-// Committed returns the state that the copies of the room have, see shard.Committed.
+// Committed implements shard.Entity: it returns the state that the copies of the room have.
 func (h *Home) Committed(c *state.Change) bool {
 	if h.game == nil {
 		return false

@@ -23,7 +23,7 @@ func TestClaimsShareABatch(t *testing.T) {
 		for until := time.Now().Add(20 * time.Second); rounds.Load() < 2000 || stops.Load() < 10 && time.Now().Before(until); rounds.Add(1) {
 			batch := make([]item, size)
 			for i := range batch {
-				batch[i].buf = getBuf(16)
+				batch[i].buf = bufs.Get().(*buf)
 				batch[i].buf.bytes = append(batch[i].buf.bytes[:0], byte(i))
 			}
 			c.begin(batch)

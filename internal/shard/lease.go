@@ -33,11 +33,7 @@ const (
 // begin checks the lease. When the lease is valid again, it handles the parked messages.
 func (w *Worker) begin() {
 	lease := w.all.opt.Lease
-	if lease == nil {
-		w.park.leased = true
-		return
-	}
-	if w.park.leased = lease(w.now); !w.park.leased {
+	if w.park.leased = lease == nil || lease(w.now); !w.park.leased {
 		w.unparkLate()
 		return
 	}
@@ -47,23 +43,18 @@ func (w *Worker) begin() {
 	w.claims.begin(nil)
 	defer w.claims.rest()
 	for n := range w.park.items {
-		if n%leaseEvery == leaseEvery-1 && !lease(time.Now()) {
-			w.park.leased = false
-			w.unpark(n)
-			return
+		if !w.mayAct(n) {
+			break
 		}
 		w.claims.next()
-		if it := &w.park.items[n].item; it.buf != nil { // nil: the worker died while it handled this message
-			if w.awaitsLoad(it) {
-				continue
-			}
+		if it := &w.park.items[n].item; it.buf != nil && !w.awaitsLoad(it) { // nil: the worker died while it handled this message
 			b := it.buf
 			it.buf = nil
 			w.entityMessage(it)
 			putBuf(b)
 		}
 	}
-	w.unpark(len(w.park.items))
+	w.park.tidy()
 }
 
 // mayAct reports whether the worker may handle the nth message of a batch now.
@@ -75,9 +66,7 @@ func (w *Worker) mayAct(n int) bool {
 }
 
 // keepBack parks a message. The parking owns its memory from now on.
-func (w *Worker) keepBack(it *item) { w.keepBackSince(it, w.now) }
-
-func (w *Worker) keepBackSince(it *item, at time.Time) {
+func (w *Worker) keepBack(it *item) {
 	p := &w.park
 	if len(p.items) >= actor.PerMailbox || p.count[it.env.Key] >= actor.PerReceiver {
 		w.refuse(it, actor.ErrFull)
@@ -86,44 +75,32 @@ func (w *Worker) keepBackSince(it *item, at time.Time) {
 	if p.count == nil {
 		p.count = map[string]int{}
 	}
-	p.items = append(p.items, parked{*it, at})
-	if n, ok := p.count[it.env.Key]; ok {
-		p.count[it.env.Key] = n + 1
-	} else {
-		p.count[strings.Clone(it.env.Key)] = 1
-	}
+	p.items = append(p.items, parked{*it, w.now})
+	p.count[strings.Clone(it.env.Key)]++
 	it.buf = nil
 }
 
-// unpark removes the first n messages, which were handled or refused.
-func (w *Worker) unpark(n int) {
-	p := &w.park
-	if n == len(p.items) {
+// tidy forgets the parked messages that have left: they were handled, refused or routed.
+func (p *parking) tidy() {
+	before := len(p.items)
+	if p.items = slices.DeleteFunc(p.items, func(it parked) bool { return it.buf == nil }); len(p.items) == 0 {
 		p.items, p.count = nil, nil
-		return
-	}
-	clear(p.items[:n])
-	p.items = p.items[n:]
-	p.count = map[string]int{}
-	for i := range p.items {
-		p.count[strings.Clone(p.items[i].env.Key)]++
+	} else if len(p.items) < before {
+		clear(p.count)
+		for i := range p.items {
+			p.count[strings.Clone(p.items[i].env.Key)]++
+		}
 	}
 }
 
 // strayParked routes the parked messages of partitions that this node no longer owns. They follow their entities to the new owner.
 func (w *Worker) strayParked(mine func(part uint16) bool) {
-	old := w.park.items
-	w.park.items, w.park.count = nil, nil
-	for i := range old {
-		switch it := &old[i]; {
-		case mine(it.env.Part):
-			w.keepBackSince(&it.item, it.at)
-		case w.all.opt.Stray != nil:
-			Resume(&it.env)
-			w.task(func(*Worker) { w.all.opt.Stray(&it.env) })
-			it.free()
+	for i := range w.park.items {
+		if it := &w.park.items[i].item; !mine(it.env.Part) {
+			w.stray(it)
 		}
 	}
+	w.park.tidy()
 }
 
 // unparkLate refuses the messages that have been parked for longer than parkedFor. A client's later calls are refused with them.
@@ -149,16 +126,14 @@ func (w *Worker) unparkLate() {
 			w.refuse(&it.item, ErrNoOwner)
 		}
 	}
-	if w.park.items = slices.DeleteFunc(items, func(it parked) bool { return it.buf == nil }); len(w.park.items) < len(items) {
-		w.unpark(0) // counts the rest
-	}
+	w.park.tidy()
 }
 
 // roomCallFor is how long a player's entity keeps a client's call open.
 const roomCallFor = 10 * time.Second
 
 func (w *Worker) refuse(it *item, why error) {
-	w.turnAway(&it.env, why)
+	w.all.refuse(&it.env, why)
 	it.free()
 }
 

@@ -11,12 +11,6 @@ import (
 // player would find an empty account.
 var ErrStore = errors.New("its state cannot be read now")
 
-// loading is an entity that is being read from the store. Its messages wait in order.
-type loading struct{ items []item }
-
-// maxLoading is the largest number of messages that wait for one entity.
-const maxLoading = actor.PerReceiver
-
 // awaitsLoad queues a message if its entity is being read from the store, or must be read first. It returns false when the entity can
 // handle the message now.
 func (w *Worker) awaitsLoad(it *item) bool {
@@ -27,41 +21,36 @@ func (w *Worker) awaitsLoad(it *item) bool {
 	key := it.env.Key
 	l := w.loads[key]
 	if l == nil {
-		if w.slots[key] != nil || w.all.opt.Mine != nil && !w.all.opt.Mine(it.env.Part) {
+		if w.slots[key] != nil || !w.owns(it.env.Part) {
 			return false // the entity is in memory, or the method first has to handle the message
 		}
 		key, part := strings.Clone(key), it.env.Part
-		l = &loading{}
-		begun := load(part, key, func(err error) {
-			_ = w.all.put(key, part, func(w *Worker) error { // the error means that the node ends
-				return w.box.PutAlways(item{fn: func(w *Worker) { w.loaded(key, l, err) }})
-			})
-		})
-		if !begun {
-			return false
+		l = new([]item)
+		done := func(err error) {
+			_ = w.all.run(key, func(w *Worker) { w.loaded(key, l, err) }) // the error means that the node ends
 		}
-		if w.loads == nil {
-			w.loads = map[string]*loading{}
+		if !load(part, key, done) {
+			return false
 		}
 		w.loads[key] = l
 	}
-	if len(l.items) >= maxLoading {
+	if len(*l) >= actor.PerReceiver {
 		w.refuse(it, actor.ErrFull)
 		return true
 	}
-	l.items = append(l.items, *it)
+	*l = append(*l, *it)
 	it.buf = nil // the memory belongs to l from now on
 	return true
 }
 
 // loaded lets an entity handle the messages that waited while it was read. The first one creates it.
-func (w *Worker) loaded(key string, l *loading, err error) {
+func (w *Worker) loaded(key string, l *[]item, err error) {
 	if w.loads[key] != l {
 		return // the partition has moved to another node meanwhile
 	}
 	delete(w.loads, key)
-	for i := range l.items {
-		switch it := &l.items[i]; {
+	for i := range *l {
+		switch it := &(*l)[i]; {
 		case err != nil && w.slots[key] == nil:
 			w.refuse(it, errors.Join(ErrStore, err))
 		case !w.park.leased:
@@ -81,13 +70,8 @@ func (w *Worker) strayLoading(mine func(part uint16) bool) {
 			continue
 		}
 		delete(w.loads, key)
-		for i := range l.items {
-			it := &l.items[i]
-			if w.all.opt.Stray != nil {
-				Resume(&it.env)
-				w.task(func(*Worker) { w.all.opt.Stray(&it.env) })
-			}
-			it.free()
+		for i := range *l {
+			w.stray(&(*l)[i])
 		}
 	}
 }

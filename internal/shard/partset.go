@@ -1,7 +1,6 @@
 package shard
 
 import (
-	"encoding/binary"
 	"math/bits"
 	"slices"
 )
@@ -18,16 +17,11 @@ func (s *PartSet) Remove(part uint16) { s[part/8] &^= 1 << (part % 8) }
 // Has reports whether the set contains a partition. It returns false for numbers that are no partition.
 func (s *PartSet) Has(part uint16) bool { return part < Partitions && s[part/8]&(1<<(part%8)) != 0 }
 
-// AddAll adds all partitions of another set. It reports whether the set has grown.
-func (s *PartSet) AddAll(o *PartSet) (grew bool) {
-	const word = 8 // bytes; len(s) is a multiple
-	for i := 0; i < len(s); i += word {
-		is := binary.NativeEndian.Uint64(s[i:])
-		will := is | binary.NativeEndian.Uint64(o[i:])
-		binary.NativeEndian.PutUint64(s[i:], will)
-		grew = grew || will != is
+// AddAll adds all partitions of another set.
+func (s *PartSet) AddAll(o *PartSet) {
+	for i := range s {
+		s[i] |= o[i]
 	}
-	return grew
 }
 
 // Len returns the number of partitions in the set.

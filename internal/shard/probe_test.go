@@ -148,6 +148,8 @@ func (p *probe) Rebase(_ *Worker, _ func(NodeID) bool) {
 	p.t.add(p.t.rebased, p.key)
 }
 
+func (p *probe) Committed(c *state.Change) bool { return p.Whole(c) }
+
 func (p *probe) Whole(c *state.Change) bool {
 	if p.t.whole != nil {
 		p.t.whole(p)

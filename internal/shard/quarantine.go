@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
+	"gamed/internal/state"
 )
 
 // ErrQuarantined refuses a message for an entity that panicked too often. See actor.Quarantine.
@@ -25,17 +25,14 @@ func (w *Worker) fell(key, what string, size int, cause any) {
 		}
 		q = &actor.Quarantine{}
 		if len(w.fallen) < maxFallen {
-			if w.fallen == nil {
-				w.fallen = map[string]*actor.Quarantine{}
-			}
 			w.fallen[strings.Clone(key)] = q
 		}
 	}
-	l := actor.DeadLetter{Key: key, What: what, Size: size}
+	l := actor.DeadLetter{At: w.now, Key: key, What: what, Size: size}
 	if q.Panicked(w.now) {
 		l.Banned = q.Until()
 	}
-	w.dead(l, cause)
+	w.all.dead(l, cause)
 }
 
 // pardon forgets the entities whose last panic was long ago.
@@ -51,20 +48,11 @@ func (w *Worker) bannedUntil(key string) (until time.Time) {
 	return until
 }
 
-// turnAway refuses a message, so that a caller that waits for an answer learns that there will be none.
-func (w *Worker) turnAway(e *envelope.Envelope, why error) {
-	if f := w.all.opt.Refuse; f != nil {
-		w.task(func(*Worker) { f(e, why) })
-	}
-}
-
 // wake wakes an entity. If the entity is in quarantine, it is woken when the quarantine ends.
 func (w *Worker) wake(s *slot) {
-	if len(w.fallen) > 0 {
-		if until := w.bannedUntil(s.key); until.After(w.now) {
-			w.wakes.set(s, until)
-			return
-		}
+	if until := w.bannedUntil(s.key); until.After(w.now) {
+		w.wakes.set(s, until)
+		return
 	}
 	w.waking.Store(s)
 	returned := false
@@ -86,17 +74,25 @@ func (w *Worker) revive(s *slot) {
 	if s.gone {
 		return
 	}
-	anew := s
-	until := w.bannedUntil(s.key)
-	if until.After(w.now) {
+	if w.bannedUntil(s.key).After(w.now) {
 		w.guard(s, "ban", func() { s.entity.Banned(w) })
 	}
-	if sections, ok := w.leave(s); ok {
-		if anew = nil; sections != nil {
-			anew = w.restore(s.key, sections)
-		}
+	s = w.replace(s, s.entity.Whole)
+	if s != nil && !s.gone && w.bannedUntil(s.key).After(w.now) {
+		w.wakes.set(s, w.bannedUntil(s.key))
 	}
-	if until = w.bannedUntil(s.key); anew != nil && !anew.gone && until.After(w.now) {
-		w.wakes.set(anew, until)
+}
+
+// replace drops an entity, and restores a new one from the state that save gives. It returns nil if there is no state. If save panics,
+// the old entity stays.
+func (w *Worker) replace(s *slot, save func(*state.Change) bool) *slot {
+	var whole state.Change
+	hasState := false
+	if !w.guard(s, "save", func() { hasState = save(&whole) }) {
+		return s
 	}
+	if w.Discard(s.key); !hasState {
+		return nil
+	}
+	return w.restore(s.key, whole.Sections())
 }

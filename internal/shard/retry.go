@@ -12,8 +12,7 @@ import (
 // after a delay, in the order in which they came back. During the delay the newer table usually arrives. The queue is bounded, and one
 // timer serves all messages.
 type retries struct {
-	send   func(e *envelope.Envelope)
-	refuse func(e *envelope.Envelope, why error)
+	router *Router
 
 	mu     sync.Mutex // guards what follows
 	queue  []retry    // first in, first out: a message that is due waits for those before it
@@ -51,7 +50,7 @@ func (q *retries) add(b []byte) {
 	q.mu.Lock()
 	if q.closed || len(q.queue) >= maxRetries || q.bytes+len(b) > maxRetryBytes {
 		q.mu.Unlock()
-		q.refuse(&e, ErrBusy)
+		q.router.refuse(&e, ErrBusy)
 		return
 	}
 	q.queue = append(q.queue, retry{e, len(b), due})
@@ -82,7 +81,7 @@ func (q *retries) fire() {
 		q.queue = q.queue[1:]
 		q.bytes -= r.size
 		q.mu.Unlock()
-		q.send(&r.message)
+		q.router.sendAgain(&r.message)
 	}
 }
 
@@ -97,6 +96,6 @@ func (q *retries) close() {
 	}
 	q.mu.Unlock()
 	for i := range rest {
-		q.refuse(&rest[i].message, ErrNoOwner)
+		q.router.refuse(&rest[i].message, ErrNoOwner)
 	}
 }

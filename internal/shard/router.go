@@ -48,8 +48,7 @@ type Router struct {
 func NewRouter(self NodeID, local Local, mesh Mesh) *Router {
 	r := &Router{self: self, local: local, mesh: mesh}
 	r.table.Store(Initial())
-	r.retry.send = r.sendAgain
-	r.retry.refuse = func(e *envelope.Envelope, why error) { local.Refused(self, e, why) }
+	r.retry.router = r
 	return r
 }
 
@@ -69,9 +68,11 @@ func (r *Router) Route(e *envelope.Envelope) error {
 
 func (r *Router) sendAgain(e *envelope.Envelope) {
 	if err := r.Route(e); err != nil {
-		r.local.Refused(r.self, e, err)
+		r.refuse(e, err)
 	}
 }
+
+func (r *Router) refuse(e *envelope.Envelope, why error) { r.local.Refused(r.self, e, why) }
 
 // RoutePart is Route for a caller that already knows the partition of e.Key. That saves a hash on the hot path.
 func (r *Router) RoutePart(e *envelope.Envelope, part uint16) error {
@@ -143,16 +144,13 @@ func (r *Router) Owns(part uint16) bool {
 
 // Stray routes a message again that a worker found in its mailbox after another node had become the owner. This counts as a hop.
 func (r *Router) Stray(e *envelope.Envelope) {
-	if !reroutable(e) {
-		return
-	}
-	err := ErrNoOwner
-	if e.Hops < maxHops {
+	switch {
+	case !reroutable(e):
+	case e.Hops >= maxHops:
+		r.refuse(e, ErrNoOwner)
+	default:
 		e.Hops++
-		err = r.Route(e)
-	}
-	if err != nil {
-		r.local.Refused(r.self, e, err)
+		r.sendAgain(e)
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
-	"gamed/internal/state"
 )
 
 // Stepper is a worker without a goroutine, a mailbox or a clock. Its caller says what happens and when, so a test of a game needs no
@@ -47,14 +46,7 @@ func (s Stepper) WakeNext(end time.Time) bool {
 
 // Restart replaces an entity by one that is restored from its state, as a new owner does.
 func (s Stepper) Restart(key string) {
-	slot := s.slots[key]
-	if slot == nil {
-		return
-	}
-	var whole state.Change
-	hasState := Committed(slot.entity, &whole)
-	s.guard(slot, "move", func() { slot.entity.Moved(s.Worker) })
-	if s.remove(slot); hasState {
-		s.restore(key, whole.Sections())
+	if slot := s.slots[key]; slot != nil {
+		s.replace(slot, slot.entity.Committed)
 	}
 }

@@ -1,14 +1,17 @@
 package shard
 
 import (
+	"cmp"
 	"context"
 	"runtime/pprof"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
+	"gamed/internal/wait"
 )
 
 // workerLabel is the goroutine label of workers. It tells them apart in profiles, and the watchdog finds their stacks by it.
@@ -61,11 +64,7 @@ func (w *Worker) live() (ended bool) {
 			return
 		}
 		w.cur = nil
-		cause := recover()
-		if cause == nil {
-			cause = "a handler ended its goroutine"
-		}
-		w.dead(actor.DeadLetter{What: "worker " + w.all.nameOf(w)}, cause)
+		w.all.dead(actor.DeadLetter{At: w.now, What: "worker " + w.all.nameOf(w)}, cmp.Or[any](recover(), "a handler ended its goroutine"))
 	}()
 	w.run()
 	return true
@@ -75,16 +74,11 @@ func (w *Worker) live() (ended bool) {
 func (w *Worker) pause(d time.Duration) {
 	w.refusing.Store(true)
 	defer w.refusing.Store(false)
-	t := time.NewTimer(d)
-	defer t.Stop()
-	for wait := true; wait; {
+	for end := time.Now().Add(d); time.Until(end) > 0 && !wait.IsClosed(w.all.stop); {
 		w.refuseWaiting()
 		select {
-		case <-t.C:
-			wait = false
 		case <-w.all.stop:
-			wait = false
-		case <-time.After(sweepStuck):
+		case <-time.After(min(time.Until(end), sweepStuck)):
 		}
 	}
 }
@@ -98,8 +92,7 @@ const sweepStuck = time.Second
 func (w *Worker) refuseWaiting() {
 	refused := w.box.Remove(func(it *item) bool { return it.buf != nil && awaited(it.env.Kind) })
 	for i := range refused {
-		w.all.refuse(&refused[i].env, actor.ErrFull)
-		refused[i].free()
+		w.refuse(&refused[i], actor.ErrFull)
 	}
 }
 
@@ -108,14 +101,14 @@ func awaited(k envelope.Kind) bool {
 	return k == envelope.Frames || k == envelope.Hello || k.IsCall()
 }
 
-// refuse calls Options.Refuse, and reports a panic in it. It may run on any goroutine.
+// refuse calls Options.Refuse, so that a caller that waits for an answer learns that there will be none. It may run on any goroutine.
 func (ws *Workers) refuse(e *envelope.Envelope, why error) {
 	if ws.opt.Refuse == nil {
 		return
 	}
 	defer func() {
-		if cause := recover(); cause != nil && ws.opt.Panicked != nil {
-			ws.opt.Panicked(letter(actor.DeadLetter{At: time.Now(), Key: e.Key, What: "refuse", Size: len(e.Payload)}, cause))
+		if cause := recover(); cause != nil {
+			ws.dead(actor.DeadLetter{At: time.Now(), Key: strings.Clone(e.Key), What: "refuse", Size: len(e.Payload)}, cause)
 		}
 	}()
 	ws.opt.Refuse(e, why)

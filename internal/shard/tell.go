@@ -3,7 +3,6 @@ package shard
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,21 +14,30 @@ import (
 // runs the last f calls it, so it must not block. Workers that have ended are skipped. After Close that is all of them.
 func (ws *Workers) Each(f func(w *Worker), done func()) {
 	targets := ws.all()
-	var left atomic.Int64
-	left.Store(int64(len(targets)))
-	finish := func() {
-		if left.Add(-1) == 0 && done != nil {
+	finish := countDown(len(targets), done)
+	for _, w := range targets {
+		w.visit(f, finish)
+	}
+}
+
+// countDown returns a function whose nth call calls done, unless that is nil.
+func countDown(n int, done func()) func() {
+	var calls atomic.Int64
+	return func() {
+		if calls.Add(1) == int64(n) && done != nil {
 			done()
 		}
 	}
-	for _, w := range targets {
-		err := w.box.PutAlways(item{fn: func(w *Worker) {
-			defer finish()
-			f(w)
-		}})
-		if err != nil { // the worker has ended, with all its entities
-			finish()
-		}
+}
+
+// visit runs f on the worker, and then finish. If the worker has ended, with all its entities, it only calls finish.
+func (w *Worker) visit(f func(w *Worker), finish func()) {
+	err := w.box.PutAlways(item{fn: func(w *Worker) {
+		defer finish()
+		f(w)
+	}})
+	if err != nil {
+		finish()
 	}
 }
 
@@ -44,15 +52,13 @@ func (ws *Workers) EachFree(f func(w *Worker), done func(left []*Worker)) {
 	for _, w := range all {
 		s.open[w] = false
 	}
+	ws.surveys.Store(s, nil)
+	finish := countDown(len(all), func() { ws.surveys.Delete(s) })
 	for _, w := range all {
-		w.surveys.add(s)
-		err := w.box.PutAlways(item{fn: func(w *Worker) {
-			defer s.ran(w)
-			f(w)
-		}})
-		if err != nil { // the worker has ended, with all its entities
+		w.visit(f, func() {
+			finish()
 			s.ran(w)
-		}
+		})
 	}
 }
 
@@ -66,7 +72,6 @@ type survey struct {
 
 // ran records that a worker has run the function, or never will.
 func (s *survey) ran(w *Worker) {
-	w.surveys.remove(s)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.open, w)
@@ -84,7 +89,7 @@ func (s *survey) stuck(w *Worker) {
 }
 
 func (s *survey) tell() {
-	left := make([]*Worker, 0, len(s.open))
+	var left []*Worker
 	for w, stuck := range s.open {
 		if !stuck {
 			return
@@ -94,51 +99,24 @@ func (s *survey) tell() {
 	s.done(left)
 }
 
-// surveys are the surveys that wait for one worker. The watchdog reads them while the worker is stuck.
-type surveys struct {
-	mu   sync.Mutex // guards list
-	list []*survey
-}
-
-func (l *surveys) add(s *survey) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.list = append(l.list, s)
-}
-
-func (l *surveys) remove(s *survey) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if i := slices.Index(l.list, s); i >= 0 {
-		l.list = slices.Delete(l.list, i, i+1)
-	}
-}
-
-// pass tells all surveys that they should not wait for the worker any longer.
-func (l *surveys) pass(w *Worker) {
-	l.mu.Lock()
-	list := slices.Clone(l.list)
-	l.mu.Unlock()
-	for _, s := range list {
-		s.stuck(w)
-	}
-}
-
 // Later runs f on this worker after the messages that wait now. Use it to do long work in slices. A worker that is closed does not run f.
 func (w *Worker) Later(f func(w *Worker)) { _ = w.box.PutAlways(item{fn: f}) }
 
 // Tell runs f on the worker of a key, after everything that was posted before. e is the entity, or nil when it is not in memory. The only
 // error is actor.ErrClosed.
 func (ws *Workers) Tell(key string, f func(w *Worker, e Entity)) error {
-	it := item{fn: func(w *Worker) {
-		s := w.slots[key]
-		if s == nil {
+	return ws.run(key, func(w *Worker) {
+		if s := w.slots[key]; s != nil {
+			w.enter(s, "notice", func() { f(w, s.entity) })
+		} else {
 			f(w, nil)
-			return
 		}
-		w.enter(s, "notice", func() { f(w, s.entity) })
-	}}
-	return ws.put(key, PartitionOf(key), func(w *Worker) error { return w.box.PutAlways(it) })
+	})
+}
+
+// run runs f on the worker of a key.
+func (ws *Workers) run(key string, f func(w *Worker)) error {
+	return ws.put(key, PartitionOf(key), func(w *Worker) error { return w.box.PutAlways(item{fn: f}) })
 }
 
 // Do is Tell, but waits until f has returned. Do not call it from a worker: it would wait for itself.
@@ -153,15 +131,13 @@ func (ws *Workers) Do(key string, timeout time.Duration, f func(w *Worker, e Ent
 	if err != nil {
 		return err
 	}
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
 	select {
 	case ok := <-done:
 		if !ok {
 			return fmt.Errorf("worker of %s: %w", key, ErrPanic)
 		}
 		return nil
-	case <-timer.C:
+	case <-time.After(timeout):
 		return fmt.Errorf("worker of %s did not answer within %v", key, timeout)
 	}
 }
@@ -184,22 +160,13 @@ func (ws *Workers) Awaken(keys []string, done func()) {
 		done()
 		return
 	}
-	var left atomic.Int64
-	left.Store(int64(len(keys)))
-	finish := func() {
-		if left.Add(-1) == 0 {
-			done()
-		}
-	}
+	finish := countDown(len(keys), done)
 	for _, key := range keys {
-		err := ws.put(key, PartitionOf(key), func(w *Worker) error {
-			return w.box.PutAlways(item{fn: func(w *Worker) {
-				defer finish()
-				part := PartitionOf(key)
-				if mine := w.all.opt.Mine; w.slots[key] == nil && (mine == nil || mine(part)) {
-					w.awaken(key, part)
-				}
-			}})
+		err := ws.run(key, func(w *Worker) {
+			defer finish()
+			if part := PartitionOf(key); w.slots[key] == nil && w.owns(part) {
+				w.awaken(key, part)
+			}
 		})
 		if err != nil {
 			finish()
@@ -211,7 +178,7 @@ func (ws *Workers) Awaken(keys []string, done func()) {
 // nothing.
 func (ws *Workers) Committed(key string, f func(whole *state.Change)) {
 	_ = ws.Tell(key, func(_ *Worker, e Entity) {
-		if c := new(state.Change); e != nil && Committed(e, c) {
+		if c := new(state.Change); e != nil && e.Committed(c) {
 			f(c)
 		} else {
 			f(nil)

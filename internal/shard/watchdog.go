@@ -2,13 +2,13 @@ package shard
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"maps"
 	"runtime/pprof"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -59,30 +59,19 @@ const (
 type watchdog struct {
 	clock time.Time
 	stack time.Time // when the last stack was taken
-	round uint64
-
-	mu   sync.Mutex // guards seen
-	seen map[*Worker]*sight
 }
 
 // sight is what the watchdog knows of a worker that is handling something.
 type sight struct {
 	actor.Watch
-	level     actor.Level
-	lasted    time.Duration
-	key, what string
-	refused   time.Time
-	round     uint64 // of the last look
+	refused time.Time
 }
 
 // watch runs until the workers are closed.
 func (d *watchdog) watch(ws *Workers) {
-	d.seen = map[*Worker]*sight{}
 	every, last := watchEvery, time.Now()
 	d.clock = last
-	timer := time.NewTimer(every)
-	defer timer.Stop()
-	for {
+	for timer := time.NewTimer(every); ; timer.Reset(wait.OnBeat(every)) {
 		select {
 		case <-ws.stop:
 			return
@@ -92,15 +81,10 @@ func (d *watchdog) watch(ws *Workers) {
 		d.advance(now.Sub(last), every)
 		last = now
 		all := ws.all()
-		d.round++
 		for _, w := range all {
 			d.look(d.clock, w)
 		}
-		d.mu.Lock()
-		maps.DeleteFunc(d.seen, func(_ *Worker, s *sight) bool { return s.round != d.round }) // the worker has ended
-		d.mu.Unlock()
 		every = watchEvery * time.Duration(1+len(all)/lookAt)
-		timer.Reset(wait.OnBeat(every))
 	}
 }
 
@@ -114,81 +98,57 @@ func (d *watchdog) advance(passed, every time.Duration) {
 func (ws *Workers) all() []*Worker {
 	ws.mu.RLock()
 	defer ws.mu.RUnlock()
-	list := slices.Clone(ws.workers)
-	for _, w := range ws.own {
-		list = append(list, w)
-	}
-	return list
+	return slices.AppendSeq(slices.Clone(ws.workers), maps.Values(ws.own))
 }
 
 // look judges one worker. It reports a new level, and acts when the worker is stuck.
 func (d *watchdog) look(now time.Time, w *Worker) {
 	at, resting := w.claims.step()
-	d.mu.Lock()
-	s := d.seen[w]
-	if s == nil {
-		if resting {
-			d.mu.Unlock()
-			return
-		}
-		s = &sight{}
-		d.seen[w] = s
+	lasted, was, level := w.sight.Look(now, at, resting)
+	if level == actor.Fine && was == actor.Fine {
+		return
 	}
-	s.round = d.round
-	lasted, was, level := s.Look(now, at, resting)
-	s.lasted, s.level = lasted, level
-	if resting {
-		delete(d.seen, w)
+	delay := *cmp.Or(w.delay.Load(), &Delay{Worker: w.all.nameOf(w)})
+	delay.Level, delay.Was, delay.For, delay.Stack, delay.Command = level, was, lasted, "", w.command.Load()
+	if level > was {
+		d.rise(now, w, at, &delay)
+	} else if level < was && was >= actor.Stuck {
+		w.refusing.Store(false)
 	}
-	d.mu.Unlock()
-	switch {
-	case level > was:
-		d.rise(now, w, s, at, was)
-	case level < was:
-		if was >= actor.Stuck {
-			w.refusing.Store(false)
-		}
-		d.tell(w, s, was, lasted, "")
+	w.delay.Store(&delay)
+	if f := w.all.opt.Delayed; f != nil && level != was {
+		f(delay)
 	}
-	if level >= actor.Stuck {
-		w.surveys.pass(w)
+	if level < actor.Stuck {
+		return
 	}
-	if level >= actor.Stuck && now.Sub(s.refused) >= sweepStuck {
-		s.refused = now
+	for s := range w.all.surveys.Range {
+		s.(*survey).stuck(w)
+	}
+	if now.Sub(w.sight.refused) >= sweepStuck {
+		w.sight.refused = now
 		w.refuseWaiting()
 	}
 }
 
-// rise acts on a worker that has reached a higher level.
-func (d *watchdog) rise(now time.Time, w *Worker, s *sight, at uint64, was actor.Level) {
-	if s.level >= actor.Stuck {
+// rise acts on a worker that has reached a higher level, and adds to delay what it finds.
+func (d *watchdog) rise(now time.Time, w *Worker, at uint64, delay *Delay) {
+	if delay.Level >= actor.Stuck {
 		w.refusing.Store(true)
 	}
-	found := w.interrupt(at, s.level)
-	if h := w.handler.Load(); h != nil && s.level == actor.Poisoned {
-		found.key = h.key
+	found := w.interrupt(at, delay.Level)
+	delay.Key, delay.What = found.key, found.what
+	if h := w.handler.Load(); h != nil && delay.Level == actor.Poisoned {
+		delay.Key = h.key
 	}
-	d.mu.Lock()
-	s.key, s.what = found.key, found.what
-	d.mu.Unlock()
 	if found.late != nil {
 		w.all.refuse(found.late, ErrNoOwner)
 	}
 	for i := range found.behind {
-		w.all.refuse(&found.behind[i].env, actor.ErrFull)
-		found.behind[i].free()
+		w.refuse(&found.behind[i], actor.ErrFull)
 	}
-	stack := ""
-	if was == actor.Fine && (d.stack.IsZero() || now.Sub(d.stack) >= stackEvery) {
-		d.stack, stack = now, stackOf(w.label())
-	}
-	d.tell(w, s, was, s.lasted, stack)
-}
-
-func (d *watchdog) tell(w *Worker, s *sight, was actor.Level, lasted time.Duration, stack string) {
-	if f := w.all.opt.Delayed; f != nil {
-		f(Delay{Worker: w.all.nameOf(w), Level: s.level, Was: was, Key: s.key, What: s.what, For: lasted, Stack: stack,
-			Command: w.command.Load()})
+	if delay.Was == actor.Fine && now.Sub(d.stack) >= stackEvery {
+		d.stack, delay.Stack = now, stackOf(w.label())
 	}
 }
 
@@ -255,11 +215,9 @@ func (ws *Workers) Status() (list []WorkerStatus) {
 	for i, w := range ws.all() {
 		st := WorkerStatus{Name: ws.nameOf(w), Entities: int(w.count.Load()), Waiting: w.box.Len(), Restarts: w.restarts.Load(),
 			Refusing: w.refusing.Load()}
-		ws.dog.mu.Lock()
-		if s := ws.dog.seen[w]; s != nil && s.level > actor.Fine {
-			st.Level, st.Key, st.What, st.For = s.level, s.key, s.what, s.lasted
+		if d := w.delay.Load(); d != nil && d.Level > actor.Fine {
+			st.Level, st.Key, st.What, st.For = d.Level, d.Key, d.What, d.For
 		}
-		ws.dog.mu.Unlock()
 		if i >= len(ws.workers) {
 			if st.Level == actor.Fine && st.Restarts == 0 && !st.Refusing || own >= maxOwn {
 				continue

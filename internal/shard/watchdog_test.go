@@ -184,7 +184,7 @@ func TestAStoppedProcessIsNoSlowHandler(t *testing.T) {
 		tr.handle = sleepy
 		ws := NewWorkers(tr.options(Single))
 		ws.Close() // its own watchdog is not needed
-		d := &watchdog{seen: map[*Worker]*sight{}, clock: time.Now()}
+		d := &watchdog{clock: time.Now()}
 		w := ws.workers[0]
 		w.claims.begin(nil)
 		w.claims.next()
@@ -221,8 +221,8 @@ func TestStacksAreLimited(t *testing.T) {
 		if told != 20 || stacks != 1 {
 			t.Fatalf("%d told, %d stacks", told, stacks)
 		}
-		if n := len(ws.dog.seen); n != 0 {
-			t.Fatalf("%d workers are still seen at something", n)
+		if list := ws.Status(); len(list) != 1 { // of the workers of single entities it lists only slow ones
+			t.Fatalf("workers are still seen at something: %+v", list)
 		}
 	})
 }

@@ -32,7 +32,7 @@ type Worker struct {
 	count  atomic.Int64      // len(slots)
 	ownKey string            // PerPlayer: the key of its only entity
 	park   parking
-	loads  map[string]*loading // entities that are being read from the store
+	loads  map[string]*[]item // the messages that wait for entities that are being read from the store
 	swept  time.Time
 
 	fallen   map[string]*actor.Quarantine // entities that panicked, by key
@@ -43,7 +43,8 @@ type Worker struct {
 	refusing atomic.Bool // callers are told that the worker is busy
 	deaths   actor.Quarantine
 	restarts atomic.Uint64
-	surveys  surveys
+	sight    sight                 // belongs to the watchdog
+	delay    atomic.Pointer[Delay] // the last message that occupied the worker for long; nil: none has
 }
 
 // slot is one entity in memory.
@@ -167,15 +168,15 @@ func (w *Worker) entityMessage(it *item) {
 	if e.Kind.IsCall() && e.TTL != 0 {
 		w.call = *e // a copy, because the watchdog may be reading the item
 		if e = &w.call; !Resume(e) {
-			w.turnAway(e, ErrLate)
+			w.all.refuse(e, ErrLate)
 			return
 		}
 	}
 	if len(w.fallen) > 0 && w.bannedUntil(e.Key).After(w.now) {
-		w.turnAway(e, ErrQuarantined)
+		w.all.refuse(e, ErrQuarantined)
 		return
 	}
-	if mine := w.all.opt.Mine; mine != nil && !mine(e.Part) {
+	if !w.owns(e.Part) {
 		w.task(func(*Worker) { w.all.opt.Stray(e) })
 		return
 	}
@@ -187,6 +188,17 @@ func (w *Worker) entityMessage(it *item) {
 		s.used = w.now
 		w.deliver(s, e)
 	}
+}
+
+func (w *Worker) owns(part uint16) bool { return w.all.opt.Mine == nil || w.all.opt.Mine(part) }
+
+// stray sends a message after its entity, whose partition this node no longer owns.
+func (w *Worker) stray(it *item) {
+	if w.all.opt.Stray != nil {
+		Resume(&it.env)
+		w.task(func(*Worker) { w.all.opt.Stray(&it.env) })
+	}
+	it.free()
 }
 
 // first creates the entity for the first message of a key. It returns nil when no entity should be created.
@@ -227,7 +239,7 @@ func (w *Worker) Release(mine func(part uint16) bool, alive func(NodeID) bool, p
 		}
 		w.guard(s, "release", func() {
 			var c state.Change
-			if Committed(s.entity, &c) {
+			if s.entity.Committed(&c) {
 				put(key, part, &c)
 			}
 			s.entity.Moved(w)
@@ -238,25 +250,15 @@ func (w *Worker) Release(mine func(part uint16) bool, alive func(NodeID) bool, p
 	w.strayLoading(mine)
 }
 
-// Committed writes the committed state of an entity to c. It returns false when the entity has none. Unlike Whole it leaves out what only
-// a replacement on the same worker could use.
-func Committed(e Entity, c *state.Change) bool {
-	if k, ok := e.(interface{ Committed(c *state.Change) bool }); ok {
-		return k.Committed(c)
-	}
-	return e.Whole(c)
-}
-
 // open creates an entity. It returns nil when Options.New panicked.
 func (w *Worker) open(key string) *slot {
 	s := &slot{key: key, used: w.now}
 	if !w.guard(s, "new", func() { s.entity = w.all.opt.New(w, key) }) {
-		s.gone = true
-		w.wakes.remove(s)
+		w.remove(s)
 		return nil
 	}
 	w.slots[key] = s
-	w.count.Add(1)
+	w.count.Store(int64(len(w.slots)))
 	return s
 }
 
@@ -303,7 +305,7 @@ func (w *Worker) remove(s *slot) {
 		s.gone = true
 		w.wakes.remove(s)
 		delete(w.slots, s.key)
-		w.count.Add(-1)
+		w.count.Store(int64(len(w.slots)))
 	}
 }
 
@@ -318,15 +320,12 @@ func (w *Worker) sweep() bool {
 		if w.now.Sub(s.used) <= w.all.opt.IdleTimeout {
 			continue
 		}
-		idle := false
 		w.guard(s, "idle", func() {
-			if idle = s.entity.Idle(w); idle {
+			if s.entity.Idle(w) {
+				defer w.remove(s) // also if Left panics
 				s.entity.Left(w)
 			}
 		})
-		if idle {
-			w.remove(s)
-		}
 	}
 	return w.ownKey != "" && len(w.slots)+len(w.loads) == 0 && w.all.retire(w)
 }
@@ -346,7 +345,7 @@ func (w *Worker) deliver(s *slot, e *envelope.Envelope) {
 		}
 		w.fell(s.key, fmt.Sprintf("%v %s %s", e.Kind, e.Topic, e.Event), len(e.Payload), cause)
 		w.revive(s)
-		w.turnAway(e, ErrPanic)
+		w.all.refuse(e, ErrPanic)
 	}()
 	s.entity.Handle(w, e)
 	returned = true
@@ -377,37 +376,16 @@ func (w *Worker) guard(s *slot, what string, f func()) (ok bool) {
 func (w *Worker) task(f func(*Worker)) {
 	defer func() {
 		if cause := recover(); cause != nil {
-			w.dead(actor.DeadLetter{What: "task"}, cause)
+			w.all.dead(actor.DeadLetter{At: w.now, What: "task"}, cause)
 		}
 	}()
 	f(w)
 }
 
-func (w *Worker) dead(l actor.DeadLetter, cause any) {
-	if w.all.opt.Panicked != nil {
-		l.At = w.now
-		w.all.opt.Panicked(letter(l, cause))
+// dead reports a panic as a dead letter, with its cause and stack. It must run on the goroutine that panicked.
+func (ws *Workers) dead(l actor.DeadLetter, cause any) {
+	if ws.opt.Panicked != nil {
+		l.Cause, l.Stack = fmt.Sprint(cause), string(debug.Stack())
+		ws.opt.Panicked(l)
 	}
-}
-
-// letter adds the cause and the stack of a panic to a dead letter. It must run on the goroutine that panicked.
-func letter(l actor.DeadLetter, cause any) actor.DeadLetter {
-	l.Cause, l.Stack = fmt.Sprint(cause), string(debug.Stack())
-	return l
-}
-
-// leave drops an entity and returns its whole state, nil when it has none. If the entity panics while it gives its state, ok is false and
-// the entity stays.
-func (w *Worker) leave(s *slot) (sections state.Sections, ok bool) {
-	var whole state.Change
-	some := false
-	if !w.guard(s, "save", func() { some = s.entity.Whole(&whole) }) {
-		return nil, false
-	}
-	w.guard(s, "move", func() { s.entity.Moved(w) })
-	w.remove(s)
-	if some {
-		sections = whole.Sections()
-	}
-	return sections, true
 }

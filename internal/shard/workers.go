@@ -1,7 +1,9 @@
 package shard
 
 import (
+	"cmp"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,6 +15,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
+	"gamed/internal/wait"
 )
 
 // Dispatch says how entities are spread over workers.
@@ -38,6 +41,8 @@ type Entity interface {
 
 	// Whole writes the entity's whole state to c. It returns false when the entity has no state.
 	Whole(c *state.Change) bool
+	// Committed is Whole for the copies. It leaves out what only a replacement on the same worker could use.
+	Committed(c *state.Change) bool
 	// Restore makes a new entity continue from a saved state.
 	Restore(w *Worker, s state.Sections)
 	// Rebase reports a new table. Owners may have changed, and nodes for which alive returns false are gone.
@@ -106,12 +111,12 @@ type Workers struct {
 	workers []*Worker // Sharded, Single: all workers; PerPlayer: only workers[0], for tasks that concern all
 
 	wg   sync.WaitGroup // the workers' goroutines, and the watchdog's
-	dog  watchdog
-	stop chan struct{} // closed by Close
+	stop chan struct{}  // closed by Close
 
-	mu     sync.RWMutex // guards own and closed
-	own    map[string]*Worker
-	closed bool
+	surveys sync.Map // the keys are the *survey of each EachFree in progress
+
+	mu  sync.RWMutex // guards own, and is held to close stop
+	own map[string]*Worker
 }
 
 // defaultIdle is the value of Options.IdleTimeout when it is not set.
@@ -123,9 +128,7 @@ func NewWorkers(opt Options) *Workers {
 	if opt.Dispatch != Sharded {
 		n = 1
 	}
-	if opt.IdleTimeout == 0 {
-		opt.IdleTimeout = defaultIdle
-	}
+	opt.IdleTimeout = cmp.Or(opt.IdleTimeout, defaultIdle)
 	ws := &Workers{opt: opt, own: map[string]*Worker{}, stop: make(chan struct{})}
 	for range n {
 		ws.workers = append(ws.workers, ws.newWorker(actor.NewMailbox[item]()))
@@ -133,7 +136,7 @@ func NewWorkers(opt Options) *Workers {
 	for _, w := range ws.workers {
 		ws.wg.Go(func() { ws.supervise(w) })
 	}
-	ws.wg.Go(func() { ws.dog.watch(ws) })
+	ws.wg.Go(func() { new(watchdog).watch(ws) })
 	return ws
 }
 
@@ -141,7 +144,8 @@ func NewWorkers(opt Options) *Workers {
 var workerIDs atomic.Uint64
 
 func (ws *Workers) newWorker(box *actor.Mailbox[item]) *Worker {
-	w := &Worker{all: ws, id: workerIDs.Add(1), box: box, slots: map[string]*slot{}}
+	w := &Worker{all: ws, id: workerIDs.Add(1), box: box, slots: map[string]*slot{}, loads: map[string]*[]item{},
+		fallen: map[string]*actor.Quarantine{}}
 	w.claims.rest()
 	if ws.opt.Local != nil {
 		w.Local = ws.opt.Local()
@@ -153,15 +157,11 @@ func (ws *Workers) newWorker(box *actor.Mailbox[item]) *Worker {
 // another node or in the store.
 func (ws *Workers) Close() {
 	ws.mu.Lock()
-	if !ws.closed {
+	if !wait.IsClosed(ws.stop) {
 		close(ws.stop)
 	}
-	ws.closed = true
-	for _, w := range ws.own {
-		w.box.Close()
-	}
 	ws.mu.Unlock()
-	for _, w := range ws.workers {
+	for _, w := range ws.all() {
 		w.box.Close()
 	}
 	ws.wg.Wait()
@@ -170,8 +170,8 @@ func (ws *Workers) Close() {
 // Post copies e into the mailbox of its entity's worker. e.Part must be the partition of e.Key. The error is actor.ErrFull or
 // actor.ErrClosed.
 func (ws *Workers) Post(e *envelope.Envelope) error {
-	b := getBuf(len(e.Payload) + len(e.Key))
-	b.bytes = append(append(b.bytes[:0], e.Payload...), e.Key...)
+	b := bufs.Get().(*buf)
+	b.bytes = append(append(slices.Grow(b.bytes[:0], len(e.Payload)+len(e.Key)), e.Payload...), e.Key...)
 	it := item{env: *e, buf: b}
 	Pause(&it.env)
 	it.env.Payload = b.bytes[:len(e.Payload):len(e.Payload)]
@@ -198,51 +198,40 @@ func (ws *Workers) put(key string, part uint16, give func(w *Worker) error) erro
 		return give(ws.workers[int(part)%len(ws.workers)])
 	}
 	for {
-		w, err := ws.ownWorker(key)
-		if err != nil {
-			return err
+		w := ws.ownWorker(key)
+		if w == nil {
+			return actor.ErrClosed
 		}
-		if err = give(w); !errors.Is(err, actor.ErrClosed) || ws.isClosed() {
+		if err := give(w); !errors.Is(err, actor.ErrClosed) || wait.IsClosed(ws.stop) {
 			return err
 		}
 	}
 }
 
-func (ws *Workers) isClosed() bool {
+// ownWorker returns the worker of a key, and starts it if there is none. After Close it returns nil instead.
+func (ws *Workers) ownWorker(key string) *Worker {
 	ws.mu.RLock()
-	defer ws.mu.RUnlock()
-	return ws.closed
-}
-
-func (ws *Workers) ownWorker(key string) (*Worker, error) {
-	ws.mu.RLock()
-	w, closed := ws.own[key], ws.closed
+	w := ws.own[key]
 	ws.mu.RUnlock()
 	if w != nil {
-		return w, nil
-	}
-	if closed {
-		return nil, actor.ErrClosed
+		return w
 	}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if w = ws.own[key]; w == nil {
-		if ws.closed {
-			return nil, actor.ErrClosed
-		}
+	if w = ws.own[key]; w == nil && !wait.IsClosed(ws.stop) {
 		w = ws.newWorker(actor.NewPrivateMailbox[item]())
 		w.ownKey = strings.Clone(key)
 		ws.own[w.ownKey] = w
 		ws.wg.Go(func() { ws.supervise(w) })
 	}
-	return w, nil
+	return w
 }
 
 // retire stops a PerPlayer worker whose entity has left memory. It returns false when a message arrived in the meantime.
 func (ws *Workers) retire(w *Worker) bool {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if ws.closed || !w.box.CloseEmpty() {
+	if wait.IsClosed(ws.stop) || !w.box.CloseEmpty() {
 		return false
 	}
 	delete(ws.own, w.ownKey)
@@ -279,14 +268,6 @@ func (it *item) free() {
 type buf struct{ bytes []byte }
 
 var bufs = sync.Pool{New: func() any { return &buf{bytes: make([]byte, 0, 512)} }}
-
-func getBuf(n int) *buf {
-	b := bufs.Get().(*buf)
-	if cap(b.bytes) < n {
-		b.bytes = make([]byte, 0, n+n/4)
-	}
-	return b
-}
 
 // maxPooled is the largest buffer that returns to the pool, in bytes. A single large message must not stay in memory for ever.
 const maxPooled = 64 << 10

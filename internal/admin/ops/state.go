@@ -134,7 +134,7 @@ func showRoom(snapshot []byte, tables *keyed.Set, key string) *admin.RoomState {
 
 func committed(e shard.Entity) state.Sections {
 	var whole state.Change
-	if !shard.Committed(e, &whole) {
+	if !e.Committed(&whole) {
 		return nil
 	}
 	return whole.Sections()

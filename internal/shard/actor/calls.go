@@ -21,9 +21,6 @@ type call[T any] struct {
 	deadline time.Time
 }
 
-// used reports whether the reference of this entry is taken. Resume may have taken a reference that Add has not reached yet.
-func (c call[T]) used() bool { return !c.deadline.IsZero() }
-
 // MaxCalls is the largest number of calls that one entity may wait for at a time.
 const MaxCalls = 4096
 
@@ -32,7 +29,7 @@ func (c *Calls[T]) Add(what T, deadline time.Time) (ref uint64, ok bool) {
 	if c.next == 0 {
 		c.next = rand.Uint64N(1 << 62)
 	}
-	for c.next++; c.open[c.next].used(); c.next++ {
+	for c.next++; !c.open[c.next].deadline.IsZero(); c.next++ { // Resume may have taken the reference
 	}
 	if !c.Resume(c.next, what, deadline) {
 		return 0, false

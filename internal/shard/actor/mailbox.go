@@ -64,43 +64,31 @@ func newMailbox[T any](counters int) *Mailbox[T] {
 // Put appends an item for the receiver with this hash. It returns ErrFull or ErrClosed if it did not. An item counts for its receiver
 // until the batch that it was handed out in is given back to Take.
 func (m *Mailbox[T]) Put(item T, hash uint64) error {
-	m.mu.Lock()
-	b := uint16(hash % uint64(len(m.waiting)))
-	if m.closed {
-		m.mu.Unlock()
-		return ErrClosed
-	}
-	if m.waiting[b] >= PerReceiver || len(m.items) >= PerMailbox {
-		m.mu.Unlock()
-		return ErrFull
-	}
-	m.waiting[b]++
-	first := m.append(item, b)
-	m.mu.Unlock()
-	if first {
-		m.wake()
-	}
-	return nil
-}
-
-// append appends an item. It reports whether Take has to be woken. The lock is held.
-func (m *Mailbox[T]) append(item T, b uint16) bool {
-	m.items = append(m.items, item)
-	m.hashes = append(m.hashes, b)
-	return len(m.items) == 1
+	return m.put(&item, uint16(hash%uint64(len(m.waiting))))
 }
 
 // PutAlways appends an item even if the mailbox is full. It is for the few items that a node sends to itself. It can only return
 // ErrClosed.
-func (m *Mailbox[T]) PutAlways(item T) error {
+func (m *Mailbox[T]) PutAlways(item T) error { return m.put(&item, uncounted) }
+
+func (m *Mailbox[T]) put(item *T, counter uint16) error {
 	m.mu.Lock()
-	if m.closed {
+	switch {
+	case m.closed:
 		m.mu.Unlock()
 		return ErrClosed
+	case counter == uncounted:
+	case m.waiting[counter] >= PerReceiver || len(m.items) >= PerMailbox:
+		m.mu.Unlock()
+		return ErrFull
+	default:
+		m.waiting[counter]++
 	}
-	first := m.append(item, uncounted)
+	m.items = append(m.items, *item)
+	m.hashes = append(m.hashes, counter)
+	isFirst := len(m.items) == 1
 	m.mu.Unlock()
-	if first {
+	if isFirst {
 		m.wake()
 	}
 	return nil

@@ -33,12 +33,10 @@ func (q *Quarantine) Panicked(now time.Time) bool {
 	if len(q.panics) < MaxPanics || now.Sub(q.panics[0]) > PanicWindow {
 		return false
 	}
-	switch {
-	case q.ban == 0 || now.Sub(q.until) > longestBan:
-		q.ban = firstBan
-	default:
-		q.ban = min(2*q.ban, longestBan)
+	if now.Sub(q.until) > longestBan {
+		q.ban = 0
 	}
+	q.ban = min(max(2*q.ban, firstBan), longestBan)
 	q.until, q.panics = now.Add(q.ban), nil
 	return true
 }
@@ -48,12 +46,8 @@ func (q *Quarantine) Until() time.Time { return q.until }
 
 // Over reports whether the Quarantine can be forgotten: no panic counts any more, and the next quarantine would be as short as the first.
 func (q *Quarantine) Over(now time.Time) bool {
-	for _, at := range q.panics {
-		if now.Sub(at) <= PanicWindow {
-			return false
-		}
-	}
-	return now.Sub(q.until) > longestBan
+	counts := func(at time.Time) bool { return now.Sub(at) <= PanicWindow }
+	return !slices.ContainsFunc(q.panics, counts) && now.Sub(q.until) > longestBan
 }
 
 // Left returns how long the entity stays in quarantine; 0 if it is not.
@@ -129,8 +123,8 @@ const (
 
 // DeadLetters keeps the last dead letters, and the entities in quarantine. The zero value is empty. It may be used from many goroutines.
 type DeadLetters struct {
-	mu     sync.Mutex // guards what follows
-	ring   []DeadLetter
+	mu     sync.Mutex   // guards what follows
+	kept   []DeadLetter // oldest first
 	total  uint64
 	banned map[string]time.Time // until when each entity is in quarantine, by key
 	bans   uint64
@@ -141,11 +135,7 @@ func (d *DeadLetters) Add(l DeadLetter) DeadLetter {
 	l.What, l.Cause, l.Stack = cut(l.What, keptWhat), cut(l.Cause, keptCause), cut(l.Stack, keptStack)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if len(d.ring) < keptLetters {
-		d.ring = append(d.ring, l)
-	} else {
-		d.ring[d.total%keptLetters] = l
-	}
+	d.kept = append(d.kept[max(len(d.kept)+1-keptLetters, 0):], l)
 	d.total++
 	if !l.Banned.IsZero() && l.Key != "" {
 		d.bans++
@@ -216,8 +206,7 @@ func (d *DeadLetters) Total() uint64 {
 func (d *DeadLetters) List() (kept []DeadLetter, total uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	oldest := d.total % keptLetters // the length of the ring, until that is full
-	return slices.Concat(d.ring[oldest:], d.ring[:oldest]), d.total
+	return slices.Clone(d.kept), d.total
 }
 
 // HasPanicked reports whether any panic is remembered. Then the entity must stay in memory, or it would never reach its quarantine.

@@ -25,18 +25,9 @@ const (
 // LookEvery is the time between two looks at a worker.
 const LookEvery = 25 * time.Millisecond
 
-func (l Level) String() string {
-	switch l {
-	case Slow:
-		return "slow"
-	case Stuck:
-		return "stuck"
-	case Blocked, Poisoned:
-		return "blocked"
-	case Fine:
-	}
-	return "fine"
-}
+var levelNames = [...]string{Fine: "fine", Slow: "slow", Stuck: "stuck", Blocked: "blocked", Poisoned: "blocked"}
+
+func (l Level) String() string { return levelNames[l] }
 
 func levelAfter(d time.Duration) Level {
 	switch {
