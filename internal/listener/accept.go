@@ -12,9 +12,6 @@ import (
 	"gamed/internal/wait"
 )
 
-// errClosing refuses a connection that arrives while the server is stopping.
-var errClosing = errors.New("listener: closing")
-
 const (
 	acceptPauseMin = 5 * time.Millisecond
 	acceptPauseMax = time.Second
@@ -91,10 +88,6 @@ func (s *Server) begin(a arrival, behind bool) error {
 	c.heard.Store(now)
 	c.opened = now
 	s.mu.Lock()
-	if s.closing {
-		s.mu.Unlock()
-		return errClosing
-	}
 	s.all.add(c)
 	s.early.add(c)
 	s.open.Add(1)

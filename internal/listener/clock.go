@@ -1,6 +1,7 @@
 package listener
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -81,19 +82,10 @@ func (k *clock) advance(now time.Duration, due []*Conn) []*Conn {
 	return due
 }
 
-// run ticks until stop is closed. For each connection whose time has come it calls look, which returns the next time to look, or 0 for
-// never.
-func (k *clock) run(stop <-chan struct{}, look func(*Conn, int64) int64) {
-	t := time.NewTimer(tick)
-	defer t.Stop()
+// run ticks until ctx ends. For each connection whose time has come it calls look, which returns the next time to look, or 0 for never.
+func (k *clock) run(ctx context.Context, look func(*Conn, int64) int64) {
 	var due []*Conn
-	for {
-		select {
-		case <-stop:
-			return
-		case <-t.C:
-			t.Reset(wait.OnBeat(tick))
-		}
+	for range wait.Ticks(ctx, tick) {
 		due = k.advance(time.Since(k.start), due[:0])
 		now := k.now()
 		for i, c := range due {

@@ -152,8 +152,7 @@ func (c *Conn) Push(frames []byte, marks []envelope.Mark) {
 			c.out = &outbox{}
 		}
 		if len(c.out.held)+len(frames) > heldOutboxes*c.srv.opt.OutboxBytes {
-			c.endLocked(ending{reason: ReasonSlowConsumer, code: protocol.CodeSlowConsumer, retryMS: retryFor(protocol.CodeSlowConsumer),
-				text: "too much waited for WELCOME"})
+			c.endLocked(refusing(protocol.CodeSlowConsumer, "too much waited for WELCOME"))
 			return
 		}
 		c.out.held = append(c.out.held, frames...)

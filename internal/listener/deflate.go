@@ -36,18 +36,9 @@ func inflate(dst, b []byte, limit int) ([]byte, error) {
 	r := inflaters.Get().(*wsflate.Reader)
 	defer inflaters.Put(r)
 	r.Reset(bytes.NewReader(b))
-	for len(dst) <= limit {
-		dst = slices.Grow(dst, min(limit+1-len(dst), 4<<10))
-		n, err := r.Read(dst[len(dst):min(cap(dst), limit+1)])
-		dst = dst[:len(dst)+n]
-		switch {
-		case err == io.EOF:
-			return dst, nil
-		case err != nil:
-			return dst, err
-		}
-	}
-	return dst, nil
+	out := bytes.NewBuffer(dst)
+	_, err := out.ReadFrom(io.LimitReader(r, int64(limit)+1))
+	return out.Bytes(), err
 }
 
 // negotiate accepts an offer to compress. window is the farthest that the server's messages may refer back, in bytes; 0: the offer is

@@ -112,14 +112,13 @@ func (c *Conn) farewell(frame []byte) {
 }
 
 // refuse ends the connection because the client broke a rule that this package checks.
-func (c *Conn) refuse(code protocol.Code, text string) {
-	c.finishWith(ending{reason: reasonOf(code), code: code, text: text, retryMS: retryFor(code)})
-}
+func (c *Conn) refuse(code protocol.Code, text string) { c.finishWith(refusing(code, text)) }
 
-// retryFor returns after how many milliseconds a client that got this code may come back, -1 for never.
-func retryFor(code protocol.Code) int64 {
-	if code.Class() != protocol.ClassRetry {
-		return retryNever
+// refusing returns the ending with a GOAWAY. A client that may come back is told when.
+func refusing(code protocol.Code, text string) ending {
+	e := ending{reason: reasonOf(code), code: code, text: text, retryMS: retryNever}
+	if code.Class() == protocol.ClassRetry {
+		e.retryMS = retrySoon + rand.Int64N(retrySoon)
 	}
-	return retrySoon + rand.Int64N(retrySoon)
+	return e
 }

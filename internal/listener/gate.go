@@ -25,9 +25,8 @@ type visitor struct {
 	bucket bucket
 }
 
-func (g *gate) init(maxConns int, rate rateLimit) {
-	g.maxConns, g.rate = maxConns, rate
-	g.addrs = map[netip.Addr]*visitor{}
+func newGate(maxConns int, rate rateLimit) *gate {
+	return &gate{maxConns: maxConns, rate: rate, addrs: map[netip.Addr]*visitor{}}
 }
 
 func exempt(a netip.Addr) bool { return a.IsLoopback() || !a.IsValid() }

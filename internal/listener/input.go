@@ -22,8 +22,7 @@ type intake struct {
 
 // refuse stops the input and ends the connection with a GOAWAY. The handler still gets the calls that came before.
 func (in *intake) refuse(code protocol.Code, text string) {
-	in.stop = true
-	in.end = ending{reason: reasonOf(code), code: code, text: text, retryMS: retryFor(code)}
+	in.stop, in.end = true, refusing(code, text)
 }
 
 // answers returns the buffer for the listener's own answers.
@@ -217,6 +216,16 @@ func (c *Conn) unkeep() []byte {
 	return f
 }
 
+// complete moves input to the stored frame, until that has size bytes. It returns the rest of the input.
+func (c *Conn) complete(size int, b []byte) []byte {
+	if len(c.begun) >= size/4 { // not before a quarter has come: a client that only announces a long frame gets no memory for it
+		c.begun = slices.Grow(c.begun, size-len(c.begun))
+	}
+	n := min(size-len(c.begun), len(b))
+	c.begun = append(c.begun, b[:n]...)
+	return b[n:]
+}
+
 // binary splits the input into frames of the binary dialect.
 func (c *Conn) binary(in *intake, b []byte) {
 	for len(c.begun) > 0 && len(b) > 0 {
@@ -226,12 +235,7 @@ func (c *Conn) binary(in *intake, b []byte) {
 				return
 			}
 		}
-		if len(c.begun) >= want/4 { // not before a quarter has come: a client that only announces a long frame gets no memory for it
-			c.begun = slices.Grow(c.begun, want-len(c.begun))
-		}
-		n := min(want-len(c.begun), len(b))
-		c.begun = append(c.begun, b[:n]...)
-		b = b[n:]
+		b = c.complete(want, b)
 		if len(c.begun) == want && want > protocol.LengthSize {
 			c.walk(in, c.unkeep())
 		}
@@ -288,8 +292,7 @@ func (c *Conn) walk(in *intake, b []byte) []byte {
 // passes checks a msgpack frame. It reports whether the frame is a call for the handler.
 func (c *Conn) passes(in *intake, body []byte) bool {
 	var call protocol.Call
-	switch {
-	case c.handed && call.Check(body):
+	if c.handed && call.Check(body) {
 		return c.srv.rate.interval == 0 || c.charge(in, protocol.KindCall, call.Ref)
 	}
 	if err := protocol.CheckFrame(body); err != nil {
@@ -326,25 +329,20 @@ func (c *Conn) malformed(in *intake, err error, ref uint64, isCall bool) {
 func (c *Conn) lines(in *intake, b []byte) {
 	batch := lend()
 	for !in.stop {
-		i := bytes.IndexByte(b, '\n')
-		n := i
-		if i < 0 {
-			n = len(b)
-		}
-		if len(c.begun)+n > c.limit()+1 { // +1 for the \r at the end of the line
+		line, rest, isWhole := bytes.Cut(b, []byte{'\n'})
+		if len(c.begun)+len(line) > c.limit()+1 { // +1 for the \r at the end of the line
 			in.refuse(protocol.CodeFrameTooLarge, "a line over the limit")
 			break
 		}
-		if i < 0 {
-			c.keep(in, b)
+		if !isWhole {
+			c.keep(in, line)
 			break
 		}
-		line := b[:i]
 		if len(c.begun) > 0 {
 			c.begun = append(c.begun, line...)
 			line = c.unkeep()
 		}
-		b = b[i+1:]
+		b = rest
 		line = bytes.TrimSuffix(line, []byte{'\r'})
 		switch {
 		case len(bytes.TrimSpace(line)) == 0:

@@ -1,6 +1,7 @@
 package listener
 
 import (
+	"slices"
 	"time"
 
 	"gamed/internal/logging/metric"
@@ -21,14 +22,8 @@ type Limit struct {
 func (s *Server) Limits() []Limit {
 	s.mu.Lock()
 	open, early := int64(s.all.count), int64(s.early.count)
-	var blocked []*Conn
-	for c := s.all.head; c != nil; c = c.links[inAll].next {
-		if c.blocked.Load() {
-			blocked = append(blocked, c)
-		}
-	}
 	s.mu.Unlock()
-	slow, waits := slowest(blocked)
+	slow, waits := slowest(slices.DeleteFunc(s.conns(), func(c *Conn) bool { return !c.IsBlocked() }))
 	busiest, conns := s.gate.busiest()
 	const each = -1
 	perAddress := func(limit int) int64 {

@@ -84,9 +84,7 @@ func newLoop(s *Server, no int) (*loop, error) {
 	_ = syscall.SetNonblock(ep, true) // otherwise os.NewFile would not register it with Go's poller
 	l := &loop{srv: s, no: no, ep: ep, bell: -1, file: os.NewFile(uintptr(ep), "epoll"), buf: make([]byte, readBuffer),
 		events: make([]syscall.EpollEvent, roundSize)}
-	if l.raw, err = l.file.SyscallConn(); err != nil {
-		return nil, l.fail(err)
-	}
+	l.raw, _ = l.file.SyscallConn() // fails only for a nil file
 	if err := l.file.SetReadDeadline(time.Time{}); err != nil {
 		return nil, l.fail(err) // Go's poller does not accept the descriptor
 	}

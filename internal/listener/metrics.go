@@ -43,7 +43,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		m.closed[r] = closed.WithLabelValues(string(r))
 	}
 	for i := range m.dropped {
-		m.dropped[i] = dropped.WithLabelValues(drop(i).String())
+		m.dropped[i] = dropped.WithLabelValues(dropNames[i])
 	}
 	return m
 }

@@ -3,7 +3,6 @@ package listener
 import (
 	"cmp"
 	"crypto/tls"
-	"fmt"
 	"log/slog"
 	"math"
 	"net"
@@ -131,7 +130,7 @@ func fileLimit() int {
 }
 
 // complete fills in the defaults. Package config has checked the numbers.
-func (o *Options) complete() error {
+func (o *Options) complete() {
 	d := DefaultOptions()
 	o.HelloTimeout, o.WelcomeTimeout = cmp.Or(o.HelloTimeout, d.HelloTimeout), cmp.Or(o.WelcomeTimeout, d.WelcomeTimeout)
 	o.WriteTimeout, o.FrameTimeout = cmp.Or(o.WriteTimeout, d.WriteTimeout), cmp.Or(o.FrameTimeout, d.FrameTimeout)
@@ -147,12 +146,4 @@ func (o *Options) complete() error {
 		o.TLS = o.TLS.Clone()
 		o.TLS.MinVersion, o.TLS.CipherSuites = tls.VersionTLS12, playerCiphers
 	}
-	known := map[string]bool{}
-	for _, w := range o.Words {
-		if w.Name == "" || builtin(w.Name) || known[w.Name] {
-			return fmt.Errorf("listener: Words: %q has no name, is built in, or comes twice", w.Name)
-		}
-		known[w.Name] = true
-	}
-	return nil
 }

@@ -165,12 +165,12 @@ func (c *Conn) makeRoom(l *lane, n int) bool {
 	if inOtherLanes := q.size - l.size; all-inOtherLanes <= limit && all <= heldOutboxes*limit {
 		return true
 	}
-	retryMS := retryFor(protocol.CodeSlowConsumer)
+	e := refusing(protocol.CodeSlowConsumer, "you do not read what is sent")
 	if c.isInterleaved { // the quiet topics wait until the client has resumed, so neither the backlog nor a pause may delay that
 		q.cutBacklogs()
-		retryMS = 0
+		e.retryMS = 0
 	}
-	c.endLocked(ending{reason: ReasonSlowConsumer, code: protocol.CodeSlowConsumer, retryMS: retryMS, text: "you do not read what is sent"})
+	c.endLocked(e)
 	return false
 }
 

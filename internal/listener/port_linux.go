@@ -32,12 +32,8 @@ func newRawPort(ln *net.TCPListener) (port, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listener: take the player port over: %w", err)
 	}
-	_ = ln.Close() // f has its own descriptor for the socket
-	raw, err := f.SyscallConn()
-	if err != nil {
-		_ = f.Close()
-		return nil, fmt.Errorf("listener: take the player port over: %w", err)
-	}
+	_ = ln.Close()            // f has its own descriptor for the socket
+	raw, _ := f.SyscallConn() // fails only for a nil file
 	return &rawPort{file: f, raw: raw, addr: ln.Addr()}, nil
 }
 

@@ -34,6 +34,9 @@ const (
 	proxyLine  = 107 // longest line of version 1, in bytes, with its end
 )
 
+// addressSizes has the families TCP over IPv4 and TCP over IPv6.
+var addressSizes = map[byte]int{0x11: 4, 0x21: 16}
+
 var errProxy = errors.New("no PROXY protocol header")
 
 // parseProxy reads a PROXY protocol header, version 1 or 2, at the beginning of b. n is its length, or 0 if more bytes are needed. from
@@ -56,23 +59,15 @@ func parseProxy(b []byte) (n int, from netip.AddrPort, err error) {
 	if len(b) < n {
 		return 0, from, nil
 	}
-	if command&0xf == 0 {
+	body, size := b[proxyFixed:n], addressSizes[family] // the body has two addresses and then two ports, each time the client's first
+	switch {
+	case command&0xf == 0 || size == 0:
 		return n, from, nil
+	case len(body) < 2*size+4:
+		return 0, from, errProxy
 	}
-	body := b[proxyFixed:n]
-	switch family {
-	case 0x11: // TCP over IPv4
-		if len(body) < 12 {
-			return 0, from, errProxy
-		}
-		from = netip.AddrPortFrom(netip.AddrFrom4([4]byte(body)), binary.BigEndian.Uint16(body[8:]))
-	case 0x21: // TCP over IPv6
-		if len(body) < 36 {
-			return 0, from, errProxy
-		}
-		from = netip.AddrPortFrom(netip.AddrFrom16([16]byte(body)).Unmap(), binary.BigEndian.Uint16(body[32:]))
-	}
-	return n, from, nil
+	ip, _ := netip.AddrFromSlice(body[:size])
+	return n, netip.AddrPortFrom(ip.Unmap(), binary.BigEndian.Uint16(body[2*size:])), nil
 }
 
 // parseProxyLine reads version 1, such as "PROXY TCP4 203.0.113.7 10.0.0.1 4711 7300\r\n". After "PROXY UNKNOWN" anything may follow.

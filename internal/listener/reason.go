@@ -63,8 +63,6 @@ const (
 var dropNames = [drops]string{dropCast: "cast_over_rate", dropPing: "ping_over_rate", dropForeign: "not_in_dialect",
 	dropConflated: "conflated", dropDroppable: "droppable"}
 
-func (d drop) String() string { return dropNames[d] }
-
 // refusal says why a socket was closed directly after accept, or its request was refused.
 type refusal uint8
 

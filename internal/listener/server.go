@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -54,25 +55,24 @@ type Server struct {
 	clock  *clock
 	rate   rateLimit
 	pace   *rate.Limiter
-	gate   gate
+	gate   *gate
 	tabs   tabs
 	shakes handshakes
-	words  map[string]*word
+	words  []word
 	packed packedMessage
 
 	http      *http.Server
 	exchanges *limit.Places
-	guests    gate
+	guests    *gate
 
 	turning atomic.Pointer[func() ending] // set by Shutdown: how HELLO is refused since then
 
 	open    sync.WaitGroup // counts open connections
 	running sync.WaitGroup // counts the goroutines of Run, and those that write blocked outboxes
 
-	mu      sync.Mutex // guards the fields below
-	all     list
-	early   list
-	closing bool // accept no new connections
+	mu    sync.Mutex // guards the fields below
+	all   list
+	early list
 }
 
 // ids is the last number given to a connection in this process.
@@ -80,7 +80,9 @@ var ids atomic.Uint64
 
 // New checks the options and binds the port. Call Run to serve, or Close to release the port.
 func New(o Options, h Handler) (*Server, error) {
-	if err := o.complete(); err != nil {
+	o.complete()
+	words, err := wordsOf(o.Words)
+	if err != nil {
 		return nil, err
 	}
 	p, err := bind(o)
@@ -89,12 +91,12 @@ func New(o Options, h Handler) (*Server, error) {
 	}
 	s := &Server{opt: o, handler: h, port: p, log: o.Logger, rare: logging.Rare{To: o.Logger}, clock: newClock(),
 		rate: newRate(o.Rate, o.Burst),
-		pace: rate.NewLimiter(rate.Limit(o.AcceptRate), max(o.AcceptRate/acceptParts, 1)), words: wordTable(o.Words)}
-	s.gate.init(o.PerAddrConns, newRate(o.PerAddrRate, o.PerAddrRate))
-	s.guests.init(0, newRate(o.GuestRate, guestBurst*min(o.GuestRate, NoLimit/guestBurst)))
+		pace: rate.NewLimiter(rate.Limit(o.AcceptRate), max(o.AcceptRate/acceptParts, 1)), words: words}
+	s.gate = newGate(o.PerAddrConns, newRate(o.PerAddrRate, o.PerAddrRate))
+	s.guests = newGate(0, newRate(o.GuestRate, guestBurst*min(o.GuestRate, NoLimit/guestBurst)))
 	s.http, s.exchanges = s.newHTTPServer(), limit.NewPlaces(maxExchanges, maxExchanges)
 	s.tabs.init()
-	s.shakes.init()
+	s.shakes.turn = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
 	s.all.kind, s.early.kind = inAll, inEarly
 	s.metrics = newMetrics(o.Registerer)
 	s.showLimits()
@@ -118,13 +120,12 @@ func (s *Server) Run(ctx context.Context) error {
 		_ = s.port.Close()
 		return err
 	}
-	stop := make(chan struct{})
-	s.running.Go(func() { s.clock.run(stop, s.look) })
+	ticking, stop := context.WithCancel(context.Background()) // connections need the clock to end, after ctx has
+	s.running.Go(func() { s.clock.run(ticking, s.look) })
 	release := context.AfterFunc(ctx, func() { _ = s.port.Close() })
 	err := s.accept(ctx)
 	release()
 	_ = s.port.Close()
-	s.stopAccepting()
 	for _, c := range s.conns() {
 		c.abandon(ReasonStopped)
 	}
@@ -132,7 +133,7 @@ func (s *Server) Run(ctx context.Context) error {
 	for _, l := range s.loops {
 		l.stop()
 	}
-	close(stop)
+	stop()
 	s.running.Wait()
 	if ctx.Err() != nil {
 		return nil
@@ -151,7 +152,7 @@ func (s *Server) Shutdown(ctx context.Context, code protocol.Code, reason string
 	conns := s.conns()
 	for _, c := range conns {
 		if phase(c.phase.Load()) != phaseHTTP { // a request gets its answer
-			c.Goaway(code, reason, retry())
+			c.finishWith(turn())
 		}
 	}
 	isOver := func(p phase) bool { return p == phaseClosed || p == phaseHTTP } // a slow download must not delay a drain
@@ -168,12 +169,6 @@ func (s *Server) Shutdown(ctx context.Context, code protocol.Code, reason string
 
 // Close closes the port of a Server on which Run was not called.
 func (s *Server) Close() { _ = s.port.Close() }
-
-func (s *Server) stopAccepting() {
-	s.mu.Lock()
-	s.closing = true
-	s.mu.Unlock()
-}
 
 func (s *Server) conns() []*Conn {
 	s.mu.Lock()
@@ -206,19 +201,9 @@ func (s *Server) lookPhase(c *Conn, now int64) int64 {
 	heard := c.heard.Load()
 	switch phase(c.phase.Load()) {
 	case phaseHello:
-		at := heard + int64(s.opt.HelloTimeout)
-		if now >= at {
-			c.refuse(protocol.CodeHelloTimeout, "no whole HELLO came in time")
-			return 0
-		}
-		return at
+		return c.refuseAt(heard+int64(s.opt.HelloTimeout), now, protocol.CodeHelloTimeout, "no whole HELLO came in time")
 	case phaseLogin:
-		at := heard + int64(s.opt.WelcomeTimeout)
-		if now >= at {
-			c.refuse(protocol.CodeUnavailable, "the player's owner did not answer")
-			return 0
-		}
-		return at
+		return c.refuseAt(heard+int64(s.opt.WelcomeTimeout), now, protocol.CodeUnavailable, "the player's owner did not answer")
 	case phaseLive:
 		return s.lookLive(c, now, heard)
 	case phaseHTTP:
@@ -231,6 +216,15 @@ func (s *Server) lookPhase(c *Conn, now int64) int64 {
 	return 0
 }
 
+// refuseAt returns a deadline that has not passed yet. Otherwise it ends the connection and returns 0.
+func (c *Conn) refuseAt(deadline, now int64, code protocol.Code, text string) int64 {
+	if now < deadline {
+		return deadline
+	}
+	c.refuse(code, text)
+	return 0
+}
+
 // lookLive enforces the deadlines of a logged-in connection. It sends PING after a time of silence, and closes the connection after twice
 // that time.
 func (s *Server) lookLive(c *Conn, now, heard int64) int64 {
@@ -238,8 +232,7 @@ func (s *Server) lookLive(c *Conn, now, heard int64) int64 {
 	if c.talk != dialectWords {
 		next = heard + 2*int64(s.opt.Heartbeat)
 	}
-	if now >= next {
-		c.refuse(protocol.CodeIdle, "nothing was heard for too long")
+	if c.refuseAt(next, now, protocol.CodeIdle, "nothing was heard for too long") == 0 {
 		return 0
 	}
 	if ping := heard + int64(s.opt.Heartbeat); c.talk != dialectWords && c.pinged != uint32(heard) {
@@ -251,12 +244,7 @@ func (s *Server) lookLive(c *Conn, now, heard int64) int64 {
 		}
 	}
 	if since := c.partSince.Load(); since > 0 {
-		at := since + int64(s.opt.FrameTimeout)
-		if now >= at {
-			c.refuse(protocol.CodeIdle, "a frame was begun and not completed in time")
-			return 0
-		}
-		next = min(next, at)
+		return min(next, c.refuseAt(since+int64(s.opt.FrameTimeout), now, protocol.CodeIdle, "a frame was begun and not completed in time"))
 	}
 	return next
 }

@@ -3,30 +3,24 @@ package listener
 import (
 	"errors"
 	"io"
+	"net"
 	"os"
 	"sync"
 	"syscall"
 	"time"
 )
 
-// file is a socket of the standard library: a *net.TCPConn or an *os.File.
-type file interface {
-	io.ReadWriteCloser
-	SetReadDeadline(t time.Time) error
-	SyscallConn() (syscall.RawConn, error)
-}
-
 // socket is the transport that uses Go's poller. Each connection has a goroutine, which is its owner.
 type socket struct {
 	conn *Conn
-	file file
+	file *net.TCPConn
 	raw  syscall.RawConn
 	fd   int // valid until the owner closes the file; callers of write check the phase first
 }
 
 var readBuffers = sync.Pool{New: func() any { return new([readBuffer]byte) }}
 
-func newSocket(c *Conn, f file) (*socket, error) {
+func newSocket(c *Conn, f *net.TCPConn) (*socket, error) {
 	raw, err := f.SyscallConn()
 	if err != nil {
 		return nil, err

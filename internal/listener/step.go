@@ -53,13 +53,13 @@ func (c *Conn) step(buf []byte, all bool) turn {
 			return c.conclude(err, buf)
 		}
 	}
-	if c.stage == stageAnswering && !c.answered() {
-		return turnWait
-	}
-	if c.stage == stageAnswering {
+	switch {
+	case c.stage != stageAnswering:
+		return c.depart(buf)
+	case c.answered():
 		return c.conclude(io.EOF, buf)
 	}
-	return c.depart(buf)
+	return turnWait
 }
 
 // Useless frames (dropped, refused, or free of charge) cost time although the client stays within its rate, or is not over it long enough

@@ -359,7 +359,7 @@ func TestWordAnswersThatWaitAreBounded(t *testing.T) {
 		w.asked = append(w.asked, question{ref: ref + 1})
 	}
 	answer := func(ref uint64, n int) []byte {
-		out, err := w.showReply(nil, protocol.AppendReply(nil, ref, protocol.AppendStr(nil, strings.Repeat("x", n)))[protocol.LengthSize:])
+		out, err := w.show(nil, protocol.AppendReply(nil, ref, protocol.AppendStr(nil, strings.Repeat("x", n)))[protocol.LengthSize:])
 		if err != nil {
 			t.Fatal(err)
 		}

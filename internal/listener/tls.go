@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -65,47 +64,36 @@ const (
 type handshakes struct {
 	turn chan struct{}
 
-	mu      sync.Mutex // guards the fields below
-	ring    [maxHandshakes]*Conn
-	next    int
-	running int
+	mu      sync.Mutex // guards running
+	running []*Conn    // the oldest first
 }
 
-func (h *handshakes) init() { h.turn = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)) }
-
-// add takes the next place in the ring. If an older handshake is still there, it is returned and must be ended.
-func (h *handshakes) add(c *Conn) (place int, oldest *Conn) {
+// add notes a handshake. If there are too many then, it returns the oldest one, which must be ended.
+func (h *handshakes) add(c *Conn) (oldest *Conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	place = h.next
-	h.next = (h.next + 1) % maxHandshakes
-	if oldest = h.ring[place]; oldest == nil {
-		h.running++
+	if h.running = append(h.running, c); len(h.running) > maxHandshakes {
+		oldest, h.running = h.running[0], h.running[1:]
 	}
-	h.ring[place] = c
-	return place, oldest
+	return oldest
 }
 
-func (h *handshakes) remove(c *Conn, place int) {
+func (h *handshakes) remove(c *Conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.ring[place] == c {
-		h.ring[place] = nil
-		h.running--
-	}
+	h.running = slices.DeleteFunc(h.running, func(other *Conn) bool { return other == c })
 }
 
 func (h *handshakes) count() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.running
+	return len(h.running)
 }
 
 // handshake does the TLS handshake, on a goroutine of its own.
 func (c *Conn) handshake(l *tlsLayer) {
 	h := &c.srv.shakes
-	place, oldest := h.add(c)
-	if oldest != nil {
+	if oldest := h.add(c); oldest != nil {
 		oldest.finishWith(ending{reason: ReasonCrowded})
 	}
 	w := &handshaker{client: c, tlsLayer: l}
@@ -113,7 +101,7 @@ func (c *Conn) handshake(l *tlsLayer) {
 	conn := tls.Server(w, c.srv.opt.TLS)
 	err := conn.Handshake()
 	w.give()
-	h.remove(c, place)
+	h.remove(c)
 	if errors.Is(err, errStopped) { // a client that does not trust the certificate often just closes the socket
 		err = errUnfinished
 	}
@@ -168,7 +156,7 @@ func (c *Conn) shake(b []byte) error {
 	case over:
 	case l.more != nil:
 		l.busy = true
-		l.wake()
+		wait.Offer(l.more)
 	case wholeRecord(l.in):
 		l.busy, l.more = true, make(chan struct{}, 1)
 		c.srv.running.Go(func() { c.handshake(l) })
@@ -191,11 +179,6 @@ var (
 	errIdleRecords = errors.New("too many TLS records without data")
 )
 
-// wake makes the handshake look for input again. l.mu is held.
-func (l *tlsLayer) wake() {
-	wait.Offer(l.more) // it has been woken already
-}
-
 // shaking reports whether the handshake works on its input, and whether it has ended without the owner having noticed. Only the owner
 // calls it.
 //
@@ -215,9 +198,8 @@ func (c *Conn) shaking() (isBusy, isOver bool) {
 func (l *tlsLayer) quit() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.quits = true; l.more != nil {
-		l.wake()
-	}
+	l.quits = true
+	wait.Offer(l.more)
 }
 
 // open decrypts the bytes of one read and handles them as input. After an error nothing more is read; errStopped means that the input

@@ -138,8 +138,7 @@ func TestWheel(t *testing.T) {
 }
 
 func TestGate(t *testing.T) {
-	var g gate
-	g.init(5, newRate(10, 10))
+	g := newGate(5, newRate(10, 10))
 	a := netip.MustParseAddr("192.0.2.1")
 	now := int64(time.Second)
 	for i := range 5 {
@@ -230,7 +229,7 @@ func TestOptions(t *testing.T) {
 		}
 	}
 	o := Options{Addr: "x"}
-	if err := o.complete(); err != nil || o.Rate != 0 || o.HelloTimeout != 5*time.Second || o.MaxConns < 1 || o.Logger == nil {
-		t.Errorf("completed to %+v, %v", o, err)
+	if o.complete(); o.Rate != 0 || o.HelloTimeout != 5*time.Second || o.MaxConns < 1 || o.Logger == nil {
+		t.Errorf("completed to %+v", o)
 	}
 }

@@ -3,7 +3,6 @@ package listener
 import (
 	"bytes"
 	"encoding/binary"
-	"slices"
 
 	"github.com/gobwas/ws"
 
@@ -18,26 +17,20 @@ func readHead(b []byte) (h ws.Header, size int) {
 	}
 	h.Fin, h.Rsv, h.OpCode = b[0]&0x80 != 0, b[0]>>4&0x7, ws.OpCode(b[0]&0xf)
 	h.Masked, h.Length = b[1]&0x80 != 0, int64(b[1]&0x7f)
-	at := size
-	switch h.Length {
-	case 126:
-		size += 2
-	case 127:
-		size += 8
-	}
-	long := size > at
 	if h.Masked {
 		size += len(h.Mask)
 	}
-	switch {
-	case len(b) < size:
-		return h, size
-	case long && h.Length == 126:
-		h.Length = int64(binary.BigEndian.Uint16(b[at:]))
-	case long:
-		h.Length = int64(min(binary.BigEndian.Uint64(b[at:]), 1<<62))
+	switch h.Length {
+	case 126:
+		if size += 2; len(b) >= size {
+			h.Length = int64(binary.BigEndian.Uint16(b[ws.MinHeaderSize:]))
+		}
+	case 127:
+		if size += 8; len(b) >= size {
+			h.Length = int64(min(binary.BigEndian.Uint64(b[ws.MinHeaderSize:]), 1<<62))
+		}
 	}
-	if h.Masked {
+	if h.Masked && len(b) >= size {
 		copy(h.Mask[:], b[size-len(h.Mask):])
 	}
 	return h, size
@@ -103,12 +96,7 @@ walk:
 		case len(b) == 0:
 			break walk
 		default:
-			if len(c.begun) >= size/4 { // not before a quarter has come: a client that only announces a long frame gets no memory for it
-				c.begun = slices.Grow(c.begun, size-len(c.begun))
-			}
-			n := min(size-len(c.begun), len(b))
-			c.begun = append(c.begun, b[:n]...)
-			b = b[n:]
+			b = c.complete(size, b)
 		}
 	}
 	if len(batch.bytes) > 0 {

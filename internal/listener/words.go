@@ -1,6 +1,7 @@
 package listener
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"runtime/debug"
@@ -11,11 +12,18 @@ import (
 	"gamed/protocol"
 )
 
-// word is a command of word mode. do gets the rest of the line. It appends a CALL frame to dst, or answers the command itself.
+// word is a command of word mode. do gets the rest of the line. It returns the call that the command makes, or nil if it has answered the
+// command itself.
 type word struct {
 	name, usage, help string
 	early             bool // allowed before hello
-	do                func(c *Conn, in *intake, dst []byte, args string) []byte
+	do                func(c *Conn, in *intake, args string) *wordCall
+}
+
+// wordCall is the call that a command makes.
+type wordCall struct {
+	question
+	payload part.Payload
 }
 
 var builtins = []word{
@@ -23,71 +31,59 @@ var builtins = []word{
 	{name: "join", usage: "<topic>", help: "join a topic, such as chat:lobby", do: (*Conn).wordJoin},
 	{name: "call", usage: "<topic> <event> [json]", help: `call any event; topic "-" is yourself`, do: (*Conn).wordCall},
 	{name: "ping", help: "see whether the server is there", early: true, do: (*Conn).wordPing},
-	{name: "help", help: "this list", early: true, do: nil},
+	{name: "help", help: "this list", early: true, do: (*Conn).wordHelp},
 	{name: "bye", help: "leave for good", early: true, do: (*Conn).wordBye},
 }
 
-func builtin(name string) bool {
-	return slices.ContainsFunc(builtins, func(w word) bool { return w.name == name })
-}
-
-// wordTable returns all commands by name.
-func wordTable(games []part.Word) map[string]*word {
-	table := make(map[string]*word, len(builtins)+len(games))
-	for _, w := range builtins {
-		table[w.name] = &w
-	}
+// wordsOf returns the built-in commands, and then those of the games.
+func wordsOf(games []part.Word) ([]word, error) {
+	words := slices.Clone(builtins)
 	for _, g := range games {
-		table[g.Name] = &word{name: g.Name, usage: g.Usage, help: g.Help,
-			do: func(c *Conn, in *intake, dst []byte, args string) []byte { return c.wordGame(in, dst, args, g) }}
-	}
-	table["help"].do = func(c *Conn, in *intake, dst []byte, _ string) []byte {
-		if c.charge(in, protocol.KindPing, 0) {
-			c.say(helpText(builtins, games))
+		if g.Name == "" || find(words, g.Name) != nil {
+			return nil, fmt.Errorf("listener: Words: %q has no name, is built in, or comes twice", g.Name)
 		}
-		return dst
+		words = append(words, word{name: g.Name, usage: g.Usage, help: g.Help,
+			do: func(c *Conn, in *intake, args string) *wordCall { return c.wordGame(in, args, g) }})
 	}
-	return table
+	return words, nil
 }
 
-// helpText returns the answer to the command help.
-func helpText(own []word, games []part.Word) string {
-	var b strings.Builder
-	b.WriteString("+ok commands:")
-	line := func(name, usage, help string) {
-		fmt.Fprintf(&b, "\n  %-28s %s", strings.TrimSpace(name+" "+usage), help)
+func find(words []word, name string) *word {
+	if i := slices.IndexFunc(words, func(w word) bool { return w.name == name }); i >= 0 {
+		return &words[i]
 	}
-	for _, w := range own {
-		line(w.name, w.usage, w.help)
-	}
-	for _, w := range games {
-		line(w.Name, w.Usage, w.Help)
-	}
-	return b.String()
+	return nil
 }
 
 // wordLine handles one command. If the command makes a call, its CALL frame is appended to dst.
 func (c *Conn) wordLine(in *intake, dst, line []byte) []byte {
 	name, args, _ := strings.Cut(strings.TrimSpace(string(line)), " ")
-	w := c.srv.words[name]
-	switch {
+	switch w := find(c.srv.words, name); {
 	case !c.handed && (w == nil || !w.early):
 		in.refuse(protocol.CodeHelloRequired, `the first command must be: hello <name>`)
 	case w == nil:
-		if c.charge(in, protocol.KindPing, 0) {
-			c.say(fmt.Sprintf("-%s unknown command %.40q, try: help", protocol.CodeInvalid, name))
-		}
+		c.misused(in, fmt.Sprintf("unknown command %.40q, try: help", name))
 	default:
-		return w.do(c, in, dst, strings.TrimSpace(args))
+		if call := w.do(c, in, strings.TrimSpace(args)); call != nil {
+			return c.wordAsk(in, dst, call.question, call.payload)
+		}
 	}
 	return dst
 }
 
+func (c *Conn) wordHelp(in *intake, _ string) *wordCall {
+	var text strings.Builder
+	for _, w := range c.srv.words {
+		fmt.Fprintf(&text, "\n  %-28s %s", strings.TrimSpace(w.name+" "+w.usage), w.help)
+	}
+	return c.answer(in, "+ok commands:"+text.String())
+}
+
 // wordHello logs in. With authentication, args is the token, otherwise the name.
-func (c *Conn) wordHello(in *intake, dst []byte, args string) []byte {
+func (c *Conn) wordHello(in *intake, args string) *wordCall {
 	if c.handed {
 		in.refuse(protocol.CodeBadFrame, "you have said hello already")
-		return dst
+		return nil
 	}
 	h := protocol.Hello{V: protocol.Version, Name: args, HasName: true}
 	if c.srv.opt.Authenticate != nil {
@@ -97,22 +93,22 @@ func (c *Conn) wordHello(in *intake, dst []byte, args string) []byte {
 	c.words.asked = append(c.words.asked, question{welcome: true})
 	c.mu.Unlock()
 	c.hello(in, protocol.AppendHello(nil, h)[protocol.LengthSize:])
-	return dst
+	return nil
 }
 
-func (c *Conn) wordJoin(in *intake, dst []byte, args string) []byte {
+func (c *Conn) wordJoin(in *intake, args string) *wordCall {
 	if args == "" || strings.ContainsRune(args, ' ') {
-		return c.misused(in, dst, "join <topic>")
+		return c.misused(in, "join <topic>")
 	}
-	return c.wordAsk(in, dst, question{topic: args, event: "join", joins: true}, part.EmptyMap)
+	return &wordCall{question{topic: args, event: "join", joins: true}, part.EmptyMap}
 }
 
 // wordCall makes any call: call <topic> <event> [json].
-func (c *Conn) wordCall(in *intake, dst []byte, args string) []byte {
+func (c *Conn) wordCall(in *intake, args string) *wordCall {
 	topic, rest, _ := strings.Cut(args, " ")
 	event, text, _ := strings.Cut(strings.TrimSpace(rest), " ")
 	if topic == "" || event == "" {
-		return c.misused(in, dst, "call <topic> <event> [json]")
+		return c.misused(in, "call <topic> <event> [json]")
 	}
 	if topic == emptyTopic {
 		topic = ""
@@ -120,29 +116,26 @@ func (c *Conn) wordCall(in *intake, dst []byte, args string) []byte {
 	payload := part.EmptyMap
 	if text = strings.TrimSpace(text); text != "" {
 		if _, err := protocol.AppendFromJSON(nil, []byte(text)); err != nil {
-			return c.misused(in, dst, "call <topic> <event> [json]: that is no JSON")
+			return c.misused(in, "call <topic> <event> [json]: that is no JSON")
 		}
 		payload = protocol.AppendTaggedJSON(nil, []byte(text))
 	}
-	return c.wordAsk(in, dst, question{topic: topic, event: event}, payload)
+	return &wordCall{question{topic: topic, event: event}, payload}
 }
 
 // wordGame executes a command of a game. It goes to the topic that was joined last, unless the command has its own.
-func (c *Conn) wordGame(in *intake, dst []byte, args string, w part.Word) []byte {
-	topic := w.Topic
+func (c *Conn) wordGame(in *intake, args string, w part.Word) *wordCall {
+	c.mu.Lock()
+	topic := cmp.Or(w.Topic, c.words.topic)
+	c.mu.Unlock()
 	if topic == "" {
-		c.mu.Lock()
-		topic = c.words.topic
-		c.mu.Unlock()
-		if topic == "" {
-			return c.misused(in, dst, "join a topic first: join <topic>")
-		}
+		return c.misused(in, "join a topic first: join <topic>")
 	}
 	payload, err := c.parse(w, args, topic)
 	if err != nil {
-		return c.misused(in, dst, err.Error())
+		return c.misused(in, err.Error())
 	}
-	return c.wordAsk(in, dst, question{topic: topic, event: w.Event}, payload)
+	return &wordCall{question{topic: topic, event: w.Event}, payload}
 }
 
 // parse runs the game's own code. If that panics, only this command fails.
@@ -165,7 +158,8 @@ func (c *Conn) wordAsk(in *intake, dst []byte, q question, payload part.Payload)
 	w := c.words
 	if len(w.asked) >= maxAsked {
 		c.mu.Unlock()
-		return c.wordBusy(in, dst)
+		c.answer(in, fmt.Sprintf("-%s %d commands are not answered yet", protocol.CodeBusy, maxAsked))
+		return dst
 	}
 	w.ref++
 	q.ref, q.before = w.ref, w.topic
@@ -185,34 +179,22 @@ func (c *Conn) wordAsk(in *intake, dst []byte, q question, payload part.Payload)
 	return frame
 }
 
-// wordBusy refuses a command because too many have no answer yet.
-func (c *Conn) wordBusy(in *intake, dst []byte) []byte {
-	if !c.charge(in, protocol.KindPing, 0) {
-		return dst
-	}
-	own := fmt.Sprintf("-%s %d commands are not answered yet", protocol.CodeBusy, maxAsked)
-	c.mu.Lock()
-	c.writeLine(own)
-	c.mu.Unlock()
-	return dst
-}
+func (c *Conn) wordPing(in *intake, _ string) *wordCall { return c.answer(in, "+ok pong") }
 
-func (c *Conn) wordPing(in *intake, dst []byte, _ string) []byte {
-	if c.charge(in, protocol.KindPing, 0) {
-		c.say("+ok pong")
-	}
-	return dst
-}
-
-func (c *Conn) wordBye(in *intake, dst []byte, _ string) []byte {
+func (c *Conn) wordBye(in *intake, _ string) *wordCall {
 	in.stop, in.bye, in.end = true, c.handed, ending{reason: ReasonBye}
-	return dst
+	return nil
+}
+
+// answer answers a command that makes no call, unless the client is over its rate.
+func (c *Conn) answer(in *intake, text string) *wordCall {
+	if c.charge(in, protocol.KindPing, 0) {
+		c.say(text)
+	}
+	return nil
 }
 
 // misused answers a command that is used wrongly.
-func (c *Conn) misused(in *intake, dst []byte, text string) []byte {
-	if c.charge(in, protocol.KindPing, 0) {
-		c.say(fmt.Sprintf("-%s %s", protocol.CodeInvalid, text))
-	}
-	return dst
+func (c *Conn) misused(in *intake, text string) *wordCall {
+	return c.answer(in, fmt.Sprintf("-%s %s", protocol.CodeInvalid, text))
 }

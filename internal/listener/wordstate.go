@@ -56,12 +56,7 @@ func (c *Conn) say(text string) {
 		w.waits += len(text)
 		return
 	}
-	c.writeLine(text)
-}
-
-// writeLine writes text as it is. c.mu is held.
-func (c *Conn) writeLine(text string) {
-	if phase(c.phase.Load()) < phaseEnding {
+	if !c.ending() {
 		c.write(append([]byte(text), '\n'), false)
 	}
 }
@@ -99,48 +94,26 @@ func (c *Conn) asking() bool {
 
 // show appends a frame as text for people.
 func (w *wordState) show(dst, body []byte) ([]byte, error) {
-	kind, _ := protocol.FrameKind(body)
-	switch kind {
-	case protocol.KindReply:
-		return w.showReply(dst, body)
-	case protocol.KindPush:
-		p, ok := protocol.ParsePush(body)
-		if !ok {
-			return dst, protocol.ErrFrame
-		}
+	if r, ok := protocol.ParseReply(body); ok {
+		return w.showReply(dst, r)
+	}
+	if p, ok := protocol.ParsePush(body); ok {
 		w.remember(memo{push: true, topic: string(p.Topic), event: string(p.Event), payload: p.Payload})
 		return showPush(dst, p)
-	case protocol.KindWelcome:
-		h, ok := protocol.ParseWelcome(body)
-		if !ok {
-			return dst, protocol.ErrFrame
-		}
-		text, err := showWelcome(h)
-		if err != nil {
-			return dst, err
-		}
-		i := slices.IndexFunc(w.asked, func(q question) bool { return q.welcome })
-		if i < 0 {
-			return dst, nil
-		}
-		return w.answered(dst, i, text), nil
-	case protocol.KindGoaway:
-		g, ok := protocol.ParseGoaway(body)
-		if !ok {
-			return dst, protocol.ErrFrame
-		}
+	}
+	if g, ok := protocol.ParseGoaway(body); ok {
 		return append(append(dst, failureText(g.Code, g.Reason)...), '\n'), nil
-	default:
+	}
+	welcome, ok := protocol.ParseWelcome(body)
+	if i := slices.IndexFunc(w.asked, func(q question) bool { return q.welcome }); ok && i >= 0 {
+		text, err := showWelcome(welcome)
+		return w.answered(dst, i, text), err
 	}
 	return dst, nil // PING and PONG do not exist in word mode
 }
 
 // showReply appends the answer to a command when its turn has come.
-func (w *wordState) showReply(dst, body []byte) ([]byte, error) {
-	r, ok := protocol.ParseReply(body)
-	if !ok {
-		return dst, protocol.ErrFrame
-	}
+func (w *wordState) showReply(dst []byte, r protocol.Reply) ([]byte, error) {
 	i := slices.IndexFunc(w.asked, func(q question) bool { return q.ref == r.Ref && q.ref != 0 && q.answer == "" })
 	if i < 0 {
 		return dst, nil // it has been answered already

@@ -2,6 +2,7 @@ package listener
 
 import (
 	"bytes"
+	"cmp"
 	"strings"
 	"unicode"
 
@@ -32,10 +33,7 @@ func showWelcome(w protocol.Welcome) (string, error) {
 
 // showPush appends the line for a push.
 func showPush(dst []byte, p protocol.Push) ([]byte, error) {
-	topic := string(p.Topic)
-	if topic == "" {
-		topic = emptyTopic
-	}
+	topic := cmp.Or(string(p.Topic), emptyTopic)
 	text, err := protocol.AppendJSON([]byte("< "+topic+" "+string(p.Event)+" "), p.Payload)
 	if err != nil {
 		return dst, err
