@@ -115,7 +115,8 @@ const (
 
 // keep notes the calls of a batch, and returns the part of the batch that may be sent.
 func (c *openCalls) keep(now time.Time, batch []byte, refuse func([]byte)) []byte {
-	whole, stored := batch, -1
+	var refused []uint64
+	stored := -1
 	if len(c.twice) > 0 && now.Sub(c.twice[len(c.twice)-1].received) > 2*openFor { // by now no second answer can be on its way
 		c.twice = nil
 	}
@@ -130,10 +131,7 @@ func (c *openCalls) keep(now time.Time, batch []byte, refuse func([]byte)) []byt
 		}
 		if len(c.open) >= maxOpen || c.bytes+len(frame) > maxBytes {
 			refuse(frame)
-			if len(whole) == len(batch) { // the refused call must not be sent
-				whole = slices.Clone(batch)
-			}
-			whole = without(whole, ref)
+			refused = append(refused, ref)
 			continue
 		}
 		if stored < 0 {
@@ -152,7 +150,13 @@ func (c *openCalls) keep(now time.Time, batch []byte, refuse func([]byte)) []byt
 		}
 	}
 	c.rest()
-	return whole
+	if refused == nil {
+		return batch
+	}
+	return without(batch, func(body []byte) bool {
+		ref, _ := protocol.Ref(body, protocol.KindCall)
+		return slices.Contains(refused, ref)
+	})
 }
 
 // rest returns the memory to the pool if no call is open.
@@ -273,11 +277,8 @@ func (c *openCalls) refusesRepeat(ref uint64, frame []byte) bool {
 
 // settle closes the call ref. It returns true if the client has an answer already.
 func (c *openCalls) settle(ref uint64) bool {
-	i := 0
-	for i < len(c.open) && c.open[i].ref != ref {
-		i++
-	}
-	if i == len(c.open) {
+	i := slices.IndexFunc(c.open, func(k call) bool { return k.ref == ref })
+	if i < 0 {
 		return c.closed(ref) >= 0
 	}
 	if c.open[i].again {
@@ -296,13 +297,19 @@ func (c *openCalls) settle(ref uint64) bool {
 	return false
 }
 
-// without removes the call with this ref from a batch.
-func without(batch []byte, ref uint64) []byte {
-	out := batch[:0]
-	for frame, rest := envelope.CutFrame(batch); frame != nil; frame, rest = envelope.CutFrame(rest) {
-		if r, _ := protocol.Ref(frame[protocol.LengthSize:], protocol.KindCall); r != ref {
+// without returns the frames except those whose body is to be left out. It copies them only if there is such a frame.
+func without(frames []byte, isLeftOut func(body []byte) bool) []byte {
+	var out []byte // nil until a frame is left out
+	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
+		switch drop := isLeftOut(frame[protocol.LengthSize:]); {
+		case drop && out == nil:
+			out = append(make([]byte, 0, len(frames)), frames[:len(frames)-len(rest)-len(frame)]...)
+		case !drop && out != nil:
 			out = append(out, frame...)
 		}
+	}
+	if out == nil {
+		return frames
 	}
 	return out
 }

@@ -80,7 +80,7 @@ type pendingHello struct {
 
 // New returns a gateway without sockets. links returns the number of the present mesh link to a node.
 func New(router *shard.Router, clock *clock.Clock, links func(envelope.NodeID) uint64) *Gateway {
-	g := &Gateway{router: router, clock: clock, links: links}
+	g := &Gateway{router: router, clock: clock, links: links, busy: busySockets{all: map[*socket]struct{}{}}}
 	for i := range g.shards {
 		g.shards[i].conns = map[uint64]*socket{}
 	}

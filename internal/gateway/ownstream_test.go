@@ -69,3 +69,9 @@ func TestAStreamThatIsWholeIsNotCopied(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 }
+
+// ownPush reports whether a frame is a numbered push of the player's own stream, and returns its offset.
+func ownPush(body []byte) (offset uint64, own bool) {
+	p, ok := protocol.ParsePush(body)
+	return p.Offset, ok && len(p.Topic) == 0 && p.Offset > 0
+}

@@ -50,11 +50,7 @@ func (g *Gateway) forget(l *socket) {
 func (s *socketMap) list() []*socket {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	out := make([]*socket, 0, len(s.conns))
-	for _, l := range s.conns {
-		out = append(out, l)
-	}
-	return out
+	return slices.Collect(maps.Values(s.conns))
 }
 
 // busySockets are the connections with open calls. Only these are checked regularly: of 100,000 players, most are silent at any moment.
@@ -71,9 +67,6 @@ func (b *busySockets) add(l *socket) {
 	l.isBusy = true
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.all == nil {
-		b.all = map[*socket]struct{}{}
-	}
 	b.all[l] = struct{}{}
 }
 

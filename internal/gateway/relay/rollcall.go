@@ -1,8 +1,6 @@
 package relay
 
 import (
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -25,8 +23,7 @@ func (r *writer) roll(topic string, page *stream.RollCall) {
 		rl.beganAnew()
 	}
 	if rl != nil {
-		for _, name := range slices.Collect(maps.Keys(rl.members)) {
-			a := rl.members[name]
+		for name, a := range rl.members {
 			if name <= page.After || page.UpTo != "" && name > page.UpTo || named[name] == a.conn {
 				continue
 			}
