@@ -209,7 +209,7 @@ func (m *Machine) judgeClaim(cluster shard.ClusterID) bool {
 	return false
 }
 
-func (m *Machine) claimResult(ev ClaimResult) {
+func (ev ClaimResult) apply(m *Machine) {
 	c := &m.claim
 	c.isAsking, c.err, c.answered = false, ev.Err, c.asked
 	if ev.Err != nil || !c.isKnown || ev.Claim != c.last {

@@ -50,7 +50,7 @@ type Message struct {
 func (*Message) Kind() envelope.Kind { return envelope.Table }
 
 // Event is something that happened to a node. The types below are the only events.
-type Event interface{ event() }
+type Event interface{ apply(m *Machine) }
 
 type (
 	// Tick reports that time has passed.
@@ -113,23 +113,6 @@ type (
 	// Recover reports that an operator wants the nodes in reach to go on as a new cluster.
 	Recover struct{}
 )
-
-func (Tick) event()        {}
-func (Suspended) event()   {}
-func (Seen) event()        {}
-func (LinkUp) event()      {}
-func (LinkDown) event()    {}
-func (Refused) event()     {}
-func (Heard) event()       {}
-func (Received) event()    {}
-func (Saved) event()       {}
-func (ClaimResult) event() {}
-func (Filled) event()      {}
-func (Load) event()        {}
-func (Drain) event()       {}
-func (Leave) event()       {}
-func (Forget) event()      {}
-func (Recover) event()     {}
 
 // Action is something that the shell must do. Actions must be done in the order in which they are returned.
 type Action interface{ action() }

@@ -235,8 +235,8 @@ func (d *draft) recoverCluster(terms []uint64) {
 	}
 }
 
-// recoverNow passes an operator's order to the node that has to recover.
-func (m *Machine) recoverNow() {
+// apply passes an operator's order to the node that has to recover.
+func (Recover) apply(m *Machine) {
 	if p := m.bestSurvivor(); p != nil && m.log != nil {
 		m.out = append(m.out, Send{p.id, Message{Recover: true}})
 	} else {

@@ -135,8 +135,11 @@ func (m *Machine) Table() *shard.Table { return m.table }
 func (m *Machine) Step(now time.Duration, ev Event) []Action {
 	m.out = m.out[:0]
 	m.advance(now)
-	m.handle(ev)
 	_, isTick := ev.(Tick)
+	if _, isReport := ev.(Heard); !isReport { // most reports say nothing new
+		m.hasNews = !isTick
+	}
+	ev.apply(m)
 	if (m.hasNews || isTick) && !m.leaving {
 		m.hasNews = false
 		m.decide()
@@ -163,49 +166,32 @@ func (m *Machine) advance(now time.Duration) {
 	}
 }
 
-func (m *Machine) handle(ev Event) {
-	if heard, ok := ev.(Heard); ok { // most reports say nothing new
-		m.heard(heard)
-		return
+func (Tick) apply(*Machine) {}
+
+func (Suspended) apply(m *Machine) {
+	m.wakeUp()
+	m.dropBacking()
+}
+
+func (ev Seen) apply(m *Machine)   { m.peer(ev.ID).isSeen, m.entry.changed = ev.IsAlive, m.now }
+func (ev Filled) apply(m *Machine) { m.filled, m.mustProbe = ev, m.mustProbe || !ev.Parts.Empty() }
+func (ev Load) apply(m *Machine)   { m.entities = ev.Entities }
+func (ev Drain) apply(m *Machine)  { m.draining, m.mustProbe = ev.On, true }
+
+func (ev Refused) apply(m *Machine) {
+	if p := m.peers[ev.ID]; p != nil && p.state == closed {
+		p.state = refusing
 	}
-	m.hasNews = true
-	switch ev := ev.(type) {
-	case Tick:
-		m.hasNews = false
-	case Suspended:
-		m.wakeUp()
-		m.dropBacking()
-	case Seen:
-		m.peer(ev.ID).isSeen, m.entry.changed = ev.IsAlive, m.now
-	case LinkUp:
-		m.linkUp(ev)
-	case LinkDown:
-		m.linkDown(ev)
-	case Refused:
-		if p := m.peers[ev.ID]; p != nil && p.state == closed {
-			p.state = refusing
-		}
-	case Received:
-		m.received(ev)
-	case Saved:
-		m.saved()
-	case ClaimResult:
-		m.claimResult(ev)
-	case Filled:
-		m.filled, m.mustProbe = ev, m.mustProbe || !ev.Parts.Empty()
-	case Load:
-		m.entities = ev.Entities
-	case Drain:
-		m.draining, m.mustProbe = ev.On, true
-	case Leave:
-		m.leaving = true
-		m.broadcast(Message{Goodbye: true})
-	case Forget:
-		m.leading.forget(ev.Name, m.now)
-		m.broadcast(Message{Forget: ev.Name})
-	case Recover:
-		m.recoverNow()
-	}
+}
+
+func (Leave) apply(m *Machine) {
+	m.leaving = true
+	m.broadcast(Message{Goodbye: true})
+}
+
+func (ev Forget) apply(m *Machine) {
+	m.leading.forget(ev.Name, m.now)
+	m.broadcast(Message{Forget: ev.Name})
 }
 
 func (m *Machine) broadcast(message Message) {
@@ -223,7 +209,7 @@ func (m *Machine) stop(err error) {
 	m.out = append(m.out, Stop{err})
 }
 
-func (m *Machine) received(ev Received) {
+func (ev Received) apply(m *Machine) {
 	p := m.peers[ev.From]
 	switch {
 	case p == nil:
@@ -303,7 +289,7 @@ func (m *Machine) save(messages []*raftpb.Message, isChanged bool) {
 	}
 	m.saving = &pendingSave{m.now, m.log, m.log.table, m.log.applied, messages}
 	if !m.cfg.HasDir {
-		m.saved()
+		Saved{}.apply(m)
 		return
 	}
 	s := m.log.saved()
@@ -311,7 +297,7 @@ func (m *Machine) save(messages []*raftpb.Message, isChanged bool) {
 	m.out = append(m.out, Save{s.encode()})
 }
 
-func (m *Machine) saved() {
+func (Saved) apply(m *Machine) {
 	s := m.saving
 	if m.saving = nil; s == nil || s.log != m.log {
 		return

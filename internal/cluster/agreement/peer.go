@@ -49,7 +49,7 @@ func (m *Machine) peer(id shard.NodeID) *peer {
 	return p
 }
 
-func (m *Machine) linkUp(ev LinkUp) {
+func (ev LinkUp) apply(m *Machine) {
 	if p := m.peer(ev.ID); p.state != left {
 		p.state, p.isDetour, p.report, p.owed = linked, ev.IsDetour, nil, 0
 		p.since, p.contact = m.now, m.now
@@ -61,7 +61,7 @@ func (m *Machine) linkUp(ev LinkUp) {
 	}
 }
 
-func (m *Machine) linkDown(ev LinkDown) {
+func (ev LinkDown) apply(m *Machine) {
 	p := m.peer(ev.ID)
 	if p.state != linked {
 		return
@@ -73,7 +73,7 @@ func (m *Machine) linkDown(ev LinkDown) {
 	m.links, m.entry.changed, m.leading.lastLoss, m.mustProbe = nil, m.now, m.now, true
 }
 
-func (m *Machine) heard(ev Heard) {
+func (ev Heard) apply(m *Machine) {
 	p, r := m.peers[ev.From], ev.Report
 	if p == nil {
 		return
