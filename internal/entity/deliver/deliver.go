@@ -116,15 +116,10 @@ func (p *Post) Flush(c *state.Change, now time.Time, key string, out Outbox) (ne
 	if len(p.histories) > 0 && !p.look.After(now) {
 		p.lookBack(c, now, key, out)
 	}
-	switch {
-	case len(p.queues) == 0:
-		next = p.look
-	case len(p.histories) == 0 || p.resend.Before(p.look):
-		next = p.resend
-	default:
-		next = p.look
+	if len(p.queues) > 0 && (len(p.histories) == 0 || p.resend.Before(p.look)) {
+		return p.resend, true
 	}
-	return next, len(p.queues)+len(p.histories) > 0
+	return p.look, len(p.histories) > 0
 }
 
 // number returns the number for the next message.

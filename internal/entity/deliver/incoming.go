@@ -84,7 +84,8 @@ func (p *Post) Receive(c *state.Change, now time.Time, key string, b *Batch, out
 			}
 			o = &outcome{Number: m.Number, ID: m.ID, Code: a.Code, Text: a.Text[:min(len(a.Text), maxText)]}
 			if ok = o.isFinal(); ok {
-				p.note(c, h, *o)
+				p.addHistory(h)
+				h.add(*o).record(c, h.key)
 			}
 		}
 		if o != nil {
@@ -133,28 +134,21 @@ func (k *chunk) last() (n uint64) {
 	return n
 }
 
-// note adds an executed message to a history, and records it in the change.
-func (p *Post) note(c *state.Change, h *history, o outcome) {
-	if len(h.chunks) == 0 {
-		if p.histories == nil {
-			p.histories = map[string]*history{}
-		}
-		p.histories[h.key] = h
+// addHistory adds a history, unless the post has it.
+func (p *Post) addHistory(h *history) {
+	if p.histories == nil {
+		p.histories = map[string]*history{}
 	}
-	h.add(o).record(c, h.key)
+	p.histories[h.key] = h
 }
 
 func (h *history) add(o outcome) *chunk {
-	n := len(h.chunks)
-	if n == 0 || len(h.chunks[n-1].list) >= chunkSize {
-		next := uint64(0)
-		if n > 0 {
-			next = h.chunks[n-1].index + 1
-		}
-		h.chunks = append(h.chunks, &chunk{index: next})
-		n++
+	if n := len(h.chunks); n == 0 {
+		h.chunks = []*chunk{{}}
+	} else if last := h.chunks[n-1]; len(last.list) >= chunkSize {
+		h.chunks = append(h.chunks, &chunk{index: last.index + 1})
 	}
-	k := h.chunks[n-1]
+	k := h.chunks[len(h.chunks)-1]
 	k.list = append(k.list, o)
 	h.top = max(h.top, o.Number)
 	return k

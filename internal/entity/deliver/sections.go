@@ -113,11 +113,8 @@ func (p *Post) loadChunk(now time.Time, name string, b []byte) bool {
 	}
 	h := p.histories[key]
 	if h == nil {
-		if p.histories == nil {
-			p.histories = map[string]*history{}
-		}
 		h = &history{key: strings.Clone(key), look: now.Add(askAfter), keep: now.Add(remember)}
-		p.histories[h.key] = h
+		p.addHistory(h)
 		p.look = h.look
 	}
 	h.top = max(h.top, k.last())

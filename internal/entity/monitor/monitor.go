@@ -34,21 +34,30 @@ type Set struct {
 }
 
 type watch struct {
-	ref    uint64
-	scope  string
-	of     part.Address
-	node   envelope.NodeID // the watched node, or that of the watched worker; zero: of is watched
-	worker int             // the worker's number, if onWorker
-	reason part.DownReason // not empty: the watch is over, and the game part still has to be told
-	life   uint64          // the life of the watched entity or worker; 0: it has not answered yet
-
-	onWorker bool // a worker is watched, not the node itself
+	storedWatch
+	ref uint64
 
 	at    shard.NodeID // the owner of the watched entity when it answered last, or when it was asked first; zero: not known
 	term  uint64       // the term of its partition when it was asked last
 	asked int          // questions since the last answer
 	next  time.Time
 }
+
+// storedWatch is the section of a watch.
+type storedWatch struct {
+	Scope    string          `msgpack:"scope"`
+	Player   string          `msgpack:"player"`
+	Topic    string          `msgpack:"topic"`
+	Node     envelope.NodeID `msgpack:"node"` // the watched node, or that of the watched worker; zero: Player or Topic is watched
+	Worker   int             `msgpack:"worker"`
+	OnWorker bool            `msgpack:"on_worker"` // a worker is watched, not the node itself
+	Reason   part.DownReason `msgpack:"reason"`    // not empty: the watch is over, and the game part still has to be told
+	Life     uint64          `msgpack:"life"`      // the life of the watched entity or worker; 0: it has not answered yet
+}
+
+func (w *watch) of() part.Address { return part.Address{Player: w.Player, Topic: w.Topic} }
+
+func (w *watch) partition() uint16 { return shard.PartitionOf(envelope.KeyOf(w.of())) }
 
 type watcher struct {
 	Key   string `msgpack:"key"`
@@ -76,13 +85,14 @@ func (s *Set) Len() int {
 // Watch begins to watch what e names. e is an EffectMonitor or EffectMonitorWorker. scope is the topic of the player part that asked for
 // it; a room's is empty.
 func (s *Set) Watch(c *state.Change, t *shard.Table, scope string, e *part.Effect) {
-	w := &watch{ref: e.Ref, scope: scope, of: e.Address, worker: e.Worker, onWorker: e.Kind == part.EffectMonitorWorker}
-	if e.Name != "" || w.onWorker {
-		w.node.Name = e.Name
-		if i := slices.IndexFunc(t.Nodes, func(n shard.NodeID) bool { return n.Name == e.Name }); i >= 0 && w.worker >= 0 {
-			w.node = t.Nodes[i]
+	w := &watch{ref: e.Ref, storedWatch: storedWatch{Scope: scope, Player: e.Address.Player, Topic: e.Address.Topic, Worker: e.Worker,
+		OnWorker: e.Kind == part.EffectMonitorWorker}}
+	if e.Name != "" || w.OnWorker {
+		w.Node.Name = e.Name
+		if i := slices.IndexFunc(t.Nodes, func(n shard.NodeID) bool { return n.Name == e.Name }); i >= 0 && w.Worker >= 0 {
+			w.Node = t.Nodes[i]
 		} else {
-			w.reason = part.DownNoProc
+			w.Reason = part.DownNoProc
 		}
 	}
 	s.mine = append(s.mine, w)
@@ -95,7 +105,7 @@ func (s *Set) Unwatch(c *state.Change, key, scope string, ref uint64, out Outbox
 	if s == nil {
 		return
 	}
-	if i := s.find(ref); i >= 0 && s.mine[i].scope == scope {
+	if i := s.find(ref); i >= 0 && s.mine[i].Scope == scope {
 		if w := s.mine[i]; w.asks() {
 			w.send(key, true, out)
 		}
@@ -106,7 +116,7 @@ func (s *Set) Unwatch(c *state.Change, key, scope string, ref uint64, out Outbox
 // Forget ends all watches of a part.
 func (s *Set) Forget(c *state.Change, key, scope string, out Outbox) {
 	for i := s.Len() - 1; i >= 0; i-- {
-		if w := s.mine[i]; w.scope == scope {
+		if w := s.mine[i]; w.Scope == scope {
 			s.Unwatch(c, key, scope, w.ref, out)
 		}
 	}
@@ -122,7 +132,7 @@ func (s *Set) take(c *state.Change, i int) {
 }
 
 // asks reports whether the watch needs messages. A watched node does not: the table tells whether it is there.
-func (w *watch) asks() bool { return w.reason == "" && (w.node.Name == "" || w.onWorker) }
+func (w *watch) asks() bool { return w.Reason == "" && (w.Node.Name == "" || w.OnWorker) }
 
 // Outbox sends the messages of a watch.
 type Outbox interface {
@@ -132,12 +142,12 @@ type Outbox interface {
 
 // send asks the watched entity or worker to register key as a watcher.
 func (w *watch) send(key string, isOver bool, out Outbox) {
-	m := Watch{Watcher: key, Ref: w.ref, Life: w.life, IsOver: isOver}
-	if w.onWorker {
-		out.ToNode(w.node, envelope.Pack("", &WatchWorker{m, uint64(w.worker)}))
+	m := Watch{Watcher: key, Ref: w.ref, Life: w.Life, IsOver: isOver}
+	if w.OnWorker {
+		out.ToNode(w.Node, envelope.Pack("", &WatchWorker{m, uint64(w.Worker)}))
 		return
 	}
-	out.Route(envelope.Pack(envelope.KeyOf(w.of), &m))
+	out.Route(envelope.Pack(envelope.KeyOf(w.of()), &m))
 }
 
 // Tables returns the table in force.
@@ -159,7 +169,7 @@ func (s *Set) Ask(c *state.Change, now time.Time, tables Tables, key string, out
 		if asks && !w.next.After(now) {
 			w.ask(c, now, t, key, out)
 		}
-		if (asks || w.reason != "") && w.next.Before(s.soonest) {
+		if (asks || w.Reason != "") && w.next.Before(s.soonest) {
 			s.soonest = w.next
 		}
 	}
@@ -167,18 +177,17 @@ func (s *Set) Ask(c *state.Change, now time.Time, tables Tables, key string, out
 }
 
 func (w *watch) ask(c *state.Change, now time.Time, t *shard.Table, key string, out Outbox) {
-	if !w.onWorker {
-		partition := shard.PartitionOf(envelope.KeyOf(w.of))
-		owner, ok := t.OwnerOf(partition)
+	if !w.OnWorker {
+		owner, ok := t.OwnerOf(w.partition())
 		if !ok {
 			w.over(c, part.DownNoConnection)
 			w.next = now
 			return
 		}
-		if w.at.IsZero() && w.life == 0 {
+		if w.at.IsZero() && w.Life == 0 {
 			w.at = owner
 		}
-		w.term = t.PartTerm[partition]
+		w.term = t.PartTerm[w.partition()]
 	}
 	w.next = now.Add(min(askEvery<<min(w.asked, 8), renewEvery))
 	w.asked++
@@ -186,7 +195,7 @@ func (w *watch) ask(c *state.Change, now time.Time, t *shard.Table, key string, 
 }
 
 func (w *watch) over(c *state.Change, why part.DownReason) {
-	w.reason, w.next = why, time.Time{}
+	w.Reason, w.next = why, time.Time{}
 	w.record(c)
 }
 
@@ -197,12 +206,12 @@ func (s *Set) Heard(c *state.Change, now time.Time, tables Tables, m *Down) {
 		return
 	}
 	i := s.find(m.Ref)
-	if i < 0 || s.mine[i].reason != "" {
+	if i < 0 || s.mine[i].Reason != "" {
 		return
 	}
 	w, t := s.mine[i], tables.Table()
 	switch why := m.Reason; {
-	case w.life != 0 && m.Life != w.life: // the answer is about another life than the watched one
+	case w.Life != 0 && m.Life != w.Life: // the answer is about another life than the watched one
 	case why != "":
 		isOwnerGone := !w.at.IsZero() && !t.Has(w.at)
 		if isOwnerGone && (why == part.DownNoProc || why == part.DownEnded) {
@@ -212,11 +221,11 @@ func (s *Set) Heard(c *state.Change, now time.Time, tables Tables, m *Down) {
 		s.soonest = time.Time{}
 	default:
 		w.asked, w.next = 0, now.Add(renewEvery)
-		if !w.onWorker {
-			w.at, _ = t.OwnerOf(shard.PartitionOf(envelope.KeyOf(w.of)))
+		if !w.OnWorker {
+			w.at, _ = t.OwnerOf(w.partition())
 		}
-		if w.life == 0 {
-			w.life = m.Life
+		if w.Life == 0 {
+			w.Life = m.Life
 			w.record(c)
 		}
 	}
@@ -229,9 +238,9 @@ func (s *Set) Due(c *state.Change, now time.Time) (scope string, d part.Down, ok
 		return "", d, false
 	}
 	for i, w := range s.mine {
-		if w.reason != "" && !w.next.After(now) {
+		if w.Reason != "" && !w.next.After(now) {
 			s.take(c, i)
-			return w.scope, part.Down{Ref: w.ref, Of: w.of, Node: w.node.Name, Worker: w.worker, Reason: w.reason}, true
+			return w.Scope, part.Down{Ref: w.ref, Of: w.of(), Node: w.Node.Name, Worker: w.Worker, Reason: w.Reason}, true
 		}
 	}
 	return "", d, false
@@ -239,8 +248,8 @@ func (s *Set) Due(c *state.Change, now time.Time) (scope string, d part.Down, ok
 
 // Again puts a watch back whose part could not be told. Due returns it again at the time at.
 func (s *Set) Again(c *state.Change, scope string, d part.Down, at time.Time) {
-	w := &watch{ref: d.Ref, scope: scope, of: d.Of, node: envelope.NodeID{Name: d.Node}, worker: d.Worker, onWorker: d.Worker != 0,
-		reason: d.Reason, next: at}
+	w := &watch{ref: d.Ref, next: at, storedWatch: storedWatch{Scope: scope, Player: d.Of.Player, Topic: d.Of.Topic,
+		Node: envelope.NodeID{Name: d.Node}, Worker: d.Worker, OnWorker: d.Worker != 0, Reason: d.Reason}}
 	s.mine = append(s.mine, w)
 	w.record(c)
 }
@@ -253,25 +262,20 @@ func (s *Set) Rebase(c *state.Change, t *shard.Table) {
 	}
 	for _, w := range s.mine {
 		switch {
-		case w.reason != "":
-		case w.node.Name == "":
-			if w.term != t.PartTerm[shard.PartitionOf(envelope.KeyOf(w.of))] || !owned(t, w.of) {
+		case w.Reason != "":
+		case w.Node.Name == "":
+			if _, isOwned := t.OwnerOf(w.partition()); !isOwned || w.term != t.PartTerm[w.partition()] {
 				w.next, w.asked = time.Time{}, 0
 			}
-		case !t.Has(w.node):
+		case !t.Has(w.Node):
 			why := part.DownEnded
-			if slices.ContainsFunc(t.Missing, func(m shard.Missing) bool { return m.ID == w.node }) {
+			if slices.ContainsFunc(t.Missing, func(m shard.Missing) bool { return m.ID == w.Node }) {
 				why = part.DownNoConnection
 			}
 			w.over(c, why)
 		}
 	}
 	s.soonest = time.Time{}
-}
-
-func owned(t *shard.Table, of part.Address) bool {
-	_, ok := t.OwnerOf(shard.PartitionOf(envelope.KeyOf(of)))
-	return ok
 }
 
 // Life returns the number of the entity's present life. The first call makes it, and records it in the entity's state. The life ends with

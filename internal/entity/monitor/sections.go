@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -21,21 +20,7 @@ const (
 
 func sectionOf(ref uint64) string { return watchSection + strconv.FormatUint(ref, 36) }
 
-// storedWatch is the section of a watch.
-type storedWatch struct {
-	Scope    string          `msgpack:"scope"`
-	Player   string          `msgpack:"player"`
-	Topic    string          `msgpack:"topic"`
-	Node     envelope.NodeID `msgpack:"node"`
-	Worker   int             `msgpack:"worker"`
-	OnWorker bool            `msgpack:"on_worker"`
-	Reason   part.DownReason `msgpack:"reason"`
-	Life     uint64          `msgpack:"life"`
-}
-
-func (w *watch) record(c *state.Change) {
-	c.Put(sectionOf(w.ref), envelope.Marshal(&storedWatch{w.scope, w.of.Player, w.of.Topic, w.node, w.worker, w.onWorker, w.reason, w.life}))
-}
+func (w *watch) record(c *state.Change) { c.Put(sectionOf(w.ref), envelope.Marshal(&w.storedWatch)) }
 
 func (s *Set) recordLife(c *state.Change) {
 	c.Put(lifeSection, protocol.AppendUint(nil, s.life))
@@ -71,12 +56,13 @@ func (s *Set) Move(c *state.Change) {
 func Load(now time.Time, sections state.Sections) (s *Set, bad int) {
 	loaded := Set{}
 	for name, b := range sections {
-		ref, ok := refOf(name)
-		if !ok {
+		number, isWatch := strings.CutPrefix(name, watchSection)
+		if !isWatch {
 			continue
 		}
-		w, good := parse(ref, b)
-		if !good {
+		ref, err := strconv.ParseUint(number, 36, 64)
+		w := &watch{ref: ref}
+		if err != nil || envelope.Unmarshal(b, &w.storedWatch) != nil {
 			bad++
 			continue
 		}
@@ -93,22 +79,6 @@ func Load(now time.Time, sections state.Sections) (s *Set, bad int) {
 		return nil, bad
 	}
 	return &loaded, bad
-}
-
-func refOf(name string) (uint64, bool) {
-	number, ok := strings.CutPrefix(name, watchSection)
-	if !ok {
-		return 0, false
-	}
-	ref, err := strconv.ParseUint(number, 36, 64)
-	return ref, err == nil
-}
-
-func parse(ref uint64, b []byte) (*watch, bool) {
-	var s storedWatch
-	err := envelope.Unmarshal(b, &s)
-	return &watch{ref: ref, scope: s.Scope, of: part.Address{Player: s.Player, Topic: s.Topic}, node: s.Node,
-		worker: s.Worker, onWorker: s.OnWorker, reason: s.Reason, life: s.Life}, err == nil
 }
 
 // Watches reports whether an entity with this state watches something.

@@ -22,14 +22,7 @@ type Push interface{ Declared() (string, reflect.Type) }
 // APIOf returns the API of a game's topic.
 func APIOf(g *Game, id string) API {
 	api := API{Calls: map[string]Signature{}}
-	var parts []any // the player part is the last one, because it sees a client's events first
-	if g.Room != nil {
-		parts = append(parts, g.Room(id))
-	}
-	if g.Player != nil {
-		parts = append(parts, g.Player(id))
-	}
-	for _, p := range parts {
+	for _, p := range g.parts(id) {
 		if d, ok := p.(Describer); ok {
 			d.Describe(&api)
 		}

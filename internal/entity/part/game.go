@@ -29,16 +29,20 @@ type Game struct {
 	Pushes []Push
 }
 
+// parts returns new parts of a topic. The player part is the last one, because it sees a client's events first.
+func (g *Game) parts(id string) (parts []Stater) {
+	if g.Room != nil {
+		parts = append(parts, g.Room(id))
+	}
+	if g.Player != nil {
+		parts = append(parts, g.Player(id))
+	}
+	return parts
+}
+
 // TaskOf returns the task of this name that one of the game's parts can start, or nil.
 func TaskOf(g *Game, id, name string) *Task {
-	var parts [2]Stater
-	if g.Player != nil {
-		parts[0] = g.Player(id)
-	}
-	if g.Room != nil {
-		parts[1] = g.Room(id)
-	}
-	for _, p := range parts {
+	for _, p := range g.parts(id) {
 		if tasker, ok := p.(Tasker); ok && tasker.Task(name) != nil {
 			return tasker.Task(name)
 		}

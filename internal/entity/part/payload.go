@@ -172,11 +172,7 @@ func (m *Map) Bool(k string, v bool) *Map {
 // Raw adds a value that is encoded already. An empty or malformed value is added as nil.
 func (m *Map) Raw(k string, p Payload) *Map {
 	m.key(k)
-	if b, err := protocol.Normalize(p); err == nil && len(b) > 0 {
-		m.encoded = append(m.encoded, b...)
-	} else {
-		m.encoded = protocol.AppendNil(m.encoded)
-	}
+	m.encoded = codec.AppendRaw(m.encoded, p)
 	return m
 }
 
@@ -211,14 +207,6 @@ func (p Payload) With(key string, value Payload) Payload {
 // EmptyMap is the payload {}.
 var EmptyMap = Payload{0x80}
 
-func encode(v any, use codec.Use) Payload {
-	c, err := codec.For(reflect.TypeOf(v), use)
-	if err != nil {
-		panic(fmt.Sprintf("game: encode %T: %v", v, err))
-	}
-	return codec.AppendAny(c, make([]byte, 0, 64), reflect.ValueOf(v))
-}
-
 // PayloadOf makes a payload for a client. It takes a Payload or a *Map as it is, and makes an empty map of nil. A struct becomes a map
 // with the names of its fields in snake case. PayloadOf panics on values that cannot be encoded, such as a channel or a function. That
 // is a bug in the game, and the message that is being handled fails.
@@ -235,7 +223,10 @@ func payloadOf(v any, use codec.Use) Payload {
 		return v.Payload()
 	case nil:
 		return EmptyMap
-	default:
-		return encode(v, use)
 	}
+	c, err := codec.For(reflect.TypeOf(v), use)
+	if err != nil {
+		panic(fmt.Sprintf("game: encode %T: %v", v, err))
+	}
+	return codec.AppendAny(c, make([]byte, 0, 64), reflect.ValueOf(v))
 }

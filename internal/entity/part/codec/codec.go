@@ -191,6 +191,8 @@ func (m *compiler) compile(t reflect.Type) (*Codec, error) {
 	switch {
 	case strings.HasSuffix(t.PkgPath(), "/internal/entity/part") && t.Name() == "Payload":
 		c.raw()
+	case t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8:
+		c.bytes()
 	case t == timeType:
 		c.time(m.use)
 	case t == durationType:
@@ -217,18 +219,8 @@ func (m *compiler) kind(c *Codec, t reflect.Type) error {
 		c.float(t, m.use)
 	case reflect.String:
 		c.text(m.use)
-	case reflect.Slice:
-		if t.Elem().Kind() == reflect.Uint8 {
-			c.bytes()
-			return nil
-		}
-		return m.slice(c, t)
-	case reflect.Array:
-		return m.array(c, t)
-	case reflect.Map:
-		return m.mapping(c, t)
-	case reflect.Pointer:
-		return m.pointer(c, t)
+	case reflect.Slice, reflect.Array, reflect.Map, reflect.Pointer:
+		return m.container(c, t)
 	case reflect.Struct:
 		return m.fields(c, t)
 	case reflect.Interface:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"unicode"
 	"unsafe"
@@ -75,10 +76,8 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 		if f.isEmpty != nil {
 			optional = append(optional, &list[i])
 		}
-		for _, other := range list[:i] {
-			if other.name == f.name {
-				return fmt.Errorf("two fields of %s have the name %s", t, f.name)
-			}
+		if slices.ContainsFunc(list[:i], func(other field) bool { return other.name == f.name }) {
+			return fmt.Errorf("two fields of %s have the name %s", t, f.name)
 		}
 	}
 	c.add = func(b []byte, p unsafe.Pointer, depth int) []byte {
@@ -101,7 +100,7 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 	c.check = func(p unsafe.Pointer) error {
 		for i := range list {
 			if err := list[i].checkAt(unsafe.Add(p, list[i].offset)); err != nil {
-				return err
+				return at(list[i].name, err)
 			}
 		}
 		return nil
@@ -113,25 +112,14 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 			}
 		}
 	}
-	c.trim(list)
-	return nil
-}
-
-// trim removes the functions that have nothing to do, so that they cost nothing.
-func (c *Codec) trim(list []field) {
-	checks, inits := false, false
-	for _, f := range list {
-		isUnfinished := f.add == nil // in a type that contains itself
-		hasCheck := f.limit != nil || f.check != nil
-		checks = checks || hasCheck || isUnfinished
-		inits = inits || f.init != nil
-	}
-	if !checks {
+	// Functions that have nothing to do must cost nothing. In a type that contains itself, a field without add is not compiled yet.
+	if !slices.ContainsFunc(list, func(f field) bool { return f.limit != nil || f.check != nil || f.add == nil }) {
 		c.check = nil
 	}
-	if !inits {
+	if !slices.ContainsFunc(list, func(f field) bool { return f.init != nil }) {
 		c.init = nil
 	}
+	return nil
 }
 
 // list returns the fields to encode. Those of an embedded struct count as fields of the struct around it, as in Go.
@@ -261,18 +249,14 @@ func (c *Codec) missing(mode Mode, isRead []bool) error {
 	return nil
 }
 
-func (f *field) checkAt(p unsafe.Pointer) error {
+func (f *field) checkAt(p unsafe.Pointer) (err error) {
 	if f.limit != nil {
-		if err := f.limit(p); err != nil {
-			return at(f.name, err)
-		}
+		err = f.limit(p)
 	}
-	if f.check != nil {
-		if err := f.check(p); err != nil {
-			return at(f.name, err)
-		}
+	if err == nil && f.check != nil {
+		err = f.check(p)
 	}
-	return nil
+	return err
 }
 
 // snake turns a field's name into the one on the wire: RetryMS into retry_ms, PlayerIDs into player_ids.

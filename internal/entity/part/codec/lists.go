@@ -18,13 +18,30 @@ type list struct {
 	len, cap int
 }
 
-func (m *compiler) slice(c *Codec, t reflect.Type) error {
+// container compiles a slice, array, map or pointer. e is the codec of the values in it.
+func (m *compiler) container(c *Codec, t reflect.Type) error {
 	e, err := m.compile(t.Elem())
 	if err != nil {
 		return err
 	}
+	switch c.blind = e.blind; t.Kind() {
+	case reflect.Slice:
+		c.slice(t, e)
+	case reflect.Array:
+		c.array(t, e)
+	case reflect.Pointer:
+		c.pointer(t, e)
+	default:
+		if key := reflect.Zero(t.Key()); key.Kind() != reflect.String && !key.CanInt() && !key.CanUint() {
+			return fmt.Errorf("%s cannot be encoded: the keys must be text or whole numbers", t)
+		}
+		c.mapping(t, e, m.use)
+	}
+	return nil
+}
+
+func (c *Codec) slice(t reflect.Type, e *Codec) {
 	size := t.Elem().Size()
-	c.blind = e.blind
 	c.add = func(b []byte, p unsafe.Pointer, depth int) []byte {
 		s := (*list)(p)
 		b = protocol.AppendArray(b, s.len)
@@ -44,16 +61,10 @@ func (m *compiler) slice(c *Codec, t reflect.Type) error {
 		return e.readEach(cur, (*list)(p).data, n, size)
 	}
 	c.checkEach(e, size, func(p unsafe.Pointer) (unsafe.Pointer, int) { return (*list)(p).data, (*list)(p).len })
-	return nil
 }
 
-func (m *compiler) array(c *Codec, t reflect.Type) error {
-	e, err := m.compile(t.Elem())
-	if err != nil {
-		return err
-	}
+func (c *Codec) array(t reflect.Type, e *Codec) {
 	size, n := t.Elem().Size(), t.Len()
-	c.blind = e.blind
 	c.add = func(b []byte, p unsafe.Pointer, depth int) []byte {
 		b = protocol.AppendArray(b, n)
 		for i := range n {
@@ -75,15 +86,11 @@ func (m *compiler) array(c *Codec, t reflect.Type) error {
 			}
 		}
 	}
-	return nil
 }
 
 // readEach reads n values that stand one behind the other.
 func (c *Codec) readEach(cur *reader, p unsafe.Pointer, n int, size uintptr) error {
 	for i := range n {
-		if c.init != nil { // the value may be older than one of its maps
-			c.init(unsafe.Add(p, uintptr(i)*size))
-		}
 		if err := c.readItem(cur, unsafe.Add(p, uintptr(i)*size)); err != nil {
 			return at("["+strconv.Itoa(i)+"]", err)
 		}
@@ -93,6 +100,9 @@ func (c *Codec) readEach(cur *reader, p unsafe.Pointer, n int, size uintptr) err
 
 // readItem reads a value of a list or map. JavaScript sends null for a misspelt variable there, which must not arrive as 0.
 func (c *Codec) readItem(cur *reader, p unsafe.Pointer) error {
+	if c.init != nil { // the value may be older than one of its maps
+		c.init(p)
+	}
 	if !cur.Nil() {
 		return c.read(cur, p)
 	}
@@ -117,12 +127,7 @@ func (c *Codec) checkEach(e *Codec, size uintptr, of func(unsafe.Pointer) (unsaf
 	}
 }
 
-func (m *compiler) pointer(c *Codec, t reflect.Type) error {
-	e, err := m.compile(t.Elem())
-	if err != nil {
-		return err
-	}
-	c.blind = e.blind
+func (c *Codec) pointer(t reflect.Type, e *Codec) {
 	c.add = func(b []byte, p unsafe.Pointer, depth int) []byte {
 		if to := *(*unsafe.Pointer)(p); to != nil {
 			return e.add(b, to, c.deeper(depth))
@@ -143,7 +148,6 @@ func (m *compiler) pointer(c *Codec, t reflect.Type) error {
 		}
 		return nil
 	}
-	return nil
 }
 
 // dynamic is an interface, for example any. What is in it can be written, but nothing says into which type to read it.
@@ -170,15 +174,7 @@ func (m *compiler) dynamic(c *Codec, t reflect.Type) error {
 }
 
 // mapping is a map. Its keys are texts or whole numbers, and always texts on the wire: JSON has no others.
-func (m *compiler) mapping(c *Codec, t reflect.Type) error {
-	if key := reflect.Zero(t.Key()); key.Kind() != reflect.String && !key.CanInt() && !key.CanUint() {
-		return fmt.Errorf("%s cannot be encoded: the keys must be text or whole numbers", t)
-	}
-	e, err := m.compile(t.Elem())
-	if err != nil {
-		return err
-	}
-	c.blind = e.blind
+func (c *Codec) mapping(t reflect.Type, e *Codec, use Use) {
 	c.init = func(p unsafe.Pointer) { reflect.NewAt(t, p).Elem().Set(reflect.MakeMap(t)) }
 	c.add = func(b []byte, p unsafe.Pointer, depth int) []byte {
 		return appendMap(b, reflect.NewAt(t, p).Elem(), e, c.deeper(depth))
@@ -192,13 +188,10 @@ func (m *compiler) mapping(c *Codec, t reflect.Type) error {
 		for range n {
 			name, ok := cur.Text()
 			key := reflect.New(t.Key()).Elem()
-			if isText := ok && (m.use != Message || utf8.Valid(name)); !isText || !parseKey(key, string(name)) {
+			if isText := ok && (use != Message || utf8.Valid(name)); !isText || !parseKey(key, string(name)) {
 				return want("a map with other keys")
 			}
 			value := reflect.New(t.Elem())
-			if e.init != nil {
-				e.init(value.UnsafePointer())
-			}
 			if err := e.readItem(cur, value.UnsafePointer()); err != nil {
 				return at(string(name), err)
 			}
@@ -208,7 +201,6 @@ func (m *compiler) mapping(c *Codec, t reflect.Type) error {
 		return nil
 	}
 	c.check = func(p unsafe.Pointer) error { return checkMap(reflect.NewAt(t, p).Elem(), e) }
-	return nil
 }
 
 func checkMap(v reflect.Value, e *Codec) error {

@@ -42,15 +42,7 @@ func signed(p unsafe.Pointer, size uintptr) int64 {
 }
 
 func unsigned(p unsafe.Pointer, size uintptr) uint64 {
-	switch size {
-	case 1:
-		return uint64(*(*uint8)(p))
-	case 2:
-		return uint64(*(*uint16)(p))
-	case 4:
-		return uint64(*(*uint32)(p))
-	}
-	return *(*uint64)(p)
+	return uint64(signed(p, size)) & (math.MaxUint64 >> (64 - 8*size))
 }
 
 // set writes the low bytes of v.
@@ -152,14 +144,17 @@ func (c *Codec) bytes() {
 	}
 }
 
+// AppendRaw appends a value that is encoded already. An empty or malformed one becomes nil.
+func AppendRaw(b, value []byte) []byte {
+	if v, err := protocol.Normalize(value); err == nil && len(v) > 0 {
+		return append(b, v...)
+	}
+	return protocol.AppendNil(b)
+}
+
 // raw is a game.Payload: a value that stays encoded.
 func (c *Codec) raw() {
-	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte {
-		if v, err := protocol.Normalize(*(*[]byte)(p)); err == nil && len(v) > 0 {
-			return append(b, v...)
-		}
-		return protocol.AppendNil(b)
-	}
+	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte { return AppendRaw(b, *(*[]byte)(p)) }
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Raw()
 		if !ok {
