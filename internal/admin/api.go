@@ -51,7 +51,7 @@ func (s *Server) routes() http.Handler {
 	}))
 	mux.HandleFunc("GET /api/v1/stats", s.read(func(context.Context, *http.Request) (any, error) { return s.opt.Source.Stats(), nil }))
 	mux.HandleFunc("GET /api/v1/verdict", s.read(s.verdict))
-	mux.HandleFunc("GET /api/v1/history", s.read(s.lastHour))
+	mux.HandleFunc("GET /api/v1/history", s.read(func(context.Context, *http.Request) (any, error) { return s.history.Load(), nil }))
 	mux.HandleFunc("GET /api/v1/limits", s.read(func(context.Context, *http.Request) (any, error) { return list(s.opt.Source.Limits()), nil }))
 	mux.HandleFunc("GET /api/v1/events/stream", s.streamEvents)
 	mux.HandleFunc("GET /api/v1/stats/stream", s.streamStats)
@@ -75,6 +75,10 @@ func (s *Server) routes() http.Handler {
 
 // read returns the handler for a GET request. f returns the answer.
 func (s *Server) read(f func(context.Context, *http.Request) (any, error)) http.HandlerFunc {
+	return respond(http.StatusOK, f)
+}
+
+func respond(status int, f func(context.Context, *http.Request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), answerTimeout-time.Second)
 		defer cancel()
@@ -83,7 +87,7 @@ func (s *Server) read(f func(context.Context, *http.Request) (any, error)) http.
 			failWith(w, err)
 			return
 		}
-		answer(w, http.StatusOK, v)
+		answer(w, status, v)
 	}
 }
 
@@ -95,18 +99,11 @@ type Done struct {
 
 // change returns the handler for a POST request that changes something. The log then says who did it.
 func (s *Server) change(what string, status int, f func(context.Context, string) error) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), answerTimeout-time.Second)
-		defer cancel()
-		id := r.PathValue("id")
-		err := f(ctx, id)
+	return respond(status, func(ctx context.Context, r *http.Request) (any, error) {
+		err := f(ctx, r.PathValue("id"))
 		s.logAccess(r, "admin change", what, err)
-		if err != nil {
-			failWith(w, err)
-			return
-		}
-		answer(w, status, Done{Action: what, Target: id})
-	}
+		return Done{Action: what, Target: r.PathValue("id")}, err
+	})
 }
 
 func (s *Server) locate(_ context.Context, r *http.Request) (any, error) {
@@ -146,17 +143,13 @@ type Readiness struct {
 // ready answers /readyz. Kubernetes and load balancers use its status; the body says why.
 func (s *Server) ready(w http.ResponseWriter, r *http.Request) {
 	ok, reasons, degraded := s.opt.Source.Ready()
-	status := http.StatusOK
+	status, text := http.StatusOK, "ready\n"
 	if !ok {
-		status = http.StatusServiceUnavailable
+		status, text = http.StatusServiceUnavailable, "not ready\n"
 	}
 	if strings.HasPrefix(r.Header.Get("Accept"), "text/plain") {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.WriteHeader(status)
-		text := "ready\n"
-		if !ok {
-			text = "not ready\n"
-		}
 		for _, reason := range reasons {
 			text += reason + "\n"
 		}
@@ -219,8 +212,7 @@ func failWith(w http.ResponseWriter, err error) {
 	case errors.Is(err, ErrUnavailable), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		status, hint = http.StatusServiceUnavailable, "try again, or ask another node"
 	}
-	var h hinted
-	if errors.As(err, &h) {
+	if h, ok := errors.AsType[hinted](err); ok {
 		hint = h.hint
 	}
 	fail(w, status, err.Error(), hint)

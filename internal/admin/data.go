@@ -9,7 +9,7 @@ import (
 
 // logAccess records who has changed something, or has read players' data.
 func (s *Server) logAccess(r *http.Request, message, action string, err error, details ...any) {
-	who := bearer(r.Context())
+	who, _ := r.Context().Value(bearerKey{}).(Bearer)
 	s.audit.With(details...).Info(message, "action", action, "target", r.PathValue("id"),
 		"by", who.Name, "role", who.Role.String(), "remote", r.RemoteAddr, "err", err)
 }

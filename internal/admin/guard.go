@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 func (s *Server) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rec := &recorder{ResponseWriter: w}
-		defer func() { s.metrics.requests.WithLabelValues(outcomeOf(rec.code)).Inc() }()
+		defer func() { s.requests.WithLabelValues(outcomeOf(rec.code)).Inc() }()
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("Content-Security-Policy", "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'")
 		w.Header().Set("Referrer-Policy", "no-referrer")
@@ -101,15 +102,8 @@ func open(r *http.Request) bool {
 // They can own evil.example. If an operator opens a page there, its owner can change the DNS so that evil.example leads to this port (DNS
 // rebinding). The browser then takes the page and this port for one site. Only the Host header tells such a request from an operator's.
 func plainName(host string) bool {
-	host = withoutPort(host)
+	host = (&url.URL{Host: host}).Hostname()
 	return net.ParseIP(host) != nil || !strings.Contains(host, ".")
-}
-
-func withoutPort(host string) string {
-	if h, _, err := net.SplitHostPort(host); err == nil {
-		host = h
-	}
-	return strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
 }
 
 // recorder remembers the status of a response for the metric.

@@ -2,8 +2,6 @@ package admin
 
 import (
 	"context"
-	"net/http"
-	"sync"
 	"time"
 
 	"gamed/internal/wait"
@@ -31,29 +29,16 @@ type SampleNode struct {
 	Latency  float64 `json:"latency_ms"`
 }
 
-// history is a ring buffer of samples.
-type history struct {
-	mu      sync.Mutex // guards the fields below
-	samples []Sample
-}
-
 // recordHistory stores one sample after the other until ctx ends.
 func (s *Server) recordHistory(ctx context.Context) {
 	before := s.opt.Source.Stats()
 	for range wait.Ticks(ctx, historyEvery) {
 		now := s.opt.Source.Stats()
-		s.history.add(between(before, now))
+		kept := *s.history.Load()
+		kept = append(kept[max(len(kept)+1-historyKept, 0):], between(before, now)) // this changes no sample that a reader has
+		s.history.Store(&kept)
 		before = now
 	}
-}
-
-func (h *history) add(x Sample) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if len(h.samples) == historyKept {
-		h.samples = append(h.samples[:0], h.samples[1:]...)
-	}
-	h.samples = append(h.samples, x)
 }
 
 // between makes a sample from two readings. If a counter has become smaller, the node was restarted in between.
@@ -76,10 +61,4 @@ func between(before, now Stats) Sample {
 		out.Nodes = append(out.Nodes, x)
 	}
 	return out
-}
-
-func (s *Server) lastHour(context.Context, *http.Request) (any, error) {
-	s.history.mu.Lock()
-	defer s.history.mu.Unlock()
-	return append([]Sample{}, s.history.samples...), nil
 }

@@ -1,11 +1,6 @@
 package admin
 
-import (
-	"github.com/prometheus/client_golang/prometheus"
-
-	"gamed/internal/limit"
-	"gamed/internal/logging/metric"
-)
+import "gamed/internal/logging/metric"
 
 // outcomeOf groups the responses' statuses for the metric.
 func outcomeOf(status int) string {
@@ -20,18 +15,14 @@ func outcomeOf(status int) string {
 	return "failed"
 }
 
-type metrics struct {
-	requests *prometheus.CounterVec
-	streams  prometheus.Gauge
-}
-
-func newMetrics(reg prometheus.Registerer, places *limit.Places) *metrics {
-	group := metric.Of(reg, "admin")
-	requests := group.Counters("requests_total", "Requests to the admin port, by outcome.", "outcome")
+func (s *Server) registerMetrics() {
+	group := metric.Of(s.opt.Registerer, "admin")
+	s.requests = group.Counters("requests_total", "Requests to the admin port, by outcome.", "outcome")
 	for _, outcome := range []string{"ok", "refused", "request", "failed"} {
-		requests.WithLabelValues(outcome)
+		s.requests.WithLabelValues(outcome)
 	}
-	group.GaugeFunc("connections", "Connections open on the admin port.", func() float64 { return float64(places.Open()) })
-	group.CounterFunc("connections_displaced_total", "Idle connections to the admin port closed because there were too many.", places.Evicted)
-	return &metrics{requests, group.Gauge("streams", "Event streams open on the admin port.")}
+	group.GaugeFunc("connections", "Connections open on the admin port.", func() float64 { return float64(s.places.Open()) })
+	group.CounterFunc("connections_displaced_total", "Idle connections to the admin port closed because there were too many.",
+		s.places.Evicted)
+	group.GaugeFunc("streams", "Event streams open on the admin port.", func() float64 { return float64(len(s.streams)) })
 }

@@ -1,47 +1,23 @@
 package admin
 
-import (
-	"context"
-	"fmt"
-)
+import "cmp"
 
-// Role says what the holder of a token may do. Each role from Viewer on includes the ones before it, but only Admin includes Backend.
-type Role uint8
+// Role says what the holder of a token may do. It is the word in the file of tokens.
+type Role string
 
 // The roles.
 const (
-	Nobody   Role = iota // no token, or an unknown one
-	Backend              // send messages to games, and nothing else
-	Viewer               // read
-	Operator             // also drain nodes, kick players, close rooms, and read what games have stored
-	Admin                // also take profiles and backups, erase players, and drop dead letters
-	roles
+	Backend  Role = "backend"  // send messages to games, and nothing else
+	Viewer   Role = "viewer"   // read
+	Operator Role = "operator" // also drain nodes, kick players, close rooms, and read what games have stored
+	Admin    Role = "admin"    // also take profiles and backups, erase players, and drop dead letters
 )
 
-var roleNames = [roles]string{"nobody", "backend", "viewer", "operator", "admin"}
+func (r Role) String() string { return cmp.Or(string(r), "nobody") }
 
-func (r Role) String() string {
-	if r < roles {
-		return roleNames[r]
-	}
-	return "unknown"
-}
-
+// includes reports whether r may do what the other role may. Only Admin includes Backend, because a message can grant money.
 func (r Role) includes(other Role) bool {
-	if other == Backend { // a message can grant money, which an operator may not
-		return r == Backend || r == Admin
-	}
-	return r >= other
-}
-
-// ParseRole returns the role with this name, as it is written in the file of tokens.
-func ParseRole(name string) (Role, error) {
-	for r := Backend; r < roles; r++ {
-		if roleNames[r] == name {
-			return r, nil
-		}
-	}
-	return Nobody, fmt.Errorf("role %q: want viewer, operator, admin or backend", name)
+	return r == other || r == Admin || r == Operator && other == Viewer
 }
 
 // Bearer is the holder of a token. The zero value stands for a request without a known token.
@@ -51,9 +27,3 @@ type Bearer struct {
 }
 
 type bearerKey struct{}
-
-// bearer returns the holder of the token of a request that was allowed.
-func bearer(ctx context.Context) Bearer {
-	who, _ := ctx.Value(bearerKey{}).(Bearer)
-	return who
-}

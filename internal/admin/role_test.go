@@ -4,12 +4,16 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
+
+	"gamed/internal/auth"
 )
 
 // crew returns the holders of the tests' tokens.
@@ -93,14 +97,13 @@ func TestRoles(t *testing.T) {
 }
 
 func TestRoleNames(t *testing.T) {
-	for _, name := range []string{"viewer", "operator", "admin", "backend"} {
-		if r, err := ParseRole(name); err != nil || r.String() != name {
-			t.Errorf("%s: %v %v", name, r, err)
-		}
+	known := []Role{Viewer, Operator, Admin, Backend}
+	if got, want := fmt.Sprint(known), fmt.Sprint(auth.OperatorRoles); got != want {
+		t.Errorf("the roles are %s, the file of tokens has %s", got, want)
 	}
-	for _, name := range []string{"", "nobody", "root"} {
-		if r, err := ParseRole(name); err == nil || r != Nobody {
-			t.Errorf("%s: %v", name, r)
+	for _, unknown := range []Role{"", "nobody", "root", "Admin"} {
+		if slices.ContainsFunc(known, unknown.includes) {
+			t.Errorf("the role %q may do something", unknown)
 		}
 	}
 }

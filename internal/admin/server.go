@@ -54,19 +54,18 @@ type Server struct {
 	ln       net.Listener
 	http     *http.Server
 	loopback bool
-	metrics  *metrics
+	requests *prometheus.CounterVec
 	streams  chan struct{} // contains one element for each open stream
 	places   *limit.Places // limits the connections
 	serving  atomic.Int32  // requests in progress, without those that are open to everybody
 	conns    sync.Map      // *limit.Place by net.Conn
 	cross    *http.CrossOriginProtection
-	history  history
+	history  atomic.Pointer[[]Sample]
 	audit    *slog.Logger
 	refusals *rate.Limiter // limits the log lines about refused changes, so that nobody can fill the disk with them; the metric counts all
 
-	stopOnce sync.Once
-	stop     context.CancelFunc
-	base     context.Context
+	stop context.CancelFunc
+	base context.Context
 }
 
 // New checks the options and binds the port. Its errors say what to do.
@@ -74,10 +73,6 @@ func New(opt Options) (*Server, error) {
 	opt.EventPoll, opt.StatsEvery = cmp.Or(opt.EventPoll, 250*time.Millisecond), cmp.Or(opt.StatsEvery, time.Second)
 	ln := opt.Listener
 	if ln == nil {
-		if !opt.Insecure && opt.Who == nil && !config.Loopback(opt.Addr) {
-			return nil, fmt.Errorf("admin port %s can be reached from other machines: configure a token, listen on 127.0.0.1, or say insecure",
-				opt.Addr)
-		}
 		var err error
 		if ln, err = net.Listen("tcp", opt.Addr); err != nil {
 			return nil, fmt.Errorf("admin port %s cannot be opened (choose another with --admin, or port 0): %w", opt.Addr, err)
@@ -90,10 +85,11 @@ func New(opt Options) (*Server, error) {
 		return nil, fmt.Errorf("admin port %s can be reached from other machines: configure a token, listen on 127.0.0.1, or say insecure",
 			ln.Addr())
 	}
+	s.history.Store(&[]Sample{})
 	s.cross = http.NewCrossOriginProtection()
 	s.refusals = rate.NewLimiter(10, 100)
 	s.places = limit.NewPlaces(maxConns, maxConnsAddr)
-	s.metrics = newMetrics(opt.Registerer, s.places)
+	s.registerMetrics()
 	s.base, s.stop = context.WithCancel(context.Background())
 	s.http = &http.Server{
 		Handler:           s.routes(),
@@ -135,33 +131,28 @@ func (s *Server) Addr() net.Addr { return s.ln.Addr() }
 // Run serves until ctx ends. Then it ends the streams, waits up to two seconds for other requests and returns nil. An error means that
 // the port has failed. Run may be called once.
 func (s *Server) Run(ctx context.Context) error {
-	failed := make(chan error, 1)
-	go func() { failed <- s.http.Serve(s.ln) }()
-	var recorder sync.WaitGroup
-	defer recorder.Wait()
-	recorder.Go(func() { s.recordHistory(s.base) })
-	select {
-	case err := <-failed:
+	var side sync.WaitGroup
+	defer side.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	side.Go(func() { s.recordHistory(s.base) })
+	side.Go(func() {
+		<-ctx.Done()
 		s.Close()
+	})
+	if err := s.http.Serve(s.ln); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("admin port %s: %w", s.ln.Addr(), err)
-	case <-ctx.Done():
-	}
-	s.Close()
-	if err := <-failed; !errors.Is(err, http.ErrServerClosed) {
-		s.opt.Log.Warn("admin port ended", "err", err)
 	}
 	return nil
 }
 
 // Close stops a Server, whether Run was called or not. It may be called several times.
 func (s *Server) Close() {
-	s.stopOnce.Do(func() {
-		s.stop() // ends the streams and cancels requests that are still being answered
-		ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
-		defer cancel()
-		if s.http.Shutdown(ctx) != nil {
-			_ = s.http.Close()
-		}
-		_ = s.ln.Close() // Shutdown does not close a listener on which Serve was never called
-	})
+	s.stop() // ends the streams and cancels requests that are still being answered
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	defer cancel()
+	if s.http.Shutdown(ctx) != nil {
+		_ = s.http.Close()
+	}
+	_ = s.ln.Close() // Shutdown does not close a listener on which Serve was never called
 }

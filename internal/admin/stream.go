@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -10,57 +11,41 @@ import (
 	"gamed/internal/wait"
 )
 
-// stream is one response with server-sent events.
-type stream struct {
-	server   *Server
-	response http.ResponseWriter
-	request  *http.Request
-	rc       *http.ResponseController
-}
-
-// open starts a stream. If too many are open, it answers that and returns false. Otherwise the caller must call closeStream.
-func (s *Server) open(w http.ResponseWriter, r *http.Request) (st *stream, ok bool) {
+// stream answers with server-sent events. It calls news at once and then after every pause, and sends what news has written. It ends when
+// the client is gone or too slow.
+func (s *Server) stream(w http.ResponseWriter, r *http.Request, pause time.Duration, news func(*bytes.Buffer)) {
 	if !wait.Offer(s.streams) {
 		fail(w, http.StatusServiceUnavailable, "too many streams are open",
 			fmt.Sprintf("at most %d: close some, or ask another node", maxStreams))
-		return nil, false
+		return
 	}
-	s.metrics.streams.Inc()
+	defer func() { <-s.streams }()
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
-	w.WriteHeader(http.StatusOK)
-	return &stream{server: s, response: w, request: r, rc: http.NewResponseController(w)}, true
-}
-
-func (s *Server) closeStream() {
-	<-s.streams
-	s.metrics.streams.Dec()
-}
-
-// allowed reports whether the request would still be allowed. A stream has no end, but its token may have been removed since it began.
-func (st *stream) allowed() bool {
-	_, status, _ := st.server.judge(st.request)
-	return status == 0
-}
-
-// send writes one event. If v is nil, it writes a comment, which keeps the connection alive. False: the client is gone or too slow.
-func (st *stream) send(id uint64, v any) bool {
-	_ = st.rc.SetWriteDeadline(time.Now().Add(answerTimeout))
-	text := ": alive\n\n"
-	if v != nil {
-		b, err := json.Marshal(v)
-		if err != nil {
-			return false
+	control := http.NewResponseController(w)
+	var sent time.Time
+	for isOpen := true; isOpen; isOpen = wait.Sleep(r.Context(), pause) {
+		if _, refusal, _ := s.judge(r); refusal != 0 { // a stream has no end, but its token may have been removed since it began
+			return
 		}
-		text = "data: " + string(b) + "\n\n"
-		if id > 0 {
-			text = "id: " + strconv.FormatUint(id, 10) + "\n" + text
+		var text bytes.Buffer
+		if news(&text); text.Len() == 0 {
+			if time.Since(sent) <= 10*time.Second {
+				continue
+			}
+			text.WriteString(": alive\n\n") // a comment, which keeps the connection alive
+		}
+		sent = time.Now()
+		_ = control.SetWriteDeadline(sent.Add(answerTimeout))
+		if _, err := text.WriteTo(w); err != nil || control.Flush() != nil {
+			return
 		}
 	}
-	if _, err := st.response.Write([]byte(text)); err != nil {
-		return false
-	}
-	return st.rc.Flush() == nil
+}
+
+func writeData(to *bytes.Buffer, v any) {
+	b, _ := json.Marshal(v) // events and numbers can always be encoded
+	fmt.Fprintf(to, "data: %s\n\n", b)
 }
 
 // streamEvents sends the stored events that come after ?after= or Last-Event-ID, then each new one.
@@ -73,44 +58,16 @@ func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request) {
 	if id, err := strconv.ParseUint(r.Header.Get("Last-Event-ID"), 10, 64); err == nil {
 		after = id
 	}
-	st, ok := s.open(w, r)
-	if !ok {
-		return
-	}
-	defer s.closeStream()
-	last := time.Now()
-	if !st.send(0, nil) {
-		return
-	}
-	for st.allowed() {
+	s.stream(w, r, s.opt.EventPoll, func(to *bytes.Buffer) {
 		for _, e := range s.opt.Source.Events(after) {
-			if !st.send(e.Seq, e) {
-				return
-			}
-			after, last = e.Seq, time.Now()
+			fmt.Fprintf(to, "id: %d\n", e.Seq)
+			writeData(to, e)
+			after = e.Seq
 		}
-		if time.Since(last) > 10*time.Second {
-			if !st.send(0, nil) {
-				return
-			}
-			last = time.Now()
-		}
-		if !wait.Sleep(r.Context(), s.opt.EventPoll) {
-			return
-		}
-	}
+	})
 }
 
 // streamStats sends the present numbers, at once and then every second.
 func (s *Server) streamStats(w http.ResponseWriter, r *http.Request) {
-	st, ok := s.open(w, r)
-	if !ok {
-		return
-	}
-	defer s.closeStream()
-	for st.allowed() && st.send(0, s.opt.Source.Stats()) {
-		if !wait.Sleep(r.Context(), s.opt.StatsEvery) {
-			return
-		}
-	}
+	s.stream(w, r, s.opt.StatsEvery, func(to *bytes.Buffer) { writeData(to, s.opt.Source.Stats()) })
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -87,7 +88,7 @@ func TestTokensOfBothAlgorithms(t *testing.T) {
 // TestTokensThatAreRefused: in each token exactly one thing is wrong.
 func TestTokensThatAreRefused(t *testing.T) {
 	hs, ed := mustKey(t, HS256, "hs"), mustKey(t, EdDSA, "ed")
-	priv := ed25519.NewKeyFromSeed(ed.secret)
+	priv := ed.signer
 	r := ring(hs, ed)
 	good := func(change map[string]any) map[string]any {
 		m := map[string]any{"sub": "ann", "aud": "show", "exp": noon.Add(time.Hour).Unix()}
@@ -100,7 +101,7 @@ func TestTokensThatAreRefused(t *testing.T) {
 	}
 	kid := func(id string) map[string]any { return map[string]any{"kid": id} }
 	mint := func(change map[string]any) string {
-		return signed(t, jwt.SigningMethodHS256, hs.secret, kid("hs"), good(change))
+		return signed(t, jwt.SigningMethodHS256, hs.signer.([]byte), kid("hs"), good(change))
 	}
 	if _, _, err := r.Check(mint(nil)); err != nil {
 		t.Fatalf("the good one is refused: %v", err)
@@ -114,14 +115,14 @@ func TestTokensThatAreRefused(t *testing.T) {
 		"too long":                  {strings.Repeat("x", 5000), bad},
 		"dots":                      {"..", bad},
 		"no signature":              {signed(t, jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, kid("hs"), good(nil)), bad},
-		"HS512":                     {signed(t, jwt.SigningMethodHS512, hs.secret, kid("hs"), good(nil)), bad},
-		"another's secret":          {signed(t, jwt.SigningMethodHS256, mustKey(t, HS256, "x").secret, kid("hs"), good(nil)), bad},
-		"public half as a secret":   {signed(t, jwt.SigningMethodHS256, []byte(ed.public), kid("ed"), good(nil)), bad},
+		"HS512":                     {signed(t, jwt.SigningMethodHS512, hs.signer.([]byte), kid("hs"), good(nil)), bad},
+		"another's secret":          {signed(t, jwt.SigningMethodHS256, mustKey(t, HS256, "x").signer.([]byte), kid("hs"), good(nil)), bad},
+		"public half as a secret":   {signed(t, jwt.SigningMethodHS256, []byte(ed.verifier.(ed25519.PublicKey)), kid("ed"), good(nil)), bad},
 		"the other key's algorithm": {signed(t, jwt.SigningMethodEdDSA, priv, kid("hs"), good(nil)), bad},
-		"unknown kid":               {signed(t, jwt.SigningMethodHS256, hs.secret, kid("gone"), good(nil)), bad},
-		"no kid among two keys":     {signed(t, jwt.SigningMethodHS256, hs.secret, nil, good(nil)), bad},
-		"kid a number":              {signed(t, jwt.SigningMethodHS256, hs.secret, map[string]any{"kid": 1}, good(nil)), bad},
-		"critical extension": {signed(t, jwt.SigningMethodHS256, hs.secret, map[string]any{"kid": "hs", "crit": []string{"b64"}},
+		"unknown kid":               {signed(t, jwt.SigningMethodHS256, hs.signer.([]byte), kid("gone"), good(nil)), bad},
+		"no kid among two keys":     {signed(t, jwt.SigningMethodHS256, hs.signer.([]byte), nil, good(nil)), bad},
+		"kid a number":              {signed(t, jwt.SigningMethodHS256, hs.signer.([]byte), map[string]any{"kid": 1}, good(nil)), bad},
+		"critical extension": {signed(t, jwt.SigningMethodHS256, hs.signer.([]byte), map[string]any{"kid": "hs", "crit": []string{"b64"}},
 			good(nil)), bad},
 		"another cluster":           {mint(map[string]any{"aud": "stage"}), bad},
 		"no aud":                    {mint(map[string]any{"aud": nil}), bad},
@@ -156,7 +157,7 @@ func TestTokensThatAreRefused(t *testing.T) {
 			t.Errorf("%s: the error shows the token: %v", name, err)
 		}
 	}
-	if _, _, err := ring(hs).Check(signed(t, jwt.SigningMethodHS256, hs.secret, nil, good(nil))); err != nil {
+	if _, _, err := ring(hs).Check(signed(t, jwt.SigningMethodHS256, hs.signer.([]byte), nil, good(nil))); err != nil {
 		t.Errorf("no kid and one key: %v", err)
 	}
 }
@@ -220,8 +221,8 @@ func TestKeysAreRotatedWhileTokensAreChecked(t *testing.T) {
 
 func TestKeyFiles(t *testing.T) {
 	k := mustKey(t, HS256, "k")
-	secret := base64.RawURLEncoding.EncodeToString(k.secret)
-	ed := mustKey(t, EdDSA, "e").jwk()
+	secret := base64.RawURLEncoding.EncodeToString(k.signer.([]byte))
+	public := base64.RawURLEncoding.EncodeToString(mustKey(t, EdDSA, "e").verifier.(ed25519.PublicKey))
 	for text, want := range map[string]string{
 		``:                          "JSON Web Key Set",
 		`{"keys":[]}`:               "0 keys",
@@ -235,9 +236,9 @@ func TestKeyFiles(t *testing.T) {
 		`{"keys":[{"kty":"oct","kid":"a","alg":"none","k":"` + secret + `"}]}`:                                 "kty",
 		`{"keys":[{"kty":"oct","kid":"a","use":"enc","k":"` + secret + `"}]}`:                                  "use",
 		`{"keys":[{"kty":"oct","kid":"a","k":"` + secret + `"},{"kty":"oct","kid":"a","k":"` + secret + `"}]}`: "twice",
-		`{"keys":[{"kty":"OKP","crv":"X25519","kid":"a","x":"` + ed.X + `"}]}`:                                 "kty",
+		`{"keys":[{"kty":"OKP","crv":"X25519","kid":"a","x":"` + public + `"}]}`:                               "kty",
 		`{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"a","x":"AAAA"}]}`:                                        "x:",
-		`{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"a","x":"` + ed.X + `","d":"` + secret + `"}]}`:           "belong together",
+		`{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"a","x":"` + public + `","d":"` + secret + `"}]}`:         "belong together",
 		`{"keys":[{"kty":"RSA","kid":"a","n":"` + secret + `"}]}`:                                              "kty",
 		`{"keys":[{"kty":"oct","kid":"a","k":"` + secret + `!"}]}`:                                             "base64url",
 	} {
@@ -250,7 +251,7 @@ func TestKeyFiles(t *testing.T) {
 		}
 	}
 	for _, verb := range []string{"%v", "%+v", "%#v", "%s"} {
-		if s := fmt.Sprintf(verb, k); strings.Contains(s, secret) || strings.Contains(s, string(k.secret)) {
+		if s := fmt.Sprintf(verb, k); strings.Contains(s, secret) || strings.Contains(s, string(k.signer.([]byte))) {
 			t.Errorf("%s shows the secret", verb)
 		}
 	}
@@ -305,7 +306,7 @@ func TestMintRefuses(t *testing.T) {
 	if _, err := NewKey("RS256", ""); err == nil {
 		t.Error("a key for RS256 was made")
 	}
-	if a, b := mustKey(t, HS256, ""), mustKey(t, HS256, ""); a.ID == b.ID || string(a.secret) == string(b.secret) {
+	if a, b := mustKey(t, HS256, ""), mustKey(t, HS256, ""); a.ID == b.ID || string(a.signer.([]byte)) == string(b.signer.([]byte)) {
 		t.Error("two keys are the same")
 	}
 }
@@ -313,7 +314,7 @@ func TestMintRefuses(t *testing.T) {
 // FuzzToken: nothing panics, and every accepted token has a correct signature.
 func FuzzToken(f *testing.F) {
 	secret := []byte("0123456789abcdef0123456789abcdef")
-	k := &Key{ID: "k", Alg: HS256, secret: secret}
+	k := &Key{ID: "k", Alg: HS256, signer: secret, verifier: secret}
 	f.Add("", "")
 	f.Add(mustMint(f, k, "show", Claims{"ann", "host"}, time.Hour), "")
 	f.Add(mustMint(f, k, "stage", Claims{"ann", ""}, -time.Hour), "")
@@ -365,8 +366,8 @@ func FuzzKeyFile(f *testing.F) {
 			t.Fatalf("%v %v", again, err)
 		}
 		for i := range keys {
-			if again[i].ID != keys[i].ID || again[i].Alg != keys[i].Alg || string(again[i].secret) != string(keys[i].secret) ||
-				!again[i].public.Equal(keys[i].public) {
+			if again[i].ID != keys[i].ID || again[i].Alg != keys[i].Alg || !reflect.DeepEqual(again[i].signer, keys[i].signer) ||
+				!reflect.DeepEqual(again[i].verifier, keys[i].verifier) {
 				t.Fatalf("%v became %v", keys[i], again[i])
 			}
 		}
@@ -378,7 +379,7 @@ func signedText(t *testing.T, k *Key, payload string) string {
 	t.Helper()
 	enc := base64.RawURLEncoding
 	text := enc.EncodeToString([]byte(`{"alg":"HS256","kid":"`+k.ID+`"}`)) + "." + enc.EncodeToString([]byte(payload))
-	sig, err := jwt.SigningMethodHS256.Sign(text, k.secret)
+	sig, err := jwt.SigningMethodHS256.Sign(text, k.signer.([]byte))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -38,12 +38,11 @@ func NewCA(cluster string, life time.Duration) (*CA, Pair, error) {
 	tmpl := &x509.Certificate{Subject: pkix.Name{CommonName: "gamed " + cluster}, IsCA: true, BasicConstraintsValid: true,
 		MaxPathLenZero: true,
 		KeyUsage:       x509.KeyUsageCertSign | x509.KeyUsageCRLSign}
-	a := &CA{}
-	p, err := a.issue(tmpl, life)
+	p, err := new(CA).issue(tmpl, life)
 	if err != nil {
 		return nil, Pair{}, err
 	}
-	a, err = ParseCA(p)
+	a, err := ParseCA(p)
 	return a, p, err
 }
 
@@ -63,11 +62,8 @@ func ParseCA(p Pair) (*CA, error) {
 func (a *CA) Node(name string, life time.Duration) (Pair, error) {
 	tmpl := &x509.Certificate{Subject: pkix.Name{CommonName: name}, DNSNames: []string{name}, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}
-	p, err := a.issue(tmpl, life)
+	p, err := a.issueFor(name, tmpl, life)
 	if err != nil {
-		return Pair{}, err
-	}
-	if err := a.good(p, name); err != nil {
 		return Pair{}, fmt.Errorf("node %q: a certificate cannot be for this name: want the form of a host's name, such as gamed-1: %w", name,
 			err)
 	}
@@ -120,7 +116,7 @@ func (a *CA) Revoke(file string, serials ...*big.Int) error {
 
 // Issued reads a certificate and checks that this CA has signed it.
 func (a *CA) Issued(file string) (*x509.Certificate, error) {
-	text, err := readFile(file)
+	text, err := ReadFile(file)
 	if err != nil {
 		return nil, err
 	}
@@ -149,24 +145,23 @@ func (a *CA) Server(life time.Duration, hosts ...string) (Pair, error) {
 			tmpl.DNSNames = append(tmpl.DNSNames, h)
 		}
 	}
+	return a.issueFor(hosts[0], tmpl, life)
+}
+
+// issueFor creates a host's certificate, and checks it in the way in which the other side will.
+func (a *CA) issueFor(host string, tmpl *x509.Certificate, life time.Duration) (Pair, error) {
 	p, err := a.issue(tmpl, life)
 	if err != nil {
 		return Pair{}, err
 	}
-	return p, a.good(p, hosts[0])
-}
-
-// good checks a certificate in the way in which the other side will check it.
-func (a *CA) good(p Pair, host string) error {
-	block, _ := pem.Decode(p.Cert)
-	cert, err := x509.ParseCertificate(block.Bytes)
+	pair, err := tls.X509KeyPair(p.Cert, p.Key)
 	if err != nil {
-		return err
+		return Pair{}, err
 	}
 	roots := x509.NewCertPool()
 	roots.AddCert(a.cert)
-	_, err = cert.Verify(x509.VerifyOptions{Roots: roots, DNSName: host, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
-	return err
+	_, err = pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: host})
+	return p, err
 }
 
 // issue creates a key and signs a certificate for it. If the CA has no certificate yet, the new one signs itself.
@@ -209,7 +204,7 @@ func (p Pair) Write(file string) error {
 // ReadCA reads the two files that Write has written for a CA.
 func ReadCA(file string) (*CA, error) {
 	cert, certErr := textfile.Read(file+".pem", maxBundle) // larger than a key file: it also contains the revocation list
-	key, keyErr := readFile(file + ".key")
+	key, keyErr := ReadFile(file + ".key")
 	if err := cmp.Or(certErr, keyErr); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"bytes"
 	"crypto/rand"
 	"encoding/base64"
 	"errors"
@@ -32,10 +33,8 @@ func ParseGossipKeys(text string) (GossipKeys, error) {
 		if err != nil || len(k) != 16 && len(k) != 24 && len(k) != 32 {
 			return nil, fmt.Errorf("gossip key %d: want base64 of 16, 24 or 32 bytes; gamed certs gossip-key makes one", len(keys)+1)
 		}
-		for _, other := range keys {
-			if string(other) == string(k) {
-				return nil, errors.New("both gossip keys are the same")
-			}
+		if len(keys) > 0 && bytes.Equal(keys[0], k) {
+			return nil, errors.New("both gossip keys are the same")
 		}
 		if keys = append(keys, k); len(keys) > maxGossipKeys {
 			return nil, fmt.Errorf("more than %d gossip keys: take the oldest out before the next one comes in", maxGossipKeys)
@@ -57,23 +56,17 @@ func (g GossipKeys) Text() string {
 	return b.String()
 }
 
-// ReadText reads a file of keys or tokens. It may have at most 64 KiB.
-func ReadText(file string) (string, error) {
-	b, err := readFile(file)
-	return string(b), err
-}
-
 // ReadGossipKeys is ParseGossipKeys for a file.
 func ReadGossipKeys(file string) (GossipKeys, error) {
-	text, err := ReadText(file)
+	text, err := ReadFile(file)
 	if err != nil {
 		return nil, err
 	}
-	return ParseGossipKeys(text)
+	return ParseGossipKeys(string(text))
 }
 
-// readFile reads a file of at most 64 KiB. A byte order mark is removed.
-func readFile(file string) ([]byte, error) {
+// ReadFile reads a file of keys or tokens, of at most 64 KiB. A byte order mark is removed.
+func ReadFile(file string) ([]byte, error) {
 	b, err := textfile.Read(file, maxFile)
 	if err != nil {
 		return nil, fmt.Errorf("read keys: %w", err)

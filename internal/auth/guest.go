@@ -33,6 +33,6 @@ func (r *Keyring) NewGuest() (player, token string, err error) {
 func OpenKeyring(cluster string) *Keyring {
 	secret := sha256.Sum256([]byte("guests of " + cluster))
 	r := &Keyring{trust: Trust{Cluster: cluster}, now: time.Now}
-	r.use([]*Key{{ID: "open", Alg: HS256, secret: secret[:]}})
+	r.use([]*Key{{ID: "open", Alg: HS256, signer: secret[:], verifier: secret[:]}})
 	return r
 }

@@ -1,8 +1,6 @@
 package auth
 
 import (
-	"bytes"
-	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/elliptic"
@@ -13,11 +11,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/go-jose/go-jose/v4"
+
+	"gamed/internal/config/textfile"
 )
 
 // The supported algorithms. gamed signs with the first two. The others are those of login services.
@@ -40,26 +39,17 @@ const (
 
 // Key is one key of a key file. Printing it never shows the secret.
 type Key struct {
-	ID      string
-	Alg     string
-	secret  []byte // HS256: the shared secret; EdDSA: the seed, or nil if the key can only check tokens
-	public  ed25519.PublicKey
-	service crypto.PublicKey // RS256 and ES256
-}
-
-// verifier returns the value that checks the key's signatures.
-func (k *Key) verifier() any {
-	switch k.Alg {
-	case HS256:
-		return k.secret
-	case EdDSA:
-		return k.public
-	}
-	return k.service
+	ID       string
+	Alg      string
+	signer   any // a []byte or an ed25519.PrivateKey; nil: the key can only check tokens
+	verifier any // the same []byte, or a public key
 }
 
 // Signs reports whether the key can sign tokens.
-func (k *Key) Signs() bool { return len(k.secret) > 0 }
+func (k *Key) Signs() bool { return k.signer != nil }
+
+// isOfService reports whether the key has an algorithm that only login services use.
+func (k *Key) isOfService() bool { return k.Alg == RS256 || k.Alg == ES256 }
 
 // String names the key without its secret.
 func (k *Key) String() string { return fmt.Sprintf("%s (%s)", k.ID, k.Alg) }
@@ -72,7 +62,7 @@ func (k *Key) Public() *Key {
 	if k.Alg != EdDSA {
 		return nil
 	}
-	return &Key{ID: k.ID, Alg: k.Alg, public: k.public}
+	return &Key{ID: k.ID, Alg: k.Alg, verifier: k.verifier}
 }
 
 // NewKey creates a random key. If id is empty, it gets a random one.
@@ -87,38 +77,19 @@ func NewKey(alg, id string) (*Key, error) {
 	if !validID(id) {
 		return nil, errID
 	}
-	k := &Key{ID: id, Alg: alg, secret: random}
 	switch alg {
 	case HS256:
+		return keyFrom(id, random)
 	case EdDSA:
-		k.public = ed25519.NewKeyFromSeed(random).Public().(ed25519.PublicKey)
-	default:
-		return nil, fmt.Errorf("algorithm %q: want %s or %s", alg, HS256, EdDSA)
+		return keyFrom(id, ed25519.NewKeyFromSeed(random))
 	}
-	return k, nil
+	return nil, fmt.Errorf("algorithm %q: want %s or %s", alg, HS256, EdDSA)
 }
 
 var errID = errors.New("kid: want 1 to 64 printable ASCII characters without blanks")
 
 func validID(id string) bool {
 	return len(id) >= 1 && len(id) <= 64 && !strings.ContainsFunc(id, func(r rune) bool { return r <= ' ' || r > '~' })
-}
-
-// jwk is a key in the form in which the file contains it.
-type jwk struct {
-	Kty string   `json:"kty"`
-	Kid string   `json:"kid"`
-	Alg string   `json:"alg,omitempty"`
-	Use string   `json:"use,omitempty"`
-	K   string   `json:"k,omitempty"`
-	Crv string   `json:"crv,omitempty"`
-	X   string   `json:"x,omitempty"`
-	D   string   `json:"d,omitempty"`
-	Ops []string `json:"key_ops,omitempty"`
-}
-
-type jwks struct {
-	Keys []jwk `json:"keys"`
 }
 
 // ParseKeys reads the text of a key file: 1 to 16 keys with different kids. Errors give the number of a key, never its content.
@@ -143,14 +114,7 @@ func parseKeySet(text []byte) (keys []*Key, ignored []error, err error) {
 	}
 	seen := map[string]bool{}
 	for i, raw := range set.Keys {
-		var j jwk
-		var k *Key
-		err := json.Unmarshal(raw, &j)
-		if err != nil {
-			err = errors.New("want an object with text for kty, kid and alg") // not wrapped: this error may contain a part of the file
-		} else {
-			k, err = j.key(raw)
-		}
+		k, err := parseKey(raw)
 		if err != nil {
 			ignored = append(ignored, fmt.Errorf("key %d: %w", i+1, err))
 			continue
@@ -170,78 +134,69 @@ func parseKeySet(text []byte) (keys []*Key, ignored []error, err error) {
 	return keys, ignored, nil
 }
 
-// key checks a key from a file and converts it.
-func (j *jwk) key(raw []byte) (*Key, error) {
-	if !validID(j.Kid) {
+var (
+	errKind   = errors.New(`want "kty":"oct" (HS256), "kty":"OKP","crv":"Ed25519" (EdDSA), or a public key for RS256 or ES256`)
+	errSecret = fmt.Errorf("k: want base64url of %d to %d bytes", minSecret, maxSecret)
+)
+
+// parseKey checks a key from a file and converts it. It wraps no error of a decoder, because that may contain a part of the file.
+func parseKey(raw []byte) (*Key, error) {
+	var head struct {
+		Kty, Kid, Alg, Use, Crv string
+		Ops                     []string `json:"key_ops"`
+	}
+	if json.Unmarshal(raw, &head) != nil {
+		return nil, errors.New("want an object with text for kty, kid and alg")
+	}
+	var parsed jose.JSONWebKey
+	switch err := parsed.UnmarshalJSON(raw); {
+	case !validID(head.Kid):
 		return nil, errID
-	}
-	if j.Use != "" && j.Use != "sig" {
+	case head.Use != "" && head.Use != "sig":
 		return nil, errors.New(`use: want "sig"`)
-	}
-	if len(j.Ops) > 0 && !slices.Contains(j.Ops, "verify") && !slices.Contains(j.Ops, "sign") {
+	case len(head.Ops) > 0 && !slices.Contains(head.Ops, "verify") && !slices.Contains(head.Ops, "sign"):
 		return nil, errors.New(`key_ops: want "verify"`)
+	case err != nil && head.Kty == "oct":
+		return nil, errSecret
+	case err != nil && head.Crv == "Ed25519":
+		return nil, errors.New("x: want base64url of an Ed25519 public key. If there is a private key d, the two must belong together")
 	}
-	k := &Key{ID: j.Kid}
-	switch {
-	case j.Kty == "oct" && (j.Alg == "" || j.Alg == HS256):
-		k.Alg = HS256
-		b, err := base64.RawURLEncoding.DecodeString(j.K)
-		if err != nil || len(b) < minSecret || len(b) > maxSecret {
-			return nil, fmt.Errorf("k: want base64url of %d to %d bytes", minSecret, maxSecret)
-		}
-		k.secret = b
-	case j.Kty == "OKP" && j.Crv == "Ed25519" && (j.Alg == "" || j.Alg == EdDSA):
-		k.Alg = EdDSA
-		x, err := base64.RawURLEncoding.DecodeString(j.X)
-		if err != nil || len(x) != ed25519.PublicKeySize {
-			return nil, errors.New("x: want base64url of an Ed25519 public key")
-		}
-		k.public = x
-		if j.D == "" {
-			break
-		}
-		if k.secret, err = base64.RawURLEncoding.DecodeString(j.D); err != nil || len(k.secret) != ed25519.SeedSize {
-			return nil, errors.New("d: want base64url of an Ed25519 private key")
-		}
-		if !bytes.Equal(ed25519.NewKeyFromSeed(k.secret).Public().(ed25519.PublicKey), x) {
-			return nil, errors.New("x and d do not belong together")
-		}
-	default:
-		return j.serviceKey(raw)
+	k, err := keyFrom(head.Kid, parsed.Key)
+	if err == nil && head.Alg != "" && head.Alg != k.Alg {
+		return nil, errKind
 	}
-	return k, nil
+	return k, err
 }
 
-// serviceKey converts the public key of a login service. raw is the text of j.
-func (j *jwk) serviceKey(raw []byte) (*Key, error) {
-	var parsed jose.JSONWebKey
-	_ = parsed.UnmarshalJSON(raw) // after an error there is no key; the error may contain a part of the file
-	k := &Key{ID: j.Kid, service: parsed.Key}
-	switch public := parsed.Key.(type) {
+// keyFrom makes a key. The type of the material decides the algorithm.
+func keyFrom(id string, material any) (*Key, error) {
+	switch m := material.(type) {
+	case []byte:
+		if len(m) < minSecret || len(m) > maxSecret {
+			return nil, errSecret
+		}
+		return &Key{ID: id, Alg: HS256, signer: m, verifier: m}, nil
+	case ed25519.PrivateKey:
+		return &Key{ID: id, Alg: EdDSA, signer: m, verifier: m.Public()}, nil
+	case ed25519.PublicKey:
+		return &Key{ID: id, Alg: EdDSA, verifier: m}, nil
 	case *rsa.PublicKey:
-		if bits := public.N.BitLen(); bits < minRSABits || bits > maxRSABits {
+		if bits := m.N.BitLen(); bits < minRSABits || bits > maxRSABits {
 			return nil, fmt.Errorf("an RSA key of %d bits: want %d to %d", bits, minRSABits, maxRSABits)
 		}
-		k.Alg = RS256
+		return &Key{ID: id, Alg: RS256, verifier: m}, nil
 	case *ecdsa.PublicKey:
-		if public.Curve == elliptic.P256() {
-			k.Alg = ES256
+		if m.Curve == elliptic.P256() {
+			return &Key{ID: id, Alg: ES256, verifier: m}, nil
 		}
 	}
-	if k.Alg == "" || j.Alg != "" && j.Alg != k.Alg {
-		return nil, errors.New(`want "kty":"oct" (HS256), "kty":"OKP","crv":"Ed25519" (EdDSA), or a public key for RS256 or ES256`)
-	}
-	return k, nil
+	return nil, errKind
 }
 
-func (k *Key) jwk() jwk {
-	enc := base64.RawURLEncoding
-	if k.Alg == HS256 {
-		return jwk{Kty: "oct", Kid: k.ID, Alg: HS256, Use: "sig", K: enc.EncodeToString(k.secret)}
-	}
-	j := jwk{Kty: "OKP", Kid: k.ID, Alg: EdDSA, Use: "sig", Crv: "Ed25519", X: enc.EncodeToString(k.public)}
+func (k *Key) jwk() jose.JSONWebKey {
+	j := jose.JSONWebKey{Key: k.verifier, KeyID: k.ID, Algorithm: k.Alg, Use: "sig"}
 	if k.Signs() {
-		j.D = enc.EncodeToString(k.secret)
+		j.Key = k.signer
 	}
 	return j
 }
@@ -256,7 +211,7 @@ func ReadKeys(file string) ([]*Key, error) {
 // delete them.
 func ReadOwnKeys(file string) ([]*Key, error) {
 	keys, ignored, err := readKeySet(file)
-	if i := slices.IndexFunc(keys, func(k *Key) bool { return k.service != nil }); i >= 0 {
+	if i := slices.IndexFunc(keys, (*Key).isOfService); i >= 0 {
 		ignored = append(ignored, fmt.Errorf("key %v", keys[i]))
 	}
 	if err == nil && len(ignored) > 0 {
@@ -268,7 +223,7 @@ func ReadOwnKeys(file string) ([]*Key, error) {
 
 // readKeySet reads a key file. ignored says which keys were left out and why.
 func readKeySet(file string) (keys []*Key, ignored []error, err error) {
-	text, err := readFile(file)
+	text, err := ReadFile(file)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -280,7 +235,7 @@ func readKeySet(file string) (keys []*Key, ignored []error, err error) {
 
 // WriteKeys writes a key file that only its owner may read. After a crash the file is either the old or the new one.
 func WriteKeys(file string, keys []*Key) error {
-	set := jwks{Keys: []jwk{}}
+	var set jose.JSONWebKeySet
 	for _, k := range keys {
 		set.Keys = append(set.Keys, k.jwk())
 	}
@@ -296,17 +251,11 @@ func WriteKeys(file string, keys []*Key) error {
 
 // WriteFile writes a file of keys or tokens that only its owner may read. After a crash the file is either the old or the new one.
 func WriteFile(file string, b []byte) error {
-	tmp, err := os.CreateTemp(filepath.Dir(file), ".keys-*") // creates the file with mode 0600
+	err := textfile.Replace(file, func(f *os.File) error {
+		_, err := f.Write(b)
+		return err
+	})
 	if err != nil {
-		return fmt.Errorf("write keys: %w", err)
-	}
-	_, err = tmp.Write(b)
-	err = errors.Join(err, tmp.Sync(), tmp.Close())
-	if err == nil {
-		err = os.Rename(tmp.Name(), file)
-	}
-	if err != nil {
-		_ = os.Remove(tmp.Name())
 		return fmt.Errorf("write keys: %w", err)
 	}
 	return nil

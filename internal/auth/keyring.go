@@ -3,7 +3,6 @@ package auth
 import (
 	"bytes"
 	"cmp"
-	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -145,13 +144,13 @@ func (r *Keyring) Check(token string) (c Claims, code protocol.Code, err error) 
 		if signer = r.keyOf(t); signer == nil {
 			return nil, errBad
 		}
-		return signer.verifier(), nil
+		return signer.verifier, nil
 	}, jwt.WithStrictDecoding(), jwt.WithExpirationRequired(), jwt.WithLeeway(Skew), jwt.WithTimeFunc(r.now))
 	if r.mayNeedNewKey(parsed, err) {
 		unknown := &KeyUnknown{service: &r.service, isUnavailable: signer == nil && !r.service.isFresh()}
 		return Claims{}, unknown.code(), unknown
 	}
-	expired := errors.Is(err, jwt.ErrTokenExpired) && !wrongBeside(err)
+	expired := errors.Is(err, jwt.ErrTokenExpired) && !slices.ContainsFunc(otherFaults, func(f error) bool { return errors.Is(err, f) })
 	if err != nil && !expired {
 		return Claims{}, protocol.CodeBadToken, errBad
 	}
@@ -168,7 +167,7 @@ func (r *Keyring) Check(token string) (c Claims, code protocol.Code, err error) 
 func (r *Keyring) judge(body *claims, signer *Key) (Claims, error) {
 	role, isText := body.Role.(string)
 	hasValidRole := body.Role == nil || isText && validRole(role)
-	hasOwnKey := signer.service == nil && slices.Contains(*r.keys.Load(), signer)
+	hasOwnKey := !signer.isOfService() && slices.Contains(*r.keys.Load(), signer)
 	isOwn := hasOwnKey && body.Issuer == "" && slices.Contains(body.Audience, r.trust.Cluster) // made by gamed token, or for a guest
 	switch {
 	case body.Subject == "":
@@ -213,16 +212,9 @@ func (r *Keyring) mayNeedNewKey(t *jwt.Token, err error) bool {
 	return isUnverified && slices.Contains([]string{RS256, ES256, EdDSA}, t.Method.Alg())
 }
 
-// wrongBeside reports whether something besides the expiry time is wrong with a token.
-func wrongBeside(err error) bool {
-	for _, other := range []error{jwt.ErrTokenMalformed, jwt.ErrTokenUnverifiable, jwt.ErrTokenSignatureInvalid,
-		jwt.ErrTokenRequiredClaimMissing, jwt.ErrTokenNotValidYet, jwt.ErrTokenUsedBeforeIssued} {
-		if errors.Is(err, other) {
-			return true
-		}
-	}
-	return false
-}
+// otherFaults are what can be wrong with a token besides its expiry time.
+var otherFaults = []error{jwt.ErrTokenMalformed, jwt.ErrTokenUnverifiable, jwt.ErrTokenSignatureInvalid,
+	jwt.ErrTokenRequiredClaimMissing, jwt.ErrTokenNotValidYet, jwt.ErrTokenUsedBeforeIssued}
 
 // keyOf returns the key to check the signature with, or nil. The key decides the algorithm, not the token. Otherwise an attacker could take
 // the public half of a key, which is no secret, and use it as the shared secret of an HS256 token.
@@ -263,13 +255,9 @@ func Mint(k *Key, cluster string, c Claims, now, expiry time.Time) (string, erro
 	if c.Role != "" {
 		body.Role = c.Role
 	}
-	var with any = k.secret
-	if k.Alg == EdDSA {
-		with = ed25519.NewKeyFromSeed(k.secret)
-	}
 	t := jwt.NewWithClaims(jwt.GetSigningMethod(k.Alg), body)
 	t.Header["kid"] = k.ID
-	return t.SignedString(with)
+	return t.SignedString(k.signer)
 }
 
 // SubjectOf returns the player's name in a token. It does not check the signature.

@@ -48,7 +48,7 @@ func TestTokensOfALoginService(t *testing.T) {
 	es, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	own, published := mustKey(t, HS256, "own"), mustKey(t, HS256, "published")
 	r := follow(t, own, jose.JSONWebKey{KeyID: "rs", Key: &rs.PublicKey}, jose.JSONWebKey{KeyID: "es", Key: &es.PublicKey},
-		jose.JSONWebKey{KeyID: "weak", Key: &weak.PublicKey}, jose.JSONWebKey{KeyID: "published", Key: published.secret})
+		jose.JSONWebKey{KeyID: "weak", Key: &weak.PublicKey}, jose.JSONWebKey{KeyID: "published", Key: published.signer})
 	sign := func(m jwt.SigningMethod, key any, kid string, change map[string]any) string {
 		body := map[string]any{"sub": "ann", "iss": "https://login.example/", "aud": []string{"other", "app"}, "exp": noon.Unix() + 60}
 		maps.Copy(body, change)
@@ -74,7 +74,7 @@ func TestTokensOfALoginService(t *testing.T) {
 		"another audience":          {token: with("aud", "show")},
 		"expired":                   {token: with("exp", 1)},
 		"a weak key":                {token: sign(jwt.SigningMethodRS256, weak, "weak", nil)},
-		"a published secret":        {token: sign(jwt.SigningMethodHS256, published.secret, "published", nil)},
+		"a published secret":        {token: sign(jwt.SigningMethodHS256, published.signer, "published", nil)},
 		"public key as a secret":    {token: sign(jwt.SigningMethodHS256, public, "rs", nil)},
 		"another algorithm":         {token: sign(jwt.SigningMethodPS256, rs, "rs", nil)},
 	} {

@@ -266,16 +266,16 @@ To withdraw a token, delete its line.`}
 		if !protocol.ValidPlayer(*name) {
 			return Usage(errors.New("--name NAME is missing, or not 1 to 64 of A-Z a-z 0-9 _ . -"))
 		}
-		text, err := auth.ReadText(args[0])
+		text, err := auth.ReadFile(args[0])
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return Usage(err)
 		}
 		token := auth.NewOperatorToken()
-		text += auth.OperatorLine(*role, *name, token) + "\n"
-		if _, err := auth.ParseOperators(text); err != nil {
+		text = fmt.Appendln(text, auth.OperatorLine(*role, *name, token))
+		if _, err := auth.ParseOperators(string(text)); err != nil {
 			return Usage(err)
 		}
-		if err := auth.WriteFile(args[0], []byte(text)); err != nil {
+		if err := auth.WriteFile(args[0], text); err != nil {
 			return Usage(err)
 		}
 		return o.print(e.Stdout, map[string]string{"token": token, "role": *role, "name": *name},

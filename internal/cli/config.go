@@ -41,7 +41,7 @@ hidden. With -o yaml the answer can be used as --config FILE. Later sources win:
 		}
 		var list []setting
 		for _, f := range config.Fields() {
-			list = append(list, setting{f.Key, f.Value(&l.Config), l.Origin(f.Key).String()})
+			list = append(list, setting{f.Key, f.Value(&l.Config), l.Origin(f.Key)})
 		}
 		if o.Format == "yaml" {
 			return printYAML(e.Stdout, list)

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -87,13 +88,9 @@ func checkAdvertised(addr string) error {
 
 // checkHost checks a host's name or IP address without a port.
 func checkHost(host string) error {
-	if strings.ContainsAny(host, " /@") || len(host) > 253 {
+	_, notIP := netip.ParseAddr(host)
+	if strings.ContainsAny(host, " /@") || len(host) > 253 || strings.Contains(host, ":") && notIP != nil {
 		return fmt.Errorf("host %q: want a name or an IP address", host)
-	}
-	if strings.Contains(host, ":") {
-		if _, err := netip.ParseAddr(host); err != nil {
-			return fmt.Errorf("host %q: want a name or an IP address", host)
-		}
 	}
 	return nil
 }
@@ -111,12 +108,7 @@ func (c *Config) NodeName() string {
 	if host, _, _ = strings.Cut(host, "."); err != nil || host == "" {
 		host = "node"
 	}
-	host = strings.Map(func(r rune) rune {
-		if r < 0x80 && nameByte(byte(r)) {
-			return r
-		}
-		return '-'
-	}, host)
+	host = notInName.ReplaceAllString(host, "-")
 	_, port, _ := net.SplitHostPort(c.Listen)
 	switch port {
 	case "7300", "":
@@ -131,7 +123,5 @@ func (c *Config) NodeName() string {
 	return host
 }
 
-// nameByte reports whether a node's name may contain c. The alphabet is that of players' names.
-func nameByte(c byte) bool {
-	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '_' || c == '.' || c == '-'
-}
+// notInName matches a character that a node's name may not contain. The alphabet is that of players' names.
+var notInName = regexp.MustCompile(`[^A-Za-z0-9_.-]`)

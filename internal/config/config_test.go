@@ -75,7 +75,7 @@ func TestFlagValues(t *testing.T) {
 		if got := f.Show(&l.Config); got != tc.want {
 			t.Errorf("%v: %s = %q, want %q", tc.in.Flags, tc.key, got, tc.want)
 		}
-		if o := l.Origin(tc.key); o.Kind != FromFlag {
+		if o := l.Origin(tc.key); o != "flag --"+tc.key {
 			t.Errorf("%v: origin of %s is %v", tc.in.Flags, tc.key, o)
 		}
 	}
@@ -230,7 +230,7 @@ func TestLaterSourcesWin(t *testing.T) {
 	}
 	for key, want := range map[string]string{"node": path + ":2", "expect": "env GAMED_EXPECT", "heartbeat": "flag --heartbeat",
 		"listen": "default"} {
-		if got := l.Origin(key).String(); got != want {
+		if got := l.Origin(key); got != want {
 			t.Errorf("origin of %s: %q, want %q", key, got, want)
 		}
 	}

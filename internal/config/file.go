@@ -22,14 +22,14 @@ const wantLines = `: want lines such as "listen: 127.0.0.1:7300"`
 func (l *Loaded) readFile(path string) error {
 	b, err := textfile.Read(path, maxFile)
 	if err != nil {
-		return &Error{Key: "config", Reason: fmt.Sprintf("read configuration: %v", err)}
+		return bad("config", "read configuration: %v", err)
 	}
 	file, err := parser.ParseBytes(b, 0)
 	if err != nil {
-		return &Error{Key: "config", Reason: fmt.Sprintf("%s: %s", path, firstLine(err))}
+		return bad("config", "%s: %s", path, firstLine(err))
 	}
 	if len(file.Docs) > 1 {
-		return &Error{Key: "config", Reason: path + ": has several documents: want one"}
+		return bad("config", "%s: has several documents: want one", path)
 	}
 	for _, doc := range file.Docs {
 		if err := l.readMap(path, doc.Body); err != nil {
@@ -59,19 +59,19 @@ func (l *Loaded) readMap(path string, body ast.Node) error {
 			return &Error{Key: "config", Reason: where + wantLines}
 		}
 		if !ok {
-			return &Error{Key: "config", Reason: fmt.Sprintf("%s: unknown key %q%s", where, key, didYouMean(key, keys()))}
+			return bad("config", "%s: unknown key %q%s", where, key, didYouMean(key, keys()))
 		}
-		if l.origin[f.Key].Kind == FromFile {
-			return &Error{Key: "config", Reason: fmt.Sprintf("%s: key %q stands there twice (%s)", where, key, l.origin[f.Key].Where)}
+		if l.origin[f.Key] != "" { // the file is the first source
+			return bad("config", "%s: key %q stands there twice (%s)", where, key, l.origin[f.Key])
 		}
 		values, err := scalars(p.Value, f.List)
 		if err == nil && values == nil {
 			continue
 		}
 		if err != nil {
-			return &Error{Key: "config", Reason: fmt.Sprintf("%s: %s: %v", where, key, err)}
+			return bad("config", "%s: %s: %v", where, key, err)
 		}
-		if err := l.set(f, values, Origin{FromFile, where}); err != nil {
+		if err := l.set(f, values, where); err != nil {
 			return err
 		}
 	}
@@ -124,8 +124,7 @@ func keys() []string {
 
 // firstLine returns the parser's message without the excerpt of the file, which may contain secrets.
 func firstLine(err error) string {
-	var e yaml.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[yaml.Error](err); ok {
 		return fmt.Sprintf("%d:%d: %s", e.GetToken().Position.Line, e.GetToken().Position.Column, e.GetMessage())
 	}
 	s, _, _ := strings.Cut(err.Error(), "\n")

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -8,36 +9,6 @@ import (
 
 	"gamed/internal/config/textfile"
 )
-
-// OriginKind is the kind of source that a value came from.
-type OriginKind uint8
-
-// The sources. A later one is stronger.
-const (
-	FromDefault OriginKind = iota
-	FromFile
-	FromEnv
-	FromFlag
-)
-
-// Origin says where a value came from.
-type Origin struct {
-	Kind  OriginKind
-	Where string // FromFile: FILE:LINE; FromEnv: name of the variable; FromFlag: the flag
-}
-
-func (o Origin) String() string {
-	switch o.Kind {
-	case FromFile:
-		return o.Where
-	case FromEnv:
-		return "env " + o.Where
-	case FromFlag:
-		return "flag " + o.Where
-	default:
-		return "default"
-	}
-}
 
 // Input names the sources that Load reads.
 type Input struct {
@@ -51,18 +22,18 @@ type Input struct {
 // Loaded is a configuration that remembers where each value came from.
 type Loaded struct {
 	Config
-	origin map[string]Origin
+	origin map[string]string // of the settings that were given
 }
 
-// Origin returns where the value of a setting came from.
-func (l *Loaded) Origin(key string) Origin { return l.origin[key] }
+// Origin returns where the value of a setting came from: "default", "FILE:LINE", "env NAME" or "flag --KEY".
+func (l *Loaded) Origin(key string) string { return cmp.Or(l.origin[key], "default") }
 
 // Load reads all sources and checks the result. Its errors have the type *Error or are about a file that cannot be read.
 //
 // An unknown variable GAMED_X is an error if it looks like a misspelt setting. Example: if a node ignored GAMED_JION, it would start a
 // second cluster. Variables that a container platform derives from a service's name are always ignored.
 func Load(in Input) (*Loaded, error) {
-	l := &Loaded{Config: Default(), origin: map[string]Origin{}}
+	l := &Loaded{Config: Default(), origin: map[string]string{}}
 	l.HasTokenCheck = in.HasTokenCheck
 	if in.File != "" {
 		if err := l.readFile(in.File); err != nil {
@@ -74,7 +45,7 @@ func Load(in Input) (*Loaded, error) {
 	}
 	for _, f := range Fields() {
 		if values, ok := in.Flags[f.Key]; ok {
-			if err := l.set(f, values, Origin{FromFlag, "--" + f.Key}); err != nil {
+			if err := l.set(f, values, "flag --"+f.Key); err != nil {
 				return nil, err
 			}
 		}
@@ -82,19 +53,19 @@ func Load(in Input) (*Loaded, error) {
 	if l.Store == "bolt" { // its earlier name
 		l.Store = "files"
 	}
-	if l.DataDir != "" && l.Origin("store").Kind == FromDefault {
+	if l.DataDir != "" && l.origin["store"] == "" {
 		l.Store, l.origin["store"] = "files", l.Origin("data-dir")
 	}
 	if err := l.Validate(); err != nil {
 		if e, ok := errors.AsType[*Error](err); ok {
-			e.Origin = l.Origin(e.Key)
+			e.Origin = l.origin[e.Key]
 		}
 		return nil, err
 	}
 	return l, nil
 }
 
-func (l *Loaded) set(f Field, values []string, o Origin) error {
+func (l *Loaded) set(f Field, values []string, o string) error {
 	if err := f.set(&l.Config, values); err != nil {
 		return &Error{Key: f.Key, Origin: o, Reason: err.Error()}
 	}
@@ -136,9 +107,9 @@ func (l *Loaded) readEnv(env []string) error {
 				}
 				secret, err := ReadSecret(path)
 				if err != nil {
-					return &Error{Key: f.Key, Origin: Origin{FromEnv, f.EnvFile}, Reason: err.Error()}
+					return &Error{Key: f.Key, Origin: "env " + f.EnvFile, Reason: err.Error()}
 				}
-				if err := l.set(f, []string{secret}, Origin{FromEnv, f.EnvFile}); err != nil {
+				if err := l.set(f, []string{secret}, "env "+f.EnvFile); err != nil {
 					return err
 				}
 			}
@@ -147,7 +118,7 @@ func (l *Loaded) readEnv(env []string) error {
 		if v == "" { // compose files pass variables that are not set as empty ones
 			continue
 		}
-		if err := l.set(f, []string{v}, Origin{FromEnv, f.Env}); err != nil {
+		if err := l.set(f, []string{v}, "env "+f.Env); err != nil {
 			return err
 		}
 	}

@@ -1,9 +1,11 @@
 package config
 
 import (
+	"cmp"
 	"net"
 	"net/netip"
 	"net/url"
+	"slices"
 )
 
 // checkSecurity checks the settings for security. It refuses to listen beyond loopback without authentication, unless --insecure is set.
@@ -11,7 +13,7 @@ func checkSecurity(c *Config) error {
 	if (c.TLSCert == "") != (c.TLSKey == "") {
 		return bad("tls-cert", "--tls-cert and --tls-key go together: give both or neither")
 	}
-	if set := countSet(c.MeshCA, c.MeshCert, c.MeshKey); set != 0 && set != 3 {
+	if files := []string{c.MeshCA, c.MeshCert, c.MeshKey}; cmp.Or(files...) != "" && slices.Contains(files, "") {
 		return bad("mesh-ca", "--mesh-ca, --mesh-cert and --mesh-key go together: give all three or none")
 	}
 	if err := checkAuth(c); err != nil {
@@ -83,13 +85,4 @@ func checkAuth(c *Config) error {
 	}
 	return bad("auth-jwks-url", "%q: whoever changes these keys on their way can log in as anybody: use https, or say --insecure",
 		c.AuthJWKSURL)
-}
-
-func countSet(values ...string) (n int) {
-	for _, v := range values {
-		if v != "" {
-			n++
-		}
-	}
-	return n
 }

@@ -10,22 +10,20 @@ import (
 // Error says which setting cannot be used, why, and what to do, in one line.
 type Error struct {
 	Key    string // "" if the error is not about a single setting
-	Origin Origin // where the value came from; zero if unknown
+	Origin string // where the value came from, see Loaded.Origin; "": it is the default, or not known
 	Reason string
 }
 
 func (e *Error) Error() string {
-	var b strings.Builder
-	if e.Key != "" {
-		b.WriteString("--" + e.Key)
-		if e.Origin.Kind == FromEnv || e.Origin.Kind == FromFile {
-			b.WriteString(" (" + e.Origin.String() + ")")
-		}
-		b.WriteString(": ")
+	text := e.Reason
+	switch {
+	case e.Origin != "" && !strings.HasPrefix(e.Origin, "flag --"):
+		text = fmt.Sprintf("--%s (%s): %s", e.Key, e.Origin, text)
+	case e.Key != "":
+		text = fmt.Sprintf("--%s: %s", e.Key, text)
 	}
-	b.WriteString(e.Reason)
 	// one line, whatever a configuration file contains
-	return strings.Join(strings.FieldsFunc(b.String(), func(r rune) bool { return r < ' ' || r == 0x7f }), " ")
+	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r < ' ' || r == 0x7f }), " ")
 }
 
 func bad(key, format string, args ...any) error {
@@ -47,8 +45,7 @@ func checkNames(c *Config) error {
 		if n.name == "" && n.key == "node" {
 			continue
 		}
-		if n.name == "" || n.name == "." || n.name == ".." || len(n.name) > 64 ||
-			strings.ContainsFunc(n.name, func(r rune) bool { return r >= 0x80 || !nameByte(byte(r)) }) {
+		if n.name == "" || n.name == "." || n.name == ".." || len(n.name) > maxName || notInName.MatchString(n.name) {
 			return bad(n.key, "%q: want 1 to 64 of A-Z a-z 0-9 _ . -, but not . or ..", n.name)
 		}
 	}

@@ -1,9 +1,11 @@
 package node
 
 import (
+	"context"
 	"time"
 
 	"gamed/internal/cluster"
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -31,14 +33,15 @@ func (m *minority) look(now time.Time, reached bool) bool {
 	return false
 }
 
-// lookForMajority sends the players away when this node can no longer reach the majority.
-func (n *Node) lookForMajority(now time.Time) {
-	if n.opt.Config.Policy != cluster.Quorum || n.router.Table().Term == 0 || n.draining.Load() {
-		return
-	}
-	if n.minority.look(now, !n.cluster.Status().IsMinority) {
-		n.log.Warn("no majority of the voters is in reach: players are sent away until it is")
-		n.ops.Record("minority", n.router.Self().Name, "no majority is in reach")
-		n.core.Gateway.SendAway(protocol.CodeUnavailable, "no majority of the cluster is in reach here", 500)
+// watchMajority sends the players away whenever this node can no longer reach the majority.
+func (n *Node) watchMajority(ctx context.Context) {
+	var m minority
+	for now := range wait.Ticks(ctx, 100*time.Millisecond) {
+		isWatching := n.opt.Config.Policy == cluster.Quorum && n.router.Table().Term != 0 && !n.draining.Load()
+		if isWatching && m.look(now, !n.cluster.Status().IsMinority) {
+			n.log.Warn("no majority of the voters is in reach: players are sent away until it is")
+			n.ops.Record("minority", n.router.Self().Name, "no majority is in reach")
+			n.core.Gateway.SendAway(protocol.CodeUnavailable, "no majority of the cluster is in reach here", 500)
+		}
 	}
 }

@@ -17,7 +17,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -83,7 +82,6 @@ type Node struct {
 	secrets  *secrets.Set
 	memory   *memlimit.Watcher
 	storage  storage
-	minority minority
 	draining atomic.Bool
 	drained  chan struct{} // closed when the drain has finished
 
@@ -93,7 +91,7 @@ type Node struct {
 }
 
 // New creates a node and binds all its ports. After an error nothing is left open. After success call Run: it also closes the ports.
-func New(opt Options) (*Node, error) {
+func New(opt Options) (_ *Node, err error) {
 	games := map[string]*part.Game{}
 	var words []part.Word
 	for i := range opt.Games {
@@ -115,14 +113,12 @@ func New(opt Options) (*Node, error) {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 
-	var undo []func()
-	fail := func(err error) (*Node, error) {
-		for _, f := range slices.Backward(undo) {
-			f()
+	undo := []func(){n.cancel}
+	defer func() {
+		for i := len(undo) - 1; err != nil && i >= 0; i-- {
+			undo[i]()
 		}
-		n.cancel()
-		return nil, err
-	}
+	}()
 	if opt.LogDropped != nil {
 		metric.Of(reg, "log").CounterFunc("dropped_lines_total",
 			"Lines of the log that were lost because nobody read it, or because they could not be written.", opt.LogDropped)
@@ -131,44 +127,43 @@ func New(opt Options) (*Node, error) {
 	n.ops = ops.New(n.ctx, ops.Options{Config: &n.opt.Config, Version: opt.Version, Log: opt.Log, Registry: reg, Memory: n.memory,
 		Ready: n.Ready, Draining: n.draining.Load, Drain: n.drain, Go: n.wg.Go,
 		Findings: func() []admin.Finding { return n.secrets.Findings() }})
-	var err error
 	if n.secrets, err = secrets.Load(&n.opt.Config, n.log, reg); err != nil {
-		return fail(err)
+		return nil, err
 	}
 	if n.listener, err = n.listen(words, reg); err != nil {
-		return fail(err)
+		return nil, err
 	}
 	undo = append(undo, n.listener.Close)
 	if n.storage, err = openStorage(&cfg, n.log); err != nil {
-		return fail(err)
+		return nil, err
 	}
 	undo = append(undo, func() { _ = n.storage.close() })
 	options := cluster.Options{
 		Name: cfg.Node, Cluster: cfg.Cluster, MeshAddr: cfg.Mesh, GossipAddr: cfg.Gossip, AdvertiseHost: cfg.Advertise,
 		PlayersAddr: n.playersAddr(), AdminAddr: cfg.Admin, Join: cfg.Join, Expect: cfg.Expect, Policy: cfg.Policy, Copies: cfg.Copies,
 		Zone: cfg.Zone, Version: opt.Version, Log: opt.Log,
-		Registerer: reg, Clock: n.clock, TLS: n.secrets.Mesh(), GossipKeys: n.secrets.GossipKeys(),
+		Registerer: reg, Clock: n.clock, TLS: n.secrets.Mesh, GossipKeys: n.secrets.GossipKeys,
 		Receive: n.receive,
 		OnTable: n.installed, OnEvent: n.happened,
 	}
 	n.storage.describe(&options)
 	if n.cluster, err = cluster.New(options); err != nil {
-		return fail(err)
+		return nil, err
 	}
 	undo = append(undo, n.cluster.Kill)
-	n.secrets.OnChange(n.cluster.SetGossipKeys, n.cluster.RecheckCertificates)
+	n.secrets.OnGossipKeys, n.secrets.OnRoots = n.cluster.SetGossipKeys, n.cluster.RecheckCertificates
 	n.compose(games, reg)
 	n.ops.Attach(n.cluster, n.core, n.listener)
 	undo = append(undo, n.core.Close)
 	for _, own := range opt.Metrics {
 		if err := reg.Register(own); err != nil {
-			return fail(fmt.Errorf("metric of the program: %w", err))
+			return nil, fmt.Errorf("metric of the program: %w", err)
 		}
 	}
-	n.admin, err = admin.New(admin.Options{Addr: cfg.Admin, Who: n.secrets.Who(), Insecure: cfg.Insecure, Source: n.ops, Gatherer: reg,
+	n.admin, err = admin.New(admin.Options{Addr: cfg.Admin, Who: n.secrets.Who, Insecure: cfg.Insecure, Source: n.ops, Gatherer: reg,
 		Registerer: reg, Log: opt.Log})
 	if err != nil {
-		return fail(err)
+		return nil, err
 	}
 	return n, nil
 }
@@ -250,11 +245,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.wg.Go(func() { n.secrets.Watch(inner) })
 	n.wg.Go(func() { n.memory.Watch(inner) })
 	n.wg.Go(func() { n.ops.Run(inner) })
-	n.wg.Go(func() {
-		for now := range wait.Ticks(inner, 100*time.Millisecond) {
-			n.lookForMajority(now)
-		}
-	})
+	n.wg.Go(func() { n.watchMajority(inner) })
 	var err error
 	within := closeMost
 	select {

@@ -25,7 +25,7 @@ func (n *Node) listen(words []part.Word, reg prometheus.Registerer) (*listener.S
 	o.PerAddrConns, o.PerAddrRate = cmp.Or(cfg.AddressConns, listener.NoLimit), cmp.Or(cfg.AddressRate, listener.NoLimit)
 	o.Words, o.Logger, o.Registerer, o.Addrs, o.Owner = words, n.log, reg, n.otherPlayersAddrs, n.ownersAddr
 	o.AcceptRate = cfg.AcceptRate
-	o.TLS, o.Authenticate = n.secrets.PlayersTLS(), n.secrets.Authenticate()
+	o.TLS, o.Authenticate = n.secrets.PlayersTLS, n.secrets.Authenticate
 	if n.opt.CheckToken != nil {
 		o.Authenticate = newTokenChecker(n, o.Authenticate).authenticate
 	}

@@ -23,9 +23,7 @@ func (ev *events) add(kind, node, text string) {
 	ev.mu.Lock()
 	defer ev.mu.Unlock()
 	ev.seq++
-	if len(ev.kept) == keptEvents {
-		ev.kept = append(ev.kept[:0], ev.kept[1:]...)
-	}
+	ev.kept = ev.kept[max(len(ev.kept)+1-keptEvents, 0):]
 	ev.kept = append(ev.kept, admin.Event{Seq: ev.seq, Time: time.Now(), Kind: kind, Node: node, Text: text})
 }
 

@@ -51,14 +51,13 @@ type Service struct {
 	dead     actor.DeadLetters
 	watched  watched
 	shares   shares
-	serving  chan struct{} // one element for each question of another node that is being answered
-	poisoned chan error    // capacity 1
+	poisoned chan error // capacity 1
 }
 
 // New creates the service and registers its metrics. ctx ends when the node stops.
 func New(ctx context.Context, opt Options) *Service {
 	reg := opt.Registry
-	s := &Service{opt: opt, ctx: ctx, serving: make(chan struct{}, maxQueries), poisoned: make(chan error, 1)}
+	s := &Service{opt: opt, ctx: ctx, poisoned: make(chan error, 1)}
 	s.peers, s.probes = newPeers(s), newProbes(s, reg)
 	s.watched.init(reg, s)
 	return s

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"gamed/internal/admin"
 	"gamed/internal/envelope"
@@ -16,38 +17,31 @@ import (
 
 // peers asks other nodes for what the admin port shows, and answers their questions. It is not on any hot path.
 type peers struct {
-	service *Service
-
-	mu   sync.Mutex // guards the fields below
-	next uint64
-	open map[uint64]chan answer
+	service         *Service
+	asking, serving chan struct{} // one element for each open question of this node, and of other nodes
+	lastRef         atomic.Uint64
+	open            sync.Map // chan answer by ref
 }
 
 // maxQueries is how many questions of other nodes this node works on at a time. It is also how many of its own questions may be open.
 const maxQueries = 256
 
-func newPeers(s *Service) *peers { return &peers{service: s, open: map[uint64]chan answer{}} }
+func newPeers(s *Service) *peers {
+	return &peers{service: s, asking: make(chan struct{}, maxQueries), serving: make(chan struct{}, maxQueries)}
+}
 
 // ask sends a question to a node, which may be this one, and decodes the answer into out.
 func (p *peers) ask(ctx context.Context, to shard.NodeID, what string, arg string, out any) error {
 	if to == p.service.router.Self() {
 		return p.result(p.answer(ctx, what, arg), out)
 	}
-	ch := make(chan answer, 1)
-	p.mu.Lock()
-	if len(p.open) >= maxQueries {
-		p.mu.Unlock()
+	if !wait.Offer(p.asking) {
 		return fmt.Errorf("%w: too many questions are open", admin.ErrUnavailable)
 	}
-	p.next++
-	ref := p.next
-	p.open[ref] = ch
-	p.mu.Unlock()
-	defer func() {
-		p.mu.Lock()
-		delete(p.open, ref)
-		p.mu.Unlock()
-	}()
+	defer func() { <-p.asking }()
+	ref, ch := p.lastRef.Add(1), make(chan answer, 1)
+	p.open.Store(ref, ch)
+	defer p.open.Delete(ref)
 	if err := p.service.router.ToNode(to, envelope.Pack("", &query{ref, what, arg})); err != nil {
 		return fmt.Errorf("%w: node %s: %w", admin.ErrUnavailable, to.Name, err)
 	}
@@ -101,11 +95,11 @@ func (p *peers) answer(ctx context.Context, what, arg string) answer {
 
 // serve answers a question of another node. It is called on the link's goroutine, so it does the work on another one.
 func (p *peers) serve(from envelope.NodeID, q *query) {
-	if !wait.Offer(p.service.serving) {
+	if !wait.Offer(p.serving) {
 		return // too many questions: the node that asks runs into its timeout
 	}
 	p.service.opt.Go(func() {
-		defer func() { <-p.service.serving }()
+		defer func() { <-p.serving }()
 		ctx, cancel := context.WithTimeout(p.service.ctx, queryTimeout)
 		defer cancel()
 		a := p.answer(ctx, q.What, q.Arg)
@@ -116,11 +110,7 @@ func (p *peers) serve(from envelope.NodeID, q *query) {
 
 // answered gives an answer to the goroutine that waits for it. If it came too late, nobody waits, and it is dropped.
 func (p *peers) answered(a *answer) {
-	p.mu.Lock()
-	ch := p.open[a.Ref]
-	p.mu.Unlock()
-	select {
-	case ch <- *a: // never, if ch is nil
-	default:
+	if ch, ok := p.open.LoadAndDelete(a.Ref); ok {
+		ch.(chan answer) <- *a
 	}
 }

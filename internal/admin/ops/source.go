@@ -42,21 +42,20 @@ type nodeStats struct {
 	Links, Detours                  []string
 	Findings                        []admin.Finding // only if the detail "health" was asked for
 	Rooms                           []admin.Room    // the same
-}
-
-// asked is a node's report, or the reason why there is none.
-type asked struct {
-	nodeStats
-	err error
+	failure                         string          // why the node did not answer
 }
 
 // askEach asks the nodes at the same time, and returns their answers in the same order. failed makes the answer of one that gave none.
+// A node without a name is left out.
 func askEach[T any](ctx context.Context, s *Service, nodes []shard.NodeID, what, arg string, failed func(node string, err error) T) []T {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	out := make([]T, len(nodes))
 	var wg sync.WaitGroup
 	for i, node := range nodes {
+		if node.Name == "" {
+			continue
+		}
 		wg.Go(func() {
 			if err := s.peers.ask(ctx, node, what, arg, &out[i]); err != nil {
 				out[i] = failed(node.Name, err)
@@ -68,18 +67,14 @@ func askEach[T any](ctx context.Context, s *Service, nodes []shard.NodeID, what,
 }
 
 // askAll asks all nodes that are not dead for their numbers, at the same time.
-func (s *Service) askAll(ctx context.Context, members []cluster.Member, detail string) []asked {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	out := make([]asked, len(members))
-	var wg sync.WaitGroup
+func (s *Service) askAll(ctx context.Context, members []cluster.Member, detail string) []nodeStats {
+	nodes := make([]shard.NodeID, len(members))
 	for i, m := range members {
 		if m.State != "dead" {
-			wg.Go(func() { out[i].err = s.peers.ask(ctx, m.Node, "stats", detail, &out[i].nodeStats) })
+			nodes[i] = m.Node
 		}
 	}
-	wg.Wait()
-	return out
+	return askEach(ctx, s, nodes, "stats", detail, func(_ string, err error) nodeStats { return nodeStats{failure: err.Error()} })
 }
 
 // partitions returns how many partitions each node owns.
@@ -102,12 +97,9 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 		out[i] = admin.Member{Node: m.Node.Name, Boot: strconv.FormatUint(m.Node.Boot, 16), State: m.State, Addr: m.Addr,
 			Role: m.Role, Zone: m.Zone,
 			RTT: float64(m.RTT.Microseconds()) / 1000, Version: m.Version, Partitions: owns[m.Node], Players: st.Sessions, Detours: st.Detours,
-			Rooms: st.Rooms}
+			Rooms: st.Rooms, Error: st.failure}
 		if out[i].Findings = st.Findings; m.Node == s.router.Self() { // the verdict looks at this node's readiness and limits directly
 			out[i].Findings = append(admin.JudgeNode(nil, s.core.Keeper.Problems(), nil), s.ownFindings()...)
-		}
-		if st.err != nil {
-			out[i].Error = st.err.Error()
 		}
 	}
 	slices.SortFunc(out, func(a, b admin.Member) int {
@@ -265,6 +257,19 @@ func (s *Service) onEntity(key string, f func(*shard.Worker, shard.Entity)) erro
 	return unavailable(err)
 }
 
+// onRunning is onEntity for an entity that must be running. If it is not, or f returns false, the error has the text missing.
+func onRunning[E any](s *Service, key, missing string, f func(*shard.Worker, E) bool) error {
+	isFound := false
+	err := s.onEntity(key, func(w *shard.Worker, e shard.Entity) {
+		running, ok := e.(E)
+		isFound = ok && f(w, running)
+	})
+	if err == nil && !isFound {
+		return fmt.Errorf("%w: %s", admin.ErrNotFound, missing)
+	}
+	return err
+}
+
 // unavailable marks an error, which may be nil, as one that can pass.
 func unavailable(err error) error {
 	if err == nil {
@@ -285,14 +290,10 @@ func (s *Service) Stats() admin.Stats {
 	owns := partitions(t)
 	for i, o := range s.askAll(s.ctx, members, "") {
 		m := members[i]
-		row := admin.NodeStats{Node: m.Node.Name, State: m.State, Version: m.Version, RTT: float64(m.RTT.Microseconds()) / 1000,
+		out.Nodes = append(out.Nodes, admin.NodeStats{Node: m.Node.Name, State: m.State, Version: m.Version, RTT: float64(m.RTT.Microseconds()) / 1000,
 			Partitions:  owns[m.Node],
 			Connections: o.Connections, Sessions: o.Sessions, Calls: o.Calls, Pushes: o.Pushes,
-			Failed: o.Failed, Memory: o.Memory, LatencyMS: o.LatencyMS, Links: append([]string{}, o.Links...)}
-		if o.err != nil {
-			row.Error = o.err.Error()
-		}
-		out.Nodes = append(out.Nodes, row)
+			Failed: o.Failed, Memory: o.Memory, LatencyMS: o.LatencyMS, Links: append([]string{}, o.Links...), Error: o.failure})
 	}
 	return out
 }
@@ -334,28 +335,14 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 	case "erase":
 		return nil, s.erase(ctx, arg)
 	case "kick":
-		found := false
-		err := s.onEntity(envelope.PlayerPrefix+arg, func(w *shard.Worker, e shard.Entity) {
-			if p, ok := e.(*player.Entity); ok {
-				found = p.Kick(w, "kicked by an operator")
-			}
+		return nil, onRunning(s, envelope.PlayerPrefix+arg, arg+" has no session", func(w *shard.Worker, p *player.Entity) bool {
+			return p.Kick(w, "kicked by an operator")
 		})
-		if err == nil && !found {
-			err = fmt.Errorf("%w: %s has no session", admin.ErrNotFound, arg)
-		}
-		return nil, err
 	case "close":
-		found := false
-		err := s.onEntity(envelope.RoomKey(arg), func(w *shard.Worker, e shard.Entity) {
-			if h, ok := e.(*room.Home); ok {
-				found = true
-				h.CloseRoom(w)
-			}
+		return nil, onRunning(s, envelope.RoomKey(arg), "room "+arg+" is not open", func(w *shard.Worker, h *room.Home) bool {
+			h.CloseRoom(w)
+			return true
 		})
-		if err == nil && !found {
-			err = fmt.Errorf("%w: room %s is not open", admin.ErrNotFound, arg)
-		}
-		return nil, err
 	}
 	return nil, fmt.Errorf("%w: this node does not know the question %q", admin.ErrInvalid, what)
 }
@@ -390,11 +377,9 @@ func (s *Service) playersPage(arg string) (admin.PlayersPage, error) {
 	if err != nil || limit < 1 {
 		return admin.PlayersPage{}, fmt.Errorf("%w: limit", admin.ErrInvalid)
 	}
-	var mu sync.Mutex // guards rows and missing
+	var mu sync.Mutex // guards rows
 	rows := []admin.PlayerRow{}
-	var missing []string
-	done := make(chan struct{})
-	var once sync.Once
+	blocked := make(chan int, 1)
 	s.workers.EachFree(func(w *shard.Worker) {
 		var mine []admin.PlayerRow
 		w.EachEntity(func(_ string, e shard.Entity) bool {
@@ -410,16 +395,18 @@ func (s *Service) playersPage(arg string) (admin.PlayersPage, error) {
 		mu.Lock()
 		rows = append(rows, mine...)
 		mu.Unlock()
-	}, func(blocked []*shard.Worker) {
-		once.Do(func() {
-			if len(blocked) > 0 {
-				missing = []string{fmt.Sprintf("%s: the players of %d blocked workers are not shown", s.router.Self().Name, len(blocked))}
-			}
-			close(done)
-		})
+	}, func(workers []*shard.Worker) {
+		select {
+		case blocked <- len(workers):
+		default: // it is called again for each worker that goes on
+		}
 	})
+	var missing []string
 	select {
-	case <-done:
+	case n := <-blocked:
+		if n > 0 {
+			missing = []string{fmt.Sprintf("%s: the players of %d blocked workers are not shown", s.router.Self().Name, n)}
+		}
 	case <-time.After(queryTimeout):
 		return admin.PlayersPage{}, fmt.Errorf("%w: a worker does not answer", admin.ErrUnavailable)
 	}
@@ -435,22 +422,14 @@ func (s *Service) playerDetails(name string) (*admin.Player, error) {
 	out := admin.Player{Player: name, Owner: s.router.Self().Name, Topics: []string{}, Refs: []uint64{}}
 	t := s.router.Table()
 	out.Copies, _ = copiesOf(t, shard.PartitionOf(envelope.PlayerPrefix+name))
-	found := false
-	err := s.onEntity(envelope.PlayerPrefix+name, func(w *shard.Worker, e shard.Entity) {
-		p, ok := e.(*player.Entity)
-		if !ok {
-			return
-		}
-		found = true
+	err := onRunning(s, envelope.PlayerPrefix+name, "player "+name+" is not in memory", func(w *shard.Worker, p *player.Entity) bool {
 		st := p.Status()
 		out.Gateway, out.Session, out.Mailbox = st.Gateway, st.Session, w.Waiting()
 		out.Topics = append(out.Topics, st.Topics...)
 		out.Commands = st.Commands
 		out.Refs = append(out.Refs, st.Refs...)
+		return true
 	})
-	if err == nil && !found {
-		err = fmt.Errorf("%w: player %s is not in memory", admin.ErrNotFound, name)
-	}
 	return &out, err
 }
 

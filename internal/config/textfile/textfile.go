@@ -1,4 +1,4 @@
-// Package textfile reads the small text files that people write: settings, keys, tokens, certificates, questions.
+// Package textfile reads and replaces the small text files that people write: settings, keys, tokens, certificates, questions.
 //
 //	text, err := textfile.Read("/etc/gamed/admin.tokens", 64<<10)
 //
@@ -9,11 +9,13 @@ package textfile
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"unicode/utf16"
 )
 
@@ -35,6 +37,20 @@ func Read(path string, limit int) ([]byte, error) {
 		return nil, fmt.Errorf("%s: %w: want at most %d bytes", path, ErrTooLarge, limit)
 	}
 	return Decode(b), nil
+}
+
+// Replace makes a file that only its owner may read. It gets its name only when write has succeeded. So after a failure or a crash, the
+// file is either the old or the new one.
+func Replace(path string, write func(*os.File) error) error {
+	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".incomplete-")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name())
+	if err := cmp.Or(write(f), f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), path)
 }
 
 // Decode returns b as UTF-8 without a byte order mark. Text without a mark is returned as it is.

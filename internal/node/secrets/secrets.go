@@ -28,16 +28,19 @@ import (
 // Set holds the keys, certificates and tokens of a node. They are read from files, and read again when a file changes or the operator
 // asks for it. They never leave this process: no setting, log line, metric or answer contains them.
 type Set struct {
-	log     *slog.Logger
-	tokens  *auth.Keyring      // nil with --auth none, unless there are guests
-	keysURL string             // where a login service publishes its keys; "": there is none
-	players *auth.Certificate  // nil: no TLS for players
-	mesh    func() *tls.Config // nil: no TLS in the mesh
-	gossip  auth.GossipKeys    // the keys that were read at the start
+	Authenticate func(token string) (listener.Identity, protocol.Code, error) // checks a player's token; nil: no authentication
+	Who          func(token string) (admin.Bearer, bool)                      // finds the holder of an admin token; nil: there are none
+	PlayersTLS   *tls.Config                                                  // nil: no TLS for players
+	Mesh         func() *tls.Config                                           // gives the present settings; nil: no TLS in the mesh
+	GossipKeys   auth.GossipKeys                                              // those that were read at the start
 
-	operators    atomic.Pointer[[]auth.Operator]        // nil: the admin port needs no tokens
-	gossipChange atomic.Pointer[func(k [][]byte) error] // gives new gossip keys to the cluster; nil until the cluster exists
-	rootsChange  atomic.Pointer[func()]                 // ends mesh links that the new CAs do not accept; nil until the cluster exists
+	// Set both before Watch or Reload is called.
+	OnGossipKeys func(keys [][]byte) error // gives new gossip keys to the cluster
+	OnRoots      func()                    // ends mesh links that the new CAs do not accept
+
+	log     *slog.Logger
+	tokens  *auth.Keyring // nil with --auth none, unless there are guests
+	keysURL string        // where a login service publishes its keys; "": there is none
 
 	reads *prometheus.CounterVec
 	until *prometheus.GaugeVec
@@ -84,6 +87,9 @@ func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set
 			return nil, fmt.Errorf("--%s: %w", part.key, err)
 		}
 	}
+	if s.tokens != nil {
+		s.Authenticate = s.checkToken
+	}
 	return s, nil
 }
 
@@ -95,19 +101,13 @@ func (s *Set) keep(what string, read func() error, paths ...string) {
 	s.files = append(s.files, &secretFile{what: what, paths: paths, read: read, stamp: stampOf(paths)})
 }
 
-// lasting is a certificate, or a set of them, that expires.
-type lasting interface {
-	Reload() error
-	NotAfter() time.Time
-}
-
 // keepCertificate is keep for a certificate. It also updates the metric that shows when the certificate expires.
-func (s *Set) keepCertificate(what string, c lasting, paths ...string) {
+func (s *Set) keepCertificate(what string, read func() error, notAfter func() time.Time, paths ...string) {
 	until := s.until.WithLabelValues(what)
-	until.Set(float64(c.NotAfter().Unix()))
+	until.Set(float64(notAfter().Unix()))
 	s.keep(what, func() error {
-		err := c.Reload()
-		until.Set(float64(c.NotAfter().Unix()))
+		err := read()
+		until.Set(float64(notAfter().Unix()))
 		return err
 	}, paths...)
 }
@@ -164,9 +164,11 @@ func (s *Set) Findings() []admin.Finding {
 		Todo: "Check --auth-jwks-url and the service; the node's log has the error. Tokens with a new key are refused meanwhile."}}
 }
 
-func (s *Set) loadPlayers(cfg *config.Config) (err error) {
-	if s.players, err = auth.LoadCertificate(cfg.TLSCert, cfg.TLSKey, ""); err == nil {
-		s.keepCertificate("players_certificate", s.players, cfg.TLSCert, cfg.TLSKey)
+func (s *Set) loadPlayers(cfg *config.Config) error {
+	c, err := auth.LoadCertificate(cfg.TLSCert, cfg.TLSKey, "")
+	if err == nil {
+		s.PlayersTLS = c.Server()
+		s.keepCertificate("players_certificate", c.Reload, c.NotAfter, cfg.TLSCert, cfg.TLSKey)
 	}
 	return err
 }
@@ -180,34 +182,26 @@ func (s *Set) loadMesh(cfg *config.Config) error {
 	if err != nil {
 		return err
 	}
-	s.mesh = func() *tls.Config { return c.Mutual(roots) }
-	s.keepCertificate("mesh_certificate", c, cfg.MeshCert, cfg.MeshKey) // first: a new CA file must accept the new certificate
-	s.keepCertificate("mesh_ca", meshRoots{roots, s}, cfg.MeshCA)
+	s.Mesh = func() *tls.Config { return c.Mutual(roots) }
+	// This comes first: a new CA file must accept the new certificate.
+	s.keepCertificate("mesh_certificate", c.Reload, c.NotAfter, cfg.MeshCert, cfg.MeshKey)
+	s.keepCertificate("mesh_ca", func() error {
+		err := roots.Reload()
+		if err == nil {
+			s.OnRoots()
+		}
+		return err
+	}, roots.NotAfter, cfg.MeshCA)
 	return nil
-}
-
-// meshRoots are the CAs of the mesh. After a change, existing links are checked again.
-type meshRoots struct {
-	*auth.Roots
-	set *Set
-}
-
-// Reload reads the CAs again and ends the links whose certificates they do not accept.
-func (m meshRoots) Reload() error {
-	err := m.Roots.Reload()
-	if changed := m.set.rootsChange.Load(); err == nil && changed != nil {
-		(*changed)()
-	}
-	return err
 }
 
 // loadGossip reads the gossip keys. When the file changes, the cluster gets the new keys while it runs.
 func (s *Set) loadGossip(cfg *config.Config) (err error) {
-	s.gossip, err = auth.ReadGossipKeys(cfg.GossipKeyFile)
+	s.GossipKeys, err = auth.ReadGossipKeys(cfg.GossipKeyFile)
 	s.keep("gossip_keys", func() error {
 		keys, err := auth.ReadGossipKeys(cfg.GossipKeyFile)
-		if change := s.gossipChange.Load(); err == nil && change != nil {
-			err = (*change)(keys)
+		if err == nil {
+			err = s.OnGossipKeys(keys)
 		}
 		return err
 	}, cfg.GossipKeyFile)
@@ -215,14 +209,19 @@ func (s *Set) loadGossip(cfg *config.Config) (err error) {
 }
 
 func (s *Set) loadOperators(cfg *config.Config) error {
+	var operators atomic.Pointer[[]auth.Operator]
+	s.Who = func(token string) (admin.Bearer, bool) {
+		o, ok := auth.WhoIs(*operators.Load(), token)
+		return admin.Bearer{Name: o.Name, Role: admin.Role(o.Role)}, ok
+	}
 	read := func() error {
-		text, err := auth.ReadText(cfg.AdminTokenFile)
+		text, err := auth.ReadFile(cfg.AdminTokenFile)
 		if err != nil {
 			return err
 		}
-		all, err := auth.ParseOperators(text)
+		all, err := auth.ParseOperators(string(text))
 		if err == nil {
-			s.operators.Store(&all)
+			operators.Store(&all)
 		}
 		return err
 	}
@@ -282,51 +281,10 @@ func stampOf(paths []string) string {
 	return b.String()
 }
 
-// Authenticate returns the function with which the listener checks tokens; nil without authentication.
-func (s *Set) Authenticate() func(token string) (listener.Identity, protocol.Code, error) {
-	if s.tokens == nil {
-		return nil
-	}
-	return func(token string) (listener.Identity, protocol.Code, error) {
-		c, code, err := s.tokens.Check(token)
-		return listener.Identity{Player: c.Player, Role: c.Role}, code, err
-	}
-}
-
-// PlayersTLS returns the TLS configuration of the player port; nil without a certificate.
-func (s *Set) PlayersTLS() *tls.Config {
-	if s.players == nil {
-		return nil
-	}
-	return s.players.Server()
-}
-
-// Who returns the function with which the admin port finds the holder of a token; nil without tokens.
-func (s *Set) Who() func(token string) (admin.Bearer, bool) {
-	if s.operators.Load() == nil {
-		return nil
-	}
-	return func(token string) (admin.Bearer, bool) {
-		o, ok := auth.WhoIs(*s.operators.Load(), token)
-		if !ok {
-			return admin.Bearer{}, false
-		}
-		role, err := admin.ParseRole(o.Role)
-		return admin.Bearer{Name: o.Name, Role: role}, err == nil
-	}
+func (s *Set) checkToken(token string) (listener.Identity, protocol.Code, error) {
+	c, code, err := s.tokens.Check(token)
+	return listener.Identity{Player: c.Player, Role: c.Role}, code, err
 }
 
 // Reload reads keys, certificates and tokens again. If a file is broken, the old secret stays in use, and the error names it.
 func (s *Set) Reload() error { return s.reload(true) }
-
-// Mesh returns a function that gives the present TLS settings of the mesh. It is nil when the mesh has no TLS.
-func (s *Set) Mesh() func() *tls.Config { return s.mesh }
-
-// GossipKeys returns the keys that were read at the start.
-func (s *Set) GossipKeys() auth.GossipKeys { return s.gossip }
-
-// OnChange sets the functions that are called when the gossip keys or the CAs of the mesh were read again.
-func (s *Set) OnChange(gossip func(keys [][]byte) error, roots func()) {
-	s.gossipChange.Store(&gossip)
-	s.rootsChange.Store(&roots)
-}
