@@ -86,12 +86,7 @@ func (o Options) addCommands(root *cobra.Command, e *cli.Env) {
 		if taken, _, _ := root.Find([]string{c.Name}); taken != root {
 			panic("gamed: there is a command " + c.Name + " already: choose another name")
 		}
-		run := cli.Action(func(_ *cobra.Command, args []string) error {
-			ctx, cancel := e.UntilSignal()
-			defer cancel()
-			return c.Run(ctx, args)
-		})
-		root.AddCommand(&cobra.Command{Use: c.Name, Short: c.Help, DisableFlagParsing: true, RunE: run})
+		root.AddCommand(&cobra.Command{Use: c.Name, Short: c.Help, DisableFlagParsing: true, RunE: e.Interruptible(c.Run)})
 	}
 }
 
@@ -126,7 +121,7 @@ func New(opt Options, flags ...string) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	server, err := cli.StartNode(cli.NodeOptions{Config: settings, Program: program, Log: slog.Default()})
+	server, err := node.New(program.NodeOptions(settings, slog.Default()))
 	if err != nil {
 		return nil, err
 	}

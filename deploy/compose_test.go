@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/loadtest/cluster"
+	"gamed/internal/wait"
 	"gamed/test/testkit/port"
 )
 
@@ -192,7 +192,7 @@ func (s *stack) health(n int, want string) error {
 func (s *stack) await(limit time.Duration, what string, f func() error) {
 	s.t.Helper()
 	begin := time.Now()
-	if err := cluster.Poll(s.t.Context(), limit, f); err != nil {
+	if err := wait.Poll(s.t.Context(), limit, f); err != nil {
 		s.t.Fatalf("not %s within %v: %v", what, limit, err)
 	}
 	s.t.Logf("%s after %v", what, time.Since(begin).Round(100*time.Millisecond))

@@ -147,8 +147,10 @@ func (r *Keyring) Check(token string) (c Claims, code protocol.Code, err error) 
 		return signer.verifier, nil
 	}, jwt.WithStrictDecoding(), jwt.WithExpirationRequired(), jwt.WithLeeway(Skew), jwt.WithTimeFunc(r.now))
 	if r.mayNeedNewKey(parsed, err) {
-		unknown := &KeyUnknown{service: &r.service, isUnavailable: signer == nil && !r.service.isFresh()}
-		return Claims{}, unknown.code(), unknown
+		if code = protocol.CodeBadToken; signer == nil && !r.service.isFresh() {
+			code = protocol.CodeUnavailable
+		}
+		return Claims{}, code, &KeyUnknown{&r.service, code}
 	}
 	expired := errors.Is(err, jwt.ErrTokenExpired) && !slices.ContainsFunc(otherFaults, func(f error) bool { return errors.Is(err, f) })
 	if err != nil && !expired {

@@ -52,22 +52,15 @@ func (s *service) isFresh() bool {
 
 // KeyUnknown is the error for a token that no known key has signed. The login service may have rotated its keys.
 type KeyUnknown struct {
-	service       *service
-	isUnavailable bool
+	service *service
+	code    protocol.Code // for the client
 }
 
 func (e *KeyUnknown) Error() string {
-	if e.isUnavailable {
+	if e.code == protocol.CodeUnavailable {
 		return "the keys of the login service cannot be fetched now"
 	}
 	return errBad.Error()
-}
-
-func (e *KeyUnknown) code() protocol.Code {
-	if e.isUnavailable {
-		return protocol.CodeUnavailable
-	}
-	return protocol.CodeBadToken
 }
 
 // Await asks for the newest keys and returns at once. It calls decided when a fetch has ended that began after this call.
@@ -103,8 +96,12 @@ func (r *Keyring) Follow(ctx context.Context, report func(error)) {
 		for _, decided := range waiting {
 			decided()
 		}
-		if !pause(ctx, fetchPause, nil) || !pause(ctx, next-fetchPause, s.wanted) {
+		wait.Sleep(ctx, fetchPause)
+		select {
+		case <-ctx.Done():
 			return
+		case <-s.wanted:
+		case <-time.After(next - fetchPause):
 		}
 	}
 }
@@ -115,17 +112,6 @@ func (r *Keyring) ServiceError() error {
 		return last.err
 	}
 	return nil
-}
-
-// pause waits for a time, or until early has a value. It returns false when ctx has ended.
-func pause(ctx context.Context, d time.Duration, early <-chan struct{}) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-early:
-	case <-time.After(d):
-	}
-	return true
 }
 
 // keepScheme follows a few redirects, but none from https to http.

@@ -72,9 +72,7 @@ func ownToken(text string) string {
 
 // adminURL returns the URL of an admin port. addr may also be an address to listen on: 0.0.0.0:7303 means this machine.
 func adminURL(addr string) (string, error) {
-	if addr == "" {
-		addr = "127.0.0.1:7303"
-	}
+	addr = cmp.Or(addr, "127.0.0.1:7303")
 	scheme := "http"
 	if s, rest, ok := strings.Cut(addr, "://"); ok {
 		scheme, addr = s, strings.TrimSuffix(rest, "/")

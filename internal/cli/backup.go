@@ -8,7 +8,6 @@ import (
 	"maps"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/internal/config/textfile"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/archive"
@@ -41,12 +41,13 @@ FILE appears only when it is complete and its checksum is right. It has the play
 	}
 	a := addClosedAPI(cmd, e)
 	isCheck := cmd.Flags().Bool("check", false, "ask no node: read FILE, and say what is in it")
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
-		get := a.backup
+	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) (err error) {
+		var summary archive.Summary
 		if *isCheck {
-			get = checkBackup
+			summary, err = checkBackup(args[0])
+		} else {
+			summary, err = a.backup(ctx, args[0])
 		}
-		summary, err := get(args[0])
 		if err != nil {
 			return err
 		}
@@ -74,31 +75,25 @@ func printBackup(out io.Writer, s archive.Summary) error {
 }
 
 // backup downloads a backup beside the file, so that a failure does not destroy the last good one.
-func (a *api) backup(path string) (s archive.Summary, err error) {
+func (a *api) backup(ctx context.Context, path string) (s archive.Summary, err error) {
 	if err := a.open(); err != nil {
 		return s, err
 	}
 	if old, err := os.Lstat(path); err == nil && !old.Mode().IsRegular() || path == "-" {
 		return s, Usage(fmt.Errorf("%s is no ordinary file: a backup may have to begin again, so it cannot go to a pipe", path))
 	}
-	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".incomplete-")
-	if err != nil {
+	hasFile := false
+	err = textfile.Replace(path, func(file *os.File) (err error) {
+		hasFile = true
+		s, err = backoff.Retry(ctx, func() (archive.Summary, error) { return a.download(ctx, file) },
+			backoff.WithBackOff(backoff.NewConstantBackOff(backupPause)), backoff.WithMaxTries(backupTries), backoff.WithMaxElapsedTime(0),
+			backoff.WithNotify(func(err error, _ time.Duration) {
+				fmt.Fprintln(a.env.Stderr, "beginning again:", Printable(err.Error()))
+			}))
+		return err
+	})
+	if !hasFile {
 		return s, Usage(err)
-	}
-	defer os.Remove(file.Name())
-	defer file.Close()
-	ctx, cancel := a.env.UntilSignal()
-	defer cancel()
-	s, err = backoff.Retry(ctx, func() (archive.Summary, error) { return a.download(ctx, file) },
-		backoff.WithBackOff(backoff.NewConstantBackOff(backupPause)), backoff.WithMaxTries(backupTries), backoff.WithMaxElapsedTime(0),
-		backoff.WithNotify(func(err error, _ time.Duration) {
-			fmt.Fprintln(a.env.Stderr, "beginning again:", Printable(err.Error()))
-		}))
-	if err == nil {
-		err = errors.Join(file.Sync(), file.Close())
-	}
-	if err == nil {
-		err = os.Rename(file.Name(), path)
 	}
 	return s, err
 }
@@ -167,10 +162,10 @@ A backup that is cut off or damaged is refused before anything is written.`,
 		Args: Exactly,
 	}
 	c := addStoreFlags(cmd, e)
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		summary, err := checkBackup(args[0])
 		if err == nil {
-			err = c.with(func(ctx context.Context) error { return c.restore(ctx, args[0]) }, writes)
+			err = c.with(ctx, func(ctx context.Context) error { return c.restore(ctx, args[0]) }, writes)
 		}
 		if err != nil {
 			return err

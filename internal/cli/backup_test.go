@@ -39,8 +39,7 @@ type testNode struct {
 
 func runNode(t *testing.T, cfg config.Config) *testNode {
 	t.Helper()
-	s, err := StartNode(NodeOptions{Config: cfg, Program: Program{Games: append(games.All(), shop, league)},
-		Log: slog.New(slog.DiscardHandler)})
+	s, err := node.New(Program{Games: append(games.All(), shop, league)}.NodeOptions(cfg, slog.New(slog.DiscardHandler)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -216,14 +215,14 @@ func TestNoNodeStartsFromHalfARestore(t *testing.T) {
 	n := runCluster(t, 1, t.TempDir(), "")[0]
 	n.kill()
 	c := &storeCommand{env: &newTerminal().Env, dataDir: n.cfg.DataDir}
-	err := c.with(func(ctx context.Context) error {
+	err := c.with(t.Context(), func(ctx context.Context) error {
 		im, write := c.newImporter(), store.Write{Key: "player/ann", IsWhole: true, Edits: []state.Edit{{Name: "g", Value: []byte{1}}}}
 		return errors.Join(im.begin(ctx), im.add(ctx, write, 1), im.flush(ctx))
 	}, writes)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = StartNode(NodeOptions{Config: n.cfg, Program: Program{Games: games.All()}, Log: slog.New(slog.DiscardHandler)})
+	_, err = node.New(Program{Games: games.All()}.NodeOptions(n.cfg, slog.New(slog.DiscardHandler)))
 	if err == nil || !strings.Contains(err.Error(), "finished import") {
 		t.Errorf("the start: %v", err)
 	}

@@ -73,8 +73,8 @@ type Env struct {
 	Environ        []string
 	Signals        <-chan os.Signal
 
-	start  func(NodeOptions) (Server, error) // nil: a real node
-	atExit func()                            // writes buffered output; may be nil
+	start  func(node.Options) (Server, error) // nil: a real node
+	atExit func()                             // writes buffered output
 }
 
 func (e *Env) name() string { return cmp.Or(e.Name, "gamed") }
@@ -111,6 +111,15 @@ func (e *Env) UntilSignal() (context.Context, context.CancelFunc) {
 	return ctx, func() { cancel(nil) }
 }
 
+// Interruptible is Action for a command that runs until ctx ends with a signal, see UntilSignal.
+func (e *Env) Interruptible(f func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
+	return Action(func(_ *cobra.Command, args []string) error {
+		ctx, cancel := e.UntilSignal()
+		defer cancel()
+		return f(ctx, args)
+	})
+}
+
 // exit is an error with an exit code. If err is nil, nothing is printed, because the command has already said what is wrong.
 type exit struct {
 	code int
@@ -137,19 +146,16 @@ func Finding(err error) error { return &exit{exitFinding, err} }
 
 // Run executes a command and returns its exit code. Tests call it with their own env.
 func Run(args []string, e *Env) int {
-	defer func() {
-		if e.atExit != nil {
-			e.atExit()
-		}
-	}()
+	e.atExit = func() {}
+	defer func() { e.atExit() }()
 	root := NewRoot(e)
 	root.SetArgs(JoinWatch(args))
 	cmd, err := root.ExecuteC()
 	if err == nil {
 		return exitOK
 	}
-	var ex *exit
-	if !errors.As(err, &ex) { // an error of cobra: it does not understand the arguments
+	ex, ok := errors.AsType[*exit](err)
+	if !ok { // an error of cobra: it does not understand the arguments
 		ex = &exit{exitUsage, fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())}
 	}
 	if ex.err != nil {

@@ -21,6 +21,7 @@ import (
 
 	"gamed/games"
 	"gamed/internal/admin"
+	"gamed/internal/node"
 	"gamed/test/testkit"
 )
 
@@ -72,7 +73,7 @@ func newTerminal(environ ...string) *terminal {
 	return t
 }
 
-func noNode(NodeOptions) (Server, error) { return nil, errors.New("players' port is taken") }
+func noNode(node.Options) (Server, error) { return nil, errors.New("players' port is taken") }
 
 func (t *terminal) run(args ...string) int { return Run(args, &t.Env) }
 

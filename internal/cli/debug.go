@@ -2,6 +2,7 @@ package cli
 
 import (
 	"archive/tar"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"encoding/json"
@@ -94,14 +95,10 @@ func writeArchive(file string, files map[string][]byte) error {
 	}
 	zip := gzip.NewWriter(f)
 	out := tar.NewWriter(zip)
-	now := time.Now()
 	for _, name := range slices.Sorted(maps.Keys(files)) {
-		if err = out.WriteHeader(&tar.Header{Name: "gamed-debug/" + name, Mode: 0o600, Size: int64(len(files[name])), ModTime: now}); err == nil {
-			_, err = out.Write(files[name])
-		}
-		if err != nil {
-			break
-		}
+		head := &tar.Header{Name: "gamed-debug/" + name, Mode: 0o600, Size: int64(len(files[name])), ModTime: time.Now()}
+		err = cmp.Or(err, out.WriteHeader(head))
+		_, _ = out.Write(files[name]) // an error comes again from Close
 	}
 	if err = errors.Join(err, out.Close(), zip.Close(), f.Close()); err != nil {
 		return fmt.Errorf("write the archive: %w", err)

@@ -19,6 +19,7 @@ import (
 
 	"gamed/internal/config"
 	"gamed/internal/node"
+	"gamed/internal/node/child"
 )
 
 func newDev(e *Env) *cobra.Command {
@@ -36,7 +37,7 @@ It takes the flags of serve. The first line on standard output tells the address
 	}
 	pages := cmd.Flags().String("pages", "127.0.0.1:0", "`HOST:PORT` for the games' web pages, and for the files in ./page")
 	addConfigFlags(cmd)
-	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
+	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		in, l, err := loadConfig(cmd, e)
 		if err != nil {
 			return err
@@ -50,8 +51,6 @@ It takes the flags of serve. The first line on standard output tells the address
 			return Finding(err)
 		}
 		defer os.RemoveAll(d.builds)
-		ctx, cancel := e.UntilSignal()
-		defer cancel()
 		return d.run(ctx, l.Listen, l.Admin, *pages)
 	})
 	return cmd
@@ -64,7 +63,7 @@ type dev struct {
 	builds   string // the directory of the programs
 	players  string // the address for players
 	version  int
-	node     atomic.Pointer[devNode]
+	node     atomic.Pointer[child.Process]
 }
 
 func (d *dev) say(format string, args ...any) {
@@ -96,12 +95,11 @@ func (d *dev) run(ctx context.Context, playersAddr, adminAddr, pagesAddr string)
 		return Finding(err)
 	}
 	d.node.Store(first)
-	defer func() { d.node.Load().stop() }()
+	defer func() { stopNode(d.node.Load()) }()
 	go forward(players, func() string { return d.node.Load().Players })
 	go forward(admin, func() string { return d.node.Load().Admin })
-	shown := first.firstLine
-	shown.Players, shown.Admin = d.players, admin.Addr().String()
-	if err := PrintJSON(d.env.Stdout, shown); err != nil {
+	shown := node.Addrs{Node: first.Node, Players: d.players, Mesh: first.Mesh, Gossip: first.Gossip, Admin: admin.Addr().String()}
+	if err := PrintJSON(d.env.Stdout, firstLine{true, shown}); err != nil {
 		return err
 	}
 	d.servePages(pages)
@@ -131,7 +129,7 @@ func (d *dev) watch(ctx context.Context, built string) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-d.node.Load().ended:
+		case <-d.node.Load().Done():
 			return Finding(errors.New("the node has ended: its log is above"))
 		case <-time.After(100 * time.Millisecond):
 		}
@@ -185,7 +183,7 @@ func (d *dev) replace(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.node.Swap(next).stop()
+	stopNode(d.node.Swap(next))
 	d.say("the new code runs: built in %.1f s, replaced in %.1f s", built.Sub(begun).Seconds(), time.Since(built).Seconds())
 	return nil
 }

@@ -1,55 +1,44 @@
 package cli
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"net"
-	"net/http"
 	"os/exec"
 	"strconv"
-	"syscall"
 	"time"
-)
 
-// devNode is one version of the game, as a process.
-type devNode struct {
-	firstLine
-	cmd   *exec.Cmd
-	ended chan struct{}
-}
+	"gamed/internal/admin"
+	"gamed/internal/node/child"
+	"gamed/internal/wait"
+)
 
 // devPatience is how long a version may take to become ready, and to drain.
 const devPatience = 30 * time.Second
 
 // start runs a program as a node beside the present one, and waits until it is ready.
-func (d *dev) start(ctx context.Context, program string) (*devNode, error) {
+func (d *dev) start(ctx context.Context, program string) (*child.Process, error) {
 	d.version++
-	n := &devNode{cmd: exec.Command(program, d.arguments()...), ended: make(chan struct{})}
-	n.cmd.Env, n.cmd.Stderr = append([]string{"GAMED_LOG_LEVEL=warn"}, d.env.Environ...), d.env.Stderr
-	endWithUs(n.cmd)
-	out, err := n.cmd.StdoutPipe()
-	if err == nil {
-		err = n.cmd.Start()
-	}
-	if err != nil {
+	cmd := exec.Command(program, d.arguments()...)
+	cmd.Env, cmd.Stdout, cmd.Stderr = append([]string{"GAMED_LOG_LEVEL=warn"}, d.env.Environ...), d.env.Stderr, d.env.Stderr
+	p, err := child.Serve(ctx, cmd)
+	if _, hasEnded := errors.AsType[*child.ExitError](err); hasEnded { // its log has been shown
+		return nil, errors.New("the program ended at its start")
+	} else if err != nil {
 		return nil, err
 	}
-	bound := make(chan struct{})
-	go func() {
-		defer close(n.ended)
-		n.readOutput(bufio.NewReader(out), d.env.Stderr, bound)
-		_ = n.cmd.Wait() // the node has logged why
-	}()
-	if err := n.awaitReady(ctx, bound); err != nil {
-		n.stop()
-		return nil, err
+	var state admin.Readiness
+	wait.Within(ctx, devPatience, func() bool {
+		state, _ = p.Client("").Ready(ctx) // without an answer it is not ready
+		return state.Ready || !p.IsAlive()
+	})
+	if !state.Ready {
+		stopNode(p)
+		return nil, errors.New("the program did not become ready: its log is above")
 	}
-	return n, nil
+	return p, nil
 }
 
 func (d *dev) arguments() []string {
@@ -76,50 +65,10 @@ func (d *dev) arguments() []string {
 	return args
 }
 
-// readOutput finds the line with the addresses, and passes on what the game prints before and after it.
-func (n *devNode) readOutput(out *bufio.Reader, rest io.Writer, bound chan<- struct{}) {
-	for {
-		line, err := out.ReadBytes('\n')
-		if json.Unmarshal(line, &n.firstLine) == nil && n.Ready {
-			break
-		}
-		if _, _ = rest.Write(line); err != nil {
-			return
-		}
-	}
-	close(bound)
-	_, _ = io.Copy(rest, out)
-}
-
-func (n *devNode) awaitReady(ctx context.Context, bound <-chan struct{}) error {
-	ctx, cancel := context.WithTimeout(ctx, devPatience)
-	defer cancel()
-	probe := http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
-	for {
-		select {
-		case <-n.ended:
-			return errors.New("the program ended at its start")
-		case <-ctx.Done():
-			return fmt.Errorf("the program did not become ready: %w", context.Cause(ctx))
-		case <-bound:
-		}
-		if answer, err := probe.Get("http://" + n.Admin + "/readyz"); err == nil {
-			if answer.Body.Close(); answer.StatusCode == http.StatusOK {
-				return nil
-			}
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
-}
-
-// stop drains the node and waits for its end.
-func (n *devNode) stop() {
-	_ = n.cmd.Process.Signal(syscall.SIGTERM) // it may have ended already
-	select {
-	case <-n.ended:
-	case <-time.After(devPatience):
-		_ = n.cmd.Process.Kill()
-		<-n.ended
+// stopNode drains a node and waits for its end.
+func stopNode(p *child.Process) {
+	if p.Terminate(devPatience) != nil {
+		_ = p.Kill() // nothing else can be done
 	}
 }
 

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -23,8 +24,8 @@ stays, empty; stop it then. Waits and shows progress; exit code 1 when it is not
 	}
 	a, o := addAPI(cmd, e), AddOutput(cmd)
 	timeout := cmd.Flags().Duration("timeout", 2*time.Minute, "how long to wait")
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
-		return drain(e, a, o, args[0], *timeout)
+	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
+		return drain(ctx, e, a, o, args[0], *timeout)
 	})
 	return cmd
 }
@@ -38,12 +39,10 @@ type progress struct {
 	Done       bool    `json:"done"`
 }
 
-func drain(e *Env, a *api, o *Output, node string, timeout time.Duration) error {
+func drain(ctx context.Context, e *Env, a *api, o *Output, node string, timeout time.Duration) error {
 	if err := a.Drain(context.Background(), node); err != nil {
 		return err
 	}
-	ctx, cancel := e.UntilSignal()
-	defer cancel()
 	start := time.Now()
 	last := progress{Partitions: -1}
 	for {
@@ -58,7 +57,7 @@ func drain(e *Env, a *api, o *Output, node string, timeout time.Duration) error 
 			p.Partitions, p.Players, p.Done = m.Partitions, m.Players, m.Error == "" && m.Partitions == 0 && m.Players == 0
 		}
 		if p.Done || p.Partitions != last.Partitions || p.Players != last.Players {
-			if err := printProgress(e, o, p); err != nil || p.Done {
+			if err := o.print(e.Stdout, p, p.print); err != nil || p.Done {
 				return err
 			}
 			last = p
@@ -73,16 +72,12 @@ func drain(e *Env, a *api, o *Output, node string, timeout time.Duration) error 
 	}
 }
 
-func printProgress(e *Env, o *Output, p progress) error {
-	if o.Format == "json" {
-		return PrintJSON(e.Stdout, p)
-	}
-	text := fmt.Sprintf("%6.1fs  %d partitions, %d players left", p.Seconds, p.Partitions, p.Players)
+func (p progress) print(out io.Writer) {
 	if p.Done {
-		text = fmt.Sprintf("%6.1fs  %s is empty", p.Seconds, p.Node)
+		fmt.Fprintf(out, "%6.1fs  %s is empty\n", p.Seconds, p.Node)
+	} else {
+		fmt.Fprintf(out, "%6.1fs  %d partitions, %d players left\n", p.Seconds, p.Partitions, p.Players)
 	}
-	_, err := fmt.Fprintln(e.Stdout, text)
-	return err
 }
 
 func newForget(e *Env) *cobra.Command {

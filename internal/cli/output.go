@@ -46,8 +46,10 @@ func (o *Output) print(w io.Writer, v any, text func(io.Writer)) error {
 	if o.Format == "json" {
 		return PrintJSON(w, v)
 	}
-	text(PlainWriter{w})
-	return nil
+	var page bytes.Buffer // one write, so that a terminal does not flicker
+	text(&page)
+	_, err := page.WriteTo(PlainWriter{w})
+	return err
 }
 
 // PrintJSON writes v as one line.

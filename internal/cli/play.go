@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,7 +40,7 @@ the input.`,
 	}
 	l := AddLogin(cmd, "as", "")
 	topic := cmd.Flags().String("join", "", "`TOPIC` to join at once, such as trivia:demo")
-	cmd.RunE = Action(func(*cobra.Command, []string) error {
+	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		if l.name == "" && l.token == "" && l.tokenFile == "" {
 			return Usage(errors.New("who plays? say --as NAME (or --token-file FILE)"))
 		}
@@ -47,8 +48,6 @@ the input.`,
 		if err != nil {
 			return err
 		}
-		ctx, cancel := e.UntilSignal()
-		defer cancel()
 		return play(ctx, e, l.Addrs, opt, *topic)
 	})
 	return cmd
@@ -58,11 +57,11 @@ the input.`,
 type player struct {
 	client *client.Client
 	words  map[string]part.Word
+	topic  string // the topic that was joined last; only the goroutine that reads commands uses it
 
-	mu    sync.Mutex // guards the fields below
-	out   io.Writer
-	topic string // the topic that was joined last
-	mem   map[string]part.Payload
+	mu  sync.Mutex // guards the fields below
+	out io.Writer
+	mem map[string]part.Payload
 }
 
 // play reads commands from the input and prints what comes from the server, until the input ends.
@@ -207,12 +206,7 @@ func (p *player) word(ctx context.Context, name, args string) {
 		p.say("there is no command %q; help lists them", Printable(name))
 		return
 	}
-	topic := w.Topic
-	if topic == "" {
-		p.mu.Lock()
-		topic = p.topic
-		p.mu.Unlock()
-	}
+	topic := cmp.Or(w.Topic, p.topic)
 	if topic == "" {
 		p.say("join a topic first, for example: join chat:lobby")
 		return
@@ -236,9 +230,7 @@ func (p *player) call(ctx context.Context, topic, event string, payload part.Pay
 	}
 	p.remember("reply", topic, event, answer)
 	if event == "join" {
-		p.mu.Lock()
 		p.topic = topic
-		p.mu.Unlock()
 	}
 	p.say("+ %s", JSONOf(answer))
 }

@@ -21,7 +21,7 @@ func oneNode(t *testing.T) node.Addrs {
 	cfg := config.Default()
 	cfg.Node = "a"
 	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	s, err := StartNode(NodeOptions{Config: cfg, Program: Program{Games: games.All()}, Log: slog.New(slog.DiscardHandler)})
+	s, err := node.New(Program{Games: games.All()}.NodeOptions(cfg, slog.New(slog.DiscardHandler)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -48,10 +49,7 @@ func Describe(topic, event string, p part.Payload) string {
 		}
 	}
 	if text == "" || f.Err() != nil {
-		if topic == "" {
-			topic = "-"
-		}
-		return fmt.Sprintf("< %s %s %s", topic, Printable(event), JSONOf(p))
+		return fmt.Sprintf("< %s %s %s", cmp.Or(topic, "-"), Printable(event), JSONOf(p))
 	}
 	return text
 }

@@ -7,18 +7,18 @@ import (
 	"syscall"
 	"testing"
 
-	"gamed/loadtest/cluster"
+	"gamed/internal/node/child"
 	"gamed/test/testkit"
 )
 
 // serveProcess starts `gamed serve` on free ports and returns when it has printed its addresses.
-func serveProcess(t *testing.T, args ...string) *cluster.Process {
+func serveProcess(t *testing.T, args ...string) *child.Process {
 	t.Helper()
 	return testkit.Serve(t, exec.Command("gamed"), args...)
 }
 
 // exitCode waits for the end of a process.
-func exitCode(t *testing.T, p *cluster.Process) int {
+func exitCode(t *testing.T, p *child.Process) int {
 	t.Helper()
 	testkit.Await(t, p.Node+" ends", func() bool { return !p.IsAlive() })
 	return p.ExitCode()
@@ -73,7 +73,7 @@ func TestProcessesFormAClusterAndEnd(t *testing.T) {
 		t.Errorf("a second b: exit code %d\n%s", code, twin.Log())
 	}
 
-	for _, p := range []*cluster.Process{b, a} {
+	for _, p := range []*child.Process{b, a} {
 		testkit.Must(t, p.Signal(syscall.SIGTERM))
 		if code := exitCode(t, p); code != exitOK {
 			t.Errorf("%s after SIGTERM: exit code %d", p.Node, code)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"gamed/internal/wait"
 )
 
 // recoverWait is how long gamed recover waits for the new cluster. A database's claim must have stood still for 15 s first.
@@ -55,14 +57,14 @@ func confirms(e *Env) bool {
 
 func awaitRecovery(ctx context.Context, e *Env, a *api) error {
 	fmt.Fprintln(e.Stderr, "waiting for the new cluster")
-	for end := time.Now().Add(recoverWait); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		if _, err := a.Recovery(ctx); err == nil { // it is refused when there is a majority
-			continue
-		}
-		if r, err := a.Ready(ctx); err == nil && r.Ready {
-			fmt.Fprintln(e.Stdout, "✓ recovered; now see gamed check")
-			return nil
-		}
+	hasRecovered := func() bool {
+		_, refusal := a.Recovery(ctx) // it is refused when there is a majority
+		r, err := a.Ready(ctx)
+		return refusal != nil && err == nil && r.Ready
 	}
-	return Finding(fmt.Errorf("the node does not serve after %v: gamed health says what it waits for", recoverWait))
+	if !wait.Within(ctx, recoverWait, hasRecovered) {
+		return Finding(fmt.Errorf("the node does not serve after %v: gamed health says what it waits for", recoverWait))
+	}
+	fmt.Fprintln(e.Stdout, "✓ recovered; now see gamed check")
+	return nil
 }

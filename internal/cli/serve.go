@@ -18,6 +18,7 @@ import (
 	"gamed/internal/config"
 	"gamed/internal/listener"
 	"gamed/internal/logging"
+	"gamed/internal/node"
 )
 
 func newServe(e *Env) *cobra.Command {
@@ -63,9 +64,11 @@ func serve(e *Env, in config.Input, l *config.Loaded) error {
 	level.Set(LogLevel(cfg.LogLevel))
 	log := NewLogger(e.Stderr, cfg.LogFormat, level)
 	if e.start == nil {
-		e.start = func(o NodeOptions) (Server, error) { return StartNode(o) }
+		e.start = func(o node.Options) (Server, error) { return node.New(o) }
 	}
-	n, err := e.start(NodeOptions{Config: cfg, Program: e.Program, Log: log, LogDropped: errs.Dropped})
+	options := e.NodeOptions(cfg, log)
+	options.LogDropped = errs.Dropped
+	n, err := e.start(options)
 	if err != nil {
 		return Usage(err)
 	}

@@ -20,7 +20,7 @@ import (
 
 // puppet is a server that does what the test says.
 type puppet struct {
-	opt    NodeOptions
+	opt    node.Options
 	drain  func() error // called by Run when its context has ended
 	fail   chan error   // makes Run return this error
 	killed chan struct{}
@@ -33,8 +33,8 @@ func newPuppet() *puppet {
 	return &puppet{drain: func() error { return nil }, fail: make(chan error, 1), killed: make(chan struct{})}
 }
 
-func (p *puppet) start(o NodeOptions) (Server, error) { p.opt = o; return p, nil }
-func (p *puppet) Kill()                               { p.once.Do(func() { close(p.killed) }) }
+func (p *puppet) start(o node.Options) (Server, error) { p.opt = o; return p, nil }
+func (p *puppet) Kill()                                { p.once.Do(func() { close(p.killed) }) }
 func (p *puppet) Addrs() node.Addrs {
 	return node.Addrs{Node: p.opt.Config.Node, Players: "127.0.0.1:1", Mesh: "127.0.0.1:2", Gossip: "127.0.0.1:3", Admin: "127.0.0.1:4"}
 }

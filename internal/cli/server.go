@@ -22,18 +22,8 @@ type firstLine struct {
 	node.Addrs
 }
 
-// NodeOptions are the arguments of StartNode.
-type NodeOptions struct {
-	Config  config.Config
-	Program Program
-	Log     *slog.Logger
-
-	LogDropped func() uint64 // returns how many log lines were lost; may be nil
-}
-
-// StartNode creates a real node. When it returns, the node's ports are open.
-func StartNode(o NodeOptions) (*node.Node, error) {
-	p := o.Program
-	return node.New(node.Options{Config: o.Config, Version: version(), Log: o.Log, LogDropped: o.LogDropped,
-		Games: p.Games, Routes: p.Routes, Metrics: p.Metrics, CheckToken: p.CheckToken})
+// NodeOptions returns the options for a node of this program.
+func (p Program) NodeOptions(settings config.Config, log *slog.Logger) node.Options {
+	return node.Options{Config: settings, Version: version(), Log: log,
+		Games: p.Games, Routes: p.Routes, Metrics: p.Metrics, CheckToken: p.CheckToken}
 }

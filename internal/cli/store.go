@@ -51,7 +51,7 @@ state of each entity, in whatever order the exports come.`,
 	c := addStoreFlags(cmd, e)
 	sub := func(use, short, long string, needs access, run func(context.Context) error) *cobra.Command {
 		sub := &cobra.Command{Use: use, Short: short, Long: long, Args: cobra.NoArgs}
-		sub.RunE = Action(func(*cobra.Command, []string) error { return c.with(run, needs) })
+		sub.RunE = e.Interruptible(func(ctx context.Context, _ []string) error { return c.with(ctx, run, needs) })
 		cmd.AddCommand(sub)
 		return sub
 	}
@@ -84,7 +84,7 @@ const (
 )
 
 // with opens the store, calls run and closes the store.
-func (c *storeCommand) with(run func(context.Context) error, needs access) (err error) {
+func (c *storeCommand) with(ctx context.Context, run func(context.Context) error, needs access) (err error) {
 	if c.url == "" && c.dataDir == "" {
 		c.url, c.dataDir = c.env.getenv("GAMED_STORE"), c.env.getenv("GAMED_DATA_DIR")
 	}
@@ -109,8 +109,6 @@ func (c *storeCommand) with(run func(context.Context) error, needs access) (err 
 	if err != nil {
 		return Unreachable(err)
 	}
-	ctx, cancel := c.env.UntilSignal()
-	defer cancel()
 	return errors.Join(run(ctx), c.store.Close())
 }
 

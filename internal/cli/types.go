@@ -140,34 +140,21 @@ func pascal(words string) (name string) {
 	return name
 }
 
-// shape is what a Go type looks like on the wire.
-type shape int
-
-const (
-	shapeAny shape = iota
-	shapeBool
-	shapeInteger
-	shapeFloat
-	shapeText
-	shapeList
-	shapeMap
-	shapeNullable
-	shapeStruct
-)
-
-func shapeOf(t reflect.Type) shape {
+// shapeOf returns what a Go type looks like on the wire: Bool, Int, Float64, String, Slice, Map, Pointer or Struct. Any other kind stands
+// for any value.
+func shapeOf(t reflect.Type) reflect.Kind {
 	zero := reflect.Zero(t)
 	switch kind := t.Kind(); {
 	case t == reflect.TypeFor[time.Time](), zero.CanInt(), zero.CanUint():
-		return shapeInteger
+		return reflect.Int
 	case zero.CanFloat():
-		return shapeFloat
+		return reflect.Float64
 	case kind == reflect.Slice && t.Elem().Kind() == reflect.Uint8: // a Payload, or bytes, which JSON and msgpack show differently
-		return shapeAny
-	default:
-		return map[reflect.Kind]shape{reflect.Bool: shapeBool, reflect.String: shapeText, reflect.Slice: shapeList, reflect.Array: shapeList,
-			reflect.Map: shapeMap, reflect.Pointer: shapeNullable, reflect.Struct: shapeStruct}[kind]
+		return reflect.Interface
+	case kind == reflect.Array:
+		return reflect.Slice
 	}
+	return t.Kind()
 }
 
 func isEmptyMap(t reflect.Type) bool { return t == nil || t == reflect.TypeFor[struct{}]() }

@@ -67,10 +67,10 @@ func (s *schema) writeCSharp() {
 // csharpEmpty returns the first value of a field that must not be null, because the server wants every key.
 func csharpEmpty(t reflect.Type, kind string) (value string, ok bool) {
 	of := shapeOf(t)
-	if of == shapeText {
+	if of == reflect.String {
 		return `""`, true
 	}
-	return "new " + kind + "()", slices.Contains([]shape{shapeList, shapeMap, shapeStruct}, of)
+	return "new " + kind + "()", slices.Contains([]reflect.Kind{reflect.Slice, reflect.Map, reflect.Struct}, of)
 }
 
 func (s *schema) writeCSharpTopic(t *topicType) {
@@ -109,7 +109,7 @@ func (s *schema) csharpPayload(t reflect.Type, hint string) (parameter, payload 
 	switch {
 	case isEmptyMap(t):
 		return "", "null"
-	case shapeOf(t) == shapeStruct:
+	case shapeOf(t) == reflect.Struct:
 		return s.nameOf(t, hint) + " payload", "payload.ToWire()"
 	}
 	return "Map payload = null", "payload"
@@ -122,28 +122,27 @@ func (s *schema) csharp(t reflect.Type, hint, from string, depth int) (kind, rea
 	}
 	item := fmt.Sprint("item", depth)
 	switch shapeOf(t) {
-	case shapeBool:
+	case reflect.Bool:
 		return "bool", "Convert.ToBoolean(" + from + ")"
-	case shapeInteger:
+	case reflect.Int:
 		return "long", "Convert.ToInt64(" + from + ")"
-	case shapeFloat:
+	case reflect.Float64:
 		return "double", "Convert.ToDouble(" + from + ")"
-	case shapeText:
+	case reflect.String:
 		return "string", "Convert.ToString(" + from + ")"
-	case shapeList:
+	case reflect.Slice:
 		kind, read = s.csharp(t.Elem(), hint, item, depth+1)
 		return "List<" + kind + ">", fmt.Sprintf("Wire.List(%s, %s => %s)", from, item, read)
-	case shapeMap:
+	case reflect.Map:
 		kind, read = s.csharp(t.Elem(), hint, item, depth+1)
 		return "Dictionary<string, " + kind + ">", fmt.Sprintf("Wire.Dictionary(%s, %s => %s)", from, item, read)
-	case shapeNullable:
+	case reflect.Pointer:
 		if kind, read = s.csharp(t.Elem(), hint, from, depth); slices.Contains([]string{"bool", "long", "double"}, kind) {
 			kind += "?"
 		}
 		return kind, fmt.Sprintf("((%s) == null ? default(%s) : %s)", from, kind, read)
-	case shapeStruct:
+	case reflect.Struct:
 		return s.nameOf(t, hint), s.nameOf(t, hint) + ".FromWire(" + from + ")"
-	case shapeAny:
 	}
 	return "object", "(object)(" + from + ")"
 }

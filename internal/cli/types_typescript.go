@@ -102,21 +102,20 @@ func (s *schema) typeScript(t reflect.Type, hint string) string {
 		return "Empty"
 	}
 	switch shapeOf(t) {
-	case shapeBool:
+	case reflect.Bool:
 		return "boolean"
-	case shapeInteger, shapeFloat:
+	case reflect.Int, reflect.Float64:
 		return "number"
-	case shapeText:
+	case reflect.String:
 		return "string"
-	case shapeList:
+	case reflect.Slice:
 		return "Array<" + s.typeScript(t.Elem(), hint) + ">"
-	case shapeMap:
+	case reflect.Map:
 		return "Record<string, " + s.typeScript(t.Elem(), hint) + ">"
-	case shapeNullable:
+	case reflect.Pointer:
 		return s.typeScript(t.Elem(), hint) + " | null"
-	case shapeStruct:
+	case reflect.Struct:
 		return s.nameOf(t, hint)
-	case shapeAny:
 	}
 	return "any"
 }

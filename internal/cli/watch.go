@@ -1,9 +1,9 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -21,15 +21,13 @@ func newEvents(e *Env) *cobra.Command {
 	a, o := addAPI(cmd, e), AddOutput(cmd)
 	follow := cmd.Flags().BoolP("watch", "w", false, "go on with new events until interrupted")
 	after := cmd.Flags().Uint64("after", 0, "only events with a larger `NUMBER`")
-	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
+	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		if *follow {
-			ctx, cancel := e.UntilSignal()
-			defer cancel()
 			return a.WatchEvents(ctx, *after, func(ev admin.Event) (bool, error) {
 				return true, o.print(e.Stdout, ev, func(out io.Writer) { printEvent(out, ev) })
 			})
 		}
-		list, err := a.Events(cmd.Context(), *after)
+		list, err := a.Events(ctx, *after)
 		if err != nil {
 			return err
 		}
@@ -58,9 +56,7 @@ terminal and with --watch, else once.`,
 	a, o := addAPI(cmd, e), AddOutput(cmd)
 	count := cmd.Flags().Int("count", 0, "end after `N` times")
 	follow := cmd.Flags().BoolP("watch", "w", false, "go on until interrupted (on a terminal always)")
-	cmd.RunE = Action(func(*cobra.Command, []string) error {
-		ctx, cancel := e.UntilSignal()
-		defer cancel()
+	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		var before admin.Stats
 		seen, last := 0, *count
 		once := last == 0 && !*follow && !isTerminal(e.Stdout)
@@ -75,11 +71,7 @@ terminal and with --watch, else once.`,
 			if o.Format == "text" && isTerminal(e.Stdout) {
 				_, _ = io.WriteString(e.Stdout, clearScreen)
 			}
-			err := o.print(e.Stdout, s, func(out io.Writer) {
-				var page strings.Builder
-				printStats(&page, before, s)
-				_, _ = io.WriteString(out, page.String())
-			})
+			err := o.print(e.Stdout, s, func(out io.Writer) { printStats(out, before, s) })
 			before, seen = s, seen+1
 			return err == nil && (last == 0 || seen < last), err
 		})

@@ -238,14 +238,12 @@ func (n *Node) Run(ctx context.Context) error {
 	run("listener", n.listener.Run)
 	run("admin", n.admin.Run)
 	stopStorage := n.storage.run(n.core.Keeper) // it stops last, so that it can write what the drain changes
-	n.wg.Go(func() { n.core.Run(inner) })
 	if disk, ok := n.storage.store.(*files.Store); ok {
 		n.wg.Go(func() { n.watchDisk(inner, disk) })
 	}
-	n.wg.Go(func() { n.secrets.Watch(inner) })
-	n.wg.Go(func() { n.memory.Watch(inner) })
-	n.wg.Go(func() { n.ops.Run(inner) })
-	n.wg.Go(func() { n.watchMajority(inner) })
+	for _, loop := range []func(context.Context){n.core.Run, n.secrets.Watch, n.memory.Watch, n.ops.Run, n.watchMajority} {
+		n.wg.Go(func() { loop(inner) })
+	}
 	var err error
 	within := closeMost
 	select {

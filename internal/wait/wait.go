@@ -78,3 +78,27 @@ func IsClosed(c <-chan struct{}) bool {
 		return false
 	}
 }
+
+// Poll calls try until it returns nil. When the limit has passed or ctx has ended, Poll returns the last error. The pause between two calls
+// grows from 2 ms to 50 ms, so that short waits end soon and long ones cost little. A slow call is followed by a pause as long, up to 1 s.
+func Poll(ctx context.Context, limit time.Duration, try func() error) (err error) {
+	Within(ctx, limit, func() bool {
+		err = try()
+		return err == nil
+	})
+	return err
+}
+
+// Within is Poll for a condition. It reports whether the condition became true.
+func Within(ctx context.Context, limit time.Duration, isTrue func() bool) bool {
+	end := time.Now().Add(limit)
+	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
+		began := time.Now()
+		if isTrue() {
+			return true
+		}
+		if time.Now().After(end) || !Sleep(ctx, max(pause, min(time.Since(began), time.Second))) {
+			return false
+		}
+	}
+}

@@ -19,7 +19,7 @@ const (
 
 // JudgeShow lists every promise that was broken in a show. It uses nothing but the record.
 func JudgeShow(r *ShowRecord) []Violation {
-	j := &showJudge{ShowRecord: r}
+	j := &showJudge{ShowRecord: r, ends: map[int]time.Time{}}
 	if !r.Ended {
 		j.Add(Stalled, "the show did not come to its end for everybody")
 	}
@@ -30,6 +30,7 @@ func JudgeShow(r *ShowRecord) []Violation {
 		}
 		j.players = append(j.players, &player{BotRecord: b, in: true})
 		j.session(b)
+		j.findEnds(b)
 	}
 	j.streams()
 	j.events()
@@ -58,10 +59,10 @@ type showJudge struct {
 // player is a bot's record with what the judge has found out about it.
 type player struct {
 	*BotRecord
-	accepted []int64         // by question: the choice that counts, or none
-	inDoubt  []map[int64]int // by question: choices of attempts whose outcome is unknown
-	verdicts [][]bool        // by question: what the verdicts said
-	in       bool            // the player was still in before the question that is judged now
+	accepted []int64   // by question: the choice that counts, or none
+	inDoubt  [][]int64 // by question: choices of attempts whose outcome is unknown
+	verdicts [][]bool  // by question: what the verdicts said
+	in       bool      // the player was still in before the question that is judged now
 }
 
 // none stands for a question without an accepted answer.
@@ -82,18 +83,12 @@ func (j *showJudge) session(b *BotRecord) {
 // book collects a player's accepted answers and verdicts.
 func (j *showJudge) book(p *player) {
 	n := len(j.Show.Questions)
-	p.accepted, p.inDoubt, p.verdicts = make([]int64, n+1), make([]map[int64]int, n+1), make([][]bool, n+1)
-	for q := range p.accepted {
-		p.accepted[q] = none
-	}
+	p.accepted, p.inDoubt, p.verdicts = slices.Repeat([]int64{none}, n+1), make([][]int64, n+1), make([][]bool, n+1)
 	for _, a := range p.Answers {
 		switch {
 		case a.isInDoubt():
 			j.Add(CallUnanswered, "%s, question %d: %s", p.Name, a.Q, a.Err)
-			if p.inDoubt[a.Q] == nil {
-				p.inDoubt[a.Q] = map[int64]int{}
-			}
-			p.inDoubt[a.Q][a.Choice]++
+			p.inDoubt[a.Q] = append(p.inDoubt[a.Q], a.Choice)
 		case a.Code != string(protocol.CodeOK):
 		case a.GotQ != a.Q || a.Got < 0 || a.Got >= int64(len(j.Show.Questions[a.Q-1].Choices)):
 			j.Add(WrongAccept, "%s, question %d, choice %d: accepted as question %d, choice %d %s", p.Name,
@@ -139,8 +134,8 @@ func (j *showJudge) question(q int) {
 				j.Add(WrongAccept, "%s, question %d: accepted though the player is out", p.Name, q)
 			}
 		}
-		for c := range p.inDoubt[q] {
-			if doubt && c < int64(len(doubts)) {
+		for c := range doubts {
+			if doubt && slices.Contains(p.inDoubt[q], int64(c)) {
 				doubts[c]++
 			}
 		}
@@ -191,7 +186,7 @@ func (j *showJudge) verdict(p *player, q int, correct, doubt bool) {
 
 // refusals checks the codes of a player's refused answers to a question. stays says that the player is still in after the question.
 func (j *showJudge) refusals(p *player, q int, stays bool) {
-	asked, end := j.Show.Questions[q-1], j.closes(q).Add(-time.Duration(j.Late.Max*float64(time.Millisecond)))
+	asked, end := j.Show.Questions[q-1], j.ends[q].Add(-time.Duration(j.Late.Max*float64(time.Millisecond)))
 	for _, a := range p.Answers {
 		if a.Q != q || a.isInDoubt() || a.Code == string(protocol.CodeOK) {
 			continue
@@ -212,33 +207,19 @@ func (j *showJudge) refusals(p *player, q int, stays bool) {
 	}
 }
 
-// closes is when a question closes. It uses the first push of the question that any player got. Other players may have got it late
+// findEnds notes when each question closes. It uses the first push of the question that any player got. Other players may have got it late
 // because the machine was busy, and that does not move the end.
-func (j *showJudge) closes(q int) time.Time {
-	if at, known := j.ends[q]; known {
-		return at
-	}
-	var first time.Time
-	for _, b := range j.players {
-		for _, p := range b.Pushes {
-			if p.Topic != j.Topic || p.Event != "question" {
-				continue
-			}
-			f := p.Payload.Fields()
-			if f.Int("q") != int64(q) {
-				continue
-			}
-			at := p.At.Add(time.Duration(f.Int("closes_in_ms")) * time.Millisecond)
-			if first.IsZero() || at.Before(first) {
-				first = at
-			}
+func (j *showJudge) findEnds(b *BotRecord) {
+	for _, p := range b.Pushes {
+		if p.Topic != j.Topic || p.Event != "question" {
+			continue
+		}
+		f := p.Payload.Fields()
+		q, at := int(f.Int("q")), p.At.Add(time.Duration(f.Int("closes_in_ms"))*time.Millisecond)
+		if first, known := j.ends[q]; !known || at.Before(first) {
+			j.ends[q] = at
 		}
 	}
-	if j.ends == nil {
-		j.ends = map[int]time.Time{}
-	}
-	j.ends[q] = first
-	return first
 }
 
 // winners checks who won, and what the accounts contain.

@@ -2,7 +2,6 @@ package check
 
 import (
 	"bufio"
-	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -52,7 +51,7 @@ func (r *ShowRecord) WriteHistory(w io.Writer) error {
 		if r.Kill != nil {
 			add(r.Kill.At, "node %s is killed", r.Kill.Node)
 		}
-		slices.SortStableFunc(lines, func(a, b line) int { return cmp.Compare(a.at.UnixNano(), b.at.UnixNano()) })
+		slices.SortStableFunc(lines, func(a, b line) int { return a.at.Compare(b.at) })
 		for _, l := range lines {
 			fmt.Fprintf(b, "%s %s %s\n", bot.Name, l.at.Format("15:04:05.000000"), l.text)
 		}

@@ -101,8 +101,7 @@ func (a *Answer) isInDoubt() bool {
 
 // Summary returns what the players heard: the number of questions, the winners, and how far apart two players get the same push.
 func (r *ShowRecord) Summary() (questions int, winners, share int64, spread measure.Latency) {
-	type span struct{ first, last time.Time }
-	spans := map[uint64]*span{}
+	spans := map[uint64]*Span{}
 	for _, b := range r.Bots {
 		for _, v := range b.Pushes {
 			if v.Topic != r.Topic {
@@ -110,7 +109,7 @@ func (r *ShowRecord) Summary() (questions int, winners, share int64, spread meas
 			}
 			s := spans[v.Offset]
 			if s == nil {
-				s = &span{v.At, v.At}
+				s = &Span{v.At, v.At}
 				spans[v.Offset] = s
 				switch t := decode(v.Event, v.Payload); v.Event {
 				case "result":
@@ -119,17 +118,17 @@ func (r *ShowRecord) Summary() (questions int, winners, share int64, spread meas
 					winners, share = t.count, t.share
 				}
 			}
-			if v.At.Before(s.first) {
-				s.first = v.At
+			if v.At.Before(s.From) {
+				s.From = v.At
 			}
-			if v.At.After(s.last) {
-				s.last = v.At
+			if v.At.After(s.To) {
+				s.To = v.At
 			}
 		}
 	}
 	spreads := measure.NewHistogram()
 	for _, s := range spans {
-		spreads.Add(s.last.Sub(s.first))
+		spreads.Add(s.To.Sub(s.From))
 	}
 	return questions, winners, share, spreads.Latency()
 }

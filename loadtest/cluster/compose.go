@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster/netlab"
 )
 
@@ -113,7 +114,7 @@ func (c *Compose) split(ctx context.Context, groups [][]string) error {
 // Whole waits until every running node is healthy. If all nodes run, `gamed check` must have no finding either.
 func (c *Compose) Whole(ctx context.Context, limit time.Duration) error {
 	running := slices.DeleteFunc(c.Names(), func(name string) bool { return c.down[name] != "" })
-	return Poll(ctx, limit, func() error {
+	return wait.Poll(ctx, limit, func() error {
 		for _, name := range running {
 			if _, err := output(ctx, "docker", "exec", c.ids[name], "/gamed", "health"); err != nil {
 				return err

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"gamed/internal/wait"
 )
 
 // Demo is a running `gamed demo`. It is a [Target]. Its nodes share one process, so none can be stopped for a while, and start adds a new
@@ -96,7 +98,7 @@ func (d *Demo) apply(ctx context.Context, s step) error {
 
 // Whole waits until the running nodes are ready and have the same table.
 func (d *Demo) Whole(ctx context.Context, limit time.Duration) error {
-	return Poll(ctx, limit, func() error {
+	return wait.Poll(ctx, limit, func() error {
 		state, err := d.command(ctx, "")
 		if err == nil && !state.Whole {
 			return errors.New("the demo's nodes are not one cluster: type status at its prompt")

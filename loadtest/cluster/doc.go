@@ -6,10 +6,10 @@
 //	_, err = nodes.Kill("b")
 //	err = nodes.Whole(ctx, time.Minute)
 //
-// [Serve] starts one [Process]. [Nodes] is a cluster of them, on free loopback ports or in a network of its own (package netlab). It kills
+// [Nodes] is a cluster of processes (package child), on free loopback ports or in a network of its own (package netlab). It kills
 // each by its pid, in Close at the latest. On Linux the nodes also die when the process that started them dies.
 //
-// [Nodes.Look] asks each node how it sees the cluster. [Meshed], [Single] and [Full] check the answers. [Poll] waits for any condition.
+// [Nodes.Look] asks each node how it sees the cluster. [Meshed], [Single] and [Full] check the answers.
 //
 // [Faults] is a time line of kills, pauses and splits. It also reaches nodes that are running already: those of [Compose] and of a [Demo].
 package cluster

@@ -125,9 +125,6 @@ func (s step) text() string {
 	return strings.TrimSpace(s.action + " " + s.node)
 }
 
-// Splits reports whether a fault splits the network. Then the nodes need a [netlab.Lab].
-func (f *Faults) Splits() bool { return f.Has("split") }
-
 // Has reports whether one of the faults is this action.
 func (f *Faults) Has(action string) bool {
 	return slices.ContainsFunc(f.steps, func(s step) bool { return s.action == action })
@@ -163,11 +160,8 @@ func (f *Faults) Check(nodes []string) error {
 }
 
 // Run does everything at its time. Then it waits until the running nodes are one whole cluster again. killed is called for each killed
-// node; it may be nil.
+// node.
 func (f *Faults) Run(ctx context.Context, killed func(node string, at time.Time)) error {
-	if killed == nil {
-		killed = func(string, time.Time) {}
-	}
 	began := time.Now()
 	for _, s := range f.steps {
 		if !wait.Sleep(ctx, time.Until(began.Add(s.at))) {

@@ -15,7 +15,7 @@ func TestParseFaults(t *testing.T) {
 		got = append(got, s.at.String()+" "+s.text())
 	}
 	want := "5s drain n1; 10s kill n2; 20s start n2; 30s split n1|n2,n3; 50s stop n3 8s; 58s continue n3; 1m0s heal"
-	if all := strings.Join(got, "; "); all != want || !f.Splits() {
+	if all := strings.Join(got, "; "); all != want || !f.Has("split") {
 		t.Errorf("got  %s\nwant %s", all, want)
 	}
 	if err := f.Check([]string{"n1", "n2", "n3"}); err != nil {

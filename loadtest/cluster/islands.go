@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+
+	"gamed/internal/node/child"
 )
 
 // IslandName returns the name of an island, counted from 1. Its nodes have the names of the hub's, with this before them.
@@ -31,15 +33,9 @@ func (n *Nodes) AddIsland(ctx context.Context) (*Nodes, error) {
 
 // Bridge starts gamed bridge between these nodes and an island. It ends with ctx.
 func (n *Nodes) Bridge(ctx context.Context, island *Nodes, topic string, flags ...string) (*exec.Cmd, error) {
-	addrs := func(of *Nodes) (list []string) {
-		for _, p := range of.list() {
-			list = append(list, p.Players)
-		}
-		return list
-	}
-	cmd := exec.CommandContext(ctx, n.opt.Binary, append([]string{"bridge", topic, "--hub-addr", strings.Join(addrs(n), ","),
-		"--addr", strings.Join(addrs(island), ",")}, flags...)...)
-	DieWithUs(cmd)
+	cmd := exec.CommandContext(ctx, n.opt.Binary, append([]string{"bridge", topic, "--hub-addr", strings.Join(n.playersAddrs(), ","),
+		"--addr", strings.Join(island.playersAddrs(), ",")}, flags...)...)
+	child.DieWithUs(cmd)
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start a bridge: %w", err)
 	}

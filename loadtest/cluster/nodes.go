@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"maps"
 	"net"
@@ -15,9 +14,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
+	"gamed/internal/node/child"
 	"gamed/loadtest/cluster/netlab"
 )
 
@@ -52,15 +53,26 @@ type Extra struct {
 // Nodes is a cluster of real processes, on loopback or in a network of its own. Its methods may be called from any goroutine.
 type Nodes struct {
 	opt NodesOptions
-	log *slog.Logger
 
 	islands []*Nodes // see AddIsland
 
-	mu     sync.Mutex // guards the fields below
-	procs  []*Process // by number; a process that has ended stays here until it is started again
-	files  []io.Closer
-	ended  map[string]bool // nodes that the test has ended, or is about to end
-	frozen map[string]bool // nodes paused with SIGSTOP
+	mu    sync.Mutex // guards procs
+	procs []*process // by number; a process that has ended stays here until it is started again
+}
+
+// process is one run of a node, with what the test has done to it.
+type process struct {
+	*child.Process
+	isDoomed atomic.Bool // the test has ended it, or is about to
+	isFrozen atomic.Bool // it is paused with SIGSTOP
+}
+
+// OnLoopback has the flags that give a node free ports on loopback.
+var OnLoopback = []string{"--listen", "127.0.0.1:0", "--mesh", "127.0.0.1:0", "--gossip", "127.0.0.1:0", "--admin", "127.0.0.1:0"}
+
+// Dial connects over TCP.
+func Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return (&net.Dialer{KeepAlive: -1}).DialContext(ctx, "tcp", addr) // no TCP keep-alive: the protocol has its own heartbeat
 }
 
 // Build compiles gamed into dir and returns the path of the binary. It needs the Go tool and must run inside the module's tree.
@@ -89,7 +101,7 @@ func StartNodes(ctx context.Context, o NodesOptions) (*Nodes, error) {
 	if o.Binary == "" || o.Count > 26 || o.AtOnce && o.Lab == nil {
 		return nil, errors.New("start nodes: want a binary and at most 26 nodes; all at once needs a lab")
 	}
-	n := &Nodes{opt: o, log: o.Logger, ended: map[string]bool{}, frozen: map[string]bool{}}
+	n := &Nodes{opt: o}
 	var err error
 	names := o.Names
 	if names == nil {
@@ -134,31 +146,33 @@ func (n *Nodes) Start(ctx context.Context, name string, with Extra) error {
 	if lab != nil && lab.Addr(host) == "" {
 		return fmt.Errorf("start %s: the lab has no host %s", name, host)
 	}
-	log, err := n.logFile(name)
-	if err != nil {
-		return err
-	}
 	line := slices.Concat([]string{"serve", "--node", name}, n.addresses(host, with), n.opt.Args, with.Args)
 	for i := range line {
 		line[i] = strings.ReplaceAll(line[i], "{node}", name)
 	}
 	cmd := n.command(host, cmp.Or(with.Binary, n.opt.Binary), line)
-	cmd.Env, cmd.Stderr = append(os.Environ(), with.Env...), log
-	p, err := Serve(ctx, cmd)
+	cmd.Env = append(os.Environ(), with.Env...)
+	if n.opt.LogDir != "" {
+		log := logFile(filepath.Join(n.opt.LogDir, name+".log"))
+		if _, err := log.Write(nil); err != nil {
+			return fmt.Errorf("log of node %s: %w", name, err)
+		}
+		cmd.Stderr = log
+	}
+	p, err := child.Serve(ctx, cmd)
 	if err != nil {
 		return fmt.Errorf("start node %s: %w", name, err)
 	}
 	if lab != nil {
-		p.dial = func(ctx context.Context, addr string) (net.Conn, error) { return lab.Dial(ctx, host, addr) }
+		p.Dial = func(ctx context.Context, _, addr string) (net.Conn, error) { return lab.Dial(ctx, host, addr) }
 	}
-	n.log.Info("node started", "node", name, "pid", p.Pid(), "players", p.Players, "admin", p.Admin)
+	n.opt.Logger.Info("node started", "node", name, "pid", p.Pid(), "players", p.Players, "admin", p.Admin)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	delete(n.ended, name)
-	if i := slices.IndexFunc(n.procs, func(p *Process) bool { return p.Node == name }); i >= 0 {
-		n.procs[i] = p
+	if i := slices.IndexFunc(n.procs, func(p *process) bool { return p.Node == name }); i >= 0 {
+		n.procs[i] = &process{Process: p}
 	} else {
-		n.procs = append(n.procs, p)
+		n.procs = append(n.procs, &process{Process: p})
 	}
 	return nil
 }
@@ -201,31 +215,29 @@ func (n *Nodes) Command(node string, args ...string) *exec.Cmd {
 	return n.command(node, n.opt.Binary, append(slices.Clone(args), "--admin", n.Process(node).Admin))
 }
 
-func (n *Nodes) logFile(name string) (io.Writer, error) {
-	if n.opt.LogDir == "" {
-		return nil, nil
-	}
-	f, err := os.OpenFile(filepath.Join(n.opt.LogDir, name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+// logFile appends to the file of this name. It keeps nothing open.
+type logFile string
+
+func (name logFile) Write(b []byte) (int, error) {
+	f, err := os.OpenFile(string(name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
-		return nil, fmt.Errorf("log of node %s: %w", name, err)
+		return 0, err
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.files = append(n.files, f)
-	return f, nil
+	defer f.Close()
+	return f.Write(b)
 }
 
-func (n *Nodes) list() []*Process {
+func (n *Nodes) list() []*process {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Clone(n.procs)
 }
 
 // Process returns the last process of a node, also when it has ended. It returns nil if the node has never run.
-func (n *Nodes) Process(name string) *Process {
+func (n *Nodes) Process(name string) *child.Process {
 	for _, p := range n.list() {
 		if p.Node == name {
-			return p
+			return p.Process
 		}
 	}
 	return nil
@@ -246,7 +258,10 @@ func (n *Nodes) Addrs() []string {
 	if n.opt.Lab == nil {
 		return n.Names()
 	}
-	var addrs []string
+	return n.playersAddrs()
+}
+
+func (n *Nodes) playersAddrs() (addrs []string) {
 	for _, p := range n.list() {
 		addrs = append(addrs, p.Players)
 	}
@@ -271,10 +286,7 @@ func (n *Nodes) Ports() map[string]string {
 func (n *Nodes) Alive() []string {
 	var names []string
 	for _, p := range n.list() {
-		n.mu.Lock()
-		frozen := n.frozen[p.Node]
-		n.mu.Unlock()
-		if p.IsAlive() && !frozen {
+		if p.IsAlive() && !p.isFrozen.Load() {
 			names = append(names, p.Node)
 		}
 	}
@@ -300,7 +312,7 @@ func (n *Nodes) Kill(name string) (time.Time, error) {
 	if err := p.Kill(); err != nil {
 		return at, err
 	}
-	n.log.Info("node killed", "node", name, "pid", p.Pid())
+	n.opt.Logger.Info("node killed", "node", name, "pid", p.Pid())
 	return at, nil
 }
 
@@ -310,7 +322,7 @@ func (n *Nodes) Expect(name string) (<-chan struct{}, error) {
 	if err != nil {
 		return nil, fmt.Errorf("expect the end of %w", err)
 	}
-	return p.done, nil
+	return p.Done(), nil
 }
 
 // Terminate sends SIGTERM and waits until the node has ended. It returns the exit code.
@@ -320,65 +332,54 @@ func (n *Nodes) Terminate(name string, limit time.Duration) (code int, took time
 		return 0, 0, fmt.Errorf("terminate %w", err)
 	}
 	at := time.Now()
-	if err := p.Signal(syscall.SIGTERM); err != nil {
-		return 0, 0, fmt.Errorf("terminate %s: %w", name, err)
+	if err := p.Terminate(limit); err != nil {
+		return 0, time.Since(at), err
 	}
-	select {
-	case <-p.done:
-		n.log.Info("node terminated", "node", name, "pid", p.Pid(), "took", time.Since(at))
-		return p.ExitCode(), time.Since(at), nil
-	case <-time.After(limit):
-		return 0, time.Since(at), fmt.Errorf("terminate %s: it has not ended after %v", name, limit)
+	n.opt.Logger.Info("node terminated", "node", name, "pid", p.Pid(), "took", time.Since(at))
+	return p.ExitCode(), time.Since(at), nil
+}
+
+func (n *Nodes) running(name string) (*process, error) {
+	for _, p := range n.list() {
+		if p.Node == name && p.IsAlive() {
+			return p, nil
+		}
 	}
+	return nil, fmt.Errorf("%s: no such node runs", name)
 }
 
 // doom returns a running node and records that its end is intended.
-func (n *Nodes) doom(name string) (*Process, error) {
-	p := n.Process(name)
-	if p == nil || !p.IsAlive() {
-		return nil, fmt.Errorf("%s: no such node runs", name)
+func (n *Nodes) doom(name string) (*process, error) {
+	p, err := n.running(name)
+	if err == nil {
+		p.isDoomed.Store(true)
+		p.isFrozen.Store(false)
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.ended[name] = true
-	delete(n.frozen, name)
-	return p, nil
+	return p, err
 }
 
 // Freeze pauses a node with SIGSTOP. Thaw lets it continue.
-func (n *Nodes) Freeze(name string) error { return n.pause(name, true) }
+func (n *Nodes) Freeze(name string) error { return n.pause(name, syscall.SIGSTOP) }
 
 // Thaw continues a node after Freeze.
-func (n *Nodes) Thaw(name string) error { return n.pause(name, false) }
+func (n *Nodes) Thaw(name string) error { return n.pause(name, syscall.SIGCONT) }
 
-func (n *Nodes) pause(name string, stop bool) error {
-	p := n.Process(name)
-	if p == nil || !p.IsAlive() {
-		return fmt.Errorf("pause %s: no such node runs", name)
+func (n *Nodes) pause(name string, signal syscall.Signal) error {
+	p, err := n.running(name)
+	if err != nil {
+		return fmt.Errorf("pause %w", err)
 	}
-	sig := syscall.SIGCONT
-	if stop {
-		sig = syscall.SIGSTOP
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.frozen[name] = stop
-	if err := p.Signal(sig); err != nil {
-		return fmt.Errorf("pause %s: %w", name, err)
-	}
-	n.log.Info("node paused", "node", name, "stopped", stop)
-	return nil
+	p.isFrozen.Store(signal == syscall.SIGSTOP)
+	n.opt.Logger.Info("node paused", "node", name, "stopped", signal == syscall.SIGSTOP)
+	return p.Signal(signal)
 }
 
 // Died returns the nodes that ended although the test did not end them, with the last lines of their logs.
 func (n *Nodes) Died() []string {
 	var died []string
 	for _, p := range n.list() {
-		n.mu.Lock()
-		meant := n.ended[p.Node]
-		n.mu.Unlock()
-		if !p.IsAlive() && !meant {
-			died = append(died, fmt.Sprintf("node %s ended by itself:\n%s", p.Node, p.log.last(20)))
+		if !p.IsAlive() && !p.isDoomed.Load() {
+			died = append(died, fmt.Sprintf("node %s ended by itself:\n%s", p.Node, p.LastLines(20)))
 		}
 	}
 	return died
@@ -387,8 +388,8 @@ func (n *Nodes) Died() []string {
 // Logs returns the last lines of each node's log, and the total number of lines with errors.
 func (n *Nodes) Logs(lines int) (text string, errorLines int) {
 	for _, p := range n.list() {
-		text += fmt.Sprintf("--- node %s\n%s\n", p.Node, p.log.last(lines))
-		errorLines += p.log.errorLines()
+		text += fmt.Sprintf("--- node %s\n%s\n", p.Node, p.LastLines(lines))
+		errorLines += p.ErrorLines()
 	}
 	return text, errorLines
 }
@@ -405,11 +406,5 @@ func (n *Nodes) Close() error {
 			errs = append(errs, err)
 		}
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, f := range n.files {
-		errs = append(errs, f.Close())
-	}
-	n.files = nil
 	return errors.Join(errs...)
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"gamed/internal/wait"
 )
 
 // Sight is how one node sees the cluster at one moment.
@@ -152,7 +154,7 @@ func owned(sights []Sight, withCopies bool) error {
 // Await polls these nodes until cond returns nil. It returns how long that took.
 func (n *Nodes) Await(ctx context.Context, limit time.Duration, cond func([]Sight) error, names ...string) (took time.Duration, err error) {
 	began := time.Now()
-	if err := Poll(ctx, limit, func() error { return cond(n.Look(ctx, names...)) }); err != nil {
+	if err := wait.Poll(ctx, limit, func() error { return cond(n.Look(ctx, names...)) }); err != nil {
 		return time.Since(began), fmt.Errorf("nodes %s, still after %v: %w", strings.Join(names, " "), limit, err)
 	}
 	return time.Since(began), nil

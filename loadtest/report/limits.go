@@ -13,32 +13,16 @@ import (
 // Limits decide whether a load test passes, besides the promises.
 type Limits struct {
 	P99    time.Duration // of the calls; 0: any
-	Errors Percent       // of the calls; below 0: any
+	Errors float64       // in percent of the calls; below 0: any
 	Lost   int64         // how many things may be lost
 }
 
-// Percent is a flag value of package pflag, such as 0.1%.
-type Percent float64
-
-// Set implements pflag.Value.
-func (p *Percent) Set(text string) error {
-	v, err := strconv.ParseFloat(strings.TrimSuffix(text, "%"), 64)
-	if err != nil || !(v >= 0 && v <= 100) {
+// SetErrors reads the limit for errors, such as 0.1%.
+func (l *Limits) SetErrors(text string) (err error) {
+	if l.Errors, err = strconv.ParseFloat(strings.TrimSuffix(text, "%"), 64); err != nil || !(l.Errors >= 0 && l.Errors <= 100) {
 		return fmt.Errorf("%q: want a percentage such as 0.1%%", text)
 	}
-	*p = Percent(v)
 	return nil
-}
-
-// Type implements pflag.Value.
-func (*Percent) Type() string { return "percent" }
-
-// String implements pflag.Value.
-func (p *Percent) String() string {
-	if *p < 0 {
-		return "any"
-	}
-	return strconv.FormatFloat(float64(*p), 'f', -1, 64) + "%"
 }
 
 // Check compares the report with the limits. What is exceeded makes the report not OK.
@@ -48,8 +32,8 @@ func (r *Report) Check(l Limits) {
 	if p99 := time.Duration(r.Answer.P99 * float64(time.Millisecond)); l.P99 > 0 && p99 > l.P99 {
 		exceeded("99 of 100 calls took up to %s, the limit is %v", measure.Text(r.Answer.P99), l.P99)
 	}
-	if failed := Percent(100 * float64(r.Errors) / float64(max(r.Calls, 1))); l.Errors >= 0 && failed > l.Errors {
-		exceeded("%.3f%% of the calls failed, the limit is %s", failed, &l.Errors)
+	if failed := 100 * float64(r.Errors) / float64(max(r.Calls, 1)); l.Errors >= 0 && failed > l.Errors {
+		exceeded("%.3f%% of the calls failed, the limit is %v%%", failed, l.Errors)
 	}
 	tolerated := l.Lost > 0 && r.Lost <= l.Lost
 	for _, v := range r.Violations {

@@ -5,7 +5,6 @@ package report
 import (
 	"cmp"
 	"encoding/json"
-	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -151,10 +150,11 @@ func NewRow(s *measure.Second) Row {
 
 // Measured adds the measurements. waits has the players' waiting times after each fault.
 func (r *Report) Measured(t *measure.Timeline, waits []measure.Bins) {
-	took := t.All(measure.Took)
-	r.Answer, r.Percentiles, r.Codes = took.Latency(), took.Percentiles(), t.Codes()
-	r.Late, r.Login = t.All(measure.Late).Latency(), t.All(measure.Logins).Latency()
-	if resumes := t.All(measure.Resumes).Latency(); resumes.Count > 0 {
+	sum := t.Sum()
+	took := sum.Took.Histogram()
+	r.Answer, r.Percentiles, r.Codes = took.Latency(), took.Percentiles(), sum.Codes
+	r.Late, r.Login = sum.Late.Histogram().Latency(), sum.Logins.Histogram().Latency()
+	if resumes := sum.Resumes.Histogram().Latency(); resumes.Count > 0 {
 		r.Resume = &resumes
 	}
 	r.Timeline, r.Faults, r.Calls, r.Errors = nil, nil, 0, 0
@@ -206,8 +206,7 @@ func (r *Report) JudgeShow() {
 				recovery.Add(b.Recovered)
 			}
 		}
-		again, served := reconnect.Latency(), recovery.Latency()
-		r.Killed, r.Reconnect, r.Recovery = []check.Killed{*kill}, &again, &served
+		r.Killed, r.Reconnect, r.Recovery = []check.Killed{*kill}, new(reconnect.Latency()), new(recovery.Latency())
 	}
 }
 
@@ -236,8 +235,5 @@ func (r *Report) Add(o *Report) {
 func (r *Report) WriteJSON(w io.Writer) error {
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
-	if err := e.Encode(r); err != nil {
-		return fmt.Errorf("write report: %w", err)
-	}
-	return nil
+	return e.Encode(r)
 }

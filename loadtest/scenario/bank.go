@@ -186,18 +186,12 @@ func (s *saver) breakConnections(ctx context.Context) {
 
 // readBalance reads the account's balance in a new session.
 func (s *saver) readBalance(ctx context.Context) {
-	if err := s.login(ctx, s.options()); err != nil {
-		s.rec.Problem = err.Error()
-		return
+	err := s.login(ctx, s.options())
+	if err == nil {
+		defer s.leave()
+		s.rec.Balance, err = s.balance(ctx)
 	}
-	defer s.leave()
-	p, err := s.Call(ctx, "bank:", "balance", nil)
 	if err != nil {
 		s.rec.Problem = err.Error()
-		return
-	}
-	f := p.Fields()
-	if s.rec.Balance = f.Int("balance"); f.Err() != nil {
-		s.rec.Problem = f.Err().Error()
 	}
 }

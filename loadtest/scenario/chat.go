@@ -16,7 +16,6 @@ import (
 	"gamed/internal/entity/part"
 	"gamed/internal/wait"
 	"gamed/loadtest/check"
-	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
 	"gamed/protocol"
 )
@@ -93,7 +92,7 @@ func (p *party) talk(ctx context.Context, works []work) error {
 	return p.play(ctx, works, func(ctx context.Context) {
 		end := time.Now().Add(settleLimit)
 		for _, t := range p.talkers {
-			cluster.Within(ctx, time.Until(end), t.heardAll) // the judge reports what is missing
+			wait.Within(ctx, time.Until(end), t.heardAll) // the judge reports what is missing
 		}
 	})
 }
@@ -166,9 +165,9 @@ func (t *talker) pushed(p client.Push) {
 	if p.Topic != t.rec.Room || p.Offset == 0 {
 		return
 	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	if p.Event == "state" { // it follows after missed, and replaces everything up to its offset
-		t.mu.Lock()
-		defer t.mu.Unlock()
 		t.rec.Heard = append(t.rec.Heard, check.Heard{Offset: p.Offset, Start: true, At: time.Now()})
 		return
 	}
@@ -179,8 +178,6 @@ func (t *talker) pushed(p client.Push) {
 	if err != nil {
 		n = -1 // the judge will report it
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	t.rec.Heard = append(t.rec.Heard, check.Heard{Offset: p.Offset, From: from, N: n, At: time.Now()})
 }
 
@@ -238,10 +235,7 @@ func (t *talker) say(ctx context.Context, n int, due time.Time) bool {
 		if err == nil {
 			f := p.Fields()
 			s.Acknowledged, s.Offset, s.Done = true, uint64(f.Int("offset")), time.Now()
-			t.mu.Lock()
-			defer t.mu.Unlock()
-			t.rec.Said = append(t.rec.Said, s)
-			return true
+			break
 		}
 		if outcome(err) == string(protocol.CodeForbidden) { // the player is not in the room: this is a new session
 			wait.Offer(t.fresh)
@@ -252,7 +246,7 @@ func (t *talker) say(ctx context.Context, n int, due time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.rec.Said = append(t.rec.Said, s)
-	return false
+	return s.Acknowledged
 }
 
 // present makes sure that the player has a session and is in the room.

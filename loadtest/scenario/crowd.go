@@ -146,15 +146,6 @@ func (c *crowd) random(number uint64) *rand.Rand {
 	return rand.New(rand.NewPCG(c.Seed+uint64(c.First()), number))
 }
 
-// mixed returns the addresses in random order.
-func mixed(r *rand.Rand, addrs []string) []string {
-	out := make([]string, len(addrs))
-	for i, n := range r.Perm(len(addrs)) {
-		out[i] = addrs[n]
-	}
-	return out
-}
-
 // work is what one player does. When stop is closed, the player begins nothing new. It may finish what it has begun as long as ctx lives.
 type work func(ctx context.Context, stop <-chan struct{})
 

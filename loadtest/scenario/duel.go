@@ -9,8 +9,8 @@ import (
 	"gamed/client"
 	"gamed/games/duel"
 	"gamed/internal/entity/part"
+	"gamed/internal/wait"
 	"gamed/loadtest/check"
-	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
 	"gamed/loadtest/report/measure"
 )
@@ -111,7 +111,7 @@ func (d *duels) after(ctx context.Context, all []*Visitor) {
 	}
 	end := time.Now().Add(settleFor)
 	for _, v := range all {
-		if f := &d.fighters[v.Number]; !cluster.Within(ctx, time.Until(end), func() bool { return f.ticks.Load() > 1 }) {
+		if f := &d.fighters[v.Number]; !wait.Within(ctx, time.Until(end), func() bool { return f.ticks.Load() > 1 }) {
 			v.Wrong(check.Stalled, "gets no ticks of %s any more", f.topic)
 		}
 	}

@@ -8,8 +8,8 @@ import (
 
 	"gamed/client"
 	"gamed/games/odds"
+	"gamed/internal/wait"
 	"gamed/loadtest/check"
-	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
 )
 
@@ -101,7 +101,7 @@ func (b *betting) after(ctx context.Context, all []*Visitor) {
 	for _, v := range all {
 		var kind check.Kind
 		var fault string
-		if v.Client != nil && !cluster.Within(ctx, time.Until(end), func() bool { kind, fault = b.audit(ctx, v); return fault == "" }) {
+		if v.Client != nil && !wait.Within(ctx, time.Until(end), func() bool { kind, fault = b.audit(ctx, v); return fault == "" }) {
 			v.Wrong(kind, "%s", fault)
 		}
 	}

@@ -161,7 +161,7 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 	var fault sync.Once
 	over := make(chan struct{})
 	trouble := func(ctx context.Context) error { // the first scenario that is ready does it, and all play until it is over
-		fault.Do(func() { err = f.Run(ctx, nil); close(over) })
+		fault.Do(func() { err = f.Run(ctx, func(string, time.Time) {}); close(over) })
 		<-over
 		return errors.Join(err, ctx.Err())
 	}

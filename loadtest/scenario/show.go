@@ -95,7 +95,7 @@ func (o ShowOptions) startIslands(ctx context.Context, hub *cluster.Nodes) error
 	if o.Islands == 0 {
 		return nil
 	}
-	return cluster.Poll(ctx, time.Minute, func() error { // an island that comes after the start only watches
+	return wait.Poll(ctx, time.Minute, func() error { // an island that comes after the start only watches
 		v, err := hub.Admin(hub.Names()[0]).Verdict(ctx)
 		if err == nil && (len(v.Rooms) == 0 || len(v.Rooms[0].Islands) < o.Islands) {
 			err = errors.New("not all bridges have connected")
@@ -267,13 +267,13 @@ func (p *play) host(ctx context.Context, event string, payload any) error {
 	return nil
 }
 
-// hear is called by every player for every question and result.
+// hear is called by every player for every push of the room.
 func (p *play) hear(m moment) {
 	p.once.Lock()
 	defer p.once.Unlock()
 	c, known := p.heard[m]
 	if !known || wait.IsClosed(c) {
-		return // a wrong number: the judge will report it
+		return // nobody waits for it. If its number is wrong, the judge will report that
 	}
 	close(c)
 	p.Logger.Info("heard", "event", m.event, "q", m.question)
@@ -360,8 +360,8 @@ func (p *play) awaitWinners(ctx context.Context) bool {
 func (p *play) readBalances(ctx context.Context) {
 	end := time.Now().Add(5 * time.Second)
 	each(p.joined, func(b *bot) {
-		cluster.Within(ctx, time.Until(end), b.hasVerdicts) // the judge reports what is missing
-		b.balance(ctx)
+		wait.Within(ctx, time.Until(end), b.hasVerdicts) // the judge reports what is missing
+		b.readBalance(ctx)
 	})
 }
 

@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +13,6 @@ import (
 	"gamed/games/trivia"
 	"gamed/internal/entity/part"
 	"gamed/loadtest/check"
-	"gamed/protocol"
 )
 
 // bot is one player of a show. Its plan decides what it does, and its record stores the results.
@@ -22,7 +22,7 @@ type bot struct {
 	topic string
 	own   string // the topic of the bot's branch; without branches the same
 	plan  plan
-	heard func(event string, q int) // called for each question and result
+	heard func(event string, q int) // called for each push of the room
 	over  chan struct{}             // closed when the winners are known, or the bot cannot continue
 
 	calls sync.WaitGroup // attempts that are running
@@ -53,10 +53,7 @@ func (b *bot) join(ctx context.Context) {
 		err = fmt.Errorf("phase %q, alive %v", f.Text("phase"), f.Bool("alive"))
 	}
 	offset := f.Int("offset")
-	if err == nil {
-		err = f.Err()
-	}
-	if err != nil {
+	if err = cmp.Or(err, f.Err()); err != nil {
 		b.fail("join: %v", err)
 		return
 	}
@@ -91,35 +88,24 @@ func (b *bot) pushed(ctx context.Context, p client.Push) {
 	if strings.HasPrefix(p.Topic, b.topic) { // all branches must have the same stream
 		p.Topic = b.topic
 	}
-	b.mu.Lock()
-	b.rec.Pushes = append(b.rec.Pushes, check.Received{Push: p, At: at})
-	b.mu.Unlock()
 	f := p.Payload.Fields()
+	q := int(f.IntOr("q", 0))
+	if p.Topic == b.topic {
+		b.heard(p.Event, q)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.rec.Pushes = append(b.rec.Pushes, check.Received{Push: p, At: at})
 	switch {
 	case p.Topic == "" && p.Event == "verdict":
-		if !f.Bool("alive") {
-			b.mu.Lock()
-			b.out = true
-			b.mu.Unlock()
-		}
+		b.out = b.out || !f.Bool("alive")
 	case p.Topic != b.topic:
-	case p.Event == "question":
-		q, open := int(f.Int("q")), time.Duration(f.Int("closes_in_ms"))*time.Millisecond
-		if q < 1 || q > len(b.show.Questions) {
-			return // the judge will report it
-		}
-		b.heard("question", q)
-		b.mu.Lock()
-		if !b.finished && open > 0 { // otherwise this is a replay of a question that is closed
+	case p.Event == "question" && q >= 1 && q <= len(b.show.Questions): // the judge will report another number
+		if open := time.Duration(f.Int("closes_in_ms")) * time.Millisecond; !b.finished && open > 0 { // otherwise it is a replay
 			b.schedule(ctx, q, at, open)
 		}
-		b.mu.Unlock()
-	case p.Event == "result":
-		b.heard("result", int(f.Int("q")))
 	case p.Event == "winners":
-		b.mu.Lock()
 		b.finish()
-		b.mu.Unlock()
 	}
 }
 
@@ -162,19 +148,12 @@ func (b *bot) try(ctx context.Context, q int, choice int64, due time.Time) {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return // the test was interrupted, which is no error of the cluster
 	}
-	a.Done = time.Now()
-	b.turns.Done(due, outcome(err), b.Node())
+	a.Done, a.Code = time.Now(), outcome(err)
+	b.turns.Done(due, a.Code, b.Node())
 	f := p.Fields()
-	switch code, known := client.CodeOf(err); {
-	case err == nil:
-		a.Code, a.GotQ, a.Got = string(protocol.CodeOK), int(f.Int("q")), f.Int("choice")
-		if f.Err() != nil {
-			a.GotQ, a.Err = 0, f.Err().Error()
-		}
-	case known:
-		a.Code, a.Err = string(code), err.Error()
-	default:
-		a.Code, a.Err = check.Unknown, err.Error()
+	a.GotQ, a.Got = int(f.Int("q")), f.Int("choice")
+	if err = cmp.Or(err, f.Err()); err != nil {
+		a.GotQ, a.Err = 0, err.Error()
 	}
 	b.mu.Lock()
 	b.rec.Answers = append(b.rec.Answers, a)
@@ -192,17 +171,13 @@ func (b *bot) probe(ctx context.Context, killed time.Time) {
 	}
 }
 
-// balance reads the bot's account. When it returns, the bot also has all verdicts that were sent before the answer, because both take the
-// same way.
-func (b *bot) balance(ctx context.Context) {
-	p, err := b.Call(ctx, "bank:", "balance", nil)
-	f := p.Fields()
-	n := f.Int("balance")
+// readBalance reads the bot's account. When it returns, the bot also has all verdicts that were sent before the answer, because both take
+// the same way.
+func (b *bot) readBalance(ctx context.Context) {
+	balance, err := b.balance(ctx)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err == nil && f.Err() == nil {
-		b.rec.Balance, b.rec.HasBalance = n, true
-	}
+	b.rec.Balance, b.rec.HasBalance = balance, err == nil
 }
 
 // count completes the record with the client's own statistics.

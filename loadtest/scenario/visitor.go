@@ -1,9 +1,11 @@
 package scenario
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -82,9 +84,11 @@ func (v *Visitor) connected(w client.Connected) {
 // login begins a new session. It tries the nodes in random order. Otherwise all players of a killed node would go to the same neighbour.
 // After an error the player keeps the client that it had.
 func (v *Visitor) login(ctx context.Context, o client.Options) error {
-	first := v.crowd.At
-	others := slices.DeleteFunc(slices.Clone(v.crowd.Addrs), func(addr string) bool { return slices.Contains(first, addr) })
-	addrs := append(mixed(v.Random, first), mixed(v.Random, others)...)
+	first, rest := slices.Clone(v.crowd.At), slices.Clone(v.crowd.Addrs)
+	rest = slices.DeleteFunc(rest, func(addr string) bool { return slices.Contains(first, addr) })
+	v.Random.Shuffle(len(first), reflect.Swapper(first))
+	v.Random.Shuffle(len(rest), reflect.Swapper(rest))
+	addrs := append(first, rest...)
 	for i := range addrs {
 		addrs[i] = v.island + addrs[i]
 	}
@@ -127,6 +131,14 @@ func (v *Visitor) leave() {
 	if v.Client != nil {
 		_ = v.Close() // always nil
 	}
+}
+
+// balance reads the player's account.
+func (v *Visitor) balance(ctx context.Context) (int64, error) {
+	p, err := v.Call(ctx, "bank:", "balance", nil)
+	f := p.Fields()
+	balance := f.Int("balance")
+	return balance, cmp.Or(err, f.Err())
 }
 
 // Payload returns a payload of about the size that the user asked for, or of the least size.

@@ -18,6 +18,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/auth"
+	"gamed/internal/node/child"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
 	"gamed/test/testkit/port"
@@ -60,7 +61,7 @@ func (p proxy) start(t *testing.T, nodes *cluster.Nodes) string {
 
 	cmd := exec.CommandContext(t.Context(), need(t, p.program, p.aptPackage), p.args...)
 	cmd.Dir, cmd.Stderr = dir, t.Output()
-	cluster.DieWithUs(cmd)
+	child.DieWithUs(cmd)
 	testkit.Must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context has killed it
 	web := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}

@@ -19,7 +19,7 @@ import (
 	"gamed/games"
 	"gamed/internal/config"
 	"gamed/internal/node"
-	"gamed/loadtest/cluster"
+	"gamed/internal/wait"
 	"gamed/test/testkit"
 )
 
@@ -99,7 +99,7 @@ func run(ctx context.Context, t *testing.T, steps ...chromedp.Action[chromedp.Vo
 func await(ctx context.Context, t *testing.T, limit time.Duration, what, expression string) time.Duration {
 	t.Helper()
 	begun := time.Now()
-	err := cluster.Poll(ctx, testkit.Limit(*isStrict, limit), func() error {
+	err := wait.Poll(ctx, testkit.Limit(*isStrict, limit), func() error {
 		ok, err := chromedp.Run(ctx, chromedp.Evaluate[bool]("!!("+expression+")"))
 		if err == nil && !ok {
 			return errors.New("it is false")

@@ -43,7 +43,7 @@ func TestCards(t *testing.T) {
 	playOn := func(after string) {
 		t.Helper()
 		games := club.games.Load()
-		s.must(cluster.Poll(ctx, 3*time.Minute, func() error {
+		s.must(wait.Poll(ctx, 3*time.Minute, func() error {
 			if n := club.games.Load() - games; n < int64(len(players)) {
 				return fmt.Errorf("after %s the bots have finished only %d games", after, n)
 			}
@@ -67,7 +67,7 @@ func TestCards(t *testing.T) {
 		}
 	}
 	club.isClosing.Store(true)
-	s.must(cluster.Poll(ctx, 3*time.Minute, func() error { return countCoins(ctx, players) }))
+	s.must(wait.Poll(ctx, 3*time.Minute, func() error { return countCoins(ctx, players) }))
 }
 
 func lostSessions(players []*client.Client) (lost uint64) {

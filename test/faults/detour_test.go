@@ -9,7 +9,7 @@ import (
 	"gamed/client"
 	"gamed/internal/admin"
 	"gamed/internal/entity/part"
-	"gamed/loadtest/cluster"
+	"gamed/internal/wait"
 	"gamed/test/testkit"
 )
 
@@ -34,7 +34,7 @@ func (w *world) servedOverDetour(ctx context.Context) error {
 
 // awaitDetour waits until the verdict of node a names the detour from b to c, or no longer names it.
 func (w *world) awaitDetour(ctx context.Context, want bool) error {
-	return cluster.Poll(ctx, 20*time.Second, func() error {
+	return wait.Poll(ctx, 20*time.Second, func() error {
 		var v admin.Verdict
 		err := w.nodes.Get(ctx, "a", "/api/v1/verdict", &v)
 		if err == nil && strings.Contains(fmt.Sprint(v), "node b needs a detour: it reaches c via") == want {

@@ -11,8 +11,8 @@ import (
 
 	"gamed/client"
 	"gamed/internal/entity/part"
+	"gamed/internal/wait"
 	"gamed/loadtest/check"
-	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
 	"gamed/loadtest/scenario"
 	"gamed/protocol"
@@ -78,7 +78,7 @@ func (t *teller) operate(ctx context.Context, amount int64, id string) error {
 		o.Balance, err = balanceOf(t.Call(ctx, "bank:", "balance", nil))
 	case !mayDoubt:
 		o.Amount = size
-		err = cluster.Poll(ctx, time.Hour, func() (err error) {
+		err = wait.Poll(ctx, time.Hour, func() (err error) {
 			o.Balance, err = balanceOf(t.Call(ctx, "bank:", "deposit", part.NewMap().Int("amount", size).Text("id", id)))
 			return err
 		})

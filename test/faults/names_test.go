@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/node/child"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
 )
@@ -48,13 +49,13 @@ func TestARestartElsewhere(t *testing.T) {
 func (w *world) refused(nodes *cluster.Nodes, name string, with cluster.Extra, text string, want int) {
 	w.t.Helper()
 	err := nodes.Start(w.t.Context(), name, with)
-	exit, hasEnded := errors.AsType[*cluster.ExitError](err)
+	exit, hasEnded := errors.AsType[*child.ExitError](err)
 	if !hasEnded {
 		w.must(err)
 		p := nodes.Process(name)
 		_, _ = nodes.Expect(name) // fails only when it has ended already
 		testkit.Await(w.t, name+" ends", func() bool { return !p.IsAlive() })
-		exit = &cluster.ExitError{Code: p.ExitCode(), Log: p.Log()}
+		exit = &child.ExitError{Code: p.ExitCode(), Log: p.Log()}
 	}
 	isRightCode := exit.Code == want || want == 0
 	if exit.Code <= 0 || !isRightCode || !strings.Contains(exit.Log, text) {

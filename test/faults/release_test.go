@@ -113,7 +113,7 @@ func TestTwoVersionsOfAGame(t *testing.T) {
 		upgrade(name)
 	}
 	for i, w := range want {
-		testkit.Must(t, cluster.Poll(ctx, time.Minute, func() error {
+		testkit.Must(t, wait.Poll(ctx, time.Minute, func() error {
 			has, err := call(i, "get", nil)
 			if got := fmt.Sprintf("{%d %d %d %d}", has["gold"], has["gems"], has["gifts"], has["rung"]); got != fmt.Sprint(w) {
 				return fmt.Errorf("p%d has %v, want %+v: %v", i, has, w, err)

@@ -18,6 +18,7 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/entity/part"
 	"gamed/internal/store/storetest"
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
 )
@@ -73,7 +74,7 @@ func (w *world) must(err error) {
 }
 
 // await waits until f has no complaint.
-func (w *world) await(f func() error) error { return cluster.Poll(w.t.Context(), time.Minute, f) }
+func (w *world) await(f func() error) error { return wait.Poll(w.t.Context(), time.Minute, f) }
 
 // says waits until gamed check reports a text, or until it does not any more.
 func (w *world) says(text string, want bool) error {
@@ -155,7 +156,7 @@ func (w *world) powerOn(names ...string) error {
 
 // depositOnce logs in, deposits 1, logs out and returns the balance. It tries until ctx ends.
 func (w *world) depositOnce(ctx context.Context, name, id string) (balance int64, err error) {
-	err = cluster.Poll(ctx, time.Hour, func() error {
+	err = wait.Poll(ctx, time.Hour, func() error {
 		balance, err = w.once(ctx, name, "deposit", part.NewMap().Int("amount", 1).Text("id", id))
 		return err
 	})

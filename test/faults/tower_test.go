@@ -179,7 +179,7 @@ func (p *watcher) all() []string {
 func (p *watcher) told(want ...string) {
 	p.t.Helper()
 	slices.Sort(want)
-	cluster.Within(p.t.Context(), 45*time.Second, func() bool { return len(p.all()) >= len(want) })
+	wait.Within(p.t.Context(), 45*time.Second, func() bool { return len(p.all()) >= len(want) })
 	if got := p.all(); !slices.Equal(got, want) {
 		p.t.Fatalf("%s was told %q, want %q", p.Player(), got, want)
 	}

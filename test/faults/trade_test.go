@@ -10,7 +10,6 @@ import (
 	"gamed/internal/entity/part"
 	"gamed/internal/wait"
 	"gamed/loadtest/check"
-	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
 	"gamed/loadtest/scenario"
 )
@@ -75,7 +74,7 @@ func (t *trade) audit(ctx context.Context, all []*scenario.Visitor) {
 			continue // the crowd reports it
 		}
 		kind, due := check.CallUnanswered, t.due[v.Number].Load()
-		err := cluster.Poll(ctx, time.Until(end), func() error {
+		err := wait.Poll(ctx, time.Until(end), func() error {
 			has, err := balanceOf(v.Call(ctx, "bank:", "balance", nil))
 			if err != nil || has == due {
 				return err

@@ -13,13 +13,13 @@ import (
 	"testing"
 
 	"gamed/internal/admin"
-	"gamed/loadtest/cluster"
+	"gamed/internal/node/child"
 	"gamed/test/testkit"
 )
 
 // node is one running gamed.
 type node struct {
-	*cluster.Process
+	*child.Process
 	t        testing.TB
 	forgiven bool // the test expects errors in the log
 	panics   bool // the test expects handlers that panic

@@ -27,8 +27,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rogpeppe/go-internal/lockedfile"
 	"go.uber.org/goleak"
 
+	"gamed/internal/node/child"
+	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/cluster/netlab"
 	"gamed/loadtest/report"
@@ -79,7 +82,7 @@ func Run(m *testing.M) (exitCode int) {
 	if code := m.Run(); code != 0 {
 		return code
 	}
-	if err := cluster.Poll(context.Background(), Patience, func() error { return goleak.Find() }); err != nil {
+	if err := wait.Poll(context.Background(), Patience, func() error { return goleak.Find() }); err != nil {
 		log.Print(err)
 		return 1
 	}
@@ -90,10 +93,13 @@ func Run(m *testing.M) (exitCode int) {
 // crashes. Call it before Main in a package that loads the whole machine. `go test ./...` runs packages in parallel, and the load of one
 // would look like a slow node in another.
 func TakeTurn() {
-	if err := lock(filepath.Join(os.TempDir(), fmt.Sprint("gamed-turn-", os.Getuid()))); err != nil {
+	var err error
+	if turn, err = lockedfile.Edit(filepath.Join(os.TempDir(), fmt.Sprint("gamed-turn-", os.Getuid()))); err != nil {
 		log.Fatal(err)
 	}
 }
+
+var turn *lockedfile.File //nolint:unused // it keeps the garbage collector from closing the file
 
 // Gamed returns the path of the binary under test. Under Main the first test that needs it builds it for all.
 func Gamed(t testing.TB) string {
@@ -140,10 +146,10 @@ func Await(t testing.TB, what string, isTrue func() bool) {
 
 // Serve runs a gamed serve command on free loopback ports until the test ends. It adds the subcommand and args to the command. If the test
 // fails, it prints the node's log.
-func Serve(t testing.TB, cmd *exec.Cmd, args ...string) *cluster.Process {
+func Serve(t testing.TB, cmd *exec.Cmd, args ...string) *child.Process {
 	t.Helper()
 	cmd.Args = slices.Concat(cmd.Args, []string{"serve"}, cluster.OnLoopback, args)
-	p, err := cluster.Serve(t.Context(), cmd)
+	p, err := child.Serve(t.Context(), cmd)
 	Must(t, err)
 	t.Cleanup(func() {
 		if err := p.Kill(); err != nil {

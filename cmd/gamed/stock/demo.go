@@ -56,12 +56,10 @@ Commands are read from standard input also when that is no terminal. At its end 
 	cmd.Flags().DurationVar(&opt.answering, "seconds", 8*time.Second, "time to answer a question")
 	cmd.Flags().DurationVar(&opt.pause, "pause", 3*time.Second, "between a result and what follows")
 	cmd.Flags().StringVar(&opt.logLevel, "log-level", "off", "log of the nodes, on standard error: off, debug, info, warn or error")
-	cmd.RunE = cli.Action(func(*cobra.Command, []string) error {
+	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		if err := opt.check(); err != nil {
 			return cli.Usage(err)
 		}
-		ctx, cancel := e.UntilSignal()
-		defer cancel()
 		return newDemoRun(e, opt).run(ctx)
 	})
 	return cmd
@@ -97,7 +95,8 @@ type demo struct {
 	env     *cli.Env
 	opt     demoOptions
 	log     *slog.Logger
-	bots    []*bot // of the hub
+	bots    []*bot    // of the hub
+	totals  botTotals // of these bots
 	islands []*island
 	right   map[string]int // index of the right answer, by the question's text
 
@@ -156,10 +155,10 @@ func (d *demo) run(ctx context.Context) error {
 			return err
 		}
 	}
-	if took, ok := d.await(ctx, readyTimeout, d.whole); !ok {
-		return cli.Finding(fmt.Errorf("the nodes did not become one cluster within %v%s", took, d.whyNot()))
+	if !wait.Within(ctx, readyTimeout, d.whole) {
+		return cli.Finding(fmt.Errorf("the nodes did not become one cluster within %v%s", readyTimeout, d.whyNot()))
 	}
-	d.say("%s ready in %s", cli.Plural(int64(d.opt.nodes), "node"), seconds(time.Since(start)))
+	d.say("%s ready in %s", cli.Plural(int64(d.opt.nodes), "node"), secondsSince(start))
 	d.status()
 	if err := d.startIslands(ctx); err != nil {
 		return err
@@ -192,28 +191,26 @@ func (d *demo) run(ctx context.Context) error {
 		playing.Go(func() { b.run(ctx) })
 		for n, it := range d.islands {
 			b := d.newBot((n+1)*d.opt.bots + i)
-			b.addrs, b.dial = []string{it.addrs.Players}, nil
+			b.addrs, b.dial, b.totals = []string{it.addrs.Players}, nil, new(botTotals)
 			playing.Go(func() { b.run(ctx) })
 		}
 	}
-	last := make(chan struct{})  // closed when no further show may start
-	shows := make(chan struct{}) // closed when the last show is over
+	more, endShows := context.WithCancel(ctx) // ends when no further show may start
+	defer endShows()
 	playing.Go(func() {
-		defer close(shows)
-		d.shows(ctx, last)
+		d.shows(ctx, more)
+		cancel()
 	})
 	lines := cli.ReadLines(ctx, d.env.Stdin)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-shows:
-			return nil
 		case line, ok := <-lines:
 			if !ok {
 				lines = nil
 				d.say("end of input: the last show goes on to its end")
-				close(last)
+				endShows()
 				continue
 			}
 			if quit := d.prompt(ctx, line); quit {
@@ -254,7 +251,7 @@ func (d *demo) start(cluster, name string, expect int, join []string) (*demoNode
 	if d.opt.islands == 0 {
 		cfg.Policy = "available" // so that both sides of a split have something to show
 	}
-	s, err := cli.StartNode(cli.NodeOptions{Config: cfg, Program: d.env.Program, Log: d.log.With("node", cfg.Node)})
+	s, err := node.New(d.env.NodeOptions(cfg, d.log.With("node", cfg.Node)))
 	if err != nil {
 		return nil, fmt.Errorf("start node %s: %w", name, err)
 	}
@@ -293,13 +290,7 @@ func (d *demo) stop() {
 func (d *demo) running() []*demoNode {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	var out []*demoNode
-	for _, n := range d.nodes {
-		if n.gone == "" {
-			out = append(out, n)
-		}
-	}
-	return out
+	return slices.DeleteFunc(slices.Clone(d.nodes), func(n *demoNode) bool { return n.gone != "" })
 }
 
 // addresses returns the player addresses of the running nodes. The first one depends on i, so that bots spread over the nodes.
@@ -312,9 +303,9 @@ func (d *demo) addresses(i int) []string {
 	return out
 }
 
-// shows plays one show after the other until last is closed.
-func (d *demo) shows(ctx context.Context, last <-chan struct{}) {
-	for i := 0; ; i++ {
+// shows plays one show after the other until more ends, but at least one.
+func (d *demo) shows(ctx, more context.Context) {
+	for i := 0; i == 0 || more.Err() == nil; i++ {
 		show := d.pick()
 		d.say("— show %d: %s, prize %d", i+1, cli.Plural(int64(len(show.Questions)), "question"), show.Prize)
 		h := &host{addrs: d.addresses(i), topic: d.topic(), show: show, wait: min(d.opt.bots, 1), waitLimit: 10 * time.Second,
@@ -323,17 +314,8 @@ func (d *demo) shows(ctx context.Context, last <-chan struct{}) {
 		if err := h.run(ctx); err != nil && ctx.Err() == nil {
 			d.say("the show broke off: %v", err)
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-last:
-			return
-		case <-time.After(2 * d.opt.pause): // long enough to read who has won
-		}
-		if wait.IsClosed(last) { // it may have been closed at the same moment
-			return
-		}
+		wait.Sleep(more, 2*d.opt.pause) // long enough to read who has won
 	}
 }
 
-func seconds(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seconds()) }
+func secondsSince(start time.Time) string { return fmt.Sprintf("%.2f s", time.Since(start).Seconds()) }

@@ -3,7 +3,6 @@ package stock
 import (
 	"context"
 	"fmt"
-	"hash/fnv"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -26,7 +25,12 @@ type bot struct {
 	skill float64        // probability that it knows the answer
 	right map[string]int // index of the right answer, by the question's text
 
-	node     atomic.Value  // string: see where
+	node   atomic.Value // string: see where
+	totals *botTotals
+}
+
+// botTotals count what has happened to several bots.
+type botTotals struct {
 	answers  atomic.Uint64 // answers that were accepted
 	refused  atomic.Uint64 // answers that were refused, for example because they came too late
 	failed   atomic.Uint64 // calls without an answer of the server
@@ -35,16 +39,15 @@ type bot struct {
 }
 
 func (d *demo) newBot(i int) *bot {
-	name := fmt.Sprintf("bot-%02d", i+1)
-	h := fnv.New32a()
-	_, _ = h.Write([]byte(name))
-	b := &bot{name: name, topic: d.topic(), addrs: d.addresses(i), dial: d.dial, right: d.right, skill: 0.75 + float64(h.Sum32()%25)/100}
-	b.node.Store("")
-	return b
+	return &bot{name: fmt.Sprintf("bot-%02d", i+1), topic: d.topic(), addrs: d.addresses(i), dial: d.dial, right: d.right,
+		skill: 0.75 + rand.Float64()/4, totals: &d.totals}
 }
 
 // where returns the node that the bot is connected to, or "".
-func (b *bot) where() string { return b.node.Load().(string) }
+func (b *bot) where() string {
+	node, _ := b.node.Load().(string)
+	return node
+}
 
 // run plays until ctx ends.
 func (b *bot) run(ctx context.Context) {
@@ -66,11 +69,11 @@ func (b *bot) run(ctx context.Context) {
 	opt.OnConnect = func(w client.Connected) {
 		b.node.Store(w.Node)
 		if !first {
-			b.returned.Add(1)
+			b.totals.returned.Add(1)
 		}
 		if !w.Resumed {
 			if !first {
-				b.lost.Add(1)
+				b.totals.lost.Add(1)
 			}
 			wait.Offer(fresh)
 		}
@@ -95,7 +98,7 @@ func (b *bot) run(ctx context.Context) {
 		case <-fresh:
 			p, err := c.Join(ctx, b.topic)
 			if err != nil {
-				b.failed.Add(1)
+				b.totals.failed.Add(1)
 				wait.Sleep(ctx, 500*time.Millisecond)
 				wait.Offer(fresh)
 				continue
@@ -115,7 +118,7 @@ func (b *bot) login(ctx context.Context, opt client.Options) *client.Client {
 		if c, err := client.Dial(ctx, b.addrs, opt); err == nil {
 			return c
 		}
-		b.failed.Add(1)
+		b.totals.failed.Add(1)
 		wait.Sleep(ctx, time.Second)
 	}
 	return nil
@@ -140,11 +143,11 @@ func (b *bot) answer(ctx context.Context, c *client.Client, q part.Payload) {
 	_, err := c.Call(ctx, b.topic, "answer", part.NewMap().Int("q", number).Int("choice", choice))
 	switch _, refused := client.CodeOf(err); {
 	case err == nil:
-		b.answers.Add(1)
+		b.totals.answers.Add(1)
 	case refused:
-		b.refused.Add(1)
+		b.totals.refused.Add(1)
 	case ctx.Err() == nil:
-		b.failed.Add(1)
+		b.totals.failed.Add(1)
 	}
 }
 

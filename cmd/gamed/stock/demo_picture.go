@@ -1,139 +1,112 @@
 package stock
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"gamed/internal/shard"
 )
 
-// picture describes the demo's cluster at one moment. The difference between two pictures shows what a command has done.
+// picture describes the demo's cluster at one moment. The difference between two pictures shows what a command has done. Its lists have
+// names of nodes; "" stands for none.
 type picture struct {
-	owner []string          // owner of each partition; "" if no running node owns it
-	bots  map[string]string // for each bot, the node that owns its session
-	up    map[string]string // for each bot, the node that it is connected to
-	lost  uint64            // sessions that have been lost so far
+	owner    []string // of each partition
+	sessions []string // for each bot, the owner of its session
+	sockets  []string // for each bot, the node that it is connected to
+	lost     uint64   // sessions that have been lost so far
 }
 
-// picture describes the cluster by the table of the first of these nodes.
+// picture describes the cluster by the table of the first of these nodes. There is always one: the last node cannot be ended.
 func (d *demo) picture(by []*demoNode) picture {
-	p := picture{bots: map[string]string{}, up: map[string]string{}}
-	if len(by) > 0 {
-		p.owner = by[0].view().Owner
-	}
+	p := picture{owner: by[0].owners(), lost: d.totals.lost.Load()}
 	for _, b := range d.bots {
-		if part := int(shard.PartitionOf("player/" + b.name)); part < len(p.owner) {
-			p.bots[b.name] = p.owner[part]
-		}
-		p.up[b.name] = b.where()
-		p.lost += b.lost.Load()
+		p.sessions, p.sockets = append(p.sessions, p.owner[shard.PartitionOf("player/"+b.name)]), append(p.sockets, b.where())
 	}
 	return p
 }
 
-// since returns the changes since an earlier picture: partitions with another owner, sessions on another node, and bots that are
-// connected to another node.
-func (p picture) since(before picture) (partitions, sessions, sockets int) {
-	for i := range min(len(p.owner), len(before.owner)) {
-		if p.owner[i] != before.owner[i] {
-			partitions++
+// count returns how often a list has a node.
+func count(list []string, node string) (n int) {
+	for _, name := range list {
+		if name == node {
+			n++
 		}
 	}
-	for name, at := range p.bots {
-		if before.bots[name] != at {
-			sessions++
-		}
-		if before.up[name] != p.up[name] {
-			sockets++
-		}
-	}
-	return partitions, sessions, sockets
+	return n
 }
 
-// held returns how many bots' sessions a node owns.
-func (p picture) held(node string) (sessions int) {
-	for _, at := range p.bots {
-		if at == node {
-			sessions++
+// changes returns in how many places a list differs from an earlier one.
+func changes(before, after []string) (n int) {
+	for i := range before {
+		if before[i] != after[i] {
+			n++
 		}
 	}
-	return sessions
+	return n
 }
 
 // takers says which nodes have taken over a node's partitions, and how many each.
 func (p picture) takers(before picture, node string) string {
-	count := map[string]int{}
+	taken := map[string]int{}
 	for i, owner := range before.owner {
-		if owner == node && i < len(p.owner) {
-			count[p.owner[i]]++
+		if owner == node {
+			taken[cmp.Or(p.owner[i], "nobody")]++
 		}
 	}
 	var parts []string
-	for name, n := range count {
-		if name == "" {
-			name = "nobody"
-		}
-		parts = append(parts, fmt.Sprintf("%s %d", name, n))
+	for _, name := range slices.Sorted(maps.Keys(taken)) {
+		parts = append(parts, fmt.Sprintf("%s %d", name, taken[name]))
 	}
-	slices.Sort(parts)
 	return strings.Join(parts, ", ")
 }
 
-// served returns how many partitions have an owner.
-func (p picture) served() (n int) {
-	for _, owner := range p.owner {
-		if owner != "" {
-			n++
-		}
-	}
-	return n
-}
-
-// both returns how many partitions have an owner in more than one picture. After a split, these are served by more than one side.
-func both(sides []picture) (n int) {
-	if len(sides) == 0 {
-		return 0
-	}
-	for part := range sides[0].owner {
-		owners := 0
-		for _, p := range sides {
-			if part < len(p.owner) && p.owner[part] != "" {
-				owners++
+// servedTwice returns how many partitions have an owner on more than one side of a split.
+func servedTwice(sides [][]*demoNode) int {
+	var served [shard.Partitions]int
+	for _, side := range sides {
+		if i := slices.IndexFunc(side, func(n *demoNode) bool { return n.gone == "" }); i >= 0 {
+			for part, owner := range side[i].owners() {
+				if owner != "" {
+					served[part]++
+				}
 			}
 		}
-		if owners > 1 {
-			n++
-		}
 	}
-	return n
+	return len(slices.DeleteFunc(served[:], func(sides int) bool { return sides < 2 }))
 }
 
-// view is a summary of a node's table. Equal tables have equal hashes.
-type view struct {
-	Term     uint64
-	Hash     uint64
-	Owned    map[string]int // number of partitions of each node
-	Owner    []string       // owner of each partition; "" if there is none
-	Copied   int            // number of partitions with a copy
-	Degraded bool
-	Missing  []string // nodes that were in the table and are neither drained nor forgotten
+func (n *demoNode) table() *shard.Table { return n.server.Cluster().Table() }
+
+// owners returns the owner of each partition, by the node's table.
+func (n *demoNode) owners() []string {
+	t, names := n.table(), make([]string, shard.Partitions)
+	for part := range names {
+		owner, _ := t.OwnerOf(uint16(part))
+		names[part] = owner.Name
+	}
+	return names
 }
 
-func (n *demoNode) view() view {
-	t := n.server.Cluster().Table()
-	v := view{Term: t.Term, Hash: t.Hash(), Owned: map[string]int{}, Owner: make([]string, len(t.Owner)), Degraded: t.Degraded()}
-	for _, m := range t.Missing {
-		v.Missing = append(v.Missing, m.ID.Name)
-	}
-	for part := range t.Owner {
-		if owner, ok := t.OwnerOf(uint16(part)); ok {
-			v.Owned[owner.Name]++
-			v.Owner[part] = owner.Name
+// owned returns how many partitions the node owns.
+func (n *demoNode) owned() int { return count(n.owners(), n.addrs.Node) }
+
+// misses reports whether the other node was in this one's table, and is neither drained nor forgotten.
+func (n *demoNode) misses(other *demoNode) bool {
+	return slices.ContainsFunc(n.table().Missing, func(m shard.Missing) bool { return m.ID.Name == other.addrs.Node })
+}
+
+// agree reports whether these nodes have the same table, in which no other node owns a partition, and whether also holds for each.
+func agree(nodes []*demoNode, also func(*demoNode) bool) bool {
+	owners := nodes[0].owners()
+	others := len(owners) - count(owners, "")
+	for _, n := range nodes {
+		if n.table().Hash() != nodes[0].table().Hash() || !also(n) {
+			return false
 		}
-		if len(t.CopiesOf(uint16(part))) > 0 {
-			v.Copied++
-		}
+		others -= count(owners, n.addrs.Node)
 	}
-	return v
+	return others == 0
 }

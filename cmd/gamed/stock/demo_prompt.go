@@ -140,39 +140,12 @@ func (d *demo) prompt(ctx context.Context, line string) (quit bool) {
 // settleTimeout is how long the demo waits for the effect of a command.
 const settleTimeout = 20 * time.Second
 
-// await checks ok every 10 ms until it returns true. took is the time that this needed.
-func (d *demo) await(ctx context.Context, limit time.Duration, ok func() bool) (took time.Duration, done bool) {
-	start := time.Now()
-	for !ok() {
-		if !wait.Sleep(ctx, 10*time.Millisecond) || time.Since(start) > limit {
-			return time.Since(start), false
-		}
-	}
-	return time.Since(start), true
-}
-
 // whole reports whether all running nodes are ready and have the same table, which names exactly these nodes.
-func (d *demo) whole() bool { return together(d.running()) }
-
-// together reports whether these nodes are ready and have the same table, which names exactly these nodes.
-func together(nodes []*demoNode) bool {
-	var hash uint64
-	for i, n := range nodes {
-		v := n.view()
-		if ok, _ := n.server.Ready(); !ok || i > 0 && v.Hash != hash {
-			return false
-		}
-		hash = v.Hash
-		if len(v.Owned) != len(nodes) {
-			return false
-		}
-		for _, other := range nodes {
-			if v.Owned[other.addrs.Node] == 0 {
-				return false
-			}
-		}
-	}
-	return len(nodes) > 0
+func (d *demo) whole() bool {
+	return agree(d.running(), func(n *demoNode) bool {
+		isReady, _ := n.server.Ready()
+		return isReady && n.owned() > 0
+	})
 }
 
 // whyNot says why nodes are not ready.
@@ -195,17 +168,16 @@ func (d *demo) botsBack() bool {
 	return !slices.ContainsFunc(d.bots, func(b *bot) bool { return !names[b.where()] })
 }
 
-// tell prints how long something took.
-func (d *demo) tell(what string, took time.Duration, ok bool) {
-	if ok {
-		d.say("  %s after %s", what, seconds(took))
-	} else {
-		d.say("  NOT within %s: %s", seconds(took), what)
-	}
-}
-
 // expect waits until something is true, and prints how long after start that was.
 func (d *demo) expect(ctx context.Context, start time.Time, what string, isTrue func() bool) {
-	_, ok := d.await(ctx, settleTimeout, isTrue)
-	d.tell(what, time.Since(start), ok)
+	d.tell(start, what, wait.Within(ctx, settleTimeout, isTrue))
+}
+
+// tell prints how long something took.
+func (d *demo) tell(start time.Time, what string, hasHappened bool) {
+	if hasHappened {
+		d.say("  %s after %s", what, secondsSince(start))
+	} else {
+		d.say("  NOT within %s: %s", secondsSince(start), what)
+	}
 }

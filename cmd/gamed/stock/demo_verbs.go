@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -12,10 +11,11 @@ import (
 	"gamed/internal/cli"
 	"gamed/internal/cluster"
 	"gamed/internal/shard"
+	"gamed/internal/wait"
 )
 
 func (d *demo) status() {
-	nodes := d.running()
+	sockets := d.picture(d.running()).sockets
 	rows := make([]string, 0, len(d.nodes))
 	for _, n := range d.nodes {
 		if n.gone != "" {
@@ -26,48 +26,35 @@ func (d *demo) status() {
 		if ok, reasons := n.server.Ready(); !ok {
 			state = "not ready: " + strings.Join(reasons, "; ")
 		}
-		v, bots := n.view(), d.on(n)
-		rows = append(rows, cli.Cells("%d\t%s\t%s\thttp://%s/\t%d\t%d\t%d", n.number, state, n.addrs.Players, n.addrs.Admin, v.Term,
-			v.Owned[n.addrs.Node], bots))
+		rows = append(rows, cli.Cells("%d\t%s\t%s\thttp://%s/\t%d\t%d\t%d", n.number, state, n.addrs.Players, n.addrs.Admin, n.table().Term,
+			n.owned(), count(sockets, n.addrs.Node)))
 	}
 	var page strings.Builder
 	cli.Columns(&page, "NODE\tSTATE\tPLAYERS\tCONSOLE\tTERM\tPARTITIONS\tBOTS", rows)
-	if len(d.bots) > 0 {
-		d.botTotals(&page)
+	if t := &d.totals; len(d.bots) > 0 {
+		fmt.Fprintf(&page, "bots: %d of %d connected; answers taken %d, refused %d (out, or too late), without outcome %d; "+
+			"reconnects %d, sessions lost %d\n", len(sockets)-count(sockets, ""), len(sockets),
+			t.answers.Load(), t.refused.Load(), t.failed.Load(), t.returned.Load(), t.lost.Load())
 	}
-	if !together(nodes) {
+	if !d.whole() {
 		fmt.Fprintln(&page, "the nodes do not all hold the same table")
 	}
 	d.say("%s", strings.TrimSuffix(page.String(), "\n"))
 }
 
-func (d *demo) botTotals(out io.Writer) {
-	var up int
-	var answers, refused, failed, returned, lost uint64
-	for _, b := range d.bots {
-		if b.where() != "" {
-			up++
-		}
-		answers += b.answers.Load()
-		refused += b.refused.Load()
-		failed += b.failed.Load()
-		returned += b.returned.Load()
-		lost += b.lost.Load()
-	}
-	fmt.Fprintf(out, "bots: %d of %d connected; answers taken %d, refused %d (out, or too late), without outcome %d; "+
-		"reconnects %d, sessions lost %d\n",
-		up, len(d.bots), answers, refused, failed, returned, lost)
+// announce prints what a node has that is about to end, and returns the present picture.
+func (d *demo) announce(verb string, n *demoNode) picture {
+	p, name := d.picture(d.running()), n.addrs.Node
+	d.say("%s node %d: %d partitions, %d of %d bots' sessions, %d bots' connections", verb, n.number, n.owned(), count(p.sessions, name),
+		len(d.bots), count(p.sockets, name))
+	return p
 }
 
 // kill ends a node as kill -9 would, and reports how the others take over.
 func (d *demo) kill(ctx context.Context, n *demoNode) {
-	before := d.picture(d.running())
-	owned := n.view().Owned[n.addrs.Node]
-	bots := d.on(n)
+	before := d.announce("killed", n)
 	n.server.Kill()
 	d.end(n, "killed")
-	d.say("killed node %d: %d partitions, %d of %d bots' sessions, %d bots' connections", n.number, owned, before.held(n.addrs.Node),
-		len(d.bots), bots)
 	start := time.Now()
 	d.without(ctx, n, before, start)
 	d.expect(ctx, start, "all bots were connected again", d.botsBack)
@@ -88,32 +75,27 @@ func (d *demo) without(ctx context.Context, n *demoNode, before picture, start t
 
 // isCopied reports whether every partition has an owner and a copy.
 func (d *demo) isCopied() bool {
-	for _, n := range d.running() {
-		if v := n.view(); v.Copied < len(v.Owner) || slices.Contains(v.Owner, "") {
-			return false
-		}
-	}
-	return true
+	hasNoCopy := func(l shard.Line) bool { return l.Count(shard.Copy) == 0 }
+	return !slices.ContainsFunc(d.running(), func(n *demoNode) bool {
+		return slices.Contains(n.owners(), "") || slices.ContainsFunc(n.table().Lines[:], hasNoCopy)
+	})
 }
 
 // outcome prints what has changed for partitions and sessions.
 func (d *demo) outcome(before picture) {
 	after := d.picture(d.running())
-	partitions, sessions, sockets := after.since(before)
 	d.say("  in all: %d partitions have another owner; of %d bots %d live on another node, %d are connected to another, %d lost their session",
-		partitions, len(d.bots), sessions, sockets, after.lost-before.lost)
+		changes(before.owner, after.owner), len(d.bots), changes(before.sessions, after.sessions), changes(before.sockets, after.sockets),
+		after.lost-before.lost)
 }
 
 func (d *demo) drain(ctx context.Context, n *demoNode) {
-	before := d.picture(d.running())
-	owned, bots, start := n.view().Owned[n.addrs.Node], d.on(n), time.Now()
-	d.say("draining node %d: %d partitions, %d of %d bots' sessions, %d bots' connections", n.number, owned, before.held(n.addrs.Node),
-		len(d.bots), bots)
+	before, start := d.announce("draining", n), time.Now()
 	n.cancel()
 	select {
 	case <-n.done:
 	case <-time.After(30 * time.Second):
-		d.say("  NOT within %s: node %d has ended", seconds(time.Since(start)), n.number)
+		d.tell(start, fmt.Sprintf("node %d has ended", n.number), false)
 		return
 	case <-ctx.Done():
 		return
@@ -123,7 +105,7 @@ func (d *demo) drain(ctx context.Context, n *demoNode) {
 	if n.err != nil {
 		what += fmt.Sprintf(" (%v)", n.err)
 	}
-	d.tell(what, time.Since(start), true)
+	d.tell(start, what, true)
 	d.without(ctx, n, before, start)
 	d.expect(ctx, start, "all bots were connected elsewhere", d.botsBack)
 	d.outcome(before)
@@ -141,8 +123,8 @@ func (d *demo) grow(ctx context.Context) {
 		return
 	}
 	d.say("started node %d: players %s, console http://%s/", n.number, n.addrs.Players, n.addrs.Admin)
-	_, ok := d.await(ctx, settleTimeout, d.whole)
-	d.tell(fmt.Sprintf("node %d owned %d partitions, known to all,", n.number, n.view().Owned[n.addrs.Node]), time.Since(start), ok)
+	isWhole := wait.Within(ctx, settleTimeout, d.whole)
+	d.tell(start, fmt.Sprintf("node %d owned %d partitions, known to all,", n.number, n.owned()), isWhole)
 	d.expect(ctx, start, "every partition had a copy", d.isCopied)
 	d.outcome(before)
 }
@@ -165,58 +147,37 @@ func (d *demo) split(ctx context.Context, groups [][]int) {
 	d.say("cut: %s", describeSides(sides))
 	d.sides = sides
 	for _, side := range sides {
-		d.expect(ctx, start, describeSides([][]*demoNode{side})+" had a table of its own", func() bool { return apart(side, len(sides) > 1) })
+		d.expect(ctx, start, describeSides([][]*demoNode{side})+" had a table of its own", func() bool {
+			return agree(side, func(n *demoNode) bool { return n.table().Degraded() == (len(sides) > 1) })
+		})
 		d.describe(side, before)
 	}
 }
 
-// apart reports whether these nodes have the same table, with no other nodes in it. missing says whether they must also report that they
-// are degraded.
-func apart(side []*demoNode, missing bool) bool {
-	var hash uint64
-	for i, n := range side {
-		v := n.view()
-		if i > 0 && v.Hash != hash || v.Degraded != missing {
-			return false
-		}
-		hash = v.Hash
-		for name := range v.Owned {
-			if !slices.ContainsFunc(side, func(n *demoNode) bool { return n.addrs.Node == name }) {
-				return false
-			}
-		}
-	}
-	return true
-}
-
 // describe prints what one side of a split serves.
 func (d *demo) describe(side []*demoNode, before picture) {
-	p, own, bots, here := d.picture(side), 0, 0, 0
+	p, own, here := d.picture(side), 0, 0
 	for part, owner := range p.owner {
 		if owner != "" && owner == before.owner[part] {
 			own++
 		}
 	}
-	for _, at := range p.bots {
-		if at != "" {
-			bots++
-		}
-	}
 	for _, n := range side {
-		here += d.on(n)
+		here += count(p.sockets, n.addrs.Node)
 	}
+	served, bots := len(p.owner)-count(p.owner, ""), len(d.bots)-count(p.sessions, "")
 	state := ""
-	if side[0].view().Degraded {
+	if side[0].table().Degraded() {
 		state = "; it says that it is degraded"
 	}
-	d.say("    serves %d of %d partitions: %d as before, %d taken over from copies; %d cannot be served here%s", p.served(), len(p.owner), own,
-		p.served()-own, len(p.owner)-p.served(), state)
+	d.say("    serves %d of %d partitions: %d as before, %d taken over from copies; %d cannot be served here%s", served, len(p.owner), own,
+		served-own, len(p.owner)-served, state)
 	d.say("    %d of %d bots' sessions can be served here, %d bots are connected here", bots, len(d.bots), here)
 	home := p.owner[shard.PartitionOf("trivia/"+d.show())]
 	switch {
 	case home == "":
 		d.say("    the show cannot be served here")
-	case p.served() < len(p.owner):
+	case served < len(p.owner):
 		d.say("    the show stands still here, at %s: a result waits for every partition's answers", home)
 	default:
 		d.say("    the show goes on here, at %s", home)
@@ -238,14 +199,8 @@ func describeSides(sides [][]*demoNode) string {
 // heal restores all links, and reports what becomes of the partitions that both sides served.
 func (d *demo) heal(ctx context.Context) {
 	before := d.picture(d.running())
-	var sides []picture
-	for _, side := range d.sides {
-		if side = slices.DeleteFunc(slices.Clone(side), func(n *demoNode) bool { return n.gone != "" }); len(side) > 0 {
-			sides = append(sides, d.picture(side))
-		}
-	}
+	start, twice := time.Now(), servedTwice(d.sides)
 	d.sides = nil
-	start, twice := time.Now(), both(sides)
 	d.cut(func(a, b *demoNode) bool { return false })
 	d.say("healed all links: %d partitions were served by more than one side; what nodes without a majority did is dropped", twice)
 	d.expect(ctx, start, "one table was in force on all, one owner for each partition", d.whole)
@@ -256,16 +211,12 @@ func (d *demo) heal(ctx context.Context) {
 }
 
 // nobodyAway reports whether the only missing nodes are those that have ended.
-func (d *demo) nobodyAway() bool {
-	missing := d.running()[0].view().Missing
-	return !slices.ContainsFunc(d.running(), func(n *demoNode) bool { return slices.Contains(missing, n.addrs.Node) })
-}
+func (d *demo) nobodyAway() bool { return !slices.ContainsFunc(d.running(), d.running()[0].misses) }
 
 // sayMissing names the nodes whose absence keeps the cluster degraded, and says what to do.
 func (d *demo) sayMissing() {
-	missing := d.running()[0].view().Missing
 	for _, n := range d.nodes {
-		if slices.Contains(missing, n.addrs.Node) {
+		if d.running()[0].misses(n) {
 			d.say("  the cluster is degraded while node %d is missing; if it will not come back: forget %d", n.number, n.number)
 		}
 	}
@@ -278,16 +229,16 @@ func (d *demo) forget(ctx context.Context, n *demoNode) {
 		return
 	}
 	var err error
-	d.await(ctx, settleTimeout, func() bool { // gossip needs some seconds until it declares a node dead
+	wait.Within(ctx, settleTimeout, func() bool { // gossip needs some seconds until it declares a node dead
 		err = d.running()[0].server.Cluster().Forget(ctx, n.addrs.Node)
-		return err == nil || !errors.Is(err, cluster.ErrLive)
+		return !errors.Is(err, cluster.ErrLive)
 	})
 	if err != nil {
 		d.say("%v", err)
 		return
 	}
 	d.expect(ctx, start, fmt.Sprintf("nobody waited for node %d any more", n.number), func() bool {
-		return !slices.ContainsFunc(d.running(), func(r *demoNode) bool { return slices.Contains(r.view().Missing, n.addrs.Node) })
+		return !slices.ContainsFunc(d.running(), func(r *demoNode) bool { return r.misses(n) })
 	})
 	d.sayMissing()
 }
@@ -302,16 +253,6 @@ func (d *demo) cut(wanted func(a, b *demoNode) bool) {
 			}
 		}
 	}
-}
-
-// on returns how many bots are connected to n.
-func (d *demo) on(n *demoNode) (bots int) {
-	for _, b := range d.bots {
-		if b.where() == n.addrs.Node {
-			bots++
-		}
-	}
-	return bots
 }
 
 // end marks a node as ended; how says in which way.

@@ -2,6 +2,7 @@ package stock
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -85,7 +86,7 @@ results and winners as they come. It also reads the formats of "gamed show start
 	readShow := addShowFlags(cmd, e, false)
 	wait := cmd.Flags().Int("wait-players", 0, "start when `N` players have joined")
 	timeout := cmd.Flags().Duration("wait-timeout", 0, "give up waiting for players after this (0: never)")
-	cmd.RunE = cli.Action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		opt, err := l.Options()
 		if err != nil {
 			return err
@@ -102,8 +103,6 @@ results and winners as they come. It also reads the formats of "gamed show start
 			return err
 		}
 		show.IsManual, show.NeedsApproval = false, false // nobody is there to do that
-		ctx, cancel := e.UntilSignal()
-		defer cancel()
 		h := &host{addrs: l.Addrs, opt: opt, topic: topic, show: show, wait: *wait, waitLimit: *timeout,
 			note: func(format string, args ...any) { fmt.Fprintf(e.Stderr, format+"\n", args...) }}
 		h.tell = func(event string, p part.Payload) {

@@ -12,6 +12,7 @@ import (
 	"gamed/client"
 	"gamed/game"
 	"gamed/internal/cli"
+	"gamed/internal/config/textfile"
 )
 
 func newShowExport(e *cli.Env) *cobra.Command {
@@ -28,9 +29,7 @@ On a cluster, use a token of another player than the host's page has: a second l
 	}
 	v := addVenue(cmd)
 	file := cmd.Flags().String("file", "", "write to `FILE`, marked as UTF-8 for Excel (default: standard output)")
-	cmd.RunE = cli.Action(func(*cobra.Command, []string) error {
-		ctx, cancel := e.UntilSignal()
-		defer cancel()
+	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		c, _, err := v.dial(ctx)
 		if err != nil {
 			return err
@@ -65,14 +64,8 @@ func export(ctx context.Context, c *client.Client, topic string, out io.Writer) 
 
 // exportFile gives the file its name only when it is whole.
 func exportFile(ctx context.Context, c *client.Client, topic, name string) error {
-	f, err := os.OpenFile(name+".part", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	_, err = f.WriteString("\ufeff")
-	if err = errors.Join(err, export(ctx, c, topic, f), f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), name)
+	return textfile.Replace(name, func(f *os.File) error {
+		_, err := f.WriteString("\ufeff")
+		return errors.Join(err, export(ctx, c, topic, f))
+	})
 }

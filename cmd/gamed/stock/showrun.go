@@ -53,41 +53,31 @@ func (h *host) run(ctx context.Context) error {
 	if _, err := c.Call(ctx, h.topic, "start", nil); err != nil {
 		return fmt.Errorf("start %s: %w", h.topic, err)
 	}
-	if err := h.join(ctx, c); err != nil {
-		return err
-	}
-	patience, silent := time.NewTimer(longest(h.show)), false
-	defer patience.Stop()
-	for {
+	err = h.join(ctx, c)
+	for isSilent := false; err == nil; {
 		select {
 		case n := <-pushes:
-			patience.Reset(longest(h.show))
-			silent = false
+			isSilent = false
 			if n.event == "" {
-				if err := h.join(ctx, c); err != nil {
-					return err
-				}
+				err = h.join(ctx, c)
 				continue
 			}
 			h.happened(n)
 			if n.event == "winners" {
 				return nil
 			}
-		case <-patience.C:
-			if silent {
+		case <-time.After(longest(h.show)):
+			if isSilent {
 				return fmt.Errorf("nothing came from %s for %v: the show is stuck or its node is gone", h.topic, 2*longest(h.show))
 			}
-			silent = true
-			patience.Reset(longest(h.show))
-			if err := h.join(ctx, c); err != nil {
-				return err
-			}
+			isSilent, err = true, h.join(ctx, c)
 		case <-c.Done():
 			return fmt.Errorf("the server ended the host's session: %w", c.Err())
 		case <-ctx.Done():
 			return fmt.Errorf("%w: the show in %s goes on without its host", context.Cause(ctx), h.topic)
 		}
 	}
+	return err
 }
 
 // happened reports an event. A question is reported only once, although the host sees it again when it joins the room again.

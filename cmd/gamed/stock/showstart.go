@@ -101,7 +101,7 @@ show. With --addr it opens the show on that cluster, whose nodes serve the pages
 	listen := cmd.Flags().String("listen", "0.0.0.0:7300", "`HOST:PORT` of the node on this machine")
 	site := cmd.Flags().String("url", "", "`URL` under which players reach the node, such as https://play.example.com (default: its address)")
 	cmd.MarkFlagsMutuallyExclusive("addr", "listen")
-	cmd.RunE = cli.Action(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		show, err := readShow(args[0])
 		if err != nil {
 			return err
@@ -112,8 +112,6 @@ show. With --addr it opens the show on that cluster, whose nodes serve the pages
 		if err != nil {
 			return cli.Usage(err)
 		}
-		ctx, cancel := e.UntilSignal()
-		defer cancel()
 		if !cmd.Flags().Changed("addr") {
 			return v.serve(ctx, e, show, *listen, *site, pictures)
 		} else if len(pictures) > 0 {
@@ -180,20 +178,20 @@ func (v *venue) serve(ctx context.Context, e *cli.Env, show trivia.Show, listen,
 		return cli.Usage(err)
 	}
 	log := cli.NewLogger(e.Stderr, "text", cli.LogLevel("error"))
-	node, err := cli.StartNode(cli.NodeOptions{Config: settings, Program: program, Log: log})
+	n, err := node.New(program.NodeOptions(settings, log))
 	if err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	ended := make(chan error, 1)
-	go func() { ended <- node.Run(ctx); stop() }()
-	for isReady := false; !isReady; isReady, _ = node.Ready() {
+	go func() { ended <- n.Run(ctx); stop() }()
+	for isReady := false; !isReady; isReady, _ = n.Ready() {
 		if !wait.Sleep(ctx, 10*time.Millisecond) {
 			return <-ended
 		}
 	}
-	if err = v.openHere(ctx, e.Stdout, show, node.Addrs(), site); err != nil {
+	if err = v.openHere(ctx, e.Stdout, show, n.Addrs(), site); err != nil {
 		stop()
 	}
 	return errors.Join(err, <-ended)

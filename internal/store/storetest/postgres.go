@@ -6,6 +6,7 @@
 package storetest
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/url"
@@ -20,6 +21,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/wait"
 	"gamed/test/testkit/port"
 )
 
@@ -80,9 +82,7 @@ func (p *Postgres) Addr() string { return fmt.Sprintf("127.0.0.1:%d", p.port) }
 func newServer(t testing.TB) *Postgres {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "gamed-postgres-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	p := &Postgres{dir: dir, cred: unprivileged(t), port: port.Free(t)}
 	t.Cleanup(func() {
 		p.Kill(t)
@@ -92,21 +92,24 @@ func newServer(t testing.TB) *Postgres {
 	return p
 }
 
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // own gives a file to the server's user.
 func (p *Postgres) own(t testing.TB, path string) {
 	t.Helper()
 	if p.cred != nil {
-		if err := os.Chown(path, int(p.cred.Uid), int(p.cred.Gid)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.Chown(path, int(p.cred.Uid), int(p.cred.Gid)))
 	}
 }
 
 func (p *Postgres) writeFile(t testing.TB, name, text string) {
 	t.Helper()
-	if err := os.WriteFile(filepath.Join(p.dir, name), []byte(text+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(filepath.Join(p.dir, name), []byte(text+"\n"), 0o600))
 	p.own(t, filepath.Join(p.dir, name))
 }
 
@@ -176,34 +179,20 @@ func (p *Postgres) Start(t testing.TB) {
 func (p *Postgres) serve(t testing.TB, cmd *exec.Cmd) {
 	t.Helper()
 	p.cmd = cmd
-	log, err := os.Create(filepath.Join(os.TempDir(), filepath.Base(p.dir)+".log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = os.Remove(log.Name()) // read through the open file only
-	p.cmd.Stdout, p.cmd.Stderr = log, log
-	if err := p.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, p.cmd.Start())
 	p.done = make(chan struct{})
 	go func() {
 		_ = p.cmd.Wait() // an error is expected: tests kill the server
-		_ = log.Close()
 		close(p.done)
 	}()
-	for deadline := time.Now().Add(30 * time.Second); ; {
-		ready := p.command(t, "pg_isready", "-q", "-h", "127.0.0.1", "-p", strconv.Itoa(p.port))
-		if ready.Run() == nil {
-			return
-		}
-		select {
-		case <-p.done:
-			t.Fatal("postgres ended at once")
-		case <-time.After(20 * time.Millisecond):
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("postgres takes no connections after 30 s")
-		}
+	takesConnections := func() bool {
+		return p.command(t, "pg_isready", "-q", "-h", "127.0.0.1", "-p", strconv.Itoa(p.port)).Run() == nil
+	}
+	if !wait.Within(context.Background(), 30*time.Second, func() bool { return wait.IsClosed(p.done) || takesConnections() }) {
+		t.Fatal("postgres takes no connections after 30 s")
+	}
+	if wait.IsClosed(p.done) {
+		t.Fatal("postgres ended at once")
 	}
 }
 
@@ -248,9 +237,7 @@ func (p *Postgres) Lock(t testing.TB, url, rows string) (unlock func()) {
 	psql := p.command(t, "psql", url, "-Atq", "-v", "ON_ERROR_STOP=1")
 	in, inErr := psql.StdinPipe()
 	out, outErr := psql.StdoutPipe()
-	if err := errors.Join(inErr, outErr, psql.Start()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(inErr, outErr, psql.Start()))
 	fmt.Fprintf(in, "BEGIN; SELECT count(*) FROM (SELECT FROM %s FOR UPDATE) locked;\n", rows)
 	count := 0
 	if _, err := fmt.Fscan(out, &count); count == 0 {

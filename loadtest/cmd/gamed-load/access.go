@@ -66,7 +66,7 @@ func (o *accessOptions) mint(l *scenario.Load) error {
 	if err != nil {
 		return fmt.Errorf("--auth-key-file: %w", err)
 	}
-	i := slices.IndexFunc(keys, func(k *auth.Key) bool { return k.Signs() })
+	i := slices.IndexFunc(keys, (*auth.Key).Signs)
 	if i < 0 {
 		return fmt.Errorf("--auth-key-file: %s has no key that signs; the half that only checks is for nodes", o.keyFile)
 	}

@@ -24,7 +24,7 @@ type options struct {
 	stdout, stderr io.Writer
 
 	players int
-	stages  measure.Stages
+	stages  string
 	think   time.Duration
 	payload int
 	seed    uint64
@@ -42,8 +42,8 @@ type options struct {
 func (o *options) flags(f *pflag.FlagSet) {
 	f.IntVar(&o.players, "players", o.scenario.Players, "how many players")
 	if o.scenario.Stages != "" {
-		_ = o.stages.Set(o.scenario.Stages) // a test plays every scenario with its default
-		f.Var(&o.stages, "stages", "calls per second of all players together, as `DURATION:RATE` or DURATION:FROM-TO, separated by commas")
+		f.StringVar(&o.stages, "stages", o.scenario.Stages,
+			"calls per second of all players together, as `DURATION:RATE` or DURATION:FROM-TO, separated by commas")
 		f.DurationVar(&o.think, "think", 0,
 			"mean `TIME` between two calls of a player; it replaces the rates of --stages, whose length stays")
 	}
@@ -56,7 +56,7 @@ func (o *options) flags(f *pflag.FlagSet) {
 	o.fleet.flags(f)
 	o.limits.Errors = -1
 	f.DurationVar(&o.limits.P99, "max-p99", 0, "fail when more than one call in a hundred takes longer than this `TIME`")
-	f.Var(&o.limits.Errors, "max-errors", "fail when more than this `PERCENTAGE` of the calls fails")
+	f.Func("max-errors", "fail when more than this `PERCENTAGE` of the calls fails (default any)", o.limits.SetErrors)
 	f.Int64Var(&o.limits.Lost, "max-lost", 0, "how many lost things are tolerated")
 	f.StringVar(&o.html, "html", "", "write a page with charts to this `FILE`")
 	f.BoolVar(&o.json, "json", false, "print the report as JSON")
@@ -72,11 +72,17 @@ func (o *options) site() (site scenario.Site, err error) {
 	if o.verbose {
 		level = slog.LevelDebug
 	}
+	var stages measure.Stages
+	if o.scenario.Stages != "" {
+		if stages, err = measure.ParseStages(o.stages); err != nil {
+			return site, fmt.Errorf("--stages: %w", err)
+		}
+	}
 	if o.think > 0 {
 		rate := float64(o.players) / o.think.Seconds()
-		o.stages = measure.Stages{{For: o.stages.Length(), From: rate, To: rate}}
+		stages = measure.Stages{{For: stages.Length(), From: rate, To: rate}}
 	}
-	site = scenario.Site{Players: o.players, Seed: o.seed, Load: scenario.Load{Stages: o.stages, Payload: o.payload},
+	site = scenario.Site{Players: o.players, Seed: o.seed, Load: scenario.Load{Stages: stages, Payload: o.payload},
 		Logger: slog.New(slog.NewTextHandler(o.stderr, &slog.HandlerOptions{Level: level}))}
 	if o.faults != "" {
 		if site.Faults, err = cluster.ParseFaults(o.faults); err != nil {
@@ -89,7 +95,7 @@ func (o *options) site() (site scenario.Site, err error) {
 
 // play plays the scenario, in this process or in as many as it needs.
 func (o *options) play(ctx context.Context, site scenario.Site, args []string) (*report.Report, error) {
-	show := &progress{out: o.stderr, on: terminal(o.stderr), seconds: int(o.stages.Length().Seconds())}
+	show := &progress{out: o.stderr, on: terminal(o.stderr), seconds: int(site.Load.Stages.Length().Seconds())}
 	if n := o.fleet.needed(o.players); n > 0 {
 		defer o.fleet.close()
 		if err := o.fleet.start(ctx, n, o.nodes.lab); err != nil {
@@ -236,7 +242,7 @@ func (o *nodeOptions) start(ctx context.Context, log *slog.Logger, faults *clust
 		}
 	}
 	with := cluster.NodesOptions{Binary: binary, Names: names, Args: o.args, LogDir: o.logDir, Logger: log}
-	if faults != nil && faults.Splits() {
+	if faults != nil && faults.Has("split") {
 		if err := netlab.Check(); err != nil {
 			return nil, fmt.Errorf("--fault: a split needs a network of its own: %w", err)
 		}

@@ -8,7 +8,7 @@
 //		err := call()
 //		p.Done(due, "ok", "gamed-1")
 //	}
-//	fmt.Println(meter.Timeline().All(measure.Took).Latency())
+//	fmt.Println(meter.Timeline().Sum().Took.Histogram().Latency())
 //
 // # Why a call has a due time
 //

@@ -146,12 +146,7 @@ const heatPerDecade = 8
 // Heat sums the counts up for a heat map. The first number of each bin is its row: durations from 10^(row/8) µs.
 func (b Bins) Heat() (out []Bin) {
 	for _, one := range b {
-		row := int64(math.Log10(float64(one[0])) * heatPerDecade)
-		if n := len(out); n > 0 && out[n-1][0] == row {
-			out[n-1][1] += one[1]
-		} else {
-			out = append(out, Bin{row, one[1]})
-		}
+		out = append(out, Bin{int64(math.Log10(float64(one[0])) * heatPerDecade), one[1]})
 	}
-	return out
+	return merge(out, nil)
 }

@@ -28,8 +28,8 @@ func TestAStallCountsForEveryCall(t *testing.T) {
 			p.Done(due, "ok", "a")
 		}
 		stop()
-		took := m.Timeline().All(Took).Latency()
-		if slow := m.Timeline().All(Took).Take().Over(time.Second).Count(); took.Count < 900 || slow < 70 ||
+		took := m.Timeline().Sum().Took.Histogram().Latency()
+		if slow := m.Timeline().Sum().Took.Histogram().Take().Over(time.Second).Count(); took.Count < 900 || slow < 70 ||
 			took.P99 < 1500 || took.P50 > 1 {
 			t.Errorf("%v; %d calls took longer than a second", took, slow)
 		}
@@ -50,7 +50,7 @@ func TestBacklogAtTheEndIsUnsent(t *testing.T) {
 			t.Error("the player goes on")
 		}
 		end()
-		if n := m.Timeline().Codes()[Unsent]; n < 150 || n > 250 {
+		if n := m.Timeline().Sum().Codes[Unsent]; n < 150 || n > 250 {
 			t.Errorf("%d calls were not sent, want about 200", n)
 		}
 	})
@@ -108,10 +108,10 @@ func TestMerge(t *testing.T) {
 			}
 		}
 		want := one.Timeline()
-		if !reflect.DeepEqual(sum.All(Took).Percentiles(), want.All(Took).Percentiles()) ||
-			!reflect.DeepEqual(sum.Codes(), want.Codes()) || len(sum.Seconds) != len(want.Seconds) {
-			t.Errorf("%v of %d seconds, want %v of %d", sum.All(Took).Latency(), len(sum.Seconds),
-				want.All(Took).Latency(), len(want.Seconds))
+		if !reflect.DeepEqual(sum.Sum().Took.Histogram().Percentiles(), want.Sum().Took.Histogram().Percentiles()) ||
+			!reflect.DeepEqual(sum.Sum().Codes, want.Sum().Codes) || len(sum.Seconds) != len(want.Seconds) {
+			t.Errorf("%v of %d seconds, want %v of %d", sum.Sum().Took.Histogram().Latency(), len(sum.Seconds),
+				want.Sum().Took.Histogram().Latency(), len(want.Seconds))
 		}
 		for i := range want.Seconds {
 			if !reflect.DeepEqual(sum.Seconds[i].Nodes, want.Seconds[i].Nodes) {

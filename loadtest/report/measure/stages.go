@@ -16,7 +16,7 @@ type Stage struct {
 	From, To float64 // calls per second
 }
 
-// Stages are the parts of a load test, one after the other. It is a flag value of package pflag.
+// Stages are the parts of a load test, one after the other.
 type Stages []Stage
 
 // maxRate protects the generator's memory from a typing error.
@@ -40,40 +40,6 @@ func ParseStages(text string) (Stages, error) {
 		all = append(all, Stage{d, a, b})
 	}
 	return all, nil
-}
-
-// Set implements pflag.Value.
-func (s *Stages) Set(text string) (err error) {
-	*s, err = ParseStages(text)
-	return err
-}
-
-// Type implements pflag.Value.
-func (*Stages) Type() string { return "stages" }
-
-// String returns the stages in the form that ParseStages reads.
-func (s *Stages) String() string {
-	var parts []string
-	for _, g := range *s {
-		text := short(g.For) + ":" + strconv.FormatFloat(g.From, 'f', -1, 64)
-		if g.To != g.From {
-			text += "-" + strconv.FormatFloat(g.To, 'f', -1, 64)
-		}
-		parts = append(parts, text)
-	}
-	return strings.Join(parts, ", ")
-}
-
-// short writes 2m instead of 2m0s.
-func short(d time.Duration) string {
-	text := d.String()
-	if strings.HasSuffix(text, "m0s") {
-		text = strings.TrimSuffix(text, "0s")
-	}
-	if strings.HasSuffix(text, "h0m") {
-		text = strings.TrimSuffix(text, "0m")
-	}
-	return text
 }
 
 // Length is the duration of all stages.

@@ -1,6 +1,7 @@
 package measure
 
 import (
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"testing"
@@ -9,7 +10,7 @@ import (
 
 func TestParseStages(t *testing.T) {
 	s, err := ParseStages("30s:0-5000, 2m:5000,10s:20000-0.5")
-	if err != nil || s.String() != "30s:0-5000, 2m:5000, 10s:20000-0.5" || s.Length() != 160*time.Second {
+	if err != nil || fmt.Sprint(s) != "[{30s 0 5000} {2m0s 5000 5000} {10s 20000 0.5}]" || s.Length() != 160*time.Second {
 		t.Errorf("%v %v", &s, err)
 	}
 	for _, wrong := range []string{"", "5000", "10s", "10s:", "10s:-5", "10s:5-", "0s:5", "-1s:5", "10s:NaN", "10s:1e300", "10s:5,"} {

@@ -33,7 +33,7 @@ func (s *Second) Calls() (n int64) {
 	return n
 }
 
-// add adds the same second of another process.
+// add adds another second, such as the same one of another process.
 func (s *Second) add(o Second) {
 	s.Players += o.Players
 	s.Codes, s.Nodes = plus(s.Codes, o.Codes), plus(s.Nodes, o.Nodes)
@@ -83,32 +83,11 @@ func (t *Timeline) Add(s Second) {
 	}
 }
 
-// All adds the counts of all seconds, for example those of [Second].Took.
-func (t *Timeline) All(of func(*Second) Bins) *Histogram {
-	h := NewHistogram()
-	for i := range t.Seconds {
-		h.add(of(&t.Seconds[i])...)
-	}
-	return h
-}
-
-// Codes returns how often each outcome came.
-func (t *Timeline) Codes() map[string]int64 {
-	out := map[string]int64{}
+// Sum adds the counts of all seconds.
+func (t *Timeline) Sum() Second {
+	sum := Second{Codes: map[string]int64{}}
 	for _, s := range t.Seconds {
-		out = plus(out, s.Codes)
+		sum.add(s)
 	}
-	return out
+	return sum
 }
-
-// Took selects the latencies of calls for [Timeline.All].
-func Took(s *Second) Bins { return s.Took }
-
-// Late selects the generator's delays for [Timeline.All].
-func Late(s *Second) Bins { return s.Late }
-
-// Logins selects the times of logins for [Timeline.All].
-func Logins(s *Second) Bins { return s.Logins }
-
-// Resumes selects the times of resumes for [Timeline.All].
-func Resumes(s *Second) Bins { return s.Resumes }

@@ -1,7 +1,10 @@
-package cluster
+// Package child runs gamed serve as a child process: for gamed dev, the load tool and tests. On Linux it dies with its parent.
+package child
 
 import (
 	"bufio"
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,6 +14,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"syscall"
 	"time"
 
 	"gamed/internal/admin"
@@ -23,18 +27,17 @@ const (
 	endLimit   = 10 * time.Second
 )
 
-// OnLoopback has the flags that give a node free ports on loopback.
-var OnLoopback = []string{"--listen", "127.0.0.1:0", "--mesh", "127.0.0.1:0", "--gossip", "127.0.0.1:0", "--admin", "127.0.0.1:0"}
-
 // Process is one run of gamed serve. Its methods may be called from any goroutine.
 type Process struct {
 	// The node's name and addresses, from the first line that it prints.
 	Node, Players, Mesh, Gossip, Admin string
 
+	// Dial connects from the node's own host, if that is not this one. Set it before the first call of Client.
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+
 	cmd  *exec.Cmd
 	log  *tail
 	done chan struct{}
-	dial func(ctx context.Context, addr string) (net.Conn, error) // connects from the node's own host
 }
 
 // ExitError says that a node ended before it had bound its ports.
@@ -45,28 +48,20 @@ type ExitError struct {
 
 func (e *ExitError) Error() string { return fmt.Sprintf("it ended with code %d:\n%s", e.Code, e.Log) }
 
-// Serve runs a gamed serve command and waits until its ports are bound. If the command has a Stderr, that gets a copy of the log. After an
-// error no process is left.
+// Serve runs a gamed serve command and waits until its ports are bound. If the command has a Stderr, that gets a copy of the log. If it has
+// a Stdout, that gets all lines but the one with the addresses; otherwise this line must be the first. After an error no process is left.
 func Serve(ctx context.Context, cmd *exec.Cmd) (*Process, error) {
-	p := &Process{cmd: cmd, log: &tail{copyTo: cmd.Stderr}, done: make(chan struct{}), dial: Dial}
-	cmd.Stderr, cmd.WaitDelay = p.log, time.Second
+	p := &Process{cmd: cmd, log: &tail{copyTo: cmd.Stderr}, done: make(chan struct{})}
+	rest, first := cmp.Or(cmd.Stdout, io.Discard), make(chan []byte, 1)
+	out, in := io.Pipe()
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = in, p.log, time.Second
 	DieWithUs(cmd)
-	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err != nil {
+	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	first := make(chan []byte, 1)
+	go readOutput(bufio.NewReader(out), first, rest)
 	go func() {
-		if line, err := bufio.NewReader(out).ReadBytes('\n'); err == nil {
-			first <- line
-			_, _ = io.Copy(io.Discard, out) // until Wait closes the pipe
-		}
-	}()
-	go func() {
-		_ = cmd.Wait() // ExitCode and the log say how it ended
+		_, _ = cmd.Wait(), in.Close() // ExitCode and the log say how it ended
 		close(p.done)
 	}()
 	ctx, stop := context.WithTimeout(ctx, startLimit)
@@ -78,9 +73,22 @@ func Serve(ctx context.Context, cmd *exec.Cmd) (*Process, error) {
 		}
 		return p, nil
 	case <-p.done:
-		return nil, &ExitError{Code: p.ExitCode(), Log: p.log.last(5)}
+		return nil, &ExitError{Code: p.ExitCode(), Log: p.LastLines(5)}
 	case <-ctx.Done():
-		return nil, errors.Join(fmt.Errorf("%w:\n%s", ctx.Err(), p.log.last(5)), p.Kill())
+		return nil, errors.Join(fmt.Errorf("%w:\n%s", ctx.Err(), p.LastLines(5)), p.Kill())
+	}
+}
+
+// readOutput finds the line with the addresses, and passes on what a game prints before and after it.
+func readOutput(out *bufio.Reader, first chan<- []byte, rest io.Writer) {
+	for {
+		line, err := out.ReadBytes('\n')
+		if err == nil && first != nil && (rest == io.Discard || bytes.HasPrefix(line, []byte(`{"ready":true,`))) {
+			first <- line
+			first = nil
+		} else if _, _ = rest.Write(line); err != nil {
+			return
+		}
 	}
 }
 
@@ -93,11 +101,23 @@ func (p *Process) Signal(s os.Signal) error { return p.cmd.Process.Signal(s) }
 // Kill ends the process with SIGKILL and waits until it is gone. It is no error if the process had ended already.
 func (p *Process) Kill() error {
 	_ = p.cmd.Process.Kill() // can fail only when the process has ended
+	return p.awaitEnd(endLimit)
+}
+
+// Terminate sends SIGTERM, which drains the node, and waits until the process has ended.
+func (p *Process) Terminate(limit time.Duration) error {
+	if err := p.Signal(syscall.SIGTERM); err != nil {
+		return fmt.Errorf("terminate %s: %w", p.Node, err)
+	}
+	return p.awaitEnd(limit)
+}
+
+func (p *Process) awaitEnd(limit time.Duration) error {
 	select {
 	case <-p.done:
 		return nil
-	case <-time.After(endLimit):
-		return errors.New("node " + p.Node + " does not end")
+	case <-time.After(limit):
+		return fmt.Errorf("node %s has not ended after %v", p.Node, limit)
 	}
 }
 
@@ -116,14 +136,14 @@ func (p *Process) ExitCode() int {
 // Log returns the end of the node's log, a MiB or more.
 func (p *Process) Log() string { return p.log.String() }
 
+// LastLines returns the last n lines of the log.
+func (p *Process) LastLines(n int) string { return p.log.last(n) }
+
+// ErrorLines returns the number of errors in the log.
+func (p *Process) ErrorLines() int { return p.log.errorLines() }
+
 // Client returns a client of the node's admin port. token may be "".
 func (p *Process) Client(token string) *admin.Client {
-	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return p.dial(ctx, addr) }
 	return &admin.Client{URL: "http://" + p.Admin, Token: token,
-		HTTP: &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}}
-}
-
-// Dial connects over TCP.
-func Dial(ctx context.Context, addr string) (net.Conn, error) {
-	return (&net.Dialer{KeepAlive: -1}).DialContext(ctx, "tcp", addr) // no TCP keep-alive: the protocol has its own heartbeat
+		HTTP: &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: p.Dial, DisableKeepAlives: true}}}
 }
