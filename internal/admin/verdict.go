@@ -67,14 +67,15 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 	if !ready.Ready {
 		say(Critical, "The log of this node says what it waits for.", "the node asked is not ready: %s", strings.Join(ready.Reasons, "; "))
 	}
-	alive, gone := judgeMembers(members, say)
+	alive, dead := judgeMembers(members, say)
+	gone := len(members) - alive
 	v.Nodes, v.Survives = alive, survives(members, table)
 	if gone > 0 && gone >= alive {
 		say(Critical, "Open the console of a missing node. If it shows the opposite, the network is split: repair it. "+
 			"If it does not open, start the node.",
 			"%d of %d nodes cannot be reached from here", gone, alive+gone)
 	}
-	judgeMissing(members, say)
+	judgeMissing(dead, say)
 	judgeTable(members, table, alive, say)
 	if len(v.Findings) == 0 { // otherwise another finding has said it already
 		for _, d := range ready.Degraded {
@@ -126,7 +127,7 @@ func survives(members []Member, table Table) string {
 		if m.Role != "leader" && m.Role != "voter" {
 			continue
 		}
-		if voters = append(voters, m.Node); m.State == "alive" || m.State == "draining" {
+		if voters = append(voters, m.Node); m.isUp() {
 			up = append(up, m.Node)
 		}
 	}
@@ -179,19 +180,19 @@ func judgeLimits(limits []Limit) (findings []Finding) {
 	return findings
 }
 
-// judgeMembers adds a finding for each node that needs attention. It returns how many nodes can be reached and how many cannot.
-func judgeMembers(members []Member, say func(Level, string, string, ...any)) (alive, gone int) {
+func (m *Member) isUp() bool { return m.State == "alive" || m.State == "draining" }
+
+// judgeMembers adds a finding for each node that needs attention. It returns how many nodes can be reached, and the names of the dead.
+func judgeMembers(members []Member, say func(Level, string, string, ...any)) (alive int, dead []string) {
 	for _, m := range members {
-		switch m.State {
-		case "alive", "draining":
+		if m.isUp() {
 			alive++
-		default:
-			gone++
 		}
 		switch {
 		case m.State == "draining":
 			say(Warning, "It can be stopped when it has no partitions left.", "node %s is draining", m.Node)
 		case m.State == "dead": // judgeMissing handles it
+			dead = append(dead, m.Node)
 		case m.State == "suspect":
 			say(Warning, "Check that it runs, and that its mesh port can be reached.", "node %s is suspect: its link is down", m.Node)
 		case m.Error != "":
@@ -201,17 +202,11 @@ func judgeMembers(members []Member, say func(Level, string, string, ...any)) (al
 				strings.Join(m.Detours, ", "))
 		}
 	}
-	return alive, gone
+	return alive, dead
 }
 
 // judgeMissing adds one finding for all dead nodes, because after a split there may be many.
-func judgeMissing(members []Member, say func(Level, string, string, ...any)) {
-	var dead []string
-	for _, m := range members {
-		if m.State == "dead" {
-			dead = append(dead, m.Node)
-		}
-	}
+func judgeMissing(dead []string, say func(Level, string, string, ...any)) {
 	switch len(dead) {
 	case 0:
 	case 1:
@@ -226,7 +221,7 @@ func judgeMissing(members []Member, say func(Level, string, string, ...any)) {
 func judgeTable(members []Member, table Table, alive int, say func(Level, string, string, ...any)) {
 	living := map[string]bool{}
 	for _, m := range members {
-		living[m.Node] = living[m.Node] || m.State == "alive" || m.State == "draining"
+		living[m.Node] = living[m.Node] || m.isUp()
 	}
 	if len(table.Partitions) == 0 {
 		say(Critical, "", "the node asked knows no table")

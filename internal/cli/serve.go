@@ -132,11 +132,8 @@ func reload(log *slog.Logger, level *slog.LevelVar, in config.Input, l *config.L
 }
 
 // LogLevel parses the value of --log-level.
-func LogLevel(name string) slog.Level {
-	var l slog.Level
-	if err := l.UnmarshalText([]byte(name)); err != nil {
-		return slog.LevelInfo // never happens: package config has checked the name
-	}
+func LogLevel(name string) (l slog.Level) {
+	_ = l.UnmarshalText([]byte(name)) // package config has checked the name; after an error it is info
 	return l
 }
 

@@ -76,13 +76,13 @@ func Dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // Build compiles gamed into dir and returns the path of the binary. It needs the Go tool and must run inside the module's tree.
+// Unlike go build, go run keeps the binary in the build cache. So it is linked once for all packages that test it.
 func Build(ctx context.Context, dir string, flags ...string) (string, error) {
-	to := filepath.Join(dir, "gamed")
-	cmd := exec.CommandContext(ctx, "go", append(append([]string{"build", "-ldflags=-w"}, flags...), "-o", to, "gamed/cmd/gamed")...)
+	cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"run", "-exec", "cp"}, flags, []string{"gamed/cmd/gamed", dir})...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build gamed: %w\n%s", err, out)
 	}
-	return to, nil
+	return filepath.Join(dir, "gamed"), nil
 }
 
 // HostNames returns the names of count nodes. Use them as the hosts of a lab.

@@ -54,7 +54,7 @@ func PlayBank(ctx context.Context, site Site, breaks time.Duration) (*report.Rep
 		return nil, fmt.Errorf("bank: %w", err)
 	}
 	rec, sum := c.audit(ctx, savers)
-	rec.Calm = breaks == 0 && len(c.lossy()) == 0
+	rec.Calm = breaks == 0 && len(c.Lossy()) == 0
 	r := c.report("bank", check.JudgeBank(rec)...)
 	r.Deposits, r.Savers = sum, rec.Savers
 	return r, nil

@@ -99,7 +99,7 @@ func (p *party) talk(ctx context.Context, works []work) error {
 
 // record returns the record for the judge, and the summary for the report.
 func (p *party) record() (*check.ChatRecord, *report.Words) {
-	rec, sum := &check.ChatRecord{Lossy: p.lossy()}, &report.Words{Slow: p.slowClosed.Load()}
+	rec, sum := &check.ChatRecord{Lossy: p.Lossy()}, &report.Words{Slow: p.slowClosed.Load()}
 	for _, t := range p.talkers {
 		t.mu.Lock()
 		one := t.rec

@@ -79,7 +79,7 @@ func PlayRoam(ctx context.Context, site Site, every time.Duration, inAnswer bool
 	}
 	bank, deposits := c.audit(ctx, savers)
 	chat, words := p.record()
-	bank.Calm = len(c.lossy()) == 0
+	bank.Calm = len(c.Lossy()) == 0
 	rec := &check.RoamRecord{Bank: bank, Chat: chat, Troubled: c.Trouble != nil}
 	roamed.Elsewhere, roamed.Replayed = rec.Summary()
 	r := c.report("roam", check.JudgeRoam(rec)...)

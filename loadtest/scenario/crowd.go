@@ -49,7 +49,12 @@ type Site struct {
 }
 
 // First returns how many players the generators before this one have. Add it to a Visitor's number to get one that no other process has.
-func (s *Site) First() int { return s.Load.generator.first() }
+func (s *Site) First() int {
+	if s.Load.generator == nil {
+		return 0
+	}
+	return s.Load.generator.First
+}
 
 // crowd is the players of this process in a running scenario.
 type crowd struct {
@@ -83,6 +88,8 @@ func newCrowd(s Site) (*crowd, error) {
 	}
 	if s.Faults != nil {
 		c.Trouble = func(ctx context.Context) error { return c.runFaults(ctx, func(string, time.Time) {}) }
+	}
+	if s.Lossy == nil || s.Faults != nil {
 		c.Lossy = func() []check.Span { return c.splits }
 	}
 	return c, nil
@@ -121,14 +128,6 @@ func (c *crowd) runFaults(ctx context.Context, killed func(node string, at time.
 		c.splits = []check.Span{{From: c.Faults.SplitAt, To: c.Faults.WholeAt}}
 	}
 	return err
-}
-
-// lossy returns the times in which changes that are not durable may be lost.
-func (c *crowd) lossy() []check.Span {
-	if c.Lossy == nil {
-		return nil
-	}
-	return c.Lossy()
 }
 
 // schedule returns the schedule and the measurements of one of several players. Call it after the players have begun to act. pause is the

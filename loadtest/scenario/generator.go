@@ -118,14 +118,6 @@ func (g *Generator) barrier(ctx context.Context) {
 	}
 }
 
-// first returns the number that this process's first player has among all players.
-func (g *Generator) first() int {
-	if g == nil {
-		return 0
-	}
-	return g.First
-}
-
 func (g *Generator) dial(ctx context.Context, addr string) (net.Conn, error) {
 	d, addr := &net.Dialer{KeepAlive: -1}, cmp.Or((*g.ports.Load())[addr], addr)
 	spreadSources(d, addr)

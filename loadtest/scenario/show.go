@@ -250,7 +250,7 @@ func (p *play) await(ctx context.Context, m moment) error {
 
 // host makes a call as the show's host. Of several generators only the first does.
 func (p *play) host(ctx context.Context, event string, payload any) error {
-	if p.Load.generator.first() > 0 {
+	if p.First() > 0 {
 		return nil
 	}
 	host := p.newVisitor(p.Players, "host-"+p.run, "host")

@@ -52,15 +52,7 @@ func Limit(isStrict bool, promised time.Duration) time.Duration {
 // folder has the binary that all tests of this process use. Only Main sets it.
 var folder string
 
-var buildOnce = sync.OnceValues(func() (string, error) { return copyGamed(context.Background(), folder) })
-
-// copyGamed puts the tree's binary into dir. Unlike go build, go run keeps it in the build cache. So it is linked once for all packages.
-func copyGamed(ctx context.Context, dir string) (string, error) {
-	if out, err := exec.CommandContext(ctx, "go", "run", "-exec", "cp", "gamed/cmd/gamed", dir).CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build gamed: %w\n%s", err, out)
-	}
-	return filepath.Join(dir, "gamed"), nil
-}
+var buildOnce = sync.OnceValues(func() (string, error) { return cluster.Build(context.Background(), folder) })
 
 // Main runs the tests of a package, so many in parallel, and checks that they leave no goroutine behind. It does not return.
 func Main(m *testing.M, parallel int) {
@@ -109,7 +101,7 @@ func Gamed(t testing.TB) string {
 	}
 	build := buildOnce
 	if folder == "" {
-		build = func() (string, error) { return copyGamed(t.Context(), t.TempDir()) }
+		build = func() (string, error) { return cluster.Build(t.Context(), t.TempDir()) }
 	}
 	file, err := build()
 	Must(t, err)

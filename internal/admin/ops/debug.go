@@ -37,7 +37,7 @@ func (s *Service) debug() (map[string][]byte, error) {
 			return nil, fmt.Errorf("metrics: %w", err)
 		}
 	}
-	events, err := json.MarshalIndent(s.events.since(0), "", " ")
+	events, err := json.MarshalIndent(s.Events(0), "", " ")
 	if err != nil {
 		return nil, fmt.Errorf("events: %w", err)
 	}

@@ -18,8 +18,9 @@ type events struct {
 // keptEvents is how many events a node keeps.
 const keptEvents = 1000
 
-// add stores an event. If there are too many, the oldest one is dropped.
-func (ev *events) add(kind, node, text string) {
+// Record adds an event about a node to the time line that operators see. If there are too many, the oldest one is dropped.
+func (s *Service) Record(kind, node, text string) {
+	ev := &s.events
 	ev.mu.Lock()
 	defer ev.mu.Unlock()
 	ev.seq++
@@ -27,8 +28,9 @@ func (ev *events) add(kind, node, text string) {
 	ev.kept = append(ev.kept, admin.Event{Seq: ev.seq, Time: time.Now(), Kind: kind, Node: node, Text: text})
 }
 
-// since returns the stored events whose number is larger than after.
-func (ev *events) since(after uint64) []admin.Event {
+// Events implements admin.Source.
+func (s *Service) Events(after uint64) []admin.Event {
+	ev := &s.events
 	ev.mu.Lock()
 	defer ev.mu.Unlock()
 	skip := sort.Search(len(ev.kept), func(i int) bool { return ev.kept[i].Seq > after })

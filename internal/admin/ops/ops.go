@@ -58,7 +58,7 @@ type Service struct {
 func New(ctx context.Context, opt Options) *Service {
 	reg := opt.Registry
 	s := &Service{opt: opt, ctx: ctx, poisoned: make(chan error, 1)}
-	s.peers, s.probes = newPeers(s), newProbes(s, reg)
+	s.peers, s.probes = newPeers(s), newProbes(reg)
 	s.watched.init(reg, s)
 	return s
 }
@@ -69,9 +69,6 @@ func (s *Service) Attach(cl *cluster.Cluster, c *core.Core, l *listener.Server) 
 	s.opt.Registry.MustRegister(prometheus.CollectorFunc(s.collect))
 }
 
-// Run measures latency until ctx ends.
-func (s *Service) Run(ctx context.Context) { s.probes.run(ctx) }
-
 // Receive handles a Query or an Answer of another node. It does not block. e is valid only during the call.
 func (s *Service) Receive(from shard.NodeID, e *envelope.Envelope) {
 	if e.Kind == envelope.Query {
@@ -80,12 +77,6 @@ func (s *Service) Receive(from shard.NodeID, e *envelope.Envelope) {
 		envelope.Open(e, s.peers.answered)
 	}
 }
-
-// Record adds an event about a node to the time line that operators see.
-func (s *Service) Record(kind, node, text string) { s.events.add(kind, node, text) }
-
-// Blocked returns the reasons why the node is not ready because of its workers.
-func (s *Service) Blocked() []string { return s.watched.blocked() }
 
 // Poisoned yields an error when a handler has blocked its worker for good. The node must then end.
 func (s *Service) Poisoned() <-chan error { return s.poisoned }

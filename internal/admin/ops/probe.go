@@ -20,7 +20,6 @@ import (
 // probes measures the latency of this node with test messages, four times a second. Measuring every call of a player instead would cost a
 // clock reading and a histogram update on the hot path. A test message waits in the same queues as players' messages. See ADR 0024.
 type probes struct {
-	service *Service
 	seconds *prometheus.HistogramVec
 
 	mu     sync.Mutex // guards the fields below
@@ -35,8 +34,8 @@ const (
 	probesKept = 240 // measurements of one minute
 )
 
-func newProbes(s *Service, reg prometheus.Registerer) *probes {
-	p := &probes{service: s, seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "gamed", Subsystem: "node",
+func newProbes(reg prometheus.Registerer) *probes {
+	p := &probes{seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "gamed", Subsystem: "node",
 		Name: "probe_seconds",
 		Help: "How long test messages took. worker: until a worker of this node handled one. " +
 			"node: to another node and back, as calls of players on other nodes travel.",
@@ -49,38 +48,32 @@ func newProbes(s *Service, reg prometheus.Registerer) *probes {
 	return p
 }
 
-// run measures until ctx ends. At most one message of each kind is under way, so that a blocked worker does not collect a queue of them.
-func (p *probes) run(ctx context.Context) {
-	var both sync.WaitGroup
-	both.Go(func() {
-		p.repeat(ctx, func() (string, bool) {
+// Run measures latency until ctx ends. At most one message of each kind is under way, so that a blocked worker does not collect a queue of
+// them.
+func (s *Service) Run(ctx context.Context) {
+	var beside sync.WaitGroup
+	defer beside.Wait()
+	beside.Go(func() {
+		s.probes.repeat(ctx, "worker", func() bool {
 			key := fmt.Sprintf("%s.probe-%d", envelope.PlayerPrefix, rand.Uint32()) // a random key, so that each worker is measured in turn
-			return "worker", p.service.workers.Do(key, probeLimit, func(*shard.Worker, shard.Entity) {}) == nil
+			return s.workers.Do(key, probeLimit, func(*shard.Worker, shard.Entity) {}) == nil
 		})
 	})
-	both.Go(func() {
-		p.repeat(ctx, func() (string, bool) {
-			others := slices.DeleteFunc(p.service.cluster.Members(), func(m cluster.Member) bool {
-				return m.State != "alive" || m.Node == p.service.router.Self()
-			})
-			if len(others) == 0 {
-				return "", false
-			}
-			limited, cancel := context.WithTimeout(ctx, probeLimit)
-			defer cancel()
-			return "node", p.service.peers.ask(limited, others[rand.IntN(len(others))].Node, "ping", "", nil) == nil
-		})
+	s.probes.repeat(ctx, "node", func() bool {
+		others := slices.DeleteFunc(s.cluster.Members(), func(m cluster.Member) bool { return m.State != "alive" || m.Node == s.router.Self() })
+		limited, cancel := context.WithTimeout(ctx, probeLimit)
+		defer cancel()
+		return len(others) > 0 && s.peers.ask(limited, others[rand.IntN(len(others))].Node, "ping", "", nil) == nil
 	})
-	both.Wait()
 }
 
 // repeat sends a probe every 250 ms and records how long it took.
-func (p *probes) repeat(ctx context.Context, probe func() (path string, ok bool)) {
+func (p *probes) repeat(ctx context.Context, path string, probe func() bool) {
 	for range wait.Ticks(ctx, probeEvery) {
 		begun := time.Now()
-		path, ok := probe()
+		ok := probe()
 		took := time.Since(begun)
-		if path == "" || !ok && took < probeLimit { // there is no other node, or this node is stopping
+		if !ok && took < probeLimit { // there is no other node, or this node is stopping
 			continue
 		}
 		p.seconds.WithLabelValues(path).Observe(took.Seconds())

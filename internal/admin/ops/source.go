@@ -278,9 +278,6 @@ func unavailable(err error) error {
 	return fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
 }
 
-// Events implements admin.Source.
-func (s *Service) Events(after uint64) []admin.Event { return s.events.since(after) }
-
 // Stats implements admin.Source.
 func (s *Service) Stats() admin.Stats {
 	st, t, members := s.stats(), s.router.Table(), s.cluster.Members()

@@ -109,12 +109,13 @@ func (s *Service) Delayed(d shard.Delay) {
 		}
 	case actor.Blocked:
 		s.opt.Log.Error("a worker is blocked: the node is not ready", args...)
-		s.events.add("worker_blocked", s.router.Self().Name, fmt.Sprintf("worker %s is blocked by %s (%s)", d.Worker, d.Key, d.What))
+		s.Record("worker_blocked", s.router.Self().Name, fmt.Sprintf("worker %s is blocked by %s (%s)", d.Worker, d.Key, d.What))
 	}
 }
 
-// blocked returns the reasons why the node is not ready because of its workers.
-func (wd *watched) blocked() (why []string) {
+// Blocked returns the reasons why the node is not ready because of its workers.
+func (s *Service) Blocked() (why []string) {
+	wd := &s.watched
 	wd.mu.Lock()
 	defer wd.mu.Unlock()
 	for w, l := range wd.long {
@@ -133,6 +134,6 @@ func (s *Service) Exhausted(worker string, until time.Time) {
 	if s.watched.exhausted.Swap(true) || s.ctx.Err() != nil {
 		return
 	}
-	s.events.add("worker_exhausted", s.router.Self().Name, "worker "+worker+" died too often: the node drains itself")
+	s.Record("worker_exhausted", s.router.Self().Name, "worker "+worker+" died too often: the node drains itself")
 	s.drain(func() { s.watched.emptied.Store(true) })
 }
