@@ -78,7 +78,7 @@ func TestTokensAndTheirKeys(t *testing.T) {
 		{"token --drop-key two --auth-key-file " + sign, "no other one"},
 		{"token --new-key HS256 --auth-key-file " + filepath.Join(dir, "hs.json") + " --public " + check, "no half"},
 	} {
-		if text := refused(t, strings.Fields(tc.args)...); !strings.Contains(string(text), tc.want) {
+		if text := refused(t, strings.Fields(tc.args)...); !strings.Contains(text, tc.want) {
 			t.Errorf("%s: %q does not mention %q", tc.args, text, tc.want)
 		}
 	}
@@ -150,7 +150,7 @@ func TestCertsCommands(t *testing.T) {
 		{"certs admin-token " + tokens, "--name"},
 		{"certs admin-token " + tokens + " --name x --role root", "viewer, operator, admin"},
 	} {
-		if text := refused(t, strings.Fields(tc.args)...); !strings.Contains(string(text), tc.want) {
+		if text := refused(t, strings.Fields(tc.args)...); !strings.Contains(text, tc.want) {
 			t.Errorf("%s: %q does not mention %q", tc.args, text, tc.want)
 		}
 	}
@@ -177,13 +177,13 @@ func TestPlayersCommandsSpeakTLS(t *testing.T) {
 		return tm.out.String() + tm.err.String(), code
 	}
 	if text, code := play("--tls-ca", filepath.Join(dir, "ca.pem"), "--token-file", token); code != exitOK ||
-		!strings.Contains(string(text), `{"balance":0}`) {
+		!strings.Contains(text, `{"balance":0}`) {
 		t.Errorf("exit code %d: %s", code, text)
 	}
-	if text, code := play("--tls", "--token-file", token); code == exitOK || !strings.Contains(string(text), "certificate") {
+	if text, code := play("--tls", "--token-file", token); code == exitOK || !strings.Contains(text, "certificate") {
 		t.Errorf("with the system's CAs: exit code %d: %s", code, text)
 	}
-	if text, code := play("--tls-ca", filepath.Join(dir, "ca.pem"), "--as", "ann"); code == exitOK || !strings.Contains(string(text), "token") {
+	if text, code := play("--tls-ca", filepath.Join(dir, "ca.pem"), "--as", "ann"); code == exitOK || !strings.Contains(text, "token") {
 		t.Errorf("without a token: exit code %d: %s", code, text)
 	}
 }

@@ -287,8 +287,8 @@ func (s *Service) Stats() admin.Stats {
 	owns := partitions(t)
 	for i, o := range s.askAll(s.ctx, members, "") {
 		m := members[i]
-		out.Nodes = append(out.Nodes, admin.NodeStats{Node: m.Node.Name, State: m.State, Version: m.Version, RTT: float64(m.RTT.Microseconds()) / 1000,
-			Partitions:  owns[m.Node],
+		out.Nodes = append(out.Nodes, admin.NodeStats{Node: m.Node.Name, State: m.State, Version: m.Version,
+			RTT: float64(m.RTT.Microseconds()) / 1000, Partitions: owns[m.Node],
 			Connections: o.Connections, Sessions: o.Sessions, Calls: o.Calls, Pushes: o.Pushes,
 			Failed: o.Failed, Memory: o.Memory, LatencyMS: o.LatencyMS, Links: append([]string{}, o.Links...), Error: o.failure})
 	}

@@ -27,3 +27,22 @@ func TestReadDropsByteOrderMarks(t *testing.T) {
 		t.Errorf("no file: %v", err)
 	}
 }
+
+func TestAFailedReplaceKeepsTheOldFile(t *testing.T) {
+	dir := t.TempDir()
+	file := filepath.Join(dir, "keys")
+	for _, step := range []struct {
+		text    string
+		failure error
+	}{{"old", nil}, {"new", errors.New("the disk is full")}} {
+		err := Replace(file, func(f *os.File) error {
+			f.WriteString(step.text)
+			return step.failure
+		})
+		text, _ := os.ReadFile(file)
+		files, _ := os.ReadDir(dir)
+		if err != step.failure || string(text) != "old" || len(files) != 1 {
+			t.Errorf("after writing %q: %v, %q, %v", step.text, err, text, files)
+		}
+	}
+}
