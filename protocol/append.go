@@ -86,25 +86,29 @@ func AppendStr[T ~string | ~[]byte](dst []byte, s T) []byte {
 }
 
 func appendStrHead(dst []byte, n int) []byte {
-	if n < 32 {
-		return append(dst, 0xa0|byte(n))
-	}
-	return appendLength(dst, 0xd9, n)
-}
-
-// appendLength appends the head of a str, bin or ext. first is its first byte with a length of 8 bits; the next two have 16 and 32.
-func appendLength(dst []byte, first byte, n int) []byte {
 	switch {
+	case n < 32:
+		return append(dst, 0xa0|byte(n))
 	case n <= math.MaxUint8:
-		return append(dst, first, byte(n))
+		return append(dst, 0xd9, byte(n))
 	case n <= math.MaxUint16:
-		return append(dst, first+1, byte(n>>8), byte(n))
+		return append(dst, 0xda, byte(n>>8), byte(n))
 	}
-	return binary.BigEndian.AppendUint32(append(dst, first+2), uint32(n))
+	return binary.BigEndian.AppendUint32(append(dst, 0xdb), uint32(n))
 }
 
 // AppendBin appends a bin. nil becomes an empty bin.
-func AppendBin(dst, b []byte) []byte { return append(appendLength(dst, 0xc4, len(b)), b...) }
+func AppendBin(dst, b []byte) []byte {
+	switch n := len(b); {
+	case n <= math.MaxUint8:
+		dst = append(dst, 0xc4, byte(n))
+	case n <= math.MaxUint16:
+		dst = append(dst, 0xc5, byte(n>>8), byte(n))
+	default:
+		dst = binary.BigEndian.AppendUint32(append(dst, 0xc6), uint32(n))
+	}
+	return append(dst, b...)
+}
 
 // appendPayload appends a value that is encoded already. An empty payload becomes nil.
 func appendPayload(dst, payload []byte) []byte {

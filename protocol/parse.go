@@ -190,10 +190,28 @@ func parseBeat(body []byte, kind Kind) (t []byte, ok bool) {
 // ParseHello reads a HELLO. Missing fields are zero. The caller must check version, name and token.
 func ParseHello(body []byte) (f Hello, ok bool) {
 	c, _, ok := enter(body, KindHello, 2)
-	if !ok || !readInto(&c, fields{
-		"v": (*version)(&f.V), "name": noted{&f.Name, &f.HasName}, "token": noted{&f.Token, &f.HasToken},
-		"session": &f.Session, "seen": &f.Seen, "ref": &f.Ref, "attempt": &f.Attempt,
-	}) {
+	ok = ok && readMap(&c, func(key []byte) bool { // each login comes here, and a map of fields would take twice as long
+		switch string(key) {
+		case "v":
+			return readVersion(&c, &f.V)
+		case "name":
+			f.HasName = true
+			return readText(&c, &f.Name)
+		case "token":
+			f.HasToken = true
+			return readText(&c, &f.Token)
+		case "session":
+			return readText(&c, &f.Session)
+		case "seen":
+			return readInto(&c, &f.Seen)
+		case "ref":
+			return readInto(&c, &f.Ref)
+		case "attempt":
+			return readInto(&c, &f.Attempt)
+		}
+		return c.Skip()
+	})
+	if !ok {
 		return Hello{}, false
 	}
 	return f, true
@@ -225,42 +243,42 @@ func ParseGoaway(body []byte) (f Goaway, ok bool) {
 // ParseFailure reads the payload of a REPLY whose status is not ok.
 func ParseFailure(payload []byte) (f Failure, ok bool) {
 	c := NewCursor(payload)
-	if !readInto(&c, fields{"message": &f.Message, "retry_ms": noted{&f.RetryMS, &f.HasRetry}}) {
+	ok = readMap(&c, func(key []byte) bool {
+		switch string(key) {
+		case "message":
+			return readText(&c, &f.Message)
+		case "retry_ms":
+			f.HasRetry = true
+			return readInto(&c, &f.RetryMS)
+		}
+		return c.Skip()
+	})
+	if !ok {
 		return Failure{}, false
 	}
 	return f, true
 }
 
-// What readInto takes besides pointers.
-type (
-	// fields has the variable for each key of a map. Other keys, and those with the value nil, are skipped.
-	fields map[string]any
-	// noted is a variable with a flag that says whether it was read.
-	noted struct {
-		into    any
-		wasRead *bool
+// readMap calls read for each key of a map whose value is not nil; read must move the cursor past the value. A key that is no text is
+// empty. readMap returns false when there is no map, or when read does.
+func readMap(c *Cursor, read func(key []byte) bool) bool {
+	n, ok := c.Map()
+	for ; ok && n > 0; n-- {
+		key, isText := c.Text()
+		ok = (isText || c.Skip()) && (c.Nil() || read(key))
 	}
-	// version is a number that is only compared. One that is too large for an int64 becomes the largest int64.
-	version int64
-)
+	return ok
+}
+
+// fields has the variable for each key of a map. It is for frames that only clients read, and rarely.
+type fields map[string]any
 
 // readInto reads the next value into a variable. It skips the value if into is nil.
 func readInto(c *Cursor, into any) (ok bool) {
 	var n int
 	switch v := into.(type) {
 	case fields:
-		for n, ok = c.Map(); ok && n > 0; n-- {
-			key, isText := c.Text()
-			ok = (isText || c.Skip()) && (c.Nil() || readInto(c, v[string(key)]))
-		}
-	case noted:
-		*v.wasRead = true
-		return readInto(c, v.into)
-	case *version:
-		if ok = readInto(c, (*int64)(v)); !ok {
-			*v = math.MaxInt64
-			_, ok = c.Uint()
-		}
+		return readMap(c, func(key []byte) bool { return readInto(c, v[string(key)]) })
 	case *string:
 		return readText(c, v)
 	case *int64:
@@ -297,5 +315,14 @@ func readInto(c *Cursor, into any) (ok bool) {
 func readText(c *Cursor, v *string) bool {
 	b, ok := c.Text()
 	*v = string(b)
+	return ok
+}
+
+// readVersion reads a number that is only compared. One that is too large for an int64 becomes the largest int64.
+func readVersion(c *Cursor, v *int64) (ok bool) {
+	if *v, ok = c.Int(); !ok {
+		*v = math.MaxInt64
+		_, ok = c.Uint()
+	}
 	return ok
 }

@@ -1,5 +1,10 @@
 package protocol
 
+import (
+	"encoding/binary"
+	"math"
+)
+
 // ExtJSON is the msgpack ext type of tagged JSON ('J').
 const ExtJSON = 74
 
@@ -7,7 +12,15 @@ const ExtJSON = 74
 // clients is never converted. Such values do not leave the cluster in a binary frame. Clients cannot forge them, because Check refuses
 // ext types. The text must have passed AppendFromJSON.
 func AppendTaggedJSON(dst, json []byte) []byte {
-	dst = append(appendLength(dst, 0xc7, len(json)), ExtJSON)
+	switch n := len(json); {
+	case n <= math.MaxUint8:
+		dst = append(dst, 0xc7, byte(n))
+	case n <= math.MaxUint16:
+		dst = append(dst, 0xc8, byte(n>>8), byte(n))
+	default:
+		dst = binary.BigEndian.AppendUint32(append(dst, 0xc9), uint32(n))
+	}
+	dst = append(dst, ExtJSON)
 	return append(dst, json...)
 }
 
