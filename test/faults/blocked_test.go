@@ -22,7 +22,7 @@ import (
 //   - the list of players works,
 //   - b stops within its drain timeout.
 func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
-	t.Parallel()
+	queue(t)
 	const drain = 10 * time.Second
 	w := towerOnLoopback(t, 3, "--workers", "2", "--drain-timeout", drain.String())
 	// on returns a player's name that a node owns, on the first or the second worker.
@@ -96,7 +96,7 @@ func towerOnLoopback(t *testing.T, count int, args ...string) *world {
 // TestPoisonousCommand blocks a handler for good. After 30 s the node must end with exit code 1, and the copy must serve the player
 // without executing that command.
 func TestPoisonousCommand(t *testing.T) {
-	t.Parallel()
+	queue(t)
 	w := towerOnLoopback(t, 3)
 	ann, err := client.Dial(t.Context(), []string{"a"},
 		client.Options{Name: w.named("ann", "b", "", playerKey), Dialer: w.nodes.Dial, CallTimeout: time.Minute})

@@ -3,6 +3,7 @@ package faults
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -16,7 +17,7 @@ import (
 )
 
 // TestKill kills one of five nodes with 500 players, five times: Raft's leader, or another node. Its players must be served again within
-// 0.3 s at p99, and accounts must stay exact. The short form kills the leader once.
+// 0.3 s at p99, and accounts must stay exact. The short form kills the leader of three nodes once.
 func TestKill(t *testing.T) {
 	timed(t)
 	t.Run("the leader", func(t *testing.T) { killOften(t, true) })
@@ -27,8 +28,8 @@ func TestKill(t *testing.T) {
 }
 
 func killOften(t *testing.T, isLeader bool) {
-	w := alone(t, 5, 0, cluster.NodesOptions{})
-	players, kills := 300, 1
+	w := alone(t, size(3, 5), 0, cluster.NodesOptions{})
+	players, kills := 100, 1
 	if *full {
 		players, kills = 500, 5
 	}
@@ -75,7 +76,7 @@ func killOften(t *testing.T, isLeader bool) {
 // TestTwoCopiesSurviveTwoKills kills two of five nodes at the same moment, under load. They are the owner and one copy of many
 // accounts. With --copies 2 every account must stay exact.
 func TestTwoCopiesSurviveTwoKills(t *testing.T) {
-	t.Parallel()
+	queue(t)
 	w := run(t, 5, cluster.NodesOptions{Args: []string{"--copies", "2"}})
 	w.under(load{savers: 60, pause: 100 * time.Millisecond, silent: true}, func(ctx context.Context) error {
 		// Both stand still first. Otherwise the second one could fill a new copy before it dies.
@@ -93,7 +94,8 @@ func TestTwoCopiesSurviveTwoKills(t *testing.T) {
 
 // TestRestartOfAll kills all nodes and starts them again at the same moment. They must be one cluster within 5 s.
 func TestRestartOfAll(t *testing.T) {
-	w := build(t, 5, 0, cluster.NodesOptions{AtOnce: true, Args: []string{"--expect", "5"}})
+	count := size(3, 5)
+	w := build(t, count, 0, cluster.NodesOptions{AtOnce: true, Args: []string{"--expect", fmt.Sprint(count)}})
 	names := w.nodes.Names()
 	for _, name := range names {
 		if _, err := w.nodes.Kill(name); err != nil {

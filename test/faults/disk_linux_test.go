@@ -40,7 +40,7 @@ func TestStoreOutage(t *testing.T) {
 			if !strings.HasPrefix(fault, "full") { // a short run has one fault for each kind of store
 				inFull(t)
 			}
-			t.Parallel()
+			queue(t)
 			s := &stored{dir: smallDisk(t)}
 			args := []string{"--data-dir", filepath.Join(s.dir, "{node}")}
 			if strings.HasSuffix(fault, "database") {

@@ -17,15 +17,12 @@ import (
 )
 
 // TestDrain stops a node with 5,000 players. The node must end within 2 s with exit code 0. Its players must continue on other nodes in
-// the same sessions, and no call of any other player may fail. The short form has 500 players.
+// the same sessions, and no call of any other player may fail. The short form has 200 players, and three nodes.
 func TestDrain(t *testing.T) {
-	crowd := 500
-	if *full {
-		crowd = 5000
-	}
+	crowd := size(200, 5000)
 	timed(t)
 	limit := atMost(2 * time.Second)
-	w := run(t, 5, cluster.NodesOptions{})
+	w := run(t, size(3, 5), cluster.NodesOptions{})
 	ctx, stop := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer stop()
 	over := make(chan struct{})
@@ -45,8 +42,8 @@ func TestDrain(t *testing.T) {
 	var err error
 	var draining sync.WaitGroup
 	draining.Go(func() { moved, err = scenario.PlayBank(ctx, idle, 0) })
-	elsewhere := w.site(100, 200*time.Millisecond, until(over))
-	elsewhere.At = []string{"b", "c", "d", "e"}
+	elsewhere := w.site(size(40, 100), 200*time.Millisecond, until(over))
+	elsewhere.At = without(w.nodes.Names(), "a")
 	others, err2 := scenario.PlayBank(ctx, elsewhere, 0)
 	draining.Wait()
 	if err = errors.Join(err, err2); err != nil {

@@ -34,7 +34,7 @@ func TestADiskOfAnotherCluster(t *testing.T) {
 	for _, name := range []string{"live", "test"} {
 		t.Run("named "+name, func(t *testing.T) {
 			alwaysOnly(t, name, "live")
-			t.Parallel()
+			queue(t)
 			disk := t.TempDir()
 			other := onLoopback(t, "--cluster", name, "--data-dir", disk)
 			other.grow("c")
@@ -51,7 +51,7 @@ func TestADiskOfAnotherCluster(t *testing.T) {
 
 // TestADiskFromBeforeARestore restores a cluster from an export. That makes a new cluster, so the old disk must be refused.
 func TestADiskFromBeforeARestore(t *testing.T) {
-	t.Parallel()
+	queue(t)
 	dir := t.TempDir()
 	s := onLoopback(t, "--data-dir", filepath.Join(dir, "{node}"))
 	s.grow("a")
@@ -73,7 +73,7 @@ func TestADiskFromBeforeARestore(t *testing.T) {
 // TestADatabaseHasOneCluster: a second cluster must not use the database of a running one, and a node must not bring another database into
 // a cluster.
 func TestADatabaseHasOneCluster(t *testing.T) {
-	t.Parallel()
+	queue(t)
 	db := storetest.StartPostgres(t)
 	ours, theirs := db.URL(t), db.URL(t)
 	live := onLoopback(t, "--cluster", "live", "--store", ours)
@@ -97,7 +97,7 @@ func TestADatabaseHasOneCluster(t *testing.T) {
 // wakes up, it must acknowledge nothing, end, and say why.
 func TestTakingTheClaimEndsTheOldCluster(t *testing.T) {
 	inFull(t)
-	t.Parallel()
+	queue(t)
 	url := storetest.StartPostgres(t).URL(t)
 	old, next := onLoopback(t, "--store", url), onLoopback(t, "--store", url)
 	old.grow("a")

@@ -20,7 +20,7 @@ func TestLoss(t *testing.T) {
 			if percent != 10 {
 				inFull(t)
 			}
-			w := build(t, 5, 0, cluster.NodesOptions{})
+			w := build(t, size(3, 5), 0, cluster.NodesOptions{})
 			var changes []change
 			w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
 				stop := w.watch(ctx, "a")
@@ -36,7 +36,7 @@ func TestLoss(t *testing.T) {
 					return err
 				}
 				w.note("%d percent of the packets are lost", percent)
-				wait.Sleep(ctx, length(8*time.Second, time.Minute))
+				wait.Sleep(ctx, size(8*time.Second, time.Minute))
 				changes = stop()
 				return w.heal(ctx)
 			})

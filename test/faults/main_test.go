@@ -20,7 +20,23 @@ var (
 func TestMain(m *testing.M) {
 	serveTower()
 	testkit.TakeTurn()
-	testkit.Main(m, 8) // the tests mostly wait for timeouts of the nodes
+	testkit.Main(m, 1000) // queue sets the limit
+}
+
+// places limits how many clusters run at once. They mostly wait for timeouts of the nodes.
+var places = make(chan struct{}, 6)
+
+// waiters are the cases that wait 20 or 30 s for a timeout, with little load. If one began last, the whole package would wait for it.
+var waiters = []string{"TestPoisonousCommand", "TestDamagedFiles", "TestADatabaseHasOneCluster", "TestOnlyAMajorityComesBack/files",
+	"TestStoreOutage/full_database"}
+
+// queue is t.Parallel for a test that starts a cluster. It waits for a place. In a short run the waiters begin at once.
+func queue(t *testing.T) {
+	t.Parallel()
+	if *full || !slices.Contains(waiters, t.Name()) {
+		places <- struct{}{}
+		t.Cleanup(func() { <-places })
+	}
 }
 
 // inFull skips a case that only runs with -faults.all.
@@ -42,15 +58,15 @@ func alwaysOnly(t *testing.T, name string, always ...string) {
 // timed begins a test of a promised time. With -faults.all the limit is that for an idle machine, so no other test may run beside it.
 func timed(t *testing.T) {
 	if !*full {
-		t.Parallel()
+		queue(t)
 	}
 }
 
 // atMost returns the limit for a promised time. Only a run with -faults.all enforces the promise itself.
 func atMost(promised time.Duration) time.Duration { return testkit.Limit(*full, promised) }
 
-// length returns the first duration in a short run and the second one with -faults.all.
-func length(short, long time.Duration) time.Duration {
+// size returns the first number in a short run and the second one with -faults.all.
+func size[T int | time.Duration](short, long T) T {
 	if *full {
 		return long
 	}

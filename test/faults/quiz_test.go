@@ -95,7 +95,7 @@ func (q *quiz) result() {
 // TestClocksThatAreWrong kills the node that asked a question. The nodes that take over have clocks that are an hour slow and five
 // seconds fast. The question must still be open for exactly the announced time.
 func TestClocksThatAreWrong(t *testing.T) {
-	t.Parallel()
+	queue(t)
 	w := run(t, -1, cluster.NodesOptions{})
 	for _, n := range []struct{ name, fault string }{{"a", ""}, {"b", "clock:-1h"}, {"c", "clock:5s"}} {
 		if err := w.nodes.Start(t.Context(), n.name, cluster.Extra{Env: []string{"GAMED_FAULT=" + n.fault}}); err != nil {

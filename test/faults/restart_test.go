@@ -74,7 +74,7 @@ func (w *world) joinedOrEnded(name string) error {
 }
 
 // TestPowerCut kills two of three nodes or all of them, while players deposit, withdraw and transfer. With all nodes the database dies
-// too, or one of the disks is lost for good.
+// too, or one of the disks is lost for good. The short form keeps all disks; TestDamagedFiles loses one.
 func TestPowerCut(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"files", "postgres", "both"} {
@@ -99,7 +99,7 @@ func powerCut(t *testing.T, kind, whom string) {
 	s.under(load{savers: 40, calm: true}, func(ctx context.Context) error {
 		err := s.wake()
 		s.mayLose()
-		if err = errors.Join(err, s.cutPower(victims...)); whom == "all" {
+		if err = errors.Join(err, s.cutPower(victims...)); whom == "all" && *full { // a lost disk costs 30 s of waiting
 			err = errors.Join(err, s.loseDisks(leader))
 		}
 		if s.db != nil && whom == "all" {

@@ -60,7 +60,7 @@ func TestASilentMachine(t *testing.T) {
 // TestNodesStoppedTogether stops two of three nodes at the same moment. Both must end within seconds with exit code 0. The third node
 // must then have every account.
 func TestNodesStoppedTogether(t *testing.T) {
-	t.Parallel()
+	queue(t)
 	runs := 1
 	if *full {
 		runs = 12
@@ -85,7 +85,7 @@ func TestNodesStoppedTogether(t *testing.T) {
 
 // TestPowerLossInADrain drains one node while another one has just fallen silent for good. The third node must get every account.
 func TestPowerLossInADrain(t *testing.T) {
-	t.Parallel()
+	queue(t)
 	w := run(t, 3, cluster.NodesOptions{})
 	check := openAccounts(t, w)
 	if err := w.nodes.Freeze("b"); err != nil {

@@ -35,17 +35,17 @@ func TestLongSplit(t *testing.T) {
 	}
 }
 
-// TestSplit cuts five nodes into sides, by silence or by resets. The leader is on the first side. A majority goes on. With policy quorum
-// the others stop, and accounts are linearizable. With policy available they play on and say that they are degraded, and every durable
-// command counts once.
+// TestSplit cuts three or five nodes into sides, by silence or by resets. The leader is on the first side. A majority goes on. With policy
+// quorum the others stop, and accounts are linearizable. With policy available they play on and say that they are degraded, and every
+// durable command counts once.
 func TestSplit(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []string{"quorum", "available"} {
 		for _, how := range []string{"silence", "reset"} {
-			for _, sizes := range [][]int{{2, 3}, {3, 2}, {2, 2, 1}} {
+			for _, sizes := range [][]int{{1, 2}, {2, 3}, {3, 2}, {2, 2, 1}} {
 				name := fmt.Sprint(policy, " ", how, " ", sizes)
 				t.Run(name, func(t *testing.T) {
-					alwaysOnly(t, name, "quorum silence [2 3]", "available reset [2 3]")
+					alwaysOnly(t, name, "quorum silence [2 3]", "available reset [1 2]")
 					splitOnce(t, policy, how, sizes)
 				})
 			}
@@ -54,19 +54,23 @@ func TestSplit(t *testing.T) {
 }
 
 func splitOnce(t *testing.T, policy, how string, sizes []int) {
-	w := build(t, 5, 0, cluster.NodesOptions{Args: []string{"--policy", policy, "--expect", "5"}, AtOnce: true})
+	count := 0
+	for _, side := range sizes {
+		count += side
+	}
+	w := build(t, count, 0, cluster.NodesOptions{Args: []string{"--policy", policy, "--expect", fmt.Sprint(count)}, AtOnce: true})
 	leader, others := w.leader()
 	names := append([]string{leader}, others...)
 	var groups [][]string
-	for _, size := range sizes {
-		groups, names = append(groups, names[:size]), names[size:]
+	for _, side := range sizes {
+		groups, names = append(groups, names[:side]), names[side:]
 	}
 	w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
 		err, at := w.split(how, groups...), time.Now()
 		for _, g := range groups {
-			err = errors.Join(err, w.side(ctx, g, len(g) >= 3))
+			err = errors.Join(err, w.side(ctx, g, len(g) > count/2))
 		}
-		wait.Sleep(ctx, length(6*time.Second, 15*time.Second)-time.Since(at))
+		wait.Sleep(ctx, size(6*time.Second, 15*time.Second)-time.Since(at))
 		return errors.Join(err, w.heal(ctx))
 	})
 	w.undegraded()
@@ -195,7 +199,7 @@ func TestCuts(t *testing.T) {
 			if name != "one link" {
 				inFull(t)
 			}
-			w := build(t, 5, 0, cluster.NodesOptions{})
+			w := build(t, size(3, 5), 0, cluster.NodesOptions{})
 			var changes []change
 			detour := name == "one link" || name == "one way of one"
 			w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {

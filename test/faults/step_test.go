@@ -24,7 +24,7 @@ func TestKillAtEachStepOfAMove(t *testing.T) {
 	}{
 		{"d", "nothing-filling", 1, false},
 		{"d", "filling-copy", 1, false},
-		{"d", "copy-owner", 1, true},
+		{"d", "copy-owner", 1, false},
 		{"c", "owner-copy", 1, true},
 		{"c", "copy-nothing", 1, false},
 	} {

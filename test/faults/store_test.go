@@ -35,7 +35,7 @@ type stored struct {
 // Idle players leave their memory as soon as possible.
 func withStore(t *testing.T, kind string, count, spare int, args ...string) *stored {
 	t.Helper()
-	t.Parallel()
+	queue(t)
 	s := &stored{dir: t.TempDir()}
 	flags := []string{"--expect", fmt.Sprint(count), "--new-connections-per-address", "off"}
 	if kind != "memory" {
@@ -130,7 +130,7 @@ func (w *world) terminate(name string) error {
 
 // servesNobody tries for a while to read accounts on these nodes. No call may succeed.
 func (w *world) servesNobody(names ...string) error {
-	ctx, stop := context.WithTimeout(w.t.Context(), length(time.Second, 10*time.Second))
+	ctx, stop := context.WithTimeout(w.t.Context(), size(time.Second, 10*time.Second))
 	defer stop()
 	var tries errgroup.Group
 	for i := range 12 {

@@ -47,7 +47,7 @@ type world struct {
 // build starts a cluster that runs until the test ends. The network has spare hosts for nodes that start later.
 func build(t *testing.T, count, spare int, o cluster.NodesOptions) *world {
 	t.Helper()
-	t.Parallel()
+	queue(t)
 	return alone(t, count, spare, o)
 }
 
@@ -189,7 +189,7 @@ func (w *world) spans() []check.Span {
 
 // load says what the players do during a fault.
 type load struct {
-	savers int
+	savers int           // a short run has half as many
 	pause  time.Duration // pause between a player's deposits; 0: a short one
 	calm   bool          // the test breaks no connections
 	silent bool          // nobody talks
@@ -210,7 +210,7 @@ func (w *world) under(l load, trouble func(context.Context) error) (bank *report
 	var chat, trade, ledger *report.Report
 	all.Go(func() (err error) {
 		if !l.silent {
-			chat, err = scenario.PlayChat(ctx, site(48, 0), 6, 0)
+			chat, err = scenario.PlayChat(ctx, site(size(18, 48), 0), 6, 0)
 		}
 		return err
 	})
@@ -223,7 +223,7 @@ func (w *world) under(l load, trouble func(context.Context) error) (bank *report
 		return err
 	})
 	all.Go(func() (err error) {
-		savers, breaks := site(l.savers, l.pause), 2*time.Second
+		savers, breaks := site(size(l.savers/2, l.savers), l.pause), 2*time.Second
 		if l.calm {
 			breaks = 0
 		}

@@ -13,7 +13,7 @@ import (
 // TestAZoneFallsSilent runs six nodes in three zones. No zone may have all holders of a partition, or a majority of the voters. So when the
 // leader's zone falls silent, every player is served within 5 s.
 func TestAZoneFallsSilent(t *testing.T) {
-	t.Parallel()
+	queue(t)
 	s := &stored{world: run(t, -1, cluster.NodesOptions{})}
 	zoneOf := map[string]string{}
 	for i, name := range cluster.HostNames(6) {
