@@ -19,7 +19,7 @@ import (
 	"gamed/test/testkit"
 )
 
-func TestMain(m *testing.M) { testkit.Main(m, 4) } // the tests mostly wait
+func TestMain(m *testing.M) { testkit.Main(m, 5) } // the tests mostly wait
 
 type member struct {
 	Node  string `json:"node"`
@@ -241,7 +241,7 @@ func (s *stack) testShow(t *testing.T) {
 		crowd, pushes = append(crowd, s.player(t, fmt.Sprintf("guest-%d", i), i%3, ch)), append(pushes, ch)
 		call(t, crowd[i], topic, "join", nil)
 	}
-	question := map[string]any{"text": "Two and two?", "choices": []string{"three", "four"}, "answer": 1, "seconds": 6}
+	question := map[string]any{"text": "Two and two?", "choices": []string{"three", "four"}, "answer": 1, "seconds": 120}
 	call(t, host, topic, "open", map[string]any{"questions": []any{question}, "prize": 100, "pause": 0})
 	call(t, host, topic, "start", nil)
 	for i, c := range crowd {
@@ -251,6 +251,7 @@ func (s *stack) testShow(t *testing.T) {
 		}
 		call(t, c, topic, "answer", part.NewMap().Int("q", 1).Int("choice", int64(i%2))) // every second player answers correctly
 	}
+	call(t, host, topic, "close", nil)
 	for i := range crowd {
 		r := awaitPush(t, pushes[i], "result").Payload.Fields()
 		counts := r.List("counts")

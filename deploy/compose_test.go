@@ -44,6 +44,20 @@ func needDocker(t *testing.T) {
 // building lets one test at a time build the image. The second build finds everything in the caches.
 var building sync.Mutex
 
+// linkStatically writes bin/gamed from the packages that go test has compiled, and reports whether that worked. With cgo on, make build
+// would compile most of them again without it. With CGO_ENABLED=0, as in CI, make builds the binary that is shipped.
+var linkStatically = sync.OnceValue(func() bool {
+	if on, err := exec.Command("go", "env", "CGO_ENABLED").Output(); err != nil || string(on) != "1\n" {
+		return false
+	}
+	link := exec.Command("go", "build", "-ldflags=-s -w -linkmode=external -extldflags=-static", "-o", "../bin/gamed", "../cmd/gamed")
+	if link.Run() != nil { // the C library is not installed as an archive
+		return false
+	}
+	info, err := os.Stat("../bin/gamed")
+	return err == nil && info.Size() < maxImage // the C code makes it larger than the shipped binary, which alone must meet the limit
+})
+
 // stack is a running docker-compose project.
 type stack struct {
 	t       *testing.T // the test or subtest that is running
@@ -59,7 +73,8 @@ type stack struct {
 func startStack(t *testing.T, env ...string) *stack {
 	t.Helper()
 	s := newStack(t, env...)
-	s.makeUp()
+	s.makeImage()
+	s.make("up", "--old-file=build", "--old-file=image")
 	if size, err := strconv.Atoi(s.run("docker", "image", "inspect", "--format", "{{.Size}}", s.image)); err != nil || size > maxImage {
 		t.Errorf("the image has %d bytes, the limit is %d (%v)", size, maxImage, err)
 	}
@@ -91,11 +106,20 @@ func newStack(t *testing.T, env ...string) *stack {
 	return s
 }
 
-func (s *stack) makeUp() {
+func (s *stack) makeImage() {
 	s.t.Helper()
 	building.Lock()
 	defer building.Unlock()
-	s.run("make", "--no-print-directory", "-C", "..", "up", "IMAGE="+s.image)
+	if linkStatically() {
+		s.make("image", "--old-file=build")
+	} else {
+		s.make("image")
+	}
+}
+
+func (s *stack) make(args ...string) {
+	s.t.Helper()
+	s.run("make", append([]string{"--no-print-directory", "-C", "..", "IMAGE=" + s.image}, args...)...)
 }
 
 // removeAtEnd removes the containers, networks, volumes and the image when the test ends. A shell of its own does this as soon as its

@@ -16,10 +16,7 @@ import (
 func TestComposeIslands(t *testing.T) {
 	t.Parallel()
 	s := newStack(t, "COMPOSE_FILE=docker-compose.islands.yml")
-	building.Lock()
-	_, err := s.try("make", "--no-print-directory", "-C", "..", "image", "IMAGE="+s.image)
-	building.Unlock()
-	testkit.Must(t, err)
+	s.makeImage()
 	s.run("docker-compose", "up", "--detach")
 	s.await(time.Minute, "five healthy containers", func() error {
 		if got := s.run("docker", "ps", "--quiet", "--filter", "health=healthy", "--filter", "name="+s.project); len(strings.Fields(got)) != 5 {
@@ -50,7 +47,7 @@ func TestComposeIslands(t *testing.T) {
 	}
 	file := filepath.Join(t.TempDir(), "show.json")
 	testkit.Must(t, os.WriteFile(file, []byte(`[{"text":"?","choices":["a","b"],"answer":0,"seconds":5}]`), 0o600))
-	out := s.run(testkit.Gamed(t), "show", "run", "friday..4", file, "--addr", s.players[0], "--prize=100", "--pause=0s", "--wait-players=2")
+	out := s.run("../bin/gamed", "show", "run", "friday..4", file, "--addr", s.players[0], "--prize=100", "--pause=0s", "--wait-players=2")
 	if !strings.Contains(out, "2 winners, 50 each") {
 		t.Errorf("the host saw:\n%s", out)
 	}

@@ -162,6 +162,7 @@ func (s *secureStack) testPlayers(t *testing.T) {
 // testRotation changes the gossip key of the running cluster, as an operator would do it.
 func (s *secureStack) testRotation(t *testing.T) {
 	const read = `gamed_node_secret_reads_total{result="good",what="gossip_keys"}`
+	hangUp := []string{"kill", "--signal", "HUP", s.container(0), s.container(1), s.container(2)}
 	for _, step := range []string{"--add", "--use", "--drop"} {
 		if out, err := s.host("certs", "gossip-key", s.file("gossip.key"), step); err != nil {
 			t.Fatal(out, err)
@@ -170,8 +171,8 @@ func (s *secureStack) testRotation(t *testing.T) {
 		var before [3]float64
 		for n := range 3 {
 			before[n], _ = s.metric(t, n, read) // ignore the error: the sample exists only after the first reload
-			s.run("docker", "kill", "--signal", "HUP", s.container(n))
 		}
+		s.run("docker", hangUp...)
 		s.await(10*time.Second, "all have read the keys again after "+step, func() error {
 			for n := range 3 {
 				if now, err := s.metric(t, n, read); err != nil || now <= before[n] {
