@@ -81,7 +81,9 @@ seeds: ## the simulations that take seeds, GAMED_SIM_SEEDS of them
 	go test -count=1 -timeout 0 -run Sim ./test/sim ./internal/replica
 
 sim: ## the simulations (tests named Sim…), run anew; a failure prints its seed
-	go test -count=1 -run Sim $(PACKAGES)
+	go test -count=1 -run Sim $(filter-out %/internal/cluster,$(PACKAGES))
+	go test -count=1 -run Sim ./internal/cluster -sim.all
+	GAMED_SIM_SEEDS=$${GAMED_SIM_SEEDS:-100} go test -count=1 -run 'TestSim$$|SimPartitions' ./test/sim ./internal/replica
 
 faults: ## kills, splits, pauses, drains of real processes, in full and with the promised times; needs an idle machine, root, iproute2, nftables
 	go test -count=1 -v -timeout 60m ./test/faults -faults.all -faults.seed $(SEED)
@@ -114,7 +116,7 @@ loadtest: bin/gamed-load ## quick load tests with limits: a show with a kill, de
 	$(LOAD) connect-storm --gamed bin/gamed --players 1000 --stages 2s:500 --max-p99 500ms --max-errors 0.1% $(LOAD_FLAGS)
 
 sim-large: ## 100 simulated nodes form, lose a link and a node, and heal; checks their idle CPU time
-	go test -count=1 -timeout 30m -run SimLarge ./internal/cluster -sim.nodes 100 -v
+	go test -count=1 -timeout 30m -run SimLarge ./internal/cluster -sim.nodes 100 -sim.all -v
 
 big-show: bin/gamed-load ## 100,000 players on 8 nodes with data directories, one killed during a question; writes bin/big-show.html; needs more than two idle cores
 	rm -rf bin/big-show

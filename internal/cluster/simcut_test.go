@@ -93,14 +93,14 @@ func TestSimLinkFails(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {
 				w.form(5, nil)
-				time.Sleep(20 * time.Second)
+				time.Sleep(watched(5*time.Second, 20*time.Second))
 				began := time.Now()
 				a, b := w.nodes[1], w.nodes[3]
 				c.cut(w, c.what)
 				if c.found {
 					t.Logf("detour after %v", w.within(5*time.Second, "detour", func() bool { return a.via(b) != "" && b.via(a) != "" && w.whole() }))
 				}
-				time.Sleep(30 * time.Second)
+				time.Sleep(watched(20*time.Second, 30*time.Second))
 				for _, n := range w.live() {
 					tables := n.tablesSince(began)
 					if moved, _ := moves(tables); moved > 0 || len(tables) > 1 {

@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,7 +25,18 @@ import (
 	"gamed/internal/shard"
 )
 
-var simSeed = flag.Uint64("sim.seed", 1, "seed of the simulated network")
+var (
+	simSeed = flag.Uint64("sim.seed", 1, "seed of the simulated network")
+	simAll  = flag.Bool("sim.all", false, "run the simulations on all processors, and watch a broken link for longer")
+)
+
+// watched returns how long a test watches a cluster in which nothing may change: the first time, or the second with -sim.all.
+func watched(short, long time.Duration) time.Duration {
+	if *simAll || simHours() > 0 {
+		return long
+	}
+	return short
+}
 
 // simHours returns how long the quiet simulations last, in hours of simulated time. 0 means as long as a normal go test can afford.
 func simHours() float64 {
@@ -70,6 +83,10 @@ const logsKept = 400
 // simulate runs a test in its own bubble, with a network that has a random seed.
 func simulate(t *testing.T, test func(*world)) {
 	t.Helper()
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
+	if simHours() == 0 && !*simAll { // waking a second thread for each packet costs a third of the time
+		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	}
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(time.Date(2026, time.July, 1, 0, 0, 0, 0, time.UTC))) // bubbles begin in the year 2000
 		w := &world{t: t, net: newSimNet(*simSeed), began: time.Now()}

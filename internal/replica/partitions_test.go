@@ -23,7 +23,7 @@ import (
 // commands again until they are answered. In the end every acknowledged command took effect exactly once, and every copy has the same
 // state.
 func TestSimPartitions(t *testing.T) {
-	seeds := 100
+	seeds := 30
 	if n, err := strconv.Atoi(os.Getenv("GAMED_SIM_SEEDS")); err == nil {
 		seeds = n
 	}

@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,7 +31,13 @@ var (
 	follow  = flag.String("follow", "", "also trace the messages and holders of this key, for example player/p3")
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	if flag.Parse(); os.Getenv("GAMED_SIM_SEEDS") == "" && *oneSeed == 0 {
+		runtime.GOMAXPROCS(1) // a short run saves the time for waking a second thread in each step
+	}
+	debug.SetGCPercent(400)
+	goleak.VerifyTestMain(m)
+}
 
 // seeds runs f for the usual number of seeds, or for GAMED_SIM_SEEDS divided by share.
 func seeds(t *testing.T, usual, share uint64, f func(w *world)) {
@@ -273,7 +281,7 @@ func (w *world) do(line string) {
 }
 
 // TestSim makes random faults that overlap.
-func TestSim(t *testing.T) { seeds(t, 8, 1, func(w *world) { w.hurt(10) }) }
+func TestSim(t *testing.T) { seeds(t, 4, 1, func(w *world) { w.hurt(10) }) }
 
 // TestSimWithoutRest makes so many faults that what one leaves behind meets many others.
 func TestSimWithoutRest(t *testing.T) { seeds(t, 1, 30, func(w *world) { w.hurt(60) }) }
