@@ -72,6 +72,7 @@ func TestRoutesAndMetrics(t *testing.T) {
 }
 
 func TestCheckToken(t *testing.T) {
+	t.Parallel()
 	var hasPanicked atomic.Bool
 	entered, release := make(chan struct{}), make(chan struct{})
 	whoami := func(_ game.None, c *game.PlayerContext, _ game.None) (string, error) { return c.Player(), nil }

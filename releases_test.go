@@ -94,6 +94,7 @@ func shop[S any](handlers ...game.Handler[S, *game.PlayerContext]) game.Game {
 var getPurse = game.On("get", func(s *purse, c *game.PlayerContext, _ game.None) (purse, error) { c.Durable(); return *s, nil })
 
 func TestAnOperatorSeesLettersAndSendsThemAgain(t *testing.T) {
+	t.Parallel()
 	var isOpen atomic.Bool
 	p := startPair(t, shop(getPurse,
 		game.On("give", func(s *purse, c *game.PlayerContext, in struct{ To string }) (purse, error) {
@@ -134,6 +135,7 @@ func TestAnOperatorSeesLettersAndSendsThemAgain(t *testing.T) {
 }
 
 func TestUnreadableStateTurnsCheckRed(t *testing.T) {
+	t.Parallel()
 	p := startPair(t, shop(getPurse), game.Game{})
 	for i := range 30 {
 		p.dial(fmt.Sprint("p", i))("get", nil)

@@ -125,6 +125,7 @@ func TestABackupCountsMoneyOnce(t *testing.T) {
 	db := storetest.StartPostgres(t)
 	for kind, url := range map[string]string{"files": "", "database": db.URL(t)} {
 		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
 			nodes := runCluster(t, 3, t.TempDir(), url)
 			trading, stop := context.WithCancel(t.Context())
 			var wg sync.WaitGroup
@@ -288,6 +289,7 @@ func TestAnExportOnlyReadsItsDatabase(t *testing.T) {
 
 // A room's disk has got a join that the player's disk has not. No session can end, so the room must ask.
 func TestAMemberWithoutASessionLosesTheSeat(t *testing.T) {
+	t.Parallel()
 	old, file := runCluster(t, 1, t.TempDir(), "")[0], filepath.Join(t.TempDir(), "backup")
 	if _, err := old.login(t, "ann").Call(t.Context(), "duel:", "find", nil); err != nil {
 		t.Fatal(err)

@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 type leakChecked struct{ *testing.M }
 
 func (m leakChecked) Run() int {
-	_ = flag.Set("test.parallel", "8") // the parallel tests mostly wait; a flag on the command line still wins
+	_ = flag.Set("test.parallel", "12") // the parallel tests mostly wait; a flag on the command line still wins
 	return testkit.Run(m.M)
 }
 

@@ -75,6 +75,7 @@ func TestPlainHTTP(t *testing.T) {
 }
 
 func TestRequestBodies(t *testing.T) {
+	t.Parallel()
 	s := start(t, newEcho(), withRoute("POST /", func(w http.ResponseWriter, r *http.Request) {
 		b, err := io.ReadAll(r.Body)
 		_, _ = fmt.Fprint(w, len(b), err != nil)
@@ -101,6 +102,7 @@ func TestRequestBodies(t *testing.T) {
 
 // A long answer is written as fast as the client reads. A client that does not read loses its connection, and the handler ends.
 func TestLongAnswers(t *testing.T) {
+	t.Parallel()
 	long := bytes.Repeat([]byte("0123456789abcdef"), 1<<20)
 	results := make(chan error, 2)
 	route := withRoute("/", func(w http.ResponseWriter, _ *http.Request) {
@@ -120,6 +122,7 @@ func TestLongAnswers(t *testing.T) {
 
 // Requests that never end keep neither players nor health checks out.
 func TestSlowHTTPClients(t *testing.T) {
+	t.Parallel()
 	plainOnly(t)
 	var running, begun atomic.Int64
 	s := start(t, newEcho(), withRoute("/slow", func(_ http.ResponseWriter, r *http.Request) {

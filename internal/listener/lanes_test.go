@@ -76,6 +76,7 @@ func TestAFloodDoesNotDelayAnotherTopic(t *testing.T) {
 // Pushes, answers with a topic and marked pushes of random topics, also more topics than lanes. All keep their order within a topic, and
 // no push overtakes an answer without a topic.
 func TestLanesKeepTheOrderOfATopic(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 4))
 		c, v := stuck(t, 1<<22)

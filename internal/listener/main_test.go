@@ -30,7 +30,7 @@ var (
 
 // TestMain runs all tests with each transport, and with TLS. The results must be the same.
 func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "8") // the parallel tests mostly wait; a flag on the command line still wins
+	_ = flag.Set("test.parallel", "16") // the parallel tests mostly wait; a flag on the command line still wins
 	flag.Parse()
 	secure, err := serverTLS()
 	if err != nil {

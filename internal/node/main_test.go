@@ -31,7 +31,7 @@ func size(usual, full int) int {
 	return usual
 }
 
-func TestMain(m *testing.M) { testkit.Main(m, 4) } // the parallel tests mostly wait
+func TestMain(m *testing.M) { testkit.Main(m, 8) } // the parallel tests mostly wait
 
 // running is a node in a test.
 type running struct {

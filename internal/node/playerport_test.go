@@ -114,7 +114,6 @@ func fetch(t *testing.T, n *running, method, path string) (status int, body []by
 }
 
 func TestEveryNodeAcceptsAGuest(t *testing.T) {
-	t.Parallel()
 	file := filepath.Join(t.TempDir(), "keys.json")
 	key, _ := auth.NewKey(auth.EdDSA, "")
 	if err := auth.WriteKeys(file, []*auth.Key{key}); err != nil {
@@ -137,7 +136,6 @@ func TestEveryNodeAcceptsAGuest(t *testing.T) {
 }
 
 func TestWelcomeNamesTheOwner(t *testing.T) {
-	t.Parallel()
 	nodes := startCluster(t, 3, nil)
 	for _, name := range []string{"ann", "bob", "cyd", "dan", "eve", "fay"} {
 		testkit.Await(t, "a WELCOME with the owner of "+name, func() bool { // a partition may move between WELCOME and the check
@@ -171,7 +169,6 @@ func TestPagesAndAdvertisedAddresses(t *testing.T) {
 
 // Joins that come in one write obey the limit of topics, and a resume finds every topic whose join was answered ok.
 func TestJoinsInOneWrite(t *testing.T) {
-	t.Parallel()
 	n := startCluster(t, 1, nil)[0]
 	ann := rawDial(t, n, protocol.Hello{Name: "ann"})
 	answers := map[protocol.Code]int{}
@@ -202,7 +199,6 @@ func TestJoinsInOneWrite(t *testing.T) {
 
 // Rooms that are joined and left in one write count as left, as they do one by one: the next join must wait, and is not forbidden.
 func TestJoinsAndLeavesInOneWrite(t *testing.T) {
-	t.Parallel()
 	ann := rawDial(t, startCluster(t, 1, nil)[0], protocol.Hello{Name: "ann"})
 	for ref := range uint64(127) {
 		ann.call(ref+1, fmt.Sprint("chat:r", ref), "join", nil)

@@ -146,6 +146,7 @@ func newWorkspace(t *testing.T) string {
 }
 
 func TestReadmeCommands(t *testing.T) {
+	t.Parallel()
 	readme := read(t, "README.md")
 	report(t, judgeTargets(readme, read(t, "Makefile")))
 	var dir string
@@ -213,6 +214,7 @@ func TestReadmeRulesBite(t *testing.T) {
 
 // The go command must find every import after the renaming, and nothing may still name a package by the old path.
 func TestRenameTheModule(t *testing.T) {
+	t.Parallel()
 	const script = `git init -q && git add -A && make -s rename MODULE=example.com/studio/arena
 		test "$(go list -m)" = example.com/studio/arena
 		go list -deps -test ./... >/dev/null

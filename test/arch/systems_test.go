@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime/debug"
 	"testing"
 )
 
@@ -33,6 +34,9 @@ func (p *listed) Import(path string) (*types.Package, error) {
 
 // gamed has files for single systems. Checking their types takes seconds. Building all libraries for each system would take minutes.
 func TestOtherSystemsCompile(t *testing.T) {
+	t.Parallel()
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // nearly all that the test allocates stays in use
+	parsed := sources{token.NewFileSet(), map[string]*ast.File{}}
 	for _, system := range []string{"darwin", "windows"} {
 		list := exec.CommandContext(t.Context(), "go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap,Module", "./cmd/gamed")
 		list.Dir, list.Env, list.Stderr = root, append(os.Environ(), "GOOS="+system, "CGO_ENABLED=0"), t.Output()
@@ -40,14 +44,14 @@ func TestOtherSystemsCompile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		checked, positions := map[string]*types.Package{"unsafe": types.Unsafe}, token.NewFileSet()
+		checked := map[string]*types.Package{"unsafe": types.Unsafe}
 		for packages := json.NewDecoder(bytes.NewReader(out)); packages.More(); { // each comes after those that it imports
 			p := listed{checked: checked}
 			if err := packages.Decode(&p); err != nil {
 				t.Fatal(err)
 			}
 			if checked[p.ImportPath] == nil {
-				checked[p.ImportPath], err = p.check(positions)
+				checked[p.ImportPath], err = p.check(parsed)
 			}
 			if err != nil {
 				t.Fatalf("for %s: %v", system, err)
@@ -56,15 +60,38 @@ func TestOtherSystemsCompile(t *testing.T) {
 	}
 }
 
-func (p *listed) check(positions *token.FileSet) (*types.Package, error) {
+// sources parses each file once. Most files are the same for all systems.
+type sources struct {
+	positions *token.FileSet
+	files     map[string]*ast.File
+}
+
+func (s sources) parse(path string, withBodies bool) (*ast.File, error) {
+	if file := s.files[path]; file != nil {
+		return file, nil
+	}
+	file, err := parser.ParseFile(s.positions, path, nil, parser.SkipObjectResolution)
+	if err != nil {
+		return nil, err
+	}
+	for _, decl := range file.Decls {
+		if f, ok := decl.(*ast.FuncDecl); ok && f.Body != nil && !withBodies {
+			f.Body.List = nil
+		}
+	}
+	s.files[path] = file
+	return file, nil
+}
+
+func (p *listed) check(parsed sources) (*types.Package, error) {
 	var files []*ast.File
 	for _, name := range p.GoFiles {
-		file, err := parser.ParseFile(positions, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution)
+		file, err := parsed.parse(filepath.Join(p.Dir, name), p.Module.Main)
 		if err != nil {
 			return nil, err
 		}
 		files = append(files, file)
 	}
 	config := types.Config{Importer: p, IgnoreFuncBodies: !p.Module.Main}
-	return config.Check(p.ImportPath, positions, files, nil)
+	return config.Check(p.ImportPath, parsed.positions, files, nil)
 }

@@ -91,6 +91,7 @@ const visit = `(async () => {
 // TestProxies runs the files of deploy/proxy with a browser. One node is drained, and another one is killed. The players are back within
 // 2 s, in their old sessions.
 func TestProxies(t *testing.T) {
+	t.Parallel()
 	for _, p := range proxies {
 		t.Run(p.program, func(t *testing.T) {
 			args := []string{"--guests", "--proxy-networks", "127.0.0.0/8", "--advertise-players", "off"}

@@ -11,6 +11,7 @@ import (
 )
 
 func TestThePagesOfDuelAndOdds(t *testing.T) {
+	t.Parallel()
 	out := background(t, t.TempDir(), "gamed", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
 	pages, players := printed(t, out, `(http\S+/)duel/`), printed(t, out, `"players":"(.*?)"`)
 	v := visit(t, pages+"duel/", 390, 640)
@@ -57,6 +58,7 @@ func TestThePagesOfDuelAndOdds(t *testing.T) {
 }
 
 func TestThePageOfCards(t *testing.T) {
+	t.Parallel()
 	out := background(t, t.TempDir(), "gamed", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
 	pages, players := printed(t, out, `(http\S+/)cards/`), printed(t, out, `"players":"(.*?)"`)
 	v := visit(t, pages+"cards/", 390, 700)

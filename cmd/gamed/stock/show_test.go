@@ -66,6 +66,7 @@ func TestShowRunHostsAShow(t *testing.T) {
 }
 
 func TestShowRunNeedsPlayersInTime(t *testing.T) {
+	t.Parallel()
 	a := oneNode(t)
 	host := newTerminal()
 	host.Stdin = strings.NewReader(`[{"text":"x?","choices":["a","b"],"answer":0}]`)

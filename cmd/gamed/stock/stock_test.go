@@ -81,7 +81,7 @@ func TestUsageErrors(t *testing.T) {
 type leakChecked struct{ *testing.M }
 
 func (m leakChecked) Run() int {
-	_ = flag.Set("test.parallel", "8") // the parallel tests mostly wait; a flag on the command line still wins
+	_ = flag.Set("test.parallel", "6") // the parallel tests mostly wait; a flag on the command line still wins
 	return testkit.Run(m.M)
 }
 

@@ -172,6 +172,7 @@ func TestFaultsInADemo(t *testing.T) {
 }
 
 func TestDuelAndOddsSurviveAKill(t *testing.T) {
+	t.Parallel()
 	for _, name := range []string{"duel", "odds"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

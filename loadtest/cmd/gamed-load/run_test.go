@@ -28,7 +28,7 @@ import (
 func TestMain(m *testing.M) {
 	switch {
 	case len(os.Args) < 2 || strings.HasPrefix(os.Args[1], "-"):
-		_ = flag.Set("test.parallel", "6") // the tests mostly wait
+		_ = flag.Set("test.parallel", "8") // the tests mostly wait
 		goleak.VerifyTestMain(m)
 	case os.Args[1] == "generator":
 		main()
@@ -101,6 +101,7 @@ func TestScenarios(t *testing.T) {
 }
 
 func TestExitCodes(t *testing.T) {
+	t.Parallel()
 	addr := start(t, nil)
 	stopped := make(chan struct{})
 	close(stopped)
