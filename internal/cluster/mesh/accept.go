@@ -53,7 +53,7 @@ func (m *Mesh) greet(raw net.Conn, place *limit.Place) {
 	release := context.AfterFunc(m.ctx, func() { _ = raw.Close() })
 	defer release()
 	_ = raw.SetDeadline(time.Now().Add(m.opt.Handshake))
-	c := withRawCalls(raw)
+	c := WithRawCalls(raw)
 	var conf *tls.Config
 	if m.opt.TLS != nil {
 		conf = serverTLS(m.opt.TLS())

@@ -192,7 +192,7 @@ func (m *Mesh) hail(c net.Conn, h hello) (net.Conn, *welcome, error) {
 	if err := c.SetDeadline(time.Now().Add(m.opt.Handshake)); err != nil {
 		return nil, nil, err
 	}
-	if c = withRawCalls(c); m.opt.TLS != nil {
+	if c = WithRawCalls(c); m.opt.TLS != nil {
 		conf := clientTLS(m.opt.TLS(), h.To.Name)
 		t := tls.Client(c, conf)
 		if err := t.Handshake(); err != nil {

@@ -155,7 +155,9 @@ func (l *link) live() {
 		tasks.Go(a.read)
 		tasks.Go(a.write)
 	}
+	release := closeFirst(l.lanes[Control].conn, linkRank)
 	l.beat()
+	release()
 	l.mesh.publish(l, false)
 	for _, a := range l.lanes {
 		a.shut()

@@ -94,14 +94,24 @@ func New(opt Options) (*Mesh, error) {
 	return m, nil
 }
 
+// Ranks for closeFirst: how far below the highest descriptor a duplicate goes.
+const (
+	portRank = 16  // the port must already refuse connections when a peer dials, after its link has ended
+	linkRank = 512 // room for a link to each member
+)
+
 // Run keeps the mesh running until ctx ends, and then returns nil. It returns an error if the listener fails for good. Before it returns,
 // it closes the listener and all links, and waits until all callbacks have returned. Call it once.
 func (m *Mesh) Run(ctx context.Context) error {
 	release := context.AfterFunc(ctx, m.stop)
 	defer release()
 	defer m.stop()
-	unlisten := context.AfterFunc(m.ctx, func() { _ = m.opt.Listen.Close() })
-	defer unlisten()
+	releasePort := closeFirst(m.opt.Listen, portRank)
+	closePort := func() {
+		releasePort()
+		_ = m.opt.Listen.Close()
+	}
+	defer context.AfterFunc(m.ctx, closePort)()
 
 	m.mu.Lock()
 	m.running = true
@@ -112,7 +122,7 @@ func (m *Mesh) Run(ctx context.Context) error {
 
 	err := m.accept()
 	m.stop()
-	_ = m.opt.Listen.Close()
+	closePort()
 	m.mu.Lock()
 	m.stopped = true
 	var open []*link

@@ -34,8 +34,8 @@ type transfer struct {
 	step  func(fd uintptr) (isOver bool) // made once, because a method value allocates
 }
 
-// withRawCalls returns other connections than TCP as they are.
-func withRawCalls(c net.Conn) net.Conn {
+// WithRawCalls makes the system calls of a TCP connection bypass Go's scheduler, see rawConn. It returns other connections as they are.
+func WithRawCalls(c net.Conn) net.Conn {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {
 		return c
