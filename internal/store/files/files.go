@@ -77,6 +77,7 @@ func Open(dir string, opt Options) (*Store, error) {
 	options.Levels[0].BlockSize, options.Levels[0].IndexBlockSize = 1<<10, 16<<10
 	// A show writes the same keys at every question. Most of these writes should meet in memory, and never reach a table.
 	options.MemTableSize = 16 << 20
+	options.CacheSize = 4 * int64(options.MemTableSize) // up to three memtables count against it
 	var err error
 	if s.db, err = pebble.Open(filepath.Join(dir, "entities"), options); err != nil {
 		if pebble.IsCorruptionError(err) {
@@ -238,15 +239,15 @@ func (s *Store) erase(out *pebble.Batch, part uint16) {
 // write adds one entity's changes to a batch.
 func (s *Store) write(out *pebble.Batch, part uint16, w *store.Write) {
 	entity := sectionKey(part, w.Key, "") // its spare capacity takes each name in turn
-	if w.IsWhole {
+	if w.IsWhole && s.mayHave(part, w.Key) {
 		err := eachSection(s.db, part, w.Key, func(name string, _ []byte) { _ = out.Delete(append(entity, name...), nil) })
 		if err != nil { // one entity that cannot be read must not stop all writes
 			_ = out.DeleteRange(entity, afterSections(part, w.Key), nil)
 		}
-		if len(w.Edits) == 0 {
-			_ = out.Delete(prefix(versionKeys, part, w.Key), nil)
-			return
-		}
+	}
+	if w.IsWhole && len(w.Edits) == 0 {
+		_ = out.Delete(prefix(versionKeys, part, w.Key), nil)
+		return
 	}
 	for _, edit := range w.Edits {
 		if edit.Action == state.Deletes {
@@ -256,6 +257,15 @@ func (s *Store) write(out *pebble.Batch, part uint16, w *store.Write) {
 		}
 	}
 	_ = out.Set(prefix(versionKeys, part, w.Key), binary.AppendUvarint(binary.AppendUvarint(nil, w.Version.Term), w.Version.Count), nil)
+}
+
+// mayHave returns false if an entity is certainly new. The Bloom filters answer that, but not a search for its sections.
+func (s *Store) mayHave(part uint16, key string) bool {
+	_, closer, err := s.db.Get(prefix(versionKeys, part, key))
+	if err == nil {
+		_ = closer.Close() // it only frees memory
+	}
+	return !errors.Is(err, pebble.ErrNotFound)
 }
 
 func parseVersion(b []byte) (v store.Version) {
