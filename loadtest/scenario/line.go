@@ -96,7 +96,7 @@ func (b *breakable) breakOff(how ending) bool {
 	if !b.how.CompareAndSwap(int32(how), 0) {
 		return false
 	}
-	if tcp, ok := b.Conn.(*net.TCPConn); ok && (how == endReset || how == endInAnswer) {
+	if tcp, ok := b.Conn.(interface{ SetLinger(int) error }); ok && (how == endReset || how == endInAnswer) {
 		_ = tcp.SetLinger(0) // can fail only when the connection has ended
 	}
 	_ = b.close() // as above

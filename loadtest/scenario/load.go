@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strings"
 
+	"gamed/internal/cluster/mesh"
 	"gamed/internal/listener/wsclient"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report/measure"
@@ -44,6 +45,7 @@ func (c *crowd) open(ctx context.Context, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	conn = mesh.WithRawCalls(conn) // saves a sixth of a generator's time
 	if config := c.Load.TLS; config != nil {
 		if config.ServerName == "" {
 			config = config.Clone()
