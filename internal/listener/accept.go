@@ -22,6 +22,7 @@ const (
 // accept takes new connections until the port is closed. When it fails, for example because no file descriptor is free, it waits up to a
 // second and tries again.
 func (s *Server) accept(ctx context.Context) error {
+	var share share
 	pause, row := time.Duration(0), 0
 	for {
 		a, err := s.port.accept()
@@ -34,7 +35,8 @@ func (s *Server) accept(ctx context.Context) error {
 			}
 			s.admit(a)
 			if row++; row%acceptInARow == 0 {
-				runtime.Gosched()
+				share.yield()
+				s.awaitLoop(row / acceptInARow)
 			}
 			continue
 		case errors.Is(err, net.ErrClosed):
@@ -48,6 +50,33 @@ func (s *Server) accept(ctx context.Context) error {
 		if !wait.Sleep(ctx, pause) {
 			return nil
 		}
+	}
+}
+
+// awaitLoop keeps accept from running ahead of the loops, of which it waits for one in turn. Otherwise, on a busy node, the HELLOs of a crowd
+// would wait for longer than HelloTimeout. Each client would try again, and no login would succeed any more.
+func (s *Server) awaitLoop(turn int) {
+	if len(s.loops) > 0 {
+		s.loops[turn%len(s.loops)].awaitOthers()
+	}
+}
+
+// share lets a goroutine yield often, and still get its share of a busy node. Others run for 10 ms at a time. A loop that yielded to them
+// after each 32 sockets would read a crowd's answers seconds late, and clients without a PONG would take the node for dead.
+type share struct{ until time.Duration } // it does not yield before this time since started
+
+var started = time.Now()
+
+const longYield, maxShare = 2 * time.Millisecond, 10 * time.Millisecond
+
+func (s *share) yield() {
+	before := time.Since(started)
+	if before < s.until {
+		return
+	}
+	runtime.Gosched()
+	if now := time.Since(started); now-before > longYield {
+		s.until = now + min(now-before, maxShare)
 	}
 }
 

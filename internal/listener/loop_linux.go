@@ -31,15 +31,18 @@ type loop struct {
 	buf    []byte
 	events []syscall.EpollEvent
 	round  []ready
+	share  share
 	again  []*Conn // connections that filled the buffer in this round, so there may be more to read
-	others []*Conn // connections that are not players, or not any more, waiting for a turn; their events are in wire.late
 
 	mu       sync.Mutex // guards the fields below
 	slots    []*Conn    // indexed by wire.slot
 	free     []int32
 	poked    []*Conn
-	parked   bool // the loop waits for events, or is about to
+	others   []*Conn // connections that are not players, or not any more, waiting for a turn; their events are in wire.late
+	parked   bool    // the loop waits for events, or is about to
 	stopping bool
+	served   int       // how many turns the others have had
+	turned   sync.Cond // served has grown
 }
 
 // ready is a connection that has a turn in this round, with the events that epoll reported for it.
@@ -84,6 +87,7 @@ func newLoop(s *Server, no int) (*loop, error) {
 	_ = syscall.SetNonblock(ep, true) // otherwise os.NewFile would not register it with Go's poller
 	l := &loop{srv: s, no: no, ep: ep, bell: -1, file: os.NewFile(uintptr(ep), "epoll"), buf: make([]byte, readBuffer),
 		events: make([]syscall.EpollEvent, roundSize)}
+	l.turned.L = &l.mu
 	l.raw, _ = l.file.SyscallConn() // fails only for a nil file
 	if err := l.file.SetReadDeadline(time.Time{}); err != nil {
 		return nil, l.fail(err) // Go's poller does not accept the descriptor
@@ -132,7 +136,7 @@ func (l *loop) work() bool {
 			return over
 		}
 		if rounds > 0 { // the workers have just got messages, and run first. Not after the last round: yielding wakes another thread
-			runtime.Gosched()
+			l.share.yield()
 		}
 		for _, r := range l.round {
 			l.turn(r.conn, r.events)
@@ -169,7 +173,10 @@ func (l *loop) gather(asksKernel bool) (over, idle bool) {
 		l.round = append(l.round, ready{c, uint32(c.late)})
 		c.late = 0
 	}
-	l.others = slices.Delete(l.others, 0, few)
+	if l.others = slices.Delete(l.others, 0, few); few > 0 {
+		l.served += few
+		l.turned.Broadcast()
+	}
 	l.parked = len(l.round) == 0
 	return l.stopping && len(l.free) == len(l.slots), l.parked
 }
@@ -249,6 +256,15 @@ func (l *loop) watch(c *Conn) {
 	}
 }
 
+// awaitOthers returns when the connections that are in others now have had their turn.
+func (l *loop) awaitOthers() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for until := l.served + len(l.others); l.served < until; {
+		l.turned.Wait()
+	}
+}
+
 // forget frees the slot of a connection. Only the loop calls it, so a slot never changes hands within a round.
 func (l *loop) forget(c *Conn) {
 	c.gone = true
@@ -311,8 +327,10 @@ func (p *polled) write(b []byte) (int, error) {
 
 func (p *polled) inspect() kernelView { return inspect(int(p.fd)) }
 func (p *polled) limitUnsent()        { limitUnsent(int(p.fd)) }
-func (p *polled) halfClose()          { _ = syscall.Shutdown(int(p.fd), syscall.SHUT_WR) }
-func (p *polled) close()              { _ = syscall.Close(int(p.fd)) }
+func (p *polled) halfClose() {
+	_, _, _ = syscall.RawSyscall(syscall.SYS_SHUTDOWN, uintptr(p.fd), syscall.SHUT_WR, 0)
+}
+func (p *polled) close() { _, _, _ = syscall.RawSyscall(syscall.SYS_CLOSE, uintptr(p.fd), 0, 0) }
 
 // awaitWritable registers for the event again. So the kernel reports it even if the socket became writable just before.
 func (p *polled) awaitWritable() { _ = p.control(syscall.EPOLL_CTL_MOD, edges|syscall.EPOLLOUT) }

@@ -22,6 +22,7 @@ func newLoop(*Server, int) (*loop, error)          { return nil, errNoEpoll }
 func newRawPort(ln *net.TCPListener) (port, error) { return nil, errNoEpoll }
 
 func (l *loop) run()             {}
+func (l *loop) awaitOthers()     {}
 func (l *loop) stop()            {}
 func (l *loop) release()         {}
 func (l *loop) take(*Conn, int)  {}
