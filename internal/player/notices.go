@@ -22,13 +22,17 @@ type pendingNotice struct {
 // Notify gives a room's notice to this worker's members of the topic, a slice at a time. In one piece, a notice to 80,000 members would
 // keep all other players of the worker waiting for most of a second. Notify runs on the worker and keeps m.
 func (l *Local) Notify(w *shard.Worker, m *membership.Notice) {
-	if len(l.topics[m.Topic]) == 0 {
+	deaf := maps.Clone(l.topics[m.Topic])
+	if m.FirstSent != 0 && m.Number != 0 { // it comes again after each crash, and few members have missed it
+		maps.DeleteFunc(deaf, func(p *Entity, _ struct{}) bool { return !p.deaf(m.Topic, m.Number) })
+	}
+	if len(deaf) == 0 {
 		return
 	}
 	for len(l.notices) >= maxNotices {
 		l.notifySlice(w)
 	}
-	l.notices = append(l.notices, &pendingNotice{m, maps.Clone(l.topics[m.Topic])})
+	l.notices = append(l.notices, &pendingNotice{m, deaf})
 	if len(l.topics[m.Topic]) <= noticeSlice { // a small room does not wait behind a large one
 		for p := range l.notices[len(l.notices)-1].members {
 			l.hear(w, p)

@@ -47,8 +47,9 @@ type Local struct {
 	isNotifying bool             // the next slice of them is in the mailbox
 
 	Tallies     *tally.Set
-	greeters    []string // see greet; nil: not known yet
-	hasCaughtUp bool     // the call being handled has waited for the room's brief
+	greeters    []string        // see greet; nil: not known yet
+	deafRooms   map[string]bool // some results of roomHears, which is asked for all players of a dead gateway at once
+	hasCaughtUp bool            // the call being handled has waited for the room's brief
 	in          protocol.Call
 	msg         part.Message
 	out         []byte
@@ -74,11 +75,12 @@ type Local struct {
 
 // NewLocal makes the shared state of one worker's players.
 func NewLocal(tallies *tally.Set) *Local {
-	return &Local{Tallies: tallies, topics: map[string]map[*Entity]struct{}{}, names: map[string]string{}, unsafe: map[*Entity]string{}}
+	return &Local{Tallies: tallies, topics: map[string]map[*Entity]struct{}{}, names: map[string]string{}, unsafe: map[*Entity]string{},
+		deafRooms: map[string]bool{}}
 }
 
 // GamesChanged forgets what the worker knows of Deps.Games. Only gametest changes them.
-func (l *Local) GamesChanged() { l.greeters = nil }
+func (l *Local) GamesChanged() { l.greeters, l.deafRooms = nil, map[string]bool{} }
 
 // Bounds of one player.
 const (

@@ -213,10 +213,14 @@ func (p *Entity) cut(w *shard.Worker) {
 func (p *Entity) roomHears(topic string) bool {
 	name, id, _ := protocol.SplitTopic(topic)
 	g := p.deps.Games[name]
-	if g == nil || g.Room == nil {
+	if g == nil || g.Room == nil || p.local.deafRooms[topic] {
 		return false
 	}
 	_, hears := g.Room(id).(part.Connected)
+	if len(p.local.deafRooms) >= maxTopics {
+		clear(p.local.deafRooms)
+	}
+	p.local.deafRooms[topic] = !hears
 	return hears
 }
 

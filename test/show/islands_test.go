@@ -97,7 +97,7 @@ func TestIslands(t *testing.T) {
 	const prize = 100_000_007
 	host.call("open", trivia.Show{Questions: slices.Repeat([]trivia.Question{question}, islandQuestions), Prize: prize,
 		Rules: trivia.Rules{IsManual: true, HasPages: true, NeedsApproval: true, HasExport: true}}.Payload(), nil)
-	finish := startIslanders(t, islands[:], *islanders/3)
+	finish := startIslanders(t, islands[:], *islanders/3, 0)
 
 	// The sleeps are the lengths of the faults, and their places in a question.
 	after := func(d time.Duration, fault func()) { time.Sleep(d); fault() }
@@ -198,11 +198,12 @@ func judgeIslands(t *testing.T, tickets [][]ticket, results []result, winners, s
 }
 
 // startIslanders returns when all have joined. finish returns their tickets, by island.
-func startIslanders(t *testing.T, islands []*cluster.Nodes, each int) (finish func() [][]ticket) {
+func startIslanders(t *testing.T, islands []*cluster.Nodes, each, niceness int) (finish func() [][]ticket) {
 	var blocks []*bufio.Scanner
 	var orders []io.Closer
 	for i, island := range islands {
-		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestThePlayersOfAnIsland$", fmt.Sprint("-islanders=", each))
+		cmd := exec.CommandContext(t.Context(), "nice", "-n", fmt.Sprint(niceness), os.Args[0], "-test.run=^TestThePlayersOfAnIsland$",
+			fmt.Sprint("-islanders=", each))
 		cmd.Stderr, cmd.Env = os.Stderr, append(os.Environ(), "GAMED_ISLAND="+strings.Join(players(island), ","),
 			fmt.Sprint("GAMED_BLOCK=", i))
 		in, err := cmd.StdinPipe()
@@ -312,7 +313,7 @@ func TestEveryRoomIsServedAgain(t *testing.T) {
 	host := dial(t, players(nodes)[0], "host")
 	host.topic = lead
 	host.call("open", trivia.Show{Questions: []trivia.Question{{Text: "?", Choices: []string{"a", "b"}, Seconds: 10}}}.Payload(), nil)
-	startIslanders(t, slices.Repeat([]*cluster.Nodes{nodes}, 10), 10_000)
+	startIslanders(t, slices.Repeat([]*cluster.Nodes{nodes}, 10), 10_000, 19) // phones do not take their processor time from the nodes
 	ownerOf := func(key string) string {
 		owner, _, err := nodes.Locate(t.Context(), strings.Replace(key, ":", "/", 1))
 		testkit.Must(t, err)
@@ -335,8 +336,10 @@ func TestEveryRoomIsServedAgain(t *testing.T) {
 		for topic := range probes {
 			owners[topic] = ownerOf(topic)
 		}
-		killed, err := nodes.Kill(victim)
+		_, err := nodes.Expect(victim)
 		testkit.Must(t, err)
+		killed := time.Now()
+		testkit.Must(t, nodes.Process(victim).Signal(os.Kill)) // nodes.Kill would wait for seconds, until the kernel has closed all sockets
 		var all sync.WaitGroup
 		for topic, probe := range probes {
 			all.Go(func() {
