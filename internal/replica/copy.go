@@ -17,6 +17,7 @@ type copyState struct {
 	round    roundID             // zero: no check has come
 	taken    uint64              // the number of the last update of the round that was applied
 	position uint64              // this node has everything up to here
+	urgent   uint64              // the owner waits until the disk has everything up to here
 	awaited  map[string]struct{} // entities whose state differs from the owner's: their changes are ignored until the whole state has come
 	growing  *growingState
 	gap      roundID // the last round of which the owner was told that an update is missing
@@ -174,8 +175,10 @@ func (p *partition) update(u *update) {
 	if u.position > 0 {
 		p.stored, p.isRestored = u.stored, u.isRestored
 	}
-	if u.position > c.position {
-		c.position = u.position
+	if u.isDurable {
+		c.urgent = max(c.urgent, u.position)
+	}
+	if c.position = max(c.position, u.position); u.position > p.saving.position {
 		p.save(urgencyOf(u.isDurable))
 	}
 	p.sendConfirmation()

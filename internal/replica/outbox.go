@@ -168,6 +168,9 @@ func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 	} else if isDurable && o.record != nil && o.record.base == shared {
 		p.makeDurable(o.record)
 		p.awaitIfNeeded(o.record)
+		if p.all.opt.Store == store.InFiles && p.stored.Before(o.record.durable) {
+			p.spread(&update{action: mark, isDurable: true})
+		}
 	}
 	for i := 0; b != nil && i < len(b.list); i++ {
 		p.let(o.record, &b.list[i])

@@ -18,6 +18,7 @@ type ownerState struct {
 	isCutOff  bool
 	confirmed store.Version // all copies have every change up to this one
 	durable   store.Version // the last durable change
+	leaving   store.Version // the last change of an entity that waits for the store before it leaves memory
 	followers []*follower
 
 	waiting []*Record // whose messages wait for the copies or the store
@@ -231,9 +232,22 @@ func (p *partition) needsMark(f *follower, silent time.Duration) bool {
 	if hasNews && f.told.stored.Before(p.owner.durable) { // as the next owner, it would hold that entity back while the store is down
 		return true
 	}
-	mayHaveLostAnswer := f.has.term < p.line.Term || p.all.opt.Store == store.InFiles && f.has.disk < f.told.position
-	isOverdue := p.all.opt.Store != store.InMemory && silent >= answerIn
-	return isOverdue && (hasNews || mayHaveLostAnswer)
+	switch {
+	case p.all.opt.Store == store.InMemory || silent < answerIn:
+		return false
+	case f.has.term < p.line.Term || f.told.isRestored != p.isRestored:
+		return true
+	case p.all.opt.Store == store.InDatabase:
+		return hasNews
+	}
+	return f.has.disk < f.told.position && p.awaitsDisk(f)
+}
+
+// awaitsDisk reports whether it matters how far a follower's disk is. Otherwise the owner learns that with the next change. In a show,
+// asking would take a third more messages.
+func (p *partition) awaitsDisk(f *follower) bool {
+	holdsBack := p.stored.Before(p.owner.durable) || p.stored.Before(p.owner.leaving)
+	return holdsBack || f.standing == awaited || f.has.isDiskFailing
 }
 
 // follower returns the follower that a message of the present round came from, or nil.

@@ -79,10 +79,13 @@ func (p *partition) forget(r *Record) {
 func (r *Record) isSaved() bool { return r.unsaved == nil && !r.isWritten }
 
 // isStored reports whether the store can give the state of a record back, to this node and to every later owner. Until the partition is
-// restored nothing counts as stored, because the scan may hold an older state.
+// restored nothing counts as stored, because the scan may hold an older state. The owner asks this of a record that is to leave memory.
 func (p *partition) isStored(r *Record) bool {
 	if !p.isRestored || r.version.IsZero() {
 		return false
+	}
+	if r.base == shared && p.owner.leaving.Before(r.version) {
+		p.owner.leaving = r.version
 	}
 	return r.base != shared || r.isSaved() && !p.stored.Before(r.version)
 }

@@ -398,9 +398,10 @@ func (p *partition) saved() {
 	if b.epoch != s.epoch || !b.isComplete || b.position <= s.position {
 		return
 	}
+	isAwaited := s.position < p.copy.urgent || p.role == shard.Filling
 	if s.position = b.position; p.owner != nil {
 		p.release()
-	} else if p.mayTake(p.leader, p.copy.round) {
+	} else if isAwaited && p.mayTake(p.leader, p.copy.round) {
 		p.sendConfirmation()
 	}
 }

@@ -80,8 +80,7 @@ func IsClosed(c <-chan struct{}) bool {
 }
 
 // Poll calls try until it returns nil. When the limit has passed or ctx has ended, Poll returns the last error. The pause between two calls
-// grows from 2 ms to 50 ms, so that short waits end soon and long ones cost little. A slow call is followed by a pause nine times as
-// long, up to 1 s.
+// grows from 2 ms to 50 ms, so that short waits end soon and long ones cost little. A slow call is followed by a pause as long, up to 1 s.
 func Poll(ctx context.Context, limit time.Duration, try func() error) (err error) {
 	Within(ctx, limit, func() bool {
 		err = try()
@@ -98,7 +97,7 @@ func Within(ctx context.Context, limit time.Duration, isTrue func() bool) bool {
 		if isTrue() {
 			return true
 		}
-		if time.Now().After(end) || !Sleep(ctx, max(pause, min(9*time.Since(began), time.Second))) {
+		if time.Now().After(end) || !Sleep(ctx, max(pause, min(time.Since(began), time.Second))) {
 			return false
 		}
 	}
