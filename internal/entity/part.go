@@ -89,6 +89,9 @@ func (p *Part) section() string {
 
 // Keep makes a copy of snapshot the state that a failed handler returns to.
 func (p *Part) Keep(snapshot []byte) {
+	if cap(p.Snapshot) < len(snapshot) {
+		p.Snapshot = nil // append would double it
+	}
 	p.Snapshot, p.IsKept = append(p.Snapshot[:0], snapshot...), true
 }
 

@@ -1,6 +1,7 @@
 package player
 
 import (
+	"bytes"
 	"time"
 
 	"gamed/internal/entity"
@@ -21,7 +22,8 @@ const askSeen = 500 * time.Millisecond
 
 // push appends a push to the player's own stream.
 func (p *Entity) push(event string, payload part.Payload) {
-	frame := protocol.AppendPush(nil, "", p.own.Offset()+1, event, entity.Plain(payload))
+	p.local.Scratch = protocol.AppendPush(p.local.Scratch[:0], "", p.own.Offset()+1, event, entity.Plain(payload))
+	frame := bytes.Clone(p.local.Scratch) // the history keeps it, so it must have no spare room
 	p.own.Push(&p.local.Change, frame)
 	if s := p.session; s != nil && s.conn != 0 && s.resume == nil && s.unseen.IsZero() {
 		p.live([][]byte{frame})

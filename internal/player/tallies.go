@@ -122,6 +122,9 @@ func (l *Local) Safe(topic string) bool {
 			return false
 		}
 	}
+	if len(l.unsafe) == 0 {
+		l.unsafe = map[*Entity]string{} // a map never shrinks
+	}
 	return true
 }
 

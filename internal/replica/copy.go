@@ -187,7 +187,9 @@ func (p *partition) update(u *update) {
 func (p *partition) sendConfirmation() {
 	c := confirmation{round: p.copy.round, number: p.copy.taken, memory: p.copy.position, disk: p.saving.position, term: p.line.Term}
 	c.isDiskFailing = p.all.opt.Store == store.InFiles && c.disk < c.memory && p.all.StoreFailure() != nil
-	_ = p.sendBuffer(p.leader, envelope.Confirm, "", c.append(p.outgoing.Payload)) // if it is lost, the owner asks again
+	e := outgoing.Get().(*envelope.Envelope)
+	e.Kind, e.Payload = envelope.Confirm, c.append(e.Payload)
+	_ = p.sendOutgoing(p.leader, e) // if it is lost, the owner asks again
 }
 
 // apply applies an update to the records. It returns false when the update is damaged, or does not fit what this node has.

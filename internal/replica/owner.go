@@ -340,7 +340,9 @@ func (p *partition) send(f *follower, u *update) {
 		u.position, u.stored, u.isRestored = p.last, p.stored, p.isRestored
 		f.told.position, f.told.stored, f.told.isRestored = u.position, u.stored, u.isRestored
 	}
-	if p.sendBuffer(f.node, envelope.Replicate, u.key, u.append(p.outgoing.Payload)) != nil {
+	e := outgoing.Get().(*envelope.Envelope)
+	e.Kind, e.Key, e.Payload = envelope.Replicate, u.key, u.append(e.Payload)
+	if p.sendOutgoing(f.node, e) != nil {
 		f.progress = lost
 	}
 }

@@ -81,12 +81,11 @@ type partition struct {
 	last   uint64 // the position of the last change that this node has made as an owner; it never falls
 	rounds uint64 // how many rounds this node has started
 
-	owner    *ownerState // nil: this node is not the owner
-	copy     copyState
-	early    *earlyCheck
-	saving   saving
-	reading  reading
-	outgoing envelope.Envelope // see sendBuffer
+	owner   *ownerState // nil: this node is not the owner
+	copy    copyState
+	early   *earlyCheck
+	saving  saving
+	reading reading
 }
 
 // NewPartitions returns the partitions of a node that has no state in memory yet.

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"sync"
 	"time"
 
 	"gamed/internal/envelope"
@@ -173,15 +174,14 @@ func (p *partition) sendSync(to envelope.NodeID, m *syncMessage) error {
 	return p.all.opt.Send(to, &envelope.Envelope{Kind: envelope.Sync, Part: p.number, Payload: envelope.Marshal(m)})
 }
 
-// sendBuffer sends what was appended to the partition's buffer. Send copies it, so buffer and envelope can be used again.
-func (p *partition) sendBuffer(to envelope.NodeID, kind envelope.Kind, key string, payload []byte) error {
-	p.outgoing.Kind, p.outgoing.Part, p.outgoing.Key, p.outgoing.Payload = kind, p.number, key, payload
-	err := p.all.opt.Send(to, &p.outgoing)
-	if p.outgoing.Key, p.outgoing.Payload = "", payload[:0]; cap(payload) > keptBuffer {
-		p.outgoing.Payload = nil
-	}
+// outgoing has the envelopes of updates and confirmations, with the memory for their payloads.
+var outgoing = sync.Pool{New: func() any { return new(envelope.Envelope) }}
+
+// sendOutgoing sends an envelope of outgoing, and gives it back.
+func (p *partition) sendOutgoing(to envelope.NodeID, e *envelope.Envelope) error {
+	defer outgoing.Put(e)
+	e.Part = p.number
+	err := p.all.opt.Send(to, e)
+	e.Key, e.Payload = "", e.Payload[:0]
 	return err
 }
-
-// keptBuffer is the longest buffer that a partition keeps, in bytes.
-const keptBuffer = 2 << 10

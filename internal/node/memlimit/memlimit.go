@@ -40,8 +40,8 @@ type Watcher struct {
 }
 
 // gcPercent replaces Go's 100, unless GOGC is set. A node's heap is mostly players that stay, so it needs less room for garbage. That saves
-// a seventh of the memory, and costs about 1 % of the CPU time.
-const gcPercent = 70
+// a fifth of the heap, and costs 1 to 2 % of the CPU time.
+const gcPercent = 60
 
 // New finds the limit and registers the metrics. If only the control group has a limit, it sets one for Go too.
 func New(reg prometheus.Registerer) *Watcher {

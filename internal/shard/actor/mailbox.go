@@ -47,6 +47,7 @@ type Mailbox[T any] struct {
 	items   []T
 	hashes  []uint16
 	closed  bool
+	lull    int      // the number of small batches in a row
 	waiting []uint16 // by counter: the number of items in items and in the batch that was handed out
 	taken   []uint16 // the hashes of the batch that was handed out
 }
@@ -118,8 +119,11 @@ func (m *Mailbox[T]) Doze(b *Bell) {
 	}
 }
 
-// maxSpare is the longest batch, in items, whose memory is used again.
-const maxSpare = 8192
+const (
+	maxSpare   = 8192 // the longest batch, in items, whose memory is used again
+	smallBatch = 64   // after maxLull batches that were no longer, the memory of a burst is freed
+	maxLull    = 1024
+)
 
 // Take waits until there are items, alarm fires, or the mailbox is closed. It returns all items that wait, which may be none. spare is the
 // batch before this one: its memory is used again, and its items no longer count for their receivers. ok is false if the mailbox is closed
@@ -136,7 +140,10 @@ func (m *Mailbox[T]) Take(spare []T, alarm <-chan time.Time) (batch []T, ok bool
 		m.mu.Lock()
 	}
 	clear(spare)
-	if cap(spare) > maxSpare {
+	if m.lull++; len(spare) > smallBatch {
+		m.lull = 0
+	}
+	if cap(spare) > maxSpare || cap(spare) > 2*smallBatch && m.lull > maxLull {
 		spare = nil
 	}
 	batch, m.items = m.items, spare[:0]
