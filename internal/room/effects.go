@@ -196,6 +196,10 @@ func (h *Home) attach(name string, replay [][]byte, hold envelope.Flags) {
 	if h.forgetView(m); replay != nil && m.isNamed && !m.missed {
 		h.views.resumed = append(h.views.resumed, m)
 	}
+	if h.rush.unattached != nil && replay == nil && hold == envelope.FlagHold {
+		h.rush.attachLater(m)
+		return
+	}
 	var b []byte
 	for _, f := range replay {
 		b = append(b, f...)

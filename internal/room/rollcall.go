@@ -62,7 +62,11 @@ func (h *Home) callRoll(these func(envelope.NodeID) bool) {
 // term returns the home's fencing token. Relays obey the home with the largest term.
 func (h *Home) term() uint64 { return h.deps.Replica.Router.Table().PartTerm[shard.PartitionOf(h.Key)] }
 
-func (h *Home) source() stream.Source { return stream.Source{Topic: h.topic, Term: h.term()} }
+// source makes the next message to a relay.
+func (h *Home) source() stream.Source {
+	h.attachAll()
+	return stream.Source{Topic: h.topic, Term: h.term()}
+}
 
 // attachAgain answers a relay that lacks a member: it attaches the socket again, or says that it is no member's.
 func (h *Home) attachAgain(w *shard.Worker, ask *stream.AskAttach) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/entity/part"
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 )
@@ -15,6 +16,10 @@ type rush struct {
 	joins []envelope.Envelope // paused, see shard.Pause
 	since time.Time           // when the first of them came
 	calm  time.Time           // until then no join waits
+
+	// While the joins are executed: the new members whose relays do not know of them yet, and the offset at which all of them joined.
+	unattached map[envelope.NodeID]map[string]uint64
+	offset     uint64
 }
 
 const (
@@ -55,11 +60,30 @@ func (h *Home) executeJoins(w *shard.Worker) {
 		h.rush.calm = w.Now().Add(calmFor)
 	}
 	h.start()
+	h.rush.unattached = map[envelope.NodeID]map[string]uint64{}
 	for i := range joins {
 		if shard.Resume(&joins[i]) { // otherwise the player's entity has given it up
 			h.called(w, &joins[i])
 			h.CloseIfAsked(w)
 		}
 	}
+	h.attachAll()
+	h.rush.unattached = nil
 	h.finish(w)
+}
+
+// attachLater notes a new member for attachAll.
+func (r *rush) attachLater(m *member) {
+	if r.offset = m.joined; r.unattached[m.node] == nil {
+		r.unattached[m.node] = map[string]uint64{}
+	}
+	r.unattached[m.node][m.name] = m.conn
+}
+
+// attachAll sends one message to each relay with new members. It must leave before any other message to a relay.
+func (h *Home) attachAll() {
+	for node, conns := range h.rush.unattached {
+		h.Outbox.ToNode(node, stream.Source{Topic: h.topic, Term: h.term()}.AttachAll(node, conns, h.rush.offset))
+	}
+	clear(h.rush.unattached)
 }

@@ -34,6 +34,12 @@ func (s Source) Attach(member string, conn, offset uint64, replay []byte, flags 
 		From: member, Conn: conn, Offset: offset, Payload: replay, Flags: flags}
 }
 
+// AttachAll is an Attach with FlagHold for each of several members. It is a page of the roll call with an empty range, so that a node of
+// an older version asks for them one by one.
+func (s Source) AttachAll(node envelope.NodeID, conns map[string]uint64, offset uint64) *envelope.Envelope {
+	return s.RollCall(node, &RollCall{After: "\x7f", Conns: conns, Offset: offset, AreNew: true})
+}
+
 // Detach ends the stream to a member's socket.
 func (s Source) Detach(member string, node envelope.NodeID, conn uint64) envelope.Envelope {
 	return envelope.Envelope{Kind: envelope.Detach, Topic: s.Topic, Term: s.Term, From: member, Node: node, Conn: conn}
@@ -51,7 +57,9 @@ type RollCall struct {
 	After  string            `msgpack:"after"`
 	UpTo   string            `msgpack:"up_to"`  // the last name of the range; "": it has no end
 	Conns  map[string]uint64 `msgpack:"conns"`  // the socket of each member
-	Offset uint64            `msgpack:"offset"` // where the stream stands, if the node has no members
+	Offset uint64            `msgpack:"offset"` // where the stream stands, if the node has no members or they are new
+
+	AreNew bool `msgpack:"new,omitempty"` // see Source.AttachAll
 }
 
 // Kind implements envelope.Message.

@@ -41,7 +41,9 @@ func (a *attached) push(frames []byte, marks []envelope.Mark) {
 func (r *writer) hold(a *attached, e *envelope.Envelope) {
 	offset, early := r.early[e.Conn][e.Topic]
 	if early {
-		delete(r.early[e.Conn], e.Topic)
+		if delete(r.early[e.Conn], e.Topic); len(r.early[e.Conn]) == 0 {
+			delete(r.early, e.Conn)
+		}
 		if a.missed && len(e.Payload) == 0 && offset != 0 && offset < e.Offset { // the state belongs to an earlier Attach, which was lost
 			a.sink.Goaway(protocol.CodeUnavailable, "pushes of "+e.Topic+" were lost on the way: resume", 0)
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/entity/stream"
+	"gamed/internal/envelope"
 )
 
 // A home calls the roll when it and its relays may disagree on who is a member; see package relay.
@@ -16,8 +17,14 @@ type absent struct {
 }
 
 // roll compares a page of the roll call with the members that the relay has.
-func (r *writer) roll(topic string, page *stream.RollCall) {
-	rl, named := r.topics[topic], page.Conns
+func (r *writer) roll(home stream.Source, page *stream.RollCall) {
+	topic, rl, named := home.Topic, r.topics[home.Topic], page.Conns
+	if page.AreNew {
+		for name, conn := range named {
+			r.attach(new(home.Attach(name, conn, page.Offset, nil, envelope.FlagHold)))
+		}
+		return
+	}
 	// no socket here is a member's, and the home's stream is behind the one that the relay knows
 	if rl != nil && len(named) == 0 && page.Offset < rl.last && page.After == "" {
 		rl.beganAnew()

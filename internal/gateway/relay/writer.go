@@ -107,7 +107,7 @@ func (r *writer) handle(items []relayItem) int {
 		}
 	case r.stale(&it.env):
 	case it.env.Kind == envelope.RollCall:
-		envelope.Open(&it.env, func(page *stream.RollCall) { r.roll(it.env.Topic, page) })
+		envelope.Open(&it.env, func(page *stream.RollCall) { r.roll(stream.Source{Topic: it.env.Topic, Term: it.env.Term}, page) })
 	case it.env.Kind == envelope.Attach:
 		r.attach(&it.env)
 	case it.env.Kind == envelope.Detach:
