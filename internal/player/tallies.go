@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unique"
 
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
@@ -175,7 +176,7 @@ func (p *Entity) gave(k given) *gave {
 			p.local.Change.Delete(p.given[0].section())
 			p.given = slices.Delete(p.given, 0, 1)
 		}
-		g = &gave{given: given{strings.Clone(k.topic), strings.Clone(k.round)}}
+		g = &gave{given: unique.Make(k).Value()} // a crowd shares the two names
 	}
 	g.order = 1
 	if n := len(p.given); n > 0 {
