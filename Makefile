@@ -19,6 +19,8 @@ COMPOSE  := docker-compose -f deploy/docker-compose$(if $(SECURE),.secure).yml
 # The container test has its own target: it needs Docker, and the race detector cannot find anything in it.
 PACKAGES  = $(shell go list ./... | grep -v '/deploy$$')
 
+# The targets also run the tests that plain go test skips because they take long.
+export GAMED_LONG := 1
 export GAMED_IMAGE := $(IMAGE)
 # The containers run as the user who runs make, so that they can read deploy/secrets. They never run as root.
 export GAMED_USER ?= $(shell [ "$$(id -u)" = 0 ] && echo 65532:65532 || echo "$$(id -u):$$(id -g)")

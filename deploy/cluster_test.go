@@ -35,6 +35,7 @@ type table struct {
 // TestComposeCluster tests the first hour of an operator. Three nodes start and form one cluster. Players on different nodes play
 // together, up to the end of a show. Then a node is killed, and its players continue on the others.
 func TestComposeCluster(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	s := startStack(t)
 	for _, step := range []struct {

@@ -19,6 +19,7 @@ import (
 
 	"gamed/internal/config"
 	"gamed/internal/node"
+	"gamed/test/testkit"
 	"gamed/test/testkit/port"
 )
 
@@ -40,6 +41,7 @@ func TestDrills(t *testing.T) {
 
 // TestAlertsInARealPrometheus covers the failures that the drills leave out. Exactly the expected alerts must fire.
 func TestAlertsInARealPrometheus(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	var nodes []*node.Node
 	var targets, join []string

@@ -14,6 +14,7 @@ import (
 
 // The commands at the top of docker-compose.islands.yml work: a player on each island wins half of the prize.
 func TestComposeIslands(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	s := newStack(t, "COMPOSE_FILE=docker-compose.islands.yml")
 	s.makeImage()

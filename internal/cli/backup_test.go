@@ -275,6 +275,7 @@ func TestOperatorsFollowAPartitionThatMoves(t *testing.T) {
 }
 
 func TestAnExportOnlyReadsItsDatabase(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)

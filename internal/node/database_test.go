@@ -54,6 +54,7 @@ func TestAFailoverToAStandbyThatLags(t *testing.T) {
 }
 
 func TestALockedRowStopsOnlyItsPartition(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
@@ -79,6 +80,7 @@ func TestALockedRowStopsOnlyItsPartition(t *testing.T) {
 
 // A node with an old password is not ready, and takes no partition. It joins when its password file is replaced.
 func TestTheLeastRightsAndANewPassword(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	owner := db.URL(t)

@@ -32,6 +32,7 @@ func (r *running) end(t *testing.T) {
 // The database hangs and later answers again. Durable commands are refused, or their outcome is unknown at first; in the end each counts
 // once. Everything else continues.
 func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)

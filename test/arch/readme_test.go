@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"gamed/test/testkit"
 )
 
 // TestReadmeCommands runs the blocks of README.md that are marked "sh run", each in one bash. They run in the tree, whose packages are
@@ -214,6 +216,7 @@ func TestReadmeRulesBite(t *testing.T) {
 
 // The go command must find every import after the renaming, and nothing may still name a package by the old path.
 func TestRenameTheModule(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	const script = `git init -q && git add -A && make -s rename MODULE=example.com/studio/arena
 		test "$(go list -m)" = example.com/studio/arena

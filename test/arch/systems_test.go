@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"testing"
+
+	"gamed/test/testkit"
 )
 
 // listed is a package as `go list` shows it.
@@ -34,6 +36,7 @@ func (p *listed) Import(path string) (*types.Package, error) {
 
 // gamed has files for single systems. Checking their types takes seconds. Building all libraries for each system would take minutes.
 func TestOtherSystemsCompile(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // nearly all that the test allocates stays in use
 	parsed := sources{token.NewFileSet(), map[string]*ast.File{}}

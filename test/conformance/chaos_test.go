@@ -142,6 +142,7 @@ func (g *guest) heardAtLeast(n int) {
 // TestChaos lets all client libraries play together on three real nodes: one chat room, one bank, one show. Connections break all the
 // time, often with an answer on them, and one node is killed. Nothing may be lost, come twice or in another order.
 func TestChaos(t *testing.T) {
+	testkit.Long(t)
 	if testing.Short() {
 		t.Skip("starts three nodes")
 	}

@@ -56,6 +56,7 @@ func TestBurstOnARealNode(t *testing.T) {
 
 // TestReadmes runs the lines with which each library's README begins. JavaScript finds the library through its package.json.
 func TestReadmes(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	node := testkit.Serve(t, exec.Command(testkit.Gamed(t)))
 	for _, c := range []struct{ folder, file, program, aptPackage, script string }{

@@ -91,6 +91,7 @@ const visit = `(async () => {
 // TestProxies runs the files of deploy/proxy with a browser. One node is drained, and another one is killed. The players are back within
 // 2 s, in their old sessions.
 func TestProxies(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for _, p := range proxies {
 		t.Run(p.program, func(t *testing.T) {

@@ -34,6 +34,7 @@ func runIn(t *testing.T, dir, program string, args ...string) string {
 
 // The program contains mistakes that the generated types must find.
 func TestGeneratedTypeScript(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	tsc := need(t, "tsc", "node-typescript")
 	library, err := os.ReadFile("../../clients/js/gamed.d.ts")
@@ -44,6 +45,7 @@ func TestGeneratedTypeScript(t *testing.T) {
 }
 
 func TestGeneratedCSharp(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	mcs, mono := need(t, "mcs", "mono-mcs"), need(t, "mono", "mono-runtime")
 	library, err := filepath.Abs("../../clients/csharp/Gamed.cs")

@@ -142,6 +142,7 @@ func look(ctx context.Context, t *testing.T, name string) {
 
 // The page must show the state of the whole cluster: when all is well, after a kill, and in a split.
 func TestConsoleShowsTheCluster(t *testing.T) {
+	testkit.Long(t)
 	first := start(t, "gamed-1")
 	nodes := []*node.Node{first}
 	for _, name := range []string{"gamed-2", "gamed-3", "gamed-4", "gamed-5"} {

@@ -22,6 +22,7 @@ import (
 //   - the list of players works,
 //   - b stops within its drain timeout.
 func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
+	testkit.Long(t)
 	queue(t)
 	const drain = 10 * time.Second
 	w := towerOnLoopback(t, 3, "--workers", "2", "--drain-timeout", drain.String())
@@ -96,6 +97,7 @@ func towerOnLoopback(t *testing.T, count int, args ...string) *world {
 // TestPoisonousCommand blocks a handler for good. After 30 s the node must end with exit code 1, and the copy must serve the player
 // without executing that command.
 func TestPoisonousCommand(t *testing.T) {
+	testkit.Long(t)
 	queue(t)
 	w := towerOnLoopback(t, 3)
 	ann, err := client.Dial(t.Context(), []string{"a"},

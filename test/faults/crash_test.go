@@ -76,6 +76,7 @@ func killOften(t *testing.T, isLeader bool) {
 // TestTwoCopiesSurviveTwoKills kills two of five nodes at the same moment, under load. They are the owner and one copy of many
 // accounts. With --copies 2 every account must stay exact.
 func TestTwoCopiesSurviveTwoKills(t *testing.T) {
+	testkit.Long(t)
 	queue(t)
 	w := run(t, 5, cluster.NodesOptions{Args: []string{"--copies", "2"}})
 	w.under(load{savers: 60, pause: 100 * time.Millisecond, silent: true}, func(ctx context.Context) error {

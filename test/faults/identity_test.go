@@ -51,6 +51,7 @@ func TestADiskOfAnotherCluster(t *testing.T) {
 
 // TestADiskFromBeforeARestore restores a cluster from an export. That makes a new cluster, so the old disk must be refused.
 func TestADiskFromBeforeARestore(t *testing.T) {
+	testkit.Long(t)
 	queue(t)
 	dir := t.TempDir()
 	s := onLoopback(t, "--data-dir", filepath.Join(dir, "{node}"))
@@ -73,6 +74,7 @@ func TestADiskFromBeforeARestore(t *testing.T) {
 // TestADatabaseHasOneCluster: a second cluster must not use the database of a running one, and a node must not bring another database into
 // a cluster.
 func TestADatabaseHasOneCluster(t *testing.T) {
+	testkit.Long(t)
 	queue(t)
 	db := storetest.StartPostgres(t)
 	ours, theirs := db.URL(t), db.URL(t)

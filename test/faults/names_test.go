@@ -15,6 +15,7 @@ import (
 // TestTwoNodesOfOneName starts a second node with the name of a running one. The new node must end with a clear message, and the cluster
 // must not notice it.
 func TestTwoNodesOfOneName(t *testing.T) {
+	testkit.Long(t)
 	w := build(t, 3, 1, cluster.NodesOptions{})
 	before := w.nodes.Look(t.Context(), "a")[0]
 	twin := testkit.StartNodes(t, cluster.NodesOptions{Count: -1, Lab: w.lab})

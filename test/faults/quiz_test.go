@@ -9,6 +9,7 @@ import (
 	"gamed/internal/entity/part"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
 )
 
 // quiz is a show with one question. All players know the answer.
@@ -95,6 +96,7 @@ func (q *quiz) result() {
 // TestClocksThatAreWrong kills the node that asked a question. The nodes that take over have clocks that are an hour slow and five
 // seconds fast. The question must still be open for exactly the announced time.
 func TestClocksThatAreWrong(t *testing.T) {
+	testkit.Long(t)
 	queue(t)
 	w := run(t, -1, cluster.NodesOptions{})
 	for _, n := range []struct{ name, fault string }{{"a", ""}, {"b", "clock:-1h"}, {"c", "clock:5s"}} {

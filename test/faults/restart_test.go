@@ -12,6 +12,7 @@ import (
 	"gamed/client"
 	"gamed/loadtest/cluster"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // TestOneNodeRestarts kills one node of a cluster of 1, 2, 3 or 5 and starts it again: Raft's leader or another, with or without its disk,
@@ -154,6 +155,7 @@ func TestPlayersDoNotComeBack(t *testing.T) {
 // TestOnlyAMajorityComesBack cuts the power of three nodes. One alone serves nobody. Two serve everybody, without an operator. The third
 // comes much later, and its files undo nothing.
 func TestOnlyAMajorityComesBack(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for _, kind := range []string{"files", "both"} {
 		t.Run(kind, func(t *testing.T) {
@@ -223,6 +225,7 @@ func (w *world) recover(node string) error {
 // TestRecover loses two of three machines for good. The third serves nobody until an operator recovers it. Then it has every account,
 // because it held a copy of each. The old cluster is over: its disks are refused, and empty nodes join.
 func TestRecover(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for _, kind := range []string{"files", "both"} {
 		t.Run(kind, func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"gamed/client"
 	"gamed/internal/entity/part"
 	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
 )
 
 // TestASilentMachine pauses a node without closing its connections, as when a machine loses its power. All its players must be served
@@ -60,6 +61,7 @@ func TestASilentMachine(t *testing.T) {
 // TestNodesStoppedTogether stops two of three nodes at the same moment. Both must end within seconds with exit code 0. The third node
 // must then have every account.
 func TestNodesStoppedTogether(t *testing.T) {
+	testkit.Long(t)
 	queue(t)
 	runs := 1
 	if *full {
@@ -85,6 +87,7 @@ func TestNodesStoppedTogether(t *testing.T) {
 
 // TestPowerLossInADrain drains one node while another one has just fallen silent for good. The third node must get every account.
 func TestPowerLossInADrain(t *testing.T) {
+	testkit.Long(t)
 	queue(t)
 	w := run(t, 3, cluster.NodesOptions{})
 	check := openAccounts(t, w)

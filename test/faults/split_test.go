@@ -183,6 +183,7 @@ func (w *world) undegraded() {
 // TestCuts breaks only some links. Nothing may be lost, and partitions must not move to and fro between owners. If a third node
 // reaches both ends of the broken link, no partition moves, all players are served, and gamed check names the detour.
 func TestCuts(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	names := cluster.HostNames(5)
 	alone := [][]string{{"e"}, names[:4]}

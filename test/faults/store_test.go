@@ -190,6 +190,7 @@ func (s *stored) wake() error {
 // TestIdleAccountsMoveWithTheirPartition replaces all nodes while no account is in memory. After a power cut the old nodes start first,
 // with their old files.
 func TestIdleAccountsMoveWithTheirPartition(t *testing.T) {
+	testkit.Long(t)
 	s := withStore(t, "files", 2, 2)
 	s.must(s.wake())
 	s.must(s.inMemory(0))
@@ -206,6 +207,7 @@ func TestIdleAccountsMoveWithTheirPartition(t *testing.T) {
 // TestDamagedFiles changes a byte in the middle of each file with entities on one node. The node may refuse to start, with a sentence and
 // no stack trace. No account may go back, because the copies have them all.
 func TestDamagedFiles(t *testing.T) {
+	testkit.Long(t)
 	s := withStore(t, "files", 3, 0)
 	s.must(errors.Join(s.wake(), s.wake(), s.cutPower("a", "b", "c")))
 	files, err := filepath.Glob(filepath.Join(s.dir, "a", "entities", "0*"))

@@ -61,6 +61,7 @@ func importSleepers(t *testing.T, kind string, players int) (arg string) {
 
 // TestEagerRestore starts from a store with many accounts. All must come into memory without a message.
 func TestEagerRestore(t *testing.T) {
+	testkit.Long(t)
 	bothStores(t, func(t *testing.T, kind string) {
 		players := 500
 		if *full {

@@ -20,6 +20,7 @@ import (
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // serveTower makes this test binary a gamed with the game tower. Players of that game monitor others and report what they are told.
@@ -188,6 +189,7 @@ func (p *watcher) told(want ...string) {
 // TestMonitors checks that a part is told once that a monitored entity has ended, even if a node is paused or killed: the node of the
 // part, or that of the monitored entity.
 func TestMonitors(t *testing.T) {
+	testkit.Long(t)
 	w := tower(t, 3, cluster.NodesOptions{})
 	roomKey := func(name string) string { return "tower/" + name }
 	ann := w.watcher(w.named("ann", "b", "c", playerKey), "c")

@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
 )
 
 // TestAZoneFallsSilent runs six nodes in three zones. No zone may have all holders of a partition, or a majority of the voters. So when the
 // leader's zone falls silent, every player is served within 5 s.
 func TestAZoneFallsSilent(t *testing.T) {
+	testkit.Long(t)
 	queue(t)
 	s := &stored{world: run(t, -1, cluster.NodesOptions{})}
 	zoneOf := map[string]string{}

@@ -196,6 +196,7 @@ func onWorker(worker uint16, name string) string {
 //   - After ten seconds the node must say that it is not ready, until the handler returns.
 //   - The players of the other worker must notice nothing.
 func TestBlockedHandler(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	n := startFaulty(t, "--workers", "2")
 	blocks, _ := mustLogin(t, n.Players, onWorker(0, "blocks-"), "")

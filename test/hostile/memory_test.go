@@ -38,6 +38,7 @@ func (n *node) resident() int {
 //   - A connection that sends the longest HELLO without its end costs at most 1.5 times what it has sent.
 //   - A TLS handshake that does not continue costs more. So the server keeps only a few of them, at most 12 MiB in all.
 func TestMemoryBeforeWelcome(t *testing.T) {
+	testkit.Long(t)
 	cert, key := certificate(t)
 	begins := clientHello(t)
 	for _, tc := range []struct {

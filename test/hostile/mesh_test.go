@@ -44,6 +44,7 @@ func mustEnd(t *testing.T, c net.Conn, limit time.Duration, what string) {
 // TestMeshGarbage sends garbage, bombs and half frames instead of a hello to the ports of mesh and gossip. The node must close each
 // connection and continue.
 func TestMeshGarbage(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	n := start(t)
 	before := n.memory()

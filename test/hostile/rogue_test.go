@@ -18,6 +18,7 @@ import (
 //
 // None may ever be linked to the honest nodes or appear in their table. The metrics must count each.
 func TestRogueNodes(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	v, foreign := newVault(t, "a", "b", "r1"), newVault(t, "r2", "r3")
 	a := start(t, v.cluster("a")...)

@@ -126,6 +126,7 @@ func dialTLS(t *testing.T, addr string) net.Conn {
 // TestSilentCrowd: thousands of connections send nothing, or one byte per second. An honest login must still work, and after five seconds
 // all of them must be closed.
 func TestSilentCrowd(t *testing.T) {
+	testkit.Long(t)
 	size := 5000
 	if !*full {
 		size = 500

@@ -175,6 +175,15 @@ func StartNodes(t testing.TB, o cluster.NodesOptions) *cluster.Nodes {
 	return nodes
 }
 
+// Long skips a test unless -run selects it, or GAMED_LONG is set, as it is by make and in CI. Use it for a test that needs containers or
+// a browser, or waits for real timeouts. Plain go test ./... must end within five minutes on two cores.
+func Long(t testing.TB) {
+	t.Helper()
+	if os.Getenv("GAMED_LONG") == "" && flag.Lookup("test.run").Value.String() == "" {
+		t.Skip("NOT TESTED: takes long; set GAMED_LONG=1, or run make test")
+	}
+}
+
 var checkLab = sync.OnceValue(netlab.Check)
 
 // Lab creates a private network that lasts until the test ends. On a machine that cannot do this, it skips the test and says why.

@@ -126,6 +126,7 @@ func (v *visitor) hears(text string) {
 // A visitor plays a whole show in a browser and reloads the page in the middle. While the second question is open, the visitor kills the
 // node to which the page is connected, and then answers. The answer counts, and the visitor wins.
 func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	tm, in, code := demoing(t, "--questions", "2", "--seconds", "2m", "--pause", "1m") // the test moves the show on, not the clock
 	t.Cleanup(func() {

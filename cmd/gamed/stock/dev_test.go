@@ -45,6 +45,7 @@ func printed(t *testing.T, out *buffer, pattern string) string {
 }
 
 func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("it only watches other processes")
