@@ -49,6 +49,7 @@ type answer struct {
 // A record is: the frame's length (4 bytes), ref, order and sum (8 bytes each), frame.
 const (
 	recordHead = 28
+	smallRing  = 512  // bytes; a smaller ring has no spare room, because most sessions keep few answers
 	keptSpare  = 4096 // bytes; a ring up to this size is never made smaller
 )
 
@@ -123,7 +124,9 @@ func (a *answers) put(k answer) (at uint32) {
 	if filled || used < uint32(len(a.ring))/4 && len(a.ring) > keptSpare || !a.place(need) {
 		a.full = a.full || filled
 		spare := used / 2
-		if a.full && need <= used/64 {
+		if used < smallRing {
+			spare = 0
+		} else if a.full && need <= used/64 {
 			spare = used / 32 // the memory that drop reads is then the memory that is written next, so it is in the CPU's cache
 		}
 		a.resize(used + spare)

@@ -20,7 +20,7 @@ func TestFormats(t *testing.T) {
 	p.putAnswer(&sections, answer{ref: 7, order: 2, sum: 3, frame: []byte("frame")})
 	p.recordRefs(&sections)
 	p.recordOpen(&sections, true)
-	added := &gave{given{"quiz:a", "round"}, tally.Contribution{Slots: []int64{1, -2}, Score: &part.Scored{Label: "Ann", Score: 7}}, 3}
+	added := &gave{&given{"quiz:a", "round"}, tally.Contribution{Slots: []int64{1, -2}, Score: &part.Scored{Label: "Ann", Score: 7}}, 3}
 	sections.Put(added.section(), p.appendGave(added))
 	envelopetest.Golden(t, &storedLeave{}, envelopetest.Bytes{Name: "session", Encoded: s.append(nil)},
 		envelopetest.Bytes{Name: "answers and tallies", Encoded: sections.Append(nil)})

@@ -55,6 +55,7 @@ type Local struct {
 	out         []byte
 	pushed      uint64 // offset of the last push of the player's own stream in out; 0: out has none
 	tally       tallies
+	lastRound   *given                          // see round
 	added       []contribution                  // to tallies, while the present message is handled
 	unsafe      map[*Entity]string              // players that added to tallies of a topic, while the copy does not have these additions yet
 	keys        sync.Mutex                      // held while a topic is added to topics or removed, for Has

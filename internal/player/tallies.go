@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unique"
 
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
@@ -25,7 +24,7 @@ type contribution struct {
 
 // gave is everything that the player added to one round.
 type gave struct {
-	given
+	*given // shared with other players, see Local.round
 	tally.Contribution
 	order uint64 // counts up; the round that was used last has the largest
 }
@@ -165,7 +164,7 @@ func (p *Entity) deaf(topic string, number uint64) bool {
 // gave returns what the player added to a round, and makes it the last in the list. If the round is new and the list is full, it replaces
 // the round that was not used for longest.
 func (p *Entity) gave(k given) *gave {
-	i := slices.IndexFunc(p.given, func(g *gave) bool { return g.given == k })
+	i := slices.IndexFunc(p.given, func(g *gave) bool { return *g.given == k })
 	var g *gave
 	switch {
 	case i >= 0:
@@ -176,7 +175,7 @@ func (p *Entity) gave(k given) *gave {
 			p.local.Change.Delete(p.given[0].section())
 			p.given = slices.Delete(p.given, 0, 1)
 		}
-		g = &gave{given: unique.Make(k).Value()} // a crowd shares the two names
+		g = &gave{given: p.local.round(k)}
 	}
 	g.order = 1
 	if n := len(p.given); n > 0 {
@@ -186,9 +185,17 @@ func (p *Entity) gave(k given) *gave {
 	return g
 }
 
+// round returns a copy of a round's name that must not be changed. The players of a crowd come one after the other, and get the same one.
+func (l *Local) round(k given) *given {
+	if l.lastRound == nil || *l.lastRound != k {
+		l.lastRound = &given{strings.Clone(k.topic), strings.Clone(k.round)}
+	}
+	return l.lastRound
+}
+
 // Contribution returns what the player has added to a round.
 func (p *Entity) Contribution(topic, round string) tally.Contribution {
-	if i := slices.IndexFunc(p.given, func(g *gave) bool { return g.given == given{topic, round} }); i >= 0 {
+	if i := slices.IndexFunc(p.given, func(g *gave) bool { return *g.given == given{topic, round} }); i >= 0 {
 		return p.given[i].Contribution
 	}
 	return tally.Contribution{}
@@ -212,7 +219,7 @@ func (p *Entity) appendGave(g *gave) []byte {
 // restoreTally loads what the player added to one round, and adds it to this worker's tallies.
 func (p *Entity) restoreTally(now time.Time, key string, b []byte) {
 	topic, round, hasRound := strings.Cut(key, "\x00")
-	g := &gave{given: given{topic, round}}
+	g := &gave{given: p.local.round(given{topic, round})}
 	if !hasRound || !g.read(b, p.Name()) {
 		p.deps.Log.Error("what a player added to a tally is damaged and lost", "key", p.Key, "topic", topic, "round", round)
 		return
