@@ -50,7 +50,7 @@ type Options struct {
 
 	TLS    *tls.Config                                              // nil: HOST:PORT is plain TCP; tls:// and wss:// trust the system's CAs
 	Dialer func(ctx context.Context, addr string) (net.Conn, error) // nil: TCP
-	Logger *slog.Logger                                             // nil: silent
+	Logger *slog.Logger                                             // nil: silent. Its handler must not call the client
 }
 
 // Push is an event that the server sent without being asked.

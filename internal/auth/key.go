@@ -149,16 +149,17 @@ func parseKey(raw []byte) (*Key, error) {
 		return nil, errors.New("want an object with text for kty, kid and alg")
 	}
 	var parsed jose.JSONWebKey
-	switch err := parsed.UnmarshalJSON(raw); {
+	_ = parsed.UnmarshalJSON(raw) // it sets Key if that is sound. A fault in another member, such as x5t, does not matter
+	switch {
 	case !validID(head.Kid):
 		return nil, errID
 	case head.Use != "" && head.Use != "sig":
 		return nil, errors.New(`use: want "sig"`)
 	case len(head.Ops) > 0 && !slices.Contains(head.Ops, "verify") && !slices.Contains(head.Ops, "sign"):
 		return nil, errors.New(`key_ops: want "verify"`)
-	case err != nil && head.Kty == "oct":
+	case parsed.Key == nil && head.Kty == "oct":
 		return nil, errSecret
-	case err != nil && head.Crv == "Ed25519":
+	case parsed.Key == nil && head.Crv == "Ed25519":
 		return nil, errors.New("x: want base64url of an Ed25519 public key. If there is a private key d, the two must belong together")
 	}
 	k, err := keyFrom(head.Kid, parsed.Key)

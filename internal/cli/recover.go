@@ -1,7 +1,7 @@
 package cli
 
 import (
-	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,28 +31,32 @@ with an empty data directory.`,
 	}
 	a := addAPI(cmd, e)
 	isSure := cmd.Flags().Bool("yes", false, "do not ask")
-	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
-		plan, err := a.Recovery(cmd.Context())
+	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
+		plan, err := a.Recovery(ctx)
 		if err != nil {
 			return err
 		}
 		fmt.Fprintf(e.Stdout, "These nodes go on:      %s\nThese are given up:     %s\nWhat can be lost:       %s\n",
 			Printable(nobody(plan.Staying...)), Printable(nobody(plan.GivenUp...)), Printable(plan.Loss))
-		if !*isSure && !confirms(e) {
+		if !*isSure && !confirms(ctx, e) {
 			return Finding(errors.New("nothing was changed: answer yes, or add --yes"))
 		}
-		if err := a.Recover(cmd.Context()); err != nil {
+		if err := a.Recover(ctx); err != nil {
 			return err
 		}
-		return awaitRecovery(cmd.Context(), e, a)
+		return awaitRecovery(ctx, e, a)
 	})
 	return cmd
 }
 
-func confirms(e *Env) bool {
+func confirms(ctx context.Context, e *Env) bool {
 	fmt.Fprint(e.Stderr, "Are the other nodes switched off for good? Type yes to recover: ")
-	line, _ := bufio.NewReader(e.Stdin).ReadString('\n') // without input, the answer is no
-	return strings.TrimSpace(line) == "yes"
+	select {
+	case line := <-ReadLines(ctx, e.Stdin): // without input, the answer is no
+		return strings.TrimSpace(line) == "yes"
+	case <-ctx.Done():
+		return false
+	}
 }
 
 func awaitRecovery(ctx context.Context, e *Env, a *api) error {
@@ -63,7 +67,8 @@ func awaitRecovery(ctx context.Context, e *Env, a *api) error {
 		return refusal != nil && err == nil && r.Ready
 	}
 	if !wait.Within(ctx, recoverWait, hasRecovered) {
-		return Finding(fmt.Errorf("the node does not serve after %v: gamed health says what it waits for", recoverWait))
+		late := fmt.Errorf("the node does not serve after %v: gamed health says what it waits for", recoverWait)
+		return cmp.Or(context.Cause(ctx), Finding(late))
 	}
 	fmt.Fprintln(e.Stdout, "✓ recovered; now see gamed check")
 	return nil

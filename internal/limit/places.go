@@ -64,12 +64,28 @@ func (p *Places) add(n *Place) *Place {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.taken = append(p.taken, n)
-	var crowded netip.Addr // the address with the most connections that may be closed
-	own, closable := 0, map[netip.Addr]int{}
+	crowded, own := n.addr, 0
 	for _, other := range p.taken {
 		if other.addr == n.addr {
 			own++
 		}
+	}
+	if own <= p.perAddr {
+		if len(p.taken) <= p.total {
+			return nil
+		}
+		crowded = p.mostCrowded()
+	}
+	i := slices.IndexFunc(p.taken, func(o *Place) bool { return o.addr == crowded && o.kept == 0 }) // there is one: n is not kept
+	oldest := p.taken[i]
+	p.taken = slices.Delete(p.taken, i, i+1)
+	return oldest
+}
+
+// mostCrowded returns the address with the most connections that may be closed. The caller holds the mutex.
+func (p *Places) mostCrowded() (crowded netip.Addr) {
+	closable := map[netip.Addr]int{}
+	for _, other := range p.taken {
 		if other.kept > 0 {
 			continue
 		}
@@ -77,15 +93,7 @@ func (p *Places) add(n *Place) *Place {
 			crowded = other.addr
 		}
 	}
-	if own > p.perAddr {
-		crowded = n.addr
-	} else if len(p.taken) <= p.total {
-		return nil
-	}
-	i := slices.IndexFunc(p.taken, func(o *Place) bool { return o.addr == crowded && o.kept == 0 }) // there is one: n is not kept
-	oldest := p.taken[i]
-	p.taken = slices.Delete(p.taken, i, i+1)
-	return oldest
+	return crowded
 }
 
 // Open is how many places are taken.

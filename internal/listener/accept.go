@@ -36,7 +36,6 @@ func (s *Server) accept(ctx context.Context) error {
 			s.admit(a)
 			if row++; row%acceptInARow == 0 {
 				share.yield()
-				s.awaitLoop(row / acceptInARow)
 			}
 			continue
 		case errors.Is(err, net.ErrClosed):
@@ -55,9 +54,9 @@ func (s *Server) accept(ctx context.Context) error {
 
 // awaitLoop keeps accept from running ahead of the loops, of which it waits for one in turn. Otherwise, on a busy node, the HELLOs of a crowd
 // would wait for longer than HelloTimeout. Each client would try again, and no login would succeed any more.
-func (s *Server) awaitLoop(turn int) {
+func (s *Server) awaitLoop(turn uint64) {
 	if len(s.loops) > 0 {
-		s.loops[turn%len(s.loops)].awaitOthers()
+		s.loops[turn%uint64(len(s.loops))].awaitOthers()
 	}
 }
 
@@ -134,7 +133,9 @@ func (s *Server) begin(a arrival, behind bool) error {
 		oldest.finishWith(ending{reason: ReasonCrowded})
 	}
 	s.clock.put(c, now+int64(s.opt.HelloTimeout))
-	serve()
+	if serve(); c.id%acceptInARow == 0 {
+		s.awaitLoop(c.id / acceptInARow)
+	}
 	return nil
 }
 

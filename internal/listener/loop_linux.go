@@ -68,8 +68,9 @@ type wire struct {
 const (
 	edges      = syscall.EPOLLIN | syscall.EPOLLRDHUP | 1<<31 // 1<<31 is EPOLLET, which package syscall declares as a negative number
 	hangups    = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR
-	roundSize  = 32 // small enough that the sockets are still in the CPU's cache when the answers are written
-	othersSize = 4  // turns per round for connections that are not players: closing a socket takes 0.1 ms
+	roundSize  = 32               // small enough that the sockets are still in the CPU's cache when the answers are written
+	othersSize = 4                // turns per round for connections that are not players: closing a socket takes 0.1 ms
+	maxAwaited = 4 * acceptInARow // a connection needs up to three turns as one of the others
 	bellSlot   = -1
 	pollPause  = 10 * time.Millisecond
 	eventfdOpt = syscall.O_NONBLOCK | syscall.O_CLOEXEC
@@ -256,11 +257,12 @@ func (l *loop) watch(c *Conn) {
 	}
 }
 
-// awaitOthers returns when the connections that are in others now have had their turn.
+// awaitOthers returns when the connections that are in others now have had their turn, or maxAwaited of them. Strangers can make that
+// list long.
 func (l *loop) awaitOthers() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for until := l.served + len(l.others); l.served < until; {
+	for until := l.served + min(len(l.others), maxAwaited); l.served < until; {
 		l.turned.Wait()
 	}
 }

@@ -22,7 +22,8 @@ type copyState struct {
 	growing  *growingState
 	gap      roundID // the last round of which the owner was told that an update is missing
 
-	releasing time.Time // since when the workers should release the entities of this partition; zero: they have
+	hasToldFailure bool      // the last confirmation said that the disk fails
+	releasing      time.Time // since when the workers should release the entities of this partition; zero: they have
 }
 
 // growingState is a large state of which only some pieces have come.
@@ -184,9 +185,15 @@ func (p *partition) update(u *update) {
 	p.sendConfirmation()
 }
 
+// isDiskFailing reports whether a follower has changes that it cannot write.
+func (p *partition) isDiskFailing() bool {
+	return p.all.opt.Store == store.InFiles && p.saving.position < p.copy.position && p.all.StoreFailure() != nil
+}
+
 func (p *partition) sendConfirmation() {
 	c := confirmation{round: p.copy.round, number: p.copy.taken, memory: p.copy.position, disk: p.saving.position, term: p.line.Term}
-	c.isDiskFailing = p.all.opt.Store == store.InFiles && c.disk < c.memory && p.all.StoreFailure() != nil
+	c.isDiskFailing = p.isDiskFailing()
+	p.copy.hasToldFailure = c.isDiskFailing
 	e := outgoing.Get().(*envelope.Envelope)
 	e.Kind, e.Payload = envelope.Confirm, c.append(e.Payload)
 	_ = p.sendOutgoing(p.leader, e) // if it is lost, the owner asks again

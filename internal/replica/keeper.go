@@ -55,7 +55,7 @@ type KeeperOptions struct {
 }
 
 const (
-	saveEvery     = 400 * time.Millisecond // so that a change is on disk within a second
+	saveEvery     = 600 * time.Millisecond // so that a change is on disk within a second
 	maxGather     = 5 * time.Millisecond   // see Run
 	probeEvery    = 250 * time.Millisecond
 	slowWrite     = time.Second     // durable commands are refused while a write takes longer
@@ -95,7 +95,7 @@ func (k *Keeper) Run(ctx context.Context) {
 			every(ctx, watchEvery, watch)
 		})
 	}
-	tick := time.NewTicker(saveEvery)
+	tick := time.NewTimer(saveEvery)
 	defer tick.Stop()
 	serial, last := uint64(0), uint16(0)
 	for ctx.Err() == nil {
@@ -104,6 +104,7 @@ func (k *Keeper) Run(ctx context.Context) {
 		case <-ctx.Done():
 		case <-tick.C:
 			all = true
+			tick.Reset(wait.OnBeat(saveEvery))
 		case <-k.parts.storing.wake:
 		}
 		if batches := k.parts.takeBatches(all, last); len(batches) > 0 {

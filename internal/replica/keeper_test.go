@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"log/slog"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,8 +30,13 @@ func claimedDatabase(t *testing.T) *storetest.Memory {
 
 // runKeeper runs the keeper of a node that hears no other node. Call it in a bubble of synctest.
 func runKeeper(t *testing.T, db store.Store, self envelope.NodeID, table *shard.Table) *Keeper {
-	parts := NewPartitions(PartitionsOptions{Self: self, Store: store.InDatabase, Wake: func() {},
+	return runKeeperWith(t, db, table, PartitionsOptions{Self: self, Store: store.InDatabase,
 		Send: func(envelope.NodeID, *envelope.Envelope) error { return nil }})
+}
+
+func runKeeperWith(t *testing.T, db store.Store, table *shard.Table, opt PartitionsOptions) *Keeper {
+	opt.Wake = func() {}
+	parts := NewPartitions(opt)
 	parts.Install(table)
 	k := NewKeeper(parts, KeeperOptions{Store: db, Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 		IsNeeded: func(string, state.Sections) bool { return true }, Build: func(string) {}})
@@ -106,6 +112,54 @@ func TestAwaitRestored(t *testing.T) {
 		err := errors.Join(saveErr, k.parts.AwaitRestored(t.Context(), simPart))
 		if s, _ := k.parts.Peek(simKeys[0]); err != nil || len(s) == 0 {
 			t.Errorf("the entity is not in memory: %v", err)
+		}
+	})
+}
+
+func TestACopyReportsItsDiskOnlyWhenThatMatters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		keepers, sent := map[envelope.NodeID]*Keeper{}, make(chan func(), 1<<16)
+		for _, self := range []envelope.NodeID{firstOwner, heir} {
+			keepers[self] = runKeeperWith(t, storetest.NewFiles(), shard.TableOf(1, firstOwner, heir), PartitionsOptions{Self: self,
+				Store: store.InFiles, Room: func(envelope.NodeID) bool { return true },
+				Send: func(to envelope.NodeID, e *envelope.Envelope) error {
+					m := envelope.Envelope{Kind: e.Kind, Part: e.Part, Key: e.Key, Payload: slices.Clone(e.Payload)}
+					sent <- func() { keepers[to].parts.Receive(self, &m) }
+					return nil
+				}})
+		}
+		owner := keepers[firstOwner].parts
+		messagesIn := func(d time.Duration) (n int) {
+			for range d / (100 * time.Millisecond) {
+				for owner.Feed(); len(sent) > 0; n++ {
+					(<-sent)()
+				}
+				time.Sleep(100 * time.Millisecond)
+				owner.Tick(time.Now())
+			}
+			return n
+		}
+		messagesIn(5 * time.Second)
+		var o Outbox
+		policy, change := &Policy{Parts: owner}, state.Sections{"coins": {5}}.Change()
+		p := owner.lock(simPart)
+		r := p.add(simKeys[0]) // as after a load that has found nothing
+		r.phase, r.base = building, nowhere
+		p.mu.Unlock()
+		o.Finish(policy, simKeys[0], change)
+		if n := messagesIn(5 * time.Second); n != 2 {
+			t.Errorf("a change took %d messages, want the update and its confirmation", n)
+		}
+		o.Stored() // the entity wants to leave memory
+		if messagesIn(300 * time.Millisecond); !o.Stored() {
+			t.Error("the owner has not asked for the copy's disk")
+		}
+
+		o.Finish(policy, simKeys[0], change)
+		o.Durable()
+		o.Finish(policy, simKeys[0], new(state.Change))
+		if messagesIn(300 * time.Millisecond); o.Waits() {
+			t.Error("a durable call without a change still waits for the change before it")
 		}
 	})
 }

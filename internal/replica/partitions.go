@@ -271,6 +271,8 @@ func (ps *Partitions) Tick(now time.Time) (entities int) {
 		} else if since := p.copy.releasing; !since.IsZero() && now.Sub(since) >= answerIn {
 			p.copy.releasing = time.Time{} // a worker is blocked: get its states from the new owner
 			p.askForCheck()
+		} else if !p.copy.hasToldFailure && p.isDiskFailing() {
+			p.sendConfirmation()
 		}
 	}
 	return entities / max(used, 1)

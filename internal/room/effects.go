@@ -229,9 +229,7 @@ func (h *Home) Refused(w *shard.Worker, e *envelope.Envelope) {
 			h.pauseViews(w.Now(), e.Receivers())
 		}
 	case envelope.RollCall:
-		if l := (late{roll: e.Node}); !slices.Contains(h.late, l) {
-			h.late = append(h.late, l)
-		}
+		envelope.Open(e, func(page *stream.RollCall) { h.rollRefused(e.Node, page) })
 	case envelope.Attach:
 		replayed := uint64(0)
 		for b := e.Payload; len(b) >= protocol.LengthSize; replayed++ {

@@ -59,6 +59,17 @@ func (h *Home) callRoll(these func(envelope.NodeID) bool) {
 	}
 }
 
+// rollRefused notes a page that has met a full queue.
+func (h *Home) rollRefused(node envelope.NodeID, page *stream.RollCall) {
+	if page.AreNew {
+		for name, conn := range page.Conns {
+			h.late = append(h.late, late{name: name, conn: conn, from: page.Offset})
+		}
+	} else if l := (late{roll: node}); !slices.Contains(h.late, l) {
+		h.late = append(h.late, l)
+	}
+}
+
 // term returns the home's fencing token. Relays obey the home with the largest term.
 func (h *Home) term() uint64 { return h.deps.Replica.Router.Table().PartTerm[shard.PartitionOf(h.Key)] }
 

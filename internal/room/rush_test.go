@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 )
@@ -44,5 +45,30 @@ func TestJoinsOfACrowdWaitForEachOther(t *testing.T) {
 		synctest.Wait()
 		join(0, 1, "nobody else came")
 		join(1, 1, "a client that joins one player after the other")
+	})
+}
+
+// In this game each join is announced to the others. So each new member must be attached before the next push.
+func TestNoPushOvertakesTheMembersOfARush(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		for i := range rushMembers + rushJoins {
+			if i == rushMembers {
+				r.home(func(_ *shard.Worker, h *Home) { h.deps.RushWait = time.Minute })
+				r.drain()
+			}
+			r.post(call(fmt.Sprint("p", i), 1, "join", nil))
+		}
+		attached := 0
+		for _, s := range r.drain() {
+			if s.Kind == envelope.RollCall {
+				envelope.Open(&s.Envelope, func(page *stream.RollCall) { attached += len(page.Conns) })
+			}
+			if s.Kind == envelope.Push && s.Member() != fmt.Sprint("p", rushMembers+attached-1) {
+				t.Fatalf("the join of %s is announced after %d were attached", s.Member(), attached)
+			}
+		}
+		if attached != rushJoins {
+			t.Errorf("%d were attached", attached)
+		}
 	})
 }

@@ -35,7 +35,7 @@ func (s Source) Attach(member string, conn, offset uint64, replay []byte, flags 
 }
 
 // AttachAll is an Attach with FlagHold for each of several members. It is a page of the roll call with an empty range, so that a node of
-// an older version asks for them one by one.
+// an older version asks for them one by one. Until then they get only the numbered pushes, which are replayed.
 func (s Source) AttachAll(node envelope.NodeID, conns map[string]uint64, offset uint64) *envelope.Envelope {
 	return s.RollCall(node, &RollCall{After: "\x7f", Conns: conns, Offset: offset, AreNew: true})
 }

@@ -190,7 +190,11 @@ func (p *Pool) pump() {
 		case j.task.PerSecond > 0 && !j.turn:
 			at := now.Add(max(p.turns[j.task].Sub(now), 0))
 			p.turns[j.task], j.turn = at.Add(time.Duration(float64(time.Second)/j.task.PerSecond)), true
-			p.enqueue(j, at)
+			if at.After(now) {
+				p.enqueue(j, at)
+				continue
+			}
+			fallthrough
 		default:
 			p.running = append(p.running, j)
 			p.wg.Go(func() { p.run(j) })

@@ -143,3 +143,29 @@ func TestAMemberThatARollCallRemovedGetsNothingTwice(t *testing.T) {
 		g.attach("ann", 1, 3, 1, 2, 3).want(3)
 	})
 }
+
+func TestTheNewMembersOfARushAreAttachedTogether(t *testing.T) {
+	for _, isOlder := range []bool{false, true} { // a relay of an older version does not know the field AreNew
+		relayed(t, func(t *testing.T, g *gate) {
+			ann, bob := g.attach("ann", 1, 4), &socket{t: t}
+			g.mu.Lock()
+			g.sockets[2] = bob
+			g.mu.Unlock()
+			home := stream.Source{Topic: topic, Term: 1}
+			e := home.AttachAll(far, map[string]uint64{"bob": 2, "cyn": 3}, 4)
+			envelope.Open(e, func(page *stream.RollCall) {
+				page.AreNew = !isOlder
+				g.relays.Handle(home.RollCall(far, page))
+			})
+			g.relays.Handle(new(home.Push(5, protocol.AppendPush(nil, topic, 5, "said", nil))))
+			ann.want(5)
+			bob.want() // the answer to join comes first
+			if asked := g.askedFor(); isOlder != (len(asked) == 1) {
+				t.Fatalf("older: %v; asked for %v", isOlder, asked)
+			}
+			if g.relays.Opened(2, topic, 4); !isOlder {
+				bob.want(5)
+			}
+		})
+	}
+}

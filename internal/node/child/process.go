@@ -23,7 +23,7 @@ import (
 
 // startLimit is how long a node may take to bind its ports. endLimit is how long it may take to end after SIGKILL.
 const (
-	startLimit = 15 * time.Second
+	startLimit = 30 * time.Second
 	endLimit   = 10 * time.Second
 )
 

@@ -226,6 +226,17 @@ func (s *Store) fill(out *pebble.Batch, batches []store.Batch) {
 			s.write(out, b.Part, &b.Writes[i])
 		}
 	}
+	key, value := make([]byte, 0, prefixSize+store.MaxKey), make([]byte, 0, 2*binary.MaxVarintLen64)
+	for _, b := range batches { // the versions come last, because Pebble finds the place of a key faster if it is near the one before
+		for _, w := range b.Writes {
+			key = append(binary.BigEndian.AppendUint16(append(key[:0], versionKeys), b.Part), w.Key...)
+			if w.IsWhole && len(w.Edits) == 0 {
+				_ = out.Delete(key, nil)
+			} else {
+				_ = out.Set(key, binary.AppendUvarint(binary.AppendUvarint(value, w.Version.Term), w.Version.Count), nil)
+			}
+		}
+	}
 }
 
 // erase deletes a partition. A range that was deleted slows reads down until it is compacted, so an empty partition is left alone.
@@ -236,7 +247,7 @@ func (s *Store) erase(out *pebble.Batch, part uint16) {
 	}
 }
 
-// write adds one entity's changes to a batch.
+// write adds one entity's sections to a batch.
 func (s *Store) write(out *pebble.Batch, part uint16, w *store.Write) {
 	entity := sectionKey(part, w.Key, "") // its spare capacity takes each name in turn
 	if w.IsWhole && s.mayHave(part, w.Key) {
@@ -245,10 +256,6 @@ func (s *Store) write(out *pebble.Batch, part uint16, w *store.Write) {
 			_ = out.DeleteRange(entity, afterSections(part, w.Key), nil)
 		}
 	}
-	if w.IsWhole && len(w.Edits) == 0 {
-		_ = out.Delete(prefix(versionKeys, part, w.Key), nil)
-		return
-	}
 	for _, edit := range w.Edits {
 		if edit.Action == state.Deletes {
 			_ = out.Delete(append(entity, edit.Name...), nil)
@@ -256,7 +263,6 @@ func (s *Store) write(out *pebble.Batch, part uint16, w *store.Write) {
 			_ = out.Set(append(entity, edit.Name...), edit.Value, nil)
 		}
 	}
-	_ = out.Set(prefix(versionKeys, part, w.Key), binary.AppendUvarint(binary.AppendUvarint(nil, w.Version.Term), w.Version.Count), nil)
 }
 
 // mayHave returns false if an entity is certainly new. The Bloom filters answer that, but not a search for its sections.
