@@ -23,10 +23,6 @@ func (r *writer) write(rl *relay, g *group) {
 	}
 	r.all.pushes.Add(uint64(len(g.pieces) * len(rl.members)))
 	if lanes := min(r.all.cores, len(rl.members)/fanLane); lanes > 1 {
-		// A long fan-out leaves a core to the answers. While all cores are busy, Go looks at the sockets only every 10 ms.
-		if len(rl.members) >= crowd {
-			lanes = min(lanes, r.all.cores-1)
-		}
 		r.writeParallel(rl, g, lanes)
 		return
 	}

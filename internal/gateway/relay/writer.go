@@ -77,8 +77,8 @@ func (r *writer) run(box *actor.Mailbox[relayItem]) {
 // A push to a crowd waits a moment for the pushes that follow it, such as the other lines of a chat's window. Each of them would cost
 // another write to every socket, and writing to so many takes 50 ms or more.
 const (
-	crowd  = 4096 // members on this node
-	linger = 25 * time.Millisecond
+	crowd  = 4096                 // members on this node
+	linger = 2 * time.Millisecond // a longer one lets the caches go cold
 )
 
 func (r *writer) isForCrowd(e *envelope.Envelope) bool {
