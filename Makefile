@@ -120,11 +120,14 @@ loadtest: bin/gamed-load ## quick load tests with limits: a show with a kill, de
 sim-large: ## 100 simulated nodes form, lose a link and a node, and heal; checks their idle CPU time
 	go test -count=1 -timeout 30m -run SimLarge ./internal/cluster -sim.nodes 100 -sim.all -v
 
-big-show: bin/gamed-load ## 100,000 players on 8 nodes with data directories, one killed during a question; writes bin/big-show.html; needs more than two idle cores
+big-show: bin/gamed-load ## 100,000 players on 8 nodes with data directories, one killed during a question; writes bin/big-show.html; needs two idle cores
 	rm -rf bin/big-show
 	$(LOAD) show --gamed bin/gamed --players 100000 --nodes 8 --node-arg=--heartbeat=60s --node-arg='--data-dir=bin/big-show/{node}' \
 		--questions 2 --seconds 20 --pause 5 --fault '7s:kill n2' --max-errors 0% --html bin/big-show.html $(LOAD_FLAGS)
 	rm -rf bin/big-show
+
+.PHONY: big-takeover
+big-takeover: ## 100,000 players in 8 branches: after a kill each room must answer within a second; needs more than two idle cores
 	go test -count=1 -v ./test/show -run EveryRoom -show.big
 
 sim-long: ## HOURS (24) of five nodes over a bad network in memory, with real memberlist; half an hour or more

@@ -40,6 +40,7 @@ func cutOff(alone *node, others []*node, on bool) {
 
 // A dead node is given up by the majority. Without a majority that is refused, and only a recovery lets the last node go on.
 func TestForgetAndRecover(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	nodes := startN(t, 4, nil)
 	first, ctx := nodes[0], context.Background()

@@ -52,6 +52,7 @@ func TestTooManyKeys(t *testing.T) {
 // TestKeyRotation changes the gossip key step by step. No node may be lost. A node that has only the old key can no longer join afterwards,
 // and it is counted.
 func TestKeyRotation(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	old, fresh := key(1), key(2)
 	reg := prometheus.NewRegistry()

@@ -52,7 +52,7 @@ func (s *Server) accept(ctx context.Context) error {
 	}
 }
 
-// awaitLoop keeps accept from running ahead of the loops, of which it waits for one in turn. Otherwise, on a busy node, the HELLOs of a crowd
+// awaitLoop keeps accept from running ahead of the loops. It waits for each in turn. Otherwise, on a busy node, the HELLOs of a crowd
 // would wait for longer than HelloTimeout. Each client would try again, and no login would succeed any more.
 func (s *Server) awaitLoop(turn uint64) {
 	if len(s.loops) > 0 {

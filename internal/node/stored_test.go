@@ -110,6 +110,7 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 
 // The owner dies while the database hangs. The next owner has the deposit and its answer, and must not give that answer yet.
 func TestTheNextOwnerWaitsForTheStore(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)

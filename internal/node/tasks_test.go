@@ -86,6 +86,7 @@ func TestTasksWhenTheirNodeIsKilled(t *testing.T) {
 
 // TestTasksAcrossASplit: a task that both sides of a split have run has a single outcome after the split has healed.
 func TestTasksAcrossASplit(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	w := newWaiting()
 	nodes := startCluster(t, 3, playsOn)

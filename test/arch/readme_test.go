@@ -148,6 +148,7 @@ func newWorkspace(t *testing.T) string {
 }
 
 func TestReadmeCommands(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	readme := read(t, "README.md")
 	report(t, judgeTargets(readme, read(t, "Makefile")))

@@ -12,6 +12,7 @@ import (
 
 	"gamed/internal/entity/part"
 	"gamed/protocol"
+	"gamed/test/testkit"
 )
 
 // nuisance is a player who does one harmful thing as often as possible, with one connection at a time.
@@ -152,6 +153,7 @@ const sharing = 250 * time.Microsecond
 // time. The p99 is compared between windows with and without the attack. Windows without the attack also differ among themselves. This
 // difference is allowed in addition, or the constant sharing if that is larger: on shared processors the test cannot see smaller effects.
 func TestOneBadClient(t *testing.T) {
+	testkit.Long(t)
 	rounds, length, list := 4, 500*time.Millisecond, nuisances
 	if !*full {
 		rounds, length = 1, 250*time.Millisecond

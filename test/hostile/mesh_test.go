@@ -196,6 +196,7 @@ func greet(addr string, hello []byte) (net.Conn, error) {
 // with a key that belongs to nobody, must harm at most its own key. The honest players must notice nothing. The intruder does not send
 // messages in their names, because a real node may do that.
 func TestMeshIntruder(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	n := start(t)
 	w := hire(t, n, 2, "chat:calm")

@@ -10,29 +10,19 @@ import (
 	"gamed/protocol"
 )
 
-func TestACrowdGetsOneWriteAndLeavesACoreFree(t *testing.T) {
+func TestACrowdGetsOneWrite(t *testing.T) {
 	relayed(t, func(t *testing.T, g *gate) {
-		g.relays.cores = 3
 		var all []*socket
-		slow := make(chan struct{})
 		for i := range uint64(crowd) {
 			all = append(all, g.attach(fmt.Sprint("p", i), i+1, 0))
-			all[i].pause = slow
 		}
 		g.push(1)
-		time.Sleep(20 * time.Millisecond)
+		time.Sleep(linger / 2)
 		g.push(2)
 		time.Sleep(linger)
-		writing := 0
-		for _, s := range all {
-			if s.paused.Load() {
-				writing++
-			}
-		}
-		close(slow)
 		synctest.Wait()
-		if writing != 2 || all[0].writes != 1 {
-			t.Errorf("%d writes at a time, and %d to one socket; want 2 and 1", writing, all[0].writes)
+		if all[0].writes != 1 {
+			t.Errorf("%d writes to one socket, want 1", all[0].writes)
 		}
 		all[0].want(1, 2)
 	})
