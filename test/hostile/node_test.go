@@ -55,7 +55,7 @@ func launch(t testing.TB, cmd *exec.Cmd, args ...string) *node {
 // checkLog fails the test if the process has ended, or if its log has more than the test expects.
 func (n *node) checkLog() {
 	n.mustLive()
-	text := n.Log()
+	text := strings.ReplaceAll(n.Log(), "runtime/panic.go", "") // in a dump of all stacks, each deferred call names this file
 	hasPanic := strings.Contains(text, "panic") && !n.panics
 	hasError := strings.Contains(text, "level=ERROR") && !n.forgiven
 	if hasPanic || hasError || strings.Contains(text, "fatal error") {
