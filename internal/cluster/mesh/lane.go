@@ -42,11 +42,8 @@ type lane struct {
 	lull    int        // number of batches in a row that did not need a large buffer
 }
 
-// hastyConn is a connection that can be written and read without waiting.
+// hastyConn is a connection that can be written without waiting.
 type hastyConn interface {
-	// whenReadable calls read each time that bytes have come. From then on Read returns syscall.EAGAIN instead of waiting, and after a short
-	// read without asking the kernel. So an end that came with the last bytes is not seen. Close waits until read has returned.
-	whenReadable(read func() (isOver bool)) error
 	// writeAtOnce writes through this connection, or through TLS on top of it. Its next Write sends what the kernel did not take.
 	writeAtOnce(through net.Conn, b []byte) (isWhole bool, err error)
 	io.Writer

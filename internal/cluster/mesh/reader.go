@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"syscall"
 
 	"gamed/internal/envelope"
 )
@@ -41,16 +40,7 @@ func (a *lane) read() {
 	pooled := readBuffers.Get().(*[]byte)
 	defer readBuffers.Put(pooled)
 	r := &reader{lane: a, pooled: pooled, buf: *pooled}
-	if a.hasty == nil || a.which == Control { // the control lane must see the end of the link at once
-		r.drain()
-	} else if err := a.hasty.whenReadable(r.drain); err != nil {
-		a.link.close(closeOf(err), err)
-	}
-}
-
-// drain reads until the link ends, or the connection has nothing more at the moment.
-func (r *reader) drain() (isOver bool) {
-	for a := r.lane; !a.link.dead(); {
+	for {
 		n, err := a.conn.Read(r.buf[r.to:])
 		if n > 0 {
 			r.to += n
@@ -63,16 +53,14 @@ func (r *reader) drain() (isOver bool) {
 			a.busy.Store(false)
 			if bad != nil {
 				a.link.close(ClosedBadFrame, bad)
+				return
 			}
-		}
-		if errors.Is(err, syscall.EAGAIN) {
-			return false
 		}
 		if err != nil {
 			a.link.close(closeOf(err), err)
+			return
 		}
 	}
-	return true
 }
 
 // walk handles all complete frames, and makes room for the next read.
