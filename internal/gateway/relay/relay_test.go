@@ -3,6 +3,7 @@ package relay
 import (
 	"encoding/binary"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -276,6 +277,11 @@ func TestPushesThatComeTogetherAreOneWrite(t *testing.T) {
 		ann, bob := g.attach("ann", 1, 0), g.attach("bob", 2, 0)
 		g.mu.Lock() // the relay's goroutine waits in its next look-up
 		g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 9, From: "eve"})
+		for _, box := range g.relays.boxes { // it must not take the first pushes along with that
+			for box.Len() > 0 {
+				runtime.Gosched()
+			}
+		}
 		for n := range uint64(5) {
 			e := envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n + 1, Payload: protocol.AppendPush(nil, topic, n+1, "said", nil)}
 			g.relays.Handle(&e)
