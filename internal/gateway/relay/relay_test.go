@@ -3,7 +3,6 @@ package relay
 import (
 	"encoding/binary"
 	"fmt"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -168,6 +167,21 @@ func (g *gate) attach(name string, conn, from uint64, replay ...uint64) *socket 
 	return s
 }
 
+// stall stops the relay's goroutine in a write, with an empty mailbox, until resume is called.
+func (g *gate) stall() (resume func()) {
+	s := &socket{t: g.t, pause: make(chan struct{})}
+	g.mu.Lock()
+	g.sockets[9] = s
+	g.mu.Unlock()
+	replay := protocol.AppendPush(nil, topic, 0, "said", nil)
+	g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 9, From: "eve", Payload: replay})
+	synctest.Wait()
+	if !s.paused.Load() {
+		g.t.Fatal("the relay is not writing")
+	}
+	return func() { close(s.pause) }
+}
+
 func (g *gate) push(list ...uint64) {
 	for _, n := range list {
 		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n,
@@ -234,8 +248,7 @@ func TestADetachOfAnOlderConnection(t *testing.T) {
 func TestMarksStandWhereThePushesDo(t *testing.T) {
 	relayed(t, func(t *testing.T, g *gate) {
 		ann, bob := g.attach("ann", 1, 0), g.attach("bob", 2, 0)
-		g.mu.Lock() // the relay's goroutine waits in its next look-up
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 9, From: "eve"})
+		resume := g.stall()
 		frame := func(n uint64, event string) []byte { return protocol.AppendPush(nil, topic, n, event, nil) }
 		push := func(n uint64, except, event string, class part.Class, key string) {
 			e := envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n, From: except, Payload: frame(n, event)}
@@ -248,7 +261,7 @@ func TestMarksStandWhereThePushesDo(t *testing.T) {
 		push(0, "bob", "tick", part.ClassDroppable, "")
 		push(0, "", "tock", part.ClassDroppable, "")
 		push(0, "", "odd", 77, "")
-		g.mu.Unlock()
+		resume()
 		synctest.Wait()
 		said, joined, at, tick, tock := len(frame(1, "said")), len(frame(0, "joined")), len(frame(0, "at")), len(frame(0, "tick")), len(frame(0,
 			"tock"))
@@ -275,20 +288,14 @@ func TestMarksStandWhereThePushesDo(t *testing.T) {
 func TestPushesThatComeTogetherAreOneWrite(t *testing.T) {
 	relayed(t, func(t *testing.T, g *gate) {
 		ann, bob := g.attach("ann", 1, 0), g.attach("bob", 2, 0)
-		g.mu.Lock() // the relay's goroutine waits in its next look-up
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 9, From: "eve"})
-		for _, box := range g.relays.boxes { // it must not take the first pushes along with that
-			for box.Len() > 0 {
-				runtime.Gosched()
-			}
-		}
+		resume := g.stall()
 		for n := range uint64(5) {
 			e := envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n + 1, Payload: protocol.AppendPush(nil, topic, n+1, "said", nil)}
 			g.relays.Handle(&e)
 			e.Offset, e.From, e.Payload = 0, "ann", protocol.AppendPush(nil, topic, 0, "joined", nil)
 			g.relays.Handle(&e)
 		}
-		g.mu.Unlock()
+		resume()
 		got, writes := ann.take()
 		if !slices.Equal(got, []uint64{1, 2, 3, 4, 5}) || writes != 1 {
 			t.Fatalf("ann got %v in %d writes", got, writes)
@@ -374,14 +381,13 @@ func TestAStreamThatBeganAnew(t *testing.T) {
 func TestARelayThatIsFull(t *testing.T) {
 	relayed(t, func(t *testing.T, g *gate) {
 		ann := g.attach("ann", 1, 0)
-		g.mu.Lock() // the relay's goroutine waits in its next look-up
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 9, From: "eve"})
+		resume := g.stall()
 		const many = 5000
 		for n := range uint64(many) {
 			g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n + 1,
 				Payload: protocol.AppendPush(nil, topic, n+1, "said", nil)})
 		}
-		g.mu.Unlock()
+		resume()
 		got, _ := ann.take()
 		if len(got) == 0 || len(got) == many {
 			t.Fatalf("%d pushes went through", len(got))
@@ -397,12 +403,11 @@ func TestAFullRelayReportsALostPushThatHasNoOffset(t *testing.T) {
 		g.attach("ann", 1, 0)
 		e := stream.Source{Topic: topic}.Announce(protocol.AppendPush(nil, topic, 0, "sync", nil), "")
 		e.SetReceivers("ann")
-		g.mu.Lock() // the relay's goroutine waits in its next look-up
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 9, From: "eve"})
+		resume := g.stall()
 		for range 20_000 {
 			g.relays.Handle(&e)
 		}
-		g.mu.Unlock()
+		resume()
 		if q := g.questions(); len(q) != 1 || !g.hasLostNamed {
 			t.Fatalf("asked from %v, for views: %t", q, g.hasLostNamed)
 		}
