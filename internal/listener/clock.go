@@ -3,7 +3,6 @@ package listener
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"gamed/internal/wait"
@@ -15,11 +14,10 @@ const (
 	wheelSlots = 512 // 25.6 s; for a later deadline the connection is looked at once on the way and put into the wheel again
 )
 
-// clock is the only source of time for all connections. It has a coarse time, and a timer wheel that says when to look at which
-// connection. So a connection needs no timer of its own, and reading the time costs almost nothing.
+// clock is the only source of time for all connections. Its timer wheel says when to look at which connection, so a
+// connection needs no timer of its own.
 type clock struct {
-	start  time.Time
-	coarse atomic.Int64
+	start time.Time
 
 	mu    sync.Mutex // guards the fields below and the wheel fields of every Conn
 	slots [wheelSlots]list
@@ -28,15 +26,14 @@ type clock struct {
 
 func newClock() *clock {
 	k := &clock{start: time.Now()}
-	k.coarse.Store(1)
 	for i := range k.slots {
 		k.slots[i].kind = inWheel
 	}
 	return k
 }
 
-// now returns the nanoseconds since the start. It is at most one tick old and never 0.
-func (k *clock) now() int64 { return k.coarse.Load() }
+// now returns the nanoseconds since the start. It is never 0.
+func (k *clock) now() int64 { return max(int64(time.Since(k.start)), 1) }
 
 // put makes the clock look at c at this time or a little later. An earlier time that is already set stays.
 func (k *clock) put(c *Conn, at int64) {
@@ -62,9 +59,8 @@ func (k *clock) drop(c *Conn) {
 	k.mu.Unlock()
 }
 
-// advance moves the time on and appends the connections whose time has come to due.
+// advance turns the wheel and appends the connections whose time has come to due.
 func (k *clock) advance(now time.Duration, due []*Conn) []*Conn {
-	k.coarse.Store(max(int64(now), 1))
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	last := int64(now / tick)

@@ -41,11 +41,14 @@ func (p *tape) inspect() kernelView         { return kernelView{} }
 func (p *tape) halfClose()                  {}
 func (p *tape) close()                      { p.closed = true }
 
+// skip moves a clock on that is not running.
+func (k *clock) skip(d time.Duration) { k.start = k.start.Add(-d) }
+
 // play runs a connection on a tape until its end. No clock is running, so deadlines pass at once.
 func play(c *Conn, all bool) {
 	buf := make([]byte, 256)
 	for c.step(buf, all) != turnOver {
-		c.srv.clock.coarse.Add(int64(10 * time.Millisecond))
+		c.srv.clock.skip(10 * time.Millisecond)
 	}
 }
 

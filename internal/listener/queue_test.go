@@ -242,7 +242,6 @@ func TestOutboxUnderRandomClients(t *testing.T) {
 // came later have their own deadline.
 func TestOutboxDeadlineIsOfWhatWaited(t *testing.T) {
 	c, v := stuck(t, 1<<16)
-	clock := &c.srv.clock.coarse
 	c.pushed(part.ClassLatest, "a", "n", 1)
 	c.pushed(part.ClassLatest, "a", "m", 2)
 	c.pushed(part.ClassDroppable, "a", "d", 3)
@@ -254,7 +253,7 @@ func TestOutboxDeadlineIsOfWhatWaited(t *testing.T) {
 	c.mu.Unlock()
 	c.pushed(part.ClassLatest, "a", "n", 4)
 	c.Send(pushOf(c.srv.opt.droppableBytes())) // this drops the droppable push
-	clock.Add(int64(c.srv.opt.WriteTimeout) / 2)
+	c.srv.clock.skip(c.srv.opt.WriteTimeout / 2)
 	v.room = left - 1
 	if c.drain() || c.out.by != by {
 		t.Fatal("a byte is missing, and there is a new deadline")

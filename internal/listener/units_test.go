@@ -83,16 +83,15 @@ func TestWheel(t *testing.T) {
 	want := map[*Conn]int64{}
 	var due []*Conn
 	horizon := int64(20 * time.Second)
-	for now := time.Duration(0); now < time.Minute; now += time.Duration(r.Int64N(int64(3 * tick))) {
-		before := k.now()
-		due = k.advance(now, due[:0])
+	for before, now := int64(0), int64(0); now < int64(time.Minute); before, now = now, now+r.Int64N(int64(3*tick)) {
+		due = k.advance(time.Duration(now), due[:0])
 		for _, c := range due {
 			at, ok := want[c]
 			if !ok {
 				t.Fatal("looked at twice, or after drop")
 			}
-			if k.now() < at {
-				t.Fatalf("%v too early", time.Duration(at-k.now()))
+			if now < at {
+				t.Fatalf("%v too early", time.Duration(at-now))
 			}
 			if late := before - at; late > int64(2*tick) {
 				t.Fatalf("%v too late", time.Duration(late))
@@ -101,7 +100,7 @@ func TestWheel(t *testing.T) {
 		}
 		for range r.IntN(20) {
 			c := &Conn{}
-			at := k.now() + r.Int64N(horizon)
+			at := now + r.Int64N(horizon)
 			k.put(c, at)
 			want[c] = at
 			switch r.IntN(4) {
@@ -111,7 +110,7 @@ func TestWheel(t *testing.T) {
 			case 1:
 				k.put(c, at+r.Int64N(horizon)) // a later time does not replace the earlier one
 			case 2:
-				want[c] = k.now() + r.Int64N(at-k.now()+1)
+				want[c] = now + r.Int64N(at-now+1)
 				k.put(c, want[c])
 			}
 		}
@@ -124,7 +123,7 @@ func TestWheel(t *testing.T) {
 		t.Fatalf("after a pause %d are due, want %d", len(due), len(want))
 	}
 	far := &Conn{}
-	k.put(far, k.now()+int64(time.Hour))
+	k.put(far, int64(70*time.Minute))
 	looks := 0
 	for now := 10 * time.Minute; now < 69*time.Minute; now += tick {
 		for range k.advance(now, due[:0]) {
