@@ -3,6 +3,7 @@ package mesh
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -233,6 +234,30 @@ func TestTruncated(t *testing.T) {
 	if len(z.messages()) != 0 {
 		t.Errorf("delivered %v", z.messages())
 	}
+}
+
+// The end of the data lane comes while the reader is busy, so the poller reports it together with the last frame.
+func TestAnEndBehindWholeFramesShowsAtTheNextPing(t *testing.T) {
+	got, goOn := make(chan struct{}, 2), make(chan struct{})
+	z := start(t, id("z", 2), func(o *Options) {
+		patient(o)
+		o.Receive = func(NodeID, Lane, *envelope.Envelope) {
+			got <- struct{}{}
+			<-goOn
+		}
+	})
+	m := id("m", 9)
+	data, frame := intruder(t, z, m, 1)[Data], must(appendEnvelope(nil, text(1, "x")))
+	lane := (*z.links.Load())[m].lanes[Data]
+	_, err := data.Write(frame)
+	testkit.Must(t, err)
+	<-got
+	_, err = data.Write(frame)
+	testkit.Must(t, errors.Join(err, data.Close()))
+	close(goOn)
+	<-got
+	lane.ping(z.now())
+	testkit.Await(t, "end", func() bool { return z.counted("down "+m.String()) == 1 })
 }
 
 // TestLengthAloneTakesNoMemory announces a frame of the largest length a thousand times, and sends no bytes after it.

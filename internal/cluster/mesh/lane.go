@@ -42,8 +42,12 @@ type lane struct {
 	lull    int        // number of batches in a row that did not need a large buffer
 }
 
-// hastyConn is a connection that can be written without waiting.
+// hastyConn is a connection that can be written and read without waiting.
 type hastyConn interface {
+	// whenReadable calls read each time that bytes have come. From then on Read returns syscall.EAGAIN instead of waiting. After a short
+	// read it does so without asking the kernel, unless the reader expects more. So an end that came with the last bytes may only show
+	// after the next Write. Close waits until read has returned.
+	whenReadable(read func() (isOver bool), expectsMore func() bool) error
 	// writeAtOnce writes through this connection, or through TLS on top of it. Its next Write sends what the kernel did not take.
 	writeAtOnce(through net.Conn, b []byte) (isWhole bool, err error)
 	io.Writer

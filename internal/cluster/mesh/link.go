@@ -76,18 +76,20 @@ func (l *link) own(c net.Conn) bool {
 // close ends the link. Only the reason of the first call counts.
 func (l *link) close(why Close, cause error) {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	if l.closed {
-		l.mu.Unlock()
 		return
 	}
 	if isBroken := why == ClosedByPeer || why == ClosedReset || why == ClosedError; isBroken && l.via != "" {
 		why = ClosedDetour
 	}
 	l.closed, l.why, l.cause = true, why, cause
-	conns := l.conns
-	l.mu.Unlock()
 	close(l.gone)
-	for _, c := range conns {
+}
+
+// hangUp closes the connections of a link that has ended. Only the link's goroutine may wait for that: a reader would wait for itself.
+func (l *link) hangUp() {
+	for _, c := range l.conns {
 		_ = c.Close()
 	}
 }
@@ -159,6 +161,7 @@ func (l *link) live() {
 	l.beat()
 	release()
 	l.mesh.publish(l, false)
+	l.hangUp()
 	for _, a := range l.lanes {
 		a.shut()
 	}
@@ -169,6 +172,7 @@ func (l *link) live() {
 // finish waits for the previous link, so that the ends of links are reported in order. Then the peer may dial again.
 func (l *link) finish() {
 	l.close(ClosedHello, nil)
+	l.hangUp()
 	if l.prev != nil {
 		<-l.prev
 	}

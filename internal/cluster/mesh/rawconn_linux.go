@@ -20,6 +20,7 @@ type rawConn struct {
 	*net.TCPConn
 	socket  syscall.RawConn
 	in, out transfer
+	poll    func(step func(fd uintptr) bool) error // how Read waits
 
 	isHasty atomic.Bool // Write must not wait
 	mu      sync.Mutex  // guards out and backlog. TLS may write an alert on the reading goroutine
@@ -44,7 +45,7 @@ func WithRawCalls(c net.Conn) net.Conn {
 	if err != nil {
 		return c
 	}
-	r := &rawConn{TCPConn: tcp, socket: socket}
+	r := &rawConn{TCPConn: tcp, socket: socket, poll: socket.Read}
 	r.in.step = func(fd uintptr) bool { return r.in.call(syscall.SYS_RECVFROM, fd) != syscall.EAGAIN }
 	r.out.step = func(fd uintptr) bool {
 		for r.out.call(syscall.SYS_SENDTO, fd) == 0 && r.out.done < len(r.out.bytes) {
@@ -82,7 +83,23 @@ func (t *transfer) run(name string, b []byte, poll func(func(uintptr) bool) erro
 	return t.done, err
 }
 
-func (r *rawConn) Read(b []byte) (int, error) { return r.in.run("read", b, r.socket.Read) }
+func (r *rawConn) Read(b []byte) (int, error) { return r.in.run("read", b, r.poll) }
+
+// whenReadable implements hastyConn. It stays inside one call of the poller, which would otherwise forget the bytes that came meanwhile.
+func (r *rawConn) whenReadable(read func() (isOver bool), expectsMore func() bool) error {
+	socket, isDrained := uintptr(0), false
+	r.poll = func(step func(uintptr) bool) error {
+		if isDrained && !expectsMore() || !step(socket) {
+			return syscall.EAGAIN // TLS goes on after this error
+		}
+		isDrained = r.in.done < len(r.in.bytes)
+		return nil
+	}
+	return r.socket.Read(func(fd uintptr) bool {
+		socket, isDrained = fd, false
+		return read()
+	})
+}
 
 func (r *rawConn) Write(b []byte) (int, error) {
 	r.mu.Lock()

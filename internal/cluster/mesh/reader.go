@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"syscall"
 
 	"gamed/internal/envelope"
 )
@@ -40,7 +41,18 @@ func (a *lane) read() {
 	pooled := readBuffers.Get().(*[]byte)
 	defer readBuffers.Put(pooled)
 	r := &reader{lane: a, pooled: pooled, buf: *pooled}
-	for {
+	if a.hasty == nil || a.which == Control { // the control lane must see the end of the link at once
+		r.drain()
+	} else if err := a.hasty.whenReadable(r.drain, r.isInFrame); err != nil {
+		a.link.close(closeOf(err), err)
+	}
+}
+
+func (r *reader) isInFrame() bool { return r.from < r.to }
+
+// drain reads until the link ends, or the connection has nothing more at the moment.
+func (r *reader) drain() (isOver bool) {
+	for a := r.lane; !a.link.dead(); {
 		n, err := a.conn.Read(r.buf[r.to:])
 		if n > 0 {
 			r.to += n
@@ -53,14 +65,16 @@ func (a *lane) read() {
 			a.busy.Store(false)
 			if bad != nil {
 				a.link.close(ClosedBadFrame, bad)
-				return
 			}
+		}
+		if errors.Is(err, syscall.EAGAIN) {
+			return false
 		}
 		if err != nil {
 			a.link.close(closeOf(err), err)
-			return
 		}
 	}
+	return true
 }
 
 // walk handles all complete frames, and makes room for the next read.
