@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"math/rand/v2"
 	"runtime"
 	"strings"
 	"sync"
@@ -23,48 +24,34 @@ func (r *writer) write(rl *relay, g *group) {
 	}
 	r.all.pushes.Add(uint64(len(g.pieces) * len(rl.members)))
 	if lanes := min(r.all.cores, len(rl.members)/fanLane); lanes > 1 {
-		r.writeParallel(rl, g, lanes)
-		return
-	}
-	for name, a := range rl.members {
-		g.writeTo(rl.topic, name, a)
+		g.writeParallel(rl, lanes)
+	} else {
+		g.writeTo(rl.topic, rl.order)
 	}
 }
 
-func (g *group) writeTo(topic, name string, a *attached) {
-	if b, marks := g.of(topic, name, a.from); len(b) > 0 {
-		a.push(b, marks)
+func (g *group) writeTo(topic string, members []*attached) {
+	for _, a := range members {
+		if b, marks := g.of(topic, a.name, a.from); len(b) > 0 {
+			a.push(b, marks)
+		}
 	}
-}
-
-// receiver is a member in a list that several goroutines share.
-type receiver struct {
-	name string
-	*attached
 }
 
 // writeParallel spreads the writes over several cores, because nearly all the time goes to the kernel. It returns when all are done. So
-// each socket gets its pushes in order, and the members need no lock.
-func (r *writer) writeParallel(rl *relay, g *group, lanes int) {
-	r.receivers = r.receivers[:0]
-	for name, a := range rl.members {
-		r.receivers = append(r.receivers, receiver{name, a})
-	}
-	defer clear(r.receivers)
+// each socket gets its pushes in order, and the members need no lock. It begins at a random place, so that nobody is always last.
+func (g *group) writeParallel(rl *relay, lanes int) {
+	chunks := (len(rl.order) + fanChunk - 1) / fanChunk
+	first := rand.N(chunks)
 	var taken atomic.Int64
 	var all sync.WaitGroup
 	for range lanes {
 		all.Go(func() {
 			lane := *g
 			lane.own, lane.ownMark = nil, nil // group.of writes to these
-			for {
-				from := int(taken.Add(fanChunk)) - fanChunk
-				if from >= len(r.receivers) {
-					return
-				}
-				for _, m := range r.receivers[from:min(from+fanChunk, len(r.receivers))] {
-					lane.writeTo(rl.topic, m.name, m.attached)
-				}
+			for n := int(taken.Add(1)); n <= chunks; n = int(taken.Add(1)) {
+				from := (first + n) % chunks * fanChunk
+				lane.writeTo(rl.topic, rl.order[from:min(from+fanChunk, len(rl.order))])
 				runtime.Gosched() // all cores write, and the first members answer already
 			}
 		})

@@ -24,7 +24,6 @@ type writer struct {
 	absent map[absent]bool
 	group  group
 
-	receivers []receiver       // reused by writeParallel
 	namedMark [1]envelope.Mark // for pushToNamed, so that it allocates nothing
 	askedRoll time.Time        // when the homes were last asked for absent members
 }
@@ -37,9 +36,12 @@ type relay struct {
 	term    uint64 // the term of the newest home. Messages of an older home are ignored
 	asked   time.Time
 	members map[string]*attached // by player
+	order   []*attached          // the same, roughly as they came. So their sockets lie in memory, and writing in this order is faster
 }
 
 type attached struct {
+	name   string
+	index  int // in relay.order
 	conn   uint64
 	sink   Sink
 	from   uint64 // the client has the pushes up to this offset
@@ -170,10 +172,10 @@ func (r *writer) attach(e *envelope.Envelope) {
 	replay := after(e.Payload, max(r.has(rl, name, e), r.early[e.Conn][e.Topic])) // a state that came before the Attach contains pushes too
 	if old := rl.members[name]; old != nil {
 		r.unseat(old.conn, rl.topic)
-		delete(r.holds, old)
+		r.remove(rl, old)
 	}
-	a := &attached{conn: e.Conn, sink: sink, from: e.Offset, missed: missed}
-	rl.members[name] = a
+	a := &attached{name: name, index: len(rl.order), conn: e.Conn, sink: sink, from: e.Offset, missed: missed}
+	rl.members[name], rl.order = a, append(rl.order, a)
 	r.hold(a, e)
 	r.conns[e.Conn] = append(r.conns[e.Conn], seat{rl.topic, name})
 	if len(replay) > 0 {
@@ -256,13 +258,20 @@ func (r *writer) unseat(conn uint64, topic string) {
 
 func (r *writer) forget(rl *relay, name string, conn uint64) {
 	if a := rl.members[name]; a != nil && a.conn == conn {
-		delete(rl.members, name)
-		delete(r.holds, a)
+		r.remove(rl, a)
 	}
 	if len(rl.members) == 0 {
 		delete(r.topics, rl.topic)
 		delete(r.behind, rl)
 	}
+}
+
+func (r *writer) remove(rl *relay, a *attached) {
+	last := len(rl.order) - 1
+	rl.order[a.index], rl.order[last].index = rl.order[last], a.index
+	rl.order = slices.Delete(rl.order, last, last+1)
+	delete(rl.members, a.name)
+	delete(r.holds, a)
 }
 
 // missing notes that the home's stream is at offset, and asks the home for the pushes that are not here.
