@@ -673,6 +673,64 @@ func TestLettersReachTheLeadOnce(t *testing.T) {
 	}
 }
 
+// The question goes to one island only, and its refusal or its silence comes back like that of a part on the hub.
+func TestAQuestionToAnIsland(t *testing.T) {
+	type place struct{ Island string }
+	type answers struct{ All []string }
+	asked := 0
+	wall := game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
+		game.On("ask", func(_ *answers, c *game.RoomContext, in place) (game.None, error) {
+			c.AskIsland(in.Island, game.Address{Topic: "wall:plain"}, "where", in)
+			return game.None{}, nil
+		}, game.Anyone),
+		game.OnAsk("where", func(_ answers, _ *game.RoomContext, in place) (place, error) {
+			if asked++; in.Island == "b" {
+				return in, game.Refuse(protocol.CodeConflict, "not here")
+			}
+			return in, nil
+		}),
+		game.OnAnswer("where", func(s *answers, _ *game.RoomContext, _, answer place, err error) {
+			s.All = append(s.All, fmt.Sprint(answer.Island, " ", err))
+		}),
+		game.Read("read", func(s answers, _ *game.RoomContext, _ game.None) (answers, error) { return s, nil }, game.Anyone))})
+	a := newArchipelago(t, 1, 3, wall)
+	a.pass(time.Second)
+	a.islands[2].isCut = true
+	for _, island := range []string{"a", "b", "c"} {
+		a.does("ask", `{"island":"`+island+`"}`)
+		a.pass(6 * time.Second)
+	}
+	a.islands[2].isCut = false // its answer is too late
+	a.pass(time.Second)
+	got := a.does("read", "{}").Texts("all")
+	if len(got) != 3 || asked != 3 {
+		t.Fatalf("%d parts were asked, and the answers are %q", asked, got)
+	}
+	for i, want := range []string{"a <nil>", "not here", "does not answer"} {
+		if !strings.Contains(got[i], want) {
+			t.Errorf("answer %d is %q, want %q", i, got[i], want)
+		}
+	}
+}
+
+func TestAPushToOnePlayerOnAnIsland(t *testing.T) {
+	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
+		game.On("wave", func(_ *game.None, c *game.RoomContext, _ game.None) (game.None, error) {
+			c.Send("ann", "only", nil)
+			c.Broadcast("others", nil, game.Except("ann"))
+			return game.None{}, nil
+		}, game.Anyone))}))
+	a.pass(time.Second)
+	ann, bob := a.join(a.islands[0].World, "ann"), a.join(a.islands[0].World, "bob")
+	a.does("wave", "{}")
+	a.pass(time.Second)
+	for want, f := range map[string]fan{"only": ann, "others": bob} {
+		if got := f.Pushes(); len(got) != 1 || got[0].Event != want {
+			t.Errorf("%s got %v", f.Name(), got)
+		}
+	}
+}
+
 // A bridge is trusted, but may be broken. Nothing that it sends makes a room panic.
 func TestGarbageOfABridge(t *testing.T) {
 	a := newArchipelago(t, 1, 1)

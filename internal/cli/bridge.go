@@ -88,6 +88,12 @@ type Shore struct {
 
 // Run works until ctx ends, or a cluster ends the bridge's session for good. It waits for a cluster that cannot be reached.
 func (b *Bridge) Run(ctx context.Context) error {
+	counter := func(name, help string) *prometheus.CounterVec {
+		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{"direction"})
+	}
+	bytes, errs := counter("gamed_bridge_bytes_total", "Bytes carried."), counter("gamed_bridge_errors_total", "Calls that failed.")
+	silence := prometheus.GaugeOpts{Name: "gamed_bridge_silence_seconds", Help: "Time since both directions last worked."}
+	b.Metrics.MustRegister(bytes, errs, prometheus.NewGaugeFunc(silence, func() float64 { return b.silence().Seconds() }))
 	hub, err := b.dial(ctx, b.Hub)
 	if hub == nil {
 		return err
@@ -98,12 +104,6 @@ func (b *Bridge) Run(ctx context.Context) error {
 		return err
 	}
 	defer island.Close()
-	counter := func(name, help string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{"direction"})
-	}
-	bytes, errs := counter("gamed_bridge_bytes_total", "Bytes carried."), counter("gamed_bridge_errors_total", "Calls that failed.")
-	silence := prometheus.GaugeOpts{Name: "gamed_bridge_silence_seconds", Help: "Time since both directions last worked."}
-	b.Metrics.MustRegister(bytes, errs, prometheus.NewGaugeFunc(silence, func() float64 { return b.silence().Seconds() }))
 	both, ctx := errgroup.WithContext(ctx)
 	for i, events := range [][2]string{{branch.TakeCues, branch.GetCues}, {branch.GetReports, branch.TakeReports}} {
 		direction := [...]string{"down", "up"}[i]

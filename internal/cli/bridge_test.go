@@ -1,0 +1,25 @@
+package cli
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// An alert on the silence must also fire for a bridge that has never logged in.
+func TestABridgeIsSilentBeforeItsLogin(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	b, page := &Bridge{Metrics: prometheus.NewRegistry()}, httptest.NewRecorder()
+	if err := b.Run(ctx); err != nil {
+		t.Fatal(err)
+	}
+	b.routes().ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	if !strings.Contains(page.Body.String(), "gamed_bridge_silence_seconds") {
+		t.Errorf("the metrics are %q", page.Body)
+	}
+}
