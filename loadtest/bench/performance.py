@@ -37,6 +37,7 @@ JOB = [
     (show.counts, 'login_messages', 'the same for login and join', '', 9, 6),
     (show.files, 'files', 'a question with `--data-dir` ÷ without', '×', 1.15, 1.05),
     (show.files, 'file_bytes', 'written to files for a question, by owner and copy', 'KB', 2, 1),
+    (show.island, 'island', 'a question with 8 branches on an island, with hub and bridge ÷ one room', '×', 1.1, 1.05),
     (deposit.deposit, 'redis', 'a durable deposit ÷ Redis with fsync and a replica', '×', 4, 2),
     (deposit.deposit, 'postgres', 'the same ÷ PostgreSQL with a synchronous standby', '×', .5, .25),
     (show.counts, 'join_heap', 'live heap after a join, with the copy', 'KB', 5, 3.5),

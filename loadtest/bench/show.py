@@ -1,12 +1,13 @@
 #!/usr/bin/env -S python3 -B
 """show: what one player of a quiz show costs four nodes.
 
-  show.py floor files counts watchers --gamed ./gamed
+  show.py floor files counts watchers island --gamed ./gamed
 
 floor     CPU next to cshow.c, which plays the same show at the same time
 files     CPU with data directories next to the same show without them, and the bytes that go to files
 counts    messages between nodes, live heap, and system calls (those need perf, and the right to use tracepoints)
 watchers  messages between nodes when nearly all players are out
+island    CPU with 8 branches on an island, its hub and its bridge, next to one room, and by how many ms the last result comes later
 
 A question is everything from its push to the next one: the answers, the count, the result and the verdicts. The CPU time of idle nodes is
 subtracted. Their messages and system calls are not.
@@ -15,9 +16,11 @@ import argparse
 import collections
 import concurrent.futures
 import random
+import re
 import select
 import shutil
 import signal
+import statistics
 import subprocess
 import sys
 import time
@@ -27,7 +30,7 @@ import wire
 
 NODES, PLAYERS, LOGINS_PER_S = 4, 6000, 1000
 OPEN_S, PAUSE_S, PATIENCE_S = 6.0, 1.5, 20
-TOPIC = 'trivia:bench'
+TOPIC, LEAD = 'trivia:bench', 'trivia:bench..8'
 ASK, REVEAL = 33, 34  # orders to cshow
 QUESTION = dict(text='Which of these planets takes the longest to turn once on its axis?', choices=['Venus', 'Mars', 'Saturn'], answer=0,
                 seconds=OPEN_S)
@@ -36,7 +39,8 @@ QUESTION = dict(text='Which of these planets takes the longest to turn once on i
 class Audience:
     """The players' sockets. It counts what they receive, and fails if a call is refused."""
 
-    def __init__(self):
+    def __init__(self, topic):
+        self.topics = collections.defaultdict(lambda: topic)  # by socket
         self.poller, self.sockets, self.unread, self.last_call = select.epoll(), {}, {}, {}
         self.got, self.retries = collections.Counter(), collections.deque()
 
@@ -53,7 +57,10 @@ class Audience:
     def receive(self, fd, body):
         kind = body[1]
         if kind == wire.WELCOME:
-            self.call(fd, wire.call(1, TOPIC, 'join'))
+            self.call(fd, wire.call(1, self.topics[fd], 'branch' if self.topics[fd] == LEAD else 'join'))
+        elif kind == wire.REPLY and self.topics[fd] == LEAD and (branch := re.search(rb'%b\.\d' % LEAD.encode(), body)):
+            self.topics[fd] = branch[0].decode()
+            self.call(fd, wire.call(2, self.topics[fd], 'join'))
         elif kind == wire.PING:
             self.sockets[fd].send(wire.framed(bytes([body[0], wire.PONG]) + body[2:]))
         elif kind == wire.PUSH:
@@ -139,12 +146,21 @@ def start_floor(fleet):
     return kit.Cluster(ports, procs, [])
 
 
-def play(gamed, begin, questions=3, with_files=False, with_counts=False, answering=PLAYERS):
+def start_hub(fleet, gamed, island):
+    """Starts a hub and a bridge. Their processes count as the island's from now on."""
+    hub = kit.start_cluster(fleet, gamed, 3, False, '--cluster', 'hub')
+    addresses = ['--hub-addr=127.0.0.1:%d' % hub.ports[0], '--addr=127.0.0.1:%d' % island.ports[0]]
+    island.procs += [*hub.procs, fleet.spawn([gamed, 'bridge', LEAD, *addresses], None)]
+    return hub
+
+
+def play(gamed, begin, questions=3, with_files=False, with_hub=False, with_counts=False, answering=PLAYERS):
     """Plays a show on gamed, or on the floor if that is None. Returns what a player costs in (login and join, a question)."""
     wire.allow_many_sockets()
     with kit.Fleet() as fleet:
         server = kit.start_cluster(fleet, gamed, NODES, with_files) if gamed else start_floor(fleet)
-        audience, meter = Audience(), Meter(server, with_counts)
+        hub, topic = (start_hub(fleet, gamed, server), LEAD) if with_hub else (server, TOPIC)
+        audience, meter = Audience(topic), Meter(server, with_counts)
         audience.wait_until(max(begin, time.monotonic() + 1))
         before = meter.read()
         time.sleep(2)
@@ -162,38 +178,40 @@ def play(gamed, begin, questions=3, with_files=False, with_counts=False, answeri
         audience.wait_until(time.monotonic() + .7)  # for the files
         joined = meter.read()
 
-        hosts = [wire.dial(port) for port in (server.ports[:1] if gamed else server.ports)]
+        hosts = [wire.dial(port) for port in (hub.ports[:1] if gamed else server.ports)]
 
         def order_floor(kind):
             for host in [] if gamed else hosts:
                 host.send(wire.framed(wire.msgpack([kind])))
 
         if gamed:  # one more question than is played, so that no prize is paid
-            hosts[0].send(wire.hello('host') + wire.call(1, TOPIC, 'open', questions=[QUESTION] * (questions + 1), prize=1000, pause=PAUSE_S))
+            hosts[0].send(wire.hello('host') + wire.call(1, topic, 'open', questions=[QUESTION] * (questions + 1), prize=1000, pause=PAUSE_S))
         audience.wait_until(time.monotonic() + 1)
-        first, measured = meter.read(), questions
+        first, measured, delays = meter.read(), questions, []
         calls = SystemCalls(fleet, server) if with_counts else None
         audience.wait_until(time.monotonic() + .3)
         if gamed:
-            hosts[0].send(wire.call(2, TOPIC, 'start'))
+            hosts[0].send(wire.call(2, topic, 'start'))
         for q in range(1, questions + 1):
             order_floor(ASK)
             audience.expect('question', (q - 1) * PLAYERS + 1)
-            asked, answer = time.monotonic(), wire.call(1 + q, TOPIC, 'answer', q=q, choice=0)
+            asked = time.monotonic()
             audience.wait_until(asked + 1)
             for fd in audience.spread(list(audience.sockets)[:answering], OPEN_S - 2):
-                audience.call(fd, answer)
+                audience.call(fd, wire.call(2 + q, audience.topics[fd], 'answer', q=q, choice=0))
             audience.wait_until(asked + OPEN_S)
             order_floor(REVEAL)
             audience.expect('result', (q - 1) * PLAYERS + 1)
-            audience.wait_until(time.monotonic() + PAUSE_S - (.5 if gamed else 0))
+            revealed = time.monotonic()
             audience.expect('result', q * PLAYERS)
+            delays.append(time.monotonic() - asked - OPEN_S)
+            audience.wait_until(revealed + PAUSE_S - (.5 if gamed else 0))
             if q == 1 and answering < PLAYERS:  # the silent players are watchers only from now on
                 first, measured = meter.read(), questions - 1
         audience.expect('ok', PLAYERS + questions * answering)
         count = calls and calls.stop()
         question = cost(first, meter.read(), measured)
-        return cost(empty, joined, 1), dict(question, calls=count and count / questions / PLAYERS)
+        return cost(empty, joined, 1), dict(question, calls=count and count / questions / PLAYERS, delay=statistics.median(delays))
 
 
 def together(*shows):
@@ -225,6 +243,11 @@ def watchers(gamed):
     return dict(watcher_messages=question['messages'])
 
 
+def island(gamed):
+    (_, room), (_, tree) = together(dict(gamed=gamed, questions=6), dict(gamed=gamed, questions=6, with_hub=True))
+    return dict(island=tree['cpu'] / room['cpu'], island_delay=1000 * (tree['delay'] - room['delay']))
+
+
 if __name__ == '__main__':
     ap = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    sys.exit(kit.print_figures(ap, [floor, files, counts, watchers]))
+    sys.exit(kit.print_figures(ap, [floor, files, counts, watchers, island]))
