@@ -98,6 +98,9 @@ func withExitCode(err error) error {
 	if _, hasCode := errors.AsType[*exit](err); hasCode || err == nil {
 		return err
 	}
+	if errors.Is(err, ErrInterrupted) { // the client reports every request without an answer as unreachable
+		return Finding(ErrInterrupted)
+	}
 	if errors.Is(err, admin.ErrUnreachable) {
 		return Unreachable(fmt.Errorf("%w; is gamed running there? Name another node with --admin HOST:PORT or GAMED_SERVER", err))
 	}

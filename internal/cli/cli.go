@@ -73,6 +73,7 @@ type Env struct {
 	Environ        []string
 	Signals        <-chan os.Signal
 
+	ctx    context.Context                    // of the running command
 	start  func(node.Options) (Server, error) // nil: a real node
 	atExit func()                             // writes buffered output
 }
@@ -92,32 +93,26 @@ func (e *Env) getenv(key string) string {
 // ErrInterrupted is the cause of a context that a signal has ended.
 var ErrInterrupted = errors.New("interrupted")
 
-// UntilSignal returns a context that ends with the first SIGINT or SIGTERM. The signal is then the context's cause.
-func (e *Env) UntilSignal() (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(context.Background())
-	go func() {
-		for {
-			select {
-			case s := <-e.Signals:
-				if s != syscall.SIGHUP {
-					cancel(ErrInterrupted)
-					return
-				}
-			case <-ctx.Done():
+// awaitInterrupt returns with the first SIGINT or SIGTERM, or when ctx ends.
+func (e *Env) awaitInterrupt(ctx context.Context) {
+	for {
+		select {
+		case s := <-e.Signals:
+			if s != syscall.SIGHUP {
 				return
 			}
+		case <-ctx.Done():
+			return
 		}
-	}()
-	return ctx, func() { cancel(nil) }
+	}
 }
 
-// Interruptible is Action for a command that runs until ctx ends with a signal, see UntilSignal.
+// UntilSignal returns a child of the running command's context, see Run.
+func (e *Env) UntilSignal() (context.Context, context.CancelFunc) { return context.WithCancel(e.ctx) }
+
+// Interruptible is Action for a function that needs only the command's context, see Run.
 func (e *Env) Interruptible(f func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
-	return Action(func(_ *cobra.Command, args []string) error {
-		ctx, cancel := e.UntilSignal()
-		defer cancel()
-		return f(ctx, args)
-	})
+	return Action(func(cmd *cobra.Command, args []string) error { return f(cmd.Context(), args) })
 }
 
 // exit is an error with an exit code. If err is nil, nothing is printed, because the command has already said what is wrong.
@@ -145,12 +140,21 @@ func Unreachable(err error) error { return &exit{exitUnreachable, err} }
 func Finding(err error) error { return &exit{exitFinding, err} }
 
 // Run executes a command and returns its exit code. Tests call it with their own env.
+// The first SIGINT or SIGTERM ends the context of every command but serve, with the cause ErrInterrupted.
 func Run(args []string, e *Env) int {
 	e.atExit = func() {}
 	defer func() { e.atExit() }()
+	ctx, cancel := context.WithCancelCause(context.Background())
+	defer cancel(nil)
+	e.ctx = ctx
 	root := NewRoot(e)
+	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) {
+		if cmd != root && cmd.Name() != "serve" { // serve reads the signals itself: SIGHUP and a second SIGTERM matter there
+			go func() { e.awaitInterrupt(ctx); cancel(ErrInterrupted) }()
+		}
+	}
 	root.SetArgs(JoinWatch(args))
-	cmd, err := root.ExecuteC()
+	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return exitOK
 	}

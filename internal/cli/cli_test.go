@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -430,15 +432,32 @@ func TestChangeACluster(t *testing.T) {
 	}
 }
 
-func TestWhoIsInterruptedIsToldSo(t *testing.T) {
+// Ctrl-C ends a command that waits for a node's answer. That is no sign of an unreachable node.
+func TestInterruptEndsARequest(t *testing.T) {
+	for args, want := range map[string]int{
+		"recover": exitFinding, "debug bundle": exitFinding, "state ann": exitFinding, "kick ann": exitFinding, "deadletters": exitFinding,
+		"version": exitFinding, "members": exitFinding, "drain b": exitFinding, "members --watch": exitOK,
+	} {
+		tm := newTerminal()
+		silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			tm.signals <- syscall.SIGINT
+			<-r.Context().Done()
+		}))
+		code := tm.run(append(strings.Fields(args), "--admin", silent.URL)...)
+		silent.Close()
+		if code != want || want != exitOK && tm.err.String() != "gamed: interrupted\n" {
+			t.Errorf("%s: exit code %d, want %d: %s", args, code, want, tm.err.String())
+		}
+	}
+}
+
+func TestHangupIsNoInterrupt(t *testing.T) {
 	tm := newTerminal()
-	ctx, cancel := tm.UntilSignal()
-	defer cancel()
-	tm.signals <- syscall.SIGHUP // SIGHUP does not end it
+	tm.signals <- syscall.SIGHUP
 	tm.signals <- syscall.SIGINT
-	<-ctx.Done()
-	if err := context.Cause(ctx); !errors.Is(err, ErrInterrupted) {
-		t.Errorf("cause %v", err)
+	tm.awaitInterrupt(t.Context())
+	if len(tm.signals) > 0 {
+		t.Error("SIGHUP ended the wait")
 	}
 }
 

@@ -84,7 +84,7 @@ func (a *api) collect(ctx context.Context) (files map[string][]byte, missing []s
 			files[path.Clean("/" + m.Node + "/" + name)[1:]] = text // a name with .. must not lead out of the archive's folder
 		}
 	}
-	return files, missing, nil
+	return files, missing, context.Cause(ctx)
 }
 
 // writeArchive writes a new file that only its owner may read.

@@ -40,14 +40,17 @@ type progress struct {
 }
 
 func drain(ctx context.Context, e *Env, a *api, o *Output, node string, timeout time.Duration) error {
-	if err := a.Drain(context.Background(), node); err != nil {
+	if err := a.Drain(ctx, node); err != nil {
 		return err
 	}
+	interrupted := Finding(fmt.Errorf("interrupted: the drain of %s goes on", node))
 	start := time.Now()
 	last := progress{Partitions: -1}
 	for {
-		members, err := a.Members(context.Background())
-		if err != nil {
+		members, err := a.Members(ctx)
+		if ctx.Err() != nil {
+			return interrupted
+		} else if err != nil {
 			return err
 		}
 		i := slices.IndexFunc(members, func(m admin.Member) bool { return m.Node == node && m.State != "dead" })
@@ -67,7 +70,7 @@ func drain(ctx context.Context, e *Env, a *api, o *Output, node string, timeout 
 				p.Partitions, p.Players, timeout))
 		}
 		if !wait.Sleep(ctx, 250*time.Millisecond) {
-			return Finding(fmt.Errorf("interrupted: the drain of %s goes on", node))
+			return interrupted
 		}
 	}
 }

@@ -151,21 +151,21 @@ func addWatch(cmd *cobra.Command) *watching {
 }
 
 // repeat calls f once, or with --watch again and again until the first signal. f writes to out. A terminal is cleared before each time.
-func (w *watching) repeat(e *Env, o *Output, f func(out io.Writer) error) error {
+func (w *watching) repeat(ctx context.Context, e *Env, o *Output, f func(out io.Writer) error) error {
 	if w.every == 0 {
 		return f(e.Stdout)
 	}
 	if w.every < 100*time.Millisecond {
 		return Usage(fmt.Errorf("--watch %v: want at least 100ms", w.every))
 	}
-	ctx, cancel := e.UntilSignal()
-	defer cancel()
 	for {
 		var page strings.Builder
 		if o.Format == "text" && isTerminal(e.Stdout) {
 			page.WriteString(clearScreen)
 		}
-		if err := f(&page); err != nil {
+		if err := f(&page); errors.Is(err, ErrInterrupted) {
+			return nil
+		} else if err != nil {
 			return err
 		}
 		if _, err := io.WriteString(e.Stdout, page.String()); err != nil {
@@ -188,15 +188,17 @@ func looking[T any](e *Env, cmd *cobra.Command, ask question[T], text func(io.Wr
 // judging is looking with the exit code 1 if the last answer was bad.
 func judging[T any](e *Env, cmd *cobra.Command, ask question[T], text func(io.Writer, T), isBad func(T) bool) *cobra.Command {
 	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
-	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
-		var v T
-		err := w.repeat(e, o, func(out io.Writer) (err error) {
-			if v, err = ask(a, cmd.Context(), strings.Join(args, "")); err != nil {
+	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
+		wasBad := false
+		err := w.repeat(ctx, e, o, func(out io.Writer) error {
+			v, err := ask(a, ctx, strings.Join(args, ""))
+			if err != nil {
 				return err
 			}
+			wasBad = isBad(v)
 			return o.print(out, v, func(out io.Writer) { text(out, v) })
 		})
-		if err == nil && isBad(v) {
+		if err == nil && wasBad {
 			return Finding(nil)
 		}
 		return err
