@@ -154,7 +154,9 @@ func (n *Nodes) Start(ctx context.Context, name string, with Extra) error {
 	cmd.Env = append(os.Environ(), with.Env...)
 	if n.opt.LogDir != "" {
 		log := logFile(filepath.Join(n.opt.LogDir, name+".log"))
-		if _, err := log.Write(nil); err != nil {
+		if err := os.MkdirAll(n.opt.LogDir, 0o755); err != nil {
+			return fmt.Errorf("log of node %s: %w", name, err)
+		} else if _, err := log.Write(nil); err != nil {
 			return fmt.Errorf("log of node %s: %w", name, err)
 		}
 		cmd.Stderr = log

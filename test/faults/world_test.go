@@ -66,9 +66,6 @@ func run(t *testing.T, count int, o cluster.NodesOptions) *world {
 	w.isAvailable = slices.Contains(o.Args, "available")
 	if *logs != "" {
 		o.LogDir = filepath.Join(*logs, strings.ReplaceAll(t.Name(), "/", "-"))
-		if err := os.MkdirAll(o.LogDir, 0o755); err != nil {
-			t.Fatal(err)
-		}
 		w.logs = o.LogDir
 	}
 	w.nodes = testkit.StartNodes(t, o)
