@@ -158,7 +158,8 @@ func ParsePush(body []byte) (f Push, ok bool) {
 	f.Offset, isUint = c.Uint()
 	f.Event, isEvent = c.Text()
 	f.Payload, ok = c.optional(n > 4)
-	if !isTopic || !isUint || !isEvent || !ok {
+	hasRequired := isTopic && isUint && isEvent
+	if !hasRequired || !ok {
 		return Push{}, false
 	}
 	return f, true

@@ -17,7 +17,8 @@ func (r Role) String() string { return cmp.Or(string(r), "nobody") }
 
 // includes reports whether r may do what the other role may. Only Admin includes Backend, because a message can grant money.
 func (r Role) includes(other Role) bool {
-	return r == other || r == Admin || r == Operator && other == Viewer
+	operatorReads := r == Operator && other == Viewer
+	return r == other || r == Admin || operatorReads
 }
 
 // Bearer is the holder of a token. The zero value stands for a request without a known token.

@@ -89,7 +89,8 @@ func checkAdvertised(addr string) error {
 // checkHost checks a host's name or IP address without a port.
 func checkHost(host string) error {
 	_, notIP := netip.ParseAddr(host)
-	if strings.ContainsAny(host, " /@") || len(host) > 253 || strings.Contains(host, ":") && notIP != nil {
+	hasStrayColon := strings.Contains(host, ":") && notIP != nil
+	if strings.ContainsAny(host, " /@") || len(host) > 253 || hasStrayColon {
 		return fmt.Errorf("host %q: want a name or an IP address", host)
 	}
 	return nil

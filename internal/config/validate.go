@@ -45,7 +45,8 @@ func checkNames(c *Config) error {
 		if n.name == "" && n.key == "node" {
 			continue
 		}
-		if n.name == "" || n.name == "." || n.name == ".." || len(n.name) > maxName || notInName.MatchString(n.name) {
+		isBadFileName := n.name == "" || n.name == "." || n.name == ".."
+		if isBadFileName || len(n.name) > maxName || notInName.MatchString(n.name) {
 			return bad(n.key, "%q: want 1 to 64 of A-Z a-z 0-9 _ . -, but not . or ..", n.name)
 		}
 	}

@@ -83,7 +83,8 @@ func Serve(ctx context.Context, cmd *exec.Cmd) (*Process, error) {
 func readOutput(out *bufio.Reader, first chan<- []byte, rest io.Writer) {
 	for {
 		line, err := out.ReadBytes('\n')
-		if err == nil && first != nil && (rest == io.Discard || bytes.HasPrefix(line, []byte(`{"ready":true,`))) {
+		hasAddresses := rest == io.Discard || bytes.HasPrefix(line, []byte(`{"ready":true,`))
+		if err == nil && first != nil && hasAddresses {
 			first <- line
 			first = nil
 		} else if _, _ = rest.Write(line); err != nil {

@@ -188,7 +188,8 @@ func (c *Codec) mapping(t reflect.Type, e *Codec, use Use) {
 		for range n {
 			name, ok := cur.Text()
 			key := reflect.New(t.Key()).Elem()
-			if isText := ok && (use != Message || utf8.Valid(name)); !isText || !parseKey(key, string(name)) {
+			isText := ok && (use != Message || utf8.Valid(name))
+			if !isText || !parseKey(key, string(name)) {
 				return want("a map with other keys")
 			}
 			value := reflect.New(t.Elem())
