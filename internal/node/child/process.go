@@ -67,20 +67,24 @@ func Serve(ctx context.Context, cmd *exec.Cmd) (*Process, error) {
 	ctx, stop := context.WithTimeout(ctx, startLimit)
 	defer stop()
 	select {
-	case line := <-first:
+	case line, isPrinted := <-first:
+		if !isPrinted {
+			<-p.done
+			return nil, &ExitError{Code: p.ExitCode(), Log: p.LastLines(5)}
+		}
 		if err := json.Unmarshal(line, p); err != nil || p.Admin == "" {
 			return nil, errors.Join(fmt.Errorf("its first line is %q", line), err, p.Kill())
 		}
 		return p, nil
-	case <-p.done:
-		return nil, &ExitError{Code: p.ExitCode(), Log: p.LastLines(5)}
 	case <-ctx.Done():
 		return nil, errors.Join(fmt.Errorf("%w:\n%s", ctx.Err(), p.LastLines(5)), p.Kill())
 	}
 }
 
-// readOutput finds the line with the addresses, and passes on what a game prints before and after it.
+// readOutput finds the line with the addresses, and passes on what a game prints before and after it. It closes first when the
+// process has ended. So a node that prints its addresses and ends at once always counts as started.
 func readOutput(out *bufio.Reader, first chan<- []byte, rest io.Writer) {
+	defer close(first)
 	for {
 		line, err := out.ReadBytes('\n')
 		hasAddresses := rest == io.Discard || bytes.HasPrefix(line, []byte(`{"ready":true,`))
