@@ -75,10 +75,11 @@ func (l *loop) roleOf(m *shard.Member) string {
 func (c *Cluster) show(members []Member, status agreement.Status) {
 	c.shown.Store(&view{members: members, status: status})
 	if c.metrics != nil {
-		c.metrics.ready.Set(0)
+		ready := 0.0
 		if status.Waiting == "" {
-			c.metrics.ready.Set(1)
+			ready = 1
 		}
+		c.metrics.ready.Set(ready) // only once, or a scrape could see 0 on a node that is ready
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
