@@ -35,12 +35,16 @@ func TestIdleCrowd(t *testing.T) {
 	defer res.Body.Close()
 	stream := bufio.NewReader(res.Body)
 
-	for i := range 5 * maxConns {
+	dial := func() net.Conn {
 		c, err := net.Dial("tcp", ln.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer c.Close()
+		t.Cleanup(func() { c.Close() })
+		return c
+	}
+	for i := range 5 * maxConns {
+		c := dial()
 		if i%2 == 0 {
 			fmt.Fprint(c, "GET /livez HTTP/1.1\r\nHost: x\r\n\r\n")
 		}
@@ -50,10 +54,11 @@ func TestIdleCrowd(t *testing.T) {
 			}
 		}
 	}
-	_, body := do(t, "GET", url+"/metrics", "Authorization", "Bearer watch")
-	if want := fmt.Sprintf("gamed_admin_connections %d\n", maxConnsAddr); !strings.Contains(body, want) {
-		t.Errorf("no %q in the metrics", want)
-	}
+	await(t, "exactly as many connections as one address may have", func() bool {
+		dial() // the server may have given back the place of the last request only now
+		_, body := do(t, "GET", url+"/metrics", "Authorization", "Bearer watch")
+		return strings.Contains(body, fmt.Sprintf("gamed_admin_connections %d\n", maxConnsAddr))
+	})
 	f.add("node_joined")
 	for {
 		line, err := stream.ReadString('\n')

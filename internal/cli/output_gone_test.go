@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"net"
 	"os"
 	"os/exec"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"gamed/test/testkit"
+	"gamed/test/testkit/port"
 )
 
 // Whatever happens to the programs that read its output, a node continues, accepts players and ends with exit code 0.
@@ -43,8 +45,8 @@ func TestANodeNeedsNoReaders(t *testing.T) {
 	for name, file := range map[string]*os.File{"gone": gone(), "stuck": stuck(), "full disk": full} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			port := freePort(t)
-			cmd := exec.CommandContext(t.Context(), "gamed", "serve", "--node", "quiet", "--listen", port, "--mesh", "127.0.0.1:0", "--gossip",
+			addr := fmt.Sprint("127.0.0.1:", port.Free(t)) // a node without output cannot say which port it has picked
+			cmd := exec.CommandContext(t.Context(), "gamed", "serve", "--node", "quiet", "--listen", addr, "--mesh", "127.0.0.1:0", "--gossip",
 				"127.0.0.1:0", "--admin", "127.0.0.1:0")
 			cmd.Stdout, cmd.Stderr = file, file
 			if err := cmd.Start(); err != nil {
@@ -53,7 +55,7 @@ func TestANodeNeedsNoReaders(t *testing.T) {
 			_ = file.Close()
 			answer := make([]byte, 1024)
 			testkit.Await(t, "a login", func() bool {
-				c, err := net.DialTimeout("tcp", port, time.Second)
+				c, err := net.DialTimeout("tcp", addr, time.Second)
 				if err != nil {
 					return false
 				}
@@ -72,15 +74,4 @@ func TestANodeNeedsNoReaders(t *testing.T) {
 			}
 		})
 	}
-}
-
-// freePort returns an address that was free a moment ago. It is needed because a node without output cannot say which port it has picked.
-func freePort(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.15.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }

@@ -19,6 +19,7 @@ func TestThreeStartTogether(t *testing.T) {
 	for _, n := range nodes {
 		testkit.Await(t, "three members", func() bool { return len(n.Members()) == 3 })
 	}
+	testkit.Await(t, "a link between those who joined", func() bool { return nodes[1].Link(nodes[2].Self()) != 0 })
 	if err := nodes[1].Send(nodes[2].Self(), &envelope.Envelope{Kind: envelope.Cast, Payload: []byte("hi")}); err != nil {
 		t.Fatal(err)
 	}

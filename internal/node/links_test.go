@@ -62,6 +62,8 @@ func TestWordsWhoseLinkBreaks(t *testing.T) {
 			}
 			testkit.Await(t, "all to be heard", func() bool { return len(ear.said()) >= 2*rounds*speakers })
 			heard := map[string][]int64{}
+			ear.mu.Lock() // a push of another kind may still come
+			defer ear.mu.Unlock()
 			for _, x := range ear.pushes {
 				if f := x.Payload.Fields(); x.Event == "said" {
 					n, _ := strconv.ParseInt(f.Text("text"), 10, 64)

@@ -39,6 +39,9 @@ func TestShowRunHostsAShow(t *testing.T) {
 	}
 	say(t, in, "balance")
 	testkit.Await(t, "the prize", ann.has(`{"balance":100}`))
+	for _, want := range []string{"Right! You are still in trivia:friday", "The show is over: 1 winner, 100 each: ann"} {
+		testkit.Await(t, want, ann.has(want)) // bye drops the pushes that are not printed yet
+	}
 	say(t, in, "bye")
 	if code := <-played; code != exitOK {
 		t.Errorf("play: exit code %d: %s", code, ann.err.String())
@@ -57,11 +60,6 @@ func TestShowRunHostsAShow(t *testing.T) {
 	}
 	if got := strings.Join(events, " "); got != "question result question result winners" {
 		t.Errorf("the host saw: %s", got)
-	}
-	for _, want := range []string{"Right! You are still in trivia:friday", "The show is over: 1 winner, 100 each: ann"} {
-		if !strings.Contains(ann.out.String(), want) {
-			t.Errorf("ann did not see %q:\n%s", want, ann.out.String())
-		}
 	}
 }
 
