@@ -92,7 +92,7 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 	for _, r := range v.Rooms {
 		if r.WaitingSeconds >= longCount {
 			say(Warning, "Its players wait for a result. Start the missing nodes or bridges; for a slow one see gamed supervision.",
-				"the count of %s (%s) has waited %d s for %s", r.Topic, count(r.Members, "member"), r.WaitingSeconds, r.WaitsFor)
+				"the count of %s (%s) has waited %d s for %s", r.Topic, Plural(r.Members, "member"), r.WaitingSeconds, r.WaitsFor)
 		}
 	}
 	rank := map[Level]int{Critical: 0, Warning: 1}
@@ -134,7 +134,7 @@ func survives(members []Member, table Table) string {
 	for _, p := range table.Partitions {
 		copies = min(copies, len(p.Copies))
 	}
-	head, spare := count(len(members), "node")+": ", len(up)-len(voters)/2-1
+	head, spare := Plural(len(members), "node")+": ", len(up)-len(voters)/2-1
 	switch {
 	case spare < 0:
 		return head + "no majority of the voters is in reach"
@@ -149,7 +149,7 @@ func survives(members []Member, table Table) string {
 	if copies == 0 {
 		return head + "some partitions have no copy at the moment" + roles
 	}
-	return head + "it survives the loss of any " + count(min(spare, copies), "node") + roles
+	return head + "it survives the loss of any " + Plural(min(spare, copies), "node") + roles
 }
 
 // JudgeNode returns the problems that other nodes cannot see from outside: why the node takes no players, why its store fails, and limits
@@ -240,19 +240,22 @@ func judgeTable(members []Member, table Table, alive int, say func(Level, string
 	}
 	if nobody > 0 {
 		say(Critical, "They are served again when a node that has their state is back. If its disk is lost: gamed forget NODE.",
-			"%s without an owner", count(nobody, "partition"))
+			"%s without an owner", Plural(nobody, "partition"))
 	}
 	for _, node := range slices.Sorted(maps.Keys(strange)) {
-		say(Critical, "Another node takes over within seconds.", "%s owned by %s, which is not alive", count(strange[node], "partition"), node)
+		say(Critical, "Another node takes over within seconds.", "%s owned by %s, which is not alive",
+			Plural(strange[node], "partition"), node)
 	}
 	if alone > 0 && alive > 1 {
-		say(Warning, "Copies are being filled. Do not stop a node until this has gone.", "%s without a living copy", count(alone, "partition"))
+		say(Warning, "Copies are being filled. Do not stop a node until this has gone.", "%s without a living copy",
+			Plural(alone, "partition"))
 	} else if alone > 0 && len(members) > 1 {
 		say(Critical, "Start another node: until then the next crash loses what is only in memory.", "this node is alone: there are no copies")
 	}
 }
 
-func count(n int, what string) string {
+// Plural returns a number with its noun, such as "1 node" or "3 nodes".
+func Plural[N int | int64 | uint64](n N, what string) string {
 	if n != 1 {
 		what += "s"
 	}

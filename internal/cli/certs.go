@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/admin"
 	"gamed/internal/auth"
 	"gamed/internal/config"
 	"gamed/protocol"
@@ -224,7 +225,7 @@ have read it (gamed_node_secret_reads_total): --add puts a new key behind the on
 			return Usage(err)
 		}
 		return o.print(e.Stdout, map[string]any{"file": args[0], "keys": len(keys)}, func(out io.Writer) {
-			fmt.Fprintf(out, "%s: %s\n", args[0], Plural(int64(len(keys)), "key"))
+			fmt.Fprintf(out, "%s: %s\n", args[0], admin.Plural(len(keys), "key"))
 		})
 	})
 	return cmd
@@ -243,7 +244,7 @@ func changedKeys(file string, add, use, drop bool) (auth.GossipKeys, error) {
 	case err != nil:
 		return nil, err
 	case add && len(keys) == 2, !add && len(keys) == 1:
-		return nil, fmt.Errorf("%s has %s: the steps are --add, --use, --drop", file, Plural(int64(len(keys)), "key"))
+		return nil, fmt.Errorf("%s has %s: the steps are --add, --use, --drop", file, admin.Plural(len(keys), "key"))
 	case add:
 		return append(keys, auth.NewGossipKey()), nil
 	case use:

@@ -45,7 +45,7 @@ func (a *api) check(ctx context.Context, _ string) (c checked, err error) {
 func printCheck(out io.Writer, c checked) {
 	mark := map[admin.Level]string{admin.Well: "✓", admin.Warning: "!", admin.Critical: "✗"}
 	if c.Level == admin.Well {
-		c.Title = Plural(int64(c.Nodes), "node") + ", all is well"
+		c.Title = admin.Plural(c.Nodes, "node") + ", all is well"
 	}
 	fmt.Fprintln(out, mark[c.Level], c.Title)
 	for _, f := range c.Findings {
@@ -56,9 +56,9 @@ func printCheck(out io.Writer, c checked) {
 	}
 	fmt.Fprintf(out, "  %s\n", Printable(c.Survives))
 	for _, r := range c.Rooms {
-		fmt.Fprintf(out, "  %s: %s, on %s\n", Printable(r.Topic), Plural(int64(r.Members), "member"), Printable(r.Node))
+		fmt.Fprintf(out, "  %s: %s, on %s\n", Printable(r.Topic), admin.Plural(r.Members, "member"), Printable(r.Node))
 		for _, i := range r.Islands {
-			fmt.Fprintf(out, "    island %s: %s, %d ms, connected: %t, counted: %t\n", Printable(i.Name), Plural(int64(i.Players), "player"),
+			fmt.Fprintf(out, "    island %s: %s, %d ms, connected: %t, counted: %t\n", Printable(i.Name), admin.Plural(i.Players, "player"),
 				i.DelayMS, i.IsConnected, i.IsCounted)
 		}
 	}

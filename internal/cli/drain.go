@@ -43,13 +43,12 @@ func drain(ctx context.Context, e *Env, a *api, o *Output, node string, timeout 
 	if err := a.Drain(ctx, node); err != nil {
 		return err
 	}
-	interrupted := Finding(fmt.Errorf("interrupted: the drain of %s goes on", node))
 	start := time.Now()
 	last := progress{Partitions: -1}
 	for {
 		members, err := a.Members(ctx)
 		if ctx.Err() != nil {
-			return interrupted
+			return Finding(fmt.Errorf("interrupted: the drain of %s goes on", node))
 		} else if err != nil {
 			return err
 		}
@@ -69,9 +68,7 @@ func drain(ctx context.Context, e *Env, a *api, o *Output, node string, timeout 
 			return Finding(fmt.Errorf("%s still has %d partitions and %d players after %v: it goes on; look again with gamed members", node,
 				p.Partitions, p.Players, timeout))
 		}
-		if !wait.Sleep(ctx, 250*time.Millisecond) {
-			return interrupted
-		}
+		wait.Sleep(ctx, 250*time.Millisecond)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/client"
+	"gamed/internal/admin"
 	"gamed/internal/entity/part"
 	"gamed/internal/wait"
 	"gamed/protocol"
@@ -89,7 +90,7 @@ func play(ctx context.Context, e *Env, addrs []string, opt client.Options, topic
 		}
 		first = false
 	}
-	opt.OnGap = func(g client.Gap) { p.say("* %s of %s did not come", Plural(int64(g.To-g.From+1), "message"), g.Topic) }
+	opt.OnGap = func(g client.Gap) { p.say("* %s of %s did not come", admin.Plural(g.To-g.From+1, "message"), g.Topic) }
 	c, err := client.Dial(ctx, addrs, opt)
 	if err != nil {
 		return LoginError(addrs, err)

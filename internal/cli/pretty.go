@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"gamed/internal/admin"
 	"gamed/internal/entity/part"
 	"gamed/protocol"
 )
@@ -89,7 +90,7 @@ func describeWinners(f *part.Fields) string {
 	case int64(len(names)) < count:
 		names = append(names, "…")
 	}
-	return fmt.Sprintf("The show is over: %s, %d each: %s", Plural(count, "winner"), share, Printable(strings.Join(names, ", ")))
+	return fmt.Sprintf("The show is over: %s, %d each: %s", admin.Plural(count, "winner"), share, Printable(strings.Join(names, ", ")))
 }
 
 func describeVerdict(f *part.Fields) string {
@@ -100,14 +101,6 @@ func describeVerdict(f *part.Fields) string {
 		return "Wrong, but you are still in " + Printable(f.Text("topic"))
 	}
 	return "You are out of " + Printable(f.Text("topic"))
-}
-
-// Plural returns a number with its noun, such as "1 node" or "3 nodes".
-func Plural(n int64, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
 }
 
 func listOf[T any](f *part.Fields, key string) (list []T) {

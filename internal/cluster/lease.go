@@ -34,10 +34,5 @@ func (l *Lease) skewAt(now time.Time) int64 {
 	return now.UnixNano() - l.start.UnixNano() - int64(now.Sub(l.start))
 }
 
-// Left returns how long this node may still act if its lease is not renewed. It returns 0 when the node may not act.
-func (l *Lease) Left() time.Duration {
-	return max(time.Duration(l.until.Load())-time.Since(l.start), 0)
-}
-
 // Lease returns this node's lease. It is the same one during the whole life of c.
 func (c *Cluster) Lease() *Lease { return &c.lease }

@@ -154,9 +154,8 @@ func (n *Nodes) Start(ctx context.Context, name string, with Extra) error {
 	cmd.Env = append(os.Environ(), with.Env...)
 	if n.opt.LogDir != "" {
 		log := logFile(filepath.Join(n.opt.LogDir, name+".log"))
-		if err := os.MkdirAll(n.opt.LogDir, 0o755); err != nil {
-			return fmt.Errorf("log of node %s: %w", name, err)
-		} else if _, err := log.Write(nil); err != nil {
+		_ = os.MkdirAll(n.opt.LogDir, 0o755) // if that fails, Write does too
+		if _, err := log.Write(nil); err != nil {
 			return fmt.Errorf("log of node %s: %w", name, err)
 		}
 		cmd.Stderr = log

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/games/quizzes"
+	"gamed/internal/admin"
 	"gamed/internal/cli"
 	"gamed/internal/config"
 	"gamed/internal/entity/part"
@@ -158,7 +159,7 @@ func (d *demo) run(ctx context.Context) error {
 	if !wait.Within(ctx, readyTimeout, d.whole) {
 		return cli.Finding(fmt.Errorf("the nodes did not become one cluster within %v%s", readyTimeout, d.whyNot()))
 	}
-	d.say("%s ready in %s", cli.Plural(int64(d.opt.nodes), "node"), secondsSince(start))
+	d.say("%s ready in %s", admin.Plural(d.opt.nodes, "node"), secondsSince(start))
 	d.status()
 	if err := d.startIslands(ctx); err != nil {
 		return err
@@ -307,7 +308,7 @@ func (d *demo) addresses(i int) []string {
 func (d *demo) shows(ctx, more context.Context) {
 	for i := 0; i == 0 || more.Err() == nil; i++ {
 		show := d.pick()
-		d.say("— show %d: %s, prize %d", i+1, cli.Plural(int64(len(show.Questions)), "question"), show.Prize)
+		d.say("— show %d: %s, prize %d", i+1, admin.Plural(len(show.Questions), "question"), show.Prize)
 		h := &host{addrs: d.addresses(i), topic: d.topic(), show: show, wait: min(d.opt.bots, 1), waitLimit: 10 * time.Second,
 			note: func(string, ...any) {}, tell: func(event string, p part.Payload) { d.say("%s", cli.Describe(d.topic(), event, p)) }}
 		h.opt.Name, h.opt.Dialer = "host", d.dial

@@ -12,6 +12,7 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
+	"gamed/internal/admin"
 	"gamed/internal/cli"
 	"gamed/internal/entity/part"
 	"gamed/internal/wait"
@@ -140,7 +141,7 @@ func (h *host) lobby(ctx context.Context) error {
 	if h.waitLimit > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, h.waitLimit,
-			fmt.Errorf("fewer than %s came within %v", cli.Plural(int64(h.wait), "player"), h.waitLimit))
+			fmt.Errorf("fewer than %s came within %v", admin.Plural(h.wait, "player"), h.waitLimit))
 		defer cancel()
 	}
 	told := int64(-1)
@@ -155,7 +156,7 @@ func (h *host) lobby(ctx context.Context) error {
 			return fmt.Errorf("look into the lobby of %s: %w", h.topic, f.Err())
 		}
 		if players != told {
-			h.note("%d of %s", players, cli.Plural(int64(h.wait), "player"))
+			h.note("%d of %s", players, admin.Plural(h.wait, "player"))
 			told = players
 		}
 		if players >= int64(h.wait) {

@@ -20,6 +20,7 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
+	"gamed/internal/admin"
 	"gamed/internal/auth"
 	"gamed/internal/cli"
 	"gamed/internal/cluster"
@@ -256,7 +257,7 @@ func (v *venue) open(ctx context.Context, out io.Writer, show trivia.Show) (clie
 	if _, err := c.Call(ctx, v.topic(), "open", show.Payload()); err != nil {
 		return opt, fmt.Errorf("open %s: %w", v.topic(), err)
 	}
-	fmt.Fprintf(out, "The show is open: %s, %s.\n", cli.Plural(int64(len(show.Questions)), "question"), show.Kind)
+	fmt.Fprintf(out, "The show is open: %s, %s.\n", admin.Plural(len(show.Questions), "question"), show.Kind)
 	return opt, nil
 }
 

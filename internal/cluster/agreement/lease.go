@@ -162,14 +162,13 @@ func (m *Machine) isCutOff() bool {
 
 // Status says how this node stands in its cluster.
 type Status struct {
-	Waiting     string // why it does not serve; "": it does
-	Leader      string // the name of Raft's leader; "": there is none, as far as this node knows
-	HasServed   bool
-	HasMajority bool // it is linked with most voters
-	CanGoOn     bool // so is the node with the newest table in reach: there is nothing to recover
-	IsMinority  bool // it was in a cluster, and serves nothing because no majority is in reach
-	IsRelieved  bool // it drains, and may stop now
-	IsLeft      bool // it has done everything that Leave asks for
+	Waiting    string // why it does not serve; "": it does
+	Leader     string // the name of Raft's leader; "": there is none, as far as this node knows
+	HasServed  bool
+	CanGoOn    bool // so is the node with the newest table in reach: there is nothing to recover
+	IsMinority bool // it was in a cluster, and serves nothing because no majority is in reach
+	IsRelieved bool // it drains, and may stop now
+	IsLeft     bool // it has done everything that Leave asks for
 
 	Kin      []shard.NodeID // the linked nodes of its cluster
 	Foreign  []shard.NodeID // the linked nodes of other clusters with the same name
@@ -178,7 +177,7 @@ type Status struct {
 
 // Status returns how this node stands in its cluster.
 func (m *Machine) Status() Status {
-	s := Status{Waiting: m.waiting(), HasServed: m.lease.hasServed, IsRelieved: m.isRelieved(), HasMajority: m.hasMajority(),
+	s := Status{Waiting: m.waiting(), HasServed: m.lease.hasServed, IsRelieved: m.isRelieved(),
 		CanGoOn: m.canGoOn(), IsLeft: m.leaving && !m.mustRelease()}
 	if leader := m.table.Member(m.leader()); leader != nil {
 		s.Leader = leader.Node.Name
