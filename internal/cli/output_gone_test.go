@@ -54,20 +54,24 @@ func TestANodeNeedsNoReaders(t *testing.T) {
 			}
 			_ = file.Close()
 			answer := make([]byte, 1024)
-			testkit.Await(t, "a login", func() bool {
+			logsIn := func() bool {
 				c, err := net.DialTimeout("tcp", addr, time.Second)
 				if err != nil {
 					return false
 				}
 				defer c.Close()
-				_ = cmd.Process.Signal(syscall.SIGHUP) // makes the node write to its log
 				_ = c.SetDeadline(time.Now().Add(testkit.Patience))
 				if _, err := c.Write([]byte(`[1,{"v":1,"name":"ann"}]` + "\n")); err != nil {
 					return false
 				}
 				n, _ := c.Read(answer)
 				return strings.HasPrefix(string(answer[:n]), "[2,")
-			})
+			}
+			// A connection alone does not show that the node handles signals yet. If another subtest forked while port.Free listened, its
+			// child keeps that listener until exec.
+			testkit.Await(t, "a login", logsIn)
+			_ = cmd.Process.Signal(syscall.SIGHUP) // makes the node write to its log
+			testkit.Await(t, "a login after SIGHUP", logsIn)
 			_ = cmd.Process.Signal(syscall.SIGTERM)
 			if err := cmd.Wait(); err != nil {
 				t.Errorf("the node ended with %v", err)
