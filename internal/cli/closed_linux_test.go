@@ -6,6 +6,8 @@ import (
 	"syscall"
 	"testing"
 	"unsafe"
+
+	"gamed/internal/logging"
 )
 
 // TestAClosedTerminal: after SIGHUP a node reads its settings again. But if SIGHUP came because its terminal was closed, the node stops.
@@ -42,7 +44,7 @@ func TestNothingIsNoTerminal(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer null.Close()
-	if isTerminal(null) {
+	if logging.IsTerminal(null) {
 		t.Error("gamed top >/dev/null would never end")
 	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/logging"
 	"gamed/internal/wait"
 )
 
@@ -160,7 +161,7 @@ func (w *watching) repeat(ctx context.Context, e *Env, o *Output, f func(out io.
 	}
 	for {
 		var page strings.Builder
-		if o.Format == "text" && isTerminal(e.Stdout) {
+		if o.Format == "text" && logging.IsTerminal(e.Stdout) {
 			page.WriteString(clearScreen)
 		}
 		if err := f(&page); errors.Is(err, ErrInterrupted) {
@@ -208,23 +209,9 @@ func judging[T any](e *Env, cmd *cobra.Command, ask question[T], text func(io.Wr
 
 const clearScreen = "\x1b[H\x1b[2J"
 
-// isTerminal reports whether w is a terminal.
-func isTerminal(w any) bool {
-	f, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := f.Stat()
-	if err != nil || info.Mode()&os.ModeCharDevice == 0 {
-		return false
-	}
-	null, err := os.Stat(os.DevNull)
-	return err != nil || !os.SameFile(info, null)
-}
-
 // closed reports whether w is a terminal that has been closed. A program that was started in it should then end too.
 func closed(w any) bool {
-	if !isTerminal(w) {
+	if !logging.IsTerminal(w) {
 		return false
 	}
 	_, err := w.(*os.File).Write(nil)

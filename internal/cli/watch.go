@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
+	"gamed/internal/logging"
 )
 
 func newEvents(e *Env) *cobra.Command {
@@ -59,7 +60,7 @@ terminal and with --watch, else once.`,
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		var before admin.Stats
 		seen, last := 0, *count
-		once := last == 0 && !*follow && !isTerminal(e.Stdout)
+		once := last == 0 && !*follow && !logging.IsTerminal(e.Stdout)
 		if once {
 			last = 1
 		}
@@ -68,7 +69,7 @@ terminal and with --watch, else once.`,
 				before = s
 				return true, nil
 			}
-			if o.Format == "text" && isTerminal(e.Stdout) {
+			if o.Format == "text" && logging.IsTerminal(e.Stdout) {
 				_, _ = io.WriteString(e.Stdout, clearScreen)
 			}
 			err := o.print(e.Stdout, s, func(out io.Writer) { printStats(out, before, s) })

@@ -90,7 +90,7 @@ func New(o Options) (*Cluster, error) {
 	c.table.Store(shard.Empty())
 	c.expected.Store(&map[shard.NodeID]bool{})
 	c.foreign.Store(new([]shard.NodeID))
-	c.show(nil, agreement.Status{Waiting: "not started"})
+	c.shown.Store(&view{status: agreement.Status{Waiting: "not started"}})
 	var err error
 	if c.machine, err = agreement.New(c.machineConfig()); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
+	"gamed/internal/cluster/agreement"
 	"gamed/internal/shard"
 	"gamed/test/testkit"
 )
@@ -68,17 +70,17 @@ func TestForgetAndRecover(t *testing.T) {
 		t.Fatal(err)
 	}
 	testkit.Await(t, "owners", func() bool { return agreed(first) && unowned(first.Table()) == 0 })
-	if !first.happened(EventLost) || !strings.Contains(first.logs.String(), "level=ERROR") {
+	if !first.happened(string(agreement.Lost)) || !strings.Contains(first.logs.String(), "level=ERROR") {
 		t.Error("nothing says what is lost")
 	}
 }
 
 func TestLeaseRunsOutByItself(t *testing.T) {
 	n := start(t, "gamed-1", nil)
-	testkit.Await(t, "lease", n.Lease().Held)
+	testkit.Await(t, "lease", func() bool { return n.Lease().HeldAt(time.Now()) })
 	n.stop()
 	testkit.Await(t, "end", n.over)
-	if n.Lease().Held() {
+	if n.Lease().HeldAt(time.Now()) {
 		t.Error("a node that has ended may act")
 	}
 }

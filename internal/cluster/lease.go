@@ -15,10 +15,7 @@ type Lease struct {
 	skew  atomic.Int64 // skewAt of the agreement's last step
 }
 
-// Held reports whether this node may act now. It reads the clock.
-func (l *Lease) Held() bool { return l.HeldAt(time.Now()) }
-
-// HeldAt is Held for callers that have just read the clock.
+// HeldAt reports whether this node may act. The caller must have just read the clock.
 func (l *Lease) HeldAt(now time.Time) bool {
 	return int64(now.Sub(l.start)) < l.until.Load() && !l.wasSuspended(now)
 }

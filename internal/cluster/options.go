@@ -11,7 +11,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/cluster/agreement"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/placement"
 	"gamed/internal/envelope"
@@ -86,7 +85,7 @@ type Event struct {
 	Text string
 }
 
-// Kinds of events.
+// Kinds of events. The values of agreement.NoticeKind are kinds too.
 const (
 	EventJoined   = "member_joined"
 	EventSuspect  = "member_suspect"
@@ -97,8 +96,6 @@ const (
 	EventLinkUp   = "link_up"
 	EventLinkDown = "link_down"
 	EventTable    = "table_installed"
-
-	EventLost = string(agreement.Lost) // the other values of agreement.NoticeKind are kinds too
 )
 
 // Errors of Run after which this node must not continue.

@@ -281,7 +281,7 @@ func (w *world) watch() (stop func()) {
 func (w *world) checkLeases() {
 	var acting []*simNode
 	for _, n := range w.live() {
-		if n.Lease().Held() {
+		if n.Lease().HeldAt(time.Now()) {
 			acting = append(acting, n)
 		}
 	}
@@ -350,7 +350,7 @@ func (w *world) split(policy string, length time.Duration, few []int) {
 	time.Sleep(length - time.Since(began))
 	if length > 10*time.Second && policy == Quorum {
 		for _, n := range minority {
-			if ok, _ := n.Ready(); ok || n.Lease().Held() {
+			if ok, _ := n.Ready(); ok || n.Lease().HeldAt(time.Now()) {
 				t.Errorf("%s is ready in a minority", n.self)
 			}
 		}
@@ -403,13 +403,13 @@ func TestSimSuspendedMachine(t *testing.T) {
 		lease := w.live()[0].Lease()
 		lease.skew.Add(-int64(time.Minute))
 		for range 10 {
-			if lease.Held() {
+			if lease.HeldAt(time.Now()) {
 				w.t.Fatal("the node acts")
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
 		w.part([]int{0}, []int{1, 2}, 0)
-		if time.Sleep(10 * time.Second); !lease.Held() {
+		if time.Sleep(10 * time.Second); !lease.HeldAt(time.Now()) {
 			w.t.Fatal("the node does not act again")
 		}
 	})

@@ -74,13 +74,11 @@ func (l *loop) roleOf(m *shard.Member) string {
 // show publishes a new view.
 func (c *Cluster) show(members []Member, status agreement.Status) {
 	c.shown.Store(&view{members: members, status: status})
-	if c.metrics != nil {
-		ready := 0.0
-		if status.Waiting == "" {
-			ready = 1
-		}
-		c.metrics.ready.Set(ready) // only once, or a scrape could see 0 on a node that is ready
+	ready := 0.0
+	if status.Waiting == "" {
+		ready = 1
 	}
+	c.metrics.ready.Set(ready) // only once, or a scrape could see 0 on a node that is ready
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.cuts) > 0 && members != nil {

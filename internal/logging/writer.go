@@ -10,6 +10,7 @@ package logging
 import (
 	"fmt"
 	"io"
+	"os"
 	"sync"
 	"time"
 
@@ -101,4 +102,18 @@ func (w *Writer) run() {
 			w.mu.Unlock()
 		}
 	}
+}
+
+// IsTerminal reports whether w is a terminal.
+func IsTerminal(w any) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	if err != nil || info.Mode()&os.ModeCharDevice == 0 {
+		return false
+	}
+	null, err := os.Stat(os.DevNull)
+	return err != nil || !os.SameFile(info, null)
 }

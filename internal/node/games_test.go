@@ -172,7 +172,7 @@ func TestInventedNamesLeaveLittleBehind(t *testing.T) {
 		bad.want(protocol.CodeOK, "bank:", "transfer", part.NewMap().Text("to", name).Int("amount", 1).Payload())
 	}
 	testkit.Await(t, "the money is back and the entities are gone", func() bool {
-		entities, _ := n.workers.Entities()
+		entities, _ := n.core.Workers.Entities()
 		return entities < 2*bank.MaxOpened && bad.want(protocol.CodeOK, "bank:", "balance", nil).Int("balance") > names-2*bank.MaxOpened
 	})
 	t.Logf("the heap grew by %d KiB", (heap()-before)>>10)

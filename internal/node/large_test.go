@@ -75,7 +75,7 @@ func TestARoomOfAHundredThousand(t *testing.T) {
 		}
 	}()
 
-	if err := nodes[1].workers.Restore(chatKey(id), crowded(members)); err != nil {
+	if err := nodes[1].core.Workers.Restore(chatKey(id), crowded(members)); err != nil {
 		t.Fatal(err)
 	}
 	began := time.Now()
@@ -126,8 +126,8 @@ func BenchmarkSaveAMillionMembers(b *testing.B) {
 	n, key := startCluster(b, 1, func(c *config.Config) { c.Store, c.DataDir = "files", b.TempDir() })[0], chatKey("large")
 	loaded := make(chan error, 1)
 	n.core.Parts.Load(shard.PartitionOf(key), key, func(err error) { loaded <- err })
-	visit := func() error { return n.workers.Do(key, time.Minute, func(*shard.Worker, shard.Entity) {}) }
-	if err := errors.Join(<-loaded, n.workers.Restore(key, crowded(1_000_000)), visit()); err != nil {
+	visit := func() error { return n.core.Workers.Do(key, time.Minute, func(*shard.Worker, shard.Entity) {}) }
+	if err := errors.Join(<-loaded, n.core.Workers.Restore(key, crowded(1_000_000)), visit()); err != nil {
 		b.Fatal(err)
 	}
 	ann := dial(b, "ann", n)

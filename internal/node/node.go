@@ -77,7 +77,6 @@ type Node struct {
 	admin    *admin.Server
 	core     *core.Core
 	router   *shard.Router
-	workers  *shard.Workers
 	ops      *ops.Service
 	secrets  *secrets.Set
 	memory   *memlimit.Watcher
@@ -183,7 +182,7 @@ func (n *Node) compose(games map[string]*part.Game, reg prometheus.Registerer) {
 			Lease: n.cluster.Lease().HeldAt, Panicked: n.ops.Died, Delayed: n.ops.Delayed, Exhausted: n.ops.Exhausted}}
 	o.Workers.Dozes = o.Workers.Workers <= 128 // more would need the file descriptors that are meant for links and stores
 	n.core = core.New(o)
-	n.router, n.workers = n.core.Router, n.core.Workers
+	n.router = n.core.Router
 }
 
 // sockets connects the player port with the gateway. It implements listener.Handler.

@@ -30,10 +30,10 @@ func panics(t testing.TB, n *running, times int) (kept []time.Duration) {
 		boom := envelope.Envelope{Kind: envelope.Call, Key: key, Part: shard.PartitionOf(key), From: bob, Ref: 1, TTL: time.Minute,
 			Topic: "tower:", Event: "boom"}
 		began := time.Now()
-		if err := n.workers.Post(&boom); err != nil {
+		if err := n.core.Workers.Post(&boom); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.workers.Tell(bob, func(*shard.Worker, shard.Entity) { next <- time.Now() }); err != nil {
+		if err := n.core.Workers.Tell(bob, func(*shard.Worker, shard.Entity) { next <- time.Now() }); err != nil {
 			t.Fatal(err)
 		}
 		if took := (<-next).Sub(began); n.deadLetters() > before {

@@ -24,12 +24,12 @@ func TestACallRefusedAtTheGatewayIsNeverStale(t *testing.T) {
 	for story, refuse := range map[string]func(t *testing.T, n *running, r *raw){
 		"its player's worker is busy": func(t *testing.T, n *running, r *raw) {
 			release, isWaiting := make(chan struct{}), new(atomic.Bool)
-			if err := n.workers.Tell(playerKey("ann"), func(*shard.Worker, shard.Entity) { isWaiting.Store(true); <-release }); err != nil {
+			if err := n.core.Workers.Tell(playerKey("ann"), func(*shard.Worker, shard.Entity) { isWaiting.Store(true); <-release }); err != nil {
 				t.Fatal(err)
 			}
 			fill := envelope.Envelope{Kind: envelope.Cast, Key: playerKey("ann"), Part: shard.PartitionOf(playerKey("ann")), Topic: "echo:"}
 			testkit.Await(t, "the worker to wait", isWaiting.Load)
-			for n.workers.Post(&fill) == nil { // until the mailbox is full
+			for n.core.Workers.Post(&fill) == nil { // until the mailbox is full
 			}
 			for ref := uint64(1); ref <= 3; ref++ {
 				if got := r.deposit(ref); got.Status != protocol.CodeBusy {
@@ -37,7 +37,7 @@ func TestACallRefusedAtTheGatewayIsNeverStale(t *testing.T) {
 				}
 			}
 			close(release)
-			testkit.Await(t, "it is served again", func() bool { return n.workers.Post(&fill) == nil })
+			testkit.Await(t, "it is served again", func() bool { return n.core.Workers.Post(&fill) == nil })
 		},
 	} {
 		t.Run(story, func(t *testing.T) {

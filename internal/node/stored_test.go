@@ -98,7 +98,7 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 	// An idle player leaves memory. When the player comes back, the account is there.
 	testkit.Await(t, "an idle player to leave memory", func() bool {
 		there := true
-		if err := n.workers.Do(playerKey("dan"), testkit.Patience, func(_ *shard.Worker, e shard.Entity) { there = e != nil }); err != nil {
+		if err := n.core.Workers.Do(playerKey("dan"), testkit.Patience, func(_ *shard.Worker, e shard.Entity) { there = e != nil }); err != nil {
 			t.Fatal(err)
 		}
 		return !there

@@ -25,7 +25,7 @@ func TestAWorkerThatDiesTooOftenDrainsTheNode(t *testing.T) {
 		if !s.Live() {
 			t.Fatal("not live before it was drained")
 		}
-		_ = nodes[0].workers.Tell(playerKey(name), func(*shard.Worker, shard.Entity) { runtime.Goexit() })
+		_ = nodes[0].core.Workers.Tell(playerKey(name), func(*shard.Worker, shard.Entity) { runtime.Goexit() })
 	}
 	testkit.Await(t, "the node drains itself", func() bool {
 		return nodes[0].owned() == 0 && nodes[1].owned() == shard.Partitions && !s.Live()

@@ -10,6 +10,7 @@ import (
 	"gamed/client"
 	"gamed/games/odds"
 	"gamed/internal/cli"
+	"gamed/internal/wait"
 )
 
 func newIngest(e *cli.Env) *cobra.Command {
@@ -28,7 +29,7 @@ goes on when a node dies. The port itself has no authentication.`,
 	listen := cmd.Flags().String("listen", "127.0.0.1:7310", "`HOST:PORT` for the feed")
 	insecure := cmd.Flags().Bool("insecure", false, "listen beyond loopback, where a firewall must keep out all but the feed")
 	who := cli.AddLogin(cmd, "as", "feed")
-	cmd.RunE = cli.Action(func(*cobra.Command, []string) error {
+	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		opt, err := who.Options()
 		if err != nil {
 			return err
@@ -41,14 +42,13 @@ goes on when a node dies. The port itself has no authentication.`,
 		if !l.Addr().(*net.TCPAddr).IP.IsLoopback() && !*insecure {
 			return cli.Usage(fmt.Errorf("--listen %s: anybody who reaches it can decide matches; use a tunnel to 127.0.0.1, or --insecure", *listen))
 		}
-		ctx, cancel := e.UntilSignal()
-		defer cancel()
 		c, err := client.Dial(ctx, who.Addrs, opt)
 		if err != nil {
 			return cli.LoginError(who.Addrs, err)
 		}
 		defer c.Close()
-		go func() { <-c.Done(); cancel() }()
+		ctx, cancel := wait.UntilClosed(ctx, c.Done())
+		defer cancel()
 		fmt.Fprintf(e.Stdout, `{"ready":true,"ingest":%q}`+"\n", l.Addr())
 		if err := odds.Ingest(ctx, l, c); err != nil {
 			return cli.Finding(err)

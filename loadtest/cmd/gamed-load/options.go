@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"gamed/internal/logging"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/cluster/netlab"
 	"gamed/loadtest/report"
@@ -95,7 +96,7 @@ func (o *options) site() (site scenario.Site, err error) {
 
 // play plays the scenario, in this process or in as many as it needs.
 func (o *options) play(ctx context.Context, site scenario.Site, args []string) (*report.Report, error) {
-	show := &progress{out: o.stderr, on: terminal(o.stderr), seconds: int(site.Load.Stages.Length().Seconds())}
+	show := &progress{out: o.stderr, on: logging.IsTerminal(o.stderr), seconds: int(site.Load.Stages.Length().Seconds())}
 	if n := o.fleet.needed(o.players); n > 0 {
 		defer o.fleet.close()
 		if err := o.fleet.start(ctx, n, o.nodes.lab); err != nil {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -21,16 +20,6 @@ type progress struct {
 	on      bool
 	seconds int // length of the stages; 0: unknown
 	lines   int
-}
-
-// terminal reports whether people read the output at once.
-func terminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	s, err := f.Stat()
-	return err == nil && s.Mode()&os.ModeCharDevice != 0
 }
 
 // second writes one line.
