@@ -42,7 +42,7 @@ the island, of a player that nobody else uses: gamed token --role bridge east-1.
 	hub.name, island.name = name, name
 	listen := cmd.Flags().String("admin", "", "serve /healthz and /metrics at `HOST:PORT`")
 	_ = cmd.MarkFlagRequired("hub-addr") // the flag exists
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) (err error) {
+	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) (err error) {
 		if place, ok := branch.PlaceOf(args[0]); !ok || place.Lead != args[0] {
 			return Usage(fmt.Errorf("topic %q: want one with 1 to %d branches, such as trivia:friday..8", args[0], branch.Max))
 		}
@@ -63,8 +63,6 @@ the island, of a player that nobody else uses: gamed token --role bridge east-1.
 			go func() { _ = server.Serve(l) }() // it ends with Close
 			b.Log.Info("serving health and metrics", "admin", l.Addr())
 		}
-		ctx, cancel := e.UntilSignal()
-		defer cancel()
 		return b.Run(ctx)
 	})
 	return cmd

@@ -73,7 +73,6 @@ type Env struct {
 	Environ        []string
 	Signals        <-chan os.Signal
 
-	ctx    context.Context                    // of the running command
 	start  func(node.Options) (Server, error) // nil: a real node
 	atExit func()                             // writes buffered output
 }
@@ -106,9 +105,6 @@ func (e *Env) awaitInterrupt(ctx context.Context) {
 		}
 	}
 }
-
-// UntilSignal returns a child of the running command's context, see Run.
-func (e *Env) UntilSignal() (context.Context, context.CancelFunc) { return context.WithCancel(e.ctx) }
 
 // Interruptible is Action for a function that needs only the command's context, see Run.
 func (e *Env) Interruptible(f func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
@@ -146,7 +142,6 @@ func Run(args []string, e *Env) int {
 	defer func() { e.atExit() }()
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
-	e.ctx = ctx
 	root := NewRoot(e)
 	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) {
 		if cmd != root && cmd.Name() != "serve" { // serve reads the signals itself: SIGHUP and a second SIGTERM matter there
