@@ -33,7 +33,7 @@ func (c *Core) Install(t *shard.Table) {
 	change := c.Parts.Install(t)
 	c.Router.Install(t)
 	if moved {
-		c.release(t, change.Lost)
+		c.release(t, change.Lost, hasOtherNodes || hasParted)
 		c.build(t, change)
 		c.owners.Store(t)
 	}
@@ -55,7 +55,7 @@ func (c *Core) Clear(files func() error) (isCleared bool, err error) {
 }
 
 // release makes the workers drop the entities that this node does not own any more, and tell the others of the new table.
-func (c *Core) release(t *shard.Table, lost []uint16) {
+func (c *Core) release(t *shard.Table, lost []uint16, hasOtherNodes bool) {
 	c.given.Add(float64(len(lost)))
 	var stopped shard.PartSet // a partition that starts from the store is lost, even if this node gets it again
 	for _, part := range lost {
@@ -66,7 +66,7 @@ func (c *Core) release(t *shard.Table, lost []uint16) {
 		return owner == c.Router.Self() && !stopped.Has(part)
 	}
 	c.Workers.Each(func(w *shard.Worker) {
-		w.Release(mine, t.Has, func(key string, part uint16, s *state.Change) { c.Parts.Put(key, part, s.Sections()) })
+		w.Release(mine, t.Has, hasOtherNodes, func(key string, part uint16, s *state.Change) { c.Parts.Put(key, part, s.Sections()) })
 	}, func() { c.Parts.Released(lost) })
 }
 

@@ -148,7 +148,7 @@ func (p *Entity) restoreLeaves(now time.Time, b []byte) {
 
 // Rebase implements shard.Entity: the table has changed. A socket on a node that is not alive is gone, and the session waits for its
 // client. Calls to such nodes fail now, because their answers will not come.
-func (p *Entity) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) {
+func (p *Entity) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
 	p.start()
 	if s := p.session; s != nil && s.conn != 0 && !alive(s.node) {
 		p.cut(w)
@@ -158,6 +158,7 @@ func (p *Entity) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) {
 	}
 	p.TableChanged(w, alive)
 	p.finish(w)
+	return !p.HasWork() && (p.session == nil || len(p.session.open) == 0)
 }
 
 // Moved implements shard.Entity: another entity continues from this one's state, on this node or on a new owner.

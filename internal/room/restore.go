@@ -168,7 +168,7 @@ func (h *Home) restoreRounds(b []byte) {
 
 // Rebase implements shard.Entity: the table has changed. Sockets on nodes that are not alive are gone; their members stay, and get the
 // stream again when they resume. Messages that were on their way to the old owners of partitions are sent again.
-func (h *Home) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) {
+func (h *Home) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
 	h.start()
 	for n := range h.nodes {
 		if alive(n) {
@@ -188,4 +188,5 @@ func (h *Home) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) {
 		h.retell(w.Now())
 	}
 	h.finish(w)
+	return false // its members may have moved
 }

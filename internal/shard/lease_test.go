@@ -164,7 +164,7 @@ func TestParkedMessagesFollowTheirEntities(t *testing.T) {
 		synctest.Wait()
 		gone := PartitionOf("chat/a")
 		l.Each(func(w *Worker) {
-			w.Release(func(p uint16) bool { return p != gone }, func(NodeID) bool { return true }, func(string, uint16, *state.Change) {})
+			w.Release(func(p uint16) bool { return p != gone }, func(NodeID) bool { return true }, true, func(string, uint16, *state.Change) {})
 		}, nil)
 		synctest.Wait()
 		if !slices.Equal(strayed, []uint64{0, 2, 4}) {

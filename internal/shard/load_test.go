@@ -108,7 +108,7 @@ func TestEntitiesAreLoaded(t *testing.T) {
 			post("player/cyd", 9)
 			mine = false
 			ws.Each(func(w *Worker) {
-				w.Release(func(uint16) bool { return false }, func(NodeID) bool { return true }, func(string, uint16, *state.Change) {})
+				w.Release(func(uint16) bool { return false }, func(NodeID) bool { return true }, true, func(string, uint16, *state.Change) {})
 			}, nil)
 			synctest.Wait()
 			r.end("player/cyd", state.Sections{}, nil)

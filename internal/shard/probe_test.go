@@ -144,8 +144,9 @@ func (p *probe) Idle(*Worker) bool { return p.quiet }
 func (p *probe) Left(*Worker)      { p.t.add(p.t.left, p.key) }
 func (p *probe) Moved(*Worker)     { p.t.add(p.t.moved, p.key) }
 func (p *probe) Banned(*Worker)    {}
-func (p *probe) Rebase(_ *Worker, _ func(NodeID) bool) {
+func (p *probe) Rebase(_ *Worker, _ func(NodeID) bool) bool {
 	p.t.add(p.t.rebased, p.key)
+	return p.quiet
 }
 
 func (p *probe) Committed(c *state.Change) bool { return p.Whole(c) }

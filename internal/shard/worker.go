@@ -54,7 +54,10 @@ type slot struct {
 	used   time.Time
 	wakeAt time.Time
 	heap   int // position in the wake heap plus one; 0: not in the heap
+	part   uint16
 	gone   bool
+
+	isAtRest bool // Rebase has said so, and the entity has not run since
 }
 
 // Now returns the time at which the worker took its current batch.
@@ -223,24 +226,27 @@ func (w *Worker) awaken(key string, part uint16) *slot {
 	if s != nil {
 		s.used = w.now.Add(-idle) // otherwise no entity would leave memory on a day with many restarts
 		// Nodes may have left since the state was saved.
-		w.enter(s, "rebase", func() { s.entity.Rebase(w, w.all.opt.Alive) })
+		w.rebase(s, w.all.opt.Alive)
 	}
 	return s
 }
 
 // Release drops the entities of partitions that this node no longer owns, and gives the committed state of each to put. The
-// remaining entities learn with Rebase that there is a new table.
-func (w *Worker) Release(mine func(part uint16) bool, alive func(NodeID) bool, put func(key string, part uint16, committed *state.Change)) {
+// remaining entities learn with Rebase that there is a new table. Those at rest only do if it has other nodes: a drain makes a dozen
+// tables or more, and to tell each to all entities would stall the worker for seconds.
+func (w *Worker) Release(mine func(part uint16) bool, alive func(NodeID) bool, hasOtherNodes bool,
+	put func(key string, part uint16, committed *state.Change)) {
 	for key, s := range w.slots {
-		part := PartitionOf(key)
-		if mine(part) {
-			w.enter(s, "rebase", func() { s.entity.Rebase(w, alive) })
+		if mine(s.part) {
+			if hasOtherNodes || !s.isAtRest {
+				w.rebase(s, alive)
+			}
 			continue
 		}
 		w.guard(s, "release", func() {
 			var c state.Change
 			if s.entity.Committed(&c) {
-				put(key, part, &c)
+				put(key, s.part, &c)
 			}
 			s.entity.Moved(w)
 		})
@@ -250,9 +256,13 @@ func (w *Worker) Release(mine func(part uint16) bool, alive func(NodeID) bool, p
 	w.strayLoading(mine)
 }
 
+func (w *Worker) rebase(s *slot, alive func(NodeID) bool) {
+	w.enter(s, "rebase", func() { s.isAtRest = s.entity.Rebase(w, alive) })
+}
+
 // open creates an entity. It returns nil when Options.New panicked.
 func (w *Worker) open(key string) *slot {
-	s := &slot{key: key, used: w.now}
+	s := &slot{key: key, part: PartitionOf(key), used: w.now}
 	if !w.guard(s, "new", func() { s.entity = w.all.opt.New(w, key) }) {
 		w.remove(s)
 		return nil
@@ -332,7 +342,7 @@ func (w *Worker) sweep() bool {
 
 // deliver lets an entity handle a message. It is enter without a closure, because this is the hot path.
 func (w *Worker) deliver(s *slot, e *envelope.Envelope) {
-	w.cur = s
+	w.cur, s.isAtRest = s, false
 	returned := false
 	defer func() {
 		w.cur = nil
@@ -361,7 +371,7 @@ func (w *Worker) enter(s *slot, what string, f func()) {
 // guard runs f for an entity. It returns false when f panicked.
 func (w *Worker) guard(s *slot, what string, f func()) (ok bool) {
 	old := w.cur
-	w.cur = s
+	w.cur, s.isAtRest = s, false
 	defer func() {
 		w.cur = old
 		if cause := recover(); cause != nil {

@@ -45,8 +45,9 @@ type Entity interface {
 	Committed(c *state.Change) bool
 	// Restore makes a new entity continue from a saved state.
 	Restore(w *Worker, s state.Sections)
-	// Rebase reports a new table. Owners may have changed, and nodes for which alive returns false are gone.
-	Rebase(w *Worker, alive func(NodeID) bool)
+	// Rebase reports a new table. Owners may have changed, and nodes for which alive returns false are gone. An entity is at
+	// rest if it waits for no other one, so that their owners do not matter to it.
+	Rebase(w *Worker, alive func(NodeID) bool) (isAtRest bool)
 	// Banned reports that the entity panicked too often and is in quarantine now. Afterwards the entity is replaced by a new one with
 	// the same state.
 	Banned(w *Worker)

@@ -254,7 +254,7 @@ func TestRebaseGivesAwayWhatMoved(t *testing.T) {
 		given := map[string]string{}
 		done := make(chan struct{})
 		ws.Each(func(w *Worker) {
-			w.Release(func(part uint16) bool { return part == 1 }, func(NodeID) bool { return true },
+			w.Release(func(part uint16) bool { return part == 1 }, func(NodeID) bool { return true }, true,
 				func(key string, part uint16, whole *state.Change) {
 					s := state.Sections{}
 					if err := s.Apply(whole.Append(nil)); err != nil || part != 2 {
@@ -347,5 +347,34 @@ func BenchmarkPost(b *testing.B) {
 			}
 			ws.Close()
 		})
+	}
+}
+
+// An entity at rest learns only of tables with other nodes, until it runs again.
+func TestMovesLeaveAnEntityAtRestAlone(t *testing.T) {
+	tr := newTrace()
+	tr.handle = func(_ *Worker, p *probe, e *envelope.Envelope) { p.quiet = e.Flags != 0 }
+	ws := NewWorkers(tr.options(Single))
+	defer ws.Close()
+	work, rest := message("ann"), message("ann")
+	rest.Flags = 1
+	told := 0
+	for i, step := range []struct {
+		before                *envelope.Envelope
+		hasOtherNodes, isTold bool
+	}{{rest, false, true}, {nil, false, false}, {nil, true, true}, {nil, false, false}, {work, false, true}, {nil, false, true}} {
+		if step.before != nil {
+			testkit.Must(t, ws.Post(step.before))
+		}
+		done := make(chan struct{})
+		ws.Each(func(w *Worker) {
+			w.Release(func(uint16) bool { return true }, func(NodeID) bool { return true }, step.hasOtherNodes, nil)
+		}, func() { close(done) })
+		if <-done; step.isTold {
+			told++
+		}
+		if got := tr.get(tr.rebased, "ann"); got != told {
+			t.Fatalf("after table %d the entity knows of %d, want %d", i, got, told)
+		}
 	}
 }
