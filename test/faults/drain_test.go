@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -61,10 +62,13 @@ func TestDrain(t *testing.T) {
 }
 
 // TestRollingRestart restarts all five nodes, one after the other. Players may notice nothing but resumes.
+// Clients prefer the newer half of the nodes. So they are moved at most twice if the oldest node is restarted first, and otherwise up to
+// three times. Nodes that start at once have no known order, so these start one by one.
 func TestRollingRestart(t *testing.T) {
 	inFull(t)
-	for _, kind := range []string{"memory", "files"} {
-		t.Run(kind, func(t *testing.T) { restartInTurn(t, withStore(t, kind, 5, 0).world) })
+	for kind, args := range map[string][]string{"memory": nil, "files": {"--idle", "1s", "--data-dir", filepath.Join(t.TempDir(), "{node}")}} {
+		o := cluster.NodesOptions{Args: append(args, "--new-connections-per-address", "off")}
+		t.Run(kind, func(t *testing.T) { restartInTurn(t, build(t, 5, 0, o)) })
 	}
 }
 
