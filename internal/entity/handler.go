@@ -96,7 +96,7 @@ func (r *Runtime) veto(out *part.Outcome, isReplay bool) *part.Answer {
 		return &out.Answer
 	case !isReplay || out.Forward:
 		return nil
-	case out.Changed || out.HasDelivered: // the client may have the first answer, such as "not enough money". If not, it calls again
+	case out.Changed || out.HasDelivered: // the client may have the first answer, such as "nothing to collect". If not, it calls again
 		return &interrupted
 	}
 	return nil

@@ -17,8 +17,8 @@ const (
 	retryRefs   = 256 // the most refs in answers.retry
 )
 
-// answers keeps a session's last answers to calls that changed something, by ref. If the client sends such a call again, it gets the kept
-// answer. A call that changed nothing is simply executed again, so most sessions keep little.
+// answers keeps a session's last answers to calls that changed something or were refused, by ref. If the client sends such a call again,
+// it gets the kept answer. A read is simply executed again, so most sessions keep little.
 //
 // The answers lie one after the other in one ring of bytes, oldest first. To keep one more is a copy to where the last one ended. A
 // session without calls has no ring.
@@ -44,6 +44,11 @@ type answer struct {
 	order uint64
 	sum   uint64 // identifies the call, see actor.Fingerprint
 	frame []byte // the whole REPLY frame
+}
+
+func (k answer) isRefusal() bool {
+	r, _ := protocol.ParseReply(k.frame[protocol.LengthSize:])
+	return r.Status != protocol.CodeOK
 }
 
 // A record is: the frame's length (4 bytes), ref, order and sum (8 bytes each), frame.
@@ -229,6 +234,18 @@ func (a *answers) keepOpen(ref uint64) {
 		a.retry = append(a.retry[:0], a.retry[1:]...)
 	}
 	a.retry = append(a.retry, ref)
+}
+
+// free drops the answer to ref, so that another call can have the ref.
+func (a *answers) free(ref uint64) {
+	var others []answer
+	for _, k := range a.all() {
+		if k.ref != ref {
+			others = append(others, k)
+		}
+	}
+	a.restore(others)
+	a.forget = append(a.forget, ref)
 }
 
 func (a *answers) forgetRetry(ref uint64) {

@@ -143,6 +143,9 @@ func (p *Entity) handleUsedRef(c *protocol.Call) bool {
 		return false
 	case v == refStale:
 		p.refuse(ref, staleRef)
+	case differs(k.sum, c) && k.isRefusal():
+		s.answers.free(ref)
+		return false
 	case differs(k.sum, c):
 		p.refuse(ref, usedRef)
 	case s.mayJoinAgain(c, k):
@@ -324,7 +327,8 @@ func (p *Entity) fail(ref uint64, code protocol.Code, retry time.Duration, text 
 }
 
 // settle answers the client's call. If the call changed something, here or in a room, settle also keeps the answer: the client may have
-// lost it and send the call again.
+// lost it and send the call again. It keeps a final refusal too. Otherwise a second attempt could succeed while "not enough money" is
+// still on its way to the client.
 func (p *Entity) settle(ref uint64, a *part.Answer, inRoom bool) {
 	s := p.session
 	if ref == 0 || s == nil {
@@ -370,7 +374,7 @@ func (p *Entity) settle(ref uint64, a *part.Answer, inRoom bool) {
 		return
 	}
 	changed := o.saved || p.dirty&dirtyState != 0
-	if !changed && !inRoom { // the call changed nothing. It may be executed again, and the client may use the ref for something else
+	if !changed && !inRoom && code == protocol.CodeOK { // a read. It may be executed again, and the client may use the ref for something else
 		s.answers.forgetRetry(ref)
 		return
 	}

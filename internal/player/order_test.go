@@ -149,7 +149,8 @@ func TestAnOwnerKnowsNotHowNewASocketIs(t *testing.T) {
 	})
 }
 
-// The gateway sends calls again whose answers are slow. A withdrawal that was refused must not succeed then: the client gets the refusal.
+// A withdrawal that was refused must not succeed when it comes again, however that happens: the refusal may still reach the client. Here
+// the gateway repeats it, then gives it up and passes on the client's retry. Another call may take the ref.
 func TestARefusedCallStaysRefused(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		g := bank.Game()
@@ -157,14 +158,20 @@ func TestARefusedCallStaysRefused(t *testing.T) {
 		r.entity(func(_ *shard.Worker, p *Entity) { p.deps.Games[g.Name] = &g })
 		amount := part.NewMap().Int("amount", 100).Payload()
 		calls := frames{}.call(1, "bank:", "withdraw", amount).call(2, "bank:", "deposit", amount)
-		for _, flags := range []envelope.Flags{0, envelope.FlagAgain, envelope.FlagAgain} {
-			r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 1, Node: far, Flags: flags, Payload: calls})
-			if h := r.conn(1); h.reply(t, 1).Status == protocol.CodeOK {
-				t.Fatal("the withdrawal was executed")
+		givenUp := protocol.AppendReplyError(nil, 1, protocol.CodeUnavailable, "", 500)
+		for i, e := range []envelope.Envelope{{Payload: calls}, {Payload: calls, Flags: envelope.FlagAgain},
+			{Payload: append(givenUp, calls...), Flags: envelope.FlagAgain}, {Payload: calls}} {
+			e.Kind, e.Conn, e.Node = envelope.Frames, 1, far
+			r.post(e)
+			if h := r.conn(1); h.reply(t, 1).Status != protocol.CodeInvalid {
+				t.Fatalf("attempt %d: %+v", i+1, h.reply(t, 1))
 			}
 		}
-		if got := r.call(1, 1, "bank:", "withdraw", amount); got.Status != protocol.CodeOK {
-			t.Errorf("the client uses the ref again: %+v", got)
+		for range 2 {
+			got := r.call(1, 1, "bank:", "withdraw", part.NewMap().Int("amount", 30).Payload())
+			if fields := part.Payload(got.Payload).Fields(); got.Status != protocol.CodeOK || fields.Int("balance") != 70 {
+				t.Errorf("another call with the ref: %+v", got)
+			}
 		}
 	})
 }

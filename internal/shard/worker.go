@@ -330,8 +330,9 @@ func (w *Worker) sweep() bool {
 		if w.now.Sub(s.used) <= w.all.opt.IdleTimeout {
 			continue
 		}
+		wasAtRest := s.isAtRest
 		w.guard(s, "idle", func() {
-			if s.entity.Idle(w) {
+			if s.isAtRest = wasAtRest; s.entity.Idle(w) {
 				defer w.remove(s) // also if Left panics
 				s.entity.Left(w)
 			}
