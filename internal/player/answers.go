@@ -14,6 +14,7 @@ const OpenCalls = 64
 
 const (
 	keptAnswers = 128 // the most answers that a session keeps
+	keptRefusal = 256 // bytes of a refusal that is kept with its text
 	retryRefs   = 256 // the most refs in answers.retry
 )
 
@@ -245,7 +246,6 @@ func (a *answers) free(ref uint64) {
 		}
 	}
 	a.restore(others)
-	a.forget = append(a.forget, ref)
 }
 
 func (a *answers) forgetRetry(ref uint64) {

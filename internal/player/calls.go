@@ -145,6 +145,7 @@ func (p *Entity) handleUsedRef(c *protocol.Call) bool {
 		p.refuse(ref, staleRef)
 	case differs(k.sum, c) && k.isRefusal():
 		s.answers.free(ref)
+		p.local.Change.Delete(answerName(ref))
 		return false
 	case differs(k.sum, c):
 		p.refuse(ref, usedRef)
@@ -385,6 +386,8 @@ func (p *Entity) settle(ref uint64, a *part.Answer, inRoom bool) {
 	frame := p.local.out[from:]
 	if isJoin := o.room != nil && o.room.event == joinEvent; isJoin && code == protocol.CodeOK {
 		frame = shortenJoin(frame, ref, a.Payload)
+	} else if code != protocol.CodeOK && len(frame) > keptRefusal { // it may quote whatever the client has sent
+		frame = protocol.AppendReplyError(nil, ref, code, "as in the first answer, which was too long to keep", -1)
 	}
 	p.recordAnswer(s.answers.keep(ref, o.sum, frame))
 	p.tellStaleRefs()

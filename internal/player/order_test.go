@@ -1,6 +1,7 @@
 package player
 
 import (
+	"bytes"
 	"slices"
 	"testing"
 	"time"
@@ -172,6 +173,20 @@ func TestARefusedCallStaysRefused(t *testing.T) {
 			if fields := part.Payload(got.Payload).Fields(); got.Status != protocol.CodeOK || fields.Int("balance") != 70 {
 				t.Errorf("another call with the ref: %+v", got)
 			}
+		}
+	})
+}
+
+// A refusal may quote the client. If it were kept whole, a session could occupy megabytes.
+func TestALongRefusalIsKeptWithoutItsText(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		g := bank.Game()
+		r.hello(1, "")
+		r.entity(func(_ *shard.Worker, p *Entity) { p.deps.Games[g.Name] = &g })
+		event := string(bytes.Repeat([]byte{'.'}, 30_000)) // the refusal of such an event quotes it
+		first, again := r.call(1, 1, "bank:", event, nil), r.call(1, 1, "bank:", event, nil)
+		if first.Status != protocol.CodeNotFound || again.Status != first.Status || len(again.Payload) > keptRefusal {
+			t.Errorf("%s, then %s with %d bytes", first.Status, again.Status, len(again.Payload))
 		}
 	})
 }
