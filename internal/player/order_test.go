@@ -207,6 +207,52 @@ func TestTheLastAttemptAtARoomCounts(t *testing.T) {
 	})
 }
 
+// A call is given up, and the client sends it again. The room's refusal of the first attempt must not answer the second.
+func TestARoomsLateRefusalDoesNotAnswerARetry(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		session, call := r.hello(1, "").Session, frames{}.call(1, "rooms:a", "say", nil)
+		r.send(1, call)
+		first := r.drain()[0].Attempt
+		time.Sleep(callLimit + time.Second)
+		if h := r.conn(1); h.reply(t, 1).Status.Class() != protocol.ClassRetry {
+			t.Fatalf("the call was not given up: %+v", h.reply(t, 1))
+		}
+		r.drain()
+		r.send(1, call)
+		second := r.drain()[0].Attempt
+		reply := envelope.Envelope{Kind: envelope.Reply, Ref: 1, Session: session, Flags: envelope.FlagClient}
+		reply.Event, reply.Attempt = string(protocol.CodeForbidden), first
+		r.post(reply)
+		reply.Event, reply.Attempt = string(protocol.CodeOK), second
+		r.post(reply)
+		if h := r.conn(1); h.reply(t, 1).Status != protocol.CodeOK {
+			t.Error("the client got the refusal")
+		}
+	})
+}
+
+// The worker tells a player at rest nothing of a room's new owner. So a player whose call is at a room must not say that it is at rest.
+func TestAPlayerThatWaitsIsNotAtRest(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		expect := func(when string, want bool) {
+			r.entity(func(w *shard.Worker, p *Entity) {
+				if got := p.Rebase(w, func(envelope.NodeID) bool { return true }); got != want {
+					t.Errorf("%s: at rest is %v", when, got)
+				}
+			})
+		}
+		session := r.hello(1, "").Session
+		expect("after the login", true)
+		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
+		expect("with a call at a room", false)
+		r.hush()
+		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: "ok", Session: session, Flags: envelope.FlagClient | envelope.FlagChanged})
+		expect("with an answer that waits for the copy", false)
+		r.speak()
+		expect("after the answer", true)
+	})
+}
+
 // A refusal of an earlier attempt comes late, when the next owner has the call. It must not end the call.
 func TestALateRefusalOfTheLastOwnerIsIgnored(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {

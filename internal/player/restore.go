@@ -64,7 +64,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 		p.deps.Log.Error("a session from the copy is damaged and lost", "key", p.Key)
 		return
 	}
-	p.session, s.since = s, now
+	p.session, s.since, s.passes = s, now, uint8(now.UnixMilli()) // answers to the last owner's calls may still come
 	p.deps.Metrics.sessions.Add(1)
 	if s.conn == 0 {
 		s.expires = now.Add(p.timeLeft(now, s))

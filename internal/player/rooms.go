@@ -23,7 +23,7 @@ type passed struct {
 	owner        envelope.NodeID // the node that the call was sent to
 	term         uint64          // the owner's term for the room; 0: no node has the call, it waits for an owner
 	link         uint64          // the number of the link that the call was sent over, see Deps.Link
-	attempt      uint8           // counts how often the call was sent; after 255 comes 1
+	attempt      uint8           // session.passes when the call was last sent
 	again        bool            // the call was sent a second time, because no answer came
 	behind       *protocol.Call  // of part.BriefEvent: the client's call that is executed again after the answer
 }
@@ -171,8 +171,8 @@ func (p *Entity) pass(w *shard.Worker, o *openCall) bool {
 		return false
 	}
 	e.Term, e.Link = r.term, uint32(r.link)+1 // if either changes while the call waits for the copies, it must not overtake earlier calls
-	r.attempt = max(r.attempt+1, 1)
-	e.Attempt = r.attempt
+	p.session.passes = max(p.session.passes+1, 1)
+	r.attempt, e.Attempt = p.session.passes, p.session.passes
 	if !r.again {
 		p.lookAgain(o.begun().Add(roomSlow))
 	}

@@ -15,12 +15,14 @@ import (
 
 // session is a player's conversation with the cluster. It outlives sockets: without a socket it stays for SessionTTL.
 type session struct {
-	id    string // see newSessionID
-	node  envelope.NodeID
-	conn  uint64 // the number of the connection on node; 0: the client has no socket
-	text  bool   // the client speaks JSON or words
-	role  string
-	began uint64 // the position of the player's own stream when the session began
+	id   string // see newSessionID
+	node envelope.NodeID
+	conn uint64 // the number of the connection on node; 0: the client has no socket
+	text bool   // the client speaks JSON or words
+	// numbers the calls that are sent to rooms; after 255 comes 1. A client's retry so gets another number than the call that was given up
+	passes uint8
+	role   string
+	began  uint64 // the position of the player's own stream when the session began
 	// the highest ref that the client used in an earlier, lost session. Calls up to it are refused: they may have been executed
 	lost    uint64
 	attempt uint64    // how many connections the client has tried, by its own count; 0: it does not count, or did not name this session

@@ -330,7 +330,7 @@ func (w *Worker) sweep() bool {
 		if w.now.Sub(s.used) <= w.all.opt.IdleTimeout {
 			continue
 		}
-		wasAtRest := s.isAtRest
+		wasAtRest := s.isAtRest // guard clears it, but Idle only looks
 		w.guard(s, "idle", func() {
 			if s.isAtRest = wasAtRest; s.entity.Idle(w) {
 				defer w.remove(s) // also if Left panics
