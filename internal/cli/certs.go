@@ -90,12 +90,15 @@ func written(e *Env, o *Output, pairs map[string]auth.Pair) error {
 	})
 }
 
-func openCA(dir string) (*auth.CA, error) {
-	ca, err := auth.ReadCA(filepath.Join(dir, "ca"))
-	if err != nil {
-		return nil, Usage(fmt.Errorf("%w (gamed certs ca %s makes one)", err, dir))
-	}
-	return ca, nil
+// withCA is Action for a command whose first argument is the directory of a CA.
+func withCA(run func(ca *auth.CA, args []string) error) func(*cobra.Command, []string) error {
+	return Action(func(_ *cobra.Command, args []string) error {
+		ca, err := auth.ReadCA(filepath.Join(args[0], "ca"))
+		if err != nil {
+			return Usage(fmt.Errorf("%w (gamed certs ca %s makes one)", err, args[0]))
+		}
+		return run(ca, args)
+	})
 }
 
 func newCertsNode(e *Env) *cobra.Command {
@@ -103,11 +106,7 @@ func newCertsNode(e *Env) *cobra.Command {
 		Long: "Makes DIR/NAME.pem and DIR/NAME.key for each node name, signed by the CA in DIR; those that are there are replaced."}
 	days := cmd.Flags().Int("days", 365, "how many `DAYS` they are good")
 	o := AddOutput(cmd)
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
-		ca, err := openCA(args[0])
-		if err != nil {
-			return err
-		}
+	cmd.RunE = withCA(func(ca *auth.CA, args []string) error {
 		pairs := map[string]auth.Pair{}
 		for _, name := range args[1:] {
 			if !protocol.ValidPlayer(name) || name == "ca" {
@@ -130,11 +129,7 @@ func newCertsServer(e *Env) *cobra.Command {
 Clients of the open world want a certificate of a public CA.`}
 	days := cmd.Flags().Int("days", 365, "how many `DAYS` it is good")
 	o := AddOutput(cmd)
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
-		ca, err := openCA(args[0])
-		if err != nil {
-			return err
-		}
+	cmd.RunE = withCA(func(ca *auth.CA, args []string) error {
 		if !protocol.ValidPlayer(args[1]) || args[1] == "ca" {
 			return Usage(fmt.Errorf("%q is no name for a file here", args[1]))
 		}
@@ -160,11 +155,7 @@ The holder of a certificate may know the gossip key too: change it with gamed ce
 		Example: `  gamed certs revoke certs gamed-3
   gamed certs revoke certs 5f0c9a7714e0b2d1a39c55d0e6f1a2b3`}
 	o := AddOutput(cmd)
-	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
-		ca, err := openCA(args[0])
-		if err != nil {
-			return err
-		}
+	cmd.RunE = withCA(func(ca *auth.CA, args []string) error {
 		var serials []*big.Int
 		var rows []string
 		for _, arg := range args[1:] {

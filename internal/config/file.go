@@ -46,8 +46,6 @@ func (l *Loaded) readMap(path string, body ast.Node) error {
 	case nil, *ast.NullNode, *ast.CommentGroupNode: // the file is empty
 	case *ast.MappingNode:
 		pairs = n.Values
-	case *ast.MappingValueNode:
-		pairs = []*ast.MappingValueNode{n}
 	default:
 		return &Error{Key: "config", Reason: path + wantLines}
 	}

@@ -1,11 +1,10 @@
 package report
 
 import (
+	"bytes"
 	_ "embed" // for the page
-	"errors"
 	"fmt"
 	"html/template"
-	"io"
 	"os"
 
 	"gamed/internal/admin"
@@ -22,10 +21,11 @@ var (
 	page = template.Must(template.New("report").Parse(pageText))
 )
 
-// WritePage writes the report as one HTML file with charts. The file needs nothing else: no server and no network.
-func (r *Report) WritePage(w io.Writer) error {
+// WritePageFile writes the report as one HTML file with charts. The file needs nothing else: no server and no network.
+func (r *Report) WritePageFile(name string) error {
+	var b bytes.Buffer
 	uplot, uplotStyle, licence := admin.Charts()
-	err := page.Execute(w, map[string]any{
+	err := page.Execute(&b, map[string]any{
 		"Report": r, "Verdict": r.Verdict(),
 		"Licence": template.HTML("<!-- uPlot:\n" + licence + "-->"), // a template drops comments of its own
 		"Style":   template.CSS(uplotStyle + style),
@@ -34,14 +34,5 @@ func (r *Report) WritePage(w io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("write page: %w", err)
 	}
-	return nil
-}
-
-// WritePageFile writes the page to a file.
-func (r *Report) WritePageFile(name string) error {
-	f, err := os.Create(name)
-	if err != nil {
-		return err
-	}
-	return errors.Join(r.WritePage(f), f.Close())
+	return os.WriteFile(name, b.Bytes(), 0o666)
 }

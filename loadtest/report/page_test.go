@@ -38,14 +38,15 @@ func example() *Report {
 
 // TestPageNeedsNothingElse: the file must work without a network, and texts from the cluster must not become a part of the page.
 func TestPageNeedsNothingElse(t *testing.T) {
-	var b strings.Builder
-	if err := example().WritePage(&b); err != nil {
+	name := filepath.Join(t.TempDir(), "report.html")
+	if err := example().WritePageFile(name); err != nil {
 		t.Fatal(err)
 	}
-	if found := regexp.MustCompile(`(?i)<(link|img|iframe)|<script [^>]*src|@import|url\(`).FindString(b.String()); found != "" {
+	b, _ := os.ReadFile(name) // an empty page lacks the licence
+	if found := regexp.MustCompile(`(?i)<(link|img|iframe)|<script [^>]*src|@import|url\(`).FindString(string(b)); found != "" {
 		t.Errorf("the page loads something: %s", found)
 	}
-	if strings.Contains(b.String(), "</script><b>") || !strings.Contains(b.String(), "Copyright (c)") {
+	if strings.Contains(string(b), "</script><b>") || !strings.Contains(string(b), "Copyright (c)") {
 		t.Error("a text of the cluster is part of the page, or the licence of the charts is missing")
 	}
 }

@@ -138,10 +138,10 @@ func IsError(code string) bool {
 // NewRow computes the figures of a second.
 func NewRow(s *measure.Second) Row {
 	took := s.Took.Histogram().Latency()
-	r := Row{At: s.At, Players: s.Players, Calls: s.Calls(), P50: took.P50, P99: took.P99, Max: took.Max,
+	r := Row{At: s.At, Players: s.Players, P50: took.P50, P99: took.P99, Max: took.Max,
 		Nodes: s.Nodes, Faults: s.Faults, Heat: s.Took.Heat()}
 	for code, n := range s.Codes {
-		if IsError(code) {
+		if r.Calls += n; IsError(code) {
 			r.Errors += n
 		}
 	}
@@ -169,8 +169,8 @@ func (r *Report) Measured(t *measure.Timeline, waits []measure.Bins) {
 		for _, f := range row.Faults {
 			o := Outage{At: row.At, Fault: f}
 			if n := len(r.Faults); n < len(waits) {
-				long := waits[n].Over(noticeable)
-				o.Players, o.Waited = long.Count(), long.Histogram().Latency()
+				o.Waited = waits[n].Over(noticeable).Histogram().Latency()
+				o.Players = o.Waited.Count
 			}
 			r.Faults = append(r.Faults, o)
 		}

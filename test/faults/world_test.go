@@ -54,8 +54,26 @@ func build(t *testing.T, count, spare int, o cluster.NodesOptions) *world {
 // alone is build for a test that must not run in parallel with others of this package.
 func alone(t *testing.T, count, spare int, o cluster.NodesOptions) *world {
 	t.Helper()
-	o.Lab = testkit.Lab(t, cluster.HostNames(count+spare)...)
+	o.Lab = newLab(t, cluster.HostNames(count+spare)...)
 	return run(t, count, o)
+}
+
+var checkLab = sync.OnceValue(netlab.Check)
+
+// newLab creates a private network that lasts until the test ends. On a machine that cannot do this, it skips the test and says why.
+func newLab(t testing.TB, hosts ...string) *netlab.Lab {
+	t.Helper()
+	if missing := checkLab(); missing != nil {
+		t.Skip("NOT TESTED: ", missing)
+	}
+	lab, err := netlab.New(t.Context(), hosts...)
+	testkit.Must(t, err)
+	t.Cleanup(func() {
+		if err := lab.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return lab
 }
 
 // run starts a cluster on loopback, unless o names a lab. On loopback the server's limits for one source address do not apply.

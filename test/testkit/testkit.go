@@ -33,7 +33,6 @@ import (
 	"gamed/internal/node/child"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
-	"gamed/loadtest/cluster/netlab"
 	"gamed/loadtest/report"
 )
 
@@ -182,24 +181,6 @@ func Long(t testing.TB) {
 	if os.Getenv("GAMED_LONG") == "" && flag.Lookup("test.run").Value.String() == "" {
 		t.Skip("NOT TESTED: takes long; set GAMED_LONG=1, or run make test")
 	}
-}
-
-var checkLab = sync.OnceValue(netlab.Check)
-
-// Lab creates a private network that lasts until the test ends. On a machine that cannot do this, it skips the test and says why.
-func Lab(t testing.TB, hosts ...string) *netlab.Lab {
-	t.Helper()
-	if missing := checkLab(); missing != nil {
-		t.Skip("NOT TESTED: ", missing)
-	}
-	lab, err := netlab.New(t.Context(), hosts...)
-	Must(t, err)
-	t.Cleanup(func() {
-		if err := lab.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return lab
 }
 
 // Exact prints the report of a scenario, and fails the test if a promise was broken. err is the scenario's error.

@@ -8,19 +8,15 @@
 package textfile
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"unicode/utf16"
-)
 
-// ErrTooLarge says that a file is longer than its reader allows.
-var ErrTooLarge = errors.New("the file is too large")
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+)
 
 // Read returns the text of a file of at most limit bytes, without a byte order mark. The error names the file.
 func Read(path string, limit int) ([]byte, error) {
@@ -34,7 +30,7 @@ func Read(path string, limit int) ([]byte, error) {
 		return nil, err
 	}
 	if len(b) > limit {
-		return nil, fmt.Errorf("%s: %w: want at most %d bytes", path, ErrTooLarge, limit)
+		return nil, fmt.Errorf("%s: the file is too large: want at most %d bytes", path, limit)
 	}
 	return Decode(b), nil
 }
@@ -58,21 +54,6 @@ func Replace(path string, write func(*os.File) error) error {
 
 // Decode returns b as UTF-8 without a byte order mark. Text without a mark is returned as it is.
 func Decode(b []byte) []byte {
-	switch {
-	case bytes.HasPrefix(b, []byte{0xef, 0xbb, 0xbf}):
-		return b[3:]
-	case bytes.HasPrefix(b, []byte{0xff, 0xfe}):
-		return decode16(b[2:], binary.LittleEndian)
-	case bytes.HasPrefix(b, []byte{0xfe, 0xff}):
-		return decode16(b[2:], binary.BigEndian)
-	}
-	return b
-}
-
-func decode16(b []byte, order binary.ByteOrder) []byte {
-	units := make([]uint16, len(b)/2)
-	for i := range units {
-		units[i] = order.Uint16(b[2*i:])
-	}
-	return []byte(string(utf16.Decode(units)))
+	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), b) // it cannot fail: bad UTF-16 becomes U+FFFD
+	return text
 }

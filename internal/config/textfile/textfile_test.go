@@ -19,7 +19,7 @@ func TestReadDropsByteOrderMarks(t *testing.T) {
 		if got, err := Read(file, 100); err != nil || string(got) != "node: é" {
 			t.Errorf("%s: %q %v", name, got, err)
 		}
-		if _, err := Read(file, 5); !errors.Is(err, ErrTooLarge) {
+		if _, err := Read(file, 5); err == nil {
 			t.Errorf("%s, limit of 5 bytes: %v", name, err)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"runtime"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -13,22 +14,17 @@ import (
 // dialInside connects from the network namespace in the given file. A socket belongs to the namespace of the thread that creates it. So
 // the goroutine keeps a thread for itself until the thread is back in its own namespace. If the thread cannot go back, it ends with the
 // goroutine.
-func dialInside(ctx context.Context, file, address string) (net.Conn, error) {
-	type result struct {
-		conn net.Conn
-		err  error
-	}
-	done := make(chan result, 1)
-	go func() {
+func dialInside(ctx context.Context, file, address string) (conn net.Conn, err error) {
+	var dialing sync.WaitGroup
+	dialing.Go(func() {
 		runtime.LockOSThread()
-		conn, home, err := dialFrom(ctx, file, address)
-		if home {
+		var isHome bool
+		if conn, isHome, err = dialFrom(ctx, file, address); isHome {
 			runtime.UnlockOSThread()
 		}
-		done <- result{conn, err}
-	}()
-	r := <-done // cannot block for ever: Dial ends by ctx
-	return r.conn, r.err
+	})
+	dialing.Wait() // cannot block for ever: Dial ends by ctx
+	return conn, err
 }
 
 func dialFrom(ctx context.Context, file, address string) (conn net.Conn, home bool, err error) {

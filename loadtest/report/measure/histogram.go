@@ -71,14 +71,6 @@ func (b Bins) Over(limit time.Duration) Bins {
 	return slices.DeleteFunc(slices.Clone(b), func(one Bin) bool { return one[0] <= limit.Microseconds() })
 }
 
-// Count returns the number of durations.
-func (b Bins) Count() (n int64) {
-	for _, one := range b {
-		n += one[1]
-	}
-	return n
-}
-
 // Latency is a distribution of durations, in milliseconds.
 type Latency struct {
 	Count int64   `json:"count"`

@@ -29,8 +29,8 @@ func TestAStallCountsForEveryCall(t *testing.T) {
 		}
 		stop()
 		took := m.Timeline().Sum().Took.Histogram().Latency()
-		if slow := m.Timeline().Sum().Took.Histogram().Take().Over(time.Second).Count(); took.Count < 900 || slow < 70 ||
-			took.P99 < 1500 || took.P50 > 1 {
+		if slow := m.Timeline().Sum().Took.Histogram().Take().Over(time.Second).Histogram().Latency().Count; took.Count < 900 ||
+			slow < 70 || took.P99 < 1500 || took.P50 > 1 {
 			t.Errorf("%v; %d calls took longer than a second", took, slow)
 		}
 	})

@@ -25,14 +25,6 @@ func (s *Second) count(code, node string) {
 	}
 }
 
-// Calls is the number of calls.
-func (s *Second) Calls() (n int64) {
-	for _, one := range s.Codes {
-		n += one
-	}
-	return n
-}
-
 // add adds another second, such as the same one of another process.
 func (s *Second) add(o Second) {
 	s.Players += o.Players
