@@ -193,6 +193,14 @@ func (p *contestant) enterFinal(c *game.PlayerContext) {
 	case c.TallyScore(round(p.Run, "win"), p.points(), p.Nick):
 		p.Role = finalist
 		c.Tally(round(p.Run, "owed"), prizeSlot, 1)
+		outliveIsland(c)
+	}
+}
+
+// outliveIsland keeps a change that decides who shares the prize. An island may lose its power, while the hub pays by its last count.
+func outliveIsland(c *game.PlayerContext) {
+	if _, _, _, hasBranches := protocol.SplitBranch(c.Topic()); hasBranches {
+		c.Durable()
 	}
 }
 
@@ -337,6 +345,9 @@ func (p *contestant) joined(c *game.PlayerContext, v view) welcome {
 
 // leave forfeits a strict show that has begun. In another show the player is not ranked while away.
 func (p *contestant) leave(c *game.PlayerContext) {
+	if p.Q > 0 && p.Role == playing {
+		outliveIsland(c)
+	}
 	if hasForfeited := p.isStrict() && p.Q > 0; hasForfeited && p.Role <= eliminated {
 		if given, ok := p.chosen(p.Q); ok && p.Q > p.Judged {
 			c.Tally(round(p.Run, strconv.Itoa(p.Q)), given+MaxChoices, 1)

@@ -116,7 +116,7 @@ func (r *room) closeEarly(c *game.RoomContext, in step) (none game.None, err err
 	}
 	r.Closes, r.IsSpreading, r.Spread, r.IsClosedEarly = c.Now(), false, 0, true
 	r.enter(c, asking)
-	r.closeAfter(c, 0)
+	r.closeAfter(c, grace)
 	return none, nil
 }
 

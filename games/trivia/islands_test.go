@@ -328,6 +328,9 @@ func TestTheShowGoesOnWithoutAnIsland(t *testing.T) {
 			t.Errorf("the result came after %v", took)
 		}
 		a.has(a.stage(), `"counts":[0,8,0],"alive":8,"uncounted":4,"islands":["hub","a","c"]`)
+		for i := 0; hasPages && i < 20; i++ {
+			a.does("resume", "{}")
+		}
 		a.playOn(fans[0], fans[2])
 		a.does("next", "{}")
 		a.await("over")
@@ -751,4 +754,106 @@ func TestGarbageOfABridge(t *testing.T) {
 	if n := a.hub.Panics() + island.Panics(); n > 0 {
 		t.Errorf("%d handlers panicked", n)
 	}
+}
+
+func TestABranchDoesNotRunOnCreate(t *testing.T) {
+	type deck struct{ Cards int }
+	a := newArchipelago(t, 1, 0, game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
+		game.OnCreate(func(s *deck, _ *game.RoomContext) { s.Cards += 52 }),
+		game.Read("read", func(s deck, _ *game.RoomContext, _ game.None) (deck, error) { return s, nil }, game.Anyone))}))
+	ann := a.join(a.hub, "ann")
+	a.does("read", "{}")
+	a.pass(time.Second)
+	a.has(ann.OK(ann.topic, "read", nil), `"cards":52`)
+}
+
+// A handler that fails at every answer must hold up neither the island's other reports nor the lead's beat.
+func TestAnAnswerThatPanicsBlocksNothing(t *testing.T) {
+	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
+		game.On("ask", func(_ *game.None, c *game.RoomContext, _ game.None) (game.None, error) {
+			c.Broadcast("asking", nil) // a branch reports its members after its first cue
+			c.AskIsland("a", game.Address{Topic: "wall:plain"}, "where", game.None{})
+			return game.None{}, nil
+		}, game.Anyone),
+		game.OnAsk("where", func(game.None, *game.RoomContext, game.None) (game.None, error) { return game.None{}, nil }),
+		game.OnAnswer("where", func(*game.None, *game.RoomContext, game.None, game.None, error) { panic("always") }),
+		game.Read("len", func(_ game.None, c *game.RoomContext, _ game.None) (struct{ N int }, error) {
+			return struct{ N int }{c.Len()}, nil
+		}, game.Anyone))}))
+	a.pass(time.Second)
+	a.does("ask", "{}")
+	a.pass(time.Second)
+	a.join(a.islands[0].World, "ann")
+	a.pass(20 * time.Second)
+	if a.has(a.does("len", "{}"), `"n":1`); a.hub.Panics() != 1 {
+		t.Errorf("%d panics", a.hub.Panics())
+	}
+}
+
+// After a power cut a follower's feed may lack the reader's position. It begins again then, with letters that the reader has taken.
+func TestADurableLetterSurvivesARestartOfItsFeed(t *testing.T) {
+	const paid game.Event[game.None] = "paid"
+	type till struct{ N int }
+	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall",
+		Room: game.RoomOf(
+			game.Receive(paid, func(s *till, _ *game.RoomContext, _ game.None) error { s.N++; return nil }),
+			game.Read("read", func(s till, _ *game.RoomContext, _ game.None) (till, error) { return s, nil }, game.Anyone)),
+		Player: game.PlayerOf(game.On("pay", func(_ *game.None, c *game.PlayerContext, _ game.None) (game.None, error) {
+			c.Durable()
+			paid.Deliver(c, game.Address{Topic: c.Topic()}, game.None{})
+			return game.None{}, nil
+		}))}))
+	island := a.islands[0]
+	ann, ends := a.join(island.World, "ann"), island.pumps[0].ends
+	a.pass(3 * time.Second)
+	all := island.pumps
+	island.pumps = all[:1] // the test carries the reports
+	a.pass(2 * time.Second)
+	ann.OK(ann.topic, "pay", nil)
+	batch := ends[0].OK(a.topic, "bridge_get_reports", map[string]int{"after": 1})
+	var again map[string]any
+	if err := batch.Payload.Decode(&again); err != nil {
+		t.Fatal(err)
+	}
+	for range 3 { // the first turn only learns the hub's position
+		again["after"] = ends[1].OK(a.topic, "bridge_take_reports", again).Int("after")
+	}
+	island.pumps = all
+	ann.OK(ann.topic, "pay", nil)
+	a.pass(3 * time.Second)
+	a.has(a.does("read", "{}"), `"n":2`)
+}
+
+// A head that has lost its state takes itself for a lead when its branches report. A bridge must still get through.
+func TestAHeadWithoutStateTakesABridge(t *testing.T) {
+	a := newArchipelago(t, 1, 1)
+	a.host.OK(a.topic, "open", three.Payload())
+	a.pass(time.Second)
+	island := a.islands[0]
+	island.isCut = true
+	ann := a.join(island.World, "ann")
+	for island.State(game.Address{Topic: a.topic}) != nil { // calls keep the branch, while the head expires
+		island.Advance(24 * time.Hour)
+		ann.OK(ann.topic, "stage", nil)
+	}
+	a.join(island.World, "bob")
+	a.pass(time.Minute)
+	island.isCut = false
+	a.pass(3 * time.Second)
+	a.has(a.stage(), `"players":2`)
+}
+
+func TestADestroyedIslandIsForgotten(t *testing.T) {
+	a := newArchipelago(t, 1, 1)
+	a.begin(Rules{})
+	a.islands[0].isCut = true
+	a.does("give_up", `{"island":"a"}`)
+	a.await("result")
+	a.has(a.stage(), `"uncounted":4,"islands":["hub"]`)
+	a.does("abort", "{}")
+	a.hub.Advance(2 * time.Hour)
+	a.host.OK(a.topic, "open", three.Payload())
+	a.ask("start")
+	a.await("result")
+	a.has(a.stage(), `"players":0`, `"alive":0,"islands":["hub"]`)
 }

@@ -109,14 +109,14 @@ func (r *room) ask(c *game.RoomContext) {
 		c.Peek(r.questionRound()) // its result shows that all parts have the question
 	}
 	if !hasBranches(c) { // an island that is late gets the whole time, or is not counted
-		r.closeAfter(c, r.Span+r.Spread)
+		r.closeAfter(c, r.Span+r.Spread+grace)
 	}
 }
 
 func hasBranches(c *game.RoomContext) bool { return c.Islands() != nil }
 
 func (r *room) closeAfter(c *game.RoomContext, d time.Duration) {
-	c.After("close", d+seconds(r.Delay)+grace)
+	c.After("close", d+seconds(r.Delay))
 }
 
 func (r *room) close(c *game.RoomContext) {
@@ -163,7 +163,7 @@ func (r *room) peeked(c *game.RoomContext, t game.Tally) {
 			r.Spread = min(r.Spread, maxDelay)
 		}
 		r.noteGap(t) // a branch that comes back later would have less time
-		r.closeAfter(c, left+r.Spread)
+		r.closeAfter(c, left+r.Spread) // without grace: every part has started its clock by now
 	}
 	if r.HasPages {
 		c.After("poll", peekEvery)
@@ -175,7 +175,7 @@ func (r *room) counted(c *game.RoomContext, t game.Tally) {
 	r.Keys, r.Answered = append(r.Keys, r.Key), total(t.Slots[:MaxChoices])
 	r.Result = result{Q: r.Q, Counts: t.Slots[:len(q.Choices)], Explanation: q.Explanation, Uncounted: t.Uncounted.Players}
 	r.Islands = t.Uncounted.Islands
-	r.Result.Islands = r.islands()
+	r.Result.Islands = r.islands(c)
 	mayOthersBeIn := !r.isStrict() || r.Key == 0 || r.HasHoles
 	if r.noteGap(t); mayOthersBeIn || r.Banned != "" {
 		r.rank(c)
@@ -195,9 +195,9 @@ func (r *room) noteGap(t game.Tally) {
 	}
 }
 
-// islands returns the clusters that the last count had, if there are several.
-func (r room) islands() []string {
-	if !strings.Contains(r.Islands, " ") {
+// islands returns the clusters that the last count had, if the show has several.
+func (r room) islands(c *game.RoomContext) []string {
+	if len(c.Islands()) < 2 {
 		return nil
 	}
 	return strings.Fields(r.Islands)
@@ -253,7 +253,7 @@ func (r *room) decide(c *game.RoomContext, isApproved bool) {
 			cutoff = max(1, placed[len(placed)-1].Points)
 		}
 	}
-	r.Winners = winners{Count: int64(b.Ranking.Above(cutoff - 1)), Uncounted: b.Uncounted.Players, Islands: r.islands()}
+	r.Winners = winners{Count: int64(b.Ranking.Above(cutoff - 1)), Uncounted: b.Uncounted.Players, Islands: r.islands(c)}
 	for _, s := range b.Best {
 		switch {
 		case s.Score < cutoff:

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -352,6 +353,48 @@ func TestEveryRoomIsServedAgain(t *testing.T) {
 		}
 		all.Wait()
 	}
+}
+
+// FAULTS row 41. An island loses its power just after its winners were counted. They must still be paid.
+func TestWinnersOutliveAPowerCutOfTheirIsland(t *testing.T) {
+	t.Parallel()
+	const lead = "trivia:show..1"
+	hub := testkit.StartNodes(t, cluster.NodesOptions{Count: 1, Args: []string{"--data-dir=" + t.TempDir() + "/{node}"}})
+	island, err := hub.AddIsland(t.Context())
+	testkit.Must(t, err)
+	bridge, err := hub.Bridge(t.Context(), island, lead)
+	testkit.Must(t, err)
+	host, ann := dial(t, players(hub)[0], "host"), dial(t, players(island)[0], "ann")
+	host.topic, ann.topic = lead, lead+".0"
+	host.call("open", trivia.Show{Questions: []trivia.Question{{Text: "?", Choices: []string{"a", "b"}, Seconds: 2}}, Prize: 7,
+		Rules: trivia.Rules{IsManual: true, NeedsApproval: true}}.Payload(), nil)
+	ann.call("join", nil, nil)
+	var seen struct{ Players int }
+	testkit.Await(t, "the hub to know the player", func() bool { host.call("stage", nil, &seen); return seen.Players == 1 })
+	host.call("start", nil, nil)
+	testkit.Await(t, "the answer to count", func() bool {
+		_, err := ann.Call(t.Context(), ann.topic, "answer", map[string]int{"q": 1, "choice": 0})
+		return err == nil
+	})
+	host.await("result")
+	host.call("next", nil, nil)
+	host.await("approval")
+	node := island.Names()[0]
+	_, err = island.Kill(node)
+	testkit.Must(t, errors.Join(err, bridge.Process.Kill(), island.StartAll(t.Context(), node), island.Whole(t.Context(), time.Minute)))
+	state := gamed(t, "", "state", "ann", "--admin", island.Process(node).Admin)
+	if !strings.Contains(state, `"role": 4`) {
+		t.Errorf("the hub has counted a player who is no finalist: %s", state)
+	}
+	ann = dial(t, players(island)[0], "ann")
+	ann.topic = lead + ".0"
+	host.call("approve", nil, nil)
+	_, err = hub.Bridge(t.Context(), island, lead)
+	testkit.Must(t, err)
+	ann.call("join", nil, nil)
+	ann.topic = "bank:"
+	var account struct{ Balance int }
+	testkit.Await(t, "the prize", func() bool { ann.call("balance", nil, &account); return account.Balance == 7 })
 }
 
 // A bridge between two clusters with tokens and TLS: only the right role gets through, and operators see the island.

@@ -197,7 +197,7 @@ func (r *Room) finishIfWhole(c *part.Context, n *count) bool {
 			n.Missing.Islands += " " + name
 		}
 		if !isCounted {
-			n.Missing.Players += p.Members
+			n.Missing.Players += p.members(c.At)
 		}
 	}
 	r.finish(c, n)
@@ -220,7 +220,7 @@ func (r *Room) finish(c *part.Context, n *count) {
 // Lacks reports whether a sum over branches lacks the player of this context.
 func Lacks(c *part.Context, u part.Uncounted) bool {
 	cluster, _ := c.Cluster.Island()
-	if u.Islands != "" && !slices.Contains(strings.Fields(u.Islands), cluster) {
+	if u.Islands != "" && !strings.Contains(" "+u.Islands+" ", " "+cluster+" ") {
 		return true
 	}
 	return slices.ContainsFunc(u.Holes, func(h part.Hole) bool {

@@ -47,7 +47,7 @@ func (r *Room) addStep(c *part.Context, q *cue, e *part.Effect) bool {
 		r.beginCount(c, *s.Count)
 	case e.Island != "" && e.Island != cluster:
 		s.Question = &question{newID(c), e.Island, e.Address, e.Event, e.Payload}
-		r.Questions[s.Question.ID] = openQuestion{[]byte(e.Name), c.At.Add(part.CallTimeout)}
+		r.Questions[s.Question.ID] = openQuestion{Tag: []byte(e.Name), Until: c.At.Add(part.CallTimeout)}
 	default:
 		return false
 	}

@@ -160,11 +160,11 @@ func (r *Room) calledByBridge(c *part.Context, m *part.Message) error {
 }
 
 func (r *Room) becomeHead(c *part.Context) error {
-	if r.isLead() && r.Cues.end() != 0 {
+	if r.isLead() && len(r.Game) > 0 { // a head that has lost its state takes itself for a lead, and may have made cues
 		return refusal{protocol.CodeConflict, "the island has a room of its own under this topic: take another, or swap hub and island"}
 	}
 	if r.Origin == 0 {
-		r.Origin = newID(c)
+		r.Origin, r.Told = newID(c), -1
 		c.ExpireAfter(keepFor)
 	}
 	return nil

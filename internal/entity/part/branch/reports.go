@@ -29,26 +29,30 @@ func (r *Room) reported(c *part.Context, from string, m report) error {
 		r.addSum(c, from, m.Sum)
 	case m.Answer != nil:
 		r.answered(c, m.Answer)
-	case m.Letter != nil && !r.isLead():
+	case m.Letter != nil && m.Letter.Number != 0 && m.Letter.Number <= p.Letter: // a power cut has set the follower's feed back
+	case m.Letter != nil:
+		p.Letter = max(p.Letter, m.Letter.Number)
 		return r.passUp(c, m.Letter)
-	case m.Letter != nil: // as a message of its own, so that a refusal or a panic makes a dead letter and does not stop the feed
-		if c.Deliver(c.Me, letterEvent, encode(m.Letter)); m.Letter.IsDurable {
-			c.Durable()
-		}
 	}
 	return nil
 }
 
 // passUp sends a message of Deliver on to the lead. For its sender it is delivered from now on.
 func (r *Room) passUp(c *part.Context, l *letter) error {
+	if l.IsDurable {
+		r.Letter = max(r.Letter+1, c.At.UnixNano()) // so the numbers also rise after this room has expired
+		l.Number = r.Letter
+		c.Durable()
+	}
 	switch {
+	case r.isLead(): // as a message of its own, so that a refusal or a panic makes a dead letter and does not stop the feed
+		c.Deliver(c.Me, letterEvent, encode(l))
 	case len(l.Payload) > part.MaxDelivery/2:
 		return refusal{protocol.CodeInvalid, "a message to a room with branches may have 32 KiB"}
 	case len(r.Reports.IDs) >= maxChunks:
 		return refusal{protocol.CodeBusy, "too many messages wait for the lead"}
-	}
-	if r.report(c, report{Letter: l}); l.IsDurable {
-		c.Durable()
+	default:
+		r.report(c, report{Letter: l})
 	}
 	return nil
 }
@@ -65,18 +69,27 @@ func (r *Room) openLetter(c *part.Context, m *part.Message) error {
 
 // openQuestion is a question of the lead to a part on an island.
 type openQuestion struct {
-	Tag   []byte
-	Until time.Time
+	Tag    []byte
+	Until  time.Time
+	Answer *answer `msgpack:",omitempty"` // it is on its way to the game
 }
 
+// answered takes the first answer to a question. The game gets it in a message of its own, like a letter.
 func (r *Room) answered(c *part.Context, a *answer) {
-	if q, isOpen := r.Questions[a.ID]; isOpen {
-		delete(r.Questions, a.ID)
-		m := c.Message // the game must not see the bridge's call
-		c.Message = nil
-		r.run(c, func() { r.RoomPart.Answered(c, string(q.Tag), a.Code, a.Payload) })
+	if q, isOpen := r.Questions[a.ID]; isOpen && q.Answer == nil {
+		r.Questions[a.ID] = openQuestion{q.Tag, q.Until, a}
+		c.Deliver(c.Me, answerEvent, encode(&answer{ID: a.ID})) // a whole answer may be too long for Deliver
+	}
+}
+
+func (r *Room) openAnswer(c *part.Context, m *part.Message) error {
+	a, err := decode[answer](m.Payload)
+	if q := r.Questions[a.ID]; q.Answer != nil {
+		c.Message = nil // an answer has none
+		r.run(c, func() { r.RoomPart.Answered(c, string(q.Tag), q.Answer.Code, q.Answer.Payload) })
 		c.Message, c.Outcome().IsUnknown = m, false
 	}
+	return err
 }
 
 func (r *Room) expireQuestions(c *part.Context) {

@@ -38,6 +38,9 @@ type Room struct {
 
 // NewRoom wraps a room part without state.
 func NewRoom(place Place, game RoomPart) *Room {
+	if place.isBranch() { // so that OnCreate does not run here. Until the first cue a branch has the zero state
+		_ = game.Restore(game.Snapshot(nil)) // a part can read its own snapshot
+	}
 	return &Room{RoomPart: game, place: place, state: state{Followers: map[string]*peer{}, Questions: map[int64]openQuestion{}}}
 }
 
@@ -54,6 +57,7 @@ type state struct {
 	Followers     map[string]*peer // branches by topic, and islands by name
 	Bridges       []waitingBridge
 	Origin        int64   // heads: tells this island from others that have or had its name
+	Letter        int64   // the number of this room's last durable letter
 	Retired       []int64 // the origins of the islands that were replaced
 
 	Questions    map[int64]openQuestion
@@ -73,6 +77,7 @@ type peer struct {
 	Members  int           `msgpack:",omitempty"`
 	IsOut    bool          `msgpack:",omitempty"` // counts do not wait for it
 	Delay    time.Duration `msgpack:",omitempty"` // of its last sum
+	Letter   int64         `msgpack:",omitempty"` // the number of its last durable letter
 	Origin   int64         `msgpack:",omitempty"` // islands only
 	Seen     time.Time     // islands only
 }
@@ -81,6 +86,7 @@ type peer struct {
 const (
 	takeEvent   = ".take"
 	letterEvent = ".letter"
+	answerEvent = ".answer"
 	questionTag = ".question"
 	beatTimer   = ".beat"
 	retryTimer  = ".retry"
@@ -126,9 +132,11 @@ func (r *Room) Call(c *part.Context, m *part.Message) {
 	case m.Client && !r.place.isBranch() && strings.HasPrefix(m.Event, bridgePrefix):
 		err = r.calledByBridge(c, m)
 	case m.Once && !r.isLead():
-		err = r.passUp(c, &letter{m.From, m.Event, m.Payload, c.Outcome().Durable})
+		err = r.passUp(c, &letter{From: m.From, Event: m.Event, Payload: m.Payload, IsDurable: c.Outcome().Durable})
 	case m.Once && m.Event == letterEvent && fromRoom:
 		err = r.openLetter(c, m)
+	case m.Once && m.Event == answerEvent && fromRoom:
+		err = r.openAnswer(c, m)
 	default:
 		r.run(c, func() { r.RoomPart.Call(c, m) })
 		if c.Outcome().Undone(m) {
@@ -249,16 +257,36 @@ func (r *Room) follower(name string) *peer {
 func (r *Room) members(c *part.Context) int {
 	n := c.Roster.Len()
 	for _, p := range r.Followers {
-		n += p.Members
+		n += p.members(c.At)
 	}
 	return n
+}
+
+// members returns the follower's members. An island that has been silent for an hour has none: it may never come back.
+func (p *peer) members(now time.Time) int {
+	if p.Origin != 0 && now.Sub(p.Seen) > time.Hour {
+		return 0
+	}
+	return p.Members
 }
 
 // Tick implements part.Ticker.
 func (r *Room) Tick(c *part.Context) { r.handle(c, func() { r.RoomPart.Tick(c) }) }
 
+// Hears implements part.Reader.
+func (r *Room) Hears(event string, sent part.Payload) (ignored int, ok bool) {
+	ignored, ok = r.RoomPart.Hears(event, sent)
+	return ignored, ok || event == answerEvent
+}
+
 // Delivered implements part.Deliverer.
 func (r *Room) Delivered(c *part.Context, d *part.Delivery) {
+	if d.Event == answerEvent { // also if the game's handler has failed
+		a, _ := decode[answer](d.Payload) // this room has written it
+		delete(r.Questions, a.ID)
+		c.Changed()
+		return
+	}
 	r.handle(c, func() { r.RoomPart.Delivered(c, d) })
 }
 
