@@ -95,6 +95,7 @@ type Core struct {
 	isCutOff atomic.Bool
 	sent     atomic.Uint64
 	owners   atomic.Pointer[shard.Table] // the last table that changed an owner; nil while the workers are told of it
+	takeOver atomic.Pointer[time.Time]   // when the last take-over ends, see beginTakeOver; nil: there was none
 
 	taken, given prometheus.Counter
 
@@ -164,6 +165,7 @@ func (c *Core) partitionsOptions() replica.PartitionsOptions {
 		Filled:    func(table uint64, parts shard.PartSet) { cluster.Tell(agreement.Filled{Table: table, Parts: parts}) },
 		Whole:     func(key string, f func(*state.Change)) { c.Workers.Committed(key, f) },
 		Committed: commits.Observe,
+		IsBusy:    c.isTakingOver,
 		Room: func(to shard.NodeID) bool {
 			waits, up := cluster.Backlog(to)
 			return up && waits < fillWindow

@@ -115,6 +115,23 @@ func TestInstallDoesNotWaitForSockets(t *testing.T) {
 	})
 }
 
+// The push "degraded" waits for a take-over, but not for a worker that never finishes.
+func TestATakeOverGoesFirst(t *testing.T) {
+	for built, want := range map[time.Duration]time.Duration{100 * time.Millisecond: 200 * time.Millisecond, time.Hour: maxTakeOver} {
+		synctest.Test(t, func(t *testing.T) {
+			c, conn, _ := newGateway(t, &fakeCluster{})
+			began, done := time.Now(), c.beginTakeOver(2)
+			done()
+			defer time.AfterFunc(built, done).Stop()
+			c.setDegraded(true)
+			if <-conn.frames; time.Since(began) != want {
+				t.Errorf("built after %v: the push came after %v, want %v", built, time.Since(began), want)
+			}
+			<-conn.frames // the next tick finds that nothing is missing
+		})
+	}
+}
+
 // A call names a term that this node does not know, and that table never comes. The first tick after 4 s refuses the call.
 func TestAMessageAheadOfTheTableIsKeptForFourSeconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

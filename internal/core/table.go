@@ -3,6 +3,7 @@ package core
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"gamed/internal/cluster/agreement"
@@ -34,7 +35,7 @@ func (c *Core) Install(t *shard.Table) {
 	c.Router.Install(t)
 	if moved {
 		c.release(t, change.Lost, hasOtherNodes || hasParted)
-		c.build(t, change)
+		c.build(t, change, hasOtherNodes)
 		c.owners.Store(t)
 	}
 	if hasParted {
@@ -72,7 +73,7 @@ func (c *Core) release(t *shard.Table, lost []uint16, hasOtherNodes bool) {
 
 // build builds the entities of partitions that this node has just got. Their timers have to run, and a count needs all players. It goes
 // through the partitions of each worker one after the other. An entity that gets a message meanwhile is built at once.
-func (c *Core) build(t *shard.Table, change replica.Change) {
+func (c *Core) build(t *shard.Table, change replica.Change, hasOtherNodes bool) {
 	c.taken.Add(float64(len(change.Gained)))
 	queues := make([][]uint16, c.Workers.Len())
 	c.mu.Lock()
@@ -84,13 +85,39 @@ func (c *Core) build(t *shard.Table, change replica.Change) {
 		queues[int(part)%len(queues)] = append(queues[int(part)%len(queues)], part)
 	}
 	c.mu.Unlock()
+	done := func() {}
+	if hasOtherNodes {
+		done = c.beginTakeOver(len(queues))
+	}
 	for _, parts := range queues {
-		c.buildNext(parts, t.Term)
+		c.buildNext(parts, t.Term, done)
 	}
 }
 
-func (c *Core) buildNext(parts []uint16, term uint64) {
+// maxTakeOver is the longest time for which a take-over holds other work back.
+const maxTakeOver = time.Second
+
+// beginTakeOver holds back new copies and the push "degraded", because players wait for the entities of a lost node. That lasts until each
+// queue has called done, and then as long again: the calls that have piled up come next. With few entities it is over in milliseconds.
+func (c *Core) beginTakeOver(queues int) (done func()) {
+	began, built := time.Now(), new(atomic.Int64)
+	latest := new(began.Add(maxTakeOver))
+	c.takeOver.Store(latest)
+	return func() {
+		if built.Add(1) == int64(queues) {
+			c.takeOver.CompareAndSwap(latest, new(began.Add(min(2*time.Since(began), maxTakeOver))))
+		}
+	}
+}
+
+func (c *Core) isTakingOver() bool {
+	end := c.takeOver.Load()
+	return end != nil && time.Now().Before(*end)
+}
+
+func (c *Core) buildNext(parts []uint16, term uint64, done func()) {
 	if len(parts) == 0 {
+		done()
 		return
 	}
 	c.Workers.Awaken(c.Parts.Keys(parts[0]), func() {
@@ -99,7 +126,7 @@ func (c *Core) buildNext(parts []uint16, term uint64) {
 			delete(c.building, parts[0])
 		}
 		c.mu.Unlock()
-		c.buildNext(parts[1:], term)
+		c.buildNext(parts[1:], term, done)
 	})
 }
 
@@ -149,6 +176,8 @@ func (c *Core) announce(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-c.news:
+			for c.isTakingOver() && wait.Sleep(ctx, replica.FeedEvery) {
+			}
 			c.Gateway.SendAll(ctx, protocol.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", c.Degraded()).Payload()))
 		}
 	}

@@ -98,6 +98,9 @@ func (ps *Partitions) Feed() (more bool) {
 	if now := ps.opt.Now(); now.Sub(ps.refilled) >= FeedEvery {
 		ps.refilled, ps.budget = now, feedAtOnce
 	}
+	if ps.opt.IsBusy != nil && ps.opt.IsBusy() {
+		ps.budget = 0
+	}
 	var left shard.PartSet
 	for part := range hungry.All {
 		p := ps.lock(part)

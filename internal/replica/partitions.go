@@ -52,6 +52,8 @@ type PartitionsOptions struct {
 	Whole func(key string, f func(whole *state.Change))
 	// Room reports whether a node's queue has room for states that no player waits for.
 	Room func(to envelope.NodeID) bool
+	// IsBusy reports whether filling nodes have to wait for more urgent work. It may be nil.
+	IsBusy func() bool
 	// Committed gets the time until all copies had a change, for a sample of the changes. It may be nil.
 	Committed func(seconds float64)
 	// Wake asks for a call of Feed.

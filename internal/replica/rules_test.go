@@ -137,6 +137,24 @@ func TestAFillingWaitsForItsOwnTable(t *testing.T) {
 	}
 }
 
+func TestAFillingWaitsForUrgentWork(t *testing.T) {
+	w, owner, copy := copied()
+	w.send(owner, 1)
+	w.steps()
+	next := w.nodes[1+copy.i%2]
+	table := w.fill(next)
+	next.install(table)
+	owner.install(table)
+	for _, isBusy := range []bool{true, false} {
+		owner.ps.opt.IsBusy = func() bool { return isBusy }
+		w.now = w.now.Add(FeedEvery)
+		w.feed(owner, next)
+		if _, hasState := next.ps.Peek(simKeys[0]); hasState == isBusy {
+			t.Errorf("the owner is busy: %v; the filling node has the state: %v", isBusy, hasState)
+		}
+	}
+}
+
 // feed lets an owner and one other node talk, while no table changes.
 func (w *partWorld) feed(owner, n *partNode) {
 	for range 20 {

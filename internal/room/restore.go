@@ -92,6 +92,7 @@ func (h *Home) restoreMembers(now time.Time, sections state.Sections) {
 				h.deps.Log.Error("a member from the copy is damaged and lost", "key", h.Key, "player", player)
 				continue
 			}
+			m.size = len(name) + len(b)
 			list = append(list, m)
 		} else if call, ok := strings.CutPrefix(name, recentSection); ok {
 			k, good := parseAnswered(call, b)
@@ -103,11 +104,9 @@ func (h *Home) restoreMembers(now time.Time, sections state.Sections) {
 		}
 	}
 	slices.SortFunc(list, func(a, b *member) int { return cmp.Compare(a.seq, b.seq) })
+	h.members.byName = make(map[string]*member, len(list))
 	for _, m := range list {
-		h.members.add(m)
-		h.local.Scratch = m.append(h.local.Scratch[:0], h.members.nodes)
-		h.members.sized(m, len(h.local.Scratch))
-		if m.conn != 0 {
+		if h.members.add(m); m.conn != 0 {
 			h.countSocket(m)
 		}
 	}

@@ -337,7 +337,7 @@ func TestEveryRoomIsServedAgain(t *testing.T) {
 		for topic := range probes {
 			owners[topic] = ownerOf(topic)
 		}
-		_, err := nodes.Expect(victim)
+		ended, err := nodes.Expect(victim)
 		testkit.Must(t, err)
 		killed := time.Now()
 		testkit.Must(t, nodes.Process(victim).Signal(os.Kill)) // nodes.Kill would wait for seconds, until the kernel has closed all sockets
@@ -352,6 +352,7 @@ func TestEveryRoomIsServedAgain(t *testing.T) {
 			})
 		}
 		all.Wait()
+		<-ended // until then Whole would wait for that node too
 	}
 }
 
