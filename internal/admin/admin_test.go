@@ -24,7 +24,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // fake is the Source of a cluster with one node and the player ann.
 type fake struct {
-	Data     // the tests of package node use the real one
+	Source   // the tests of package node use the real one
 	mu       sync.Mutex
 	ready    bool
 	degraded []string

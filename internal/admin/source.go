@@ -48,11 +48,6 @@ type Source interface {
 	Recover(ctx context.Context, _ string) error
 	Kick(ctx context.Context, player string) error
 	CloseRoom(ctx context.Context, topic string) error
-	Data
-}
-
-// Data is the part of Source that gives out or changes what games have stored.
-type Data interface {
 	// Backup writes a backup of the whole cluster. If it fails after its first write, the backup's last line has the reason.
 	Backup(ctx context.Context, to io.Writer) error
 	// PlayerState returns the state of each of a player's parts, by topic.

@@ -221,11 +221,11 @@ func TestConfigShowsOrigins(t *testing.T) {
 
 // source is the data that the admin port of a small cluster shows.
 type source struct {
-	admin.Data // backup_test.go uses real nodes
-	mu         sync.Mutex
-	ready      bool
-	left       int // number of partitions that node b still owns
-	done       []string
+	admin.Source // backup_test.go uses real nodes
+	mu           sync.Mutex
+	ready        bool
+	left         int // number of partitions that node b still owns
+	done         []string
 
 	limits []admin.Limit
 }

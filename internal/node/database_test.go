@@ -1,8 +1,10 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -18,6 +20,21 @@ import (
 // stored returns the checksum of everything that a database has of a player.
 func stored(t *testing.T, db *storetest.Postgres, url, name string) string {
 	return db.SQL(t, url, fmt.Sprintf("SELECT sum(sum) FROM gamed_sections WHERE key = 'player/%s' AND name = 'p/bank:'", name))
+}
+
+// lockRows locks rows, as an operator does who forgets an open transaction. rows is what follows FROM.
+func lockRows(t testing.TB, url, rows string) (unlock func()) {
+	t.Helper()
+	psql := exec.Command("psql", url, "-Atq", "-v", "ON_ERROR_STOP=1")
+	in, inErr := psql.StdinPipe()
+	out, outErr := psql.StdoutPipe()
+	testkit.Must(t, errors.Join(inErr, outErr, psql.Start()))
+	fmt.Fprintf(in, "BEGIN; SELECT count(*) FROM (SELECT FROM %s FOR UPDATE) locked;\n", rows)
+	count := 0
+	if _, err := fmt.Fscan(out, &count); count == 0 {
+		t.Fatalf("no row of %s is locked: %v", rows, err)
+	}
+	return func() { _, _ = in.Close(), psql.Wait() }
 }
 
 func (r *running) reports(text string) bool {
@@ -66,7 +83,7 @@ func TestALockedRowStopsOnlyItsPartition(t *testing.T) {
 	} {
 		victim := rawDial(t, n, protocol.Hello{Name: name})
 		testkit.Await(t, "the first deposit", func() bool { return victim.deposit(1).Status == protocol.CodeOK })
-		unlock := db.Lock(t, url, rows)
+		unlock := lockRows(t, url, rows)
 		if got := victim.deposit(2); got.Status != protocol.CodeUnavailable {
 			t.Errorf("a deposit that cannot be written is answered %s", got.Status)
 		}

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"net/http"
 
 	"gamed/internal/admin"
 )
@@ -27,9 +26,4 @@ func (n *Nodes) Admin(node string) *admin.Client {
 		return p.Client("")
 	}
 	return &admin.Client{}
-}
-
-// Get reads any page of a node's admin port, see admin.Client.Do.
-func (n *Nodes) Get(ctx context.Context, node, path string, into any) error {
-	return n.Admin(node).Do(ctx, http.MethodGet, path, into)
 }

@@ -39,7 +39,7 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 	go func() { _, _ = bad.Call(t.Context(), "tower:", "block", part.NewMap().Int("ms", 90_000)) }() // fails when b ends
 	testkit.Await(t, "b's worker is stuck", func() bool {
 		var tree admin.Supervision
-		err := w.nodes.Get(t.Context(), "b", "/api/v1/supervision?node=b", &tree)
+		err := w.get(t.Context(), "b", "/api/v1/supervision?node=b", &tree)
 		return err == nil && strings.Contains(fmt.Sprintf("%+v", tree), "stuck")
 	})
 	serves := func(p *watcher) {
@@ -76,7 +76,7 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 	}
 	w.note("d has joined and its players are served")
 	var page struct{ Players []struct{ Player string } }
-	if err := w.nodes.Get(t.Context(), "b", "/api/v1/players", &page); err != nil || len(page.Players) == 0 {
+	if err := w.get(t.Context(), "b", "/api/v1/players", &page); err != nil || len(page.Players) == 0 {
 		t.Errorf("the list of players: %d, %v", len(page.Players), err)
 	}
 	_, took, err := w.nodes.Terminate("b", time.Minute)

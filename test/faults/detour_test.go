@@ -36,7 +36,7 @@ func (w *world) servedOverDetour(ctx context.Context) error {
 func (w *world) awaitDetour(ctx context.Context, want bool) error {
 	return wait.Poll(ctx, 20*time.Second, func() error {
 		var v admin.Verdict
-		err := w.nodes.Get(ctx, "a", "/api/v1/verdict", &v)
+		err := w.get(ctx, "a", "/api/v1/verdict", &v)
 		if err == nil && strings.Contains(fmt.Sprint(v), "node b needs a detour: it reaches c via") == want {
 			w.note("verdict: %v", v)
 			return nil

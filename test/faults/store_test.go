@@ -80,7 +80,7 @@ func (w *world) await(f func() error) error { return wait.Poll(w.t.Context(), ti
 func (w *world) says(text string, want bool) error {
 	return w.await(func() error {
 		var v admin.Verdict
-		err := w.nodes.Get(w.t.Context(), w.nodes.Alive()[0], "/api/v1/verdict", &v)
+		err := w.get(w.t.Context(), w.nodes.Alive()[0], "/api/v1/verdict", &v)
 		if err == nil && strings.Contains(fmt.Sprint(v.Findings), text) != want {
 			err = fmt.Errorf("want %q: %t; the findings are %v", text, want, v.Findings)
 		}
@@ -94,7 +94,7 @@ func (w *world) inMemory(want int) error {
 		sum := 0
 		for _, name := range w.nodes.Alive() {
 			var stats admin.Stats
-			if err := w.nodes.Get(w.t.Context(), name, "/api/v1/stats", &stats); err != nil {
+			if err := w.get(w.t.Context(), name, "/api/v1/stats", &stats); err != nil {
 				return err
 			}
 			sum += stats.Entities

@@ -283,7 +283,7 @@ func TestADayOfPlayers(t *testing.T) {
 func (s *stored) liveHeap(node string) (bytes int) {
 	var profile string
 	for range 2 { // the second collection empties the pools
-		s.must(s.nodes.Get(s.t.Context(), node, "/debug/pprof/heap?debug=1&gc=1", &profile))
+		s.must(s.get(s.t.Context(), node, "/debug/pprof/heap?debug=1&gc=1", &profile))
 	}
 	_, rest, _ := strings.Cut(profile, "# HeapAlloc = ")
 	_, err := fmt.Sscan(rest, &bytes)

@@ -54,7 +54,7 @@ func TestRollingUpgrade(t *testing.T) {
 // checkSkipped fails the test unless an old node has counted what it skipped, and has closed no link for it.
 func (w *world) checkSkipped(ctx context.Context, node string) {
 	var page string
-	if err := w.nodes.Get(ctx, node, "/metrics", &page); err != nil {
+	if err := w.get(ctx, node, "/metrics", &page); err != nil {
 		w.t.Error(err)
 	}
 	for series, mustRise := range map[string]bool{

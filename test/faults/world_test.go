@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -42,6 +43,11 @@ type world struct {
 
 	mu    sync.Mutex   // guards lossy
 	lossy []check.Span // times in which changes that are not durable may be lost
+}
+
+// get reads any page of a node's admin port, see admin.Client.Do.
+func (w *world) get(ctx context.Context, node, path string, into any) error {
+	return w.nodes.Admin(node).Do(ctx, http.MethodGet, path, into)
 }
 
 // build starts a cluster that runs until the test ends. The network has spare hosts for nodes that start later.

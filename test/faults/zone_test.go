@@ -30,7 +30,7 @@ func TestAZoneFallsSilent(t *testing.T) {
 	}, s.nodes.Names()...)
 	s.must(err)
 	var members []struct{ Node, Zone string }
-	s.must(s.nodes.Get(t.Context(), "a", "/api/v1/members", &members))
+	s.must(s.get(t.Context(), "a", "/api/v1/members", &members))
 	for _, m := range members {
 		if m.Zone != zoneOf[m.Node] {
 			t.Errorf("member %s is shown in zone %q", m.Node, m.Zone)

@@ -231,21 +231,6 @@ func (p *Postgres) SQL(t testing.TB, database, statement string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// Lock locks rows, as an operator does who forgets an open transaction. rows is what follows FROM.
-func (p *Postgres) Lock(t testing.TB, url, rows string) (unlock func()) {
-	t.Helper()
-	psql := p.command(t, "psql", url, "-Atq", "-v", "ON_ERROR_STOP=1")
-	in, inErr := psql.StdinPipe()
-	out, outErr := psql.StdoutPipe()
-	must(t, errors.Join(inErr, outErr, psql.Start()))
-	fmt.Fprintf(in, "BEGIN; SELECT count(*) FROM (SELECT FROM %s FOR UPDATE) locked;\n", rows)
-	count := 0
-	if _, err := fmt.Fscan(out, &count); count == 0 {
-		t.Fatalf("no row of %s is locked: %v", rows, err)
-	}
-	return func() { _, _ = in.Close(), psql.Wait() }
-}
-
 // signal reaches the server and all processes that it started: one for each connection, which leads a process group of its own.
 func (p *Postgres) signal(t testing.TB, s syscall.Signal) {
 	t.Helper()
