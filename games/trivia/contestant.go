@@ -26,6 +26,7 @@ type contestant struct {
 	Role       role
 	IsAway     bool   `msgpack:",omitempty"` // the player has left, so the count of the finalists lacks this part
 	IsCutOff   bool   `msgpack:",omitempty"` // a count of this run lacked the player's island
+	IsAtStake  bool   `msgpack:",omitempty"` // see standing
 	Ranked     int    // the Seq for which the round "in" has this player's score; 0: it has none
 	Sheet      *sheet `msgpack:",omitempty"` // nil in a show without any of the Rules
 }
@@ -149,7 +150,7 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 		return
 	}
 	before := p.Phase
-	p.Seq, p.Phase = s.Seq, s.Phase
+	p.Seq, p.Phase, p.IsAtStake = s.Seq, s.Phase, s.IsAtStake
 	p.setClock(c, s)
 	if p.Role <= watching && s.Banned.has(c.Player()) {
 		p.Role = banned
@@ -192,14 +193,14 @@ func (p *contestant) enterFinal(c *game.PlayerContext) {
 		p.Role = watching
 	case c.TallyScore(round(p.Run, "win"), p.points(), p.Nick):
 		p.Role = finalist
-		c.Tally(round(p.Run, "owed"), prizeSlot, 1)
-		outliveIsland(c)
+		p.owe(c, 1)
 	}
 }
 
-// outliveIsland keeps a change that decides who shares the prize. An island may lose its power, while the hub pays by its last count.
-func outliveIsland(c *game.PlayerContext) {
-	if _, _, _, hasBranches := protocol.SplitBranch(c.Topic()); hasBranches {
+// owe adds to the prizes that are owed, in a change that decides who shares the prize. The count then waits until the store has it.
+// Otherwise a power cut could leave a counted winner unpaid, or pay one who was not counted.
+func (p *contestant) owe(c *game.PlayerContext, prizes int64) {
+	if c.Tally(round(p.Run, "owed"), prizeSlot, prizes); p.IsAtStake {
 		c.Durable()
 	}
 }
@@ -345,8 +346,8 @@ func (p *contestant) joined(c *game.PlayerContext, v view) welcome {
 
 // leave forfeits a strict show that has begun. In another show the player is not ranked while away.
 func (p *contestant) leave(c *game.PlayerContext) {
-	if p.Q > 0 && p.Role == playing {
-		outliveIsland(c)
+	if p.IsAtStake && p.Role == playing {
+		p.owe(c, 0)
 	}
 	if hasForfeited := p.isStrict() && p.Q > 0; hasForfeited && p.Role <= eliminated {
 		if given, ok := p.chosen(p.Q); ok && p.Q > p.Judged {

@@ -194,7 +194,6 @@ func (r *room) approve(c *game.RoomContext, in approval) (none game.None, err er
 	if err = r.expect(step{}, approving, "no winners wait for approval"); err != nil {
 		return none, err
 	}
-	c.Durable() // or after a power cut the host could approve other winners, too
 	r.Prize = cmp.Or(in.Prize, r.Prize)
 	r.decide(c, true)
 	return none, nil

@@ -582,8 +582,8 @@ func TestAnIslandIsNotBlamedForTheHubsStore(t *testing.T) {
 	answerAll(1, 1, fans...)
 	a.await("result")
 	a.playOn(fans...)
-	a.hub.StoreDown(true)
 	a.does("next", "{}")
+	a.hub.StoreDown(true)
 	a.pass(4 * patience)
 	a.hub.StoreDown(false)
 	a.await("over")
@@ -856,4 +856,31 @@ func TestADestroyedIslandIsForgotten(t *testing.T) {
 	a.ask("start")
 	a.await("result")
 	a.has(a.stage(), `"players":0`, `"alive":0,"islands":["hub"]`)
+}
+
+// Only what decides about the prize needs the store. Until then the show goes on without it.
+func TestOnlyThePrizeNeedsTheStore(t *testing.T) {
+	a := newArchipelago(t, 1, 1)
+	fans := a.begin(Rules{NeedsApproval: true})[0]
+	a.hub.StoreDown(true)
+	a.islands[0].StoreDown(true)
+	answerAll(1, 1, fans)
+	fans[3].OK(fans[3].topic, "leave", nil)
+	a.await("result")
+	a.playOn(fans[:3])
+	a.host.Refused(protocol.CodeUnavailable, a.topic, "next", nil)
+	a.hub.StoreDown(false)
+	a.islands[0].StoreDown(false)
+	a.does("next", "{}")
+	a.await("approval")
+	a.hub.StoreDown(true)
+	a.host.Refused(protocol.CodeUnavailable, a.topic, "ban", gametest.JSON(`{"player":"a0"}`))
+	a.host.Refused(protocol.CodeUnavailable, a.topic, "abort", nil)
+	a.host.Refused(protocol.CodeUnavailable, a.topic, "approve", nil)
+}
+
+func TestASwappedBridgeDoesNotTakeTheHub(t *testing.T) {
+	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall", Room: game.RoomOf[game.None]()}))
+	a.pass(time.Second)
+	a.hub.Player("swapped").Refused(protocol.CodeConflict, a.topic, "bridge_take_cues", nil)
 }

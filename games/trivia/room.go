@@ -82,8 +82,12 @@ func (r room) round(name string) string { return round(r.Run, name) }
 
 func (r room) questionRound() string { return r.round(strconv.Itoa(r.Asked.Q)) }
 
-// enter begins a phase, and tells the player parts and the pages.
+// enter begins a phase, and tells the player parts and the pages. What decides about a prize is durable: the parts cannot take it back,
+// so after a power cut the room must not decide again.
 func (r *room) enter(c *game.RoomContext, p phase) {
+	if r.Prize > 0 && (p == judging || r.Phase == judging || r.Phase == approving) {
+		c.Durable()
+	}
 	r.Phase = p
 	r.Seq++
 	all := r.standing(c)
@@ -162,7 +166,7 @@ func (r *room) peeked(c *game.RoomContext, t game.Tally) {
 		if r.IsSpreading, r.Spread = false, r.Span-left; !hasBranches(c) {
 			r.Spread = min(r.Spread, maxDelay)
 		}
-		r.noteGap(t) // a branch that comes back later would have less time
+		r.noteGap(t)                   // a branch that comes back later would have less time
 		r.closeAfter(c, left+r.Spread) // without grace: every part has started its clock by now
 	}
 	if r.HasPages {
@@ -285,9 +289,6 @@ func (r *room) forgetPayout() {
 }
 
 func (r *room) pay(c *game.RoomContext, p payout) {
-	if p.Share > 0 && len(c.Islands()) > 1 { // or after a power cut the hub could divide the prize again, among other islands
-		c.Durable()
-	}
 	r.setPayout(p)
 	r.enter(c, paying)
 	if p.Share > 0 || r.HasPages || r.HasExport {
@@ -358,7 +359,7 @@ func (r room) standing(c *game.RoomContext) standing {
 		Run: r.Run, Seq: r.Seq, Phase: r.Phase, Q: r.Q, Of: r.Of, Choices: len(r.Asked.Choices),
 		Span: r.Span, Left: max(r.Closes.Add(seconds(r.Delay)).Sub(c.Now()), -time.Hour), Slack: r.Spread + grace,
 		Keys: r.Keys, Gaps: r.Gaps, Banned: r.Banned, Payouts: r.Payouts, Rules: r.Rules,
-		Islands: r.Islands, IsClosedEarly: r.IsClosedEarly,
+		Islands: r.Islands, IsClosedEarly: r.IsClosedEarly, IsAtStake: r.Prize > 0 && r.Q == r.Of && r.Phase >= ranking,
 		IsLate: c.Group(c.Player()) == r.round("late"),
 	}
 }

@@ -17,7 +17,7 @@ import (
 // in the sum.
 func (l local) collect(m *tally.Collect) {
 	c := &collecting{Core: l.Core, Attempt: m.Attempt, heard: m.Notice, until: time.Now().Add(max(collectWait, m.Wait))}
-	c.begin()
+	time.AfterFunc(0, c.begin) // on another goroutine: this one may hold a partition's lock
 }
 
 // settleEvery is how often a node checks whether the calls that a Collect waits for have been answered.

@@ -132,9 +132,9 @@ func (c *Core) buildNext(parts []uint16, term uint64, done func()) {
 
 // Building returns the partitions of this node whose entities are not all built yet.
 func (c *Core) Building() map[uint16]bool {
+	parts := c.Parts.Unread() // the entities of the others are in the workers' mailboxes at least, so before whatever the caller sends next
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	parts := make(map[uint16]bool, len(c.building))
 	for part := range c.building {
 		parts[part] = true
 	}

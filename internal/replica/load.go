@@ -190,6 +190,17 @@ func (ps *Partitions) unrestored(part uint16) *ownerState {
 	return p.owner
 }
 
+// Unread returns the partitions of this node that have started from the store, and whose entities it has not all found yet.
+func (ps *Partitions) Unread() map[uint16]bool {
+	parts := map[uint16]bool{}
+	for p := range ps.each {
+		if p.owner != nil && !p.owner.isCutOff && !p.isRestored && ps.opt.Store != store.InMemory {
+			parts[p.number] = true
+		}
+	}
+	return parts
+}
+
 // restore brings an entity into memory that a scan has found, here and on the followers. A nil record ends the scan.
 func (ps *Partitions) restore(part uint16, owner *ownerState, found *store.Record) {
 	p := ps.lock(part)

@@ -227,6 +227,20 @@ func TestASuccessorAsksAgain(t *testing.T) {
 	})
 }
 
+// A power cut sets the room back behind a notice that members have heard. They would skip the next one if it had the same number.
+func TestARestoredRoomUsesNoNumberOfANoticeAgain(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.ok("ann", "join", nil)
+		old := r.copy()
+		_, lost := r.as("ann", "news", nil)
+		next := r.successor(old)
+		defer next.workers.Close()
+		if _, a := next.as("ann", "news", nil); a.Notice <= lost.Notice {
+			t.Errorf("notice %d follows notice %d", a.Notice, lost.Notice)
+		}
+	})
+}
+
 func TestNoticesAreToldAgainWhenTheTableChanges(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)

@@ -17,6 +17,7 @@ import (
 // heard.
 type notices struct {
 	last  uint64
+	least uint64   // of the next number. A power cut may have set the room back, while members have heard later notices
 	kept  []notice // oldest first
 	bytes int
 }
@@ -37,7 +38,7 @@ const (
 // request for its sum. So the sum has everything that the player parts did on hearing the notice.
 func (h *Home) notify(now time.Time, event string, payload part.Payload) {
 	n := &h.notices
-	n.last++
+	n.last = max(n.last+1, n.least)
 	h.dirty |= dirtyNotices
 	item := notice{membership.Notice{Topic: h.topic, Number: n.last, Event: event, Payload: entity.Plain(payload).Clone()}, now}
 	h.tell(&item)

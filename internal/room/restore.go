@@ -127,6 +127,7 @@ func (h *Home) restoreNotices(w *shard.Worker, sections state.Sections) {
 		c := protocol.NewCursor(b)
 		h.notices.last, _ = c.Uint()
 	}
+	h.notices.least = uint64(h.deps.Clock.Of(w.Now()).UnixMicro())
 	var list []notice
 	for name, b := range sections {
 		number, ok := strings.CutPrefix(name, noticeSection)

@@ -398,6 +398,31 @@ func TestWinnersOutliveAPowerCutOfTheirIsland(t *testing.T) {
 	testkit.Await(t, "the prize", func() bool { ann.call("balance", nil, &account); return account.Balance == 7 })
 }
 
+// A node starts from its store while the count of the winners is due. The count must wait until all players are read.
+func TestACountWaitsForTheStore(t *testing.T) {
+	t.Parallel()
+	const fans = 1000
+	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: 1, Args: []string{"--data-dir=" + t.TempDir()}})
+	host := dial(t, players(nodes)[0], "host")
+	host.call("open", trivia.Show{Questions: []trivia.Question{{Text: "?", Choices: []string{"a", "b"}, Seconds: 1, IsPoll: true}},
+		Pause: 2, Prize: fans, Rules: trivia.Rules{NeedsApproval: true}}.Payload(), nil)
+	for i := range fans {
+		dial(t, players(nodes)[0], fmt.Sprint("p", i)).call("join", nil, nil)
+	}
+	host.call("start", nil, nil)
+	host.await("result")
+	due := time.After(2 * time.Second)
+	_, _, err := nodes.Terminate("a", time.Minute)
+	<-due // the pause ends while the node is down
+	testkit.Must(t, errors.Join(err, nodes.StartAll(t.Context(), "a")))
+	host = dial(t, players(nodes)[0], "host")
+	var s status
+	testkit.Await(t, "the count", func() bool { host.call("status", nil, &s); return s.Winners.Count > 0 || s.Stage.Phase == "over" })
+	if s.Winners.Count != fans {
+		t.Errorf("%d of %d winners were counted", s.Winners.Count, fans)
+	}
+}
+
 // A bridge between two clusters with tokens and TLS: only the right role gets through, and operators see the island.
 func TestASecuredBridge(t *testing.T) {
 	dir := t.TempDir()

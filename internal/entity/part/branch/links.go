@@ -160,7 +160,7 @@ func (r *Room) calledByBridge(c *part.Context, m *part.Message) error {
 }
 
 func (r *Room) becomeHead(c *part.Context) error {
-	if r.isLead() && len(r.Game) > 0 { // a head that has lost its state takes itself for a lead, and may have made cues
+	if r.isLead() && len(r.Game)+len(r.islands()) > 0 { // cues prove nothing: a head that has lost its state takes itself for a lead
 		return refusal{protocol.CodeConflict, "the island has a room of its own under this topic: take another, or swap hub and island"}
 	}
 	if r.Origin == 0 {
