@@ -55,7 +55,7 @@ func (m *match) event(c *game.RoomContext, e Event) (game.None, error) {
 		m.Goals[e.Team]++
 	case e.Kind == "end":
 		m.IsOver = true
-		c.After("pay", 0)
+		c.After("pay", 2*publishEvery) // the last odds go first: while the store is down, a payment holds the room back
 	case e.Kind != "clock":
 		return game.None{}, fmt.Errorf("kind: want clock, goal or end, got %.20q", e.Kind)
 	}
@@ -119,6 +119,7 @@ func (m *match) pay(c *game.RoomContext) {
 }
 
 func (m *match) payOne(c *game.RoomContext, player string, r [3]int64) {
+	c.Durable() // or a power cut could bring the row back after it was paid
 	returns(c).Delete(player)
 	if won := r[outcome(m.Goals[0], m.Goals[1])]; won > 0 {
 		payOut.Deliver(c, game.Address{Player: player, Topic: c.Topic()}, won)

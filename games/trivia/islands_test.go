@@ -869,6 +869,8 @@ func TestOnlyThePrizeNeedsTheStore(t *testing.T) {
 	a.await("result")
 	a.playOn(fans[:3])
 	a.host.Refused(protocol.CodeUnavailable, a.topic, "next", nil)
+	a.host.Refused(protocol.CodeUnavailable, a.topic, "abort", nil)
+	a.host.Refused(protocol.CodeUnavailable, a.topic, "correct", gametest.JSON(`{"q":3,"answers":[0]}`))
 	a.hub.StoreDown(false)
 	a.islands[0].StoreDown(false)
 	a.does("next", "{}")

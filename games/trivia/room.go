@@ -78,6 +78,8 @@ func boards(c *game.RoomContext) game.Table[board] { return game.TableOf[board](
 
 func (r room) isRunning() bool { return r.Phase != lobby && r.Phase != over }
 
+func (r room) isAtStake() bool { return r.Prize > 0 && r.Q == r.Of && r.Phase >= ranking }
+
 func (r room) round(name string) string { return round(r.Run, name) }
 
 func (r room) questionRound() string { return r.round(strconv.Itoa(r.Asked.Q)) }
@@ -85,10 +87,10 @@ func (r room) questionRound() string { return r.round(strconv.Itoa(r.Asked.Q)) }
 // enter begins a phase, and tells the player parts and the pages. What decides about a prize is durable: the parts cannot take it back,
 // so after a power cut the room must not decide again.
 func (r *room) enter(c *game.RoomContext, p phase) {
-	if r.Prize > 0 && (p == judging || r.Phase == judging || r.Phase == approving) {
+	r.Phase = p
+	if isHosts := c.Player() != ""; r.isAtStake() && (p >= judging || isHosts) {
 		c.Durable()
 	}
-	r.Phase = p
 	r.Seq++
 	all := r.standing(c)
 	all.IsLate = false // that would be about the host
@@ -359,7 +361,7 @@ func (r room) standing(c *game.RoomContext) standing {
 		Run: r.Run, Seq: r.Seq, Phase: r.Phase, Q: r.Q, Of: r.Of, Choices: len(r.Asked.Choices),
 		Span: r.Span, Left: max(r.Closes.Add(seconds(r.Delay)).Sub(c.Now()), -time.Hour), Slack: r.Spread + grace,
 		Keys: r.Keys, Gaps: r.Gaps, Banned: r.Banned, Payouts: r.Payouts, Rules: r.Rules,
-		Islands: r.Islands, IsClosedEarly: r.IsClosedEarly, IsAtStake: r.Prize > 0 && r.Q == r.Of && r.Phase >= ranking,
+		Islands: r.Islands, IsClosedEarly: r.IsClosedEarly, IsAtStake: r.isAtStake(),
 		IsLate: c.Group(c.Player()) == r.round("late"),
 	}
 }

@@ -184,10 +184,14 @@ func (k *Keeper) serveReads(ctx context.Context) {
 	}
 }
 
-func (k *Keeper) read(ctx context.Context, r *read) error {
+func (k *Keeper) readFailure() error {
 	k.mu.Lock()
-	err := k.readError
-	k.mu.Unlock()
+	defer k.mu.Unlock()
+	return k.readError
+}
+
+func (k *Keeper) read(ctx context.Context, r *read) error {
+	err := k.readFailure()
 	if err != nil {
 		return err
 	}
@@ -267,7 +271,7 @@ func (k *Keeper) restore(ctx context.Context) {
 	began, told, entities := time.Now(), time.Now(), 0
 	for part := range uint16(shard.Partitions) {
 		owner := k.parts.unrestored(part)
-		if owner == nil || k.parts.StoreFailure() != nil {
+		if owner == nil || k.readFailure() != nil { // a full disk can still be read
 			continue
 		}
 		scan, cancel := context.WithTimeout(ctx, scanWait)

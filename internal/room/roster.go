@@ -20,6 +20,7 @@ type member struct {
 	conn     uint64          // the client's connection on node; 0: no socket
 	joined   uint64          // the stream's offset at the join
 	since    uint64          // the client had the stream up to this offset when conn was attached
+	unsent   uint64          // the first offset that its lost gateway cannot have got from this home; 0: none was lost
 	part     uint16          // the partition of the player's key
 	place    int             // in roster.order
 	seq      uint64          // counts up; the order in which members joined

@@ -84,6 +84,27 @@ func TestResume(t *testing.T) {
 	})
 }
 
+// A power cut takes back push 2, which Bob has. Other pushes get the numbers 2 and 3 before he is back.
+func TestAResumeBehindLostPushesHasMissed(t *testing.T) {
+	for seen, want := range map[int64]bool{1: false, 2: true} {
+		run(t, func(t *testing.T, r *rig) {
+			r.ok("bob", "join", nil)
+			r.ok("ann", "say", text("kept"))
+			next := r.successor(r.copy())
+			defer next.workers.Close()
+			next.home(func(w *shard.Worker, h *Home) { h.Rebase(w, func(n envelope.NodeID) bool { return n != far }) })
+			next.ok("ann", "say", text("new"))
+			next.ok("ann", "say", text("new"))
+			if a, _ := next.resume("bob", 40, seen); a.Flags.Has(envelope.FlagMissed) != want {
+				t.Errorf("seen %d: %+v", seen, a)
+			}
+			if a, _ := next.resume("bob", 41, 3); a.Flags.Has(envelope.FlagMissed) {
+				t.Error("the next resume has missed something too")
+			}
+		})
+	}
+}
+
 func TestALateGatewayGetsWhatItMissed(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "say", text("1"))

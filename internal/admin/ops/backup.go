@@ -202,12 +202,12 @@ func (s *Service) takeSnapshot(sh *share, id string) (snapshot store.Scanner, pa
 	return snapshot, parts, nil
 }
 
-// restFactor makes all nodes together keep a database busy for half of the time, because the players need it too.
+// restFactor leaves time for the players. All nodes together keep one processor busy at most, or a database for half of the time.
 func (s *Service) restFactor() int {
-	if !s.core.Keeper.IsShared() {
-		return 0
+	if s.core.Keeper.IsShared() {
+		return 2*len(s.router.Table().Nodes) - 1
 	}
-	return 2*len(s.router.Table().Nodes) - 1
+	return len(s.router.Table().Nodes)
 }
 
 // write turns a snapshot into pages. After each it rests for a multiple of the time that the page took.
