@@ -194,7 +194,7 @@ func (ps *Partitions) unrestored(part uint16) *ownerState {
 func (ps *Partitions) Unread() map[uint16]bool {
 	parts := map[uint16]bool{}
 	for p := range ps.each {
-		if p.owner != nil && !p.owner.isCutOff && !p.isRestored && ps.opt.Store != store.InMemory {
+		if isRead := p.isRestored || ps.opt.Store == store.InMemory; !isRead && p.owner != nil && !p.owner.isCutOff {
 			parts[p.number] = true
 		}
 	}
