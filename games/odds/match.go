@@ -55,7 +55,7 @@ func (m *match) event(c *game.RoomContext, e Event) (game.None, error) {
 		m.Goals[e.Team]++
 	case e.Kind == "end":
 		m.IsOver = true
-		c.After("pay", 2*publishEvery) // the last odds go first: while the store is down, a payment holds the room back
+		c.After("pay", 0)
 	case e.Kind != "clock":
 		return game.None{}, fmt.Errorf("kind: want clock, goal or end, got %.20q", e.Kind)
 	}
@@ -107,19 +107,25 @@ func (m *match) bet(c *game.RoomContext, in placedBet) error {
 	return nil
 }
 
-func (m *match) pay(c *game.RoomContext) {
+// payLater pays in a message to the room itself. That waits while the store is down; a durable timer would hold the whole room back.
+func (*match) payLater(c *game.RoomContext) {
+	paySome.Deliver(c, game.Address{Topic: c.Topic()}, game.None{})
+}
+
+func (m *match) pay(c *game.RoomContext, _ game.None) error {
 	paid := 0
 	for player, r := range returns(c).All() {
 		if paid++; paid > payAtOnce {
 			c.After("pay", 10*time.Millisecond)
-			return
+			break
 		}
 		m.payOne(c, player, r)
 	}
+	return nil
 }
 
 func (m *match) payOne(c *game.RoomContext, player string, r [3]int64) {
-	c.Durable() // or a power cut could bring the row back after it was paid
+	c.Durable() // otherwise a power cut could restore the row, and the player would be paid twice
 	returns(c).Delete(player)
 	if won := r[outcome(m.Goals[0], m.Goals[1])]; won > 0 {
 		payOut.Deliver(c, game.Address{Player: player, Topic: c.Topic()}, won)

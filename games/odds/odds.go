@@ -10,7 +10,7 @@
 // The push "verdict" on the topic "" says whether a bet stands. It stands if its version was in force when a node received it, however long
 // the bet then took to reach the match. After the match, winners get the push "paid".
 //
-// Only paying waits for the store. While the store is slow or down, odds and bets go on, and the payments follow when it is back.
+// Only paying waits for the store. While it is down, odds and bets go on. Payments, and bets that come after the end, follow later.
 package odds
 
 import (
@@ -48,7 +48,8 @@ func Game() game.Game {
 			game.View(match.view),
 			game.OnTick((*match).publish),
 			game.Receive(placeBet, (*match).bet),
-			game.OnTimer("pay", (*match).pay),
+			game.OnTimer("pay", (*match).payLater),
+			game.Receive(paySome, (*match).pay),
 		),
 	}
 }
@@ -60,6 +61,7 @@ const (
 	paidPush    game.Event[payment]   = "paid"
 	placeBet    game.Event[placedBet] = "bet"
 	payOut      game.Event[int64]     = "pay"
+	paySome     game.Event[game.None] = "pay_some"
 )
 
 // slip is one player's side of one match.

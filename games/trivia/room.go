@@ -88,7 +88,7 @@ func (r room) questionRound() string { return r.round(strconv.Itoa(r.Asked.Q)) }
 // so after a power cut the room must not decide again.
 func (r *room) enter(c *game.RoomContext, p phase) {
 	r.Phase = p
-	if isHosts := c.Player() != ""; r.isAtStake() && (p >= judging || isHosts) {
+	if isDecision := c.Player() != "" || p >= judging && p != over; isDecision && r.isAtStake() {
 		c.Durable()
 	}
 	r.Seq++

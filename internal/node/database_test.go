@@ -102,7 +102,10 @@ func TestTheLeastRightsAndANewPassword(t *testing.T) {
 	db := storetest.StartPostgres(t)
 	owner := db.URL(t)
 	db.SQL(t, owner, "CREATE ROLE app LOGIN PASSWORD 'new'")
-	db.AskPasswords(t)
+	const askPasswords = "host all gamed all trust\nhost all all all scram-sha-256\n"
+	testkit.Must(t, os.WriteFile(db.SQL(t, "postgres", "SHOW hba_file"), []byte(askPasswords), 0o600))
+	db.Stop(t)
+	db.Start(t)
 	s, err := postgres.Open(owner)
 	if err != nil || s.Migrate(t.Context(), []string{"app"}) != nil || s.Close() != nil {
 		t.Fatal("no tables:", err)

@@ -151,7 +151,7 @@ func (p *Entity) restoreLeaves(now time.Time, b []byte) {
 func (p *Entity) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
 	p.start()
 	if s := p.session; s != nil && s.conn != 0 && !alive(s.node) {
-		s.unsent = p.own.Offset() + 1
+		s.parting = p.own.Part()
 		p.cut(w)
 	}
 	if p.session != nil {

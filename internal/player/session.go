@@ -20,10 +20,10 @@ type session struct {
 	conn uint64 // the number of the connection on node; 0: the client has no socket
 	text bool   // the client speaks JSON or words
 	// numbers the calls that are sent to rooms; after 255 comes 1. A client's retry so gets another number than the call that was given up
-	passes uint8
-	role   string
-	began  uint64 // the position of the player's own stream when the session began
-	unsent uint64 // the first position that its lost gateway cannot have got from this entity; 0: none was lost
+	passes  uint8
+	role    string
+	began   uint64         // the position of the player's own stream when the session began
+	parting stream.Parting // from the own stream
 	// the highest ref that the client used in an earlier, lost session. Calls up to it are refused: they may have been executed
 	lost    uint64
 	attempt uint64    // how many connections the client has tried, by its own count; 0: it does not count, or did not name this session
@@ -233,7 +233,7 @@ func (p *Entity) welcome(w *shard.Worker, resumed bool) {
 	s := p.session
 	from, all := s.resume.from, s.resume.missed
 	frames, missed := p.own.Since(from)
-	if missed || s.unsent != 0 && from >= s.unsent { // a power cut has taken pushes back, and others may have their numbers now
+	if s.parting.IsUndone(from) || missed {
 		frames, missed, from = nil, true, p.own.Offset()
 	}
 	if resumed {
@@ -242,7 +242,7 @@ func (p *Entity) welcome(w *shard.Worker, resumed bool) {
 	f := protocol.AppendWelcome(nil, protocol.Welcome{Player: p.Name(), Session: s.id, Node: s.node.Name, Resumed: resumed,
 		Missed: all, Degraded: p.deps.Degraded(), HeartbeatMS: p.deps.HeartbeatMS, Limits: p.deps.Limits,
 		Ref: s.answers.highest, SessionMS: p.deps.SessionTTL.Milliseconds()})
-	s.resume, s.unsent = nil, 0
+	s.resume = nil
 	e := envelope.NewOut(s.conn, envelope.FlagWelcome, f)
 	if e.Key, e.Offset = p.Key, from; len(s.topics) > 1 {
 		e.Flags |= envelope.FlagInterleave

@@ -52,14 +52,16 @@ func (r *rig) resume(conn uint64, session string, rooms map[string]bool, seen ..
 	return *h.welcome, asked
 }
 
-// A power cut takes back push 1, which the client has. Another push gets that number before the client is back.
+// A power cut takes back push 1, which the client has. Other pushes get the numbers 1 and 2 before the client is back.
 func TestAResumeBehindLostPushesHasMissed(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session
 		r.entity(func(w *shard.Worker, p *Entity) { p.Rebase(w, func(n envelope.NodeID) bool { return n != far }) })
-		r.post(envelope.NewCall(envelope.Cast, "player/bob", "probe:a", part.Address{Player: "ann", Topic: "probe:a"}, "push", nil))
-		for i, want := range []bool{true, false} {
-			if w := r.hello(uint64(2+i), session, protocol.Seen{Offset: 1}); missedOf(w)[""] != want {
+		for range 2 {
+			r.post(envelope.NewCall(envelope.Cast, "player/bob", "probe:a", part.Address{Player: "ann", Topic: "probe:a"}, "push", nil))
+		}
+		for i, seen := range []uint64{1, 1, 2} { // the first WELCOME is lost
+			if w := r.hello(uint64(2+i), session, protocol.Seen{Offset: seen}); missedOf(w)[""] != (seen == 1) {
 				t.Errorf("resume %d: %+v", i+1, w.Missed)
 			}
 		}

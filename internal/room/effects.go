@@ -212,7 +212,7 @@ func (h *Home) countSocket(m *member) {
 	if h.nodes == nil {
 		h.nodes = map[envelope.NodeID]int{}
 	}
-	m.attached, m.unsent = true, 0
+	m.attached = true
 	h.nodes[m.node]++
 	delete(h.members.audiences, m.group)
 }
@@ -355,8 +355,7 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope, ask *membership.Res
 	back := m.away
 	m.node, m.conn, m.since, m.away = ask.Node, ask.Conn, h.stream.Offset(), false
 	replay := [][]byte{} // not nil, because attach takes nil for a join
-	missed := ask.Seen == nil || m.isNamed && h.isViewFiltered()
-	missed = missed || m.unsent != 0 && *ask.Seen >= m.unsent // it has pushes that a power cut took back, and others have their numbers now
+	missed := ask.Seen == nil || m.parting.IsUndone(*ask.Seen) || m.isNamed && h.isViewFiltered()
 	if !missed {
 		from := max(*ask.Seen, m.joined)
 		var frames [][]byte

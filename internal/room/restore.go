@@ -177,7 +177,7 @@ func (h *Home) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRe
 		delete(h.nodes, n)
 		for _, m := range h.members.byName {
 			if m.attached && m.node == n {
-				m.attached, m.conn, m.unsent = false, 0, h.stream.Offset()+1
+				m.attached, m.conn, m.parting = false, 0, h.stream.Part()
 			}
 		}
 	}

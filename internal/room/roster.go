@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
@@ -20,16 +21,16 @@ type member struct {
 	conn     uint64          // the client's connection on node; 0: no socket
 	joined   uint64          // the stream's offset at the join
 	since    uint64          // the client had the stream up to this offset when conn was attached
-	unsent   uint64          // the first offset that its lost gateway cannot have got from this home; 0: none was lost
-	part     uint16          // the partition of the player's key
-	place    int             // in roster.order
-	seq      uint64          // counts up; the order in which members joined
-	attached bool            // the relay of node gives it the stream
-	away     bool            // the game was told that the member's socket ended
-	missed   bool            // conn resumed too late for the history, so its stream begins with the topic's state
-	size     int             // bytes of the member's state
-	isNamed  bool            // the member was sent a push by name or group. Such a push is not replayed, so a resume ends with "state"
-	view     *delta.View     // what the client has when transfer is over; nil: nothing that the room can rely on
+	parting  stream.Parting
+	part     uint16      // the partition of the player's key
+	place    int         // in roster.order
+	seq      uint64      // counts up; the order in which members joined
+	attached bool        // the relay of node gives it the stream
+	away     bool        // the game was told that the member's socket ended
+	missed   bool        // conn resumed too late for the history, so its stream begins with the topic's state
+	size     int         // bytes of the member's state
+	isNamed  bool        // the member was sent a push by name or group. Such a push is not replayed, so a resume ends with "state"
+	view     *delta.View // what the client has when transfer is over; nil: nothing that the room can rely on
 	transfer *transfer
 	joinRef  uint64     // of the call with which the player joined; 0: another owner has executed it
 	joinSum  uint64     // its fingerprint

@@ -46,7 +46,7 @@ func withStore(t *testing.T, kind string, count, spare int, args ...string) *sto
 	}
 	if kind == "postgres" || kind == "both" {
 		s.db = storetest.StartPostgres(t)
-		flags = append(flags, "--store", s.db.SocketURL(t))
+		flags = append(flags, "--store", socketURL(t, s.db))
 	}
 	s.world = alone(t, count, spare, cluster.NodesOptions{AtOnce: true, Args: append(flags, args...)})
 	return s

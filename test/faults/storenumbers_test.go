@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -28,13 +29,18 @@ import (
 	"gamed/test/testkit"
 )
 
+// socketURL makes a database for nodes in networks of their own: the URL leads to the server's Unix socket.
+func socketURL(t *testing.T, db *storetest.Postgres) string {
+	return db.URL(t) + "&host=" + url.QueryEscape(db.SQL(t, "postgres", "SHOW unix_socket_directories"))
+}
+
 // importSleepers imports copies of one exported account into a new store. It returns the flag with which nodes use that store.
 func importSleepers(t *testing.T, kind string, players int) (arg string) {
 	dir := t.TempDir()
 	into, arg := "--data-dir="+filepath.Join(dir, "a"), "--data-dir="+filepath.Join(dir, "{node}")
 	if kind == "postgres" {
 		inFull(t)
-		into = "--store=" + storetest.StartPostgres(t).SocketURL(t)
+		into = "--store=" + socketURL(t, storetest.StartPostgres(t))
 		arg = into
 	}
 	from := "--data-dir=" + t.TempDir()

@@ -142,10 +142,11 @@ func (w *world) cut(cuts ...netlab.Cut) error {
 // split cuts the groups off from each other. how is "silence" or "reset".
 func (w *world) split(how string, groups ...[]string) error {
 	w.note("split %v by %s", groups, how)
-	if how == "reset" {
-		return w.cut(netlab.Reset(groups...)...)
+	cuts := netlab.Split(groups...)
+	for i := range cuts {
+		cuts[i].IsReset = how == "reset"
 	}
-	return w.cut(netlab.Split(groups...)...)
+	return w.cut(cuts...)
 }
 
 // leader returns Raft's leader, and the other running nodes.

@@ -202,7 +202,7 @@ func (s *Service) takeSnapshot(sh *share, id string) (snapshot store.Scanner, pa
 	return snapshot, parts, nil
 }
 
-// restFactor leaves time for the players. All nodes together keep one processor busy at most, or a database for half of the time.
+// restFactor is the rest after a page, as a multiple of its time. All nodes together use one processor at most, or half of a database.
 func (s *Service) restFactor() int {
 	if s.core.Keeper.IsShared() {
 		return 2*len(s.router.Table().Nodes) - 1

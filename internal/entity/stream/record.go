@@ -83,3 +83,19 @@ func (s *Stream) Load(sections map[string][]byte) {
 }
 
 func section(offset uint64) string { return PushSection + strconv.FormatUint(offset, 10) }
+
+// Parting is where a stream stood when a reader's gateway was lost. A reader that comes back from further on has pushes that a power cut
+// undid, and newer pushes reuse their numbers. The zero value says that no gateway was lost.
+type Parting struct{ next, undone uint64 }
+
+// Part returns the parting of a reader who gets no further push.
+func (s *Stream) Part() Parting { return Parting{next: s.offset + 1} }
+
+// IsUndone is called for each resume. Its answer may be lost, so it stays true for as long as the reader names that position.
+func (p *Parting) IsUndone(seen uint64) bool {
+	if p.next != 0 && seen >= p.next {
+		p.undone = seen
+	}
+	p.next = 0
+	return seen != 0 && seen == p.undone
+}

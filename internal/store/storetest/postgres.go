@@ -9,7 +9,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
 	"os/exec"
 	"os/user"
@@ -113,14 +112,6 @@ func (p *Postgres) writeFile(t testing.TB, name, text string) {
 	p.own(t, filepath.Join(p.dir, name))
 }
 
-// AskPasswords makes all roles but gamed log in with their password.
-func (p *Postgres) AskPasswords(t testing.TB) {
-	t.Helper()
-	p.writeFile(t, "data/pg_hba.conf", "host all gamed all trust\nhost all all all scram-sha-256")
-	p.Stop(t)
-	p.Start(t)
-}
-
 func (p *Postgres) run(t testing.TB, name string, args ...string) {
 	t.Helper()
 	if out, err := p.command(t, name, args...).CombinedOutput(); err != nil {
@@ -202,11 +193,6 @@ func (p *Postgres) URL(t testing.TB) string {
 	name := fmt.Sprintf("test%d", p.dbs.Add(1))
 	p.SQL(t, "postgres", "CREATE DATABASE "+name)
 	return fmt.Sprintf("postgres://gamed@127.0.0.1:%d/%s?sslmode=disable", p.port, name)
-}
-
-// SocketURL is URL for nodes in networks of their own: it leads to the server's Unix socket.
-func (p *Postgres) SocketURL(t testing.TB) string {
-	return p.URL(t) + "&host=" + url.QueryEscape(p.dir)
 }
 
 // MoveTo moves an unused database into an empty directory, for example on a small disk.

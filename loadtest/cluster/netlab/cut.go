@@ -33,15 +33,6 @@ func Link(a, b string, kind Kind) []Cut {
 // Split cuts all links between hosts of different groups.
 func Split(groups ...[]string) []Cut { return Between(All, groups...) }
 
-// Reset is Split, but the connections between the groups are reset, and new ones are refused.
-func Reset(groups ...[]string) []Cut {
-	cuts := Split(groups...)
-	for i := range cuts {
-		cuts[i].IsReset = true
-	}
-	return cuts
-}
-
 // Between drops packets of one kind on all links between hosts of different groups.
 func Between(kind Kind, groups ...[]string) (cuts []Cut) {
 	for i, g := range groups {

@@ -13,6 +13,6 @@
 // A lab needs Linux, root (CAP_SYS_ADMIN and CAP_NET_ADMIN), iproute2 and nftables. [Check] says what is missing.
 //
 // The bridge drops the packets. It applies all cuts in one step, so a split is never half complete. Both ends see silence, not a reset,
-// as with a broken cable. After the heal the kernel sends lost packets again, at times of its own choice. After a [Reset] they see
+// as with a broken cable. After the heal the kernel sends lost packets again, at times of its own choice. With [Cut.IsReset] they see
 // resets and refusals instead.
 package netlab

@@ -121,7 +121,7 @@ func TestCuts(t *testing.T) {
 	}{
 		"whole":    {nil, ""},
 		"split":    {Split([]string{"a"}, []string{"b", "c"}), "ab ba ac ca"},
-		"reset":    {Reset([]string{"a"}, []string{"b", "c"}), "ab ba ac ca"},
+		"reset":    {[]Cut{{From: "a", To: "b", IsReset: true}, {From: "b", To: "a", IsReset: true}}, "ab ba"},
 		"three":    {Split([]string{"a"}, []string{"b"}, []string{"c"}), "ab ba ac ca bc cb"},
 		"link":     {Link("b", "c", All), "bc cb"},
 		"one way":  {[]Cut{{From: "a", To: "b"}}, "ab ba"}, // both fail, because a TCP handshake needs both directions

@@ -281,13 +281,12 @@ func (r *Room) Hears(event string, sent part.Payload) (ignored int, ok bool) {
 
 // Delivered implements part.Deliverer.
 func (r *Room) Delivered(c *part.Context, d *part.Delivery) {
-	if d.Event == answerEvent { // also if the game's handler has failed
-		a, _ := decode[answer](d.Payload) // this room has written it
+	if d.Event != answerEvent {
+		r.handle(c, func() { r.RoomPart.Delivered(c, d) })
+	} else if a, err := decode[answer](d.Payload); err == nil { // the question ends, also if the game's handler has failed
 		delete(r.Questions, a.ID)
 		c.Changed()
-		return
 	}
-	r.handle(c, func() { r.RoomPart.Delivered(c, d) })
 }
 
 // Down implements part.Downed.
