@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/protocol"
@@ -193,9 +194,13 @@ func (ps *Partitions) unrestored(part uint16) *ownerState {
 // Unread returns the partitions of this node that have started from the store, and whose entities it has not all found yet.
 func (ps *Partitions) Unread() map[uint16]bool {
 	parts := map[uint16]bool{}
-	for p := range ps.each {
-		if isRead := p.isRestored || ps.opt.Store == store.InMemory; !isRead && p.owner != nil && !p.owner.isCutOff {
-			parts[p.number] = true
+	for part := range uint16(shard.Partitions) {
+		if ps.opt.Store != store.InMemory && ps.Owns(part) { // a count asks every 2 ms, so this takes few locks
+			p := ps.lock(part)
+			if p.owner != nil && !p.owner.isCutOff && !p.isRestored {
+				parts[part] = true
+			}
+			p.mu.Unlock()
 		}
 	}
 	return parts
