@@ -45,14 +45,9 @@ func (h *Home) collect(w *shard.Worker, round string) {
 	if h.rounds == nil {
 		h.rounds = map[string]*collect{}
 	}
-	if h.rounds[round] != nil {
-		return
-	}
-	h.rounds[round] = &collect{settle: w.Now().Add(settleMost)}
-	h.dirty |= dirtyRounds
-	if _, isPeek := part.Peeked(round); isPeek { // late calls can still add to the round
-		h.ask(w, round, collectEvery)
-	} else {
+	if h.rounds[round] == nil {
+		h.rounds[round] = &collect{settle: w.Now().Add(settleMost)}
+		h.dirty |= dirtyRounds
 		h.settling(w, round)
 	}
 }
