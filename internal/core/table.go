@@ -132,7 +132,7 @@ func (c *Core) buildNext(parts []uint16, term uint64, done func()) {
 
 // Building returns the partitions of this node whose entities are not all built yet.
 func (c *Core) Building() map[uint16]bool {
-	parts := c.Parts.Unread() // the entities of the others are in the workers' mailboxes at least, so before whatever the caller sends next
+	parts := c.Parts.Unread() // a partition that has been read has all its entities built, or waiting in the workers' mailboxes
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for part := range c.building {

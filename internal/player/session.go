@@ -15,12 +15,11 @@ import (
 
 // session is a player's conversation with the cluster. It outlives sockets: without a socket it stays for SessionTTL.
 type session struct {
-	id   string // see newSessionID
-	node envelope.NodeID
-	conn uint64 // the number of the connection on node; 0: the client has no socket
-	text bool   // the client speaks JSON or words
-	// numbers the calls that are sent to rooms; after 255 comes 1. A client's retry so gets another number than the call that was given up
-	passes  uint8
+	id      string // see newSessionID
+	node    envelope.NodeID
+	conn    uint64 // the number of the connection on node; 0: the client has no socket
+	text    bool   // the client speaks JSON or words
+	passes  uint8  // counts the calls that are sent to rooms, so that a retry has another number. After 255 comes 1
 	role    string
 	began   uint64         // the position of the player's own stream when the session began
 	parting stream.Parting // from the own stream

@@ -92,7 +92,7 @@ type letter struct {
 	Event     string
 	Payload   []byte
 	IsDurable bool
-	Number    int64 `msgpack:",omitempty"` // the letters of a follower have rising numbers
+	Number    int64 `msgpack:",omitempty"` // the durable letters of a follower have rising numbers
 }
 
 func codecOf[T any]() *codec.Codec {

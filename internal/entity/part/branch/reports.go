@@ -39,8 +39,9 @@ func (r *Room) reported(c *part.Context, from string, m report) error {
 
 // passUp sends a message of Deliver on to the lead. For its sender it is delivered from now on.
 func (r *Room) passUp(c *part.Context, l *letter) error {
-	r.Letter = max(r.Letter+1, c.At.UnixNano()) // so the numbers also rise after this room was set back, or has expired
-	if l.Number = r.Letter; l.IsDurable {
+	if l.IsDurable { // only then does the number survive a power cut
+		l.Number = max(r.Letter+1, c.At.UnixNano()) // so the numbers also rise after this room has expired
+		r.Letter = l.Number
 		c.Durable()
 	}
 	switch {

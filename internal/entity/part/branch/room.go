@@ -57,7 +57,7 @@ type state struct {
 	Followers     map[string]*peer // branches by topic, and islands by name
 	Bridges       []waitingBridge
 	Origin        int64   // heads: tells this island from others that have or had its name
-	Letter        int64   // the number of this room's last letter
+	Letter        int64   // the number of this room's last durable letter
 	Retired       []int64 // the origins of the islands that were replaced
 
 	Questions    map[int64]openQuestion
@@ -77,7 +77,7 @@ type peer struct {
 	Members  int           `msgpack:",omitempty"`
 	IsOut    bool          `msgpack:",omitempty"` // counts do not wait for it
 	Delay    time.Duration `msgpack:",omitempty"` // of its last sum
-	Letter   int64         `msgpack:",omitempty"` // the number of its last letter
+	Letter   int64         `msgpack:",omitempty"` // the number of its last durable letter
 	Origin   int64         `msgpack:",omitempty"` // islands only
 	Seen     time.Time     // islands only
 }
