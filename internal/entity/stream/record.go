@@ -88,10 +88,10 @@ func section(offset uint64) string { return PushSection + strconv.FormatUint(off
 // undid, and newer pushes reuse their numbers. The zero value says that no gateway was lost.
 type Parting struct{ next, undone uint64 }
 
-// Part returns the parting of a reader who gets no further push.
+// Part returns the parting of a reader that gets no further push.
 func (s *Stream) Part() Parting { return Parting{next: s.offset + 1} }
 
-// IsUndone is called for each resume. Its answer may be lost, so it stays true for as long as the reader names that position.
+// IsUndone reports whether a reader that resumes at seen has such pushes. WELCOME may be lost, so it says the same for the same seen.
 func (p *Parting) IsUndone(seen uint64) bool {
 	if p.next != 0 && seen >= p.next {
 		p.undone = seen
