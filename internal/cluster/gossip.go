@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log"
 	"net"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -32,13 +31,13 @@ type gossip struct {
 
 // newGossip binds the gossip port.
 func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
-	host, port, err := hostPort(o.GossipAddr)
-	if err != nil {
-		return nil, fmt.Errorf("gossip address: %w", err)
-	}
-	ip, err := resolveIP(host)
+	bind, err := net.ResolveTCPAddr("tcp", o.GossipAddr) // it prefers IPv4
 	if err != nil {
 		return nil, fmt.Errorf("gossip address %q: %w", o.GossipAddr, err)
+	}
+	ip, port := "0.0.0.0", bind.Port
+	if bind.IP != nil {
+		ip = bind.IP.String()
 	}
 	g := &gossip{inbox: in, heardOf: map[string]time.Time{}}
 	c := memberlist.DefaultLANConfig()
@@ -67,10 +66,12 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 	c.BindPort = g.wire.GetAutoBindPort()
 	switch {
 	case o.AdvertiseHost != "":
-		if c.AdvertiseAddr, err = resolveIP(o.AdvertiseHost); err != nil {
+		host, err := net.ResolveIPAddr("ip", o.AdvertiseHost)
+		if err != nil {
 			_ = g.wire.Shutdown()
 			return nil, fmt.Errorf("advertise host %q: %w", o.AdvertiseHost, err)
 		}
+		c.AdvertiseAddr = host.IP.String()
 	case net.ParseIP(ip).IsUnspecified():
 		c.AdvertiseAddr = Outward(o.Join, ip == "0.0.0.0").String()
 	}
@@ -179,35 +180,4 @@ func (g *gossip) heard(n *memberlist.Node, alive bool) {
 	g.wire.reroute(n.Name, n.Address(), addr)
 	name, word := n.Name, gossiped{meta: m, addr: addr, alive: alive}
 	g.inbox.put(func(in *letters) { keep(in, &in.gossip, name, word) })
-}
-
-func hostPort(addr string) (host string, port int, err error) {
-	host, p, err := net.SplitHostPort(addr)
-	if err != nil {
-		return "", 0, err
-	}
-	if port, err = strconv.Atoi(p); err != nil || port < 0 || port > 65535 {
-		return "", 0, fmt.Errorf("port %q: want 0 to 65535", p)
-	}
-	return host, port, nil
-}
-
-// resolveIP returns the address of a host, preferably IPv4. An empty host stands for all addresses.
-func resolveIP(host string) (string, error) {
-	if host == "" {
-		return "0.0.0.0", nil
-	}
-	if net.ParseIP(host) != nil {
-		return host, nil
-	}
-	ips, err := net.LookupIP(host)
-	if err != nil {
-		return "", fmt.Errorf("resolve: %w", err)
-	}
-	for _, ip := range ips {
-		if ip.To4() != nil {
-			return ip.String(), nil
-		}
-	}
-	return ips[0].String(), nil
 }

@@ -3,7 +3,6 @@ package cluster
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"regexp"
 
 	"github.com/hashicorp/memberlist"
@@ -11,25 +10,6 @@ import (
 
 	"gamed/internal/logging/metric"
 )
-
-// maxKeys is the largest number of gossip keys at the same time. memberlist can remove a key without a race only if it is the last one in
-// its ring.
-const maxKeys = 2
-
-func checkKeys(keys [][]byte) error {
-	if len(keys) > maxKeys {
-		return fmt.Errorf("%d gossip keys: want at most %d", len(keys), maxKeys)
-	}
-	for i, k := range keys {
-		if err := memberlist.ValidateKey(k); err != nil {
-			return fmt.Errorf("gossip key has %d bytes: want 16, 24 or 32", len(k))
-		}
-		if i > 0 && bytes.Equal(k, keys[0]) {
-			return errors.New("both gossip keys are the same")
-		}
-	}
-	return nil
-}
 
 // newKeyring returns nil when there are no keys.
 func newKeyring(keys [][]byte) (*memberlist.Keyring, error) {
@@ -42,9 +22,6 @@ func newKeyring(keys [][]byte) (*memberlist.Keyring, error) {
 // SetGossipKeys replaces the keys while gossip continues. From the next packet on, the first key encrypts, and every key decrypts. A
 // cluster that was started without keys cannot get any, and a cluster with keys cannot lose its last one.
 func (c *Cluster) SetGossipKeys(keys [][]byte) error {
-	if err := checkKeys(keys); err != nil {
-		return err
-	}
 	ring := c.gossip.conf.Keyring
 	if ring == nil || len(keys) == 0 {
 		return errors.New("gossip begins and ends with a key at a restart only")
@@ -57,7 +34,8 @@ func (c *Cluster) SetGossipKeys(keys [][]byte) error {
 // RecheckCertificates closes the links whose certificates would be refused on a new connection. Call it when the trusted CAs have changed.
 func (c *Cluster) RecheckCertificates() { c.mesh.Recheck() }
 
-// exchange puts the keys into the ring, in their order. The ring never has more than two keys, and only its last one is ever removed.
+// exchange puts one or two keys into the ring, in their order. memberlist can remove a key without a race only if it is the last one in
+// the ring. So the ring never has more than two, which auth.ParseGossipKeys ensures.
 func exchange(ring *memberlist.Keyring, keys [][]byte) error {
 	drop := func(keep func([]byte) bool) error {
 		for _, k := range ring.GetKeys()[1:] {

@@ -37,12 +37,7 @@ func TestKeysAreExchanged(t *testing.T) {
 	}
 }
 
-func TestTooManyKeys(t *testing.T) {
-	for _, keys := range [][][]byte{{key(1), key(2), key(3)}, {key(1), key(1)}, {[]byte("short")}} {
-		if checkKeys(keys) == nil {
-			t.Errorf("%x: taken", keys)
-		}
-	}
+func TestNoFirstKeyWhileRunning(t *testing.T) {
 	a := start(t, "gamed-1", nil)
 	if err := a.SetGossipKeys([][]byte{key(1)}); err == nil {
 		t.Error("a cluster without a key got one")

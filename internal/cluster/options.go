@@ -121,7 +121,7 @@ func (o *Options) validate() error {
 	case len(o.Version) > 64:
 		return errors.New("version: want at most 64 bytes")
 	}
-	return checkKeys(o.GossipKeys)
+	return nil
 }
 
 func (o *Options) defaults() {

@@ -54,8 +54,8 @@ func TestOptions(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, change := range map[string]func(*Options){
-		"zone":       func(o *Options) { o.Zone = strings.Repeat("z", 65) },
-		"gossip key": func(o *Options) { o.GossipKeys = [][]byte{[]byte("short")} },
+		"zone":    func(o *Options) { o.Zone = strings.Repeat("z", 65) },
+		"version": func(o *Options) { o.Version = strings.Repeat("v", 65) },
 	} {
 		bad := good
 		change(&bad)

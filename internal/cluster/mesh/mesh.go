@@ -252,11 +252,7 @@ func (m *Mesh) Peers() []PeerState {
 func (m *Mesh) Cut(name string, on bool) {
 	m.mu.Lock()
 	var l *link
-	if on {
-		m.cuts[name] = true
-	} else {
-		delete(m.cuts, name)
-	}
+	m.cuts[name] = on
 	if p := m.peers[name]; p != nil {
 		p.wake()
 		if on {

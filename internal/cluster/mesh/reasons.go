@@ -2,7 +2,6 @@ package mesh
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -27,7 +26,7 @@ const (
 	lanes
 )
 
-func (l Lane) String() string { return name(laneNames[:], int(l)) }
+func (l Lane) String() string { return laneNames[l] }
 
 var laneNames = [lanes]string{Data: "data", Control: "control"}
 
@@ -60,7 +59,7 @@ var refusalNames = [refusals]string{RefusedOther: "other", RefusedBadHello: "bad
 	RefusedNameTaken: "name_taken", RefusedSettled: "settled", RefusedNoLink: "no_link",
 	RefusedCut: "cut", RefusedCrowded: "crowded", RefusedStopping: "stopping", RefusedStranger: "not_member", RefusedNoRoute: "no_route"}
 
-func (r Refusal) String() string { return name(refusalNames[:], int(r)) }
+func (r Refusal) String() string { return refusalNames[r] }
 
 // level is low for a refusal that is part of normal operation, so that operators need not see it.
 func (r Refusal) level() slog.Level {
@@ -102,7 +101,7 @@ var closeNames = [closes]string{ClosedByPeer: "closed", ClosedReset: "reset", Cl
 	ClosedBadFrame: "bad_frame", ClosedReplaced: "replaced", ClosedUnwanted: "unwanted", ClosedCut: "cut", ClosedStopped: "stopped",
 	ClosedHello: "hello", ClosedCertificate: "certificate", ClosedDetour: "detour"}
 
-func (c Close) String() string { return name(closeNames[:], int(c)) }
+func (c Close) String() string { return closeNames[c] }
 
 // Drop says why an envelope was not delivered.
 type Drop uint8
@@ -118,14 +117,7 @@ const (
 
 var dropNames = [drops]string{DropBusy: "busy", DropNoLink: "no_link", DropTooLarge: "too_large", DropLost: "link_lost"}
 
-func (d Drop) String() string { return name(dropNames[:], int(d)) }
-
-func name(names []string, i int) string {
-	if i < len(names) {
-		return names[i]
-	}
-	return fmt.Sprintf("unknown(%d)", i)
-}
+func (d Drop) String() string { return dropNames[d] }
 
 // closeOf returns the reason that belongs to an error of a connection.
 func closeOf(err error) Close {
