@@ -31,7 +31,8 @@ const (
 //
 // The answer comes when the match and its copies have the event. Ingest reads the next line only then, so TCP slows down a feed that is too
 // fast. After "error …" it closes the connection, because later events must not overtake the failed one. The feed connects again and
-// continues behind its last ok. The port has no authentication: only the feed must be able to reach it.
+// sends its running matches from their first event: a power cut may have undone the last ones, and repeats are ignored. The port has no
+// authentication: only the feed must be able to reach it.
 func Ingest(ctx context.Context, l net.Listener, cluster Caller) error {
 	var feeds sync.WaitGroup
 	defer feeds.Wait()

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/game"
 	"gamed/game/gametest"
 	"gamed/games/bank"
 	"gamed/internal/entity/part"
@@ -251,4 +252,46 @@ func TestWinnersOfADeadNodeAreCountedInTheNextAttempt(t *testing.T) {
 	for _, name := range []string{"ann", "bob", "cat"} {
 		h.holds(name, 33)
 	}
+}
+
+// Two worlds stand for one room before and after a power cut, which has undone its last standings.
+func TestAStandingIsNewerThanThoseThatWereLost(t *testing.T) {
+	seqAfter := func(wait time.Duration, bans ...string) int64 {
+		h := open(t, with(Rules{}), "ann")
+		h.start()
+		h.Advance(wait)
+		for _, name := range bans {
+			h.host.OK(friday, "ban", gametest.JSON(`{"player":"`+name+`"}`))
+		}
+		part := game.Payload(h.State(part0("ann"))).Fields()
+		return part.Int("seq")
+	}
+	if lost, next := seqAfter(time.Second, "a", "b", "c"), seqAfter(2*time.Second, "a"); next <= lost {
+		t.Errorf("a part that has heard standing %d would ignore %d", lost, next)
+	}
+}
+
+// The room could be paying before the leave is saved. After a power cut the player would be back, and be paid without being counted.
+func TestALeaveDuringTheLastQuestionIsAtStake(t *testing.T) {
+	show := with(Rules{})
+	show.Questions = show.Questions[:2]
+	h := open(t, show, "ann")
+	h.start()
+	for q, right := range []int64{1, 0} {
+		h.answer("ann", int64(q+1), right)
+		if part := game.Payload(h.State(part0("ann"))).Fields(); part.Bool("is_at_stake") != (q == 1) {
+			t.Errorf("question %d: at stake: %v", q+1, q != 1)
+		}
+		h.result()
+		h.pause()
+	}
+}
+
+func TestAShowThatEndsEarlyDecidesItsPrizeDurably(t *testing.T) {
+	h := open(t, with(Rules{IsManual: true}), "ann")
+	h.start()
+	h.result()
+	h.StoreDown(true)
+	h.host.Refused(protocol.CodeUnavailable, friday, "next", nil)
+	h.host.OK(friday, "abort", nil)
 }

@@ -78,7 +78,11 @@ func boards(c *game.RoomContext) game.Table[board] { return game.TableOf[board](
 
 func (r room) isRunning() bool { return r.Phase != lobby && r.Phase != over }
 
-func (r room) isAtStake() bool { return r.Prize > 0 && r.Q == r.Of && r.Phase >= ranking }
+// isAtStake reports whether there is a prize, and no further question can change who gets it.
+func (r room) isAtStake() bool {
+	hasEndedEarly := r.Phase >= judging && !r.Winners.IsAborted
+	return r.Prize > 0 && (r.Q == r.Of || hasEndedEarly)
+}
 
 func (r room) round(name string) string { return round(r.Run, name) }
 
@@ -88,10 +92,11 @@ func (r room) questionRound() string { return r.round(strconv.Itoa(r.Asked.Q)) }
 // so after a power cut the room must not decide again.
 func (r *room) enter(c *game.RoomContext, p phase) {
 	r.Phase = p
-	if isDecision := c.Player() != "" || p >= judging && p != over; isDecision && r.isAtStake() {
+	isFinal, isCorrection := p >= judging && p != over, p >= ranking && c.Player() != ""
+	if r.isAtStake() && (isFinal || isCorrection) {
 		c.Durable()
 	}
-	r.Seq++
+	r.Seq = max(r.Seq+1, int(c.Now().UnixMilli())) // a power cut may have undone standings that the parts have heard
 	all := r.standing(c)
 	all.IsLate = false // that would be about the host
 	standingNotice.Notify(c, all)

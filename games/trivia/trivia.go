@@ -108,7 +108,7 @@ const (
 // standing is what the player parts must know about the room.
 type standing struct {
 	Run            int64
-	Seq            int // counts the standings of a run
+	Seq            int // grows with each standing
 	Phase          phase
 	Q, Of, Choices int
 	Span           time.Duration // the whole time of question Q
@@ -121,7 +121,7 @@ type standing struct {
 	Payouts        []payout      `msgpack:",omitempty"`
 	Islands        string        `msgpack:",omitempty"` // those that the last count had; the players of the others are out
 	IsClosedEarly  bool          `msgpack:",omitempty"`
-	IsAtStake      bool          `msgpack:",omitempty"` // there is a prize, and the last question is over
+	IsAtStake      bool          `msgpack:",omitempty"` // there is a prize, and the last question has begun
 	IsLate         bool          `msgpack:",omitempty"` // only in an answer to one part: its player joined a strict show after the start
 	Rules
 }
