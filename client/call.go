@@ -265,6 +265,7 @@ func (c *Client) replied(l *link, ref uint64, status protocol.Code, payload []by
 	}
 	k := c.calls[i]
 	k.isSent, l.open, l.openBytes = false, l.open-1, l.openBytes-len(k.payload)
+	l.isSlow = false
 	if status == protocol.CodeOK {
 		c.settle(k, payload, nil)
 	} else {

@@ -23,16 +23,21 @@ const (
 
 var errSilent = errors.New("server is silent, and does not answer a ping")
 
-// answerSoon is how long the server may be silent while a call is open. Then the client sends a PING and waits as long again. This finds
-// dead machines fast: a machine that lost its power closes no connection, but within seconds another node serves its players.
+// answerSoon is how long the server may be silent while a call is open. Then the client sends a PING. This finds dead machines fast: a
+// machine that lost its power closes no connection, but within seconds another node serves its players.
+//
+// From that PING until the next answer the client waits twice as long. The PINGs and reconnects of a crowd make a slow node slower.
 const answerSoon = 1500 * time.Millisecond
 
-// patience is how long the server may be silent before the client sends a PING. The caller holds the client's mutex.
+// patience is how long the server may be silent before the client sends a PING, or gives up. The caller holds the client's mutex.
 func (l *link) patience() time.Duration {
-	if l.open > 0 {
-		return min(answerSoon, l.heartbeat)
+	switch {
+	case l.open == 0:
+		return l.heartbeat
+	case l.isSlow:
+		return min(2*answerSoon, l.heartbeat)
 	}
-	return l.heartbeat
+	return min(answerSoon, l.heartbeat)
 }
 
 // link is one connection. Only the client's run goroutine reads. The client's mutex guards the fields from out on.
@@ -47,8 +52,9 @@ type link struct {
 	out     []byte // bytes to be written
 	writing bool
 
-	open, outstanding int // calls that wait for the server's answer, and how many it allows
-	openBytes         int // of their payloads
+	open, outstanding int  // calls that wait for the server's answer, and how many it allows
+	openBytes         int  // of their payloads
+	isSlow            bool // they have caused a PING, and none was answered since
 }
 
 // send adds a frame to the bytes to be written, and starts the writer if there is none. The caller holds the mutex.
@@ -155,6 +161,7 @@ func (c *Client) silent(l *link, hasPinged bool) error {
 	if hasPinged || c.closing {
 		return errSilent
 	}
+	l.isSlow = l.open > 0
 	c.ping(l)
 	return nil
 }
@@ -189,7 +196,7 @@ func (c *Client) handle(l *link, body []byte) error {
 		if t, ok = protocol.ParsePong(body); ok {
 			now, _ := protocol.PongTime(body)
 			c.mu.Lock()
-			if c.clock.pong(t, now); c.clock.isInDoubt {
+			if c.clock.pong(t, now); c.clock.isInDoubt && !l.isSlow {
 				c.ping(l)
 			}
 			c.mu.Unlock()

@@ -309,3 +309,33 @@ func TestCloseWaitsNoLongerThanItSays(t *testing.T) {
 		}
 	})
 }
+
+func TestASlowNodeIsNotPestered(t *testing.T) {
+	bubble(t, Options{}, func(t *testing.T, c *Client, _ *fakeServer, p *peer) {
+		pingAfter := func(want time.Duration) []byte {
+			t.Helper()
+			begin := time.Now()
+			sent, ok := protocol.ParsePing(p.read())
+			if took := time.Since(begin); !ok || took != want {
+				t.Fatalf("a ping: %v, after %v, want %v", ok, took, want)
+			}
+			return sent
+		}
+		r := goCall(t.Context(), c, "slow")
+		ref := p.call().Ref
+		sent := pingAfter(answerSoon)
+		time.Sleep(2*answerSoon - time.Millisecond)
+		p.send(protocol.AppendPong(nil, sent))
+		pingAfter(2 * answerSoon)
+		p.ok(ref, []byte{9})
+		<-r
+
+		goCall(t.Context(), c, "dead")
+		p.call()
+		pingAfter(answerSoon)
+		begin := time.Now()
+		if p.ended(); time.Since(begin) != 2*answerSoon {
+			t.Errorf("the client left %v after its ping", time.Since(begin))
+		}
+	})
+}
