@@ -61,12 +61,13 @@ func (s *Server) awaitLoop(turn uint64) {
 }
 
 // share lets a goroutine yield often, and still get its share of a busy node. Others run for 10 ms at a time. A loop that yielded to them
-// after each 32 sockets would read a crowd's answers seconds late, and clients without a PONG would take the node for dead.
+// after each 32 sockets would read a crowd's answers seconds late, and clients without a PONG would take the node for dead. So after a long
+// yield it makes none for several times as long, and the runtime preempts it like the others.
 type share struct{ until time.Duration } // it does not yield before this time since started
 
 var started = time.Now()
 
-const longYield, maxShare = 2 * time.Millisecond, 10 * time.Millisecond
+const longYield, maxShare = 2 * time.Millisecond, time.Second
 
 func (s *share) yield() {
 	before := time.Since(started)
@@ -75,7 +76,7 @@ func (s *share) yield() {
 	}
 	runtime.Gosched()
 	if now := time.Since(started); now-before > longYield {
-		s.until = now + min(now-before, maxShare)
+		s.until = now + min(8*(now-before), maxShare)
 	}
 }
 

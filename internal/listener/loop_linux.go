@@ -76,8 +76,9 @@ const (
 	eventfdOpt = syscall.O_NONBLOCK | syscall.O_CLOEXEC
 )
 
-// loopsByDefault returns half of the processors, rounded up. The others are left to the workers.
-func loopsByDefault() int { return (runtime.GOMAXPROCS(0) + 1) / 2 }
+// loopsByDefault returns a little more than half of the processors. A saturated node gives each busy goroutine the same time, and one loop
+// among the workers and links of two cores would get too little to read its sockets.
+func loopsByDefault() int { return runtime.GOMAXPROCS(0)/2 + 1 }
 
 // newLoop opens the epoll descriptor of a loop, and an eventfd to wake it.
 func newLoop(s *Server, no int) (*loop, error) {

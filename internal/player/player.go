@@ -90,7 +90,7 @@ const (
 	fewTopics = 4
 	maxTopics = 128              // topics whose room has the session as a member; see also refusesJoin
 	callLimit = 10 * time.Second // the longest time that a client's call may be open
-	helloWait = 5 * time.Second  // the longest wait for the rooms' answers to a resume
+	helloWait = 5 * time.Second  // how long a resume asks its rooms, and how long it waits for each answer
 )
 
 // Entity is one player.

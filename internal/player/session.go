@@ -167,7 +167,7 @@ func (p *Entity) askRoom(w *shard.Worker, topic string) {
 	}
 	errand := &resuming{player: p, resume: s.resume}
 	call := &entity.Call{Topic: topic, Errand: errand}
-	if !p.Send(call, membership.NewCall(p.Key, topic, &m, helloWait), s.resume.until) {
+	if !p.Send(call, membership.NewCall(p.Key, topic, &m, helloWait), w.Now().Add(helloWait)) {
 		p.RetryAt(w.Now().Add(resumeEvery), call)
 	}
 	errand.link = p.deps.Link(call.To)
@@ -184,8 +184,11 @@ func (p *Entity) resumed(w *shard.Worker, call *entity.Call, a part.Answer, hasM
 		p.notifyLeft(w, call.Topic)
 		r.missed = append(r.missed, protocol.Missed{Topic: call.Topic, Missed: true})
 	case w.Now().Add(resumeEvery).Before(r.until): // probably the room's owner died, and a new one is taking over
-		pause := max(resumeEvery, (helloWait-r.until.Sub(w.Now()))/8)
-		p.RetryAt(w.Now().Add(pause), call)
+		pause := helloWait - r.until.Sub(w.Now()) // as long as the resume has taken, because each refusal makes a busy room slower
+		if a.Code != protocol.CodeBusy {
+			pause /= 8
+		}
+		p.RetryAt(w.Now().Add(max(resumeEvery, pause)), call)
 		return
 	default:
 		p.send(envelope.FlagClose, protocol.AppendGoaway(nil,
