@@ -120,9 +120,11 @@ loadtest: bin/gamed-load ## quick load tests with limits: a show with a kill, de
 sim-large: ## 100 simulated nodes form, lose a link and a node, and heal; checks their idle CPU time
 	go test -count=1 -timeout 30m -run SimLarge ./internal/cluster -sim.nodes 100 -sim.all -v
 
-big-show: bin/gamed-load ## 100,000 players on 8 nodes with data directories, one killed during a question; writes bin/big-show.html; needs two idle cores
+# A network of its own, where that is allowed, has no firewall. That of Docker remembers each connection, and is full at 262,144.
+ALONE = $(if $(shell unshare -rn ip link set lo up 2>/dev/null && echo works),unshare -rn sh -c 'ip link set lo up && exec "$$@"' --)
+big-show: bin/gamed-load ## 100,000 players in 8 branches on 8 nodes with data directories, one killed during a question; writes bin/big-show.html; needs two idle cores
 	rm -rf bin/big-show
-	$(LOAD) show --gamed bin/gamed --players 100000 --nodes 8 --node-arg=--heartbeat=60s --node-arg='--data-dir=bin/big-show/{node}' \
+	$(ALONE) $(LOAD) show --gamed bin/gamed --players 100000 --branches 8 --nodes 8 --node-arg=--heartbeat=60s --node-arg='--data-dir=bin/big-show/{node}' \
 		--questions 2 --seconds 20 --pause 5 --fault '7s:kill n2' --max-errors 0% --html bin/big-show.html $(LOAD_FLAGS)
 	rm -rf bin/big-show
 

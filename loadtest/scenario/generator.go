@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,7 +27,12 @@ type Generator struct {
 	passed chan struct{} // gets a value for each barrier that is open
 	faults chan *faultNews
 	stop   chan struct{}
+	dials  chan struct{} // has a value for each connect to this machine that is running
 }
+
+// dialsAtOnce bounds the connects to this machine, which wait for nothing but the CPU. Real players have one each. A generator that began
+// thousands at once would finish none in time, and its players would all try again.
+const dialsAtOnce = 256
 
 // Follow takes one job from the leader at the other end of conn, and sends it what play returns. play calls [Generator.Share] and plays
 // the scenario. Follow returns as soon as the leader is gone, without waiting for play: end the process then, so that no load goes on
@@ -42,7 +48,7 @@ func Follow(ctx context.Context, conn net.Conn, play func(context.Context, *Gene
 	}
 	w.send(status{Clock: time.Now()})
 	g := &Generator{Job: *first.Job, wire: w, passed: make(chan struct{}, 1), faults: make(chan *faultNews, cluster.MaxFaults+1),
-		stop: make(chan struct{})}
+		stop: make(chan struct{}), dials: make(chan struct{}, dialsAtOnce)}
 	g.ports.Store(&g.Ports)
 	g.meter = measure.NewMeter(func(s measure.Second) { w.send(status{Second: &s}) })
 	ctx, cancel := context.WithCancel(ctx)
@@ -120,7 +126,11 @@ func (g *Generator) barrier(ctx context.Context) {
 
 func (g *Generator) dial(ctx context.Context, addr string) (net.Conn, error) {
 	d, addr := &net.Dialer{KeepAlive: -1}, cmp.Or((*g.ports.Load())[addr], addr)
-	spreadSources(d, addr)
+	if strings.HasPrefix(addr, "127.0.0.1:") {
+		spreadSources(d)
+		g.dials <- struct{}{}
+		defer func() { <-g.dials }()
+	}
 	return d.DialContext(ctx, "tcp", addr)
 }
 

@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"net"
@@ -57,10 +58,11 @@ func (l *line) dial(ctx context.Context, addr string) (net.Conn, error) {
 func (l *line) arrived(w client.Connected) check.Connection {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	c := check.Connection{At: time.Now(), Node: w.Node, Resumed: w.Resumed, Missed: w.Missed, Took: time.Since(l.since)}
+	now := time.Now()
+	took := now.Sub(cmp.Or(l.since, now)) // since is zero if the call for the WELCOME before came after this connection had begun
 	l.since = time.Time{}
-	l.crowd.meter.Welcomed(c.Took, w.Resumed)
-	return c
+	l.crowd.meter.Welcomed(took, w.Resumed)
+	return check.Connection{At: now, Node: w.Node, Resumed: w.Resumed, Missed: w.Missed, Took: took}
 }
 
 // end ends the newest connection: at once, or in the middle of the next frame.

@@ -3,7 +3,6 @@ package scenario
 import (
 	"math/rand/v2"
 	"net"
-	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -13,10 +12,7 @@ import (
 //
 // Linux prefers the 14,116 even ports of its range. Beyond so many connections between two addresses, each connect searches all of them
 // first. When a node of a large show died, that search took half of the machine, and the show never recovered.
-func spreadSources(d *net.Dialer, addr string) {
-	if !strings.HasPrefix(addr, "127.0.0.1:") {
-		return
-	}
+func spreadSources(d *net.Dialer) {
 	d.LocalAddr = &net.TCPAddr{IP: net.IPv4(127, 0, 2, 1+rand.N[byte](64))}
 	d.Control = func(_, _ string, c syscall.RawConn) error {
 		return c.Control(func(fd uintptr) {

@@ -5,4 +5,4 @@ package scenario
 import "net"
 
 // spreadSources does nothing: other systems have only one loopback address by default.
-func spreadSources(*net.Dialer, string) {}
+func spreadSources(*net.Dialer) {}

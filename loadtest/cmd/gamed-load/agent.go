@@ -11,6 +11,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"runtime"
 	"sync"
 	"time"
 
@@ -117,7 +118,7 @@ func serveLeader(ctx context.Context, conn *net.TCPConn, key []byte) error {
 	if err != nil {
 		return err
 	}
-	child, err := startGenerator(file, nil)
+	child, err := startGenerator(file, nil, runtime.GOMAXPROCS(0))
 	if err != nil {
 		return err
 	}

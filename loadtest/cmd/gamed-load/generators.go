@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"runtime"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -58,7 +59,7 @@ func (f *fleet) start(ctx context.Context, n int, lab *netlab.Lab) error {
 		if len(f.agents) > 0 {
 			conn, err = dialAgent(ctx, f.agents[i%len(f.agents)], key)
 		} else {
-			conn, err = f.startHere(lab)
+			conn, err = f.startHere(lab, max(runtime.GOMAXPROCS(0)/n, 1))
 		}
 		if err == nil {
 			f.conns = append(f.conns, conn)
@@ -67,7 +68,7 @@ func (f *fleet) start(ctx context.Context, n int, lab *netlab.Lab) error {
 	return err
 }
 
-func (f *fleet) startHere(lab *netlab.Lab) (net.Conn, error) {
+func (f *fleet) startHere(lab *netlab.Lab, cores int) (net.Conn, error) {
 	syscall.ForkLock.RLock() // a process that inherited our end would hide from the generator that we are gone
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err == nil {
@@ -80,7 +81,7 @@ func (f *fleet) startHere(lab *netlab.Lab) (net.Conn, error) {
 	}
 	ours := os.NewFile(uintptr(pair[0]), "generator")
 	defer ours.Close()
-	child, err := startGenerator(os.NewFile(uintptr(pair[1]), "leader"), lab)
+	child, err := startGenerator(os.NewFile(uintptr(pair[1]), "leader"), lab, cores)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +90,9 @@ func (f *fleet) startHere(lab *netlab.Lab) (net.Conn, error) {
 }
 
 // startGenerator starts this program again, with the connection to the leader as its standard input. It closes the file.
-func startGenerator(leader *os.File, lab *netlab.Lab) (*exec.Cmd, error) {
+//
+// A generator uses only its share of the cores. The kernel is fair to threads, so many busy generators would starve the nodes beside them.
+func startGenerator(leader *os.File, lab *netlab.Lab, cores int) (*exec.Cmd, error) {
 	defer leader.Close()
 	self, err := os.Executable()
 	if err != nil {
@@ -100,6 +103,7 @@ func startGenerator(leader *os.File, lab *netlab.Lab) (*exec.Cmd, error) {
 		cmd = lab.Command(netlab.Outside, self, "generator")
 	}
 	cmd.Stdin, cmd.Stderr = leader, os.Stderr
+	cmd.Env = append([]string{fmt.Sprint("GOMAXPROCS=", cores), "GOGC=200"}, os.Environ()...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for the leader, which then collects the results
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start a generator: %w", err)
