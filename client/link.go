@@ -26,8 +26,8 @@ var errSilent = errors.New("server is silent, and does not answer a ping")
 // answerSoon is how long the server may be silent while a call is open. Then the client sends a PING. This finds dead machines fast: a
 // machine that lost its power closes no connection, but within seconds another node serves its players.
 //
-// From that PING until the next answer the client waits twice as long. The PINGs and reconnects of a crowd make a slow node slower.
-const answerSoon = 1500 * time.Millisecond
+// From that PING until the next answer, slowSoon takes its place. The PINGs and reconnects of a crowd make a slow node slower.
+const answerSoon, slowSoon = 1500 * time.Millisecond, 2500 * time.Millisecond
 
 // patience is how long the server may be silent before the client sends a PING, or gives up. The caller holds the client's mutex.
 func (l *link) patience() time.Duration {
@@ -35,7 +35,7 @@ func (l *link) patience() time.Duration {
 	case l.open == 0:
 		return l.heartbeat
 	case l.isSlow:
-		return min(2*answerSoon, l.heartbeat)
+		return min(slowSoon, l.heartbeat)
 	}
 	return min(answerSoon, l.heartbeat)
 }

@@ -324,9 +324,9 @@ func TestASlowNodeIsNotPestered(t *testing.T) {
 		r := goCall(t.Context(), c, "slow")
 		ref := p.call().Ref
 		sent := pingAfter(answerSoon)
-		time.Sleep(2*answerSoon - time.Millisecond)
+		time.Sleep(slowSoon - time.Millisecond)
 		p.send(protocol.AppendPong(nil, sent))
-		pingAfter(2 * answerSoon)
+		pingAfter(slowSoon)
 		p.ok(ref, []byte{9})
 		<-r
 
@@ -334,7 +334,7 @@ func TestASlowNodeIsNotPestered(t *testing.T) {
 		p.call()
 		pingAfter(answerSoon)
 		begin := time.Now()
-		if p.ended(); time.Since(begin) != 2*answerSoon {
+		if p.ended(); time.Since(begin) != slowSoon {
 			t.Errorf("the client left %v after its ping", time.Since(begin))
 		}
 	})

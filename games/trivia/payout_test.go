@@ -293,5 +293,5 @@ func TestAShowThatEndsEarlyDecidesItsPrizeDurably(t *testing.T) {
 	h.result()
 	h.StoreDown(true)
 	h.host.Refused(protocol.CodeUnavailable, friday, "next", nil)
-	h.host.OK(friday, "abort", nil)
+	h.host.Refused(protocol.CodeUnavailable, friday, "abort", nil)
 }

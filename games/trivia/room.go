@@ -79,10 +79,7 @@ func boards(c *game.RoomContext) game.Table[board] { return game.TableOf[board](
 func (r room) isRunning() bool { return r.Phase != lobby && r.Phase != over }
 
 // isAtStake reports whether there is a prize, and no further question can change who gets it.
-func (r room) isAtStake() bool {
-	hasEndedEarly := r.Phase >= judging && !r.Winners.IsAborted
-	return r.Prize > 0 && (r.Q == r.Of || hasEndedEarly)
-}
+func (r room) isAtStake() bool { return r.Prize > 0 && (r.Q == r.Of || r.Phase >= judging) }
 
 func (r room) round(name string) string { return round(r.Run, name) }
 

@@ -121,7 +121,7 @@ type standing struct {
 	Payouts        []payout      `msgpack:",omitempty"`
 	Islands        string        `msgpack:",omitempty"` // those that the last count had; the players of the others are out
 	IsClosedEarly  bool          `msgpack:",omitempty"`
-	IsAtStake      bool          `msgpack:",omitempty"` // there is a prize, and the last question has begun
+	IsAtStake      bool          `msgpack:",omitempty"` // there is a prize, and no further question follows
 	IsLate         bool          `msgpack:",omitempty"` // only in an answer to one part: its player joined a strict show after the start
 	Rules
 }

@@ -176,19 +176,19 @@ func (p *Entity) askRoom(w *shard.Worker, topic string) {
 // resumed handles a room's answer to a resume.
 func (p *Entity) resumed(w *shard.Worker, call *entity.Call, a part.Answer, hasMissed bool) {
 	r := p.session.resume
-	switch {
+	switch left := r.until.Sub(w.Now()); {
 	case a.Code == protocol.CodeOK:
 		r.missed = append(r.missed, protocol.Missed{Topic: call.Topic, Missed: hasMissed})
 	case a.Code == protocol.CodeNotFound: // the room does not have the player as a member any more
 		p.leave(w.Now(), call.Topic)
 		p.notifyLeft(w, call.Topic)
 		r.missed = append(r.missed, protocol.Missed{Topic: call.Topic, Missed: true})
-	case w.Now().Add(resumeEvery).Before(r.until): // probably the room's owner died, and a new one is taking over
-		pause := helloWait - r.until.Sub(w.Now()) // as long as the resume has taken, because each refusal makes a busy room slower
+	case left > resumeEvery: // probably the room's owner died, and a new one is taking over
+		pause := helloWait - left // as long as the resume has taken, because each refusal makes a busy room slower
 		if a.Code != protocol.CodeBusy {
 			pause /= 8
 		}
-		p.RetryAt(w.Now().Add(max(resumeEvery, pause)), call)
+		p.RetryAt(w.Now().Add(min(max(resumeEvery, pause), left)), call)
 		return
 	default:
 		p.send(envelope.FlagClose, protocol.AppendGoaway(nil,

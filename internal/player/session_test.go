@@ -236,7 +236,7 @@ func TestAResumeSparesABusyRoom(t *testing.T) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "rooms:a")
 		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session})
-		for _, pause := range []time.Duration{100, 100, 200, 400, 800, 1600} {
+		for _, pause := range []time.Duration{100, 100, 200, 400, 800, 1600, 1800} {
 			asked := r.routed()
 			if len(asked) != 1 {
 				t.Fatalf("before the pause of %d ms: asked %+v", pause, asked)

@@ -125,11 +125,15 @@ func (g *Generator) barrier(ctx context.Context) {
 }
 
 func (g *Generator) dial(ctx context.Context, addr string) (net.Conn, error) {
-	d, addr := &net.Dialer{KeepAlive: -1}, cmp.Or((*g.ports.Load())[addr], addr)
+	d, addr := &net.Dialer{KeepAlive: -1, Timeout: 3 * time.Second}, cmp.Or((*g.ports.Load())[addr], addr)
 	if strings.HasPrefix(addr, "127.0.0.1:") {
 		spreadSources(d)
-		g.dials <- struct{}{}
-		defer func() { <-g.dials }()
+		select {
+		case g.dials <- struct{}{}:
+			defer func() { <-g.dials }()
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
 	}
 	return d.DialContext(ctx, "tcp", addr)
 }

@@ -68,7 +68,9 @@ func (c *crowd) newVisitor(number int, name, role string) *Visitor {
 func (v *Visitor) options() client.Options {
 	o := client.Options{Name: v.Name, Dialer: v.line.dial, OnConnect: v.connected,
 		CallTimeout: 15 * time.Second, DialTimeout: 30 * time.Second, BackoffMax: 500 * time.Millisecond}
-	o.ConnectTimeout = 3*time.Second + time.Duration(v.crowd.Players)*time.Millisecond // a generator may have to connect all at once
+	if v.crowd.Load.generator != nil {
+		o.ConnectTimeout = 20 * time.Second // with the wait for its turn, see dialsAtOnce. The connect itself has 3 s
+	}
 	if v.token != "" {
 		o.Name, o.Token = "", v.token
 	}
