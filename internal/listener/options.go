@@ -88,7 +88,7 @@ type Options struct {
 	PerAddrRate  int // new connections per second from one address, not for loopback; NoLimit: no limit
 	AcceptRate   int // new connections per second in total; the others wait in the kernel's queue
 
-	// Loops is the number of epoll loops that serve the connections on Linux (amd64, arm64). The default is half of GOMAXPROCS. If it is
+	// Loops is the number of epoll loops that serve the connections on Linux (amd64, arm64). The default is GOMAXPROCS/2 + 1. If it is
 	// negative, on other systems, and if Listener is not a *net.TCPListener, each connection has a goroutine instead.
 	Loops int
 
