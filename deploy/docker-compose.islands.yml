@@ -6,6 +6,7 @@
 #   the host     http://127.0.0.1:7311/trivia/host.html?show=friday..4     the hub's console: http://127.0.0.1:7411
 #   players      http://127.0.0.1:7312/trivia/?show=friday..4              and 7313
 #   a fault      docker-compose -f deploy/docker-compose.islands.yml stop bridge-east
+#                That is half of the islands, so the show pauses. Start the bridge again, or give the island up on the host's page.
 #
 # Each cluster has one node here, one bridge, and no tokens. For a real show each is like docker-compose.secure.yml, with two bridges.
 #

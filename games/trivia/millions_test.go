@@ -164,6 +164,9 @@ func simulate(t *testing.T, seed uint64, branches, size int) {
 			t.Errorf("question %d: the islands %v gave %v, the result has %v", q, r.Islands, want, r.Counts)
 		}
 	}
+	if all := int64(len(a.islands) * branches * size); seed%2 == 1 && total != all { // no island was cut off in the first question
+		t.Errorf("the largest result has %d answers, want %d", total, all)
+	}
 	var won winners
 	_ = a.stage().Value("winners").Payload.Decode(&won) // without a share nothing adds up below
 	paid := int64(0)

@@ -19,6 +19,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/admin"
+	"gamed/internal/config"
 	"gamed/internal/entity/part"
 	"gamed/internal/entity/part/branch"
 	"gamed/internal/wait"
@@ -32,7 +33,9 @@ func newBridge(e *Env) *cobra.Command {
 the show. An island is any other cluster, with its own --cluster name. Its players use the same topic and pages.
 
 A bridge has no state, and runs until Ctrl-C. Run two for each island, on different machines. Each needs a token for the hub and one for
-the island, of a player that nobody else uses: gamed token --role bridge east-1.`,
+the island, of a player that nobody else uses, not even the other bridge. A token's file is read at each login, so you can renew it:
+
+  gamed token --auth-key-file hub-keys.json --cluster hub --role bridge --ttl 24h east-1 > hub.token`,
 		Example: `  gamed bridge trivia:friday..8 --hub-addr 10.0.0.1:7300,10.0.0.2:7300 --addr 10.1.0.1:7300,10.1.0.2:7300 --admin 127.0.0.1:7304
   gamed bridge trivia:friday..8 --hub-addr hub:443 --hub-tls --hub-token-file hub.token --addr east:443 --tls --token-file east.token`,
 		Args: Exactly,
@@ -46,11 +49,10 @@ the island, of a player that nobody else uses: gamed token --role bridge east-1.
 		if place, ok := branch.PlaceOf(args[0]); !ok || place.Lead != args[0] {
 			return Usage(fmt.Errorf("topic %q: want one with 1 to %d branches, such as trivia:friday..8", args[0], branch.Max))
 		}
-		b := &Bridge{Topic: args[0], Hub: Shore{Addrs: hub.Addrs}, Island: Shore{Addrs: island.Addrs},
-			Log: NewLogger(e.Stderr, "text", slog.LevelInfo), Metrics: prometheus.NewRegistry()}
-		if b.Hub.Options, err = hub.Options(); err != nil {
+		b := &Bridge{Topic: args[0], Log: NewLogger(e.Stderr, "text", slog.LevelInfo), Metrics: prometheus.NewRegistry()}
+		if b.Hub, err = shoreOf(hub); err != nil {
 			return err
-		} else if b.Island.Options, err = island.Options(); err != nil {
+		} else if b.Island, err = shoreOf(island); err != nil {
 			return err
 		}
 		if *listen != "" {
@@ -84,6 +86,15 @@ type Shore struct {
 	Options client.Options
 }
 
+// shoreOf reads a token's file for each login, because a bridge may run for longer than its token lasts.
+func shoreOf(l *Login) (Shore, error) {
+	opt, err := l.Options()
+	if l.tokenFile != "" {
+		opt.Token, opt.Tokens = "", func(context.Context) (string, error) { return config.ReadSecret(l.tokenFile) }
+	}
+	return Shore{l.Addrs, opt}, err
+}
+
 // Run works until ctx ends, or a cluster ends the bridge's session for good. It waits for a cluster that cannot be reached.
 func (b *Bridge) Run(ctx context.Context) error {
 	counter := func(name, help string) *prometheus.CounterVec {
@@ -91,7 +102,9 @@ func (b *Bridge) Run(ctx context.Context) error {
 	}
 	bytes, errs := counter("gamed_bridge_bytes_total", "Bytes carried."), counter("gamed_bridge_errors_total", "Calls that failed.")
 	silence := prometheus.GaugeOpts{Name: "gamed_bridge_silence_seconds", Help: "Time since both directions last worked."}
-	b.Metrics.MustRegister(bytes, errs, prometheus.NewGaugeFunc(silence, func() float64 { return b.silence().Seconds() }))
+	began := time.Now()
+	seconds := func() float64 { return min(b.silence(), time.Since(began)).Seconds() }
+	b.Metrics.MustRegister(bytes, errs, prometheus.NewGaugeFunc(silence, seconds))
 	hub, err := b.dial(ctx, b.Hub)
 	if hub == nil {
 		return err

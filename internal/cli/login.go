@@ -22,6 +22,7 @@ type Login struct {
 	token, tokenFile string
 	tls              bool
 	ca               string
+	prefix           string // of the flags
 }
 
 // AddLogin adds the flags. flag is the one for the player's name, and name is its default.
@@ -33,7 +34,7 @@ func AddLogin(cmd *cobra.Command, flag, name string) *Login {
 
 // addLogin adds all flags but that for the name. The prefix tells those of a second cluster apart.
 func addLogin(cmd *cobra.Command, prefix string) *Login {
-	l, f := &Login{}, cmd.Flags()
+	l, f := &Login{prefix: prefix}, cmd.Flags()
 	f.StringSliceVar(&l.Addrs, prefix+"addr", []string{"127.0.0.1:7300"}, "players' `HOST:PORT` of any node; several help when one is down")
 	f.StringVar(&l.token, prefix+"token", "",
 		"`TOKEN` where the server asks for one (seen by others in the list of processes: prefer --"+prefix+"token-file)")
@@ -57,14 +58,14 @@ func (l *Login) Options() (client.Options, error) {
 	if l.ca != "" {
 		roots, err := auth.LoadRoots(l.ca, nil)
 		if err != nil {
-			return client.Options{}, Usage(fmt.Errorf("--tls-ca: %w", err))
+			return client.Options{}, Usage(fmt.Errorf("--%stls-ca: %w", l.prefix, err))
 		}
 		opt.TLS.RootCAs = roots.Pool()
 	}
 	if l.tokenFile != "" {
 		token, err := config.ReadSecret(l.tokenFile)
 		if err != nil {
-			return client.Options{}, Usage(fmt.Errorf("--token-file: %w", err))
+			return client.Options{}, Usage(fmt.Errorf("--%stoken-file: %w", l.prefix, err))
 		}
 		l.token = token
 	}

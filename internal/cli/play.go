@@ -173,7 +173,11 @@ func (p *player) do(ctx context.Context, line string) bool {
 			p.say("join what? for example: join chat:lobby")
 			break
 		}
-		p.call(ctx, args, "join", nil)
+		if own, err := p.client.Branch(ctx, args); err != nil {
+			p.say("- %v", err)
+		} else {
+			p.call(ctx, own, "join", nil)
+		}
 	case "call":
 		p.raw(ctx, args)
 	default:

@@ -3,6 +3,8 @@ package cli
 import (
 	"io"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -45,7 +47,7 @@ func TestPlayInTheTerminal(t *testing.T) {
 	go func() { code <- tm.run("play", "--addr", a.Players, "--as", "ann") }()
 	for _, line := range []string{"help", "say hi", "join", "join chat:lobby", "say hi there", "deposit 5", "balance",
 		`call echo: anything {"a":[1,"b"]}`,
-		"call", "dance", "answer 1"} {
+		"call", "dance", "answer 1", "join trivia:friday..2"} {
 		say(t, in, line)
 	}
 	testkit.Await(t, "the own push", tm.has("[chat:lobby] ann: hi there"))
@@ -56,7 +58,7 @@ func TestPlayInTheTerminal(t *testing.T) {
 	in.Close()
 	out := tm.out.String()
 	for _, want := range []string{"* connected to a", "deposit <amount>", "join a topic first", "join what?", `"members":["ann"]`,
-		`+ {"balance":5}`, `+ {"a":[1,"b"]}`, "call what?", `there is no command "dance"`} {
+		`+ {"balance":5}`, `+ {"a":[1,"b"]}`, "call what?", `there is no command "dance"`, `"phase":"lobby"`} {
 		if !strings.Contains(out, want) {
 			t.Errorf("no %q in\n%s", want, out)
 		}
@@ -83,5 +85,16 @@ func TestPlayCannotConnect(t *testing.T) {
 	tm := newTerminal()
 	if code := tm.run("play", "--addr", "127.0.0.1:1", "--as", "ann"); code != exitUnreachable || strings.Count(tm.err.String(), "\n") != 1 {
 		t.Errorf("exit code %d: %s", code, tm.err.String())
+	}
+}
+
+func TestABridgeReadsItsTokenForEachLogin(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "token")
+	testkit.Must(t, os.WriteFile(file, []byte("old"), 0o600))
+	shore, err := shoreOf(&Login{tokenFile: file})
+	testkit.Must(t, err)
+	testkit.Must(t, os.WriteFile(file, []byte("new"), 0o600))
+	if token, err := shore.Options.Tokens(t.Context()); token != "new" || shore.Options.Token != "" {
+		t.Errorf("%q, %v", token, err)
 	}
 }

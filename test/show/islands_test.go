@@ -170,10 +170,11 @@ func judgeIslands(t *testing.T, tickets [][]ticket, results []result, winners, s
 				if at := p.Solved[q]; !at.IsZero() && (solved.IsZero() || at.Before(solved)) {
 					solved = at
 				}
-				if a.Sent.IsZero() || !slices.Contains(r.Islands, cluster.IslandName(i+1)) {
+				isIn := q == 0 || !p.Answers[q-1].Sent.IsZero() && p.Answers[q-1].Choice == 0
+				if !isIn || !slices.Contains(r.Islands, cluster.IslandName(i+1)) {
 					continue
-				} else if a.Err != "" {
-					t.Fatalf("question %d: an answer in time on island %d: %s", q+1, i+1, a.Err)
+				} else if a.Sent.IsZero() || a.Err != "" {
+					t.Fatalf("question %d: a player on island %d did not get it, or answered in time in vain: %+v", q+1, i+1, a)
 				}
 				if counts[a.Choice]++; a.Sent.After(last) {
 					last = a.Sent

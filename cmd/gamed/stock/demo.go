@@ -43,6 +43,7 @@ Play along in your browser, at the address that the demo prints. The page has a 
 you play with: gamed play --addr ADDRESS --as you --join trivia:demo.
 
 With --islands these nodes are the hub of one show over several clusters, each with its own bots. "cut 2" cuts one off.
+The topic is then the one that the demo prints.
 
 Commands are read from standard input also when that is no terminal. At its end the demo finishes the running show and quits, so
 "gamed demo < /dev/null" shows one show.`,
