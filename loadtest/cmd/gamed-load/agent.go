@@ -11,7 +11,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"runtime"
 	"sync"
 	"time"
 
@@ -118,7 +117,7 @@ func serveLeader(ctx context.Context, conn *net.TCPConn, key []byte) error {
 	if err != nil {
 		return err
 	}
-	child, err := startGenerator(file, nil, runtime.GOMAXPROCS(0))
+	child, err := startGenerator(file, nil)
 	if err != nil {
 		return err
 	}

@@ -59,16 +59,20 @@ func (f *fleet) start(ctx context.Context, n int, lab *netlab.Lab) error {
 		if len(f.agents) > 0 {
 			conn, err = dialAgent(ctx, f.agents[i%len(f.agents)], key)
 		} else {
-			conn, err = f.startHere(lab, max(runtime.GOMAXPROCS(0)/n, 1))
+			conn, err = f.startHere(lab)
 		}
 		if err == nil {
 			f.conns = append(f.conns, conn)
 		}
 	}
+	// The kernel is fair to threads, so many generators would leave the nodes beside them less time than they need.
+	for i := 0; i < len(f.children) && n > runtime.NumCPU(); i++ {
+		_ = syscall.Setpriority(syscall.PRIO_PGRP, f.children[i].Process.Pid, 2) // after an error the test is only harder
+	}
 	return err
 }
 
-func (f *fleet) startHere(lab *netlab.Lab, cores int) (net.Conn, error) {
+func (f *fleet) startHere(lab *netlab.Lab) (net.Conn, error) {
 	syscall.ForkLock.RLock() // a process that inherited our end would hide from the generator that we are gone
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err == nil {
@@ -81,7 +85,7 @@ func (f *fleet) startHere(lab *netlab.Lab, cores int) (net.Conn, error) {
 	}
 	ours := os.NewFile(uintptr(pair[0]), "generator")
 	defer ours.Close()
-	child, err := startGenerator(os.NewFile(uintptr(pair[1]), "leader"), lab, cores)
+	child, err := startGenerator(os.NewFile(uintptr(pair[1]), "leader"), lab)
 	if err != nil {
 		return nil, err
 	}
@@ -90,9 +94,7 @@ func (f *fleet) startHere(lab *netlab.Lab, cores int) (net.Conn, error) {
 }
 
 // startGenerator starts this program again, with the connection to the leader as its standard input. It closes the file.
-//
-// A generator uses only its share of the cores. The kernel is fair to threads, so many busy generators would starve the nodes beside them.
-func startGenerator(leader *os.File, lab *netlab.Lab, cores int) (*exec.Cmd, error) {
+func startGenerator(leader *os.File, lab *netlab.Lab) (*exec.Cmd, error) {
 	defer leader.Close()
 	self, err := os.Executable()
 	if err != nil {
@@ -102,8 +104,7 @@ func startGenerator(leader *os.File, lab *netlab.Lab, cores int) (*exec.Cmd, err
 	if lab != nil {
 		cmd = lab.Command(netlab.Outside, self, "generator")
 	}
-	cmd.Stdin, cmd.Stderr = leader, os.Stderr
-	cmd.Env = append([]string{fmt.Sprint("GOMAXPROCS=", cores), "GOGC=200"}, os.Environ()...)
+	cmd.Stdin, cmd.Stderr, cmd.Env = leader, os.Stderr, append([]string{"GOGC=200"}, os.Environ()...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for the leader, which then collects the results
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start a generator: %w", err)
