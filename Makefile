@@ -120,7 +120,7 @@ loadtest: bin/gamed-load ## quick load tests with limits: a show with a kill, de
 sim-large: ## 100 simulated nodes form, lose a link and a node, and heal; checks their idle CPU time
 	go test -count=1 -timeout 30m -run SimLarge ./internal/cluster -sim.nodes 100 -sim.all -v
 
-# A network of its own, where that is allowed, has no firewall. That of Docker remembers each connection, and is full at 262,144.
+# ALONE runs a command in a new network, where that is allowed. Otherwise Docker's firewall remembers each connection, and its table fills up.
 ALONE = $(if $(shell unshare -rn ip link set lo up 2>/dev/null && echo works),unshare -rn sh -c 'ip link set lo up && exec "$$@"' --)
 big-show: bin/gamed-load ## 100,000 players in 8 branches on 8 nodes with data directories, one killed during a question; writes bin/big-show.html; needs two idle cores
 	rm -rf bin/big-show

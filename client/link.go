@@ -54,7 +54,7 @@ type link struct {
 
 	open, outstanding int  // calls that wait for the server's answer, and how many it allows
 	openBytes         int  // of their payloads
-	isSlow            bool // they have caused a PING, and none was answered since
+	isSlow            bool // an open call has caused a PING, and no call was answered since
 }
 
 // send adds a frame to the bytes to be written, and starts the writer if there is none. The caller holds the mutex.
@@ -196,7 +196,7 @@ func (c *Client) handle(l *link, body []byte) error {
 		if t, ok = protocol.ParsePong(body); ok {
 			now, _ := protocol.PongTime(body)
 			c.mu.Lock()
-			if c.clock.pong(t, now); c.clock.isInDoubt && !l.isSlow {
+			if c.clock.pong(t, now); c.clock.isInDoubt && !l.isSlow { // a slow node explains a slow PONG
 				c.ping(l)
 			}
 			c.mu.Unlock()

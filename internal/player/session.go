@@ -183,8 +183,9 @@ func (p *Entity) resumed(w *shard.Worker, call *entity.Call, a part.Answer, hasM
 		p.leave(w.Now(), call.Topic)
 		p.notifyLeft(w, call.Topic)
 		r.missed = append(r.missed, protocol.Missed{Topic: call.Topic, Missed: true})
-	case left > resumeEvery: // probably the room's owner died, and a new one is taking over
-		pause := helloWait - left // as long as the resume has taken, because each refusal makes a busy room slower
+	case left > resumeEvery:
+		pause := helloWait - left // it doubles each time, because each refusal makes a busy room slower
+		// If the room is not busy, its owner has probably died, and the next one should be found soon.
 		if a.Code != protocol.CodeBusy {
 			pause /= 8
 		}

@@ -236,13 +236,13 @@ func TestAResumeSparesABusyRoom(t *testing.T) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "rooms:a")
 		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session})
-		for _, pause := range []time.Duration{100, 100, 200, 400, 800, 1600, 1800} {
+		for _, pause := range []int{100, 100, 200, 400, 800, 1600, 1800} {
 			asked := r.routed()
 			if len(asked) != 1 {
 				t.Fatalf("before the pause of %d ms: asked %+v", pause, asked)
 			}
 			r.post(envelope.Envelope{Kind: envelope.Reply, Ref: asked[0].Ref, FromTopic: "rooms:a", Event: "busy"})
-			time.Sleep(pause * time.Millisecond)
+			time.Sleep(time.Duration(pause) * time.Millisecond)
 		}
 		last := r.routed()
 		time.Sleep(helloWait - time.Second) // the room has done the work, so a late answer is better than a new connection

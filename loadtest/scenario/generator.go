@@ -30,8 +30,8 @@ type Generator struct {
 	dials  chan struct{} // has a value for each connect to this machine that is running
 }
 
-// dialsAtOnce bounds the connects to this machine, which wait for nothing but the CPU. Real players have one each. A generator that began
-// thousands at once would finish none in time, and its players would all try again.
+// dialsAtOnce bounds the connects to this machine, which wait for nothing but the CPU. Real players have a CPU each. A generator that
+// began thousands at once would finish none in time, and its players would all try again.
 const dialsAtOnce = 256
 
 // Follow takes one job from the leader at the other end of conn, and sends it what play returns. play calls [Generator.Share] and plays
