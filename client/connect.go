@@ -12,6 +12,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -42,7 +43,7 @@ func (c *Client) run() error {
 		if code, _ := CodeOf(err); code == protocol.CodeSlowConsumer || time.Since(l.since) > c.opts.BackoffMax {
 			pause.Reset()
 		}
-		if !c.sleep(max(pause.NextBackOff(), hint(err))) {
+		if !wait.Sleep(c.ctx, max(pause.NextBackOff(), hint(err))) {
 			return ErrClosed
 		}
 	}
@@ -52,7 +53,7 @@ func (c *Client) run() error {
 // again is useless. wasSilent says that the last connection ended because its node did not answer.
 func (c *Client) connect(pause backoff.BackOff, wasSilent bool) (*link, error) {
 	for ; ; wasSilent = false {
-		var wait time.Duration
+		var asked time.Duration
 		for addr := range c.book.round(wasSilent) {
 			l, err := c.attempt(addr)
 			if err == nil {
@@ -65,13 +66,13 @@ func (c *Client) connect(pause backoff.BackOff, wasSilent bool) (*link, error) {
 			if g, ok := errors.AsType[*GoawayError](err); ok && g.Final() && !c.mayRenew(g) {
 				return nil, g
 			}
-			wait = max(wait, hint(err))
+			asked = max(asked, hint(err))
 			c.mu.Lock()
 			c.failure = err
 			c.mu.Unlock()
 			c.notes.tell(note{deliver: noteOf(c.opts.OnError, err).deliver, isError: true})
 		}
-		if !c.sleep(max(pause.NextBackOff(), wait)) {
+		if !wait.Sleep(c.ctx, max(pause.NextBackOff(), asked)) {
 			return nil, ErrClosed
 		}
 	}
@@ -84,16 +85,6 @@ func hint(err error) time.Duration {
 		return 0
 	}
 	return g.Retry + rand.N(g.Retry/4+1)
-}
-
-// sleep returns false if the client ends first.
-func (c *Client) sleep(d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-c.ctx.Done():
-		return false
-	}
 }
 
 // attempt connects to one address and logs in there.

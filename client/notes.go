@@ -6,6 +6,8 @@ import (
 	"log"
 	"runtime/debug"
 	"sync"
+
+	"gamed/internal/wait"
 )
 
 const (
@@ -123,7 +125,7 @@ func (n *notes) call(t *note) {
 	closed := n.closed
 	if t.isPush {
 		n.pushes--
-		n.wake()
+		wait.Offer(n.space)
 	}
 	n.mu.Unlock()
 	if closed {
@@ -154,7 +156,7 @@ func (n *notes) close() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.closed = true
-	n.wake()
+	wait.Offer(n.space)
 }
 
 // open changes the number of open calls.
@@ -162,12 +164,5 @@ func (n *notes) open(change int) {
 	n.mu.Lock()
 	n.calls += change
 	n.mu.Unlock()
-	n.wake()
-}
-
-func (n *notes) wake() {
-	select {
-	case n.space <- struct{}{}:
-	default:
-	}
+	wait.Offer(n.space)
 }

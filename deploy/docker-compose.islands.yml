@@ -30,6 +30,7 @@ x-environment: &environment
   GAMED_DATA_DIR: /data
   GAMED_INSECURE: "true"
   GAMED_GUESTS: "true"
+  GAMED_ISLAND: "true"
 
 services:
   hub:

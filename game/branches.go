@@ -30,6 +30,9 @@ func Branched(g Game) Game {
 	return g
 }
 
+// IsIsland reports whether the server runs with --island.
+func (c *Context) IsIsland() bool { return c.raw.Cluster.IsIsland() }
+
 // Island is a cluster that plays in a room: {Name, Players, Delay, Seen, IsCounted}.
 type Island = part.Island
 

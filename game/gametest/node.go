@@ -35,6 +35,7 @@ func (n node) Self() envelope.NodeID             { return here }
 func (n node) Table() *shard.Table               { return n.world.table }
 func (n node) Where(game.Address) (string, bool) { return here.Name, true }
 func (n node) Island() (string, bool)            { return n.world.cluster, true }
+func (n node) IsIsland() bool                    { return n.world.cluster != "gamed" }
 func (n node) Route(e *envelope.Envelope) error  { return n.ToNode(envelope.NodeID{}, e) }
 
 func (n node) ToNode(to envelope.NodeID, e *envelope.Envelope) error {

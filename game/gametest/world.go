@@ -122,7 +122,7 @@ func (w *World) Now() time.Time { return w.worker.Now() }
 // Seed starts [game.Context.Rand] anew. The same seed gives the same numbers; a new World has the seed 1.
 func (w *World) Seed(seed uint64) { w.random.Seed(seed, seed) }
 
-// SetCluster gives the World the name that --cluster gives a server. Islands need different ones.
+// SetCluster is the server's --cluster, and with any name but "gamed" also --island. Islands need different names.
 func (w *World) SetCluster(name string) { w.cluster = name }
 
 // Panics is the number of handlers that have panicked.

@@ -2,6 +2,7 @@ package bank
 
 import (
 	"fmt"
+	"slices"
 
 	"gamed/game"
 	"gamed/protocol"
@@ -34,16 +35,11 @@ var (
 // apply executes an operation. If an operation with the same id was executed before, it returns the first balance and changes nothing. A
 // refused operation changes nothing either.
 func (a *account) apply(op operation) (balance int64, repeated bool, err error) {
-	if op.ID != "" {
-		for _, d := range a.Done {
-			if d.ID != op.ID {
-				continue
-			}
-			if d.Kind != op.Kind || d.Amount != op.Amount || d.To != op.To {
-				return 0, false, errConflict
-			}
-			return d.Balance, true, nil
+	if d := a.find(op.ID); d != nil {
+		if d.Kind != op.Kind || d.Amount != op.Amount || d.To != op.To {
+			return 0, false, errConflict
 		}
+		return d.Balance, true, nil
 	}
 	switch {
 	case op.Kind == "deposit":
@@ -65,6 +61,14 @@ func (a *account) apply(op operation) (balance int64, repeated bool, err error) 
 		a.Done = append(a.Done, op)
 	}
 	return a.Balance, false, nil
+}
+
+// find returns the operation that was executed with an id, or nil.
+func (a *account) find(id string) *operation {
+	if i := slices.IndexFunc(a.Done, func(d operation) bool { return d.ID == id }); i >= 0 {
+		return &a.Done[i]
+	}
+	return nil
 }
 
 // add adds an amount to the account. It keeps room for transfers that may come back.

@@ -51,6 +51,8 @@ func Game() game.Game {
 			game.Receive(opened, (*account).opened),
 			game.OnAsk(exists, account.exists),
 			game.OnAnswer(exists, (*account).checked),
+			game.OnAsk(isLocal, account.isLocal),
+			game.OnAnswer(isLocal, (*account).located),
 		),
 		Words: []game.Word{
 			{Name: "deposit", Usage: "<amount>", Help: "add to your account", Topic: Topic, Event: "deposit", Parse: parseAmount},
@@ -88,9 +90,10 @@ func whole(s string) (int64, error) {
 
 // The messages between accounts.
 const (
-	credit game.Event[amount]    = "credit"
-	opened game.Event[game.None] = "opened"
-	exists game.Event[payment]   = "exists"
+	credit  game.Event[amount]    = "credit"
+	opened  game.Event[game.None] = "opened"
+	exists  game.Event[payment]   = "exists"
+	isLocal game.Event[pending]   = "is_local"
 )
 
 // amount is the payload of deposit, withdraw and credit.
@@ -120,7 +123,13 @@ func (a *account) transfer(c *game.PlayerContext, in transfer) (answer, error) {
 	if !protocol.ValidPlayer(in.To) || in.To == c.Player() {
 		return answer{}, errors.New("to: want another player's name")
 	}
-	return a.operate(c, operation{Kind: "transfer", Amount: in.Amount, To: in.To, ID: in.ID})
+	op := operation{Kind: "transfer", Amount: in.Amount, To: in.To, ID: in.ID}
+	if c.IsIsland() && a.find(op.ID) == nil {
+		c.Durable() // so that it is refused at once while the store is down
+		isLocal.Ask(c, payment{To: in.To}.receiver(), pending{op, c.Defer()})
+		return answer{}, nil
+	}
+	return a.operate(c, op)
 }
 
 func (a account) balance(*game.PlayerContext, game.None) (answer, error) {

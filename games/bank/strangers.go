@@ -1,6 +1,9 @@
 package bank
 
-import "gamed/game"
+import (
+	"gamed/game"
+	"gamed/protocol"
+)
 
 // MaxOpened is how many accounts one player's transfers may open for players who are not logged in. An account stays for ever. Without the
 // limit, a client that sends one coin to each name it can invent would occupy 6 GB a day. Further transfers to such names come back.
@@ -44,4 +47,25 @@ func (a *account) checked(c *game.PlayerContext, p payment, isKnown bool, err er
 func (a *account) opened(*game.PlayerContext, game.None) error {
 	a.Opened++
 	return nil
+}
+
+// pending is a transfer on an island. It is executed only if its receiver is known there. Otherwise the money would go to a namesake of
+// another island's player, who never logs in.
+type pending struct {
+	Transfer operation
+	Caller   game.Caller
+}
+
+func (a account) isLocal(c *game.PlayerContext, _ pending) (bool, error) { return a.isKnown(c), nil }
+
+func (a *account) located(c *game.PlayerContext, p pending, isKnown bool, err error) {
+	switch {
+	case err != nil:
+		c.Answer(p.Caller, nil, game.Refuse(protocol.CodeUnavailable, "to: the player's account does not answer"))
+	case !isKnown:
+		c.Answer(p.Caller, nil, game.Refuse(protocol.CodeNotFound, "to: this island has no such player, and money cannot leave an island"))
+	default:
+		now, err := a.operate(c, p.Transfer)
+		c.Answer(p.Caller, now, err)
+	}
 }

@@ -3,8 +3,10 @@ package bank
 import (
 	"strconv"
 	"testing"
+	"time"
 
 	"gamed/game/gametest"
+	"gamed/protocol"
 )
 
 func TestAnAccountAtItsLimitPaysOnlyPlayersWhoExist(t *testing.T) {
@@ -25,5 +27,65 @@ func TestAnAccountAtItsLimitPaysOnlyPlayersWhoExist(t *testing.T) {
 		if got := w.Player(name).OK(Topic, "balance", nil).Int("balance"); got != want {
 			t.Errorf("%s has %d, want %d", name, got, want)
 		}
+	}
+}
+
+func TestMoneyCannotLeaveAnIsland(t *testing.T) {
+	w := gametest.New(t, Game())
+	w.SetCluster("east")
+	ann := w.Player("ann")
+	ann.OK(Topic, "deposit", amountOf(10))
+	ann.Refused(protocol.CodeNotFound, Topic, "transfer", give("bob", 1).Text("id", "t"))
+	if w.State(account0("bob")) != nil {
+		t.Error("a player of another island has an account here")
+	}
+	bob := w.Player("bob")
+	for range 2 {
+		if got := ann.OK(Topic, "transfer", give("bob", 1).Text("id", "t")).Int("balance"); got != 9 {
+			t.Errorf("ann is told %d, want 9", got)
+		}
+	}
+	ann.Refused(protocol.CodeInvalid, Topic, "transfer", give("bob", 10))
+	bob.End()
+	ann.OK(Topic, "transfer", give("bob", 2))
+	if got := balance(w.Player("bob")); got != 3 {
+		t.Errorf("bob has %d, want 3", got)
+	}
+}
+
+// A transfer on an island waits for its receiver's answer. Whatever happens meanwhile, the money moves only if the sender is told so.
+func TestAnInterruptedTransferOnAnIsland(t *testing.T) {
+	for name, fault := range map[string]struct {
+		fate                 gametest.Fate
+		stopsStore, hasCrash bool
+		want                 protocol.Code
+	}{
+		"the store fails":    {fate: gametest.Deliver, stopsStore: true, want: protocol.CodeOK},
+		"the sender crashes": {fate: gametest.LoseAnswer, hasCrash: true, want: protocol.CodeUnavailable},
+		"it is late":         {fate: gametest.Late, want: protocol.CodeUnavailable},
+		"it is doubled":      {fate: gametest.Twice, want: protocol.CodeOK},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := gametest.New(t, Game())
+			w.SetCluster("east")
+			ann, bob := w.Player("ann"), w.Player("bob")
+			ann.OK(Topic, "deposit", amountOf(10))
+			w.Faults(func(gametest.Delivery) gametest.Fate { w.StoreDown(fault.stopsStore); return fault.fate })
+			call := ann.Start(Topic, "transfer", give("bob", 1))
+			w.Faults(nil)
+			if fault.hasCrash {
+				w.Crash(account0("ann"))
+			}
+			w.Advance(time.Minute)
+			w.StoreDown(false)
+			w.Advance(time.Minute)
+			code, _ := call.Wait()
+			if code != fault.want {
+				t.Errorf("the answer is %s, want %s", code, fault.want)
+			}
+			if moved := balance(bob); (moved == 1) != (code == protocol.CodeOK) || moved+balance(ann) != 10 {
+				t.Errorf("the answer is %s; ann has %d and bob %d", code, balance(ann), moved)
+			}
+		})
 	}
 }

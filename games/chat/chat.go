@@ -22,7 +22,6 @@ import (
 
 // Limits of a room.
 const (
-	MaxText   = 2000 // longest text, in bytes
 	MaxListed = 1000 // members listed in an answer; in larger rooms, comings and goings have no names
 )
 
@@ -76,7 +75,7 @@ const (
 )
 
 type line struct {
-	Text string `limit:"1..2000"` // MaxText
+	Text string `limit:"1..2000"` // bytes
 }
 
 type message struct{ From, Text string }

@@ -12,9 +12,7 @@ import (
 // Limits of a show. Pauses are in seconds.
 const (
 	MaxChoices   = 8
-	MaxPause     = 60
 	DefaultPause = 3
-	MaxPrize     = 1 << 53
 )
 
 // The kinds of show.

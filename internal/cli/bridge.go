@@ -120,7 +120,7 @@ func (b *Bridge) Run(ctx context.Context) error {
 		direction := [...]string{"down", "up"}[i]
 		both.Go(func() error {
 			var message part.Payload
-			for last := errNoTurn; ctx.Err() == nil; {
+			for last := errors.New("not begun"); ctx.Err() == nil; {
 				var err error
 				if message, err = island.Call(ctx, b.Topic, events[0], message); err == nil {
 					bytes.WithLabelValues(direction).Add(float64(len(message)))
@@ -146,8 +146,6 @@ func (b *Bridge) Run(ctx context.Context) error {
 	}
 	return both.Wait()
 }
-
-var errNoTurn = errors.New("not begun")
 
 // dial returns nil if ctx ends first.
 func (b *Bridge) dial(ctx context.Context, s Shore) (*client.Client, error) {

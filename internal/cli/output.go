@@ -141,23 +141,13 @@ func Columns(w io.Writer, heading string, rows []string) {
 	_ = tw.Flush()
 }
 
-// watching is the flag --watch, which repeats a command.
-type watching struct{ every time.Duration }
-
-func addWatch(cmd *cobra.Command) *watching {
-	w := &watching{}
-	cmd.Flags().DurationVarP(&w.every, "watch", "w", 0, "show it again every `TIME` (without a value: 2s) until interrupted")
-	cmd.Flags().Lookup("watch").NoOptDefVal = "2s"
-	return w
-}
-
 // repeat calls f once, or with --watch again and again until the first signal. f writes to out. A terminal is cleared before each time.
-func (w *watching) repeat(ctx context.Context, e *Env, o *Output, f func(out io.Writer) error) error {
-	if w.every == 0 {
+func repeat(ctx context.Context, e *Env, o *Output, every time.Duration, f func(out io.Writer) error) error {
+	if every == 0 {
 		return f(e.Stdout)
 	}
-	if w.every < 100*time.Millisecond {
-		return Usage(fmt.Errorf("--watch %v: want at least 100ms", w.every))
+	if every < 100*time.Millisecond {
+		return Usage(fmt.Errorf("--watch %v: want at least 100ms", every))
 	}
 	for {
 		var page strings.Builder
@@ -172,7 +162,7 @@ func (w *watching) repeat(ctx context.Context, e *Env, o *Output, f func(out io.
 		if _, err := io.WriteString(e.Stdout, page.String()); err != nil {
 			return fmt.Errorf("write answer: %w", err)
 		}
-		if !wait.Sleep(ctx, w.every) {
+		if !wait.Sleep(ctx, every) {
 			return nil
 		}
 	}
@@ -188,10 +178,12 @@ func looking[T any](e *Env, cmd *cobra.Command, ask question[T], text func(io.Wr
 
 // judging is looking with the exit code 1 if the last answer was bad.
 func judging[T any](e *Env, cmd *cobra.Command, ask question[T], text func(io.Writer, T), isBad func(T) bool) *cobra.Command {
-	a, o, w := addAPI(cmd, e), AddOutput(cmd), addWatch(cmd)
+	a, o := addAPI(cmd, e), AddOutput(cmd)
+	every := cmd.Flags().DurationP("watch", "w", 0, "show it again every `TIME` (without a value: 2s) until interrupted")
+	cmd.Flags().Lookup("watch").NoOptDefVal = "2s"
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		wasBad := false
-		err := w.repeat(ctx, e, o, func(out io.Writer) error {
+		err := repeat(ctx, e, o, *every, func(out io.Writer) error {
 			v, err := ask(a, ctx, strings.Join(args, ""))
 			if err != nil {
 				return err

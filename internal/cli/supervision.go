@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -39,17 +40,10 @@ With --dispatch per-player only workers that are something to look at are shown.
 
 // troubled reports whether a worker is stuck, an entity is in quarantine, or a node does not answer.
 func troubled(s admin.Supervision) bool {
-	for _, n := range s.Nodes {
-		if n.Error != "" || len(n.Quarantined) > 0 {
-			return true
-		}
-		for _, w := range n.Workers {
-			if w.State != "fine" && w.State != "slow" {
-				return true
-			}
-		}
-	}
-	return false
+	isStuck := func(w admin.SupervisedWorker) bool { return w.State != "fine" && w.State != "slow" }
+	return slices.ContainsFunc(s.Nodes, func(n admin.SupervisedNode) bool {
+		return n.Error != "" || len(n.Quarantined) > 0 || slices.ContainsFunc(n.Workers, isStuck)
+	})
 }
 
 func printSupervision(out io.Writer, s admin.Supervision) {

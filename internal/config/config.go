@@ -45,6 +45,7 @@ type Config struct {
 	Store            string        `key:"store" arg:"mem|files|postgres://…" default:"mem" secret:"url" doc:"where durable state is kept; mem keeps nothing on disk"`
 	Idle             time.Duration `key:"idle" arg:"TIME" default:"10m" doc:"how long after its last message an entity that needs nothing leaves memory; with a store also one with state"`
 	Policy           string        `key:"policy" arg:"quorum|available" default:"quorum" doc:"what a node without a majority does: serve nothing, or play on in memory and refuse durable calls"`
+	IsIsland         bool          `key:"island" doc:"other clusters have the rest of the players: the bank refuses a transfer to a name that is not known here"`
 	Zone             string        `key:"zone" arg:"NAME" doc:"nodes of one zone may fail together, so the holders of a partition and the voters are put into different ones"`
 	Copies           int           `key:"copies" arg:"N" default:"1" doc:"copies of all state beside its owner, 1 to 3: it survives the loss of so many nodes at once"`
 	Dispatch         string        `key:"dispatch" arg:"sharded|single|per-player" default:"sharded" doc:"how entities get goroutines: n workers, one, or one each"`

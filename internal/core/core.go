@@ -58,6 +58,7 @@ type Options struct {
 	StoreKind   store.Kind
 	Eager       bool // after a start from the store all entities are built, not only those with work
 	PlaysCutOff bool // see player.Deps
+	IsIsland    bool // see part.Cluster
 	Games       map[string]*part.Game
 	Clock       *clock.Clock
 	Workers     shard.Options // New sets the functions that create, find and refuse entities

@@ -201,6 +201,9 @@ type places struct {
 // Island implements part.Cluster.
 func (p places) Island() (name string, hasQuorum bool) { return p.opt.Name, !p.opt.PlaysCutOff }
 
+// IsIsland implements part.Cluster.
+func (p places) IsIsland() bool { return p.opt.IsIsland }
+
 // Where implements part.Cluster.
 func (p places) Where(a part.Address) (node string, here bool) {
 	owner, _ := p.router.Table().OwnerOf(shard.PartitionOf(envelope.KeyOf(a)))

@@ -173,7 +173,7 @@ func (n *Node) compose(games map[string]*part.Game, reg prometheus.Registerer) {
 	games = maps.Clone(games)
 	games[ops.Door.Name] = &ops.Door
 	o := core.Options{Cluster: n.cluster, Games: games, Clock: n.clock, Store: n.storage.store, StoreKind: n.storage.kind,
-		Name: cfg.Cluster, Eager: cfg.Restore == "eager", PlaysCutOff: cfg.Policy != cluster.Quorum,
+		Name: cfg.Cluster, Eager: cfg.Restore == "eager", PlaysCutOff: cfg.Policy != cluster.Quorum, IsIsland: cfg.IsIsland,
 		SessionTTL: cfg.SessionTTL, Heartbeat: cfg.Heartbeat,
 		Limits: protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit),
 			Outstanding: player.OpenCalls},

@@ -73,7 +73,7 @@ var only = map[string]struct {
 	"game":            {[]string{"protocol", "internal/entity/part"}, "authors see no server in what they write against"},
 	"games": {[]string{"game", "protocol"},
 		"the games in the box are examples and must use nothing that an author does not have"},
-	"client": {[]string{"game", "protocol", "internal/listener/wsclient"}, "a player's program must not carry the server"},
+	"client": {[]string{"game", "protocol", "internal/listener/wsclient", "internal/wait"}, "a player's program must not carry the server"},
 	"examples": {[]string{"game", "protocol", "game/gametest", "games", "client", "."},
 		"they show what a module of its own can do, which cannot import internal packages"},
 	"internal/auth": {[]string{"protocol", "internal/config/textfile", "internal/wait"},

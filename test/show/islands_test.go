@@ -24,6 +24,7 @@ import (
 	"gamed/client"
 	"gamed/games/trivia"
 	"gamed/loadtest/cluster"
+	"gamed/protocol"
 	"gamed/test/testkit"
 	"gamed/test/testkit/port"
 )
@@ -397,6 +398,10 @@ func TestWinnersOutliveAPowerCutOfTheirIsland(t *testing.T) {
 	ann.topic = "bank:"
 	var account struct{ Balance int }
 	testkit.Await(t, "the prize", func() bool { ann.call("balance", nil, &account); return account.Balance == 7 })
+	_, err = ann.Call(t.Context(), ann.topic, "transfer", map[string]any{"to": "host", "amount": 7})
+	if code, _ := client.CodeOf(err); code != protocol.CodeNotFound {
+		t.Errorf("a transfer to a player of the hub: %v", err)
+	}
 }
 
 // A node starts from its store while the count of the winners is due. The count must wait until all players are read.

@@ -249,7 +249,7 @@ func (d *demo) start(cluster, name string, expect int, join []string) (*demoNode
 	cfg := config.Default()
 	cfg.Node, cfg.Cluster, cfg.Expect, cfg.DrainTimeout = name, cluster, expect, 20*time.Second
 	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	cfg.Guests, cfg.Join = true, join
+	cfg.Guests, cfg.Join, cfg.IsIsland = true, join, d.opt.islands > 0
 	if d.opt.islands == 0 {
 		cfg.Policy = "available" // so that both sides of a split have something to show
 	}

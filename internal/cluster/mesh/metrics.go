@@ -115,15 +115,10 @@ func (m *metrics) peer(name string) *peerMetrics {
 
 // forget deletes the metrics of a peer.
 func (m *metrics) forget(name string) {
-	of := prometheus.Labels{"peer": name}
-	m.up.DeletePartialMatch(of)
-	m.detour.DeletePartialMatch(of)
-	m.rtt.DeletePartialMatch(of)
-	m.queue.DeletePartialMatch(of)
-	m.frames.DeletePartialMatch(of)
-	m.bytes.DeletePartialMatch(of)
-	m.reads.DeletePartialMatch(of)
-	m.writes.DeletePartialMatch(of)
+	for _, vec := range []*prometheus.MetricVec{m.up.MetricVec, m.detour.MetricVec, m.rtt.MetricVec, m.queue.MetricVec,
+		m.frames.MetricVec, m.bytes.MetricVec, m.reads.MetricVec, m.writes.MetricVec} {
+		vec.DeletePartialMatch(prometheus.Labels{"peer": name})
+	}
 }
 
 func (p *peerMetrics) down() {

@@ -80,6 +80,8 @@ type Cluster interface {
 	Where(a Address) (node string, here bool)
 	// Island returns the cluster's name, and whether its policy is quorum.
 	Island() (name string, hasQuorum bool)
+	// IsIsland reports whether the operator has said that other clusters have the rest of the players.
+	IsIsland() bool
 }
 
 // Tasks runs the tasks that handlers start with Context.Go.

@@ -72,10 +72,7 @@ func (o *accessOptions) mint(l *scenario.Load) error {
 	}
 	l.Identify = func(_ int, name, role string) (string, string) {
 		now := time.Now()
-		token, err := auth.Mint(keys[i], o.cluster, auth.Claims{Player: name, Role: role}, now, now.Add(tokenTime))
-		if err != nil {
-			return name, "" // cannot happen with a key that signs; the login would fail and say so
-		}
+		token, _ := auth.Mint(keys[i], o.cluster, auth.Claims{Player: name, Role: role}, now, now.Add(tokenTime)) // the login would say it
 		return name, token
 	}
 	return nil

@@ -34,7 +34,7 @@ func (r *Room) addStep(c *part.Context, q *cue, e *part.Effect) bool {
 			s.Push.Outside = &audience{e.Address.Player, e.Group, e.Name, e.Class, e.Key}
 		}
 	case e.Kind == part.EffectNotify:
-		s.Notice, r.NoticeAt = &notice{e.Event, e.Payload}, c.At.UnixNano()
+		s.Notice, r.NoticeAt = &push{Event: e.Event, Payload: e.Payload}, c.At.UnixNano()
 	case e.Kind == part.EffectShare:
 		mustFit(r.place, e)
 		s.Share = e.Payload

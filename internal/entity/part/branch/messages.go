@@ -23,17 +23,13 @@ type cue struct {
 // step is one thing that the lead's handler asked for. One of its fields is set.
 type step struct {
 	Push     *push     `msgpack:",omitempty"`
-	Notice   *notice   `msgpack:",omitempty"`
+	Notice   *push     `msgpack:",omitempty"`
 	Share    []byte    `msgpack:",omitempty"`
 	Count    *request  `msgpack:",omitempty"`
 	Question *question `msgpack:",omitempty"`
 }
 
-type notice struct {
-	Event   string
-	Payload []byte
-}
-
+// push is a push or a notice.
 type push struct {
 	Event   string
 	Payload []byte

@@ -16,7 +16,7 @@ var formats []byte
 func TestTheFormatsStay(t *testing.T) {
 	b := []byte("b")
 	for _, got := range []part.Payload{
-		encode(&cue{1, 2, b, []step{{&push{"e", b, &audience{"p", "g", "x", 1, "k"}}, &notice{"e", b}, b,
+		encode(&cue{1, 2, b, []step{{&push{"e", b, &audience{"p", "g", "x", 1, "k"}}, &push{"e", b, nil}, b,
 			&request{3, "r", true, []string{"i"}}, &question{4, "i", part.Address{Player: "p", Topic: "t"}, "e", b}}}, true}),
 		encode(&report{Members: 1, Answer: &answer{2, protocol.CodeOK, b}, Letter: &letter{part.Address{}, "e", b, true, 3},
 			Sum: &sum{Tally: part.Tally{Best: []part.Scored{{}}}, Missing: part.Uncounted{Islands: "i", Holes: []part.Hole{{}}}}}),
