@@ -1,6 +1,8 @@
 package bank
 
 import (
+	"time"
+
 	"gamed/game"
 	"gamed/protocol"
 )
@@ -54,15 +56,20 @@ func (a *account) opened(*game.PlayerContext, game.None) error {
 type pending struct {
 	Transfer operation
 	Caller   game.Caller
+	Asked    time.Time
 }
+
+// answerWithin is less than the 10 s for which a deferred call is open. After those, its client may have sent it again.
+const answerWithin = 8 * time.Second
 
 func (a account) isLocal(c *game.PlayerContext, _ pending) (bool, error) { return a.isKnown(c), nil }
 
 func (a *account) located(c *game.PlayerContext, p pending, isKnown bool, err error) {
 	switch {
+	case c.Now().Sub(p.Asked) > answerWithin:
 	case err != nil:
 		c.Answer(p.Caller, nil, game.Refuse(protocol.CodeUnavailable, "to: the player's account does not answer"))
-	case !isKnown:
+	case !isKnown && a.find(p.Transfer.ID) == nil: // another attempt with this id may have been executed meanwhile
 		c.Answer(p.Caller, nil, game.Refuse(protocol.CodeNotFound, "to: this island has no such player, and money cannot leave an island"))
 	default:
 		now, err := a.operate(c, p.Transfer)

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"io"
 	"time"
+
+	"gamed/internal/limit"
 )
 
 // Source gives the admin port its data and executes its commands. All methods must be safe for concurrent use. Methods with a context
@@ -213,16 +215,8 @@ type Stats struct {
 	Nodes       []NodeStats `json:"nodes"`       // all known nodes, with the numbers that they reported last
 }
 
-// Limit is a limit of the node. Its name contains the unit; 0 means no limit. Used is -1 if the limit counts for each client alone. If By
-// is set, Used is the number of the player or address that uses most, and says nothing about how full the node is.
-type Limit struct {
-	Name  string `json:"name"`
-	Limit int64  `json:"limit"`
-	Used  int64  `json:"used"`
-	By    string `json:"by,omitempty"`
-
-	Refusing string `json:"refusing,omitempty"` // what to do, if this limit has refused a connection in the last minute
-}
+// Limit is a limit of the node, and how much of it is used.
+type Limit = limit.Limit
 
 // NodeStats are the numbers of one node in Stats. Counters start at 0 with that node's process.
 type NodeStats struct {

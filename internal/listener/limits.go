@@ -4,22 +4,12 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/limit"
 	"gamed/internal/logging/metric"
 )
 
-// Limit is a limit of the player port and how much of it is used. The name contains the unit. Used is -1 if the limit counts for each
-// client alone. By is the player or address that uses most, for limits where the node looks for one; Used is then its number.
-type Limit struct {
-	Name  string
-	Limit int64
-	Used  int64
-	By    string
-
-	Refusing string // what to do, if this limit has refused a connection in the last minute
-}
-
 // Limits returns the limits in force. A limit of 0 means none.
-func (s *Server) Limits() []Limit {
+func (s *Server) Limits() []limit.Limit {
 	s.mu.Lock()
 	open, early := int64(s.all.count), int64(s.early.count)
 	s.mu.Unlock()
@@ -32,7 +22,7 @@ func (s *Server) Limits() []Limit {
 		}
 		return int64(limit)
 	}
-	limits := []Limit{
+	limits := []limit.Limit{
 		{Name: "connections", Limit: int64(s.opt.MaxConns), Used: open, Refusing: s.refusing(refuseFull)},
 		{Name: "connections_before_hello", Limit: int64(s.opt.MaxEarly), Used: early},
 		{Name: "connections_per_address", Limit: perAddress(s.opt.PerAddrConns), Used: conns, By: busiest, Refusing: s.refusing(refuseAddr)},
@@ -50,7 +40,7 @@ func (s *Server) Limits() []Limit {
 		{Name: "guests_per_address_per_second", Limit: perAddress(s.opt.GuestRate), Used: each, Refusing: s.refusing(refuseGuest)},
 	}
 	if advice := s.refusing(refuseOrigin); advice != "" {
-		limits = append(limits, Limit{Name: "web_origins", Limit: int64(len(s.opt.WebOrigins)), Used: each, Refusing: advice})
+		limits = append(limits, limit.Limit{Name: "web_origins", Limit: int64(len(s.opt.WebOrigins)), Used: each, Refusing: advice})
 	}
 	return limits
 }

@@ -9,6 +9,7 @@ import (
 
 	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/limit"
 	"gamed/protocol"
 )
 
@@ -342,7 +343,7 @@ func TestSlowClientGetsTheLatest(t *testing.T) {
 			c.Send(protocol.AppendPush(nil, "chat:x", uint64(n+1), "said", protocol.AppendStr(nil, strings.Repeat("x", 2000))))
 		}
 		many := 0
-		var outbox Limit
+		var outbox limit.Limit
 		for ; value(t, s.metrics.dropped[dropConflated]) < 1000 || outbox.By == "" && many < 1e6; many++ { // until the kernel takes no more
 			c.pushed(part.ClassLatest, "a", "count", many)
 			outbox = s.Limits()[7] // read here, because the kernel may empty the outbox at any later moment

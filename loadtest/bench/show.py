@@ -154,12 +154,12 @@ def start_hub(fleet, gamed, island):
     return hub
 
 
-def play(gamed, begin, questions=3, with_files=False, with_hub=False, with_counts=False, answering=PLAYERS):
+def play(gamed, begin, questions=3, with_files=False, with_hub=False, topic=TOPIC, with_counts=False, answering=PLAYERS):
     """Plays a show on gamed, or on the floor if that is None. Returns what a player costs in (login and join, a question)."""
     wire.allow_many_sockets()
     with kit.Fleet() as fleet:
         server = kit.start_cluster(fleet, gamed, NODES, with_files) if gamed else start_floor(fleet)
-        hub, topic = (start_hub(fleet, gamed, server), LEAD) if with_hub else (server, TOPIC)
+        hub = start_hub(fleet, gamed, server) if with_hub else None
         audience, meter = Audience(topic), Meter(server, with_counts)
         audience.wait_until(max(begin, time.monotonic() + 1))
         before = meter.read()
@@ -178,7 +178,7 @@ def play(gamed, begin, questions=3, with_files=False, with_hub=False, with_count
         audience.wait_until(time.monotonic() + .7)  # for the files
         joined = meter.read()
 
-        hosts = [wire.dial(port) for port in (hub.ports[:1] if gamed else server.ports)]
+        hosts = [wire.dial(port) for port in ((hub if topic == LEAD else server).ports[:1] if gamed else server.ports)]
 
         def order_floor(kind):
             for host in [] if gamed else hosts:
@@ -244,7 +244,8 @@ def watchers(gamed):
 
 
 def island(gamed):
-    (_, room), (_, tree) = together(dict(gamed=gamed, questions=6), dict(gamed=gamed, questions=6, with_hub=True))
+    """The one room has an idle hub and bridge too. They cost a fifth of a question, so an error in subtracting them would hide the rest."""
+    (_, room), (_, tree) = together(*(dict(gamed=gamed, questions=6, with_hub=True, topic=topic) for topic in (TOPIC, LEAD)))
     return dict(island=tree['cpu'] / room['cpu'], island_delay=1000 * (tree['delay'] - room['delay']))
 
 

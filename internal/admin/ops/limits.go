@@ -4,11 +4,8 @@ import "gamed/internal/admin"
 
 // Limits implements admin.Source.
 func (s *Service) Limits() []admin.Limit {
-	out := []admin.Limit{{Name: "memory_bytes", Limit: int64(s.opt.Memory.Limit()), Used: int64(s.opt.Memory.Used())}}
-	for _, l := range s.listener.Limits() {
-		out = append(out, admin.Limit(l))
-	}
-	return out
+	memory := admin.Limit{Name: "memory_bytes", Limit: int64(s.opt.Memory.Limit()), Used: int64(s.opt.Memory.Used())}
+	return append([]admin.Limit{memory}, s.listener.Limits()...)
 }
 
 // findings returns the problems of this node that other nodes cannot see.
