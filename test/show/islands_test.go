@@ -207,7 +207,7 @@ func startIslanders(t *testing.T, islands []*cluster.Nodes, each, niceness int) 
 	for i, island := range islands {
 		cmd := exec.CommandContext(t.Context(), "nice", "-n", fmt.Sprint(niceness), os.Args[0], "-test.run=^TestThePlayersOfAnIsland$",
 			fmt.Sprint("-islanders=", each))
-		cmd.Stderr, cmd.Env = os.Stderr, append(os.Environ(), "GAMED_ISLAND="+strings.Join(players(island), ","),
+		cmd.Stderr, cmd.Env = os.Stderr, append(os.Environ(), "GAMED_ISLAND_ADDRS="+strings.Join(players(island), ","),
 			fmt.Sprint("GAMED_BLOCK=", i))
 		in, err := cmd.StdinPipe()
 		testkit.Must(t, err)
@@ -240,7 +240,7 @@ func startIslanders(t *testing.T, islands []*cluster.Nodes, each, niceness int) 
 
 // TestThePlayersOfAnIsland is a process of TestIslands. It prints "joined", and the tickets when its input ends.
 func TestThePlayersOfAnIsland(t *testing.T) {
-	addrs := strings.Split(os.Getenv("GAMED_ISLAND"), ",")
+	addrs := strings.Split(os.Getenv("GAMED_ISLAND_ADDRS"), ",")
 	if addrs[0] == "" {
 		return
 	}
