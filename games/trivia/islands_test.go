@@ -220,6 +220,19 @@ func (a *archipelago) playOn(fans ...[]fan) {
 	}
 }
 
+func TestAnExportOfTheMostBranches(t *testing.T) {
+	a := newArchipelago(t, protocol.MaxBranches, 1)
+	a.begin(Rules{HasExport: true})
+	for i := range 300 {
+		a.join(a.hub, fmt.Sprint("p", i))
+	}
+	a.does("abort", "{}")
+	a.await("over")
+	if rows := strings.Count(a.exported(), "\np"); rows != 300 || ledgers(a.topic) != protocol.MaxBranches {
+		t.Errorf("%d ledgers have %d of the 300 rows", ledgers(a.topic), rows)
+	}
+}
+
 func (a *archipelago) exported() string {
 	a.t.Helper()
 	var text strings.Builder

@@ -18,11 +18,16 @@ import (
 // the player leaves. So no room gets a message from every player. The host reads the ledgers through the show's room, a page at a time.
 
 const (
-	ledgers      = 32
 	ledgerPrefix = "ledger.."
 	pageBytes    = 96 << 10 // an answer may have 128 KiB
 	pageRows     = 2000
 )
+
+// ledgers returns how many a show has in each cluster. None gets more rows than a branch has members.
+func ledgers(show string) uint32 {
+	_, branches, _, _ := protocol.SplitBranch(show)
+	return uint32(min(max(32, branches), protocol.MaxBranches))
+}
 
 func ledgerOf(show string, run int64, n uint32) game.Address {
 	show, _, _ = strings.Cut(show, "..") // all branches of a cluster use the same ledgers
@@ -53,7 +58,7 @@ func (p *contestant) report(c *game.PlayerContext) {
 			cells = append(cells, string(rune('A'+given)), "0", fmt.Sprint(s.Marks[q-1].MS), "0")
 		}
 	}
-	rowMessage.Deliver(c, ledgerOf(c.Topic(), p.Run, crc32.ChecksumIEEE([]byte(c.Player()))%ledgers), row{p.Run, csvLine(cells)})
+	rowMessage.Deliver(c, ledgerOf(c.Topic(), p.Run, crc32.ChecksumIEEE([]byte(c.Player()))%ledgers(c.Topic())), row{p.Run, csvLine(cells)})
 	c.Tally(round(p.Run, "owed"), rowSlot, 1)
 }
 
@@ -106,7 +111,7 @@ func (*ledger) add(c *game.RoomContext, in row) error {
 
 // cursor is a place in the export. The zero value is the beginning.
 type cursor struct {
-	Ledger uint32 `msgpack:",optional" limit:"0..31"`
+	Ledger uint32 `msgpack:",optional" limit:"0..64"` // 64 is behind the last one
 	Row    int    `msgpack:",optional" limit:"0.."`
 	Run    string `msgpack:",optional"`
 	Island string `msgpack:",omitempty"` // "": the hub
@@ -139,9 +144,6 @@ func (ledger) rows(c *game.RoomContext, in rowsFrom) (csvPage, error) {
 	if next.Row >= rows.Len() {
 		next.Ledger, next.Row = next.Ledger+1, 0
 	}
-	if next.Ledger == ledgers {
-		return csvPage{CSV: text.String()}, nil
-	}
 	return csvPage{text.String(), &next}, nil
 }
 
@@ -171,7 +173,7 @@ func (r *room) export(c *game.RoomContext, in cursor) (csvPage, error) {
 }
 
 func (*room) exported(c *game.RoomContext, asked rowsFrom, page csvPage, err error) {
-	if page.Next == nil {
+	if page.Next == nil || page.Next.Ledger >= ledgers(c.Topic()) {
 		page.Next = nextIsland(c, asked.cursor)
 	}
 	c.Answer(asked.Caller, page, err)

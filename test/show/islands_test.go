@@ -404,6 +404,65 @@ func TestWinnersOutliveAPowerCutOfTheirIsland(t *testing.T) {
 	}
 }
 
+// FAULTS row 41. An island is destroyed during the first question, and the hub during the second.
+func TestAnIslandAndThenTheHubAreDestroyed(t *testing.T) {
+	long(t)
+	const lead = "trivia:show..1"
+	hub := testkit.StartNodes(t, cluster.NodesOptions{Count: 1})
+	var islands []*cluster.Nodes
+	var fans []member
+	for i := range 3 {
+		island, err := hub.AddIsland(t.Context())
+		testkit.Must(t, err)
+		_, err = hub.Bridge(t.Context(), island, lead)
+		testkit.Must(t, err)
+		islands, fans = append(islands, island), append(fans, dial(t, players(island)[0], fmt.Sprint("fan", i)))
+		fans[i].topic = lead + ".0"
+	}
+	host := dial(t, players(hub)[0], "host")
+	host.topic = lead
+	question := trivia.Question{Text: "?", Choices: []string{"a", "b"}, Seconds: 3}
+	host.call("open", trivia.Show{Questions: []trivia.Question{question, question}, Prize: 8,
+		Rules: trivia.Rules{IsManual: true}}.Payload(), nil)
+	for _, fan := range fans {
+		fan.call("join", nil, nil)
+	}
+	var seen struct{ Players int }
+	testkit.Await(t, "the hub to know the players", func() bool { host.call("stage", nil, &seen); return seen.Players == len(fans) })
+	answerAndDestroy := func(q int, nodes *cluster.Nodes) {
+		for _, fan := range fans {
+			testkit.Await(t, "the answer to count", func() bool {
+				_, err := fan.Call(t.Context(), fan.topic, "answer", map[string]int{"q": q, "choice": 0})
+				return err == nil
+			})
+		}
+		_, err := nodes.Kill(nodes.Names()[0])
+		testkit.Must(t, err)
+	}
+	host.call("start", nil, nil)
+	answerAndDestroy(1, islands[2])
+	r := host.await("result").Stage.Result
+	if r.Counts[0] != 2 || r.Uncounted != 1 || !slices.Equal(r.Islands, []string{"gamed", "i1", "i2"}) {
+		t.Errorf("without the third island: %+v", r)
+	}
+	fans = fans[:2]
+	host.call("next", nil, nil)
+	answerAndDestroy(2, hub)
+
+	testkit.Must(t, hub.StartAll(t.Context(), hub.Names()[0]))
+	for i, fan := range fans {
+		_, err := hub.Bridge(t.Context(), islands[i], lead) // the new hub has other ports
+		testkit.Must(t, err)
+		var welcome struct{ Phase string }
+		testkit.Await(t, "the show to end", func() bool { fan.call("join", nil, &welcome); return welcome.Phase == "lobby" })
+		var account struct{ Balance int }
+		fan.topic = "bank:"
+		if fan.call("balance", nil, &account); account.Balance != 0 {
+			t.Errorf("a player got %d from a show without winners", account.Balance)
+		}
+	}
+}
+
 // A node starts from its store while the count of the winners is due. The count must wait until all players are read.
 func TestACountWaitsForTheStore(t *testing.T) {
 	t.Parallel()

@@ -72,7 +72,7 @@ func (o *accessOptions) mint(l *scenario.Load) error {
 	}
 	l.Identify = func(_ int, name, role string) (string, string) {
 		now := time.Now()
-		token, _ := auth.Mint(keys[i], o.cluster, auth.Claims{Player: name, Role: role}, now, now.Add(tokenTime)) // the login would say it
+		token, _ := auth.Mint(keys[i], o.cluster, auth.Claims{Player: name, Role: role}, now, now.Add(tokenTime)) // the key can sign
 		return name, token
 	}
 	return nil
