@@ -130,7 +130,7 @@ func normalEmpty(v any) any {
 // FuzzJSON checks that this package accepts the same JSON as encoding/json, within the limits, and that it means the same.
 func FuzzJSON(f *testing.F) {
 	for _, s := range []string{`[3,7,"bank:","deposit",{"amount":5}]`, `{"a":[1,2.5e3,-0,null,true,false,"\ud83d\ude00\n"]}`, `[9] `,
-		`"\ud800\u0041"`,
+		`"\ud800\u0041"`, `[3,"",0,"",{}]`,
 		`[1e400,18446744073709551616]`, "\"\xff\"", strings.Repeat("[",
 			17), `{"a":1,"a":{"b":2}}`, `[-9223372036854775808,18446744073709551615]`} {
 		f.Add([]byte(s))

@@ -379,10 +379,14 @@ func TestFloatsReadBack(t *testing.T) {
 
 // normalized returns a frame whose payload is plain msgpack, as a client of the binary dialect would send it.
 func normalized(body []byte) ([]byte, error) {
-	call, _ := ParseCall(body)
-	if _, isTagged := TaggedJSON(call.Payload); !isTagged {
+	c, _, isCall := enter(body, KindCall, 5)
+	for i := 0; isCall && i < 3; i++ { // not ParseCall: the payload is tagged even if ref, topic or event have a wrong type
+		c.Skip()
+	}
+	payload := c.Rest()
+	if _, isTagged := TaggedJSON(payload); !isCall || !isTagged {
 		return framed(body), nil
 	}
-	plain, err := Normalize(call.Payload)
-	return framed(slices.Concat(bytes.TrimSuffix(body, call.Payload), plain)), err
+	plain, err := Normalize(payload)
+	return framed(slices.Concat(bytes.TrimSuffix(body, payload), plain)), err
 }
