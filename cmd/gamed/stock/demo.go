@@ -310,7 +310,8 @@ func (d *demo) shows(ctx, more context.Context) {
 	for i := 0; i == 0 || more.Err() == nil; i++ {
 		show := d.pick()
 		d.say("— show %d: %s, prize %d", i+1, admin.Plural(len(show.Questions), "question"), show.Prize)
-		h := &host{addrs: d.addresses(i), topic: d.topic(), show: show, wait: min(d.opt.bots, 1), waitLimit: 10 * time.Second,
+		enough := min(d.opt.bots, 1) + d.opt.bots*d.opt.islands // then each island has one. An island that comes later would only watch
+		h := &host{addrs: d.addresses(i), topic: d.topic(), show: show, wait: enough, waitLimit: 10 * time.Second,
 			note: func(string, ...any) {}, tell: func(event string, p part.Payload) { d.say("%s", cli.Describe(d.topic(), event, p)) }}
 		h.opt.Name, h.opt.Dialer = "host", d.dial
 		if err := h.run(ctx); err != nil && ctx.Err() == nil {

@@ -108,6 +108,15 @@ func TestDemoWithIslands(t *testing.T) {
 	}
 }
 
+func TestTheFirstShowOfADemoHasAllIslands(t *testing.T) {
+	t.Parallel()
+	tm, in, code := demoing(t, "--islands", "3", "--bots", "2", "--questions", "1", "--seconds", "2s", "--pause", "100ms")
+	_ = in.Close() // so there is only one show
+	if <-code != exitOK || !strings.Contains(tm.out.String(), "was right") || strings.Contains(tm.out.String(), "Not counted") {
+		t.Errorf("output:\n%s\nlog:\n%s", tm.out.String(), tm.err.String())
+	}
+}
+
 func TestDemoWithoutInputShowsOneShow(t *testing.T) {
 	t.Parallel()
 	tm, in, code := demoing(t, "--nodes", "1", "--bots", "5", "--questions", "2", "--seconds", "500ms", "--pause", "0s")
