@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"embed"
 	"net/http"
 	"path"
@@ -17,10 +18,7 @@ var started = time.Now()
 
 // console serves the files of the console.
 func console(w http.ResponseWriter, r *http.Request) {
-	name := strings.TrimPrefix(path.Clean(r.URL.Path), "/")
-	if name == "" {
-		name = "console/index.html"
-	}
+	name := cmp.Or(strings.TrimPrefix(path.Clean(r.URL.Path), "/"), "console/index.html")
 	b, err := consoleFiles.ReadFile(name)
 	if err != nil {
 		fail(w, http.StatusNotFound, "no such file: "+r.URL.Path, "the console is at /")

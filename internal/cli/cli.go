@@ -62,9 +62,6 @@ func (p Program) Main(args []string) int {
 	return Run(args, &Env{Program: p, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Environ: os.Environ(), Signals: signals})
 }
 
-// Main is Program.Main for a server that has only games.
-func Main(args []string, games ...part.Game) int { return Program{Games: games}.Main(args) }
-
 // Env contains everything that a command uses of its surroundings. Tests replace it.
 type Env struct {
 	Program

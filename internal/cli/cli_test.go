@@ -32,7 +32,7 @@ var update = flag.Bool("update", false, "write the golden files anew")
 // TestMain makes this test binary behave like gamed when it is called by that name. So tests can start real processes.
 func TestMain(m *testing.M) {
 	testscript.Main(leakChecked{m}, map[string]func(){
-		"gamed": func() { os.Exit(Main(os.Args[1:], games.All()...)) },
+		"gamed": func() { os.Exit(Program{Games: games.All()}.Main(os.Args[1:])) },
 	})
 }
 

@@ -115,7 +115,7 @@ func (c *Cluster) machineConfig() agreement.Config {
 	o := &c.opt
 	cfg := agreement.Config{Self: c.self, Started: c.began.UnixMilli(), Name: o.Cluster, Zone: o.Zone, Copies: o.Copies, Expect: o.Expect,
 		Search: len(o.Join) > 0, PlaysOn: o.Policy == Available, Store: o.Store, HasDir: o.Dir != nil,
-		Imported: o.Imported, ImportedTerm: o.ImportedTerm, Place: (&placer{cluster: c}).place}
+		Imported: o.Imported, ImportedTerm: o.ImportedTerm, Place: (&placer{cluster: c}).place, Random: rand.Uint64}
 	if o.Dir != nil {
 		cfg.Log = o.Dir.Read()
 	}
@@ -130,8 +130,8 @@ func (c *Cluster) build() error {
 		return err
 	}
 	c.places = newPlaces(o, addr, c.listen.Addr().(*net.TCPAddr))
-	c.meta = meta{Node: c.self, Version: o.Version, WireMin: WireMin, WireMax: WireMax, Config: o.configHash(),
-		Started: uint64(time.Now().UnixMilli())}
+	c.meta = meta{Node: c.self, Version: o.Version, WireMin: WireMin, WireMax: WireMax,
+		Config: ConfigHash(o.Cluster, o.Policy, o.Store), Started: uint64(time.Now().UnixMilli())}
 	c.places.describe(&c.meta)
 	if err := c.meta.check(); err != nil {
 		return err

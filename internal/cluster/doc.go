@@ -4,7 +4,7 @@
 // links the nodes keep a Raft log of the tables that say which node owns each partition (package agreement).
 //
 //	c, err := cluster.New(cluster.Options{Name: "gamed-1", Cluster: "prod", MeshAddr: ":7301", GossipAddr: ":7302",
-//		Join: []string{"gamed-2:7302"}, Receive: receive, OnTable: install})
+//		Join: []string{"gamed-2:7302"}, Receive: receive, OnTable: install, OnEvent: record})
 //	go c.Run(ctx)
 //	ok, reasons := c.Ready() // false until this node is in the table
 //	err = c.Send(other, &e)  // to another node; its Receive gets e

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -123,11 +124,7 @@ func (l *loop) wanted(now time.Time) []mesh.Peer {
 			peers = append(peers, mesh.Peer{ID: m.id, Addr: m.meta.Mesh})
 		}
 	}
-	for name := range l.picked {
-		if names[name] == nil {
-			delete(l.picked, name)
-		}
-	}
+	maps.DeleteFunc(l.picked, func(name string, _ shard.NodeID) bool { return names[name] == nil })
 	slices.SortFunc(peers, func(a, b mesh.Peer) int { return cmp.Compare(a.ID.Name, b.ID.Name) })
 	return peers
 }

@@ -30,7 +30,7 @@ const (
 	Quorum    = "quorum"    // it serves nothing
 )
 
-// Options configures a Cluster. Name, Cluster, MeshAddr, GossipAddr and Receive are required.
+// Options configures a Cluster. Name, Cluster, MeshAddr, GossipAddr, Receive, OnTable and OnEvent are required.
 type Options struct {
 	Name    string // of this node: 1 to 64 of A-Z a-z 0-9 _ . -
 	Cluster string // name of the cluster; nodes of other clusters are refused
@@ -110,9 +110,6 @@ func ConfigHash(cluster, policy string, kind store.Kind) uint64 {
 		policy, kind))
 }
 
-// configHash returns the ConfigHash of the options.
-func (o *Options) configHash() uint64 { return ConfigHash(o.Cluster, o.Policy, o.Store) }
-
 // validate checks what package config does not.
 func (o *Options) validate() error {
 	switch {
@@ -126,12 +123,6 @@ func (o *Options) validate() error {
 
 func (o *Options) defaults() {
 	o.Policy, o.Log = cmp.Or(o.Policy, Quorum), cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	if o.OnTable == nil {
-		o.OnTable = func(*shard.Table) {}
-	}
-	if o.OnEvent == nil {
-		o.OnEvent = func(Event) {}
-	}
 	if o.network == nil {
 		o.network = system{}
 	}

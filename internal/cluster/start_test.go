@@ -30,7 +30,7 @@ func TestPortTaken(t *testing.T) {
 
 func TestKillBeforeRun(t *testing.T) {
 	c, err := New(Options{Name: "a", Cluster: "test", MeshAddr: fmt.Sprint("127.0.0.1:", port.Free(t)), GossipAddr: "127.0.0.1:0",
-		Receive: func(shard.NodeID, *envelope.Envelope) {}})
+		Receive: func(shard.NodeID, *envelope.Envelope) {}, OnTable: func(*shard.Table) {}, OnEvent: func(Event) {}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -28,7 +29,7 @@ func TestListedMembers(t *testing.T) {
 		{"an invented later life", []member{alive, suspect}, "1 alive"},
 	} {
 		l := &loop{self: shard.NodeID{Name: "a"}, cluster: &Cluster{places: &places{}}, members: map[shard.NodeID]*member{}}
-		l.machine, _ = agreement.New(agreement.Config{}) // only a log can be refused
+		l.machine, _ = agreement.New(agreement.Config{Random: rand.Uint64}) // only a log can be refused
 		for i, m := range tc.lives {
 			m.id, m.meta.Started = shard.NodeID{Name: "b", Boot: uint64(i + 1)}, uint64(i)
 			l.members[m.id] = &m

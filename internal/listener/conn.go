@@ -183,10 +183,7 @@ func (c *Conn) Welcome(frame []byte) {
 		return
 	}
 	c.phase.Store(uint32(phaseLive))
-	owner := ""
-	if o := c.srv.opt.Owner; o != nil {
-		owner = o(c.player)
-	}
+	owner := c.srv.opt.Owner(c.player)
 	b := protocol.AppendWelcomeAddrs(make([]byte, 0, 2*len(frame)), frame, c.others(), c.address(owner))
 	if o := c.out; o != nil {
 		b = append(b, o.held...)

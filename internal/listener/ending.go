@@ -86,9 +86,6 @@ const maxAddrs = 8
 // others returns the addresses of other nodes in the form in which this client connects. In a large cluster each client gets another
 // sample, in the same order, so that the players of a node that dies spread over all others.
 func (c *Conn) others() []string {
-	if c.srv.opt.Addrs == nil {
-		return nil
-	}
 	all := c.srv.opt.Addrs()
 	n, shift := min(len(all), maxAddrs), rand.IntN(max(len(all), 1))
 	addrs := make([]string, 0, n)

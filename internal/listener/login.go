@@ -155,9 +155,6 @@ func (s *Server) turns(h protocol.Hello) (ending, bool) {
 	if turn := s.turning.Load(); turn != nil {
 		return (*turn)(), true
 	}
-	if s.opt.Pressure == nil {
-		return ending{}, false
-	}
 	if p := s.opt.Pressure(); p == PressureNone || p == PressureHigh && h.Session != "" {
 		return ending{}, false
 	}

@@ -53,7 +53,7 @@ type Options struct {
 	// origin and may always connect.
 	WebOrigins []string
 
-	// Pressure returns how short of memory the process is. It is asked at each HELLO; nil means never short.
+	// Pressure returns how short of memory the process is. It is asked at each HELLO. It is required.
 	Pressure func() Pressure
 
 	// Authenticate checks a token. nil: players may choose any name, and everybody has part.AnyRole. If it refuses a token, the client
@@ -93,8 +93,8 @@ type Options struct {
 	Loops int
 
 	Words []part.Word                // a game's commands for word mode, besides the built-in ones
-	Addrs func() []string            // returns the player addresses of other nodes, for WELCOME and GOAWAY; nil: none
-	Owner func(player string) string // returns the address of a player's owner, for WELCOME; "" or nil: none
+	Addrs func() []string            // returns the player addresses of other nodes, for WELCOME and GOAWAY; required
+	Owner func(player string) string // returns the address of a player's owner, for WELCOME; "": none; required
 
 	Logger     *slog.Logger          // nil: no log
 	Registerer prometheus.Registerer // nil: metrics are counted but not registered

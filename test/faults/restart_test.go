@@ -192,7 +192,7 @@ func TestANodeThatIsBehind(t *testing.T) {
 					comeBack = func() error { return s.nodes.Thaw(behind) }
 				case "cut off":
 					s.must(s.split("silence", []string{behind}, others))
-					comeBack = s.lab.Heal
+					comeBack = func() error { return s.lab.Cut() }
 				default:
 					s.must(s.cutPower(behind))
 					comeBack = func() error { return s.nodes.StartAll(t.Context(), behind) }

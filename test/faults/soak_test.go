@@ -127,7 +127,7 @@ func (s *soak) breakTwice(ctx context.Context) error {
 // repair undoes all faults, and waits until the cluster is whole again.
 func (s *soak) repair(ctx context.Context) error {
 	s.note("repair")
-	err := s.lab.Heal()
+	err := s.lab.Cut()
 	for _, name := range s.paused {
 		err = errors.Join(err, s.nodes.Thaw(name))
 	}

@@ -208,7 +208,7 @@ func TestCuts(t *testing.T) {
 				err := w.lab.Cut(cuts...)
 				w.note("cut %s", name)
 				if detour {
-					err = errors.Join(err, w.servedOverDetour(ctx), w.lab.Heal(), w.awaitDetour(ctx, false))
+					err = errors.Join(err, w.servedOverDetour(ctx), w.lab.Cut(), w.awaitDetour(ctx, false))
 				} else {
 					wait.Sleep(ctx, 20*time.Second)
 				}
@@ -237,7 +237,7 @@ func TestFlap(t *testing.T) {
 		for end := time.Now().Add(40 * time.Second); time.Now().Before(end) && ctx.Err() == nil; {
 			errs = append(errs, w.lab.Cut(netlab.Link("b", "c", netlab.All)...))
 			wait.Sleep(ctx, 500*time.Millisecond+time.Duration(r.Int64N(int64(3*time.Second))))
-			errs = append(errs, w.lab.Heal())
+			errs = append(errs, w.lab.Cut())
 			wait.Sleep(ctx, 500*time.Millisecond+time.Duration(r.Int64N(int64(2*time.Second))))
 		}
 		changes = stop()

@@ -27,8 +27,9 @@ import (
 func serveTower() {
 	if len(os.Args) > 1 && slices.Contains([]string{"serve", "supervision", "deadletters"}, os.Args[1]) {
 		towerPart := func(string) *lookout { return &lookout{} }
-		os.Exit(cli.Main(os.Args[1:], append(games.All(), part.Game{Name: "tower",
-			Player: func(id string) part.Player { return towerPart(id) }, Room: func(id string) part.Room { return towerPart(id) }})...))
+		all := append(games.All(), part.Game{Name: "tower",
+			Player: func(id string) part.Player { return towerPart(id) }, Room: func(id string) part.Room { return towerPart(id) }})
+		os.Exit(cli.Program{Games: all}.Main(os.Args[1:]))
 	}
 }
 

@@ -170,7 +170,7 @@ func without(names []string, some ...string) []string {
 
 // heal removes all cuts. It then waits for everything that is promised after a heal.
 func (w *world) heal(ctx context.Context) error {
-	if err := w.lab.Heal(); err != nil {
+	if err := w.lab.Cut(); err != nil {
 		return err
 	}
 	at := time.Now()

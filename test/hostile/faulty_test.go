@@ -19,8 +19,9 @@ const faultyVariable = "HOSTILE_FAULTY"
 // serveFaulty runs gamed if the variable is set.
 func serveFaulty() {
 	if os.Getenv(faultyVariable) != "" {
-		os.Exit(cli.Main(os.Args[1:], append(games.All(), part.Game{Name: "faulty", Player: func(string) part.Player { return &faulty{} }},
-			part.Game{Name: "pulse", Room: func(string) part.Room { return &pulse{} }})...))
+		all := append(games.All(), part.Game{Name: "faulty", Player: func(string) part.Player { return &faulty{} }},
+			part.Game{Name: "pulse", Room: func(string) part.Room { return &pulse{} }})
+		os.Exit(cli.Program{Games: all}.Main(os.Args[1:]))
 	}
 }
 

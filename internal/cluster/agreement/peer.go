@@ -2,6 +2,7 @@ package agreement
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -202,11 +203,9 @@ func (m *Machine) watchPeers() {
 	}
 	m.mustProbe = m.mustProbe || !slices.Equal(lapsed, m.lapsed) || !slices.Equal(refuse, m.refusing)
 	m.lapsed, m.refusing = lapsed, refuse
-	for id, p := range m.peers {
-		if !p.isSeen && m.silence(p) > leaveFor && m.table.MemberOf(id) == nil {
-			delete(m.peers, id)
-		}
-	}
+	maps.DeleteFunc(m.peers, func(id shard.NodeID, p *peer) bool {
+		return !p.isSeen && m.silence(p) > leaveFor && m.table.MemberOf(id) == nil
+	})
 }
 
 // silence returns for how long a peer has not been heard as a node of this cluster.

@@ -232,8 +232,7 @@ func (m *Mesh) dialFailed(ctx context.Context, p *peer, id NodeID, err error) {
 	m.mu.Lock()
 	p.dialErr = err.Error()
 	m.mu.Unlock()
-	var no *RefusedError
-	if errors.As(err, &no) {
+	if no, ok := errors.AsType[*RefusedError](err); ok {
 		m.metrics.dials[dialRefused].Inc()
 		m.metrics.refused[refusedByPeer][no.Reason].Inc()
 		if m.told.first(id.Name, "refused us: "+no.Reason.String()) {

@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -132,10 +133,5 @@ func (l *link) heardWithin(d time.Duration) bool {
 		return false
 	}
 	now := l.mesh.now()
-	for _, a := range l.lanes {
-		if now-time.Duration(a.heard.Load()) <= d {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(l.lanes[:], func(a *lane) bool { return now-time.Duration(a.heard.Load()) <= d })
 }

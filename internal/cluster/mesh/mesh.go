@@ -66,16 +66,12 @@ type Peer struct {
 
 // PeerState describes a peer in the result of Peers.
 type PeerState struct {
-	ID          NodeID
-	Addr        string // "" for a peer that dialed this node and is not wanted
-	Up          bool
-	RTT         time.Duration // round trip of the last heartbeat on the control lane; 0 before the first one
-	Since       time.Time     // when the link came up
-	Wire        uint16        // the wire version used on the link
-	QueuedBytes int           // on both lanes
-	Here        net.Addr      // this node's address on the link, while it is up
-	DialError   string        // error of the last attempt, while the link is down
-	Via         string        // name of the third node, while the link takes a detour
+	ID        NodeID
+	Up        bool
+	RTT       time.Duration // round trip of the last heartbeat on the control lane; 0 before the first one
+	Here      net.Addr      // this node's address on the link, while it is up
+	DialError string        // error of the last attempt, while the link is down
+	Via       string        // name of the third node, while the link takes a detour
 }
 
 // New returns a mesh. It accepts no connections before Run.
@@ -234,12 +230,11 @@ func (m *Mesh) Peers() []PeerState {
 	defer m.mu.Unlock()
 	out := make([]PeerState, 0, len(m.peers))
 	for _, p := range m.peers {
-		s := PeerState{ID: p.id, Addr: p.addr, DialError: p.dialErr}
+		s := PeerState{ID: p.id, DialError: p.dialErr}
 		if l := p.current; l != nil && l.up() {
-			s.ID, s.Up, s.Since, s.Wire, s.DialError, s.Via = l.id, true, l.since, l.wire, "", l.via
+			s.ID, s.Up, s.DialError, s.Via = l.id, true, "", l.via
 			s.RTT = time.Duration(l.lanes[Control].rtt.Load())
 			s.Here = l.here()
-			s.QueuedBytes = l.lanes[Data].queuedBytes() + l.lanes[Control].queuedBytes()
 		}
 		out = append(out, s)
 	}

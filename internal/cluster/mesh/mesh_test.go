@@ -36,9 +36,14 @@ func TestTwo(t *testing.T) {
 	}
 	testkit.Await(t, "state", func() bool { return z.stateOf(a.self()) == "state of a" })
 	testkit.Await(t, "a round trip", func() bool { return a.Peers()[0].RTT > 0 })
-	if p := a.Peers()[0]; p.ID != z.self() || p.Addr != z.addr || !p.Up || p.Wire != 1 || time.Since(p.Since) > time.Minute ||
-		p.DialError != "" {
+	if p := a.Peers()[0]; p.ID != z.self() || !p.Up || p.DialError != "" {
 		t.Errorf("peer %+v", p)
+	}
+	a.Mesh.mu.Lock()
+	wire := a.peers["z"].current.wire
+	a.Mesh.mu.Unlock()
+	if wire != 1 {
+		t.Errorf("wire version %d, want 1", wire)
 	}
 	if err := a.Send(id("nobody", 5), text(1, "")); err != ErrNoLink {
 		t.Errorf("Send to a stranger: %v", err)
@@ -274,9 +279,6 @@ func TestQueueFull(t *testing.T) {
 		default:
 			t.Fatal(err)
 		}
-	}
-	if q := a.Peers()[0].QueuedBytes; q > 1<<20 || q < 1<<19 {
-		t.Errorf("%d bytes queued, want at most 1 MiB and not far below", q)
 	}
 	if q, up := a.Backlog(z.self()); !up || q > 1<<20 || q < 1<<19 {
 		t.Errorf("a backlog of %d bytes, link up: %v", q, up)

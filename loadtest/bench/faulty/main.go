@@ -42,7 +42,7 @@ func main() {
 		return
 	}
 	faulty := part.Game{Name: "faulty", Player: func(string) part.Player { return faultyPart{} }}
-	os.Exit(cli.Main(os.Args[1:], append(games.All(), faulty)...))
+	os.Exit(cli.Program{Games: append(games.All(), faulty)}.Main(os.Args[1:]))
 }
 
 type faultyPart struct{ part.Stateless }

@@ -83,9 +83,6 @@ func (l *Lab) reset(cuts []Cut) (err error) {
 	return err
 }
 
-// Heal removes all cuts.
-func (l *Lab) Heal() error { return l.Cut() }
-
 // script returns the commands for nft. They replace the old table by the new one in one transaction.
 func (l *Lab) script(cuts []Cut) (string, error) {
 	var b strings.Builder

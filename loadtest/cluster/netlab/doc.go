@@ -5,7 +5,7 @@
 //	defer lab.Close()
 //	err = lab.Command("a", "gamed", "serve").Start()
 //	err = lab.Cut(netlab.Split([]string{"a", "b"}, []string{"c"})...) // c is alone
-//	err = lab.Heal()
+//	err = lab.Cut() // no cuts: the network is whole again
 //
 // The machine's own network is not touched. After Close nothing is left. If the process is killed before, the next lab removes what it
 // left.

@@ -149,7 +149,7 @@ func TestCuts(t *testing.T) {
 			}
 		}
 	}
-	if err := l.Heal(); err != nil {
+	if err := l.Cut(); err != nil {
 		t.Fatal(err)
 	}
 	if err := greeted(t.Context(), l, "a", at["b"], time.Minute); err != nil {
