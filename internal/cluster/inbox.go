@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"sync"
 
 	"gamed/internal/cluster/agreement"
@@ -104,9 +105,7 @@ func (i *inbox) link(id shard.NodeID, up bool, why string) {
 // heartbeat was sent. That is safe, because the later report was also made after that heartbeat.
 func (i *inbox) report(from shard.NodeID, r agreement.Heard) {
 	i.put(func(in *letters) {
-		if r.Sent == 0 {
-			r.Sent = in.reports[from].Sent
-		}
+		r.Sent = cmp.Or(r.Sent, in.reports[from].Sent)
 		keep(in, &in.reports, from, r)
 	})
 }

@@ -154,9 +154,7 @@ func (r *roster) Remove(player string) bool {
 }
 
 func (r *roster) add(m *member) {
-	if m.seq == 0 {
-		m.seq = r.next + 1
-	}
+	m.seq = cmp.Or(m.seq, r.next+1)
 	r.next = max(r.next, m.seq)
 	m.place = len(r.order)
 	r.order = append(r.order, m)

@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"strconv"
@@ -23,9 +24,7 @@ func SlowClients() Scenario {
 			f.IntVar(&slow, "slow", slow, "further members of each room who read one byte a second")
 		},
 		Play: func(ctx context.Context, s Site) (*report.Report, error) {
-			if s.Load.Payload == 0 {
-				s.Load.Payload = 1000 // short words would fit into the buffers of the network, and nobody would be slow
-			}
+			s.Load.Payload = cmp.Or(s.Load.Payload, 1000) // short words would fit into the buffers of the network, and nobody would be slow
 			return PlayChat(ctx, s, members, slow)
 		},
 	}

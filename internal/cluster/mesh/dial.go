@@ -97,8 +97,7 @@ func (m *Mesh) reach(ctx context.Context, p *peer, id NodeID, addr string, patie
 	if !hasDetour || !errors.Is(err, syscall.ECONNREFUSED) || !m.isOpen(ctx, id, detour, secondOpinion) {
 		m.dialFailed(ctx, p, id, err)
 	}
-	var no *RefusedError
-	if !hasDetour || errors.As(err, &no) || errors.Is(err, errNotTaken) {
+	if !hasDetour || errors.As(err, new(*RefusedError)) || errors.Is(err, errNotTaken) {
 		return false
 	}
 	if err = m.dial(ctx, p, id, detour); err != nil { // not dialFailed: a closed port of the third node says nothing about the peer
