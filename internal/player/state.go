@@ -45,7 +45,7 @@ func (p *Entity) recordAnswer(at uint32) {
 	a := &p.session.answers
 	kept := a.at(at)
 	p.putAnswer(&p.local.Change, kept)
-	if a.dropped > 0 || a.highest > kept.ref { // otherwise the refs follow from the answers, and the store has one key less to write
+	if a.dropped > 0 || a.highest > kept.ref { // otherwise the refs follow from the answers, and the store has one section less to write
 		p.recordRefs(&p.local.Change)
 	}
 }

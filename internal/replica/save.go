@@ -345,7 +345,7 @@ func (b *sealedBatch) forStore() store.Batch {
 	for i, u := range b.changes {
 		w := store.Write{Key: b.records[i].key, Version: u.version, IsWhole: u.kind == allChanges, Edits: u.changes.Edits()}
 		if w.IsWhole {
-			w.Edits = slices.DeleteFunc(w.Edits, func(e state.Edit) bool { return e.Action == state.Deletes })
+			w.Edits = slices.DeleteFunc(w.Edits, state.Edit.Deletes)
 		}
 		out.Writes[i] = w
 	}

@@ -90,16 +90,65 @@ type Edit struct {
 	Value  []byte
 }
 
+// Deletes reports whether the edit removes its section.
+func (e Edit) Deletes() bool { return e.Action == Deletes }
+
 // Edits returns the net effect of a change that extends nothing: the last edit of each section, sorted by name.
 func (c *Change) Edits() []Edit {
 	edits := make([]Edit, c.count)
 	cur := protocol.NewCursor(c.pairs)
 	for i := range edits {
 		name, value, action, _ := pair(&cur)
-		edits[len(edits)-1-i] = Edit{unsafe.String(unsafe.SliceData(name), len(name)), action, value}
+		edits[i] = newEdit(name, value, action)
 	}
+	return net(edits)
+}
+
+// NetOf is Edits for encoded changes, the oldest first. Its error is ErrFormat.
+func NetOf(changes [][]byte) ([]Edit, error) {
+	count := 0
+	for _, b := range changes {
+		c := protocol.NewCursor(b)
+		n, _ := c.Uint()
+		count += int(min(n, uint64(len(b))))
+	}
+	edits := make([]Edit, 0, count)
+	for _, b := range changes {
+		if err := walk(b, func(name, value []byte, what Action) { edits = append(edits, newEdit(name, value, what)) }); err != nil {
+			return nil, err
+		}
+	}
+	return net(edits), nil
+}
+
+func newEdit(name, value []byte, what Action) Edit {
+	return Edit{unsafe.String(unsafe.SliceData(name), len(name)), what, value}
+}
+
+// net keeps the last edit of each section. It is fastest for a few sorted runs.
+func net(edits []Edit) []Edit {
 	slices.SortStableFunc(edits, func(a, b Edit) int { return strings.Compare(a.Name, b.Name) })
-	return slices.CompactFunc(edits, func(a, b Edit) bool { return a.Name == b.Name })
+	slices.Reverse(edits) // CompactFunc keeps the first
+	edits = slices.CompactFunc(edits, func(a, b Edit) bool { return a.Name == b.Name })
+	slices.Reverse(edits)
+	return edits
+}
+
+// AppendEdits encodes edits that set or delete as a change.
+func AppendEdits(dst []byte, edits []Edit) []byte {
+	size := longestHead
+	for _, e := range edits {
+		size += len(e.Name) + len(e.Value) + 2*longestHead
+	}
+	c := Change{pairs: protocol.AppendUint(slices.Grow(dst, size), uint64(len(edits)))}
+	for _, e := range edits {
+		if e.Deletes() {
+			c.Delete(e.Name)
+		} else {
+			c.Put(e.Name, e.Value)
+		}
+	}
+	return c.pairs
 }
 
 // Append encodes the change.

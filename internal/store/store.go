@@ -1,7 +1,7 @@
 // Package store is the interface to the places where entities are kept outside memory: a node's own files (package files), or a database
 // that all nodes share (package postgres). Package replica decides what is written, and when.
 //
-// A store keeps each section of an entity by itself, so a change costs what it changed:
+// A store gets only the sections of an entity that have changed, so a change costs what it changed:
 //
 //	write := store.Write{Key: "player/ann", Version: v, Edits: change.Edits()}
 //	refused, err := s.Save(ctx, cluster, []store.Batch{{Part: 17, Term: 812, Serial: 1, Writes: []store.Write{write}}})

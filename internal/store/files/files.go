@@ -16,7 +16,9 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -29,15 +31,16 @@ import (
 
 // Store implements store.Files. Its keys are:
 //
-//	'v' partition key           → the entity's version
-//	's' partition key NUL name  → one section
-//	'z'                         → the number of commits, see counter
+//	's' partition key  → the entity's state, as the state.Change that makes it; see changes
+//	'v' partition key  → its version. A list of entities reads only these, and they can name the entities of a damaged block
+//	'z'                → the number of commits, see counter
 type Store struct {
 	db   *pebble.DB
 	disk *patientFS
 
 	counterPath string
 	counterFile os.FileInfo // as it was opened; nil: it is not watched
+	lastCheck   atomic.Pointer[check]
 
 	saving  sync.Mutex // guards what follows
 	commits counter
@@ -45,8 +48,10 @@ type Store struct {
 
 const (
 	versionKeys = 'v'
-	sectionKeys = 's'
+	stateKeys   = 's'
 )
+
+var errFormat = fmt.Errorf("%w. Export it with that gamed, and import it into an empty directory", store.ErrFormat)
 
 // Options configures Open.
 type Options struct {
@@ -59,30 +64,29 @@ type Options struct {
 // Open opens the entities in a data directory, and creates it if needed.
 func Open(dir string, opt Options) (*Store, error) {
 	if _, err := os.Stat(filepath.Join(dir, "gamed.db")); err == nil {
-		return nil, fmt.Errorf("data directory %s: %w. Export it with that gamed, and import it into an empty directory", dir, store.ErrFormat)
+		return nil, fmt.Errorf("data directory %s: %w", dir, errFormat)
 	}
-	if opt.FS == nil {
-		opt.FS = vfs.Default
-	}
-	if opt.Log == nil {
-		opt.Log = slog.New(slog.DiscardHandler)
-	}
+	opt.FS, opt.Log = cmp.Or(opt.FS, vfs.Default), cmp.Or(opt.Log, slog.New(slog.DiscardHandler))
 	s := &Store{disk: newPatientFS(opt.FS), counterPath: filepath.Join(dir, "entities", "COMMITS")}
 	options := &pebble.Options{FS: s.disk, ReadOnly: opt.ReadOnly, ErrorIfNotExists: opt.MustExist,
-		Logger: logger{opt.Log}, FormatMajorVersion: pebble.FormatNewest,
+		Logger: logger{opt.Log}, Merger: changes, FormatMajorVersion: pebble.FormatNewest,
 		EventListener: &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) { s.disk.isDamaged.Store(true) }}}
 	options.FlushDelayDeleteRange = time.Second // otherwise an idle node would keep the space of partitions that have moved away
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
 	// A bad page costs all entities in the blocks that it touches. The other levels inherit these sizes.
 	options.Levels[0].BlockSize, options.Levels[0].IndexBlockSize = 1<<10, 16<<10
+	options.Levels[0].BlockSizeThreshold = 1 // percent. So a large room does not share its block with the entities before it
 	// A show writes the same keys at every question. Most of these writes should meet in memory, and never reach a table.
 	options.MemTableSize = 16 << 20
 	options.CacheSize = 4 * int64(options.MemTableSize) // up to three memtables count against it
 	var err error
-	if s.db, err = pebble.Open(filepath.Join(dir, "entities"), options); err != nil {
-		if pebble.IsCorruptionError(err) {
-			return nil, fmt.Errorf("data directory %s: %w", dir, errDamaged)
-		}
+	switch s.db, err = pebble.Open(filepath.Join(dir, "entities"), options); {
+	case err == nil:
+	case pebble.IsCorruptionError(err):
+		return nil, fmt.Errorf("data directory %s: %w", dir, errDamaged)
+	case strings.Contains(err.Error(), "merger name"): // Pebble has no type for this error
+		return nil, fmt.Errorf("data directory %s: %w", dir, errFormat)
+	default:
 		return nil, fmt.Errorf("data directory %s cannot be opened (does it exist, and is its node stopped?): %w", dir, err)
 	}
 	if !opt.ReadOnly { // what is left can still be exported
@@ -108,18 +112,34 @@ func (s *Store) Close() error {
 }
 
 // Failure returns why writes wait or fail, or nil.
-func (s *Store) Failure() error { return cmp.Or(s.checkDirectory(), s.disk.failure()) }
+func (s *Store) Failure() error { return cmp.Or(s.recentCheck(), s.disk.failure()) }
+
+// check is a result of checkDirectory.
+type check struct {
+	at  time.Time
+	err error
+}
 
 // checkDirectory notices that the files were deleted. Writes to them still succeed, and end with the process.
-func (s *Store) checkDirectory() error {
+func (s *Store) checkDirectory() (failure error) {
 	if s.counterFile == nil {
 		return nil
 	}
 	if now, err := os.Stat(s.counterPath); errors.Is(err, os.ErrNotExist) || err == nil && !os.SameFile(now, s.counterFile) {
-		return fmt.Errorf("the files in %s were deleted or replaced. When other nodes have taken over, start this one with an empty directory",
+		failure = fmt.Errorf("the files in %s were deleted or replaced. When other nodes have taken over, start this one with an empty directory",
 			filepath.Dir(s.counterPath))
 	}
-	return nil
+	s.lastCheck.Store(&check{time.Now(), failure})
+	return failure
+}
+
+// recentCheck is checkDirectory, but its answer may be a second old. On a quiet node each system call makes Go's monitor thread poll
+// fifty times.
+func (s *Store) recentCheck() error {
+	if last := s.lastCheck.Load(); last != nil && time.Since(last.at) < time.Second {
+		return last.err
+	}
+	return s.checkDirectory()
 }
 
 // IsDamaged reports whether a read or a compaction has found a damaged block since the last Clear.
@@ -138,46 +158,36 @@ func (s *Store) Clear(ctx context.Context) error {
 	return s.commits.commit(empty) // the counter was deleted too
 }
 
-func prefix(kind byte, part uint16, key string) []byte {
-	return append(binary.BigEndian.AppendUint16(append(make([]byte, 0, len(key)+48), kind), part), key...)
+func appendKey(dst []byte, kind byte, part uint16, entity string) []byte {
+	return append(binary.BigEndian.AppendUint16(append(dst, kind), part), entity...)
+}
+
+func keyOf(kind byte, part uint16, entity string) []byte {
+	return appendKey(make([]byte, 0, prefixSize+len(entity)+1), kind, part, entity)
 }
 
 const prefixSize = 3
 
-func sectionKey(part uint16, key, name string) []byte {
-	return append(append(prefix(sectionKeys, part, key), 0), name...)
-}
-
-// afterSections returns the first key behind the sections of an entity.
-func afterSections(part uint16, key string) []byte { return append(prefix(sectionKeys, part, key), 1) }
-
-// each calls f for the keys from lower up to, but without, upper. f gets them without their kind and partition, and returns false to stop.
-func each(from pebble.Reader, lower, upper []byte, f func(key, value []byte) bool) error {
-	it, err := from.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+// each calls f for the keys of one kind and partition that sort after an entity, until it returns false.
+func each(from pebble.Reader, kind byte, part uint16, after string, f func(entity string, value []byte) bool) error {
+	it, err := from.NewIter(&pebble.IterOptions{LowerBound: append(keyOf(kind, part, after), 0), UpperBound: keyOf(kind, part+1, "")})
 	if err != nil {
 		return err
 	}
 	for ok := it.First(); ok; ok = it.Next() {
 		value, err := it.ValueAndErr()
-		if err != nil || !f(it.Key()[prefixSize:], value) {
+		if err != nil || !f(string(it.Key()[prefixSize:]), value) {
 			return errors.Join(err, it.Close())
 		}
 	}
 	return it.Close()
 }
 
-func eachSection(from pebble.Reader, part uint16, key string, f func(name string, value []byte)) error {
-	return each(from, sectionKey(part, key, ""), afterSections(part, key), func(k, value []byte) bool {
-		f(string(k[len(key)+1:]), value)
-		return true
-	})
-}
-
 // Save implements store.Store. While the disk is full or fails, it waits, whatever ctx says: see Failure.
 func (s *Store) Save(_ context.Context, _ uint64, batches []store.Batch) ([]store.Refusal, error) {
 	s.saving.Lock()
 	defer s.saving.Unlock()
-	if err := s.checkDirectory(); err != nil {
+	if err := s.recentCheck(); err != nil {
 		return nil, err
 	}
 	shares := divide(batches)
@@ -218,22 +228,29 @@ func divide(batches []store.Batch) (shares [][]store.Batch) {
 
 // fill adds batches to one of Pebble's. That has no index, so it takes everything without an error.
 func (s *Store) fill(out *pebble.Batch, batches []store.Batch) {
+	var key, value []byte
 	for _, b := range batches {
 		if b.Erase {
 			s.erase(out, b.Part)
 		}
-		for i := range b.Writes {
-			s.write(out, b.Part, &b.Writes[i])
+		for _, w := range b.Writes {
+			key, value = appendKey(key[:0], stateKeys, b.Part, w.Key), state.AppendEdits(value[:0], w.Edits)
+			switch {
+			case !w.IsWhole:
+				_ = out.Merge(key, value, nil)
+			case len(w.Edits) > 0:
+				_ = out.Set(key, value, nil)
+			default:
+				_ = out.Delete(key, nil)
+			}
 		}
 	}
-	key, value := make([]byte, 0, prefixSize+store.MaxKey), make([]byte, 0, 2*binary.MaxVarintLen64)
 	for _, b := range batches { // the versions come last, because Pebble finds the place of a key faster if it is near the one before
 		for _, w := range b.Writes {
-			key = append(binary.BigEndian.AppendUint16(append(key[:0], versionKeys), b.Part), w.Key...)
-			if w.IsWhole && len(w.Edits) == 0 {
+			if key = appendKey(key[:0], versionKeys, b.Part, w.Key); w.IsWhole && len(w.Edits) == 0 {
 				_ = out.Delete(key, nil)
 			} else {
-				_ = out.Set(key, binary.AppendUvarint(binary.AppendUvarint(value, w.Version.Term), w.Version.Count), nil)
+				_ = out.Set(key, binary.AppendUvarint(binary.AppendUvarint(value[:0], w.Version.Term), w.Version.Count), nil)
 			}
 		}
 	}
@@ -242,36 +259,9 @@ func (s *Store) fill(out *pebble.Batch, batches []store.Batch) {
 // erase deletes a partition. A range that was deleted slows reads down until it is compacted, so an empty partition is left alone.
 func (s *Store) erase(out *pebble.Batch, part uint16) {
 	if first, err := s.List(context.Background(), part, "", 1); err != nil || len(first) > 0 {
-		_ = out.DeleteRange(prefix(versionKeys, part, ""), prefix(versionKeys, part+1, ""), nil)
-		_ = out.DeleteRange(prefix(sectionKeys, part, ""), prefix(sectionKeys, part+1, ""), nil)
+		_ = out.DeleteRange(keyOf(versionKeys, part, ""), keyOf(versionKeys, part+1, ""), nil)
+		_ = out.DeleteRange(keyOf(stateKeys, part, ""), keyOf(stateKeys, part+1, ""), nil)
 	}
-}
-
-// write adds one entity's sections to a batch.
-func (s *Store) write(out *pebble.Batch, part uint16, w *store.Write) {
-	entity := sectionKey(part, w.Key, "") // its spare capacity takes each name in turn
-	if w.IsWhole && s.mayHave(part, w.Key) {
-		err := eachSection(s.db, part, w.Key, func(name string, _ []byte) { _ = out.Delete(append(entity, name...), nil) })
-		if err != nil { // one entity that cannot be read must not stop all writes
-			_ = out.DeleteRange(entity, afterSections(part, w.Key), nil)
-		}
-	}
-	for _, edit := range w.Edits {
-		if edit.Action == state.Deletes {
-			_ = out.Delete(append(entity, edit.Name...), nil)
-		} else {
-			_ = out.Set(append(entity, edit.Name...), edit.Value, nil)
-		}
-	}
-}
-
-// mayHave returns false if an entity is certainly new. The Bloom filters answer that, but not a search for its sections.
-func (s *Store) mayHave(part uint16, key string) bool {
-	_, closer, err := s.db.Get(prefix(versionKeys, part, key))
-	if err == nil {
-		_ = closer.Close() // it only frees memory
-	}
-	return !errors.Is(err, pebble.ErrNotFound)
 }
 
 func parseVersion(b []byte) (v store.Version) {
@@ -289,21 +279,36 @@ func (s *Store) Load(_ context.Context, part uint16, key string, _ uint64) (stor
 	return load(snapshot, part, key)
 }
 
+// get calls f with the value of a key. Pebble may report only at the end that it could not read the value.
+func get(from pebble.Reader, key []byte, f func(value []byte) error) error {
+	value, closer, err := from.Get(key)
+	if err != nil {
+		return err
+	}
+	err = f(value)
+	return cmp.Or(closer.Close(), err)
+}
+
 // load reads an entity. If only its version is damaged, it gets the zero version.
 func load(from pebble.Reader, part uint16, key string) (store.Record, error) {
 	r := store.Record{Key: key}
-	switch version, closer, err := from.Get(prefix(versionKeys, part, key)); {
-	case err == nil:
+	versionErr := get(from, keyOf(versionKeys, part, key), func(version []byte) error {
 		r.Version = parseVersion(version)
-		_ = closer.Close() // it only frees memory
-	case errors.Is(err, pebble.ErrNotFound):
+		return nil
+	})
+	if errors.Is(versionErr, pebble.ErrNotFound) {
 		return r, nil
-	case !pebble.IsCorruptionError(err):
-		return r, err
+	} else if versionErr != nil && !pebble.IsCorruptionError(versionErr) {
+		return r, versionErr
 	}
 	r.Sections = state.Sections{}
-	err := eachSection(from, part, key, func(name string, value []byte) { r.Sections[name] = append([]byte{}, value...) })
-	if _, isMarked := r.Sections[store.DamagedSection]; isMarked || pebble.IsCorruptionError(err) {
+	err := get(from, keyOf(stateKeys, part, key), r.Sections.Apply)
+	isMissing := errors.Is(err, pebble.ErrNotFound)
+	if isMissing && versionErr != nil { // a new entity, whose version would be in a damaged block
+		return r, nil
+	}
+	isLost := isMissing || pebble.IsCorruptionError(err) || errors.Is(err, state.ErrFormat)
+	if _, isMarked := r.Sections[store.DamagedSection]; isMarked || isLost {
 		return store.Record{Key: key}, &store.DamagedError{Key: key, IsMarked: isMarked}
 	}
 	return r, err
@@ -342,26 +347,17 @@ func (s snapshot) Scan(ctx context.Context, part uint16, f func(store.Record, er
 }
 
 // eachEntity calls f for the entities behind a key, until it returns false. It finds them by their versions. Where those are damaged, it
-// finds them by their sections, and gives them the zero version.
+// finds them by their states, and gives them the zero version.
 func eachEntity(from pebble.Reader, part uint16, after string, f func(store.Entry) bool) error {
 	wantsMore := true
-	visit := func(key []byte, v store.Version) bool {
-		if string(key) != after {
-			after = string(key)
-			wantsMore = f(store.Entry{Key: after, Version: v})
-		}
+	err := each(from, versionKeys, part, after, func(key string, version []byte) bool {
+		after, wantsMore = key, f(store.Entry{Key: key, Version: parseVersion(version)})
 		return wantsMore
-	}
-	err := each(from, append(prefix(versionKeys, part, after), 0), prefix(versionKeys, part+1, ""), func(key, version []byte) bool {
-		return visit(key, parseVersion(version))
 	})
 	if !wantsMore || !pebble.IsCorruptionError(err) {
 		return err
 	}
-	return each(from, afterSections(part, after), prefix(sectionKeys, part+1, ""), func(section, _ []byte) bool {
-		key, _, _ := bytes.Cut(section, []byte{0})
-		return visit(key, store.Version{})
-	})
+	return each(from, stateKeys, part, after, func(key string, _ []byte) bool { return f(store.Entry{Key: key}) })
 }
 
 // List implements store.Files.
@@ -374,13 +370,13 @@ func (s *Store) List(_ context.Context, part uint16, after string, limit int) (e
 }
 
 // IsEmpty reports whether there is no entity.
-func (s *Store) IsEmpty() (isEmpty bool, err error) {
-	isEmpty = true
-	err = each(s.db, []byte{versionKeys}, []byte{versionKeys + 1}, func(_, _ []byte) bool {
-		isEmpty = false
-		return false
-	})
-	return isEmpty, err
+func (s *Store) IsEmpty() (bool, error) {
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{versionKeys}, UpperBound: []byte{versionKeys + 1}})
+	if err != nil {
+		return false, err
+	}
+	hasOne := it.First()
+	return !hasOne, it.Close()
 }
 
 // logger passes Pebble's errors on.

@@ -106,6 +106,7 @@ func TestDamageIsNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _ = rand.Read(value) // it has no error
+	saveOne(t, s, store.Write{Key: "player/amy", IsWhole: true, Edits: []state.Edit{{Name: "a", Value: []byte("well")}}})
 	save(t, s, "player/ann", value)
 	save(t, s, "player/bob", []byte("well"))
 	err = errors.Join(s.db.Flush(), s.Close())
@@ -118,8 +119,10 @@ func TestDamageIsNamed(t *testing.T) {
 	if _, err := s.Load(t.Context(), 0, "player/ann", 0); !errors.As(err, new(*store.DamagedError)) {
 		t.Errorf("the damaged entity: %v", err)
 	}
-	if r, err := s.Load(t.Context(), 0, "player/bob", 0); err != nil || string(r.Sections["a"]) != "well" {
-		t.Errorf("its neighbour has %s: %v", r.Sections, err)
+	for _, neighbour := range []string{"player/amy", "player/bob"} {
+		if r, err := s.Load(t.Context(), 0, neighbour, 0); err != nil || string(r.Sections["a"]) != "well" {
+			t.Errorf("%s has %s: %v", neighbour, r.Sections, err)
+		}
 	}
 }
 
@@ -189,7 +192,7 @@ func TestABadPageCostsFewEntities(t *testing.T) {
 		counts, hasRange := map[bool]int{}, false
 		err := s.Scan(t.Context(), 0, func(r store.Record, damage error) error {
 			counts[damage == nil && len(r.Sections) == 1]++
-			hasRange = hasRange || strings.HasPrefix(r.Key, "partition 0 behind") // the page had sections and their versions
+			hasRange = hasRange || strings.HasPrefix(r.Key, "partition 0 behind") // the page had states and their versions
 			return nil
 		})
 		areNamed := hasRange || counts[true]+counts[false] == entities
@@ -221,7 +224,7 @@ func TestAListGoesOnBehindDamagedVersions(t *testing.T) {
 	dir, table := flushed(t, entities)
 	b, err := os.ReadFile(table)
 	testkit.Must(t, err)
-	b[len(b)*3/4] ^= 1 // the versions follow the sections
+	b[len(b)*3/4] ^= 1 // the versions follow the states
 	testkit.Must(t, os.WriteFile(table, b, 0o600))
 	s, listed, withoutVersion := open(t, dir, Options{}), 0, 0
 	for after := ""; listed < entities; {
@@ -246,12 +249,7 @@ func TestAListGoesOnBehindDamagedVersions(t *testing.T) {
 func TestABadSectorIsDamageAndStopsNoWrite(t *testing.T) {
 	dir, _ := flushed(t, 2000)
 	var isBad atomic.Bool
-	s := open(t, dir, Options{FS: errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if isBad.Load() && op.Kind == errorfs.OpFileReadAt {
-			return syscall.EIO
-		}
-		return nil
-	}))})
+	s := open(t, dir, Options{FS: badSectors(&isBad)})
 	isBad.Store(true)
 	if _, err := s.Load(t.Context(), 0, "player/1000", 0); !errors.Is(err, syscall.EIO) || !s.IsDamaged() {
 		t.Errorf("the node would go on as a holder: %v", err)

@@ -9,6 +9,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,9 +59,7 @@ func open(url string, readOnly bool) (*Store, error) {
 	if !strings.Contains(url, "default_query_exec_mode") { // behind a pooler, the next transaction would not find a named statement
 		conn.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
 	}
-	if conn.ConnectTimeout == 0 {
-		conn.ConnectTimeout = connectTimeout
-	}
+	conn.ConnectTimeout = cmp.Or(conn.ConnectTimeout, connectTimeout)
 	if !readOnly { // a standby may have old accounts, so a node must not even read from it
 		conn.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	}
@@ -204,7 +203,7 @@ func rowsOf(batches []store.Batch) (wholes, deletes, puts sectionRows) {
 				wholes.add(b.Part, w.Key, state.Edit{})
 			}
 			for _, edit := range w.Edits {
-				if edit.Action == state.Deletes {
+				if edit.Deletes() {
 					deletes.add(b.Part, w.Key, edit)
 				} else {
 					puts.add(b.Part, w.Key, edit)

@@ -124,7 +124,7 @@ func (p *partition) apply(b *store.Batch, isDatabase bool) {
 			maps.Copy(r.Sections, p.records[w.Key].Sections)
 		}
 		for _, edit := range w.Edits {
-			if r.Sections[edit.Name] = append([]byte{}, edit.Value...); edit.Action == state.Deletes {
+			if r.Sections[edit.Name] = append([]byte{}, edit.Value...); edit.Deletes() {
 				delete(r.Sections, edit.Name)
 			}
 		}

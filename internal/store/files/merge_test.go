@@ -1,0 +1,217 @@
+package files
+
+import (
+	"bytes"
+	"crypto/rand"
+	"errors"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"pgregory.net/rapid"
+
+	"gamed/internal/state"
+	"gamed/internal/store"
+	"gamed/test/testkit"
+)
+
+func compactAll(t testing.TB, s *Store) {
+	t.Helper()
+	testkit.Must(t, s.db.Compact(t.Context(), []byte{0}, []byte{0xff}, false))
+}
+
+func saveOne(t testing.TB, s *Store, w store.Write) {
+	t.Helper()
+	_, err := s.Save(t.Context(), 1, []store.Batch{{Writes: []store.Write{w}}})
+	testkit.Must(t, err)
+}
+
+// Flushes and snapshots make Pebble join only some changes of a key. A deletion among them must still hide the section in an older one.
+func TestChangesAddUpHoweverTheyAreJoined(t *testing.T) {
+	rapid.Check(t, func(r *rapid.T) {
+		s, err := Open("/data", Options{FS: vfs.NewMem()})
+		testkit.Must(t, err)
+		defer s.Close()
+		want, snapshots := map[string]state.Sections{}, map[store.Scanner]map[string]state.Sections{}
+		defer func() {
+			for snapshot := range snapshots {
+				testkit.Must(t, snapshot.Close())
+			}
+		}()
+		compare := func(from store.Scanner, want map[string]state.Sections) {
+			got := map[string]state.Sections{}
+			err := from.Scan(t.Context(), 0, func(found store.Record, damage error) error {
+				got[found.Key] = found.Sections
+				return damage
+			})
+			if err != nil || !maps.EqualFunc(got, want, func(a, b state.Sections) bool { return maps.EqualFunc(a, b, bytes.Equal) }) {
+				r.Fatalf("found %q, not %q: %v", got, want, err)
+			}
+		}
+		write := func(r *rapid.T) {
+			key, isWhole := rapid.SampledFrom([]string{"a", "ab"}).Draw(r, "key"), rapid.IntRange(0, 9).Draw(r, "kind") == 9
+			c, next := state.Change{}, state.Sections{}
+			if !isWhole {
+				maps.Copy(next, want[key])
+			}
+			for _, name := range rapid.SliceOfN(rapid.SampledFrom([]string{"x", "x/1", "y"}), 0, 4).Draw(r, "names") {
+				if !isWhole && rapid.Bool().Draw(r, "deletes") {
+					c.Delete(name)
+				} else {
+					c.Put(name, rapid.SliceOfN(rapid.Byte(), 0, 3).Draw(r, "value"))
+				}
+			}
+			testkit.Must(t, next.Apply(c.Append(nil)))
+			saveOne(t, s, store.Write{Key: key, IsWhole: isWhole, Edits: c.Edits()})
+			if want[key] = next; isWhole && c.Empty() {
+				delete(want, key)
+			}
+		}
+		r.Repeat(map[string]func(*rapid.T){
+			"write": write, "write again": write, "write once more": write,
+			"flush":   func(*rapid.T) { testkit.Must(t, s.db.Flush()) },
+			"compact": func(*rapid.T) { compactAll(t, s) },
+			"erase": func(*rapid.T) {
+				_, err := s.Save(t.Context(), 1, []store.Batch{{Erase: true}})
+				testkit.Must(t, err)
+				clear(want)
+			},
+			"snapshot": func(*rapid.T) {
+				snapshot, err := s.Snapshot(t.Context())
+				testkit.Must(t, err)
+				snapshots[snapshot] = maps.Clone(want)
+			},
+			"": func(*rapid.T) { compare(s, want) },
+		})
+		for snapshot, want := range snapshots {
+			compare(snapshot, want)
+		}
+	})
+}
+
+func TestAMergerCopiesItsChangesAndTakesThemInAnyOrder(t *testing.T) {
+	buffer := make([]byte, 0, 64)
+	change := func(name, value string) []byte {
+		return state.AppendEdits(buffer, []state.Edit{{Name: name, Value: []byte(value)}})
+	}
+	m, err := changes.Merge(nil, change("a", "present"))
+	testkit.Must(t, errors.Join(err, m.MergeOlder(change("a", "older")), m.MergeOlder(change("b", "oldest"))))
+	testkit.Must(t, m.MergeNewer(change("b", "newer")))
+	joined, _, err := m.Finish(true)
+	got := state.Sections{}
+	if err := errors.Join(err, got.Apply(joined)); err != nil || string(got["a"]) != "present" || string(got["b"]) != "newer" {
+		t.Errorf("the state is %q: %v", got, err)
+	}
+}
+
+// A snapshot makes Pebble keep an old state in a block for values. It then reports a failed read of that only when the value is closed.
+func TestABadSectorNeverMakesAnEntityLost(t *testing.T) {
+	var isBad atomic.Bool
+	s := open(t, t.TempDir(), Options{FS: badSectors(&isBad)})
+	write := store.Write{Key: "player/ann", Version: store.Version{Term: 1}, IsWhole: true, Edits: []state.Edit{{Name: "a"}}}
+	saveOne(t, s, write)
+	before := s.db.NewSnapshot()
+	defer before.Close()
+	saveOne(t, s, write)
+	testkit.Must(t, s.db.Flush())
+	_, err := s.Load(t.Context(), 0, write.Key, 0) // the other blocks are in the cache now
+	testkit.Must(t, err)
+	isBad.Store(true)
+	defer isBad.Store(false)
+	if r, err := load(before, 0, write.Key); !errors.Is(err, syscall.EIO) {
+		t.Errorf("it has %q: %v", r.Sections, err)
+	}
+}
+
+func TestADeletedSectionLeavesNothingBehind(t *testing.T) {
+	s := open(t, t.TempDir(), Options{})
+	saveOne(t, s, store.Write{Key: "chat/lobby", IsWhole: true, Edits: []state.Edit{{Name: "g"}, {Name: "m/ann"}}})
+	saveOne(t, s, store.Write{Key: "chat/lobby", Edits: []state.Edit{{Name: "m/ann", Action: state.Deletes}}})
+	compactAll(t, s)
+	value, closer, err := s.db.Get(keyOf(stateKeys, 0, "chat/lobby"))
+	testkit.Must(t, err)
+	defer closer.Close()
+	if bytes.Contains(value, []byte("ann")) {
+		t.Errorf("the state is %q", value)
+	}
+}
+
+// An account must not pass for one that has only its newest sections.
+func TestAChangeDoesNotHideWhatCannotBeReadBelowIt(t *testing.T) {
+	dir, value := t.TempDir(), make([]byte, 64<<10) // so it has a block of its own
+	_, _ = rand.Read(value)                         // it has no error
+	s, err := Open(dir, Options{})
+	testkit.Must(t, err)
+	save(t, s, "player/ann", value)
+	testkit.Must(t, s.Close())
+	tables, _ := filepath.Glob(filepath.Join(dir, "entities", "*.sst"))
+	b, err := os.ReadFile(tables[0])
+	testkit.Must(t, errors.Join(err, os.WriteFile(tables[0], bytes.Replace(b, value[100:108], []byte("mouldy!!"), 1), 0o600)))
+	var isBad atomic.Bool
+	s = open(t, dir, Options{FS: badSectors(&isBad)})
+	write := store.Write{Key: "player/ann", Edits: []state.Edit{{Name: "b"}}}
+	saveOne(t, s, write)
+
+	isBad.Store(true)
+	if r, err := s.Load(t.Context(), 0, write.Key, 0); !errors.Is(err, syscall.EIO) {
+		t.Errorf("with a bad sector it has %q: %v", r.Sections, err)
+	}
+	isBad.Store(false)
+	if r, err := s.Load(t.Context(), 0, write.Key, 0); !errors.As(err, new(*store.DamagedError)) {
+		t.Errorf("with a damaged block it has %q: %v", r.Sections, err)
+	}
+	write.IsWhole = true
+	saveOne(t, s, write)
+	if r, err := s.Load(t.Context(), 0, write.Key, 0); err != nil || len(r.Sections) != 1 {
+		t.Errorf("after a whole write it has %q: %v", r.Sections, err)
+	}
+}
+
+func badSectors(isBad *atomic.Bool) vfs.FS {
+	return errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if isBad.Load() && op.Kind == errorfs.OpFileReadAt {
+			return syscall.EIO
+		}
+		return nil
+	}))
+}
+
+func TestAStateThatIsMissingOrMalformedIsDamage(t *testing.T) {
+	key := keyOf(stateKeys, 0, "player/ann")
+	for name, spoil := range map[string]func(*pebble.DB) error{
+		"missing":            func(db *pebble.DB) error { return db.Delete(key, nil) },
+		"malformed":          func(db *pebble.DB) error { return db.Set(key, []byte{9}, nil) },
+		"a malformed change": func(db *pebble.DB) error { return db.Merge(key, []byte{9}, nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := open(t, t.TempDir(), Options{})
+			write := store.Write{Key: "player/ann", Version: store.Version{Term: 1}, IsWhole: true, Edits: []state.Edit{{Name: "a"}}}
+			saveOne(t, s, write)
+			testkit.Must(t, spoil(s.db))
+			compactAll(t, s)
+			if r, err := s.Load(t.Context(), 0, write.Key, 0); !errors.As(err, new(*store.DamagedError)) {
+				t.Errorf("it has %q: %v", r.Sections, err)
+			}
+		})
+	}
+}
+
+// That format had the same keys for versions. All its accounts would seem to be damaged.
+func TestADirectoryWithAKeyForEachSectionIsRefused(t *testing.T) {
+	dir := t.TempDir()
+	db, err := pebble.Open(filepath.Join(dir, "entities"), &pebble.Options{Logger: logger{slog.New(slog.DiscardHandler)}})
+	testkit.Must(t, err)
+	testkit.Must(t, db.Close())
+	for _, opt := range []Options{{}, {ReadOnly: true}} {
+		if _, err := Open(dir, opt); !errors.Is(err, store.ErrFormat) {
+			t.Errorf("with %+v: %v", opt, err)
+		}
+	}
+}
