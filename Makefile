@@ -153,7 +153,7 @@ fuzz: ## every fuzz target, FUZZTIME inputs (2000x), or guided by coverage for s
 mutations: ## N (ten million) spoiled player frames through whole connections; some 15 s of CPU for each ten million
 	go test -count=1 -timeout 0 -run TestMutations -v ./internal/listener -mutations $(N) -mutations.seed $(SEED)
 
-bench: build ## a show, a deposit and messages next to C, Redis, PostgreSQL and Erlang, into docs/PERFORMANCE.md: 8 minutes, or 25 with FULL=1; needs gcc and Python 3
+bench: build ## a show, a deposit and messages next to C, Redis, PostgreSQL and Erlang, into docs/PERFORMANCE.md and DISPATCH.md: 8 minutes, or 25 with FULL=1; needs gcc and Python 3
 	$(MAKE) -s -C loadtest/bench
 	$(BUILD) -o bin/faulty ./loadtest/bench/faulty
 	loadtest/bench/performance.py --gamed bin/gamed --faulty bin/faulty --docs docs $(if $(FULL),--full)

@@ -1,7 +1,7 @@
 #!/usr/bin/env -S python3 -B
 """performance: measures gamed next to C, Erlang, Redis and PostgreSQL, and writes the pages about that.
 
-  performance.py --gamed bin/gamed --faulty bin/faulty --docs docs       8 minutes; writes PERFORMANCE.md
+  performance.py --gamed bin/gamed --faulty bin/faulty --docs docs       8 minutes; writes PERFORMANCE.md and DISPATCH.md
   performance.py ... --full                                              25 minutes; more runs, and MEASUREMENTS.md too
   performance.py ... --only job,duels,dispatch,connections,nodes,profile,crowd     prints these parts
   performance.py --gamed bin/gamed --check 3         the counts of the job, then three runs of each duel; nothing is written
@@ -35,7 +35,7 @@ JOB = [
     (show.counts, 'question_messages', 'messages between nodes for a question', '', 6.5, 4),
     (show.watchers, 'watcher_messages', 'the same for a player who only watches', '', .5, .2),
     (show.counts, 'login_messages', 'the same for login and join', '', 9, 6),
-    (show.files, 'files', 'a question with `--data-dir` ÷ without', '×', 1.15, 1.05),
+    (show.files, 'files', 'one of ten questions with `--data-dir` ÷ without', '×', 1.15, 1.05),
     (show.files, 'file_bytes', 'written to files for a question, by owner and copy', 'KB', 2, 1),
     (show.island, 'island', 'a question with 8 branches on an island, with hub and bridge ÷ one room', '×', 1.1, 1.05),
     (deposit.deposit, 'redis', 'a durable deposit ÷ Redis with fsync and a replica', '×', 4, 2),
@@ -337,8 +337,9 @@ copy are in the memory. Each has made one call."""),
 ]
 
 
-# File, title, and the parts of each page. The second one needs --full.
-PAGES = [('PERFORMANCE.md', 'What gamed costs', ['job', 'duels', 'dispatch']),
+# File, title, and the parts of each page. The last one needs --full.
+PAGES = [('PERFORMANCE.md', 'What gamed costs', ['job', 'duels']),
+         ('DISPATCH.md', 'Why n workers run m players', ['dispatch']),
          ('MEASUREMENTS.md', 'More measurements', ['connections', 'nodes', 'profile', 'crowd'])]
 
 
@@ -387,7 +388,7 @@ def main():
         if a.only:
             print('\n'.join(measure_parts(a, a.only.split(','))))
             return 0
-        for file, title, names in PAGES if a.full else PAGES[:1]:
+        for file, title, names in PAGES if a.full else PAGES[:-1]:
             write_page(a, os.path.join(a.docs, file), title, measure_parts(a, names))
     except kit.Failed as e:
         say('performance FAILED: %s' % e)
