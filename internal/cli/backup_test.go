@@ -112,7 +112,7 @@ func (a account) bank(event, to string, amount int64) int64 {
 }
 
 const (
-	traders = 24
+	traders = 48 // a block of the files holds up to 17 such accounts
 	stake   = 20_000
 	marker  = 1_000_000 // more than all stakes together
 )

@@ -2,6 +2,8 @@ package cli
 
 import (
 	"errors"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -60,11 +62,25 @@ func damage(t *testing.T, dir string) {
 	expect(t, exitFinding, "store", "check", "--data-dir", dir)
 }
 
-// All nodes restart, and one has lost the first block of its table. Nobody helps.
+func (n *testNode) hasSavedAll(t *testing.T) bool {
+	t.Helper()
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.Addrs().Admin+"/metrics", http.NoBody)
+	testkit.Must(t, err)
+	request.Close = true
+	answer, err := http.DefaultClient.Do(request)
+	testkit.Must(t, err)
+	page, err := io.ReadAll(answer.Body)
+	testkit.Must(t, errors.Join(err, answer.Body.Close()))
+	return strings.Contains(string(page), "\ngamed_store_unsaved 0\n")
+}
+
+// All nodes restart, and one has lost the first block of its table, with accounts that it owns. Nobody helps. Limit 7 in docs/PROMISES.md
+// says what happens if the disks differ.
 func TestADamagedNodeIsFilledAgain(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, t.TempDir(), "")
 	eachTrader(t, nodes[0], func(a account) { a.bank("deposit", "", 5) })
+	testkit.Await(t, "the ends of the sessions on both disks", func() bool { return nodes[0].hasSavedAll(t) && nodes[1].hasSavedAll(t) })
 	nodes[0].kill()
 	nodes[1].kill()
 	dir := nodes[1].cfg.DataDir
