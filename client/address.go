@@ -14,7 +14,7 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/internal/listener/wsclient"
+	"gamed/internal/wsclient"
 )
 
 // maxLearned is how many addresses the client takes from one WELCOME or GOAWAY.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/test/testkit"
 )

@@ -3,8 +3,8 @@ package game
 import (
 	"time"
 
-	"gamed/internal/entity/part"
-	"gamed/internal/entity/part/branch"
+	"gamed/internal/branch"
+	"gamed/internal/part"
 )
 
 // Branched lets a game's rooms have millions of members. An id such as "friday..8" then spreads the room over 8 branches (1 to 64) in each

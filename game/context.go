@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"gamed/internal/entity/part"
-	"gamed/internal/entity/part/branch"
+	"gamed/internal/branch"
+	"gamed/internal/part"
 )
 
 // This file has the messages between a room and the player parts of all its members. The room sends or gets one for each node.

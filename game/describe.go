@@ -3,7 +3,7 @@ package game
 import (
 	"reflect"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 )
 
 // Pushes lists a room's events, such as Pushes{pressed, won}, for the command types.

@@ -1,7 +1,7 @@
 package game
 
 import (
-	"gamed/internal/entity/part/codec"
+	"gamed/internal/codec"
 )
 
 // Event is a name with the type of its payload. Declare it once, and a wrong name or payload does not compile:

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

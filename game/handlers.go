@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/entity/part"
-	"gamed/internal/entity/part/codec"
+	"gamed/internal/codec"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

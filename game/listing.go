@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

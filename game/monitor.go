@@ -1,6 +1,6 @@
 package game
 
-import "gamed/internal/entity/part/codec"
+import "gamed/internal/codec"
 
 // Down tells that something has ended. Reason is ended, closed (by an operator), quarantined, noproc (it did not exist), noconnection
 // (its nodes are dead), busy (it has too many monitors) or crashed (a worker).

@@ -3,7 +3,7 @@ package game
 import (
 	"strings"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )

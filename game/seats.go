@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

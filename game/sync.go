@@ -3,8 +3,8 @@ package game
 import (
 	"reflect"
 
-	"gamed/internal/entity/part"
-	"gamed/internal/entity/part/codec"
+	"gamed/internal/codec"
+	"gamed/internal/part"
 	"gamed/protocol/delta"
 )
 

@@ -6,8 +6,8 @@ import (
 	"math"
 	"strings"
 
-	"gamed/internal/entity/part"
-	"gamed/internal/entity/part/codec"
+	"gamed/internal/codec"
+	"gamed/internal/part"
 )
 
 func checkTableName(name string) string {

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"gamed/internal/entity/part"
-	"gamed/internal/entity/part/codec"
+	"gamed/internal/codec"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -6,8 +6,8 @@ import (
 	"reflect"
 	"strconv"
 
-	"gamed/internal/entity/part"
-	"gamed/internal/entity/part/codec"
+	"gamed/internal/codec"
+	"gamed/internal/part"
 )
 
 // Upgrade converts a state of an older version before its next handler. The first version is 1, and the present one is that after the

@@ -4,7 +4,7 @@ import (
 	"bytes"
 
 	"gamed/internal/entity"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 )
 
 // audit runs after each handler. It reports a change that the server would not save. Then it builds the part anew from its state, as if the

@@ -5,8 +5,8 @@ import (
 
 	"gamed/game"
 	"gamed/internal/entity/deliver"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/state"
 	"gamed/protocol"
 )

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 )
 
 // lenient returns a world that runs a game exactly as a server does, without the audit.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"gamed/game"
 	"gamed/internal/entity/deliver"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"gamed/internal/entity/monitor"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 )
 

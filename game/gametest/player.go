@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

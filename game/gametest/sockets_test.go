@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 )
 
 // attentive is a room that tells its members when another member's connection breaks or comes back.

@@ -4,9 +4,9 @@ import (
 	"slices"
 
 	"gamed/internal/entity/membership"
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/player"
 	"gamed/internal/shard"
 )

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"gamed/game"
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

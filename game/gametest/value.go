@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"gamed/game"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"gamed/game"
 	"gamed/game/gametest"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"gamed/game/gametest"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"gamed/game"
 	"gamed/games/bank"
-	"gamed/internal/entity/part"
-	"gamed/internal/entity/part/branch"
+	"gamed/internal/branch"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

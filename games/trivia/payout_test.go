@@ -8,7 +8,7 @@ import (
 	"gamed/game"
 	"gamed/game/gametest"
 	"gamed/games/bank"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

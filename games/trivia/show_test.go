@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"gamed/game/gametest"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -19,9 +19,9 @@ import (
 
 	"gamed/client"
 	"gamed/internal/admin"
+	"gamed/internal/branch"
 	"gamed/internal/config"
-	"gamed/internal/entity/part"
-	"gamed/internal/entity/part/branch"
+	"gamed/internal/part"
 	"gamed/internal/wait"
 )
 

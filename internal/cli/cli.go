@@ -27,8 +27,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"gamed/internal/config"
-	"gamed/internal/entity/part"
 	"gamed/internal/node"
+	"gamed/internal/part"
 )
 
 // Version is the version that `gamed version` shows and that nodes tell each other. Set it before Main. If it is empty, the version of

@@ -17,9 +17,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/child"
 	"gamed/internal/config"
 	"gamed/internal/node"
-	"gamed/internal/node/child"
 )
 
 func newDev(e *Env) *cobra.Command {

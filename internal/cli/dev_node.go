@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"gamed/internal/admin"
-	"gamed/internal/node/child"
+	"gamed/internal/child"
 	"gamed/internal/wait"
 )
 

@@ -3,7 +3,7 @@ package cli
 import (
 	"testing"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"gamed/internal/admin"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"gamed/internal/node/child"
+	"gamed/internal/child"
 	"gamed/test/testkit"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"gamed/internal/entity/part"
-	"gamed/internal/entity/part/codec"
+	"gamed/internal/codec"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/internal/entity/part/codec"
+	"gamed/internal/codec"
 )
 
 // The generated code uses no reflection, like the library. So IL2CPP and code stripping do it no harm.

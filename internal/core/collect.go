@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 )
 

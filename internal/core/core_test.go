@@ -12,9 +12,9 @@ import (
 
 	"gamed/internal/cluster/agreement"
 	"gamed/internal/cluster/clock"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/gateway"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )

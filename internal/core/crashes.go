@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"gamed/internal/entity/monitor"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 )
 
 // crashes stores which monitors watch this node's workers, by worker number.

@@ -8,9 +8,9 @@ import (
 
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/entity/membership"
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/player"
 	"gamed/internal/room"
 	"gamed/internal/shard"

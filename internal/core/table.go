@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"gamed/internal/cluster/agreement"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/player"
 	"gamed/internal/replica"
 	"gamed/internal/room"

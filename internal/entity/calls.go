@@ -3,9 +3,9 @@ package entity
 import (
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/protocol"

@@ -1,8 +1,8 @@
 package entity
 
 import (
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 )

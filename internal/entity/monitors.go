@@ -2,8 +2,8 @@ package entity
 
 import (
 	"gamed/internal/entity/monitor"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"gamed/internal/entity/deliver"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"

@@ -6,8 +6,8 @@ import (
 
 	"gamed/internal/entity/deliver"
 	"gamed/internal/entity/monitor"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"

@@ -17,7 +17,7 @@ import (
 	"time"
 	"unsafe"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

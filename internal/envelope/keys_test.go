@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

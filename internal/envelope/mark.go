@@ -1,7 +1,7 @@
 package envelope
 
 import (
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 )
 
 // Mark marks some bytes among frames as one push outside a stream. If the client does not read, its gateway may drop or replace such a

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

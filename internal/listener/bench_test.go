@@ -8,8 +8,8 @@ import (
 	"testing"
 	"unsafe"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/test/testkit"
 )

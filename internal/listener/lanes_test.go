@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

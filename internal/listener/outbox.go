@@ -3,8 +3,8 @@ package listener
 import (
 	"sync"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

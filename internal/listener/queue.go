@@ -3,8 +3,8 @@ package listener
 import (
 	"slices"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 )
 
 // queue holds bytes that wait behind those in outbox.b, because the client does not read fast enough. They are in the client's dialect

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/limit"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

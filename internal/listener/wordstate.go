@@ -3,7 +3,7 @@ package listener
 import (
 	"slices"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

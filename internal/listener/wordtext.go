@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unicode"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

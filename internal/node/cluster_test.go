@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"gamed/client"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 	"gamed/test/testkit"

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"gamed/internal/config"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/test/testkit"
 )

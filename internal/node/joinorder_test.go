@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"gamed/internal/config"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"

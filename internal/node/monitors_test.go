@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/config"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"

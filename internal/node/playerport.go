@@ -11,9 +11,9 @@ import (
 
 	"gamed/clients/js"
 	"gamed/internal/config"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/listener"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 )
 

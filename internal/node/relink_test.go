@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )

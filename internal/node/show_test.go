@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"gamed/games/trivia"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/test/testkit"
 )

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/test/testkit"
 )

@@ -12,7 +12,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/config"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/store/storetest"
 	"gamed/protocol"

@@ -10,9 +10,9 @@ import (
 
 	"gamed/games/echo"
 	"gamed/internal/entity"
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/replica/replicatest"
 	"gamed/internal/shard"

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"gamed/internal/entity"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"gamed/internal/entity/membership"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )

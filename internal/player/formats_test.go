@@ -3,10 +3,10 @@ package player
 import (
 	"testing"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
+	"gamed/internal/part"
 	"gamed/internal/state"
 )
 

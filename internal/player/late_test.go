@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 )
 
 // A call that a part makes while it handles another part's call has no more time than that call. Other calls have the whole time.

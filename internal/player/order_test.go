@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"gamed/games/bank"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/protocol"

@@ -17,10 +17,10 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )

@@ -1,7 +1,7 @@
 package player
 
 import (
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/entity/membership"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 )
 
 // Shares has the values that rooms share with the players of this node. The zero value is empty. Any goroutine may use it.

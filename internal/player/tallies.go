@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )

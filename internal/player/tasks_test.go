@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/tasks"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"

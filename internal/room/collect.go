@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"gamed/internal/entity"
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"

@@ -6,9 +6,9 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/monitor"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
+	"gamed/internal/part"
 	"gamed/internal/shard/actor"
 )
 

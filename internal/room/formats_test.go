@@ -3,9 +3,9 @@ package room
 import (
 	"testing"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

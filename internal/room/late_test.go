@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 )
 
 func TestARoomsCallInheritsTheDeadline(t *testing.T) {

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"gamed/internal/entity/monitor"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 )

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"gamed/internal/entity/membership"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )

@@ -2,7 +2,7 @@ package room
 
 import (
 	"gamed/internal/entity"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"gamed/internal/entity"
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"

@@ -18,9 +18,9 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/replica/replicatest"
 	"gamed/internal/shard"

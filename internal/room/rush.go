@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 )
 

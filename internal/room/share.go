@@ -5,8 +5,8 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 )
 
 // sharedTable is the table whose only entry is the value of part.Context.Share.

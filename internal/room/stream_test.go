@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"gamed/internal/entity/membership"
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"gamed/internal/entity"
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

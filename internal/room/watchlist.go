@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 )
 

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )

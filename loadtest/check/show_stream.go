@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 )
 
 // told is a decoded push of the room's stream.

@@ -8,7 +8,7 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 )
 
 // forge creates records of a show that a perfect server has played.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/internal/node/child"
+	"gamed/internal/child"
 )
 
 // IslandName returns the name of an island, counted from 1. Its nodes have the names of the hub's, with this before them.

@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"gamed/internal/node/child"
+	"gamed/internal/child"
 	"gamed/loadtest/cluster/netlab"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/report"

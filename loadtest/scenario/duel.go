@@ -8,7 +8,7 @@ import (
 
 	"gamed/client"
 	"gamed/games/duel"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/report"

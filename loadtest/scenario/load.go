@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"gamed/internal/cluster/mesh"
-	"gamed/internal/listener/wsclient"
+	"gamed/internal/wsclient"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report/measure"
 )

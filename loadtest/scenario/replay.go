@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"gamed/client"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/loadtest/check"
 	"gamed/loadtest/report"
 	"gamed/loadtest/report/measure"

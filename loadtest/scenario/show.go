@@ -14,7 +14,7 @@ import (
 
 	"gamed/games/quizzes"
 	"gamed/games/trivia"
-	"gamed/internal/entity/part/branch"
+	"gamed/internal/branch"
 	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"

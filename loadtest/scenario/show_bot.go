@@ -11,7 +11,7 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/loadtest/check"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/loadtest/check"
 	"gamed/loadtest/report"
 	"gamed/loadtest/report/measure"

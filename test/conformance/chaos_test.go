@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
 )

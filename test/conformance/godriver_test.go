@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )

@@ -18,7 +18,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/auth"
-	"gamed/internal/node/child"
+	"gamed/internal/child"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
 	"gamed/test/testkit/port"

@@ -8,7 +8,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/admin"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"

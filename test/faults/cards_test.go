@@ -12,7 +12,7 @@ import (
 
 	"gamed/client"
 	"gamed/games/cards"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/protocol"

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/protocol"

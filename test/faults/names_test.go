@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/node/child"
+	"gamed/internal/child"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
 )

@@ -6,7 +6,7 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/cluster/netlab"

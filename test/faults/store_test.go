@@ -16,7 +16,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/admin"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/store/storetest"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"

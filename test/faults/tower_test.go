@@ -15,7 +15,7 @@ import (
 	"gamed/games"
 	"gamed/internal/admin"
 	"gamed/internal/cli"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"

@@ -13,7 +13,7 @@ import (
 
 	"gamed/client"
 	"gamed/game"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/test/testkit"
 )
 

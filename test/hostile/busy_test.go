@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"gamed/games"
 	"gamed/internal/cli"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

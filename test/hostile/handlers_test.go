@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"gamed/internal/admin"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 	"gamed/test/testkit"

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"gamed/internal/admin"
-	"gamed/internal/node/child"
+	"gamed/internal/child"
 	"gamed/test/testkit"
 )
 

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/node/child"
+	"gamed/internal/child"
 )
 
 // stormVariable is an environment variable with the address of a server. With it this test binary attacks that address until its standard

@@ -19,7 +19,7 @@ import (
 	"go.uber.org/goleak"
 
 	"gamed/internal/cluster/agreement"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"

@@ -30,7 +30,7 @@ import (
 	"github.com/rogpeppe/go-internal/lockedfile"
 	"go.uber.org/goleak"
 
-	"gamed/internal/node/child"
+	"gamed/internal/child"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"

@@ -15,8 +15,8 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/cli"
 	"gamed/internal/config"
-	"gamed/internal/entity/part"
 	"gamed/internal/node"
+	"gamed/internal/part"
 	"gamed/internal/wait"
 )
 

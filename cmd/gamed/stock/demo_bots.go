@@ -12,7 +12,7 @@ import (
 	"gamed/client"
 	"gamed/games/quizzes"
 	"gamed/games/trivia"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/wait"
 )
 

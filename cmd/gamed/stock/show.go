@@ -12,7 +12,7 @@ import (
 	"gamed/cmd/gamed/stock/showfile"
 	"gamed/games/trivia"
 	"gamed/internal/cli"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

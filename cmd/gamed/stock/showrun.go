@@ -14,7 +14,7 @@ import (
 	"gamed/games/trivia"
 	"gamed/internal/admin"
 	"gamed/internal/cli"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/wait"
 )
 

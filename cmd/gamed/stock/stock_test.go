@@ -12,8 +12,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"gamed/internal/child"
 	"gamed/internal/cli"
-	"gamed/internal/node/child"
 	"gamed/test/testkit"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/room/keyed"
 	"gamed/protocol"
 )

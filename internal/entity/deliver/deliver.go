@@ -44,8 +44,8 @@ package deliver
 import (
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/state"
 )
 

@@ -3,8 +3,8 @@ package deliver
 import (
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/state"
 	"gamed/protocol"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/state"
 	"gamed/protocol"
 )

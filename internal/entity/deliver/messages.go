@@ -1,8 +1,8 @@
 package deliver
 
 import (
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

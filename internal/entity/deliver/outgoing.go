@@ -4,8 +4,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/state"
 )
 

@@ -1,8 +1,8 @@
 package monitor
 
 import (
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 )
 
 // Watch asks an entity whether it is there, and to report its end. The answer is Down.

@@ -18,8 +18,8 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 )

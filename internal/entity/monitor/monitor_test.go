@@ -7,9 +7,9 @@ import (
 
 	"go.uber.org/goleak"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 )

@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 )
 
 func TestWhatCameSinceIsOpenForTheNextAttemptOnly(t *testing.T) {

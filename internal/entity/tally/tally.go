@@ -17,7 +17,7 @@ import (
 	"sync"
 	"time"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 )
 
 // Set holds the counters of one worker's partitions.

@@ -10,7 +10,7 @@ import (
 	"go.uber.org/goleak"
 	"pgregory.net/rapid"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

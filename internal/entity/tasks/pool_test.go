@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )

@@ -22,9 +22,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
 	"gamed/internal/logging/metric"
+	"gamed/internal/part"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 )
 
 const (

@@ -14,9 +14,9 @@ import (
 
 	"go.uber.org/goleak"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope/envelopetest"
+	"gamed/internal/part"
 
 	"gamed/internal/envelope"
 	"gamed/protocol"

@@ -15,9 +15,9 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/entity/part"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/state"
 	"gamed/protocol"
 )

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"testing"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/internal/state"
 )
 

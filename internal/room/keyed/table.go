@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 )
 
 // table keeps entries sorted: the highest score first, equal scores by key. The list is cut into pages, so that an insert moves 4 KB at

@@ -20,7 +20,7 @@ import (
 	"gamed/games"
 	"gamed/games/echo"
 	"gamed/internal/cli"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/loadtest/report/measure"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/config"
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/loadtest/report"
 )
 

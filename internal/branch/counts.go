@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 )
 
 // count is a round that a room is adding up.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/vmihailenco/msgpack/v5"
 
-	"gamed/internal/entity/part/codec"
+	"gamed/internal/codec"
 	"gamed/protocol"
 )
 

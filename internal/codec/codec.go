@@ -189,7 +189,7 @@ func (m *compiler) compile(t reflect.Type) (*Codec, error) {
 	m.done[t] = c
 	var err error
 	switch {
-	case strings.HasSuffix(t.PkgPath(), "/internal/entity/part") && t.Name() == "Payload":
+	case strings.HasSuffix(t.PkgPath(), "/internal/part") && t.Name() == "Payload":
 		c.raw()
 	case t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8:
 		c.bytes()

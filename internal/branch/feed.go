@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

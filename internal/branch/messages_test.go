@@ -5,7 +5,7 @@ import (
 	_ "embed"
 	"testing"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 

@@ -20,7 +20,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"gamed/internal/entity/part"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 
