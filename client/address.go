@@ -50,7 +50,10 @@ func usable(addrs []string, from string) (named []string) {
 	return named
 }
 
-func (b *book) connected(addr string) { b.last, b.tried = addr, []string{addr} }
+func (b *book) connected(addr string) {
+	b.last = addr
+	b.tried = []string{addr}
+}
 
 // givenRound returns the given addresses in the order in which to try them. After a connection it is random, so that the players of a node
 // that died spread over all others. That node comes last. With skipLast it is left out: a silent node would only cost another timeout.
@@ -84,7 +87,8 @@ func (b *book) round(skipLast bool) func(yield func(string) bool) {
 		}
 		i := slices.IndexFunc(candidates, func(addr string) bool { return !slices.Contains(b.tried, addr) })
 		if i < 0 {
-			i, b.tried = 0, nil
+			i = 0
+			b.tried = nil
 		}
 		b.tried = append(b.tried, candidates[i])
 		yield(candidates[i])

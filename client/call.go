@@ -248,7 +248,9 @@ func (c *Client) transmit(k *Pending, now time.Time) {
 	if k.origin == byCast {
 		return
 	}
-	k.isSent, l.open, l.openBytes = true, l.open+1, l.openBytes+len(k.payload)
+	k.isSent = true
+	l.open = l.open + 1
+	l.openBytes = l.openBytes + len(k.payload)
 	if l.open == 1 { // let the reader expect an answer soon, not only the next heartbeat
 		_ = l.conn.SetReadDeadline(now.Add(l.patience()))
 	}
@@ -264,7 +266,9 @@ func (c *Client) replied(l *link, ref uint64, status protocol.Code, payload []by
 		return
 	}
 	k := c.calls[i]
-	k.isSent, l.open, l.openBytes = false, l.open-1, l.openBytes-len(k.payload)
+	k.isSent = false
+	l.open = l.open - 1
+	l.openBytes = l.openBytes - len(k.payload)
 	l.isSlow = false
 	if status == protocol.CodeOK {
 		c.settle(k, payload, nil)
@@ -297,7 +301,8 @@ func (c *Client) refused(k *Pending, e *Error) {
 func failure(status protocol.Code, payload []byte) *Error {
 	e := &Error{Code: status}
 	if f, ok := protocol.ParseFailure(payload); ok {
-		e.Message, e.HasRetry = f.Message, f.HasRetry
+		e.Message = f.Message
+		e.HasRetry = f.HasRetry
 		e.Retry = time.Duration(min(max(f.RetryMS, 0), maxRetry.Milliseconds())) * time.Millisecond
 	}
 	return e
@@ -319,7 +324,9 @@ func (c *Client) finish(k *Pending, answer []byte, err error) {
 	if k.isOver {
 		return
 	}
-	k.isOver, k.answer, k.err = true, answer, err
+	k.isOver = true
+	k.answer = answer
+	k.err = err
 	k.release()
 	c.notes.open(-1)
 	close(k.done)
@@ -332,7 +339,8 @@ type pace struct {
 }
 
 func (p *pace) setLimits(limits protocol.Limits) {
-	if p.interval = 0; limits.Rate > 0 {
+	p.interval = 0
+	if limits.Rate > 0 {
 		p.interval = time.Second / time.Duration(limits.Rate)
 	}
 	p.window = p.interval * time.Duration(max(limits.Burst/2-1, 0))

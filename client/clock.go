@@ -41,7 +41,8 @@ func (k *clock) pong(sent []byte, serverMS int64) {
 		return // not the answer to one of our PINGs
 	}
 	roundTrip := since - time.Duration(n)
-	if k.isInDoubt = roundTrip > slowPong && !k.isInDoubt; !k.isInDoubt {
+	k.isInDoubt = roundTrip > slowPong && !k.isInDoubt
+	if !k.isInDoubt {
 		k.latency = roundTrip
 	}
 	if serverMS <= 0 {
@@ -52,7 +53,8 @@ func (k *clock) pong(sent []byte, serverMS int64) {
 		k.ahead = min(max(k.ahead, most-roundTrip), most)
 		return
 	}
-	k.ahead, k.isKnown = most-min(roundTrip, slowPong)/2, true
+	k.ahead = most - min(roundTrip, slowPong)/2
+	k.isKnown = true
 }
 
 // ServerTime is the time on the server's clock, as estimated from the last PING.

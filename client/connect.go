@@ -206,7 +206,8 @@ func (c *Client) welcomed(l *link, w protocol.Welcome) error {
 	for _, m := range w.Missed {
 		missed[m.Topic] = m.Missed
 	}
-	if l.outstanding = outstanding; w.Limits.Outstanding > 0 {
+	l.outstanding = outstanding
+	if w.Limits.Outstanding > 0 {
 		l.outstanding = int(min(w.Limits.Outstanding, 1<<16))
 	}
 	c.stats.Connects++
@@ -219,7 +220,9 @@ func (c *Client) welcomed(l *link, w protocol.Welcome) error {
 		clear(c.seen)
 	}
 	c.ref = max(c.ref, w.Ref) // an app that was restarted may get a session in which higher refs were used
-	c.welcome, c.link, c.failure = w, l, nil
+	c.welcome = w
+	c.link = l
+	c.failure = nil
 	c.pace.setLimits(w.Limits)
 	c.ping(l) // for the clock
 	c.book.connected(l.addr)
@@ -240,7 +243,8 @@ func (c *Client) disconnected(l *link, cause error) error {
 	l.conn.Close()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.link, c.failure = nil, cause
+	c.link = nil
+	c.failure = cause
 	c.dropConnection()
 	if c.closing || c.ctx.Err() != nil {
 		return ErrClosed

@@ -89,7 +89,8 @@ func (c *Client) write(l *link) {
 			l.conn.Close()
 			return // writing stays true, so that no writer starts again for a dead connection
 		}
-		if spare = batch[:0]; cap(spare) > keepBuf {
+		spare = batch[:0]
+		if cap(spare) > keepBuf {
 			spare = nil
 		}
 	}
@@ -196,7 +197,8 @@ func (c *Client) handle(l *link, body []byte) error {
 		if t, ok = protocol.ParsePong(body); ok {
 			now, _ := protocol.PongTime(body)
 			c.mu.Lock()
-			if c.clock.pong(t, now); c.clock.isInDoubt && !l.isSlow { // a slow node explains a slow PONG
+			c.clock.pong(t, now)
+			if c.clock.isInDoubt && !l.isSlow { // a slow node explains a slow PONG
 				c.ping(l)
 			}
 			c.mu.Unlock()

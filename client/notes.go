@@ -106,7 +106,8 @@ func (n *notes) run() {
 	for {
 		n.mu.Lock()
 		if len(n.queue) == 0 || n.closed {
-			n.running, n.queue = false, nil
+			n.running = false
+			n.queue = nil
 			n.mu.Unlock()
 			return
 		}

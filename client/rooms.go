@@ -29,7 +29,8 @@ func (c *Client) noteWish(k *Pending, hasPayload bool) {
 	if isJoin && c.rooms[k.topic] == nil {
 		c.rooms[k.topic] = &room{hasView: make(chan struct{})}
 	}
-	if k.room = c.rooms[k.topic]; k.room == nil {
+	k.room = c.rooms[k.topic]
+	if k.room == nil {
 		return
 	}
 	k.room.isWanted = isJoin
@@ -82,7 +83,8 @@ func offsetOf(answer []byte) (offset uint64, ok bool) {
 // The next WELCOME says which joins are needed.
 func (c *Client) dropConnection() {
 	for _, k := range slices.Clone(c.calls) {
-		if k.isSent = false; k.origin == byRejoin {
+		k.isSent = false
+		if k.origin == byRejoin {
 			k.room = nil
 		}
 		if k.isOver || k.origin == byRejoin {
@@ -99,7 +101,8 @@ func (c *Client) dropSession() {
 		case k.room != nil && k.event == "leave":
 			c.settle(k, protocol.AppendMap(nil, 0), nil)
 		case k.room != nil && k.room.isWanted:
-			k.ref, k.refusal = 0, nil
+			k.ref = 0
+			k.refusal = nil
 		case k.room != nil || k.ref != 0:
 			c.settle(k, nil, ErrSessionLost)
 		}

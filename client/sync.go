@@ -67,5 +67,5 @@ func (c *Client) takeSync(topic string, payload []byte) *Sync {
 	if changes == nil || c.opts.OnSync == nil {
 		return nil
 	}
-	return &Sync{topic, r.mirror.View(), changes}
+	return &Sync{Topic: topic, State: r.mirror.View(), Changes: changes}
 }

@@ -11,7 +11,8 @@ import (
 // cluster. A client calls "branch" there for the topic that it joins. Only calls to "friday..8" itself may change the room, and its state
 // should stay below 32 KiB. docs/islands.md has the rules.
 func Branched(g Game) Game {
-	room, player := g.Room, g.Player
+	room := g.Room
+	player := g.Player
 	if player == nil {
 		player = PlayerOf[None]()
 	}
@@ -47,7 +48,8 @@ func (c *RoomContext) Islands() []Island {
 // CountIsland gives an island up, or counts it again. It returns false if there is none of that name.
 func (c *RoomContext) CountIsland(name string, isCounted bool) bool {
 	all, ok := c.raw.Roster.(*branch.Audience)
-	if ok = ok && all.Count(name, isCounted); ok {
+	ok = ok && all.Count(name, isCounted)
+	if ok {
 		c.raw.Changed()
 	}
 	return ok

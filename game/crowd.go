@@ -119,7 +119,10 @@ func OnTally[S any](f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
 
 // OnPartialTally is OnTally that waits only so long for players whose owner and copies are all down.
 func OnPartialTally[S any](wait time.Duration, f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
-	return Handler[S, *RoomContext]{hook{kind: "OnTally"}, func(l *handlers[S, *RoomContext]) { l.tally, l.patience = f, wait }}
+	return Handler[S, *RoomContext]{hook{kind: "OnTally"}, func(l *handlers[S, *RoomContext]) {
+		l.tally = f
+		l.patience = wait
+	}}
 }
 
 func checkRound(round string) string {

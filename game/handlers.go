@@ -223,7 +223,8 @@ var (
 )
 
 func newCallee[S any, C AnyContext, In, Out any](event string, from source, f func(*S, C, In) (Out, error)) *callee[S, C] {
-	in, out := codecOf[In](event, from.use), encoderOf[Out](event, from.use)
+	in := codecOf[In](event, from.use)
+	out := encoderOf[Out](event, from.use)
 	signature := part.Signature{In: reflect.TypeFor[In](), Out: reflect.TypeFor[Out]()}
 	return &callee[S, C]{event: event, signature: signature, call: func(s *S, c C, p Payload) (answer Payload, invalid, refused error) {
 		var v In

@@ -87,14 +87,17 @@ func (c *RoomContext) List(labels Labels) {
 		panic("game: List: " + err.Error())
 	}
 	own, _ := c.listings().Get("")
-	own.Labels, own.IsListed, own.IsSent = labels, true, false
+	own.Labels = labels
+	own.IsListed = true
+	own.IsSent = false
 	c.listings().Put("", own)
 }
 
 // Unlist takes the room out of the lobby.
 func (c *RoomContext) Unlist() {
 	if own, _ := c.listings().Get(""); own.IsListed {
-		own.IsListed, own.IsSent = false, false
+		own.IsListed = false
+		own.IsSent = false
 		c.listings().Put("", own)
 	}
 }
@@ -108,13 +111,16 @@ func (r *typedRoom[S]) reserve(c *RoomContext, p Payload) error {
 	own, _ := c.listings().Get("")
 	switch {
 	case in.IsNew:
-		own.Labels, own.IsListed, own.ByLobby = in.Labels, true, true
+		own.Labels = in.Labels
+		own.IsListed = true
+		own.ByLobby = true
 	case !own.IsListed:
 		return Refuse(protocol.CodeNotFound, "the room is not listed")
 	case r.seats().InviteOnly:
 		return errNoSeat
 	}
-	own.Ticket, own.IsSent = in.Ticket, false
+	own.Ticket = in.Ticket
+	own.IsSent = false
 	c.listings().Put("", own)
 	if in.IsNew {
 		c.player = in.Player
@@ -132,7 +138,8 @@ func (c *RoomContext) report() {
 		return
 	}
 	mayHoldMoney := c.noteMoney()
-	players, free := c.seated(), max(c.freeSeats(), 0)
+	players := c.seated()
+	free := max(c.freeSeats(), 0)
 	if c.room.seats().InviteOnly {
 		free = 0
 	}
@@ -144,7 +151,10 @@ func (c *RoomContext) report() {
 	}
 	own := c.listings().decode(e)
 	if own.IsListed || !own.IsSent {
-		own.Players, own.Free, own.IsListed, own.IsSent = players, free, own.IsListed && !isEmpty, true
+		own.Players = players
+		own.Free = free
+		own.IsListed = own.IsListed && !isEmpty
+		own.IsSent = true
 		name, _, _ := protocol.SplitTopic(c.Topic())
 		c.Deliver(Address{Topic: name + ":"}, listingEvent, own.listing)
 	}

@@ -111,7 +111,7 @@ func (l *lobby) list(c *part.Context, wanted Labels) {
 	var out struct{ Rooms []listedRoom }
 	for topic, room := range listedRooms(c).All() {
 		if room.Labels.has(wanted) {
-			out.Rooms = append(out.Rooms, listedRoom{topic, room.Labels, room.Players, room.free()})
+			out.Rooms = append(out.Rooms, listedRoom{Topic: topic, Labels: room.Labels, Players: room.Players, Free: room.free()})
 		}
 		if len(out.Rooms) == maxListed {
 			break
@@ -134,17 +134,20 @@ func (l *lobby) find(c *part.Context, player string, wanted Labels) error {
 
 // propose sends a reservation to the best room, or to a new one.
 func (l *lobby) propose(c *part.Context, r reservation) {
-	topic, room := "", listed{listing: listing{Labels: r.Labels, Free: l.seats}}
+	topic := ""
+	room := listed{listing: listing{Labels: r.Labels, Free: l.seats}}
 	for t, candidate := range listedRooms(c).All() {
 		if candidate.free() == 0 {
 			break
 		}
 		if candidate.Labels.has(r.Labels) {
-			topic, room = t, candidate
+			topic = t
+			room = candidate
 			break
 		}
 	}
-	if r.IsNew = topic == ""; r.IsNew {
+	r.IsNew = topic == ""
+	if r.IsNew {
 		topic = l.newTopic(c)
 	}
 	room.Sent++
@@ -176,7 +179,8 @@ func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
 		return
 	}
 	if room, ok := listedRooms(c).Get(d.To.Topic); ok && d.Code == protocol.CodeForbidden && !r.IsNew {
-		room.Free, room.Ticket = 0, max(room.Ticket, r.Ticket)
+		room.Free = 0
+		room.Ticket = max(room.Ticket, r.Ticket)
 		putListed(c, d.To.Topic, room)
 	} else {
 		listedRooms(c).Delete(d.To.Topic)

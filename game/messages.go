@@ -29,7 +29,8 @@ func readerOf[T any](event string) reader {
 
 // Delivered tells the sender the outcome of Deliver, once. After a refusal, take the money back. Without it a refusal is a dead letter.
 func Delivered[S any, C AnyContext, In any, E Name[In]](event E, f func(s *S, c C, sent In, refused error)) Handler[S, C] {
-	key, decode := hook{"Delivered", string(event)}, ownReader[In](string(event))
+	key := hook{"Delivered", string(event)}
+	decode := ownReader[In](string(event))
 	return Handler[S, C]{key, func(l *handlers[S, C]) {
 		l.readers[key] = readerOf[In](key.name)
 		l.outcomes[key] = func(s *S, c C, sent, _ Payload, err error) { f(s, c, decode(sent), err) }
@@ -56,7 +57,8 @@ func OnAnswer[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(s *S
 
 // answerHandler makes the handler for the answer to a question, or for the result of a task.
 func answerHandler[S any, C AnyContext, In, Out any](key hook, mode codec.Mode, f func(*S, C, In, Out, error)) Handler[S, C] {
-	decode, out := ownReader[In](key.name), codecOf[Out](key.name, codec.Own)
+	decode := ownReader[In](key.name)
+	out := codecOf[Out](key.name, codec.Own)
 	handle := func(s *S, c C, sent, p Payload, err error) {
 		var answer Out
 		if err == nil {

@@ -46,7 +46,11 @@ func (p *typedPart[S, C]) Snapshot(dst []byte) []byte {
 func (p *typedPart[S, C]) Restore(b []byte) error {
 	s, inherited, err := p.decodeState(b)
 	if err == nil {
-		p.state, p.heritage, p.sum, p.encoded, p.isCreated = s, inherited, sum(b), nil, true
+		p.state = s
+		p.heritage = inherited
+		p.sum = sum(b)
+		p.encoded = nil
+		p.isCreated = true
 	}
 	return err
 }
@@ -57,7 +61,9 @@ func (p *typedPart[S, C]) Task(name string) *part.Task { return p.tasks[name] }
 // ensure runs OnCreate if the part is new, and Upgrade if its state is old. It comes before each of the author's functions.
 func (p *typedPart[S, C]) ensure(ctx C) {
 	if p.create != nil && !p.isCreated {
-		p.isCreated, p.sum = true, 0 // not each caller commits, and the next handler may return to the zero state
+		// not each caller commits, and the next handler may return to the zero state
+		p.isCreated = true
+		p.sum = 0
 		p.create(&p.state, ctx)
 		ctx.common().raw.Changed()
 	}
@@ -76,7 +82,8 @@ func (p *typedPart[S, C]) commit(c *part.Context) {
 	all := contextsOf(c)
 	all.scratch = p.appendState(all.scratch[:0])
 	if now := sum(all.scratch); now != p.sum || c.Outcome().Changed {
-		p.sum, p.encoded = now, all.scratch
+		p.sum = now
+		p.encoded = all.scratch
 		c.Changed()
 	}
 }
@@ -114,7 +121,8 @@ func (p *typedPart[S, C]) call(ctx C, payload Payload, h *callee[S, C]) bool {
 // restore the state, unless the part was created or the player has joined.
 func refuse(c *part.Context, err error, hasRun bool) {
 	out := c.Outcome()
-	out.Answer, out.Undo = refusal(err), hasRun || out.Changed || len(out.Effects) > 0
+	out.Answer = refusal(err)
+	out.Undo = hasRun || out.Changed || len(out.Effects) > 0
 }
 
 // receive handles a message of Deliver.
@@ -192,7 +200,9 @@ func (p *typedPart[S, C]) onOutcome(ctx C, handler hook, sent Payload, a part.An
 func (p *typedPart[S, C]) onDown(ctx C, d part.Down) {
 	var handle func(*S, C)
 	if p.down != nil {
-		handle = func(s *S, c C) { p.down(s, c, Down{d.Ref, d.Of, d.Node, d.Worker, string(d.Reason)}) }
+		handle = func(s *S, c C) {
+			p.down(s, c, Down{Monitor: d.Ref, Of: d.Of, Node: d.Node, Worker: d.Worker, Reason: string(d.Reason)})
+		}
 	}
 	p.runKnown(ctx, handle)
 }

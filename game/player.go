@@ -27,7 +27,9 @@ type typedPlayer[S any] struct {
 
 func (p *typedPlayer[S]) context(c *part.Context) *PlayerContext {
 	ctx := &contextsOf(c).player
-	ctx.raw, ctx.declared, ctx.player = c, p.declared, c.Me.Player
+	ctx.raw = c
+	ctx.declared = p.declared
+	ctx.player = c.Me.Player
 	return ctx
 }
 
@@ -80,7 +82,8 @@ func (p *typedPlayer[S]) Joined(c *part.Context, view Payload) {
 		return
 	}
 	if p.call(p.context(c), view, p.view) {
-		fields, answer := view.Fields(), &c.Outcome().Answer
+		fields := view.Fields()
+		answer := &c.Outcome().Answer
 		answer.Payload = completeView(answer.Payload, uint64(fields.Int("offset")), fields.Has(delta.Marker)) // the room wrote it
 	}
 }

@@ -108,7 +108,8 @@ func (r *typedRoom[S]) admit(ctx *RoomContext, payload Payload) {
 		return
 	}
 	r.ensure(ctx)
-	wasMember, oldGroup := ctx.Has(ctx.player), ctx.Group(ctx.player)
+	wasMember := ctx.Has(ctx.player)
+	oldGroup := ctx.Group(ctx.player)
 	if c.Join() {
 		if wasMember { // a new session has overtaken the end of the old one
 			r.left(ctx, oldGroup)
@@ -200,7 +201,7 @@ func (r *typedRoom[S]) Collected(c *part.Context, name string, t part.Tally, mis
 	ctx := r.context(c, "")
 	round, isPeek := part.Peeked(name)
 	r.run(ctx, func(s *S, ctx *RoomContext) {
-		r.tally(s, ctx, Tally{round, t.Slots, t.Best, t.Ranking, missing, !isPeek})
+		r.tally(s, ctx, Tally{Round: round, Slots: t.Slots, Best: t.Best, Ranking: t.Ranking, Uncounted: missing, IsFinal: !isPeek})
 	})
 	ctx.report()
 }

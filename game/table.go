@@ -31,7 +31,7 @@ func TableOf[V any](c *RoomContext, name string) Table[V] {
 }
 
 func tableOf[V any](c *part.Context, name string) Table[V] {
-	return Table[V]{c.Entries, name, codecOf[V](name, codec.State)}
+	return Table[V]{entries: c.Entries, name: name, codec: codecOf[V](name, codec.State)}
 }
 
 // Get returns a copy of a value. Put it after a change.
@@ -124,7 +124,7 @@ func (b Board) Len() int { return b.entries.Len(b.name) }
 // Place returns the rank and the score of a name.
 func (b Board) Place(name string) Place {
 	e, _ := b.entries.Get(b.name, name)
-	return Place{b.entries.Rank(b.name, name), name, e.Score}
+	return Place{Rank: b.entries.Rank(b.name, name), Name: name, Score: e.Score}
 }
 
 // Top returns the first n places, or all if there are fewer.
@@ -133,9 +133,10 @@ func (b Board) Top(n int) []Place { return b.Range(1, n) }
 // Range returns n places from a rank on, or fewer at the end of the board.
 func (b Board) Range(rank, n int) []Place {
 	places := []Place{}
-	if rank = max(rank, 1); n > 0 {
+	rank = max(rank, 1)
+	if n > 0 {
 		for i, e := range b.entries.Range(b.name, rank, n) {
-			places = append(places, Place{rank + i, e.Key, e.Score})
+			places = append(places, Place{Rank: rank + i, Name: e.Key, Score: e.Score})
 		}
 	}
 	return places

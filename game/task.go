@@ -22,7 +22,8 @@ type Task[In, Out any] struct {
 
 // Start runs the task when the handler's change is safe. It fails with busy if the queue is full, and with invalid above 16 KiB.
 func (t *Task[In, Out]) Start(c AnyContext, in In) error {
-	ctx, arg := c.common(), Event[In](t.Name).encodeOwn(in)
+	ctx := c.common()
+	arg := Event[In](t.Name).encodeOwn(in)
 	ctx.need("OnResult", t.Name)
 	switch err := ctx.raw.Go(taskName(c, t.Name), arg, tagOf(hook{"OnResult", t.Name}, arg)); err {
 	case nil:
@@ -41,7 +42,8 @@ func (t *Task[In, Out]) Stop(c AnyContext, in In) {
 
 // OnResult gets the result of a task. err is nil or a [*Refusal]: internal if Run failed, unavailable after a timeout or a crash.
 func OnResult[S any, C AnyContext, In, Out any](t *Task[In, Out], f func(s *S, c C, in In, out Out, err error)) Handler[S, C] {
-	decode, out := ownReader[In](t.Name), codecOf[Out](t.Name, codec.Own)
+	decode := ownReader[In](t.Name)
+	out := codecOf[Out](t.Name, codec.Own)
 	raw := &part.Task{Timeout: t.Timeout, Tries: t.Tries, Pause: t.Pause, PerSecond: t.PerSecond, Again: t.Again}
 	raw.Run = func(ctx context.Context, arg Payload) (Payload, error) {
 		result, err := t.Run(ctx, decode(arg))

@@ -26,9 +26,11 @@ func Matchmaker[S, T any](
 	rule func(waiting []Ticket[T]) [][]Ticket[T], begin func(*S, *RoomContext, []Ticket[T]) error,
 ) Handler[S, *RoomContext] {
 	mustBeWish[T]()
-	m, decode := newMatchmaker(rule), ownReader[T](queueEvent)
+	m := newMatchmaker(rule)
+	decode := ownReader[T](queueEvent)
 	return Handler[S, *RoomContext]{hook{kind: "Matchmaker"}, func(l *handlers[S, *RoomContext]) {
-		if l.matchmaker = m; begin != nil {
+		l.matchmaker = m
+		if begin != nil {
 			l.begin = func(s *S, c *RoomContext, match []ticket) error { return begin(s, c, typedTickets(match, decode)) }
 		}
 	}}
@@ -106,7 +108,8 @@ type matchmaker struct {
 }
 
 func newMatchmaker[T any](rule func([]Ticket[T]) [][]Ticket[T]) *matchmaker {
-	own, decode := codecOf[T](queueEvent, codec.Own), ownReader[T](queueEvent)
+	own := codecOf[T](queueEvent, codec.Own)
+	decode := ownReader[T](queueEvent)
 	reader := func(from source) func(Payload) (Payload, error) {
 		in := codecOf[T](queueEvent, from.use)
 		return func(p Payload) (Payload, error) {
@@ -175,7 +178,7 @@ func (l *lobby) queue(c *part.Context, m *part.Message) error {
 	if seekers(c).Len() == 0 {
 		c.After(seekersTable, matchEvery)
 	}
-	seekers(c).put(m.From.Player, -old.Since.UnixMilli(), seeker{party, wish, old.Since})
+	seekers(c).put(m.From.Player, -old.Since.UnixMilli(), seeker{Party: party, Wish: wish, Since: old.Since})
 	return nil
 }
 
@@ -186,7 +189,8 @@ func (l *lobby) cancel(c *part.Context, player string) bool {
 		if other, _ := seekers(c).Get(name); !slices.Equal(other.Party, own.Party) {
 			continue
 		}
-		if dismissSeeker(c, name); name != player {
+		dismissSeeker(c, name)
+		if name != player {
 			pushTo(c, name, "unmatched", part.NewMap().Text("topic", c.Me.Topic).Text("reason", player+" has left the party"))
 		}
 	}

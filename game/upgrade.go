@@ -63,21 +63,24 @@ func (l *handlers[S, C]) decodeState(b []byte) (s S, h *heritage[S, C], err erro
 	codec.Init(l.stateCodec, &s)
 	unknown, err := codec.Read(l.stateCodec, rest, &s, codec.Unchecked)
 	if unknown > 0 || convert != nil {
-		h = &heritage[S, C]{bytes.Clone(rest), codec.Append(l.stateCodec, nil, &s), convert, bytes.Clone(b)}
+		h = &heritage[S, C]{saved: bytes.Clone(rest), known: codec.Append(l.stateCodec, nil, &s), convert: convert, old: bytes.Clone(b)}
 	}
 	return s, h, err
 }
 
 // appendState encodes the state, with all that this version does not know of it.
 func (p *typedPart[S, C]) appendState(dst []byte) []byte {
-	h, start := p.heritage, len(dst)
+	h := p.heritage
+	start := len(dst)
 	if h != nil && h.convert != nil {
 		return append(dst, h.old...)
 	}
-	if dst = codec.Append(p.stateCodec, dst, &p.state); h != nil {
+	dst = codec.Append(p.stateCodec, dst, &p.state)
+	if h != nil {
 		next := bytes.Clone(dst[start:])
 		*h = heritage[S, C]{saved: codec.Merge(nil, h.saved, h.known, next), known: next}
-		if dst = append(dst[:start], h.saved...); bytes.Equal(h.saved, next) {
+		dst = append(dst[:start], h.saved...)
+		if bytes.Equal(h.saved, next) {
 			p.heritage = nil
 		}
 	}

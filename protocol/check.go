@@ -48,7 +48,8 @@ func CheckPayload(p []byte, names int) error {
 // values seen so far, this one included.
 func check(b []byte, i, values, deep int) error {
 	var open [MaxDepth]uint16 // values still to come in each array and map that is open
-	depth, left := 0, 1
+	depth := 0
+	left := 1
 	for {
 		for left == 0 {
 			if depth == 0 {
@@ -71,14 +72,16 @@ func check(b []byte, i, values, deep int) error {
 		}
 		var n int
 		if c >= 0xa0 && c < 0xc0 {
-			if n = int(c & 0x1f); n > len(b)-i {
+			n = int(c & 0x1f)
+			if n > len(b)-i {
 				return ErrTruncated
 			}
 			i += n
 			continue
 		}
 		if c < 0xa0 {
-			if n = int(c & 0x0f); c < 0x90 {
+			n = int(c & 0x0f)
+			if c < 0x90 {
 				n *= 2
 			}
 		} else {
@@ -113,7 +116,8 @@ func check(b []byte, i, values, deep int) error {
 		if depth == deep {
 			return ErrDepth
 		}
-		if values += n; values > MaxValues {
+		values += n
+		if values > MaxValues {
 			return ErrValues
 		}
 		if n > len(b)-i {

@@ -187,7 +187,8 @@ func AppendWelcomeAddrs(dst, frame []byte, addrs []string, owner string) []byte 
 
 // appendRoutes appends the last keys of the WELCOME frame that begins at dst[at].
 func appendRoutes(dst []byte, at int, addrs []string, owner string) []byte {
-	if dst = appendAddrs(dst, addrs); owner != "" {
+	dst = appendAddrs(dst, addrs)
+	if owner != "" {
 		dst[at+LengthSize+2]++ // the number of keys, behind the array's header and the kind. It fits: a short map has up to 15
 		dst = appendText(dst, "owner", owner)
 	}
@@ -204,7 +205,8 @@ func appendAddrs(dst []byte, addrs []string) []byte {
 
 // AppendGoaway appends a GOAWAY frame with all its keys. If the code is not of class retry, retry_ms is −1: do not reconnect.
 func AppendGoaway(dst []byte, g Goaway) []byte {
-	if g.RetryMS = max(g.RetryMS, 0); g.Code.Class() != ClassRetry {
+	g.RetryMS = max(g.RetryMS, 0)
+	if g.Code.Class() != ClassRetry {
 		g.RetryMS = -1
 	}
 	dst, at := begin(dst)

@@ -62,13 +62,15 @@ func (r *jsonReader) peek() byte {
 }
 
 func (r *jsonReader) take(n int) (taken []byte) {
-	taken, r.rest = r.rest[:n], r.rest[n:]
+	taken = r.rest[:n]
+	r.rest = r.rest[n:]
 	return taken
 }
 
 // appendValue converts the next value, which is inside so many arrays and objects.
 func (r *jsonReader) appendValue(dst []byte, depth int) ([]byte, error) {
-	if r.values++; r.values > MaxValues {
+	r.values++
+	if r.values > MaxValues {
 		return nil, ErrValues
 	}
 	switch r.peek() {
@@ -94,7 +96,9 @@ func (r *jsonReader) appendElements(dst []byte, depth int) (_ []byte, err error)
 	if depth == MaxDepth {
 		return nil, ErrDepth
 	}
-	isObject, at, n := r.take(1)[0] == '{', len(dst), 0
+	isObject := r.take(1)[0] == '{'
+	at := len(dst)
+	n := 0
 	for dst = append(dst, 0); r.peek() != ']' && r.peek() != '}'; n++ {
 		from := r.rest
 		if dst, err = r.appendValue(dst, depth+1); err != nil {
@@ -121,13 +125,16 @@ func (r *jsonReader) appendNumber(dst []byte) ([]byte, error) {
 	switch text := string(r.take(n)); {
 	case strings.ContainsAny(text, ".eE"):
 		v, failed := strconv.ParseFloat(text, 64)
-		dst, err = AppendFloat(dst, v), failed
+		dst = AppendFloat(dst, v)
+		err = failed
 	case text[0] == '-':
 		v, failed := strconv.ParseInt(text, 10, 64)
-		dst, err = AppendInt(dst, v), failed
+		dst = AppendInt(dst, v)
+		err = failed
 	default:
 		v, failed := strconv.ParseUint(text, 10, 64)
-		dst, err = AppendUint(dst, v), failed
+		dst = AppendUint(dst, v)
+		err = failed
 	}
 	if err != nil {
 		return nil, ErrNumber

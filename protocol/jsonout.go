@@ -44,7 +44,8 @@ func appendJSON(dst []byte, c *Cursor, depth int, isKey bool) (_ []byte, err err
 		if !isMap {
 			return appendScalar(dst, c, isKey)
 		}
-		n, brackets = pairs, "{}"
+		n = pairs
+		brackets = "{}"
 	}
 	switch {
 	case isKey:

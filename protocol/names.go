@@ -67,7 +67,8 @@ func ValidTopic[T ~string | ~[]byte](t T) bool {
 func SplitTopic[T ~string | ~[]byte](t T) (game, id T, ok bool) {
 	for i := 0; i < len(t) && i <= MaxGame; i++ {
 		if t[i] == ':' {
-			game, id = t[:i], t[i+1:]
+			game = t[:i]
+			id = t[i+1:]
 			return game, id, i > 0 && allIn(game, inGame) && len(id) <= MaxID && allIn(id, inPlayer)
 		}
 	}

@@ -74,15 +74,20 @@ func (f *Call) head(body []byte) (i int) {
 	}
 	switch v := body[2]; {
 	case v < 0x80:
-		f.Ref, i = uint64(v), 3
+		f.Ref = uint64(v)
+		i = 3
 	case v == 0xcc:
-		f.Ref, i = uint64(body[3]), 4
+		f.Ref = uint64(body[3])
+		i = 4
 	case v == 0xcd:
-		f.Ref, i = uint64(binary.BigEndian.Uint16(body[3:])), 5
+		f.Ref = uint64(binary.BigEndian.Uint16(body[3:]))
+		i = 5
 	case v == 0xce && len(body) >= 7:
-		f.Ref, i = uint64(binary.BigEndian.Uint32(body[3:])), 7
+		f.Ref = uint64(binary.BigEndian.Uint32(body[3:]))
+		i = 7
 	case v == 0xcf && len(body) >= 11:
-		f.Ref, i = binary.BigEndian.Uint64(body[3:]), 11
+		f.Ref = binary.BigEndian.Uint64(body[3:])
+		i = 11
 	default:
 		return 0
 	}

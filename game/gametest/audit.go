@@ -19,7 +19,8 @@ func (w *World) audit(p *entity.Part, c *part.Context) {
 			w.addNode(e.Name)
 		}
 	}
-	state, before := p.Impl.Snapshot(nil), p.Blank()
+	state := p.Impl.Snapshot(nil)
+	before := p.Blank()
 	if p.IsKept && !out.Changed {
 		_ = before.Restore(p.Snapshot) // it was read before. Another version may have written it, with other bytes
 	}

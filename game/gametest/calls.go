@@ -26,7 +26,8 @@ func (p *Pending) Done() bool { return p.code != "" }
 // forward. It waits no longer than a client (10 s) or a part (5 s) would.
 func (p *Pending) Wait() (protocol.Code, game.Payload) {
 	p.world.tb.Helper()
-	if p.world.runUntil(p.deadline, p.Done); !p.Done() {
+	p.world.runUntil(p.deadline, p.Done)
+	if !p.Done() {
 		return protocol.CodeUnavailable, protocol.AppendFailure(nil, "no answer within its deadline", -1)
 	}
 	return p.code, p.payload
@@ -43,8 +44,12 @@ func (w *World) Start(from, to game.Address, event string, payload any) *Pending
 	w.last++
 	p := &Pending{world: w, deadline: w.Now().Add(part.CallTimeout)}
 	e := envelope.NewCall(envelope.Call, envelope.KeyOf(from), from.Topic, to, event, w.encode(payload))
-	e.Ref, e.TTL = 1<<63+w.last, part.CallTimeout
-	w.catch[answerID{key: e.From, ref: e.Ref}] = func(a *envelope.Envelope) { p.code, p.payload = a.Answer().Code, a.Payload }
+	e.Ref = 1<<63 + w.last
+	e.TTL = part.CallTimeout
+	w.catch[answerID{key: e.From, ref: e.Ref}] = func(a *envelope.Envelope) {
+		p.code = a.Answer().Code
+		p.payload = a.Payload
+	}
 	w.handle(e)
 	w.settle()
 	return p
@@ -57,7 +62,8 @@ func (w *World) Deliver(from, to game.Address, event string, payload any) protoc
 	var post deliver.Post
 	var change state.Change
 	var out sender
-	key, code := envelope.KeyOf(from), protocol.CodeUnavailable
+	key := envelope.KeyOf(from)
+	code := protocol.CodeUnavailable
 	answered := func(m *deliver.Outcomes) {
 		post.Answered(&change, w.Now(), key, m, out, func(d *deliver.Sent) deliver.Verdict { code = d.Code; return deliver.Settled })
 		post.Flush(&change, w.Now(), key, out)

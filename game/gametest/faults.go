@@ -69,7 +69,8 @@ func (w *World) Crash(who game.Address) {
 // code continues from their states. Clients stay connected. Without games the code stays the same.
 func (w *World) Restart(games ...game.Game) {
 	w.tb.Helper()
-	if w.settle(); len(games) > 0 {
+	w.settle()
+	if len(games) > 0 {
 		w.setGames(games)
 		w.local.GamesChanged()
 	}
@@ -140,11 +141,11 @@ func (w *World) fateOf(e *envelope.Envelope) (fate Fate) {
 	switch {
 	case w.fate == nil:
 	case (e.Kind == envelope.Call || e.Kind == envelope.Cast) && e.Flags == 0:
-		return w.fate(Delivery{address(e.From, e.FromTopic), address(e.Key, e.Topic), e.Event})
+		return w.fate(Delivery{From: address(e.From, e.FromTopic), To: address(e.Key, e.Topic), Event: e.Event})
 	case e.Kind == envelope.Deliver:
 		envelope.Open(e, func(b *deliver.Batch) {
 			if m := b.First(); m != nil {
-				fate = w.fate(Delivery{m.From, address(e.Key, m.Topic), m.Event})
+				fate = w.fate(Delivery{From: m.From, To: address(e.Key, m.Topic), Event: m.Event})
 			}
 		})
 	}

@@ -60,7 +60,8 @@ func (w *World) route(e *envelope.Envelope) { w.send(e, envelope.NodeID{}) }
 
 // handle gives a message to its entity. Afterwards it overwrites the payload, as a server that reuses its buffers does.
 func (w *World) handle(e envelope.Envelope) {
-	e.Part, e.Payload = shard.PartitionOf(e.Key), slices.Clone(e.Payload)
+	e.Part = shard.PartitionOf(e.Key)
+	e.Payload = slices.Clone(e.Payload)
 	w.worker.Handle(&e)
 	spoil(e.Payload)
 }
@@ -88,7 +89,8 @@ func (w *World) toNode(to envelope.NodeID, e *envelope.Envelope) {
 			p.seen[e.Topic] = e.Offset
 		}
 	case envelope.Detach:
-		if delete(w.streams[e.Topic], e.Conn); len(w.streams[e.Topic]) == 0 {
+		delete(w.streams[e.Topic], e.Conn)
+		if len(w.streams[e.Topic]) == 0 {
 			delete(w.streams, e.Topic)
 		}
 	case envelope.Push:

@@ -54,7 +54,8 @@ func (p *Player) Name() string { return p.name }
 
 // SetRole sets the role in the player's token; "" for none.
 func (p *Player) SetRole(role string) {
-	if p.role = role; p.conn != 0 {
+	p.role = role
+	if p.conn != 0 {
 		p.hello()
 	}
 }
@@ -212,7 +213,8 @@ func (p *Player) read(frames []byte) {
 		if push, ok := protocol.ParsePush(body); ok {
 			p.receive(string(push.Topic), push.Offset, string(push.Event), push.Payload)
 		} else if r, ok := protocol.ParseReply(body); ok && p.calls[r.Ref] != nil {
-			p.calls[r.Ref].code, p.calls[r.Ref].payload = r.Status, r.Payload
+			p.calls[r.Ref].code = r.Status
+			p.calls[r.Ref].payload = r.Payload
 			delete(p.calls, r.Ref)
 		} else if welcome, ok := protocol.ParseWelcome(body); ok {
 			p.session = welcome.Session
@@ -236,7 +238,7 @@ func (p *Player) receive(topic string, offset uint64, event string, payload game
 	payload = payload.Clone()
 	p.seen[topic] = max(p.seen[topic], offset)
 	p.last[topic+" "+event] = payload
-	p.unseen = append(p.unseen, Push{topic, offset, event, Value{p.world.tb, payload}})
+	p.unseen = append(p.unseen, Push{Topic: topic, Offset: offset, Event: event, Value: Value{p.world.tb, payload}})
 	if event != delta.Event {
 		return
 	}

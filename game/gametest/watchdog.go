@@ -48,10 +48,12 @@ func (d *watchdog) watch(isRunning bool) {
 		d.timer.Reset(firstLook)
 		return
 	}
-	if d.timer.Stop(); d.blocked != "" {
+	d.timer.Stop()
+	if d.blocked != "" {
 		d.tb.Errorf("gametest: %s", d.blocked)
 	}
-	d.looks, d.blocked = -1, ""
+	d.looks = -1
+	d.blocked = ""
 }
 
 var waiting = regexp.MustCompile(`^goroutine \d+ \[(sleep|chan |select|IO wait|sync\.)[^\]]*\]`)

@@ -69,7 +69,9 @@ func New(t testing.TB, games ...game.Game) *World {
 		sockets: map[uint64]*Player{}, streams: map[string]map[uint64]*Player{}, catch: map[answerID]func(*envelope.Envelope){},
 		jobs: map[answerID]*job{}, watched: map[workerID]*watchedWorker{}}
 	w.setGames(games)
-	policy, log, metrics := w.newPolicy(), slog.New(slog.DiscardHandler), prometheus.NewRegistry()
+	policy := w.newPolicy()
+	log := slog.New(slog.DiscardHandler)
+	metrics := prometheus.NewRegistry()
 	pool := tasks.New(tasks.Options{Games: w.games}) // it only knows the tasks' limits: the World runs them, on its own clock
 	common := entity.Deps{Replica: policy, Games: w.games, Tasks: pool, Cluster: node{w}, Dead: w.died, Banned: func(string, time.Time) {},
 		Log: log, Audit: w.audit, Watch: newWatchdog(t).watch, Mistake: func(text string) { t.Errorf("gametest: %s", text) }}

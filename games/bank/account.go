@@ -49,7 +49,8 @@ func (a *account) apply(op operation) (balance int64, repeated bool, err error) 
 	case op.Amount > a.Balance:
 		return 0, false, fmt.Errorf("amount: the account holds %d", a.Balance)
 	default:
-		if a.Balance -= op.Amount; op.Kind == "transfer" {
+		a.Balance -= op.Amount
+		if op.Kind == "transfer" {
 			a.Sent += op.Amount
 		}
 	}
@@ -76,7 +77,8 @@ func (a *account) add(amount int64) error {
 	if amount > Max-a.Balance-a.Sent {
 		return errLimit
 	}
-	a.Balance, a.IsOpen = a.Balance+amount, true
+	a.Balance = a.Balance + amount
+	a.IsOpen = true
 	return nil
 }
 

@@ -126,7 +126,7 @@ func (a *account) transfer(c *game.PlayerContext, in transfer) (answer, error) {
 	op := operation{Kind: "transfer", Amount: in.Amount, To: in.To, ID: in.ID}
 	if c.IsIsland() && a.find(op.ID) == nil {
 		c.Durable() // so that it is refused at once while the store is down
-		isLocal.Ask(c, payment{To: in.To}.receiver(), pending{op, c.Defer(), c.Now()})
+		isLocal.Ask(c, payment{To: in.To}.receiver(), pending{Transfer: op, Caller: c.Defer(), Asked: c.Now()})
 		return answer{}, nil
 	}
 	return a.operate(c, op)

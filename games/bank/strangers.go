@@ -38,7 +38,8 @@ func (a account) exists(c *game.PlayerContext, _ payment) (bool, error) { return
 
 // checked continues pay. If the receiver's node did not answer, the payment is sent: a crash must not cancel an honest transfer.
 func (a *account) checked(c *game.PlayerContext, p payment, isKnown bool, err error) {
-	if c.Durable(); isKnown || err != nil {
+	c.Durable()
+	if isKnown || err != nil {
 		p.deliver(c)
 	} else {
 		a.settle(p.Amount, true)

@@ -39,7 +39,10 @@ var page embed.FS
 // Game returns the game cards for the server.
 func Game() game.Game {
 	return game.Game{Name: "cards", Page: page, Player: game.PlayerOf(
-		game.OnCreate(func(w *Wallet, _ *game.PlayerContext) { w.Coins, w.Rating = 1000, 1500 }),
+		game.OnCreate(func(w *Wallet, _ *game.PlayerContext) {
+			w.Coins = 1000
+			w.Rating = 1500
+		}),
 		game.Read("wallet", func(w Wallet, _ *game.PlayerContext, _ game.None) (Wallet, error) { return w, nil }),
 		game.OnQueue(Wallet.queue),
 		game.Receive(stakeEvent, (*Wallet).stake),
@@ -86,7 +89,9 @@ func (w *Wallet) stake(c *game.PlayerContext, p payment) error {
 }
 
 func (w *Wallet) payout(c *game.PlayerContext, p payment) error {
-	if w.Coins, w.Rating = w.Coins+p.Coins, w.Rating+p.Points; w.Table == c.From().Topic {
+	w.Coins = w.Coins + p.Coins
+	w.Rating = w.Rating + p.Points
+	if w.Table == c.From().Topic {
 		w.Table = ""
 	}
 	return nil
@@ -101,7 +106,8 @@ func pair(waiting []ticket) (matches [][]ticket) {
 		if len(waiting[0].Players) > 1 {
 			matches = append(matches, waiting[:1])
 		} else if len(waiting) > 1 && fits(waiting[0], waiting[1]) {
-			matches, waiting = append(matches, waiting[:2]), waiting[1:]
+			matches = append(matches, waiting[:2])
+			waiting = waiting[1:]
 		}
 	}
 	return matches
@@ -171,7 +177,8 @@ func (t *Table) begin(c *game.RoomContext, match []ticket) error {
 }
 
 func (t *Table) staked(c *game.RoomContext, p payment, refused error) {
-	switch c.Durable(); {
+	c.Durable()
+	switch {
 	case refused != nil:
 		t.callOff(c)
 	case t.Phase != "staking":
@@ -208,29 +215,37 @@ func (t *Table) play(c *game.RoomContext, in struct{ Card, Move int }) (game.Non
 
 func (t *Table) put(c *game.RoomContext, card int) {
 	c.Durable() // a card that the other player has seen must not come back after a power cut
-	seat, next := &t.Seats[t.Turn], 1-t.Turn
+	seat := &t.Seats[t.Turn]
+	next := 1 - t.Turn
 	seat.Hand = slices.DeleteFunc(seat.Hand, func(own int) bool { return own == card })
-	if t.Move++; t.Move%2 == 1 {
+	t.Move++
+	if t.Move%2 == 1 {
 		t.Trick = []int{card}
 	} else {
-		if t.Trick = append(t.Trick, card); card/8 == t.Trick[0]/8 && card > t.Trick[0] {
+		t.Trick = append(t.Trick, card)
+		if card/8 == t.Trick[0]/8 && card > t.Trick[0] {
 			next = t.Turn
 		}
 		t.Seats[next].Tricks++
 	}
-	if t.beginTurn(c, next); t.Move == 2*handSize {
+	t.beginTurn(c, next)
+	if t.Move == 2*handSize {
 		t.finish(c)
 	}
 }
 
 // finish gives the winner the pot, and points by Elo's formula.
 func (t *Table) finish(c *game.RoomContext) {
-	winner, loser := &t.Seats[0], &t.Seats[1]
+	winner := &t.Seats[0]
+	loser := &t.Seats[1]
 	if loser.Tricks > winner.Tricks {
 		winner, loser = loser, winner
 	}
 	points := int(math.Round(32 / (1 + math.Pow(10, float64(winner.Rating-loser.Rating)/400))))
-	winner.Won, winner.Pot, loser.Pot, t.Phase = winner.Pot+loser.Pot, 0, 0, "over"
+	winner.Won = winner.Pot + loser.Pot
+	winner.Pot = 0
+	loser.Pot = 0
+	t.Phase = "over"
 	payoutEvent.Deliver(c, game.Address{Player: winner.Name, Topic: Lobby}, payment{Coins: winner.Won, Points: points})
 	payoutEvent.Deliver(c, game.Address{Player: loser.Name, Topic: Lobby}, payment{Points: -points})
 	c.Cancel("turn")
@@ -243,7 +258,8 @@ func (t *Table) callOff(c *game.RoomContext) {
 			payoutEvent.Deliver(c, game.Address{Player: seat.Name, Topic: Lobby}, payment{Coins: seat.Pot})
 		}
 		if t.Phase != "over" {
-			t.Seats[i].Pot, t.Phase = 0, "called off"
+			t.Seats[i].Pot = 0
+			t.Phase = "called off"
 		}
 	}
 	c.Durable()

@@ -137,7 +137,8 @@ func (r *room) announce(c *game.RoomContext, event game.Event[presence]) {
 	case c.Len() <= MaxListed:
 		event.Broadcast(c, presence{c.Player()}, game.Except(c.Player()))
 	case !r.IsCounting:
-		r.IsCounting, r.WasLarge = true, true
+		r.IsCounting = true
+		r.WasLarge = true
 		c.After("count", countEvery)
 	}
 }
@@ -168,9 +169,10 @@ func (r room) who(c *game.RoomContext, _ game.None) (listing, error) { return r.
 func (room) view(c *game.RoomContext) listing {
 	members := make([]string, 0, min(c.Len(), MaxListed))
 	for player := range c.Members() {
-		if members = append(members, player); len(members) == MaxListed {
+		members = append(members, player)
+		if len(members) == MaxListed {
 			break
 		}
 	}
-	return listing{members, c.Len(), c.Offset()}
+	return listing{Members: members, Count: c.Len(), Offset: c.Offset()}
 }

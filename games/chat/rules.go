@@ -49,7 +49,8 @@ type window struct {
 
 func (r *room) setRules(c *game.RoomContext, in rules) (game.None, error) {
 	for i, word := range in.Words {
-		if in.Words[i] = fold(word); len(word) > maxWord || strings.TrimSpace(in.Words[i]) == "" {
+		in.Words[i] = fold(word)
+		if len(word) > maxWord || strings.TrimSpace(in.Words[i]) == "" {
 			return game.None{}, fmt.Errorf("words: entry %d needs a letter or symbol, and at most %d bytes", i, maxWord)
 		}
 	}
@@ -71,7 +72,8 @@ func silenced(c *game.RoomContext) game.Board { return c.Board("silenced") }
 
 // silence also deletes up to two entries that are over, so that the board does not grow with everybody who has ever written.
 func silence(c *game.RoomContext, player string, seconds int) {
-	board, now := silenced(c), c.Now()
+	board := silenced(c)
+	now := c.Now()
 	for _, oldest := range board.Range(board.Len()-1, 2) {
 		if oldest.Score <= now.UnixMilli() {
 			board.Delete(oldest.Name)
@@ -107,9 +109,11 @@ func fold(text string) string {
 
 // budget returns the lines and bytes that a room may push in a window; math.MaxInt: no limit.
 func (r *room) budget(members int) (lines, bytes int) {
-	lines, bytes = math.MaxInt, math.MaxInt
+	lines = math.MaxInt
+	bytes = math.MaxInt
 	if members > MaxUnsampled {
-		lines, bytes = defaultLines, defaultBytes
+		lines = defaultLines
+		bytes = defaultBytes
 	}
 	if r.Rules != nil {
 		return cmp.Or(r.Rules.Lines, lines), cmp.Or(r.Rules.Bytes, bytes)
@@ -134,7 +138,7 @@ func (r *room) spend(c *game.RoomContext, bytes int) bool {
 	if w.Lines >= maxLines || w.Bytes+bytes > maxBytes {
 		return false
 	}
-	r.Window = window{w.UntilMS, w.Lines + 1, w.Bytes + bytes}
+	r.Window = window{UntilMS: w.UntilMS, Lines: w.Lines + 1, Bytes: w.Bytes + bytes}
 	return true
 }
 
@@ -157,9 +161,11 @@ func react(_ *game.None, c *game.PlayerContext, in reaction) (game.None, error) 
 
 func (r *room) switchReactions(c *game.RoomContext, isOn bool) {
 	if !isOn {
-		r.Round, r.Counts = "", nil
+		r.Round = ""
+		r.Counts = nil
 	} else if r.Round == "" {
-		r.Round, r.Counts = strconv.FormatInt(c.Now().UnixMilli(), 36), make([]int64, kinds)
+		r.Round = strconv.FormatInt(c.Now().UnixMilli(), 36)
+		r.Counts = make([]int64, kinds)
 		c.After("poll", countEvery)
 	}
 	c.Share(r.Round)

@@ -138,7 +138,7 @@ type view struct {
 }
 
 func (m match) view(c *game.RoomContext) view {
-	return view{c.OwnGroup(), m.Score, size, reach, m.mates(c.OwnGroup())}
+	return view{Team: c.OwnGroup(), Score: m.Score, Size: size, Reach: reach, Mates: m.mates(c.OwnGroup())}
 }
 
 func (m match) mates(team string) []fighter {
@@ -153,7 +153,8 @@ type moved struct{ Moves int }
 
 func (m *match) move(c *game.RoomContext, in direction) (moved, error) {
 	f := m.fighter(c)
-	f.DX, f.DY = in.DX, in.DY
+	f.DX = in.DX
+	f.DY = in.DY
 	f.Moves++
 	return moved{f.Moves}, nil
 }
@@ -169,13 +170,14 @@ func (m *match) tick(c *game.RoomContext) {
 	m.Tick++
 	for i := range m.Fighters {
 		f := &m.Fighters[i]
-		f.X, f.Y = min(max(f.X+f.DX*speed, 0), size), min(max(f.Y+f.DY*speed, 0), size)
+		f.X = min(max(f.X+f.DX*speed, 0), size)
+		f.Y = min(max(f.Y+f.DY*speed, 0), size)
 	}
 	for i := range m.Fighters {
 		_, m.Fighters[i].Near = m.nearest(&m.Fighters[i])
 	}
 	for _, team := range teams {
-		tickEvent.Broadcast(c, Tick{m.Tick, c.Now().UnixMicro(), m.mates(team)}, game.To(team), game.Latest("tick"))
+		tickEvent.Broadcast(c, Tick{Tick: m.Tick, AtUS: c.Now().UnixMicro(), Mates: m.mates(team)}, game.To(team), game.Latest("tick"))
 	}
 }
 
@@ -184,7 +186,9 @@ func (m *match) nearest(f *fighter) (enemy *fighter, near int) {
 	least := math.Inf(1)
 	for i, other := range m.Fighters {
 		if d := math.Hypot(float64(other.X-f.X), float64(other.Y-f.Y)); other.Team != f.Team && d < least {
-			enemy, near, least = &m.Fighters[i], int(d/reach)+1, d
+			enemy = &m.Fighters[i]
+			near = int(d/reach) + 1
+			least = d
 		}
 	}
 	return enemy, near
@@ -212,9 +216,10 @@ func (m *match) strike(c *game.RoomContext, _ game.None) (struck, error) {
 	if near != 1 {
 		return struck{}, nil
 	}
-	enemy.X, enemy.Y = enemy.home(), (enemy.Y+size/2)%size
+	enemy.X = enemy.home()
+	enemy.Y = (enemy.Y + size/2) % size
 	m.Score[f.Team]++
-	hitEvent.Broadcast(c, hit{f.Name, enemy.Name, m.Score})
+	hitEvent.Broadcast(c, hit{By: f.Name, Victim: enemy.Name, Score: m.Score})
 	if m.Score[f.Team] == toWin {
 		m.win(c, f.Team)
 	}
@@ -228,7 +233,8 @@ func (m *match) win(c *game.RoomContext, team int) {
 	}
 	wonEvent.Broadcast(c, v)
 	wonEvent.Deliver(c, game.Address{Topic: Ranks}, v)
-	m.Round, m.Score = m.Round+1, [2]int{}
+	m.Round = m.Round + 1
+	m.Score = [2]int{}
 }
 
 func (m *match) invite(c *game.RoomContext, in struct{ Player string }) (game.None, error) {

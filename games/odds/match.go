@@ -59,9 +59,12 @@ func (m *match) event(c *game.RoomContext, e Event) (game.None, error) {
 	case e.Kind != "clock":
 		return game.None{}, fmt.Errorf("kind: want clock, goal or end, got %.20q", e.Kind)
 	}
-	m.Seq, m.Minute = e.Seq, max(m.Minute, e.Minute)
+	m.Seq = e.Seq
+	m.Minute = max(m.Minute, e.Minute)
 	if odds := price(m.Goals, m.Minute); odds != m.Odds || e.Kind != "clock" {
-		m.Version, m.SinceMS, m.Odds = m.Version+1, c.Now().UnixMilli(), odds
+		m.Version = m.Version + 1
+		m.SinceMS = c.Now().UnixMilli()
+		m.Odds = odds
 		quotes(c).Put(strconv.Itoa(m.Version), m.Quote)
 		quotes(c).Delete(strconv.Itoa(m.Version - keptQuotes))
 		c.Share(m.Quote)
@@ -82,7 +85,8 @@ func (m match) view(*game.RoomContext) Quote { return m.Quote }
 
 // publish sends new odds. Once a second it also sends unchanged ones, for clients that have just reconnected.
 func (m *match) publish(c *game.RoomContext) {
-	if m.Ticks++; m.Published != m.Version || m.Ticks%10 == 0 {
+	m.Ticks++
+	if m.Published != m.Version || m.Ticks%10 == 0 {
 		m.Published = m.Version
 		oddsPush.Broadcast(c, m.Quote, game.Latest("odds"))
 	}
@@ -115,7 +119,8 @@ func (*match) payLater(c *game.RoomContext) {
 func (m *match) pay(c *game.RoomContext, _ game.None) error {
 	paid := 0
 	for player, r := range returns(c).All() {
-		if paid++; paid > payAtOnce {
+		paid++
+		if paid > payAtOnce {
 			c.After("pay", 10*time.Millisecond)
 			break
 		}

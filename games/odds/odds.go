@@ -112,7 +112,7 @@ func (s *slip) bet(c *game.PlayerContext, in Bet) (receipt, error) {
 	}
 	s.Gain -= in.Stake
 	s.Bets++
-	placeBet.Deliver(c, game.Address{Topic: c.Topic()}, placedBet{in, s.Bets, at})
+	placeBet.Deliver(c, game.Address{Topic: c.Topic()}, placedBet{Bet: in, Number: s.Bets, AtMS: at})
 	c.ExpireAfter(keepFor)
 	return receipt{s.Bets, Chips + s.Gain}, nil
 }
@@ -122,7 +122,7 @@ func (s *slip) judged(c *game.PlayerContext, bet placedBet, refused error) {
 	if refused != nil {
 		s.Gain, why = s.Gain+bet.Stake, refused.Error()
 	}
-	verdictPush.Push(c, Verdict{c.Topic(), bet.Number, why, Chips + s.Gain})
+	verdictPush.Push(c, Verdict{Topic: c.Topic(), Bet: bet.Number, Refused: why, Chips: Chips + s.Gain})
 }
 
 type payment struct {
@@ -133,7 +133,7 @@ type payment struct {
 func (s *slip) paid(c *game.PlayerContext, won int64) error {
 	s.Gain += won
 	c.Durable()
-	paidPush.Push(c, payment{c.Topic(), won, Chips + s.Gain})
+	paidPush.Push(c, payment{Topic: c.Topic(), Won: won, Chips: Chips + s.Gain})
 	return nil
 }
 

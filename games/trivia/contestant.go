@@ -138,7 +138,9 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 	if s.Run < p.Run || s.Run == 0 {
 		return
 	}
-	run, role, q := p.Run, p.Role, p.Q
+	run := p.Run
+	role := p.Role
+	q := p.Q
 	if s.Run > p.Run {
 		p.settle(c, s.Payouts)
 		p.begin(s)
@@ -150,7 +152,9 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 		return
 	}
 	before := p.Phase
-	p.Seq, p.Phase, p.IsAtStake = s.Seq, s.Phase, s.IsAtStake
+	p.Seq = s.Seq
+	p.Phase = s.Phase
+	p.IsAtStake = s.IsAtStake
 	p.setClock(c, s)
 	if p.Role <= watching && s.Banned.has(c.Player()) {
 		p.Role = banned
@@ -178,7 +182,8 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 
 // cutOff tells a player whose island was not counted. A finalist learns from the payout that there is no share.
 func (p *contestant) cutOff(c *game.PlayerContext) {
-	if p.IsCutOff = true; p.Role.isIn() {
+	p.IsCutOff = true
+	if p.Role.isIn() {
 		verdictPush.Push(c, verdict{Topic: c.Topic(), Q: p.Q, IsUncounted: true})
 	}
 	if p.Role <= eliminated {
@@ -200,7 +205,8 @@ func (p *contestant) enterFinal(c *game.PlayerContext) {
 // owe adds to the prizes that are owed, in a change that decides who shares the prize. The count then waits until the store has it.
 // Otherwise a power cut could leave a counted winner unpaid, or pay one who was not counted.
 func (p *contestant) owe(c *game.PlayerContext, prizes int64) {
-	if c.Tally(round(p.Run, "owed"), prizeSlot, prizes); p.IsAtStake {
+	c.Tally(round(p.Run, "owed"), prizeSlot, prizes)
+	if p.IsAtStake {
 		c.Durable()
 	}
 }
@@ -228,9 +234,12 @@ func (p *contestant) setClock(c *game.PlayerContext, s standing) {
 		closes = closes.Add(s.Slack)
 	}
 	if s.Q > p.Q {
-		p.Q, p.Choices, p.Closes = s.Q, s.Choices, closes
+		p.Q = s.Q
+		p.Choices = s.Choices
+		p.Closes = closes
 		if p.Sheet != nil {
-			p.Sheet.Opened, p.Sheet.Span = opened, s.Span
+			p.Sheet.Opened = opened
+			p.Sheet.Span = s.Span
 		}
 	} else if s.IsClosedEarly && closes.Before(p.Closes) {
 		p.Closes = closes
@@ -239,7 +248,9 @@ func (p *contestant) setClock(c *game.PlayerContext, s standing) {
 
 // judge goes through all results from the first, because the host may have corrected one.
 func (p *contestant) judge(c *game.PlayerContext, s standing) {
-	lives, points, isUncounted := s.Lives, int32(0), false
+	lives := s.Lives
+	points := int32(0)
+	isUncounted := false
 	last := verdict{Topic: c.Topic()}
 	for i, key := range s.Keys {
 		q := i + 1
@@ -248,21 +259,25 @@ func (p *contestant) judge(c *game.PlayerContext, s standing) {
 		counts := key != 0 && !isUncounted && lives >= 0
 		isRight := counts && hasAnswered && key&(1<<given) != 0
 		if p.Sheet != nil && hasAnswered {
-			if p.Sheet.Marks[i].IsRight = isRight; isRight {
+			p.Sheet.Marks[i].IsRight = isRight
+			if isRight {
 				points += p.Sheet.Marks[i].Worth
 			}
 		}
 		if counts && !isRight && s.Kind != Points {
 			lives--
 		}
-		last.Q, last.Correct, last.Alive = q, isRight, lives >= 0
+		last.Q = q
+		last.Correct = isRight
+		last.Alive = lives >= 0
 		if counts && q > p.Judged && p.Role <= eliminated {
 			verdictPush.Push(c, last)
 		}
 	}
 	if p.Role <= eliminated {
 		before := p.Role
-		if p.Role = playing; lives < 0 {
+		p.Role = playing
+		if lives < 0 {
 			p.Role = eliminated
 		}
 		if isCorrected := p.Role != before && p.Judged == len(s.Keys); isCorrected {
@@ -271,7 +286,9 @@ func (p *contestant) judge(c *game.PlayerContext, s standing) {
 	}
 	p.Judged = len(s.Keys)
 	if p.Sheet != nil {
-		p.Sheet.Points, p.Sheet.LivesLeft, p.Sheet.IsUncounted = points, max(lives, 0), isUncounted && lives >= 0
+		p.Sheet.Points = points
+		p.Sheet.LivesLeft = max(lives, 0)
+		p.Sheet.IsUncounted = isUncounted && lives >= 0
 	}
 }
 
@@ -337,7 +354,15 @@ func (p *contestant) joined(c *game.PlayerContext, v view) welcome {
 	p.IsAway = false
 	p.hear(c, v.Standing)
 	c.ExpireAfter(0)
-	w := welcome{phaseNames[v.Standing.Phase], v.Players, p.Role.isIn(), v.Offset, v.Question, nil, v.Stage}
+	w := welcome{
+		Phase:    phaseNames[v.Standing.Phase],
+		Players:  v.Players,
+		Alive:    p.Role.isIn(),
+		Offset:   v.Offset,
+		Question: v.Question,
+		Answer:   nil,
+		Stage:    v.Stage,
+	}
 	if given, ok := p.chosen(p.Q); ok && v.Question != nil {
 		w.Answer = &given
 	}
@@ -368,7 +393,8 @@ func (p *contestant) claim(c *game.PlayerContext) {
 	if c.IsMember() {
 		return
 	}
-	if c.ExpireAfter(forgetPart); !p.isStrict() {
+	c.ExpireAfter(forgetPart)
+	if !p.isStrict() {
 		c.ExpireAfter(forgetSheet)
 	}
 	if p.Role == finalist {
@@ -422,7 +448,10 @@ func (p contestant) me(c *game.PlayerContext, _ game.None) (self, error) {
 	if s == nil {
 		return me, nil
 	}
-	me.Points, me.Lives, me.IsUncounted, me.Prize = s.Points, s.LivesLeft, s.IsUncounted || p.IsCutOff, s.Prize
+	me.Points = s.Points
+	me.Lives = s.LivesLeft
+	me.IsUncounted = s.IsUncounted || p.IsCutOff
+	me.Prize = s.Prize
 	if me.Q > 0 && s.Marks[me.Q-1].IsRight {
 		me.Gained = s.Marks[me.Q-1].Worth
 	}

@@ -114,7 +114,10 @@ func (r *room) closeEarly(c *game.RoomContext, in step) (none game.None, err err
 	} else if r.IsSpreading && hasBranches(c) && r.Key != 0 { // an island would get the question and its end at once
 		return none, game.Refuse(protocol.CodeBusy, "not all players have the question yet")
 	}
-	r.Closes, r.IsSpreading, r.Spread, r.IsClosedEarly = c.Now(), false, 0, true
+	r.Closes = c.Now()
+	r.IsSpreading = false
+	r.Spread = 0
+	r.IsClosedEarly = true
 	r.enter(c, asking)
 	r.closeAfter(c, grace)
 	return none, nil
@@ -129,7 +132,8 @@ func (r *room) skip(c *game.RoomContext, in struct{ Q int }) (none game.None, er
 	if isNext := r.Phase == showing && in.Q == r.Q+1; !isNext || in.Q > r.Of {
 		return none, game.Refuse(protocol.CodeConflict, "question %d is neither open nor the next", in.Q)
 	}
-	r.Q, r.Keys = r.Q+1, append(r.Keys, 0)
+	r.Q = r.Q + 1
+	r.Keys = append(r.Keys, 0)
 	r.enter(c, showing)
 	return none, nil
 }
@@ -206,7 +210,9 @@ func (r *room) abort(c *game.RoomContext, _ game.None) (none game.None, _ error)
 	}
 	c.Cancel("close")
 	c.Cancel("next")
-	r.Winners, r.Top, r.IsPaused = winners{IsAborted: true}, nil, false
+	r.Winners = winners{IsAborted: true}
+	r.Top = nil
+	r.IsPaused = false
 	r.pay(c, payout{Run: r.Run, Cutoff: math.MaxInt32, IsApproved: true})
 	return none, nil
 }
@@ -234,9 +240,24 @@ type island struct {
 func (r room) status(c *game.RoomContext, _ game.None) (status, error) {
 	b, _ := boards(c).Get("")
 	b.Banned = r.Banned
-	s := status{r.stage(c), choicesOf(r.Key), nil, b.entries(), r.Banned.names(), r.Winners, r.HasExport, nil}
+	s := status{
+		Stage:     r.stage(c),
+		Right:     choicesOf(r.Key),
+		Next:      nil,
+		Best:      b.entries(),
+		Banned:    r.Banned.names(),
+		Winners:   r.Winners,
+		HasExport: r.HasExport,
+		Islands:   nil,
+	}
 	for _, i := range c.Islands() {
-		s.Islands = append(s.Islands, island{i.Name, i.Players, i.Delay, i.IsConnected(c.Now()), i.IsCounted})
+		s.Islands = append(s.Islands, island{
+			Name:        i.Name,
+			Players:     i.Players,
+			Delay:       i.Delay,
+			IsConnected: i.IsConnected(c.Now()),
+			IsCounted:   i.IsCounted,
+		})
 	}
 	if r.Q < r.Of && r.Phase < judging {
 		next, _ := questions(c).Get(strconv.Itoa(r.Q + 1))

@@ -100,7 +100,8 @@ var ledgerRoom = game.RoomOf(
 )
 
 func (*ledger) add(c *game.RoomContext, in row) error {
-	rows, player := game.TableOf[string](c, "rows"), c.From().Player
+	rows := game.TableOf[string](c, "rows")
+	player := c.From().Player
 	if _, isKnown := rows.Get(player); !isKnown {
 		c.Board("order").Set(player, -int64(rows.Len())) // new rows go to the end, so that a running export has none twice
 	}
@@ -132,7 +133,8 @@ type csvPage struct {
 func (ledger) rows(c *game.RoomContext, in rowsFrom) (csvPage, error) {
 	var text strings.Builder
 	text.WriteString(in.Header)
-	rows, next := game.TableOf[string](c, "rows"), in.cursor
+	rows := game.TableOf[string](c, "rows")
+	next := in.cursor
 	for _, place := range c.Board("order").Range(in.Row+1, pageRows) {
 		if text.Len() > pageBytes {
 			break
@@ -142,13 +144,15 @@ func (ledger) rows(c *game.RoomContext, in rowsFrom) (csvPage, error) {
 		next.Row++
 	}
 	if next.Row >= rows.Len() {
-		next.Ledger, next.Row = next.Ledger+1, 0
+		next.Ledger = next.Ledger + 1
+		next.Row = 0
 	}
 	return csvPage{text.String(), &next}, nil
 }
 
 func (r *room) export(c *game.RoomContext, in cursor) (csvPage, error) {
-	from, run := rowsFrom{cursor: in}, strconv.FormatInt(r.Run, 36)
+	from := rowsFrom{cursor: in}
+	run := strconv.FormatInt(r.Run, 36)
 	switch {
 	case !r.HasExport:
 		return csvPage{}, game.Refuse(protocol.CodeConflict, "there is no show that was opened with export")
@@ -157,7 +161,8 @@ func (r *room) export(c *game.RoomContext, in cursor) (csvPage, error) {
 	case r.LacksRows:
 		return csvPage{}, game.Refuse(protocol.CodeBusy, "not all results have come in yet; if nodes are down, wait for them")
 	case in == cursor{}:
-		from.Header, from.Run = header(r.Of), run
+		from.Header = header(r.Of)
+		from.Run = run
 	case in.Run != run:
 		return csvPage{}, errors.New("run: another show was opened during the export")
 	}

@@ -106,9 +106,14 @@ func (r *room) ask(c *game.RoomContext) {
 	q, _ := questions(c).Get(strconv.Itoa(r.Q))
 	r.Asked = asked{Q: r.Q, Of: r.Of, Text: q.Text, Choices: q.Choices, Picture: q.Picture, IsPoll: q.IsPoll, At: r.stamp(c)}
 	r.Key, _ = keyOf(q.Right(), len(q.Choices)) // open has checked it
-	r.Span, r.Answered, r.Spread = seconds(q.Seconds), 0, 0
-	r.Closes, r.IsClosedEarly, r.HasHoles = c.Now().Add(r.Span), false, false
-	if r.IsSpreading = hasBranches(c) || c.Len() >= largeShow; r.IsSpreading { // busy nodes need longer than grace
+	r.Span = seconds(q.Seconds)
+	r.Answered = 0
+	r.Spread = 0
+	r.Closes = c.Now().Add(r.Span)
+	r.IsClosedEarly = false
+	r.HasHoles = false
+	r.IsSpreading = hasBranches(c) || c.Len() >= largeShow
+	if r.IsSpreading { // busy nodes need longer than grace
 		r.Spread = maxDelay
 	}
 	r.enter(c, asking)
@@ -149,13 +154,14 @@ func (r *room) tallied(c *game.RoomContext, t game.Tally) {
 	case is(counting, r.questionRound()) && t.IsFinal:
 		r.counted(c, t)
 	case is(ranking, r.round("in")):
-		r.keepBoard(c, board{r.Run, r.Seq, t.Best, t.Ranking, t.Uncounted, ""})
-		r.Result.Alive, r.Result.Uncounted = int64(t.Ranking.Len()), max(r.Result.Uncounted, t.Uncounted.Players)
+		r.keepBoard(c, board{Run: r.Run, Seq: r.Seq, Best: t.Best, Ranking: t.Ranking, Uncounted: t.Uncounted, Banned: ""})
+		r.Result.Alive = int64(t.Ranking.Len())
+		r.Result.Uncounted = max(r.Result.Uncounted, t.Uncounted.Players)
 		r.Islands, r.HasHoles = t.Uncounted.Islands, r.HasHoles || t.Uncounted.HasHoles()
 		r.reveal(c)
 		r.announce(c) // the parts know all of it already
 	case is(judging, r.round("win")):
-		r.keepBoard(c, board{r.Run, r.Seq, t.Best, t.Ranking, t.Uncounted, ""})
+		r.keepBoard(c, board{Run: r.Run, Seq: r.Seq, Best: t.Best, Ranking: t.Ranking, Uncounted: t.Uncounted, Banned: ""})
 		r.Islands = t.Uncounted.Islands
 		r.decide(c, !r.NeedsApproval)
 	case r.Phase >= approving && t.Round == r.round("owed"):
@@ -167,7 +173,9 @@ func (r *room) peeked(c *game.RoomContext, t game.Tally) {
 	r.Answered = total(t.Slots[:MaxChoices])
 	if r.IsSpreading { // the question's time counts from now
 		left := r.Closes.Sub(c.Now())
-		if r.IsSpreading, r.Spread = false, r.Span-left; !hasBranches(c) {
+		r.IsSpreading = false
+		r.Spread = r.Span - left
+		if !hasBranches(c) {
 			r.Spread = min(r.Spread, maxDelay)
 		}
 		r.noteGap(t)                   // a branch that comes back later would have less time
@@ -185,7 +193,8 @@ func (r *room) counted(c *game.RoomContext, t game.Tally) {
 	r.Islands = t.Uncounted.Islands
 	r.Result.Islands = r.islands(c)
 	mayOthersBeIn := !r.isStrict() || r.Key == 0 || r.HasHoles
-	if r.noteGap(t); mayOthersBeIn || r.Banned != "" {
+	r.noteGap(t)
+	if mayOthersBeIn || r.Banned != "" {
 		r.rank(c)
 		return
 	}
@@ -199,7 +208,8 @@ func (r *room) counted(c *game.RoomContext, t game.Tally) {
 // noteGap makes the open question void for the players that a sum lacks, unless their whole island is lost.
 func (r *room) noteGap(t game.Tally) {
 	if t.Uncounted.HasHoles() {
-		r.Gaps, r.HasHoles = append(r.Gaps, gap{r.Q, t.Uncounted}), true
+		r.Gaps = append(r.Gaps, gap{r.Q, t.Uncounted})
+		r.HasHoles = true
 	}
 }
 
@@ -254,7 +264,8 @@ func (r *room) next(c *game.RoomContext) {
 // decide finds the winners on the board. Without a prize there is nothing to approve.
 func (r *room) decide(c *game.RoomContext, isApproved bool) {
 	b, _ := boards(c).Get("")
-	best, cutoff := b.entries(), int32(0)
+	best := b.entries()
+	cutoff := int32(0)
 	if r.Kind == Points {
 		cutoff = math.MaxInt32
 		if placed := first(max(r.Places, 1), best); len(placed) > 0 {
@@ -275,7 +286,7 @@ func (r *room) decide(c *game.RoomContext, isApproved bool) {
 		r.Winners.Share = r.Prize / r.Winners.Count
 	}
 	if isApproved || r.Prize == 0 || r.Winners.Count == 0 {
-		r.pay(c, payout{r.Run, r.Winners.Share, cutoff, true, r.Banned, b.Uncounted})
+		r.pay(c, payout{Run: r.Run, Share: r.Winners.Share, Cutoff: cutoff, IsApproved: true, Banned: r.Banned, Uncounted: b.Uncounted})
 		return
 	}
 	r.setPayout(payout{Run: r.Run, Cutoff: b.Best[len(b.Best)-1].Score}) // bans may promote any of the best
@@ -303,7 +314,9 @@ func (r *room) pay(c *game.RoomContext, p payout) {
 }
 
 func (r *room) expectOwed(c *game.RoomContext) {
-	r.HasUnpaid, r.LacksRows, r.Poll = true, true, payPoll
+	r.HasUnpaid = true
+	r.LacksRows = true
+	r.Poll = payPoll
 	c.After("poll", r.Poll)
 }
 
@@ -318,7 +331,8 @@ func (r *room) checkOwed(c *game.RoomContext, t game.Tally) {
 	if isSettled && r.Phase == paying {
 		r.finish(c)
 	}
-	switch r.Poll = min(2*r.Poll, payPollMax); {
+	r.Poll = min(2*r.Poll, payPollMax)
+	switch {
 	case r.Phase == approving && !r.LacksRows:
 		c.After("poll", time.Minute) // the nodes forget a round that nobody uses
 	case isOwed || r.LacksRows:

@@ -103,7 +103,8 @@ func (r room) result() result {
 	if right := choicesOf(r.Keys[out.Q-1]); len(right) == 1 {
 		out.Answer = right[0]
 	} else if len(right) > 1 {
-		out.Answer, out.Answers = right[0], right
+		out.Answer = right[0]
+		out.Answers = right
 	}
 	return out
 }
@@ -122,7 +123,7 @@ func (b board) entries() (list []entry) {
 		if b.Banned.has(s.Player) {
 			continue
 		}
-		e := entry{len(list) + 1, s.Player, cmp.Or(s.Label, s.Player), s.Score}
+		e := entry{Rank: len(list) + 1, Player: s.Player, Nick: cmp.Or(s.Label, s.Player), Points: s.Score}
 		if n := len(list); n > 0 && list[n-1].Points == e.Points {
 			e.Rank = list[n-1].Rank
 		}
@@ -136,7 +137,8 @@ func (b board) rank(score int32) (rank, of int) {
 	rank, of = b.Ranking.Above(score)+1, b.Ranking.Len()
 	for _, s := range b.Best {
 		if b.Banned.has(s.Player) {
-			if of--; s.Score > score {
+			of--
+			if s.Score > score {
 				rank--
 			}
 		}
@@ -154,9 +156,12 @@ func (r room) stage(c *game.RoomContext) stage {
 	case asking, counting, ranking:
 		s.Question, s.ClosesAt = new(r.asked(c)), r.Closes.UnixMilli()
 	case showing:
-		s.Question, s.Result, s.Best = new(r.asked(c)), new(r.result()), r.Top
+		s.Question = new(r.asked(c))
+		s.Result = new(r.result())
+		s.Best = r.Top
 	case over:
-		s.Winners, s.Best = &r.Winners, r.Top
+		s.Winners = &r.Winners
+		s.Best = r.Top
 	case lobby, judging, approving, paying:
 	}
 	return s

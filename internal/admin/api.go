@@ -143,9 +143,11 @@ type Readiness struct {
 // ready answers /readyz. Kubernetes and load balancers use its status; the body says why.
 func (s *Server) ready(w http.ResponseWriter, r *http.Request) {
 	ok, reasons, degraded := s.opt.Source.Ready()
-	status, text := http.StatusOK, "ready\n"
+	status := http.StatusOK
+	text := "ready\n"
 	if !ok {
-		status, text = http.StatusServiceUnavailable, "not ready\n"
+		status = http.StatusServiceUnavailable
+		text = "not ready\n"
 	}
 	if strings.HasPrefix(r.Header.Get("Accept"), "text/plain") {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
@@ -201,16 +203,21 @@ func (h hinted) Unwrap() error { return h.error }
 
 // failWith answers with an error. Package errors such as ErrNotFound decide the HTTP status.
 func failWith(w http.ResponseWriter, err error) {
-	status, hint := http.StatusInternalServerError, "see the log of the node"
+	status := http.StatusInternalServerError
+	hint := "see the log of the node"
 	switch {
 	case errors.Is(err, ErrNotFound):
-		status, hint = http.StatusNotFound, "check the name"
+		status = http.StatusNotFound
+		hint = "check the name"
 	case errors.Is(err, ErrInvalid):
-		status, hint = http.StatusBadRequest, "check the request"
+		status = http.StatusBadRequest
+		hint = "check the request"
 	case errors.Is(err, ErrConflict):
-		status, hint = http.StatusConflict, "look at the state first"
+		status = http.StatusConflict
+		hint = "look at the state first"
 	case errors.Is(err, ErrUnavailable), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		status, hint = http.StatusServiceUnavailable, "try again, or ask another node"
+		status = http.StatusServiceUnavailable
+		hint = "try again, or ask another node"
 	}
 	if h, ok := errors.AsType[hinted](err); ok {
 		hint = h.hint

@@ -145,7 +145,7 @@ func (c *Client) Deliver(ctx context.Context, key string, m Message) (out Outcom
 	if err != nil {
 		return out, err
 	}
-	err = c.send(ctx, request{http.MethodPost, deliverPath, key, body}, &out)
+	err = c.send(ctx, request{method: http.MethodPost, path: deliverPath, key: key, body: body}, &out)
 	if refusal, ok := errors.AsType[*StatusError](err); ok && refusal.Status == http.StatusUnprocessableEntity {
 		err = c.unreachable(json.Unmarshal(refusal.Body, &out))
 	}

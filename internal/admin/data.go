@@ -39,7 +39,8 @@ func (s *Server) backup(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	out := &download{to: w}
 	err := s.opt.Source.Backup(r.Context(), out)
-	if s.logAccess(r, "admin read", "backup", err); err != nil && !out.hasBegun {
+	s.logAccess(r, "admin read", "backup", err)
+	if err != nil && !out.hasBegun {
 		failWith(w, err)
 	}
 }

@@ -70,7 +70,8 @@ type Server struct {
 
 // New checks the options and binds the port. Its errors say what to do.
 func New(opt Options) (*Server, error) {
-	opt.EventPoll, opt.StatsEvery = cmp.Or(opt.EventPoll, 250*time.Millisecond), cmp.Or(opt.StatsEvery, time.Second)
+	opt.EventPoll = cmp.Or(opt.EventPoll, 250*time.Millisecond)
+	opt.StatsEvery = cmp.Or(opt.StatsEvery, time.Second)
 	ln := opt.Listener
 	if ln == nil {
 		var err error

@@ -29,7 +29,8 @@ func (s *Server) stream(w http.ResponseWriter, r *http.Request, pause time.Durat
 			return
 		}
 		var text bytes.Buffer
-		if news(&text); text.Len() == 0 {
+		news(&text)
+		if text.Len() == 0 {
 			if time.Since(sent) <= 10*time.Second {
 				continue
 			}

@@ -119,7 +119,8 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 // survives says in one sentence how many more nodes may fail at once.
 func survives(members []Member, table Table) string {
 	var voters, up []string
-	leader, copies := "nobody", len(members)
+	leader := "nobody"
+	copies := len(members)
 	for _, m := range members {
 		if m.Role == "leader" {
 			leader = m.Node
@@ -127,14 +128,16 @@ func survives(members []Member, table Table) string {
 		if m.Role != "leader" && m.Role != "voter" {
 			continue
 		}
-		if voters = append(voters, m.Node); m.isUp() {
+		voters = append(voters, m.Node)
+		if m.isUp() {
 			up = append(up, m.Node)
 		}
 	}
 	for _, p := range table.Partitions {
 		copies = min(copies, len(p.Copies))
 	}
-	head, spare := Plural(len(members), "node")+": ", len(up)-len(voters)/2-1
+	head := Plural(len(members), "node") + ": "
+	spare := len(up) - len(voters)/2 - 1
 	switch {
 	case spare < 0:
 		return head + "no majority of the voters is in reach"
@@ -157,10 +160,14 @@ func survives(members []Member, table Table) string {
 func JudgeNode(notReady, storeFailures []string, limits []Limit) []Finding {
 	findings := judgeLimits(limits)
 	if len(notReady) > 0 {
-		findings = append(findings, Finding{Warning, "not ready: " + strings.Join(notReady, "; "), "Its log says what it waits for."})
+		findings = append(findings, Finding{
+			Level: Warning,
+			Text:  "not ready: " + strings.Join(notReady, "; "),
+			Todo:  "Its log says what it waits for.",
+		})
 	}
 	for _, text := range storeFailures {
-		findings = append(findings, Finding{Warning, text, "Check its disk or the database."})
+		findings = append(findings, Finding{Level: Warning, Text: text, Todo: "Check its disk or the database."})
 	}
 	return findings
 }
@@ -169,12 +176,16 @@ func judgeLimits(limits []Limit) (findings []Finding) {
 	for _, l := range limits {
 		switch {
 		case l.Refusing != "" && l.Limit == 0:
-			findings = append(findings, Finding{Warning, l.Name + " refused players in the last minute", l.Refusing})
+			findings = append(findings, Finding{Level: Warning, Text: l.Name + " refused players in the last minute", Todo: l.Refusing})
 		case l.Refusing != "":
-			findings = append(findings, Finding{Warning, fmt.Sprintf("%s (%d) refused players in the last minute", l.Name, l.Limit), l.Refusing})
+			findings = append(findings, Finding{
+				Level: Warning,
+				Text:  fmt.Sprintf("%s (%d) refused players in the last minute", l.Name, l.Limit),
+				Todo:  l.Refusing,
+			})
 		case l.Limit > 0 && l.By == "" && l.Used*100 >= l.Limit*nearlyFull:
 			findings = append(findings,
-				Finding{Warning, fmt.Sprintf("%s: %d of %d are taken", l.Name, l.Used, l.Limit), "Raise the limit or add a node."})
+				Finding{Level: Warning, Text: fmt.Sprintf("%s: %d of %d are taken", l.Name, l.Used, l.Limit), Todo: "Raise the limit or add a node."})
 		}
 	}
 	return findings
@@ -226,7 +237,9 @@ func judgeTable(members []Member, table Table, alive int, say func(Level, string
 	if len(table.Partitions) == 0 {
 		say(Critical, "", "the node asked knows no table")
 	}
-	nobody, alone, strange := 0, 0, map[string]int{}
+	nobody := 0
+	alone := 0
+	strange := map[string]int{}
 	for _, p := range table.Partitions {
 		switch {
 		case p.Owner == "":

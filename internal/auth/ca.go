@@ -172,9 +172,11 @@ func (a *CA) issue(tmpl *x509.Certificate, life time.Duration) (Pair, error) {
 	}
 	now := time.Now()
 	tmpl.NotBefore, tmpl.NotAfter = now.Add(-clockSlack), now.Add(life)
-	parent, signer := a.cert, a.key
+	parent := a.cert
+	signer := a.key
 	if parent == nil {
-		parent, signer = tmpl, key
+		parent = tmpl
+		signer = key
 	} else if tmpl.NotAfter.After(parent.NotAfter) {
 		tmpl.NotAfter = parent.NotAfter
 	}

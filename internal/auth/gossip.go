@@ -36,7 +36,8 @@ func ParseGossipKeys(text string) (GossipKeys, error) {
 		if len(keys) > 0 && bytes.Equal(keys[0], k) {
 			return nil, errors.New("both gossip keys are the same")
 		}
-		if keys = append(keys, k); len(keys) > maxGossipKeys {
+		keys = append(keys, k)
+		if len(keys) > maxGossipKeys {
 			return nil, fmt.Errorf("more than %d gossip keys: take the oldest out before the next one comes in", maxGossipKeys)
 		}
 	}
@@ -77,7 +78,8 @@ func ReadFile(file string) ([]byte, error) {
 // lines returns the lines of a text without comments, empty lines, and white space at both ends.
 func lines(text string) (out []string) {
 	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+		line = strings.TrimSpace(line)
+		if line != "" && line[0] != '#' {
 			out = append(out, line)
 		}
 	}

@@ -141,13 +141,15 @@ func (r *Keyring) Check(token string) (c Claims, code protocol.Code, err error) 
 	var body claims
 	var signer *Key
 	parsed, err := jwt.ParseWithClaims(token, &body, func(t *jwt.Token) (any, error) {
-		if signer = r.keyOf(t); signer == nil {
+		signer = r.keyOf(t)
+		if signer == nil {
 			return nil, errBad
 		}
 		return signer.verifier, nil
 	}, jwt.WithStrictDecoding(), jwt.WithExpirationRequired(), jwt.WithLeeway(Skew), jwt.WithTimeFunc(r.now))
 	if r.mayNeedNewKey(parsed, err) {
-		if code = protocol.CodeBadToken; signer == nil && !r.service.isFresh() {
+		code = protocol.CodeBadToken
+		if signer == nil && !r.service.isFresh() {
 			code = protocol.CodeUnavailable
 		}
 		return Claims{}, code, &KeyUnknown{&r.service, code}

@@ -89,7 +89,8 @@ func (r *Keyring) Follow(ctx context.Context, report func(error)) {
 			return
 		}
 		if err != nil {
-			keys, next = s.present(), fetchRetry
+			keys = s.present()
+			next = fetchRetry
 		}
 		s.last.Store(&fetched{keys: keys, err: err})
 		report(err)

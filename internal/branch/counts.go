@@ -34,13 +34,15 @@ func (q request) key() string {
 func (r *Room) beginCount(c *part.Context, q request) {
 	_, isRunning := c.Entries.Get(countsTable, q.key())
 	store(c, countsTable, q.key(), count{sum: sum{Request: q}, Begun: c.At, IsStale: isRunning})
-	if r.HasCounted = true; !r.place.isBranch() {
+	r.HasCounted = true
+	if !r.place.isBranch() {
 		return
 	}
 	if !isRunning {
 		c.Collect(q.key())
 	}
-	if c.Cancel(touchTimer); q.IsPeek {
+	c.Cancel(touchTimer)
+	if q.IsPeek {
 		r.OpenRound = q.Round
 		c.After(touchTimer, touchEvery)
 	}
@@ -73,7 +75,8 @@ func (r *Room) Collected(c *part.Context, key string, t part.Tally, missing part
 	case n.Request.ID == 0: // see touchEvery
 		c.Entries.Delete(countsTable, key)
 	default:
-		n.Tally, n.Missing = t, missing
+		n.Tally = t
+		n.Missing = missing
 		r.finish(c, &n)
 	}
 	r.flush(c)
@@ -118,7 +121,8 @@ func (n *count) hole(c *part.Context) *part.Hole {
 	cluster, _ := c.Cluster.Island()
 	i := slices.IndexFunc(n.Missing.Holes, func(h part.Hole) bool { return h.Island == cluster })
 	if i < 0 {
-		i, n.Missing.Holes = len(n.Missing.Holes), append(n.Missing.Holes, part.Hole{Island: cluster})
+		i = len(n.Missing.Holes)
+		n.Missing.Holes = append(n.Missing.Holes, part.Hole{Island: cluster})
 	}
 	return &n.Missing.Holes[i]
 }
@@ -149,12 +153,14 @@ func (r *Room) lacksMinority(c *part.Context, n *count) bool {
 // reviewCounts repeats requests, and gives up the followers for which a count has waited long enough. It counts beats, not time: if the hub
 // stands still, the sums that wait outside must still count.
 func (r *Room) reviewCounts(c *part.Context) {
-	r.WaitingSince, r.WaitsFor = time.Time{}, ""
+	r.WaitingSince = time.Time{}
+	r.WaitsFor = ""
 	if r.place.isBranch() {
 		return
 	}
 	eachCount(c, func(n *count) {
-		if n.Beats++; r.lacksMinority(c, n) {
+		n.Beats++
+		if r.lacksMinority(c, n) {
 			n.Waited++
 			r.giveUp(c, r.awaited(n), time.Duration(n.Waited)*beat)
 		}
@@ -212,7 +218,8 @@ func (r *Room) finish(c *part.Context, n *count) {
 		r.run(c, func() { r.RoomPart.Collected(c, n.Request.key(), n.Tally, n.Missing) })
 		return
 	}
-	if r.report(c, report{Sum: &n.sum}); !n.Request.IsPeek {
+	r.report(c, report{Sum: &n.sum})
+	if !n.Request.IsPeek {
 		store(c, lastTable, "sum", n.sum)
 	}
 }

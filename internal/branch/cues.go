@@ -19,7 +19,8 @@ func (r *Room) lead(c *part.Context, first int) {
 		q.State = r.Game
 	}
 	own := slices.DeleteFunc(out.Effects[first:], func(e part.Effect) bool { return r.addStep(c, &q, &e) })
-	if out.Effects = out.Effects[:first+len(own)]; out.Changed || len(q.Steps) > 0 {
+	out.Effects = out.Effects[:first+len(own)]
+	if out.Changed || len(q.Steps) > 0 {
 		r.cue(c, q)
 	}
 }
@@ -30,8 +31,9 @@ func (r *Room) addStep(c *part.Context, q *cue, e *part.Effect) bool {
 	switch cluster, _ := c.Cluster.Island(); {
 	case e.Kind == part.EffectBroadcast || e.Kind == part.EffectAnnounce:
 		mustFit(r.place, e)
-		if s.Push = (&push{Event: e.Event, Payload: e.Payload}); e.Kind == part.EffectAnnounce {
-			s.Push.Outside = &audience{e.Address.Player, e.Group, e.Name, e.Class, e.Key}
+		s.Push = (&push{Event: e.Event, Payload: e.Payload})
+		if e.Kind == part.EffectAnnounce {
+			s.Push.Outside = &audience{Player: e.Address.Player, Group: e.Group, Except: e.Name, Class: e.Class, Key: e.Key}
 		}
 	case e.Kind == part.EffectNotify:
 		s.Notice, r.NoticeAt = &push{Event: e.Event, Payload: e.Payload}, c.At.UnixNano()
@@ -46,7 +48,7 @@ func (r *Room) addStep(c *part.Context, q *cue, e *part.Effect) bool {
 		s.Count = &request{ID: newID(c), Round: round, IsPeek: isPeek}
 		r.beginCount(c, *s.Count)
 	case e.Island != "" && e.Island != cluster:
-		s.Question = &question{newID(c), e.Island, e.Address, e.Event, e.Payload}
+		s.Question = &question{ID: newID(c), Island: e.Island, To: e.Address, Event: e.Event, Payload: e.Payload}
 		r.Questions[s.Question.ID] = openQuestion{Tag: []byte(e.Name), Until: c.At.Add(part.CallTimeout)}
 	default:
 		return false
@@ -73,7 +75,8 @@ func (r *Room) cue(c *part.Context, q cue) {
 			store(c, lastTable, "share", s.Share)
 		}
 	}
-	q.NoticeAt, q.Members = r.NoticeAt, r.Audience
+	q.NoticeAt = r.NoticeAt
+	q.Members = r.Audience
 	r.Cues.add(c, encode(&q))
 	r.Cues.drop(c, len(r.Cues.IDs)-maxChunks)
 	c.Changed()
@@ -107,13 +110,15 @@ func (r *Room) follow(c *part.Context, q cue) error {
 		}
 		r.Upgrade(c)
 	}
-	if r.Audience = q.Members; q.NoticeAt != r.NoticeAt {
+	r.Audience = q.Members
+	if q.NoticeAt != r.NoticeAt {
 		r.NoticeAt, r.Lag = q.NoticeAt, c.At.Sub(time.Unix(0, q.NoticeAt))
 	}
 	if r.NoticeAt == 0 {
 		r.Lag = 0
 	}
-	if r.HasGap = false; r.place.isBranch() {
+	r.HasGap = false
+	if r.place.isBranch() {
 		r.carryOut(c, q)
 	} else {
 		r.passDown(c, q)
@@ -140,7 +145,8 @@ func (r *Room) passDown(c *part.Context, q cue) {
 		r.Cues.Start = newID(c)
 		c.Entries.Delete(lastTable, "share")
 	}
-	if r.cue(c, q); q.IsKeyframe {
+	r.cue(c, q)
+	if q.IsKeyframe {
 		r.Keyframe = [2]int64{r.Cues.Start, r.Cues.end()}
 	}
 }

@@ -72,7 +72,8 @@ func (f *feed) add(c *part.Context, message []byte) {
 // drop forgets the n oldest chunks.
 func (f *feed) drop(c *part.Context, n int) {
 	for ; n > 0; n-- {
-		f.Start, f.IDs = f.IDs[0], f.IDs[1:]
+		f.Start = f.IDs[0]
+		f.IDs = f.IDs[1:]
 		c.Entries.Delete(chunksTable, chunkKey(f.Start))
 	}
 }
@@ -90,16 +91,19 @@ func (f *feed) read(c *part.Context, at position, restart func() int64) batch {
 	b := batch{position: at, Until: at.After}
 	first, isKnown := f.index(at.After)
 	if !isKnown {
-		b.Until, b.IsRestart = restart(), true
+		b.Until = restart()
+		b.IsRestart = true
 		first, _ = f.index(b.Until)
 	}
 	size := 0
 	for _, id := range f.IDs[first:] {
 		next, _ := load[chunk](c, chunksTable, chunkKey(id))
-		if size += len(next.Bytes); size > chunkBytes {
+		size += len(next.Bytes)
+		if size > chunkBytes {
 			break
 		}
-		b.Until, b.Chunks = id, append(b.Chunks, next)
+		b.Until = id
+		b.Chunks = append(b.Chunks, next)
 	}
 	return b
 }
@@ -114,7 +118,8 @@ func take[T any](c *part.Context, name string, p *peer, b *batch, handle func(T)
 		message = slices.Clone(begun.Value)
 	}
 	for _, next := range b.Chunks {
-		if message = append(message, next.Bytes...); len(message) > maxMessage {
+		message = append(message, next.Bytes...)
+		if len(message) > maxMessage {
 			return errors.New("a message of the feed is too long")
 		} else if !next.IsLast {
 			continue
@@ -127,7 +132,8 @@ func take[T any](c *part.Context, name string, p *peer, b *batch, handle func(T)
 		}
 		message = nil
 	}
-	if p.Taken = b.Until; len(message) > 0 {
+	p.Taken = b.Until
+	if len(message) > 0 {
 		c.Entries.Put(partialsTable, part.Entry{Key: name, Value: message})
 	} else {
 		c.Entries.Delete(partialsTable, name)

@@ -17,7 +17,8 @@ func (r *Room) send(c *part.Context, topic string, p *peer) {
 	if p.Sent == r.feedTo(topic).end() || p.NextCall.After(c.At) {
 		return
 	}
-	p.NextCall, c.Left = c.At.Add(2*part.CallTimeout), 0
+	p.NextCall = c.At.Add(2 * part.CallTimeout)
+	c.Left = 0
 	c.Call(part.Address{Topic: topic}, takeEvent, encode(new(r.batchFor(c, topic, position{After: p.Sent}))), takeEvent+" "+topic)
 	c.Changed()
 }
@@ -48,7 +49,7 @@ func (r *Room) Answered(c *part.Context, tag string, status protocol.Code, p par
 		r.sent(c, name, status, p)
 	case questionTag:
 		id, _ := strconv.ParseInt(name, 10, 64) // this room has written it
-		r.report(c, report{Answer: &answer{id, status, p}})
+		r.report(c, report{Answer: &answer{ID: id, Code: status, Payload: p}})
 	default:
 		r.run(c, func() { r.RoomPart.Answered(c, tag, status, p) })
 	}
@@ -67,7 +68,9 @@ func (r *Room) sent(c *part.Context, topic string, status protocol.Code, answer 
 		c.After(retryTimer, retryAfter)
 		return
 	}
-	if p.Sent, p.NextCall = at.After, c.At; r.place.isBranch() {
+	p.Sent = at.After
+	p.NextCall = c.At
+	if r.place.isBranch() {
 		r.Reports.confirm(c, at.After)
 	}
 }
@@ -138,7 +141,8 @@ func (r *Room) calledByBridge(c *part.Context, m *part.Message) error {
 	switch m.Event {
 	case TakeCues, GetReports:
 		err = r.becomeHead(c)
-		b.Island, b.Origin = cluster, r.Origin
+		b.Island = cluster
+		b.Origin = r.Origin
 	case GetCues, TakeReports:
 		err = r.admit(c, b.position, cluster)
 	default:
@@ -164,7 +168,8 @@ func (r *Room) becomeHead(c *part.Context) error {
 		return refusal{protocol.CodeConflict, "the island has a room of its own under this topic: take another, or swap hub and island"}
 	}
 	if r.Origin == 0 {
-		r.Origin, r.Told = newID(c), -1
+		r.Origin = newID(c)
+		r.Told = -1
 		c.ExpireAfter(keepFor)
 	}
 	return nil

@@ -77,7 +77,7 @@ type openQuestion struct {
 // answered takes the first answer to a question. The game gets it in a message of its own, like a letter.
 func (r *Room) answered(c *part.Context, a *answer) {
 	if q, isOpen := r.Questions[a.ID]; isOpen && q.Answer == nil {
-		r.Questions[a.ID] = openQuestion{q.Tag, q.Until, a}
+		r.Questions[a.ID] = openQuestion{Tag: q.Tag, Until: q.Until, Answer: a}
 		c.Deliver(c.Me, answerEvent, encode(&answer{ID: a.ID})) // a whole answer may be too long for Deliver
 	}
 }
@@ -95,7 +95,11 @@ func (r *Room) openAnswer(c *part.Context, m *part.Message) error {
 func (r *Room) expireQuestions(c *part.Context) {
 	for _, id := range slices.Sorted(maps.Keys(r.Questions)) {
 		if r.Questions[id].Until.Before(c.At) {
-			r.answered(c, &answer{id, protocol.CodeUnavailable, part.NewMap().Text("message", "the island does not answer").Payload()})
+			r.answered(c, &answer{
+				ID:      id,
+				Code:    protocol.CodeUnavailable,
+				Payload: part.NewMap().Text("message", "the island does not answer").Payload(),
+			})
 		}
 	}
 }
@@ -119,7 +123,8 @@ func (a *Audience) Islands(now time.Time) []part.Island {
 	own.Name, _ = a.cluster.Island()
 	for _, p := range a.room.Followers {
 		if p.Origin == 0 {
-			own.Players, own.Delay = own.Players+p.Members, max(own.Delay, p.Delay)
+			own.Players = own.Players + p.Members
+			own.Delay = max(own.Delay, p.Delay)
 		}
 	}
 	return append([]part.Island{own}, a.room.islands()...)

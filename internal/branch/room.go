@@ -168,16 +168,21 @@ func refuse(c *part.Context, err error) {
 
 // look lets the game see the whole audience, and on a follower the lead's time.
 func (r *Room) look(c *part.Context, handle func()) {
-	roster, now := c.Roster, c.At
-	c.Roster, c.At = &Audience{roster, r, c.Cluster}, now.Add(-r.Lag)
-	defer func() { c.Roster, c.At = roster, now }()
+	roster := c.Roster
+	now := c.At
+	c.Roster, c.At = &Audience{Roster: roster, room: r, cluster: c.Cluster}, now.Add(-r.Lag)
+	defer func() {
+		c.Roster = roster
+		c.At = now
+	}()
 	handle()
 }
 
 // run runs a handler of the game. The lead turns what it did into a cue. On a follower it may only concern the members there.
 func (r *Room) run(c *part.Context, handle func()) {
 	out := c.Outcome()
-	hadChanged, first := out.Changed, len(out.Effects)
+	hadChanged := out.Changed
+	first := len(out.Effects)
 	out.Changed = false
 	r.look(c, handle)
 	if r.isLead() {
@@ -316,7 +321,8 @@ func (r *Room) Upgrade(c *part.Context) {
 	out := c.Outcome()
 	first := len(out.Effects)
 	r.look(c, func() { r.RoomPart.Upgrade(c) })
-	if out.Effects = out.Effects[:first]; out.Changed {
+	out.Effects = out.Effects[:first]
+	if out.Changed {
 		r.Game = r.RoomPart.Snapshot(nil)
 	}
 }

@@ -52,9 +52,12 @@ func (e *ExitError) Error() string { return fmt.Sprintf("it ended with code %d:\
 // a Stdout, that gets all lines but the one with the addresses; otherwise this line must be the first. After an error no process is left.
 func Serve(ctx context.Context, cmd *exec.Cmd) (*Process, error) {
 	p := &Process{cmd: cmd, log: &tail{copyTo: cmd.Stderr}, done: make(chan struct{})}
-	rest, first := cmp.Or(cmd.Stdout, io.Discard), make(chan []byte, 1)
+	rest := cmp.Or(cmd.Stdout, io.Discard)
+	first := make(chan []byte, 1)
 	out, in := io.Pipe()
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = in, p.log, time.Second
+	cmd.Stdout = in
+	cmd.Stderr = p.log
+	cmd.WaitDelay = time.Second
 	DieWithUs(cmd)
 	if err := cmd.Start(); err != nil {
 		return nil, err
@@ -91,7 +94,10 @@ func readOutput(out *bufio.Reader, first chan<- []byte, rest io.Writer) {
 		if err == nil && first != nil && hasAddresses {
 			first <- line
 			first = nil
-		} else if _, _ = rest.Write(line); err != nil {
+			continue
+		}
+		_, _ = rest.Write(line)
+		if err != nil {
 			return
 		}
 	}

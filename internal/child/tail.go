@@ -27,7 +27,8 @@ func (t *tail) Write(p []byte) (int, error) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.kept = append(t.kept, p...); len(t.kept) > 2*tailBytes {
+	t.kept = append(t.kept, p...)
+	if len(t.kept) > 2*tailBytes {
 		t.kept = append(t.kept[:0], t.kept[len(t.kept)-tailBytes:]...)
 	}
 	lines := bytes.Split(append(t.line, p...), []byte("\n"))
@@ -36,7 +37,8 @@ func (t *tail) Write(p []byte) (int, error) {
 			t.errors++
 		}
 	}
-	if t.line = lines[len(lines)-1]; len(t.line) > tailBytes {
+	t.line = lines[len(lines)-1]
+	if len(t.line) > tailBytes {
 		t.line = nil
 	}
 	return len(p), nil

@@ -60,7 +60,8 @@ func printBackup(out io.Writer, s archive.Summary) error {
 	total := 0
 	var rows []string
 	for _, kind := range slices.Sorted(maps.Keys(s.Entities)) {
-		rows, total = append(rows, Cells("%s\t%d", kind, s.Entities[kind])), total+s.Entities[kind]
+		rows = append(rows, Cells("%s\t%d", kind, s.Entities[kind]))
+		total = total + s.Entities[kind]
 	}
 	fmt.Fprintf(out, "✓ %d records of cluster %s, from %s, written by gamed %s\nsha256 %s\n",
 		total, Printable(s.Cluster), s.Time.Format(time.RFC3339), Printable(s.Version), s.SHA256)

@@ -41,7 +41,8 @@ the island, of a player that nobody else uses, not even the other bridge. A toke
 		Args: Exactly,
 	}
 	name := fmt.Sprintf("bridge-%x", part.NewRand().Uint32())
-	hub, island := addLogin(cmd, "hub-"), addLogin(cmd, "")
+	hub := addLogin(cmd, "hub-")
+	island := addLogin(cmd, "")
 	hub.name, island.name = name, name
 	listen := cmd.Flags().String("admin", "", "serve /healthz and /metrics at `HOST:PORT`")
 	_ = cmd.MarkFlagRequired("hub-addr") // the flag exists
@@ -100,7 +101,8 @@ func (b *Bridge) Run(ctx context.Context) error {
 	counter := func(name, help string) *prometheus.CounterVec {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{"direction"})
 	}
-	bytes, errs := counter("gamed_bridge_bytes_total", "Bytes carried."), counter("gamed_bridge_errors_total", "Calls that failed.")
+	bytes := counter("gamed_bridge_bytes_total", "Bytes carried.")
+	errs := counter("gamed_bridge_errors_total", "Calls that failed.")
 	silence := prometheus.GaugeOpts{Name: "gamed_bridge_silence_seconds", Help: "Time since both directions last worked."}
 	began := time.Now()
 	seconds := func() float64 { return min(b.silence(), time.Since(began)).Seconds() }
@@ -133,7 +135,8 @@ func (b *Bridge) Run(ctx context.Context) error {
 				if fmt.Sprint(err) != fmt.Sprint(last) && ctx.Err() == nil {
 					b.Log.Info(map[bool]string{true: "carrying", false: "not carrying"}[err == nil], "direction", direction, "error", err)
 				}
-				if last = err; err == nil {
+				last = err
+				if err == nil {
 					b.carried[i].Store(time.Now().UnixMilli())
 					continue
 				}
@@ -149,7 +152,8 @@ func (b *Bridge) Run(ctx context.Context) error {
 
 // dial returns nil if ctx ends first.
 func (b *Bridge) dial(ctx context.Context, s Shore) (*client.Client, error) {
-	s.Options.BackoffMax, s.Options.CallTimeout = 250*time.Millisecond, 4*time.Second
+	s.Options.BackoffMax = 250 * time.Millisecond
+	s.Options.CallTimeout = 4 * time.Second
 	for ctx.Err() == nil {
 		c, err := client.Dial(ctx, s.Addrs, s.Options)
 		if refusal, ok := errors.AsType[*client.GoawayError](err); ok && refusal.Final() {

@@ -93,7 +93,8 @@ func printHealth(out io.Writer, r admin.Readiness) {
 func showLimits(out io.Writer, limits []admin.Limit) {
 	rows := make([]string, 0, len(limits))
 	for _, l := range limits {
-		limit, used := "off", ""
+		limit := "off"
+		used := ""
 		if l.Limit > 0 {
 			limit = strconv.FormatInt(l.Limit, 10)
 		}

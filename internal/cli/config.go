@@ -41,7 +41,7 @@ hidden. With -o yaml the answer can be used as --config FILE. Later sources win:
 		}
 		var list []setting
 		for _, f := range config.Fields() {
-			list = append(list, setting{f.Key, f.Value(&l.Config), l.Origin(f.Key)})
+			list = append(list, setting{Key: f.Key, Value: f.Value(&l.Config), Origin: l.Origin(f.Key)})
 		}
 		if o.Format == "yaml" {
 			return printYAML(e.Stdout, list)
@@ -76,7 +76,8 @@ func printYAML(out io.Writer, list []setting) error {
 
 func newVersion(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "version", Short: "What this program is", Args: cobra.NoArgs}
-	a, o := addClosedAPI(cmd, e), AddOutput(cmd)
+	a := addClosedAPI(cmd, e)
+	o := AddOutput(cmd)
 	cmd.Flags().Lookup("admin").Usage = "also what the nodes of a cluster are: admin `HOST:PORT` of any"
 	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		v := map[string]any{"version": version(), "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,

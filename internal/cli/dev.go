@@ -80,7 +80,9 @@ func (d *dev) run(ctx context.Context, playersAddr, adminAddr, pagesAddr string)
 		defer l.Close()
 		ports = append(ports, l)
 	}
-	players, admin, pages := ports[0], ports[1], ports[2]
+	players := ports[0]
+	admin := ports[1]
+	pages := ports[2]
 	d.players = players.Addr().String()
 	self, err := os.Executable()
 	if err != nil {
@@ -171,10 +173,13 @@ func sources() (stamp string, saved time.Time) {
 // replace is a rolling upgrade of a cluster of one: build, join, drain.
 func (d *dev) replace(ctx context.Context) error {
 	d.say("building")
-	begun, program := time.Now(), filepath.Join(d.builds, "v"+strconv.Itoa(d.version+1))
+	begun := time.Now()
+	program := filepath.Join(d.builds, "v"+strconv.Itoa(d.version+1))
 	defer os.Remove(program) // a running program does not need its file
 	build := exec.CommandContext(ctx, "go", "build", "-ldflags=-w", "-o", program, ".")
-	build.Env, build.Stderr, build.WaitDelay = d.env.Environ, d.env.Stderr, time.Second
+	build.Env = d.env.Environ
+	build.Stderr = d.env.Stderr
+	build.WaitDelay = time.Second
 	if err := build.Run(); err != nil {
 		return fmt.Errorf("go build: %w", err)
 	}

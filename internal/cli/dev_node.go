@@ -22,7 +22,9 @@ const devPatience = 30 * time.Second
 func (d *dev) start(ctx context.Context, program string) (*child.Process, error) {
 	d.version++
 	cmd := exec.Command(program, d.arguments()...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = append([]string{"GAMED_LOG_LEVEL=warn"}, d.env.Environ...), d.env.Stderr, d.env.Stderr
+	cmd.Env = append([]string{"GAMED_LOG_LEVEL=warn"}, d.env.Environ...)
+	cmd.Stdout = d.env.Stderr
+	cmd.Stderr = d.env.Stderr
 	p, err := child.Serve(ctx, cmd)
 	if _, hasEnded := errors.AsType[*child.ExitError](err); hasEnded { // its log has been shown
 		return nil, errors.New("the program ended at its start")

@@ -22,7 +22,8 @@ stays, empty; stop it then. Waits and shows progress; exit code 1 when it is not
 		Example: `  gamed drain gamed-2 && systemctl stop gamed   # on gamed-2`,
 		Args:    Exactly,
 	}
-	a, o := addAPI(cmd, e), AddOutput(cmd)
+	a := addAPI(cmd, e)
+	o := AddOutput(cmd)
 	timeout := cmd.Flags().Duration("timeout", 2*time.Minute, "how long to wait")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		return drain(ctx, e, a, o, args[0], *timeout)
@@ -56,7 +57,9 @@ func drain(ctx context.Context, e *Env, a *api, o *Output, node string, timeout 
 		p := progress{Node: node, Done: true, Seconds: time.Since(start).Seconds()}
 		if i >= 0 {
 			m := members[i]
-			p.Partitions, p.Players, p.Done = m.Partitions, m.Players, m.Error == "" && m.Partitions == 0 && m.Players == 0
+			p.Partitions = m.Partitions
+			p.Players = m.Players
+			p.Done = m.Error == "" && m.Partitions == 0 && m.Players == 0
 		}
 		if p.Done || p.Partitions != last.Partitions || p.Players != last.Players {
 			if err := o.print(e.Stdout, p, p.print); err != nil || p.Done {

@@ -178,7 +178,8 @@ func looking[T any](e *Env, cmd *cobra.Command, ask question[T], text func(io.Wr
 
 // judging is looking with the exit code 1 if the last answer was bad.
 func judging[T any](e *Env, cmd *cobra.Command, ask question[T], text func(io.Writer, T), isBad func(T) bool) *cobra.Command {
-	a, o := addAPI(cmd, e), AddOutput(cmd)
+	a := addAPI(cmd, e)
+	o := AddOutput(cmd)
 	every := cmd.Flags().DurationP("watch", "w", 0, "show it again every `TIME` (without a value: 2s) until interrupted")
 	cmd.Flags().Lookup("watch").NoOptDefVal = "2s"
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {

@@ -34,7 +34,8 @@ func newPlayers(e *Env) *cobra.Command {
 			if err != nil {
 				return sum, err
 			}
-			sum.Players, sum.Cursor = append(sum.Players, page.Players...), page.Cursor
+			sum.Players = append(sum.Players, page.Players...)
+			sum.Cursor = page.Cursor
 			sum.Errors = append(sum.Errors, page.Errors...)
 		}
 		return sum, nil

@@ -82,7 +82,8 @@ func describeResult(f *part.Fields) string {
 }
 
 func describeWinners(f *part.Fields) string {
-	count, share := f.Int("count"), f.Int("share")
+	count := f.Int("count")
+	share := f.Int("share")
 	names := listOf[string](f, "names")
 	switch {
 	case count == 0:

@@ -75,7 +75,8 @@ Each flag is also an environment variable (--log-level: GAMED_LOG_LEVEL) and a Y
 func serve(e *Env, in config.Input, l *config.Loaded) error {
 	// The program that reads our output may stop reading or end at any time. That must neither stop nor block the node.
 	signal.Ignore(syscall.SIGPIPE)
-	errs, out := logging.NewWriter(e.Stderr), logging.NewWriter(e.Stdout)
+	errs := logging.NewWriter(e.Stderr)
+	out := logging.NewWriter(e.Stdout)
 	e.Stderr = errs
 	e.atExit = func() { errs.Close(time.Second); out.Close(time.Second) }
 	cfg := l.Config

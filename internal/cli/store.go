@@ -171,7 +171,8 @@ type counter struct {
 }
 
 func (c *counter) add() {
-	if c.count++; c.count%256 == 0 && time.Now().After(c.next) {
+	c.count++
+	if c.count%256 == 0 && time.Now().After(c.next) {
 		c.next = time.Now().Add(time.Second)
 		_, _ = fmt.Fprintf(c.out, "%d %s\n", c.count, c.what) // an error only means that nobody reads it
 	}
@@ -179,7 +180,9 @@ func (c *counter) add() {
 
 // check reads all records and reports the damaged ones.
 func (c *storeCommand) check(ctx context.Context) error {
-	seen, damaged, size := counter{out: c.env.Stderr, what: "records read"}, 0, 0
+	seen := counter{out: c.env.Stderr, what: "records read"}
+	damaged := 0
+	size := 0
 	err := c.scan(ctx, func(r store.Record, damage error) (err error) {
 		if damage != nil {
 			damaged++
@@ -212,7 +215,8 @@ func (c *storeCommand) repairAdvice() string {
 func (c *storeCommand) export(ctx context.Context) error {
 	out := bufio.NewWriterSize(c.env.Stdout, 1<<16)
 	enc := json.NewEncoder(out)
-	done, damaged := counter{out: c.env.Stderr, what: "records exported"}, 0
+	done := counter{out: c.env.Stderr, what: "records exported"}
+	damaged := 0
 	err := c.scan(ctx, func(r store.Record, damage error) error {
 		if damage != nil {
 			damaged++

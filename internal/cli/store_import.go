@@ -146,9 +146,12 @@ func (im *importer) add(ctx context.Context, w store.Write, size int) error {
 	case im.present[w.Key] && !im.force:
 		im.kept[w.Key] = true
 	case !w.Version.Before(im.imported[w.Key]):
-		im.imported[w.Key], im.pending[w.Key], im.size = w.Version, w, im.size+size
+		im.imported[w.Key] = w.Version
+		im.pending[w.Key] = w
+		im.size = im.size + size
 	}
-	if im.done.add(); len(im.pending) < importBatch && im.size <= importBytes {
+	im.done.add()
+	if len(im.pending) < importBatch && im.size <= importBytes {
 		return nil
 	}
 	return im.flush(ctx)
@@ -174,7 +177,8 @@ func (im *importer) flush(ctx context.Context) error {
 func (im *importer) finish(ctx context.Context) error {
 	if db, ok := im.store.(store.Database); ok {
 		free := im.claim
-		free.Counter, free.HasDirs = free.Counter+1, false
+		free.Counter = free.Counter + 1
+		free.HasDirs = false
 		_, err := db.SwapClaim(ctx, im.claim, free)
 		return err
 	}

@@ -85,7 +85,8 @@ The others made a handler panic, and changed nothing. Each node keeps its last 1
   gamed deadletters retry player/ann@2kq0x7     # send one again`,
 		Args: cobra.MaximumNArgs(1),
 	}
-	a, o := addAPI(cmd, e), AddOutput(cmd)
+	a := addAPI(cmd, e)
+	o := AddOutput(cmd)
 	limit := cmd.Flags().Int("limit", 100, "rows, at most 1000")
 	cmd.AddCommand(
 		change(e, "retry ID", "Send a dead letter again", "If the receiver refuses it again, it is listed with a new id.",

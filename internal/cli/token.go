@@ -98,7 +98,8 @@ func (o *tokenOptions) change(e *Env, out *Output) error {
 	}
 	if o.dropKey != "" {
 		before := len(keys)
-		if keys = slices.DeleteFunc(keys, func(k *auth.Key) bool { return k.ID == o.dropKey }); len(keys) == before || len(keys) == 0 {
+		keys = slices.DeleteFunc(keys, func(k *auth.Key) bool { return k.ID == o.dropKey })
+		if len(keys) == before || len(keys) == 0 {
 			return Usage(fmt.Errorf("%s has no key %q, or no other one", o.file, o.dropKey))
 		}
 	}
@@ -133,7 +134,7 @@ func (o *tokenOptions) change(e *Env, out *Output) error {
 	}
 	rows := []row{}
 	for _, k := range keys {
-		rows = append(rows, row{k.ID, k.Alg, k.Signs()})
+		rows = append(rows, row{KID: k.ID, Alg: k.Alg, Signs: k.Signs()})
 	}
 	return out.print(e.Stdout, rows, func(w io.Writer) {
 		for _, r := range rows {

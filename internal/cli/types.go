@@ -87,7 +87,13 @@ func (s *schema) addTopic(g *part.Game, id, suffix string, hasAnyID bool) (exist
 	if g.HasTopic != nil && !g.HasTopic(id) {
 		return false
 	}
-	t := topicType{part.APIOf(g, id), s.unique(g.Name + "-" + suffix + "-topic"), g.Name + ":" + id, hasAnyID, map[string]reflect.Type{}}
+	t := topicType{
+		API:      part.APIOf(g, id),
+		name:     s.unique(g.Name + "-" + suffix + "-topic"),
+		topic:    g.Name + ":" + id,
+		hasAnyID: hasAnyID,
+		pushes:   map[string]reflect.Type{},
+	}
 	if hasAnyID {
 		t.topic = g.Name + ":"
 	}
@@ -116,7 +122,8 @@ func (s *schema) nameOf(t reflect.Type, hint string) string {
 		if token.IsIdentifier(t.Name()) {
 			hint = path.Base(t.PkgPath()) + "-" + t.Name()
 		}
-		s.names[t], s.structs = s.unique(hint), append(s.structs, t)
+		s.names[t] = s.unique(hint)
+		s.structs = append(s.structs, t)
 	}
 	return s.names[t]
 }

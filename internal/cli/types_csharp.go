@@ -81,7 +81,8 @@ func (s *schema) writeCSharpTopic(t *topicType) {
 		s.printf("        public %s(Client client) { this.client = client; topic = %q; }", t.name, t.topic)
 	}
 	for _, event := range slices.Sorted(maps.Keys(t.Calls)) {
-		call, hint := t.Calls[event], t.name+"-"+event
+		call := t.Calls[event]
+		hint := t.name + "-" + event
 		parameter, payload := s.csharpPayload(call.In, hint)
 		kind, read := s.csharp(call.Out, hint+"-answer", fmt.Sprintf("await client.Call(topic, %q, %s)", event, payload), 0)
 		s.printf("        public async Task<%s> %sAsync(%s) => %s;", kind, pascal(event), parameter, read)

@@ -71,7 +71,8 @@ func (s *schema) writeTypeScript(library string) {
 func (s *schema) writeTypeScriptTopic(t *topicType) {
 	s.printf("export interface %s {\n  calls: {", t.name)
 	for _, event := range slices.Sorted(maps.Keys(t.Calls)) {
-		call, hint := t.Calls[event], t.name+"-"+event
+		call := t.Calls[event]
+		hint := t.name + "-" + event
 		s.printf("    %q: [%s, %s];", event, s.typeScript(call.In, hint), s.typeScript(call.Out, hint+"-answer"))
 	}
 	if t.IsOpen {

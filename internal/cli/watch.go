@@ -19,7 +19,8 @@ func newEvents(e *Env) *cobra.Command {
 		Long:  "Shows the events a node remembers, oldest first; with --watch also each new one, as it happens.",
 		Args:  cobra.NoArgs,
 	}
-	a, o := addAPI(cmd, e), AddOutput(cmd)
+	a := addAPI(cmd, e)
+	o := AddOutput(cmd)
 	follow := cmd.Flags().BoolP("watch", "w", false, "go on with new events until interrupted")
 	after := cmd.Flags().Uint64("after", 0, "only events with a larger `NUMBER`")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
@@ -54,12 +55,14 @@ func newTop(e *Env) *cobra.Command {
 terminal and with --watch, else once.`,
 		Args: cobra.NoArgs,
 	}
-	a, o := addAPI(cmd, e), AddOutput(cmd)
+	a := addAPI(cmd, e)
+	o := AddOutput(cmd)
 	count := cmd.Flags().Int("count", 0, "end after `N` times")
 	follow := cmd.Flags().BoolP("watch", "w", false, "go on until interrupted (on a terminal always)")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		var before admin.Stats
-		seen, last := 0, *count
+		seen := 0
+		last := *count
 		once := last == 0 && !*follow && !logging.IsTerminal(e.Stdout)
 		if once {
 			last = 1
@@ -73,7 +76,8 @@ terminal and with --watch, else once.`,
 				_, _ = io.WriteString(e.Stdout, clearScreen)
 			}
 			err := o.print(e.Stdout, s, func(out io.Writer) { printStats(out, before, s) })
-			before, seen = s, seen+1
+			before = s
+			seen = seen + 1
 			return err == nil && (last == 0 || seen < last), err
 		})
 	})

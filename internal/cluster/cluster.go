@@ -83,10 +83,12 @@ func New(o Options) (*Cluster, error) {
 	c := &Cluster{opt: o, log: o.Log, self: shard.NodeID{Name: o.Name, Boot: o.Boot}, inbox: newInbox(), cuts: map[string]bool{},
 		announce: make(chan struct{}, 1), left: make(chan struct{})}
 	c.began = time.Now()
-	if c.time.clock = o.Clock; o.Clock == nil {
+	c.time.clock = o.Clock
+	if o.Clock == nil {
 		c.time.clock = clock.New()
 	}
-	c.lease.start, c.loud.To = c.began, o.Log
+	c.lease.start = c.began
+	c.loud.To = o.Log
 	c.table.Store(shard.Empty())
 	c.expected.Store(&map[shard.NodeID]bool{})
 	c.foreign.Store(new([]shard.NodeID))
@@ -147,7 +149,9 @@ func (c *Cluster) build() error {
 		OnAnswer: c.answer, Reaches: reaches, Strand: strand,
 		Expected: func(id mesh.NodeID) bool { return o.TLS == nil || (*c.expected.Load())[id] },
 		OnRefused: func(peer mesh.NodeID, byPeer bool, why mesh.Refusal) {
-			c.inbox.put(func(in *letters) { keep(in, &in.refusals, refusal{peer, byPeer, why.String()}, true) })
+			c.inbox.put(func(in *letters) {
+				keep(in, &in.refusals, refusal{peer: peer, byPeer: byPeer, reason: why.String()}, true)
+			})
 		},
 		OnDialError: func(peer mesh.NodeID, refused bool, _ error) {
 			if refused {
@@ -176,7 +180,8 @@ func (c *Cluster) Run(ctx context.Context) error {
 		c.mu.Unlock()
 		return ending(cause)
 	}
-	c.running, c.cancel = true, cancel
+	c.running = true
+	c.cancel = cancel
 	c.mu.Unlock()
 
 	err := c.gossip.start()

@@ -62,9 +62,11 @@ func (l *loop) askTwins(now time.Time) {
 		if !l.twin(m) || isAsked || l.asking >= askAtOnce {
 			continue
 		}
-		m.asking, m.asked = true, now
+		m.asking = true
+		m.asked = now
 		l.asking++
-		id, addr := m.id, m.meta.Mesh
+		id := m.id
+		addr := m.meta.Mesh
 		l.cluster.tasks.Go(func() {
 			ctx, cancel := context.WithTimeout(l.ctx, askTimeout)
 			defer cancel()
@@ -81,7 +83,8 @@ func (l *loop) answered(id shard.NodeID, alive bool) {
 	if m == nil {
 		return
 	}
-	m.asking, m.silent = false, !alive
+	m.asking = false
+	m.silent = !alive
 	if hasTwin := alive && l.twin(m); hasTwin && !l.meta.HasServed && l.yields(&m.meta) {
 		l.cluster.fatal(fmt.Errorf("%w (%s at %s)", ErrDuplicate, id, m.addr))
 	}

@@ -58,7 +58,8 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 	}
 	c.Tell(agreement.Forget{Name: name})
 	for c.missing(name) || state() == stateDead.String() {
-		if wait.Sleep(ctx, pollEvery); ctx.Err() != nil {
+		wait.Sleep(ctx, pollEvery)
+		if ctx.Err() != nil {
 			return fmt.Errorf("forget %s: the leader has not done it yet. That needs a majority of the voters: without one, see gamed recover: %w",
 				name, ctx.Err())
 		}
@@ -88,7 +89,8 @@ type Recovery struct {
 
 // Recovery returns what Recover would do now, or ErrMajority.
 func (c *Cluster) Recovery() (Recovery, error) {
-	t, status := c.agreed.Load(), c.Status()
+	t := c.agreed.Load()
+	status := c.Status()
 	if t.Term != 0 && status.CanGoOn {
 		return Recovery{}, ErrMajority
 	}

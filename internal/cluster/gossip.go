@@ -35,7 +35,8 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip address %q: %w", o.GossipAddr, err)
 	}
-	ip, port := "0.0.0.0", bind.Port
+	ip := "0.0.0.0"
+	port := bind.Port
 	if bind.IP != nil {
 		ip = bind.IP.String()
 	}
@@ -43,9 +44,12 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 	c := memberlist.DefaultLANConfig()
 	c.Name = gossipName(id)
 	c.Label = "gamed/" + o.Cluster
-	c.BindAddr, c.BindPort = ip, port
-	c.ProbeInterval, c.ProbeTimeout = 500*time.Millisecond, 200*time.Millisecond
-	c.SuspicionMult, c.SuspicionMaxTimeoutMult = 3, 3
+	c.BindAddr = ip
+	c.BindPort = port
+	c.ProbeInterval = 500 * time.Millisecond
+	c.ProbeTimeout = 200 * time.Millisecond
+	c.SuspicionMult = 3
+	c.SuspicionMaxTimeoutMult = 3
 	c.GossipInterval = 100 * time.Millisecond
 	c.PushPullInterval = 5 * time.Second
 	c.TCPTimeout = 2 * time.Second
@@ -55,7 +59,9 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 		return nil, fmt.Errorf("gossip key: %w", err)
 	}
 	// no ConflictDelegate: another node that claims this node's name is logged by memberlist and changes nothing
-	c.Delegate, c.Events, c.Alive = g, g, g
+	c.Delegate = g
+	c.Events = g
+	c.Alive = g
 	c.Logger = log.New(&logWriter{log: logging.Rare{To: o.Log}, strange: newStrangers(o.Registerer)}, "", 0)
 	if g.wire, err = newTransport(o.network, ip, port, inspector{c.Keyring, c.Label}, c.Logger); err != nil {
 		return nil, fmt.Errorf("gossip port %s is taken or not ours (TCP and UDP are needed): %w", o.GossipAddr, err)
@@ -178,6 +184,7 @@ func (g *gossip) heard(n *memberlist.Node, alive bool) {
 		addr = m.Gossip
 	}
 	g.wire.reroute(n.Name, n.Address(), addr)
-	name, word := n.Name, gossiped{meta: m, addr: addr, alive: alive}
+	name := n.Name
+	word := gossiped{meta: m, addr: addr, alive: alive}
 	g.inbox.put(func(in *letters) { keep(in, &in.gossip, name, word) })
 }

@@ -92,7 +92,8 @@ func (i *inbox) link(id shard.NodeID, up bool, why string) {
 		if up {
 			l.via = why
 		} else {
-			if l.down = why; in.reports[id].Report != nil {
+			l.down = why
+			if in.reports[id].Report != nil {
 				l.last = in.reports[id]
 			}
 			delete(in.reports, id) // the report came over the link that has ended
@@ -115,7 +116,8 @@ const maxMessages = 512
 
 func (i *inbox) message(m agreement.Received) {
 	i.put(func(in *letters) {
-		if in.messages++; in.messages > maxMessages {
+		in.messages++
+		if in.messages > maxMessages {
 			in.overflow++
 			return
 		}

@@ -104,7 +104,8 @@ func usual(b []byte, compound bool) bool {
 		if !compound || len(b) < 2 || len(b) < 2+2*int(b[1]) {
 			return false
 		}
-		lengths, rest := b[2:2+2*int(b[1])], b[2+2*int(b[1]):]
+		lengths := b[2 : 2+2*int(b[1])]
+		rest := b[2+2*int(b[1]):]
 		for ; len(lengths) > 0; lengths = lengths[2:] {
 			n := int(binary.BigEndian.Uint16(lengths))
 			if n > len(rest) || !usual(rest[:n], false) {

@@ -29,10 +29,12 @@ var memberlistLevels = []struct {
 }
 
 func (w *logWriter) Write(line []byte) (int, error) {
-	text, level := bytes.TrimSpace(line), slog.LevelInfo
+	text := bytes.TrimSpace(line)
+	level := slog.LevelInfo
 	for _, l := range memberlistLevels {
 		if rest, ok := bytes.CutPrefix(text, l.prefix); ok {
-			text, level = rest, l.level
+			text = rest
+			level = l.level
 		}
 	}
 	text = bytes.TrimPrefix(text, []byte("memberlist: "))

@@ -84,7 +84,8 @@ func (l *loop) turn(in letters) {
 	}
 	for id, r := range in.reports {
 		if m := l.members[id]; m != nil && m.draining != r.Report.Draining {
-			m.draining, l.surveyed = r.Report.Draining, time.Time{}
+			m.draining = r.Report.Draining
+			l.surveyed = time.Time{}
 		}
 		l.step(r)
 	}
@@ -103,10 +104,13 @@ func (l *loop) turn(in letters) {
 	l.step(agreement.Tick{})
 	l.askTwins(now)
 	if l.news || len(in.gossip)+len(in.links) > 0 {
-		l.news, l.surveyed = true, time.Time{}
+		l.news = true
+		l.surveyed = time.Time{}
 	}
-	if l.late = !l.news && now.Sub(l.published) < publishEvery; !l.late {
-		l.news, l.published = false, now
+	l.late = !l.news && now.Sub(l.published) < publishEvery
+	if !l.late {
+		l.news = false
+		l.published = now
 		l.publish(now)
 	}
 }
@@ -128,7 +132,8 @@ func (l *loop) handle(ev agreement.Event, now time.Time) {
 		}
 		if ev.Goodbye {
 			m := l.member(ev.From, now)
-			m.left, m.turned = true, now
+			m.left = true
+			m.turned = now
 			l.event(EventLeft, ev.From, "")
 		}
 	}
@@ -140,7 +145,8 @@ const publishEvery = 50 * time.Millisecond
 
 // step gives an event to the machine. If the host was suspended, the machine learns that first.
 func (l *loop) step(ev agreement.Event) {
-	lease, now := &l.cluster.lease, time.Now()
+	lease := &l.cluster.lease
+	now := time.Now()
 	if lease.wasSuspended(now) {
 		l.act(agreement.Suspended{})
 	}
@@ -161,7 +167,8 @@ func (l *loop) act(ev agreement.Event) {
 		case agreement.Send:
 			_ = l.cluster.mesh.SendControl(a.To, envelope.Pack("", &a.Message)) // it may be lost
 		case agreement.Probe:
-			l.probe, l.news = true, true
+			l.probe = true
+			l.news = true
 		case agreement.Save:
 			l.cluster.tasks.Go(func() { l.cluster.saveLog(l.ctx, a.Log) })
 		case agreement.AskClaim:
@@ -231,17 +238,22 @@ func (l *loop) hear(g gossiped, now time.Time) {
 	}
 	if m.proved { // once the node has had a link, gossip may change only whether it has served, and whether it drains
 		was := m.meta
-		was.HasServed, was.Draining = g.meta.HasServed, g.meta.Draining
+		was.HasServed = g.meta.HasServed
+		was.Draining = g.meta.Draining
 		g.meta = was
 	}
 	wasKnown := m.known
-	m.meta, m.addr, m.gossip, m.known = g.meta, g.addr, g.alive, true
+	m.meta = g.meta
+	m.addr = g.addr
+	m.gossip = g.alive
+	m.known = true
 	m.proved = m.proved || m.linked
 	if !m.linked {
 		m.draining = g.meta.Draining
 	}
 	if why := g.meta.unfit(&l.meta); !wasKnown || before.Config != g.meta.Config {
-		if m.unfit = why; why != "" {
+		m.unfit = why
+		if why != "" {
 			l.cluster.metrics.refused.Inc()
 			l.cluster.loud.Warn("refused "+id.Name, "node refused", "node", id.String(), "addr", g.addr, "reason", why)
 			l.event(EventRefused, id, why)
@@ -266,7 +278,8 @@ func (l *loop) member(id shard.NodeID, now time.Time) *member {
 func (l *loop) link(id shard.NodeID, k linked, now time.Time) {
 	m := l.member(id, now)
 	if k.down != "" {
-		m.linked, m.turned = false, now
+		m.linked = false
+		m.turned = now
 		if k.last.Report != nil { // the mesh has answered it, and so may have renewed a lease
 			l.step(k.last)
 		}
@@ -279,8 +292,10 @@ func (l *loop) link(id shard.NodeID, k linked, now time.Time) {
 		l.event(EventLinkDown, id, k.down)
 	}
 	if k.up {
-		m.linked, m.turned = true, now
-		m.proved, m.unfit = m.known, ""
+		m.linked = true
+		m.turned = now
+		m.proved = m.known
+		m.unfit = ""
 		l.step(agreement.LinkUp{ID: id, IsDetour: k.via != ""})
 		l.event(EventLinkUp, id, "")
 	}
@@ -330,7 +345,8 @@ func (l *loop) survey(now time.Time) {
 		}
 		if s := l.judge(m); s != m.state {
 			was := m.state
-			m.state, m.since = s, now
+			m.state = s
+			m.since = now
 			l.changed(m, was)
 		}
 		if m.state != stateDead || !m.left {

@@ -51,13 +51,14 @@ type storedMeta struct {
 }
 
 func (m *meta) encode() []byte {
-	return envelope.Marshal(&storedMeta{metaFormat, m.Node.Name, m.Node.Boot, m.Mesh, m.Players, m.Admin, m.Version, m.WireMin, m.WireMax,
-		m.Config, m.HasServed, m.Draining, m.Gossip, m.Started})
+	return envelope.Marshal(&storedMeta{Format: metaFormat, Name: m.Node.Name, Boot: m.Node.Boot, Mesh: m.Mesh, Players: m.Players, Admin: m.Admin, Version: m.Version, WireMin: m.WireMin, WireMax: m.WireMax,
+		Config: m.Config, HasServed: m.HasServed, Draining: m.Draining, Gossip: m.Gossip, Started: m.Started})
 }
 
 // check reports an error if the metadata is too long.
 func (m meta) check() error {
-	m.HasServed, m.Draining = true, true
+	m.HasServed = true
+	m.Draining = true
 	if n := len(m.encode()); n > metaMax {
 		return fmt.Errorf("name, version and addresses make %d bytes of gossip metadata, at most %d fit: shorten the addresses", n, metaMax)
 	}
@@ -77,8 +78,8 @@ func parseMeta(b []byte) (meta, error) {
 	if !isPrintable || s.Boot == 0 || !protocol.ValidPlayer(s.Name) {
 		return meta{}, errMeta
 	}
-	return meta{shard.NodeID{Name: s.Name, Boot: s.Boot}, s.Mesh, s.Players, s.Admin, s.Version, s.WireMin, s.WireMax, s.Config,
-		s.HasServed, s.Draining, s.Gossip, s.Started}, nil
+	return meta{Node: shard.NodeID{Name: s.Name, Boot: s.Boot}, Mesh: s.Mesh, Players: s.Players, Admin: s.Admin, Version: s.Version, WireMin: s.WireMin, WireMax: s.WireMax, Config: s.Config,
+		HasServed: s.HasServed, Draining: s.Draining, Gossip: s.Gossip, Started: s.Started}, nil
 }
 
 // gossipName returns a name that is unique for each life of a node.

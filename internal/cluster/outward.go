@@ -126,7 +126,8 @@ func newPlaces(o *Options, gossip, mesh *net.TCPAddr) *places {
 	switch {
 	case p.host != "":
 	case mesh.IP.IsUnspecified():
-		p.host, p.guessed = gossip.IP.String(), true
+		p.host = gossip.IP.String()
+		p.guessed = true
 	default:
 		p.host = mesh.IP.String()
 	}
@@ -141,7 +142,8 @@ func newPlaces(o *Options, gossip, mesh *net.TCPAddr) *places {
 func (p *places) describe(m *meta) {
 	m.Mesh, m.Admin = net.JoinHostPort(p.host, strconv.Itoa(p.mesh)), withHost(p.admin, p.host)
 	m.Players = withHost(p.players, p.playersHost())
-	if m.Gossip = ""; p.guessed && p.host != p.gossip.IP.String() {
+	m.Gossip = ""
+	if p.guessed && p.host != p.gossip.IP.String() {
 		m.Gossip = net.JoinHostPort(p.host, strconv.Itoa(p.gossip.Port))
 	}
 }
@@ -208,7 +210,8 @@ func (l *loop) settleHost() {
 	if m.check() != nil {
 		return // longer addresses do not fit; New has checked the present ones
 	}
-	*l.cluster.places, l.meta = better, m
+	*l.cluster.places = better
+	l.meta = m
 	l.cluster.log.Info("address changed: others reach this node at the one that a link uses", "mesh", m.Mesh, "players", m.Players)
 }
 

@@ -18,7 +18,8 @@ type placer struct {
 func (p *placer) place(nodes []placement.Node, copies int) *placement.Assignment {
 	select {
 	case a := <-p.running:
-		p.known, p.running = [2]*placement.Assignment{a, p.known[0]}, nil
+		p.known = [2]*placement.Assignment{a, p.known[0]}
+		p.running = nil
 	default:
 	}
 	for _, a := range p.known {

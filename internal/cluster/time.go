@@ -52,7 +52,7 @@ func (k *timekeeper) heard(from shard.NodeID, theirs, sent, now time.Time) {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	r := reading{theirs, sent, now}
+	r := reading{theirs: theirs, sent: sent, now: now}
 	if from == k.first {
 		k.take(r)
 		return

@@ -54,7 +54,8 @@ func (l *loop) view() []Member {
 	}
 	for i := range out {
 		if m := t.Named(out[i].Node.Name); m != nil {
-			out[i].Role, out[i].Zone = l.roleOf(m), m.Zone
+			out[i].Role = l.roleOf(m)
+			out[i].Zone = m.Zone
 		}
 	}
 	slices.SortFunc(out, func(a, b Member) int { return cmp.Compare(a.Node.Name, b.Node.Name) })
@@ -101,7 +102,8 @@ func (c *Cluster) Members() []Member {
 	for _, p := range c.mesh.Peers() {
 		for i := range members {
 			if p.Up && members[i].Node == p.ID {
-				members[i].RTT, members[i].Via = p.RTT, p.Via
+				members[i].RTT = p.RTT
+				members[i].Via = p.Via
 			}
 		}
 	}
@@ -113,7 +115,9 @@ func (c *Cluster) Members() []Member {
 func (c *Cluster) PlayersAddrs() []string {
 	v := c.shown.Load()
 	v.sorted.Do(func() {
-		members, order := slices.Clone(v.members), c.table.Load().Nodes // the node that has been in the table longest comes first
+		// the node that has been in the table longest comes first
+		members := slices.Clone(v.members)
+		order := c.table.Load().Nodes
 		slices.SortStableFunc(members, func(a, b Member) int { return cmp.Compare(slices.Index(order, b.Node), slices.Index(order, a.Node)) })
 		var others []string
 		for _, m := range members {

@@ -38,7 +38,7 @@ type Field struct {
 func Fields(t reflect.Type) (list []Field) {
 	if c, err := For(t, Message); err == nil {
 		for _, f := range c.fields {
-			list = append(list, Field{f.name, f.typ, f.demandedFrom == never})
+			list = append(list, Field{Name: f.name, Type: f.typ, IsOptional: f.demandedFrom == never})
 		}
 	}
 	return list
@@ -131,7 +131,8 @@ func (m *compiler) list(t reflect.Type, offset uintptr, isHidden bool) (list []f
 				return nil, fmt.Errorf("%s.%s: %w", t, f.Name, err)
 			}
 		}
-		if tag.isHidden = tag.isHidden || isHidden; f.Name == "_" || tag.isHidden && m.use == Message {
+		tag.isHidden = tag.isHidden || isHidden
+		if f.Name == "_" || tag.isHidden && m.use == Message {
 			continue
 		}
 		if hasFields := f.Type.Kind() == reflect.Struct && f.Type != timeType; hasFields && f.Anonymous && f.Tag.Get("msgpack") == "" {
@@ -160,7 +161,8 @@ func (m *compiler) field(f reflect.StructField, tag tags) (next field, err error
 	}
 	next = field{name: tag.name, alias: tag.was, demandedFrom: Strict, isHidden: tag.isHidden || !f.IsExported()}
 	if m.use == State { // a renamed field is saved under its first name, so that all versions of the game share it
-		next.name, next.alias = cmp.Or(tag.was, tag.name), ""
+		next.name = cmp.Or(tag.was, tag.name)
+		next.alias = ""
 	}
 	isPointer := f.Type.Kind() == reflect.Pointer
 	next.key = protocol.AppendStr(nil, next.name)
@@ -206,7 +208,8 @@ func (c *Codec) readFields(cur *reader, p unsafe.Pointer, use Use) error {
 			continue
 		}
 		f := &c.fields[i]
-		if next = i + 1; cur.Nil() {
+		next = i + 1
+		if cur.Nil() {
 			isRead[i] = f.demandedFrom != Lenient && f.mayBeNil()
 			continue
 		}

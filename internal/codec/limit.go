@@ -54,7 +54,8 @@ func parseInt(s string) (int64, error) { return strconv.ParseInt(s, 10, 64) }
 func between[T int64 | uint64 | float64](tag, unit string, least, most T, parse func(string) (T, error),
 	get func(unsafe.Pointer) T) (limit, error) {
 	low, high, ok := strings.Cut(tag, "..")
-	from, to := least, most
+	from := least
+	to := most
 	var err1, err2 error
 	if low != "" {
 		from, err1 = parse(low)

@@ -24,7 +24,8 @@ func (m *compiler) container(c *Codec, t reflect.Type) error {
 	if err != nil {
 		return err
 	}
-	switch c.blind = e.blind; t.Kind() {
+	c.blind = e.blind
+	switch t.Kind() {
 	case reflect.Slice:
 		c.slice(t, e)
 	case reflect.Array:
@@ -64,7 +65,8 @@ func (c *Codec) slice(t reflect.Type, e *Codec) {
 }
 
 func (c *Codec) array(t reflect.Type, e *Codec) {
-	size, n := t.Elem().Size(), t.Len()
+	size := t.Elem().Size()
+	n := t.Len()
 	c.add = func(b []byte, p unsafe.Pointer, depth int) []byte {
 		b = protocol.AppendArray(b, n)
 		for i := range n {
@@ -250,7 +252,9 @@ func appendMap(b []byte, v reflect.Value, e *Codec, depth int) []byte {
 	if v.Len() == 0 {
 		return b
 	}
-	key, value, first := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()), len(b)
+	key := reflect.New(v.Type().Key()).Elem()
+	value := reflect.New(v.Type().Elem())
+	first := len(b)
 	type span struct{ start, end int }
 	pairs := make([]span, 0, v.Len())
 	for i := v.MapRange(); i.Next(); {

@@ -23,16 +23,22 @@ func Merge(dst, saved, known, next []byte) []byte {
 	case bytes.Equal(saved, known):
 		return append(dst, next...)
 	}
-	if ofSaved, ofKnown, ofNext := pairsOf(saved), pairsOf(known), pairsOf(next); ofSaved != nil && ofKnown != nil && ofNext != nil {
+	ofSaved := pairsOf(saved)
+	ofKnown := pairsOf(known)
+	ofNext := pairsOf(next)
+	if ofSaved != nil && ofKnown != nil && ofNext != nil {
 		return mergePairs(dst, ofSaved, ofKnown, ofNext)
 	}
-	if ofSaved, ofKnown, ofNext := itemsOf(saved), itemsOf(known), itemsOf(next); ofNext != nil && len(ofSaved) == len(ofKnown) {
-		dst = protocol.AppendArray(dst, len(ofNext))
-		for i, from := range origins(ofKnown, ofNext) {
+	savedItems := itemsOf(saved)
+	knownItems := itemsOf(known)
+	nextItems := itemsOf(next)
+	if nextItems != nil && len(savedItems) == len(knownItems) {
+		dst = protocol.AppendArray(dst, len(nextItems))
+		for i, from := range origins(knownItems, nextItems) {
 			if from < 0 {
-				dst = append(dst, ofNext[i]...)
+				dst = append(dst, nextItems[i]...)
 			} else {
-				dst = Merge(dst, ofSaved[from], ofKnown[from], ofNext[i])
+				dst = Merge(dst, savedItems[from], knownItems[from], nextItems[i])
 			}
 		}
 		return dst
@@ -92,7 +98,9 @@ func byKey(pairs []pair) map[string][]byte {
 }
 
 func mergePairs(dst []byte, saved, known, next []pair) []byte {
-	inSaved, inKnown, inNext := byKey(saved), byKey(known), byKey(next)
+	inSaved := byKey(saved)
+	inKnown := byKey(known)
+	inNext := byKey(next)
 	for i, p := range next {
 		if inSaved[p.key] != nil && inKnown[p.key] != nil {
 			next[i].value = Merge(nil, inSaved[p.key], inKnown[p.key], p.value)
@@ -113,7 +121,8 @@ func mergePairs(dst []byte, saved, known, next []pair) []byte {
 //  2. by its field id, or else by its first field,
 //  3. by its place, unless that field is an id or a text. Then it is another item.
 func origins(before, after [][]byte) []int {
-	from, isTaken := slices.Repeat([]int{-1}, len(after)), make([]bool, len(before))
+	from := slices.Repeat([]int{-1}, len(after))
+	isTaken := make([]bool, len(before))
 	for _, identity := range []func([]byte) []byte{func(item []byte) []byte { return item }, labelValue} {
 		free := map[string][]int{}
 		for i, item := range before {
@@ -126,10 +135,12 @@ func origins(before, after [][]byte) []int {
 				id := string(identity(item))
 				at, isThere := slices.BinarySearch(free[id], i)
 				if isMoved {
-					at, isThere = 0, len(free[id]) > 0
+					at = 0
+					isThere = len(free[id]) > 0
 				}
 				if from[i] < 0 && isThere {
-					from[i], isTaken[free[id][at]] = free[id][at], true
+					from[i] = free[id][at]
+					isTaken[free[id][at]] = true
 					free[id] = slices.Delete(free[id], at, at+1)
 				}
 			}
@@ -181,7 +192,8 @@ func (c *Codec) CutVersion(b []byte) (rest []byte, version int) {
 // WithoutChanged removes the keys of those fields of old from a saved struct that c lacks, or has with another type.
 func (c *Codec) WithoutChanged(b []byte, old *Codec) []byte {
 	return appendPairs(nil, slices.DeleteFunc(pairsOf(b), func(p pair) bool {
-		before, now := old.find([]byte(p.key), 0), c.find([]byte(p.key), 0)
+		before := old.find([]byte(p.key), 0)
+		now := c.find([]byte(p.key), 0)
 		return before >= 0 && (now < 0 || c.fields[now].typ != old.fields[before].typ)
 	}))
 }

@@ -67,7 +67,8 @@ func (c *Codec) int(t reflect.Type) {
 		if !ok {
 			return want("a whole number")
 		}
-		if set(p, size, uint64(v)); signed(p, size) != v {
+		set(p, size, uint64(v))
+		if signed(p, size) != v {
 			return want(fmt.Sprintf("a whole number of %d bits", t.Bits()))
 		}
 		return nil
@@ -82,7 +83,8 @@ func (c *Codec) uint(t reflect.Type) {
 		if !ok {
 			return want("a whole number that is not negative")
 		}
-		if set(p, size, v); unsigned(p, size) != v {
+		set(p, size, v)
+		if unsigned(p, size) != v {
 			return want(fmt.Sprintf("a whole number of %d bits", t.Bits()))
 		}
 		return nil
@@ -101,7 +103,8 @@ func (c *Codec) float(t reflect.Type, use Use) {
 		v, ok := cur.Float()
 		if !ok {
 			n, whole := cur.Int()
-			v, ok = float64(n), whole
+			v = float64(n)
+			ok = whole
 		}
 		isTooLarge := math.IsInf(v, 0) || short && math.Abs(v) > math.MaxFloat32
 		isUnfit := math.IsNaN(v) || isTooLarge

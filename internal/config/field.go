@@ -110,7 +110,8 @@ func (f Field) set(c *Config, values []string) error {
 	if len(values) == 0 {
 		return errors.New("want a value")
 	}
-	v, last := f.value(c), strings.TrimSpace(values[len(values)-1])
+	v := f.value(c)
+	last := strings.TrimSpace(values[len(values)-1])
 	switch v.Interface().(type) {
 	case string:
 		if f.port != "" {
@@ -145,7 +146,8 @@ func (f Field) set(c *Config, values []string) error {
 		list := []string{}
 		for _, s := range values {
 			for part := range strings.SplitSeq(s, ",") {
-				if part = strings.TrimSpace(part); part != "" {
+				part = strings.TrimSpace(part)
+				if part != "" {
 					list = append(list, part)
 				}
 			}

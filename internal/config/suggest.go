@@ -4,10 +4,12 @@ import "fmt"
 
 // Suggest returns the candidate that is most similar to word, or "" if none is similar enough.
 func Suggest(word string, candidates []string) string {
-	best, bestDistance := "", max(2, len(word)/3)+1
+	best := ""
+	bestDistance := max(2, len(word)/3) + 1
 	for _, c := range candidates {
 		if d := distance(word, c); d < bestDistance {
-			best, bestDistance = c, d
+			best = c
+			bestDistance = d
 		}
 	}
 	return best

@@ -61,7 +61,8 @@ func (c *collecting) begin() {
 	if c.over() {
 		return
 	}
-	if c.table, c.away = c.owners.Load(), c.Building(); c.table == nil { // a table is just being installed
+	c.table, c.away = c.owners.Load(), c.Building()
+	if c.table == nil { // a table is just being installed
 		time.AfterFunc(collectEvery, c.begin)
 		return
 	}

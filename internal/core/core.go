@@ -110,7 +110,8 @@ type Core struct {
 // New starts the workers of a node that has no table yet.
 func New(opt Options) *Core {
 	c := &Core{opt: opt, gate: tally.NewGate(), feed: make(chan struct{}, 1), news: make(chan struct{}, 1), building: map[uint16]uint64{}}
-	reg, dead := opt.Registerer, opt.Workers.Panicked
+	reg := opt.Registerer
+	dead := opt.Workers.Panicked
 	c.register(reg)
 	c.Router = shard.NewRouter(opt.Cluster.Self(), local{c}, local{c})
 	c.Gateway = gateway.New(c.Router, opt.Clock, opt.Cluster.Link)
@@ -126,8 +127,13 @@ func New(opt Options) *Core {
 		RushWait: 100 * time.Millisecond}
 	o := opt.Workers
 	c.Relays = relay.New(min(o.Workers, 4), func(id uint64) relay.Sink { return c.Gateway.Conn(id) }, c.Router, c.rooms.Metrics.Lost.Inc)
-	o.New, o.Local, o.Mine, o.Saved = c.newEntity, c.newWorker, c.Parts.Owns, c.Parts.Take
-	o.Stray, o.Refuse, o.Died = c.Router.Stray, c.refuse, c.workerDied
+	o.New = c.newEntity
+	o.Local = c.newWorker
+	o.Mine = c.Parts.Owns
+	o.Saved = c.Parts.Take
+	o.Stray = c.Router.Stray
+	o.Refuse = c.refuse
+	o.Died = c.workerDied
 	o.Alive = func(id shard.NodeID) bool { return c.Router.Table().Has(id) }
 	if opt.Store != nil {
 		o.Load = c.Parts.Load

@@ -28,8 +28,11 @@ func (h *hold) keeps(e *envelope.Envelope) bool {
 	defer h.mu.Unlock()
 	if h.backups > 0 && h.bytes < maxHeldBytes {
 		kept := *e
-		kept.Key, kept.From, kept.Payload = strings.Clone(e.Key), strings.Clone(e.From), bytes.Clone(e.Payload)
-		h.kept, h.bytes = append(h.kept, kept), h.bytes+len(e.Payload)+512
+		kept.Key = strings.Clone(e.Key)
+		kept.From = strings.Clone(e.From)
+		kept.Payload = bytes.Clone(e.Payload)
+		h.kept = append(h.kept, kept)
+		h.bytes = h.bytes + len(e.Payload) + 512
 	}
 	return h.backups > 0
 }
@@ -43,7 +46,9 @@ func (c *Core) HoldDelivers() (release func()) {
 	return func() {
 		h.mu.Lock()
 		kept := h.kept
-		h.backups, h.kept, h.bytes = h.backups-1, nil, 0
+		h.backups = h.backups - 1
+		h.kept = nil
+		h.bytes = 0
 		h.mu.Unlock()
 		for i := range kept {
 			_ = local{c}.Post(&kept[i]) // if it is lost, its sender retries

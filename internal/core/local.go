@@ -159,7 +159,8 @@ func (l local) Refused(from envelope.NodeID, e *envelope.Envelope, why error) {
 // returnToRoom tells a room that a message to one of its relays could not be sent.
 func (l local) returnToRoom(e envelope.Envelope) {
 	payload := e.Payload
-	if e.Payload = nil; e.Kind == envelope.Attach || e.Kind == envelope.RollCall {
+	e.Payload = nil
+	if e.Kind == envelope.Attach || e.Kind == envelope.RollCall {
 		e.Payload = slices.Clone(payload)
 	}
 	_ = l.Workers.Tell(envelope.RoomKey(e.Topic), func(w *shard.Worker, ent shard.Entity) {

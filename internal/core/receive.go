@@ -62,7 +62,8 @@ func (a *ahead) take(c *Core, from shard.NodeID, e *envelope.Envelope) {
 		local{c}.Refused(from, e, shard.ErrBusy)
 	default:
 		m := aheadMessage{*e, time.Now()}
-		m.Key, m.Payload = strings.Clone(e.Key), bytes.Clone(e.Payload)
+		m.Key = strings.Clone(e.Key)
+		m.Payload = bytes.Clone(e.Payload)
 		if a.queues == nil {
 			a.queues = map[aheadKey][]aheadMessage{}
 		}
@@ -85,7 +86,8 @@ func (a *ahead) follow(c *Core, now time.Time) {
 			}
 			a.bytes.Add(-q[0].size())
 		}
-		if a.queues[k] = q; len(q) == 0 {
+		a.queues[k] = q
+		if len(q) == 0 {
 			delete(a.queues, k)
 		}
 	}

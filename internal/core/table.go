@@ -100,7 +100,8 @@ const maxTakeOver = time.Second
 // beginTakeOver holds back new copies and the push "degraded", because players wait for the entities of a lost node. That lasts until each
 // queue has called done, and then as long again: the calls that have piled up come next. With few entities it is over in milliseconds.
 func (c *Core) beginTakeOver(queues int) (done func()) {
-	began, built := time.Now(), new(atomic.Int64)
+	began := time.Now()
+	built := new(atomic.Int64)
 	latest := new(began.Add(maxTakeOver))
 	c.takeOver.Store(latest)
 	return func() {

@@ -76,7 +76,8 @@ func (r *Runtime) envelopeOf(kind envelope.Kind, p *Part, effect *part.Effect) *
 }
 
 func (r *Runtime) sendCall(w *shard.Worker, p *Part, effect *part.Effect) {
-	e, call := r.envelopeOf(envelope.Call, p, effect), &Call{Topic: p.Topic, tag: effect.Name}
+	e := r.envelopeOf(envelope.Call, p, effect)
+	call := &Call{Topic: p.Topic, tag: effect.Name}
 	e.TTL = r.local.Context.CallLimit()
 	r.dirty |= dirtyCalls
 	if !r.Send(call, e, w.Now().Add(e.TTL)) {

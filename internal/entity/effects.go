@@ -93,7 +93,8 @@ func (r *Runtime) runTimers(w *shard.Worker) {
 
 // tick runs the part's tick and sets the next one. Ticks that a busy node has missed are left out.
 func (r *Runtime) tick(w *shard.Worker, p *Part, t actor.Timer) {
-	if r.Timers.Repeat(t, w.Now()); r.IsBusy() {
+	r.Timers.Repeat(t, w.Now())
+	if r.IsBusy() {
 		return
 	}
 	Invoke(r, w, p, func(h part.Ticker, c *part.Context) {

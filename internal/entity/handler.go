@@ -22,8 +22,12 @@ func (r *Runtime) Begin(w *shard.Worker, p *Part) *part.Frame {
 		r.local.Rand = part.NewRand()
 	}
 	f := r.local.Context.Begin()
-	f.At, f.Me.Topic, f.Watches = r.deps.Clock.Of(w.Now()), p.Topic, r.Monitors.Len()
-	f.Tasks, f.Cluster, f.Rand = r.deps.Tasks, r.deps.Cluster, r.local.Rand
+	f.At = r.deps.Clock.Of(w.Now())
+	f.Me.Topic = p.Topic
+	f.Watches = r.Monitors.Len()
+	f.Tasks = r.deps.Tasks
+	f.Cluster = r.deps.Cluster
+	f.Rand = r.local.Rand
 	r.host.Prepare(w, f)
 	return f
 }
@@ -65,7 +69,8 @@ func (r *Runtime) Call(w *shard.Worker, p *Part, isReplay bool) *part.Outcome {
 	}
 	r.commit(w, p, out)
 	if !out.Answer.Set {
-		out.Answer.Set, out.Answer.Code = true, protocol.CodeOK
+		out.Answer.Set = true
+		out.Answer.Code = protocol.CodeOK
 	}
 	return out
 }
@@ -121,7 +126,8 @@ func invoke[T any](r *Runtime, w *shard.Worker, p *Part, handle func(T, *part.Co
 	if p == nil {
 		return done
 	}
-	if r.CloseIfAsked(w); r.isClosing(p) { // OnClose pays out. A member who leaves now must not be paid again
+	r.CloseIfAsked(w)
+	if r.isClosing(p) { // OnClose pays out. A member who leaves now must not be paid again
 		return done
 	}
 	return invokeEvenIfClosing(r, w, p, handle)
@@ -199,7 +205,8 @@ func (r *Runtime) Run(w *shard.Worker, p *Part, handle func(c *part.Context)) (f
 func (r *Runtime) reportPanic(w *shard.Worker, p *Part, cause any) {
 	letter := actor.DeadLetter{At: w.Now(), Key: r.Key, What: p.Topic, Cause: fmt.Sprint(cause), Stack: string(debug.Stack())}
 	if m := r.local.Context.Message; m != nil {
-		letter.What, letter.Size = p.Topic+" "+m.Event, len(m.Payload)
+		letter.What = p.Topic + " " + m.Event
+		letter.Size = len(m.Payload)
 	}
 	if why, ok := cause.(part.Unreadable); ok {
 		r.reportUnreadable(p, string(why))
@@ -214,7 +221,8 @@ func (r *Runtime) reportPanic(w *shard.Worker, p *Part, cause any) {
 // undo returns a part to its committed state. The effects of the handler have not been executed.
 func (r *Runtime) undo(p *Part) {
 	r.host.Undo()
-	if p.Impl = p.Blank(); p.IsKept {
+	p.Impl = p.Blank()
+	if p.IsKept {
 		r.RestorePart(p, p.Snapshot)
 	}
 }

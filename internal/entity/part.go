@@ -92,7 +92,8 @@ func (p *Part) Keep(snapshot []byte) {
 	if cap(p.Snapshot) < len(snapshot) {
 		p.Snapshot = nil // append would double it
 	}
-	p.Snapshot, p.IsKept = append(p.Snapshot[:0], snapshot...), true
+	p.Snapshot = append(p.Snapshot[:0], snapshot...)
+	p.IsKept = true
 }
 
 // Commit makes a copy of snapshot the committed state, and adds it to a change. The copies get only what differs.
@@ -123,10 +124,12 @@ func (p *Part) Record(c *state.Change) {
 // state stays as it is.
 func (r *Runtime) RestorePart(p *Part, snapshot []byte) {
 	if err := restore(p.Impl, snapshot); err != nil {
-		p.Impl, p.isUnreadable = standIn{}, true
+		p.Impl = standIn{}
+		p.isUnreadable = true
 		r.reportUnreadable(p, err.Error())
 	}
-	p.Snapshot, p.IsKept = snapshot, true
+	p.Snapshot = snapshot
+	p.IsKept = true
 }
 
 func restore(impl part.Stater, snapshot []byte) (err error) {
@@ -174,7 +177,8 @@ func (r *Runtime) closePart(w *shard.Worker, p *Part) result {
 		return done
 	}
 	result := invoke(r, w, p, part.Expirer.Expiring)
-	if r.closing = nil; result == done {
+	r.closing = nil
+	if result == done {
 		r.deleteIfSettled(w, p)
 	}
 	return result
@@ -206,12 +210,15 @@ func (r *Runtime) isClosing(p *Part) bool {
 // deleteIfSettled resets a closed part, as if it had never been used. While a handler waits for an outcome, the part keeps its
 // state. Otherwise a refused prize would come back to a room that knows nothing of it.
 func (r *Runtime) deleteIfSettled(w *shard.Worker, p *Part) {
-	if r.Timers.CancelAll(p.Scope()); r.post.Awaits(p.Topic) || p.isUnreadable {
+	r.Timers.CancelAll(p.Scope())
+	if r.post.Awaits(p.Topic) || p.isUnreadable {
 		r.Timers.Hold(actor.Timer{Scope: p.Scope(), Name: actor.Closing, At: w.Now()})
 		return
 	}
 	r.host.Deleted(w, p)
-	p.Impl, p.IsKept, p.Snapshot = p.Blank(), false, nil
+	p.Impl = p.Blank()
+	p.IsKept = false
+	p.Snapshot = nil
 	r.local.Change.Delete(p.section())
 	r.Monitors.Forget(&r.local.Change, r.Key, p.Scope(), &r.Outbox)
 }

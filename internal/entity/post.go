@@ -24,7 +24,9 @@ func (r *Runtime) ensurePost() *deliver.Post {
 func (r *Runtime) deliver(w *shard.Worker, p *Part, e *part.Effect, isDurable bool) {
 	terms := r.termsFor(e)
 	ignored, isHeard := hears(p, e.Event, e.Payload)
-	terms.IsDurable, terms.IsUnheard, terms.SenderIgnores = isDurable, !isHeard, ignored
+	terms.IsDurable = isDurable
+	terms.IsUnheard = !isHeard
+	terms.SenderIgnores = ignored
 	r.ensurePost().Add(&r.local.Change, w.Now(), p.Topic, e, terms)
 }
 
@@ -111,7 +113,9 @@ func (r *Runtime) executeDelivered(w *shard.Worker, m *deliver.Incoming) (a part
 	case err != nil && !errors.Is(err, part.ErrNoEvent):
 		return part.Failed(protocol.CodeInvalid, -1, err.Error()), false
 	}
-	if f.Message, f.Delivery = &m.Message, m.ID; m.IsDurable { // otherwise the sender could forget what the receiver then loses
+	f.Message = &m.Message
+	f.Delivery = m.ID
+	if m.IsDurable { // otherwise the sender could forget what the receiver then loses
 		r.local.Context.Durable()
 	}
 	out := r.Call(w, p, false)
@@ -151,7 +155,8 @@ func (r *Runtime) tellOutcome(w *shard.Worker, m *deliver.Sent) deliver.Verdict 
 	case !m.IsUnheard:
 		verdict = r.runDelivered(w, m)
 	case m.Code != protocol.CodeOK:
-		if verdict = deliver.Dead; r.deps.Mistake != nil {
+		verdict = deliver.Dead
+		if r.deps.Mistake != nil {
 			r.deps.Mistake(fmt.Sprintf("%v refused %q (%s), and %s has no game.Delivered for it", m.To, m.Event, m.Text, m.Topic))
 		}
 	}
@@ -201,12 +206,14 @@ func (r *Runtime) EndLetter(w *shard.Worker, id uint64, isRetry bool) error {
 	if err := r.deps.Replica.Storable(r.Key); err != nil {
 		return err
 	}
-	post, change := r.ensurePost(), &r.local.Change
+	post := r.ensurePost()
+	change := &r.local.Change
 	switch m := post.TakeDead(change, id); {
 	case m != nil && isRetry: // under a new id, because the receiver remembers that it has refused the old one
 		e := &part.Effect{Address: m.To, Event: m.Event, Payload: m.Payload}
 		terms := r.termsFor(e)
-		terms.IsDurable, terms.IsUnheard = true, true
+		terms.IsDurable = true
+		terms.IsUnheard = true
 		post.Add(change, w.Now(), m.Topic, e, terms)
 	case isRetry:
 		return ErrNotDead

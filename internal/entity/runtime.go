@@ -103,7 +103,10 @@ const RetryEvery = time.Second
 
 // Init prepares the runtime of a new entity.
 func (r *Runtime) Init(d *Deps, l *Local, key string, host Host) {
-	r.deps, r.local, r.Key, r.host = d, l, key, host
+	r.deps = d
+	r.local = l
+	r.Key = key
+	r.host = host
 }
 
 // Start prepares for one message.

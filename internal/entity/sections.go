@@ -100,7 +100,8 @@ func (r *Runtime) RecordReplacement(c *state.Change) {
 // Load continues from a saved state. The host must have loaded its own sections, because the copies may get the whole state now.
 func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 	now := w.Now()
-	if r.Quarantine = actor.ParseQuarantine(sections[actor.QuarantineSection], now); r.Quarantine.Left(now) > 0 {
+	r.Quarantine = actor.ParseQuarantine(sections[actor.QuarantineSection], now)
+	if r.Quarantine.Left(now) > 0 {
 		r.deps.Banned(r.Key, r.Quarantine.Until())
 	}
 	r.Timers = actor.ParseTimers(sections[actor.TimersSection], now, r.deps.Clock)

@@ -31,7 +31,8 @@ func (t *Troubles) update(key string, change func(*Trouble)) {
 	defer t.mu.Unlock()
 	trouble := t.byKey[key]
 	change(&trouble)
-	if delete(t.byKey, key); len(trouble.Letters) > 0 || trouble.Unreadable != "" && len(t.byKey) < maxUnreadable {
+	delete(t.byKey, key)
+	if len(trouble.Letters) > 0 || trouble.Unreadable != "" && len(t.byKey) < maxUnreadable {
 		if t.byKey == nil {
 			t.byKey = map[string]Trouble{}
 		}

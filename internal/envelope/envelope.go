@@ -192,12 +192,19 @@ func (e *Envelope) Decode(b []byte) error {
 	e.Payload = d.bytes()
 	e.Flags, e.Received = Flags(d.uint(math.MaxUint32)), d.uint(math.MaxUint64)
 	if d.left > 0 { // Frames and Out end here
-		e.Offset, e.Hops, e.Ref = d.uint(math.MaxUint64), uint8(d.uint(math.MaxUint8)), d.uint(math.MaxUint64)
+		e.Offset = d.uint(math.MaxUint64)
+		e.Hops = uint8(d.uint(math.MaxUint8))
+		e.Ref = d.uint(math.MaxUint64)
 		e.TTL, e.Age = time.Duration(d.uint(maxTTL))*time.Millisecond, time.Duration(d.uint(maxTTL))*time.Millisecond
 		e.Attempt, e.Notice = uint8(d.uint(math.MaxUint8)), d.uint(math.MaxUint64)
 		e.Class, e.Node.Boot = part.Class(d.uint(math.MaxUint8)), d.uint(math.MaxUint64)
-		e.Topic, e.Event, e.From, e.FromTopic = d.text(), d.text(), d.text(), d.text()
-		e.Session, e.Node.Name, e.Role = d.text(), d.text(), d.text()
+		e.Topic = d.text()
+		e.Event = d.text()
+		e.From = d.text()
+		e.FromTopic = d.text()
+		e.Session = d.text()
+		e.Node.Name = d.text()
+		e.Role = d.text()
 	}
 	if d.isBad {
 		return ErrFormat
@@ -213,7 +220,8 @@ type decoder struct {
 }
 
 func (d *decoder) uint(limit uint64) uint64 {
-	if d.left--; d.left < 0 {
+	d.left--
+	if d.left < 0 {
 		return 0
 	}
 	v, ok := d.Uint()
@@ -222,7 +230,8 @@ func (d *decoder) uint(limit uint64) uint64 {
 }
 
 func (d *decoder) bytes() []byte {
-	if d.left--; d.left < 0 {
+	d.left--
+	if d.left < 0 {
 		return nil
 	}
 	v, ok := d.Text()

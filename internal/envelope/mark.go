@@ -13,7 +13,10 @@ type Mark struct {
 }
 
 // SetClass sets the class of a Push outside the stream.
-func (e *Envelope) SetClass(class part.Class, key string) { e.Class, e.Event = class, key }
+func (e *Envelope) SetClass(class part.Class, key string) {
+	e.Class = class
+	e.Event = key
+}
 
 // PushClass returns how a Push may be treated when its client does not read. key is set for part.ClassLatest. Pushes that belong to a
 // stream, and classes that this version does not know, are part.ClassKept.

@@ -40,7 +40,10 @@ func NewOut(conn uint64, flags Flags, frames []byte) Envelope {
 }
 
 // OpenTopic makes an Out continue a stream that the relay holds back (FlagHold). The client knows the topic's state up to offset.
-func (e *Envelope) OpenTopic(topic string, offset uint64) { e.Topic, e.Offset = topic, offset }
+func (e *Envelope) OpenTopic(topic string, offset uint64) {
+	e.Topic = topic
+	e.Offset = offset
+}
 
 // NewAskSeen asks what a socket has of the player's own stream. The answer is Seen.
 func NewAskSeen(player string, conn uint64) Envelope {
@@ -68,7 +71,9 @@ func NewReply(caller string, ref uint64, a part.Answer) Envelope {
 // Reply answers the call e. It repeats the fields by which the caller recognizes the call.
 func (e *Envelope) Reply(a part.Answer) Envelope {
 	r := NewReply(e.From, e.Ref, a)
-	r.Flags, r.Session, r.FromTopic = e.Flags&FlagClient, e.Session, e.Topic
+	r.Flags = e.Flags & FlagClient
+	r.Session = e.Session
+	r.FromTopic = e.Topic
 	return r
 }
 

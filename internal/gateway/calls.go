@@ -58,14 +58,16 @@ const maxPooled = 16 << 10
 func (c *openCalls) reach(now time.Time) (since time.Duration) {
 	if c.mem == nil {
 		c.mem = memories.Get().(*memory)
-		c.mem.epoch, c.open = now, c.mem.list[:0]
+		c.mem.epoch = now
+		c.open = c.mem.list[:0]
 	}
 	return now.Sub(c.mem.epoch)
 }
 
 // push appends a call. The caller sets its fields.
 func (c *openCalls) push() *call {
-	m, n := c.mem, len(c.open)
+	m := c.mem
+	n := len(c.open)
 	if n == cap(c.open) { // no space behind the last call: either the first calls were answered, or the list must grow
 		m.list = append(m.list[:0], c.open...)
 		if n >= cap(m.list)/2 {
@@ -143,7 +145,8 @@ func (c *openCalls) keep(now time.Time, batch []byte, refuse func([]byte)) []byt
 		if len(c.twice) > 0 {
 			if i := c.closed(ref); i >= 0 {
 				if c.twice[i].hash == xxhash.Sum64(frame) {
-					k.early, c.aged = now.Sub(c.twice[i].received), true
+					k.early = now.Sub(c.twice[i].received)
+					c.aged = true
 				}
 				c.twice = slices.Delete(c.twice, i, i+1)
 			}
@@ -168,7 +171,9 @@ func (c *openCalls) rest() {
 		m.frames = m.frames[:0]
 		memories.Put(m)
 	}
-	c.mem, c.open, c.resent = nil, nil, false
+	c.mem = nil
+	c.open = nil
+	c.resent = false
 }
 
 // batch is the frames of calls that came in one read.
@@ -186,7 +191,8 @@ func (c *openCalls) again() (all []batch) {
 			all = append(all, batch{received: c.received(k)})
 		}
 		b := &all[len(all)-1]
-		b.frames, k.again = append(b.frames, c.frame(k)...), true
+		b.frames = append(b.frames, c.frame(k)...)
+		k.again = true
 	}
 	return all
 }
@@ -239,7 +245,8 @@ func (c *openCalls) answered(frames []byte) []byte {
 	var out []byte // nil until a frame is left out
 	at := 0
 	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
-		drop, inDoubt := false, false
+		drop := false
+		inDoubt := false
 		ref, ok := protocol.Ref(frame[protocol.LengthSize:], protocol.KindReply)
 		if ok && len(c.open) > 1 && c.open[0].ref == ref && !c.open[0].again { // the usual case, without the search of settle
 			c.bytes -= int(c.open[0].size)

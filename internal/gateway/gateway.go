@@ -105,14 +105,21 @@ func lastHeard(c Conn) time.Time {
 
 // Hello begins a connection.
 func (g *Gateway) Hello(c Conn, h protocol.Hello) {
-	key, now := envelope.PlayerPrefix+c.Player(), time.Now()
+	key := envelope.PlayerPrefix + c.Player()
+	now := time.Now()
 	e := envelope.NewHello(key, g.router.Self(), c.ID(), c.Role(), h)
 	// If this process was paused, the HELLO has waited in the kernel, and its client may have logged in elsewhere since. That login is later.
 	e.Received = uint64(g.clock.Of(lastHeard(c)).UnixMilli()) //nolint:gosec // after 1970
 	if c.Text() {
 		e.Flags |= envelope.FlagText
 	}
-	l := &socket{conn: c, id: c.ID(), key: key, part: shard.PartitionOf(key), hello: &pendingHello{e, now, now.Add(helloAgain)}}
+	l := &socket{
+		conn:  c,
+		id:    c.ID(),
+		key:   key,
+		part:  shard.PartitionOf(key),
+		hello: &pendingHello{Envelope: e, came: now, again: now.Add(helloAgain)},
+	}
 	s := g.shard(l.id)
 	s.mu.Lock()
 	s.conns[l.id] = l
@@ -151,11 +158,13 @@ func (g *Gateway) gone(l *socket, flags envelope.Flags) {
 // believes that its sockets are gone. Only the owner knows whether these sockets still belong to their sessions.
 func (g *Gateway) TableChanged() {
 	g.Sweep(time.Now())
-	t, last := g.router.Table(), g.last
+	t := g.router.Table()
+	last := g.last
 	if !t.Has(g.router.Self()) {
 		return
 	}
-	switch g.last = t; {
+	g.last = t
+	switch {
 	case last == nil:
 	case t.Term != last.Term+1: // this node missed a table, or was not in it
 		g.recheck(func(envelope.NodeID) bool { return true })
@@ -172,7 +181,8 @@ func (g *Gateway) Linked(name string) {
 
 // recheck calls doubt for the sockets whose players are on some nodes.
 func (g *Gateway) recheck(on func(owner envelope.NodeID) bool) {
-	t, until := g.router.Table(), time.Now().Add(goneFor)
+	t := g.router.Table()
+	until := time.Now().Add(goneFor)
 	for l := range g.all {
 		if owner, ok := t.OwnerOf(l.part); ok && on(owner) {
 			g.doubt(l, until)
@@ -234,7 +244,8 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 	default:
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		frames, gap := e.Payload, false
+		frames := e.Payload
+		gap := false
 		if e.Flags.Has(envelope.FlagOwnPushes) {
 			frames, gap = l.own.take(frames)
 		}

@@ -14,7 +14,8 @@ type ownStream struct {
 // begin sets where the stream begins for this connection. Only the first call counts: later ones come from a later owner.
 func (o *ownStream) begin(at uint64) {
 	if !o.known {
-		o.at, o.known = at, true
+		o.at = at
+		o.known = true
 	}
 }
 

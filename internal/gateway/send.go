@@ -21,16 +21,19 @@ type route struct {
 
 // follow sends everything again that is not answered, if the route has changed. The caller holds the socket's mutex.
 func (g *Gateway) follow(l *socket) {
-	t, now := g.router.Table(), route{}
+	t := g.router.Table()
+	now := route{}
 	if owner, ok := t.OwnerOf(l.part); ok {
-		if now.term = t.PartTerm[l.part]; owner != g.router.Self() {
+		now.term = t.PartTerm[l.part]
+		if owner != g.router.Self() {
 			now.link = g.links(owner)
 		}
 	}
 	if now == l.sent || l.ended {
 		return
 	}
-	if l.sent = now; now.term == 0 {
+	l.sent = now
+	if now.term == 0 {
 		return
 	}
 	g.sayHello(l, 0, 0)
@@ -45,7 +48,9 @@ func (g *Gateway) sayHello(l *socket, flags envelope.Flags, ref uint64) {
 		return
 	}
 	e := l.hello.Envelope
-	e.Flags, e.Ref, e.Age = e.Flags|flags, ref, l.conn.Age()
+	e.Flags = e.Flags | flags
+	e.Ref = ref
+	e.Age = l.conn.Age()
 	if g.router.RoutePart(&e, l.part) != nil {
 		l.sent = route{}
 	}
@@ -53,14 +58,16 @@ func (g *Gateway) sayHello(l *socket, flags envelope.Flags, ref uint64) {
 
 // Frames takes the frames of one read. It keeps the calls among them; casts are sent at most once.
 func (g *Gateway) Frames(c Conn, frames []byte) {
-	l, now := g.find(c.ID()), time.Now()
+	l := g.find(c.ID())
+	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	g.follow(l)
 	frames = l.calls.keep(now, frames, func(frame []byte) { l.refuse(frame, shard.ErrBusy) })
 	g.busy.add(l)
 	if l.calls.aged { // follow sends each call with its own time
-		l.calls.aged, l.sent = false, route{}
+		l.calls.aged = false
+		l.sent = route{}
 		l.remember(shard.Refusals(frames))
 		g.follow(l)
 		return
@@ -71,7 +78,8 @@ func (g *Gateway) Frames(c Conn, frames []byte) {
 // send sends frames to the player's entity, with the time at which they were received. The caller holds the socket's mutex.
 func (g *Gateway) send(l *socket, frames []byte, received time.Time, flags envelope.Flags) {
 	if len(l.refusals) > 0 {
-		frames, l.refusals = append(l.refusals, frames...), nil
+		frames = append(l.refusals, frames...)
+		l.refusals = nil
 	}
 	if len(frames) == 0 {
 		return
@@ -80,8 +88,10 @@ func (g *Gateway) send(l *socket, frames []byte, received time.Time, flags envel
 	if l.sent.term != 0 {
 		e := envelopes.Get().(*envelope.Envelope)
 		*e = envelope.NewFrames(l.key, l.id, frames)
-		e.Term, e.Flags, e.Link = l.sent.term, flags, uint32(l.sent.link)+1 //nolint:gosec // only compared
-		e.Received = uint64(g.clock.Of(received).UnixMilli())               //nolint:gosec // after 1970
+		e.Term = l.sent.term
+		e.Flags = flags
+		e.Link = uint32(l.sent.link) + 1
+		e.Received = uint64(g.clock.Of(received).UnixMilli()) //nolint:gosec // after 1970
 		err = g.router.RoutePart(e, l.part)
 		e.Payload = nil
 		envelopes.Put(e)

@@ -106,10 +106,12 @@ func (g *Gateway) Conn(id uint64) Conn {
 // SendAll sends frames that are not urgent to every client, until ctx ends. Unlike the other methods it blocks: it writes for a fifth
 // of the time, so that a node which is taking over players has time for them.
 func (g *Gateway) SendAll(ctx context.Context, frames []byte) {
-	sent, began := 0, time.Now()
+	sent := 0
+	began := time.Now()
 	for l := range g.all {
 		l.conn.Send(frames)
-		if sent++; sent%250 == 0 {
+		sent++
+		if sent%250 == 0 {
 			if !wait.Sleep(ctx, min(4*time.Since(began), time.Second)) {
 				return
 			}
@@ -123,7 +125,9 @@ func (g *Gateway) SendAway(code protocol.Code, reason string, first int64) {
 	for l := range g.all {
 		l.conn.Goaway(code, reason, first+rand.Int64N(1500))
 		l.mu.Lock()
-		l.hello, l.calls = nil, openCalls{} // the client sends them again
+		// the client sends them again
+		l.hello = nil
+		l.calls = openCalls{}
 		l.mu.Unlock()
 	}
 }

@@ -64,7 +64,8 @@ func (p *Places) add(n *Place) *Place {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.taken = append(p.taken, n)
-	crowded, own := n.addr, 0
+	crowded := n.addr
+	own := 0
 	for _, other := range p.taken {
 		if other.addr == n.addr {
 			own++
@@ -89,7 +90,8 @@ func (p *Places) mostCrowded() (crowded netip.Addr) {
 		if other.kept > 0 {
 			continue
 		}
-		if closable[other.addr]++; closable[other.addr] > closable[crowded] {
+		closable[other.addr]++
+		if closable[other.addr] > closable[crowded] {
 			crowded = other.addr
 		}
 	}

@@ -23,7 +23,8 @@ const (
 // second and tries again.
 func (s *Server) accept(ctx context.Context) error {
 	var share share
-	pause, row := time.Duration(0), 0
+	pause := time.Duration(0)
+	row := 0
 	for {
 		a, err := s.port.accept()
 		switch {
@@ -34,7 +35,8 @@ func (s *Server) accept(ctx context.Context) error {
 				return nil
 			}
 			s.admit(a)
-			if row++; row%acceptInARow == 0 {
+			row++
+			if row%acceptInARow == 0 {
 				share.yield()
 			}
 			continue
@@ -134,7 +136,8 @@ func (s *Server) begin(a arrival, behind bool) error {
 		oldest.finishWith(ending{reason: ReasonCrowded})
 	}
 	s.clock.put(c, now+int64(s.opt.HelloTimeout))
-	if serve(); c.id%acceptInARow == 0 {
+	serve()
+	if c.id%acceptInARow == 0 {
 		s.awaitLoop(c.id / acceptInARow)
 	}
 	return nil

@@ -46,7 +46,8 @@ func (k *clock) put(c *Conn, at int64) {
 		k.slots[c.tick].remove(c)
 	}
 	t := min(max(at/int64(tick)+1, k.done+1), k.done+wheelSlots-1)
-	c.due, c.tick = at, uint16(t%wheelSlots)
+	c.due = at
+	c.tick = uint16(t % wheelSlots)
 	k.slots[c.tick].add(c)
 }
 

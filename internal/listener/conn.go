@@ -187,7 +187,8 @@ func (c *Conn) Welcome(frame []byte) {
 	b := protocol.AppendWelcomeAddrs(make([]byte, 0, 2*len(frame)), frame, c.others(), c.address(owner))
 	if o := c.out; o != nil {
 		b = append(b, o.held...)
-		if o.held = nil; !c.blocked.Load() {
+		o.held = nil
+		if !c.blocked.Load() {
 			c.out = nil
 		}
 	}

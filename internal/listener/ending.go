@@ -87,7 +87,8 @@ const maxAddrs = 8
 // sample, in the same order, so that the players of a node that dies spread over all others.
 func (c *Conn) others() []string {
 	all := c.srv.opt.Addrs()
-	n, shift := min(len(all), maxAddrs), rand.IntN(max(len(all), 1))
+	n := min(len(all), maxAddrs)
+	shift := rand.IntN(max(len(all), 1))
 	addrs := make([]string, 0, n)
 	for i := range n {
 		addr := c.address(all[(i*len(all)+shift)/n])

@@ -88,7 +88,8 @@ func (g *gate) busiest() (addr string, conns int64) {
 	conns = -1
 	for a, v := range g.addrs {
 		if n := int64(v.conns); n > max(conns, 0) {
-			addr, conns = a.String(), n
+			addr = a.String()
+			conns = n
 		}
 	}
 	return addr, conns

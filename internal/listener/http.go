@@ -72,7 +72,8 @@ func (c *Conn) serveHTTP(request []byte, secure bool) {
 func (e *exchange) receive(b []byte) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.received += len(b); e.received > maxRequest+maxBody+2*readBuffer {
+	e.received += len(b)
+	if e.received > maxRequest+maxBody+2*readBuffer {
 		e.conn.strained(strainMax)
 		return
 	}
@@ -130,7 +131,8 @@ func (c *Conn) writePiece(b []byte) (drained <-chan struct{}, ok bool) {
 	if c.ending() {
 		return nil, false
 	}
-	if c.write(b, false); !c.blocked.Load() {
+	c.write(b, false)
+	if !c.blocked.Load() {
 		return nil, true
 	}
 	c.out.drained = make(chan struct{})
@@ -161,7 +163,8 @@ type singleListener struct{ conn net.Conn }
 // Accept returns the connection, and then net.ErrClosed.
 func (l *singleListener) Accept() (net.Conn, error) {
 	conn := l.conn
-	if l.conn = nil; conn == nil {
+	l.conn = nil
+	if conn == nil {
 		return nil, net.ErrClosed
 	}
 	return conn, nil

@@ -49,7 +49,8 @@ func (c *Conn) input(b []byte) bool {
 				return ok
 			}
 		}
-		if b = c.skipMark(b); len(b) == 0 {
+		b = c.skipMark(b)
+		if len(b) == 0 {
 			return true
 		}
 		if !c.sniff(b) || !c.proxyAllowed() {
@@ -231,7 +232,8 @@ func (c *Conn) binary(in *intake, b []byte) {
 	for len(c.begun) > 0 && len(b) > 0 {
 		want := protocol.LengthSize
 		if len(c.begun) >= want {
-			if want += frameLen(c.begun); !c.fits(in, want-protocol.LengthSize) {
+			want += frameLen(c.begun)
+			if !c.fits(in, want-protocol.LengthSize) {
 				return
 			}
 		}
@@ -264,7 +266,8 @@ func (c *Conn) fits(in *intake, n int) bool {
 // walk handles all complete frames in b and returns the incomplete rest. The calls among them go to the handler as one batch; for that
 // they are moved together inside b.
 func (c *Conn) walk(in *intake, b []byte) []byte {
-	calls, at := 0, 0
+	calls := 0
+	at := 0
 	for !in.stop && len(b)-at >= protocol.LengthSize {
 		n := frameLen(b[at:])
 		if !c.fits(in, n) {
@@ -319,7 +322,8 @@ func (c *Conn) malformed(in *intake, err error, ref uint64, isCall bool) {
 		in.refuse(protocol.CodeBadFrame, "not one well-formed array")
 		return
 	}
-	if in.strain++; c.charge(in, protocol.KindCall, ref) && ref != 0 {
+	in.strain++
+	if c.charge(in, protocol.KindCall, ref) && ref != 0 {
 		own := in.answers()
 		own.bytes = protocol.AppendReplyError(own.bytes, ref, protocol.CodeInvalid, fault, -1)
 	}

@@ -35,7 +35,9 @@ func (c *Conn) judge(in *intake, body []byte) bool {
 	case kind == protocol.KindPong:
 		in.strain++
 	case kind == protocol.KindBye:
-		in.stop, in.bye, in.end = true, true, ending{reason: ReasonBye}
+		in.stop = true
+		in.bye = true
+		in.end = ending{reason: ReasonBye}
 	case kind == protocol.KindHello:
 		in.refuse(protocol.CodeBadFrame, "a second HELLO")
 	default:

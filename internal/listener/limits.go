@@ -11,7 +11,8 @@ import (
 // Limits returns the limits in force. A limit of 0 means none.
 func (s *Server) Limits() []limit.Limit {
 	s.mu.Lock()
-	open, early := int64(s.all.count), int64(s.early.count)
+	open := int64(s.all.count)
+	early := int64(s.early.count)
 	s.mu.Unlock()
 	slow, waits := slowest(slices.DeleteFunc(s.conns(), func(c *Conn) bool { return !c.IsBlocked() }))
 	busiest, conns := s.gate.busiest()
@@ -61,7 +62,8 @@ func slowest(blocked []*Conn) (player string, most int64) {
 	for _, c := range blocked {
 		c.mu.Lock()
 		if n := int64(c.waiting()); n > most && phase(c.phase.Load()) == phaseLive {
-			player, most = c.player, n
+			player = c.player
+			most = n
 		}
 		c.mu.Unlock()
 	}

@@ -24,7 +24,8 @@ type list struct {
 // add appends c, which must not be in another list of this kind.
 func (l *list) add(c *Conn) {
 	k := &c.links[l.kind]
-	k.prev, k.next = l.tail, nil
+	k.prev = l.tail
+	k.next = nil
 	if l.tail == nil {
 		l.head = c
 	} else {

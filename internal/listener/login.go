@@ -61,7 +61,8 @@ func (c *Conn) identify(h protocol.Hello) (protocol.Code, error) {
 		if !h.HasName || !protocol.ValidPlayer(h.Name) {
 			return protocol.CodeBadName, errName
 		}
-		c.player, c.role = h.Name, part.AnyRole
+		c.player = h.Name
+		c.role = part.AnyRole
 		return "", nil
 	}
 	if !h.HasToken {
@@ -74,14 +75,16 @@ func (c *Conn) identify(h protocol.Hello) (protocol.Code, error) {
 	if !protocol.ValidPlayer(id.Player) {
 		return protocol.CodeBadToken, errSubject
 	}
-	c.player, c.role = id.Player, id.Role
+	c.player = id.Player
+	c.role = id.Role
 	return "", nil
 }
 
 // hold makes a HELLO wait until its token can be judged.
 func (c *Conn) hold(h protocol.Hello, token Undecided) {
 	held := &heldLogin{hello: h}
-	c.attached, c.handed = held, true
+	c.attached = held
+	c.handed = true
 	token.Await(func() {
 		held.isDecided.Store(true)
 		c.nudge()
@@ -90,10 +93,12 @@ func (c *Conn) hold(h protocol.Hello, token Undecided) {
 
 // release continues a login that was held.
 func (c *Conn) release(held *heldLogin) {
-	c.attached, c.handed = nil, false
+	c.attached = nil
+	c.handed = false
 	in := &intake{now: c.srv.clock.now()}
 	code, err := c.identify(held.hello)
-	if c.login(in, held.hello, code, err); c.handed && len(held.calls) > 0 {
+	c.login(in, held.hello, code, err)
+	if c.handed && len(held.calls) > 0 {
 		c.srv.handler.Frames(c, held.calls)
 	}
 	c.settle(in)
@@ -126,7 +131,8 @@ func (c *Conn) login(in *intake, h protocol.Hello, code protocol.Code, err error
 		return
 	}
 	if e, turned := c.srv.turns(h); turned {
-		in.stop, in.end = true, e
+		in.stop = true
+		in.end = e
 		return
 	}
 	c.heard.Store(in.now)

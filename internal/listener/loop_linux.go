@@ -175,7 +175,8 @@ func (l *loop) gather(asksKernel bool) (over, idle bool) {
 		l.round = append(l.round, ready{c, uint32(c.late)})
 		c.late = 0
 	}
-	if l.others = slices.Delete(l.others, 0, few); few > 0 {
+	l.others = slices.Delete(l.others, 0, few)
+	if few > 0 {
 		l.served += few
 		l.turned.Broadcast()
 	}
@@ -241,7 +242,8 @@ func (l *loop) take(c *Conn, fd int) {
 	c.transport = (*polled)(c)
 	l.mu.Lock()
 	if n := len(l.free); n > 0 {
-		c.slot, l.free = l.free[n-1], l.free[:n-1]
+		c.slot = l.free[n-1]
+		l.free = l.free[:n-1]
 		l.slots[c.slot] = c
 	} else {
 		c.slot = int32(len(l.slots))

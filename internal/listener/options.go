@@ -132,18 +132,27 @@ func fileLimit() int {
 // complete fills in the defaults. Package config has checked the numbers.
 func (o *Options) complete() {
 	d := DefaultOptions()
-	o.HelloTimeout, o.WelcomeTimeout = cmp.Or(o.HelloTimeout, d.HelloTimeout), cmp.Or(o.WelcomeTimeout, d.WelcomeTimeout)
-	o.WriteTimeout, o.FrameTimeout = cmp.Or(o.WriteTimeout, d.WriteTimeout), cmp.Or(o.FrameTimeout, d.FrameTimeout)
-	o.Heartbeat, o.IdleWord = cmp.Or(o.Heartbeat, d.Heartbeat), cmp.Or(o.IdleWord, d.IdleWord)
-	o.OutboxBytes, o.SendBuffer = cmp.Or(o.OutboxBytes, d.OutboxBytes), cmp.Or(o.SendBuffer, d.SendBuffer)
-	o.PerAddrConns, o.PerAddrRate = cmp.Or(o.PerAddrConns, d.PerAddrConns), cmp.Or(o.PerAddrRate, d.PerAddrRate)
-	o.AcceptRate, o.GuestRate = cmp.Or(o.AcceptRate, d.AcceptRate), cmp.Or(o.GuestRate, d.GuestRate)
-	o.Burst, o.Loops = cmp.Or(o.Burst, 2*o.Rate), min(cmp.Or(o.Loops, d.Loops), 256)
-	o.MaxConns, o.MaxEarly = cmp.Or(o.MaxConns, d.MaxConns), cmp.Or(o.MaxEarly, d.MaxEarly)
+	o.HelloTimeout = cmp.Or(o.HelloTimeout, d.HelloTimeout)
+	o.WelcomeTimeout = cmp.Or(o.WelcomeTimeout, d.WelcomeTimeout)
+	o.WriteTimeout = cmp.Or(o.WriteTimeout, d.WriteTimeout)
+	o.FrameTimeout = cmp.Or(o.FrameTimeout, d.FrameTimeout)
+	o.Heartbeat = cmp.Or(o.Heartbeat, d.Heartbeat)
+	o.IdleWord = cmp.Or(o.IdleWord, d.IdleWord)
+	o.OutboxBytes = cmp.Or(o.OutboxBytes, d.OutboxBytes)
+	o.SendBuffer = cmp.Or(o.SendBuffer, d.SendBuffer)
+	o.PerAddrConns = cmp.Or(o.PerAddrConns, d.PerAddrConns)
+	o.PerAddrRate = cmp.Or(o.PerAddrRate, d.PerAddrRate)
+	o.AcceptRate = cmp.Or(o.AcceptRate, d.AcceptRate)
+	o.GuestRate = cmp.Or(o.GuestRate, d.GuestRate)
+	o.Burst = cmp.Or(o.Burst, 2*o.Rate)
+	o.Loops = min(cmp.Or(o.Loops, d.Loops), 256)
+	o.MaxConns = cmp.Or(o.MaxConns, d.MaxConns)
+	o.MaxEarly = cmp.Or(o.MaxEarly, d.MaxEarly)
 	o.MaxEarly = min(o.MaxEarly, max(o.MaxConns/2, 1)) // so that silent sockets never take more than half of all places
 	o.Routes, o.Logger = cmp.Or(o.Routes, http.NewServeMux()), cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.TLS != nil {
 		o.TLS = o.TLS.Clone()
-		o.TLS.MinVersion, o.TLS.CipherSuites = tls.VersionTLS12, playerCiphers
+		o.TLS.MinVersion = tls.VersionTLS12
+		o.TLS.CipherSuites = playerCiphers
 	}
 }

@@ -94,22 +94,29 @@ func (c *Conn) write(b []byte, last bool) {
 
 // enqueueFrames puts frames into the outbox, each into its lane and with its mark; see Push. c.mu is held, and bytes wait already.
 func (c *Conn) enqueueFrames(frames []byte, marks []envelope.Mark) {
-	s, q := lend(), &c.out.queue
+	s := lend()
+	q := &c.out.queue
 	defer giveBack(s)
 	for at := 0; at < len(frames) && !c.ending(); {
-		m, hasTopic := envelope.Mark{End: len(frames)}, false
+		m := envelope.Mark{End: len(frames)}
+		hasTopic := false
 		switch {
 		case len(marks) > 0 && marks[0].Start == at:
-			m, marks, hasTopic = marks[0], marks[1:], true
+			m = marks[0]
+			marks = marks[1:]
+			hasTopic = true
 		case c.isInterleaved && at+protocol.LengthSize <= len(frames):
 			m.End = min(at+protocol.LengthSize+frameLen(frames[at:]), len(frames))
 			push, isPush := protocol.ParsePush(frames[at+protocol.LengthSize : m.End])
-			m.Topic, hasTopic = string(push.Topic), isPush
+			m.Topic = string(push.Topic)
+			hasTopic = isPush
 		case len(marks) > 0:
 			m.End = marks[0].Start
 		}
-		b, l := frames[at:m.End], &q.common
-		if at = m.End; hasTopic && c.isInterleaved {
+		b := frames[at:m.End]
+		l := &q.common
+		at = m.End
+		if hasTopic && c.isInterleaved {
 			l = q.laneOf(m.Topic)
 		}
 		if c.talk != dialectBinary {
@@ -125,10 +132,12 @@ func (c *Conn) enqueueFrames(frames []byte, marks []envelope.Mark) {
 // enqueue puts bytes in the client's dialect into a lane. c.mu is held.
 func (c *Conn) enqueue(l *lane, b []byte, m *envelope.Mark) {
 	var p *piece
-	o, n := c.out, len(b)+markCost
+	o := c.out
+	n := len(b) + markCost
 	switch m.Class {
 	case part.ClassLatest:
-		if p = o.queue.latest[latestID{m.Topic, m.Key}]; p != nil {
+		p = o.queue.latest[latestID{m.Topic, m.Key}]
+		if p != nil {
 			o.mark -= o.queue.remove(p)
 			c.srv.metrics.dropped[dropConflated].Inc()
 		}
@@ -136,7 +145,8 @@ func (c *Conn) enqueue(l *lane, b []byte, m *envelope.Mark) {
 			return
 		}
 	case part.ClassDroppable:
-		if c.dropFor(n); c.waiting()+n > c.srv.opt.droppableBytes() {
+		c.dropFor(n)
+		if c.waiting()+n > c.srv.opt.droppableBytes() {
 			c.srv.metrics.dropped[dropDroppable].Inc()
 			return
 		}
@@ -161,7 +171,9 @@ func (c *Conn) dropFor(n int) {
 // makeRoom reports whether n more bytes may wait in a lane. If not, it closes the connection: the client reads too slowly. c.mu is held.
 func (c *Conn) makeRoom(l *lane, n int) bool {
 	c.dropFor(n)
-	q, all, limit := &c.out.queue, c.waiting()+n, c.srv.opt.OutboxBytes
+	q := &c.out.queue
+	all := c.waiting() + n
+	limit := c.srv.opt.OutboxBytes
 	if inOtherLanes := q.size - l.size; all-inOtherLanes <= limit && all <= heldOutboxes*limit {
 		return true
 	}
@@ -218,7 +230,8 @@ func (c *Conn) block(b []byte) {
 	if c.out == nil {
 		c.out = &outbox{}
 	}
-	c.out.bytes, c.out.sent = append([]byte(nil), b...), 0
+	c.out.bytes = append([]byte(nil), b...)
+	c.out.sent = 0
 	c.blocked.Store(true)
 	c.srv.metrics.blocked.Inc()
 	c.await()
@@ -288,8 +301,10 @@ func (c *Conn) refill() bool {
 		o.bytes = nil
 	}
 	b, cost := o.queue.take(o.bytes[:0])
-	if o.mark -= cost; len(b) == 0 {
-		b, o.last = o.last, nil
+	o.mark -= cost
+	if len(b) == 0 {
+		b = o.last
+		o.last = nil
 	}
 	switch {
 	case c.tls == nil:
@@ -300,9 +315,11 @@ func (c *Conn) refill() bool {
 			return false
 		}
 	case o.bye:
-		b, o.bye = c.tls.bye(), false
+		b = c.tls.bye()
+		o.bye = false
 	}
-	o.bytes, o.sent = b, 0
+	o.bytes = b
+	o.sent = 0
 	c.srv.metrics.bytesOut.Add(float64(len(b)))
 	return len(b) > 0
 }

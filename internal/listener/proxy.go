@@ -51,7 +51,8 @@ func parseProxy(b []byte) (n int, from netip.AddrPort, err error) {
 	if len(b) < proxyFixed {
 		return 0, from, nil
 	}
-	command, family := b[12], b[13]
+	command := b[12]
+	family := b[13]
 	n = proxyFixed + int(binary.BigEndian.Uint16(b[14:]))
 	if command>>4 != 2 || command&0xf > 1 || n > proxyMax {
 		return 0, from, errProxy
@@ -59,7 +60,9 @@ func parseProxy(b []byte) (n int, from netip.AddrPort, err error) {
 	if len(b) < n {
 		return 0, from, nil
 	}
-	body, size := b[proxyFixed:n], addressSizes[family] // the body has two addresses and then two ports, each time the client's first
+	// the body has two addresses and then two ports, each time the client's first
+	body := b[proxyFixed:n]
+	size := addressSizes[family]
 	switch {
 	case command&0xf == 0 || size == 0:
 		return n, from, nil
@@ -165,7 +168,8 @@ func (c *Conn) forwardedFor(r *http.Request) bool {
 		if !ok {
 			break
 		}
-		if client = netip.AddrPortFrom(addr.Unmap().WithZone(""), 0); !c.srv.balancer(client.Addr()) {
+		client = netip.AddrPortFrom(addr.Unmap().WithZone(""), 0)
+		if !c.srv.balancer(client.Addr()) {
 			break
 		}
 	}

@@ -70,7 +70,8 @@ func (q *queue) laneOf(topic string) *lane {
 func (q *queue) nextLane() *lane {
 	for q.common.head == nil && len(q.lanes) > 0 {
 		l := q.lanes[0]
-		if q.lanes = slices.Delete(q.lanes, 0, 1); l.head != nil {
+		q.lanes = slices.Delete(q.lanes, 0, 1)
+		if l.head != nil {
 			q.lanes = append(q.lanes, l)
 			return l
 		}
@@ -81,7 +82,9 @@ func (q *queue) nextLane() *lane {
 // add appends bytes that are not replaced or dropped.
 func (q *queue) add(l *lane, b []byte) {
 	if t := l.tail; t != nil && t.class == part.ClassKept && len(t.bytes)+len(b) <= chunk {
-		t.bytes, l.size, q.size = append(t.bytes, b...), l.size+len(b), q.size+len(b)
+		t.bytes = append(t.bytes, b...)
+		l.size = l.size + len(b)
+		q.size = q.size + len(b)
 		return
 	}
 	q.link(l, &piece{bytes: append([]byte(nil), b...), turn: q.turn})
@@ -92,7 +95,9 @@ func (q *queue) addMarked(l *lane, p *piece, b []byte, m *envelope.Mark) {
 	if p == nil {
 		p = &piece{}
 	}
-	p.bytes, p.class, p.turn = append(p.bytes[:0], b...), m.Class, q.turn
+	p.bytes = append(p.bytes[:0], b...)
+	p.class = m.Class
+	p.turn = q.turn
 	if m.Class == part.ClassDroppable {
 		q.droppable++
 	} else {
@@ -106,12 +111,16 @@ func (q *queue) addMarked(l *lane, p *piece, b []byte, m *envelope.Mark) {
 }
 
 func (q *queue) link(l *lane, p *piece) {
-	if p.lane, p.prev = l, l.tail; p.prev == nil {
+	p.lane = l
+	p.prev = l.tail
+	if p.prev == nil {
 		l.head = p
 	} else {
 		p.prev.next = p
 	}
-	l.tail, l.size, q.size = p, l.size+p.size(), q.size+p.size()
+	l.tail = p
+	l.size = l.size + p.size()
+	q.size = q.size + p.size()
 }
 
 // remove removes a piece and joins its neighbours if possible. old is its size if it was waiting when the present deadline was set,
@@ -126,7 +135,8 @@ func (q *queue) remove(p *piece) (old int) {
 		q.droppable--
 	case part.ClassKept:
 	}
-	prev, next := p.prev, p.next
+	prev := p.prev
+	next := p.next
 	if prev == nil {
 		l.head = next
 	} else {
@@ -137,10 +147,12 @@ func (q *queue) remove(p *piece) (old int) {
 	} else {
 		next.prev = prev
 	}
-	p.prev, p.next = nil, nil
+	p.prev = nil
+	p.next = nil
 	if prev != nil && next != nil && prev.class == part.ClassKept && next.class == part.ClassKept && len(prev.bytes)+len(next.bytes) <= chunk {
 		prev.bytes = append(prev.bytes, next.bytes...)
-		if prev.next = next.next; prev.next == nil {
+		prev.next = next.next
+		if prev.next == nil {
 			l.tail = prev
 		} else {
 			prev.next.prev = prev

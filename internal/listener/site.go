@@ -83,7 +83,8 @@ func pageConfig(w http.ResponseWriter, r *http.Request) {
 // guest answers /guest.
 func (s *Server) guest(w http.ResponseWriter, r *http.Request) {
 	const methods = "POST, OPTIONS"
-	origin, host := r.Header.Get("Origin"), s.hostOf(r)
+	origin := r.Header.Get("Origin")
+	host := s.hostOf(r)
 	switch {
 	case r.Method == http.MethodOptions:
 		answerOptions(w, r, methods)

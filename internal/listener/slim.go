@@ -30,8 +30,12 @@ func slim(conn *tls.Conn, first bool) {
 		return
 	}
 	at := func(offset uintptr) unsafe.Pointer { return unsafe.Add(unsafe.Pointer(conn), offset) }
-	raw, hand, input := (*bytes.Buffer)(at(tlsRawInput)), (*bytes.Buffer)(at(tlsHand)), (*bytes.Reader)(at(tlsInput))
+	raw := (*bytes.Buffer)(at(tlsRawInput))
+	hand := (*bytes.Buffer)(at(tlsHand))
+	input := (*bytes.Reader)(at(tlsInput))
 	if (first || raw.Cap() > smallInput) && raw.Len()+hand.Len()+input.Len() == 0 {
-		*raw, *hand, *input = bytes.Buffer{}, bytes.Buffer{}, bytes.Reader{}
+		*raw = bytes.Buffer{}
+		*hand = bytes.Buffer{}
+		*input = bytes.Reader{}
 	}
 }

@@ -13,7 +13,8 @@ const fionbio = 0x8004667e
 
 // setNonblocking makes read and write return at once. Go's poller is not affected, because it uses overlapped calls.
 func setNonblocking(fd int) error {
-	on, size := uint32(1), uint32(0)
+	on := uint32(1)
+	size := uint32(0)
 	return windows.WSAIoctl(windows.Handle(fd), fionbio, (*byte)(unsafe.Pointer(&on)), 4, nil, 0, &size, nil, 0)
 }
 

@@ -27,7 +27,8 @@ func (c *Conn) step(buf []byte, all bool) turn {
 		if isBusy {
 			return turnWait
 		}
-		n, err := 0, error(nil)
+		n := 0
+		err := error(nil)
 		room := buf
 		if c.strain >= strainMax {
 			room = buf[:min(len(buf), strainedRead)]
@@ -92,7 +93,8 @@ func (c *Conn) feed(b []byte) error {
 		return errStopped
 	}
 	if c.tls != nil { // the client starts TLS with these bytes
-		b, c.begun = c.begun, nil
+		b = c.begun
+		c.begun = nil
 		return c.open(b)
 	}
 	return nil
@@ -148,7 +150,8 @@ func (c *Conn) answered() bool {
 func (c *Conn) conclude(err error, buf []byte) turn {
 	switch early := c.attached.(type) {
 	case *heldLogin: // the handler has not heard of this connection
-		c.handed, c.leaving = false, false
+		c.handed = false
+		c.leaving = false
 	case *exchange:
 		early.stop()
 	}
@@ -225,7 +228,8 @@ func (c *Conn) conclude(err error, buf []byte) turn {
 func (c *Conn) depart(buf []byte) turn {
 	for c.stage == stageFlushing {
 		c.mu.Lock()
-		blocked, e := c.blocked.Load(), *c.end
+		blocked := c.blocked.Load()
+		e := *c.end
 		c.mu.Unlock()
 		switch {
 		case e.abandon:
@@ -236,7 +240,8 @@ func (c *Conn) depart(buf []byte) turn {
 			return c.shut()
 		}
 		c.transport.halfClose()
-		c.stage, c.end.left = stageLingering, lingerBytes
+		c.stage = stageLingering
+		c.end.left = lingerBytes
 		c.patience(int64(lingerTime))
 	}
 	for c.end.left > 0 && !c.impatient() && !c.abandoned() {
@@ -264,7 +269,8 @@ func (c *Conn) shut() turn {
 	c.phase.Store(uint32(phaseClosed))
 	e := *c.end
 	c.unblock()
-	c.out, c.words = nil, nil
+	c.out = nil
+	c.words = nil
 	c.mu.Unlock()
 	c.stage = stageClosed
 	c.srv.clock.drop(c)

@@ -14,7 +14,10 @@ type tabs struct {
 	swept int64
 }
 
-func (t *tabs) init() { t.conns, t.owed = map[string]*Conn{}, map[string]int64{} }
+func (t *tabs) init() {
+	t.conns = map[string]*Conn{}
+	t.owed = map[string]int64{}
+}
 
 // open makes c the player's newest connection.
 func (t *tabs) open(c *Conn, now int64) {

@@ -72,8 +72,10 @@ type handshakes struct {
 func (h *handshakes) add(c *Conn) (oldest *Conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.running = append(h.running, c); len(h.running) > maxHandshakes {
-		oldest, h.running = h.running[0], h.running[1:]
+	h.running = append(h.running, c)
+	if len(h.running) > maxHandshakes {
+		oldest = h.running[0]
+		h.running = h.running[1:]
 	}
 	return oldest
 }
@@ -111,8 +113,10 @@ func (c *Conn) handshake(l *tlsLayer) {
 	}
 	w.client = nil
 	l.mu.Lock()
-	l.conn, l.err = conn, err
-	l.busy, l.over = false, true
+	l.conn = conn
+	l.err = err
+	l.busy = false
+	l.over = true
 	l.mu.Unlock()
 	c.nudge()
 }
@@ -139,7 +143,8 @@ func (l *tlsLayer) next(b []byte) int {
 	}
 	n := copy(b[:min(len(b), l.left)], l.in)
 	l.left -= n
-	if l.in = l.in[n:]; len(l.in) == 0 {
+	l.in = l.in[n:]
+	if len(l.in) == 0 {
 		l.in = nil
 	}
 	return n
@@ -151,14 +156,16 @@ func (c *Conn) shake(b []byte) error {
 	l := c.tls
 	l.mu.Lock()
 	l.in = append(l.in, b...)
-	over, err := l.over, l.err
+	over := l.over
+	err := l.err
 	switch {
 	case over:
 	case l.more != nil:
 		l.busy = true
 		wait.Offer(l.more)
 	case wholeRecord(l.in):
-		l.busy, l.more = true, make(chan struct{}, 1)
+		l.busy = true
+		l.more = make(chan struct{}, 1)
 		c.srv.running.Go(func() { c.handshake(l) })
 	}
 	l.mu.Unlock()
@@ -228,7 +235,8 @@ func (c *Conn) open(b []byte) error {
 		switch {
 		case err == nil:
 		case errors.Is(err, errNoInput) && l.whole:
-			if l.idle++; l.idle > maxIdleRecords {
+			l.idle++
+			if l.idle > maxIdleRecords {
 				c.finishWith(ending{reason: ReasonTLS})
 				return errIdleRecords
 			}
@@ -299,7 +307,8 @@ func (w *handshaker) Read(b []byte) (int, error) {
 			return 0, errNoInput
 		}
 		n := w.next(b)
-		if w.whole = n > 0 && w.left == 0; n == 0 {
+		w.whole = n > 0 && w.left == 0
+		if n == 0 {
 			return 0, errNoInput
 		}
 		return n, nil

@@ -107,7 +107,9 @@ func (c *Conn) upgrade(r *http.Request, header []byte) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.web, c.talk = web, dialectWebJSON // the dialect may change with the first message
+	// the dialect may change with the first message
+	c.web = web
+	c.talk = dialectWebJSON
 	c.write(shake.answer.Bytes(), false)
 	return true
 }

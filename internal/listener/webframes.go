@@ -12,21 +12,27 @@ import (
 // readHead reads the header of a WebSocket frame. size is the header's length. If size is more than len(b), the header is not complete.
 // The library's function needs an io.Reader, which would cost an allocation per frame.
 func readHead(b []byte) (h ws.Header, size int) {
-	if size = ws.MinHeaderSize; len(b) < size {
+	size = ws.MinHeaderSize
+	if len(b) < size {
 		return h, size
 	}
-	h.Fin, h.Rsv, h.OpCode = b[0]&0x80 != 0, b[0]>>4&0x7, ws.OpCode(b[0]&0xf)
-	h.Masked, h.Length = b[1]&0x80 != 0, int64(b[1]&0x7f)
+	h.Fin = b[0]&0x80 != 0
+	h.Rsv = b[0] >> 4 & 0x7
+	h.OpCode = ws.OpCode(b[0] & 0xf)
+	h.Masked = b[1]&0x80 != 0
+	h.Length = int64(b[1] & 0x7f)
 	if h.Masked {
 		size += len(h.Mask)
 	}
 	switch h.Length {
 	case 126:
-		if size += 2; len(b) >= size {
+		size += 2
+		if len(b) >= size {
 			h.Length = int64(binary.BigEndian.Uint16(b[ws.MinHeaderSize:]))
 		}
 	case 127:
-		if size += 8; len(b) >= size {
+		size += 8
+		if len(b) >= size {
 			h.Length = int64(min(binary.BigEndian.Uint64(b[ws.MinHeaderSize:]), 1<<62))
 		}
 	}
@@ -43,7 +49,8 @@ func (c *Conn) judgeHead(in *intake, b []byte) (h ws.Header, head, size int) {
 	if len(b) < head {
 		return h, head, head
 	}
-	w, state := c.web, ws.StateServerSide
+	w := c.web
+	state := ws.StateServerSide
 	if w.fragmented {
 		state = state.Set(ws.StateFragmented)
 	}
@@ -132,7 +139,8 @@ func (c *Conn) webFrame(in *intake, dst []byte, h ws.Header, payload []byte) []b
 	}
 	if w.fragmented {
 		payload = append(w.parts, payload...)
-		w.parts, w.fragmented = nil, false
+		w.parts = nil
+		w.fragmented = false
 	}
 	if c.partSince.Load() != 0 {
 		c.partSince.Store(0)
@@ -222,7 +230,8 @@ func (c *Conn) webControl(in *intake, op ws.OpCode, payload []byte) {
 			}
 			status = code
 		}
-		in.stop, in.end = true, ending{reason: ReasonPeer, status: status}
+		in.stop = true
+		in.end = ending{reason: ReasonPeer, status: status}
 	case ws.OpContinuation, ws.OpText, ws.OpBinary:
 	}
 }

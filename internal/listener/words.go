@@ -114,7 +114,8 @@ func (c *Conn) wordCall(in *intake, args string) *wordCall {
 		topic = ""
 	}
 	payload := part.EmptyMap
-	if text = strings.TrimSpace(text); text != "" {
+	text = strings.TrimSpace(text)
+	if text != "" {
 		if _, err := protocol.AppendFromJSON(nil, []byte(text)); err != nil {
 			return c.misused(in, "call <topic> <event> [json]: that is no JSON")
 		}
@@ -162,7 +163,8 @@ func (c *Conn) wordAsk(in *intake, dst []byte, q question, payload part.Payload)
 		return dst
 	}
 	w.ref++
-	q.ref, q.before = w.ref, w.topic
+	q.ref = w.ref
+	q.before = w.topic
 	if q.joins {
 		w.topic = q.topic
 	}
@@ -182,7 +184,9 @@ func (c *Conn) wordAsk(in *intake, dst []byte, q question, payload part.Payload)
 func (c *Conn) wordPing(in *intake, _ string) *wordCall { return c.answer(in, "+ok pong") }
 
 func (c *Conn) wordBye(in *intake, _ string) *wordCall {
-	in.stop, in.bye, in.end = true, c.handed, ending{reason: ReasonBye}
+	in.stop = true
+	in.bye = c.handed
+	in.end = ending{reason: ReasonBye}
 	return nil
 }
 

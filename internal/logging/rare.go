@@ -66,6 +66,8 @@ func (r *Rare) due(kind string) (skipped int, ok bool) {
 		k.skipped++
 		return 0, false
 	}
-	skipped, k.skipped, k.at = k.skipped, 0, now
+	skipped = k.skipped
+	k.skipped = 0
+	k.at = now
 	return skipped, true
 }

@@ -18,27 +18,33 @@ var errDamagedFiles = errors.New("a block of its files is damaged")
 // watchDisk lets a node whose files are damaged, gone or failing give its partitions to the others. A durable change waits for the disks of
 // all holders, so one bad disk would stop it. The node keeps its sockets, and is filled again when its files work.
 func (n *Node) watchDisk(ctx context.Context, disk *files.Store) {
-	isAside, ticks := false, 0 // ticks: since isAside last matched the state of the disk
+	// ticks: since isAside last matched the state of the disk
+	isAside := false
+	ticks := 0
 	for range wait.Ticks(ctx, 100*time.Millisecond) {
 		trouble := disk.Failure()
 		if trouble == nil && disk.IsDamaged() {
-			if trouble = errDamagedFiles; isAside {
+			trouble = errDamagedFiles
+			if isAside {
 				n.clearFiles(ctx, disk)
 			}
 		}
-		switch ticks++; {
+		ticks++
+		switch {
 		case isAside == (trouble != nil):
 			ticks = 0
 		case ticks < diskPatience:
 		case isAside:
-			isAside, ticks = false, 0
+			isAside = false
+			ticks = 0
 			n.log.Info("the node's files work again: it is filled")
 			n.cluster.SetDraining(false)
 			if n.draining.Load() { // checked afterwards, because a drain may begin at any moment
 				n.cluster.SetDraining(true)
 			}
 		case n.cluster.Others():
-			isAside, ticks = true, 0
+			isAside = true
+			ticks = 0
 			n.log.Error("the node gives its partitions to the others until its files work again", "err", trouble)
 			n.cluster.SetDraining(true)
 		}

@@ -22,7 +22,8 @@ func faultPoints(old, t *shard.Table, self shard.NodeID) {
 	if faultHook == nil {
 		return
 	}
-	before, points := old.Roles(self), map[string]bool{}
+	before := old.Roles(self)
+	points := map[string]bool{}
 	for p, role := range t.Roles(self) {
 		points[before[p].String()+"-"+role.String()] = true
 	}

@@ -150,7 +150,8 @@ func New(opt Options) (_ *Node, err error) {
 		return nil, err
 	}
 	undo = append(undo, n.cluster.Kill)
-	n.secrets.OnGossipKeys, n.secrets.OnRoots = n.cluster.SetGossipKeys, n.cluster.RecheckCertificates
+	n.secrets.OnGossipKeys = n.cluster.SetGossipKeys
+	n.secrets.OnRoots = n.cluster.RecheckCertificates
 	n.compose(games, reg)
 	n.ops.Attach(n.cluster, n.core, n.listener)
 	undo = append(undo, n.core.Close)
@@ -297,7 +298,10 @@ func (n *Node) close(within time.Duration) {
 func (n *Node) leave(limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(n.ctx, max(limit-2*closeLeast, limit/2)) // the rest is for closing, and for the end of the process
 	defer cancel()
-	begun, players, partitions, others := time.Now(), n.core.Players.Metrics.Live(), n.owned(), n.cluster.Others()
+	begun := time.Now()
+	players := n.core.Players.Metrics.Live()
+	partitions := n.owned()
+	others := n.cluster.Others()
 	err := n.drain(ctx)
 	n.warnOfLoss()
 	err = errors.Join(err, n.flush(), n.cluster.Leave(ctx)) // a database gets only what the copies have, so the links are still needed
@@ -311,7 +315,8 @@ func (n *Node) warnOfLoss() {
 	if n.storage.store != nil {
 		return
 	}
-	t, others := n.router.Table(), n.cluster.Others()
+	t := n.router.Table()
+	others := n.cluster.Others()
 	isLast := func(part uint16) bool { return !others || len(t.CopiesOf(part)) == 0 }
 	if entities := n.core.Parts.Count("", isLast); entities > 0 {
 		n.log.Warn("this node has the last copy of players or rooms and stores nothing: their state ends with it (--data-dir keeps it)",
@@ -335,10 +340,12 @@ func (n *Node) drain(ctx context.Context) error {
 	if n.core.Keeper != nil {
 		n.core.Keeper.Hurry()
 	}
-	code, reason := protocol.CodeDraining, "the node is drained: go on at another one"
+	code := protocol.CodeDraining
+	reason := "the node is drained: go on at another one"
 	var err error
 	if !n.cluster.Others() {
-		code, reason = protocol.CodeShutdown, "the server stops"
+		code = protocol.CodeShutdown
+		reason = "the server stops"
 	} else {
 		err = n.awaitRelief(ctx)
 	}

@@ -21,22 +21,33 @@ import (
 func (n *Node) listen(words []part.Word, reg prometheus.Registerer) (*listener.Server, error) {
 	cfg := n.opt.Config
 	o := listener.DefaultOptions()
-	o.Addr, o.Rate, o.Burst, o.Heartbeat = cfg.Listen, cfg.RateLimit, 2*cfg.RateLimit, cfg.Heartbeat
-	o.PerAddrConns, o.PerAddrRate = cmp.Or(cfg.AddressConns, listener.NoLimit), cmp.Or(cfg.AddressRate, listener.NoLimit)
-	o.Words, o.Logger, o.Registerer, o.Addrs, o.Owner = words, n.log, reg, n.otherPlayersAddrs, n.ownersAddr
+	o.Addr = cfg.Listen
+	o.Rate = cfg.RateLimit
+	o.Burst = 2 * cfg.RateLimit
+	o.Heartbeat = cfg.Heartbeat
+	o.PerAddrConns = cmp.Or(cfg.AddressConns, listener.NoLimit)
+	o.PerAddrRate = cmp.Or(cfg.AddressRate, listener.NoLimit)
+	o.Words = words
+	o.Logger = n.log
+	o.Registerer = reg
+	o.Addrs = n.otherPlayersAddrs
+	o.Owner = n.ownersAddr
 	o.AcceptRate = cfg.AcceptRate
-	o.TLS, o.Authenticate = n.secrets.PlayersTLS, n.secrets.Authenticate
+	o.TLS = n.secrets.PlayersTLS
+	o.Authenticate = n.secrets.Authenticate
 	if n.opt.CheckToken != nil {
 		o.Authenticate = newTokenChecker(n, o.Authenticate).authenticate
 	}
 	o.WebOrigins = cfg.WebOrigins
-	o.TLSOnly, o.Pressure = o.TLS != nil && !cfg.Insecure, n.memory.Pressure
+	o.TLSOnly = o.TLS != nil && !cfg.Insecure
+	o.Pressure = n.memory.Pressure
 	for _, network := range cfg.ProxyNetworks {
 		if p, err := netip.ParsePrefix(network); err == nil { // package config has checked it
 			o.ProxyNetworks = append(o.ProxyNetworks, p.Masked())
 		}
 	}
-	o.AnyName, o.GuestRate = cfg.Auth == "none" && cfg.Guests, cmp.Or(cfg.GuestRate, listener.NoLimit)
+	o.AnyName = cfg.Auth == "none" && cfg.Guests
+	o.GuestRate = cmp.Or(cfg.GuestRate, listener.NoLimit)
 	if cfg.Guests {
 		o.NewGuest = n.secrets.NewGuest
 	}

@@ -44,7 +44,8 @@ func openStorage(cfg *config.Config, log *slog.Logger) (s storage, err error) {
 func (s *storage) openDatabase(url string) error {
 	db, err := postgres.Open(url)
 	if err == nil {
-		s.kind, s.store = store.InDatabase, db
+		s.kind = store.InDatabase
+		s.store = db
 	}
 	return err
 }
@@ -55,7 +56,8 @@ func (s *storage) openFiles(dir string, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	s.kind, s.store = store.InFiles, entities
+	s.kind = store.InFiles
+	s.store = entities
 	if len(s.log.Read()) > 0 || s.log.Import().Digest != 0 {
 		return nil
 	}
@@ -68,7 +70,8 @@ func (s *storage) openFiles(dir string, log *slog.Logger) error {
 
 // describe tells the cluster of the storage.
 func (s *storage) describe(o *cluster.Options) {
-	if o.Store = s.kind; s.kind == store.InDatabase {
+	o.Store = s.kind
+	if s.kind == store.InDatabase {
 		o.Database = s.store.(store.Database)
 	}
 	if s.log != nil {

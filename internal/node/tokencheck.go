@@ -96,5 +96,5 @@ func (c *tokenChecker) check(token string) (v *verdict) {
 	if err != nil && ctx.Err() != nil {
 		return &verdict{code: protocol.CodeUnavailable, err: errCheckLater}
 	}
-	return &verdict{identity, code, err}
+	return &verdict{identity: identity, code: code, err: err}
 }

@@ -120,7 +120,9 @@ func (c *Context) Reply(v any) {
 // ReplyPayload answers with p as it is, without allocating. p may be the message's own payload.
 func (c *Context) ReplyPayload(p Payload) {
 	if a := c.unanswered(); a != nil {
-		a.Set, a.Code, a.Payload = true, protocol.CodeOK, p
+		a.Set = true
+		a.Code = protocol.CodeOK
+		a.Payload = p
 	}
 }
 
@@ -168,7 +170,8 @@ func (c *Context) Forward() { c.out.Forward = true }
 
 // ForwardAs is Forward with another event and payload.
 func (c *Context) ForwardAs(event string, p Payload) {
-	c.out.Forward, c.out.Rewritten = true, &Message{Event: event, Payload: p}
+	c.out.Forward = true
+	c.out.Rewritten = &Message{Event: event, Payload: p}
 }
 
 // BriefEvent is the event with which CatchUp asks the room, and the tag with which Answered gets the answer.
@@ -182,7 +185,8 @@ func (c *Context) CatchUp() bool {
 		return false
 	}
 	if isClients {
-		c.out.Forward, c.out.CatchUp = true, true
+		c.out.Forward = true
+		c.out.CatchUp = true
 	} else {
 		c.Call(Address{Topic: c.Me.Topic}, BriefEvent, nil, BriefEvent)
 	}
@@ -193,7 +197,10 @@ func (c *Context) CatchUp() bool {
 func (c *Context) Changed() { c.out.Changed = true }
 
 // Durable makes the answer wait until the change is in the database, if the server has one. It implies Changed.
-func (c *Context) Durable() { c.out.Changed, c.out.Durable = true, true }
+func (c *Context) Durable() {
+	c.out.Changed = true
+	c.out.Durable = true
+}
 
 // Begin resets the context for one message and returns its frame, which the runtime fills in.
 func (c *Context) Begin() *Frame {
@@ -209,8 +216,17 @@ func (c *Context) Again() *Frame {
 		clear(o.Effects)
 		o.Effects = o.Effects[:0]
 	}
-	o.Answer, o.IsUnknown, o.IsLazy, o.Rewritten = Answer{}, false, false, nil
-	o.Deferred, o.Forward, o.CatchUp, o.Changed, o.Durable, o.Undo, o.HasDelivered = false, false, false, false, false, false, false
+	o.Answer = Answer{}
+	o.IsUnknown = false
+	o.IsLazy = false
+	o.Rewritten = nil
+	o.Deferred = false
+	o.Forward = false
+	o.CatchUp = false
+	o.Changed = false
+	o.Durable = false
+	o.Undo = false
+	o.HasDelivered = false
 	c.broadcasted = 0
 	return &c.Frame
 }

@@ -142,7 +142,8 @@ func NewMap() *Map { return &Map{encoded: make([]byte, 3, 64)} }
 
 func (m *Map) key(k string) {
 	if m.isSent { // the number of keys stands in the first bytes, and must not change in the payload
-		m.encoded, m.isSent = Payload(m.encoded).Clone(), false
+		m.encoded = Payload(m.encoded).Clone()
+		m.isSent = false
 	}
 	m.keys++
 	m.encoded = protocol.AppendStr(m.encoded, k)
@@ -183,7 +184,9 @@ func (m *Map) Payload() Payload {
 		m.encoded[2] = 0x80 | byte(m.keys)
 		return m.encoded[2:]
 	}
-	m.encoded[0], m.encoded[1], m.encoded[2] = 0xde, byte(m.keys>>8), byte(m.keys)
+	m.encoded[0] = 0xde
+	m.encoded[1] = byte(m.keys >> 8)
+	m.encoded[2] = byte(m.keys)
 	return m.encoded
 }
 

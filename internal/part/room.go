@@ -77,7 +77,10 @@ func (c *Context) Send(player, event string, v any, options ...Option) {
 func (c *Context) announce(player, event string, v any, options []Option) {
 	e := Effect{Kind: EffectAnnounce, Event: event, Payload: PayloadOf(v), Address: Address{Player: player}}
 	for _, o := range options {
-		e.Class, e.Key, e.Group, e.Name = cmp.Or(o.class, e.Class), cmp.Or(o.key, e.Key), cmp.Or(o.group, e.Group), cmp.Or(o.except, e.Name)
+		e.Class = cmp.Or(o.class, e.Class)
+		e.Key = cmp.Or(o.key, e.Key)
+		e.Group = cmp.Or(o.group, e.Group)
+		e.Name = cmp.Or(o.except, e.Name)
 	}
 	c.add(e)
 }

@@ -94,7 +94,8 @@ func (r Ranking) Above(score int32) int {
 // SetScores fills Best and Ranking. It sorts the list, and does not keep it.
 func (t *Tally) SetScores(all []Scored) {
 	slices.SortFunc(all, CompareScored)
-	t.Best, t.Ranking = slices.Clone(all[:min(len(all), TallyBest)]), nil
+	t.Best = slices.Clone(all[:min(len(all), TallyBest)])
+	t.Ranking = nil
 	for i, s := range all {
 		t.Ranking = t.Ranking.with(s.Score, i+1)
 	}
@@ -109,14 +110,17 @@ func (t *Tally) Merge(o Tally) {
 	slices.SortFunc(t.Best, CompareScored)
 	t.Best = t.Best[:min(len(t.Best), TallyBest)]
 
-	a, b := t.Ranking, o.Ranking
+	a := t.Ranking
+	b := o.Ranking
 	t.Ranking = nil
 	for i, j := 0, 0; i < a.steps() || j < b.steps(); {
 		var score int32
 		if j == b.steps() || i < a.steps() && a.score(i) >= b.score(j) {
-			score, i = a.score(i), i+1
+			score = a.score(i)
+			i = i + 1
 		} else {
-			score, j = b.score(j), j+1
+			score = b.score(j)
+			j = j + 1
 		}
 		t.Ranking = t.Ranking.with(score, a.players(i)+b.players(j))
 	}

@@ -126,7 +126,8 @@ func (a *answers) drop() {
 // put appends a record, and resizes the ring if needed.
 func (a *answers) put(k answer) (at uint32) {
 	need := uint32(recordHead + len(k.frame))
-	used, filled := a.used()+need, a.count == keptAnswers-1 && !a.full
+	used := a.used() + need
+	filled := a.count == keptAnswers-1 && !a.full
 	if filled || used < uint32(len(a.ring))/4 && len(a.ring) > keptSpare || !a.place(need) {
 		a.full = a.full || filled
 		spare := used / 2
@@ -159,14 +160,16 @@ func (a *answers) write(k answer) (at uint32) {
 func (a *answers) place(need uint32) bool {
 	switch {
 	case a.count == 0:
-		a.first, a.next = 0, 0
+		a.first = 0
+		a.next = 0
 		return need <= uint32(len(a.ring))
 	case a.next <= a.first:
 		return need <= a.first-a.next
 	case need <= uint32(len(a.ring))-a.next:
 		return true
 	case need <= a.first:
-		a.end, a.next = a.next, 0
+		a.end = a.next
+		a.next = 0
 		return true
 	}
 	return false
@@ -193,7 +196,9 @@ func (a *answers) resize(size uint32) {
 	default:
 		b = append(b, a.ring[a.first:a.next]...)
 	}
-	a.first, a.next, a.ring = 0, uint32(len(b)), b[:cap(b)]
+	a.first = 0
+	a.next = uint32(len(b))
+	a.ring = b[:cap(b)]
 }
 
 // at reads the record that begins at at.
@@ -272,7 +277,8 @@ func (a *answers) restore(list []answer) {
 		size += recordHead + len(k.frame)
 	}
 	spare := size / 2
-	if a.full = len(list) == keptAnswers; a.full {
+	a.full = len(list) == keptAnswers
+	if a.full {
 		spare = size / 32
 	}
 	a.count = 0
@@ -286,12 +292,14 @@ func (a *answers) restore(list []answer) {
 
 // normalize turns kept answers from JSON into msgpack. It is called when a client that spoke JSON comes back as a binary client.
 func (a *answers) normalize() {
-	list, changed := make([]answer, 0, a.count), false
+	list := make([]answer, 0, a.count)
+	changed := false
 	for _, k := range a.all() {
 		if r, ok := protocol.ParseReply(k.frame[protocol.LengthSize:]); ok && r.Status == protocol.CodeOK {
 			if _, tagged := protocol.TaggedJSON(r.Payload); tagged {
 				if p, err := protocol.Normalize(r.Payload); err == nil {
-					k.frame, changed = protocol.AppendReply(nil, r.Ref, p), true
+					k.frame = protocol.AppendReply(nil, r.Ref, p)
+					changed = true
 				}
 			}
 		}

@@ -58,7 +58,8 @@ func (p *Entity) ask(w *shard.Worker, e *envelope.Envelope, h *protocol.Hello) b
 			p.asked = slices.Delete(p.asked, 0, 1)
 		}
 		hello := *e
-		hello.Key, hello.Payload = p.Key, slices.Clone(e.Payload)
+		hello.Key = p.Key
+		hello.Payload = slices.Clone(e.Payload)
 		p.asked = append(p.asked, asking{node: p.gateway(e), conn: e.Conn, first: numbered(w), hello: &hello})
 	}
 	var after time.Duration
@@ -114,13 +115,15 @@ func (p *Entity) tookOver(w *shard.Worker, e *envelope.Envelope) {
 	before := p.asked
 	var frames []byte
 	if mine >= 0 {
-		before, frames = p.asked[:mine], p.asked[mine].frames
+		before = p.asked[:mine]
+		frames = p.asked[mine].frames
 	}
 	for _, a := range before {
 		p.sendTo(a.node, a.conn, envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable,
 			Reason: "another connection of the player came at the same moment: say hello again", RetryMS: 100}))
 	}
-	if p.asked = p.asked[max(len(before), mine+1):]; len(p.asked) == 0 {
+	p.asked = p.asked[max(len(before), mine+1):]
+	if len(p.asked) == 0 {
 		p.asked = nil
 	}
 	if len(frames) > 0 {

@@ -48,7 +48,8 @@ func (p *Entity) frames(w *shard.Worker, e *envelope.Envelope) {
 	if e.Received > 0 {
 		p.local.age = max(p.deps.Clock.Of(w.Now()).Sub(time.UnixMilli(int64(e.Received))), 0) // an absurd time only makes the call look old
 	}
-	b, calls := e.Payload, uint64(0)
+	b := e.Payload
+	calls := uint64(0)
 	p.local.warmed ^= p.session.answers.warm(len(b))
 	for len(b) >= protocol.LengthSize && p.session != nil {
 		n := int(binary.BigEndian.Uint32(b))
@@ -95,7 +96,8 @@ func (p *Entity) lost(e *envelope.Envelope) {
 
 // call begins one call of the client. If the client sent the call before, it gets the first answer; nothing is executed twice.
 func (p *Entity) call(w *shard.Worker, c *protocol.Call) {
-	s, ref := p.session, c.Ref
+	s := p.session
+	ref := c.Ref
 	p.dirty &^= dirtyState // what earlier calls of the same read changed does not count for this one
 	if ref != 0 {
 		if (ref <= s.answers.highest || ref <= s.lost || len(s.open) > 0) && p.handleUsedRef(c) {
@@ -126,7 +128,8 @@ func (p *Entity) refuseAtOnce(ref uint64, a *part.Answer) {
 
 // handleUsedRef handles a call whose ref may have been used. It returns false if the call has to be executed.
 func (p *Entity) handleUsedRef(c *protocol.Call) bool {
-	s, ref := p.session, c.Ref
+	s := p.session
+	ref := c.Ref
 	if i := s.findOpen(ref); i >= 0 {
 		o := &s.open[i]
 		if differs(o.sum, c) {
@@ -164,7 +167,8 @@ func (p *Entity) handleUsedRef(c *protocol.Call) bool {
 
 // do lets the topic's game part or room handle a call.
 func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
-	s, ref := p.session, c.Ref
+	s := p.session
+	ref := c.Ref
 	pt, g, fail := p.target(c.Topic)
 	if fail != nil {
 		p.settle(ref, fail, false)
@@ -188,8 +192,16 @@ func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
 	}
 	f := p.beginCall(w, pt) // the frame is large, so its fields are set in place instead of copied
 	m := &p.local.msg
-	m.Event, m.Payload, m.From.Player, m.From.Topic, m.Client, m.Role = event, c.Payload, p.Name(), pt.Topic, true, s.role
-	f.Message, f.Wants, f.To.Ref, f.Age = m, ref != 0, ref, p.local.age
+	m.Event = event
+	m.Payload = c.Payload
+	m.From.Player = p.Name()
+	m.From.Topic = pt.Topic
+	m.Client = true
+	m.Role = s.role
+	f.Message = m
+	f.Wants = ref != 0
+	f.To.Ref = ref
+	f.Age = p.local.age
 	out := p.Call(w, pt, p.local.replay)
 	switch {
 	case out.Forward && g.Room == nil:
@@ -253,7 +265,8 @@ func (p *Entity) target(topic []byte) (pt *entity.Part, g *part.Game, fail *part
 	if !ok {
 		return nil, nil, &noTopic
 	}
-	if g = p.deps.Games[string(name)]; string(topic) == part.PushTopic {
+	g = p.deps.Games[string(name)]
+	if string(topic) == part.PushTopic {
 		g = &pushGame
 	}
 	if g == nil {
@@ -312,7 +325,8 @@ func (p *Entity) opened(ref uint64, o openCall) {
 		return
 	}
 	o.ref = ref
-	if o.state = p.local.telling; o.state != "" {
+	o.state = p.local.telling
+	if o.state != "" {
 		o.saved = false
 	}
 	p.session.open = append(p.session.open, o)

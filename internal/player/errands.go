@@ -59,7 +59,8 @@ func (p *Entity) tellLeft(w *shard.Worker, topic, session string) {
 
 // Retry implements entity.Errand.
 func (l *leaving) Retry(w *shard.Worker, call *entity.Call) {
-	p, isUnderWay := l.player, false
+	p := l.player
+	isUnderWay := false
 	p.dirty |= dirtyLeaves
 	p.EachCall(func(other *entity.Call, isOpen bool) {
 		if errand, ok := other.Errand.(*leaving); ok && isOpen {
@@ -98,7 +99,8 @@ func (p *Entity) replied(w *shard.Worker, e *envelope.Envelope) {
 	case e.Flags.Has(envelope.FlagJoined):
 		strayed = e.Conn != 0 && !p.session.in(e.FromTopic) && !p.current(e)
 		// a room can take a player in by any event, which refusesJoin cannot foresee
-		if p.joined(w, e.FromTopic, e.Notice); !p.session.in(e.FromTopic) {
+		p.joined(w, e.FromTopic, e.Notice)
+		if !p.session.in(e.FromTopic) {
 			a = tooManyTopics
 		}
 	case e.Flags.Has(envelope.FlagLeft) && p.session.in(e.FromTopic):

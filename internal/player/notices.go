@@ -59,7 +59,8 @@ func (l *Local) notifyLater(w *shard.Worker) {
 func (l *Local) notifySlice(w *shard.Worker) {
 	left := noticeSlice
 	for p := range l.notices[0].members {
-		if left--; left < 0 {
+		left--
+		if left < 0 {
 			return
 		}
 		l.hear(w, p)

@@ -33,8 +33,13 @@ func (h host) Part(topic string) (*entity.Part, *part.Answer) {
 // Prepare implements entity.Host.
 func (h host) Prepare(w *shard.Worker, f *part.Frame) {
 	p := h.player
-	p.local.tally.player, p.local.tally.now, p.local.called = p, w.Now(), nil
-	f.Me.Player, f.Tallies, f.Membership, f.HasSession = p.Name(), &p.local.tally, &p.local.tally, p.session != nil
+	p.local.tally.player = p
+	p.local.tally.now = w.Now()
+	p.local.called = nil
+	f.Me.Player = p.Name()
+	f.Tallies = &p.local.tally
+	f.Membership = &p.local.tally
+	f.HasSession = p.session != nil
 	p.beginTallies()
 }
 
@@ -82,7 +87,10 @@ func (h host) Execute(_ *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 // Address implements entity.Host. The room of the part's own topic needs the client's connection to make the player a member.
 func (h host) Address(e *envelope.Envelope) {
 	if s := h.player.session; s != nil && e.Key == envelope.RoomKey(e.FromTopic) {
-		e.Conn, e.Node, e.Session, e.Role = s.conn, s.node, s.id, s.role
+		e.Conn = s.conn
+		e.Node = s.node
+		e.Session = s.id
+		e.Role = s.role
 	}
 }
 
@@ -107,7 +115,9 @@ func (p *Entity) beginCall(w *shard.Worker, pt *entity.Part) *part.Frame {
 		return p.local.Context.Again()
 	}
 	f := p.Begin(w, pt)
-	f.To.Key, f.To.Client, f.To.Session = p.Key, true, p.session.id
+	f.To.Key = p.Key
+	f.To.Client = true
+	f.To.Session = p.session.id
 	p.local.called = pt
 	return f
 }
@@ -148,7 +158,9 @@ func (p *Entity) called(w *shard.Worker, e *envelope.Envelope) {
 	}
 	f := p.Begin(w, pt)
 	p.local.msg = entity.MessageOf(e)
-	f.Message, f.Wants, f.To = &p.local.msg, to.Ref != 0, to
+	f.Message = &p.local.msg
+	f.Wants = to.Ref != 0
+	f.To = to
 	if e.Kind == envelope.Call {
 		f.Left = e.TTL
 	}
@@ -173,7 +185,8 @@ func (p *Entity) found() part.Answer {
 
 // Notice tells the player part what a room told its members. A part hears each notice once, unless its number is 0.
 func (p *Entity) Notice(w *shard.Worker, m *membership.Notice) {
-	pt, seq := p.find(m.Topic), m.Number
+	pt := p.find(m.Topic)
+	seq := m.Number
 	if pt == nil || !p.session.in(m.Topic) || seq != 0 && seq <= pt.Noticed {
 		return
 	}

@@ -81,7 +81,10 @@ func NewLocal(tallies *tally.Set) *Local {
 }
 
 // GamesChanged forgets what the worker knows of Deps.Games. Only gametest changes them.
-func (l *Local) GamesChanged() { l.greeters, l.deafRooms = nil, map[string]bool{} }
+func (l *Local) GamesChanged() {
+	l.greeters = nil
+	l.deafRooms = map[string]bool{}
+}
 
 // Bounds of one player.
 const (
@@ -176,9 +179,14 @@ func (p *Entity) Wake(w *shard.Worker) {
 
 // start prepares for one message. finish records what the message changed, sends what it produced, and asks for the next wake-up.
 func (p *Entity) start() {
-	p.local.out, p.local.pushed, p.local.called, p.local.opened = p.local.out[:0], 0, nil, ""
+	p.local.out = p.local.out[:0]
+	p.local.pushed = 0
+	p.local.called = nil
+	p.local.opened = ""
 	p.Start()
-	p.dirty, p.local.replay, p.local.hasCaughtUp = 0, false, false
+	p.dirty = 0
+	p.local.replay = false
+	p.local.hasCaughtUp = false
 }
 
 func (p *Entity) finish(w *shard.Worker) {
@@ -190,7 +198,8 @@ func (p *Entity) finish(w *shard.Worker) {
 	if len(p.local.out)+len(p.local.opened) > 0 && p.session != nil && p.session.conn != 0 {
 		e := &p.local.last
 		*e = envelope.NewOut(p.session.conn, 0, p.local.out)
-		if p.markOwnPushes(e); p.local.opened != "" {
+		p.markOwnPushes(e)
+		if p.local.opened != "" {
 			e.OpenTopic(p.local.opened, p.local.at)
 		}
 		if len(p.session.topics) > 1 {
@@ -202,7 +211,8 @@ func (p *Entity) finish(w *shard.Worker) {
 		p.note()
 	}
 	if cap(p.local.out) > 1<<20 {
-		p.local.out, p.local.last.Payload = nil, nil
+		p.local.out = nil
+		p.local.last.Payload = nil
 	}
 	if p.session != nil && !p.session.unseen.IsZero() {
 		w.WakeAt(p.session.unseen)
@@ -218,14 +228,16 @@ func (p *Entity) flush() {
 		e := envelope.NewOut(p.session.conn, 0, slices.Clone(p.local.out))
 		p.markOwnPushes(&e)
 		p.Outbox.ToNode(p.session.node, &e)
-		p.local.out, p.local.pushed = p.local.out[:0], 0
+		p.local.out = p.local.out[:0]
+		p.local.pushed = 0
 	}
 }
 
 // markOwnPushes marks an Out that has pushes of the own stream. Its key names the entity whose method Refused is called if it is not sent.
 func (p *Entity) markOwnPushes(e *envelope.Envelope) {
 	if p.local.pushed != 0 {
-		e.Key, e.Flags = p.Key, envelope.FlagOwnPushes
+		e.Key = p.Key
+		e.Flags = envelope.FlagOwnPushes
 	}
 }
 

@@ -64,7 +64,10 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 		p.deps.Log.Error("a session from the copy is damaged and lost", "key", p.Key)
 		return
 	}
-	p.session, s.since, s.passes = s, now, uint8(now.UnixMilli()) // answers to the last owner's calls may still come
+	// answers to the last owner's calls may still come
+	p.session = s
+	s.since = now
+	s.passes = uint8(now.UnixMilli())
 	p.deps.Metrics.sessions.Add(1)
 	if s.conn == 0 {
 		s.expires = now.Add(p.timeLeft(now, s))
@@ -87,7 +90,9 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 	}
 	a := &s.answers
 	if refs := numbers(sections[refsSection]); len(refs) >= 2 {
-		a.highest, a.dropped, a.retry = refs[0], refs[1], refs[2:]
+		a.highest = refs[0]
+		a.dropped = refs[1]
+		a.retry = refs[2:]
 	}
 	a.restore(kept)
 	if !s.text {

@@ -38,7 +38,9 @@ const (
 // forward sends the client's call to the room of the topic. The room answers to the client's ref.
 func (p *Entity) forward(w *shard.Worker, ref uint64, topic, event string, payload []byte) {
 	p.session.trail.add(ref, topic, event)
-	t, bytes, waits := p.deps.Replica.Router.Table(), len(payload), false
+	t := p.deps.Replica.Router.Table()
+	bytes := len(payload)
+	waits := false
 	for i := range p.session.open {
 		if r := p.session.open[i].room; r != nil {
 			bytes += len(r.payload)
@@ -111,7 +113,9 @@ func (p *Entity) roomAnswered(w *shard.Worker, o openCall, a part.Answer, hasCha
 		})
 		if a.Code == protocol.CodeOK {
 			p.session.closeCall(o.ref)
-			p.local.in, p.local.age, p.local.hasCaughtUp = *o.room.behind, o.room.age+w.Now().Sub(o.begun()), true
+			p.local.in = *o.room.behind
+			p.local.age = o.room.age + w.Now().Sub(o.begun())
+			p.local.hasCaughtUp = true
 			p.do(w, &p.local.in)
 			return
 		}
@@ -151,7 +155,11 @@ func (p *Entity) has(t *shard.Table, r *passed) bool {
 
 func (p *Entity) toRoom(kind envelope.Kind, topic, event string, payload []byte) envelope.Envelope {
 	s, e := p.session, envelope.NewCall(kind, p.Key, topic, part.Address{Topic: topic}, event, payload)
-	e.Flags, e.Role, e.Node, e.Conn, e.Session = envelope.FlagClient, s.role, s.node, s.conn, s.id
+	e.Flags = envelope.FlagClient
+	e.Role = s.role
+	e.Node = s.node
+	e.Conn = s.conn
+	e.Session = s.id
 	if len(s.topics) > fewTopics {
 		e.Flags |= envelope.FlagManyTopics
 	}
@@ -164,15 +172,22 @@ func (p *Entity) pass(w *shard.Worker, o *openCall) bool {
 	e := p.toRoom(envelope.Call, r.topic, r.event, r.payload)
 	e.Ref, e.TTL = o.ref, max(o.deadline.Sub(w.Now()), 1)
 	e.Age = max(r.age+w.Now().Sub(o.begun()), 0).Truncate(time.Millisecond) // the room's part.Frame.Age
-	t, partition := p.deps.Replica.Router.Table(), shard.PartitionOf(e.Key)
+	t := p.deps.Replica.Router.Table()
+	partition := shard.PartitionOf(e.Key)
 	owner, ok := t.OwnerOf(partition)
-	if r.owner, r.term, r.link = owner, t.PartTerm[partition], p.deps.Link(owner); !ok {
+	r.owner = owner
+	r.term = t.PartTerm[partition]
+	r.link = p.deps.Link(owner)
+	if !ok {
 		p.unreached(w, r)
 		return false
 	}
-	e.Term, e.Link = r.term, uint32(r.link)+1 // if either changes while the call waits for the copies, it must not overtake earlier calls
+	// if either changes while the call waits for the copies, it must not overtake earlier calls
+	e.Term = r.term
+	e.Link = uint32(r.link) + 1
 	p.session.passes = max(p.session.passes+1, 1)
-	r.attempt, e.Attempt = p.session.passes, p.session.passes
+	r.attempt = p.session.passes
+	e.Attempt = p.session.passes
 	if !r.again {
 		p.lookAgain(o.begun().Add(roomSlow))
 	}

@@ -62,7 +62,8 @@ func (s *session) closeCall(ref uint64) (o openCall, ok bool) {
 		return o, false
 	}
 	o = s.open[i]
-	if s.open = slices.Delete(s.open, i, i+1); len(s.open) == 0 {
+	s.open = slices.Delete(s.open, i, i+1)
+	if len(s.open) == 0 {
 		s.open = nil // most sessions have no open call for most of their time
 	}
 	return o, true
@@ -105,11 +106,16 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 		p.deps.Metrics.sessions.Add(1)
 	}
 	wasText := s.text
-	s.node, s.conn, s.text, s.role = p.gateway(e), e.Conn, e.Flags.Has(envelope.FlagText), e.Role
+	s.node = p.gateway(e)
+	s.conn = e.Conn
+	s.text = e.Flags.Has(envelope.FlagText)
+	s.role = e.Role
 	s.expires = time.Time{}
 	if !again {
 		s.open = slices.DeleteFunc(s.open, func(o openCall) bool { return o.state != "" }) // a state for the old socket is too old for this one
-		s.since, s.opened, s.attempt = w.Now(), openedAt(w.Now(), e), 0
+		s.since = w.Now()
+		s.opened = openedAt(w.Now(), e)
+		s.attempt = 0
 		if e.Session == s.id {
 			s.attempt = h.Attempt
 		}
@@ -197,7 +203,8 @@ func (p *Entity) resumed(w *shard.Worker, call *entity.Call, a part.Answer, hasM
 		p.cut(w)
 		return
 	}
-	if r.left--; r.left == 0 {
+	r.left--
+	if r.left == 0 {
 		p.welcome(w, true)
 	}
 }
@@ -210,7 +217,9 @@ func (p *Entity) cut(w *shard.Worker) {
 			p.Outbox.Route(envelope.Pack(envelope.RoomKey(topic), &membership.Dropped{Player: p.Key, Session: s.id, Node: s.node, Conn: s.conn}))
 		}
 	}
-	s.conn, s.resume, s.unseen = 0, nil, time.Time{}
+	s.conn = 0
+	s.resume = nil
+	s.unseen = time.Time{}
 	s.expires, s.dropped = w.Now().Add(p.deps.SessionTTL), p.deps.Clock.Of(w.Now()).UnixMilli()
 	p.dirty |= dirtySession
 }
@@ -234,10 +243,13 @@ func (p *Entity) roomHears(topic string) bool {
 // more of a topic than the room's history has, it also gets the topic's state.
 func (p *Entity) welcome(w *shard.Worker, resumed bool) {
 	s := p.session
-	from, all := s.resume.from, s.resume.missed
+	from := s.resume.from
+	all := s.resume.missed
 	frames, missed := p.own.Since(from)
 	if s.parting.IsUndone(from) || missed {
-		frames, missed, from = nil, true, p.own.Offset()
+		frames = nil
+		missed = true
+		from = p.own.Offset()
 	}
 	if resumed {
 		all = append([]protocol.Missed{{Topic: "", Missed: missed}}, all...)
@@ -247,7 +259,9 @@ func (p *Entity) welcome(w *shard.Worker, resumed bool) {
 		Ref: s.answers.highest, SessionMS: p.deps.SessionTTL.Milliseconds()})
 	s.resume = nil
 	e := envelope.NewOut(s.conn, envelope.FlagWelcome, f)
-	if e.Key, e.Offset = p.Key, from; len(s.topics) > 1 {
+	e.Key = p.Key
+	e.Offset = from
+	if len(s.topics) > 1 {
 		e.Flags |= envelope.FlagInterleave
 	}
 	p.Outbox.ToNode(s.node, &e)
@@ -268,7 +282,8 @@ func (p *Entity) gone(w *shard.Worker, e *envelope.Envelope) {
 			return
 		}
 		a := &p.asked[i] // a client that says BYE is surely there, so no question to its gateway is needed: the session that ends is its own
-		a.hello.Ref, a.hello.Flags = a.first, a.hello.Flags|envelope.FlagConfirm
+		a.hello.Ref = a.first
+		a.hello.Flags = a.hello.Flags | envelope.FlagConfirm
 		p.hello(w, a.hello)
 		p.flush() // the answers to the calls before BYE
 	}
@@ -416,15 +431,18 @@ func (p *Entity) sessionDeadline() (at time.Time, ok bool) {
 		return at, false
 	}
 	if s.conn == 0 {
-		at, ok = s.expires, true
+		at = s.expires
+		ok = true
 	}
 	for _, o := range s.open {
 		if !ok || o.deadline.Before(at) {
-			at, ok = o.deadline, true
+			at = o.deadline
+			ok = true
 		}
 	}
 	if !s.rooms.IsZero() && (!ok || s.rooms.Before(at)) {
-		at, ok = s.rooms, true
+		at = s.rooms
+		ok = true
 	}
 	return at, ok
 }

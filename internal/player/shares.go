@@ -32,7 +32,7 @@ func (s *Shares) Put(now time.Time, m *membership.Share) {
 	if old := s.get(now, m.Topic); old != nil && old.term > m.Term { // the sender was paused and is not the owner any more
 		return
 	}
-	s.values.Store(m.Topic, &share{part.SharedValue{Payload: m.Value}, m.Term, now.Add(shareFor)})
+	s.values.Store(m.Topic, &share{SharedValue: part.SharedValue{Payload: m.Value}, term: m.Term, until: now.Add(shareFor)})
 	if now.Sub(s.swept) < shareFor {
 		return
 	}
@@ -56,7 +56,8 @@ func (t *tallies) IsMember(topic string) bool { return t.player.session.in(topic
 
 // MayCatchUp implements part.Membership.
 func (t *tallies) MayCatchUp(topic string) bool {
-	pt, now := t.player.find(topic), t.player.deps.Clock.Of(t.now).UnixNano()
+	pt := t.player.find(topic)
+	now := t.player.deps.Clock.Of(t.now).UnixNano()
 	if t.player.local.hasCaughtUp || now-pt.CaughtUp < int64(time.Second) {
 		return false
 	}

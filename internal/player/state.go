@@ -222,10 +222,17 @@ func parseSession(b []byte) (*session, bool) {
 		good = good && ok
 		return v
 	}
-	s.id, s.node.Name, s.node.Boot, s.conn = text(), text(), number(), number()
+	s.id = text()
+	s.node.Name = text()
+	s.node.Boot = number()
+	s.conn = number()
 	isText, ok := c.Bool()
 	good = good && ok
-	s.text, s.role, s.began, s.lost, s.attempt = isText, text(), number(), number(), number()
+	s.text = isText
+	s.role = text()
+	s.began = number()
+	s.lost = number()
+	s.attempt = number()
 	n, ok := c.Array()
 	if !ok || !good || n > len(b) { // not maxTopics: another version may have allowed more
 		return nil, false

@@ -43,7 +43,7 @@ func (t *tallies) Add(topic, round string, slot int, n int64) bool {
 	if !t.player.local.Tallies.Add(t.now, t.place(), topic, round, slot, n) {
 		return false
 	}
-	t.player.local.added = append(t.player.local.added, contribution{given{topic, round}, slot, n, nil})
+	t.player.local.added = append(t.player.local.added, contribution{given: given{topic, round}, slot: slot, amount: n, score: nil})
 	return true
 }
 

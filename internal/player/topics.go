@@ -35,7 +35,8 @@ func (p *Entity) refusesJoin(now time.Time, ref uint64, topic string) bool {
 	if p.session.in(topic) || slices.Contains(joining, topic) {
 		return false
 	}
-	occupied, wait := len(p.session.topics)+len(joining), leftFor
+	occupied := len(p.session.topics) + len(joining)
+	wait := leftFor
 	if occupied-len(leaving) >= maxTopics {
 		p.settle(ref, &tooManyTopics, false)
 		return true

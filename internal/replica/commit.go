@@ -26,7 +26,9 @@ func (p *partition) commit(r *Record, c *state.Change, a action, isDurable bool)
 		a = whole
 	}
 	p.last++
-	r.version, r.changed, r.base = p.presentVersion(), p.all.now.Load(), shared
+	r.version = p.presentVersion()
+	r.changed = p.all.now.Load()
+	r.base = shared
 	if isDurable {
 		p.makeDurable(r)
 	}
@@ -36,7 +38,8 @@ func (p *partition) commit(r *Record, c *state.Change, a action, isDurable bool)
 		if len(o.followers) > 0 {
 			o.watch.start(p.all, r.version)
 		}
-		body, end := *buf, len(*buf)
+		body := *buf
+		end := len(*buf)
 		if a == edit && c.HasPatches() {
 			*buf = c.AppendShort(*buf)
 			body = (*buf)[end:]
@@ -51,7 +54,8 @@ func (p *partition) commit(r *Record, c *state.Change, a action, isDurable bool)
 
 // makeDurable notes that nothing may leave an entity before the store has its present state. Without a store, the copies are the store.
 func (p *partition) makeDurable(r *Record) {
-	if r.durable = r.version; r.version.IsZero() {
+	r.durable = r.version
+	if r.version.IsZero() {
 		r.durable = endless // until the state gets a version, see renumber
 	}
 	if p.owner != nil && p.stored.Before(r.durable) {
@@ -86,7 +90,7 @@ func (p *partition) let(r *Record, s *sending) {
 	case r == nil || !r.isAwaited:
 		p.all.opt.Leave(&s.env, s.node)
 	case len(r.held) < maxHeldEver: // beyond that it is lost, as on a full link
-		h := held{*s, r.version, r.durable}
+		h := held{sending: *s, version: r.version, durable: r.durable}
 		h.env.Payload = bytes.Clone(s.env.Payload)
 		shard.Pause(&h.env)
 		r.held = append(r.held, h)
@@ -100,7 +104,8 @@ func (p *partition) raise() {
 		o.confirmed = endless
 		return
 	}
-	memory, disk := p.last, p.saving.position
+	memory := p.last
+	disk := p.saving.position
 	if p.all.opt.Store == store.InMemory {
 		disk = p.last
 	}
@@ -108,7 +113,8 @@ func (p *partition) raise() {
 		if f.standing == filling {
 			continue
 		}
-		if memory = min(memory, f.has.memory); p.all.opt.Store == store.InFiles {
+		memory = min(memory, f.has.memory)
+		if p.all.opt.Store == store.InFiles {
 			disk = min(disk, f.has.disk)
 		}
 	}
@@ -141,10 +147,12 @@ func (p *partition) releaseRecord(r *Record) (isFree bool) {
 		p.all.opt.Leave(&h.env, h.node)
 	}
 	clear(r.held[:sent])
-	if r.held = r.held[sent:]; len(r.held) > 0 || p.mustWait(r.version, r.durable) {
+	r.held = r.held[sent:]
+	if len(r.held) > 0 || p.mustWait(r.version, r.durable) {
 		return false
 	}
-	r.held, r.isAwaited = nil, false
+	r.held = nil
+	r.isAwaited = false
 	r.waits.Store(r.phase == forgotten) // set last: until now new messages of the entity queue up behind those that have just left
 	return true
 }
@@ -167,7 +175,8 @@ func (p *partition) abandon(r *Record) {
 
 // end deletes the state of an entity. Its record stays until the store has followed, or a load would bring the state back.
 func (p *partition) end(r *Record, isDurable bool) {
-	r.phase, r.sections = resting, state.Packed{}
+	r.phase = resting
+	r.sections = state.Packed{}
 	p.commit(r, new(state.Change), whole, isDurable)
 	p.owner.ended = append(p.owner.ended, r)
 }

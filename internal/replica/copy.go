@@ -69,7 +69,7 @@ func (ps *Partitions) Receive(from envelope.NodeID, e *envelope.Envelope) {
 func (p *partition) sync(from envelope.NodeID, m *syncMessage) {
 	switch f := p.follower(from, m.Round); {
 	case m.Check != nil:
-		p.check(earlyCheck{from, m.Round, m.Check.Term}, m.Check.Entries)
+		p.check(earlyCheck{from: from, round: m.Round, term: m.Check.Term}, m.Check.Entries)
 	case m.Listing != nil && p.mayTake(from, m.Round):
 		p.compare(m.Round, m.Listing)
 	case f == nil:
@@ -138,7 +138,8 @@ func (p *partition) check(c earlyCheck, entries []byte) {
 	}
 	for key, version := range theirs {
 		if r := p.records[key]; r != nil && r.isAt(version) {
-			r.base, r.isEvicted = shared, false
+			r.base = shared
+			r.isEvicted = false
 		} else {
 			want(key)
 		}
@@ -174,12 +175,14 @@ func (p *partition) update(u *update) {
 	}
 	c.taken = u.number
 	if u.position > 0 {
-		p.stored, p.isRestored = u.stored, u.isRestored
+		p.stored = u.stored
+		p.isRestored = u.isRestored
 	}
 	if u.isDurable {
 		c.urgent = max(c.urgent, u.position)
 	}
-	if c.position = max(c.position, u.position); u.position > p.saving.position {
+	c.position = max(c.position, u.position)
+	if u.position > p.saving.position {
 		p.save(urgencyOf(u.isDurable))
 	}
 	p.sendConfirmation()
@@ -207,7 +210,8 @@ func (p *partition) apply(u *update) bool {
 	if shard.PartitionOf(u.key) != p.number {
 		return false
 	}
-	c, r := &p.copy, p.records[u.key]
+	c := &p.copy
+	r := p.records[u.key]
 	_, isAwaited := c.awaited[u.key]
 	switch u.action {
 	case whole:
@@ -246,7 +250,8 @@ func (p *partition) edit(r *Record, u *update) bool {
 
 // grow adds a piece to a whole state. When the last piece has come, that state replaces the present one.
 func (p *partition) grow(g *growingState, u *update) bool {
-	if g.size += len(u.body); g.size > maxWhole || g.sections.Apply(u.body) != nil {
+	g.size += len(u.body)
+	if g.size > maxWhole || g.sections.Apply(u.body) != nil {
 		return false
 	}
 	if u.hasMore {
@@ -264,7 +269,11 @@ func (p *partition) grow(g *growingState, u *update) bool {
 	if r == nil || r.phase == forgotten {
 		r = p.add(g.key)
 	}
-	r.sections, r.phase, r.base, r.durable, r.isEvicted = g.sections, resting, shared, store.Version{}, false
+	r.sections = g.sections
+	r.phase = resting
+	r.base = shared
+	r.durable = store.Version{}
+	r.isEvicted = false
 	p.changed(r, u)
 	p.saveWhole(r)
 	return true

@@ -89,7 +89,9 @@ func (k *Keeper) hasGoneBack(before, now []store.Version) bool {
 			k.lastBatches[part] = now[part]
 		}
 	}
-	if k.isBehind, k.hasWorked = false, true; isBehind {
+	k.isBehind = false
+	k.hasWorked = true
+	if isBehind {
 		k.wentBack = time.Now()
 	}
 	return isBehind

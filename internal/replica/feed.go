@@ -40,7 +40,8 @@ func (p *partition) spread(u *update) {
 		case t != nil && t.next.key == u.key:
 			t.later = append(t.later, *u)
 			t.later[len(t.later)-1].body = bytes.Clone(u.body)
-			if t.bytes += len(u.body); t.bytes > maxTransfer {
+			t.bytes += len(u.body)
+			if t.bytes > maxTransfer {
 				f.progress = lost
 			}
 		default:
@@ -89,14 +90,19 @@ func (p *partition) needsFood() {
 // links can carry without delaying players' messages, and returns true if more is left. One goroutine at a time may call it.
 func (ps *Partitions) Feed() (more bool) {
 	ps.mu.Lock()
-	hungry, filled, table, isReported := ps.hungry, ps.filled, ps.filledBy, ps.isReported
-	ps.hungry, ps.isReported = shard.PartSet{}, true
+	hungry := ps.hungry
+	filled := ps.filled
+	table := ps.filledBy
+	isReported := ps.isReported
+	ps.hungry = shard.PartSet{}
+	ps.isReported = true
 	ps.mu.Unlock()
 	if !isReported && table != 0 && ps.opt.Filled != nil {
 		ps.opt.Filled(table, filled)
 	}
 	if now := ps.opt.Now(); now.Sub(ps.refilled) >= FeedEvery {
-		ps.refilled, ps.budget = now, feedAtOnce
+		ps.refilled = now
+		ps.budget = feedAtOnce
 	}
 	if ps.opt.IsBusy != nil && ps.opt.IsBusy() {
 		ps.budget = 0
@@ -222,7 +228,8 @@ func (p *partition) sendPiece(f *follower) (sent int) {
 	t := f.transfer
 	t.next.body, t.next.hasMore = t.cut.Next(t.next.body[:0])
 	p.send(f, &t.next)
-	if t.next.action = piece; t.next.hasMore {
+	t.next.action = piece
+	if t.next.hasMore {
 		return len(t.next.body)
 	}
 	f.transfer = nil

@@ -97,7 +97,8 @@ func (k *Keeper) Run(ctx context.Context) {
 	}
 	tick := time.NewTimer(saveEvery)
 	defer tick.Stop()
-	serial, last := uint64(0), uint16(0)
+	serial := uint64(0)
+	last := uint16(0)
 	for ctx.Err() == nil {
 		all := false
 		select {
@@ -108,10 +109,12 @@ func (k *Keeper) Run(ctx context.Context) {
 		case <-k.parts.storing.wake:
 		}
 		if batches := k.parts.takeBatches(all, last); len(batches) > 0 {
-			serial, last = serial+1, batches[len(batches)-1].part
+			serial = serial + 1
+			last = batches[len(batches)-1].part
 			now := time.Now()
 			for _, b := range batches {
-				b.serial, b.takenAt = serial, now
+				b.serial = serial
+				b.takenAt = now
 			}
 			k.write(ctx, batches)
 			if pause := min(time.Duration(len(batches)-1)*time.Millisecond, maxGather) - time.Since(now); pause > 0 {
@@ -146,7 +149,8 @@ func (k *Keeper) write(ctx context.Context, sealed []*sealedBatch) {
 
 // attempt gives batches to the store once. Unless it returns an error, it passes the answers on to the partitions.
 func (k *Keeper) attempt(ctx context.Context, sealed []*sealedBatch) error {
-	batches, wait := make([]store.Batch, len(sealed)), writeWait
+	batches := make([]store.Batch, len(sealed))
+	wait := writeWait
 	for i, b := range sealed {
 		batches[i] = b.forStore()
 		wait += time.Duration(b.size()) * time.Second >> 20
@@ -155,7 +159,8 @@ func (k *Keeper) attempt(ctx context.Context, sealed []*sealedBatch) error {
 	defer cancel()
 	began := time.Now()
 	refused, err := k.opt.Store.Save(ctx, uint64(k.parts.table.Load().Cluster), batches)
-	if k.metrics.observe("write", began, err); err != nil {
+	k.metrics.observe("write", began, err)
+	if err != nil {
 		return err
 	}
 	for _, b := range sealed {
@@ -268,7 +273,9 @@ func (k *Keeper) writeAge() time.Duration {
 // cut has interrupted must not wait until its sender logs in again.
 func (k *Keeper) restore(ctx context.Context) {
 	limit := rate.NewLimiter(restoreRate, 256)
-	began, told, entities := time.Now(), time.Now(), 0
+	began := time.Now()
+	told := time.Now()
+	entities := 0
 	for part := range uint16(shard.Partitions) {
 		owner := k.parts.unrestored(part)
 		if owner == nil || k.readFailure() != nil { // a full disk can still be read
@@ -276,7 +283,8 @@ func (k *Keeper) restore(ctx context.Context) {
 		}
 		scan, cancel := context.WithTimeout(ctx, scanWait)
 		err := k.opt.Store.Scan(scan, part, func(r store.Record, damage error) error {
-			if k.NoteDamage(damage); damage != nil || !k.opt.IsNeeded(r.Key, r.Sections) {
+			k.NoteDamage(damage)
+			if damage != nil || !k.opt.IsNeeded(r.Key, r.Sections) {
 				return nil
 			}
 			entities++
@@ -284,7 +292,8 @@ func (k *Keeper) restore(ctx context.Context) {
 			k.opt.Build(r.Key)
 			return limit.Wait(scan)
 		})
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			k.opt.Log.Debug("a partition is not restored yet", "partition", part, "err", err)
 			continue
 		}
@@ -307,7 +316,8 @@ func (k *Keeper) Problems() (why []string) {
 	if err := k.parts.StoreFailure(); err != nil {
 		why = append(why, fmt.Sprintf("the store does not work, %d changed entities wait in memory: %v", k.parts.storing.records.Load(), err))
 	}
-	fenced, locked := 0, 0
+	fenced := 0
+	locked := 0
 	for p := range k.parts.each {
 		if p.owner != nil && p.saving.isFenced {
 			fenced++

@@ -63,7 +63,8 @@ func (p *partition) readAfterWrites() {
 
 func (p *partition) allowReads() {
 	parked := p.reading.parked
-	p.reading.isAllowed, p.reading.parked = true, nil
+	p.reading.isAllowed = true
+	p.reading.parked = nil
 	for _, r := range parked {
 		p.read(r.run, r.done)
 	}
@@ -71,7 +72,7 @@ func (p *partition) allowReads() {
 
 // read gives a job to the Keeper. A node that is cut off cannot raise the term in a database, so it asks the database to compare it.
 func (p *partition) read(run func(context.Context, store.Store) error, done func(error)) {
-	r := read{p, p.all.opt.Now(), run, done}
+	r := read{part: p, since: p.all.opt.Now(), run: run, done: done}
 	leavesItToDatabase := p.all.opt.Store == store.InDatabase && p.owner != nil && p.owner.isCutOff
 	if !p.reading.isAllowed && !leavesItToDatabase {
 		p.reading.parked = append(p.reading.parked, r)
@@ -141,7 +142,9 @@ func (p *partition) load(key string, done func(error)) {
 		l.waiters = append(l.waiters, done)
 		return
 	}
-	l, owner, term := &load{[]func(error){done}}, p.owner, p.line.OwnerTerm
+	l := &load{[]func(error){done}}
+	owner := p.owner
+	term := p.line.OwnerTerm
 	if p.reading.loads == nil {
 		p.reading.loads = map[string]*load{}
 	}
@@ -153,7 +156,8 @@ func (p *partition) load(key string, done func(error)) {
 		return err
 	}, func(err error) {
 		if p.reading.loads[key] == l {
-			if delete(p.reading.loads, key); err == nil && p.owner == owner {
+			delete(p.reading.loads, key)
+			if err == nil && p.owner == owner {
 				p.adopt(&found)
 			}
 		}
@@ -170,9 +174,12 @@ func (p *partition) adopt(found *store.Record) {
 	}
 	delete(p.reading.loads, found.Key)
 	r := p.add(found.Key)
-	r.sections, r.version, r.base = state.Pack(found.Sections), found.Version, storedOnly
+	r.sections = state.Pack(found.Sections)
+	r.version = found.Version
+	r.base = storedOnly
 	if r.version.IsZero() {
-		if r.version = p.presentVersion(); r.isEmpty() {
+		r.version = p.presentVersion()
+		if r.isEmpty() {
 			r.base = nowhere
 		}
 	}
@@ -224,7 +231,8 @@ func (ps *Partitions) restore(part uint16, owner *ownerState, found *store.Recor
 
 // list sends a filling node the next page of the entities in the owner's files.
 func (p *partition) list(f *follower) {
-	id, after := f.id, f.listed
+	id := f.id
+	after := f.listed
 	f.page = pageRead
 	var page []store.Entry
 	p.read(func(ctx context.Context, s store.Store) (err error) {

@@ -85,7 +85,8 @@ func (k *Keeper) Snapshot(ctx context.Context, parts shard.PartSet) (store.Scann
 	began := time.Now()
 	var last [shard.Partitions]uint64
 	for p := range k.parts.each {
-		if last[p.number] = p.last; parts.Has(p.number) && p.saving.position < p.last {
+		last[p.number] = p.last
+		if parts.Has(p.number) && p.saving.position < p.last {
 			p.save(atOnce)
 		}
 	}

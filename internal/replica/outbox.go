@@ -79,7 +79,8 @@ func (b *batch) free() {
 		return
 	}
 	clear(b.list)
-	if b.list = b.list[:0]; cap(b.list) <= keptBatch {
+	b.list = b.list[:0]
+	if cap(b.list) <= keptBatch {
 		batches.Put(b)
 	}
 }
@@ -125,7 +126,8 @@ func (o *Outbox) attach(ps *Partitions, key string) {
 	defer p.mu.Unlock()
 	o.at = p
 	if r := p.records[key]; r != nil && r.phase == building && r.isEmpty() {
-		o.record, r.phase = r, running
+		o.record = r
+		r.phase = running
 	}
 }
 
@@ -143,8 +145,11 @@ func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 	if o.at == nil {
 		o.attach(policy.Parts, key)
 	}
-	p, b, isDurable := o.at, o.batch, o.isDurable
-	o.batch, o.isDurable = nil, false
+	p := o.at
+	b := o.batch
+	isDurable := o.isDurable
+	o.batch = nil
+	o.isDurable = false
 	if change.Empty() && !isDurable && !o.Waits() { // the usual read
 		for i := 0; b != nil && i < len(b.list); i++ {
 			p.all.opt.Leave(&b.list[i].env, b.list[i].node)
@@ -162,7 +167,8 @@ func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 	if !change.Empty() {
 		if o.record == nil {
 			o.record = p.add(key)
-			o.record.phase, o.record.base = running, nowhere
+			o.record.phase = running
+			o.record.base = nowhere
 		}
 		p.commit(o.record, change, edit, isDurable)
 	} else if isDurable && o.record != nil && o.record.base == shared {
@@ -184,7 +190,9 @@ func (o *Outbox) disown(change *state.Change, isDurable bool) {
 		o.record = &Record{phase: forgotten}
 		o.record.waits.Store(true)
 	case r.phase == running && !change.Empty():
-		if r.version, r.base = (store.Version{}), shared; isDurable {
+		r.version = (store.Version{})
+		r.base = shared
+		if isDurable {
 			o.at.makeDurable(r)
 		}
 	}
@@ -208,7 +216,8 @@ func (o *Outbox) Last(policy *Policy, n envelope.NodeID, e *envelope.Envelope) {
 func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole func(*state.Change)) {
 	p := policy.Parts.lock(shard.PartitionOf(key))
 	defer p.mu.Unlock()
-	o.at, o.poisons = p, s[poisonSection]
+	o.at = p
+	o.poisons = s[poisonSection]
 	r := p.records[key]
 	if r == nil && o.mayCommit(key) {
 		r = p.add(key)
@@ -219,7 +228,10 @@ func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole fu
 		return
 	}
 	isOwnState := r.phase == building // otherwise the entity replaces one that has panicked, and may have changed something before
-	o.record, r.phase, r.sections, r.poisons = r, running, state.Packed{}, o.poisons
+	o.record = r
+	r.phase = running
+	r.sections = state.Packed{}
+	r.poisons = o.poisons
 	if isOwnState && (r.base == shared || p.owner == nil) {
 		return
 	}
@@ -251,7 +263,8 @@ func (o *Outbox) Drop(policy *Policy, key string, hasState bool) {
 	if o.at == nil {
 		o.attach(policy.Parts, key)
 	}
-	p, r := o.at, o.record
+	p := o.at
+	r := o.record
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {

@@ -100,7 +100,8 @@ func (p *partition) lead(t *shard.Table, old *shard.Line) {
 	}
 	o := p.owner
 	before := o.followers
-	o.followers, p.saving.isFenced = nil, false
+	o.followers = nil
+	p.saving.isFenced = false
 	p.setFilled(false)
 	for _, node := range t.CopiesOf(p.number) {
 		if i := slices.IndexFunc(before, func(f *follower) bool { return f.node == node && f.standing >= reported }); i >= 0 {
@@ -126,7 +127,8 @@ func (p *partition) addFollower(node envelope.NodeID, s standing) {
 // nothing as confirmed, and as stored only what it knows to be (rule 1).
 func (p *partition) takeOver(isCutOff bool) {
 	if p.owner == nil {
-		p.owner, p.copy = &ownerState{}, copyState{}
+		p.owner = &ownerState{}
+		p.copy = copyState{}
 		p.isOwned.Store(true)
 	}
 	o := p.owner
@@ -142,7 +144,8 @@ func (p *partition) takeOver(isCutOff bool) {
 		if isNew || p.all.opt.Store == store.InDatabase && p.stored.Before(r.version) {
 			p.saveWhole(r)
 		}
-		if r.isEvicted = false; r.isEmpty() {
+		r.isEvicted = false
+		if r.isEmpty() {
 			o.ended = append(o.ended, r)
 		}
 		if o.durable.Before(r.durable) {
@@ -159,7 +162,8 @@ func (p *partition) renumber(r *Record) {
 	}
 	for i := range r.held {
 		if h := &r.held[i]; h.version.IsZero() || h.durable == endless {
-			h.version, h.durable = r.version, r.durable
+			h.version = r.version
+			h.durable = r.durable
 		}
 	}
 }
@@ -176,7 +180,8 @@ func (p *partition) presentVersion() store.Version {
 // resign ends the ownership. Messages that wait are dropped: their callers ask the next owner.
 func (p *partition) resign() {
 	for _, r := range p.owner.waiting {
-		r.held, r.isAwaited = nil, false
+		r.held = nil
+		r.isAwaited = false
 	}
 	for _, r := range p.records {
 		r.waits.Store(true)
@@ -193,7 +198,9 @@ func (p *partition) startRound(f *follower) {
 	p.rounds++
 	f.round = round{id: roundID{p.owner.term, p.rounds}, progress: asked, at: p.all.opt.Now(), listed: lastKey}
 	if p.all.opt.Store == store.InFiles && f.standing < reported {
-		f.standing, f.listed, f.has = filling, "", confirmation{}
+		f.standing = filling
+		f.listed = ""
+		f.has = confirmation{}
 	}
 	entries := make([]byte, 0, 32*len(p.records))
 	for _, key := range slices.Sorted(maps.Keys(p.records)) { // sorted, so that a simulation can be repeated
@@ -266,7 +273,8 @@ func (p *partition) wants(f *follower, w *wants) {
 	case f.progress == asked && w.Until == "":
 		f.progress = catching
 	case f.page == pageSent && w.Until > f.listed:
-		f.page, f.listed = noPage, min(w.Until, lastKey)
+		f.page = noPage
+		f.listed = min(w.Until, lastKey)
 	default:
 		return
 	}
@@ -317,7 +325,8 @@ func (p *partition) confirm(f *follower, c *confirmation) {
 // promote moves a filling node on, which has just confirmed that it gets every change.
 func (p *partition) promote(f *follower) {
 	if f.standing == filling {
-		f.standing, f.upTo = awaited, f.told.position
+		f.standing = awaited
+		f.upTo = f.told.position
 	}
 	isOnDisk := p.all.opt.Store != store.InFiles || f.has.disk >= f.upTo
 	if f.standing == awaited && f.has.memory >= f.upTo && isOnDisk {
@@ -335,13 +344,21 @@ func (p *partition) send(f *follower, u *update) {
 		f.at = p.all.opt.Now() // the time to answer starts now
 	}
 	f.sent++
-	u.round, u.number, u.position = f.id, f.sent, 0
+	u.round = f.id
+	u.number = f.sent
+	u.position = 0
 	if f.progress == following {
-		u.position, u.stored, u.isRestored = p.last, p.stored, p.isRestored
-		f.told.position, f.told.stored, f.told.isRestored = u.position, u.stored, u.isRestored
+		u.position = p.last
+		u.stored = p.stored
+		u.isRestored = p.isRestored
+		f.told.position = u.position
+		f.told.stored = u.stored
+		f.told.isRestored = u.isRestored
 	}
 	e := outgoing.Get().(*envelope.Envelope)
-	e.Kind, e.Key, e.Payload = envelope.Replicate, u.key, u.append(e.Payload)
+	e.Kind = envelope.Replicate
+	e.Key = u.key
+	e.Payload = u.append(e.Payload)
 	if p.sendOutgoing(f.node, e) != nil {
 		f.progress = lost
 	}
@@ -364,7 +381,9 @@ func (p *partition) setFilled(isFilled bool) {
 func (ps *Partitions) setFilledBy(table uint64) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if ps.filledBy, ps.isReported = table, false; table != 0 && ps.opt.Wake != nil {
+	ps.filledBy = table
+	ps.isReported = false
+	if table != 0 && ps.opt.Wake != nil {
 		ps.opt.Wake()
 	}
 }

@@ -99,7 +99,8 @@ func NewPartitions(opt PartitionsOptions) *Partitions {
 	ps.storing.wake, ps.storing.reads = make(chan struct{}, 1), make(chan read, readsFor(opt.Store))
 	ps.table.Store(shard.Initial())
 	for i := range ps.parts {
-		ps.parts[i].all, ps.parts[i].number = ps, uint16(i)
+		ps.parts[i].all = ps
+		ps.parts[i].number = uint16(i)
 	}
 	return ps
 }
@@ -141,11 +142,14 @@ type Change struct {
 func (ps *Partitions) Install(t *shard.Table) (c Change) {
 	before := ps.table.Swap(t)
 	ps.setFilledBy(0)
-	roles, isListed := t.Roles(ps.opt.Self), t.MemberOf(ps.opt.Self) != nil
+	roles := t.Roles(ps.opt.Self)
+	isListed := t.MemberOf(ps.opt.Self) != nil
 	wasListed := before.MemberOf(ps.opt.Self) != nil
 	for p := range ps.each {
-		was, old := p.role, p.line
-		p.role, p.line = roles[p.number], t.Lines[p.number]
+		was := p.role
+		old := p.line
+		p.role = roles[p.number]
+		p.line = t.Lines[p.number]
 		p.leader, _ = t.OwnerOf(p.number)
 		startsAnew := p.line.StartTerm > before.Term || !t.Follows(before)
 		if p.owner != nil && (p.role != shard.Owner || startsAnew) {
@@ -176,7 +180,9 @@ func (p *partition) dropMemory(erase bool) {
 	for _, r := range p.records {
 		p.forget(r)
 	}
-	p.records, p.stored, p.isRestored = nil, store.Version{}, false
+	p.records = nil
+	p.stored = store.Version{}
+	p.isRestored = false
 	p.copy = copyState{releasing: p.copy.releasing}
 	p.saving.erase = p.saving.erase || erase && p.all.opt.Store == store.InFiles
 	p.readAfterWrites()
@@ -202,7 +208,8 @@ func (ps *Partitions) Take(key string, part uint16) (s state.Sections, idle time
 		p.abandon(r)
 		return nil, 0
 	}
-	if r.phase = building; r.isEmpty() {
+	r.phase = building
+	if r.isEmpty() {
 		return nil, 0
 	}
 	return r.sections.Sections(), time.Duration(ps.now.Load() - r.changed)
@@ -265,7 +272,8 @@ func (ps *Partitions) Tick(now time.Time) (entities int) {
 	ps.now.Store(int64(now.Sub(ps.epoch)))
 	used := 0
 	for p := range ps.each {
-		entities, used = entities+len(p.records), used+min(len(p.records), 1)
+		entities = entities + len(p.records)
+		used = used + min(len(p.records), 1)
 		p.expireReads(now)
 		if p.owner != nil {
 			p.lookAtFollowers(now)

@@ -118,7 +118,8 @@ func (ps *Partitions) wakeKeeper(part uint16, u urgency) {
 	s := &ps.storing
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.due.Add(part); u == atOnce {
+	s.due.Add(part)
+	if u == atOnce {
 		s.urgent.Add(part)
 		wait.Offer(s.wake)
 	}
@@ -129,12 +130,15 @@ func (ps *Partitions) wakeKeeper(part uint16, u urgency) {
 func (p *partition) restartSaving() {
 	s := &p.saving
 	s.epoch++
-	s.position, s.serial = 0, 0
+	s.position = 0
+	s.serial = 0
 	if p.all.opt.Store == store.InDatabase {
 		for _, r := range s.dirty {
 			p.discardUnsaved(r)
 		}
-		if s.dirty, s.urgency = nil, never; s.sealed != nil && !s.sealed.isTaken {
+		s.dirty = nil
+		s.urgency = never
+		if s.sealed != nil && !s.sealed.isTaken {
 			p.unseal()
 		}
 		p.reading.isAllowed = false // until the database has this owner's term (rule 2)
@@ -191,7 +195,7 @@ func (p *partition) resetUnsaved(u *unsaved, kind unsavedKind) {
 }
 
 func (p *partition) setWhole(r *Record, all *state.Change) {
-	*r.unsaved = unsaved{allChanges, *all, r.version}
+	*r.unsaved = unsaved{kind: allChanges, changes: *all, version: r.version}
 	p.all.storing.bytes.Add(int64(all.Len()))
 }
 
@@ -215,13 +219,17 @@ func (p *partition) seal() {
 			return false
 		}
 		if r.unsaved != nil {
-			b.records, b.changes = append(b.records, r), append(b.changes, r.unsaved)
-			r.unsaved, r.isWritten = nil, true
+			b.records = append(b.records, r)
+			b.changes = append(b.changes, r.unsaved)
+			r.unsaved = nil
+			r.isWritten = true
 		}
 		return true
 	})
 	b.isComplete = len(s.dirty) == 0
-	s.sealed, s.urgency, s.erase = b, never, false
+	s.sealed = b
+	s.urgency = never
+	s.erase = false
 }
 
 // completeUnsaved reports whether the unsaved changes of a record can be written. If not, it asks the entity's worker for them.
@@ -253,7 +261,8 @@ func (p *partition) unseal() {
 		p.all.storing.bytes.Add(-int64(b.changes[i].changes.Len()))
 	}
 	p.all.storing.records.Add(-int64(len(b.records)))
-	p.saving.sealed, p.saving.isLocked = nil, false
+	p.saving.sealed = nil
+	p.saving.isLocked = false
 }
 
 // mayWrite reports whether a batch may go to the store. A database gets only what all copies have (rule 1), and only in a term in which
@@ -289,11 +298,13 @@ func (ps *Partitions) takeBatches(all bool, behind uint16) (batches []*sealedBat
 	s.mu.Lock()
 	chosen := s.urgent
 	if all {
-		chosen, s.due = s.due, shard.PartSet{}
+		chosen = s.due
+		s.due = shard.PartSet{}
 	}
 	s.urgent = shard.PartSet{}
 	s.mu.Unlock()
-	records, bytes := 0, 0
+	records := 0
+	bytes := 0
 	for i := range uint16(shard.Partitions) {
 		part := (behind + 1 + i) % shard.Partitions
 		if !chosen.Has(part) {
@@ -302,7 +313,9 @@ func (ps *Partitions) takeBatches(all bool, behind uint16) (batches []*sealedBat
 		if records >= saveRecords || bytes >= saveBytes {
 			ps.wakeKeeper(part, atOnce)
 		} else if b := ps.takeBatch(part); b != nil {
-			batches, records, bytes = append(batches, b), records+len(b.records), bytes+b.size()
+			batches = append(batches, b)
+			records = records + len(b.records)
+			bytes = bytes + b.size()
 		}
 	}
 	return batches
@@ -324,7 +337,9 @@ func (ps *Partitions) takeBatch(part uint16) *sealedBatch {
 	case !p.isNeeded(b):
 		p.saved()
 	case p.mayWrite(b):
-		b.isTaken, b.term, b.after = true, p.line.Term, p.saving.serial
+		b.isTaken = true
+		b.term = p.line.Term
+		b.after = p.saving.serial
 		p.saving.isDoubted = false
 		return b
 	}
@@ -365,7 +380,9 @@ func (ps *Partitions) written(b *sealedBatch, refusal *store.Refusal) {
 	case refusal == nil:
 		s.serial = b.serial
 	default:
-		b.isComplete, s.serial, s.isFenced = false, 0, refusal.Reason == store.Fenced
+		b.isComplete = false
+		s.serial = 0
+		s.isFenced = refusal.Reason == store.Fenced
 		p.saveAll()
 	}
 	p.saved()
@@ -382,7 +399,8 @@ func (p *partition) saveAll() {
 
 // saved ends the present batch, which the store has or does not need.
 func (p *partition) saved() {
-	s, b := &p.saving, p.saving.sealed
+	s := &p.saving
+	b := p.saving.sealed
 	p.unseal()
 	for _, r := range b.records {
 		if r.isEvicted && r.isSaved() && r.phase != forgotten {
@@ -399,7 +417,8 @@ func (p *partition) saved() {
 		return
 	}
 	isAwaited := s.position < p.copy.urgent || p.role == shard.Filling
-	if s.position = b.position; p.owner != nil {
+	s.position = b.position
+	if p.owner != nil {
 		p.release()
 	} else if isAwaited && p.mayTake(p.leader, p.copy.round) {
 		p.sendConfirmation()

@@ -16,7 +16,7 @@ type stopwatch struct {
 
 func (w *stopwatch) start(ps *Partitions, change store.Version) {
 	if now := ps.now.Load(); w.change.IsZero() && now >= w.next && ps.opt.Committed != nil {
-		*w = stopwatch{change, ps.opt.Now(), now + int64(time.Second)}
+		*w = stopwatch{change: change, began: ps.opt.Now(), next: now + int64(time.Second)}
 	}
 }
 

@@ -60,11 +60,15 @@ func (u *update) append(b []byte) []byte {
 // parseUpdate decodes an update, whose key and body alias e.
 func parseUpdate(e *envelope.Envelope) (u update, ok bool) {
 	r := reader{Cursor: protocol.NewCursor(e.Payload)}
-	u.key, u.round, u.number = e.Key, roundID{r.uint(), r.uint()}, r.uint()
+	u.key = e.Key
+	u.round = roundID{r.uint(), r.uint()}
+	u.number = r.uint()
 	u.action = action(min(r.uint(), uint64(actions)))
 	u.version, u.idle = r.version(), time.Duration(min(r.uint(), uint64(maxIdle.Milliseconds())))*time.Millisecond
 	u.position, u.stored = r.uint(), r.version()
-	u.isDurable, u.hasMore, u.isRestored = r.bool(), r.bool(), r.bool()
+	u.isDurable = r.bool()
+	u.hasMore = r.bool()
+	u.isRestored = r.bool()
 	u.body = r.bytes()
 	return u, !r.isBad
 }
@@ -89,7 +93,14 @@ func (c *confirmation) append(b []byte) []byte {
 
 func parseConfirmation(b []byte) (c confirmation, ok bool) {
 	r := reader{Cursor: protocol.NewCursor(b)}
-	c = confirmation{roundID{r.uint(), r.uint()}, r.uint(), r.uint(), r.uint(), r.uint(), r.bool()}
+	c = confirmation{
+		round:         roundID{r.uint(), r.uint()},
+		number:        r.uint(),
+		memory:        r.uint(),
+		disk:          r.uint(),
+		term:          r.uint(),
+		isDiskFailing: r.bool(),
+	}
 	return c, !r.isBad
 }
 
@@ -182,6 +193,7 @@ func (p *partition) sendOutgoing(to envelope.NodeID, e *envelope.Envelope) error
 	defer outgoing.Put(e)
 	e.Part = p.number
 	err := p.all.opt.Send(to, e)
-	e.Key, e.Payload = "", e.Payload[:0]
+	e.Key = ""
+	e.Payload = e.Payload[:0]
 	return err
 }

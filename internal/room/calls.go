@@ -89,7 +89,8 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message) (
 		}
 	}
 	if me != "" && (done.joined == me || done.left == me) {
-		if flags = envelope.FlagLeft; h.members.Has(me) {
+		flags = envelope.FlagLeft
+		if h.members.Has(me) {
 			flags = envelope.FlagJoined
 		}
 		if done.joined == me && e.Kind == envelope.Call {
@@ -115,8 +116,10 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message) (
 func (h *Home) beginCall(w *shard.Worker, e *envelope.Envelope, m *part.Message) {
 	f := h.Begin(w, h.game)
 	h.members.cause = e
-	f.Message, f.To = m, part.ReplyTo{Key: strings.Clone(e.From), Ref: e.Ref, Session: e.Session, Client: m.Client}
-	if f.Wants = e.Kind == envelope.Call; f.Wants {
+	f.Message = m
+	f.To = part.ReplyTo{Key: strings.Clone(e.From), Ref: e.Ref, Session: e.Session, Client: m.Client}
+	f.Wants = e.Kind == envelope.Call
+	if f.Wants {
 		f.Left = e.TTL
 	}
 	if m.Client {
@@ -162,7 +165,9 @@ func (h *Home) reply(e *envelope.Envelope, a part.Answer, flags envelope.Flags) 
 	}
 	r := e.Reply(a)
 	r.Flags |= flags
-	r.Attempt, r.FromTopic, r.Notice = e.Attempt, h.topic, h.notices.last
+	r.Attempt = e.Attempt
+	r.FromTopic = h.topic
+	r.Notice = h.notices.last
 	m := h.member(e.From, e.Session)
 	h.mark(&r, m)
 	h.Outbox.Route(&r)
@@ -175,7 +180,8 @@ func (h *Home) reply(e *envelope.Envelope, a part.Answer, flags envelope.Flags) 
 func (h *Home) mark(r *envelope.Envelope, m *member) {
 	if m != nil {
 		r.Flags = r.Flags&^envelope.FlagLeft | envelope.FlagJoined
-		r.Conn, r.Node = m.conn, m.node
+		r.Conn = m.conn
+		r.Node = m.node
 	}
 }
 
@@ -205,7 +211,9 @@ func (h *Home) answerLater(to part.ReplyTo, a part.Answer) {
 		return
 	}
 	e := envelope.NewReply(to.Key, to.Ref, a)
-	e.Session, e.FromTopic, e.Notice = to.Session, h.topic, h.notices.last
+	e.Session = to.Session
+	e.FromTopic = h.topic
+	e.Notice = h.notices.last
 	if to.Client {
 		e.Flags |= envelope.FlagClient
 		if h.pay(to, a) {

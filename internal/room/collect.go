@@ -157,7 +157,8 @@ func (h *Home) tallied(w *shard.Worker, m *tally.Tallied) {
 	}
 	c.have.AddAll(&m.Covers)
 	c.sum.Merge(m.Sum)
-	if c.answers++; !h.isComplete(w.Now(), c) {
+	c.answers++
+	if !h.isComplete(w.Now(), c) {
 		if c.answers >= len(h.deps.Replica.Router.Table().Nodes) { // the missing partitions are being moved, or have no owner
 			c.again = earlier(c.again, w.Now().Add(collectSoon))
 		}

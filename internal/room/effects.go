@@ -35,7 +35,9 @@ func (o host) Part(topic string) (*entity.Part, *part.Answer) {
 func (o host) Prepare(_ *shard.Worker, f *part.Frame) {
 	h := o.home
 	h.members.begin(nil)
-	f.Offset, f.Roster, f.Entries = h.stream.Offset(), &h.members, &h.entries
+	f.Offset = h.stream.Offset()
+	f.Roster = &h.members
+	f.Entries = &h.entries
 }
 
 // Undo implements entity.Host.
@@ -87,7 +89,8 @@ func (o host) Deleted(w *shard.Worker, _ *entity.Part) {
 	h.sendViews(w) // the members see how it ended
 	h.entries.Reset(&h.local.Change)
 	h.putOut(w.Now())
-	h.commitAt, h.rounds = time.Time{}, nil
+	h.commitAt = time.Time{}
+	h.rounds = nil
 	h.dirty |= dirtyRounds
 }
 
@@ -114,7 +117,8 @@ func (h *Home) remove(now time.Time, name string) {
 		return
 	}
 	isCaller := h.members.caller() == name
-	if h.keepCallsOf(now, m); isCaller {
+	h.keepCallsOf(now, m)
+	if isCaller {
 		h.keepJoinOf(now, m)
 	}
 	h.leave(m, !isCaller)
@@ -185,7 +189,9 @@ func (h *Home) attach(name string, replay [][]byte, hold envelope.Flags) {
 		return
 	}
 	if replay == nil {
-		m.joined, m.since, m.missed = h.stream.Offset(), h.stream.Offset(), false
+		m.joined = h.stream.Offset()
+		m.since = h.stream.Offset()
+		m.missed = false
 	}
 	if m.missed {
 		hold = envelope.FlagHold | envelope.FlagMissed
@@ -193,7 +199,8 @@ func (h *Home) attach(name string, replay [][]byte, hold envelope.Flags) {
 	if !m.attached {
 		h.countSocket(m)
 	}
-	if h.forgetView(m); replay != nil && m.isNamed && !m.missed {
+	h.forgetView(m)
+	if replay != nil && m.isNamed && !m.missed {
 		h.views.resumed = append(h.views.resumed, m)
 	}
 	if h.rush.unattached != nil && replay == nil && hold == envelope.FlagHold {
@@ -289,7 +296,8 @@ func (h *Home) detach(m *member) {
 		return
 	}
 	m.attached = false
-	if h.nodes[m.node]--; h.nodes[m.node] == 0 {
+	h.nodes[m.node]--
+	if h.nodes[m.node] == 0 {
 		delete(h.nodes, m.node)
 	}
 	h.detachFrom(m.node, m.name, m.conn)
@@ -341,7 +349,9 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope, ask *membership.Res
 		return
 	}
 	r := e.Reply(part.Answer{Set: true, Code: protocol.CodeOK})
-	r.Conn, r.Node = ask.Conn, ask.Node // the player may have another socket by now
+	// the player may have another socket by now
+	r.Conn = ask.Conn
+	r.Node = ask.Node
 	// A gateway repeats HELLO until WELCOME comes. The socket keeps its stream then, and the answer stays the same. Otherwise a state
 	// could overtake pushes that are on their way. If the first Attach was lost, the roll call repairs that.
 	if m.attached && m.conn == ask.Conn && m.node == ask.Node {
@@ -353,21 +363,26 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope, ask *membership.Res
 	}
 	h.detach(m)
 	back := m.away
-	m.node, m.conn, m.since, m.away = ask.Node, ask.Conn, h.stream.Offset(), false
+	m.node = ask.Node
+	m.conn = ask.Conn
+	m.since = h.stream.Offset()
+	m.away = false
 	replay := [][]byte{} // not nil, because attach takes nil for a join
 	missed := ask.Seen == nil || m.parting.IsUndone(*ask.Seen) || m.isNamed && h.isViewFiltered()
 	if !missed {
 		from := max(*ask.Seen, m.joined)
 		var frames [][]byte
 		if frames, missed = h.stream.Since(from); ask.MaxReplay > 0 && bytesOf(frames) > ask.MaxReplay {
-			frames, missed = nil, true
+			frames = nil
+			missed = true
 		}
 		if !missed {
 			m.since = from
 		}
 		replay = append(replay, h.renewed(w, frames, from)...)
 	}
-	if m.missed = missed; missed { // the player's entity requests the topic's state and sends it
+	m.missed = missed
+	if missed { // the player's entity requests the topic's state and sends it
 		r.Flags = envelope.FlagMissed
 	}
 	h.recordMember(m)

@@ -65,7 +65,8 @@ func (r *roster) count(group string, n int) {
 	if r.groups == nil {
 		r.groups = map[string]int{}
 	}
-	if r.groups[group] += n; r.groups[group] == 0 {
+	r.groups[group] += n
+	if r.groups[group] == 0 {
 		delete(r.groups, group)
 	}
 	delete(r.audiences, group)
@@ -96,7 +97,7 @@ func audiencesOf(members []*member) (list []audience) {
 			for i, m := range page {
 				names[i] = m.name
 			}
-			list = append(list, audience{node, page, strings.Join(names, " ")})
+			list = append(list, audience{node: node, members: page, names: strings.Join(names, " ")})
 		}
 	}
 	return list
@@ -125,7 +126,8 @@ func (h *Home) announce(f *part.Effect) {
 		if m == nil || f.Group != "" && f.Group != m.group {
 			return
 		}
-		if h.noteNamed(m); m.attached {
+		h.noteNamed(m)
+		if m.attached {
 			e.SetReceivers(m.name)
 			h.Outbox.ToNode(m.node, &e)
 		}

@@ -113,7 +113,8 @@ func (h *Home) Handle(w *shard.Worker, e *envelope.Envelope) {
 		envelope.Open(e, func(m *stream.AskAttach) { h.attachAgain(w, m) })
 	case envelope.Resend:
 		envelope.Open(e, func(m *stream.Resend) {
-			if h.resync(w, m.Node, m.After); m.HasLostNamed {
+			h.resync(w, m.Node, m.After)
+			if m.HasLostNamed {
 				h.forgetViewsOn(func(n envelope.NodeID) bool { return n == m.Node })
 			}
 		})

@@ -28,7 +28,7 @@ type pastCall struct {
 // the player's owner some more seconds to find out that the room has another owner.
 const pastFor = 30 * time.Second
 
-func (k *answered) id() callID { return callID{k.name, k.session, k.ref} }
+func (k *answered) id() callID { return callID{name: k.name, session: k.session, ref: k.ref} }
 
 // add remembers a call, and returns those that are forgotten for it.
 func (p *pastCalls) add(k *answered, now time.Time) (forgotten []*answered) {

@@ -117,7 +117,7 @@ func (r *roster) answered(name string, e *envelope.Envelope) (part.Answer, bool)
 			}
 		}
 	}
-	if p := r.past.byID[callID{name, e.Session, e.Ref}]; p != nil {
+	if p := r.past.byID[callID{name: name, session: e.Session, ref: e.Ref}]; p != nil {
 		return p.again(e), true
 	}
 	return part.Answer{}, false
@@ -178,12 +178,12 @@ func (h *Home) keepCallsOf(now time.Time, m *member) {
 // keepJoinOf remembers the join of a member who leaves. If it came again, the player would be a member again, and stay one: the leave
 // behind it is not executed twice. The first answer is not kept, see execute, so this one has only the offset.
 func (h *Home) keepJoinOf(now time.Time, m *member) {
-	if m.joinRef == 0 || h.members.past.byID[callID{m.name, m.session, m.joinRef}] != nil {
+	if m.joinRef == 0 || h.members.past.byID[callID{name: m.name, session: m.session, ref: m.joinRef}] != nil {
 		return
 	}
 	h.remembered++
-	k := answered{m.name, m.session, m.joinRef, h.remembered, m.joinSum,
-		part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap.WithOffset(m.joined)}}
+	k := answered{name: m.name, session: m.session, ref: m.joinRef, order: h.remembered, sum: m.joinSum,
+		answer: part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap.WithOffset(m.joined)}}
 	h.keepPast(now, k)
 	h.putAnswered(&h.local.Change, &k)
 }
@@ -195,8 +195,9 @@ const owed protocol.Code = ""
 // the call changed nothing.
 func (h *Home) pay(to part.ReplyTo, a part.Answer) (changed bool) {
 	name, _ := envelope.PlayerOf(to.Key)
-	if k := h.members.past.byID[callID{name, to.Session, to.Ref}]; k != nil && k.answer.Code == owed {
-		if changed = h.settle(k, a); !changed {
+	if k := h.members.past.byID[callID{name: name, session: to.Session, ref: to.Ref}]; k != nil && k.answer.Code == owed {
+		changed = h.settle(k, a)
+		if !changed {
 			h.members.past.remove(k)
 		}
 	}
@@ -257,5 +258,5 @@ func parseAnswered(name string, b []byte) (k answered, ok bool) {
 	code, ok2 := c.Text()
 	payload, ok3 := c.Text()
 	a := envelope.AnswerOf(string(code), append([]byte{}, payload...))
-	return answered{parts[0], parts[1], ref, order, sum, a}, err == nil && ok1 && ok2 && ok3 && ok4
+	return answered{name: parts[0], session: parts[1], ref: ref, order: order, sum: sum, answer: a}, err == nil && ok1 && ok2 && ok3 && ok4
 }

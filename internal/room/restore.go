@@ -34,14 +34,16 @@ func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 	h.restoreNotices(w, sections)
 	h.restoreRounds(sections[roundsSection])
 	h.Load(w, sections)
-	if h.askAgain(w, true); len(h.rounds) == 0 {
+	h.askAgain(w, true)
+	if len(h.rounds) == 0 {
 		h.retell(w.Now())
 	}
 	h.askUnsure(w.Now(), h.deps.Replica.Router.Table().Has, 0)
 	h.toNodes(new(h.source().Position(h.stream.Offset()))) // relays that are behind ask for the rest
 	h.shareWithAll(w.Now())
 	h.callRoll(func(envelope.NodeID) bool { return true })
-	if h.views.hasChanged = h.views.isSynced; h.members.Len() > 0 {
+	h.views.hasChanged = h.views.isSynced
+	if h.members.Len() > 0 {
 		entity.Invoke(&h.Runtime, w, h.game, part.Upgrader.Upgrade)
 	}
 	if h.stream.Offset() > 0 {
@@ -106,7 +108,8 @@ func (h *Home) restoreMembers(now time.Time, sections state.Sections) {
 	slices.SortFunc(list, func(a, b *member) int { return cmp.Compare(a.seq, b.seq) })
 	h.members.byName = make(map[string]*member, len(list))
 	for _, m := range list {
-		if h.members.add(m); m.conn != 0 {
+		h.members.add(m)
+		if m.conn != 0 {
 			h.countSocket(m)
 		}
 	}
@@ -177,14 +180,17 @@ func (h *Home) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRe
 		delete(h.nodes, n)
 		for _, m := range h.members.byName {
 			if m.attached && m.node == n {
-				m.attached, m.conn, m.parting = false, 0, h.stream.Part()
+				m.attached = false
+				m.conn = 0
+				m.parting = h.stream.Part()
 			}
 		}
 	}
 	h.TableChanged(w, alive)
 	h.shareWithAll(w.Now())
 	h.askUnsure(w.Now(), alive, 0)
-	if h.askAgain(w, true); len(h.rounds) == 0 {
+	h.askAgain(w, true)
+	if len(h.rounds) == 0 {
 		h.retell(w.Now())
 	}
 	h.finish(w)

@@ -49,7 +49,8 @@ func (h *Home) callRoll(these func(envelope.NodeID) bool) {
 		for page := range slices.Chunk(list, rollPage) {
 			roll := stream.RollCall{After: after, Conns: make(map[string]uint64, len(page))}
 			for _, m := range page {
-				roll.Conns[m.name], after = m.conn, m.name
+				roll.Conns[m.name] = m.conn
+				after = m.name
 			}
 			if after != list[len(list)-1].name {
 				roll.UpTo = after

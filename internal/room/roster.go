@@ -61,13 +61,17 @@ type roster struct {
 // begin prepares for one message. e is nil if the message is not a call.
 func (r *roster) begin(e *envelope.Envelope) {
 	if r.byName == nil {
-		r.byName, r.parts = map[string]*member{}, map[uint16]int{}
+		r.byName = map[string]*member{}
+		r.parts = map[uint16]int{}
 	}
 	if len(r.order) > 64 && len(r.order) > 2*len(r.byName) { // not in drop: a handler may remove members while it loops over them
 		r.compact()
 	}
 	clear(r.log)
-	r.cause, r.log, r.left, r.full = e, r.log[:0], r.left[:0], false
+	r.cause = e
+	r.log = r.log[:0]
+	r.left = r.left[:0]
+	r.full = false
 }
 
 // undo reverts what this message changed.
@@ -177,7 +181,8 @@ func (r *roster) drop(m *member) {
 	r.size -= m.size
 	r.count(m.group, -1)
 	r.order[m.place] = nil
-	if r.parts[m.part]--; r.parts[m.part] == 0 {
+	r.parts[m.part]--
+	if r.parts[m.part] == 0 {
 		delete(r.parts, m.part)
 	}
 }

@@ -38,9 +38,11 @@ func (h *Home) joinsLater(w *shard.Worker, e *envelope.Envelope) bool {
 		return false
 	}
 	join := *e
-	join.Key, join.Payload = h.Key, bytes.Clone(e.Payload)
+	join.Key = h.Key
+	join.Payload = bytes.Clone(e.Payload)
 	shard.Pause(&join)
-	switch r.joins = append(r.joins, join); len(r.joins) {
+	r.joins = append(r.joins, join)
+	switch len(r.joins) {
 	case 1:
 		r.since = w.Now()
 		w.WakeAt(r.since.Add(h.deps.RushWait))
@@ -56,7 +58,8 @@ func (h *Home) executeJoins(w *shard.Worker) {
 	if len(joins) == 0 {
 		return
 	}
-	if h.rush.joins = nil; w.Now().Sub(h.rush.since) >= h.deps.RushWait {
+	h.rush.joins = nil
+	if w.Now().Sub(h.rush.since) >= h.deps.RushWait {
 		h.rush.calm = w.Now().Add(calmFor)
 	}
 	h.start()
@@ -74,7 +77,8 @@ func (h *Home) executeJoins(w *shard.Worker) {
 
 // attachLater notes a new member for attachAll.
 func (r *rush) attachLater(m *member) {
-	if r.offset = m.joined; r.unattached[m.node] == nil {
+	r.offset = m.joined
+	if r.unattached[m.node] == nil {
 		r.unattached[m.node] = map[string]uint64{}
 	}
 	r.unattached[m.node][m.name] = m.conn

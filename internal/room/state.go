@@ -150,13 +150,17 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 	} else if good = good && i < uint64(len(nodes)); good {
 		m.node = nodes[i]
 	}
-	m.conn, m.joined, m.seq = number(), number(), number()
+	m.conn = number()
+	m.joined = number()
+	m.seq = number()
 	m.since = m.joined
 	if since, ok := c.Uint(); ok {
 		m.since = since
 	}
 	flags, _ := c.Uint()
-	m.away, m.missed, m.isNamed = flags&memberAway != 0, flags&memberMissed != 0, flags&memberNamed != 0
+	m.away = flags&memberAway != 0
+	m.missed = flags&memberMissed != 0
+	m.isNamed = flags&memberNamed != 0
 	if len(c.Rest()) > 0 {
 		m.group = string(text())
 	}

@@ -61,7 +61,8 @@ func (h *Home) commitLater(now time.Time, snapshot []byte) {
 		return
 	}
 	if h.commitAt.IsZero() {
-		h.commitAt, h.recorded = now.Add(commitEvery), append(h.recorded[:0], h.game.Snapshot...)
+		h.commitAt = now.Add(commitEvery)
+		h.recorded = append(h.recorded[:0], h.game.Snapshot...)
 	}
 	h.game.Keep(snapshot)
 }

@@ -58,7 +58,8 @@ func (h *Home) noteChange(out *part.Outcome) {
 // forgetView makes a member get the whole view.
 func (h *Home) forgetView(m *member) {
 	if h.views.isSynced && !slices.Contains(h.views.lacking, m) {
-		m.view, m.transfer = nil, nil
+		m.view = nil
+		m.transfer = nil
 		h.views.lacking = append(h.views.lacking, m)
 	}
 }
@@ -67,7 +68,8 @@ func (h *Home) forgetView(m *member) {
 func (h *Home) forgetViewsOn(these func(envelope.NodeID) bool) {
 	for _, m := range h.members.order {
 		if m != nil && these(m.node) {
-			m.view, m.transfer = nil, nil
+			m.view = nil
+			m.transfer = nil
 		}
 	}
 	h.views.hasChanged = h.views.isSynced
@@ -78,7 +80,8 @@ func (h *Home) pauseViews(now time.Time, receivers string) {
 	pause := &transfer{next: now.Add(lateEvery)}
 	for name := range strings.SplitSeq(receivers, " ") {
 		if m := h.members.byName[name]; m != nil && m.view != nil {
-			m.view, m.transfer = nil, pause
+			m.view = nil
+			m.transfer = pause
 			pause.members = append(pause.members, m)
 		}
 	}
@@ -114,11 +117,14 @@ func (h *Home) sendViews(w *shard.Worker) {
 		return
 	}
 	h.Begin(w, h.game)
-	members, resumed := v.lacking, v.resumed
+	members := v.lacking
+	resumed := v.resumed
 	if v.hasChanged {
 		members = h.members.order
 	}
-	v.hasChanged, v.lacking, v.resumed = false, nil, nil
+	v.hasChanged = false
+	v.lacking = nil
+	v.resumed = nil
 	game, ok := h.game.Impl.(part.Viewer)
 	if !ok || h.members.Len() == 0 {
 		return
@@ -158,7 +164,9 @@ type viewChange struct{ old, now *delta.View }
 // syncMembers sends the members the differences to their views. compute writes a member's view to Local.view.
 func (h *Home) syncMembers(w *shard.Worker, members []*member, compute func(*member) part.Scope) {
 	var common *delta.View
-	byGroup, byVersion, receivers := map[string]*delta.View{}, map[uint32]*delta.View{}, map[viewChange][]*member{}
+	byGroup := map[string]*delta.View{}
+	byVersion := map[uint32]*delta.View{}
+	receivers := map[viewChange][]*member{}
 	for _, m := range members {
 		if m == nil || !m.attached || m.transfer != nil {
 			continue
@@ -192,7 +200,8 @@ func (h *Home) syncMembers(w *shard.Worker, members []*member, compute func(*mem
 		}
 		t := &transfer{members: list, parts: parts}
 		for _, m := range list {
-			m.view, m.transfer = change.now, t
+			m.view = change.now
+			m.transfer = t
 		}
 		if !h.step(w.Now(), t) {
 			h.views.transfers = append(h.views.transfers, t)
@@ -225,7 +234,8 @@ func (h *Home) step(now time.Time, t *transfer) (isOver bool) {
 			h.Outbox.ToNode(a.node, &e)
 		}
 	}
-	if t.next = now.Add(stepEvery); len(t.parts) > 0 && len(t.members) > 0 {
+	t.next = now.Add(stepEvery)
+	if len(t.parts) > 0 && len(t.members) > 0 {
 		return false
 	}
 	for _, m := range t.members {

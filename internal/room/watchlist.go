@@ -34,7 +34,8 @@ func (h *Home) status() (s Status) {
 	}
 	for _, c := range h.rounds {
 		if !c.failedAt.IsZero() && (s.WaitingSince.IsZero() || c.failedAt.Before(s.WaitingSince)) {
-			s.WaitingSince, s.WaitsFor = c.failedAt, c.lacked
+			s.WaitingSince = c.failedAt
+			s.WaitsFor = c.lacked
 		}
 	}
 	s.Members += h.members.Len()
@@ -59,7 +60,8 @@ func (h *Home) list(s Status) {
 
 // lacks describes the partitions that a sum does not have: by the names of their owners, and by number where there is no owner.
 func lacks(have *shard.PartSet, t *shard.Table) string {
-	owners, orphans := map[string]bool{}, 0
+	owners := map[string]bool{}
+	orphans := 0
 	for p := range uint16(shard.Partitions) {
 		switch owner, hasOwner := t.OwnerOf(p); {
 		case have.Has(p):

@@ -33,7 +33,8 @@ const (
 // begin checks the lease. When the lease is valid again, it handles the parked messages.
 func (w *Worker) begin() {
 	lease := w.all.opt.Lease
-	if w.park.leased = lease == nil || lease(w.now); !w.park.leased {
+	w.park.leased = lease == nil || lease(w.now)
+	if !w.park.leased {
 		w.unparkLate()
 		return
 	}
@@ -83,8 +84,10 @@ func (w *Worker) keepBack(it *item) {
 // tidy forgets the parked messages that have left: they were handled, refused or routed.
 func (p *parking) tidy() {
 	before := len(p.items)
-	if p.items = slices.DeleteFunc(p.items, func(it parked) bool { return it.buf == nil }); len(p.items) == 0 {
-		p.items, p.count = nil, nil
+	p.items = slices.DeleteFunc(p.items, func(it parked) bool { return it.buf == nil })
+	if len(p.items) == 0 {
+		p.items = nil
+		p.count = nil
 	} else if len(p.items) < before {
 		clear(p.count)
 		for i := range p.items {
@@ -114,7 +117,8 @@ func (w *Worker) unparkLate() {
 	}
 	refused := map[string]bool{} // players
 	for i := range items {
-		it, limit := &items[i], parkedFor
+		it := &items[i]
+		limit := parkedFor
 		if it.env.Kind == envelope.Call && keptBySender(&it.env) {
 			limit = roomCallFor
 		}

@@ -24,7 +24,8 @@ func (w *Worker) awaitsLoad(it *item) bool {
 		if w.slots[key] != nil || !w.owns(it.env.Part) {
 			return false // the entity is in memory, or the method first has to handle the message
 		}
-		key, part := strings.Clone(key), it.env.Part
+		key := strings.Clone(key)
+		part := it.env.Part
 		l = new([]item)
 		done := func(err error) {
 			_ = w.all.run(key, func(w *Worker) { w.loaded(key, l, err) }) // the error means that the node ends

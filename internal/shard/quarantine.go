@@ -91,7 +91,8 @@ func (w *Worker) replace(s *slot, save func(*state.Change) bool) *slot {
 	if !w.guard(s, "save", func() { hasState = save(&whole) }) {
 		return s
 	}
-	if w.Discard(s.key); !hasState {
+	w.Discard(s.key)
+	if !hasState {
 		return nil
 	}
 	return w.restore(s.key, whole.Sections())

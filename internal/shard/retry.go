@@ -53,7 +53,7 @@ func (q *retries) add(b []byte) {
 		q.router.refuse(&e, ErrBusy)
 		return
 	}
-	q.queue = append(q.queue, retry{e, len(b), due})
+	q.queue = append(q.queue, retry{message: e, size: len(b), due: due})
 	q.bytes += len(b)
 	if q.timer == nil {
 		q.timer = time.AfterFunc(time.Until(due), q.fire)
@@ -67,7 +67,8 @@ func (q *retries) fire() {
 	for {
 		q.mu.Lock()
 		if len(q.queue) == 0 {
-			q.queue, q.timer = nil, nil
+			q.queue = nil
+			q.timer = nil
 			q.mu.Unlock()
 			return
 		}
@@ -90,7 +91,8 @@ func (q *retries) close() {
 	q.mu.Lock()
 	q.closed = true
 	rest := q.queue
-	q.queue, q.bytes = nil, 0
+	q.queue = nil
+	q.bytes = 0
 	if q.timer != nil {
 		q.timer.Stop()
 	}

@@ -80,7 +80,8 @@ func (r *Router) RoutePart(e *envelope.Envelope, part uint16) error {
 	if e.Term != 0 && e.Term != t.PartTerm[part] && keptBySender(e) {
 		return nil // the sender's earlier calls went to the old owner. It sends all of them again, in order
 	}
-	e.Part, e.Term = part, t.PartTerm[part]
+	e.Part = part
+	e.Term = t.PartTerm[part]
 	owner, ok := t.OwnerOf(part)
 	if !ok {
 		return ErrNoOwner

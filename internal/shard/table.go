@@ -272,7 +272,9 @@ func (t *Table) Follows(old *Table) bool {
 
 // Seal derives the fields for routing from Members and Lines, and returns t. Call it once, before the table is published.
 func (t *Table) Seal() *Table {
-	t.Nodes, t.Missing, t.OwnerTerm = nil, nil, 0
+	t.Nodes = nil
+	t.Missing = nil
+	t.OwnerTerm = 0
 	index := make(map[MemberID]uint16, len(t.Members))
 	for _, m := range t.Members {
 		if m.Presence == Up {
@@ -284,7 +286,8 @@ func (t *Table) Seal() *Table {
 	}
 	for p := range t.Lines {
 		line := &t.Lines[p]
-		t.Owner[p], t.PartTerm[p] = None, line.OwnerTerm
+		t.Owner[p] = None
+		t.PartTerm[p] = line.OwnerTerm
 		t.OwnerTerm = max(t.OwnerTerm, line.OwnerTerm)
 		for _, s := range line.Seats {
 			if s.Role == Owner {
@@ -299,7 +302,8 @@ func (t *Table) Seal() *Table {
 // nodes that are reached. All other seats become spares, so nothing is copied and nothing is dropped.
 func (t *Table) CutOff(reached []NodeID) *Table {
 	cut := *t
-	cut.IsCutOff, cut.Members = true, slices.Clone(t.Members)
+	cut.IsCutOff = true
+	cut.Members = slices.Clone(t.Members)
 	for i := range cut.Members {
 		if m := &cut.Members[i]; m.Presence == Up && !slices.Contains(reached, m.Node) {
 			m.Presence = Silent
@@ -321,7 +325,9 @@ func (t *Table) CutOff(reached []NodeID) *Table {
 	for p := range uint16(Partitions) {
 		agreed, _ := t.OwnerOf(p)
 		if owner, _ := cut.OwnerOf(p); owner != agreed {
-			cut.PartTerm[p], cut.OwnerTerm = t.Term, t.Term // so that callers send their open calls again
+			// so that callers send their open calls again
+			cut.PartTerm[p] = t.Term
+			cut.OwnerTerm = t.Term
 		}
 	}
 	return &cut

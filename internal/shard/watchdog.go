@@ -69,7 +69,8 @@ type sight struct {
 
 // watch runs until the workers are closed.
 func (d *watchdog) watch(ws *Workers) {
-	every, last := watchEvery, time.Now()
+	every := watchEvery
+	last := time.Now()
 	d.clock = last
 	for timer := time.NewTimer(every); ; timer.Reset(wait.OnBeat(every)) {
 		select {
@@ -109,7 +110,11 @@ func (d *watchdog) look(now time.Time, w *Worker) {
 		return
 	}
 	delay := *cmp.Or(w.delay.Load(), &Delay{Worker: w.all.nameOf(w)})
-	delay.Level, delay.Was, delay.For, delay.Stack, delay.Command = level, was, lasted, "", w.command.Load()
+	delay.Level = level
+	delay.Was = was
+	delay.For = lasted
+	delay.Stack = ""
+	delay.Command = w.command.Load()
 	if level > was {
 		d.rise(now, w, at, &delay)
 	} else if level < was && was >= actor.Stuck {
@@ -137,7 +142,8 @@ func (d *watchdog) rise(now time.Time, w *Worker, at uint64, delay *Delay) {
 		w.refusing.Store(true)
 	}
 	found := w.interrupt(at, delay.Level)
-	delay.Key, delay.What = found.key, found.what
+	delay.Key = found.key
+	delay.What = found.what
 	if h := w.handler.Load(); h != nil && delay.Level == actor.Poisoned {
 		delay.Key = h.key
 	}
@@ -168,13 +174,15 @@ func (w *Worker) interrupt(at uint64, level actor.Level) (found interrupted) {
 			found.what = "task"
 		case running != nil:
 			e := running.env
-			e.Key, e.Payload = strings.Clone(e.Key), slices.Clone(e.Payload)
+			e.Key = strings.Clone(e.Key)
+			e.Payload = slices.Clone(e.Payload)
 			found.key, found.what = e.Key, fmt.Sprintf("%v %s %s", e.Kind, e.Topic, e.Event)
 			if level == actor.Blocked && awaited(e.Kind) {
 				found.late = &e
 			}
 		case s != nil:
-			found.key, found.what = s.key, "wake"
+			found.key = s.key
+			found.what = "wake"
 		}
 		if level < actor.Stuck {
 			return
@@ -216,7 +224,10 @@ func (ws *Workers) Status() (list []WorkerStatus) {
 		st := WorkerStatus{Name: ws.nameOf(w), Entities: int(w.count.Load()), Waiting: w.box.Len(), Restarts: w.restarts.Load(),
 			Refusing: w.refusing.Load()}
 		if d := w.delay.Load(); d != nil && d.Level > actor.Fine {
-			st.Level, st.Key, st.What, st.For = d.Level, d.Key, d.What, d.For
+			st.Level = d.Level
+			st.Key = d.Key
+			st.What = d.What
+			st.For = d.For
 		}
 		if i >= len(ws.workers) {
 			if st.Level == actor.Fine && st.Restarts == 0 && !st.Refusing || own >= maxOwn {

@@ -110,13 +110,15 @@ func (w *Worker) run() {
 		// Setting a timer may wake another thread. An alarm that rings too early costs only an empty round.
 		if at := w.now.Add(w.due()); !ringsAt.After(w.now) || at.Before(ringsAt) {
 			ringsAt = at
-			if alarm.Reset(time.Until(at)); bell != nil {
+			alarm.Reset(time.Until(at))
+			if bell != nil {
 				_ = bell.SetReadDeadline(ringsAt) // without the poller Doze does not wait either
 			}
 		}
 		w.claims.rest()
 		slept := w.now.Sub(rested)
-		if rested = time.Now(); bell != nil && isQuiet(len(w.batch), slept, rested.Sub(w.now)) {
+		rested = time.Now()
+		if bell != nil && isQuiet(len(w.batch), slept, rested.Sub(w.now)) {
 			w.box.Doze(bell)
 		}
 		w.batch, ok = w.box.Take(w.batch, alarm.C)
@@ -170,7 +172,8 @@ func (w *Worker) entityMessage(it *item) {
 	e := &it.env
 	if e.Kind.IsCall() && e.TTL != 0 {
 		w.call = *e // a copy, because the watchdog may be reading the item
-		if e = &w.call; !Resume(e) {
+		e = &w.call
+		if !Resume(e) {
 			w.all.refuse(e, ErrLate)
 			return
 		}
@@ -332,7 +335,8 @@ func (w *Worker) sweep() bool {
 		}
 		wasAtRest := s.isAtRest // guard clears it, but Idle only looks
 		w.guard(s, "idle", func() {
-			if s.isAtRest = wasAtRest; s.entity.Idle(w) {
+			s.isAtRest = wasAtRest
+			if s.entity.Idle(w) {
 				defer w.remove(s) // also if Left panics
 				s.entity.Left(w)
 			}
@@ -343,7 +347,8 @@ func (w *Worker) sweep() bool {
 
 // deliver lets an entity handle a message. It is enter without a closure, because this is the hot path.
 func (w *Worker) deliver(s *slot, e *envelope.Envelope) {
-	w.cur, s.isAtRest = s, false
+	w.cur = s
+	s.isAtRest = false
 	returned := false
 	defer func() {
 		w.cur = nil
@@ -352,7 +357,8 @@ func (w *Worker) deliver(s *slot, e *envelope.Envelope) {
 		}
 		cause := recover()
 		if cause == nil {
-			cause, w.left = "a handler ended its goroutine", true
+			cause = "a handler ended its goroutine"
+			w.left = true
 		}
 		w.fell(s.key, fmt.Sprintf("%v %s %s", e.Kind, e.Topic, e.Event), len(e.Payload), cause)
 		w.revive(s)
@@ -372,7 +378,8 @@ func (w *Worker) enter(s *slot, what string, f func()) {
 // guard runs f for an entity. It returns false when f panicked.
 func (w *Worker) guard(s *slot, what string, f func()) (ok bool) {
 	old := w.cur
-	w.cur, s.isAtRest = s, false
+	w.cur = s
+	s.isAtRest = false
 	defer func() {
 		w.cur = old
 		if cause := recover(); cause != nil {

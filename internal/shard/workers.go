@@ -219,7 +219,8 @@ func (ws *Workers) ownWorker(key string) *Worker {
 	}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if w = ws.own[key]; w == nil && !wait.IsClosed(ws.stop) {
+	w = ws.own[key]
+	if w == nil && !wait.IsClosed(ws.stop) {
 		w = ws.newWorker(actor.NewPrivateMailbox[item]())
 		w.ownKey = strings.Clone(key)
 		ws.own[w.ownKey] = w

@@ -31,8 +31,10 @@ func (k *Cutter) Next(dst []byte) (piece []byte, more bool) {
 		default:
 			k.piece.Extend(string(name), value[k.taken:end])
 		}
-		if k.taken = end; end == len(value) {
-			k.rest, k.taken = c.Rest(), 0
+		k.taken = end
+		if end == len(value) {
+			k.rest = c.Rest()
+			k.taken = 0
 		}
 	}
 	return k.piece.Append(dst), len(k.rest) > 0

@@ -60,7 +60,8 @@ func (p *Packed) find(name string) (from, to int, value []byte) {
 	for c := protocol.NewCursor(p.pairs); from < len(p.pairs); from = to {
 		found, _ := c.Text()
 		value, _ = c.Text()
-		if to = len(p.pairs) - len(c.Rest()); string(found) == name {
+		to = len(p.pairs) - len(c.Rest())
+		if string(found) == name {
 			return from, to, value
 		}
 	}

@@ -21,13 +21,15 @@ const (
 // store always gets the whole value.
 func (c *Change) Replace(name string, old, value []byte) {
 	start := len(c.pairs)
-	if c.Put(name, value); len(old) < minPatched || len(value) < minPatched {
+	c.Put(name, value)
+	if len(old) < minPatched || len(value) < minPatched {
 		return
 	}
 	// The free space behind the pairs takes the patch, so that nothing is allocated.
 	both := appendPatch(c.pairs, old, value)
 	patch := both[len(c.pairs):]
-	if c.pairs = both[:len(c.pairs)]; len(patch) < len(value)/2 {
+	c.pairs = both[:len(c.pairs)]
+	if len(patch) < len(value)/2 {
 		c.short = append(c.short, c.pairs[c.shortOf:start]...)
 		c.short = protocol.AppendBin(protocol.AppendNil(protocol.AppendArray(protocol.AppendStr(c.short, name), 2)), patch)
 		c.shortOf = len(c.pairs)
@@ -48,16 +50,19 @@ func appendPatch(dst, old, value []byte) []byte {
 		index[hashBlock(old[at:])] = int32(at) //nolint:gosec // a state has at most 1 GiB
 	}
 	dst = binary.BigEndian.AppendUint32(dst, crc32.ChecksumIEEE(value))
-	covered, shift := 0, 0
+	covered := 0
+	shift := 0
 	for i := 0; i+block <= len(value); {
 		// A range most likely continues the last one, behind a number that may have grown or shrunk. Or it ends where the value ends.
-		from, n := 0, 0
+		from := 0
+		n := 0
 		for _, at := range [...]int{i + shift, i + shift - 1, i + shift + 1, i + len(old) - len(value), int(index[hashBlock(value[i:])])} {
 			if at < 0 || at >= len(old) {
 				continue
 			}
 			if length := commonPrefix(old[at:], value[i:]); length > n {
-				from, n = at, length
+				from = at
+				n = length
 			}
 		}
 		if n < block {
@@ -65,10 +70,14 @@ func appendPatch(dst, old, value []byte) []byte {
 			continue
 		}
 		for i > covered && from > 0 && value[i-1] == old[from-1] { // the index finds a range only at its first whole block
-			i, from, n = i-1, from-1, n+1
+			i = i - 1
+			from = from - 1
+			n = n + 1
 		}
 		dst = protocol.AppendInt(protocol.AppendInt(protocol.AppendBin(dst, value[covered:i]), int64(from)), int64(n))
-		shift, covered, i = from-i, i+n, i+n
+		shift = from - i
+		covered = i + n
+		i = i + n
 	}
 	return protocol.AppendInt(protocol.AppendInt(protocol.AppendBin(dst, value[covered:]), 0), 0)
 }
@@ -100,7 +109,9 @@ const maxResolved = 1 << 30
 // Resolve returns an encoded change with whole values in the place of its patches. It fails if a patch was made for another old value.
 func (s Sections) Resolve(b []byte) ([]byte, error) {
 	var whole Change
-	changed, isGood := Sections{}, true // one message may change a section several times
+	// one message may change a section several times
+	changed := Sections{}
+	isGood := true
 	err := walk(b, func(name, value []byte, what Action) {
 		old, isChanged := changed[string(name)]
 		if !isChanged {
@@ -109,7 +120,8 @@ func (s Sections) Resolve(b []byte) ([]byte, error) {
 		if what == patches && isGood {
 			value, isGood = applyPatch(old, value, maxResolved-whole.Len())
 		}
-		if changed[string(name)] = value; what == Deletes {
+		changed[string(name)] = value
+		if what == Deletes {
 			whole.Delete(string(name))
 		} else {
 			whole.Put(string(name), value)

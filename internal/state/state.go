@@ -42,10 +42,13 @@ type Change struct {
 
 // Reset empties the change.
 func (c *Change) Reset() {
-	c.count, c.shortOf = 0, 0
-	c.pairs, c.short = c.pairs[:0], c.short[:0]
+	c.count = 0
+	c.shortOf = 0
+	c.pairs = c.pairs[:0]
+	c.short = c.short[:0]
 	if cap(c.pairs) > 1<<20 {
-		c.pairs, c.short = nil, nil
+		c.pairs = nil
+		c.short = nil
 	}
 }
 
@@ -122,7 +125,7 @@ func NetOf(changes [][]byte) ([]Edit, error) {
 }
 
 func newEdit(name, value []byte, what Action) Edit {
-	return Edit{unsafe.String(unsafe.SliceData(name), len(name)), what, value}
+	return Edit{Name: unsafe.String(unsafe.SliceData(name), len(name)), Action: what, Value: value}
 }
 
 // net keeps the last edit of each section. It is fastest for a few sorted runs.
@@ -158,7 +161,8 @@ func (c *Change) Append(dst []byte) []byte {
 
 // Change returns the change that makes s from an empty state. Equal sections make the same change.
 func (s Sections) Change() *Change {
-	names, size := make([]string, 0, len(s)), 0
+	names := make([]string, 0, len(s))
+	size := 0
 	for name, value := range s {
 		names = append(names, name)
 		size += len(name) + len(value) + 2*longestHead
@@ -249,7 +253,8 @@ func pair(c *protocol.Cursor) (name, value []byte, what Action, ok bool) {
 		return name, nil, Deletes, true
 	}
 	if n, piece := c.Array(); piece {
-		if what = Extends; n == 2 && c.Nil() {
+		what = Extends
+		if n == 2 && c.Nil() {
 			what = patches
 		} else if n != 1 {
 			return nil, nil, 0, false

@@ -38,7 +38,8 @@ func Ticks(ctx context.Context, d time.Duration) iter.Seq[time.Time] {
 			case <-ctx.Done():
 				return
 			case now := <-tick.C:
-				if tick.Reset(OnBeat(d)); !yield(now) {
+				tick.Reset(OnBeat(d))
+				if !yield(now) {
 					return
 				}
 			}

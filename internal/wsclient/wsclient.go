@@ -72,7 +72,8 @@ func (w *webSocket) Read(b []byte) (int, error) {
 		}
 		w.input = slices.Grow(w.input, readSize)
 		n, err := w.Conn.Read(w.input[len(w.input):cap(w.input)])
-		if w.input = w.input[:len(w.input)+n]; n == 0 {
+		w.input = w.input[:len(w.input)+n]
+		if n == 0 {
 			return 0, err
 		}
 	}
@@ -103,7 +104,8 @@ func (w *webSocket) takeFrame() (bool, error) {
 		_, err = w.Conn.Write(ws.MustCompileFrame(ws.MaskFrame(ws.NewPongFrame(payload))))
 	case ws.OpPong:
 	default:
-		if w.message = append(w.message, payload...); head.Fin {
+		w.message = append(w.message, payload...)
+		if head.Fin {
 			w.ready.Write(binary.BigEndian.AppendUint32(nil, uint32(len(w.message))))
 			w.ready.Write(w.message)
 			w.message = nil

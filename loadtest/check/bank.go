@@ -38,7 +38,8 @@ func (s *SaverRecord) exactUntil() string {
 	var due int64
 	text := "it never was exact"
 	for i, d := range s.Deposits {
-		if due += d.Amount; d.Balance != due {
+		due += d.Amount
+		if d.Balance != due {
 			continue
 		}
 		text = fmt.Sprintf("%s at %s was exact", d.ID, d.Done.Format(clock))
@@ -56,7 +57,8 @@ func JudgeBank(r *BankRecord) []Violation {
 	for _, s := range r.Savers {
 		var due int64
 		for _, d := range s.Deposits {
-			if due += d.Amount; d.Balance != due {
+			due += d.Amount
+			if d.Balance != due {
 				f.Add(ReplyWrong, "%s, deposit %s of %d: told %d, want %d", s.Name, d.ID, d.Amount, d.Balance, due)
 			}
 		}

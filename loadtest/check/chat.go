@@ -111,11 +111,13 @@ func (j *chatJudge) stream(t *TalkerRecord) {
 			j.addN(StreamGap, int64(g.To-g.From+1), "%s, %s: the client was not told %d to %d", t.Name, t.Room, g.From, g.To)
 		}
 	}
-	next, known := uint64(0), false
+	next := uint64(0)
+	known := false
 	for i, h := range t.Heard {
 		switch {
 		case h.Start:
-			next, known = h.Offset+1, true
+			next = h.Offset + 1
+			known = true
 			continue
 		case h.Missed:
 			known = false
@@ -127,7 +129,8 @@ func (j *chatJudge) stream(t *TalkerRecord) {
 		case h.Offset < next:
 			j.Add(StreamDoubled, "%s, %s: %d after %d", t.Name, t.Room, h.Offset, next-1)
 		}
-		next, known = h.Offset+1, true
+		next = h.Offset + 1
+		known = true
 	}
 }
 

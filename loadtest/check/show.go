@@ -83,7 +83,9 @@ func (j *showJudge) session(b *BotRecord) {
 // book collects a player's accepted answers and verdicts.
 func (j *showJudge) book(p *player) {
 	n := len(j.Show.Questions)
-	p.accepted, p.inDoubt, p.verdicts = slices.Repeat([]int64{none}, n+1), make([][]int64, n+1), make([][]bool, n+1)
+	p.accepted = slices.Repeat([]int64{none}, n+1)
+	p.inDoubt = make([][]int64, n+1)
+	p.verdicts = make([][]bool, n+1)
 	for _, a := range p.Answers {
 		switch {
 		case a.isInDoubt():
@@ -107,7 +109,9 @@ func (j *showJudge) book(p *player) {
 		if v.Topic != "" || v.Event != "verdict" || !strings.HasPrefix(f.Text("topic"), j.Topic) {
 			continue
 		}
-		q, correct, alive := f.Int("q"), f.Bool("correct"), f.Bool("alive")
+		q := f.Int("q")
+		correct := f.Bool("correct")
+		alive := f.Bool("alive")
 		if f.Err() != nil || q < 1 || q > int64(n) || correct != alive {
 			j.Add(VerdictWrong, "%s: verdict on question %d: correct %v, alive %v (%v)", p.Name, q, correct, alive, f.Err())
 			continue
@@ -122,8 +126,10 @@ func tried(answers []Answer, q int, choice int64) bool {
 
 // question judges one question: its counts, and each player's verdict and refusals.
 func (j *showJudge) question(q int) {
-	asked, result := j.Show.Questions[q-1], j.results[q-1]
-	counts, doubts := make([]int64, len(asked.Choices)), make([]int64, len(asked.Choices))
+	asked := j.Show.Questions[q-1]
+	result := j.results[q-1]
+	counts := make([]int64, len(asked.Choices))
+	doubts := make([]int64, len(asked.Choices))
 	var alive, perhaps int64
 	for _, p := range j.players {
 		choice := p.accepted[q]
@@ -147,7 +153,8 @@ func (j *showJudge) question(q int) {
 		} else if doubt {
 			perhaps++
 		}
-		if p.in = in; in {
+		p.in = in
+		if in {
 			alive++
 		}
 	}
@@ -191,7 +198,8 @@ func (j *showJudge) refusals(p *player, q int, stays bool) {
 		if a.Q != q || a.isInDoubt() || a.Code == string(protocol.CodeOK) {
 			continue
 		}
-		late, out := a.Code == string(protocol.CodeTooLate), a.Code == string(protocol.CodeOut)
+		late := a.Code == string(protocol.CodeTooLate)
+		out := a.Code == string(protocol.CodeOut)
 		bad := a.Choice >= int64(len(asked.Choices)) && a.Code == string(protocol.CodeInvalid)
 		early := a.Done.Before(end.Add(-earlySlack))
 		if len(j.Stopped) > 0 && a.Sent.Before(end.Add(-earlySlack)) && !slices.Contains(j.Stopped, p.at(a.Sent)) {
@@ -215,7 +223,8 @@ func (j *showJudge) findEnds(b *BotRecord) {
 			continue
 		}
 		f := p.Payload.Fields()
-		q, at := int(f.Int("q")), p.At.Add(time.Duration(f.Int("closes_in_ms"))*time.Millisecond)
+		q := int(f.Int("q"))
+		at := p.At.Add(time.Duration(f.Int("closes_in_ms")) * time.Millisecond)
 		if first, known := j.ends[q]; !known || at.Before(first) {
 			j.ends[q] = at
 		}
@@ -227,7 +236,8 @@ func (j *showJudge) winners() {
 	if j.final == nil {
 		return
 	}
-	names, count := map[string]bool{}, int64(0)
+	names := map[string]bool{}
+	count := int64(0)
 	for _, p := range j.players {
 		if p.in {
 			names[p.Name] = true

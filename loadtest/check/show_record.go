@@ -115,7 +115,8 @@ func (r *ShowRecord) Summary() (questions int, winners, share int64, spread meas
 				case "result":
 					questions = max(questions, int(t.question))
 				case "winners":
-					winners, share = t.count, t.share
+					winners = t.count
+					share = t.share
 				}
 			}
 			if v.At.Before(s.From) {

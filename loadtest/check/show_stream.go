@@ -29,13 +29,17 @@ func decode(event string, p part.Payload) *told {
 	t := &told{event: event}
 	switch event {
 	case "question":
-		t.question, t.of, t.text = f.Int("q"), f.Int("of"), f.Text("text")
+		t.question = f.Int("q")
+		t.of = f.Int("of")
+		t.text = f.Text("text")
 		t.err = f.Raw("choices").Decode(&t.choices)
 		if ms := f.Int("closes_in_ms"); ms < 0 {
 			t.err = fmt.Errorf("closes_in_ms is %d", ms)
 		}
 	case "result":
-		t.question, t.answer, t.alive = f.Int("q"), f.Int("answer"), f.Int("alive")
+		t.question = f.Int("q")
+		t.answer = f.Int("answer")
+		t.alive = f.Int("alive")
 		t.err = f.Raw("counts").Decode(&t.counts)
 	case "winners":
 		t.count, t.share = f.Int("count"), f.Int("share")
@@ -80,7 +84,7 @@ func (j *showJudge) streams() {
 			t := decode(v.Event, v.Payload)
 			key := fmt.Sprint(*t)
 			if seen, ok := room[v.Offset]; !ok {
-				room[v.Offset] = first{t, key, p.Name, v.Payload}
+				room[v.Offset] = first{told: t, key: key, by: p.Name, payload: v.Payload}
 			} else if seen.key != key {
 				j.Add(StreamDiffers, "offset %d: %s got %s, %s got %s", v.Offset, seen.by, seen.key, p.Name, key)
 			}
@@ -100,7 +104,8 @@ func (j *showJudge) streams() {
 
 // events checks the order and content of the room's stream: question and result in turn, then winners.
 func (j *showJudge) events() {
-	q, open := 0, false
+	q := 0
+	open := false
 	for _, t := range j.stream {
 		n := int64(len(j.Show.Questions))
 		switch {
@@ -109,7 +114,8 @@ func (j *showJudge) events() {
 		case j.final != nil:
 			j.Add(EventWrong, "%s after winners", t.event)
 		case t.event == "question" && !open && int(t.question) == q+1 && t.question <= n && t.of == n:
-			q, open = q+1, true
+			q = q + 1
+			open = true
 			j.results = append(j.results, nil)
 			if s := j.Show.Questions[q-1]; s.Text != t.text || !slices.Equal(s.Choices, t.choices) {
 				j.Add(EventWrong, "question %d is %q with %q", q, t.text, t.choices)

@@ -86,7 +86,7 @@ func (f *Findings) Add(k Kind, format string, args ...any) { f.addN(k, 1, format
 
 // addN adds n cases with one example.
 func (f *Findings) addN(k Kind, n int64, format string, args ...any) {
-	f.Take(Violation{k, n, []string{fmt.Sprintf(format, args...)}})
+	f.Take(Violation{Kind: k, Count: n, Examples: []string{fmt.Sprintf(format, args...)}})
 }
 
 // Take adds the findings of another judge.
@@ -94,7 +94,8 @@ func (f *Findings) Take(list ...Violation) {
 	for _, found := range list {
 		i := slices.IndexFunc(f.found, func(v Violation) bool { return v.Kind == found.Kind })
 		if i < 0 {
-			i, f.found = len(f.found), append(f.found, Violation{Kind: found.Kind})
+			i = len(f.found)
+			f.found = append(f.found, Violation{Kind: found.Kind})
 		}
 		v := &f.found[i]
 		v.Count += found.Count

@@ -38,7 +38,8 @@ func FindCompose(ctx context.Context, project string) (*Compose, error) {
 	for _, line := range slices.Sorted(strings.Lines(list)) {
 		if before, _, found := strings.Cut(line, "->7300/tcp"); found {
 			words := strings.Fields(before)
-			c.ids[words[0]], c.Addrs = words[1], append(c.Addrs, words[len(words)-1])
+			c.ids[words[0]] = words[1]
+			c.Addrs = append(c.Addrs, words[len(words)-1])
 		}
 	}
 	if len(c.ids) == 0 {
@@ -81,7 +82,8 @@ func (c *Compose) apply(ctx context.Context, s step) error {
 // players off too, and could not leave two nodes together.
 func (c *Compose) split(ctx context.Context, groups [][]string) error {
 	c.isSplit = c.isSplit || len(groups) > 0
-	pids, ips := map[string]string{}, map[string]string{}
+	pids := map[string]string{}
+	ips := map[string]string{}
 	for name, id := range c.ids {
 		text, err := output(ctx, "docker", "inspect", "--format",
 			"{{.State.Pid}} {{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}", id)
@@ -89,7 +91,8 @@ func (c *Compose) split(ctx context.Context, groups [][]string) error {
 			return err
 		}
 		if words := strings.Fields(text); len(words) > 1 && words[0] != "0" {
-			pids[name], ips[name] = words[0], words[1]
+			pids[name] = words[0]
+			ips[name] = words[1]
 		}
 	}
 	rules := map[string]string{}

@@ -39,7 +39,8 @@ func FindDemo(ctx context.Context, page string) (*Demo, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w to the demo at %s: %w", ErrConnect, page, err)
 	}
-	d.names, d.Addrs = state.Names, state.Addrs
+	d.names = state.Names
+	d.Addrs = state.Addrs
 	for _, name := range d.names {
 		d.numbers[name] = strings.TrimPrefix(name, "demo-")
 	}
@@ -90,7 +91,8 @@ func (d *Demo) apply(ctx context.Context, s step) error {
 			}
 			groups = append(groups, group)
 		}
-		line, d.isSplit = line+strings.Join(groups, "|"), len(groups) > 0
+		line = line + strings.Join(groups, "|")
+		d.isSplit = len(groups) > 0
 	}
 	_, err := d.command(ctx, line)
 	return err

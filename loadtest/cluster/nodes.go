@@ -142,7 +142,8 @@ func (n *Nodes) Start(ctx context.Context, name string, with Extra) error {
 	if p := n.Process(name); p != nil && p.IsAlive() {
 		return fmt.Errorf("start %s: it runs", name)
 	}
-	host, lab := cmp.Or(with.Host, name), n.opt.Lab
+	host := cmp.Or(with.Host, name)
+	lab := n.opt.Lab
 	if lab != nil && lab.Addr(host) == "" {
 		return fmt.Errorf("start %s: the lab has no host %s", name, host)
 	}
@@ -181,7 +182,8 @@ func (n *Nodes) Start(ctx context.Context, name string, with Extra) error {
 // addresses returns the flags for a node's own addresses and for --join. On loopback it gets free ports, and joins the running nodes. In a
 // lab it gets the default ports of its host, and joins all other hosts.
 func (n *Nodes) addresses(host string, with Extra) []string {
-	own, join := OnLoopback, []string{}
+	own := OnLoopback
+	join := []string{}
 	if lab := n.opt.Lab; lab != nil {
 		ip := lab.Addr(host)
 		own = []string{"--insecure", "--listen", ip + ":7300", "--mesh", ip + ":7301", "--gossip",

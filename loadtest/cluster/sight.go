@@ -42,7 +42,8 @@ func (n *Nodes) Look(ctx context.Context, names ...string) []Sight {
 }
 
 func (n *Nodes) look(ctx context.Context, name string) Sight {
-	s, client := Sight{Node: name}, n.Admin(name)
+	s := Sight{Node: name}
+	client := n.Admin(name)
 	ready, err := client.Ready(ctx)
 	if err != nil {
 		return Sight{Node: name, Ready: err.Error(), Err: fmt.Errorf("ask node %s: %w", name, err)}
@@ -69,13 +70,16 @@ func (n *Nodes) look(ctx context.Context, name string) Sight {
 		}
 	}
 	s.Degraded = stats.Degraded
-	s.Term, s.Hash, s.Full = table.Term, table.Hash, table.Full
+	s.Term = table.Term
+	s.Hash = table.Hash
+	s.Full = table.Full
 	for _, p := range table.Partitions {
 		copyNode := ""
 		if all := slices.Concat(p.Copies, p.Filling); len(all) > 0 {
 			copyNode = all[0]
 		}
-		s.Owner, s.Copy = append(s.Owner, p.Owner), append(s.Copy, copyNode)
+		s.Owner = append(s.Owner, p.Owner)
+		s.Copy = append(s.Copy, copyNode)
 	}
 	return s
 }

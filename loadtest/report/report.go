@@ -141,7 +141,8 @@ func NewRow(s *measure.Second) Row {
 	r := Row{At: s.At, Players: s.Players, P50: took.P50, P99: took.P99, Max: took.Max,
 		Nodes: s.Nodes, Faults: s.Faults, Heat: s.Took.Heat()}
 	for code, n := range s.Codes {
-		if r.Calls += n; IsError(code) {
+		r.Calls += n
+		if IsError(code) {
 			r.Errors += n
 		}
 	}
@@ -152,19 +153,26 @@ func NewRow(s *measure.Second) Row {
 func (r *Report) Measured(t *measure.Timeline, waits []measure.Bins) {
 	sum := t.Sum()
 	took := sum.Took.Histogram()
-	r.Answer, r.Percentiles, r.Codes = took.Latency(), took.Percentiles(), sum.Codes
+	r.Answer = took.Latency()
+	r.Percentiles = took.Percentiles()
+	r.Codes = sum.Codes
 	r.Late, r.Login = sum.Late.Histogram().Latency(), sum.Logins.Histogram().Latency()
 	if resumes := sum.Resumes.Histogram().Latency(); resumes.Count > 0 {
 		r.Resume = &resumes
 	}
-	r.Timeline, r.Faults, r.Calls, r.Errors = nil, nil, 0, 0
+	r.Timeline = nil
+	r.Faults = nil
+	r.Calls = 0
+	r.Errors = 0
 	var full, answered int64 // seconds between the first and the last call, both left out, and their calls
 	for i := range t.Seconds {
 		row := NewRow(&t.Seconds[i])
 		r.Timeline = append(r.Timeline, row)
-		r.Calls, r.Errors = r.Calls+row.Calls, r.Errors+row.Errors
+		r.Calls = r.Calls + row.Calls
+		r.Errors = r.Errors + row.Errors
 		if row.Calls > 0 && r.Calls > row.Calls && i+1 < len(t.Seconds) {
-			full, answered = full+1, answered+row.Calls
+			full = full + 1
+			answered = answered + row.Calls
 		}
 		for _, f := range row.Faults {
 			o := Outage{At: row.At, Fault: f}
@@ -175,7 +183,8 @@ func (r *Report) Measured(t *measure.Timeline, waits []measure.Bins) {
 			r.Faults = append(r.Faults, o)
 		}
 	}
-	if r.PerSecond = float64(r.Calls); full > 0 {
+	r.PerSecond = float64(r.Calls)
+	if full > 0 {
 		r.PerSecond = float64(answered) / float64(full)
 	}
 }
@@ -186,8 +195,9 @@ func (r *Report) Judged(list ...check.Violation) {
 	all.Take(slices.Concat(r.Violations, list)...)
 	r.Violations = all.List()
 	r.OK = len(r.Violations) == 0
-	r.Lost, r.Doubled, r.Wrong = check.Sum(r.Violations, check.Lost), check.Sum(r.Violations, check.Doubled),
-		check.Sum(r.Violations, check.Wrong)
+	r.Lost = check.Sum(r.Violations, check.Lost)
+	r.Doubled = check.Sum(r.Violations, check.Doubled)
+	r.Wrong = check.Sum(r.Violations, check.Wrong)
 }
 
 // JudgeShow judges the record of a show and computes the summary.
@@ -197,7 +207,8 @@ func (r *Report) JudgeShow() {
 	r.Spread = &measure.Latency{}
 	r.Questions, r.Winners, r.Share, *r.Spread = r.Show.Summary()
 	if kill := r.Show.Kill; kill != nil {
-		reconnect, recovery := measure.NewHistogram(), measure.NewHistogram()
+		reconnect := measure.NewHistogram()
+		recovery := measure.NewHistogram()
 		for _, b := range r.Show.Bots {
 			if b.Reconnected > 0 {
 				reconnect.Add(b.Reconnected)
@@ -206,7 +217,9 @@ func (r *Report) JudgeShow() {
 				recovery.Add(b.Recovered)
 			}
 		}
-		r.Killed, r.Reconnect, r.Recovery = []check.Killed{*kill}, new(reconnect.Latency()), new(recovery.Latency())
+		r.Killed = []check.Killed{*kill}
+		r.Reconnect = new(reconnect.Latency())
+		r.Recovery = new(recovery.Latency())
 	}
 }
 
@@ -216,18 +229,18 @@ func (r *Report) Add(o *Report) {
 	r.Players += o.Players
 	r.LoginsPerSecond += o.LoginsPerSecond
 	if a, b := cmp.Or(r.Deposits, &Deposits{}), o.Deposits; b != nil {
-		r.Deposits = &Deposits{a.Acknowledged + b.Acknowledged, a.Repeated + b.Repeated, a.Broken + b.Broken,
-			a.Left + b.Left, a.Connects + b.Connects, a.Sessions + b.Sessions}
+		r.Deposits = &Deposits{Acknowledged: a.Acknowledged + b.Acknowledged, Repeated: a.Repeated + b.Repeated, Broken: a.Broken + b.Broken,
+			Left: a.Left + b.Left, Connects: a.Connects + b.Connects, Sessions: a.Sessions + b.Sessions}
 	}
 	if r.Ticks == nil || o.Ticks != nil && o.Ticks.P99 > r.Ticks.P99 {
 		r.Ticks = o.Ticks
 	}
 	if a, b := cmp.Or(r.Words, &Words{}), o.Words; b != nil {
-		r.Words = &Words{a.Slow + b.Slow, a.Said + b.Said, a.Heard + b.Heard}
+		r.Words = &Words{Slow: a.Slow + b.Slow, Said: a.Said + b.Said, Heard: a.Heard + b.Heard}
 	}
 	if a, b := cmp.Or(r.Roamed, &Roamed{}), o.Roamed; b != nil {
-		r.Roamed = &Roamed{a.Closed + b.Closed, a.Reset + b.Reset, a.InCall + b.InCall, a.InAnswer + b.InAnswer,
-			a.Elsewhere + b.Elsewhere, a.Resent + b.Resent, a.Replayed + b.Replayed}
+		r.Roamed = &Roamed{Closed: a.Closed + b.Closed, Reset: a.Reset + b.Reset, InCall: a.InCall + b.InCall, InAnswer: a.InAnswer + b.InAnswer,
+			Elsewhere: a.Elsewhere + b.Elsewhere, Resent: a.Resent + b.Resent, Replayed: a.Replayed + b.Replayed}
 	}
 }
 

@@ -47,7 +47,8 @@ func PlayBank(ctx context.Context, site Site, breaks time.Duration) (*report.Rep
 	var works []work
 	for _, v := range c.all {
 		s := &saver{Visitor: v, breaks: breaks}
-		savers, works = append(savers, s), append(works, s.save)
+		savers = append(savers, s)
+		works = append(works, s.save)
 	}
 	each(c.all, func(v *Visitor) { _ = v.login(ctx, v.options()) }) // after an error the player tries again with its first deposit
 	if err := c.play(ctx, works, func(context.Context) {}); err != nil {
@@ -56,7 +57,8 @@ func PlayBank(ctx context.Context, site Site, breaks time.Duration) (*report.Rep
 	rec, sum := c.audit(ctx, savers)
 	rec.Calm = breaks == 0 && len(c.Lossy()) == 0
 	r := c.report("bank", check.JudgeBank(rec)...)
-	r.Deposits, r.Savers = sum, rec.Savers
+	r.Deposits = sum
+	r.Savers = rec.Savers
 	return r, nil
 }
 
@@ -65,7 +67,8 @@ func (c *crowd) audit(ctx context.Context, savers []*saver) (*check.BankRecord, 
 	ctx, stop := context.WithTimeout(ctx, settleLimit)
 	defer stop()
 	each(savers, func(s *saver) { s.readBalance(ctx) })
-	rec, sum := &check.BankRecord{}, &report.Deposits{}
+	rec := &check.BankRecord{}
+	sum := &report.Deposits{}
 	for _, s := range savers {
 		s.rec.Name = s.Name
 		rec.Savers = append(rec.Savers, &s.rec)
@@ -156,7 +159,9 @@ func (s *saver) deposit(ctx context.Context, d *check.Deposit, due time.Time) bo
 		s.turns.Done(due, code, s.Node())
 		if err == nil {
 			f := p.Fields()
-			d.Balance, d.Done, d.Node = f.Int("balance"), time.Now(), s.Node()
+			d.Balance = f.Int("balance")
+			d.Done = time.Now()
+			d.Node = s.Node()
 			return true
 		}
 		if s.withoutID {

@@ -71,11 +71,13 @@ type party struct {
 
 // newParty spreads the players over rooms.
 func newParty(c *crowd, rooms int) *party {
-	p, members := &party{crowd: c}, make([][]*talker, rooms)
+	p := &party{crowd: c}
+	members := make([][]*talker, rooms)
 	for i, v := range c.all {
 		t := &talker{Visitor: v, fresh: make(chan struct{}, 1)}
 		t.rec = check.TalkerRecord{Name: v.Name, Room: "chat:party-" + c.run + "-" + strconv.Itoa(i%rooms)}
-		p.talkers, members[i%rooms] = append(p.talkers, t), append(members[i%rooms], t)
+		p.talkers = append(p.talkers, t)
+		members[i%rooms] = append(members[i%rooms], t)
 	}
 	for i, t := range p.talkers {
 		t.room = members[i%rooms]
@@ -127,7 +129,10 @@ type talker struct {
 // enter logs in and joins the room. If that fails, the record says why.
 func (t *talker) enter(ctx context.Context) {
 	o := t.options()
-	o.BackoffMin, o.OnPush, o.OnGap, o.OnConnect = t.back, t.pushed, t.gap, t.connected
+	o.BackoffMin = t.back
+	o.OnPush = t.pushed
+	o.OnGap = t.gap
+	o.OnConnect = t.connected
 	for ctx.Err() == nil {
 		if t.login(ctx, o) == nil {
 			t.join(ctx)
@@ -209,7 +214,8 @@ func (t *talker) talk(ctx context.Context, stop <-chan struct{}) {
 	}
 	for n, last := 1, false; !last && ctx.Err() == nil; n++ {
 		due, ok := t.turns.Next(ctx, stop)
-		if last = !ok; last {
+		last = !ok
+		if last {
 			due = time.Now() // a last word after everything that was done to the nodes shows that the room works again
 		}
 		if !t.say(ctx, n, due) {
@@ -234,7 +240,9 @@ func (t *talker) say(ctx context.Context, n int, due time.Time) bool {
 		t.turns.Done(due, outcome(err), t.Node())
 		if err == nil {
 			f := p.Fields()
-			s.Acknowledged, s.Offset, s.Done = true, uint64(f.Int("offset")), time.Now()
+			s.Acknowledged = true
+			s.Offset = uint64(f.Int("offset"))
+			s.Done = time.Now()
 			break
 		}
 		if outcome(err) == string(protocol.CodeForbidden) { // the player is not in the room: this is a new session

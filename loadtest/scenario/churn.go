@@ -56,12 +56,14 @@ func PlayRoam(ctx context.Context, site Site, every time.Duration, inAnswer bool
 		s := &saver{Visitor: c.newVisitor(t.Number, t.Name, ""), withoutID: true}
 		s.line = t.line
 		deposit := func(ctx context.Context, stop <-chan struct{}) {
-			if s.Client = t.Client; s.Client != nil { // the saver uses the talker's session
+			s.Client = t.Client
+			if s.Client != nil { // the saver uses the talker's session
 				s.deposits(ctx, stop)
 			}
 		}
 		roam := func(_ context.Context, stop <-chan struct{}) { t.roam(stop, every, inAnswer) }
-		savers, works = append(savers, s), append(works, deposit, t.talk, roam)
+		savers = append(savers, s)
+		works = append(works, deposit, t.talk, roam)
 	}
 	if err := p.talk(ctx, works); err != nil {
 		return nil, fmt.Errorf("roam: %w", err)
@@ -83,7 +85,10 @@ func PlayRoam(ctx context.Context, site Site, every time.Duration, inAnswer bool
 	rec := &check.RoamRecord{Bank: bank, Chat: chat, Troubled: c.Trouble != nil}
 	roamed.Elsewhere, roamed.Replayed = rec.Summary()
 	r := c.report("roam", check.JudgeRoam(rec)...)
-	r.Deposits, r.Savers, r.Words, r.Roamed = deposits, bank.Savers, words, roamed
+	r.Deposits = deposits
+	r.Savers = bank.Savers
+	r.Words = words
+	r.Roamed = roamed
 	return r, nil
 }
 

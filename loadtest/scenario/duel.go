@@ -74,7 +74,8 @@ func (d *duels) move(ctx context.Context, v *Visitor) error {
 	if got.Moves <= f.moves || got.Moves > f.moves+f.unsure+1 {
 		v.Wrong(check.ReplyWrong, "move %d was counted as %d", f.moves+1, got.Moves)
 	}
-	f.moves, f.unsure = got.Moves, 0
+	f.moves = got.Moves
+	f.unsure = 0
 	return nil
 }
 

@@ -59,11 +59,13 @@ func (f *feed) write(ctx context.Context, v *Visitor, begun func()) error {
 	for seq, kind := 1, "goal"; ; seq++ {
 		for n := range matches {
 			fmt.Fprintf(conn, `{"match":%q,"seq":%d,"kind":%q,"minute":%d}`+"\n", f.match(n), seq, kind, min(seq, 90))
-			if answers.Scan(); answers.Text() != "ok "+strconv.Itoa(seq) {
+			answers.Scan()
+			if answers.Text() != "ok "+strconv.Itoa(seq) {
 				return fmt.Errorf("event %d was answered %q", seq, answers.Text())
 			}
 		}
-		if begun(); kind == "end" {
+		begun()
+		if kind == "end" {
 			return nil
 		}
 		select {

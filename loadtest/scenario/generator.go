@@ -69,8 +69,11 @@ func (g *Generator) answer(ctx context.Context, play func(context.Context, *Gene
 	}
 	if err != nil {
 		res = result{Err: err.Error(), Unreachable: errors.Is(err, cluster.ErrConnect)}
-	} else if res.Waits = g.meter.Waits(); res.Report.Show != nil {
-		res.Show = pack(res.Report.Show)
+	} else {
+		res.Waits = g.meter.Waits()
+		if res.Report.Show != nil {
+			res.Show = pack(res.Report.Show)
+		}
 	}
 	g.wire.send(status{Result: &res})
 }
@@ -99,9 +102,14 @@ func (g *Generator) listen() {
 
 // Share reduces a site to this generator's share of the players, the rate and the tokens.
 func (g *Generator) Share(s *Site) {
-	s.Addrs, s.Players, s.Seed = g.Addrs, g.Players, g.Seed
+	s.Addrs = g.Addrs
+	s.Players = g.Players
+	s.Seed = g.Seed
 	l := &s.Load
-	l.generator, l.Meter, l.Stop, l.Stages = g, g.meter, g.stop, l.Stages.Scale(float64(g.Players)/float64(g.Total))
+	l.generator = g
+	l.Meter = g.meter
+	l.Stop = g.stop
+	l.Stages = l.Stages.Scale(float64(g.Players) / float64(g.Total))
 	if identify := l.Identify; identify != nil {
 		l.Identify = func(number int, name, role string) (string, string) {
 			if extra := number - g.Players; extra >= 0 { // such as a show's host, whose token follows those of all players

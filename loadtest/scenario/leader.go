@@ -136,7 +136,8 @@ func (l *leader) listen(f *follower) error {
 		case s.Result != nil && s.Result.Err != "":
 			return errors.New(s.Result.Err)
 		}
-		if l.note(f, &s); s.Result != nil {
+		l.note(f, &s)
+		if s.Result != nil {
 			return nil
 		}
 	}
@@ -148,7 +149,8 @@ func (l *leader) note(f *follower, s *status) {
 	defer l.mu.Unlock()
 	switch {
 	case s.Waiting:
-		if l.waiting++; l.waiting == len(l.followers) {
+		l.waiting++
+		if l.waiting == len(l.followers) {
 			l.waiting = 0
 			l.tellAll(order{Go: true})
 		}
@@ -206,7 +208,8 @@ func (l *leader) merge() *report.Report {
 		if show := f.result.Show.unpack(f.ahead); r.Show == nil {
 			r.Show = show
 		} else {
-			r.Show.Bots, r.Show.Ended = append(r.Show.Bots, show.Bots...), r.Show.Ended && show.Ended
+			r.Show.Bots = append(r.Show.Bots, show.Bots...)
+			r.Show.Ended = r.Show.Ended && show.Ended
 		}
 	}
 	r.Measured(&l.timeline, waits)

@@ -137,8 +137,10 @@ func (b *breakable) Read(p []byte) (int, error) {
 			return i + 2 + rand.IntN(int(have)-2), nil
 		}
 		i += int(have)
-		if b.rest -= have; b.rest == 0 {
-			b.header, b.length = 0, 0
+		b.rest -= have
+		if b.rest == 0 {
+			b.header = 0
+			b.length = 0
 		}
 	}
 	return n, err

@@ -46,7 +46,8 @@ type punter struct {
 func (b *betting) enter(ctx context.Context, v *Visitor) error {
 	b.feed.start(ctx, v)
 	p := &b.punters[v.Number]
-	p.gains, p.stands = map[int]int64{}, map[int]bool{}
+	p.gains = map[int]int64{}
+	p.stands = map[int]bool{}
 	view, err := v.Join(ctx, "odds:"+b.feed.match(v.Number))
 	if err == nil {
 		b.push(v, client.Push{Event: "state", Payload: view})
@@ -86,7 +87,8 @@ func (b *betting) bet(ctx context.Context, v *Visitor) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {
-		if p.gains[receipt.Bet] = -stake; bet.Outcome == 0 {
+		p.gains[receipt.Bet] = -stake
+		if bet.Outcome == 0 {
 			p.gains[receipt.Bet] += stake * q.Odds[0] / 100
 		}
 	} else if code, ok := client.CodeOf(err); !ok || report.IsError(string(code)) {

@@ -68,7 +68,8 @@ func repeat(ctx context.Context, v *Visitor, c recording.Call) error {
 		return v.Cast(topic, c.Event, part.Payload(payload))
 	}
 	_, err = v.Call(ctx, topic, c.Event, part.Payload(payload))
-	got, known := protocol.CodeOK, true
+	got := protocol.CodeOK
+	known := true
 	if err != nil {
 		got, known = client.CodeOf(err)
 	}

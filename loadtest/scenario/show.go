@@ -114,7 +114,8 @@ func (o ShowOptions) questions() (trivia.Show, error) {
 		return show, fmt.Errorf("questions: the set has 1 to %d", len(show.Questions))
 	}
 	show.Questions = show.Questions[:cmp.Or(o.Questions, len(show.Questions))]
-	show.Prize, show.Pause = cmp.Or(o.Prize, 1_000_000), max(cmp.Or(o.Pause, 0.1), 0)
+	show.Prize = cmp.Or(o.Prize, 1_000_000)
+	show.Pause = max(cmp.Or(o.Pause, 0.1), 0)
 	for i := range show.Questions {
 		show.Questions[i].Seconds = cmp.Or(o.Seconds, 1.5)
 	}
@@ -285,7 +286,8 @@ func (p *play) record() *check.ShowRecord {
 	for _, b := range p.bots {
 		b.mu.Lock()
 		rec := b.rec
-		rec.Name, rec.Connections = b.Name, b.connections
+		rec.Name = b.Name
+		rec.Connections = b.connections
 		b.mu.Unlock()
 		if p.kill != nil {
 			rec.Struck(p.kill)

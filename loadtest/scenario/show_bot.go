@@ -177,15 +177,18 @@ func (b *bot) readBalance(ctx context.Context) {
 	balance, err := b.balance(ctx)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.rec.Balance, b.rec.HasBalance = balance, err == nil
+	b.rec.Balance = balance
+	b.rec.HasBalance = err == nil
 }
 
 // count completes the record with the client's own statistics.
 func (b *bot) count() {
-	s, err := b.Stats(), b.Err()
+	s := b.Stats()
+	err := b.Err()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.rec.Sessions, b.rec.Duplicates = s.Sessions, s.Duplicates
+	b.rec.Sessions = s.Sessions
+	b.rec.Duplicates = s.Duplicates
 	if err != nil {
 		b.rec.Ended = err.Error()
 	}
@@ -195,7 +198,8 @@ func (b *bot) count() {
 func (b *bot) hasVerdicts() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	questions, verdicts := 0, 0
+	questions := 0
+	verdicts := 0
 	for _, p := range b.rec.Pushes {
 		switch p.Event {
 		case "question":

@@ -16,7 +16,8 @@ import (
 
 // SlowClients is a chat in which further members read almost nothing. The others must not notice them.
 func SlowClients() Scenario {
-	members, slow := 20, 5
+	members := 20
+	slow := 5
 	return Scenario{
 		Name: "slow-clients", Short: "A chat beside members who do not read: nobody else may notice them", Players: 100, Stages: "15s:200",
 		Flags: func(f *pflag.FlagSet) {
@@ -66,7 +67,7 @@ func (p *party) drowse(i int, room string) work {
 			if err != nil {
 				return nil, err
 			}
-			return &slowReader{conn, &slow, stop}, nil
+			return &slowReader{Conn: conn, slow: &slow, gone: stop}, nil
 		}
 		if v.login(ctx, o) != nil {
 			return

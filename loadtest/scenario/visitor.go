@@ -72,7 +72,8 @@ func (v *Visitor) options() client.Options {
 		o.ConnectTimeout = 20 * time.Second // with the wait for its turn, see dialsAtOnce. The connect itself has 3 s
 	}
 	if v.token != "" {
-		o.Name, o.Token = "", v.token
+		o.Name = ""
+		o.Token = v.token
 	}
 	return o
 }
@@ -87,7 +88,8 @@ func (v *Visitor) connected(w client.Connected) {
 // login begins a new session. It tries the nodes in random order. Otherwise all players of a killed node would go to the same neighbour.
 // After an error the player keeps the client that it had.
 func (v *Visitor) login(ctx context.Context, o client.Options) error {
-	first, rest := slices.Clone(v.crowd.At), slices.Clone(v.crowd.Addrs)
+	first := slices.Clone(v.crowd.At)
+	rest := slices.Clone(v.crowd.Addrs)
 	rest = slices.DeleteFunc(rest, func(addr string) bool { return slices.Contains(first, addr) })
 	v.Random.Shuffle(len(first), reflect.Swapper(first))
 	v.Random.Shuffle(len(rest), reflect.Swapper(rest))
@@ -220,7 +222,8 @@ func (m *Moves) arrive(ctx context.Context, stop <-chan struct{}, c *crowd) {
 			return
 		}
 		entering.Go(func() {
-			code, node := m.enter(ctx, v), ""
+			code := m.enter(ctx, v)
+			node := ""
 			if v.Client != nil {
 				node = v.Node()
 			}

@@ -115,10 +115,11 @@ func pack(r *check.ShowRecord) *packedShow {
 		topic, event, payload string
 		offset                uint64
 	}
-	p, index := &packedShow{Record: r, Heard: make([][][2]int64, len(r.Bots))}, map[key]int64{}
+	p := &packedShow{Record: r, Heard: make([][][2]int64, len(r.Bots))}
+	index := map[key]int64{}
 	for i, b := range r.Bots {
 		for _, v := range b.Pushes {
-			k := key{v.Topic, v.Event, string(v.Payload), v.Offset}
+			k := key{topic: v.Topic, event: v.Event, payload: string(v.Payload), offset: v.Offset}
 			if _, known := index[k]; !known {
 				index[k] = int64(len(p.Pushes))
 				p.Pushes = append(p.Pushes, v.Push)

@@ -85,7 +85,8 @@ func (d *Differ) Diff(old, now *View) (parts [][]byte, err error) {
 	if len(now.Bytes) > maxView {
 		return nil, fmt.Errorf("the view has %d bytes, the limit is %d: show a member only what is near", len(now.Bytes), maxView)
 	}
-	d.changes, d.ends = d.changes[:0], d.ends[:0]
+	d.changes = d.changes[:0]
+	d.ends = d.ends[:0]
 	if old == nil {
 		d.set(now.Bytes)
 	} else {
@@ -98,7 +99,9 @@ func (d *Differ) Diff(old, now *View) (parts [][]byte, err error) {
 		if err := protocol.CheckPayload(part, protocol.MaxGame+1+protocol.MaxID+len(Event)); err != nil {
 			return nil, fmt.Errorf("the view may have 12 levels, and texts of 120 KiB: %w", err)
 		}
-		parts, start, ends = append(parts, part), end, ends[n:]
+		parts = append(parts, part)
+		start = end
+		ends = ends[n:]
 	}
 	return parts, nil
 }
@@ -107,7 +110,8 @@ func (d *Differ) Diff(old, now *View) (parts [][]byte, err error) {
 func fitting(ends []changeEnd, start int) (n, end int) {
 	end = start
 	for values := 0; n < len(ends); n++ {
-		if values += ends[n].values; n > 0 && (values > partValues || ends[n].at-start > partBytes) {
+		values += ends[n].values
+		if n > 0 && (values > partValues || ends[n].at-start > partBytes) {
 			break
 		}
 		end = ends[n].at
@@ -146,9 +150,11 @@ func (d *Differ) end(values int) {
 
 // open pushes the entries of a list or map on the stack. ok is false for other values, and for a map whose keys are not all texts.
 func (d *Differ) open(value []byte) (entries []entry, isMap, ok bool) {
-	c, first := protocol.NewCursor(value), len(d.entries)
+	c := protocol.NewCursor(value)
+	first := len(d.entries)
 	n, isMap := c.Map()
-	if ok = isMap; !isMap {
+	ok = isMap
+	if !isMap {
 		n, ok = c.Array()
 	}
 	for ; n > 0 && ok; n-- {
@@ -159,7 +165,8 @@ func (d *Differ) open(value []byte) (entries []entry, isMap, ok bool) {
 		e.value, _ = c.Raw()
 		d.entries = append(d.entries, e)
 	}
-	if entries = d.entries[first:]; isMap {
+	entries = d.entries[first:]
+	if isMap {
 		slices.SortFunc(entries, func(a, b entry) int { return compareKeys(a.key, b.key) })
 	}
 	return entries, isMap, ok
@@ -173,11 +180,15 @@ func (d *Differ) openBoth(old, now []byte) (before, after []entry, isMap, ok boo
 }
 
 // restore returns to a path and a height of the stack.
-func (d *Differ) restore(at path, height int) { d.path, d.entries = at, d.entries[:height] }
+func (d *Differ) restore(at path, height int) {
+	d.path = at
+	d.entries = d.entries[:height]
+}
 
 // set sends a value as it is. A list or map that is too large for one push is sent empty, and then entry by entry.
 func (d *Differ) set(value []byte) {
-	at, start := d.path, len(d.changes)
+	at := d.path
+	start := len(d.changes)
 	defer d.restore(at, len(d.entries))
 	d.begin(2)
 	var values int
@@ -234,21 +245,26 @@ func (d *Differ) compare(old, now []byte) {
 	if bytes.Equal(old, now) {
 		return
 	}
-	at, start, count := d.path, len(d.changes), len(d.ends)
+	at := d.path
+	start := len(d.changes)
+	count := len(d.ends)
 	defer d.restore(at, len(d.entries))
 	before, after, isMap, ok := d.openBoth(old, now)
 	if ok {
 		d.compareEntries(d.align(before, after, isMap), after)
 	}
 	if !ok || len(d.ends)-count > many && len(d.changes)-start > len(now) {
-		d.path, d.changes, d.ends = at, d.changes[:start], d.ends[:count]
+		d.path = at
+		d.changes = d.changes[:start]
+		d.ends = d.ends[:count]
 		d.set(now)
 	}
 }
 
 // align deletes the entries that are gone. It returns the old entry for each one in after, with a nil value if that is new.
 func (d *Differ) align(before, after []entry, isMap bool) []entry {
-	at, first := d.path, len(d.entries)
+	at := d.path
+	first := len(d.entries)
 	remove := func(e entry, index int) {
 		d.path = at.to(e, index)
 		d.begin(1)
@@ -271,7 +287,8 @@ func (d *Differ) align(before, after []entry, isMap bool) []entry {
 			before = before[1:]
 		}
 		if len(before) > 0 && bytes.Equal(before[0].key, e.key) {
-			d.entries, before = append(d.entries, before[0]), before[1:]
+			d.entries = append(d.entries, before[0])
+			before = before[1:]
 		} else {
 			d.entries = append(d.entries, entry{})
 		}
@@ -335,7 +352,8 @@ func (d *Differ) fillRow(old, now []byte, at path) bool {
 	if r := &d.row; !ok {
 		var values int
 		r.values, values = appendShort(r.values, now)
-		r.fields, r.path = at.append(r.fields), at.steps
+		r.fields = at.append(r.fields)
+		r.path = at.steps
 		r.count++
 		isSmall := values == 1 && r.count <= rowValues && len(r.values) <= rowBytes
 		return old != nil && isSmall && len(r.fields) <= rowBytes
@@ -356,10 +374,12 @@ func (d *Differ) addRow(tables []table, place int) []table {
 	first := max(len(tables)-many, 0)
 	i := slices.IndexFunc(tables[first:], func(t table) bool { return t.rows < tableRows && bytes.Equal(t.fields, d.row.fields) })
 	if i < 0 {
-		i, tables = len(tables)-first, append(tables, table{row: row{fields: bytes.Clone(d.row.fields), count: d.row.count}})
+		i = len(tables) - first
+		tables = append(tables, table{row: row{fields: bytes.Clone(d.row.fields), count: d.row.count}})
 	}
 	t := &tables[first+i]
 	t.values = append(protocol.AppendUint(t.values, uint64(place-t.last)), d.row.values...)
-	t.rows, t.last = t.rows+1, place
+	t.rows = t.rows + 1
+	t.last = place
 	return tables
 }

@@ -42,22 +42,27 @@ func (m *Mirror) Take(payload []byte) (changed []Path, err error) {
 	from, isDifference := p["from"].([]byte)
 	coming := string(from) + string(to)
 	if part == 0 {
-		m.parts, m.coming = nil, coming
+		m.parts = nil
+		m.coming = coming
 	}
 	if part != len(m.parts) || m.coming != coming || isDifference && string(from) != m.version {
 		return nil, ErrGap
 	}
-	if m.parts = append(m.parts, changes); p["more"] != nil {
+	m.parts = append(m.parts, changes)
+	if p["more"] != nil {
 		return nil, nil
 	}
-	changes, m.parts, m.version = slices.Concat(m.parts...), nil, ""
+	changes = slices.Concat(m.parts...)
+	m.parts = nil
+	m.version = ""
 	for _, change := range changes {
 		elements, _ := change.([]any)
 		if changed, err = m.apply(changed, elements); err != nil {
 			return nil, err
 		}
 	}
-	if m.version = string(to); !isDifference {
+	m.version = string(to)
+	if !isDifference {
 		return []Path{{}}, nil
 	}
 	return changed, nil

@@ -193,7 +193,9 @@ func (d *demo) run(ctx context.Context) error {
 		playing.Go(func() { b.run(ctx) })
 		for n, it := range d.islands {
 			b := d.newBot((n+1)*d.opt.bots + i)
-			b.addrs, b.dial, b.totals = []string{it.addrs.Players}, nil, new(botTotals)
+			b.addrs = []string{it.addrs.Players}
+			b.dial = nil
+			b.totals = new(botTotals)
 			playing.Go(func() { b.run(ctx) })
 		}
 	}
@@ -247,9 +249,17 @@ func (d *demo) add(expect int) (*demoNode, error) {
 
 func (d *demo) start(cluster, name string, expect int, join []string) (*demoNode, error) {
 	cfg := config.Default()
-	cfg.Node, cfg.Cluster, cfg.Expect, cfg.DrainTimeout = name, cluster, expect, 20*time.Second
-	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	cfg.Guests, cfg.Join, cfg.IsIsland = true, join, d.opt.islands > 0
+	cfg.Node = name
+	cfg.Cluster = cluster
+	cfg.Expect = expect
+	cfg.DrainTimeout = 20 * time.Second
+	cfg.Listen = "127.0.0.1:0"
+	cfg.Mesh = "127.0.0.1:0"
+	cfg.Gossip = "127.0.0.1:0"
+	cfg.Admin = "127.0.0.1:0"
+	cfg.Guests = true
+	cfg.Join = join
+	cfg.IsIsland = d.opt.islands > 0
 	if d.opt.islands == 0 {
 		cfg.Policy = "available" // so that both sides of a split have something to show
 	}
@@ -313,7 +323,8 @@ func (d *demo) shows(ctx, more context.Context) {
 		enough := min(d.opt.bots, 1) + d.opt.bots*d.opt.islands // then each island has one. An island that comes later would only watch
 		h := &host{addrs: d.addresses(i), topic: d.topic(), show: show, wait: enough, waitLimit: 10 * time.Second,
 			note: func(string, ...any) {}, tell: func(event string, p part.Payload) { d.say("%s", cli.Describe(d.topic(), event, p)) }}
-		h.opt.Name, h.opt.Dialer = "host", d.dial
+		h.opt.Name = "host"
+		h.opt.Dialer = d.dial
 		if err := h.run(ctx); err != nil && ctx.Err() == nil {
 			d.say("the show broke off: %v", err)
 		}

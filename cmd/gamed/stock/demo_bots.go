@@ -127,7 +127,9 @@ func (b *bot) login(ctx context.Context, opt client.Options) *client.Client {
 // answer waits like a player who thinks, and answers a question.
 func (b *bot) answer(ctx context.Context, c *client.Client, q part.Payload) {
 	f := q.Fields()
-	number, closes, choices := f.Int("q"), f.IntOr("closes_in_ms", 0), int64(len(f.List("choices")))
+	number := f.Int("q")
+	closes := f.IntOr("closes_in_ms", 0)
+	choices := int64(len(f.List("choices")))
 	if f.Err() != nil || choices == 0 {
 		return
 	}

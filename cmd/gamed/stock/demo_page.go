@@ -82,7 +82,8 @@ func (d *demo) pageCommand(w http.ResponseWriter, r *http.Request) {
 	}
 	var names, addrs []string
 	for _, n := range d.running() {
-		names, addrs = append(names, n.addrs.Node), append(addrs, n.addrs.Players)
+		names = append(names, n.addrs.Node)
+		addrs = append(addrs, n.addrs.Players)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(map[string]any{"names": names, "addrs": addrs, "whole": d.whole()})

@@ -82,7 +82,8 @@ func (n *demoNode) table() *shard.Table { return n.server.Cluster().Table() }
 
 // owners returns the owner of each partition, by the node's table.
 func (n *demoNode) owners() []string {
-	t, names := n.table(), make([]string, shard.Partitions)
+	t := n.table()
+	names := make([]string, shard.Partitions)
 	for part := range names {
 		owner, _ := t.OwnerOf(uint16(part))
 		names[part] = owner.Name

@@ -68,7 +68,8 @@ func parseGroups(text string, n int) ([][]int, error) {
 	if len(parts) < 2 {
 		return nil, hint
 	}
-	groups, seen := make([][]int, len(parts)), map[int]bool{}
+	groups := make([][]int, len(parts))
+	seen := map[int]bool{}
 	for i, part := range parts {
 		words := strings.FieldsFunc(part, func(r rune) bool { return r == ',' || r == ' ' })
 		if !strings.Contains(part, ",") && n < 10 {

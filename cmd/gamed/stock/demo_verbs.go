@@ -44,7 +44,8 @@ func (d *demo) status() {
 
 // announce prints what a node has that is about to end, and returns the present picture.
 func (d *demo) announce(verb string, n *demoNode) picture {
-	p, name := d.picture(d.running()), n.addrs.Node
+	p := d.picture(d.running())
+	name := n.addrs.Node
 	d.say("%s node %d: %d partitions, %d of %d bots' sessions, %d bots' connections", verb, n.number, n.owned(), count(p.sessions, name),
 		len(d.bots), count(p.sockets, name))
 	return p
@@ -90,7 +91,8 @@ func (d *demo) outcome(before picture) {
 }
 
 func (d *demo) drain(ctx context.Context, n *demoNode) {
-	before, start := d.announce("draining", n), time.Now()
+	before := d.announce("draining", n)
+	start := time.Now()
 	n.cancel()
 	select {
 	case <-n.done:
@@ -116,7 +118,8 @@ func (d *demo) grow(ctx context.Context) {
 		d.say("20 nodes are enough for one process")
 		return
 	}
-	before, start := d.picture(d.running()), time.Now()
+	before := d.picture(d.running())
+	start := time.Now()
 	n, err := d.add(0)
 	if err != nil {
 		d.say("%v", err)
@@ -137,7 +140,8 @@ func (d *demo) split(ctx context.Context, groups [][]int) {
 			of[n] = i
 		}
 	}
-	before, start := d.picture(d.running()), time.Now()
+	before := d.picture(d.running())
+	start := time.Now()
 	d.cut(func(a, b *demoNode) bool { return of[a.number] != of[b.number] })
 	sides := make([][]*demoNode, len(groups))
 	for _, n := range d.running() {
@@ -156,7 +160,9 @@ func (d *demo) split(ctx context.Context, groups [][]int) {
 
 // describe prints what one side of a split serves.
 func (d *demo) describe(side []*demoNode, before picture) {
-	p, own, here := d.picture(side), 0, 0
+	p := d.picture(side)
+	own := 0
+	here := 0
 	for part, owner := range p.owner {
 		if owner != "" && owner == before.owner[part] {
 			own++
@@ -199,7 +205,8 @@ func describeSides(sides [][]*demoNode) string {
 // heal restores all links, and reports what becomes of the partitions that both sides served.
 func (d *demo) heal(ctx context.Context) {
 	before := d.picture(d.running())
-	start, twice := time.Now(), servedTwice(d.sides)
+	start := time.Now()
+	twice := servedTwice(d.sides)
 	d.sides = nil
 	d.cut(func(a, b *demoNode) bool { return false })
 	d.say("healed all links: %d partitions were served by more than one side; what nodes without a majority did is dropped", twice)

@@ -32,9 +32,12 @@ func newShow(e *cli.Env) *cobra.Command {
 // addShowFlags adds the flags that replace what a file of questions says, and returns the function that reads such a file. A show that is
 // led on the pages has other defaults than one that runs by itself.
 func addShowFlags(cmd *cobra.Command, e *cli.Env, isLed bool) func(path string) (trivia.Show, error) {
-	f, kindHelp, pauseHelp := cmd.Flags(), trivia.Elimination, "the file's, or 3s"
+	f := cmd.Flags()
+	kindHelp := trivia.Elimination
+	pauseHelp := "the file's, or 3s"
 	if isLed {
-		kindHelp, pauseHelp = trivia.Points, "when the host says so"
+		kindHelp = trivia.Points
+		pauseHelp = "when the host says so"
 	}
 	title := f.String("title", "", "`TEXT` at the top of the pages")
 	kind := f.String("kind", "", "points or elimination (default: the file's, or "+kindHelp+")")
@@ -48,7 +51,9 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isLed bool) func(path string) 
 		if err != nil {
 			return s, cli.Usage(err)
 		}
-		s.Title, s.Kind, s.Delay = cmp.Or(*title, s.Title), cmp.Or(*kind, s.Kind), cmp.Or(delay.Seconds(), s.Delay)
+		s.Title = cmp.Or(*title, s.Title)
+		s.Kind = cmp.Or(*kind, s.Kind)
+		s.Delay = cmp.Or(delay.Seconds(), s.Delay)
 		s.Lives, s.Places = cmp.Or(*lives, s.Lives), cmp.Or(*places, s.Places)
 		if f.Changed("prize") {
 			s.Prize = *prize
@@ -57,7 +62,10 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isLed bool) func(path string) 
 			s.Pause = pause.Seconds()
 		}
 		if isLed {
-			s.HasPages, s.HasExport, s.NeedsApproval, s.IsManual = true, true, true, !f.Changed("pause")
+			s.HasPages = true
+			s.HasExport = true
+			s.NeedsApproval = true
+			s.IsManual = !f.Changed("pause")
 			s.Kind = cmp.Or(s.Kind, map[bool]string{false: trivia.Points, true: trivia.Elimination}[s.Lives > 0])
 		}
 		if err := showfile.Check(s); err != nil {
@@ -82,7 +90,8 @@ results and winners as they come. It also reads the formats of "gamed show start
   gamed show run --addr 10.0.0.1:7300,10.0.0.2:7300 --token-file host.token friday questions.json -o json`,
 		Args: cli.Exactly,
 	}
-	l, o := cli.AddLogin(cmd, "as", "host"), cli.AddOutput(cmd)
+	l := cli.AddLogin(cmd, "as", "host")
+	o := cli.AddOutput(cmd)
 	readShow := addShowFlags(cmd, e, false)
 	wait := cmd.Flags().Int("wait-players", 0, "start when `N` players have joined")
 	timeout := cmd.Flags().Duration("wait-timeout", 0, "give up waiting for players after this (0: never)")
@@ -102,12 +111,14 @@ results and winners as they come. It also reads the formats of "gamed show start
 		if err != nil {
 			return err
 		}
-		show.IsManual, show.NeedsApproval = false, false // nobody is there to do that
+		// nobody is there to do that
+		show.IsManual = false
+		show.NeedsApproval = false
 		h := &host{addrs: l.Addrs, opt: opt, topic: topic, show: show, wait: *wait, waitLimit: *timeout,
 			note: func(format string, args ...any) { fmt.Fprintf(e.Stderr, format+"\n", args...) }}
 		h.tell = func(event string, p part.Payload) {
 			if o.Format == "json" {
-				_ = cli.PrintJSON(e.Stdout, showLine{topic, event, cli.JSONOf(p)})
+				_ = cli.PrintJSON(e.Stdout, showLine{Topic: topic, Event: event, Payload: cli.JSONOf(p)})
 				return
 			}
 			fmt.Fprintln(cli.PlainWriter{Writer: e.Stdout}, cli.Describe(topic, event, p))

@@ -96,7 +96,8 @@ func (h *host) happened(n news) {
 
 // dial logs in. pushes gets the events of the show, and an empty news for each new session after the first.
 func (h *host) dial(ctx context.Context, pushes chan news) (*client.Client, error) {
-	opt, first := h.opt, true
+	opt := h.opt
+	first := true
 	send := func(n news) {
 		select {
 		case pushes <- n:

@@ -70,7 +70,8 @@ func (v *venue) dial(ctx context.Context) (*client.Client, client.Options, error
 	}
 	isOwn := !v.cmd.Flags().Changed("addr") || v.cmd.Flags().Changed("data-dir")
 	if token, err := v.token("host-terminal"); err == nil && isOwn && opt.Token == "" {
-		opt.Name, opt.Token = "", token
+		opt.Name = ""
+		opt.Token = token
 	}
 	c, err := client.Dial(ctx, v.login.Addrs, opt)
 	if err != nil {
@@ -98,7 +99,8 @@ show. With --addr it opens the show on that cluster, whose nodes serve the pages
   gamed show start questions.csv --name friday --addr play.example.com:443 --tls --token-file host.token`,
 		Args: cli.Exactly,
 	}
-	v, readShow := addVenue(cmd), addShowFlags(cmd, e, true)
+	v := addVenue(cmd)
+	readShow := addShowFlags(cmd, e, true)
 	listen := cmd.Flags().String("listen", "0.0.0.0:7300", "`HOST:PORT` of the node on this machine")
 	site := cmd.Flags().String("url", "", "`URL` under which players reach the node, such as https://play.example.com (default: its address)")
 	cmd.MarkFlagsMutuallyExclusive("addr", "listen")
@@ -263,7 +265,8 @@ func (v *venue) open(ctx context.Context, out io.Writer, show trivia.Show) (clie
 
 // invite prints the addresses of the three pages.
 func (v *venue) invite(out io.Writer, site, token string) error {
-	pages, query := strings.TrimSuffix(site, "/")+"/trivia/", ""
+	pages := strings.TrimSuffix(site, "/") + "/trivia/"
+	query := ""
 	if v.name != defaultShow {
 		query = "?show=" + v.name
 	}

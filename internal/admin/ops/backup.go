@@ -41,7 +41,8 @@ const (
 // Backup implements admin.Source.
 func (s *Service) Backup(ctx context.Context, to io.Writer) error {
 	t := s.router.Table()
-	owned, total := partitions(t), 0
+	owned := partitions(t)
+	total := 0
 	for _, count := range owned {
 		total += count
 	}
@@ -51,7 +52,8 @@ func (s *Service) Backup(ctx context.Context, to io.Writer) error {
 	case total < shard.Partitions:
 		return fmt.Errorf("%w: %d partitions have no owner: see gamed check", admin.ErrUnavailable, shard.Partitions-total)
 	}
-	owners, id := slices.Collect(maps.Keys(owned)), ownership(t)+" "+rand.Text()
+	owners := slices.Collect(maps.Keys(owned))
+	id := ownership(t) + " " + rand.Text()
 	defer s.askOwners(s.ctx, owners, "backup-end", id) //nolint:errcheck // a node that does not hear it gives its share up later
 	for _, step := range []string{"backup-hold", "backup-start"} {
 		if err := s.askOwners(ctx, owners, step, id); err != nil {
@@ -89,7 +91,8 @@ func (s *Service) copyLines(ctx context.Context, owner shard.NodeID, id string, 
 		var p page
 		asking, cancel := context.WithTimeout(ctx, 2*queryTimeout)
 		err := errors.Join(s.peers.ask(asking, owner, "backup-read", id, &p), ctx.Err())
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return false, err
 		}
 		if len(p.Lines) > 0 {
@@ -160,7 +163,8 @@ func (s *Service) beginShare(id string) error {
 	release := s.core.HoldDelivers()
 	s.opt.Go(func() {
 		snapshot, parts, err := s.takeSnapshot(sh, id)
-		if release(); err == nil {
+		release()
+		if err == nil {
 			err = errors.Join(sh.write(snapshot, parts, s.restFactor(), s.core.Keeper.NoteDamage), snapshot.Close())
 		}
 		if err != nil {
@@ -213,11 +217,13 @@ func (s *Service) restFactor() int {
 // write turns a snapshot into pages. After each it rests for a multiple of the time that the page took.
 func (sh *share) write(snapshot store.Scanner, parts shard.PartSet, rest int, noteDamage func(error)) error {
 	var lines bytes.Buffer
-	encoder, began := json.NewEncoder(&lines), time.Now()
+	encoder := json.NewEncoder(&lines)
+	began := time.Now()
 	for part := range parts.All {
 		err := snapshot.Scan(sh.ctx, part, func(r store.Record, damage error) error {
 			var line any = archive.Note{Damaged: r.Key}
-			if noteDamage(damage); damage == nil {
+			noteDamage(damage)
+			if damage == nil {
 				line = archive.LineOf(r)
 			}
 			if err := encoder.Encode(line); err != nil || lines.Len() < backupPage/2 {

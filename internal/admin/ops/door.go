@@ -106,7 +106,7 @@ func (doorRoom) Call(c *part.Context, m *part.Message) {
 
 // Delivered implements part.Deliverer. Equal messages get their outcomes in order, so this one belongs to the oldest of their keys.
 func (doorRoom) Delivered(c *part.Context, d *part.Delivery) {
-	done := doorEntry{digest(d.To, d.Event, d.Payload), d.Code, d.Text}
+	done := doorEntry{Digest: digest(d.To, d.Event, d.Payload), Status: d.Code, Reason: d.Text}
 	c.Entries.Each(openKeys, func(e part.Entry) bool {
 		if open, _ := findKey(c.Entries, e.Key); open.Digest != done.Digest {
 			return true
@@ -150,7 +150,8 @@ func (s *Service) deliver(ctx context.Context, request string) (out admin.Outcom
 	for pause := time.Millisecond; err == nil && ctx.Err() == nil; pause = min(2*pause, 20*time.Millisecond) {
 		time.Sleep(pause)
 		entry, isKnown, lookErr := s.storedKey(key, r.Key)
-		switch err = lookErr; {
+		err = lookErr
+		switch {
 		case !isKnown:
 		case entry.Digest != digest(r.To, r.Event, r.Payload):
 			return out, fmt.Errorf("%w: this Idempotency-Key was used for another message", admin.ErrConflict)

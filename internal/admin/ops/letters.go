@@ -36,7 +36,10 @@ const longWait = time.Hour
 
 // gameFindings returns the troubles of this node's entities.
 func (s *Service) gameFindings() (findings []admin.Finding) {
-	unreadable, dead, waiting, example := 0, 0, 0, ""
+	unreadable := 0
+	dead := 0
+	waiting := 0
+	example := ""
 	for key, trouble := range s.troubles() {
 		if trouble.Unreadable != "" {
 			unreadable, example = unreadable+1, max(example, fmt.Sprintf("%s, %.200s", key, trouble.Unreadable))

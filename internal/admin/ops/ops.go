@@ -65,7 +65,11 @@ func New(ctx context.Context, opt Options) *Service {
 
 // Attach gives the service the parts of its node. They are created later, because they report to it.
 func (s *Service) Attach(cl *cluster.Cluster, c *core.Core, l *listener.Server) {
-	s.cluster, s.core, s.router, s.workers, s.listener = cl, c, c.Router, c.Workers, l
+	s.cluster = cl
+	s.core = c
+	s.router = c.Router
+	s.workers = c.Workers
+	s.listener = l
 	s.opt.Registry.MustRegister(prometheus.CollectorFunc(s.collect))
 }
 

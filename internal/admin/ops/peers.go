@@ -39,10 +39,11 @@ func (p *peers) ask(ctx context.Context, to shard.NodeID, what string, arg strin
 		return fmt.Errorf("%w: too many questions are open", admin.ErrUnavailable)
 	}
 	defer func() { <-p.asking }()
-	ref, ch := p.lastRef.Add(1), make(chan answer, 1)
+	ref := p.lastRef.Add(1)
+	ch := make(chan answer, 1)
 	p.open.Store(ref, ch)
 	defer p.open.Delete(ref)
-	if err := p.service.router.ToNode(to, envelope.Pack("", &query{ref, what, arg})); err != nil {
+	if err := p.service.router.ToNode(to, envelope.Pack("", &query{Ref: ref, What: what, Arg: arg})); err != nil {
 		return fmt.Errorf("%w: node %s: %w", admin.ErrUnavailable, to.Name, err)
 	}
 	select {

@@ -125,7 +125,8 @@ func (s *Service) collect(ch chan<- prometheus.Metric) {
 		}
 		return 0
 	}
-	self, t := s.router.Self(), s.router.Table()
+	self := s.router.Self()
+	t := s.router.Table()
 	ready, _ := s.opt.Ready()
 	gauge(buildInfo, 1, self.Name, s.opt.Version, runtime.Version())
 	gauge(nodeReady, is(ready))
@@ -135,7 +136,9 @@ func (s *Service) collect(ch chan<- prometheus.Metric) {
 		gauge(memberUp, is(m.State == "alive" || m.State == "draining"), m.Node.Name)
 	}
 	gauge(tableID, float64(t.Hash()>>16)) // the upper 48 bits: a float64 holds them exactly
-	without, short, owned := 0, t.Short(), t.OwnedBy(self)
+	without := 0
+	short := t.Short()
+	owned := t.OwnedBy(self)
 	for p := range owned.All {
 		if t.Lines[p].Count(shard.Copy) == 0 || short.Has(p) {
 			without++

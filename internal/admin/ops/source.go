@@ -90,7 +90,8 @@ func partitions(t *shard.Table) map[shard.NodeID]int {
 
 // Members implements admin.Source.
 func (s *Service) Members(ctx context.Context) []admin.Member {
-	members, owns := s.cluster.Members(), partitions(s.router.Table())
+	members := s.cluster.Members()
+	owns := partitions(s.router.Table())
 	out := make([]admin.Member, len(members))
 	for i, st := range s.askAll(ctx, members, "health") {
 		m := members[i]
@@ -98,7 +99,8 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 			Role: m.Role, Zone: m.Zone,
 			RTT: float64(m.RTT.Microseconds()) / 1000, Version: m.Version, Partitions: owns[m.Node], Players: st.Sessions, Detours: st.Detours,
 			Rooms: st.Rooms, Error: st.failure}
-		if out[i].Findings = st.Findings; m.Node == s.router.Self() { // the verdict looks at this node's readiness and limits directly
+		out[i].Findings = st.Findings
+		if m.Node == s.router.Self() { // the verdict looks at this node's readiness and limits directly
 			out[i].Findings = append(admin.JudgeNode(nil, s.core.Keeper.Problems(), nil), s.ownFindings()...)
 		}
 	}
@@ -139,7 +141,8 @@ func (s *Service) Table() admin.Table {
 
 // copiesOf returns the nodes beside the owner that have a partition's state, and those that are receiving it. Neither slice is nil.
 func copiesOf(t *shard.Table, p uint16) (copies, filling []string) {
-	copies, filling = []string{}, []string{}
+	copies = []string{}
+	filling = []string{}
 	for _, id := range t.CopiesOf(p) {
 		copies = append(copies, id.Name)
 	}
@@ -247,7 +250,8 @@ func (s *Service) onOwner(ctx context.Context, key, what, arg string, out any) e
 func (s *Service) onEntity(key string, f func(*shard.Worker, shard.Entity)) error {
 	isOwner := false
 	err := s.workers.Do(key, queryTimeout, func(w *shard.Worker, e shard.Entity) {
-		if isOwner = s.core.Parts.Owns(shard.PartitionOf(key)); isOwner {
+		isOwner = s.core.Parts.Owns(shard.PartitionOf(key))
+		if isOwner {
 			f(w, e)
 		}
 	})
@@ -280,7 +284,9 @@ func unavailable(err error) error {
 
 // Stats implements admin.Source.
 func (s *Service) Stats() admin.Stats {
-	st, t, members := s.stats(), s.router.Table(), s.cluster.Members()
+	st := s.stats()
+	t := s.router.Table()
+	members := s.cluster.Members()
 	out := admin.Stats{Time: time.Now(), Node: s.router.Self().Name, Term: t.Term, Degraded: s.core.Degraded(), Connections: st.Connections,
 		Sessions: st.Sessions, Entities: st.Entities, Calls: st.Calls, Failed: st.Failed,
 		Forwarded: s.core.Sent(), Pushes: s.core.Relays.Pushes()}
@@ -421,7 +427,9 @@ func (s *Service) playerDetails(name string) (*admin.Player, error) {
 	out.Copies, _ = copiesOf(t, shard.PartitionOf(envelope.PlayerPrefix+name))
 	err := onRunning(s, envelope.PlayerPrefix+name, "player "+name+" is not in memory", func(w *shard.Worker, p *player.Entity) bool {
 		st := p.Status()
-		out.Gateway, out.Session, out.Mailbox = st.Gateway, st.Session, w.Waiting()
+		out.Gateway = st.Gateway
+		out.Session = st.Session
+		out.Mailbox = w.Waiting()
 		out.Topics = append(out.Topics, st.Topics...)
 		out.Commands = st.Commands
 		out.Refs = append(out.Refs, st.Refs...)
@@ -438,7 +446,8 @@ func (s *Service) degradedWhy() (why []string) {
 	}
 	why = append(why, s.core.Keeper.Problems()...)
 	if len(why) == 0 && s.core.Degraded() {
-		if why = append(why, "the cluster has too few nodes for --copies"); !t.Degraded() {
+		why = append(why, "the cluster has too few nodes for --copies")
+		if !t.Degraded() {
 			why[0] = "some copies do not have everything yet"
 		}
 	}

@@ -114,15 +114,20 @@ const (
 
 // showRoom shows the first rows of each table. If key is not "", it shows the rows with that key instead.
 func showRoom(snapshot []byte, tables *keyed.Set, key string) *admin.RoomState {
-	out, bytes := &admin.RoomState{State: archive.Decode(snapshot), Tables: map[string]admin.StoredTable{}}, 0
+	out := &admin.RoomState{State: archive.Decode(snapshot), Tables: map[string]admin.StoredTable{}}
+	bytes := 0
 	for _, name := range slices.Sorted(tables.Names()) {
-		table, rank, n := admin.StoredTable{Len: tables.Len(name), Rows: []admin.Row{}}, 1, shownRows
+		table := admin.StoredTable{Len: tables.Len(name), Rows: []admin.Row{}}
+		rank := 1
+		n := shownRows
 		if key != "" {
-			rank, n = tables.Rank(name, key), 1
+			rank = tables.Rank(name, key)
+			n = 1
 		}
 		if rank > 0 && bytes < shownBytes {
 			for i, e := range tables.Range(name, rank, n) {
-				if bytes += len(e.Key) + len(e.Value) + 32; bytes < shownBytes {
+				bytes += len(e.Key) + len(e.Value) + 32
+				if bytes < shownBytes {
 					table.Rows = append(table.Rows, admin.Row{Rank: rank + i, Key: e.Key, Score: e.Score, Value: archive.Decode(e.Value)})
 				}
 			}

@@ -42,7 +42,8 @@ func (s *Service) supervision() admin.SupervisedNode {
 // another node are left out of the list.
 func (s *Service) quarantined(now time.Time) (list []actor.Quarantined, total uint64) {
 	list, total = s.dead.Quarantined(now)
-	table, self := s.router.Table(), s.router.Self()
+	table := s.router.Table()
+	self := s.router.Self()
 	return slices.DeleteFunc(list, func(q actor.Quarantined) bool {
 		owner, ok := table.OwnerOf(shard.PartitionOf(q.Key))
 		return ok && owner != self
@@ -79,7 +80,8 @@ func (s *Service) deadLetters(arg string) (admin.DeadLettersPage, error) {
 		if !l.Banned.IsZero() {
 			row.Quarantined = &l.Banned
 		}
-		if bytes += len(l.Key) + len(l.What) + len(l.Cause) + 200; bytes > maxLetterBytes || len(page.DeadLetters) == limit {
+		bytes += len(l.Key) + len(l.What) + len(l.Cause) + 200
+		if bytes > maxLetterBytes || len(page.DeadLetters) == limit {
 			break
 		}
 		if bytes+len(l.Stack) <= maxLetterBytes/2 {

@@ -34,7 +34,8 @@ type long struct {
 }
 
 func (wd *watched) init(reg prometheus.Registerer, s *Service) {
-	wd.long, wd.rare.To = map[string]long{}, s.opt.Log
+	wd.long = map[string]long{}
+	wd.rare.To = s.opt.Log
 	group := metric.Of(reg, "actor")
 	wd.slow = group.Counter("slow_handlers_total", "Messages, timers and tasks that took a worker for 100 ms or more, or up to 20 ms less.")
 	group.CounterFunc("dead_letters_total", "Messages whose handler panicked.", s.dead.Total)

@@ -41,7 +41,8 @@ type claimState struct {
 }
 
 func (m *Machine) ask(a AskClaim) {
-	m.claim.isAsking, m.claim.asked = true, m.now
+	m.claim.isAsking = true
+	m.claim.asked = m.now
 	m.out = append(m.out, a)
 }
 
@@ -55,7 +56,8 @@ func (m *Machine) swapTo(cluster, parent shard.ClusterID, isReleased bool) {
 
 // keepClaim reads the claim regularly. The leader renews it, and the last node releases it.
 func (m *Machine) keepClaim() {
-	c, t := &m.claim, m.table
+	c := &m.claim
+	t := m.table
 	every := readClaimEvery
 	m.watchRenewals()
 	isStarting := m.log == nil && c.err == nil && m.now-m.started < searchTime
@@ -72,7 +74,8 @@ func (m *Machine) keepClaim() {
 		m.swapTo(t.Cluster, t.Parent, true)
 	case m.leaving:
 	case renews && (isDue || m.wentBack()):
-		c.renewed, c.isRenewalDue = m.now, false
+		c.renewed = m.now
+		c.isRenewalDue = false
 		m.swapTo(t.Cluster, t.Parent, false)
 	case c.asked == 0 && !c.isKnown && c.err == nil, m.now-c.asked >= every:
 		m.ask(AskClaim{})
@@ -211,11 +214,14 @@ func (m *Machine) judgeClaim(cluster shard.ClusterID) bool {
 
 func (ev ClaimResult) apply(m *Machine) {
 	c := &m.claim
-	c.isAsking, c.err, c.answered = false, ev.Err, c.asked
+	c.isAsking = false
+	c.err = ev.Err
+	c.answered = c.asked
 	if ev.Err != nil || !c.isKnown || ev.Claim != c.last {
 		c.sameSince = m.now
 	}
-	if c.isKnown = ev.Err == nil; !c.isKnown {
+	c.isKnown = ev.Err == nil
+	if !c.isKnown {
 		if errors.Is(ev.Err, store.ErrFormat) {
 			m.stop(ev.Err)
 		}
@@ -223,7 +229,8 @@ func (ev ClaimResult) apply(m *Machine) {
 	}
 	isRenewed := c.last.Cluster != 0 && ev.Claim.Counter > c.last.Counter
 	c.hasSeenRenewal, m.mustProbe = c.hasSeenRenewal || isRenewed, m.mustProbe || isRenewed && m.leader() == m.member
-	switch c.last = ev.Claim; {
+	c.last = ev.Claim
+	switch {
 	case c.last.Name != "" && c.last.Name != m.cfg.Name:
 		m.stop(fmt.Errorf("the database: %w, %q, and this node's is %q. Give each cluster its own database", ErrOtherCluster, c.last.Name,
 			m.cfg.Name))
@@ -241,7 +248,10 @@ func (m *Machine) tookClaim(terms []uint64) {
 		return
 	}
 	m.begin(c.taking, terms)
-	c.taking, c.highest, c.renewed, c.mismatchSince = 0, c.last.Counter, m.now, 0
+	c.taking = 0
+	c.highest = c.last.Counter
+	c.renewed = m.now
+	c.mismatchSince = 0
 }
 
 // claimWait is how long one question to the database may take.

@@ -72,7 +72,9 @@ func (m *Machine) seekCluster() {
 		wants = best.Cluster
 	}
 	if wants != m.entry.wants {
-		m.entry.wants, m.joining, m.mustProbe = wants, nil, true
+		m.entry.wants = wants
+		m.joining = nil
+		m.mustProbe = true
 	}
 }
 
@@ -108,7 +110,8 @@ func (m *Machine) logFor(message *Message) *raftLog {
 
 // mayFound reports whether this blank node, which sees no cluster, should found one.
 func (m *Machine) mayFound() bool {
-	met, hasSearched := len(m.linked())+1, m.now-m.started >= searchTime
+	met := len(m.linked()) + 1
+	hasSearched := m.now-m.started >= searchTime
 	switch {
 	case m.cfg.Store == store.InDatabase && !m.mayTakeClaim():
 		return false
@@ -196,13 +199,17 @@ func (m *Machine) begin(id shard.ClusterID, terms []uint64) {
 		d.recoverCluster(terms)
 		m.notice(Recovered, 0, "cluster %s goes on as %s with %d of %d members", old.Cluster, id, len(d.Members), len(old.Members))
 	}
-	m.log, m.joining, m.entry.wants, m.entry.recoverUntil = foundLog(d.Seal(), m.member), nil, 0, 0
+	m.log = foundLog(d.Seal(), m.member)
+	m.joining = nil
+	m.entry.wants = 0
+	m.entry.recoverUntil = 0
 	m.save(nil, true)
 }
 
 func (d *draft) foundCluster() {
 	m := d.machine
-	d.Stage, d.Imported = shard.Forming, m.cfg.Imported
+	d.Stage = shard.Forming
+	d.Imported = m.cfg.Imported
 	d.Members = []shard.Member{{ID: m.member, Node: m.cfg.Self, Zone: m.cfg.Zone, Voter: true}}
 	for p := 0; d.Imported != 0 && p < shard.Partitions; p++ {
 		d.Lines[p].Seats = []shard.Seat{{Member: m.member, Role: shard.Copy, Cold: true}}
@@ -246,10 +253,13 @@ func (Recover) apply(m *Machine) {
 
 // bestSurvivor returns the linked node of this cluster with the newest table, or nil if that is this node.
 func (m *Machine) bestSurvivor() (best *peer) {
-	table, name := m.table.Term, m.cfg.Self.Name
+	table := m.table.Term
+	name := m.cfg.Self.Name
 	for _, p := range m.linked() {
 		if r := p.report; r.Cluster == m.table.Cluster && cmp.Or(cmp.Compare(r.Table, table), cmp.Compare(name, p.id.Name)) > 0 {
-			best, table, name = p, r.Table, p.id.Name
+			best = p
+			table = r.Table
+			name = p.id.Name
 		}
 	}
 	return best
@@ -298,7 +308,8 @@ func (m *Machine) isForeign(r *Report) bool {
 // judgeForeign decides what happens when two clusters with one name meet. They never merge (rule 7). A node that has nothing to lose
 // becomes blank. One with a store ends if it is clearly the stranger. Otherwise both go on, and report each other.
 func (m *Machine) judgeForeign() {
-	own, isStranger := m.Report(), false
+	own := m.Report()
+	isStranger := false
 	for _, p := range m.linked() {
 		other := p.report
 		if !m.isForeign(other) {
@@ -369,8 +380,13 @@ func (m *Machine) givesWay(own, other *Report) bool {
 
 func (m *Machine) becomeBlank(because *peer) {
 	m.notice(GaveWay, 0, "this node leaves cluster %s, drops its state, and joins the cluster of %s", m.table.Cluster, because.id.Name)
-	m.log, m.joining, m.table, m.applied = nil, nil, shard.Initial(), 0
-	m.member, m.filled, m.mustProbe = shard.MemberID(m.newID()), Filled{}, true
+	m.log = nil
+	m.joining = nil
+	m.table = shard.Initial()
+	m.applied = 0
+	m.member = shard.MemberID(m.newID())
+	m.filled = Filled{}
+	m.mustProbe = true
 	m.entry = entry{changed: m.now, hasGivenWay: true}
 	m.dropBacking()
 }

@@ -47,7 +47,8 @@ func (m *Machine) answered(p *peer, sent time.Duration) {
 
 func (m *Machine) dropBacking() {
 	for _, p := range m.peers {
-		p.backed, p.answer = 0, answer{}
+		p.backed = 0
+		p.answer = answer{}
 	}
 }
 
@@ -78,7 +79,8 @@ func (m *Machine) backedBy(id shard.MemberID) (until time.Duration) {
 		return 0
 	}
 	if p.answer.sent != 0 && p.answer.table <= m.table.Term {
-		p.backed, p.answer = p.answer.sent, answer{}
+		p.backed = p.answer.sent
+		p.answer = answer{}
 	}
 	if p.backed == 0 {
 		return 0
@@ -102,7 +104,8 @@ func (m *Machine) tellLease() {
 	default:
 		until = m.backedUntil()
 		if until <= m.now && m.now-l.probed >= tickEvery && l.apartSince == 0 { // it need not wait for the next heartbeat
-			l.probed, m.mustProbe = m.now, true
+			l.probed = m.now
+			m.mustProbe = true
 		}
 	}
 	if until <= m.now {
@@ -112,7 +115,8 @@ func (m *Machine) tellLease() {
 	case until < l.told: // must come before the Install of the table that ends the lease
 		m.out = slices.Insert(m.out, 0, Action(Lease{until}))
 	case until >= l.told+leaseGrain:
-		m.out, l.hasServed = append(m.out, Lease{until}), true
+		m.out = append(m.out, Lease{until})
+		l.hasServed = true
 	default:
 		return
 	}
@@ -145,7 +149,8 @@ func (m *Machine) serve() {
 		next = next.CutOff(reached)
 	}
 	if next != m.serving {
-		m.serving, m.mustProbe = next, true
+		m.serving = next
+		m.mustProbe = true
 		m.out = append(m.out, Install{next})
 	}
 }

@@ -110,7 +110,10 @@ func New(cfg Config) (*Machine, error) {
 	case saved.Store != cfg.Store:
 		return nil, fmt.Errorf("its cluster keeps its state in %s, and this node in %s: see docs/operating/state.md", saved.Store, cfg.Store)
 	}
-	m.member, m.log, m.table, m.applied = saved.Member, log, log.table, log.applied
+	m.member = saved.Member
+	m.log = log
+	m.table = log.table
+	m.applied = log.applied
 	return m, nil
 }
 
@@ -142,7 +145,8 @@ func (m *Machine) Step(now time.Duration, ev Event) []Action {
 	}
 	m.tellLease()
 	if m.mustProbe {
-		m.mustProbe, m.out = false, append(m.out, Probe{})
+		m.mustProbe = false
+		m.out = append(m.out, Probe{})
 	}
 	return m.out
 }
@@ -150,11 +154,16 @@ func (m *Machine) Step(now time.Duration, ev Event) []Action {
 // advance moves the clock. A gap means that the process was paused.
 func (m *Machine) advance(now time.Duration) {
 	if !m.isBegun {
-		m.isBegun, m.started, m.now, m.ticked, m.installed = true, now, now, now, now
+		m.isBegun = true
+		m.started = now
+		m.now = now
+		m.ticked = now
+		m.installed = now
 		m.entry.changed = now
 	}
 	wasPaused := now-m.now > MaxGap
-	if m.now = max(m.now, now); wasPaused {
+	m.now = max(m.now, now)
+	if wasPaused {
 		m.wakeUp()
 	}
 }
@@ -166,10 +175,16 @@ func (Suspended) apply(m *Machine) {
 	m.dropBacking()
 }
 
-func (ev Seen) apply(m *Machine)   { m.peer(ev.ID).isSeen, m.entry.changed = ev.IsAlive, m.now }
+func (ev Seen) apply(m *Machine) {
+	m.peer(ev.ID).isSeen = ev.IsAlive
+	m.entry.changed = m.now
+}
 func (ev Filled) apply(m *Machine) { m.filled, m.mustProbe = ev, m.mustProbe || !ev.Parts.Empty() }
 func (ev Load) apply(m *Machine)   { m.entities = ev.Entities }
-func (ev Drain) apply(m *Machine)  { m.draining, m.mustProbe = ev.On, true }
+func (ev Drain) apply(m *Machine) {
+	m.draining = ev.On
+	m.mustProbe = true
+}
 
 func (ev Refused) apply(m *Machine) {
 	if p := m.peers[ev.ID]; p != nil && p.state == closed {
@@ -194,7 +209,7 @@ func (m *Machine) broadcast(message Message) {
 }
 
 func (m *Machine) notice(kind NoticeKind, partitions int, format string, args ...any) {
-	m.out = append(m.out, Notice{kind, fmt.Sprintf(format, args...), partitions})
+	m.out = append(m.out, Notice{Kind: kind, Text: fmt.Sprintf(format, args...), Partitions: partitions})
 }
 
 func (m *Machine) stop(err error) {
@@ -207,7 +222,10 @@ func (ev Received) apply(m *Machine) {
 	switch {
 	case p == nil:
 	case ev.Goodbye:
-		p.state, p.contact, m.links, m.mustProbe = left, m.now, nil, true
+		p.state = left
+		p.contact = m.now
+		m.links = nil
+		m.mustProbe = true
 	case p.report == nil:
 	case len(ev.Raft) > 0:
 		m.receivedRaft(p, &ev.Message)
@@ -268,7 +286,8 @@ func (m *Machine) runRaft() {
 			m.sendRaft(j, messages)
 			return
 		}
-		m.log, m.joining = j, nil
+		m.log = j
+		m.joining = nil
 		m.save(messages, true)
 	} else if m.log != nil {
 		m.save(m.log.advance())
@@ -280,25 +299,31 @@ func (m *Machine) save(messages []*raftpb.Message, isChanged bool) {
 		m.sendRaft(m.log, messages)
 		return
 	}
-	m.saving = &pendingSave{m.now, m.log, m.log.table, m.log.applied, messages}
+	m.saving = &pendingSave{since: m.now, log: m.log, table: m.log.table, applied: m.log.applied, messages: messages}
 	if !m.cfg.HasDir {
 		Saved{}.apply(m)
 		return
 	}
 	s := m.log.saved()
-	s.Name, s.Store = m.cfg.Name, m.cfg.Store
+	s.Name = m.cfg.Name
+	s.Store = m.cfg.Store
 	m.out = append(m.out, Save{s.encode()})
 }
 
 func (Saved) apply(m *Machine) {
 	s := m.saving
-	if m.saving = nil; s == nil || s.log != m.log {
+	m.saving = nil
+	if s == nil || s.log != m.log {
 		return
 	}
 	m.mustProbe = m.mustProbe || s.applied != m.applied
-	if m.applied = s.applied; s.table != m.table {
+	m.applied = s.applied
+	if s.table != m.table {
 		m.leading.noteReturns(m.table, s.table, m.now)
-		m.table, m.installed, m.mustProbe, m.hasNews = s.table, m.now, true, true
+		m.table = s.table
+		m.installed = m.now
+		m.mustProbe = true
+		m.hasNews = true
 	}
 	m.sendRaft(s.log, s.messages)
 }
@@ -329,7 +354,8 @@ const (
 // elect starts an election as soon as the link to the leader is gone. Raft alone would wait two seconds, and players with it. If the leader
 // lives, the other voters refuse, and nothing happens (PreVote).
 func (m *Machine) elect() {
-	status, e := m.log.node.BasicStatus(), &m.election
+	status := m.log.node.BasicStatus()
+	e := &m.election
 	lead := shard.MemberID(status.Lead)
 	if follows := lead != 0 && lead != m.member; follows && (!m.isLinked(lead) || !m.log.isVoter(lead)) {
 		_ = m.log.node.ForgetLeader() // it has no error
@@ -342,7 +368,8 @@ func (m *Machine) elect() {
 		*e = election{since: m.now, term: status.GetTerm(), attempts: e.attempts + 1}
 	}
 	if !m.log.isVoter(m.member) || !m.hasMajority() || m.looksForOthers() {
-		e.since, e.attempts = m.now, 0
+		e.since = m.now
+		e.attempts = 0
 		return
 	}
 	wait := campaignAgain * time.Duration(min(e.attempts, 10))
@@ -356,7 +383,8 @@ func (m *Machine) elect() {
 	}
 	if m.now-e.since >= wait {
 		_ = m.log.node.Campaign() // it has no error
-		e.since, e.attempts = m.now, e.attempts+1
+		e.since = m.now
+		e.attempts = e.attempts + 1
 	}
 }
 
@@ -396,7 +424,8 @@ func (m *Machine) Report() *Report {
 		}
 	}
 	if !m.filled.Parts.Empty() {
-		r.Filled, r.FilledBy = slices.Clone(m.filled.Parts[:]), m.filled.Table
+		r.Filled = slices.Clone(m.filled.Parts[:])
+		r.FilledBy = m.filled.Table
 	}
 	return r
 }

@@ -29,8 +29,10 @@ func (d *draft) planMembers() {
 		if d.reached[member.ID] != nil {
 			continue
 		}
-		p, presence := m.peer(member.Node), d.presenceOf(&member)
-		if d.Member(member.ID).Presence = presence; presence != member.Presence {
+		p := m.peer(member.Node)
+		presence := d.presenceOf(&member)
+		d.Member(member.ID).Presence = presence
+		if presence != member.Presence {
 			d.isUrgent = true
 		}
 		if p.state == left {
@@ -57,13 +59,15 @@ func (d *draft) exchangeNames(present []*peer) {
 	if len(names) < 2 {
 		return
 	}
-	renamed, isTaken := slices.Clone(d.Members), map[string]bool{}
+	renamed := slices.Clone(d.Members)
+	isTaken := map[string]bool{}
 	for i := range renamed {
 		name := cmp.Or(names[renamed[i].ID], renamed[i].Node.Name)
 		if isTaken[name] {
 			return
 		}
-		renamed[i].Node.Name, isTaken[name] = name, true
+		renamed[i].Node.Name = name
+		isTaken[name] = true
 	}
 	d.Members = renamed
 }
@@ -91,7 +95,10 @@ func (d *draft) take(node shard.NodeID, r *Report) {
 		d.cool(member.ID)
 		d.isUrgent = true
 	}
-	member.Node, member.Zone, member.Presence, member.Draining = node, r.Zone, shard.Up, r.Draining
+	member.Node = node
+	member.Zone = r.Zone
+	member.Presence = shard.Up
+	member.Draining = r.Draining
 	d.reached[r.Member] = r
 }
 
@@ -144,7 +151,8 @@ func (d *draft) cool(id shard.MemberID) {
 		if i := slices.IndexFunc(line.Seats, of(id)); i >= 0 && !line.Seats[i].Cold {
 			line.Seats = slices.Clone(line.Seats)
 			seat := &line.Seats[i]
-			if seat.Cold = true; seat.IsHolder() {
+			seat.Cold = true
+			if seat.IsHolder() {
 				seat.Role = shard.Copy
 			} else {
 				seat.Role = shard.Spare
@@ -172,7 +180,9 @@ func (d *draft) planVoters() {
 	pool := slices.DeleteFunc(staying, func(m shard.Member) bool { return !m.Voter && d.reached[m.ID] == nil })
 	count := min(len(pool), maxVoters)
 	count -= 1 - count%2
-	chosen, inZone, informed := map[shard.MemberID]bool{}, map[string]int{}, 0
+	chosen := map[shard.MemberID]bool{}
+	inZone := map[string]int{}
+	informed := 0
 	for range count {
 		best := slices.MinFunc(pool, func(a, b shard.Member) int {
 			return cmp.Or(

@@ -52,10 +52,16 @@ func (m *Machine) peer(id shard.NodeID) *peer {
 
 func (ev LinkUp) apply(m *Machine) {
 	if p := m.peer(ev.ID); p.state != left {
-		p.state, p.isDetour, p.report, p.owed = linked, ev.IsDetour, nil, 0
-		p.since, p.contact = m.now, m.now
+		p.state = linked
+		p.isDetour = ev.IsDetour
+		p.report = nil
+		p.owed = 0
+		p.since = m.now
+		p.contact = m.now
 	}
-	m.links, m.entry.changed, m.mustProbe = nil, m.now, true
+	m.links = nil
+	m.entry.changed = m.now
+	m.mustProbe = true
 	m.claim.isRenewalDue = true // see lacksRenewal
 	if m.leaving {
 		m.out = append(m.out, Send{ev.ID, Message{Goodbye: true}})
@@ -67,23 +73,32 @@ func (ev LinkDown) apply(m *Machine) {
 	if p.state != linked {
 		return
 	}
-	p.state, p.report = silent, nil
+	p.state = silent
+	p.report = nil
 	if ev.Closed { // the other side may guess that this process has ended, and not wait for its lease
-		p.state, p.backed, p.answer = closed, 0, answer{}
+		p.state = closed
+		p.backed = 0
+		p.answer = answer{}
 	}
-	m.links, m.entry.changed, m.leading.lastLoss, m.mustProbe = nil, m.now, m.now, true
+	m.links = nil
+	m.entry.changed = m.now
+	m.leading.lastLoss = m.now
+	m.mustProbe = true
 }
 
 func (ev Heard) apply(m *Machine) {
-	p, r := m.peers[ev.From], ev.Report
+	p := m.peers[ev.From]
+	r := ev.Report
 	if p == nil {
 		return
 	}
-	if p.contact = m.now; p.state != linked || r.Member == 0 {
+	p.contact = m.now
+	if p.state != linked || r.Member == 0 {
 		return
 	}
 	if p.report == nil {
-		m.links, m.entry.changed = nil, m.now
+		m.links = nil
+		m.entry.changed = m.now
 	}
 	m.hasNews = m.hasNews || p.report == nil || p.report.differs(r)
 	p.report = r
@@ -100,10 +115,16 @@ func (r *Report) differs(later *Report) bool {
 // wakeUp ends a pause. The silence of other nodes means nothing then, and they may have gone on without this one.
 func (m *Machine) wakeUp() {
 	for _, p := range m.peers {
-		p.since, p.contact, p.owed = m.now, m.now, 0
+		p.since = m.now
+		p.contact = m.now
+		p.owed = 0
 	}
-	m.lease.resumed, m.lease.apartSince, m.entry.strangerSince, m.claim.sameSince = m.now, 0, 0, m.now
-	m.mustProbe, m.hasNews = true, true
+	m.lease.resumed = m.now
+	m.lease.apartSince = 0
+	m.entry.strangerSince = 0
+	m.claim.sameSince = m.now
+	m.mustProbe = true
+	m.hasNews = true
 }
 
 // linked returns the peers that have a link and have reported, sorted by name, so that a simulation can be repeated.
@@ -187,7 +208,8 @@ func (m *Machine) watchPeers() {
 		if !m.isKin(p.report) || m.table.Member(p.report.Member) == nil {
 			p.owed = 0
 		} else if m.knows(p, p.owed) {
-			p.owed, p.owedSince = m.table.Term, m.now
+			p.owed = m.table.Term
+			p.owedSince = m.now
 		}
 	}
 	var lapsed, refuse []uint32
@@ -202,7 +224,8 @@ func (m *Machine) watchPeers() {
 		}
 	}
 	m.mustProbe = m.mustProbe || !slices.Equal(lapsed, m.lapsed) || !slices.Equal(refuse, m.refusing)
-	m.lapsed, m.refusing = lapsed, refuse
+	m.lapsed = lapsed
+	m.refusing = refuse
 	maps.DeleteFunc(m.peers, func(id shard.NodeID, p *peer) bool {
 		return !p.isSeen && m.silence(p) > leaveFor && m.table.MemberOf(id) == nil
 	})

@@ -49,7 +49,9 @@ type draft struct {
 
 func (m *Machine) newDraft() *draft {
 	t := *m.table
-	t.Term, t.WantCopies, t.Members = t.Term+1, m.cfg.Copies, slices.Clone(t.Members)
+	t.Term = t.Term + 1
+	t.WantCopies = m.cfg.Copies
+	t.Members = slices.Clone(t.Members)
 	return &draft{Table: &t, machine: m, reached: map[shard.MemberID]*Report{}, notices: map[Notice]int{}}
 }
 
@@ -73,7 +75,8 @@ func (m *Machine) lead() {
 	if isPlanFresh && !hasOtherMembers && m.table.Settled {
 		return
 	}
-	l.planned, l.isAtRest = m.now, false
+	l.planned = m.now
+	l.isAtRest = false
 	isQuiet := m.now-m.installed >= stepEvery && (m.now-m.entry.changed >= joinDelay || m.now-m.installed >= formFor)
 	if d.Stage == shard.Forming {
 		d.form(hasOtherMembers)
@@ -86,7 +89,8 @@ func (m *Machine) lead() {
 	}
 	m.log.propose(d.Table)
 	for _, n := range slices.SortedFunc(maps.Keys(d.notices), func(a, b Notice) int { return cmp.Compare(a.Text, b.Text) }) {
-		if n.Partitions = d.notices[n]; n.Kind != Forgotten {
+		n.Partitions = d.notices[n]
+		if n.Kind != Forgotten {
 			n.Text = fmt.Sprintf("%d partitions %s", n.Partitions, n.Text)
 		}
 		m.out = append(m.out, n)
@@ -113,7 +117,8 @@ func (d *draft) place() {
 	for i, member := range d.Members {
 		d.members[member.ID] = &d.Members[i]
 		if node := (placement.Node{Name: member.Node.Name, Zone: member.Zone}); member.Presence == shard.Up {
-			if up = append(up, node); !member.Draining {
+			up = append(up, node)
+			if !member.Draining {
 				staying = append(staying, node)
 			}
 		}
@@ -127,7 +132,8 @@ func (d *draft) place() {
 		p.Assignment = d.machine.cfg.Place(staying, d.WantCopies)
 	}
 	if p.Assignment != nil {
-		d.targets, p.members = p, p.members[:0]
+		d.targets = p
+		p.members = p.members[:0]
 		for _, node := range p.Nodes {
 			p.members = append(p.members, d.Named(node.Name).ID)
 		}
@@ -155,10 +161,12 @@ func (d *draft) form(hasOtherMembers bool) {
 	if hasOtherMembers || joined < m.cfg.Expect || !isComplete {
 		return
 	}
-	if d.place(); d.targets == nil {
+	d.place()
+	if d.targets == nil {
 		return
 	}
-	if d.Stage = shard.Formed; len(d.Members) == 1 {
+	d.Stage = shard.Formed
+	if len(d.Members) == 1 {
 		d.Stage = shard.Alone
 	}
 	if d.Imported != 0 {
@@ -207,10 +215,13 @@ func (d *draft) eachLine(f func(*lineDraft)) (isChanged bool) {
 	for p := range d.Lines {
 		line := &d.Lines[p]
 		*l = lineDraft{draft: d, part: p, old: &d.machine.table.Lines[p], seats: append(l.seats[:0], line.Seats...), wanted: d.targetsOf(p)}
-		if f(l); slices.Equal(l.seats, l.old.Seats) && !l.isStart {
+		f(l)
+		if slices.Equal(l.seats, l.old.Seats) && !l.isStart {
 			continue
 		}
-		isChanged, line.Term, line.Seats = true, d.Term, slices.Clone(l.seats)
+		isChanged = true
+		line.Term = d.Term
+		line.Seats = slices.Clone(l.seats)
 		if ownerOf(l.seats) != ownerOf(l.old.Seats) || l.isStart {
 			line.OwnerTerm = d.Term
 		}
@@ -245,7 +256,9 @@ func (l *lineDraft) name(id shard.MemberID, role shard.Role) {
 		l.seats = append(l.seats, shard.Seat{Member: id})
 	}
 	s := l.seat(id)
-	if s.Role, s.Cold = role, false; s.IsHolder() {
+	s.Role = role
+	s.Cold = false
+	if s.IsHolder() {
 		s.HeldUntil = 0
 	}
 }
@@ -260,7 +273,8 @@ func (l *lineDraft) setBack(passes func(shard.Seat) bool) {
 		if !passes(s) {
 			continue
 		}
-		if l.seats[i].Role = shard.Spare; s.IsHolder() {
+		l.seats[i].Role = shard.Spare
+		if s.IsHolder() {
 			l.seats[i].HeldUntil = l.Term
 		}
 	}
@@ -310,7 +324,8 @@ func (l *lineDraft) findOwner() {
 	}
 	l.setBack(shard.Seat.IsHolder)
 	l.name(id, shard.Owner)
-	if l.isStart = true; hasHolders || kind == store.InDatabase {
+	l.isStart = true
+	if hasHolders || kind == store.InDatabase {
 		l.notice(FromStore, "start from the store, because no node has them in memory")
 	} else {
 		l.notice(Lost, "begin empty, because all nodes that had them are given up")
@@ -324,7 +339,8 @@ func (l *lineDraft) fallBack() {
 	}
 	if last := slices.MaxFunc(l.seats, func(a, b shard.Seat) int { return cmp.Compare(a.HeldUntil, b.HeldUntil) }); last.HeldUntil > 0 {
 		s := l.seat(last.Member)
-		s.Role, s.HeldUntil = shard.Copy, 0
+		s.Role = shard.Copy
+		s.HeldUntil = 0
 		l.notice(Partial, "go on from an older state, because their owner and all copies are given up")
 	}
 }
@@ -368,7 +384,8 @@ func (l *lineDraft) move() {
 		return
 	}
 	isPlaced := owner == l.wanted[0] && len(l.seats) == len(l.wanted) && l.holdsAll()
-	if l.Settled = l.Settled && (isPlaced || l.hasOnlySparesLeft()); isPlaced || l.reached[owner] == nil {
+	l.Settled = l.Settled && (isPlaced || l.hasOnlySparesLeft())
+	if isPlaced || l.reached[owner] == nil {
 		return
 	}
 	if l.machine.now < l.machine.leading.restless && !l.members[owner].Draining {
@@ -461,7 +478,8 @@ func (l *lineDraft) dropSurplus() {
 	if slices.ContainsFunc(l.seats, isUnaware) {
 		return
 	}
-	isComplete, copies := l.holdsAll(), l.copies()
+	isComplete := l.holdsAll()
+	copies := l.copies()
 	l.setBack(func(s shard.Seat) bool {
 		switch {
 		case s.Role != shard.Copy || slices.Contains(l.wanted, s.Member):

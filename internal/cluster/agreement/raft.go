@@ -46,7 +46,8 @@ func newRaftLog(cluster, parent shard.ClusterID, self shard.MemberID, storage *r
 		if err := l.adopt(snapshot); err != nil {
 			return nil, err
 		}
-		l.cluster, l.parent = l.table.Cluster, l.table.Parent
+		l.cluster = l.table.Cluster
+		l.parent = l.table.Parent
 	}
 	var err error
 	l.node, err = raft.NewRawNode(&raft.Config{ID: uint64(self), Storage: storage, Applied: l.applied,
@@ -89,7 +90,10 @@ func marshal(m proto.Message) []byte {
 func (l *raftLog) adopt(s *raftpb.Snapshot) error {
 	t, err := decodeTable(s.GetData())
 	if err == nil {
-		l.table, l.encoded, l.conf, l.applied = t, s.GetData(), s.GetMetadata().GetConfState(), s.GetMetadata().GetIndex()
+		l.table = t
+		l.encoded = s.GetData()
+		l.conf = s.GetMetadata().GetConfState()
+		l.applied = s.GetMetadata().GetIndex()
 	}
 	return err
 }
@@ -136,7 +140,9 @@ func (s *savedLog) decode(b []byte) error {
 
 func parseLog(b []byte) (*savedLog, *raftLog, error) {
 	var s savedLog
-	hard, snapshot, storage := new(raftpb.HardState), new(raftpb.Snapshot), raft.NewMemoryStorage()
+	hard := new(raftpb.HardState)
+	snapshot := new(raftpb.Snapshot)
+	storage := raft.NewMemoryStorage()
 	err := s.decode(b)
 	err = errors.Join(err, proto.Unmarshal(s.HardState, hard), proto.Unmarshal(s.Snapshot, snapshot))
 	entries := make([]*raftpb.Entry, len(s.Entries))
@@ -265,7 +271,8 @@ func (l *raftLog) receive(from shard.MemberID, b []byte) error {
 // advance does all work that Raft has. isChanged says whether the log has to be saved again.
 func (l *raftLog) advance() (messages []*raftpb.Message, isChanged bool) {
 	for l.node.HasReady() {
-		ready, applied := l.node.Ready(), l.applied
+		ready := l.node.Ready()
+		applied := l.applied
 		if !raft.IsEmptySnap(ready.Snapshot) {
 			must(errors.Join(l.storage.ApplySnapshot(ready.Snapshot), l.adopt(ready.Snapshot)))
 		}
@@ -296,12 +303,14 @@ func (l *raftLog) advance() (messages []*raftpb.Message, isChanged bool) {
 // apply applies a committed entry. A table that does not follow the last one was planned by a leader that did not know it, and is ignored.
 func (l *raftLog) apply(e *raftpb.Entry) {
 	l.applied = e.GetIndex()
-	encoded, change := e.GetData(), new(raftpb.ConfChangeV2)
+	encoded := e.GetData()
+	change := new(raftpb.ConfChangeV2)
 	if e.GetType() == raftpb.EntryConfChangeV2 {
 		if proto.Unmarshal(encoded, change) != nil {
 			return
 		}
-		if encoded = change.GetContext(); change.LeaveJoint() && l.isJoint() {
+		encoded = change.GetContext()
+		if change.LeaveJoint() && l.isJoint() {
 			l.conf = l.node.ApplyConfChange(change)
 		}
 	}
@@ -309,7 +318,9 @@ func (l *raftLog) apply(e *raftpb.Entry) {
 	if err != nil || t.Term != l.table.Term+1 || t.Cluster != l.cluster {
 		return
 	}
-	if l.table, l.encoded = t, encoded; len(change.GetChanges()) > 0 {
+	l.table = t
+	l.encoded = encoded
+	if len(change.GetChanges()) > 0 {
 		l.conf = l.node.ApplyConfChange(change)
 	}
 }

@@ -49,7 +49,15 @@ func encodeTable(t *shard.Table) []byte {
 	index := make(map[shard.MemberID]uint64, len(t.Members))
 	for i, m := range t.Members {
 		index[m.ID] = uint64(i)
-		s.Members = append(s.Members, storedMember{m.ID, m.Node.Name, m.Node.Boot, m.Zone, m.Presence, m.Voter, m.Draining})
+		s.Members = append(s.Members, storedMember{
+			ID:       m.ID,
+			Name:     m.Node.Name,
+			Boot:     m.Node.Boot,
+			Zone:     m.Zone,
+			Presence: m.Presence,
+			Voter:    m.Voter,
+			Draining: m.Draining,
+		})
 	}
 	put := func(numbers ...uint64) {
 		for _, n := range numbers {
@@ -124,7 +132,9 @@ func (r *varints) next(most uint64) uint64 {
 }
 
 func (r *varints) line(t *shard.Table, line *shard.Line) (ok bool) {
-	line.Term, line.OwnerTerm, line.StartTerm = t.Term-r.next(t.Term), t.Term-r.next(t.Term), t.Term-r.next(t.Term)
+	line.Term = t.Term - r.next(t.Term)
+	line.OwnerTerm = t.Term - r.next(t.Term)
+	line.StartTerm = t.Term - r.next(t.Term)
 	for range r.next(uint64(len(t.Members))) {
 		m := &t.Members[r.next(uint64(len(t.Members)-1))]
 		seat := shard.Seat{Member: m.ID, Role: shard.Role(r.next(uint64(shard.Owner))), Cold: r.next(1) == 1, HeldUntil: r.next(t.Term)}

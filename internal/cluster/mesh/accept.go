@@ -185,7 +185,8 @@ func (m *Mesh) refused(h *hello, raw net.Conn, reason Refusal, text string) {
 		who = addr
 	}
 	if h != nil {
-		id, who = h.Node, h.Node.Name
+		id = h.Node
+		who = h.Node.Name
 	}
 	if m.told.first(who, "refused: "+reason.String()) {
 		m.log.Log(m.ctx, reason.level(), "mesh hello refused", "peer", id.String(), "addr", addr, "reason", reason.String(), "text", text)

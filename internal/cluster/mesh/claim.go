@@ -39,11 +39,13 @@ func (m *Mesh) claim(h *hello, wire uint16) (l *link, reason Refusal, text strin
 		old = cur
 	}
 	if p.seenOf != h.Node {
-		p.seenOf, p.seen = h.Node, 0
+		p.seenOf = h.Node
+		p.seen = 0
 	}
 	p.seen = max(p.seen, h.Seq)
 	l = m.newLink(p, h.Node, false, h.Seq, h.Via)
-	l.wire, l.state = wire, h.State
+	l.wire = wire
+	l.state = h.State
 	return l, 0, ""
 }
 

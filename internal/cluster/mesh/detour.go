@@ -49,7 +49,8 @@ func (m *Mesh) findDetour(to NodeID) (detour route, ok bool) {
 	found := 0
 	for id := range *m.links.Load() {
 		if l, r := m.neighbour(id); l != nil && l.reaches(to) {
-			if found++; rand.N(found) == 0 {
+			found++
+			if rand.N(found) == 0 {
 				detour, detour.via = r, id
 			}
 		}
@@ -151,7 +152,7 @@ func (m *Mesh) awaitDirect(ctx context.Context, l *link, checks int) bool {
 		m.mu.Unlock()
 		// An open port is no proof: a proxy may accept connections and pass nothing on. So the peer must answer a hello, which asks
 		// for a tunnel to the peer itself.
-		if m.isOpen(ctx, l.id, route{addr, l.id, m.opt.Handshake}, 2*m.opt.Handshake) {
+		if m.isOpen(ctx, l.id, route{addr: addr, via: l.id, timeout: m.opt.Handshake}, 2*m.opt.Handshake) {
 			good++
 		} else {
 			good = 0

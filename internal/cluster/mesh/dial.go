@@ -34,10 +34,15 @@ func (m *Mesh) startDial(p *peer) {
 
 // dialLoop keeps a wanted peer linked until ctx ends.
 func (m *Mesh) dialLoop(ctx context.Context, p *peer) {
-	backoff, checks, attempt := backoffMin, minChecks, 0
+	backoff := backoffMin
+	checks := minChecks
+	attempt := 0
 	for ctx.Err() == nil {
 		m.mu.Lock()
-		cur, id, addr, cut := p.current, p.id, p.addr, m.cuts[p.name]
+		cur := p.current
+		id := p.id
+		addr := p.addr
+		cut := m.cuts[p.name]
 		m.mu.Unlock()
 		switch {
 		case cur != nil:
@@ -66,7 +71,8 @@ func (m *Mesh) dialLoop(ctx context.Context, p *peer) {
 			}
 			continue
 		default:
-			if attempt++; m.reach(ctx, p, id, addr, attempt%patientEvery == 0) {
+			attempt++
+			if m.reach(ctx, p, id, addr, attempt%patientEvery == 0) {
 				continue
 			}
 		}
@@ -146,7 +152,8 @@ func (m *Mesh) pair(ctx context.Context, l *link, control net.Conn, seen uint64,
 	}
 	m.mu.Lock()
 	l.welcomed = true
-	l.wire, l.state = w.Wire, w.State
+	l.wire = w.Wire
+	l.state = w.State
 	m.mu.Unlock()
 	if !l.attach(Control, conn) {
 		return errNotTaken
@@ -191,7 +198,8 @@ func (m *Mesh) hail(c net.Conn, h hello) (net.Conn, *welcome, error) {
 	if err := c.SetDeadline(time.Now().Add(m.opt.Handshake)); err != nil {
 		return nil, nil, err
 	}
-	if c = WithRawCalls(c); m.opt.TLS != nil {
+	c = WithRawCalls(c)
+	if m.opt.TLS != nil {
 		conf := clientTLS(m.opt.TLS(), h.To.Name)
 		t := tls.Client(c, conf)
 		if err := t.Handshake(); err != nil {
@@ -202,7 +210,10 @@ func (m *Mesh) hail(c net.Conn, h hello) (net.Conn, *welcome, error) {
 		}
 		c = t
 	}
-	h.WireMin, h.WireMax, h.Cluster, h.Config = m.opt.WireMin, m.opt.WireMax, m.opt.Cluster, m.opt.ConfigHash
+	h.WireMin = m.opt.WireMin
+	h.WireMax = m.opt.WireMax
+	h.Cluster = m.opt.Cluster
+	h.Config = m.opt.ConfigHash
 	h.Node, h.State = m.opt.Self, m.state()
 	if _, err := c.Write(h.append(nil)); err != nil {
 		return nil, nil, fmt.Errorf("write hello: %w", err)

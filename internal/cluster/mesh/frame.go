@@ -89,7 +89,8 @@ func openFrame(body []byte) fields {
 	}
 	f := fields{cursor: protocol.NewCursor(body[1:])}
 	n, ok := f.cursor.Array()
-	f.left, f.bad = n, !ok
+	f.left = n
+	f.bad = !ok
 	return f
 }
 

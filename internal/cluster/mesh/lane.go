@@ -81,7 +81,8 @@ func newLane(l *link, which Lane, c net.Conn) *lane {
 	o := &l.mesh.opt
 	a := &lane{link: l, which: which, conn: c, metrics: &l.peer.metrics.lanes[which], maxBytes: o.QueueBytes, maxFrames: o.QueueCount}
 	if which == Control {
-		a.maxBytes, a.maxFrames = o.ControlBytes, o.ControlCount
+		a.maxBytes = o.ControlBytes
+		a.maxFrames = o.ControlCount
 	}
 	a.more.L = &a.mu
 	if secure, ok := c.(*tls.Conn); ok {
@@ -119,7 +120,8 @@ func (a *lane) send(e *envelope.Envelope) error {
 
 // wake releases lane.mu, and makes sure that the waiting frames are written.
 func (a *lane) wake() {
-	wasIdle, m := a.idle, a.link.mesh
+	wasIdle := a.idle
+	m := a.link.mesh
 	a.idle = false
 	if wasIdle && a.hasty != nil && m.load.isQuiet(m.now()) {
 		a.sendInPlace()
@@ -161,7 +163,8 @@ func (a *lane) write() {
 			return
 		}
 		_, err := to.Write(out)
-		if a.wrote(err); err != nil {
+		a.wrote(err)
+		if err != nil {
 			return
 		}
 	}
@@ -184,7 +187,8 @@ func (a *lane) next() (to io.Writer, out []byte) {
 			a.hasRest = false
 			return a.hasty, nil
 		}
-		if out = a.take(); out != nil {
+		out = a.take()
+		if out != nil {
 			return a.conn, out
 		}
 		a.idle = true
@@ -197,10 +201,17 @@ func (a *lane) next() (to io.Writer, out []byte) {
 func (a *lane) take() []byte {
 	switch {
 	case len(a.beats) > 0:
-		a.out, a.count, a.beating, a.beats = a.beats, 0, true, nil
+		a.out = a.beats
+		a.count = 0
+		a.beating = true
+		a.beats = nil
 	case len(a.buf) > 0:
-		a.out, a.count, a.beating = a.buf, a.frames, false
-		a.buf, a.frames, a.spare = a.spare, 0, nil
+		a.out = a.buf
+		a.count = a.frames
+		a.beating = false
+		a.buf = a.spare
+		a.frames = 0
+		a.spare = nil
 		a.link.mesh.load.add(a.link.mesh.now(), a.count)
 	}
 	return a.out
@@ -218,17 +229,22 @@ func (a *lane) done() {
 		if cap(a.out) <= keepBuffer || len(a.out) > keepBuffer {
 			a.lull = 0
 		} else if a.lull++; a.lull > maxLull {
-			a.lull, a.spare = 0, nil
+			a.lull = 0
+			a.spare = nil
 		}
 	}
-	a.out, a.count = nil, 0
+	a.out = nil
+	a.count = 0
 }
 
 // shut ends the sending side. Frames that wait are lost. The connection must already be closed, because the writer may still be writing.
 func (a *lane) shut() {
 	a.mu.Lock()
 	lost := a.frames + a.count
-	a.shutUp, a.buf, a.beats, a.frames = true, nil, nil, 0
+	a.shutUp = true
+	a.buf = nil
+	a.beats = nil
+	a.frames = 0
 	a.mu.Unlock()
 	a.more.Signal()
 	a.metrics.dropped[DropLost].Add(float64(lost))

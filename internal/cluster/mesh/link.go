@@ -40,7 +40,8 @@ type link struct {
 func (m *Mesh) newLink(p *peer, id NodeID, dialed bool, seq uint64, via string) *link {
 	l := &link{mesh: m, peer: p, id: id, dialed: dialed, seq: seq, via: via, number: m.lives.Add(1), prev: p.tail,
 		ended: make(chan struct{}), gone: make(chan struct{}), paired: make(chan struct{})}
-	p.current, p.tail = l, l.ended
+	p.current = l
+	p.tail = l.ended
 	m.tasks.Go(l.live)
 	return l
 }
@@ -83,7 +84,9 @@ func (l *link) close(why Close, cause error) {
 	if isBroken := why == ClosedByPeer || why == ClosedReset || why == ClosedError; isBroken && l.via != "" {
 		why = ClosedDetour
 	}
-	l.closed, l.why, l.cause = true, why, cause
+	l.closed = true
+	l.why = why
+	l.cause = cause
 	close(l.gone)
 }
 
@@ -143,7 +146,8 @@ func (l *link) live() {
 		a.heard.Store(int64(now))
 	}
 	l.mu.Lock()
-	l.isUp, l.since = !l.closed, time.Now()
+	l.isUp = !l.closed
+	l.since = time.Now()
 	l.mu.Unlock()
 	if !l.mesh.publish(l, true) {
 		l.close(ClosedReplaced, nil)
@@ -196,7 +200,8 @@ func (m *Mesh) linkUp(l *link) {
 // linkDown reports that the link has ended.
 func (m *Mesh) linkDown(l *link) {
 	l.mu.Lock()
-	why, cause := l.why, l.cause
+	why := l.why
+	cause := l.cause
 	l.mu.Unlock()
 	m.metrics.closed[why].Inc()
 	l.peer.metrics.down()

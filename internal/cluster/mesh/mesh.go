@@ -164,7 +164,9 @@ func (m *Mesh) SetPeers(want []Peer) {
 		if p.id != w.ID || p.addr != w.Addr {
 			p.wake()
 		}
-		p.id, p.addr, p.wanted = w.ID, w.Addr, true
+		p.id = w.ID
+		p.addr = w.Addr
+		p.wanted = true
 		m.startDial(p)
 	}
 	var unwanted []*link
@@ -232,7 +234,10 @@ func (m *Mesh) Peers() []PeerState {
 	for _, p := range m.peers {
 		s := PeerState{ID: p.id, DialError: p.dialErr}
 		if l := p.current; l != nil && l.up() {
-			s.ID, s.Up, s.DialError, s.Via = l.id, true, "", l.via
+			s.ID = l.id
+			s.Up = true
+			s.DialError = ""
+			s.Via = l.via
 			s.RTT = time.Duration(l.lanes[Control].rtt.Load())
 			s.Here = l.here()
 		}

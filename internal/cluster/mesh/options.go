@@ -86,9 +86,12 @@ const (
 )
 
 func (o *Options) defaults() {
-	o.Heartbeat, o.Handshake = cmp.Or(o.Heartbeat, 500*time.Millisecond), cmp.Or(o.Handshake, 2*time.Second)
-	o.QueueBytes, o.QueueCount = cmp.Or(o.QueueBytes, 8<<20), cmp.Or(o.QueueCount, 65536)
-	o.ControlBytes, o.ControlCount = cmp.Or(o.ControlBytes, 1<<20), cmp.Or(o.ControlCount, 8192)
+	o.Heartbeat = cmp.Or(o.Heartbeat, 500*time.Millisecond)
+	o.Handshake = cmp.Or(o.Handshake, 2*time.Second)
+	o.QueueBytes = cmp.Or(o.QueueBytes, 8<<20)
+	o.QueueCount = cmp.Or(o.QueueCount, 65536)
+	o.ControlBytes = cmp.Or(o.ControlBytes, 1<<20)
+	o.ControlCount = cmp.Or(o.ControlCount, 8192)
 	if o.Registerer == nil {
 		o.Registerer = prometheus.NewRegistry()
 	}

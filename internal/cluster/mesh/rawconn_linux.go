@@ -52,7 +52,8 @@ func WithRawCalls(c net.Conn) net.Conn {
 		}
 		if r.out.errno == syscall.EAGAIN && r.isHasty.Load() {
 			r.backlog = append(r.backlog, r.out.bytes[r.out.done:]...)
-			r.out.done, r.out.errno = len(r.out.bytes), 0
+			r.out.done = len(r.out.bytes)
+			r.out.errno = 0
 		}
 		return r.out.errno != syscall.EAGAIN
 	}
@@ -73,9 +74,12 @@ func (t *transfer) run(name string, b []byte, poll func(func(uintptr) bool) erro
 	if len(b) == 0 {
 		return 0, nil
 	}
-	t.bytes, t.done, t.errno = b, 0, 0
+	t.bytes = b
+	t.done = 0
+	t.errno = 0
 	err := poll(t.step)
-	if t.bytes = nil; err == nil && t.errno != 0 {
+	t.bytes = nil
+	if err == nil && t.errno != 0 {
 		err = os.NewSyscallError(name, t.errno)
 	} else if err == nil && t.done == 0 {
 		err = io.EOF
@@ -87,7 +91,8 @@ func (r *rawConn) Read(b []byte) (int, error) { return r.in.run("read", b, r.pol
 
 // whenReadable implements hastyConn. It stays inside one call of the poller, which would otherwise forget the bytes that came meanwhile.
 func (r *rawConn) whenReadable(read func() (isOver bool), expectsMore func() bool) error {
-	socket, isDrained := uintptr(0), false
+	socket := uintptr(0)
+	isDrained := false
 	r.poll = func(step func(uintptr) bool) error {
 		if isDrained && !expectsMore() || !step(socket) {
 			return syscall.EAGAIN // TLS goes on after this error
@@ -96,7 +101,8 @@ func (r *rawConn) whenReadable(read func() (isOver bool), expectsMore func() boo
 		return nil
 	}
 	return r.socket.Read(func(fd uintptr) bool {
-		socket, isDrained = fd, false
+		socket = fd
+		isDrained = false
 		return read()
 	})
 }

@@ -80,7 +80,8 @@ func (r *reader) drain() (isOver bool) {
 // walk handles all complete frames, and makes room for the next read.
 func (r *reader) walk() error {
 	link := r.lane.link
-	frames, need := 0, header
+	frames := 0
+	need := header
 	isLarge := r.to-r.from >= largeRead && link.mesh.cores > 1
 	var bad error
 	for r.to-r.from >= header && !link.dead() {
@@ -89,7 +90,8 @@ func (r *reader) walk() error {
 			bad = err
 			break
 		}
-		if need = header + n; r.to-r.from < need {
+		need = header + n
+		if r.to-r.from < need {
 			break
 		}
 		body := r.buf[r.from+header : r.from+need]
@@ -122,7 +124,8 @@ func (r *reader) walk() error {
 func (r *reader) take(mayWait bool) {
 	if mayWait {
 		if strand, ok := r.lane.link.mesh.opt.Strand(&r.message); ok {
-			if r.run = append(r.run, stranded{r.message, strand}); len(r.run) == maxRun {
+			r.run = append(r.run, stranded{r.message, strand})
+			if len(r.run) == maxRun {
 				r.deliverRun()
 			}
 			return
@@ -189,7 +192,8 @@ func (a *lane) linkFrame(body []byte) error {
 	m := a.link.mesh
 	switch body[0] {
 	case framePing:
-		seq, state := f.uint(maxUint), f.bytes(MaxState)
+		seq := f.uint(maxUint)
+		state := f.bytes(MaxState)
 		if f.bad {
 			return errFrame
 		}

@@ -52,7 +52,8 @@ func Compute(nodes []Node, copies int) *Assignment {
 	members := make([]consistent.Member, len(nodes))
 	index := make(map[string]uint16, len(nodes))
 	for i, n := range a.Nodes {
-		members[i], index[n.Name] = member(n.Name), uint16(i)
+		members[i] = member(n.Name)
+		index[n.Name] = uint16(i)
 	}
 	ring := consistent.New(members, consistent.Config{
 		Hasher: hasher{}, PartitionCount: shard.Partitions, ReplicationFactor: replicas, Load: load,

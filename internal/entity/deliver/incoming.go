@@ -83,7 +83,8 @@ func (p *Post) Receive(c *state.Change, now time.Time, key string, b *Batch, out
 				a = execute(b.incoming(&m))
 			}
 			o = &outcome{Number: m.Number, ID: m.ID, Code: a.Code, Text: a.Text[:min(len(a.Text), maxText)]}
-			if ok = o.isFinal(); ok {
+			ok = o.isFinal()
+			if ok {
 				p.addHistory(h)
 				h.add(*o).record(c, h.key)
 			}
@@ -98,7 +99,8 @@ func (p *Post) Receive(c *state.Change, now time.Time, key string, b *Batch, out
 	h.low = max(h.low, b.AckedBelow)
 	h.shorten(c)
 	if len(h.chunks) > 0 {
-		h.look, h.asked = now.Add(askAfter), 0
+		h.look = now.Add(askAfter)
+		h.asked = 0
 		p.expectLook(h)
 	}
 	out.Route(envelope.Pack(h.key, &reply))

@@ -33,7 +33,7 @@ func (p *Post) Letters() (list []Letter, hasChanged bool) {
 	p.hasNews = false
 	add := func(m *message, cause string, isDead bool) bool {
 		sent := time.UnixMicro(int64(m.Number)) //nolint:gosec // microseconds since 1970
-		list = append(list, Letter{m.ID, sent, m.to(), m.Event, len(m.Payload), cause, isDead})
+		list = append(list, Letter{ID: m.ID, Sent: sent, To: m.to(), Event: m.Event, Size: len(m.Payload), Cause: cause, IsDead: isDead})
 		return len(list) < maxListed
 	}
 	for _, l := range p.letters {
@@ -76,7 +76,8 @@ func (p *Post) addLetter(l *letter) {
 	if p.letters == nil {
 		p.letters = map[uint64]*letter{}
 	}
-	p.letters[l.Message.ID], p.hasNews = l, true
+	p.letters[l.Message.ID] = l
+	p.hasNews = true
 	p.waiting++
 	p.bytes += len(l.Message.Payload)
 }
@@ -145,7 +146,8 @@ func (p *Post) TakeDead(c *state.Change, id uint64) *Sent {
 // to refuse it, and the sender hears the true outcome.
 func (p *Post) StopWaiting(c *state.Change, id uint64) bool {
 	if l := p.letters[id]; l != nil && !l.isDead() {
-		if p.removeLetter(c, l); l.Code != protocol.CodeOK {
+		p.removeLetter(c, l)
+		if l.Code != protocol.CodeOK {
 			p.keep(c, *l, Dead)
 		}
 		return true

@@ -34,9 +34,11 @@ func (p *Post) FullFor(effects []part.Effect, once bool) bool {
 	if p == nil {
 		return false
 	}
-	most, mostBytes := maxToOne, maxToOneBytes
+	most := maxToOne
+	mostBytes := maxToOneBytes
 	if once {
-		most, mostBytes = 4*most, 4*mostBytes
+		most = 4 * most
+		mostBytes = 4 * mostBytes
 	}
 	for i := range effects {
 		if e := &effects[i]; e.Kind == part.EffectDeliver {
@@ -89,7 +91,8 @@ func (p *Post) send(q *queue) {
 func (p *Post) sendReady(now time.Time, key string, out Outbox) {
 	for i, q := range p.ready {
 		p.ready[i] = nil
-		if q.ready = false; len(q.list) > 0 {
+		q.ready = false
+		if len(q.list) > 0 {
 			p.dispatch(q, now, key, out)
 		}
 	}
@@ -145,7 +148,11 @@ type Sent struct {
 
 func (l *letter) sent() *Sent {
 	m := &l.Message
-	return &Sent{part.Delivery{To: m.to(), Event: m.Event, Payload: m.Payload, Code: l.Code, Text: l.Text}, m.FromTopic, m.Terms}
+	return &Sent{
+		Delivery: part.Delivery{To: m.to(), Event: m.Event, Payload: m.Payload, Code: l.Code, Text: l.Text},
+		Topic:    m.FromTopic,
+		Terms:    m.Terms,
+	}
 }
 
 // Verdict says what the sender has done with an outcome.
@@ -166,7 +173,8 @@ func (p *Post) Answered(c *state.Change, now time.Time, key string, answer *Outc
 		p.renumber(c, now, q, answer.RenumberAbove)
 		return
 	}
-	last, took := uint64(0), false
+	last := uint64(0)
+	took := false
 	for _, o := range answer.List {
 		last = max(last, o.Number)
 		if q == nil || len(q.list) == 0 || q.list[0].ID != o.ID {
@@ -176,12 +184,15 @@ func (p *Post) Answered(c *state.Change, now time.Time, key string, answer *Outc
 		if o.Number < q.list[0].Number {
 			continue
 		}
-		m, verdict := q.list[0], NotNow
-		l := letter{m, o.Code, o.Text}
-		if p.noteUnknown(q, &o); o.isFinal() {
+		m := q.list[0]
+		verdict := NotNow
+		l := letter{Message: m, Code: o.Code, Text: o.Text}
+		p.noteUnknown(q, &o)
+		if o.isFinal() {
 			verdict = tell(l.sent())
 		}
-		if took = true; verdict == NotNow {
+		took = true
+		if verdict == NotNow {
 			p.pause(q, now)
 			return
 		}
@@ -203,8 +214,11 @@ func (p *Post) Answered(c *state.Change, now time.Time, key string, answer *Outc
 			p.send(q)
 		}
 	case last != 0:
-		if delete(p.queues, answer.Receiver); len(p.queues) == 0 {
-			p.queues, p.ready = nil, nil // most entities send rarely, and should not hold memory for it
+		delete(p.queues, answer.Receiver)
+		if len(p.queues) == 0 {
+			// most entities send rarely, and should not hold memory for it
+			p.queues = nil
+			p.ready = nil
 		}
 		out.Route(envelope.Pack(answer.Receiver, &Batch{Sender: key, AckedBelow: last + 1}))
 	}

@@ -72,12 +72,14 @@ func Load(now time.Time, sections state.Sections) (p *Post, bad int) {
 		good := true
 		if strings.HasPrefix(name, messageSection) {
 			var m message
-			if good = envelope.Unmarshal(b, &m) == nil; good {
+			good = envelope.Unmarshal(b, &m) == nil
+			if good {
 				messages = append(messages, m)
 			}
 		} else if strings.HasPrefix(name, letterSection) {
 			l := new(letter)
-			if good = envelope.Unmarshal(b, l) == nil; good {
+			good = envelope.Unmarshal(b, l) == nil
+			if good {
 				loaded.addLetter(l)
 				loaded.TellAt = now
 			}

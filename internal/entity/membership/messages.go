@@ -11,7 +11,9 @@ import (
 // NewCall makes the envelope of a Resume or a Leave, which the room answers with a Reply. The caller sets Ref.
 func NewCall(player, topic string, m envelope.Message, ttl time.Duration) *envelope.Envelope {
 	e := envelope.Pack(envelope.RoomKey(topic), m)
-	e.From, e.Topic, e.TTL = player, topic, ttl
+	e.From = player
+	e.Topic = topic
+	e.TTL = ttl
 	return e
 }
 

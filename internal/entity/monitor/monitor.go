@@ -195,7 +195,8 @@ func (w *watch) ask(c *state.Change, now time.Time, t *shard.Table, key string, 
 }
 
 func (w *watch) over(c *state.Change, why part.DownReason) {
-	w.Reason, w.next = why, time.Time{}
+	w.Reason = why
+	w.next = time.Time{}
 	w.record(c)
 }
 
@@ -265,7 +266,8 @@ func (s *Set) Rebase(c *state.Change, t *shard.Table) {
 		case w.Reason != "":
 		case w.Node.Name == "":
 			if _, isOwned := t.OwnerOf(w.partition()); !isOwned || w.term != t.PartTerm[w.partition()] {
-				w.next, w.asked = time.Time{}, 0
+				w.next = time.Time{}
+				w.asked = 0
 			}
 		case !t.Has(w.Node):
 			why := part.DownEnded
@@ -310,7 +312,8 @@ func (s *Set) Watched(now time.Time, m *Watch, life uint64, down part.DownReason
 	case down != "":
 		answer.Reason = down
 	case i >= 0:
-		s.them[i].until, answer.Life = now.Add(keepFor), life
+		s.them[i].until = now.Add(keepFor)
+		answer.Life = life
 	default:
 		if len(s.them) >= maxWatchers {
 			s.them = slices.DeleteFunc(s.them, func(w watcher) bool { return w.until.Before(now) })
@@ -319,7 +322,8 @@ func (s *Set) Watched(now time.Time, m *Watch, life uint64, down part.DownReason
 			answer.Reason = part.DownBusy
 			break
 		}
-		s.them, answer.Life = append(s.them, watcher{m.Watcher, m.Ref, now.Add(keepFor)}), life
+		s.them = append(s.them, watcher{Key: m.Watcher, Ref: m.Ref, until: now.Add(keepFor)})
+		answer.Life = life
 	}
 	return answer, true
 }

@@ -48,7 +48,9 @@ func (s Source) Detach(member string, node envelope.NodeID, conn uint64) envelop
 // RollCall carries a page of the roll call to a node.
 func (s Source) RollCall(node envelope.NodeID, page *RollCall) *envelope.Envelope {
 	e := envelope.Pack("", page)
-	e.Topic, e.Term, e.Node = s.Topic, s.Term, node
+	e.Topic = s.Topic
+	e.Term = s.Term
+	e.Node = node
 	return e
 }
 

@@ -48,7 +48,8 @@ func (s *Stream) Forget(c Change) {
 	for offset := s.First(); offset <= s.offset; offset++ {
 		c.Delete(section(offset))
 	}
-	s.frames, s.bytes = nil, 0
+	s.frames = nil
+	s.bytes = 0
 }
 
 // Skip counts a push that nobody can get.

@@ -44,7 +44,9 @@ func (g *Gate) Begin(now time.Time, topic, name string, attempt uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if c := g.round(now, topic, name); attempt > c.attempt {
-		c.attempt, c.open, c.used = attempt, true, now
+		c.attempt = attempt
+		c.open = true
+		c.used = now
 	}
 }
 

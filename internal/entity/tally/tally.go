@@ -112,7 +112,9 @@ func (r *round) setScore(s part.Scored) (before part.Scored) {
 	if r.scores == nil {
 		r.scores = map[string]part.Scored{}
 	}
-	if r.scores[s.Player], r.isStale = s, true; s.Score < 0 {
+	r.scores[s.Player] = s
+	r.isStale = true
+	if s.Score < 0 {
 		delete(r.scores, s.Player)
 	}
 	return before

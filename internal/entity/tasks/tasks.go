@@ -189,7 +189,8 @@ func (p *Pool) pump() {
 			p.done++
 		case j.task.PerSecond > 0 && !j.turn:
 			at := now.Add(max(p.turns[j.task].Sub(now), 0))
-			p.turns[j.task], j.turn = at.Add(time.Duration(float64(time.Second)/j.task.PerSecond)), true
+			p.turns[j.task] = at.Add(time.Duration(float64(time.Second) / j.task.PerSecond))
+			j.turn = true
 			if at.After(now) {
 				p.enqueue(j, at)
 				continue
@@ -220,7 +221,9 @@ func (p *Pool) run(j *job) {
 		p.opt.Dead(actor.DeadLetter{At: time.Now(), Key: j.Key, What: "task " + j.Topic + " " + j.Name, Size: len(j.Arg), Cause: cause,
 			Stack: stack})
 	}
-	a, mayRetry, returned := broken, false, make(chan struct{})
+	a := broken
+	mayRetry := false
+	returned := make(chan struct{})
 	ctx, cancel := context.WithTimeout(j.ctx, timeout(j.task))
 	defer cancel()
 	go func() {
@@ -257,10 +260,12 @@ func (p *Pool) leaveBehind(change int) bool {
 func (p *Pool) finish(j *job, a part.Answer, mayRetry bool) {
 	p.mu.Lock()
 	p.running = slices.DeleteFunc(p.running, func(other *job) bool { return other == j })
-	j.failed, j.turn = j.failed+1, false
+	j.failed = j.failed + 1
+	j.turn = false
 	after, again := Retry(j.task, j.failed)
 	isWanted := j.ctx.Err() == nil
-	if again = again && mayRetry && isWanted; again {
+	again = again && mayRetry && isWanted
+	if again {
 		p.enqueue(j, time.Now().Add(after))
 	} else {
 		j.cancel()
@@ -299,7 +304,8 @@ func Try(ctx context.Context, t *part.Task, arg part.Payload, dead func(cause, s
 // send delivers the result to the entity. If all tries fail, the deadline of the entity's call ends the wait.
 func (p *Pool) send(m *Start, a part.Answer, tries int) {
 	for p.opt.Answer(new(envelope.NewReply(m.Key, m.Ref, a))) != nil {
-		if tries--; tries <= 0 || p.load().isClosed {
+		tries--
+		if tries <= 0 || p.load().isClosed {
 			return
 		}
 		time.Sleep(sendPause)
@@ -335,7 +341,7 @@ type load struct {
 func (p *Pool) load() load {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return load{float64(len(p.waiting)), float64(len(p.running)), float64(p.left), p.done, p.closed}
+	return load{waiting: float64(len(p.waiting)), running: float64(len(p.running)), left: float64(p.left), done: p.done, isClosed: p.closed}
 }
 
 // Close ends all tasks. It waits for them for 5 s at most.

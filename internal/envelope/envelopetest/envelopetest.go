@@ -46,7 +46,8 @@ func Golden(t *testing.T, formats ...any) {
 		default:
 			v := reflect.ValueOf(f).Elem()
 			fill(v, "")
-			b, back := envelope.Marshal(f), reflect.New(v.Type()).Interface()
+			b := envelope.Marshal(f)
+			back := reflect.New(v.Type()).Interface()
 			if err := envelope.Unmarshal(b, back); err != nil || !reflect.DeepEqual(back, f) {
 				t.Errorf("%+v comes back as %+v: %v", f, back, err)
 			}
@@ -86,7 +87,8 @@ func fill(v reflect.Value, name string) {
 	case reflect.Array:
 		fill(v.Index(0), name)
 	case reflect.Map:
-		key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+		key := reflect.New(v.Type().Key()).Elem()
+		value := reflect.New(v.Type().Elem()).Elem()
 		fill(key, name)
 		fill(value, name)
 		v.Set(reflect.MakeMap(v.Type()))

@@ -48,7 +48,9 @@ func (g *group) writeParallel(rl *relay, lanes int) {
 	for range lanes {
 		all.Go(func() {
 			lane := *g
-			lane.own, lane.ownMark = nil, nil // group.of writes to these
+			// group.of writes to these
+			lane.own = nil
+			lane.ownMark = nil
 			for n := int(taken.Add(1)); n <= chunks; n = int(taken.Add(1)) {
 				from := (first + n) % chunks * fanChunk
 				lane.writeTo(rl.topic, rl.order[from:min(from+fanChunk, len(rl.order))])

@@ -41,7 +41,8 @@ func (a *attached) push(frames []byte, marks []envelope.Mark) {
 func (r *writer) hold(a *attached, e *envelope.Envelope) {
 	offset, early := r.early[e.Conn][e.Topic]
 	if early {
-		if delete(r.early[e.Conn], e.Topic); len(r.early[e.Conn]) == 0 {
+		delete(r.early[e.Conn], e.Topic)
+		if len(r.early[e.Conn]) == 0 {
 			delete(r.early, e.Conn)
 		}
 		if a.missed && len(e.Payload) == 0 && offset != 0 && offset < e.Offset { // the state belongs to an earlier Attach, which was lost
@@ -79,7 +80,8 @@ func (r *writer) opened(conn uint64, topic string, offset uint64) {
 // open sends the held pushes behind offset. They include what a late Attach has replayed, which may lie before a.from.
 func (r *writer) open(a *attached, offset uint64) {
 	frames := after(a.held.frames, offset)
-	a.from, a.held = max(a.from, offset), nil
+	a.from = max(a.from, offset)
+	a.held = nil
 	delete(r.holds, a)
 	if len(frames) > 0 {
 		a.sink.Push(frames, nil)

@@ -112,7 +112,8 @@ func (rs *Relays) gap(box *actor.Mailbox[relayItem], topic string, offset, term 
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	wasNamed, isQueued := rs.gaps[topic]
-	if rs.gaps[topic] = wasNamed || isNamed; !isQueued {
+	rs.gaps[topic] = wasNamed || isNamed
+	if !isQueued {
 		e := stream.Source{Topic: topic, Term: term}.Position(offset)
 		_ = box.PutAlways(relayItem{env: e}) // if the mailbox is closed, nobody listens any more
 	}

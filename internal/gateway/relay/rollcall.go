@@ -18,7 +18,9 @@ type absent struct {
 
 // roll compares a page of the roll call with the members that the relay has.
 func (r *writer) roll(home stream.Source, page *stream.RollCall) {
-	topic, rl, named := home.Topic, r.topics[home.Topic], page.Conns
+	topic := home.Topic
+	rl := r.topics[home.Topic]
+	named := page.Conns
 	if page.AreNew {
 		for name, conn := range named {
 			r.attach(new(home.Attach(name, conn, page.Offset, nil, envelope.FlagHold)))
@@ -40,7 +42,7 @@ func (r *writer) roll(home stream.Source, page *stream.RollCall) {
 	}
 	for name, conn := range named {
 		if r.all.lookup(conn) != nil && (rl == nil || rl.members[name] == nil) {
-			r.absent[absent{strings.Clone(topic), name, conn}] = true
+			r.absent[absent{topic: strings.Clone(topic), name: name, conn: conn}] = true
 		}
 	}
 	r.askedRoll = time.Time{}

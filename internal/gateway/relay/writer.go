@@ -70,7 +70,8 @@ func (r *writer) run(box *actor.Mailbox[relayItem]) {
 		}
 		r.askForAbsent()
 		r.openOverdue()
-		if alarm.Reset(time.Hour); len(r.behind)+len(r.absent)+len(r.holds) > 0 {
+		alarm.Reset(time.Hour)
+		if len(r.behind)+len(r.absent)+len(r.holds) > 0 {
 			alarm.Reset(askEvery)
 		}
 	}
@@ -90,7 +91,8 @@ func (r *writer) isForCrowd(e *envelope.Envelope) bool {
 
 // handle handles the first item, together with the pushes of the same topic that follow it. It returns the number of items handled.
 func (r *writer) handle(items []relayItem) int {
-	it, n := &items[0], 1
+	it := &items[0]
+	n := 1
 	switch {
 	case it.gone != 0:
 		for _, s := range r.conns[it.gone] {
@@ -150,7 +152,7 @@ func (r *writer) stale(e *envelope.Envelope) bool {
 }
 
 func (r *writer) attach(e *envelope.Envelope) {
-	delete(r.absent, absent{e.Topic, e.Member(), e.Conn})
+	delete(r.absent, absent{topic: e.Topic, name: e.Member(), conn: e.Conn})
 	sink := r.all.lookup(e.Conn)
 	if sink == nil {
 		return
@@ -162,7 +164,8 @@ func (r *writer) attach(e *envelope.Envelope) {
 	}
 	if e.Offset < rl.last {
 		rl.beganAnew()
-		rl.last, rl.known = e.Offset, e.Offset
+		rl.last = e.Offset
+		rl.known = e.Offset
 	}
 	missed := e.Flags.Has(envelope.FlagMissed)
 	if a := rl.members[e.Member()]; a != nil && a.conn == e.Conn && a.missed && missed {
@@ -175,7 +178,8 @@ func (r *writer) attach(e *envelope.Envelope) {
 		r.remove(rl, old)
 	}
 	a := &attached{name: name, index: len(rl.order), conn: e.Conn, sink: sink, from: e.Offset, missed: missed}
-	rl.members[name], rl.order = a, append(rl.order, a)
+	rl.members[name] = a
+	rl.order = append(rl.order, a)
 	r.hold(a, e)
 	r.conns[e.Conn] = append(r.conns[e.Conn], seat{rl.topic, name})
 	if len(replay) > 0 {
@@ -224,7 +228,7 @@ func after(frames []byte, offset uint64) []byte {
 const maxHad = 256
 
 func (r *writer) detach(topic, name string, conn uint64) {
-	delete(r.absent, absent{topic, name, conn})
+	delete(r.absent, absent{topic: topic, name: name, conn: conn})
 	rl := r.topics[topic]
 	if rl == nil {
 		return
@@ -276,7 +280,8 @@ func (r *writer) remove(rl *relay, a *attached) {
 
 // missing notes that the home's stream is at offset, and asks the home for the pushes that are not here.
 func (r *writer) missing(rl *relay, offset uint64) {
-	if rl.known = max(rl.known, offset); rl.known > rl.last {
+	rl.known = max(rl.known, offset)
+	if rl.known > rl.last {
 		r.behind[rl] = true
 		r.ask(rl)
 	}
@@ -324,7 +329,8 @@ func (r *writer) pushes(items []relayItem) {
 			}
 		}
 		p := piece{offset: e.Offset, except: e.Member(), start: len(g.bytes), end: len(g.bytes) + len(e.Payload)}
-		if p.class, p.key = e.PushClass(); p.class != part.ClassKept {
+		p.class, p.key = e.PushClass()
+		if p.class != part.ClassKept {
 			g.marks = append(g.marks, p.mark(rl.topic, p.start))
 		}
 		g.pieces = append(g.pieces, p)
@@ -374,7 +380,8 @@ func (g *group) of(topic, name string, from uint64) ([]byte, []envelope.Mark) {
 	if !g.excepts && (g.first == 0 || from < g.first) {
 		return g.bytes, g.marks
 	}
-	g.own, g.ownMark = g.own[:0], g.ownMark[:0]
+	g.own = g.own[:0]
+	g.ownMark = g.ownMark[:0]
 	for i := range g.pieces {
 		p := &g.pieces[i]
 		if p.offset > 0 && p.offset <= from || p.except != "" && p.except == name {

@@ -154,7 +154,8 @@ func memoryLimit(goLimit int64, root, own string) (limit uint64, stat string) {
 			continue
 		}
 		if n, err := strconv.ParseUint(strings.TrimSpace(string(b)), 10, 64); err == nil && n > 0 && n < limit {
-			limit, stat = n, ""
+			limit = n
+			stat = ""
 			if path.Base(f) == "memory.max" {
 				stat = path.Join(path.Dir(f), "memory.stat")
 			}

@@ -143,7 +143,8 @@ func (s *Set) NewGuest() (listener.Guest, error) {
 
 // followService fetches the keys of the login service until ctx ends.
 func (s *Set) followService(ctx context.Context) {
-	good, bad := s.reads.WithLabelValues("auth_jwks", "good"), s.reads.WithLabelValues("auth_jwks", "bad")
+	good := s.reads.WithLabelValues("auth_jwks", "good")
+	bad := s.reads.WithLabelValues("auth_jwks", "bad")
 	rare := logging.Rare{To: s.log}
 	s.tokens.Follow(ctx, func(err error) {
 		if err == nil {

@@ -75,7 +75,8 @@ func (p *Pair) Mute(on bool) {
 func (p *Pair) later(step func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.steps = append(p.steps, step); len(p.steps) == 1 {
+	p.steps = append(p.steps, step)
+	if len(p.steps) == 1 {
 		go p.run()
 	}
 }

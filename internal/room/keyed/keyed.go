@@ -61,7 +61,8 @@ func (s *Set) Delete(name, key string) {
 func (s *Set) Clear(name string) {
 	if t := s.tables[name]; t != nil {
 		delete(s.tables, name)
-		s.edits, s.bytes = append(s.edits, edit{table: name, cleared: t}), s.bytes-t.bytes
+		s.edits = append(s.edits, edit{table: name, cleared: t})
+		s.bytes = s.bytes - t.bytes
 	}
 }
 
@@ -122,7 +123,8 @@ func (s *Set) replace(name, key string, e *part.Entry) (old *part.Entry) {
 		s.tables[name] = t
 	}
 	s.bytes -= t.bytes
-	if old = t.byKey[key]; old != nil {
+	old = t.byKey[key]
+	if old != nil {
 		t.remove(old)
 		t.bytes -= size(name, old)
 	}
@@ -130,7 +132,8 @@ func (s *Set) replace(name, key string, e *part.Entry) (old *part.Entry) {
 		t.insert(e)
 		t.bytes += size(name, e)
 	}
-	if s.bytes += t.bytes; len(t.byKey) == 0 {
+	s.bytes += t.bytes
+	if len(t.byKey) == 0 {
 		delete(s.tables, name)
 	}
 	return old
@@ -146,7 +149,8 @@ func (s *Set) Edited() bool { return len(s.edits) > 0 }
 func (s *Set) Undo() {
 	for _, e := range slices.Backward(s.edits) {
 		if e.cleared != nil { // the later edits are undone, so the table is empty again
-			s.tables[e.table], s.bytes = e.cleared, s.bytes+e.cleared.bytes
+			s.tables[e.table] = e.cleared
+			s.bytes = s.bytes + e.cleared.bytes
 		} else {
 			s.replace(e.table, e.key, e.old)
 		}

@@ -41,7 +41,8 @@ func (t *table) insert(e *part.Entry) {
 	}
 	page, i, _ := t.search(e)
 	p := slices.Insert(t.pages[page], i, e)
-	if t.pages[page] = p; len(p) == pageSize {
+	t.pages[page] = p
+	if len(p) == pageSize {
 		t.pages = slices.Replace(t.pages, page, page+1, slices.Clone(p[:pageSize/2]), slices.Clone(p[pageSize/2:]))
 	}
 }
@@ -52,7 +53,8 @@ func (t *table) remove(e *part.Entry) {
 	p := slices.Delete(t.pages[page], i, i+1)
 	t.pages[page] = p
 	if page > 0 && len(t.pages[page-1])+len(p) < pageSize/2 { // rising scores would leave a trail of nearly empty pages
-		t.pages[page-1], p = append(t.pages[page-1], p...), nil
+		t.pages[page-1] = append(t.pages[page-1], p...)
+		p = nil
 	}
 	if len(p) == 0 {
 		t.pages = slices.Delete(t.pages, page, page+1)

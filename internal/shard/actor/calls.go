@@ -54,7 +54,8 @@ func (c *Calls[T]) Resume(ref uint64, what T, deadline time.Time) bool {
 // Take ends a call and returns it. ok is false if the call is not open, for example because its deadline has passed.
 func (c *Calls[T]) Take(ref uint64) (what T, ok bool) {
 	o, ok := c.open[ref]
-	if delete(c.open, ref); len(c.open) == 0 {
+	delete(c.open, ref)
+	if len(c.open) == 0 {
 		c.soonest = time.Time{}
 	}
 	return o.what, ok

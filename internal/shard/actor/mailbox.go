@@ -140,13 +140,15 @@ func (m *Mailbox[T]) Take(spare []T, alarm <-chan time.Time) (batch []T, ok bool
 		m.mu.Lock()
 	}
 	clear(spare)
-	if m.lull++; len(spare) > smallBatch {
+	m.lull++
+	if len(spare) > smallBatch {
 		m.lull = 0
 	}
 	if cap(spare) > maxSpare || cap(spare) > 2*smallBatch && m.lull > maxLull {
 		spare = nil
 	}
-	batch, m.items = m.items, spare[:0]
+	batch = m.items
+	m.items = spare[:0]
 	m.taken, m.hashes = m.hashes, m.taken
 	ok = len(batch) > 0 || !m.closed
 	m.mu.Unlock()
@@ -160,7 +162,8 @@ func (m *Mailbox[T]) release() {
 			m.waiting[b]--
 		}
 	}
-	if m.taken = m.taken[:0]; cap(m.taken) > maxSpare {
+	m.taken = m.taken[:0]
+	if cap(m.taken) > maxSpare {
 		m.taken = nil
 	}
 }
@@ -179,11 +182,13 @@ func (m *Mailbox[T]) Remove(pick func(item *T) bool) (removed []T) {
 			}
 			continue
 		}
-		m.items[kept], m.hashes[kept] = m.items[i], m.hashes[i]
+		m.items[kept] = m.items[i]
+		m.hashes[kept] = m.hashes[i]
 		kept++
 	}
 	clear(m.items[kept:])
-	m.items, m.hashes = m.items[:kept], m.hashes[:kept]
+	m.items = m.items[:kept]
+	m.hashes = m.hashes[:kept]
 	return removed
 }
 

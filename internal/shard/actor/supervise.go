@@ -37,7 +37,8 @@ func (q *Quarantine) Panicked(now time.Time) bool {
 		q.ban = 0
 	}
 	q.ban = min(max(2*q.ban, firstBan), longestBan)
-	q.until, q.panics = now.Add(q.ban), nil
+	q.until = now.Add(q.ban)
+	q.panics = nil
 	return true
 }
 
@@ -132,7 +133,9 @@ type DeadLetters struct {
 
 // Add records a dead letter, and returns it with its texts cut.
 func (d *DeadLetters) Add(l DeadLetter) DeadLetter {
-	l.What, l.Cause, l.Stack = cut(l.What, keptWhat), cut(l.Cause, keptCause), cut(l.Stack, keptStack)
+	l.What = cut(l.What, keptWhat)
+	l.Cause = cut(l.Cause, keptCause)
+	l.Stack = cut(l.Stack, keptStack)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.kept = append(d.kept[max(len(d.kept)+1-keptLetters, 0):], l)

@@ -32,7 +32,8 @@ const (
 
 // SetPeriod sets a timer that rings after a period, and remembers the period. If that is 0 or less, it cancels the timer.
 func (t *Timers) SetPeriod(scope, name string, now time.Time, period time.Duration) {
-	if t.Cancel(scope, name); period > 0 {
+	t.Cancel(scope, name)
+	if period > 0 {
 		t.list = append(t.list, Timer{Scope: scope, Name: name, At: now.Add(period), Period: period})
 	}
 }
@@ -66,7 +67,8 @@ func (t *Timers) Touch(scope string, now time.Time) bool {
 			continue
 		}
 		if isAhead := e.At.After(now) || e.isHeld; isAhead && e.Period > max(e.At.Sub(now), 0) {
-			e.At, e.isHeld = now.Add(e.Period).Add(e.Period/16), false
+			e.At = now.Add(e.Period).Add(e.Period / 16)
+			e.isHeld = false
 			return true
 		}
 	}
@@ -81,7 +83,8 @@ func (t *Timers) CancelAll(scope string) {
 // Set sets or replaces a timer.
 func (t *Timers) Set(scope, name string, at time.Time) {
 	if i := t.find(scope, name); i >= 0 {
-		t.list[i].At, t.list[i].isHeld = at, false
+		t.list[i].At = at
+		t.list[i].isHeld = false
 		return
 	}
 	t.list = append(t.list, Timer{Scope: scope, Name: name, At: at})

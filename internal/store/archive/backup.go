@@ -65,7 +65,9 @@ type Summary struct {
 
 // Read reads a backup, and calls each for the line of every entity. Only an end without an error shows that the lines were right.
 func Read(from io.Reader, each func(line []byte) error) (Summary, error) {
-	s, sum, in := Summary{Entities: map[string]int{}}, sha256.New(), bufio.NewReaderSize(from, 1<<16)
+	s := Summary{Entities: map[string]int{}}
+	sum := sha256.New()
+	in := bufio.NewReaderSize(from, 1<<16)
 	line, _ := in.ReadSlice('\n') // after an error it is no header
 	if json.Unmarshal(line, &s.Header) != nil || s.Format != format {
 		return s, errors.New("it does not begin like a backup of this gamed (gamed store import reads exports)")

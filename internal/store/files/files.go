@@ -74,7 +74,8 @@ func Open(dir string, opt Options) (*Store, error) {
 	options.FlushDelayDeleteRange = time.Second // otherwise an idle node would keep the space of partitions that have moved away
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
 	// A bad page costs all entities in the blocks that it touches. The other levels inherit these sizes.
-	options.Levels[0].BlockSize, options.Levels[0].IndexBlockSize = 1<<10, 16<<10
+	options.Levels[0].BlockSize = 1 << 10
+	options.Levels[0].IndexBlockSize = 16 << 10
 	options.Levels[0].BlockSizeThreshold = 1 // percent. So a large room does not share its block with the entities before it
 	// A show writes the same keys at every question. Most of these writes should meet in memory, and never reach a table.
 	options.MemTableSize = 16 << 20
@@ -216,10 +217,13 @@ const shareWrites = 256
 
 // divide cuts batches into at least one share. Pebble inserts keys on the goroutine that commits them, so one share uses one core.
 func divide(batches []store.Batch) (shares [][]store.Batch) {
-	from, writes := 0, 0
+	from := 0
+	writes := 0
 	for i, b := range batches {
 		if writes >= shareWrites {
-			shares, from, writes = append(shares, batches[from:i]), i, 0
+			shares = append(shares, batches[from:i])
+			from = i
+			writes = 0
 		}
 		writes += len(b.Writes)
 	}
@@ -247,7 +251,8 @@ func (s *Store) fill(out *pebble.Batch, batches []store.Batch) {
 	}
 	for _, b := range batches { // the versions come last, because Pebble finds the place of a key faster if it is near the one before
 		for _, w := range b.Writes {
-			if key = appendKey(key[:0], versionKeys, b.Part, w.Key); w.IsWhole && len(w.Edits) == 0 {
+			key = appendKey(key[:0], versionKeys, b.Part, w.Key)
+			if w.IsWhole && len(w.Edits) == 0 {
 				_ = out.Delete(key, nil)
 			} else {
 				_ = out.Set(key, binary.AppendUvarint(binary.AppendUvarint(value[:0], w.Version.Term), w.Version.Count), nil)

@@ -35,7 +35,8 @@ func (s *Store) claimAfter(ctx context.Context, statements *pgx.Batch) (c store.
 		return row.Scan(&c.Name, &cluster, &parent, &c.Counter, &c.IsReleased, &c.HasDirs)
 	})
 	err = s.send(ctx, statements)
-	c.Cluster, c.Parent = uint64(cluster), uint64(parent)
+	c.Cluster = uint64(cluster)
+	c.Parent = uint64(parent)
 	return c, err
 }
 

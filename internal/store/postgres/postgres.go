@@ -66,7 +66,9 @@ func open(url string, readOnly bool) (*Store, error) {
 	cfg.BeforeConnect = func(_ context.Context, next *pgx.ConnConfig) error { // password files and certificates may have been replaced
 		now, err := parse(url)
 		if err == nil {
-			next.Password, next.TLSConfig, next.Fallbacks = now.ConnConfig.Password, now.ConnConfig.TLSConfig, now.ConnConfig.Fallbacks
+			next.Password = now.ConnConfig.Password
+			next.TLSConfig = now.ConnConfig.TLSConfig
+			next.Fallbacks = now.ConnConfig.Fallbacks
 		}
 		return err
 	}
@@ -134,8 +136,11 @@ type sectionRows struct {
 }
 
 func (r *sectionRows) add(part uint16, key string, edit state.Edit) {
-	r.parts, r.keys = append(r.parts, int32(part)), append(r.keys, key)
-	r.names, r.values = append(r.names, []byte(edit.Name)), append(r.values, append([]byte{}, edit.Value...)) // nil would be NULL
+	r.parts = append(r.parts, int32(part))
+	r.keys = append(r.keys, key)
+	// nil would be NULL
+	r.names = append(r.names, []byte(edit.Name))
+	r.values = append(r.values, append([]byte{}, edit.Value...))
 	r.sums = append(r.sums, checksum(key, edit.Name, edit.Value))
 }
 
@@ -164,7 +169,10 @@ func (s *Store) save(ctx context.Context, cluster uint64, batches []store.Batch)
 	var terms, serials, afters []uint64
 	byPart := make(map[uint16]*store.Batch, len(batches))
 	for i, b := range batches {
-		parts, terms, serials, afters = append(parts, int32(b.Part)), append(terms, b.Term), append(serials, b.Serial), append(afters, b.After)
+		parts = append(parts, int32(b.Part))
+		terms = append(terms, b.Term)
+		serials = append(serials, b.Serial)
+		afters = append(afters, b.After)
 		byPart[b.Part] = &batches[i]
 	}
 	wholes, deletes, puts := rowsOf(batches)
@@ -223,7 +231,8 @@ func (s *Store) Load(ctx context.Context, part uint16, key string, term uint64) 
 	statements.Queue(`SELECT key, name, value, sum FROM gamed_sections WHERE part = $1 AND key = $2`, part,
 		key).Query(func(rows pgx.Rows) error {
 		return eachRecord(rows, func(found store.Record, err error) error {
-			r, damage = found, err
+			r = found
+			damage = err
 			return nil
 		})
 	})
@@ -304,9 +313,11 @@ func eachRecord(rows pgx.Rows, each func(store.Record, error) error) error {
 			if err := finish(); err != nil {
 				return err
 			}
-			r, damage = store.Record{Key: key, Sections: state.Sections{}}, nil
+			r = store.Record{Key: key, Sections: state.Sections{}}
+			damage = nil
 		}
-		if r.Sections[string(name)] = value; checksum(key, string(name), value) != sum {
+		r.Sections[string(name)] = value
+		if checksum(key, string(name), value) != sum {
 			damage = &store.DamagedError{Key: key}
 		}
 	}

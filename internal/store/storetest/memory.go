@@ -55,14 +55,16 @@ func (m *Memory) SetDown(isDown bool) {
 func (m *Memory) Backup() (restore func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	parts, claim := m.parts, m.claim
+	parts := m.parts
+	claim := m.claim
 	for p := range parts {
 		parts[p].records = maps.Clone(parts[p].records)
 	}
 	return func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.parts, m.claim = parts, claim
+		m.parts = parts
+		m.claim = claim
 	}
 }
 
@@ -112,7 +114,9 @@ func (m *Memory) save(cluster uint64, batches []store.Batch) (refused []store.Re
 }
 
 func (p *partition) apply(b *store.Batch, isDatabase bool) {
-	if p.term, p.serial = b.Term, b.Serial; b.Erase || p.records == nil {
+	p.term = b.Term
+	p.serial = b.Serial
+	if b.Erase || p.records == nil {
 		p.records = map[string]store.Record{}
 	}
 	for _, w := range b.Writes {
@@ -124,11 +128,13 @@ func (p *partition) apply(b *store.Batch, isDatabase bool) {
 			maps.Copy(r.Sections, p.records[w.Key].Sections)
 		}
 		for _, edit := range w.Edits {
-			if r.Sections[edit.Name] = append([]byte{}, edit.Value...); edit.Deletes() {
+			r.Sections[edit.Name] = append([]byte{}, edit.Value...)
+			if edit.Deletes() {
 				delete(r.Sections, edit.Name)
 			}
 		}
-		if p.records[w.Key] = r; len(r.Sections) == 0 {
+		p.records[w.Key] = r
+		if len(r.Sections) == 0 {
 			delete(p.records, w.Key)
 		}
 	}

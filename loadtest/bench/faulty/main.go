@@ -99,7 +99,8 @@ func (s *seen) play(ctx context.Context, c *client.Client, shift time.Duration) 
 		if _, err := c.Call(ctx, echo.Topic, "e", part.EmptyMap); err != nil {
 			s.failed.Add(1)
 		}
-		if s.took.Add(time.Since(due)); time.Since(due) > noticed {
+		s.took.Add(time.Since(due))
+		if time.Since(due) > noticed {
 			hit()
 		}
 	}

@@ -89,7 +89,8 @@ func (l *Lab) script(cuts []Cut) (string, error) {
 	b.WriteString("add table bridge cut\ndelete table bridge cut\ntable bridge cut {\n")
 	b.WriteString("chain forward {\ntype filter hook forward priority 0; policy accept;\n")
 	for _, c := range cuts {
-		from, to := l.addrs[c.From], l.addrs[c.To]
+		from := l.addrs[c.From]
+		to := l.addrs[c.To]
 		if from == "" || to == "" || c.From == c.To {
 			return "", fmt.Errorf("from %q to %q: want two hosts", c.From, c.To)
 		}

@@ -86,7 +86,8 @@ func (l *Lab) build(ctx context.Context, hosts []string) error {
 		if l.addrs[h] != "" || h == bridge || h == "" || strings.ContainsAny(h, "/ -") {
 			return fmt.Errorf("host %q: want different names without dash, slash or blank", h)
 		}
-		l.addrs[h], l.order = fmt.Sprintf("10.77.0.%d", i+1), append(l.order, h)
+		l.addrs[h] = fmt.Sprintf("10.77.0.%d", i+1)
+		l.order = append(l.order, h)
 		fmt.Fprintln(&spaces, "netns add", l.prefix+h)
 		fmt.Fprintf(&ports, "link add p%d type veth peer name eth0 netns %s\nlink set p%[1]d master br0 up\n", i, l.prefix+h)
 	}

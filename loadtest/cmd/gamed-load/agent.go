@@ -64,7 +64,8 @@ func readAgentKey(file string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--agent-key-file: %w", err)
 	}
-	if key = bytes.TrimSpace(key); len(key) < minKey {
+	key = bytes.TrimSpace(key)
+	if len(key) < minKey {
 		return nil, fmt.Errorf("--agent-key-file: %s has %d bytes, want at least %d; make one with: openssl rand -hex 32",
 			file, len(key), minKey)
 	}

@@ -45,7 +45,8 @@ func (f *fleet) needed(players int) int {
 		machines := max(len(f.agents), 1)
 		n = (players + each*machines - 1) / (each * machines) * machines
 	}
-	if n = min(n, players); n == 1 && len(f.agents) == 0 {
+	n = min(n, players)
+	if n == 1 && len(f.agents) == 0 {
 		return 0
 	}
 	return n
@@ -104,7 +105,9 @@ func startGenerator(leader *os.File, lab *netlab.Lab) (*exec.Cmd, error) {
 	if lab != nil {
 		cmd = lab.Command(netlab.Outside, self, "generator")
 	}
-	cmd.Stdin, cmd.Stderr, cmd.Env = leader, os.Stderr, append([]string{"GOGC=200"}, os.Environ()...)
+	cmd.Stdin = leader
+	cmd.Stderr = os.Stderr
+	cmd.Env = append([]string{"GOGC=200"}, os.Environ()...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for the leader, which then collects the results
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start a generator: %w", err)

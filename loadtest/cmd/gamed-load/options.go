@@ -196,7 +196,8 @@ func (o *nodeOptions) open(ctx context.Context, site *scenario.Site) error {
 		if err != nil {
 			return err
 		}
-		o.target, site.Addrs = c, c.Addrs
+		o.target = c
+		site.Addrs = c.Addrs
 	case o.demo != "" && site.Faults != nil && site.Faults.Has("stop"):
 		return errors.New("--fault: the nodes of a demo share one process, so none can be stopped alone; use split")
 	case o.demo != "":
@@ -204,13 +205,15 @@ func (o *nodeOptions) open(ctx context.Context, site *scenario.Site) error {
 		if err != nil {
 			return err
 		}
-		o.target, site.Addrs = d, d.Addrs
+		o.target = d
+		site.Addrs = d.Addrs
 	default:
 		nodes, err := o.start(ctx, site.Logger, site.Faults)
 		if err != nil {
 			return err
 		}
-		o.target, site.Nodes = nodes, nodes
+		o.target = nodes
+		site.Nodes = nodes
 	}
 	if site.Faults == nil {
 		return nil

@@ -35,7 +35,8 @@ func (p *progress) second(s measure.Second) {
 		fmt.Fprintf(p.out, "%6s ----- %s\n", clock(s.At), f)
 	}
 	r := report.NewRow(&s)
-	p50, p99 := "-", "-"
+	p50 := "-"
+	p99 := "-"
 	if len(s.Took) > 0 {
 		p50, p99 = measure.Text(r.P50), measure.Text(r.P99)
 	}

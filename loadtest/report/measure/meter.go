@@ -39,7 +39,8 @@ func NewMeter(watch func(Second)) *Meter {
 func (m *Meter) Start() (stop func()) {
 	began := time.Now()
 	tick := time.NewTicker(time.Second)
-	quit, done := make(chan struct{}), make(chan struct{})
+	quit := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		for over := time.Second; ; {
@@ -62,7 +63,10 @@ func (m *Meter) Start() (stop func()) {
 func (m *Meter) turn() {
 	m.mu.Lock()
 	s := m.now
-	s.Took, s.Late, s.Logins, s.Resumes = m.took.Take(), m.late.Take(), m.logins.Take(), m.resumes.Take()
+	s.Took = m.took.Take()
+	s.Late = m.late.Take()
+	s.Logins = m.logins.Take()
+	s.Resumes = m.resumes.Take()
 	m.now = Second{At: s.At + 1, Players: s.Players}
 	m.timeline.Add(s)
 	m.mu.Unlock()
@@ -143,7 +147,8 @@ func (p *Player) Next(ctx context.Context, stop <-chan struct{}) (due time.Time,
 	if !ok {
 		return due, false
 	}
-	if ok = p.Wait(ctx, stop, due); !ok && ctx.Err() == nil {
+	ok = p.Wait(ctx, stop, due)
+	if !ok && ctx.Err() == nil {
 		p.unsent(due)
 	}
 	return due, ok
@@ -184,7 +189,8 @@ func (p *Player) unsent(due time.Time) {
 // Done counts a call that was due at a time and is answered now, with its code and the node that the player is connected to. Only calls
 // with the code "ok" have a latency: a refusal says nothing about how long players wait.
 func (p *Player) Done(due time.Time, code, node string) {
-	now, m := time.Now(), p.meter
+	now := time.Now()
+	m := p.meter
 	if code == "ok" {
 		m.took.Add(now.Sub(due))
 	}

@@ -37,7 +37,7 @@ func ParseStages(text string) (Stages, error) {
 		if errors.Join(err1, err2, err3) != nil || d <= 0 || !(a >= 0 && a <= maxRate && b >= 0 && b <= maxRate) {
 			return nil, fmt.Errorf("stage %q: want DURATION:CALLS_PER_SECOND, such as 2m:5000, or a ramp such as 30s:0-5000", part)
 		}
-		all = append(all, Stage{d, a, b})
+		all = append(all, Stage{For: d, From: a, To: b})
 	}
 	return all, nil
 }
@@ -54,7 +54,7 @@ func (s Stages) Length() (d time.Duration) {
 func (s Stages) Scale(by float64) Stages {
 	out := make(Stages, len(s))
 	for i, g := range s {
-		out[i] = Stage{g.For, g.From * by, g.To * by}
+		out[i] = Stage{For: g.For, From: g.From * by, To: g.To * by}
 	}
 	return out
 }

@@ -17,7 +17,8 @@ type Second struct {
 
 func (s *Second) count(code, node string) {
 	if s.Codes == nil {
-		s.Codes, s.Nodes = map[string]int64{}, map[string]int64{}
+		s.Codes = map[string]int64{}
+		s.Nodes = map[string]int64{}
 	}
 	s.Codes[code]++
 	if node != "" {

@@ -39,7 +39,8 @@ func Record(ctx context.Context, l net.Listener, node string, out io.Writer) err
 	for n := 1; ; n++ {
 		conn, err := l.Accept()
 		if err != nil {
-			if fail(err); ctx.Err() != nil {
+			fail(err)
+			if ctx.Err() != nil {
 				return nil
 			}
 			return context.Cause(running)

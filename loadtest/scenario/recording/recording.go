@@ -57,7 +57,8 @@ func ReadFile(name string) ([]Session, error) {
 		i, known := index[c.Session]
 		if !known {
 			i = len(sessions)
-			index[c.Session], sessions = i, append(sessions, nil)
+			index[c.Session] = i
+			sessions = append(sessions, nil)
 		}
 		sessions[i] = append(sessions[i], c)
 	}

@@ -49,9 +49,11 @@ func parseJSON(b []byte) (trivia.Show, error) {
 		Kind: f.Kind, Lives: f.Lives, Places: f.Places, Delay: f.Delay,
 		IsManual: f.Manual, NeedsApproval: f.Approval, HasPages: f.Pages, HasExport: f.Export,
 	}}
-	list, parse := f.Questions, ownQuestion
+	list := f.Questions
+	parse := ownQuestion
 	if len(f.Results) > 0 {
-		list, parse = f.Results, openTriviaQuestion
+		list = f.Results
+		parse = openTriviaQuestion
 	}
 	at := 0
 	for i, raw := range list {
@@ -60,7 +62,8 @@ func parseJSON(b []byte) (trivia.Show, error) {
 		if err != nil {
 			return s, fmt.Errorf("line %d: question %d: %w", lineAt(b, int64(at)), i+1, err)
 		}
-		s.Questions, at = append(s.Questions, q), at+len(raw)
+		s.Questions = append(s.Questions, q)
+		at = at + len(raw)
 	}
 	return s, nil
 }

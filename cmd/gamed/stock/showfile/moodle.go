@@ -15,7 +15,8 @@ var aikenChoice = regexp.MustCompile(`^([A-Z])[.)]\s+(.*)`)
 
 // parseAiken reads questions that have a line of text, lines such as "A. Mars" and a line such as "ANSWER: A".
 func parseAiken(text string) (list []trivia.Question, _ error) {
-	q, begin := trivia.Question{}, 0
+	q := trivia.Question{}
+	begin := 0
 	for i, line := range strings.Split(text, "\n") {
 		line = strings.TrimSpace(line)
 		answer, isAnswer := strings.CutPrefix(line, "ANSWER:")
@@ -23,15 +24,18 @@ func parseAiken(text string) (list []trivia.Question, _ error) {
 		switch m := aikenChoice.FindStringSubmatch(line); {
 		case line == "":
 		case isAnswer:
-			if answer = strings.TrimSpace(answer); len(answer) != 1 || answer < "A" || answer >= next {
+			answer = strings.TrimSpace(answer)
+			if len(answer) != 1 || answer < "A" || answer >= next {
 				return nil, fmt.Errorf("line %d: ANSWER: %q is not the letter of a choice", i+1, answer)
 			}
 			if err := setRight(&q, []int{int(answer[0] - 'A')}); err != nil {
 				return nil, fmt.Errorf("line %d: %w", begin, err)
 			}
-			list, q = append(list, q), trivia.Question{}
+			list = append(list, q)
+			q = trivia.Question{}
 		case q.Text == "":
-			q, begin = trivia.Question{Text: line, Seconds: defaultSeconds}, i+1
+			q = trivia.Question{Text: line, Seconds: defaultSeconds}
+			begin = i + 1
 		case m != nil && m[1] == next:
 			q.Choices = append(q.Choices, m[2])
 		default:
@@ -58,9 +62,11 @@ var (
 
 // parseGIFT reads questions that empty lines separate.
 func parseGIFT(text string) (list []trivia.Question, _ error) {
-	block, begin := "", 0
+	block := ""
+	begin := 0
 	for i, line := range strings.Split(text+"\n", "\n") {
-		switch line = strings.TrimSpace(line); {
+		line = strings.TrimSpace(line)
+		switch {
 		case strings.HasPrefix(line, "//") || strings.HasPrefix(line, "$CATEGORY:"):
 		case len(block) > maxShow:
 			return nil, fmt.Errorf("line %d: want an empty line after each question", begin)
@@ -74,7 +80,8 @@ func parseGIFT(text string) (list []trivia.Question, _ error) {
 			if err != nil {
 				return nil, fmt.Errorf("line %d: %w", begin, err)
 			}
-			list, block = append(list, q), ""
+			list = append(list, q)
+			block = ""
 		}
 	}
 	return list, nil
@@ -86,7 +93,8 @@ func parseGIFTQuestion(block string) (trivia.Question, error) {
 		return trivia.Question{}, errors.New("want a question with one pair of braces, such as: Two and two? {=4 ~5}")
 	}
 	plain := func(s string) string {
-		if s = showEscapes.Replace(s); m[1] == "html" {
+		s = showEscapes.Replace(s)
+		if m[1] == "html" {
 			s = html.UnescapeString(htmlTag.ReplaceAllString(s, ""))
 		}
 		return strings.TrimSpace(s)

@@ -28,14 +28,16 @@ const (
 
 // Read reads and checks a file; "-" is stdin. Unless its name ends in .csv, .tsv, .gift or .json, the content decides the format.
 func Read(path string, stdin io.Reader) (trivia.Show, error) {
-	name, in := "standard input", stdin
+	name := "standard input"
+	in := stdin
 	if path != "-" {
 		f, err := os.Open(path)
 		if err != nil {
 			return trivia.Show{}, fmt.Errorf("read show: %w", err)
 		}
 		defer f.Close()
-		name, in = path, f
+		name = path
+		in = f
 	}
 	b, err := io.ReadAll(io.LimitReader(in, maxFile+1))
 	if err != nil {
@@ -59,7 +61,8 @@ var (
 func Parse(b []byte, ext string) (s trivia.Show, err error) {
 	s.Pause = trivia.DefaultPause
 	text := textfile.Decode(b)
-	trimmed, isTable := bytes.TrimSpace(text), ext == ".csv" || ext == ".tsv"
+	trimmed := bytes.TrimSpace(text)
+	isTable := ext == ".csv" || ext == ".tsv"
 	switch {
 	case bytes.HasPrefix(b, []byte("PK\x03\x04")):
 		s.Questions, err = parseXLSX(b)
