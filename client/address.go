@@ -61,12 +61,14 @@ func (b *book) givenRound(skipLast bool) []string {
 	if b.last == "" {
 		return slices.Clone(b.given)
 	}
+
 	var round []string
 	for _, addr := range slices.Concat(b.learned, shuffled(b.given)) {
 		if addr != b.last && slices.Contains(b.given, addr) && !slices.Contains(round, addr) {
 			round = append(round, addr)
 		}
 	}
+
 	if !skipLast && slices.Contains(b.given, b.last) {
 		round = append(round, b.last)
 	}
@@ -81,15 +83,18 @@ func (b *book) round(skipLast bool) func(yield func(string) bool) {
 				return
 			}
 		}
+
 		candidates := slices.DeleteFunc(slices.Clone(b.learned), func(addr string) bool { return slices.Contains(b.given, addr) })
 		if len(candidates) == 0 {
 			return
 		}
+
 		i := slices.IndexFunc(candidates, func(addr string) bool { return !slices.Contains(b.tried, addr) })
 		if i < 0 {
 			i = 0
 			b.tried = nil
 		}
+
 		b.tried = append(b.tried, candidates[i])
 		yield(candidates[i])
 	}
@@ -122,10 +127,12 @@ func (c *Client) openStream(ctx context.Context, u *url.URL) (net.Conn, error) {
 	if port := map[string]string{"ws": "80", "wss": "443"}[u.Scheme]; port != "" {
 		host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))
 	}
+
 	conn, err := c.opts.Dialer(ctx, host)
 	if err != nil || !isSecure(u.Scheme+"://") {
 		return conn, err
 	}
+
 	config := cmp.Or(c.opts.TLS, &tls.Config{}).Clone()
 	config.ServerName = cmp.Or(config.ServerName, u.Hostname())
 	secure := tls.Client(conn, config)
@@ -142,8 +149,10 @@ func (c *Client) open(addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, stop := context.WithTimeout(c.ctx, c.opts.ConnectTimeout)
 	defer stop()
+
 	conn, err := c.openStream(ctx, u)
 	if err != nil || u.Scheme != "ws" && u.Scheme != "wss" {
 		return conn, err
@@ -157,17 +166,20 @@ func (c *Client) fetchGuest(ctx context.Context, addr string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	target := url.URL{Scheme: "http", Host: u.Host, Path: strings.TrimSuffix(u.Path, "/") + "/guest"} // openStream adds TLS
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, target.String(), nil)
 	if err != nil {
 		return "", err
 	}
+
 	dial := func(context.Context, string, string) (net.Conn, error) { return c.openStream(ctx, u) }
 	answer, err := (&http.Transport{DialContext: dial, DisableKeepAlives: true}).RoundTrip(request)
 	if err != nil {
 		return "", err
 	}
 	defer answer.Body.Close()
+
 	body, _ := io.ReadAll(io.LimitReader(answer.Body, 16<<10)) // after an error the body is no JSON
 	var guest struct{ Token string }
 	if answer.StatusCode != http.StatusOK || json.Unmarshal(body, &guest) != nil {

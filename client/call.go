@@ -72,6 +72,7 @@ func (c *Client) Start(ctx context.Context, topic, event string, payload any) *P
 	k.payload, k.err = encode(topic, event, payload)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case k.err != nil:
 	case c.err != nil:
@@ -86,6 +87,7 @@ func (c *Client) Start(ctx context.Context, topic, event string, payload any) *P
 		c.flush()
 		return k
 	}
+
 	close(k.done)
 	return k
 }
@@ -118,6 +120,7 @@ func (c *Client) Cast(topic, event string, payload any) error {
 	body, err := encode(topic, event, payload)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case err != nil:
 	case c.err != nil:
@@ -152,6 +155,7 @@ func (c *Client) begin(ctx context.Context, k *Pending, place int) {
 func (c *Client) giveUp(k *Pending, cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case k.isOver:
 		return
@@ -162,6 +166,7 @@ func (c *Client) giveUp(k *Pending, cause error) {
 	default:
 		cause = fmt.Errorf("%w (sent, outcome unknown)", cause)
 	}
+
 	if c.failure != nil {
 		cause = fmt.Errorf("%w; the last connection failed: %s", cause, c.failure.Error())
 	}
@@ -169,6 +174,7 @@ func (c *Client) giveUp(k *Pending, cause error) {
 		c.finish(k, nil, cause)
 		return
 	}
+
 	c.settle(k, nil, cause)
 	c.flush()
 }
@@ -180,6 +186,7 @@ func (c *Client) flush() {
 	if l == nil || c.closing {
 		return
 	}
+
 	now := time.Now()
 	var heldTopics []string
 	for i := 0; i < len(c.calls); i++ {
@@ -200,6 +207,7 @@ func (c *Client) flush() {
 		default:
 			c.transmit(k, now)
 		}
+
 		if k.refusal != nil && holdsAll(k.refusal.Code) {
 			return
 		}
@@ -243,11 +251,13 @@ func (c *Client) transmit(k *Pending, now time.Time) {
 	default:
 		c.stats.Resent++
 	}
+
 	c.pace.charge(now)
 	c.send(l, func(dst []byte) []byte { return protocol.AppendCall(dst, k.ref, k.topic, k.event, k.payload) })
 	if k.origin == byCast {
 		return
 	}
+
 	k.isSent = true
 	l.open = l.open + 1
 	l.openBytes = l.openBytes + len(k.payload)
@@ -265,16 +275,19 @@ func (c *Client) replied(l *link, ref uint64, status protocol.Code, payload []by
 		c.mu.Unlock()
 		return
 	}
+
 	k := c.calls[i]
 	k.isSent = false
 	l.open = l.open - 1
 	l.openBytes = l.openBytes - len(k.payload)
 	l.isSlow = false
+
 	if status == protocol.CodeOK {
 		c.settle(k, payload, nil)
 	} else {
 		c.refused(k, failure(status, payload))
 	}
+
 	c.flush()
 	hasRejoined := k.origin == byRejoin && status == protocol.CodeOK && k.room.isWanted
 	c.mu.Unlock()
@@ -367,9 +380,11 @@ func encode(topic, event string, payload any) (body []byte, err error) {
 			err = fmt.Errorf("encode payload: %v", r)
 		}
 	}()
+
 	if body, err = protocol.Normalize(game.Encode(payload)); err != nil {
 		return nil, fmt.Errorf("encode payload: %w", err)
 	}
+
 	frame := protocol.AppendCall(nil, 1<<63, topic, event, body)[4:]
 	if len(frame) > protocol.MaxFrameIn {
 		return nil, fmt.Errorf("frame of %d bytes, the limit is %d", len(frame), protocol.MaxFrameIn)

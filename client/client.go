@@ -59,17 +59,20 @@ func Dial(ctx context.Context, addrs []string, o Options) (*Client, error) {
 	if len(addrs) == 0 {
 		return nil, errors.New("client: no address to connect to")
 	}
+
 	c := &Client{
 		opts:  o,
 		ready: make(chan struct{}), done: make(chan struct{}),
 		book: book{given: slices.Clone(addrs)}, token: o.Token, rooms: map[string]*room{}, seen: streams{},
 	}
+
 	c.wake = time.AfterFunc(time.Hour, c.woken)
 	c.wake.Stop()
 	c.notes = notes{opts: &c.opts, space: make(chan struct{}, 1)}
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	ctx, stop := context.WithTimeout(ctx, o.DialTimeout)
 	defer stop()
+
 	go func() { c.end(c.run()) }()
 	select {
 	case <-c.ready:
@@ -105,6 +108,7 @@ func (c *Client) Close() error {
 		}
 	}
 	c.mu.Unlock()
+
 	<-c.done
 	return nil
 }
@@ -189,11 +193,14 @@ func (c *Client) end(cause error) {
 	c.mu.Lock()
 	c.err = cause
 	c.wake.Stop()
+
 	for _, k := range c.calls {
 		c.finish(k, nil, c.closedError())
 	}
+
 	c.calls = nil
 	c.mu.Unlock()
+
 	c.tasks.Wait()
 	close(c.done)
 }

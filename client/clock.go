@@ -40,6 +40,7 @@ func (k *clock) pong(sent []byte, serverMS int64) {
 		k.isInDoubt = false
 		return // not the answer to one of our PINGs
 	}
+
 	roundTrip := since - time.Duration(n)
 	k.isInDoubt = roundTrip > slowPong && !k.isInDoubt
 	if !k.isInDoubt {
@@ -48,11 +49,13 @@ func (k *clock) pong(sent []byte, serverMS int64) {
 	if serverMS <= 0 {
 		return
 	}
+
 	most := time.UnixMilli(serverMS).Sub(time.Now().Add(-roundTrip).Round(0))
 	if roundTrip > slowPong && k.isKnown {
 		k.ahead = min(max(k.ahead, most-roundTrip), most)
 		return
 	}
+
 	k.ahead = most - min(roundTrip, slowPong)/2
 	k.isKnown = true
 }

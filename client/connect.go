@@ -34,11 +34,13 @@ func (c *Client) run() error {
 		if err != nil {
 			return err
 		}
+
 		err = c.serve(l)
 		wasSilent = errors.Is(err, errSilent)
 		if final := c.disconnected(l, err); final != nil {
 			return final
 		}
+
 		// One busy topic can end a slow connection every few seconds. Growing pauses would delay all other topics.
 		if code, _ := CodeOf(err); code == protocol.CodeSlowConsumer || time.Since(l.since) > c.opts.BackoffMax {
 			pause.Reset()
@@ -62,16 +64,19 @@ func (c *Client) connect(pause backoff.BackOff, wasSilent bool) (*link, error) {
 			if c.ctx.Err() != nil || errors.Is(err, ErrClosed) {
 				return nil, ErrClosed
 			}
+
 			c.opts.Logger.Debug("log in failed", "addr", addr, "err", err)
 			if g, ok := errors.AsType[*GoawayError](err); ok && g.Final() && !c.mayRenew(g) {
 				return nil, g
 			}
+
 			asked = max(asked, hint(err))
 			c.mu.Lock()
 			c.failure = err
 			c.mu.Unlock()
 			c.notes.tell(note{deliver: noteOf(c.opts.OnError, err).deliver, isError: true})
 		}
+
 		if !wait.Sleep(c.ctx, max(pause.NextBackOff(), asked)) {
 			return nil, ErrClosed
 		}
@@ -96,11 +101,13 @@ func (c *Client) attempt(addr string) (*link, error) {
 	if c.expired != nil && token == c.Token() {
 		return nil, c.expired
 	}
+
 	c.expired = nil
 	conn, err := c.open(addr)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", addr, err)
 	}
+
 	conn = &closing{Conn: conn, close: sync.OnceValue(conn.Close)}
 	l := &link{conn: conn, addr: addr, since: time.Now(), heartbeat: heartbeat}
 	if err := c.login(l, token); err != nil {
@@ -113,28 +120,34 @@ func (c *Client) attempt(addr string) (*link, error) {
 // login sends HELLO and waits for WELCOME.
 func (c *Client) login(l *link, token string) error {
 	defer closeOn(c.ctx, l.conn)()
+
 	_ = l.conn.SetDeadline(time.Now().Add(c.opts.HelloTimeout))
 	if _, err := l.conn.Write(c.hello(token)); err != nil {
 		return fmt.Errorf("write hello: %w", err)
 	}
+
 	for {
 		body, err := l.next()
 		if err != nil {
 			return fmt.Errorf("wait for welcome: %w", err)
 		}
+
 		if kind, _ := protocol.FrameKind(body); kind != protocol.KindWelcome {
 			if err := c.handle(l, body); err != nil {
 				return err
 			}
 			continue
 		}
+
 		if err := protocol.CheckFrame(body); err != nil {
 			return fmt.Errorf("welcome: %w", err)
 		}
+
 		w, ok := protocol.ParseWelcome(body)
 		if !ok {
 			return errors.New("welcome: malformed")
 		}
+
 		_ = l.conn.SetDeadline(time.Time{})
 		return c.welcomed(l, w)
 	}
@@ -144,12 +157,14 @@ func (c *Client) login(l *link, token string) error {
 func (c *Client) fetchToken(addr string) (string, error) {
 	ctx, stop := context.WithTimeout(c.ctx, c.opts.HelloTimeout)
 	defer stop()
+
 	switch {
 	case c.opts.Guest && c.Token() == "":
 		return c.fetchGuest(ctx, addr)
 	case c.opts.Tokens == nil:
 		return c.Token(), nil
 	}
+
 	var token string
 	done := make(chan error, 1)
 	go func() { // the app's function may ignore ctx, or call Close
@@ -157,6 +172,7 @@ func (c *Client) fetchToken(addr string) (string, error) {
 		panicked := guard(func() { token, err = c.opts.Tokens(ctx) })
 		done <- errors.Join(err, panicked)
 	}()
+
 	select {
 	case err := <-done:
 		return token, err
@@ -168,6 +184,7 @@ func (c *Client) fetchToken(addr string) (string, error) {
 func (c *Client) hello(token string) []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.tries++
 	c.token = token
 	h := protocol.Hello{V: protocol.Version, Name: c.opts.Name, HasName: c.opts.Name != "", Token: token, HasToken: token != "",
@@ -196,20 +213,24 @@ func (c *Client) mayRenew(g *GoawayError) bool {
 func (c *Client) welcomed(l *link, w protocol.Welcome) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closing {
 		return ErrClosed
 	}
 	if w.HeartbeatMS > 0 {
 		l.heartbeat = time.Duration(min(w.HeartbeatMS, 1<<32)) * time.Millisecond
 	}
+
 	missed := make(map[string]bool, len(w.Missed))
 	for _, m := range w.Missed {
 		missed[m.Topic] = m.Missed
 	}
+
 	l.outstanding = outstanding
 	if w.Limits.Outstanding > 0 {
 		l.outstanding = int(min(w.Limits.Outstanding, 1<<16))
 	}
+
 	c.stats.Connects++
 	first := c.stats.Connects == 1
 	resumed := w.Resumed && !first
@@ -219,6 +240,7 @@ func (c *Client) welcomed(l *link, w protocol.Welcome) error {
 		c.stats.Sessions++
 		clear(c.seen)
 	}
+
 	c.ref = max(c.ref, w.Ref) // an app that was restarted may get a session in which higher refs were used
 	c.welcome = w
 	c.link = l
@@ -227,9 +249,11 @@ func (c *Client) welcomed(l *link, w protocol.Welcome) error {
 	c.ping(l) // for the clock
 	c.book.connected(l.addr)
 	c.book.learn(w.Addrs, w.Owner, l.addr) // now, because a node that crashes cannot send them in a GOAWAY
+
 	if first {
 		close(c.ready)
 	}
+
 	c.opts.Logger.Debug("logged in", "addr", l.addr, "node", w.Node, "player", w.Player, "resumed", resumed)
 	c.notes.tell(noteOf(c.opts.OnConnect,
 		Connected{Node: w.Node, Addr: l.addr, Resumed: w.Resumed, Degraded: w.Degraded, Missed: maps.Clone(missed)}))
@@ -243,12 +267,14 @@ func (c *Client) disconnected(l *link, cause error) error {
 	l.conn.Close()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.link = nil
 	c.failure = cause
 	c.dropConnection()
 	if c.closing || c.ctx.Err() != nil {
 		return ErrClosed
 	}
+
 	c.opts.Logger.Debug("connection ended", "addr", l.addr, "err", cause)
 	c.notes.tell(noteOf(c.opts.OnDisconnect, cause))
 	if g, ok := errors.AsType[*GoawayError](cause); ok && g.Final() {

@@ -80,15 +80,18 @@ func (c *Client) write(l *link) {
 			c.mu.Unlock()
 			return
 		}
+
 		batch := l.out
 		l.out = spare[:0]
 		c.mu.Unlock()
+
 		_ = l.conn.SetWriteDeadline(time.Now().Add(c.opts.WriteTimeout))
 		if _, err := l.conn.Write(batch); err != nil {
 			c.opts.Logger.Debug("write failed", "addr", l.addr, "err", err)
 			l.conn.Close()
 			return // writing stays true, so that no writer starts again for a dead connection
 		}
+
 		spare = batch[:0]
 		if cap(spare) > keepBuf {
 			spare = nil
@@ -122,12 +125,14 @@ func (l *link) fill(need int) error {
 	if l.in.Len() == 0 && l.in.Cap() > keepBuf {
 		l.in = bytes.Buffer{}
 	}
+
 	l.in.Grow(max(need, firstBuf) - l.in.Len())
 	room := l.in.AvailableBuffer()
 	n, err := l.conn.Read(room[:cap(room)])
 	if n == 0 {
 		return fmt.Errorf("read frame: %w", cmp.Or(err, io.ErrNoProgress))
 	}
+
 	l.in.Write(room[:n])
 	return nil
 }
@@ -136,6 +141,7 @@ func (l *link) fill(need int) error {
 func (c *Client) serve(l *link) error {
 	stop := closeOn(c.ctx, l.conn)
 	defer stop()
+
 	pinged := false
 	for {
 		c.mu.Lock()
@@ -172,6 +178,7 @@ func (c *Client) handle(l *link, body []byte) error {
 	if err := protocol.CheckFrame(body); err != nil {
 		return fmt.Errorf("frame from server: %w", err)
 	}
+
 	kind, _ := protocol.FrameKind(body)
 	ok := true
 	switch kind {
@@ -180,11 +187,13 @@ func (c *Client) handle(l *link, body []byte) error {
 		if f, ok = protocol.ParseReply(body); ok {
 			c.replied(l, f.Ref, f.Status, f.Payload)
 		}
+
 	case protocol.KindPush:
 		var f protocol.Push
 		if f, ok = protocol.ParsePush(body); ok {
 			c.pushed(&f)
 		}
+
 	case protocol.KindPing:
 		var t []byte
 		if t, ok = protocol.ParsePing(body); ok {
@@ -192,6 +201,7 @@ func (c *Client) handle(l *link, body []byte) error {
 			c.send(l, func(dst []byte) []byte { return protocol.AppendPong(dst, t) })
 			c.mu.Unlock()
 		}
+
 	case protocol.KindPong:
 		var t []byte
 		if t, ok = protocol.ParsePong(body); ok {
@@ -203,6 +213,7 @@ func (c *Client) handle(l *link, body []byte) error {
 			}
 			c.mu.Unlock()
 		}
+
 	case protocol.KindGoaway:
 		var f protocol.Goaway
 		if f, ok = protocol.ParseGoaway(body); ok {
@@ -210,6 +221,7 @@ func (c *Client) handle(l *link, body []byte) error {
 		}
 	default: // a frame that a later version of the server has added
 	}
+
 	if !ok {
 		return fmt.Errorf("frame from server: malformed, kind %d", kind)
 	}
@@ -227,6 +239,7 @@ func (c *Client) pushed(f *protocol.Push) {
 		c.notes.tell(noteOf(c.opts.OnGap, Gap{Topic: topic, From: missing, To: f.Offset - 1}))
 	}
 	c.mu.Unlock()
+
 	if isDuplicate {
 		return
 	}

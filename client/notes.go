@@ -64,9 +64,11 @@ func (n *notes) push(ctx context.Context, t note) {
 func (n *notes) tryPush(t note) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.closed {
 		return true
 	}
+
 	room := n.opts.PushQueue
 	if n.calls > 0 {
 		room *= moreQueues
@@ -74,6 +76,7 @@ func (n *notes) tryPush(t note) bool {
 	if n.pushes >= room {
 		return false
 	}
+
 	n.pushes++
 	n.add(t)
 	return true
@@ -129,9 +132,11 @@ func (n *notes) call(t *note) {
 		wait.Offer(n.space)
 	}
 	n.mu.Unlock()
+
 	if closed {
 		return
 	}
+
 	err := guard(t.deliver)
 	if err != nil && n.opts.OnError != nil && !t.isError {
 		err = guard(func() { n.opts.OnError(err) })

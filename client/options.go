@@ -91,6 +91,7 @@ func (o Options) withDefaults() (Options, error) {
 			given++
 		}
 	}
+
 	switch {
 	case given == 0:
 		return o, errors.New("client: one of Name, Token, Tokens and Guest is needed")
@@ -99,6 +100,7 @@ func (o Options) withDefaults() (Options, error) {
 	case o.Name != "" && !protocol.ValidPlayer(o.Name):
 		return o, errors.New("client: Name: want 1-64 of A-Za-z0-9_.-")
 	}
+
 	orDefault(&o.DialTimeout, 15*time.Second)
 	orDefault(&o.ConnectTimeout, 3*time.Second)
 	orDefault(&o.HelloTimeout, 10*time.Second)
@@ -108,10 +110,12 @@ func (o Options) withDefaults() (Options, error) {
 	orDefault(&o.BackoffMax, 5*time.Second)
 	orDefault(&o.PushQueue, 1024)
 	o.BackoffMax = max(o.BackoffMax, o.BackoffMin)
+
 	if o.Dialer == nil {
 		d := &net.Dialer{KeepAlive: -1} // no TCP keep-alive: the protocol has its own heartbeat
 		o.Dialer = func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
 	}
+
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	return o, nil
 }

@@ -29,10 +29,12 @@ func (c *Client) noteWish(k *Pending, hasPayload bool) {
 	if isJoin && c.rooms[k.topic] == nil {
 		c.rooms[k.topic] = &room{hasView: make(chan struct{})}
 	}
+
 	k.room = c.rooms[k.topic]
 	if k.room == nil {
 		return
 	}
+
 	k.room.isWanted = isJoin
 	switch {
 	case !isJoin:
@@ -48,6 +50,7 @@ func (c *Client) noteOutcome(k *Pending, answer []byte, err error) {
 	if err == nil {
 		r.isMember = k.event == "join"
 	}
+
 	if err == nil && r.isMember {
 		if r.isWanted {
 			r.join = k.payload
@@ -56,9 +59,11 @@ func (c *Client) noteOutcome(k *Pending, answer []byte, err error) {
 			c.seen.joined(k.topic, offset, k.before)
 		}
 	}
+
 	if r.isMember {
 		return
 	}
+
 	delete(c.seen, k.topic)
 	if !c.isChanging(r) {
 		delete(c.rooms, k.topic)
@@ -117,6 +122,7 @@ func (c *Client) restoreRooms(isResumed bool, member map[string]bool) {
 	if !isResumed {
 		c.dropSession()
 	}
+
 	for _, topic := range slices.Backward(slices.Sorted(maps.Keys(c.rooms))) {
 		switch r := c.rooms[topic]; {
 		case r.isMember || c.isChanging(r):

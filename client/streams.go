@@ -25,6 +25,7 @@ func (s streams) accept(topic []byte, offset uint64) (name string, fresh bool, m
 		}
 		return name, true, 0
 	}
+
 	switch {
 	case offset == 0:
 		return st.topic, true, 0
@@ -33,6 +34,7 @@ func (s streams) accept(topic []byte, offset uint64) (name string, fresh bool, m
 	case offset > st.seen+1:
 		missing = st.seen + 1
 	}
+
 	st.seen = offset
 	return st.topic, true, missing
 }
@@ -47,6 +49,7 @@ func (s streams) joined(topic string, offset, before uint64) {
 		}
 		return
 	}
+
 	if offset < before {
 		st.seen = offset
 	} else {
@@ -85,9 +88,11 @@ func (s streams) list(taken int) []protocol.Seen {
 			room -= cost
 		}
 	}
+
 	if own := s[""]; own != nil {
 		add(own)
 	}
+
 	for topic, st := range s {
 		if topic != "" {
 			add(st)

@@ -22,11 +22,14 @@ func (c *Client) State(ctx context.Context, topic string) (game.Payload, error) 
 	c.mu.Lock()
 	r := c.rooms[topic]
 	c.mu.Unlock()
+
 	if r == nil {
 		return nil, fmt.Errorf("state of %s: join first", topic)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, c.opts.CallTimeout)
 	defer cancel()
+
 	select {
 	case <-r.hasView:
 	case <-ctx.Done():
@@ -34,6 +37,7 @@ func (c *Client) State(ctx context.Context, topic string) (game.Payload, error) 
 	case <-c.done:
 		return nil, fmt.Errorf("state of %s: %w", topic, ErrClosed)
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return r.mirror.View(), nil
@@ -50,10 +54,12 @@ func (c *Client) synced(topic string, payload []byte) {
 func (c *Client) takeSync(topic string, payload []byte) *Sync {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	r := c.rooms[topic]
 	if r == nil || !r.isWanted {
 		return nil
 	}
+
 	hadView := r.mirror.HasView()
 	changes, err := r.mirror.Take(payload)
 	if err != nil && !slices.Contains(c.calls, r.asking) {
@@ -61,6 +67,7 @@ func (c *Client) takeSync(topic string, payload []byte) *Sync {
 		c.begin(c.ctx, r.asking, len(c.calls))
 		c.flush()
 	}
+
 	if !hadView && r.mirror.HasView() {
 		close(r.hasView)
 	}

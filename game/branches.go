@@ -16,12 +16,14 @@ func Branched(g Game) Game {
 	if player == nil {
 		player = PlayerOf[None]()
 	}
+
 	g.Room = func(id string) Room {
 		if place, ok := branch.PlaceOf(g.Name + ":" + id); ok {
 			return branch.NewRoom(place, room(id).(branch.RoomPart))
 		}
 		return room(id)
 	}
+
 	g.Player = func(id string) part.Player {
 		if place, ok := branch.PlaceOf(g.Name + ":" + id); ok {
 			return &branch.Player{PlayerPart: player(id).(branch.PlayerPart), Place: place}

@@ -129,6 +129,7 @@ func (c *Context) Answer(caller Caller, v any, err error) {
 	if _, bad := fmt.Sscanf(string(caller), "%d %t %s", &to.Ref, &to.Client, &who); bad != nil {
 		panic(fmt.Sprintf("game: Answer: %.80q is not a result of Defer", caller))
 	}
+
 	to.Session, to.Key, _ = strings.Cut(who, "/")
 	if err != nil {
 		a := refusal(err)

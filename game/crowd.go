@@ -53,11 +53,13 @@ func Shared[T any](c *PlayerContext) (v T, ok bool) {
 	if s == nil {
 		return v, false
 	}
+
 	if cached := s.Decoded.Load(); cached != nil {
 		if v, ok = (*cached).(T); ok {
 			return v, true
 		}
 	}
+
 	fresh := ownReader[T]("the shared value of " + c.Topic())(s.Payload)
 	s.Decoded.Store(new(any(fresh)))
 	return fresh, true

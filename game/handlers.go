@@ -187,6 +187,7 @@ func newHandlers[S any, C AnyContext](list []Handler[S, C]) *handlers[S, C] {
 		timers:      map[string]func(*S, C){},
 		tasks:       map[string]*part.Task{},
 	}
+
 	for _, h := range list {
 		if l.declared[h.hook] {
 			panic(fmt.Sprintf("game: two handlers for %v", h.hook))
@@ -194,6 +195,7 @@ func newHandlers[S any, C AnyContext](list []Handler[S, C]) *handlers[S, C] {
 		l.declared[h.hook] = true
 		h.add(l)
 	}
+
 	blank := newPart(l)
 	l.blank = sum(blank.appendState(nil))
 	return l

@@ -86,6 +86,7 @@ func (c *RoomContext) List(labels Labels) {
 	if err := labels.check(); err != nil {
 		panic("game: List: " + err.Error())
 	}
+
 	own, _ := c.listings().Get("")
 	own.Labels = labels
 	own.IsListed = true
@@ -108,6 +109,7 @@ func (r *typedRoom[S]) reserve(c *RoomContext, p Payload) error {
 	if err := p.Decode(&in); err != nil {
 		return err
 	}
+
 	own, _ := c.listings().Get("")
 	switch {
 	case in.IsNew:
@@ -119,9 +121,11 @@ func (r *typedRoom[S]) reserve(c *RoomContext, p Payload) error {
 	case r.seats().InviteOnly:
 		return errNoSeat
 	}
+
 	own.Ticket = in.Ticket
 	own.IsSent = false
 	c.listings().Put("", own)
+
 	if in.IsNew {
 		c.player = in.Player
 		if err := r.open(&r.state, c, in.Labels); err != nil {
@@ -137,6 +141,7 @@ func (c *RoomContext) report() {
 	if out := c.raw.Outcome(); !ok || out.Undo || out.IsUnknown {
 		return
 	}
+
 	mayHoldMoney := c.noteMoney()
 	players := c.seated()
 	free := max(c.freeSeats(), 0)
@@ -144,11 +149,13 @@ func (c *RoomContext) report() {
 		free = 0
 	}
 	isEmpty := players+c.raw.Entries.Len(invitations) == 0
+
 	// The entry's score has the numbers that were sent last, and Put resets it. So a tick need not decode the entry.
 	sent := int64(players+1)<<32 | int64(free)
 	if e.Score == sent && !isEmpty {
 		return
 	}
+
 	own := c.listings().decode(e)
 	if own.IsListed || !own.IsSent {
 		own.Players = players
@@ -158,10 +165,12 @@ func (c *RoomContext) report() {
 		name, _, _ := protocol.SplitTopic(c.Topic())
 		c.Deliver(Address{Topic: name + ":"}, listingEvent, own.listing)
 	}
+
 	if !isEmpty {
 		c.listings().put("", sent, own)
 		return
 	}
+
 	c.listings().Delete("")
 	if own.ByLobby && (!mayHoldMoney || c.declared[hook{kind: "OnClose"}]) {
 		c.Close()

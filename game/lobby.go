@@ -60,6 +60,7 @@ func (l *lobby) Call(c *part.Context, m *part.Message) {
 	default:
 		err = Refuse(protocol.CodeNotFound, "%s is a matchmaker: call queue or cancel", c.Me.Topic)
 	}
+
 	if err != nil {
 		c.Outcome().Answer = refusal(err)
 	}
@@ -71,6 +72,7 @@ func (l *lobby) callOfListings(c *part.Context, m *part.Message) error {
 	if err == nil {
 		err = in.Labels.check()
 	}
+
 	switch {
 	case err != nil:
 	case m.Once && m.Event == listingEvent:
@@ -94,6 +96,7 @@ func (l *lobby) update(c *part.Context, m *part.Message) error {
 		listedRooms(c).Delete(m.From.Topic)
 		return nil
 	}
+
 	old, _ := listedRooms(c).Get(m.From.Topic)
 	in.Ticket = max(in.Ticket, old.Ticket) // the room does not count the reservations that it refused
 	putListed(c, m.From.Topic, listed{in, max(old.Sent, in.Ticket)})
@@ -146,10 +149,12 @@ func (l *lobby) propose(c *part.Context, r reservation) {
 			break
 		}
 	}
+
 	r.IsNew = topic == ""
 	if r.IsNew {
 		topic = l.newTopic(c)
 	}
+
 	room.Sent++
 	r.Ticket = room.Sent
 	putListed(c, topic, room)
@@ -170,6 +175,7 @@ func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
 	if d.Event != reserveEvent {
 		return
 	}
+
 	var r reservation
 	if err := d.Payload.Decode(&r); err != nil {
 		return // never: the lobby has encoded it
@@ -178,6 +184,7 @@ func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
 		c.ReplyTo(r.Caller, part.NewMap().Text("topic", d.To.Topic))
 		return
 	}
+
 	if room, ok := listedRooms(c).Get(d.To.Topic); ok && d.Code == protocol.CodeForbidden && !r.IsNew {
 		room.Free = 0
 		room.Ticket = max(room.Ticket, r.Ticket)
@@ -185,6 +192,7 @@ func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
 	} else {
 		listedRooms(c).Delete(d.To.Topic)
 	}
+
 	if r.IsNew { // another new room would refuse the labels too
 		c.FailTo(r.Caller, d.Code, d.Text)
 		return

@@ -67,6 +67,7 @@ func (p *typedPart[S, C]) ensure(ctx C) {
 		p.create(&p.state, ctx)
 		ctx.common().raw.Changed()
 	}
+
 	if h := p.heritage; h != nil && h.convert != nil {
 		h.convert(&p.state, ctx)
 		h.convert = nil
@@ -104,12 +105,14 @@ func (p *typedPart[S, C]) call(ctx C, payload Payload, h *callee[S, C]) bool {
 		c.Fail(protocol.CodeForbidden, "only a %s may do this", role)
 		return false
 	}
+
 	p.ensure(ctx)
 	answer, invalid, refused := h.call(&p.state, ctx, payload)
 	if why := cmp.Or(invalid, refused); why != nil {
 		refuse(c, why, refused != nil)
 		return false
 	}
+
 	c.ReplyPayload(answer)
 	if !h.isReader || c.Outcome().Changed {
 		p.commit(c)

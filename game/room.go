@@ -15,6 +15,7 @@ func RoomOf[S any](list ...Handler[S, *RoomContext]) func(id string) Room {
 	if l.sync != nil && l.events[delta.Event] != nil {
 		panic("game: a room with Sync has the event sync already: choose another name")
 	}
+
 	return func(id string) Room {
 		r := &typedRoom[S]{newPart(l)}
 		switch {
@@ -58,12 +59,14 @@ func (r *typedRoom[S]) Call(c *part.Context, m *part.Message) {
 			refuse(c, err, true)
 		}
 		r.commit(c)
+
 	case m.Once && m.Event == matchEvent && r.matchmaker != nil:
 		r.ensure(ctx)
 		if err := r.beginMatch(ctx, readMatch(m.Payload)); err != nil {
 			refuse(c, err, true)
 		}
 		r.commit(c)
+
 	case m.Once:
 		r.receive(ctx, m)
 	case !m.Client && r.questions[m.Event] != nil:
@@ -89,6 +92,7 @@ func (r *typedRoom[S]) callOfPlayer(ctx *RoomContext, m *part.Message) {
 		ctx.raw.Fail(protocol.CodeNotFound, "%s has no event %q", ctx.Topic(), m.Event)
 		return
 	}
+
 	switch needsSeat := h.rule == "" || h.rule == Members; {
 	case needsSeat && !ctx.Has(ctx.player):
 		refuse(ctx.raw, errJoinFirst, false)
@@ -107,6 +111,7 @@ func (r *typedRoom[S]) admit(ctx *RoomContext, payload Payload) {
 		refuse(c, err, false)
 		return
 	}
+
 	r.ensure(ctx)
 	wasMember := ctx.Has(ctx.player)
 	oldGroup := ctx.Group(ctx.player)

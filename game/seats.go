@@ -44,6 +44,7 @@ func (c *RoomContext) Invite(player string, within time.Duration) error {
 	if err := c.reserve(player, within); err != nil {
 		return err
 	}
+
 	c.raw.Cast(Address{Player: player, Topic: c.Topic()}, part.InviteEvent, part.NewMap().Text("topic", c.Topic()).Text("by", c.Player()))
 	return nil
 }
@@ -95,6 +96,7 @@ func (c *RoomContext) seat(isSpectator bool) error {
 		c.SetGroup(c.Player(), Spectators)
 		return nil
 	}
+
 	_, isInvited := c.raw.Entries.Get(invitations, c.Player())
 	_, isMatched := c.raw.Entries.Get(matchedTable, c.Player()) // such a player may come back, also in another session
 	switch isClosed := seats.InviteOnly || c.raw.Entries.Len(matchedTable) > 0; {

@@ -25,6 +25,7 @@ func (t *Task[In, Out]) Start(c AnyContext, in In) error {
 	ctx := c.common()
 	arg := Event[In](t.Name).encodeOwn(in)
 	ctx.need("OnResult", t.Name)
+
 	switch err := ctx.raw.Go(taskName(c, t.Name), arg, tagOf(hook{"OnResult", t.Name}, arg)); err {
 	case nil:
 		return nil
@@ -52,6 +53,7 @@ func OnResult[S any, C AnyContext, In, Out any](t *Task[In, Out], f func(s *S, c
 		}
 		return encode(out, &result), nil
 	}
+
 	h := answerHandler(hook{"OnResult", t.Name}, codec.Unchecked, f)
 	return Handler[S, C]{h.hook, func(l *handlers[S, C]) {
 		var kind C

@@ -118,6 +118,7 @@ func newMatchmaker[T any](rule func([]Ticket[T]) [][]Ticket[T]) *matchmaker {
 			return encode(own, &wish), err
 		}
 	}
+
 	return &matchmaker{
 		readWish: map[string]func(Payload) (Payload, error){queueEvent: reader(fromClients), wishEvent: reader(fromParts)},
 		rule:     func(waiting []ticket) []match { return matchesOf(rule(typedTickets(waiting, decode)), waiting) },
@@ -141,6 +142,7 @@ func matchesOf[T any](result [][]Ticket[T], waiting []ticket) []match {
 	for _, t := range waiting {
 		free[t.Players[0]] = t
 	}
+
 	matches := make([]match, min(len(result), maxMatches))
 	for i := range matches {
 		for _, t := range result[i] {
@@ -161,6 +163,7 @@ func (l *lobby) queue(c *part.Context, m *part.Message) error {
 	if err = cmp.Or(err, m.Payload.Decode(&in)); err != nil {
 		return err
 	}
+
 	party := append(in.Party, m.From.Player)
 	slices.Sort(party)
 	party = slices.Compact(party)
@@ -175,9 +178,11 @@ func (l *lobby) queue(c *part.Context, m *part.Message) error {
 	case c.Join() || !isWaiting:
 		old.Since = c.Now()
 	}
+
 	if seekers(c).Len() == 0 {
 		c.After(seekersTable, matchEvery)
 	}
+
 	seekers(c).put(m.From.Player, -old.Since.UnixMilli(), seeker{Party: party, Wish: wish, Since: old.Since})
 	return nil
 }
@@ -258,6 +263,7 @@ func (r *typedRoom[S]) beginMatch(c *RoomContext, m match) error {
 			return err
 		}
 	}
+
 	for _, player := range m.players() {
 		if err := c.reserve(player, matchSeatFor); err != nil {
 			return err

@@ -16,6 +16,7 @@ func Upgrade[S any, C AnyContext, Old any](version int, f func(s *S, c C, old Ol
 	if version < 1 || reflect.TypeFor[S]().Kind() != reflect.Struct || reflect.TypeFor[Old]().Kind() != reflect.Struct {
 		panic("game: Upgrade needs a version from 1 on, and converts a struct into a struct")
 	}
+
 	oldCodec := codecOf[Old]("Upgrade", codec.State)
 	return Handler[S, C]{hook{"Upgrade", strconv.Itoa(version)}, func(l *handlers[S, C]) {
 		l.version = max(l.version, version+1)
@@ -57,9 +58,11 @@ func (l *handlers[S, C]) decodeState(b []byte) (s S, h *heritage[S, C], err erro
 	} else if version != l.version {
 		err = fmt.Errorf("the state has the version %d, and the game has the version %d and no Upgrade for it", version, l.version)
 	}
+
 	if err != nil {
 		return s, nil, err
 	}
+
 	codec.Init(l.stateCodec, &s)
 	unknown, err := codec.Read(l.stateCodec, rest, &s, codec.Unchecked)
 	if unknown > 0 || convert != nil {
@@ -75,6 +78,7 @@ func (p *typedPart[S, C]) appendState(dst []byte) []byte {
 	if h != nil && h.convert != nil {
 		return append(dst, h.old...)
 	}
+
 	dst = codec.Append(p.stateCodec, dst, &p.state)
 	if h != nil {
 		next := bytes.Clone(dst[start:])
@@ -84,6 +88,7 @@ func (p *typedPart[S, C]) appendState(dst []byte) []byte {
 			p.heritage = nil
 		}
 	}
+
 	if p.version > 1 {
 		dst = append(dst[:start], codec.WithVersion(dst[start:], p.version)...)
 	}

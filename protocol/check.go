@@ -61,15 +61,18 @@ func check(b []byte, i, values, deep int) error {
 			depth--
 			left = int(open[depth&(MaxDepth-1)])
 		}
+
 		left--
 		if i >= len(b) {
 			return ErrTruncated
 		}
+
 		c := b[i]
 		i++
 		if c < 0x80 || c >= 0xe0 {
 			continue
 		}
+
 		var n int
 		if c >= 0xa0 && c < 0xc0 {
 			n = int(c & 0x1f)
@@ -79,6 +82,7 @@ func check(b []byte, i, values, deep int) error {
 			i += n
 			continue
 		}
+
 		if c < 0xa0 {
 			n = int(c & 0x0f)
 			if c < 0x90 {
@@ -92,6 +96,7 @@ func check(b []byte, i, values, deep int) error {
 				}
 				return ErrCode
 			}
+
 			if int(h.size) > len(b)-i {
 				return ErrTruncated
 			}
@@ -99,11 +104,13 @@ func check(b []byte, i, values, deep int) error {
 				i += int(h.size)
 				continue
 			}
+
 			long := readLength(b[i:], h.size)
 			i += int(h.size)
 			if long > uint64(len(b)-i) {
 				return ErrTruncated
 			}
+
 			n = int(long)
 			if h.shape == shapeText {
 				i += n
@@ -113,9 +120,11 @@ func check(b []byte, i, values, deep int) error {
 				n *= 2
 			}
 		}
+
 		if depth == deep {
 			return ErrDepth
 		}
+
 		values += n
 		if values > MaxValues {
 			return ErrValues
@@ -123,6 +132,7 @@ func check(b []byte, i, values, deep int) error {
 		if n > len(b)-i {
 			return ErrTruncated
 		}
+
 		open[depth&(MaxDepth-1)] = uint16(left)
 		depth++
 		left = n
@@ -146,6 +156,7 @@ func (f *Call) Check(body []byte) bool {
 	if len(body) < 2 || body[0] != 0x94 && body[0] != 0x95 || body[1] != byte(KindCall) {
 		return false
 	}
+
 	i := f.head(body)
 	if i == 0 {
 		c := Cursor{data: body, at: 2}
@@ -154,10 +165,12 @@ func (f *Call) Check(body []byte) bool {
 		}
 		i = c.at
 	}
+
 	if body[0] == 0x94 {
 		f.Payload = nilValue
 		return i == len(body)
 	}
+
 	f.Payload = body[i:len(body):len(body)]
 	return check(body, i, 1+5, MaxDepth-1) == nil
 }

@@ -66,15 +66,18 @@ func (c *Cursor) long(shape uint8, each uint64) (n int, ok bool) {
 	if v < 0xc0 || v >= 0xe0 || heads[v-0xc0].shape != shape {
 		return 0, false
 	}
+
 	size := heads[v-0xc0].size
 	rest := c.data[c.at+1:]
 	if int(size) > len(rest) {
 		return 0, false
 	}
+
 	count := readLength(rest, size)
 	if count*each > uint64(len(rest)-int(size)) {
 		return 0, false
 	}
+
 	c.at += 1 + int(size)
 	return int(count), true
 }
@@ -88,6 +91,7 @@ func (c *Cursor) Uint() (uint64, bool) {
 			return uint64(v), true
 		}
 	}
+
 	v, negative, size := c.integer()
 	if size == 0 {
 		v, negative, size = c.whole()
@@ -95,6 +99,7 @@ func (c *Cursor) Uint() (uint64, bool) {
 	if size == 0 || negative {
 		return 0, false
 	}
+
 	c.at += size
 	return v, true
 }
@@ -118,6 +123,7 @@ func (c *Cursor) integer() (v uint64, negative bool, size int) {
 	if len(rest) == 0 {
 		return 0, false, 0
 	}
+
 	first := rest[0]
 	if first < 0x80 {
 		return uint64(first), false, 1
@@ -128,10 +134,12 @@ func (c *Cursor) integer() (v uint64, negative bool, size int) {
 	if first < 0xcc || first > 0xd3 {
 		return 0, false, 0
 	}
+
 	size = 1 + int(heads[first-0xc0].size)
 	if size > len(rest) {
 		return 0, false, 0
 	}
+
 	var s int64
 	switch first {
 	case 0xcc:
@@ -205,6 +213,7 @@ func (c *Cursor) Text() ([]byte, bool) {
 	if len(rest) == 0 {
 		return nil, false
 	}
+
 	first := rest[0]
 	if first&0xe0 == 0xa0 {
 		end := 1 + int(first&0x1f)
@@ -214,17 +223,21 @@ func (c *Cursor) Text() ([]byte, bool) {
 		c.at += end
 		return rest[1:end:end], true
 	}
+
 	if first < 0xc4 || first > 0xdb || heads[first-0xc0].shape != shapeText {
 		return nil, false
 	}
+
 	start := 1 + int(heads[first-0xc0].size)
 	if start > len(rest) {
 		return nil, false
 	}
+
 	n := readLength(rest[1:], heads[first-0xc0].size)
 	if n > uint64(len(rest)-start) {
 		return nil, false
 	}
+
 	end := start + int(n)
 	c.at += end
 	return rest[start:end:end], true
@@ -253,6 +266,7 @@ func skip(b []byte, i int) (end int, ok bool) {
 		if i >= len(b) {
 			return 0, false
 		}
+
 		v := b[i]
 		i++
 		var n uint64
@@ -267,12 +281,14 @@ func skip(b []byte, i int) (end int, ok bool) {
 			continue
 		case v < 0xc0:
 			n = uint64(v & 0x1f)
+
 		default:
 			h := heads[v-0xc0]
 			n = uint64(h.size)
 			if n > uint64(len(b)-i) {
 				return 0, false
 			}
+
 			switch h.shape {
 			case shapeBad:
 				return 0, false
@@ -282,6 +298,7 @@ func skip(b []byte, i int) (end int, ok bool) {
 				} else {
 					n += 1 + readLength(b[i:], h.size)
 				}
+
 			case shapeText:
 				n += readLength(b[i:], h.size)
 			case shapeArray, shapeMap:
@@ -297,6 +314,7 @@ func skip(b []byte, i int) (end int, ok bool) {
 				continue
 			}
 		}
+
 		if n > uint64(len(b)-i) {
 			return 0, false
 		}

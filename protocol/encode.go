@@ -47,6 +47,7 @@ func AppendReplyError(dst []byte, ref uint64, code Code, message string, retryMS
 	case retryMS < 0:
 		retryMS = retryDefault
 	}
+
 	dst, at := begin(dst)
 	dst = append(dst, 0x94, byte(KindReply))
 	dst = AppendUint(dst, ref)
@@ -108,6 +109,7 @@ func AppendHello(dst []byte, h Hello) []byte {
 			n++
 		}
 	}
+
 	dst = AppendMap(dst, n)
 	dst = AppendStr(dst, "v")
 	dst = AppendInt(dst, h.V)
@@ -159,6 +161,7 @@ func AppendWelcome(dst []byte, w Welcome) []byte {
 		dst = AppendStr(dst, m.Topic)
 		dst = AppendBool(dst, m.Missed)
 	}
+
 	dst = AppendStr(dst, "degraded")
 	dst = AppendBool(dst, w.Degraded)
 	dst = appendNumber(dst, "heartbeat_ms", w.HeartbeatMS)
@@ -209,6 +212,7 @@ func AppendGoaway(dst []byte, g Goaway) []byte {
 	if g.Code.Class() != ClassRetry {
 		g.RetryMS = -1
 	}
+
 	dst, at := begin(dst)
 	dst = append(dst, 0x92, byte(KindGoaway))
 	dst = AppendMap(dst, 4)

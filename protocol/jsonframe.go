@@ -15,16 +15,19 @@ func FrameFromJSON(dst, line []byte) ([]byte, error) {
 	if bytes.IndexByte(line, '\n') >= 0 {
 		return dst, ErrJSON // a newline counts as white space in JSON, but the echo of such a payload would be two lines
 	}
+
 	var r jsonReader
 	out, at := begin(dst)
 	out, err := r.convert(out, line)
 	if err != nil {
 		return dst, err
 	}
+
 	body := out[at+LengthSize:]
 	if _, ok := FrameKind(body); !ok {
 		return dst, ErrFrame
 	}
+
 	if c, n, isCall := enter(body, KindCall, 4); isCall {
 		from := c.at
 		for range 3 { // ref, topic and event
@@ -44,6 +47,7 @@ func CallRefFromJSON(line []byte) (ref uint64, ok bool) {
 	if first, _ := tokens.Token(); first != json.Delim('[') {
 		return 0, false
 	}
+
 	head := AppendArray(nil, 5)
 	for range 4 {
 		var element json.RawMessage
@@ -61,6 +65,7 @@ func FrameToJSON(dst, body []byte) ([]byte, error) {
 	if err == nil {
 		return append(out, '\n'), nil
 	}
+
 	if reply, ok := ParseReply(body); ok {
 		frame := AppendReplyError(nil, reply.Ref, CodeInternal, "the answer has no JSON form", -1)
 		out, err = AppendJSON(dst, frame[LengthSize:])
@@ -68,6 +73,7 @@ func FrameToJSON(dst, body []byte) ([]byte, error) {
 		frame := AppendPush(nil, push.Topic, push.Offset, push.Event, nil)
 		out, err = AppendJSON(dst, frame[LengthSize:])
 	}
+
 	if err != nil {
 		return dst, err
 	}

@@ -42,9 +42,11 @@ func (r *jsonReader) convert(dst, text []byte) ([]byte, error) {
 		}
 		return dst, ErrJSON
 	}
+
 	if !utf8.Valid(text) {
 		return dst, ErrUTF8
 	}
+
 	r.rest = text
 	out, err := r.appendValue(dst, 0)
 	if err != nil {
@@ -73,6 +75,7 @@ func (r *jsonReader) appendValue(dst []byte, depth int) ([]byte, error) {
 	if r.values > MaxValues {
 		return nil, ErrValues
 	}
+
 	switch r.peek() {
 	case '[', '{':
 		return r.appendElements(dst, depth)
@@ -96,6 +99,7 @@ func (r *jsonReader) appendElements(dst []byte, depth int) (_ []byte, err error)
 	if depth == MaxDepth {
 		return nil, ErrDepth
 	}
+
 	isObject := r.take(1)[0] == '{'
 	at := len(dst)
 	n := 0
@@ -108,6 +112,7 @@ func (r *jsonReader) appendElements(dst []byte, depth int) (_ []byte, err error)
 			r.payload = from[:len(from)-len(r.rest)]
 		}
 	}
+
 	r.take(1)
 	var head [5]byte
 	if isObject {
@@ -121,6 +126,7 @@ func (r *jsonReader) appendNumber(dst []byte) ([]byte, error) {
 	for n < len(r.rest) && strings.IndexByte("0123456789.eE+-", r.rest[n]) >= 0 {
 		n++
 	}
+
 	var err error
 	switch text := string(r.take(n)); {
 	case strings.ContainsAny(text, ".eE"):
@@ -136,6 +142,7 @@ func (r *jsonReader) appendNumber(dst []byte) ([]byte, error) {
 		dst = AppendUint(dst, v)
 		err = failed
 	}
+
 	if err != nil {
 		return nil, ErrNumber
 	}
@@ -153,6 +160,7 @@ func (r *jsonReader) appendText(dst []byte) []byte {
 			dst = append(dst, c)
 		}
 	}
+
 	r.take(1)
 	var head [5]byte
 	return slices.Replace(dst, at, at+1, appendStrHead(head[:0], len(dst)-at-1)...)
@@ -169,6 +177,7 @@ func (r *jsonReader) escaped() rune {
 	if c := r.take(1)[0]; c != 'u' {
 		return rune(escapedChars[strings.IndexByte(escapeLetters, c)])
 	}
+
 	first := hexRune(r.take(4))
 	if bytes.HasPrefix(r.rest, []byte(`\u`)) {
 		if pair := utf16.DecodeRune(first, hexRune(r.rest[2:6])); pair != utf8.RuneError {

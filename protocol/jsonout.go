@@ -47,12 +47,14 @@ func appendJSON(dst []byte, c *Cursor, depth int, isKey bool) (_ []byte, err err
 		n = pairs
 		brackets = "{}"
 	}
+
 	switch {
 	case isKey:
 		return dst, ErrKey
 	case depth == MaxDepth:
 		return dst, ErrDepth
 	}
+
 	dst = append(dst, brackets[0])
 	for i := range n {
 		if i > 0 {
@@ -79,6 +81,7 @@ func appendScalar(dst []byte, c *Cursor, isKey bool) ([]byte, error) {
 		}
 		return appendString(dst, text), nil
 	}
+
 	if first >= 0xc7 && first <= 0xc9 && !isKey {
 		if raw, ok := c.Raw(); ok {
 			if json, ok := TaggedJSON(raw); ok {
@@ -88,9 +91,11 @@ func appendScalar(dst []byte, c *Cursor, isKey bool) ([]byte, error) {
 		}
 		return dst, ErrTruncated
 	}
+
 	if isKey {
 		dst = append(dst, '"')
 	}
+
 	if v, ok := c.Float(); ok { // before the integers, because Int and Uint also accept whole floats
 		dst = appendFloatText(dst, v)
 	} else if v, ok := c.Uint(); ok {
@@ -104,6 +109,7 @@ func appendScalar(dst []byte, c *Cursor, isKey bool) ([]byte, error) {
 	} else {
 		return dst, notScalar(c, isKey)
 	}
+
 	if isKey {
 		dst = append(dst, '"')
 	}
@@ -134,6 +140,7 @@ func appendFloatText(dst []byte, v float64) []byte {
 	if abs := math.Abs(v); abs != 0 && (abs < 1e-6 || abs >= 1e21) {
 		return strconv.AppendFloat(dst, v, 'e', -1, 64)
 	}
+
 	dst = strconv.AppendFloat(dst, v, 'f', -1, 64)
 	if v == math.Trunc(v) {
 		dst = append(dst, ".0"...)
@@ -153,6 +160,7 @@ func appendString(dst, text []byte) []byte {
 			i++
 			continue
 		}
+
 		if c >= utf8.RuneSelf {
 			r, size := utf8.DecodeRune(text[i:])
 			if r == utf8.RuneError && size == 1 {
@@ -163,15 +171,18 @@ func appendString(dst, text []byte) []byte {
 			i += size
 			continue
 		}
+
 		dst = append(dst, text[plain:i]...)
 		if short := strings.IndexByte(escapedChars, c); short >= 0 {
 			dst = append(dst, '\\', escapeLetters[short])
 		} else {
 			dst = append(dst, '\\', 'u', '0', '0', hexDigits[c>>4], hexDigits[c&15])
 		}
+
 		i++
 		plain = i
 	}
+
 	dst = append(dst, text[plain:]...)
 	return append(dst, '"')
 }

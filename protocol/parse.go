@@ -40,10 +40,12 @@ func (f *Call) Parse(body []byte) (ok bool) {
 		f.Payload = body[i:end:end]
 		return true
 	}
+
 	c, n, ok := enter(body, KindCall, 4)
 	if !ok || !f.readHead(&c) {
 		return false
 	}
+
 	f.Payload, ok = c.optional(n > 4)
 	return ok
 }
@@ -72,6 +74,7 @@ func (f *Call) head(body []byte) (i int) {
 	if len(body) < 5 || body[0]&0xfe != 0x94 || body[1] != byte(KindCall) {
 		return 0
 	}
+
 	switch v := body[2]; {
 	case v < 0x80:
 		f.Ref = uint64(v)
@@ -91,16 +94,19 @@ func (f *Call) head(body []byte) (i int) {
 	default:
 		return 0
 	}
+
 	end := i + 1
 	if i >= len(body) || body[i]&0xe0 != 0xa0 || len(body)-end < int(body[i]&0x1f) {
 		return 0
 	}
+
 	i = end + int(body[i]&0x1f)
 	f.Topic = body[end:i:i]
 	end = i + 1
 	if i >= len(body) || body[i]&0xe0 != 0xa0 || len(body)-end < int(body[i]&0x1f) {
 		return 0
 	}
+
 	i = end + int(body[i]&0x1f)
 	f.Event = body[end:i:i]
 	return i
@@ -112,6 +118,7 @@ func ParseReply(body []byte) (f Reply, ok bool) {
 	if !ok {
 		return Reply{}, false
 	}
+
 	ref, isUint := c.Uint()
 	status, isText := c.Text()
 	payload, ok := c.optional(n > 3)
@@ -145,6 +152,7 @@ func Ref(body []byte, kind Kind) (ref uint64, ok bool) {
 			return uint64(binary.BigEndian.Uint32(body[3:])), true
 		}
 	}
+
 	c, _, ok := enter(body, kind, 3)
 	if !ok {
 		return 0, false
@@ -158,10 +166,12 @@ func ParsePush(body []byte) (f Push, ok bool) {
 	if !ok {
 		return Push{}, false
 	}
+
 	var isTopic, isUint, isEvent bool
 	f.Topic, isTopic = c.Text()
 	f.Offset, isUint = c.Uint()
 	f.Event, isEvent = c.Text()
+
 	f.Payload, ok = c.optional(n > 4)
 	hasRequired := isTopic && isUint && isEvent
 	if !hasRequired || !ok {
@@ -293,18 +303,21 @@ func readInto(c *Cursor, into any) (ok bool) {
 		*v, ok = c.Uint()
 	case *bool:
 		*v, ok = c.Bool()
+
 	case *[]string:
 		n, ok = c.Array()
 		*v = append([]string(nil), make([]string, n)...)
 		for i := range *v {
 			ok = ok && readText(c, &(*v)[i])
 		}
+
 	case *[]Missed:
 		n, ok = c.Map()
 		*v = append([]Missed(nil), make([]Missed, n)...)
 		for i := range *v {
 			ok = ok && readText(c, &(*v)[i].Topic) && readInto(c, &(*v)[i].Missed)
 		}
+
 	case *[]Seen:
 		*v = nil
 		for n, ok = c.Map(); ok && n > 0; n-- {
@@ -312,6 +325,7 @@ func readInto(c *Cursor, into any) (ok bool) {
 			ok = readText(c, &s.Topic) && readInto(c, &s.Offset)
 			*v = append(*v, s)
 		}
+
 	default:
 		return c.Skip()
 	}

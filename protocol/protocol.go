@@ -48,16 +48,19 @@ func FrameKind(body []byte) (k Kind, ok bool) {
 	if len(body) >= 2 && body[0]&0xf0 == 0x90 && body[0] != 0x90 && body[1] <= byte(KindBye) {
 		return Kind(body[1]), true
 	}
+
 	c := NewCursor(body)
 	if n, isArray := c.Array(); !isArray || n == 0 {
 		return 0, false
 	}
+
 	if v, isUint := c.Uint(); isUint {
 		if v > uint64(KindBye) {
 			v = 0
 		}
 		return Kind(v), true
 	}
+
 	_, ok = c.Int()
 	return 0, ok
 }

@@ -14,16 +14,19 @@ func (w *World) audit(p *entity.Part, c *part.Context) {
 	if out.Undone(c.Message) {
 		return
 	}
+
 	for i := range out.Effects {
 		if e := &out.Effects[i]; e.Name != "" && (e.Kind == part.EffectMonitor || e.Kind == part.EffectMonitorWorker) {
 			w.addNode(e.Name)
 		}
 	}
+
 	state := p.Impl.Snapshot(nil)
 	before := p.Blank()
 	if p.IsKept && !out.Changed {
 		_ = before.Restore(p.Snapshot) // it was read before. Another version may have written it, with other bytes
 	}
+
 	committed := before.Snapshot(nil)
 	p.Impl = p.Blank()
 	if !out.Changed && !bytes.Equal(state, committed) {

@@ -64,6 +64,7 @@ func (w *World) Deliver(from, to game.Address, event string, payload any) protoc
 	var out sender
 	key := envelope.KeyOf(from)
 	code := protocol.CodeUnavailable
+
 	answered := func(m *deliver.Outcomes) {
 		post.Answered(&change, w.Now(), key, m, out, func(d *deliver.Sent) deliver.Verdict { code = d.Code; return deliver.Settled })
 		post.Flush(&change, w.Now(), key, out)
@@ -76,6 +77,7 @@ func (w *World) Deliver(from, to game.Address, event string, payload any) protoc
 		})
 		w.handle(*e)
 	}
+
 	post.Add(&change, w.Now(), from.Topic, &part.Effect{Address: to, Event: event, Payload: w.encode(payload)}, deliver.Terms{})
 	post.Flush(&change, w.Now(), key, out)
 	w.settle()

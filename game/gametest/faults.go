@@ -74,10 +74,12 @@ func (w *World) Restart(games ...game.Game) {
 		w.setGames(games)
 		w.local.GamesChanged()
 	}
+
 	var keys []string
 	w.worker.EachEntity(func(key string, _ shard.Entity) bool { keys = append(keys, key); return true })
 	slices.Sort(keys)
 	clear(w.jobs)
+
 	for _, key := range keys {
 		w.worker.Restart(key)
 	}
@@ -116,6 +118,7 @@ func (w *World) pass(e envelope.Envelope) {
 			return
 		}
 	}
+
 	switch w.fateOf(&e) {
 	case Lose:
 		return
@@ -138,6 +141,7 @@ func (w *World) fateOf(e *envelope.Envelope) (fate Fate) {
 		}
 		return game.Address{Topic: topic}
 	}
+
 	switch {
 	case w.fate == nil:
 	case (e.Kind == envelope.Call || e.Kind == envelope.Cast) && e.Flags == 0:

@@ -43,6 +43,7 @@ func (w *World) NodeDown(name string) {
 	if id == here {
 		w.tb.Fatal("gametest: the node here runs the test: use Crash for its parts")
 	}
+
 	w.table.Nodes = slices.DeleteFunc(w.table.Nodes, func(n envelope.NodeID) bool { return n == id })
 	w.table.Missing = append(w.table.Missing, shard.Missing{ID: id})
 	w.worker.EachEntity(func(key string, _ shard.Entity) bool {

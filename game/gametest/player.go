@@ -42,6 +42,7 @@ func (w *World) Player(name string) *Player {
 	if !protocol.ValidPlayer(name) {
 		w.tb.Fatalf("gametest: %q is no player's name", name)
 	}
+
 	p := &Player{world: w, name: name, role: part.AnyRole, last: map[string]game.Payload{}, replies: map[string]game.Payload{},
 		calls: map[uint64]*Pending{}, seen: map[string]uint64{}, mirrors: map[string]*delta.Mirror{}}
 	w.players[name] = p
@@ -79,12 +80,14 @@ func (p *Player) Start(topic, event string, payload any) *Pending {
 	p.world.tb.Helper()
 	p.Resume()
 	p.ref++
+
 	call := &Pending{world: p.world, deadline: p.world.Now().Add(clientTimeout)}
 	if err := p.send(p.ref, topic, event, payload); err != nil {
 		call.code, call.payload = protocol.CodeInvalid, protocol.AppendFailure(nil, err.Error(), -1)
 	} else {
 		p.calls[p.ref] = call
 	}
+
 	p.world.settle()
 	return call
 }
@@ -112,10 +115,12 @@ func (p *Player) send(ref uint64, topic, event string, payload any) error {
 	if err := protocol.CheckPayload(body, 0); err != nil {
 		return err
 	}
+
 	e := envelope.NewFrames(p.key(), p.conn, frame)
 	if p.lag > 0 {
 		e.Received = uint64(p.world.Now().Add(-p.lag).UnixMilli())
 	}
+
 	p.post(e)
 	return nil
 }
@@ -239,6 +244,7 @@ func (p *Player) receive(topic string, offset uint64, event string, payload game
 	p.seen[topic] = max(p.seen[topic], offset)
 	p.last[topic+" "+event] = payload
 	p.unseen = append(p.unseen, Push{Topic: topic, Offset: offset, Event: event, Value: Value{p.world.tb, payload}})
+
 	if event != delta.Event {
 		return
 	}

@@ -52,6 +52,7 @@ func (w *World) movingPartitions(round string) (away map[uint16]bool, isInVain b
 	if w.inVain == nil {
 		return nil, false
 	}
+
 	moved, isInVain := w.inVain(round)
 	away = map[uint16]bool{}
 	for name, p := range w.players {

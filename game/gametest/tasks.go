@@ -31,6 +31,7 @@ func (w *World) run(id answerID) {
 	if j == nil {
 		return
 	}
+
 	a, mayRetry := tasks.Try(context.Background(), j.task, j.arg.Clone(), func(cause, stack string) {
 		w.panics++
 		w.tb.Logf("gametest: a task panicked: %s\n%s", cause, stack)
@@ -40,6 +41,7 @@ func (w *World) run(id answerID) {
 		w.after(pause, func() { w.run(id) })
 		return
 	}
+
 	delete(w.jobs, id)
 	w.route(new(envelope.NewReply(id.key, id.ref, a)))
 }

@@ -43,15 +43,18 @@ func newWatchdog(t testing.TB) *watchdog {
 func (d *watchdog) watch(isRunning bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if isRunning {
 		d.looks = 0
 		d.timer.Reset(firstLook)
 		return
 	}
+
 	d.timer.Stop()
 	if d.blocked != "" {
 		d.tb.Errorf("gametest: %s", d.blocked)
 	}
+
 	d.looks = -1
 	d.blocked = ""
 }
@@ -63,9 +66,11 @@ func (d *watchdog) look() {
 	all = all[:runtime.Stack(all, true)]
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.looks < 0 {
 		return
 	}
+
 	d.looks++
 	d.timer.Reset(lookEvery)
 	for stack := range strings.SplitSeq(string(all), "\n\n") {

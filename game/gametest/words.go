@@ -19,6 +19,7 @@ func (p *Player) Type(line string) (protocol.Code, game.Payload) {
 		p.End()
 		return protocol.CodeOK, nil
 	}
+
 	for _, g := range p.world.games {
 		for _, wd := range g.Words {
 			if wd.Name != word {
@@ -35,6 +36,7 @@ func (p *Player) Type(line string) (protocol.Code, game.Payload) {
 			return p.Call(topic, wd.Event, payload)
 		}
 	}
+
 	p.world.tb.Fatalf("gametest: no game has the word %q", word)
 	return "", nil
 }

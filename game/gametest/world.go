@@ -81,6 +81,7 @@ func New(t testing.TB, games ...game.Game) *World {
 	w.local = player.NewLocal(tally.NewSet(w.gate))
 	w.random = rand.NewPCG(1, 1)
 	w.local.Rand = rand.New(w.random) // tests want the same numbers each time
+
 	roomsLocal := &room.Local{Local: entity.Local{Rand: w.local.Rand}}
 	w.worker = shard.NewStepper(shard.Options{
 		New: func(_ *shard.Worker, key string) shard.Entity {

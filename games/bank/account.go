@@ -41,6 +41,7 @@ func (a *account) apply(op operation) (balance int64, repeated bool, err error) 
 		}
 		return d.Balance, true, nil
 	}
+
 	switch {
 	case op.Kind == "deposit":
 		if err := a.add(op.Amount); err != nil {
@@ -54,6 +55,7 @@ func (a *account) apply(op operation) (balance int64, repeated bool, err error) 
 			a.Sent += op.Amount
 		}
 	}
+
 	op.Balance = a.Balance
 	if op.ID != "" {
 		if len(a.Done) >= kept {

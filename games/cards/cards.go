@@ -168,9 +168,11 @@ func (t *Table) begin(c *game.RoomContext, match []ticket) error {
 			stakeEvent.Deliver(c, game.Address{Player: name, Topic: Lobby}, payment{Player: name, Coins: ticket.Wishes[i].Stake})
 		}
 	}
+
 	if wishes := match[0].Wishes; len(t.Seats) != 2 || wishes[0].Stake != wishes[len(wishes)-1].Stake {
 		return errors.New("a party needs two players with the same stake")
 	}
+
 	t.Phase = "staking"
 	c.Durable() // the wallets' changes are then durable too
 	return nil
@@ -186,6 +188,7 @@ func (t *Table) staked(c *game.RoomContext, p payment, refused error) {
 	default:
 		t.Seats[slices.IndexFunc(t.Seats, func(s Seat) bool { return s.Name == p.Player })].Pot = p.Coins
 	}
+
 	if t.Phase == "staking" && t.Seats[0].Pot == t.Seats[1].Pot {
 		deck := c.Rand().Perm(32)
 		for i := range t.Seats {
@@ -219,6 +222,7 @@ func (t *Table) put(c *game.RoomContext, card int) {
 	next := 1 - t.Turn
 	seat.Hand = slices.DeleteFunc(seat.Hand, func(own int) bool { return own == card })
 	t.Move++
+
 	if t.Move%2 == 1 {
 		t.Trick = []int{card}
 	} else {
@@ -228,6 +232,7 @@ func (t *Table) put(c *game.RoomContext, card int) {
 		}
 		t.Seats[next].Tricks++
 	}
+
 	t.beginTurn(c, next)
 	if t.Move == 2*handSize {
 		t.finish(c)
@@ -241,6 +246,7 @@ func (t *Table) finish(c *game.RoomContext) {
 	if loser.Tricks > winner.Tricks {
 		winner, loser = loser, winner
 	}
+
 	points := int(math.Round(32 / (1 + math.Pow(10, float64(winner.Rating-loser.Rating)/400))))
 	winner.Won = winner.Pot + loser.Pot
 	winner.Pot = 0

@@ -154,12 +154,14 @@ func (r *room) say(c *game.RoomContext, in line) (position, error) {
 			return position{}, err
 		}
 	}
+
 	if !r.spend(c, len(in.Text)) {
 		return position{Dropped: new(true)}, nil
 	}
 	if r.Rules != nil && r.Rules.SlowSeconds > 0 {
 		silence(c, c.Player(), r.Rules.SlowSeconds)
 	}
+
 	said.Broadcast(c, message{c.Player(), in.Text})
 	return position{Offset: c.Offset()}, nil
 }

@@ -131,6 +131,7 @@ func (r *room) spend(c *game.RoomContext, bytes int) bool {
 	if min(maxLines, maxBytes) == math.MaxInt {
 		return true
 	}
+
 	w := r.Window
 	if now := c.Now().UnixMilli(); now >= w.UntilMS {
 		w = window{UntilMS: now + windowMS(c.Len()) + c.Rand().Int64N(100)} // random, so that a script cannot aim at the next window
@@ -138,6 +139,7 @@ func (r *room) spend(c *game.RoomContext, bytes int) bool {
 	if w.Lines >= maxLines || w.Bytes+bytes > maxBytes {
 		return false
 	}
+
 	r.Window = window{UntilMS: w.UntilMS, Lines: w.Lines + 1, Bytes: w.Bytes + bytes}
 	return true
 }

@@ -64,6 +64,7 @@ func Game() game.Game {
 		game.On("strike", (*match).strike),
 		game.On("invite", (*match).invite),
 	)
+
 	ranks := game.RoomOf(game.Receive(wonEvent, addWin), game.Read("top", top, game.Anyone))
 	return game.Game{Name: "duel", Page: page, Pushes: game.Pushes{tickEvent, hitEvent, wonEvent}, Room: func(id string) game.Room {
 		if Lobby+id == Ranks {
@@ -108,10 +109,12 @@ func (m *match) join(c *game.RoomContext, _ game.None) error {
 	if m.Round == 0 {
 		return game.Refuse(protocol.CodeNotFound, "no such match: call find on %s", Lobby)
 	}
+
 	f := fighter{Name: c.Player()}
 	if c.GroupLen(teams[0]) > c.GroupLen(teams[1]) {
 		f.Team = 1
 	}
+
 	c.SetGroup(f.Name, teams[f.Team])
 	f.X, f.Y = f.home(), c.GroupLen(teams[f.Team])*size/6
 	m.Fighters = append(m.Fighters, f)
@@ -173,6 +176,7 @@ func (m *match) tick(c *game.RoomContext) {
 		f.X = min(max(f.X+f.DX*speed, 0), size)
 		f.Y = min(max(f.Y+f.DY*speed, 0), size)
 	}
+
 	for i := range m.Fighters {
 		_, m.Fighters[i].Near = m.nearest(&m.Fighters[i])
 	}
@@ -211,15 +215,18 @@ func (m *match) strike(c *game.RoomContext, _ game.None) (struck, error) {
 	if m.Tick < f.Ready {
 		return struck{}, errors.New("you can strike twice a second")
 	}
+
 	f.Ready = m.Tick + reload
 	enemy, near := m.nearest(f)
 	if near != 1 {
 		return struck{}, nil
 	}
+
 	enemy.X = enemy.home()
 	enemy.Y = (enemy.Y + size/2) % size
 	m.Score[f.Team]++
 	hitEvent.Broadcast(c, hit{By: f.Name, Victim: enemy.Name, Score: m.Score})
+
 	if m.Score[f.Team] == toWin {
 		m.win(c, f.Team)
 	}

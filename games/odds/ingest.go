@@ -36,8 +36,10 @@ const (
 func Ingest(ctx context.Context, l net.Listener, cluster Caller) error {
 	var feeds sync.WaitGroup
 	defer feeds.Wait()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	context.AfterFunc(ctx, func() { l.Close() })
 	places := make(chan struct{}, maxFeeds)
 	for {
@@ -47,6 +49,7 @@ func Ingest(ctx context.Context, l net.Listener, cluster Caller) error {
 		} else if err != nil {
 			return fmt.Errorf("ingest port: %w", err)
 		}
+
 		select {
 		case places <- struct{}{}:
 			feeds.Go(func() {

@@ -59,6 +59,7 @@ func (m *match) event(c *game.RoomContext, e Event) (game.None, error) {
 	case e.Kind != "clock":
 		return game.None{}, fmt.Errorf("kind: want clock, goal or end, got %.20q", e.Kind)
 	}
+
 	m.Seq = e.Seq
 	m.Minute = max(m.Minute, e.Minute)
 	if odds := price(m.Goals, m.Minute); odds != m.Odds || e.Kind != "clock" {
@@ -101,6 +102,7 @@ func (m *match) bet(c *game.RoomContext, in placedBet) error {
 	if !isKnown || q.IsOver || isReplaced && next.SinceMS <= in.AtMS {
 		return errChanged
 	}
+
 	r, _ := returns(c).Get(c.Player())
 	r[in.Outcome] += in.Stake * q.Odds[in.Outcome] / 100
 	if m.IsOver { // the bet was placed in time and came late

@@ -18,6 +18,7 @@ func price(goals [2]int, minute int) (odds [3]int64) {
 			chances[outcome(goals[0]+home, goals[1]+away)] += p * q
 		}
 	}
+
 	for i, chance := range chances {
 		odds[i] = int64(max(95/max(chance, 0.001), 100))
 	}

@@ -110,6 +110,7 @@ func (s *slip) bet(c *game.PlayerContext, in Bet) (receipt, error) {
 	case in.Stake > Chips+s.Gain:
 		return receipt{}, fmt.Errorf("stake: you have %d chips", Chips+s.Gain)
 	}
+
 	s.Gain -= in.Stake
 	s.Bets++
 	placeBet.Deliver(c, game.Address{Topic: c.Topic()}, placedBet{Bet: in, Number: s.Bets, AtMS: at})

@@ -103,6 +103,7 @@ func (p *contestant) answer(c *game.PlayerContext, in choice) (choice, error) {
 	if mayBeAhead && c.CatchUp() {
 		return in, nil
 	}
+
 	arrived := c.Now().Add(-c.Age())
 	isOpen := p.Q > p.Judged && p.Phase < judging && arrived.Before(p.Closes)
 	switch first, isRepeat := p.chosen(in.Q); {
@@ -115,6 +116,7 @@ func (p *contestant) answer(c *game.PlayerContext, in choice) (choice, error) {
 	case !isOpen || in.Q != p.Q || !c.Tally(round(p.Run, strconv.Itoa(p.Q)), in.Choice, 1):
 		return in, game.Refuse(protocol.CodeTooLate, "this question is not open")
 	}
+
 	p.Chosen = append(p.Chosen, make([]byte, p.Q-len(p.Chosen))...)
 	p.Chosen[p.Q-1] = byte(in.Choice + 1)
 	if p.Sheet != nil {
@@ -138,6 +140,7 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 	if s.Run < p.Run || s.Run == 0 {
 		return
 	}
+
 	run := p.Run
 	role := p.Role
 	q := p.Q
@@ -151,17 +154,20 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 	if s.Seq < p.Seq {
 		return
 	}
+
 	before := p.Phase
 	p.Seq = s.Seq
 	p.Phase = s.Phase
 	p.IsAtStake = s.IsAtStake
 	p.setClock(c, s)
+
 	if p.Role <= watching && s.Banned.has(c.Player()) {
 		p.Role = banned
 	}
 	if !p.IsCutOff && c.IsAmong(game.Uncounted{Islands: s.Islands}) {
 		p.cutOff(c)
 	}
+
 	p.judge(c, s)
 	if s.Phase == ranking {
 		p.rank(c, p.Role == playing)
@@ -169,10 +175,12 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 	if s.Phase >= judging && p.Role == playing {
 		p.enterFinal(c)
 	}
+
 	p.settle(c, s.Payouts)
 	if isNews := before < paying && before != s.Phase; isNews && s.Phase >= approving {
 		p.report(c)
 	}
+
 	// If a crash undoes this, the next standing tells a watcher all of it again. An answer to a forgotten question asks for the brief.
 	isOpening := s.Phase == asking && s.Q > q && s.Slack > 0 // an older room has no slack, and repeats notices without their age
 	if isSame := run == p.Run && role == p.Role; isSame && (isOpening || !role.isIn()) {
@@ -229,10 +237,12 @@ func (p *contestant) setClock(c *game.PlayerContext, s standing) {
 	if s.BriefedAt != 0 { // it may have waited for the room's copies
 		closes = time.UnixMilli(s.BriefedAt).Add(s.Left)
 	}
+
 	opened := closes.Add(-s.Span - seconds(s.Delay))
 	if s.BriefedAt != 0 || c.Age() > 0 {
 		closes = closes.Add(s.Slack)
 	}
+
 	if s.Q > p.Q {
 		p.Q = s.Q
 		p.Choices = s.Choices
@@ -257,6 +267,7 @@ func (p *contestant) judge(c *game.PlayerContext, s standing) {
 		given, hasAnswered := p.chosen(q)
 		isUncounted = slices.ContainsFunc(s.Gaps, func(g gap) bool { return g.Q == q && c.IsAmong(g.Uncounted) })
 		counts := key != 0 && !isUncounted && lives >= 0
+
 		isRight := counts && hasAnswered && key&(1<<given) != 0
 		if p.Sheet != nil && hasAnswered {
 			p.Sheet.Marks[i].IsRight = isRight
@@ -264,9 +275,11 @@ func (p *contestant) judge(c *game.PlayerContext, s standing) {
 				points += p.Sheet.Marks[i].Worth
 			}
 		}
+
 		if counts && !isRight && s.Kind != Points {
 			lives--
 		}
+
 		last.Q = q
 		last.Correct = isRight
 		last.Alive = lives >= 0
@@ -274,6 +287,7 @@ func (p *contestant) judge(c *game.PlayerContext, s standing) {
 			verdictPush.Push(c, last)
 		}
 	}
+
 	if p.Role <= eliminated {
 		before := p.Role
 		p.Role = playing
@@ -284,6 +298,7 @@ func (p *contestant) judge(c *game.PlayerContext, s standing) {
 			verdictPush.Push(c, last)
 		}
 	}
+
 	p.Judged = len(s.Keys)
 	if p.Sheet != nil {
 		p.Sheet.Points = points
@@ -309,6 +324,7 @@ func (p *contestant) settle(c *game.PlayerContext, payouts []payout) {
 	if i < 0 || p.Role != finalist {
 		return
 	}
+
 	switch pay := payouts[i]; {
 	case pay.Banned.has(c.Player()):
 		p.Role = banned
@@ -351,9 +367,11 @@ func (p *contestant) joined(c *game.PlayerContext, v view) welcome {
 	if wasMember := p.Run == v.Standing.Run && !p.IsAway; wasMember { // a crash may have made this part forget the open question
 		v.Standing.BriefedAt = c.Now().UnixMilli()
 	}
+
 	p.IsAway = false
 	p.hear(c, v.Standing)
 	c.ExpireAfter(0)
+
 	w := welcome{
 		Phase:    phaseNames[v.Standing.Phase],
 		Players:  v.Players,
@@ -363,6 +381,7 @@ func (p *contestant) joined(c *game.PlayerContext, v view) welcome {
 		Answer:   nil,
 		Stage:    v.Stage,
 	}
+
 	if given, ok := p.chosen(p.Q); ok && v.Question != nil {
 		w.Answer = &given
 	}
@@ -374,16 +393,19 @@ func (p *contestant) leave(c *game.PlayerContext) {
 	if p.IsAtStake && p.Role == playing {
 		p.owe(c, 0)
 	}
+
 	if hasForfeited := p.isStrict() && p.Q > 0; hasForfeited && p.Role <= eliminated {
 		if given, ok := p.chosen(p.Q); ok && p.Q > p.Judged {
 			c.Tally(round(p.Run, strconv.Itoa(p.Q)), given+MaxChoices, 1)
 		}
 		p.Role = watching
 	}
+
 	if p.Q > 0 && p.Phase < approving {
 		p.rank(c, false)
 		p.report(c)
 	}
+
 	p.IsAway = true
 	p.claim(c)
 }
@@ -393,10 +415,12 @@ func (p *contestant) claim(c *game.PlayerContext) {
 	if c.IsMember() {
 		return
 	}
+
 	c.ExpireAfter(forgetPart)
 	if !p.isStrict() {
 		c.ExpireAfter(forgetSheet)
 	}
+
 	if p.Role == finalist {
 		c.ExpireAfter(forgetRoom) // the cluster may be down for longer than forgetPart
 		c.CatchUp()
@@ -423,6 +447,7 @@ func (p *contestant) rename(_ *game.PlayerContext, in nickname) (nickname, error
 	case p.Nick != "" && len(p.Chosen) > 0 && p.Phase < over: // the host may be looking for this name, to ban it
 		return nickname{p.Nick}, nil
 	}
+
 	p.Nick = in.Nick
 	return in, nil
 }
@@ -444,14 +469,17 @@ func (p contestant) me(c *game.PlayerContext, _ game.None) (self, error) {
 	if given, ok := p.chosen(me.Q); ok {
 		me.Answer = &given
 	}
+
 	s := p.Sheet
 	if s == nil {
 		return me, nil
 	}
+
 	me.Points = s.Points
 	me.Lives = s.LivesLeft
 	me.IsUncounted = s.IsUncounted || p.IsCutOff
 	me.Prize = s.Prize
+
 	if me.Q > 0 && s.Marks[me.Q-1].IsRight {
 		me.Gained = s.Marks[me.Q-1].Worth
 	}

@@ -40,6 +40,7 @@ func (r *room) open(c *game.RoomContext, in game.Payload) (out struct{ Questions
 	if !r.HasUnpaid {
 		r.forgetPayout()
 	}
+
 	*r = room{
 		Run: max(r.Run+1, c.Now().UnixNano()), Title: show.Title, Rules: show.Rules, Of: len(show.Questions),
 		Prize: show.Prize, Pause: seconds(show.Pause), Payouts: r.Payouts[max(0, len(r.Payouts)-maxUnpaid):],
@@ -47,6 +48,7 @@ func (r *room) open(c *game.RoomContext, in game.Payload) (out struct{ Questions
 	for i, q := range show.Questions {
 		questions(c).Put(strconv.Itoa(i+1), q)
 	}
+
 	boards(c).Delete("")
 	countConnected(c)
 	r.enter(c, lobby)
@@ -114,6 +116,7 @@ func (r *room) closeEarly(c *game.RoomContext, in step) (none game.None, err err
 	} else if r.IsSpreading && hasBranches(c) && r.Key != 0 { // an island would get the question and its end at once
 		return none, game.Refuse(protocol.CodeBusy, "not all players have the question yet")
 	}
+
 	r.Closes = c.Now()
 	r.IsSpreading = false
 	r.Spread = 0
@@ -132,6 +135,7 @@ func (r *room) skip(c *game.RoomContext, in struct{ Q int }) (none game.None, er
 	if isNext := r.Phase == showing && in.Q == r.Q+1; !isNext || in.Q > r.Of {
 		return none, game.Refuse(protocol.CodeConflict, "question %d is neither open nor the next", in.Q)
 	}
+
 	r.Q = r.Q + 1
 	r.Keys = append(r.Keys, 0)
 	r.enter(c, showing)
@@ -149,11 +153,13 @@ func (r *room) correct(c *game.RoomContext, in correction) (none game.None, err 
 	if err = r.expect(step{}, showing, "correct follows a result"); err != nil {
 		return none, err
 	}
+
 	if in.Q < 1 || in.Q > len(r.Keys) {
 		return none, fmt.Errorf("q: question %d has no result", in.Q)
 	} else if r.Kind != Points && in.Q != r.Result.Q {
 		return none, game.Refuse(protocol.CodeTooLate, "an elimination can only correct its last result")
 	}
+
 	q, _ := questions(c).Get(strconv.Itoa(in.Q))
 	if r.Keys[in.Q-1], err = keyOf(in.Answers, len(q.Choices)); err == nil {
 		r.rank(c)
@@ -175,6 +181,7 @@ func (r *room) ban(c *game.RoomContext, in struct{ Player string }) (none game.N
 	case len(r.Banned.names()) == maxBans:
 		return none, game.Refuse(protocol.CodeConflict, "a show can ban %d players", maxBans)
 	}
+
 	r.Banned += banList(in.Player + " ")
 	switch r.Phase {
 	case showing:
@@ -250,6 +257,7 @@ func (r room) status(c *game.RoomContext, _ game.None) (status, error) {
 		HasExport: r.HasExport,
 		Islands:   nil,
 	}
+
 	for _, i := range c.Islands() {
 		s.Islands = append(s.Islands, island{
 			Name:        i.Name,
@@ -259,6 +267,7 @@ func (r room) status(c *game.RoomContext, _ game.None) (status, error) {
 			IsCounted:   i.IsCounted,
 		})
 	}
+
 	if r.Q < r.Of && r.Phase < judging {
 		next, _ := questions(c).Get(strconv.Itoa(r.Q + 1))
 		s.Next = &next

@@ -45,6 +45,7 @@ func (p *contestant) report(c *game.PlayerContext) {
 	if s == nil || !s.HasExport {
 		return
 	}
+
 	cells := []string{asText(c.Player()), asText(p.Nick), roleNames[p.Role], fmt.Sprint(s.Points), fmt.Sprint(s.Prize)}
 	for q := 1; q <= s.Of; q++ {
 		switch given, ok := p.chosen(q); {
@@ -58,6 +59,7 @@ func (p *contestant) report(c *game.PlayerContext) {
 			cells = append(cells, string(rune('A'+given)), "0", fmt.Sprint(s.Marks[q-1].MS), "0")
 		}
 	}
+
 	rowMessage.Deliver(c, ledgerOf(c.Topic(), p.Run, crc32.ChecksumIEEE([]byte(c.Player()))%ledgers(c.Topic())), row{p.Run, csvLine(cells)})
 	c.Tally(round(p.Run, "owed"), rowSlot, 1)
 }
@@ -143,6 +145,7 @@ func (ledger) rows(c *game.RoomContext, in rowsFrom) (csvPage, error) {
 		text.WriteString(line)
 		next.Row++
 	}
+
 	if next.Row >= rows.Len() {
 		next.Ledger = next.Ledger + 1
 		next.Row = 0
@@ -166,12 +169,14 @@ func (r *room) export(c *game.RoomContext, in cursor) (csvPage, error) {
 	case in.Run != run:
 		return csvPage{}, errors.New("run: another show was opened during the export")
 	}
+
 	isLost := func(i game.Island) bool { return i.Name == in.Island && !i.IsCounted && !i.IsConnected(c.Now()) }
 	if slices.ContainsFunc(c.Islands(), isLost) {
 		cells := make([]string, 5+4*r.Of)
 		cells[0], cells[2] = "(island "+in.Island+")", "unreachable"
 		return csvPage{csvLine(cells), nextIsland(c, in)}, nil
 	}
+
 	from.Caller = c.Defer()
 	c.AskIsland(in.Island, ledgerOf(c.Topic(), r.Run, in.Ledger), string(rowsQuestion), from)
 	return csvPage{}, nil

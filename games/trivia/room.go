@@ -93,6 +93,7 @@ func (r *room) enter(c *game.RoomContext, p phase) {
 	if r.isAtStake() && (isFinal || isCorrection) {
 		c.Durable()
 	}
+
 	r.Seq = max(r.Seq+1, int(c.Now().UnixMilli())) // a power cut may have undone standings that the parts have heard
 	all := r.standing(c)
 	all.IsLate = false // that would be about the host
@@ -113,9 +114,11 @@ func (r *room) ask(c *game.RoomContext) {
 	r.IsClosedEarly = false
 	r.HasHoles = false
 	r.IsSpreading = hasBranches(c) || c.Len() >= largeShow
+
 	if r.IsSpreading { // busy nodes need longer than grace
 		r.Spread = maxDelay
 	}
+
 	r.enter(c, asking)
 	questionPush.Broadcast(c, r.asked(c))
 	if r.IsSpreading || r.HasPages {
@@ -160,6 +163,7 @@ func (r *room) tallied(c *game.RoomContext, t game.Tally) {
 		r.Islands, r.HasHoles = t.Uncounted.Islands, r.HasHoles || t.Uncounted.HasHoles()
 		r.reveal(c)
 		r.announce(c) // the parts know all of it already
+
 	case is(judging, r.round("win")):
 		r.keepBoard(c, board{Run: r.Run, Seq: r.Seq, Best: t.Best, Ranking: t.Ranking, Uncounted: t.Uncounted, Banned: ""})
 		r.Islands = t.Uncounted.Islands
@@ -181,6 +185,7 @@ func (r *room) peeked(c *game.RoomContext, t game.Tally) {
 		r.noteGap(t)                   // a branch that comes back later would have less time
 		r.closeAfter(c, left+r.Spread) // without grace: every part has started its clock by now
 	}
+
 	if r.HasPages {
 		c.After("poll", peekEvery)
 	}
@@ -194,6 +199,7 @@ func (r *room) counted(c *game.RoomContext, t game.Tally) {
 	r.Result.Islands = r.islands(c)
 	mayOthersBeIn := !r.isStrict() || r.Key == 0 || r.HasHoles
 	r.noteGap(t)
+
 	if mayOthersBeIn || r.Banned != "" {
 		r.rank(c)
 		return
@@ -201,6 +207,7 @@ func (r *room) counted(c *game.RoomContext, t game.Tally) {
 	for _, right := range choicesOf(r.Key) { // exactly those with a right answer are in, which saves a round
 		r.Result.Alive += t.Slots[right] - t.Slots[right+MaxChoices]
 	}
+
 	r.reveal(c)
 	r.enter(c, showing)
 }
@@ -272,6 +279,7 @@ func (r *room) decide(c *game.RoomContext, isApproved bool) {
 			cutoff = max(1, placed[len(placed)-1].Points)
 		}
 	}
+
 	r.Winners = winners{Count: int64(b.Ranking.Above(cutoff - 1)), Uncounted: b.Uncounted.Players, Islands: r.islands(c)}
 	for _, s := range b.Best {
 		switch {
@@ -282,6 +290,7 @@ func (r *room) decide(c *game.RoomContext, isApproved bool) {
 			r.Winners.Names = append(r.Winners.Names, s.Player)
 		}
 	}
+
 	if r.Winners.Count > 0 {
 		r.Winners.Share = r.Prize / r.Winners.Count
 	}
@@ -289,6 +298,7 @@ func (r *room) decide(c *game.RoomContext, isApproved bool) {
 		r.pay(c, payout{Run: r.Run, Share: r.Winners.Share, Cutoff: cutoff, IsApproved: true, Banned: r.Banned, Uncounted: b.Uncounted})
 		return
 	}
+
 	r.setPayout(payout{Run: r.Run, Cutoff: b.Best[len(b.Best)-1].Score}) // bans may promote any of the best
 	r.enter(c, approving)
 	r.expectOwed(c)
@@ -327,10 +337,12 @@ func (r *room) checkOwed(c *game.RoomContext, t game.Tally) {
 	isOwed := hasHoles || t.Slots[prizeSlot] > 0
 	r.HasUnpaid = isOwed || t.Uncounted.Islands != r.Islands // an island that comes back finds its payout in the standing
 	r.LacksRows = hasHoles || t.Slots[rowSlot] > 0
+
 	isSettled := t.Slots[prizeSlot] <= 0 && (hasHoles || !r.LacksRows)
 	if isSettled && r.Phase == paying {
 		r.finish(c)
 	}
+
 	r.Poll = min(2*r.Poll, payPollMax)
 	switch {
 	case r.Phase == approving && !r.LacksRows:

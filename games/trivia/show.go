@@ -71,6 +71,7 @@ func ReadShow(p game.Payload) (Show, error) {
 			return Show{}, fmt.Errorf("question %d: %w", i+1, err)
 		}
 	}
+
 	s := Show{Pause: DefaultPause}
 	switch err := p.Decode(&s); {
 	case err != nil:

@@ -65,6 +65,7 @@ func Game() game.Game {
 		game.OnTimer("poll", (*room).poll),
 		game.OnPartialTally(patience, (*room).tallied),
 	)
+
 	return game.Branched(game.Game{
 		Name:     "trivia",
 		HasTopic: func(id string) bool { return id != "" },

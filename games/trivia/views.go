@@ -152,6 +152,7 @@ func (r room) stage(c *game.RoomContext) stage {
 		Phase: stageNames[r.Phase], Q: r.Q, Of: r.Of, Players: c.Len(), Answered: r.Answered, Prize: r.Prize,
 		Delay: seconds(r.Delay), Lag: c.Lag(), IsPaused: r.IsPaused, IsManual: r.IsManual,
 	}
+
 	switch r.Phase {
 	case asking, counting, ranking:
 		s.Question, s.ClosesAt = new(r.asked(c)), r.Closes.UnixMilli()

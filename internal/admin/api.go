@@ -149,6 +149,7 @@ func (s *Server) ready(w http.ResponseWriter, r *http.Request) {
 		status = http.StatusServiceUnavailable
 		text = "not ready\n"
 	}
+
 	if strings.HasPrefix(r.Header.Get("Accept"), "text/plain") {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.WriteHeader(status)
@@ -219,6 +220,7 @@ func failWith(w http.ResponseWriter, err error) {
 		status = http.StatusServiceUnavailable
 		hint = "try again, or ask another node"
 	}
+
 	if h, ok := errors.AsType[hinted](err); ok {
 		hint = h.hint
 	}

@@ -216,11 +216,13 @@ type request struct {
 func (c *Client) send(ctx context.Context, r request, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, clientTimeout)
 	defer cancel()
+
 	body, err := c.open(ctx, r)
 	if err != nil {
 		return err
 	}
 	defer body.Close()
+
 	b, err := io.ReadAll(io.LimitReader(body, maxAnswer))
 	if text, isText := into.(*string); isText {
 		*text = string(b)
@@ -241,11 +243,13 @@ func watch[T any](ctx context.Context, c *Client, path string, each func(T) (boo
 			err = nil
 		}
 	}()
+
 	body, err := c.open(ctx, request{method: http.MethodGet, path: path})
 	if err != nil {
 		return err
 	}
 	defer body.Close()
+
 	lines := bufio.NewScanner(body)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
@@ -277,6 +281,7 @@ func (c *Client) open(ctx context.Context, r request) (io.ReadCloser, error) {
 	if c.Token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.Token)
 	}
+
 	res, err := cmp.Or(c.HTTP, http.DefaultClient).Do(req)
 	if err != nil {
 		return nil, c.unreachable(cmp.Or(errors.Unwrap(err), err)) // the outer error only repeats the URL
@@ -285,6 +290,7 @@ func (c *Client) open(ctx context.Context, r request) (io.ReadCloser, error) {
 		return res.Body, nil
 	}
 	defer res.Body.Close()
+
 	b, _ := io.ReadAll(io.LimitReader(res.Body, 64<<10)) // the status alone says enough
 	return nil, &StatusError{res.StatusCode, b}
 }

@@ -42,11 +42,14 @@ func (s *Server) deliver(w http.ResponseWriter, r *http.Request) {
 		failWith(w, hinted{fmt.Errorf("%w: %w", ErrInvalid, err), `send the header Idempotency-Key, and {"player", "topic", "event", "payload"}`})
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), answerTimeout-time.Second)
 	defer cancel()
+
 	out, err := s.opt.Source.Deliver(ctx, key, m)
 	r.SetPathValue("id", strings.TrimSpace(m.Player+" "+m.Topic))
 	s.logAccess(r, "admin change", "deliver", err, "event", m.Event, "key", key, "status", out.Status)
+
 	switch {
 	case errors.Is(err, ErrConflict):
 		failWith(w, hinted{err, "give each message a key of its own"})

@@ -17,10 +17,12 @@ func (s *Server) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rec := &recorder{ResponseWriter: w}
 		defer func() { s.requests.WithLabelValues(outcomeOf(rec.code)).Inc() }()
+
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("Content-Security-Policy", "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'")
 		w.Header().Set("Referrer-Policy", "no-referrer")
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerTimeout))
+
 		who, status, hint := s.judge(r)
 		if status != 0 {
 			if !reads(r) && s.refusals.Allow() {
@@ -33,6 +35,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 			fail(rec, status, strings.ToLower(http.StatusText(status)), hint)
 			return
 		}
+
 		if place, ok := r.Context().Value(placeKey{}).(*limit.Place); ok && !open(r) {
 			defer s.serving.Add(-1)
 			if s.serving.Add(1) <= maxKept {
@@ -40,6 +43,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 				defer place.Keep(false)
 			}
 		}
+
 		r.Body = http.MaxBytesReader(rec, r.Body, maxBody)
 		next.ServeHTTP(rec, r.WithContext(context.WithValue(r.Context(), bearerKey{}, who)))
 	})
@@ -55,11 +59,13 @@ func (s *Server) judge(r *http.Request) (who Bearer, status int, hint string) {
 	if err := s.cross.Check(r); err != nil {
 		return who, http.StatusForbidden, "another web page may not do this"
 	}
+
 	given, sent := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 	known := false
 	if sent && s.opt.Who != nil {
 		who, known = s.opt.Who(given)
 	}
+
 	need := needs(r)
 	switch {
 	case known && who.Role.includes(need), open(r), s.opt.Who == nil, s.loopback && need == Viewer && !sent:
@@ -68,6 +74,7 @@ func (s *Server) judge(r *http.Request) (who Bearer, status int, hint string) {
 	case known:
 		return who, http.StatusForbidden, "the token's role is " + who.Role.String() + ", this needs " + need.String()
 	}
+
 	return who, http.StatusUnauthorized,
 		"send the header Authorization: Bearer TOKEN; commands take it from the file named by GAMED_ADMIN_TOKEN_FILE"
 }

@@ -49,6 +49,7 @@ func between(before, now Stats) Sample {
 	for _, n := range before.Nodes {
 		was[n.Node] = n
 	}
+
 	for _, n := range now.Nodes {
 		if n.State == "dead" || n.Error != "" {
 			continue

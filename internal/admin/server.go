@@ -79,6 +79,7 @@ func New(opt Options) (*Server, error) {
 			return nil, fmt.Errorf("admin port %s cannot be opened (choose another with --admin, or port 0): %w", opt.Addr, err)
 		}
 	}
+
 	s := &Server{opt: opt, ln: ln, streams: make(chan struct{}, maxStreams), loopback: config.Loopback(ln.Addr().String()),
 		audit: opt.Log.With("audit", true)}
 	if !s.loopback && opt.Who == nil && !opt.Insecure {
@@ -86,12 +87,14 @@ func New(opt Options) (*Server, error) {
 		return nil, fmt.Errorf("admin port %s can be reached from other machines: configure a token, listen on 127.0.0.1, or say insecure",
 			ln.Addr())
 	}
+
 	s.history.Store(&[]Sample{})
 	s.cross = http.NewCrossOriginProtection()
 	s.refusals = rate.NewLimiter(10, 100)
 	s.places = limit.NewPlaces(maxConns, maxConnsAddr)
 	s.registerMetrics()
 	s.base, s.stop = context.WithCancel(context.Background())
+
 	s.http = &http.Server{
 		Handler:           s.routes(),
 		ReadHeaderTimeout: 5 * time.Second,
@@ -134,8 +137,10 @@ func (s *Server) Addr() net.Addr { return s.ln.Addr() }
 func (s *Server) Run(ctx context.Context) error {
 	var side sync.WaitGroup
 	defer side.Wait()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	side.Go(func() { s.recordHistory(s.base) })
 	side.Go(func() {
 		<-ctx.Done()

@@ -20,6 +20,7 @@ func (s *Server) stream(w http.ResponseWriter, r *http.Request, pause time.Durat
 		return
 	}
 	defer func() { <-s.streams }()
+
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
 	control := http.NewResponseController(w)
@@ -28,6 +29,7 @@ func (s *Server) stream(w http.ResponseWriter, r *http.Request, pause time.Durat
 		if _, refusal, _ := s.judge(r); refusal != 0 { // a stream has no end, but its token may have been removed since it began
 			return
 		}
+
 		var text bytes.Buffer
 		news(&text)
 		if text.Len() == 0 {
@@ -36,6 +38,7 @@ func (s *Server) stream(w http.ResponseWriter, r *http.Request, pause time.Durat
 			}
 			text.WriteString(": alive\n\n") // a comment, which keeps the connection alive
 		}
+
 		sent = time.Now()
 		_ = control.SetWriteDeadline(sent.Add(answerTimeout))
 		if _, err := text.WriteTo(w); err != nil || control.Flush() != nil {
@@ -59,6 +62,7 @@ func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request) {
 	if id, err := strconv.ParseUint(r.Header.Get("Last-Event-ID"), 10, 64); err == nil {
 		after = id
 	}
+
 	s.stream(w, r, s.opt.EventPoll, func(to *bytes.Buffer) {
 		for _, e := range s.opt.Source.Events(after) {
 			fmt.Fprintf(to, "id: %d\n", e.Seq)

@@ -67,14 +67,17 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 	if !ready.Ready {
 		say(Critical, "The log of this node says what it waits for.", "the node asked is not ready: %s", strings.Join(ready.Reasons, "; "))
 	}
+
 	alive, dead := judgeMembers(members, say)
 	gone := len(members) - alive
 	v.Nodes, v.Survives = alive, survives(members, table)
+
 	if gone > 0 && gone >= alive {
 		say(Critical, "Open the console of a missing node. If it shows the opposite, the network is split: repair it. "+
 			"If it does not open, start the node.",
 			"%d of %d nodes cannot be reached from here", gone, alive+gone)
 	}
+
 	judgeMissing(dead, say)
 	judgeTable(members, table, alive, say)
 	if len(v.Findings) == 0 { // otherwise another finding has said it already
@@ -82,6 +85,7 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 			say(Warning, "", "degraded: %s", d)
 		}
 	}
+
 	v.Findings = append(v.Findings, judgeLimits(limits)...)
 	for _, m := range members {
 		for _, f := range m.Findings {
@@ -89,15 +93,18 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 		}
 		v.Rooms = NotableRooms(append(v.Rooms, m.Rooms...))
 	}
+
 	for _, r := range v.Rooms {
 		if r.WaitingSeconds >= longCount {
 			say(Warning, "Its players wait for a result. Start the missing nodes or bridges; for a slow one see gamed supervision.",
 				"the count of %s (%s) has waited %d s for %s", r.Topic, Plural(r.Members, "member"), r.WaitingSeconds, r.WaitsFor)
 		}
 	}
+
 	rank := map[Level]int{Critical: 0, Warning: 1}
 	slices.SortStableFunc(v.Findings, func(a, b Finding) int { return cmp.Compare(rank[a.Level], rank[b.Level]) })
 	v.Title = "All is well"
+
 	if len(v.Findings) > 0 {
 		v.Level = v.Findings[0].Level
 		switch {
@@ -121,6 +128,7 @@ func survives(members []Member, table Table) string {
 	var voters, up []string
 	leader := "nobody"
 	copies := len(members)
+
 	for _, m := range members {
 		if m.Role == "leader" {
 			leader = m.Node
@@ -133,9 +141,11 @@ func survives(members []Member, table Table) string {
 			up = append(up, m.Node)
 		}
 	}
+
 	for _, p := range table.Partitions {
 		copies = min(copies, len(p.Copies))
 	}
+
 	head := Plural(len(members), "node") + ": "
 	spare := len(up) - len(voters)/2 - 1
 	switch {
@@ -148,6 +158,7 @@ func survives(members []Member, table Table) string {
 	case spare == 0:
 		return head + "it stops if " + strings.Join(up, " or ") + " dies"
 	}
+
 	roles := fmt.Sprintf("; %s leads, %s vote", leader, strings.Join(voters, " "))
 	if copies == 0 {
 		return head + "some partitions have no copy at the moment" + roles
@@ -166,6 +177,7 @@ func JudgeNode(notReady, storeFailures []string, limits []Limit) []Finding {
 			Todo:  "Its log says what it waits for.",
 		})
 	}
+
 	for _, text := range storeFailures {
 		findings = append(findings, Finding{Level: Warning, Text: text, Todo: "Check its disk or the database."})
 	}
@@ -199,6 +211,7 @@ func judgeMembers(members []Member, say func(Level, string, string, ...any)) (al
 		if m.isUp() {
 			alive++
 		}
+
 		switch {
 		case m.State == "draining":
 			say(Warning, "It can be stopped when it has no partitions left.", "node %s is draining", m.Node)
@@ -237,6 +250,7 @@ func judgeTable(members []Member, table Table, alive int, say func(Level, string
 	if len(table.Partitions) == 0 {
 		say(Critical, "", "the node asked knows no table")
 	}
+
 	nobody := 0
 	alone := 0
 	strange := map[string]int{}
@@ -251,6 +265,7 @@ func judgeTable(members []Member, table Table, alive int, say func(Level, string
 			alone++
 		}
 	}
+
 	if nobody > 0 {
 		say(Critical, "They are served again when a node that has their state is back. If its disk is lost: gamed forget NODE.",
 			"%s without an owner", Plural(nobody, "partition"))
@@ -259,6 +274,7 @@ func judgeTable(members []Member, table Table, alive int, say func(Level, string
 		say(Critical, "Another node takes over within seconds.", "%s owned by %s, which is not alive",
 			Plural(strange[node], "partition"), node)
 	}
+
 	if alone > 0 && alive > 1 {
 		say(Warning, "Copies are being filled. Do not stop a node until this has gone.", "%s without a living copy",
 			Plural(alone, "partition"))

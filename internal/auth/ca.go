@@ -80,6 +80,7 @@ func (a *CA) Revoke(file string, serials ...*big.Int) error {
 	if err != nil {
 		return fmt.Errorf("read CA: %w", err)
 	}
+
 	now := time.Now()
 	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: now, NextUpdate: a.cert.NotAfter}
 	var keep []byte
@@ -97,6 +98,7 @@ func (a *CA) Revoke(file string, serials ...*big.Int) error {
 		}
 		keep = append(keep, pem.EncodeToMemory(block)...)
 	}
+
 	for _, serial := range serials {
 		if !slices.ContainsFunc(list.RevokedCertificateEntries,
 			func(e x509.RevocationListEntry) bool { return e.SerialNumber.Cmp(serial) == 0 }) {
@@ -104,6 +106,7 @@ func (a *CA) Revoke(file string, serials ...*big.Int) error {
 				x509.RevocationListEntry{SerialNumber: serial, RevocationTime: now})
 		}
 	}
+
 	der, err := x509.CreateRevocationList(rand.Reader, list, a.cert, a.key)
 	if err != nil {
 		return fmt.Errorf("sign the revocation list: %w", err)
@@ -120,10 +123,12 @@ func (a *CA) Issued(file string) (*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	block, _ := pem.Decode(text)
 	if block == nil {
 		return nil, fmt.Errorf("%s holds no certificate in PEM form", file)
 	}
+
 	cert, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
 		return nil, fmt.Errorf("certificate %s: %w", file, err)
@@ -154,10 +159,12 @@ func (a *CA) issueFor(host string, tmpl *x509.Certificate, life time.Duration) (
 	if err != nil {
 		return Pair{}, err
 	}
+
 	pair, err := tls.X509KeyPair(p.Cert, p.Key)
 	if err != nil {
 		return Pair{}, err
 	}
+
 	roots := x509.NewCertPool()
 	roots.AddCert(a.cert)
 	_, err = pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: host})
@@ -170,6 +177,7 @@ func (a *CA) issue(tmpl *x509.Certificate, life time.Duration) (Pair, error) {
 	if err != nil {
 		return Pair{}, fmt.Errorf("make key: %w", err)
 	}
+
 	now := time.Now()
 	tmpl.NotBefore, tmpl.NotAfter = now.Add(-clockSlack), now.Add(life)
 	parent := a.cert
@@ -180,14 +188,17 @@ func (a *CA) issue(tmpl *x509.Certificate, life time.Duration) (Pair, error) {
 	} else if tmpl.NotAfter.After(parent.NotAfter) {
 		tmpl.NotAfter = parent.NotAfter
 	}
+
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, parent, key.Public(), signer)
 	if err != nil {
 		return Pair{}, fmt.Errorf("make certificate: %w", err)
 	}
+
 	secret, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		return Pair{}, fmt.Errorf("make key: %w", err)
 	}
+
 	return Pair{pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
 		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})}, nil
 }

@@ -30,10 +30,12 @@ func (c *Certificate) Reload() error {
 	if err != nil {
 		return fmt.Errorf("load certificate: %w", err)
 	}
+
 	key, err := textfile.Read(c.keyFile, maxBundle)
 	if err != nil {
 		return fmt.Errorf("load key: %w", err)
 	}
+
 	pair, err := tls.X509KeyPair(chain, key)
 	if err != nil {
 		return fmt.Errorf("load certificate %s and key %s: %w", c.certFile, c.keyFile, err)
@@ -42,6 +44,7 @@ func (c *Certificate) Reload() error {
 		return fmt.Errorf("certificate %s is for %q, not for %s: make one with gamed certs node DIR %s", c.certFile, pair.Leaf.DNSNames, c.name,
 			c.name)
 	}
+
 	c.now.Store(&pair)
 	return nil
 }

@@ -41,6 +41,7 @@ func ParseGossipKeys(text string) (GossipKeys, error) {
 			return nil, fmt.Errorf("more than %d gossip keys: take the oldest out before the next one comes in", maxGossipKeys)
 		}
 	}
+
 	if len(keys) == 0 {
 		return nil, errors.New("no gossip key: gamed certs gossip-key makes one")
 	}

@@ -74,9 +74,11 @@ func NewKey(alg, id string) (*Key, error) {
 		_, _ = rand.Read(name)
 		id = base64.RawURLEncoding.EncodeToString(name)
 	}
+
 	if !validID(id) {
 		return nil, errID
 	}
+
 	switch alg {
 	case HS256:
 		return keyFrom(id, random)
@@ -106,12 +108,14 @@ func parseKeySet(text []byte) (keys []*Key, ignored []error, err error) {
 	if len(text) > maxFile {
 		return nil, nil, fmt.Errorf("a key file has at most %d bytes", maxFile)
 	}
+
 	var set struct {
 		Keys []json.RawMessage `json:"keys"` // decoded one by one, because a key of another kind may use the same names for other types
 	}
 	if err := json.Unmarshal(text, &set); err != nil { // not wrapped: this error may contain a part of the file
 		return nil, nil, errors.New(`want a JSON Web Key Set: {"keys":[{"kty":…,"kid":…}]}; gamed token --new-key makes one`)
 	}
+
 	seen := map[string]bool{}
 	for i, raw := range set.Keys {
 		k, err := parseKey(raw)
@@ -125,6 +129,7 @@ func parseKeySet(text []byte) (keys []*Key, ignored []error, err error) {
 		seen[k.ID] = true
 		keys = append(keys, k)
 	}
+
 	switch {
 	case len(keys) > maxKeys, len(set.Keys) == 0:
 		return nil, nil, fmt.Errorf("%d keys: want 1 to %d", len(keys), maxKeys)
@@ -148,6 +153,7 @@ func parseKey(raw []byte) (*Key, error) {
 	if json.Unmarshal(raw, &head) != nil {
 		return nil, errors.New("want an object with text for kty, kid and alg")
 	}
+
 	var parsed jose.JSONWebKey
 	_ = parsed.UnmarshalJSON(raw) // it sets Key if that is sound. A fault in another member, such as x5t, does not matter
 	switch {
@@ -162,6 +168,7 @@ func parseKey(raw []byte) (*Key, error) {
 	case parsed.Key == nil && head.Crv == "Ed25519":
 		return nil, errors.New("x: want base64url of an Ed25519 public key. If there is a private key d, the two must belong together")
 	}
+
 	k, err := keyFrom(head.Kid, parsed.Key)
 	if err == nil && head.Alg != "" && head.Alg != k.Alg {
 		return nil, errKind
@@ -177,6 +184,7 @@ func keyFrom(id string, material any) (*Key, error) {
 			return nil, errSecret
 		}
 		return &Key{ID: id, Alg: HS256, signer: m, verifier: m}, nil
+
 	case ed25519.PrivateKey:
 		return &Key{ID: id, Alg: EdDSA, signer: m, verifier: m.Public()}, nil
 	case ed25519.PublicKey:
@@ -186,6 +194,7 @@ func keyFrom(id string, material any) (*Key, error) {
 			return nil, fmt.Errorf("an RSA key of %d bits: want %d to %d", bits, minRSABits, maxRSABits)
 		}
 		return &Key{ID: id, Alg: RS256, verifier: m}, nil
+
 	case *ecdsa.PublicKey:
 		if m.Curve == elliptic.P256() {
 			return &Key{ID: id, Alg: ES256, verifier: m}, nil
@@ -240,6 +249,7 @@ func WriteKeys(file string, keys []*Key) error {
 	for _, k := range keys {
 		set.Keys = append(set.Keys, k.jwk())
 	}
+
 	text, err := json.MarshalIndent(set, "", "  ")
 	if err != nil {
 		return fmt.Errorf("write keys: %w", err)

@@ -65,11 +65,13 @@ func (r *Keyring) Reload() error {
 	if err != nil {
 		return err
 	}
+
 	for _, why := range ignored {
 		if r.trust.Ignored != nil {
 			r.trust.Ignored(why)
 		}
 	}
+
 	r.use(keys)
 	return nil
 }
@@ -95,6 +97,7 @@ func (c *claims) UnmarshalJSON(b []byte) error {
 	if start, err := dec.Token(); err != nil || start != json.Delim('{') {
 		return errBad
 	}
+
 	seen := map[string]bool{}
 	for dec.More() {
 		key, err := dec.Token()
@@ -112,6 +115,7 @@ func (c *claims) UnmarshalJSON(b []byte) error {
 			return err
 		}
 	}
+
 	type plain claims
 	return json.Unmarshal(b, (*plain)(c))
 }
@@ -138,6 +142,7 @@ func (r *Keyring) Check(token string) (c Claims, code protocol.Code, err error) 
 	if len(token) > maxToken || strings.ContainsAny(token, "\r\n") {
 		return Claims{}, protocol.CodeBadToken, errBad
 	}
+
 	var body claims
 	var signer *Key
 	parsed, err := jwt.ParseWithClaims(token, &body, func(t *jwt.Token) (any, error) {
@@ -154,6 +159,7 @@ func (r *Keyring) Check(token string) (c Claims, code protocol.Code, err error) 
 		}
 		return Claims{}, code, &KeyUnknown{&r.service, code}
 	}
+
 	expired := errors.Is(err, jwt.ErrTokenExpired) && !slices.ContainsFunc(otherFaults, func(f error) bool { return errors.Is(err, f) })
 	if err != nil && !expired {
 		return Claims{}, protocol.CodeBadToken, errBad
@@ -172,6 +178,7 @@ func (r *Keyring) judge(body *claims, signer *Key) (Claims, error) {
 	role, isText := body.Role.(string)
 	hasValidRole := body.Role == nil || isText && validRole(role)
 	hasOwnKey := !signer.isOfService() && slices.Contains(*r.keys.Load(), signer)
+
 	isOwn := hasOwnKey && body.Issuer == "" && slices.Contains(body.Audience, r.trust.Cluster) // made by gamed token, or for a guest
 	switch {
 	case body.Subject == "":
@@ -226,6 +233,7 @@ func (r *Keyring) keyOf(t *jwt.Token) *Key {
 	if _, critical := t.Header["crit"]; critical { // these are extensions that must be understood, and gamed knows none
 		return nil
 	}
+
 	id, isNamed := t.Header["kid"].(string)
 	for _, keys := range [][]*Key{*r.keys.Load(), r.service.present()} {
 		for _, k := range keys {
@@ -254,11 +262,13 @@ func Mint(k *Key, cluster string, c Claims, now, expiry time.Time) (string, erro
 	case !expiry.After(now):
 		return "", errors.New("the token would be over its time already")
 	}
+
 	body := claims{RegisteredClaims: jwt.RegisteredClaims{Subject: c.Player, Audience: jwt.ClaimStrings{cluster},
 		IssuedAt: jwt.NewNumericDate(now), ExpiresAt: jwt.NewNumericDate(expiry)}}
 	if c.Role != "" {
 		body.Role = c.Role
 	}
+
 	t := jwt.NewWithClaims(jwt.GetSigningMethod(k.Alg), body)
 	t.Header["kid"] = k.ID
 	return t.SignedString(k.signer)

@@ -52,6 +52,7 @@ func ParseOperators(text string) ([]Operator, error) {
 	if len(list) > maxOperators {
 		return nil, fmt.Errorf("more than %d admin tokens", maxOperators)
 	}
+
 	var out []Operator
 	for i, line := range list {
 		f := strings.Fields(line)
@@ -61,6 +62,7 @@ func ParseOperators(text string) ([]Operator, error) {
 		if len(f) != 3 || !slices.Contains(OperatorRoles, f[0]) {
 			return nil, fmt.Errorf("admin token %d: want ROLE NAME TOKEN, the role one of %s", i+1, strings.Join(OperatorRoles, ", "))
 		}
+
 		o := Operator{Name: f[1], Role: f[0]}
 		if digest, hashed := strings.CutPrefix(f[2], hashPrefix); hashed {
 			b, err := hex.DecodeString(digest)
@@ -73,6 +75,7 @@ func ParseOperators(text string) ([]Operator, error) {
 		} else {
 			o.hash = sha256.Sum256([]byte(f[2]))
 		}
+
 		if slices.ContainsFunc(out, func(p Operator) bool { return p.hash == o.hash }) {
 			return nil, fmt.Errorf("admin token %d stands there twice", i+1)
 		}

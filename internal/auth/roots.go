@@ -46,10 +46,12 @@ func (r *Roots) Reload() error {
 	if err != nil {
 		return fmt.Errorf("read CA: %w", err)
 	}
+
 	set, err := parseRoots(text)
 	if err != nil {
 		return fmt.Errorf("CA %s: %w", r.file, err)
 	}
+
 	if r.own != nil {
 		own, err := x509.ParseCertificates(slices.Concat(r.own.now.Load().Certificate...))
 		if err == nil {
@@ -59,6 +61,7 @@ func (r *Roots) Reload() error {
 			return fmt.Errorf("CA %s does not vouch for this node's own certificate, which comes first: %w", r.file, err)
 		}
 	}
+
 	r.now.Store(set)
 	return nil
 }
@@ -80,6 +83,7 @@ func parseRoots(text []byte) (*rootSet, error) {
 			if cert.NotAfter.After(set.notAfter) {
 				set.notAfter = cert.NotAfter
 			}
+
 		case revocationList:
 			list, err := x509.ParseRevocationList(block.Bytes)
 			if err != nil {
@@ -88,9 +92,11 @@ func parseRoots(text []byte) (*rootSet, error) {
 			lists = append(lists, list)
 		}
 	}
+
 	if len(cas) == 0 {
 		return nil, errors.New("no certificate in PEM form")
 	}
+
 	for _, list := range lists {
 		if !slices.ContainsFunc(cas, func(ca *x509.Certificate) bool { return list.CheckSignatureFrom(ca) == nil }) {
 			return nil, errors.New("a revocation list is not signed by a CA of this file")

@@ -78,11 +78,13 @@ func (r *Keyring) Follow(ctx context.Context, report func(error)) {
 	s := &r.service
 	client := &http.Client{Timeout: fetchTimeout, CheckRedirect: keepScheme}
 	defer client.CloseIdleConnections()
+
 	for {
 		s.mu.Lock()
 		waiting := s.waiting
 		s.waiting = nil
 		s.mu.Unlock()
+
 		next := fetchEvery
 		keys, err := fetchKeys(ctx, client, r.trust.KeysURL)
 		if ctx.Err() != nil {
@@ -92,11 +94,13 @@ func (r *Keyring) Follow(ctx context.Context, report func(error)) {
 			keys = s.present()
 			next = fetchRetry
 		}
+
 		s.last.Store(&fetched{keys: keys, err: err})
 		report(err)
 		for _, decided := range waiting {
 			decided()
 		}
+
 		wait.Sleep(ctx, fetchPause)
 		select {
 		case <-ctx.Done():
@@ -129,18 +133,22 @@ func fetchKeys(ctx context.Context, client *http.Client, url string) ([]*Key, er
 	if err != nil {
 		return nil, err
 	}
+
 	answer, err := client.Do(request)
 	if err != nil {
 		return nil, err
 	}
 	defer answer.Body.Close()
+
 	if answer.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("the login service answers with status %d", answer.StatusCode)
 	}
+
 	text, err := io.ReadAll(io.LimitReader(answer.Body, maxFile+1))
 	if err != nil {
 		return nil, err
 	}
+
 	keys, err := ParseKeys(text)
 	return slices.DeleteFunc(keys, (*Key).Signs), err
 }

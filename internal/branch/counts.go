@@ -41,6 +41,7 @@ func (r *Room) beginCount(c *part.Context, q request) {
 	if !isRunning {
 		c.Collect(q.key())
 	}
+
 	c.Cancel(touchTimer)
 	if q.IsPeek {
 		r.OpenRound = q.Round
@@ -54,12 +55,14 @@ func (r *Room) requested(c *part.Context, name string, q *request) bool {
 	if isRunning && running.Request.ID == q.ID || slices.Contains(q.Except, name) {
 		return false
 	}
+
 	q.Except = nil
 	if last, ok := load[sum](c, lastTable, "sum"); ok && last.Request.key() == q.key() { // to collect again could open the round once more
 		last.Request = *q
 		r.report(c, report{Sum: &last})
 		return false
 	}
+
 	r.beginCount(c, *q)
 	return true
 }
@@ -90,10 +93,12 @@ func (r *Room) addSum(c *part.Context, from string, s *sum) {
 	if !isAwaited || p.IsOut {
 		return
 	}
+
 	n.From, p.Delay = append(n.From, from), c.At.Sub(n.Begun)
 	n.Tally.Merge(s.Tally)
 	n.Missing.Players += s.Missing.Players
 	n.Missing.Holes = append(n.Missing.Holes, s.Missing.Holes...)
+
 	if len(s.Missing.Partitions) > 0 { // branches count at slightly different times, so they may lack different partitions
 		hole := n.hole(c)
 		hole.Partitions = append(hole.Partitions, make([]byte, max(0, len(s.Missing.Partitions)-len(hole.Partitions)))...)
@@ -101,6 +106,7 @@ func (r *Room) addSum(c *part.Context, from string, s *sum) {
 			hole.Partitions[i] |= bits
 		}
 	}
+
 	store(c, countsTable, n.Request.key(), n)
 	if len(r.awaited(&n)) == 0 { // not in this call: if the game's handler failed, the follower would seem not to have reported
 		c.After(finishTimer, 0)
@@ -146,6 +152,7 @@ func (r *Room) lacksMinority(c *part.Context, n *count) bool {
 			reported[kind]++
 		}
 	}
+
 	kind := min(all[1], 1)
 	return 2*reported[kind] > all[kind]
 }
@@ -158,6 +165,7 @@ func (r *Room) reviewCounts(c *part.Context) {
 	if r.place.isBranch() {
 		return
 	}
+
 	eachCount(c, func(n *count) {
 		n.Beats++
 		if r.lacksMinority(c, n) {
@@ -192,6 +200,7 @@ func (r *Room) finishIfWhole(c *part.Context, n *count) bool {
 		store(c, countsTable, n.Request.key(), *n)
 		return false
 	}
+
 	n.Missing.Islands, _ = c.Cluster.Island()
 	for _, name := range slices.Sorted(maps.Keys(r.Followers)) {
 		p, isCounted := r.Followers[name], slices.Contains(n.From, name)
@@ -206,6 +215,7 @@ func (r *Room) finishIfWhole(c *part.Context, n *count) bool {
 			n.Missing.Players += p.members(c.At)
 		}
 	}
+
 	r.finish(c, n)
 	return true
 }

@@ -18,6 +18,7 @@ func (r *Room) lead(c *part.Context, first int) {
 		r.Game = r.RoomPart.Snapshot(nil)
 		q.State = r.Game
 	}
+
 	own := slices.DeleteFunc(out.Effects[first:], func(e part.Effect) bool { return r.addStep(c, &q, &e) })
 	out.Effects = out.Effects[:first+len(own)]
 	if out.Changed || len(q.Steps) > 0 {
@@ -35,6 +36,7 @@ func (r *Room) addStep(c *part.Context, q *cue, e *part.Effect) bool {
 		if e.Kind == part.EffectAnnounce {
 			s.Push.Outside = &audience{Player: e.Address.Player, Group: e.Group, Except: e.Name, Class: e.Class, Key: e.Key}
 		}
+
 	case e.Kind == part.EffectNotify:
 		s.Notice, r.NoticeAt = &push{Event: e.Event, Payload: e.Payload}, c.At.UnixNano()
 	case e.Kind == part.EffectShare:
@@ -47,12 +49,14 @@ func (r *Room) addStep(c *part.Context, q *cue, e *part.Effect) bool {
 		round, isPeek := part.Peeked(e.Name)
 		s.Count = &request{ID: newID(c), Round: round, IsPeek: isPeek}
 		r.beginCount(c, *s.Count)
+
 	case e.Island != "" && e.Island != cluster:
 		s.Question = &question{ID: newID(c), Island: e.Island, To: e.Address, Event: e.Event, Payload: e.Payload}
 		r.Questions[s.Question.ID] = openQuestion{Tag: []byte(e.Name), Until: c.At.Add(part.CallTimeout)}
 	default:
 		return false
 	}
+
 	q.Steps = append(q.Steps, s)
 	return true
 }
@@ -70,11 +74,13 @@ func (r *Room) cue(c *part.Context, q cue) {
 		r.Told = r.members(c)
 		r.Audience = r.Told
 	}
+
 	for _, s := range q.Steps {
 		if len(s.Share) > 0 {
 			store(c, lastTable, "share", s.Share)
 		}
 	}
+
 	q.NoticeAt = r.NoticeAt
 	q.Members = r.Audience
 	r.Cues.add(c, encode(&q))
@@ -104,12 +110,14 @@ func (r *Room) follow(c *part.Context, q cue) error {
 	if q.IsKeyframe && !r.HasGap {
 		return nil
 	}
+
 	if len(q.State) > 0 {
 		if err := r.restoreGame(q.State); err != nil {
 			return refusal{protocol.CodeUnavailable, "this version of the game cannot read the lead's state: " + err.Error()}
 		}
 		r.Upgrade(c)
 	}
+
 	r.Audience = q.Members
 	if q.NoticeAt != r.NoticeAt {
 		r.NoticeAt, r.Lag = q.NoticeAt, c.At.Sub(time.Unix(0, q.NoticeAt))
@@ -117,6 +125,7 @@ func (r *Room) follow(c *part.Context, q cue) error {
 	if r.NoticeAt == 0 {
 		r.Lag = 0
 	}
+
 	r.HasGap = false
 	if r.place.isBranch() {
 		r.carryOut(c, q)
@@ -137,14 +146,17 @@ func (r *Room) passDown(c *part.Context, q cue) {
 		}
 		return s.Question != nil || s.Count != nil && !r.requested(c, cluster, s.Count)
 	})
+
 	if hadSteps && len(q.Steps)+len(q.State) == 0 { // such as a page of an export
 		return
 	}
+
 	if q.IsKeyframe { // the branches have the gap too. They notice it when the feed does not have their position
 		r.Cues.drop(c, len(r.Cues.IDs))
 		r.Cues.Start = newID(c)
 		c.Entries.Delete(lastTable, "share")
 	}
+
 	r.cue(c, q)
 	if q.IsKeyframe {
 		r.Keyframe = [2]int64{r.Cues.Start, r.Cues.end()}
@@ -170,6 +182,7 @@ func (r *Room) carryOut(c *part.Context, q cue) {
 			r.requested(c, c.Me.Topic, s.Count)
 		}
 	}
+
 	if q.IsKeyframe {
 		r.Retell(c, "")
 		c.SkipPushes()
@@ -185,6 +198,7 @@ func (r *Room) keepLocal(c *part.Context, first int) {
 	if isLocal {
 		return
 	}
+
 	why := "only the lead can change a room with branches: call " + r.place.Lead + " on the hub"
 	if c.Message == nil {
 		panic("game: " + why)

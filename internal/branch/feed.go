@@ -95,6 +95,7 @@ func (f *feed) read(c *part.Context, at position, restart func() int64) batch {
 		b.IsRestart = true
 		first, _ = f.index(b.Until)
 	}
+
 	size := 0
 	for _, id := range f.IDs[first:] {
 		next, _ := load[chunk](c, chunksTable, chunkKey(id))
@@ -113,10 +114,12 @@ func take[T any](c *part.Context, name string, p *peer, b *batch, handle func(T)
 	if b.After != p.Taken {
 		return nil
 	}
+
 	var message []byte
 	if begun, ok := c.Entries.Get(partialsTable, name); ok && !b.IsRestart {
 		message = slices.Clone(begun.Value)
 	}
+
 	for _, next := range b.Chunks {
 		message = append(message, next.Bytes...)
 		if len(message) > maxMessage {
@@ -132,6 +135,7 @@ func take[T any](c *part.Context, name string, p *peer, b *batch, handle func(T)
 		}
 		message = nil
 	}
+
 	p.Taken = b.Until
 	if len(message) > 0 {
 		c.Entries.Put(partialsTable, part.Entry{Key: name, Value: message})

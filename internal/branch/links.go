@@ -61,6 +61,7 @@ func (r *Room) sent(c *part.Context, topic string, status protocol.Code, answer 
 	if !r.place.isBranch() {
 		p = r.follower(topic)
 	}
+
 	c.Changed()
 	at, err := decode[position](answer)
 	if status != protocol.CodeOK || err != nil {
@@ -68,6 +69,7 @@ func (r *Room) sent(c *part.Context, topic string, status protocol.Code, answer 
 		c.After(retryTimer, retryAfter)
 		return
 	}
+
 	p.Sent = at.After
 	p.NextCall = c.At
 	if r.place.isBranch() {
@@ -99,6 +101,7 @@ func (r *Room) receive(c *part.Context, from string, b *batch, at position) (err
 		p = r.follower(from)
 		err = take(c, from, p, b, func(m report) error { return r.reported(c, from, m) })
 	}
+
 	at.After = p.Taken
 	c.ReplyPayload(encode(&at))
 	return err
@@ -129,14 +132,17 @@ func (r *Room) calledByBridge(c *part.Context, m *part.Message) error {
 	if !m.HasRole(Role) {
 		return refusal{protocol.CodeForbidden, "only a bridge may do this: make its token with gamed token --role " + Role}
 	}
+
 	b, err := decode[batch](m.Payload)
 	if err != nil {
 		return err
 	}
+
 	cluster, hasQuorum := c.Cluster.Island()
 	if !hasQuorum { // each side of a split would report a sum
 		return refusal{protocol.CodeConflict, "cluster " + cluster + " needs --policy quorum for a room with islands"}
 	}
+
 	c.Changed()
 	switch m.Event {
 	case TakeCues, GetReports:
@@ -148,6 +154,7 @@ func (r *Room) calledByBridge(c *part.Context, m *part.Message) error {
 	default:
 		err = refusal{protocol.CodeNotFound, "a bridge has no event " + m.Event}
 	}
+
 	switch {
 	case err != nil:
 		return err
@@ -159,6 +166,7 @@ func (r *Room) calledByBridge(c *part.Context, m *part.Message) error {
 	case len(r.Bridges) >= 4*maxIslands:
 		return refusal{protocol.CodeBusy, "too many bridges wait"}
 	}
+
 	r.Bridges = append(r.Bridges, waitingBridge{c.Defer(), b.position})
 	return nil
 }
@@ -198,6 +206,7 @@ func (r *Room) admit(c *part.Context, from position, hub string) error {
 	case known != nil:
 		r.Retired = append(r.Retired, known.Origin)
 	}
+
 	r.Followers[from.Island] = &peer{Origin: from.Origin, Seen: c.At, IsOut: known != nil || r.HasCounted} // it may have missed a question
 	return nil
 }

@@ -24,6 +24,7 @@ func (r *Room) reported(c *part.Context, from string, m report) error {
 	if p.Origin == 0 { // a branch that is back counts again. An island does when the game says so
 		p.IsOut = false
 	}
+
 	switch {
 	case m.Sum != nil:
 		r.addSum(c, from, m.Sum)
@@ -44,6 +45,7 @@ func (r *Room) passUp(c *part.Context, l *letter) error {
 		r.Letter = l.Number
 		c.Durable()
 	}
+
 	switch {
 	case r.isLead(): // as a message of its own, so that a refusal or a panic makes a dead letter and does not stop the feed
 		c.Deliver(c.Me, letterEvent, encode(l))

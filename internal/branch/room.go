@@ -143,6 +143,7 @@ func (r *Room) Call(c *part.Context, m *part.Message) {
 			return
 		}
 	}
+
 	if err != nil {
 		refuse(c, err)
 		return
@@ -185,6 +186,7 @@ func (r *Room) run(c *part.Context, handle func()) {
 	first := len(out.Effects)
 	out.Changed = false
 	r.look(c, handle)
+
 	if r.isLead() {
 		r.lead(c, first)
 	} else {
@@ -222,6 +224,7 @@ func (r *Room) beat(c *part.Context) {
 	c.Changed()
 	r.reviewCounts(c)
 	r.expireQuestions(c)
+
 	switch {
 	case r.members(c) == r.Told:
 	case r.isLead():
@@ -241,6 +244,7 @@ func (r *Room) flush(c *part.Context) {
 			r.send(c, r.place.topic(i), r.follower(r.place.topic(i)))
 		}
 	}
+
 	r.answerBridges(c, false)
 	waiting := c.Entries.Len(countsTable) + len(r.Questions) + len(r.Bridges)
 	hasNews := r.members(c) != r.Told && (!r.place.isBranch() || r.Above.Taken != 0) // clients may name any topic: that must cost nothing
@@ -318,10 +322,12 @@ func (r *Room) Upgrade(c *part.Context) {
 		r.handle(c, func() { r.RoomPart.Upgrade(c) })
 		return
 	}
+
 	out := c.Outcome()
 	first := len(out.Effects)
 	r.look(c, func() { r.RoomPart.Upgrade(c) })
 	out.Effects = out.Effects[:first]
+
 	if out.Changed {
 		r.Game = r.RoomPart.Snapshot(nil)
 	}

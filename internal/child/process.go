@@ -59,9 +59,11 @@ func Serve(ctx context.Context, cmd *exec.Cmd) (*Process, error) {
 	cmd.Stderr = p.log
 	cmd.WaitDelay = time.Second
 	DieWithUs(cmd)
+
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
+
 	go readOutput(bufio.NewReader(out), first, rest)
 	go func() {
 		_, _ = cmd.Wait(), in.Close() // ExitCode and the log say how it ended
@@ -69,6 +71,7 @@ func Serve(ctx context.Context, cmd *exec.Cmd) (*Process, error) {
 	}()
 	ctx, stop := context.WithTimeout(ctx, startLimit)
 	defer stop()
+
 	select {
 	case line, isPrinted := <-first:
 		if !isPrinted {

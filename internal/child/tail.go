@@ -25,18 +25,22 @@ func (t *tail) Write(p []byte) (int, error) {
 	if t.copyTo != nil {
 		_, _ = t.copyTo.Write(p) // an error does not matter: the copy is only for people
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.kept = append(t.kept, p...)
 	if len(t.kept) > 2*tailBytes {
 		t.kept = append(t.kept[:0], t.kept[len(t.kept)-tailBytes:]...)
 	}
+
 	lines := bytes.Split(append(t.line, p...), []byte("\n"))
 	for _, line := range lines[:len(lines)-1] {
 		if bytes.Contains(line, []byte("level=ERROR")) || bytes.HasPrefix(line, []byte("panic:")) {
 			t.errors++
 		}
 	}
+
 	t.line = lines[len(lines)-1]
 	if len(t.line) > tailBytes {
 		t.line = nil

@@ -43,6 +43,7 @@ func (a *api) open() error {
 	if err != nil {
 		return Usage(err)
 	}
+
 	a.URL = base
 	if a.tokenFile != "" {
 		text, err := config.ReadSecret(a.tokenFile)
@@ -80,10 +81,12 @@ func adminURL(addr string) (string, error) {
 	if !strings.Contains(addr, ":") {
 		addr += ":7303"
 	}
+
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || port == "" || strings.ContainsAny(addr, "/ ?#") || scheme != "http" && scheme != "https" {
 		return "", fmt.Errorf("--admin %q: want HOST:PORT, such as 127.0.0.1:7303", addr)
 	}
+
 	switch ip := net.ParseIP(host); {
 	case host == "", ip != nil && ip.IsUnspecified() && ip.To4() != nil:
 		host = "127.0.0.1"
@@ -104,6 +107,7 @@ func withExitCode(err error) error {
 	if errors.Is(err, admin.ErrUnreachable) {
 		return Unreachable(fmt.Errorf("%w; is gamed running there? Name another node with --admin HOST:PORT or GAMED_SERVER", err))
 	}
+
 	if refusal, ok := errors.AsType[*admin.StatusError](err); ok {
 		switch refusal.Status {
 		case http.StatusUnauthorized, http.StatusForbidden, http.StatusMisdirectedRequest, http.StatusBadRequest:

@@ -39,6 +39,7 @@ FILE appears only when it is complete and its checksum is right. It has the play
   gamed backup --check monday.gamed`,
 		Args: Exactly,
 	}
+
 	a := addClosedAPI(cmd, e)
 	isCheck := cmd.Flags().Bool("check", false, "ask no node: read FILE, and say what is in it")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) (err error) {
@@ -63,6 +64,7 @@ func printBackup(out io.Writer, s archive.Summary) error {
 		rows = append(rows, Cells("%s\t%d", kind, s.Entities[kind]))
 		total = total + s.Entities[kind]
 	}
+
 	fmt.Fprintf(out, "✓ %d records of cluster %s, from %s, written by gamed %s\nsha256 %s\n",
 		total, Printable(s.Cluster), s.Time.Format(time.RFC3339), Printable(s.Version), s.SHA256)
 	Columns(out, "KIND\tRECORDS", rows)
@@ -83,6 +85,7 @@ func (a *api) backup(ctx context.Context, path string) (s archive.Summary, err e
 	if old, err := os.Lstat(path); err == nil && !old.Mode().IsRegular() || path == "-" {
 		return s, Usage(fmt.Errorf("%s is no ordinary file: a backup may have to begin again, so it cannot go to a pipe", path))
 	}
+
 	hasFile := false
 	err = textfile.Replace(path, func(file *os.File) (err error) {
 		hasFile = true
@@ -93,6 +96,7 @@ func (a *api) backup(ctx context.Context, path string) (s archive.Summary, err e
 			}))
 		return err
 	})
+
 	if !hasFile {
 		return s, Usage(err)
 	}
@@ -102,8 +106,10 @@ func (a *api) backup(ctx context.Context, path string) (s archive.Summary, err e
 func (a *api) download(ctx context.Context, file *os.File) (s archive.Summary, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	silence := time.AfterFunc(backupSilence, cancel)
 	defer silence.Stop()
+
 	body, err := a.Backup(ctx)
 	if refusal, ok := errors.AsType[*admin.StatusError](err); ok && refusal.Status == http.StatusServiceUnavailable {
 		return s, err
@@ -112,9 +118,11 @@ func (a *api) download(ctx context.Context, file *os.File) (s archive.Summary, e
 		return s, backoff.Permanent(err)
 	}
 	defer body.Close()
+
 	if err := file.Truncate(0); err != nil {
 		return s, backoff.Permanent(err)
 	}
+
 	progress := counter{out: a.env.Stderr, what: "records received"}
 	s, err = archive.Read(io.TeeReader(body, io.NewOffsetWriter(file, 0)), func([]byte) error {
 		progress.add()
@@ -134,6 +142,7 @@ func readBackup(path string, each func(w store.Write, size int) error) (s archiv
 		return s, Usage(err)
 	}
 	defer file.Close()
+
 	s, err = archive.Read(file, func(line []byte) error {
 		w, err := archive.ParseLine(line)
 		if err != nil {
@@ -162,6 +171,7 @@ A backup that is cut off or damaged is refused before anything is written.`,
   gamed restore monday.gamed --store postgres://gamed@db/gamed`,
 		Args: Exactly,
 	}
+
 	c := addStoreFlags(cmd, e)
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		summary, err := checkBackup(args[0])
@@ -186,10 +196,12 @@ func (c *storeCommand) restore(ctx context.Context, path string) error {
 			return Unreachable(err)
 		}
 	}
+
 	im := c.newImporter()
 	if err := im.begin(ctx); err != nil {
 		return err
 	}
+
 	_, err := readBackup(path, func(w store.Write, size int) error { return errors.Join(im.add(ctx, w, size), ctx.Err()) })
 	if err == nil {
 		err = im.flush(ctx)

@@ -40,22 +40,26 @@ the island, of a player that nobody else uses, not even the other bridge. A toke
   gamed bridge trivia:friday..8 --hub-addr hub:443 --hub-tls --hub-token-file hub.token --addr east:443 --tls --token-file east.token`,
 		Args: Exactly,
 	}
+
 	name := fmt.Sprintf("bridge-%x", part.NewRand().Uint32())
 	hub := addLogin(cmd, "hub-")
 	island := addLogin(cmd, "")
 	hub.name, island.name = name, name
+
 	listen := cmd.Flags().String("admin", "", "serve /healthz and /metrics at `HOST:PORT`")
 	_ = cmd.MarkFlagRequired("hub-addr") // the flag exists
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) (err error) {
 		if place, ok := branch.PlaceOf(args[0]); !ok || place.Lead != args[0] {
 			return Usage(fmt.Errorf("topic %q: want one with 1 to %d branches, such as trivia:friday..8", args[0], branch.Max))
 		}
+
 		b := &Bridge{Topic: args[0], Log: NewLogger(e.Stderr, "text", slog.LevelInfo), Metrics: prometheus.NewRegistry()}
 		if b.Hub, err = shoreOf(hub); err != nil {
 			return err
 		} else if b.Island, err = shoreOf(island); err != nil {
 			return err
 		}
+
 		if *listen != "" {
 			l, err := net.Listen("tcp", *listen)
 			if err != nil {
@@ -107,16 +111,19 @@ func (b *Bridge) Run(ctx context.Context) error {
 	began := time.Now()
 	seconds := func() float64 { return min(b.silence(), time.Since(began)).Seconds() }
 	b.Metrics.MustRegister(bytes, errs, prometheus.NewGaugeFunc(silence, seconds))
+
 	hub, err := b.dial(ctx, b.Hub)
 	if hub == nil {
 		return err
 	}
 	defer hub.Close()
+
 	island, err := b.dial(ctx, b.Island)
 	if island == nil {
 		return err
 	}
 	defer island.Close()
+
 	both, ctx := errgroup.WithContext(ctx)
 	for i, events := range [][2]string{{branch.TakeCues, branch.GetCues}, {branch.GetReports, branch.TakeReports}} {
 		direction := [...]string{"down", "up"}[i]
@@ -129,17 +136,20 @@ func (b *Bridge) Run(ctx context.Context) error {
 					message, err = hub.Call(ctx, b.Topic, events[1], message)
 					bytes.WithLabelValues(direction).Add(float64(len(message)))
 				}
+
 				if ended := errors.Join(hub.Err(), island.Err()); ended != nil {
 					return ended
 				}
 				if fmt.Sprint(err) != fmt.Sprint(last) && ctx.Err() == nil {
 					b.Log.Info(map[bool]string{true: "carrying", false: "not carrying"}[err == nil], "direction", direction, "error", err)
 				}
+
 				last = err
 				if err == nil {
 					b.carried[i].Store(time.Now().UnixMilli())
 					continue
 				}
+
 				errs.WithLabelValues(direction).Inc()
 				message = nil
 				wait.Sleep(ctx, 250*time.Millisecond)
@@ -181,6 +191,7 @@ func (b *Bridge) routes() http.Handler {
 		}
 		_ = json.NewEncoder(w).Encode(answer) // the client has gone
 	}
+
 	mux.HandleFunc("GET /healthz", health)
 	mux.HandleFunc("GET /readyz", health) // for gamed health
 	return mux

@@ -43,6 +43,7 @@ certificate of the new CA; the file holds the new ca.pem only.`,
 			return Usage(fmt.Errorf("what of? see %s --help", cmd.CommandPath()))
 		}),
 	}
+
 	cmd.AddCommand(newCertsCA(e), newCertsNode(e), newCertsServer(e), newCertsRevoke(e), newGossipKey(e), newAdminToken(e))
 	return cmd
 }
@@ -83,6 +84,7 @@ func written(e *Env, o *Output, pairs map[string]auth.Pair) error {
 		}
 		rows = append(rows, row{file + ".pem", file + ".key"})
 	}
+
 	return o.print(e.Stdout, rows, func(out io.Writer) {
 		for _, r := range rows {
 			fmt.Fprintln(out, r.Certificate, r.Key)
@@ -154,6 +156,7 @@ CERTIFICATE is a node's name (its certificate is DIR/NAME.pem), a file, or a ser
 The holder of a certificate may know the gossip key too: change it with gamed certs gossip-key.`,
 		Example: `  gamed certs revoke certs gamed-3
   gamed certs revoke certs 5f0c9a7714e0b2d1a39c55d0e6f1a2b3`}
+
 	o := AddOutput(cmd)
 	cmd.RunE = withCA(func(ca *auth.CA, args []string) error {
 		var serials []*big.Int
@@ -165,10 +168,12 @@ The holder of a certificate may know the gossip key too: change it with gamed ce
 			}
 			serials, rows = append(serials, serial), append(rows, serial.Text(16))
 		}
+
 		file := filepath.Join(args[0], "ca.pem")
 		if err := ca.Revoke(file, serials...); err != nil {
 			return Usage(err)
 		}
+
 		return o.print(e.Stdout, map[string]any{"file": file, "revoked": rows}, func(out io.Writer) {
 			fmt.Fprintf(out, "revoked: %s\nnow give %s to all nodes (--mesh-ca)\n", strings.Join(rows, " "), file)
 		})
@@ -191,6 +196,7 @@ func serialOf(ca *auth.CA, dir, arg string) (*big.Int, error) {
 		}
 		return cert.SerialNumber, nil
 	}
+
 	if serial, ok := new(big.Int).SetString(arg, 16); ok && serial.Sign() > 0 && len(arg) >= 8 {
 		return serial, nil
 	}
@@ -206,6 +212,7 @@ have read it (gamed_node_secret_reads_total): --add puts a new key behind the on
 	use := cmd.Flags().Bool("use", false, "second step: the other key sends")
 	drop := cmd.Flags().Bool("drop", false, "third step: only the key that sends stays")
 	cmd.MarkFlagsMutuallyExclusive("add", "use", "drop")
+
 	o := AddOutput(cmd)
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
 		keys, err := changedKeys(args[0], *add, *use, *drop)
@@ -230,6 +237,7 @@ func changedKeys(file string, add, use, drop bool) (auth.GossipKeys, error) {
 		}
 		return auth.GossipKeys{auth.NewGossipKey()}, nil
 	}
+
 	keys, err := auth.ReadGossipKeys(file)
 	switch {
 	case err != nil:
@@ -250,6 +258,7 @@ func newAdminToken(e *Env) *cobra.Command {
 take the token from the file named by their --admin-token-file or GAMED_ADMIN_TOKEN_FILE. Roles: a viewer looks, an operator drains,
 kicks and closes too, a backend only sends messages to games (POST /api/v1/deliver), and an admin may do everything.
 To withdraw a token, delete its line.`}
+
 	role := cmd.Flags().String("role", "viewer", "what the bearer may do: viewer, operator, admin or backend (`ROLE`)")
 	name := cmd.Flags().String("name", "", "`NAME` of the bearer, for the audit log")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(auth.OperatorRoles, cobra.ShellCompDirectiveNoFileComp))
@@ -258,10 +267,12 @@ To withdraw a token, delete its line.`}
 		if !protocol.ValidPlayer(*name) {
 			return Usage(errors.New("--name NAME is missing, or not 1 to 64 of A-Z a-z 0-9 _ . -"))
 		}
+
 		text, err := auth.ReadFile(args[0])
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return Usage(err)
 		}
+
 		token := auth.NewOperatorToken()
 		text = fmt.Appendln(text, auth.OperatorLine(*role, *name, token))
 		if _, err := auth.ParseOperators(string(text)); err != nil {
@@ -270,6 +281,7 @@ To withdraw a token, delete its line.`}
 		if err := auth.WriteFile(args[0], text); err != nil {
 			return Usage(err)
 		}
+
 		return o.print(e.Stdout, map[string]string{"token": token, "role": *role, "name": *name},
 			func(out io.Writer) { fmt.Fprintln(out, token) })
 	})

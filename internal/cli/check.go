@@ -48,6 +48,7 @@ func printCheck(out io.Writer, c checked) {
 	if c.Level == admin.Well {
 		c.Title = admin.Plural(c.Nodes, "node") + ", all is well"
 	}
+
 	fmt.Fprintln(out, mark[c.Level], c.Title)
 	for _, f := range c.Findings {
 		fmt.Fprintln(out, " ", mark[f.Level], Printable(f.Text))
@@ -55,6 +56,7 @@ func printCheck(out io.Writer, c checked) {
 			fmt.Fprintln(out, "     ", Printable(f.Todo))
 		}
 	}
+
 	fmt.Fprintf(out, "  %s\n", Printable(c.Survives))
 	for _, r := range c.Rooms {
 		fmt.Fprintf(out, "  %s: %s, on %s\n", Printable(r.Topic), admin.Plural(r.Members, "member"), Printable(r.Node))
@@ -63,6 +65,7 @@ func printCheck(out io.Writer, c checked) {
 				i.DelayMS, i.IsConnected, i.IsCounted)
 		}
 	}
+
 	fmt.Fprintln(out)
 	showLimits(out, c.limits)
 }

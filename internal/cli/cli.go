@@ -137,19 +137,23 @@ func Finding(err error) error { return &exit{exitFinding, err} }
 func Run(args []string, e *Env) int {
 	e.atExit = func() {}
 	defer func() { e.atExit() }()
+
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
+
 	root := NewRoot(e)
 	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) {
 		if cmd != root && cmd.Name() != "serve" { // serve reads the signals itself: SIGHUP and a second SIGTERM matter there
 			go func() { e.awaitInterrupt(ctx); cancel(ErrInterrupted) }()
 		}
 	}
+
 	root.SetArgs(JoinWatch(args))
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return exitOK
 	}
+
 	ex, ok := errors.AsType[*exit](err)
 	if !ok { // an error of cobra: it does not understand the arguments
 		ex = &exit{exitUsage, fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())}
@@ -193,6 +197,7 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
+
 	addConfigFlags(root)
 	root.Version = version()
 	root.SetVersionTemplate(versionLine() + "\n")
@@ -210,9 +215,11 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
 	group(root, "look", newMembers(e), newTable(e), newLocate(e), newPlayers(e), newPlayer(e), newState(e), newEvents(e), newSupervision(e),
 		newDeadLetters(e), newTop(e), newCheck(e), newHealth(e), newDebug(e))
 	group(root, "act", newDrain(e), newForget(e), newRecover(e), newKick(e), newErase(e), newClose(e))
+
 	if e.Extend != nil {
 		e.Extend(root, e)
 	}
+
 	renameExamples(root, e.name())
 	return root
 }
@@ -239,10 +246,12 @@ func NoSuchCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
+
 	var names []string
 	for _, c := range cmd.Commands() {
 		names = append(names, c.Name())
 	}
+
 	hint := ""
 	if s := config.Suggest(args[0], names); s != "" {
 		hint = fmt.Sprintf("; did you mean %s %s?", cmd.CommandPath(), s)

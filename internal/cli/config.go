@@ -32,6 +32,7 @@ hidden. With -o yaml the answer can be used as --config FILE. Later sources win:
   gamed config -o yaml > gamed.yaml`,
 		Args: cobra.NoArgs,
 	}
+
 	addConfigFlags(cmd)
 	o := AddOutput(cmd, "yaml")
 	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
@@ -39,6 +40,7 @@ hidden. With -o yaml the answer can be used as --config FILE. Later sources win:
 		if err != nil {
 			return err
 		}
+
 		var list []setting
 		for _, f := range config.Fields() {
 			list = append(list, setting{Key: f.Key, Value: f.Value(&l.Config), Origin: l.Origin(f.Key)})
@@ -46,6 +48,7 @@ hidden. With -o yaml the answer can be used as --config FILE. Later sources win:
 		if o.Format == "yaml" {
 			return printYAML(e.Stdout, list)
 		}
+
 		return o.print(e.Stdout, list, func(out io.Writer) {
 			rows := make([]string, len(list))
 			for i, s := range list {
@@ -79,6 +82,7 @@ func newVersion(e *Env) *cobra.Command {
 	a := addClosedAPI(cmd, e)
 	o := AddOutput(cmd)
 	cmd.Flags().Lookup("admin").Usage = "also what the nodes of a cluster are: admin `HOST:PORT` of any"
+
 	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		v := map[string]any{"version": version(), "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,
 			"protocol": protocol.Version, "wire_min": cluster.WireMin, "wire_max": cluster.WireMax}
@@ -97,6 +101,7 @@ func newVersion(e *Env) *cobra.Command {
 			}
 			v["nodes"] = versions
 		}
+
 		return o.print(e.Stdout, v, func(out io.Writer) {
 			fmt.Fprintf(out, "%s\nspeaks player protocol %d, and with other nodes wire versions %d to %d\n", versionLine(), protocol.Version,
 				cluster.WireMin, cluster.WireMax) // in a single write: a reader that needs only the first line closes the pipe after it

@@ -32,12 +32,14 @@ Keys, tokens and passwords are not in it. Names of players and rooms are: look b
   gamed debug bundle /tmp/report.tar.gz --admin 10.0.0.2:7303`,
 		Args: cobra.MaximumNArgs(1),
 	}
+
 	a := addAPI(bundle, e)
 	bundle.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		file := "gamed-debug-" + time.Now().UTC().Format("20060102-150405") + ".tar.gz"
 		if len(args) > 0 {
 			file = args[0]
 		}
+
 		files, missing, err := a.collect(cmd.Context())
 		if err != nil {
 			return err
@@ -45,12 +47,14 @@ Keys, tokens and passwords are not in it. Names of players and rooms are: look b
 		if err := writeArchive(file, files); err != nil {
 			return err
 		}
+
 		fmt.Fprintf(e.Stdout, "%s: %d files\n", file, len(files))
 		for _, m := range missing {
 			fmt.Fprintln(e.Stdout, "missing:", Printable(m))
 		}
 		return nil
 	})
+
 	cmd.AddCommand(bundle)
 	return cmd
 }
@@ -62,6 +66,7 @@ func (a *api) collect(ctx context.Context) (files map[string][]byte, missing []s
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for _, what := range []string{"members", "verdict", "table", "stats", "history", "limits", "supervision", "deadletters"} {
 		var v json.RawMessage
 		if err := a.Do(ctx, http.MethodGet, "/api/v1/"+what, &v); err != nil {
@@ -70,6 +75,7 @@ func (a *api) collect(ctx context.Context) (files map[string][]byte, missing []s
 		}
 		files["cluster/"+what+".json"] = v
 	}
+
 	for _, m := range members {
 		if m.State == "dead" {
 			missing = append(missing, m.Node+": it is dead")
@@ -93,6 +99,7 @@ func writeArchive(file string, files map[string][]byte) error {
 	if err != nil {
 		return Usage(fmt.Errorf("write the archive: %w", err))
 	}
+
 	zip := gzip.NewWriter(f)
 	out := tar.NewWriter(zip)
 	for _, name := range slices.Sorted(maps.Keys(files)) {
@@ -100,6 +107,7 @@ func writeArchive(file string, files map[string][]byte) error {
 		err = cmp.Or(err, out.WriteHeader(head))
 		_, _ = out.Write(files[name]) // an error comes again from Close
 	}
+
 	if err = errors.Join(err, out.Close(), zip.Close(), f.Close()); err != nil {
 		return fmt.Errorf("write the archive: %w", err)
 	}

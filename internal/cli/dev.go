@@ -35,6 +35,7 @@ It takes the flags of serve. The first line on standard output tells the address
   gamed dev --listen 127.0.0.1:7400 --admin 127.0.0.1:7403`,
 		Args: cobra.NoArgs,
 	}
+
 	pages := cmd.Flags().String("pages", "127.0.0.1:0", "`HOST:PORT` for the games' web pages, and for the files in ./page")
 	addConfigFlags(cmd)
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
@@ -80,30 +81,37 @@ func (d *dev) run(ctx context.Context, playersAddr, adminAddr, pagesAddr string)
 		defer l.Close()
 		ports = append(ports, l)
 	}
+
 	players := ports[0]
 	admin := ports[1]
 	pages := ports[2]
 	d.players = players.Addr().String()
+
 	self, err := os.Executable()
 	if err != nil {
 		return Finding(err)
 	}
+
 	built, saved := sources()
 	if info, err := os.Stat(self); err == nil && saved.After(info.ModTime()) {
 		built = "" // this program is older than its sources
 	}
+
 	first, err := d.start(ctx, self)
 	if err != nil {
 		return Finding(err)
 	}
+
 	d.node.Store(first)
 	defer func() { stopNode(d.node.Load()) }()
+
 	go forward(players, func() string { return d.node.Load().Players })
 	go forward(admin, func() string { return d.node.Load().Admin })
 	shown := node.Addrs{Node: first.Node, Players: d.players, Mesh: first.Mesh, Gossip: first.Gossip, Admin: admin.Addr().String()}
 	if err := PrintJSON(d.env.Stdout, firstLine{true, shown}); err != nil {
 		return err
 	}
+
 	d.servePages(pages)
 	d.say("players on %s, console on http://%s; save a Go file to replace the code", shown.Players, shown.Admin)
 	return d.watch(ctx, built)
@@ -116,6 +124,7 @@ func (d *dev) servePages(l net.Listener) {
 		mux.Handle("GET /_page/", http.StripPrefix("/_page", http.FileServer(http.Dir("page"))))
 		paths = append(paths, "_page/")
 	}
+
 	mux.HandleFunc("GET /config.json", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintf(w, `{"nodes":[%q]}`, "ws://"+d.players)
 	})
@@ -176,18 +185,22 @@ func (d *dev) replace(ctx context.Context) error {
 	begun := time.Now()
 	program := filepath.Join(d.builds, "v"+strconv.Itoa(d.version+1))
 	defer os.Remove(program) // a running program does not need its file
+
 	build := exec.CommandContext(ctx, "go", "build", "-ldflags=-w", "-o", program, ".")
 	build.Env = d.env.Environ
 	build.Stderr = d.env.Stderr
 	build.WaitDelay = time.Second
+
 	if err := build.Run(); err != nil {
 		return fmt.Errorf("go build: %w", err)
 	}
+
 	built := time.Now()
 	next, err := d.start(ctx, program)
 	if err != nil {
 		return err
 	}
+
 	stopNode(d.node.Swap(next))
 	d.say("the new code runs: built in %.1f s, replaced in %.1f s", built.Sub(begun).Seconds(), time.Since(built).Seconds())
 	return nil

@@ -25,12 +25,14 @@ func (d *dev) start(ctx context.Context, program string) (*child.Process, error)
 	cmd.Env = append([]string{"GAMED_LOG_LEVEL=warn"}, d.env.Environ...)
 	cmd.Stdout = d.env.Stderr
 	cmd.Stderr = d.env.Stderr
+
 	p, err := child.Serve(ctx, cmd)
 	if _, hasEnded := errors.AsType[*child.ExitError](err); hasEnded { // its log has been shown
 		return nil, errors.New("the program ended at its start")
 	} else if err != nil {
 		return nil, err
 	}
+
 	var state admin.Readiness
 	wait.Within(ctx, devPatience, func() bool {
 		state, _ = p.Client("").Ready(ctx) // without an answer it is not ready
@@ -48,6 +50,7 @@ func (d *dev) arguments() []string {
 	for _, port := range []string{"listen", "mesh", "gossip", "admin"} {
 		flags[port] = []string{"127.0.0.1:0"}
 	}
+
 	flags["node"] = []string{"dev-" + strconv.Itoa(d.version)}
 	if host, _, _ := net.SplitHostPort(d.players); flags["advertise-players"] == nil && !net.ParseIP(host).IsUnspecified() {
 		flags["advertise-players"] = []string{d.players}
@@ -58,6 +61,7 @@ func (d *dev) arguments() []string {
 	if d.settings.File != "" {
 		flags["config"] = []string{d.settings.File}
 	}
+
 	args := []string{"serve"}
 	for name, values := range flags {
 		for _, value := range values {
@@ -84,6 +88,7 @@ func forward(l net.Listener, to func() string) {
 			time.Sleep(100 * time.Millisecond)
 			continue
 		}
+
 		go func() {
 			defer front.Close()
 			back, err := net.DialTimeout("tcp", to(), time.Second)

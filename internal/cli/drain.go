@@ -22,6 +22,7 @@ stays, empty; stop it then. Waits and shows progress; exit code 1 when it is not
 		Example: `  gamed drain gamed-2 && systemctl stop gamed   # on gamed-2`,
 		Args:    Exactly,
 	}
+
 	a := addAPI(cmd, e)
 	o := AddOutput(cmd)
 	timeout := cmd.Flags().Duration("timeout", 2*time.Minute, "how long to wait")
@@ -44,6 +45,7 @@ func drain(ctx context.Context, e *Env, a *api, o *Output, node string, timeout 
 	if err := a.Drain(ctx, node); err != nil {
 		return err
 	}
+
 	start := time.Now()
 	last := progress{Partitions: -1}
 	for {
@@ -53,6 +55,7 @@ func drain(ctx context.Context, e *Env, a *api, o *Output, node string, timeout 
 		} else if err != nil {
 			return err
 		}
+
 		i := slices.IndexFunc(members, func(m admin.Member) bool { return m.Node == node && m.State != "dead" })
 		p := progress{Node: node, Done: true, Seconds: time.Since(start).Seconds()}
 		if i >= 0 {
@@ -61,12 +64,14 @@ func drain(ctx context.Context, e *Env, a *api, o *Output, node string, timeout 
 			p.Players = m.Players
 			p.Done = m.Error == "" && m.Partitions == 0 && m.Players == 0
 		}
+
 		if p.Done || p.Partitions != last.Partitions || p.Players != last.Players {
 			if err := o.print(e.Stdout, p, p.print); err != nil || p.Done {
 				return err
 			}
 			last = p
 		}
+
 		if time.Since(start) > timeout {
 			return Finding(fmt.Errorf("%s still has %d partitions and %d players after %v: it goes on; look again with gamed members", node,
 				p.Partitions, p.Players, timeout))

@@ -28,6 +28,7 @@ func addConfigFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	flags.String("config", "", "YAML `FILE` with settings (environment GAMED_CONFIG)")
+
 	for _, f := range config.Fields() {
 		flag := flags.VarPF(&given{field: f}, f.Key, "", f.Doc)
 		if f.Switch {
@@ -46,11 +47,13 @@ func loadConfig(cmd *cobra.Command, e *Env) (config.Input, *config.Loaded, error
 	if f := cmd.Flags().Lookup("config"); f.Changed {
 		in.File = f.Value.String()
 	}
+
 	for _, f := range config.Fields() {
 		if flag := cmd.Flags().Lookup(f.Key); flag.Changed {
 			in.Flags[f.Key] = slices.Clone(flag.Value.(*given).values)
 		}
 	}
+
 	l, err := config.Load(in)
 	if err != nil {
 		return in, nil, Usage(err)
@@ -68,10 +71,12 @@ func (p Program) ParseFlags(flags []string) (config.Config, error) {
 	if rest := cmd.Flags().Args(); len(rest) > 0 {
 		return config.Config{}, fmt.Errorf("%q is no flag: want flags of serve, such as --listen", rest[0])
 	}
+
 	_, loaded, err := loadConfig(cmd, &Env{Program: p})
 	if err != nil {
 		return config.Config{}, err
 	}
+
 	loaded.Node = loaded.NodeName()
 	return loaded.Config, nil
 }

@@ -55,6 +55,7 @@ func (l *Login) Options() (client.Options, error) {
 	if l.tls || l.ca != "" {
 		opt.TLS = &tls.Config{MinVersion: tls.VersionTLS13}
 	}
+
 	if l.ca != "" {
 		roots, err := auth.LoadRoots(l.ca, nil)
 		if err != nil {
@@ -62,6 +63,7 @@ func (l *Login) Options() (client.Options, error) {
 		}
 		opt.TLS.RootCAs = roots.Pool()
 	}
+
 	if l.tokenFile != "" {
 		token, err := config.ReadSecret(l.tokenFile)
 		if err != nil {
@@ -69,6 +71,7 @@ func (l *Login) Options() (client.Options, error) {
 		}
 		l.token = token
 	}
+
 	if l.token != "" {
 		opt.Token = l.token
 		return opt, nil
@@ -76,6 +79,7 @@ func (l *Login) Options() (client.Options, error) {
 	if !protocol.ValidPlayer(l.name) {
 		return client.Options{}, Usage(fmt.Errorf("player name %q: want 1 to 64 of A-Z a-z 0-9 _ . -", l.name))
 	}
+
 	opt.Name = l.name
 	return opt, nil
 }

@@ -64,6 +64,7 @@ func printTable(out io.Writer, t admin.Table, all bool) {
 		Columns(out, "PARTITION\tOWNER\tCOPIES\tFILLING\tTERM", rows)
 		return
 	}
+
 	type count struct{ owned, copies, filling int }
 	counts := map[string]*count{}
 	of := func(node string) *count {
@@ -72,6 +73,7 @@ func printTable(out io.Writer, t admin.Table, all bool) {
 		}
 		return counts[node]
 	}
+
 	for _, p := range t.Partitions {
 		of(p.Owner).owned++
 		for _, node := range p.Copies {
@@ -81,9 +83,11 @@ func printTable(out io.Writer, t admin.Table, all bool) {
 			of(node).filling++
 		}
 	}
+
 	for node, c := range counts {
 		rows = append(rows, Cells("%s\t%d\t%d\t%d", nobody(node), c.owned, c.copies, c.filling))
 	}
+
 	sort.Strings(rows)
 	Columns(out, "NODE\tOWNS\tCOPIES\tFILLING", rows)
 }
@@ -102,6 +106,7 @@ func newLocate(e *Env) *cobra.Command {
   gamed locate chat/lobby -o json`,
 		Args: Exactly,
 	}
+
 	return looking(e, cmd, (*api).Locate, func(out io.Writer, l admin.Location) {
 		Columns(out, "PARTITION\tOWNER\tCOPIES\tTERM",
 			[]string{Cells("%d\t%s\t%s\t%d", l.Partition, nobody(l.Owner), nobody(l.Copies...), l.Term)})

@@ -29,12 +29,14 @@ To update gamed, replace that directory.`,
 		Example: `  gamed new duel --source ~/src/gamed`,
 		Args:    cobra.ExactArgs(1),
 	}
+
 	source := cmd.Flags().String("source", ".", "`DIR` with a checkout of gamed")
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
 		dir, name := args[0], filepath.Base(args[0])
 		if !protocol.ValidGame(name) || name == "player" || name[0] == '-' {
 			return Usage(fmt.Errorf("name %q: want 1 to 32 of a-z, 0-9 and -, and not player", name))
 		}
+
 		files, err := starterFiles(name, *source)
 		if err != nil {
 			return Usage(fmt.Errorf("%s is not a checkout of gamed (%w): name one with --source DIR", *source, err))
@@ -42,12 +44,14 @@ To update gamed, replace that directory.`,
 		if err := os.Mkdir(dir, 0o755); err != nil {
 			return Usage(fmt.Errorf("%w: choose another name", err))
 		}
+
 		for file, text := range files {
 			file = filepath.Join(dir, file)
 			if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o644)); err != nil {
 				return Finding(err)
 			}
 		}
+
 		fmt.Fprintf(e.Stdout, "Your game is in %s. Test it and run it:\n\n  cd %s && go test && go build && ./%s dev\n\n"+
 			"Then play with `nc 127.0.0.1 7300`:\n\n  hello ann\n  join %[3]s:red\n  call %[3]s:red press\n", filepath.Join(dir,
 			"game.go"), dir, name)
@@ -71,8 +75,10 @@ func starterFiles(name, source string) (map[string]string, error) {
 			return nil, err
 		}
 	}
+
 	module, requirements, _ := strings.Cut(files[vendorDir+"/go.mod"], "\n")
 	module = strings.TrimSpace(strings.TrimPrefix(module, "module"))
+
 	// With the prefix, a game may be called like a package of the standard library, for example maps.
 	files["go.mod"] = fmt.Sprintf("module example/%s\n%s\nrequire %s v0.0.0\n\nreplace %[3]s => ./%s\n", name, requirements, module, vendorDir)
 	files["go.sum"] = files[vendorDir+"/go.sum"]

@@ -120,6 +120,7 @@ func escapeJSON(b []byte) []byte {
 	if !bytes.ContainsFunc(b, func(r rune) bool { return r != '\n' && controls(r) }) {
 		return b
 	}
+
 	var out []byte
 	for _, r := range string(b) {
 		if r != '\n' && controls(r) {
@@ -149,6 +150,7 @@ func repeat(ctx context.Context, e *Env, o *Output, every time.Duration, f func(
 	if every < 100*time.Millisecond {
 		return Usage(fmt.Errorf("--watch %v: want at least 100ms", every))
 	}
+
 	for {
 		var page strings.Builder
 		if o.Format == "text" && logging.IsTerminal(e.Stdout) {
@@ -182,6 +184,7 @@ func judging[T any](e *Env, cmd *cobra.Command, ask question[T], text func(io.Wr
 	o := AddOutput(cmd)
 	every := cmd.Flags().DurationP("watch", "w", 0, "show it again every `TIME` (without a value: 2s) until interrupted")
 	cmd.Flags().Lookup("watch").NoOptDefVal = "2s"
+
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		wasBad := false
 		err := repeat(ctx, e, o, *every, func(out io.Writer) error {

@@ -39,6 +39,7 @@ the input.`,
   printf 'join chat:lobby\nsay hi\n' | gamed play --addr 10.0.0.1:7300 --as bob`,
 		Args: cobra.NoArgs,
 	}
+
 	l := AddLogin(cmd, "as", "")
 	topic := cmd.Flags().String("join", "", "`TOPIC` to join at once, such as trivia:demo")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
@@ -73,12 +74,14 @@ func play(ctx context.Context, e *Env, addrs []string, opt client.Options, topic
 			p.words[w.Name] = w
 		}
 	}
+
 	first := true
 	opt.OnPush = func(n client.Push) {
 		p.remember("push", n.Topic, n.Event, n.Payload)
 		p.say("%s", Describe(n.Topic, n.Event, n.Payload))
 	}
 	opt.OnDisconnect = func(err error) { p.say("* connection lost (%v); looking for another node …", err) }
+
 	opt.OnConnect = func(w client.Connected) {
 		switch {
 		case first:
@@ -90,16 +93,19 @@ func play(ctx context.Context, e *Env, addrs []string, opt client.Options, topic
 		}
 		first = false
 	}
+
 	opt.OnGap = func(g client.Gap) { p.say("* %s of %s did not come", admin.Plural(g.To-g.From+1, "message"), g.Topic) }
 	c, err := client.Dial(ctx, addrs, opt)
 	if err != nil {
 		return LoginError(addrs, err)
 	}
 	defer c.Close()
+
 	p.client = c
 	if topic != "" {
 		p.do(ctx, "join "+topic)
 	}
+
 	lines := ReadLines(ctx, e.Stdin)
 	for {
 		select {
@@ -162,12 +168,14 @@ func (p *player) do(ctx context.Context, line string) bool {
 	args = strings.TrimSpace(args)
 	ctx, cancel := context.WithTimeout(ctx, playTimeout)
 	defer cancel()
+
 	switch strings.ToLower(word) {
 	case "":
 	case "bye", "quit", "exit":
 		return false
 	case "help":
 		p.help()
+
 	case "join":
 		if !protocol.ValidTopic(args) || args == "" {
 			p.say("join what? for example: join chat:lobby")
@@ -178,6 +186,7 @@ func (p *player) do(ctx context.Context, line string) bool {
 		} else {
 			p.call(ctx, own, "join", nil)
 		}
+
 	case "call":
 		p.raw(ctx, args)
 	default:
@@ -193,6 +202,7 @@ func (p *player) raw(ctx context.Context, args string) {
 		p.say(`call what? for example: call echo: anything {"a":1}`)
 		return
 	}
+
 	var payload part.Payload
 	if len(parts) == 3 {
 		b, err := protocol.AppendFromJSON(nil, []byte(parts[2]))
@@ -211,11 +221,13 @@ func (p *player) word(ctx context.Context, name, args string) {
 		p.say("there is no command %q; help lists them", Printable(name))
 		return
 	}
+
 	topic := cmp.Or(w.Topic, p.topic)
 	if topic == "" {
 		p.say("join a topic first, for example: join chat:lobby")
 		return
 	}
+
 	payload := part.Payload(nil)
 	if w.Parse != nil {
 		var err error

@@ -21,6 +21,7 @@ func newPlayers(e *Env) *cobra.Command {
 		Long:  "Lists players of all nodes, a page at a time; --cursor continues where the last page ended, --all takes all pages.",
 		Args:  cobra.NoArgs,
 	}
+
 	cursor := cmd.Flags().String("cursor", "", "begin after this `CURSOR`, as the last page gave it")
 	limit := cmd.Flags().Int("limit", 100, "rows a page, at most 1000")
 	all := cmd.Flags().Bool("all", false, "all pages")
@@ -48,6 +49,7 @@ func printPlayers(out io.Writer, page admin.PlayersPage) {
 	for _, p := range page.Players {
 		rows = append(rows, Cells("%s\t%s\t%s\t%d", p.Player, p.Owner, cmp.Or(p.Gateway, "(away)"), p.Topics))
 	}
+
 	Columns(out, "PLAYER\tOWNER\tGATEWAY\tTOPICS", rows)
 	for _, e := range page.Errors {
 		fmt.Fprintln(out, "incomplete:", Printable(e))
@@ -64,6 +66,7 @@ func newPlayer(e *Env) *cobra.Command {
 		Long:  "Shows where a player lives and is connected, what waits in the mailbox, the last refs and the topics.",
 		Args:  Exactly,
 	}
+
 	return looking(e, cmd, (*api).Player, func(out io.Writer, p admin.Player) {
 		refs := make([]string, len(p.Refs))
 		for i, r := range p.Refs {
@@ -102,6 +105,7 @@ func newState(e *Env) *cobra.Command {
   gamed state race: ann     # a room, with Ann's rows`,
 		Args: cobra.RangeArgs(1, 2),
 	}
+
 	a := addAPI(cmd, e)
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		var state any

@@ -42,6 +42,7 @@ func Describe(topic, event string, p part.Payload) string {
 		text = fmt.Sprintf("[%s] %s %s", topic, Printable(f.Text("player")), event)
 	case "count":
 		text = fmt.Sprintf("[%s] %d are here", topic, f.Int("count"))
+
 	case "degraded":
 		if f.Bool("on") {
 			text = "! the cluster is degraded: some of what happens now may not count later"
@@ -49,6 +50,7 @@ func Describe(topic, event string, p part.Payload) string {
 			text = "the cluster is whole again"
 		}
 	}
+
 	if text == "" || f.Err() != nil {
 		return fmt.Sprintf("< %s %s %s", cmp.Or(topic, "-"), Printable(event), JSONOf(p))
 	}
@@ -70,10 +72,12 @@ func describeResult(f *part.Fields) string {
 	for i, n := range listOf[int64](f, "counts") {
 		counts = append(counts, fmt.Sprintf("%d) %d", i+1, n))
 	}
+
 	right := fmt.Sprintf("%d) was right", f.Int("answer")+1)
 	if f.Int("answer") < 0 {
 		right = "it counts for nobody"
 	}
+
 	text := fmt.Sprintf("Question %d: %s. Answers: %s. Still in: %d", f.Int("q"), right, strings.Join(counts, "  "), f.Int("alive"))
 	if n := f.IntOr("uncounted", 0); n > 0 {
 		text += fmt.Sprint(". Not counted: ", n)

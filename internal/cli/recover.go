@@ -29,6 +29,7 @@ with an empty data directory.`,
   gamed recover --admin 10.0.0.2:7303 --yes`,
 		Args: cobra.NoArgs,
 	}
+
 	a := addAPI(cmd, e)
 	isSure := cmd.Flags().Bool("yes", false, "do not ask")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
@@ -70,6 +71,7 @@ func awaitRecovery(ctx context.Context, e *Env, a *api) error {
 		late := fmt.Errorf("the node does not serve after %v: gamed health says what it waits for", recoverWait)
 		return cmp.Or(context.Cause(ctx), Finding(late))
 	}
+
 	fmt.Fprintln(e.Stdout, "✓ recovered; now see gamed check")
 	return nil
 }

@@ -59,6 +59,7 @@ Each flag is also an environment variable (--log-level: GAMED_LOG_LEVEL) and a Y
   GAMED_JOIN=dns+gamed:7302 GAMED_EXPECT=3 GAMED_INSECURE=true gamed serve --listen 0.0.0.0 --mesh 0.0.0.0 --gossip 0.0.0.0`,
 		Args: cobra.NoArgs,
 	}
+
 	addConfigFlags(cmd)
 	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		in, l, err := loadConfig(cmd, e)
@@ -84,9 +85,11 @@ func serve(e *Env, in config.Input, l *config.Loaded) error {
 	level := new(slog.LevelVar)
 	level.Set(LogLevel(cfg.LogLevel))
 	log := NewLogger(e.Stderr, cfg.LogFormat, level)
+
 	if e.start == nil {
 		e.start = func(o node.Options) (Server, error) { return node.New(o) }
 	}
+
 	options := e.NodeOptions(cfg, log)
 	options.LogDropped = errs.Dropped
 	n, err := e.start(options)
@@ -100,8 +103,10 @@ func serve(e *Env, in config.Input, l *config.Loaded) error {
 		n.Kill()
 		return err
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+
 	done := make(chan error, 1)
 	go func() { done <- n.Run(ctx) }()
 	stopping := false
@@ -117,6 +122,7 @@ func serve(e *Env, in config.Input, l *config.Loaded) error {
 				return Usage(err)
 			}
 			return Finding(err)
+
 		case s := <-e.Signals:
 			switch {
 			case s == syscall.SIGHUP && !closed(e.Stdout):
@@ -142,12 +148,14 @@ func reload(log *slog.Logger, level *slog.LevelVar, in config.Input, l *config.L
 		log.Error("settings not read again", "err", err)
 		return
 	}
+
 	var restart []string
 	for _, f := range config.Fields() {
 		if f.Key != "log-level" && !reflect.DeepEqual(f.Value(&fresh.Config), f.Value(&l.Config)) {
 			restart = append(restart, f.Key)
 		}
 	}
+
 	level.Set(LogLevel(fresh.LogLevel))
 	log.Info("settings read again", "log_level", fresh.LogLevel, "need_restart", restart)
 }

@@ -48,6 +48,7 @@ state of each entity, in whatever order the exports come.`,
 		Args: NoSuchCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
+
 	c := addStoreFlags(cmd, e)
 	sub := func(use, short, long string, needs access, run func(context.Context) error) *cobra.Command {
 		sub := &cobra.Command{Use: use, Short: short, Long: long, Args: cobra.NoArgs}
@@ -55,6 +56,7 @@ state of each entity, in whatever order the exports come.`,
 		cmd.AddCommand(sub)
 		return sub
 	}
+
 	sub("check", "Read every record and compare its checksum (exit code 1 when some are damaged)",
 		`Reads everything and names what is damaged. The bytes of damaged records stay in the store.
 In a cluster with files, start that node with an empty directory: the others fill it. Otherwise see docs/operating/state.md.`,
@@ -66,6 +68,7 @@ games' parts in readable form, for people. Progress goes to standard error.`, re
 		`An import makes a new cluster, so stop all nodes first. With files, import into one empty data directory, and start
 the other nodes with empty ones: they are filled. An entity that the store has already stays, unless --force is given.`,
 		writes, c.importLines).Flags().BoolVar(&c.force, "force", false, "replace entities that the store has already")
+
 	sub("migrate", "Create the tables in a database, and give the nodes' role its rights",
 		`Run it as the database's owner, if the nodes' role may not create tables. It changes nothing that is there already:
 
@@ -91,6 +94,7 @@ func (c *storeCommand) with(ctx context.Context, run func(context.Context) error
 	for p := range uint16(shard.Partitions) {
 		c.held.Add(p)
 	}
+
 	switch {
 	case store.IsDatabase(c.url) && needs == reads:
 		c.store, err = postgres.OpenReadOnly(c.url)
@@ -103,6 +107,7 @@ func (c *storeCommand) with(ctx context.Context, run func(context.Context) error
 	default:
 		return Usage(errors.New("which store? give --data-dir DIR of a stopped node, or --store postgres://…"))
 	}
+
 	if c.log != nil {
 		defer c.log.Close()
 	}
@@ -116,6 +121,7 @@ func (c *storeCommand) openFiles(readOnly bool) (err error) {
 	if c.log, err = files.OpenLog(c.dataDir, readOnly); err != nil && !errors.Is(err, fs.ErrNotExist) { // entities can be read without a log
 		return err
 	}
+
 	if c.log != nil && len(c.log.Read()) > 0 {
 		t, member, err := agreement.ReadLog(c.log.Read())
 		if err != nil {
@@ -127,6 +133,7 @@ func (c *storeCommand) openFiles(readOnly bool) (err error) {
 			}
 		}
 	}
+
 	c.store, err = files.Open(c.dataDir, files.Options{ReadOnly: readOnly})
 	return err
 }
@@ -154,6 +161,7 @@ func (c *storeCommand) scan(ctx context.Context, each func(r store.Record, damag
 		return Unreachable(err)
 	}
 	defer now.Close()
+
 	for p := range c.held.All {
 		if err := now.Scan(ctx, p, each); err != nil {
 			return Unreachable(fmt.Errorf("read partition %d: %w", p, err))
@@ -193,12 +201,14 @@ func (c *storeCommand) check(ctx context.Context) error {
 		size += r.Sections.Change().Len()
 		return nil
 	})
+
 	switch {
 	case err != nil:
 		return err
 	case damaged > 0:
 		return Finding(fmt.Errorf("%d records are damaged, %d are well: %s", damaged, seen.count, c.repairAdvice()))
 	}
+
 	_, err = fmt.Fprintf(c.env.Stdout, "✓ %d records, %d bytes\n", seen.count, size)
 	return err
 }
@@ -230,6 +240,7 @@ func (c *storeCommand) export(ctx context.Context) error {
 	if err := errors.Join(err, out.Flush()); err != nil {
 		return err
 	}
+
 	fmt.Fprintf(c.env.Stderr, "%d records exported\n", done.count)
 	if damaged > 0 {
 		return Finding(fmt.Errorf("%d damaged records are left out (see gamed store check)", damaged))

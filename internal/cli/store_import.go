@@ -51,16 +51,19 @@ func (c *storeCommand) importLines(ctx context.Context) error {
 	if err := im.begin(ctx); err != nil {
 		return err
 	}
+
 	badLine, err := im.readAll(ctx)
 	if err = errors.Join(err, im.flush(ctx)); err == nil {
 		err = im.finish(ctx) // also after a bad line: the records before it count
 	}
+
 	switch {
 	case err != nil:
 		return Unreachable(err)
 	case badLine != nil:
 		return Finding(badLine)
 	}
+
 	fmt.Fprintf(c.env.Stdout, "✓ %d records read, %d imported\n", im.done.count, len(im.imported))
 	if len(im.kept) > 0 {
 		return Finding(fmt.Errorf("%d records are in the store already and stay; --force replaces them", len(im.kept)))
@@ -75,15 +78,18 @@ func (im *importer) begin(ctx context.Context) error {
 				im.dataDir))
 		}
 	}
+
 	var err error
 	if db, ok := im.store.(store.Database); ok {
 		err = im.takeClaim(ctx, db)
 	} else { // with the Raft log or the mark of an earlier cluster, a node would serve half of an import that was interrupted
 		err = im.log.MarkImported(files.Import{})
 	}
+
 	if err != nil {
 		return err
 	}
+
 	return im.scan(ctx, func(r store.Record, _ error) error {
 		im.present[r.Key] = true
 		return nil
@@ -96,22 +102,26 @@ func (im *importer) takeClaim(ctx context.Context, db store.Database) error {
 	if err != nil {
 		return Unreachable(err)
 	}
+
 	if old.Cluster != 0 && !old.IsReleased {
 		fmt.Fprintf(im.env.Stderr, "cluster %s has not stopped in order: waiting %v for a sign of life\n", Printable(old.Name), store.StillFor)
 		if !wait.Sleep(ctx, store.StillFor) {
 			return context.Cause(ctx)
 		}
 	}
+
 	// No node takes a claim with HasDirs by itself. So no cluster begins with half of an import that was interrupted.
 	next := store.Claim{Name: old.Name, Cluster: rand.Uint64()>>1 | 1, Counter: old.Counter + 1, IsReleased: true, HasDirs: true}
 	now, err := db.SwapClaim(ctx, old, next)
 	if err == nil && now != next {
 		return Finding(fmt.Errorf("cluster %s is using the database: stop all its nodes first", Printable(now.Name)))
 	}
+
 	last, lastErr := db.LastBatches(ctx)
 	if err := errors.Join(err, lastErr); err != nil {
 		return Unreachable(err)
 	}
+
 	im.claim = next
 	for _, v := range last {
 		im.term = max(im.term, v.Term+1)
@@ -150,6 +160,7 @@ func (im *importer) add(ctx context.Context, w store.Write, size int) error {
 		im.pending[w.Key] = w
 		im.size = im.size + size
 	}
+
 	im.done.add()
 	if len(im.pending) < importBatch && im.size <= importBytes {
 		return nil
@@ -164,6 +175,7 @@ func (im *importer) flush(ctx context.Context) error {
 		part := shard.PartitionOf(key)
 		byPart[part] = store.Batch{Part: part, Term: im.term, Serial: im.serial, Writes: append(byPart[part].Writes, w)}
 	}
+
 	clear(im.pending)
 	im.size = 0
 	refused, err := im.store.Save(ctx, im.claim.Cluster, slices.Collect(maps.Values(byPart)))
@@ -182,6 +194,7 @@ func (im *importer) finish(ctx context.Context) error {
 		_, err := db.SwapClaim(ctx, im.claim, free)
 		return err
 	}
+
 	var mark files.Import
 	digest := xxhash.New()
 	err := im.scan(ctx, func(r store.Record, _ error) error {
@@ -192,6 +205,7 @@ func (im *importer) finish(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	mark.Digest = digest.Sum64() | 1
 	return im.log.MarkImported(mark)
 }

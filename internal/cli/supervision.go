@@ -34,6 +34,7 @@ With --dispatch per-player only workers that are something to look at are shown.
   gamed deadletters                 # which messages failed, and why`,
 		Args: cobra.NoArgs,
 	}
+
 	ask := func(a *api, ctx context.Context, _ string) (admin.Supervision, error) { return a.Supervision(ctx) }
 	return judging(e, cmd, ask, printSupervision, func(s admin.Supervision) bool { return troubled(s) && !cmd.Flags().Changed("watch") })
 }
@@ -53,6 +54,7 @@ func printSupervision(out io.Writer, s admin.Supervision) {
 			rows = append(rows, Cells("%s\tdoes not answer: %s", n.Node, n.Error))
 			continue
 		}
+
 		rows = append(rows, Cells("%s\t%s\t%d\t\t\t%d dead letters, %d quarantines so far", n.Node, n.Dispatch, n.Entities, n.DeadLetters,
 			n.Quarantines))
 		for _, w := range n.Workers {
@@ -62,6 +64,7 @@ func printSupervision(out io.Writer, s admin.Supervision) {
 			}
 			rows = append(rows, Cells("  worker %s\t%s\t%d\t%d\t%d\t%s", w.Worker, w.State, w.Entities, w.Mailbox, w.Restarts, with))
 		}
+
 		for _, q := range n.Quarantined {
 			rows = append(rows, Cells("  %s\tquarantined\t\t\t\tfor another %v", q.Key,
 				(time.Duration(q.LeftMS)*time.Millisecond).Round(100*time.Millisecond)))
@@ -85,14 +88,17 @@ The others made a handler panic, and changed nothing. Each node keeps its last 1
   gamed deadletters retry player/ann@2kq0x7     # send one again`,
 		Args: cobra.MaximumNArgs(1),
 	}
+
 	a := addAPI(cmd, e)
 	o := AddOutput(cmd)
 	limit := cmd.Flags().Int("limit", 100, "rows, at most 1000")
+
 	cmd.AddCommand(
 		change(e, "retry ID", "Send a dead letter again", "If the receiver refuses it again, it is listed with a new id.",
 			(*admin.Client).RetryLetter),
 		change(e, "drop ID", "Give up a letter", `A dead letter is deleted for good, with the money in it. It needs the role admin, and is logged.
 A message that waits is refused instead: it returns to its sender's handler, or becomes a dead letter.`, (*admin.Client).DropLetter))
+
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		if *limit < 1 || *limit > 1000 {
 			return Usage(fmt.Errorf("--limit %d: want 1 to 1000", *limit))
@@ -119,6 +125,7 @@ func printDeadLetters(out io.Writer, page admin.DeadLettersPage) {
 		rows = append(rows, Cells("%s\t%s\t%s\t%s\t%d\t%s\t%s", l.Time.Local().Format(time.DateTime), l.Node, cmp.Or(l.ID, l.Key), l.What,
 			l.Bytes, banned, l.Cause))
 	}
+
 	Columns(out, "TIME\tNODE\tKEY OR ID\tWHAT\tBYTES\tQUARANTINED\tCAUSE", rows)
 	if page.Total > uint64(len(rows)) {
 		fmt.Fprintf(out, "%d in all\n", page.Total)

@@ -39,6 +39,7 @@ give the file to all nodes again.`,
   gamed serve --auth jwt --auth-key-file check.json`,
 		Args: cobra.MaximumNArgs(1),
 	}
+
 	o := tokenOptions{}
 	f := cmd.Flags()
 	f.StringVar(&o.file, "auth-key-file", "", "JSON Web Key Set `FILE` (environment GAMED_AUTH_KEY_FILE)")
@@ -49,6 +50,7 @@ give the file to all nodes again.`,
 	f.StringVar(&o.newKey, "new-key", "", "make a key of this `ALGORITHM`: HS256 or EdDSA")
 	f.StringVar(&o.dropKey, "drop-key", "", "take the key of this `ID` out of the file")
 	f.StringVar(&o.public, "public", "", "with --new-key or --drop-key: write the keys that only check to this `FILE`")
+
 	_ = cmd.RegisterFlagCompletionFunc("new-key", cobra.FixedCompletions([]string{auth.HS256, auth.EdDSA}, cobra.ShellCompDirectiveNoFileComp))
 	out := AddOutput(cmd)
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
@@ -76,15 +78,18 @@ func (o *tokenOptions) mint(e *Env, out *Output, player string) error {
 	if err != nil {
 		return Usage(err)
 	}
+
 	i := slices.IndexFunc(keys, func(k *auth.Key) bool { return k.Signs() && (o.kid == "" || k.ID == o.kid) })
 	if i < 0 {
 		return Usage(fmt.Errorf("%s has no key %s that signs: the half that only checks is for nodes", o.file, o.kid))
 	}
+
 	now := time.Now()
 	token, err := auth.Mint(keys[i], o.cluster, auth.Claims{Player: player, Role: o.role}, now, now.Add(o.ttl))
 	if err != nil {
 		return Usage(err)
 	}
+
 	v := map[string]any{"token": token, "player": player, "role": o.role, "cluster": o.cluster, "kid": keys[i].ID,
 		"expires": now.Add(o.ttl).UTC().Truncate(time.Second)}
 	return out.print(e.Stdout, v, func(w io.Writer) { fmt.Fprintln(w, token) })
@@ -96,6 +101,7 @@ func (o *tokenOptions) change(e *Env, out *Output) error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return Usage(err)
 	}
+
 	if o.dropKey != "" {
 		before := len(keys)
 		keys = slices.DeleteFunc(keys, func(k *auth.Key) bool { return k.ID == o.dropKey })
@@ -103,6 +109,7 @@ func (o *tokenOptions) change(e *Env, out *Output) error {
 			return Usage(fmt.Errorf("%s has no key %q, or no other one", o.file, o.dropKey))
 		}
 	}
+
 	if o.newKey != "" {
 		k, err := auth.NewKey(o.newKey, o.kid)
 		if err != nil {
@@ -110,9 +117,11 @@ func (o *tokenOptions) change(e *Env, out *Output) error {
 		}
 		keys = append([]*auth.Key{k}, keys...)
 	}
+
 	if err := auth.WriteKeys(o.file, keys); err != nil {
 		return Usage(err)
 	}
+
 	if o.public != "" {
 		var public []*auth.Key
 		for _, k := range keys {
@@ -127,15 +136,18 @@ func (o *tokenOptions) change(e *Env, out *Output) error {
 			return Usage(err)
 		}
 	}
+
 	type row struct {
 		KID   string `json:"kid"`
 		Alg   string `json:"alg"`
 		Signs bool   `json:"signs"`
 	}
+
 	rows := []row{}
 	for _, k := range keys {
 		rows = append(rows, row{KID: k.ID, Alg: k.Alg, Signs: k.Signs()})
 	}
+
 	return out.print(e.Stdout, rows, func(w io.Writer) {
 		for _, r := range rows {
 			fmt.Fprintln(w, r.KID, r.Alg)

@@ -28,6 +28,7 @@ such as duel:ranks. Pushes have types if the game lists them in Game.Pushes.`,
 		Example: `  gamed types --ts > games.d.ts        # const game = connect(…) as TypedClient
   gamed types --csharp > Games.cs      # var room = new Games.ChatTopic(client, "chat:lobby")`,
 	}
+
 	isTypeScript := cmd.Flags().Bool("ts", false, "write TypeScript")
 	isCSharp := cmd.Flags().Bool("csharp", false, "write C#")
 	library := cmd.Flags().String("import", "gamed", "`MODULE` from which TypeScript imports the client library")
@@ -76,6 +77,7 @@ func newSchema(games []part.Game, topics []string) (*schema, error) {
 			return nil, fmt.Errorf("this server has no topic %q", topic)
 		}
 	}
+
 	for i := range games {
 		s.addTopic(&games[i], "", "root", false)
 		s.addTopic(&games[i], "1", "", true)
@@ -87,6 +89,7 @@ func (s *schema) addTopic(g *part.Game, id, suffix string, hasAnyID bool) (exist
 	if g.HasTopic != nil && !g.HasTopic(id) {
 		return false
 	}
+
 	t := topicType{
 		API:      part.APIOf(g, id),
 		name:     s.unique(g.Name + "-" + suffix + "-topic"),
@@ -94,6 +97,7 @@ func (s *schema) addTopic(g *part.Game, id, suffix string, hasAnyID bool) (exist
 		hasAnyID: hasAnyID,
 		pushes:   map[string]reflect.Type{},
 	}
+
 	if hasAnyID {
 		t.topic = g.Name + ":"
 	}
@@ -101,6 +105,7 @@ func (s *schema) addTopic(g *part.Game, id, suffix string, hasAnyID bool) (exist
 		event, payload := p.Declared()
 		t.pushes[event] = payload
 	}
+
 	s.topics = append(s.topics, t)
 	return true
 }

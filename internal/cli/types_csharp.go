@@ -44,6 +44,7 @@ func (s *schema) writeCSharp() {
 	for _, t := range s.topics {
 		s.writeCSharpTopic(&t)
 	}
+
 	s.eachStruct(func(name string, fields []codec.Field) {
 		s.printf("\n    public sealed class %s : IWire {", name)
 		var reads, writes strings.Builder
@@ -80,6 +81,7 @@ func (s *schema) writeCSharpTopic(t *topicType) {
 	} else {
 		s.printf("        public %s(Client client) { this.client = client; topic = %q; }", t.name, t.topic)
 	}
+
 	for _, event := range slices.Sorted(maps.Keys(t.Calls)) {
 		call := t.Calls[event]
 		hint := t.name + "-" + event
@@ -87,6 +89,7 @@ func (s *schema) writeCSharpTopic(t *topicType) {
 		kind, read := s.csharp(call.Out, hint+"-answer", fmt.Sprintf("await client.Call(topic, %q, %s)", event, payload), 0)
 		s.printf("        public async Task<%s> %sAsync(%s) => %s;", kind, pascal(event), parameter, read)
 	}
+
 	pushes := maps.Clone(t.pushes)
 	pushes["state"] = t.View
 	var cases strings.Builder
@@ -95,11 +98,13 @@ func (s *schema) writeCSharpTopic(t *topicType) {
 		s.printf("        public event Action<%s> On%s;", kind, pascal(event))
 		fmt.Fprintf(&cases, "            if (name == %q) On%s?.Invoke(%s);\n", event, pascal(event), read)
 	}
+
 	if t.Sync != nil {
 		kind, read := s.csharp(t.Sync, t.name+"-sync", "client.StateOf(topic)", 0)
 		s.printf("        public %s State => %s;\n        public event Action OnSync;", kind, read)
 		cases.WriteString("            if (name == \"sync\") OnSync?.Invoke();\n")
 	}
+
 	parameter, payload := s.csharpPayload(t.Join, t.name+"-join")
 	s.printf("        public Task JoinAsync(%s) => client.Join(topic, Dispatch, %s);", parameter, payload)
 	s.printf("        public Task LeaveAsync() => client.Leave(topic);")
@@ -121,6 +126,7 @@ func (s *schema) csharp(t reflect.Type, hint, from string, depth int) (kind, rea
 	if isEmptyMap(t) {
 		return "Map", "(" + from + ") as Map"
 	}
+
 	item := fmt.Sprint("item", depth)
 	switch shapeOf(t) {
 	case reflect.Bool:
@@ -137,11 +143,13 @@ func (s *schema) csharp(t reflect.Type, hint, from string, depth int) (kind, rea
 	case reflect.Map:
 		kind, read = s.csharp(t.Elem(), hint, item, depth+1)
 		return "Dictionary<string, " + kind + ">", fmt.Sprintf("Wire.Dictionary(%s, %s => %s)", from, item, read)
+
 	case reflect.Pointer:
 		if kind, read = s.csharp(t.Elem(), hint, from, depth); slices.Contains([]string{"bool", "long", "double"}, kind) {
 			kind += "?"
 		}
 		return kind, fmt.Sprintf("((%s) == null ? default(%s) : %s)", from, kind, read)
+
 	case reflect.Struct:
 		return s.nameOf(t, hint), s.nameOf(t, hint) + ".FromWire(" + from + ")"
 	}

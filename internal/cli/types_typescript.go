@@ -57,6 +57,7 @@ func (s *schema) writeTypeScript(library string) {
 		joins = fmt.Sprintf(typeScriptJoin, pattern, t.name) + joins // a later declaration is tried first
 		s.writeTypeScriptTopic(&t)
 	}
+
 	s.printf("%s", joins)
 	s.printf("export type Topic =%s;\n\nexport type ApiOf<T extends Topic> =%s\n  never;", cmp.Or(topics, " never"), apis)
 	s.eachStruct(func(name string, fields []codec.Field) {
@@ -75,9 +76,11 @@ func (s *schema) writeTypeScriptTopic(t *topicType) {
 		hint := t.name + "-" + event
 		s.printf("    %q: [%s, %s];", event, s.typeScript(call.In, hint), s.typeScript(call.Out, hint+"-answer"))
 	}
+
 	if t.IsOpen {
 		s.printf("    [event: string]: [any, any];")
 	}
+
 	s.printf("  };\n  pushes: {")
 	for _, event := range slices.Sorted(maps.Keys(t.pushes)) {
 		s.printf("    %q: %s;", event, s.typeScript(t.pushes[event], t.name+"-"+event))
@@ -85,6 +88,7 @@ func (s *schema) writeTypeScriptTopic(t *topicType) {
 	if len(t.pushes) == 0 {
 		s.printf("    [event: string]: any;")
 	}
+
 	s.printf("  };\n  join: { spectator?: boolean }%s;", s.typeScriptMore(t.Join, t.name+"-join"))
 	s.printf("  view: { offset: number }%s;", s.typeScriptMore(t.View, t.name+"-view"))
 	s.printf("  state: %s;\n}\n", s.typeScript(cmp.Or(t.Sync, t.View), t.name+"-state"))
@@ -102,6 +106,7 @@ func (s *schema) typeScript(t reflect.Type, hint string) string {
 	if isEmptyMap(t) {
 		return "Empty"
 	}
+
 	switch shapeOf(t) {
 	case reflect.Bool:
 		return "boolean"

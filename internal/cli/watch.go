@@ -19,6 +19,7 @@ func newEvents(e *Env) *cobra.Command {
 		Long:  "Shows the events a node remembers, oldest first; with --watch also each new one, as it happens.",
 		Args:  cobra.NoArgs,
 	}
+
 	a := addAPI(cmd, e)
 	o := AddOutput(cmd)
 	follow := cmd.Flags().BoolP("watch", "w", false, "go on with new events until interrupted")
@@ -55,6 +56,7 @@ func newTop(e *Env) *cobra.Command {
 terminal and with --watch, else once.`,
 		Args: cobra.NoArgs,
 	}
+
 	a := addAPI(cmd, e)
 	o := AddOutput(cmd)
 	count := cmd.Flags().Int("count", 0, "end after `N` times")
@@ -67,6 +69,7 @@ terminal and with --watch, else once.`,
 		if once {
 			last = 1
 		}
+
 		return a.WatchStats(ctx, func(s admin.Stats) (bool, error) {
 			if once && o.Format == "text" && before.Time.IsZero() { // rates need two readings
 				before = s
@@ -89,6 +92,7 @@ func printStats(out io.Writer, before, s admin.Stats) {
 	if s.Degraded {
 		state = "  DEGRADED"
 	}
+
 	rate := func(was, is uint64) string {
 		took := s.Time.Sub(before.Time)
 		if before.Time.IsZero() || took <= 0 || is < was {
@@ -96,6 +100,7 @@ func printStats(out io.Writer, before, s admin.Stats) {
 		}
 		return fmt.Sprintf("%.0f/s", float64(is-was)*float64(time.Second)/float64(took))
 	}
+
 	fmt.Fprintf(out, "%s  %s  term %d%s\n", s.Time.Local().Format("15:04:05"), Printable(s.Node), s.Term, state)
 	fmt.Fprintf(out, "sockets %d  sessions %d  entities %d  calls %s  pushes %s  forwarded %s  failed %s\n\n", s.Connections, s.Sessions,
 		s.Entities,
@@ -104,6 +109,7 @@ func printStats(out io.Writer, before, s admin.Stats) {
 	for _, n := range s.Nodes {
 		rows = append(rows, Cells("%s\t%s\t%.2fms\t%d\t%d\t%d", n.Node, n.State, n.RTT, n.Partitions, n.Connections, n.Sessions))
 	}
+
 	Columns(out, "NODE\tSTATE\tRTT\tPARTITIONS\tSOCKETS\tSESSIONS", rows)
 	fmt.Fprintln(out)
 }

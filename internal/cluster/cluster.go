@@ -79,24 +79,29 @@ func New(o Options) (*Cluster, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
+
 	o.Boot = cmp.Or(o.Boot, rand.Uint64(), 1)
 	c := &Cluster{opt: o, log: o.Log, self: shard.NodeID{Name: o.Name, Boot: o.Boot}, inbox: newInbox(), cuts: map[string]bool{},
 		announce: make(chan struct{}, 1), left: make(chan struct{})}
 	c.began = time.Now()
 	c.time.clock = o.Clock
+
 	if o.Clock == nil {
 		c.time.clock = clock.New()
 	}
+
 	c.lease.start = c.began
 	c.loud.To = o.Log
 	c.table.Store(shard.Empty())
 	c.expected.Store(&map[shard.NodeID]bool{})
 	c.foreign.Store(new([]shard.NodeID))
 	c.shown.Store(&view{status: agreement.Status{Waiting: "not started"}})
+
 	var err error
 	if c.machine, err = agreement.New(c.machineConfig()); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
+
 	c.agreed.Store(c.machine.Table())
 	if c.listen, err = o.network.listen(o.MeshAddr); err != nil {
 		return nil, fmt.Errorf("mesh port %s is taken or not ours: choose another one with --mesh: %w", o.MeshAddr, err)
@@ -105,6 +110,7 @@ func New(o Options) (*Cluster, error) {
 		_ = c.listen.Close()
 		return nil, fmt.Errorf("%w: choose another one with --gossip", err)
 	}
+
 	if err = c.build(); err != nil {
 		_ = c.listen.Close()
 		c.gossip.stop()
@@ -131,6 +137,7 @@ func (c *Cluster) build() error {
 	if err != nil {
 		return err
 	}
+
 	c.places = newPlaces(o, addr, c.listen.Addr().(*net.TCPAddr))
 	c.meta = meta{Node: c.self, Version: o.Version, WireMin: WireMin, WireMax: WireMax,
 		Config: ConfigHash(o.Cluster, o.Policy, o.Store), Started: uint64(time.Now().UnixMilli())}
@@ -138,11 +145,13 @@ func (c *Cluster) build() error {
 	if err := c.meta.check(); err != nil {
 		return err
 	}
+
 	encoded := c.meta.encode()
 	c.gossip.meta.Store(&encoded)
 	c.metrics = newMetrics(o.Registerer, c.gossip.stray.Load)
 	report := envelope.Marshal(c.machine.Report())
 	c.report.Store(&report)
+
 	c.mesh, err = mesh.New(mesh.Options{Self: c.self, Cluster: o.Cluster, ConfigHash: c.meta.Config, WireMin: WireMin, WireMax: WireMax,
 		Listen: c.listen, Dial: o.network.dial, TLS: o.TLS, Heartbeat: heartbeat, Log: o.Log, Registerer: o.Registerer,
 		Receive: c.receive, OnLink: c.inbox.link, OnHello: c.hello, Hello: func() []byte { return c.time.append(*c.report.Load()) },
@@ -161,6 +170,7 @@ func (c *Cluster) build() error {
 	if err != nil {
 		return fmt.Errorf("make the mesh: %w", err)
 	}
+
 	c.seeds = &seeds{join: o.Join, links: c.mesh.Peers, self: c.places.own(), metrics: c.metrics, log: o.Log,
 		lookup:  net.DefaultResolver.LookupHost,
 		contact: func(a string) error { _, err := c.gossip.list.Join([]string{a}); return err }}
@@ -174,12 +184,14 @@ func (c *Cluster) build() error {
 func (c *Cluster) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	c.mu.Lock()
 	if c.running || c.ended {
 		cause := c.cause
 		c.mu.Unlock()
 		return ending(cause)
 	}
+
 	c.running = true
 	c.cancel = cancel
 	c.mu.Unlock()
@@ -191,6 +203,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	} else {
 		_ = c.listen.Close()
 	}
+
 	c.gossip.stop()
 	c.lease.until.Store(0)
 	c.show(nil, agreement.Status{Waiting: "stopped"})
@@ -205,6 +218,7 @@ func (c *Cluster) work(ctx context.Context, cancel context.CancelCauseFunc) {
 			cancel(fmt.Errorf("mesh: %w", err))
 		}
 	})
+
 	c.tasks.Go(func() { c.seeds.run(ctx) })
 	c.tasks.Go(func() { c.announcer(ctx) })
 	c.tasks.Go(l.run)
@@ -255,6 +269,7 @@ func (c *Cluster) receive(from mesh.NodeID, _ mesh.Lane, e *envelope.Envelope) {
 		}
 		return
 	}
+
 	m := agreement.Received{From: from}
 	if err := envelope.Unmarshal(e.Payload, &m.Message); err != nil {
 		c.malformed(from, "a message about the table could not be read", err)

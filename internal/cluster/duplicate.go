@@ -38,6 +38,7 @@ func (l *loop) held(now time.Time) bool {
 	case now.Sub(l.first) > heldMax: // a real twin has been found by now, and otherwise the other nodes refuse this one
 		return false
 	}
+
 	for _, m := range l.members {
 		if l.twin(m) && !m.silent {
 			return true
@@ -57,6 +58,7 @@ func (l *loop) askTwins(now time.Time) {
 	if l.meta.HasServed {
 		return
 	}
+
 	for _, m := range l.members {
 		isAsked := m.asking || now.Sub(m.asked) < askAgain
 		if !l.twin(m) || isAsked || l.asking >= askAtOnce {
@@ -107,6 +109,7 @@ func (l *loop) nameTaken(by shard.NodeID, now time.Time) {
 	if l.taken.IsZero() || now.Sub(l.takenLast) > takenRecent {
 		l.taken = now
 	}
+
 	l.takenLast = now
 	switch {
 	case now.Sub(l.taken) <= takenMax:

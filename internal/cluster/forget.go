@@ -35,6 +35,7 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 	if !protocol.ValidPlayer(name) {
 		return fmt.Errorf("node %q: %w", name, ErrUnknown)
 	}
+
 	state := func() (s string) {
 		for _, m := range c.Members() {
 			if m.Node.Name == name && (s == "" || m.State != stateDead.String()) { // dead lives of a node may be listed beside one that is alive
@@ -43,11 +44,14 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 		}
 		return s
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, forgetWait)
 	defer cancel()
+
 	for state() == stateSuspect.String() && ctx.Err() == nil { // it may have been killed a moment ago: gossip needs seconds to notice
 		wait.Sleep(ctx, pollEvery)
 	}
+
 	now := state()
 	dead := now == stateDead.String()
 	if now != "" && !dead && !c.missing(name) { // a live node may wait until its old data directory is given up
@@ -56,6 +60,7 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 	if !dead && !c.missing(name) {
 		return fmt.Errorf("forget %s: %w", name, ErrUnknown)
 	}
+
 	c.Tell(agreement.Forget{Name: name})
 	for c.missing(name) || state() == stateDead.String() {
 		wait.Sleep(ctx, pollEvery)
@@ -94,10 +99,12 @@ func (c *Cluster) Recovery() (Recovery, error) {
 	if t.Term != 0 && status.CanGoOn {
 		return Recovery{}, ErrMajority
 	}
+
 	r := Recovery{Staying: []string{c.self.Name}, Store: c.opt.Store}
 	for _, id := range status.Kin {
 		r.Staying = append(r.Staying, id.Name)
 	}
+
 	slices.Sort(r.Staying)
 	stays := func(m *shard.Member) bool { return slices.Contains(r.Staying, m.Node.Name) }
 	for _, m := range t.Members {
@@ -105,6 +112,7 @@ func (c *Cluster) Recovery() (Recovery, error) {
 			r.GivenUp = append(r.GivenUp, m.Node.Name)
 		}
 	}
+
 	for _, line := range &t.Lines {
 		if !slices.ContainsFunc(line.Seats, func(s shard.Seat) bool { return s.IsHolder() && stays(t.Member(s.Member)) }) {
 			r.Orphans++

@@ -35,11 +35,13 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip address %q: %w", o.GossipAddr, err)
 	}
+
 	ip := "0.0.0.0"
 	port := bind.Port
 	if bind.IP != nil {
 		ip = bind.IP.String()
 	}
+
 	g := &gossip{inbox: in, heardOf: map[string]time.Time{}}
 	c := memberlist.DefaultLANConfig()
 	c.Name = gossipName(id)
@@ -55,21 +57,26 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 	c.TCPTimeout = 2 * time.Second
 	c.DeadNodeReclaimTime = time.Second
 	c.EnableCompression = false
+
 	if c.Keyring, err = newKeyring(o.GossipKeys); err != nil {
 		return nil, fmt.Errorf("gossip key: %w", err)
 	}
+
 	// no ConflictDelegate: another node that claims this node's name is logged by memberlist and changes nothing
 	c.Delegate = g
 	c.Events = g
 	c.Alive = g
 	c.Logger = log.New(&logWriter{log: logging.Rare{To: o.Log}, strange: newStrangers(o.Registerer)}, "", 0)
+
 	if g.wire, err = newTransport(o.network, ip, port, inspector{c.Keyring, c.Label}, c.Logger); err != nil {
 		return nil, fmt.Errorf("gossip port %s is taken or not ours (TCP and UDP are needed): %w", o.GossipAddr, err)
 	}
+
 	c.Transport = g.wire
 	metric.Of(o.Registerer, "cluster").CounterFunc("gossip_streams_displaced_total",
 		"Streams of gossip closed because their address, or all together, had too many open.", g.wire.places.Evicted)
 	c.BindPort = g.wire.GetAutoBindPort()
+
 	switch {
 	case o.AdvertiseHost != "":
 		host, err := net.ResolveIPAddr("ip", o.AdvertiseHost)
@@ -81,6 +88,7 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 	case net.ParseIP(ip).IsUnspecified():
 		c.AdvertiseAddr = Outward(o.Join, ip == "0.0.0.0").String()
 	}
+
 	c.AdvertisePort = c.BindPort
 	g.conf = c
 	return g, nil
@@ -166,6 +174,7 @@ func (g *gossip) NotifyAlive(n *memberlist.Node) error {
 			return errManyNodes
 		}
 	}
+
 	g.heardOf[n.Name] = now
 	return nil
 }
@@ -174,15 +183,18 @@ func (g *gossip) heard(n *memberlist.Node, alive bool) {
 	if n.Name == g.conf.Name {
 		return
 	}
+
 	m, err := parseMeta(n.Meta)
 	if err != nil || gossipName(m.Node) != n.Name {
 		g.stray.Add(1)
 		return
 	}
+
 	addr := n.Address()
 	if m.Gossip != "" { // memberlist cannot change the address of a live node, so the metadata corrects a wrong first guess
 		addr = m.Gossip
 	}
+
 	g.wire.reroute(n.Name, n.Address(), addr)
 	name := n.Name
 	word := gossiped{meta: m, addr: addr, alive: alive}

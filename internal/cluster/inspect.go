@@ -57,6 +57,7 @@ func (i *inspector) opens(msg, authenticated []byte) ([]byte, error) {
 	if len(msg) < 1+gossipNonce || msg[0] > 1 {
 		return nil, errNoKey
 	}
+
 	for _, key := range i.ring.GetKeys() {
 		block, err := aes.NewCipher(key)
 		if err != nil {
@@ -79,6 +80,7 @@ func (i *inspector) packet(b []byte) bool {
 	if len(b) > 2 && b[0] == gossipLabel && len(b) >= 2+int(b[1]) {
 		b = b[2+int(b[1]):]
 	}
+
 	if i.ring != nil {
 		plain, err := i.opens(b, []byte(i.label))
 		if err != nil {
@@ -86,6 +88,7 @@ func (i *inspector) packet(b []byte) bool {
 		}
 		b = plain
 	}
+
 	if len(b) >= 5 && b[0] == gossipChecked {
 		b = b[5:]
 	}
@@ -97,6 +100,7 @@ func usual(b []byte, compound bool) bool {
 	if len(b) == 0 {
 		return false
 	}
+
 	switch b[0] {
 	case gossipPing, gossipIndirect, gossipAck, gossipSuspect, gossipAlive, gossipDead, gossipNack:
 		return true
@@ -124,6 +128,7 @@ func (i *inspector) message(r io.Reader, labelled bool) ([]byte, error) {
 	if i.ring == nil {
 		return nil, nil // such a message has no length; without keys there is no protection from strangers anyway
 	}
+
 	head := make([]byte, 0, 512)
 	read := func(n int) ([]byte, error) {
 		at := len(head)
@@ -131,6 +136,7 @@ func (i *inspector) message(r io.Reader, labelled bool) ([]byte, error) {
 		_, err := io.ReadFull(r, head[at:])
 		return head[at:], err
 	}
+
 	if labelled {
 		b, err := read(2)
 		if err != nil || b[0] != gossipLabel { // memberlist refuses and counts streams with a wrong label or none
@@ -140,18 +146,22 @@ func (i *inspector) message(r io.Reader, labelled bool) ([]byte, error) {
 			return head, err
 		}
 	}
+
 	b, err := read(5)
 	if err != nil || b[0] != gossipEncrypted { // memberlist refuses this, too
 		return head, err
 	}
+
 	size := binary.BigEndian.Uint32(b[1:])
 	if size > maxStreamBytes {
 		return nil, errTooLong
 	}
+
 	msg, err := io.ReadAll(io.LimitReader(r, int64(size))) // the buffer grows only as bytes arrive
 	if err != nil {
 		return nil, err
 	}
+
 	plain, err := i.opens(msg, append(b[:5:5], i.label...))
 	if err != nil {
 		return nil, err
@@ -167,6 +177,7 @@ func usualStream(b []byte) bool {
 	if len(b) == 0 || b[0] != gossipState {
 		return len(b) > 0 && slices.Contains([]byte{gossipPing, gossipAck, gossipError}, b[0])
 	}
+
 	c := protocol.NewCursor(b[1:])
 	fields, ok := c.Map()
 	for range fields {

@@ -45,6 +45,7 @@ func exchange(ring *memberlist.Keyring, keys [][]byte) error {
 		}
 		return nil
 	}
+
 	if ring.UseKey(keys[0]) != nil { // the ring does not have the key yet
 		if err := drop(func([]byte) bool { return false }); err != nil {
 			return err
@@ -53,6 +54,7 @@ func exchange(ring *memberlist.Keyring, keys [][]byte) error {
 			return err
 		}
 	}
+
 	if err := drop(func(k []byte) bool { return len(keys) > 1 && bytes.Equal(k, keys[1]) }); err != nil {
 		return err
 	}

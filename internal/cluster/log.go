@@ -37,12 +37,14 @@ func (w *logWriter) Write(line []byte) (int, error) {
 			level = l.level
 		}
 	}
+
 	text = bytes.TrimPrefix(text, []byte("memberlist: "))
 	w.strange.count(text)
 	said := string(text)
 	if !w.log.To.Enabled(context.Background(), level) {
 		return len(line), nil
 	}
+
 	w.log.Log(level, kindOf(said), "gossip", "text", said)
 	return len(line), nil
 }

@@ -82,6 +82,7 @@ func (l *loop) turn(in letters) {
 	if len(in.links) > 0 {
 		l.settleHost()
 	}
+
 	for id, r := range in.reports {
 		if m := l.members[id]; m != nil && m.draining != r.Report.Draining {
 			m.draining = r.Report.Draining
@@ -89,24 +90,29 @@ func (l *loop) turn(in letters) {
 		}
 		l.step(r)
 	}
+
 	for _, ev := range in.events {
 		l.handle(ev, now)
 	}
+
 	for r := range in.refusals {
 		if r.byPeer && r.reason == mesh.RefusedNameTaken.String() {
 			l.nameTaken(r.peer, now)
 		}
 		l.event(EventRefused, r.peer, fmt.Sprintf("hello refused: %s", r.reason))
 	}
+
 	for id, alive := range in.twins {
 		l.answered(id, alive)
 	}
+
 	l.step(agreement.Tick{})
 	l.askTwins(now)
 	if l.news || len(in.gossip)+len(in.links) > 0 {
 		l.news = true
 		l.surveyed = time.Time{}
 	}
+
 	l.late = !l.news && now.Sub(l.published) < publishEvery
 	if !l.late {
 		l.news = false
@@ -126,6 +132,7 @@ func (l *loop) handle(ev agreement.Event, now time.Time) {
 	case agreement.Forget:
 		l.unlist(ev.Name)
 		l.news = true
+
 	case agreement.Received:
 		if ev.Forget != "" {
 			l.unlist(ev.Forget)
@@ -220,6 +227,7 @@ func (l *loop) notice(n agreement.Notice) {
 		l.cluster.metrics.partial.Add(float64(n.Partitions))
 	case agreement.Recovered, agreement.GaveWay, agreement.Forgotten:
 	}
+
 	l.cluster.log.Log(l.ctx, level, n.Text, "event", string(n.Kind))
 	l.event(string(n.Kind), shard.NodeID{}, n.Text)
 }
@@ -232,25 +240,30 @@ func (l *loop) hear(g gossiped, now time.Time) {
 	if l.first.IsZero() {
 		l.first = now
 	}
+
 	before := m.meta
 	if m.gossip != g.alive {
 		m.turned = now
 	}
+
 	if m.proved { // once the node has had a link, gossip may change only whether it has served, and whether it drains
 		was := m.meta
 		was.HasServed = g.meta.HasServed
 		was.Draining = g.meta.Draining
 		g.meta = was
 	}
+
 	wasKnown := m.known
 	m.meta = g.meta
 	m.addr = g.addr
 	m.gossip = g.alive
 	m.known = true
 	m.proved = m.proved || m.linked
+
 	if !m.linked {
 		m.draining = g.meta.Draining
 	}
+
 	if why := g.meta.unfit(&l.meta); !wasKnown || before.Config != g.meta.Config {
 		m.unfit = why
 		if why != "" {
@@ -259,6 +272,7 @@ func (l *loop) hear(g gossiped, now time.Time) {
 			l.event(EventRefused, id, why)
 		}
 	}
+
 	if m.unfit != "" || id.Name == l.self.Name {
 		return
 	}
@@ -291,6 +305,7 @@ func (l *loop) link(id shard.NodeID, k linked, now time.Time) {
 		l.step(ev)
 		l.event(EventLinkDown, id, k.down)
 	}
+
 	if k.up {
 		m.linked = true
 		m.turned = now
@@ -322,9 +337,11 @@ func (l *loop) publish(now time.Time) {
 	l.meta.HasServed = l.status.HasServed
 	l.cluster.agreed.Store(l.machine.Table())
 	l.cluster.foreign.Store(new(l.status.Foreign))
+
 	if now.Sub(l.surveyed) >= heartbeat || l.status.Waiting != "" || l.status.Leader != before.Leader {
 		l.survey(now)
 	}
+
 	l.describe()
 	l.cluster.show(l.listed, l.status)
 	l.cluster.metrics.leader.Set(float64(max(order(l.status.Leader == l.self.Name, false), 0)))
@@ -353,6 +370,7 @@ func (l *loop) survey(now time.Time) {
 			count[m.state]++
 		}
 	}
+
 	count[l.ownState()]++
 	for s, n := range count {
 		l.cluster.metrics.members[s].Set(float64(n))
@@ -361,6 +379,7 @@ func (l *loop) survey(now time.Time) {
 		l.peers = peers
 		l.cluster.mesh.SetPeers(peers)
 	}
+
 	l.expect(now)
 	l.cluster.seeds.wanted.Store(l.search(now))
 	l.cluster.others.Store(l.others(now))
@@ -402,6 +421,7 @@ func (l *loop) changed(m *member, was state) {
 	case m.state == stateDraining:
 		kind = EventDraining
 	}
+
 	l.cluster.log.Info("member "+m.state.String(), "node", m.id.String(), "mesh", m.meta.Mesh)
 	l.event(kind, m.id, m.state.String())
 }

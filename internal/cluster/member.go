@@ -109,6 +109,7 @@ func (l *loop) wanted(now time.Time) []mesh.Peer {
 	if l.held(now) {
 		return nil
 	}
+
 	names := map[string][]*member{}
 	for _, m := range l.members {
 		isPeer := m.id.Name != l.self.Name && m.unfit == "" && !m.left
@@ -116,6 +117,7 @@ func (l *loop) wanted(now time.Time) []mesh.Peer {
 			names[m.id.Name] = append(names[m.id.Name], m)
 		}
 	}
+
 	var peers []mesh.Peer
 	for name, lives := range names {
 		m := l.pick(name, lives, now)
@@ -124,6 +126,7 @@ func (l *loop) wanted(now time.Time) []mesh.Peer {
 			peers = append(peers, mesh.Peer{ID: m.id, Addr: m.meta.Mesh})
 		}
 	}
+
 	maps.DeleteFunc(l.picked, func(name string, _ shard.NodeID) bool { return names[name] == nil })
 	slices.SortFunc(peers, func(a, b mesh.Peer) int { return cmp.Compare(a.ID.Name, b.ID.Name) })
 	return peers
@@ -135,6 +138,7 @@ func (l *loop) expect(now time.Time) {
 	if now.Sub(l.expected) < time.Second {
 		return
 	}
+
 	l.expected = now
 	set := make(map[shard.NodeID]bool, len(l.members))
 	for id, m := range l.members {
@@ -157,6 +161,7 @@ func (l *loop) pick(name string, lives []*member, now time.Time) *member {
 	if best.linked {
 		return best
 	}
+
 	for _, m := range lives {
 		if m.id == l.picked[name] && m.gossip && now.Sub(m.turned) < pickHold {
 			return m
@@ -203,6 +208,7 @@ func (l *loop) search(now time.Time) *seedView {
 			v.lost = append(v.lost, m.addr)
 		}
 	}
+
 	slices.Sort(v.lost)
 	return v
 }
@@ -220,9 +226,11 @@ func (l *loop) forgetDead(now time.Time) {
 		}
 		dead = append(dead, m)
 	}
+
 	if len(dead) <= deadMax {
 		return
 	}
+
 	slices.SortFunc(dead, func(a, b *member) int { return a.since.Compare(b.since) })
 	for _, m := range dead[:len(dead)-deadMax] {
 		delete(l.members, m.id)

@@ -51,8 +51,22 @@ type storedMeta struct {
 }
 
 func (m *meta) encode() []byte {
-	return envelope.Marshal(&storedMeta{Format: metaFormat, Name: m.Node.Name, Boot: m.Node.Boot, Mesh: m.Mesh, Players: m.Players, Admin: m.Admin, Version: m.Version, WireMin: m.WireMin, WireMax: m.WireMax,
-		Config: m.Config, HasServed: m.HasServed, Draining: m.Draining, Gossip: m.Gossip, Started: m.Started})
+	return envelope.Marshal(&storedMeta{
+		Format:    metaFormat,
+		Name:      m.Node.Name,
+		Boot:      m.Node.Boot,
+		Mesh:      m.Mesh,
+		Players:   m.Players,
+		Admin:     m.Admin,
+		Version:   m.Version,
+		WireMin:   m.WireMin,
+		WireMax:   m.WireMax,
+		Config:    m.Config,
+		HasServed: m.HasServed,
+		Draining:  m.Draining,
+		Gossip:    m.Gossip,
+		Started:   m.Started,
+	})
 }
 
 // check reports an error if the metadata is too long.
@@ -73,13 +87,27 @@ func parseMeta(b []byte) (meta, error) {
 	if len(b) > metaMax || envelope.Unmarshal(b, &s) != nil || s.Format != metaFormat {
 		return meta{}, errMeta
 	}
+
 	texts := s.Mesh + s.Players + s.Admin + s.Version + s.Gossip // operators see these texts in their terminals
 	isPrintable := !strings.ContainsFunc(texts, func(r rune) bool { return !unicode.IsPrint(r) })
 	if !isPrintable || s.Boot == 0 || !protocol.ValidPlayer(s.Name) {
 		return meta{}, errMeta
 	}
-	return meta{Node: shard.NodeID{Name: s.Name, Boot: s.Boot}, Mesh: s.Mesh, Players: s.Players, Admin: s.Admin, Version: s.Version, WireMin: s.WireMin, WireMax: s.WireMax, Config: s.Config,
-		HasServed: s.HasServed, Draining: s.Draining, Gossip: s.Gossip, Started: s.Started}, nil
+
+	return meta{
+		Node:      shard.NodeID{Name: s.Name, Boot: s.Boot},
+		Mesh:      s.Mesh,
+		Players:   s.Players,
+		Admin:     s.Admin,
+		Version:   s.Version,
+		WireMin:   s.WireMin,
+		WireMax:   s.WireMax,
+		Config:    s.Config,
+		HasServed: s.HasServed,
+		Draining:  s.Draining,
+		Gossip:    s.Gossip,
+		Started:   s.Started,
+	}, nil
 }
 
 // gossipName returns a name that is unique for each life of a node.

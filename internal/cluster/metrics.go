@@ -44,12 +44,14 @@ func newMetrics(reg prometheus.Registerer, stray func() uint64) *metrics {
 			"Partitions that continue from an older state by a table of this node, because their owner and all copies are dead."),
 		overflow: group.Counter("overflow_total", "Messages about nodes that were dropped because there were too many nodes."),
 	}
+
 	tries := group.Counters("contacts_total", "Attempts to contact nodes that are not members now.", "result")
 	m.contactsMade, m.contactsFailed = tries.WithLabelValues("ok"), tries.WithLabelValues("failed")
 	members := group.Gauges("members", "Members known, by state.", "state")
 	for s := range states {
 		m.members[s] = members.WithLabelValues(s.String())
 	}
+
 	group.CounterFunc("stray_metadata_total", "Gossip messages about nodes whose metadata could not be read.", stray)
 	return m
 }

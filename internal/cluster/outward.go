@@ -29,6 +29,7 @@ func Outward(join []string, v4 bool) netip.Addr {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lookupShort)
 	defer cancel()
+
 	targets := make([]string, 0, len(join)+2)
 	for _, j := range join {
 		host, port, err := net.SplitHostPort(strings.TrimPrefix(j, dnsPrefix))
@@ -40,16 +41,19 @@ func Outward(join []string, v4 bool) netip.Addr {
 			targets = append(targets, net.JoinHostPort(ip, port))
 		}
 	}
+
 	targets = append(targets, "198.51.100.1:9", "[2001:db8::1]:9") // documentation addresses: never on a local network
 	for _, t := range targets {
 		if a := sourceTo(t); usable(a) {
 			return a
 		}
 	}
+
 	best := netip.IPv6Loopback()
 	if v4 {
 		best = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	}
+
 	for _, a := range interfaceAddrs() {
 		if usable(a) {
 			return a
@@ -90,6 +94,7 @@ func interfaceAddrs() []netip.Addr {
 	if err != nil {
 		return nil
 	}
+
 	for _, i := range interfaces {
 		addrs, err := i.Addrs()
 		if err != nil || i.Flags&net.FlagUp == 0 {
@@ -131,6 +136,7 @@ func newPlaces(o *Options, gossip, mesh *net.TCPAddr) *places {
 	default:
 		p.host = mesh.IP.String()
 	}
+
 	if withHost(p.players, "") != p.players {
 		host, _, _ := net.SplitHostPort(p.players)
 		p.outside = Outward(nil, host == "0.0.0.0")
@@ -177,6 +183,7 @@ func (p *places) settle(locals []netip.Addr) bool {
 	if !p.guessed {
 		return false
 	}
+
 	better := ""
 	for _, a := range locals {
 		switch s := a.String(); {
@@ -186,9 +193,11 @@ func (p *places) settle(locals []netip.Addr) bool {
 			better = s
 		}
 	}
+
 	if better == "" {
 		return false
 	}
+
 	p.host = better
 	return true
 }
@@ -201,15 +210,18 @@ func (l *loop) settleHost() {
 			locals = append(locals, addrOf(p.Here))
 		}
 	}
+
 	better := *l.cluster.places
 	if !better.settle(locals) {
 		return
 	}
+
 	m := l.meta
 	better.describe(&m)
 	if m.check() != nil {
 		return // longer addresses do not fit; New has checked the present ones
 	}
+
 	*l.cluster.places = better
 	l.meta = m
 	l.cluster.log.Info("address changed: others reach this node at the one that a link uses", "mesh", m.Mesh, "players", m.Players)

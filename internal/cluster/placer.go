@@ -22,11 +22,13 @@ func (p *placer) place(nodes []placement.Node, copies int) *placement.Assignment
 		p.running = nil
 	default:
 	}
+
 	for _, a := range p.known {
 		if a != nil && slices.Equal(a.Nodes, nodes) {
 			return a
 		}
 	}
+
 	if p.running == nil {
 		result := make(chan *placement.Assignment, 1)
 		p.running = result

@@ -76,6 +76,7 @@ func (s *seeds) round(ctx context.Context) {
 	s.mu.Lock()
 	s.errs = map[string]string{}
 	s.mu.Unlock()
+
 	view := s.wanted.Load()
 	targets := slices.Concat(s.resolve(ctx), view.lost)
 	slices.Sort(targets)
@@ -84,6 +85,7 @@ func (s *seeds) round(ctx context.Context) {
 		rand.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
 		targets = targets[:maxTargets]
 	}
+
 	var wg sync.WaitGroup
 	places := make(chan struct{}, contacts)
 	for _, a := range targets {
@@ -130,6 +132,7 @@ func (s *seeds) resolve(ctx context.Context) []string {
 			out = append(out, net.JoinHostPort(host, port))
 			continue
 		}
+
 		limited, cancel := context.WithTimeout(ctx, lookupLimit)
 		ips, err := s.lookup(limited, host)
 		cancel()
@@ -137,6 +140,7 @@ func (s *seeds) resolve(ctx context.Context) []string {
 			s.unreached(j, err)
 			continue
 		}
+
 		slices.Sort(ips)
 		if !all && len(ips) > 1 {
 			ips = slices.DeleteFunc(ips, func(ip string) bool { return strings.Contains(ip, ":") && hasIPv4(ips) })
@@ -162,6 +166,7 @@ func (s *seeds) unreached(addr string, err error) {
 	if _, after, ok := strings.Cut(why, "Failed to join "+addr+": "); ok { // memberlist wraps a single error in a list
 		why = after
 	}
+
 	for _, known := range []struct{ part, text string }{
 		{"connection refused", "nobody listens there"}, {"no such host", "DNS does not know the name"},
 		{"i/o timeout", "no answer: a wrong address or a firewall"},
@@ -172,6 +177,7 @@ func (s *seeds) unreached(addr string, err error) {
 			why = known.text
 		}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.errs[addr] = why
@@ -183,6 +189,7 @@ func (s *seeds) report(now time.Time) {
 	if view.waiting == "" || now.Sub(s.told) < reportEvery {
 		return
 	}
+
 	s.told = now
 	s.mu.Lock()
 	var unreached []string
@@ -190,14 +197,17 @@ func (s *seeds) report(now time.Time) {
 		unreached = append(unreached, addr+" ("+s.errs[addr]+")")
 	}
 	s.mu.Unlock()
+
 	for _, p := range s.links() { // gossip knows these nodes, but their mesh ports cannot be reached
 		if !p.Up && p.DialError != "" {
 			unreached = append(unreached, p.ID.Name+" "+p.DialError)
 		}
 	}
+
 	if len(unreached) == 0 && view.alone && len(s.join) > 0 {
 		unreached = append(unreached, strings.Join(s.join, ", ")+" (no other node than this one)")
 	}
+
 	s.log.Warn("not in a cluster yet", "why", view.waiting, "unreachable", strings.Join(unreached, ", "),
 		"todo", "check --join and the firewall. To found a cluster, start with --expect 1 (this node alone) or --expect N (N nodes together)")
 }

@@ -50,8 +50,10 @@ func (k *timekeeper) heard(from shard.NodeID, theirs, sent, now time.Time) {
 	if theirs.IsZero() {
 		return
 	}
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	r := reading{theirs: theirs, sent: sent, now: now}
 	if from == k.first {
 		k.take(r)
@@ -76,10 +78,12 @@ func (k *timekeeper) take(r reading) {
 func (k *timekeeper) follow(t, before *shard.Table, self shard.NodeID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	k.first = shard.NodeID{}
 	if len(t.Nodes) == 0 || t.Nodes[0] == self || !t.Has(self) {
 		return
 	}
+
 	k.first = t.Nodes[0]
 	k.fresh = k.fresh || !before.Has(self) || !t.Follows(before)
 	if r, ok := k.behind[k.first]; ok {

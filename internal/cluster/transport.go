@@ -60,12 +60,14 @@ func newTransport(n network, ip string, port int, inspect inspector, logger *log
 			break
 		}
 	}
+
 	if err != nil {
 		if errors.Is(err, syscall.EADDRINUSE) || strings.Contains(err.Error(), "address already in use") {
 			return nil, errors.New("address already in use")
 		}
 		return nil, err
 	}
+
 	t := &transport{gossipPort: inner, network: n, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
 		places: limit.NewPlaces(maxStreams, maxStreamsPerAddr), inspect: inspect, ended: make(chan struct{})}
 	t.ctx, t.stop = context.WithCancel(context.Background())
@@ -92,6 +94,7 @@ func (t *transport) filter() {
 		case <-t.ctx.Done():
 		}
 	}
+
 	for {
 		select {
 		case <-in:
@@ -212,8 +215,10 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	if t.isCut(a) {
 		return nil, errCut
 	}
+
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
+
 	c, err := t.network.dial(ctx, a.Addr)
 	if err != nil {
 		return nil, err

@@ -40,24 +40,28 @@ func (l *loop) view() []Member {
 			latest[m.id.Name] = m
 		}
 	}
+
 	out := append(make([]Member, 0, len(latest)+1), own)
 	for _, m := range latest {
 		if m.state != stateDead || !m.left { // a node that said goodbye is not a failure
 			out = append(out, Member{Node: m.id, State: m.state.String(), Addr: m.meta.Players, Gossip: m.addr, Version: m.meta.Version})
 		}
 	}
+
 	t := l.machine.Table()
 	for _, m := range t.Members { // it went missing before this process started
 		if m.Presence != shard.Up && !slices.ContainsFunc(out, func(o Member) bool { return o.Node.Name == m.Node.Name }) {
 			out = append(out, Member{Node: m.Node, State: stateDead.String()})
 		}
 	}
+
 	for i := range out {
 		if m := t.Named(out[i].Node.Name); m != nil {
 			out[i].Role = l.roleOf(m)
 			out[i].Zone = m.Zone
 		}
 	}
+
 	slices.SortFunc(out, func(a, b Member) int { return cmp.Compare(a.Node.Name, b.Node.Name) })
 	return out
 }
@@ -79,6 +83,7 @@ func (c *Cluster) show(members []Member, status agreement.Status) {
 	if status.Waiting == "" {
 		ready = 1
 	}
+
 	c.metrics.ready.Set(ready) // only once, or a scrape could see 0 on a node that is ready
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -119,6 +124,7 @@ func (c *Cluster) PlayersAddrs() []string {
 		members := slices.Clone(v.members)
 		order := c.table.Load().Nodes
 		slices.SortStableFunc(members, func(a, b Member) int { return cmp.Compare(slices.Index(order, b.Node), slices.Index(order, a.Node)) })
+
 		var others []string
 		for _, m := range members {
 			switch {
@@ -129,6 +135,7 @@ func (c *Cluster) PlayersAddrs() []string {
 				others = append(others, m.Addr)
 			}
 		}
+
 		if len(v.addrs) == 0 { // an address that may not answer is better for the client than none
 			v.addrs = others
 		}
@@ -191,22 +198,28 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	c.mu.Lock()
 	running := c.running && !c.ended
 	c.mu.Unlock()
+
 	if !running {
 		return nil
 	}
+
 	c.SetDraining(true)
 	handed, cancel := context.WithTimeout(ctx, moveWait)
 	defer cancel()
+
 	for handed.Err() == nil && !c.Relieved() {
 		wait.Sleep(handed, pollEvery)
 	}
+
 	links := map[shard.NodeID]uint64{}
 	for _, p := range c.mesh.Peers() {
 		links[p.ID] = c.Link(p.ID)
 	}
+
 	c.Tell(agreement.Leave{})
 	said, cancel := context.WithTimeout(ctx, 2*leaveWait)
 	defer cancel()
+
 	select {
 	case <-c.left:
 		// Gossip is done at once if it knows no live node, as just after a split. The goodbye may then still be in the mesh's queue, and

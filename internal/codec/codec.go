@@ -52,8 +52,10 @@ func For(t reflect.Type, use Use) (*Codec, error) {
 	if c, ok := compiled.Load(key{t, use}); ok {
 		return c.(*Codec), nil
 	}
+
 	mu.Lock()
 	defer mu.Unlock()
+
 	m := compiler{use: use, done: map[reflect.Type]*Codec{}}
 	c, err := m.compile(t)
 	if err != nil {
@@ -131,6 +133,7 @@ func (c *Codec) readAll(b []byte, p unsafe.Pointer, mode Mode) (unknown int, err
 	} else {
 		err = c.missing(mode, nil)
 	}
+
 	switch {
 	case err != nil:
 	case len(cur.Rest()) > 0:
@@ -185,6 +188,7 @@ func (m *compiler) compile(t reflect.Type) (*Codec, error) {
 	if c := m.done[t]; c != nil { // a type that contains itself finds its codec here, which is complete before the first use
 		return c, nil
 	}
+
 	c := &Codec{typ: t}
 	m.done[t] = c
 	var err error
@@ -200,6 +204,7 @@ func (m *compiler) compile(t reflect.Type) (*Codec, error) {
 	default:
 		err = m.kind(c, t)
 	}
+
 	if err != nil {
 		delete(m.done, t)
 		return nil, err

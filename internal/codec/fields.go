@@ -70,6 +70,7 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 	if err != nil {
 		return err
 	}
+
 	var optional []*field
 	for i, f := range list {
 		c.blind = c.blind || f.blind
@@ -80,6 +81,7 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 			return fmt.Errorf("two fields of %s have the name %s", t, f.name)
 		}
 	}
+
 	c.add = func(b []byte, p unsafe.Pointer, depth int) []byte {
 		keys := len(list)
 		for _, f := range optional {
@@ -95,6 +97,7 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 		}
 		return b
 	}
+
 	c.fields = list
 	c.read = func(cur *reader, p unsafe.Pointer) error { return c.readFields(cur, p, m.use) }
 	c.check = func(p unsafe.Pointer) error {
@@ -105,6 +108,7 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 		}
 		return nil
 	}
+
 	c.init = func(p unsafe.Pointer) {
 		for i := range list {
 			if f := &list[i]; f.init != nil {
@@ -112,6 +116,7 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 			}
 		}
 	}
+
 	// Functions that have nothing to do must cost nothing. In a type that contains itself, a field without add is not compiled yet.
 	if !slices.ContainsFunc(list, func(f field) bool { return f.limit != nil || f.check != nil || f.add == nil }) {
 		c.check = nil
@@ -131,10 +136,12 @@ func (m *compiler) list(t reflect.Type, offset uintptr, isHidden bool) (list []f
 				return nil, fmt.Errorf("%s.%s: %w", t, f.Name, err)
 			}
 		}
+
 		tag.isHidden = tag.isHidden || isHidden
 		if f.Name == "_" || tag.isHidden && m.use == Message {
 			continue
 		}
+
 		if hasFields := f.Type.Kind() == reflect.Struct && f.Type != timeType; hasFields && f.Anonymous && f.Tag.Get("msgpack") == "" {
 			inner, err := m.list(f.Type, offset+f.Offset, tag.isHidden)
 			if err != nil {
@@ -143,10 +150,12 @@ func (m *compiler) list(t reflect.Type, offset uintptr, isHidden bool) (list []f
 			list = append(list, inner...)
 			continue
 		}
+
 		next, err := m.field(f, tag)
 		if err != nil {
 			return nil, fmt.Errorf("%s.%s: %w", t, f.Name, err)
 		}
+
 		next.offset = offset + f.Offset
 		list = append(list, next)
 	}
@@ -159,26 +168,31 @@ func (m *compiler) field(f reflect.StructField, tag tags) (next field, err error
 	if !f.IsExported() && m.use == Message {
 		return next, errUnexported
 	}
+
 	next = field{name: tag.name, alias: tag.was, demandedFrom: Strict, isHidden: tag.isHidden || !f.IsExported()}
 	if m.use == State { // a renamed field is saved under its first name, so that all versions of the game share it
 		next.name = cmp.Or(tag.was, tag.name)
 		next.alias = ""
 	}
+
 	isPointer := f.Type.Kind() == reflect.Pointer
 	next.key = protocol.AppendStr(nil, next.name)
 	if tag.option == "omitempty" && (isPointer || m.use != State) { // Merge would take a saved 0 for the field of another version
 		next.isEmpty = emptyTest(f.Type)
 	}
+
 	if tag.option == "required" {
 		next.demandedFrom = Lenient
 	} else if isPointer || tag.option != "" {
 		next.demandedFrom = never
 	}
+
 	if text, ok := f.Tag.Lookup("limit"); ok && m.use != State {
 		if next.limit, err = parseLimit(text, f.Type); err != nil {
 			return next, err
 		}
 	}
+
 	next.Codec, err = m.compile(f.Type)
 	return next, err
 }
@@ -189,6 +203,7 @@ func (c *Codec) readFields(cur *reader, p unsafe.Pointer, use Use) error {
 	if !ok {
 		return want("a map")
 	}
+
 	isRead := append(make([]bool, 0, 64), make([]bool, len(c.fields))...)
 	next := 0
 	for range n {
@@ -196,6 +211,7 @@ func (c *Codec) readFields(cur *reader, p unsafe.Pointer, use Use) error {
 		if !isText && !cur.Skip() {
 			return protocol.ErrTruncated
 		}
+
 		i := c.find(key, next)
 		if i < 0 || c.fields[i].isHidden && cur.mode == Public {
 			value, ok := cur.Raw()
@@ -207,6 +223,7 @@ func (c *Codec) readFields(cur *reader, p unsafe.Pointer, use Use) error {
 			}
 			continue
 		}
+
 		f := &c.fields[i]
 		next = i + 1
 		if cur.Nil() {

@@ -19,6 +19,7 @@ func parseLimit(tag string, t reflect.Type) (limit, error) {
 	if t == durationType { // in the unit that the client sends
 		return between(tag, " ms", math.MinInt64, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return signed(p, size) / 1e6 })
 	}
+
 	switch t.Kind() {
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		return between(tag, "", math.MinInt64, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return signed(p, size) })
@@ -33,6 +34,7 @@ func parseLimit(tag string, t reflect.Type) (limit, error) {
 			}
 			return *(*float64)(p)
 		})
+
 	case reflect.String:
 		return between(tag, " bytes", 0, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return int64(len(*(*string)(p))) })
 	case reflect.Slice:
@@ -41,6 +43,7 @@ func parseLimit(tag string, t reflect.Type) (limit, error) {
 			unit = " bytes"
 		}
 		return between(tag, unit, 0, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return int64((*list)(p).len) })
+
 	case reflect.Map:
 		return between(tag, " values", 0, math.MaxInt64, parseInt,
 			func(p unsafe.Pointer) int64 { return int64(reflect.NewAt(t, p).Elem().Len()) })
@@ -63,10 +66,12 @@ func between[T int64 | uint64 | float64](tag, unit string, least, most T, parse 
 	if high != "" {
 		to, err2 = parse(high)
 	}
+
 	isRange := ok && low+high != "" && from <= to
 	if !isRange || err1 != nil || err2 != nil {
 		return nil, fmt.Errorf("limit %q: want for example 1..100, 1.. or ..100", tag)
 	}
+
 	text := low + " to " + high + unit
 	switch {
 	case high == "":
@@ -74,6 +79,7 @@ func between[T int64 | uint64 | float64](tag, unit string, least, most T, parse 
 	case low == "":
 		text = "at most " + high + unit
 	}
+
 	return func(p unsafe.Pointer) error {
 		if v := get(p); cmp.Less(v, from) || v > to { // NaN is less than any number
 			return want(fmt.Sprintf("%s, got %v", text, v))

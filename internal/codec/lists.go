@@ -24,6 +24,7 @@ func (m *compiler) container(c *Codec, t reflect.Type) error {
 	if err != nil {
 		return err
 	}
+
 	c.blind = e.blind
 	switch t.Kind() {
 	case reflect.Slice:
@@ -51,6 +52,7 @@ func (c *Codec) slice(t reflect.Type, e *Codec) {
 		}
 		return b
 	}
+
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		n, ok := cur.Array()
 		if !ok {
@@ -74,12 +76,14 @@ func (c *Codec) array(t reflect.Type, e *Codec) {
 		}
 		return b
 	}
+
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		if got, ok := cur.Array(); !ok || got != n {
 			return want("a list of " + strconv.Itoa(n))
 		}
 		return e.readEach(cur, p, n, size)
 	}
+
 	c.checkEach(e, size, func(p unsafe.Pointer) (unsafe.Pointer, int) { return p, n })
 	if e.init != nil {
 		c.init = func(p unsafe.Pointer) {
@@ -136,6 +140,7 @@ func (c *Codec) pointer(t reflect.Type, e *Codec) {
 		}
 		return protocol.AppendNil(b)
 	}
+
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		to := reflect.New(t.Elem()).UnsafePointer()
 		*(*unsafe.Pointer)(p) = to
@@ -144,6 +149,7 @@ func (c *Codec) pointer(t reflect.Type, e *Codec) {
 		}
 		return e.read(cur, to)
 	}
+
 	c.check = func(p unsafe.Pointer) error {
 		if to := *(*unsafe.Pointer)(p); to != nil && e.check != nil {
 			return e.check(to)
@@ -157,6 +163,7 @@ func (m *compiler) dynamic(c *Codec, t reflect.Type) error {
 	if m.use == State {
 		return fmt.Errorf("%s can be saved but not restored: use a struct", t)
 	}
+
 	c.blind = true
 	c.add = func(b []byte, p unsafe.Pointer, depth int) []byte {
 		v := reflect.NewAt(t, p).Elem()
@@ -169,6 +176,7 @@ func (m *compiler) dynamic(c *Codec, t reflect.Type) error {
 		}
 		return e.addValue(b, v.Elem(), depth)
 	}
+
 	c.read = func(*reader, unsafe.Pointer) error {
 		return want("nothing: the server cannot read " + t.String())
 	}
@@ -186,6 +194,7 @@ func (c *Codec) mapping(t reflect.Type, e *Codec, use Use) {
 		if !ok {
 			return want("a map")
 		}
+
 		v := reflect.MakeMapWithSize(t, n)
 		for range n {
 			name, ok := cur.Text()
@@ -200,6 +209,7 @@ func (c *Codec) mapping(t reflect.Type, e *Codec, use Use) {
 			}
 			v.SetMapIndex(key, value.Elem())
 		}
+
 		reflect.NewAt(t, p).Elem().Set(v)
 		return nil
 	}
@@ -210,6 +220,7 @@ func checkMap(v reflect.Value, e *Codec) error {
 	if e.check == nil {
 		return nil
 	}
+
 	value := reflect.New(v.Type().Elem())
 	for i := v.MapRange(); i.Next(); {
 		value.Elem().SetIterValue(i)
@@ -252,6 +263,7 @@ func appendMap(b []byte, v reflect.Value, e *Codec, depth int) []byte {
 	if v.Len() == 0 {
 		return b
 	}
+
 	key := reflect.New(v.Type().Key()).Elem()
 	value := reflect.New(v.Type().Elem())
 	first := len(b)
@@ -264,9 +276,11 @@ func appendMap(b []byte, v reflect.Value, e *Codec, depth int) []byte {
 		b = e.add(appendKey(b, key), value.UnsafePointer(), depth)
 		pairs = append(pairs, span{start - first, len(b) - first})
 	}
+
 	if len(pairs) == 1 {
 		return b
 	}
+
 	unsorted := bytes.Clone(b[first:])
 	slices.SortFunc(pairs, func(a, b span) int { return bytes.Compare(unsorted[a.start:a.end], unsorted[b.start:b.end]) })
 	b = b[:first]

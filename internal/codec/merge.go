@@ -23,12 +23,14 @@ func Merge(dst, saved, known, next []byte) []byte {
 	case bytes.Equal(saved, known):
 		return append(dst, next...)
 	}
+
 	ofSaved := pairsOf(saved)
 	ofKnown := pairsOf(known)
 	ofNext := pairsOf(next)
 	if ofSaved != nil && ofKnown != nil && ofNext != nil {
 		return mergePairs(dst, ofSaved, ofKnown, ofNext)
 	}
+
 	savedItems := itemsOf(saved)
 	knownItems := itemsOf(known)
 	nextItems := itemsOf(next)
@@ -59,6 +61,7 @@ func pairsOf(b []byte) []pair {
 	if !ok {
 		return nil
 	}
+
 	pairs := make([]pair, n)
 	for i := range pairs {
 		key, _ := c.Text()
@@ -101,11 +104,13 @@ func mergePairs(dst []byte, saved, known, next []pair) []byte {
 	inSaved := byKey(saved)
 	inKnown := byKey(known)
 	inNext := byKey(next)
+
 	for i, p := range next {
 		if inSaved[p.key] != nil && inKnown[p.key] != nil {
 			next[i].value = Merge(nil, inSaved[p.key], inKnown[p.key], p.value)
 		}
 	}
+
 	for _, p := range saved {
 		if inKnown[p.key] == nil && inNext[p.key] == nil {
 			next = append(next, p)
@@ -130,6 +135,7 @@ func origins(before, after [][]byte) []int {
 				free[id] = append(free[id], i)
 			}
 		}
+
 		for _, isMoved := range []bool{false, true} { // of two equal items, one that has kept its place is itself
 			for i, item := range after {
 				id := string(identity(item))
@@ -146,6 +152,7 @@ func origins(before, after [][]byte) []int {
 			}
 		}
 	}
+
 	for i := range min(len(before), len(after)) {
 		if from[i] < 0 && !isTaken[i] && looksSame(before[i], after[i]) {
 			from[i] = i

@@ -29,6 +29,7 @@ func (t tags) check(f reflect.StructField) error {
 	if rest := strings.TrimSpace(knownTags.ReplaceAllString(string(f.Tag), "")); rest != "" {
 		return fmt.Errorf("the tag %s would be ignored: there are msgpack, limit, was and json:\"-\"", rest)
 	}
+
 	switch json, hasJSON := f.Tag.Lookup("json"); {
 	case t.name == "-":
 		return errors.New(`msgpack:"-" would lose the field in a crash: hide it from clients with json:"-"`)
@@ -37,6 +38,7 @@ func (t tags) check(f reflect.StructField) error {
 	case strings.Contains(t.was, ","):
 		return fmt.Errorf("was:%q: name only the field's first name", t.was)
 	}
+
 	switch t.option {
 	case "", "optional", "required":
 		return nil

@@ -99,6 +99,7 @@ func (c *Codec) float(t reflect.Type, use Use) {
 		}
 		return protocol.AppendFloat(b, *(*float64)(p))
 	}
+
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Float()
 		if !ok {
@@ -106,11 +107,13 @@ func (c *Codec) float(t reflect.Type, use Use) {
 			v = float64(n)
 			ok = whole
 		}
+
 		isTooLarge := math.IsInf(v, 0) || short && math.Abs(v) > math.MaxFloat32
 		isUnfit := math.IsNaN(v) || isTooLarge
 		if !ok || use == Message && isUnfit {
 			return want("a number")
 		}
+
 		if short {
 			*(*float32)(p) = float32(v)
 		} else {
@@ -176,6 +179,7 @@ func (c *Codec) time(use Use) {
 		}
 		return protocol.AppendNil(b)
 	}
+
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, rest, ok := readMillis(cur, use)
 		if !ok {

@@ -47,6 +47,7 @@ func checkAddr(addr string, zeroPort bool) error {
 	if err != nil {
 		return errors.New("want HOST:PORT, such as 127.0.0.1:7300")
 	}
+
 	n, err := strconv.ParseUint(port, 10, 16)
 	if err != nil {
 		return fmt.Errorf("port %q: want a number from 1 to 65535", port)
@@ -74,6 +75,7 @@ func checkAdvertised(addr string) error {
 	if !strings.Contains(addr, "://") {
 		return checkAddr(addr, false)
 	}
+
 	u, err := url.Parse(addr)
 	switch {
 	case err != nil || u.Hostname() == "" || u.User != nil:
@@ -105,10 +107,12 @@ func (c *Config) NodeName() string {
 	if c.Node != "" {
 		return c.Node
 	}
+
 	host, err := os.Hostname()
 	if host, _, _ = strings.Cut(host, "."); err != nil || host == "" {
 		host = "node"
 	}
+
 	host = notInName.ReplaceAllString(host, "-")
 	_, port, _ := net.SplitHostPort(c.Listen)
 	switch port {
@@ -118,6 +122,7 @@ func (c *Config) NodeName() string {
 	default:
 		host += "-" + port
 	}
+
 	if len(host) > maxName { // the pods of one deployment differ only at the end of their names
 		host = fmt.Sprintf("%.55s-%08x", host, crc32.ChecksumIEEE([]byte(host)))
 	}

@@ -67,12 +67,14 @@ func (f Field) Show(c *Config) string {
 	if !f.secret {
 		return v
 	}
+
 	v, _, hasQuery := strings.Cut(v, "?") // several parameters can contain passwords, so none is shown
 	if u, err := url.Parse(v); err == nil && u.User != nil {
 		v = u.Redacted()
 	} else if strings.Contains(f.text(c), "@") { // it may be a URL with a password that cannot be parsed, so hide all of it
 		return "xxxxx"
 	}
+
 	if hasQuery {
 		v += "?xxxxx"
 	}
@@ -110,6 +112,7 @@ func (f Field) set(c *Config, values []string) error {
 	if len(values) == 0 {
 		return errors.New("want a value")
 	}
+
 	v := f.value(c)
 	last := strings.TrimSpace(values[len(values)-1])
 	switch v.Interface().(type) {
@@ -118,6 +121,7 @@ func (f Field) set(c *Config, values []string) error {
 			last = withPort(last, f.port)
 		}
 		v.SetString(last)
+
 	case int:
 		if f.off != "" && last == "off" {
 			last = f.off
@@ -130,18 +134,21 @@ func (f Field) set(c *Config, values []string) error {
 			return fmt.Errorf("want a whole number, not %q", last)
 		}
 		v.SetInt(int64(n))
+
 	case bool:
 		b, err := strconv.ParseBool(last)
 		if err != nil {
 			return fmt.Errorf("want true or false, not %q", last)
 		}
 		v.SetBool(b)
+
 	case time.Duration:
 		d, err := time.ParseDuration(last)
 		if err != nil {
 			return fmt.Errorf("want a time such as 500ms, 15s or 2m, not %q", last)
 		}
 		v.SetInt(int64(d))
+
 	case []string:
 		list := []string{}
 		for _, s := range values {

@@ -24,6 +24,7 @@ func (l *Loaded) readFile(path string) error {
 	if err != nil {
 		return bad("config", "read configuration: %v", err)
 	}
+
 	file, err := parser.ParseBytes(b, 0)
 	if err != nil {
 		return bad("config", "%s: %s", path, firstLine(err))
@@ -31,6 +32,7 @@ func (l *Loaded) readFile(path string) error {
 	if len(file.Docs) > 1 {
 		return bad("config", "%s: has several documents: want one", path)
 	}
+
 	for _, doc := range file.Docs {
 		if err := l.readMap(path, doc.Body); err != nil {
 			return err
@@ -49,6 +51,7 @@ func (l *Loaded) readMap(path string, body ast.Node) error {
 	default:
 		return &Error{Key: "config", Reason: path + wantLines}
 	}
+
 	for _, p := range pairs {
 		key, line := p.Key.GetToken().Value, p.Key.GetToken().Position.Line
 		where := fmt.Sprintf("%s:%d", path, line)
@@ -62,6 +65,7 @@ func (l *Loaded) readMap(path string, body ast.Node) error {
 		if l.origin[f.Key] != "" { // the file is the first source
 			return bad("config", "%s: key %q stands there twice (%s)", where, key, l.origin[f.Key])
 		}
+
 		values, err := scalars(p.Value, f.List)
 		if err == nil && values == nil {
 			continue
@@ -94,6 +98,7 @@ func scalars(n ast.Node, list bool) ([]string, error) {
 			out = append(out, s)
 		}
 		return out, nil
+
 	default:
 		s, err := scalar(n)
 		return []string{s}, err

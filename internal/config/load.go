@@ -40,9 +40,11 @@ func Load(in Input) (*Loaded, error) {
 			return nil, err
 		}
 	}
+
 	if err := l.readEnv(in.Env); err != nil {
 		return nil, err
 	}
+
 	for _, f := range Fields() {
 		if values, ok := in.Flags[f.Key]; ok {
 			if err := l.set(f, values, "flag --"+f.Key); err != nil {
@@ -50,12 +52,14 @@ func Load(in Input) (*Loaded, error) {
 			}
 		}
 	}
+
 	if l.Store == "bolt" { // its earlier name
 		l.Store = "files"
 	}
 	if l.DataDir != "" && l.origin["store"] == "" {
 		l.Store, l.origin["store"] = "files", l.Origin("data-dir")
 	}
+
 	if err := l.Validate(); err != nil {
 		if e, ok := errors.AsType[*Error](err); ok {
 			e.Origin = l.origin[e.Key]
@@ -94,11 +98,13 @@ func (l *Loaded) readEnv(env []string) error {
 			values[k] = v
 		}
 	}
+
 	known := []string{"GAMED_CONFIG"}
 	for _, f := range Fields() {
 		known = append(known, f.Env)
 		v, ok := values[f.Env]
 		delete(values, f.Env)
+
 		if f.EnvFile != "" {
 			known = append(known, f.EnvFile)
 			if path := values[f.EnvFile]; path != "" {
@@ -115,6 +121,7 @@ func (l *Loaded) readEnv(env []string) error {
 			}
 			delete(values, f.EnvFile)
 		}
+
 		if v == "" { // compose files pass variables that are not set as empty ones
 			continue
 		}
@@ -122,6 +129,7 @@ func (l *Loaded) readEnv(env []string) error {
 			return err
 		}
 	}
+
 	for k, v := range values {
 		if fromPlatform(k, v) {
 			continue

@@ -19,16 +19,19 @@ func checkSecurity(c *Config) error {
 	if err := checkAuth(c); err != nil {
 		return err
 	}
+
 	for _, network := range c.ProxyNetworks {
 		if _, err := netip.ParsePrefix(network); err != nil {
 			return bad("proxy-networks", "%q: want a network such as 10.0.0.0/8 or fd00::/8", network)
 		}
 	}
+
 	for _, origin := range c.WebOrigins {
 		if u, err := url.Parse(origin); origin != "*" && (err != nil || u.Host == "" || origin != u.Scheme+"://"+u.Host) {
 			return bad("web-origins", "%q: want scheme and host as browsers name them, such as https://play.example.com, or *", origin)
 		}
 	}
+
 	if c.Insecure {
 		return nil
 	}
@@ -40,12 +43,14 @@ func checkSecurity(c *Config) error {
 		return bad("listen", "%s can be reached from other machines and tokens would cross the network in the clear: "+
 			"add --tls-cert and --tls-key, or --proxy-networks of what ends TLS in front; or say --insecure", c.Listen)
 	}
+
 	for _, a := range []struct{ key, addr string }{{"mesh", c.Mesh}, {"gossip", c.Gossip}} {
 		if !Loopback(a.addr) && (c.MeshCA == "" || c.GossipKeyFile == "") {
 			return bad(a.key, "%s can be reached from other machines: beyond loopback nodes need --mesh-ca, --mesh-cert, "+
 				"--mesh-key and --gossip-key-file; or say --insecure", a.addr)
 		}
 	}
+
 	if !Loopback(c.Admin) && c.AdminTokenFile == "" {
 		return bad("admin", "%s can be reached from other machines: listen on 127.0.0.1, add --admin-token-file FILE, or say --insecure", c.Admin)
 	}
@@ -67,6 +72,7 @@ func checkAuth(c *Config) error {
 		}
 		return nil
 	}
+
 	switch {
 	case c.AuthKeyFile == "" && c.Guests:
 		return bad("guests", "needs a key that signs their tokens: add --auth-key-file FILE, which gamed token --new-key makes")
@@ -75,14 +81,17 @@ func checkAuth(c *Config) error {
 	case c.AuthJWKSURL == "":
 		return nil
 	}
+
 	u, err := url.Parse(c.AuthJWKSURL)
 	if err != nil || u.Hostname() == "" || u.User != nil {
 		return bad("auth-jwks-url", "want a URL without a password, such as https://login.example.com/.well-known/jwks.json")
 	}
+
 	mayBePlain := c.Insecure || Loopback(net.JoinHostPort(u.Hostname(), "0"))
 	if u.Scheme == "https" || u.Scheme == "http" && mayBePlain {
 		return nil
 	}
+
 	return bad("auth-jwks-url", "%q: whoever changes these keys on their way can log in as anybody: use https, or say --insecure",
 		c.AuthJWKSURL)
 }

@@ -27,6 +27,7 @@ func distance(a, b string) int {
 	if len(a) > 64 || len(b) > 64 {
 		return 64
 	}
+
 	var d [65][65]int
 	for i := range len(a) + 1 {
 		d[i][0] = i
@@ -34,6 +35,7 @@ func distance(a, b string) int {
 	for j := range len(b) + 1 {
 		d[0][j] = j
 	}
+
 	for i := 1; i <= len(a); i++ {
 		for j := 1; j <= len(b); j++ {
 			cost := 1

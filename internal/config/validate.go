@@ -59,14 +59,17 @@ func checkAddresses(c *Config) error {
 			return bad(a.key, "%q: %v", a.addr, err)
 		}
 	}
+
 	if c.Advertise != "" {
 		if err := checkHost(c.Advertise); err != nil {
 			return bad("advertise", "%v (without a port)", err)
 		}
 	}
+
 	if err := checkAdvertised(c.AdvertisePlayers); err != nil {
 		return bad("advertise-players", "%q: %v", c.AdvertisePlayers, err)
 	}
+
 	for _, j := range c.Join {
 		if err := checkAddr(strings.TrimPrefix(j, "dns+"), false); err != nil {
 			return bad("join", "%q: %v; name the gossip address of a node, such as 10.0.0.1:7302, or dns+NAME:7302", j, err)
@@ -86,6 +89,7 @@ func checkRanges(c *Config) error {
 			return bad(n.key, "%d: want %d to %d", n.value, n.least, n.most)
 		}
 	}
+
 	for _, d := range []struct {
 		key                string
 		value, least, most time.Duration

@@ -61,11 +61,13 @@ func (c *collecting) begin() {
 	if c.over() {
 		return
 	}
+
 	c.table, c.away = c.owners.Load(), c.Building()
 	if c.table == nil { // a table is just being installed
 		time.AfterFunc(collectEvery, c.begin)
 		return
 	}
+
 	var deaf atomic.Bool
 	var once sync.Once
 	c.Workers.EachFree(func(w *shard.Worker) {
@@ -101,6 +103,7 @@ func (c *collecting) sum() {
 	if c.over() {
 		return
 	}
+
 	var mu sync.Mutex // guards the variables below
 	var sum part.Tally
 	safe := true

@@ -135,12 +135,14 @@ func New(opt Options) *Core {
 	o.Refuse = c.refuse
 	o.Died = c.workerDied
 	o.Alive = func(id shard.NodeID) bool { return c.Router.Table().Has(id) }
+
 	if opt.Store != nil {
 		o.Load = c.Parts.Load
 		c.Keeper = replica.NewKeeper(c.Parts, replica.KeeperOptions{Store: opt.Store, Log: opt.Log, Registerer: reg,
 			IsNeeded: func(key string, s state.Sections) bool { return opt.Eager || hasDeadline(key, s) },
 			Build:    func(key string) { c.Workers.Awaken([]string{key}, func() {}) }})
 	}
+
 	c.Workers = shard.NewWorkers(o)
 	return c
 }
@@ -168,6 +170,7 @@ func (c *Core) partitionsOptions() replica.PartitionsOptions {
 		Help:    "Time until all copies had confirmed a change. Each partition measures one change a second.",
 		Buckets: prometheus.ExponentialBuckets(.0001, 2, 17)})
 	c.opt.Registerer.MustRegister(commits)
+
 	return replica.PartitionsOptions{Self: cluster.Self(), Store: c.opt.StoreKind, Send: cluster.Send, Leave: c.leave,
 		Filled:    func(table uint64, parts shard.PartSet) { cluster.Tell(agreement.Filled{Table: table, Parts: parts}) },
 		Whole:     func(key string, f func(*state.Change)) { c.Workers.Committed(key, f) },
@@ -188,9 +191,11 @@ const tickEvery = 100 * time.Millisecond
 func (c *Core) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	wg.Go(func() { c.announce(ctx) })
 	tick := time.NewTimer(tickEvery)
 	defer tick.Stop()
+
 	var more <-chan time.Time
 	for {
 		select {

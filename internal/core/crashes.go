@@ -48,10 +48,12 @@ func (c *Core) workerWatched(m *monitor.WatchWorker) {
 	s := &c.crashes
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	w := &crash{} // for a number that no worker has
 	if m.Worker < uint64(c.Workers.Len()) {
 		w = s.worker(m.Worker)
 	}
+
 	a, ok := w.watchers.Watched(time.Now(), &m.Watch, w.life, "")
 	if !ok {
 		return

@@ -24,8 +24,10 @@ func (h *hold) keeps(e *envelope.Envelope) bool {
 	if e.Kind != envelope.Deliver && e.Kind != envelope.Delivered {
 		return false
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.backups > 0 && h.bytes < maxHeldBytes {
 		kept := *e
 		kept.Key = strings.Clone(e.Key)
@@ -42,6 +44,7 @@ func (c *Core) HoldDelivers() (release func()) {
 	h := &c.hold
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	h.backups++
 	return func() {
 		h.mu.Lock()

@@ -61,6 +61,7 @@ func (l local) Send(to shard.NodeID, e *envelope.Envelope) error {
 	if e.Link != 0 && e.Link != uint32(l.opt.Cluster.Link(to))+1 {
 		return shard.ErrNoLink
 	}
+
 	err := l.opt.Cluster.Send(to, e)
 	switch {
 	case err == nil:
@@ -84,6 +85,7 @@ func (c *Core) leave(e *envelope.Envelope, node shard.NodeID) {
 	default:
 		err = c.Router.ToNode(node, e)
 	}
+
 	if err != nil {
 		c.refuse(e, err)
 	}
@@ -104,6 +106,7 @@ func (l local) Node(from envelope.NodeID, e *envelope.Envelope) {
 		if e.Topic != "" { // the room's stream was waiting for this answer
 			l.Relays.Opened(e.Conn, e.Topic, e.Offset)
 		}
+
 	case envelope.AskSeen, envelope.AskOpen:
 		l.Gateway.Write(e)
 	case envelope.Push, envelope.Position, envelope.Skip, envelope.Attach, envelope.Detach, envelope.RollCall:
@@ -139,6 +142,7 @@ func (l local) Refused(from envelope.NodeID, e *envelope.Envelope, why error) {
 				}
 			})
 		}
+
 	case envelope.RollCall:
 		if errors.Is(why, shard.ErrBusy) { // otherwise the next link begins with a roll call
 			l.returnToRoom(*e)

@@ -55,6 +55,7 @@ func (a *ahead) take(c *Core, from shard.NodeID, e *envelope.Envelope) {
 	k := aheadKey{from, shard.PartitionOf(e.Key)}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	switch {
 	case a.queues[k] == nil && e.Term <= c.Router.Table().Term:
 		c.Router.Receive(from, e)

@@ -22,15 +22,18 @@ import (
 func (c *Core) Install(t *shard.Table) {
 	c.installing.Lock()
 	defer c.installing.Unlock()
+
 	old := c.Router.Table()
 	hasParted := old.IsCutOff && !t.IsCutOff || !t.Follows(old) // the clients here have seen states that do not count any more
 	hasOtherNodes := !slices.Equal(old.Nodes, t.Nodes) || old.IsCutOff != t.IsCutOff
 	moved := old.OwnerTerm != t.OwnerTerm || hasOtherNodes || hasParted
 	c.isCutOff.Store(old.IsCutOff || t.IsCutOff)
 	defer c.isCutOff.Store(t.IsCutOff)
+
 	if moved {
 		c.owners.Store(nil)
 	}
+
 	change := c.Parts.Install(t)
 	c.Router.Install(t)
 	if moved {
@@ -38,9 +41,11 @@ func (c *Core) Install(t *shard.Table) {
 		c.build(t, change, hasOtherNodes)
 		c.owners.Store(t)
 	}
+
 	if hasParted {
 		c.Gateway.SendAway(protocol.CodeMoved, "a split of the network has healed: resume", 50)
 	}
+
 	c.ahead.follow(c, time.Now())
 	c.Gateway.TableChanged()
 	if t.Degraded() || t.IsCutOff {
@@ -62,6 +67,7 @@ func (c *Core) release(t *shard.Table, lost []uint16, hasOtherNodes bool) {
 	for _, part := range lost {
 		stopped.Add(part)
 	}
+
 	mine := func(part uint16) bool {
 		owner, _ := t.OwnerOf(part)
 		return owner == c.Router.Self() && !stopped.Has(part)
@@ -85,6 +91,7 @@ func (c *Core) build(t *shard.Table, change replica.Change, hasOtherNodes bool) 
 		queues[int(part)%len(queues)] = append(queues[int(part)%len(queues)], part)
 	}
 	c.mu.Unlock()
+
 	done := func() {}
 	if hasOtherNodes {
 		done = c.beginTakeOver(len(queues))
@@ -121,6 +128,7 @@ func (c *Core) buildNext(parts []uint16, term uint64, done func()) {
 		done()
 		return
 	}
+
 	c.Workers.Awaken(c.Parts.Keys(parts[0]), func() {
 		c.mu.Lock()
 		if c.building[parts[0]] == term {
@@ -147,10 +155,12 @@ func (c *Core) tick(now time.Time) {
 	c.Gateway.Sweep(now)
 	c.installing.Lock()
 	defer c.installing.Unlock()
+
 	if entities := c.Parts.Tick(now); entities != c.entities {
 		c.entities = entities
 		c.opt.Cluster.Tell(agreement.Load{Entities: entities})
 	}
+
 	c.ahead.follow(c, now)
 	switch t := c.Router.Table(); {
 	case c.Parts.StoreFailure() != nil:
@@ -196,6 +206,7 @@ func (c *Core) Linked(name string) {
 		owner, _ := t.OwnerOf(shard.PartitionOf(envelope.RoomKey(topic)))
 		return owner.Name == name
 	})
+
 	c.Workers.Each(func(w *shard.Worker) {
 		w.EachEntity(func(key string, e shard.Entity) bool {
 			switch e := e.(type) {

@@ -153,6 +153,7 @@ func (r *Runtime) expireCalls(w *shard.Worker) {
 	for _, ref := range r.calls.Expired(w.Now()) {
 		r.Answered(w, ref, timedOut, 0)
 	}
+
 	list := r.retries
 	r.retries = nil
 	for _, next := range list {

@@ -20,11 +20,13 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 		case part.EffectExpire:
 			r.Timers.SetPeriod(p.Scope(), actor.Expiry, w.Now(), e.After)
 			r.dirty |= dirtyTimers
+
 		case part.EffectEvery:
 			if r.Timers.Period(p.Scope(), actor.Tick) != e.After { // otherwise the ticks keep their rhythm
 				r.Timers.SetPeriod(p.Scope(), actor.Tick, w.Now(), e.After)
 				r.dirty |= dirtyTimers
 			}
+
 		case part.EffectClose:
 			r.closing = p
 		case part.EffectCall:
@@ -47,6 +49,7 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 			}
 		}
 	}
+
 	if r.Timers.Len() > 0 {
 		r.notePayout(w, p)
 	}
@@ -61,11 +64,13 @@ func (r *Runtime) runTimers(w *shard.Worker) {
 		if !isDue {
 			return
 		}
+
 		p := r.PartOf(t.Scope)
 		if t.Name == actor.Tick {
 			r.tick(w, p, t)
 			continue
 		}
+
 		r.dirty |= dirtyTimers
 		result := failed
 		switch {
@@ -82,6 +87,7 @@ func (r *Runtime) runTimers(w *shard.Worker) {
 		case !r.post.Full():
 			result = invoke(r, w, p, func(h part.Timed, c *part.Context) { h.Timer(c, t.Name) })
 		}
+
 		if result != done {
 			r.Timers.Hold(t)
 		}

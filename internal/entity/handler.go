@@ -21,6 +21,7 @@ func (r *Runtime) Begin(w *shard.Worker, p *Part) *part.Frame {
 	if r.local.Rand == nil {
 		r.local.Rand = part.NewRand()
 	}
+
 	f := r.local.Context.Begin()
 	f.At = r.deps.Clock.Of(w.Now())
 	f.Me.Topic = p.Topic
@@ -62,11 +63,13 @@ func (r *Runtime) Call(w *shard.Worker, p *Part, isReplay bool) *part.Outcome {
 	if failure := r.Run(w, p, func(c *part.Context) { p.Impl.Call(c, c.Message) }); failure != nil {
 		return r.failed(failure)
 	}
+
 	out := r.local.Context.Outcome()
 	if refusal := r.veto(out, isReplay); refusal != nil {
 		r.undo(p)
 		return r.failed(refusal)
 	}
+
 	r.commit(w, p, out)
 	if !out.Answer.Set {
 		out.Answer.Set = true
@@ -143,14 +146,17 @@ func invokeEvenIfClosing[T any](r *Runtime, w *shard.Worker, p *Part, handle fun
 	case r.Quarantine.Left(w.Now()) > 0:
 		return failed
 	}
+
 	r.Begin(w, p)
 	if r.Run(w, p, func(c *part.Context) { handle(impl, c) }) != nil {
 		return failed
 	}
+
 	out := r.local.Context.Outcome()
 	if out.IsUnknown {
 		return unknown
 	}
+
 	r.commit(w, p, out)
 	r.Execute(w, p, out)
 	return done
@@ -176,6 +182,7 @@ func (r *Runtime) Run(w *shard.Worker, p *Part, handle func(c *part.Context)) (f
 		r.deps.Watch(true)
 		defer r.deps.Watch(false)
 	}
+
 	failure = &HandlerFailed
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -185,6 +192,7 @@ func (r *Runtime) Run(w *shard.Worker, p *Part, handle func(c *part.Context)) (f
 			r.undo(p)
 		}
 	}()
+
 	handle(c)
 	if err := c.Judge(); err != nil {
 		r.deps.Dead(actor.DeadLetter{At: w.Now(), Key: r.Key, What: p.Topic, Cause: err.Error()})

@@ -176,6 +176,7 @@ func (r *Runtime) closePart(w *shard.Worker, p *Part) result {
 		r.Timers.Hold(actor.Timer{Scope: p.Scope(), Name: actor.Closing, At: w.Now(), Period: RetryEvery})
 		return done
 	}
+
 	result := invoke(r, w, p, part.Expirer.Expiring)
 	r.closing = nil
 	if result == done {
@@ -215,6 +216,7 @@ func (r *Runtime) deleteIfSettled(w *shard.Worker, p *Part) {
 		r.Timers.Hold(actor.Timer{Scope: p.Scope(), Name: actor.Closing, At: w.Now()})
 		return
 	}
+
 	r.host.Deleted(w, p)
 	p.Impl = p.Blank()
 	p.IsKept = false

@@ -41,6 +41,7 @@ func (r *Runtime) termsFor(e *part.Effect) deliver.Terms {
 	case e.Address.Player != "" && g.Player != nil:
 		receiver = g.Player(id)
 	}
+
 	ignored, err := receives(receiver, e.Event, e.Payload, true)
 	if r.deps.Mistake != nil && errors.Is(err, part.ErrNoEvent) {
 		r.deps.Mistake(fmt.Sprintf("Deliver of %q to %v: %v: check the name, or add a game.Receive", e.Event, e.Address, err))
@@ -97,10 +98,12 @@ func (r *Runtime) executeDelivered(w *shard.Worker, m *deliver.Incoming) (a part
 	if refusal := r.Quarantined(w); refusal != nil {
 		return *refusal, false
 	}
+
 	p, refusal := r.host.Part(m.Topic)
 	if p == nil {
 		return *refusal, refusal.Code == protocol.CodeNotFound
 	}
+
 	f := r.Begin(w, p)
 	ignored, err := receives(p.Impl, m.Event, m.Payload, !m.MayWait) // only an older version has a reason to leave out a key
 	switch {
@@ -113,15 +116,18 @@ func (r *Runtime) executeDelivered(w *shard.Worker, m *deliver.Incoming) (a part
 	case err != nil && !errors.Is(err, part.ErrNoEvent):
 		return part.Failed(protocol.CodeInvalid, -1, err.Error()), false
 	}
+
 	f.Message = &m.Message
 	f.Delivery = m.ID
 	if m.IsDurable { // otherwise the sender could forget what the receiver then loses
 		r.local.Context.Durable()
 	}
+
 	out := r.Call(w, p, false)
 	if out.Forward {
 		return part.Failed(protocol.CodeInvalid, -1, "a message of another entity was forwarded"), false
 	}
+
 	r.Execute(w, p, out)
 	return out.Answer, r.local.Context.Outcome().IsUnknown
 }
@@ -150,6 +156,7 @@ func (r *Runtime) tellOutcome(w *shard.Worker, m *deliver.Sent) deliver.Verdict 
 	if m.IsDurable && r.deps.Replica.Storable(r.Key) != nil {
 		return deliver.NotNow
 	}
+
 	verdict := deliver.Settled
 	switch {
 	case !m.IsUnheard:
@@ -160,6 +167,7 @@ func (r *Runtime) tellOutcome(w *shard.Worker, m *deliver.Sent) deliver.Verdict 
 			r.deps.Mistake(fmt.Sprintf("%v refused %q (%s), and %s has no game.Delivered for it", m.To, m.Event, m.Text, m.Topic))
 		}
 	}
+
 	if m.IsDurable && verdict != deliver.NotNow {
 		r.Outbox.Durable()
 	}
@@ -178,6 +186,7 @@ func (r *Runtime) runDelivered(w *shard.Worker, m *deliver.Sent) deliver.Verdict
 	if ignored, ok := hears(p, m.Event, m.Payload); !ok || ignored > m.SenderIgnores {
 		return deliver.Postponed
 	}
+
 	hasPaidOut := r.isClosing(p) && r.Timers.Period(p.Scope(), actor.Closing) == 0
 	result := invokeEvenIfClosing(r, w, p, func(h part.Deliverer, c *part.Context) {
 		if m.IsDurable {
@@ -185,6 +194,7 @@ func (r *Runtime) runDelivered(w *shard.Worker, m *deliver.Sent) deliver.Verdict
 		}
 		h.Delivered(c, &m.Delivery)
 	})
+
 	isTakenBack := m.Code != protocol.CodeOK && !r.local.Context.Outcome().HasDelivered
 	switch {
 	case result != done:
@@ -206,6 +216,7 @@ func (r *Runtime) EndLetter(w *shard.Worker, id uint64, isRetry bool) error {
 	if err := r.deps.Replica.Storable(r.Key); err != nil {
 		return err
 	}
+
 	post := r.ensurePost()
 	change := &r.local.Change
 	switch m := post.TakeDead(change, id); {
@@ -220,6 +231,7 @@ func (r *Runtime) EndLetter(w *shard.Worker, id uint64, isRetry bool) error {
 	case m == nil && !post.StopWaiting(change, id):
 		return ErrNoLetter
 	}
+
 	r.Outbox.Durable() // or a power cut would bring the letter back, and it could be paid twice
 	r.Timers.Release(actor.Closing)
 	return nil

@@ -155,6 +155,7 @@ func (r *Runtime) Finish(w *shard.Worker) {
 	if r.post != nil {
 		r.flushPost(w)
 	}
+
 	r.Outbox.Finish(r.deps.Replica, r.Key, change)
 	if at, ok := r.Timers.Next(); ok {
 		w.WakeAt(at)

@@ -91,6 +91,7 @@ func (r *Runtime) RecordReplacement(c *state.Change) {
 	if len(b) > 0 {
 		c.Put(movedSection, b)
 	}
+
 	r.Monitors.Move(c)
 	if b := r.Quarantine.Append(nil, time.Now()); len(b) > 0 {
 		c.Put(actor.QuarantineSection, b)
@@ -104,6 +105,7 @@ func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 	if r.Quarantine.Left(now) > 0 {
 		r.deps.Banned(r.Key, r.Quarantine.Until())
 	}
+
 	r.Timers = actor.ParseTimers(sections[actor.TimersSection], now, r.deps.Clock)
 	r.loadCalls(now, r.storedCalls(sections[callsSection]), r.storedCalls(sections[movedSection]))
 	for _, k := range r.storedCalls(sections[tasksSection]) {
@@ -114,10 +116,12 @@ func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 		r.startTask(w, &Call{Topic: k.Topic, tag: k.Tag, task: k.Task}, k.Arg)
 		r.dirty |= dirtyTasks // this version of the game may not run the task again
 	}
+
 	var damaged int
 	if r.Monitors, damaged = monitor.Load(now, sections); damaged > 0 {
 		r.deps.Log.Error("monitors from the copy are damaged and lost", "key", r.Key, "monitors", damaged)
 	}
+
 	r.Monitors.Rebase(&r.local.Change, r.deps.Replica.Router.Table())
 	if r.post, damaged = deliver.Load(now, sections); damaged > 0 {
 		r.deps.Log.Error("messages of Deliver from the copy are damaged and lost", "key", r.Key, "sections", damaged)

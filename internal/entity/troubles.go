@@ -27,11 +27,14 @@ func (t *Troubles) update(key string, change func(*Trouble)) {
 	if t == nil {
 		return
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	trouble := t.byKey[key]
 	change(&trouble)
 	delete(t.byKey, key)
+
 	if len(trouble.Letters) > 0 || trouble.Unreadable != "" && len(t.byKey) < maxUnreadable {
 		if t.byKey == nil {
 			t.byKey = map[string]Trouble{}

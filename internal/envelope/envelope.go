@@ -112,6 +112,7 @@ func (e *Envelope) Append(dst []byte) []byte {
 	if len(usedTexts) == 0 {
 		usedNumbers = trimZeros(usedNumbers)
 	}
+
 	dst = protocol.AppendArray(dst, headFields+len(usedNumbers)+len(usedTexts))
 	dst = protocol.AppendUint(dst, uint64(e.Kind))
 	dst = protocol.AppendUint(dst, uint64(e.Part))
@@ -170,9 +171,11 @@ func (e *Envelope) Decode(b []byte) error {
 	if err := protocol.Check(b); err != nil {
 		return fmt.Errorf("envelope: %w", err)
 	}
+
 	d := decoder{Cursor: protocol.NewCursor(b)}
 	n, _ := d.Array() // 0 for anything else
 	d.left = n
+
 	kind := d.uint(math.MaxUint64)
 	switch {
 	case kind == 0 || d.isBad:
@@ -185,10 +188,12 @@ func (e *Envelope) Decode(b []byte) error {
 	case n > fields:
 		UnknownFields.Add(1)
 	}
+
 	*e = Envelope{Kind: Kind(kind), Part: uint16(d.uint(math.MaxUint16)), Term: d.uint(math.MaxUint64), Conn: d.uint(math.MaxUint64)}
 	if key := d.bytes(); len(key) > 0 {
 		e.Key = unsafe.String(&key[0], len(key))
 	}
+
 	e.Payload = d.bytes()
 	e.Flags, e.Received = Flags(d.uint(math.MaxUint32)), d.uint(math.MaxUint64)
 	if d.left > 0 { // Frames and Out end here
@@ -206,6 +211,7 @@ func (e *Envelope) Decode(b []byte) error {
 		e.Node.Name = d.text()
 		e.Role = d.text()
 	}
+
 	if d.isBad {
 		return ErrFormat
 	}

@@ -51,6 +51,7 @@ func AnswerOf(status string, payload []byte) part.Answer {
 		a.Payload = payload
 		return a
 	}
+
 	if f, ok := protocol.ParseFailure(payload); ok {
 		a.Text = f.Message
 		if f.HasRetry {

@@ -31,8 +31,10 @@ func Unmarshal(b []byte, v any) error {
 	if err := protocol.Check(b); err != nil { // the library believes every length that it reads
 		return fmt.Errorf("%w: %w", ErrFormat, err)
 	}
+
 	strict := msgpack.GetDecoder()
 	defer msgpack.PutDecoder(strict)
+
 	strict.Reset(bytes.NewReader(b))
 	strict.DisallowUnknownFields(true)
 	if strict.Decode(v) == nil {
@@ -41,6 +43,7 @@ func Unmarshal(b []byte, v any) error {
 	if err := msgpack.Unmarshal(b, v); err != nil { // the library has no other way to tell that it skipped a field
 		return fmt.Errorf("%w: %w", ErrFormat, err)
 	}
+
 	UnknownFields.Add(1)
 	return nil
 }

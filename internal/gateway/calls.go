@@ -75,6 +75,7 @@ func (c *openCalls) push() *call {
 		}
 		c.open = m.list
 	}
+
 	c.open = c.open[:n+1]
 	return &c.open[n]
 }
@@ -122,6 +123,7 @@ func (c *openCalls) keep(now time.Time, batch []byte, refuse func([]byte)) []byt
 	if len(c.twice) > 0 && now.Sub(c.twice[len(c.twice)-1].received) > 2*openFor { // by now no second answer can be on its way
 		c.twice = nil
 	}
+
 	since := c.reach(now)
 	at := 0
 	for frame, rest := envelope.CutFrame(batch); frame != nil; frame, rest = envelope.CutFrame(rest) {
@@ -131,17 +133,21 @@ func (c *openCalls) keep(now time.Time, batch []byte, refuse func([]byte)) []byt
 		if ref == 0 {
 			continue
 		}
+
 		if len(c.open) >= maxOpen || c.bytes+len(frame) > maxBytes {
 			refuse(frame)
 			refused = append(refused, ref)
 			continue
 		}
+
 		if stored < 0 {
 			stored = c.store(batch)
 		}
+
 		k := c.push()
 		*k = call{ref: ref, since: since, at: uint32(stored + from), size: uint32(len(frame))}
 		c.bytes += len(frame)
+
 		if len(c.twice) > 0 {
 			if i := c.closed(ref); i >= 0 {
 				if c.twice[i].hash == xxhash.Sum64(frame) {
@@ -152,10 +158,12 @@ func (c *openCalls) keep(now time.Time, batch []byte, refuse func([]byte)) []byt
 			}
 		}
 	}
+
 	c.rest()
 	if refused == nil {
 		return batch
 	}
+
 	return without(batch, func(body []byte) bool {
 		ref, _ := protocol.Ref(body, protocol.KindCall)
 		return slices.Contains(refused, ref)
@@ -222,6 +230,7 @@ func (c *openCalls) expire(now time.Time, limit time.Duration, giveUp func(ref u
 		last := &c.twice[len(c.twice)-1]
 		last.topic, last.awaited = topic, now.Add(retryFor)
 	}
+
 	i := slices.IndexFunc(c.open, func(o call) bool { return !o.late })
 	if i < 0 || c.age(now, i) <= suspicious {
 		return false
@@ -242,6 +251,7 @@ func (c *openCalls) answered(frames []byte) []byte {
 	if len(c.open)+len(c.twice) == 0 {
 		return frames
 	}
+
 	var out []byte // nil until a frame is left out
 	at := 0
 	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
@@ -255,17 +265,20 @@ func (c *openCalls) answered(frames []byte) []byte {
 			inDoubt = c.resent && c.refusesRepeat(ref, frame)
 			drop = c.settle(ref) || inDoubt
 		}
+
 		switch {
 		case drop && out == nil:
 			out = append(make([]byte, 0, len(frames)), frames[:at]...)
 		case !drop && out != nil:
 			out = append(out, frame...)
 		}
+
 		if inDoubt {
 			out = protocol.AppendReplyError(out, ref, protocol.CodeUnavailable, "the player's owner is slow", 200)
 		}
 		at += len(frame)
 	}
+
 	if out == nil {
 		return frames
 	}
@@ -288,18 +301,21 @@ func (c *openCalls) settle(ref uint64) bool {
 	if i < 0 {
 		return c.closed(ref) >= 0
 	}
+
 	if c.open[i].again {
 		if len(c.twice) == maxOpen {
 			c.twice = slices.Delete(c.twice, 0, 1)
 		}
 		c.twice = append(c.twice, closedCall{ref: ref, hash: xxhash.Sum64(c.frame(&c.open[i])), received: c.received(&c.open[i])})
 	}
+
 	c.bytes -= int(c.open[i].size)
 	if i == 0 { // the usual case: answers come in order
 		c.open = c.open[1:]
 	} else {
 		c.open = slices.Delete(c.open, i, i+1)
 	}
+
 	c.rest()
 	return false
 }
@@ -315,6 +331,7 @@ func without(frames []byte, isLeftOut func(body []byte) bool) []byte {
 			out = append(out, frame...)
 		}
 	}
+
 	if out == nil {
 		return frames
 	}

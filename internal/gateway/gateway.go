@@ -108,11 +108,13 @@ func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 	key := envelope.PlayerPrefix + c.Player()
 	now := time.Now()
 	e := envelope.NewHello(key, g.router.Self(), c.ID(), c.Role(), h)
+
 	// If this process was paused, the HELLO has waited in the kernel, and its client may have logged in elsewhere since. That login is later.
 	e.Received = uint64(g.clock.Of(lastHeard(c)).UnixMilli()) //nolint:gosec // after 1970
 	if c.Text() {
 		e.Flags |= envelope.FlagText
 	}
+
 	l := &socket{
 		conn:  c,
 		id:    c.ID(),
@@ -120,12 +122,15 @@ func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 		part:  shard.PartitionOf(key),
 		hello: &pendingHello{Envelope: e, came: now, again: now.Add(helloAgain)},
 	}
+
 	s := g.shard(l.id)
 	s.mu.Lock()
 	s.conns[l.id] = l
 	s.mu.Unlock()
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	g.busy.add(l)
 	g.follow(l)
 }
@@ -163,6 +168,7 @@ func (g *Gateway) TableChanged() {
 	if !t.Has(g.router.Self()) {
 		return
 	}
+
 	g.last = t
 	switch {
 	case last == nil:
@@ -216,6 +222,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		} else {
 			g.confirm(l, e.Ref)
 		}
+
 	case e.Flags.Has(envelope.FlagWelcome):
 		l.mu.Lock()
 		first := l.hello != nil
@@ -230,6 +237,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		if e.Flags.Has(envelope.FlagInterleave) { // after the replay, which would otherwise fill the outbox
 			l.conn.Interleave()
 		}
+
 	case e.Flags.Has(envelope.FlagClose):
 		l.mu.Lock()
 		l.hello = nil // this answers HELLO too: a client that was sent away must not take over the session again
@@ -241,25 +249,30 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 			}
 		}
 		l.conn.Close()
+
 	default:
 		l.mu.Lock()
 		defer l.mu.Unlock()
+
 		frames := e.Payload
 		gap := false
 		if e.Flags.Has(envelope.FlagOwnPushes) {
 			frames, gap = l.own.take(frames)
 		}
+
 		byNode := e.Flags.Has(envelope.FlagRefused)
 		mayRefuse := l.calls.resent || byNode
 		if e.Flags.Has(envelope.FlagInterleave) && !l.hasLanes {
 			l.hasLanes = true
 			l.conn.Interleave()
 		}
+
 		if l.hasLanes && l.conn.IsBlocked() {
 			frames = l.answerInLanes(frames)
 		} else if frames = l.calls.answered(frames); len(frames) > 0 {
 			l.conn.Send(frames)
 		}
+
 		if mayRefuse {
 			l.rememberRetries(frames, byNode)
 		}
@@ -277,6 +290,7 @@ func (l *socket) answerInLanes(frames []byte) []byte {
 		call, _ := protocol.ParseCall(l.calls.frame(&l.calls.open[i])[protocol.LengthSize:])
 		topics[call.Ref] = string(call.Topic)
 	}
+
 	frames = l.calls.answered(frames)
 	var marks []envelope.Mark
 	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
@@ -285,6 +299,7 @@ func (l *socket) answerInLanes(frames []byte) []byte {
 			marks = append(marks, envelope.Mark{Start: end - len(frame), End: end, Topic: topics[ref]})
 		}
 	}
+
 	l.conn.Push(frames, marks)
 	return frames
 }
@@ -296,11 +311,14 @@ func (g *Gateway) TakesState(conn uint64, topic string) bool {
 	if l == nil {
 		return false
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if slices.Contains(l.states, topic) {
 		return false
 	}
+
 	l.states = append(l.states, strings.Clone(topic))
 	return true
 }

@@ -29,13 +29,16 @@ func (g *Gateway) follow(l *socket) {
 			now.link = g.links(owner)
 		}
 	}
+
 	if now == l.sent || l.ended {
 		return
 	}
+
 	l.sent = now
 	if now.term == 0 {
 		return
 	}
+
 	g.sayHello(l, 0, 0)
 	for _, b := range l.calls.again() {
 		g.send(l, b.frames, b.received, envelope.FlagAgain)
@@ -62,9 +65,11 @@ func (g *Gateway) Frames(c Conn, frames []byte) {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	g.follow(l)
 	frames = l.calls.keep(now, frames, func(frame []byte) { l.refuse(frame, shard.ErrBusy) })
 	g.busy.add(l)
+
 	if l.calls.aged { // follow sends each call with its own time
 		l.calls.aged = false
 		l.sent = route{}
@@ -84,6 +89,7 @@ func (g *Gateway) send(l *socket, frames []byte, received time.Time, flags envel
 	if len(frames) == 0 {
 		return
 	}
+
 	err := shard.ErrNoOwner
 	if l.sent.term != 0 {
 		e := envelopes.Get().(*envelope.Envelope)
@@ -96,9 +102,11 @@ func (g *Gateway) send(l *socket, frames []byte, received time.Time, flags envel
 		e.Payload = nil
 		envelopes.Put(e)
 	}
+
 	if err == nil {
 		return
 	}
+
 	l.remember(shard.Refusals(frames))
 	if errors.Is(err, actor.ErrFull) { // the owner is this node; another owner would send the refusals itself
 		l.tell(l.calls.answered(shard.RefuseFrames(nil, frames, err)))
@@ -117,15 +125,18 @@ func (g *Gateway) Sweep(now time.Time) {
 func (g *Gateway) sweep(l *socket, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.ended || l.hello == nil && l.calls.idle(now) {
 		g.busy.remove(l)
 		return
 	}
+
 	g.follow(l)
 	limit := openFor
 	if l.sent.term == 0 && len(l.calls.open) > 0 && l.calls.age(now, 0) > holdFor {
 		limit = -1 // the younger calls fail with the oldest. Otherwise the next owner would execute them before its retry
 	}
+
 	late := l.calls.expire(now, limit, func(ref uint64) {
 		l.tell(protocol.AppendReplyError(nil, ref, protocol.CodeUnavailable, "the player's owner does not answer", 500))
 	})
@@ -137,6 +148,7 @@ func (g *Gateway) sweep(l *socket, now time.Time) {
 	case now.After(h.again):
 		late, h.again = true, now.Add(now.Sub(h.came))
 	}
+
 	if late {
 		l.sent = route{}
 		g.follow(l)

@@ -26,9 +26,11 @@ func (g *Gateway) find(id uint64) *socket {
 	if l := near.Load(); l != nil && l.id == id {
 		return l
 	}
+
 	s := g.shard(id)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
 	l := s.conns[id]
 	if l != nil {
 		near.Store(l)

@@ -63,6 +63,7 @@ func (p *Places) Take(c net.Conn) *Place {
 func (p *Places) add(n *Place) *Place {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.taken = append(p.taken, n)
 	crowded := n.addr
 	own := 0
@@ -71,12 +72,14 @@ func (p *Places) add(n *Place) *Place {
 			own++
 		}
 	}
+
 	if own <= p.perAddr {
 		if len(p.taken) <= p.total {
 			return nil
 		}
 		crowded = p.mostCrowded()
 	}
+
 	i := slices.IndexFunc(p.taken, func(o *Place) bool { return o.addr == crowded && o.kept == 0 }) // there is one: n is not kept
 	oldest := p.taken[i]
 	p.taken = slices.Delete(p.taken, i, i+1)

@@ -43,10 +43,12 @@ func (s *Server) accept(ctx context.Context) error {
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("listener: accept: %w", err)
 		}
+
 		s.metrics.acceptErrs.Inc()
 		if pause == 0 {
 			s.log.Warn("cannot accept connections for now", "err", err)
 		}
+
 		pause = min(max(2*pause, acceptPauseMin), acceptPauseMax)
 		if !wait.Sleep(ctx, pause) {
 			return nil
@@ -88,6 +90,7 @@ func (s *Server) admit(a arrival) {
 		s.turnAway(a, refuseFull)
 		return
 	}
+
 	// a load balancer's address says nothing: the gate counts the client's address, which comes in the PROXY header
 	proxied := s.balancer(a.remote.Addr())
 	if !proxied {
@@ -96,6 +99,7 @@ func (s *Server) admit(a arrival) {
 			return
 		}
 	}
+
 	if err := s.begin(a, proxied); err != nil {
 		s.log.Error("cannot serve a connection", "addr", a.remote.String(), "err", err)
 		if !proxied {
@@ -111,10 +115,12 @@ func (s *Server) begin(a arrival, behind bool) error {
 	if behind {
 		c.proxy = proxyAwaited
 	}
+
 	serve, err := s.equip(c, a)
 	if err != nil {
 		return err
 	}
+
 	now := s.clock.now()
 	c.heard.Store(now)
 	c.opened = now
@@ -122,6 +128,7 @@ func (s *Server) begin(a arrival, behind bool) error {
 	s.all.add(c)
 	s.early.add(c)
 	s.open.Add(1)
+
 	var oldest *Conn
 	if s.early.count > s.opt.MaxEarly {
 		oldest = s.early.head
@@ -129,12 +136,14 @@ func (s *Server) begin(a arrival, behind bool) error {
 		s.metrics.early.Dec()
 	}
 	s.mu.Unlock()
+
 	s.metrics.accepted.Inc()
 	s.metrics.conns.Inc()
 	s.metrics.early.Inc()
 	if oldest != nil {
 		oldest.finishWith(ending{reason: ReasonCrowded})
 	}
+
 	s.clock.put(c, now+int64(s.opt.HelloTimeout))
 	serve()
 	if c.id%acceptInARow == 0 {

@@ -40,6 +40,7 @@ func (b *bucket) take(now int64, r rateLimit) (ok bool, wait int64, sustained bo
 	if r.interval == 0 {
 		return true, 0, false
 	}
+
 	used := max(b.used, now) + r.interval
 	if over := used - now - r.window; over > 0 {
 		if b.over == nil {
@@ -51,6 +52,7 @@ func (b *bucket) take(now int64, r rateLimit) (ok bool, wait int64, sustained bo
 		b.over.last = now
 		return false, over, now-b.over.since >= rateSustained
 	}
+
 	b.used = used
 	return true, 0, false
 }

@@ -39,12 +39,14 @@ func (k *clock) now() int64 { return max(int64(time.Since(k.start)), 1) }
 func (k *clock) put(c *Conn, at int64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	if k.slots[c.tick].has(c) {
 		if c.due <= at {
 			return
 		}
 		k.slots[c.tick].remove(c)
 	}
+
 	t := min(max(at/int64(tick)+1, k.done+1), k.done+wheelSlots-1)
 	c.due = at
 	c.tick = uint16(t % wheelSlots)
@@ -64,10 +66,12 @@ func (k *clock) drop(c *Conn) {
 func (k *clock) advance(now time.Duration, due []*Conn) []*Conn {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	last := int64(now / tick)
 	if last-k.done > wheelSlots { // the process did not run for a while: look at all slots
 		k.done = last - wheelSlots
 	}
+
 	for k.done < last {
 		k.done++
 		slot := &k.slots[k.done%wheelSlots]

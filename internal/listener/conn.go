@@ -147,6 +147,7 @@ func (c *Conn) Push(frames []byte, marks []envelope.Mark) {
 		default:
 			c.put(frames)
 		}
+
 	case phaseHello, phaseLogin:
 		if c.out == nil {
 			c.out = &outbox{}
@@ -179,9 +180,11 @@ func (c *Conn) IsBlocked() bool { return c.blocked.Load() }
 func (c *Conn) Welcome(frame []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if phase(c.phase.Load()) != phaseLogin {
 		return
 	}
+
 	c.phase.Store(uint32(phaseLive))
 	owner := c.srv.opt.Owner(c.player)
 	b := protocol.AppendWelcomeAddrs(make([]byte, 0, 2*len(frame)), frame, c.others(), c.address(owner))
@@ -192,6 +195,7 @@ func (c *Conn) Welcome(frame []byte) {
 			c.out = nil
 		}
 	}
+
 	c.put(b)
 	c.srv.clock.put(c, c.heard.Load()+min(int64(c.srv.opt.Heartbeat), int64(c.srv.opt.FrameTimeout)))
 }

@@ -73,18 +73,22 @@ func (p *packedMessage) deflate(b []byte, window int) []byte {
 	if l := p.last.Load(); l != nil && l.window == window && bytes.Equal(l.plain, b) {
 		return l.packed
 	}
+
 	w := deflaters.Get().(*flate.Writer)
 	defer deflaters.Put(w)
+
 	var out bytes.Buffer
 	for piece := range slices.Chunk(b, window) {
 		w.Reset(&out)
 		_, _ = w.Write(piece) // a bytes.Buffer does not fail
 		_ = w.Flush()
 	}
+
 	packed := bytes.TrimSuffix(out.Bytes(), []byte{0, 0, 0xff, 0xff}) // RFC 7692, section 7.2.1
 	if len(packed) >= len(b) {
 		packed = nil
 	}
+
 	p.last.Store(&packing{plain: bytes.Clone(b), packed: packed, window: window})
 	return packed
 }

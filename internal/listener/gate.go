@@ -36,8 +36,10 @@ func (g *gate) enter(a netip.Addr, now int64) (refusal, bool) {
 	if exempt(a) {
 		return 0, true
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	v := g.visitor(a, now)
 	if ok, _, _ := v.bucket.take(now, g.rate); !ok {
 		return refuseAddrRate, false
@@ -45,6 +47,7 @@ func (g *gate) enter(a netip.Addr, now int64) (refusal, bool) {
 	if v.conns >= g.maxConns {
 		return refuseAddr, false
 	}
+
 	v.conns++
 	return 0, true
 }

@@ -49,6 +49,7 @@ func (s *Server) newHTTPServer() *http.Server {
 			return context.WithValue(ctx, exchangeKey{}, c)
 		},
 	}
+
 	server.SetKeepAlivesEnabled(false) // a proxy would send the next client's request, or an upgrade, on the same connection
 	return server
 }
@@ -58,6 +59,7 @@ func (c *Conn) serveHTTP(request []byte, secure bool) {
 	if !c.enter(phaseHTTP) {
 		return
 	}
+
 	e := &exchange{conn: c, secure: secure, wake: make(chan struct{}, 1), ended: make(chan struct{})}
 	e.Conn, e.feed = net.Pipe()
 	e.place = c.srv.exchanges.Take(evicted{e})
@@ -128,13 +130,16 @@ func (e *exchange) Write(b []byte) (n int, err error) {
 func (c *Conn) writePiece(b []byte) (drained <-chan struct{}, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.ending() {
 		return nil, false
 	}
+
 	c.write(b, false)
 	if !c.blocked.Load() {
 		return nil, true
 	}
+
 	c.out.drained = make(chan struct{})
 	return c.out.drained, true
 }

@@ -43,12 +43,14 @@ func (c *Conn) input(b []byte) bool {
 			b = append(c.begun, b...)
 			c.begun = nil
 		}
+
 		if c.proxy == proxyAwaited {
 			var ok bool
 			if b, ok = c.unwrap(b); !ok || len(b) == 0 {
 				return ok
 			}
 		}
+
 		b = c.skipMark(b)
 		if len(b) == 0 {
 			return true
@@ -60,6 +62,7 @@ func (c *Conn) input(b []byte) bool {
 			return false
 		}
 	}
+
 	if c.talk == dialectHTTP {
 		if e, ok := c.attached.(*exchange); ok {
 			e.receive(b)
@@ -73,12 +76,14 @@ func (c *Conn) input(b []byte) bool {
 			return false
 		}
 	}
+
 	now := c.srv.clock.now()
 	if c.talk == dialectBinary {
 		in := intake{now: now} // does not escape, so it costs no allocation
 		c.binary(&in, b)
 		return c.settle(&in)
 	}
+
 	in := &intake{now: now}
 	switch {
 	case c.web != nil:
@@ -104,16 +109,19 @@ func (c *Conn) settle(in *intake) bool {
 	if in.strain > 0 {
 		c.strained(in.strain)
 	}
+
 	if in.frames > 0 {
 		c.srv.metrics.framesIn.Add(float64(in.frames))
 		if phase(c.phase.Load()) == phaseLive {
 			c.heard.Store(in.now)
 		}
 	}
+
 	if in.own != nil {
 		c.Send(in.own.bytes)
 		giveBack(in.own)
 	}
+
 	if in.stop {
 		if in.bye {
 			c.leaving = true
@@ -151,17 +159,20 @@ func (c *Conn) sniff(b []byte) bool {
 		c.mu.Lock()
 		c.tls = &tlsLayer{}
 		c.mu.Unlock()
+
 	case b[0] == '[':
 		c.talk = dialectJSON
 	case isRequest:
 		c.talk = dialectHTTP
 	case mayBeRequest: // too short to tell: wait for more
 		c.begun = bytes.Clone(b)
+
 	case b[0] >= ' ' && b[0] <= '~':
 		c.talk = dialectWords
 		c.mu.Lock()
 		c.words = &wordState{}
 		c.mu.Unlock()
+
 	default:
 		c.finishWith(ending{reason: ReasonGarbage})
 		return false
@@ -242,6 +253,7 @@ func (c *Conn) binary(in *intake, b []byte) {
 			c.walk(in, c.unkeep())
 		}
 	}
+
 	if len(c.begun) == protocol.LengthSize && !c.fits(in, frameLen(c.begun)) {
 		return
 	}
@@ -273,10 +285,12 @@ func (c *Conn) walk(in *intake, b []byte) []byte {
 		if !c.fits(in, n) {
 			break
 		}
+
 		end := at + protocol.LengthSize + n
 		if end > len(b) {
 			break
 		}
+
 		in.frames++
 		if c.passes(in, b[at+protocol.LengthSize:end]) {
 			if calls != at {
@@ -286,6 +300,7 @@ func (c *Conn) walk(in *intake, b []byte) []byte {
 		}
 		at = end
 	}
+
 	if calls > 0 {
 		c.deliver(b[:calls])
 	}
@@ -346,6 +361,7 @@ func (c *Conn) lines(in *intake, b []byte) {
 			c.begun = append(c.begun, line...)
 			line = c.unkeep()
 		}
+
 		b = rest
 		line = bytes.TrimSuffix(line, []byte{'\r'})
 		switch {
@@ -361,6 +377,7 @@ func (c *Conn) lines(in *intake, b []byte) {
 			batch.bytes = c.wordLine(in, batch.bytes, line)
 		}
 	}
+
 	if len(batch.bytes) > 0 {
 		c.deliver(batch.bytes)
 	}

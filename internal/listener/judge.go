@@ -17,6 +17,7 @@ func (c *Conn) judge(in *intake, body []byte) bool {
 		in.refuse(protocol.CodeHelloRequired, "the first frame must be HELLO")
 	case !c.handed:
 		c.hello(in, body)
+
 	case kind == protocol.KindCall:
 		var call protocol.Call
 		if !call.Parse(body) {
@@ -24,6 +25,7 @@ func (c *Conn) judge(in *intake, body []byte) bool {
 			return false
 		}
 		return c.charge(in, kind, call.Ref)
+
 	case kind == protocol.KindPing:
 		t, ok := protocol.ParsePing(body)
 		if !ok {
@@ -32,6 +34,7 @@ func (c *Conn) judge(in *intake, body []byte) bool {
 			own := in.answers()
 			own.bytes = protocol.AppendServerPong(own.bytes, t, time.Now().UnixMilli())
 		}
+
 	case kind == protocol.KindPong:
 		in.strain++
 	case kind == protocol.KindBye:
@@ -54,6 +57,7 @@ func (c *Conn) charge(in *intake, kind protocol.Kind, ref uint64) bool {
 	if ok {
 		return true
 	}
+
 	in.strain++
 	switch {
 	case sustained:
@@ -62,6 +66,7 @@ func (c *Conn) charge(in *intake, kind protocol.Kind, ref uint64) bool {
 		c.srv.metrics.dropped[dropPing].Inc()
 	case ref == 0:
 		c.srv.metrics.dropped[dropCast].Inc()
+
 	default:
 		c.srv.metrics.limited.Inc()
 		own := in.answers()

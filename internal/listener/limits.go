@@ -14,6 +14,7 @@ func (s *Server) Limits() []limit.Limit {
 	open := int64(s.all.count)
 	early := int64(s.early.count)
 	s.mu.Unlock()
+
 	slow, waits := slowest(slices.DeleteFunc(s.conns(), func(c *Conn) bool { return !c.IsBlocked() }))
 	busiest, conns := s.gate.busiest()
 	const each = -1
@@ -23,6 +24,7 @@ func (s *Server) Limits() []limit.Limit {
 		}
 		return int64(limit)
 	}
+
 	limits := []limit.Limit{
 		{Name: "connections", Limit: int64(s.opt.MaxConns), Used: open, Refusing: s.refusing(refuseFull)},
 		{Name: "connections_before_hello", Limit: int64(s.opt.MaxEarly), Used: early},
@@ -40,6 +42,7 @@ func (s *Server) Limits() []limit.Limit {
 		{Name: "http_requests", Limit: maxExchanges, Used: each},
 		{Name: "guests_per_address_per_second", Limit: perAddress(s.opt.GuestRate), Used: each, Refusing: s.refusing(refuseGuest)},
 	}
+
 	if advice := s.refusing(refuseOrigin); advice != "" {
 		limits = append(limits, limit.Limit{Name: "web_origins", Limit: int64(len(s.opt.WebOrigins)), Used: each, Refusing: advice})
 	}

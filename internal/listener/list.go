@@ -46,11 +46,13 @@ func (l *list) remove(c *Conn) {
 	} else {
 		k.prev.links[l.kind].next = k.next
 	}
+
 	if k.next == nil {
 		l.tail = k.prev
 	} else {
 		k.next.links[l.kind].prev = k.prev
 	}
+
 	*k = links{}
 	l.count--
 }

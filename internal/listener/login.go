@@ -65,9 +65,11 @@ func (c *Conn) identify(h protocol.Hello) (protocol.Code, error) {
 		c.role = part.AnyRole
 		return "", nil
 	}
+
 	if !h.HasToken {
 		return protocol.CodeBadToken, errNoToken
 	}
+
 	id, code, err := o.Authenticate(h.Token)
 	if err != nil {
 		return code, err
@@ -75,6 +77,7 @@ func (c *Conn) identify(h protocol.Hello) (protocol.Code, error) {
 	if !protocol.ValidPlayer(id.Player) {
 		return protocol.CodeBadToken, errSubject
 	}
+
 	c.player = id.Player
 	c.role = id.Role
 	return "", nil
@@ -130,19 +133,23 @@ func (c *Conn) login(in *intake, h protocol.Hello, code protocol.Code, err error
 		in.refuse(code, err.Error())
 		return
 	}
+
 	if e, turned := c.srv.turns(h); turned {
 		in.stop = true
 		in.end = e
 		return
 	}
+
 	c.heard.Store(in.now)
 	if !c.enter(phaseLogin) {
 		return
 	}
+
 	c.handed = true
 	if c.srv.rate.interval > 0 {
 		c.srv.tabs.open(c, in.now)
 	}
+
 	c.srv.leaveEarly(c)
 	c.srv.clock.put(c, in.now+int64(c.srv.opt.WelcomeTimeout))
 	c.srv.handler.Hello(c, h)

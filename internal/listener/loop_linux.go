@@ -86,18 +86,22 @@ func newLoop(s *Server, no int) (*loop, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("epoll_create1", err)
 	}
+
 	_ = syscall.SetNonblock(ep, true) // otherwise os.NewFile would not register it with Go's poller
 	l := &loop{srv: s, no: no, ep: ep, bell: -1, file: os.NewFile(uintptr(ep), "epoll"), buf: make([]byte, readBuffer),
 		events: make([]syscall.EpollEvent, roundSize)}
 	l.turned.L = &l.mu
 	l.raw, _ = l.file.SyscallConn() // fails only for a nil file
+
 	if err := l.file.SetReadDeadline(time.Time{}); err != nil {
 		return nil, l.fail(err) // Go's poller does not accept the descriptor
 	}
+
 	bell, _, errno := syscall.RawSyscall(syscall.SYS_EVENTFD2, 0, eventfdOpt, 0)
 	if errno != 0 {
 		return nil, l.fail(os.NewSyscallError("eventfd2", errno))
 	}
+
 	l.bell = int(bell)
 	ev := syscall.EpollEvent{Events: edges, Fd: bellSlot}
 	if err := syscall.EpollCtl(ep, syscall.EPOLL_CTL_ADD, l.bell, &ev); err != nil {
@@ -156,18 +160,22 @@ func (l *loop) gather(asksKernel bool) (over, idle bool) {
 		l.note(l.events[:n])
 		more = n == roundSize
 	}
+
 	for _, c := range l.again {
 		c.isAgain = false
 		l.put(c, syscall.EPOLLIN)
 	}
+
 	clear(l.again)
 	l.again = l.again[:0]
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for _, c := range l.poked {
 		c.isPoked = false
 		l.put(c, syscall.EPOLLIN)
 	}
+
 	clear(l.poked)
 	l.poked = l.poked[:0]
 	few := min(len(l.others), othersSize)
@@ -175,11 +183,13 @@ func (l *loop) gather(asksKernel bool) (over, idle bool) {
 		l.round = append(l.round, ready{c, uint32(c.late)})
 		c.late = 0
 	}
+
 	l.others = slices.Delete(l.others, 0, few)
 	if few > 0 {
 		l.served += few
 		l.turned.Broadcast()
 	}
+
 	l.parked = len(l.round) == 0
 	return l.stopping && len(l.free) == len(l.slots), l.parked
 }
@@ -216,6 +226,7 @@ func (l *loop) turn(c *Conn, events uint32) {
 	if c.gone {
 		return
 	}
+
 	c.hungUp = c.hungUp || events&hangups != 0 // remember it: epoll reports the hangup only once, but the end of the stream must be read too
 	if c.blocked.Load() && events&(syscall.EPOLLOUT|hangups) != 0 {
 		c.drain()
@@ -223,6 +234,7 @@ func (l *loop) turn(c *Conn, events uint32) {
 	if events&(syscall.EPOLLIN|hangups) == 0 {
 		return
 	}
+
 	switch c.step(l.buf, c.hungUp) {
 	case turnAgain:
 		if !c.isAgain {
@@ -320,12 +332,14 @@ func (p *polled) write(b []byte) (int, error) {
 	if p.isInterleaved {
 		flags |= syscall.MSG_EOR // otherwise the kernel ignores limitUnsent until its last segment has 64 KiB
 	}
+
 	n, _, _ := syscall.RawSyscall6(syscall.SYS_SENDTO, uintptr(p.fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)),
 		flags, 0, 0)
 	done := max(int(n), 0)
 	if done == len(b) {
 		return done, nil
 	}
+
 	rest, err := writeFD(int(p.fd), b[done:]) // a broken socket fails again
 	return done + rest, err
 }

@@ -32,12 +32,14 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		bytesOut:   group.Counter("sent_bytes_total", "Bytes written to the sockets or next to be, TLS included."),
 		limited:    group.Counter("calls_rate_limited_total", "Calls answered rate_limited."),
 	}
+
 	refused := group.Counters("refused_total", "Connections closed at once after accept, and refused origins and guests.", "reason")
 	closed := group.Counters("closed_total", "Connections ended.", "reason")
 	dropped := group.Counters("dropped_total", "Frames thrown away while the connection lived on.", "reason")
 	for i := range m.refused {
 		m.refused[i] = refused.WithLabelValues(refusal(i).String())
 	}
+
 	m.closed = map[Reason]prometheus.Counter{}
 	for _, r := range reasons {
 		m.closed[r] = closed.WithLabelValues(string(r))

@@ -150,6 +150,7 @@ func (o *Options) complete() {
 	o.MaxEarly = cmp.Or(o.MaxEarly, d.MaxEarly)
 	o.MaxEarly = min(o.MaxEarly, max(o.MaxConns/2, 1)) // so that silent sockets never take more than half of all places
 	o.Routes, o.Logger = cmp.Or(o.Routes, http.NewServeMux()), cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+
 	if o.TLS != nil {
 		o.TLS = o.TLS.Clone()
 		o.TLS.MinVersion = tls.VersionTLS12

@@ -57,6 +57,7 @@ func (c *Conn) translate(dst, frames []byte) []byte {
 		default:
 			continue
 		}
+
 		if err != nil {
 			c.srv.metrics.dropped[dropForeign].Inc()
 			c.srv.log.Warn("a frame does not fit the client's dialect", "conn", c.id, "player", c.player, "err", err)
@@ -78,12 +79,15 @@ func (c *Conn) write(b []byte, last bool) {
 		}
 		return
 	}
+
 	if c.tls == nil {
 		c.writeRaw(b)
 		return
 	}
+
 	s := lend()
 	defer giveBack(s)
+
 	var err error
 	if s.bytes, err = c.tls.seal(s.bytes, b); err != nil {
 		c.endLocked(ending{reason: ReasonTLS})
@@ -97,6 +101,7 @@ func (c *Conn) enqueueFrames(frames []byte, marks []envelope.Mark) {
 	s := lend()
 	q := &c.out.queue
 	defer giveBack(s)
+
 	for at := 0; at < len(frames) && !c.ending(); {
 		m := envelope.Mark{End: len(frames)}
 		hasTopic := false
@@ -113,6 +118,7 @@ func (c *Conn) enqueueFrames(frames []byte, marks []envelope.Mark) {
 		case len(marks) > 0:
 			m.End = marks[0].Start
 		}
+
 		b := frames[at:m.End]
 		l := &q.common
 		at = m.End
@@ -144,12 +150,14 @@ func (c *Conn) enqueue(l *lane, b []byte, m *envelope.Mark) {
 		if !c.makeRoom(l, n) {
 			return
 		}
+
 	case part.ClassDroppable:
 		c.dropFor(n)
 		if c.waiting()+n > c.srv.opt.droppableBytes() {
 			c.srv.metrics.dropped[dropDroppable].Inc()
 			return
 		}
+
 	default:
 		if c.makeRoom(l, len(b)) {
 			o.queue.add(l, b)
@@ -177,11 +185,13 @@ func (c *Conn) makeRoom(l *lane, n int) bool {
 	if inOtherLanes := q.size - l.size; all-inOtherLanes <= limit && all <= heldOutboxes*limit {
 		return true
 	}
+
 	e := refusing(protocol.CodeSlowConsumer, "you do not read what is sent")
 	if c.isInterleaved { // the quiet topics wait until the client has resumed, so neither the backlog nor a pause may delay that
 		q.cutBacklogs()
 		e.retryMS = 0
 	}
+
 	c.endLocked(e)
 	return false
 }
@@ -193,6 +203,7 @@ func (c *Conn) writeRaw(b []byte) {
 		c.out.bytes = append(c.out.bytes, b...)
 		return
 	}
+
 	n, err := c.transport.write(b)
 	if err != nil {
 		c.endLocked(ending{reason: ReasonReset})
@@ -250,11 +261,13 @@ func (c *Conn) unblock() {
 	if !c.blocked.Load() {
 		return
 	}
+
 	c.blocked.Store(false)
 	c.srv.metrics.blocked.Dec()
 	if c.out.drained != nil {
 		close(c.out.drained)
 	}
+
 	if held := c.out.held; held == nil {
 		c.out = nil
 	} else {
@@ -266,14 +279,17 @@ func (c *Conn) unblock() {
 func (c *Conn) drain() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if !c.blocked.Load() || phase(c.phase.Load()) == phaseClosed {
 		return true
 	}
+
 	for o := c.out; ; {
 		n, err := c.transport.write(o.bytes[o.sent:])
 		if err != nil {
 			c.abandonLocked(ReasonReset)
 		}
+
 		o.sent += n
 		o.mark -= n
 		switch {
@@ -286,6 +302,7 @@ func (c *Conn) drain() bool {
 		case c.refill():
 			continue
 		}
+
 		c.unblock()
 		if c.ending() {
 			c.transport.poke() // the owner waits for the outbox to become empty
@@ -300,12 +317,14 @@ func (c *Conn) refill() bool {
 	if cap(o.bytes) > 2*chunk { // it was a long replay: do not keep so much memory
 		o.bytes = nil
 	}
+
 	b, cost := o.queue.take(o.bytes[:0])
 	o.mark -= cost
 	if len(b) == 0 {
 		b = o.last
 		o.last = nil
 	}
+
 	switch {
 	case c.tls == nil:
 	case len(b) > 0:
@@ -318,6 +337,7 @@ func (c *Conn) refill() bool {
 		b = c.tls.bye()
 		o.bye = false
 	}
+
 	o.bytes = b
 	o.sent = 0
 	c.srv.metrics.bytesOut.Add(float64(len(b)))
@@ -330,14 +350,17 @@ func (c *Conn) writeBy(now int64) int64 {
 	if !c.blocked.Load() {
 		return 0
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case !c.blocked.Load() || c.ending():
 		return 0
 	case now < c.out.by:
 		return c.out.by
 	}
+
 	c.abandonLocked(ReasonSlowConsumer)
 	return 0
 }

@@ -53,6 +53,7 @@ func (s *Server) equip(c *Conn, a arrival) (func(), error) {
 		l.take(c, a.fd)
 		return func() { l.watch(c) }, nil
 	}
+
 	tcp, ok := a.conn.(*net.TCPConn)
 	if !ok {
 		return nil, fmt.Errorf("listener: a connection that is not TCP but %T", a.conn)
@@ -60,10 +61,12 @@ func (s *Server) equip(c *Conn, a arrival) (func(), error) {
 	if s.opt.SendBuffer > 0 {
 		_ = tcp.SetWriteBuffer(s.opt.SendBuffer)
 	}
+
 	sock, err := newSocket(c, tcp)
 	if err != nil {
 		return nil, fmt.Errorf("listener: open socket: %w", err)
 	}
+
 	c.transport = sock
 	return func() { go sock.serve() }, nil
 }
@@ -77,6 +80,7 @@ func bind(o Options) (port, error) {
 			return nil, fmt.Errorf("player port %s cannot be opened (choose another with --listen, or port 0): %w", o.Addr, err)
 		}
 	}
+
 	if tcp, ok := ln.(*net.TCPListener); ok && o.Loops > 0 {
 		return newRawPort(tcp)
 	}
@@ -88,6 +92,7 @@ func (s *Server) startLoops() error {
 	if _, std := s.port.(stdPort); std {
 		return nil
 	}
+
 	for no := range s.opt.Loops {
 		l, err := newLoop(s, no)
 		if err != nil {
@@ -98,6 +103,7 @@ func (s *Server) startLoops() error {
 		}
 		s.loops = append(s.loops, l)
 	}
+
 	for _, l := range s.loops {
 		s.running.Go(l.run)
 	}

@@ -51,6 +51,7 @@ func (p *rawPort) accept() (arrival, error) {
 		from  syscall.RawSockaddrInet6 // large enough for IPv4 too
 		errno syscall.Errno
 	)
+
 	waited := p.raw.Read(func(ln uintptr) bool {
 		for {
 			size := uint32(unsafe.Sizeof(from))
@@ -61,6 +62,7 @@ func (p *rawPort) accept() (arrival, error) {
 			}
 		}
 	})
+
 	switch {
 	case waited != nil && p.over.Load():
 		return arrival{}, net.ErrClosed

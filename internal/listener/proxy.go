@@ -51,6 +51,7 @@ func parseProxy(b []byte) (n int, from netip.AddrPort, err error) {
 	if len(b) < proxyFixed {
 		return 0, from, nil
 	}
+
 	command := b[12]
 	family := b[13]
 	n = proxyFixed + int(binary.BigEndian.Uint16(b[14:]))
@@ -60,6 +61,7 @@ func parseProxy(b []byte) (n int, from netip.AddrPort, err error) {
 	if len(b) < n {
 		return 0, from, nil
 	}
+
 	// the body has two addresses and then two ports, each time the client's first
 	body := b[proxyFixed:n]
 	size := addressSizes[family]
@@ -69,6 +71,7 @@ func parseProxy(b []byte) (n int, from netip.AddrPort, err error) {
 	case len(body) < 2*size+4:
 		return 0, from, errProxy
 	}
+
 	ip, _ := netip.AddrFromSlice(body[:size])
 	return n, netip.AddrPortFrom(ip.Unmap(), binary.BigEndian.Uint16(body[2*size:])), nil
 }
@@ -82,6 +85,7 @@ func parseProxyLine(b []byte) (n int, from netip.AddrPort, err error) {
 		}
 		return 0, from, err
 	}
+
 	n = len(line) + 2
 	words := strings.Split(string(line), " ")
 	if words[1] == "UNKNOWN" {
@@ -90,6 +94,7 @@ func parseProxyLine(b []byte) (n int, from netip.AddrPort, err error) {
 	if len(words) != 6 || words[1] != "TCP4" && words[1] != "TCP6" {
 		return 0, from, errProxy
 	}
+
 	ip, err := netip.ParseAddr(words[2])
 	port, err2 := strconv.ParseUint(words[4], 10, 16)
 	if err != nil || err2 != nil || ip.Zone() != "" || ip.Is4() != (words[1] == "TCP4") {
@@ -119,6 +124,7 @@ func (c *Conn) unwrap(b []byte) (rest []byte, ok bool) {
 		c.begun = bytes.Clone(b)
 		return nil, true
 	}
+
 	c.proxy = proxyRead
 	if from.IsValid() && !c.comesFrom(from) {
 		c.finishWith(ending{reason: ReasonClosed})
@@ -162,6 +168,7 @@ func (c *Conn) forwardedFor(r *http.Request) bool {
 	if c.proxy != proxyHTTP {
 		return true
 	}
+
 	var client netip.AddrPort
 	for _, hop := range slices.Backward(strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")) {
 		addr, ok := parseHop(strings.TrimSpace(hop))

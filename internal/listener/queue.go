@@ -95,9 +95,11 @@ func (q *queue) addMarked(l *lane, p *piece, b []byte, m *envelope.Mark) {
 	if p == nil {
 		p = &piece{}
 	}
+
 	p.bytes = append(p.bytes[:0], b...)
 	p.class = m.Class
 	p.turn = q.turn
+
 	if m.Class == part.ClassDroppable {
 		q.droppable++
 	} else {
@@ -135,6 +137,7 @@ func (q *queue) remove(p *piece) (old int) {
 		q.droppable--
 	case part.ClassKept:
 	}
+
 	prev := p.prev
 	next := p.next
 	if prev == nil {
@@ -142,11 +145,13 @@ func (q *queue) remove(p *piece) (old int) {
 	} else {
 		prev.next = next
 	}
+
 	if next == nil {
 		l.tail = prev
 	} else {
 		next.prev = prev
 	}
+
 	p.prev = nil
 	p.next = nil
 	if prev != nil && next != nil && prev.class == part.ClassKept && next.class == part.ClassKept && len(prev.bytes)+len(next.bytes) <= chunk {
@@ -158,6 +163,7 @@ func (q *queue) remove(p *piece) (old int) {
 			prev.next.prev = prev
 		}
 	}
+
 	if p.turn != q.turn {
 		old = p.size()
 	}

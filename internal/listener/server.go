@@ -85,10 +85,12 @@ func New(o Options, h Handler) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p, err := bind(o)
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Server{opt: o, handler: h, port: p, log: o.Logger, rare: logging.Rare{To: o.Logger}, clock: newClock(),
 		rate: newRate(o.Rate, o.Burst),
 		pace: rate.NewLimiter(rate.Limit(o.AcceptRate), max(o.AcceptRate/acceptParts, 1)), words: words}
@@ -120,19 +122,23 @@ func (s *Server) Run(ctx context.Context) error {
 		_ = s.port.Close()
 		return err
 	}
+
 	ticking, stop := context.WithCancel(context.Background()) // connections need the clock to end, after ctx has
 	s.running.Go(func() { s.clock.run(ticking, s.look) })
 	release := context.AfterFunc(ctx, func() { _ = s.port.Close() })
 	err := s.accept(ctx)
 	release()
+
 	_ = s.port.Close()
 	for _, c := range s.conns() {
 		c.abandon(ReasonStopped)
 	}
+
 	s.open.Wait()
 	for _, l := range s.loops {
 		l.stop()
 	}
+
 	stop()
 	s.running.Wait()
 	if ctx.Err() != nil {
@@ -155,6 +161,7 @@ func (s *Server) Shutdown(ctx context.Context, code protocol.Code, reason string
 			c.finishWith(turn())
 		}
 	}
+
 	isOver := func(p phase) bool { return p == phaseClosed || p == phaseHTTP } // a slow download must not delay a drain
 	for {
 		conns = slices.DeleteFunc(conns, func(c *Conn) bool { return isOver(phase(c.phase.Load())) })
@@ -186,6 +193,7 @@ func (s *Server) look(c *Conn, now int64) int64 {
 	if by := c.writeBy(now); by > 0 && next > 0 {
 		next = min(next, by)
 	}
+
 	switch by := c.endBy.Load(); {
 	case by == 0:
 	case now >= by: // the owner has waited long enough
@@ -235,6 +243,7 @@ func (s *Server) lookLive(c *Conn, now, heard int64) int64 {
 	if c.refuseAt(next, now, protocol.CodeIdle, "nothing was heard for too long") == 0 {
 		return 0
 	}
+
 	if ping := heard + int64(s.opt.Heartbeat); c.talk != dialectWords && c.pinged != uint32(heard) {
 		if now >= ping {
 			c.pinged = uint32(heard)
@@ -243,6 +252,7 @@ func (s *Server) lookLive(c *Conn, now, heard int64) int64 {
 			next = ping
 		}
 	}
+
 	if since := c.partSince.Load(); since > 0 {
 		return min(next, c.refuseAt(since+int64(s.opt.FrameTimeout), now, protocol.CodeIdle, "a frame was begun and not completed in time"))
 	}

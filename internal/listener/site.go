@@ -23,6 +23,7 @@ func (s *Server) site() http.Handler {
 	mux.HandleFunc("GET /config.json", pageConfig)
 	mux.HandleFunc("/guest", s.guest)
 	mux.HandleFunc("/", s.route)
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("Vary", "Origin")
@@ -107,6 +108,7 @@ func (s *Server) admitGuest(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "Too many guests come from your address: try again in a second.", http.StatusTooManyRequests)
 		return
 	}
+
 	guest, err := s.opt.NewGuest()
 	if err != nil {
 		s.rare.Warn("guest", "cannot make a token for a guest", "err", err)

@@ -29,6 +29,7 @@ func slim(conn *tls.Conn, first bool) {
 	if !knowsRawInput || !knowsHand || !knowsInput {
 		return
 	}
+
 	at := func(offset uintptr) unsafe.Pointer { return unsafe.Add(unsafe.Pointer(conn), offset) }
 	raw := (*bytes.Buffer)(at(tlsRawInput))
 	hand := (*bytes.Buffer)(at(tlsHand))

@@ -37,6 +37,7 @@ func newSocket(c *Conn, f *net.TCPConn) (*socket, error) {
 func (s *socket) serve() {
 	t := turnWait
 	defer s.conn.srv.leave(s.conn)
+
 	for t != turnOver {
 		err := s.raw.Read(func(uintptr) bool {
 			buf := readBuffers.Get().(*[readBuffer]byte)

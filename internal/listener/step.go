@@ -23,16 +23,19 @@ func (c *Conn) step(buf []byte, all bool) turn {
 		if c.endBy.Load() > 0 && c.rests() {
 			return turnWait
 		}
+
 		isBusy, ahead := c.shaking() // ahead: the handshake has just ended, so first handle the input that has been read already
 		if isBusy {
 			return turnWait
 		}
+
 		n := 0
 		err := error(nil)
 		room := buf
 		if c.strain >= strainMax {
 			room = buf[:min(len(buf), strainedRead)]
 		}
+
 		c.strain = 0
 		if !ahead {
 			n, err = c.transport.read(room)
@@ -40,6 +43,7 @@ func (c *Conn) step(buf []byte, all bool) turn {
 		if err == nil {
 			err = c.feed(room[:n])
 		}
+
 		switch {
 		case err == nil && c.strain >= strainMax && c.srv.rate.interval > 0:
 			c.patience(int64(tick))
@@ -54,6 +58,7 @@ func (c *Conn) step(buf []byte, all bool) turn {
 			return c.conclude(err, buf)
 		}
 	}
+
 	switch {
 	case c.stage != stageAnswering:
 		return c.depart(buf)
@@ -92,6 +97,7 @@ func (c *Conn) feed(b []byte) error {
 	if !c.input(b) {
 		return errStopped
 	}
+
 	if c.tls != nil { // the client starts TLS with these bytes
 		b = c.begun
 		c.begun = nil
@@ -122,8 +128,10 @@ func (c *Conn) awaitAnswers() bool {
 		c.saidBye = true
 		c.srv.handler.Bye(c)
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case c.ending():
 		return false
@@ -133,6 +141,7 @@ func (c *Conn) awaitAnswers() bool {
 	default:
 		return false
 	}
+
 	c.stage = stageAnswering
 	c.patience(int64(c.srv.opt.WriteTimeout))
 	return true
@@ -155,12 +164,14 @@ func (c *Conn) conclude(err error, buf []byte) turn {
 	case *exchange:
 		early.stop()
 	}
+
 	if c.leaving {
 		if !c.saidBye {
 			c.srv.handler.Bye(c)
 		}
 		c.finishWith(ending{reason: ReasonBye})
 	}
+
 	c.mu.Lock()
 	if !c.ending() {
 		e := ending{reason: ReasonReset}
@@ -172,9 +183,11 @@ func (c *Conn) conclude(err error, buf []byte) turn {
 		}
 		c.noteEnd(e)
 	}
+
 	if c.leaving && c.end.reason == ReasonClosed {
 		c.end.reason = ReasonBye
 	}
+
 	e := *c.end
 	c.mu.Unlock()
 
@@ -186,23 +199,28 @@ func (c *Conn) conclude(err error, buf []byte) turn {
 		c.tellRefused()
 		c.srv.handler.Closed(c, e.reason)
 	}
+
 	c.begun = nil
 	if c.tls != nil && !c.tls.up {
 		c.tls.quit()
 	}
+
 	var last []byte
 	if e.code != "" && c.talk != dialectNone {
 		last = protocol.AppendGoaway(nil, c.goaway(e))
 	}
+
 	c.mu.Lock()
 	if len(last) > 0 && !c.end.abandon {
 		c.farewell(last)
 	}
+
 	if c.web != nil && !c.end.abandon {
 		if b := appendClose(nil, c.end); len(b) > 0 {
 			c.write(b, true)
 		}
 	}
+
 	switch {
 	case c.tls == nil || !c.tls.up || c.end.abandon:
 	case c.blocked.Load():
@@ -213,11 +231,13 @@ func (c *Conn) conclude(err error, buf []byte) turn {
 		}
 	}
 	c.mu.Unlock()
+
 	c.stage = stageFlushing
 	limit := c.srv.opt.WriteTimeout
 	if e.reason == ReasonSlowConsumer {
 		limit = min(limit, lingerTime)
 	}
+
 	c.patience(int64(limit))
 	return c.depart(buf)
 }
@@ -231,6 +251,7 @@ func (c *Conn) depart(buf []byte) turn {
 		blocked := c.blocked.Load()
 		e := *c.end
 		c.mu.Unlock()
+
 		switch {
 		case e.abandon:
 			return c.shut()
@@ -239,11 +260,13 @@ func (c *Conn) depart(buf []byte) turn {
 		case blocked, !e.reason.lingers():
 			return c.shut()
 		}
+
 		c.transport.halfClose()
 		c.stage = stageLingering
 		c.end.left = lingerBytes
 		c.patience(int64(lingerTime))
 	}
+
 	for c.end.left > 0 && !c.impatient() && !c.abandoned() {
 		n, err := c.transport.read(buf)
 		if err == errAgain {
@@ -272,6 +295,7 @@ func (c *Conn) shut() turn {
 	c.out = nil
 	c.words = nil
 	c.mu.Unlock()
+
 	c.stage = stageClosed
 	c.srv.clock.drop(c)
 	c.transport.close()

@@ -36,12 +36,14 @@ func (t *tabs) close(c *Conn, now int64) {
 	c.settleDebt(now)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.sweep(now)
 	newest := t.conns[c.player]
 	if newest == c {
 		newest = nil
 		delete(t.conns, c.player)
 	}
+
 	switch left := c.bucket.used - now; {
 	case left <= 0:
 	case newest != nil:

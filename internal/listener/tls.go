@@ -98,12 +98,14 @@ func (c *Conn) handshake(l *tlsLayer) {
 	if oldest := h.add(c); oldest != nil {
 		oldest.finishWith(ending{reason: ReasonCrowded})
 	}
+
 	w := &handshaker{client: c, tlsLayer: l}
 	w.take()
 	conn := tls.Server(w, c.srv.opt.TLS)
 	err := conn.Handshake()
 	w.give()
 	h.remove(c)
+
 	if errors.Is(err, errStopped) { // a client that does not trust the certificate often just closes the socket
 		err = errUnfinished
 	}
@@ -111,6 +113,7 @@ func (c *Conn) handshake(l *tlsLayer) {
 		c.srv.rare.Warn("tls handshake", "a player's TLS handshake failed. The client needs TLS 1.2 with ECDHE and an AEAD cipher, or TLS 1.3, "+
 			"and must trust the certificate", "addr", c.RemoteAddr().String(), "err", err)
 	}
+
 	w.client = nil
 	l.mu.Lock()
 	l.conn = conn
@@ -141,6 +144,7 @@ func (l *tlsLayer) next(b []byte) int {
 		}
 		l.left = recordHead + recordLen(l.in)
 	}
+
 	n := copy(b[:min(len(b), l.left)], l.in)
 	l.left -= n
 	l.in = l.in[n:]
@@ -158,6 +162,7 @@ func (c *Conn) shake(b []byte) error {
 	l.in = append(l.in, b...)
 	over := l.over
 	err := l.err
+
 	switch {
 	case over:
 	case l.more != nil:
@@ -169,6 +174,7 @@ func (c *Conn) shake(b []byte) error {
 		c.srv.running.Go(func() { c.handshake(l) })
 	}
 	l.mu.Unlock()
+
 	switch {
 	case err != nil:
 		c.finishWith(ending{reason: ReasonTLS})
@@ -223,6 +229,7 @@ func (c *Conn) open(b []byte) error {
 	default:
 		l.in = append(l.in, b...)
 	}
+
 	buf := readBuffers.Get().(*[readBuffer]byte)
 	defer readBuffers.Put(buf)
 	for {
@@ -232,6 +239,7 @@ func (c *Conn) open(b []byte) error {
 		if n > 0 && !c.input(buf[:n]) {
 			return errStopped
 		}
+
 		switch {
 		case err == nil:
 		case errors.Is(err, errNoInput) && l.whole:
@@ -240,11 +248,13 @@ func (c *Conn) open(b []byte) error {
 				c.finishWith(ending{reason: ReasonTLS})
 				return errIdleRecords
 			}
+
 		case errors.Is(err, errNoInput):
 			l.in = bytes.Clone(l.in) // the caller reuses b
 			slim(l.conn, !l.slim)
 			l.slim = true
 			return nil
+
 		case errors.Is(err, io.EOF):
 			return io.EOF
 		default:
@@ -313,6 +323,7 @@ func (w *handshaker) Read(b []byte) (int, error) {
 		}
 		return n, nil
 	}
+
 	for {
 		w.mu.Lock()
 		n := w.next(b)
@@ -338,11 +349,14 @@ func (w *handshaker) Write(b []byte) (int, error) {
 		w.mu.Unlock()
 		return len(b), nil
 	}
+
 	w.client.mu.Lock()
 	defer w.client.mu.Unlock()
+
 	if w.client.ending() {
 		return 0, errStopped
 	}
+
 	w.client.writeRaw(b)
 	return len(b), nil
 }

@@ -61,9 +61,11 @@ func (c *Conn) request(b []byte) (rest []byte, ok bool) {
 	case end < 0:
 		return nil, true
 	}
+
 	end += seen + len(requestEnd)
 	input := c.begun
 	c.begun = nil
+
 	r, err := http.ReadRequest(bufio.NewReaderSize(bytes.NewReader(input[:end]), end))
 	switch {
 	case err != nil:
@@ -79,6 +81,7 @@ func (c *Conn) request(b []byte) (rest []byte, ok bool) {
 			"addr", c.RemoteAddr().String())
 		return nil, c.refuseRequest(http.StatusUpgradeRequired, "the Upgrade header is missing: a proxy may have removed it")
 	}
+
 	c.serveHTTP(input, c.isSecure(r))
 	return nil, !c.ending()
 }
@@ -91,6 +94,7 @@ func (c *Conn) upgrade(r *http.Request, header []byte) bool {
 	if c.proxy == proxyHTTP && c.srv.turning.Load() != nil { // the proxy then tries another node; it could not read a GOAWAY
 		return c.refuseRequest(http.StatusServiceUnavailable, "this node is being emptied")
 	}
+
 	web := &webSocket{secure: c.isSecure(r)}
 	upgrader := ws.Upgrader{ReadBufferSize: maxRequest, Negotiate: func(offer httphead.Option) (answer httphead.Option, _ error) {
 		if !web.deflate() { // the client's first offer is the one that it prefers
@@ -98,6 +102,7 @@ func (c *Conn) upgrade(r *http.Request, header []byte) bool {
 		}
 		return answer, nil
 	}}
+
 	shake := webHandshake{Reader: bytes.NewReader(header)}
 	switch _, err := upgrader.Upgrade(&shake); {
 	case err != nil && shake.answer.Len() == 0:
@@ -105,8 +110,10 @@ func (c *Conn) upgrade(r *http.Request, header []byte) bool {
 	case err != nil:
 		return c.answerRequest(shake.answer.Bytes(), ending{reason: ReasonUpgrade, text: err.Error()})
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	// the dialect may change with the first message
 	c.web = web
 	c.talk = dialectWebJSON
@@ -149,10 +156,12 @@ func (s *Server) acceptsOrigin(origin, host string) bool {
 	case len(s.opt.WebOrigins) > 0:
 		return slices.ContainsFunc(s.opt.WebOrigins, func(o string) bool { return o == "*" || strings.EqualFold(o, origin) })
 	}
+
 	page, err := url.Parse(origin)
 	if err != nil || page.Hostname() == "" {
 		return false
 	}
+
 	own, err := url.Parse("//" + host)
 	return err == nil && strings.EqualFold(page.Hostname(), own.Hostname())
 }

@@ -16,14 +16,17 @@ func readHead(b []byte) (h ws.Header, size int) {
 	if len(b) < size {
 		return h, size
 	}
+
 	h.Fin = b[0]&0x80 != 0
 	h.Rsv = b[0] >> 4 & 0x7
 	h.OpCode = ws.OpCode(b[0] & 0xf)
 	h.Masked = b[1]&0x80 != 0
 	h.Length = int64(b[1] & 0x7f)
+
 	if h.Masked {
 		size += len(h.Mask)
 	}
+
 	switch h.Length {
 	case 126:
 		size += 2
@@ -36,6 +39,7 @@ func readHead(b []byte) (h ws.Header, size int) {
 			h.Length = int64(min(binary.BigEndian.Uint64(b[ws.MinHeaderSize:]), 1<<62))
 		}
 	}
+
 	if h.Masked && len(b) >= size {
 		copy(h.Mask[:], b[size-len(h.Mask):])
 	}
@@ -49,11 +53,13 @@ func (c *Conn) judgeHead(in *intake, b []byte) (h ws.Header, head, size int) {
 	if len(b) < head {
 		return h, head, head
 	}
+
 	w := c.web
 	state := ws.StateServerSide
 	if w.fragmented {
 		state = state.Set(ws.StateFragmented)
 	}
+
 	plain := h
 	if w.deflate() && (h.OpCode == ws.OpText || h.OpCode == ws.OpBinary) {
 		plain.Rsv &^= ws.Rsv(true, false, false)
@@ -87,6 +93,7 @@ walk:
 		if len(f) == 0 {
 			break
 		}
+
 		h, head, size := c.judgeHead(in, f)
 		switch {
 		case in.stop:
@@ -106,9 +113,11 @@ walk:
 			b = c.complete(size, b)
 		}
 	}
+
 	if len(batch.bytes) > 0 {
 		c.deliver(batch.bytes)
 	}
+
 	giveBack(batch)
 	if len(in.pongs) > 0 {
 		c.mu.Lock()
@@ -126,10 +135,12 @@ func (c *Conn) webFrame(in *intake, dst []byte, h ws.Header, payload []byte) []b
 		c.webControl(in, h.OpCode, payload)
 		return dst
 	}
+
 	w := c.web
 	if !w.fragmented {
 		w.op, w.packed = h.OpCode, h.Rsv1()
 	}
+
 	if !h.Fin {
 		w.parts = append(w.parts, payload...)
 		w.fragmented = true
@@ -137,24 +148,29 @@ func (c *Conn) webFrame(in *intake, dst []byte, h ws.Header, payload []byte) []b
 		c.partBegins(in)
 		return dst
 	}
+
 	if w.fragmented {
 		payload = append(w.parts, payload...)
 		w.parts = nil
 		w.fragmented = false
 	}
+
 	if c.partSince.Load() != 0 {
 		c.partSince.Store(0)
 	}
 	if !w.packed {
 		return c.message(in, dst, payload)
 	}
+
 	s := lend()
 	defer giveBack(s)
+
 	var err error
 	if s.bytes, err = inflate(s.bytes, payload, c.limit()); err != nil {
 		in.refuseWeb("a compressed message is broken")
 		return dst
 	}
+
 	in.strain += len(s.bytes) / inflateStrain
 	return c.message(in, dst, s.bytes)
 }
@@ -171,14 +187,17 @@ func (c *Conn) message(in *intake, dst, b []byte) []byte {
 		c.talk = talk
 		b = bytes.TrimPrefix(b, byteOrderMark)
 	}
+
 	if c.talk != talk {
 		in.refuse(protocol.CodeBadFrame, "text and binary messages in one connection")
 		in.end.status = ws.StatusUnsupportedData
 		return dst
 	}
+
 	if !c.fits(in, len(b)) {
 		return dst
 	}
+
 	in.frames++
 	if c.web.op == ws.OpText {
 		joinLines(b)
@@ -187,6 +206,7 @@ func (c *Conn) message(in *intake, dst, b []byte) []byte {
 	if !c.passes(in, b) {
 		return dst
 	}
+
 	dst = binary.BigEndian.AppendUint32(dst, uint32(len(b)))
 	return append(dst, b...)
 }
@@ -197,6 +217,7 @@ func joinLines(json []byte) {
 	if bytes.IndexByte(json, '\n') < 0 {
 		return
 	}
+
 	inString := false
 	for i := 0; i < len(json); i++ {
 		switch {
@@ -266,6 +287,7 @@ func appendMessage(dst []byte, op ws.OpCode, packed bool, b []byte) []byte {
 	if packed {
 		first |= 0x40
 	}
+
 	switch n := len(b); {
 	case n < 126:
 		dst = append(dst, first, byte(n))

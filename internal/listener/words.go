@@ -85,13 +85,16 @@ func (c *Conn) wordHello(in *intake, args string) *wordCall {
 		in.refuse(protocol.CodeBadFrame, "you have said hello already")
 		return nil
 	}
+
 	h := protocol.Hello{V: protocol.Version, Name: args, HasName: true}
 	if c.srv.opt.Authenticate != nil {
 		h = protocol.Hello{V: protocol.Version, Token: args, HasToken: true}
 	}
+
 	c.mu.Lock()
 	c.words.asked = append(c.words.asked, question{welcome: true})
 	c.mu.Unlock()
+
 	c.hello(in, protocol.AppendHello(nil, h)[protocol.LengthSize:])
 	return nil
 }
@@ -113,6 +116,7 @@ func (c *Conn) wordCall(in *intake, args string) *wordCall {
 	if topic == emptyTopic {
 		topic = ""
 	}
+
 	payload := part.EmptyMap
 	text = strings.TrimSpace(text)
 	if text != "" {
@@ -129,9 +133,11 @@ func (c *Conn) wordGame(in *intake, args string, w part.Word) *wordCall {
 	c.mu.Lock()
 	topic := cmp.Or(w.Topic, c.words.topic)
 	c.mu.Unlock()
+
 	if topic == "" {
 		return c.misused(in, "join a topic first: join <topic>")
 	}
+
 	payload, err := c.parse(w, args, topic)
 	if err != nil {
 		return c.misused(in, err.Error())
@@ -162,14 +168,17 @@ func (c *Conn) wordAsk(in *intake, dst []byte, q question, payload part.Payload)
 		c.answer(in, fmt.Sprintf("-%s %d commands are not answered yet", protocol.CodeBusy, maxAsked))
 		return dst
 	}
+
 	w.ref++
 	q.ref = w.ref
 	q.before = w.topic
 	if q.joins {
 		w.topic = q.topic
 	}
+
 	w.asked = append(w.asked, q)
 	c.mu.Unlock()
+
 	frame := protocol.AppendCall(dst, q.ref, q.topic, q.event, payload)
 	if len(frame)-len(dst)-protocol.LengthSize > protocol.MaxFrameIn {
 		in.refuse(protocol.CodeFrameTooLarge, "a command over the limit")

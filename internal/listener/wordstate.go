@@ -48,6 +48,7 @@ type memo struct {
 func (c *Conn) say(text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if w := c.words; len(w.asked) > 0 && len(w.asked) < maxAsked {
 		if w.waits+len(text) > waitBytes {
 			text = failureText(protocol.CodeBusy, "too many answers wait for their turn")
@@ -56,6 +57,7 @@ func (c *Conn) say(text string) {
 		w.waits += len(text)
 		return
 	}
+
 	if !c.ending() {
 		c.write(append([]byte(text), '\n'), false)
 	}
@@ -66,6 +68,7 @@ func (w *wordState) answered(dst []byte, i int, text string) []byte {
 	if i > 0 && w.waits+len(text) > waitBytes {
 		text = failureText(protocol.CodeInternal, "the answer is too long to wait for its turn")
 	}
+
 	w.asked[i].answer = text
 	w.waits += len(text)
 	n := 0
@@ -74,6 +77,7 @@ func (w *wordState) answered(dst []byte, i int, text string) []byte {
 		w.waits -= len(w.asked[n].answer)
 		n++
 	}
+
 	w.asked = slices.Delete(w.asked, 0, n)
 	if len(w.asked) == 0 {
 		w.asked = nil
@@ -104,6 +108,7 @@ func (w *wordState) show(dst, body []byte) ([]byte, error) {
 	if g, ok := protocol.ParseGoaway(body); ok {
 		return append(append(dst, failureText(g.Code, g.Reason)...), '\n'), nil
 	}
+
 	welcome, ok := protocol.ParseWelcome(body)
 	if i := slices.IndexFunc(w.asked, func(q question) bool { return q.welcome }); ok && i >= 0 {
 		text, err := showWelcome(welcome)
@@ -118,6 +123,7 @@ func (w *wordState) showReply(dst []byte, r protocol.Reply) ([]byte, error) {
 	if i < 0 {
 		return dst, nil // it has been answered already
 	}
+
 	q := &w.asked[i]
 	if r.Status == protocol.CodeOK {
 		w.remember(memo{topic: q.topic, event: q.event, payload: r.Payload})
@@ -127,9 +133,11 @@ func (w *wordState) showReply(dst []byte, r protocol.Reply) ([]byte, error) {
 		}
 		return w.answered(dst, i, text), err
 	}
+
 	if q.joins && w.topic == q.topic {
 		w.topic = q.before
 	}
+
 	f, _ := protocol.ParseFailure(r.Payload)
 	return w.answered(dst, i, failureText(r.Status, f.Message)), nil
 }
@@ -139,10 +147,12 @@ func (w *wordState) remember(m memo) {
 	if len(m.payload) > memoBytes {
 		return
 	}
+
 	i := slices.IndexFunc(w.memos, func(o memo) bool { return o.push == m.push && o.event == m.event && o.topic == m.topic })
 	if i >= 0 {
 		w.forget(i)
 	}
+
 	m.payload = m.payload.Clone()
 	w.memos = append(w.memos, m)
 	w.bytes += len(m.payload)
@@ -171,9 +181,11 @@ func (m memory) Replied(event string) part.Payload { return m.recall(false, even
 func (m memory) recall(push bool, event string) part.Payload {
 	m.conn.mu.Lock()
 	defer m.conn.mu.Unlock()
+
 	if m.conn.words == nil {
 		return nil
 	}
+
 	for _, o := range m.conn.words.memos {
 		if o.push == push && o.event == event && o.topic == m.topic {
 			return o.payload

@@ -46,9 +46,11 @@ func (r *Rare) Log(level slog.Level, kind, text string, args ...any) {
 func (r *Rare) due(kind string) (skipped int, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.kinds == nil {
 		r.kinds = map[string]*rareKind{}
 	}
+
 	now := time.Now()
 	k := r.kinds[kind]
 	if k == nil && len(r.kinds) >= rareKinds {
@@ -58,6 +60,7 @@ func (r *Rare) due(kind string) (skipped int, ok bool) {
 			k = r.kinds[kind]
 		}
 	}
+
 	switch {
 	case k == nil:
 		r.kinds[kind] = &rareKind{at: now}
@@ -66,6 +69,7 @@ func (r *Rare) due(kind string) (skipped int, ok bool) {
 		k.skipped++
 		return 0, false
 	}
+
 	skipped = k.skipped
 	k.skipped = 0
 	k.at = now

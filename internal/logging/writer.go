@@ -47,15 +47,18 @@ func NewWriter(w io.Writer) *Writer {
 func (w *Writer) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock() // also covers the wake-up, which must not meet the channel that Close has closed
+
 	if w.closed || len(w.queue)+len(p) > queueBytes {
 		w.gap++
 		w.dropped++
 		return len(p), nil
 	}
+
 	if w.gap > 0 {
 		w.queue = fmt.Appendf(w.queue, "gamed: %d log lines were dropped here: nobody read the log\n", w.gap)
 		w.gap = 0
 	}
+
 	w.queue = append(w.queue, p...)
 	wait.Offer(w.wake)
 	return len(p), nil
@@ -75,6 +78,7 @@ func (w *Writer) Close(timeout time.Duration) {
 	first := !w.closed
 	w.closed = true
 	w.mu.Unlock()
+
 	if first {
 		close(w.wake)
 	}
@@ -86,6 +90,7 @@ func (w *Writer) Close(timeout time.Duration) {
 
 func (w *Writer) run() {
 	defer close(w.drained)
+
 	var batch []byte
 	for open := true; open; {
 		_, open = <-w.wake

@@ -29,6 +29,7 @@ func (n *Node) watchDisk(ctx context.Context, disk *files.Store) {
 				n.clearFiles(ctx, disk)
 			}
 		}
+
 		ticks++
 		switch {
 		case isAside == (trouble != nil):
@@ -42,6 +43,7 @@ func (n *Node) watchDisk(ctx context.Context, disk *files.Store) {
 			if n.draining.Load() { // checked afterwards, because a drain may begin at any moment
 				n.cluster.SetDraining(true)
 			}
+
 		case n.cluster.Others():
 			isAside = true
 			ticks = 0

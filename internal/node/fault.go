@@ -22,6 +22,7 @@ func faultPoints(old, t *shard.Table, self shard.NodeID) {
 	if faultHook == nil {
 		return
 	}
+
 	before := old.Roles(self)
 	points := map[string]bool{}
 	for p, role := range t.Roles(self) {
@@ -38,10 +39,12 @@ func faultFrom(setting string, kill func()) func(point string) {
 	if len(words) != 3 || words[2] != "kill" {
 		return nil
 	}
+
 	n, err := strconv.ParseInt(words[1], 10, 64)
 	if err != nil || n < 1 {
 		return nil
 	}
+
 	var count atomic.Int64
 	return func(point string) {
 		if point == words[0] && count.Add(1) == n {

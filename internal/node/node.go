@@ -106,6 +106,7 @@ func New(opt Options) (_ *Node, err error) {
 		games[g.Name] = g
 		words = append(words, g.Words...)
 	}
+
 	cfg := opt.Config
 	n := &Node{opt: opt, log: opt.Log, drained: make(chan struct{}), clock: clock.New()}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -118,10 +119,12 @@ func New(opt Options) (_ *Node, err error) {
 			undo[i]()
 		}
 	}()
+
 	if opt.LogDropped != nil {
 		metric.Of(reg, "log").CounterFunc("dropped_lines_total",
 			"Lines of the log that were lost because nobody read it, or because they could not be written.", opt.LogDropped)
 	}
+
 	n.memory = memlimit.New(reg)
 	n.ops = ops.New(n.ctx, ops.Options{Config: &n.opt.Config, Version: opt.Version, Log: opt.Log, Registry: reg, Memory: n.memory,
 		Ready: n.Ready, Draining: n.draining.Load, Drain: n.drain, Go: n.wg.Go,
@@ -132,10 +135,12 @@ func New(opt Options) (_ *Node, err error) {
 	if n.listener, err = n.listen(words, reg); err != nil {
 		return nil, err
 	}
+
 	undo = append(undo, n.listener.Close)
 	if n.storage, err = openStorage(&cfg, n.log); err != nil {
 		return nil, err
 	}
+
 	undo = append(undo, func() { _ = n.storage.close() })
 	options := cluster.Options{
 		Name: cfg.Node, Cluster: cfg.Cluster, MeshAddr: cfg.Mesh, GossipAddr: cfg.Gossip, AdvertiseHost: cfg.Advertise,
@@ -145,21 +150,25 @@ func New(opt Options) (_ *Node, err error) {
 		Receive: n.receive,
 		OnTable: n.installed, OnEvent: n.happened,
 	}
+
 	n.storage.describe(&options)
 	if n.cluster, err = cluster.New(options); err != nil {
 		return nil, err
 	}
+
 	undo = append(undo, n.cluster.Kill)
 	n.secrets.OnGossipKeys = n.cluster.SetGossipKeys
 	n.secrets.OnRoots = n.cluster.RecheckCertificates
 	n.compose(games, reg)
 	n.ops.Attach(n.cluster, n.core, n.listener)
 	undo = append(undo, n.core.Close)
+
 	for _, own := range opt.Metrics {
 		if err := reg.Register(own); err != nil {
 			return nil, fmt.Errorf("metric of the program: %w", err)
 		}
 	}
+
 	n.admin, err = admin.New(admin.Options{Addr: cfg.Admin, Who: n.secrets.Who, Insecure: cfg.Insecure, Source: n.ops, Gatherer: reg,
 		Registerer: reg, Log: opt.Log})
 	if err != nil {
@@ -173,6 +182,7 @@ func (n *Node) compose(games map[string]*part.Game, reg prometheus.Registerer) {
 	cfg := n.opt.Config
 	games = maps.Clone(games)
 	games[ops.Door.Name] = &ops.Door
+
 	o := core.Options{Cluster: n.cluster, Games: games, Clock: n.clock, Store: n.storage.store, StoreKind: n.storage.kind,
 		Name: cfg.Cluster, Eager: cfg.Restore == "eager", PlaysCutOff: cfg.Policy != cluster.Quorum, IsIsland: cfg.IsIsland,
 		SessionTTL: cfg.SessionTTL, Heartbeat: cfg.Heartbeat,
@@ -181,6 +191,7 @@ func (n *Node) compose(games map[string]*part.Game, reg prometheus.Registerer) {
 		Banned: n.ops.Banned, Log: n.log, Registerer: reg,
 		Workers: shard.Options{Dispatch: shard.Dispatch(cfg.Dispatch), Workers: cmp.Or(cfg.Workers, runtime.GOMAXPROCS(0)), IdleTimeout: cfg.Idle,
 			Lease: n.cluster.Lease().HeldAt, Panicked: n.ops.Died, Delayed: n.ops.Delayed, Exhausted: n.ops.Exhausted}}
+
 	o.Workers.Dozes = o.Workers.Workers <= 128 // more would need the file descriptors that are meant for links and stores
 	n.core = core.New(o)
 	n.router = n.core.Router
@@ -222,8 +233,10 @@ func (n *Node) installed(t *shard.Table) {
 // cluster. All of that takes at most the drain timeout. The error says why the node stopped, or what the drain could not finish.
 func (n *Node) Run(ctx context.Context) error {
 	defer n.cancel()
+
 	inner, stop := context.WithCancel(n.ctx)
 	defer stop()
+
 	ended := make(chan error, 3)
 	run := func(what string, f func(context.Context) error) {
 		n.wg.Go(func() {
@@ -234,16 +247,19 @@ func (n *Node) Run(ctx context.Context) error {
 			ended <- err
 		})
 	}
+
 	run("cluster", n.cluster.Run)
 	run("listener", n.listener.Run)
 	run("admin", n.admin.Run)
 	stopStorage := n.storage.run(n.core.Keeper) // it stops last, so that it can write what the drain changes
+
 	if disk, ok := n.storage.store.(*files.Store); ok {
 		n.wg.Go(func() { n.watchDisk(inner, disk) })
 	}
 	for _, loop := range []func(context.Context){n.core.Run, n.secrets.Watch, n.memory.Watch, n.ops.Run, n.watchMajority} {
 		n.wg.Go(func() { loop(inner) })
 	}
+
 	var err error
 	within := closeMost
 	select {
@@ -259,6 +275,7 @@ func (n *Node) Run(ctx context.Context) error {
 	case err = <-ended:
 		n.stopListener(protocol.CodeShutdown, "the node stops")
 	}
+
 	stop()
 	n.cancel()
 	n.close(within)
@@ -280,6 +297,7 @@ func (n *Node) close(within time.Duration) {
 		n.wg.Wait()
 		n.core.Close()
 	}()
+
 	for waited := closeLeast; ; waited += closeLeast {
 		select {
 		case <-closed:
@@ -298,6 +316,7 @@ func (n *Node) close(within time.Duration) {
 func (n *Node) leave(limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(n.ctx, max(limit-2*closeLeast, limit/2)) // the rest is for closing, and for the end of the process
 	defer cancel()
+
 	begun := time.Now()
 	players := n.core.Players.Metrics.Live()
 	partitions := n.owned()
@@ -335,11 +354,13 @@ func (n *Node) drain(ctx context.Context) error {
 		}
 	}
 	defer close(n.drained)
+
 	n.ops.Record("draining", n.router.Self().Name, "drain begun")
 	n.cluster.SetDraining(true)
 	if n.core.Keeper != nil {
 		n.core.Keeper.Hurry()
 	}
+
 	code := protocol.CodeDraining
 	reason := "the node is drained: go on at another one"
 	var err error
@@ -349,6 +370,7 @@ func (n *Node) drain(ctx context.Context) error {
 	} else {
 		err = n.awaitRelief(ctx)
 	}
+
 	spread := func() int64 { return rand.Int64N(1 + min(int64(n.listener.Count())/2, 5000)) }
 	return errors.Join(err, n.listener.Shutdown(ctx, code, reason, spread))
 }
@@ -397,6 +419,7 @@ func (n *Node) Ready() (bool, []string) {
 	if n.draining.Load() {
 		return false, []string{"the node is drained"}
 	}
+
 	ok, why := n.cluster.Ready()
 	if err := n.core.Keeper.Refusal(); err != nil {
 		return false, append(why, err.Error())

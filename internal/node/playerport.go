@@ -35,22 +35,27 @@ func (n *Node) listen(words []part.Word, reg prometheus.Registerer) (*listener.S
 	o.AcceptRate = cfg.AcceptRate
 	o.TLS = n.secrets.PlayersTLS
 	o.Authenticate = n.secrets.Authenticate
+
 	if n.opt.CheckToken != nil {
 		o.Authenticate = newTokenChecker(n, o.Authenticate).authenticate
 	}
+
 	o.WebOrigins = cfg.WebOrigins
 	o.TLSOnly = o.TLS != nil && !cfg.Insecure
 	o.Pressure = n.memory.Pressure
+
 	for _, network := range cfg.ProxyNetworks {
 		if p, err := netip.ParsePrefix(network); err == nil { // package config has checked it
 			o.ProxyNetworks = append(o.ProxyNetworks, p.Masked())
 		}
 	}
+
 	o.AnyName = cfg.Auth == "none" && cfg.Guests
 	o.GuestRate = cmp.Or(cfg.GuestRate, listener.NoLimit)
 	if cfg.Guests {
 		o.NewGuest = n.secrets.NewGuest
 	}
+
 	o.Ready = func() bool {
 		isReady, _ := n.Ready()
 		return isReady
@@ -84,6 +89,7 @@ func MountPages(mux *http.ServeMux, games []part.Game) (paths []string) {
 		w.Header().Set("Access-Control-Allow-Origin", "*") // browsers ask before a page of another origin imports a module
 		_, _ = w.Write(js.Client)
 	})
+
 	for _, g := range games {
 		if g.Page != nil {
 			files, _ := fs.Sub(g.Page, "page") // fails only for a malformed name

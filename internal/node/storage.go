@@ -29,12 +29,14 @@ func openStorage(cfg *config.Config, log *slog.Logger) (s storage, err error) {
 			return s, err
 		}
 	}
+
 	switch {
 	case store.IsDatabase(cfg.Store):
 		err = s.openDatabase(cfg.Store)
 	case s.log != nil:
 		err = s.openFiles(cfg.DataDir, log)
 	}
+
 	if err != nil {
 		return storage{}, errors.Join(err, s.close())
 	}
@@ -56,6 +58,7 @@ func (s *storage) openFiles(dir string, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
+
 	s.kind = store.InFiles
 	s.store = entities
 	if len(s.log.Read()) > 0 || s.log.Import().Digest != 0 {
@@ -64,6 +67,7 @@ func (s *storage) openFiles(dir string, log *slog.Logger) error {
 	if isEmpty, err := entities.IsEmpty(); err != nil || isEmpty {
 		return err
 	}
+
 	return fmt.Errorf("data directory %s has entities, but neither a Raft log nor a finished import: "+
 		"save them with gamed store export, and empty the directory", dir)
 }
@@ -106,6 +110,7 @@ func (s *storage) run(keeper *replica.Keeper) (stop func() error) {
 		<-ctx.Done()
 		closed <- s.close()
 	}()
+
 	return func() error {
 		cancel()
 		select {

@@ -49,6 +49,7 @@ func (c *tokenChecker) authenticate(token string) (listener.Identity, protocol.C
 			return identity, code, err
 		}
 	}
+
 	if found, ok := c.verdicts.Load(token); ok {
 		v := found.(*verdict)
 		return v.identity, v.code, v.err
@@ -74,6 +75,7 @@ func (u unchecked) Await(decided func()) {
 		decided()
 		return
 	}
+
 	go func() {
 		defer func() { <-c.running }()
 		defer decided()
@@ -92,6 +94,7 @@ func (c *tokenChecker) check(token string) (v *verdict) {
 			v = &verdict{code: protocol.CodeUnavailable, err: errCheckLater}
 		}
 	}()
+
 	identity, code, err := c.node.opt.CheckToken(ctx, token)
 	if err != nil && ctx.Err() != nil {
 		return &verdict{code: protocol.CodeUnavailable, err: errCheckLater}

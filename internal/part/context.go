@@ -184,6 +184,7 @@ func (c *Context) CatchUp() bool {
 	if isClients && !c.Wants || !c.Membership.MayCatchUp(c.Me.Topic) { // a cast cannot wait
 		return false
 	}
+
 	if isClients {
 		c.out.Forward = true
 		c.out.CatchUp = true
@@ -216,6 +217,7 @@ func (c *Context) Again() *Frame {
 		clear(o.Effects)
 		o.Effects = o.Effects[:0]
 	}
+
 	o.Answer = Answer{}
 	o.IsUnknown = false
 	o.IsLazy = false

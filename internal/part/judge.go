@@ -16,6 +16,7 @@ func (c *Context) Judge() error {
 			return unsendable("the answer", p, err)
 		}
 	}
+
 	for i := range c.out.Effects {
 		switch e := &c.out.Effects[i]; e.Kind {
 		case EffectPush, EffectBroadcast, EffectAnnounce, EffectShare:
@@ -29,6 +30,7 @@ func (c *Context) Judge() error {
 		default: // the others carry nothing to a client
 		}
 	}
+
 	if c.Entries != nil && c.Entries.Bytes() > MaxEntryBytes {
 		return fmt.Errorf("the room's tables would have %d bytes, the limit is %d: delete entries, or use several rooms", c.Entries.Bytes(),
 			MaxEntryBytes)

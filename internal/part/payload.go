@@ -28,16 +28,19 @@ func (p Payload) Decode(v any) error {
 	if len(b) == 0 {
 		b = protocol.AppendNil(nil)
 	}
+
 	malformed := protocol.Check(b)
 	if malformed != nil && !errors.Is(malformed, protocol.ErrValues) { // a synchronized state may have more values than a frame
 		return fmt.Errorf("payload: %w", malformed)
 	}
+
 	if to := reflect.ValueOf(v); to.Kind() == reflect.Pointer && !to.IsNil() {
 		if c, err := codec.For(to.Type().Elem(), codec.Own); err == nil && c.Reads() {
 			_, err = codec.ReadAny(c, b, to, codec.Public)
 			return err
 		}
 	}
+
 	if malformed != nil {
 		return fmt.Errorf("payload: %w: decode it into a struct", malformed)
 	}
@@ -56,6 +59,7 @@ func (p Payload) Fields() Fields {
 	if len(b) == 0 || (len(b) == 1 && b[0] == 0xc0) {
 		return Fields{}
 	}
+
 	cur := protocol.NewCursor(b)
 	if _, ok := cur.Map(); !ok {
 		return Fields{err: errors.New("payload: want a map")}
@@ -227,6 +231,7 @@ func payloadOf(v any, use codec.Use) Payload {
 	case nil:
 		return EmptyMap
 	}
+
 	c, err := codec.For(reflect.TypeOf(v), use)
 	if err != nil {
 		panic(fmt.Sprintf("game: encode %T: %v", v, err))

@@ -106,6 +106,7 @@ func (t *Tally) Merge(o Tally) {
 	for i, n := range o.Slots {
 		t.Slots[i] += n
 	}
+
 	t.Best = slices.Concat(t.Best, o.Best)
 	slices.SortFunc(t.Best, CompareScored)
 	t.Best = t.Best[:min(len(t.Best), TallyBest)]
@@ -113,6 +114,7 @@ func (t *Tally) Merge(o Tally) {
 	a := t.Ranking
 	b := o.Ranking
 	t.Ranking = nil
+
 	for i, j := 0, 0; i < a.steps() || j < b.steps(); {
 		var score int32
 		if j == b.steps() || i < a.steps() && a.score(i) >= b.score(j) {

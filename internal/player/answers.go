@@ -73,11 +73,13 @@ func (a *answers) judge(ref uint64) (verdict, answer) {
 	if ref > a.highest {
 		return refNew, answer{}
 	}
+
 	for _, k := range a.all() {
 		if k.ref == ref {
 			return refKept, k
 		}
 	}
+
 	if ref > a.dropped || slices.Contains(a.retry, ref) {
 		return refNew, answer{}
 	}
@@ -196,6 +198,7 @@ func (a *answers) resize(size uint32) {
 	default:
 		b = append(b, a.ring[a.first:a.next]...)
 	}
+
 	a.first = 0
 	a.next = uint32(len(b))
 	a.ring = b[:cap(b)]
@@ -272,15 +275,18 @@ func (a *answers) restore(list []answer) {
 		}
 		list = list[extra:]
 	}
+
 	size := 0
 	for _, k := range list {
 		size += recordHead + len(k.frame)
 	}
+
 	spare := size / 2
 	a.full = len(list) == keptAnswers
 	if a.full {
 		spare = size / 32
 	}
+
 	a.count = 0
 	a.resize(uint32(size + spare))
 	for _, k := range list {
@@ -305,6 +311,7 @@ func (a *answers) normalize() {
 		}
 		list = append(list, k)
 	}
+
 	if changed {
 		a.restore(list)
 	}

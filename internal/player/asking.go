@@ -50,6 +50,7 @@ func (p *Entity) ask(w *shard.Worker, e *envelope.Envelope, h *protocol.Hello) b
 	if s == nil || s.conn == 0 || p.current(e) || e.Session == s.id && s.attempt > 0 && h.Attempt > s.attempt {
 		return false
 	}
+
 	switch i := p.askedOf(e); {
 	case i >= 0 && e.Flags.Has(envelope.FlagConfirm) && e.Ref >= p.asked[i].first:
 		return false
@@ -62,6 +63,7 @@ func (p *Entity) ask(w *shard.Worker, e *envelope.Envelope, h *protocol.Hello) b
 		hello.Payload = slices.Clone(e.Payload)
 		p.asked = append(p.asked, asking{node: p.gateway(e), conn: e.Conn, first: numbered(w), hello: &hello})
 	}
+
 	var after time.Duration
 	switch now := w.Now(); {
 	case now.Sub(s.since) >= youngFor:
@@ -70,6 +72,7 @@ func (p *Entity) ask(w *shard.Worker, e *envelope.Envelope, h *protocol.Hello) b
 	default:
 		after = endingFor
 	}
+
 	p.question(w, p.gateway(e), e.Conn, after)
 	return true
 }
@@ -122,10 +125,12 @@ func (p *Entity) tookOver(w *shard.Worker, e *envelope.Envelope) {
 		p.sendTo(a.node, a.conn, envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable,
 			Reason: "another connection of the player came at the same moment: say hello again", RetryMS: 100}))
 	}
+
 	p.asked = p.asked[max(len(before), mine+1):]
 	if len(p.asked) == 0 {
 		p.asked = nil
 	}
+
 	if len(frames) > 0 {
 		kept := envelope.NewFrames(p.Key, e.Conn, frames)
 		kept.Node = e.Node

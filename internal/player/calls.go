@@ -36,6 +36,7 @@ func (p *Entity) frames(w *shard.Worker, e *envelope.Envelope) {
 		p.lost(e)
 		return
 	}
+
 	if !p.current(e) { // either the socket was replaced, or its HELLO has not come yet
 		if b := shard.RefuseFrames(nil, e.Payload, errNotHere); len(b) > 0 {
 			p.sendTo(p.gateway(e), e.Conn, 0, b)
@@ -44,18 +45,22 @@ func (p *Entity) frames(w *shard.Worker, e *envelope.Envelope) {
 		p.Outbox.ToNode(p.gateway(e), new(envelope.NewAskSeen(p.Key, e.Conn)))
 		return
 	}
+
 	p.local.age, p.local.resent = 0, e.Flags.Has(envelope.FlagAgain)
 	if e.Received > 0 {
 		p.local.age = max(p.deps.Clock.Of(w.Now()).Sub(time.UnixMilli(int64(e.Received))), 0) // an absurd time only makes the call look old
 	}
+
 	b := e.Payload
 	calls := uint64(0)
 	p.local.warmed ^= p.session.answers.warm(len(b))
+
 	for len(b) >= protocol.LengthSize && p.session != nil {
 		n := int(binary.BigEndian.Uint32(b))
 		if n < 1 || n > len(b)-protocol.LengthSize {
 			break
 		}
+
 		body := b[protocol.LengthSize : protocol.LengthSize+n]
 		b = b[protocol.LengthSize+n:]
 		if p.local.in.Parse(body) {
@@ -70,6 +75,7 @@ func (p *Entity) frames(w *shard.Worker, e *envelope.Envelope) {
 			}
 		}
 	}
+
 	p.deps.Metrics.calls.Add(calls) // one atomic operation per read, not per call, because it waits for all writes before it
 	p.deps.Metrics.Reads.Inc()
 }
@@ -99,6 +105,7 @@ func (p *Entity) call(w *shard.Worker, c *protocol.Call) {
 	s := p.session
 	ref := c.Ref
 	p.dirty &^= dirtyState // what earlier calls of the same read changed does not count for this one
+
 	if ref != 0 {
 		if (ref <= s.answers.highest || ref <= s.lost || len(s.open) > 0) && p.handleUsedRef(c) {
 			return
@@ -139,6 +146,7 @@ func (p *Entity) handleUsedRef(c *protocol.Call) bool {
 		}
 		return true // the same call is being executed; its answer will come
 	}
+
 	switch v, k := s.answers.judge(ref); {
 	case ref <= s.lost:
 		p.refuse(ref, lostRef)
@@ -154,6 +162,7 @@ func (p *Entity) handleUsedRef(c *protocol.Call) bool {
 		p.refuse(ref, usedRef)
 	case s.mayJoinAgain(c, k):
 		return false
+
 	default:
 		if a := p.Refusal(); a != nil && a.Code == protocol.CodeUnavailable { // its answer waits for a store that does not work
 			p.refuseAtOnce(ref, a)
@@ -174,10 +183,12 @@ func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
 		p.settle(ref, fail, false)
 		return
 	}
+
 	event := p.intern(c.Event)
 	if event == joinEvent && p.refusesJoin(w.Now(), ref, string(c.Topic)) {
 		return
 	}
+
 	if pt == nil {
 		if g.Room == nil || strings.HasPrefix(event, ".") { // such events come only from player parts
 			p.fail(ref, protocol.CodeNotFound, -1, "no such event")
@@ -186,10 +197,12 @@ func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
 		p.forward(w, ref, string(c.Topic), event, c.Payload)
 		return
 	}
+
 	if len(s.open) > 0 && ref != 0 && p.awaitsBrief(pt.Topic) {
 		p.catchUp(w, c)
 		return
 	}
+
 	f := p.beginCall(w, pt) // the frame is large, so its fields are set in place instead of copied
 	m := &p.local.msg
 	m.Event = event
@@ -202,6 +215,7 @@ func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
 	f.Wants = ref != 0
 	f.To.Ref = ref
 	f.Age = p.local.age
+
 	out := p.Call(w, pt, p.local.replay)
 	switch {
 	case out.Forward && g.Room == nil:
@@ -217,6 +231,7 @@ func (p *Entity) do(w *shard.Worker, c *protocol.Call) {
 	default:
 		p.settle(ref, &out.Answer, false)
 	}
+
 	if p.dirty&dirtyState == 0 && len(out.Effects) == 0 { // a read
 		return
 	}
@@ -261,10 +276,12 @@ func (p *Entity) target(topic []byte) (pt *entity.Part, g *part.Game, fail *part
 			return pt, pt.Game(), nil
 		}
 	}
+
 	name, id, ok := protocol.SplitTopic(topic)
 	if !ok {
 		return nil, nil, &noTopic
 	}
+
 	g = p.deps.Games[string(name)]
 	if string(topic) == part.PushTopic {
 		g = &pushGame
@@ -278,6 +295,7 @@ func (p *Entity) target(topic []byte) (pt *entity.Part, g *part.Game, fail *part
 	if g.Player == nil {
 		return nil, g, nil
 	}
+
 	pt = entity.NewPlayerPart(g, string(topic))
 	if !p.addPart(pt) {
 		return nil, nil, &tooMany
@@ -293,6 +311,7 @@ func (p *Entity) addPart(pt *entity.Part) bool {
 		p.parts = append(slices.Grow(p.parts, 1), pt)
 		return true
 	}
+
 	for i, old := range p.parts {
 		isBlank := !old.IsKept && !isFixed(old) && !p.Timers.InScope(old.Topic)
 		if isBlank && !p.session.in(old.Topic) && !p.waits(old.Topic) {
@@ -324,11 +343,13 @@ func (p *Entity) opened(ref uint64, o openCall) {
 	if ref == 0 {
 		return
 	}
+
 	o.ref = ref
 	o.state = p.local.telling
 	if o.state != "" {
 		o.saved = false
 	}
+
 	p.session.open = append(p.session.open, o)
 	if o.saved {
 		p.dirty |= dirtyOpen
@@ -352,6 +373,7 @@ func (p *Entity) settle(ref uint64, a *part.Answer, inRoom bool) {
 	if a.Code == protocol.CodeOK && !inRoom && p.answersRead(ref, a.Payload) {
 		return
 	}
+
 	o, wasOpen := s.closeCall(ref)
 	if o.saved {
 		p.dirty |= dirtyOpen
@@ -363,6 +385,7 @@ func (p *Entity) settle(ref uint64, a *part.Answer, inRoom bool) {
 		p.tellState(o.state, a)
 		return
 	}
+
 	from := len(p.local.out)
 	code := a.Code
 	if code == protocol.CodeOK {
@@ -378,16 +401,19 @@ func (p *Entity) settle(ref uint64, a *part.Answer, inRoom bool) {
 		p.local.out = protocol.AppendReplyError(p.local.out, ref, code, a.Text, envelope.RetryMS(*a))
 		p.deps.Metrics.fail(code)
 	}
+
 	if len(p.local.out)-from-protocol.LengthSize > protocol.MaxFrameOut {
 		p.local.out = protocol.AppendReplyError(p.local.out[:from], ref, protocol.CodeInvalid, "the answer is longer than a frame", -1)
 		code = protocol.CodeInvalid // not CodeInternal, which says that nothing was changed
 	}
+
 	if code.Class() == protocol.ClassRetry {
 		if !p.local.replay || wasOpen { // otherwise the gateway's next attempt would be executed
 			s.answers.keepOpen(ref)
 		}
 		return
 	}
+
 	changed := o.saved || p.dirty&dirtyState != 0
 	if !changed && !inRoom && code == protocol.CodeOK { // a read. It may be executed again, and the client may use the ref for something else
 		s.answers.forgetRetry(ref)
@@ -396,6 +422,7 @@ func (p *Entity) settle(ref uint64, a *part.Answer, inRoom bool) {
 	if !wasOpen {
 		o.sum = fingerprint(&p.local.in) // the call is answered at once, so it is still in p.local.in
 	}
+
 	// The copies get a room's answer too. When the client asks the next owner for it, the room may have forgotten the call.
 	frame := p.local.out[from:]
 	if isJoin := o.room != nil && o.room.event == joinEvent; isJoin && code == protocol.CodeOK {
@@ -403,6 +430,7 @@ func (p *Entity) settle(ref uint64, a *part.Answer, inRoom bool) {
 	} else if code != protocol.CodeOK && len(frame) > keptRefusal { // it may quote whatever the client has sent
 		frame = protocol.AppendReplyError(nil, ref, code, "as in the first answer, which was too long to keep", -1)
 	}
+
 	p.recordAnswer(s.answers.keep(ref, o.sum, frame))
 	p.tellStaleRefs()
 }
@@ -430,6 +458,7 @@ func (p *Entity) intern(b []byte) string {
 		p.local.name = s
 		return s
 	}
+
 	s := string(b)
 	if len(p.local.names) < 1024 && len(s) <= 64 {
 		p.local.names[s] = s

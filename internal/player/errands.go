@@ -62,14 +62,17 @@ func (l *leaving) Retry(w *shard.Worker, call *entity.Call) {
 	p := l.player
 	isUnderWay := false
 	p.dirty |= dirtyLeaves
+
 	p.EachCall(func(other *entity.Call, isOpen bool) {
 		if errand, ok := other.Errand.(*leaving); ok && isOpen {
 			isUnderWay = isUnderWay || errand.session == l.session && other.Topic == call.Topic
 		}
 	})
+
 	if isUnderWay {
 		return
 	}
+
 	l.tries++
 	e := membership.NewCall(p.Key, call.Topic, &membership.Leave{Session: l.session}, part.CallTimeout)
 	if !p.Send(call, e, w.Now().Add(e.TTL)) {
@@ -103,21 +106,26 @@ func (p *Entity) replied(w *shard.Worker, e *envelope.Envelope) {
 		if !p.session.in(e.FromTopic) {
 			a = tooManyTopics
 		}
+
 	case e.Flags.Has(envelope.FlagLeft) && p.session.in(e.FromTopic):
 		p.leave(w.Now(), e.FromTopic)
 		p.notifyLeft(w, e.FromTopic)
 	}
+
 	if e.Flags.Has(envelope.FlagAttached) && p.session != nil && p.session.id == e.Session {
 		p.open(e.FromTopic, a.Payload)
 	}
+
 	if !e.Flags.Has(envelope.FlagClient) {
 		p.Answered(w, e.Ref, a, e.Flags)
 	} else if p.session != nil && p.session.awaits(e) {
 		p.roomAnswered(w, p.session.open[p.session.findOpen(e.Ref)], a, e.Flags.Has(envelope.FlagChanged))
 	}
+
 	if !strayed || !p.session.in(e.FromTopic) {
 		return
 	}
+
 	if r := p.session.resume; r != nil { // the player's other rooms are being resumed; this one is added to them
 		r.missed = slices.DeleteFunc(r.missed, func(m protocol.Missed) bool { return m.Topic == e.FromTopic })
 		r.left++
@@ -125,6 +133,7 @@ func (p *Entity) replied(w *shard.Worker, e *envelope.Envelope) {
 		p.askRoom(w, e.FromTopic)
 		return
 	}
+
 	p.flush()
 	p.resumeFor(e.FromTopic)
 }

@@ -45,9 +45,11 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	}
 	byCode := group.Counters("calls_failed_total", "Calls answered with a code other than ok.", "code")
 	m.failures = map[protocol.Code]prometheus.Counter{}
+
 	for _, c := range protocol.Codes() {
 		m.failures[c] = byCode.WithLabelValues(string(c))
 	}
+
 	m.failures[""] = byCode.WithLabelValues("other") // a game's own code
 	group.CounterFunc("calls_total", "Calls and casts of clients begun.", m.Count)
 	group.GaugeFunc("sessions", "Sessions of players owned by this node, with or without a socket.",

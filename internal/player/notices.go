@@ -32,6 +32,7 @@ func (l *Local) Notify(w *shard.Worker, m *membership.Notice) {
 	for len(l.notices) >= maxNotices {
 		l.notifySlice(w)
 	}
+
 	l.notices = append(l.notices, &pendingNotice{m, deaf})
 	if len(l.topics[m.Topic]) <= noticeSlice { // a small room does not wait behind a large one
 		for p := range l.notices[len(l.notices)-1].members {

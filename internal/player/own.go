@@ -64,6 +64,7 @@ func (p *Entity) seen(w *shard.Worker, e *envelope.Envelope) {
 	case s.resume != nil:
 		return
 	}
+
 	frames, missed := p.own.Since(e.Offset)
 	if missed { // the gateway is asked again, in case this message is lost
 		p.send(envelope.FlagClose, protocol.AppendGoaway(nil,
@@ -71,6 +72,7 @@ func (p *Entity) seen(w *shard.Worker, e *envelope.Envelope) {
 		s.unseen = w.Now().Add(askSeen)
 		return
 	}
+
 	s.unseen = time.Time{}
 	p.live(frames)
 }

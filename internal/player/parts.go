@@ -141,29 +141,35 @@ func (p *Entity) called(w *shard.Worker, e *envelope.Envelope) {
 	if e.Kind == envelope.Cast {
 		to.Ref = 0
 	}
+
 	if e.Event == part.InviteEvent {
 		if p.session != nil {
 			p.push("invited", e.Payload)
 		}
 		return
 	}
+
 	if e.Topic == "" {
 		p.answer(to, p.found())
 		return
 	}
+
 	pt, fail := host{p}.Part(e.Topic)
 	if pt == nil {
 		p.answer(to, *fail)
 		return
 	}
+
 	f := p.Begin(w, pt)
 	p.local.msg = entity.MessageOf(e)
 	f.Message = &p.local.msg
 	f.Wants = to.Ref != 0
 	f.To = to
+
 	if e.Kind == envelope.Call {
 		f.Left = e.TTL
 	}
+
 	out := p.Call(w, pt, false)
 	switch {
 	case out.Deferred:
@@ -190,6 +196,7 @@ func (p *Entity) Notice(w *shard.Worker, m *membership.Notice) {
 	if pt == nil || !p.session.in(m.Topic) || seq != 0 && seq <= pt.Noticed {
 		return
 	}
+
 	p.start()
 	done := entity.Invoke(&p.Runtime, w, pt, func(h part.Noticed, c *part.Context) {
 		if m.FirstSent != 0 {
@@ -197,6 +204,7 @@ func (p *Entity) Notice(w *shard.Worker, m *membership.Notice) {
 		}
 		h.Notice(c, m.Event, m.Payload)
 	})
+
 	if seq != 0 {
 		pt.Noticed = seq
 		// otherwise the notice changed nothing, or its handler failed, and the part may hear it again on another node

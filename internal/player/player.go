@@ -128,6 +128,7 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	if len(p.local.notices) > 0 {
 		p.local.hear(w, p)
 	}
+
 	p.start()
 	switch e.Kind {
 	case envelope.Frames:
@@ -151,8 +152,10 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	default:
 		p.HandleCommon(w, e)
 	}
+
 	p.finish(w)
 	isOfRoom := e.Kind == envelope.Removed || e.Kind == envelope.AskMember
+
 	// clients choose the names that games ask about
 	if isAsked := e.Kind == envelope.Call || e.Kind == envelope.Cast || isOfRoom; isAsked && p.isBlank() {
 		w.Evict()
@@ -194,6 +197,7 @@ func (p *Entity) finish(w *shard.Worker) {
 	if p.dirty != 0 {
 		p.record(&p.local.Change, p.dirty)
 	}
+
 	p.Finish(w)
 	if len(p.local.out)+len(p.local.opened) > 0 && p.session != nil && p.session.conn != 0 {
 		e := &p.local.last
@@ -207,6 +211,7 @@ func (p *Entity) finish(w *shard.Worker) {
 		}
 		p.Outbox.Last(p.deps.Replica, p.session.node, e)
 	}
+
 	if p.added != "" || len(p.local.unsafe) > 0 {
 		p.note()
 	}
@@ -274,6 +279,7 @@ func (p *Entity) Left(w *shard.Worker) {
 			p.local.Tallies.Remove(w.Now(), g.topic, g.round, g.Contribution)
 		}
 	}
+
 	delete(p.local.unsafe, p)
 	p.Outbox.Drop(p.deps.Replica, p.Key, p.hasParts())
 	if p.session != nil {

@@ -21,11 +21,13 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	p.own.Load(sections)
 	p.restoreSession(now, sections)
 	p.restoreParts(sections)
+
 	for name, b := range sections {
 		if key, ok := strings.CutPrefix(name, tallySection); ok {
 			p.restoreTally(now, key, b)
 		}
 	}
+
 	slices.SortFunc(p.given, func(a, b *gave) int { return int(a.order) - int(b.order) })
 	p.restoreLeaves(now, sections[leavesSection])
 	p.Load(w, sections)
@@ -59,19 +61,23 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 	if b == nil {
 		return
 	}
+
 	s, ok := parseSession(b)
 	if !ok {
 		p.deps.Log.Error("a session from the copy is damaged and lost", "key", p.Key)
 		return
 	}
+
 	// answers to the last owner's calls may still come
 	p.session = s
 	s.since = now
 	s.passes = uint8(now.UnixMilli())
 	p.deps.Metrics.sessions.Add(1)
+
 	if s.conn == 0 {
 		s.expires = now.Add(p.timeLeft(now, s))
 	}
+
 	kept := make([]answer, 0, min(len(sections), keptAnswers))
 	for name, b := range sections {
 		ref, isAnswer := strings.CutPrefix(name, answerSection)
@@ -88,16 +94,19 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 		}
 		kept = append(kept, answer{ref: n, order: order, sum: sum, frame: c.Rest()})
 	}
+
 	a := &s.answers
 	if refs := numbers(sections[refsSection]); len(refs) >= 2 {
 		a.highest = refs[0]
 		a.dropped = refs[1]
 		a.retry = refs[2:]
 	}
+
 	a.restore(kept)
 	if !s.text {
 		a.normalize()
 	}
+
 	for _, ref := range numbers(sections[openSection]) {
 		s.open = append(s.open, openCall{ref: ref, deadline: now.Add(callLimit), saved: true})
 		a.begun(ref)
@@ -129,9 +138,11 @@ func (p *Entity) restoreParts(sections state.Sections) {
 		}
 		p.RestorePart(pt, snap)
 	}
+
 	if p.session == nil {
 		return
 	}
+
 	for _, topic := range p.session.topics { // also parts without state of their own
 		if pt := p.PartOf(topic); pt != nil {
 			pt.Noticed = number(sections[noticeSection+topic])
@@ -162,6 +173,7 @@ func (p *Entity) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) (isAt
 	if p.session != nil {
 		p.passAgain(w)
 	}
+
 	p.TableChanged(w, alive)
 	p.finish(w)
 	return !p.HasWork() && (p.session == nil || len(p.session.open) == 0)
@@ -176,6 +188,7 @@ func (p *Entity) Moved(w *shard.Worker) {
 		}
 		p.deps.Metrics.sessions.Add(-1)
 	}
+
 	for _, g := range p.given {
 		delete(p.local.unsafe, p)
 		p.local.Tallies.Remove(w.Now(), g.topic, g.round, g.Contribution)

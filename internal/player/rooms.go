@@ -47,6 +47,7 @@ func (p *Entity) forward(w *shard.Worker, ref uint64, topic, event string, paylo
 			waits = waits || r.topic == topic && !p.has(t, r)
 		}
 	}
+
 	if ref == 0 {
 		if !waits { // otherwise the cast is dropped: casts do not wait, and must not overtake the calls that wait
 			e := p.toRoom(envelope.Cast, topic, event, payload)
@@ -55,10 +56,12 @@ func (p *Entity) forward(w *shard.Worker, ref uint64, topic, event string, paylo
 		}
 		return
 	}
+
 	if bytes > maxPassed {
 		p.fail(ref, protocol.CodeBusy, 100*time.Millisecond, "too much waits for rooms")
 		return
 	}
+
 	o := openCall{ref: ref, sum: actor.Fingerprint(topic, event, payload), deadline: w.Now().Add(callLimit),
 		room: &passed{topic: topic, event: event, payload: slices.Clone(payload), age: p.local.age}}
 	if waits { // the call must not overtake those that wait
@@ -102,6 +105,7 @@ func (p *Entity) roomAnswered(w *shard.Worker, o openCall, a part.Answer, hasCha
 	if o.room != nil {
 		pt = p.find(o.room.topic)
 	}
+
 	switch {
 	case pt == nil:
 	case o.room.behind != nil && a.Code == protocol.CodeBusy && w.Now().Sub(o.begun()) < roomWait:
@@ -122,6 +126,7 @@ func (p *Entity) roomAnswered(w *shard.Worker, o openCall, a part.Answer, hasCha
 		if a.Code.Class() == protocol.ClassRetry { // the client retries soon, and the part must not judge that call by what it knew before
 			pt.CaughtUp = 0
 		}
+
 	case o.room.event == joinEvent && a.Code == protocol.CodeOK:
 		a = p.completeJoin(w, pt, a)
 	}
@@ -136,6 +141,7 @@ func (p *Entity) completeJoin(w *shard.Worker, pt *entity.Part, ofRoom part.Answ
 		h.Joined(c, ofRoom.Payload)
 		own = c.Outcome().Answer
 	})
+
 	switch {
 	case !isDone:
 		return entity.HandlerFailed
@@ -178,19 +184,23 @@ func (p *Entity) pass(w *shard.Worker, o *openCall) bool {
 	r.owner = owner
 	r.term = t.PartTerm[partition]
 	r.link = p.deps.Link(owner)
+
 	if !ok {
 		p.unreached(w, r)
 		return false
 	}
+
 	// if either changes while the call waits for the copies, it must not overtake earlier calls
 	e.Term = r.term
 	e.Link = uint32(r.link) + 1
 	p.session.passes = max(p.session.passes+1, 1)
 	r.attempt = p.session.passes
 	e.Attempt = p.session.passes
+
 	if !r.again {
 		p.lookAgain(o.begun().Add(roomSlow))
 	}
+
 	p.Outbox.Route(&e)
 	return true
 }
@@ -213,6 +223,7 @@ func (p *Entity) returned(w *shard.Worker, m *shard.Returned) {
 	if p.session == nil || p.session.id != m.Session || !p.session.isOpen(m.Ref) {
 		return
 	}
+
 	switch o := &p.session.open[p.session.findOpen(m.Ref)]; {
 	case o.room == nil: // an earlier owner of the player sent the call
 		p.fail(o.ref, protocol.CodeUnavailable, 500*time.Millisecond, "the room's owner cannot be reached")
@@ -271,12 +282,14 @@ func (p *Entity) handBack() {
 			_ = p.deps.Replica.Router.ToNode(node, new(envelope.NewOut(conn, 0, replies)))
 		}
 	}
+
 	for _, a := range p.asked {
 		back(a.node, a.conn, shard.RefuseFrames(nil, a.frames, errNotHere))
 	}
 	if p.session == nil {
 		return
 	}
+
 	var replies []byte
 	p.session.open = slices.DeleteFunc(p.session.open, func(o openCall) bool {
 		if o.room == nil || o.room.term != 0 {
@@ -300,6 +313,7 @@ func (p *Entity) passAgain(w *shard.Worker) {
 		if r == nil {
 			continue
 		}
+
 		if p.has(t, r) {
 			if r.again {
 				continue
@@ -310,9 +324,11 @@ func (p *Entity) passAgain(w *shard.Worker) {
 			}
 			r.again = true
 		}
+
 		if p.pass(w, o) || age < roomWait {
 			continue
 		}
+
 		p.giveUp(r.topic, i)
 		i-- // the call has left s.open
 	}

@@ -78,6 +78,7 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 	s := p.session
+
 	// the gateway sent the same HELLO again, because the player has a new owner or the answer is late
 	again := s != nil && s.conn != 0 && p.current(e)
 	if again && p.isResuming() {
@@ -86,12 +87,14 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 	if !again {
 		defer p.tookOver(w, e)
 	}
+
 	resumed := s != nil && (e.Session == s.id || e.Session == protocol.LastSession)
 	if s != nil && s.conn != 0 && !again {
 		p.send(envelope.FlagClose, protocol.AppendGoaway(nil,
 			protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player said hello on another connection", RetryMS: -1}))
 		s.conn = 0
 	}
+
 	if !resumed && !again {
 		id := p.nextSessionID(w, e)
 		if s != nil {
@@ -105,12 +108,14 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 		p.session = s
 		p.deps.Metrics.sessions.Add(1)
 	}
+
 	wasText := s.text
 	s.node = p.gateway(e)
 	s.conn = e.Conn
 	s.text = e.Flags.Has(envelope.FlagText)
 	s.role = e.Role
 	s.expires = time.Time{}
+
 	if !again {
 		s.open = slices.DeleteFunc(s.open, func(o openCall) bool { return o.state != "" }) // a state for the old socket is too old for this one
 		s.since = w.Now()
@@ -120,10 +125,12 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 			s.attempt = h.Attempt
 		}
 	}
+
 	p.dirty |= dirtySession
 	if wasText && !s.text {
 		s.answers.normalize()
 	}
+
 	s.unseen = time.Time{}
 	s.resume = &resume{seen: h.Seen, from: s.began, until: w.Now().Add(helloWait)}
 	if !resumed {
@@ -133,6 +140,7 @@ func (p *Entity) hello(w *shard.Worker, e *envelope.Envelope) {
 		}
 		return
 	}
+
 	if from, named := seenOf(h.Seen, ""); named {
 		s.resume.from = from
 	}
@@ -171,6 +179,7 @@ func (p *Entity) askRoom(w *shard.Worker, topic string) {
 	if n := len(s.topics); n*stream.MaxBytes > replayBytes {
 		m.MaxReplay = replayBytes / n
 	}
+
 	errand := &resuming{player: p, resume: s.resume}
 	call := &entity.Call{Topic: topic, Errand: errand}
 	if !p.Send(call, membership.NewCall(p.Key, topic, &m, helloWait), w.Now().Add(helloWait)) {
@@ -197,12 +206,14 @@ func (p *Entity) resumed(w *shard.Worker, call *entity.Call, a part.Answer, hasM
 		}
 		p.RetryAt(w.Now().Add(min(max(resumeEvery, pause), left)), call)
 		return
+
 	default:
 		p.send(envelope.FlagClose, protocol.AppendGoaway(nil,
 			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "topic " + call.Topic + " cannot be reached", RetryMS: 1000}))
 		p.cut(w)
 		return
 	}
+
 	r.left--
 	if r.left == 0 {
 		p.welcome(w, true)
@@ -217,6 +228,7 @@ func (p *Entity) cut(w *shard.Worker) {
 			p.Outbox.Route(envelope.Pack(envelope.RoomKey(topic), &membership.Dropped{Player: p.Key, Session: s.id, Node: s.node, Conn: s.conn}))
 		}
 	}
+
 	s.conn = 0
 	s.resume = nil
 	s.unseen = time.Time{}
@@ -231,10 +243,12 @@ func (p *Entity) roomHears(topic string) bool {
 	if g == nil || g.Room == nil || p.local.deafRooms[topic] {
 		return false
 	}
+
 	_, hears := g.Room(id).(part.Connected)
 	if len(p.local.deafRooms) >= maxTopics {
 		clear(p.local.deafRooms)
 	}
+
 	p.local.deafRooms[topic] = !hears
 	return hears
 }
@@ -245,15 +259,18 @@ func (p *Entity) welcome(w *shard.Worker, resumed bool) {
 	s := p.session
 	from := s.resume.from
 	all := s.resume.missed
+
 	frames, missed := p.own.Since(from)
 	if s.parting.IsUndone(from) || missed {
 		frames = nil
 		missed = true
 		from = p.own.Offset()
 	}
+
 	if resumed {
 		all = append([]protocol.Missed{{Topic: "", Missed: missed}}, all...)
 	}
+
 	f := protocol.AppendWelcome(nil, protocol.Welcome{Player: p.Name(), Session: s.id, Node: s.node.Name, Resumed: resumed,
 		Missed: all, Degraded: p.deps.Degraded(), HeartbeatMS: p.deps.HeartbeatMS, Limits: p.deps.Limits,
 		Ref: s.answers.highest, SessionMS: p.deps.SessionTTL.Milliseconds()})
@@ -261,9 +278,11 @@ func (p *Entity) welcome(w *shard.Worker, resumed bool) {
 	e := envelope.NewOut(s.conn, envelope.FlagWelcome, f)
 	e.Key = p.Key
 	e.Offset = from
+
 	if len(s.topics) > 1 {
 		e.Flags |= envelope.FlagInterleave
 	}
+
 	p.Outbox.ToNode(s.node, &e)
 	p.live(frames)
 	for _, m := range all {
@@ -287,9 +306,11 @@ func (p *Entity) gone(w *shard.Worker, e *envelope.Envelope) {
 		p.hello(w, a.hello)
 		p.flush() // the answers to the calls before BYE
 	}
+
 	if bye { // closes the connection after the answers that are on their way
 		p.sendTo(p.gateway(e), e.Conn, envelope.FlagClose, nil)
 	}
+
 	s := p.session
 	if s == nil || !p.current(e) {
 		return
@@ -301,6 +322,7 @@ func (p *Entity) gone(w *shard.Worker, e *envelope.Envelope) {
 		p.cut(w)
 		return
 	}
+
 	s.conn = 0
 	p.end(w, part.DownEnded)
 }
@@ -311,19 +333,23 @@ func (p *Entity) end(w *shard.Worker, why part.DownReason) {
 	p.ReportEnd(why)
 	topics := s.topics
 	s.topics = nil
+
 	for _, topic := range topics {
 		p.unindex(topic)
 		p.noteLeft(w.Now(), topic)
 		p.tellLeft(w, topic, s.id)
 	}
+
 	for i := range s.open { // an open call may be a join that the room has executed already
 		if r := s.open[i].room; r != nil && !slices.Contains(topics, r.topic) {
 			p.tellLeft(w, r.topic, s.id)
 		}
 	}
+
 	for _, topic := range topics {
 		p.notifyLeft(w, topic)
 	}
+
 	p.session = nil
 	p.dirty |= dirtySession
 	p.endAnswers(s)
@@ -352,6 +378,7 @@ func greeters(games map[string]*part.Game) []string {
 			topics = append(topics, name+":")
 		}
 	}
+
 	slices.Sort(topics)
 	return topics
 }
@@ -384,10 +411,12 @@ func (p *Entity) Kick(w *shard.Worker, reason string) bool {
 	if p.session == nil {
 		return false
 	}
+
 	p.start()
 	if p.session.conn != 0 {
 		p.send(envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeKicked, Reason: reason, RetryMS: -1}))
 	}
+
 	p.session.conn = 0
 	p.end(w, part.DownClosed)
 	p.finish(w)
@@ -400,6 +429,7 @@ func (p *Entity) expire(w *shard.Worker) {
 	if s == nil {
 		return
 	}
+
 	for i := 0; i < len(s.open); {
 		if o := s.open[i]; !o.deadline.After(now) {
 			p.fail(o.ref, protocol.CodeUnavailable, 100*time.Millisecond, "no answer within 10 s")
@@ -407,9 +437,11 @@ func (p *Entity) expire(w *shard.Worker) {
 		}
 		i++
 	}
+
 	if !s.rooms.IsZero() && !s.rooms.After(now) {
 		p.passAgain(w)
 	}
+
 	if s.conn == 0 && !s.expires.IsZero() && !s.expires.After(now) {
 		if p.outOfSight(s.node) {
 			s.expires = now.Add(p.deps.SessionTTL)
@@ -434,12 +466,14 @@ func (p *Entity) sessionDeadline() (at time.Time, ok bool) {
 		at = s.expires
 		ok = true
 	}
+
 	for _, o := range s.open {
 		if !ok || o.deadline.Before(at) {
 			at = o.deadline
 			ok = true
 		}
 	}
+
 	if !s.rooms.IsZero() && (!ok || s.rooms.Before(at)) {
 		at = s.rooms
 		ok = true

@@ -74,6 +74,7 @@ func (p *Entity) refusesReplaced(e *envelope.Envelope) bool {
 	if p.session == nil {
 		return false
 	}
+
 	present, _ := loginOf(p.Key, p.session.id)
 	goaway := protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player has logged in again since this session began", RetryMS: -1}
 	switch named, isResume := loginOf(p.Key, e.Session); {
@@ -83,6 +84,7 @@ func (p *Entity) refusesReplaced(e *envelope.Envelope) bool {
 	default:
 		return false
 	}
+
 	p.sendTo(p.gateway(e), e.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))
 	return true
 }

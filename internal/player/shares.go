@@ -29,13 +29,16 @@ const shareFor = 3 * membership.ShareEvery
 func (s *Shares) Put(now time.Time, m *membership.Share) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if old := s.get(now, m.Topic); old != nil && old.term > m.Term { // the sender was paused and is not the owner any more
 		return
 	}
+
 	s.values.Store(m.Topic, &share{SharedValue: part.SharedValue{Payload: m.Value}, term: m.Term, until: now.Add(shareFor)})
 	if now.Sub(s.swept) < shareFor {
 		return
 	}
+
 	s.swept = now
 	for topic, v := range s.values.Range {
 		if now.After(v.(*share).until) {

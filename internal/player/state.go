@@ -78,6 +78,7 @@ func (p *Entity) appendOldRefs(b []byte) []byte {
 			b = protocol.AppendUint(b, ref)
 		}
 	}
+
 	for _, o := range p.session.open {
 		if o.ref <= a.dropped {
 			b = protocol.AppendUint(b, o.ref)
@@ -125,9 +126,11 @@ func (p *Entity) record(c *state.Change, d dirt) {
 			c.Put(sessionSection, p.local.Scratch)
 		}
 	}
+
 	if d&dirtyOpen != 0 && p.session != nil {
 		p.recordOpen(c, false)
 	}
+
 	if d&dirtyLeaves != 0 {
 		p.local.Scratch = p.local.Scratch[:0]
 		p.EachCall(func(call *entity.Call, _ bool) {
@@ -150,6 +153,7 @@ func (p *Entity) whole(c *state.Change) {
 			p.putAnswer(c, a)
 		}
 	}
+
 	for _, pt := range p.parts {
 		pt.Record(c)
 		if pt.Noticed > 0 {
@@ -157,6 +161,7 @@ func (p *Entity) whole(c *state.Change) {
 			c.Put(noticeSection+pt.Topic, p.local.Scratch)
 		}
 	}
+
 	p.own.Record(c)
 	for _, g := range p.given {
 		c.Put(g.section(), p.appendGave(g))
@@ -217,11 +222,13 @@ func parseSession(b []byte) (*session, bool) {
 		good = good && ok
 		return string(v)
 	}
+
 	number := func() uint64 {
 		v, ok := c.Uint()
 		good = good && ok
 		return v
 	}
+
 	s.id = text()
 	s.node.Name = text()
 	s.node.Boot = number()
@@ -233,6 +240,7 @@ func parseSession(b []byte) (*session, bool) {
 	s.began = number()
 	s.lost = number()
 	s.attempt = number()
+
 	n, ok := c.Array()
 	if !ok || !good || n > len(b) { // not maxTopics: another version may have allowed more
 		return nil, false
@@ -240,6 +248,7 @@ func parseSession(b []byte) (*session, bool) {
 	for range n {
 		s.topics = append(s.topics, text())
 	}
+
 	s.dropped, _ = c.Int() // a session with a socket has none
 	return s, good && len(s.id) >= 6 && !slices.Contains(s.topics, "")
 }

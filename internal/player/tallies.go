@@ -122,6 +122,7 @@ func (l *Local) Safe(topic string) bool {
 			return false
 		}
 	}
+
 	if len(l.unsafe) == 0 {
 		l.unsafe = map[*Entity]string{} // a map never shrinks
 	}
@@ -177,10 +178,12 @@ func (p *Entity) gave(k given) *gave {
 		}
 		g = &gave{given: p.local.round(k)}
 	}
+
 	g.order = 1
 	if n := len(p.given); n > 0 {
 		g.order = p.given[n-1].order + 1
 	}
+
 	p.given = append(p.given, g)
 	return g
 }
@@ -233,16 +236,19 @@ func (g *gave) read(b []byte, player string) (ok bool) {
 	if g.order, ok = c.Uint(); !ok {
 		return false
 	}
+
 	n, ok := c.Array()
 	if !ok || n > part.TallySlots {
 		return false
 	}
+
 	g.Slots = make([]int64, n)
 	for i := range g.Slots {
 		if g.Slots[i], ok = c.Int(); !ok {
 			return false
 		}
 	}
+
 	if score, hasScore := c.Int(); hasScore {
 		label, _ := c.Text()
 		g.Score = &part.Scored{Player: player, Label: string(label), Score: int32(score)}

@@ -35,12 +35,14 @@ func (p *Entity) refusesJoin(now time.Time, ref uint64, topic string) bool {
 	if p.session.in(topic) || slices.Contains(joining, topic) {
 		return false
 	}
+
 	occupied := len(p.session.topics) + len(joining)
 	wait := leftFor
 	if occupied-len(leaving) >= maxTopics {
 		p.settle(ref, &tooManyTopics, false)
 		return true
 	}
+
 	for _, l := range p.left {
 		if l.topic == topic {
 			return false
@@ -49,6 +51,7 @@ func (p *Entity) refusesJoin(now time.Time, ref uint64, topic string) bool {
 			occupied, wait = occupied+1, min(wait, l.until.Sub(now))
 		}
 	}
+
 	if occupied >= maxTopics {
 		p.fail(ref, protocol.CodeBusy, wait, "you were in 128 topics within 10 s: wait before you join another")
 		return true
@@ -87,11 +90,13 @@ func (p *Entity) joined(w *shard.Worker, topic string, noticed uint64) {
 	if p.session.in(topic) {
 		return
 	}
+
 	if len(p.session.topics) >= maxTopics {
 		p.noteLeft(w.Now(), topic)
 		p.tellLeft(w, topic, p.session.id)
 		return
 	}
+
 	p.session.topics = append(p.session.topics, topic)
 	p.dirty |= dirtySession | dirtyState
 	p.index(topic)
@@ -106,6 +111,7 @@ func (p *Entity) index(topic string) {
 	if p.find(topic) == nil {
 		return
 	}
+
 	m := p.local.topics[topic]
 	if m == nil {
 		m = map[*Entity]struct{}{}
@@ -164,6 +170,7 @@ func (p *Entity) tellStaleRefs() {
 	if len(s.topics) == 0 { // the hot path of a player without rooms must not allocate
 		return
 	}
+
 	m := membership.Stale{Player: p.Key, Session: s.id, Except: numbers(p.appendOldRefs(nil)),
 		UpTo: s.answers.dropped, HasManyTopics: len(s.topics) > fewTopics}
 	for _, topic := range s.topics {

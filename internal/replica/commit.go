@@ -25,13 +25,16 @@ func (p *partition) commit(r *Record, c *state.Change, a action, isDurable bool)
 	if r.base == nowhere {
 		a = whole
 	}
+
 	p.last++
 	r.version = p.presentVersion()
 	r.changed = p.all.now.Load()
 	r.base = shared
+
 	if isDurable {
 		p.makeDurable(r)
 	}
+
 	if len(o.followers) > 0 || p.writes() && !o.isCutOff {
 		buf := buffers.Get().(*[]byte)
 		*buf = c.Append((*buf)[:0])
@@ -48,6 +51,7 @@ func (p *partition) commit(r *Record, c *state.Change, a action, isDurable bool)
 		p.saveChange(r, (*buf)[:end], a == whole)
 		buffers.Put(buf)
 	}
+
 	p.raise()
 	p.awaitIfNeeded(r)
 }
@@ -104,11 +108,13 @@ func (p *partition) raise() {
 		o.confirmed = endless
 		return
 	}
+
 	memory := p.last
 	disk := p.saving.position
 	if p.all.opt.Store == store.InMemory {
 		disk = p.last
 	}
+
 	for _, f := range o.followers {
 		if f.standing == filling {
 			continue
@@ -118,11 +124,13 @@ func (p *partition) raise() {
 			disk = min(disk, f.has.disk)
 		}
 	}
+
 	lift := func(v *store.Version, position uint64) {
 		if next := (store.Version{Term: o.term, Count: position}); position >= o.first && v.Before(next) {
 			*v = next
 		}
 	}
+
 	lift(&o.confirmed, memory)
 	lift(&p.stored, min(memory, disk))
 }
@@ -146,11 +154,13 @@ func (p *partition) releaseRecord(r *Record) (isFree bool) {
 		shard.Resume(&h.env)
 		p.all.opt.Leave(&h.env, h.node)
 	}
+
 	clear(r.held[:sent])
 	r.held = r.held[sent:]
 	if len(r.held) > 0 || p.mustWait(r.version, r.durable) {
 		return false
 	}
+
 	r.held = nil
 	r.isAwaited = false
 	r.waits.Store(r.phase == forgotten) // set last: until now new messages of the entity queue up behind those that have just left

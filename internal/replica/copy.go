@@ -45,6 +45,7 @@ func (ps *Partitions) Receive(from envelope.NodeID, e *envelope.Envelope) {
 	if int(e.Part) >= shard.Partitions {
 		return
 	}
+
 	p := ps.lock(e.Part)
 	defer p.mu.Unlock()
 	switch e.Kind {
@@ -122,6 +123,7 @@ func (p *partition) check(c earlyCheck, entries []byte) {
 		}
 		return
 	}
+
 	theirs, ok := parseEntries(entries)
 	if !ok {
 		return
@@ -129,6 +131,7 @@ func (p *partition) check(c earlyCheck, entries []byte) {
 	if p.early != nil && p.early.term <= c.term {
 		p.early = nil
 	}
+
 	p.copy = copyState{round: c.round, awaited: map[string]struct{}{}}
 	p.restartSaving()
 	var keys []byte
@@ -144,6 +147,7 @@ func (p *partition) check(c earlyCheck, entries []byte) {
 			want(key)
 		}
 	}
+
 	for key, r := range p.records {
 		switch _, isListed := theirs[key]; {
 		case isListed:
@@ -166,6 +170,7 @@ func (p *partition) update(u *update) {
 	if u.round == c.round && u.number <= c.taken {
 		return
 	}
+
 	if u.round != c.round || u.number != c.taken+1 || !p.apply(u) {
 		if c.gap != u.round && p.early == nil {
 			c.gap = u.round
@@ -173,6 +178,7 @@ func (p *partition) update(u *update) {
 		}
 		return
 	}
+
 	c.taken = u.number
 	if u.position > 0 {
 		p.stored = u.stored
@@ -181,6 +187,7 @@ func (p *partition) update(u *update) {
 	if u.isDurable {
 		c.urgent = max(c.urgent, u.position)
 	}
+
 	c.position = max(c.position, u.position)
 	if u.position > p.saving.position {
 		p.save(urgencyOf(u.isDurable))
@@ -210,6 +217,7 @@ func (p *partition) apply(u *update) bool {
 	if shard.PartitionOf(u.key) != p.number {
 		return false
 	}
+
 	c := &p.copy
 	r := p.records[u.key]
 	_, isAwaited := c.awaited[u.key]
@@ -226,6 +234,7 @@ func (p *partition) apply(u *update) bool {
 			r.isEvicted = true
 		}
 		return true
+
 	case edit:
 		return isAwaited || r != nil && p.edit(r, u)
 	default:
@@ -240,9 +249,11 @@ func (p *partition) edit(r *Record, u *update) bool {
 			err = r.sections.Apply(u.body)
 		}
 	}
+
 	if err != nil {
 		return false
 	}
+
 	p.changed(r, u)
 	p.saveChange(r, u.body, false)
 	return true
@@ -261,6 +272,7 @@ func (p *partition) grow(g *growingState, u *update) bool {
 	if p.copy.growing == g {
 		p.copy.growing = nil
 	}
+
 	delete(p.copy.awaited, g.key)
 	r := p.records[g.key]
 	if r != nil && r.phase == running { // its worker is blocked
@@ -269,6 +281,7 @@ func (p *partition) grow(g *growingState, u *update) bool {
 	if r == nil || r.phase == forgotten {
 		r = p.add(g.key)
 	}
+
 	r.sections = g.sections
 	r.phase = resting
 	r.base = shared

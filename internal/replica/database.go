@@ -54,11 +54,14 @@ func (k *Keeper) retryLocked(ctx context.Context) {
 func (k *Keeper) watchDatabase(outer context.Context) error {
 	k.watching.Lock()
 	defer k.watching.Unlock()
+
 	k.mu.Lock()
 	before := k.lastBatches // copied first: a write that ends during the question may be missing in the answer
 	k.mu.Unlock()
+
 	ctx, cancel := context.WithTimeout(outer, readWait)
 	defer cancel()
+
 	now, err := k.opt.Store.(store.Database).LastBatches(ctx)
 	if err == nil || errors.Is(err, store.ErrRefused) { // probe reports the other errors, and sees sooner when they end
 		k.note(&k.rightsError, err)
@@ -66,6 +69,7 @@ func (k *Keeper) watchDatabase(outer context.Context) error {
 	if err != nil || !k.hasGoneBack(before[:], now) {
 		return err
 	}
+
 	k.metrics.wentBack.Inc()
 	k.opt.Log.Error("the database went back: it has lost writes that it had committed. What is in memory is written again")
 	for p := range k.parts.each {
@@ -82,6 +86,7 @@ func (k *Keeper) watchDatabase(outer context.Context) error {
 func (k *Keeper) hasGoneBack(before, now []store.Version) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	isBehind := k.isBehind
 	for part := range min(len(before), len(now)) {
 		isBehind = isBehind || now[part].Before(before[part])
@@ -89,6 +94,7 @@ func (k *Keeper) hasGoneBack(before, now []store.Version) bool {
 			k.lastBatches[part] = now[part]
 		}
 	}
+
 	k.isBehind = false
 	k.hasWorked = true
 	if isBehind {

@@ -97,6 +97,7 @@ func (ps *Partitions) Feed() (more bool) {
 	ps.hungry = shard.PartSet{}
 	ps.isReported = true
 	ps.mu.Unlock()
+
 	if !isReported && table != 0 && ps.opt.Filled != nil {
 		ps.opt.Filled(table, filled)
 	}
@@ -107,6 +108,7 @@ func (ps *Partitions) Feed() (more bool) {
 	if ps.opt.IsBusy != nil && ps.opt.IsBusy() {
 		ps.budget = 0
 	}
+
 	var left shard.PartSet
 	for part := range hungry.All {
 		p := ps.lock(part)
@@ -117,8 +119,10 @@ func (ps *Partitions) Feed() (more bool) {
 		}
 		p.mu.Unlock()
 	}
+
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
+
 	ps.hungry.AddAll(&left)
 	return !left.Empty()
 }
@@ -141,9 +145,11 @@ func (p *partition) feed(f *follower) (isHungry bool) {
 			ps.budget -= p.supply(f, key)
 		}
 	}
+
 	if f.progress == catching && f.listed != lastKey && f.page == noPage {
 		p.list(f)
 	}
+
 	p.caughtUp(f)
 	return f.progress == catching
 }
@@ -178,6 +184,7 @@ func (p *partition) request(f *follower, key string) (arrived func(all *state.Ch
 		if p.follower(f.node, id) != f {
 			return
 		}
+
 		f.wanted--
 		_, isMissing := f.missing[key]
 		switch {
@@ -229,9 +236,11 @@ func (p *partition) sendPiece(f *follower) (sent int) {
 	t.next.body, t.next.hasMore = t.cut.Next(t.next.body[:0])
 	p.send(f, &t.next)
 	t.next.action = piece
+
 	if t.next.hasMore {
 		return len(t.next.body)
 	}
+
 	f.transfer = nil
 	for i := range t.later {
 		p.send(f, &t.later[i])

@@ -81,12 +81,15 @@ func NewKeeper(parts *Partitions, opt KeeperOptions) *Keeper {
 func (k *Keeper) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	for range readers {
 		wg.Go(func() { k.serveReads(ctx) })
 	}
+
 	wg.Go(func() { every(ctx, probeEvery, func(ctx context.Context) { k.probe(ctx) }) })
 	wg.Go(func() { every(ctx, probeEvery, func(context.Context) { k.judge() }) })
 	wg.Go(func() { every(ctx, 100*time.Millisecond, k.restore) })
+
 	if k.parts.opt.Store == store.InDatabase {
 		wg.Go(func() { every(ctx, probeEvery, k.retryLocked) })
 		wg.Go(func() {
@@ -95,8 +98,10 @@ func (k *Keeper) Run(ctx context.Context) {
 			every(ctx, watchEvery, watch)
 		})
 	}
+
 	tick := time.NewTimer(saveEvery)
 	defer tick.Stop()
+
 	serial := uint64(0)
 	last := uint16(0)
 	for ctx.Err() == nil {
@@ -108,6 +113,7 @@ func (k *Keeper) Run(ctx context.Context) {
 			tick.Reset(wait.OnBeat(saveEvery))
 		case <-k.parts.storing.wake:
 		}
+
 		if batches := k.parts.takeBatches(all, last); len(batches) > 0 {
 			serial = serial + 1
 			last = batches[len(batches)-1].part
@@ -155,14 +161,17 @@ func (k *Keeper) attempt(ctx context.Context, sealed []*sealedBatch) error {
 		batches[i] = b.forStore()
 		wait += time.Duration(b.size()) * time.Second >> 20
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
+
 	began := time.Now()
 	refused, err := k.opt.Store.Save(ctx, uint64(k.parts.table.Load().Cluster), batches)
 	k.metrics.observe("write", began, err)
 	if err != nil {
 		return err
 	}
+
 	for _, b := range sealed {
 		var refusal *store.Refusal
 		if i := slices.IndexFunc(refused, func(r store.Refusal) bool { return r.Part == b.part }); i >= 0 {
@@ -171,6 +180,7 @@ func (k *Keeper) attempt(ctx context.Context, sealed []*sealedBatch) error {
 		k.parts.written(b, refusal)
 		k.noteAnswer(b, refusal)
 	}
+
 	k.noteMarks(batches)
 	return nil
 }
@@ -200,15 +210,18 @@ func (k *Keeper) read(ctx context.Context, r *read) error {
 	if err != nil {
 		return err
 	}
+
 	try := func(wait time.Duration) error {
 		ctx, cancel := context.WithTimeout(ctx, wait)
 		defer cancel()
 		return r.run(ctx, k.opt.Store)
 	}
+
 	began := time.Now()
 	if err = try(readWait); errors.Is(err, context.DeadlineExceeded) && k.probe(ctx) {
 		err = try(largeReadWait) // the store works, so the entity is large. Example: a room with a board of a million rows
 	}
+
 	k.metrics.observe("load", began, err)
 	k.NoteDamage(err)
 	return err
@@ -220,12 +233,14 @@ func (k *Keeper) probe(outer context.Context) (works bool) {
 	key := cmp.Or(k.nextDamaged(), "probe")
 	ctx, cancel := context.WithTimeout(outer, readWait)
 	defer cancel()
+
 	_, err := k.opt.Store.Load(ctx, shard.PartitionOf(key), key, 0)
 	if err == nil {
 		k.noteRepair(key)
 	} else if errors.As(err, new(*store.DamagedError)) {
 		err = nil
 	}
+
 	if outer.Err() == nil {
 		k.note(&k.readError, err)
 	}
@@ -244,6 +259,7 @@ func (k *Keeper) note(field *error, err error) {
 func (k *Keeper) judge() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	err := cmp.Or(k.writeError, k.readError, k.rightsError)
 	if disk, ok := k.opt.Store.(interface{ Failure() error }); ok && err == nil {
 		err = disk.Failure()
@@ -251,6 +267,7 @@ func (k *Keeper) judge() {
 	if err == nil && k.writeAge() > slowWrite {
 		err = fmt.Errorf("a write takes longer than %v", slowWrite)
 	}
+
 	switch before := k.parts.StoreFailure(); {
 	case before == nil && err != nil:
 		k.opt.Log.Error("the store does not work: games go on, changes wait in memory, durable commands are refused", "err", err)
@@ -281,6 +298,7 @@ func (k *Keeper) restore(ctx context.Context) {
 		if owner == nil || k.readFailure() != nil { // a full disk can still be read
 			continue
 		}
+
 		scan, cancel := context.WithTimeout(ctx, scanWait)
 		err := k.opt.Store.Scan(scan, part, func(r store.Record, damage error) error {
 			k.NoteDamage(damage)
@@ -292,17 +310,20 @@ func (k *Keeper) restore(ctx context.Context) {
 			k.opt.Build(r.Key)
 			return limit.Wait(scan)
 		})
+
 		cancel()
 		if err != nil {
 			k.opt.Log.Debug("a partition is not restored yet", "partition", part, "err", err)
 			continue
 		}
+
 		k.parts.restore(part, owner, nil)
 		if entities > 0 && time.Since(told) >= time.Second {
 			told = time.Now()
 			k.opt.Log.Info("restoring entities from the store", "entities", entities, "percent", 100*int(part)/shard.Partitions)
 		}
 	}
+
 	if entities > 0 {
 		k.opt.Log.Info("entities are restored from the store", "entities", entities, "took", time.Since(began).Round(time.Millisecond))
 	}
@@ -316,6 +337,7 @@ func (k *Keeper) Problems() (why []string) {
 	if err := k.parts.StoreFailure(); err != nil {
 		why = append(why, fmt.Sprintf("the store does not work, %d changed entities wait in memory: %v", k.parts.storing.records.Load(), err))
 	}
+
 	fenced := 0
 	locked := 0
 	for p := range k.parts.each {
@@ -326,20 +348,24 @@ func (k *Keeper) Problems() (why []string) {
 			locked++
 		}
 	}
+
 	if locked > 0 {
 		why = append(why, fmt.Sprintf("the changes of %d partitions wait for rows that another transaction has locked: see pg_locks", locked))
 	}
 	if fenced > 0 {
 		why = append(why, fmt.Sprintf("the database knows a newer owner of %d partitions: their changes wait in memory", fenced))
 	}
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	if len(k.damaged) > 0 {
 		why = append(why, fmt.Sprintf("the stored state of at least %d entities is damaged, and they are refused; one is %s. "+
 			"gamed backup names them all", len(k.damaged), slices.Min(k.damaged)))
 	} else if files, ok := k.opt.Store.(interface{ IsDamaged() bool }); ok && files.IsDamaged() {
 		why = append(why, "a block of the store's files is damaged: see gamed store check")
 	}
+
 	if !k.wentBack.IsZero() && time.Since(k.wentBack) < reportFor {
 		why = append(why, "the database went back and lost committed writes: entities in memory were written again, others may be old")
 	}

@@ -79,6 +79,7 @@ func (p *partition) read(run func(context.Context, store.Store) error, done func
 		p.save(atOnce)
 		return
 	}
+
 	select {
 	case p.all.storing.reads <- r:
 	default:
@@ -105,6 +106,7 @@ const parkedFor = 5 * time.Second
 func (ps *Partitions) Load(part uint16, key string, done func(error)) (isBegun bool) {
 	p := ps.lock(part)
 	defer p.mu.Unlock()
+
 	if r := p.records[key]; r != nil && r.phase == running { // its entity ended in a panic
 		p.abandon(r)
 	}
@@ -115,6 +117,7 @@ func (ps *Partitions) Load(part uint16, key string, done func(error)) (isBegun b
 	if p.reserve(key) || p.owner == nil {
 		return false
 	}
+
 	p.load(key, func(err error) {
 		p.reserve(key)
 		done(err)
@@ -142,12 +145,14 @@ func (p *partition) load(key string, done func(error)) {
 		l.waiters = append(l.waiters, done)
 		return
 	}
+
 	l := &load{[]func(error){done}}
 	owner := p.owner
 	term := p.line.OwnerTerm
 	if p.reading.loads == nil {
 		p.reading.loads = map[string]*load{}
 	}
+
 	key = strings.Clone(key)
 	p.reading.loads[key] = l
 	var found store.Record
@@ -172,11 +177,13 @@ func (p *partition) adopt(found *store.Record) {
 	if p.records[found.Key] != nil {
 		return
 	}
+
 	delete(p.reading.loads, found.Key)
 	r := p.add(found.Key)
 	r.sections = state.Pack(found.Sections)
 	r.version = found.Version
 	r.base = storedOnly
+
 	if r.version.IsZero() {
 		r.version = p.presentVersion()
 		if r.isEmpty() {
@@ -234,6 +241,7 @@ func (p *partition) list(f *follower) {
 	id := f.id
 	after := f.listed
 	f.page = pageRead
+
 	var page []store.Entry
 	p.read(func(ctx context.Context, s store.Store) (err error) {
 		page, err = s.(store.Files).List(ctx, p.number, after, pageSize)
@@ -268,6 +276,7 @@ func (p *partition) compare(id roundID, l *listing) {
 	if !ok || p.all.opt.Store != store.InFiles {
 		return
 	}
+
 	var page []store.Entry
 	p.read(func(ctx context.Context, s store.Store) (err error) {
 		page, err = s.(store.Files).List(ctx, p.number, l.After, pageSize)
@@ -276,6 +285,7 @@ func (p *partition) compare(id roundID, l *listing) {
 		if err != nil || p.copy.round != id {
 			return
 		}
+
 		for _, e := range page {
 			if theirs[e.Key] == e.Version && !e.Version.IsZero() {
 				delete(theirs, e.Key)
@@ -283,6 +293,7 @@ func (p *partition) compare(id roundID, l *listing) {
 				theirs[e.Key] = e.Version
 			}
 		}
+
 		w := wants{Until: min(l.Until, endOf(page))}
 		for _, key := range slices.Sorted(maps.Keys(theirs)) {
 			if key <= w.Until && p.records[key] == nil {

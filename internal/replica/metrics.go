@@ -24,15 +24,18 @@ func newKeeperMetrics(k *Keeper) *keeperMetrics {
 		wentBack: group.Counter("went_back_total", "Times that the database lacked writes which it had committed."),
 		refused:  group.Counter("late_total", "Batches that the database refused: it knows a newer owner, or has gone back."),
 	}
+
 	for _, op := range []string{"write", "load"} {
 		m.seconds.WithLabelValues(op)
 		m.failures.WithLabelValues(op)
 	}
+
 	s := &k.parts.storing
 	k.opt.Registerer.MustRegister(m.seconds)
 	group.GaugeFunc("unsaved", "Entities whose last change is not in the store yet.", func() float64 { return float64(s.records.Load()) })
 	group.GaugeFunc("unsaved_bytes", "Bytes of their changes.", func() float64 { return float64(s.bytes.Load()) })
 	group.GaugeFunc("oldest_unsaved_seconds", "How long the present write has been tried.", func() float64 { return k.writeAge().Seconds() })
+
 	group.GaugeFunc("breaker", "0: the store works; 2: it does not, and durable commands are refused.", func() float64 {
 		if k.parts.StoreFailure() != nil {
 			return 2

@@ -55,16 +55,19 @@ func (k *Keeper) Read(ctx context.Context, key string) (state.Sections, error) {
 func (ps *Partitions) Erase(key string) (store.Version, error) {
 	p := ps.lock(shard.PartitionOf(key))
 	defer p.mu.Unlock()
+
 	if p.owner == nil {
 		return store.Version{}, errNotOwner
 	}
 	if err := p.storable(); err != nil {
 		return store.Version{}, err
 	}
+
 	r := p.records[key]
 	if r == nil {
 		r = p.add(key)
 	}
+
 	delete(p.reading.loads, key) // a read that is on its way must not bring the state back
 	p.end(r, true)
 	return r.version, nil
@@ -90,15 +93,18 @@ func (k *Keeper) Snapshot(ctx context.Context, parts shard.PartSet) (store.Scann
 			p.save(atOnce)
 		}
 	}
+
 	for part := range parts.All {
 		if err := k.parts.await(ctx, part, func(p *partition) bool { return p.saving.position >= last[part] }); err != nil {
 			return nil, err
 		}
 	}
+
 	snapshot, err := k.opt.Store.Snapshot(ctx)
 	if err != nil || k.parts.opt.Store != store.InDatabase {
 		return snapshot, err
 	}
+
 	// The snapshot may be that of a standby which has just been promoted, and lacks acknowledged changes.
 	err = k.watchDatabase(ctx)
 	k.mu.Lock()
@@ -106,6 +112,7 @@ func (k *Keeper) Snapshot(ctx context.Context, parts shard.PartSet) (store.Scann
 		err = errWentBack
 	}
 	k.mu.Unlock()
+
 	if err != nil {
 		return nil, errors.Join(err, snapshot.Close())
 	}
@@ -121,6 +128,7 @@ func (ps *Partitions) Clear(files func() error) (isCleared bool, err error) {
 	if t.IsCutOff || slices.ContainsFunc(t.Lines[:], func(l shard.Line) bool { return slices.ContainsFunc(l.Seats, counts) }) {
 		return false, nil
 	}
+
 	err = files()
 	for p := range ps.each {
 		p.dropMemory(true) // a batch that was on its way may still arrive, so the partition is erased after it

@@ -108,9 +108,11 @@ func (o *Outbox) Refusal() error {
 	if o.record == nil || !o.Waits() {
 		return nil
 	}
+
 	p := o.at
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	switch {
 	case p.owner != nil && p.stored.Before(o.record.durable) && p.storable() != nil:
 		return ErrUnstored
@@ -145,11 +147,13 @@ func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 	if o.at == nil {
 		o.attach(policy.Parts, key)
 	}
+
 	p := o.at
 	b := o.batch
 	isDurable := o.isDurable
 	o.batch = nil
 	o.isDurable = false
+
 	if change.Empty() && !isDurable && !o.Waits() { // the usual read
 		for i := 0; b != nil && i < len(b.list); i++ {
 			p.all.opt.Leave(&b.list[i].env, b.list[i].node)
@@ -157,13 +161,16 @@ func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 		b.free()
 		return
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	defer b.free()
+
 	if !o.mayCommit(key) { // the node was replaced as owner: nobody may hear of this change. The worker drops the entity next
 		o.disown(change, isDurable)
 		return
 	}
+
 	if !change.Empty() {
 		if o.record == nil {
 			o.record = p.add(key)
@@ -178,6 +185,7 @@ func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 			p.spread(&update{action: mark, isDurable: true})
 		}
 	}
+
 	for i := 0; b != nil && i < len(b.list); i++ {
 		p.let(o.record, &b.list[i])
 	}
@@ -216,6 +224,7 @@ func (o *Outbox) Last(policy *Policy, n envelope.NodeID, e *envelope.Envelope) {
 func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole func(*state.Change)) {
 	p := policy.Parts.lock(shard.PartitionOf(key))
 	defer p.mu.Unlock()
+
 	o.at = p
 	o.poisons = s[poisonSection]
 	r := p.records[key]
@@ -227,14 +236,17 @@ func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole fu
 		o.disown(nil, false)
 		return
 	}
+
 	isOwnState := r.phase == building // otherwise the entity replaces one that has panicked, and may have changed something before
 	o.record = r
 	r.phase = running
 	r.sections = state.Packed{}
 	r.poisons = o.poisons
+
 	if isOwnState && (r.base == shared || p.owner == nil) {
 		return
 	}
+
 	var all state.Change
 	whole(&all)
 	switch {
@@ -263,10 +275,12 @@ func (o *Outbox) Drop(policy *Policy, key string, hasState bool) {
 	if o.at == nil {
 		o.attach(policy.Parts, key)
 	}
+
 	p := o.at
 	r := o.record
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	switch {
 	case r == nil || !o.mayCommit(key):
 	case r.base == nowhere:

@@ -98,11 +98,13 @@ func (p *partition) lead(t *shard.Table, old *shard.Line) {
 	} else if p.line.Term == old.Term {
 		return
 	}
+
 	o := p.owner
 	before := o.followers
 	o.followers = nil
 	p.saving.isFenced = false
 	p.setFilled(false)
+
 	for _, node := range t.CopiesOf(p.number) {
 		if i := slices.IndexFunc(before, func(f *follower) bool { return f.node == node && f.standing >= reported }); i >= 0 {
 			before[i].standing = aCopy
@@ -111,6 +113,7 @@ func (p *partition) lead(t *shard.Table, old *shard.Line) {
 			p.addFollower(node, aCopy)
 		}
 	}
+
 	for _, node := range t.With(shard.Filling, p.number) {
 		p.addFollower(node, filling)
 	}
@@ -131,10 +134,12 @@ func (p *partition) takeOver(isCutOff bool) {
 		p.copy = copyState{}
 		p.isOwned.Store(true)
 	}
+
 	o := p.owner
 	p.last++
 	*o = ownerState{term: p.line.OwnerTerm, first: p.last, isCutOff: isCutOff, waiting: o.waiting}
 	p.restartSaving()
+
 	for _, r := range p.records {
 		isNew := r.version.IsZero() && !isCutOff
 		if isNew {
@@ -144,6 +149,7 @@ func (p *partition) takeOver(isCutOff bool) {
 		if isNew || p.all.opt.Store == store.InDatabase && p.stored.Before(r.version) {
 			p.saveWhole(r)
 		}
+
 		r.isEvicted = false
 		if r.isEmpty() {
 			o.ended = append(o.ended, r)
@@ -186,6 +192,7 @@ func (p *partition) resign() {
 	for _, r := range p.records {
 		r.waits.Store(true)
 	}
+
 	p.owner = nil
 	p.isOwned.Store(false)
 	p.copy = copyState{releasing: p.all.opt.Now()}
@@ -202,6 +209,7 @@ func (p *partition) startRound(f *follower) {
 		f.listed = ""
 		f.has = confirmation{}
 	}
+
 	entries := make([]byte, 0, 32*len(p.records))
 	for _, key := range slices.Sorted(maps.Keys(p.records)) { // sorted, so that a simulation can be repeated
 		entries = appendEntry(entries, key, p.records[key].version)
@@ -239,6 +247,7 @@ func (p *partition) needsMark(f *follower, silent time.Duration) bool {
 	if hasNews && f.told.stored.Before(p.owner.durable) { // as the next owner, it would hold that entity back while the store is down
 		return true
 	}
+
 	switch {
 	case p.all.opt.Store == store.InMemory || silent < answerIn:
 		return false
@@ -278,6 +287,7 @@ func (p *partition) wants(f *follower, w *wants) {
 	default:
 		return
 	}
+
 	f.at = p.all.opt.Now()
 	for c := protocol.NewCursor(w.Keys); len(c.Rest()) > 0; {
 		key, ok := c.Text()
@@ -288,6 +298,7 @@ func (p *partition) wants(f *follower, w *wants) {
 			p.sendLater(f, string(key))
 		}
 	}
+
 	if !p.caughtUp(f) {
 		p.needsFood()
 	}
@@ -313,6 +324,7 @@ func (p *partition) confirm(f *follower, c *confirmation) {
 	if c.number > f.acked {
 		f.acked, f.at = c.number, p.all.opt.Now()
 	}
+
 	f.has = confirmation{memory: max(f.has.memory, c.memory), disk: max(f.has.disk, c.disk), term: max(f.has.term, c.term),
 		isDiskFailing: c.isDiskFailing}
 	if c.memory > 0 && f.progress == following {
@@ -343,10 +355,12 @@ func (p *partition) send(f *follower, u *update) {
 	if !f.owesAnswer() {
 		f.at = p.all.opt.Now() // the time to answer starts now
 	}
+
 	f.sent++
 	u.round = f.id
 	u.number = f.sent
 	u.position = 0
+
 	if f.progress == following {
 		u.position = p.last
 		u.stored = p.stored
@@ -355,10 +369,12 @@ func (p *partition) send(f *follower, u *update) {
 		f.told.stored = u.stored
 		f.told.isRestored = u.isRestored
 	}
+
 	e := outgoing.Get().(*envelope.Envelope)
 	e.Kind = envelope.Replicate
 	e.Key = u.key
 	e.Payload = u.append(e.Payload)
+
 	if p.sendOutgoing(f.node, e) != nil {
 		f.progress = lost
 	}

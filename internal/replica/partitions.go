@@ -95,6 +95,7 @@ func NewPartitions(opt PartitionsOptions) *Partitions {
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
+
 	ps := &Partitions{opt: opt, epoch: opt.Now()}
 	ps.storing.wake, ps.storing.reads = make(chan struct{}, 1), make(chan read, readsFor(opt.Store))
 	ps.table.Store(shard.Initial())
@@ -151,11 +152,13 @@ func (ps *Partitions) Install(t *shard.Table) (c Change) {
 		p.role = roles[p.number]
 		p.line = t.Lines[p.number]
 		p.leader, _ = t.OwnerOf(p.number)
+
 		startsAnew := p.line.StartTerm > before.Term || !t.Follows(before)
 		if p.owner != nil && (p.role != shard.Owner || startsAnew) {
 			c.Lost = append(c.Lost, p.number)
 			p.resign()
 		}
+
 		// A table that does not list this process may still name its data directory (rule 6).
 		isNews := was != shard.Nothing || !wasListed
 		isUnnamed := p.role == shard.Nothing && isListed && isNews
@@ -171,6 +174,7 @@ func (ps *Partitions) Install(t *shard.Table) (c Change) {
 		}
 		p.lead(t, &old)
 	}
+
 	ps.setFilledBy(t.Term)
 	return c
 }
@@ -200,6 +204,7 @@ func (ps *Partitions) Keys(part uint16) []string {
 func (ps *Partitions) Take(key string, part uint16) (s state.Sections, idle time.Duration) {
 	p := ps.lock(part)
 	defer p.mu.Unlock()
+
 	r := p.records[key]
 	if r == nil || p.owner == nil || r.isDamaged() {
 		return nil, 0
@@ -208,6 +213,7 @@ func (ps *Partitions) Take(key string, part uint16) (s state.Sections, idle time
 		p.abandon(r)
 		return nil, 0
 	}
+
 	r.phase = building
 	if r.isEmpty() {
 		return nil, 0

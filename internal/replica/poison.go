@@ -19,9 +19,11 @@ const poisonSection = "!"
 func (ps *Partitions) Poison(key string, command uint64) {
 	p := ps.lock(shard.PartitionOf(key))
 	defer p.mu.Unlock()
+
 	if p.owner == nil {
 		return
 	}
+
 	r := p.records[key]
 	if r == nil && ps.opt.Store == store.InMemory {
 		r = p.add(key)
@@ -30,6 +32,7 @@ func (ps *Partitions) Poison(key string, command uint64) {
 	if r == nil || r.phase != running && !r.isEmpty() { // it is not a handler that blocks
 		return
 	}
+
 	var c state.Change
 	r.phase, r.poisons = running, binary.BigEndian.AppendUint64(slices.Clip(r.poisons), command)
 	c.Put(poisonSection, r.poisons)

@@ -132,6 +132,7 @@ func (p *partition) restartSaving() {
 	s.epoch++
 	s.position = 0
 	s.serial = 0
+
 	if p.all.opt.Store == store.InDatabase {
 		for _, r := range s.dirty {
 			p.discardUnsaved(r)
@@ -143,6 +144,7 @@ func (p *partition) restartSaving() {
 		}
 		p.reading.isAllowed = false // until the database has this owner's term (rule 2)
 	}
+
 	if p.owner != nil {
 		p.save(atOnce)
 	}
@@ -157,10 +159,12 @@ func (p *partition) saveChange(r *Record, change []byte, isWhole bool) {
 		p.saveWhole(r)
 		return
 	}
+
 	u := p.unsavedOf(r)
 	if isWhole {
 		p.resetUnsaved(u, allChanges)
 	}
+
 	if u.kind <= allChanges {
 		before := u.changes.Len()
 		u.changes.AddEncoded(change)
@@ -214,6 +218,7 @@ func (p *partition) seal() {
 	if p.owner != nil {
 		b.position = p.last
 	}
+
 	s.dirty = slices.DeleteFunc(s.dirty, func(r *Record) bool {
 		if r.unsaved != nil && !p.completeUnsaved(r) {
 			return false
@@ -226,6 +231,7 @@ func (p *partition) seal() {
 		}
 		return true
 	})
+
 	b.isComplete = len(s.dirty) == 0
 	s.sealed = b
 	s.urgency = never
@@ -301,8 +307,10 @@ func (ps *Partitions) takeBatches(all bool, behind uint16) (batches []*sealedBat
 		chosen = s.due
 		s.due = shard.PartSet{}
 	}
+
 	s.urgent = shard.PartSet{}
 	s.mu.Unlock()
+
 	records := 0
 	bytes := 0
 	for i := range uint16(shard.Partitions) {
@@ -324,6 +332,7 @@ func (ps *Partitions) takeBatches(all bool, behind uint16) (batches []*sealedBat
 func (ps *Partitions) takeBatch(part uint16) *sealedBatch {
 	p := ps.lock(part)
 	defer p.mu.Unlock()
+
 	if p.saving.sealed == nil {
 		if !p.writes() {
 			p.saving.urgency = never
@@ -331,6 +340,7 @@ func (ps *Partitions) takeBatch(part uint16) *sealedBatch {
 		}
 		p.seal()
 	}
+
 	b := p.saving.sealed
 	switch {
 	case b.isTaken: // it waits for a locked row
@@ -371,6 +381,7 @@ func (b *sealedBatch) forStore() store.Batch {
 func (ps *Partitions) written(b *sealedBatch, refusal *store.Refusal) {
 	p := ps.lock(b.part)
 	defer p.mu.Unlock()
+
 	s := &p.saving
 	switch {
 	case refusal != nil && refusal.Reason == store.Locked:
@@ -402,11 +413,13 @@ func (p *partition) saved() {
 	s := &p.saving
 	b := p.saving.sealed
 	p.unseal()
+
 	for _, r := range b.records {
 		if r.isEvicted && r.isSaved() && r.phase != forgotten {
 			p.forget(r)
 		}
 	}
+
 	if s.urgency != never {
 		p.all.wakeKeeper(p.number, s.urgency)
 	}
@@ -416,6 +429,7 @@ func (p *partition) saved() {
 	if b.epoch != s.epoch || !b.isComplete || b.position <= s.position {
 		return
 	}
+
 	isAwaited := s.position < p.copy.urgent || p.role == shard.Filling
 	s.position = b.position
 	if p.owner != nil {

@@ -27,6 +27,7 @@ func (h *Home) called(w *shard.Worker, e *envelope.Envelope) {
 		h.reply(e, *refusal, 0)
 		return
 	}
+
 	m := new(entity.MessageOf(e))
 	if a, again := h.members.answered(m.From.Player, e); again {
 		switch a.Code {
@@ -38,6 +39,7 @@ func (h *Home) called(w *shard.Worker, e *envelope.Envelope) {
 		}
 		return
 	}
+
 	if h.IsBusy() {
 		h.busy(e)
 		return
@@ -46,6 +48,7 @@ func (h *Home) called(w *shard.Worker, e *envelope.Envelope) {
 		h.reply(e, h.askedForView(e), 0)
 		return
 	}
+
 	answer, flags, deferred := h.execute(w, e, m)
 	if !flags.Has(envelope.FlagJoined) { // so that the caller usually has the change before the answer
 		h.sendViews(w)
@@ -65,11 +68,13 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message) (
 	if did && out.Deferred {
 		h.keep(w.Now(), m.From.Player, e, part.Answer{Code: owed})
 	}
+
 	h.answers = e.Kind == envelope.Call && !out.Deferred
 	h.moves = moves{}
 	h.Execute(w, h.game, out)
 	h.answers = false
 	done := h.moves
+
 	answer = out.Answer
 	switch {
 	case out.Deferred:
@@ -78,16 +83,19 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message) (
 	case answer.Code == protocol.CodeOK && len(answer.Payload) == 0:
 		answer.Payload = part.EmptyMap
 	}
+
 	me := m.From.Player
 	if acted && e.Flags.Has(envelope.FlagManyTopics) {
 		h.trimIfAlone(e.From, e.Session)
 	}
+
 	if m.Client && m.Event == "join" && answer.Code == protocol.CodeOK && h.members.Has(me) {
 		answer.Payload = h.withOffset(answer.Payload, me, done.joined == me)
 		if done.joined != me {
 			h.forgetView(h.members.byName[me])
 		}
 	}
+
 	if me != "" && (done.joined == me || done.left == me) {
 		flags = envelope.FlagLeft
 		if h.members.Has(me) {
@@ -97,6 +105,7 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message) (
 			flags |= envelope.FlagAttached
 		}
 	}
+
 	// If a join is sent again, the player is a member already and nothing changes. So its answer, which may be long, need not be kept.
 	isJoin := flags.Has(envelope.FlagJoined) && (m.Event == part.JoinEvent || done.left == me)
 	if did && !out.Deferred && answer.Code.Class() != protocol.ClassRetry && !isJoin {
@@ -119,6 +128,7 @@ func (h *Home) beginCall(w *shard.Worker, e *envelope.Envelope, m *part.Message)
 	f.Message = m
 	f.To = part.ReplyTo{Key: strings.Clone(e.From), Ref: e.Ref, Session: e.Session, Client: m.Client}
 	f.Wants = e.Kind == envelope.Call
+
 	if f.Wants {
 		f.Left = e.TTL
 	}
@@ -139,6 +149,7 @@ func (h *Home) withOffset(answer part.Payload, player string, isNew bool) part.P
 	if f := answer.Fields(); f.Has("offset") {
 		return answer
 	}
+
 	offset := h.stream.Offset()
 	if isNew {
 		offset = h.members.byName[player].joined
@@ -163,6 +174,7 @@ func (h *Home) reply(e *envelope.Envelope, a part.Answer, flags envelope.Flags) 
 	if e.Kind != envelope.Call && flags == 0 || e.From == "" {
 		return
 	}
+
 	r := e.Reply(a)
 	r.Flags |= flags
 	r.Attempt = e.Attempt
@@ -171,6 +183,7 @@ func (h *Home) reply(e *envelope.Envelope, a part.Answer, flags envelope.Flags) 
 	m := h.member(e.From, e.Session)
 	h.mark(&r, m)
 	h.Outbox.Route(&r)
+
 	if m != nil && m.conn == 0 && e.Conn != 0 { // a client that sends calls has a socket, so the room's information is old
 		h.askMember(m)
 	}
@@ -210,16 +223,19 @@ func (h *Home) answerLater(to part.ReplyTo, a part.Answer) {
 	if to.Ref == 0 {
 		return
 	}
+
 	e := envelope.NewReply(to.Key, to.Ref, a)
 	e.Session = to.Session
 	e.FromTopic = h.topic
 	e.Notice = h.notices.last
+
 	if to.Client {
 		e.Flags |= envelope.FlagClient
 		if h.pay(to, a) {
 			e.Flags |= envelope.FlagChanged
 		}
 	}
+
 	h.mark(&e, h.member(to.Key, to.Session))
 	h.Outbox.Route(&e)
 }

@@ -91,6 +91,7 @@ func (h *Home) ask(w *shard.Worker, round string, wait time.Duration) {
 	c, t := h.rounds[round], h.deps.Replica.Router.Table()
 	*c = collect{attempt: h.attempt, term: t.OwnerTerm, begun: w.Now(), wait: wait, again: w.Now().Add(wait), failedAt: c.failedAt,
 		lacked: c.lacked}
+
 	hear := h.owners(t)
 	for _, n := range t.Nodes {
 		m := tally.Collect{Attempt: h.attemptAt(round), Wait: wait - wait/10}
@@ -108,6 +109,7 @@ func (h *Home) askAgain(w *shard.Worker, all bool) {
 	if len(h.rounds) == 0 { // sorting allocates, and each tick comes here
 		return
 	}
+
 	told := false
 	for _, round := range slices.Sorted(maps.Keys(h.rounds)) {
 		c := h.rounds[round]
@@ -132,6 +134,7 @@ func (h *Home) askAgain(w *shard.Worker, all bool) {
 		for _, n := range h.deps.Replica.Router.Table().Nodes {
 			h.Outbox.ToNode(n, envelope.Pack("", &tally.Reopen{Topic: h.topic, Round: round, Number: h.attempt + 1}))
 		}
+
 		entity.Invoke(&h.Runtime, w, h.game, func(r part.Reteller, ctx *part.Context) { r.Retell(ctx, round) })
 		wait := max(c.wait, collectEvery)
 		if c.wait > 0 && w.Now().Sub(c.begun) >= c.wait {
@@ -155,15 +158,18 @@ func (h *Home) tallied(w *shard.Worker, m *tally.Tallied) {
 	if c.have.Overlaps(&m.Covers) {
 		return
 	}
+
 	c.have.AddAll(&m.Covers)
 	c.sum.Merge(m.Sum)
 	c.answers++
+
 	if !h.isComplete(w.Now(), c) {
 		if c.answers >= len(h.deps.Replica.Router.Table().Nodes) { // the missing partitions are being moved, or have no owner
 			c.again = earlier(c.again, w.Now().Add(collectSoon))
 		}
 		return
 	}
+
 	delete(h.rounds, round)
 	h.dirty |= dirtyRounds
 	done := entity.Invoke(&h.Runtime, w, h.game, func(r part.Collected, ctx *part.Context) { r.Collected(ctx, round, c.sum, c.missing) })
@@ -187,6 +193,7 @@ func (h *Home) isComplete(now time.Time, c *collect) bool {
 		silent.Add(p)
 		members += h.members.parts[p]
 	}
+
 	if silent.Empty() {
 		h.silentSince = time.Time{}
 		return true
@@ -197,6 +204,7 @@ func (h *Home) isComplete(now time.Time, c *collect) bool {
 	if patience := h.patience(); patience == 0 || now.Sub(h.silentSince) < patience {
 		return false
 	}
+
 	c.missing = part.Uncounted{Players: members, Partitions: silent[:]}
 	return true
 }

@@ -116,11 +116,13 @@ func (h *Home) remove(now time.Time, name string) {
 	if m == nil {
 		return
 	}
+
 	isCaller := h.members.caller() == name
 	h.keepCallsOf(now, m)
 	if isCaller {
 		h.keepJoinOf(now, m)
 	}
+
 	h.leave(m, !isCaller)
 	h.moves.left = name
 }
@@ -135,6 +137,7 @@ func (h *Home) join(now time.Time, name string) {
 		h.detach(old)
 		h.forget(old)
 	}
+
 	if m := h.members.byName[name]; m != nil {
 		hold := envelope.Flags(0)
 		if h.answers {
@@ -188,17 +191,20 @@ func (h *Home) attach(name string, replay [][]byte, hold envelope.Flags) {
 	if m == nil || m.conn == 0 {
 		return
 	}
+
 	if replay == nil {
 		m.joined = h.stream.Offset()
 		m.since = h.stream.Offset()
 		m.missed = false
 	}
+
 	if m.missed {
 		hold = envelope.FlagHold | envelope.FlagMissed
 	}
 	if !m.attached {
 		h.countSocket(m)
 	}
+
 	h.forgetView(m)
 	if replay != nil && m.isNamed && !m.missed {
 		h.views.resumed = append(h.views.resumed, m)
@@ -207,6 +213,7 @@ func (h *Home) attach(name string, replay [][]byte, hold envelope.Flags) {
 		h.rush.attachLater(m)
 		return
 	}
+
 	var b []byte
 	for _, f := range replay {
 		b = append(b, f...)
@@ -235,6 +242,7 @@ func (h *Home) Refused(w *shard.Worker, e *envelope.Envelope) {
 		} else if e.Class == part.ClassKept {
 			h.pauseViews(w.Now(), e.Receivers())
 		}
+
 	case envelope.RollCall:
 		envelope.Open(e, func(page *stream.RollCall) { h.rollRefused(e.Node, page) })
 	case envelope.Attach:
@@ -243,6 +251,7 @@ func (h *Home) Refused(w *shard.Worker, e *envelope.Envelope) {
 			b = b[min(len(b), protocol.LengthSize+int(binary.BigEndian.Uint32(b))):]
 		}
 		h.late = append(h.late, late{name: e.Member(), conn: e.Conn, from: e.Offset - min(e.Offset, replayed)})
+
 	case envelope.Detach:
 		if l := (late{name: e.Member(), conn: e.Conn, left: e.Node}); !slices.Contains(h.late, l) {
 			h.late = append(h.late, l)
@@ -273,6 +282,7 @@ func (h *Home) attachLate(w *shard.Worker) {
 			h.callRoll(func(n envelope.NodeID) bool { return n == l.roll })
 			continue
 		}
+
 		m := h.members.byName[l.name]
 		here := m != nil && m.conn == l.conn
 		if !l.left.IsZero() && !here && h.deps.Replica.Router.Table().Has(l.left) {
@@ -281,6 +291,7 @@ func (h *Home) attachLate(w *shard.Worker) {
 		if !l.left.IsZero() || !here {
 			continue
 		}
+
 		frames, missed := h.stream.Since(l.from)
 		if missed { // the history does not reach so far: the client has to resume, and learns that it missed something
 			goaway := protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes of " + h.topic + " were lost on the way"}
@@ -334,6 +345,7 @@ func (h *Home) dropped(w *shard.Worker, gone *membership.Dropped) {
 	if m.node != gone.Node || m.conn != gone.Conn && m.conn != 0 {
 		return
 	}
+
 	told := entity.Invoke(&h.Runtime, w, h.game, func(r part.Connected, c *part.Context) { r.Connected(c, m.name, false) })
 	if h.members.byName[m.name] == m && told {
 		m.away = true
@@ -349,9 +361,11 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope, ask *membership.Res
 		return
 	}
 	r := e.Reply(part.Answer{Set: true, Code: protocol.CodeOK})
+
 	// the player may have another socket by now
 	r.Conn = ask.Conn
 	r.Node = ask.Node
+
 	// A gateway repeats HELLO until WELCOME comes. The socket keeps its stream then, and the answer stays the same. Otherwise a state
 	// could overtake pushes that are on their way. If the first Attach was lost, the roll call repairs that.
 	if m.attached && m.conn == ask.Conn && m.node == ask.Node {
@@ -361,12 +375,14 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope, ask *membership.Res
 		h.Outbox.Route(&r)
 		return
 	}
+
 	h.detach(m)
 	back := m.away
 	m.node = ask.Node
 	m.conn = ask.Conn
 	m.since = h.stream.Offset()
 	m.away = false
+
 	replay := [][]byte{} // not nil, because attach takes nil for a join
 	missed := ask.Seen == nil || m.parting.IsUndone(*ask.Seen) || m.isNamed && h.isViewFiltered()
 	if !missed {
@@ -381,10 +397,12 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope, ask *membership.Res
 		}
 		replay = append(replay, h.renewed(w, frames, from)...)
 	}
+
 	m.missed = missed
 	if missed { // the player's entity requests the topic's state and sends it
 		r.Flags = envelope.FlagMissed
 	}
+
 	h.recordMember(m)
 	h.attach(m.name, replay, 0)
 	h.Outbox.Route(&r)
@@ -417,11 +435,13 @@ func (h *Home) resync(w *shard.Worker, node envelope.NodeID, after uint64) {
 		h.Outbox.ToNode(node, h.source().RollCall(node, &stream.RollCall{Offset: h.stream.Offset()}))
 		return
 	}
+
 	frames, missed := h.stream.Since(after)
 	from := h.stream.Offset() - uint64(len(frames))
 	if missed {
 		frames, from = nil, h.stream.Offset()
 	}
+
 	frames = h.renewed(w, frames, from)
 	h.Outbox.ToNode(node, new(h.source().Skip(from)))
 	for i, f := range frames {

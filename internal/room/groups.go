@@ -65,6 +65,7 @@ func (r *roster) count(group string, n int) {
 	if r.groups == nil {
 		r.groups = map[string]int{}
 	}
+
 	r.groups[group] += n
 	if r.groups[group] == 0 {
 		delete(r.groups, group)
@@ -91,6 +92,7 @@ func audiencesOf(members []*member) (list []audience) {
 	for _, m := range members {
 		byNode[m.node] = append(byNode[m.node], m)
 	}
+
 	for node, members := range byNode {
 		for page := range slices.Chunk(members, audiencePage) {
 			names := make([]string, len(page))
@@ -117,6 +119,7 @@ func (h *Home) announce(f *part.Effect) {
 	h.local.frames = protocol.AppendPush(h.local.frames, h.topic, 0, f.Event, entity.Plain(f.Payload))
 	e := h.source().Announce(h.local.frames[from:], f.Name)
 	e.SetClass(f.Class, f.Key)
+
 	switch {
 	case f.Address.Player != "":
 		m := h.members.byName[f.Address.Player]
@@ -131,6 +134,7 @@ func (h *Home) announce(f *part.Effect) {
 			e.SetReceivers(m.name)
 			h.Outbox.ToNode(m.node, &e)
 		}
+
 	case f.Group != "":
 		for _, a := range h.members.audienceOf(f.Group) {
 			for _, m := range a.members {
@@ -141,6 +145,7 @@ func (h *Home) announce(f *part.Effect) {
 				h.Outbox.ToNode(a.node, &e)
 			}
 		}
+
 	default:
 		h.toNodes(&e)
 	}

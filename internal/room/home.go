@@ -91,6 +91,7 @@ func New(d *Deps, l *Local, key string) *Home {
 	if g == nil || g.Room == nil {
 		return h
 	}
+
 	if g.HasTopic == nil || g.HasTopic(id) {
 		h.game = entity.NewRoomPart(g, h.topic)
 		viewer, ok := h.game.Impl.(part.Viewer)
@@ -104,6 +105,7 @@ func (h *Home) Handle(w *shard.Worker, e *envelope.Envelope) {
 	if h.joinsLater(w, e) {
 		return
 	}
+
 	h.executeJoins(w)
 	h.start()
 	switch e.Kind {
@@ -118,6 +120,7 @@ func (h *Home) Handle(w *shard.Worker, e *envelope.Envelope) {
 				h.forgetViewsOn(func(n envelope.NodeID) bool { return n == m.Node })
 			}
 		})
+
 	case envelope.Resume:
 		envelope.Open(e, func(m *membership.Resume) { h.resume(w, e, m) })
 	case envelope.Leave:
@@ -125,6 +128,7 @@ func (h *Home) Handle(w *shard.Worker, e *envelope.Envelope) {
 			h.sessionEnded(w, e.From, m.Session)
 			h.Outbox.Route(new(e.Reply(part.Answer{Set: true, Code: protocol.CodeOK})))
 		})
+
 	case envelope.NoMember:
 		envelope.Open(e, func(m *membership.NoMember) { h.sessionEnded(w, m.Player, m.Session) })
 	case envelope.Stale:
@@ -138,6 +142,7 @@ func (h *Home) Handle(w *shard.Worker, e *envelope.Envelope) {
 	default:
 		h.HandleCommon(w, e)
 	}
+
 	h.finish(w)
 	h.evictIfVacant(w)
 }
@@ -166,6 +171,7 @@ func (h *Home) finish(w *shard.Worker) {
 	if h.members.Len() == 0 && len(h.stream.Frames()) > 0 {
 		h.stream.Forget(&h.local.Change)
 	}
+
 	h.Finish(w)
 	h.list(h.status())
 	h.arm(w)
@@ -182,6 +188,7 @@ func (h *Home) Wake(w *shard.Worker) {
 	if !h.sharing.again.IsZero() && !h.sharing.again.After(w.Now()) {
 		h.shareWithAll(w.Now())
 	}
+
 	h.askAgain(w, false)
 	if len(h.late) > 0 && !h.lateAt.After(w.Now()) {
 		h.attachLate(w)
@@ -197,6 +204,7 @@ func (h *Home) Wake(w *shard.Worker) {
 	if !h.absentAt.IsZero() && !h.absentAt.After(w.Now()) {
 		h.askAbsent(w.Now())
 	}
+
 	h.finish(w)
 	h.evictIfVacant(w)
 }
@@ -208,11 +216,13 @@ func (h *Home) arm(w *shard.Worker) {
 	for _, t := range h.views.transfers {
 		w.WakeAt(t.next)
 	}
+
 	for _, at := range [...]time.Time{h.confirm, h.unsure.at, h.absentAt, h.commitAt, h.sharing.again} {
 		if !at.IsZero() {
 			w.WakeAt(at)
 		}
 	}
+
 	if len(h.late) > 0 {
 		if !h.lateAt.After(w.Now()) {
 			h.lateAt = w.Now().Add(lateEvery)

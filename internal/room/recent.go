@@ -47,12 +47,14 @@ func (r *roster) took(k *answered) (old answered, ok bool) {
 	if len(r.turns) <= allCalls {
 		return old, false
 	}
+
 	first := r.turns[0]
 	r.turns = r.turns[1:]
 	m := r.byName[first.name]
 	if m == nil || len(m.recent) == 0 || m.recent[0].order != first.order {
 		return old, false
 	}
+
 	old = m.recent[0]
 	m.recent = slices.Delete(m.recent, 0, 1)
 	return old, true
@@ -85,6 +87,7 @@ func (h *Home) forgetStale(stale *membership.Stale) {
 	if m == nil {
 		return
 	}
+
 	deleteIfStale := func(k answered) bool {
 		isStale := k.name == m.name && (k.session != m.session || k.ref <= stale.UpTo && !slices.Contains(stale.Except, k.ref))
 		if isStale {
@@ -92,9 +95,11 @@ func (h *Home) forgetStale(stale *membership.Stale) {
 		}
 		return isStale
 	}
+
 	if stale.HasManyTopics {
 		h.trimIfAlone(stale.Player, stale.Session)
 	}
+
 	m.recent = without(m.recent, deleteIfStale)
 	if len(r.turns) < crowdCalls {
 		r.compactTurns()
@@ -110,6 +115,7 @@ func (r *roster) answered(name string, e *envelope.Envelope) (part.Answer, bool)
 	if !e.Flags.Has(envelope.FlagClient) || e.Ref == 0 {
 		return part.Answer{}, false
 	}
+
 	if m := r.byName[name]; m != nil && m.session == e.Session {
 		for i := range m.recent {
 			if m.recent[i].ref == e.Ref {
@@ -117,6 +123,7 @@ func (r *roster) answered(name string, e *envelope.Envelope) (part.Answer, bool)
 			}
 		}
 	}
+
 	if p := r.past.byID[callID{name: name, session: e.Session, ref: e.Ref}]; p != nil {
 		return p.again(e), true
 	}
@@ -201,6 +208,7 @@ func (h *Home) pay(to part.ReplyTo, a part.Answer) (changed bool) {
 			h.members.past.remove(k)
 		}
 	}
+
 	if m := h.members.byName[name]; m != nil {
 		i := slices.IndexFunc(m.recent, func(k answered) bool {
 			return k.ref == to.Ref && k.session == to.Session && k.answer.Code == owed
@@ -251,6 +259,7 @@ func parseAnswered(name string, b []byte) (k answered, ok bool) {
 	if len(parts) != 3 {
 		return k, false
 	}
+
 	c := protocol.NewCursor(b)
 	ref, err := strconv.ParseUint(parts[2], 10, 64)
 	order, ok1 := c.Uint()

@@ -13,11 +13,13 @@ func (h *Home) renewed(w *shard.Worker, frames [][]byte, from uint64) [][]byte {
 	if len(frames) == 0 || h.Quarantined(w) != nil {
 		return frames
 	}
+
 	h.Begin(w, h.game)
 	r, ok := h.game.Impl.(part.Replayer)
 	if !ok {
 		return frames
 	}
+
 	out := make([][]byte, 0, len(frames))
 	if h.Run(w, h.game, func(c *part.Context) {
 		for i, f := range frames {
@@ -36,6 +38,7 @@ func (h *Home) renewed(w *shard.Worker, frames [][]byte, from uint64) [][]byte {
 	}) != nil {
 		return frames
 	}
+
 	h.entries.Undo() // Replay changes nothing
 	return out
 }

@@ -25,24 +25,29 @@ func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
 	if snap := sections[entity.RoomSection]; snap != nil {
 		h.RestorePart(h.game, snap)
 	}
+
 	h.stream.Load(sections)
 	h.changedAt = w.Now()
 	if n := h.entries.Load(sections); n > 0 {
 		h.deps.Log.Error("entries of tables are damaged and lost", "key", h.Key, "entries", n)
 	}
+
 	h.restoreMembers(w.Now(), sections)
 	h.restoreNotices(w, sections)
 	h.restoreRounds(sections[roundsSection])
 	h.Load(w, sections)
 	h.askAgain(w, true)
+
 	if len(h.rounds) == 0 {
 		h.retell(w.Now())
 	}
+
 	h.askUnsure(w.Now(), h.deps.Replica.Router.Table().Has, 0)
 	h.toNodes(new(h.source().Position(h.stream.Offset()))) // relays that are behind ask for the rest
 	h.shareWithAll(w.Now())
 	h.callRoll(func(envelope.NodeID) bool { return true })
 	h.views.hasChanged = h.views.isSynced
+
 	if h.members.Len() > 0 {
 		entity.Invoke(&h.Runtime, w, h.game, part.Upgrader.Upgrade)
 	}
@@ -71,10 +76,12 @@ func (h *Home) resendIfBusy(w *shard.Worker) {
 		h.inherited = inherited{}
 		return
 	}
+
 	frames, _ := h.stream.Since(h.inherited.offset)
 	if len(frames) < stream.MaxPushes/4 && bytesOf(frames) < stream.MaxBytes/4 {
 		return
 	}
+
 	h.inherited = inherited{}
 	for n := range h.nodes {
 		h.resync(w, n, h.stream.First()-1)
@@ -87,6 +94,7 @@ func (h *Home) restoreMembers(now time.Time, sections state.Sections) {
 	var list []*member
 	var calls []answered
 	h.members.nodes = parseNodes(sections[nodesSection]) // unchanged, because the records on the copies refer to places in it
+
 	for name, b := range sections {
 		if player, ok := strings.CutPrefix(name, memberSection); ok {
 			m, good := parseMember(player, b, h.members.nodes)
@@ -105,6 +113,7 @@ func (h *Home) restoreMembers(now time.Time, sections state.Sections) {
 			calls = append(calls, k)
 		}
 	}
+
 	slices.SortFunc(list, func(a, b *member) int { return cmp.Compare(a.seq, b.seq) })
 	h.members.byName = make(map[string]*member, len(list))
 	for _, m := range list {
@@ -113,6 +122,7 @@ func (h *Home) restoreMembers(now time.Time, sections state.Sections) {
 			h.countSocket(m)
 		}
 	}
+
 	slices.SortFunc(calls, func(a, b answered) int { return cmp.Compare(a.order, b.order) })
 	for _, k := range calls {
 		h.remembered = max(h.remembered, k.order)
@@ -130,6 +140,7 @@ func (h *Home) restoreNotices(w *shard.Worker, sections state.Sections) {
 		c := protocol.NewCursor(b)
 		h.notices.last, _ = c.Uint()
 	}
+
 	h.notices.least = uint64(h.deps.Clock.Of(w.Now()).UnixMicro())
 	var list []notice
 	for name, b := range sections {
@@ -144,6 +155,7 @@ func (h *Home) restoreNotices(w *shard.Worker, sections state.Sections) {
 		}
 		list = append(list, item)
 	}
+
 	slices.SortFunc(list, func(a, b notice) int { return cmp.Compare(a.Number, b.Number) })
 	for _, n := range list {
 		h.notices.add(n, func(notice) {})
@@ -154,12 +166,14 @@ func (h *Home) restoreRounds(b []byte) {
 	if b == nil {
 		return
 	}
+
 	var stored storedRounds
 	err := envelope.Unmarshal(b, &stored)
 	rounds, listErr := envelope.Items[string](stored.Rounds)
 	if err = errors.Join(err, listErr); err != nil {
 		h.deps.Log.Error("rounds from the copy are damaged and lost", "key", h.Key, "err", err)
 	}
+
 	h.attempt = stored.Attempt + attemptsApart
 	for _, round := range rounds {
 		if h.rounds == nil {
@@ -186,13 +200,16 @@ func (h *Home) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRe
 			}
 		}
 	}
+
 	h.TableChanged(w, alive)
 	h.shareWithAll(w.Now())
 	h.askUnsure(w.Now(), alive, 0)
 	h.askAgain(w, true)
+
 	if len(h.rounds) == 0 {
 		h.retell(w.Now())
 	}
+
 	h.finish(w)
 	return false // its members may have moved
 }

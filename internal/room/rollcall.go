@@ -43,6 +43,7 @@ func (h *Home) callRoll(these func(envelope.NodeID) bool) {
 			byNode[m.node] = append(byNode[m.node], m)
 		}
 	}
+
 	for n, list := range byNode {
 		slices.SortFunc(list, func(a, b *member) int { return strings.Compare(a.name, b.name) })
 		after := ""

@@ -67,6 +67,7 @@ func (r *roster) begin(e *envelope.Envelope) {
 	if len(r.order) > 64 && len(r.order) > 2*len(r.byName) { // not in drop: a handler may remove members while it loops over them
 		r.compact()
 	}
+
 	clear(r.log)
 	r.cause = e
 	r.log = r.log[:0]
@@ -113,10 +114,12 @@ func (r *roster) Join() bool {
 	if e == nil || e.Session == "" {
 		return false
 	}
+
 	name, ok := envelope.PlayerOf(e.From)
 	if !ok {
 		return false
 	}
+
 	if m := r.byName[name]; m != nil {
 		if m.session == e.Session {
 			return false
@@ -127,6 +130,7 @@ func (r *roster) Join() bool {
 		r.full = true
 		return false
 	}
+
 	name = strings.Clone(name)
 	m := &member{name: name, session: e.Session, node: e.Node, conn: e.Conn, part: shard.PartitionOf(envelope.PlayerPrefix + name)}
 	r.add(m)

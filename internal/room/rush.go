@@ -37,11 +37,13 @@ func (h *Home) joinsLater(w *shard.Worker, e *envelope.Envelope) bool {
 	if !isJoin || !isCrowd || w.Now().Before(r.calm) {
 		return false
 	}
+
 	join := *e
 	join.Key = h.Key
 	join.Payload = bytes.Clone(e.Payload)
 	shard.Pause(&join)
 	r.joins = append(r.joins, join)
+
 	switch len(r.joins) {
 	case 1:
 		r.since = w.Now()
@@ -58,10 +60,12 @@ func (h *Home) executeJoins(w *shard.Worker) {
 	if len(joins) == 0 {
 		return
 	}
+
 	h.rush.joins = nil
 	if w.Now().Sub(h.rush.since) >= h.deps.RushWait {
 		h.rush.calm = w.Now().Add(calmFor)
 	}
+
 	h.start()
 	h.rush.unattached = map[envelope.NodeID]map[string]uint64{}
 	for i := range joins {
@@ -70,6 +74,7 @@ func (h *Home) executeJoins(w *shard.Worker) {
 			h.CloseIfAsked(w)
 		}
 	}
+
 	h.attachAll()
 	h.rush.unattached = nil
 	h.finish(w)

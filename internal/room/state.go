@@ -48,12 +48,14 @@ func (r *roster) known(n envelope.NodeID) (fresh bool) {
 	if slices.Contains(r.nodes, n) {
 		return false
 	}
+
 	for i := 0; len(r.nodes) >= manyNodes && i < len(r.nodes); i++ {
 		if !slices.ContainsFunc(r.order, func(m *member) bool { return m != nil && m.node == r.nodes[i] }) {
 			r.nodes[i] = n
 			return true
 		}
 	}
+
 	r.nodes = append(r.nodes, n)
 	return true
 }
@@ -89,11 +91,13 @@ func (m *member) append(b []byte, nodes []envelope.NodeID) []byte {
 	} else {
 		b = protocol.AppendStr(b, m.session)
 	}
+
 	if i := slices.Index(nodes, m.node); i >= 0 {
 		b = protocol.AppendUint(b, uint64(i))
 	} else {
 		b = protocol.AppendUint(protocol.AppendStr(b, m.node.Name), m.node.Boot)
 	}
+
 	b = protocol.AppendUint(b, m.conn)
 	b = protocol.AppendUint(b, m.joined)
 	b = protocol.AppendUint(b, m.seq)
@@ -134,33 +138,40 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 		good = good && ok
 		return v
 	}
+
 	number := func() uint64 {
 		v, ok := c.Uint()
 		good = good && ok
 		return v
 	}
+
 	m := &member{name: name, part: shard.PartitionOf(envelope.PlayerPrefix + name)}
 	if raw := c.Peek() == 0xc4; raw {
 		m.session = hex.EncodeToString(text())
 	} else {
 		m.session = string(text())
 	}
+
 	if i, ok := c.Uint(); !ok {
 		m.node = envelope.NodeID{Name: string(text()), Boot: number()}
 	} else if good = good && i < uint64(len(nodes)); good {
 		m.node = nodes[i]
 	}
+
 	m.conn = number()
 	m.joined = number()
 	m.seq = number()
 	m.since = m.joined
+
 	if since, ok := c.Uint(); ok {
 		m.since = since
 	}
+
 	flags, _ := c.Uint()
 	m.away = flags&memberAway != 0
 	m.missed = flags&memberMissed != 0
 	m.isNamed = flags&memberNamed != 0
+
 	if len(c.Rest()) > 0 {
 		m.group = string(text())
 	}
@@ -176,6 +187,7 @@ func (h *Home) record(c *state.Change, d dirt) {
 		}
 		c.Put(roundsSection, envelope.Marshal(&stored))
 	}
+
 	if d&dirtyNotices != 0 {
 		h.local.Scratch = protocol.AppendUint(h.local.Scratch[:0], h.notices.last)
 		c.Put(lastSection, h.local.Scratch)
@@ -192,6 +204,7 @@ func (h *Home) whole(c *state.Change) {
 		h.local.Scratch = h.members.appendNodes(h.local.Scratch[:0])
 		c.Put(nodesSection, h.local.Scratch)
 	}
+
 	for _, m := range h.members.order {
 		if m != nil {
 			h.local.Scratch = m.append(h.local.Scratch[:0], h.members.nodes)
@@ -201,12 +214,14 @@ func (h *Home) whole(c *state.Change) {
 			}
 		}
 	}
+
 	for _, k := range h.members.past.byID {
 		h.putAnswered(c, k)
 	}
 	for i := range h.notices.kept {
 		h.notices.kept[i].record(c)
 	}
+
 	h.stream.Record(c)
 	h.entries.Record(c)
 	h.record(c, dirtyRounds|dirtyNotices)

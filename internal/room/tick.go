@@ -36,6 +36,7 @@ func (o host) Commit(w *shard.Worker, game *entity.Part, out *part.Outcome, snap
 		h.commitLater(w.Now(), snapshot)
 		out.Changed = false
 	}
+
 	switch {
 	case out.Changed && h.commitAt.IsZero():
 		game.Commit(&h.local.Change, snapshot)

@@ -85,6 +85,7 @@ func (h *Home) pauseViews(now time.Time, receivers string) {
 			pause.members = append(pause.members, m)
 		}
 	}
+
 	if len(pause.members) > 0 {
 		h.views.transfers = append(h.views.transfers, pause)
 	}
@@ -108,6 +109,7 @@ func (h *Home) sendViews(w *shard.Worker) {
 		v.hasChanged = v.hasChanged || isOver
 		return isOver
 	})
+
 	isDue := v.hasChanged || len(v.lacking)+len(v.resumed) > 0
 	if !isDue {
 		return
@@ -116,12 +118,14 @@ func (h *Home) sendViews(w *shard.Worker) {
 		w.WakeAt(w.Now().Add(left))
 		return
 	}
+
 	h.Begin(w, h.game)
 	members := v.lacking
 	resumed := v.resumed
 	if v.hasChanged {
 		members = h.members.order
 	}
+
 	v.hasChanged = false
 	v.lacking = nil
 	v.resumed = nil
@@ -129,6 +133,7 @@ func (h *Home) sendViews(w *shard.Worker) {
 	if !ok || h.members.Len() == 0 {
 		return
 	}
+
 	h.Run(w, h.game, func(c *part.Context) {
 		defer h.entries.Undo() // views change nothing
 		for _, m := range resumed {
@@ -171,10 +176,12 @@ func (h *Home) syncMembers(w *shard.Worker, members []*member, compute func(*mem
 		if m == nil || !m.attached || m.transfer != nil {
 			continue
 		}
+
 		now := common
 		if now == nil {
 			now = byGroup[m.group]
 		}
+
 		if now == nil {
 			scope := compute(m)
 			now = intern(byVersion, h.local.view, m.view)
@@ -186,12 +193,14 @@ func (h *Home) syncMembers(w *shard.Worker, members []*member, compute func(*mem
 			case part.ScopeMember:
 			}
 		}
+
 		if m.view != nil && bytes.Equal(m.view.Bytes, now.Bytes) {
 			m.view = now
 			continue
 		}
 		receivers[viewChange{m.view, now}] = append(receivers[viewChange{m.view, now}], m)
 	}
+
 	for change, list := range receivers {
 		parts, err := h.local.differ.Diff(change.old, change.now)
 		if err != nil {
@@ -234,6 +243,7 @@ func (h *Home) step(now time.Time, t *transfer) (isOver bool) {
 			h.Outbox.ToNode(a.node, &e)
 		}
 	}
+
 	t.next = now.Add(stepEvery)
 	if len(t.parts) > 0 && len(t.members) > 0 {
 		return false

@@ -32,12 +32,14 @@ func (h *Home) status() (s Status) {
 			s = game.Status()
 		}
 	}
+
 	for _, c := range h.rounds {
 		if !c.failedAt.IsZero() && (s.WaitingSince.IsZero() || c.failedAt.Before(s.WaitingSince)) {
 			s.WaitingSince = c.failedAt
 			s.WaitsFor = c.lacked
 		}
 	}
+
 	s.Members += h.members.Len()
 	return s
 }
@@ -71,6 +73,7 @@ func lacks(have *shard.PartSet, t *shard.Table) string {
 			orphans++
 		}
 	}
+
 	names := slices.Sorted(maps.Keys(owners))
 	if orphans > 0 {
 		names = append(names, fmt.Sprintf("%d partitions without an owner", orphans))

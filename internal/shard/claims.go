@@ -62,9 +62,11 @@ func (c *claims) wait() {
 func (c *claims) stop(seen uint64, f func(running *item, rest []item)) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if seen&(stopped|idle) != 0 || !c.at.CompareAndSwap(seen, seen|stopped) {
 		return false
 	}
+
 	switch n := int(uint32(seen)); {
 	case n == 0:
 		f(nil, c.batch)
@@ -73,6 +75,7 @@ func (c *claims) stop(seen uint64, f func(running *item, rest []item)) bool {
 	default:
 		f(nil, nil)
 	}
+
 	c.at.CompareAndSwap(seen|stopped, seen) // when this fails, the worker waits for mu, and clears the bit itself
 	return true
 }

@@ -41,8 +41,10 @@ func (w *Worker) begin() {
 	if len(w.park.items) == 0 {
 		return
 	}
+
 	w.claims.begin(nil)
 	defer w.claims.rest()
+
 	for n := range w.park.items {
 		if !w.mayAct(n) {
 			break
@@ -76,6 +78,7 @@ func (w *Worker) keepBack(it *item) {
 	if p.count == nil {
 		p.count = map[string]int{}
 	}
+
 	p.items = append(p.items, parked{*it, w.now})
 	p.count[strings.Clone(it.env.Key)]++
 	it.buf = nil
@@ -115,6 +118,7 @@ func (w *Worker) unparkLate() {
 	if len(items) == 0 || w.now.Sub(items[0].at) <= parkedFor {
 		return
 	}
+
 	refused := map[string]bool{} // players
 	for i := range items {
 		it := &items[i]

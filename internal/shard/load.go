@@ -18,6 +18,7 @@ func (w *Worker) awaitsLoad(it *item) bool {
 	if load == nil {
 		return false
 	}
+
 	key := it.env.Key
 	l := w.loads[key]
 	if l == nil {
@@ -35,10 +36,12 @@ func (w *Worker) awaitsLoad(it *item) bool {
 		}
 		w.loads[key] = l
 	}
+
 	if len(*l) >= actor.PerReceiver {
 		w.refuse(it, actor.ErrFull)
 		return true
 	}
+
 	*l = append(*l, *it)
 	it.buf = nil // the memory belongs to l from now on
 	return true
@@ -49,6 +52,7 @@ func (w *Worker) loaded(key string, l *[]item, err error) {
 	if w.loads[key] != l {
 		return // the partition has moved to another node meanwhile
 	}
+
 	delete(w.loads, key)
 	for i := range *l {
 		switch it := &(*l)[i]; {

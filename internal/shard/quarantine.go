@@ -28,6 +28,7 @@ func (w *Worker) fell(key, what string, size int, cause any) {
 			w.fallen[strings.Clone(key)] = q
 		}
 	}
+
 	l := actor.DeadLetter{At: w.now, Key: key, What: what, Size: size}
 	if q.Panicked(w.now) {
 		l.Banned = q.Until()
@@ -54,6 +55,7 @@ func (w *Worker) wake(s *slot) {
 		w.wakes.set(s, until)
 		return
 	}
+
 	w.waking.Store(s)
 	returned := false
 	defer func() {
@@ -64,6 +66,7 @@ func (w *Worker) wake(s *slot) {
 			w.revive(s)
 		}
 	}()
+
 	w.enter(s, "wake", func() { s.entity.Wake(w) })
 	returned = true
 }

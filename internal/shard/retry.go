@@ -42,10 +42,12 @@ func (q *retries) add(b []byte) {
 	if err := e.Decode(append([]byte(nil), b...)); err != nil || !e.Kind.ToEntity() {
 		return
 	}
+
 	delay := retryDelay*time.Duration(min(max(e.Hops, 1), maxHops)) + rand.N(retryJitter)
 	if e.TTL > 0 {
 		e.TTL = max(e.TTL-delay, 1)
 	}
+
 	due := time.Now().Add(delay)
 	q.mu.Lock()
 	if q.closed || len(q.queue) >= maxRetries || q.bytes+len(b) > maxRetryBytes {
@@ -53,6 +55,7 @@ func (q *retries) add(b []byte) {
 		q.router.refuse(&e, ErrBusy)
 		return
 	}
+
 	q.queue = append(q.queue, retry{message: e, size: len(b), due: due})
 	q.bytes += len(b)
 	if q.timer == nil {
@@ -72,11 +75,13 @@ func (q *retries) fire() {
 			q.mu.Unlock()
 			return
 		}
+
 		if in := time.Until(q.queue[0].due); in > 0 {
 			q.timer.Reset(in)
 			q.mu.Unlock()
 			return
 		}
+
 		r := q.queue[0]
 		q.queue[0] = retry{}
 		q.queue = q.queue[1:]
@@ -93,6 +98,7 @@ func (q *retries) close() {
 	rest := q.queue
 	q.queue = nil
 	q.bytes = 0
+
 	if q.timer != nil {
 		q.timer.Stop()
 	}

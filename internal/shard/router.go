@@ -80,6 +80,7 @@ func (r *Router) RoutePart(e *envelope.Envelope, part uint16) error {
 	if e.Term != 0 && e.Term != t.PartTerm[part] && keptBySender(e) {
 		return nil // the sender's earlier calls went to the old owner. It sends all of them again, in order
 	}
+
 	e.Part = part
 	e.Term = t.PartTerm[part]
 	owner, ok := t.OwnerOf(part)
@@ -114,9 +115,11 @@ func (r *Router) Receive(from NodeID, e *envelope.Envelope) {
 		r.local.Node(from, e)
 		return
 	}
+
 	if e.Node.IsZero() {
 		e.Node = from // gateways leave their own id out
 	}
+
 	e.Part = PartitionOf(e.Key) // computed here, because a partition from outside may be wrong
 	if r.Owns(e.Part) {
 		if e.Term != 0 && e.Term < r.Table().PartTerm[e.Part] && keptBySender(e) {
@@ -127,6 +130,7 @@ func (r *Router) Receive(from NodeID, e *envelope.Envelope) {
 		}
 		return
 	}
+
 	switch {
 	case !reroutable(e):
 	case e.Hops >= maxHops:

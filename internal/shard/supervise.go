@@ -34,6 +34,7 @@ func (ws *Workers) supervise(w *Worker) {
 			ws.supervise(w)
 		})
 	}()
+
 	for !w.live() {
 		w.died()
 	}
@@ -46,6 +47,7 @@ func (w *Worker) died() {
 	if f := w.all.opt.Died; f != nil && w.ownKey == "" {
 		f(slices.Index(w.all.workers, w))
 	}
+
 	now := time.Now()
 	if !w.deaths.Panicked(now) {
 		return

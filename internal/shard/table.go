@@ -192,6 +192,7 @@ func (t *Table) Roles(node NodeID) (roles [Partitions]Role) {
 	if m == nil {
 		return roles
 	}
+
 	for part := range t.Lines {
 		for _, s := range t.Lines[part].Seats {
 			if s.Member == m.ID && s.Cold {
@@ -235,6 +236,7 @@ func (t *Table) Short() (short PartSet) {
 			staying++
 		}
 	}
+
 	for p := range uint16(Partitions) {
 		if t.Owner[p] != None && t.Lines[p].Count(Copy) < min(t.WantCopies, staying-1) {
 			short.Add(p)
@@ -253,6 +255,7 @@ func (t *Table) Degraded() bool {
 	if len(t.Missing) > 0 || hasTooFewNodes {
 		return true
 	}
+
 	short := t.Short()
 	for p := range short.All {
 		if slices.ContainsFunc(t.Lines[p].Seats, func(s Seat) bool { return s.HeldUntil > 0 }) {
@@ -275,6 +278,7 @@ func (t *Table) Seal() *Table {
 	t.Nodes = nil
 	t.Missing = nil
 	t.OwnerTerm = 0
+
 	index := make(map[MemberID]uint16, len(t.Members))
 	for _, m := range t.Members {
 		if m.Presence == Up {
@@ -284,6 +288,7 @@ func (t *Table) Seal() *Table {
 			t.Missing = append(t.Missing, Missing{m.Node, m.Presence == Ended})
 		}
 	}
+
 	for p := range t.Lines {
 		line := &t.Lines[p]
 		t.Owner[p] = None
@@ -304,11 +309,13 @@ func (t *Table) CutOff(reached []NodeID) *Table {
 	cut := *t
 	cut.IsCutOff = true
 	cut.Members = slices.Clone(t.Members)
+
 	for i := range cut.Members {
 		if m := &cut.Members[i]; m.Presence == Up && !slices.Contains(reached, m.Node) {
 			m.Presence = Silent
 		}
 	}
+
 	for p := range cut.Lines {
 		line := &cut.Lines[p]
 		line.Seats = slices.Clone(line.Seats)
@@ -321,6 +328,7 @@ func (t *Table) CutOff(reached []NodeID) *Table {
 			line.Seats[first].Role = Owner
 		}
 	}
+
 	cut.Seal()
 	for p := range uint16(Partitions) {
 		agreed, _ := t.OwnerOf(p)
@@ -341,6 +349,7 @@ func TableOf(term uint64, nodes ...NodeID) *Table {
 		t.Members = append(t.Members, Member{ID: MemberID(i + 1), Node: node})
 		seats = append(seats, Seat{Member: MemberID(i + 1), Role: Copy})
 	}
+
 	seats[0].Role = Owner
 	for p := range t.Lines {
 		t.Lines[p] = Line{Term: term, OwnerTerm: term, Seats: seats}

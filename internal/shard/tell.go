@@ -52,6 +52,7 @@ func (ws *Workers) EachFree(f func(w *Worker), done func(left []*Worker)) {
 	for _, w := range all {
 		s.open[w] = false
 	}
+
 	ws.surveys.Store(s, nil)
 	finish := countDown(len(all), func() { ws.surveys.Delete(s) })
 	for _, w := range all {
@@ -131,6 +132,7 @@ func (ws *Workers) Do(key string, timeout time.Duration, f func(w *Worker, e Ent
 	if err != nil {
 		return err
 	}
+
 	select {
 	case ok := <-done:
 		if !ok {
@@ -160,6 +162,7 @@ func (ws *Workers) Awaken(keys []string, done func()) {
 		done()
 		return
 	}
+
 	finish := countDown(len(keys), done)
 	for _, key := range keys {
 		err := ws.run(key, func(w *Worker) {

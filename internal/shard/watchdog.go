@@ -72,6 +72,7 @@ func (d *watchdog) watch(ws *Workers) {
 	every := watchEvery
 	last := time.Now()
 	d.clock = last
+
 	for timer := time.NewTimer(every); ; timer.Reset(wait.OnBeat(every)) {
 		select {
 		case <-ws.stop:
@@ -109,17 +110,20 @@ func (d *watchdog) look(now time.Time, w *Worker) {
 	if level == actor.Fine && was == actor.Fine {
 		return
 	}
+
 	delay := *cmp.Or(w.delay.Load(), &Delay{Worker: w.all.nameOf(w)})
 	delay.Level = level
 	delay.Was = was
 	delay.For = lasted
 	delay.Stack = ""
 	delay.Command = w.command.Load()
+
 	if level > was {
 		d.rise(now, w, at, &delay)
 	} else if level < was && was >= actor.Stuck {
 		w.refusing.Store(false)
 	}
+
 	w.delay.Store(&delay)
 	if f := w.all.opt.Delayed; f != nil && level != was {
 		f(delay)
@@ -141,6 +145,7 @@ func (d *watchdog) rise(now time.Time, w *Worker, at uint64, delay *Delay) {
 	if delay.Level >= actor.Stuck {
 		w.refusing.Store(true)
 	}
+
 	found := w.interrupt(at, delay.Level)
 	delay.Key = found.key
 	delay.What = found.what
@@ -184,9 +189,11 @@ func (w *Worker) interrupt(at uint64, level actor.Level) (found interrupted) {
 			found.key = s.key
 			found.what = "wake"
 		}
+
 		if level < actor.Stuck {
 			return
 		}
+
 		for i := range rest {
 			if it := &rest[i]; it.buf != nil && awaited(it.env.Kind) {
 				found.behind = append(found.behind, *it)
@@ -203,6 +210,7 @@ func stackOf(label string) string {
 	if err := pprof.Lookup("goroutine").WriteTo(&all, 1); err != nil {
 		return ""
 	}
+
 	mark := fmt.Sprintf("# labels: {%q:%q}", workerLabel, label)
 	for one := range strings.SplitSeq(all.String(), "\n\n") {
 		_, stack, found := strings.Cut(one, mark+"\n")
@@ -254,9 +262,11 @@ func (w *Worker) Handling(f *part.Frame) (command uint64) {
 	default:
 		command = actor.Fingerprint(f.Me.Topic, m.Event, m.Payload) ^ f.Delivery
 	}
+
 	if w.handler.Load() != w.cur {
 		w.handler.Store(w.cur)
 	}
+
 	w.command.Store(command)
 	return command
 }

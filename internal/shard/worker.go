@@ -94,6 +94,7 @@ func (w *Worker) sweepPause() time.Duration {
 func (w *Worker) run() {
 	alarm := time.NewTimer(sweepEvery)
 	defer alarm.Stop()
+
 	var bell *actor.Bell
 	if w.all.opt.Dozes && w.ownKey == "" {
 		bell = actor.NewBell()
@@ -101,12 +102,14 @@ func (w *Worker) run() {
 	if bell != nil {
 		defer bell.Close()
 	}
+
 	var ringsAt, rested time.Time
 	for ok := true; ok; {
 		w.now = time.Now()
 		if w.round() {
 			return
 		}
+
 		// Setting a timer may wake another thread. An alarm that rings too early costs only an empty round.
 		if at := w.now.Add(w.due()); !ringsAt.After(w.now) || at.Before(ringsAt) {
 			ringsAt = at
@@ -115,12 +118,14 @@ func (w *Worker) run() {
 				_ = bell.SetReadDeadline(ringsAt) // without the poller Doze does not wait either
 			}
 		}
+
 		w.claims.rest()
 		slept := w.now.Sub(rested)
 		rested = time.Now()
 		if bell != nil && isQuiet(len(w.batch), slept, rested.Sub(w.now)) {
 			w.box.Doze(bell)
 		}
+
 		w.batch, ok = w.box.Take(w.batch, alarm.C)
 		w.done = 0
 	}
@@ -137,12 +142,14 @@ func (w *Worker) round() bool {
 	w.begin()
 	w.claims.begin(w.batch[w.done:])
 	w.claims.next()
+
 	for n := w.done; n < len(w.batch); n++ {
 		w.done = n + 1
 		w.handle(&w.batch[n], n)
 		w.claims.next() // claimed before the memory of this item is reused
 		w.batch[n].free()
 	}
+
 	if !w.mayAct(0) {
 		return false
 	}
@@ -178,6 +185,7 @@ func (w *Worker) entityMessage(it *item) {
 			return
 		}
 	}
+
 	if len(w.fallen) > 0 && w.bannedUntil(e.Key).After(w.now) {
 		w.all.refuse(e, ErrQuarantined)
 		return
@@ -186,6 +194,7 @@ func (w *Worker) entityMessage(it *item) {
 		w.task(func(*Worker) { w.all.opt.Stray(e) })
 		return
 	}
+
 	s := w.slots[e.Key]
 	if s == nil {
 		s = w.first(e)
@@ -221,10 +230,12 @@ func (w *Worker) awaken(key string, part uint16) *slot {
 	if w.all.opt.Saved == nil {
 		return nil
 	}
+
 	sections, idle := w.all.opt.Saved(key, part)
 	if sections == nil {
 		return nil
 	}
+
 	s := w.restore(key, sections)
 	if s != nil {
 		s.used = w.now.Add(-idle) // otherwise no entity would leave memory on a day with many restarts
@@ -255,6 +266,7 @@ func (w *Worker) Release(mine func(part uint16) bool, alive func(NodeID) bool, h
 		})
 		w.remove(s)
 	}
+
 	w.strayParked(mine)
 	w.strayLoading(mine)
 }
@@ -327,6 +339,7 @@ func (w *Worker) sweep() bool {
 	if w.now.Sub(w.swept) < w.sweepPause() {
 		return false
 	}
+
 	w.swept = w.now
 	w.pardon()
 	for _, s := range w.slots {
@@ -364,6 +377,7 @@ func (w *Worker) deliver(s *slot, e *envelope.Envelope) {
 		w.revive(s)
 		w.all.refuse(e, ErrPanic)
 	}()
+
 	s.entity.Handle(w, e)
 	returned = true
 }
@@ -380,12 +394,14 @@ func (w *Worker) guard(s *slot, what string, f func()) (ok bool) {
 	old := w.cur
 	w.cur = s
 	s.isAtRest = false
+
 	defer func() {
 		w.cur = old
 		if cause := recover(); cause != nil {
 			w.fell(s.key, what, 0, cause)
 		}
 	}()
+
 	f()
 	return true
 }

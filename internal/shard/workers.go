@@ -129,6 +129,7 @@ func NewWorkers(opt Options) *Workers {
 	if opt.Dispatch != Sharded {
 		n = 1
 	}
+
 	opt.IdleTimeout = cmp.Or(opt.IdleTimeout, defaultIdle)
 	ws := &Workers{opt: opt, own: map[string]*Worker{}, stop: make(chan struct{})}
 	for range n {
@@ -137,6 +138,7 @@ func NewWorkers(opt Options) *Workers {
 	for _, w := range ws.workers {
 		ws.wg.Go(func() { ws.supervise(w) })
 	}
+
 	ws.wg.Go(func() { new(watchdog).watch(ws) })
 	return ws
 }
@@ -177,6 +179,7 @@ func (ws *Workers) Post(e *envelope.Envelope) error {
 	Pause(&it.env)
 	it.env.Payload = b.bytes[:len(e.Payload):len(e.Payload)]
 	it.env.Key = unsafe.String(unsafe.SliceData(b.bytes[len(e.Payload):]), len(e.Key))
+
 	err := ws.put(e.Key, e.Part, func(w *Worker) error {
 		if w.refusing.Load() && awaited(e.Kind) {
 			return actor.ErrFull
@@ -198,6 +201,7 @@ func (ws *Workers) put(key string, part uint16, give func(w *Worker) error) erro
 	if ws.opt.Dispatch != PerPlayer {
 		return give(ws.workers[int(part)%len(ws.workers)])
 	}
+
 	for {
 		w := ws.ownWorker(key)
 		if w == nil {
@@ -214,11 +218,14 @@ func (ws *Workers) ownWorker(key string) *Worker {
 	ws.mu.RLock()
 	w := ws.own[key]
 	ws.mu.RUnlock()
+
 	if w != nil {
 		return w
 	}
+
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
+
 	w = ws.own[key]
 	if w == nil && !wait.IsClosed(ws.stop) {
 		w = ws.newWorker(actor.NewPrivateMailbox[item]())

@@ -31,6 +31,7 @@ func (k *Cutter) Next(dst []byte) (piece []byte, more bool) {
 		default:
 			k.piece.Extend(string(name), value[k.taken:end])
 		}
+
 		k.taken = end
 		if end == len(value) {
 			k.rest = c.Rest()

@@ -80,6 +80,7 @@ func (p *Packed) Apply(b []byte) error {
 	if p.large != nil {
 		return p.large.Apply(b)
 	}
+
 	c := protocol.NewCursor(b)
 	for c.Uint(); len(c.Rest()) > 0; {
 		rest := c.Rest()

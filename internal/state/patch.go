@@ -25,10 +25,12 @@ func (c *Change) Replace(name string, old, value []byte) {
 	if len(old) < minPatched || len(value) < minPatched {
 		return
 	}
+
 	// The free space behind the pairs takes the patch, so that nothing is allocated.
 	both := appendPatch(c.pairs, old, value)
 	patch := both[len(c.pairs):]
 	c.pairs = both[:len(c.pairs)]
+
 	if len(patch) < len(value)/2 {
 		c.short = append(c.short, c.pairs[c.shortOf:start]...)
 		c.short = protocol.AppendBin(protocol.AppendNil(protocol.AppendArray(protocol.AppendStr(c.short, name), 2)), patch)
@@ -49,6 +51,7 @@ func appendPatch(dst, old, value []byte) []byte {
 	for at := 0; at+block <= len(old); at += block {
 		index[hashBlock(old[at:])] = int32(at) //nolint:gosec // a state has at most 1 GiB
 	}
+
 	dst = binary.BigEndian.AppendUint32(dst, crc32.ChecksumIEEE(value))
 	covered := 0
 	shift := 0
@@ -65,15 +68,18 @@ func appendPatch(dst, old, value []byte) []byte {
 				n = length
 			}
 		}
+
 		if n < block {
 			i++
 			continue
 		}
+
 		for i > covered && from > 0 && value[i-1] == old[from-1] { // the index finds a range only at its first whole block
 			i = i - 1
 			from = from - 1
 			n = n + 1
 		}
+
 		dst = protocol.AppendInt(protocol.AppendInt(protocol.AppendBin(dst, value[covered:i]), int64(from)), int64(n))
 		shift = from - i
 		covered = i + n
@@ -138,6 +144,7 @@ func applyPatch(old, patch []byte, limit int) (value []byte, ok bool) {
 	if len(patch) < crc32.Size {
 		return nil, false
 	}
+
 	value = make([]byte, 0, len(old)+len(patch))
 	for c := protocol.NewCursor(patch[crc32.Size:]); len(c.Rest()) > 0; {
 		fresh, hasFresh := c.Text()

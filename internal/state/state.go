@@ -115,6 +115,7 @@ func NetOf(changes [][]byte) ([]Edit, error) {
 		n, _ := c.Uint()
 		count += int(min(n, uint64(len(b))))
 	}
+
 	edits := make([]Edit, 0, count)
 	for _, b := range changes {
 		if err := walk(b, func(name, value []byte, what Action) { edits = append(edits, newEdit(name, value, what)) }); err != nil {
@@ -143,6 +144,7 @@ func AppendEdits(dst []byte, edits []Edit) []byte {
 	for _, e := range edits {
 		size += len(e.Name) + len(e.Value) + 2*longestHead
 	}
+
 	c := Change{pairs: protocol.AppendUint(slices.Grow(dst, size), uint64(len(edits)))}
 	for _, e := range edits {
 		if e.Deletes() {
@@ -167,6 +169,7 @@ func (s Sections) Change() *Change {
 		names = append(names, name)
 		size += len(name) + len(value) + 2*longestHead
 	}
+
 	slices.Sort(names)
 	c := &Change{pairs: make([]byte, 0, size)}
 	for _, name := range names {
@@ -202,6 +205,7 @@ func (s Sections) Apply(b []byte) error {
 	if hasPatches {
 		return ErrPatches
 	}
+
 	return walk(b, func(name, value []byte, what Action) {
 		switch what {
 		case Deletes:
@@ -231,6 +235,7 @@ func walk(b []byte, each func(name, value []byte, what Action)) error {
 	if !ok || n > uint64(len(b)) {
 		return ErrFormat
 	}
+
 	for range n {
 		name, value, what, ok := pair(&c)
 		if !ok {
@@ -238,6 +243,7 @@ func walk(b []byte, each func(name, value []byte, what Action)) error {
 		}
 		each(name, value, what)
 	}
+
 	if len(c.Rest()) > 0 {
 		return ErrFormat
 	}
@@ -252,6 +258,7 @@ func pair(c *protocol.Cursor) (name, value []byte, what Action, ok bool) {
 	if c.Nil() {
 		return name, nil, Deletes, true
 	}
+
 	if n, piece := c.Array(); piece {
 		what = Extends
 		if n == 2 && c.Nil() {
@@ -260,6 +267,7 @@ func pair(c *protocol.Cursor) (name, value []byte, what Action, ok bool) {
 			return nil, nil, 0, false
 		}
 	}
+
 	value, ok = c.Text()
 	return name, value, what, ok
 }

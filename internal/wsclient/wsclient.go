@@ -32,11 +32,13 @@ const readSize = 2 << 10
 // Upgrade makes a WebSocket of conn. After an error conn is closed.
 func Upgrade(ctx context.Context, conn net.Conn, u *url.URL) (net.Conn, error) {
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
+
 	early, _, err := ws.Dialer{}.Upgrade(conn, u)
 	if err != nil {
 		conn.Close()
 		return nil, fmt.Errorf("open a WebSocket: %w", errors.Join(ctx.Err(), err))
 	}
+
 	w := &webSocket{Conn: conn}
 	if early != nil {
 		w.input, _ = early.Peek(early.Buffered())
@@ -55,6 +57,7 @@ func (w *webSocket) Write(frames []byte) (int, error) {
 		_ = ws.WriteFrame(&out, ws.MaskFrame(ws.NewBinaryFrame(rest[protocol.LengthSize:end]))) // a bytes.Buffer does not fail
 		rest = rest[end:]
 	}
+
 	if _, err := w.Conn.Write(out.Bytes()); err != nil {
 		return 0, err
 	}
@@ -94,9 +97,11 @@ func (w *webSocket) takeFrame() (bool, error) {
 	case head.Length > int64(r.Len()):
 		return false, nil
 	}
+
 	rest := w.input[len(w.input)-r.Len():]
 	payload := rest[:head.Length]
 	w.input = rest[head.Length:]
+
 	switch head.OpCode {
 	case ws.OpClose:
 		return false, io.EOF

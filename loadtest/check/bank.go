@@ -62,9 +62,11 @@ func JudgeBank(r *BankRecord) []Violation {
 				f.Add(ReplyWrong, "%s, deposit %s of %d: told %d, want %d", s.Name, d.ID, d.Amount, d.Balance, due)
 			}
 		}
+
 		if r.Calm && s.Sessions > 1 {
 			f.Add(SessionLost, "%s had %d sessions", s.Name, s.Sessions)
 		}
+
 		most := due
 		switch {
 		case s.Refused != "":
@@ -73,6 +75,7 @@ func JudgeBank(r *BankRecord) []Violation {
 			f.Add(CallUnanswered, "%s, deposit %s was never acknowledged", s.Name, s.InDoubt.ID)
 			most += s.InDoubt.Amount
 		}
+
 		switch {
 		case s.Problem != "":
 			f.Add(CallUnanswered, "%s: balance: %s", s.Name, s.Problem)

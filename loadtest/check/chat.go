@@ -69,6 +69,7 @@ func JudgeChat(r *ChatRecord) []Violation {
 		j.session(t)
 		j.stream(t)
 	}
+
 	for name, members := range rooms {
 		j.room(name, members)
 	}
@@ -94,9 +95,11 @@ func (j *chatJudge) session(t *TalkerRecord) {
 			j.Add(SessionLost, "%s was ended: %s", t.Name, why)
 		}
 	}
+
 	if t.Duplicates > 0 && len(j.Lossy) == 0 {
 		j.addN(StreamDoubled, int64(t.Duplicates), "%s got %d pushes twice", t.Name, t.Duplicates)
 	}
+
 	for _, s := range t.Said {
 		if !s.Acknowledged {
 			j.Add(CallUnanswered, "%s: %d was never acknowledged", t.Name, s.N)
@@ -111,6 +114,7 @@ func (j *chatJudge) stream(t *TalkerRecord) {
 			j.addN(StreamGap, int64(g.To-g.From+1), "%s, %s: the client was not told %d to %d", t.Name, t.Room, g.From, g.To)
 		}
 	}
+
 	next := uint64(0)
 	known := false
 	for i, h := range t.Heard {
@@ -129,6 +133,7 @@ func (j *chatJudge) stream(t *TalkerRecord) {
 		case h.Offset < next:
 			j.Add(StreamDoubled, "%s, %s: %d after %d", t.Name, t.Room, h.Offset, next-1)
 		}
+
 		next = h.Offset + 1
 		known = true
 	}
@@ -148,27 +153,32 @@ func (j *chatJudge) room(name string, members []*TalkerRecord) {
 			if h.Start || h.Missed {
 				continue
 			}
+
 			w := word{h.From, h.N}
 			if j.isLossy(h.At, h.At) {
 				heardLate[w] = true
 				continue
 			}
+
 			if seen, known := at[h.Offset]; !known {
 				at[h.Offset] = place{w, t.Name}
 			} else if seen.word != w {
 				j.Add(StreamDiffers, "%s, offset %d: %s heard %v, %s heard %v", name, h.Offset, seen.by, seen.word, t.Name, w)
 			}
+
 			if !slices.Contains(heard[w], h.Offset) {
 				heard[w] = append(heard[w], h.Offset)
 			}
 		}
 	}
+
 	for _, t := range members {
 		last := uint64(0)
 		for i, s := range t.Said {
 			if j.isLossy(s.Sent, s.Done) || !s.Acknowledged && s.Done.IsZero() && j.isLossy(s.Sent, time.Now()) {
 				continue
 			}
+
 			offsets := heard[word{t.Name, s.N}]
 			switch {
 			case s.Acknowledged && len(offsets) == 0 && !heardLate[word{t.Name, s.N}]:
@@ -180,6 +190,7 @@ func (j *chatJudge) room(name string, members []*TalkerRecord) {
 			case len(offsets) > 1 && !s.Repeated:
 				j.Add(SayDoubled, "%s, %s: %d was heard at offsets %v", name, t.Name, s.N, offsets)
 			}
+
 			if s.Acknowledged && !slices.Contains(offsets, s.Offset) {
 				j.Add(ReplyWrong, "%s, %s: %d was acknowledged at offset %d, heard at %v", name, t.Name, s.N, s.Offset, offsets)
 			}

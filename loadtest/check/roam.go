@@ -37,6 +37,7 @@ func JudgeRoam(r *RoamRecord) []Violation {
 			}
 		}
 	}
+
 	if all := r.resumes(nil); len(all) > 0 {
 		if p99, worst := all[len(all)*99/100], all[len(all)-1]; r.Troubled && worst > resumeWorst {
 			f.Add(SlowResume, "of %d resumes one took %v", len(all), worst)
@@ -60,6 +61,7 @@ func (r *RoamRecord) resumes(elsewhere *int64) (all []time.Duration) {
 			}
 		}
 	}
+
 	slices.Sort(all)
 	return all
 }
@@ -75,6 +77,7 @@ func (r *RoamRecord) Summary() (elsewhere, replayed int64) {
 			}
 		}
 	}
+
 	for _, t := range r.Chat.Talkers {
 		at := 0
 		for _, h := range t.Heard {

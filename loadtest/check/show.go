@@ -23,6 +23,7 @@ func JudgeShow(r *ShowRecord) []Violation {
 	if !r.Ended {
 		j.Add(Stalled, "the show did not come to its end for everybody")
 	}
+
 	for _, b := range r.Bots {
 		if b.Problem != "" {
 			j.Add(LoginFailed, "%s: %s", b.Name, b.Problem)
@@ -32,6 +33,7 @@ func JudgeShow(r *ShowRecord) []Violation {
 		j.session(b)
 		j.findEnds(b)
 	}
+
 	j.streams()
 	j.events()
 	for _, p := range j.players {
@@ -40,6 +42,7 @@ func JudgeShow(r *ShowRecord) []Violation {
 	for q := 1; q <= len(j.results); q++ {
 		j.question(q)
 	}
+
 	j.winners()
 	j.recovery()
 	return j.List()
@@ -86,6 +89,7 @@ func (j *showJudge) book(p *player) {
 	p.accepted = slices.Repeat([]int64{none}, n+1)
 	p.inDoubt = make([][]int64, n+1)
 	p.verdicts = make([][]bool, n+1)
+
 	for _, a := range p.Answers {
 		switch {
 		case a.isInDoubt():
@@ -104,6 +108,7 @@ func (j *showJudge) book(p *player) {
 			j.Add(AnswerChanged, "%s, question %d: choice %d, then %d", p.Name, a.Q, p.accepted[a.Q], a.Got)
 		}
 	}
+
 	for _, v := range p.Pushes {
 		f := v.Payload.Fields()
 		if v.Topic != "" || v.Event != "verdict" || !strings.HasPrefix(f.Text("topic"), j.Topic) {
@@ -140,27 +145,33 @@ func (j *showJudge) question(q int) {
 				j.Add(WrongAccept, "%s, question %d: accepted though the player is out", p.Name, q)
 			}
 		}
+
 		for c := range doubts {
 			if doubt && slices.Contains(p.inDoubt[q], int64(c)) {
 				doubts[c]++
 			}
 		}
+
 		in := p.in && choice == int64(asked.Answer)
 		j.refusals(p, q, in)
 		j.verdict(p, q, in, doubt)
+
 		if doubt && len(p.verdicts[q]) > 0 {
 			in = p.verdicts[q][0]
 		} else if doubt {
 			perhaps++
 		}
+
 		p.in = in
 		if in {
 			alive++
 		}
 	}
+
 	if result == nil {
 		return // events reports it
 	}
+
 	for c, got := range result.counts {
 		switch least, most := counts[c], counts[c]+doubts[c]; {
 		case got < least:
@@ -169,6 +180,7 @@ func (j *showJudge) question(q int) {
 			j.addN(CountExtra, got-most, "question %d, choice %d: %d were accepted, the result says %d", q, c, most, got)
 		}
 	}
+
 	if result.alive < alive || result.alive > alive+perhaps {
 		j.Add(AliveWrong, "question %d: %d are in, the result says %d", q, alive, result.alive)
 	}
@@ -198,6 +210,7 @@ func (j *showJudge) refusals(p *player, q int, stays bool) {
 		if a.Q != q || a.isInDoubt() || a.Code == string(protocol.CodeOK) {
 			continue
 		}
+
 		late := a.Code == string(protocol.CodeTooLate)
 		out := a.Code == string(protocol.CodeOut)
 		bad := a.Choice >= int64(len(asked.Choices)) && a.Code == string(protocol.CodeInvalid)
@@ -205,6 +218,7 @@ func (j *showJudge) refusals(p *player, q int, stays bool) {
 		if len(j.Stopped) > 0 && a.Sent.Before(end.Add(-earlySlack)) && !slices.Contains(j.Stopped, p.at(a.Sent)) {
 			early = true // a running node received it in time, so a paused owner is no excuse
 		}
+
 		switch {
 		case bad, !p.in && (late || out), out && !stays && !early:
 		case !late:
@@ -236,6 +250,7 @@ func (j *showJudge) winners() {
 	if j.final == nil {
 		return
 	}
+
 	names := map[string]bool{}
 	count := int64(0)
 	for _, p := range j.players {
@@ -244,6 +259,7 @@ func (j *showJudge) winners() {
 			count++
 		}
 	}
+
 	share := int64(0)
 	if count > 0 {
 		share = j.Show.Prize / count
@@ -251,6 +267,7 @@ func (j *showJudge) winners() {
 	if j.final.count != count || j.final.share != share {
 		j.Add(WinnersWrong, "%d are in and get %d each, winners says %d and %d", count, share, j.final.count, j.final.share)
 	}
+
 	told := map[string]bool{}
 	for _, name := range j.final.names {
 		if !names[name] || told[name] {
@@ -258,9 +275,11 @@ func (j *showJudge) winners() {
 		}
 		told[name] = true
 	}
+
 	if want := min(count, 20); int64(len(told)) != want {
 		j.Add(WinnersWrong, "%d winners are named, want %d", len(told), want)
 	}
+
 	for _, p := range j.players {
 		due := int64(0)
 		if p.in {
@@ -282,6 +301,7 @@ func (j *showJudge) recovery() {
 	if j.Kill == nil {
 		return
 	}
+
 	var took []*player
 	for _, p := range j.players {
 		if p.Recovered == 0 && !p.Unprobed || p.OnKilled && p.Reconnected == 0 {
@@ -292,9 +312,11 @@ func (j *showJudge) recovery() {
 			took = append(took, p)
 		}
 	}
+
 	if len(took) == 0 || j.Late.P99 > overloaded {
 		return
 	}
+
 	slices.SortFunc(took, func(a, b *player) int { return cmp.Compare(a.Recovered, b.Recovered) })
 	if p := took[len(took)*99/100]; p.Recovered > recoveryP99 {
 		j.Add(SlowRecovery, "the slowest hundredth took %v and more (%s)", p.Recovered, p.Name)

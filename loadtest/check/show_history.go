@@ -37,6 +37,7 @@ func (r *ShowRecord) WriteHistory(w io.Writer) error {
 		for _, c := range bot.Connections {
 			add(c.At, "welcome by %s, resumed %v, missed %v", c.Node, c.Resumed, c.Missed)
 		}
+
 		for _, p := range bot.Pushes {
 			json, err := protocol.AppendJSON(nil, p.Payload)
 			if err != nil {
@@ -44,6 +45,7 @@ func (r *ShowRecord) WriteHistory(w io.Writer) error {
 			}
 			add(p.At, "push %q %d %s %s", p.Topic, p.Offset, p.Event, json)
 		}
+
 		for i, a := range bot.Answers {
 			add(a.Sent, "answer %d begun: question %d, choice %d", i, a.Q, a.Choice)
 			add(a.Done, "answer %d ended: %s, counts %d %s", i, a.Code, a.Got, a.Err)
@@ -51,13 +53,16 @@ func (r *ShowRecord) WriteHistory(w io.Writer) error {
 		if r.Kill != nil {
 			add(r.Kill.At, "node %s is killed", r.Kill.Node)
 		}
+
 		slices.SortStableFunc(lines, func(a, b line) int { return a.at.Compare(b.at) })
 		for _, l := range lines {
 			fmt.Fprintf(b, "%s %s %s\n", bot.Name, l.at.Format("15:04:05.000000"), l.text)
 		}
+
 		fmt.Fprintf(b, "%s at the end: sessions %d, duplicates %d, balance %d, %s%s\n", bot.Name,
 			bot.Sessions, bot.Duplicates, bot.Balance, bot.Problem, bot.Ended)
 	}
+
 	if err := b.Flush(); err != nil {
 		return fmt.Errorf("write history: %w", err)
 	}

@@ -107,6 +107,7 @@ func (r *ShowRecord) Summary() (questions int, winners, share int64, spread meas
 			if v.Topic != r.Topic {
 				continue
 			}
+
 			s := spans[v.Offset]
 			if s == nil {
 				s = &Span{v.At, v.At}
@@ -119,6 +120,7 @@ func (r *ShowRecord) Summary() (questions int, winners, share int64, spread meas
 					share = t.share
 				}
 			}
+
 			if v.At.Before(s.From) {
 				s.From = v.At
 			}
@@ -127,6 +129,7 @@ func (r *ShowRecord) Summary() (questions int, winners, share int64, spread meas
 			}
 		}
 	}
+
 	spreads := measure.NewHistogram()
 	for _, s := range spans {
 		spreads.Add(s.To.Sub(s.From))

@@ -36,17 +36,20 @@ func decode(event string, p part.Payload) *told {
 		if ms := f.Int("closes_in_ms"); ms < 0 {
 			t.err = fmt.Errorf("closes_in_ms is %d", ms)
 		}
+
 	case "result":
 		t.question = f.Int("q")
 		t.answer = f.Int("answer")
 		t.alive = f.Int("alive")
 		t.err = f.Raw("counts").Decode(&t.counts)
+
 	case "winners":
 		t.count, t.share = f.Int("count"), f.Int("share")
 		t.err = f.Raw("names").Decode(&t.names)
 	default:
 		t.err = fmt.Errorf("unknown event %q", event)
 	}
+
 	if t.err == nil {
 		t.err = f.Err()
 	}
@@ -60,6 +63,7 @@ func (j *showJudge) streams() {
 		key, by string
 		payload part.Payload
 	}
+
 	room := map[uint64]first{}
 	for _, p := range j.players {
 		next := map[string]uint64{"": 1, j.Topic: p.Joined + 1}
@@ -68,12 +72,14 @@ func (j *showJudge) streams() {
 			if v.Offset == 0 || !known {
 				continue
 			}
+
 			switch {
 			case v.Offset > want:
 				j.addN(StreamGap, int64(v.Offset-want), "%s, topic %q: %d to %d are missing", p.Name, v.Topic, want, v.Offset-1)
 			case v.Offset < want:
 				j.Add(StreamDoubled, "%s, topic %q: %d after %d", p.Name, v.Topic, v.Offset, want-1)
 			}
+
 			next[v.Topic] = max(want, v.Offset+1)
 			if v.Topic != j.Topic {
 				continue
@@ -81,6 +87,7 @@ func (j *showJudge) streams() {
 			if seen, ok := room[v.Offset]; ok && seen.event == v.Event && slices.Equal(seen.payload, v.Payload) {
 				continue // decoding a million equal pushes would take seconds
 			}
+
 			t := decode(v.Event, v.Payload)
 			key := fmt.Sprint(*t)
 			if seen, ok := room[v.Offset]; !ok {
@@ -90,10 +97,12 @@ func (j *showJudge) streams() {
 			}
 		}
 	}
+
 	offsets := slices.Sorted(maps.Keys(room))
 	for _, o := range offsets {
 		j.stream = append(j.stream, room[o].told)
 	}
+
 	for _, p := range j.players {
 		if n := len(offsets); n > 0 && !slices.ContainsFunc(p.Pushes,
 			func(v Received) bool { return v.Topic == j.Topic && v.Offset == offsets[n-1] }) {
@@ -120,6 +129,7 @@ func (j *showJudge) events() {
 			if s := j.Show.Questions[q-1]; s.Text != t.text || !slices.Equal(s.Choices, t.choices) {
 				j.Add(EventWrong, "question %d is %q with %q", q, t.text, t.choices)
 			}
+
 		case t.event == "result" && open && int(t.question) == q:
 			open = false
 			j.results[q-1] = t
@@ -127,15 +137,18 @@ func (j *showJudge) events() {
 				j.Add(EventWrong, "result of question %d: answer %d, %d counts", q, t.answer, len(t.counts))
 				j.results[q-1] = nil
 			}
+
 		case t.event == "winners" && !open:
 			j.final = t
 		default:
 			j.Add(EventWrong, "%s %d out of turn after question %d", t.event, t.question, q)
 		}
 	}
+
 	if open {
 		j.Add(EventWrong, "question %d has no result", q)
 	}
+
 	switch {
 	case j.final == nil:
 		j.Add(EventWrong, "there was no winners")

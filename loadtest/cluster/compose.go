@@ -34,6 +34,7 @@ func FindCompose(ctx context.Context, project string) (*Compose, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w to Docker: %w", ErrConnect, err)
 	}
+
 	c := &Compose{ids: map[string]string{}, down: map[string]string{}}
 	for _, line := range slices.Sorted(strings.Lines(list)) {
 		if before, _, found := strings.Cut(line, "->7300/tcp"); found {
@@ -42,6 +43,7 @@ func FindCompose(ctx context.Context, project string) (*Compose, error) {
 			c.Addrs = append(c.Addrs, words[len(words)-1])
 		}
 	}
+
 	if len(c.ids) == 0 {
 		return nil, fmt.Errorf("%w to the compose project %q: no node runs; `make up` starts the project deploy", ErrConnect, project)
 	}
@@ -95,12 +97,14 @@ func (c *Compose) split(ctx context.Context, groups [][]string) error {
 			ips[name] = words[1]
 		}
 	}
+
 	rules := map[string]string{}
 	for _, cut := range netlab.Split(groups...) {
 		if ip := ips[cut.From]; ip != "" {
 			rules[cut.To] += "; add rule ip gamedload input ip saddr " + ip + " drop"
 		}
 	}
+
 	for name, pid := range pids {
 		script := "add table ip gamedload; delete table ip gamedload"
 		if rules[name] != "" {
@@ -110,6 +114,7 @@ func (c *Compose) split(ctx context.Context, groups [][]string) error {
 			return fmt.Errorf("a split of containers needs root, nsenter and nft: %w", err)
 		}
 	}
+
 	c.isSplit = len(groups) > 0
 	return nil
 }

@@ -39,6 +39,7 @@ func FindDemo(ctx context.Context, page string) (*Demo, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w to the demo at %s: %w", ErrConnect, page, err)
 	}
+
 	d.names = state.Names
 	d.Addrs = state.Addrs
 	for _, name := range d.names {
@@ -53,16 +54,19 @@ func (d *Demo) command(ctx context.Context, line string) (state demoState, err e
 	if err != nil {
 		return state, err
 	}
+
 	req.Close = true
 	resp, err := (&http.Client{Timeout: drainLimit}).Do(req)
 	if err != nil {
 		return state, err
 	}
 	defer resp.Body.Close()
+
 	if resp.StatusCode != http.StatusOK {
 		text, _ := io.ReadAll(io.LimitReader(resp.Body, 200)) // the status says enough without it
 		return state, fmt.Errorf("demo: %s: %s: %s", line, resp.Status, strings.TrimSpace(string(text)))
 	}
+
 	err = json.NewDecoder(resp.Body).Decode(&state)
 	return state, err
 }
@@ -82,6 +86,7 @@ func (d *Demo) apply(ctx context.Context, s step) error {
 			d.numbers[s.node] = strings.TrimPrefix(state.Names[n-1], "demo-")
 		}
 		return err
+
 	case "split", "heal":
 		var groups []string
 		for _, g := range s.groups {
@@ -94,6 +99,7 @@ func (d *Demo) apply(ctx context.Context, s step) error {
 		line = line + strings.Join(groups, "|")
 		d.isSplit = len(groups) > 0
 	}
+
 	_, err := d.command(ctx, line)
 	return err
 }

@@ -74,9 +74,11 @@ func ParseFaults(text string) (*Faults, error) {
 			f.steps = append(f.steps, step{at: s.at + s.length, action: "continue", node: s.node})
 		}
 	}
+
 	if len(f.steps) > MaxFaults {
 		return nil, fmt.Errorf("%d faults: want at most %d", len(f.steps), MaxFaults)
 	}
+
 	slices.SortStableFunc(f.steps, func(a, b step) int { return int(a.at - b.at) })
 	return f, nil
 }
@@ -86,10 +88,12 @@ func parseStep(text string) (s step, err error) {
 	if s.at, err = time.ParseDuration(strings.TrimSpace(at)); err != nil || s.at < 0 {
 		return s, errors.New("no time")
 	}
+
 	words := strings.Fields(what)
 	if len(words) == 0 {
 		return s, errors.New("no action")
 	}
+
 	s.action = words[0]
 	switch n := len(words); {
 	case s.action == "heal" && n == 1:
@@ -140,6 +144,7 @@ func (f *Faults) Check(nodes []string) error {
 	for _, name := range nodes {
 		names[name] = name
 	}
+
 	for i := range f.steps {
 		s := &f.steps[i]
 		named := []*string{&s.node}
@@ -167,6 +172,7 @@ func (f *Faults) Run(ctx context.Context, killed func(node string, at time.Time)
 		if !wait.Sleep(ctx, time.Until(began.Add(s.at))) {
 			return ctx.Err()
 		}
+
 		f.Note(s.text())
 		at := time.Now()
 		switch err := f.Nodes.apply(ctx, s); {
@@ -182,9 +188,11 @@ func (f *Faults) Run(ctx context.Context, killed func(node string, at time.Time)
 			f.SplitAt = at
 		}
 	}
+
 	if err := f.Nodes.Whole(ctx, wholeLimit); err != nil && ctx.Err() == nil {
 		f.Stuck = err.Error()
 	}
+
 	f.WholeAt = time.Now()
 	return nil
 }
@@ -207,6 +215,7 @@ func (n *Nodes) apply(ctx context.Context, s step) error {
 	case "continue":
 		return n.Thaw(s.node)
 	}
+
 	if n.opt.Lab == nil {
 		return errors.New(s.action + ": the nodes have no network of their own; heal needs a split before it")
 	}

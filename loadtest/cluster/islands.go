@@ -19,12 +19,14 @@ func (n *Nodes) AddIsland(ctx context.Context) (*Nodes, error) {
 	if n.opt.Lab != nil {
 		return nil, errors.New("islands run on loopback, where no fault can split them")
 	}
+
 	o, name := n.opt, IslandName(len(n.islands)+1)
 	o.Names = n.Names()
 	o.Args = append(slices.Clone(o.Args), "--cluster="+name, "--island")
 	for i := range o.Names {
 		o.Names[i] = name + o.Names[i]
 	}
+
 	island, err := StartNodes(ctx, o)
 	if err == nil {
 		n.islands = append(n.islands, island)

@@ -101,12 +101,14 @@ func StartNodes(ctx context.Context, o NodesOptions) (*Nodes, error) {
 	if o.Binary == "" || o.Count > 26 || o.AtOnce && o.Lab == nil {
 		return nil, errors.New("start nodes: want a binary and at most 26 nodes; all at once needs a lab")
 	}
+
 	n := &Nodes{opt: o}
 	var err error
 	names := o.Names
 	if names == nil {
 		names = HostNames(o.Count)
 	}
+
 	if o.AtOnce {
 		err = n.StartAll(ctx, names...)
 	} else {
@@ -116,6 +118,7 @@ func StartNodes(ctx context.Context, o NodesOptions) (*Nodes, error) {
 			}
 		}
 	}
+
 	if err == nil && o.Count > 0 {
 		err = n.Whole(ctx, 30*time.Second)
 	}
@@ -142,15 +145,18 @@ func (n *Nodes) Start(ctx context.Context, name string, with Extra) error {
 	if p := n.Process(name); p != nil && p.IsAlive() {
 		return fmt.Errorf("start %s: it runs", name)
 	}
+
 	host := cmp.Or(with.Host, name)
 	lab := n.opt.Lab
 	if lab != nil && lab.Addr(host) == "" {
 		return fmt.Errorf("start %s: the lab has no host %s", name, host)
 	}
+
 	line := slices.Concat([]string{"serve", "--node", name}, n.addresses(host, with), n.opt.Args, with.Args)
 	for i := range line {
 		line[i] = strings.ReplaceAll(line[i], "{node}", name)
 	}
+
 	cmd := n.command(host, cmp.Or(with.Binary, n.opt.Binary), line)
 	cmd.Env = append(os.Environ(), with.Env...)
 	if n.opt.LogDir != "" {
@@ -161,6 +167,7 @@ func (n *Nodes) Start(ctx context.Context, name string, with Extra) error {
 		}
 		cmd.Stderr = log
 	}
+
 	p, err := child.Serve(ctx, cmd)
 	if err != nil {
 		return fmt.Errorf("start node %s: %w", name, err)
@@ -168,9 +175,11 @@ func (n *Nodes) Start(ctx context.Context, name string, with Extra) error {
 	if lab != nil {
 		p.Dial = func(ctx context.Context, _, addr string) (net.Conn, error) { return lab.Dial(ctx, host, addr) }
 	}
+
 	n.opt.Logger.Info("node started", "node", name, "pid", p.Pid(), "players", p.Players, "admin", p.Admin)
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if i := slices.IndexFunc(n.procs, func(p *process) bool { return p.Node == name }); i >= 0 {
 		n.procs[i] = &process{Process: p}
 	} else {
@@ -200,6 +209,7 @@ func (n *Nodes) addresses(host string, with Extra) []string {
 			}
 		}
 	}
+
 	if len(join) == 0 || with.NoJoin {
 		return own
 	}
@@ -403,6 +413,7 @@ func (n *Nodes) Close() error {
 	for _, island := range n.islands {
 		errs = append(errs, island.Close())
 	}
+
 	for _, p := range n.list() {
 		if p.IsAlive() {
 			_, err := n.Kill(p.Node)

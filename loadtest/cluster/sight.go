@@ -51,6 +51,7 @@ func (n *Nodes) look(ctx context.Context, name string) Sight {
 	if !ready.Ready {
 		s.Ready = "not ready: " + strings.Join(ready.Reasons, "; ")
 	}
+
 	stats, statsErr := client.Stats(ctx)
 	members, membersErr := client.Members(ctx)
 	table, tableErr := client.Table(ctx)
@@ -58,6 +59,7 @@ func (n *Nodes) look(ctx context.Context, name string) Sight {
 		s.Err = fmt.Errorf("ask node %s: %w", name, err)
 		return s
 	}
+
 	for _, m := range members {
 		if m.Role == "leader" {
 			s.Leader = m.Node
@@ -69,10 +71,12 @@ func (n *Nodes) look(ctx context.Context, name string) Sight {
 			s.Linked = append(s.Linked, m.Node)
 		}
 	}
+
 	s.Degraded = stats.Degraded
 	s.Term = table.Term
 	s.Hash = table.Hash
 	s.Full = table.Full
+
 	for _, p := range table.Partitions {
 		copyNode := ""
 		if all := slices.Concat(p.Copies, p.Filling); len(all) > 0 {
@@ -124,6 +128,7 @@ func Full(sights []Sight) error {
 	if err := Single(sights); err != nil {
 		return err
 	}
+
 	for _, s := range sights {
 		if s.Ready != "" {
 			return fmt.Errorf("node %s is not ready: %s", s.Node, s.Ready)
@@ -143,10 +148,12 @@ func owned(sights []Sight, withCopies bool) error {
 	if len(sights) == 0 {
 		return errors.New("no node is running")
 	}
+
 	t := sights[0]
 	if len(t.Owner) == 0 {
 		return fmt.Errorf("node %s has an empty table", t.Node)
 	}
+
 	for i := range t.Owner {
 		if !here(t.Owner[i]) || withCopies && (!here(t.Copy[i]) || t.Copy[i] == t.Owner[i]) {
 			return fmt.Errorf("partition %d: owner %q, copy %q", i, t.Owner[i], t.Copy[i])

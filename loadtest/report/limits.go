@@ -35,6 +35,7 @@ func (r *Report) Check(l Limits) {
 	if failed := 100 * float64(r.Errors) / float64(max(r.Calls, 1)); l.Errors >= 0 && failed > l.Errors {
 		exceeded("%.3f%% of the calls failed, the limit is %v%%", failed, l.Errors)
 	}
+
 	tolerated := l.Lost > 0 && r.Lost <= l.Lost
 	for _, v := range r.Violations {
 		tolerated = tolerated && v.Kind.Class() == check.Lost

@@ -157,23 +157,28 @@ func (r *Report) Measured(t *measure.Timeline, waits []measure.Bins) {
 	r.Percentiles = took.Percentiles()
 	r.Codes = sum.Codes
 	r.Late, r.Login = sum.Late.Histogram().Latency(), sum.Logins.Histogram().Latency()
+
 	if resumes := sum.Resumes.Histogram().Latency(); resumes.Count > 0 {
 		r.Resume = &resumes
 	}
+
 	r.Timeline = nil
 	r.Faults = nil
 	r.Calls = 0
 	r.Errors = 0
+
 	var full, answered int64 // seconds between the first and the last call, both left out, and their calls
 	for i := range t.Seconds {
 		row := NewRow(&t.Seconds[i])
 		r.Timeline = append(r.Timeline, row)
 		r.Calls = r.Calls + row.Calls
 		r.Errors = r.Errors + row.Errors
+
 		if row.Calls > 0 && r.Calls > row.Calls && i+1 < len(t.Seconds) {
 			full = full + 1
 			answered = answered + row.Calls
 		}
+
 		for _, f := range row.Faults {
 			o := Outage{At: row.At, Fault: f}
 			if n := len(r.Faults); n < len(waits) {
@@ -183,6 +188,7 @@ func (r *Report) Measured(t *measure.Timeline, waits []measure.Bins) {
 			r.Faults = append(r.Faults, o)
 		}
 	}
+
 	r.PerSecond = float64(r.Calls)
 	if full > 0 {
 		r.PerSecond = float64(answered) / float64(full)
@@ -206,6 +212,7 @@ func (r *Report) JudgeShow() {
 	r.Judged(check.JudgeShow(r.Show)...)
 	r.Spread = &measure.Latency{}
 	r.Questions, r.Winners, r.Share, *r.Spread = r.Show.Summary()
+
 	if kill := r.Show.Kill; kill != nil {
 		reconnect := measure.NewHistogram()
 		recovery := measure.NewHistogram()

@@ -23,6 +23,7 @@ func (r *Report) WriteText(w io.Writer) error {
 	if r.Generators > 0 {
 		line("generators", "%d processes", r.Generators)
 	}
+
 	line("calls", "%s, %s a second; %v", number(r.Calls), number(int64(r.PerSecond)), r.Answer)
 	if len(r.Codes) > 1 || r.Errors > 0 {
 		var codes []string
@@ -31,6 +32,7 @@ func (r *Report) WriteText(w io.Writer) error {
 		}
 		line("", "%s", strings.Join(codes, ", "))
 	}
+
 	r.details(line)
 	for _, f := range r.Faults {
 		line("fault", "%s at %d s: %s players waited longer than %v: %v", f.Fault, f.At, number(f.Players), noticeable, f.Waited)
@@ -48,15 +50,18 @@ func (r *Report) WriteText(w io.Writer) error {
 	if r.LogErrors > 0 {
 		line("WARNING", "%d lines of level error in the nodes' logs; --log-dir keeps them", r.LogErrors)
 	}
+
 	for _, v := range r.Violations {
 		line("VIOLATION", "%v: %d", v.Kind, v.Count)
 		for _, e := range v.Examples {
 			line("", "%s", strings.ReplaceAll(e, "\n", "\n           "))
 		}
 	}
+
 	for _, limit := range r.Exceeded {
 		line("LIMIT", "%s", limit)
 	}
+
 	line("verdict", "%s", r.Verdict())
 	if _, err := io.WriteString(w, b.String()); err != nil {
 		return fmt.Errorf("write report: %w", err)
@@ -91,6 +96,7 @@ func (r *Report) details(line func(name, format string, args ...any)) {
 		}
 		line("logins", "%s%v", perSecond, r.Login)
 	}
+
 	if r.Questions > 0 {
 		line("show", "%d questions, %s winners, %s each; the last player got each push within %s of the first (p99)",
 			r.Questions, number(r.Winners), number(r.Share), measure.Text(r.Spread.P99))
@@ -102,12 +108,14 @@ func (r *Report) details(line func(name, format string, args ...any)) {
 		line("deposits", "%s acknowledged, %s sent again; %s connections broken, %s sessions left",
 			number(d.Acknowledged), number(d.Repeated), number(d.Broken), number(d.Left))
 	}
+
 	if w := r.Words; w != nil {
 		line("words", "%s acknowledged, %s heard", number(w.Said), number(w.Heard))
 		if w.Slow > 0 {
 			line("slow", "the server closed connections of members who did not read %s times", number(w.Slow))
 		}
 	}
+
 	if m := r.Roamed; m != nil {
 		line("endings", "%d closed, %d reset, %d cut in a call, %d cut in an answer", m.Closed, m.Reset, m.InCall, m.InAnswer)
 		line("resumed", "%d on another node; %d calls sent again, %d words replayed", m.Elsewhere, m.Resent, m.Replayed)

@@ -43,6 +43,7 @@ func PlayBank(ctx context.Context, site Site, breaks time.Duration) (*report.Rep
 	if err != nil {
 		return nil, fmt.Errorf("bank: %w", err)
 	}
+
 	var savers []*saver
 	var works []work
 	for _, v := range c.all {
@@ -50,10 +51,12 @@ func PlayBank(ctx context.Context, site Site, breaks time.Duration) (*report.Rep
 		savers = append(savers, s)
 		works = append(works, s.save)
 	}
+
 	each(c.all, func(v *Visitor) { _ = v.login(ctx, v.options()) }) // after an error the player tries again with its first deposit
 	if err := c.play(ctx, works, func(context.Context) {}); err != nil {
 		return nil, fmt.Errorf("bank: %w", err)
 	}
+
 	rec, sum := c.audit(ctx, savers)
 	rec.Calm = breaks == 0 && len(c.Lossy()) == 0
 	r := c.report("bank", check.JudgeBank(rec)...)
@@ -66,6 +69,7 @@ func PlayBank(ctx context.Context, site Site, breaks time.Duration) (*report.Rep
 func (c *crowd) audit(ctx context.Context, savers []*saver) (*check.BankRecord, *report.Deposits) {
 	ctx, stop := context.WithTimeout(ctx, settleLimit)
 	defer stop()
+
 	each(savers, func(s *saver) { s.readBalance(ctx) })
 	rec := &check.BankRecord{}
 	sum := &report.Deposits{}
@@ -144,19 +148,23 @@ func (s *saver) deposit(ctx context.Context, d *check.Deposit, due time.Time) bo
 		if s.Client == nil && s.login(ctx, s.options()) != nil {
 			continue // no extra pause: Dial has waited
 		}
+
 		// if the answer is lost with the session, only the id can prevent a second execution
 		if s.breaks > 0 && s.Random.IntN(leaving) == 0 {
 			s.left++
 			c, after := s.Client, rand64(s.Random, 3*time.Millisecond)
 			s.side.Go(func() { wait.Sleep(ctx, after); c.Abort() })
 		}
+
 		what := part.NewMap().Int("amount", d.Amount)
 		if !s.withoutID {
 			what.Text("id", d.ID)
 		}
+
 		p, err := s.Call(ctx, "bank:", "deposit", what)
 		code := outcome(err)
 		s.turns.Done(due, code, s.Node())
+
 		if err == nil {
 			f := p.Fields()
 			d.Balance = f.Int("balance")
@@ -164,6 +172,7 @@ func (s *saver) deposit(ctx context.Context, d *check.Deposit, due time.Time) bo
 			d.Node = s.Node()
 			return true
 		}
+
 		if s.withoutID {
 			return false
 		}
@@ -171,6 +180,7 @@ func (s *saver) deposit(ctx context.Context, d *check.Deposit, due time.Time) bo
 			s.rec.Refused = d.ID + ": " + err.Error()
 			return false
 		}
+
 		select {
 		case <-s.Done(): // the session was abandoned
 			s.count()

@@ -45,6 +45,7 @@ func PlayChat(ctx context.Context, site Site, members, slow int) (*report.Report
 	if err != nil {
 		return nil, fmt.Errorf("chat: %w", err)
 	}
+
 	p := newParty(c, rooms)
 	var works []work
 	for _, t := range p.talkers {
@@ -56,6 +57,7 @@ func PlayChat(ctx context.Context, site Site, members, slow int) (*report.Report
 	if err := p.talk(ctx, works); err != nil {
 		return nil, fmt.Errorf("chat: %w", err)
 	}
+
 	rec, sum := p.record()
 	r := c.report("chat", check.JudgeChat(rec)...)
 	r.Words = sum
@@ -79,6 +81,7 @@ func newParty(c *crowd, rooms int) *party {
 		p.talkers = append(p.talkers, t)
 		members[i%rooms] = append(members[i%rooms], t)
 	}
+
 	for i, t := range p.talkers {
 		t.room = members[i%rooms]
 	}
@@ -133,6 +136,7 @@ func (t *talker) enter(ctx context.Context) {
 	o.OnPush = t.pushed
 	o.OnGap = t.gap
 	o.OnConnect = t.connected
+
 	for ctx.Err() == nil {
 		if t.login(ctx, o) == nil {
 			t.join(ctx)
@@ -147,10 +151,12 @@ func (t *talker) join(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
+
 	f := p.Fields()
 	offset := uint64(f.IntOr("offset", 0))
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.rec.Joined = true
 	t.mark(check.Heard{Offset: offset, Start: true, At: time.Now()})
 	return true
@@ -170,12 +176,15 @@ func (t *talker) pushed(p client.Push) {
 	if p.Topic != t.rec.Room || p.Offset == 0 {
 		return
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if p.Event == "state" { // it follows after missed, and replaces everything up to its offset
 		t.rec.Heard = append(t.rec.Heard, check.Heard{Offset: p.Offset, Start: true, At: time.Now()})
 		return
 	}
+
 	f := p.Payload.Fields()
 	from := f.Text("from")
 	number, _, _ := strings.Cut(f.Text("text"), " ")
@@ -212,6 +221,7 @@ func (t *talker) talk(ctx context.Context, stop <-chan struct{}) {
 	if t.turns == nil {
 		t.turns = t.crowd.schedule(t.Number, t.crowd.Players, wordPause)
 	}
+
 	for n, last := 1, false; !last && ctx.Err() == nil; n++ {
 		due, ok := t.turns.Next(ctx, stop)
 		last = !ok
@@ -231,11 +241,13 @@ func (t *talker) say(ctx context.Context, n int, due time.Time) bool {
 	if more := t.crowd.Load.Payload - len(text) - 1; more > 0 {
 		text += " " + strings.Repeat("x", more)
 	}
+
 	s := check.Saying{N: n, Sent: time.Now()}
 	for ctx.Err() == nil {
 		if !t.present(ctx) {
 			continue
 		}
+
 		p, err := t.Call(ctx, t.rec.Room, "say", part.NewMap().Text("text", text))
 		t.turns.Done(due, outcome(err), t.Node())
 		if err == nil {
@@ -245,14 +257,18 @@ func (t *talker) say(ctx context.Context, n int, due time.Time) bool {
 			s.Done = time.Now()
 			break
 		}
+
 		if outcome(err) == string(protocol.CodeForbidden) { // the player is not in the room: this is a new session
 			wait.Offer(t.fresh)
 		}
+
 		wait.Sleep(ctx, 20*time.Millisecond) // a short pause is enough, because the client has waited or retried already
 		s.Repeated = true
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.rec.Said = append(t.rec.Said, s)
 	return s.Acknowledged
 }
@@ -268,6 +284,7 @@ func (t *talker) present(ctx context.Context) bool {
 		t.enter(ctx)
 		return t.Client != nil && !wait.IsClosed(t.Done())
 	}
+
 	select {
 	case <-t.fresh:
 		if !t.join(ctx) {
@@ -290,8 +307,10 @@ func (t *talker) heardAll() bool {
 		}
 		other.mu.Unlock()
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	maps.DeleteFunc(last, func(from string, s check.Saying) bool { return t.rec.Knows(from, &s) })
 	return len(last) == 0
 }

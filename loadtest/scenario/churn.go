@@ -42,11 +42,13 @@ func PlayRoam(ctx context.Context, site Site, every time.Duration, inAnswer bool
 	if every <= 0 || site.Nodes == nil && len(site.Addrs) < 2 {
 		return nil, errors.New("roam: want a time for connections, and at least two nodes")
 	}
+
 	site.Pause = cmp.Or(site.Pause, 100*time.Millisecond)
 	c, err := gather(ctx, site, "talker")
 	if err != nil {
 		return nil, fmt.Errorf("roam: %w", err)
 	}
+
 	p := newParty(c, max(c.Players/10, 1))
 	var savers []*saver
 	var works []work
@@ -65,9 +67,11 @@ func PlayRoam(ctx context.Context, site Site, every time.Duration, inAnswer bool
 		savers = append(savers, s)
 		works = append(works, deposit, t.talk, roam)
 	}
+
 	if err := p.talk(ctx, works); err != nil {
 		return nil, fmt.Errorf("roam: %w", err)
 	}
+
 	roamed := &report.Roamed{}
 	for _, s := range savers {
 		s.count()
@@ -79,6 +83,7 @@ func PlayRoam(ctx context.Context, site Site, every time.Duration, inAnswer bool
 			roamed.Resent += int64(s.Stats().Resent)
 		}
 	}
+
 	bank, deposits := c.audit(ctx, savers)
 	chat, words := p.record()
 	bank.Calm = len(c.Lossy()) == 0

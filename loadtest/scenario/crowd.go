@@ -78,11 +78,13 @@ func newCrowd(s Site) (*crowd, error) {
 	case s.Nodes == nil && len(s.Addrs) == 0:
 		return nil, errors.New("want nodes or addresses to play against")
 	}
+
 	c := &crowd{Site: s, began: time.Now(), run: strconv.FormatUint(rand.Uint64(), 36)}
 	c.Duration = cmp.Or(s.Load.Stages.Length(), s.Duration, playTime)
 	c.Seed = cmp.Or(s.Seed, rand.Uint64())
 	c.Logger = cmp.Or(s.Logger, slog.New(slog.DiscardHandler))
 	c.meter = cmp.Or(s.Load.Meter, measure.NewMeter(nil))
+
 	if s.Nodes != nil {
 		c.Addrs = s.Nodes.Addrs()
 	}
@@ -105,6 +107,7 @@ func gather(ctx context.Context, s Site, role string) (*crowd, error) {
 	for i := range c.Players {
 		c.all = append(c.all, c.newVisitor(i, role+"-"+c.run+"-"+strconv.Itoa(c.First()+i), ""))
 	}
+
 	first := c.newVisitor(0, "first-"+c.run, "")
 	o := first.options()
 	o.OnConnect = nil // this login is not measured
@@ -153,15 +156,19 @@ type work func(ctx context.Context, stop <-chan struct{})
 func (c *crowd) play(ctx context.Context, players []work, after func(context.Context)) error {
 	seen, giveUp := context.WithCancel(ctx) // seen limits how long players may finish what they have begun
 	defer giveUp()
+
 	working, stop := wait.UntilClosed(seen, c.Load.Stop)
 	defer stop()
+
 	c.Load.generator.barrier(ctx)
 	defer c.meter.Start()()
+
 	c.playing = time.Now()
 	var all sync.WaitGroup
 	for _, w := range players {
 		all.Go(func() { w(seen, working.Done()) })
 	}
+
 	end := c.playing.Add(c.Duration)
 	var err error
 	if c.Trouble != nil {
@@ -170,13 +177,16 @@ func (c *crowd) play(ctx context.Context, players []work, after func(context.Con
 	if working.Err() != nil && ctx.Err() == nil {
 		err = nil // the test was ended early, and that ended the trouble
 	}
+
 	if err == nil {
 		wait.Sleep(working, time.Until(end))
 	} else {
 		giveUp()
 	}
+
 	stop()
 	defer time.AfterFunc(settleLimit, giveUp).Stop()
+
 	all.Wait()
 	if err == nil {
 		after(seen)
@@ -208,6 +218,7 @@ func (c *crowd) report(scenario string, judged ...check.Violation) *report.Repor
 	for _, v := range c.all {
 		found.Take(v.found.List()...)
 	}
+
 	r := &report.Report{Version: report.Version, Scenario: scenario, Seed: c.Seed, Nodes: len(c.Addrs), Players: len(c.all)}
 	if c.Nodes != nil {
 		_, r.LogErrors = c.Nodes.Logs(0)
@@ -215,9 +226,11 @@ func (c *crowd) report(scenario string, judged ...check.Violation) *report.Repor
 			found.Add(check.NodeDied, "%s", died)
 		}
 	}
+
 	if c.Faults != nil && c.Faults.Stuck != "" {
 		found.Add(check.Stalled, "%s", c.Faults.Stuck)
 	}
+
 	r.Judged(found.List()...)
 	r.Measured(c.meter.Timeline(), c.meter.Waits())
 	r.Seconds, r.Interrupted = time.Since(c.began).Seconds(), wait.IsClosed(c.Load.Stop)

@@ -50,6 +50,7 @@ func (d *duels) enter(ctx context.Context, v *Visitor) error {
 	if err := callInto(ctx, v, duel.Lobby, "find", nil, &found); err != nil {
 		return err
 	}
+
 	d.fighters[v.Number].topic = found.Topic
 	view, err := v.Join(ctx, found.Topic)
 	if err == nil {
@@ -71,9 +72,11 @@ func (d *duels) move(ctx context.Context, v *Visitor) error {
 		f.unsure++
 		return err
 	}
+
 	if got.Moves <= f.moves || got.Moves > f.moves+f.unsure+1 {
 		v.Wrong(check.ReplyWrong, "move %d was counted as %d", f.moves+1, got.Moves)
 	}
+
 	f.moves = got.Moves
 	f.unsure = 0
 	return nil
@@ -83,6 +86,7 @@ func (d *duels) push(v *Visitor, p client.Push) {
 	if p.Event != "tick" {
 		return
 	}
+
 	if fields := p.Payload.Fields(); d.isPlaying.Load() {
 		now := time.Now()
 		if !d.isLocal {
@@ -90,13 +94,16 @@ func (d *duels) push(v *Visitor, p client.Push) {
 		}
 		d.delays.Add(now.Sub(time.UnixMicro(fields.Int("at_us"))))
 	}
+
 	if d.fighters[v.Number].ticks.Add(1)%10 != 0 { // decoding all would make the generator the bottleneck
 		return
 	}
+
 	var tick duel.Tick
 	if err := p.Payload.Decode(&tick); err != nil {
 		v.Wrong(check.EventWrong, "tick: %v", err)
 	}
+
 	mine, hasTeam := d.teams.Load(v.Name)
 	for _, mate := range tick.Mates {
 		if team, ok := d.teams.Load(mate.Name); ok && hasTeam && team != mine {

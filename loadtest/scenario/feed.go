@@ -45,16 +45,19 @@ func (f *feed) match(n int) string { return f.run + "-" + strconv.Itoa(n%matches
 // write opens an ingest port and writes to it until the whistle. It calls begun when all matches exist.
 func (f *feed) write(ctx context.Context, v *Visitor, begun func()) error {
 	defer begun()
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
 	}
+
 	f.running.Go(func() { _ = odds.Ingest(ctx, l, v) }) // its failure breaks the connection below
 	conn, err := net.DialTimeout("tcp", l.Addr().String(), time.Second)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+
 	answers := bufio.NewScanner(conn)
 	for seq, kind := 1, "goal"; ; seq++ {
 		for n := range matches {
@@ -64,10 +67,12 @@ func (f *feed) write(ctx context.Context, v *Visitor, begun func()) error {
 				return fmt.Errorf("event %d was answered %q", seq, answers.Text())
 			}
 		}
+
 		begun()
 		if kind == "end" {
 			return nil
 		}
+
 		select {
 		case <-f.whistle:
 			kind = "end"

@@ -40,12 +40,14 @@ const dialsAtOnce = 256
 func Follow(ctx context.Context, conn net.Conn, play func(context.Context, *Generator) (*report.Report, error)) error {
 	w := newWire(conn)
 	defer w.close()
+
 	var first order
 	for first.Job == nil {
 		if err := w.receive(&first); err != nil {
 			return fmt.Errorf("wait for a job: %w", err)
 		}
 	}
+
 	w.send(status{Clock: time.Now()})
 	g := &Generator{Job: *first.Job, wire: w, passed: make(chan struct{}, 1), faults: make(chan *faultNews, cluster.MaxFaults+1),
 		stop: make(chan struct{}), dials: make(chan struct{}, dialsAtOnce)}
@@ -53,6 +55,7 @@ func Follow(ctx context.Context, conn net.Conn, play func(context.Context, *Gene
 	g.meter = measure.NewMeter(func(s measure.Second) { w.send(status{Second: &s}) })
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	go g.answer(ctx, play)
 	g.listen() // the leader hangs up first; otherwise an unread heartbeat could reset the connection and destroy the result
 	return nil
@@ -67,6 +70,7 @@ func (g *Generator) answer(ctx context.Context, play func(context.Context, *Gene
 	} else {
 		err = fmt.Errorf("it has version %d, the leader has %d: use the same gamed-load on all machines", report.Version, g.Version)
 	}
+
 	if err != nil {
 		res = result{Err: err.Error(), Unreachable: errors.Is(err, cluster.ErrConnect)}
 	} else {
@@ -110,6 +114,7 @@ func (g *Generator) Share(s *Site) {
 	l.Meter = g.meter
 	l.Stop = g.stop
 	l.Stages = l.Stages.Scale(float64(g.Players) / float64(g.Total))
+
 	if identify := l.Identify; identify != nil {
 		l.Identify = func(number int, name, role string) (string, string) {
 			if extra := number - g.Players; extra >= 0 { // such as a show's host, whose token follows those of all players

@@ -45,13 +45,16 @@ func Lead(ctx context.Context, site Site, conns []net.Conn, args []string, watch
 	l := &leader{watch: watch}
 	var side sync.WaitGroup
 	defer side.Wait()
+
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
+
 	for _, conn := range conns {
 		f := &follower{wire: newWire(conn)}
 		context.AfterFunc(ctx, f.close)
 		l.followers = append(l.followers, f)
 	}
+
 	var err error
 	if l.crowd, err = newCrowd(site); err != nil {
 		return nil, err
@@ -59,8 +62,10 @@ func Lead(ctx context.Context, site Site, conns []net.Conn, args []string, watch
 	if err := l.assign(site.Players, args); err != nil {
 		return nil, err
 	}
+
 	running, stop := wait.UntilClosed(ctx, l.Load.Stop)
 	defer stop()
+
 	side.Go(func() { <-running.Done(); l.tellAll(order{Stop: true}) })
 	l.disturb = sync.OnceFunc(func() {
 		side.Go(func() {
@@ -69,6 +74,7 @@ func Lead(ctx context.Context, site Site, conns []net.Conn, args []string, watch
 			}
 		})
 	})
+
 	var all sync.WaitGroup
 	for i, f := range l.followers {
 		all.Go(func() {
@@ -77,6 +83,7 @@ func Lead(ctx context.Context, site Site, conns []net.Conn, args []string, watch
 			}
 		})
 	}
+
 	all.Wait()
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
@@ -136,6 +143,7 @@ func (l *leader) listen(f *follower) error {
 		case s.Result != nil && s.Result.Err != "":
 			return errors.New(s.Result.Err)
 		}
+
 		l.note(f, &s)
 		if s.Result != nil {
 			return nil
@@ -147,6 +155,7 @@ func (l *leader) listen(f *follower) error {
 func (l *leader) note(f *follower, s *status) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	switch {
 	case s.Waiting:
 		l.waiting++
@@ -163,6 +172,7 @@ func (l *leader) note(f *follower, s *status) {
 	case s.Result != nil:
 		f.result = s.Result
 	}
+
 	isBehind := func(f *follower) bool { return f.result == nil && f.seconds <= l.watched }
 	for ; l.watched < len(l.timeline.Seconds) && !slices.ContainsFunc(l.followers, isBehind); l.watched++ {
 		l.watch(l.timeline.Seconds[l.watched])
@@ -178,6 +188,7 @@ func (l *leader) leadFaults(ctx context.Context) error {
 			f.send(order{Fault: &faultNews{Killed: &check.Killed{Node: node, At: at.Add(f.ahead)}}})
 		}
 	})
+
 	for _, f := range l.followers {
 		news := &faultNews{Over: true}
 		for _, s := range l.splits {
@@ -202,9 +213,11 @@ func (l *leader) merge() *report.Report {
 			}
 			waits[i] = append(waits[i], w...)
 		}
+
 		if f.result.Show == nil {
 			continue
 		}
+
 		if show := f.result.Show.unpack(f.ahead); r.Show == nil {
 			r.Show = show
 		} else {
@@ -212,6 +225,7 @@ func (l *leader) merge() *report.Report {
 			r.Show.Ended = r.Show.Ended && show.Ended
 		}
 	}
+
 	r.Measured(&l.timeline, waits)
 	if r.Show != nil && !r.Interrupted {
 		r.JudgeShow()

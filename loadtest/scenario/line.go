@@ -42,10 +42,12 @@ func (l *line) dial(ctx context.Context, addr string) (net.Conn, error) {
 		l.since = time.Now()
 	}
 	l.mu.Unlock()
+
 	conn, err := l.crowd.open(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
+
 	gone := l.crowd.meter.Connected()
 	b := &breakable{Conn: conn, line: l, close: sync.OnceValue(func() error { gone(); return conn.Close() })}
 	l.mu.Lock()
@@ -71,9 +73,11 @@ func (l *line) end(how ending) {
 	b := l.conn
 	l.conn = nil
 	l.mu.Unlock()
+
 	if b == nil {
 		return
 	}
+
 	b.how.Store(int32(how))
 	if how == endClosed || how == endReset {
 		b.breakOff(how)
@@ -132,10 +136,12 @@ func (b *breakable) Read(p []byte) (int, error) {
 			i++
 			continue
 		}
+
 		have := min(b.rest, uint32(n-i))
 		if b.rest == b.length && have > 2 && protocol.Kind(p[i+1]) == protocol.KindReply && b.breakOff(endInAnswer) {
 			return i + 2 + rand.IntN(int(have)-2), nil
 		}
+
 		i += int(have)
 		b.rest -= have
 		if b.rest == 0 {

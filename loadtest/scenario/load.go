@@ -35,16 +35,19 @@ func (c *crowd) open(ctx context.Context, addr string) (net.Conn, error) {
 	if _, rest, isURL := strings.Cut(addr, "://"); isURL {
 		addr, _, _ = strings.Cut(rest, "/")
 	}
+
 	dial := cluster.Dial
 	if c.Nodes != nil {
 		dial = c.Nodes.Dial
 	} else if g := c.Load.generator; g != nil {
 		dial = g.dial
 	}
+
 	conn, err := dial(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
+
 	conn = mesh.WithRawCalls(conn) // saves a sixth of a generator's time
 	if config := c.Load.TLS; config != nil {
 		if config.ServerName == "" {
@@ -58,6 +61,7 @@ func (c *crowd) open(ctx context.Context, addr string) (net.Conn, error) {
 		}
 		conn = secure
 	}
+
 	if c.Load.WebSocket {
 		return wsclient.Upgrade(ctx, conn, &url.URL{Scheme: "ws", Host: addr, Path: "/"})
 	}

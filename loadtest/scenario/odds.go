@@ -59,6 +59,7 @@ func (b *betting) push(v *Visitor, push client.Push) {
 	p := &b.punters[v.Number]
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	var err error
 	switch push.Event {
 	case "state", "odds":
@@ -71,6 +72,7 @@ func (b *betting) push(v *Visitor, push client.Push) {
 		}
 		p.stands[verdict.Bet] = verdict.Refused == ""
 	}
+
 	if err != nil {
 		v.Wrong(check.EventWrong, "%s: %v", push.Event, err)
 	}
@@ -81,11 +83,13 @@ func (b *betting) bet(ctx context.Context, v *Visitor) error {
 	p.mu.Lock()
 	q := p.quote
 	p.mu.Unlock()
+
 	var receipt struct{ Bet int }
 	bet := odds.Bet{Outcome: v.Random.IntN(3), Stake: stake, Version: q.Version}
 	err := callInto(ctx, v, "odds:"+b.feed.match(v.Number), "bet", bet, &receipt)
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if err == nil {
 		p.gains[receipt.Bet] = -stake
 		if bet.Outcome == 0 {
@@ -115,9 +119,11 @@ func (b *betting) audit(ctx context.Context, v *Visitor) (check.Kind, string) {
 	if err := callInto(ctx, v, "odds:"+b.feed.match(v.Number), "slip", nil, &slip); err != nil {
 		return check.CallUnanswered, err.Error()
 	}
+
 	p := &b.punters[v.Number]
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	want := int64(odds.Chips)
 	for bet, gain := range p.gains {
 		if stands, ok := p.stands[bet]; !ok {
@@ -126,6 +132,7 @@ func (b *betting) audit(ctx context.Context, v *Visitor) (check.Kind, string) {
 			want += gain
 		}
 	}
+
 	switch chips := fmt.Sprintf("has %d chips, want %d", slip.Chips, want); {
 	case !p.quote.IsOver || p.quote.Goals != [2]int{1, 0}:
 		return check.EventWrong, fmt.Sprintf("the match ended 1:0, but the last odds are %+v", p.quote)

@@ -42,6 +42,7 @@ func Replay() Scenario {
 			for _, calls := range sessions {
 				length = max(length, due(calls[len(calls)-1]))
 			}
+
 			s.Load.Stages = measure.Stages{{For: length + spread}}
 			return Crowd(ctx, "replay", s, Moves{
 				Script: func(ctx context.Context, v *Visitor) {
@@ -63,10 +64,12 @@ func repeat(ctx context.Context, v *Visitor, c recording.Call) error {
 	if err != nil {
 		return err
 	}
+
 	topic := strings.ReplaceAll(c.Topic, "$player", v.Name)
 	if c.Cast {
 		return v.Cast(topic, c.Event, part.Payload(payload))
 	}
+
 	_, err = v.Call(ctx, topic, c.Event, part.Payload(payload))
 	got := protocol.CodeOK
 	known := true

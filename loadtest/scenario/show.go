@@ -83,6 +83,7 @@ func (o ShowOptions) startIslands(ctx context.Context, hub *cluster.Nodes) error
 	if o.Branches > branch.Max || o.Islands > 0 && hub == nil {
 		return errors.New("want at most 64 --branches, and --islands only with nodes that the tool starts")
 	}
+
 	for range o.Islands {
 		island, err := hub.AddIsland(ctx)
 		if err == nil {
@@ -92,9 +93,11 @@ func (o ShowOptions) startIslands(ctx context.Context, hub *cluster.Nodes) error
 			return err
 		}
 	}
+
 	if o.Islands == 0 {
 		return nil
 	}
+
 	return wait.Poll(ctx, time.Minute, func() error { // an island that comes after the start only watches
 		v, err := hub.Admin(hub.Names()[0]).Verdict(ctx)
 		if err == nil && (len(v.Rooms) == 0 || len(v.Rooms[0].Islands) < o.Islands) {
@@ -113,6 +116,7 @@ func (o ShowOptions) questions() (trivia.Show, error) {
 	if o.Questions < 0 || o.Questions > len(show.Questions) {
 		return show, fmt.Errorf("questions: the set has 1 to %d", len(show.Questions))
 	}
+
 	show.Questions = show.Questions[:cmp.Or(o.Questions, len(show.Questions))]
 	show.Prize = cmp.Or(o.Prize, 1_000_000)
 	show.Pause = max(cmp.Or(o.Pause, 0.1), 0)
@@ -129,6 +133,7 @@ func PlayShow(ctx context.Context, site Site, o ShowOptions) (*report.Report, er
 	if err != nil {
 		return nil, fmt.Errorf("show: %w", err)
 	}
+
 	c, err := gather(ctx, site, "bot")
 	if err != nil {
 		return nil, fmt.Errorf("show: %w", err)
@@ -136,6 +141,7 @@ func PlayShow(ctx context.Context, site Site, o ShowOptions) (*report.Report, er
 	if g := c.Load.generator; g != nil {
 		c.run = g.Run // all generators play in one room
 	}
+
 	p := &play{crowd: c, trouble: o.trouble, show: show, topic: o.topic(c.run), heard: map[moment]chan struct{}{}}
 	for i := 0; o.Islands > 0 && i < len(c.all); i++ {
 		c.all[i].island = cluster.IslandName(1 + (c.First()+i)%o.Islands)
@@ -143,8 +149,10 @@ func PlayShow(ctx context.Context, site Site, o ShowOptions) (*report.Report, er
 	for q := range show.Questions {
 		p.heard[moment{"question", q + 1}], p.heard[moment{"result", q + 1}] = make(chan struct{}), make(chan struct{})
 	}
+
 	ctx, stop := context.WithTimeout(ctx, 90*time.Second+5*p.slack()+2*length(show)) // for logins, a fail-over and leaving
 	defer stop()
+
 	if err := p.play(ctx); err != nil && !wait.IsClosed(c.Load.Stop) {
 		return nil, fmt.Errorf("show: %w", err)
 	}
@@ -197,26 +205,32 @@ func (p *play) total() int {
 func (p *play) play(ctx context.Context) error {
 	ctx, stop := wait.UntilClosed(ctx, p.Load.Stop)
 	defer stop()
+
 	if err := p.host(ctx, "open", p.show.Payload()); err != nil {
 		return err
 	}
+
 	p.Load.generator.barrier(ctx)
 	defer p.leave(ctx)
 	defer p.meter.Start()()
+
 	began := time.Now()
 	p.enter(ctx)
 	p.Load.generator.barrier(ctx)
 	p.loggedIn = time.Since(began)
 	p.Logger.Info("players are in", "players", p.Players, "per_second", int(p.loginRate()), "topic", p.topic)
+
 	if err := p.host(ctx, "start", nil); err != nil {
 		return err
 	}
+
 	trouble := make(chan error, 1)
 	go func() { trouble <- p.disturb(ctx) }()
 	p.ended = p.awaitWinners(ctx)
 	if err := <-trouble; err != nil {
 		return err
 	}
+
 	p.readBalances(ctx)
 	p.Load.generator.barrier(ctx) // players who leave are load, which must not fall into the show of another generator
 	return nil
@@ -233,6 +247,7 @@ func (p *play) disturb(ctx context.Context) error {
 		return err
 	}
 	defer p.probing.Wait()
+
 	if p.trouble != nil {
 		return p.trouble(ctx, p)
 	}
@@ -254,6 +269,7 @@ func (p *play) host(ctx context.Context, event string, payload any) error {
 	if p.First() > 0 {
 		return nil
 	}
+
 	host := p.newVisitor(p.Players, "host-"+p.run, "host")
 	o := host.options()
 	o.OnConnect = nil // this login is not measured
@@ -343,6 +359,7 @@ func (p *play) killed(ctx context.Context, k check.Killed) {
 func (p *play) awaitWinners(ctx context.Context) bool {
 	limit, stop := context.WithTimeout(ctx, 30*time.Second+p.slack()+length(p.show)) // a fail-over takes some of the 30 s
 	defer stop()
+
 	ended := true
 	for _, b := range p.bots {
 		select {
@@ -372,6 +389,7 @@ func (p *play) readBalances(ctx context.Context) {
 func (p *play) leave(ctx context.Context) {
 	ctx, stop := context.WithTimeout(ctx, 3*time.Second)
 	defer stop()
+
 	each(p.joined, (*bot).count)
 	each(p.bots, func(b *bot) {
 		switch {

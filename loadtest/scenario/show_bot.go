@@ -43,20 +43,24 @@ func (b *bot) join(ctx context.Context) {
 		b.fail("log in: %v", err)
 		return
 	}
+
 	var p part.Payload
 	var err error
 	if b.own, err = b.Branch(ctx, b.topic); err == nil {
 		p, err = b.Join(ctx, b.own)
 	}
+
 	f := p.Fields()
 	if err == nil && (!f.Bool("alive") || f.Text("phase") != "lobby") {
 		err = fmt.Errorf("phase %q, alive %v", f.Text("phase"), f.Bool("alive"))
 	}
+
 	offset := f.Int("offset")
 	if err = cmp.Or(err, f.Err()); err != nil {
 		b.fail("join: %v", err)
 		return
 	}
+
 	b.mu.Lock()
 	b.rec.Joined = uint64(offset)
 	b.mu.Unlock()
@@ -88,13 +92,16 @@ func (b *bot) pushed(ctx context.Context, p client.Push) {
 	if strings.HasPrefix(p.Topic, b.topic) { // all branches must have the same stream
 		p.Topic = b.topic
 	}
+
 	f := p.Payload.Fields()
 	q := int(f.IntOr("q", 0))
 	if p.Topic == b.topic {
 		b.heard(p.Event, q)
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	b.rec.Pushes = append(b.rec.Pushes, check.Received{Push: p, At: at})
 	switch {
 	case p.Topic == "" && p.Event == "verdict":
@@ -148,13 +155,16 @@ func (b *bot) try(ctx context.Context, q int, choice int64, due time.Time) {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return // the test was interrupted, which is no error of the cluster
 	}
+
 	a.Done, a.Code = time.Now(), outcome(err)
 	b.turns.Done(due, a.Code, b.Node())
 	f := p.Fields()
 	a.GotQ, a.Got = int(f.Int("q")), f.Int("choice")
+
 	if err = cmp.Or(err, f.Err()); err != nil {
 		a.GotQ, a.Err = 0, err.Error()
 	}
+
 	b.mu.Lock()
 	b.rec.Answers = append(b.rec.Answers, a)
 	b.mu.Unlock()
@@ -198,6 +208,7 @@ func (b *bot) count() {
 func (b *bot) hasVerdicts() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	questions := 0
 	verdicts := 0
 	for _, p := range b.rec.Pushes {

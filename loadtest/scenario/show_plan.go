@@ -40,12 +40,14 @@ func (p plan) attempts(q int, right int64, choices int, open time.Duration, out 
 	r := rand.New(rand.NewPCG(p.seed, p.bot<<20|uint64(q)))
 	at := rand64(r, open*8/10)
 	other := (right + 1 + r.Int64N(int64(choices)-1)) % int64(choices)
+
 	if out {
 		if r.IntN(100) < watching {
 			return []attempt{{after: at, choice: right}}
 		}
 		return nil
 	}
+
 	switch pick(r) {
 	case mistaken:
 		return []attempt{{after: at, choice: other}}

@@ -60,6 +60,7 @@ func (p *party) drowse(i int, room string) work {
 		o := v.options()
 		o.OnDisconnect = func(error) { p.slowClosed.Add(1) }
 		o.OnConnect = func(client.Connected) { slow.Store(true) } // the client is slow again after each reconnect
+
 		dial := o.Dialer
 		o.Dialer = func(ctx context.Context, addr string) (net.Conn, error) {
 			slow.Store(false)
@@ -69,9 +70,11 @@ func (p *party) drowse(i int, room string) work {
 			}
 			return &slowReader{Conn: conn, slow: &slow, gone: stop}, nil
 		}
+
 		if v.login(ctx, o) != nil {
 			return
 		}
+
 		_ = v.Cast(room, "join", nil) // it does not wait for the answer, which would take minutes at its speed
 		<-stop
 		v.Abort()

@@ -93,10 +93,12 @@ func (v *Visitor) login(ctx context.Context, o client.Options) error {
 	rest = slices.DeleteFunc(rest, func(addr string) bool { return slices.Contains(first, addr) })
 	v.Random.Shuffle(len(first), reflect.Swapper(first))
 	v.Random.Shuffle(len(rest), reflect.Swapper(rest))
+
 	addrs := append(first, rest...)
 	for i := range addrs {
 		addrs[i] = v.island + addrs[i]
 	}
+
 	c, err := client.Dial(ctx, addrs, o)
 	if err == nil {
 		v.Client = c
@@ -158,6 +160,7 @@ func Crowd(ctx context.Context, name string, site Site, moves Moves) (*report.Re
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
+
 	var works []work
 	if moves.Arrive {
 		works = append(works, func(ctx context.Context, stop <-chan struct{}) { moves.arrive(ctx, stop, c) })
@@ -168,6 +171,7 @@ func Crowd(ctx context.Context, name string, site Site, moves Moves) (*report.Re
 		}
 	}
 	defer each(c.all, (*Visitor).leave)
+
 	if err := c.play(ctx, works, func(ctx context.Context) { moves.after(ctx, c.all) }); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
@@ -180,6 +184,7 @@ func (m *Moves) enter(ctx context.Context, v *Visitor) string {
 	if m.Push != nil {
 		o.OnPush = func(p client.Push) { m.Push(v, p) }
 	}
+
 	err := v.login(ctx, o)
 	if err == nil && m.Enter != nil {
 		err = m.Enter(ctx, v)
@@ -197,9 +202,11 @@ func (m *Moves) play(ctx context.Context, stop <-chan struct{}, v *Visitor) {
 		m.Script(ctx, v)
 		return
 	}
+
 	if m.Turn == nil || v.Client == nil {
 		return
 	}
+
 	v.turns = v.crowd.schedule(v.Number, len(v.crowd.all), time.Second)
 	for {
 		due, ok := v.turns.Next(ctx, stop)
@@ -216,6 +223,7 @@ func (m *Moves) arrive(ctx context.Context, stop <-chan struct{}, c *crowd) {
 	turns := c.schedule(0, 1, time.Second)
 	var entering sync.WaitGroup
 	defer entering.Wait()
+
 	for _, v := range c.all {
 		due, ok := turns.Next(ctx, stop)
 		if !ok {
@@ -237,6 +245,7 @@ func (m *Moves) after(ctx context.Context, all []*Visitor) {
 	if m.After != nil {
 		m.After(ctx, all)
 	}
+
 	each(all, func(v *Visitor) {
 		if v.Client == nil {
 			return

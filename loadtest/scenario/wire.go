@@ -144,6 +144,7 @@ func (p *packedShow) unpack(ahead time.Duration) *check.ShowRecord {
 			b.Connections[n].At = c.At.Add(-ahead)
 		}
 	}
+
 	if k := p.Record.Kill; k != nil {
 		k.At = k.At.Add(-ahead)
 	}

@@ -85,6 +85,7 @@ func (d *Differ) Diff(old, now *View) (parts [][]byte, err error) {
 	if len(now.Bytes) > maxView {
 		return nil, fmt.Errorf("the view has %d bytes, the limit is %d: show a member only what is near", len(now.Bytes), maxView)
 	}
+
 	d.changes = d.changes[:0]
 	d.ends = d.ends[:0]
 	if old == nil {
@@ -92,6 +93,7 @@ func (d *Differ) Diff(old, now *View) (parts [][]byte, err error) {
 	} else {
 		d.compare(old.Bytes, now.Bytes)
 	}
+
 	clear(d.entries[:cap(d.entries)]) // they would keep old views in memory
 	for start, ends := 0, d.ends; len(ends) > 0 || parts == nil; {
 		n, end := fitting(ends, start)
@@ -129,6 +131,7 @@ func head(old, now *View, part int, hasMore bool) []byte {
 	if old != nil {
 		b = protocol.AppendUint(key("from"), uint64(old.Version))
 	}
+
 	b = protocol.AppendUint(protocol.AppendStr(b, "to"), uint64(now.Version))
 	if part > 0 {
 		b = protocol.AppendUint(key("part"), uint64(part))
@@ -157,6 +160,7 @@ func (d *Differ) open(value []byte) (entries []entry, isMap, ok bool) {
 	if !isMap {
 		n, ok = c.Array()
 	}
+
 	for ; n > 0 && ok; n-- {
 		var e entry
 		if isMap {
@@ -165,6 +169,7 @@ func (d *Differ) open(value []byte) (entries []entry, isMap, ok bool) {
 		e.value, _ = c.Raw()
 		d.entries = append(d.entries, e)
 	}
+
 	entries = d.entries[first:]
 	if isMap {
 		slices.SortFunc(entries, func(a, b entry) int { return compareKeys(a.key, b.key) })
@@ -190,6 +195,7 @@ func (d *Differ) set(value []byte) {
 	at := d.path
 	start := len(d.changes)
 	defer d.restore(at, len(d.entries))
+
 	d.begin(2)
 	var values int
 	d.changes, values = appendShort(d.changes, value)
@@ -197,17 +203,20 @@ func (d *Differ) set(value []byte) {
 		d.end(values)
 		return
 	}
+
 	entries, isMap, ok := d.open(value)
 	if !ok {
 		d.end(values)
 		return
 	}
+
 	d.changes = d.changes[:start]
 	if isMap {
 		d.set([]byte{0x80})
 	} else {
 		d.set([]byte{0x90})
 	}
+
 	for i, e := range entries {
 		d.path = at.to(e, i)
 		d.set(e.value)
@@ -245,14 +254,17 @@ func (d *Differ) compare(old, now []byte) {
 	if bytes.Equal(old, now) {
 		return
 	}
+
 	at := d.path
 	start := len(d.changes)
 	count := len(d.ends)
 	defer d.restore(at, len(d.entries))
+
 	before, after, isMap, ok := d.openBoth(old, now)
 	if ok {
 		d.compareEntries(d.align(before, after, isMap), after)
 	}
+
 	if !ok || len(d.ends)-count > many && len(d.changes)-start > len(now) {
 		d.path = at
 		d.changes = d.changes[:start]
@@ -271,6 +283,7 @@ func (d *Differ) align(before, after []entry, isMap bool) []entry {
 		d.end(0)
 		d.path = at
 	}
+
 	if gone := len(before) - len(after); gone > 0 && !isMap { // an equal end moves up, so that it need not be sent
 		end := len(after)
 		for end > 0 && bytes.Equal(before[end-1+gone].value, after[end-1].value) {
@@ -281,6 +294,7 @@ func (d *Differ) align(before, after []entry, isMap bool) []entry {
 		}
 		return slices.Delete(before, end, end+gone)
 	}
+
 	for _, e := range after { // in a list all keys are equal
 		for len(before) > 0 && compareKeys(before[0].key, e.key) < 0 {
 			remove(before[0], 0)
@@ -293,6 +307,7 @@ func (d *Differ) align(before, after []entry, isMap bool) []entry {
 			d.entries = append(d.entries, entry{})
 		}
 	}
+
 	for _, e := range before {
 		remove(e, 0)
 	}
@@ -319,6 +334,7 @@ func (d *Differ) compareEntries(before, after []entry) {
 		d.path = at.to(e, i)
 		d.compare(before[i].value, e.value)
 	}
+
 	d.path = at
 	for _, t := range tables {
 		d.begin(3)
@@ -348,6 +364,7 @@ func (d *Differ) fillRow(old, now []byte, at path) bool {
 		return true
 	}
 	defer d.restore(d.path, len(d.entries))
+
 	before, after, _, ok := d.openBoth(old, now)
 	if r := &d.row; !ok {
 		var values int
@@ -358,9 +375,11 @@ func (d *Differ) fillRow(old, now []byte, at path) bool {
 		isSmall := values == 1 && r.count <= rowValues && len(r.values) <= rowBytes
 		return old != nil && isSmall && len(r.fields) <= rowBytes
 	}
+
 	if !slices.EqualFunc(before, after, func(a, b entry) bool { return bytes.Equal(a.key, b.key) }) {
 		return false
 	}
+
 	for i, e := range after {
 		if !d.fillRow(before[i].value, e.value, at.to(e, i)) {
 			return false
@@ -377,6 +396,7 @@ func (d *Differ) addRow(tables []table, place int) []table {
 		i = len(tables) - first
 		tables = append(tables, table{row: row{fields: bytes.Clone(d.row.fields), count: d.row.count}})
 	}
+
 	t := &tables[first+i]
 	t.values = append(protocol.AppendUint(t.values, uint64(place-t.last)), d.row.values...)
 	t.rows = t.rows + 1

@@ -38,6 +38,7 @@ func (m *Mirror) Take(payload []byte) (changed []Path, err error) {
 	if !isSync || !hasVersion {
 		return nil, nil
 	}
+
 	part := max(number(p["part"]), 0)
 	from, isDifference := p["from"].([]byte)
 	coming := string(from) + string(to)
@@ -48,19 +49,23 @@ func (m *Mirror) Take(payload []byte) (changed []Path, err error) {
 	if part != len(m.parts) || m.coming != coming || isDifference && string(from) != m.version {
 		return nil, ErrGap
 	}
+
 	m.parts = append(m.parts, changes)
 	if p["more"] != nil {
 		return nil, nil
 	}
+
 	changes = slices.Concat(m.parts...)
 	m.parts = nil
 	m.version = ""
+
 	for _, change := range changes {
 		elements, _ := change.([]any)
 		if changed, err = m.apply(changed, elements); err != nil {
 			return nil, err
 		}
 	}
+
 	m.version = string(to)
 	if !isDifference {
 		return []Path{{}}, nil
@@ -73,10 +78,12 @@ func (m *Mirror) apply(changed []Path, change []any) ([]Path, error) {
 	if len(change) == 0 || len(change) > 3 {
 		return nil, ErrGap
 	}
+
 	at := pathOf(change[0])
 	if len(change) == 1 && len(at) == 0 { // the view itself cannot be deleted
 		return nil, ErrGap
 	}
+
 	if len(change) < 3 {
 		var value any
 		if len(change) == 2 {
@@ -84,10 +91,12 @@ func (m *Mirror) apply(changed []Path, change []any) ([]Path, error) {
 		}
 		return append(changed, at), put(&m.root, at, value)
 	}
+
 	parent := m.root
 	for _, step := range at {
 		parent = child(parent, step)
 	}
+
 	entries, _ := parent.(map[string]any)
 	keys := slices.SortedFunc(maps.Keys(entries), compareKeys)
 	fields, _ := change[1].([]any)
@@ -126,10 +135,12 @@ func put(target *any, at Path, value any) error {
 		*target = value
 		return nil
 	}
+
 	inner := child(*target, at[0])
 	if err := put(&inner, at[1:], value); err != nil {
 		return err
 	}
+
 	entries, isMap := (*target).(map[string]any)
 	list, isList := (*target).([]any)
 	key, isKey := at[0].(string)
@@ -183,6 +194,7 @@ func decode(c *protocol.Cursor) any {
 		}
 		return list
 	}
+
 	start := *c
 	if n, ok := c.Map(); ok {
 		entries := make(map[string]any, n)
@@ -197,6 +209,7 @@ func decode(c *protocol.Cursor) any {
 			return entries
 		}
 	}
+
 	*c = start
 	raw, _ := c.Raw()
 	return raw

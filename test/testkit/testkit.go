@@ -98,10 +98,12 @@ func Gamed(t testing.TB) string {
 	if file := os.Getenv("GAMED_BINARY"); file != "" {
 		return file
 	}
+
 	build := buildOnce
 	if folder == "" {
 		build = func() (string, error) { return cluster.Build(t.Context(), t.TempDir()) }
 	}
+
 	file, err := build()
 	Must(t, err)
 	return file
@@ -142,6 +144,7 @@ func Serve(t testing.TB, cmd *exec.Cmd, args ...string) *child.Process {
 	cmd.Args = slices.Concat(cmd.Args, []string{"serve"}, cluster.OnLoopback, args)
 	p, err := child.Serve(t.Context(), cmd)
 	Must(t, err)
+
 	t.Cleanup(func() {
 		if err := p.Kill(); err != nil {
 			t.Error(err)
@@ -160,6 +163,7 @@ func StartNodes(t testing.TB, o cluster.NodesOptions) *cluster.Nodes {
 	if o.Binary == "" {
 		o.Binary = Gamed(t)
 	}
+
 	nodes, err := cluster.StartNodes(t.Context(), o)
 	Must(t, err)
 	t.Cleanup(func() {

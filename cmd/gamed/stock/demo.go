@@ -51,6 +51,7 @@ Commands are read from standard input also when that is no terminal. At its end 
   (sleep 5; echo kill 2; sleep 5; echo status) | gamed demo --nodes 5`,
 		Args: cobra.NoArgs,
 	}
+
 	cmd.Flags().IntVar(&opt.nodes, "nodes", 3, "how many nodes to begin with")
 	cmd.Flags().IntVar(&opt.islands, "islands", 0, "how many more clusters play in the same show")
 	cmd.Flags().IntVar(&opt.bots, "bots", 24, "how many bots play")
@@ -58,6 +59,7 @@ Commands are read from standard input also when that is no terminal. At its end 
 	cmd.Flags().DurationVar(&opt.answering, "seconds", 8*time.Second, "time to answer a question")
 	cmd.Flags().DurationVar(&opt.pause, "pause", 3*time.Second, "between a result and what follows")
 	cmd.Flags().StringVar(&opt.logLevel, "log-level", "off", "log of the nodes, on standard error: off, debug, info, warn or error")
+
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		if err := opt.check(); err != nil {
 			return cli.Usage(err)
@@ -83,6 +85,7 @@ func (o demoOptions) check() error {
 			return fmt.Errorf("--%s %d: want %d to %d", n.flag, n.value, n.min, n.max)
 		}
 	}
+
 	if o.answering < 500*time.Millisecond || o.answering > 2*time.Minute {
 		return fmt.Errorf("--seconds %v: want 500ms to 2m", o.answering)
 	}
@@ -151,24 +154,29 @@ func (d *demo) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer d.stop()
 	defer cancel()
+
 	start := time.Now()
 	for range d.opt.nodes {
 		if _, err := d.add(d.opt.nodes); err != nil {
 			return err
 		}
 	}
+
 	if !wait.Within(ctx, readyTimeout, d.whole) {
 		return cli.Finding(fmt.Errorf("the nodes did not become one cluster within %v%s", readyTimeout, d.whyNot()))
 	}
+
 	d.say("%s ready in %s", admin.Plural(d.opt.nodes, "node"), secondsSince(start))
 	d.status()
 	if err := d.startIslands(ctx); err != nil {
 		return err
 	}
+
 	url, err := d.servePage(ctx)
 	if err != nil {
 		return err
 	}
+
 	d.say("\nplay along in your browser: %s", url)
 	d.say("watch on a big screen: %strivia/screen.html?show=%s", url, d.show())
 	if len(d.islands) == 0 {
@@ -177,6 +185,7 @@ func (d *demo) run(ctx context.Context) error {
 	for i, it := range d.islands {
 		d.say("or on island %d: http://%s/trivia/?show=%s · cut %d · mend %d", i+1, it.addrs.Players, d.show(), i+1, i+1)
 	}
+
 	for _, g := range d.env.Games {
 		if g.Page != nil && g.Name != "trivia" {
 			d.say("another game to try: %s%s/", url, g.Name)
@@ -187,6 +196,7 @@ func (d *demo) run(ctx context.Context) error {
 	var playing sync.WaitGroup
 	defer playing.Wait()
 	defer cancel()
+
 	for i := range d.opt.bots {
 		b := d.newBot(i)
 		d.bots = append(d.bots, b)
@@ -199,8 +209,10 @@ func (d *demo) run(ctx context.Context) error {
 			playing.Go(func() { b.run(ctx) })
 		}
 	}
+
 	more, endShows := context.WithCancel(ctx) // ends when no further show may start
 	defer endShows()
+
 	playing.Go(func() {
 		d.shows(ctx, more)
 		cancel()
@@ -220,6 +232,7 @@ func (d *demo) run(ctx context.Context) error {
 			if quit := d.prompt(ctx, line); quit {
 				return nil
 			}
+
 		case line := <-d.commands:
 			d.prompt(ctx, line)
 		case line := <-d.orders:
@@ -236,10 +249,12 @@ func (d *demo) add(expect int) (*demoNode, error) {
 	for _, other := range d.running() {
 		join = append(join, other.addrs.Gossip)
 	}
+
 	node, err := d.start("demo", fmt.Sprint("demo-", len(d.nodes)+1), expect, join)
 	if err != nil {
 		return nil, err
 	}
+
 	node.number = len(d.nodes) + 1
 	d.mu.Lock()
 	d.nodes = append(d.nodes, node)
@@ -260,13 +275,16 @@ func (d *demo) start(cluster, name string, expect int, join []string) (*demoNode
 	cfg.Guests = true
 	cfg.Join = join
 	cfg.IsIsland = d.opt.islands > 0
+
 	if d.opt.islands == 0 {
 		cfg.Policy = "available" // so that both sides of a split have something to show
 	}
+
 	s, err := node.New(d.env.NodeOptions(cfg, d.log.With("node", cfg.Node)))
 	if err != nil {
 		return nil, fmt.Errorf("start node %s: %w", name, err)
 	}
+
 	node := &demoNode{addrs: s.Addrs(), server: s, done: make(chan struct{})}
 	var ctx context.Context
 	ctx, node.cancel = context.WithCancel(context.Background())
@@ -283,12 +301,14 @@ func (d *demo) stop() {
 	for _, it := range d.islands {
 		all = append(all, it.demoNode)
 	}
+
 	for _, n := range all {
 		if n.gone == "" {
 			n.server.Kill()
 		}
 		n.cancel()
 	}
+
 	for _, n := range all {
 		select {
 		case <-n.done:

@@ -59,12 +59,14 @@ func (b *bot) run(ctx context.Context) {
 		default:
 		}
 	}
+
 	opt := client.Options{Name: b.name, BackoffMax: time.Second, CallTimeout: 15 * time.Second, Dialer: b.dial}
 	opt.OnPush = func(p client.Push) {
 		if p.Event == "question" {
 			offer(p.Payload)
 		}
 	}
+
 	first := true
 	opt.OnConnect = func(w client.Connected) {
 		b.node.Store(w.Node)
@@ -79,15 +81,18 @@ func (b *bot) run(ctx context.Context) {
 		}
 		first = false
 	}
+
 	opt.OnDisconnect = func(error) { b.node.Store("") }
 	c := b.login(ctx, opt)
 	if c == nil {
 		return
 	}
 	defer c.Close()
+
 	if own, err := c.Branch(ctx, b.topic); err == nil { // otherwise the join fails, and is counted
 		b.topic = own
 	}
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -107,6 +112,7 @@ func (b *bot) run(ctx context.Context) {
 			if f.Has("question") {
 				offer(f.Raw("question").Clone())
 			}
+
 		case q := <-questions:
 			b.answer(ctx, c, q)
 		}
@@ -133,15 +139,18 @@ func (b *bot) answer(ctx context.Context, c *client.Client, q part.Payload) {
 	if f.Err() != nil || choices == 0 {
 		return
 	}
+
 	choice := rand.Int64N(choices)
 	if right, ok := b.right[f.Text("text")]; ok && rand.Float64() < b.skill {
 		choice = int64(right)
 	}
+
 	// Most bots think for about a third of the time. A few are so slow that their answers may come too late.
 	think := time.Duration(float64(closes)*min(0.1+0.25*rand.ExpFloat64(), 0.97)) * time.Millisecond
 	if !wait.Sleep(ctx, think) {
 		return
 	}
+
 	_, err := c.Call(ctx, b.topic, "answer", part.NewMap().Int("q", number).Int("choice", choice))
 	switch _, refused := client.CodeOf(err); {
 	case err == nil:

@@ -45,6 +45,7 @@ func (d *demo) cutIsland(ctx context.Context, n int, isCut bool) {
 		d.say("which island? this demo has %d; start it with --islands 3, and try: cut 2", len(d.islands))
 		return
 	}
+
 	switch it := d.islands[n-1]; {
 	case isCut && it.cut != nil:
 		it.cut()

@@ -18,6 +18,7 @@ func (d *demo) servePage(ctx context.Context) (url string, err error) {
 	if err != nil {
 		return "", fmt.Errorf("serve the quiz page: %w", err)
 	}
+
 	mux := http.NewServeMux()
 	mux.Handle("GET /{$}", http.RedirectHandler("/trivia/?show="+d.show(), http.StatusFound))
 	mux.HandleFunc("GET /qr.png", serveCode)
@@ -25,6 +26,7 @@ func (d *demo) servePage(ctx context.Context) (url string, err error) {
 	mux.HandleFunc("GET /config.json", d.pageConfig)
 	mux.HandleFunc("POST /kill", d.pageKill)
 	mux.HandleFunc("POST /command", d.pageCommand)
+
 	// Any web page can send a POST to this address. Without this protection, pages of other sites could kill nodes.
 	// The check of the host name stops pages that point a name of their own at this machine (DNS rebinding).
 	local := http.NewServeMux()
@@ -71,20 +73,24 @@ func (d *demo) pageCommand(w http.ResponseWriter, r *http.Request) {
 	d.mu.Lock()
 	_, err := parseOrder(line, len(d.nodes))
 	d.mu.Unlock()
+
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
+
 	select {
 	case d.commands <- line:
 	case <-r.Context().Done():
 		return
 	}
+
 	var names, addrs []string
 	for _, n := range d.running() {
 		names = append(names, n.addrs.Node)
 		addrs = append(addrs, n.addrs.Players)
 	}
+
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(map[string]any{"names": names, "addrs": addrs, "whole": d.whole()})
 }

@@ -56,6 +56,7 @@ func (p picture) takers(before picture, node string) string {
 			taken[cmp.Or(p.owner[i], "nobody")]++
 		}
 	}
+
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(taken)) {
 		parts = append(parts, fmt.Sprintf("%s %d", name, taken[name]))

@@ -41,6 +41,7 @@ func parseOrder(line string, n int) (order, error) {
 			return o, fmt.Errorf("%s stands alone", o.verb)
 		}
 		return o, nil
+
 	case "cut", "mend":
 		o.node, _ = strconv.Atoi(args) // 0 is no island
 		return o, nil
@@ -53,6 +54,7 @@ func parseOrder(line string, n int) (order, error) {
 		}
 		o.node = node
 		return o, nil
+
 	case "split":
 		groups, err := parseGroups(args, n)
 		o.groups = groups
@@ -68,6 +70,7 @@ func parseGroups(text string, n int) ([][]int, error) {
 	if len(parts) < 2 {
 		return nil, hint
 	}
+
 	groups := make([][]int, len(parts))
 	seen := map[int]bool{}
 	for i, part := range parts {
@@ -75,6 +78,7 @@ func parseGroups(text string, n int) ([][]int, error) {
 		if !strings.Contains(part, ",") && n < 10 {
 			words = strings.Split(strings.ReplaceAll(part, " ", ""), "")
 		}
+
 		for _, w := range words {
 			node, err := strconv.Atoi(w)
 			switch {
@@ -86,10 +90,12 @@ func parseGroups(text string, n int) ([][]int, error) {
 			seen[node] = true
 			groups[i] = append(groups[i], node)
 		}
+
 		if len(groups[i]) == 0 {
 			return nil, hint
 		}
 	}
+
 	for node := 1; node <= n; node++ {
 		if !seen[node] {
 			groups[len(groups)-1] = append(groups[len(groups)-1], node)
@@ -105,6 +111,7 @@ func (d *demo) prompt(ctx context.Context, line string) (quit bool) {
 		d.say("%v", err)
 		return false
 	}
+
 	switch o.verb {
 	case "quit":
 		return true
@@ -118,6 +125,7 @@ func (d *demo) prompt(ctx context.Context, line string) (quit bool) {
 		d.grow(ctx)
 	case "forget":
 		d.forget(ctx, d.nodes[o.node-1])
+
 	case "kill", "drain":
 		node := d.nodes[o.node-1]
 		switch {
@@ -130,6 +138,7 @@ func (d *demo) prompt(ctx context.Context, line string) (quit bool) {
 		default:
 			d.drain(ctx, node)
 		}
+
 	case "split":
 		d.split(ctx, o.groups)
 	case "heal":

@@ -29,6 +29,7 @@ func (d *demo) status() {
 		rows = append(rows, cli.Cells("%d\t%s\t%s\thttp://%s/\t%d\t%d\t%d", n.number, state, n.addrs.Players, n.addrs.Admin, n.table().Term,
 			n.owned(), count(sockets, n.addrs.Node)))
 	}
+
 	var page strings.Builder
 	cli.Columns(&page, "NODE\tSTATE\tPLAYERS\tCONSOLE\tTERM\tPARTITIONS\tBOTS", rows)
 	if t := &d.totals; len(d.bots) > 0 {
@@ -36,6 +37,7 @@ func (d *demo) status() {
 			"reconnects %d, sessions lost %d\n", len(sockets)-count(sockets, ""), len(sockets),
 			t.answers.Load(), t.refused.Load(), t.failed.Load(), t.returned.Load(), t.lost.Load())
 	}
+
 	if !d.whole() {
 		fmt.Fprintln(&page, "the nodes do not all hold the same table")
 	}
@@ -94,6 +96,7 @@ func (d *demo) drain(ctx context.Context, n *demoNode) {
 	before := d.announce("draining", n)
 	start := time.Now()
 	n.cancel()
+
 	select {
 	case <-n.done:
 	case <-time.After(30 * time.Second):
@@ -102,11 +105,13 @@ func (d *demo) drain(ctx context.Context, n *demoNode) {
 	case <-ctx.Done():
 		return
 	}
+
 	d.end(n, "drained")
 	what := fmt.Sprintf("node %d had ended", n.number)
 	if n.err != nil {
 		what += fmt.Sprintf(" (%v)", n.err)
 	}
+
 	d.tell(start, what, true)
 	d.without(ctx, n, before, start)
 	d.expect(ctx, start, "all bots were connected elsewhere", d.botsBack)
@@ -118,6 +123,7 @@ func (d *demo) grow(ctx context.Context) {
 		d.say("20 nodes are enough for one process")
 		return
 	}
+
 	before := d.picture(d.running())
 	start := time.Now()
 	n, err := d.add(0)
@@ -125,6 +131,7 @@ func (d *demo) grow(ctx context.Context) {
 		d.say("%v", err)
 		return
 	}
+
 	d.say("started node %d: players %s, console http://%s/", n.number, n.addrs.Players, n.addrs.Admin)
 	isWhole := wait.Within(ctx, settleTimeout, d.whole)
 	d.tell(start, fmt.Sprintf("node %d owned %d partitions, known to all,", n.number, n.owned()), isWhole)
@@ -140,6 +147,7 @@ func (d *demo) split(ctx context.Context, groups [][]int) {
 			of[n] = i
 		}
 	}
+
 	before := d.picture(d.running())
 	start := time.Now()
 	d.cut(func(a, b *demoNode) bool { return of[a.number] != of[b.number] })
@@ -147,9 +155,11 @@ func (d *demo) split(ctx context.Context, groups [][]int) {
 	for _, n := range d.running() {
 		sides[of[n.number]] = append(sides[of[n.number]], n)
 	}
+
 	sides = slices.DeleteFunc(sides, func(s []*demoNode) bool { return len(s) == 0 })
 	d.say("cut: %s", describeSides(sides))
 	d.sides = sides
+
 	for _, side := range sides {
 		d.expect(ctx, start, describeSides([][]*demoNode{side})+" had a table of its own", func() bool {
 			return agree(side, func(n *demoNode) bool { return n.table().Degraded() == (len(sides) > 1) })
@@ -163,19 +173,23 @@ func (d *demo) describe(side []*demoNode, before picture) {
 	p := d.picture(side)
 	own := 0
 	here := 0
+
 	for part, owner := range p.owner {
 		if owner != "" && owner == before.owner[part] {
 			own++
 		}
 	}
+
 	for _, n := range side {
 		here += count(p.sockets, n.addrs.Node)
 	}
+
 	served, bots := len(p.owner)-count(p.owner, ""), len(d.bots)-count(p.sessions, "")
 	state := ""
 	if side[0].table().Degraded() {
 		state = "; it says that it is degraded"
 	}
+
 	d.say("    serves %d of %d partitions: %d as before, %d taken over from copies; %d cannot be served here%s", served, len(p.owner), own,
 		served-own, len(p.owner)-served, state)
 	d.say("    %d of %d bots' sessions can be served here, %d bots are connected here", bots, len(d.bots), here)
@@ -235,6 +249,7 @@ func (d *demo) forget(ctx context.Context, n *demoNode) {
 		d.say("node %d runs: drain %d, or kill %d", n.number, n.number, n.number)
 		return
 	}
+
 	var err error
 	wait.Within(ctx, settleTimeout, func() bool { // gossip needs some seconds until it declares a node dead
 		err = d.running()[0].server.Cluster().Forget(ctx, n.addrs.Node)
@@ -244,6 +259,7 @@ func (d *demo) forget(ctx context.Context, n *demoNode) {
 		d.say("%v", err)
 		return
 	}
+
 	d.expect(ctx, start, fmt.Sprintf("nobody waited for node %d any more", n.number), func() bool {
 		return !slices.ContainsFunc(d.running(), func(r *demoNode) bool { return r.misses(n) })
 	})

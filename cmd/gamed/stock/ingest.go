@@ -26,6 +26,7 @@ goes on when a node dies. The port itself has no authentication.`,
 		Example: `  gamed ingest --listen 127.0.0.1:7310 --addr 127.0.0.1:7300`,
 		Args:    cobra.NoArgs,
 	}
+
 	listen := cmd.Flags().String("listen", "127.0.0.1:7310", "`HOST:PORT` for the feed")
 	insecure := cmd.Flags().Bool("insecure", false, "listen beyond loopback, where a firewall must keep out all but the feed")
 	who := cli.AddLogin(cmd, "as", "feed")
@@ -34,21 +35,26 @@ goes on when a node dies. The port itself has no authentication.`,
 		if err != nil {
 			return err
 		}
+
 		l, err := net.Listen("tcp", *listen)
 		if err != nil {
 			return cli.Usage(fmt.Errorf("%w: choose another port with --listen", err))
 		}
 		defer l.Close()
+
 		if !l.Addr().(*net.TCPAddr).IP.IsLoopback() && !*insecure {
 			return cli.Usage(fmt.Errorf("--listen %s: anybody who reaches it can decide matches; use a tunnel to 127.0.0.1, or --insecure", *listen))
 		}
+
 		c, err := client.Dial(ctx, who.Addrs, opt)
 		if err != nil {
 			return cli.LoginError(who.Addrs, err)
 		}
 		defer c.Close()
+
 		ctx, cancel := wait.UntilClosed(ctx, c.Done())
 		defer cancel()
+
 		fmt.Fprintf(e.Stdout, `{"ready":true,"ingest":%q}`+"\n", l.Addr())
 		if err := odds.Ingest(ctx, l, c); err != nil {
 			return cli.Finding(err)

@@ -15,6 +15,7 @@ func printCode(out io.Writer, text string) error {
 	if err != nil {
 		return fmt.Errorf("the QR code of %s: %w", text, err)
 	}
+
 	const margin = 3
 	bit := map[bool]int{true: 1}
 	var b strings.Builder
@@ -25,6 +26,7 @@ func printCode(out io.Writer, text string) error {
 		}
 		b.WriteString("\x1b[0m")
 	}
+
 	_, err = fmt.Fprint(out, b.String(), "\n\n")
 	return err
 }

@@ -39,6 +39,7 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isLed bool) func(path string) 
 		kindHelp = trivia.Points
 		pauseHelp = "when the host says so"
 	}
+
 	title := f.String("title", "", "`TEXT` at the top of the pages")
 	kind := f.String("kind", "", "points or elimination (default: the file's, or "+kindHelp+")")
 	lives := f.Int("lives", 0, "forgive `N` mistakes; implies --kind elimination")
@@ -51,16 +52,19 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isLed bool) func(path string) 
 		if err != nil {
 			return s, cli.Usage(err)
 		}
+
 		s.Title = cmp.Or(*title, s.Title)
 		s.Kind = cmp.Or(*kind, s.Kind)
 		s.Delay = cmp.Or(delay.Seconds(), s.Delay)
 		s.Lives, s.Places = cmp.Or(*lives, s.Lives), cmp.Or(*places, s.Places)
+
 		if f.Changed("prize") {
 			s.Prize = *prize
 		}
 		if f.Changed("pause") {
 			s.Pause = pause.Seconds()
 		}
+
 		if isLed {
 			s.HasPages = true
 			s.HasExport = true
@@ -68,6 +72,7 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isLed bool) func(path string) 
 			s.IsManual = !f.Changed("pause")
 			s.Kind = cmp.Or(s.Kind, map[bool]string{false: trivia.Points, true: trivia.Elimination}[s.Lives > 0])
 		}
+
 		if err := showfile.Check(s); err != nil {
 			return s, cli.Usage(fmt.Errorf("--%w", err)) // the file was right, so it is a flag
 		}
@@ -90,6 +95,7 @@ results and winners as they come. It also reads the formats of "gamed show start
   gamed show run --addr 10.0.0.1:7300,10.0.0.2:7300 --token-file host.token friday questions.json -o json`,
 		Args: cli.Exactly,
 	}
+
 	l := cli.AddLogin(cmd, "as", "host")
 	o := cli.AddOutput(cmd)
 	readShow := addShowFlags(cmd, e, false)
@@ -100,6 +106,7 @@ results and winners as they come. It also reads the formats of "gamed show start
 		if err != nil {
 			return err
 		}
+
 		topic := args[0]
 		if !strings.Contains(topic, ":") {
 			topic = "trivia:" + topic
@@ -107,10 +114,12 @@ results and winners as they come. It also reads the formats of "gamed show start
 		if !protocol.ValidTopic(topic) || *wait < 0 {
 			return cli.Usage(fmt.Errorf("topic %q: want a name of A-Z a-z 0-9 _ . - such as friday, and --wait-players from 0", args[0]))
 		}
+
 		show, err := readShow(args[1])
 		if err != nil {
 			return err
 		}
+
 		// nobody is there to do that
 		show.IsManual = false
 		show.NeedsApproval = false

@@ -27,6 +27,7 @@ On a cluster, use a token of another player than the host's page has: a second l
   gamed show export --name friday --addr play.example.com:443 --tls --token-file host.token --file results.csv`,
 		Args: cli.Exactly,
 	}
+
 	v := addVenue(cmd)
 	file := cmd.Flags().String("file", "", "write to `FILE`, marked as UTF-8 for Excel (default: standard output)")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {

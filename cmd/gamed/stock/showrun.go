@@ -45,15 +45,18 @@ func (h *host) run(ctx context.Context) error {
 	if err := h.lobby(ctx); err != nil {
 		return err
 	}
+
 	pushes := make(chan news, 256)
 	c, err := h.dial(ctx, pushes)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+
 	if _, err := c.Call(ctx, h.topic, "start", nil); err != nil {
 		return fmt.Errorf("start %s: %w", h.topic, err)
 	}
+
 	err = h.join(ctx, c)
 	for isSilent := false; err == nil; {
 		select {
@@ -67,11 +70,13 @@ func (h *host) run(ctx context.Context) error {
 			if n.event == "winners" {
 				return nil
 			}
+
 		case <-time.After(longest(h.show)):
 			if isSilent {
 				return fmt.Errorf("nothing came from %s for %v: the show is stuck or its node is gone", h.topic, 2*longest(h.show))
 			}
 			isSilent, err = true, h.join(ctx, c)
+
 		case <-c.Done():
 			return fmt.Errorf("the server ended the host's session: %w", c.Err())
 		case <-ctx.Done():
@@ -104,6 +109,7 @@ func (h *host) dial(ctx context.Context, pushes chan news) (*client.Client, erro
 		case <-ctx.Done():
 		}
 	}
+
 	if pushes != nil {
 		opt.OnPush = func(p client.Push) {
 			if strings.HasPrefix(p.Topic, h.topic) && p.Offset > 0 && p.Event != "stage" {
@@ -120,6 +126,7 @@ func (h *host) dial(ctx context.Context, pushes chan news) (*client.Client, erro
 			first = false
 		}
 	}
+
 	opt.OnDisconnect = func(err error) { h.note("connection lost: %v", err) }
 	c, err := client.Dial(ctx, h.addrs, opt)
 	if err != nil {
@@ -136,21 +143,25 @@ func (h *host) lobby(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
+
 	if _, err := c.Call(ctx, h.topic, "open", h.show.Payload()); err != nil {
 		return fmt.Errorf("open %s: %w", h.topic, err)
 	}
+
 	if h.waitLimit > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, h.waitLimit,
 			fmt.Errorf("fewer than %s came within %v", admin.Plural(h.wait, "player"), h.waitLimit))
 		defer cancel()
 	}
+
 	told := int64(-1)
 	for h.wait > 0 {
 		p, err := h.enter(ctx, c)
 		if err != nil {
 			return fmt.Errorf("look into the lobby of %s: %w", h.topic, cmp.Or(context.Cause(ctx), err))
 		}
+
 		f := p.Fields()
 		players := f.Int("players") - 1 // without the host itself
 		if f.Err() != nil {
@@ -184,6 +195,7 @@ func (h *host) join(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return fmt.Errorf("join %s: %w", h.topic, err)
 	}
+
 	f := p.Fields()
 	if f.Has("question") {
 		h.happened(news{"question", f.Raw("question")})

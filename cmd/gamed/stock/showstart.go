@@ -68,11 +68,13 @@ func (v *venue) dial(ctx context.Context) (*client.Client, client.Options, error
 	if err != nil {
 		return nil, opt, err
 	}
+
 	isOwn := !v.cmd.Flags().Changed("addr") || v.cmd.Flags().Changed("data-dir")
 	if token, err := v.token("host-terminal"); err == nil && isOwn && opt.Token == "" {
 		opt.Name = ""
 		opt.Token = token
 	}
+
 	c, err := client.Dial(ctx, v.login.Addrs, opt)
 	if err != nil {
 		return nil, opt, cli.LoginError(v.login.Addrs, err)
@@ -99,11 +101,13 @@ show. With --addr it opens the show on that cluster, whose nodes serve the pages
   gamed show start questions.csv --name friday --addr play.example.com:443 --tls --token-file host.token`,
 		Args: cli.Exactly,
 	}
+
 	v := addVenue(cmd)
 	readShow := addShowFlags(cmd, e, true)
 	listen := cmd.Flags().String("listen", "0.0.0.0:7300", "`HOST:PORT` of the node on this machine")
 	site := cmd.Flags().String("url", "", "`URL` under which players reach the node, such as https://play.example.com (default: its address)")
 	cmd.MarkFlagsMutuallyExclusive("addr", "listen")
+
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		show, err := readShow(args[0])
 		if err != nil {
@@ -111,15 +115,18 @@ show. With --addr it opens the show on that cluster, whose nodes serve the pages
 		} else if !protocol.ValidTopic(v.topic()) || v.name == "" {
 			return cli.Usage(fmt.Errorf("--name %q: want a name of A-Z a-z 0-9 _ . - such as friday", v.name))
 		}
+
 		pictures, err := readPictures(&show, filepath.Dir(args[0]))
 		if err != nil {
 			return cli.Usage(err)
 		}
+
 		if !cmd.Flags().Changed("addr") {
 			return v.serve(ctx, e, show, *listen, *site, pictures)
 		} else if len(pictures) > 0 {
 			return cli.Usage(errors.New("a cluster does not serve files of this machine: give each picture as an https:// address"))
 		}
+
 		opt, err := v.open(ctx, e.Stdout, show)
 		if err != nil {
 			return err
@@ -170,6 +177,7 @@ func (v *venue) serve(ctx context.Context, e *cli.Env, show trivia.Show, listen,
 	if err := v.makeKey(); err != nil {
 		return fmt.Errorf("make a key in --data-dir: %w", err)
 	}
+
 	program := e.Program
 	maps.Copy(routes, program.Routes)
 	program.Routes = routes
@@ -180,13 +188,16 @@ func (v *venue) serve(ctx context.Context, e *cli.Env, show trivia.Show, listen,
 	if err != nil {
 		return cli.Usage(err)
 	}
+
 	log := cli.NewLogger(e.Stderr, "text", cli.LogLevel("error"))
 	n, err := node.New(program.NodeOptions(settings, log))
 	if err != nil {
 		return err
 	}
+
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx); stop() }()
 	for isReady := false; !isReady; isReady, _ = n.Ready() {
@@ -194,6 +205,7 @@ func (v *venue) serve(ctx context.Context, e *cli.Env, show trivia.Show, listen,
 			return <-ended
 		}
 	}
+
 	if err = v.openHere(ctx, e.Stdout, show, n.Addrs(), site); err != nil {
 		stop()
 	}
@@ -216,10 +228,12 @@ func (v *venue) openHere(ctx context.Context, out io.Writer, show trivia.Show, a
 	if net.ParseIP(host).IsUnspecified() {
 		host = cluster.Outward(nil, true).String()
 	}
+
 	v.login.Addrs = []string{net.JoinHostPort(host, port)}
 	if _, err := v.open(ctx, out, show); err != nil {
 		return err
 	}
+
 	token, err := v.token("host")
 	if err = errors.Join(err, v.invite(out, cmp.Or(site, "http://"+v.login.Addrs[0]), token)); err == nil {
 		fmt.Fprintf(out, "The console is at http://%s. Ctrl-C stops the node; %s keeps the show.\n", addrs.Admin, v.dataDir)
@@ -234,6 +248,7 @@ func (v *venue) open(ctx context.Context, out io.Writer, show trivia.Show) (clie
 		return opt, err
 	}
 	defer c.Close()
+
 	var old struct {
 		Export bool
 		Stage  struct {
@@ -241,6 +256,7 @@ func (v *venue) open(ctx context.Context, out io.Writer, show trivia.Show) (clie
 			OpenedAt time.Time
 		}
 	}
+
 	status, err := c.Call(ctx, v.topic(), "status", nil)
 	if err = errors.Join(err, status.Decode(&old)); err != nil {
 		return opt, fmt.Errorf("%w; the token needs the role host (gamed token --role host)", err)
@@ -249,6 +265,7 @@ func (v *venue) open(ctx context.Context, out io.Writer, show trivia.Show) (clie
 		fmt.Fprintln(out, "A show is under way, and goes on with its own questions. To begin another one, abort it on the host's page.")
 		return opt, nil
 	}
+
 	if old.Stage.Phase == "over" && old.Export {
 		file := v.name + old.Stage.OpenedAt.Local().Format("-2006-01-02-150405") + ".csv"
 		if err := exportFile(ctx, c, v.topic(), file); err != nil {
@@ -256,9 +273,11 @@ func (v *venue) open(ctx context.Context, out io.Writer, show trivia.Show) (clie
 		}
 		fmt.Fprintf(out, "The results of the last show are in %s.\n", file)
 	}
+
 	if _, err := c.Call(ctx, v.topic(), "open", show.Payload()); err != nil {
 		return opt, fmt.Errorf("open %s: %w", v.topic(), err)
 	}
+
 	fmt.Fprintf(out, "The show is open: %s, %s.\n", admin.Plural(len(show.Questions), "question"), show.Kind)
 	return opt, nil
 }
@@ -273,6 +292,7 @@ func (v *venue) invite(out io.Writer, site, token string) error {
 	if err := printCode(out, pages+query); err != nil {
 		return err
 	}
+
 	fmt.Fprintf(out, "  Players     %s\n  Big screen  %s\n", pages+query, pages+"screen.html"+query)
 	fmt.Fprintf(out, "  Host        %s\n\n", strings.TrimSuffix(pages+"host.html"+query+"#"+token, "#"))
 	fmt.Fprintln(out, "Keep the host's link secret: it shows the solutions and leads the show.")

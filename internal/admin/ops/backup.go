@@ -46,20 +46,24 @@ func (s *Service) Backup(ctx context.Context, to io.Writer) error {
 	for _, count := range owned {
 		total += count
 	}
+
 	switch {
 	case s.core.Keeper == nil:
 		return fmt.Errorf("%w: a backup needs a cluster with --data-dir or --store", admin.ErrConflict)
 	case total < shard.Partitions:
 		return fmt.Errorf("%w: %d partitions have no owner: see gamed check", admin.ErrUnavailable, shard.Partitions-total)
 	}
+
 	owners := slices.Collect(maps.Keys(owned))
 	id := ownership(t) + " " + rand.Text()
 	defer s.askOwners(s.ctx, owners, "backup-end", id) //nolint:errcheck // a node that does not hear it gives its share up later
+
 	for _, step := range []string{"backup-hold", "backup-start"} {
 		if err := s.askOwners(ctx, owners, step, id); err != nil {
 			return err
 		}
 	}
+
 	out, err := archive.NewWriter(to, archive.Header{Cluster: s.opt.Config.Cluster, Time: time.Now().UTC(), Version: s.opt.Version})
 	for queue := slices.Clone(owners); err == nil && len(queue) > 0; queue = queue[1:] { // in turns, so that no share is idle
 		var isDone bool
@@ -123,9 +127,11 @@ func (s *Service) backupStep(ctx context.Context, step, id string) (any, error) 
 	if step == "backup-hold" {
 		return nil, s.beginShare(id)
 	}
+
 	s.shares.mu.Lock()
 	sh := s.shares.byID[id]
 	s.shares.mu.Unlock()
+
 	switch {
 	case sh == nil:
 		return nil, fmt.Errorf("%w: node %s has given the backup up", admin.ErrUnavailable, s.router.Self().Name)
@@ -136,6 +142,7 @@ func (s *Service) backupStep(ctx context.Context, step, id string) (any, error) 
 		wait.Offer(sh.start)
 		return nil, nil
 	}
+
 	sh.idle.Reset(shareIdle)
 	select {
 	case p := <-sh.pages:
@@ -151,15 +158,18 @@ func (s *Service) backupStep(ctx context.Context, step, id string) (any, error) 
 func (s *Service) beginShare(id string) error {
 	s.shares.mu.Lock()
 	defer s.shares.mu.Unlock()
+
 	if len(s.shares.byID) >= maxShares || s.core.Keeper == nil {
 		return fmt.Errorf("%w: node %s is busy with %d backups", admin.ErrUnavailable, s.router.Self().Name, len(s.shares.byID))
 	}
 	if s.shares.byID == nil {
 		s.shares.byID = map[string]*share{}
 	}
+
 	sh := &share{start: make(chan struct{}, 1), pages: make(chan page, 1), idle: time.AfterFunc(shareIdle, func() { s.endShare(id) })}
 	sh.ctx, sh.end = context.WithCancelCause(s.ctx)
 	s.shares.byID[id] = sh
+
 	release := s.core.HoldDelivers()
 	s.opt.Go(func() {
 		snapshot, parts, err := s.takeSnapshot(sh, id)
@@ -190,11 +200,13 @@ var errMoved = errors.New("partitions have changed their owner")
 func (s *Service) takeSnapshot(sh *share, id string) (snapshot store.Scanner, parts shard.PartSet, err error) {
 	ctx, cancel := context.WithTimeout(sh.ctx, holdFor)
 	defer cancel()
+
 	select {
 	case <-sh.start:
 	case <-ctx.Done():
 		return nil, parts, errors.New("the backup was not started in time")
 	}
+
 	t := s.router.Table()
 	parts = t.OwnedBy(s.router.Self())
 	if snapshot, err = s.core.Keeper.Snapshot(ctx, parts); err != nil {
@@ -238,6 +250,7 @@ func (sh *share) write(snapshot store.Scanner, parts shard.PartSet, rest int, no
 			return err
 		}
 	}
+
 	if err := sh.send(&lines); err != nil {
 		return err
 	}

@@ -28,19 +28,23 @@ func (s *Service) debug() (map[string][]byte, error) {
 	if err := pprof.Lookup("goroutine").WriteTo(&stacks, 1); err != nil {
 		return nil, fmt.Errorf("goroutines: %w", err)
 	}
+
 	families, err := s.opt.Registry.Gather()
 	if err != nil {
 		return nil, fmt.Errorf("metrics: %w", err)
 	}
+
 	for _, f := range families {
 		if _, err := expfmt.MetricFamilyToText(&metrics, f); err != nil {
 			return nil, fmt.Errorf("metrics: %w", err)
 		}
 	}
+
 	events, err := json.MarshalIndent(s.Events(0), "", " ")
 	if err != nil {
 		return nil, fmt.Errorf("events: %w", err)
 	}
+
 	return map[string][]byte{"settings.yaml": settings.Bytes(), "goroutines.txt": stacks.Bytes(), "metrics.txt": metrics.Bytes(),
 		"events.json": events}, nil
 }

@@ -88,16 +88,19 @@ func (doorRoom) Call(c *part.Context, m *part.Message) {
 	if _, isKnown := findKey(c.Entries, r.Key); isKnown {
 		return
 	}
+
 	now := c.Now().UnixMicro()
 	for _, old := range c.Entries.Range(doneKeys, 1, 16) {
 		if now+old.Score > keysFor.Microseconds() {
 			c.Entries.Delete(doneKeys, old.Key)
 		}
 	}
+
 	newest := int64(math.MinInt64)
 	for _, last := range c.Entries.Range(openKeys, max(c.Entries.Len(openKeys), 1), 1) {
 		newest = -last.Score
 	}
+
 	entry := doorEntry{Digest: digest(r.To, r.Event, r.Payload)}
 	c.Entries.Put(openKeys, part.Entry{Key: r.Key, Score: -max(now, newest+1), Value: envelope.Marshal(&entry)})
 	c.Deliver(r.To, r.Event, part.Payload(r.Payload))
@@ -130,9 +133,11 @@ func (s *Service) Deliver(ctx context.Context, key string, m admin.Message) (out
 	if err != nil {
 		return out, fmt.Errorf("%w: payload: %w", admin.ErrInvalid, err)
 	}
+
 	request, _ := json.Marshal(&r) // it has only strings and bytes
 	ctx, cancel := context.WithTimeout(ctx, doorWait)
 	defer cancel()
+
 	err = s.onOwner(ctx, envelope.RoomKey(r.topic()), "deliver", string(request), &out)
 	return out, err
 }
@@ -143,9 +148,11 @@ func (s *Service) deliver(ctx context.Context, request string) (out admin.Outcom
 	if err := json.Unmarshal([]byte(request), &r); err != nil {
 		return out, fmt.Errorf("%w: %w", admin.ErrInvalid, err)
 	}
+
 	key := envelope.RoomKey(r.topic())
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout/2)
 	defer cancel()
+
 	err = s.router.Route(new(envelope.NewCall(envelope.Cast, "", "", part.Address{Topic: r.topic()}, "", []byte(request))))
 	for pause := time.Millisecond; err == nil && ctx.Err() == nil; pause = min(2*pause, 20*time.Millisecond) {
 		time.Sleep(pause)
@@ -159,6 +166,7 @@ func (s *Service) deliver(ctx context.Context, request string) (out admin.Outcom
 			return admin.Outcome{Status: string(entry.Status), Reason: entry.Reason}, nil
 		}
 	}
+
 	unknown := errors.New("the outcome is not known yet")
 	return out, fmt.Errorf("%w: %w", admin.ErrUnavailable, errors.Join(unknown, err, s.core.Parts.StoreFailure()))
 }

@@ -52,11 +52,13 @@ func (s *Service) gameFindings() (findings []admin.Finding) {
 			}
 		}
 	}
+
 	add := func(n int, level admin.Level, text, todo string) {
 		if n > 0 {
 			findings = append(findings, admin.Finding{Level: level, Text: fmt.Sprintf("%s: %d", text, n), Todo: todo})
 		}
 	}
+
 	add(unreadable, admin.Critical, "saved states that this version of a game cannot read ("+example+")",
 		"They are kept as they are. Stop the upgrade, and roll back or add a game.Upgrade.")
 	add(dead, admin.Warning, "dead letters", "See gamed deadletters. Mend the cause, then retry or drop them.")
@@ -84,6 +86,7 @@ func (s *Service) endLetter(id string, isRetry bool) error {
 	if err != nil {
 		return fmt.Errorf("%w: letter %q: want an id that gamed deadletters shows", admin.ErrInvalid, id)
 	}
+
 	type sender interface {
 		EndLetter(w *shard.Worker, id uint64, isRetry bool) error
 	}
@@ -93,6 +96,7 @@ func (s *Service) endLetter(id string, isRetry bool) error {
 			refusal = from.EndLetter(w, number, isRetry)
 		}
 	})
+
 	switch {
 	case err != nil:
 		return err

@@ -39,13 +39,16 @@ func (p *peers) ask(ctx context.Context, to shard.NodeID, what string, arg strin
 		return fmt.Errorf("%w: too many questions are open", admin.ErrUnavailable)
 	}
 	defer func() { <-p.asking }()
+
 	ref := p.lastRef.Add(1)
 	ch := make(chan answer, 1)
 	p.open.Store(ref, ch)
 	defer p.open.Delete(ref)
+
 	if err := p.service.router.ToNode(to, envelope.Pack("", &query{Ref: ref, What: what, Arg: arg})); err != nil {
 		return fmt.Errorf("%w: node %s: %w", admin.ErrUnavailable, to.Name, err)
 	}
+
 	select {
 	case a := <-ch:
 		return p.result(a, out)
@@ -64,6 +67,7 @@ func (p *peers) result(a answer, out any) error {
 		}
 		return errors.New(a.Error)
 	}
+
 	if out == nil {
 		return nil
 	}
@@ -85,6 +89,7 @@ func (p *peers) answer(ctx context.Context, what, arg string) answer {
 			return answer{Body: body}
 		}
 	}
+
 	a := answer{Error: err.Error()}
 	for _, k := range kinds {
 		if errors.Is(err, k) {
@@ -99,6 +104,7 @@ func (p *peers) serve(from envelope.NodeID, q *query) {
 	if !wait.Offer(p.serving) {
 		return // too many questions: the node that asks runs into its timeout
 	}
+
 	p.service.opt.Go(func() {
 		defer func() { <-p.serving }()
 		ctx, cancel := context.WithTimeout(p.service.ctx, queryTimeout)

@@ -41,9 +41,11 @@ func newProbes(reg prometheus.Registerer) *probes {
 			"node: to another node and back, as calls of players on other nodes travel.",
 		Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5}, NativeHistogramBucketFactor: 1.1},
 		[]string{"path"})}
+
 	for _, path := range []string{"worker", "node"} {
 		p.seconds.WithLabelValues(path)
 	}
+
 	reg.MustRegister(p.seconds)
 	return p
 }
@@ -53,12 +55,14 @@ func newProbes(reg prometheus.Registerer) *probes {
 func (s *Service) Run(ctx context.Context) {
 	var beside sync.WaitGroup
 	defer beside.Wait()
+
 	beside.Go(func() {
 		s.probes.repeat(ctx, "worker", func() bool {
 			key := fmt.Sprintf("%s.probe-%d", envelope.PlayerPrefix, rand.Uint32()) // a random key, so that each worker is measured in turn
 			return s.workers.Do(key, probeLimit, func(*shard.Worker, shard.Entity) {}) == nil
 		})
 	})
+
 	s.probes.repeat(ctx, "node", func() bool {
 		others := slices.DeleteFunc(s.cluster.Members(), func(m cluster.Member) bool { return m.State != "alive" || m.Node == s.router.Self() })
 		limited, cancel := context.WithTimeout(ctx, probeLimit)
@@ -125,6 +129,7 @@ func (s *Service) collect(ch chan<- prometheus.Metric) {
 		}
 		return 0
 	}
+
 	self := s.router.Self()
 	t := s.router.Table()
 	ready, _ := s.opt.Ready()
@@ -132,9 +137,11 @@ func (s *Service) collect(ch chan<- prometheus.Metric) {
 	gauge(nodeReady, is(ready))
 	gauge(nodeDegraded, is(s.core.Degraded()))
 	gauge(nodeDraining, is(s.opt.Draining()))
+
 	for _, m := range s.cluster.Members() {
 		gauge(memberUp, is(m.State == "alive" || m.State == "draining"), m.Node.Name)
 	}
+
 	gauge(tableID, float64(t.Hash()>>16)) // the upper 48 bits: a float64 holds them exactly
 	without := 0
 	short := t.Short()

@@ -50,6 +50,7 @@ type nodeStats struct {
 func askEach[T any](ctx context.Context, s *Service, nodes []shard.NodeID, what, arg string, failed func(node string, err error) T) []T {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	out := make([]T, len(nodes))
 	var wg sync.WaitGroup
 	for i, node := range nodes {
@@ -62,6 +63,7 @@ func askEach[T any](ctx context.Context, s *Service, nodes []shard.NodeID, what,
 			}
 		})
 	}
+
 	wg.Wait()
 	return out
 }
@@ -104,6 +106,7 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 			out[i].Findings = append(admin.JudgeNode(nil, s.core.Keeper.Problems(), nil), s.ownFindings()...)
 		}
 	}
+
 	slices.SortFunc(out, func(a, b admin.Member) int {
 		return cmp.Or(strings.Compare(a.Node, b.Node), strings.Compare(a.Boot, b.Boot))
 	})
@@ -170,6 +173,7 @@ func (s *Service) Players(ctx context.Context, cursor string, limit int) (admin.
 	if cursor != "" && !protocol.ValidPlayer(cursor) {
 		return admin.PlayersPage{}, fmt.Errorf("%w: cursor", admin.ErrInvalid)
 	}
+
 	arg := strconv.Itoa(limit) + " " + cursor
 	pages := askEach(ctx, s, s.router.Table().Nodes, "players", arg, func(node string, err error) admin.PlayersPage {
 		return admin.PlayersPage{Errors: []string{node + ": " + err.Error()}}
@@ -179,6 +183,7 @@ func (s *Service) Players(ctx context.Context, cursor string, limit int) (admin.
 		out.Players = append(out.Players, p.Players...)
 		out.Errors = append(out.Errors, p.Errors...)
 	}
+
 	slices.SortFunc(out.Players, func(a, b admin.PlayerRow) int { return strings.Compare(a.Player, b.Player) })
 	if len(out.Players) > limit {
 		out.Players = out.Players[:limit]
@@ -226,6 +231,7 @@ func (s *Service) onOwner(ctx context.Context, key, what, arg string, out any) e
 	if _, err := s.Locate(key); err != nil {
 		return err
 	}
+
 	for reason := error(nil); ; {
 		err := fmt.Errorf("%w: nobody owns the partition", admin.ErrUnavailable)
 		if owner, ok := s.router.Table().OwnerOf(shard.PartitionOf(key)); ok {
@@ -314,6 +320,7 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 			st.Findings, st.Rooms = s.findings(), s.rooms()
 		}
 		return st, nil
+
 	case "players":
 		return s.playersPage(arg)
 	case "player":
@@ -341,6 +348,7 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 		return nil, onRunning(s, envelope.PlayerPrefix+arg, arg+" has no session", func(w *shard.Worker, p *player.Entity) bool {
 			return p.Kick(w, "kicked by an operator")
 		})
+
 	case "close":
 		return nil, onRunning(s, envelope.RoomKey(arg), "room "+arg+" is not open", func(w *shard.Worker, h *room.Home) bool {
 			h.CloseRoom(w)
@@ -380,6 +388,7 @@ func (s *Service) playersPage(arg string) (admin.PlayersPage, error) {
 	if err != nil || limit < 1 {
 		return admin.PlayersPage{}, fmt.Errorf("%w: limit", admin.ErrInvalid)
 	}
+
 	var mu sync.Mutex // guards rows
 	rows := []admin.PlayerRow{}
 	blocked := make(chan int, 1)
@@ -404,6 +413,7 @@ func (s *Service) playersPage(arg string) (admin.PlayersPage, error) {
 		default: // it is called again for each worker that goes on
 		}
 	})
+
 	var missing []string
 	select {
 	case n := <-blocked:
@@ -413,8 +423,10 @@ func (s *Service) playersPage(arg string) (admin.PlayersPage, error) {
 	case <-time.After(queryTimeout):
 		return admin.PlayersPage{}, fmt.Errorf("%w: a worker does not answer", admin.ErrUnavailable)
 	}
+
 	mu.Lock() // a worker that was blocked may continue and write rows at any moment
 	defer mu.Unlock()
+
 	rows = slices.Clone(rows)
 	slices.SortFunc(rows, func(a, b admin.PlayerRow) int { return strings.Compare(a.Player, b.Player) })
 	return admin.PlayersPage{Players: rows[:min(len(rows), limit+1)], Errors: missing}, nil
@@ -425,6 +437,7 @@ func (s *Service) playerDetails(name string) (*admin.Player, error) {
 	out := admin.Player{Player: name, Owner: s.router.Self().Name, Topics: []string{}, Refs: []uint64{}}
 	t := s.router.Table()
 	out.Copies, _ = copiesOf(t, shard.PartitionOf(envelope.PlayerPrefix+name))
+
 	err := onRunning(s, envelope.PlayerPrefix+name, "player "+name+" is not in memory", func(w *shard.Worker, p *player.Entity) bool {
 		st := p.Status()
 		out.Gateway = st.Gateway
@@ -444,6 +457,7 @@ func (s *Service) degradedWhy() (why []string) {
 	for _, m := range t.Missing {
 		why = append(why, "node "+m.ID.Name+" is missing")
 	}
+
 	why = append(why, s.core.Keeper.Problems()...)
 	if len(why) == 0 && s.core.Degraded() {
 		why = append(why, "the cluster has too few nodes for --copies")
@@ -472,6 +486,7 @@ func (s *Service) Recovery() (admin.Recovery, error) {
 	if err != nil {
 		return admin.Recovery{}, fmt.Errorf("%w: %w", admin.ErrConflict, err)
 	}
+
 	loss := "changes that only the nodes which are given up have acknowledged"
 	switch {
 	case r.Store == store.InDatabase:

@@ -95,11 +95,13 @@ func (s *Service) readRoom(ctx context.Context, arg string) (*admin.RoomState, e
 	if err != nil {
 		return nil, err
 	}
+
 	if out == nil {
 		var tables keyed.Set
 		tables.Load(sections)
 		out = showRoom(sections[archive.RoomPart], &tables, row)
 	}
+
 	if out.State == nil && len(out.Tables) == 0 {
 		return nil, nothingStored(key)
 	}
@@ -124,6 +126,7 @@ func showRoom(snapshot []byte, tables *keyed.Set, key string) *admin.RoomState {
 			rank = tables.Rank(name, key)
 			n = 1
 		}
+
 		if rank > 0 && bytes < shownBytes {
 			for i, e := range tables.Range(name, rank, n) {
 				bytes += len(e.Key) + len(e.Value) + 32
@@ -157,6 +160,7 @@ func (s *Service) erase(ctx context.Context, key string) error {
 	if err := s.core.Parts.AwaitRestored(ctx, shard.PartitionOf(key)); err != nil {
 		return fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
 	}
+
 	var version store.Version
 	var refusal error
 	err := s.onEntity(key, func(w *shard.Worker, e shard.Entity) {

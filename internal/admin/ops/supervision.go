@@ -30,6 +30,7 @@ func (s *Service) supervision() admin.SupervisedNode {
 			admin.SupervisedWorker{Worker: w.Name, State: state, Entities: w.Entities, Mailbox: w.Waiting, Restarts: w.Restarts,
 				Key: w.Key, What: w.What, RunningMS: w.For.Milliseconds()})
 	}
+
 	banned, total := s.quarantined(now)
 	out.Quarantines = total
 	for _, q := range banned {
@@ -71,6 +72,7 @@ func (s *Service) deadLetters(arg string) (admin.DeadLettersPage, error) {
 	if err != nil || limit < 1 {
 		return admin.DeadLettersPage{}, fmt.Errorf("%w: limit", admin.ErrInvalid)
 	}
+
 	kept, total := s.dead.List()
 	letters := slices.SortedFunc(slices.Values(s.keptLetters()), byUrgency)
 	page := admin.DeadLettersPage{DeadLetters: letters[:min(len(letters), limit, maxKeptListed)], Total: total + uint64(len(letters))}
@@ -122,6 +124,7 @@ func (s *Service) DeadLetters(ctx context.Context, node string, limit int) (admi
 	if err != nil {
 		return admin.DeadLettersPage{}, err
 	}
+
 	pages := askEach(ctx, s, nodes, "deadletters", strconv.Itoa(limit), func(node string, err error) admin.DeadLettersPage {
 		return admin.DeadLettersPage{Errors: []string{node + ": " + err.Error()}}
 	})
@@ -131,6 +134,7 @@ func (s *Service) DeadLetters(ctx context.Context, node string, limit int) (admi
 		out.Total += p.Total
 		out.Errors = append(out.Errors, p.Errors...)
 	}
+
 	slices.SortStableFunc(out.DeadLetters, byUrgency)
 	out.DeadLetters = out.DeadLetters[:min(len(out.DeadLetters), limit)]
 	return out, nil

@@ -43,12 +43,14 @@ func (wd *watched) init(reg prometheus.Registerer, s *Service) {
 		_, total := s.dead.Quarantined(time.Now())
 		return total
 	})
+
 	group.CounterFunc("worker_restarts_total", "Workers that died outside of a handler and went on with their entities.", func() (sum uint64) {
 		for _, w := range s.workers.Status() {
 			sum += w.Restarts
 		}
 		return sum
 	})
+
 	group.GaugeFunc("quarantined", "Entities in quarantine.", func() float64 {
 		list, _ := s.quarantined(time.Now())
 		return float64(len(list))
@@ -80,6 +82,7 @@ func (s *Service) Delayed(d shard.Delay) {
 	if d.Level == actor.Slow || d.Was == actor.Fine {
 		wd.slow.Inc()
 	}
+
 	wd.mu.Lock()
 	if d.Level >= actor.Blocked {
 		wd.long[d.Worker] = long{d.Key, time.Now().Add(-d.For)}
@@ -87,6 +90,7 @@ func (s *Service) Delayed(d shard.Delay) {
 		delete(wd.long, d.Worker)
 	}
 	wd.mu.Unlock()
+
 	args := []any{"worker", d.Worker, "key", d.Key, "what", d.What, "for", d.For.Round(time.Millisecond)}
 	switch d.Level {
 	case actor.Fine:
@@ -97,6 +101,7 @@ func (s *Service) Delayed(d shard.Delay) {
 		wd.rare.Warn("slow "+d.Key+" "+d.What, "a handler is slow", append(args, "stack", d.Stack)...)
 	case actor.Stuck:
 		s.opt.Log.Warn("a worker is stuck: its callers are told that it is busy", args...)
+
 	case actor.Poisoned:
 		// without other nodes, ending would lose all state; without a known command, the next owner would block too
 		if d.Command == 0 || !s.cluster.Others() {
@@ -108,6 +113,7 @@ func (s *Service) Delayed(d shard.Delay) {
 			d.Key, actor.PoisonedAfter):
 		default:
 		}
+
 	case actor.Blocked:
 		s.opt.Log.Error("a worker is blocked: the node is not ready", args...)
 		s.Record("worker_blocked", s.router.Self().Name, fmt.Sprintf("worker %s is blocked by %s (%s)", d.Worker, d.Key, d.What))
@@ -119,9 +125,11 @@ func (s *Service) Blocked() (why []string) {
 	wd := &s.watched
 	wd.mu.Lock()
 	defer wd.mu.Unlock()
+
 	for w, l := range wd.long {
 		why = append(why, fmt.Sprintf("worker %s has been blocked by %s for %v", w, l.key, time.Since(l.since).Round(time.Second)))
 	}
+
 	slices.Sort(why)
 	if wd.exhausted.Load() {
 		why = append(why, "a worker died too often: the node drains itself")

@@ -60,13 +60,16 @@ func (m *Machine) keepClaim() {
 	t := m.table
 	every := readClaimEvery
 	m.watchRenewals()
+
 	isStarting := m.log == nil && c.err == nil && m.now-m.started < searchTime
 	if isStarting || c.lackingSince != 0 {
 		every = waitClaimEvery
 	}
+
 	isLeading := m.leader() == m.member && !m.isLastToLeave()
 	renews := c.isKnown && isLeading && c.lackingSince == 0
 	isOld := m.now-c.renewed >= renewEvery || c.isRenewalDue
+
 	isDue := m.hasClaim() && (isOld || c.last.IsReleased)
 	switch {
 	case c.isAsking:
@@ -164,6 +167,7 @@ func (m *Machine) whyNoClaim() string {
 		return "the database belongs to another cluster of this name, whose nodes have data directories: start those, or see gamed recover. " +
 			"If a restore or an import was interrupted, repeat that instead"
 	}
+
 	return fmt.Sprintf("the database belongs to another cluster of this name. Join that with --join, or stop it: "+
 		"after %v without a sign of life "+
 		"this node takes the database over", store.StillFor)
@@ -217,9 +221,11 @@ func (ev ClaimResult) apply(m *Machine) {
 	c.isAsking = false
 	c.err = ev.Err
 	c.answered = c.asked
+
 	if ev.Err != nil || !c.isKnown || ev.Claim != c.last {
 		c.sameSince = m.now
 	}
+
 	c.isKnown = ev.Err == nil
 	if !c.isKnown {
 		if errors.Is(ev.Err, store.ErrFormat) {
@@ -227,9 +233,11 @@ func (ev ClaimResult) apply(m *Machine) {
 		}
 		return
 	}
+
 	isRenewed := c.last.Cluster != 0 && ev.Claim.Counter > c.last.Counter
 	c.hasSeenRenewal, m.mustProbe = c.hasSeenRenewal || isRenewed, m.mustProbe || isRenewed && m.leader() == m.member
 	c.last = ev.Claim
+
 	switch {
 	case c.last.Name != "" && c.last.Name != m.cfg.Name:
 		m.stop(fmt.Errorf("the database: %w, %q, and this node's is %q. Give each cluster its own database", ErrOtherCluster, c.last.Name,
@@ -261,11 +269,13 @@ const claimWait = 2 * time.Second
 func (a AskClaim) Do(ctx context.Context, db store.Database) (r ClaimResult) {
 	ctx, cancel := context.WithTimeout(ctx, claimWait)
 	defer cancel()
+
 	if a.Next.Cluster == 0 {
 		r.Claim, r.Err = db.Claim(ctx)
 	} else {
 		r.Claim, r.Err = db.SwapClaim(ctx, a.Old, a.Next)
 	}
+
 	if a.WithTerms && r.Err == nil {
 		var last []store.Version
 		last, r.Err = db.LastBatches(ctx)

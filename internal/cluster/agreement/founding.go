@@ -43,6 +43,7 @@ func (m *Machine) meetClusters() {
 		m.seekCluster()
 		return
 	}
+
 	m.judgeTwins()
 	m.judgeForeign()
 	if m.log != nil && m.joining == nil && m.mayRecover() {
@@ -58,6 +59,7 @@ func (m *Machine) seekCluster() {
 			best = r
 		}
 	}
+
 	wants := shard.ClusterID(0)
 	switch {
 	case best == nil:
@@ -71,6 +73,7 @@ func (m *Machine) seekCluster() {
 	case m.sharesDatabase(best.Cluster):
 		wants = best.Cluster
 	}
+
 	if wants != m.entry.wants {
 		m.entry.wants = wants
 		m.joining = nil
@@ -97,11 +100,13 @@ func (m *Machine) logFor(message *Message) *raftLog {
 	case m.joining != nil && m.joining.cluster == message.Cluster:
 		return m.joining
 	}
+
 	isWanted := m.log == nil && message.Cluster != 0 && message.Cluster == m.entry.wants
 	isRecovered := m.log != nil && message.Parent == m.log.cluster && !m.hasMajority()
 	if !isWanted && !isRecovered {
 		return nil
 	}
+
 	log, err := newRaftLog(message.Cluster, message.Parent, m.member, raft.NewMemoryStorage())
 	must(err)
 	m.joining = log
@@ -128,6 +133,7 @@ func (m *Machine) mayFound() bool {
 		isAgreed := met > 1 && m.isSettled()
 		return met >= m.cfg.Expect && (isAgreed || hasSearched)
 	}
+
 	isCalm := met > 1 && m.now-m.entry.changed >= settleDelay
 	return isCalm && (m.isSettled() || hasSearched)
 }
@@ -192,6 +198,7 @@ func (m *Machine) begin(id shard.ClusterID, terms []uint64) {
 	d := m.newDraft()
 	d.Cluster, d.Parent = id, old.Cluster
 	d.Term = slices.Max(append([]uint64{old.Term, m.cfg.ImportedTerm}, terms...)) + 1
+
 	if m.log == nil {
 		d.foundCluster()
 		m.notice(Founded, 0, "cluster %s is founded", id)
@@ -199,6 +206,7 @@ func (m *Machine) begin(id shard.ClusterID, terms []uint64) {
 		d.recoverCluster(terms)
 		m.notice(Recovered, 0, "cluster %s goes on as %s with %d of %d members", old.Cluster, id, len(d.Members), len(old.Members))
 	}
+
 	m.log = foundLog(d.Seal(), m.member)
 	m.joining = nil
 	m.entry.wants = 0
@@ -224,15 +232,18 @@ func (d *draft) recoverCluster(terms []uint64) {
 			d.remove(member.ID)
 		}
 	}
+
 	d.take(m.cfg.Self, m.Report())
 	for _, p := range m.linked() {
 		if p.report.Cluster == d.Parent {
 			d.take(p.id, p.report)
 		}
 	}
+
 	for i := range d.Members {
 		d.Members[i].Voter = d.Members[i].ID == m.member
 	}
+
 	for p := range d.Lines {
 		line := &d.Lines[p]
 		if p < len(terms) && terms[p] > line.Term { // an owner has gone on without these holders
@@ -290,6 +301,7 @@ func (m *Machine) mayRecover() bool {
 	if m.cfg.HasDir || m.bestSurvivor() != nil || m.now-m.entry.changed < settleDelay {
 		return false
 	}
+
 	return !slices.ContainsFunc(m.table.Members, func(member shard.Member) bool {
 		isAccounted := func(p *peer) bool {
 			return p.id.Name == member.Node.Name && (p.report.Cluster == 0 || p.report.Cluster == m.table.Cluster)
@@ -326,6 +338,7 @@ func (m *Machine) judgeForeign() {
 			return
 		}
 	}
+
 	if !isStranger || m.cfg.Store == store.InMemory {
 		m.entry.strangerSince = 0
 	} else if m.entry.strangerSince == 0 {
@@ -343,6 +356,7 @@ func (m *Machine) isStrangerTo(own, other *Report) bool {
 	case own.HasMajority && (own.Members > 1 || own.Started < other.Started): // a disk that turns up must not end a node that was serving
 		return false
 	}
+
 	isLarger := other.Members > 1 && other.Members >= own.Members
 	isNewcomer := own.Stage == shard.Alone && other.Stage == shard.Formed // it has never had a second node, and the other one has
 	return isLarger || isNewcomer
@@ -372,6 +386,7 @@ func (m *Machine) givesWay(own, other *Report) bool {
 	case own.Stage == shard.Alone:
 		return other.Stage == shard.Formed || cmp.Or(cmp.Compare(own.Started, other.Started), cmp.Compare(own.Cluster, other.Cluster)) > 0
 	}
+
 	// After a recovery this node may be one of those that go on, and get the first message of their log in a moment.
 	mayBeAdopted := other.Parent == own.Cluster && m.now-m.entry.changed < strangerAfter
 	isOtherServing := other.HasMajority && other.Stage == shard.Formed

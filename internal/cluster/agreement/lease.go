@@ -70,6 +70,7 @@ func (m *Machine) backedBy(id shard.MemberID) (until time.Duration) {
 	if id == m.member {
 		return m.now + leaseTime
 	}
+
 	member := m.table.Member(id)
 	p := m.routeTo(id)
 	if p == nil && member != nil {
@@ -108,9 +109,11 @@ func (m *Machine) tellLease() {
 			m.mustProbe = true
 		}
 	}
+
 	if until <= m.now {
 		until = 0
 	}
+
 	switch {
 	case until < l.told: // must come before the Install of the table that ends the lease
 		m.out = slices.Insert(m.out, 0, Action(Lease{until}))
@@ -131,6 +134,7 @@ func (m *Machine) serve() {
 	} else if l.apartSince == 0 {
 		l.apartSince = m.now + 1 // plus one, because 0 means never
 	}
+
 	next := m.table
 	switch {
 	case next.Stage == shard.Forming:
@@ -148,6 +152,7 @@ func (m *Machine) serve() {
 		}
 		next = next.CutOff(reached)
 	}
+
 	if next != m.serving {
 		m.serving = next
 		m.mustProbe = true
@@ -187,6 +192,7 @@ func (m *Machine) Status() Status {
 	if leader := m.table.Member(m.leader()); leader != nil {
 		s.Leader = leader.Node.Name
 	}
+
 	s.IsMinority = m.log != nil && m.lease.apartSince != 0 && m.lease.told <= m.now
 	for _, p := range m.linked() {
 		switch r := p.report; {
@@ -201,6 +207,7 @@ func (m *Machine) Status() Status {
 			s.Kin = append(s.Kin, p.id)
 		}
 	}
+
 	if m.isSaveStuck() {
 		s.Problems = append(s.Problems, "the table cannot be written to the data directory")
 	}
@@ -254,6 +261,7 @@ func (m *Machine) isRelieved() bool {
 	case !self.Draining || m.log.isVoter(m.member) || holdsAny(m.table, m.member):
 		return false
 	}
+
 	return !slices.ContainsFunc(m.linked(), func(p *peer) bool {
 		return p.report.Cluster == m.table.Cluster && m.log.isVoter(p.report.Member) && p.report.Applied < m.applied
 	})

@@ -100,6 +100,7 @@ func New(cfg Config) (*Machine, error) {
 	if len(cfg.Log) == 0 {
 		return m, nil
 	}
+
 	saved, log, err := parseLog(cfg.Log)
 	switch {
 	case err != nil:
@@ -110,6 +111,7 @@ func New(cfg Config) (*Machine, error) {
 	case saved.Store != cfg.Store:
 		return nil, fmt.Errorf("its cluster keeps its state in %s, and this node in %s: see docs/operating/state.md", saved.Store, cfg.Store)
 	}
+
 	m.member = saved.Member
 	m.log = log
 	m.table = log.table
@@ -135,6 +137,7 @@ func (m *Machine) Step(now time.Duration, ev Event) []Action {
 	if _, isReport := ev.(Heard); !isReport { // most reports say nothing new
 		m.hasNews = !isTick
 	}
+
 	ev.apply(m)
 	if (m.hasNews || isTick) && !m.leaving {
 		m.hasNews = false
@@ -143,6 +146,7 @@ func (m *Machine) Step(now time.Duration, ev Event) []Action {
 	if m.cfg.Store == store.InDatabase {
 		m.keepClaim()
 	}
+
 	m.tellLease()
 	if m.mustProbe {
 		m.mustProbe = false
@@ -161,6 +165,7 @@ func (m *Machine) advance(now time.Duration) {
 		m.installed = now
 		m.entry.changed = now
 	}
+
 	wasPaused := now-m.now > MaxGap
 	m.now = max(m.now, now)
 	if wasPaused {
@@ -246,6 +251,7 @@ func (m *Machine) receivedRaft(p *peer, message *Message) {
 	if log == m.log && m.routeTo(p.report.Member) != p {
 		return
 	}
+
 	switch err := log.receive(p.report.Member, message.Raft); {
 	case errors.Is(err, ErrRolledBack):
 		m.stop(err)
@@ -264,6 +270,7 @@ func (m *Machine) decide() {
 		m.ticked = max(m.ticked+tickEvery, m.now-tickEvery)
 		m.log.node.Tick()
 	}
+
 	m.runRaft()
 	if m.log != nil && m.saving == nil && !m.leaving {
 		m.elect()
@@ -279,6 +286,7 @@ func (m *Machine) runRaft() {
 	if m.saving != nil {
 		return
 	}
+
 	if j := m.joining; j != nil {
 		// Until the first table nothing is saved. That is safe: after a crash, the node's id is gone too, or belongs to its old cluster.
 		messages, _ := j.advance()
@@ -299,11 +307,13 @@ func (m *Machine) save(messages []*raftpb.Message, isChanged bool) {
 		m.sendRaft(m.log, messages)
 		return
 	}
+
 	m.saving = &pendingSave{since: m.now, log: m.log, table: m.log.table, applied: m.log.applied, messages: messages}
 	if !m.cfg.HasDir {
 		Saved{}.apply(m)
 		return
 	}
+
 	s := m.log.saved()
 	s.Name = m.cfg.Name
 	s.Store = m.cfg.Store
@@ -316,6 +326,7 @@ func (Saved) apply(m *Machine) {
 	if s == nil || s.log != m.log {
 		return
 	}
+
 	m.mustProbe = m.mustProbe || s.applied != m.applied
 	m.applied = s.applied
 	if s.table != m.table {
@@ -364,23 +375,28 @@ func (m *Machine) elect() {
 		*e = election{since: m.now, term: status.GetTerm()}
 		return
 	}
+
 	if status.GetTerm() != e.term { // an election is under way
 		*e = election{since: m.now, term: status.GetTerm(), attempts: e.attempts + 1}
 	}
+
 	if !m.log.isVoter(m.member) || !m.hasMajority() || m.looksForOthers() {
 		e.since = m.now
 		e.attempts = 0
 		return
 	}
+
 	wait := campaignAgain * time.Duration(min(e.attempts, 10))
 	for _, voter := range slices.Concat(m.log.voterSets()...) {
 		if id := shard.MemberID(voter); id < m.member && m.isLinked(id) {
 			wait += campaignApart
 		}
 	}
+
 	if status.RaftState == raft.StatePreCandidate && e.attempts == 1 {
 		wait = min(wait, fastWake) // the others may not have noticed the leader's end yet
 	}
+
 	if m.now-e.since >= wait {
 		_ = m.log.node.Campaign() // it has no error
 		e.since = m.now
@@ -418,11 +434,13 @@ func (m *Machine) Report() *Report {
 	if t.Term == 0 {
 		r.Imported = m.cfg.Imported
 	}
+
 	for _, p := range m.linked() {
 		if !p.isDetour {
 			r.Links = append(r.Links, Short(p.id))
 		}
 	}
+
 	if !m.filled.Parts.Empty() {
 		r.Filled = slices.Clone(m.filled.Parts[:])
 		r.FilledBy = m.filled.Table

@@ -21,10 +21,12 @@ func (d *draft) planMembers() {
 			present = append(present, p)
 		}
 	}
+
 	d.exchangeNames(present)
 	for _, p := range present {
 		d.take(p.id, p.report)
 	}
+
 	for _, member := range slices.Clone(d.Members) {
 		if d.reached[member.ID] != nil {
 			continue
@@ -42,6 +44,7 @@ func (d *draft) planMembers() {
 			d.remove(member.ID)
 		}
 	}
+
 	if d.Stage == shard.Alone && len(d.Members) > 1 {
 		d.Stage = shard.Formed
 	}
@@ -56,9 +59,11 @@ func (d *draft) exchangeNames(present []*peer) {
 			names[member.ID] = p.id.Name
 		}
 	}
+
 	if len(names) < 2 {
 		return
 	}
+
 	renamed := slices.Clone(d.Members)
 	isTaken := map[string]bool{}
 	for i := range renamed {
@@ -84,6 +89,7 @@ func (d *draft) take(node shard.NodeID, r *Report) {
 		d.remove(old.ID)
 		d.isUrgent = true
 	}
+
 	member := d.Member(r.Member)
 	switch {
 	case member == nil && len(d.Members) >= MaxMembers:
@@ -95,6 +101,7 @@ func (d *draft) take(node shard.NodeID, r *Report) {
 		d.cool(member.ID)
 		d.isUrgent = true
 	}
+
 	member.Node = node
 	member.Zone = r.Zone
 	member.Presence = shard.Up
@@ -140,6 +147,7 @@ func (d *draft) mayRemove(member *shard.Member, p *peer) bool {
 	if member.Draining || d.Stage == shard.Forming {
 		return !holdsAny(d.Table, member.ID)
 	}
+
 	hasSeat := func(l shard.Line) bool { return slices.ContainsFunc(l.Seats, of(member.ID)) }
 	return m.silence(p) > leaveFor && !slices.ContainsFunc(d.Lines[:], hasSeat)
 }
@@ -196,6 +204,7 @@ func (d *draft) planVoters() {
 		inZone[best.Zone]++
 		informed += countOf(d.knows(best.ID, 1))
 	}
+
 	if 2*informed <= len(chosen) { // they could not commit the change
 		return
 	}
@@ -244,6 +253,7 @@ func (l *leading) noteReturns(old, t *shard.Table, now time.Duration) {
 	if l.returned == nil || len(l.returned) > MaxMembers {
 		l.returned = map[shard.NodeID]time.Duration{}
 	}
+
 	for _, missing := range old.Missing {
 		if t.MemberOf(missing.ID) == nil {
 			delete(l.forgets, missing.ID.Name) // the order is not meant for the next member of that name

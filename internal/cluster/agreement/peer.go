@@ -59,10 +59,12 @@ func (ev LinkUp) apply(m *Machine) {
 		p.since = m.now
 		p.contact = m.now
 	}
+
 	m.links = nil
 	m.entry.changed = m.now
 	m.mustProbe = true
 	m.claim.isRenewalDue = true // see lacksRenewal
+
 	if m.leaving {
 		m.out = append(m.out, Send{ev.ID, Message{Goodbye: true}})
 	}
@@ -73,6 +75,7 @@ func (ev LinkDown) apply(m *Machine) {
 	if p.state != linked {
 		return
 	}
+
 	p.state = silent
 	p.report = nil
 	if ev.Closed { // the other side may guess that this process has ended, and not wait for its lease
@@ -80,6 +83,7 @@ func (ev LinkDown) apply(m *Machine) {
 		p.backed = 0
 		p.answer = answer{}
 	}
+
 	m.links = nil
 	m.entry.changed = m.now
 	m.leading.lastLoss = m.now
@@ -92,6 +96,7 @@ func (ev Heard) apply(m *Machine) {
 	if p == nil {
 		return
 	}
+
 	p.contact = m.now
 	if p.state != linked || r.Member == 0 {
 		return
@@ -100,6 +105,7 @@ func (ev Heard) apply(m *Machine) {
 		m.links = nil
 		m.entry.changed = m.now
 	}
+
 	m.hasNews = m.hasNews || p.report == nil || p.report.differs(r)
 	p.report = r
 	m.answered(p, ev.Sent)
@@ -119,6 +125,7 @@ func (m *Machine) wakeUp() {
 		p.contact = m.now
 		p.owed = 0
 	}
+
 	m.lease.resumed = m.now
 	m.lease.apartSince = 0
 	m.entry.strangerSince = 0
@@ -212,6 +219,7 @@ func (m *Machine) watchPeers() {
 			p.owedSince = m.now
 		}
 	}
+
 	var lapsed, refuse []uint32
 	for _, member := range m.table.Members {
 		if member.Node == m.cfg.Self || member.Presence != shard.Up {
@@ -223,6 +231,7 @@ func (m *Machine) watchPeers() {
 			refuse = append(refuse, Short(p.id))
 		}
 	}
+
 	m.mustProbe = m.mustProbe || !slices.Equal(lapsed, m.lapsed) || !slices.Equal(refuse, m.refusing)
 	m.lapsed = lapsed
 	m.refusing = refuse

@@ -67,6 +67,7 @@ func (m *Machine) lead() {
 		l.isAtRest = false
 		return
 	}
+
 	d := m.newDraft()
 	d.planMembers()
 	d.planVoters()
@@ -75,6 +76,7 @@ func (m *Machine) lead() {
 	if isPlanFresh && !hasOtherMembers && m.table.Settled {
 		return
 	}
+
 	l.planned = m.now
 	l.isAtRest = false
 	isQuiet := m.now-m.installed >= stepEvery && (m.now-m.entry.changed >= joinDelay || m.now-m.installed >= formFor)
@@ -83,10 +85,12 @@ func (m *Machine) lead() {
 	} else if !d.planLines(isQuiet) {
 		return
 	}
+
 	if d.isSame() {
 		l.isAtRest = d.Settled
 		return
 	}
+
 	m.log.propose(d.Table)
 	for _, n := range slices.SortedFunc(maps.Keys(d.notices), func(a, b Notice) int { return cmp.Compare(a.Text, b.Text) }) {
 		n.Partitions = d.notices[n]
@@ -123,14 +127,17 @@ func (d *draft) place() {
 			}
 		}
 	}
+
 	if len(staying) == 0 {
 		staying = up
 	}
+
 	slices.SortFunc(staying, func(a, b placement.Node) int { return cmp.Compare(a.Name, b.Name) })
 	p := &d.machine.leading.place
 	if p.Assignment == nil || !slices.Equal(p.Nodes, staying) {
 		p.Assignment = d.machine.cfg.Place(staying, d.WantCopies)
 	}
+
 	if p.Assignment != nil {
 		d.targets = p
 		p.members = p.members[:0]
@@ -157,14 +164,17 @@ func (d *draft) form(hasOtherMembers bool) {
 	for _, member := range d.Members {
 		joined += countOf(d.knows(member.ID, 1))
 	}
+
 	isComplete := joined == len(d.Members) && joined > len(m.linked()) || m.now-m.installed >= formFor
 	if hasOtherMembers || joined < m.cfg.Expect || !isComplete {
 		return
 	}
+
 	d.place()
 	if d.targets == nil {
 		return
 	}
+
 	d.Stage = shard.Formed
 	if len(d.Members) == 1 {
 		d.Stage = shard.Alone
@@ -172,6 +182,7 @@ func (d *draft) form(hasOtherMembers bool) {
 	if d.Imported != 0 {
 		return // the next table starts them from the founder's files
 	}
+
 	for p := range d.Lines { // no node has state of its own yet, so every node has all of it
 		line := shard.Line{Term: d.Term, OwnerTerm: d.Term, StartTerm: d.Term}
 		for _, id := range d.targetsOf(p) {
@@ -194,6 +205,7 @@ func (d *draft) planLines(isQuiet bool) (isDue bool) {
 	if !isQuiet || d.targets == nil {
 		return false
 	}
+
 	d.Settled = true
 	d.eachLine((*lineDraft).move)
 	return true
@@ -269,6 +281,7 @@ func (l *lineDraft) setBack(passes func(shard.Seat) bool) {
 		l.seats = slices.DeleteFunc(l.seats, passes)
 		return
 	}
+
 	for i, s := range l.seats {
 		if !passes(s) {
 			continue
@@ -293,6 +306,7 @@ func (l *lineDraft) repair() {
 		l.setBack(is(shard.Filling))
 		l.findOwner()
 	}
+
 	isOwnerReached := l.reached[ownerOf(l.seats)] != nil
 	l.setBack(func(s shard.Seat) bool {
 		isDispensable := s.Role == shard.Filling || s.Role == shard.Copy && isOwnerReached
@@ -312,6 +326,7 @@ func (l *lineDraft) findOwner() {
 	if slices.ContainsFunc(l.seats, l.mayComeBackWarm) {
 		return
 	}
+
 	hasHolders := slices.ContainsFunc(l.seats, shard.Seat.IsHolder)
 	id := l.bestOf(shard.Seat.IsHolder)
 	if id == 0 && (kind == store.InDatabase || !hasHolders) {
@@ -319,12 +334,15 @@ func (l *lineDraft) findOwner() {
 			id = l.wanted[i]
 		}
 	}
+
 	if id == 0 {
 		return
 	}
+
 	l.setBack(shard.Seat.IsHolder)
 	l.name(id, shard.Owner)
 	l.isStart = true
+
 	if hasHolders || kind == store.InDatabase {
 		l.notice(FromStore, "start from the store, because no node has them in memory")
 	} else {
@@ -368,6 +386,7 @@ func (l *lineDraft) bestOf(passes func(shard.Seat) bool) shard.MemberID {
 		}
 		return at
 	}
+
 	var best shard.MemberID
 	for _, s := range l.seats {
 		if isFit := passes(s) && l.reached[s.Member] != nil; isFit && (best == 0 || rank(s.Member) < rank(best)) {
@@ -383,6 +402,7 @@ func (l *lineDraft) move() {
 	if owner == 0 {
 		return
 	}
+
 	isPlaced := owner == l.wanted[0] && len(l.seats) == len(l.wanted) && l.holdsAll()
 	l.Settled = l.Settled && (isPlaced || l.hasOnlySparesLeft())
 	if isPlaced || l.reached[owner] == nil {
@@ -391,6 +411,7 @@ func (l *lineDraft) move() {
 	if l.machine.now < l.machine.leading.restless && !l.members[owner].Draining {
 		l.wantPresentHolders()
 	}
+
 	switch filling := slices.IndexFunc(l.seats, is(shard.Filling)); {
 	case filling >= 0 && l.isFilled(owner):
 		l.name(l.seats[filling].Member, shard.Copy)
@@ -399,6 +420,7 @@ func (l *lineDraft) move() {
 	default:
 		l.dropSurplus()
 	}
+
 	l.fill()
 	if l.copies() >= l.WantCopies {
 		l.seats = slices.DeleteFunc(l.seats, is(shard.Spare))
@@ -434,6 +456,7 @@ func (l *lineDraft) wantPresentHolders() {
 			wanted = append(wanted, s.Member)
 		}
 	}
+
 	for _, id := range l.wanted {
 		if len(wanted) <= l.WantCopies && !slices.Contains(wanted, id) {
 			wanted = append(wanted, id)
@@ -461,6 +484,7 @@ func (l *lineDraft) swap(owner shard.MemberID) bool {
 	if heir == 0 {
 		return false
 	}
+
 	if l.moves > 0 && l.knows(heir, l.old.Term) {
 		l.moves--
 		l.name(owner, shard.Copy)
@@ -478,6 +502,7 @@ func (l *lineDraft) dropSurplus() {
 	if slices.ContainsFunc(l.seats, isUnaware) {
 		return
 	}
+
 	isComplete := l.holdsAll()
 	copies := l.copies()
 	l.setBack(func(s shard.Seat) bool {
@@ -505,6 +530,7 @@ func (l *lineDraft) fill() {
 	if former >= 0 && l.members[ownerOf(l.seats)].Draining {
 		candidates = []shard.MemberID{l.seats[former].Member}
 	}
+
 	l.setBack(func(s shard.Seat) bool { return s.Role == shard.Filling && !slices.Contains(candidates, s.Member) })
 	next := slices.IndexFunc(candidates, func(id shard.MemberID) bool { return !l.holds(id) && l.reached[id] != nil })
 	if next >= 0 && !slices.ContainsFunc(l.seats, is(shard.Filling)) {

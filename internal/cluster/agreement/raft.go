@@ -49,6 +49,7 @@ func newRaftLog(cluster, parent shard.ClusterID, self shard.MemberID, storage *r
 		l.cluster = l.table.Cluster
 		l.parent = l.table.Parent
 	}
+
 	var err error
 	l.node, err = raft.NewRawNode(&raft.Config{ID: uint64(self), Storage: storage, Applied: l.applied,
 		ElectionTick: electionTicks, HeartbeatTick: heartbeatTicks, MaxSizePerMsg: 64 << 10, MaxInflightMsgs: keptEntries,
@@ -65,6 +66,7 @@ func foundLog(t *shard.Table, self shard.MemberID) *raftLog {
 			conf.Learners = append(conf.Learners, uint64(m.ID))
 		}
 	}
+
 	storage := raft.NewMemoryStorage()
 	must(storage.ApplySnapshot(&raftpb.Snapshot{Data: encodeTable(t),
 		Metadata: &raftpb.SnapshotMetadata{ConfState: conf, Index: new(uint64(1)), Term: new(uint64(1))}}))
@@ -143,6 +145,7 @@ func parseLog(b []byte) (*savedLog, *raftLog, error) {
 	hard := new(raftpb.HardState)
 	snapshot := new(raftpb.Snapshot)
 	storage := raft.NewMemoryStorage()
+
 	err := s.decode(b)
 	err = errors.Join(err, proto.Unmarshal(s.HardState, hard), proto.Unmarshal(s.Snapshot, snapshot))
 	entries := make([]*raftpb.Entry, len(s.Entries))
@@ -153,6 +156,7 @@ func parseLog(b []byte) (*savedLog, *raftLog, error) {
 	if err == nil {
 		err = errors.Join(storage.ApplySnapshot(snapshot), storage.SetHardState(hard), storage.Append(entries))
 	}
+
 	var l *raftLog
 	if err == nil {
 		l, err = newRaftLog(0, 0, s.Member, storage)
@@ -227,11 +231,13 @@ func (l *raftLog) propose(t *shard.Table) {
 			change(raftpb.ConfChangeAddLearnerNode, m.ID)
 		}
 	}
+
 	for _, m := range l.table.Members {
 		if t.Member(m.ID) == nil {
 			change(raftpb.ConfChangeRemoveNode, m.ID)
 		}
 	}
+
 	// A proposal may be dropped, or become an empty entry. The leader then plans the table again.
 	if len(changes) == 0 {
 		_ = l.node.Propose(encodeTable(t))
@@ -255,15 +261,18 @@ func (l *raftLog) receive(from shard.MemberID, b []byte) error {
 	if m.GetTo() != uint64(l.self) {
 		return nil // it is for the member that this node was before it became blank
 	}
+
 	isPresent := m.GetTerm() >= l.node.BasicStatus().GetTerm()
 	if m.GetType() == raftpb.MsgHeartbeat && isPresent && m.GetCommit() > l.lastIndex() { // Raft would panic
 		return ErrRolledBack
 	}
+
 	if m.GetType() == raftpb.MsgSnap {
 		if t, err := decodeTable(m.GetSnapshot().GetData()); err != nil || t.Cluster != l.cluster {
 			return errMessage
 		}
 	}
+
 	_ = l.node.Step(m) // it refuses answers of nodes that are no members any more
 	return nil
 }
@@ -279,19 +288,23 @@ func (l *raftLog) advance() (messages []*raftpb.Message, isChanged bool) {
 		if !raft.IsEmptyHardState(ready.HardState) {
 			must(l.storage.SetHardState(ready.HardState))
 		}
+
 		must(l.storage.Append(ready.Entries))
 		for _, e := range ready.CommittedEntries {
 			l.apply(e)
 		}
+
 		if len(ready.CommittedEntries) > 0 {
 			_, err := l.storage.CreateSnapshot(l.applied, l.conf, l.encoded)
 			must(err)
 			_ = l.storage.Compact(max(l.applied, keptEntries) - keptEntries) // the error says that it is compacted further already
 		}
+
 		isChanged = isChanged || ready.MustSync || l.applied != applied
 		messages = append(messages, ready.Messages...)
 		l.node.Advance(ready)
 	}
+
 	for _, m := range messages {
 		if m.GetType() == raftpb.MsgSnap { // if it is lost, Raft finds that out with its next heartbeat
 			l.node.ReportSnapshot(m.GetTo(), raft.SnapshotFinish)
@@ -314,10 +327,12 @@ func (l *raftLog) apply(e *raftpb.Entry) {
 			l.conf = l.node.ApplyConfChange(change)
 		}
 	}
+
 	t, err := decodeTable(encoded)
 	if err != nil || t.Term != l.table.Term+1 || t.Cluster != l.cluster {
 		return
 	}
+
 	l.table = t
 	l.encoded = encoded
 	if len(change.GetChanges()) > 0 {

@@ -59,11 +59,13 @@ func encodeTable(t *shard.Table) []byte {
 			Draining: m.Draining,
 		})
 	}
+
 	put := func(numbers ...uint64) {
 		for _, n := range numbers {
 			s.Lines = binary.AppendUvarint(s.Lines, n)
 		}
 	}
+
 	for _, line := range &t.Lines {
 		put(t.Term-line.Term, t.Term-line.OwnerTerm, t.Term-line.StartTerm, uint64(len(line.Seats)))
 		for _, seat := range line.Seats {
@@ -88,11 +90,13 @@ func decodeTable(b []byte) (*shard.Table, error) {
 	if err := envelope.Unmarshal(b, &s); err != nil {
 		return nil, err
 	}
+
 	isNumbered := s.Cluster != 0 && s.Term != 0 && s.Term <= maxTerm
 	isInRange := len(s.Members) <= MaxMembers && s.Copies >= 0 && s.Copies <= shard.MaxCopies
 	if !isNumbered || !isInRange {
 		return nil, errTable
 	}
+
 	t := &shard.Table{Cluster: s.Cluster, Parent: s.Parent, Imported: s.Imported, Term: s.Term, Stage: s.Stage, WantCopies: s.Copies,
 		Settled: s.Settled}
 	for _, m := range s.Members {
@@ -103,9 +107,11 @@ func decodeTable(b []byte) (*shard.Table, error) {
 		t.Members = append(t.Members, shard.Member{ID: m.ID, Node: shard.NodeID{Name: m.Name, Boot: m.Boot}, Zone: m.Zone, Presence: m.Presence,
 			Voter: m.Voter, Draining: m.Draining})
 	}
+
 	if len(t.Voters()) == 0 {
 		return nil, fmt.Errorf("%w: no voter", errTable)
 	}
+
 	r := varints{rest: s.Lines}
 	for p := range t.Lines {
 		if !r.line(t, &t.Lines[p]) {
@@ -135,6 +141,7 @@ func (r *varints) line(t *shard.Table, line *shard.Line) (ok bool) {
 	line.Term = t.Term - r.next(t.Term)
 	line.OwnerTerm = t.Term - r.next(t.Term)
 	line.StartTerm = t.Term - r.next(t.Term)
+
 	for range r.next(uint64(len(t.Members))) {
 		m := &t.Members[r.next(uint64(len(t.Members)-1))]
 		seat := shard.Seat{Member: m.ID, Role: shard.Role(r.next(uint64(shard.Owner))), Cold: r.next(1) == 1, HeldUntil: r.next(t.Term)}

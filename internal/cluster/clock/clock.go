@@ -62,9 +62,11 @@ const slew = 20
 func (c *Clock) Follow(theirs time.Time, rtt time.Duration, now time.Time, jump bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	behind := theirs.Add(rtt / 2).Sub(c.Of(now))
 	passed := max(now.Sub(c.last), 0)
 	c.last = c.last.Add(passed)
+
 	switch spare := rtt / 2; {
 	case behind > spare:
 		behind -= spare

@@ -33,6 +33,7 @@ func (m *Mesh) accept() error {
 			pause = min(2*pause, time.Second)
 			continue
 		}
+
 		pause = 5 * time.Millisecond
 		place := m.greets.Take(c)
 		m.mu.Lock()
@@ -41,6 +42,7 @@ func (m *Mesh) accept() error {
 			m.greet(c, place)
 		})
 		m.mu.Unlock()
+
 		if !ok {
 			_ = c.Close()
 			place.Release()
@@ -52,6 +54,7 @@ func (m *Mesh) accept() error {
 func (m *Mesh) greet(raw net.Conn, place *limit.Place) {
 	release := context.AfterFunc(m.ctx, func() { _ = raw.Close() })
 	defer release()
+
 	_ = raw.SetDeadline(time.Now().Add(m.opt.Handshake))
 	c := WithRawCalls(raw)
 	var conf *tls.Config
@@ -69,6 +72,7 @@ func (m *Mesh) greet(raw net.Conn, place *limit.Place) {
 		}
 		c = t
 	}
+
 	body, err := readFrame(c)
 	if err != nil {
 		if place.Evicted() {
@@ -82,17 +86,20 @@ func (m *Mesh) greet(raw net.Conn, place *limit.Place) {
 		m.refuse(nil, c, raw, RefusedBadHello, "no hello: "+err.Error())
 		return
 	}
+
 	h, err := parseHello(body)
 	if err != nil {
 		m.refuse(nil, c, raw, RefusedBadHello, err.Error())
 		return
 	}
+
 	if t, ok := c.(*tls.Conn); ok {
 		if err := certified(t, h.Node.Name, conf.RootCAs); err != nil {
 			m.refuse(h, c, raw, RefusedCertificate, err.Error())
 			return
 		}
 	}
+
 	// If the other node has this node's own name, an operator may have made a mistake. That node must get the specific refusal: see
 	// Namesake.
 	if h.Node.Name != m.opt.Self.Name && !m.opt.Expected(h.Node) {
@@ -103,6 +110,7 @@ func (m *Mesh) greet(raw net.Conn, place *limit.Place) {
 		m.refuse(h, c, raw, reason, text)
 		return
 	}
+
 	place.Keep(true) // it is a node, and may have to wait until its last link has ended
 	wire := min(h.WireMax, m.opt.WireMax)
 	switch {
@@ -160,9 +168,11 @@ func (m *Mesh) welcome(c net.Conn, wire uint16) error {
 func (m *Mesh) refuse(h *hello, c, raw net.Conn, reason Refusal, text string) {
 	m.refused(h, raw, reason, text)
 	defer func() { _ = raw.Close() }()
+
 	if reason == RefusedCut {
 		return
 	}
+
 	_ = raw.SetDeadline(time.Now().Add(min(m.opt.Handshake, 500*time.Millisecond)))
 	if _, err := c.Write(appendRefusal(nil, reason, text)); err != nil {
 		return
@@ -178,6 +188,7 @@ func (m *Mesh) refused(h *hello, raw net.Conn, reason Refusal, text string) {
 	if m.ctx.Err() != nil {
 		return
 	}
+
 	var id NodeID
 	addr := raw.RemoteAddr().String()
 	who, _, err := net.SplitHostPort(addr)

@@ -24,6 +24,7 @@ func (m *Mesh) claim(h *hello, wire uint16) (l *link, reason Refusal, text strin
 			old.close(ClosedReplaced, nil)
 		}
 	}()
+
 	name := h.Node.Name
 	switch {
 	case m.stopped:
@@ -31,6 +32,7 @@ func (m *Mesh) claim(h *hello, wire uint16) (l *link, reason Refusal, text strin
 	case m.cuts[name]:
 		return nil, RefusedCut, "cut off by hand"
 	}
+
 	p := m.peer(name)
 	if cur := p.current; cur != nil {
 		if reason, text, ok := m.replaces(h, p, cur); !ok {
@@ -38,10 +40,12 @@ func (m *Mesh) claim(h *hello, wire uint16) (l *link, reason Refusal, text strin
 		}
 		old = cur
 	}
+
 	if p.seenOf != h.Node {
 		p.seenOf = h.Node
 		p.seen = 0
 	}
+
 	p.seen = max(p.seen, h.Seq)
 	l = m.newLink(p, h.Node, false, h.Seq, h.Via)
 	l.wire = wire
@@ -65,6 +69,7 @@ func (m *Mesh) replaces(h *hello, p *peer, cur *link) (reason Refusal, text stri
 	default: // both dials are in flight, or the peer sent this before it accepted ours
 		ok = !cur.welcomed && larger(h.Node, m.opt.Self)
 	}
+
 	if !ok {
 		return RefusedSettled, "another link to this node is kept", false
 	}
@@ -103,19 +108,23 @@ func (m *Mesh) join(h *hello) (*link, bool) {
 func (m *Mesh) publish(l *link, up bool) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if isOver := m.stopped || l.peer.current != l || l.dead(); up && isOver {
 		return false
 	}
+
 	old := *m.links.Load()
 	if !up && old[l.id] != l {
 		return false
 	}
+
 	links := maps.Clone(old)
 	if up {
 		links[l.id] = l
 	} else {
 		delete(links, l.id)
 	}
+
 	m.links.Store(&links)
 	return true
 }

@@ -18,11 +18,13 @@ func closeFirst(socket any, rank uint64) (release func()) {
 	if secure, ok := socket.(*tls.Conn); ok {
 		socket = secure.NetConn()
 	}
+
 	var files syscall.Rlimit
 	system, ok := socket.(syscall.Conn)
 	if !ok || syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) != nil || files.Cur <= rank {
 		return func() {}
 	}
+
 	duplicate := -1 // after an error the peers notice a crash later, at the latest by its silence
 	if raw, err := system.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {

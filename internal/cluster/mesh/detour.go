@@ -46,6 +46,7 @@ func (m *Mesh) neighbour(id NodeID) (*link, route) {
 func (m *Mesh) findDetour(to NodeID) (detour route, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	found := 0
 	for id := range *m.links.Load() {
 		if l, r := m.neighbour(id); l != nil && l.reaches(to) {
@@ -69,12 +70,15 @@ func (l *link) reaches(to NodeID) bool {
 func (m *Mesh) connect(ctx context.Context, to NodeID, r route) (net.Conn, error) {
 	limited, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
+
 	c, err := m.opt.Dial(limited, r.addr)
 	if err != nil || r.via.Name == "" {
 		return c, err
 	}
+
 	release := context.AfterFunc(ctx, func() { _ = c.Close() })
 	defer release()
+
 	// The TLS session with the third node only proves which node asks, and is dropped after the welcome. The two ends then start their own.
 	if _, _, err := m.hail(c, hello{To: r.via, Seq: m.seq.Add(1), Target: to}); err != nil {
 		_ = c.Close()
@@ -98,15 +102,18 @@ func (m *Mesh) isOpen(ctx context.Context, to NodeID, r route, limit time.Durati
 // tunnel ends with this node's link to either of them, so it needs no heartbeats of its own.
 func (m *Mesh) forward(h *hello, c, raw net.Conn, wire uint16) {
 	defer func() { _ = raw.Close() }()
+
 	if h.Target == m.opt.Self { // see awaitDirect
 		_ = m.welcome(c, wire)
 		return
 	}
+
 	m.mu.Lock()
 	from, _ := m.neighbour(h.Node)
 	to, r := m.neighbour(h.Target)
 	m.mu.Unlock()
 	defer m.tunnels.Add(-1)
+
 	var far net.Conn
 	var err error
 	switch {
@@ -117,19 +124,24 @@ func (m *Mesh) forward(h *hello, c, raw net.Conn, wire uint16) {
 	default:
 		far, err = m.connect(m.ctx, h.Target, r)
 	}
+
 	if err != nil {
 		m.refuse(h, c, raw, RefusedNoRoute, err.Error())
 		return
 	}
 	defer func() { _ = far.Close() }()
+
 	if m.welcome(c, wire) != nil {
 		return
 	}
+
 	m.metrics.tunnels.Inc()
 	defer m.metrics.tunnels.Dec()
+
 	ended := make(chan struct{}, 2)
 	m.tasks.Go(func() { _, _ = io.Copy(far, raw); ended <- struct{}{} })
 	m.tasks.Go(func() { _, _ = io.Copy(raw, far); ended <- struct{}{} })
+
 	select {
 	case <-ended:
 	case <-from.gone:
@@ -142,6 +154,7 @@ func (m *Mesh) forward(h *hello, c, raw net.Conn, wire uint16) {
 func (m *Mesh) awaitDirect(ctx context.Context, l *link, checks int) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	m.tasks.Go(func() { <-l.gone; cancel() }) // a check that hangs must not delay the next dial
 	for good := 0; good < checks; {
 		if !wait.Sleep(ctx, checkEvery) {
@@ -158,6 +171,7 @@ func (m *Mesh) awaitDirect(ctx context.Context, l *link, checks int) bool {
 			good = 0
 		}
 	}
+
 	l.close(ClosedReplaced, nil)
 	return true
 }

@@ -44,17 +44,20 @@ func (m *Mesh) dialLoop(ctx context.Context, p *peer) {
 		addr := p.addr
 		cut := m.cuts[p.name]
 		m.mu.Unlock()
+
 		switch {
 		case cur != nil:
 			attempt = 0
 			if cur.via != "" && m.awaitDirect(ctx, cur, checks) {
 				attempt = patientEvery - 1 // the direct route works, but it may be slow
 			}
+
 			select {
 			case <-cur.ended:
 			case <-ctx.Done():
 				return
 			}
+
 			if !cur.since.IsZero() && time.Since(cur.since) > settledLife {
 				if cur.via != "" {
 					checks = min(2*checks, maxChecks)
@@ -64,18 +67,21 @@ func (m *Mesh) dialLoop(ctx context.Context, p *peer) {
 				backoff = backoffMin
 				continue
 			}
+
 		case cut:
 			select {
 			case <-p.kick:
 			case <-ctx.Done():
 			}
 			continue
+
 		default:
 			attempt++
 			if m.reach(ctx, p, id, addr, attempt%patientEvery == 0) {
 				continue
 			}
 		}
+
 		pause := time.After(backoff/2 + rand.N(backoff/2))
 		backoff = min(2*backoff, backoffMax)
 		select {
@@ -94,10 +100,12 @@ func (m *Mesh) reach(ctx context.Context, p *peer, id NodeID, addr string, patie
 	if hasDetour && !patient {
 		direct.timeout = m.opt.Heartbeat / 2
 	}
+
 	err := m.dial(ctx, p, id, direct)
 	if err == nil {
 		return true
 	}
+
 	// A firewall can reset a link and refuse connections, just as the host of a killed peer does. So a refusal counts only if the third
 	// node does not get through either.
 	if !hasDetour || !errors.Is(err, syscall.ECONNREFUSED) || !m.isOpen(ctx, id, detour, secondOpinion) {
@@ -118,11 +126,13 @@ func (m *Mesh) dial(ctx context.Context, p *peer, id NodeID, r route) error {
 	if err != nil {
 		return fmt.Errorf("dial %s: %w", r.addr, err)
 	}
+
 	l, seen, ok := m.claimDial(p, id, r.via.Name)
 	if !ok {
 		_ = control.Close()
 		return nil
 	}
+
 	r.timeout = m.opt.Handshake
 	if err := m.pair(ctx, l, control, seen, r); err != nil {
 		if l.dead() { // this node closed it, usually because the peer's own dial is kept
@@ -132,6 +142,7 @@ func (m *Mesh) dial(ctx context.Context, p *peer, id NodeID, r route) error {
 		<-l.ended
 		return err
 	}
+
 	m.metrics.dials[dialLinked].Inc()
 	m.mu.Lock()
 	p.dialErr = ""
@@ -143,21 +154,26 @@ func (m *Mesh) dial(ctx context.Context, p *peer, id NodeID, r route) error {
 func (m *Mesh) pair(ctx context.Context, l *link, control net.Conn, seen uint64, r route) error {
 	release := context.AfterFunc(ctx, func() { l.close(ClosedStopped, nil) })
 	defer release()
+
 	if !l.own(control) || !l.await(m.opt.Handshake) {
 		return errNotTaken
 	}
+
 	conn, w, err := m.hail(control, hello{To: l.id, Lane: Control, Seq: l.seq, Seen: seen, Via: l.via})
 	if err != nil {
 		return fmt.Errorf("control lane of %s: %w", r.addr, err)
 	}
+
 	m.mu.Lock()
 	l.welcomed = true
 	l.wire = w.Wire
 	l.state = w.State
 	m.mu.Unlock()
+
 	if !l.attach(Control, conn) {
 		return errNotTaken
 	}
+
 	data, err := m.connect(ctx, l.id, r)
 	if err != nil {
 		return fmt.Errorf("data lane of %s: %w", r.addr, err)
@@ -198,6 +214,7 @@ func (m *Mesh) hail(c net.Conn, h hello) (net.Conn, *welcome, error) {
 	if err := c.SetDeadline(time.Now().Add(m.opt.Handshake)); err != nil {
 		return nil, nil, err
 	}
+
 	c = WithRawCalls(c)
 	if m.opt.TLS != nil {
 		conf := clientTLS(m.opt.TLS(), h.To.Name)
@@ -210,18 +227,22 @@ func (m *Mesh) hail(c net.Conn, h hello) (net.Conn, *welcome, error) {
 		}
 		c = t
 	}
+
 	h.WireMin = m.opt.WireMin
 	h.WireMax = m.opt.WireMax
 	h.Cluster = m.opt.Cluster
 	h.Config = m.opt.ConfigHash
 	h.Node, h.State = m.opt.Self, m.state()
+
 	if _, err := c.Write(h.append(nil)); err != nil {
 		return nil, nil, fmt.Errorf("write hello: %w", err)
 	}
+
 	body, err := readFrame(c)
 	if err != nil {
 		return nil, nil, fmt.Errorf("read the answer to hello: %w", err)
 	}
+
 	w, err := parseAnswer(body)
 	if err != nil {
 		return nil, nil, err
@@ -229,6 +250,7 @@ func (m *Mesh) hail(c net.Conn, h hello) (net.Conn, *welcome, error) {
 	if w.Node != h.To || w.Wire < m.opt.WireMin || w.Wire > m.opt.WireMax {
 		return nil, nil, fmt.Errorf("%w: welcome of %s, wire version %d", errFrame, w.Node, w.Wire)
 	}
+
 	_ = c.SetDeadline(time.Time{}) // fails only on a closed connection, and then the next read fails too
 	return c, w, nil
 }
@@ -238,10 +260,12 @@ func (m *Mesh) dialFailed(ctx context.Context, p *peer, id NodeID, err error) {
 	if ctx.Err() != nil || errors.Is(err, errNotTaken) {
 		return
 	}
+
 	refused := errors.Is(err, syscall.ECONNREFUSED)
 	m.mu.Lock()
 	p.dialErr = err.Error()
 	m.mu.Unlock()
+
 	if no, ok := errors.AsType[*RefusedError](err); ok {
 		m.metrics.dials[dialRefused].Inc()
 		m.metrics.refused[refusedByPeer][no.Reason].Inc()
@@ -251,6 +275,7 @@ func (m *Mesh) dialFailed(ctx context.Context, p *peer, id NodeID, err error) {
 		m.opt.OnRefused(id, true, no.Reason)
 		return
 	}
+
 	m.metrics.dials[dialFailed].Inc()
 	if m.told.first(id.Name, "dial") {
 		m.log.Warn("mesh dial failed, trying again until it works", "peer", id.String(), "err", err)

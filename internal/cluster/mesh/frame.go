@@ -64,10 +64,12 @@ func readFrame(r io.Reader) ([]byte, error) {
 	if _, err := io.ReadFull(r, h[:]); err != nil {
 		return nil, err
 	}
+
 	n, err := frameLen(h[:], maxHello)
 	if err != nil {
 		return nil, err
 	}
+
 	body := make([]byte, n)
 	if _, err := io.ReadFull(r, body); err != nil {
 		return nil, err

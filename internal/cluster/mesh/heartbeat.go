@@ -40,13 +40,16 @@ func (p *pulse) ping(now time.Duration) uint64 {
 func (p *pulse) pong(seq uint64, now time.Duration) (sent time.Duration, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if seq <= p.answered || seq > p.sent {
 		return 0, false
 	}
+
 	p.answered = seq
 	if p.sent-seq >= uint64(len(p.at)) {
 		return 0, false
 	}
+
 	sent = p.at[seq%uint64(len(p.at))]
 	p.rtt.Store(int64(now - sent))
 	return sent, true
@@ -87,6 +90,7 @@ func (l *link) beat() {
 	limit := missed*period + period/2
 	tick := time.NewTimer(period / 2)
 	defer tick.Stop()
+
 	last := l.mesh.now()
 	for n := 0; ; n++ {
 		now := l.mesh.now()
@@ -95,6 +99,7 @@ func (l *link) beat() {
 				a.pulse.resumed = now
 			}
 		}
+
 		last = now
 		for _, a := range l.lanes {
 			if a.dying(now, limit) {
@@ -110,6 +115,7 @@ func (l *link) beat() {
 			}
 			a.gauge()
 		}
+
 		select {
 		case <-l.gone:
 			return

@@ -33,10 +33,12 @@ func parseHello(body []byte) (*hello, error) {
 	if body[0] != frameHello {
 		return nil, fmt.Errorf("%w: type %d where a hello is due", errFrame, body[0])
 	}
+
 	f := openFrame(body)
 	if f.text() != magic {
 		return nil, fmt.Errorf("%w: not a gamed node", errFrame)
 	}
+
 	h := &hello{
 		WireMin: uint16(f.uint(1<<16 - 1)), WireMax: uint16(f.uint(1<<16 - 1)),
 		Cluster: f.text(), Config: f.uint(maxUint),
@@ -45,9 +47,11 @@ func parseHello(body []byte) (*hello, error) {
 		To:   NodeID{Name: f.text(), Boot: f.uint(maxUint)},
 		Seq:  f.uint(maxUint), Seen: f.uint(maxUint), State: f.bytes(MaxState),
 	}
+
 	if f.left > 0 {
 		h.Via, h.Target = f.text(), NodeID{Name: f.text(), Boot: f.uint(maxUint)}
 	}
+
 	hasNames := protocol.ValidPlayer(h.Node.Name) && (h.Via == "" || protocol.ValidPlayer(h.Via))
 	hasNumbers := h.Node.Boot != 0 && h.Seq != 0
 	if f.bad || !hasNames || !hasNumbers {

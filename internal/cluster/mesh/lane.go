@@ -84,10 +84,12 @@ func newLane(l *link, which Lane, c net.Conn) *lane {
 		a.maxBytes = o.ControlBytes
 		a.maxFrames = o.ControlCount
 	}
+
 	a.more.L = &a.mu
 	if secure, ok := c.(*tls.Conn); ok {
 		c = secure.NetConn()
 	}
+
 	a.hasty, _ = c.(hastyConn)
 	return a
 }
@@ -98,11 +100,13 @@ func (a *lane) send(e *envelope.Envelope) error {
 	if a.shutUp {
 		return a.drop(DropNoLink, ErrNoLink)
 	}
+
 	was := len(a.buf)
 	waiting := was + len(a.out)
 	if waiting > 0 && waiting+len(e.Payload) > a.maxBytes || a.frames+a.count >= a.maxFrames {
 		return a.drop(DropBusy, ErrBusy)
 	}
+
 	buf, ok := appendEnvelope(a.buf, e)
 	if !ok {
 		a.buf = buf
@@ -112,6 +116,7 @@ func (a *lane) send(e *envelope.Envelope) error {
 		a.buf = buf[:was]
 		return a.drop(DropBusy, ErrBusy)
 	}
+
 	a.buf = buf
 	a.frames++
 	a.wake()
@@ -126,6 +131,7 @@ func (a *lane) wake() {
 	if wasIdle && a.hasty != nil && m.load.isQuiet(m.now()) {
 		a.sendInPlace()
 	}
+
 	needsWriter := wasIdle && !a.idle
 	a.mu.Unlock()
 	if needsWriter {
@@ -140,6 +146,7 @@ func (a *lane) sendInPlace() {
 		return
 	}
 	a.mu.Unlock()
+
 	isWhole, err := a.hasty.writeAtOnce(a.conn, out)
 	a.wrote(err)
 	a.mu.Lock()
@@ -181,6 +188,7 @@ func (a *lane) wrote(err error) {
 func (a *lane) next() (to io.Writer, out []byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	a.done()
 	for !a.shutUp {
 		if a.hasRest {
@@ -222,6 +230,7 @@ func (a *lane) done() {
 	if len(a.out) == 0 {
 		return
 	}
+
 	a.metrics.bytesOut.Add(float64(len(a.out)))
 	if !a.beating {
 		a.metrics.framesOut.Add(float64(a.count))
@@ -233,6 +242,7 @@ func (a *lane) done() {
 			a.spare = nil
 		}
 	}
+
 	a.out = nil
 	a.count = 0
 }

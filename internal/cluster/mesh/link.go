@@ -78,12 +78,14 @@ func (l *link) own(c net.Conn) bool {
 func (l *link) close(why Close, cause error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.closed {
 		return
 	}
 	if isBroken := why == ClosedByPeer || why == ClosedReset || why == ClosedError; isBroken && l.via != "" {
 		why = ClosedDetour
 	}
+
 	l.closed = true
 	l.why = why
 	l.cause = cause
@@ -133,6 +135,7 @@ func (l *link) await(timeout time.Duration) bool {
 // live runs the link from its creation until nothing of it is left.
 func (l *link) live() {
 	defer l.finish()
+
 	select {
 	case <-l.paired:
 	case <-l.gone:
@@ -141,18 +144,22 @@ func (l *link) live() {
 		l.close(ClosedHello, nil)
 		return
 	}
+
 	now := l.mesh.now()
 	for _, a := range l.lanes {
 		a.heard.Store(int64(now))
 	}
+
 	l.mu.Lock()
 	l.isUp = !l.closed
 	l.since = time.Now()
 	l.mu.Unlock()
+
 	if !l.mesh.publish(l, true) {
 		l.close(ClosedReplaced, nil)
 		return
 	}
+
 	l.recheck()
 	l.mesh.linkUp(l)
 
@@ -161,14 +168,17 @@ func (l *link) live() {
 		tasks.Go(a.read)
 		tasks.Go(a.write)
 	}
+
 	release := closeFirst(l.lanes[Control].conn, linkRank)
 	l.beat()
 	release()
 	l.mesh.publish(l, false)
 	l.hangUp()
+
 	for _, a := range l.lanes {
 		a.shut()
 	}
+
 	tasks.Wait()
 	l.mesh.linkDown(l)
 }

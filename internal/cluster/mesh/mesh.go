@@ -81,6 +81,7 @@ func New(opt Options) (*Mesh, error) {
 			return nil, err
 		}
 	}
+
 	opt.defaults()
 	m := &Mesh{opt: opt, log: opt.Log, started: time.Now(), greets: limit.NewPlaces(maxGreets, maxGreetsPerAddr),
 		cores: runtime.GOMAXPROCS(0) / 2, peers: map[string]*peer{}, cuts: map[string]bool{}}
@@ -102,6 +103,7 @@ func (m *Mesh) Run(ctx context.Context) error {
 	release := context.AfterFunc(ctx, m.stop)
 	defer release()
 	defer m.stop()
+
 	releasePort := closeFirst(m.opt.Listen, portRank)
 	closePort := func() {
 		releasePort()
@@ -121,6 +123,7 @@ func (m *Mesh) Run(ctx context.Context) error {
 	closePort()
 	m.mu.Lock()
 	m.stopped = true
+
 	var open []*link
 	for _, p := range m.peers {
 		if p.current != nil {
@@ -128,9 +131,11 @@ func (m *Mesh) Run(ctx context.Context) error {
 		}
 	}
 	m.mu.Unlock()
+
 	for _, l := range open {
 		l.close(ClosedStopped, nil)
 	}
+
 	m.tasks.Wait()
 	return err
 }
@@ -155,6 +160,7 @@ func (m *Mesh) SetPeers(want []Peer) {
 		if w.ID.Name == m.opt.Self.Name || !protocol.ValidPlayer(w.ID.Name) || named[w.ID.Name] {
 			continue
 		}
+
 		named[w.ID.Name] = true
 		p := m.peer(w.ID.Name)
 		isReplaced := p.wanted && p.id != w.ID
@@ -164,11 +170,13 @@ func (m *Mesh) SetPeers(want []Peer) {
 		if p.id != w.ID || p.addr != w.Addr {
 			p.wake()
 		}
+
 		p.id = w.ID
 		p.addr = w.Addr
 		p.wanted = true
 		m.startDial(p)
 	}
+
 	var unwanted []*link
 	for _, p := range m.peers {
 		if !p.wanted || named[p.name] {
@@ -185,6 +193,7 @@ func (m *Mesh) SetPeers(want []Peer) {
 		m.forget(p)
 	}
 	m.mu.Unlock()
+
 	for _, l := range ended {
 		l.close(ClosedReplaced, nil)
 	}
@@ -230,6 +239,7 @@ func (m *Mesh) Backlog(to NodeID) (bytes int, up bool) {
 func (m *Mesh) Peers() []PeerState {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	out := make([]PeerState, 0, len(m.peers))
 	for _, p := range m.peers {
 		s := PeerState{ID: p.id, DialError: p.dialErr}
@@ -243,6 +253,7 @@ func (m *Mesh) Peers() []PeerState {
 		}
 		out = append(out, s)
 	}
+
 	slices.SortFunc(out, func(a, b PeerState) int { return cmp.Compare(a.ID.Name, b.ID.Name) })
 	return out
 }
@@ -253,6 +264,7 @@ func (m *Mesh) Cut(name string, on bool) {
 	m.mu.Lock()
 	var l *link
 	m.cuts[name] = on
+
 	if p := m.peers[name]; p != nil {
 		p.wake()
 		if on {

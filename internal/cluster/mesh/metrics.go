@@ -59,6 +59,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	dials := group.Counters("dials_total", "Attempts to link to a peer, by result.", "result")
 	refused := group.Counters("refused_total", "Hellos refused, by the side that refused and the reason.", "by", "reason")
 	dropped := group.Counters("dropped_total", "Envelopes not carried, by lane and reason.", "lane", "reason")
+
 	m := &metrics{
 		opened:  group.Counter("links_opened_total", "Links that came up."),
 		up:      group.Gauges("link_up", "1 while the link to the peer is up.", "peer"),
@@ -71,11 +72,13 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		reads:   group.Counters("reads_total", "Reads that brought bytes.", "peer", "lane"),
 		writes:  group.Counters("writes_total", "Writes to the connection.", "peer", "lane"),
 	}
+
 	unknown := func(what string, count *atomic.Uint64) prometheus.Collector {
 		opts := prometheus.CounterOpts{Name: "gamed_mesh_unknown_total", ConstLabels: prometheus.Labels{"what": what},
 			Help: "Messages of a newer version of which this node has skipped the kind, some fields, or the payload."}
 		return prometheus.NewCounterFunc(opts, func() float64 { return float64(count.Load()) })
 	}
+
 	reg.MustRegister(unknown("kind", &envelope.UnknownKinds), unknown("field", &envelope.UnknownFields),
 		unknown("payload", &envelope.UnknownPayloads))
 	for i := range m.closed {
@@ -84,11 +87,13 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	for i := range m.dials {
 		m.dials[i] = dials.WithLabelValues(dialNames[i])
 	}
+
 	for by := range m.refused {
 		for i := range m.refused[by] {
 			m.refused[by][i] = refused.WithLabelValues(refuserNames[by], Refusal(i).String())
 		}
 	}
+
 	for a := range m.dropped {
 		for i := range m.dropped[a] {
 			m.dropped[a][i] = dropped.WithLabelValues(Lane(a).String(), Drop(i).String())

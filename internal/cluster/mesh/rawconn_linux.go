@@ -41,10 +41,12 @@ func WithRawCalls(c net.Conn) net.Conn {
 	if !ok {
 		return c
 	}
+
 	socket, err := tcp.SyscallConn()
 	if err != nil {
 		return c
 	}
+
 	r := &rawConn{TCPConn: tcp, socket: socket, poll: socket.Read}
 	r.in.step = func(fd uintptr) bool { return r.in.call(syscall.SYS_RECVFROM, fd) != syscall.EAGAIN }
 	r.out.step = func(fd uintptr) bool {
@@ -74,11 +76,13 @@ func (t *transfer) run(name string, b []byte, poll func(func(uintptr) bool) erro
 	if len(b) == 0 {
 		return 0, nil
 	}
+
 	t.bytes = b
 	t.done = 0
 	t.errno = 0
 	err := poll(t.step)
 	t.bytes = nil
+
 	if err == nil && t.errno != 0 {
 		err = os.NewSyscallError(name, t.errno)
 	} else if err == nil && t.done == 0 {
@@ -100,6 +104,7 @@ func (r *rawConn) whenReadable(read func() (isOver bool), expectsMore func() boo
 		isDrained = r.in.done < len(r.in.bytes)
 		return nil
 	}
+
 	return r.socket.Read(func(fd uintptr) bool {
 		socket = fd
 		isDrained = false
@@ -110,6 +115,7 @@ func (r *rawConn) whenReadable(read func() (isOver bool), expectsMore func() boo
 func (r *rawConn) Write(b []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	backlog := r.backlog
 	r.backlog = nil
 	if _, err := r.out.run("write", backlog, r.socket.Write); err != nil {

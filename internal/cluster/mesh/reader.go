@@ -67,6 +67,7 @@ func (r *reader) drain() (isOver bool) {
 				a.link.close(ClosedBadFrame, bad)
 			}
 		}
+
 		if errors.Is(err, syscall.EAGAIN) {
 			return false
 		}
@@ -90,19 +91,23 @@ func (r *reader) walk() error {
 			bad = err
 			break
 		}
+
 		need = header + n
 		if r.to-r.from < need {
 			break
 		}
+
 		body := r.buf[r.from+header : r.from+need]
 		r.from += need
 		need = header
+
 		if body[0] < frameLink {
 			bad = r.lane.linkFrame(body)
 		} else if bad = r.message.Decode(body); bad == nil {
 			frames++
 			r.take(isLarge)
 		}
+
 		if errors.Is(bad, envelope.ErrKind) { // the peer has a newer version
 			bad = nil
 		}
@@ -111,11 +116,13 @@ func (r *reader) walk() error {
 			break
 		}
 	}
+
 	r.deliverRun()
 	r.message = envelope.Envelope{}
 	if frames > 0 {
 		r.lane.metrics.framesIn.Add(float64(frames))
 	}
+
 	r.room(need)
 	return bad
 }
@@ -131,6 +138,7 @@ func (r *reader) take(mayWait bool) {
 			return
 		}
 	}
+
 	r.deliverRun()
 	r.deliver(&r.message)
 }
@@ -151,6 +159,7 @@ func (r *reader) deliverRun() {
 	} else {
 		r.deliverShare(0, 1)
 	}
+
 	clear(r.run)
 	r.run = r.run[:0]
 }
@@ -170,6 +179,7 @@ func (r *reader) room(need int) {
 		r.to = copy(r.buf, r.buf[r.from:r.to])
 		r.from = 0
 	}
+
 	if len(r.buf) > readBuffer {
 		if need > readBuffer {
 			r.lull = 0
@@ -179,6 +189,7 @@ func (r *reader) room(need int) {
 			r.buf = *r.pooled
 		}
 	}
+
 	if r.to == len(r.buf) {
 		grown := make([]byte, min(2*len(r.buf), max(header+envelope.MaxSize, readBuffer)))
 		copy(grown, r.buf)
@@ -197,10 +208,12 @@ func (a *lane) linkFrame(body []byte) error {
 		if f.bad {
 			return errFrame
 		}
+
 		var own []byte
 		if a.which == Control {
 			own = m.state()
 		}
+
 		a.beat(func(b []byte) []byte { return appendPong(b, seq, own) })
 		if a.which == Control {
 			a.link.mu.Lock()
@@ -209,6 +222,7 @@ func (a *lane) linkFrame(body []byte) error {
 			m.opt.OnHello(a.link.id, state)
 		}
 		return nil
+
 	case framePong:
 		seq := f.uint(maxUint)
 		var state []byte
@@ -223,6 +237,7 @@ func (a *lane) linkFrame(body []byte) error {
 		}
 		return nil
 	}
+
 	if body[0] >= frameUnknown {
 		envelope.UnknownKinds.Add(1)
 		return envelope.ErrKind

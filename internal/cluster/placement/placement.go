@@ -49,12 +49,14 @@ func Compute(nodes []Node, copies int) *Assignment {
 	if len(nodes) == 0 {
 		return a
 	}
+
 	members := make([]consistent.Member, len(nodes))
 	index := make(map[string]uint16, len(nodes))
 	for i, n := range a.Nodes {
 		members[i] = member(n.Name)
 		index[n.Name] = uint16(i)
 	}
+
 	ring := consistent.New(members, consistent.Config{
 		Hasher: hasher{}, PartitionCount: shard.Partitions, ReplicationFactor: replicas, Load: load,
 	})
@@ -64,6 +66,7 @@ func Compute(nodes []Node, copies int) *Assignment {
 	if len(nodes) == 1 {
 		return a
 	}
+
 	for i, m := range members {
 		ring.Remove(m.String())
 		for p := range a.Holders {
@@ -87,18 +90,21 @@ func (a *Assignment) addCopies(p int, heir uint16, copies int) {
 		for _, i := range a.Holders[p] {
 			inZone[a.Nodes[i].Zone]++
 		}
+
 		weight := func(i uint16) uint64 {
 			if i == heir {
 				return math.MaxUint64
 			}
 			return xxhash.Sum64String(a.Nodes[i].Name + "/" + strconv.Itoa(p))
 		}
+
 		var free []uint16
 		for i := range uint16(len(a.Nodes)) {
 			if !slices.Contains(a.Holders[p], i) {
 				free = append(free, i)
 			}
 		}
+
 		a.Holders[p] = append(a.Holders[p], slices.MinFunc(free, func(x, y uint16) int {
 			return cmp.Or(cmp.Compare(inZone[a.Nodes[x].Zone], inZone[a.Nodes[y].Zone]), cmp.Compare(weight(y), weight(x)))
 		}))

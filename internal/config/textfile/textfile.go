@@ -25,6 +25,7 @@ func Read(path string, limit int) ([]byte, error) {
 		return nil, err // it names the operation and the file
 	}
 	defer f.Close()
+
 	b, err := io.ReadAll(io.LimitReader(f, int64(limit)+1))
 	if err != nil {
 		return nil, err
@@ -43,6 +44,7 @@ func Replace(path string, write func(*os.File) error) error {
 		return err
 	}
 	defer os.Remove(f.Name())
+
 	if err = write(f); err == nil {
 		err = f.Sync()
 	}

@@ -109,6 +109,7 @@ func (p *Post) Flush(c *state.Change, now time.Time, key string, out Outbox) (ne
 	if p.Empty() {
 		return next, false
 	}
+
 	p.sendReady(now, key, out)
 	if len(p.queues) > 0 && !p.resend.After(now) {
 		p.sendAgain(now, key, out)

@@ -56,12 +56,14 @@ func (p *Post) Receive(c *state.Change, now time.Time, key string, b *Batch, out
 		}
 		return
 	}
+
 	if h == nil {
 		if len(p.histories) >= maxHistories {
 			return // the sender sends it again
 		}
 		h = &history{key: b.Sender, top: max(p.forgot, clock(now.Add(-fresh)))}
 	}
+
 	reply := Outcomes{Receiver: key}
 	for _, m := range b.Messages {
 		ok := true
@@ -72,11 +74,13 @@ func (p *Post) Receive(c *state.Change, now time.Time, key string, b *Batch, out
 				o.Number, h.top = m.Number, max(h.top, m.Number)
 				k.record(c, h.key)
 			}
+
 		case m.Number <= h.top:
 			if len(reply.List) == 0 {
 				reply.RenumberAbove = h.top
 			}
 			ok = false
+
 		default:
 			a := recalled
 			if !m.IsRecalled {
@@ -89,6 +93,7 @@ func (p *Post) Receive(c *state.Change, now time.Time, key string, b *Batch, out
 				h.add(*o).record(c, h.key)
 			}
 		}
+
 		if o != nil {
 			reply.List = append(reply.List, *o)
 		}
@@ -96,6 +101,7 @@ func (p *Post) Receive(c *state.Change, now time.Time, key string, b *Batch, out
 			break
 		}
 	}
+
 	h.low = max(h.low, b.AckedBelow)
 	h.shorten(c)
 	if len(h.chunks) > 0 {
@@ -183,6 +189,7 @@ func (p *Post) lookBack(c *state.Change, now time.Time, key string, out Outbox) 
 			p.look = h.look
 		}
 	}
+
 	if len(p.histories) == 0 {
 		p.histories = nil
 	}
@@ -205,6 +212,7 @@ func (p *Post) lookAt(c *state.Change, h *history, now time.Time, key string, ou
 		out.Route(envelope.Pack(h.key, &reply))
 		h.look = now.Add(min(askAfter<<min(h.asked, 8), askMost))
 		h.asked++
+
 	case h.keep.After(now):
 		h.look = now.Add(remember / 4)
 	case h.top >= clock(now.Add(-remember)):

@@ -30,12 +30,14 @@ func (p *Post) Letters() (list []Letter, hasChanged bool) {
 	if !p.hasNews {
 		return nil, false
 	}
+
 	p.hasNews = false
 	add := func(m *message, cause string, isDead bool) bool {
 		sent := time.UnixMicro(int64(m.Number)) //nolint:gosec // microseconds since 1970
 		list = append(list, Letter{ID: m.ID, Sent: sent, To: m.to(), Event: m.Event, Size: len(m.Payload), Cause: cause, IsDead: isDead})
 		return len(list) < maxListed
 	}
+
 	for _, l := range p.letters {
 		cause := string(l.Code) + ": " + l.Text
 		if !l.isDead() {
@@ -45,6 +47,7 @@ func (p *Post) Letters() (list []Letter, hasChanged bool) {
 			return list, true
 		}
 	}
+
 	for _, q := range p.queues {
 		if q.unknown != "" && !add(&q.list[0], q.unknown, false) {
 			break
@@ -116,12 +119,14 @@ func (p *Post) Awaits(topic string) bool {
 	if p == nil {
 		return false
 	}
+
 	isAwaited := func(m message) bool { return m.FromTopic == topic && !m.IsUnheard }
 	for _, q := range p.queues {
 		if slices.ContainsFunc(q.list, isAwaited) {
 			return true
 		}
 	}
+
 	for _, l := range p.letters {
 		if isAwaited(l.Message) {
 			return true
@@ -152,6 +157,7 @@ func (p *Post) StopWaiting(c *state.Change, id uint64) bool {
 		}
 		return true
 	}
+
 	for _, q := range p.queues {
 		if q.unknown != "" && q.list[0].ID == id {
 			q.list[0].IsRecalled = true

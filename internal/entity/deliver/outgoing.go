@@ -34,12 +34,14 @@ func (p *Post) FullFor(effects []part.Effect, once bool) bool {
 	if p == nil {
 		return false
 	}
+
 	most := maxToOne
 	mostBytes := maxToOneBytes
 	if once {
 		most = 4 * most
 		mostBytes = 4 * mostBytes
 	}
+
 	for i := range effects {
 		if e := &effects[i]; e.Kind == part.EffectDeliver {
 			if q := p.queues[envelope.KeyOf(e.Address)]; q != nil && (len(q.list) >= most || q.bytes >= mostBytes) {
@@ -173,6 +175,7 @@ func (p *Post) Answered(c *state.Change, now time.Time, key string, answer *Outc
 		p.renumber(c, now, q, answer.RenumberAbove)
 		return
 	}
+
 	last := uint64(0)
 	took := false
 	for _, o := range answer.List {
@@ -180,17 +183,21 @@ func (p *Post) Answered(c *state.Change, now time.Time, key string, answer *Outc
 		if q == nil || len(q.list) == 0 || q.list[0].ID != o.ID {
 			continue // the outcome came before
 		}
+
 		// The receiver must first see the message's new number. Otherwise it may forget the message, and execute a late copy with that number.
 		if o.Number < q.list[0].Number {
 			continue
 		}
+
 		m := q.list[0]
 		verdict := NotNow
 		l := letter{Message: m, Code: o.Code, Text: o.Text}
 		p.noteUnknown(q, &o)
+
 		if o.isFinal() {
 			verdict = tell(l.sent())
 		}
+
 		took = true
 		if verdict == NotNow {
 			p.pause(q, now)
@@ -199,6 +206,7 @@ func (p *Post) Answered(c *state.Change, now time.Time, key string, answer *Outc
 		if verdict != Settled {
 			p.keep(c, l, verdict)
 		}
+
 		c.Delete(m.section())
 		q.list[0] = message{}
 		q.list = q.list[1:]
@@ -207,6 +215,7 @@ func (p *Post) Answered(c *state.Change, now time.Time, key string, answer *Outc
 		p.bytes -= len(m.Payload)
 		q.tries = 0
 	}
+
 	switch {
 	case q != nil && len(q.list) > 0:
 		if took { // the next envelope also tells the receiver which outcomes have arrived
@@ -237,6 +246,7 @@ func (p *Post) renumber(c *state.Change, now time.Time, q *queue, floor uint64) 
 	if q == nil || len(q.list) == 0 || q.list[0].Number > floor {
 		return
 	}
+
 	p.last = max(p.last, floor)
 	for i := range q.list {
 		m := &q.list[i]

@@ -43,17 +43,20 @@ func (p *Post) Record(c *state.Change) {
 	if p == nil {
 		return
 	}
+
 	for _, q := range p.queues {
 		for i := range q.list {
 			q.list[i].record(c)
 		}
 	}
+
 	for _, l := range p.letters {
 		l.record(c)
 	}
 	if p.forgot != 0 {
 		p.recordForgot(c)
 	}
+
 	for _, h := range p.histories {
 		for _, k := range h.chunks {
 			k.record(c, h.key)
@@ -67,6 +70,7 @@ func Load(now time.Time, sections state.Sections) (p *Post, bad int) {
 	loaded := Post{}
 	cur := protocol.NewCursor(sections[forgotSection])
 	loaded.forgot, _ = cur.Uint()
+
 	var messages []message
 	for name, b := range sections {
 		good := true
@@ -86,10 +90,12 @@ func Load(now time.Time, sections state.Sections) (p *Post, bad int) {
 		} else if chunk, ok := strings.CutPrefix(name, historySection); ok {
 			good = loaded.loadChunk(now, chunk, b)
 		}
+
 		if !good {
 			bad++
 		}
 	}
+
 	slices.SortFunc(messages, func(a, b message) int { return cmp.Compare(a.Number, b.Number) })
 	for _, m := range messages {
 		q := loaded.queue(envelope.KeyOf(m.to()))
@@ -97,6 +103,7 @@ func Load(now time.Time, sections state.Sections) (p *Post, bad int) {
 		loaded.push(q, m)
 		loaded.last = m.Number
 	}
+
 	for _, h := range loaded.histories {
 		slices.SortFunc(h.chunks, func(a, b *chunk) int { return cmp.Compare(a.index, b.index) })
 	}
@@ -113,12 +120,14 @@ func (p *Post) loadChunk(now time.Time, name string, b []byte) bool {
 	if err != nil || envelope.Unmarshal(b, &k.list) != nil {
 		return false
 	}
+
 	h := p.histories[key]
 	if h == nil {
 		h = &history{key: strings.Clone(key), look: now.Add(askAfter), keep: now.Add(remember)}
 		p.addHistory(h)
 		p.look = h.look
 	}
+
 	h.top = max(h.top, k.last())
 	h.chunks = append(h.chunks, k)
 	return true

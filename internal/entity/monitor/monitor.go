@@ -95,6 +95,7 @@ func (s *Set) Watch(c *state.Change, t *shard.Table, scope string, e *part.Effec
 			w.Reason = part.DownNoProc
 		}
 	}
+
 	s.mine = append(s.mine, w)
 	s.soonest = time.Time{}
 	w.record(c)
@@ -162,6 +163,7 @@ func (s *Set) Ask(c *state.Change, now time.Time, tables Tables, key string, out
 	if s.soonest.After(now) {
 		return s.soonest, true
 	}
+
 	t := tables.Table()
 	s.soonest = now.Add(renewEvery)
 	for _, w := range s.mine {
@@ -189,6 +191,7 @@ func (w *watch) ask(c *state.Change, now time.Time, t *shard.Table, key string, 
 		}
 		w.term = t.PartTerm[w.partition()]
 	}
+
 	w.next = now.Add(min(askEvery<<min(w.asked, 8), renewEvery))
 	w.asked++
 	w.send(key, false, out)
@@ -206,10 +209,12 @@ func (s *Set) Heard(c *state.Change, now time.Time, tables Tables, m *Down) {
 	if s == nil {
 		return
 	}
+
 	i := s.find(m.Ref)
 	if i < 0 || s.mine[i].Reason != "" {
 		return
 	}
+
 	w, t := s.mine[i], tables.Table()
 	switch why := m.Reason; {
 	case w.Life != 0 && m.Life != w.Life: // the answer is about another life than the watched one
@@ -220,6 +225,7 @@ func (s *Set) Heard(c *state.Change, now time.Time, tables Tables, m *Down) {
 		}
 		w.over(c, why)
 		s.soonest = time.Time{}
+
 	default:
 		w.asked, w.next = 0, now.Add(renewEvery)
 		if !w.OnWorker {
@@ -261,6 +267,7 @@ func (s *Set) Rebase(c *state.Change, t *shard.Table) {
 	if s == nil {
 		return
 	}
+
 	for _, w := range s.mine {
 		switch {
 		case w.Reason != "":
@@ -303,6 +310,7 @@ func (s *Set) Watched(now time.Time, m *Watch, life uint64, down part.DownReason
 		}
 		return answer, false
 	}
+
 	answer = Down{Ref: m.Ref, Life: m.Life}
 	switch {
 	case m.Life != 0 && m.Life != life:
@@ -314,6 +322,7 @@ func (s *Set) Watched(now time.Time, m *Watch, life uint64, down part.DownReason
 	case i >= 0:
 		s.them[i].until = now.Add(keepFor)
 		answer.Life = life
+
 	default:
 		if len(s.them) >= maxWatchers {
 			s.them = slices.DeleteFunc(s.them, func(w watcher) bool { return w.until.Before(now) })
@@ -336,6 +345,7 @@ func (s *Set) Ended(c *state.Change, life uint64, why part.DownReason, send func
 	for _, w := range s.them {
 		send(envelope.Pack(w.Key, &Down{Ref: w.Ref, Life: life, Reason: why}))
 	}
+
 	s.them = nil
 	if s.life != 0 {
 		s.life = 0

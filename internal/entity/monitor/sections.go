@@ -68,10 +68,12 @@ func Load(now time.Time, sections state.Sections) (s *Set, bad int) {
 		}
 		loaded.mine = append(loaded.mine, w)
 	}
+
 	slices.SortFunc(loaded.mine, func(a, b *watch) int { return strings.Compare(sectionOf(a.ref), sectionOf(b.ref)) })
 	life := protocol.NewCursor(sections[lifeSection])
 	loaded.life, _ = life.Uint()
 	loaded.them, _ = envelope.Items[watcher](sections[watcherSection]) // a lost watcher asks again
+
 	for i := range loaded.them {
 		loaded.them[i].until = now.Add(keepFor)
 	}

@@ -79,6 +79,7 @@ func (s *Stream) Load(sections map[string][]byte) {
 		}
 		frames = append(frames, f)
 	}
+
 	slices.Reverse(frames)
 	s.Restore(offset, frames)
 }

@@ -112,6 +112,7 @@ func (r *round) setScore(s part.Scored) (before part.Scored) {
 	if r.scores == nil {
 		r.scores = map[string]part.Scored{}
 	}
+
 	r.scores[s.Player] = s
 	r.isStale = true
 	if s.Score < 0 {
@@ -150,6 +151,7 @@ func (s *Set) Sum(now time.Time, topic, name string) part.Tally {
 	if r == nil {
 		return part.Tally{}
 	}
+
 	r.used = now
 	if r.isStale {
 		r.sum.SetScores(slices.AppendSeq(make([]part.Scored, 0, len(r.scores)), maps.Values(r.scores)))
@@ -182,6 +184,7 @@ func (s *Set) round(now time.Time, topic, name string) *round {
 		s.rounds[k] = r
 		s.keys.Unlock()
 	}
+
 	r.used = now
 	return r
 }

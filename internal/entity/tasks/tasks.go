@@ -201,9 +201,11 @@ func (p *Pool) pump() {
 			p.wg.Go(func() { p.run(j) })
 		}
 	}
+
 	if len(p.waiting) == 0 || len(p.running) >= maxRunning {
 		return
 	}
+
 	if in := p.waiting[0].at.Sub(now); p.timer == nil {
 		p.timer = time.AfterFunc(in, func() {
 			p.mu.Lock()
@@ -226,6 +228,7 @@ func (p *Pool) run(j *job) {
 	returned := make(chan struct{})
 	ctx, cancel := context.WithTimeout(j.ctx, timeout(j.task))
 	defer cancel()
+
 	go func() {
 		defer close(returned)
 		a, mayRetry = Try(ctx, j.task, j.Arg, dead)
@@ -264,6 +267,7 @@ func (p *Pool) finish(j *job, a part.Answer, mayRetry bool) {
 	j.turn = false
 	after, again := Retry(j.task, j.failed)
 	isWanted := j.ctx.Err() == nil
+
 	again = again && mayRetry && isWanted
 	if again {
 		p.enqueue(j, time.Now().Add(after))
@@ -271,6 +275,7 @@ func (p *Pool) finish(j *job, a part.Answer, mayRetry bool) {
 		j.cancel()
 		p.done++
 	}
+
 	p.pump()
 	p.mu.Unlock()
 	if isWanted && !again {
@@ -291,6 +296,7 @@ func Try(ctx context.Context, t *part.Task, arg part.Payload, dead func(cause, s
 			dead(fmt.Sprint(cmp.Or[any](recover(), "the task ended its goroutine")), string(debug.Stack()))
 		}
 	}()
+
 	out, err := t.Run(ctx, arg)
 	switch {
 	case err == nil:
@@ -352,12 +358,14 @@ func (p *Pool) Close() {
 		p.timer.Stop()
 	}
 	p.mu.Unlock()
+
 	p.end(func(*job) bool { return true })
 	ended := make(chan struct{})
 	go func() {
 		p.wg.Wait()
 		close(ended)
 	}()
+
 	select {
 	case <-ended:
 	case <-time.After(closeWait):

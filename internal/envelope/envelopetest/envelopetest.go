@@ -57,12 +57,14 @@ func Golden(t *testing.T, formats ...any) {
 			fmt.Fprintf(&got, "%s %+q\n", v.Type().Name(), b)
 		}
 	}
+
 	const file = "testdata/formats.golden"
 	if *update {
 		if err := errors.Join(os.MkdirAll("testdata", 0o755), os.WriteFile(file, []byte(got.String()), 0o644)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if want, err := os.ReadFile(file); err != nil || string(want) != got.String() {
 		t.Errorf("a format has changed (%v). Other nodes and stores have the old one, so only additions are safe. "+
 			"Accept one with -update-formats.\ngot:\n%swant:\n%s", err, &got, want)
@@ -78,6 +80,7 @@ func fill(v reflect.Value, name string) {
 				fill(v.Field(i), field.Name)
 			}
 		}
+
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
 		fill(v.Elem(), name)
@@ -86,6 +89,7 @@ func fill(v reflect.Value, name string) {
 		fill(v.Index(0), name)
 	case reflect.Array:
 		fill(v.Index(0), name)
+
 	case reflect.Map:
 		key := reflect.New(v.Type().Key()).Elem()
 		value := reflect.New(v.Type().Elem()).Elem()
@@ -93,6 +97,7 @@ func fill(v reflect.Value, name string) {
 		fill(value, name)
 		v.Set(reflect.MakeMap(v.Type()))
 		v.SetMapIndex(key, value)
+
 	case reflect.String:
 		v.SetString(strings.ToUpper(name))
 	case reflect.Bool:

@@ -51,6 +51,7 @@ func (r *writer) hold(a *attached, e *envelope.Envelope) {
 		a.from = max(a.from, offset)
 		return
 	}
+
 	if e.Flags.Has(envelope.FlagHold) {
 		a.held = &held{until: time.Now().Add(holdFor)}
 		r.holds[a] = true
@@ -72,6 +73,7 @@ func (r *writer) opened(conn uint64, topic string, offset uint64) {
 		}
 		return
 	}
+
 	if a := r.topics[topic].members[r.conns[conn][i].name]; a != nil && a.held != nil {
 		r.open(a, offset)
 	}
@@ -93,6 +95,7 @@ func (r *writer) openOverdue() {
 	if len(r.holds) == 0 {
 		return
 	}
+
 	now := time.Now()
 	for a := range r.holds {
 		if now.Before(a.held.until) {

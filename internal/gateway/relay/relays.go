@@ -85,11 +85,13 @@ func (rs *Relays) Handle(e *envelope.Envelope) {
 	it := relayItem{env: *e}
 	it.env.Key = ""
 	it.env.Payload = append([]byte(nil), e.Payload...)
+
 	box := rs.boxes[hash%uint64(len(rs.boxes))]
 	if e.Kind == envelope.Attach || e.Kind == envelope.Detach || e.Kind == envelope.RollCall {
 		_ = box.PutAlways(it) // there is at most one for each connection and topic; if the mailbox is closed, the connections are closed too
 		return
 	}
+
 	if err := box.Put(it, hash); err != nil {
 		rs.lost()
 		if isNamed := e.Kind == envelope.Push && e.Receivers() != "" && e.Class == part.ClassKept; isNamed || e.Offset != 0 {

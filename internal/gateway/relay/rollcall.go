@@ -27,10 +27,12 @@ func (r *writer) roll(home stream.Source, page *stream.RollCall) {
 		}
 		return
 	}
+
 	// no socket here is a member's, and the home's stream is behind the one that the relay knows
 	if rl != nil && len(named) == 0 && page.Offset < rl.last && page.After == "" {
 		rl.beganAnew()
 	}
+
 	if rl != nil {
 		for name, a := range rl.members {
 			if name <= page.After || page.UpTo != "" && name > page.UpTo || named[name] == a.conn {
@@ -40,6 +42,7 @@ func (r *writer) roll(home stream.Source, page *stream.RollCall) {
 			r.detach(topic, name, a.conn)
 		}
 	}
+
 	for name, conn := range named {
 		if r.all.lookup(conn) != nil && (rl == nil || rl.members[name] == nil) {
 			r.absent[absent{topic: strings.Clone(topic), name: name, conn: conn}] = true
@@ -53,6 +56,7 @@ func (r *writer) askForAbsent() {
 	if len(r.absent) == 0 || time.Since(r.askedRoll) < askEvery {
 		return
 	}
+
 	r.askedRoll = time.Now()
 	for a := range r.absent {
 		if r.all.lookup(a.conn) == nil {

@@ -53,6 +53,7 @@ func (r *writer) run(box *actor.Mailbox[relayItem]) {
 	var batch []relayItem
 	alarm := time.NewTimer(time.Hour)
 	defer alarm.Stop()
+
 	var ok bool
 	for {
 		if batch, ok = box.Take(batch, alarm.C); !ok {
@@ -68,6 +69,7 @@ func (r *writer) run(box *actor.Mailbox[relayItem]) {
 		for rl := range r.behind { // asked again and again, because a question or its answer may be lost
 			r.ask(rl)
 		}
+
 		r.askForAbsent()
 		r.openOverdue()
 		alarm.Reset(time.Hour)
@@ -101,6 +103,7 @@ func (r *writer) handle(items []relayItem) int {
 		delete(r.conns, it.gone)
 		delete(r.had, it.gone)
 		delete(r.early, it.gone)
+
 	case it.opened != 0:
 		r.opened(it.opened, it.env.Topic, it.env.Offset)
 	case it.ask != nil:
@@ -109,6 +112,7 @@ func (r *writer) handle(items []relayItem) int {
 				r.ask(rl)
 			}
 		}
+
 	case r.stale(&it.env):
 	case it.env.Kind == envelope.RollCall:
 		envelope.Open(&it.env, func(page *stream.RollCall) { r.roll(stream.Source{Topic: it.env.Topic, Term: it.env.Term}, page) })
@@ -116,11 +120,13 @@ func (r *writer) handle(items []relayItem) int {
 		r.attach(&it.env)
 	case it.env.Kind == envelope.Detach:
 		r.detach(it.env.Topic, it.env.Member(), it.env.Conn)
+
 	case it.env.Kind == envelope.Position:
 		r.gapRead(it.env.Topic)
 		if rl := r.topics[it.env.Topic]; rl != nil {
 			r.missing(rl, it.env.Offset)
 		}
+
 	case it.env.Kind == envelope.Skip:
 		if rl := r.topics[it.env.Topic]; rl != nil {
 			r.skip(rl, it.env.Offset)
@@ -141,12 +147,14 @@ func (r *writer) stale(e *envelope.Envelope) bool {
 	if rl == nil {
 		return false
 	}
+
 	if e.Term < rl.term {
 		if e.Kind == envelope.Position {
 			r.gapRead(rl.topic)
 		}
 		return true
 	}
+
 	rl.term = e.Term
 	return false
 }
@@ -157,31 +165,37 @@ func (r *writer) attach(e *envelope.Envelope) {
 	if sink == nil {
 		return
 	}
+
 	rl := r.topics[e.Topic]
 	if rl == nil {
 		rl = &relay{topic: strings.Clone(e.Topic), last: e.Offset, known: e.Offset, term: e.Term, members: map[string]*attached{}}
 		r.topics[rl.topic] = rl
 	}
+
 	if e.Offset < rl.last {
 		rl.beganAnew()
 		rl.last = e.Offset
 		rl.known = e.Offset
 	}
+
 	missed := e.Flags.Has(envelope.FlagMissed)
 	if a := rl.members[e.Member()]; a != nil && a.conn == e.Conn && a.missed && missed {
 		return // the home has answered two questions for an absent member, and the state comes only once
 	}
+
 	name := strings.Clone(e.Member())
 	replay := after(e.Payload, max(r.has(rl, name, e), r.early[e.Conn][e.Topic])) // a state that came before the Attach contains pushes too
 	if old := rl.members[name]; old != nil {
 		r.unseat(old.conn, rl.topic)
 		r.remove(rl, old)
 	}
+
 	a := &attached{name: name, index: len(rl.order), conn: e.Conn, sink: sink, from: e.Offset, missed: missed}
 	rl.members[name] = a
 	rl.order = append(rl.order, a)
 	r.hold(a, e)
 	r.conns[e.Conn] = append(r.conns[e.Conn], seat{rl.topic, name})
+
 	if len(replay) > 0 {
 		a.push(replay, nil)
 	}
@@ -233,21 +247,25 @@ func (r *writer) detach(topic, name string, conn uint64) {
 	if rl == nil {
 		return
 	}
+
 	if a := rl.members[name]; a != nil && a.conn == conn {
 		had := r.had[conn]
 		if had == nil {
 			had = map[string]uint64{}
 			r.had[conn] = had
 		}
+
 		for old := range had {
 			if len(had) < maxHad {
 				break
 			}
 			delete(had, old)
 		}
+
 		if a.held == nil { // otherwise the socket has not even got the replay
 			had[rl.topic] = max(a.from, rl.last)
 		}
+
 		r.unseat(conn, topic)
 		r.forget(rl, name, conn)
 	}
@@ -305,6 +323,7 @@ func (r *writer) pushes(items []relayItem) {
 	if rl == nil {
 		return
 	}
+
 	g := &r.group
 	g.reset()
 	for i := range items {
@@ -322,17 +341,20 @@ func (r *writer) pushes(items []relayItem) {
 		case e.Offset > rl.last+1:
 			r.missing(rl, e.Offset)
 			continue
+
 		default:
 			r.arrived(rl, e.Offset)
 			if g.first == 0 {
 				g.first = e.Offset
 			}
 		}
+
 		p := piece{offset: e.Offset, except: e.Member(), start: len(g.bytes), end: len(g.bytes) + len(e.Payload)}
 		p.class, p.key = e.PushClass()
 		if p.class != part.ClassKept {
 			g.marks = append(g.marks, p.mark(rl.topic, p.start))
 		}
+
 		g.pieces = append(g.pieces, p)
 		g.excepts = g.excepts || e.Member() != ""
 		g.bytes = append(g.bytes, e.Payload...)
@@ -380,6 +402,7 @@ func (g *group) of(topic, name string, from uint64) ([]byte, []envelope.Mark) {
 	if !g.excepts && (g.first == 0 || from < g.first) {
 		return g.bytes, g.marks
 	}
+
 	g.own = g.own[:0]
 	g.ownMark = g.ownMark[:0]
 	for i := range g.pieces {

@@ -48,12 +48,14 @@ func New(reg prometheus.Registerer) *Watcher {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
+
 	limit, stat := memoryLimit(debug.SetMemoryLimit(-1), "/sys/fs/cgroup", "/proc/self/cgroup")
 	m := &Watcher{limit: limit, used: func() uint64 { return memoryUsed() + socketMemory(stat) }}
 	// the group's limit is for the whole process, and Go does not read it by itself
 	if debug.SetMemoryLimit(-1) == math.MaxInt64 && m.limit > 0 {
 		debug.SetMemoryLimit(int64(m.limit / 100 * collectAt))
 	}
+
 	m.look()
 	gauge := metric.Of(reg, "node").GaugeFunc
 	gauge("memory_limit_bytes", "What the process may use, by GOMEMLIMIT or its control group; 0: no limit.",
@@ -123,6 +125,7 @@ func socketMemory(stat string) uint64 {
 	if stat == "" {
 		return 0
 	}
+
 	b, _ := os.ReadFile(stat)
 	for line := range strings.Lines(string(b)) {
 		if value, ok := strings.CutPrefix(line, "sock "); ok {
@@ -140,6 +143,7 @@ func memoryLimit(goLimit int64, root, own string) (limit uint64, stat string) {
 	if goLimit > 0 {
 		limit = uint64(goLimit)
 	}
+
 	files := []string{path.Join(root, "memory.max"), path.Join(root, "memory/memory.limit_in_bytes")}
 	if b, err := os.ReadFile(own); err == nil {
 		for line := range strings.Lines(string(b)) {
@@ -148,6 +152,7 @@ func memoryLimit(goLimit int64, root, own string) (limit uint64, stat string) {
 			}
 		}
 	}
+
 	for _, f := range files {
 		b, err := os.ReadFile(f)
 		if err != nil {
@@ -161,6 +166,7 @@ func memoryLimit(goLimit int64, root, own string) (limit uint64, stat string) {
 			}
 		}
 	}
+
 	if limit >= 1<<60 { // version 1 writes a huge number instead of "no limit"
 		return 0, ""
 	}

@@ -68,6 +68,7 @@ func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set
 		"Times that keys, certificates and tokens were read again while the node ran, by what they are and whether they were good.",
 		"what", "result")
 	s.until = group.Gauges("certificate_not_after_seconds", "When the certificate in use is over, in seconds since 1970.", "what")
+
 	for _, part := range []struct {
 		key    string
 		wanted bool
@@ -87,6 +88,7 @@ func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set
 			return nil, fmt.Errorf("--%s: %w", part.key, err)
 		}
 	}
+
 	if s.tokens != nil {
 		s.Authenticate = s.checkToken
 	}
@@ -179,11 +181,13 @@ func (s *Set) loadMesh(cfg *config.Config) error {
 	if err != nil {
 		return err
 	}
+
 	roots, err := auth.LoadRoots(cfg.MeshCA, c)
 	if err != nil {
 		return err
 	}
 	s.Mesh = func() *tls.Config { return c.Mutual(roots) }
+
 	// This comes first: a new CA file must accept the new certificate.
 	s.keepCertificate("mesh_certificate", c.Reload, c.NotAfter, cfg.MeshCert, cfg.MeshKey)
 	s.keepCertificate("mesh_ca", func() error {
@@ -226,6 +230,7 @@ func (s *Set) loadOperators(cfg *config.Config) error {
 		}
 		return err
 	}
+
 	s.keep("admin_tokens", read, cfg.AdminTokenFile)
 	return read()
 }
@@ -234,6 +239,7 @@ func (s *Set) loadOperators(cfg *config.Config) error {
 func (s *Set) reload(all bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	var errs []error
 	for _, f := range s.files {
 		stamp := stampOf(f.paths)
@@ -260,6 +266,7 @@ func (s *Set) Watch(ctx context.Context) {
 		defer following.Wait()
 		following.Go(func() { s.followService(ctx) })
 	}
+
 	if len(s.files) == 0 {
 		return
 	}

@@ -35,6 +35,7 @@ func NewPair(key string, kind store.Kind, leave func(*envelope.Envelope, shard.N
 			line.Seats = line.Seats[:1]
 		}
 	}
+
 	node := func(self shard.NodeID, other **replica.Partitions) *replica.Partitions {
 		return replica.NewPartitions(replica.PartitionsOptions{Self: self, Store: kind, Leave: leave, Whole: whole,
 			Room: func(shard.NodeID) bool { return true },
@@ -50,6 +51,7 @@ func NewPair(key string, kind store.Kind, leave func(*envelope.Envelope, shard.N
 				return err
 			}})
 	}
+
 	p.Owner, p.Copy = node(t.Nodes[0], &p.Copy), node(t.Nodes[1], &p.Owner)
 	p.Copy.Install(t)
 	p.Owner.Install(t)

@@ -122,6 +122,7 @@ func (s *Set) replace(name, key string, e *part.Entry) (old *part.Entry) {
 		t = &table{byKey: map[string]*part.Entry{}}
 		s.tables[name] = t
 	}
+
 	s.bytes -= t.bytes
 	old = t.byKey[key]
 	if old != nil {
@@ -132,6 +133,7 @@ func (s *Set) replace(name, key string, e *part.Entry) (old *part.Entry) {
 		t.insert(e)
 		t.bytes += size(name, e)
 	}
+
 	s.bytes += t.bytes
 	if len(t.byKey) == 0 {
 		delete(s.tables, name)

@@ -39,6 +39,7 @@ func (t *table) insert(e *part.Entry) {
 		t.pages = append(t.pages, []*part.Entry{e})
 		return
 	}
+
 	page, i, _ := t.search(e)
 	p := slices.Insert(t.pages[page], i, e)
 	t.pages[page] = p
@@ -52,6 +53,7 @@ func (t *table) remove(e *part.Entry) {
 	page, i, _ := t.search(e)
 	p := slices.Delete(t.pages[page], i, i+1)
 	t.pages[page] = p
+
 	if page > 0 && len(t.pages[page-1])+len(p) < pageSize/2 { // rising scores would leave a trail of nearly empty pages
 		t.pages[page-1] = append(t.pages[page-1], p...)
 		p = nil
@@ -86,10 +88,12 @@ func (t *table) after(e *part.Entry) *part.Entry {
 	if e == nil {
 		return t.pages[0][0]
 	}
+
 	page, i, found := t.search(e)
 	if found {
 		i++
 	}
+
 	switch {
 	case i < len(t.pages[page]):
 		return t.pages[page][i]

@@ -73,6 +73,7 @@ func (c *Calls[T]) Expired(now time.Time) []uint64 {
 	if len(c.open) == 0 || c.soonest.After(now) {
 		return nil
 	}
+
 	var refs []uint64
 	c.soonest = time.Time{}
 	for ref, o := range c.open {
@@ -81,6 +82,7 @@ func (c *Calls[T]) Expired(now time.Time) []uint64 {
 			refs = append(refs, ref)
 		}
 	}
+
 	slices.Sort(refs)
 	return refs
 }

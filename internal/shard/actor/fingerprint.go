@@ -55,15 +55,18 @@ func fingerprint(c *protocol.Cursor, deep int) uint64 {
 	if v, ok := c.Float(); ok {
 		return mix(isFloat, math.Float64bits(v))
 	}
+
 	if v, ok := c.Bool(); ok {
 		if v {
 			return mix(isBool, 1)
 		}
 		return mix(isBool, 0)
 	}
+
 	if c.Nil() {
 		return mix(isNil, 0)
 	}
+
 	if n, ok := c.Array(); ok {
 		h := mix(isArray, uint64(n))
 		for range n {
@@ -71,10 +74,12 @@ func fingerprint(c *protocol.Cursor, deep int) uint64 {
 		}
 		return h
 	}
+
 	n, ok := c.Map()
 	if !ok {
 		return 0 // damaged
 	}
+
 	h := mix(isMap, uint64(n))
 	for range n { // the entries are added up, so their order does not matter
 		key := fingerprint(c, deep-1)

@@ -85,10 +85,12 @@ func (m *Mailbox[T]) put(item *T, counter uint16) error {
 	default:
 		m.waiting[counter]++
 	}
+
 	m.items = append(m.items, *item)
 	m.hashes = append(m.hashes, counter)
 	isFirst := len(m.items) == 1
 	m.mu.Unlock()
+
 	if isFirst {
 		m.wake()
 	}
@@ -139,6 +141,7 @@ func (m *Mailbox[T]) Take(spare []T, alarm <-chan time.Time) (batch []T, ok bool
 		}
 		m.mu.Lock()
 	}
+
 	clear(spare)
 	m.lull++
 	if len(spare) > smallBatch {
@@ -147,6 +150,7 @@ func (m *Mailbox[T]) Take(spare []T, alarm <-chan time.Time) (batch []T, ok bool
 	if cap(spare) > maxSpare || cap(spare) > 2*smallBatch && m.lull > maxLull {
 		spare = nil
 	}
+
 	batch = m.items
 	m.items = spare[:0]
 	m.taken, m.hashes = m.hashes, m.taken
@@ -173,6 +177,7 @@ func (m *Mailbox[T]) release() {
 func (m *Mailbox[T]) Remove(pick func(item *T) bool) (removed []T) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	kept := 0
 	for i := range m.items {
 		if pick(&m.items[i]) {
@@ -186,6 +191,7 @@ func (m *Mailbox[T]) Remove(pick func(item *T) bool) (removed []T) {
 		m.hashes[kept] = m.hashes[i]
 		kept++
 	}
+
 	clear(m.items[kept:])
 	m.items = m.items[:kept]
 	m.hashes = m.hashes[:kept]

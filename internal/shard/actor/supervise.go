@@ -36,6 +36,7 @@ func (q *Quarantine) Panicked(now time.Time) bool {
 	if now.Sub(q.until) > longestBan {
 		q.ban = 0
 	}
+
 	q.ban = min(max(2*q.ban, firstBan), longestBan)
 	q.until = now.Add(q.ban)
 	q.panics = nil
@@ -90,6 +91,7 @@ func ParseQuarantine(b []byte, now time.Time) (q Quarantine) {
 	if ban > 0 {
 		q.ban, q.until = min(ban, longestBan), now.Add(min(until, longestBan))
 	}
+
 	for range MaxPanics {
 		ago, ok := next()
 		if !ok {
@@ -138,6 +140,7 @@ func (d *DeadLetters) Add(l DeadLetter) DeadLetter {
 	l.Stack = cut(l.Stack, keptStack)
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.kept = append(d.kept[max(len(d.kept)+1-keptLetters, 0):], l)
 	d.total++
 	if !l.Banned.IsZero() && l.Key != "" {

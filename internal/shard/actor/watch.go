@@ -59,6 +59,7 @@ func (w *Watch) Look(now time.Time, step uint64, idle bool) (lasted time.Duratio
 	if !w.since.IsZero() {
 		lasted = now.Sub(w.since)
 	}
+
 	switch {
 	case idle:
 		*w = Watch{}

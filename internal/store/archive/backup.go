@@ -72,6 +72,7 @@ func Read(from io.Reader, each func(line []byte) error) (Summary, error) {
 	if json.Unmarshal(line, &s.Header) != nil || s.Format != format {
 		return s, errors.New("it does not begin like a backup of this gamed (gamed store import reads exports)")
 	}
+
 	for number := 2; s.SHA256 == ""; number++ {
 		sum.Write(line)
 		var err error
@@ -89,6 +90,7 @@ func Read(from io.Reader, each func(line []byte) error) (Summary, error) {
 			return s, fmt.Errorf("line %d: %w", number, err)
 		}
 	}
+
 	if _, err := in.ReadByte(); err == nil || !bytes.Equal(line, lastLine(sum)) {
 		return s, errors.New("it is damaged: its checksum does not match")
 	}
@@ -106,6 +108,7 @@ func (s *Summary) addNote(line []byte) error {
 	case n.Damaged != "":
 		s.Damaged = append(s.Damaged, n.Damaged)
 	}
+
 	s.SHA256 = n.SHA256
 	return nil
 }

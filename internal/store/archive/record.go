@@ -47,12 +47,14 @@ func ParseLine(text []byte) (store.Write, error) {
 	if err := json.Unmarshal(text, &l); err != nil {
 		return store.Write{}, err
 	}
+
 	sections := state.Sections{}
 	encoded, hasFormat := bytes.CutPrefix(l.State, []byte{stateFormat})
 	isPlaced := store.ValidKey(l.Key) && shard.PartitionOf(l.Key) == l.Part && max(l.Term, l.Count) <= maxVersion
 	if !isPlaced || !hasFormat || sections.Apply(encoded) != nil {
 		return store.Write{}, errors.New("key, partition, term, count or state is missing or wrong")
 	}
+
 	version := store.Version{Term: max(l.Term, 1), Count: l.Count} // a database keeps no versions, and zero would equal no other
 	return store.Write{Key: l.Key, Version: version, IsWhole: true, Edits: sections.Change().Edits()}, nil
 }
@@ -88,6 +90,7 @@ func Decode(stored []byte) (text json.RawMessage) {
 		}
 		list, b = append(list, text), c.Rest()
 	}
+
 	switch {
 	case len(list) == 1:
 		text = list[0]

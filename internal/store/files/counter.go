@@ -31,6 +31,7 @@ func openCounter(db *pebble.DB, fs vfs.FS, name string) (c counter, err error) {
 	if c.file, err = fs.OpenReadWrite(name, vfs.WriteCategoryUnspecified); err != nil {
 		return c, err
 	}
+
 	var noted [8]byte
 	switch _, err = c.file.ReadAt(noted[:], 0); {
 	case errors.Is(err, io.EOF):
@@ -38,6 +39,7 @@ func openCounter(db *pebble.DB, fs vfs.FS, name string) (c counter, err error) {
 	case err == nil && binary.BigEndian.Uint64(noted[:]) > c.count:
 		err = errDamaged
 	}
+
 	if err != nil {
 		return c, errors.Join(err, c.close())
 	}

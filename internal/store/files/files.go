@@ -66,6 +66,7 @@ func Open(dir string, opt Options) (*Store, error) {
 	if _, err := os.Stat(filepath.Join(dir, "gamed.db")); err == nil {
 		return nil, fmt.Errorf("data directory %s: %w", dir, errFormat)
 	}
+
 	opt.FS, opt.Log = cmp.Or(opt.FS, vfs.Default), cmp.Or(opt.Log, slog.New(slog.DiscardHandler))
 	s := &Store{disk: newPatientFS(opt.FS), counterPath: filepath.Join(dir, "entities", "COMMITS")}
 	options := &pebble.Options{FS: s.disk, ReadOnly: opt.ReadOnly, ErrorIfNotExists: opt.MustExist,
@@ -73,10 +74,12 @@ func Open(dir string, opt Options) (*Store, error) {
 		EventListener: &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) { s.disk.isDamaged.Store(true) }}}
 	options.FlushDelayDeleteRange = time.Second // otherwise an idle node would keep the space of partitions that have moved away
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
+
 	// A bad page costs all entities in the blocks that it touches. The other levels inherit these sizes.
 	options.Levels[0].BlockSize = 1 << 10
 	options.Levels[0].IndexBlockSize = 16 << 10
 	options.Levels[0].BlockSizeThreshold = 1 // percent. So a large room does not share its block with the entities before it
+
 	// A show writes the same keys at every question. Most of these writes should meet in memory, and never reach a table.
 	options.MemTableSize = 16 << 20
 	options.CacheSize = 4 * int64(options.MemTableSize) // up to three memtables count against it
@@ -90,12 +93,14 @@ func Open(dir string, opt Options) (*Store, error) {
 	default:
 		return nil, fmt.Errorf("data directory %s cannot be opened (does it exist, and is its node stopped?): %w", dir, err)
 	}
+
 	if !opt.ReadOnly { // what is left can still be exported
 		if s.commits, err = openCounter(s.db, opt.FS, s.counterPath); err != nil {
 			return nil, errors.Join(fmt.Errorf("data directory %s: %w", dir, err), s.db.Close())
 		}
 		s.counterFile, _ = os.Stat(s.counterPath) // a simulated disk does not have it
 	}
+
 	s.disk.isPatient.Store(true)
 	return s, nil
 }
@@ -175,6 +180,7 @@ func each(from pebble.Reader, kind byte, part uint16, after string, f func(entit
 	if err != nil {
 		return err
 	}
+
 	for ok := it.First(); ok; ok = it.Next() {
 		value, err := it.ValueAndErr()
 		if err != nil || !f(string(it.Key()[prefixSize:]), value) {
@@ -188,9 +194,11 @@ func each(from pebble.Reader, kind byte, part uint16, after string, f func(entit
 func (s *Store) Save(_ context.Context, _ uint64, batches []store.Batch) ([]store.Refusal, error) {
 	s.saving.Lock()
 	defer s.saving.Unlock()
+
 	if err := s.recentCheck(); err != nil {
 		return nil, err
 	}
+
 	shares := divide(batches)
 	errs := make([]error, len(shares))
 	var wg sync.WaitGroup
@@ -202,8 +210,10 @@ func (s *Store) Save(_ context.Context, _ uint64, batches []store.Batch) ([]stor
 			errs[i] = out.Commit(pebble.NoSync)
 		})
 	}
+
 	out := s.db.NewBatch()
 	defer out.Close()
+
 	s.fill(out, shares[0])
 	wg.Wait()
 	if err := errors.Join(errs...); err != nil || out.Empty() && len(shares) == 1 {
@@ -249,6 +259,7 @@ func (s *Store) fill(out *pebble.Batch, batches []store.Batch) {
 			}
 		}
 	}
+
 	for _, b := range batches { // the versions come last, because Pebble finds the place of a key faster if it is near the one before
 		for _, w := range b.Writes {
 			key = appendKey(key[:0], versionKeys, b.Part, w.Key)
@@ -306,12 +317,14 @@ func load(from pebble.Reader, part uint16, key string) (store.Record, error) {
 	} else if versionErr != nil && !pebble.IsCorruptionError(versionErr) {
 		return r, versionErr
 	}
+
 	r.Sections = state.Sections{}
 	err := get(from, keyOf(stateKeys, part, key), r.Sections.Apply)
 	isMissing := errors.Is(err, pebble.ErrNotFound)
 	if isMissing && versionErr != nil { // a new entity, whose version would be in a damaged block
 		return r, nil
 	}
+
 	isLost := isMissing || pebble.IsCorruptionError(err) || errors.Is(err, state.ErrFormat)
 	if _, isMarked := r.Sections[store.DamagedSection]; isMarked || isLost {
 		return store.Record{Key: key}, &store.DamagedError{Key: key, IsMarked: isMarked}

@@ -42,11 +42,13 @@ func OpenLog(dir string, readOnly bool) (l *Log, err error) {
 				"Otherwise move raft.db away, and save the entities with gamed store export", dir, r)
 		}
 	}()
+
 	if !readOnly {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, fmt.Errorf("data directory: %w", err)
 		}
 	}
+
 	db, err := bolt.Open(filepath.Join(dir, "raft.db"), 0o600, &bolt.Options{Timeout: time.Second, ReadOnly: readOnly})
 	switch {
 	case errors.Is(err, bolterrors.ErrTimeout):
@@ -54,6 +56,7 @@ func OpenLog(dir string, readOnly bool) (l *Log, err error) {
 	case err != nil:
 		return nil, fmt.Errorf("data directory %s: %w", dir, err)
 	}
+
 	l = &Log{db}
 	if len(l.Read()) > 0 || readOnly {
 		return l, nil

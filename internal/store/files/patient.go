@@ -61,8 +61,10 @@ func (fs *patientFS) retry(f func() error) error {
 	if !isDiskError(err) || !fs.isPatient.Load() {
 		return err
 	}
+
 	fs.beginWaiting(err)
 	defer fs.waiting.Add(-1)
+
 	for isDiskError(err) {
 		time.Sleep(retryEvery)
 		err = f()

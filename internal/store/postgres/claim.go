@@ -65,6 +65,7 @@ func (s *Store) LastBatches(ctx context.Context) (last []store.Version, err erro
 		}
 		return nil
 	})
+
 	statements.Queue(`SELECT term, serial FROM gamed_partitions ORDER BY part`).Query(func(rows pgx.Rows) error {
 		var v store.Version
 		_, err := pgx.ForEachRow(rows, []any{&v.Term, &v.Count}, func() error {
@@ -73,6 +74,7 @@ func (s *Store) LastBatches(ctx context.Context) (last []store.Version, err erro
 		})
 		return err
 	})
+
 	err = s.send(ctx, &statements)
 	return last, err
 }

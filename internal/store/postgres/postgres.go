@@ -52,6 +52,7 @@ func open(url string, readOnly bool) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	conn := cfg.ConnConfig
 	if !strings.Contains(url, "pool_max_conns") {
 		cfg.MaxConns = connections
@@ -59,10 +60,12 @@ func open(url string, readOnly bool) (*Store, error) {
 	if !strings.Contains(url, "default_query_exec_mode") { // behind a pooler, the next transaction would not find a named statement
 		conn.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
 	}
+
 	conn.ConnectTimeout = cmp.Or(conn.ConnectTimeout, connectTimeout)
 	if !readOnly { // a standby may have old accounts, so a node must not even read from it
 		conn.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	}
+
 	cfg.BeforeConnect = func(_ context.Context, next *pgx.ConnConfig) error { // password files and certificates may have been replaced
 		now, err := parse(url)
 		if err == nil {
@@ -72,6 +75,7 @@ func open(url string, readOnly bool) (*Store, error) {
 		}
 		return err
 	}
+
 	pool, err := pgxpool.NewWithConfig(context.Background(), cfg)
 	if err != nil {
 		return nil, fmt.Errorf("database: %w", err)
@@ -155,9 +159,11 @@ func (s *Store) Save(ctx context.Context, cluster uint64, batches []store.Batch)
 	case len(batches) == 0:
 		return nil, nil
 	}
+
 	if refused, err = s.Save(ctx, cluster, batches[:len(batches)/2]); err != nil {
 		return nil, err
 	}
+
 	more, err := s.Save(ctx, cluster, batches[len(batches)/2:])
 	return append(refused, more...), err
 }
@@ -175,6 +181,7 @@ func (s *Store) save(ctx context.Context, cluster uint64, batches []store.Batch)
 		afters = append(afters, b.After)
 		byPart[b.Part] = &batches[i]
 	}
+
 	wholes, deletes, puts := rowsOf(batches)
 	var statements pgx.Batch
 	statements.Queue(callSave, int64(cluster), parts, terms, serials, afters, wholes.parts, wholes.keys,
@@ -199,6 +206,7 @@ func (s *Store) save(ctx context.Context, cluster uint64, batches []store.Batch)
 		})
 		return err
 	})
+
 	err = s.send(ctx, &statements)
 	return refused, err
 }
@@ -228,6 +236,7 @@ func (s *Store) Load(ctx context.Context, part uint16, key string, term uint64) 
 	var damage error
 	var statements pgx.Batch
 	statements.Queue(`SELECT term FROM gamed_partitions WHERE part = $1`, part).QueryRow(func(row pgx.Row) error { return row.Scan(&present) })
+
 	statements.Queue(`SELECT key, name, value, sum FROM gamed_sections WHERE part = $1 AND key = $2`, part,
 		key).Query(func(rows pgx.Rows) error {
 		return eachRecord(rows, func(found store.Record, err error) error {
@@ -236,12 +245,14 @@ func (s *Store) Load(ctx context.Context, part uint16, key string, term uint64) 
 			return nil
 		})
 	})
+
 	if err := s.send(ctx, &statements); err != nil {
 		return store.Record{}, err
 	}
 	if present < term {
 		return store.Record{}, store.ErrEarly
 	}
+
 	r.Key = key
 	return r, damage
 }
@@ -302,6 +313,7 @@ func eachRecord(rows pgx.Rows, each func(store.Record, error) error) error {
 		}
 		return each(r, damage)
 	}
+
 	for rows.Next() {
 		var key string
 		var name, value []byte
@@ -309,6 +321,7 @@ func eachRecord(rows pgx.Rows, each func(store.Record, error) error) error {
 		if err := rows.Scan(&key, &name, &value, &sum); err != nil {
 			return err
 		}
+
 		if key != r.Key {
 			if err := finish(); err != nil {
 				return err
@@ -316,11 +329,13 @@ func eachRecord(rows pgx.Rows, each func(store.Record, error) error) error {
 			r = store.Record{Key: key, Sections: state.Sections{}}
 			damage = nil
 		}
+
 		r.Sections[string(name)] = value
 		if checksum(key, string(name), value) != sum {
 			damage = &store.DamagedError{Key: key}
 		}
 	}
+
 	if err := rows.Err(); err != nil {
 		return err
 	}

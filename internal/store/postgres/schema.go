@@ -65,6 +65,7 @@ func (s *Store) Migrate(ctx context.Context, roles []string) error {
 	if _, err := s.Claim(ctx); err != nil {
 		return err
 	}
+
 	for _, role := range roles {
 		_, err := s.pool.Exec(ctx, fmt.Sprintf(`GRANT SELECT ON gamed_schema TO %s;
 			GRANT SELECT, UPDATE ON gamed_claim, gamed_partitions TO %[1]s;

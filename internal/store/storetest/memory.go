@@ -55,11 +55,13 @@ func (m *Memory) SetDown(isDown bool) {
 func (m *Memory) Backup() (restore func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	parts := m.parts
 	claim := m.claim
 	for p := range parts {
 		parts[p].records = maps.Clone(parts[p].records)
 	}
+
 	return func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -82,8 +84,10 @@ func (m *Memory) Save(ctx context.Context, cluster uint64, batches []store.Batch
 	if !wait.Sleep(ctx, m.Delay) {
 		return nil, ctx.Err()
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if !m.isDown {
 		return m.save(cluster, batches)
 	}
@@ -97,6 +101,7 @@ func (m *Memory) save(cluster uint64, batches []store.Batch) (refused []store.Re
 	if m.isDatabase && cluster != m.claim.Cluster {
 		return nil, store.ErrClaim
 	}
+
 	for _, b := range batches {
 		switch p := &m.parts[b.Part]; {
 		case !m.isDatabase:
@@ -119,6 +124,7 @@ func (p *partition) apply(b *store.Batch, isDatabase bool) {
 	if b.Erase || p.records == nil {
 		p.records = map[string]store.Record{}
 	}
+
 	for _, w := range b.Writes {
 		r := store.Record{Key: w.Key, Sections: state.Sections{}}
 		if !isDatabase {
@@ -127,12 +133,14 @@ func (p *partition) apply(b *store.Batch, isDatabase bool) {
 		if !w.IsWhole {
 			maps.Copy(r.Sections, p.records[w.Key].Sections)
 		}
+
 		for _, edit := range w.Edits {
 			r.Sections[edit.Name] = append([]byte{}, edit.Value...)
 			if edit.Deletes() {
 				delete(r.Sections, edit.Name)
 			}
 		}
+
 		p.records[w.Key] = r
 		if len(r.Sections) == 0 {
 			delete(p.records, w.Key)

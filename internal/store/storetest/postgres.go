@@ -59,6 +59,7 @@ func (p *Postgres) Pooled(t testing.TB, url string) string {
 	t.Helper()
 	b := newServer(t)
 	b.writeFile(t, "users", `"gamed" ""`)
+
 	b.writeFile(t, "pgbouncer.ini", fmt.Sprintf(`[databases]
 * = host=127.0.0.1 port=%d
 [pgbouncer]
@@ -70,6 +71,7 @@ auth_file = users
 pool_mode = transaction
 server_reset_query_always = 1
 `, p.port, b.port)) // the last line makes every transaction begin as on another connection
+
 	b.serve(t, b.command(t, "pgbouncer", "pgbouncer.ini"))
 	return strings.Replace(url, p.Addr(), b.Addr(), 1)
 }
@@ -126,6 +128,7 @@ func unprivileged(t testing.TB) *syscall.Credential {
 	if os.Geteuid() != 0 {
 		return nil
 	}
+
 	for _, name := range []string{"postgres", "nobody"} {
 		u, err := user.Lookup(name)
 		if err != nil {
@@ -137,6 +140,7 @@ func unprivileged(t testing.TB) *syscall.Credential {
 			return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 		}
 	}
+
 	t.Fatal("PostgreSQL does not run as root, and there is neither a user postgres nor nobody")
 	return nil
 }
@@ -155,6 +159,7 @@ func (p *Postgres) command(t testing.TB, name string, args ...string) *exec.Cmd 
 		}
 		path = found[len(found)-1]
 	}
+
 	cmd := exec.Command(path, args...)
 	cmd.Dir = p.dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: p.cred, Setpgid: true}
@@ -176,6 +181,7 @@ func (p *Postgres) serve(t testing.TB, cmd *exec.Cmd) {
 		_ = p.cmd.Wait() // an error is expected: tests kill the server
 		close(p.done)
 	}()
+
 	takesConnections := func() bool {
 		return p.command(t, "pg_isready", "-q", "-h", "127.0.0.1", "-p", strconv.Itoa(p.port)).Run() == nil
 	}
@@ -223,11 +229,13 @@ func (p *Postgres) signal(t testing.TB, s syscall.Signal) {
 	if p.cmd == nil || p.cmd.Process == nil {
 		return
 	}
+
 	pid := p.cmd.Process.Pid
 	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, pid)) // none when it has ended
 	if err := syscall.Kill(pid, s); err != nil && !errors.Is(err, syscall.ESRCH) {
 		t.Error(err)
 	}
+
 	for _, child := range strings.Fields(string(children)) {
 		if n, err := strconv.Atoi(child); err == nil {
 			_ = syscall.Kill(n, s) // it may have ended

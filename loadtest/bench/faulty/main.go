@@ -62,6 +62,7 @@ func (faultyPart) Call(c *part.Context, m *part.Message) {
 func probe(addr, event string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), lasts+10*time.Second)
 	defer cancel()
+
 	var clients []*client.Client
 	for i := range players + 1 {
 		c, err := client.Dial(ctx, []string{addr}, client.Options{Name: "probe" + strconv.Itoa(i)})
@@ -71,6 +72,7 @@ func probe(addr, event string) error {
 		defer c.Close()
 		clients = append(clients, c)
 	}
+
 	var wg sync.WaitGroup
 	all := seen{took: measure.NewHistogram()}
 	for i := range players {
@@ -79,6 +81,7 @@ func probe(addr, event string) error {
 	if event != "none" {
 		wg.Go(func() { trouble(ctx, clients[players], event) })
 	}
+
 	wg.Wait()
 	took := all.took.Latency()
 	return json.NewEncoder(os.Stdout).Encode(map[string]any{"calls": took.Count, "failed": all.failed.Load(), "players": players,
@@ -114,6 +117,7 @@ func trouble(ctx context.Context, c *client.Client, event string) {
 		defer cancel()
 		_, _ = c.Call(ctx, "faulty:", event, part.EmptyMap) // the call is meant to fail
 	}
+
 	call()
 	for end := time.Now().Add(lasts - after); event == "panic" && time.Now().Before(end); {
 		time.Sleep(time.Second / 5)

@@ -73,12 +73,14 @@ func (l *Lab) reset(cuts []Cut) (err error) {
 			rules[c.From] += "ip daddr " + l.addrs[c.To] + " ip protocol tcp reject with tcp reset\n"
 		}
 	}
+
 	const head = "add table ip cut\ndelete table ip cut\ntable ip cut {\nchain output {\ntype filter hook output priority 0;\n"
 	for _, host := range l.order {
 		if rules[host] != l.resets[host] {
 			err = errors.Join(err, l.nft(host, head+rules[host]+"}\n}\n"))
 		}
 	}
+
 	l.resets = rules
 	return err
 }
@@ -88,12 +90,14 @@ func (l *Lab) script(cuts []Cut) (string, error) {
 	var b strings.Builder
 	b.WriteString("add table bridge cut\ndelete table bridge cut\ntable bridge cut {\n")
 	b.WriteString("chain forward {\ntype filter hook forward priority 0; policy accept;\n")
+
 	for _, c := range cuts {
 		from := l.addrs[c.From]
 		to := l.addrs[c.To]
 		if from == "" || to == "" || c.From == c.To {
 			return "", fmt.Errorf("from %q to %q: want two hosts", c.From, c.To)
 		}
+
 		fmt.Fprintf(&b, "ip saddr %s ip daddr %s", from, to)
 		switch c.Kind {
 		case All:
@@ -102,6 +106,7 @@ func (l *Lab) script(cuts []Cut) (string, error) {
 		default:
 			return "", fmt.Errorf("kind %q: want tcp or udp", c.Kind)
 		}
+
 		if c.Percent < 0 || c.Percent > 100 {
 			return "", fmt.Errorf("%d percent", c.Percent)
 		}
@@ -110,6 +115,7 @@ func (l *Lab) script(cuts []Cut) (string, error) {
 		}
 		b.WriteString(" drop\n")
 	}
+
 	b.WriteString("}\n}\n")
 	return b.String(), nil
 }

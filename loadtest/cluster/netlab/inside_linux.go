@@ -33,14 +33,17 @@ func dialFrom(ctx context.Context, file, address string) (conn net.Conn, home bo
 		return nil, true, err
 	}
 	defer back.Close()
+
 	there, err := os.Open(file)
 	if err != nil {
 		return nil, true, err
 	}
 	defer there.Close()
+
 	if err := unix.Setns(int(there.Fd()), unix.CLONE_NEWNET); err != nil {
 		return nil, true, fmt.Errorf("enter %s: %w", file, err)
 	}
+
 	conn, err = (&net.Dialer{KeepAlive: -1}).DialContext(ctx, "tcp4", address)
 	return conn, unix.Setns(int(back.Fd()), unix.CLONE_NEWNET) == nil, err
 }

@@ -47,17 +47,21 @@ func Check() error {
 	if os.Geteuid() != 0 {
 		return errors.New("network namespaces need root")
 	}
+
 	for tool, from := range map[string]string{"ip": "iproute2", "nft": "nftables"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			return fmt.Errorf("%s is not installed (package %s)", tool, from)
 		}
 	}
+
 	ctx, stop := context.WithTimeout(context.Background(), stepLimit)
 	defer stop()
+
 	l, err := New(ctx, "probe")
 	if err != nil {
 		return fmt.Errorf("network namespaces cannot be made here: %w", err)
 	}
+
 	err = l.Cut(Cut{From: "probe", To: Outside})
 	return errors.Join(err, l.Close())
 }
@@ -78,10 +82,12 @@ func (l *Lab) build(ctx context.Context, hosts []string) error {
 	if len(hosts) > 200 {
 		return errors.New("want at most 200 hosts")
 	}
+
 	// One run of ip for each namespace. A run for each command would cost more CPU time than a short test.
 	var spaces, ports strings.Builder
 	fmt.Fprintln(&spaces, "netns add", l.prefix+bridge)
 	fmt.Fprintln(&ports, "link add br0 up type bridge mcast_snooping 0")
+
 	for i, h := range append(slices.Clone(hosts), Outside) {
 		if l.addrs[h] != "" || h == bridge || h == "" || strings.ContainsAny(h, "/ -") {
 			return fmt.Errorf("host %q: want different names without dash, slash or blank", h)
@@ -91,6 +97,7 @@ func (l *Lab) build(ctx context.Context, hosts []string) error {
 		fmt.Fprintln(&spaces, "netns add", l.prefix+h)
 		fmt.Fprintf(&ports, "link add p%d type veth peer name eth0 netns %s\nlink set p%[1]d master br0 up\n", i, l.prefix+h)
 	}
+
 	err := errors.Join(run(ctx, spaces.String(), "ip", "-batch", "-"), run(ctx, ports.String(), "ip", "-n", l.prefix+bridge, "-batch", "-"))
 	for h, addr := range l.addrs {
 		commands := "link set lo up\naddress add " + addr + "/24 dev eth0\nlink set eth0 up\n"
@@ -154,6 +161,7 @@ func remove(ctx context.Context, which func(name string) bool) error {
 	if os.IsNotExist(err) {
 		return nil
 	}
+
 	errs := []error{err}
 	for _, e := range entries {
 		if which(e.Name()) {

@@ -42,6 +42,7 @@ func (o *accessOptions) apply(l *scenario.Load, players int) error {
 	if o.tls || o.caFile != "" {
 		l.TLS = &tls.Config{}
 	}
+
 	if o.caFile != "" {
 		roots, err := auth.LoadRoots(o.caFile, nil)
 		if err != nil {
@@ -49,6 +50,7 @@ func (o *accessOptions) apply(l *scenario.Load, players int) error {
 		}
 		l.TLS.RootCAs = roots.Pool()
 	}
+
 	switch {
 	case o.keyFile != "" && o.tokenFile != "":
 		return errors.New("--auth-key-file and --token-file exclude each other")
@@ -66,10 +68,12 @@ func (o *accessOptions) mint(l *scenario.Load) error {
 	if err != nil {
 		return fmt.Errorf("--auth-key-file: %w", err)
 	}
+
 	i := slices.IndexFunc(keys, (*auth.Key).Signs)
 	if i < 0 {
 		return fmt.Errorf("--auth-key-file: %s has no key that signs; the half that only checks is for nodes", o.keyFile)
 	}
+
 	l.Identify = func(_ int, name, role string) (string, string) {
 		now := time.Now()
 		token, _ := auth.Mint(keys[i], o.cluster, auth.Claims{Player: name, Role: role}, now, now.Add(tokenTime)) // the key can sign
@@ -84,16 +88,19 @@ func (o *accessOptions) read(l *scenario.Load, players int) error {
 	if err != nil {
 		return fmt.Errorf("--token-file: %w", err)
 	}
+
 	tokens := strings.Fields(string(text))
 	if len(tokens) < players {
 		return fmt.Errorf("--token-file: %s has %d tokens for %d players", o.tokenFile, len(tokens), players)
 	}
+
 	names := make([]string, len(tokens))
 	for i, token := range tokens {
 		if names[i], err = auth.SubjectOf(token); err != nil {
 			return fmt.Errorf("--token-file: line %d of %s: %w", i+1, o.tokenFile, err)
 		}
 	}
+
 	l.Identify = func(number int, name, _ string) (string, string) {
 		if number >= len(tokens) {
 			return name, ""

@@ -37,6 +37,7 @@ at the paths of that command line. The connection is not encrypted: use a privat
 		if err != nil {
 			return err
 		}
+
 		addr, err := net.ResolveTCPAddr("tcp", *listen)
 		if err != nil {
 			return fmt.Errorf("--listen: %w", err)
@@ -44,10 +45,12 @@ at the paths of that command line. The connection is not encrypted: use a privat
 		if key == nil && !addr.IP.IsLoopback() {
 			return fmt.Errorf("--listen %s: anybody could send load from this machine; add --agent-key-file", *listen)
 		}
+
 		l, err := net.ListenTCP("tcp", addr)
 		if err != nil {
 			return fmt.Errorf("--listen: %w", err)
 		}
+
 		fmt.Fprintln(stdout, "agent listens at", l.Addr())
 		ctx, cancel := wait.UntilClosed(cmd.Context(), stop)
 		defer cancel()
@@ -60,10 +63,12 @@ func readAgentKey(file string) ([]byte, error) {
 	if file == "" {
 		return nil, nil
 	}
+
 	key, err := os.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("--agent-key-file: %w", err)
 	}
+
 	key = bytes.TrimSpace(key)
 	if len(key) < minKey {
 		return nil, fmt.Errorf("--agent-key-file: %s has %d bytes, want at least %d; make one with: openssl rand -hex 32",
@@ -77,6 +82,7 @@ func serveAgent(ctx context.Context, l *net.TCPListener, key []byte, stderr io.W
 	context.AfterFunc(ctx, func() { l.Close() })
 	var all sync.WaitGroup
 	defer all.Wait()
+
 	slots := make(chan struct{}, maxGenerators)
 	for {
 		slots <- struct{}{} // every holder ends with ctx
@@ -99,6 +105,7 @@ func serveAgent(ctx context.Context, l *net.TCPListener, key []byte, stderr io.W
 // serveLeader checks that the leader has the key, and hands the connection to a new generator.
 func serveLeader(ctx context.Context, conn *net.TCPConn, key []byte) error {
 	defer conn.Close()
+
 	_ = conn.SetDeadline(time.Now().Add(handshakeLimit)) // fails only when the write fails too
 	var challenge, answer [sha256.Size]byte
 	_, _ = rand.Read(challenge[:]) // never fails
@@ -114,10 +121,12 @@ func serveLeader(ctx context.Context, conn *net.TCPConn, key []byte) error {
 	if _, err := conn.Write([]byte{1}); err != nil {
 		return err
 	}
+
 	file, err := conn.File()
 	if err != nil {
 		return err
 	}
+
 	child, err := startGenerator(file, nil)
 	if err != nil {
 		return err
@@ -132,6 +141,7 @@ func dialAgent(ctx context.Context, addr string, key []byte) (net.Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w to agent %s: %w; start gamed-load agent there", cluster.ErrConnect, addr, err)
 	}
+
 	_ = conn.SetDeadline(time.Now().Add(handshakeLimit)) // fails only when the read fails too
 	var challenge [sha256.Size]byte
 	if _, err = io.ReadFull(conn, challenge[:]); err == nil {

@@ -35,6 +35,7 @@ func readReport(file string) (*report.Report, error) {
 	if err != nil {
 		return nil, fmt.Errorf("compare: %w", err)
 	}
+
 	var r report.Report
 	if err := json.Unmarshal(b, &r); err != nil {
 		return nil, fmt.Errorf("compare: %s is no report: %w", file, err)

@@ -45,6 +45,7 @@ func (f *fleet) needed(players int) int {
 		machines := max(len(f.agents), 1)
 		n = (players + each*machines - 1) / (each * machines) * machines
 	}
+
 	n = min(n, players)
 	if n == 1 && len(f.agents) == 0 {
 		return 0
@@ -66,6 +67,7 @@ func (f *fleet) start(ctx context.Context, n int, lab *netlab.Lab) error {
 			f.conns = append(f.conns, conn)
 		}
 	}
+
 	// The kernel is fair to threads, so many generators would leave the nodes beside them less time than they need.
 	for i := 0; i < len(f.children) && n > runtime.NumCPU(); i++ {
 		_ = syscall.Setpriority(syscall.PRIO_PGRP, f.children[i].Process.Pid, 2) // after an error the test is only harder
@@ -81,15 +83,19 @@ func (f *fleet) startHere(lab *netlab.Lab) (net.Conn, error) {
 		syscall.CloseOnExec(pair[1])
 	}
 	syscall.ForkLock.RUnlock()
+
 	if err != nil {
 		return nil, fmt.Errorf("start a generator: %w", err)
 	}
+
 	ours := os.NewFile(uintptr(pair[0]), "generator")
 	defer ours.Close()
+
 	child, err := startGenerator(os.NewFile(uintptr(pair[1]), "leader"), lab)
 	if err != nil {
 		return nil, err
 	}
+
 	f.children = append(f.children, child)
 	return net.FileConn(ours)
 }
@@ -97,18 +103,22 @@ func (f *fleet) startHere(lab *netlab.Lab) (net.Conn, error) {
 // startGenerator starts this program again, with the connection to the leader as its standard input. It closes the file.
 func startGenerator(leader *os.File, lab *netlab.Lab) (*exec.Cmd, error) {
 	defer leader.Close()
+
 	self, err := os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("start a generator: %w", err)
 	}
+
 	cmd := exec.Command(self, "generator")
 	if lab != nil {
 		cmd = lab.Command(netlab.Outside, self, "generator")
 	}
+
 	cmd.Stdin = leader
 	cmd.Stderr = os.Stderr
 	cmd.Env = append([]string{"GOGC=200"}, os.Environ()...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for the leader, which then collects the results
+
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start a generator: %w", err)
 	}
@@ -132,6 +142,7 @@ func newGenerator(stderr io.Writer) *cobra.Command {
 		if err != nil {
 			return fmt.Errorf("only gamed-load itself starts generators: %w", err)
 		}
+
 		return scenario.Follow(cmd.Context(), conn, func(ctx context.Context, g *scenario.Generator) (r *report.Report, err error) {
 			root := newRoot(g.Args, io.Discard, stderr, func(ctx context.Context, o *options) error {
 				site, err := o.site()

@@ -48,6 +48,7 @@ func (o *options) flags(f *pflag.FlagSet) {
 		f.DurationVar(&o.think, "think", 0,
 			"mean `TIME` between two calls of a player; it replaces the rates of --stages, whose length stays")
 	}
+
 	f.IntVar(&o.payload, "payload", 0, "`BYTES` in each call, where the game allows it")
 	f.Uint64Var(&o.seed, "seed", 0, "repeat the random choices of an earlier run (default: others each time)")
 	f.StringVar(&o.faults, "fault", "", "do this to the nodes, as `TIME:ACTION; …`: kill n2, start n2, drain n2, stop n2 "+
@@ -69,20 +70,24 @@ func (o *options) site() (site scenario.Site, err error) {
 	if o.players < 1 || o.think < 0 || o.payload < 0 {
 		return site, errors.New("want at least 1 for --players, and no negative --think or --payload")
 	}
+
 	level := slog.LevelWarn
 	if o.verbose {
 		level = slog.LevelDebug
 	}
+
 	var stages measure.Stages
 	if o.scenario.Stages != "" {
 		if stages, err = measure.ParseStages(o.stages); err != nil {
 			return site, fmt.Errorf("--stages: %w", err)
 		}
 	}
+
 	if o.think > 0 {
 		rate := float64(o.players) / o.think.Seconds()
 		stages = measure.Stages{{For: stages.Length(), From: rate, To: rate}}
 	}
+
 	site = scenario.Site{Players: o.players, Seed: o.seed, Load: scenario.Load{Stages: stages, Payload: o.payload},
 		Logger: slog.New(slog.NewTextHandler(o.stderr, &slog.HandlerOptions{Level: level}))}
 	if o.faults != "" {
@@ -90,6 +95,7 @@ func (o *options) site() (site scenario.Site, err error) {
 			return site, fmt.Errorf("--fault: %w", err)
 		}
 	}
+
 	err = o.access.apply(&site.Load, o.players)
 	return site, err
 }
@@ -104,6 +110,7 @@ func (o *options) play(ctx context.Context, site scenario.Site, args []string) (
 		}
 		return scenario.Lead(ctx, site, o.fleet.conns, args, show.second)
 	}
+
 	site.Load.Meter = measure.NewMeter(show.second)
 	if site.Faults != nil {
 		site.Faults.Note = site.Load.Meter.Fault
@@ -117,16 +124,20 @@ func (o *options) run(ctx context.Context, args []string, stop <-chan struct{}) 
 	if err != nil {
 		return err
 	}
+
 	site.Load.Stop = stop
 	defer func() { err = errors.Join(err, o.nodes.close()) }()
+
 	if err := o.nodes.open(ctx, &site); err != nil {
 		return err
 	}
+
 	if o.scenario.Prepare != nil {
 		if err := o.scenario.Prepare(ctx, &site); err != nil {
 			return err
 		}
 	}
+
 	r, err := o.play(ctx, site, args)
 	if err == nil && o.scenario.Done != nil {
 		err = o.scenario.Done(r)
@@ -134,11 +145,13 @@ func (o *options) run(ctx context.Context, args []string, stop <-chan struct{}) 
 	if err != nil {
 		return err
 	}
+
 	r.Scenario = o.scenario.Name
 	r.Check(o.limits)
 	if err := o.write(r); err != nil {
 		return err
 	}
+
 	switch {
 	case r.Interrupted:
 		return errInterrupted
@@ -198,6 +211,7 @@ func (o *nodeOptions) open(ctx context.Context, site *scenario.Site) error {
 		}
 		o.target = c
 		site.Addrs = c.Addrs
+
 	case o.demo != "" && site.Faults != nil && site.Faults.Has("stop"):
 		return errors.New("--fault: the nodes of a demo share one process, so none can be stopped alone; use split")
 	case o.demo != "":
@@ -207,6 +221,7 @@ func (o *nodeOptions) open(ctx context.Context, site *scenario.Site) error {
 		}
 		o.target = d
 		site.Addrs = d.Addrs
+
 	default:
 		nodes, err := o.start(ctx, site.Logger, site.Faults)
 		if err != nil {
@@ -215,9 +230,11 @@ func (o *nodeOptions) open(ctx context.Context, site *scenario.Site) error {
 		o.target = nodes
 		site.Nodes = nodes
 	}
+
 	if site.Faults == nil {
 		return nil
 	}
+
 	site.Faults.Nodes = o.target
 	return site.Faults.Check(o.target.Names())
 }
@@ -230,10 +247,12 @@ func (o *nodeOptions) start(ctx context.Context, log *slog.Logger, faults *clust
 	if o.count < 1 || o.count > maxNodes {
 		return nil, fmt.Errorf("--nodes %d: want 1 to %d", o.count, maxNodes)
 	}
+
 	var names []string
 	for i := range o.count {
 		names = append(names, fmt.Sprint("n", i+1))
 	}
+
 	binary := o.binary
 	if binary == "" {
 		dir, err := os.MkdirTemp("", "gamed-load")
@@ -245,6 +264,7 @@ func (o *nodeOptions) start(ctx context.Context, log *slog.Logger, faults *clust
 			return nil, fmt.Errorf("%w\nname a binary with --gamed, or running nodes with --addr", err)
 		}
 	}
+
 	with := cluster.NodesOptions{Binary: binary, Names: names, Args: o.args, LogDir: o.logDir, Logger: log}
 	if faults != nil && faults.Has("split") {
 		if err := netlab.Check(); err != nil {

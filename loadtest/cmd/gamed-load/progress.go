@@ -30,20 +30,24 @@ func (p *progress) second(s measure.Second) {
 	if p.lines%headEvery == 0 {
 		fmt.Fprintf(p.out, "%6s %4s %9s %9s %9s %9s   %-24s %s\n", "time", "done", "players", "calls/s", "p50", "p99", "nodes", "errors")
 	}
+
 	p.lines++
 	for _, f := range s.Faults {
 		fmt.Fprintf(p.out, "%6s ----- %s\n", clock(s.At), f)
 	}
+
 	r := report.NewRow(&s)
 	p50 := "-"
 	p99 := "-"
 	if len(s.Took) > 0 {
 		p50, p99 = measure.Text(r.P50), measure.Text(r.P99)
 	}
+
 	done := "-"
 	if p.seconds > 0 {
 		done = fmt.Sprint(min(100*(s.At+1)/p.seconds, 100), "%")
 	}
+
 	fmt.Fprintf(p.out, "%6s %4s %9d %9d %9s %9s   %-24s %s\n", clock(s.At), done, r.Players, r.Calls, p50,
 		p99, shares(r.Nodes), failures(s.Codes))
 }

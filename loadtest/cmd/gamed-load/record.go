@@ -25,13 +25,16 @@ func newRecord(stop <-chan struct{}, stdout io.Writer) *cobra.Command {
 			return fmt.Errorf("--listen: %w", err)
 		}
 		defer l.Close()
+
 		file, err := os.Create(args[0])
 		if err != nil {
 			return err
 		}
+
 		fmt.Fprintln(stdout, "recording until Ctrl-C; connect your clients to", l.Addr())
 		ctx, cancel := wait.UntilClosed(cmd.Context(), stop)
 		defer cancel()
+
 		err = recording.Record(ctx, l, *addr, file)
 		if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Op == "dial" {
 			err = fmt.Errorf("%w to %s: %w", cluster.ErrConnect, *addr, err)

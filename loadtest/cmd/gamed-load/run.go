@@ -41,6 +41,7 @@ func run(ctx context.Context, args []string, stop <-chan struct{}, stdout, stder
 	case errors.Is(err, errInterrupted):
 		return exitInterrupted
 	}
+
 	fmt.Fprintln(stderr, "gamed-load:", err)
 	if errors.Is(err, cluster.ErrConnect) {
 		return exitConnect
@@ -61,6 +62,7 @@ func newRoot(args []string, stdout, stderr io.Writer, play func(context.Context,
   gamed-load compare before.json after.json`,
 		SilenceUsage: true, SilenceErrors: true,
 	}
+
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
@@ -77,11 +79,13 @@ func newScenario(o *options, play func(context.Context, *options) error) *cobra.
 	if s.Read != nil {
 		cmd.Use, cmd.Args = s.Name+" FILE", cobra.ExactArgs(1)
 	}
+
 	o.flags(cmd.Flags())
 	cmd.MarkFlagsMutuallyExclusive("addr", "compose", "demo")
 	if s.Flags != nil {
 		s.Flags(cmd.Flags())
 	}
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if s.Read != nil {
 			players, err := s.Read(args[0])

@@ -41,14 +41,17 @@ func (l *Histogram) add(bins ...Bin) {
 func (l *Histogram) Take() (bins Bins) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.values.TotalCount() == 0 {
 		return nil
 	}
+
 	for _, b := range l.values.Distribution() {
 		if b.Count > 0 {
 			bins = append(bins, Bin{b.To, b.Count})
 		}
 	}
+
 	l.values.Reset()
 	return bins
 }

@@ -112,6 +112,7 @@ func (m *Meter) Fault(text string) {
 func (m *Meter) Waits() []Bins {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	out := make([]Bins, len(m.faults))
 	for i := range out {
 		h := NewHistogram()
@@ -194,8 +195,10 @@ func (p *Player) Done(due time.Time, code, node string) {
 	if code == "ok" {
 		m.took.Add(now.Sub(due))
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.now.count(code, node)
 	if code == "ok" {
 		p.waited(due, now)

@@ -34,6 +34,7 @@ func Record(ctx context.Context, l net.Listener, node string, out io.Writer) err
 	r := &recorder{out: json.NewEncoder(out)}
 	var all sync.WaitGroup
 	defer all.Wait()
+
 	running, fail := context.WithCancelCause(ctx)
 	context.AfterFunc(running, func() { l.Close() })
 	for n := 1; ; n++ {
@@ -56,12 +57,14 @@ func Record(ctx context.Context, l net.Listener, node string, out io.Writer) err
 // pass connects a client with the node until one of them hangs up. The node's timeouts end a silent connection.
 func (r *recorder) pass(ctx context.Context, client net.Conn, node, session string) error {
 	defer client.Close()
+
 	server, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", node)
 	if err != nil {
 		return err
 	}
 	defer server.Close()
 	defer context.AfterFunc(ctx, func() { client.Close(); server.Close() })()
+
 	go func() {
 		_, _ = io.Copy(client, server) // the client sees that its connection ends
 		client.Close()
@@ -69,6 +72,7 @@ func (r *recorder) pass(ctx context.Context, client net.Conn, node, session stri
 	frames := bufio.NewScanner(io.TeeReader(client, server))
 	frames.Buffer(nil, maxFrame)
 	frames.Split(frameAsJSON)
+
 	for frames.Scan() {
 		var kind, ref float64
 		c := Call{Session: session}
@@ -94,10 +98,12 @@ func frameAsJSON(data []byte, atEOF bool) (int, []byte, error) {
 	case data[0] != 0:
 		return bufio.ScanLines(data, atEOF)
 	}
+
 	end := protocol.LengthSize + int(binary.BigEndian.Uint32(data))
 	if len(data) < end {
 		return 0, nil, nil
 	}
+
 	line, err := protocol.FrameToJSON(nil, data[protocol.LengthSize:end])
 	return end, line, err
 }

@@ -43,6 +43,7 @@ func ReadFile(name string) ([]Session, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var sessions []Session
 	index := map[string]int{}
 	for n, line := range bytes.Split(text, []byte("\n")) {
@@ -62,6 +63,7 @@ func ReadFile(name string) ([]Session, error) {
 		}
 		sessions[i] = append(sessions[i], c)
 	}
+
 	if len(sessions) == 0 {
 		return nil, fmt.Errorf("%s has no calls: record some with gamed-load record", name)
 	}
@@ -81,6 +83,7 @@ func parse(line []byte) (Call, error) {
 	if c.Event == "" || c.AtMS < 0 {
 		return c, errors.New("no event, or a negative time")
 	}
+
 	_, err := protocol.AppendFromJSON(nil, c.Payload)
 	return c, err
 }

@@ -45,6 +45,7 @@ func parseJSON(b []byte) (trivia.Show, error) {
 	if offset, err := decode(b, v); err != nil {
 		return trivia.Show{}, fmt.Errorf("line %d: %w", lineAt(b, offset), err)
 	}
+
 	s := trivia.Show{Prize: f.Prize, Pause: f.Pause, Title: f.Title, Rules: trivia.Rules{
 		Kind: f.Kind, Lives: f.Lives, Places: f.Places, Delay: f.Delay,
 		IsManual: f.Manual, NeedsApproval: f.Approval, HasPages: f.Pages, HasExport: f.Export,
@@ -55,6 +56,7 @@ func parseJSON(b []byte) (trivia.Show, error) {
 		list = f.Results
 		parse = openTriviaQuestion
 	}
+
 	at := 0
 	for i, raw := range list {
 		at += bytes.Index(b[at:], raw)
@@ -90,6 +92,7 @@ func ownQuestion(raw []byte) (trivia.Question, error) {
 	if _, err := decode(raw, &f); err != nil {
 		return trivia.Question{}, err
 	}
+
 	q := trivia.Question{
 		Text: f.Text, Choices: f.Choices, Seconds: cmp.Or(f.Seconds, 10), IsPoll: f.Poll, Picture: f.Picture, Explanation: f.Explanation,
 	}
@@ -108,13 +111,16 @@ func openTriviaQuestion(raw []byte) (trivia.Question, error) {
 		Right          string   `json:"correct_answer"`
 		Wrong          []string `json:"incorrect_answers"`
 	}
+
 	if err := json.Unmarshal(raw, &f); err != nil || f.Right == "" {
 		return trivia.Question{}, errors.New("want question, correct_answer and incorrect_answers")
 	}
+
 	place := rand.IntN(len(f.Wrong) + 1)
 	if f.Type == "boolean" && len(f.Wrong) == 1 {
 		place = max(slices.Index([]string{"True", "False"}, f.Right), 0)
 	}
+
 	q := trivia.Question{Text: html.UnescapeString(f.Question), Seconds: defaultSeconds}
 	for _, choice := range slices.Insert(f.Wrong, place, f.Right) {
 		q.Choices = append(q.Choices, html.UnescapeString(choice))

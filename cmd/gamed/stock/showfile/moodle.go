@@ -33,6 +33,7 @@ func parseAiken(text string) (list []trivia.Question, _ error) {
 			}
 			list = append(list, q)
 			q = trivia.Question{}
+
 		case q.Text == "":
 			q = trivia.Question{Text: line, Seconds: defaultSeconds}
 			begin = i + 1
@@ -42,6 +43,7 @@ func parseAiken(text string) (list []trivia.Question, _ error) {
 			return nil, fmt.Errorf(`line %d: want the choice "%s. …" or "ANSWER: …"`, i+1, next)
 		}
 	}
+
 	if q.Text != "" {
 		return nil, fmt.Errorf(`line %d: this question has no line "ANSWER: …"`, begin)
 	}
@@ -92,6 +94,7 @@ func parseGIFTQuestion(block string) (trivia.Question, error) {
 	if m == nil {
 		return trivia.Question{}, errors.New("want a question with one pair of braces, such as: Two and two? {=4 ~5}")
 	}
+
 	plain := func(s string) string {
 		s = showEscapes.Replace(s)
 		if m[1] == "html" {
@@ -99,20 +102,24 @@ func parseGIFTQuestion(block string) (trivia.Question, error) {
 		}
 		return strings.TrimSpace(s)
 	}
+
 	choices, explanation, _ := strings.Cut(m[3], "####")
 	q := trivia.Question{Text: plain(m[2]), Explanation: plain(explanation), Seconds: defaultSeconds}
 	if plain(m[4]) != "" {
 		q.Text = plain(m[2] + "_____" + m[4])
 	}
+
 	switch word, _, _ := strings.Cut(choices, "#"); strings.TrimSpace(word) {
 	case "T", "TRUE":
 		choices = "=True ~False"
 	case "F", "FALSE":
 		choices = "~True =False"
 	}
+
 	if !strings.Contains(choices, "~") {
 		return q, errors.New("players can only choose: want a multiple-choice or a true-false question")
 	}
+
 	var right []int
 	for i, c := range giftChoice.FindAllStringSubmatch(choices, -1) {
 		if weight, _ := strconv.ParseFloat(c[2], 64); weight > 0 || c[1] == "=" {

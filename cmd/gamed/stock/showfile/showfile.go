@@ -39,12 +39,14 @@ func Read(path string, stdin io.Reader) (trivia.Show, error) {
 		name = path
 		in = f
 	}
+
 	b, err := io.ReadAll(io.LimitReader(in, maxFile+1))
 	if err != nil {
 		return trivia.Show{}, fmt.Errorf("read show: %w", err)
 	} else if len(b) > maxFile {
 		return trivia.Show{}, fmt.Errorf("%s is larger than 16 MiB: take its pictures out", name)
 	}
+
 	s, err := Parse(b, strings.ToLower(filepath.Ext(path)))
 	if err != nil {
 		return s, fmt.Errorf("%s: %w", name, err)
@@ -80,6 +82,7 @@ func Parse(b []byte, ext string) (s trivia.Show, err error) {
 	default:
 		s.Questions, err = parseCSV(text)
 	}
+
 	if err != nil {
 		return s, err
 	}
@@ -106,6 +109,7 @@ func setRight(q *trivia.Question, right []int) error {
 	case !q.IsPoll:
 		return errors.New("no answer is marked as the right one")
 	}
+
 	if strings.TrimSpace(q.Text) == "" {
 		return errors.New("text is missing")
 	}

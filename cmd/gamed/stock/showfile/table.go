@@ -55,11 +55,13 @@ func parseXLSX(b []byte) ([]trivia.Question, error) {
 		return nil, fmt.Errorf("this is no XLSX file: %w", err)
 	}
 	defer f.Close()
+
 	rows, err := f.Rows(f.GetSheetName(0))
 	if err != nil {
 		return nil, fmt.Errorf("the first sheet: %w", err)
 	}
 	defer rows.Close()
+
 	var records []record
 	for i := 1; rows.Next(); i++ {
 		cells, err := rows.Columns()
@@ -85,6 +87,7 @@ func columns(cells []string) map[string]int {
 			found[strings.ToLower(strings.Join(strings.Fields(m[1]), ""))] = i
 		}
 	}
+
 	for _, needed := range []string{"question", "answer1", "correct"} {
 		if _, ok := found[needed]; !ok {
 			return nil
@@ -99,6 +102,7 @@ func parseTable(records []record) (list []trivia.Question, _ error) {
 	if header < 0 {
 		return nil, errors.New("line 1: want a header such as Question,Answer 1,Answer 2,Answer 3,Answer 4,Time limit,Correct answer")
 	}
+
 	at := columns(records[header].cells)
 	for _, r := range records[header+1:] {
 		cell := func(name string) string {
@@ -128,6 +132,7 @@ func tableQuestion(cell func(name string) string) (q trivia.Question, err error)
 		}
 		q.Seconds = min(q.Seconds, 120) // Kahoot allows 240
 	}
+
 	index := map[string]int{} // of a choice, by its column's number and letter. A column in between may be empty
 	for i := range trivia.MaxChoices {
 		if choice := cell(fmt.Sprint("answer", i+1)); choice != "" {
@@ -135,6 +140,7 @@ func tableQuestion(cell func(name string) string) (q trivia.Question, err error)
 			q.Choices = append(q.Choices, choice)
 		}
 	}
+
 	var right []int
 	for _, name := range strings.FieldsFunc(cell("correct"), func(r rune) bool { return strings.ContainsRune(" ,;.", r) }) {
 		i, ok := index[strings.ToUpper(name)]
