@@ -77,7 +77,7 @@ race-build:
 # race detector's runtime (Go 1.26.8). The games, agreement, placement and deliver start no goroutine.
 # A node needs several times the CPU time here. If many run at once, they miss their heartbeats.
 race: ## the same under the race detector (needs gcc), without the simulations and the tests that only watch other processes
-	CGO_ENABLED=1 go test -p 2 -parallel 2 $(RACE) -vet=off -short -skip '^TestSim' $(filter-out %/scenario %/gamed-load %/faults %/hostile %/console %/arch %/conformance %/agreement %/placement %/deliver,$(filter-out $(shell go list -m)/games/%,$(PACKAGES)))
+	CGO_ENABLED=1 go test -p 2 -parallel 2 $(RACE) -vet=off -short -skip '^TestSim' $(filter-out %/scenario %/gamed-load %/faults %/hostile %/console %/arch %/conformance %/consensus %/placement %/deliver,$(filter-out $(shell go list -m)/games/%,$(PACKAGES)))
 
 seeds: ## the simulations that take seeds, GAMED_SIM_SEEDS of them
 	go test -count=1 -timeout 0 -run Sim ./test/sim ./internal/replica

@@ -28,7 +28,7 @@ func (w *World) newPolicy() *replica.Policy {
 		Leave: func(e *envelope.Envelope, to envelope.NodeID) { w.leave(e, to) }})
 	parts.Install(w.table)
 	w.parts = parts
-	return &replica.Policy{Router: node{w}, Parts: parts}
+	return &replica.Policy{Router: node{w}, Partitions: parts}
 }
 
 func (n node) Self() envelope.NodeID             { return here }
@@ -60,7 +60,7 @@ func (w *World) route(e *envelope.Envelope) { w.send(e, envelope.NodeID{}) }
 
 // handle gives a message to its entity. Afterwards it overwrites the payload, as a server that reuses its buffers does.
 func (w *World) handle(e envelope.Envelope) {
-	e.Part = shard.PartitionOf(e.Key)
+	e.Partition = shard.PartitionOf(e.Key)
 	e.Payload = slices.Clone(e.Payload)
 	w.worker.Handle(&e)
 	spoil(e.Payload)

@@ -179,7 +179,7 @@ func (w *World) after(d time.Duration, do func()) {
 
 // Members returns the players in a room, in the order in which they joined.
 func (w *World) Members(topic string) (names []string) {
-	w.worker.With(envelope.RoomKey(topic), func(e shard.Entity) { names = e.(*room.Home).Members() })
+	w.worker.With(envelope.RoomKey(topic), func(e shard.Entity) { names = e.(*room.Entity).Members() })
 	return names
 }
 

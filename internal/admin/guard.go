@@ -36,7 +36,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 			return
 		}
 
-		if place, ok := r.Context().Value(placeKey{}).(*limit.Place); ok && !open(r) {
+		if place, ok := r.Context().Value(placeKey{}).(*limit.Slot); ok && !open(r) {
 			defer s.serving.Add(-1)
 			if s.serving.Add(1) <= maxKept {
 				place.Keep(true)

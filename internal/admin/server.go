@@ -56,9 +56,9 @@ type Server struct {
 	loopback bool
 	requests *prometheus.CounterVec
 	streams  chan struct{} // contains one element for each open stream
-	places   *limit.Places // limits the connections
+	places   *limit.Slots  // limits the connections
 	serving  atomic.Int32  // requests in progress, without those that are open to everybody
-	conns    sync.Map      // *limit.Place by net.Conn
+	conns    sync.Map      // *limit.Slot by net.Conn
 	cross    *http.CrossOriginProtection
 	history  atomic.Pointer[[]Sample]
 	audit    *slog.Logger
@@ -91,7 +91,7 @@ func New(opt Options) (*Server, error) {
 	s.history.Store(&[]Sample{})
 	s.cross = http.NewCrossOriginProtection()
 	s.refusals = rate.NewLimiter(10, 100)
-	s.places = limit.NewPlaces(maxConns, maxConnsAddr)
+	s.places = limit.NewSlots(maxConns, maxConnsAddr)
 	s.registerMetrics()
 	s.base, s.stop = context.WithCancel(context.Background())
 
@@ -125,7 +125,7 @@ func (s *Server) leave(c net.Conn, state http.ConnState) {
 		return
 	}
 	if place, ok := s.conns.LoadAndDelete(c); ok {
-		place.(*limit.Place).Release()
+		place.(*limit.Slot).Release()
 	}
 }
 

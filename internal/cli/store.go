@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/archive"
@@ -29,8 +29,8 @@ type storeCommand struct {
 	roles        []string
 
 	store store.Store
-	log   *files.Log    // nil: the store is a database
-	held  shard.PartSet // the partitions that the store has whole. A data directory may have old states of others
+	log   *files.Log         // nil: the store is a database
+	held  shard.PartitionSet // the partitions that the store has whole. A data directory may have old states of others
 }
 
 func newStore(e *Env) *cobra.Command {
@@ -123,12 +123,12 @@ func (c *storeCommand) openFiles(readOnly bool) (err error) {
 	}
 
 	if c.log != nil && len(c.log.Read()) > 0 {
-		t, member, err := agreement.ReadLog(c.log.Read())
+		t, member, err := consensus.ReadLog(c.log.Read())
 		if err != nil {
 			return fmt.Errorf("data directory %s: %w", c.dataDir, err)
 		}
-		for p, line := range &t.Lines {
-			if !slices.ContainsFunc(line.Seats, func(s shard.Seat) bool { return s.Member == member && s.IsHolder() }) {
+		for p, line := range &t.Assignments {
+			if !slices.ContainsFunc(line.Replicas, func(s shard.Replica) bool { return s.Member == member && s.IsHolder() }) {
 				c.held.Remove(uint16(p))
 			}
 		}

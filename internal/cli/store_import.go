@@ -173,7 +173,7 @@ func (im *importer) flush(ctx context.Context) error {
 	byPart := map[uint16]store.Batch{}
 	for key, w := range im.pending {
 		part := shard.PartitionOf(key)
-		byPart[part] = store.Batch{Part: part, Term: im.term, Serial: im.serial, Writes: append(byPart[part].Writes, w)}
+		byPart[part] = store.Batch{Partition: part, Term: im.term, Serial: im.serial, Writes: append(byPart[part].Writes, w)}
 	}
 
 	clear(im.pending)

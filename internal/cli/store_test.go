@@ -57,7 +57,7 @@ func runStore(t *testing.T, code int, stdin string, args ...string) string {
 }
 
 func exportLine(key string, term, count uint64, content string) string {
-	b, _ := json.Marshal(archive.Line{Key: key, Part: shard.PartitionOf(key), Term: term, Count: count, State: []byte(content)})
+	b, _ := json.Marshal(archive.Line{Key: key, Partition: shard.PartitionOf(key), Term: term, Count: count, State: []byte(content)})
 	return string(b) + "\n"
 }
 

@@ -25,7 +25,7 @@ func TestClockJumps(t *testing.T) {
 		allowed[use] = "the cluster's clock, which follows no machine's: see package clock"
 	}
 	found := map[string]bool{}
-	for _, dir := range []string{".", "mesh", "agreement", "placement"} {
+	for _, dir := range []string{".", "mesh", "consensus", "placement"} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("%s: %v, %v", dir, files, err)

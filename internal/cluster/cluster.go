@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/cluster/agreement"
 	"gamed/internal/cluster/clock"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
 	"gamed/internal/logging"
@@ -44,7 +44,7 @@ type Cluster struct {
 	metrics *metrics
 	inbox   *inbox
 	seeds   *seeds
-	machine *agreement.Machine // only the loop uses it
+	machine *consensus.Machine // only the loop uses it
 
 	announce chan struct{} // capacity 1: the metadata has changed
 	left     chan struct{} // closed when this node has said goodbye
@@ -52,7 +52,7 @@ type Cluster struct {
 
 	table    atomic.Pointer[shard.Table]
 	agreed   atomic.Pointer[shard.Table]    // differs from table while the cluster forms, or the node is cut off
-	foreign  atomic.Pointer[[]shard.NodeID] // see agreement.Status.Foreign
+	foreign  atomic.Pointer[[]shard.NodeID] // see consensus.Status.Foreign
 	report   atomic.Pointer[[]byte]
 	shown    atomic.Pointer[view]
 	others   atomic.Bool                           // see Others
@@ -95,10 +95,10 @@ func New(o Options) (*Cluster, error) {
 	c.table.Store(shard.Empty())
 	c.expected.Store(&map[shard.NodeID]bool{})
 	c.foreign.Store(new([]shard.NodeID))
-	c.shown.Store(&view{status: agreement.Status{Waiting: "not started"}})
+	c.shown.Store(&view{status: consensus.Status{Waiting: "not started"}})
 
 	var err error
-	if c.machine, err = agreement.New(c.machineConfig()); err != nil {
+	if c.machine, err = consensus.New(c.machineConfig()); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
 
@@ -119,9 +119,9 @@ func New(o Options) (*Cluster, error) {
 	return c, nil
 }
 
-func (c *Cluster) machineConfig() agreement.Config {
+func (c *Cluster) machineConfig() consensus.Config {
 	o := &c.opt
-	cfg := agreement.Config{Self: c.self, Started: c.began.UnixMilli(), Name: o.Cluster, Zone: o.Zone, Copies: o.Copies, Expect: o.Expect,
+	cfg := consensus.Config{Self: c.self, Started: c.began.UnixMilli(), Name: o.Cluster, Zone: o.Zone, Copies: o.Copies, Expect: o.Expect,
 		Search: len(o.Join) > 0, PlaysOn: o.Policy == Available, Store: o.Store, HasDir: o.Dir != nil,
 		Imported: o.Imported, ImportedTerm: o.ImportedTerm, Place: (&placer{cluster: c}).place, Random: rand.Uint64}
 	if o.Dir != nil {
@@ -164,7 +164,7 @@ func (c *Cluster) build() error {
 		},
 		OnDialError: func(peer mesh.NodeID, refused bool, _ error) {
 			if refused {
-				c.Tell(agreement.Refused{ID: peer})
+				c.Tell(consensus.Refused{ID: peer})
 			}
 		}})
 	if err != nil {
@@ -179,7 +179,7 @@ func (c *Cluster) build() error {
 }
 
 // Run keeps this node in the cluster until ctx ends. Then it closes all sockets. It says goodbye only if Leave was called before. It
-// returns an error if this node must not continue: ErrDuplicate, ErrReplaced, agreement.ErrOtherCluster, or a port that
+// returns an error if this node must not continue: ErrDuplicate, ErrReplaced, consensus.ErrOtherCluster, or a port that
 // failed. Call it once.
 func (c *Cluster) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -206,7 +206,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 
 	c.gossip.stop()
 	c.lease.until.Store(0)
-	c.show(nil, agreement.Status{Waiting: "stopped"})
+	c.show(nil, consensus.Status{Waiting: "stopped"})
 	return err
 }
 
@@ -270,7 +270,7 @@ func (c *Cluster) receive(from mesh.NodeID, _ mesh.Lane, e *envelope.Envelope) {
 		return
 	}
 
-	m := agreement.Received{From: from}
+	m := consensus.Received{From: from}
 	if err := envelope.Unmarshal(e.Payload, &m.Message); err != nil {
 		c.malformed(from, "a message about the table could not be read", err)
 		return
@@ -285,7 +285,7 @@ func strand(e *envelope.Envelope) (strand uint64, ok bool) {
 	case e.Kind == envelope.Out:
 		return e.Conn, true
 	case e.Kind == envelope.Replicate, e.Kind == envelope.Confirm:
-		return uint64(e.Part), true
+		return uint64(e.Partition), true
 	case e.Kind.ToEntity():
 		return uint64(shard.PartitionOf(e.Key)), true
 	}
@@ -312,8 +312,8 @@ func (c *Cluster) hello(from mesh.NodeID, b []byte) {
 // reaches reports whether a peer's state lists a direct link to a node.
 func reaches(state []byte, to mesh.NodeID) bool {
 	_, state = readTime(state)
-	var r agreement.Report
-	return envelope.Unmarshal(state, &r) == nil && slices.Contains(r.Links, agreement.Short(to))
+	var r consensus.Report
+	return envelope.Unmarshal(state, &r) == nil && slices.Contains(r.Links, consensus.Short(to))
 }
 
 // answer handles the state that a peer sends with its answer to a heartbeat. sent is the time when this node sent the heartbeat.
@@ -324,10 +324,10 @@ func (c *Cluster) answer(from mesh.NodeID, b []byte, sent time.Time) {
 }
 
 func (c *Cluster) receiveReport(from mesh.NodeID, b []byte, sent time.Duration) {
-	r := new(agreement.Report)
+	r := new(consensus.Report)
 	if err := envelope.Unmarshal(b, r); err != nil {
 		c.malformed(from, "a state could not be read", err)
 		return
 	}
-	c.inbox.report(from, agreement.Heard{From: from, Report: r, Sent: sent})
+	c.inbox.report(from, consensus.Heard{From: from, Report: r, Sent: sent})
 }

@@ -1,7 +1,7 @@
 // Package cluster makes this process a member of a cluster of gamed nodes.
 //
 // It does so in three steps. It finds the other nodes by gossip (memberlist). It keeps links to all of them (package mesh). Over these
-// links the nodes keep a Raft log of the tables that say which node owns each partition (package agreement).
+// links the nodes keep a Raft log of the tables that say which node owns each partition (package consensus).
 //
 //	c, err := cluster.New(cluster.Options{Name: "gamed-1", Cluster: "prod", MeshAddr: ":7301", GossipAddr: ":7302",
 //		Join: []string{"gamed-2:7302"}, Receive: receive, OnTable: install, OnEvent: record})

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/wait"
@@ -61,7 +61,7 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 		return fmt.Errorf("forget %s: %w", name, ErrUnknown)
 	}
 
-	c.Tell(agreement.Forget{Name: name})
+	c.Tell(consensus.Forget{Name: name})
 	for c.missing(name) || state() == stateDead.String() {
 		wait.Sleep(ctx, pollEvery)
 		if ctx.Err() != nil {
@@ -113,8 +113,8 @@ func (c *Cluster) Recovery() (Recovery, error) {
 		}
 	}
 
-	for _, line := range &t.Lines {
-		if !slices.ContainsFunc(line.Seats, func(s shard.Seat) bool { return s.IsHolder() && stays(t.Member(s.Member)) }) {
+	for _, line := range &t.Assignments {
+		if !slices.ContainsFunc(line.Replicas, func(s shard.Replica) bool { return s.IsHolder() && stays(t.Member(s.Member)) }) {
 			r.Orphans++
 		}
 	}
@@ -125,7 +125,7 @@ func (c *Cluster) Recovery() (Recovery, error) {
 func (c *Cluster) Recover() error {
 	_, err := c.Recovery()
 	if err == nil {
-		c.Tell(agreement.Recover{})
+		c.Tell(consensus.Recover{})
 	}
 	return err
 }

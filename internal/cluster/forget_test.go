@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/shard"
 	"gamed/test/testkit"
 )
@@ -70,7 +70,7 @@ func TestForgetAndRecover(t *testing.T) {
 		t.Fatal(err)
 	}
 	testkit.Await(t, "owners", func() bool { return agreed(first) && unowned(first.Table()) == 0 })
-	if !first.happened(string(agreement.Lost)) || !strings.Contains(first.logs.String(), "level=ERROR") {
+	if !first.happened(string(consensus.Lost)) || !strings.Contains(first.logs.String(), "level=ERROR") {
 		t.Error("nothing says what is lost")
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
 	"gamed/test/testkit"
@@ -70,10 +70,10 @@ func TestForgedFramesChangeNothing(t *testing.T) {
 	testkit.Await(t, "table", func() bool { return agreed(nodes...) && placedOn(nodes[0].Table(), 2) && nodes[0].Table().Settled })
 	victim, from := nodes[0].Cluster, mesh.NodeID(nodes[1].Self())
 	was := victim.Table()
-	frames := [][]byte{nil, []byte("\xc1garbage"), envelope.Marshal(&agreement.Message{Forget: "no name"}),
-		envelope.Marshal(&agreement.Message{Forget: "gamed-2"}), envelope.Marshal(&agreement.Message{Recover: true}),
-		envelope.Marshal(&agreement.Message{Cluster: was.Cluster, Raft: []byte("garbage")}),
-		envelope.Marshal(&agreement.Message{Cluster: 7, Parent: was.Cluster, Raft: []byte("garbage")})}
+	frames := [][]byte{nil, []byte("\xc1garbage"), envelope.Marshal(&consensus.Message{Forget: "no name"}),
+		envelope.Marshal(&consensus.Message{Forget: "gamed-2"}), envelope.Marshal(&consensus.Message{Recover: true}),
+		envelope.Marshal(&consensus.Message{Cluster: was.Cluster, Raft: []byte("garbage")}),
+		envelope.Marshal(&consensus.Message{Cluster: 7, Parent: was.Cluster, Raft: []byte("garbage")})}
 	for range 200 {
 		for _, b := range frames {
 			victim.receive(from, mesh.Control, &envelope.Envelope{Kind: envelope.Table, Payload: b})

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/logging"
 	"gamed/internal/logging/metric"
 	"gamed/internal/shard"
@@ -147,9 +147,9 @@ func (g *gossip) NotifyUpdate(n *memberlist.Node) { g.heard(n, true) }
 // NotifyLeave implements memberlist.EventDelegate. It is called after a crash as well as after a goodbye.
 func (g *gossip) NotifyLeave(n *memberlist.Node) { g.heard(n, false) }
 
-// Bounds of NotifyAlive. A table has at most agreement.MaxMembers nodes. The rest is for lives that have just ended.
+// Bounds of NotifyAlive. A table has at most consensus.MaxMembers nodes. The rest is for lives that have just ended.
 const (
-	maxHeard = 4 * agreement.MaxMembers
+	maxHeard = 4 * consensus.MaxMembers
 	heardFor = 2 * time.Minute // longer than memberlist remembers dead nodes, and far longer than it takes until live ones are reported again
 )
 

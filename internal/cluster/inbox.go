@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"sync"
 
-	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/shard"
 	"gamed/internal/wait"
 )
@@ -22,8 +22,8 @@ type inbox struct {
 type letters struct {
 	gossip   map[string]gossiped // by gossip name
 	links    map[shard.NodeID]linked
-	reports  map[shard.NodeID]agreement.Heard
-	events   []agreement.Event // for the machine, in order
+	reports  map[shard.NodeID]consensus.Heard
+	events   []consensus.Event // for the machine, in order
 	messages int               // how many of them came from other nodes
 	refusals map[refusal]bool
 	twins    map[shard.NodeID]bool // nodes with this node's name; true: it answered
@@ -43,7 +43,7 @@ type linked struct {
 	via  string // the third node, if it came up over a detour
 	down string // why it went down since the last turn; "" if it did not
 
-	last agreement.Heard // the report that was waiting when it went down; zero: none
+	last consensus.Heard // the report that was waiting when it went down; zero: none
 }
 
 // refusal is a hello that was refused.
@@ -54,7 +54,7 @@ type refusal struct {
 }
 
 // maxKnown is the largest number of nodes that are known at the same time, including dead ones.
-const maxKnown = 8 * agreement.MaxMembers
+const maxKnown = 8 * consensus.MaxMembers
 
 func newInbox() *inbox { return &inbox{wake: make(chan struct{}, 1)} }
 
@@ -104,7 +104,7 @@ func (i *inbox) link(id shard.NodeID, up bool, why string) {
 
 // report keeps a node's latest report. If that is not an answer to a heartbeat but the one before was, it inherits the time when that
 // heartbeat was sent. That is safe, because the later report was also made after that heartbeat.
-func (i *inbox) report(from shard.NodeID, r agreement.Heard) {
+func (i *inbox) report(from shard.NodeID, r consensus.Heard) {
 	i.put(func(in *letters) {
 		r.Sent = cmp.Or(r.Sent, in.reports[from].Sent)
 		keep(in, &in.reports, from, r)
@@ -114,7 +114,7 @@ func (i *inbox) report(from shard.NodeID, r agreement.Heard) {
 // maxMessages bounds the messages of other machines that wait. Raft repeats those that are dropped.
 const maxMessages = 512
 
-func (i *inbox) message(m agreement.Received) {
+func (i *inbox) message(m consensus.Received) {
 	i.put(func(in *letters) {
 		in.messages++
 		if in.messages > maxMessages {

@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/consensus"
 )
 
 // Lease is this node's right to act as an owner: to handle messages of entities, and to let their effects leave. It expires by itself when
@@ -23,7 +23,7 @@ func (l *Lease) HeldAt(now time.Time) bool {
 // wasSuspended reports whether the wall clock has jumped ahead since the agreement's last step. The monotonic clock stands still while a
 // machine is suspended, so only the wall clock shows that. If an operator has set the clock, the node needlessly asks its peers once.
 func (l *Lease) wasSuspended(now time.Time) bool {
-	return l.skewAt(now)-l.skew.Load() > int64(agreement.MaxGap)
+	return l.skewAt(now)-l.skew.Load() > int64(consensus.MaxGap)
 }
 
 // skewAt returns how many nanoseconds the wall clock has gained on the monotonic clock since start.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -21,8 +21,8 @@ type loop struct {
 	ctx     context.Context
 	self    shard.NodeID
 	started time.Time
-	machine *agreement.Machine
-	status  agreement.Status // as it was last published
+	machine *consensus.Machine
+	status  consensus.Status // as it was last published
 	members map[shard.NodeID]*member
 	picked  map[string]shard.NodeID // for each name: the life of the node that the mesh dials
 	peers   []mesh.Peer             // the list that was last given to the mesh
@@ -106,7 +106,7 @@ func (l *loop) turn(in letters) {
 		l.answered(id, alive)
 	}
 
-	l.step(agreement.Tick{})
+	l.step(consensus.Tick{})
 	l.askTwins(now)
 	if l.news || len(in.gossip)+len(in.links) > 0 {
 		l.news = true
@@ -122,18 +122,18 @@ func (l *loop) turn(in letters) {
 }
 
 // handle gives the machine an event from the inbox, and notes what it means for the members.
-func (l *loop) handle(ev agreement.Event, now time.Time) {
+func (l *loop) handle(ev consensus.Event, now time.Time) {
 	l.step(ev)
 	switch ev := ev.(type) {
-	case agreement.Drain:
+	case consensus.Drain:
 		l.meta.Draining = ev.On
-	case agreement.Leave:
+	case consensus.Leave:
 		l.goodbye()
-	case agreement.Forget:
+	case consensus.Forget:
 		l.unlist(ev.Name)
 		l.news = true
 
-	case agreement.Received:
+	case consensus.Received:
 		if ev.Forget != "" {
 			l.unlist(ev.Forget)
 		}
@@ -151,38 +151,38 @@ func (l *loop) handle(ev agreement.Event, now time.Time) {
 const publishEvery = 50 * time.Millisecond
 
 // step gives an event to the machine. If the host was suspended, the machine learns that first.
-func (l *loop) step(ev agreement.Event) {
+func (l *loop) step(ev consensus.Event) {
 	lease := &l.cluster.lease
 	now := time.Now()
 	if lease.wasSuspended(now) {
-		l.act(agreement.Suspended{})
+		l.act(consensus.Suspended{})
 	}
 	lease.skew.Store(lease.skewAt(now))
 	l.act(ev)
 }
 
 // act gives an event to the machine and carries out the actions that it returns.
-func (l *loop) act(ev agreement.Event) {
+func (l *loop) act(ev consensus.Event) {
 	for _, a := range l.machine.Step(time.Since(l.started), ev) {
 		switch a := a.(type) {
-		case agreement.Install:
+		case consensus.Install:
 			l.install(a.Table)
-		case agreement.Lease:
+		case consensus.Lease:
 			if before := l.cluster.lease.until.Swap(int64(a.Until)); before == 0 || a.Until == 0 {
 				l.news = true
 			}
-		case agreement.Send:
+		case consensus.Send:
 			_ = l.cluster.mesh.SendControl(a.To, envelope.Pack("", &a.Message)) // it may be lost
-		case agreement.Probe:
+		case consensus.Probe:
 			l.probe = true
 			l.news = true
-		case agreement.Save:
+		case consensus.Save:
 			l.cluster.tasks.Go(func() { l.cluster.saveLog(l.ctx, a.Log) })
-		case agreement.AskClaim:
+		case consensus.AskClaim:
 			l.cluster.tasks.Go(func() { l.cluster.Tell(a.Do(l.ctx, l.cluster.opt.Database)) })
-		case agreement.Notice:
+		case consensus.Notice:
 			l.notice(a)
-		case agreement.Stop:
+		case consensus.Stop:
 			l.cluster.fatal(a.Err)
 		}
 	}
@@ -193,7 +193,7 @@ func (c *Cluster) saveLog(ctx context.Context, log []byte) {
 	for ctx.Err() == nil {
 		err := c.opt.Dir.Write(log)
 		if err == nil {
-			c.Tell(agreement.Saved{})
+			c.Tell(consensus.Saved{})
 			return
 		}
 		c.loud.Warn("log", "the table cannot be written to the data directory", "err", err)
@@ -212,20 +212,20 @@ func (l *loop) install(t *shard.Table) {
 }
 
 // notice tells operators of a founding or a loss. Only the node that made the table does.
-func (l *loop) notice(n agreement.Notice) {
+func (l *loop) notice(n consensus.Notice) {
 	level := slog.LevelWarn
 	switch n.Kind {
-	case agreement.Malformed:
+	case consensus.Malformed:
 		l.cluster.malformed(shard.NodeID{}, "a message about the table was refused", errors.New(n.Text))
 		return
-	case agreement.Founded, agreement.FromStore:
+	case consensus.Founded, consensus.FromStore:
 		level = slog.LevelInfo
-	case agreement.Lost:
+	case consensus.Lost:
 		level = slog.LevelError
 		l.cluster.metrics.lost.Add(float64(n.Partitions))
-	case agreement.Partial:
+	case consensus.Partial:
 		l.cluster.metrics.partial.Add(float64(n.Partitions))
-	case agreement.Recovered, agreement.GaveWay, agreement.Forgotten:
+	case consensus.Recovered, consensus.GaveWay, consensus.Forgotten:
 	}
 
 	l.cluster.log.Log(l.ctx, level, n.Text, "event", string(n.Kind))
@@ -276,7 +276,7 @@ func (l *loop) hear(g gossiped, now time.Time) {
 	if m.unfit != "" || id.Name == l.self.Name {
 		return
 	}
-	l.step(agreement.Seen{ID: id, IsAlive: g.alive})
+	l.step(consensus.Seen{ID: id, IsAlive: g.alive})
 }
 
 func (l *loop) member(id shard.NodeID, now time.Time) *member {
@@ -297,7 +297,7 @@ func (l *loop) link(id shard.NodeID, k linked, now time.Time) {
 		if k.last.Report != nil { // the mesh has answered it, and so may have renewed a lease
 			l.step(k.last)
 		}
-		ev := agreement.LinkDown{ID: id}
+		ev := consensus.LinkDown{ID: id}
 		switch k.down {
 		case mesh.ClosedByPeer.String(), mesh.ClosedReset.String(), mesh.ClosedError.String():
 			ev.Closed = true
@@ -311,7 +311,7 @@ func (l *loop) link(id shard.NodeID, k linked, now time.Time) {
 		m.turned = now
 		m.proved = m.known
 		m.unfit = ""
-		l.step(agreement.LinkUp{ID: id, IsDetour: k.via != ""})
+		l.step(consensus.LinkUp{ID: id, IsDetour: k.via != ""})
 		l.event(EventLinkUp, id, "")
 	}
 }

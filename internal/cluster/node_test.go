@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/test/testkit"
@@ -69,7 +69,7 @@ func start(t *testing.T, name string, change func(*Options)) *node {
 			n.mu.Lock()
 			n.tables = append(n.tables, t)
 			n.mu.Unlock()
-			n.Tell(agreement.Filled{Table: t.Term, Parts: ownedBy(t, n.Self())})
+			n.Tell(consensus.Filled{Table: t.Term, Partitions: ownedBy(t, n.Self())})
 		},
 		OnEvent: func(e Event) {
 			n.mu.Lock()

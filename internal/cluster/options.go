@@ -52,7 +52,7 @@ type Options struct {
 	Store        store.Kind     // all nodes must have the same
 	Database     store.Database // the store, if it is one. The cluster keeps its claim
 	Dir          Dir            // nil: the node has no data directory
-	Imported     uint64         // see agreement.Config
+	Imported     uint64         // see consensus.Config
 	ImportedTerm uint64
 
 	TLS        func() *tls.Config // returns the mesh's TLS configuration for each new connection; nil: no TLS
@@ -85,7 +85,7 @@ type Event struct {
 	Text string
 }
 
-// Kinds of events. The values of agreement.NoticeKind are kinds too.
+// Kinds of events. The values of consensus.NoticeKind are kinds too.
 const (
 	EventJoined   = "member_joined"
 	EventSuspect  = "member_suspect"

@@ -14,7 +14,7 @@ type placer struct {
 	running chan *placement.Assignment // gets the result; nil: nothing is being computed
 }
 
-// place implements agreement.Config.Place. If the placement is not known yet, it returns nil and wakes the loop later.
+// place implements consensus.Config.Place. If the placement is not known yet, it returns nil and wakes the loop later.
 func (p *placer) place(nodes []placement.Node, copies int) *placement.Assignment {
 	select {
 	case a := <-p.running:

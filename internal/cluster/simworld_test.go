@@ -20,7 +20,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 )
@@ -193,13 +193,13 @@ func (n *simNode) table(t *shard.Table) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.tables = append(n.tables, simTable{time.Now(), t})
-	time.AfterFunc(fillTime, func() { n.Tell(agreement.Filled{Table: t.Term, Parts: ownedBy(t, n.self)}) })
+	time.AfterFunc(fillTime, func() { n.Tell(consensus.Filled{Table: t.Term, Partitions: ownedBy(t, n.self)}) })
 }
 
 // fillTime is how long it takes until a filling node is reported as full. In these tests no state is really sent to it.
 const fillTime = 200 * time.Millisecond
 
-func ownedBy(t *shard.Table, id shard.NodeID) (parts shard.PartSet) {
+func ownedBy(t *shard.Table, id shard.NodeID) (parts shard.PartitionSet) {
 	for p := range uint16(shard.Partitions) {
 		if o, ok := t.OwnerOf(p); ok && o == id {
 			parts.Add(p)

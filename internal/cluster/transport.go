@@ -30,7 +30,7 @@ type transport struct {
 	network network
 	packets chan *memberlist.Packet
 	streams chan net.Conn
-	places  *limit.Places // limits the streams that other nodes opened
+	places  *limit.Slots // limits the streams that other nodes opened
 	inspect inspector
 	ctx     context.Context // ends with Shutdown
 	stop    context.CancelFunc
@@ -69,7 +69,7 @@ func newTransport(n network, ip string, port int, inspect inspector, logger *log
 	}
 
 	t := &transport{gossipPort: inner, network: n, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
-		places: limit.NewPlaces(maxStreams, maxStreamsPerAddr), inspect: inspect, ended: make(chan struct{})}
+		places: limit.NewSlots(maxStreams, maxStreamsPerAddr), inspect: inspect, ended: make(chan struct{})}
 	t.ctx, t.stop = context.WithCancel(context.Background())
 	t.cut.Store(&cutSet{})
 	t.done.Go(t.filter)
@@ -137,8 +137,8 @@ func (t *transport) admit() {
 type stream struct {
 	net.Conn
 	transport *transport
-	place     *limit.Place // nil: this node opened the stream
-	in        io.Reader    // the connection, up to the limit
+	place     *limit.Slot // nil: this node opened the stream
+	in        io.Reader   // the connection, up to the limit
 	untrack   func() bool
 	inspected bool
 }
@@ -233,7 +233,7 @@ func (t *transport) isCut(a memberlist.Address) bool {
 }
 
 // track wraps a connection so that Shutdown closes it. place is nil for a connection that this node opened.
-func (t *transport) track(c net.Conn, place *limit.Place) net.Conn {
+func (t *transport) track(c net.Conn, place *limit.Slot) net.Conn {
 	untrack := context.AfterFunc(t.ctx, func() { _ = c.Close() })
 	return &stream{Conn: c, transport: t, place: place, in: io.LimitReader(c, maxStreamBytes+maxStreamHead), untrack: untrack}
 }

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sync"
 
-	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/wait"
@@ -18,7 +18,7 @@ import (
 // view is the data that Members and Ready return. It is immutable.
 type view struct {
 	members []Member
-	status  agreement.Status
+	status  consensus.Status
 
 	sorted sync.Once // each login asks for addrs
 	addrs  []string
@@ -77,7 +77,7 @@ func (l *loop) roleOf(m *shard.Member) string {
 }
 
 // show publishes a new view.
-func (c *Cluster) show(members []Member, status agreement.Status) {
+func (c *Cluster) show(members []Member, status consensus.Status) {
 	c.shown.Store(&view{members: members, status: status})
 	ready := 0.0
 	if status.Waiting == "" {
@@ -99,7 +99,7 @@ func (c *Cluster) Self() shard.NodeID { return c.self }
 func (c *Cluster) Table() *shard.Table { return c.table.Load() }
 
 // Status returns how this node stands in its cluster.
-func (c *Cluster) Status() agreement.Status { return c.shown.Load().status }
+func (c *Cluster) Status() consensus.Status { return c.shown.Load().status }
 
 // Members returns all known nodes by name: this one, those that are alive, and those that died within the last day.
 func (c *Cluster) Members() []Member {
@@ -183,11 +183,11 @@ func (c *Cluster) GossipAddr() net.Addr {
 // SetDraining says whether this node should give away all its partitions. The other nodes learn it within a heartbeat, and the next tables
 // move its partitions to them.
 func (c *Cluster) SetDraining(on bool) {
-	c.Tell(agreement.Drain{On: on})
+	c.Tell(consensus.Drain{On: on})
 }
 
 // Tell gives an event to the agreement. It does not block.
-func (c *Cluster) Tell(ev agreement.Event) {
+func (c *Cluster) Tell(ev consensus.Event) {
 	c.inbox.put(func(in *letters) { in.events = append(in.events, ev) })
 }
 
@@ -216,7 +216,7 @@ func (c *Cluster) Leave(ctx context.Context) error {
 		links[p.ID] = c.Link(p.ID)
 	}
 
-	c.Tell(agreement.Leave{})
+	c.Tell(consensus.Leave{})
 	said, cancel := context.WithTimeout(ctx, 2*leaveWait)
 	defer cancel()
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/shard"
 )
 
@@ -29,7 +29,7 @@ func TestListedMembers(t *testing.T) {
 		{"an invented later life", []member{alive, suspect}, "1 alive"},
 	} {
 		l := &loop{self: shard.NodeID{Name: "a"}, cluster: &Cluster{places: &places{}}, members: map[shard.NodeID]*member{}}
-		l.machine, _ = agreement.New(agreement.Config{Random: rand.Uint64}) // only a log can be refused
+		l.machine, _ = consensus.New(consensus.Config{Random: rand.Uint64}) // only a log can be refused
 		for i, m := range tc.lives {
 			m.id, m.meta.Started = shard.NodeID{Name: "b", Boot: uint64(i + 1)}, uint64(i)
 			l.members[m.id] = &m

@@ -135,7 +135,7 @@ func (c *collecting) sum() {
 
 // answer sends the sum to the room, with the list of partitions that it contains.
 func (c *collecting) answer(sum *part.Tally) {
-	var have shard.PartSet
+	var have shard.PartitionSet
 	for p := range uint16(shard.Partitions) {
 		if owner, ok := c.table.OwnerOf(p); ok && owner == c.Router.Self() && !c.away[p] {
 			have.Add(p)

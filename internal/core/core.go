@@ -21,8 +21,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/cluster/agreement"
 	"gamed/internal/cluster/clock"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/entity"
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
@@ -47,7 +47,7 @@ type Cluster interface {
 	Send(to shard.NodeID, e *envelope.Envelope) error
 	Link(to shard.NodeID) uint64
 	Backlog(to shard.NodeID) (bytes int, up bool)
-	Tell(ev agreement.Event)
+	Tell(ev consensus.Event)
 }
 
 // Options are what New needs. Only Store may be nil, if StoreKind is store.InMemory.
@@ -72,15 +72,15 @@ type Options struct {
 
 // Core is the running shell. Any goroutine may call its methods, unless their comments say otherwise.
 type Core struct {
-	Router    *shard.Router
-	Workers   *shard.Workers
-	Parts     *replica.Partitions
-	Keeper    *replica.Keeper // nil without a store. The caller runs it, and stops it last
-	Gateway   *gateway.Gateway
-	Relays    *relay.Relays
-	Players   *player.Deps
-	Troubles  entity.Troubles
-	Watchlist room.Watchlist
+	Router      *shard.Router
+	Workers     *shard.Workers
+	Partitions  *replica.Partitions
+	StoreWriter *replica.StoreWriter // nil without a store. The caller runs it, and stops it last
+	Gateway     *gateway.Gateway
+	Relays      *relay.Relays
+	Players     *player.Deps
+	Troubles    entity.Troubles
+	Watchlist   room.Watchlist
 
 	opt      Options
 	rooms    *room.Deps
@@ -101,7 +101,7 @@ type Core struct {
 	taken, given prometheus.Counter
 
 	installing sync.Mutex // held by Install and by tick
-	entities   int        // the last value of agreement.Load; guarded by installing
+	entities   int        // the last value of consensus.Load; guarded by installing
 
 	mu       sync.Mutex        // guards building
 	building map[uint16]uint64 // partitions of this node whose entities are not all built yet, with the term in which it got them
@@ -115,8 +115,8 @@ func New(opt Options) *Core {
 	c.register(reg)
 	c.Router = shard.NewRouter(opt.Cluster.Self(), local{c}, local{c})
 	c.Gateway = gateway.New(c.Router, opt.Clock, opt.Cluster.Link)
-	c.Parts = replica.NewPartitions(c.partitionsOptions())
-	policy := &replica.Policy{Router: c.Router, Parts: c.Parts}
+	c.Partitions = replica.NewPartitions(c.partitionsOptions())
+	policy := &replica.Policy{Router: c.Router, Partitions: c.Partitions}
 	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, Dead: dead, Log: opt.Log, Registerer: reg})
 	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: places{c.Router, &c.opt},
 		Dead: dead, Banned: opt.Banned, Log: opt.Log, Troubles: &c.Troubles}
@@ -129,16 +129,16 @@ func New(opt Options) *Core {
 	c.Relays = relay.New(min(o.Workers, 4), func(id uint64) relay.Sink { return c.Gateway.Conn(id) }, c.Router, c.rooms.Metrics.Lost.Inc)
 	o.New = c.newEntity
 	o.Local = c.newWorker
-	o.Mine = c.Parts.Owns
-	o.Saved = c.Parts.Take
+	o.Mine = c.Partitions.Owns
+	o.Saved = c.Partitions.Take
 	o.Stray = c.Router.Stray
 	o.Refuse = c.refuse
 	o.Died = c.workerDied
 	o.Alive = func(id shard.NodeID) bool { return c.Router.Table().Has(id) }
 
 	if opt.Store != nil {
-		o.Load = c.Parts.Load
-		c.Keeper = replica.NewKeeper(c.Parts, replica.KeeperOptions{Store: opt.Store, Log: opt.Log, Registerer: reg,
+		o.Load = c.Partitions.Load
+		c.StoreWriter = replica.NewStoreWriter(c.Partitions, replica.StoreWriterOptions{Store: opt.Store, Log: opt.Log, Registerer: reg,
 			IsNeeded: func(key string, s state.Sections) bool { return opt.Eager || hasDeadline(key, s) },
 			Build:    func(key string) { c.Workers.Awaken([]string{key}, func() {}) }})
 	}
@@ -172,7 +172,9 @@ func (c *Core) partitionsOptions() replica.PartitionsOptions {
 	c.opt.Registerer.MustRegister(commits)
 
 	return replica.PartitionsOptions{Self: cluster.Self(), Store: c.opt.StoreKind, Send: cluster.Send, Leave: c.leave,
-		Filled:    func(table uint64, parts shard.PartSet) { cluster.Tell(agreement.Filled{Table: table, Parts: parts}) },
+		Filled: func(table uint64, parts shard.PartitionSet) {
+			cluster.Tell(consensus.Filled{Table: table, Partitions: parts})
+		},
 		Whole:     func(key string, f func(*state.Change)) { c.Workers.Committed(key, f) },
 		Committed: commits.Observe,
 		IsBusy:    c.isTakingOver,
@@ -209,7 +211,7 @@ func (c *Core) Run(ctx context.Context) {
 		case <-more:
 			more = nil
 		}
-		if c.Parts.Feed() && more == nil {
+		if c.Partitions.Feed() && more == nil {
 			more = time.After(replica.FeedEvery)
 		}
 	}

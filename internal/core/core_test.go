@@ -10,8 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/cluster/agreement"
 	"gamed/internal/cluster/clock"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/envelope"
 	"gamed/internal/gateway"
 	"gamed/internal/part"
@@ -29,7 +29,7 @@ type fakeCluster struct {
 
 func (*fakeCluster) Self() shard.NodeID { return shard.NodeID{Name: "gateway", Boot: 1} }
 
-func (*fakeCluster) Tell(agreement.Event) {}
+func (*fakeCluster) Tell(consensus.Event) {}
 
 func (f *fakeCluster) Link(shard.NodeID) (link uint64) {
 	link, f.link = f.link, f.nextLink

@@ -168,7 +168,7 @@ func (l local) returnToRoom(e envelope.Envelope) {
 		e.Payload = slices.Clone(payload)
 	}
 	_ = l.Workers.Tell(envelope.RoomKey(e.Topic), func(w *shard.Worker, ent shard.Entity) {
-		if h, ok := ent.(*room.Home); ok {
+		if h, ok := ent.(*room.Entity); ok {
 			h.Refused(w, &e)
 		}
 	})

@@ -15,7 +15,7 @@ import (
 func (c *Core) Receive(from shard.NodeID, e *envelope.Envelope) {
 	switch {
 	case e.Kind == envelope.Replicate, e.Kind == envelope.Confirm, e.Kind == envelope.Sync:
-		c.Parts.Receive(from, e)
+		c.Partitions.Receive(from, e)
 	case !e.Kind.ToEntity() || c.ahead.bytes.Load() == 0 && e.Term <= c.Router.Table().Term:
 		c.Router.Receive(from, e)
 	default:

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/player"
@@ -34,7 +34,7 @@ func (c *Core) Install(t *shard.Table) {
 		c.owners.Store(nil)
 	}
 
-	change := c.Parts.Install(t)
+	change := c.Partitions.Install(t)
 	c.Router.Install(t)
 	if moved {
 		c.release(t, change.Lost, hasOtherNodes || hasParted)
@@ -57,13 +57,13 @@ func (c *Core) Install(t *shard.Table) {
 func (c *Core) Clear(files func() error) (isCleared bool, err error) {
 	c.installing.Lock()
 	defer c.installing.Unlock()
-	return c.Parts.Clear(files)
+	return c.Partitions.Clear(files)
 }
 
 // release makes the workers drop the entities that this node does not own any more, and tell the others of the new table.
 func (c *Core) release(t *shard.Table, lost []uint16, hasOtherNodes bool) {
 	c.given.Add(float64(len(lost)))
-	var stopped shard.PartSet // a partition that starts from the store is lost, even if this node gets it again
+	var stopped shard.PartitionSet // a partition that starts from the store is lost, even if this node gets it again
 	for _, part := range lost {
 		stopped.Add(part)
 	}
@@ -73,8 +73,8 @@ func (c *Core) release(t *shard.Table, lost []uint16, hasOtherNodes bool) {
 		return owner == c.Router.Self() && !stopped.Has(part)
 	}
 	c.Workers.Each(func(w *shard.Worker) {
-		w.Release(mine, t.Has, hasOtherNodes, func(key string, part uint16, s *state.Change) { c.Parts.Put(key, part, s.Sections()) })
-	}, func() { c.Parts.Released(lost) })
+		w.Release(mine, t.Has, hasOtherNodes, func(key string, part uint16, s *state.Change) { c.Partitions.Put(key, part, s.Sections()) })
+	}, func() { c.Partitions.Released(lost) })
 }
 
 // build builds the entities of partitions that this node has just got. Their timers have to run, and a count needs all players. It goes
@@ -129,7 +129,7 @@ func (c *Core) buildNext(parts []uint16, term uint64, done func()) {
 		return
 	}
 
-	c.Workers.Awaken(c.Parts.Keys(parts[0]), func() {
+	c.Workers.Awaken(c.Partitions.Keys(parts[0]), func() {
 		c.mu.Lock()
 		if c.building[parts[0]] == term {
 			delete(c.building, parts[0])
@@ -141,7 +141,7 @@ func (c *Core) buildNext(parts []uint16, term uint64, done func()) {
 
 // Building returns the partitions of this node whose entities are not all built yet.
 func (c *Core) Building() map[uint16]bool {
-	parts := c.Parts.Unread() // a partition that has been read has all its entities built, or waiting in the workers' mailboxes
+	parts := c.Partitions.Unread() // a partition that has been read has all its entities built, or waiting in the workers' mailboxes
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for part := range c.building {
@@ -156,14 +156,14 @@ func (c *Core) tick(now time.Time) {
 	c.installing.Lock()
 	defer c.installing.Unlock()
 
-	if entities := c.Parts.Tick(now); entities != c.entities {
+	if entities := c.Partitions.Tick(now); entities != c.entities {
 		c.entities = entities
-		c.opt.Cluster.Tell(agreement.Load{Entities: entities})
+		c.opt.Cluster.Tell(consensus.Load{Entities: entities})
 	}
 
 	c.ahead.follow(c, now)
 	switch t := c.Router.Table(); {
-	case c.Parts.StoreFailure() != nil:
+	case c.Partitions.StoreFailure() != nil:
 		c.setDegraded(true)
 	case c.Degraded() && !t.IsCutOff:
 		c.setDegraded(t.Degraded() || !t.Full())
@@ -200,7 +200,7 @@ func (c *Core) announce(ctx context.Context) {
 //   - Rooms and players on this node check their sockets on that node.
 func (c *Core) Linked(name string) {
 	t := c.Router.Table()
-	c.Parts.Linked(name)
+	c.Partitions.Linked(name)
 	c.Gateway.Linked(name)
 	c.Relays.Linked(func(topic string) bool {
 		owner, _ := t.OwnerOf(shard.PartitionOf(envelope.RoomKey(topic)))
@@ -210,7 +210,7 @@ func (c *Core) Linked(name string) {
 	c.Workers.Each(func(w *shard.Worker) {
 		w.EachEntity(func(key string, e shard.Entity) bool {
 			switch e := e.(type) {
-			case *room.Home:
+			case *room.Entity:
 				w.With(key, func(shard.Entity) { e.Linked(w, name) })
 			case *player.Entity:
 				if e.PassedTo(name) {

@@ -62,16 +62,16 @@ func (f Flags) Has(these Flags) bool { return f&these != 0 }
 
 // Envelope is one message. A zero field is absent.
 type Envelope struct {
-	Kind    Kind
-	Hops    uint8      // how often the message was sent again after it had missed its owner
-	Attempt uint8      // tells the attempts to send a client's Call to a room apart. The Reply repeats it; 0: not known
-	Class   part.Class // see SetClass
-	Flags   Flags
-	Part    uint16 // the partition of Key
-	Link    uint32 // not encoded. If not 0, the envelope may leave only over the link of this number
-	Term    uint64 // the term of the receiving entity's partition, or of the sending room's, by the sender's table
-	Key     string // the entity that the message is for or about. It aliases the decoded bytes
-	Payload []byte // aliases the decoded bytes
+	Kind      Kind
+	Hops      uint8      // how often the message was sent again after it had missed its owner
+	Attempt   uint8      // tells the attempts to send a client's Call to a room apart. The Reply repeats it; 0: not known
+	Class     part.Class // see SetClass
+	Flags     Flags
+	Partition uint16 // the partition of Key
+	Link      uint32 // not encoded. If not 0, the envelope may leave only over the link of this number
+	Term      uint64 // the term of the receiving entity's partition, or of the sending room's, by the sender's table
+	Key       string // the entity that the message is for or about. It aliases the decoded bytes
+	Payload   []byte // aliases the decoded bytes
 
 	Ref      uint64        // the number of a call or question. Its answer repeats it
 	TTL      time.Duration // the time left for the call. It is relative, so clocks need not agree. Encoded in milliseconds, rounded up
@@ -115,7 +115,7 @@ func (e *Envelope) Append(dst []byte) []byte {
 
 	dst = protocol.AppendArray(dst, headFields+len(usedNumbers)+len(usedTexts))
 	dst = protocol.AppendUint(dst, uint64(e.Kind))
-	dst = protocol.AppendUint(dst, uint64(e.Part))
+	dst = protocol.AppendUint(dst, uint64(e.Partition))
 	dst = protocol.AppendUint(dst, e.Term)
 	dst = protocol.AppendUint(dst, e.Conn)
 	dst = protocol.AppendStr(dst, e.Key)
@@ -189,7 +189,7 @@ func (e *Envelope) Decode(b []byte) error {
 		UnknownFields.Add(1)
 	}
 
-	*e = Envelope{Kind: Kind(kind), Part: uint16(d.uint(math.MaxUint16)), Term: d.uint(math.MaxUint64), Conn: d.uint(math.MaxUint64)}
+	*e = Envelope{Kind: Kind(kind), Partition: uint16(d.uint(math.MaxUint16)), Term: d.uint(math.MaxUint64), Conn: d.uint(math.MaxUint64)}
 	if key := d.bytes(); len(key) > 0 {
 		e.Key = unsafe.String(&key[0], len(key))
 	}

@@ -34,8 +34,8 @@ func drawn() *rapid.Generator[Envelope] {
 			return rapid.Uint64Range(0, limit).Draw(t, name)
 		}
 		e := Envelope{
-			Kind: Kind(rapid.IntRange(1, int(sentinel)-1).Draw(t, "kind")),
-			Part: uint16(number("part", 1<<16-1)), Term: number("term", 1<<64-1), Conn: number("conn", 1<<64-1),
+			Kind:      Kind(rapid.IntRange(1, int(sentinel)-1).Draw(t, "kind")),
+			Partition: uint16(number("part", 1<<16-1)), Term: number("term", 1<<64-1), Conn: number("conn", 1<<64-1),
 			Key: text("key"), Flags: Flags(number("flags", 1<<32-1)), Hops: uint8(number("hops", 255)), Ref: number("ref", 1<<64-1),
 			TTL: time.Duration(number("ttl", 1<<40)) * time.Millisecond, Offset: number("offset", 1<<64-1),
 			Age: time.Duration(number("age", 1<<40)) * time.Millisecond, Received: number("received", 1<<64-1),
@@ -198,7 +198,7 @@ func TestEveryKindHasAName(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	e := Envelope{Kind: Frames, Part: 1020, Term: 7, Conn: 99, Key: "player/ann", Payload: []byte{1, 2, 3}}
+	e := Envelope{Kind: Frames, Partition: 1020, Term: 7, Conn: 99, Key: "player/ann", Payload: []byte{1, 2, 3}}
 	f.Add(e.Append(nil))
 	e = Envelope{Kind: Call, Key: "chat/lobby", Session: "s", Node: NodeID{"a", 1 << 60}, TTL: time.Second, Flags: 1, Hops: 2}
 	f.Add(e.Append(nil))
@@ -224,7 +224,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-var hot = Envelope{Kind: Frames, Part: 512, Term: 12, Conn: 1 << 40, Key: "player/somebody", Payload: make([]byte, 64)}
+var hot = Envelope{Kind: Frames, Partition: 512, Term: 12, Conn: 1 << 40, Key: "player/somebody", Payload: make([]byte, 64)}
 
 func TestFramesDoNotAllocate(t *testing.T) {
 	var dst []byte

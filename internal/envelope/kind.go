@@ -73,7 +73,7 @@ const (
 	Sync
 	Confirm
 
-	// Package agreement.
+	// Package consensus.
 	Table
 
 	// Package ops.

@@ -350,5 +350,5 @@ func (g *Gateway) saySeen(l *socket) error {
 		return nil
 	}
 	e := envelope.NewSeen(l.key, l.conn.ID(), l.own.at, l.conn.Age())
-	return g.router.RoutePart(&e, l.part)
+	return g.router.RouteToPartition(&e, l.part)
 }

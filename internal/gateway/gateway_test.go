@@ -60,7 +60,7 @@ func (r rigMesh) Send(to shard.NodeID, e *envelope.Envelope) error {
 
 func (r *rig) owner(id shard.NodeID) {
 	t := &shard.Table{Term: r.g.router.Table().Term + 1, Nodes: []shard.NodeID{id}}
-	t.PartTerm[shard.PartitionOf("player/ann")], t.OwnerTerm = t.Term, t.Term
+	t.PartitionTerm[shard.PartitionOf("player/ann")], t.OwnerTerm = t.Term, t.Term
 	r.g.router.Install(t)
 }
 

@@ -24,7 +24,7 @@ func (g *Gateway) follow(l *socket) {
 	t := g.router.Table()
 	now := route{}
 	if owner, ok := t.OwnerOf(l.part); ok {
-		now.term = t.PartTerm[l.part]
+		now.term = t.PartitionTerm[l.part]
 		if owner != g.router.Self() {
 			now.link = g.links(owner)
 		}
@@ -54,7 +54,7 @@ func (g *Gateway) sayHello(l *socket, flags envelope.Flags, ref uint64) {
 	e.Flags = e.Flags | flags
 	e.Ref = ref
 	e.Age = l.conn.Age()
-	if g.router.RoutePart(&e, l.part) != nil {
+	if g.router.RouteToPartition(&e, l.part) != nil {
 		l.sent = route{}
 	}
 }
@@ -98,7 +98,7 @@ func (g *Gateway) send(l *socket, frames []byte, received time.Time, flags envel
 		e.Flags = flags
 		e.Link = uint32(l.sent.link) + 1
 		e.Received = uint64(g.clock.Of(received).UnixMilli()) //nolint:gosec // after 1970
-		err = g.router.RoutePart(e, l.part)
+		err = g.router.RouteToPartition(e, l.part)
 		e.Payload = nil
 		envelopes.Put(e)
 	}

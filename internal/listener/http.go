@@ -28,7 +28,7 @@ type exchange struct {
 	feed     net.Conn // the other end of the pipe
 	conn     *Conn
 	secure   bool // the client used https, here or at a proxy
-	place    *limit.Place
+	place    *limit.Slot
 	wake     chan struct{} // tells pump that there is input
 	ended    chan struct{} // closed when the connection ends
 

@@ -62,7 +62,7 @@ type Server struct {
 	packed packedMessage
 
 	http      *http.Server
-	exchanges *limit.Places
+	exchanges *limit.Slots
 	guests    *gate
 
 	turning atomic.Pointer[func() ending] // set by Shutdown: how HELLO is refused since then
@@ -96,7 +96,7 @@ func New(o Options, h Handler) (*Server, error) {
 		pace: rate.NewLimiter(rate.Limit(o.AcceptRate), max(o.AcceptRate/acceptParts, 1)), words: words}
 	s.gate = newGate(o.PerAddrConns, newRate(o.PerAddrRate, o.PerAddrRate))
 	s.guests = newGate(0, newRate(o.GuestRate, guestBurst*min(o.GuestRate, NoLimit/guestBurst)))
-	s.http, s.exchanges = s.newHTTPServer(), limit.NewPlaces(maxExchanges, maxExchanges)
+	s.http, s.exchanges = s.newHTTPServer(), limit.NewSlots(maxExchanges, maxExchanges)
 	s.tabs.init()
 	s.shakes.turn = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
 	s.all.kind, s.early.kind = inAll, inEarly

@@ -34,7 +34,7 @@ func crowded(members int) state.Sections {
 // membersOf returns how many members a node's copy of a room has; 0 if there is no copy.
 func membersOf(n *running, room string) (count int) {
 	key := chatKey(strings.TrimPrefix(room, "chat:"))
-	whole, ok := n.core.Parts.Peek(key)
+	whole, ok := n.core.Partitions.Peek(key)
 	if !ok {
 		return 0
 	}
@@ -125,14 +125,14 @@ func TestARoomOfAHundredThousand(t *testing.T) {
 func BenchmarkSaveAMillionMembers(b *testing.B) {
 	n, key := startCluster(b, 1, func(c *config.Config) { c.Store, c.DataDir = "files", b.TempDir() })[0], chatKey("large")
 	loaded := make(chan error, 1)
-	n.core.Parts.Load(shard.PartitionOf(key), key, func(err error) { loaded <- err })
+	n.core.Partitions.Load(shard.PartitionOf(key), key, func(err error) { loaded <- err })
 	visit := func() error { return n.core.Workers.Do(key, time.Minute, func(*shard.Worker, shard.Entity) {}) }
 	if err := errors.Join(<-loaded, n.core.Workers.Restore(key, crowded(1_000_000)), visit()); err != nil {
 		b.Fatal(err)
 	}
 	ann := dial(b, "ann", n)
 	ann.call("chat:large", "join", nil)
-	if err := n.core.Keeper.Flush(b.Context()); err != nil { // from now on every change is saved at once
+	if err := n.core.StoreWriter.Flush(b.Context()); err != nil { // from now on every change is saved at once
 		b.Fatal(err)
 	}
 	if f := ann.call("chat:large", "who", nil); f.Int("count") <= 1_000_000 {

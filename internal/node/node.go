@@ -251,7 +251,7 @@ func (n *Node) Run(ctx context.Context) error {
 	run("cluster", n.cluster.Run)
 	run("listener", n.listener.Run)
 	run("admin", n.admin.Run)
-	stopStorage := n.storage.run(n.core.Keeper) // it stops last, so that it can write what the drain changes
+	stopStorage := n.storage.run(n.core.StoreWriter) // it stops last, so that it can write what the drain changes
 
 	if disk, ok := n.storage.store.(*files.Store); ok {
 		n.wg.Go(func() { n.watchDisk(inner, disk) })
@@ -337,9 +337,9 @@ func (n *Node) warnOfLoss() {
 	t := n.router.Table()
 	others := n.cluster.Others()
 	isLast := func(part uint16) bool { return !others || len(t.CopiesOf(part)) == 0 }
-	if entities := n.core.Parts.Count("", isLast); entities > 0 {
+	if entities := n.core.Partitions.Count("", isLast); entities > 0 {
 		n.log.Warn("this node has the last copy of players or rooms and stores nothing: their state ends with it (--data-dir keeps it)",
-			"players", n.core.Parts.Count(envelope.PlayerPrefix, isLast), "entities", entities)
+			"players", n.core.Partitions.Count(envelope.PlayerPrefix, isLast), "entities", entities)
 	}
 }
 
@@ -357,8 +357,8 @@ func (n *Node) drain(ctx context.Context) error {
 
 	n.ops.Record("draining", n.router.Self().Name, "drain begun")
 	n.cluster.SetDraining(true)
-	if n.core.Keeper != nil {
-		n.core.Keeper.Hurry()
+	if n.core.StoreWriter != nil {
+		n.core.StoreWriter.Hurry()
 	}
 
 	code := protocol.CodeDraining
@@ -421,7 +421,7 @@ func (n *Node) Ready() (bool, []string) {
 	}
 
 	ok, why := n.cluster.Ready()
-	if err := n.core.Keeper.Refusal(); err != nil {
+	if err := n.core.StoreWriter.Refusal(); err != nil {
 		return false, append(why, err.Error())
 	}
 	if blocked := n.ops.Blocked(); len(blocked) > 0 {

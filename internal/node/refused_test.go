@@ -27,7 +27,7 @@ func TestACallRefusedAtTheGatewayIsNeverStale(t *testing.T) {
 			if err := n.core.Workers.Tell(playerKey("ann"), func(*shard.Worker, shard.Entity) { isWaiting.Store(true); <-release }); err != nil {
 				t.Fatal(err)
 			}
-			fill := envelope.Envelope{Kind: envelope.Cast, Key: playerKey("ann"), Part: shard.PartitionOf(playerKey("ann")), Topic: "echo:"}
+			fill := envelope.Envelope{Kind: envelope.Cast, Key: playerKey("ann"), Partition: shard.PartitionOf(playerKey("ann")), Topic: "echo:"}
 			testkit.Await(t, "the worker to wait", isWaiting.Load)
 			for n.core.Workers.Post(&fill) == nil { // until the mailbox is full
 			}

@@ -100,7 +100,7 @@ func (s *storage) close() (err error) {
 const storeWait = 5 * time.Second
 
 // run runs the keeper, if there is one. The function that it returns stops the keeper and closes the storage.
-func (s *storage) run(keeper *replica.Keeper) (stop func() error) {
+func (s *storage) run(keeper *replica.StoreWriter) (stop func() error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	closed := make(chan error, 1)
 	go func() {
@@ -124,10 +124,10 @@ func (s *storage) run(keeper *replica.Keeper) (stop func() error) {
 
 // flush waits until the store has all changes.
 func (n *Node) flush() error {
-	if n.core.Keeper == nil {
+	if n.core.StoreWriter == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, max(storeWait, n.opt.Config.DrainTimeout/4))
 	defer cancel()
-	return n.core.Keeper.Flush(ctx)
+	return n.core.StoreWriter.Flush(ctx)
 }

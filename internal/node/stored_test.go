@@ -85,7 +85,7 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 	}
 
 	db.Resume(t)
-	testkit.Await(t, "the database to be used again", func() bool { return len(n.core.Keeper.Problems()) == 0 })
+	testkit.Await(t, "the database to be used again", func() bool { return len(n.core.StoreWriter.Problems()) == 0 })
 	for ref := range map[uint64]bool{2: true, 3: true} {
 		testkit.Await(t, "the deposit", func() bool { code, _ := deposit(ref); return code == protocol.CodeOK })
 	}

@@ -197,7 +197,7 @@ func TestMonitorsGoOnElsewhere(t *testing.T) {
 		defer last.workers.Close()
 		alone := &shard.Table{Term: 2, Nodes: []envelope.NodeID{last.self, far}}
 		for p := range shard.Partitions {
-			alone.PartTerm[p] = 1
+			alone.PartitionTerm[p] = 1
 		}
 		last.install(alone)
 		last.entity(func(w *shard.Worker, p *Entity) { p.Rebase(w, alone.Has) })

@@ -50,7 +50,7 @@ func TestOrderWhileATableComes(t *testing.T) {
 				table.Nodes = append(table.Nodes, owner)
 			}
 			table.OwnerTerm = term
-			table.Owner[part], table.PartTerm[part] = uint16(slices.Index(table.Nodes, owner)), term
+			table.Owner[part], table.PartitionTerm[part] = uint16(slices.Index(table.Nodes, owner)), term
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			r.table = table

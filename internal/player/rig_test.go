@@ -121,7 +121,7 @@ func newRigWith(t *testing.T, kind store.Kind) *rig {
 			refused(e, err)
 		}
 	}, func(key string, f func(*state.Change)) { r.workers.Committed(key, f) })
-	d.Replica = &replica.Policy{Router: r, Parts: r.pair.Owner}
+	d.Replica = &replica.Policy{Router: r, Partitions: r.pair.Owner}
 	options := shard.Options{Dispatch: shard.Single,
 		New: func(_ *shard.Worker, key string) shard.Entity { return New(d, r.local, key) },
 		Panicked: func(l actor.DeadLetter) {
@@ -140,7 +140,7 @@ func newRigWith(t *testing.T, kind store.Kind) *rig {
 func tableOf(owner, copyNode envelope.NodeID) *shard.Table {
 	t := &shard.Table{Term: 1, OwnerTerm: 1, Nodes: []envelope.NodeID{owner, copyNode}}
 	for p := range shard.Partitions {
-		t.Owner[p], t.PartTerm[p] = 0, 1
+		t.Owner[p], t.PartitionTerm[p] = 0, 1
 	}
 	return t
 }
@@ -158,14 +158,14 @@ func (r *rig) Table() *shard.Table {
 
 func (r *rig) Route(e *envelope.Envelope) error {
 	r.mu.Lock()
-	e.Term = r.table.PartTerm[shard.PartitionOf(e.Key)]
+	e.Term = r.table.PartitionTerm[shard.PartitionOf(e.Key)]
 	if r.down[e.Key] {
 		r.mu.Unlock()
 		return shard.ErrNoLink
 	}
 	r.mu.Unlock()
 	if e.Key == ann {
-		e.Part = shard.PartitionOf(e.Key)
+		e.Partition = shard.PartitionOf(e.Key)
 		return r.workers.Post(e)
 	}
 	r.note(envelope.NodeID{}, e)
@@ -225,7 +225,7 @@ func (r *rig) drain() []sent {
 // post sends ann a message, and waits until nothing happens any more.
 func (r *rig) post(e envelope.Envelope) {
 	r.t.Helper()
-	e.Key, e.Part = ann, shard.PartitionOf(ann)
+	e.Key, e.Partition = ann, shard.PartitionOf(ann)
 	if err := r.workers.Post(&e); err != nil {
 		r.t.Fatal(err)
 	}

@@ -153,7 +153,7 @@ func (p *Entity) completeJoin(w *shard.Worker, pt *entity.Part, ofRoom part.Answ
 
 // has reports whether the node that a call was sent to still has it, as far as this node knows.
 func (p *Entity) has(t *shard.Table, r *passed) bool {
-	if r.term != t.PartTerm[shard.PartitionOf(envelope.RoomKey(r.topic))] {
+	if r.term != t.PartitionTerm[shard.PartitionOf(envelope.RoomKey(r.topic))] {
 		return false // the room has a new owner, and the old one has not answered since
 	}
 	return r.term != 0 && t.Has(r.owner) && r.link == p.deps.Link(r.owner)
@@ -182,7 +182,7 @@ func (p *Entity) pass(w *shard.Worker, o *openCall) bool {
 	partition := shard.PartitionOf(e.Key)
 	owner, ok := t.OwnerOf(partition)
 	r.owner = owner
-	r.term = t.PartTerm[partition]
+	r.term = t.PartitionTerm[partition]
 	r.link = p.deps.Link(owner)
 
 	if !ok {

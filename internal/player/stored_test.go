@@ -32,11 +32,11 @@ func runStored(t *testing.T, stored state.Sections, f func(t *testing.T, r *rig,
 		defer r.pool.Close()
 		_, claimErr := db.SwapClaim(t.Context(), store.Claim{}, store.Claim{Cluster: 1})
 		write := store.Write{Key: ann, IsWhole: true, Edits: stored.Change().Edits()}
-		_, err := db.Save(t.Context(), 1, []store.Batch{{Part: shard.PartitionOf(ann), Serial: 1, Writes: []store.Write{write}}})
+		_, err := db.Save(t.Context(), 1, []store.Batch{{Partition: shard.PartitionOf(ann), Serial: 1, Writes: []store.Write{write}}})
 		if err := errors.Join(claimErr, err); err != nil {
 			t.Fatal(err)
 		}
-		go replica.NewKeeper(r.pair.Owner, replica.KeeperOptions{Store: db, IsNeeded: func(string, state.Sections) bool { return false },
+		go replica.NewStoreWriter(r.pair.Owner, replica.StoreWriterOptions{Store: db, IsNeeded: func(string, state.Sections) bool { return false },
 			Log: r.deps.Log, Registerer: prometheus.NewRegistry()}).Run(t.Context())
 		time.Sleep(time.Second)
 		f(t, r, db)

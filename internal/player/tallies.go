@@ -58,13 +58,13 @@ func (t *tallies) Score(topic, round string, s part.Scored) bool {
 
 // IsAmong implements part.Tallies.
 func (t *tallies) IsAmong(u part.Uncounted) bool {
-	var set shard.PartSet
-	return copy(set[:], u.Partitions) > 0 && set.Has(t.place().Part)
+	var set shard.PartitionSet
+	return copy(set[:], u.Partitions) > 0 && set.Has(t.place().Partition)
 }
 
-func (t *tallies) place() tally.Place {
+func (t *tallies) place() tally.Origin {
 	partition := shard.PartitionOf(t.player.Key)
-	return tally.Place{Part: partition, Term: t.player.deps.Replica.Router.Table().PartTerm[partition]}
+	return tally.Origin{Partition: partition, Term: t.player.deps.Replica.Router.Table().PartitionTerm[partition]}
 }
 
 // beginTallies marks the point that a failed handler returns to.

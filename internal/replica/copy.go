@@ -42,11 +42,11 @@ type earlyCheck struct {
 
 // Receive handles a message of kind Replicate, Confirm or Sync from another node. e is needed only during the call.
 func (ps *Partitions) Receive(from envelope.NodeID, e *envelope.Envelope) {
-	if int(e.Part) >= shard.Partitions {
+	if int(e.Partition) >= shard.Partitions {
 		return
 	}
 
-	p := ps.lock(e.Part)
+	p := ps.lock(e.Partition)
 	defer p.mu.Unlock()
 	switch e.Kind {
 	case envelope.Replicate:
@@ -84,7 +84,7 @@ func (p *partition) sync(from envelope.NodeID, m *syncMessage) {
 }
 
 // follow follows a table that does not name this node as the owner. old is the partition's line in the table before.
-func (p *partition) follow(old *shard.Line) {
+func (p *partition) follow(old *shard.Assignment) {
 	switch {
 	case !p.mayTake(p.leader, p.copy.round):
 		p.copy = copyState{releasing: p.copy.releasing}

@@ -17,8 +17,8 @@ import (
 // That must wait while another node may have the entity. The mark would overwrite it there, or that node would be dropped as a spare.
 func (p *partition) mayMark(err error) bool {
 	damage, isDamage := errors.AsType[*store.DamagedError](err)
-	mayHaveIt := func(s shard.Seat) bool { return s.Role == shard.Copy || s.HeldUntil > 0 }
-	return isDamage && (damage.IsMarked || !slices.ContainsFunc(p.line.Seats, mayHaveIt))
+	mayHaveIt := func(s shard.Replica) bool { return s.Role == shard.Copy || s.HeldUntil > 0 }
+	return isDamage && (damage.IsMarked || !slices.ContainsFunc(p.line.Replicas, mayHaveIt))
 }
 
 func (p *partition) giveMark(f *follower, key string) {
@@ -33,7 +33,7 @@ func (r *Record) isDamaged() bool { return r.sections.Get(store.DamagedSection) 
 const maxDamaged = 1000
 
 // NoteDamage reports the entity of a *store.DamagedError to operators. It ignores other errors.
-func (k *Keeper) NoteDamage(err error) {
+func (k *StoreWriter) NoteDamage(err error) {
 	damage, isDamage := errors.AsType[*store.DamagedError](err)
 	if !isDamage {
 		return
@@ -47,7 +47,7 @@ func (k *Keeper) NoteDamage(err error) {
 }
 
 // noteMarks reports the marks that this node has written. The node that met the damage may be gone soon.
-func (k *Keeper) noteMarks(batches []store.Batch) {
+func (k *StoreWriter) noteMarks(batches []store.Batch) {
 	for _, b := range batches {
 		for _, w := range b.Writes {
 			if len(w.Edits) == 1 && w.Edits[0].Name == store.DamagedSection {
@@ -58,7 +58,7 @@ func (k *Keeper) noteMarks(batches []store.Batch) {
 }
 
 // nextDamaged returns the keys of the damaged entities in turn, or "".
-func (k *Keeper) nextDamaged() string {
+func (k *StoreWriter) nextDamaged() string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if len(k.damaged) == 0 {
@@ -70,7 +70,7 @@ func (k *Keeper) nextDamaged() string {
 }
 
 // noteRepair forgets a key that the store can read.
-func (k *Keeper) noteRepair(key string) {
+func (k *StoreWriter) noteRepair(key string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.damaged = slices.DeleteFunc(k.damaged, func(damaged string) bool { return damaged == key })

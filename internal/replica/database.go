@@ -16,7 +16,7 @@ const watchEvery = time.Second
 var errWentBack = errors.New("the database went back")
 
 // noteAnswer records the store's answer to a batch. refusal is nil if it has the batch now.
-func (k *Keeper) noteAnswer(b *sealedBatch, refusal *store.Refusal) {
+func (k *StoreWriter) noteAnswer(b *sealedBatch, refusal *store.Refusal) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	switch {
@@ -37,7 +37,7 @@ func (k *Keeper) noteAnswer(b *sealedBatch, refusal *store.Refusal) {
 
 // retryLocked writes the batches again that have met a locked row. They keep their serials, because the lock may have been that of an
 // earlier attempt which has succeeded meanwhile.
-func (k *Keeper) retryLocked(ctx context.Context) {
+func (k *StoreWriter) retryLocked(ctx context.Context) {
 	k.mu.Lock()
 	batches := k.locked
 	k.locked = nil
@@ -51,7 +51,7 @@ func (k *Keeper) retryLocked(ctx context.Context) {
 
 // watchDatabase compares the database with what it had before. After a failover to a standby that lags, a partition that writes nothing
 // would never be refused, and its lost changes would end with this process.
-func (k *Keeper) watchDatabase(outer context.Context) error {
+func (k *StoreWriter) watchDatabase(outer context.Context) error {
 	k.watching.Lock()
 	defer k.watching.Unlock()
 
@@ -83,7 +83,7 @@ func (k *Keeper) watchDatabase(outer context.Context) error {
 }
 
 // hasGoneBack takes the database's answer, and reports whether it lacks something that it had before.
-func (k *Keeper) hasGoneBack(before, now []store.Version) bool {
+func (k *StoreWriter) hasGoneBack(before, now []store.Version) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
@@ -106,7 +106,7 @@ func (k *Keeper) hasGoneBack(before, now []store.Version) bool {
 // Refusal returns why the database has refused this process ever since it started, or nil. Such a node must not count as ready, or a
 // rollout would give all nodes the wrong password. A node that is refused later stays ready: all nodes are then, and games go on without a
 // store.
-func (k *Keeper) Refusal() error {
+func (k *StoreWriter) Refusal() error {
 	if k == nil {
 		return nil
 	}

@@ -2,7 +2,7 @@
 // rules 1, 2, 4 and 6 of docs/ARCHITECTURE.md.
 //
 // [Partitions] is a node's share of all state. It is a step machine without a goroutine: tables, messages and ticks go in, messages and
-// batches for the store come out. [Keeper] does the reads and writes. Each running entity has an [Outbox], which is its way into
+// batches for the store come out. [StoreWriter] does the reads and writes. Each running entity has an [Outbox], which is its way into
 // Partitions:
 //
 //	o.ToNode(gateway, &reply)  // while the entity handles a message: nothing leaves yet

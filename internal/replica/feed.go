@@ -94,7 +94,7 @@ func (ps *Partitions) Feed() (more bool) {
 	filled := ps.filled
 	table := ps.filledBy
 	isReported := ps.isReported
-	ps.hungry = shard.PartSet{}
+	ps.hungry = shard.PartitionSet{}
 	ps.isReported = true
 	ps.mu.Unlock()
 
@@ -109,7 +109,7 @@ func (ps *Partitions) Feed() (more bool) {
 		ps.budget = 0
 	}
 
-	var left shard.PartSet
+	var left shard.PartitionSet
 	for part := range hungry.All {
 		p := ps.lock(part)
 		for i := 0; p.owner != nil && i < len(p.owner.followers); i++ {

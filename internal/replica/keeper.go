@@ -21,11 +21,11 @@ import (
 	"gamed/internal/wait"
 )
 
-// Keeper does the reads and writes that Partitions asks for, so that a slow store never slows a game down. While the store fails, loads
+// StoreWriter does the reads and writes that Partitions asks for, so that a slow store never slows a game down. While the store fails, loads
 // and durable commands are refused at once. Everything else waits in memory. Any goroutine may call its methods.
-type Keeper struct {
+type StoreWriter struct {
 	parts   *Partitions
-	opt     KeeperOptions
+	opt     StoreWriterOptions
 	metrics *keeperMetrics
 
 	writingSince atomic.Pointer[time.Time] // when the first attempt of the present write began; nil: there is none
@@ -43,8 +43,8 @@ type Keeper struct {
 	wentBack    time.Time                       // when the database was last found to lack a write that it had taken
 }
 
-// KeeperOptions configures a Keeper.
-type KeeperOptions struct {
+// StoreWriterOptions configures a Keeper.
+type StoreWriterOptions struct {
 	Store store.Store
 	// IsNeeded reports whether an entity must be in memory after a start from the store, although no message has come for it.
 	IsNeeded func(key string, s state.Sections) bool
@@ -67,9 +67,9 @@ const (
 	reportFor     = 10 * time.Minute
 )
 
-// NewKeeper returns the keeper of partitions that have a store.
-func NewKeeper(parts *Partitions, opt KeeperOptions) *Keeper {
-	k := &Keeper{parts: parts, opt: opt}
+// NewStoreWriter returns the keeper of partitions that have a store.
+func NewStoreWriter(parts *Partitions, opt StoreWriterOptions) *StoreWriter {
+	k := &StoreWriter{parts: parts, opt: opt}
 	k.metrics = newKeeperMetrics(k)
 	return k
 }
@@ -78,7 +78,7 @@ func NewKeeper(parts *Partitions, opt KeeperOptions) *Keeper {
 //
 // A sync costs as much CPU as dozens of changes. So under load, writes begin up to maxGather apart, and more changes share one. A lone
 // client never waits for that.
-func (k *Keeper) Run(ctx context.Context) {
+func (k *StoreWriter) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 
@@ -137,7 +137,7 @@ func every(ctx context.Context, d time.Duration, f func(context.Context)) {
 }
 
 // write tries the same batches until the store answers.
-func (k *Keeper) write(ctx context.Context, sealed []*sealedBatch) {
+func (k *StoreWriter) write(ctx context.Context, sealed []*sealedBatch) {
 	k.writingSince.Store(&sealed[0].takenAt)
 	_, err := backoff.Retry(ctx, func() (struct{}, error) {
 		err := k.attempt(ctx, sealed)
@@ -154,7 +154,7 @@ func (k *Keeper) write(ctx context.Context, sealed []*sealedBatch) {
 }
 
 // attempt gives batches to the store once. Unless it returns an error, it passes the answers on to the partitions.
-func (k *Keeper) attempt(ctx context.Context, sealed []*sealedBatch) error {
+func (k *StoreWriter) attempt(ctx context.Context, sealed []*sealedBatch) error {
 	batches := make([]store.Batch, len(sealed))
 	wait := writeWait
 	for i, b := range sealed {
@@ -174,7 +174,7 @@ func (k *Keeper) attempt(ctx context.Context, sealed []*sealedBatch) error {
 
 	for _, b := range sealed {
 		var refusal *store.Refusal
-		if i := slices.IndexFunc(refused, func(r store.Refusal) bool { return r.Part == b.part }); i >= 0 {
+		if i := slices.IndexFunc(refused, func(r store.Refusal) bool { return r.Partition == b.part }); i >= 0 {
 			refusal = &refused[i]
 		}
 		k.parts.written(b, refusal)
@@ -185,7 +185,7 @@ func (k *Keeper) attempt(ctx context.Context, sealed []*sealedBatch) error {
 	return nil
 }
 
-func (k *Keeper) serveReads(ctx context.Context) {
+func (k *StoreWriter) serveReads(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -199,13 +199,13 @@ func (k *Keeper) serveReads(ctx context.Context) {
 	}
 }
 
-func (k *Keeper) readFailure() error {
+func (k *StoreWriter) readFailure() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.readError
 }
 
-func (k *Keeper) read(ctx context.Context, r *read) error {
+func (k *StoreWriter) read(ctx context.Context, r *read) error {
 	err := k.readFailure()
 	if err != nil {
 		return err
@@ -229,7 +229,7 @@ func (k *Keeper) read(ctx context.Context, r *read) error {
 
 // probe reads from the store, so that an outage is known before a durable command runs into it. It reads one of the damaged entities, if
 // there are any, to notice its repair.
-func (k *Keeper) probe(outer context.Context) (works bool) {
+func (k *StoreWriter) probe(outer context.Context) (works bool) {
 	key := cmp.Or(k.nextDamaged(), "probe")
 	ctx, cancel := context.WithTimeout(outer, readWait)
 	defer cancel()
@@ -248,7 +248,7 @@ func (k *Keeper) probe(outer context.Context) (works bool) {
 }
 
 // note sets one of the errors.
-func (k *Keeper) note(field *error, err error) {
+func (k *StoreWriter) note(field *error, err error) {
 	k.mu.Lock()
 	*field = err
 	k.mu.Unlock()
@@ -256,7 +256,7 @@ func (k *Keeper) note(field *error, err error) {
 }
 
 // judge decides whether the store works, and logs when that changes.
-func (k *Keeper) judge() {
+func (k *StoreWriter) judge() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
@@ -279,7 +279,7 @@ func (k *Keeper) judge() {
 	k.parts.SetStoreFailure(err)
 }
 
-func (k *Keeper) writeAge() time.Duration {
+func (k *StoreWriter) writeAge() time.Duration {
 	if since := k.writingSince.Load(); since != nil {
 		return time.Since(*since)
 	}
@@ -288,7 +288,7 @@ func (k *Keeper) writeAge() time.Duration {
 
 // restore reads the partitions that have started from the store, and builds the entities that are needed. Example: a transfer that a power
 // cut has interrupted must not wait until its sender logs in again.
-func (k *Keeper) restore(ctx context.Context) {
+func (k *StoreWriter) restore(ctx context.Context) {
 	limit := rate.NewLimiter(restoreRate, 256)
 	began := time.Now()
 	told := time.Now()
@@ -330,7 +330,7 @@ func (k *Keeper) restore(ctx context.Context) {
 }
 
 // Problems returns what is wrong with the store, for operators. A nil Keeper has none.
-func (k *Keeper) Problems() (why []string) {
+func (k *StoreWriter) Problems() (why []string) {
 	if k == nil {
 		return nil
 	}
@@ -373,7 +373,7 @@ func (k *Keeper) Problems() (why []string) {
 }
 
 // Hurry makes every change go to the store at once, from now on. Call it when the node begins to stop.
-func (k *Keeper) Hurry() {
+func (k *StoreWriter) Hurry() {
 	k.parts.storing.isStopping.Store(true)
 	for p := range k.parts.each {
 		p.save(p.saving.urgency)
@@ -381,7 +381,7 @@ func (k *Keeper) Hurry() {
 }
 
 // Flush waits until the store has everything. Run must still be running. The error says how much was left when ctx ended.
-func (k *Keeper) Flush(ctx context.Context) error {
+func (k *StoreWriter) Flush(ctx context.Context) error {
 	k.Hurry()
 	for k.parts.storing.records.Load() > 0 {
 		if !wait.Sleep(ctx, 10*time.Millisecond) {

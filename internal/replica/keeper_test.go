@@ -29,16 +29,16 @@ func claimedDatabase(t *testing.T) *storetest.Memory {
 }
 
 // runKeeper runs the keeper of a node that hears no other node. Call it in a bubble of synctest.
-func runKeeper(t *testing.T, db store.Store, self envelope.NodeID, table *shard.Table) *Keeper {
+func runKeeper(t *testing.T, db store.Store, self envelope.NodeID, table *shard.Table) *StoreWriter {
 	return runKeeperWith(t, db, table, PartitionsOptions{Self: self, Store: store.InDatabase,
 		Send: func(envelope.NodeID, *envelope.Envelope) error { return nil }})
 }
 
-func runKeeperWith(t *testing.T, db store.Store, table *shard.Table, opt PartitionsOptions) *Keeper {
+func runKeeperWith(t *testing.T, db store.Store, table *shard.Table, opt PartitionsOptions) *StoreWriter {
 	opt.Wake = func() {}
 	parts := NewPartitions(opt)
 	parts.Install(table)
-	k := NewKeeper(parts, KeeperOptions{Store: db, Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+	k := NewStoreWriter(parts, StoreWriterOptions{Store: db, Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 		IsNeeded: func(string, state.Sections) bool { return true }, Build: func(string) {}})
 	done := make(chan struct{})
 	go func() { defer close(done); k.Run(t.Context()) }()
@@ -47,7 +47,7 @@ func runKeeperWith(t *testing.T, db store.Store, table *shard.Table, opt Partiti
 }
 
 // deposit gives simKeys[0] a state, as a durable change.
-func (k *Keeper) deposit() {
+func (k *StoreWriter) deposit() {
 	p := k.parts.lock(simPart)
 	defer p.mu.Unlock()
 	r := p.add(simKeys[0])
@@ -69,7 +69,7 @@ func TestNoSnapshotLacksWhatTheDatabaseHasLost(t *testing.T) {
 		k.deposit()
 		time.Sleep(watchEvery / 3)
 		goBack()
-		var parts shard.PartSet
+		var parts shard.PartitionSet
 		parts.Add(simPart)
 		s, err := k.Snapshot(t.Context(), parts)
 		for try := 0; errors.Is(err, errWentBack) && try < 5; try++ { // as gamed backup does
@@ -86,7 +86,7 @@ func TestAnHeirWritesWhatTheDatabaseHasLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, version := claimedDatabase(t), store.Version{Term: 1, Count: 2}
 		k, goBack := runKeeper(t, db, heir, shard.TableOf(1, firstOwner, heir)), db.Backup()
-		if _, err := db.Save(t.Context(), 1, []store.Batch{{Part: simPart, Term: 1, Serial: 1}}); err != nil {
+		if _, err := db.Save(t.Context(), 1, []store.Batch{{Partition: simPart, Term: 1, Serial: 1}}); err != nil {
 			t.Fatal(err)
 		}
 		p := k.parts.lock(simPart)
@@ -107,7 +107,7 @@ func TestAnHeirWritesWhatTheDatabaseHasLost(t *testing.T) {
 func TestAwaitRestored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, write := claimedDatabase(t), store.Write{Key: simKeys[0], Edits: []state.Edit{{Name: "d/1", Value: []byte{1}}}}
-		_, saveErr := db.Save(t.Context(), 1, []store.Batch{{Part: simPart, Term: 1, Serial: 1, Writes: []store.Write{write}}})
+		_, saveErr := db.Save(t.Context(), 1, []store.Batch{{Partition: simPart, Term: 1, Serial: 1, Writes: []store.Write{write}}})
 		k := runKeeper(t, db, firstOwner, shard.TableOf(2, firstOwner))
 		err := errors.Join(saveErr, k.parts.AwaitRestored(t.Context(), simPart))
 		if s, _ := k.parts.Peek(simKeys[0]); err != nil || len(s) == 0 {
@@ -118,12 +118,12 @@ func TestAwaitRestored(t *testing.T) {
 
 func TestACopyReportsItsDiskOnlyWhenThatMatters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		keepers, sent := map[envelope.NodeID]*Keeper{}, make(chan func(), 1<<16)
+		keepers, sent := map[envelope.NodeID]*StoreWriter{}, make(chan func(), 1<<16)
 		for _, self := range []envelope.NodeID{firstOwner, heir} {
 			keepers[self] = runKeeperWith(t, storetest.NewFiles(), shard.TableOf(1, firstOwner, heir), PartitionsOptions{Self: self,
 				Store: store.InFiles, Room: func(envelope.NodeID) bool { return true },
 				Send: func(to envelope.NodeID, e *envelope.Envelope) error {
-					m := envelope.Envelope{Kind: e.Kind, Part: e.Part, Key: e.Key, Payload: slices.Clone(e.Payload)}
+					m := envelope.Envelope{Kind: e.Kind, Partition: e.Partition, Key: e.Key, Payload: slices.Clone(e.Payload)}
 					sent <- func() { keepers[to].parts.Receive(self, &m) }
 					return nil
 				}})
@@ -141,7 +141,7 @@ func TestACopyReportsItsDiskOnlyWhenThatMatters(t *testing.T) {
 		}
 		messagesIn(5 * time.Second)
 		var o Outbox
-		policy, change := &Policy{Parts: owner}, state.Sections{"coins": {5}}.Change()
+		policy, change := &Policy{Partitions: owner}, state.Sections{"coins": {5}}.Change()
 		p := owner.lock(simPart)
 		r := p.add(simKeys[0]) // as after a load that has found nothing
 		r.phase, r.base = building, nowhere

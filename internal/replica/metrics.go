@@ -14,7 +14,7 @@ type keeperMetrics struct {
 	written, refused, wentBack prometheus.Counter
 }
 
-func newKeeperMetrics(k *Keeper) *keeperMetrics {
+func newKeeperMetrics(k *StoreWriter) *keeperMetrics {
 	group := metric.Of(k.opt.Registerer, "store")
 	m := &keeperMetrics{
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "gamed", Subsystem: "store", Name: "seconds",

@@ -37,10 +37,10 @@ func (ps *Partitions) await(ctx context.Context, part uint16, isDone func(*parti
 }
 
 // IsShared reports whether all nodes use this store.
-func (k *Keeper) IsShared() bool { return k.parts.opt.Store == store.InDatabase }
+func (k *StoreWriter) IsShared() bool { return k.parts.opt.Store == store.InDatabase }
 
 // Read returns what the store has of an entity that this node owns, and that is not in memory.
-func (k *Keeper) Read(ctx context.Context, key string) (state.Sections, error) {
+func (k *StoreWriter) Read(ctx context.Context, key string) (state.Sections, error) {
 	part := shard.PartitionOf(key)
 	if err := k.parts.await(ctx, part, func(p *partition) bool { return p.reading.isAllowed }); err != nil {
 		return nil, err
@@ -84,7 +84,7 @@ func (ps *Partitions) AwaitStored(ctx context.Context, part uint16, v store.Vers
 }
 
 // Snapshot returns a snapshot of the store that has every change which this node has made so far in some partitions.
-func (k *Keeper) Snapshot(ctx context.Context, parts shard.PartSet) (store.Scanner, error) {
+func (k *StoreWriter) Snapshot(ctx context.Context, parts shard.PartitionSet) (store.Scanner, error) {
 	began := time.Now()
 	var last [shard.Partitions]uint64
 	for p := range k.parts.each {
@@ -124,8 +124,8 @@ func (k *Keeper) Snapshot(ctx context.Context, parts shard.PartSet) (store.Scann
 func (ps *Partitions) Clear(files func() error) (isCleared bool, err error) {
 	t := ps.Table()
 	self := t.MemberOf(ps.opt.Self)
-	counts := func(s shard.Seat) bool { return self == nil || s.Member == self.ID && s.Role != shard.Spare }
-	if t.IsCutOff || slices.ContainsFunc(t.Lines[:], func(l shard.Line) bool { return slices.ContainsFunc(l.Seats, counts) }) {
+	counts := func(s shard.Replica) bool { return self == nil || s.Member == self.ID && s.Role != shard.Spare }
+	if t.IsCutOff || slices.ContainsFunc(t.Assignments[:], func(l shard.Assignment) bool { return slices.ContainsFunc(l.Replicas, counts) }) {
 		return false, nil
 	}
 

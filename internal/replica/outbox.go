@@ -21,8 +21,8 @@ type Router interface {
 
 // Policy is what all outboxes of a node share. Its fields do not change.
 type Policy struct {
-	Router Router
-	Parts  *Partitions
+	Router     Router
+	Partitions *Partitions
 }
 
 // Outbox holds back what an entity sends until every copy has the state behind it, and the store has every durable change in that state. It
@@ -145,7 +145,7 @@ func (o *Outbox) mayCommit(key string) bool {
 // Finish ends the handling of a message. The change goes to the copies and the store. The messages that the entity sent leave, or wait.
 func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 	if o.at == nil {
-		o.attach(policy.Parts, key)
+		o.attach(policy.Partitions, key)
 	}
 
 	p := o.at
@@ -209,7 +209,7 @@ func (o *Outbox) disown(change *state.Change, isDurable bool) {
 // Last sends to a node after everything else that the message sent. Call it after Finish. It copies e only if e has to wait.
 func (o *Outbox) Last(policy *Policy, n envelope.NodeID, e *envelope.Envelope) {
 	if !o.Waits() {
-		policy.Parts.opt.Leave(e, n)
+		policy.Partitions.opt.Leave(e, n)
 		return
 	}
 	p := o.at
@@ -222,7 +222,7 @@ func (o *Outbox) Last(policy *Policy, n envelope.NodeID, e *envelope.Envelope) {
 
 // Restored is called when an entity has been built from the state s, before it changes anything. whole writes its whole state.
 func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole func(*state.Change)) {
-	p := policy.Parts.lock(shard.PartitionOf(key))
+	p := policy.Partitions.lock(shard.PartitionOf(key))
 	defer p.mu.Unlock()
 
 	o.at = p
@@ -273,7 +273,7 @@ func (o *Outbox) Stored() bool {
 // Drop tells the copies that the entity has left memory. If hasState is false, the store forgets it too.
 func (o *Outbox) Drop(policy *Policy, key string, hasState bool) {
 	if o.at == nil {
-		o.attach(policy.Parts, key)
+		o.attach(policy.Partitions, key)
 	}
 
 	p := o.at
@@ -304,7 +304,7 @@ var (
 // Storable returns nil when durable changes of an entity are possible now. Otherwise a durable change must not be started, because it could
 // not be acknowledged.
 func (policy *Policy) Storable(key string) error {
-	p := policy.Parts.lock(shard.PartitionOf(key))
+	p := policy.Partitions.lock(shard.PartitionOf(key))
 	defer p.mu.Unlock()
 	return p.storable()
 }
@@ -333,11 +333,11 @@ type Place struct {
 // PlaceOf returns the current place of a key.
 func (policy *Policy) PlaceOf(key string) Place {
 	part := shard.PartitionOf(key)
-	return Place{policy.Router.Table().PartTerm[part], part}
+	return Place{policy.Router.Table().PartitionTerm[part], part}
 }
 
 // Elsewhere reports whether the partition was taken over since at was recorded. A call that was sent before may then be lost, or its
 // answer.
 func (policy *Policy) Elsewhere(at Place) bool {
-	return at.term != 0 && policy.Router.Table().PartTerm[at.part] != at.term
+	return at.term != 0 && policy.Router.Table().PartitionTerm[at.part] != at.term
 }

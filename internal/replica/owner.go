@@ -92,7 +92,7 @@ const (
 //
 // A new term with the same owner is no take-over: the copies that stay go on in their rounds. A filling node starts again, because a
 // report counts only in its term.
-func (p *partition) lead(t *shard.Table, old *shard.Line) {
+func (p *partition) lead(t *shard.Table, old *shard.Assignment) {
 	if p.owner == nil || p.owner.term != p.line.OwnerTerm || p.owner.isCutOff != t.IsCutOff {
 		p.takeOver(t.IsCutOff)
 	} else if p.line.Term == old.Term {

@@ -31,11 +31,11 @@ type Partitions struct {
 
 	storing storing
 
-	mu         sync.Mutex    // guards what follows; locked after a partition's lock, never before it
-	hungry     shard.PartSet // partitions with followers that need whole states
-	filled     shard.PartSet // partitions whose filling node has everything
-	filledBy   uint64        // the table for which filled is true; 0: one is being installed
-	isReported bool          // opt.Filled knows both
+	mu         sync.Mutex         // guards what follows; locked after a partition's lock, never before it
+	hungry     shard.PartitionSet // partitions with followers that need whole states
+	filled     shard.PartitionSet // partitions whose filling node has everything
+	filledBy   uint64             // the table for which filled is true; 0: one is being installed
+	isReported bool               // opt.Filled knows both
 }
 
 // PartitionsOptions configures Partitions. The functions must not block. They must not call back into Partitions unless their comment says
@@ -61,7 +61,7 @@ type PartitionsOptions struct {
 	// Now returns the time; nil: time.Now.
 	Now func() time.Time
 	// Filled gets all partitions of this node whose filling node has everything, by the table with this number.
-	Filled func(table uint64, parts shard.PartSet)
+	Filled func(table uint64, parts shard.PartitionSet)
 }
 
 // partition is what this node has of one partition.
@@ -72,7 +72,7 @@ type partition struct {
 
 	mu      sync.Mutex // guards what follows
 	role    shard.Role
-	line    shard.Line
+	line    shard.Assignment
 	leader  envelope.NodeID // the owner by this node's table; zero: there is none
 	records map[string]*Record
 	stored  store.Version // the store has every change up to this one, as far as this node knows
@@ -150,7 +150,7 @@ func (ps *Partitions) Install(t *shard.Table) (c Change) {
 		was := p.role
 		old := p.line
 		p.role = roles[p.number]
-		p.line = t.Lines[p.number]
+		p.line = t.Assignments[p.number]
 		p.leader, _ = t.OwnerOf(p.number)
 
 		startsAnew := p.line.StartTerm > before.Term || !t.Follows(before)

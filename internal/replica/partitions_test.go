@@ -168,13 +168,13 @@ func (w *partWorld) newNode(i int) *partNode {
 			})
 		},
 		Wake: func() {},
-		Filled: func(table uint64, parts shard.PartSet) {
+		Filled: func(table uint64, parts shard.PartitionSet) {
 			if parts.Has(simPart) {
 				n.filledBy = table
 			}
 		},
 	})
-	n.pol = &Policy{Parts: n.ps}
+	n.pol = &Policy{Partitions: n.ps}
 	n.install(0)
 	return n
 }
@@ -227,14 +227,14 @@ func (w *partWorld) write(change func(*seats)) {
 	t, owner := *w.latest(), w.seats.owner
 	change(&w.seats)
 	t.Term++
-	line := &t.Lines[simPart]
-	if line.Term, line.Seats = t.Term, nil; w.seats.owner != owner {
+	line := &t.Assignments[simPart]
+	if line.Term, line.Replicas = t.Term, nil; w.seats.owner != owner {
 		line.OwnerTerm = t.Term
 	}
 	name := func(role shard.Role, nodes ...int) {
 		for _, i := range nodes {
 			if i != none {
-				line.Seats = append(line.Seats, shard.Seat{Member: shard.MemberID(i + 1), Role: role})
+				line.Replicas = append(line.Replicas, shard.Replica{Member: shard.MemberID(i + 1), Role: role})
 			}
 		}
 	}

@@ -194,7 +194,7 @@ func FuzzReceive(f *testing.F) {
 	f.Add(uint8(2), (&confirmation{round: round, number: 1}).append(nil))
 	f.Fuzz(func(_ *testing.T, kind uint8, payload []byte) {
 		kinds := []envelope.Kind{envelope.Replicate, envelope.Sync, envelope.Confirm}
-		e := envelope.Envelope{Kind: kinds[kind%3], Part: simPart, Key: simKeys[0], Payload: payload}
+		e := envelope.Envelope{Kind: kinds[kind%3], Partition: simPart, Key: simKeys[0], Payload: payload}
 		copy.ps.Receive(owner.id, &e)
 		owner.ps.Receive(copy.id, &e)
 		clear(owner.w.links)

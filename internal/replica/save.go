@@ -26,7 +26,7 @@ type storing struct {
 	isStopping atomic.Bool // every change is urgent
 
 	mu          sync.Mutex // guards what follows; locked after a partition's lock, never before it
-	due, urgent shard.PartSet
+	due, urgent shard.PartitionSet
 }
 
 // maxUnsaved bounds the changes that a node collects, in bytes. Beyond it, a record only notes that it has to be written whole. So an
@@ -305,10 +305,10 @@ func (ps *Partitions) takeBatches(all bool, behind uint16) (batches []*sealedBat
 	chosen := s.urgent
 	if all {
 		chosen = s.due
-		s.due = shard.PartSet{}
+		s.due = shard.PartitionSet{}
 	}
 
-	s.urgent = shard.PartSet{}
+	s.urgent = shard.PartitionSet{}
 	s.mu.Unlock()
 
 	records := 0
@@ -365,7 +365,7 @@ func (b *sealedBatch) size() (bytes int) {
 
 // forStore decodes a batch. It needs no lock, because a batch does not change once it is taken.
 func (b *sealedBatch) forStore() store.Batch {
-	out := store.Batch{Part: b.part, Erase: b.erase, Term: b.term, Serial: b.serial, After: b.after,
+	out := store.Batch{Partition: b.part, Erase: b.erase, Term: b.term, Serial: b.serial, After: b.after,
 		Writes: make([]store.Write, len(b.records))}
 	for i, u := range b.changes {
 		w := store.Write{Key: b.records[i].key, Version: u.version, IsWhole: u.kind == allChanges, Edits: u.changes.Edits()}

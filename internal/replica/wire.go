@@ -182,7 +182,7 @@ func (r *reader) version() store.Version { return store.Version{Term: r.uint(), 
 
 // sendSync sends a message of kind Sync. If it is lost, the owner starts another round after a while.
 func (p *partition) sendSync(to envelope.NodeID, m *syncMessage) error {
-	return p.all.opt.Send(to, &envelope.Envelope{Kind: envelope.Sync, Part: p.number, Payload: envelope.Marshal(m)})
+	return p.all.opt.Send(to, &envelope.Envelope{Kind: envelope.Sync, Partition: p.number, Payload: envelope.Marshal(m)})
 }
 
 // outgoing has the envelopes of updates and confirmations, with the memory for their payloads.
@@ -191,7 +191,7 @@ var outgoing = sync.Pool{New: func() any { return new(envelope.Envelope) }}
 // sendOutgoing sends an envelope of outgoing, and gives it back.
 func (p *partition) sendOutgoing(to envelope.NodeID, e *envelope.Envelope) error {
 	defer outgoing.Put(e)
-	e.Part = p.number
+	e.Partition = p.number
 	err := p.all.opt.Send(to, e)
 	e.Key = ""
 	e.Payload = e.Payload[:0]

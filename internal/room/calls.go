@@ -18,7 +18,7 @@ import (
 const loneHistory = 1 << 10
 
 // called handles a call or cast of a player, or of another room.
-func (h *Home) called(w *shard.Worker, e *envelope.Envelope) {
+func (h *Entity) called(w *shard.Worker, e *envelope.Envelope) {
 	refusal := h.Quarantined(w)
 	if h.game == nil {
 		refusal = &noTopic
@@ -60,7 +60,7 @@ func (h *Home) called(w *shard.Worker, e *envelope.Envelope) {
 
 // execute lets the room handle a call, and executes the effects. flags say whether the caller is a member
 // now, or has ceased to be one.
-func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message) (answer part.Answer, flags envelope.Flags, deferred bool) {
+func (h *Entity) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message) (answer part.Answer, flags envelope.Flags, deferred bool) {
 	h.beginCall(w, e, m)
 	out := h.Call(w, h.game, false)
 	acted := out.Changed || len(out.Effects) > 0
@@ -122,7 +122,7 @@ func (h *Home) execute(w *shard.Worker, e *envelope.Envelope, m *part.Message) (
 }
 
 // beginCall prepares the context for a call or cast.
-func (h *Home) beginCall(w *shard.Worker, e *envelope.Envelope, m *part.Message) {
+func (h *Entity) beginCall(w *shard.Worker, e *envelope.Envelope, m *part.Message) {
 	f := h.Begin(w, h.game)
 	h.members.cause = e
 	f.Message = m
@@ -138,14 +138,14 @@ func (h *Home) beginCall(w *shard.Worker, e *envelope.Envelope, m *part.Message)
 }
 
 // trimIfAlone shortens the history if this session is the room's only member, see loneHistory.
-func (h *Home) trimIfAlone(player, session string) {
+func (h *Entity) trimIfAlone(player, session string) {
 	if h.members.Len() == 1 && h.member(player, session) != nil {
 		h.stream.Trim(&h.local.Change, loneHistory)
 	}
 }
 
 // withOffset completes the answer to join. Without an offset the client cannot say where to resume, and loses the pushes of that time.
-func (h *Home) withOffset(answer part.Payload, player string, isNew bool) part.Payload {
+func (h *Entity) withOffset(answer part.Payload, player string, isNew bool) part.Payload {
 	if f := answer.Fields(); f.Has("offset") {
 		return answer
 	}
@@ -170,7 +170,7 @@ func changed(e *envelope.Envelope) envelope.Flags {
 
 // reply answers a call. The answer goes to the player's entity, which knows the client. It also tells the entity whether the player is a
 // member. A cast is answered only if it changed that.
-func (h *Home) reply(e *envelope.Envelope, a part.Answer, flags envelope.Flags) {
+func (h *Entity) reply(e *envelope.Envelope, a part.Answer, flags envelope.Flags) {
 	if e.Kind != envelope.Call && flags == 0 || e.From == "" {
 		return
 	}
@@ -190,7 +190,7 @@ func (h *Home) reply(e *envelope.Envelope, a part.Answer, flags envelope.Flags) 
 }
 
 // mark adds to an answer whether the player is a member, and which socket gets the stream: the player may have another socket by now.
-func (h *Home) mark(r *envelope.Envelope, m *member) {
+func (h *Entity) mark(r *envelope.Envelope, m *member) {
 	if m != nil {
 		r.Flags = r.Flags&^envelope.FlagLeft | envelope.FlagJoined
 		r.Conn = m.conn
@@ -200,7 +200,7 @@ func (h *Home) mark(r *envelope.Envelope, m *member) {
 
 // busy refuses a call because the copy is far behind. The answer bypasses the outbox, which waits for the copy, and says nothing of
 // the membership.
-func (h *Home) busy(e *envelope.Envelope) {
+func (h *Entity) busy(e *envelope.Envelope) {
 	if e.Kind != envelope.Call || e.From == "" {
 		h.deps.Metrics.Lost.Inc()
 		return
@@ -210,7 +210,7 @@ func (h *Home) busy(e *envelope.Envelope) {
 }
 
 // member returns the player's membership in this session, or nil.
-func (h *Home) member(key, session string) *member {
+func (h *Entity) member(key, session string) *member {
 	name, ok := envelope.PlayerOf(key)
 	if m := h.members.byName[name]; ok && m != nil && session != "" && m.session == session {
 		return m
@@ -219,7 +219,7 @@ func (h *Home) member(key, session string) *member {
 }
 
 // answerLater answers a call whose answer the handler had deferred.
-func (h *Home) answerLater(to part.ReplyTo, a part.Answer) {
+func (h *Entity) answerLater(to part.ReplyTo, a part.Answer) {
 	if to.Ref == 0 {
 		return
 	}

@@ -17,7 +17,7 @@ import (
 type collect struct {
 	attempt uint64
 	term    uint64 // the OwnerTerm of the table by which all nodes were asked
-	have    shard.PartSet
+	have    shard.PartitionSet
 	sum     part.Tally
 	missing part.Uncounted
 	answers int
@@ -41,7 +41,7 @@ const (
 // number of the old home, so it goes on far behind it.
 const attemptsApart = 1 << 32
 
-func (h *Home) collect(w *shard.Worker, round string) {
+func (h *Entity) collect(w *shard.Worker, round string) {
 	if h.rounds == nil {
 		h.rounds = map[string]*collect{}
 	}
@@ -58,7 +58,7 @@ const settleMost = 5 * time.Second
 
 // settling asks all nodes whether their sockets have such open calls. A node answers when there are none. When all have answered, the home
 // asks for the sum.
-func (h *Home) settling(w *shard.Worker, round string) {
+func (h *Entity) settling(w *shard.Worker, round string) {
 	h.attempt++
 	c, t := h.rounds[round], h.deps.Replica.Router.Table()
 	*c = collect{attempt: h.attempt, term: t.OwnerTerm, settle: c.settle, again: earlier(c.settle, w.Now().Add(collectEvery))}
@@ -67,12 +67,12 @@ func (h *Home) settling(w *shard.Worker, round string) {
 	}
 }
 
-func (h *Home) attemptAt(round string) tally.Attempt {
+func (h *Entity) attemptAt(round string) tally.Attempt {
 	return tally.Attempt{Topic: h.topic, Round: round, Number: h.attempt}
 }
 
 // settled counts the nodes that have no such call.
-func (h *Home) settled(w *shard.Worker, m *tally.Settled) {
+func (h *Entity) settled(w *shard.Worker, m *tally.Settled) {
 	c := h.rounds[m.Round]
 	if c == nil || c.attempt != m.Number || c.settle.IsZero() {
 		return
@@ -86,7 +86,7 @@ func (h *Home) settled(w *shard.Worker, m *tally.Settled) {
 
 // ask begins a new attempt: it asks every node for its sum. A node closes the round when it is asked for the first time. If an attempt is
 // not complete in time, its sums are thrown away and all nodes are asked again.
-func (h *Home) ask(w *shard.Worker, round string, wait time.Duration) {
+func (h *Entity) ask(w *shard.Worker, round string, wait time.Duration) {
 	h.attempt++
 	c, t := h.rounds[round], h.deps.Replica.Router.Table()
 	*c = collect{attempt: h.attempt, term: t.OwnerTerm, begun: w.Now(), wait: wait, again: w.Now().Add(wait), failedAt: c.failedAt,
@@ -105,7 +105,7 @@ func (h *Home) ask(w *shard.Worker, round string, wait time.Duration) {
 // askAgain begins another attempt for the rounds that are due, or for all rounds. First it sends the room's notices again. The reason: a
 // player's owner may have died or moved with a notice on its way, or with additions that had no copy. The player part can then make up for
 // it before the round closes.
-func (h *Home) askAgain(w *shard.Worker, all bool) {
+func (h *Entity) askAgain(w *shard.Worker, all bool) {
 	if len(h.rounds) == 0 { // sorting allocates, and each tick comes here
 		return
 	}
@@ -145,7 +145,7 @@ func (h *Home) askAgain(w *shard.Worker, all bool) {
 }
 
 // tallied handles a node's sum. Only sums by the home's own table count each player exactly once, so others are not used.
-func (h *Home) tallied(w *shard.Worker, m *tally.Tallied) {
+func (h *Entity) tallied(w *shard.Worker, m *tally.Tallied) {
 	round := m.Attempt.Round
 	c := h.rounds[round]
 	if c == nil || c.attempt != m.Attempt.Number || h.Quarantine.Left(w.Now()) > 0 {
@@ -180,8 +180,8 @@ func (h *Home) tallied(w *shard.Worker, m *tally.Tallied) {
 
 // isComplete reports whether the game gets the sum now. It does if the sum has all partitions. An impatient game also gets a sum that lacks
 // only partitions without an owner, and learns who was not counted. A node that is merely slow is always waited for.
-func (h *Home) isComplete(now time.Time, c *collect) bool {
-	var silent shard.PartSet
+func (h *Entity) isComplete(now time.Time, c *collect) bool {
+	var silent shard.PartitionSet
 	members := 0
 	for p := range uint16(shard.Partitions) {
 		if c.have.Has(p) {
@@ -209,7 +209,7 @@ func (h *Home) isComplete(now time.Time, c *collect) bool {
 	return true
 }
 
-func (h *Home) patience() time.Duration {
+func (h *Entity) patience() time.Duration {
 	if h.game != nil {
 		if r, ok := h.game.Impl.(part.Impatient); ok {
 			return r.Patience()

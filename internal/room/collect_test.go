@@ -16,7 +16,7 @@ import (
 )
 
 // third returns the third of the partitions that node n owns in these tests.
-func third(n int) (have shard.PartSet) {
+func third(n int) (have shard.PartitionSet) {
 	for p := range shard.Partitions {
 		if p%3 == n {
 			have.Add(uint16(p))
@@ -26,7 +26,7 @@ func third(n int) (have shard.PartSet) {
 }
 
 // tallied makes a node's answer: n in slot 0, and a name.
-func tallied(asked sent, term uint64, have shard.PartSet, n int64, name string) envelope.Envelope {
+func tallied(asked sent, term uint64, have shard.PartitionSet, n int64, name string) envelope.Envelope {
 	sum := part.Tally{Best: []part.Scored{{Player: name}}}
 	sum.Slots[0] = n
 	return *envelope.Pack(key, &tally.Tallied{Attempt: collectOf(asked).Attempt, OwnerTerm: term, Covers: have, Sum: sum})
@@ -171,7 +171,7 @@ func TestSumsOfDifferentTablesAreNotMixed(t *testing.T) {
 		}
 		next := tableOf(2, here, copyNode, far)
 		r.set(func() { r.table = next })
-		r.home(func(w *shard.Worker, h *Home) { h.Rebase(w, func(envelope.NodeID) bool { return true }) })
+		r.home(func(w *shard.Worker, h *Entity) { h.Rebase(w, func(envelope.NodeID) bool { return true }) })
 		again := r.askedAgain()
 		if len(again) != 3 || collectOf(again[0]).Attempt.Number == collectOf(first[0]).Attempt.Number {
 			t.Fatalf("the new table makes it ask again: %+v", again)
@@ -258,7 +258,7 @@ func TestNoticesAreToldAgainWhenTheTableChanges(t *testing.T) {
 			}
 			return out
 		}
-		r.home(func(w *shard.Worker, h *Home) { h.Rebase(w, func(envelope.NodeID) bool { return true }) })
+		r.home(func(w *shard.Worker, h *Entity) { h.Rebase(w, func(envelope.NodeID) bool { return true }) })
 		if got := numbers(r.drain()); len(got) != 2 || got[0] != 1 || got[1] != 2 {
 			t.Fatalf("told again %v", got)
 		}
@@ -286,7 +286,7 @@ func TestNoticesAreToldAgainWhenTheTableChanges(t *testing.T) {
 		time.Sleep(2 * noticeFor)
 		synctest.Wait()
 		next.drain()
-		next.home(func(w *shard.Worker, h *Home) { h.Rebase(w, func(envelope.NodeID) bool { return true }) })
+		next.home(func(w *shard.Worker, h *Entity) { h.Rebase(w, func(envelope.NodeID) bool { return true }) })
 		if got := numbers(next.drain()); len(got) != 0 {
 			t.Fatalf("old news: %v", got)
 		}
@@ -298,7 +298,7 @@ func TestWhatIsOnItsWayIsAskedForSoon(t *testing.T) {
 		asked := r.collects()
 		r.post(tallied(asked[0], 1, third(0), 1, "a"))
 		r.post(tallied(asked[0], 1, third(1), 10, "b"))
-		r.post(tallied(asked[0], 1, shard.PartSet{}, 0, "c"))
+		r.post(tallied(asked[0], 1, shard.PartitionSet{}, 0, "c"))
 		time.Sleep(collectSoon + 2*time.Millisecond)
 		if again := r.askedAgain(); len(again) != 3 {
 			t.Fatalf("asked again %+v", again)

@@ -19,7 +19,7 @@ import (
 type moves struct{ joined, left string }
 
 // host is the room as its entity.Runtime sees it.
-type host struct{ home *Home }
+type host struct{ home *Entity }
 
 var noTopic = part.Failed(protocol.CodeNotFound, -1, "no such topic")
 
@@ -111,7 +111,7 @@ func (o host) Life(isWatched bool) uint64 {
 func (o host) Record(c *state.Change) { o.home.whole(c) }
 
 // remove finishes the end of a membership that the handler has asked for.
-func (h *Home) remove(now time.Time, name string) {
+func (h *Entity) remove(now time.Time, name string) {
 	m := h.members.gone(name)
 	if m == nil {
 		return
@@ -128,7 +128,7 @@ func (h *Home) remove(now time.Time, name string) {
 }
 
 // join gives a new member the stream from here on.
-func (h *Home) join(now time.Time, name string) {
+func (h *Entity) join(now time.Time, name string) {
 	for {
 		old := h.members.gone(name) // the player was a member in an earlier session, or left and joined again in the same handler
 		if old == nil {
@@ -150,7 +150,7 @@ func (h *Home) join(now time.Time, name string) {
 }
 
 // leave ends a member's stream. tell is set when the player's entity does not know yet that the membership ended.
-func (h *Home) leave(m *member, tell bool) {
+func (h *Entity) leave(m *member, tell bool) {
 	h.detach(m)
 	h.forget(m)
 	h.views.hasChanged = h.views.isSynced
@@ -159,7 +159,7 @@ func (h *Home) leave(m *member, tell bool) {
 	}
 }
 
-func (h *Home) broadcast(w *shard.Worker, event string, payload part.Payload) {
+func (h *Entity) broadcast(w *shard.Worker, event string, payload part.Payload) {
 	frame := protocol.AppendPush(nil, h.topic, h.stream.Offset()+1, event, entity.Plain(payload))
 	h.stream.Push(&h.local.Change, frame)
 	h.deps.Metrics.Broadcasts.Inc()
@@ -171,14 +171,14 @@ func (h *Home) broadcast(w *shard.Worker, event string, payload part.Payload) {
 // push shows the gap; this message does.
 const confirmAfter = time.Second
 
-func (h *Home) confirmAt(at time.Time) {
+func (h *Entity) confirmAt(at time.Time) {
 	if h.confirm.IsZero() || at.Before(h.confirm) {
 		h.confirm = at
 	}
 }
 
 // toNodes sends to every node that has members' sockets.
-func (h *Home) toNodes(e *envelope.Envelope) {
+func (h *Entity) toNodes(e *envelope.Envelope) {
 	for n := range h.nodes {
 		h.Outbox.ToNode(n, e)
 	}
@@ -186,7 +186,7 @@ func (h *Home) toNodes(e *envelope.Envelope) {
 
 // attach tells the relay on the member's gateway to give the stream from here on to the member's socket, after the frames in replay. hold
 // is 0 or envelope.FlagHold.
-func (h *Home) attach(name string, replay [][]byte, hold envelope.Flags) {
+func (h *Entity) attach(name string, replay [][]byte, hold envelope.Flags) {
 	m := h.members.byName[name]
 	if m == nil || m.conn == 0 {
 		return
@@ -222,7 +222,7 @@ func (h *Home) attach(name string, replay [][]byte, hold envelope.Flags) {
 }
 
 // countSocket notes that a member's socket gets the stream.
-func (h *Home) countSocket(m *member) {
+func (h *Entity) countSocket(m *member) {
 	if h.nodes == nil {
 		h.nodes = map[envelope.NodeID]int{}
 	}
@@ -233,7 +233,7 @@ func (h *Home) countSocket(m *member) {
 
 // Refused handles an envelope that could not be sent. An Attach or Detach is sent again soon. A relay that did not get a push is soon told
 // the stream's position, and asks for the push.
-func (h *Home) Refused(w *shard.Worker, e *envelope.Envelope) {
+func (h *Entity) Refused(w *shard.Worker, e *envelope.Envelope) {
 	h.deps.Metrics.Lost.Inc()
 	switch e.Kind {
 	case envelope.Push, envelope.Position, envelope.Skip:
@@ -274,7 +274,7 @@ type late struct {
 // lateEvery is the pause between two tries to tell the gateways of late members.
 const lateEvery = 200 * time.Millisecond
 
-func (h *Home) attachLate(w *shard.Worker) {
+func (h *Entity) attachLate(w *shard.Worker) {
 	list := h.late
 	h.late = nil
 	for _, l := range list {
@@ -302,7 +302,7 @@ func (h *Home) attachLate(w *shard.Worker) {
 	}
 }
 
-func (h *Home) detach(m *member) {
+func (h *Entity) detach(m *member) {
 	if !m.attached {
 		return
 	}
@@ -314,12 +314,12 @@ func (h *Home) detach(m *member) {
 	h.detachFrom(m.node, m.name, m.conn)
 }
 
-func (h *Home) detachFrom(node envelope.NodeID, name string, conn uint64) {
+func (h *Entity) detachFrom(node envelope.NodeID, name string, conn uint64) {
 	h.Outbox.ToNode(node, new(h.source().Detach(name, node, conn)))
 }
 
 // sessionEnded removes a player whose session has ended.
-func (h *Home) sessionEnded(w *shard.Worker, player, session string) {
+func (h *Entity) sessionEnded(w *shard.Worker, player, session string) {
 	if m := h.member(player, session); m != nil {
 		h.members.begin(nil)
 		h.members.drop(m)
@@ -329,7 +329,7 @@ func (h *Home) sessionEnded(w *shard.Worker, player, session string) {
 }
 
 // tellLeft tells the room that a membership ended.
-func (h *Home) tellLeft(w *shard.Worker, m *member) {
+func (h *Entity) tellLeft(w *shard.Worker, m *member) {
 	entity.Invoke(&h.Runtime, w, h.game, func(r part.Leaver, c *part.Context) {
 		h.members.left = append(h.members.left, m) // so that the game can ask for the group
 		r.Left(c, m.name)
@@ -337,7 +337,7 @@ func (h *Home) tellLeft(w *shard.Worker, m *member) {
 }
 
 // dropped tells the room that a member's socket ended, unless the member has another one by now.
-func (h *Home) dropped(w *shard.Worker, gone *membership.Dropped) {
+func (h *Entity) dropped(w *shard.Worker, gone *membership.Dropped) {
 	m := h.member(gone.Player, gone.Session)
 	if m == nil || m.away {
 		return
@@ -354,7 +354,7 @@ func (h *Home) dropped(w *shard.Worker, gone *membership.Dropped) {
 }
 
 // resume continues a member's stream at another connection.
-func (h *Home) resume(w *shard.Worker, e *envelope.Envelope, ask *membership.Resume) {
+func (h *Entity) resume(w *shard.Worker, e *envelope.Envelope, ask *membership.Resume) {
 	m := h.member(e.From, ask.Session)
 	if m == nil {
 		h.Outbox.Route(new(e.Reply(part.Failed(protocol.CodeNotFound, -1, "no member"))))
@@ -412,7 +412,7 @@ func (h *Home) resume(w *shard.Worker, e *envelope.Envelope, ask *membership.Res
 }
 
 // isViewFiltered reports whether the game's player part has a word in the answer to join. Then the room cannot push "state" by itself.
-func (h *Home) isViewFiltered() bool {
+func (h *Entity) isViewFiltered() bool {
 	_, id, _ := protocol.SplitTopic(h.topic)
 	if create := h.game.Game().Player; create != nil {
 		joiner, ok := create(id).(part.Joiner)
@@ -430,7 +430,7 @@ func bytesOf(frames [][]byte) (size int) {
 
 // resync sends a relay the pushes after an offset, as far as the history reaches. If the node has no members' sockets any more, its relay
 // has missed that. It is told to forget those that it has.
-func (h *Home) resync(w *shard.Worker, node envelope.NodeID, after uint64) {
+func (h *Entity) resync(w *shard.Worker, node envelope.NodeID, after uint64) {
 	if h.nodes[node] == 0 {
 		h.Outbox.ToNode(node, h.source().RollCall(node, &stream.RollCall{Offset: h.stream.Offset()}))
 		return
@@ -450,7 +450,7 @@ func (h *Home) resync(w *shard.Worker, node envelope.NodeID, after uint64) {
 }
 
 // CloseRoom ends every membership. Operators ask for it.
-func (h *Home) CloseRoom(w *shard.Worker) {
+func (h *Entity) CloseRoom(w *shard.Worker) {
 	h.start()
 	defer h.finish(w)
 	for _, m := range h.putOut(w.Now()) {
@@ -460,7 +460,7 @@ func (h *Home) CloseRoom(w *shard.Worker) {
 }
 
 // putOut ends every membership and returns the former members.
-func (h *Home) putOut(now time.Time) []*member {
+func (h *Entity) putOut(now time.Time) []*member {
 	h.members.begin(nil)
 	h.members.compact()
 	all := slices.Clone(h.members.order)

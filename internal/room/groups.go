@@ -106,7 +106,7 @@ func audiencesOf(members []*member) (list []audience) {
 }
 
 // noteNamed notes that a member was sent a push that no resume replays. The room never learns whether it has arrived.
-func (h *Home) noteNamed(m *member) {
+func (h *Entity) noteNamed(m *member) {
 	if !m.isNamed && h.members.byName[m.name] == m {
 		m.isNamed = true
 		h.recordMember(m)
@@ -114,7 +114,7 @@ func (h *Home) noteNamed(m *member) {
 }
 
 // announce sends a push outside the stream.
-func (h *Home) announce(f *part.Effect) {
+func (h *Entity) announce(f *part.Effect) {
 	from := len(h.local.frames)
 	h.local.frames = protocol.AppendPush(h.local.frames, h.topic, 0, f.Event, entity.Plain(f.Payload))
 	e := h.source().Announce(h.local.frames[from:], f.Name)

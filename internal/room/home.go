@@ -1,6 +1,6 @@
 // Package room runs the rooms of games: who is a member, what the room's game does, and how its pushes reach the members' sockets.
 //
-// A room's [Home] is an entity on the node that owns the room's key; it has the members and the game's state. On every node with
+// A room's [Entity] is an entity on the node that owns the room's key; it has the members and the game's state. On every node with
 // members' sockets, a relay (package gateway/relay) gives the room's stream to these sockets. A typical sequence:
 //
 //	home:  Handle(Call)    Ann calls join. The game takes her in, so the home sends Attach to the node of her socket
@@ -44,8 +44,8 @@ type Local struct {
 	differ delta.Differ
 }
 
-// Home is the entity of one room.
-type Home struct {
+// Entity is the entity of one room.
+type Entity struct {
 	entity.Runtime
 
 	deps      *Deps
@@ -83,8 +83,8 @@ type Home struct {
 }
 
 // New makes the home of a room's key.
-func New(d *Deps, l *Local, key string) *Home {
-	h := &Home{deps: d, local: l, topic: envelope.TopicOf(key)}
+func New(d *Deps, l *Local, key string) *Entity {
+	h := &Entity{deps: d, local: l, topic: envelope.TopicOf(key)}
 	h.Init(&d.Deps, &l.Local, key, host{h})
 	name, id, _ := protocol.SplitTopic(h.topic)
 	g := d.Games[name]
@@ -101,7 +101,7 @@ func New(d *Deps, l *Local, key string) *Home {
 }
 
 // Handle implements shard.Entity.
-func (h *Home) Handle(w *shard.Worker, e *envelope.Envelope) {
+func (h *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	if h.joinsLater(w, e) {
 		return
 	}
@@ -148,13 +148,13 @@ func (h *Home) Handle(w *shard.Worker, e *envelope.Envelope) {
 }
 
 // start prepares for one message. finish records what the message changed, sends what it produced, and asks for the next wake-up.
-func (h *Home) start() {
+func (h *Entity) start() {
 	h.Start()
 	h.local.frames = h.local.frames[:0]
 	h.dirty = 0
 }
 
-func (h *Home) finish(w *shard.Worker) {
+func (h *Entity) finish(w *shard.Worker) {
 	h.CloseIfAsked(w)
 	h.sendViews(w)
 	h.resendIfBusy(w)
@@ -178,7 +178,7 @@ func (h *Home) finish(w *shard.Worker) {
 }
 
 // Wake implements shard.Entity: it does everything whose time has come.
-func (h *Home) Wake(w *shard.Worker) {
+func (h *Entity) Wake(w *shard.Worker) {
 	h.executeJoins(w)
 	h.start()
 	h.RunDue(w)
@@ -209,7 +209,7 @@ func (h *Home) Wake(w *shard.Worker) {
 	h.evictIfVacant(w)
 }
 
-func (h *Home) arm(w *shard.Worker) {
+func (h *Entity) arm(w *shard.Worker) {
 	for _, c := range h.rounds {
 		w.WakeAt(c.again)
 	}
@@ -232,7 +232,7 @@ func (h *Home) arm(w *shard.Worker) {
 }
 
 // Idle implements shard.Entity: it reports whether the room can leave memory without losing anything.
-func (h *Home) Idle(w *shard.Worker) bool {
+func (h *Entity) Idle(w *shard.Worker) bool {
 	if h.hasState() {
 		return !h.active() && h.Outbox.Stored()
 	}
@@ -240,48 +240,48 @@ func (h *Home) Idle(w *shard.Worker) bool {
 }
 
 // active reports whether the room has members, or something still has to happen in it.
-func (h *Home) active() bool {
+func (h *Entity) active() bool {
 	return h.members.Len() > 0 || len(h.rounds) > 0 || h.HasWork()
 }
 
 // empty reports whether the room has no state that the copy should have.
-func (h *Home) empty() bool { return !h.active() && !h.hasState() }
+func (h *Entity) empty() bool { return !h.active() && !h.hasState() }
 
 // Left implements shard.Entity.
-func (h *Home) Left(*shard.Worker) {
+func (h *Entity) Left(*shard.Worker) {
 	h.Outbox.Drop(h.deps.Replica, h.Key, h.hasState())
 }
 
 // Moved implements shard.Entity.
-func (h *Home) Moved(w *shard.Worker) {
+func (h *Entity) Moved(w *shard.Worker) {
 	h.list(Status{})
 	h.Runtime.Moved(w)
 }
 
 // hasState reports whether the game has committed state.
-func (h *Home) hasState() bool { return h.game != nil && h.game.IsKept }
+func (h *Entity) hasState() bool { return h.game != nil && h.game.IsKept }
 
 // there reports whether the room exists for its watchers: it has members, state, timers or rounds.
-func (h *Home) there() bool {
+func (h *Entity) there() bool {
 	return h.hasState() || h.members.Len()+h.Timers.Len()+len(h.rounds) > 0
 }
 
 // Banned implements shard.Entity.
-func (h *Home) Banned(w *shard.Worker) {
+func (h *Entity) Banned(w *shard.Worker) {
 	h.start()
 	h.ReportQuarantine()
 	h.finish(w)
 }
 
 // Members returns the members in the order in which they joined.
-func (h *Home) Members() []string { return slices.Collect(h.members.Each) }
+func (h *Entity) Members() []string { return slices.Collect(h.members.Each) }
 
 // EndLetter is entity.Runtime.EndLetter as a message of its own.
-func (h *Home) EndLetter(w *shard.Worker, id uint64, isRetry bool) error {
+func (h *Entity) EndLetter(w *shard.Worker, id uint64, isRetry bool) error {
 	h.start()
 	defer h.finish(w)
 	return h.Runtime.EndLetter(w, id, isRetry)
 }
 
 // Tables returns the room's tables and boards. The caller must not change them.
-func (h *Home) Tables() *keyed.Set { return &h.entries }
+func (h *Entity) Tables() *keyed.Set { return &h.entries }

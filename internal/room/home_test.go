@@ -263,7 +263,7 @@ func TestAHandlerThatFailsChangesNothing(t *testing.T) {
 			t.Fatalf("in quarantine: %s", a.Event)
 		}
 		var whole state.Change
-		r.home(func(_ *shard.Worker, h *Home) { h.Whole(&whole) })
+		r.home(func(_ *shard.Worker, h *Entity) { h.Whole(&whole) })
 		next := r.successor(whole.Sections()) // a replacement does not end the quarantine
 		defer next.workers.Close()
 		if _, a = next.as("ann", "who", nil); a.Event != string(protocol.CodeUnavailable) || !slices.Equal(next.banned, []string{key}) {
@@ -377,14 +377,14 @@ func TestEveryCallOfARoomIsAnswered(t *testing.T) {
 
 func (r *rig) position() (n uint64) {
 	r.t.Helper()
-	r.home(func(_ *shard.Worker, h *Home) { n = h.stream.Offset() })
+	r.home(func(_ *shard.Worker, h *Entity) { n = h.stream.Offset() })
 	return n
 }
 
 func TestCallsToDeadNodesFail(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "ask", part.NewMap().Int("times", 2).Payload())
-		r.home(func(w *shard.Worker, h *Home) { h.Rebase(w, func(n envelope.NodeID) bool { return n != here }) })
+		r.home(func(w *shard.Worker, h *Entity) { h.Rebase(w, func(n envelope.NodeID) bool { return n != here }) })
 		if n := r.position(); n != 2 {
 			t.Fatalf("%d were answered", n)
 		}
@@ -405,7 +405,7 @@ func TestCloseRoom(t *testing.T) {
 		for _, name := range []string{"ann", "bob"} {
 			r.ok(name, "join", nil)
 		}
-		r.home(func(w *shard.Worker, h *Home) { h.CloseRoom(w) })
+		r.home(func(w *shard.Worker, h *Entity) { h.CloseRoom(w) })
 		if told := len(r.of(envelope.Removed)); told != 2 {
 			t.Fatalf("%d members were told", told)
 		}
@@ -418,7 +418,7 @@ func TestNoSuchRoom(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		e := call("ann", 1, "join", nil)
 		e.Key = "nogame/x"
-		e.Part = shard.PartitionOf(e.Key)
+		e.Partition = shard.PartitionOf(e.Key)
 		if err := r.workers.Post(&e); err != nil {
 			t.Fatal(err)
 		}

@@ -99,7 +99,7 @@ func (w *tallyWorld) answer(player int) {
 	part, value := uint16(player%shard.Partitions), 1+w.random.Int64N(1<<30)
 	id, _ := w.table.OwnerOf(part)
 	n := w.install(id)
-	if n.set.Begin(); !n.set.Add(time.Now(), tally.Place{Part: part, Term: n.table.PartTerm[part]}, topic, "r", 0, value) {
+	if n.set.Begin(); !n.set.Add(time.Now(), tally.Origin{Partition: part, Term: n.table.PartitionTerm[part]}, topic, "r", 0, value) {
 		w.refused++
 		return
 	}
@@ -114,9 +114,9 @@ func (w *tallyWorld) crash() {
 	delete(w.nodes, old.Nodes[dead])
 	t := tableOf(old.Term+1, slices.Delete(slices.Clone(old.Nodes), dead, dead+1)...)
 	for p, owner := range old.Owner {
-		switch t.Owner[p], t.PartTerm[p] = owner, old.PartTerm[p]; {
+		switch t.Owner[p], t.PartitionTerm[p] = owner, old.PartitionTerm[p]; {
 		case int(owner) == dead:
-			t.Owner[p], t.PartTerm[p] = uint16(w.random.IntN(len(t.Nodes))), t.Term
+			t.Owner[p], t.PartitionTerm[p] = uint16(w.random.IntN(len(t.Nodes))), t.Term
 		case int(owner) > dead:
 			t.Owner[p]--
 		}
@@ -128,7 +128,7 @@ func (w *tallyWorld) crash() {
 func (w *tallyWorld) install(id envelope.NodeID) *simNode {
 	n := w.nodes[id]
 	for p := 0; p < shard.Partitions && n.table != w.table; p++ {
-		if owner, _ := w.table.OwnerOf(uint16(p)); owner != id || w.table.PartTerm[p] <= n.table.Term {
+		if owner, _ := w.table.OwnerOf(uint16(p)); owner != id || w.table.PartitionTerm[p] <= n.table.Term {
 			continue
 		}
 		for player := p; player < simPlayers; player += shard.Partitions {
@@ -195,7 +195,7 @@ func (w *tallyWorld) handle(s sent, mayLag bool) []envelope.Envelope {
 	if !n.gate.Close(time.Now(), topic, a.Round, a.Number, n.table.Term, nil) {
 		return nil
 	}
-	var have shard.PartSet
+	var have shard.PartitionSet
 	for p := range uint16(shard.Partitions) {
 		if owner, _ := n.table.OwnerOf(p); owner == s.node {
 			have.Add(p)

@@ -67,7 +67,7 @@ func TestTheEndOfARoomIsTold(t *testing.T) {
 		next.ok("ann", "say", nil) // from now on the room has state
 		next.post(watchBy("player/zoe", 6, 0))
 		next.wantTold("")
-		next.home(func(w *shard.Worker, h *Home) { w.With(key, func(shard.Entity) { h.CloseRoom(w) }) })
+		next.home(func(w *shard.Worker, h *Entity) { w.With(key, func(shard.Entity) { h.CloseRoom(w) }) })
 		next.wantTold(part.DownClosed)
 	})
 }

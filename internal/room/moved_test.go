@@ -38,7 +38,7 @@ func TestCallsOfRoomsAreAnsweredAfterAReplacement(t *testing.T) {
 				next.post(envelope.Envelope{Kind: envelope.Reply, Ref: asked[0].Ref, Event: string(protocol.CodeOK), Payload: part.EmptyMap})
 				time.Sleep(10 * time.Millisecond)
 				var heard []string
-				next.home(func(_ *shard.Worker, h *Home) {
+				next.home(func(_ *shard.Worker, h *Entity) {
 					for _, f := range h.stream.Frames() {
 						p, _ := protocol.ParsePush(f[protocol.LengthSize:])
 						fields := part.Payload(p.Payload).Fields()

@@ -36,7 +36,7 @@ const (
 
 // notify sends a notice to every node that owns members. If the game collects a round afterwards, each node gets the notice before the
 // request for its sum. So the sum has everything that the player parts did on hearing the notice.
-func (h *Home) notify(now time.Time, event string, payload part.Payload) {
+func (h *Entity) notify(now time.Time, event string, payload part.Payload) {
 	n := &h.notices
 	n.last = max(n.last+1, n.least)
 	h.dirty |= dirtyNotices
@@ -58,7 +58,7 @@ func (n *notices) add(item notice, drop func(notice)) {
 }
 
 // tell sends one notice to the owners of the members.
-func (h *Home) tell(item *notice) {
+func (h *Entity) tell(item *notice) {
 	e := envelope.Pack("", &item.Notice)
 	for n := range h.owners(h.deps.Replica.Router.Table()) {
 		h.Outbox.ToNode(n, e)
@@ -66,7 +66,7 @@ func (h *Home) tell(item *notice) {
 }
 
 // owners returns the nodes that own members.
-func (h *Home) owners(t *shard.Table) map[envelope.NodeID]bool {
+func (h *Entity) owners(t *shard.Table) map[envelope.NodeID]bool {
 	all := map[envelope.NodeID]bool{}
 	for part := range h.members.parts {
 		if n, ok := t.OwnerOf(part); ok {
@@ -78,7 +78,7 @@ func (h *Home) owners(t *shard.Table) map[envelope.NodeID]bool {
 
 // retell sends the notices again that some members may not have heard. A round that is being collected waits until all members have heard
 // the last notice. So this one is sent again however old it is.
-func (h *Home) retell(now time.Time) {
+func (h *Entity) retell(now time.Time) {
 	for i := range h.notices.kept {
 		if item := &h.notices.kept[i]; now.Sub(item.at) < noticeFor || len(h.rounds) > 0 && item.Number == h.notices.last {
 			h.tell(item)

@@ -82,7 +82,7 @@ const crowdCalls = 4096
 
 // forgetStale deletes the answers that a member cannot ask for any more, because the player's entity answers stale_ref itself. Without
 // this, a client in many rooms would leave recentCalls answers in each.
-func (h *Home) forgetStale(stale *membership.Stale) {
+func (h *Entity) forgetStale(stale *membership.Stale) {
 	r, m := &h.members, h.member(stale.Player, stale.Session)
 	if m == nil {
 		return
@@ -139,7 +139,7 @@ func (k *answered) again(e *envelope.Envelope) part.Answer {
 }
 
 // keep remembers the answer to a client's call.
-func (h *Home) keep(now time.Time, name string, e *envelope.Envelope, a part.Answer) {
+func (h *Entity) keep(now time.Time, name string, e *envelope.Envelope, a part.Answer) {
 	a.Payload = a.Payload.Clone()
 	h.remembered++
 	k := answered{name: strings.Clone(name), session: e.Session, ref: e.Ref, order: h.remembered,
@@ -165,9 +165,9 @@ func (h *Home) keep(now time.Time, name string, e *envelope.Envelope, a part.Ans
 }
 
 // keepPast remembers a call of a player who is not a member.
-func (h *Home) keepPast(now time.Time, k answered) { h.deleteCalls(h.members.past.add(&k, now)) }
+func (h *Entity) keepPast(now time.Time, k answered) { h.deleteCalls(h.members.past.add(&k, now)) }
 
-func (h *Home) deleteCalls(list []*answered) {
+func (h *Entity) deleteCalls(list []*answered) {
 	for _, k := range list {
 		h.local.Change.Delete(k.section())
 	}
@@ -175,7 +175,7 @@ func (h *Home) deleteCalls(list []*answered) {
 
 // keepCallsOf keeps the calls of a member who is removed while the session goes on. Example: a client sends join, say and leave at once,
 // and a node dies with the three answers. All three calls come again.
-func (h *Home) keepCallsOf(now time.Time, m *member) {
+func (h *Entity) keepCallsOf(now time.Time, m *member) {
 	for _, k := range m.recent {
 		h.keepPast(now, k)
 	}
@@ -184,7 +184,7 @@ func (h *Home) keepCallsOf(now time.Time, m *member) {
 
 // keepJoinOf remembers the join of a member who leaves. If it came again, the player would be a member again, and stay one: the leave
 // behind it is not executed twice. The first answer is not kept, see execute, so this one has only the offset.
-func (h *Home) keepJoinOf(now time.Time, m *member) {
+func (h *Entity) keepJoinOf(now time.Time, m *member) {
 	if m.joinRef == 0 || h.members.past.byID[callID{name: m.name, session: m.session, ref: m.joinRef}] != nil {
 		return
 	}
@@ -200,7 +200,7 @@ const owed protocol.Code = ""
 
 // pay notes the answer to a call that is marked owed. If the answer says that nothing was done, the call is forgotten. It returns false if
 // the call changed nothing.
-func (h *Home) pay(to part.ReplyTo, a part.Answer) (changed bool) {
+func (h *Entity) pay(to part.ReplyTo, a part.Answer) (changed bool) {
 	name, _ := envelope.PlayerOf(to.Key)
 	if k := h.members.past.byID[callID{name: name, session: to.Session, ref: to.Ref}]; k != nil && k.answer.Code == owed {
 		changed = h.settle(k, a)
@@ -224,7 +224,7 @@ func (h *Home) pay(to part.ReplyTo, a part.Answer) (changed bool) {
 
 // settle sets the answer of a remembered call. It returns false if the answer says that nothing was done. Then the caller has to forget
 // the call.
-func (h *Home) settle(k *answered, a part.Answer) bool {
+func (h *Entity) settle(k *answered, a part.Answer) bool {
 	if a.Code.Class() == protocol.ClassRetry {
 		h.local.Change.Delete(k.section())
 		return false
@@ -236,7 +236,7 @@ func (h *Home) settle(k *answered, a part.Answer) bool {
 }
 
 // forget deletes a member and the member's calls from the copy.
-func (h *Home) forget(m *member) {
+func (h *Entity) forget(m *member) {
 	h.local.Change.Delete(memberSection + m.name)
 	for i := range m.recent {
 		h.local.Change.Delete(m.recent[i].section())

@@ -9,7 +9,7 @@ import (
 
 // renewed lets the game rewrite pushes that are sent again. frames are those after offset from. Example: a quiz sends an old question
 // again with the time that is left now. The history keeps the pushes as they were.
-func (h *Home) renewed(w *shard.Worker, frames [][]byte, from uint64) [][]byte {
+func (h *Entity) renewed(w *shard.Worker, frames [][]byte, from uint64) [][]byte {
 	if len(frames) == 0 || h.Quarantined(w) != nil {
 		return frames
 	}

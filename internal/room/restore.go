@@ -17,7 +17,7 @@ import (
 )
 
 // Restore implements shard.Entity: the room continues on this node, from a copy, from the store, or from the entity that it replaces.
-func (h *Home) Restore(w *shard.Worker, sections state.Sections) {
+func (h *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	h.start()
 	if h.game == nil {
 		h.game = entity.NewStandIn(h.topic, true)
@@ -71,7 +71,7 @@ const busyWithin = 2 * time.Second
 //
 // The last pushes of the old home may never have left it. A relay notices that and asks. But if a hundred speakers send their open calls
 // again, the history has moved on before the question arrives, and all members on that node would have to reconnect.
-func (h *Home) resendIfBusy(w *shard.Worker) {
+func (h *Entity) resendIfBusy(w *shard.Worker) {
 	if h.inherited.offset == 0 || w.Now().Sub(h.inherited.at) > busyWithin {
 		h.inherited = inherited{}
 		return
@@ -89,7 +89,7 @@ func (h *Home) resendIfBusy(w *shard.Worker) {
 }
 
 // restoreMembers loads the members. Their relays are still there, and continue from where they are.
-func (h *Home) restoreMembers(now time.Time, sections state.Sections) {
+func (h *Entity) restoreMembers(now time.Time, sections state.Sections) {
 	h.members.begin(nil)
 	var list []*member
 	var calls []answered
@@ -135,7 +135,7 @@ func (h *Home) restoreMembers(now time.Time, sections state.Sections) {
 	}
 }
 
-func (h *Home) restoreNotices(w *shard.Worker, sections state.Sections) {
+func (h *Entity) restoreNotices(w *shard.Worker, sections state.Sections) {
 	if b := sections[lastSection]; b != nil {
 		c := protocol.NewCursor(b)
 		h.notices.last, _ = c.Uint()
@@ -162,7 +162,7 @@ func (h *Home) restoreNotices(w *shard.Worker, sections state.Sections) {
 	}
 }
 
-func (h *Home) restoreRounds(b []byte) {
+func (h *Entity) restoreRounds(b []byte) {
 	if b == nil {
 		return
 	}
@@ -185,7 +185,7 @@ func (h *Home) restoreRounds(b []byte) {
 
 // Rebase implements shard.Entity: the table has changed. Sockets on nodes that are not alive are gone; their members stay, and get the
 // stream again when they resume. Messages that were on their way to the old owners of partitions are sent again.
-func (h *Home) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
+func (h *Entity) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
 	h.start()
 	for n := range h.nodes {
 		if alive(n) {

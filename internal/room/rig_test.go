@@ -96,7 +96,7 @@ func newRig(t *testing.T) *rig {
 		}
 		c := *e
 		c.Payload = slices.Clone(e.Payload)
-		_ = r.workers.Tell(key, func(w *shard.Worker, ent shard.Entity) { ent.(*Home).Refused(w, &c) })
+		_ = r.workers.Tell(key, func(w *shard.Worker, ent shard.Entity) { ent.(*Entity).Refused(w, &c) })
 	}
 	r.pair = replicatest.NewPair(key, store.InMemory, func(e *envelope.Envelope, n envelope.NodeID) {
 		send := r.Route
@@ -107,7 +107,7 @@ func newRig(t *testing.T) *rig {
 			refused(e, err)
 		}
 	}, func(key string, f func(*state.Change)) { r.workers.Committed(key, f) })
-	d.Replica = &replica.Policy{Router: r, Parts: r.pair.Owner}
+	d.Replica = &replica.Policy{Router: r, Partitions: r.pair.Owner}
 	r.workers = shard.NewWorkers(shard.Options{Dispatch: shard.Single,
 		New:      func(_ *shard.Worker, key string) shard.Entity { return New(d, local, key) },
 		Panicked: func(l actor.DeadLetter) { t.Errorf("a panic escaped: %s: %s\n%s", l.What, l.Cause, l.Stack) }})
@@ -118,7 +118,7 @@ func newRig(t *testing.T) *rig {
 func tableOf(term uint64, nodes ...envelope.NodeID) *shard.Table {
 	t := &shard.Table{Term: term, OwnerTerm: term, Nodes: nodes}
 	for p := range shard.Partitions {
-		t.Owner[p], t.PartTerm[p] = 0, term
+		t.Owner[p], t.PartitionTerm[p] = 0, term
 	}
 	return t
 }
@@ -191,7 +191,7 @@ func (r *rig) of(kind envelope.Kind) (out []sent) {
 
 func (r *rig) post(e envelope.Envelope) {
 	r.t.Helper()
-	e.Key, e.Part = key, shard.PartitionOf(key)
+	e.Key, e.Partition = key, shard.PartitionOf(key)
 	if err := r.workers.Post(&e); err != nil {
 		r.t.Fatal(err)
 	}
@@ -247,9 +247,9 @@ func (r *rig) ok(player, event string, payload part.Payload) ([]sent, part.Field
 func text(s string) part.Payload { return part.NewMap().Text("text", s).Payload() }
 
 // home runs f with the room's entity on its worker.
-func (r *rig) home(f func(w *shard.Worker, h *Home)) {
+func (r *rig) home(f func(w *shard.Worker, h *Entity)) {
 	r.t.Helper()
-	if err := r.workers.Do(key, time.Second, func(w *shard.Worker, e shard.Entity) { f(w, e.(*Home)) }); err != nil {
+	if err := r.workers.Do(key, time.Second, func(w *shard.Worker, e shard.Entity) { f(w, e.(*Entity)) }); err != nil {
 		r.t.Fatal(err)
 	}
 	synctest.Wait()

@@ -22,7 +22,7 @@ import (
 const rollPage = 2000
 
 // Linked is called when there is a link to a node again. It calls the roll of that node.
-func (h *Home) Linked(w *shard.Worker, name string) {
+func (h *Entity) Linked(w *shard.Worker, name string) {
 	there := func(n envelope.NodeID) bool { return n.Name == name }
 	for n := range h.nodes {
 		if there(n) {
@@ -36,7 +36,7 @@ func (h *Home) Linked(w *shard.Worker, name string) {
 }
 
 // callRoll tells each of the chosen nodes which of its sockets are members', in pages sorted by name.
-func (h *Home) callRoll(these func(envelope.NodeID) bool) {
+func (h *Entity) callRoll(these func(envelope.NodeID) bool) {
 	byNode := map[envelope.NodeID][]*member{}
 	for _, m := range h.members.order {
 		if m != nil && m.attached && these(m.node) {
@@ -62,7 +62,7 @@ func (h *Home) callRoll(these func(envelope.NodeID) bool) {
 }
 
 // rollRefused notes a page that has met a full queue.
-func (h *Home) rollRefused(node envelope.NodeID, page *stream.RollCall) {
+func (h *Entity) rollRefused(node envelope.NodeID, page *stream.RollCall) {
 	if page.AreNew {
 		for name, conn := range page.Conns {
 			h.late = append(h.late, late{name: name, conn: conn, from: page.Offset})
@@ -73,16 +73,18 @@ func (h *Home) rollRefused(node envelope.NodeID, page *stream.RollCall) {
 }
 
 // term returns the home's fencing token. Relays obey the home with the largest term.
-func (h *Home) term() uint64 { return h.deps.Replica.Router.Table().PartTerm[shard.PartitionOf(h.Key)] }
+func (h *Entity) term() uint64 {
+	return h.deps.Replica.Router.Table().PartitionTerm[shard.PartitionOf(h.Key)]
+}
 
 // source makes the next message to a relay.
-func (h *Home) source() stream.Source {
+func (h *Entity) source() stream.Source {
 	h.attachAll()
 	return stream.Source{Topic: h.topic, Term: h.term()}
 }
 
 // attachAgain answers a relay that lacks a member: it attaches the socket again, or says that it is no member's.
-func (h *Home) attachAgain(w *shard.Worker, ask *stream.AskAttach) {
+func (h *Entity) attachAgain(w *shard.Worker, ask *stream.AskAttach) {
 	if m := h.members.byName[ask.Member]; m == nil || m.conn != ask.Conn || m.node != ask.Node {
 		h.detachFrom(ask.Node, ask.Member, ask.Conn)
 	} else {
@@ -107,7 +109,7 @@ type question struct {
 // askUnsure asks the entities of members without a socket whether they are members, if their gateway is alive. Example: the gateway could
 // not be reached for a while, so the room took the sockets away. If the player's socket is still open there, the client does not know that
 // it gets nothing from the room. after is the pause before this question; 0: the members were not asked yet.
-func (h *Home) askUnsure(now time.Time, alive func(envelope.NodeID) bool, after time.Duration) {
+func (h *Entity) askUnsure(now time.Time, alive func(envelope.NodeID) bool, after time.Duration) {
 	h.unsure = question{}
 	for _, m := range h.members.order {
 		switch {
@@ -123,7 +125,7 @@ func (h *Home) askUnsure(now time.Time, alive func(envelope.NodeID) bool, after 
 }
 
 // expectAbsent gives the members whose gateway is gone the time to resume, or to leave when their sessions end.
-func (h *Home) expectAbsent(now time.Time) {
+func (h *Entity) expectAbsent(now time.Time) {
 	if ttl := h.deps.SessionTTL; ttl > 0 {
 		h.absentAt = now.Add(ttl + ttl/4)
 	}
@@ -131,7 +133,7 @@ func (h *Home) expectAbsent(now time.Time) {
 
 // askAbsent asks the entities of the members that have done neither. Example: before a power cut, the room's disk got Ann's join, and the
 // disk of her entity did not. She has no session that could end, and would keep her seat for ever.
-func (h *Home) askAbsent(now time.Time) {
+func (h *Entity) askAbsent(now time.Time) {
 	h.absentAt = time.Time{}
 	for _, m := range h.members.order {
 		if m != nil && m.conn == 0 {
@@ -142,6 +144,6 @@ func (h *Home) askAbsent(now time.Time) {
 }
 
 // askMember asks a player's entity whether the player is a member.
-func (h *Home) askMember(m *member) {
+func (h *Entity) askMember(m *member) {
 	h.Outbox.Route(envelope.Pack(envelope.PlayerPrefix+m.name, &membership.AskMember{Topic: h.topic, Session: m.session}))
 }

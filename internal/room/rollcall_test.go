@@ -58,7 +58,7 @@ func TestTheRollIsCalledWhenALinkIsBack(t *testing.T) {
 		r.ok("bob", "join", nil)
 		linked := func(name string) (rolls []sent) {
 			r.drain()
-			if err := r.workers.Tell(key, func(w *shard.Worker, e shard.Entity) { e.(*Home).Linked(w, name) }); err != nil {
+			if err := r.workers.Tell(key, func(w *shard.Worker, e shard.Entity) { e.(*Entity).Linked(w, name) }); err != nil {
 				t.Fatal(err)
 			}
 			return r.of(envelope.RollCall)
@@ -127,7 +127,7 @@ func TestABusyNewHomeSendsTheOldPushesAgain(t *testing.T) {
 		r.ok("ann", "join", nil)
 		r.ok("ann", "say", text("last"))
 		var last uint64
-		r.home(func(_ *shard.Worker, h *Home) { last = h.stream.Offset() })
+		r.home(func(_ *shard.Worker, h *Entity) { last = h.stream.Offset() })
 		next, times := r.successor(r.copy()), 0
 		defer next.workers.Close()
 		for ref := range uint64(2 * stream.MaxPushes) {
@@ -158,7 +158,7 @@ func TestSocketsOfANodeThatIsBackAreAskedFor(t *testing.T) {
 			return n
 		}
 		table := func(back bool) {
-			r.home(func(w *shard.Worker, h *Home) {
+			r.home(func(w *shard.Worker, h *Entity) {
 				w.With(key, func(e shard.Entity) { e.Rebase(w, func(n envelope.NodeID) bool { return back || n != far }) })
 			})
 		}
@@ -203,9 +203,9 @@ func TestALateAttachWaitsForTheState(t *testing.T) {
 func TestARollCallThatMetAFullQueueIsRepeated(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("bob", "join", nil)
-		r.home(func(w *shard.Worker, h *Home) { h.Linked(w, far.Name) })
+		r.home(func(w *shard.Worker, h *Entity) { h.Linked(w, far.Name) })
 		first := r.of(envelope.RollCall)
-		r.home(func(w *shard.Worker, h *Home) { h.Refused(w, &first[0].Envelope) })
+		r.home(func(w *shard.Worker, h *Entity) { h.Refused(w, &first[0].Envelope) })
 		time.Sleep(2 * lateEvery)
 		if got := r.of(envelope.RollCall); len(got) != 1 {
 			t.Errorf("sent %+v", got)

@@ -30,7 +30,7 @@ const (
 )
 
 // joinsLater takes a client's join that is to wait for others.
-func (h *Home) joinsLater(w *shard.Worker, e *envelope.Envelope) bool {
+func (h *Entity) joinsLater(w *shard.Worker, e *envelope.Envelope) bool {
 	isJoin := e.Kind == envelope.Call && e.Event == part.JoinEvent && e.Flags.Has(envelope.FlagClient)
 	isCrowd := h.deps.RushWait > 0 && h.members.Len() >= rushMembers
 	r := &h.rush
@@ -55,7 +55,7 @@ func (h *Home) joinsLater(w *shard.Worker, e *envelope.Envelope) bool {
 }
 
 // executeJoins executes the joins that wait. It runs before anything else, so that no later call of a player overtakes its join.
-func (h *Home) executeJoins(w *shard.Worker) {
+func (h *Entity) executeJoins(w *shard.Worker) {
 	joins := h.rush.joins
 	if len(joins) == 0 {
 		return
@@ -90,7 +90,7 @@ func (r *rush) attachLater(m *member) {
 }
 
 // attachAll sends one message to each relay with new members. It must leave before any other message to a relay.
-func (h *Home) attachAll() {
+func (h *Entity) attachAll() {
 	for node, conns := range h.rush.unattached {
 		h.Outbox.ToNode(node, stream.Source{Topic: h.topic, Term: h.term()}.AttachAll(node, conns, h.rush.offset))
 	}

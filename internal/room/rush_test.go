@@ -26,7 +26,7 @@ func TestJoinsOfACrowdWaitForEachOther(t *testing.T) {
 			}
 		}
 		join(1, 1, "the first member")
-		r.home(func(_ *shard.Worker, h *Home) { h.deps.RushWait = wait })
+		r.home(func(_ *shard.Worker, h *Entity) { h.deps.RushWait = wait })
 		join(rushMembers-1, rushMembers-1, "a small room")
 		join(rushJoins-1, 0, "a rush")
 		join(1, rushJoins, "enough for one change")
@@ -53,7 +53,7 @@ func TestNoPushOvertakesTheMembersOfARush(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		for i := range rushMembers + rushJoins {
 			if i == rushMembers {
-				r.home(func(_ *shard.Worker, h *Home) { h.deps.RushWait = time.Minute })
+				r.home(func(_ *shard.Worker, h *Entity) { h.deps.RushWait = time.Minute })
 				r.drain()
 			}
 			r.post(call(fmt.Sprint("p", i), 1, "join", nil))

@@ -18,7 +18,7 @@ type sharing struct {
 	again time.Time // when to send it again; zero: there is no value, or there are no members
 }
 
-func (h *Home) share(now time.Time, value part.Payload) {
+func (h *Entity) share(now time.Time, value part.Payload) {
 	h.entries.Put(sharedTable, part.Entry{Value: entity.Plain(value).Clone()})
 	h.entries.Commit(&h.local.Change)
 	h.shareWithAll(now)
@@ -26,7 +26,7 @@ func (h *Home) share(now time.Time, value part.Payload) {
 
 // shareWithAll sends the shared value to the owners of all members. The room repeats that, which replaces a lost message and tells the
 // nodes that the value is still needed.
-func (h *Home) shareWithAll(now time.Time) {
+func (h *Entity) shareWithAll(now time.Time) {
 	h.sharing = sharing{}
 	if h.entries.Len(sharedTable) == 0 {
 		return
@@ -37,7 +37,7 @@ func (h *Home) shareWithAll(now time.Time) {
 }
 
 // shareWith sends the shared value to the owner of a partition, unless that node has it.
-func (h *Home) shareWith(now time.Time, part uint16) {
+func (h *Entity) shareWith(now time.Time, part uint16) {
 	node, isOwned := h.deps.Replica.Router.Table().OwnerOf(part)
 	value, ok := h.entries.Get(sharedTable, "")
 	if !ok || !isOwned || h.sharing.nodes[node] {

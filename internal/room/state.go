@@ -33,7 +33,7 @@ type storedRounds struct {
 	Rounds  []byte `msgpack:"rounds"`  // the names of those that are being collected, see envelope.Items
 }
 
-func (h *Home) recordMember(m *member) {
+func (h *Entity) recordMember(m *member) {
 	if h.members.known(m.node) {
 		h.local.Scratch = h.members.appendNodes(h.local.Scratch[:0])
 		h.local.Change.Put(nodesSection, h.local.Scratch)
@@ -179,7 +179,7 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 }
 
 // record adds the dirty sections to a change.
-func (h *Home) record(c *state.Change, d dirt) {
+func (h *Entity) record(c *state.Change, d dirt) {
 	if d&dirtyRounds != 0 {
 		stored := storedRounds{Attempt: h.attempt}
 		for round := range h.rounds {
@@ -195,7 +195,7 @@ func (h *Home) record(c *state.Change, d dirt) {
 }
 
 // whole adds the room's whole state to a change.
-func (h *Home) whole(c *state.Change) {
+func (h *Entity) whole(c *state.Change) {
 	if h.game != nil {
 		h.game.Record(c)
 		h.recorded = nil // a node that is being filled gets a later snapshot than the copies have
@@ -228,14 +228,14 @@ func (h *Home) whole(c *state.Change) {
 	h.Record(c)
 }
 
-func (h *Home) putAnswered(c *state.Change, k *answered) {
+func (h *Entity) putAnswered(c *state.Change, k *answered) {
 	h.local.Scratch = k.append(h.local.Scratch[:0])
 	c.Put(k.section(), h.local.Scratch)
 }
 
 // Whole implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic.
 // That includes the open calls, which the copies do not need. It returns false if there is no state.
-func (h *Home) Whole(c *state.Change) bool {
+func (h *Entity) Whole(c *state.Change) bool {
 	if h.game == nil || h.empty() && h.stream.Offset() == 0 {
 		return false
 	}
@@ -245,7 +245,7 @@ func (h *Home) Whole(c *state.Change) bool {
 }
 
 // Committed implements shard.Entity: it returns the state that the copies of the room have.
-func (h *Home) Committed(c *state.Change) bool {
+func (h *Entity) Committed(c *state.Change) bool {
 	if h.game == nil {
 		return false
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // crowd makes the last n of a million players members.
-func (h *Home) crowd(n int) {
+func (h *Entity) crowd(n int) {
 	gateways := []envelope.NodeID{{Name: "gamed-1", Boot: 1 << 63}, {Name: "gamed-2", Boot: 1<<63 + 1}}
 	h.start()
 	h.members.begin(nil)
@@ -31,7 +31,7 @@ func TestAMillionMembersFitIntoACopy(t *testing.T) {
 		const n = 20_000
 		r.ok("ann", "join", nil)
 		r.ok("ann", "leave", nil)
-		r.home(func(_ *shard.Worker, h *Home) {
+		r.home(func(_ *shard.Worker, h *Entity) {
 			h.crowd(n)
 			var c state.Change
 			h.whole(&c)
@@ -56,13 +56,13 @@ func TestAFullRoom(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		size := 0
-		r.home(func(_ *shard.Worker, h *Home) { size, h.members.size = h.members.size, maxRoster })
+		r.home(func(_ *shard.Worker, h *Entity) { size, h.members.size = h.members.size, maxRoster })
 		if _, a := r.as("bob", "join", nil); a.Event != string(protocol.CodeBusy) || a.Flags&envelope.FlagJoined != 0 {
 			t.Errorf("bob: %s, flags %b", a.Event, a.Flags)
 		}
 		r.ok("ann", "join", nil)
 		r.ok("ann", "say", text("goes on"))
-		r.home(func(_ *shard.Worker, h *Home) { h.members.size = size })
+		r.home(func(_ *shard.Worker, h *Entity) { h.members.size = size })
 		if _, f := r.ok("bob", "join", nil); !strings.Contains(string(f.Raw("members")), "bob") {
 			t.Error("bob is not in")
 		}

@@ -92,7 +92,7 @@ func TestAResumeBehindLostPushesHasMissed(t *testing.T) {
 			r.ok("ann", "say", text("kept"))
 			next := r.successor(r.copy())
 			defer next.workers.Close()
-			next.home(func(w *shard.Worker, h *Home) { h.Rebase(w, func(n envelope.NodeID) bool { return n != far }) })
+			next.home(func(w *shard.Worker, h *Entity) { h.Rebase(w, func(n envelope.NodeID) bool { return n != far }) })
 			next.ok("ann", "say", text("new"))
 			next.ok("ann", "say", text("new"))
 			if a, _ := next.resume("bob", 40, seen); a.Flags.Has(envelope.FlagMissed) != want {
@@ -170,7 +170,7 @@ func TestRelaysAreToldWhereTheStreamIs(t *testing.T) {
 func TestMembersOnADeadNodeWaitUntilTheyResume(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
-		r.home(func(w *shard.Worker, h *Home) { h.Rebase(w, func(n envelope.NodeID) bool { return n != far }) })
+		r.home(func(w *shard.Worker, h *Entity) { h.Rebase(w, func(n envelope.NodeID) bool { return n != far }) })
 		all, _ := r.ok("ann", "say", text("x"))
 		if len(all) != 2 || envelopetest.As[membership.AskMember](&all[1].Envelope).Session != "session-of-ann" { // ann has a socket
 			t.Fatalf("sent %s", kinds(all))
@@ -185,7 +185,7 @@ func TestMembersOnADeadNodeWaitUntilTheyResume(t *testing.T) {
 func (r *rig) wholeState() state.Sections {
 	r.t.Helper()
 	var c state.Change
-	r.home(func(w *shard.Worker, h *Home) {
+	r.home(func(w *shard.Worker, h *Entity) {
 		if !h.Whole(&c) {
 			r.t.Error("the room has no state")
 		}
@@ -295,7 +295,7 @@ func TestAnEmptyRoomKeepsNoHistory(t *testing.T) {
 			r.ok("ann", "say", text("something"))
 		}
 		r.ok("ann", "leave", nil)
-		r.home(func(_ *shard.Worker, h *Home) {
+		r.home(func(_ *shard.Worker, h *Entity) {
 			if n := len(h.stream.Frames()); n > 0 || h.stream.Offset() != 4 {
 				t.Errorf("%d pushes are kept, the stream is at %d", n, h.stream.Offset())
 			}

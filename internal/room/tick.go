@@ -19,7 +19,7 @@ const commitEvery = time.Second
 
 // counts reports whether a handler did more than change the state and send pushes outside the stream. Example: a tick pays the winner. If
 // the copies had the payment without the state, the next owner would pay again.
-func (h *Home) counts(out *part.Outcome) bool {
+func (h *Entity) counts(out *part.Outcome) bool {
 	for i := range out.Effects {
 		if out.Effects[i].Kind != part.EffectAnnounce {
 			return true
@@ -50,14 +50,14 @@ func (o host) Commit(w *shard.Worker, game *entity.Part, out *part.Outcome, snap
 }
 
 // mayCommitLater reports whether the handler is a tick, or that of a client's cast to a room that ticks.
-func (h *Home) mayCommitLater() bool {
+func (h *Entity) mayCommitLater() bool {
 	c := &h.local.Context
 	isCast := c.To.Client && !c.Wants
 	return c.IsTick || isCast && h.Timers.Period("", actor.Tick) > 0
 }
 
 // commitLater keeps the state that the handler left behind, without sending it to the copies.
-func (h *Home) commitLater(now time.Time, snapshot []byte) {
+func (h *Entity) commitLater(now time.Time, snapshot []byte) {
 	if bytes.Equal(h.game.Snapshot, snapshot) {
 		return
 	}
@@ -68,7 +68,7 @@ func (h *Home) commitLater(now time.Time, snapshot []byte) {
 	h.game.Keep(snapshot)
 }
 
-func (h *Home) recordSnapshot() {
+func (h *Entity) recordSnapshot() {
 	h.local.Change.Replace(entity.RoomSection, h.recorded, h.game.Snapshot)
 	h.commitAt = time.Time{}
 }

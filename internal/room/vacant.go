@@ -12,7 +12,7 @@ const vacantFor = 10 * time.Second
 
 // evictIfVacant lets a room leave memory early if it has no members and no state. A client can name 60 rooms a second. If each stayed for
 // the usual ten minutes, one client would occupy 47 MiB.
-func (h *Home) evictIfVacant(w *shard.Worker) {
+func (h *Entity) evictIfVacant(w *shard.Worker) {
 	switch {
 	case h.members.Len() > 0 || h.hasState():
 	case h.Quarantine.HasPanicked():
@@ -33,7 +33,7 @@ func (h *Home) evictIfVacant(w *shard.Worker) {
 
 // trimIfVacant lets a room without members and state forget the answers that are older than vacantFor. A client that returns every 9 s
 // keeps such a room in memory, and would fill hundreds of them with answers.
-func (h *Home) trimIfVacant(now time.Time) {
+func (h *Entity) trimIfVacant(now time.Time) {
 	if h.members.Len() == 0 && !h.hasState() {
 		h.deleteCalls(h.members.past.trim(now.Add(-vacantFor), 0))
 	}

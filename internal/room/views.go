@@ -45,7 +45,7 @@ const (
 const fastTick = 100 * time.Millisecond
 
 // noteChange notes that a handler may have changed views.
-func (h *Home) noteChange(out *part.Outcome) {
+func (h *Entity) noteChange(out *part.Outcome) {
 	if !h.views.isSynced || !out.Changed && len(out.Effects) == 0 {
 		return
 	}
@@ -56,7 +56,7 @@ func (h *Home) noteChange(out *part.Outcome) {
 }
 
 // forgetView makes a member get the whole view.
-func (h *Home) forgetView(m *member) {
+func (h *Entity) forgetView(m *member) {
 	if h.views.isSynced && !slices.Contains(h.views.lacking, m) {
 		m.view = nil
 		m.transfer = nil
@@ -65,7 +65,7 @@ func (h *Home) forgetView(m *member) {
 }
 
 // forgetViewsOn is forgetView for the members whose sockets are on some nodes.
-func (h *Home) forgetViewsOn(these func(envelope.NodeID) bool) {
+func (h *Entity) forgetViewsOn(these func(envelope.NodeID) bool) {
 	for _, m := range h.members.order {
 		if m != nil && these(m.node) {
 			m.view = nil
@@ -76,7 +76,7 @@ func (h *Home) forgetViewsOn(these func(envelope.NodeID) bool) {
 }
 
 // pauseViews handles a push that could not be sent. Its receivers get the whole view after a pause, because the link is still full.
-func (h *Home) pauseViews(now time.Time, receivers string) {
+func (h *Entity) pauseViews(now time.Time, receivers string) {
 	pause := &transfer{next: now.Add(lateEvery)}
 	for name := range strings.SplitSeq(receivers, " ") {
 		if m := h.members.byName[name]; m != nil && m.view != nil {
@@ -92,7 +92,7 @@ func (h *Home) pauseViews(now time.Time, receivers string) {
 }
 
 // askedForView handles the call of a client that has noticed a gap.
-func (h *Home) askedForView(e *envelope.Envelope) part.Answer {
+func (h *Entity) askedForView(e *envelope.Envelope) part.Answer {
 	m := h.member(e.From, e.Session)
 	if m == nil {
 		return part.Failed(protocol.CodeForbidden, -1, "join first")
@@ -102,7 +102,7 @@ func (h *Home) askedForView(e *envelope.Envelope) part.Answer {
 }
 
 // sendViews sends everything that is due. If the game fails to make a view, the members keep the old one until the next change.
-func (h *Home) sendViews(w *shard.Worker) {
+func (h *Entity) sendViews(w *shard.Worker) {
 	v := &h.views
 	v.transfers = slices.DeleteFunc(v.transfers, func(t *transfer) bool {
 		isOver := !t.next.After(w.Now()) && h.step(w.Now(), t)
@@ -149,7 +149,7 @@ func (h *Home) sendViews(w *shard.Worker) {
 }
 
 // sendState pushes the answer to join to a member who has resumed, behind the replay of the stream.
-func (h *Home) sendState(w *shard.Worker, m *member, state part.Payload) {
+func (h *Entity) sendState(w *shard.Worker, m *member, state part.Payload) {
 	if err := protocol.CheckPayload(state, len(h.topic)+len("state")); err != nil {
 		h.reportView(w, err)
 	} else if m.attached {
@@ -159,7 +159,7 @@ func (h *Home) sendState(w *shard.Worker, m *member, state part.Payload) {
 	}
 }
 
-func (h *Home) reportView(w *shard.Worker, err error) {
+func (h *Entity) reportView(w *shard.Worker, err error) {
 	h.deps.Dead(actor.DeadLetter{At: w.Now(), Key: h.Key, What: h.topic, Cause: "the game cannot send a view: " + err.Error()})
 }
 
@@ -167,7 +167,7 @@ func (h *Home) reportView(w *shard.Worker, err error) {
 type viewChange struct{ old, now *delta.View }
 
 // syncMembers sends the members the differences to their views. compute writes a member's view to Local.view.
-func (h *Home) syncMembers(w *shard.Worker, members []*member, compute func(*member) part.Scope) {
+func (h *Entity) syncMembers(w *shard.Worker, members []*member, compute func(*member) part.Scope) {
 	var common *delta.View
 	byGroup := map[string]*delta.View{}
 	byVersion := map[uint32]*delta.View{}
@@ -232,7 +232,7 @@ func intern(known map[uint32]*delta.View, b []byte, old *delta.View) *delta.View
 }
 
 // step sends the next parts of a transfer, and reports whether it is over.
-func (h *Home) step(now time.Time, t *transfer) (isOver bool) {
+func (h *Entity) step(now time.Time, t *transfer) (isOver bool) {
 	t.members = slices.DeleteFunc(t.members, func(m *member) bool { return m.transfer != t || !m.attached })
 	to := audiencesOf(t.members)
 	for sent := 0; len(t.parts) > 0 && sent < stepBytes; t.parts = t.parts[1:] {

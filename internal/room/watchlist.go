@@ -26,7 +26,7 @@ func (l *Watchlist) All(yield func(string, Status) bool) {
 	l.byTopic.Range(func(topic, s any) bool { return yield(topic.(string), *s.(*Status)) })
 }
 
-func (h *Home) status() (s Status) {
+func (h *Entity) status() (s Status) {
 	if h.game != nil {
 		if game, ok := h.game.Impl.(part.Watched); ok {
 			s = game.Status()
@@ -49,7 +49,7 @@ func isSame(a, b *Status) bool {
 	return waitsAlike && a.Members == b.Members && slices.Equal(a.Islands, b.Islands)
 }
 
-func (h *Home) list(s Status) {
+func (h *Entity) list(s Status) {
 	switch isWatched := s.Members >= largeRoom || !s.WaitingSince.IsZero() || len(s.Islands) > 0; {
 	case isWatched && (h.listed == nil || !isSame(h.listed, &s)):
 		h.listed = new(s)
@@ -61,7 +61,7 @@ func (h *Home) list(s Status) {
 }
 
 // lacks describes the partitions that a sum does not have: by the names of their owners, and by number where there is no owner.
-func lacks(have *shard.PartSet, t *shard.Table) string {
+func lacks(have *shard.PartitionSet, t *shard.Table) string {
 	owners := map[string]bool{}
 	orphans := 0
 	for p := range uint16(shard.Partitions) {

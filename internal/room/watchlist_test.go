@@ -26,7 +26,7 @@ func TestALargeRoomIsListedUntilItMoves(t *testing.T) {
 		if got := r.watched()[topic]; !isSame(&got, &Status{Members: largeRoom}) {
 			t.Fatalf("%+v", got)
 		}
-		r.home(func(w *shard.Worker, h *Home) { h.Moved(w) })
+		r.home(func(w *shard.Worker, h *Entity) { h.Moved(w) })
 		if all := r.watched(); len(all) > 0 {
 			t.Fatalf("after the move: %v", all)
 		}

@@ -102,7 +102,7 @@ func (p *parking) tidy() {
 // strayParked routes the parked messages of partitions that this node no longer owns. They follow their entities to the new owner.
 func (w *Worker) strayParked(mine func(part uint16) bool) {
 	for i := range w.park.items {
-		if it := &w.park.items[i].item; !mine(it.env.Part) {
+		if it := &w.park.items[i].item; !mine(it.env.Partition) {
 			w.stray(it)
 		}
 	}

@@ -56,7 +56,7 @@ func (l *leased) grant(d time.Duration) { l.until.Store((time.Since(l.start) + d
 
 func (l *leased) post(key string, ref uint64) {
 	l.t.Helper()
-	if err := l.Post(&envelope.Envelope{Kind: envelope.Cast, Key: key, Part: PartitionOf(key), Ref: ref,
+	if err := l.Post(&envelope.Envelope{Kind: envelope.Cast, Key: key, Partition: PartitionOf(key), Ref: ref,
 		Payload: []byte(strconv.FormatUint(ref, 10))}); err != nil {
 		l.t.Fatal(err)
 	}
@@ -205,7 +205,7 @@ func TestParkedCallsOfAClientAreRefusedTogether(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()
 		for i, key := range []string{"player/ann", "player/bob", "player/ann"} {
-			if err := l.Post(&envelope.Envelope{Kind: envelope.Frames, Key: key, Part: PartitionOf(key), Ref: uint64(i + 1)}); err != nil {
+			if err := l.Post(&envelope.Envelope{Kind: envelope.Frames, Key: key, Partition: PartitionOf(key), Ref: uint64(i + 1)}); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(parkedFor/3 + parkEvery)

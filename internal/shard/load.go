@@ -22,11 +22,11 @@ func (w *Worker) awaitsLoad(it *item) bool {
 	key := it.env.Key
 	l := w.loads[key]
 	if l == nil {
-		if w.slots[key] != nil || !w.owns(it.env.Part) {
+		if w.slots[key] != nil || !w.owns(it.env.Partition) {
 			return false // the entity is in memory, or the method first has to handle the message
 		}
 		key := strings.Clone(key)
-		part := it.env.Part
+		part := it.env.Partition
 		l = new([]item)
 		done := func(err error) {
 			_ = w.all.run(key, func(w *Worker) { w.loaded(key, l, err) }) // the error means that the node ends

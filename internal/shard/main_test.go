@@ -15,10 +15,10 @@ func tableOf(term uint64, nodes ...NodeID) *Table {
 	for i, node := range nodes {
 		t.Members = append(t.Members, Member{ID: MemberID(i + 1), Node: node})
 	}
-	for p := range t.Lines {
-		t.Lines[p] = Line{Term: term, OwnerTerm: term}
+	for p := range t.Assignments {
+		t.Assignments[p] = Assignment{Term: term, OwnerTerm: term}
 		for i, role := range []Role{Owner, Copy}[:min(len(nodes), 2)] {
-			t.Lines[p].Seats = append(t.Lines[p].Seats, Seat{Member: MemberID((p+i)%len(nodes) + 1), Role: role})
+			t.Assignments[p].Replicas = append(t.Assignments[p].Replicas, Replica{Member: MemberID((p+i)%len(nodes) + 1), Role: role})
 		}
 	}
 	return t.Seal()

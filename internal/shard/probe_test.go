@@ -178,7 +178,7 @@ func everyDispatch(t *testing.T, f func(t *testing.T, d Dispatch)) {
 
 // message returns a cast to a key.
 func message(key string) *envelope.Envelope {
-	return &envelope.Envelope{Kind: envelope.Cast, Key: key, Part: PartitionOf(key)}
+	return &envelope.Envelope{Kind: envelope.Cast, Key: key, Partition: PartitionOf(key)}
 }
 
 // count returns how many messages the entity of a key remembers, or -1 when it is not in memory.

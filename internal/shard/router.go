@@ -63,7 +63,7 @@ func (r *Router) Install(t *Table) { r.table.Store(t) }
 
 // Route sends e to the entity that e.Key names. It sets e.Part and e.Term.
 func (r *Router) Route(e *envelope.Envelope) error {
-	return r.RoutePart(e, PartitionOf(e.Key))
+	return r.RouteToPartition(e, PartitionOf(e.Key))
 }
 
 func (r *Router) sendAgain(e *envelope.Envelope) {
@@ -74,15 +74,15 @@ func (r *Router) sendAgain(e *envelope.Envelope) {
 
 func (r *Router) refuse(e *envelope.Envelope, why error) { r.local.Refused(r.self, e, why) }
 
-// RoutePart is Route for a caller that already knows the partition of e.Key. That saves a hash on the hot path.
-func (r *Router) RoutePart(e *envelope.Envelope, part uint16) error {
+// RouteToPartition is Route for a caller that already knows the partition of e.Key. That saves a hash on the hot path.
+func (r *Router) RouteToPartition(e *envelope.Envelope, part uint16) error {
 	t := r.table.Load()
-	if e.Term != 0 && e.Term != t.PartTerm[part] && keptBySender(e) {
+	if e.Term != 0 && e.Term != t.PartitionTerm[part] && keptBySender(e) {
 		return nil // the sender's earlier calls went to the old owner. It sends all of them again, in order
 	}
 
-	e.Part = part
-	e.Term = t.PartTerm[part]
+	e.Partition = part
+	e.Term = t.PartitionTerm[part]
 	owner, ok := t.OwnerOf(part)
 	if !ok {
 		return ErrNoOwner
@@ -120,9 +120,9 @@ func (r *Router) Receive(from NodeID, e *envelope.Envelope) {
 		e.Node = from // gateways leave their own id out
 	}
 
-	e.Part = PartitionOf(e.Key) // computed here, because a partition from outside may be wrong
-	if r.Owns(e.Part) {
-		if e.Term != 0 && e.Term < r.Table().PartTerm[e.Part] && keptBySender(e) {
+	e.Partition = PartitionOf(e.Key) // computed here, because a partition from outside may be wrong
+	if r.Owns(e.Partition) {
+		if e.Term != 0 && e.Term < r.Table().PartitionTerm[e.Partition] && keptBySender(e) {
 			return // earlier calls may have been dropped while another node was the owner
 		}
 		if err := r.local.Post(e); err != nil {

@@ -170,7 +170,7 @@ func TestMineIsDeliveredElseOneHop(t *testing.T) {
 		t.Fatalf("%d sends, %d and %d posted", n.sent(), len(d[0].posts()), len(d[1].posts()))
 	}
 	e := d[1].posts()[0]
-	if e.Ref != 2 || e.Key != theirs || e.Part != 1 || e.Term != 7 || e.Node != d[0].id || e.Hops != 0 {
+	if e.Ref != 2 || e.Key != theirs || e.Partition != 1 || e.Term != 7 || e.Node != d[0].id || e.Hops != 0 {
 		t.Fatalf("arrived: %+v", e)
 	}
 }
@@ -217,15 +217,15 @@ func TestHostileEnvelopesDoNoHarm(t *testing.T) {
 		wrong := cast(keyIn(5, "x"), 1)
 		for _, part := range []uint16{0, 6, Partitions, None} {
 			e := *wrong
-			e.Part = part
+			e.Partition = part
 			d[0].router.Receive(d[1].id, &e)
 		}
 		if len(d[0].posts()) != 4 {
 			t.Fatalf("%d posted", len(d[0].posts()))
 		}
 		for _, e := range d[0].posts() {
-			if e.Part != 5 {
-				t.Fatalf("the wire chose partition %d", e.Part)
+			if e.Partition != 5 {
+				t.Fatalf("the wire chose partition %d", e.Partition)
 			}
 		}
 		out := envelope.Envelope{Kind: envelope.Out, Conn: 1}

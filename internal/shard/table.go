@@ -42,22 +42,22 @@ type MemberID uint64
 
 // Table lists the members of a cluster and says which of them have each partition. It is immutable once published.
 type Table struct {
-	Cluster    ClusterID
-	Parent     ClusterID // the cluster from which this one was recovered; 0: it was founded
-	Imported   uint64    // identifies the import with which the cluster began; 0: there was none
-	Term       uint64    // the number of the table in the cluster's history; 0 only in the empty table
-	Stage      Stage
-	WantCopies int      // the leader's --copies
-	Settled    bool     // every partition with an owner is on the nodes that should have it, so no move follows
-	Members    []Member // the longest-standing one first
-	Lines      [Partitions]Line
+	Cluster     ClusterID
+	Parent      ClusterID // the cluster from which this one was recovered; 0: it was founded
+	Imported    uint64    // identifies the import with which the cluster began; 0: there was none
+	Term        uint64    // the number of the table in the cluster's history; 0 only in the empty table
+	Stage       Stage
+	WantCopies  int      // the leader's --copies
+	Settled     bool     // every partition with an owner is on the nodes that should have it, so no move follows
+	Members     []Member // the longest-standing one first
+	Assignments [Partitions]Assignment
 
 	// Seal derives the fields below. They are all that the routing of messages needs.
-	Nodes     []NodeID           // the processes of the members that are up
-	Missing   []Missing          // those of the other members
-	Owner     [Partitions]uint16 // index into Nodes, or None: the partition is unavailable
-	PartTerm  [Partitions]uint64 // Line.OwnerTerm. Callers send their open calls again when it changes
-	OwnerTerm uint64             // the last Term in which an owner changed. A running count of a show survives all other tables
+	Nodes         []NodeID           // the processes of the members that are up
+	Missing       []Missing          // those of the other members
+	Owner         [Partitions]uint16 // index into Nodes, or None: the partition is unavailable
+	PartitionTerm [Partitions]uint64 // Line.OwnerTerm. Callers send their open calls again when it changes
+	OwnerTerm     uint64             // the last Term in which an owner changed. A running count of a show survives all other tables
 
 	IsCutOff bool // the table is not agreed: see CutOff
 }
@@ -98,16 +98,16 @@ type Missing struct {
 	Dead bool // its presence is Ended
 }
 
-// Line says which members have one partition. Tables share the seats of lines that did not change.
-type Line struct {
-	Term      uint64 // the table that last changed this line: the fencing token
-	OwnerTerm uint64 // the table that named the present owner
-	StartTerm uint64 // the table that last started the partition from the store. Older memory of it must be dropped
-	Seats     []Seat // at most one owner and one filling node. Both are up and warm
+// Assignment says which members have one partition. Tables share the seats of lines that did not change.
+type Assignment struct {
+	Term      uint64    // the table that last changed this line: the fencing token
+	OwnerTerm uint64    // the table that named the present owner
+	StartTerm uint64    // the table that last started the partition from the store. Older memory of it must be dropped
+	Replicas  []Replica // at most one owner and one filling node. Both are up and warm
 }
 
-// Seat is what one member has of a partition.
-type Seat struct {
+// Replica is what one member has of a partition.
+type Replica struct {
 	Member    MemberID
 	Role      Role
 	Cold      bool   // the member has restarted since it got the seat, so only its files are left
@@ -131,7 +131,7 @@ var roleNames = [...]string{Nothing: "nothing", Spare: "spare", Filling: "fillin
 func (r Role) String() string { return roleNames[r] }
 
 // IsHolder reports whether the seat is that of the owner or of a copy.
-func (s Seat) IsHolder() bool { return s.Role >= Copy }
+func (s Replica) IsHolder() bool { return s.Role >= Copy }
 
 // PartitionOf returns the partition of a key such as "player/ann" or "chat/lobby".
 func PartitionOf(key string) uint16 { return uint16(xxhash.Sum64String(key) % Partitions) }
@@ -145,7 +145,7 @@ func (t *Table) OwnerOf(part uint16) (NodeID, bool) {
 }
 
 // OwnedBy returns the partitions that a process owns.
-func (t *Table) OwnedBy(node NodeID) (parts PartSet) {
+func (t *Table) OwnedBy(node NodeID) (parts PartitionSet) {
 	for p := range uint16(Partitions) {
 		if owner, ok := t.OwnerOf(p); ok && owner == node {
 			parts.Add(p)
@@ -193,8 +193,8 @@ func (t *Table) Roles(node NodeID) (roles [Partitions]Role) {
 		return roles
 	}
 
-	for part := range t.Lines {
-		for _, s := range t.Lines[part].Seats {
+	for part := range t.Assignments {
+		for _, s := range t.Assignments[part].Replicas {
 			if s.Member == m.ID && s.Cold {
 				roles[part] = Spare
 			} else if s.Member == m.ID {
@@ -207,7 +207,7 @@ func (t *Table) Roles(node NodeID) (roles [Partitions]Role) {
 
 // With returns the latest processes of the members that have a role for a partition, cold or warm.
 func (t *Table) With(role Role, part uint16) (nodes []NodeID) {
-	for _, s := range t.Lines[part].Seats {
+	for _, s := range t.Assignments[part].Replicas {
 		if s.Role == role {
 			nodes = append(nodes, t.Member(s.Member).Node)
 		}
@@ -219,8 +219,8 @@ func (t *Table) With(role Role, part uint16) (nodes []NodeID) {
 func (t *Table) CopiesOf(part uint16) []NodeID { return t.With(Copy, part) }
 
 // Count returns how many seats have a role.
-func (l *Line) Count(role Role) (n int) {
-	for _, s := range l.Seats {
+func (l *Assignment) Count(role Role) (n int) {
+	for _, s := range l.Replicas {
 		if s.Role == role {
 			n++
 		}
@@ -229,7 +229,7 @@ func (l *Line) Count(role Role) (n int) {
 }
 
 // Short returns the partitions that have fewer copies than they should and could have.
-func (t *Table) Short() (short PartSet) {
+func (t *Table) Short() (short PartitionSet) {
 	staying := 0
 	for _, m := range t.Members {
 		if m.Presence == Up && !m.Draining {
@@ -238,7 +238,7 @@ func (t *Table) Short() (short PartSet) {
 	}
 
 	for p := range uint16(Partitions) {
-		if t.Owner[p] != None && t.Lines[p].Count(Copy) < min(t.WantCopies, staying-1) {
+		if t.Owner[p] != None && t.Assignments[p].Count(Copy) < min(t.WantCopies, staying-1) {
 			short.Add(p)
 		}
 	}
@@ -246,7 +246,7 @@ func (t *Table) Short() (short PartSet) {
 }
 
 // Full reports whether no partition is short of copies.
-func (t *Table) Full() bool { return t.Short() == PartSet{} }
+func (t *Table) Full() bool { return t.Short() == PartitionSet{} }
 
 // Degraded reports whether a member is missing, the cluster has too few nodes for its copies, or a holder that was taken out is not
 // replaced yet. A single node is no cluster yet, and a join alone degrades nothing.
@@ -258,7 +258,7 @@ func (t *Table) Degraded() bool {
 
 	short := t.Short()
 	for p := range short.All {
-		if slices.ContainsFunc(t.Lines[p].Seats, func(s Seat) bool { return s.HeldUntil > 0 }) {
+		if slices.ContainsFunc(t.Assignments[p].Replicas, func(s Replica) bool { return s.HeldUntil > 0 }) {
 			return true
 		}
 	}
@@ -273,7 +273,7 @@ func (t *Table) Follows(old *Table) bool {
 	return old.Term == 0 || t.Cluster == old.Cluster || t.Parent == old.Cluster
 }
 
-// Seal derives the fields for routing from Members and Lines, and returns t. Call it once, before the table is published.
+// Seal derives the fields for routing from Members and Assignments, and returns t. Call it once, before the table is published.
 func (t *Table) Seal() *Table {
 	t.Nodes = nil
 	t.Missing = nil
@@ -289,12 +289,12 @@ func (t *Table) Seal() *Table {
 		}
 	}
 
-	for p := range t.Lines {
-		line := &t.Lines[p]
+	for p := range t.Assignments {
+		line := &t.Assignments[p]
 		t.Owner[p] = None
-		t.PartTerm[p] = line.OwnerTerm
+		t.PartitionTerm[p] = line.OwnerTerm
 		t.OwnerTerm = max(t.OwnerTerm, line.OwnerTerm)
-		for _, s := range line.Seats {
+		for _, s := range line.Replicas {
 			if s.Role == Owner {
 				t.Owner[p] = index[s.Member]
 			}
@@ -316,16 +316,16 @@ func (t *Table) CutOff(reached []NodeID) *Table {
 		}
 	}
 
-	for p := range cut.Lines {
-		line := &cut.Lines[p]
-		line.Seats = slices.Clone(line.Seats)
-		slices.SortStableFunc(line.Seats, func(a, b Seat) int { return int(b.Role) - int(a.Role) })
-		first := slices.IndexFunc(line.Seats, func(s Seat) bool { return s.IsHolder() && !s.Cold && cut.Member(s.Member).Presence == Up })
-		for i := range line.Seats {
-			line.Seats[i].Role = Spare
+	for p := range cut.Assignments {
+		line := &cut.Assignments[p]
+		line.Replicas = slices.Clone(line.Replicas)
+		slices.SortStableFunc(line.Replicas, func(a, b Replica) int { return int(b.Role) - int(a.Role) })
+		first := slices.IndexFunc(line.Replicas, func(s Replica) bool { return s.IsHolder() && !s.Cold && cut.Member(s.Member).Presence == Up })
+		for i := range line.Replicas {
+			line.Replicas[i].Role = Spare
 		}
 		if first >= 0 {
-			line.Seats[first].Role = Owner
+			line.Replicas[first].Role = Owner
 		}
 	}
 
@@ -334,7 +334,7 @@ func (t *Table) CutOff(reached []NodeID) *Table {
 		agreed, _ := t.OwnerOf(p)
 		if owner, _ := cut.OwnerOf(p); owner != agreed {
 			// so that callers send their open calls again
-			cut.PartTerm[p] = t.Term
+			cut.PartitionTerm[p] = t.Term
 			cut.OwnerTerm = t.Term
 		}
 	}
@@ -344,15 +344,15 @@ func (t *Table) CutOff(reached []NodeID) *Table {
 // TableOf returns a table in which the first node owns all partitions, and the others are their copies.
 func TableOf(term uint64, nodes ...NodeID) *Table {
 	t := &Table{Cluster: 1, Term: term, WantCopies: 1, Settled: true}
-	var seats []Seat
+	var seats []Replica
 	for i, node := range nodes {
 		t.Members = append(t.Members, Member{ID: MemberID(i + 1), Node: node})
-		seats = append(seats, Seat{Member: MemberID(i + 1), Role: Copy})
+		seats = append(seats, Replica{Member: MemberID(i + 1), Role: Copy})
 	}
 
 	seats[0].Role = Owner
-	for p := range t.Lines {
-		t.Lines[p] = Line{Term: term, OwnerTerm: term, Seats: seats}
+	for p := range t.Assignments {
+		t.Assignments[p] = Assignment{Term: term, OwnerTerm: term, Replicas: seats}
 	}
 	return t.Seal()
 }

@@ -190,7 +190,7 @@ func (w *Worker) entityMessage(it *item) {
 		w.all.refuse(e, ErrQuarantined)
 		return
 	}
-	if !w.owns(e.Part) {
+	if !w.owns(e.Partition) {
 		w.task(func(*Worker) { w.all.opt.Stray(e) })
 		return
 	}
@@ -219,7 +219,7 @@ func (w *Worker) stray(it *item) {
 // first creates the entity for the first message of a key. It returns nil when no entity should be created.
 func (w *Worker) first(e *envelope.Envelope) *slot {
 	key := strings.Clone(e.Key)
-	if s := w.awaken(key, e.Part); s != nil {
+	if s := w.awaken(key, e.Partition); s != nil {
 		return s
 	}
 	return w.open(key)

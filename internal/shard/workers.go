@@ -180,7 +180,7 @@ func (ws *Workers) Post(e *envelope.Envelope) error {
 	it.env.Payload = b.bytes[:len(e.Payload):len(e.Payload)]
 	it.env.Key = unsafe.String(unsafe.SliceData(b.bytes[len(e.Payload):]), len(e.Key))
 
-	err := ws.put(e.Key, e.Part, func(w *Worker) error {
+	err := ws.put(e.Key, e.Partition, func(w *Worker) error {
 		if w.refusing.Load() && awaited(e.Kind) {
 			return actor.ErrFull
 		}

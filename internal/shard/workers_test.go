@@ -286,7 +286,7 @@ func TestNoEntityIsMadeForWhatIsNotMine(t *testing.T) {
 		var strays atomic.Int64
 		o.Mine = func(part uint16) bool { return part == 1 }
 		o.Stray = func(e *envelope.Envelope) {
-			if e.Part != 2 || e.Ref != 9 {
+			if e.Partition != 2 || e.Ref != 9 {
 				t.Errorf("stray: %+v", e)
 			}
 			strays.Add(1)

@@ -68,8 +68,8 @@ type Write struct {
 
 // Batch is the next writes of one partition, each key at most once.
 type Batch struct {
-	Part   uint16
-	Writes []Write
+	Partition uint16
+	Writes    []Write
 
 	Erase bool // files: delete the whole partition first
 
@@ -80,8 +80,8 @@ type Batch struct {
 
 // Refusal names a batch that a database did not take.
 type Refusal struct {
-	Part   uint16
-	Reason Reason
+	Partition uint16
+	Reason    Reason
 }
 
 // Reason says why a database did not take a batch.

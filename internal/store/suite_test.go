@@ -62,7 +62,7 @@ func (s *subject) write(key string, isWhole bool, edits ...state.Edit) {
 	s.t.Helper()
 	s.serial++
 	w := store.Write{Key: key, Version: store.Version{Term: 1, Count: s.serial}, IsWhole: isWhole, Edits: edits}
-	s.save(store.Batch{Part: part, Term: 1, Serial: s.serial, After: s.serial - 1, Writes: []store.Write{w}})
+	s.save(store.Batch{Partition: part, Term: 1, Serial: s.serial, After: s.serial - 1, Writes: []store.Write{w}})
 }
 
 func (s *subject) save(b store.Batch, want ...store.Refusal) {
@@ -111,16 +111,16 @@ func (s *subject) listsAndErases() {
 	if want := (store.Entry{Key: "player/ann", Version: store.Version{Term: 1, Count: 4}}); err != nil || len(page) != 1 || page[0] != want {
 		s.t.Errorf("listed %v: %v", page, err)
 	}
-	s.save(store.Batch{Part: part - 1, Erase: true})
+	s.save(store.Batch{Partition: part - 1, Erase: true})
 	s.want("player/an", "n:3")
-	s.save(store.Batch{Part: part, Erase: true, Writes: []store.Write{{Key: "player/ann", Edits: []state.Edit{put("d", "7")}}}})
+	s.save(store.Batch{Partition: part, Erase: true, Writes: []store.Write{{Key: "player/ann", Edits: []state.Edit{put("d", "7")}}}})
 	s.want("player/an", "")
 	s.want("player/ann", "d:7")
 }
 
 func batchOf(term, serial, after uint64, value string) store.Batch {
 	write := store.Write{Key: "player/ann", IsWhole: true, Edits: []state.Edit{put("a", value)}}
-	return store.Batch{Part: part, Term: term, Serial: serial, After: after, Writes: []store.Write{write}}
+	return store.Batch{Partition: part, Term: term, Serial: serial, After: after, Writes: []store.Write{write}}
 }
 
 func (s *subject) refusesOldWrites() {
@@ -130,8 +130,8 @@ func (s *subject) refusesOldWrites() {
 	s.save(batchOf(2, 1, 0, "first"))
 	s.save(batchOf(2, 2, 1, "second"))
 	s.save(batchOf(2, 1, 0, "first")) // it had timed out, and arrives now
-	s.save(batchOf(1, 99, 0, "of a paused owner"), store.Refusal{Part: part})
-	s.save(batchOf(2, 9, 8, "after a write that was lost"), store.Refusal{Part: part, Reason: store.WentBack})
+	s.save(batchOf(1, 99, 0, "of a paused owner"), store.Refusal{Partition: part})
+	s.save(batchOf(2, 9, 8, "after a write that was lost"), store.Refusal{Partition: part, Reason: store.WentBack})
 	s.want("player/ann", "a:second")
 	if last, err := s.Store.(store.Database).LastBatches(s.t.Context()); err != nil || last[part] != (store.Version{Term: 2, Count: 2}) {
 		s.t.Errorf("the last batch is not the second of term 2: %v", err)

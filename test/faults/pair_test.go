@@ -12,7 +12,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/admin"
-	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/consensus"
 	"gamed/protocol"
 )
 
@@ -92,7 +92,7 @@ func pairDies(t *testing.T, kind, end string) {
 		s.must(err)
 		events = append(events, some...)
 	}
-	if !slices.ContainsFunc(events, func(e admin.Event) bool { return e.Kind == string(agreement.Lost) }) {
+	if !slices.ContainsFunc(events, func(e admin.Event) bool { return e.Kind == string(consensus.Lost) }) {
 		t.Errorf("no event tells of what is lost: %v", events)
 	}
 }

@@ -56,7 +56,7 @@ func importSleepers(t *testing.T, kind string, players int) (arg string) {
 	var lines bytes.Buffer
 	for i := range players {
 		line.Key, line.Parts = "player/"+sleeper(i), nil
-		line.Part = shard.PartitionOf(line.Key)
+		line.Partition = shard.PartitionOf(line.Key)
 		w.must(json.NewEncoder(&lines).Encode(line))
 	}
 	imports := exec.CommandContext(ctx, binary, "store", "import", into)

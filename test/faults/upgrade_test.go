@@ -23,7 +23,7 @@ func TestRollingUpgrade(t *testing.T) {
 		{"internal/envelope/kind.go", "\tsentinel //", "\tNovelty\n\tsentinel //"},
 		{"internal/envelope/envelope.go", "textFields   = ", "textFields = 1 + "},
 		{"internal/envelope/envelope.go", "e.Node.Name, e.Role}", "e.Node.Name, e.Role, `novelty`}"},
-		{"internal/cluster/agreement/event.go", "type Message struct {", "type Message struct {\nNovelty [1]bool `msgpack:\"novelty\"`"},
+		{"internal/cluster/consensus/event.go", "type Message struct {", "type Message struct {\nNovelty [1]bool `msgpack:\"novelty\"`"},
 		{"internal/cluster/mesh/frame.go", "return end(out, at), true", // the new kind follows every envelope
 			"return end((&envelope.Envelope{Kind: envelope.Novelty}).Append(append(end(out, at), 0, 0, 0, 0)), len(out)), true"},
 	})

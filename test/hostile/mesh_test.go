@@ -231,7 +231,7 @@ func TestMeshIntruder(t *testing.T) {
 			for range 3 {
 				key := keys[g.IntN(len(keys))]
 				pick := func() string { return texts[g.IntN(len(texts))] }
-				e := envelope.Envelope{Kind: kind, Key: key, Payload: p, Part: uint16(g.IntN(1021)),
+				e := envelope.Envelope{Kind: kind, Key: key, Payload: p, Partition: uint16(g.IntN(1021)),
 					Term: g.Uint64N(3), Conn: 1<<40 + g.Uint64N(4),
 					Flags: envelope.Flags(g.IntN(1 << 17)), Ref: g.Uint64N(4), Offset: g.Uint64N(4), TTL: time.Second, Topic: pick(), Event: pick(),
 					From: keys[g.IntN(len(keys))], Session: pick()}

@@ -1,6 +1,6 @@
 // Package sim plays whole clusters in one process, on a simulated network and a simulated clock. All of it is in tests.
 //
-// A simulated node runs the same code as a real one: package agreement for the table, and package core with its workers, copies,
+// A simulated node runs the same code as a real one: package consensus for the table, and package core with its workers, copies,
 // gateway, players, rooms and games. Only links, processes, stores and clients are models. A run builds a cluster, lets clients play, makes
 // faults, and ends them. Then it checks the promises, using only what the clients sent and received.
 //

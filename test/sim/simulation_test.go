@@ -18,7 +18,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/store"
@@ -74,7 +74,7 @@ var kinds = []string{"memory", "files", "database", "database+dirs"}
 // build starts a cluster, and clients that have money. Most of them stay in the lobby; the others come and go, so they leave memory.
 func (w *world) build(nodes, copies int, quorum bool, kind string) {
 	w.logf("%d nodes, %d copies, quorum %v, %s", nodes, copies, quorum, kind)
-	w.cfg = agreement.Config{Name: "sim", Search: true, Expect: nodes, Copies: copies, PlaysOn: !quorum, HasDir: strings.HasSuffix(kind, "s"),
+	w.cfg = consensus.Config{Name: "sim", Search: true, Expect: nodes, Copies: copies, PlaysOn: !quorum, HasDir: strings.HasSuffix(kind, "s"),
 		ImportedTerm: w.rnd.Uint64N(2) << 33} // such a cluster has had a table every few milliseconds for years
 	if kind == "files" {
 		w.cfg.Store = store.InFiles
@@ -177,15 +177,15 @@ func (w *world) isReplaceable(n *node) bool {
 		if self == nil || o.dead && !w.cfg.HasDir {
 			continue
 		}
-		remains := func(s shard.Seat) bool {
+		remains := func(s shard.Replica) bool {
 			m := t.Member(s.Member)
 			holder := w.slots[m.Node.Name[1]-'1']
 			isThere := holder.id == m.Node && !holder.dead && holder.leaves == 0 || w.cfg.Store == store.InFiles
 			return s.IsHolder() && m != self && isThere
 		}
-		for _, line := range &t.Lines {
-			holds := slices.ContainsFunc(line.Seats, func(s shard.Seat) bool { return s.Member == self.ID && s.IsHolder() })
-			if holds && !slices.ContainsFunc(line.Seats, remains) {
+		for _, line := range &t.Assignments {
+			holds := slices.ContainsFunc(line.Replicas, func(s shard.Replica) bool { return s.Member == self.ID && s.IsHolder() })
+			if holds && !slices.ContainsFunc(line.Replicas, remains) {
 				return false
 			}
 		}
@@ -194,7 +194,7 @@ func (w *world) isReplaceable(n *node) bool {
 }
 
 func (w *world) hasDisk(slot int, id shard.MemberID) bool {
-	_, member, err := agreement.ReadLog(w.disks[slot].log)
+	_, member, err := consensus.ReadLog(w.disks[slot].log)
 	return err == nil && member == id
 }
 
@@ -238,7 +238,7 @@ func (w *world) do(line string) {
 	case "drain":
 		if n := at(1); n.runs() && len(slices.DeleteFunc(slices.Clone(w.slots), func(o *node) bool { return o.dead || o.draining })) > 1 {
 			n.draining = true
-			n.step(agreement.Drain{On: true})
+			n.step(consensus.Drain{On: true})
 		}
 	case "pause":
 		d, _ := time.ParseDuration(words[2])
@@ -259,7 +259,7 @@ func (w *world) do(line string) {
 		w.cuts[[2]int{at(1).slot, at(2).slot}] = words[0] == "cut"
 	case "lose":
 		if e := at(1).ends[at(2).id]; e != nil && at(1).runs() {
-			e.close(agreement.LinkDown{Closed: true})
+			e.close(consensus.LinkDown{Closed: true})
 		}
 	case "clog":
 		w.mu.Lock()

@@ -16,8 +16,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/games"
-	"gamed/internal/cluster/agreement"
 	"gamed/internal/cluster/clock"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/cluster/placement"
 	"gamed/internal/core"
@@ -39,7 +39,7 @@ const (
 type world struct {
 	rnd      *rand.Rand // for faults
 	noise    *rand.Rand // for delays
-	cfg      agreement.Config
+	cfg      consensus.Config
 	slow     time.Duration // the longest delay of a link
 	forks    bool          // changes that are not durable may have been lost: in a power cut, or by a node that was cut off
 	guesses  bool          // a live node may have been taken for dead, which allows stale reads
@@ -77,11 +77,11 @@ type node struct {
 	w        *world
 	slot     int
 	id       shard.NodeID
-	machine  *agreement.Machine
+	machine  *consensus.Machine
 	core     *core.Core
 	stop     func()
 	ends     map[shard.NodeID]*end
-	events   []agreement.Event
+	events   []consensus.Event
 	lease    atomic.Int64
 	isPaused atomic.Bool
 	jobs     []frame       // writes of its log and questions to the database, in order
@@ -157,7 +157,7 @@ func (w *world) start(slot int) {
 		all[g.Name] = &g
 	}
 	var err error
-	if n.machine, err = agreement.New(cfg); err != nil {
+	if n.machine, err = consensus.New(cfg); err != nil {
 		panic(err)
 	}
 	stores := map[store.Kind]store.Store{store.InFiles: w.disks[slot].files, store.InDatabase: w.database}
@@ -170,8 +170,8 @@ func (w *world) start(slot int) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { n.core.Run(ctx) })
-	if n.core.Keeper != nil {
-		wg.Go(func() { n.core.Keeper.Run(ctx) })
+	if n.core.StoreWriter != nil {
+		wg.Go(func() { n.core.StoreWriter.Run(ctx) })
 	}
 	n.stop = func() { cancel(); wg.Wait(); n.core.Close() }
 	w.slots[slot] = n
@@ -190,7 +190,7 @@ func (n *node) kill(dark bool) {
 
 func (n *node) Self() shard.NodeID                  { return n.id }
 func (n *node) Backlog(to shard.NodeID) (int, bool) { return 0, n.Link(to) != 0 }
-func (n *node) Tell(ev agreement.Event) {
+func (n *node) Tell(ev consensus.Event) {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	n.events = append(n.events, ev)
@@ -254,12 +254,12 @@ func (n *node) carry(to shard.NodeID, do func(o *node)) error {
 	return nil
 }
 
-func (n *node) tell(to shard.NodeID, ev agreement.Event) {
+func (n *node) tell(to shard.NodeID, ev consensus.Event) {
 	_ = n.carry(to, func(o *node) { o.step(ev) })
 }
 
-func (n *node) report(answers time.Duration) agreement.Heard {
-	return agreement.Heard{From: n.id, Report: n.machine.Report(), Sent: answers}
+func (n *node) report(answers time.Duration) consensus.Heard {
+	return consensus.Heard{From: n.id, Report: n.machine.Report(), Sent: answers}
 }
 
 func (n *node) beat() {
@@ -272,28 +272,28 @@ func (n *node) beat() {
 	}
 }
 
-func (n *node) step(ev agreement.Event) {
+func (n *node) step(ev consensus.Event) {
 	for _, a := range n.machine.Step(n.w.now(), ev) {
 		switch a := a.(type) {
-		case agreement.Install:
+		case consensus.Install:
 			n.w.tables++
 			n.w.logf("%s installs %s", n.id.Name, describe(a.Table))
 			n.w.forks = n.w.forks || a.Table.IsCutOff
 			n.core.Install(a.Table)
-		case agreement.Send:
-			n.tell(a.To, agreement.Received{From: n.id, Message: a.Message})
-		case agreement.Lease:
+		case consensus.Send:
+			n.tell(a.To, consensus.Received{From: n.id, Message: a.Message})
+		case consensus.Lease:
 			n.lease.Store(int64(a.Until))
-		case agreement.Probe:
+		case consensus.Probe:
 			n.beat()
-		case agreement.Save:
+		case consensus.Save:
 			n.save(a.Log)
-		case agreement.AskClaim:
+		case consensus.AskClaim:
 			n.later(func() { n.step(a.Do(context.Background(), n.w.database)) })
-		case agreement.Notice:
+		case consensus.Notice:
 			n.w.logf("%s: %s", n.id.Name, a.Text)
-			n.w.forks = n.w.forks || a.Kind == agreement.FromStore || a.Kind == agreement.Founded && n.w.tables > 0
-		case agreement.Stop:
+			n.w.forks = n.w.forks || a.Kind == consensus.FromStore || a.Kind == consensus.Founded && n.w.tables > 0
+		case consensus.Stop:
 			if n.w.logf("%s ends: %v", n.id.Name, a.Err); n.w.cfg.HasDir || n.w.database == nil { // otherwise its claim may have been taken
 				n.w.fail("%s ends: %v", n.id.Name, a.Err)
 			}
@@ -312,7 +312,7 @@ func (n *node) later(job func()) {
 func (n *node) save(log []byte) {
 	n.later(func() {
 		n.w.disks[n.slot].log = log
-		n.Tell(agreement.Saved{})
+		n.Tell(consensus.Saved{})
 	})
 }
 
@@ -323,8 +323,8 @@ func describe(t *shard.Table) string {
 		members = append(members, m.Node.String()+marks+[...]string{"", " silent", " ended"}[m.Presence])
 	}
 	s := fmt.Sprintf("%.4s %d: %s; settled %v, cut off %v", t.Cluster, t.Term, strings.Join(members, ", "), t.Settled, t.IsCutOff)
-	if line := t.Lines[shard.PartitionOf(*follow)]; *follow != "" {
-		for _, seat := range line.Seats {
+	if line := t.Assignments[shard.PartitionOf(*follow)]; *follow != "" {
+		for _, seat := range line.Replicas {
 			s += fmt.Sprintf("; %v %s%s", seat.Role, t.Member(seat.Member).Node.Name, map[bool]string{true: " cold"}[seat.Cold])
 		}
 	}
@@ -360,8 +360,8 @@ func (w *world) dial(a, b *node) {
 		w.mu.Lock()
 		n.ends[o.id] = &l.ends[i]
 		w.mu.Unlock()
-		n.step(agreement.Seen{ID: o.id, IsAlive: true})
-		n.step(agreement.LinkUp{ID: o.id, IsDetour: l.via != nil})
+		n.step(consensus.Seen{ID: o.id, IsAlive: true})
+		n.step(consensus.LinkUp{ID: o.id, IsDetour: l.via != nil})
 	}
 	for i, n := range nodes {
 		n.step(nodes[1-i].report(0))
@@ -369,14 +369,14 @@ func (w *world) dial(a, b *node) {
 	}
 }
 
-func (e *end) close(ev agreement.LinkDown) {
+func (e *end) close(ev consensus.LinkDown) {
 	n := e.node
 	n.w.mu.Lock()
 	e.closed, ev.ID = true, e.other.node.id
 	delete(n.ends, ev.ID)
 	n.w.mu.Unlock()
 	n.step(ev)
-	n.step(agreement.Seen{ID: ev.ID})
+	n.step(consensus.Seen{ID: ev.ID})
 }
 
 // receive hands the node the frames that have arrived, and notices when the link has ended.
@@ -399,13 +399,13 @@ func (e *end) receive() {
 		f.do()
 	}
 	if silent := w.now() - max(e.heard, n.wakes); silent > silence {
-		e.close(agreement.LinkDown{})
+		e.close(consensus.LinkDown{})
 	} else if w.resets && !passes && w.noise.IntN(50) == 0 {
-		e.close(agreement.LinkDown{Closed: true})
-		n.step(agreement.Refused{ID: o.id})
+		e.close(consensus.LinkDown{Closed: true})
+		n.step(consensus.Refused{ID: o.id})
 	} else if passes && e.other.closed && !(o.dead && o.draining && len(e.queue) > 0) {
-		if e.close(agreement.LinkDown{Closed: true}); o.dead && e.link.via == nil {
-			n.step(agreement.Refused{ID: o.id})
+		if e.close(consensus.LinkDown{Closed: true}); o.dead && e.link.via == nil {
+			n.step(consensus.Refused{ID: o.id})
 		}
 	}
 }
@@ -434,13 +434,13 @@ func (n *node) act() {
 		return
 	}
 	n.ticks = w.now() + time.Second
-	n.step(agreement.Tick{})
+	n.step(consensus.Tick{})
 	switch {
 	case n.leaves != 0 && w.now() > n.leaves:
 		n.kill(false)
 	case n.leaves == 0 && n.draining && n.machine.Status().IsRelieved && w.sparable(n):
 		n.leaves = w.now() + 100*time.Millisecond
-		n.step(agreement.Leave{})
+		n.step(consensus.Leave{})
 	}
 }
 

@@ -78,9 +78,9 @@ func (d *demo) without(ctx context.Context, n *demoNode, before picture, start t
 
 // isCopied reports whether every partition has an owner and a copy.
 func (d *demo) isCopied() bool {
-	hasNoCopy := func(l shard.Line) bool { return l.Count(shard.Copy) == 0 }
+	hasNoCopy := func(l shard.Assignment) bool { return l.Count(shard.Copy) == 0 }
 	return !slices.ContainsFunc(d.running(), func(n *demoNode) bool {
-		return slices.Contains(n.owners(), "") || slices.ContainsFunc(n.table().Lines[:], hasNoCopy)
+		return slices.Contains(n.owners(), "") || slices.ContainsFunc(n.table().Assignments[:], hasNoCopy)
 	})
 }
 

@@ -48,7 +48,7 @@ func (s *Service) Backup(ctx context.Context, to io.Writer) error {
 	}
 
 	switch {
-	case s.core.Keeper == nil:
+	case s.core.StoreWriter == nil:
 		return fmt.Errorf("%w: a backup needs a cluster with --data-dir or --store", admin.ErrConflict)
 	case total < shard.Partitions:
 		return fmt.Errorf("%w: %d partitions have no owner: see gamed check", admin.ErrUnavailable, shard.Partitions-total)
@@ -159,7 +159,7 @@ func (s *Service) beginShare(id string) error {
 	s.shares.mu.Lock()
 	defer s.shares.mu.Unlock()
 
-	if len(s.shares.byID) >= maxShares || s.core.Keeper == nil {
+	if len(s.shares.byID) >= maxShares || s.core.StoreWriter == nil {
 		return fmt.Errorf("%w: node %s is busy with %d backups", admin.ErrUnavailable, s.router.Self().Name, len(s.shares.byID))
 	}
 	if s.shares.byID == nil {
@@ -175,7 +175,7 @@ func (s *Service) beginShare(id string) error {
 		snapshot, parts, err := s.takeSnapshot(sh, id)
 		release()
 		if err == nil {
-			err = errors.Join(sh.write(snapshot, parts, s.restFactor(), s.core.Keeper.NoteDamage), snapshot.Close())
+			err = errors.Join(sh.write(snapshot, parts, s.restFactor(), s.core.StoreWriter.NoteDamage), snapshot.Close())
 		}
 		if err != nil {
 			sh.end(err)
@@ -197,7 +197,7 @@ func (s *Service) endShare(id string) {
 var errMoved = errors.New("partitions have changed their owner")
 
 // takeSnapshot waits for backup-start, and returns a snapshot with the partitions that this node owns.
-func (s *Service) takeSnapshot(sh *share, id string) (snapshot store.Scanner, parts shard.PartSet, err error) {
+func (s *Service) takeSnapshot(sh *share, id string) (snapshot store.Scanner, parts shard.PartitionSet, err error) {
 	ctx, cancel := context.WithTimeout(sh.ctx, holdFor)
 	defer cancel()
 
@@ -209,10 +209,10 @@ func (s *Service) takeSnapshot(sh *share, id string) (snapshot store.Scanner, pa
 
 	t := s.router.Table()
 	parts = t.OwnedBy(s.router.Self())
-	if snapshot, err = s.core.Keeper.Snapshot(ctx, parts); err != nil {
+	if snapshot, err = s.core.StoreWriter.Snapshot(ctx, parts); err != nil {
 		return nil, parts, err
 	}
-	if now := ownership(s.core.Parts.Table()); now != ownership(t) || !strings.HasPrefix(id, now+" ") {
+	if now := ownership(s.core.Partitions.Table()); now != ownership(t) || !strings.HasPrefix(id, now+" ") {
 		return nil, parts, errors.Join(errMoved, snapshot.Close())
 	}
 	return snapshot, parts, nil
@@ -220,14 +220,14 @@ func (s *Service) takeSnapshot(sh *share, id string) (snapshot store.Scanner, pa
 
 // restFactor is the rest after a page, as a multiple of its time. All nodes together use one processor at most, or half of a database.
 func (s *Service) restFactor() int {
-	if s.core.Keeper.IsShared() {
+	if s.core.StoreWriter.IsShared() {
 		return 2*len(s.router.Table().Nodes) - 1
 	}
 	return len(s.router.Table().Nodes)
 }
 
 // write turns a snapshot into pages. After each it rests for a multiple of the time that the page took.
-func (sh *share) write(snapshot store.Scanner, parts shard.PartSet, rest int, noteDamage func(error)) error {
+func (sh *share) write(snapshot store.Scanner, parts shard.PartitionSet, rest int, noteDamage func(error)) error {
 	var lines bytes.Buffer
 	encoder := json.NewEncoder(&lines)
 	began := time.Now()

@@ -168,7 +168,7 @@ func (s *Service) deliver(ctx context.Context, request string) (out admin.Outcom
 	}
 
 	unknown := errors.New("the outcome is not known yet")
-	return out, fmt.Errorf("%w: %w", admin.ErrUnavailable, errors.Join(unknown, err, s.core.Parts.StoreFailure()))
+	return out, fmt.Errorf("%w: %w", admin.ErrUnavailable, errors.Join(unknown, err, s.core.Partitions.StoreFailure()))
 }
 
 // storedKey returns what a room of the door knows of a key. It knows nothing while the store lacks one of its changes.
@@ -176,7 +176,7 @@ func (s *Service) storedKey(roomKey, key string) (doorEntry, bool, error) {
 	var entry doorEntry
 	var isKnown bool
 	err := s.workers.Do(roomKey, queryTimeout/2, func(_ *shard.Worker, e shard.Entity) {
-		if h, ok := e.(*room.Home); ok && !h.Outbox.Waits() {
+		if h, ok := e.(*room.Entity); ok && !h.Outbox.Waits() {
 			entry, isKnown = findKey(h.Tables(), key)
 		}
 	})

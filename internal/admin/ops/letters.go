@@ -15,7 +15,7 @@ import (
 )
 
 func (s *Service) troubles() map[string]entity.Trouble {
-	return s.core.Troubles.Of(func(key string) bool { return s.core.Parts.Owns(shard.PartitionOf(key)) })
+	return s.core.Troubles.Of(func(key string) bool { return s.core.Partitions.Owns(shard.PartitionOf(key)) })
 }
 
 // keptLetters returns the letters that this node's entities have in their states. The id of one is its sender's key, "@" and a number.

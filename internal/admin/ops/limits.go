@@ -14,7 +14,7 @@ func (s *Service) findings() []admin.Finding {
 	if !s.opt.Draining() { // the others see a drain themselves
 		_, notReady = s.opt.Ready()
 	}
-	return append(admin.JudgeNode(notReady, s.core.Keeper.Problems(), s.Limits()), s.ownFindings()...)
+	return append(admin.JudgeNode(notReady, s.core.StoreWriter.Problems(), s.Limits()), s.ownFindings()...)
 }
 
 // ownFindings returns the findings of the node's other parts.

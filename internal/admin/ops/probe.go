@@ -147,7 +147,7 @@ func (s *Service) collect(ch chan<- prometheus.Metric) {
 	short := t.Short()
 	owned := t.OwnedBy(self)
 	for p := range owned.All {
-		if t.Lines[p].Count(shard.Copy) == 0 || short.Has(p) {
+		if t.Assignments[p].Count(shard.Copy) == 0 || short.Has(p) {
 			without++
 		}
 	}

@@ -103,7 +103,7 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 			Rooms: st.Rooms, Error: st.failure}
 		out[i].Findings = st.Findings
 		if m.Node == s.router.Self() { // the verdict looks at this node's readiness and limits directly
-			out[i].Findings = append(admin.JudgeNode(nil, s.core.Keeper.Problems(), nil), s.ownFindings()...)
+			out[i].Findings = append(admin.JudgeNode(nil, s.core.StoreWriter.Problems(), nil), s.ownFindings()...)
 		}
 	}
 
@@ -137,7 +137,7 @@ func (s *Service) Table() admin.Table {
 	for p := range out.Partitions {
 		owner, _ := t.OwnerOf(uint16(p))
 		copies, filling := copiesOf(t, uint16(p))
-		out.Partitions[p] = admin.Partition{Owner: owner.Name, Copies: copies, Filling: filling, Term: t.Lines[p].Term}
+		out.Partitions[p] = admin.Partition{Owner: owner.Name, Copies: copies, Filling: filling, Term: t.Assignments[p].Term}
 	}
 	return out
 }
@@ -165,7 +165,7 @@ func (s *Service) Locate(key string) (admin.Location, error) {
 	p := shard.PartitionOf(key)
 	owner, _ := t.OwnerOf(p)
 	copies, _ := copiesOf(t, p)
-	return admin.Location{Partition: int(p), Owner: owner.Name, Copies: copies, Term: t.Lines[p].Term}, nil
+	return admin.Location{Partition: int(p), Owner: owner.Name, Copies: copies, Term: t.Assignments[p].Term}, nil
 }
 
 // Players implements admin.Source. The cursor is the name of the last player shown.
@@ -256,7 +256,7 @@ func (s *Service) onOwner(ctx context.Context, key, what, arg string, out any) e
 func (s *Service) onEntity(key string, f func(*shard.Worker, shard.Entity)) error {
 	isOwner := false
 	err := s.workers.Do(key, queryTimeout, func(w *shard.Worker, e shard.Entity) {
-		isOwner = s.core.Parts.Owns(shard.PartitionOf(key))
+		isOwner = s.core.Partitions.Owns(shard.PartitionOf(key))
 		if isOwner {
 			f(w, e)
 		}
@@ -350,7 +350,7 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 		})
 
 	case "close":
-		return nil, onRunning(s, envelope.RoomKey(arg), "room "+arg+" is not open", func(w *shard.Worker, h *room.Home) bool {
+		return nil, onRunning(s, envelope.RoomKey(arg), "room "+arg+" is not open", func(w *shard.Worker, h *room.Entity) bool {
 			h.CloseRoom(w)
 			return true
 		})
@@ -458,7 +458,7 @@ func (s *Service) degradedWhy() (why []string) {
 		why = append(why, "node "+m.ID.Name+" is missing")
 	}
 
-	why = append(why, s.core.Keeper.Problems()...)
+	why = append(why, s.core.StoreWriter.Problems()...)
 	if len(why) == 0 && s.core.Degraded() {
 		why = append(why, "the cluster has too few nodes for --copies")
 		if !t.Degraded() {

@@ -45,7 +45,7 @@ func (s *Service) look(ctx context.Context, key string, ifRunning func(shard.Ent
 	isInMemory := true
 	err := s.onEntity(key, func(_ *shard.Worker, e shard.Entity) {
 		if e == nil {
-			sections, isInMemory = s.core.Parts.Peek(key)
+			sections, isInMemory = s.core.Partitions.Peek(key)
 		} else {
 			ifRunning(e)
 		}
@@ -53,8 +53,8 @@ func (s *Service) look(ctx context.Context, key string, ifRunning func(shard.Ent
 	if err != nil {
 		return nil, err
 	}
-	if !isInMemory && s.core.Keeper != nil {
-		sections, err = s.core.Keeper.Read(ctx, key)
+	if !isInMemory && s.core.StoreWriter != nil {
+		sections, err = s.core.StoreWriter.Read(ctx, key)
 	}
 	if errors.As(err, new(*store.DamagedError)) {
 		return nil, fmt.Errorf("%w: %w", admin.ErrConflict, err)
@@ -87,7 +87,7 @@ func (s *Service) readRoom(ctx context.Context, arg string) (*admin.RoomState, e
 	key, row, _ := strings.Cut(arg, " ")
 	var out *admin.RoomState
 	sections, err := s.look(ctx, key, func(e shard.Entity) {
-		if h, ok := e.(*room.Home); ok {
+		if h, ok := e.(*room.Entity); ok {
 			snapshot, _ := h.Inspect("")
 			out = showRoom(snapshot, h.Tables(), row)
 		}
@@ -157,14 +157,14 @@ func (s *Service) Erase(ctx context.Context, name string) error {
 // erase answers the query "erase".
 func (s *Service) erase(ctx context.Context, key string) error {
 	// After a restart, a transfer that is on its way is only in the store at first.
-	if err := s.core.Parts.AwaitRestored(ctx, shard.PartitionOf(key)); err != nil {
+	if err := s.core.Partitions.AwaitRestored(ctx, shard.PartitionOf(key)); err != nil {
 		return fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
 	}
 
 	var version store.Version
 	var refusal error
 	err := s.onEntity(key, func(w *shard.Worker, e shard.Entity) {
-		sections, _ := s.core.Parts.Peek(key)
+		sections, _ := s.core.Partitions.Peek(key)
 		if p, ok := e.(*player.Entity); ok {
 			p.Kick(w, "the account was erased")
 			sections = committed(p)
@@ -172,7 +172,7 @@ func (s *Service) erase(ctx context.Context, key string) error {
 		if deliver.Pending(sections) { // its receiver would never get it
 			refusal = fmt.Errorf("%w: a message of this player, such as a transfer, is on its way or a dead letter: "+
 				"try again, or see gamed deadletters", admin.ErrConflict)
-		} else if version, refusal = s.core.Parts.Erase(key); refusal != nil {
+		} else if version, refusal = s.core.Partitions.Erase(key); refusal != nil {
 			refusal = unavailable(refusal)
 		} else {
 			w.Discard(key)
@@ -184,7 +184,7 @@ func (s *Service) erase(ctx context.Context, key string) error {
 	if refusal != nil {
 		return refusal
 	}
-	if err := s.core.Parts.AwaitStored(ctx, shard.PartitionOf(key), version); err != nil {
+	if err := s.core.Partitions.AwaitStored(ctx, shard.PartitionOf(key), version); err != nil {
 		return fmt.Errorf("%w: the player may not be erased everywhere: %w", admin.ErrUnavailable, err)
 	}
 	return nil

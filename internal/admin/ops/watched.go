@@ -107,7 +107,7 @@ func (s *Service) Delayed(d shard.Delay) {
 		if d.Command == 0 || !s.cluster.Others() {
 			return
 		}
-		s.core.Parts.Poison(d.Key, d.Command)
+		s.core.Partitions.Poison(d.Key, d.Command)
 		select {
 		case s.poisoned <- fmt.Errorf("a handler of %s has not returned for %v: its stack is in the log; fix the game and start the node again",
 			d.Key, actor.PoisonedAfter):

@@ -51,7 +51,7 @@ func (m *Mesh) accept() error {
 }
 
 // greet reads the hello of an accepted connection. It then makes the connection a lane of a link, or refuses it.
-func (m *Mesh) greet(raw net.Conn, place *limit.Place) {
+func (m *Mesh) greet(raw net.Conn, place *limit.Slot) {
 	release := context.AfterFunc(m.ctx, func() { _ = raw.Close() })
 	defer release()
 

@@ -25,7 +25,7 @@ type Mesh struct {
 	started time.Time
 	ctx     context.Context // ends with Run's context, or when Run returns
 	stop    context.CancelFunc
-	greets  *limit.Places                    // bounds the connections that are still in their hello
+	greets  *limit.Slots                     // bounds the connections that are still in their hello
 	links   atomic.Pointer[map[NodeID]*link] // the links that are up; the map is replaced, never changed
 	told    told
 	load    load
@@ -83,7 +83,7 @@ func New(opt Options) (*Mesh, error) {
 	}
 
 	opt.defaults()
-	m := &Mesh{opt: opt, log: opt.Log, started: time.Now(), greets: limit.NewPlaces(maxGreets, maxGreetsPerAddr),
+	m := &Mesh{opt: opt, log: opt.Log, started: time.Now(), greets: limit.NewSlots(maxGreets, maxGreetsPerAddr),
 		cores: runtime.GOMAXPROCS(0) / 2, peers: map[string]*peer{}, cuts: map[string]bool{}}
 	m.links.Store(&map[NodeID]*link{})
 	m.ctx, m.stop = context.WithCancel(context.Background())

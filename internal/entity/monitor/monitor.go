@@ -189,7 +189,7 @@ func (w *watch) ask(c *state.Change, now time.Time, t *shard.Table, key string, 
 		if w.at.IsZero() && w.Life == 0 {
 			w.at = owner
 		}
-		w.term = t.PartTerm[w.partition()]
+		w.term = t.PartitionTerm[w.partition()]
 	}
 
 	w.next = now.Add(min(askEvery<<min(w.asked, 8), renewEvery))
@@ -272,7 +272,7 @@ func (s *Set) Rebase(c *state.Change, t *shard.Table) {
 		switch {
 		case w.Reason != "":
 		case w.Node.Name == "":
-			if _, isOwned := t.OwnerOf(w.partition()); !isOwned || w.term != t.PartTerm[w.partition()] {
+			if _, isOwned := t.OwnerOf(w.partition()); !isOwned || w.term != t.PartitionTerm[w.partition()] {
 				w.next = time.Time{}
 				w.asked = 0
 			}

@@ -29,10 +29,10 @@ type closing struct {
 	used    time.Time
 }
 
-// Place is a partition with its fencing token, according to the table in force.
-type Place struct {
-	Part uint16
-	Term uint64
+// Origin is a partition with its fencing token, according to the table in force.
+type Origin struct {
+	Partition uint16
+	Term      uint64
 }
 
 // NewGate makes a gate with every round open.
@@ -64,14 +64,14 @@ func (g *Gate) Close(now time.Time, topic, name string, attempt, term uint64, aw
 }
 
 // Takes reports whether a player of a partition may add to a round.
-func (g *Gate) Takes(topic, name string, from Place) bool {
+func (g *Gate) Takes(topic, name string, from Origin) bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	c := g.rounds[id{topic, name}]
 	if c == nil || !c.closed {
 		return true
 	}
-	return c.open && (from.Term > c.term || c.away[from.Part])
+	return c.open && (from.Term > c.term || c.away[from.Partition])
 }
 
 func (g *Gate) round(now time.Time, topic, name string) *closing {

@@ -13,12 +13,12 @@ import (
 
 func TestWhatCameSinceIsOpenForTheNextAttemptOnly(t *testing.T) {
 	g := NewGate()
-	old, moved, away := Place{1, 3}, Place{2, 6}, Place{3, 5}
+	old, moved, away := Origin{1, 3}, Origin{2, 6}, Origin{3, 5}
 	takes := func(want ...bool) {
 		t.Helper()
-		for i, p := range []Place{old, moved, away} {
+		for i, p := range []Origin{old, moved, away} {
 			if g.Takes("t", "1", p) != want[i] {
-				t.Fatalf("partition %d: takes %v", p.Part, !want[i])
+				t.Fatalf("partition %d: takes %v", p.Partition, !want[i])
 			}
 		}
 	}
@@ -76,7 +76,7 @@ type member struct {
 	name  string
 	node  *clusterNode // nil: the partition is being moved
 	to    *clusterNode
-	place Place
+	place Origin
 	gave  bool // the player's state says that the player has added; the copy has this state
 }
 
@@ -98,7 +98,7 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 		table, attempt := uint64(1), uint64(0)
 		var members []*member
 		for i := range 6 {
-			members = append(members, &member{name: "p" + strconv.Itoa(i), node: nodes[i%4], place: Place{uint16(i), 1}})
+			members = append(members, &member{name: "p" + strconv.Itoa(i), node: nodes[i%4], place: Origin{uint16(i), 1}})
 		}
 		living := func() (list []*clusterNode) {
 			for _, n := range nodes {
@@ -182,7 +182,7 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 					away := map[uint16]bool{}
 					for _, m := range members {
 						if m.to == n {
-							away[m.place.Part], complete = true, false
+							away[m.place.Partition], complete = true, false
 						}
 					}
 					n.gate.Close(start, "t", "win", attempt, table, away)

@@ -51,10 +51,10 @@ func (*Collect) Kind() envelope.Kind { return envelope.Collect }
 
 // Tallied answers Collect.
 type Tallied struct {
-	Attempt   Attempt       `msgpack:"attempt"`
-	OwnerTerm uint64        `msgpack:"owner_term"` // of the table by which the node knew what it owns
-	Covers    shard.PartSet `msgpack:"covers"`     // the partitions whose players are in the sum
-	Sum       part.Tally    `msgpack:"sum"`
+	Attempt   Attempt            `msgpack:"attempt"`
+	OwnerTerm uint64             `msgpack:"owner_term"` // of the table by which the node knew what it owns
+	Covers    shard.PartitionSet `msgpack:"covers"`     // the partitions whose players are in the sum
+	Sum       part.Tally         `msgpack:"sum"`
 }
 
 // Kind implements envelope.Message.

@@ -82,7 +82,7 @@ func (s *Set) Undo() {
 
 // Add adds n to a slot of a round. It returns false if the round is closed for the player's partition, or the slot is out of range. Then
 // nothing was added.
-func (s *Set) Add(now time.Time, from Place, topic, name string, slot int, n int64) bool {
+func (s *Set) Add(now time.Time, from Origin, topic, name string, slot int, n int64) bool {
 	if slot < 0 || slot >= part.TallySlots || !s.gate.Takes(topic, name, from) {
 		return false
 	}
@@ -94,7 +94,7 @@ func (s *Set) Add(now time.Time, from Place, topic, name string, slot int, n int
 }
 
 // Score replaces a player's score in a round. It returns false if the round is closed for the player's partition.
-func (s *Set) Score(now time.Time, from Place, topic, name string, score part.Scored) bool {
+func (s *Set) Score(now time.Time, from Origin, topic, name string, score part.Scored) bool {
 	if !s.gate.Takes(topic, name, from) {
 		return false
 	}

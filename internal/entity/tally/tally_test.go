@@ -18,7 +18,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 var start = time.Unix(1000, 0)
 
 // here is a partition that the node had before any table in these tests.
-var here = Place{Part: 7, Term: 1}
+var here = Origin{Partition: 7, Term: 1}
 
 func newSet() *Set { return NewSet(NewGate()) }
 

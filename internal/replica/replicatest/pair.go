@@ -26,13 +26,13 @@ type Pair struct {
 	bytes   int
 }
 
-// NewPair returns a pair. With the key "", no partition has a copy. With a store, the caller runs a replica.Keeper.
+// NewPair returns a pair. With the key "", no partition has a copy. With a store, the caller runs a replica.StoreWriter.
 // For leave and whole see replica.PartitionsOptions.
 func NewPair(key string, kind store.Kind, leave func(*envelope.Envelope, shard.NodeID), whole func(string, func(*state.Change))) *Pair {
 	p, t := &Pair{}, shard.TableOf(1, shard.NodeID{Name: "owner", Boot: 1}, shard.NodeID{Name: "copy", Boot: 2})
-	for part := range t.Lines {
-		if line := &t.Lines[part]; key == "" || part != int(shard.PartitionOf(key)) {
-			line.Seats = line.Seats[:1]
+	for part := range t.Assignments {
+		if line := &t.Assignments[part]; key == "" || part != int(shard.PartitionOf(key)) {
+			line.Replicas = line.Replicas[:1]
 		}
 	}
 

@@ -21,11 +21,11 @@ import (
 
 // Line is the line of one entity.
 type Line struct {
-	Key   string `json:"key"`
-	Part  uint16 `json:"partition"`
-	Term  uint64 `json:"term"`
-	Count uint64 `json:"count"`
-	State []byte `json:"state"` // stateFormat, then a state.Change
+	Key       string `json:"key"`
+	Partition uint16 `json:"partition"`
+	Term      uint64 `json:"term"`
+	Count     uint64 `json:"count"`
+	State     []byte `json:"state"` // stateFormat, then a state.Change
 
 	Parts map[string]json.RawMessage `json:"parts,omitempty"` // for people, see Readable; ParseLine ignores it
 }
@@ -34,7 +34,7 @@ const stateFormat = 0
 
 // LineOf returns the line of a record, without Parts.
 func LineOf(r store.Record) Line {
-	return Line{Key: r.Key, Part: shard.PartitionOf(r.Key), Term: r.Version.Term, Count: r.Version.Count,
+	return Line{Key: r.Key, Partition: shard.PartitionOf(r.Key), Term: r.Version.Term, Count: r.Version.Count,
 		State: r.Sections.Change().Append([]byte{stateFormat})}
 }
 
@@ -50,7 +50,7 @@ func ParseLine(text []byte) (store.Write, error) {
 
 	sections := state.Sections{}
 	encoded, hasFormat := bytes.CutPrefix(l.State, []byte{stateFormat})
-	isPlaced := store.ValidKey(l.Key) && shard.PartitionOf(l.Key) == l.Part && max(l.Term, l.Count) <= maxVersion
+	isPlaced := store.ValidKey(l.Key) && shard.PartitionOf(l.Key) == l.Partition && max(l.Term, l.Count) <= maxVersion
 	if !isPlaced || !hasFormat || sections.Apply(encoded) != nil {
 		return store.Write{}, errors.New("key, partition, term, count or state is missing or wrong")
 	}

@@ -245,10 +245,10 @@ func (s *Store) fill(out *pebble.Batch, batches []store.Batch) {
 	var key, value []byte
 	for _, b := range batches {
 		if b.Erase {
-			s.erase(out, b.Part)
+			s.erase(out, b.Partition)
 		}
 		for _, w := range b.Writes {
-			key, value = appendKey(key[:0], stateKeys, b.Part, w.Key), state.AppendEdits(value[:0], w.Edits)
+			key, value = appendKey(key[:0], stateKeys, b.Partition, w.Key), state.AppendEdits(value[:0], w.Edits)
 			switch {
 			case !w.IsWhole:
 				_ = out.Merge(key, value, nil)
@@ -262,7 +262,7 @@ func (s *Store) fill(out *pebble.Batch, batches []store.Batch) {
 
 	for _, b := range batches { // the versions come last, because Pebble finds the place of a key faster if it is near the one before
 		for _, w := range b.Writes {
-			key = appendKey(key[:0], versionKeys, b.Part, w.Key)
+			key = appendKey(key[:0], versionKeys, b.Partition, w.Key)
 			if w.IsWhole && len(w.Edits) == 0 {
 				_ = out.Delete(key, nil)
 			} else {

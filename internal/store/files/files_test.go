@@ -57,7 +57,7 @@ func TestAPowerCutKeepsWhatWasSaved(t *testing.T) {
 func TestAPowerCutKeepsAllSharesOfALargeWrite(t *testing.T) {
 	disk, batches := vfs.NewCrashableMem(), make([]store.Batch, 8)
 	for part := range uint16(len(batches)) {
-		batches[part].Part = part
+		batches[part].Partition = part
 		for i := range shareWrites * int(part) { // the first share is the quickest
 			batches[part].Writes = append(batches[part].Writes, store.Write{Key: fmt.Sprint("player/", i), Edits: []state.Edit{{Name: "a"}}})
 		}
@@ -67,8 +67,8 @@ func TestAPowerCutKeepsAllSharesOfALargeWrite(t *testing.T) {
 	}
 	after := open(t, "/data", Options{FS: disk.CrashClone(vfs.CrashCloneCfg{}), MustExist: true})
 	for _, b := range batches {
-		if found, err := after.List(t.Context(), b.Part, "", 1<<20); err != nil || len(found) != len(b.Writes) {
-			t.Errorf("partition %d has %d of %d entities: %v", b.Part, len(found), len(b.Writes), err)
+		if found, err := after.List(t.Context(), b.Partition, "", 1<<20); err != nil || len(found) != len(b.Writes) {
+			t.Errorf("partition %d has %d of %d entities: %v", b.Partition, len(found), len(b.Writes), err)
 		}
 	}
 }
@@ -150,8 +150,8 @@ func TestAnErasedPartitionFreesItsSpace(t *testing.T) {
 	var kept, erased []store.Batch
 	for part := range uint16(16) {
 		write := store.Write{Key: "player/ann", Edits: []state.Edit{{Name: "a", Value: value}}}
-		if kept = append(kept, store.Batch{Part: part, Writes: []store.Write{write}}); part%4 > 0 {
-			erased = append(erased, store.Batch{Part: part, Erase: true})
+		if kept = append(kept, store.Batch{Partition: part, Writes: []store.Write{write}}); part%4 > 0 {
+			erased = append(erased, store.Batch{Partition: part, Erase: true})
 		}
 	}
 	_, err := s.Save(t.Context(), 1, kept)

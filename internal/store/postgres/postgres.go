@@ -155,7 +155,7 @@ func (s *Store) Save(ctx context.Context, cluster uint64, batches []store.Batch)
 	case !hasCode(err, lockTimeout):
 		return refused, err
 	case len(batches) == 1:
-		return []store.Refusal{{Part: batches[0].Part, Reason: store.Locked}}, nil
+		return []store.Refusal{{Partition: batches[0].Partition, Reason: store.Locked}}, nil
 	case len(batches) == 0:
 		return nil, nil
 	}
@@ -175,11 +175,11 @@ func (s *Store) save(ctx context.Context, cluster uint64, batches []store.Batch)
 	var terms, serials, afters []uint64
 	byPart := make(map[uint16]*store.Batch, len(batches))
 	for i, b := range batches {
-		parts = append(parts, int32(b.Part))
+		parts = append(parts, int32(b.Partition))
 		terms = append(terms, b.Term)
 		serials = append(serials, b.Serial)
 		afters = append(afters, b.After)
-		byPart[b.Part] = &batches[i]
+		byPart[b.Partition] = &batches[i]
 	}
 
 	wholes, deletes, puts := rowsOf(batches)
@@ -196,11 +196,11 @@ func (s *Store) save(ctx context.Context, cluster uint64, batches []store.Batch)
 				return store.ErrClaim
 			case term == b.Term && serial >= b.Serial:
 			case term > b.Term:
-				refused = append(refused, store.Refusal{Part: part, Reason: store.Fenced})
+				refused = append(refused, store.Refusal{Partition: part, Reason: store.Fenced})
 			case isLocked:
-				refused = append(refused, store.Refusal{Part: part, Reason: store.Locked})
+				refused = append(refused, store.Refusal{Partition: part, Reason: store.Locked})
 			default:
-				refused = append(refused, store.Refusal{Part: part, Reason: store.WentBack})
+				refused = append(refused, store.Refusal{Partition: part, Reason: store.WentBack})
 			}
 			return nil
 		})
@@ -216,13 +216,13 @@ func rowsOf(batches []store.Batch) (wholes, deletes, puts sectionRows) {
 	for _, b := range batches {
 		for _, w := range b.Writes {
 			if w.IsWhole {
-				wholes.add(b.Part, w.Key, state.Edit{})
+				wholes.add(b.Partition, w.Key, state.Edit{})
 			}
 			for _, edit := range w.Edits {
 				if edit.Deletes() {
-					deletes.add(b.Part, w.Key, edit)
+					deletes.add(b.Partition, w.Key, edit)
 				} else {
-					puts.add(b.Part, w.Key, edit)
+					puts.add(b.Partition, w.Key, edit)
 				}
 			}
 		}

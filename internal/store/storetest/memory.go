@@ -103,14 +103,14 @@ func (m *Memory) save(cluster uint64, batches []store.Batch) (refused []store.Re
 	}
 
 	for _, b := range batches {
-		switch p := &m.parts[b.Part]; {
+		switch p := &m.parts[b.Partition]; {
 		case !m.isDatabase:
 			p.apply(&b, false)
 		case b.Term < p.term:
-			refused = append(refused, store.Refusal{Part: b.Part})
+			refused = append(refused, store.Refusal{Partition: b.Partition})
 		case b.Term == p.term && b.Serial <= p.serial:
 		case b.After != 0 && b.After != p.serial:
-			refused = append(refused, store.Refusal{Part: b.Part, Reason: store.WentBack})
+			refused = append(refused, store.Refusal{Partition: b.Partition, Reason: store.WentBack})
 		default:
 			p.apply(&b, true)
 		}

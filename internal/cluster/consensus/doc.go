@@ -1,14 +1,14 @@
-// Package agreement gives a cluster one history of tables: a Raft log (go.etcd.io/raft/v3). It decides which nodes are members, which of
+// Package consensus gives a cluster one history of tables: a Raft log (go.etcd.io/raft/v3). It decides which nodes are members, which of
 // them vote, and which have each partition. It keeps rules 3, 4, 6 and 7 of docs/ARCHITECTURE.md.
 //
 // The package is a step machine: events go in, actions come out. It has no goroutine, no clock and no I/O, so the simulator runs it too.
 // Only one goroutine at a time may use a Machine.
 //
-//	m, err := agreement.New(agreement.Config{Self: self, Name: "live", Place: placement.Compute, Random: rand.Uint64, Log: savedLog})
-//	for _, a := range m.Step(now, agreement.LinkUp{ID: other}) { // the mesh has a link to another node
+//	m, err := consensus.New(consensus.Config{Self: self, Name: "live", Place: placement.Compute, Random: rand.Uint64, Log: savedLog})
+//	for _, a := range m.Step(now, consensus.LinkUp{ID: other}) { // the mesh has a link to another node
 //		do(a) // Install: use this table. Send: talk to a node. Save: write the log. Lease: act as an owner until then
 //	}
-//	m.Step(later, agreement.Tick{}) // after m.Wake() at the latest
+//	m.Step(later, consensus.Tick{}) // after m.Wake() at the latest
 //
 // # Where to find what
 //
@@ -17,4 +17,4 @@
 //   - members.go, plan.go: the leader plans the next table.
 //   - founding.go: how a node gets into a cluster, and how a cluster without a majority is recovered.
 //   - claim.go: a database belongs to one cluster.
-package agreement
+package consensus

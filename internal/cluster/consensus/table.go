@@ -1,4 +1,4 @@
-package agreement
+package consensus
 
 import (
 	"encoding/binary"
@@ -66,9 +66,9 @@ func encodeTable(t *shard.Table) []byte {
 		}
 	}
 
-	for _, line := range &t.Lines {
-		put(t.Term-line.Term, t.Term-line.OwnerTerm, t.Term-line.StartTerm, uint64(len(line.Seats)))
-		for _, seat := range line.Seats {
+	for _, line := range &t.Assignments {
+		put(t.Term-line.Term, t.Term-line.OwnerTerm, t.Term-line.StartTerm, uint64(len(line.Replicas)))
+		for _, seat := range line.Replicas {
 			put(index[seat.Member], uint64(seat.Role), uint64(countOf(seat.Cold)), seat.HeldUntil)
 		}
 	}
@@ -113,8 +113,8 @@ func decodeTable(b []byte) (*shard.Table, error) {
 	}
 
 	r := varints{rest: s.Lines}
-	for p := range t.Lines {
-		if !r.line(t, &t.Lines[p]) {
+	for p := range t.Assignments {
+		if !r.line(t, &t.Assignments[p]) {
 			return nil, fmt.Errorf("%w: partition %d", errTable, p)
 		}
 	}
@@ -137,25 +137,25 @@ func (r *varints) next(most uint64) uint64 {
 	return v
 }
 
-func (r *varints) line(t *shard.Table, line *shard.Line) (ok bool) {
+func (r *varints) line(t *shard.Table, line *shard.Assignment) (ok bool) {
 	line.Term = t.Term - r.next(t.Term)
 	line.OwnerTerm = t.Term - r.next(t.Term)
 	line.StartTerm = t.Term - r.next(t.Term)
 
 	for range r.next(uint64(len(t.Members))) {
 		m := &t.Members[r.next(uint64(len(t.Members)-1))]
-		seat := shard.Seat{Member: m.ID, Role: shard.Role(r.next(uint64(shard.Owner))), Cold: r.next(1) == 1, HeldUntil: r.next(t.Term)}
+		seat := shard.Replica{Member: m.ID, Role: shard.Role(r.next(uint64(shard.Owner))), Cold: r.next(1) == 1, HeldUntil: r.next(t.Term)}
 		isActive := seat.Role == shard.Owner || seat.Role == shard.Filling
 		isUnfit := seat.Cold || m.Presence != shard.Up
-		if isActive && isUnfit || slices.ContainsFunc(line.Seats, of(m.ID)) {
+		if isActive && isUnfit || slices.ContainsFunc(line.Replicas, of(m.ID)) {
 			return false
 		}
-		line.Seats = append(line.Seats, seat)
+		line.Replicas = append(line.Replicas, seat)
 	}
 	return !r.isBad && line.Count(shard.Owner) <= 1 && line.Count(shard.Filling) <= 1
 }
 
 // of returns a test for the seat of a member.
-func of(id shard.MemberID) func(shard.Seat) bool {
-	return func(s shard.Seat) bool { return s.Member == id }
+func of(id shard.MemberID) func(shard.Replica) bool {
+	return func(s shard.Replica) bool { return s.Member == id }
 }

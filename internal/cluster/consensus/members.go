@@ -1,4 +1,4 @@
-package agreement
+package consensus
 
 import (
 	"cmp"
@@ -148,17 +148,17 @@ func (d *draft) mayRemove(member *shard.Member, p *peer) bool {
 		return !holdsAny(d.Table, member.ID)
 	}
 
-	hasSeat := func(l shard.Line) bool { return slices.ContainsFunc(l.Seats, of(member.ID)) }
-	return m.silence(p) > leaveFor && !slices.ContainsFunc(d.Lines[:], hasSeat)
+	hasSeat := func(l shard.Assignment) bool { return slices.ContainsFunc(l.Replicas, of(member.ID)) }
+	return m.silence(p) > leaveFor && !slices.ContainsFunc(d.Assignments[:], hasSeat)
 }
 
 // cool marks the seats of a member whose process has ended.
 func (d *draft) cool(id shard.MemberID) {
-	for p := range d.Lines {
-		line := &d.Lines[p]
-		if i := slices.IndexFunc(line.Seats, of(id)); i >= 0 && !line.Seats[i].Cold {
-			line.Seats = slices.Clone(line.Seats)
-			seat := &line.Seats[i]
+	for p := range d.Assignments {
+		line := &d.Assignments[p]
+		if i := slices.IndexFunc(line.Replicas, of(id)); i >= 0 && !line.Replicas[i].Cold {
+			line.Replicas = slices.Clone(line.Replicas)
+			seat := &line.Replicas[i]
 			seat.Cold = true
 			if seat.IsHolder() {
 				seat.Role = shard.Copy
@@ -172,9 +172,9 @@ func (d *draft) cool(id shard.MemberID) {
 // remove gives a member up, with its seats.
 func (d *draft) remove(id shard.MemberID) {
 	d.Members = slices.DeleteFunc(d.Members, func(m shard.Member) bool { return m.ID == id })
-	for p := range d.Lines {
-		if line := &d.Lines[p]; slices.ContainsFunc(line.Seats, of(id)) {
-			line.Seats = slices.DeleteFunc(slices.Clone(line.Seats), of(id))
+	for p := range d.Assignments {
+		if line := &d.Assignments[p]; slices.ContainsFunc(line.Replicas, of(id)) {
+			line.Replicas = slices.DeleteFunc(slices.Clone(line.Replicas), of(id))
 		}
 	}
 }

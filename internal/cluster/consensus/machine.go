@@ -1,4 +1,4 @@
-package agreement
+package consensus
 
 import (
 	"errors"
@@ -184,7 +184,7 @@ func (ev Seen) apply(m *Machine) {
 	m.peer(ev.ID).isSeen = ev.IsAlive
 	m.entry.changed = m.now
 }
-func (ev Filled) apply(m *Machine) { m.filled, m.mustProbe = ev, m.mustProbe || !ev.Parts.Empty() }
+func (ev Filled) apply(m *Machine) { m.filled, m.mustProbe = ev, m.mustProbe || !ev.Partitions.Empty() }
 func (ev Load) apply(m *Machine)   { m.entities = ev.Entities }
 func (ev Drain) apply(m *Machine) {
 	m.draining = ev.On
@@ -441,8 +441,8 @@ func (m *Machine) Report() *Report {
 		}
 	}
 
-	if !m.filled.Parts.Empty() {
-		r.Filled = slices.Clone(m.filled.Parts[:])
+	if !m.filled.Partitions.Empty() {
+		r.Filled = slices.Clone(m.filled.Partitions[:])
 		r.FilledBy = m.filled.Table
 	}
 	return r

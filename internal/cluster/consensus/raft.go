@@ -1,4 +1,4 @@
-package agreement
+package consensus
 
 import (
 	"encoding/binary"
@@ -79,7 +79,7 @@ func foundLog(t *shard.Table, self shard.MemberID) *raftLog {
 // must panics for an error that only a mistake in this package can cause.
 func must(err error) {
 	if err != nil {
-		panic(fmt.Sprintf("agreement: %v", err))
+		panic(fmt.Sprintf("consensus: %v", err))
 	}
 }
 

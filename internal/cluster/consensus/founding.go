@@ -1,4 +1,4 @@
-package agreement
+package consensus
 
 import (
 	"cmp"
@@ -220,7 +220,7 @@ func (d *draft) foundCluster() {
 	d.Imported = m.cfg.Imported
 	d.Members = []shard.Member{{ID: m.member, Node: m.cfg.Self, Zone: m.cfg.Zone, Voter: true}}
 	for p := 0; d.Imported != 0 && p < shard.Partitions; p++ {
-		d.Lines[p].Seats = []shard.Seat{{Member: m.member, Role: shard.Copy, Cold: true}}
+		d.Assignments[p].Replicas = []shard.Replica{{Member: m.member, Role: shard.Copy, Cold: true}}
 	}
 }
 
@@ -244,10 +244,10 @@ func (d *draft) recoverCluster(terms []uint64) {
 		d.Members[i].Voter = d.Members[i].ID == m.member
 	}
 
-	for p := range d.Lines {
-		line := &d.Lines[p]
+	for p := range d.Assignments {
+		line := &d.Assignments[p]
 		if p < len(terms) && terms[p] > line.Term { // an owner has gone on without these holders
-			line.Seats = nil
+			line.Replicas = nil
 		}
 		line.Term, line.OwnerTerm = d.Term, d.Term
 	}

@@ -1,4 +1,4 @@
-package agreement
+package consensus
 
 import (
 	"time"
@@ -28,7 +28,7 @@ type Report struct {
 	Links    []uint32 `msgpack:"links"`    // the processes to which it has direct links, see Short
 	Lapsed   []uint32 `msgpack:"lapsed"`   // members that it has not heard for as long as a lease lasts
 	Refusing []uint32 `msgpack:"refusing"` // members that have closed their link to it, and refuse connections
-	Filled   []byte   `msgpack:"filled"`   // a shard.PartSet: its partitions whose filling node has everything
+	Filled   []byte   `msgpack:"filled"`   // a shard.PartitionSet: its partitions whose filling node has everything
 	FilledBy uint64   `msgpack:"filled_by"`
 }
 
@@ -98,8 +98,8 @@ type (
 
 	// Filled names all partitions of this node whose filling node has everything, by the table with this number.
 	Filled struct {
-		Table uint64
-		Parts shard.PartSet
+		Table      uint64
+		Partitions shard.PartitionSet
 	}
 	// Load is the average number of entities in this node's partitions. It decides how many owners one table changes.
 	Load struct{ Entities int }

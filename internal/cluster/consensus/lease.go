@@ -1,4 +1,4 @@
-package agreement
+package consensus
 
 import (
 	"fmt"
@@ -269,7 +269,7 @@ func (m *Machine) isRelieved() bool {
 
 // holdsAny reports whether a member is a holder of any partition.
 func holdsAny(t *shard.Table, id shard.MemberID) bool {
-	return slices.ContainsFunc(t.Lines[:], func(l shard.Line) bool {
-		return slices.ContainsFunc(l.Seats, func(s shard.Seat) bool { return s.Member == id && s.IsHolder() })
+	return slices.ContainsFunc(t.Assignments[:], func(l shard.Assignment) bool {
+		return slices.ContainsFunc(l.Replicas, func(s shard.Replica) bool { return s.Member == id && s.IsHolder() })
 	})
 }

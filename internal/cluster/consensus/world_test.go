@@ -1,4 +1,4 @@
-package agreement
+package consensus
 
 import (
 	"fmt"
@@ -104,7 +104,7 @@ func (w *world) do(n *node, a Action) {
 	case Install:
 		filled := Filled{Table: a.Table.Term}
 		for p := range uint16(shard.Partitions) {
-			filled.Parts.Add(p)
+			filled.Partitions.Add(p)
 		}
 		w.step(n, filled)
 	case Stop:

@@ -1,4 +1,4 @@
-package agreement
+package consensus
 
 import (
 	"testing"
@@ -10,8 +10,8 @@ import (
 
 func TestFormats(t *testing.T) {
 	table := &shard.Table{Term: 9, Members: []shard.Member{{ID: 5}, {ID: 6}}}
-	table.Lines[0] = shard.Line{Term: 8, OwnerTerm: 7, StartTerm: 6,
-		Seats: []shard.Seat{{Member: 6, Role: shard.Owner}, {Member: 5, Role: shard.Spare, Cold: true, HeldUntil: 4}}}
+	table.Assignments[0] = shard.Assignment{Term: 8, OwnerTerm: 7, StartTerm: 6,
+		Replicas: []shard.Replica{{Member: 6, Role: shard.Owner}, {Member: 5, Role: shard.Spare, Cold: true, HeldUntil: 4}}}
 	var stored storedTable
 	if err := envelope.Unmarshal(encodeTable(table), &stored); err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ type conn struct {
 func (c *conn) RemoteAddr() net.Addr { a, _ := net.ResolveTCPAddr("tcp", c.from); return a }
 func (c *conn) Close() error         { c.closed = true; return nil }
 
-func take(p *Places, count int, from string) (conns []*conn, places []*Place) {
+func take(p *Slots, count int, from string) (conns []*conn, places []*Slot) {
 	for i := range count {
 		c := &conn{from: net.JoinHostPort(from, fmt.Sprint(1000+i))}
 		conns, places = append(conns, c), append(places, p.Take(c))
@@ -35,7 +35,7 @@ func open(conns []*conn) (n int) {
 
 // A crowd displaces itself: first up to its address' share, then the address with the most makes room. Nobody is refused.
 func TestCrowd(t *testing.T) {
-	p := NewPlaces(10, 6)
+	p := NewSlots(10, 6)
 	honest, _ := take(p, 2, "10.0.0.1")
 	crowd, _ := take(p, 1000, "10.0.0.2")
 	if open(honest) != 2 || open(crowd) != 6 || crowd[999].closed {
@@ -52,7 +52,7 @@ func TestCrowd(t *testing.T) {
 
 // All addresses of an IPv6 network of 64 bits are one client's.
 func TestIPv6(t *testing.T) {
-	p := NewPlaces(100, 2)
+	p := NewSlots(100, 2)
 	var all []*conn
 	for i := range 10 {
 		c, _ := take(p, 1, fmt.Sprintf("2001:db8:0:1::%d", i))
@@ -66,7 +66,7 @@ func TestIPv6(t *testing.T) {
 
 // Connections that are kept stay; when there are only such, the new one has to go.
 func TestKeep(t *testing.T) {
-	p := NewPlaces(3, 3)
+	p := NewSlots(3, 3)
 	conns, places := take(p, 3, "10.0.0.1")
 	for _, n := range places {
 		n.Keep(true)

@@ -1,4 +1,4 @@
-package agreement
+package consensus
 
 import (
 	"cmp"
@@ -105,7 +105,7 @@ func (d *draft) isSame() bool {
 	old := d.machine.table
 	isSameHead := d.Stage == old.Stage && d.Settled == old.Settled && d.WantCopies == old.WantCopies
 	return isSameHead && slices.Equal(d.Members, old.Members) &&
-		!slices.ContainsFunc(d.Lines[:], func(l shard.Line) bool { return l.Term == d.Term })
+		!slices.ContainsFunc(d.Assignments[:], func(l shard.Assignment) bool { return l.Term == d.Term })
 }
 
 // placed is a placement, with the member of each of its nodes.
@@ -183,13 +183,13 @@ func (d *draft) form(hasOtherMembers bool) {
 		return // the next table starts them from the founder's files
 	}
 
-	for p := range d.Lines { // no node has state of its own yet, so every node has all of it
-		line := shard.Line{Term: d.Term, OwnerTerm: d.Term, StartTerm: d.Term}
+	for p := range d.Assignments { // no node has state of its own yet, so every node has all of it
+		line := shard.Assignment{Term: d.Term, OwnerTerm: d.Term, StartTerm: d.Term}
 		for _, id := range d.targetsOf(p) {
-			line.Seats = append(line.Seats, shard.Seat{Member: id, Role: shard.Copy})
+			line.Replicas = append(line.Replicas, shard.Replica{Member: id, Role: shard.Copy})
 		}
-		line.Seats[0].Role = shard.Owner
-		d.Lines[p] = line
+		line.Replicas[0].Role = shard.Owner
+		d.Assignments[p] = line
 	}
 	d.Settled = true
 }
@@ -215,8 +215,8 @@ func (d *draft) planLines(isQuiet bool) (isDue bool) {
 type lineDraft struct {
 	*draft
 	part    int
-	old     *shard.Line
-	seats   []shard.Seat
+	old     *shard.Assignment
+	seats   []shard.Replica
 	wanted  []shard.MemberID
 	isStart bool // the partition starts from the store
 }
@@ -224,17 +224,17 @@ type lineDraft struct {
 // eachLine lets f change each line. A line that differs from the last table gets a new term. It reports whether there was one.
 func (d *draft) eachLine(f func(*lineDraft)) (isChanged bool) {
 	l := &lineDraft{draft: d}
-	for p := range d.Lines {
-		line := &d.Lines[p]
-		*l = lineDraft{draft: d, part: p, old: &d.machine.table.Lines[p], seats: append(l.seats[:0], line.Seats...), wanted: d.targetsOf(p)}
+	for p := range d.Assignments {
+		line := &d.Assignments[p]
+		*l = lineDraft{draft: d, part: p, old: &d.machine.table.Assignments[p], seats: append(l.seats[:0], line.Replicas...), wanted: d.targetsOf(p)}
 		f(l)
-		if slices.Equal(l.seats, l.old.Seats) && !l.isStart {
+		if slices.Equal(l.seats, l.old.Replicas) && !l.isStart {
 			continue
 		}
 		isChanged = true
 		line.Term = d.Term
-		line.Seats = slices.Clone(l.seats)
-		if ownerOf(l.seats) != ownerOf(l.old.Seats) || l.isStart {
+		line.Replicas = slices.Clone(l.seats)
+		if ownerOf(l.seats) != ownerOf(l.old.Replicas) || l.isStart {
 			line.OwnerTerm = d.Term
 		}
 		if l.isStart {
@@ -244,18 +244,18 @@ func (d *draft) eachLine(f func(*lineDraft)) (isChanged bool) {
 	return isChanged
 }
 
-func ownerOf(seats []shard.Seat) shard.MemberID {
+func ownerOf(seats []shard.Replica) shard.MemberID {
 	if i := slices.IndexFunc(seats, is(shard.Owner)); i >= 0 {
 		return seats[i].Member
 	}
 	return 0
 }
 
-func is(role shard.Role) func(shard.Seat) bool {
-	return func(s shard.Seat) bool { return s.Role == role }
+func is(role shard.Role) func(shard.Replica) bool {
+	return func(s shard.Replica) bool { return s.Role == role }
 }
 
-func (l *lineDraft) seat(id shard.MemberID) *shard.Seat {
+func (l *lineDraft) seat(id shard.MemberID) *shard.Replica {
 	if i := slices.IndexFunc(l.seats, of(id)); i >= 0 {
 		return &l.seats[i]
 	}
@@ -265,7 +265,7 @@ func (l *lineDraft) seat(id shard.MemberID) *shard.Seat {
 // name gives the present process of a member a role.
 func (l *lineDraft) name(id shard.MemberID, role shard.Role) {
 	if l.seat(id) == nil {
-		l.seats = append(l.seats, shard.Seat{Member: id})
+		l.seats = append(l.seats, shard.Replica{Member: id})
 	}
 	s := l.seat(id)
 	s.Role = role
@@ -276,7 +276,7 @@ func (l *lineDraft) name(id shard.MemberID, role shard.Role) {
 }
 
 // setBack takes the seats out that pass a test. Unless there is a database they stay as spares, and so keep what they have (rule 6).
-func (l *lineDraft) setBack(passes func(shard.Seat) bool) {
+func (l *lineDraft) setBack(passes func(shard.Replica) bool) {
 	if l.machine.cfg.Store == store.InDatabase {
 		l.seats = slices.DeleteFunc(l.seats, passes)
 		return
@@ -293,7 +293,7 @@ func (l *lineDraft) setBack(passes func(shard.Seat) bool) {
 	}
 }
 
-func (l *lineDraft) isGone(s shard.Seat) bool {
+func (l *lineDraft) isGone(s shard.Replica) bool {
 	return s.Cold || l.members[s.Member].Presence != shard.Up
 }
 
@@ -308,7 +308,7 @@ func (l *lineDraft) repair() {
 	}
 
 	isOwnerReached := l.reached[ownerOf(l.seats)] != nil
-	l.setBack(func(s shard.Seat) bool {
+	l.setBack(func(s shard.Replica) bool {
 		isDispensable := s.Role == shard.Filling || s.Role == shard.Copy && isOwnerReached
 		return l.isGone(s) && isDispensable
 	})
@@ -316,10 +316,10 @@ func (l *lineDraft) repair() {
 
 func (l *lineDraft) findOwner() {
 	kind := l.machine.cfg.Store
-	if !slices.ContainsFunc(l.seats, shard.Seat.IsHolder) {
+	if !slices.ContainsFunc(l.seats, shard.Replica.IsHolder) {
 		l.fallBack()
 	}
-	if id := l.bestOf(func(s shard.Seat) bool { return s.IsHolder() && !s.Cold }); id != 0 {
+	if id := l.bestOf(func(s shard.Replica) bool { return s.IsHolder() && !s.Cold }); id != 0 {
 		l.name(id, shard.Owner)
 		return
 	}
@@ -327,8 +327,8 @@ func (l *lineDraft) findOwner() {
 		return
 	}
 
-	hasHolders := slices.ContainsFunc(l.seats, shard.Seat.IsHolder)
-	id := l.bestOf(shard.Seat.IsHolder)
+	hasHolders := slices.ContainsFunc(l.seats, shard.Replica.IsHolder)
+	id := l.bestOf(shard.Replica.IsHolder)
 	if id == 0 && (kind == store.InDatabase || !hasHolders) {
 		if i := slices.IndexFunc(l.wanted, func(id shard.MemberID) bool { return l.reached[id] != nil }); i >= 0 {
 			id = l.wanted[i]
@@ -339,7 +339,7 @@ func (l *lineDraft) findOwner() {
 		return
 	}
 
-	l.setBack(shard.Seat.IsHolder)
+	l.setBack(shard.Replica.IsHolder)
 	l.name(id, shard.Owner)
 	l.isStart = true
 
@@ -355,7 +355,7 @@ func (l *lineDraft) fallBack() {
 	if len(l.seats) == 0 {
 		return
 	}
-	if last := slices.MaxFunc(l.seats, func(a, b shard.Seat) int { return cmp.Compare(a.HeldUntil, b.HeldUntil) }); last.HeldUntil > 0 {
+	if last := slices.MaxFunc(l.seats, func(a, b shard.Replica) int { return cmp.Compare(a.HeldUntil, b.HeldUntil) }); last.HeldUntil > 0 {
 		s := l.seat(last.Member)
 		s.Role = shard.Copy
 		s.HeldUntil = 0
@@ -364,7 +364,7 @@ func (l *lineDraft) fallBack() {
 }
 
 // mayComeBackWarm reports whether a partition should wait for a seat's memory.
-func (l *lineDraft) mayComeBackWarm(s shard.Seat) bool {
+func (l *lineDraft) mayComeBackWarm(s shard.Replica) bool {
 	if !s.IsHolder() || s.Cold {
 		return false
 	}
@@ -378,7 +378,7 @@ func (l *lineDraft) mayComeBackWarm(s shard.Seat) bool {
 }
 
 // bestOf returns the reached member that should become the owner, of the seats that pass a test. 0: there is none.
-func (l *lineDraft) bestOf(passes func(shard.Seat) bool) shard.MemberID {
+func (l *lineDraft) bestOf(passes func(shard.Replica) bool) shard.MemberID {
 	rank := func(id shard.MemberID) int {
 		at := slices.Index(l.wanted, id)
 		if at < 0 {
@@ -435,7 +435,7 @@ func (l *lineDraft) holdsAll() bool {
 
 // hasOnlySparesLeft reports whether a partition is in its place, but keeps spares because there are too few nodes for its copies.
 func (l *lineDraft) hasOnlySparesLeft() bool {
-	active := len(l.seats) - (&shard.Line{Seats: l.seats}).Count(shard.Spare)
+	active := len(l.seats) - (&shard.Assignment{Replicas: l.seats}).Count(shard.Spare)
 	isInPlace := ownerOf(l.seats) == l.wanted[0] && active == len(l.wanted) && l.holdsAll()
 	return isInPlace && len(l.wanted) <= l.WantCopies
 }
@@ -468,7 +468,7 @@ func (l *lineDraft) wantPresentHolders() {
 // isFilled reports whether the owner has reported the filling node in the present term.
 func (l *lineDraft) isFilled(owner shard.MemberID) bool {
 	r := l.reached[owner]
-	var filled shard.PartSet
+	var filled shard.PartitionSet
 	copy(filled[:], r.Filled)
 	return r.Cluster == l.Cluster && r.FilledBy >= l.old.Term && filled.Has(uint16(l.part))
 }
@@ -477,7 +477,7 @@ func (l *lineDraft) isFilled(owner shard.MemberID) bool {
 // blocked, and could then fill no node.
 func (l *lineDraft) swap(owner shard.MemberID) bool {
 	mustGo := l.members[owner].Draining && !slices.Contains(l.wanted, owner)
-	heir := l.bestOf(func(s shard.Seat) bool {
+	heir := l.bestOf(func(s shard.Replica) bool {
 		isWanted := s.Member == l.wanted[0] || mustGo && !l.members[s.Member].Draining
 		return s.Role == shard.Copy && isWanted
 	})
@@ -496,7 +496,7 @@ func (l *lineDraft) swap(owner shard.MemberID) bool {
 // dropSurplus takes out the copies that are not wanted, as soon as others can do without them. Those must know that they are holders: if
 // the cluster is recovered from their table, a node that takes itself for a filling one would not count.
 func (l *lineDraft) dropSurplus() {
-	isUnaware := func(s shard.Seat) bool {
+	isUnaware := func(s shard.Replica) bool {
 		return s.IsHolder() && !l.members[s.Member].Draining && !l.knows(s.Member, l.old.Term)
 	}
 	if slices.ContainsFunc(l.seats, isUnaware) {
@@ -505,7 +505,7 @@ func (l *lineDraft) dropSurplus() {
 
 	isComplete := l.holdsAll()
 	copies := l.copies()
-	l.setBack(func(s shard.Seat) bool {
+	l.setBack(func(s shard.Replica) bool {
 		switch {
 		case s.Role != shard.Copy || slices.Contains(l.wanted, s.Member):
 			return false
@@ -524,14 +524,14 @@ func (l *lineDraft) dropSurplus() {
 // If the owner drains, former holders come first. The owner's files may be damaged, and a node that has the same state need not get it.
 func (l *lineDraft) fill() {
 	candidates := l.wanted
-	former := slices.IndexFunc(l.seats, func(s shard.Seat) bool {
+	former := slices.IndexFunc(l.seats, func(s shard.Replica) bool {
 		return s.HeldUntil > 0 && slices.Contains(l.wanted, s.Member) && l.reached[s.Member] != nil
 	})
 	if former >= 0 && l.members[ownerOf(l.seats)].Draining {
 		candidates = []shard.MemberID{l.seats[former].Member}
 	}
 
-	l.setBack(func(s shard.Seat) bool { return s.Role == shard.Filling && !slices.Contains(candidates, s.Member) })
+	l.setBack(func(s shard.Replica) bool { return s.Role == shard.Filling && !slices.Contains(candidates, s.Member) })
 	next := slices.IndexFunc(candidates, func(id shard.MemberID) bool { return !l.holds(id) && l.reached[id] != nil })
 	if next >= 0 && !slices.ContainsFunc(l.seats, is(shard.Filling)) {
 		l.name(candidates[next], shard.Filling)

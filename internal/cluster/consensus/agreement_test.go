@@ -1,4 +1,4 @@
-package agreement
+package consensus
 
 import (
 	"errors"
@@ -270,13 +270,13 @@ func TestAnOwnerThatDrainsFillsAFormerHolderFirst(t *testing.T) {
 		l := &lineDraft{wanted: []shard.MemberID{stranger, former}, draft: &draft{machine: &Machine{cfg: withFiles},
 			members: map[shard.MemberID]*shard.Member{owner: {Draining: c.drains}},
 			reached: map[shard.MemberID]*Report{owner: {}, stranger: {}}},
-			seats: []shard.Seat{{Member: owner, Role: shard.Owner}, {Member: former, Role: shard.Spare, HeldUntil: 7},
+			seats: []shard.Replica{{Member: owner, Role: shard.Owner}, {Member: former, Role: shard.Spare, HeldUntil: 7},
 				{Member: stranger, Role: shard.Filling}}}
 		if c.isReached {
 			l.reached[former] = &Report{}
 		}
 		l.fill()
-		if (&shard.Line{Seats: l.seats}).Count(shard.Filling) != 1 || l.seat(c.want).Role != shard.Filling {
+		if (&shard.Assignment{Replicas: l.seats}).Count(shard.Filling) != 1 || l.seat(c.want).Role != shard.Filling {
 			t.Errorf("%s: the seats are %+v", c.name, l.seats)
 		}
 	}

@@ -4,7 +4,7 @@
 // make room, the address with the most connections loses its oldest one. An honest client needs its place only for milliseconds, and a
 // flood from one address evicts only its own connections.
 //
-//	places := limit.NewPlaces(256, 64)
+//	places := limit.NewSlots(256, 64)
 //	for {
 //		c, err := listener.Accept()
 //		…
@@ -24,33 +24,33 @@ import (
 	"sync/atomic"
 )
 
-// Places counts the connections of one port. Its methods may be called from any goroutine.
-type Places struct {
+// Slots counts the connections of one port. Its methods may be called from any goroutine.
+type Slots struct {
 	total, perAddr int
 
 	evicted atomic.Uint64
 
 	mu    sync.Mutex // guards what follows, and kept of all places
-	taken []*Place   // the oldest first
+	taken []*Slot    // the oldest first
 }
 
-// Place is the slot of one connection.
-type Place struct {
-	of      *Places
+// Slot is the slot of one connection.
+type Slot struct {
+	of      *Slots
 	conn    net.Conn
 	addr    netip.Addr
 	kept    int
 	evicted atomic.Bool
 }
 
-// NewPlaces makes total places, of which one address gets perAddr.
-func NewPlaces(total, perAddr int) *Places {
-	return &Places{total: total, perAddr: perAddr}
+// NewSlots makes total places, of which one address gets perAddr.
+func NewSlots(total, perAddr int) *Slots {
+	return &Slots{total: total, perAddr: perAddr}
 }
 
 // Take gives a connection a place, and closes another one if there are too many. If all others are kept, it closes c.
-func (p *Places) Take(c net.Conn) *Place {
-	n := &Place{of: p, conn: c, addr: addrOf(c)}
+func (p *Slots) Take(c net.Conn) *Slot {
+	n := &Slot{of: p, conn: c, addr: addrOf(c)}
 	if out := p.add(n); out != nil {
 		p.evicted.Add(1)
 		out.evicted.Store(true)
@@ -60,7 +60,7 @@ func (p *Places) Take(c net.Conn) *Place {
 }
 
 // add adds a place. If there are too many then, it removes one and returns it.
-func (p *Places) add(n *Place) *Place {
+func (p *Slots) add(n *Slot) *Slot {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -80,14 +80,14 @@ func (p *Places) add(n *Place) *Place {
 		crowded = p.mostCrowded()
 	}
 
-	i := slices.IndexFunc(p.taken, func(o *Place) bool { return o.addr == crowded && o.kept == 0 }) // there is one: n is not kept
+	i := slices.IndexFunc(p.taken, func(o *Slot) bool { return o.addr == crowded && o.kept == 0 }) // there is one: n is not kept
 	oldest := p.taken[i]
 	p.taken = slices.Delete(p.taken, i, i+1)
 	return oldest
 }
 
 // mostCrowded returns the address with the most connections that may be closed. The caller holds the mutex.
-func (p *Places) mostCrowded() (crowded netip.Addr) {
+func (p *Slots) mostCrowded() (crowded netip.Addr) {
 	closable := map[netip.Addr]int{}
 	for _, other := range p.taken {
 		if other.kept > 0 {
@@ -102,25 +102,25 @@ func (p *Places) mostCrowded() (crowded netip.Addr) {
 }
 
 // Open is how many places are taken.
-func (p *Places) Open() int {
+func (p *Slots) Open() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.taken)
 }
 
 // Evicted is how many connections were closed to make room.
-func (p *Places) Evicted() uint64 { return p.evicted.Load() }
+func (p *Slots) Evicted() uint64 { return p.evicted.Load() }
 
 // Release gives the place back. It may be called again.
-func (n *Place) Release() {
+func (n *Slot) Release() {
 	n.of.mu.Lock()
 	defer n.of.mu.Unlock()
-	n.of.taken = slices.DeleteFunc(n.of.taken, func(other *Place) bool { return other == n })
+	n.of.taken = slices.DeleteFunc(n.of.taken, func(other *Slot) bool { return other == n })
 }
 
 // Keep protects the connection from being closed for others, until it is called with false. Use it while an authenticated client is
 // being served.
-func (n *Place) Keep(on bool) {
+func (n *Slot) Keep(on bool) {
 	n.of.mu.Lock()
 	defer n.of.mu.Unlock()
 	if on {
@@ -131,7 +131,7 @@ func (n *Place) Keep(on bool) {
 }
 
 // Evicted reports whether the connection was closed to make room.
-func (n *Place) Evicted() bool { return n.evicted.Load() }
+func (n *Slot) Evicted() bool { return n.evicted.Load() }
 
 // addrOf is the remote address as it counts: an IPv6 client owns a whole /64.
 func addrOf(c net.Conn) netip.Addr {
